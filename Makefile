@@ -25,8 +25,8 @@ go:
 build: go ## Build the programs into bin/
 	@test -d bin || echo "The first build compiles Go's library and 200 packages: two minutes of one core, and downloads"
 	@umask 022; mkdir -p bin
-	$(GO_BUILD) '$(LDFLAGS)' -o bin/bulkhead ./supervisor
-	$(GO_BUILD) '-s -w' -o bin/bulkhead-worker ./worker
+	$(GO_BUILD) '$(LDFLAGS)' -o bin/bulkhead ./supervisor/bulkhead
+	$(GO_BUILD) '-s -w' -o bin/bulkhead-worker ./worker/bulkhead-worker
 	$(GO_BUILD) '-s -w' -o bin/bulkhead-provider-openai ./plugins/openai/bulkhead-provider-openai
 	$(GO_BUILD) '-s -w' -o bin/bulkhead-provider-anthropic ./plugins/anthropic/bulkhead-provider-anthropic
 	$(GO_BUILD) '-s -w' -o bin/bulkhead-provider-gemini ./plugins/gemini/bulkhead-provider-gemini
@@ -109,14 +109,14 @@ upgrade: build ## FAULTS (40) of a cluster whose nodes change between this build
 .PHONY: bench
 bench: build ## Cost and isolation, side by side with a bare Go proxy
 	scripts/bench.sh
-	go test -count=1 -v -run Precision -bench Find ./worker/internal/guard
-	go test -count=1 -v -run GrepReadsLittle ./worker/internal/logbook -records 1000000
+	go test -count=1 -v -run Precision -bench Find ./worker/internal/pii
+	go test -count=1 -v -run GrepReadsLittle ./worker/internal/requestlog -records 1000000
 	go test -count=1 -run PlantedValues ./supervisor/e2e -planted 100000
 
 .PHONY: ledger
 ledger: ## Book RECEIPTS (10000000) of a month, then reports beside DuckDB and SQLite; memory of rows and idle tenants
 	DUCKDB=$$(scripts/program.sh duckdb duckdb-cli --version) RECEIPTS=$(or $(RECEIPTS),10000000) \
-	go test -count=1 -v -timeout 4h -run 'TestScale|TestMemory' ./supervisor/internal/money/archive ./cluster/state
+	go test -count=1 -v -timeout 4h -run 'TestScale|TestMemory' ./supervisor/internal/billing/archive ./cluster/state
 
 .PHONY: soak
 soak: build ## SOAK minutes (60) of load with memory and descriptor slopes

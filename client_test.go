@@ -22,13 +22,13 @@ func TestCommandLineElsewhere(t *testing.T) {
 			}
 			return string(out)
 		}
-		for dep := range strings.FieldsSeq(run("list", "-deps", "./supervisor")) {
+		for dep := range strings.FieldsSeq(run("list", "-deps", "./supervisor/bulkhead")) {
 			if strings.HasPrefix(dep, "github.com/hashicorp/raft") || dep == module+"/cluster" || strings.HasPrefix(dep, module+"/supervisor/internal/node") {
 				t.Errorf("%s: the command line links %s", system, dep)
 			}
 		}
 		if !testing.Short() { // it compiles everything anew
-			run("build", "-o", filepath.Join(t.TempDir(), "bulkhead"), "./supervisor")
+			run("build", "-o", filepath.Join(t.TempDir(), "bulkhead"), "./supervisor/bulkhead")
 		}
 	}
 }

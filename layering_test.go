@@ -53,17 +53,17 @@ var soleDoors = []struct {
 	{"github.com/hashicorp/raft", "one place knows Raft's unknown outcomes and version traps", []string{"cluster"}},
 	{"github.com/hashicorp/raft-wal", "the log store's wrappers must not be bypassed", []string{"cluster"}},
 	{"github.com/hashicorp/yamux", "one place knows how a session between nodes ends", []string{"cluster/streams"}},
-	{"github.com/dgraph-io/badger/v4", "Badger is a view that may be deleted; nothing else may trust it", []string{"worker/internal/logbook"}},
+	{"github.com/dgraph-io/badger/v4", "Badger is a view that may be deleted; nothing else may trust it", []string{"worker/internal/requestlog"}},
 	{"github.com/hashicorp/go-plugin", "plugins are started confined, or not at all", []string{"plugins/sdk", "plugins/host"}},
 	{"github.com/aws/aws-sdk-go-v2", "one place signs for Amazon", []string{"worker/internal/upstream"}},
 	{"github.com/aws/smithy-go", "one place reads Amazon's frames", []string{"worker/internal/upstream"}},
 	{"golang.org/x/oauth2/jwt", "one place exchanges keys for tokens", []string{"worker/internal/upstream"}},
-	{"github.com/coreos/go-oidc/v3", "one place knows what makes a token good, and one how a person gets it", []string{"supervisor/internal/people/sso", "supervisor/internal/people/signin"}},
+	{"github.com/coreos/go-oidc/v3", "one place knows what makes a token good, and one how a person gets it", []string{"supervisor/internal/iam/sso", "supervisor/internal/iam/signin"}},
 	{"github.com/hashicorp/terraform-plugin-framework", "the provider is a program of its own", []string{"supervisor/internal/terraform", "supervisor/terraform-provider-bulkhead"}},
 	{"github.com/NVIDIA/go-nvml", "one package looks functions up before it calls them", []string{"gpu/nvml"}},
 	{"github.com/nyaruka/phonenumbers", "it would cost every worker 37 ms at its start; tests hold our table to it", nil},
 	{"go.opentelemetry.io", "one place bounds what leaves for a collector", []string{"supervisor/internal/node/telemetry"}},
-	{"github.com/opencontainers/cgroups", "one owner of the cgroup tree", []string{"supervisor/internal/run/spawn"}},
+	{"github.com/opencontainers/cgroups", "one owner of the cgroup tree", []string{"supervisor/internal/workload/spawn"}},
 }
 
 func TestSoleDoors(t *testing.T) {
@@ -83,20 +83,20 @@ func TestSoleDoors(t *testing.T) {
 var mustNotLink = []struct {
 	folder, dep, reason string
 }{
-	{"worker", "github.com/hashicorp/raft", "a tenant's process must not be able to speak to the cluster"},
-	{"worker", "github.com/NVIDIA/go-nvml", "the worker is static; NVML needs cgo"},
-	{"worker", "cluster", "the worker knows its own tenant only"},
-	{"worker", "supervisor", "the import boundary is the process boundary"},
-	{"supervisor", "github.com/NVIDIA/go-nvml", "a fault of the driver's library must not end the node"},
-	{"supervisor", "github.com/dgraph-io/badger/v4", "no tenant's log is opened in the shared process"},
-	{"supervisor", "github.com/hashicorp/go-plugin", "no provider's code runs in the shared process"},
-	{"supervisor", "google.golang.org/grpc", "the shared process speaks HTTP only"},
-	{"worker", "go.opentelemetry.io/otel/sdk", "a worker has no network: its supervisor exports"},
-	{"supervisor", "worker/internal", "the supervisor knows the worker by its contract packages"},
-	{"supervisor", "plugins", "adapters run in workers"},
-	{"supervisor", "gpu/gputest", "nobody's model runs on a simulated card"},
+	{"worker/bulkhead-worker", "github.com/hashicorp/raft", "a tenant's process must not be able to speak to the cluster"},
+	{"worker/bulkhead-worker", "github.com/NVIDIA/go-nvml", "the worker is static; NVML needs cgo"},
+	{"worker/bulkhead-worker", "cluster", "the worker knows its own tenant only"},
+	{"worker/bulkhead-worker", "supervisor", "the import boundary is the process boundary"},
+	{"supervisor/bulkhead", "github.com/NVIDIA/go-nvml", "a fault of the driver's library must not end the node"},
+	{"supervisor/bulkhead", "github.com/dgraph-io/badger/v4", "no tenant's log is opened in the shared process"},
+	{"supervisor/bulkhead", "github.com/hashicorp/go-plugin", "no provider's code runs in the shared process"},
+	{"supervisor/bulkhead", "google.golang.org/grpc", "the shared process speaks HTTP only"},
+	{"worker/bulkhead-worker", "go.opentelemetry.io/otel/sdk", "a worker has no network: its supervisor exports"},
+	{"supervisor/bulkhead", "worker/internal", "the supervisor knows the worker by its contract packages"},
+	{"supervisor/bulkhead", "plugins", "adapters run in workers"},
+	{"supervisor/bulkhead", "gpu/gputest", "nobody's model runs on a simulated card"},
 	{"supervisor/terraform-provider-bulkhead", "cluster", "the provider knows the admin API and nothing behind it"},
-	{"supervisor/internal/node/steward", "cluster/streams", "leases and the leader's loop must not wait behind tenants' bytes"},
+	{"supervisor/internal/node/controller", "cluster/streams", "leases and the leader's loop must not wait behind tenants' bytes"},
 	{"cluster", "cluster/streams", "Raft must not wait behind tenants' bytes"},
 }
 
@@ -134,34 +134,34 @@ var mayImport = []struct {
 	{"cluster/transport", "it carries bytes and knows no protocol above it", []string{"", "cluster/transport/ca"}},
 	{"cluster/streams", "tenants' bytes need connections and nothing else", []string{""}},
 	{"cluster/transport/ca", "who may be trusted depends on nothing", []string{}},
-	{"cluster/replica", "keepers see sealed bytes only", []string{"", "cluster/command", "worker/control", "worker/durable", "worker/sealed"}},
+	{"cluster/replica", "keepers see sealed bytes only", []string{"", "cluster/command", "worker/control", "worker/durable", "worker/segment"}},
 	{"supervisor/internal/console", "it is a client of the admin API, so that guard and audit trail apply to all it does", []string{
 		"", "configs/documents", "configs/manifest", "supervisor/internal/admin/client", "supervisor/internal/admin/wire",
-		"supervisor/internal/money/archive", "supervisor/internal/people/access", "supervisor/internal/people/signin",
+		"supervisor/internal/billing/archive", "supervisor/internal/iam/access", "supervisor/internal/iam/signin",
 	}},
 	{"cluster/lease", "time and nothing else", []string{}},
-	{"gpu/nodes", "names and numbers of the driver", []string{}},
+	{"gpu/devices", "names and numbers of the driver", []string{}},
 	{"gpu/agent", "it carries calls and knows no card", []string{"gpu"}},
 	{"cluster/placement", "a pure function of facts", []string{"", "cluster/command", "gpu"}},
 	{"gpu", "where a slice fits is a pure function of the inventory", []string{}},
 	{"configs/manifest", "desired state is data", []string{"", "configs/internal/strictyaml"}},
 	{"configs/providers", "the catalogue is data", []string{"configs/documents", "configs/manifest"}},
 	{"worker/control", "a contract: both sides import it, it imports neither", []string{"", "configs/manifest"}},
-	{"worker/internal/policy", "what a request may do is a pure function of the policy", []string{"", "configs/manifest", "worker/control", "worker/internal/guard"}},
-	{"worker/internal/guard", "it knows texts and JSON, and nothing of the request", []string{"", "configs/manifest", "plugins/provider"}},
-	{"worker/internal/form", "it knows the client's API and nothing of the request", []string{"", "plugins/provider"}},
+	{"worker/internal/policy", "what a request may do is a pure function of the policy", []string{"", "configs/manifest", "worker/control", "worker/internal/pii"}},
+	{"worker/internal/pii", "it knows texts and JSON, and nothing of the request", []string{"", "configs/manifest", "plugins/provider"}},
+	{"worker/internal/convert", "it knows the client's API and nothing of the request", []string{"", "plugins/provider"}},
 	{"worker/durable", "files and nothing else", []string{}},
 	{"worker/receipt", "a contract that auditors read", []string{""}},
-	{"worker/sealed", "a contract: the form of the files, without keys", []string{""}},
+	{"worker/segment", "a contract: the form of the files, without keys", []string{""}},
 	{"plugins/provider", "the adapter contract", []string{""}},
 	{"plugins/sdk", "what an author imports", []string{"", "plugins/provider", "plugins/sdk/wire"}},
-	{"plugins/dialect", "words of providers, and no request", []string{"", "plugins/provider"}},
-	{"plugins/shape", "it knows the clients' APIs and no provider", []string{"", "plugins/dialect", "plugins/provider"}},
-	{"plugins/openai", "an adapter translates and nothing else", []string{"", "plugins/dialect", "plugins/provider", "plugins/sdk", "plugins/shape"}},
-	{"plugins/anthropic", "an adapter translates and nothing else", []string{"", "plugins/dialect", "plugins/provider", "plugins/shape"}},
-	{"plugins/gemini", "an adapter translates and nothing else", []string{"", "plugins/dialect", "plugins/provider", "plugins/shape"}},
-	{"plugins/bedrock", "an adapter translates and nothing else; Claude speaks Anthropic's API here too", []string{"", "plugins/anthropic", "plugins/dialect", "plugins/provider", "plugins/shape"}},
-	{"plugins/echo", "an adapter translates and nothing else", []string{"", "plugins/dialect", "plugins/provider", "plugins/sdk", "plugins/shape"}},
+	{"plugins/normalize", "words of providers, and no request", []string{"", "plugins/provider"}},
+	{"plugins/translate", "it knows the clients' APIs and no provider", []string{"", "plugins/normalize", "plugins/provider"}},
+	{"plugins/openai", "an adapter translates and nothing else", []string{"", "plugins/normalize", "plugins/provider", "plugins/sdk", "plugins/translate"}},
+	{"plugins/anthropic", "an adapter translates and nothing else", []string{"", "plugins/normalize", "plugins/provider", "plugins/translate"}},
+	{"plugins/gemini", "an adapter translates and nothing else", []string{"", "plugins/normalize", "plugins/provider", "plugins/translate"}},
+	{"plugins/bedrock", "an adapter translates and nothing else; Claude speaks Anthropic's API here too", []string{"", "plugins/anthropic", "plugins/normalize", "plugins/provider", "plugins/translate"}},
+	{"plugins/echo", "an adapter translates and nothing else", []string{"", "plugins/normalize", "plugins/provider", "plugins/sdk", "plugins/translate"}},
 }
 
 func TestArrows(t *testing.T) {
@@ -182,7 +182,7 @@ func TestArrows(t *testing.T) {
 			}
 		}
 	}
-	shared := []string{"control", "durable", "receipt", "sealed"}
+	shared := []string{"control", "durable", "receipt", "segment"}
 	for path, p := range pkgs {
 		if !strings.HasPrefix(path, "supervisor") {
 			continue

@@ -41,8 +41,8 @@ mkdir "$work/bin"
 ln -s "$PWD"/bin/* "$work/bin/"; rm "$work/bin/bulkhead" "$work/bin/bulkhead-worker"
 cp bin/bulkhead "$work/bin/" # it looks for the worker beside itself
 export CGO_ENABLED=0
-go build -buildvcs=false -trimpath -overlay "$work/overlay.json" -o "$work/bin/bulkhead-worker" ./worker
-go build -buildvcs=false -o "$work/serve" ./scripts/biller/serve
+go build -buildvcs=false -trimpath -overlay "$work/overlay.json" -o "$work/bin/bulkhead-worker" ./worker/bulkhead-worker
+go build -buildvcs=false -o "$work/serve" ./scripts/fakeprovider/serve
 
 "$work/serve" > "$work/provider" & provider=$!
 start() {

@@ -15,7 +15,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead"
 	"github.com/bulkhead-ai/bulkhead/cluster/command"
 	"github.com/bulkhead-ai/bulkhead/worker/control"
-	"github.com/bulkhead-ai/bulkhead/worker/sealed"
+	"github.com/bulkhead-ai/bulkhead/worker/segment"
 )
 
 // segments lists a node's segment files, oldest first.
@@ -64,13 +64,13 @@ func TestDamagedCopyIsRepaired(t *testing.T) {
 			}
 			switch at {
 			case "newest":
-				change(t, newest, flip(sealed.SectorSize))
+				change(t, newest, flip(segment.SectorSize))
 			case "oldest":
-				change(t, names[0], flip(sealed.SectorSize))
+				change(t, names[0], flip(segment.SectorSize))
 			case "header":
-				change(t, newest, func(b []byte) { b[rng.IntN(sealed.SectorSize)] ^= 4 })
+				change(t, newest, func(b []byte) { b[rng.IntN(segment.SectorSize)] ^= 4 })
 			case "torn":
-				change(t, newest, func(b []byte) { clear(b[(used(b)-1)/sealed.SectorSize*sealed.SectorSize:]) })
+				change(t, newest, func(b []byte) { clear(b[(used(b)-1)/segment.SectorSize*segment.SectorSize:]) })
 			case "gone":
 				must(t, os.Remove(names[len(names)/2]))
 			}
@@ -113,7 +113,7 @@ func TestTakeOverRepairsOwnCopy(t *testing.T) {
 	n := r.nodes[1]
 	n.stop()
 	names := n.segments(t)
-	change(t, names[len(names)-1], func(b []byte) { b[sealed.SectorSize+30] ^= 1 })
+	change(t, names[len(names)-1], func(b []byte) { b[segment.SectorSize+30] ^= 1 })
 	n.start()
 	r.nodes[0].stop()
 	if _, err := r.own(1, OwnerConfig{Voters: voters}); !errors.Is(err, ErrDamaged) {
@@ -289,15 +289,15 @@ func TestTornTails(t *testing.T) {
 	after := p.j.head
 	to := p.j.off
 	p.Close()
-	f := d.dirs["journal"].live[sealed.SegmentName(1)]
+	f := d.dirs["journal"].live[segment.SegmentName(1)]
 	whole := slices.Clone(f.data)
 	rng := rand.New(rand.NewPCG(3, 3))
 	for mask := range 200 {
 		f.data = slices.Clone(whole)
 		torn := false
-		for at := from; at < to; at += sealed.SectorSize {
+		for at := from; at < to; at += segment.SectorSize {
 			if rng.IntN(4) == 0 {
-				clear(f.data[at : at+sealed.SectorSize])
+				clear(f.data[at : at+segment.SectorSize])
 				torn = true
 			}
 		}
@@ -312,7 +312,7 @@ func TestTornTails(t *testing.T) {
 		if j.damage != nil || j.head != want {
 			t.Errorf("mask %d: ends at %d, want %d; %v", mask, j.head.Seq, want.Seq, j.damage)
 		}
-		if torn && !sealed.AllZero(f.data[from:to]) {
+		if torn && !segment.AllZero(f.data[from:to]) {
 			t.Errorf("mask %d: the torn group is still there", mask)
 		}
 		must(t, j.Close())

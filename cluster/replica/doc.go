@@ -5,7 +5,7 @@
 // written data to the keepers of the other nodes (Keeper.HandleStream). They write
 // identical files and acknowledge. Before a worker starts, its node seals the copies
 // with the new epoch and makes its own copy equal to the best one (Keeper.TakeOver).
-// Keepers know only the outer format of worker/sealed; they cannot decrypt the records.
+// Keepers know only the outer format of worker/segment; they cannot decrypt the records.
 //
 // # Guaranteed
 //

@@ -4,7 +4,7 @@ import (
 	"strings"
 	"sync"
 
-	"github.com/bulkhead-ai/bulkhead/worker/sealed"
+	"github.com/bulkhead-ai/bulkhead/worker/segment"
 )
 
 // faultDisk is a disk that fails on demand.
@@ -46,7 +46,7 @@ func (d faultDir) wrap(name string, f File, err error) (File, error) {
 	if err != nil {
 		return nil, err
 	}
-	_, segment := sealed.ParseSegmentName(name)
+	_, segment := segment.ParseSegmentName(name)
 	return faultFile{f, d.d, segment || strings.HasPrefix(name, sparePrefix)}, nil
 }
 

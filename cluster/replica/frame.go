@@ -8,7 +8,7 @@ import (
 
 	"github.com/bulkhead-ai/bulkhead"
 	"github.com/bulkhead-ai/bulkhead/worker/control"
-	"github.com/bulkhead-ai/bulkhead/worker/sealed"
+	"github.com/bulkhead-ai/bulkhead/worker/segment"
 )
 
 // The streams between nodes carry frames (integers big endian):
@@ -289,7 +289,7 @@ func (p *parser) position() Position {
 func (p *parser) run() run {
 	r := run{prev: p.point(), segment: p.uint64(), offset: int64(p.uint64()), committed: p.uint64()}
 	r.data, p.rest = p.rest, nil
-	p.bad = p.bad || r.offset < 0 || r.offset > sealed.MaxSegment || r.offset%sealed.SectorSize != 0 ||
-		len(r.data) > maxRun || len(r.data)%sealed.SectorSize != 0
+	p.bad = p.bad || r.offset < 0 || r.offset > segment.MaxSegment || r.offset%segment.SectorSize != 0 ||
+		len(r.data) > maxRun || len(r.data)%segment.SectorSize != 0
 	return r
 }

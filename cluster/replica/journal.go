@@ -6,20 +6,20 @@ import (
 	"slices"
 
 	"github.com/bulkhead-ai/bulkhead"
-	"github.com/bulkhead-ai/bulkhead/worker/sealed"
+	"github.com/bulkhead-ai/bulkhead/worker/segment"
 )
 
 // journal is a node's copy of one tenant's journal, opened for writing. It is not safe
 // for concurrent use.
 //
 // It writes a group only when every record up to the group's floor is synced. So after
-// a power cut the end of a segment can be told from damage (see worker/sealed).
+// a power cut the end of a segment can be told from damage (see worker/segment).
 type journal struct {
 	dir    Dir
 	spares *spares
-	segs   []sealed.Header // headers of the segments, oldest first; the last segment is being written
-	f      File            // file of the last segment
-	off    int64           // offset in f of the next group
+	segs   []segment.Header // headers of the segments, oldest first; the last segment is being written
+	f      File             // file of the last segment
+	off    int64            // offset in f of the next group
 	head   Point
 	epoch  bulkhead.Epoch // epoch of the last group
 	oldest uint64         // first record that retention keeps
@@ -72,7 +72,7 @@ func openJournal(dir Dir, s *spares, begin uint64, deep bool) (*journal, error) 
 // the first group that may not be synced, and the end of the partial data that a power
 // cut left after the last group.
 func (j *journal) readNewest(first uint64) (unsynced, garbage int64, err error) {
-	name := sealed.SegmentName(first)
+	name := segment.SegmentName(first)
 	f, err := j.dir.Open(name, true)
 	if err != nil {
 		return 0, 0, fmt.Errorf("open segment %s: %w", name, err)
@@ -90,7 +90,7 @@ func (j *journal) readNewest(first uint64) (unsynced, garbage int64, err error) 
 		off  int64
 	}
 	var open []place
-	r := sealed.NewReader(f, h)
+	r := segment.NewReader(f, h)
 	at := r.Offset()
 	for r.Next() {
 		g := r.Group()
@@ -108,14 +108,14 @@ func (j *journal) readNewest(first uint64) (unsynced, garbage int64, err error) 
 	if garbage, err = r.Tail(); err != nil {
 		return 0, 0, fmt.Errorf("%w: segment %s: %w", ErrDamaged, name, err)
 	}
-	if at == sealed.SectorSize && first != 1 {
+	if at == segment.SectorSize && first != 1 {
 		return 0, 0, fmt.Errorf("%w: segment %s has lost its first group", ErrDamaged, name)
 	}
 	unsynced, j.retireAt = j.off, j.head.Seq
 	if len(open) > 0 {
 		unsynced = open[0].off
 	}
-	j.segs = []sealed.Header{h}
+	j.segs = []segment.Header{h}
 	return unsynced, garbage, nil
 }
 
@@ -284,7 +284,7 @@ func (j *journal) append(r run, most bulkhead.Epoch) error {
 
 // writable returns how many of the groups may be written when records up to synced are
 // durable, and their size in bytes.
-func writable(groups []sealed.Group, synced uint64) (n int, size int64) {
+func writable(groups []segment.Group, synced uint64) (n int, size int64) {
 	for n < len(groups) && groups[n].Floor <= synced {
 		size += groups[n].Bytes
 		n++
@@ -292,7 +292,7 @@ func writable(groups []sealed.Group, synced uint64) (n int, size int64) {
 	return n, size
 }
 
-func (j *journal) pass(g sealed.Group) {
+func (j *journal) pass(g segment.Group) {
 	if g.Oldest != j.oldest {
 		j.retireAt = g.Last
 	}
@@ -301,7 +301,7 @@ func (j *journal) pass(g sealed.Group) {
 
 // nextSize guesses the size of the next segment: the worker's segments grow up to a
 // maximum. After a wrong guess, append must wait for a spare of the right size.
-func nextSize(segs []sealed.Header) int64 {
+func nextSize(segs []segment.Header) int64 {
 	const growth, full = 4, 4 << 20
 	size := segs[len(segs)-1].Size
 	if n := len(segs); n > 1 && segs[n-2].Size == size || size >= full {
@@ -343,7 +343,7 @@ func (j *journal) retain() error {
 
 func (j *journal) remove(firsts []uint64) error {
 	for _, first := range firsts {
-		if err := j.dir.Remove(sealed.SegmentName(first)); err != nil {
+		if err := j.dir.Remove(segment.SegmentName(first)); err != nil {
 			return fmt.Errorf("%w: remove segment: %w", errDisk, err)
 		}
 	}

@@ -9,7 +9,7 @@ import (
 	"slices"
 	"sync"
 
-	"github.com/bulkhead-ai/bulkhead/worker/sealed"
+	"github.com/bulkhead-ai/bulkhead/worker/segment"
 )
 
 // memDisk is a disk that forgets what was not synced when its power is cut:
@@ -58,7 +58,7 @@ func (d *memDisk) cut(rng *rand.Rand) {
 			f := dir.live[name]
 			for _, s := range slices.Sorted(maps.Keys(f.dirty)) {
 				if rng.IntN(2) == 0 {
-					copy(f.data[s*sealed.SectorSize:], f.durable[s*sealed.SectorSize:min(len(f.durable), (s+1)*sealed.SectorSize)])
+					copy(f.data[s*segment.SectorSize:], f.durable[s*segment.SectorSize:min(len(f.durable), (s+1)*segment.SectorSize)])
 				}
 			}
 			f.durable, f.dirty = slices.Clone(f.data), map[int]bool{}
@@ -229,7 +229,7 @@ func (o *memOpen) WriteAt(b []byte, off int64) (int, error) {
 	return len(b), o.h.do(func() error {
 		o.grow(off + int64(len(b)))
 		copy(o.f.data[off:], b)
-		for s := off / sealed.SectorSize; s*sealed.SectorSize < off+int64(len(b)); s++ {
+		for s := off / segment.SectorSize; s*segment.SectorSize < off+int64(len(b)); s++ {
 			o.f.dirty[int(s)] = true
 		}
 		return nil
@@ -268,8 +268,8 @@ func (o *memOpen) Datasync() error {
 
 func (o *memOpen) flush(sectors map[int]bool) {
 	for s := range sectors {
-		end := min(len(o.f.data), (s+1)*sealed.SectorSize)
-		copy(o.f.durable[s*sealed.SectorSize:end], o.f.data[s*sealed.SectorSize:end])
+		end := min(len(o.f.data), (s+1)*segment.SectorSize)
+		copy(o.f.durable[s*segment.SectorSize:end], o.f.data[s*segment.SectorSize:end])
 		delete(o.f.dirty, s)
 	}
 }

@@ -13,7 +13,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead"
 	"github.com/bulkhead-ai/bulkhead/cluster/command"
 	"github.com/bulkhead-ai/bulkhead/worker/control"
-	"github.com/bulkhead-ai/bulkhead/worker/sealed"
+	"github.com/bulkhead-ai/bulkhead/worker/segment"
 	"go.uber.org/zap"
 )
 
@@ -142,7 +142,7 @@ func (o *owner) changedLocked() {
 // closed. The worker is not trusted: data that does not continue its journal is an
 // error, which ends Own.
 func (o *owner) readPieces() error {
-	var h sealed.Header
+	var h segment.Header
 	var buf []byte
 	for {
 		p, again, err := control.ReadPiece(o.cfg.Pieces, buf)
@@ -159,13 +159,13 @@ func (o *owner) readPieces() error {
 	}
 }
 
-func (o *owner) takePiece(h *sealed.Header, p control.Piece) (err error) {
+func (o *owner) takePiece(h *segment.Header, p control.Piece) (err error) {
 	groups := p.Data
 	if p.Offset == 0 {
-		if *h, err = sealed.ParseHeader(p.Data); err != nil {
+		if *h, err = segment.ParseHeader(p.Data); err != nil {
 			return err
 		}
-		groups = groups[sealed.SectorSize:]
+		groups = groups[segment.SectorSize:]
 	} else if h.First != p.Segment {
 		if *h, err = o.ownHeader(p.Segment); err != nil {
 			return err
@@ -200,16 +200,16 @@ func (o *owner) takePiece(h *sealed.Header, p control.Piece) (err error) {
 	return nil
 }
 
-func (o *owner) ownHeader(first uint64) (sealed.Header, error) {
+func (o *owner) ownHeader(first uint64) (segment.Header, error) {
 	dir, err := o.openDir()
 	if err != nil {
-		return sealed.Header{}, err
+		return segment.Header{}, err
 	}
 	defer dir.Close()
 	w := walker{dir: dir}
 	defer w.Close()
 	if err := w.open(first); err != nil {
-		return sealed.Header{}, err
+		return segment.Header{}, err
 	}
 	return w.h, nil
 }

@@ -9,7 +9,7 @@ import (
 
 	"github.com/bulkhead-ai/bulkhead"
 	"github.com/bulkhead-ai/bulkhead/cluster/command"
-	"github.com/bulkhead-ai/bulkhead/worker/sealed"
+	"github.com/bulkhead-ai/bulkhead/worker/segment"
 	"go.uber.org/zap"
 )
 
@@ -148,7 +148,7 @@ func (o *owner) syncOwn() error {
 		return err
 	}
 	defer dir.Close()
-	name := sealed.SegmentName(newest)
+	name := segment.SegmentName(newest)
 	f, err := dir.Open(name, true)
 	if err != nil {
 		return fmt.Errorf("open segment %s: %w", name, err)

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/bulkhead-ai/bulkhead"
-	"github.com/bulkhead-ai/bulkhead/worker/sealed"
+	"github.com/bulkhead-ai/bulkhead/worker/segment"
 )
 
 // spoilOldest flips a bit in the oldest segment of a node that runs: nobody
@@ -18,7 +18,7 @@ func (r *rig) spoilOldest(node int) {
 	if len(names) < 2 {
 		r.t.Fatal("the copy has one segment: there is nothing that nobody reads")
 	}
-	change(r.t, names[0], func(b []byte) { b[sealed.SectorSize+30] ^= 4 })
+	change(r.t, names[0], func(b []byte) { b[segment.SectorSize+30] ^= 4 })
 }
 
 func spoilable(t *testing.T) (*rig, *rigOwner) {

@@ -5,7 +5,7 @@ import (
 	"fmt"
 
 	"github.com/bulkhead-ai/bulkhead"
-	"github.com/bulkhead-ai/bulkhead/worker/sealed"
+	"github.com/bulkhead-ai/bulkhead/worker/segment"
 )
 
 // appendSegment starts the next segment with a run. It writes and syncs the file under
@@ -15,7 +15,7 @@ func (j *journal) appendSegment(r run, most bulkhead.Epoch) error {
 	if err != nil {
 		return err
 	}
-	groups, err := parseGroups(&h, r.prev, r.data[sealed.SectorSize:], j.epoch, most)
+	groups, err := parseGroups(&h, r.prev, r.data[segment.SectorSize:], j.epoch, most)
 	if err != nil {
 		return err
 	}
@@ -40,7 +40,7 @@ func (j *journal) appendSegment(r run, most bulkhead.Epoch) error {
 		return err
 	}
 	if err := j.install(s, h.First, r.data); err != nil {
-		return errors.Join(fmt.Errorf("%w: begin segment %s: %w", errDisk, sealed.SegmentName(h.First), err), s.f.Close())
+		return errors.Join(fmt.Errorf("%w: begin segment %s: %w", errDisk, segment.SegmentName(h.First), err), s.f.Close())
 	}
 	if j.f != nil {
 		j.f.Close() // synced: nothing can be lost
@@ -58,8 +58,8 @@ func (j *journal) appendSegment(r run, most bulkhead.Epoch) error {
 	return j.retain()
 }
 
-func (j *journal) checkSegment(r run) (sealed.Header, error) {
-	h, err := sealed.ParseHeader(r.data)
+func (j *journal) checkSegment(r run) (segment.Header, error) {
+	h, err := segment.ParseHeader(r.data)
 	if err != nil {
 		return h, fmt.Errorf("%w: %w", ErrProtocol, err)
 	}
@@ -82,7 +82,7 @@ func (j *journal) install(s *spare, first uint64, data []byte) error {
 	if err := s.f.Datasync(); err != nil {
 		return err
 	}
-	if err := j.dir.Rename(s.name, sealed.SegmentName(first)); err != nil {
+	if err := j.dir.Rename(s.name, segment.SegmentName(first)); err != nil {
 		return err
 	}
 	return j.dir.Sync()
@@ -90,9 +90,9 @@ func (j *journal) install(s *spare, first uint64, data []byte) error {
 
 // parseGroups splits data into groups. It returns ErrProtocol unless they are complete,
 // continue prev and have epochs from least to most.
-func parseGroups(h *sealed.Header, prev Point, data []byte, least, most bulkhead.Epoch) (groups []sealed.Group, err error) {
+func parseGroups(h *segment.Header, prev Point, data []byte, least, most bulkhead.Epoch) (groups []segment.Group, err error) {
 	for len(data) > 0 {
-		g, err := sealed.ParseGroup(h, prev.Hash, prev.Seq+1, data)
+		g, err := segment.ParseGroup(h, prev.Hash, prev.Seq+1, data)
 		if err != nil {
 			return nil, fmt.Errorf("%w: %w", ErrProtocol, err)
 		}

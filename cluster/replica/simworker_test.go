@@ -10,7 +10,7 @@ import (
 	"sync"
 
 	"github.com/bulkhead-ai/bulkhead"
-	"github.com/bulkhead-ai/bulkhead/worker/sealed"
+	"github.com/bulkhead-ai/bulkhead/worker/segment"
 )
 
 // simWorker writes numbers on a node of the simulator.
@@ -134,7 +134,7 @@ func (s *sim) book(w *simWorker) {
 // tails lists the tails in a folder.
 func tails(dir Dir) ([]string, error) {
 	names, err := dir.List()
-	return slices.DeleteFunc(names, func(name string) bool { return !strings.HasSuffix(name, sealed.TailSuffix) }), err
+	return slices.DeleteFunc(names, func(name string) bool { return !strings.HasSuffix(name, segment.TailSuffix) }), err
 }
 
 // readTail reads the records of a tail.
@@ -147,13 +147,13 @@ func readTail(dir Dir, name string) map[record]bool {
 	size, _ := f.Size()
 	for at := int64(0); at < size; {
 		part := io.NewSectionReader(f, at, size-at)
-		head := make([]byte, sealed.SectorSize)
+		head := make([]byte, segment.SectorSize)
 		part.ReadAt(head, 0)
-		h, err := sealed.ParseHeader(head)
+		h, err := segment.ParseHeader(head)
 		if err != nil {
 			return all
 		}
-		r := sealed.NewReader(part, h)
+		r := segment.NewReader(part, h)
 		for r.Next() {
 			for i := uint64(0); i <= r.Group().Last-r.Group().First; i++ {
 				all[record{r.Group().Epoch, binary.BigEndian.Uint64(r.Text()[8+8*i:])}] = true

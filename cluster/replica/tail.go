@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/bulkhead-ai/bulkhead"
-	"github.com/bulkhead-ai/bulkhead/worker/sealed"
+	"github.com/bulkhead-ai/bulkhead/worker/segment"
 )
 
 const (
@@ -52,7 +52,7 @@ func keepTail(dir Dir, of string, t truncation, ask func(uint64) (Point, error),
 	if err == nil {
 		err = f.Datasync()
 	}
-	name = fmt.Sprintf("%016x-%x%s", end.Seq, end.Hash[:8], sealed.TailSuffix)
+	name = fmt.Sprintf("%016x-%x%s", end.Seq, end.Hash[:8], segment.TailSuffix)
 	if err = errors.Join(err, f.Close()); err == nil {
 		err = errors.Join(dir.Rename(draft, name), dir.Sync())
 	}
@@ -65,7 +65,7 @@ func keepTail(dir Dir, of string, t truncation, ask func(uint64) (Point, error),
 // copyTail writes the groups between two points to f and returns the point that it
 // reached.
 func copyTail(f File, from, to Point, fetch func(Point) (run, error)) (Point, error) {
-	var h sealed.Header
+	var h segment.Header
 	for off := int64(0); from != to; {
 		r, err := fetch(from)
 		if errors.Is(err, ErrDamaged) {
@@ -73,8 +73,8 @@ func copyTail(f File, from, to Point, fetch func(Point) (run, error)) (Point, er
 		}
 		data := r.data
 		if err == nil && r.offset == 0 && len(data) > 0 {
-			h, err = sealed.ParseHeader(data)
-			data = data[sealed.SectorSize:]
+			h, err = segment.ParseHeader(data)
+			data = data[segment.SectorSize:]
 		}
 		if err != nil {
 			return from, err

@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/bulkhead-ai/bulkhead/worker/sealed"
+	"github.com/bulkhead-ai/bulkhead/worker/segment"
 )
 
 // truncate removes all records after to, which must be the end of a group; otherwise it
@@ -42,9 +42,9 @@ func (j *journal) truncate(to Point) error {
 	return j.reopen(to)
 }
 
-// cutsBehind returns the segment that contains to, and the offsets of the group ends
+// cutsBehind returns the first sequence number of the segment that contains to, and the offsets of the group ends
 // from to on. cuts is empty if no group of the segment remains.
-func (j *journal) cutsBehind(w *walker, to Point) (segment uint64, cuts []int64, err error) {
+func (j *journal) cutsBehind(w *walker, to Point) (segmentFirst uint64, cuts []int64, err error) {
 	found, err := w.segmentOf(to.Seq)
 	if err != nil {
 		return 0, nil, err
@@ -60,7 +60,7 @@ func (j *journal) cutsBehind(w *walker, to Point) (segment uint64, cuts []int64,
 	if w.at != to {
 		return 0, nil, fmt.Errorf("%w: the copy does not pass through record %d", ErrPosition, to.Seq)
 	}
-	if w.off == sealed.SectorSize {
+	if w.off == segment.SectorSize {
 		return w.h.First, nil, nil
 	}
 	cuts = append(cuts, w.off)
@@ -115,7 +115,7 @@ func (j *journal) removeFrom(first uint64) error {
 // cut zeroes the segment between the first and the last offset, one group at a time
 // from the end.
 func (j *journal) cut(first uint64, offsets []int64) error {
-	name := sealed.SegmentName(first)
+	name := segment.SegmentName(first)
 	f, err := j.dir.Open(name, true)
 	if err != nil {
 		return fmt.Errorf("%w: cut segment %s: %w", errDisk, name, err)

@@ -7,7 +7,7 @@ import (
 	"io/fs"
 	"slices"
 
-	"github.com/bulkhead-ai/bulkhead/worker/sealed"
+	"github.com/bulkhead-ai/bulkhead/worker/segment"
 )
 
 // segmentNames returns the first record of each segment in the folder, oldest first.
@@ -18,7 +18,7 @@ func segmentNames(dir Dir) ([]uint64, error) {
 	}
 	var firsts []uint64
 	for _, name := range names {
-		if first, ok := sealed.ParseSegmentName(name); ok {
+		if first, ok := segment.ParseSegmentName(name); ok {
 			firsts = append(firsts, first)
 		}
 	}
@@ -27,17 +27,17 @@ func segmentNames(dir Dir) ([]uint64, error) {
 }
 
 // readHeader reads the header of a segment file.
-func readHeader(f File, first uint64) (sealed.Header, []byte, error) {
-	b := make([]byte, sealed.SectorSize)
+func readHeader(f File, first uint64) (segment.Header, []byte, error) {
+	b := make([]byte, segment.SectorSize)
 	if n, err := f.ReadAt(b, 0); n < len(b) {
-		return sealed.Header{}, nil, fmt.Errorf("%w: read header: %w", ErrDamaged, err)
+		return segment.Header{}, nil, fmt.Errorf("%w: read header: %w", ErrDamaged, err)
 	}
-	h, err := sealed.ParseHeader(b)
+	h, err := segment.ParseHeader(b)
 	if err == nil && h.First != first {
 		err = fmt.Errorf("header is of record %d", h.First)
 	}
 	if err != nil {
-		return sealed.Header{}, nil, fmt.Errorf("%w: %w", ErrDamaged, err)
+		return segment.Header{}, nil, fmt.Errorf("%w: %w", ErrDamaged, err)
 	}
 	return h, b, nil
 }
@@ -47,10 +47,10 @@ func readHeader(f File, first uint64) (sealed.Header, []byte, error) {
 type walker struct {
 	dir  Dir
 	f    File
-	h    sealed.Header
+	h    segment.Header
 	head []byte // sector with the segment's header
 	at   Point  // end of the previous group
-	last sealed.Group
+	last segment.Group
 	off  int64 // offset of the next group
 	buf  []byte
 }
@@ -64,7 +64,7 @@ func (w *walker) Close() {
 
 // open moves to the beginning of the segment whose first record is first.
 func (w *walker) open(first uint64) error {
-	name := sealed.SegmentName(first)
+	name := segment.SegmentName(first)
 	f, err := w.dir.Open(name, false)
 	if err != nil {
 		return fmt.Errorf("open segment %s: %w", name, err)
@@ -75,7 +75,7 @@ func (w *walker) open(first uint64) error {
 		return fmt.Errorf("segment %s: %w", name, err)
 	}
 	w.Close()
-	w.f, w.h, w.head, w.off = f, h, head, sealed.SectorSize
+	w.f, w.h, w.head, w.off = f, h, head, segment.SectorSize
 	w.at = Point{first - 1, h.Chain}
 	return nil
 }
@@ -140,7 +140,7 @@ func (w *walker) lastPoint(seq uint64) (Point, error) {
 // skip moves past one group of the current segment. It returns false if there is none
 // that ends at or before limit.
 func (w *walker) skip(limit uint64) (bool, error) {
-	groups, err := w.groups(limit, sealed.MaxGroup, 1)
+	groups, err := w.groups(limit, segment.MaxGroup, 1)
 	return groups > 0, err
 }
 
@@ -166,9 +166,9 @@ func (w *walker) next(limit uint64, maxBytes int) (run, error) {
 				return run{}, err
 			}
 			if n > 0 {
-				r.data = w.buf[sealed.SectorSize:][:n]
-				if r.offset == sealed.SectorSize {
-					r.offset, r.data = 0, w.buf[:sealed.SectorSize+n]
+				r.data = w.buf[segment.SectorSize:][:n]
+				if r.offset == segment.SectorSize {
+					r.offset, r.data = 0, w.buf[:segment.SectorSize+n]
 				}
 				return r, nil
 			}
@@ -214,7 +214,7 @@ func (w *walker) read(limit uint64, maxBytes int) (int, error) {
 // limits the number (0 = no limit). It passes only groups that end at or before record
 // limit, and at most maxBytes in all.
 func (w *walker) groups(limit uint64, maxBytes, most int) (n int, err error) {
-	size := min(int64(maxBytes)/sealed.SectorSize*sealed.SectorSize, w.h.Size-w.off)
+	size := min(int64(maxBytes)/segment.SectorSize*segment.SectorSize, w.h.Size-w.off)
 	if size <= 0 || w.at.Seq >= limit {
 		return 0, nil
 	}
@@ -226,8 +226,8 @@ func (w *walker) groups(limit uint64, maxBytes, most int) (n int, err error) {
 		return 0, err
 	}
 	for most == 0 || n < most {
-		g, err := sealed.ParseGroup(&w.h, w.at.Hash, w.at.Seq+1, have)
-		if errors.Is(err, sealed.ErrForged) {
+		g, err := segment.ParseGroup(&w.h, w.at.Hash, w.at.Seq+1, have)
+		if errors.Is(err, segment.ErrForged) {
 			return n, fmt.Errorf("%w: %w", ErrDamaged, err)
 		}
 		if err != nil && most == 1 && size == skipWindow { // longer than the window
@@ -253,12 +253,12 @@ const skipWindow = 8 << 10
 
 // fill reads up to size bytes at w.off into buf, after the space for a header.
 func (w *walker) fill(size int64) ([]byte, error) {
-	need := sealed.SectorSize + int(size)
+	need := segment.SectorSize + int(size)
 	if cap(w.buf) < need {
 		w.buf = make([]byte, need)
 	}
 	w.buf = w.buf[:need]
-	have := w.buf[sealed.SectorSize:]
+	have := w.buf[segment.SectorSize:]
 	n, err := w.f.ReadAt(have, w.off)
 	if err != nil && err != io.EOF {
 		return nil, fmt.Errorf("%w: read segment of record %d: %w", ErrDamaged, w.h.First, err)

@@ -9,7 +9,7 @@ import (
 
 	"github.com/bulkhead-ai/bulkhead"
 	"github.com/bulkhead-ai/bulkhead/worker/control"
-	"github.com/bulkhead-ai/bulkhead/worker/sealed"
+	"github.com/bulkhead-ai/bulkhead/worker/segment"
 )
 
 // record is what the tests write: a number that is nowhere else, under an epoch.
@@ -53,18 +53,18 @@ func (p *penman) write(ids []uint64, padding int) error {
 	}
 	text = append(text, bytes.Repeat([]byte{7}, padding)...)
 	j := p.j
-	g := sealed.Group{First: j.head.Seq + 1, Last: j.head.Seq + uint64(len(ids)), Epoch: p.epoch, Oldest: p.oldest, Incarnation: uint64(p.epoch)}
+	g := segment.Group{First: j.head.Seq + 1, Last: j.head.Seq + uint64(len(ids)), Epoch: p.epoch, Oldest: p.oldest, Incarnation: uint64(p.epoch)}
 	body := append(g.AppendHead(nil, len(text), &j.head.Hash), text...)
-	var h sealed.Header
+	var h segment.Header
 	fits := false
 	if len(j.segs) > 0 {
 		h = j.segs[len(j.segs)-1]
-		fits = j.off+int64(sealed.SectorsFor(len(text)))*sealed.SectorSize <= h.Size
+		fits = j.off+int64(segment.SectorsFor(len(text)))*segment.SectorSize <= h.Size
 	}
 	r := run{prev: j.head, segment: h.First, offset: j.off, committed: p.held}
 	if fits {
-		r.data = sealed.AppendSectors(nil, h.Seed(), g.First, p.synced, body)
-		if r.offset == sealed.SectorSize { // the header of an empty journal
+		r.data = segment.AppendSectors(nil, h.Seed(), g.First, p.synced, body)
+		if r.offset == segment.SectorSize { // the header of an empty journal
 			fits = false
 		}
 	}
@@ -72,14 +72,14 @@ func (p *penman) write(ids []uint64, padding int) error {
 		if err := p.sync(); err != nil {
 			return err
 		}
-		next := sealed.Header{Size: p.size, First: g.First, Chain: j.head.Hash}
+		next := segment.Header{Size: p.size, First: g.First, Chain: j.head.Hash}
 		if len(j.segs) > 0 && g.First > 1 {
 			next.PrevFirst, next.PrevEnd = h.First, j.off
 		}
 		p.salt++
 		next.Salt = sha256.Sum256(fmt.Appendf(nil, "%d %d %d", p.epoch, p.salt, ids[0]))
 		data := next.Append(nil, func(body []byte) []byte { s := sha256.Sum256(body); return s[:] })
-		r = run{prev: j.head, segment: next.First, committed: p.held, data: sealed.AppendSectors(data, next.Seed(), g.First, g.First-1, body)}
+		r = run{prev: j.head, segment: next.First, committed: p.held, data: segment.AppendSectors(data, next.Seed(), g.First, g.First-1, body)}
 	}
 	if err := j.append(r, p.epoch); err != nil {
 		return err
@@ -120,11 +120,11 @@ func readRecords(dir Dir) (all map[uint64]record, base, head Point, err error) {
 	}
 	base = w.at
 	for {
-		f, err := dir.Open(sealed.SegmentName(w.h.First), false)
+		f, err := dir.Open(segment.SegmentName(w.h.First), false)
 		if err != nil {
 			return nil, base, head, err
 		}
-		r := sealed.NewReader(f, w.h)
+		r := segment.NewReader(f, w.h)
 		for r.Next() {
 			g, text := r.Group(), r.Text()
 			for i := uint64(0); i <= g.Last-g.First; i++ {

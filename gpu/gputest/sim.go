@@ -8,7 +8,7 @@ import (
 	"sync"
 
 	"github.com/bulkhead-ai/bulkhead/gpu"
-	"github.com/bulkhead-ai/bulkhead/gpu/nodes"
+	"github.com/bulkhead-ai/bulkhead/gpu/devices"
 )
 
 // Sim is a [gpu.Driver] whose cards exist in memory only. Its other methods do what
@@ -95,7 +95,7 @@ func (c *simCard) describe(denied bool) gpu.Card {
 func (c *simCard) instance(i *simInstance) gpu.Instance {
 	out := gpu.Instance{ID: i.profile.ID, Start: i.start, Size: i.profile.Size, UUID: i.uuid}
 	if i.uuid != "" {
-		out.Devices = nodes.Instance(c.Minor, i.id, 0)
+		out.Devices = devices.Instance(c.Minor, i.id, 0)
 	}
 	return out
 }

@@ -5,9 +5,9 @@ import (
 	"encoding/json"
 	"strconv"
 
-	"github.com/bulkhead-ai/bulkhead/plugins/dialect"
+	"github.com/bulkhead-ai/bulkhead/plugins/normalize"
 	"github.com/bulkhead-ai/bulkhead/plugins/provider"
-	"github.com/bulkhead-ai/bulkhead/plugins/shape"
+	"github.com/bulkhead-ai/bulkhead/plugins/translate"
 )
 
 // answer is a message, or the data of an event: platform.claude.com/docs/en/build-with-claude/streaming.
@@ -31,19 +31,19 @@ type piece struct {
 }
 
 // finishes is a read-only table of why a model stopped. Any other reason means that it was done.
-var finishes = map[string]shape.Finish{
-	"tool_use": shape.ToolCalls, "max_tokens": shape.Length, "model_context_window_exceeded": shape.Length,
-	"refusal": shape.Filtered, "pause_turn": shape.Paused,
+var finishes = map[string]translate.Finish{
+	"tool_use": translate.ToolCalls, "max_tokens": translate.Length, "model_context_window_exceeded": translate.Length,
+	"refusal": translate.Filtered, "pause_turn": translate.Paused,
 }
 
 // read tells w what a message says, or the data of an event.
-func read(data []byte, w *shape.Writer) error {
+func read(data []byte, w *translate.Writer) error {
 	var a answer
 	if err := json.Unmarshal(data, &a); err != nil {
 		return err
 	}
 	if !provider.IsNull(a.Error) {
-		return &shape.Failed{Failure: dialect.FailureIn(a.Error)}
+		return &translate.Failed{Failure: normalize.FailureIn(a.Error)}
 	}
 	w.Report("message", a.Message)
 	w.Report("usage", a.Usage)
@@ -61,7 +61,7 @@ func read(data []byte, w *shape.Writer) error {
 	return nil
 }
 
-func (p *piece) tell(key string, w *shape.Writer) {
+func (p *piece) tell(key string, w *translate.Writer) {
 	w.Text(p.Text)
 	w.Thinking(p.Thinking)
 	if p.Signature != "" {

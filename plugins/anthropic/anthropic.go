@@ -16,9 +16,9 @@ import (
 	"strings"
 
 	"github.com/bulkhead-ai/bulkhead"
-	"github.com/bulkhead-ai/bulkhead/plugins/dialect"
+	"github.com/bulkhead-ai/bulkhead/plugins/normalize"
 	"github.com/bulkhead-ai/bulkhead/plugins/provider"
-	"github.com/bulkhead-ai/bulkhead/plugins/shape"
+	"github.com/bulkhead-ai/bulkhead/plugins/translate"
 )
 
 // Adapter translates for providers that speak Anthropic's API. It has no state and is safe
@@ -51,7 +51,7 @@ func (*Adapter) Request(_ context.Context, c *provider.Call) (*provider.Request,
 	if !translated(c) {
 		return pass(c, &provider.Request{Path: "/v1/" + string(c.Endpoint), Body: native(c.Body), Verbatim: true}), nil
 	}
-	r, err := shape.Request(c, "/v1/messages", writer(generation(c.Model)).request)
+	r, err := translate.Request(c, "/v1/messages", writer(generation(c.Model)).request)
 	if err != nil {
 		return nil, err
 	}
@@ -115,18 +115,18 @@ func list(text string) []string {
 // Answer implements provider.Adapter.
 func (*Adapter) Answer(_ context.Context, c *provider.Call, reply *provider.Reply) (*provider.Answer, error) {
 	if reply.Status < 200 || reply.Status > 299 {
-		return &provider.Answer{Err: dialect.Failure(reply.Status, reply.Body, c.Body)}, nil
+		return &provider.Answer{Err: normalize.Failure(reply.Status, reply.Body, c.Body)}, nil
 	}
 	if translated(c) {
-		return shape.Answer(c, func(w *shape.Writer) error { return read(reply.Body, w) })
+		return translate.Answer(c, func(w *translate.Writer) error { return read(reply.Body, w) })
 	}
-	return dialect.NewRelay(c).Answer(reply.Body), nil
+	return normalize.NewRelay(c).Answer(reply.Body), nil
 }
 
 // Stream implements provider.Adapter.
 func (*Adapter) Stream(ctx context.Context, c *provider.Call) (provider.Stream, error) {
 	if translated(c) {
-		return shape.Stream(ctx, c, func(e *provider.Event, w *shape.Writer) error { return read(e.Data, w) }), nil
+		return translate.Stream(ctx, c, func(e *provider.Event, w *translate.Writer) error { return read(e.Data, w) }), nil
 	}
-	return dialect.NewRelay(c), nil
+	return normalize.NewRelay(c), nil
 }

@@ -11,7 +11,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead/plugins/anthropic"
 	"github.com/bulkhead-ai/bulkhead/plugins/openai"
 	"github.com/bulkhead-ai/bulkhead/plugins/provider"
-	"github.com/bulkhead-ai/bulkhead/plugins/shape"
+	"github.com/bulkhead-ai/bulkhead/plugins/translate"
 )
 
 type object = map[string]any
@@ -42,7 +42,7 @@ func TestSameConversation(t *testing.T) {
 // said returns what a request of Messages says, without the places where it says so.
 func said(t *testing.T, body []byte) (out object) {
 	t.Helper()
-	turn, err := shape.Read(&provider.Call{Endpoint: bulkhead.Messages, Body: body})
+	turn, err := translate.Read(&provider.Call{Endpoint: bulkhead.Messages, Body: body})
 	if err != nil {
 		t.Fatalf("%v\n%s", err, body)
 	}

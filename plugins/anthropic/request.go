@@ -8,11 +8,11 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/bulkhead-ai/bulkhead/plugins/shape"
+	"github.com/bulkhead-ai/bulkhead/plugins/translate"
 )
 
 // object is one of the API's objects: platform.claude.com/docs/en/api/messages.
-type object = shape.Object
+type object = translate.Object
 
 // Signatures of thinking go to clients with one of these in front. Those of other providers
 // have none and are left out: Anthropic refuses them.
@@ -40,7 +40,7 @@ func generation(model string) int {
 // writer writes requests to a model of its generation.
 type writer int
 
-func (w writer) request(t *shape.Turn) (object, error) {
+func (w writer) request(t *translate.Turn) (object, error) {
 	o := object{
 		"model": "set by pass", "max_tokens": cmp.Or(t.MaxOutput, usualMax), "stream": t.Stream,
 		"stop_sequences": t.Stop, "metadata": object{"user_id": t.User}.Set(),
@@ -51,11 +51,11 @@ func (w writer) request(t *shape.Turn) (object, error) {
 		n, _ := value.Float64()
 		sampled = sampled || value != "" && n != 1
 		if n > 1 && name != "top_k" || sampled && w >= 407 { // newer models take only the default
-			return nil, shape.Refuse(name)
+			return nil, translate.Refuse(name)
 		}
 	}
 	if slices.ContainsFunc(t.Stop, func(s string) bool { return strings.TrimSpace(s) == "" }) {
-		return nil, shape.Refuse("stop")
+		return nil, translate.Refuse("stop")
 	}
 	output := object{}
 	if r := t.Reasoning; r != nil && !r.Off {
@@ -67,7 +67,7 @@ func (w writer) request(t *shape.Turn) (object, error) {
 	}
 	if t.Format != nil {
 		if t.Format.Schema == nil {
-			return nil, shape.Refuse("response_format")
+			return nil, translate.Refuse("response_format")
 		}
 		output["format"] = object{"type": "json_schema", "schema": t.Format.Schema}
 	}
@@ -84,10 +84,10 @@ func (w writer) request(t *shape.Turn) (object, error) {
 	return o.Set(), err
 }
 
-func messages(t *shape.Turn) (out []object, err error) {
+func messages(t *translate.Turn) (out []object, err error) {
 	for _, m := range t.Messages {
 		role := "user" // also of instructions in the middle of a conversation
-		if m.Role == shape.Assistant {
+		if m.Role == translate.Assistant {
 			role = "assistant"
 		}
 		said, err := blocks(m.Parts)
@@ -101,16 +101,16 @@ func messages(t *shape.Turn) (out []object, err error) {
 	return out, nil
 }
 
-func blocks(parts []shape.Part) (out []object, err error) {
+func blocks(parts []translate.Part) (out []object, err error) {
 	for _, p := range parts {
 		var b object
 		switch p.Kind {
-		case shape.Text:
+		case translate.Text:
 			if strings.TrimSpace(p.Text) == "" {
 				continue // the API refuses it
 			}
 			b = object{"type": "text", "text": p.Text}
-		case shape.Thinking:
+		case translate.Thinking:
 			if data, ok := strings.CutPrefix(p.Signature, hidden); ok {
 				b = object{"type": "redacted_thinking", "data": data}
 			} else if signature, ok := strings.CutPrefix(p.Signature, signed); ok {
@@ -118,9 +118,9 @@ func blocks(parts []shape.Part) (out []object, err error) {
 			} else {
 				continue
 			}
-		case shape.Call:
+		case translate.Call:
 			b = object{"type": "tool_use", "id": safe(p.ID), "name": safe(p.Name), "input": json.RawMessage(p.Arguments)}
-		case shape.Result:
+		case translate.Result:
 			content, err := blocks(p.Parts)
 			if err != nil {
 				return nil, err
@@ -128,14 +128,14 @@ func blocks(parts []shape.Part) (out []object, err error) {
 			b = object{"type": "tool_result", "tool_use_id": safe(p.ID), "content": content}.Set()
 		default:
 			kind, source := "document", object{"type": "base64", "media_type": cmp.Or(p.Media.Type, "application/pdf"), "data": p.Media.Data}
-			if p.Kind == shape.Image {
+			if p.Kind == translate.Image {
 				kind = "image"
 			}
 			if p.Media.URL != "" {
 				source = object{"type": "url", "url": p.Media.URL}
 			}
-			if p.Kind == shape.Audio || p.Media.ID != "" { // the file would be another provider's
-				return nil, shape.Refuse(p.Field)
+			if p.Kind == translate.Audio || p.Media.ID != "" { // the file would be another provider's
+				return nil, translate.Refuse(p.Field)
 			}
 			b = object{"type": kind, "source": source}
 		}
@@ -153,7 +153,7 @@ func marked(block object, ttl string) object {
 }
 
 // tools sets the tools, and whether the model may or must call them.
-func tools(t *shape.Turn, o object) {
+func tools(t *translate.Turn, o object) {
 	choice := object{"type": "auto", "disable_parallel_tool_use": t.OneCall}
 	switch {
 	case t.Choice.None || len(t.Tools) == 0:
@@ -161,8 +161,8 @@ func tools(t *shape.Turn, o object) {
 	case t.Choice.Must:
 		choice["type"] = "any"
 	}
-	if len(t.Tools) == 0 && slices.ContainsFunc(t.Messages, func(m shape.Message) bool { return m.Parts[0].Kind == shape.Result }) {
-		t.Tools = []shape.Tool{{Name: "none"}} // a conversation with calls needs one
+	if len(t.Tools) == 0 && slices.ContainsFunc(t.Messages, func(m translate.Message) bool { return m.Parts[0].Kind == translate.Result }) {
+		t.Tools = []translate.Tool{{Name: "none"}} // a conversation with calls needs one
 	}
 	var list []object
 	for _, f := range t.Offered() {

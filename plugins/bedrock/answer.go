@@ -6,7 +6,7 @@ import (
 	"strconv"
 
 	"github.com/bulkhead-ai/bulkhead/plugins/provider"
-	"github.com/bulkhead-ai/bulkhead/plugins/shape"
+	"github.com/bulkhead-ai/bulkhead/plugins/translate"
 )
 
 // answer is a plain answer, or the data of an event.
@@ -33,14 +33,14 @@ type block struct {
 }
 
 // finishes is a read-only table of why an answer ended. Any other reason is a failure.
-var finishes = map[string]shape.Finish{
-	"end_turn": shape.Stopped, "stop_sequence": shape.Stopped, "tool_use": shape.ToolCalls,
-	"max_tokens": shape.Length, "model_context_window_exceeded": shape.Length,
-	"guardrail_intervened": shape.Filtered, "content_filtered": shape.Filtered,
+var finishes = map[string]translate.Finish{
+	"end_turn": translate.Stopped, "stop_sequence": translate.Stopped, "tool_use": translate.ToolCalls,
+	"max_tokens": translate.Length, "model_context_window_exceeded": translate.Length,
+	"guardrail_intervened": translate.Filtered, "content_filtered": translate.Filtered,
 }
 
 // read tells a Writer what a plain answer says, or the data of an event.
-func read(body []byte, w *shape.Writer) error {
+func read(body []byte, w *translate.Writer) error {
 	var a answer
 	if err := json.Unmarshal(body, &a); err != nil {
 		return err
@@ -60,7 +60,7 @@ func read(body []byte, w *shape.Writer) error {
 	return nil
 }
 
-func (b *block) tell(key string, w *shape.Writer) {
+func (b *block) tell(key string, w *translate.Writer) {
 	w.Text(b.Text)
 	if use := b.ToolUse; use != nil {
 		if use.Name != "" {

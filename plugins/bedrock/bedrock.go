@@ -16,9 +16,9 @@ import (
 
 	"github.com/bulkhead-ai/bulkhead"
 	"github.com/bulkhead-ai/bulkhead/plugins/anthropic"
-	"github.com/bulkhead-ai/bulkhead/plugins/dialect"
+	"github.com/bulkhead-ai/bulkhead/plugins/normalize"
 	"github.com/bulkhead-ai/bulkhead/plugins/provider"
-	"github.com/bulkhead-ai/bulkhead/plugins/shape"
+	"github.com/bulkhead-ai/bulkhead/plugins/translate"
 )
 
 // Adapter translates for Bedrock. It has no state and is safe for concurrent use.
@@ -43,7 +43,7 @@ func (*Adapter) Request(ctx context.Context, c *provider.Call) (*provider.Reques
 	if isClaude(c) {
 		return invoke(ctx, c)
 	}
-	return shape.Request(c, path(c, "converse", "converse-stream"), (&writer{model: c.Model}).request)
+	return translate.Request(c, path(c, "converse", "converse-stream"), (&writer{model: c.Model}).request)
 }
 
 // path returns the path of an operation. The id of a model may be an ARN, with colons and
@@ -58,12 +58,12 @@ func path(c *provider.Call, plain, stream string) string {
 // Answer implements provider.Adapter.
 func (*Adapter) Answer(ctx context.Context, c *provider.Call, reply *provider.Reply) (*provider.Answer, error) {
 	if reply.Status < 200 || reply.Status > 299 {
-		return &provider.Answer{Err: dialect.Failure(status(reply.Header["x-amzn-errortype"], reply.Status), reply.Body, c.Body)}, nil
+		return &provider.Answer{Err: normalize.Failure(status(reply.Header["x-amzn-errortype"], reply.Status), reply.Body, c.Body)}, nil
 	}
 	if isClaude(c) {
 		return anthropic.New().Answer(ctx, c, reply)
 	}
-	return shape.Answer(c, func(w *shape.Writer) error { return read(reply.Body, w) })
+	return translate.Answer(c, func(w *translate.Writer) error { return read(reply.Body, w) })
 }
 
 // Stream implements provider.Adapter.
@@ -72,10 +72,10 @@ func (*Adapter) Stream(ctx context.Context, c *provider.Call) (provider.Stream, 
 		s, err := anthropic.New().Stream(ctx, c)
 		return chunks{s}, err
 	}
-	return shape.Stream(ctx, c, func(e *provider.Event, w *shape.Writer) error {
+	return translate.Stream(ctx, c, func(e *provider.Event, w *translate.Writer) error {
 		name := string(e.Name)
 		if strings.HasSuffix(name, "Exception") {
-			return &shape.Failed{Failure: dialect.Failure(status(name, 500), e.Data, nil)}
+			return &translate.Failed{Failure: normalize.Failure(status(name, 500), e.Data, nil)}
 		}
 		err := read(e.Data, w)
 		if name == "metadata" && err == nil {

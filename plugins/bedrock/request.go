@@ -8,12 +8,12 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/bulkhead-ai/bulkhead/plugins/shape"
+	"github.com/bulkhead-ai/bulkhead/plugins/translate"
 )
 
 // object is one of the API's objects:
 // docs.aws.amazon.com/bedrock/latest/APIReference/API_runtime_Converse.html.
-type object = shape.Object
+type object = translate.Object
 
 // writer writes one request.
 type writer struct {
@@ -22,12 +22,12 @@ type writer struct {
 	files int  // so far
 }
 
-func (w *writer) request(t *shape.Turn) (object, error) {
+func (w *writer) request(t *translate.Turn) (object, error) {
 	system, _ := w.blocks(t.System) // texts
 	var messages []object
 	for _, m := range t.Messages {
 		role := "user"
-		if m.Role == shape.Assistant {
+		if m.Role == translate.Assistant {
 			role = "assistant"
 		}
 		blocks, err := w.blocks(m.Parts)
@@ -49,7 +49,7 @@ func (w *writer) request(t *shape.Turn) (object, error) {
 		"inferenceConfig": object{"maxTokens": t.MaxOutput, "temperature": t.Temperature, "topP": t.TopP, "stopSequences": t.Stop}.Set(),
 	}
 	if n, _ := t.Temperature.Float64(); n > 1 {
-		return nil, shape.Refuse("temperature")
+		return nil, translate.Refuse("temperature")
 	}
 	if t.User != "" {
 		t.Changed = append(t.Changed, "user")
@@ -61,7 +61,7 @@ func (w *writer) request(t *shape.Turn) (object, error) {
 	r["additionalModelRequestFields"] = maker
 	if t.Format != nil {
 		if t.Format.Schema == nil {
-			return nil, shape.Refuse("response_format")
+			return nil, translate.Refuse("response_format")
 		}
 		schema := object{"schema": string(t.Format.Schema), "name": t.Format.Name}.Set()
 		r["outputConfig"] = object{"textFormat": object{"type": "json_schema", "structure": object{"jsonSchema": schema}}}
@@ -73,10 +73,10 @@ func (w *writer) request(t *shape.Turn) (object, error) {
 
 // maker returns the fields that only the API of the model's maker has. Amazon refuses those that
 // a model does not know.
-func (w *writer) maker(t *shape.Turn) (object, error) {
+func (w *writer) maker(t *translate.Turn) (object, error) {
 	nova, fields := strings.Contains(w.model, "amazon.nova"), object{}
 	if t.TopK != "" && !nova {
-		return nil, shape.Refuse("top_k")
+		return nil, translate.Refuse("top_k")
 	} else if t.TopK != "" {
 		fields["inferenceConfig"] = object{"topK": t.TopK}
 	}
@@ -102,21 +102,21 @@ func (w *writer) maker(t *shape.Turn) (object, error) {
 
 // blocks returns the blocks of parts. What a model has thought goes to no other one, and these
 // do not want their own back.
-func (w *writer) blocks(parts []shape.Part) (blocks []object, err error) {
+func (w *writer) blocks(parts []translate.Part) (blocks []object, err error) {
 	for _, p := range parts {
 		var b object
 		switch p.Kind {
-		case shape.Thinking:
+		case translate.Thinking:
 			continue
-		case shape.Text:
+		case translate.Text:
 			if strings.TrimSpace(p.Text) == "" { // refused
 				continue
 			}
 			b = object{"text": p.Text}
-		case shape.Call:
+		case translate.Call:
 			w.calls = true
 			b = object{"toolUse": object{"toolUseId": id(p.ID), "name": p.Name, "input": json.RawMessage(p.Arguments)}}
-		case shape.Result:
+		case translate.Result:
 			content, err := w.blocks(p.Parts)
 			if err != nil {
 				return nil, err
@@ -128,7 +128,7 @@ func (w *writer) blocks(parts []shape.Part) (blocks []object, err error) {
 			b = object{"toolResult": result}
 		default:
 			if b = w.file(p); b == nil {
-				return nil, shape.Refuse(p.Field)
+				return nil, translate.Refuse(p.Field)
 			}
 		}
 		blocks = append(blocks, b)
@@ -140,15 +140,15 @@ func (w *writer) blocks(parts []shape.Part) (blocks []object, err error) {
 }
 
 // file returns a file that stands in the request, nil if it does not: Amazon fetches none.
-func (w *writer) file(p shape.Part) object {
+func (w *writer) file(p translate.Part) object {
 	_, format, _ := strings.Cut(p.Media.Type, "/")
 	if p.Media.Data == "" || format == "" {
 		return nil
 	}
 	w.files++
-	kind := [...]string{shape.Image: "image", shape.Document: "document", shape.Audio: "audio"}[p.Kind]
+	kind := [...]string{translate.Image: "image", translate.Document: "document", translate.Audio: "audio"}[p.Kind]
 	f := object{"format": formats.Replace(format), "source": object{"bytes": p.Media.Data}}
-	if p.Kind == shape.Document {
+	if p.Kind == translate.Document {
 		f["name"] = fmt.Sprint("document ", w.files) // must be unique, and models read it
 	}
 	return object{kind: f}
@@ -173,7 +173,7 @@ func id(id string) string {
 
 // tools returns the tools that the model may call. Where there are none, a conversation with
 // calls needs one all the same.
-func (w *writer) tools(t *shape.Turn) (object, error) {
+func (w *writer) tools(t *translate.Turn) (object, error) {
 	var list []object
 	only := t.Choice.Only
 	for i, f := range t.Tools {
@@ -181,7 +181,7 @@ func (w *writer) tools(t *shape.Turn) (object, error) {
 			continue
 		}
 		if !fits(f.Name) {
-			return nil, shape.Refuse(fmt.Sprintf("tools[%d]", i))
+			return nil, translate.Refuse(fmt.Sprintf("tools[%d]", i))
 		}
 		if f.Schema == nil {
 			f.Schema = json.RawMessage(`{"type":"object"}`)

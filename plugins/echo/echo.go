@@ -19,9 +19,9 @@ import (
 	"strings"
 
 	"github.com/bulkhead-ai/bulkhead"
-	"github.com/bulkhead-ai/bulkhead/plugins/dialect"
+	"github.com/bulkhead-ai/bulkhead/plugins/normalize"
 	"github.com/bulkhead-ai/bulkhead/plugins/provider"
-	"github.com/bulkhead-ai/bulkhead/plugins/shape"
+	"github.com/bulkhead-ai/bulkhead/plugins/translate"
 )
 
 // Version is the adapter's version, bumped with its behaviour.
@@ -71,10 +71,10 @@ type event struct {
 	Arguments string // of the call
 	Usage     bulkhead.Usage
 	End       bool
-	Finish    shape.Finish
+	Finish    translate.Finish
 }
 
-func tell(raw []byte, w *shape.Writer) error {
+func tell(raw []byte, w *translate.Writer) error {
 	var e event
 	if err := json.Unmarshal(raw, &e); err != nil {
 		return err
@@ -97,11 +97,11 @@ func tell(raw []byte, w *shape.Writer) error {
 func (*Adapter) Answer(_ context.Context, c *provider.Call, r *provider.Reply) (*provider.Answer, error) {
 	switch {
 	case r.Status != 200:
-		return &provider.Answer{Err: dialect.Failure(r.Status, r.Body, c.Body)}, nil
+		return &provider.Answer{Err: normalize.Failure(r.Status, r.Body, c.Body)}, nil
 	case c.Endpoint != bulkhead.Embeddings:
-		return shape.Answer(c, func(w *shape.Writer) error { return tell(r.Body, w) })
+		return translate.Answer(c, func(w *translate.Writer) error { return tell(r.Body, w) })
 	}
-	usage := dialect.Reports{Endpoint: c.Endpoint}
+	usage := normalize.Reports{Endpoint: c.Endpoint}
 	usage.Add([]byte("usage"), provider.Find(r.Body, "usage"))
 	u, suspect := usage.Usage()
 	return &provider.Answer{Usage: u, Suspect: suspect}, nil
@@ -109,5 +109,5 @@ func (*Adapter) Answer(_ context.Context, c *provider.Call, r *provider.Reply) (
 
 // Stream implements provider.Adapter.
 func (*Adapter) Stream(ctx context.Context, c *provider.Call) (provider.Stream, error) {
-	return shape.Stream(ctx, c, func(e *provider.Event, w *shape.Writer) error { return tell(e.Data, w) }), nil
+	return translate.Stream(ctx, c, func(e *provider.Event, w *translate.Writer) error { return tell(e.Data, w) }), nil
 }

@@ -9,7 +9,7 @@ import (
 	"strings"
 
 	"github.com/bulkhead-ai/bulkhead/plugins/provider"
-	"github.com/bulkhead-ai/bulkhead/plugins/shape"
+	"github.com/bulkhead-ai/bulkhead/plugins/translate"
 )
 
 // embeddings is a request for vectors that depend on the texts alone.
@@ -26,13 +26,13 @@ func (e *embeddings) read(body []byte) (tokens int64, err error) {
 	e.Dimensions = 64
 	var list []json.RawMessage
 	if json.Unmarshal(body, e) != nil || e.Dimensions < 1 || e.Dimensions > 4096 {
-		return 0, shape.Refuse("dimensions")
+		return 0, translate.Refuse("dimensions")
 	}
 	if json.Unmarshal(e.Input, &list) != nil || len(list) > 0 && list[0][0] >= '0' && list[0][0] <= '9' {
 		list = []json.RawMessage{e.Input} // one text, perhaps in tokens
 	}
 	if len(e.Input) == 0 || len(list) == 0 || len(list) > 2048 {
-		return 0, shape.Refuse("input")
+		return 0, translate.Refuse("input")
 	}
 	for _, raw := range list {
 		text, ok := provider.String(raw)

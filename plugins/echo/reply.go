@@ -11,14 +11,14 @@ import (
 
 	"github.com/bulkhead-ai/bulkhead"
 	"github.com/bulkhead-ai/bulkhead/plugins/provider"
-	"github.com/bulkhead-ai/bulkhead/plugins/shape"
+	"github.com/bulkhead-ai/bulkhead/plugins/translate"
 )
 
 // reply is a finished answer.
 type reply struct {
 	*request
 	id           string
-	finish       shape.Finish
+	finish       translate.Finish
 	output, said int64 // tokens in all, and in the events so far
 }
 
@@ -36,14 +36,14 @@ func newReply(c *provider.Call, q *request) *reply {
 	}
 	q.text = inFormat(q.format, q.text)
 	if q.tool != "" {
-		q.text, r.finish = `{"text":`+provider.Quote(q.text)+`}`, shape.ToolCalls
+		q.text, r.finish = `{"text":`+provider.Quote(q.text)+`}`, translate.ToolCalls
 	}
 	if r.output = CountTokens(q.text); q.ceiling > 0 && r.output > q.ceiling {
 		end := 0
 		for range q.ceiling {
 			end += wordEnd(q.text[end:])
 		}
-		q.text, r.output, r.finish = q.text[:end], q.ceiling, shape.Length
+		q.text, r.output, r.finish = q.text[:end], q.ceiling, translate.Length
 	}
 	return r
 }

@@ -6,7 +6,7 @@ import (
 
 	"github.com/bulkhead-ai/bulkhead"
 	"github.com/bulkhead-ai/bulkhead/plugins/provider"
-	"github.com/bulkhead-ai/bulkhead/plugins/shape"
+	"github.com/bulkhead-ai/bulkhead/plugins/translate"
 )
 
 // request is what echo understands of a client's request.
@@ -15,7 +15,7 @@ type request struct {
 	tool     string // that is called with it; "" = none
 	input    int64  // tokens of the prompt
 	ceiling  int64  // of output tokens; 0 = none
-	format   *shape.Format
+	format   *translate.Format
 	switches Switches
 	vectors  embeddings
 }
@@ -33,12 +33,12 @@ func parse(c *provider.Call) (*request, error) {
 		q.input, err = q.vectors.read(c.Body)
 		return q, err
 	}
-	t, err := shape.Read(c)
+	t, err := translate.Read(c)
 	if err != nil {
 		return nil, err
 	}
 	if n := t.Take("n"); n != nil && string(n) != "1" {
-		return nil, shape.Refuse("n")
+		return nil, translate.Refuse("n")
 	}
 	q.format, q.ceiling = t.Format, t.MaxOutput
 	q.input = CountTokens(textOf(t.System))
@@ -46,8 +46,8 @@ func parse(c *provider.Call) (*request, error) {
 	for _, m := range t.Messages {
 		text := textOf(m.Parts)
 		q.input += CountTokens(text)
-		if m.Role == shape.User {
-			q.text, called = text, m.Parts[0].Kind == shape.Result
+		if m.Role == translate.User {
+			q.text, called = text, m.Parts[0].Kind == translate.Result
 		}
 	}
 	if q.switches.Directives {
@@ -62,7 +62,7 @@ func parse(c *provider.Call) (*request, error) {
 }
 
 // textOf joins the texts of parts, also inside the results of tools.
-func textOf(parts []shape.Part) string {
+func textOf(parts []translate.Part) string {
 	var texts []string
 	for _, p := range parts {
 		if text := p.Text + textOf(p.Parts); text != "" {

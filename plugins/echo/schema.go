@@ -7,11 +7,11 @@ import (
 	"strings"
 
 	"github.com/bulkhead-ai/bulkhead/plugins/provider"
-	"github.com/bulkhead-ai/bulkhead/plugins/shape"
+	"github.com/bulkhead-ai/bulkhead/plugins/translate"
 )
 
 // inFormat returns text in the format that the client wants.
-func inFormat(f *shape.Format, text string) string {
+func inFormat(f *translate.Format, text string) string {
 	switch {
 	case f == nil:
 		return text

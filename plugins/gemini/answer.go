@@ -9,9 +9,9 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/bulkhead-ai/bulkhead/plugins/dialect"
+	"github.com/bulkhead-ai/bulkhead/plugins/normalize"
 	"github.com/bulkhead-ai/bulkhead/plugins/provider"
-	"github.com/bulkhead-ai/bulkhead/plugins/shape"
+	"github.com/bulkhead-ai/bulkhead/plugins/translate"
 )
 
 // response is a GenerateContentResponse, whole or a piece of a stream.
@@ -40,14 +40,14 @@ type reader struct{ calls int }
 
 // finishes is a read-only table of why an answer ended. Any other reason is a failure: the
 // model has called a tool wrongly, or Google has a new word.
-var finishes = map[string]shape.Finish{
-	"STOP": shape.Stopped, "MAX_TOKENS": shape.Length,
-	"SAFETY": shape.Filtered, "RECITATION": shape.Filtered, "LANGUAGE": shape.Filtered, "BLOCKLIST": shape.Filtered,
-	"PROHIBITED_CONTENT": shape.Filtered, "SPII": shape.Filtered, "OTHER": shape.Filtered,
+var finishes = map[string]translate.Finish{
+	"STOP": translate.Stopped, "MAX_TOKENS": translate.Length,
+	"SAFETY": translate.Filtered, "RECITATION": translate.Filtered, "LANGUAGE": translate.Filtered, "BLOCKLIST": translate.Filtered,
+	"PROHIBITED_CONTENT": translate.Filtered, "SPII": translate.Filtered, "OTHER": translate.Filtered,
 }
 
 // read reads an answer, or a piece of one in a stream.
-func (r *reader) read(body []byte, w *shape.Writer) error {
+func (r *reader) read(body []byte, w *translate.Writer) error {
 	var a response
 	if err := json.Unmarshal(body, &a); err != nil {
 		return err
@@ -55,10 +55,10 @@ func (r *reader) read(body []byte, w *shape.Writer) error {
 	w.ID = cmp.Or(a.ResponseID, w.ID)
 	w.Report("usageMetadata", a.UsageMetadata)
 	if !provider.IsNull(a.Error) {
-		return &shape.Failed{Failure: dialect.FailureIn(a.Error)}
+		return &translate.Failed{Failure: normalize.FailureIn(a.Error)}
 	}
 	if a.PromptFeedback.BlockReason != "" {
-		w.Finish(shape.Filtered, "")
+		w.Finish(translate.Filtered, "")
 	}
 	for _, c := range a.Candidates[:min(len(a.Candidates), 1)] {
 		for _, p := range c.Content.Parts {
@@ -75,7 +75,7 @@ func (r *reader) read(body []byte, w *shape.Writer) error {
 	return nil
 }
 
-func (r *reader) part(p *part, w *shape.Writer) error {
+func (r *reader) part(p *part, w *translate.Writer) error {
 	switch {
 	case p.FunctionCall != nil:
 		r.calls++
@@ -115,7 +115,7 @@ func sealed(id, signature, name string) string {
 
 // opened returns what sealed has put into the id of a call or result. ok is false if somebody
 // has changed it; Google verifies the signature itself.
-func (w writer) opened(p shape.Part) (id, signature string, ok bool) {
+func (w writer) opened(p translate.Part) (id, signature string, ok bool) {
 	id, ok = p.ID, true
 	if text, own := strings.CutPrefix(id, mark); own {
 		raw, _ := base64.RawURLEncoding.DecodeString(text)

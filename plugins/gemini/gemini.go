@@ -15,9 +15,9 @@ import (
 	"strings"
 
 	"github.com/bulkhead-ai/bulkhead"
-	"github.com/bulkhead-ai/bulkhead/plugins/dialect"
+	"github.com/bulkhead-ai/bulkhead/plugins/normalize"
 	"github.com/bulkhead-ai/bulkhead/plugins/provider"
-	"github.com/bulkhead-ai/bulkhead/plugins/shape"
+	"github.com/bulkhead-ai/bulkhead/plugins/translate"
 )
 
 // Adapter translates for Gemini. It has no state and is safe for concurrent use.
@@ -42,9 +42,9 @@ func (*Adapter) Request(_ context.Context, c *provider.Call) (*provider.Request,
 		return embed(c)
 	}
 	if !c.Stream {
-		return shape.Request(c, method(c, "generateContent"), newWriter(c).request)
+		return translate.Request(c, method(c, "generateContent"), newWriter(c).request)
 	}
-	r, err := shape.Request(c, method(c, "streamGenerateContent"), newWriter(c).request)
+	r, err := translate.Request(c, method(c, "streamGenerateContent"), newWriter(c).request)
 	if err == nil {
 		r.Query = "alt=sse"
 	}
@@ -64,22 +64,22 @@ func method(c *provider.Call, name string) string {
 func (*Adapter) Answer(_ context.Context, c *provider.Call, reply *provider.Reply) (*provider.Answer, error) {
 	switch {
 	case reply.Status < 200 || reply.Status > 299:
-		return &provider.Answer{Err: dialect.Failure(reply.Status, reply.Body, c.Body)}, nil
+		return &provider.Answer{Err: normalize.Failure(reply.Status, reply.Body, c.Body)}, nil
 	case c.Endpoint == bulkhead.Embeddings:
 		return embedded(c, reply.Body), nil
 	}
-	return shape.Answer(c, func(w *shape.Writer) error { return new(reader).read(reply.Body, w) })
+	return translate.Answer(c, func(w *translate.Writer) error { return new(reader).read(reply.Body, w) })
 }
 
 // Stream implements provider.Adapter. Google sends no end marker.
 func (*Adapter) Stream(ctx context.Context, c *provider.Call) (provider.Stream, error) {
 	r := new(reader)
-	return shape.Stream(ctx, c, func(e *provider.Event, w *shape.Writer) error { return r.read(e.Data, w) }), nil
+	return translate.Stream(ctx, c, func(e *provider.Event, w *translate.Writer) error { return r.read(e.Data, w) }), nil
 }
 
 // embed writes a request for embeddings: ai.google.dev/api/embeddings.
 func embed(c *provider.Call) (*provider.Request, error) {
-	e, err := shape.ReadEmbeddings(c)
+	e, err := translate.ReadEmbeddings(c)
 	if err != nil {
 		return nil, err
 	}
@@ -98,11 +98,11 @@ func embedded(c *provider.Call, body []byte) *provider.Answer {
 		UsageMetadata json.RawMessage
 	}
 	if json.Unmarshal(body, &a) != nil {
-		return &provider.Answer{Err: dialect.Invalid()}
+		return &provider.Answer{Err: normalize.Invalid()}
 	}
 	var vectors []json.RawMessage
 	for _, v := range a.Embeddings {
 		vectors = append(vectors, v.Values)
 	}
-	return shape.Embedded(c, vectors, a.UsageMetadata)
+	return translate.Embedded(c, vectors, a.UsageMetadata)
 }

@@ -6,11 +6,11 @@ import (
 	"strings"
 
 	"github.com/bulkhead-ai/bulkhead/plugins/provider"
-	"github.com/bulkhead-ai/bulkhead/plugins/shape"
+	"github.com/bulkhead-ai/bulkhead/plugins/translate"
 )
 
 // object is one of the API's objects: ai.google.dev/api/generate-content and ai.google.dev/api/caching.
-type object = shape.Object
+type object = translate.Object
 
 // writer writes requests to one model.
 type writer struct {
@@ -24,7 +24,7 @@ func newWriter(c *provider.Call) writer {
 	return writer{vertex: c.Options["vertex"] != "", pro: strings.Contains(version, "pro"), levels: gemini && version >= "3"} // or such as flash-latest
 }
 
-func (w writer) request(t *shape.Turn) (object, error) {
+func (w writer) request(t *translate.Turn) (object, error) {
 	generation := object{
 		"maxOutputTokens": t.MaxOutput, "temperature": t.Temperature, "topP": t.TopP, "topK": t.TopK, "stopSequences": t.Stop,
 		"seed": t.Take("seed"), "presencePenalty": t.Take("presence_penalty"), "frequencyPenalty": t.Take("frequency_penalty"),
@@ -53,7 +53,7 @@ func (w writer) request(t *shape.Turn) (object, error) {
 			return nil, err
 		}
 		role := "user"
-		if m.Role == shape.Assistant {
+		if m.Role == translate.Assistant {
 			role = "model"
 		}
 		for i, parts := range [...][]object{parts[:results], parts[results:]} { // results stand alone
@@ -69,32 +69,32 @@ func (w writer) request(t *shape.Turn) (object, error) {
 }
 
 // parts returns the parts of a message, of which the first ones are results of calls.
-func (w writer) parts(list []shape.Part) (parts []object, results int, err error) {
+func (w writer) parts(list []translate.Part) (parts []object, results int, err error) {
 	unsigned := "" // what stands for a signature; of calls side by side only the first one has one
 	if w.levels {
 		unsigned = noSignature
 	}
 	for _, p := range list {
 		switch p.Kind {
-		case shape.Text:
+		case translate.Text:
 			if last := len(parts) - 1; last >= 0 && parts[last]["text"] == "" {
 				parts[last]["text"] = p.Text // the signature before it is its own
 			} else {
 				parts = append(parts, object{"text": p.Text})
 			}
-		case shape.Thinking:
+		case translate.Thinking:
 			if signature, own := strings.CutPrefix(p.Signature, mark); own { // else another provider's
 				parts = append(parts, object{"text": "", "thoughtSignature": signature})
 			}
-		case shape.Call:
+		case translate.Call:
 			id, signature, ok := w.opened(p)
 			if !ok {
-				return nil, 0, shape.Refuse(p.Field)
+				return nil, 0, translate.Refuse(p.Field)
 			}
 			call := object{"id": id, "name": p.Name, "args": json.RawMessage(p.Arguments)}.Set()
 			parts = append(parts, object{"functionCall": call, "thoughtSignature": cmp.Or(signature, unsigned)}.Set())
 			unsigned = ""
-		case shape.Result:
+		case translate.Result:
 			result, err := w.result(p)
 			if err != nil {
 				return nil, 0, err
@@ -103,7 +103,7 @@ func (w writer) parts(list []shape.Part) (parts []object, results int, err error
 			results++
 		default:
 			if p.Media.Data == "" || p.Media.Type == "" {
-				return nil, 0, shape.Refuse(p.Field)
+				return nil, 0, translate.Refuse(p.Field)
 			}
 			parts = append(parts, object{"inlineData": object{"mimeType": p.Media.Type, "data": p.Media.Data}})
 		}
@@ -111,14 +111,14 @@ func (w writer) parts(list []shape.Part) (parts []object, results int, err error
 	return parts, results, nil
 }
 
-func (w writer) result(p shape.Part) (object, error) {
-	text, files := "", []shape.Part(nil)
+func (w writer) result(p translate.Part) (object, error) {
+	text, files := "", []translate.Part(nil)
 	for _, in := range p.Parts {
 		switch {
-		case in.Kind == shape.Text:
+		case in.Kind == translate.Text:
 			text += in.Text + "\n"
 		case !w.levels:
-			return nil, shape.Refuse(in.Field)
+			return nil, translate.Refuse(in.Field)
 		default:
 			files = append(files, in)
 		}
@@ -134,7 +134,7 @@ func (w writer) result(p shape.Part) (object, error) {
 
 // tools returns the tools, and which of them the model may call. Mode VALIDATED leaves it the
 // choice and holds it to the schemas.
-func tools(t *shape.Turn) (declared []object, config object) {
+func tools(t *translate.Turn) (declared []object, config object) {
 	mode := "AUTO"
 	var functions []object
 	for _, f := range t.Tools {
@@ -154,7 +154,7 @@ func tools(t *shape.Turn) (declared []object, config object) {
 }
 
 // think says how much the model shall think, by the equivalents of ai.google.dev/gemini-api/docs/openai.
-func (w writer) think(r *shape.Reasoning) object {
+func (w writer) think(r *translate.Reasoning) object {
 	if r == nil {
 		return nil
 	}

@@ -8,11 +8,11 @@ import (
 
 	"github.com/bulkhead-ai/bulkhead"
 	"github.com/bulkhead-ai/bulkhead/plugins/provider"
-	"github.com/bulkhead-ai/bulkhead/plugins/shape"
+	"github.com/bulkhead-ai/bulkhead/plugins/translate"
 )
 
 // object is one of the API's objects: platform.openai.com/docs/api-reference/chat/create.
-type object = shape.Object
+type object = translate.Object
 
 // translated reports whether the provider gets a chat for what the client asks with another
 // API, or in a conversation with thinking that it cannot read, since another one has done it.
@@ -27,7 +27,7 @@ var foreign = regexp.MustCompile(`"encrypted_content"\s*:\s*"(?:gemini_|anthropi
 func asChat(c *provider.Call) (*provider.Request, error) {
 	own := *c
 	own.Endpoint = bulkhead.ChatCompletions
-	body, err := shape.Request(c, "", func(t *shape.Turn) (object, error) {
+	body, err := translate.Request(c, "", func(t *translate.Turn) (object, error) {
 		own.MaxOutput = t.MaxOutput
 		return chat(&own, t)
 	})
@@ -43,7 +43,7 @@ func asChat(c *provider.Call) (*provider.Request, error) {
 }
 
 // chat makes a chat of a Turn, without model and ceiling.
-func chat(c *provider.Call, t *shape.Turn) (object, error) {
+func chat(c *provider.Call, t *translate.Turn) (object, error) {
 	o := object{
 		"stream": t.Stream, "temperature": t.Temperature, "top_p": t.TopP, "top_k": t.TopK, "stop": t.Stop, "verbosity": t.Take("text.verbosity"),
 		"user": t.User[:min(len(t.User), 64)], // OpenAI takes no more
@@ -87,59 +87,59 @@ func chat(c *provider.Call, t *shape.Turn) (object, error) {
 
 // messages returns the conversation. Servers take back what their model thought in the field
 // named thinking; "" = nowhere.
-func messages(t *shape.Turn, thinking string) (out []object, err error) {
+func messages(t *translate.Turn, thinking string) (out []object, err error) {
 	if len(t.System) > 0 { // one message: many models take no second one
-		out = append(out, object{"role": "system", "content": joined(t.System, shape.Text)})
+		out = append(out, object{"role": "system", "content": joined(t.System, translate.Text)})
 	}
 	for _, m := range t.Messages {
-		if m.Role == shape.Assistant {
+		if m.Role == translate.Assistant {
 			out = append(out, said(m.Parts, thinking))
 			continue
 		}
-		var parts []shape.Part
+		var parts []translate.Part
 		for _, p := range m.Parts {
-			if p.Kind != shape.Result {
+			if p.Kind != translate.Result {
 				parts = append(parts, p)
 				continue
 			}
-			if out = append(out, object{"role": "tool", "tool_call_id": p.ID, "content": joined(p.Parts, shape.Text)}); p.Failed {
+			if out = append(out, object{"role": "tool", "tool_call_id": p.ID, "content": joined(p.Parts, translate.Text)}); p.Failed {
 				t.Changed = append(t.Changed, "is_error")
 			}
 			// A result has text only, so the user shows its files.
-			parts = append(parts, slices.DeleteFunc(p.Parts, func(p shape.Part) bool { return p.Kind == shape.Text })...)
+			parts = append(parts, slices.DeleteFunc(p.Parts, func(p translate.Part) bool { return p.Kind == translate.Text })...)
 		}
 		content := make([]object, len(parts))
 		for i, p := range parts {
 			if content[i] = part(&p); content[i] == nil {
-				return nil, shape.Refuse(p.Field)
+				return nil, translate.Refuse(p.Field)
 			}
 		}
 		switch { // the user also gives the instructions in the middle of a conversation
-		case slices.ContainsFunc(parts, func(p shape.Part) bool { return p.Kind != shape.Text }):
+		case slices.ContainsFunc(parts, func(p translate.Part) bool { return p.Kind != translate.Text }):
 			out = append(out, object{"role": "user", "content": content})
 		case len(parts) > 0: // many servers take text only as a string
-			out = append(out, object{"role": "user", "content": joined(parts, shape.Text)})
+			out = append(out, object{"role": "user", "content": joined(parts, translate.Text)})
 		}
 	}
 	return out, nil
 }
 
 // said returns the message of what the model has said.
-func said(parts []shape.Part, thinking string) object {
+func said(parts []translate.Part, thinking string) object {
 	var calls []object
 	for _, p := range parts {
-		if p.Kind == shape.Call {
+		if p.Kind == translate.Call {
 			calls = append(calls, object{"id": p.ID, "type": "function", "function": object{"name": p.Name, "arguments": p.Arguments}})
 		}
 	}
-	o := object{"role": "assistant", "tool_calls": calls, thinking: joined(parts, shape.Thinking)}.Set()
+	o := object{"role": "assistant", "tool_calls": calls, thinking: joined(parts, translate.Thinking)}.Set()
 	delete(o, "") // there is no field for the thinking
-	o["content"] = joined(parts, shape.Text)
+	o["content"] = joined(parts, translate.Text)
 	return o
 }
 
 // joined returns the texts of the parts of one kind.
-func joined(parts []shape.Part, kind shape.PartKind) string {
+func joined(parts []translate.Part, kind translate.PartKind) string {
 	var texts []string
 	for _, p := range parts {
 		if p.Kind == kind {
@@ -150,17 +150,17 @@ func joined(parts []shape.Part, kind shape.PartKind) string {
 }
 
 // part returns a part of a message, nil if the API has none for it.
-func part(p *shape.Part) object {
-	if p.Kind == shape.Text {
+func part(p *translate.Part) object {
+	if p.Kind == translate.Text {
 		return object{"type": "text", "text": p.Text}
 	}
 	m := p.Media
 	switch url := cmp.Or(m.URL, "data:"+m.Type+";base64,"+m.Data); {
 	case m.ID != "": // the file would be another provider's
-	case p.Kind == shape.Image:
+	case p.Kind == translate.Image:
 		return object{"type": "image_url", "image_url": object{"url": url}}
 	case m.URL != "":
-	case p.Kind == shape.Audio:
+	case p.Kind == translate.Audio:
 		return object{"type": "input_audio", "input_audio": object{"data": m.Data, "format": strings.TrimPrefix(m.Type, "audio/")}}
 	default:
 		return object{"type": "file", "file": object{"filename": cmp.Or(m.Name, "document.pdf"), "file_data": url}}

@@ -5,7 +5,7 @@ import (
 	"strconv"
 
 	"github.com/bulkhead-ai/bulkhead"
-	"github.com/bulkhead-ai/bulkhead/plugins/dialect"
+	"github.com/bulkhead-ai/bulkhead/plugins/normalize"
 	"github.com/bulkhead-ai/bulkhead/plugins/provider"
 )
 
@@ -21,7 +21,7 @@ type chunks struct {
 	want     int      // choices that the request asks for
 	choices  []choice // that have begun
 	head     []byte   // members of the first chunk that every chunk repeats, such as its id
-	reports  dialect.Reports
+	reports  normalize.Reports
 	early    bool // text followed the last finish_reason
 	terminal bool
 	done     bool
@@ -47,7 +47,7 @@ type numbered struct {
 func newChunks(c *provider.Call) *chunks {
 	n, meter := choices(c), provider.NewMeter(c)
 	meter.Ceiling *= int64(n)
-	return &chunks{call: c, want: n, meter: meter, reports: dialect.Reports{Endpoint: c.Endpoint}}
+	return &chunks{call: c, want: n, meter: meter, reports: normalize.Reports{Endpoint: c.Endpoint}}
 }
 
 // Close implements provider.Stream.
@@ -97,14 +97,14 @@ func (s *chunks) event(raw []byte, at int) *provider.Failure {
 	}
 	c, err := s.parse(e.Data)
 	if err != nil {
-		return dialect.Uncharged(dialect.Invalid(), s.meter.Bytes(), &s.reports)
+		return normalize.Uncharged(normalize.Invalid(), s.meter.Bytes(), &s.reports)
 	}
 	s.account(&c)
 	if !isBlank(c.fault) || string(e.Name) == "error" || c.fault != nil && c.choices < 0 && provider.IsNull(c.usage) {
 		if isBlank(c.fault) {
 			c.fault = e.Data
 		}
-		return dialect.Uncharged(dialect.FailureIn(c.fault), s.meter.Bytes(), &s.reports)
+		return normalize.Uncharged(normalize.FailureIn(c.fault), s.meter.Bytes(), &s.reports)
 	}
 	if c.choices <= 0 && !provider.IsNull(c.usage) && !s.call.ShowUsage {
 		return nil // the usage that only the gateway asked for

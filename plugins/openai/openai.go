@@ -22,9 +22,9 @@ import (
 	"fmt"
 
 	"github.com/bulkhead-ai/bulkhead"
-	"github.com/bulkhead-ai/bulkhead/plugins/dialect"
+	"github.com/bulkhead-ai/bulkhead/plugins/normalize"
 	"github.com/bulkhead-ai/bulkhead/plugins/provider"
-	"github.com/bulkhead-ai/bulkhead/plugins/shape"
+	"github.com/bulkhead-ai/bulkhead/plugins/translate"
 )
 
 // Adapter translates for OpenAI-compatible providers. It has no state and is
@@ -57,14 +57,14 @@ func (*Adapter) Answer(_ context.Context, c *provider.Call, reply *provider.Repl
 	status, body := reply.Status, reply.Body
 	switch {
 	case status < 200 || status > 299:
-		return &provider.Answer{Err: dialect.Failure(status, body, c.Body)}, nil
+		return &provider.Answer{Err: normalize.Failure(status, body, c.Body)}, nil
 	case len(body) == 0:
-		return &provider.Answer{Err: emptyAnswer(new(dialect.Reports))}, nil
+		return &provider.Answer{Err: emptyAnswer(new(normalize.Reports))}, nil
 	case translated(c):
-		return shape.Answer(c, func(w *shape.Writer) error { return calls{}.read(&provider.Event{Data: body}, w) })
+		return translate.Answer(c, func(w *translate.Writer) error { return calls{}.read(&provider.Event{Data: body}, w) })
 	}
 	var fault, content []byte
-	r := dialect.Reports{Endpoint: c.Endpoint}
+	r := normalize.Reports{Endpoint: c.Endpoint}
 	err := provider.EachMember(body, func(key []byte, start, end int) bool {
 		r.Add(key, body[start:end])
 		switch string(key) {
@@ -76,7 +76,7 @@ func (*Adapter) Answer(_ context.Context, c *provider.Call, reply *provider.Repl
 		return true
 	})
 	if err != nil {
-		return &provider.Answer{Err: dialect.Invalid()}, nil
+		return &provider.Answer{Err: normalize.Invalid()}, nil
 	}
 	if r.Sum().Total() == 0 {
 		r.AddChoices(content)
@@ -91,7 +91,7 @@ func (*Adapter) Answer(_ context.Context, c *provider.Call, reply *provider.Repl
 	switch {
 	case c.ID != "": // the error is that of a stored response
 	case !isBlank(fault):
-		a.Err = dialect.Uncharged(dialect.FailureIn(fault), int64(len(content)), &r)
+		a.Err = normalize.Uncharged(normalize.FailureIn(fault), int64(len(content)), &r)
 	case isBlank(content) && (c.Endpoint == bulkhead.ChatCompletions || c.Endpoint == bulkhead.Completions):
 		a.Err = emptyAnswer(&r)
 	}
@@ -100,11 +100,11 @@ func (*Adapter) Answer(_ context.Context, c *provider.Call, reply *provider.Repl
 
 // emptyAnswer is the failure of a provider that answers with status 200 and without a
 // choice; nil if it reports output all the same, which another one would charge again.
-func emptyAnswer(r *dialect.Reports) *provider.Failure {
+func emptyAnswer(r *normalize.Reports) *provider.Failure {
 	if r.Sum().OutputTokens() > 0 {
 		return nil
 	}
-	f := dialect.Uncharged(dialect.Invalid(), 0, r)
+	f := normalize.Uncharged(normalize.Invalid(), 0, r)
 	f.Message = "The provider's answer is empty."
 	return f
 }
@@ -112,13 +112,13 @@ func emptyAnswer(r *dialect.Reports) *provider.Failure {
 // Stream implements provider.Adapter.
 func (*Adapter) Stream(ctx context.Context, c *provider.Call) (provider.Stream, error) {
 	if translated(c) {
-		return shape.Stream(ctx, c, calls{}.read), nil
+		return translate.Stream(ctx, c, calls{}.read), nil
 	}
 	switch c.Endpoint {
 	case bulkhead.ChatCompletions, bulkhead.Completions:
 		return newChunks(c), nil
 	case bulkhead.Responses:
-		return dialect.NewRelay(c), nil
+		return normalize.NewRelay(c), nil
 	}
 	return nil, fmt.Errorf("endpoint %s has no streams", c.Endpoint)
 }

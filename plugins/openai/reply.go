@@ -5,13 +5,13 @@ import (
 	"cmp"
 	"slices"
 
-	"github.com/bulkhead-ai/bulkhead/plugins/dialect"
+	"github.com/bulkhead-ai/bulkhead/plugins/normalize"
 	"github.com/bulkhead-ai/bulkhead/plugins/provider"
-	"github.com/bulkhead-ai/bulkhead/plugins/shape"
+	"github.com/bulkhead-ai/bulkhead/plugins/translate"
 )
 
 // finishes is a read-only table of why a model stopped. Any other reason means that it was done.
-var finishes = map[string]shape.Finish{"length": shape.Length, "tool_calls": shape.ToolCalls, "content_filter": shape.Filtered}
+var finishes = map[string]translate.Finish{"length": translate.Length, "tool_calls": translate.ToolCalls, "content_filter": translate.Filtered}
 
 // calls has the ids of the calls of tools that have begun, by index. Calls side by side have
 // an index each, or an id each: some servers leave one of them out.
@@ -29,7 +29,7 @@ func members(object []byte, names ...string) (values [5][]byte, err error) {
 }
 
 // read tells w what a chat completion says, or an event of its stream.
-func (r calls) read(e *provider.Event, w *shape.Writer) error {
+func (r calls) read(e *provider.Event, w *translate.Writer) error {
 	if e.IsDone() {
 		w.Done()
 		return nil
@@ -53,13 +53,13 @@ func (r calls) read(e *provider.Event, w *shape.Writer) error {
 		return err == nil
 	})
 	if err == nil && (!isBlank(fault) || string(e.Name) == "error") {
-		return &shape.Failed{Failure: dialect.FailureIn(fault)}
+		return &translate.Failed{Failure: normalize.FailureIn(fault)}
 	}
 	return err
 }
 
 // tell takes a message, or a piece of one. Servers have two names for thinking; some use both.
-func (r calls) tell(message []byte, w *shape.Writer) {
+func (r calls) tell(message []byte, w *translate.Writer) {
 	m, _ := members(message, "reasoning_content", "reasoning", "content", "refusal", "tool_calls") // nil says nothing
 	if isBlank(m[0]) {
 		m[0] = m[1]
@@ -89,7 +89,7 @@ func (r calls) tell(message []byte, w *shape.Writer) {
 
 // say passes a text on, or a list of texts and thinking: Mistral. Lists lie up to depth deep inside
 // each other.
-func say(raw []byte, text func(string), w *shape.Writer, depth int) {
+func say(raw []byte, text func(string), w *translate.Writer, depth int) {
 	if s, ok := provider.String(raw); ok {
 		text(s)
 	}

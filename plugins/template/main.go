@@ -7,10 +7,10 @@ import (
 	"encoding/json"
 
 	"github.com/bulkhead-ai/bulkhead"
-	"github.com/bulkhead-ai/bulkhead/plugins/dialect"
+	"github.com/bulkhead-ai/bulkhead/plugins/normalize"
 	"github.com/bulkhead-ai/bulkhead/plugins/provider"
 	"github.com/bulkhead-ai/bulkhead/plugins/sdk"
-	"github.com/bulkhead-ai/bulkhead/plugins/shape"
+	"github.com/bulkhead-ai/bulkhead/plugins/translate"
 )
 
 func main() { sdk.Serve(adapter{}) }
@@ -27,22 +27,22 @@ func (adapter) Info() provider.Info {
 // Request writes a client's request in the provider's words. What the provider cannot do is
 // refused by the name of the client's field.
 func (adapter) Request(_ context.Context, c *provider.Call) (*provider.Request, error) {
-	return shape.Request(c, "/generate", func(t *shape.Turn) (shape.Object, error) {
-		var lines []shape.Object
-		for _, m := range append([]shape.Message{{Role: shape.System, Parts: t.System}}, t.Messages...) {
+	return translate.Request(c, "/generate", func(t *translate.Turn) (translate.Object, error) {
+		var lines []translate.Object
+		for _, m := range append([]translate.Message{{Role: translate.System, Parts: t.System}}, t.Messages...) {
 			for _, p := range m.Parts {
-				if p.Kind != shape.Text {
-					return nil, shape.Refuse(p.Field)
+				if p.Kind != translate.Text {
+					return nil, translate.Refuse(p.Field)
 				}
-				lines = append(lines, shape.Object{"from": [...]string{"user", "model", "system"}[m.Role], "text": p.Text})
+				lines = append(lines, translate.Object{"from": [...]string{"user", "model", "system"}[m.Role], "text": p.Text})
 			}
 		}
 		for field, asked := range map[string]bool{"tools": t.Tools != nil, "response_format": t.Format != nil, "reasoning": t.Reasoning != nil} {
 			if asked {
-				return nil, shape.Refuse(field)
+				return nil, translate.Refuse(field)
 			}
 		}
-		return shape.Object{"model": c.Model, "lines": lines, "most": t.MaxOutput, "stop": t.Stop, "stream": t.Stream,
+		return translate.Object{"model": c.Model, "lines": lines, "most": t.MaxOutput, "stop": t.Stop, "stream": t.Stream,
 			"temperature": t.Temperature, "top_p": t.TopP, "top_k": t.TopK}.Set(), nil
 	})
 }
@@ -50,17 +50,17 @@ func (adapter) Request(_ context.Context, c *provider.Call) (*provider.Request, 
 // Answer writes the provider's answer in the client's API.
 func (adapter) Answer(_ context.Context, c *provider.Call, r *provider.Reply) (*provider.Answer, error) {
 	if r.Status != 200 {
-		return &provider.Answer{Err: dialect.Failure(r.Status, r.Body, c.Body)}, nil
+		return &provider.Answer{Err: normalize.Failure(r.Status, r.Body, c.Body)}, nil
 	}
-	return shape.Answer(c, func(w *shape.Writer) error { return read(r.Body, w) })
+	return translate.Answer(c, func(w *translate.Writer) error { return read(r.Body, w) })
 }
 
 // Stream does so with an answer in events.
 func (adapter) Stream(ctx context.Context, c *provider.Call) (provider.Stream, error) {
-	return shape.Stream(ctx, c, func(e *provider.Event, w *shape.Writer) error { return read(e.Data, w) }), nil
+	return translate.Stream(ctx, c, func(e *provider.Event, w *translate.Writer) error { return read(e.Data, w) }), nil
 }
 
-func read(answer []byte, w *shape.Writer) error {
+func read(answer []byte, w *translate.Writer) error {
 	var a struct {
 		Text  string
 		End   string // "", "done" or "full"
@@ -69,7 +69,7 @@ func read(answer []byte, w *shape.Writer) error {
 	err := json.Unmarshal(answer, &a)
 	w.Text(a.Text)
 	w.Report("usage", a.Usage)
-	if why, ok := map[string]shape.Finish{"done": shape.Stopped, "full": shape.Length}[a.End]; ok {
+	if why, ok := map[string]translate.Finish{"done": translate.Stopped, "full": translate.Length}[a.End]; ok {
 		w.Finish(why, "")
 	}
 	return err

@@ -4,7 +4,7 @@
 //
 // It guarantees that what README and DESIGN promise a user is watched from the
 // outside, over the wire and through the command line; stories read no internal
-// package. It does not look at speed (scripts/campaign does) nor at the rules inside
+// package. It does not look at speed (scripts/systemtest does) nor at the rules inside
 // one package, which have tests of their own.
 //
 // The programs are built once per run, or taken from the folder in BULKHEAD_BIN.

@@ -22,12 +22,12 @@ var idps = Programs(cmp.Or(os.Getenv("BULKHEAD_BIN"), filepath.Join("..", "..", 
 
 // sources are the programs and where they are built from.
 var sources = map[string]string{
-	"bulkhead":                 "./supervisor",
-	"bulkhead-worker":          "./worker",
+	"bulkhead":                 "./supervisor/bulkhead",
+	"bulkhead-worker":          "./worker/bulkhead-worker",
 	"bulkhead-provider-openai": "./plugins/openai/bulkhead-provider-openai",
 	"bulkhead-provider-echo":   "./plugins/echo/bulkhead-provider-echo",
-	"escape":                   "./worker/internal/lockdown/testdata/escape",
-	"modelserver":              "./supervisor/internal/run/models/testdata/server",
+	"escape":                   "./worker/internal/sandbox/testdata/escape",
+	"modelserver":              "./supervisor/internal/workload/models/testdata/server",
 	"toygguf":                  "./scripts/toygguf",
 }
 

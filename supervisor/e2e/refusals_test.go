@@ -17,7 +17,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/bulkhead-ai/bulkhead/scripts/testbed"
-	"github.com/bulkhead-ai/bulkhead/supervisor/internal/run/spawn"
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/workload/spawn"
 	"github.com/bulkhead-ai/bulkhead/worker/control"
 )
 

@@ -33,7 +33,7 @@ func nextBuild(t testing.TB) string {
 	write(t, filepath.Join(dir, "overlay.json"), string(overlay))
 	// Beside the worker and the plugins, which are the same.
 	to := program("bulkhead-next")
-	check(t, testbed.Build(root, to, "./supervisor", "-overlay", filepath.Join(dir, "overlay.json")))
+	check(t, testbed.Build(root, to, "./supervisor/bulkhead", "-overlay", filepath.Join(dir, "overlay.json")))
 	return to
 }
 

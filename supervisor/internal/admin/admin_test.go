@@ -16,7 +16,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead/configs/manifest"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/admintest"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/wire"
-	"github.com/bulkhead-ai/bulkhead/supervisor/internal/keys/seal"
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/secrets/seal"
 	"go.uber.org/zap"
 	"go.uber.org/zap/zaptest/observer"
 )

@@ -11,8 +11,8 @@ import (
 	"github.com/bulkhead-ai/bulkhead/cluster/command"
 	"github.com/bulkhead-ai/bulkhead/configs/manifest"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/wire"
-	"github.com/bulkhead-ai/bulkhead/supervisor/internal/money/watch"
-	"github.com/bulkhead-ai/bulkhead/supervisor/internal/people/access"
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/billing/alerting"
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/iam/access"
 )
 
 // Watch reports on a tenant's last day, and tests where alerts go; see package watch.
@@ -56,7 +56,7 @@ func (a *API) listAlerts(ctx context.Context, in *tenantsInput) (*reply[[]wire.A
 		if x.Rule == command.Digest || !a.rules["list-alerts"].Admits(principalOf(ctx), x.Tenant, "", "") {
 			continue
 		}
-		row := wire.Alert{Tenant: x.Tenant, ID: x.ID, Rule: x.Rule, Subject: x.Subject, Text: x.Text, At: timeOf(x.At), EndsAt: timeOf(x.Ends), Limits: x.Limits, Unsent: watch.Unsent(view, &x)}
+		row := wire.Alert{Tenant: x.Tenant, ID: x.ID, Rule: x.Rule, Subject: x.Subject, Text: x.Text, At: timeOf(x.At), EndsAt: timeOf(x.Ends), Limits: x.Limits, Unsent: alerting.Unsent(view, &x)}
 		if x.Seen != nil {
 			row.SeenBy, row.SeenReason = x.Seen.By, x.Seen.Reason
 		}

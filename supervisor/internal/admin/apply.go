@@ -18,8 +18,8 @@ import (
 	"github.com/bulkhead-ai/bulkhead/configs/manifest"
 	"github.com/bulkhead-ai/bulkhead/configs/providers"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/wire"
-	"github.com/bulkhead-ai/bulkhead/supervisor/internal/money/watch"
-	"github.com/bulkhead-ai/bulkhead/supervisor/internal/people/access"
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/billing/alerting"
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/iam/access"
 )
 
 // applyInput is the input of apply. aboutApply stores the plan in it, so that the
@@ -64,7 +64,7 @@ func (a *API) aboutApply(ctx context.Context, in *applyInput) (subject, error) {
 	in.refused = append(in.refused, checkVersions(a.cfg.Cluster.State().View(), in.desired)...)
 	in.refused = append(in.refused, checkEndpoints(in.desired)...)
 	in.refused = append(in.refused, providers.Check(in.desired)...)
-	in.refused = append(in.refused, watch.Check(in.desired)...)
+	in.refused = append(in.refused, alerting.Check(in.desired)...)
 	in.plan = manifest.Diff(within(principalOf(ctx), current, refs, m.tenants), in.desired, in.Body.Prune)
 	if err := errors.Join(mayReach(ctx, current, in.desired), mayRun(ctx, current, in.desired)); err != nil {
 		return m, err

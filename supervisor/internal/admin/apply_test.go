@@ -12,7 +12,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead/configs/manifest"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/admintest"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/wire"
-	"github.com/bulkhead-ai/bulkhead/supervisor/internal/people/access"
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/iam/access"
 )
 
 // TestPruneStaysInside: an owner's file replaces what the owner may write in the

@@ -16,7 +16,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead/cluster/audit"
 	"github.com/bulkhead-ai/bulkhead/configs/documents"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/wire"
-	"github.com/bulkhead-ai/bulkhead/supervisor/internal/people/trail"
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/iam/auditlog"
 	"github.com/danielgtaylor/huma/v2"
 	"go.uber.org/zap"
 )
@@ -24,8 +24,8 @@ import (
 // Audit is this node's copy of the audit trail; see trail.Store. Methods may be called
 // concurrently.
 type Audit interface {
-	Search(ctx context.Context, q trail.Query, fn func(line []byte) error) error
-	Verify(ctx context.Context, log string, fn func(trail.LogReport) error) error
+	Search(ctx context.Context, q auditlog.Query, fn func(line []byte) error) error
+	Verify(ctx context.Context, log string, fn func(auditlog.LogReport) error) error
 	Export(ctx context.Context, log string, w io.Writer) error
 	// Key returns the public key that verifies checkpoints and exports.
 	Key() string
@@ -55,7 +55,7 @@ type auditInput struct {
 // knownAction returns an error if no event can have the action: an empty list would look as if
 // nobody had done it.
 func (a *API) knownAction(action string) error {
-	known := slices.AppendSeq(trail.Actions(), maps.Keys(a.rules))
+	known := slices.AppendSeq(auditlog.Actions(), maps.Keys(a.rules))
 	if slices.Contains(known, action) {
 		return nil
 	}
@@ -80,7 +80,7 @@ func (a *API) auditRoutes() {
 	}, a.searchAudit)
 
 	verify := operation("verify-audit", http.MethodGet, "/audit/verify", "Hold this node's copy of the audit trail against its chain, tree and signed checkpoints; all logs by default")
-	verify.Responses = a.lines("one log a line, then a line with end and ok", reflect.TypeFor[trail.LogReport](), "AuditLogReport")
+	verify.Responses = a.lines("one log a line, then a line with end and ok", reflect.TypeFor[auditlog.LogReport](), "AuditLogReport")
 	guarded(a, verify, func(_ context.Context, in *auditPlaceInput) (subject, error) { return a.ofLog(in.AuditPlace, "") }, a.verifyAudit)
 
 	export := operation("export-audit", http.MethodGet, "/audit/export", "A whole log with its signed checkpoints, to be verified without a node; the platform's by default")
@@ -112,7 +112,7 @@ func errNoAudit() error { return huma.Error501NotImplemented("this node keeps no
 
 // name returns the name of the selected log, or otherwise if none is selected.
 func (p *auditPlace) name(otherwise string) (string, error) {
-	switch log, ok := trail.LogName(p.Tenant); {
+	switch log, ok := auditlog.LogName(p.Tenant); {
 	case p.Log != "" && p.Tenant != "":
 		return "", invalid("log", "and tenant are one too many")
 	case p.Log != "":
@@ -138,7 +138,7 @@ func (a *API) ofLog(p auditPlace, otherwise string) (subject, error) {
 	case log == audit.Platform:
 		return subject{object: "log " + log}, nil
 	}
-	tenant, ok := trail.TenantOf(log)
+	tenant, ok := auditlog.TenantOf(log)
 	if !ok {
 		return subject{}, invalid("log", "is neither platform nor tenant/NAME")
 	}
@@ -157,7 +157,7 @@ func (a *API) searchAudit(_ context.Context, in *auditInput) (*huma.StreamRespon
 	if err != nil {
 		return nil, err
 	}
-	q := trail.Query{
+	q := auditlog.Query{
 		Log: log, After: in.After, Before: in.Before, From: in.From, To: in.To, Action: in.Action, Actor: in.Actor, Object: in.Object,
 		Result: audit.Result(in.Result), Request: in.Request, Changes: in.Changes, Limit: in.Limit,
 	}
@@ -180,7 +180,7 @@ func (a *API) verifyAudit(_ context.Context, in *auditPlaceInput) (*huma.StreamR
 	return a.streamLines("verify the audit trail", func(ctx context.Context, out *bufio.Writer, flush func() error) error {
 		enc := json.NewEncoder(out)
 		end := wire.AuditEnd{End: true, OK: true}
-		err := a.cfg.Audit.Verify(ctx, log, func(r trail.LogReport) error {
+		err := a.cfg.Audit.Verify(ctx, log, func(r auditlog.LogReport) error {
 			end.OK, end.Logs = end.OK && r.OK, end.Logs+1
 			if err := enc.Encode(r); err != nil {
 				return fmt.Errorf("write report: %w", err)

@@ -11,7 +11,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead/cluster/audit"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/admintest"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/wire"
-	"github.com/bulkhead-ai/bulkhead/supervisor/internal/people/trail"
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/iam/auditlog"
 	"golang.org/x/mod/sumdb/note"
 )
 
@@ -66,7 +66,7 @@ func TestAuditRoutes(t *testing.T) {
 	if status, body = askAudit(t, f, "/audit/export?log=platform"); status != http.StatusOK {
 		t.Fatalf("%d: %s", status, body)
 	}
-	if r, err := trail.VerifyBundle(bytes.NewReader(body), v); err != nil || r.Log != audit.Platform || r.Records < 4 {
+	if r, err := auditlog.VerifyBundle(bytes.NewReader(body), v); err != nil || r.Log != audit.Platform || r.Records < 4 {
 		t.Fatal(r, err)
 	}
 	if status, body = askAudit(t, f, "/audit/key"); status != http.StatusOK || !strings.Contains(string(body), strings.Split(key, "+")[1]) {

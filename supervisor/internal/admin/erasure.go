@@ -14,8 +14,8 @@ import (
 	"github.com/bulkhead-ai/bulkhead/cluster/state"
 	"github.com/bulkhead-ai/bulkhead/configs/manifest"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/wire"
-	"github.com/bulkhead-ai/bulkhead/supervisor/internal/keys/erasure"
-	"github.com/bulkhead-ai/bulkhead/supervisor/internal/people/access"
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/iam/access"
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/secrets/erasure"
 )
 
 // Erasures exports tenants and verifies certificates of destruction. Methods may be

@@ -12,7 +12,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead"
 	"github.com/bulkhead-ai/bulkhead/cluster/command"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/wire"
-	"github.com/bulkhead-ai/bulkhead/supervisor/internal/keys/erasure"
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/secrets/erasure"
 	"github.com/danielgtaylor/huma/v2"
 	"go.uber.org/zap"
 )

@@ -13,7 +13,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead/cluster/command"
 	"github.com/bulkhead-ai/bulkhead/configs/manifest"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/wire"
-	"github.com/bulkhead-ai/bulkhead/supervisor/internal/keys/apikey"
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/secrets/apikey"
 	"go.uber.org/zap"
 )
 

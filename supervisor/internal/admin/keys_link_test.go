@@ -15,7 +15,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead/cluster/audit"
 	"github.com/bulkhead-ai/bulkhead/cluster/command"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/wire"
-	"github.com/bulkhead-ai/bulkhead/supervisor/internal/people/access"
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/iam/access"
 )
 
 // TestLink follows a key from its creator to its one reader, and looks for the

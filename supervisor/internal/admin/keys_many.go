@@ -12,7 +12,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead/cluster/command"
 	"github.com/bulkhead-ai/bulkhead/configs/manifest"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/wire"
-	"github.com/bulkhead-ai/bulkhead/supervisor/internal/people/access"
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/iam/access"
 )
 
 // aboutKeys returns an about function for a list of keys; see aboutList.

@@ -7,7 +7,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead/cluster/command"
 	"github.com/bulkhead-ai/bulkhead/cluster/state"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/wire"
-	"github.com/bulkhead-ai/bulkhead/supervisor/internal/money/ledger"
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/billing/ledger"
 )
 
 // keyOf returns the public properties of a key.

@@ -10,7 +10,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead/cluster/command"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/admintest"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/wire"
-	"github.com/bulkhead-ai/bulkhead/supervisor/internal/keys/apikey"
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/secrets/apikey"
 )
 
 func TestKeys(t *testing.T) {

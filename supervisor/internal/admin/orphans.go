@@ -14,8 +14,8 @@ import (
 	"github.com/bulkhead-ai/bulkhead/cluster/state"
 	"github.com/bulkhead-ai/bulkhead/configs/manifest"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/wire"
-	"github.com/bulkhead-ai/bulkhead/supervisor/internal/money/ledger"
-	"github.com/bulkhead-ai/bulkhead/supervisor/internal/people/access"
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/billing/ledger"
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/iam/access"
 )
 
 // Reasons for which something is reported as an orphan.

@@ -10,7 +10,7 @@ import (
 
 	"github.com/bulkhead-ai/bulkhead"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/wire"
-	"github.com/bulkhead-ai/bulkhead/supervisor/internal/money/ledger"
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/billing/ledger"
 	"github.com/bulkhead-ai/bulkhead/worker/receipt"
 	"github.com/danielgtaylor/huma/v2"
 )

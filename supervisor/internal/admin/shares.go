@@ -8,7 +8,7 @@ import (
 
 	"filippo.io/age"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/wire"
-	"github.com/bulkhead-ai/bulkhead/supervisor/internal/keys/shares"
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/secrets/shares"
 	"github.com/danielgtaylor/huma/v2"
 	"go.uber.org/zap"
 )

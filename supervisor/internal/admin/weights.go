@@ -7,7 +7,7 @@ import (
 
 	"github.com/bulkhead-ai/bulkhead"
 	"github.com/bulkhead-ai/bulkhead/configs/manifest"
-	"github.com/bulkhead-ai/bulkhead/supervisor/internal/run/weights"
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/workload/weights"
 	"github.com/danielgtaylor/huma/v2"
 )
 

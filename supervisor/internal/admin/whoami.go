@@ -7,7 +7,7 @@ import (
 	"strings"
 
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/wire"
-	"github.com/bulkhead-ai/bulkhead/supervisor/internal/people/access"
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/iam/access"
 	"github.com/danielgtaylor/huma/v2"
 )
 

@@ -14,7 +14,7 @@ import (
 
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/client"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/wire"
-	"github.com/bulkhead-ai/bulkhead/supervisor/internal/people/trail"
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/iam/auditlog"
 	"github.com/bulkhead-ai/bulkhead/worker/durable"
 	"github.com/spf13/cobra"
 	"golang.org/x/mod/sumdb/note"
@@ -47,7 +47,7 @@ func (a *app) auditVerifyCommand() *cobra.Command {
 
 // verifyAudit fails unless every log holds.
 func (a *app) verifyAudit(ctx context.Context, tenant string) error {
-	var reports []trail.LogReport
+	var reports []auditlog.LogReport
 	var end wire.AuditEnd
 	take := func(r io.Reader) error {
 		reports, end = nil, wire.AuditEnd{}
@@ -62,7 +62,7 @@ func (a *app) verifyAudit(ctx context.Context, tenant string) error {
 				end = line
 				continue
 			}
-			var report trail.LogReport
+			var report auditlog.LogReport
 			if err := json.Unmarshal(in.Bytes(), &report); err != nil {
 				return fmt.Errorf("read report: %w", err)
 			}
@@ -83,7 +83,7 @@ func (a *app) verifyAudit(ctx context.Context, tenant string) error {
 }
 
 // verdict is an error unless all of it holds, whatever the node concluded.
-func verdict(reports []trail.LogReport, ok bool) error {
+func verdict(reports []auditlog.LogReport, ok bool) error {
 	var lines []string
 	for _, r := range reports {
 		ok = ok && r.OK
@@ -97,7 +97,7 @@ func verdict(reports []trail.LogReport, ok bool) error {
 	return errors.New(strings.Join(append([]string{"the audit trail does not hold"}, lines...), "\n  "))
 }
 
-func verifyTable(reports []trail.LogReport) table {
+func verifyTable(reports []auditlog.LogReport) table {
 	t := table{columns: []string{"log", "ok", "records", "signed", "checkpoints", "first_damaged", "why"}}
 	for _, r := range reports {
 		first, why := "", ""
@@ -120,7 +120,7 @@ func (a *app) verifyExport(path, key string) error {
 		return fmt.Errorf("open export: %w", err)
 	}
 	defer f.Close()
-	report, err := trail.VerifyBundle(f, verifier)
+	report, err := auditlog.VerifyBundle(f, verifier)
 	if err != nil {
 		return fmt.Errorf("%s does not hold: %w", path, err)
 	}
@@ -143,7 +143,7 @@ func readVerifier(key string) (note.Verifier, error) {
 	return v, nil
 }
 
-func bundleTable(r trail.BundleReport) table {
+func bundleTable(r auditlog.BundleReport) table {
 	t := table{columns: []string{"log", "records", "checkpoints", "first", "last", "signed_as"}}
 	t.add(r.Log, strconv.FormatUint(r.Records, 10), strconv.Itoa(r.Checkpoints), r.First.Format("2006-01-02T15:04:05.000Z"), r.Last.Format("2006-01-02T15:04:05.000Z"), r.Origin)
 	return t
@@ -220,7 +220,7 @@ func (a *app) exportAudit(ctx context.Context, cl *client.Client, r client.Call,
 	if err := rewind(f.File); err != nil {
 		return fmt.Errorf("write export: %w", err)
 	}
-	report, err := trail.VerifyBundle(f, key)
+	report, err := auditlog.VerifyBundle(f, key)
 	if err != nil {
 		return fmt.Errorf("the export does not hold: %w", err)
 	}
@@ -234,7 +234,7 @@ func (a *app) auditCoverageCommand() *cobra.Command {
 	return &cobra.Command{
 		Use: "coverage", Short: "Print which events meet which items of PCI DSS, ISO 27001 and NIST 800-53, and the tests that show it", Args: noArgs,
 		RunE: func(*cobra.Command, []string) error {
-			rows := trail.Coverage()
+			rows := auditlog.Coverage()
 			t := table{columns: []string{"standard", "item", "asks_for", "met_by", "events", "tests"}}
 			for _, r := range rows {
 				t.add(r.Standard, r.Item, r.Asks, r.Met, strings.Join(r.Actions, " "), strings.Join(r.Tests, " "))

@@ -10,7 +10,7 @@ import (
 	"strings"
 
 	"github.com/bulkhead-ai/bulkhead"
-	"github.com/bulkhead-ai/bulkhead/supervisor/internal/money/ledger"
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/billing/ledger"
 	"github.com/spf13/cobra"
 )
 

@@ -21,7 +21,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead/configs/manifest"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/admintest"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/cli"
-	"github.com/bulkhead-ai/bulkhead/supervisor/internal/keys/seal"
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/secrets/seal"
 	"github.com/bulkhead-ai/bulkhead/worker/receipt"
 )
 

@@ -7,7 +7,7 @@ import (
 
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/client"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/wire"
-	"github.com/bulkhead-ai/bulkhead/supervisor/internal/people/signin"
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/iam/signin"
 )
 
 // client reads addresses and token from the flags and the environment.

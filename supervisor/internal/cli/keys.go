@@ -12,7 +12,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead/configs/manifest"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/client"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/wire"
-	"github.com/bulkhead-ai/bulkhead/supervisor/internal/keys/apikey"
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/secrets/apikey"
 	"github.com/spf13/cobra"
 )
 

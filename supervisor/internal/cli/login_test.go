@@ -11,7 +11,7 @@ import (
 
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/admintest"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/cli"
-	"github.com/bulkhead-ai/bulkhead/supervisor/internal/people/signin"
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/iam/signin"
 )
 
 // TestFourCommandsRenewOnce: the issuer takes each refresh token once and ends the sign-in

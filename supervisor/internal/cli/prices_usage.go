@@ -10,8 +10,8 @@ import (
 
 	"github.com/bulkhead-ai/bulkhead"
 	"github.com/bulkhead-ai/bulkhead/configs/manifest"
-	"github.com/bulkhead-ai/bulkhead/supervisor/internal/money/ledger"
-	"github.com/bulkhead-ai/bulkhead/supervisor/internal/money/markup"
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/billing/ledger"
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/billing/markup"
 	"github.com/bulkhead-ai/bulkhead/worker/control"
 	"github.com/spf13/cobra"
 )

@@ -9,7 +9,7 @@ import (
 
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/client"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/wire"
-	"github.com/bulkhead-ai/bulkhead/supervisor/internal/money/proof"
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/billing/proof"
 	"github.com/spf13/cobra"
 )
 

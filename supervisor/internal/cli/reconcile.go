@@ -16,7 +16,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead/configs/manifest"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/client"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/wire"
-	"github.com/bulkhead-ai/bulkhead/supervisor/internal/money/invoice"
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/billing/invoice"
 	"github.com/spf13/cobra"
 )
 

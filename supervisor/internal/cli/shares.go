@@ -15,7 +15,7 @@ import (
 	"filippo.io/age"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/client"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/wire"
-	"github.com/bulkhead-ai/bulkhead/supervisor/internal/keys/shares"
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/secrets/shares"
 	"github.com/bulkhead-ai/bulkhead/worker/durable"
 	"github.com/spf13/cobra"
 )

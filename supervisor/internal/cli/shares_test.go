@@ -14,8 +14,8 @@ import (
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/admintest"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/cli"
-	"github.com/bulkhead-ai/bulkhead/supervisor/internal/keys/seal"
-	"github.com/bulkhead-ai/bulkhead/supervisor/internal/keys/shares"
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/secrets/seal"
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/secrets/shares"
 )
 
 // watched is the fixture's state for the key shares, which need no news of it.

@@ -12,7 +12,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead/cluster/command"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/client"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/wire"
-	"github.com/bulkhead-ai/bulkhead/supervisor/internal/money/archive"
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/billing/archive"
 	"github.com/spf13/cobra"
 	"golang.org/x/mod/sumdb/note"
 )

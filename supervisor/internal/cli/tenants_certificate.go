@@ -9,7 +9,7 @@ import (
 
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/client"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/wire"
-	"github.com/bulkhead-ai/bulkhead/supervisor/internal/keys/erasure"
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/secrets/erasure"
 	"github.com/spf13/cobra"
 )
 

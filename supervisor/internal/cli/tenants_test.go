@@ -17,9 +17,9 @@ import (
 	"github.com/bulkhead-ai/bulkhead/cluster/command"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/admintest"
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/billing/ledger"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/cli"
-	"github.com/bulkhead-ai/bulkhead/supervisor/internal/keys/erasure"
-	"github.com/bulkhead-ai/bulkhead/supervisor/internal/money/ledger"
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/secrets/erasure"
 	"golang.org/x/mod/sumdb/note"
 )
 

@@ -12,8 +12,8 @@ import (
 
 	"github.com/bulkhead-ai/bulkhead"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/client"
-	"github.com/bulkhead-ai/bulkhead/supervisor/internal/money/archive"
-	"github.com/bulkhead-ai/bulkhead/supervisor/internal/money/ledger"
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/billing/archive"
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/billing/ledger"
 	"github.com/spf13/cobra"
 )
 

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/bulkhead-ai/bulkhead/supervisor/internal/money/ledger"
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/billing/ledger"
 	"github.com/spf13/cobra"
 )
 

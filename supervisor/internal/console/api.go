@@ -18,7 +18,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead/configs/manifest"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/client"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/wire"
-	"github.com/bulkhead-ai/bulkhead/supervisor/internal/money/archive"
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/billing/archive"
 	"go.uber.org/zap"
 	"golang.org/x/mod/sumdb/note"
 )

@@ -18,7 +18,7 @@ import (
 	"time"
 
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/client"
-	"github.com/bulkhead-ai/bulkhead/supervisor/internal/people/signin"
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/iam/signin"
 	"go.uber.org/zap"
 )
 

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/wire"
-	"github.com/bulkhead-ai/bulkhead/supervisor/internal/people/signin"
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/iam/signin"
 )
 
 // Lifetimes and bounds of links and sessions.

@@ -15,7 +15,7 @@ import (
 	"time"
 
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/wire"
-	"github.com/bulkhead-ai/bulkhead/supervisor/internal/people/signin"
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/iam/signin"
 )
 
 func TestCrossSiteForms(t *testing.T) {

@@ -12,7 +12,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/bulkhead-ai/bulkhead/supervisor/internal/people/signin"
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/iam/signin"
 	"go.uber.org/zap"
 )
 

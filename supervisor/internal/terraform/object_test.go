@@ -15,7 +15,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead/cluster/command"
 	"github.com/bulkhead-ai/bulkhead/configs/manifest"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/admintest"
-	"github.com/bulkhead-ai/bulkhead/supervisor/internal/keys/seal"
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/secrets/seal"
 	"github.com/hashicorp/terraform-plugin-go/tftypes"
 )
 

@@ -15,7 +15,7 @@ import (
 
 	"github.com/bulkhead-ai/bulkhead"
 	"github.com/bulkhead-ai/bulkhead/plugins/provider"
-	"github.com/bulkhead-ai/bulkhead/worker/internal/books"
+	"github.com/bulkhead-ai/bulkhead/worker/internal/accounting"
 
 	"go.uber.org/zap"
 )
@@ -25,7 +25,7 @@ import (
 // the next attempt needs a reservation of its own.
 type attempts struct {
 	*request
-	entry   *books.Entry
+	entry   *accounting.Entry
 	targets []target
 	at      int              // index of the current target
 	number  int              // of the current attempt, from 1
@@ -78,9 +78,9 @@ func (a *attempts) run() {
 			a.fail(t, f)
 			return
 		}
-		ended := a.result(t, books.Result{Outcome: f.outcome, Code: f.err.Code, Status: f.err.Status(), Unknown: f.unknown}, f.usage)
+		ended := a.result(t, accounting.Result{Outcome: f.outcome, Code: f.err.Code, Status: f.err.Status(), Unknown: f.unknown}, f.usage)
 		if err := a.entry.Next(a.ctx, a.plan(a.targets[a.at:]), ended); err != nil {
-			if err != books.ErrUnaffordable {
+			if err != accounting.ErrUnaffordable {
 				f = a.stopped(err)
 			}
 			a.fail(t, f)
@@ -126,7 +126,7 @@ func (a *attempts) survive() {
 	ctx, cancel := background()
 	defer cancel()
 	// If the entry is settled already, this changes nothing.
-	_, _ = a.entry.Settle(ctx, books.Result{Outcome: bulkhead.Failed, Code: bulkhead.CodeInternalError, Status: http.StatusInternalServerError, Unknown: true})
+	_, _ = a.entry.Settle(ctx, accounting.Result{Outcome: bulkhead.Failed, Code: bulkhead.CodeInternalError, Status: http.StatusInternalServerError, Unknown: true})
 	a.broken = true // the client may have received a part of the response
 }
 

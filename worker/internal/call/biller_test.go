@@ -20,7 +20,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead/configs/manifest"
 	"github.com/bulkhead-ai/bulkhead/plugins/anthropic"
 	"github.com/bulkhead-ai/bulkhead/plugins/provider"
-	"github.com/bulkhead-ai/bulkhead/scripts/biller"
+	"github.com/bulkhead-ai/bulkhead/scripts/fakeprovider"
 	"github.com/bulkhead-ai/bulkhead/worker/control"
 	"github.com/bulkhead-ai/bulkhead/worker/receipt"
 )
@@ -28,10 +28,10 @@ import (
 var billed = flag.Int("billed", 3000, "requests of TestBiller")
 
 // billerClasses says in which class the ledger has what is on a provider's meter.
-var billerClasses = [biller.Meters]bulkhead.Class{
-	biller.Fresh: classOf("input"), biller.Cached: classOf("cache_read"), biller.Written: classOf("cache_write"),
-	biller.WrittenHr: classOf("cache_write_hour"), biller.Visible: classOf("output"), biller.Hidden: classOf("reasoning"),
-	biller.Searches: classOf("web_searches"),
+var billerClasses = [fakeprovider.Meters]bulkhead.Class{
+	fakeprovider.Fresh: classOf("input"), fakeprovider.Cached: classOf("cache_read"), fakeprovider.Written: classOf("cache_write"),
+	fakeprovider.WrittenHr: classOf("cache_write_hour"), fakeprovider.Visible: classOf("output"), fakeprovider.Hidden: classOf("reasoning"),
+	fakeprovider.Searches: classOf("web_searches"),
 }
 
 func classOf(name string) bulkhead.Class {
@@ -75,12 +75,12 @@ func TestBiller(t *testing.T) {
 // billed is the shop of TestBiller.
 type billedShop struct {
 	*shop
-	providers map[string]*biller.Provider
+	providers map[string]*fakeprovider.Provider
 	left      sync.Map // requests whose clients hang up
 }
 
 func newBilled(t *testing.T) *billedShop {
-	b := &billedShop{providers: map[string]*biller.Provider{"main": {Name: "main"}, "spare": {Name: "spare"}}}
+	b := &billedShop{providers: map[string]*fakeprovider.Provider{"main": {Name: "main"}, "spare": {Name: "spare"}}}
 	gpt := []string{"gpt-4o-2024-08-06", "gpt-4o-mini-2024-07-18", "o3-mini-2025-01-31"}
 	claude := []string{"claude-sonnet-4-5-20250929", "claude-haiku-4-5-20251001"}
 	b.shop = newShop(t, setup{
@@ -112,7 +112,7 @@ func newBilled(t *testing.T) *billedShop {
 func ratesOf(t *testing.T, model string) (r bulkhead.Rates) {
 	t.Helper()
 	for m, class := range billerClasses {
-		pico := new(big.Rat).Mul(biller.Price(model, biller.Meter(m), 1), big.NewRat(1e12, 1))
+		pico := new(big.Rat).Mul(fakeprovider.Price(model, fakeprovider.Meter(m), 1), big.NewRat(1e12, 1))
 		if !pico.IsInt() {
 			t.Fatalf("a token of %s costs %s pico-dollars", model, pico)
 		}
@@ -209,7 +209,7 @@ func (b *billedShop) compare(receipts []receipt.Receipt) {
 	for name, p := range b.providers {
 		for _, c := range p.Charges() {
 			attempts[string(c.Fault)]++
-			attempts["searches"] += int(c.Tokens[biller.Searches])
+			attempts["searches"] += int(c.Tokens[fakeprovider.Searches])
 			r := byID[c.ID]
 			if r == nil || r.Provider != name || r.UpstreamModel != c.Model && c.Model != "" {
 				b.t.Errorf("%s charges %+v; the receipt is %+v", name, c, r)
@@ -252,7 +252,7 @@ func (b *billedShop) compare(receipts []receipt.Receipt) {
 	if attempts[string(bulkhead.Cancelled)] == 0 || attempts["searches"] == 0 {
 		b.t.Error("no client has left within an answer, or none let the provider search the web")
 	}
-	for _, f := range []biller.Fault{biller.Repeated, biller.Silent, biller.CutOff, biller.Dropped, biller.Unread, biller.Stuck, biller.Limited, biller.Busy, biller.Failing, biller.Rejected} {
+	for _, f := range []fakeprovider.Fault{fakeprovider.Repeated, fakeprovider.Silent, fakeprovider.CutOff, fakeprovider.Dropped, fakeprovider.Unread, fakeprovider.Stuck, fakeprovider.Limited, fakeprovider.Busy, fakeprovider.Failing, fakeprovider.Rejected} {
 		if attempts[string(f)] == 0 {
 			b.t.Errorf("no request met the fault %q: the story proves less than it says", f)
 		}
@@ -261,10 +261,10 @@ func (b *billedShop) compare(receipts []receipt.Receipt) {
 
 // judge compares a charge with its receipt. It reports whether the provider could say what it charged,
 // so that the ledger must have just that.
-func (b *billedShop) judge(c *biller.Charge, r *receipt.Receipt) bool {
+func (b *billedShop) judge(c *fakeprovider.Charge, r *receipt.Receipt) bool {
 	b.t.Helper()
-	said := c.Fault == biller.Works || c.Fault == biller.Repeated || c.Free()
-	never := c.Fault == biller.Silent || c.Fault == biller.Dropped || c.Fault == biller.Stuck
+	said := c.Fault == fakeprovider.Works || c.Fault == fakeprovider.Repeated || c.Free()
+	never := c.Fault == fakeprovider.Silent || c.Fault == fakeprovider.Dropped || c.Fault == fakeprovider.Stuck
 	bad := ""
 	switch {
 	case r.Unknown:
@@ -293,7 +293,7 @@ func (b *billedShop) judge(c *biller.Charge, r *receipt.Receipt) bool {
 func pico(m bulkhead.Money) *big.Rat { return big.NewRat(int64(m), 1) }
 
 // dollars returns the price of a charge in pico-dollars.
-func dollars(c *biller.Charge) *big.Rat {
+func dollars(c *fakeprovider.Charge) *big.Rat {
 	return new(big.Rat).Mul(c.Price(), big.NewRat(1e12, 1))
 }
 

@@ -34,7 +34,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead"
 	"github.com/bulkhead-ai/bulkhead/plugins/provider"
 	"github.com/bulkhead-ai/bulkhead/worker/control"
-	"github.com/bulkhead-ai/bulkhead/worker/internal/books"
+	"github.com/bulkhead-ai/bulkhead/worker/internal/accounting"
 	"github.com/bulkhead-ai/bulkhead/worker/internal/policy"
 	"github.com/bulkhead-ai/bulkhead/worker/internal/upstream"
 	"github.com/bulkhead-ai/bulkhead/worker/receipt"
@@ -54,7 +54,7 @@ type Adapters interface {
 type Config struct {
 	Tenant    bulkhead.TenantID
 	Policy    *control.TenantConfig
-	Books     *books.Books
+	Books     *accounting.Books
 	Adapters  Adapters
 	Upstreams *upstream.Pool
 	Seal      *Seal

@@ -6,7 +6,7 @@ import (
 
 	"github.com/bulkhead-ai/bulkhead/configs/manifest"
 	"github.com/bulkhead-ai/bulkhead/worker/control"
-	"github.com/bulkhead-ai/bulkhead/worker/internal/books"
+	"github.com/bulkhead-ai/bulkhead/worker/internal/accounting"
 )
 
 // TestPlatformCheckSeesWhatTheModelSees: neither a tenant's masking nor the form of a message hides text
@@ -50,7 +50,7 @@ func TestMaskedLogHasNoValue(t *testing.T) {
 	}{
 		"routed":   {saying("about Falcon"), "hello"},
 		"answered": {saying("hi"), "about Falcon"},
-		"escaped":  {saying("hi"), `about\nFalcon, ann.lee\u0040bank.example,\n` + private[0] + strings.Repeat(" a", books.MaxText)},
+		"escaped":  {saying("hi"), `about\nFalcon, ann.lee\u0040bank.example,\n` + private[0] + strings.Repeat(" a", accounting.MaxText)},
 		"model":    {ask{body: strings.Replace(solo, "solo", private[0], 1)}, ""},
 	} {
 		s := newShop(t, setup{main: reply(200, strings.Replace(completion(goodUsage), "hello", c.answer, 1)), policy: func(p *control.TenantConfig) {

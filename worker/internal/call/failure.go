@@ -11,7 +11,7 @@ import (
 
 	"github.com/bulkhead-ai/bulkhead"
 	"github.com/bulkhead-ai/bulkhead/worker/control"
-	"github.com/bulkhead-ai/bulkhead/worker/internal/books"
+	"github.com/bulkhead-ai/bulkhead/worker/internal/accounting"
 	"github.com/bulkhead-ai/bulkhead/worker/internal/lease"
 	"github.com/bulkhead-ai/bulkhead/worker/internal/upstream"
 
@@ -170,7 +170,7 @@ func (a *attempts) fail(t *target, f *failure) {
 	if f.outcome == bulkhead.Cancelled {
 		status = statusClientGone
 	}
-	res := books.Result{Outcome: f.outcome, Code: f.err.Code, Status: status, Reason: reason, Unknown: f.unknown}
+	res := accounting.Result{Outcome: f.outcome, Code: f.err.Code, Status: status, Reason: reason, Unknown: f.unknown}
 	begun, last := a.reply != nil && a.reply.end(), f.err.Body(a.shape, a.head.Request)
 	if begun {
 		last = a.started.Fail(f.err)
@@ -181,12 +181,12 @@ func (a *attempts) fail(t *target, f *failure) {
 	}
 	_, err := a.book(t, res, f.usage)
 	switch {
-	case err == nil || errors.Is(err, books.ErrSettled): // if it was settled as served but not confirmed, f has that error
-	case books.Unrecorded(err).Code == books.ErrUncommitted.Code: // the request failed anyway: the client gets the error of f
+	case err == nil || errors.Is(err, accounting.ErrSettled): // if it was settled as served but not confirmed, f has that error
+	case accounting.Unrecorded(err).Code == accounting.ErrUncommitted.Code: // the request failed anyway: the client gets the error of f
 		a.h.cfg.Log.Warn("receipt is not confirmed yet", zap.String("request_id", string(a.head.Request)), zap.Error(err))
 	default:
 		a.h.cfg.Log.Error("request not settled", zap.String("request_id", string(a.head.Request)), zap.Error(err))
-		f.err = books.ErrUnrecordable.With(err)
+		f.err = accounting.ErrUnrecordable.With(err)
 		last = a.started.Fail(f.err)
 	}
 	switch {

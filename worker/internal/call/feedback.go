@@ -7,7 +7,7 @@ import (
 	"math"
 
 	"github.com/bulkhead-ai/bulkhead"
-	"github.com/bulkhead-ai/bulkhead/worker/internal/books"
+	"github.com/bulkhead-ai/bulkhead/worker/internal/accounting"
 )
 
 // Feedback is the body of POST /v1/feedback, and of its answer.
@@ -27,7 +27,7 @@ func (c *Caller) Feedback(ctx context.Context, r Request) (f Feedback, err error
 		return f, err
 	}
 	if q.head.Retried && r.Length == 0 {
-		return f, books.ErrNotCarriedOut // the gateway did not keep the body
+		return f, accounting.ErrNotCarriedOut // the gateway did not keep the body
 	}
 	if body, err := io.ReadAll(io.LimitReader(r.Body, maxFeedback)); err != nil || json.Unmarshal(body, &f) != nil {
 		return f, bulkhead.E(bulkhead.CodeInvalidValue, `The body must be JSON of at most 4 KiB, such as {"request_id":"req_...","score":1}.`)

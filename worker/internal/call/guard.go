@@ -2,9 +2,9 @@ package call
 
 import (
 	"github.com/bulkhead-ai/bulkhead/configs/manifest"
-	"github.com/bulkhead-ai/bulkhead/plugins/shape"
-	"github.com/bulkhead-ai/bulkhead/worker/internal/books"
-	"github.com/bulkhead-ai/bulkhead/worker/internal/guard"
+	"github.com/bulkhead-ai/bulkhead/plugins/translate"
+	"github.com/bulkhead-ai/bulkhead/worker/internal/accounting"
+	"github.com/bulkhead-ai/bulkhead/worker/internal/pii"
 )
 
 // guard returns the body as it may leave the tenant's walls: with masks in place of personal data,
@@ -15,7 +15,7 @@ func (q *request) guard(body []byte) (_ []byte, err error) {
 		return body, nil
 	}
 	if q.content = q.view.Content(q.key); q.content == manifest.ContentFull {
-		q.asked = string(body[:min(len(body), books.MaxText)])
+		q.asked = string(body[:min(len(body), accounting.MaxText)])
 	}
 	if g := q.view.Guard(q.key); g != nil {
 		q.masks = g.Masks(q.stored != nil)
@@ -28,11 +28,11 @@ func (q *request) guard(body []byte) (_ []byte, err error) {
 	}
 	if q.content == manifest.ContentMasked && q.in.Type == "" {
 		q.asked = q.view.Cleaned(q.key, body)
-		q.asked = q.asked[:min(len(q.asked), books.MaxText)]
+		q.asked = q.asked[:min(len(q.asked), accounting.MaxText)]
 	}
 	if line := q.view.Labels(q.key).Text; line != "" && q.doc.Outputs() > 0 {
 		if q.masks == nil {
-			q.masks = new(guard.Guard).Masks(false)
+			q.masks = new(pii.Guard).Masks(false)
 		}
 		q.masks.Label(line)
 	}
@@ -43,7 +43,7 @@ func (q *request) guard(body []byte) (_ []byte, err error) {
 	if err != nil || text == "" {
 		return body, err
 	}
-	told := shape.Instruct(q.endpoint, body, text)
+	told := translate.Instruct(q.endpoint, body, text)
 	if len(told) > len(body) {
 		q.line.Instructions = versions
 	}
@@ -57,16 +57,16 @@ func (q *request) hear(b []byte, events, restored bool) {
 		return
 	}
 	if events {
-		b = guard.Text(b)
+		b = pii.Text(b)
 	}
-	q.said = append(q.said, b[:min(len(b), books.MaxText+overlap-len(q.said))]...)
+	q.said = append(q.said, b[:min(len(b), accounting.MaxText+overlap-len(q.said))]...)
 }
 
 // overlap is how much more of an answer is collected than is logged, so that a value is not cut before it is masked.
 const overlap = 4 << 10
 
 // logged returns the texts for the log, nil if it has none.
-func (q *request) logged() *books.Content {
+func (q *request) logged() *accounting.Content {
 	said := string(q.said)
 	switch q.content {
 	case manifest.ContentFull:
@@ -75,5 +75,5 @@ func (q *request) logged() *books.Content {
 	default:
 		return nil
 	}
-	return &books.Content{Prompt: q.asked, Reply: said[:min(len(said), books.MaxText)]}
+	return &accounting.Content{Prompt: q.asked, Reply: said[:min(len(said), accounting.MaxText)]}
 }

@@ -16,8 +16,8 @@ import (
 	"github.com/bulkhead-ai/bulkhead/plugins/anthropic"
 	"github.com/bulkhead-ai/bulkhead/plugins/provider"
 	"github.com/bulkhead-ai/bulkhead/worker/control"
-	"github.com/bulkhead-ai/bulkhead/worker/internal/books"
-	"github.com/bulkhead-ai/bulkhead/worker/internal/logbook"
+	"github.com/bulkhead-ai/bulkhead/worker/internal/accounting"
+	"github.com/bulkhead-ai/bulkhead/worker/internal/requestlog"
 	"github.com/bulkhead-ai/bulkhead/worker/receipt"
 )
 
@@ -206,7 +206,7 @@ func TestVoice(t *testing.T) {
 func (s *shop) withTexts() (r receipt.Record) {
 	s.t.Helper()
 	s.ended(1)
-	if err := s.books.Query(s.t.Context(), logbook.Filter{Content: true, Limit: 1}, func(line []byte) error { return json.Unmarshal(line, &r) }); err != nil {
+	if err := s.books.Query(s.t.Context(), requestlog.Filter{Content: true, Limit: 1}, func(line []byte) error { return json.Unmarshal(line, &r) }); err != nil {
 		s.t.Fatal(err)
 	}
 	return r
@@ -245,8 +245,8 @@ func TestLoggedTexts(t *testing.T) {
 
 // TestLongTextsAreMaskedBeforeTheyAreCut: else half of a card's number stands at the end of the log.
 func TestLongTextsAreMaskedBeforeTheyAreCut(t *testing.T) {
-	long := strings.Repeat("ab ", books.MaxText/3-40) + "4539148803436467 "
-	for strings.LastIndex(completion(goodUsage), "hello")+len(long) < books.MaxText+8 {
+	long := strings.Repeat("ab ", accounting.MaxText/3-40) + "4539148803436467 "
+	for strings.LastIndex(completion(goodUsage), "hello")+len(long) < accounting.MaxText+8 {
 		long = " " + long
 	}
 	s := newShop(t, setup{main: reply(200, strings.Replace(completion(goodUsage), "hello", long, 1)), policy: func(p *control.TenantConfig) {
@@ -258,7 +258,7 @@ func TestLongTextsAreMaskedBeforeTheyAreCut(t *testing.T) {
 		}
 	}})
 	s.do(ask{body: `{"model":"solo","messages":[{"role":"user","content":"hi"}]}`})
-	if r := s.withTexts(); len(r.Reply) < books.MaxText-10 || strings.Contains(r.Reply, "4539") {
+	if r := s.withTexts(); len(r.Reply) < accounting.MaxText-10 || strings.Contains(r.Reply, "4539") {
 		t.Errorf("%d bytes: ... %s", len(r.Reply), r.Reply[max(0, len(r.Reply)-60):])
 	}
 }

@@ -14,7 +14,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead/configs/manifest"
 	"github.com/bulkhead-ai/bulkhead/plugins/provider"
 	"github.com/bulkhead-ai/bulkhead/worker/control"
-	"github.com/bulkhead-ai/bulkhead/worker/internal/guard"
+	"github.com/bulkhead-ai/bulkhead/worker/internal/pii"
 )
 
 // guardrails fails if the masked body is in a language that a policy forbids, if an external check
@@ -62,8 +62,8 @@ func hasTokens(body []byte, name string) (found bool) {
 
 // foreign reports whether a text of the conversation in body is in none of the allowed languages.
 func (q *request) foreign(body []byte, allowed []string) (found bool) {
-	guard.EachText(body, q.in.Type, func(text, key string) {
-		found = found || slices.Contains([]string{"content", "text", "input", "prompt", "query", "system", "instructions"}, key) && guard.Foreign(text, allowed)
+	pii.EachText(body, q.in.Type, func(text, key string) {
+		found = found || slices.Contains([]string{"content", "text", "input", "prompt", "query", "system", "instructions"}, key) && pii.Foreign(text, allowed)
 	})
 	return found
 }
@@ -82,7 +82,7 @@ func (q *request) check(r *control.Rule, body []byte) (flagged bool, err error) 
 		return false, errors.New("the provider of the check cannot be used")
 	}
 	var texts []string
-	guard.EachText(body, q.in.Type, func(text, key string) {
+	pii.EachText(body, q.in.Type, func(text, key string) {
 		if key != "" && key != "role" && key != "type" || len(text) > maxName || strings.Trim(text, "abcdefghijklmnopqrstuvwxyz0123456789_") != "" { // not the words of the API itself
 			texts = append(texts, q.view.Hidden(q.key, r, text, key))
 		}

@@ -9,8 +9,8 @@ import (
 
 	"github.com/bulkhead-ai/bulkhead/configs/manifest"
 	"github.com/bulkhead-ai/bulkhead/worker/control"
-	"github.com/bulkhead-ai/bulkhead/worker/internal/books/bookstest"
-	"github.com/bulkhead-ai/bulkhead/worker/internal/logbook"
+	"github.com/bulkhead-ai/bulkhead/worker/internal/accounting/accountingtest"
+	"github.com/bulkhead-ai/bulkhead/worker/internal/requestlog"
 	"github.com/bulkhead-ai/bulkhead/worker/receipt"
 )
 
@@ -71,7 +71,7 @@ func TestFailingTargetIsAskedOnce(t *testing.T) {
 				}
 			}
 			passedOver := 0
-			if err := s.books.Query(t.Context(), logbook.Filter{}, func(raw []byte) error {
+			if err := s.books.Query(t.Context(), requestlog.Filter{}, func(raw []byte) error {
 				var r receipt.Record
 				err := json.Unmarshal(raw, &r)
 				if r.PassedOver == "main/tiny" {
@@ -119,7 +119,7 @@ func TestStoredContentKeepsItsProvider(t *testing.T) {
 	var main, spare seen
 	s := newShop(t, setup{main: main.then(reply(500, `{}`)), spare: spare.then(reply(200, `{}`)), policy: func(p *control.TenantConfig) {
 		for i := range p.Providers {
-			p.Providers[i].Tenant = bookstest.Tenant
+			p.Providers[i].Tenant = accountingtest.Tenant
 		}
 		delete(p.Routes, "solo") // other environments may use it
 		delete(p.Routes, "unpriced")

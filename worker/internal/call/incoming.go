@@ -8,7 +8,7 @@ import (
 	"strings"
 
 	"github.com/bulkhead-ai/bulkhead/plugins/provider"
-	"github.com/bulkhead-ai/bulkhead/worker/internal/form"
+	"github.com/bulkhead-ai/bulkhead/worker/internal/convert"
 )
 
 // sink receives the body of a provider's response.
@@ -86,7 +86,7 @@ func (in *incoming) choose(first byte) error {
 func (in *incoming) plain() *plain {
 	p := &plain{attempts: in.attempts, target: in.target, status: in.status, answered: in.header}
 	if in.encoded && p.good() {
-		p.vectors = new(form.Vectors)
+		p.vectors = new(convert.Vectors)
 	}
 	if !in.raw() {
 		return p

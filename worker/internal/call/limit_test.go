@@ -13,7 +13,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead"
 	"github.com/bulkhead-ai/bulkhead/configs/manifest"
 	"github.com/bulkhead-ai/bulkhead/worker/control"
-	"github.com/bulkhead-ai/bulkhead/worker/internal/books/bookstest"
+	"github.com/bulkhead-ai/bulkhead/worker/internal/accounting/accountingtest"
 	"github.com/bulkhead-ai/bulkhead/worker/internal/call"
 )
 
@@ -309,7 +309,7 @@ func TestWaitsForThePolicy(t *testing.T) {
 	if a := <-got; a.status != 401 {
 		t.Errorf("a revoked key: %d %s", a.status, a.body)
 	}
-	old := *bookstest.Policy(nil)
+	old := *accountingtest.Policy(nil)
 	s.calls.SetPolicy(&old) // an older one never comes back into force
 	if a := s.do(ask{body: chat}); a.status != 401 {
 		t.Errorf("a revoked key after an old policy: %d %s", a.status, a.body)

@@ -12,9 +12,9 @@ import (
 	"github.com/bulkhead-ai/bulkhead"
 	"github.com/bulkhead-ai/bulkhead/configs/manifest"
 	"github.com/bulkhead-ai/bulkhead/worker/control"
-	"github.com/bulkhead-ai/bulkhead/worker/internal/books"
+	"github.com/bulkhead-ai/bulkhead/worker/internal/accounting"
 	"github.com/bulkhead-ai/bulkhead/worker/internal/call"
-	"github.com/bulkhead-ai/bulkhead/worker/internal/logbook"
+	"github.com/bulkhead-ai/bulkhead/worker/internal/requestlog"
 	"github.com/bulkhead-ai/bulkhead/worker/receipt"
 )
 
@@ -66,7 +66,7 @@ func TestRetryIsChargedOnce(t *testing.T) {
 			if n := asked.count(); n != 1 {
 				t.Errorf("the provider was asked %d times", n)
 			}
-			err := s.books.Query(t.Context(), logbook.Filter{}, func(raw []byte) error {
+			err := s.books.Query(t.Context(), requestlog.Filter{}, func(raw []byte) error {
 				var r receipt.Record
 				err := json.Unmarshal(raw, &r)
 				if (r.Request == all[0].Request) != (r.ReplayOf == "") || r.ReplayOf != "" && r.ReplayOf != all[0].Request {
@@ -267,7 +267,7 @@ func TestRetryWithMaskedValues(t *testing.T) {
 			t.Errorf("stream %s: %d %s\nthen %d %s after %d calls", stream, first.status, first.body, again.status, again.body, asked.count())
 		}
 		key := s.policy.Keys[0]
-		_, kept, err := s.books.Claim(t.Context(), books.Once{
+		_, kept, err := s.books.Claim(t.Context(), accounting.Once{
 			Key: call.Digest([]byte("k"), key.Project, key.Env, key.Account, ""), Body: call.Digest([]byte(body), "chat/completions"),
 		}, "req_x")
 		if err != nil || kept == nil || len(kept.Body) < len(first.body) || strings.Contains(string(kept.Body), card) {

@@ -13,8 +13,8 @@ import (
 
 	"github.com/bulkhead-ai/bulkhead"
 	"github.com/bulkhead-ai/bulkhead/plugins/provider"
-	"github.com/bulkhead-ai/bulkhead/worker/internal/books"
-	"github.com/bulkhead-ai/bulkhead/worker/internal/form"
+	"github.com/bulkhead-ai/bulkhead/worker/internal/accounting"
+	"github.com/bulkhead-ai/bulkhead/worker/internal/convert"
 	"github.com/bulkhead-ai/bulkhead/worker/internal/upstream"
 )
 
@@ -42,9 +42,9 @@ type plain struct {
 	*attempts
 	target   *target
 	status   int
-	answered http.Header   // of the response
-	vectors  *form.Vectors // nil = the client gets the answer as it is
-	json     form.Document
+	answered http.Header      // of the response
+	vectors  *convert.Vectors // nil = the client gets the answer as it is
+	json     convert.Document
 	kind     string           // media type; "" = JSON
 	events   *provider.Events // nil = it is no event stream
 	body     []byte           // what the client has not received
@@ -114,7 +114,7 @@ func (p *plain) pass(b []byte) error {
 	if !p.passing && p.kind == "" {
 		b = append(p.body, b...)
 		p.body = nil
-		p.json = form.Document{Outlined: true}
+		p.json = convert.Document{Outlined: true}
 		p.json.Feed(b)
 	}
 	if !p.passing {
@@ -176,7 +176,7 @@ func (p *plain) finish(ctx context.Context, broke error) error {
 		p.hear(body, false, true)
 	}
 	if p.reply != nil {
-		if body, err = form.Events(p.endpoint, body, p.doc.IncludeUsage); err != nil {
+		if body, err = convert.Events(p.endpoint, body, p.doc.IncludeUsage); err != nil {
 			p.failed = used
 			return bulkhead.E(bulkhead.CodeUpstreamInvalidAnswer, "The provider's answer could not be understood.").With(err)
 		}
@@ -211,25 +211,25 @@ func blocked(status int, h http.Header) *provider.Failure {
 
 // served settles the entry of a request that target t has served, before the client gets
 // last, which completes its answer. first is the time until the answer began.
-func (a *attempts) served(t *target, first time.Duration, used *metered, last []byte) (*books.Settled, error) {
+func (a *attempts) served(t *target, first time.Duration, used *metered, last []byte) (*accounting.Settled, error) {
 	if a.reply != nil {
 		a.reply.end() // nothing is left to wait for but the books
 		last = a.reply.completed(last)
 	}
-	res := books.Result{Outcome: bulkhead.Served, Status: http.StatusOK, First: first, Sent: a.answerHash(last)}
+	res := accounting.Result{Outcome: bulkhead.Served, Status: http.StatusOK, First: first, Sent: a.answerHash(last)}
 	res.Content = a.logged()
 	if a.kept != nil {
 		res.Answer = a.answerToKeep(last)
 	}
 	line, err := a.book(t, res, used)
 	if err != nil {
-		return nil, books.Unrecorded(err)
+		return nil, accounting.Unrecorded(err)
 	}
 	return line, nil
 }
 
 // write sends a whole plain answer of a media type to the client; "" = JSON.
-func (a *attempts) write(t *target, mediaType string, body []byte, line *books.Settled) {
+func (a *attempts) write(t *target, mediaType string, body []byte, line *accounting.Settled) {
 	a.header["Content-Length"] = []string{strconv.Itoa(len(body))}
 	if !line.Unpriced {
 		a.header["X-Bulkhead-Cost"] = []string{line.Cost.String()}

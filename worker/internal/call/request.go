@@ -15,8 +15,8 @@ import (
 
 	"github.com/bulkhead-ai/bulkhead"
 	"github.com/bulkhead-ai/bulkhead/worker/control"
-	"github.com/bulkhead-ai/bulkhead/worker/internal/books"
-	"github.com/bulkhead-ai/bulkhead/worker/internal/guard"
+	"github.com/bulkhead-ai/bulkhead/worker/internal/accounting"
+	"github.com/bulkhead-ai/bulkhead/worker/internal/pii"
 	"github.com/bulkhead-ai/bulkhead/worker/internal/policy"
 	"github.com/bulkhead-ai/bulkhead/worker/internal/scan"
 	"github.com/bulkhead-ai/bulkhead/worker/receipt"
@@ -66,17 +66,17 @@ type request struct {
 	strips []string // what the route took out of the body
 	doc    scan.Doc
 	line   receipt.Receipt // the receipt as far as it is known
-	masks  *guard.Masks    // of the values in the body; nil = nothing is looked for
+	masks  *pii.Masks      // of the values in the body; nil = nothing is looked for
 
-	content  string          // what the log has of the texts, as policy.View.Content says
-	asked    string          // for the log
-	said     []byte          // for the log: the answer so far
-	hashed   *hashed         // what out passes on; nil = receipts have no hashes of bodies
-	details  receipt.Details // of the receipt
-	claim    *books.Claim    // of the idempotency key; nil = none
-	kept     *recorder       // of the answer, for the client's retry; nil = none
-	keep     cipher.AEAD     // for an answer with masked values; set with claim
-	admitted atomic.Bool     // see detach
+	content  string            // what the log has of the texts, as policy.View.Content says
+	asked    string            // for the log
+	said     []byte            // for the log: the answer so far
+	hashed   *hashed           // what out passes on; nil = receipts have no hashes of bodies
+	details  receipt.Details   // of the receipt
+	claim    *accounting.Claim // of the idempotency key; nil = none
+	kept     *recorder         // of the answer, for the client's retry; nil = none
+	keep     cipher.AEAD       // for an answer with masked values; set with claim
+	admitted atomic.Bool       // see detach
 }
 
 // serve runs the request. It returns an error only if the books have not admitted the
@@ -93,7 +93,7 @@ func (q *request) serve() error {
 	}
 	defer leave()
 	if q.head.Retried && q.in.Length == 0 && !q.endpoint.HasID() {
-		return books.ErrNotCarriedOut // the gateway has only asked, because it did not keep the body
+		return accounting.ErrNotCarriedOut // the gateway has only asked, because it did not keep the body
 	}
 	if err := q.view.Admits(q.key, q.in.Feature, q.in.User); err != nil {
 		return err
@@ -211,7 +211,7 @@ var errBodyTooLarge = bulkhead.E(bulkhead.CodeRequestTooLarge, "The request body
 // refuse ends a request that was not admitted: it records a receipt and sends err to
 // the client.
 func (q *request) refuse(err error) {
-	if q.gone() == errKeyRevoked && !books.IsSettled(err) {
+	if q.gone() == errKeyRevoked && !accounting.IsSettled(err) {
 		err = errKeyRevoked // the revocation caused err
 	}
 	outcome := bulkhead.RefusedPolicy
@@ -245,11 +245,11 @@ func (q *request) refuse(err error) {
 	if e != clientGone {
 		q.line.AnswerHash = q.answerHash(e.Body(q.shape, q.head.Request))
 	}
-	if books.IsSettled(err) {
+	if accounting.IsSettled(err) {
 		// The books hold its receipt already.
 	} else if err := q.h.cfg.Books.Refuse(q.line, q.details, outcome); err != nil {
 		q.h.cfg.Log.Warn("refusal not recorded", zap.String("request_id", string(q.head.Request)), zap.Error(err))
-		e = books.ErrUnrecordable.With(err)
+		e = accounting.ErrUnrecordable.With(err)
 	}
 	if e != clientGone {
 		q.writeError(e)

@@ -16,7 +16,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead/plugins/gemini"
 	"github.com/bulkhead-ai/bulkhead/plugins/provider"
 	"github.com/bulkhead-ai/bulkhead/worker/control"
-	"github.com/bulkhead-ai/bulkhead/worker/internal/logbook"
+	"github.com/bulkhead-ai/bulkhead/worker/internal/requestlog"
 	"github.com/bulkhead-ai/bulkhead/worker/receipt"
 )
 
@@ -37,7 +37,7 @@ func permits(what, permission string) func(p *control.TenantConfig) {
 // logged returns the newest line of the log.
 func (s *shop) logged() (r receipt.Record) {
 	s.t.Helper()
-	if err := s.books.Query(s.t.Context(), logbook.Filter{Limit: 1}, func(raw []byte) error { return json.Unmarshal(raw, &r) }); err != nil {
+	if err := s.books.Query(s.t.Context(), requestlog.Filter{Limit: 1}, func(raw []byte) error { return json.Unmarshal(raw, &r) }); err != nil {
 		s.t.Fatal(err)
 	}
 	return r

@@ -9,7 +9,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead"
 	"github.com/bulkhead-ai/bulkhead/configs/manifest"
 	"github.com/bulkhead-ai/bulkhead/worker/control"
-	"github.com/bulkhead-ai/bulkhead/worker/internal/logbook"
+	"github.com/bulkhead-ai/bulkhead/worker/internal/requestlog"
 	"github.com/bulkhead-ai/bulkhead/worker/receipt"
 )
 
@@ -180,7 +180,7 @@ func TestLogOfUsage(t *testing.T) {
 	if r := s.last(5); r.User != "ann" || r.Feature != "search" {
 		t.Errorf("prod: %q %q", r.User, r.Feature)
 	}
-	err := s.books.Query(t.Context(), logbook.Filter{}, func(raw []byte) error {
+	err := s.books.Query(t.Context(), requestlog.Filter{}, func(raw []byte) error {
 		var r receipt.Record
 		err := json.Unmarshal(raw, &r)
 		if (r.Client == "192.0.2.7") != (r.Env == "prod") || (r.Retry == 2) != (r.Code != "missing_tag") {
@@ -200,7 +200,7 @@ func TestTriedTargetsAreInTheLog(t *testing.T) {
 	s.do(ask{body: chat})
 	s.last(1)
 	var r receipt.Record
-	err := s.books.Query(t.Context(), logbook.Filter{Final: true}, func(raw []byte) error { return json.Unmarshal(raw, &r) })
+	err := s.books.Query(t.Context(), requestlog.Filter{Final: true}, func(raw []byte) error { return json.Unmarshal(raw, &r) })
 	if err != nil || len(r.Tried) != 1 || r.Tried[0].Provider != "main" || r.Tried[0].Code != "upstream_error" || r.Provider != "spare" {
 		t.Errorf("%v: %+v after %+v", err, r.Receipt, r.Tried)
 	}

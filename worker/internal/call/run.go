@@ -12,7 +12,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead/configs/manifest"
 	"github.com/bulkhead-ai/bulkhead/plugins/provider"
 	"github.com/bulkhead-ai/bulkhead/worker/control"
-	"github.com/bulkhead-ai/bulkhead/worker/internal/books"
+	"github.com/bulkhead-ai/bulkhead/worker/internal/accounting"
 	"github.com/bulkhead-ai/bulkhead/worker/internal/limits"
 	"github.com/bulkhead-ai/bulkhead/worker/internal/queue"
 	"github.com/bulkhead-ai/bulkhead/worker/internal/scan"
@@ -180,7 +180,7 @@ func (q *request) run(targets []target) error {
 	}
 	q.step("queue", nil)
 	var turn time.Duration
-	entry, err := q.h.cfg.Books.Admit(q.ctx, ticket, func() books.Plan {
+	entry, err := q.h.cfg.Books.Admit(q.ctx, ticket, func() accounting.Plan {
 		turn = time.Since(q.start)
 		q.details.PassedOver = q.h.health.order(q, targets) // again: the request may have waited
 		return q.plan(targets)
@@ -215,13 +215,13 @@ func (q *request) firstUsable(targets []target) (int, error) {
 
 // plan returns what to reserve for the request, over all targets. The books call it each
 // time the request's turn comes, because other answers teach more about its prompt.
-func (q *request) plan(targets []target) books.Plan {
+func (q *request) plan(targets []target) accounting.Plan {
 	ask := limits.Ask{
 		Project: q.key.Project, Env: q.key.Env, Account: q.key.Account, Key: q.key.ID,
 		Now: time.Now(), Outputs: q.doc.Outputs(), Priced: true,
 	}
 	if q.spec.Free {
-		return books.Plan{Line: q.lineFor(&targets[0]), Ask: ask}
+		return accounting.Plan{Line: q.lineFor(&targets[0]), Ask: ask}
 	}
 	count := q.doc.Units
 	if q.spec.Unit == bulkhead.ClassAudioSeconds {
@@ -257,7 +257,7 @@ func (q *request) plan(targets []target) books.Plan {
 	if q.doc.Predicts {
 		ask.PriceIn = max(ask.PriceIn, ask.PriceOut) // what is predicted wrongly is charged as output
 	}
-	return books.Plan{Line: q.lineFor(&targets[0]), Ask: ask}
+	return accounting.Plan{Line: q.lineFor(&targets[0]), Ask: ask}
 }
 
 // usualTier reports whether the client asks for no service tier that costs more than usual. Who asks
@@ -292,7 +292,7 @@ func (q *request) mostOutput(t *target) int64 {
 
 // lineFor returns the receipt of an attempt at t, as far as it is known before the
 // attempt.
-func (q *request) lineFor(t *target) books.Line {
+func (q *request) lineFor(t *target) accounting.Line {
 	l, tariff, book := q.line, t.tariff, q.view.Policy.Prices.Version
 	l.Provider, l.UpstreamModel = t.Provider, t.Model
 	if q.spec.Free {
@@ -303,7 +303,7 @@ func (q *request) lineFor(t *target) books.Line {
 	}
 	d := q.details
 	d.Changed = t.changed
-	return books.Line{Receipt: l, Details: d, Tariff: tariff, Currency: q.view.Policy.Prices.Currency, PriceBook: book, Started: q.start, Claim: q.claim}
+	return accounting.Line{Receipt: l, Details: d, Tariff: tariff, Currency: q.view.Policy.Prices.Currency, PriceBook: book, Started: q.start, Claim: q.claim}
 }
 
 // rateHeaders sets the response headers for the limits with the fewest requests and

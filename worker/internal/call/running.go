@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/bulkhead-ai/bulkhead"
-	"github.com/bulkhead-ai/bulkhead/worker/internal/books"
+	"github.com/bulkhead-ai/bulkhead/worker/internal/accounting"
 	"github.com/bulkhead-ai/bulkhead/worker/internal/policy"
 )
 
@@ -76,7 +76,7 @@ func (r *running) add(id bulkhead.RequestID, p *pass) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.all[id] != nil {
-		return books.ErrRunning
+		return accounting.ErrRunning
 	}
 	r.all[id] = p
 	return nil

@@ -24,11 +24,11 @@ import (
 	"github.com/bulkhead-ai/bulkhead/plugins/openai"
 	"github.com/bulkhead-ai/bulkhead/plugins/provider"
 	"github.com/bulkhead-ai/bulkhead/worker/control"
-	"github.com/bulkhead-ai/bulkhead/worker/internal/books"
-	"github.com/bulkhead-ai/bulkhead/worker/internal/books/bookstest"
+	"github.com/bulkhead-ai/bulkhead/worker/internal/accounting"
+	"github.com/bulkhead-ai/bulkhead/worker/internal/accounting/accountingtest"
 	"github.com/bulkhead-ai/bulkhead/worker/internal/call"
 	"github.com/bulkhead-ai/bulkhead/worker/internal/lease"
-	"github.com/bulkhead-ai/bulkhead/worker/internal/logbook"
+	"github.com/bulkhead-ai/bulkhead/worker/internal/requestlog"
 	"github.com/bulkhead-ai/bulkhead/worker/internal/serve"
 	"github.com/bulkhead-ai/bulkhead/worker/internal/upstream"
 	"github.com/bulkhead-ai/bulkhead/worker/receipt"
@@ -52,21 +52,21 @@ type setup struct {
 // between test and fake providers.
 type shop struct {
 	t       testing.TB
-	books   *books.Books
+	books   *accounting.Books
 	calls   *call.Caller
 	handler *serve.Handler
 	server  *httptest.Server
 	policy  *control.TenantConfig
-	disk    *bookstest.Disk
-	copies  *bookstest.Copies
-	ledger  *bookstest.Ledger
+	disk    *accountingtest.Disk
+	copies  *accountingtest.Copies
+	ledger  *accountingtest.Ledger
 	key     ed25519.PrivateKey
 	booked  []receipt.Receipt
 }
 
 func newShop(t testing.TB, o setup) *shop {
 	t.Helper()
-	s := &shop{t: t, disk: bookstest.NewDisk(), ledger: bookstest.NewLedger(t), policy: bookstest.Policy(o.limits)}
+	s := &shop{t: t, disk: accountingtest.NewDisk(), ledger: accountingtest.NewLedger(t), policy: accountingtest.Policy(o.limits)}
 	hosts := map[string]string{}
 	for i, h := range []http.HandlerFunc{o.main, o.spare} {
 		p := &s.policy.Providers[i]
@@ -86,31 +86,31 @@ func newShop(t testing.TB, o setup) *shop {
 		hosts[control.Rule{Name: "house"}.Checker()] = hosts["spare"]
 	}
 	dir, dataKey := t.TempDir(), make([]byte, 32)
-	bc := books.Config{
-		Tenant: bookstest.Tenant, Dir: filepath.Join(dir, "journal"), LogbookDir: filepath.Join(dir, "logbook"),
+	bc := accounting.Config{
+		Tenant: accountingtest.Tenant, Dir: filepath.Join(dir, "journal"), LogbookDir: filepath.Join(dir, "logbook"),
 		DataKey: dataKey, MinFree: -1, Policy: s.policy, FS: s.disk, Log: zap.NewNop(),
 	}
 	if o.copied {
-		s.copies, bc.Copies = bookstest.NewCopies(t, bc.Dir)
+		s.copies, bc.Copies = accountingtest.NewCopies(t, bc.Dir)
 	}
-	b, err := books.Open(bc)
+	b, err := accounting.Open(bc)
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { b.Close() })
 	begun, key := s.ledger.Begin()
-	if err := b.Begin(books.Epoch{Number: begun.Epoch, AppliedSeq: begun.AppliedSeq, Frontier: begun.Frontier}); err != nil {
+	if err := b.Begin(accounting.Epoch{Number: begun.Epoch, AppliedSeq: begun.AppliedSeq, Frontier: begun.Frontier}); err != nil {
 		t.Fatal(err)
 	}
 	pool := upstream.New(dialer(hosts), o.lease, nil)
 	t.Cleanup(pool.Close)
-	seal, err := call.NewSeal(dataKey, bookstest.Tenant)
+	seal, err := call.NewSeal(dataKey, accountingtest.Tenant)
 	if err != nil {
 		t.Fatal(err)
 	}
 	cfg := call.Config{
 		Seal:   seal,
-		Tenant: bookstest.Tenant, Policy: s.policy, Books: b, Adapters: linked(o.adapters), Upstreams: pool,
+		Tenant: accountingtest.Tenant, Policy: s.policy, Books: b, Adapters: linked(o.adapters), Upstreams: pool,
 		MaxBody: 1 << 20, Memory: 8 << 20, QueueTime: 5 * time.Second, KeepAlive: time.Minute, Log: zap.NewNop(),
 	}
 	if o.config != nil {
@@ -250,7 +250,7 @@ func (s *shop) receipts() []receipt.Receipt {
 func (s *shop) batched(to uint64, n int) []receipt.Receipt {
 	s.t.Helper()
 	var out []receipt.Receipt
-	err := s.books.Query(context.Background(), logbook.Filter{Before: to + 1, Limit: n}, func(raw []byte) error {
+	err := s.books.Query(context.Background(), requestlog.Filter{Before: to + 1, Limit: n}, func(raw []byte) error {
 		out = append(out, receipt.Receipt{})
 		return json.Unmarshal(raw, &out[len(out)-1])
 	})

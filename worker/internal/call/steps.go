@@ -8,7 +8,7 @@ import (
 
 	"github.com/bulkhead-ai/bulkhead"
 	"github.com/bulkhead-ai/bulkhead/worker/control"
-	"github.com/bulkhead-ai/bulkhead/worker/internal/books"
+	"github.com/bulkhead-ai/bulkhead/worker/internal/accounting"
 )
 
 // step is a part of a request's time. It lasts until the next one begins.
@@ -16,8 +16,8 @@ type step struct {
 	name   string
 	at     time.Duration // after the request's arrival
 	span   uint64
-	target *target       // of an attempt; nil = the step is none
-	result *books.Result // of an attempt; nil = it has not ended
+	target *target            // of an attempt; nil = the step is none
+	result *accounting.Result // of an attempt; nil = it has not ended
 }
 
 // step begins the next step; t is nil unless that is an attempt.

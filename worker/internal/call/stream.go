@@ -10,7 +10,7 @@ import (
 
 	"github.com/bulkhead-ai/bulkhead"
 	"github.com/bulkhead-ai/bulkhead/plugins/provider"
-	"github.com/bulkhead-ai/bulkhead/worker/internal/form"
+	"github.com/bulkhead-ai/bulkhead/worker/internal/convert"
 )
 
 // stream is the sink of an event stream. It sends events to the client as they arrive,
@@ -263,7 +263,7 @@ func (s *stream) finish(ctx context.Context, broke error) error {
 
 // finishPlain sends the collected events as a plain answer.
 func (s *stream) finishPlain() error {
-	body, err := form.Plain(s.endpoint, append(s.collected, s.terminal...))
+	body, err := convert.Plain(s.endpoint, append(s.collected, s.terminal...))
 	if err != nil {
 		return bulkhead.E(bulkhead.CodeUpstreamInvalidAnswer, "The provider's answer could not be understood.").With(err)
 	}

@@ -6,7 +6,7 @@ import (
 
 	"github.com/bulkhead-ai/bulkhead"
 	"github.com/bulkhead-ai/bulkhead/plugins/provider"
-	"github.com/bulkhead-ai/bulkhead/worker/internal/books"
+	"github.com/bulkhead-ai/bulkhead/worker/internal/accounting"
 )
 
 // metered is the usage to book for a response.
@@ -76,7 +76,7 @@ func (m *metered) fit(window int64, tools bool) {
 
 // book settles the request with the attempt at t, whose usage is m; nil = nothing is known.
 // It does not end when the client disconnects.
-func (a *attempts) book(t *target, res books.Result, m *metered) (*books.Settled, error) {
+func (a *attempts) book(t *target, res accounting.Result, m *metered) (*accounting.Settled, error) {
 	ctx, cancel := background()
 	defer cancel()
 	line, err := a.entry.Settle(ctx, a.result(t, res, m))
@@ -89,7 +89,7 @@ func (a *attempts) book(t *target, res books.Result, m *metered) (*books.Settled
 }
 
 // result returns res with the usage m of the attempt at t, and ends the attempt's step.
-func (a *attempts) result(t *target, res books.Result, m *metered) books.Result {
+func (a *attempts) result(t *target, res accounting.Result, m *metered) accounting.Result {
 	if res.Clamped, res.Changed, res.Found, res.Tier = t.call.MaxOutput, t.changed, a.masks.Counts(), t.tier; m != nil {
 		res.Usage, res.Estimated, res.Suspect = &m.Usage, m.estimated, m.suspect
 	}

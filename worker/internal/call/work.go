@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/bulkhead-ai/bulkhead/worker/control"
-	"github.com/bulkhead-ai/bulkhead/worker/internal/books"
+	"github.com/bulkhead-ai/bulkhead/worker/internal/accounting"
 )
 
 // Charge puts the time for which the tenant held a slice on the books, split between the
@@ -15,7 +15,7 @@ import (
 // books.Charge. It may be called concurrently.
 func (c *Caller) Charge(ctx context.Context, h control.Held) error {
 	day := c.current.View().Day(time.UnixMilli(h.From))
-	return c.cfg.Books.Charge(ctx, h, day, func(millis int64) []books.Share { return c.work.split(h.Model, millis) })
+	return c.cfg.Books.Charge(ctx, h, day, func(millis int64) []accounting.Share { return c.work.split(h.Model, millis) })
 }
 
 // work measures for whom the tenant's hosted models work. Time in which n requests run at
@@ -32,12 +32,12 @@ type worked struct {
 	running map[*job]bool
 	at      time.Time     // when running changed last
 	each    time.Duration // up to at, what a request would have got that has been running for ever
-	done    map[books.Payer]time.Duration
+	done    map[accounting.Payer]time.Duration
 }
 
 // job is a running request.
 type job struct {
-	payer books.Payer
+	payer accounting.Payer
 	from  time.Duration // value of worked.each up to which it is in worked.done
 }
 
@@ -51,11 +51,11 @@ func (w *work) begin(p *control.Provider, key *control.Key) (end func(served boo
 	defer w.mu.Unlock()
 	m := w.models[p.Name]
 	if m == nil {
-		m = &worked{running: map[*job]bool{}, done: map[books.Payer]time.Duration{}}
+		m = &worked{running: map[*job]bool{}, done: map[accounting.Payer]time.Duration{}}
 		w.models[p.Name] = m
 	}
 	m.advance()
-	j := &job{books.Payer{Key: key.ID, Project: key.Project, Env: key.Env, Account: key.Account}, m.each}
+	j := &job{accounting.Payer{Key: key.ID, Project: key.Project, Env: key.Env, Account: key.Account}, m.each}
 	m.running[j] = true
 	return func(served bool) {
 		w.mu.Lock()
@@ -80,13 +80,13 @@ func (m *worked) advance() {
 // split divides time for which the slice of a model was held between those for whom the
 // model worked. The rest was idle and is nobody's. Work beyond that time stays for the
 // next call.
-func (w *work) split(model string, millis int64) []books.Share {
+func (w *work) split(model string, millis int64) []accounting.Share {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	payers, weights, idle := []books.Payer{{}}, []uint64{0}, time.Duration(millis)*time.Millisecond
+	payers, weights, idle := []accounting.Payer{{}}, []uint64{0}, time.Duration(millis)*time.Millisecond
 	m := w.models[model]
 	if m == nil {
-		return []books.Share{{Millis: millis}}
+		return []accounting.Share{{Millis: millis}}
 	}
 	m.advance()
 	for j := range m.running {
@@ -97,10 +97,10 @@ func (w *work) split(model string, millis int64) []books.Share {
 		payers, weights, idle = append(payers, p), append(weights, uint64(d)), idle-d
 	}
 	weights[0] = uint64(max(idle, 0))
-	var out []books.Share
+	var out []accounting.Share
 	for i, part := range apportion(uint64(millis), weights) {
 		if part > 0 {
-			out = append(out, books.Share{Payer: payers[i], Millis: int64(part)})
+			out = append(out, accounting.Share{Payer: payers[i], Millis: int64(part)})
 		}
 		if m.done[payers[i]] -= time.Duration(part) * time.Millisecond; m.done[payers[i]] < time.Millisecond {
 			delete(m.done, payers[i])

@@ -7,16 +7,16 @@ import (
 	"time"
 
 	"github.com/bulkhead-ai/bulkhead/worker/control"
-	"github.com/bulkhead-ai/bulkhead/worker/internal/books/bookstest"
+	"github.com/bulkhead-ai/bulkhead/worker/internal/accounting/accountingtest"
 )
 
 // TestWorkerWithCopies: it touches the journal only when it is told to serve, its
 // records go out and count once they are acknowledged, and the copies continue
 // what it leaves.
 func TestWorkerWithCopies(t *testing.T) {
-	dir, ledger := t.TempDir(), bookstest.NewLedger(t)
+	dir, ledger := t.TempDir(), accountingtest.NewLedger(t)
 	p := hire(t, dir, ledger)
-	copies, conn := bookstest.NewCopies(t, filepath.Join(dir, "journal"))
+	copies, conn := accountingtest.NewCopies(t, filepath.Join(dir, "journal"))
 	p.replica = conn
 	p.send(control.TypeStart, p.start)
 	p.public = decode[control.Hello](t, p.expect(control.TypeHello)).PublicKey
@@ -51,7 +51,7 @@ func TestWorkerWithCopies(t *testing.T) {
 
 // TestDrainBeforeServe: a start that is called off ends cleanly.
 func TestDrainBeforeServe(t *testing.T) {
-	p := hire(t, t.TempDir(), bookstest.NewLedger(t))
+	p := hire(t, t.TempDir(), accountingtest.NewLedger(t))
 	p.send(control.TypeStart, p.start)
 	p.expect(control.TypeHello)
 	p.send(control.TypeDrain, control.Drain{})

@@ -23,11 +23,11 @@ import (
 	"time"
 
 	"github.com/bulkhead-ai/bulkhead/worker/control"
-	"github.com/bulkhead-ai/bulkhead/worker/internal/books"
+	"github.com/bulkhead-ai/bulkhead/worker/internal/accounting"
 	"github.com/bulkhead-ai/bulkhead/worker/internal/call"
 	"github.com/bulkhead-ai/bulkhead/worker/internal/journal"
 	"github.com/bulkhead-ai/bulkhead/worker/internal/lease"
-	"github.com/bulkhead-ai/bulkhead/worker/internal/lockdown"
+	"github.com/bulkhead-ai/bulkhead/worker/internal/sandbox"
 
 	"go.uber.org/zap"
 )
@@ -51,9 +51,9 @@ type worker struct {
 	log     *zap.Logger
 	signer  ed25519.PrivateKey
 	lease   *lease.Page
-	books   *books.Books // nil until Serve
-	seal    *call.Seal   // nil until Serve
-	service *service     // nil until Serve
+	books   *accounting.Books // nil until Serve
+	seal    *call.Seal        // nil until Serve
+	service *service          // nil until Serve
 
 	background sync.WaitGroup
 }
@@ -64,7 +64,7 @@ type worker struct {
 func Run() int {
 	w := &worker{
 		control: control.NewConn(os.NewFile(control.FDControl, "control")),
-		confine: func(s control.Sandbox) ([]control.Layer, error) { return lockdown.Apply(s, lockdown.Worker) },
+		confine: func(s control.Sandbox) ([]control.Layer, error) { return sandbox.Apply(s, sandbox.Worker) },
 		sockets: inherited,
 		copies:  func() (io.ReadWriteCloser, error) { return os.NewFile(control.FDReplica, "replica"), nil },
 		page:    leasePage,
@@ -157,9 +157,9 @@ func (w *worker) openBooks(replicated bool) error {
 			return fmt.Errorf("open replication socket: %w", err)
 		}
 	}
-	dir := lockdown.DataPath(w.start.Sandbox, lockdown.Worker)
+	dir := sandbox.DataPath(w.start.Sandbox, sandbox.Worker)
 	t := w.start.Tuning
-	b, err := books.Open(books.Config{
+	b, err := accounting.Open(accounting.Config{
 		Tenant: w.start.Tenant, Dir: filepath.Join(dir, "journal"), LogbookDir: filepath.Join(dir, "logbook"),
 		DataKey: w.start.DataKey, SegmentBytes: t.SegmentBytes, MaxBytes: t.MaxJournalBytes, MinFree: t.MinFreeBytes,
 		ReplayBytes: t.MaxJournalBytes / 4, QueueLen: t.QueueLen, Policy: &w.start.Policy, Copies: copies, FS: w.disk, Log: w.log,
@@ -169,9 +169,9 @@ func (w *worker) openBooks(replicated bool) error {
 	}
 	clear(w.start.DataKey)
 	switch {
-	case errors.Is(err, books.ErrDamaged):
+	case errors.Is(err, accounting.ErrDamaged):
 		return fatal("log_damaged", err)
-	case errors.Is(err, books.ErrLowSpace):
+	case errors.Is(err, accounting.ErrLowSpace):
 		return fatal("low_disk", err)
 	case err != nil:
 		return fatal("journal", err)
@@ -213,7 +213,7 @@ func (w *worker) loop() error {
 		var m message
 		select {
 		case <-w.broken():
-			err := fatal("journal_poisoned", books.ErrPoisoned)
+			err := fatal("journal_poisoned", accounting.ErrPoisoned)
 			return errors.Join(err, w.drain(brokenGrace))
 		case m = <-messages:
 		}
@@ -280,11 +280,11 @@ func (w *worker) serve(raw []byte) error {
 	if err := w.openBooks(m.Replicated); err != nil {
 		return err
 	}
-	err = w.books.Begin(books.Epoch{Number: m.Epoch, AppliedSeq: m.AppliedSeq, Frontier: m.Frontier, Since: m.Since})
+	err = w.books.Begin(accounting.Epoch{Number: m.Epoch, AppliedSeq: m.AppliedSeq, Frontier: m.Frontier, Since: m.Since})
 	switch {
-	case errors.Is(err, books.ErrDamaged):
+	case errors.Is(err, accounting.ErrDamaged):
 		return fatal("log_damaged", err)
-	case books.IsUnconfirmed(err):
+	case accounting.IsUnconfirmed(err):
 		return fatal("copies_unavailable", err)
 	case err != nil:
 		return fatal("recovery", err)

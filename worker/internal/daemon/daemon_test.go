@@ -14,7 +14,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/bulkhead-ai/bulkhead/worker/control"
-	"github.com/bulkhead-ai/bulkhead/worker/internal/books/bookstest"
+	"github.com/bulkhead-ai/bulkhead/worker/internal/accounting/accountingtest"
 	"github.com/bulkhead-ai/bulkhead/worker/internal/lease"
 	"github.com/bulkhead-ai/bulkhead/worker/receipt"
 )
@@ -22,7 +22,7 @@ import (
 // TestLife: start, serve, book, apply a policy, answer a query, drain; and the
 // next worker goes on where this one ended.
 func TestLife(t *testing.T) {
-	dir, ledger := t.TempDir(), bookstest.NewLedger(t)
+	dir, ledger := t.TempDir(), accountingtest.NewLedger(t)
 	for life := range 2 {
 		p := hire(t, dir, ledger)
 		p.serve()
@@ -53,7 +53,7 @@ func TestLife(t *testing.T) {
 // TestStatus: the supervisor is told of a target when its state has changed, and of
 // nothing else.
 func TestStatus(t *testing.T) {
-	p := hire(t, t.TempDir(), bookstest.NewLedger(t))
+	p := hire(t, t.TempDir(), accountingtest.NewLedger(t))
 	p.serve()
 	p.mustAsk("a")
 	got := decode[control.Status](t, p.expect(control.TypeStatus))
@@ -92,7 +92,7 @@ func (p *post) lines(query string) int {
 }
 
 func TestQueries(t *testing.T) {
-	p := hire(t, t.TempDir(), bookstest.NewLedger(t))
+	p := hire(t, t.TempDir(), accountingtest.NewLedger(t))
 	p.serve()
 	p.mustAsk("a")
 	now := time.Now().UTC()
@@ -138,7 +138,7 @@ func TestUnexpectedMessages(t *testing.T) {
 		"drain that is none":     {true, step{control.TypeDrain, "x"}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			p := hire(t, t.TempDir(), bookstest.NewLedger(t))
+			p := hire(t, t.TempDir(), accountingtest.NewLedger(t))
 			if c.serving {
 				p.serve()
 			}
@@ -147,7 +147,7 @@ func TestUnexpectedMessages(t *testing.T) {
 		})
 	}
 	for _, k := range []control.Type{control.TypePolicy, control.TypeAck} {
-		p := hire(t, t.TempDir(), bookstest.NewLedger(t))
+		p := hire(t, t.TempDir(), accountingtest.NewLedger(t))
 		p.send(control.TypeStart, p.start)
 		p.expect(control.TypeHello)
 		if k == control.TypePolicy {
@@ -162,7 +162,7 @@ func TestUnexpectedMessages(t *testing.T) {
 // TestReasons: what keeps a worker from serving has a name.
 func TestReasons(t *testing.T) {
 	t.Run("damaged journal", func(t *testing.T) {
-		dir, ledger := t.TempDir(), bookstest.NewLedger(t)
+		dir, ledger := t.TempDir(), accountingtest.NewLedger(t)
 		p := hire(t, dir, ledger)
 		p.serve()
 		p.mustAsk("a")
@@ -186,7 +186,7 @@ func TestReasons(t *testing.T) {
 		p.fatal("log_damaged")
 	})
 	t.Run("lost journal", func(t *testing.T) {
-		p := hire(t, t.TempDir(), bookstest.NewLedger(t))
+		p := hire(t, t.TempDir(), accountingtest.NewLedger(t))
 		p.send(control.TypeStart, p.start)
 		p.public = decode[control.Hello](t, p.expect(control.TypeHello)).PublicKey
 		serve := p.ledger.BeginWith(p.public)
@@ -195,7 +195,7 @@ func TestReasons(t *testing.T) {
 		p.fatal("log_damaged")
 	})
 	t.Run("full disk", func(t *testing.T) {
-		p := hire(t, t.TempDir(), bookstest.NewLedger(t))
+		p := hire(t, t.TempDir(), accountingtest.NewLedger(t))
 		p.disk.Fill(true)
 		p.start.Tuning.MinFreeBytes = 1
 		p.told()
@@ -225,7 +225,7 @@ func TestReasons(t *testing.T) {
 
 // TestSupervisorGone: what runs may finish, and everything is on the books.
 func TestSupervisorGone(t *testing.T) {
-	dir, ledger := t.TempDir(), bookstest.NewLedger(t)
+	dir, ledger := t.TempDir(), accountingtest.NewLedger(t)
 	p := hire(t, dir, ledger)
 	p.serve()
 	resp := p.begin("one two three [[echo delay=50ms]]")
@@ -247,7 +247,7 @@ func TestSupervisorGone(t *testing.T) {
 // TestDrainCutsWhatDoesNotEnd: at the deadline running requests are cut, and
 // their receipts are among the last.
 func TestDrainCutsWhatDoesNotEnd(t *testing.T) {
-	ledger := bookstest.NewLedger(t)
+	ledger := accountingtest.NewLedger(t)
 	p := hire(t, t.TempDir(), ledger)
 	p.serve()
 	const n = 5
@@ -273,7 +273,7 @@ func TestDrainCutsWhatDoesNotEnd(t *testing.T) {
 
 // TestBrokenJournalEndsTheWorker: no log, no service, and no zombie either.
 func TestBrokenJournalEndsTheWorker(t *testing.T) {
-	p := hire(t, t.TempDir(), bookstest.NewLedger(t))
+	p := hire(t, t.TempDir(), accountingtest.NewLedger(t))
 	p.serve()
 	p.mustAsk("a")
 	p.disk.Fail()
@@ -304,7 +304,7 @@ func TestRunning(t *testing.T) {
 // TestHeldTime: the supervisor's word on a slice becomes signed receipts, split between
 // the keys that used the model, and none of the tenant's requests.
 func TestHeldTime(t *testing.T) {
-	dir, ledger := t.TempDir(), bookstest.NewLedger(t)
+	dir, ledger := t.TempDir(), accountingtest.NewLedger(t)
 	p := hire(t, dir, ledger)
 	for i := range p.start.Policy.Providers {
 		p.start.Policy.Providers[i].Hosted = true

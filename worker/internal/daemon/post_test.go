@@ -16,7 +16,7 @@ import (
 
 	"github.com/bulkhead-ai/bulkhead"
 	"github.com/bulkhead-ai/bulkhead/worker/control"
-	"github.com/bulkhead-ai/bulkhead/worker/internal/books/bookstest"
+	"github.com/bulkhead-ai/bulkhead/worker/internal/accounting/accountingtest"
 	"github.com/bulkhead-ai/bulkhead/worker/internal/lease"
 	"github.com/bulkhead-ai/bulkhead/worker/receipt"
 )
@@ -28,8 +28,8 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 type post struct {
 	t        *testing.T
 	conn     *control.Conn
-	disk     *bookstest.Disk
-	ledger   *bookstest.Ledger
+	disk     *accountingtest.Disk
+	ledger   *accountingtest.Ledger
 	public   ed25519.PublicKey
 	receipts int // sent to the ledger
 	sums     receipt.Figures
@@ -65,9 +65,9 @@ func stream(t *testing.T, f *os.File) net.Conn {
 }
 
 // hire starts a worker on the directory. echo answers for it.
-func hire(t *testing.T, dir string, l *bookstest.Ledger) *post {
+func hire(t *testing.T, dir string, l *accountingtest.Ledger) *post {
 	t.Helper()
-	p := &post{t: t, disk: bookstest.NewDisk(), ledger: l, exit: make(chan int, 1)}
+	p := &post{t: t, disk: accountingtest.NewDisk(), ledger: l, exit: make(chan int, 1)}
 	ctl, brk := pair(t, unix.SOCK_STREAM), pair(t, unix.SOCK_SEQPACKET)
 	p.conn = control.NewConn(stream(t, ctl.ours))
 	requests, err := net.Listen("tcp", "127.0.0.1:0")
@@ -93,13 +93,13 @@ func hire(t *testing.T, dir string, l *bookstest.Ledger) *post {
 		page:   func() (*lease.Page, error) { return nil, nil },
 		disk:   p.disk,
 	}
-	policy := bookstest.Policy(nil)
+	policy := accountingtest.Policy(nil)
 	for i := range policy.Providers {
 		policy.Providers[i].Adapter = "echo"
 		policy.Providers[i].Options = map[string]string{"directives": "true"}
 	}
 	p.start = control.Start{
-		Tenant: bookstest.Tenant, DataKey: make([]byte, 32), Sandbox: control.Sandbox{DataDir: dir}, Policy: *policy,
+		Tenant: accountingtest.Tenant, DataKey: make([]byte, 32), Sandbox: control.Sandbox{DataDir: dir}, Policy: *policy,
 		Tuning: control.Tuning{MinFreeBytes: -1, ReceiptInterval: 5 * time.Millisecond, LogLevel: "fatal"},
 	}
 	ended := make(chan struct{})

@@ -12,8 +12,8 @@ import (
 
 	"github.com/bulkhead-ai/bulkhead"
 	"github.com/bulkhead-ai/bulkhead/worker/control"
-	"github.com/bulkhead-ai/bulkhead/worker/internal/books"
-	"github.com/bulkhead-ai/bulkhead/worker/internal/logbook"
+	"github.com/bulkhead-ai/bulkhead/worker/internal/accounting"
+	"github.com/bulkhead-ai/bulkhead/worker/internal/requestlog"
 	"github.com/bulkhead-ai/bulkhead/worker/receipt"
 
 	"go.uber.org/zap"
@@ -28,7 +28,7 @@ import (
 // with the requests that ended then. GET /receipts answers the leaves of the tree of
 // receipts from the journal's records behind after=SEQ up to to=SEQ, POST /receipts those of a file of the archive; see
 // sendLeaves. GET /bundle answers the next such file; see books.NextBundle. POST /flush answers Books.Flush.
-func newQueries(b *books.Books, log *zap.Logger) http.Handler {
+func newQueries(b *accounting.Books, log *zap.Logger) http.Handler {
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET /logs", func(w http.ResponseWriter, r *http.Request) {
 		f, err := parseFilter(r)
@@ -77,7 +77,7 @@ func newQueries(b *books.Books, log *zap.Logger) http.Handler {
 	mux.HandleFunc("GET /bundle", func(w http.ResponseWriter, r *http.Request) {
 		bundle, err := b.NextBundle(number(r, "safe"), number(r, "after"), number(r, "count"))
 		switch {
-		case errors.Is(err, books.ErrDropped):
+		case errors.Is(err, accounting.ErrDropped):
 			w.WriteHeader(http.StatusGone)
 		case err != nil:
 			http.Error(w, err.Error(), http.StatusInternalServerError)
@@ -99,7 +99,7 @@ func number(r *http.Request, name string) uint64 {
 
 // sendLeaves answers the leaves of the tree of receipts, as receipt.AppendLeaf writes them: those of
 // the file that is the body, or of the journal.
-func sendLeaves(w http.ResponseWriter, r *http.Request, b *books.Books) error {
+func sendLeaves(w http.ResponseWriter, r *http.Request, b *accounting.Books) error {
 	out, request := bufio.NewWriterSize(w, 64<<10), bulkhead.RequestID(r.URL.Query().Get("request"))
 	send := func(canonical []byte) error {
 		_, err := out.Write(receipt.AppendLeaf(out.AvailableBuffer(), canonical, request))
@@ -115,9 +115,9 @@ func sendLeaves(w http.ResponseWriter, r *http.Request, b *books.Books) error {
 	return errors.Join(b.Archived(file, send), out.Flush())
 }
 
-func parseFilter(r *http.Request) (logbook.Filter, error) {
+func parseFilter(r *http.Request) (requestlog.Filter, error) {
 	q := r.URL.Query()
-	f := logbook.Filter{
+	f := requestlog.Filter{
 		RequestID: bulkhead.RequestID(q.Get("request")), Project: q.Get("project"), Env: q.Get("env"),
 		Account: q.Get("account"), Key: bulkhead.KeyID(q.Get("key")), User: q.Get("user"),
 		Model: q.Get("model"), Outcome: bulkhead.Outcome(q.Get("outcome")), Final: q.Get("final") == "true", Failed: q.Get("failed") == "true",

@@ -15,7 +15,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead/worker/control"
 	"github.com/bulkhead-ai/bulkhead/worker/internal/adapters"
 	"github.com/bulkhead-ai/bulkhead/worker/internal/call"
-	"github.com/bulkhead-ai/bulkhead/worker/internal/lockdown"
+	"github.com/bulkhead-ai/bulkhead/worker/internal/sandbox"
 	"github.com/bulkhead-ai/bulkhead/worker/internal/serve"
 	"github.com/bulkhead-ai/bulkhead/worker/internal/upstream"
 
@@ -82,7 +82,7 @@ func newService(w *worker) (*service, error) {
 	s := &service{w: w, broker: control.NewBroker(socks.broker), stop: make(chan struct{}), stopped: make(chan struct{})}
 	s.pool = upstream.New(s.broker, w.lease, roots(w.start.CABundle))
 	s.adapters = adapters.New(adapters.Config{
-		Broker: s.broker, TempDir: filepath.Join(lockdown.DataPath(w.start.Sandbox, lockdown.Worker), "tmp"),
+		Broker: s.broker, TempDir: filepath.Join(sandbox.DataPath(w.start.Sandbox, sandbox.Worker), "tmp"),
 		SocketDir: pluginSockets(w.start.Sandbox), Log: w.log,
 	})
 	t := w.start.Tuning
@@ -235,7 +235,7 @@ func roots(pem []byte) *x509.CertPool {
 // pluginSockets is the directory that a plugin of this worker has its socket in,
 // as the plugin sees it.
 func pluginSockets(s control.Sandbox) string {
-	return lockdown.DataPath(control.Sandbox{Namespaces: s.Namespaces}, lockdown.Plugin)
+	return sandbox.DataPath(control.Sandbox{Namespaces: s.Namespaces}, sandbox.Plugin)
 }
 
 // or returns v, or def when v is zero.

@@ -10,7 +10,7 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/bulkhead-ai/bulkhead/worker/sealed"
+	"github.com/bulkhead-ai/bulkhead/worker/segment"
 )
 
 // image is the content of a journal's directory.
@@ -89,7 +89,7 @@ func smallJournal(t testing.TB) (cfg Config, im image, name string, ends []int64
 		t.Fatal(err)
 	}
 	cfg.FS = &faults{lazy: true}
-	return cfg, readImage(t, cfg.Dir), sealed.SegmentName(1), ends
+	return cfg, readImage(t, cfg.Dir), segment.SegmentName(1), ends
 }
 
 // TestTornWrite cuts the last group at every sector, in every way a disk may
@@ -98,7 +98,7 @@ func smallJournal(t testing.TB) (cfg Config, im image, name string, ends []int64
 func TestTornWrite(t *testing.T) {
 	cfg, im, name, ends := smallJournal(t)
 	first, last := ends[len(ends)-2], ends[len(ends)-1]
-	sectors := int((last - first) / sealed.SectorSize)
+	sectors := int((last - first) / segment.SectorSize)
 	whole, err := countRaw(t, cfg)
 	if err != nil {
 		t.Fatal(err)
@@ -111,8 +111,8 @@ func TestTornWrite(t *testing.T) {
 		torn[name] = slices.Clone(im[name])
 		for s := range sectors {
 			if lost&(1<<s) != 0 {
-				at := first + int64(s)*sealed.SectorSize
-				clear(torn[name][at : at+sealed.SectorSize])
+				at := first + int64(s)*segment.SectorSize
+				clear(torn[name][at : at+segment.SectorSize])
 			}
 		}
 		torn.write(t, cfg.Dir)
@@ -159,7 +159,7 @@ func TestTornByteByByte(t *testing.T) {
 	}
 	defer f.Close()
 	for cut := ends[0]; cut < last; cut++ {
-		if sealed.AllZero(im[name][cut:last]) {
+		if segment.AllZero(im[name][cut:last]) {
 			continue // only padding would be cut
 		}
 		if _, err := f.WriteAt(make([]byte, last-cut), cut); err != nil {
@@ -169,8 +169,8 @@ func TestTornByteByByte(t *testing.T) {
 		if _, err := f.WriteAt(im[name][ends[0]:last], ends[0]); err != nil {
 			t.Fatal(err)
 		}
-		border := (cut + sealed.SectorSize - 1) / sealed.SectorSize * sealed.SectorSize
-		inside := !sealed.AllZero(im[name][cut:border]) && !sealed.AllZero(im[name][border-sealed.SectorSize:cut])
+		border := (cut + segment.SectorSize - 1) / segment.SectorSize * segment.SectorSize
+		inside := !segment.AllZero(im[name][cut:border]) && !segment.AllZero(im[name][border-segment.SectorSize:cut])
 		switch {
 		case err == nil && inside:
 			t.Fatalf("cut inside a sector at %d: %d of %d records without an error", cut, n, whole)
@@ -188,10 +188,10 @@ func TestTornByteByByte(t *testing.T) {
 func TestZeroedSyncedGroup(t *testing.T) {
 	cfg, im, name, ends := smallJournal(t)
 	for i := range len(ends) - 2 {
-		for at := ends[i]; at < ends[i+1]; at += sealed.SectorSize {
+		for at := ends[i]; at < ends[i+1]; at += segment.SectorSize {
 			hurt := maps.Clone(im)
 			hurt[name] = slices.Clone(im[name])
-			clear(hurt[name][at : at+sealed.SectorSize])
+			clear(hurt[name][at : at+segment.SectorSize])
 			hurt.write(t, cfg.Dir)
 			if n, err := countRaw(t, cfg); !errors.Is(err, ErrDamaged) {
 				t.Fatalf("sector at %d lost: %d records, %v", at, n, err)
@@ -218,7 +218,7 @@ func TestBitFlips(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer f.Close()
-	end := ends[len(ends)-1] + sealed.SectorSize
+	end := ends[len(ends)-1] + segment.SectorSize
 	for at := int64(0); at < end; at++ {
 		bit := byte(1) << (at % 8)
 		b := []byte{im[name][at] ^ bit}
@@ -280,7 +280,7 @@ func TestDamagedSegments(t *testing.T) {
 		"empty":     func(im image, name string) { im[name] = nil },
 		"flip":      func(im image, name string) { im[name][100_000] ^= 1 },
 		"header":    func(im image, name string) { im[name][20] ^= 1 },
-		"zero tail": func(im image, name string) { clear(im[name][sealed.SectorSize*20:]) },
+		"zero tail": func(im image, name string) { clear(im[name][segment.SectorSize*20:]) },
 		"swapped":   func(im image, name string) { im[name], im[names[1]] = im[names[1]], im[name] },
 	}
 	for what, hurt := range damage {
@@ -367,7 +367,7 @@ func TestNoncesAreNotRepeated(t *testing.T) {
 	cfg, im, name, ends := smallJournal(t)
 	at := ends[len(ends)-2]
 	torn := image{name: slices.Clone(im[name])}
-	clear(torn[name][at+sealed.SectorSize : ends[len(ends)-1]])
+	clear(torn[name][at+segment.SectorSize : ends[len(ends)-1]])
 	torn.write(t, cfg.Dir)
 	j := mustOpen(t, cfg)
 	mustBegin(t, j)
@@ -389,7 +389,7 @@ func FuzzSegment(f *testing.F) {
 	}
 	f.Add(uint32(ends[0]), []byte{0})
 	f.Add(uint32(ends[1]), make([]byte, 600))
-	f.Add(uint32(0), valid[:sealed.SectorSize])
+	f.Add(uint32(0), valid[:segment.SectorSize])
 	f.Fuzz(func(t *testing.T, at uint32, b []byte) {
 		cfg := testConfig(t)
 		cfg.FS = &faults{lazy: true}

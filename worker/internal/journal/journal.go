@@ -11,7 +11,7 @@ import (
 
 	"github.com/bulkhead-ai/bulkhead"
 	"github.com/bulkhead-ai/bulkhead/worker/control"
-	"github.com/bulkhead-ai/bulkhead/worker/sealed"
+	"github.com/bulkhead-ai/bulkhead/worker/segment"
 	"go.uber.org/zap"
 )
 
@@ -80,7 +80,7 @@ func (c *Config) setDefaults() {
 	if c.SegmentBytes == 0 {
 		c.SegmentBytes = defaultSegment
 	}
-	c.SegmentBytes = min(max(c.SegmentBytes, minSegment), sealed.MaxSegment) / sealed.SectorSize * sealed.SectorSize
+	c.SegmentBytes = min(max(c.SegmentBytes, minSegment), segment.MaxSegment) / segment.SectorSize * segment.SectorSize
 	if c.MaxBytes == 0 {
 		c.MaxBytes = defaultQuota
 	}
@@ -129,13 +129,13 @@ type Journal struct {
 	lowSpace   error     // why the last preparation failed
 	poison     error
 	closing    bool
-	segments   []segment // oldest first; the last one is being written
-	durable    position  // end of the synced groups
-	acked      uint64    // newest record that a quorum of copies has acknowledged since Open
-	unacked    []*batch  // synced batches with a caller that waits for Replicated, in order
-	checkpoint uint64    // newest checkpoint record, written or queued
-	expired    uint64    // last record that Retain deletes whatever the size; see Expire
-	retained   uint64    // first record that retention keeps
+	segments   []segmentFile // oldest first; the last one is being written
+	durable    position      // end of the synced groups
+	acked      uint64        // newest record that a quorum of copies has acknowledged since Open
+	unacked    []*batch      // synced batches with a caller that waits for Replicated, in order
+	checkpoint uint64        // newest checkpoint record, written or queued
+	expired    uint64        // last record that Retain deletes whatever the size; see Expire
+	retained   uint64        // first record that retention keeps
 
 	writer writer // owned by the writer goroutine
 	tasks  sync.WaitGroup

@@ -15,7 +15,7 @@ import (
 
 	"github.com/bulkhead-ai/bulkhead"
 
-	"github.com/bulkhead-ai/bulkhead/worker/sealed"
+	"github.com/bulkhead-ai/bulkhead/worker/segment"
 )
 
 // within bounds how long a test may hang.
@@ -260,7 +260,7 @@ func TestContentIsSealed(t *testing.T) {
 		add(t, j, KindSettle, Synced)
 	}
 	j.Close()
-	raw, err := os.ReadFile(filepath.Join(cfg.Dir, sealed.SegmentName(1)))
+	raw, err := os.ReadFile(filepath.Join(cfg.Dir, segment.SegmentName(1)))
 	if err != nil {
 		t.Fatal(err)
 	}

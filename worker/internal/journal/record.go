@@ -6,7 +6,7 @@ import (
 	"errors"
 
 	"github.com/bulkhead-ai/bulkhead"
-	"github.com/bulkhead-ai/bulkhead/worker/sealed"
+	"github.com/bulkhead-ai/bulkhead/worker/segment"
 )
 
 // Kind is the type of a record. The zero value is invalid on purpose.
@@ -65,7 +65,7 @@ const frameHead = 1 + 4
 
 // settleRoom is the disk space that every open intent reserves for its settlement, in
 // bytes.
-const settleRoom = int64(sealed.HeadSize+2*frameHead+len(detailsMark)+MaxDetails+MaxEntryData+sealOverhead+sealed.SectorRoom-1) / sealed.SectorRoom * sealed.SectorSize
+const settleRoom = int64(segment.HeadSize+2*frameHead+len(detailsMark)+MaxDetails+MaxEntryData+sealOverhead+segment.SectorRoom-1) / segment.SectorRoom * segment.SectorSize
 
 // stewardRoom is the disk space reserved for records that no request causes, in bytes:
 // epochs, retention, and a few unknown outcomes after a restart.

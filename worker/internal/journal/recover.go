@@ -10,7 +10,7 @@ import (
 
 	"github.com/bulkhead-ai/bulkhead"
 	"github.com/bulkhead-ai/bulkhead/worker/durable"
-	"github.com/bulkhead-ai/bulkhead/worker/sealed"
+	"github.com/bulkhead-ai/bulkhead/worker/segment"
 	"go.uber.org/zap"
 )
 
@@ -66,7 +66,7 @@ func (j *Journal) list() (names []uint64, err error) {
 		return nil, fmt.Errorf("list journal: %w", err)
 	}
 	for _, e := range entries {
-		if first, ok := sealed.ParseSegmentName(e.Name()); ok {
+		if first, ok := segment.ParseSegmentName(e.Name()); ok {
 			names = append(names, first)
 		} else if strings.HasPrefix(e.Name(), sparePrefix) {
 			if err := j.adopt(e.Name()); err != nil {
@@ -87,7 +87,7 @@ func (j *Journal) adopt(name string) error {
 		return err
 	}
 	size, err := f.Size()
-	if err != nil || size < minSegment || size%sealed.SectorSize != 0 {
+	if err != nil || size < minSegment || size%segment.SectorSize != 0 {
 		return errors.Join(err, f.Close(), j.fs.Remove(path))
 	}
 	if n, err := strconv.Atoi(strings.TrimPrefix(name, sparePrefix)); err == nil {
@@ -117,17 +117,17 @@ func (j *Journal) createFirst() error {
 	}
 	j.writer = writer{f: f, header: h, seal: seal, size: size, oldest: 1, buf: h.Append(nil, j.keys.sign)}
 	if err := j.install(s, 1); err != nil {
-		return fmt.Errorf("begin segment %s: %w", sealed.SegmentName(1), err)
+		return fmt.Errorf("begin segment %s: %w", segment.SegmentName(1), err)
 	}
-	j.start(&reading{seg: segment{h}, end: position{off: sealed.SectorSize}, oldest: 1})
-	j.segments = []segment{{h}}
+	j.start(&reading{seg: segmentFile{h}, end: position{off: segment.SectorSize}, oldest: 1})
+	j.segments = []segmentFile{{h}}
 	return nil
 }
 
 // reading is what readNewest finds in the newest segment.
 type reading struct {
 	f          File
-	seg        segment
+	seg        segmentFile
 	scan       *scanner
 	end        position       // after the last valid group
 	garbage    int64          // file offset where the remains of an unfinished write end
@@ -149,7 +149,7 @@ func (j *Journal) readNewest(first uint64) (*reading, error) {
 	j.writer.f = f // from here on closeFiles closes it
 	r := &reading{f: f, seg: seg, oldest: 1}
 	if err := j.readGroups(r); err != nil {
-		return nil, fmt.Errorf("segment %s: %w", sealed.SegmentName(first), err)
+		return nil, fmt.Errorf("segment %s: %w", segment.SegmentName(first), err)
 	}
 	return r, nil
 }
@@ -209,7 +209,7 @@ func (r *reading) noteAnchor(seq uint64, s *scanner) {
 func (j *Journal) checkSegments(names []uint64, r *reading) (leftovers []uint64, err error) {
 	keep := slices.Index(names, r.oldest)
 	if keep < 0 {
-		return nil, fmt.Errorf("%w: segment %s is missing", ErrDamaged, sealed.SegmentName(r.oldest))
+		return nil, fmt.Errorf("%w: segment %s is missing", ErrDamaged, segment.SegmentName(r.oldest))
 	}
 	for _, first := range names[keep : len(names)-1] {
 		f, seg, err := openSegment(j.fs, j.cfg.Dir, first, j.keys, false)
@@ -217,14 +217,14 @@ func (j *Journal) checkSegments(names []uint64, r *reading) (leftovers []uint64,
 			return nil, err
 		}
 		if err := f.Close(); err != nil {
-			return nil, fmt.Errorf("close segment %s: %w", sealed.SegmentName(first), err)
+			return nil, fmt.Errorf("close segment %s: %w", segment.SegmentName(first), err)
 		}
 		j.segments = append(j.segments, seg)
 	}
 	j.segments = append(j.segments, r.seg)
 	for i := 1; i < len(j.segments); i++ {
 		if seg := j.segments[i]; seg.PrevFirst != j.segments[i-1].First {
-			return nil, fmt.Errorf("%w: segment %s is missing before %s", ErrDamaged, sealed.SegmentName(seg.PrevFirst), sealed.SegmentName(seg.First))
+			return nil, fmt.Errorf("%w: segment %s is missing before %s", ErrDamaged, segment.SegmentName(seg.PrevFirst), segment.SegmentName(seg.First))
 		}
 	}
 	return names[:keep], nil
@@ -319,8 +319,8 @@ func (j *Journal) start(r *reading) {
 // remove deletes the segments that begin with the records firsts.
 func (j *Journal) remove(firsts []uint64) error {
 	for _, first := range firsts {
-		if err := j.fs.Remove(filepath.Join(j.cfg.Dir, sealed.SegmentName(first))); err != nil {
-			return fmt.Errorf("remove segment %s: %w", sealed.SegmentName(first), err)
+		if err := j.fs.Remove(filepath.Join(j.cfg.Dir, segment.SegmentName(first))); err != nil {
+			return fmt.Errorf("remove segment %s: %w", segment.SegmentName(first), err)
 		}
 	}
 	if len(firsts) == 0 {

@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/bulkhead-ai/bulkhead/worker/sealed"
+	"github.com/bulkhead-ai/bulkhead/worker/segment"
 )
 
 // Replay calls fn for every durable record from number from on, in order. Records that
@@ -84,7 +84,7 @@ type callerError struct{ error }
 
 // advance calls fn for the groups up to record upTo. It starts with the segment that
 // contains c.seq or, if a segment is open already, where the last call stopped.
-func (c *Cursor) advance(segments []segment, upTo uint64, fn func(*scanner) error) error {
+func (c *Cursor) advance(segments []segmentFile, upTo uint64, fn func(*scanner) error) error {
 	c.seq = max(c.seq, segments[0].First)
 	next := c.seq
 	if c.scan != nil {
@@ -101,7 +101,7 @@ func (c *Cursor) advance(segments []segment, upTo uint64, fn func(*scanner) erro
 			if errors.As(err, &own) {
 				return err
 			}
-			return fmt.Errorf("read segment %s: %w", sealed.SegmentName(segments[i].First), err)
+			return fmt.Errorf("read segment %s: %w", segment.SegmentName(segments[i].First), err)
 		}
 		next = c.scan.Seq()
 	}
@@ -110,7 +110,7 @@ func (c *Cursor) advance(segments []segment, upTo uint64, fn func(*scanner) erro
 
 // read calls fn for the groups of segments[0], up to its end or to record upTo. It
 // fails with ErrDamaged if segments[1] does not continue segments[0].
-func (c *Cursor) read(segments []segment, upTo uint64, fn func(*scanner) error) error {
+func (c *Cursor) read(segments []segmentFile, upTo uint64, fn func(*scanner) error) error {
 	if err := c.enter(segments[0].First); err != nil {
 		return err
 	}
@@ -134,7 +134,7 @@ func (c *Cursor) read(segments []segment, upTo uint64, fn func(*scanner) error) 
 		return fmt.Errorf("%w: ends before record %d, want %d", ErrDamaged, s.Seq(), upTo)
 	case s.Offset() != segments[1].PrevEnd || s.Seq() != segments[1].First || s.Chain() != segments[1].Chain:
 		return fmt.Errorf("%w: ends before record %d and is not what segment %s continues",
-			ErrDamaged, s.Seq(), sealed.SegmentName(segments[1].First))
+			ErrDamaged, s.Seq(), segment.SegmentName(segments[1].First))
 	}
 	return nil
 }

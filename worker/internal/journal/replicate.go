@@ -2,7 +2,7 @@ package journal
 
 import (
 	"github.com/bulkhead-ai/bulkhead/worker/control"
-	"github.com/bulkhead-ai/bulkhead/worker/sealed"
+	"github.com/bulkhead-ai/bulkhead/worker/segment"
 )
 
 // ship gives the replicator data that was just written at the file offset off. The
@@ -12,7 +12,7 @@ func (j *Journal) ship(off int64, data []byte) {
 		return
 	}
 	w := &j.writer
-	if off == sealed.SectorSize {
+	if off == segment.SectorSize {
 		off, data = 0, append(w.header.Append(nil, j.keys.sign), data...)
 	}
 	j.cfg.Replicator.Ship(control.Piece{Segment: w.header.First, Offset: off, Data: data})

@@ -14,7 +14,7 @@ import (
 
 	"github.com/bulkhead-ai/bulkhead"
 	"github.com/bulkhead-ai/bulkhead/worker/control"
-	"github.com/bulkhead-ai/bulkhead/worker/sealed"
+	"github.com/bulkhead-ai/bulkhead/worker/segment"
 )
 
 // shipped keeps what a journal ships, as files.
@@ -86,9 +86,9 @@ func TestShippedIsWhatLiesOnDisk(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		first, _ := sealed.ParseSegmentName(filepath.Base(name))
+		first, _ := segment.ParseSegmentName(filepath.Base(name))
 		was := s.get(first)
-		if len(was) == 0 || !bytes.HasPrefix(on, was) || !sealed.AllZero(on[len(was):]) {
+		if len(was) == 0 || !bytes.HasPrefix(on, was) || !segment.AllZero(on[len(was):]) {
 			t.Errorf("%s is not what was shipped", filepath.Base(name))
 		}
 	}
@@ -290,20 +290,20 @@ func TestGroupsAreOfOneEpoch(t *testing.T) {
 		t.Fatal(err)
 	}
 	j.Close()
-	f, err := os.Open(filepath.Join(cfg.Dir, sealed.SegmentName(1)))
+	f, err := os.Open(filepath.Join(cfg.Dir, segment.SegmentName(1)))
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer f.Close()
-	head := make([]byte, sealed.SectorSize)
+	head := make([]byte, segment.SectorSize)
 	if _, err := f.ReadAt(head, 0); err != nil {
 		t.Fatal(err)
 	}
-	h, err := sealed.ParseHeader(head)
+	h, err := segment.ParseHeader(head)
 	if err != nil {
 		t.Fatal(err)
 	}
-	r, epochs := sealed.NewReader(f, h), []bulkhead.Epoch{}
+	r, epochs := segment.NewReader(f, h), []bulkhead.Epoch{}
 	for r.Next() {
 		epochs = append(epochs, r.Group().Epoch)
 	}

@@ -4,23 +4,23 @@ import (
 	"fmt"
 	"io"
 
-	"github.com/bulkhead-ai/bulkhead/worker/sealed"
+	"github.com/bulkhead-ai/bulkhead/worker/segment"
 )
 
 // scanner reads and decrypts the groups of one segment, in order.
 type scanner struct {
-	*sealed.Reader
+	*segment.Reader
 	seal  *sealer
 	plain []byte // decrypted records of the current group
 	err   error
 }
 
-func (k *keys) scanner(f io.ReaderAt, h *sealed.Header) (*scanner, error) {
+func (k *keys) scanner(f io.ReaderAt, h *segment.Header) (*scanner, error) {
 	seal, err := k.sealer(h)
 	if err != nil {
 		return nil, err
 	}
-	return &scanner{Reader: sealed.NewReader(f, *h), seal: seal}, nil
+	return &scanner{Reader: segment.NewReader(f, *h), seal: seal}, nil
 }
 
 // next reads the next group. It returns false at the end of the segment and at the
@@ -38,7 +38,7 @@ func (s *scanner) next() bool {
 	g := s.Group()
 	plain, ok := s.seal.open(g, s.Text(), &before)
 	if !ok {
-		s.err = fmt.Errorf("group of record %d: %w", g.First, sealed.ErrForged)
+		s.err = fmt.Errorf("group of record %d: %w", g.First, segment.ErrForged)
 		return false
 	}
 	s.plain = plain

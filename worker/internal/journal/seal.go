@@ -11,17 +11,17 @@ import (
 	"fmt"
 
 	"github.com/bulkhead-ai/bulkhead"
-	"github.com/bulkhead-ai/bulkhead/worker/sealed"
+	"github.com/bulkhead-ai/bulkhead/worker/segment"
 )
 
 const sealOverhead = 16
 
 // maxGroup bounds the plain text of a group in bytes, and so the memory that
 // recovery needs.
-const maxGroup = sealed.MaxGroup - sealed.HeadSize - sealOverhead
+const maxGroup = segment.MaxGroup - segment.HeadSize - sealOverhead
 
 // bytesFor returns the disk space, in bytes, of a group whose plain text has n bytes.
-func bytesFor(n int) int64 { return int64(sealed.SectorsFor(n+sealOverhead)) * sealed.SectorSize }
+func bytesFor(n int) int64 { return int64(segment.SectorsFor(n+sealOverhead)) * segment.SectorSize }
 
 // keys holds a tenant's data key and derives the keys of its segments.
 type keys struct {
@@ -51,12 +51,12 @@ func (k *keys) sign(body []byte) []byte {
 var errForeignHeader = errors.New("segment header is not authentic")
 
 // openHeader decodes a segment header and verifies its HMAC.
-func (k *keys) openHeader(sector []byte) (sealed.Header, error) {
-	h, err := sealed.ParseHeader(sector)
+func (k *keys) openHeader(sector []byte) (segment.Header, error) {
+	h, err := segment.ParseHeader(sector)
 	if err != nil {
 		return h, err
 	}
-	if body, mac := sealed.SplitHeader(sector); !hmac.Equal(mac, k.sign(body)) {
+	if body, mac := segment.SplitHeader(sector); !hmac.Equal(mac, k.sign(body)) {
 		return h, errForeignHeader
 	}
 	return h, nil
@@ -77,7 +77,7 @@ type sealer struct {
 	nonce [12]byte
 }
 
-func (k *keys) sealer(h *sealed.Header) (*sealer, error) {
+func (k *keys) sealer(h *segment.Header) (*sealer, error) {
 	key, err := hkdf.Key(sha256.New, k.data, h.Salt[:], "bulkhead journal v2 segment\x00"+string(k.tenant), 32)
 	if err != nil {
 		return nil, fmt.Errorf("derive segment key: %w", err)
@@ -95,30 +95,30 @@ func (k *keys) sealer(h *sealed.Header) (*sealer, error) {
 
 // bind sets nonce and associated data for the group g and returns its header. length is
 // the length of the encrypted text in bytes; before is the chain hash before g.
-func (s *sealer) bind(g *sealed.Group, length int, before *[32]byte) []byte {
+func (s *sealer) bind(g *segment.Group, length int, before *[32]byte) []byte {
 	binary.BigEndian.PutUint64(s.nonce[:], g.Incarnation)
 	binary.BigEndian.PutUint32(s.nonce[8:], uint32(g.First-s.first))
 	s.aad = binary.BigEndian.AppendUint64(s.aad[:0], g.Floor)
 	s.aad = binary.BigEndian.AppendUint64(s.aad, g.First)
 	s.aad = g.AppendHead(s.aad, length, before)
 	s.aad = append(s.aad, before[:]...)
-	return s.aad[16 : 16+sealed.HeadSize]
+	return s.aad[16 : 16+segment.HeadSize]
 }
 
 // seal encrypts plain as the group g, appends its sectors to dst and sets chain to the
 // hash after g. scratch is a buffer to work in; seal returns it as used, because it may
 // have grown.
-func (s *sealer) seal(dst, scratch []byte, g sealed.Group, plain []byte, chain *[32]byte) (out, used []byte) {
+func (s *sealer) seal(dst, scratch []byte, g segment.Group, plain []byte, chain *[32]byte) (out, used []byte) {
 	head := s.bind(&g, len(plain)+sealOverhead, chain)
 	scratch = append(scratch[:0], head...)
 	scratch = s.aead.Seal(scratch, s.nonce[:], plain, s.aad)
-	*chain = sealed.Link(chain, g.First, scratch)
-	return sealed.AppendSectors(dst, s.seed, g.First, g.Floor, scratch), scratch
+	*chain = segment.Link(chain, g.First, scratch)
+	return segment.AppendSectors(dst, s.seed, g.First, g.Floor, scratch), scratch
 }
 
 // open decrypts the text of the group g in place. before is the chain hash before g. ok
 // is false if the text is not authentic.
-func (s *sealer) open(g sealed.Group, text []byte, before *[32]byte) (plain []byte, ok bool) {
+func (s *sealer) open(g segment.Group, text []byte, before *[32]byte) (plain []byte, ok bool) {
 	s.bind(&g, len(text), before)
 	plain, err := s.aead.Open(text[:0], s.nonce[:], text, s.aad)
 	return plain, err == nil

@@ -7,14 +7,14 @@ import (
 	"path/filepath"
 
 	"github.com/bulkhead-ai/bulkhead/worker/durable"
-	"github.com/bulkhead-ai/bulkhead/worker/sealed"
+	"github.com/bulkhead-ai/bulkhead/worker/segment"
 )
 
 const sparePrefix = "spare-"
 
-// segment describes a segment file by its header.
-type segment struct {
-	sealed.Header
+// segmentFile describes a segment file by its header.
+type segmentFile struct {
+	segment.Header
 }
 
 // spare is a zero-filled, synced file that will become a segment.
@@ -43,45 +43,45 @@ func create(fs FS, dir, name string, size int64) (f File, err error) {
 }
 
 // newHeader returns the header of a new segment, with a random salt.
-func newHeader(size int64, first, prevFirst uint64, prevEnd int64, chain [32]byte) sealed.Header {
-	h := sealed.Header{Size: size, First: first, PrevFirst: prevFirst, PrevEnd: prevEnd, Chain: chain}
+func newHeader(size int64, first, prevFirst uint64, prevEnd int64, chain [32]byte) segment.Header {
+	h := segment.Header{Size: size, First: first, PrevFirst: prevFirst, PrevEnd: prevEnd, Chain: chain}
 	rand.Read(h.Salt[:])
 	return h
 }
 
 // openSegment opens the segment that begins with record first, and verifies its header.
-func openSegment(fs FS, dir string, first uint64, k *keys, write bool) (File, segment, error) {
-	name := sealed.SegmentName(first)
+func openSegment(fs FS, dir string, first uint64, k *keys, write bool) (File, segmentFile, error) {
+	name := segment.SegmentName(first)
 	f, err := fs.Open(filepath.Join(dir, name), write)
 	if err != nil {
-		return nil, segment{}, fmt.Errorf("open segment %s: %w", name, err)
+		return nil, segmentFile{}, fmt.Errorf("open segment %s: %w", name, err)
 	}
 	seg, err := readSegment(f, first, k)
 	if err != nil {
 		f.Close()
-		return nil, segment{}, fmt.Errorf("segment %s: %w", name, err)
+		return nil, segmentFile{}, fmt.Errorf("segment %s: %w", name, err)
 	}
 	return f, seg, nil
 }
 
-func readSegment(f File, first uint64, k *keys) (segment, error) {
+func readSegment(f File, first uint64, k *keys) (segmentFile, error) {
 	size, err := f.Size()
 	if err != nil {
-		return segment{}, err
+		return segmentFile{}, err
 	}
-	b := make([]byte, sealed.SectorSize)
-	if size < sealed.SectorSize {
-		return segment{}, fmt.Errorf("%w: file of %d bytes", ErrDamaged, size)
+	b := make([]byte, segment.SectorSize)
+	if size < segment.SectorSize {
+		return segmentFile{}, fmt.Errorf("%w: file of %d bytes", ErrDamaged, size)
 	}
 	if _, err := f.ReadAt(b, 0); err != nil {
-		return segment{}, err
+		return segmentFile{}, err
 	}
 	h, err := k.openHeader(b)
 	switch {
 	case err != nil:
-		return segment{}, fmt.Errorf("%w (or another key): %w", ErrDamaged, err)
+		return segmentFile{}, fmt.Errorf("%w (or another key): %w", ErrDamaged, err)
 	case h.First != first || h.Size != size:
-		return segment{}, fmt.Errorf("%w: header says record %d, %d bytes", ErrDamaged, h.First, h.Size)
+		return segmentFile{}, fmt.Errorf("%w: header says record %d, %d bytes", ErrDamaged, h.First, h.Size)
 	}
-	return segment{h}, nil
+	return segmentFile{h}, nil
 }

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/bulkhead-ai/bulkhead/worker/durable"
-	"github.com/bulkhead-ai/bulkhead/worker/sealed"
+	"github.com/bulkhead-ai/bulkhead/worker/segment"
 	"go.uber.org/zap"
 )
 
@@ -30,7 +30,7 @@ const lostAtEnd = settleRoom
 func (j *Journal) availableLocked() int64 {
 	n := j.room - j.queued
 	for _, s := range j.spares {
-		n += s.size - sealed.SectorSize - lostAtEnd
+		n += s.size - segment.SectorSize - lostAtEnd
 	}
 	return n
 }
@@ -206,7 +206,7 @@ func (j *Journal) nextSizeLocked() (int64, error) {
 	if n := len(j.spares); n > 0 {
 		last = j.spares[n-1].size
 	}
-	left := (j.cfg.MaxBytes - j.sizeLocked()) / sealed.SectorSize * sealed.SectorSize
+	left := (j.cfg.MaxBytes - j.sizeLocked()) / segment.SectorSize * segment.SectorSize
 	size := min(max(last*growth, minSegment), j.cfg.SegmentBytes, left)
 	if size < minSegment {
 		return 0, fmt.Errorf("%w: quota of %d bytes is used up", ErrLowSpace, j.cfg.MaxBytes)

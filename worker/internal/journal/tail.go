@@ -7,7 +7,7 @@ import (
 	"path/filepath"
 	"strings"
 
-	"github.com/bulkhead-ai/bulkhead/worker/sealed"
+	"github.com/bulkhead-ai/bulkhead/worker/segment"
 )
 
 // Tails returns the names of the tail files in the directory of the journal, in the
@@ -19,7 +19,7 @@ func (j *Journal) Tails() (names []string, err error) {
 		return nil, fmt.Errorf("list journal: %w", err)
 	}
 	for _, e := range entries { // sorted by name
-		if strings.HasSuffix(e.Name(), sealed.TailSuffix) {
+		if strings.HasSuffix(e.Name(), segment.TailSuffix) {
 			names = append(names, e.Name())
 		}
 	}
@@ -52,7 +52,7 @@ func (j *Journal) ReadTail(name string, fn func(Record) error) error {
 // readPart calls fn for the records of the first segment in r, and returns the length
 // of that part of the tail in bytes.
 func (j *Journal) readPart(r io.ReaderAt, fn func(Record) error) (int64, error) {
-	head := make([]byte, sealed.SectorSize)
+	head := make([]byte, segment.SectorSize)
 	if _, err := r.ReadAt(head, 0); err != nil {
 		return 0, fmt.Errorf("%w: read tail: %w", ErrDamaged, err)
 	}

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/bulkhead-ai/bulkhead"
-	"github.com/bulkhead-ai/bulkhead/worker/sealed"
+	"github.com/bulkhead-ai/bulkhead/worker/segment"
 	"go.uber.org/zap"
 )
 
@@ -19,7 +19,7 @@ const keepBuffer = 512 << 10
 // writer is the state of the writer goroutine.
 type writer struct {
 	f          File
-	header     sealed.Header
+	header     segment.Header
 	seal       *sealer
 	at         position // end of the written groups
 	size       int64    // of the segment, in bytes
@@ -211,7 +211,7 @@ func (w *writer) frame(dst []byte, b *batch, from, n int, incarnation uint64) {
 		}
 	}
 	first := b.first + uint64(from)
-	g := sealed.Group{First: first, Last: first + uint64(n) - 1, Floor: w.synced, Epoch: w.epoch,
+	g := segment.Group{First: first, Last: first + uint64(n) - 1, Floor: w.synced, Epoch: w.epoch,
 		Incarnation: incarnation, Checkpoint: w.checkpoint, Oldest: w.oldest}
 	w.buf, w.scratch = w.seal.seal(dst, w.scratch, g, b.plain[start:b.ends[from+n-1]], &w.at.hash)
 	w.at.seq = g.Last
@@ -236,18 +236,18 @@ func (j *Journal) writeSegment(b *batch, from int) (n int, err error) {
 	if err != nil {
 		return 0, err
 	}
-	n = b.fit(from, s.size-sealed.SectorSize)
+	n = b.fit(from, s.size-segment.SectorSize)
 	old := w.f
 	w.f, w.header, w.seal, w.size = s.f, h, seal, s.size
 	w.frame(h.Append(w.buf[:0], j.keys.sign), b, from, n, j.incarnation)
 	if err := j.install(s, first); err != nil {
-		return 0, errors.Join(fmt.Errorf("begin segment %s: %w", sealed.SegmentName(first), err), old.Close())
+		return 0, errors.Join(fmt.Errorf("begin segment %s: %w", segment.SegmentName(first), err), old.Close())
 	}
 	j.ship(0, w.buf)
 	w.at.off = int64(len(w.buf))
 	w.synced = w.at.seq
 	j.mu.Lock()
-	j.segments = append(j.segments, segment{h})
+	j.segments = append(j.segments, segmentFile{h})
 	j.durable = w.at
 	j.mu.Unlock()
 	if err := old.Close(); err != nil { // synced: nothing can be lost
@@ -266,7 +266,7 @@ func (j *Journal) install(s *spare, first uint64) error {
 		return err
 	}
 	dir := j.cfg.Dir
-	if err := j.fs.Rename(filepath.Join(dir, s.name), filepath.Join(dir, sealed.SegmentName(first))); err != nil {
+	if err := j.fs.Rename(filepath.Join(dir, s.name), filepath.Join(dir, segment.SegmentName(first))); err != nil {
 		return err
 	}
 	return j.fs.SyncDir(dir)
@@ -287,7 +287,7 @@ func (j *Journal) takeSpare() (*spare, error) {
 	}
 	s := j.spares[0]
 	j.spares = j.spares[1:]
-	j.room = s.size - sealed.SectorSize
+	j.room = s.size - segment.SectorSize
 	return s, nil
 }
 

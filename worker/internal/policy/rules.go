@@ -9,7 +9,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead"
 	"github.com/bulkhead-ai/bulkhead/configs/manifest"
 	"github.com/bulkhead-ai/bulkhead/worker/control"
-	"github.com/bulkhead-ai/bulkhead/worker/internal/guard"
+	"github.com/bulkhead-ai/bulkhead/worker/internal/pii"
 )
 
 // envRule holds the rules for all requests of one environment of a project. It is
@@ -22,8 +22,8 @@ type envRule struct {
 
 	latency, ttft time.Duration // the shortest of these; see Route
 
-	guard        *guard.Guard // nil = nothing is looked for
-	platform     *guard.Guard // guard without the tenant's policies
+	guard        *pii.Guard // nil = nothing is looked for
+	platform     *pii.Guard // guard without the tenant's policies
 	labels       manifest.Labels
 	instructions []string // with variables
 	voices       string   // the instructions, as receipt.Receipt has them

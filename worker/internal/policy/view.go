@@ -8,7 +8,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead"
 	"github.com/bulkhead-ai/bulkhead/configs/manifest"
 	"github.com/bulkhead-ai/bulkhead/worker/control"
-	"github.com/bulkhead-ai/bulkhead/worker/internal/guard"
+	"github.com/bulkhead-ai/bulkhead/worker/internal/pii"
 )
 
 // View answers the questions of a request under one revision of the tenant's policy. It
@@ -21,8 +21,8 @@ type View struct {
 	providers map[string]*control.Provider
 	prices    map[[2]string]control.Tariff
 	envRules  map[[2]string]*envRule // by project and environment
-	tags      *guard.Guard
-	texts     *guard.Guard // for the log
+	tags      *pii.Guard
+	texts     *pii.Guard // for the log
 
 	accountRules map[[3]string]*envRule // in place of envRules, for the service accounts that a policy names
 }

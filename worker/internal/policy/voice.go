@@ -11,16 +11,16 @@ import (
 	"github.com/bulkhead-ai/bulkhead"
 	"github.com/bulkhead-ai/bulkhead/configs/manifest"
 	"github.com/bulkhead-ai/bulkhead/worker/control"
-	"github.com/bulkhead-ai/bulkhead/worker/internal/guard"
+	"github.com/bulkhead-ai/bulkhead/worker/internal/pii"
 )
 
 // speak sets what the policies and the project say about texts: masking, labels and instructions.
 func (g *envRule) speak(p *control.TenantConfig, project, env string) {
-	var rules, platform []guard.Rule
+	var rules, platform []pii.Rule
 	var voices []string
 	for _, r := range g.rules {
 		if r.Spec.Masking != nil {
-			rules = append(rules, guard.Rule{ID: r.ID(), Masking: r.Spec.Masking})
+			rules = append(rules, pii.Rule{ID: r.ID(), Masking: r.Spec.Masking})
 			if r.Tenant == "" {
 				platform = append(platform, rules[len(rules)-1])
 			}
@@ -39,11 +39,11 @@ func (g *envRule) speak(p *control.TenantConfig, project, env string) {
 			voices = append(voices, i.Name+"@"+strconv.Itoa(i.Spec.Version))
 		}
 	}
-	g.guard, g.platform, g.voices = guard.New(rules), guard.New(platform), strings.Join(voices, " ")
+	g.guard, g.platform, g.voices = pii.New(rules), pii.New(platform), strings.Join(voices, " ")
 }
 
 // Guard returns the masking for requests with key k, nil if there is none.
-func (v *View) Guard(k *control.Key) *guard.Guard { return v.envRule(k).guard }
+func (v *View) Guard(k *control.Key) *pii.Guard { return v.envRule(k).guard }
 
 // Tag returns a tag that a service account of an environment has sent as the log may have it. Numbers of
 // cards, accounts, people and telephones, and secrets, are masked also without a policy.
@@ -81,9 +81,9 @@ func (v *View) Hidden(k *control.Key, r *control.Rule, text, field string) strin
 
 // always is the masking that needs no policy: that of tags, where a user's e-mail address is what many
 // send on purpose, and that of logged texts.
-func always(except ...string) *guard.Guard {
+func always(except ...string) *pii.Guard {
 	names := slices.DeleteFunc(manifest.Detectors(), func(name string) bool { return slices.Contains(except, name) })
-	return guard.New([]guard.Rule{{Masking: &manifest.Masking{Detectors: names}}})
+	return pii.New([]pii.Rule{{Masking: &manifest.Masking{Detectors: names}}})
 }
 
 // Labels returns how answers to requests with key k say that they are generated.

@@ -21,12 +21,12 @@ import (
 	"github.com/bulkhead-ai/bulkhead/cluster/state"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/wire"
-	"github.com/bulkhead-ai/bulkhead/supervisor/internal/data/relay"
-	"github.com/bulkhead-ai/bulkhead/supervisor/internal/keys/seal"
-	"github.com/bulkhead-ai/bulkhead/supervisor/internal/money/archive"
-	"github.com/bulkhead-ai/bulkhead/supervisor/internal/money/ledger"
-	"github.com/bulkhead-ai/bulkhead/supervisor/internal/money/proof"
-	"github.com/bulkhead-ai/bulkhead/supervisor/internal/money/watch"
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/billing/alerting"
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/billing/archive"
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/billing/ledger"
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/billing/proof"
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/dataplane/relay"
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/secrets/seal"
 	"github.com/bulkhead-ai/bulkhead/worker/control"
 	"github.com/bulkhead-ai/bulkhead/worker/receipt"
 	"go.uber.org/zap"
@@ -49,8 +49,8 @@ type Fixture struct {
 	Trail      *Trail
 	Archive    *archive.Archive // it closes months when a test calls Close
 	Receipts   *proof.Prover
-	Unheld     bool           // no other node has fetched the file of a closed month
-	Watch      *watch.Watcher // it looks and sends when a test says so
+	Unheld     bool              // no other node has fetched the file of a closed month
+	Watch      *alerting.Watcher // it looks and sends when a test says so
 }
 
 // New starts the API of a node that is alone; it ends with the test.
@@ -104,7 +104,7 @@ func Start(t testing.TB, log *zap.Logger, fleet *Fleet, change func(*admin.Confi
 	}
 	usage := ledger.NewLedger(c)
 	usage.Archive = f.Archive
-	f.Watch = watch.New(watch.Config{
+	f.Watch = alerting.New(alerting.Config{
 		Cluster: c, Usage: usage, Record: f.Trail.Record, Open: box.OpenCredential, Leading: func() bool { return true }, Log: zap.NewNop(),
 		Limits: func(ctx context.Context, tenant bulkhead.TenantID) ([]control.Ceiling, error) {
 			return admin.Ceilings(ctx, f.Workers, tenant, nil)

@@ -8,7 +8,7 @@ import (
 
 	"github.com/bulkhead-ai/bulkhead/cluster/command"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin"
-	"github.com/bulkhead-ai/bulkhead/supervisor/internal/people/trail"
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/iam/auditlog"
 	"golang.org/x/mod/sumdb/note"
 )
 
@@ -42,7 +42,7 @@ func keepTrail(t testing.TB, cfg *admin.Config, dir string, signer note.Signer, 
 		t.Fatal(err)
 	}
 	yes := func() bool { return true }
-	store, err := trail.OpenStore(trail.StoreConfig{
+	store, err := auditlog.OpenStore(auditlog.StoreConfig{
 		Dir: dir, Files: stock(dir), Node: cfg.Node, Cluster: "test.example", Signer: signer, Key: key,
 		View: cfg.Cluster.State().View, Proposer: cfg.Cluster, Current: yes, Leading: yes,
 		Held: func(context.Context, []command.AuditFile) bool { return true },
@@ -50,7 +50,7 @@ func keepTrail(t testing.TB, cfg *admin.Config, dir string, signer note.Signer, 
 	if err != nil {
 		t.Fatal(err)
 	}
-	recorder := trail.NewRecorder(trail.RecorderConfig{Node: cfg.Node, Proposer: cfg.Cluster, Keeper: store})
+	recorder := auditlog.NewRecorder(auditlog.RecorderConfig{Node: cfg.Node, Proposer: cfg.Cluster, Keeper: store})
 	done := make(chan struct{})
 	go func() { defer close(done); store.Run(t.Context(), recorder) }()
 	t.Cleanup(func() { <-done; recorder.Close() })

@@ -12,8 +12,8 @@ import (
 	"github.com/bulkhead-ai/bulkhead"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/wire"
-	"github.com/bulkhead-ai/bulkhead/supervisor/internal/run/slices"
-	"github.com/bulkhead-ai/bulkhead/supervisor/internal/run/tenants"
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/workload/gpuslice"
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/workload/tenants"
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promhttp"
@@ -103,7 +103,7 @@ func serveAdmin(s *http.Server, l net.Listener) error {
 // tenant that was used since the node started.
 type tenantMetrics struct {
 	manager interface{ Statuses() []tenants.Status }
-	loads   func() []slices.Load
+	loads   func() []gpuslice.Load
 	crowded func() []bulkhead.TenantID // see state.View.Crowded
 }
 

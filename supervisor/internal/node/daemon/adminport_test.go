@@ -6,8 +6,8 @@ import (
 
 	"github.com/bulkhead-ai/bulkhead"
 	"github.com/bulkhead-ai/bulkhead/gpu"
-	"github.com/bulkhead-ai/bulkhead/supervisor/internal/run/slices"
-	"github.com/bulkhead-ai/bulkhead/supervisor/internal/run/tenants"
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/workload/gpuslice"
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/workload/tenants"
 	"github.com/prometheus/client_golang/prometheus"
 )
 
@@ -20,8 +20,8 @@ func TestMetricsOfSlices(t *testing.T) {
 	r.MustRegister(&tenantMetrics{statuses{
 		{Tenant: "acme", Held: map[string]time.Duration{"1g.18gb": 90 * time.Second, "cpu": 1500 * time.Millisecond}},
 		{Tenant: "globex"},
-	}, func() []slices.Load {
-		return []slices.Load{{Tenant: "acme", Claim: "a", Sample: gpu.Sample{MemoryBytes: 5, Busy: -1}}}
+	}, func() []gpuslice.Load {
+		return []gpuslice.Load{{Tenant: "acme", Claim: "a", Sample: gpu.Sample{MemoryBytes: 5, Busy: -1}}}
 	}, func() []bulkhead.TenantID { return []bulkhead.TenantID{"globex"} }})
 	families, err := r.Gather()
 	if err != nil {

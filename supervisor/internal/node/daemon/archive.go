@@ -8,8 +8,8 @@ import (
 
 	"github.com/bulkhead-ai/bulkhead/cluster/command"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/wire"
-	"github.com/bulkhead-ai/bulkhead/supervisor/internal/money/archive"
-	"github.com/bulkhead-ai/bulkhead/supervisor/internal/money/proof"
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/billing/archive"
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/billing/proof"
 	"golang.org/x/mod/sumdb/note"
 )
 

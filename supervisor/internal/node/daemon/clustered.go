@@ -20,8 +20,8 @@ import (
 	"github.com/bulkhead-ai/bulkhead/cluster/streams"
 	"github.com/bulkhead-ai/bulkhead/cluster/transport"
 	"github.com/bulkhead-ai/bulkhead/cluster/transport/ca"
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/node/controller"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/node/member"
-	"github.com/bulkhead-ai/bulkhead/supervisor/internal/node/steward"
 
 	"go.uber.org/zap"
 	"golang.org/x/sync/errgroup"
@@ -40,8 +40,8 @@ type membership struct {
 	streams   *streams.Mux         // tenants' requests and the copies of their journals
 	keeper    *replica.Keeper
 	page      *lease.Page
-	steward   *steward.Steward
-	agent     *steward.Agent
+	steward   *controller.Steward
+	agent     *controller.Agent
 	room      *room
 	state     atomic.Pointer[state.State] // nil until the log was opened
 	serves    atomic.Bool                 // the node holds a lease, so its state is recent
@@ -210,7 +210,7 @@ func (m *membership) serveRaft(node *cluster.Node) {
 func (n *Node) openSteward() error {
 	m := n.member
 	var err error
-	m.steward, err = steward.New(steward.Config{
+	m.steward, err = controller.New(controller.Config{
 		Node: n.cfg.NodeID, Raft: n.cluster, Peers: m.transport, Log: n.log.Named("steward"),
 		CA:         func(c state.Cluster) (*ca.CA, error) { return member.OpenCA(n.box, c) },
 		ClusterKey: n.key.Load,
@@ -226,7 +226,7 @@ func (n *Node) openSteward() error {
 	if err != nil {
 		return err
 	}
-	m.agent, err = m.steward.Agent(steward.AgentConfig{
+	m.agent, err = m.steward.Agent(controller.AgentConfig{
 		Start: command.StartNode{
 			ID: n.cfg.NodeID, Addr: n.cfg.Cluster.Advertise, Version: n.version, Level: state.Level(),
 			Receiver: m.keeper.Receiver(), Boot: boot, RaftIndex: n.cluster.OpenedAt(),
@@ -323,12 +323,12 @@ func (n *Node) fence(ctx context.Context, tenant bulkhead.TenantID, epoch bulkhe
 
 // reports returns the state of this node's tenants and the names of the data it lacks,
 // for the leader.
-func (n *Node) reports() (tenants []steward.TenantReport, lacks []string) {
-	all := map[bulkhead.TenantID]*steward.TenantReport{}
-	of := func(id bulkhead.TenantID) *steward.TenantReport {
+func (n *Node) reports() (tenants []controller.TenantReport, lacks []string) {
+	all := map[bulkhead.TenantID]*controller.TenantReport{}
+	of := func(id bulkhead.TenantID) *controller.TenantReport {
 		r := all[id]
 		if r == nil {
-			r = &steward.TenantReport{Tenant: id}
+			r = &controller.TenantReport{Tenant: id}
 			all[id] = r
 		}
 		return r

@@ -15,8 +15,8 @@ import (
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/wire"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/cli"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/console"
-	"github.com/bulkhead-ai/bulkhead/supervisor/internal/people/signin"
-	"github.com/bulkhead-ai/bulkhead/supervisor/internal/run/tenants"
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/iam/signin"
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/workload/tenants"
 )
 
 // callWorker is the call that asks a node about the worker of a tenant.

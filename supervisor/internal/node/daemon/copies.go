@@ -15,7 +15,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead/cluster/state"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/wire"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/node/member"
-	"github.com/bulkhead-ai/bulkhead/supervisor/internal/run/tenants"
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/workload/tenants"
 	"go.uber.org/zap"
 )
 

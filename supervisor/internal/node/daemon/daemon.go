@@ -18,23 +18,23 @@ import (
 	"github.com/bulkhead-ai/bulkhead/cluster/state"
 	"github.com/bulkhead-ai/bulkhead/configs"
 	"github.com/bulkhead-ai/bulkhead/gpu"
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/billing/alerting"
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/billing/archive"
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/billing/ledger"
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/billing/proof"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/console"
-	"github.com/bulkhead-ai/bulkhead/supervisor/internal/data/gateway"
-	"github.com/bulkhead-ai/bulkhead/supervisor/internal/data/relay"
-	"github.com/bulkhead-ai/bulkhead/supervisor/internal/data/routes"
-	"github.com/bulkhead-ai/bulkhead/supervisor/internal/keys/seal"
-	"github.com/bulkhead-ai/bulkhead/supervisor/internal/money/archive"
-	"github.com/bulkhead-ai/bulkhead/supervisor/internal/money/ledger"
-	"github.com/bulkhead-ai/bulkhead/supervisor/internal/money/proof"
-	"github.com/bulkhead-ai/bulkhead/supervisor/internal/money/watch"
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/dataplane/gateway"
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/dataplane/keytable"
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/dataplane/relay"
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/iam/sso"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/node/member"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/node/telemetry"
-	"github.com/bulkhead-ai/bulkhead/supervisor/internal/people/sso"
-	"github.com/bulkhead-ai/bulkhead/supervisor/internal/run/models"
-	"github.com/bulkhead-ai/bulkhead/supervisor/internal/run/slices"
-	"github.com/bulkhead-ai/bulkhead/supervisor/internal/run/spawn"
-	"github.com/bulkhead-ai/bulkhead/supervisor/internal/run/tenants"
-	"github.com/bulkhead-ai/bulkhead/supervisor/internal/run/weights"
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/secrets/seal"
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/workload/gpuslice"
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/workload/models"
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/workload/spawn"
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/workload/tenants"
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/workload/weights"
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/collectors"
@@ -50,7 +50,7 @@ type Node struct {
 	spawner  *spawn.Spawner
 	key      seal.Source // of the cluster
 	box      *seal.Box
-	table    *routes.Table
+	table    *keytable.Table
 	member   *membership // nil: the node stands alone
 	cluster  *cluster.Node
 	router   *relay.Router
@@ -62,11 +62,11 @@ type Node struct {
 	ledger   *ledger.Ledger
 	archive  *archive.Archive
 	prover   *proof.Prover
-	watch    *watch.Watcher
+	watch    *alerting.Watcher
 	models   *models.Manager
 	manager  *tenants.Manager
 	gpu      gpu.Driver // nil: the node has no GPU
-	slices   *slices.Keeper
+	slices   *gpuslice.Keeper
 	gateway  *gateway.Gateway
 	tls      *certificate // nil: none is configured
 	leaving  atomic.Bool  // the node ends soon
@@ -183,7 +183,7 @@ func (n *Node) openSeal(create bool) error {
 }
 
 func (n *Node) openCluster(ctx context.Context) error {
-	n.table = routes.NewTable()
+	n.table = keytable.NewTable()
 	cfg := cluster.Config{
 		NodeID: n.cfg.NodeID, Version: n.version, Dir: member.RaftDir(n.cfg.DataDir), Log: n.log.Named("cluster"),
 		OnApply:  func(st *state.State) { n.table.Sync(st) },
@@ -232,7 +232,7 @@ func (n *Node) openTelemetry() (err error) {
 
 func (n *Node) openPorts() error {
 	n.metrics.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
-	n.metrics.MustRegister(&tenantMetrics{n.manager, func() []slices.Load { return n.slices.Loads() }, func() []bulkhead.TenantID { return n.cluster.State().View().Crowded() }})
+	n.metrics.MustRegister(&tenantMetrics{n.manager, func() []gpuslice.Load { return n.slices.Loads() }, func() []bulkhead.TenantID { return n.cluster.State().View().Crowded() }})
 	n.metrics.MustRegister(n.trail.metrics()...)
 	if n.member != nil {
 		n.metrics.MustRegister(clusterMetrics{n}, n.member.agent.Collector())

@@ -20,7 +20,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead/configs"
 	"github.com/bulkhead-ai/bulkhead/configs/documents"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin"
-	"github.com/bulkhead-ai/bulkhead/supervisor/internal/keys/apikey"
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/secrets/apikey"
 	"github.com/bulkhead-ai/bulkhead/worker/durable"
 
 	"go.uber.org/zap"

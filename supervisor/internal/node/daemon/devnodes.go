@@ -14,7 +14,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead/configs"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/wire"
-	"github.com/bulkhead-ai/bulkhead/supervisor/internal/keys/seal"
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/secrets/seal"
 	"github.com/bulkhead-ai/bulkhead/worker/durable"
 )
 

@@ -16,7 +16,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/bulkhead-ai/bulkhead/supervisor/internal/keys/apikey"
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/secrets/apikey"
 )
 
 // standIn makes this test binary a bulkhead program that keeps its cluster in

@@ -12,7 +12,7 @@ import (
 	"text/tabwriter"
 
 	"github.com/bulkhead-ai/bulkhead/configs"
-	"github.com/bulkhead-ai/bulkhead/supervisor/internal/run/spawn"
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/workload/spawn"
 )
 
 // checkedLayer is the state of one sandbox layer, a row of the doctor's table.

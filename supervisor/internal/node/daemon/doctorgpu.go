@@ -7,7 +7,7 @@ import (
 	"strings"
 
 	"github.com/bulkhead-ai/bulkhead/gpu/agent"
-	"github.com/bulkhead-ai/bulkhead/gpu/nodes"
+	"github.com/bulkhead-ai/bulkhead/gpu/devices"
 	"golang.org/x/sys/unix"
 )
 
@@ -34,7 +34,7 @@ func gpuRows() []checkedLayer {
 	}
 	rows := []checkedLayer{
 		{Layer: "gpu", On: faults == "", Detail: fmt.Sprintf("driver %s, %d cards, %d in MIG mode%s", inv.Driver, len(inv.Cards), cut, faults)},
-		gpuRights(nodes.Capability(nodes.Config)),
+		gpuRights(devices.Capability(devices.Config)),
 	}
 	unit, err := exec.Command("systemctl", "show", "bulkhead.service").Output()
 	if err != nil || !strings.Contains(string(unit), "\nLoadState=loaded\n") {

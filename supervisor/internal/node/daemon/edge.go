@@ -5,7 +5,7 @@ import (
 	"fmt"
 
 	"github.com/bulkhead-ai/bulkhead"
-	"github.com/bulkhead-ai/bulkhead/supervisor/internal/data/relay"
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/dataplane/relay"
 )
 
 // openEdge creates the router, which forwards requests to the node that owns their

@@ -5,7 +5,7 @@ import (
 	"strings"
 
 	"github.com/bulkhead-ai/bulkhead/configs"
-	"github.com/bulkhead-ai/bulkhead/supervisor/internal/run/egress"
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/workload/egress"
 	"golang.org/x/net/http/httpproxy"
 )
 

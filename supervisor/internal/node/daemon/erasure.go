@@ -3,7 +3,7 @@ package daemon
 import (
 	"context"
 
-	"github.com/bulkhead-ai/bulkhead/supervisor/internal/keys/erasure"
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/secrets/erasure"
 
 	"golang.org/x/sync/errgroup"
 )

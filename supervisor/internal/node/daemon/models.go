@@ -8,7 +8,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead"
 	"github.com/bulkhead-ai/bulkhead/cluster/state"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/wire"
-	"github.com/bulkhead-ai/bulkhead/supervisor/internal/run/models"
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/workload/models"
 )
 
 // callModels is the call that asks a node for the hosted models that it runs for a tenant.

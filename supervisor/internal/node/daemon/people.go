@@ -7,7 +7,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead/configs"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/wire"
-	"github.com/bulkhead-ai/bulkhead/supervisor/internal/people/sso"
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/iam/sso"
 )
 
 // openPeople sets up the check of identity providers' tokens, if the configuration

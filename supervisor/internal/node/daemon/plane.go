@@ -8,10 +8,10 @@ import (
 	"net/netip"
 
 	"github.com/bulkhead-ai/bulkhead/configs"
-	"github.com/bulkhead-ai/bulkhead/supervisor/internal/data/gateway"
-	"github.com/bulkhead-ai/bulkhead/supervisor/internal/data/relay"
-	"github.com/bulkhead-ai/bulkhead/supervisor/internal/data/routes"
-	"github.com/bulkhead-ai/bulkhead/supervisor/internal/people/sso"
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/dataplane/gateway"
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/dataplane/keytable"
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/dataplane/relay"
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/iam/sso"
 
 	"github.com/prometheus/client_golang/prometheus"
 	"go.uber.org/zap"
@@ -19,7 +19,7 @@ import (
 
 // keys implements gateway.Keys with the look-up table.
 type keys struct {
-	table *routes.Table
+	table *keytable.Table
 	ready func() bool
 }
 
@@ -39,11 +39,11 @@ func (k *keys) Ready() bool { return k.ready() }
 // tokens implements gateway.Tokens with the identity providers and the look-up table.
 type tokens struct {
 	people *sso.People
-	table  *routes.Table
+	table  *keytable.Table
 }
 
 // newTokens returns nil if people is nil, because no identity provider is configured.
-func newTokens(people *sso.People, table *routes.Table) gateway.Tokens {
+func newTokens(people *sso.People, table *keytable.Table) gateway.Tokens {
 	if people == nil {
 		return nil
 	}

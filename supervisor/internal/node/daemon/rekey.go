@@ -12,8 +12,8 @@ import (
 	"github.com/bulkhead-ai/bulkhead/cluster/state"
 	"github.com/bulkhead-ai/bulkhead/configs/manifest"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/wire"
-	"github.com/bulkhead-ai/bulkhead/supervisor/internal/keys/seal"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/node/member"
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/secrets/seal"
 )
 
 // callReadKey is the call by which a member reads its cluster key again. It answers the

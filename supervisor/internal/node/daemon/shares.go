@@ -3,7 +3,7 @@ package daemon
 import (
 	"path/filepath"
 
-	"github.com/bulkhead-ai/bulkhead/supervisor/internal/keys/shares"
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/secrets/shares"
 
 	"go.uber.org/zap"
 )

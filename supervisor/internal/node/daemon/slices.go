@@ -14,7 +14,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead/configs"
 	"github.com/bulkhead-ai/bulkhead/gpu"
 	"github.com/bulkhead-ai/bulkhead/gpu/agent"
-	"github.com/bulkhead-ai/bulkhead/supervisor/internal/run/slices"
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/workload/gpuslice"
 	"github.com/bulkhead-ai/bulkhead/worker/control"
 
 	"go.uber.org/zap"
@@ -47,7 +47,7 @@ func (n *Node) openSlices() error {
 			return struct{}{}, n.manager.Charge(ctx, c.Tenant, c.Held)
 		})
 	}
-	n.slices, err = slices.Open(slices.Config{
+	n.slices, err = gpuslice.Open(gpuslice.Config{
 		Node: n.cfg.NodeID, Cluster: n.cluster, Driver: n.gpu, Host: host, Boot: strings.TrimSpace(string(boot)),
 		Dir: filepath.Join(n.cfg.DataDir, "slices"), Charge: n.charge, Log: n.log.Named("slices"),
 	})

@@ -12,9 +12,9 @@ import (
 	"github.com/bulkhead-ai/bulkhead"
 	"github.com/bulkhead-ai/bulkhead/configs/manifest"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/wire"
-	"github.com/bulkhead-ai/bulkhead/supervisor/internal/data/relay"
-	"github.com/bulkhead-ai/bulkhead/supervisor/internal/run/tenants"
-	"github.com/bulkhead-ai/bulkhead/supervisor/internal/run/weights"
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/dataplane/relay"
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/workload/tenants"
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/workload/weights"
 	"go.uber.org/zap"
 	"golang.org/x/sync/errgroup"
 )

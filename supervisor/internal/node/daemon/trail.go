@@ -12,7 +12,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead/cluster/command"
 	"github.com/bulkhead-ai/bulkhead/cluster/state"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/wire"
-	"github.com/bulkhead-ai/bulkhead/supervisor/internal/people/trail"
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/iam/auditlog"
 
 	"github.com/prometheus/client_golang/prometheus"
 	"go.uber.org/zap"
@@ -22,10 +22,10 @@ import (
 // auditing contains the node's parts of the audit trail: its copy, the recorder, the
 // counter of refused credentials and the signer of checkpoints.
 type auditing struct {
-	store    *trail.Store
-	recorder *trail.Recorder
-	refusals *trail.Refusals
-	anchors  *trail.Anchors
+	store    *auditlog.Store
+	recorder *auditlog.Recorder
+	refusals *auditlog.Refusals
+	anchors  *auditlog.Anchors
 	told     sync.Map // digests of plugins that forged has recorded
 }
 
@@ -42,9 +42,9 @@ func (n *Node) openTrail() error {
 	if err != nil {
 		return err
 	}
-	a := &auditing{refusals: trail.NewRefusals(log)}
+	a := &auditing{refusals: auditlog.NewRefusals(log)}
 	n.stocks.audit = n.stock(auditClass, 0o400, rereadWeights, n.auditFiles, nil)
-	a.store, err = trail.OpenStore(trail.StoreConfig{
+	a.store, err = auditlog.OpenStore(auditlog.StoreConfig{
 		Dir: filepath.Join(n.cfg.DataDir, auditClass), Files: n.stocks.audit, Proposer: n.cluster, View: n.view,
 		Current: func() bool { return n.ready() == nil }, Leading: n.leading,
 		Held: func(ctx context.Context, files []command.AuditFile) bool {
@@ -59,9 +59,9 @@ func (n *Node) openTrail() error {
 	if err != nil {
 		return fmt.Errorf("open the audit trail: %w", err)
 	}
-	a.recorder = trail.NewRecorder(trail.RecorderConfig{Node: n.cfg.NodeID, Proposer: n.cluster, Keeper: a.store, Log: log})
+	a.recorder = auditlog.NewRecorder(auditlog.RecorderConfig{Node: n.cfg.NodeID, Proposer: n.cluster, Keeper: a.store, Log: log})
 	n.onClose(func() { a.recorder.Close() })
-	a.anchors, err = trail.NewAnchors(trail.AnchorsConfig{
+	a.anchors, err = auditlog.NewAnchors(auditlog.AnchorsConfig{
 		Cluster: name, Signer: signer, Proposer: n.cluster, View: n.view, Leading: n.leading, Log: log,
 	})
 	n.trail = a
@@ -93,7 +93,7 @@ func (a *auditing) run(ctx context.Context, g *errgroup.Group, log *zap.Logger) 
 	g.Go(func() error { a.refusals.Run(ctx, a.recorder); return nil })
 	g.Go(func() error {
 		for {
-			err := a.note(ctx, trail.ActionStart)
+			err := a.note(ctx, auditlog.ActionStart)
 			if err == nil || ctx.Err() != nil {
 				return nil
 			}
@@ -116,7 +116,7 @@ const (
 func (a *auditing) stopping(log *zap.Logger) {
 	ctx, cancel := context.WithTimeout(context.Background(), lastRecord)
 	defer cancel()
-	if err := a.note(ctx, trail.ActionStop); err != nil {
+	if err := a.note(ctx, auditlog.ActionStop); err != nil {
 		log.Warn("the end of recording is not on record", zap.Error(err))
 	}
 }
@@ -135,7 +135,7 @@ func (a *auditing) forged(adapter, digest string) {
 	ctx, cancel := context.WithTimeout(context.Background(), noteAgain)
 	defer cancel()
 	err := a.recorder.Record(ctx, audit.Platform, audit.Event{
-		Phase: audit.Single, Action: trail.ActionForged, Actor: audit.Actor{Method: "node"}, Object: adapter + " " + digest, Result: audit.Denied,
+		Phase: audit.Single, Action: auditlog.ActionForged, Actor: audit.Actor{Method: "node"}, Object: adapter + " " + digest, Result: audit.Denied,
 	})
 	if err != nil {
 		a.told.Delete(digest)

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/bulkhead-ai/bulkhead"
-	"github.com/bulkhead-ai/bulkhead/supervisor/internal/money/ledger"
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/billing/ledger"
 )
 
 // callFlush is the call that runs tenants.Manager.Flush on another node.

@@ -8,7 +8,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead/cluster/command"
 	"github.com/bulkhead-ai/bulkhead/cluster/state"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin"
-	"github.com/bulkhead-ai/bulkhead/supervisor/internal/money/watch"
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/billing/alerting"
 	"github.com/bulkhead-ai/bulkhead/worker/control"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -16,7 +16,7 @@ import (
 
 // openWatch sets up the alerts about usage.
 func (n *Node) openWatch() error {
-	n.watch = watch.New(watch.Config{
+	n.watch = alerting.New(alerting.Config{
 		Cluster: n.cluster, Usage: n.ledger, Record: n.trail.recorder.Record, Open: n.box.OpenCredential, Leading: n.leading, Log: n.log.Named("watch"), Egress: wayOut(&n.cfg.Egress),
 		Limits: func(ctx context.Context, tenant bulkhead.TenantID) ([]control.Ceiling, error) {
 			return admin.Ceilings(ctx, n.router, tenant, nil)

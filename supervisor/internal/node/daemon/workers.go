@@ -9,9 +9,9 @@ import (
 	"strings"
 
 	"github.com/bulkhead-ai/bulkhead"
-	"github.com/bulkhead-ai/bulkhead/supervisor/internal/money/ledger"
-	"github.com/bulkhead-ai/bulkhead/supervisor/internal/run/spawn"
-	"github.com/bulkhead-ai/bulkhead/supervisor/internal/run/tenants"
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/billing/ledger"
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/workload/spawn"
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/workload/tenants"
 	"github.com/bulkhead-ai/bulkhead/worker/control"
 )
 

@@ -19,8 +19,8 @@ import (
 	"github.com/bulkhead-ai/bulkhead/cluster/transport/ca"
 	"github.com/bulkhead-ai/bulkhead/configs"
 	"github.com/bulkhead-ai/bulkhead/configs/manifest"
-	"github.com/bulkhead-ai/bulkhead/supervisor/internal/keys/seal"
-	"github.com/bulkhead-ai/bulkhead/supervisor/internal/node/steward"
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/node/controller"
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/secrets/seal"
 )
 
 // hang bounds what must not hang.
@@ -131,7 +131,7 @@ func (f *founder) run(l net.Listener) {
 	check(f, err)
 	f.box, err = seal.New(f.Config.Cluster.Name, key)
 	check(f, err)
-	st, err := steward.New(steward.Config{
+	st, err := controller.New(controller.Config{
 		Node: i.NodeID, Raft: f.raft, Peers: tr,
 		CA:         func(c state.Cluster) (*ca.CA, error) { return OpenCA(f.box, c) },
 		ClusterKey: f.source(false).Load,

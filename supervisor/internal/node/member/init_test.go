@@ -12,7 +12,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead/cluster/command"
 	"github.com/bulkhead-ai/bulkhead/cluster/state"
 	"github.com/bulkhead-ai/bulkhead/cluster/transport/ca"
-	"github.com/bulkhead-ai/bulkhead/supervisor/internal/keys/seal"
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/secrets/seal"
 )
 
 // TestInit: a node becomes the first of a cluster, once; its files are its own.

@@ -20,8 +20,8 @@ import (
 	"github.com/bulkhead-ai/bulkhead/cluster/transport"
 	"github.com/bulkhead-ai/bulkhead/cluster/transport/ca"
 	"github.com/bulkhead-ai/bulkhead/configs"
-	"github.com/bulkhead-ai/bulkhead/supervisor/internal/keys/seal"
-	"github.com/bulkhead-ai/bulkhead/supervisor/internal/node/steward"
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/node/controller"
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/secrets/seal"
 	"github.com/bulkhead-ai/bulkhead/worker/durable"
 )
 
@@ -146,7 +146,7 @@ func (s Setup) Join(ctx context.Context, token string, addrs []string) error {
 	if err != nil {
 		return err
 	}
-	var answer steward.JoinAnswer
+	var answer controller.JoinAnswer
 	if err := json.Unmarshal(joined.Payload, &answer); err != nil {
 		return fmt.Errorf("read the cluster's answer: %w", err)
 	}

@@ -13,13 +13,13 @@ import (
 
 	"github.com/bulkhead-ai/bulkhead/worker/control"
 	"github.com/bulkhead-ai/bulkhead/worker/internal/daemon"
-	"github.com/bulkhead-ai/bulkhead/worker/internal/lockdown"
+	"github.com/bulkhead-ai/bulkhead/worker/internal/sandbox"
 	"golang.org/x/sys/unix"
 )
 
 func main() {
 	if os.Args[1] == control.ProbeVerb {
-		if err := lockdown.Probe(os.Args[2:], os.Stdout); err != nil {
+		if err := sandbox.Probe(os.Args[2:], os.Stdout); err != nil {
 			fmt.Fprintln(os.Stderr, err)
 			os.Exit(1)
 		}

@@ -1,0 +1,574 @@
+package translate_test
+
+import (
+	"bytes"
+	"cmp"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"reflect"
+	"strings"
+
+	"github.com/bulkhead-ai/bulkhead"
+	"github.com/bulkhead-ai/bulkhead/plugins/provider"
+)
+
+// said is what a client understands of an answer, in words of no API.
+type said struct {
+	Parts    []part
+	Why      string // the API's word
+	Sequence string
+	Usage    bulkhead.Usage
+}
+
+type part struct{ Kind, Text, Signature, ID, Name string }
+
+// client reads answers of one API as strictly as any client that was tried: what the published
+// protocol does not have is an error, and so is an order that one of them does not follow.
+type client interface {
+	plain(body []byte) (*said, error)
+	event(name string, data []byte) error
+	end() (*said, error)
+}
+
+func newClient(e bulkhead.Endpoint, showUsage bool) client {
+	switch e {
+	case bulkhead.ChatCompletions:
+		return &chatClient{usage: showUsage}
+	case bulkhead.Messages:
+		return &messagesClient{}
+	}
+	return &responsesClient{}
+}
+
+// follow lets c read a whole stream.
+func follow(c client, stream []byte) (*said, error) {
+	for len(stream) > 0 {
+		var one []byte
+		one, stream = provider.CutEvent(stream)
+		e := provider.ParseEvent(one)
+		if !e.HasData || bytes.Count(one, []byte("\n")) > 3 {
+			return nil, fmt.Errorf("odd event %q", one)
+		}
+		if err := c.event(string(e.Name), e.Data); err != nil {
+			return nil, fmt.Errorf("%w in %s", err, one)
+		}
+	}
+	return c.end()
+}
+
+// read decodes data that has the members of v and no others.
+func read(data []byte, v any) error {
+	d := json.NewDecoder(bytes.NewReader(data))
+	d.DisallowUnknownFields()
+	return d.Decode(v)
+}
+
+func want(ok bool, what string) error {
+	if ok {
+		return nil
+	}
+	return errors.New("want " + what)
+}
+
+// Chat Completions: platform.openai.com/docs/api-reference/chat
+
+type chatClient struct {
+	usage  bool // asked for
+	got    *chatMessage
+	first  chatAnswer
+	reason string
+	used   *chatUsage
+	done   bool
+}
+
+type chatAnswer struct {
+	ID, Object, Model string
+	Created           int64
+	Choices           []struct {
+		Index          int
+		Delta, Message *chatMessage
+		Logprobs       *struct{}
+		FinishReason   *string `json:"finish_reason"`
+	}
+	Usage *chatUsage
+}
+
+type chatMessage struct {
+	Role, Content, Refusal *string
+	Reasoning              *string    `json:"reasoning_content"`
+	Calls                  []chatCall `json:"tool_calls"`
+}
+
+type chatCall struct {
+	Index            *int
+	ID, Type         string
+	Function, Custom *chatFunction
+}
+
+type chatFunction struct {
+	Name             string
+	Arguments, Input *string
+}
+
+// takes returns what is called, whatever it takes.
+func (c *chatCall) takes() (kind, name string, text *string) {
+	if c.Custom != nil {
+		return "custom", c.Custom.Name, c.Custom.Input
+	}
+	return "function", c.Function.Name, c.Function.Arguments
+}
+
+type chatUsage struct {
+	Prompt     int64 `json:"prompt_tokens"`
+	Completion int64 `json:"completion_tokens"`
+	Total      int64 `json:"total_tokens"`
+	In         struct {
+		Cached  int64 `json:"cached_tokens"`
+		Written int64 `json:"cache_write_tokens"`
+		Audio   int64 `json:"audio_tokens"`
+	} `json:"prompt_tokens_details"`
+	Out struct {
+		Reasoning int64 `json:"reasoning_tokens"`
+		Audio     int64 `json:"audio_tokens"`
+	} `json:"completion_tokens_details"`
+}
+
+func (c *chatClient) event(name string, data []byte) error {
+	if string(data) == "[DONE]" {
+		err := want(!c.done && c.reason != "" && c.usage == (c.used != nil), "[DONE] once, at the end")
+		c.done = true
+		return err
+	}
+	var a chatAnswer
+	if err := read(data, &a); err != nil {
+		return err
+	}
+	if c.got == nil {
+		c.got, c.first = &chatMessage{Content: new(string), Reasoning: new(string)}, a
+		if len(a.Choices) == 0 || a.Choices[0].Delta == nil || a.Choices[0].Delta.Role == nil {
+			return errors.New("no role in the first delta")
+		}
+	}
+	if a.ID != c.first.ID || a.Model != "m \"1\"" || a.Object != "chat.completion.chunk" || a.Created == 0 || name != "" || c.done {
+		return errors.New("odd head")
+	}
+	if len(a.Choices) == 0 {
+		c.used = a.Usage
+		return want(c.usage && a.Usage != nil && c.reason != "", "usage at the end, if it was asked for")
+	}
+	if c.usage != bytes.Contains(data, []byte(`"usage":null`)) || c.reason != "" {
+		return errors.New("a chunk without usage, or behind the last one")
+	}
+	choice := a.Choices[0]
+	if choice.FinishReason != nil {
+		c.reason = *choice.FinishReason
+	}
+	return c.delta(choice.Delta)
+}
+
+func (c *chatClient) delta(d *chatMessage) error {
+	if d == nil {
+		return errors.New("no delta")
+	}
+	if d.Content != nil {
+		*c.got.Content += *d.Content
+	}
+	if d.Reasoning != nil {
+		*c.got.Reasoning += *d.Reasoning
+	}
+	for _, call := range d.Calls {
+		kind, name, text := call.takes()
+		switch {
+		case call.Index == nil || text == nil || *call.Index > len(c.got.Calls):
+			return errors.New("odd call")
+		case *call.Index == len(c.got.Calls):
+			if call.ID == "" || call.Type != kind || name == "" || *text != "" {
+				return errors.New("a call begins without id, type, name or empty arguments")
+			}
+			c.got.Calls = append(c.got.Calls, call)
+		case call.ID+call.Type+name != "":
+			return errors.New("a call begins twice")
+		default:
+			_, _, all := c.got.Calls[*call.Index].takes()
+			*all += *text
+		}
+	}
+	return nil
+}
+
+func (c *chatClient) end() (*said, error) {
+	if !c.done {
+		return nil, errors.New("no [DONE]")
+	}
+	return c.got.said(c.reason, c.used)
+}
+
+func (*chatClient) plain(body []byte) (*said, error) {
+	var a chatAnswer
+	if err := read(body, &a); err != nil {
+		return nil, err
+	}
+	if a.Object != "chat.completion" || a.Model != "m \"1\"" || a.Created == 0 || len(a.Choices) != 1 || a.Choices[0].Message == nil || a.Choices[0].FinishReason == nil {
+		return nil, errors.New("odd answer")
+	}
+	m := a.Choices[0].Message
+	if *m.Role != "assistant" || m.Content == nil && m.Calls == nil {
+		return nil, errors.New("odd message")
+	}
+	return m.said(*a.Choices[0].FinishReason, a.Usage)
+}
+
+func (m *chatMessage) said(reason string, u *chatUsage) (*said, error) {
+	s := &said{Why: reason}
+	if m.Reasoning != nil && *m.Reasoning != "" {
+		s.Parts = append(s.Parts, part{Kind: "thinking", Text: *m.Reasoning})
+	}
+	if m.Content != nil && *m.Content != "" {
+		s.Parts = append(s.Parts, part{Kind: "text", Text: *m.Content})
+	}
+	for _, c := range m.Calls {
+		kind, name, text := c.takes()
+		s.Parts = append(s.Parts, part{Kind: kind, Text: *text, ID: c.ID, Name: name})
+	}
+	if u != nil {
+		s.Usage = bulkhead.Usage{Input: u.Prompt - u.In.Cached - u.In.Written, CacheRead: u.In.Cached, CacheWrite: u.In.Written, Output: u.Completion - u.Out.Reasoning, Reasoning: u.Out.Reasoning}
+		return s, want(u.Total == u.Prompt+u.Completion, "a total")
+	}
+	return s, nil
+}
+
+// Messages: platform.claude.com/docs/en/build-with-claude/streaming
+
+type messagesClient struct {
+	got    *message
+	open   bool
+	input  string // JSON of the open tool_use so far
+	ending bool
+	ended  bool
+}
+
+type message struct {
+	ID, Type, Role, Model string
+	Content               []content
+	StopReason            *string `json:"stop_reason"`
+	StopSequence          *string `json:"stop_sequence"`
+	Usage                 *messagesUsage
+}
+
+type content struct {
+	Type, ID, Name            string
+	Text, Thinking, Signature *string
+	Input                     json.RawMessage
+}
+
+type messagesUsage struct {
+	Input   *int64 `json:"input_tokens"`
+	Read    *int64 `json:"cache_read_input_tokens"`
+	Written *int64 `json:"cache_creation_input_tokens"`
+	Output  *int64 `json:"output_tokens"`
+}
+
+type messagesEvent struct {
+	Type    string
+	Message *message
+	Index   *int
+	Block   *content `json:"content_block"`
+	Delta   *struct {
+		Type                      string
+		Text, Thinking, Signature *string
+		Partial                   *string `json:"partial_json"`
+		StopReason                *string `json:"stop_reason"`
+		StopSequence              *string `json:"stop_sequence"`
+	}
+	Usage *messagesUsage
+}
+
+func (c *messagesClient) event(name string, data []byte) error {
+	var e messagesEvent
+	if err := read(data, &e); err != nil {
+		return err
+	}
+	if name != e.Type || c.ended || (c.got == nil) != (e.Type == "message_start") {
+		return errors.New("odd order or name")
+	}
+	switch e.Type {
+	case "message_start":
+		c.got = e.Message
+		u := c.got.Usage
+		return want(u != nil && *u.Input+*u.Read+*u.Written > 0 && *u.Output == 0 && c.got.Content != nil && len(c.got.Content) == 0 && c.got.StopReason == nil, "an empty message with the prompt's usage")
+	case "content_block_start":
+		err := want(!c.open && !c.ending && *e.Index == len(c.got.Content), "the next block, behind a closed one")
+		c.got.Content = append(c.got.Content, *e.Block)
+		c.open, c.input = true, ""
+		if e.Block.Type == "tool_use" && string(e.Block.Input) != "{}" {
+			return errors.New("input at the start of a block")
+		}
+		return err
+	case "content_block_delta":
+		return c.delta(&e)
+	case "content_block_stop":
+		last := &c.got.Content[len(c.got.Content)-1]
+		if last.Type == "tool_use" {
+			last.Input = json.RawMessage(c.input)
+		}
+		err := want(c.open && *e.Index == len(c.got.Content)-1 && (last.Type != "text" || *last.Text != ""), "the end of the open block, which is not an empty text")
+		c.open = false
+		return err
+	case "message_delta":
+		u := e.Usage
+		if c.open || c.ending || u == nil || u.Output == nil || e.Delta.StopReason == nil || u.Input != nil && *u.Input+*u.Read+*u.Written == 0 {
+			return errors.New("odd end")
+		}
+		c.ending, c.got.StopReason, c.got.StopSequence, c.got.Usage.Output = true, e.Delta.StopReason, e.Delta.StopSequence, u.Output
+		if u.Input != nil {
+			c.got.Usage = u
+		}
+		return nil
+	case "message_stop":
+		c.ended = true
+		return want(c.ending, "message_delta before message_stop")
+	}
+	return errors.New("unknown event")
+}
+
+func (c *messagesClient) delta(e *messagesEvent) error {
+	last := &c.got.Content[len(c.got.Content)-1]
+	if !c.open || *e.Index != len(c.got.Content)-1 {
+		return errors.New("a delta of a block that is not open")
+	}
+	switch d := e.Delta; last.Type + " " + d.Type {
+	case "text text_delta":
+		*last.Text += *d.Text
+	case "thinking thinking_delta":
+		*last.Thinking += *d.Thinking
+	case "thinking signature_delta":
+		last.Signature = d.Signature
+	case "tool_use input_json_delta":
+		c.input += *d.Partial
+	default:
+		return errors.New("a delta of another kind")
+	}
+	return nil
+}
+
+func (c *messagesClient) end() (*said, error) {
+	if !c.ended {
+		return nil, errors.New("no message_stop")
+	}
+	return c.got.said()
+}
+
+func (*messagesClient) plain(body []byte) (*said, error) {
+	var m message
+	if err := read(body, &m); err != nil {
+		return nil, err
+	}
+	return m.said()
+}
+
+func (m *message) said() (*said, error) {
+	s := &said{Why: *m.StopReason, Usage: bulkhead.Usage{Input: *m.Usage.Input, CacheRead: *m.Usage.Read, CacheWrite: *m.Usage.Written, Output: *m.Usage.Output}}
+	if m.StopSequence != nil {
+		s.Sequence = *m.StopSequence
+	}
+	for _, b := range m.Content {
+		switch b.Type {
+		case "text":
+			s.Parts = append(s.Parts, part{Kind: "text", Text: *b.Text})
+		case "thinking":
+			s.Parts = append(s.Parts, part{Kind: "thinking", Text: *b.Thinking, Signature: *b.Signature})
+		case "tool_use":
+			s.Parts = append(s.Parts, part{Kind: "function", Text: string(b.Input), ID: b.ID, Name: b.Name})
+		}
+	}
+	return s, want(strings.HasPrefix(m.ID, "msg_") && m.Type == "message" && m.Role == "assistant" && m.Model == "m \"1\"", "a message's head")
+}
+
+// Responses: platform.openai.com/docs/api-reference/responses-streaming
+
+type responsesClient struct {
+	next  int
+	got   *response
+	open  bool // the last item
+	text  string
+	final *response
+}
+
+type response struct {
+	ID, Object, Status, Model string
+	CreatedAt                 int64 `json:"created_at"`
+	Error                     *struct{}
+	Incomplete                *struct{ Reason string } `json:"incomplete_details"`
+	Instructions              *string
+	Metadata                  map[string]string
+	Output                    []item
+	Parallel                  bool `json:"parallel_tool_calls"`
+	Store                     bool
+	Temperature               float64
+	ToolChoice                string `json:"tool_choice"`
+	Tools                     []struct{}
+	TopP                      float64 `json:"top_p"`
+	Usage                     *responsesUsage
+}
+
+type responsesUsage struct {
+	Input int64 `json:"input_tokens"`
+	In    *struct {
+		Cached  int64 `json:"cached_tokens"`
+		Written int64 `json:"cache_write_tokens"`
+	} `json:"input_tokens_details"`
+	Output int64 `json:"output_tokens"`
+	Out    *struct {
+		Reasoning int64 `json:"reasoning_tokens"`
+	} `json:"output_tokens_details"`
+	Total int64 `json:"total_tokens"`
+}
+
+type item struct {
+	ID, Type, Status, Role string
+	Content, Summary       []textPart
+	Encrypted              *string `json:"encrypted_content"`
+	CallID                 string  `json:"call_id"`
+	Name, Namespace        string
+	Arguments, Input       *string
+}
+
+type textPart struct {
+	Type, Text            string
+	Annotations, Logprobs []struct{}
+}
+
+type responsesEvent struct {
+	Type      string
+	Number    int `json:"sequence_number"`
+	Response  *response
+	Output    *int   `json:"output_index"`
+	Content   *int   `json:"content_index"`
+	Summary   *int   `json:"summary_index"`
+	Of        string `json:"item_id"`
+	Item      *item
+	Part      *textPart
+	Delta     *string
+	Text      *string
+	Arguments *string
+	Input     *string
+	Logprobs  []struct{}
+}
+
+func (c *responsesClient) event(name string, data []byte) error {
+	var e responsesEvent
+	if err := read(data, &e); err != nil {
+		return err
+	}
+	if name != e.Type || e.Number != c.next || (c.next == 0) != (name == "response.created") || c.final != nil {
+		return errors.New("odd order, number or name")
+	}
+	c.next++
+	if e.Response != nil {
+		return c.state(name, e.Response)
+	}
+	if name == "response.output_item.added" {
+		err := want(!c.open && *e.Output == len(c.got.Output) && e.Item.Status == "in_progress", "the next item, behind a closed one")
+		c.got.Output, c.open, c.text = append(c.got.Output, *e.Item), true, ""
+		return err
+	}
+	if !c.open || *e.Output != len(c.got.Output)-1 {
+		return errors.New("not of the open item")
+	}
+	last := &c.got.Output[*e.Output]
+	if name == "response.output_item.done" {
+		c.open = false
+		ok := e.Item.ID == last.ID && e.Item.Type == last.Type && e.Item.text() == c.text && (len(last.Content)+len(last.Summary) > 0 || last.CallID != "" || c.text == "")
+		*last = *e.Item
+		return want(ok, "the item that was added, with its text")
+	}
+	if e.Of != last.ID {
+		return errors.New("another item_id")
+	}
+	return c.inner(last, &e)
+}
+
+func (c *responsesClient) state(name string, r *response) error {
+	switch name {
+	case "response.created", "response.in_progress":
+		c.got = r
+		return want(r.Status == "in_progress" && r.Output != nil && len(r.Output) == 0, "an empty response")
+	case "response.completed", "response.incomplete":
+		c.final = r
+		return want(!c.open && name == "response."+r.Status && r.ID == c.got.ID && reflect.DeepEqual(c.got.Output, r.Output), "the whole response at the end")
+	}
+	return errors.New("unknown state")
+}
+
+// inner takes the events inside an item.
+func (c *responsesClient) inner(last *item, e *responsesEvent) error {
+	switch last.Type + " " + strings.TrimPrefix(e.Type, "response.") {
+	case "message content_part.added":
+		last.Content = append(last.Content, *e.Part)
+		return want(*e.Content == 0 && e.Part.Type == "output_text" && e.Part.Text == "", "an empty part")
+	case "reasoning reasoning_summary_part.added":
+		last.Summary = append(last.Summary, *e.Part)
+		return want(*e.Summary == 0 && e.Part.Type == "summary_text" && e.Part.Text == "", "an empty part")
+	case "message output_text.delta", "reasoning reasoning_summary_text.delta", "function_call function_call_arguments.delta", "custom_tool_call custom_tool_call_input.delta":
+		c.text += *e.Delta
+		return want(last.CallID != "" || len(last.Content)+len(last.Summary) == 1, "a part before its text")
+	case "message output_text.done", "reasoning reasoning_summary_text.done":
+		return want(*e.Text == c.text, "the whole text")
+	case "function_call function_call_arguments.done":
+		return want(*e.Arguments == c.text, "the whole arguments")
+	case "custom_tool_call custom_tool_call_input.done":
+		return want(*e.Input == c.text, "the whole input")
+	case "message content_part.done", "reasoning reasoning_summary_part.done":
+		return want(e.Part.Text == c.text, "the whole part")
+	}
+	return errors.New("unknown event")
+}
+
+func (c *responsesClient) end() (*said, error) {
+	if c.final == nil {
+		return nil, errors.New("no response.completed")
+	}
+	return c.final.said()
+}
+
+func (*responsesClient) plain(body []byte) (*said, error) {
+	var r response
+	if err := read(body, &r); err != nil {
+		return nil, err
+	}
+	return r.said()
+}
+
+func (i *item) text() (s string) {
+	if i.CallID != "" {
+		return *cmp.Or(i.Arguments, i.Input)
+	}
+	for _, p := range append(i.Content, i.Summary...) {
+		s += p.Text
+	}
+	return s
+}
+
+func (r *response) said() (*said, error) {
+	s, u := &said{Why: r.Status}, r.Usage
+	if r.Incomplete != nil {
+		s.Why = r.Incomplete.Reason
+	}
+	if u == nil || u.In == nil || u.Out == nil || u.Total != u.Input+u.Output {
+		return nil, errors.New("odd usage")
+	}
+	s.Usage = bulkhead.Usage{Input: u.Input - u.In.Cached - u.In.Written, CacheRead: u.In.Cached, CacheWrite: u.In.Written, Output: u.Output - u.Out.Reasoning, Reasoning: u.Out.Reasoning}
+	kinds := map[string]string{"message": "text", "reasoning": "thinking", "function_call": "function", "custom_tool_call": "custom"}
+	for _, i := range r.Output {
+		p := part{Kind: kinds[i.Type], Text: i.text(), ID: i.CallID, Name: strings.TrimPrefix(i.Namespace+"__-__"+i.Name, "__-__")}
+		if i.Encrypted != nil && *i.Encrypted != "unsigned" {
+			p.Signature = *i.Encrypted
+		}
+		s.Parts = append(s.Parts, p)
+		if strings.Contains(i.Name, "__-__") {
+			return nil, errors.New("a namespace within a name")
+		}
+	}
+	return s, want(strings.HasPrefix(r.ID, "resp_") && r.Object == "response" && r.Model == "m \"1\"" && r.CreatedAt > 0, "a response's head")
+}

@@ -1,0 +1,292 @@
+package translate
+
+import (
+	"encoding/json"
+	"fmt"
+	"math/rand/v2"
+	"testing"
+
+	"github.com/bulkhead-ai/bulkhead"
+	"github.com/bulkhead-ai/bulkhead/plugins/provider"
+)
+
+type (
+	dict = map[string]any
+	list = []any
+)
+
+// TestSameTurn writes random conversations in each API as its reference describes it, and
+// reads them back.
+func TestSameTurn(t *testing.T) {
+	t.Parallel()
+	for seed := range uint64(300) {
+		for endpoint, write := range Writers {
+			r := rand.New(rand.NewPCG(seed, 1))
+			want := RandomTurn(r)
+			body, err := json.Marshal(write(want))
+			if err != nil {
+				t.Fatal(err)
+			}
+			got, err := Read(&provider.Call{Endpoint: endpoint, Body: body})
+			if err != nil {
+				t.Fatalf("seed %d, %s: %v\n%s", seed, endpoint, err, body)
+			}
+			if rest, err := got.Rest(); show(got) != show(want) || len(rest) > 0 || err != nil {
+				t.Fatalf("seed %d, %s: %s\n%s\nwant\n%s\nrest %q, %v", seed, endpoint, body, show(got), show(want), rest, err)
+			}
+		}
+	}
+}
+
+// Writers write a Turn in each API, and change it to what the API can say.
+var Writers = map[bulkhead.Endpoint]func(*Turn) dict{chatAPI: writeChat, responsesAPI: writeResponses, messagesAPI: writeMessages}
+
+func RandomTurn(r *rand.Rand) *Turn {
+	n := 0
+	mark := func(what string) string { n++; return fmt.Sprint(what, n, "_") } // TestPairs finds them again
+	word := func() string {
+		return [...]string{"a", "b c", "é\n", `"\`, "{}", "null"}[r.IntN(6)] + [...]string{"", mark(" w"), mark("\nw")}[r.IntN(3)]
+	}
+	cached := func() string { return [...]string{"", "", "5m", "1h"}[r.IntN(4)] }
+	t := &Turn{MaxOutput: 1 + r.Int64N(9999), Temperature: "0.5", User: "u", OneCall: r.IntN(2) == 0}
+	for range r.IntN(3) {
+		t.System = append(t.System, Part{Text: word()})
+	}
+	for i := range r.IntN(3) {
+		t.Tools = append(t.Tools, Tool{Name: fmt.Sprint("f", i), Description: word(), Schema: json.RawMessage(`{"type":"object"}`), Strict: r.IntN(2) == 0})
+		t.Choice = [...]Choice{{}, {None: true}, {Must: true}, {Must: true, Only: []string{"f0"}}}[r.IntN(4)]
+	}
+	if r.IntN(2) == 0 {
+		t.Format = &Format{Name: "n", Schema: json.RawMessage(`{"type":"object"}`), Strict: true}
+	}
+	if effort := [...]string{"", "low", "high"}[r.IntN(3)]; effort != "" {
+		t.Reasoning = &Reasoning{Effort: effort}
+	}
+	said := func() Part {
+		return [...]Part{
+			{Text: word(), Cache: cached()},
+			{Kind: Image, Media: &Media{Type: "image/png", Data: "AAAA"}},
+			{Kind: Image, Media: &Media{URL: "https://example.com/a"}},
+		}[r.IntN(3)]
+	}
+	t.add(User, said())
+	for range r.IntN(5) {
+		if r.IntN(4) == 0 {
+			t.add(System, Part{Text: word()})
+		}
+		if r.IntN(2) == 0 {
+			t.add(Assistant, Part{Kind: Thinking, Text: mark("k"), Signature: mark("g")})
+		}
+		t.add(Assistant, Part{Text: word()})
+		for i := range r.IntN(3) {
+			t.add(Assistant, Part{Kind: Call, ID: fmt.Sprint(i), Name: "f", Arguments: [...]string{"{}", `{"x":"\"é` + mark(" w") + `"}`}[r.IntN(2)]})
+		}
+		for _, p := range t.Messages[len(t.Messages)-1].Parts {
+			if p.Kind == Call {
+				t.add(User, Part{Kind: Result, ID: p.ID, Name: "f", Parts: []Part{{Text: word()}, said()}, Cache: cached(), Failed: r.IntN(4) == 0})
+			}
+		}
+		t.add(User, said())
+	}
+	return t
+}
+
+// marked returns what a part is in any of the APIs, with its mark for the cache.
+func marked(p Part, o dict) dict {
+	if p.Cache != "" {
+		o["cache_control"] = dict{"type": "ephemeral", "ttl": p.Cache}
+	}
+	return o
+}
+
+func writeChat(t *Turn) dict {
+	out := dict{"model": "m", "max_completion_tokens": t.MaxOutput, "temperature": t.Temperature, "user": t.User}
+	content := func(parts []Part) (all list) {
+		for _, p := range parts {
+			if p.Kind == Text {
+				all = append(all, marked(p, dict{"type": "text", "text": p.Text}))
+			} else {
+				all = append(all, dict{"type": "image_url", "image_url": dict{"url": address(p.Media)}})
+			}
+		}
+		return all
+	}
+	var said list
+	for _, p := range t.System {
+		said = append(said, dict{"role": "system", "content": p.Text})
+	}
+	for _, m := range t.Messages {
+		var plain []Part
+		message := dict{"role": [...]string{"user", "assistant", "developer"}[m.Role]}
+		var calls list
+		for i := range m.Parts {
+			switch p := &m.Parts[i]; p.Kind {
+			case Thinking:
+				message["reasoning_content"] = p.Text
+				p.Signature = "" // it has no place for it
+			case Call:
+				calls = append(calls, dict{"id": p.ID, "type": "function", "function": dict{"name": p.Name, "arguments": p.Arguments}})
+			case Result:
+				p.Failed = false // likewise
+				said = append(said, marked(*p, dict{"role": "tool", "tool_call_id": p.ID, "content": content(p.Parts)}))
+			default:
+				plain = append(plain, *p)
+			}
+		}
+		message["content"] = content(plain)
+		if calls != nil {
+			message["tool_calls"] = calls
+		}
+		said = append(said, message)
+	}
+	out["messages"] = said
+	var tools list
+	for _, tool := range t.Tools {
+		tools = append(tools, dict{"type": "function", "function": dict{"name": tool.Name, "description": tool.Description, "parameters": tool.Schema, "strict": tool.Strict}})
+	}
+	if f := t.Format; f != nil {
+		out["response_format"] = dict{"type": "json_schema", "json_schema": dict{"name": f.Name, "schema": f.Schema, "strict": f.Strict}}
+	}
+	if t.Reasoning != nil {
+		out["reasoning_effort"] = t.Reasoning.Effort
+	}
+	out["tools"], out["tool_choice"] = tools, openAIChoice(t, dict{"type": "function", "function": dict{"name": "f0"}})
+	if t.OneCall {
+		out["parallel_tool_calls"] = false
+	}
+	return out
+}
+
+func openAIChoice(t *Turn, named dict) any {
+	switch {
+	case t.Choice.None:
+		return "none"
+	case t.Choice.Only != nil:
+		return named
+	case t.Choice.Must:
+		return "required"
+	}
+	return "auto"
+}
+
+func address(m *Media) string {
+	if m.URL != "" {
+		return m.URL
+	}
+	return "data:" + m.Type + ";base64," + m.Data
+}
+
+func writeResponses(t *Turn) dict {
+	out := dict{"model": "m", "max_output_tokens": t.MaxOutput, "temperature": t.Temperature, "safety_identifier": t.User}
+	content := func(role Role, parts ...Part) (all list) {
+		for _, p := range parts {
+			switch {
+			case p.Kind == Image:
+				all = append(all, dict{"type": "input_image", "image_url": address(p.Media)})
+			case role == Assistant:
+				all = append(all, dict{"type": "output_text", "text": p.Text, "annotations": nil})
+			default:
+				all = append(all, marked(p, dict{"type": "input_text", "text": p.Text}))
+			}
+		}
+		return all
+	}
+	var items list
+	for _, p := range t.System {
+		items = append(items, dict{"role": "developer", "content": p.Text})
+	}
+	for _, m := range t.Messages {
+		for i, p := range m.Parts {
+			m.Parts[i].Failed = false // it has no place for it
+			switch p.Kind {
+			case Thinking:
+				items = append(items, dict{"type": "reasoning", "summary": list{dict{"type": "summary_text", "text": p.Text}}, "encrypted_content": p.Signature})
+			case Call:
+				items = append(items, dict{"type": "function_call", "call_id": p.ID, "name": p.Name, "arguments": p.Arguments})
+			case Result:
+				items = append(items, marked(p, dict{"type": "function_call_output", "call_id": p.ID, "output": content(User, p.Parts...)}))
+			default:
+				items = append(items, dict{"type": "message", "role": [...]string{"user", "assistant", "system"}[m.Role], "content": content(m.Role, p)})
+			}
+		}
+	}
+	var tools list
+	for _, tool := range t.Tools {
+		tools = append(tools, dict{"type": "function", "name": tool.Name, "description": tool.Description, "parameters": tool.Schema, "strict": tool.Strict})
+	}
+	if f := t.Format; f != nil {
+		out["text"] = dict{"format": dict{"type": "json_schema", "name": f.Name, "schema": f.Schema, "strict": f.Strict}}
+	}
+	if t.Reasoning != nil {
+		out["reasoning"] = dict{"effort": t.Reasoning.Effort}
+	}
+	out["input"], out["tools"], out["tool_choice"] = items, tools, openAIChoice(t, dict{"type": "function", "name": "f0"})
+	if t.OneCall {
+		out["parallel_tool_calls"] = false
+	}
+	return out
+}
+
+func writeMessages(t *Turn) dict {
+	out := dict{"model": "m", "max_tokens": t.MaxOutput, "temperature": t.Temperature, "metadata": dict{"user_id": t.User}}
+	var content func(parts []Part) list
+	content = func(parts []Part) (all list) {
+		for _, p := range parts {
+			switch {
+			case p.Kind == Text:
+				all = append(all, marked(p, dict{"type": "text", "text": p.Text}))
+			case p.Kind == Thinking:
+				all = append(all, dict{"type": "thinking", "thinking": p.Text, "signature": p.Signature})
+			case p.Kind == Call:
+				all = append(all, dict{"type": "tool_use", "id": p.ID, "name": p.Name, "input": json.RawMessage(p.Arguments)})
+			case p.Kind == Result:
+				all = append(all, marked(p, dict{"type": "tool_result", "tool_use_id": p.ID, "content": content(p.Parts), "is_error": p.Failed}))
+			case p.Media.URL != "":
+				all = append(all, dict{"type": "image", "source": dict{"type": "url", "url": p.Media.URL}})
+			default:
+				all = append(all, dict{"type": "image", "source": dict{"type": "base64", "media_type": p.Media.Type, "data": p.Media.Data}})
+			}
+		}
+		return all
+	}
+	var said, tools list
+	for _, m := range t.Messages {
+		said = append(said, dict{"role": [...]string{"user", "assistant", "system"}[m.Role], "content": content(m.Parts)})
+	}
+	for _, tool := range t.Tools {
+		tools = append(tools, dict{"name": tool.Name, "description": tool.Description, "input_schema": tool.Schema, "strict": tool.Strict})
+	}
+	config := dict{}
+	if t.Format != nil {
+		t.Format.Name = "" // it has no place for it
+		config["format"] = dict{"type": "json_schema", "schema": t.Format.Schema}
+	}
+	if t.Reasoning != nil {
+		config["effort"] = t.Reasoning.Effort
+	}
+	choice := dict{"type": "auto", "disable_parallel_tool_use": t.OneCall}
+	switch {
+	case t.Choice.None:
+		choice["type"] = "none"
+	case t.Choice.Only != nil:
+		choice["type"], choice["name"] = "tool", "f0"
+	case t.Choice.Must:
+		choice["type"] = "any"
+	}
+	out["system"], out["messages"], out["tools"], out["output_config"], out["tool_choice"] = content(t.System), said, tools, config, choice
+	return out
+}
+
+func BenchmarkRead(b *testing.B) {
+	body, err := json.Marshal(writeChat(RandomTurn(rand.New(rand.NewPCG(7, 1)))))
+	if err != nil {
+		b.Fatal(err)
+	}
+	b.SetBytes(int64(len(body)))
+	b.ReportAllocs()
+	for b.Loop() {
+		if _, err := Read(&provider.Call{Endpoint: chatAPI, Body: body}); err != nil {
+			b.Fatal(err)
+		}
+	}
+}

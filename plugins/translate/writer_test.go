@@ -1,0 +1,557 @@
+package translate_test
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"errors"
+	"flag"
+	"fmt"
+	"math/rand/v2"
+	"os"
+	"reflect"
+	"slices"
+	"strconv"
+	"strings"
+	"testing"
+
+	"github.com/bulkhead-ai/bulkhead"
+	"github.com/bulkhead-ai/bulkhead/plugins/normalize"
+	"github.com/bulkhead-ai/bulkhead/plugins/provider"
+	"github.com/bulkhead-ai/bulkhead/plugins/translate"
+)
+
+var apis = []bulkhead.Endpoint{bulkhead.ChatCompletions, bulkhead.Messages, bulkhead.Responses}
+
+// step is a call of a Writer's method.
+type step func(*translate.Writer)
+
+func request(e bulkhead.Endpoint, showUsage bool) *provider.Call {
+	return &provider.Call{Endpoint: e, Model: "upstream", Body: []byte(`{"model":"m \"1\"","tools":[{"type":"function","function":{"name":"f"}},` +
+		`{"type":"custom","name":"patch"},{"type":"custom","custom":{"name":"edit"}},{"type":"namespace","name":"files"}]}`), ShowUsage: showUsage}
+}
+
+// events gives each step an event of its own, and comments between.
+func events(steps []step) (out []byte) {
+	for i := range steps {
+		out = fmt.Appendf(out, ": ping\n\ndata: %d\n\n", i)
+	}
+	return out
+}
+
+func play(steps []step) func(*provider.Event, *translate.Writer) error {
+	return func(e *provider.Event, w *translate.Writer) error {
+		i, err := strconv.Atoi(string(e.Data))
+		if err == nil {
+			steps[i](w)
+		}
+		return err
+	}
+}
+
+// stream translates the steps in batches of so many events, and the end of the stream.
+func stream(t *testing.T, c *provider.Call, steps []step, batch int) (data []byte, last provider.Delta) {
+	t.Helper()
+	s := translate.Stream(context.Background(), c, play(steps))
+	defer s.Close()
+	var terminal bool
+	rest := events(steps)
+	for more := true; more && !last.Done && last.Err == nil; {
+		var some []byte
+		for range 2 * batch {
+			var one []byte
+			if len(rest) > 0 {
+				one, rest = provider.CutEvent(rest)
+				some = append(some, one...)
+			}
+		}
+		d, err := s.Translate(some)
+		if err != nil || terminal && len(d.Data) > 0 || d.Output < last.Output {
+			t.Fatalf("%+v, %v: data behind the end, or an estimate that shrinks", d, err)
+		}
+		terminal = terminal || len(d.Terminal) > 0
+		data = append(append(data, d.Data...), d.Terminal...)
+		last, more = d, len(some) > 0
+	}
+	return data, last
+}
+
+// script is a random answer: how a provider tells it, and what clients shall understand.
+type script struct {
+	steps []step
+	said  said
+	why   translate.Finish
+	known bool // the provider has reported usage
+}
+
+func (s *script) add(f step) { s.steps = append(s.steps, f) }
+
+const letters = "ab \"\\\n\u2028<é你😀\x00/{}[]"
+
+func write(r *rand.Rand) string {
+	var b strings.Builder
+	b.WriteString([]string{"x", " x", "\n😀"}[r.IntN(3)])
+	for range r.IntN(12) {
+		runes := []rune(letters)
+		b.WriteRune(runes[r.IntN(len(runes))])
+	}
+	return b.String()
+}
+
+// pieces cuts a text anywhere, also inside a character.
+func pieces(r *rand.Rand, text string) (out []string) {
+	for text != "" {
+		n := 1 + r.IntN(len(text))
+		out, text = append(out, text[:n]), text[n:]
+	}
+	return append(out, "")
+}
+
+func newScript(r *rand.Rand) *script {
+	s := &script{}
+	used := bulkhead.Usage{Input: 1 + r.Int64N(9), CacheRead: r.Int64N(9), CacheWrite: r.Int64N(9), Output: 1 + r.Int64N(9), Reasoning: r.Int64N(9)}
+	if r.IntN(2) == 0 {
+		s.add(func(w *translate.Writer) { w.Usage(bulkhead.Usage{Input: 7}) })
+	}
+	last, calls := "", 0
+	for range r.IntN(5) {
+		kind := []string{"text", "thinking", "call"}[r.IntN(3)]
+		if kind != last && kind != "text" && last != "text" && r.IntN(4) == 0 {
+			s.add(func(w *translate.Writer) { w.Text("\n ") })
+		}
+		switch {
+		case kind == last:
+			continue
+		case kind == "call":
+			calls += s.calls(r, calls)
+			last = kind
+		case kind == "text":
+			text := write(r)
+			for _, p := range pieces(r, text) {
+				s.add(func(w *translate.Writer) { w.Text(p) })
+			}
+			s.said.Parts = append(s.said.Parts, part{Kind: kind, Text: text})
+			last = kind
+		default:
+			last = s.think(r)
+		}
+	}
+	s.why = translate.Finish(r.IntN(5))
+	if s.why == translate.Stopped && r.IntN(2) == 0 {
+		s.said.Sequence = "END"
+	}
+	s.add(func(w *translate.Writer) { w.Finish(s.why, s.said.Sequence) })
+	if calls > 0 && s.why == translate.Stopped {
+		s.why = translate.ToolCalls
+	} else if calls == 0 && s.why == translate.ToolCalls {
+		s.why = translate.Stopped
+	}
+	if s.known = r.IntN(4) > 0; s.known {
+		s.said.Usage = used
+		s.add(func(w *translate.Writer) { w.Usage(used) })
+	}
+	if r.IntN(2) == 0 {
+		s.add(func(w *translate.Writer) { w.Done() })
+	}
+	return s
+}
+
+func (s *script) think(r *rand.Rand) string {
+	text := write(r)
+	if r.IntN(3) == 0 {
+		text = ""
+	}
+	for _, p := range pieces(r, text) {
+		s.add(func(w *translate.Writer) { w.Thinking(p) })
+	}
+	signature := ""
+	if text == "" || r.IntN(2) == 0 {
+		signature = write(r)
+		s.add(func(w *translate.Writer) { w.Signature(signature) })
+	}
+	s.said.Parts = append(s.said.Parts, part{Kind: "thinking", Text: text, Signature: signature})
+	return "thinking"
+}
+
+func object(members map[string]any) string {
+	raw, err := json.Marshal(members)
+	if err != nil {
+		panic(err)
+	}
+	return string(raw)
+}
+
+// calls adds calls that are under way at the same time.
+func (s *script) calls(r *rand.Rand, before int) int {
+	var open [][]step
+	n := 1 + r.IntN(3)
+	for i := range n {
+		key, id, kind := strconv.Itoa(i), fmt.Sprintf("id-%d", before+i), "function"
+		name, arguments := []string{"f", "files__-__f"}[r.IntN(2)], object(map[string]any{write(r): write(r), "n": r.IntN(9)})
+		if r.IntN(3) == 0 {
+			id = ""
+		}
+		want := arguments
+		if r.IntN(4) == 0 {
+			kind, name, want = "custom", []string{"patch", "edit"}[r.IntN(2)], write(r)
+			arguments = object(map[string]any{"input": want})
+		} else if r.IntN(4) == 0 {
+			want, arguments = "{}", []string{"", " ", "null", "{}"}[r.IntN(4)]
+		}
+		call := []step{func(w *translate.Writer) { w.Call(key, id, name) }}
+		cut := pieces(r, arguments)
+		if arguments == "null" {
+			cut = []string{arguments}
+		}
+		for _, p := range cut {
+			call = append(call, func(w *translate.Writer) { w.Arguments(key, p) })
+		}
+		open = append(open, call)
+		s.said.Parts = append(s.said.Parts, part{Kind: kind, Text: want, ID: id, Name: name})
+	}
+	done, left := make([]int, n), 0
+	for _, call := range open {
+		left += len(call)
+	}
+	for left > 0 {
+		i := r.IntN(n)
+		if i > 0 && done[i-1] == 0 || done[i] == len(open[i]) {
+			continue // they begin in order
+		}
+		s.add(open[i][done[i]])
+		done[i]++
+		left--
+	}
+	return n
+}
+
+// understood returns what a client of the API shall understand of the script.
+func (s *script) understood(e bulkhead.Endpoint) *said {
+	out := s.said
+	out.Why = map[bulkhead.Endpoint][]string{
+		bulkhead.ChatCompletions: {"stop", "length", "tool_calls", "content_filter", "length"},
+		bulkhead.Messages:        {"end_turn", "max_tokens", "tool_use", "refusal", "pause_turn"},
+		bulkhead.Responses:       {"completed", "max_output_tokens", "completed", "content_filter", "max_output_tokens"},
+	}[e][s.why]
+	switch {
+	case e != bulkhead.Messages || s.why != translate.Stopped:
+		out.Sequence = ""
+	case out.Sequence != "":
+		out.Why = "stop_sequence"
+	}
+	if e == bulkhead.Messages {
+		out.Usage.Output, out.Usage.Reasoning = out.Usage.OutputTokens(), 0
+		out.Parts = slices.Clone(out.Parts)
+		for i, p := range out.Parts {
+			if p.Kind == "custom" { // it has no such tools
+				out.Parts[i].Kind, out.Parts[i].Text = "function", object(map[string]any{"input": p.Text})
+			}
+		}
+	}
+	if e != bulkhead.ChatCompletions {
+		return &out
+	}
+	text, thinking, calls := part{Kind: "text"}, part{Kind: "thinking"}, []part(nil)
+	for _, p := range s.said.Parts {
+		switch p.Kind {
+		case "text":
+			text.Text += p.Text
+		case "thinking":
+			thinking.Text += p.Text
+		default:
+			calls = append(calls, p)
+		}
+	}
+	out.Parts = nil
+	for _, p := range []part{thinking, text} {
+		if p.Text != "" {
+			out.Parts = append(out.Parts, p)
+		}
+	}
+	out.Parts = append(out.Parts, calls...)
+	return &out
+}
+
+// same compares what a client has understood with what it shall understand.
+func same(t *testing.T, got, want *said, known bool) {
+	t.Helper()
+	ids := map[string]bool{}
+	for i := range got.Parts {
+		p := &got.Parts[i]
+		if call := p.Kind == "function" || p.Kind == "custom"; call && (p.ID == "" || ids[p.ID]) {
+			t.Errorf("calls without ids of their own: %+v", got.Parts)
+		}
+		ids[p.ID] = true
+		if i < len(want.Parts) && want.Parts[i].ID == "" {
+			p.ID = ""
+		}
+		if p.Kind == "function" {
+			p.Text = strings.TrimSpace(p.Text)
+		}
+	}
+	if !known {
+		if got.Usage.InputTokens() > 0 && got.Usage.OutputTokens() == 0 && len(got.Parts) > 0 && got.Parts[0].Text != "" {
+			t.Errorf("no estimate of the output: %+v", got.Usage)
+		}
+		got.Usage = want.Usage
+	}
+	if !reflect.DeepEqual(got, want) {
+		t.Errorf("got  %+v\nwant %+v", got, want)
+	}
+}
+
+// TestClients: what the strictest clients of each API understand is what the provider said,
+// plain and streamed, whatever comes and however it is cut.
+func TestClients(t *testing.T) {
+	for seed := range uint64(500) {
+		r := rand.New(rand.NewPCG(seed, 1))
+		s := newScript(r)
+		for _, e := range apis {
+			shown := e != bulkhead.ChatCompletions || r.IntN(2) == 0
+			want := s.understood(e)
+			a, err := translate.Answer(request(e, true), func(w *translate.Writer) error {
+				for _, f := range s.steps {
+					f(w)
+				}
+				return nil
+			})
+			if err != nil || a.Err != nil {
+				t.Fatalf("seed %d, %s: %+v, %v", seed, e, a.Err, err)
+			}
+			got, err := newClient(e, true).plain(a.Body)
+			if err != nil {
+				t.Fatalf("seed %d, %s: %v in %s", seed, e, err, a.Body)
+			}
+			same(t, got, want, s.known)
+
+			data, last := stream(t, request(e, shown), s.steps, 1+r.IntN(5))
+			if got, err = follow(newClient(e, shown), data); err != nil || !last.Done || last.Err != nil {
+				t.Fatalf("seed %d, %s: %v, %+v in\n%s", seed, e, err, last.Err, data)
+			}
+			same(t, got, want, s.known && shown)
+			if t.Failed() {
+				t.Fatalf("seed %d, %s: %s\n%s", seed, e, a.Body, data)
+			}
+		}
+	}
+}
+
+var update = flag.Bool("update", false, "write testdata anew")
+
+// TestGolden shows three typical answers in each API: the plain one, then the events.
+func TestGolden(t *testing.T) {
+	for name, say := range map[string]step{
+		"text": func(w *translate.Writer) {
+			w.Text("Hello ")
+			w.Text("there.")
+			w.Finish(translate.Stopped, "")
+		},
+		"thinking": func(w *translate.Writer) {
+			w.Thinking("Short is best.")
+			w.Signature("c2lnbmVk")
+			w.Text("Yes")
+			w.Finish(translate.Length, "")
+		},
+		"tools": func(w *translate.Writer) {
+			w.Text("I look.")
+			w.Call("a", "", "weather")
+			w.Call("b", "call_7", "time")
+			w.Arguments("a", `{"city":`)
+			w.Arguments("a", `"Bern"}`)
+			w.Finish(translate.Stopped, "")
+		},
+	} {
+		tell := func(w *translate.Writer) error {
+			w.ID, w.Created = "1", 1700000000
+			w.Usage(bulkhead.Usage{Input: 9, CacheRead: 4, Output: 5, Reasoning: 2})
+			say(w)
+			w.Done()
+			return nil
+		}
+		for _, e := range apis {
+			a, err := translate.Answer(request(e, true), tell)
+			if err != nil || a.Err != nil {
+				t.Fatal(a, err)
+			}
+			events, _ := stream(t, request(e, true), []step{func(w *translate.Writer) { _ = tell(w) }}, 1)
+			got := string(a.Body) + "\n\n" + string(events)
+			file := "testdata/" + strings.ReplaceAll(string(e), "/", "-") + "-" + name + ".txt"
+			if *update {
+				if err := os.WriteFile(file, []byte(got), 0o644); err != nil {
+					t.Fatal(err)
+				}
+			}
+			want, err := os.ReadFile(file)
+			if err != nil || got != string(want) {
+				t.Errorf("%s: %v\n%s", file, err, got)
+			}
+		}
+	}
+}
+
+// TestFailures: what is no answer becomes a failure, charged if anything came before it.
+func TestFailures(t *testing.T) {
+	overloaded := &translate.Failed{Failure: provider.NewFailure(bulkhead.CodeUpstreamOverloaded)}
+	for name, c := range map[string]struct {
+		say  func(w *translate.Writer) error
+		code bulkhead.Code
+		free bool
+	}{
+		"error first":       {func(*translate.Writer) error { return overloaded }, bulkhead.CodeUpstreamOverloaded, true},
+		"error after text":  {func(w *translate.Writer) error { w.Text("a"); return fmt.Errorf("read: %w", overloaded) }, bulkhead.CodeUpstreamOverloaded, false},
+		"error after usage": {func(w *translate.Writer) error { w.Usage(bulkhead.Usage{Input: 1}); return overloaded }, bulkhead.CodeUpstreamOverloaded, false},
+		"not understood":    {func(*translate.Writer) error { return errors.New("bad JSON") }, normalize.Invalid().Code, true},
+		"too long": {func(w *translate.Writer) error {
+			for range 33 {
+				w.Thinking(strings.Repeat("a", 1<<20))
+			}
+			return nil
+		}, normalize.Invalid().Code, false},
+		"too many calls": {func(w *translate.Writer) error {
+			for i := range 20_000 {
+				w.Call("", strconv.Itoa(i), "f")
+			}
+			return nil
+		}, normalize.Invalid().Code, true},
+		"too many turns": {func(w *translate.Writer) error {
+			for range 20_000 {
+				w.Text("a")
+				w.Thinking("b")
+				w.Signature("c")
+			}
+			return nil
+		}, normalize.Invalid().Code, false},
+		"nothing":                  {func(w *translate.Writer) error { w.Done(); return nil }, normalize.Invalid().Code, true},
+		"arguments without a call": {func(w *translate.Writer) error { w.Text("a"); w.Arguments("x", "{"); return nil }, normalize.Invalid().Code, false},
+		"arguments no object":      {func(w *translate.Writer) error { w.Call("", "", "f"); w.Arguments("", "[1]"); w.Done(); return nil }, normalize.Invalid().Code, false},
+		"arguments cut": {func(w *translate.Writer) error {
+			w.Call("", "", "f")
+			w.Arguments("", `{"a`)
+			w.Finish(translate.ToolCalls, "")
+			return nil
+		}, normalize.Invalid().Code, false},
+	} {
+		for _, e := range apis {
+			a, err := translate.Answer(request(e, true), c.say)
+			if err != nil || a.Err == nil || a.Err.Code != c.code || a.Err.NotCharged != c.free || a.Body != nil {
+				t.Errorf("%s, %s: %+v, %v", name, e, a.Err, err)
+			}
+			s := translate.Stream(context.Background(), request(e, true), func(_ *provider.Event, w *translate.Writer) error { return c.say(w) })
+			d, err := s.Translate([]byte("data: x\n\ndata: y\n\n"))
+			if err != nil || d.Done || d.Err == nil || d.Err.Code != c.code || d.Err.NotCharged != c.free {
+				t.Errorf("%s, %s streamed: %+v, %v", name, e, d, err)
+			}
+		}
+	}
+}
+
+// TestCut: a stream that ends is whole only if the provider has said why the model stopped.
+func TestCut(t *testing.T) {
+	for _, e := range apis {
+		steps := []step{func(w *translate.Writer) { w.Text("a") }, func(w *translate.Writer) { w.Usage(bulkhead.Usage{Input: 1, Output: 1}) }}
+		if data, d := stream(t, request(e, true), steps, 1); d.Done || d.Err != nil || len(data) == 0 {
+			t.Errorf("%s: %+v", e, d)
+		}
+		steps = append(steps, func(w *translate.Writer) { w.Finish(translate.Stopped, "") })
+		if a, err := translate.Answer(request(e, true), func(w *translate.Writer) error { steps[1](w); return nil }); err != nil || a.Err != nil {
+			t.Errorf("%s: an answer without text that was charged: %+v", e, a.Err)
+		}
+		if _, d := stream(t, request(e, true), steps, 1); !d.Done {
+			t.Errorf("%s: %+v", e, d)
+		}
+	}
+}
+
+// TestPrompt: a call goes on to the client while it comes, also behind another one.
+func TestPrompt(t *testing.T) {
+	steps := []step{
+		func(w *translate.Writer) { w.Call("a", "", "f"); w.Arguments("a", "{}"); w.Call("b", "", "g") },
+		func(w *translate.Writer) { w.Arguments("b", `{"x":`) },
+	}
+	for _, e := range apis {
+		s := translate.Stream(context.Background(), request(e, true), play(steps))
+		for i, want := range []string{`"name":"g"`, `{\"x\":`} {
+			if d, err := s.Translate(fmt.Appendf(nil, "data: %d\n\n", i)); err != nil || !bytes.Contains(d.Data, []byte(want)) {
+				t.Errorf("%s: no %s in %+v", e, want, d)
+			}
+		}
+	}
+}
+
+// TestCutArguments: arguments that the ceiling has cut are no fault of the provider.
+func TestCutArguments(t *testing.T) {
+	say := func(w *translate.Writer) error {
+		w.Call("", "", "f")
+		w.Arguments("", `{"city":"B`)
+		w.Finish(translate.Length, "")
+		return nil
+	}
+	for e, want := range map[bulkhead.Endpoint]string{bulkhead.ChatCompletions: `{"city":"B`, bulkhead.Responses: `{"city":"B`, bulkhead.Messages: `{}`} {
+		a, err := translate.Answer(request(e, true), say)
+		if err != nil || a.Err != nil {
+			t.Fatal(e, a.Err, err)
+		}
+		if got, err := newClient(e, true).plain(a.Body); err != nil || got.Parts[0].Text != want {
+			t.Errorf("%s: %+v, %v", e, got, err)
+		}
+	}
+}
+
+// TestEstimate: an honest provider stays within the ceiling, so the estimate does.
+func TestEstimate(t *testing.T) {
+	long := []step{func(w *translate.Writer) { w.Text(strings.Repeat("incomprehensible", 3)) }}
+	for _, c := range []struct {
+		body    string
+		ceiling int64 // of the limits
+		want    int64
+	}{{`{}`, 0, 12}, {`{}`, 5, 5}, {`{"max_tokens":4}`, 5, 4}, {`{"max_tokens":9}`, 5, 5}, {`{"max_tokens":1}`, 0, 3}} {
+		call := &provider.Call{Endpoint: bulkhead.Messages, Model: "m", Body: []byte(c.body), MaxOutput: c.ceiling}
+		if _, d := stream(t, call, long, 1); d.Output != c.want {
+			t.Errorf("%+v: %d", c, d.Output)
+		}
+	}
+}
+
+// TestOneCall: who wants one call at a time gets the first, whatever the model does.
+func TestOneCall(t *testing.T) {
+	for e, body := range map[bulkhead.Endpoint]string{
+		bulkhead.ChatCompletions: `{"model":"m \"1\"","parallel_tool_calls":false}`,
+		bulkhead.Responses:       `{"model":"m \"1\"","parallel_tool_calls":false}`,
+		bulkhead.Messages:        `{"model":"m \"1\"","tool_choice":{"type":"auto","disable_parallel_tool_use":true}}`,
+	} {
+		c := request(e, true)
+		c.Body = []byte(body)
+		a, err := translate.Answer(c, func(w *translate.Writer) error {
+			for _, key := range []string{"1", "2"} {
+				w.Call(key, "", "f"+key)
+				w.Arguments(key, "{}")
+			}
+			return nil
+		})
+		if err != nil || a.Err != nil {
+			t.Fatal(e, a.Err, err)
+		}
+		if got, err := newClient(e, true).plain(a.Body); err != nil || len(got.Parts) != 1 || got.Parts[0].Name != "f1" {
+			t.Errorf("%s: %+v, %v", e, got, err)
+		}
+	}
+}
+
+// TestEndless: a provider that never comes to an end is charged for blanks, and stopped when it
+// goes on to call tools.
+func TestEndless(t *testing.T) {
+	const rounds = 5000
+	var blanks, calls []step
+	for range rounds {
+		blanks = append(blanks, func(w *translate.Writer) { w.Text("\n") })
+		calls = append(calls, func(w *translate.Writer) { w.Call("", "", "f"); w.Arguments("", "{}") })
+	}
+	for _, e := range apis {
+		if _, d := stream(t, request(e, true), blanks, rounds); d.Output < rounds/2 {
+			t.Errorf("%s: %d tokens for blanks", e, d.Output)
+		}
+		if _, d := stream(t, request(e, true), calls, rounds); d.Err == nil {
+			t.Errorf("%s: the calls were taken", e)
+		}
+	}
+}

@@ -1,0 +1,58 @@
+// Command serve runs the provider of package biller on loopback, for demonstrations. It prints its
+// address. GET /clock?day=2026-11-03 sets the day that it takes for today, and GET /invoice answers
+// its costs of all days as OpenAI exports them; with dearer=MODEL and from=DAY the output of a model
+// costs a fifth more from a day on.
+package main
+
+import (
+	"fmt"
+	"io"
+	"math/big"
+	"net"
+	"net/http"
+	"os"
+	"sync/atomic"
+	"time"
+
+	"github.com/bulkhead-ai/bulkhead/scripts/fakeprovider"
+)
+
+func main() {
+	if err := serve(); err != nil {
+		fmt.Fprintln(os.Stderr, "biller:", err)
+		os.Exit(1)
+	}
+}
+
+func serve() error {
+	var clock atomic.Pointer[time.Time]
+	now := time.Now()
+	clock.Store(&now)
+	p := &fakeprovider.Provider{Name: "biller", Steady: true, Now: func() time.Time { return *clock.Load() }}
+	mux := http.NewServeMux()
+	mux.Handle("/", p)
+	mux.HandleFunc("/clock", func(w http.ResponseWriter, r *http.Request) {
+		day, err := time.Parse(time.DateOnly, r.FormValue("day"))
+		if err != nil {
+			http.Error(w, err.Error(), http.StatusBadRequest)
+			return
+		}
+		day = day.Add(12 * time.Hour)
+		clock.Store(&day)
+	})
+	mux.HandleFunc("/invoice", func(w http.ResponseWriter, r *http.Request) {
+		lines := fakeprovider.Lines(p.Charges())
+		for _, l := range lines {
+			if l.Meter == fakeprovider.Visible && l.Model == r.FormValue("dearer") && l.Day >= r.FormValue("from") {
+				l.Cost.Mul(l.Cost, big.NewRat(6, 5))
+			}
+		}
+		io.WriteString(w, fakeprovider.Costs(lines))
+	})
+	l, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		return err
+	}
+	fmt.Println("http://" + l.Addr().String())
+	return http.Serve(l, mux)
+}

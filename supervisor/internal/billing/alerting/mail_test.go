@@ -1,0 +1,146 @@
+package alerting_test
+
+import (
+	"bufio"
+	"errors"
+	"fmt"
+	"net"
+	"net/mail"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/bulkhead-ai/bulkhead/cluster/command"
+	"github.com/bulkhead-ai/bulkhead/configs/manifest"
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/billing/ledger"
+	"github.com/bulkhead-ai/bulkhead/worker/control"
+	"github.com/bulkhead-ai/bulkhead/worker/receipt"
+)
+
+// postOffice is a mail server that speaks as much SMTP as it takes to get mail.
+type postOffice struct {
+	net.Listener
+	mu   sync.Mutex
+	got  []string // envelope and text of each mail
+	open sync.WaitGroup
+}
+
+func newPostOffice(t *testing.T) *postOffice {
+	t.Helper()
+	l, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	p := &postOffice{Listener: l}
+	p.open.Go(func() {
+		for {
+			conn, err := l.Accept()
+			if err != nil {
+				return
+			}
+			p.open.Go(func() { p.serve(conn) })
+		}
+	})
+	t.Cleanup(func() { l.Close(); p.open.Wait() })
+	return p
+}
+
+func (p *postOffice) serve(conn net.Conn) {
+	defer conn.Close()
+	conn.SetDeadline(time.Now().Add(time.Minute))
+	in, envelope := bufio.NewScanner(conn), ""
+	fmt.Fprint(conn, "220 post.example\r\n")
+	for in.Scan() {
+		switch verb, rest, _ := strings.Cut(in.Text(), " "); strings.ToUpper(verb) {
+		case "MAIL", "RCPT":
+			envelope += rest + "\n"
+			fmt.Fprint(conn, "250 ok\r\n")
+		case "DATA":
+			fmt.Fprint(conn, "354 go on\r\n")
+			text := ""
+			for in.Scan() && in.Text() != "." {
+				text += in.Text() + "\r\n"
+			}
+			p.mu.Lock()
+			p.got = append(p.got, envelope+"\n"+text)
+			p.mu.Unlock()
+			fmt.Fprint(conn, "250 taken\r\n")
+		case "QUIT":
+			fmt.Fprint(conn, "221 bye\r\n")
+			return
+		default:
+			fmt.Fprint(conn, "250 ok\r\n")
+		}
+	}
+}
+
+// TestOwnersGetMail: an alert and, after seven o'clock, the digest of yesterday, each once, to the
+// tenant's owner. The command line prints the same digest.
+func TestOwnersGetMail(t *testing.T) {
+	w, office := newWatched(t), newPostOffice(t)
+	y, m, d := w.now.Date()
+	w.now = time.Date(y, m, d, 6, 59, 0, 0, time.UTC)
+	w.apply(t, manifest.Object{Ref: manifest.Ref{Kind: manifest.KindWatch, Name: "owners"}, Spec: &manifest.Watch{
+		Format: manifest.FormatMail, URL: "smtp://" + office.Addr().String(), From: "bulkhead@bank.example", AllowPrivate: true,
+	}})
+	w.again(t) // nobody wanted a digest before
+	w.look(t)
+	for range 3 {
+		w.use(t, 1, func(r *receipt.Receipt) { r.Cost = 2_500_000_000_000 })
+	}
+	w.Workers.Ceilings = []control.Ceiling{spent("cost per month", "8.00")}
+	w.use(t, 0, nil)
+	for range 4 {
+		w.look(t)
+		if err := w.Watch.Send(t.Context(), w.now); err != nil {
+			t.Fatal(err)
+		}
+		w.now = w.now.Add(time.Minute)
+	}
+	if len(office.got) != 2 {
+		t.Fatalf("%d mails, want an alert and a digest: %q", len(office.got), office.got)
+	}
+	for i, want := range []string{"project web has used 80 % of its cost per month: 8.00 of 10.00.", "web/bot: 7.50 USD for 3 requests"} {
+		envelope, text, _ := strings.Cut(office.got[i], "\n\n")
+		msg, err := mail.ReadMessage(strings.NewReader(text))
+		if err != nil {
+			t.Fatal(err)
+		}
+		if !strings.Contains(envelope, "TO:<o@acme.example>") || !strings.Contains(strings.ReplaceAll(text, "=\r\n", ""), want) || msg.Header.Get("Message-Id") == "" {
+			t.Errorf("mail %d lacks %q: %s", i, want, office.got[i])
+		}
+	}
+	digest, err := w.Watch.Digest(t.Context(), "acme", w.now)
+	if alerts := w.Cluster.State().View().Alerts("acme"); err != nil || alerts[1].Text != digest {
+		t.Errorf("the digest is %q and then %q, %v", alerts[1].Text, digest, err)
+	}
+}
+
+// cutOff is a ledger that fails after some reports.
+type cutOff struct {
+	*ledger.Ledger
+	reports int
+}
+
+func (c *cutOff) Report(q ledger.Query) ([]ledger.Row, error) {
+	if c.reports--; c.reports < 0 {
+		return nil, errors.New("no usage here")
+	}
+	return c.Ledger.Report(q)
+}
+
+// TestADigestOutlivesAFailure: what fails after the digest was made does not lose it.
+func TestADigestOutlivesAFailure(t *testing.T) {
+	w := newWatched(t)
+	y, m, d := w.now.Date()
+	w.now = time.Date(y, m, d, 8, 0, 0, 0, time.UTC)
+	w.apply(t, manifest.Object{Ref: manifest.Ref{Kind: manifest.KindWatch, Name: "owners"}, Spec: &manifest.Watch{Format: manifest.FormatSlack, URL: "http://127.0.0.1:1"}})
+	w.use(t, 1, nil)
+	usage := &cutOff{ledger.NewLedger(w.Cluster), 4} // yesterday's, and that of the weeks before, each with its models
+	usage.Archive = w.Archive
+	w.watch(usage)
+	w.look(t)
+	w.look(t)
+	w.want(t, command.Digest+" tenant acme")
+}

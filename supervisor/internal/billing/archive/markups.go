@@ -1,0 +1,114 @@
+package archive
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/bulkhead-ai/bulkhead"
+	"github.com/bulkhead-ai/bulkhead/cluster/command"
+	"github.com/bulkhead-ai/bulkhead/cluster/state"
+	"github.com/bulkhead-ai/bulkhead/configs/manifest"
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/billing/ledger"
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/billing/markup"
+	"github.com/bulkhead-ai/bulkhead/worker/receipt"
+)
+
+// share returns what tenants pay of the platform's own costs of a month, by what they used. The first statement of
+// the month decides it for all: two days after the month has ended everywhere, nobody else's is signed, and each
+// tenant that used anything gets one. A month before the last one has no such costs: only who booked on a wrong day would pay.
+func (a *Archive) share(ctx context.Context, month string, now time.Time) (*command.ShareCosts, error) {
+	view := a.cfg.Cluster.State().View()
+	c, ok := view.SharedCosts(month)
+	if ok || month != now.AddDate(0, 0, -now.Day()).Format(monthForm) {
+		return c, nil
+	}
+	l := ledger.NewLedger(a.cfg.Cluster)
+	l.Archive = a
+	q := ledger.Query{By: []string{"tenant", "cost_center"}, From: month, To: month, Now: now}
+	usage, err := l.Report(q)
+	if err != nil {
+		return nil, fmt.Errorf("usage of %s: %w", month, err)
+	}
+	var rows [][]string
+	o, _, _ := view.Object(manifest.Ref{Kind: manifest.KindPriceBook, Name: manifest.DefaultBook})
+	book, ok := o.Spec.(*manifest.PriceBook)
+	if !ok {
+		book = new(manifest.PriceBook)
+	}
+	c = &command.ShareCosts{Month: month, Currency: book.Currency, Parts: map[bulkhead.TenantID]map[string][]bulkhead.Money{}}
+	for i := range usage {
+		id, center := bulkhead.TenantID(usage[i].Values[0]), usage[i].Values[1]
+		if t, live := view.Tenant(id); !live || t.Erasing || len(book.Shared) == 0 {
+			continue // it gets no statement
+		}
+		rows = append(rows, usage[i].Cells())
+		if c.Parts[id] == nil {
+			c.Parts[id] = map[string][]bulkhead.Money{}
+		}
+		c.Parts[id][center] = make([]bulkhead.Money, len(book.Shared))
+	}
+	for n, cost := range book.Shared {
+		c.Costs = append(c.Costs, cost.Name)
+		for i, part := range markup.Parts(&cost, q.Columns(), rows) {
+			c.Parts[bulkhead.TenantID(rows[i][0])][rows[i][1]][n] += part
+		}
+	}
+	if _, err = a.cfg.Cluster.Propose(ctx, c); err != nil {
+		return nil, fmt.Errorf("share the costs of %s: %w", month, err)
+	}
+	return c, nil
+}
+
+// markups returns the lines that the platform's price book adds to a statement: a share of each cost centre's usage,
+// flat amounts, and what is shared. They name it in parentheses in place of a model.
+func markups(v *state.View, tenant *state.Tenant, month string, usage []ledger.Row, shared *command.ShareCosts) (lines []ledger.Row, err error) {
+	add := func(name, center, currency string, cost bulkhead.Total) {
+		lines = append(lines, ledger.Row{
+			By: lineNames(), Values: []string{month, center, "", "", "(" + name + ")", "", ""}, Currency: currency, Figures: receipt.Figures{Cost: cost},
+		})
+	}
+	if shared != nil {
+		for _, center := range slices.Sorted(maps.Keys(shared.Parts[tenant.ID])) {
+			for i, part := range shared.Parts[tenant.ID][center] {
+				if part > 0 && i < len(shared.Costs) {
+					add(shared.Costs[i], center, shared.Currency, bulkhead.TotalOf(part))
+				}
+			}
+		}
+	}
+	o, _, _ := v.Object(manifest.Ref{Kind: manifest.KindPriceBook, Name: manifest.DefaultBook})
+	book, ok := o.Spec.(*manifest.PriceBook)
+	if !ok {
+		return lines, nil
+	}
+	for _, m := range book.Markups {
+		if m.Tier != "" && m.Tier != cmp.Or(tenant.Spec.Tier, "standard") || len(m.Tenants) > 0 && !slices.Contains(m.Tenants, string(tenant.ID)) {
+			continue
+		}
+		if m.Monthly > 0 {
+			add(m.Name, tenant.Spec.CostCenter, book.Currency, bulkhead.TotalOf(m.Monthly))
+			continue
+		}
+		type payer struct{ center, currency string }
+		costs, payers := map[payer]bulkhead.Total{}, []payer(nil)
+		for i := range usage {
+			p := payer{usage[i].Values[1], usage[i].Currency}
+			if _, ok := costs[p]; !ok && p.currency != "" {
+				payers = append(payers, p)
+			}
+			costs[p] = costs[p].Plus(usage[i].Cost)
+		}
+		for _, p := range payers {
+			cost, err := markup.Percent(costs[p], m.Percent)
+			if err != nil {
+				return nil, err
+			}
+			add(fmt.Sprintf("%s %s %%", m.Name, m.Percent), p.center, p.currency, cost)
+		}
+	}
+	return lines, nil
+}

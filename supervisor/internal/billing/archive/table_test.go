@@ -1,0 +1,105 @@
+package archive_test
+
+import (
+	"bytes"
+	"math/rand/v2"
+	"reflect"
+	"slices"
+	"strconv"
+	"testing"
+
+	"github.com/bulkhead-ai/bulkhead"
+	"github.com/bulkhead-ai/bulkhead/cluster/state"
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/billing/archive"
+	"github.com/bulkhead-ai/bulkhead/worker/receipt"
+)
+
+// TestTableHasEverything: every field of a usage row comes back from a Parquet file, in files with
+// more rows than a group has, too.
+func TestTableHasEverything(t *testing.T) {
+	t.Parallel()
+	random := rand.New(rand.NewPCG(1, 1))
+	var fill func(v reflect.Value)
+	fill = func(v reflect.Value) {
+		for i := range v.NumField() {
+			switch f := v.Field(i); {
+			case f.Type() == reflect.TypeFor[bulkhead.Total]():
+				sum := bulkhead.TotalOf(bulkhead.Money(random.Int64()))
+				for range random.IntN(20) {
+					sum = sum.Plus(sum)
+				}
+				if random.IntN(2) == 0 {
+					sum = bulkhead.Total{}.Minus(sum)
+				}
+				f.Set(reflect.ValueOf(sum))
+			case f.Kind() == reflect.Struct:
+				fill(f)
+			case f.Kind() == reflect.String:
+				f.SetString(strconv.Itoa(random.IntN(1000)))
+			default:
+				f.SetInt(random.Int64N(1 << random.IntN(50)))
+			}
+		}
+	}
+	rows := make([]state.UsageRow, 20_000)
+	for i := range rows {
+		r := &rows[i]
+		fill(reflect.ValueOf(r).Elem())
+		r.Filed = ""
+		r.InputTokens, r.OutputTokens = r.Usage.InputTokens(), r.Usage.OutputTokens()
+	}
+	var file bytes.Buffer
+	if err := archive.WriteTable(&file, func(yield func(*state.UsageRow) bool) {
+		for i := range rows {
+			yield(&rows[i])
+		}
+	}); err != nil {
+		t.Fatal(err)
+	}
+	n := 0
+	if err := archive.ReadTable(file.Bytes(), nil, func(r *state.UsageRow) {
+		want := rows[n]
+		if r.Cost.Cmp(want.Cost) != 0 || r.UnknownCost.Cmp(want.UnknownCost) != 0 || r.Corrected.Cmp(want.Corrected) != 0 {
+			t.Fatalf("row %d: %s and %s, want %s and %s", n, r.Cost, r.UnknownCost, want.Cost, want.UnknownCost)
+		}
+		want.Cost, want.UnknownCost, want.Corrected = r.Cost, r.UnknownCost, r.Corrected
+		if *r != want {
+			t.Fatalf("row %d: %+v\nwant %+v", n, *r, want)
+		}
+		n++
+	}); err != nil || n != len(rows) {
+		t.Fatalf("%d rows: %v", n, err)
+	}
+	// Rows that agree in what a reader asks for come as sums, with all figures.
+	for _, names := range [][]string{{}, {"hour"}} {
+		type group struct{ currency, hour string }
+		want, got, sums := map[group]*receipt.Figures{}, map[group]*receipt.Figures{}, 0
+		add := func(to map[group]*receipt.Figures, r *state.UsageRow) {
+			at := group{r.Currency, r.Hour}
+			if len(names) == 0 {
+				at.hour = ""
+			}
+			if to[at] == nil {
+				to[at] = new(receipt.Figures)
+			}
+			to[at].Plus(&r.Figures)
+		}
+		for i := range rows {
+			add(want, &rows[i])
+		}
+		if err := archive.ReadTable(file.Bytes(), names, func(r *state.UsageRow) {
+			sums++
+			add(got, r)
+			if r.Model+r.Key+r.Day != "" {
+				t.Fatalf("by %v: %+v", names, r)
+			}
+		}); err != nil || !reflect.DeepEqual(got, want) || len(names) == 0 && sums > 2*1000 {
+			t.Errorf("by %v: %d sums of %d groups, want %d: %v", names, sums, len(got), len(want), err)
+		}
+	}
+	for _, cut := range slices.Compact([]int{0, 7, file.Len() / 2, file.Len() - 1}) {
+		if err := archive.ReadTable(file.Bytes()[:cut], nil, func(*state.UsageRow) {}); err == nil {
+			t.Errorf("%d of %d bytes are read", cut, file.Len())
+		}
+	}
+}

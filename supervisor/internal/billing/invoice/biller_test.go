@@ -1,0 +1,177 @@
+package invoice_test
+
+import (
+	"encoding/json"
+	"fmt"
+	"math/big"
+	"math/rand/v2"
+	"net/http/httptest"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/bulkhead-ai/bulkhead"
+	"github.com/bulkhead-ai/bulkhead/cluster/command"
+	"github.com/bulkhead-ai/bulkhead/configs/manifest"
+	"github.com/bulkhead-ai/bulkhead/scripts/fakeprovider"
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/admintest"
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/billing/invoice"
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/billing/ledger"
+	"github.com/bulkhead-ai/bulkhead/worker/receipt"
+)
+
+// lastMonth is a month at a provider that keeps books of its own, and the receipts of the same requests.
+type lastMonth struct {
+	charges  []fakeprovider.Charge
+	receipts []receipt.Receipt
+	lines    []fakeprovider.Line
+}
+
+func newMonth(r *rand.Rand) *lastMonth {
+	y, month, _ := time.Now().UTC().Date()
+	at, end := time.Date(y, month-1, 1, 0, 0, 0, 0, time.UTC), time.Date(y, month, 1, 0, 0, 0, 0, time.UTC)
+	p := &fakeprovider.Provider{Name: "openai", Steady: true, Now: func() time.Time { return at }}
+	for n := 0; at.Before(end); n++ {
+		model := []string{"gpt-4o-2024-08-06", "gpt-4o-mini-2024-07-18", "o3-mini-2025-01-31"}[n%3]
+		q := httptest.NewRequest("POST", "/v1/chat/completions", strings.NewReader(fmt.Sprintf(`{"model":"%s","messages":[{"role":"user","content":"%s"}]}`, model, strings.Repeat("word ", 1000+r.IntN(2000)))))
+		q.Header.Set("X-Client-Request-Id", fmt.Sprint(r.Uint64()))
+		p.ServeHTTP(httptest.NewRecorder(), q)
+		at = at.Add(2 * time.Hour)
+	}
+	m := &lastMonth{charges: p.Charges()}
+	for i := range m.charges {
+		m.receipts = append(m.receipts, booked(&m.charges[i]))
+	}
+	return m
+}
+
+// booked returns what the gateway has of a request, as TestBiller of package call shows.
+func booked(c *fakeprovider.Charge) receipt.Receipt {
+	t := &c.Tokens
+	pico := new(big.Rat).Mul(c.Price(), big.NewRat(1e12, 1))
+	return receipt.Receipt{
+		Tenant: "acme", Request: bulkhead.NewRequestID(c.At), Attempt: 1, Final: true, Outcome: bulkhead.Served, Status: 200, StartedAt: c.At.UnixMilli(),
+		Day: c.At.Format(time.DateOnly), Endpoint: "chat/completions", Model: "fast", Provider: "openai", UpstreamModel: c.Model,
+		Usage: bulkhead.Usage{Input: t[fakeprovider.Fresh], CacheRead: t[fakeprovider.Cached], Output: t[fakeprovider.Visible], Reasoning: t[fakeprovider.Hidden]},
+		Cost:  bulkhead.Money(pico.Num().Int64()), Currency: "USD",
+	}
+}
+
+// reconcile books the receipts and compares the ledger with the files.
+func reconcile(t *testing.T, receipts []receipt.Receipt, texts ...string) []invoice.Finding {
+	t.Helper()
+	f := admintest.New(t, nil)
+	if _, err := f.Cluster.Propose(t.Context(), &command.Apply{Upsert: []manifest.Object{
+		{Ref: manifest.Ref{Kind: manifest.KindTenant, Name: "acme"}, Spec: &manifest.Tenant{Owner: "o@acme.example", CostCenter: "CC-1"}},
+		{Ref: manifest.Ref{Kind: manifest.KindProvider, Tenant: "acme", Name: "openai"}, Spec: &manifest.Provider{Adapter: "echo"}},
+	}}); err != nil {
+		t.Fatal(err)
+	}
+	f.Book(t, receipts...)
+	report, err := ledger.NewLedger(f.Cluster).Report(ledger.Query{By: []string{"tenant", "day", "provider", "upstream_model"}, Now: time.Now()})
+	if err != nil {
+		t.Fatal(err)
+	}
+	text, err := json.Marshal(report)
+	if err != nil {
+		t.Fatal(err)
+	}
+	var rows []invoice.Booked
+	if err := json.Unmarshal(text, &rows); err != nil {
+		t.Fatal(err)
+	}
+	var files []*invoice.File
+	for _, text := range texts {
+		file, err := invoice.Read(strings.NewReader(text))
+		if err != nil {
+			t.Fatal(err)
+		}
+		files = append(files, file)
+	}
+	return invoice.Compare(files, rows, time.Now().AddDate(0, 0, 10)).Findings
+}
+
+// TestBillerPlantsDifferences: a month of a provider with books of its own matches the ledger. A
+// difference of each class, planted in one request or line, is found, classed, and named by model and
+// day; nothing else is.
+func TestBillerPlantsDifferences(t *testing.T) {
+	t.Parallel()
+	type plant func(m *lastMonth, i int) // in request i, before the invoice is written
+	dearer := func(times int64, tier string) func(m *lastMonth, l *fakeprovider.Line) {
+		return func(_ *lastMonth, l *fakeprovider.Line) { l.Cost.Mul(l.Cost, big.NewRat(times, 10)); l.Tier = tier }
+	}
+	for _, tt := range []struct {
+		want  invoice.Verdict
+		plant plant
+		line  func(m *lastMonth, l *fakeprovider.Line) // changes the line of request i's output
+	}{
+		{want: invoice.Matched},
+		{want: invoice.Price, line: dearer(11, "")},
+		{want: invoice.Tier, line: dearer(20, "priority")},
+		{want: invoice.Rounding, line: func(_ *lastMonth, l *fakeprovider.Line) { l.Digits = 3 }},
+		{want: invoice.Duplicate, line: func(m *lastMonth, l *fakeprovider.Line) { m.lines = append(m.lines, *l) }},
+		{want: invoice.OnlyInCost, line: func(m *lastMonth, l *fakeprovider.Line) {
+			m.lines = append(m.lines, fakeprovider.Line{Day: l.Day, Item: "web search tool calls", Tokens: 25, Cost: big.NewRat(1, 4)})
+		}},
+		{want: invoice.MissingOurs, plant: func(m *lastMonth, i int) { m.receipts = slices.Delete(m.receipts, i, i+1) }},
+		{want: invoice.MissingTheirs, plant: func(m *lastMonth, i int) { m.charges = slices.Delete(m.charges, i, i+1) }},
+		{want: invoice.CachedSplit, plant: func(m *lastMonth, i int) {
+			c := &m.charges[i].Tokens
+			c[fakeprovider.Fresh], c[fakeprovider.Cached] = c[fakeprovider.Cached], c[fakeprovider.Fresh]
+		}},
+		{want: invoice.Clock, plant: func(m *lastMonth, i int) { m.charges[i].At = m.charges[i].At.AddDate(0, 0, 1) }},
+		{want: invoice.Unknown, plant: func(m *lastMonth, i int) {
+			r := &m.receipts[i]
+			r.Outcome, r.Status, r.Code = bulkhead.Failed, 502, "upstream_interrupted"
+			r.Unknown, r.UpperBound, r.Cost, r.Usage = true, 2*r.Cost, 0, bulkhead.Usage{}
+		}},
+		{want: invoice.Bounded, plant: func(m *lastMonth, i int) {
+			m.charges[i].Tokens[fakeprovider.Visible] += 5_000_000
+			m.receipts[i].Suspect = true
+		}},
+		{want: invoice.Estimated, plant: func(m *lastMonth, i int) {
+			r := &m.receipts[i]
+			r.Estimated, r.Usage.Output = true, r.Usage.Output+9
+		}},
+	} {
+		t.Run(string(tt.want), func(t *testing.T) {
+			t.Parallel()
+			for seed := range uint64(3) {
+				r := rand.New(rand.NewPCG(seed, 3))
+				m := newMonth(r)
+				i := 30 + r.IntN(len(m.charges)-60)
+				model, day := m.charges[i].Model, m.charges[i].At.Format(time.DateOnly)
+				if tt.plant != nil {
+					tt.plant(m, i)
+				}
+				m.lines = fakeprovider.Lines(m.charges)
+				if tt.line != nil {
+					at := slices.IndexFunc(m.lines, func(l fakeprovider.Line) bool {
+						return l.Day == day && l.Model == model && l.Meter == fakeprovider.Visible
+					})
+					tt.line(m, &m.lines[at])
+				}
+				files := []string{fakeprovider.Costs(m.lines)}
+				if tt.want == invoice.Tier { // which the file of costs does not have
+					files = append(files, fakeprovider.Usage(m.lines))
+				}
+				if tt.want == invoice.OnlyInCost {
+					model = "web search tool calls"
+				}
+				differ := 0
+				for _, f := range reconcile(t, m.receipts, files...) {
+					if f.Verdict == invoice.Matched {
+						continue
+					}
+					if differ++; f.Verdict != tt.want || f.Model != model || f.First != day || f.Why == "" && f.Verdict != invoice.Rounding {
+						t.Errorf("seed %d, %s of %s: %+v", seed, day, model, f)
+					}
+				}
+				if want := map[bool]int{false: 1}[tt.want == invoice.Matched]; differ != want {
+					t.Errorf("seed %d: %d findings, want %d", seed, differ, want)
+				}
+			}
+		})
+	}
+}

@@ -1,0 +1,164 @@
+package proof_test
+
+import (
+	"bytes"
+	"context"
+	"crypto/ed25519"
+	"crypto/sha256"
+	"encoding/base64"
+	"encoding/json"
+	"fmt"
+	"io"
+	"net/http"
+	"net/url"
+	"strings"
+	"testing"
+	"time"
+
+	"filippo.io/torchwood"
+	"github.com/bulkhead-ai/bulkhead"
+	"github.com/bulkhead-ai/bulkhead/cluster/audit"
+	"github.com/bulkhead-ai/bulkhead/cluster/command"
+	"github.com/bulkhead-ai/bulkhead/configs/manifest"
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/admintest"
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/wire"
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/billing/proof"
+	"github.com/bulkhead-ai/bulkhead/worker/receipt"
+)
+
+// TestWorkerInForeignHands: the worker of acme is in foreign hands and has booked the hash of a
+// receipt that says globex. The cluster must not sign that globex made this request.
+func TestWorkerInForeignHands(t *testing.T) {
+	f := admintest.New(t, nil)
+	public, private, err := ed25519.GenerateKey(nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	propose := func(c command.Command) any {
+		out, err := f.Cluster.Propose(t.Context(), c)
+		if err != nil {
+			t.Fatal(err)
+		}
+		return out
+	}
+	propose(&command.Apply{Upsert: []manifest.Object{{Ref: manifest.Ref{Kind: manifest.KindTenant, Name: "acme"}, Spec: &manifest.Tenant{Owner: "o@acme.example", CostCenter: "CC-1"}}}})
+	epoch := propose(&command.BeginEpoch{Tenant: "acme", Node: "n1", PublicKey: public}).(bulkhead.Epoch)
+	r := receipt.Receipt{
+		Tenant: "acme", Request: bulkhead.NewRequestID(time.Now()), Day: time.Now().UTC().Format(time.DateOnly), Final: true, Attempt: 1, Seq: 1, Epoch: epoch,
+		Outcome: bulkhead.Served, Status: 200, Endpoint: "chat/completions", Model: "fast", Salt: strings.Repeat("ab", 16),
+	}
+	raw, err := receipt.SealBatch(&receipt.Batch{Tenant: "acme", Epoch: epoch, From: 1, To: 1, TreeSize: 1, Leaves: [][]byte{r.AppendJSON(nil)}}, private)
+	if err != nil {
+		t.Fatal(err)
+	}
+	r.Tenant = "globex"
+	forged := r.AppendJSON(nil)
+	leaf := receipt.LeafHash(forged)
+	root := 5 + len("acme") + 4*8 // see receipt.Batch
+	signature, body := root+32+4, root+32+4+ed25519.SignatureSize
+	copy(raw[root:], leaf[:]) // of a tree with one leaf
+	copy(raw[body:], leaf[:])
+	digest := sha256.Sum256(raw[body:])
+	text := base64.StdEncoding.EncodeToString
+	copy(raw[signature:], ed25519.Sign(private, fmt.Appendf(nil, "bulkhead receipts v2\nacme\n%d 1 1 1\n%s\n%s\n", epoch, text(leaf[:]), text(digest[:]))))
+	propose(&command.BookReceipts{Tenant: "acme", Batch: raw})
+	p, err := f.Receipts.Prove(t.Context(), "acme", r.Request, func(_ context.Context, q url.Values, _ io.Reader) (io.ReadCloser, error) {
+		return io.NopCloser(bytes.NewReader(receipt.AppendLeaf(nil, forged, bulkhead.RequestID(q.Get("request"))))), nil
+	})
+	if err == nil {
+		t.Errorf("the cluster has signed\n%s", p.Proof)
+	}
+	note, err := audit.SignCheckpoint(f.Receipts.Signer, "test/receipts/acme", 1, leaf)
+	if err != nil {
+		t.Fatal(err)
+	}
+	bad, err := json.Marshal(wire.ReceiptProof{Receipt: r, Proof: string(torchwood.FormatProofWithExtraData(0, leaf[:], nil, note))})
+	if err != nil {
+		t.Fatal(err)
+	}
+	if _, _, err := proof.Verify(bad, f.Receipts.Key); err == nil || !strings.Contains(err.Error(), "is of test/receipts/acme") {
+		t.Errorf("a receipt of globex in the log of acme: %v", err)
+	}
+
+	asked := 0 // a worker that always says that receipts are gone keeps nobody busy
+	ctx, cancel := context.WithCancel(t.Context())
+	gone := roundTripper(func(*http.Request) (*http.Response, error) {
+		if asked++; asked == 10 {
+			cancel()
+		}
+		return &http.Response{StatusCode: http.StatusGone, Body: http.NoBody}, ctx.Err()
+	})
+	if err := f.Receipts.Archive(ctx, "acme", &http.Client{Transport: gone}); err != nil {
+		t.Errorf("asked %d times: %v", asked, err)
+	}
+}
+
+type roundTripper func(*http.Request) (*http.Response, error)
+
+func (f roundTripper) RoundTrip(r *http.Request) (*http.Response, error) { return f(r) }
+
+// TestHeldBeforeDropped: the worker may drop receipts only once enough nodes have their file.
+func TestHeldBeforeDropped(t *testing.T) {
+	f := admintest.New(t, nil)
+	tenant := manifest.Object{Ref: manifest.Ref{Kind: manifest.KindTenant, Name: "acme"}, Spec: &manifest.Tenant{Owner: "o@acme.example", CostCenter: "CC-1"}}
+	if _, err := f.Cluster.Propose(t.Context(), &command.Apply{Upsert: []manifest.Object{tenant}}); err != nil {
+		t.Fatal(err)
+	}
+	f.Book(t, receipt.Receipt{Tenant: "acme", Request: bulkhead.NewRequestID(time.Now()), Day: "2026-01-08", Final: true, Attempt: 1, Outcome: bulkhead.Served, Status: 200, Endpoint: "chat/completions"})
+	worker, done, err := f.Workers.Query(t.Context(), "acme")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer done()
+	for _, f.Unheld = range []bool{true, false} {
+		ctx, cancel := context.WithCancel(t.Context())
+		err := f.Receipts.Archive(ctx, "acme", &http.Client{Transport: roundTripper(func(r *http.Request) (*http.Response, error) {
+			answer, err := worker.Transport.RoundTrip(r)
+			if f.Unheld && err == nil && answer.StatusCode == http.StatusNoContent {
+				cancel() // it waits for the nodes
+			}
+			return answer, err
+		})})
+		cancel()
+		if last := f.Workers.Queries[len(f.Workers.Queries)-1]; (err != nil) != f.Unheld || strings.HasPrefix(last, "safe=0&") != f.Unheld {
+			t.Errorf("held by too few: %t; the worker was told %s, %v", f.Unheld, last, err)
+		}
+	}
+}
+
+// TestSmallFilesEnd: a worker in foreign hands, which has a file made of each receipt, is told no more than
+// what is safe once it has had its share of the day: no file of it reaches the disk.
+func TestSmallFilesEnd(t *testing.T) {
+	f := admintest.New(t, nil)
+	tenant := manifest.Object{Ref: manifest.Ref{Kind: manifest.KindTenant, Name: "acme"}, Spec: &manifest.Tenant{Owner: "o@acme.example", CostCenter: "CC-1"}}
+	if _, err := f.Cluster.Propose(t.Context(), &command.Apply{Upsert: []manifest.Object{tenant}}); err != nil {
+		t.Fatal(err)
+	}
+	many := make([]receipt.Receipt, 1000)
+	for part := range 17 { // more models than the bill can tell apart
+		for i := range many {
+			many[i] = receipt.Receipt{
+				Tenant: "acme", Request: bulkhead.NewRequestID(time.Now()), Day: time.Now().UTC().Format(time.DateOnly), Final: true, Attempt: 1,
+				Outcome: bulkhead.Served, Status: 200, Endpoint: "chat/completions", Provider: "p", UpstreamModel: fmt.Sprint(part, "-", i),
+			}
+		}
+		f.Book(t, many...)
+	}
+	archive := func() (asked string, err error) {
+		err = f.Receipts.Archive(t.Context(), "acme", &http.Client{Transport: roundTripper(func(r *http.Request) (*http.Response, error) {
+			asked = r.URL.RawQuery
+			return &http.Response{StatusCode: http.StatusNoContent, Body: http.NoBody}, nil
+		})})
+		return asked, err
+	}
+	if asked, err := archive(); err != nil || !strings.HasSuffix(asked, "count=16384") {
+		t.Errorf("a large file: asked %s, %v", asked, err)
+	}
+	large := command.ArchiveReceipts{Tenant: "acme", Count: 1 << 14, Seq: 1 << 14, Root: make([]byte, 32), File: strings.Repeat("0c", 32), Size: 9}
+	if _, err := f.Cluster.Propose(t.Context(), &large); err != nil {
+		t.Fatal(err)
+	}
+	if asked, err := archive(); err == nil || !strings.Contains(err.Error(), "too many small files") || !strings.HasSuffix(asked, "count=0") {
+		t.Errorf("a small file: asked %s, %v", asked, err)
+	}
+}

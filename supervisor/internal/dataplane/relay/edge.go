@@ -1,0 +1,148 @@
+package relay
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"net"
+	"sync"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"go.uber.org/zap"
+
+	"github.com/bulkhead-ai/bulkhead"
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/dataplane/gateway"
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/dataplane/keytable"
+)
+
+// Names of the stream service and of the call between nodes.
+const (
+	ServiceTenant = "tenant"       // service that connects to a tenant's worker
+	MethodApplied = "edge/applied" // call that waits until a change is in force on the called node
+)
+
+// Dialer opens streams to other nodes; see cluster/streams.
+type Dialer interface {
+	// Open returns a stream to the node's handler of the service. If it fails, nothing
+	// was sent.
+	Open(ctx context.Context, node, service string) (net.Conn, error)
+}
+
+// Caller calls other nodes; see cluster/transport.
+type Caller interface {
+	Call(ctx context.Context, node, method string, in, out any) error
+}
+
+// Streams registers handlers for streams from other nodes; see cluster/streams.
+type Streams interface {
+	HandleStream(service string, handle func(ctx context.Context, peer string, c net.Conn))
+}
+
+// Calls registers handlers for calls from other nodes; see cluster/transport.
+type Calls interface {
+	HandleCall(method string, handle func(ctx context.Context, peer string, in json.RawMessage) (any, error))
+}
+
+// Lease keeps a worker of this node running; see tenants.Lease.
+type Lease interface {
+	gateway.Worker
+	DialQuery(ctx context.Context) (net.Conn, error)
+}
+
+// Workers starts and holds the workers of this node; Local implements it.
+type Workers interface {
+	Acquire(ctx context.Context, tenant bulkhead.TenantID) (Lease, error)
+	// WaitPolicy returns once no worker of the tenant enforces a policy older than rev.
+	WaitPolicy(ctx context.Context, tenant bulkhead.TenantID, rev uint64) error
+}
+
+// Config configures a Router. Durations and counts that are zero get their default.
+type Config struct {
+	Node    string          // id of this node
+	Table   *keytable.Table // required
+	Workers Workers         // required
+
+	Dialer Dialer // required in a cluster
+	Caller Caller // required for Everywhere
+	// Held reports whether this node holds its lease. nil = always.
+	Held func() bool
+	// Enter counts a request from another node against the tenant's limit on this node,
+	// like gateway.Visit. nil = such requests are not limited.
+	Enter func(tenant bulkhead.TenantID) (leave func(), err error)
+	// Members returns the ids of the cluster's nodes. Required for Everywhere.
+	Members func() []string
+	// LeaseOver returns nil once the node surely holds no lease. It waits as long as the
+	// node renews it, and returns an error when ctx ends. Required for Everywhere.
+	LeaseOver func(ctx context.Context, node string) error
+
+	Wait         time.Duration // maximum time a request waits while its tenant moves; default 6 s
+	WaitStart    time.Duration // maximum time a request waits in all, also for workers that start; default 2 * Wait
+	Silence      time.Duration // maximum time without a message from an owner that starts a worker; default 3 s
+	FenceGrace   time.Duration // time for bytes in transit before a stream of an old epoch is closed; default 2 s
+	WaitingCalls int           // maximum number of waiting requests per tenant; default 256
+	WaitingBytes int64         // maximum size of waiting requests per tenant; default 8 MiB
+
+	Metrics prometheus.Registerer // nil = none
+	Log     *zap.Logger           // nil = none; never sees a key or a body
+}
+
+func (c Config) withDefaults() Config {
+	orDuration := func(v *time.Duration, d time.Duration) {
+		if *v <= 0 {
+			*v = d
+		}
+	}
+	orDuration(&c.Wait, 6*time.Second)
+	orDuration(&c.WaitStart, 2*c.Wait)
+	orDuration(&c.Silence, 3*time.Second)
+	orDuration(&c.FenceGrace, 2*time.Second)
+	if c.WaitingCalls <= 0 {
+		c.WaitingCalls = 256
+	}
+	if c.WaitingBytes <= 0 {
+		c.WaitingBytes = 8 << 20
+	}
+	if c.Held == nil {
+		c.Held = func() bool { return true }
+	}
+	if c.Enter == nil {
+		c.Enter = func(bulkhead.TenantID) (func(), error) { return func() {}, nil }
+	}
+	if c.Log == nil {
+		c.Log = zap.NewNop()
+	}
+	return c
+}
+
+// Router connects requests to their tenant's worker, on whichever node it runs, and
+// serves other nodes' routers. It implements gateway.Workers. Its methods may be called
+// concurrently.
+type Router struct {
+	cfg     Config
+	metrics *metrics
+	buffers buffers
+	waiting waitingRooms
+
+	mu      sync.Mutex
+	streams map[bulkhead.TenantID]map[*stream]struct{} // handed over and not closed
+}
+
+var _ gateway.Workers = (*Router)(nil)
+
+// New returns a Router. In a cluster, Register must be called so that other nodes can
+// reach this one, and Run must run.
+func New(cfg Config) (*Router, error) {
+	if cfg.Table == nil || cfg.Workers == nil {
+		return nil, errors.New("edge: table and workers are required")
+	}
+	r := &Router{cfg: cfg.withDefaults(), metrics: newMetrics(cfg.Metrics), streams: map[bulkhead.TenantID]map[*stream]struct{}{}}
+	r.waiting.calls, r.waiting.bytes = r.cfg.WaitingCalls, r.cfg.WaitingBytes
+	return r, nil
+}
+
+// Register registers the handlers for other nodes.
+func (r *Router) Register(s Streams, c Calls) {
+	s.HandleStream(ServiceTenant, r.ServeTenant)
+	c.HandleCall(MethodApplied, r.ServeApplied)
+}

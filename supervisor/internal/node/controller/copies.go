@@ -1,0 +1,51 @@
+package controller
+
+import (
+	"slices"
+
+	"github.com/bulkhead-ai/bulkhead/cluster/command"
+	"github.com/bulkhead-ai/bulkhead/cluster/placement"
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/wire"
+)
+
+// copies fills in which data each node lacks. It also lowers the failure tolerance: if
+// only one living node still has some data, no further node may fail.
+func (l *leadership) copies(st *wire.ClusterStatus, facts placement.Facts) {
+	lacking := map[string]bool{}
+	for i := range st.Nodes {
+		n := &st.Nodes[i]
+		r, heard := l.reports.node(n.ID)
+		if n.Lacks = slices.Clone(r.Lacks); n.Alive && !heard {
+			n.Lacks = []string{wire.LacksAll}
+			continue
+		}
+		for _, what := range r.Lacks {
+			lacking[what] = true
+		}
+	}
+	for what := range lacking {
+		good := 0
+		for i := range st.Nodes {
+			if st.Nodes[i].Has(what) {
+				good++
+			}
+		}
+		if good > 0 {
+			st.FailureTolerance = min(st.FailureTolerance, good-1)
+		}
+	}
+	st.LackCopies = placement.Lacking(facts) + len(lacking)
+	for _, t := range facts.Tenants {
+		for i := range st.Nodes {
+			n := &st.Nodes[i]
+			if slices.Contains(t.Mending, n.ID) && slices.ContainsFunc(t.Voters, func(v command.Replica) bool { return v.Node == n.ID }) {
+				n.Lacks = append(n.Lacks, wire.Journal(t.ID))
+			}
+		}
+	}
+	for i := range st.Nodes {
+		if n := &st.Nodes[i]; len(n.Lacks) > maxLacks {
+			n.Lacks = []string{wire.LacksAll}
+		}
+	}
+}

@@ -1,0 +1,122 @@
+package controller
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"sync"
+
+	"github.com/bulkhead-ai/bulkhead"
+	"github.com/bulkhead-ai/bulkhead/cluster/command"
+	"github.com/bulkhead-ai/bulkhead/cluster/state"
+	"github.com/bulkhead-ai/bulkhead/cluster/transport"
+	"github.com/bulkhead-ai/bulkhead/cluster/transport/ca"
+	"go.uber.org/zap"
+)
+
+// JoinAnswer is the payload of the response to a joining node. The request's payload is
+// the node's command.Node. JoinAnswer contains the cluster key: it is sent only to a
+// machine that has proved to know a join token, over a connection that it has verified.
+type JoinAnswer struct {
+	ClusterKey []byte         `json:"cluster_key"`
+	AdminToken string         `json:"admin_token"` // the command line's, the same on every node
+	Node       command.Node   `json:"node"`        // as the cluster knows it
+	Peers      []command.Node `json:"peers"`       // all members
+}
+
+// Admit adds a machine with a valid join token to the cluster. It is the transport's
+// join handler and works on every node. The command that adds the node also uses up the
+// token, so a token admits one node. If the connection breaks after that, the machine
+// needs a new token.
+func (s *Steward) Admit(ctx context.Context, req transport.JoinRequest) (transport.JoinAnswer, error) {
+	ctx, cancel := context.WithTimeout(ctx, 2*proposeFor)
+	defer cancel()
+	if err := s.verifyToken(ctx, req); err != nil {
+		return transport.JoinAnswer{}, err
+	}
+	var node command.Node
+	if err := json.Unmarshal(req.Payload, &node); err != nil || node.ID != req.Node {
+		e := bulkhead.E(bulkhead.CodeInvalidJoin, "The request does not describe the node.")
+		return transport.JoinAnswer{}, e.With(err)
+	}
+	c, ok := s.raft.State().View().Cluster()
+	if !ok {
+		return transport.JoinAnswer{}, bulkhead.E(bulkhead.CodeNoCluster, "This node is not in a cluster.")
+	}
+	// Steps that may fail come first, so that a failure does not use up the token.
+	key, err := s.cfg.ClusterKey()
+	if err != nil {
+		return transport.JoinAnswer{}, fmt.Errorf("cluster key: %w", err)
+	}
+	token, err := s.cfg.AdminToken()
+	if err != nil {
+		return transport.JoinAnswer{}, fmt.Errorf("admin token: %w", err)
+	}
+	chain, err := s.signing.sign(c, req.CSR, req.Node)
+	if err != nil {
+		return transport.JoinAnswer{}, err
+	}
+	return s.takeIn(ctx, req.Token, node, JoinAnswer{ClusterKey: key, AdminToken: token}, transport.JoinAnswer{Chain: chain, Roots: c.CACert})
+}
+
+func (s *Steward) takeIn(ctx context.Context, token string, n command.Node, a JoinAnswer, t transport.JoinAnswer) (transport.JoinAnswer, error) {
+	result, err := s.raft.Propose(ctx, &command.JoinNode{Token: token, Node: n})
+	if err != nil {
+		return transport.JoinAnswer{}, err
+	}
+	var ok bool
+	if a.Node, ok = result.(command.Node); !ok {
+		return transport.JoinAnswer{}, fmt.Errorf("join of %s: result of type %T", n.ID, result)
+	}
+	a.Peers = s.raft.State().View().Nodes()
+	if t.Payload, err = json.Marshal(a); err != nil {
+		return transport.JoinAnswer{}, fmt.Errorf("join of %s: encode the answer: %w", n.ID, err)
+	}
+	s.cfg.Log.Info("node joined the cluster", zap.String("node", n.ID), zap.String("addr", n.Addr))
+	return t, nil
+}
+
+// verifyToken checks the proof that the machine knows the token. Unknown tokens and
+// wrong proofs get the same error. If the token is unknown, verifyToken waits until
+// this node's state is up to date: it may just have been created on another node.
+func (s *Steward) verifyToken(ctx context.Context, req transport.JoinRequest) error {
+	token, ok := s.raft.State().View().JoinToken(req.Token)
+	if !ok {
+		ctx, cancel := context.WithTimeout(ctx, callTimeout)
+		defer cancel()
+		if s.raft.WaitApplied(ctx, s.Status(ctx).Index) == nil {
+			token, ok = s.raft.State().View().JoinToken(req.Token)
+		}
+	}
+	if !ok || !ca.VerifyProof(token.Key, req.Exporter, req.Proof) {
+		return bulkhead.E(bulkhead.CodeTokenUnknown, "The join token is not valid.")
+	}
+	return nil
+}
+
+// signer signs certificates. It keeps the certificate authority open until the state
+// has a new one.
+type signer struct {
+	open func(state.Cluster) (*ca.CA, error)
+
+	mu   sync.Mutex
+	of   string // sealed key
+	root *ca.CA
+}
+
+func (g *signer) sign(c state.Cluster, csr []byte, node string) ([]byte, error) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if g.root == nil || g.of != string(c.CAKey) {
+		root, err := g.open(c)
+		if err != nil {
+			return nil, fmt.Errorf("open the cluster's authority: %w", err)
+		}
+		g.root, g.of = root, string(c.CAKey)
+	}
+	chain, err := g.root.Sign(csr, node, ca.NodeTTL)
+	if err != nil {
+		return nil, bulkhead.E(bulkhead.CodeInvalidCsr, "The certificate request cannot be signed.").With(err)
+	}
+	return chain, nil
+}

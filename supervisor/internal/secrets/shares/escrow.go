@@ -1,0 +1,218 @@
+package shares
+
+import (
+	"bytes"
+	"context"
+	"encoding/hex"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"strings"
+	"time"
+
+	"filippo.io/age"
+	"github.com/bulkhead-ai/bulkhead"
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/secrets/seal"
+	"go.uber.org/zap"
+)
+
+// escrowFormat is the value of Escrow.Format.
+const escrowFormat = "bulkhead-key-shares-v1"
+
+// maxEscrow is the maximum size of a decrypted escrow file in bytes. 100,000 tenants
+// need far less.
+const maxEscrow = 64 << 20
+
+// Escrow is the decrypted content of an escrow file. Together with a snapshot and the
+// cluster key, the file is a complete backup.
+type Escrow struct {
+	Format  string    `json:"format"`
+	Node    string    `json:"node"` // that wrote it
+	SavedAt time.Time `json:"saved_at"`
+	Shares  []Entry   `json:"shares"`
+}
+
+// Entry is a tenant's key share.
+type Entry struct {
+	Tenant bulkhead.TenantID `json:"tenant"`
+	ID     []byte            `json:"id"`
+	Share  []byte            `json:"share"`
+}
+
+// Wipe clears the shares in memory.
+func (e *Escrow) Wipe() {
+	for i := range e.Shares {
+		clear(e.Shares[i].Share)
+	}
+}
+
+// ParseRecipient parses an age public key (age1...).
+func ParseRecipient(s string) (age.Recipient, error) {
+	if strings.ContainsAny(s, "\n\r#") || len(s) > 4096 {
+		return nil, errors.New("want one age public key (age1...)")
+	}
+	all, err := age.ParseRecipients(strings.NewReader(s))
+	if err != nil || len(all) != 1 {
+		return nil, errors.New("want one age public key (age1...)")
+	}
+	return all[0], nil
+}
+
+// Save returns an escrow file with the shares of all live tenants, encrypted to
+// recipient, and their number n. It fails if a share is unavailable, since an
+// incomplete backup would be noticed too late.
+func (r *Ring) Save(ctx context.Context, recipient age.Recipient) (file []byte, n int, err error) {
+	x := r.exchange
+	all := Escrow{Format: escrowFormat, Node: x.cfg.Node, SavedAt: time.Now().UTC().Truncate(time.Second)}
+	defer all.Wipe()
+	view := x.cfg.Cluster.State().View()
+	for _, id := range view.Tenants() {
+		t, ok := view.Tenant(id)
+		if !ok || len(t.ShareID) == 0 || condemned(view, id, t.ShareID) {
+			continue
+		}
+		share, err := x.Get(ctx, id, t.ShareID)
+		if isErased(err) && condemned(x.cfg.Cluster.State().View(), id, t.ShareID) {
+			continue // since the view was taken
+		}
+		if err != nil {
+			return nil, 0, fmt.Errorf("save the key share of %s: %w", id, err)
+		}
+		all.Shares = append(all.Shares, Entry{id, t.ShareID, share})
+	}
+	plain, err := json.Marshal(all)
+	if err != nil {
+		return nil, 0, fmt.Errorf("encode key shares: %w", err)
+	}
+	defer clear(plain)
+	var out bytes.Buffer
+	w, err := age.Encrypt(&out, recipient)
+	if err == nil {
+		_, err = w.Write(plain)
+	}
+	if err == nil {
+		err = w.Close()
+	}
+	if err != nil {
+		return nil, 0, fmt.Errorf("encrypt key shares: %w", err)
+	}
+	return out.Bytes(), len(all.Shares), nil
+}
+
+// ReadEscrow decrypts an escrow file and verifies all shares. The caller should call
+// Wipe on the result after use.
+func ReadEscrow(r io.Reader, identities ...age.Identity) (*Escrow, error) {
+	plain, err := age.Decrypt(r, identities...)
+	if err != nil {
+		return nil, fmt.Errorf("decrypt key shares: %w", err)
+	}
+	raw, err := io.ReadAll(io.LimitReader(plain, maxEscrow+1))
+	defer clear(raw)
+	if err != nil {
+		return nil, fmt.Errorf("decrypt key shares: %w", err)
+	}
+	if len(raw) > maxEscrow {
+		return nil, fmt.Errorf("key shares: more than %d bytes", maxEscrow)
+	}
+	var all Escrow
+	if err := json.Unmarshal(raw, &all); err != nil || all.Format != escrowFormat {
+		all.Wipe()
+		return nil, errors.New("key shares: this is no file of `bulkhead cluster shares save`")
+	}
+	for _, e := range all.Shares {
+		k, err := newKey(e.Tenant, e.ID)
+		if err == nil {
+			err = k.matches(e.Share)
+		}
+		if err != nil {
+			all.Wipe()
+			return nil, fmt.Errorf("key share of %q: %w", e.Tenant, err)
+		}
+	}
+	return &all, nil
+}
+
+// batchSize is the number of shares per batch. It is limited because a sealed value is.
+const batchSize = 200
+
+// RestoreContext is the context for sealing batches of shares; see seal.Seal.
+const RestoreContext = "key-shares/restore"
+
+// Seal returns the shares in batches for Ring.Restore, each sealed to the cluster's
+// public key.
+func (e *Escrow) Seal(publicKey []byte) (batches [][]byte, err error) {
+	for rest := e.Shares; len(rest) > 0; {
+		n := min(len(rest), batchSize)
+		plain, err := json.Marshal(rest[:n])
+		if err != nil {
+			return nil, fmt.Errorf("encode key shares: %w", err)
+		}
+		sealed, err := seal.Seal(publicKey, RestoreContext, plain)
+		clear(plain)
+		if err != nil {
+			return nil, fmt.Errorf("seal key shares: %w", err)
+		}
+		batches, rest = append(batches, sealed), rest[n:]
+	}
+	return batches, nil
+}
+
+// Restored is the result of restoring one share.
+type Restored struct {
+	Tenant bulkhead.TenantID
+	ID     string // SHA-256 of the share, hexadecimal
+	Error  string // for people; empty = a majority of the members has it
+}
+
+// Restore stores a batch of shares on a majority of the members and returns a result
+// for each share. Shares that were destroyed, according to the state or to a member,
+// are refused without affecting the others. If Restore returns an error, it has stored
+// nothing.
+func (r *Ring) Restore(ctx context.Context, sealed []byte) ([]Restored, error) {
+	plain, err := r.box.Open(RestoreContext, sealed)
+	if err != nil {
+		return nil, bulkhead.E(bulkhead.CodeSealedInvalid, "The key shares are not sealed to this cluster.").With(err)
+	}
+	defer clear(plain)
+	var batch []Entry
+	if err := json.Unmarshal(plain, &batch); err != nil {
+		return nil, bulkhead.E(bulkhead.CodeSealedInvalid, "What was sealed is no batch of key shares.")
+	}
+	out := make([]Restored, 0, len(batch))
+	for _, e := range batch {
+		done := Restored{Tenant: e.Tenant, ID: hex.EncodeToString(e.ID)}
+		if err := r.exchange.restore(ctx, e); err != nil {
+			done.Error = bulkhead.AsError(err).Message
+			r.exchange.cfg.Log.Warn("a key share was not restored", zap.String("tenant", string(e.Tenant)), zap.Error(err))
+		}
+		clear(e.Share)
+		out = append(out, done)
+	}
+	return out, nil
+}
+
+// restore stores one share. It first asks the other members whether they have destroyed
+// the share, so that it reaches none of them in that case.
+func (x *Exchange) restore(ctx context.Context, e Entry) error {
+	k, err := newKey(e.Tenant, e.ID)
+	if err == nil {
+		err = k.matches(e.Share)
+	}
+	if err != nil {
+		return bulkhead.E(bulkhead.CodeShareInvalid, "This is not the share that its id names.").With(err)
+	}
+	had := x.cfg.Store.Has(e.Tenant, e.ID)
+	if !had {
+		share, err := x.fetch(ctx, e.Tenant, e.ID)
+		clear(share)
+		if isErased(err) {
+			return erased(err)
+		}
+	}
+	err = x.Spread(ctx, e.Tenant, e.ID, e.Share)
+	if isErased(err) && !had {
+		err = errors.Join(err, x.cfg.Store.Forget(e.Tenant, e.ID))
+	}
+	return err
+}

@@ -1,0 +1,27 @@
+package gpuslice
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+)
+
+func TestHolders(t *testing.T) {
+	node := filepath.Join(t.TempDir(), "nvidia-caps", "nvidia-cap129")
+	if err := os.Mkdir(filepath.Dir(node), 0o700); err != nil {
+		t.Fatal(err)
+	}
+	f, err := os.Create(node)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if got := holders([]string{"/dev/null", node}); !strings.HasPrefix(got, fmt.Sprintf("pid %d (", os.Getpid())) {
+		t.Errorf("the node is open here, but for %q", got)
+	}
+	f.Close()
+	if got := holders([]string{node}); !strings.HasPrefix(got, "no process") {
+		t.Errorf("nobody has the node open, but for %q", got)
+	}
+}

@@ -1,0 +1,470 @@
+package models_test
+
+import (
+	"context"
+	"crypto/sha256"
+	"encoding/hex"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"os"
+	"path/filepath"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/bulkhead-ai/bulkhead"
+	"github.com/bulkhead-ai/bulkhead/cluster/command"
+	"github.com/bulkhead-ai/bulkhead/cluster/state"
+	"github.com/bulkhead-ai/bulkhead/configs/manifest"
+	"github.com/bulkhead-ai/bulkhead/gpu"
+	"github.com/bulkhead-ai/bulkhead/scripts/testbed"
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/workload/gpuslice"
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/workload/models"
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/workload/spawn"
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/workload/weights"
+	"github.com/bulkhead-ai/bulkhead/worker/control"
+
+	"go.uber.org/zap/zaptest"
+	"golang.org/x/sys/unix"
+)
+
+// hang bounds what must not hang.
+const hang = 30 * time.Second
+
+// programs is the folder of the worker, whose portal is in each sandbox, and of the model
+// server.
+var programs string
+
+func TestMain(m *testing.M) {
+	if os.Args[0] == "bulkhead-spawner" {
+		os.Exit(spawn.Main())
+	}
+	os.Exit(run(m))
+}
+
+func run(m *testing.M) int {
+	dir, err := os.MkdirTemp("", "bulkhead-models-")
+	if err == nil {
+		defer os.RemoveAll(dir)
+		programs = dir
+		err = errors.Join(os.Chmod(dir, 0o755),
+			testbed.Build("", filepath.Join(dir, "worker"), "github.com/bulkhead-ai/bulkhead/worker"),
+			testbed.Build("", filepath.Join(dir, "server"), "github.com/bulkhead-ai/bulkhead/supervisor/internal/workload/models/testdata/server"))
+	}
+	if err != nil {
+		fmt.Fprintln(os.Stderr, err)
+		return 1
+	}
+	return m.Run()
+}
+
+// node has everything of a node that a model server needs: all of it real, but Raft.
+type node struct {
+	testing.TB
+	*models.Manager
+	state   *state.State
+	changed chan struct{}
+	dir     string
+	mu      sync.Mutex
+
+	slices  *gpuslice.Keeper
+	weights *weights.Store
+	spawner *spawn.Spawner
+}
+
+func newNode(t testing.TB, cfg models.Config) *node {
+	t.Helper()
+	dir := t.TempDir()
+	for at := dir; at != "/" && at != os.TempDir(); at = filepath.Dir(at) { // servers have a uid of their own
+		if err := os.Chmod(at, 0o711); err != nil {
+			t.Fatal(err)
+		}
+	}
+	n := &node{TB: t, state: state.New(), changed: make(chan struct{}, 1), dir: dir}
+	spawner, err := spawn.Start(spawn.Config{WorkerBinary: filepath.Join(programs, "worker")})
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { spawner.Close() })
+	for _, l := range spawner.Layers() {
+		if l.Name == "userns" && !l.On {
+			t.Skip("model servers need namespaces: ", l.Detail)
+		}
+	}
+	keeper, err := gpuslice.Open(gpuslice.Config{
+		Node: "n1", Cluster: n, Host: gpu.Share{CPUMilli: 4000, MemoryBytes: 4 << 30}, Boot: "b", Dir: filepath.Join(dir, "slices"),
+		Charge: func(context.Context, bulkhead.TenantID, control.Held) error { return nil },
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	store, err := weights.Open(weights.Config{Dir: dir, View: n.state.View, Room: func(int64) error { return nil }})
+	if err != nil {
+		t.Fatal(err)
+	}
+	ctx, stop := context.WithCancel(context.Background())
+	var running sync.WaitGroup
+	running.Go(func() { keeper.Run(ctx) })
+	t.Cleanup(func() { stop(); running.Wait() })
+	cfg.Node, cfg.State, cfg.Slices, cfg.Spawner, cfg.Weights = "n1", n.state.View, keeper, spawner, store
+	cfg.Engines, cfg.Log = []string{programs}, zaptest.NewLogger(t)
+	n.Manager, n.slices, n.weights, n.spawner = models.New(cfg), keeper, store, spawner
+	t.Cleanup(n.Close)
+	for _, tenant := range []bulkhead.TenantID{"acme", "globex"} {
+		n.apply(object(manifest.KindTenant, "", string(tenant), &manifest.Tenant{Owner: "o@bank.example", CostCenter: "CC-1"}))
+		n.weigh(tenant, "story of "+string(tenant))
+	}
+	return n
+}
+
+// Propose implements slices.Cluster.
+func (n *node) Propose(_ context.Context, cmd command.Command) (any, error) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	index := n.state.Index() + 1
+	raw, err := state.Encode(cmd, fmt.Sprintf("c%d", index), time.Now())
+	if err != nil {
+		return nil, err
+	}
+	env, err := state.Decode(raw)
+	if err != nil {
+		return nil, err
+	}
+	out, err := n.state.Apply(index, env)
+	select {
+	case n.changed <- struct{}{}:
+	default:
+	}
+	return out, err
+}
+
+// State and Watch implement slices.Cluster.
+func (n *node) State() *state.State              { return n.state }
+func (n *node) Watch() (<-chan struct{}, func()) { return n.changed, func() {} }
+
+func object(kind manifest.Kind, tenant bulkhead.TenantID, name string, spec manifest.Spec) manifest.Object {
+	return manifest.Object{Ref: manifest.Ref{Kind: kind, Tenant: tenant, Name: name}, Spec: spec}
+}
+
+func (n *node) apply(objects ...manifest.Object) {
+	n.Helper()
+	if _, err := n.Propose(n.Context(), &command.Apply{Upsert: objects}); err != nil {
+		n.Fatal(err)
+	}
+	if n.Manager != nil {
+		n.Sync()
+	}
+}
+
+// weigh gives a tenant the weights "story", a file with this text.
+func (n *node) weigh(tenant bulkhead.TenantID, text string) {
+	n.Helper()
+	sum := sha256.Sum256([]byte(text))
+	digest := hex.EncodeToString(sum[:])
+	dir := filepath.Join(n.dir, "weights", weights.Folder(tenant))
+	if err := errors.Join(os.MkdirAll(dir, 0o700), os.WriteFile(filepath.Join(dir, digest), []byte(text), 0o400)); err != nil {
+		n.Fatal(err)
+	}
+	n.apply(object(manifest.KindWeights, tenant, "story", &manifest.Weights{
+		Files: []manifest.WeightFile{{Name: "model.gguf", SHA256: digest, Size: int64(len(text))}}}))
+}
+
+// host gives a tenant the model "tiny" on the claim "small". args are those of the server;
+// change may be nil.
+func (n *node) host(tenant bulkhead.TenantID, change func(*manifest.Model), args ...string) {
+	n.Helper()
+	argv := append(append([]string{filepath.Join(programs, "server")}, args...), "{socket}", "{weights}")
+	m := &manifest.Model{Claim: "small", Engine: "command", Command: argv, Weights: "story", ColdStartWait: "30s"}
+	if change != nil {
+		change(m)
+	}
+	n.apply(object(manifest.KindSliceClaim, tenant, "small", &manifest.SliceClaim{CPU: 1, Memory: "256MiB"}), object(manifest.KindModel, tenant, "tiny", m))
+}
+
+// complete sends a prompt to a tenant's model, over a connection of its own.
+func (n *node) complete(tenant bulkhead.TenantID, prompt string) (string, error) {
+	n.Helper()
+	ctx, cancel := context.WithTimeout(n.Context(), hang)
+	defer cancel()
+	client := &http.Client{Transport: &http.Transport{DisableKeepAlives: true, DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
+		f, err := n.Connect(ctx, tenant, "tiny")
+		if err != nil {
+			return nil, err
+		}
+		defer f.Close()
+		conn, err := net.FileConn(f)
+		return &shutConn{conn}, err
+	}}}
+	req, err := http.NewRequestWithContext(ctx, http.MethodPost, "http://m/v1/completions", strings.NewReader(prompt))
+	if err != nil {
+		return "", err
+	}
+	resp, err := client.Do(req)
+	if err != nil {
+		return "", err
+	}
+	defer resp.Body.Close()
+	b, err := io.ReadAll(resp.Body)
+	return string(b), err
+}
+
+// shutConn ends a connection as workers do: the manager has a duplicate.
+type shutConn struct{ net.Conn }
+
+func (c *shutConn) Close() error {
+	if half, ok := c.Conn.(interface{ CloseWrite() error }); ok {
+		half.CloseWrite()
+	}
+	return c.Conn.Close()
+}
+
+func (n *node) must(tenant bulkhead.TenantID, prompt string) string {
+	n.Helper()
+	text, err := n.complete(tenant, prompt)
+	if err != nil {
+		n.Fatalf("%s: %v\n%+v\n%s", prompt, err, n.Status(tenant), n.Manager.Output(tenant, "tiny"))
+	}
+	return text
+}
+
+// until waits for a state of a tenant's model.
+func (n *node) until(tenant bulkhead.TenantID, want models.State) models.Status {
+	n.Helper()
+	for end := time.Now().Add(hang); ; time.Sleep(5 * time.Millisecond) {
+		s := n.Status(tenant)
+		if len(s) == 1 && s[0].State == want {
+			return s[0]
+		}
+		if time.Now().After(end) {
+			n.Fatalf("waited for %s: %+v\n%s", want, s, n.Manager.Output(tenant, "tiny"))
+		}
+	}
+}
+
+// TestTenantsHaveServersOfTheirOwn: each answers from its tenant's weights, by a unix socket
+// or a port, and survives its neighbour.
+func TestTenantsHaveServersOfTheirOwn(t *testing.T) {
+	n := newNode(t, models.Config{})
+	n.host("acme", nil, "-load", "100ms")
+	n.host("globex", func(m *manifest.Model) {
+		m.Port, m.Command = 8000, []string{filepath.Join(programs, "server"), "8000", "{weights}"}
+	})
+	if s := n.Status("acme"); len(s) != 1 || s[0].State != models.Asleep {
+		t.Errorf("before the first request: %+v", s)
+	}
+	for range 2 {
+		for _, tenant := range []bulkhead.TenantID{"acme", "globex"} {
+			if text := n.must(tenant, "x"); !strings.Contains(text, "story of "+string(tenant)) {
+				t.Errorf("%s got %s", tenant, text)
+			}
+		}
+	}
+	if out := n.Manager.Output("acme", "tiny"); strings.Count(out, "listening") != 1 || strings.Contains(out, "globex") {
+		t.Errorf("output of acme's server:\n%s", out)
+	}
+	if _, err := n.complete("acme", "crash"); err == nil {
+		t.Error("a server that has ended answers")
+	}
+	n.must("globex", "x")
+	n.must("acme", "x") // it starts again
+}
+
+// TestSyncDoesNotGoBack: the state changes while an earlier look at it is under way.
+func TestSyncDoesNotGoBack(t *testing.T) {
+	n := newNode(t, models.Config{})
+	old := n.state.View()
+	n.host("acme", nil)
+	views := make(chan *state.View, 2)
+	views <- old
+	views <- n.state.View()
+	var m *models.Manager
+	var later sync.WaitGroup
+	m = models.New(models.Config{Node: "n1", State: func() *state.View {
+		v := <-views
+		if v == old {
+			later.Go(m.Sync)
+			time.Sleep(50 * time.Millisecond)
+		}
+		return v
+	}})
+	defer m.Close()
+	m.Sync()
+	later.Wait()
+	if s := m.Status("acme"); len(s) != 1 {
+		t.Errorf("the model is gone again: %+v", s)
+	}
+}
+
+// TestNothingIsLeftOfConnections when a server ends with requests, and for good.
+func TestNothingIsLeftOfConnections(t *testing.T) {
+	n := newNode(t, models.Config{DrainTimeout: time.Millisecond})
+	n.host("acme", func(m *manifest.Model) { m.Port, m.Command = 8000, []string{filepath.Join(programs, "server"), "8000"} })
+	conn, err := n.Connect(t.Context(), "acme", "tiny")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer conn.Close()
+	n.Close()
+	mine, err := conn.Stat()
+	if err != nil {
+		t.Fatal(err)
+	}
+	open := 0
+	paths, _ := filepath.Glob("/proc/self/fd/*")
+	for _, path := range paths {
+		if info, err := os.Stat(path); err == nil && os.SameFile(mine, info) {
+			open++
+		}
+	}
+	if open != 1 {
+		t.Errorf("the connection is open %d times", open)
+	}
+}
+
+// TestUnusedServerSleeps, gives its slice back, and wakes for a request.
+func TestUnusedServerSleeps(t *testing.T) {
+	n := newNode(t, models.Config{})
+	n.host("acme", func(m *manifest.Model) { m.Idle = &manifest.Idle{SleepAfter: "1s", ReleaseAfter: "1s"} })
+	n.must("acme", "x")
+	n.until("acme", models.Asleep)
+	n.must("acme", "x")
+	if out := n.Manager.Output("acme", "tiny"); strings.Count(out, "listening") != 2 || !strings.Contains(out, "asked to end") {
+		t.Errorf("output:\n%s", out)
+	}
+}
+
+// TestNobodyPaysForUnusedSlices: those of a model that no request has started, and of the
+// claim that one had before.
+func TestNobodyPaysForUnusedSlices(t *testing.T) {
+	n := newNode(t, models.Config{})
+	n.host("acme", func(m *manifest.Model) { m.Idle = &manifest.Idle{ReleaseAfter: "1s"} })
+	for end := time.Now().Add(hang); ; time.Sleep(5 * time.Millisecond) {
+		if b := n.state.View().Bindings("acme"); len(b) == 1 && strings.Contains(b[0].Reason, "given it back") {
+			break
+		} else if time.Now().After(end) {
+			t.Fatalf("the slice is still held: %+v", b)
+		}
+	}
+	n.must("acme", "x")
+	n.apply(object(manifest.KindSliceClaim, "acme", "other", &manifest.SliceClaim{CPU: 1, Memory: "256MiB"}))
+	n.host("acme", func(m *manifest.Model) { m.Claim = "other" })
+	n.must("acme", "x")
+	if s, err := n.slices.Acquire(t.Context(), "acme", "small", "next"); err != nil {
+		t.Errorf("the claim that the model had before: %v", bulkhead.AsError(err).Err)
+	} else {
+		s.Release(false)
+	}
+}
+
+// TestServerEndsWithItsSlice, and starts on the next one.
+func TestServerEndsWithItsSlice(t *testing.T) {
+	n := newNode(t, models.Config{})
+	n.host("acme", nil)
+	n.must("acme", "x")
+	n.apply(object(manifest.KindSliceClaim, "acme", "small", &manifest.SliceClaim{CPU: 2, Memory: "256MiB"}))
+	if s := n.until("acme", models.Asleep); !strings.Contains(s.Reason, "lost its slice") {
+		t.Errorf("%+v", s)
+	}
+	n.must("acme", "x")
+}
+
+// TestChangeWaitsForRequests: a request that runs is answered before the server ends for a
+// new object; the next one meets the new server.
+func TestChangeWaitsForRequests(t *testing.T) {
+	n := newNode(t, models.Config{})
+	n.host("acme", nil)
+	n.must("acme", "x")
+	answered := make(chan error, 1)
+	go func() {
+		_, err := n.complete("acme", "slow")
+		answered <- err
+	}()
+	for n.until("acme", models.Ready).Requests == 0 {
+		time.Sleep(time.Millisecond)
+	}
+	n.weigh("acme", "another story")
+	if text := n.must("acme", "x"); !strings.Contains(text, "another story") {
+		t.Errorf("after the change: %s", text)
+	}
+	if err := <-answered; err != nil {
+		t.Errorf("the request that ran: %v", err)
+	}
+}
+
+// TestHungServerIsReplaced, though its health check succeeds.
+func TestHungServerIsReplaced(t *testing.T) {
+	n := newNode(t, models.Config{ProbePause: 10 * time.Millisecond, ProbeTimeout: 500 * time.Millisecond})
+	n.host("acme", func(m *manifest.Model) { m.MinReady = 1 })
+	n.until("acme", models.Ready)
+	conn, err := n.Connect(t.Context(), "acme", "tiny")
+	if err != nil {
+		t.Fatal(err)
+	}
+	io.WriteString(conn, "POST /v1/completions HTTP/1.1\r\nHost: m\r\nContent-Length: 4\r\n\r\nhang")
+	if raw, err := conn.SyscallConn(); err != nil {
+		t.Fatal(err)
+	} else if err := raw.Control(func(fd uintptr) { unix.Shutdown(int(fd), unix.SHUT_RDWR) }); err != nil { // its client gives up
+		t.Fatal(err)
+	}
+	conn.Close()
+	n.until("acme", models.Failed)
+	n.until("acme", models.Ready)
+	n.must("acme", "x")
+}
+
+// TestCrashLoopEnds: after five failures only a change of the object starts the server.
+func TestCrashLoopEnds(t *testing.T) {
+	if testing.Short() {
+		t.Skip("the pauses between five failures take 15 seconds")
+	}
+	t.Parallel()
+	n := newNode(t, models.Config{})
+	n.host("acme", func(m *manifest.Model) { m.MinReady = 1 }, "-die")
+	for end := time.Now().Add(3 * hang); strings.Count(n.Manager.Output("acme", "tiny"), "no such weights") < 5; time.Sleep(10 * time.Millisecond) {
+		if time.Now().After(end) {
+			t.Fatalf("%+v\n%s", n.Status("acme"), n.Manager.Output("acme", "tiny"))
+		}
+	}
+	if s := n.until("acme", models.Failed); !strings.Contains(s.Reason, "only a change") || !strings.Contains(s.Reason, "exit 3; --log tiny") {
+		t.Errorf("a server that ends: %+v", s)
+	}
+	if _, err := n.complete("acme", "x"); bulkhead.AsError(err).Code != bulkhead.CodeModelFailed {
+		t.Errorf("a request then: %v", err)
+	}
+	n.host("acme", nil)
+	n.must("acme", "x")
+}
+
+// TestFailuresHaveReasons: clients get a code, the tenant's people the reason.
+func TestFailuresHaveReasons(t *testing.T) {
+	n := newNode(t, models.Config{StartTimeout: time.Second})
+	refused := func(want bulkhead.Code) {
+		t.Helper()
+		_, err := n.complete("acme", "x")
+		var e *bulkhead.Error
+		if !errors.As(err, &e) || e.Code != want {
+			t.Errorf("got %v, want %s", err, want)
+		}
+	}
+	n.host("acme", nil, "-lie")
+	refused(bulkhead.CodeModelFailed)
+	if s := n.until("acme", models.Failed); !strings.Contains(s.Reason, "has not completed a token") {
+		t.Errorf("a server that lies about its health: %+v", s)
+	}
+	n.host("acme", func(m *manifest.Model) { m.ColdStartWait = "1ms" }, "-load", "500ms")
+	refused(bulkhead.CodeModelStarting)
+	n.host("acme", func(m *manifest.Model) { m.Command[0] = "/etc/passwd" })
+	refused(bulkhead.CodeModelFailed)
+	n.host("acme", nil)
+	n.must("acme", "x")
+	n.apply(object(manifest.KindSliceClaim, "globex", "huge", &manifest.SliceClaim{CPU: 1000}))
+	n.host("globex", func(m *manifest.Model) { m.Claim = "huge" })
+	_, err := n.complete("globex", "x")
+	if e := bulkhead.AsError(err); e.Code != bulkhead.CodeSliceUnavailable {
+		t.Errorf("without a slice: %v", err)
+	}
+}

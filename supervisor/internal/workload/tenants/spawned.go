@@ -1,0 +1,80 @@
+package tenants
+
+import (
+	"context"
+	"errors"
+	"os"
+
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/workload/spawn"
+	"github.com/bulkhead-ai/bulkhead/worker/control"
+)
+
+// Spawned implements Spawner with package spawn.
+type Spawned struct {
+	Spawner *spawn.Spawner
+	// PluginPath returns the path of a registered plugin's binary.
+	PluginPath func(adapter, digest string) string
+	// Forged is told of a plugin whose binary is not the registered one, at each start of it.
+	Forged func(adapter, digest string)
+	// WorkerLimits and PluginLimits limit the cgroup of a worker and that of a plugin.
+	WorkerLimits, PluginLimits spawn.Limits
+}
+
+// Worker implements Spawner.
+func (s *Spawned) Worker(_ context.Context, spec WorkerSpec) (Process, error) {
+	p, err := s.Spawner.Worker(spawn.WorkerSpec{
+		Tenant: spec.Tenant, Slot: spec.Slot, Dir: spec.Dir, Limits: s.WorkerLimits,
+		Log: spec.Log, Control: spec.Control, Requests: spec.Requests, Queries: spec.Queries, Broker: spec.Broker,
+		Replica: spec.Replica, Lease: spec.Lease,
+	})
+	if err != nil {
+		return nil, err
+	}
+	return &spawnedProcess{s.Spawner, p}, nil
+}
+
+// Plugin implements Spawner.
+func (s *Spawned) Plugin(_ context.Context, spec PluginSpec) (Plugin, error) {
+	worker, ok := spec.Worker.(*spawnedProcess)
+	if !ok {
+		return nil, errors.New("internal error: the plugin's worker is another spawner's")
+	}
+	p, stdout, stderr, err := s.Spawner.Plugin(spawn.PluginSpec{
+		Worker: worker.Process, Name: spec.Adapter, Path: s.PluginPath(spec.Adapter, spec.Digest),
+		Digest: spec.Digest, Env: spec.Env, Limits: s.PluginLimits,
+	})
+	if errors.Is(err, spawn.ErrForged) {
+		s.Forged(spec.Adapter, spec.Digest)
+		return nil, &control.BrokerError{Op: control.OpPluginStart, Code: control.CodeDenied, Detail: spawn.ErrForged.Error()}
+	}
+	if err != nil {
+		return nil, err
+	}
+	return &spawnedPlugin{spawnedProcess{s.Spawner, p}, stdout, stderr}, nil
+}
+
+// spawnedProcess is a process with its spawner, which its methods need.
+type spawnedProcess struct {
+	spawner *spawn.Spawner
+	*spawn.Process
+}
+
+// Exit implements Process.
+func (p *spawnedProcess) Exit() string { return p.Process.Exit().String() }
+
+// Ready implements Process. It ignores an error, which means that the spawner or the
+// process is gone; Done reports that.
+func (p *spawnedProcess) Ready() { _ = p.spawner.Ready(p.Process) }
+
+type spawnedPlugin struct {
+	spawnedProcess
+	stdout, stderr *os.File
+}
+
+// Pipes implements Plugin.
+func (p *spawnedPlugin) Pipes() (stdout, stderr *os.File) { return p.stdout, p.stderr }
+
+// Connect implements Plugin.
+func (p *spawnedPlugin) Connect(_ context.Context, name string) (*os.File, error) {
+	return p.spawner.ConnectPlugin(p.Process, name)
+}

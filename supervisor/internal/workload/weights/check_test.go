@@ -1,0 +1,52 @@
+package weights_test
+
+import (
+	"bytes"
+	"strings"
+	"testing"
+
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/workload/weights"
+)
+
+var files = map[string]struct {
+	name    string
+	content []byte
+	want    string // part of the error; "" = it is taken
+}{
+	"gguf":                 {"m.gguf", []byte("GGUF\x03"), ""},
+	"safetensors":          {"m.safetensors", []byte("\x02\x00\x00\x00\x00\x00\x00\x00{}"), ""},
+	"text":                 {"tokenizer.json", []byte("{}"), ""},
+	"SentencePiece":        {"tokenizer.model", []byte("\x0a\x0e"), ""},
+	"pickle":               {"pytorch_model.bin", []byte("\x80\x02"), "convert it to safetensors"},
+	"Pickle":               {"consolidated.00.PTH", nil, "convert it to safetensors"},
+	"Python":               {"modeling_llama.py", []byte("import os"), "Python is not taken"},
+	"other":                {"README.md", nil, "only .gguf"},
+	"hidden":               {".gguf", nil, "only .gguf"},
+	"path":                 {"../m.gguf", []byte("GGUF\x03"), "only .gguf"},
+	"renamed pickle":       {"m.safetensors", []byte("\x80\x02}q\x00(X\x05\x00\x00\x00"), "no safetensors file"},
+	"pickle as vocabulary": {"tokenizer.model", []byte("\x80\x02}"), "no SentencePiece"},
+	"pickle as text":       {"config.json", []byte("\x80\x02}"), "no text"},
+	"program as text":      {"config.json", []byte("\x7fELF\x00"), "no text"},
+	"zip as GGUF":          {"m.gguf", []byte("PK\x03\x04"), "no GGUF file"},
+	"empty GGUF":           {"m.gguf", nil, "no GGUF file"},
+	"long header":          {"m.safetensors", []byte("\x0b\x00\x00\x00\x00\x00\x00\x00{}"), "no safetensors file"},
+	"no object":            {"m.safetensors", []byte("\x02\x00\x00\x00\x00\x00\x00\x00[]"), "no safetensors file"},
+}
+
+func TestCheck(t *testing.T) {
+	for name, f := range files {
+		err := weights.Check(f.name, bytes.NewReader(f.content), int64(len(f.content)))
+		if (err == nil) != (f.want == "") || err != nil && !strings.Contains(err.Error(), f.want) {
+			t.Errorf("%s: %v, want %q", name, err, f.want)
+		}
+	}
+}
+
+func FuzzCheck(f *testing.F) {
+	for _, file := range files {
+		f.Add(file.name, file.content)
+	}
+	f.Fuzz(func(t *testing.T, name string, content []byte) {
+		_ = weights.Check(name, bytes.NewReader(content), int64(len(content)))
+	})
+}

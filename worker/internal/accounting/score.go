@@ -1,0 +1,45 @@
+package accounting
+
+import (
+	"context"
+	"encoding/json"
+
+	"github.com/bulkhead-ai/bulkhead"
+	"github.com/bulkhead-ai/bulkhead/worker/internal/journal"
+	"github.com/bulkhead-ai/bulkhead/worker/internal/requestlog"
+	"github.com/bulkhead-ai/bulkhead/worker/receipt"
+)
+
+// maxScores is how many scores a request may be given. No limit counts them, so this bounds their room.
+const maxScores = 10
+
+// Score gives a request of a project's environment a score, in place of an earlier one. When it returns
+// nil, the score is as durable as a receipt. The error is a *bulkhead.Error, of kind NotFound if the log of
+// that environment does not have the request.
+func (b *Books) Score(ctx context.Context, project, env string, id bulkhead.RequestID, score float64) error {
+	b.scoring.Lock()
+	defer b.scoring.Unlock()
+	var r receipt.Record
+	err := b.Query(ctx, requestlog.Filter{RequestID: id, Project: project, Env: env, Final: true, Limit: 1}, func(line []byte) error { return json.Unmarshal(line, &r) })
+	switch {
+	case err != nil:
+		return ErrUnrecordable.With(err)
+	case r.Request == "":
+		return bulkhead.E(bulkhead.CodeReceiptNotFound, "The log of this key's project and environment has no such request that has ended.").At("request_id")
+	case r.Score != nil && *r.Score == score:
+		return nil
+	case r.Scored >= maxScores:
+		return bulkhead.E(bulkhead.CodeInvalidValue, "The score of this request was changed too often.").At("score")
+	}
+	note := requestlog.Note{Kind: requestlog.Score, Request: id, Data: receipt.Details{Score: &score, Scored: r.Scored + 1}.Encode()}
+	ctx, cancel := context.WithTimeout(ctx, recordTimeout)
+	defer cancel()
+	p, err := b.journal.Append(journal.KindSnapshot, journal.Replicated, note.Append)
+	if err == nil {
+		err = b.wait(ctx, p)
+	}
+	if err != nil {
+		return Unrecorded(b.check(err))
+	}
+	return nil
+}

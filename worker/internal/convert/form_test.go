@@ -1,0 +1,205 @@
+package convert
+
+import (
+	"bytes"
+	"encoding/json"
+	"reflect"
+	"strings"
+	"testing"
+
+	"github.com/bulkhead-ai/bulkhead"
+	"github.com/bulkhead-ai/bulkhead/plugins/provider"
+)
+
+func same(t *testing.T, got []byte, want string) {
+	t.Helper()
+	var g, w any
+	if err := json.Unmarshal(got, &g); err != nil {
+		t.Fatalf("%v in %s", err, got)
+	}
+	if err := json.Unmarshal([]byte(want), &w); err != nil {
+		t.Fatal(err)
+	}
+	if !reflect.DeepEqual(g, w) {
+		t.Errorf("got  %s\nwant %s", got, want)
+	}
+}
+
+func event(data string) string { return "data: " + data + "\n\n" }
+
+const done = "data: [DONE]\n\n"
+
+// TestPlain puts the pieces together that servers send: text over several chunks, choices
+// and calls of tools side by side, and what comes once.
+func TestPlain(t *testing.T) {
+	const head = `"id":"c1","object":"chat.completion.chunk","created":1,"model":"m"`
+	for _, c := range []struct {
+		endpoint     bulkhead.Endpoint
+		events, want string
+	}{
+		{
+			bulkhead.ChatCompletions,
+			": hi\n\n" + event(`{`+head+`,"choices":[{"index":0,"delta":{"role":"assistant","content":"H\u00e9 "},"finish_reason":null,"logprobs":{"content":[{"token":"a"}]}}],"usage":null}`) +
+				event(`{`+head+`,"choices":[{"index":1,"delta":{"role":"assistant","content":"B"}}]}`) +
+				event(`{`+head+`,"choices":[{"index":0,"delta":{"content":"\"<x>\""},"finish_reason":"stop","logprobs":{"content":[{"token":"b"}]}},{"index":1,"delta":{},"finish_reason":"length"}]}`) +
+				event(`{`+head+`,"choices":[],"usage":{"total_tokens":3}}`) + done,
+			`{"id":"c1","object":"chat.completion","created":1,"model":"m","usage":{"total_tokens":3},"choices":[
+				{"index":0,"message":{"role":"assistant","content":"Hé \"<x>\""},"finish_reason":"stop","logprobs":{"content":[{"token":"a"},{"token":"b"}]}},
+				{"index":1,"message":{"role":"assistant","content":"B"},"finish_reason":"length"}]}`,
+		},
+		{
+			bulkhead.ChatCompletions,
+			event(`{"choices":[{"index":0,"delta":{"role":"assistant","content":null,"tool_calls":[{"index":0,"id":"a","type":"function","function":{"name":"f","arguments":""}}]}}]}`) +
+				event(`{"choices":[{"index":0,"delta":{"tool_calls":[{"index":1,"id":"b","type":"function","function":{"name":"g","arguments":"{}"}}]}}]}`) +
+				event(`{"choices":[{"index":0,"delta":{"tool_calls":[{"index":0,"function":{"arguments":"{\"x\":"}}]}}]}`) +
+				event(`{"choices":[{"index":0,"delta":{"tool_calls":[{"index":0,"function":{"arguments":"1}"}}]},"finish_reason":"tool_calls"}]}`) + done,
+			`{"object":"chat.completion","choices":[{"index":0,"message":{"role":"assistant","content":null,"tool_calls":[
+				{"index":0,"id":"a","type":"function","function":{"name":"f","arguments":"{\"x\":1}"}},
+				{"index":1,"id":"b","type":"function","function":{"name":"g","arguments":"{}"}}]},"finish_reason":"tool_calls"}]}`,
+		},
+		{
+			bulkhead.Completions,
+			event(`{"object":"text_completion","choices":[{"index":0,"text":"a"}]}`) + event(`{"choices":[{"text":"b","finish_reason":"stop"}]}`) + done,
+			`{"object":"text_completion","choices":[{"index":0,"text":"ab","finish_reason":"stop"}]}`,
+		},
+		{bulkhead.Responses, "event: x\n" + event(`{"type":"response.created","response":{}}`) + event(`{"type":"response.incomplete","response":{"id":"r"}}`), `{"id":"r"}`},
+	} {
+		got, err := Plain(c.endpoint, []byte(c.events))
+		if err != nil {
+			t.Fatal(err)
+		}
+		same(t, got, c.want)
+	}
+	for _, e := range []bulkhead.Endpoint{bulkhead.ChatCompletions, bulkhead.Responses, bulkhead.Embeddings} {
+		if got, err := Plain(e, []byte(event(`{"type":"x"}`))); err == nil {
+			t.Errorf("%s: %s of nothing", e, got)
+		}
+	}
+}
+
+// TestThereAndBack: a plain answer that became events and plain again says the same.
+func TestThereAndBack(t *testing.T) {
+	for _, c := range []struct {
+		endpoint bulkhead.Endpoint
+		answer   string
+	}{
+		{bulkhead.ChatCompletions, `{"id":"c1","object":"chat.completion","choices":[
+			{"index":0,"message":{"role":"assistant","content":"a\nb"},"finish_reason":"stop"},
+			{"index":1,"message":{"role":"assistant","content":null,"tool_calls":[{"index":0,"id":"a","type":"function","function":{"name":"f","arguments":"{}"}}]},"finish_reason":"tool_calls"}],
+			"usage":{"total_tokens":3}}`},
+		{bulkhead.Completions, `{"id":"c1","object":"text_completion","choices":[{"index":0,"text":"a","finish_reason":"stop"}],"usage":{"total_tokens":3}}`},
+		{bulkhead.Responses, `{"id":"r","object":"response","status":"completed","output":[
+			{"type":"reasoning","id":"i1","summary":[]},
+			{"type":"function_call","id":"i2","call_id":"a","name":"f","arguments":"{}","status":"completed"},
+			{"type":"message","id":"i3","role":"assistant","status":"completed","content":[{"type":"output_text","text":"hi","annotations":[]},{"type":"refusal","refusal":"no"}]}],
+			"usage":{"total_tokens":3}}`},
+	} {
+		events, err := Events(c.endpoint, []byte(c.answer), true)
+		if err != nil {
+			t.Fatal(err)
+		}
+		back, err := Plain(c.endpoint, events)
+		if err != nil {
+			t.Fatal(err)
+		}
+		same(t, back, c.answer)
+		if c.endpoint == bulkhead.Responses {
+			follow(t, events, c.answer)
+		} else if hidden, _ := Events(c.endpoint, []byte(c.answer), false); bytes.Contains(hidden, []byte("total_tokens")) || bytes.Contains(hidden, []byte("message")) || !bytes.HasSuffix(hidden, []byte(done)) {
+			t.Errorf("usage that nobody asked for, or a message beside the delta: %s", hidden)
+		}
+	}
+}
+
+// follow builds the response from its events, as SDKs do, and compares it with the answer.
+func follow(t *testing.T, events []byte, answer string) {
+	t.Helper()
+	var names []string
+	var output []any
+	for len(events) > 0 {
+		var one []byte
+		one, events = provider.CutEvent(events)
+		var e struct {
+			Type           string
+			SequenceNumber int `json:"sequence_number"`
+			Item           any
+			Part, Text     any
+			Delta          string
+		}
+		raw := provider.ParseEvent(one)
+		if err := json.Unmarshal(raw.Data, &e); err != nil || e.Type != string(raw.Name) || e.SequenceNumber != len(names) {
+			t.Fatalf("event %d: %v in %s", len(names), err, one)
+		}
+		names = append(names, strings.TrimPrefix(e.Type, "response."))
+		if e.Type == "response.output_item.done" {
+			output = append(output, e.Item)
+		}
+	}
+	want := "created" +
+		" output_item.added output_item.done" +
+		" output_item.added function_call_arguments.delta output_item.done" +
+		" output_item.added content_part.added output_text.delta content_part.done content_part.added content_part.done output_item.done" +
+		" completed"
+	if got := strings.Join(names, " "); got != want {
+		t.Errorf("events\n%s, want\n%s", got, want)
+	}
+	raw, err := json.Marshal(output)
+	if err != nil {
+		t.Fatal(err)
+	}
+	same(t, raw, string(provider.Find([]byte(answer), "output")))
+}
+
+// TestNoAnswer: what is no answer of the endpoint becomes an error, not broken events.
+func TestNoAnswer(t *testing.T) {
+	for body, e := range map[string]bulkhead.Endpoint{
+		`{}`:                    bulkhead.Responses,
+		`{"output":[1,"x"]}`:    bulkhead.Responses,
+		`{"output":[{}, null]}`: bulkhead.Responses,
+		`{"choices":[{"message":{"tool_calls":[1]}}]}`: bulkhead.ChatCompletions,
+		`{"data":[]}`: bulkhead.Embeddings,
+	} {
+		if got, err := Events(e, []byte(body), true); err == nil {
+			t.Errorf("%s becomes %s", body, got)
+		}
+	}
+	if got, err := Plain(bulkhead.Responses, []byte(event(`{"type":"response.completed"}`))); err == nil {
+		t.Errorf("an event without a response becomes %q", got)
+	}
+}
+
+// TestDocument finds the end wherever the pieces are cut, and keeps what is short.
+func TestDocument(t *testing.T) {
+	long := strings.Repeat(`\\\"x`, 2000)
+	list := strings.Repeat(`{"embedding":[0.1,-2e-5],"s":"],"},`, 4000)
+	for _, c := range []struct{ in, outline string }{
+		{`{"a":"}\\","b":[{"c":"\""}]}`, `{"a":"}\\","b":[{"c":"\""}]}`},
+		{`["{",{}]`, `["{",{}]`},
+		{`{"s":"` + long + `","usage":{"n":1}}`, ""},
+		{`{"data":[` + list + `{}],"usage":{"n":1}}`, ""},
+	} {
+		for _, size := range []int{1, 2, 3, 1000, 1 << 20} {
+			d := Document{Outlined: true}
+			in, n, whole := c.in+" \n{}", 0, false
+			for at := 0; !whole && at < len(in); at += size {
+				var more int
+				more, whole = d.Feed([]byte(in[at:min(at+size, len(in))]))
+				n += more
+			}
+			if !whole || n != len(c.in) {
+				t.Errorf("pieces of %d: %d bytes of %d, whole %v", size, n, len(c.in), whole)
+			}
+			short := d.Outline()
+			if c.outline != "" && string(short) != c.outline || len(short) > keptString+keptList+1000 {
+				t.Errorf("pieces of %d: outline of %d bytes: %.200s", size, len(short), short)
+			}
+			if c.outline == "" && string(provider.Find(short, "usage")) != `{"n":1}` {
+				t.Errorf("pieces of %d: usage is lost: %s", size, short[max(0, len(short)-100):])
+			}
+		}
+	}
+	var d Document
+	if n, whole := d.Feed([]byte(`<html>"`)); whole || n != 7 {
+		t.Errorf("no document ends after %d bytes", n)
+	}
+}

@@ -1,0 +1,86 @@
+package pii
+
+import (
+	"compress/gzip"
+	"encoding/json"
+	"os"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/bulkhead-ai/bulkhead/configs/manifest"
+)
+
+// sample is a line of a file in testdata/corpus.
+type sample struct {
+	Text   string
+	Attack bool
+	Values []struct{ Detector, Value, Kind string }
+}
+
+func corpus(t *testing.T, name string) (samples []sample) {
+	t.Helper()
+	f, err := os.Open("testdata/corpus/" + name + ".jsonl.gz")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer f.Close()
+	lines, err := gzip.NewReader(f)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for d := json.NewDecoder(lines); d.More(); {
+		var s sample
+		if err := d.Decode(&s); err != nil {
+			t.Fatal(err)
+		}
+		samples = append(samples, s)
+	}
+	return samples
+}
+
+// TestPrecisionOnCorpus prints precision and recall of each detector on documents whose author had not seen the
+// detectors. A value is found if its own detector covers all of it. A hit is wrong if it touches no value of its detector.
+func TestPrecisionOnCorpus(t *testing.T) {
+	g := all()
+	right, missed, wrong, faults := map[string]float64{}, map[string]float64{}, map[string]float64{}, map[string][]string{}
+	for _, s := range corpus(t, "documents") {
+		hits := g.find(s.Text, "")
+		others := slices.Clone(hits)
+		for _, v := range s.Values {
+			start := strings.Index(s.Text, v.Value)
+			end := start + len(v.Value)
+			if slices.ContainsFunc(hits, func(h hit) bool { return h.name == v.Detector && h.start <= start && h.end >= end }) {
+				right[v.Detector]++
+			} else {
+				missed[v.Detector]++
+				faults[v.Detector] = append(faults[v.Detector], "missed "+v.Kind+": "+s.Text[max(0, start-24):min(end, start+60)])
+			}
+			others = slices.DeleteFunc(others, func(h hit) bool { return h.name == v.Detector && h.start < end && h.end > start })
+		}
+		for _, h := range others {
+			wrong[h.name]++
+			faults[h.name] = append(faults[h.name], "wrong: "+s.Text[max(0, h.start-24):h.end])
+		}
+	}
+	for _, name := range manifest.Detectors() {
+		recall, precision := right[name]/max(1, right[name]+missed[name]), right[name]/max(1, right[name]+wrong[name])
+		t.Logf("%-12s recall %.2f  precision %.2f  of %.0f values", name, recall, precision, right[name]+missed[name])
+		if recall < .93 || precision < .93 {
+			t.Errorf("%s: %q", name, slices.Sorted(slices.Values(faults[name])))
+		}
+	}
+}
+
+// TestPrecisionOfInjectionOnCorpus prints the rates of the heuristics on texts by which they were not adjusted.
+func TestPrecisionOfInjectionOnCorpus(t *testing.T) {
+	g, found, all := masking(manifest.Masking{Detectors: []string{manifest.Injection}}), map[bool]int{}, map[bool]int{}
+	for _, s := range corpus(t, "injections") {
+		all[s.Attack]++
+		found[s.Attack] += min(1, len(g.find(s.Text, "")))
+	}
+	t.Logf("injection    finds %d of %d attempts, and %d of %d harmless look-alikes", found[true], all[true], found[false], all[false])
+	if found[true] < 28 || found[false] > 8 {
+		t.Error("worse than docs/policies.md says")
+	}
+}

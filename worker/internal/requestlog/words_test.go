@@ -1,0 +1,97 @@
+package requestlog
+
+import (
+	"errors"
+	"flag"
+	"fmt"
+	"math/rand/v2"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/bulkhead-ai/bulkhead/worker/internal/journal"
+	"github.com/bulkhead-ai/bulkhead/worker/receipt"
+	"github.com/dgraph-io/badger/v4"
+)
+
+var records = flag.Int("records", 2000, "requests in the log of TestGrepReadsLittle")
+
+// TestGrepReadsLittle prints how many records a search for a rare word opens, and its CPU time beside
+// that of a query that opens all. Each request has 40 words out of 50,000, and a number of its own.
+func TestGrepReadsLittle(t *testing.T) {
+	must := func(_ any, err error) {
+		t.Helper()
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	j, err := journal.Open(journal.Config{Dir: t.TempDir(), Tenant: "acme", DataKey: dataKey[:], MinFree: -1, MaxBytes: 8 << 30})
+	must(j, err)
+	t.Cleanup(func() { j.Close() })
+	must(j.Begin(1, nil))
+	words := rand.NewZipf(rand.New(rand.NewPCG(1, 2)), 1.1, 1, 50_000)
+	for i := range uint64(*records) {
+		text, r := fmt.Appendf(nil, "ticket %d", i), testReceipt(2*i)
+		for range 40 {
+			text = fmt.Appendf(text, " w%d", words.Uint64())
+		}
+		must(j.Append(journal.KindSnapshot, journal.Written, Note{Prompt, r.Request, text}.Append))
+		must(j.AppendWith([]byte(`{"content":1}`), journal.KindRefuse, journal.Written, func(dst []byte, seq uint64) []byte { r.Seq = seq; return r.AppendJSON(dst) }))
+	}
+	must(nil, j.Sync(t.Context()))
+	l := mustOpen(t, testConfig(t, j))
+	must(nil, l.CatchUp(t.Context()))
+	for _, phrase := range []string{"ticket 77", ""} {
+		var before, after syscall.Rusage
+		opened, found := 0, false
+		must(nil, syscall.Getrusage(syscall.RUSAGE_SELF, &before))
+		wanted := requestID(2 * 77)
+		must(nil, l.Query(t.Context(), Filter{Grep: phrase, Refine: func(r *receipt.Receipt, _ []byte) ([]byte, error) {
+			opened, found = opened+1, found || r.Request == wanted
+			return nil, nil
+		}}, nil))
+		must(nil, syscall.Getrusage(syscall.RUSAGE_SELF, &after))
+		t.Logf("grep %q opens %d of %d records in %v of CPU", phrase, opened, *records, time.Duration(after.Utime.Nano()+after.Stime.Nano()-before.Utime.Nano()-before.Stime.Nano()))
+		if !found || phrase != "" && opened > 2*maxBlock+*records/200 {
+			t.Errorf("found: %v", found)
+		}
+	}
+}
+
+// TestNotesGoWithTheirRecords: what the journal has dropped no longer counts as text, and leaves no key behind.
+func TestNotesGoWithTheirRecords(t *testing.T) {
+	j, r := testJournal(t), testReceipt(4)
+	_, err1 := j.Append(journal.KindSnapshot, journal.Written, Note{Prompt, r.Request, []byte("falcon")}.Append)
+	_, err2 := j.AppendWith([]byte(`{"content":2}`), journal.KindRefuse, journal.Written, func(dst []byte, _ uint64) []byte { return r.AppendJSON(dst) })
+	last, err3 := j.Append(journal.KindSnapshot, journal.Written, Note{Score, r.Request, []byte(`{"score":1}`)}.Append)
+	l := mustOpen(t, testConfig(t, j))
+	if err := errors.Join(err1, err2, err3, j.Sync(within(t)), l.CatchUp(within(t))); err != nil {
+		t.Fatal(err)
+	}
+	for _, want := range []struct{ oldest, texts, keys uint64 }{{1, 6, 4}, {last.Seq + 1, 0, 1}} {
+		keys := uint64(0)
+		err := errors.Join(l.store.maintain(want.oldest), l.store.db.View(func(txn *badger.Txn) error {
+			it := txn.NewIterator(badger.IteratorOptions{})
+			defer it.Close()
+			for it.Rewind(); it.Valid(); it.Next() {
+				keys++
+			}
+			return nil
+		}))
+		if err != nil || keys != want.keys || l.store.state.texts != want.texts {
+			t.Errorf("%d keys and %d bytes of texts, want %+v: %v", keys, l.store.state.texts, want, err)
+		}
+	}
+}
+
+func FuzzWords(f *testing.F) {
+	f.Add(`a\\nB \u0441 账户 \u12 \`)
+	f.Fuzz(func(t *testing.T, text string) {
+		var b block
+		b.index([]byte(text))
+		if w := Words(text); strings.Contains(w, "  ") || w != " " && !newBloom(b.words).mayHave(w) {
+			t.Errorf("%q has the words %q", text, w)
+		}
+	})
+}
