@@ -31,13 +31,13 @@ var endpoints = [...]EndpointSpec{
 	{Endpoint: ChatCompletions, Allow: "POST", Prefix: "/openai", Ceilings: []string{"max_completion_tokens", "max_tokens"}},
 	{Endpoint: Completions, Allow: "POST", Prefix: "/openai", Ceilings: []string{"max_tokens"}},
 	{Endpoint: Embeddings, Allow: "POST", Prefix: "/openai"},
-	{Endpoint: Responses, Allow: "POST", Prefix: "/openai", Shape: OpenAIResponses, Ceilings: []string{"max_output_tokens"}},
+	{Endpoint: Responses, Allow: "POST", Prefix: "/openai", Format: OpenAIResponses, Ceilings: []string{"max_output_tokens"}},
 	{Endpoint: "responses/input_tokens", Allow: "POST", Prefix: "/openai", Free: true},
 	{Endpoint: Response + "/cancel", Allow: "POST", Prefix: "/openai", Free: true},
 	{Endpoint: Response + "/input_items", Allow: "GET, HEAD", Prefix: "/openai", Free: true},
 	{Endpoint: Response, Allow: "GET, HEAD, DELETE", Prefix: "/openai", Free: true},
-	{Endpoint: Messages, Allow: "POST", Prefix: "/anthropic", Shape: Anthropic, Ceilings: []string{"max_tokens"}},
-	{Endpoint: CountTokens, Allow: "POST", Prefix: "/anthropic", Shape: Anthropic, Free: true},
+	{Endpoint: Messages, Allow: "POST", Prefix: "/anthropic", Format: Anthropic, Ceilings: []string{"max_tokens"}},
+	{Endpoint: CountTokens, Allow: "POST", Prefix: "/anthropic", Format: Anthropic, Free: true},
 	{Endpoint: "images/generations", Allow: "POST", Prefix: "/openai", Unit: ClassImages},
 	{Endpoint: "images/edits", Allow: "POST", Prefix: "/openai", Unit: ClassImages},
 	{Endpoint: "audio/speech", Allow: "POST", Prefix: "/openai", Unit: ClassCharacters},
@@ -53,12 +53,12 @@ var endpoints = [...]EndpointSpec{
 // EndpointSpec describes an endpoint. All but feedback and the lists of models are metered calls.
 type EndpointSpec struct {
 	Endpoint
-	Allow    string   // methods, as in the header of that name
-	Shape    Shape    // of errors
-	Prefix   string   // where it exists besides /v1; "" = under every prefix
-	Ceilings []string // body fields that bound the output tokens of one answer; none = no text is generated
-	Free     bool     // providers charge nothing: no usage is reserved or booked
-	Unit     Class    // what providers charge for, if the model's price has it; 0 = tokens
+	Allow    string    // methods, as in the header of that name
+	Format   APIFormat // of errors
+	Prefix   string    // where it exists besides /v1; "" = under every prefix
+	Ceilings []string  // body fields that bound the output tokens of one answer; none = no text is generated
+	Free     bool      // providers charge nothing: no usage is reserved or booked
+	Unit     Class     // what providers charge for, if the model's price has it; 0 = tokens
 }
 
 // maxID bounds an id in a path, in bytes.

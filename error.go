@@ -114,18 +114,18 @@ func (e *Error) Status() int {
 	return http.StatusInternalServerError
 }
 
-// Shape is the JSON form of errors that a client's SDK expects.
-type Shape uint8
+// APIFormat is the JSON form of errors that a client's SDK expects.
+type APIFormat uint8
 
 // The shapes.
 const (
-	OpenAI          Shape = iota // {"error":{"message","type","param","code","request_id"}}
-	Anthropic                    // {"type":"error","error":{"type","message"},"request_id"}
-	OpenAIResponses              // as OpenAI, but for started streams and what no retry mends
+	OpenAI          APIFormat = iota // {"error":{"message","type","param","code","request_id"}}
+	Anthropic                        // {"type":"error","error":{"type","message"},"request_id"}
+	OpenAIResponses                  // as OpenAI, but for started streams and what no retry mends
 )
 
 // Body renders the error for a client, without a trailing newline.
-func (e *Error) Body(s Shape, id RequestID) []byte {
+func (e *Error) Body(s APIFormat, id RequestID) []byte {
 	if s == Anthropic {
 		return mustJSON(anthropicError{
 			Type: "error", RequestID: id,

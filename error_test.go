@@ -15,7 +15,7 @@ import (
 // in both shapes.
 func TestErrorNeverShowsDetail(t *testing.T) {
 	e := (&bulkhead.Error{Kind: bulkhead.Upstream, Code: "upstream_failed", Message: "The provider failed."}).With(errors.New("secret 10.0.0.7"))
-	for _, shape := range []bulkhead.Shape{bulkhead.OpenAI, bulkhead.Anthropic} {
+	for _, shape := range []bulkhead.APIFormat{bulkhead.OpenAI, bulkhead.Anthropic} {
 		if body := string(e.Body(shape, "req_1")); strings.Contains(body, "secret") {
 			t.Errorf("shape %d shows the detail: %s", shape, body)
 		}

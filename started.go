@@ -13,7 +13,7 @@ import (
 // events must repeat that end the stream with an error. A Started with Shape and Request
 // set is ready; its methods must not be called concurrently.
 type Started struct {
-	Shape   Shape
+	Format  APIFormat
 	Request RequestID
 
 	response string // id of the running response; "" = none was announced
@@ -25,7 +25,7 @@ type Started struct {
 // Sent notes the next bytes that the client gets: whole events, or a part of a long
 // one. It looks for a few members of OpenAIResponses and parses nothing.
 func (s *Started) Sent(p []byte) {
-	if s.Shape != OpenAIResponses {
+	if s.Format != OpenAIResponses {
 		return
 	}
 	if s.model == "" { // members of the first event, response.created
@@ -69,7 +69,7 @@ func number(s string) int64 {
 // error only, and they raise it for its member "error". (Tried with Codex 0.169, openai
 // 6.49 for Node, openai-go 3.52, @langchain/openai 1.6 and ai 7.)
 func (s *Started) Fail(e *Error) []byte {
-	switch s.Shape {
+	switch s.Format {
 	case Anthropic:
 		return event("error", e.Body(Anthropic, s.Request))
 	case OpenAIResponses:

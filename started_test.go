@@ -11,11 +11,11 @@ import (
 
 func TestStartedStreamsEndInTheirOwnForm(t *testing.T) {
 	e := &bulkhead.Error{Kind: bulkhead.Upstream, Code: bulkhead.CodeUpstreamInterrupted, Message: "m"}
-	for shape, want := range map[bulkhead.Shape]string{
+	for shape, want := range map[bulkhead.APIFormat]string{
 		bulkhead.OpenAI:    `data: {"error":{"message":"m","type":"server_error","param":null,"code":"upstream_interrupted","request_id":"req_1"}}` + "\n\n",
 		bulkhead.Anthropic: "event: error\n" + `data: {"type":"error","error":{"type":"api_error","message":"m","details":{"error_code":"upstream_interrupted"}},"request_id":"req_1"}` + "\n\n",
 	} {
-		s := bulkhead.Started{Shape: shape, Request: "req_1"}
+		s := bulkhead.Started{Format: shape, Request: "req_1"}
 		s.Sent([]byte("data: {}\n\n"))
 		if got := string(s.Fail(e)); got != want {
 			t.Errorf("shape %d: %s", shape, got)
@@ -65,7 +65,7 @@ func TestFailedResponse(t *testing.T) {
 			`data: {` + trap + `, "item_id": "msg_1", "sequence_number": 2, "type": "response.output_text.delta"}` + "\n\n",
 		},
 	} {
-		s := bulkhead.Started{Shape: bulkhead.OpenAIResponses, Request: "req_1"}
+		s := bulkhead.Started{Format: bulkhead.OpenAIResponses, Request: "req_1"}
 		for _, p := range sent {
 			s.Sent([]byte(p))
 		}
@@ -85,7 +85,7 @@ func TestFailedResponse(t *testing.T) {
 
 // TestFailedBeforeAResponse: SDKs want a response to begin before it fails.
 func TestFailedBeforeAResponse(t *testing.T) {
-	s := bulkhead.Started{Shape: bulkhead.OpenAIResponses, Request: "req_1"}
+	s := bulkhead.Started{Format: bulkhead.OpenAIResponses, Request: "req_1"}
 	s.Sent([]byte(": keep-alive\n\n"))
 	got := parse(t, s.Fail(bulkhead.AsError(nil)))
 	if len(got) != 3 || got[0].Type != "response.created" || got[0].Response.ID != "resp_1" || got[0].Response.Error != nil || got[1].Response.ID != "resp_1" || got[2].Sequence != 2 {
@@ -108,7 +108,7 @@ func TestWordsOfFailedResponses(t *testing.T) {
 		bulkhead.CodeContextLengthExceeded:  "context_length_exceeded",
 		bulkhead.CodeWorkerDraining:         "server_error",
 	} {
-		s := bulkhead.Started{Shape: bulkhead.OpenAIResponses, Request: "req_1"}
+		s := bulkhead.Started{Format: bulkhead.OpenAIResponses, Request: "req_1"}
 		e := bulkhead.E(code, "m.")
 		e.RetryAfter = 1500 * time.Millisecond
 		got := parse(t, s.Fail(e))[1].Response.Error

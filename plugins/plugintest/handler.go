@@ -141,7 +141,7 @@ func (t *translation) events(ctx context.Context, events []byte) (err error) {
 		if t.stream, err = t.g.Adapter.Stream(ctx, t.c); err != nil {
 			return err
 		}
-		t.started = bulkhead.Started{Shape: bulkhead.FindEndpoint(string(t.c.Endpoint)).Shape, Request: "req_test"}
+		t.started = bulkhead.Started{Format: bulkhead.FindEndpoint(string(t.c.Endpoint)).Format, Request: "req_test"}
 		t.w.Header().Set("Content-Type", "text/event-stream; charset=utf-8")
 	}
 	d, err := t.stream.Translate(events)

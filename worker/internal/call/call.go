@@ -231,7 +231,7 @@ func (c *Caller) request(ctx context.Context, r Request, out Sink) *request {
 		q.details.Client = r.Head.Client.String()
 	}
 	if spec := bulkhead.FindEndpoint(string(r.Endpoint)); spec != nil {
-		q.shape, q.spec = spec.Shape, spec
+		q.shape, q.spec = spec.Format, spec
 	}
 	return q
 }

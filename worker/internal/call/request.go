@@ -42,7 +42,7 @@ type request struct {
 	broken   bool        // the response is incomplete, and out has got no error that says so
 	start    time.Time
 	head     control.Head
-	shape    bulkhead.Shape
+	shape    bulkhead.APIFormat
 	endpoint bulkhead.Endpoint
 	spec     *bulkhead.EndpointSpec
 
@@ -268,7 +268,7 @@ func (q *request) writeError(e *bulkhead.Error) {
 
 // Refuse sends e to out as the whole response, in the error format s. It adds the
 // error's headers to header and sends them all.
-func Refuse(out Sink, header http.Header, e *bulkhead.Error, s bulkhead.Shape, id bulkhead.RequestID) {
+func Refuse(out Sink, header http.Header, e *bulkhead.Error, s bulkhead.APIFormat, id bulkhead.RequestID) {
 	body := e.Body(s, id)
 	e.SetHeader(header)
 	header["Content-Length"] = []string{strconv.Itoa(len(body))}

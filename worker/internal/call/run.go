@@ -192,7 +192,7 @@ func (q *request) run(targets []target) error {
 	q.steps[len(q.steps)-1].at = turn
 	defer q.outlive()()
 	encoded := q.endpoint == bulkhead.Embeddings && string(provider.Find(q.body, "encoding_format")) == `"base64"`
-	a := &attempts{request: q, entry: entry, targets: targets, encoded: encoded, started: bulkhead.Started{Shape: q.shape, Request: q.head.Request}}
+	a := &attempts{request: q, entry: entry, targets: targets, encoded: encoded, started: bulkhead.Started{Format: q.shape, Request: q.head.Request}}
 	a.run()
 	return nil
 }

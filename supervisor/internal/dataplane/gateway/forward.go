@@ -329,7 +329,7 @@ func (x *exchange) copyAnswer(a *answer) {
 	x.armWrite()
 	x.w.WriteHeader(a.status)
 	x.status = a.status
-	body := bodyWriter{x: x, sse: a.sse, started: bulkhead.Started{Shape: x.endpoint.Shape, Request: x.id}}
+	body := bodyWriter{x: x, sse: a.sse, started: bulkhead.Started{Format: x.endpoint.Format, Request: x.id}}
 	last := time.Now()
 	for unflushed := true; ; {
 		piece, err := a.next()

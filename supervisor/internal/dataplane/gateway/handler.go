@@ -23,7 +23,7 @@ type exchange struct {
 	peer   *peer
 	client netip.Addr // address of the client; see clientOf. Zero = it has no IP address
 	id     bulkhead.RequestID
-	shape  bulkhead.Shape
+	shape  bulkhead.APIFormat
 
 	// Set by admit.
 	tenant   *tenant // nil until authenticated

@@ -72,7 +72,7 @@ func route(path string, plain int) (*bulkhead.EndpointSpec, string) {
 
 // shapeOf returns the error format that the client expects. It works even for paths
 // that are refused later.
-func shapeOf(h http.Header, path string) bulkhead.Shape {
+func shapeOf(h http.Header, path string) bulkhead.APIFormat {
 	if len(h["Anthropic-Version"]) > 0 || strings.HasPrefix(path, anthropicPrefix+"/") || strings.Contains(path, "/messages") {
 		return bulkhead.Anthropic
 	}
