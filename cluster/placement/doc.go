@@ -37,7 +37,7 @@ type Facts struct {
 // Node is a member of the cluster.
 type Node struct {
 	ID       string
-	Receiver string // identity of the node's disk; see replica.Keeper
+	Receiver string // identity of the node's disk; see replica.Store
 	Alive    bool   // holds a lease, or may still hold one: its tenants stay
 	Silent   bool   // has not been heard of lately: gets no new tenants
 	Unsteady bool   // lost its lease lately: gets new tenants only if no other node can take them

@@ -13,7 +13,7 @@ import (
 
 // book is a keeper's state for one tenant.
 type book struct {
-	k      *Keeper
+	k      *Store
 	tenant bulkhead.TenantID
 	bucket bucket
 
@@ -168,7 +168,7 @@ func (b *book) open() error {
 	if err := dir.Lock(); err != nil {
 		return errors.Join(err, dir.Close())
 	}
-	j, err := openJournal(dir, &spares{dir: dir, minFree: b.k.cfg.MinFree, most: b.k.cfg.Most}, b.promise.begin, b.promise.incomplete)
+	j, err := openJournal(dir, &spares{dir: dir, minFree: b.k.cfg.MinFree, most: b.k.cfg.MaxBytes}, b.promise.begin, b.promise.incomplete)
 	if err == nil && j.damage != nil && !b.promise.incomplete {
 		b.trouble = j.damage
 		err = b.vow(b.promise.suspect())
@@ -203,7 +203,7 @@ func (b *book) position() (Position, error) {
 	if err != nil {
 		return Position{}, b.note(err)
 	}
-	p.Receiver, p.Incomplete = b.k.receiver, b.promise.incomplete
+	p.DiskID, p.Incomplete = b.k.receiver, b.promise.incomplete
 	return p, nil
 }
 

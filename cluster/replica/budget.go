@@ -7,8 +7,8 @@ import (
 	"golang.org/x/time/rate"
 )
 
-// Budget limits how fast one tenant's copy may be written on a node.
-type Budget struct {
+// RateLimit limits how fast one tenant's copy may be written on a node.
+type RateLimit struct {
 	Rate  int64 // bytes per second; 0 = 8 MiB, < 0 = no limit
 	Burst int64 // bytes that may be written at once; 0 = 32 MiB
 }
@@ -22,7 +22,7 @@ const (
 // streams.
 type bucket struct{ *rate.Limiter }
 
-func newBucket(b Budget) bucket {
+func newBucket(b RateLimit) bucket {
 	perSecond := rate.Limit(cmp.Or(b.Rate, defaultRate))
 	if b.Rate < 0 {
 		perSecond = rate.Inf

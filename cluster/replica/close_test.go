@@ -14,7 +14,7 @@ import (
 // for a state that no longer follows the log, must not keep the node from ending.
 func TestCloseDoesNotWaitForAFence(t *testing.T) {
 	waiting := make(chan struct{})
-	there, err := OpenKeeper(KeeperConfig{
+	there, err := OpenStore(StoreConfig{
 		Node: "n1", MetaDir: t.TempDir(), MinFree: -1, Dir: func(bulkhead.TenantID) string { return t.TempDir() },
 		Fence: func(ctx context.Context, _ bulkhead.TenantID, _ bulkhead.Epoch) (bool, error) {
 			close(waiting)
@@ -24,7 +24,7 @@ func TestCloseDoesNotWaitForAFence(t *testing.T) {
 	})
 	must(t, err)
 	served := make(chan struct{})
-	here, err := OpenKeeper(KeeperConfig{
+	here, err := OpenStore(StoreConfig{
 		Node: "n0", MetaDir: t.TempDir(), MinFree: -1, Dir: func(bulkhead.TenantID) string { return t.TempDir() },
 		Open: func(context.Context, string) (net.Conn, error) {
 			a, b := net.Pipe()
@@ -34,7 +34,7 @@ func TestCloseDoesNotWaitForAFence(t *testing.T) {
 	})
 	must(t, err)
 	defer here.Close()
-	go here.dial(t.Context(), command.Replica{Node: "n1", Receiver: there.Receiver()}, tenant, 7)
+	go here.dial(t.Context(), command.Replica{Node: "n1", Receiver: there.DiskID()}, tenant, 7)
 	<-waiting
 	closed := make(chan error, 1)
 	go func() { closed <- there.Close() }()

@@ -31,7 +31,7 @@ type rigNode struct {
 	rig    *rig
 	id     string
 	dir    string
-	k      *Keeper
+	k      *Store
 	ln     net.Listener
 	tasks  sync.WaitGroup
 	cancel context.CancelFunc
@@ -74,8 +74,8 @@ func (r *rig) addr(node string) string {
 
 func (n *rigNode) start() {
 	n.rig.t.Helper()
-	k, err := OpenKeeper(KeeperConfig{
-		Node: n.id, MetaDir: filepath.Join(n.dir, "replica"), MinFree: -1, Most: n.most, FS: n.faults,
+	k, err := OpenStore(StoreConfig{
+		Node: n.id, MetaDir: filepath.Join(n.dir, "replica"), MinFree: -1, MaxBytes: n.most, FS: n.faults,
 		Dir: func(bulkhead.TenantID) string { return n.journalDir() },
 		Open: func(ctx context.Context, node string) (net.Conn, error) {
 			addr := n.rig.addr(node)
@@ -130,7 +130,7 @@ func (n *rigNode) stop() {
 
 func (r *rig) voters() (all []command.Replica) {
 	for _, n := range r.nodes {
-		all = append(all, command.Replica{Node: n.id, Receiver: n.k.Receiver()})
+		all = append(all, command.Replica{Node: n.id, Receiver: n.k.DiskID()})
 	}
 	return all
 }
@@ -156,7 +156,7 @@ func (r *rig) own(i int, cfg OwnerConfig) (*rigOwner, error) {
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
-	if _, err := n.k.TakeOver(ctx, TakeOver{Tenant: tenant, Epoch: r.epoch, Voters: cfg.Voters}); err != nil {
+	if _, err := n.k.Failover(ctx, FailoverRequest{Tenant: tenant, Epoch: r.epoch, Voters: cfg.Voters}); err != nil {
 		return nil, err
 	}
 	here, there := net.Pipe()
@@ -168,10 +168,10 @@ func (r *rig) own(i int, cfg OwnerConfig) (*rigOwner, error) {
 	if o.p, err = openPenman(dir, r.epoch, 64<<10, func(p control.Piece) { o.sock.queue <- p }); err != nil {
 		return nil, err
 	}
-	cfg.Tenant, cfg.Epoch, cfg.Pieces = tenant, r.epoch, there
+	cfg.Tenant, cfg.Epoch, cfg.WorkerConn = tenant, r.epoch, there
 	go func() {
 		defer close(o.done)
-		o.err = n.k.Own(context.Background(), cfg)
+		o.err = n.k.Replicate(context.Background(), cfg)
 	}()
 	go func() {
 		defer close(o.acks)
@@ -333,8 +333,8 @@ func TestPromised(t *testing.T) {
 	must(t, o.catchUp("n1"))
 	must(t, o.catchUp("n2"))
 	for i := range r.nodes { // an older snapshot was restored: the epochs begin again
-		_, err := r.nodes[i].k.TakeOver(t.Context(), TakeOver{Tenant: tenant, Epoch: 10, Voters: r.voters()})
-		if got := Promised(err); got != 30 || !errors.Is(err, ErrFenced) {
+		_, err := r.nodes[i].k.Failover(t.Context(), FailoverRequest{Tenant: tenant, Epoch: 10, Voters: r.voters()})
+		if got := PromisedEpoch(err); got != 30 || !errors.Is(err, ErrFenced) {
 			t.Errorf("node %d: promised %d, %v", i, got, err)
 		}
 	}
@@ -342,22 +342,22 @@ func TestPromised(t *testing.T) {
 	wiped.stop()
 	must(t, os.RemoveAll(wiped.dir))
 	wiped.start()
-	_, err = wiped.k.TakeOver(t.Context(), TakeOver{Tenant: tenant, Epoch: 11, Voters: r.voters()})
-	if got := Promised(err); got != 30 {
+	_, err = wiped.k.Failover(t.Context(), FailoverRequest{Tenant: tenant, Epoch: 11, Voters: r.voters()})
+	if got := PromisedEpoch(err); got != 30 {
 		t.Errorf("wiped node: promised %d, %v", got, err)
 	}
-	pos, err := wiped.k.TakeOver(t.Context(), TakeOver{Tenant: tenant, Epoch: 31, Voters: r.voters()})
+	pos, err := wiped.k.Failover(t.Context(), FailoverRequest{Tenant: tenant, Epoch: 31, Voters: r.voters()})
 	if err != nil || pos.Seq != head {
 		t.Errorf("took over record %d of %d: %v", pos.Seq, head, err)
 	}
-	_, err = wiped.k.TakeOver(t.Context(), TakeOver{Tenant: tenant, Epoch: 31, Voters: r.voters()})
-	if got := Promised(err); got != 31 { // the same epoch twice
+	_, err = wiped.k.Failover(t.Context(), FailoverRequest{Tenant: tenant, Epoch: 31, Voters: r.voters()})
+	if got := PromisedEpoch(err); got != 31 { // the same epoch twice
 		t.Errorf("again: promised %d, %v", got, err)
 	}
 	r.nodes[2].stop()
 	r.nodes[0].stop()
-	_, err = wiped.k.TakeOver(t.Context(), TakeOver{Tenant: tenant, Epoch: 40, Voters: r.voters()})
-	if got := Promised(err); got != 0 || !errors.Is(err, ErrNoQuorum) {
+	_, err = wiped.k.Failover(t.Context(), FailoverRequest{Tenant: tenant, Epoch: 40, Voters: r.voters()})
+	if got := PromisedEpoch(err); got != 0 || !errors.Is(err, ErrNoQuorum) {
 		t.Errorf("alone: promised %d, %v", got, err)
 	}
 }

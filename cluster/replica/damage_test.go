@@ -88,7 +88,7 @@ func TestDamagedCopyIsRepaired(t *testing.T) {
 			if err := n.k.Scrub(t.Context(), tenant); err != nil {
 				t.Errorf("scrub of a repaired copy: %v", err)
 			}
-			for _, c := range n.k.Copies() {
+			for _, c := range n.k.LocalStatuses() {
 				if c.Incomplete {
 					t.Error("a repaired copy is not counted")
 				}
@@ -134,23 +134,23 @@ func TestPromisesSurviveRestarts(t *testing.T) {
 	must(t, o.write(1, 0))
 	o.close()
 	for _, n := range r.nodes {
-		receiver := n.k.Receiver()
+		receiver := n.k.DiskID()
 		n.stop()
 		n.start()
-		if n.k.Receiver() != receiver {
+		if n.k.DiskID() != receiver {
 			t.Errorf("%s has become another disk", n.id)
 		}
 	}
-	_, err = r.nodes[1].k.TakeOver(t.Context(), TakeOver{Tenant: tenant, Epoch: 6, Voters: r.voters()})
+	_, err = r.nodes[1].k.Failover(t.Context(), FailoverRequest{Tenant: tenant, Epoch: 6, Voters: r.voters()})
 	var e *bulkhead.Error
 	if !errors.Is(err, ErrFenced) || !errors.As(err, &e) || e.Code != "fenced" || e.Kind != bulkhead.Unavailable {
 		t.Errorf("an epoch below the promised one: %v", err)
 	}
-	_, err = r.nodes[1].k.TakeOver(t.Context(), TakeOver{Tenant: tenant, Epoch: 8, Voters: r.voters(), MinSeq: 3})
+	_, err = r.nodes[1].k.Failover(t.Context(), FailoverRequest{Tenant: tenant, Epoch: 8, Voters: r.voters(), MinSeq: 3})
 	if !errors.Is(err, ErrBehindLedger) {
 		t.Errorf("without a record that is booked: %v", err)
 	}
-	if pos, err := r.nodes[1].k.TakeOver(t.Context(), TakeOver{Tenant: tenant, Epoch: 8, Voters: r.voters(), MinSeq: 2}); err != nil || pos.Seq != 2 {
+	if pos, err := r.nodes[1].k.Failover(t.Context(), FailoverRequest{Tenant: tenant, Epoch: 8, Voters: r.voters(), MinSeq: 2}); err != nil || pos.Seq != 2 {
 		t.Errorf("with all that is booked: %+v, %v", pos, err)
 	}
 }
@@ -177,10 +177,10 @@ func TestWipedDiskIsReplaced(t *testing.T) {
 	must(t, os.RemoveAll(n.dir))
 	must(t, os.MkdirAll(n.dir, 0o700))
 	n.start()
-	if n.k.Receiver() == voters[2].Receiver {
+	if n.k.DiskID() == voters[2].Receiver {
 		t.Fatal("a wiped disk keeps its identity")
 	}
-	fresh := command.Replica{Node: "n2", Receiver: n.k.Receiver()}
+	fresh := command.Replica{Node: "n2", Receiver: n.k.DiskID()}
 	must(t, o.write(1, 0)) // n1 is the quorum
 	updates <- Replicas{Voters: voters, Learners: []command.Replica{fresh}}
 	for try := range 2 {
@@ -212,7 +212,7 @@ func TestDiskErrorPoisons(t *testing.T) {
 	n.faults.fail(syscall.EIO, nil)
 	must(t, o.write(1, 0)) // n1 is enough
 	poisoned := func() bool {
-		return slices.ContainsFunc(n.k.Copies(), func(c CopyStatus) bool { return errors.Is(c.Err, ErrPoisoned) })
+		return slices.ContainsFunc(n.k.LocalStatuses(), func(c LocalStatus) bool { return errors.Is(c.Err, ErrPoisoned) })
 	}
 	for end := time.Now().Add(time.Minute); !poisoned() && time.Now().Before(end); time.Sleep(time.Millisecond) {
 	}
@@ -256,7 +256,7 @@ func TestFullDisk(t *testing.T) {
 		must(t, o.write(1, 1000+i))
 	}
 	low := func() bool {
-		return slices.ContainsFunc(n.k.Copies(), func(c CopyStatus) bool { return errors.Is(c.Err, ErrLowSpace) })
+		return slices.ContainsFunc(n.k.LocalStatuses(), func(c LocalStatus) bool { return errors.Is(c.Err, ErrLowSpace) })
 	}
 	for end := time.Now().Add(time.Minute); !low() && time.Now().Before(end); time.Sleep(time.Millisecond) {
 	}
@@ -386,7 +386,7 @@ func TestNoRoomForAPromise(t *testing.T) {
 	_, err = r.own(0, OwnerConfig{})
 	must(t, err)
 	low := func() bool {
-		return slices.ContainsFunc(n.k.Copies(), func(c CopyStatus) bool { return errors.Is(c.Err, ErrLowSpace) })
+		return slices.ContainsFunc(n.k.LocalStatuses(), func(c LocalStatus) bool { return errors.Is(c.Err, ErrLowSpace) })
 	}
 	for end := time.Now().Add(time.Minute); !low() && time.Now().Before(end); time.Sleep(time.Millisecond) {
 	}

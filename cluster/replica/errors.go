@@ -7,7 +7,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead"
 )
 
-// Errors that callers must distinguish. TakeOver wraps them in a *bulkhead.Error of
+// Errors that callers must distinguish. FailoverRequest wraps them in a *bulkhead.Error of
 // kind Unavailable with the code in parentheses.
 var (
 	// ErrNoQuorum (no_quorum): too few voters answered.
@@ -20,8 +20,8 @@ var (
 	ErrBehindLedger = errors.New("the best copy of the journal is behind the ledger")
 	// ErrFenced (fenced): a newer epoch has begun.
 	ErrFenced = errors.New("a newer epoch has begun")
-	// ErrReceiver: the node's disk is not the one named in the request.
-	ErrReceiver = errors.New("another disk than the one that was asked for")
+	// ErrWrongDisk: the node's disk is not the one named in the request.
+	ErrWrongDisk = errors.New("another disk than the one that was asked for")
 	// ErrPosition: the data does not continue the copy.
 	ErrPosition = errors.New("does not continue the copy")
 	// ErrLowSpace: there is no room for the next segment.
@@ -33,8 +33,8 @@ var (
 	ErrBusy = errors.New("the journal is in use on this node")
 	// ErrProtocol: a frame is malformed or not allowed at this point.
 	ErrProtocol = errors.New("protocol violation")
-	// ErrRetained: retention has removed the requested records.
-	ErrRetained = errors.New("older than what is kept")
+	// ErrExpired: retention has removed the requested records.
+	ErrExpired = errors.New("older than what is kept")
 	// ErrClosed: the keeper was closed.
 	ErrClosed = errors.New("keeper is closed")
 )
@@ -45,8 +45,8 @@ var errDisk = errors.New("disk error")
 
 // refusalCodes maps the numbers of errors in error frames to the errors.
 var refusalCodes = map[byte]error{
-	1: ErrFenced, 2: ErrReceiver, 3: ErrPosition, 4: ErrLowSpace, 5: ErrPoisoned,
-	6: ErrBusy, 7: ErrProtocol, 8: ErrRetained, 9: ErrDamaged, 10: ErrClosed,
+	1: ErrFenced, 2: ErrWrongDisk, 3: ErrPosition, 4: ErrLowSpace, 5: ErrPoisoned,
+	6: ErrBusy, 7: ErrProtocol, 8: ErrExpired, 9: ErrDamaged, 10: ErrClosed,
 }
 
 // fenced is ErrFenced together with the epoch that this node has promised.
@@ -56,10 +56,10 @@ func (f *fenced) Unwrap() error { return ErrFenced }
 
 func (f *fenced) Error() string { return fmt.Sprintf("%v: %d is promised", ErrFenced, f.promised) }
 
-// Promised returns the epoch that a copy had promised when TakeOver failed with
+// PromisedEpoch returns the epoch that a copy had promised when FailoverRequest failed with
 // ErrFenced, and 0 for any other error. The epoch may be higher than every epoch in the
 // replicated state, if that state was restored from an older snapshot.
-func Promised(err error) bulkhead.Epoch {
+func PromisedEpoch(err error) bulkhead.Epoch {
 	var own *fenced
 	if errors.As(err, &own) {
 		return own.promised
@@ -111,7 +111,7 @@ func refuse(err error, promised bulkhead.Epoch) *refusal {
 	return r
 }
 
-// unavailable returns the *bulkhead.Error with which TakeOver reports err.
+// unavailable returns the *bulkhead.Error with which FailoverRequest reports err.
 func unavailable(code bulkhead.Code, message string, err error) error {
 	return bulkhead.E(code, message).With(err)
 }

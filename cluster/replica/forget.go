@@ -7,12 +7,12 @@ import (
 	"github.com/bulkhead-ai/bulkhead"
 )
 
-// Forget gives up this node's copy of a tenant whose data is to be destroyed. It closes
+// DeleteTenant gives up this node's copy of a tenant whose data is to be destroyed. It closes
 // the files, which the caller then removes, and promises durably never to accept
 // records of epoch or older again. Only that promise remains. A later tenant of the
 // same name starts above epoch, with an empty copy that counts. The caller must have
 // ended the tenant's worker on this node. Forget may be repeated.
-func (k *Keeper) Forget(tenant bulkhead.TenantID, epoch bulkhead.Epoch) error {
+func (k *Store) DeleteTenant(tenant bulkhead.TenantID, epoch bulkhead.Epoch) error {
 	b, err := k.book(tenant)
 	if err != nil {
 		return fmt.Errorf("forget the copy of %q: %w", tenant, err)

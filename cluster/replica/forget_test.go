@@ -21,7 +21,7 @@ func TestForgetClosesTheCopyForGood(t *testing.T) {
 	}
 	for _, n := range r.nodes[1:] {
 		for range 2 {
-			if err := n.k.Forget(tenant, r.epoch); err != nil {
+			if err := n.k.DeleteTenant(tenant, r.epoch); err != nil {
 				t.Fatal(err)
 			}
 			if err := os.RemoveAll(filepath.Join(n.dir, "tenants", string(tenant))); err != nil {
@@ -38,7 +38,7 @@ func TestForgetClosesTheCopyForGood(t *testing.T) {
 	}
 	for _, n := range r.nodes {
 		o.close()
-		if err := n.k.Forget(tenant, r.epoch); err != nil {
+		if err := n.k.DeleteTenant(tenant, r.epoch); err != nil {
 			t.Fatal(err)
 		}
 		if err := os.RemoveAll(filepath.Join(n.dir, "tenants", string(tenant))); err != nil {
@@ -51,7 +51,7 @@ func TestForgetClosesTheCopyForGood(t *testing.T) {
 		}
 	}
 	r.epoch-- // the epoch that was destroyed, once more
-	if _, err := r.own(1, OwnerConfig{}); !errors.Is(err, ErrFenced) || Promised(err) != r.epoch+1 {
+	if _, err := r.own(1, OwnerConfig{}); !errors.Is(err, ErrFenced) || PromisedEpoch(err) != r.epoch+1 {
 		t.Fatalf("a straggler takes over: %v", err)
 	}
 	later, err := r.own(2, OwnerConfig{})

@@ -70,7 +70,7 @@ type Point struct {
 type Position struct {
 	Epoch bulkhead.Epoch // epoch of the last group; 0 = the copy is empty
 	Point
-	Receiver   string // identity of the disk
+	DiskID     string // identity of the disk
 	Base       Point  // where the copy begins: retention removed the records before
 	Damaged    bool   // the data after Point is unreadable
 	Incomplete bool   // the copy lost acknowledged records and does not count until repaired
@@ -167,7 +167,7 @@ func appendPosition(dst []byte, p *Position) []byte {
 	dst = binary.BigEndian.AppendUint64(dst, uint64(p.Epoch))
 	dst = appendPoint(appendPoint(dst, p.Point), p.Base)
 	dst = append(dst, flags(p.Damaged, p.Incomplete))
-	return appendText(dst, p.Receiver)
+	return appendText(dst, p.DiskID)
 }
 
 func flags(set ...bool) (b byte) {
@@ -282,7 +282,7 @@ func (p *parser) position() Position {
 	pos := Position{Epoch: bulkhead.Epoch(p.uint64()), Point: p.point(), Base: p.point()}
 	b := p.flags(2)
 	pos.Damaged, pos.Incomplete = b&1 != 0, b&2 != 0
-	pos.Receiver = p.text(maxName)
+	pos.DiskID = p.text(maxName)
 	return pos
 }
 

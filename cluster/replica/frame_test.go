@@ -15,8 +15,8 @@ func frames() []frame {
 	return []frame{
 		{typ: typeHello, hello: hello{"acme", 9, "abc"}},
 		{typ: typeSeal, epoch: 3},
-		{typ: typePosition, position: Position{Epoch: 2, Point: p, Base: Point{}, Receiver: "abc", Damaged: true}},
-		{typ: typePosition, position: Position{Receiver: "abc", Incomplete: true}},
+		{typ: typePosition, position: Position{Epoch: 2, Point: p, Base: Point{}, DiskID: "abc", Damaged: true}},
+		{typ: typePosition, position: Position{DiskID: "abc", Incomplete: true}},
 		{typ: typeAsk, seq: 5},
 		{typ: typePoint, seq: 5, point: p},
 		{typ: typeFetch, point: p},

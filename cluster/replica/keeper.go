@@ -14,8 +14,8 @@ import (
 	"go.uber.org/zap"
 )
 
-// KeeperConfig configures a Keeper.
-type KeeperConfig struct {
+// StoreConfig configures a Keeper.
+type StoreConfig struct {
 	Node string // required: this node's id
 	// Dir returns the folder of a tenant's journal; required. The last two folders of
 	// the path may belong to the tenant's worker; missing folders are created.
@@ -33,19 +33,19 @@ type KeeperConfig struct {
 	// which was that of a log that the tenant has given up. nil = this node never runs workers.
 	Fence func(ctx context.Context, tenant bulkhead.TenantID, epoch bulkhead.Epoch) (deleted bool, err error)
 
-	Budget  Budget // limit for each tenant's copy
-	Most    int64  // bytes that one tenant's copy may take, whatever its worker says; 0 = no limit
-	MinFree int64  // bytes that must stay free on the disk when a segment is created; 0 = 256 MiB, < 0 = no limit
-	FS      FS     // nil = the disk of the operating system
-	Log     *zap.Logger
+	RateLimit RateLimit // limit for each tenant's copy
+	MaxBytes  int64     // bytes that one tenant's copy may take, whatever its worker says; 0 = no limit
+	MinFree   int64     // bytes that must stay free on the disk when a segment is created; 0 = 256 MiB, < 0 = no limit
+	FS        FS        // nil = the disk of the operating system
+	Log       *zap.Logger
 }
 
 const defaultMinFree = 256 << 20
 
-// Keeper keeps a node's copies of all tenants' journals. Its methods are safe
+// Store keeps a node's copies of all tenants' journals. Its methods are safe
 // for concurrent use.
-type Keeper struct {
-	cfg      KeeperConfig
+type Store struct {
+	cfg      StoreConfig
 	fs       FS
 	meta     Dir
 	receiver string
@@ -61,9 +61,9 @@ type Keeper struct {
 	tasks  sync.WaitGroup
 }
 
-// OpenKeeper opens the keeper of this node. It reads the identity of the disk, or
+// OpenStore opens the keeper of this node. It reads the identity of the disk, or
 // creates one for a new disk. Only one process at a time can open a MetaDir.
-func OpenKeeper(cfg KeeperConfig) (*Keeper, error) {
+func OpenStore(cfg StoreConfig) (*Store, error) {
 	if cfg.FS == nil {
 		cfg.FS = Disk()
 	}
@@ -85,17 +85,17 @@ func OpenKeeper(cfg KeeperConfig) (*Keeper, error) {
 	if err != nil {
 		return nil, errors.Join(fmt.Errorf("open keeper's folder: %w", err), meta.Close())
 	}
-	return &Keeper{cfg: cfg, fs: cfg.FS, meta: meta, receiver: receiver, log: cfg.Log, prefer: better,
+	return &Store{cfg: cfg, fs: cfg.FS, meta: meta, receiver: receiver, log: cfg.Log, prefer: better,
 		books: map[bulkhead.TenantID]*book{}, conns: map[net.Conn]context.CancelFunc{}}, nil
 }
 
-// Receiver returns the identity of this node's disk. It is random, created at the
+// DiskID returns the identity of this node's disk. It is random, created at the
 // disk's first use, and lost with the disk's contents.
-func (k *Keeper) Receiver() string { return k.receiver }
+func (k *Store) DiskID() string { return k.receiver }
 
 // Close ends all streams, waits for their handlers and closes the files. All calls of
-// Own and TakeOver must have returned before.
-func (k *Keeper) Close() error {
+// Own and FailoverRequest must have returned before.
+func (k *Store) Close() error {
 	k.mu.Lock()
 	if k.closed {
 		k.mu.Unlock()
@@ -119,7 +119,7 @@ func (k *Keeper) Close() error {
 }
 
 // enter registers a stream, so that Close ends it and waits for leave.
-func (k *Keeper) enter(conn net.Conn, cancel context.CancelFunc) (leave func(), err error) {
+func (k *Store) enter(conn net.Conn, cancel context.CancelFunc) (leave func(), err error) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	if k.closed {
@@ -137,7 +137,7 @@ func (k *Keeper) enter(conn net.Conn, cancel context.CancelFunc) (leave func(), 
 }
 
 // book returns the state of a tenant, and creates it at the first call.
-func (k *Keeper) book(tenant bulkhead.TenantID) (*book, error) {
+func (k *Store) book(tenant bulkhead.TenantID) (*book, error) {
 	if !bulkhead.ValidName(string(tenant)) {
 		return nil, fmt.Errorf("%w: tenant %q", ErrProtocol, tenant)
 	}
@@ -148,56 +148,56 @@ func (k *Keeper) book(tenant bulkhead.TenantID) (*book, error) {
 	}
 	b := k.books[tenant]
 	if b == nil {
-		b = &book{k: k, tenant: tenant, bucket: newBucket(k.cfg.Budget), streams: map[net.Conn]struct{}{}}
+		b = &book{k: k, tenant: tenant, bucket: newBucket(k.cfg.RateLimit), streams: map[net.Conn]struct{}{}}
 		k.books[tenant] = b
 	}
 	return b, nil
 }
 
-// CopyStatus is the state of this node's copy of one tenant's journal.
-type CopyStatus struct {
+// LocalStatus is the state of this node's copy of one tenant's journal.
+type LocalStatus struct {
 	Tenant     bulkhead.TenantID
 	Promised   bulkhead.Epoch
 	Owned      bulkhead.Epoch // epoch of this node's worker that writes the journal; 0 = none
 	Incomplete bool           // does not count until it is repaired
-	Known      bool           // Epoch and Seq are set, because the copy is in use
+	Loaded     bool           // Epoch and Seq are set, because the copy is in use
 	Epoch      bulkhead.Epoch // of the last group
 	Seq        uint64         // last record
 	Err        error          // latest problem: ErrPoisoned, ErrLowSpace or ErrDamaged; nil = none
 }
 
-// Copies returns the state of all copies used since the start, sorted by tenant. It
+// LocalStatuses returns the state of all copies used since the start, sorted by tenant. It
 // skips a copy that is busy with its disk, so it never waits for one.
-func (k *Keeper) Copies() []CopyStatus {
+func (k *Store) LocalStatuses() []LocalStatus {
 	k.mu.Lock()
 	books := make([]*book, 0, len(k.books))
 	for _, b := range k.books {
 		books = append(books, b)
 	}
 	k.mu.Unlock()
-	var all []CopyStatus
+	var all []LocalStatus
 	for _, b := range books {
 		if b.mu.TryLock() {
 			all = append(all, b.copyStatus())
 			b.mu.Unlock()
 		}
 	}
-	slices.SortFunc(all, func(a, b CopyStatus) int { return strings.Compare(string(a.Tenant), string(b.Tenant)) })
+	slices.SortFunc(all, func(a, b LocalStatus) int { return strings.Compare(string(a.Tenant), string(b.Tenant)) })
 	return all
 }
 
-func (b *book) copyStatus() CopyStatus {
-	s := CopyStatus{Tenant: b.tenant, Promised: b.promise.epoch, Owned: b.owned, Incomplete: b.promise.incomplete, Err: b.trouble}
+func (b *book) copyStatus() LocalStatus {
+	s := LocalStatus{Tenant: b.tenant, Promised: b.promise.epoch, Owned: b.owned, Incomplete: b.promise.incomplete, Err: b.trouble}
 	b.ownMu.Lock()
 	o := b.own
 	b.ownMu.Unlock()
 	switch {
 	case o != nil:
 		o.mu.Lock()
-		s.Known, s.Epoch, s.Seq = true, o.cfg.Epoch, o.head.Seq
+		s.Loaded, s.Epoch, s.Seq = true, o.cfg.Epoch, o.head.Seq
 		o.mu.Unlock()
 	case b.j != nil:
-		s.Known, s.Epoch, s.Seq = true, b.j.epoch, b.j.head.Seq
+		s.Loaded, s.Epoch, s.Seq = true, b.j.epoch, b.j.head.Seq
 	}
 	return s
 }

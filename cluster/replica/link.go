@@ -27,7 +27,7 @@ type link struct {
 
 // dial opens a stream to the keeper of a node, seals the copy there with the epoch and
 // returns where the copy ends.
-func (k *Keeper) dial(ctx context.Context, to command.Replica, tenant bulkhead.TenantID, epoch bulkhead.Epoch) (*link, Position, error) {
+func (k *Store) dial(ctx context.Context, to command.Replica, tenant bulkhead.TenantID, epoch bulkhead.Epoch) (*link, Position, error) {
 	conn, err := k.cfg.Open(ctx, to.Node)
 	if err != nil {
 		return nil, Position{}, fmt.Errorf("reach node %s: %w", to.Node, err)
@@ -50,8 +50,8 @@ func (l *link) begin(tenant bulkhead.TenantID, epoch bulkhead.Epoch) (Position, 
 		return Position{}, err
 	}
 	f, err := l.call(&frame{typ: typeSeal, epoch: epoch}, typePosition)
-	if err == nil && f.position.Receiver != l.to.Receiver {
-		err = fmt.Errorf("node %s: %w: %s", l.to.Node, ErrReceiver, f.position.Receiver)
+	if err == nil && f.position.DiskID != l.to.Receiver {
+		err = fmt.Errorf("node %s: %w: %s", l.to.Node, ErrWrongDisk, f.position.DiskID)
 	}
 	return f.position, err
 }

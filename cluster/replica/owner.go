@@ -19,11 +19,11 @@ import (
 
 // OwnerConfig configures a call of Own.
 type OwnerConfig struct {
-	Tenant   bulkhead.TenantID
-	Epoch    bulkhead.Epoch // epoch of the preceding TakeOver
-	Voters   []command.Replica
-	Learners []command.Replica
-	Pieces   net.Conn // socket on which the worker sends what it writes; Own closes it
+	Tenant     bulkhead.TenantID
+	Epoch      bulkhead.Epoch // epoch of the preceding FailoverRequest
+	Voters     []command.Replica
+	Learners   []command.Replica
+	WorkerConn net.Conn // socket on which the worker sends what it writes; Own closes it
 	// Promote asks Raft to replace the voters was by want, in which a learner has
 	// become a voter. It returns the copies in force afterwards, whether or not they
 	// are want. It must fail if the present voters are not was, so that an answer also
@@ -31,9 +31,9 @@ type OwnerConfig struct {
 	// records are acknowledged only when a quorum of both sets holds them. nil =
 	// learners are never promoted.
 	Promote func(ctx context.Context, was []command.Replica, want Replicas) (Replicas, error)
-	// Gone reports whether a voter's node was removed for good; the next learner then
+	// IsRemoved reports whether a voter's node was removed for good; the next learner then
 	// replaces that voter. nil = no node is ever removed.
-	Gone func(voter command.Replica) bool
+	IsRemoved func(voter command.Replica) bool
 	// Updates delivers the voters and learners whenever they change in the replicated
 	// state. nil = only Promote changes them.
 	Updates <-chan Replicas
@@ -44,7 +44,7 @@ const (
 	promoteRetry = time.Second
 )
 
-// Own sends the worker's journal to the other nodes, and tells the worker up to which
+// Replicate sends the worker's journal to the other nodes, and tells the worker up to which
 // record a quorum holds it. The epoch must have been taken over on this node. Own
 // returns nil when the worker closes the socket, ErrFenced when a newer epoch begins,
 // or the error of ctx.
@@ -52,8 +52,8 @@ const (
 // If this node is a voter, Own counts it as a holder of every record: the worker must
 // also wait for its own sync. Own reports nothing before a quorum holds the first
 // record of the epoch, because older records are safe only from then on.
-func (k *Keeper) Own(ctx context.Context, cfg OwnerConfig) error {
-	defer cfg.Pieces.Close()
+func (k *Store) Replicate(ctx context.Context, cfg OwnerConfig) error {
+	defer cfg.WorkerConn.Close()
 	b, err := k.book(cfg.Tenant)
 	if err != nil {
 		return err
@@ -67,7 +67,7 @@ func (k *Keeper) Own(ctx context.Context, cfg OwnerConfig) error {
 		return err
 	}
 	defer b.endOwn(o)
-	defer context.AfterFunc(ctx, func() { cfg.Pieces.Close() })()
+	defer context.AfterFunc(ctx, func() { cfg.WorkerConn.Close() })()
 	o.reconcile(ctx)
 	o.tasks.Go(func() { o.tellWorker(ctx) })
 	o.tasks.Go(func() { o.promote(ctx) })
@@ -86,7 +86,7 @@ func (k *Keeper) Own(ctx context.Context, cfg OwnerConfig) error {
 
 // owner is the state of one call of Own.
 type owner struct {
-	k     *Keeper
+	k     *Store
 	b     *book
 	cfg   OwnerConfig
 	stop  context.CancelCauseFunc
@@ -145,7 +145,7 @@ func (o *owner) readPieces() error {
 	var h segment.Header
 	var buf []byte
 	for {
-		p, again, err := control.ReadPiece(o.cfg.Pieces, buf)
+		p, again, err := control.ReadPiece(o.cfg.WorkerConn, buf)
 		buf = again
 		if errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) || errors.Is(err, net.ErrClosed) || errors.Is(err, io.ErrClosedPipe) {
 			return nil
@@ -266,7 +266,7 @@ func (o *owner) tellWorker(ctx context.Context) {
 		if seq == told {
 			continue
 		}
-		if err := control.WriteAcked(o.cfg.Pieces, seq); err != nil {
+		if err := control.WriteAcked(o.cfg.WorkerConn, seq); err != nil {
 			if ctx.Err() == nil {
 				o.k.log.Info("replication socket", zap.String("tenant", string(o.cfg.Tenant)), zap.Error(err))
 			}

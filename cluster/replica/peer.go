@@ -65,7 +65,7 @@ func (p *peer) feed(ctx context.Context) {
 			return
 		}
 		switch {
-		case errors.Is(err, ErrReceiver):
+		case errors.Is(err, ErrWrongDisk):
 			wait = retryReceiver
 		case time.Since(began) > retryMost:
 			wait = retryFirst

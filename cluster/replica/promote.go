@@ -83,8 +83,8 @@ func (o *owner) readyLocked() (command.Replica, bool) {
 func (o *owner) votersWith(learner command.Replica) []command.Replica {
 	voters := o.set.Voters
 	sameNode := slices.ContainsFunc(voters, func(v command.Replica) bool { return v.Node == learner.Node })
-	if o.cfg.Gone != nil && !sameNode {
-		if i := slices.IndexFunc(voters, o.cfg.Gone); i >= 0 {
+	if o.cfg.IsRemoved != nil && !sameNode {
+		if i := slices.IndexFunc(voters, o.cfg.IsRemoved); i >= 0 {
 			voters = without(voters, voters[i])
 		}
 	}
@@ -162,12 +162,12 @@ func (o *owner) syncOwn() error {
 
 // Status is the state of replication of a tenant's journal that this node owns.
 type Status struct {
-	Tenant    bulkhead.TenantID
-	Epoch     bulkhead.Epoch
-	Head      uint64 // last record written
-	Committed uint64 // last record that a quorum holds; 0 = none of this epoch yet
-	Changing  bool   // a change of the voters is in progress
-	Peers     []PeerStatus
+	Tenant        bulkhead.TenantID
+	Epoch         bulkhead.Epoch
+	Head          uint64 // last record written
+	Committed     uint64 // last record that a quorum holds; 0 = none of this epoch yet
+	Reconfiguring bool   // a change of the voters is in progress
+	Peers         []PeerStatus
 }
 
 // PeerStatus is the state of the copy on one other node.
@@ -183,7 +183,7 @@ type PeerStatus struct {
 
 // Status returns the state of a tenant's journal, and false if this node does not own
 // it.
-func (k *Keeper) Status(tenant bulkhead.TenantID) (Status, bool) {
+func (k *Store) Status(tenant bulkhead.TenantID) (Status, bool) {
 	k.mu.Lock()
 	b := k.books[tenant]
 	k.mu.Unlock()
@@ -200,7 +200,7 @@ func (k *Keeper) Status(tenant bulkhead.TenantID) (Status, bool) {
 }
 
 // Statuses returns the state of all journals that this node owns, sorted by tenant.
-func (k *Keeper) Statuses() []Status {
+func (k *Store) Statuses() []Status {
 	k.mu.Lock()
 	var tenants []bulkhead.TenantID
 	for t := range k.books {
@@ -220,7 +220,7 @@ func (k *Keeper) Statuses() []Status {
 func (o *owner) status() Status {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	s := Status{Tenant: o.cfg.Tenant, Epoch: o.cfg.Epoch, Head: o.head.Seq, Committed: o.committed, Changing: o.pending != nil}
+	s := Status{Tenant: o.cfg.Tenant, Epoch: o.cfg.Epoch, Head: o.head.Seq, Committed: o.committed, Reconfiguring: o.pending != nil}
 	for r, p := range o.peers {
 		s.Peers = append(s.Peers, PeerStatus{Replica: r, Voter: slices.Contains(o.set.Voters, r), Connected: p.connected,
 			Counted: p.counted, Acked: p.acked, Lag: o.head.Seq - min(p.acked, o.head.Seq), Err: p.err})

@@ -57,7 +57,7 @@ func TestBetter(t *testing.T) {
 
 func TestBudget(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b := newBucket(Budget{Rate: 1000, Burst: 4000})
+		b := newBucket(RateLimit{Rate: 1000, Burst: 4000})
 		began := time.Now()
 		for range 14 {
 			if err := b.take(t.Context(), 1000); err != nil {

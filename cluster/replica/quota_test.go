@@ -32,7 +32,7 @@ func TestWorkerWithoutQuota(t *testing.T) {
 	}
 	for _, n := range r.nodes[1:] {
 		for end := time.Now().Add(time.Minute); ; time.Sleep(5 * time.Millisecond) {
-			if s := n.k.Copies(); len(s) == 1 && errors.Is(s[0].Err, ErrLowSpace) {
+			if s := n.k.LocalStatuses(); len(s) == 1 && errors.Is(s[0].Err, ErrLowSpace) {
 				break
 			} else if time.Now().After(end) {
 				t.Fatalf("%s takes everything: %+v", n.id, s)

@@ -11,11 +11,11 @@ import (
 	"go.uber.org/zap"
 )
 
-// Patrol scrubs the copies of all tenants that list returns, one after the other, until
+// RunScrubber scrubs the copies of all tenants that list returns, one after the other, until
 // ctx ends. It starts at once and pauses for the duration every after each round.
 // Otherwise a flipped bit in an old segment would be noticed only when that segment is
 // needed, and the other copies may be gone by then.
-func (k *Keeper) Patrol(ctx context.Context, every time.Duration, list func() []bulkhead.TenantID) {
+func (k *Store) RunScrubber(ctx context.Context, every time.Duration, list func() []bulkhead.TenantID) {
 	for {
 		for _, tenant := range list() {
 			if err := k.Scrub(ctx, tenant); err != nil && ctx.Err() == nil && !errors.Is(err, ErrDamaged) {
@@ -38,12 +38,12 @@ func (k *Keeper) Patrol(ctx context.Context, every time.Duration, list func() []
 // connects again. If this node is the owner, Own ends once enough other copies are
 // complete to repair this one. Until then the worker goes on, because new records are
 // not affected.
-func (k *Keeper) Scrub(ctx context.Context, tenant bulkhead.TenantID) error {
+func (k *Store) Scrub(ctx context.Context, tenant bulkhead.TenantID) error {
 	b, err := k.book(tenant)
 	if err != nil {
 		return err
 	}
-	err = scrubDir(ctx, k.fs, k.cfg.Dir(tenant), k.cfg.Budget)
+	err = scrubDir(ctx, k.fs, k.cfg.Dir(tenant), k.cfg.RateLimit)
 	if !errors.Is(err, ErrDamaged) {
 		return err
 	}
@@ -58,11 +58,11 @@ func (k *Keeper) Scrub(ctx context.Context, tenant bulkhead.TenantID) error {
 	return b.suspected(err)
 }
 
-// ScrubAlone reads the whole journal in the folder dir, which has no copies, no faster than
+// ScrubDir reads the whole journal in the folder dir, which has no copies, no faster than
 // the default Budget allows. It returns ErrDamaged if it finds damage, and changes nothing.
-func ScrubAlone(ctx context.Context, dir string) error { return scrubDir(ctx, Disk(), dir, Budget{}) }
+func ScrubDir(ctx context.Context, dir string) error { return scrubDir(ctx, Disk(), dir, RateLimit{}) }
 
-func scrubDir(ctx context.Context, fsys FS, path string, budget Budget) error {
+func scrubDir(ctx context.Context, fsys FS, path string, budget RateLimit) error {
 	dir, err := fsys.OpenDir(path, false)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil

@@ -109,11 +109,11 @@ func TestOwnerThatMeetsDamageYields(t *testing.T) {
 func TestPatrolGoesRound(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		none := t.TempDir() + "/none"
-		k := &Keeper{fs: Disk(), cfg: KeeperConfig{Dir: func(bulkhead.TenantID) string { return none }}, books: map[bulkhead.TenantID]*book{}}
+		k := &Store{fs: Disk(), cfg: StoreConfig{Dir: func(bulkhead.TenantID) string { return none }}, books: map[bulkhead.TenantID]*book{}}
 		rounds := 0
 		ctx, stop := context.WithTimeout(t.Context(), 150*time.Minute)
 		defer stop()
-		k.Patrol(ctx, time.Hour, func() []bulkhead.TenantID { rounds++; return []bulkhead.TenantID{tenant} })
+		k.RunScrubber(ctx, time.Hour, func() []bulkhead.TenantID { rounds++; return []bulkhead.TenantID{tenant} })
 		if rounds != 3 {
 			t.Errorf("%d rounds in two hours and a half, want one at once and one an hour", rounds)
 		}

@@ -87,7 +87,7 @@ type simNode struct {
 	id     string
 	disk   *memDisk
 	view   *memView
-	k      *Keeper
+	k      *Store
 	ctx    context.Context // of the process
 	cancel context.CancelFunc
 	up     bool
@@ -121,14 +121,14 @@ func (n *simNode) zapTrace() *zap.Logger {
 }
 
 func (n *simNode) replica() command.Replica {
-	return command.Replica{Node: n.id, Receiver: n.k.Receiver()}
+	return command.Replica{Node: n.id, Receiver: n.k.DiskID()}
 }
 
 func (n *simNode) start() {
 	n.view = n.disk.view()
-	k, err := OpenKeeper(KeeperConfig{Node: n.id, MetaDir: "meta", MinFree: -1, FS: n.view, Log: n.zapTrace(),
+	k, err := OpenStore(StoreConfig{Node: n.id, MetaDir: "meta", MinFree: -1, FS: n.view, Log: n.zapTrace(),
 		Dir: func(bulkhead.TenantID) string { return "journal" }, Open: n.dial, Fence: n.fence,
-		Budget: Budget{Rate: -1}})
+		RateLimit: RateLimit{Rate: -1}})
 	if err != nil {
 		panic(err)
 	}
@@ -178,7 +178,7 @@ func (s *sim) assign(n *simNode) {
 	s.mu.Unlock()
 	n.taking++
 	n.tasks.Go(func() {
-		t.pos, t.err = n.k.TakeOver(n.ctx, TakeOver{Tenant: tenant, Epoch: t.epoch, Voters: t.set.Voters})
+		t.pos, t.err = n.k.Failover(n.ctx, FailoverRequest{Tenant: tenant, Epoch: t.epoch, Voters: t.set.Voters})
 		if t.err == nil {
 			if dir, err := n.view.OpenDir("journal", false); err == nil {
 				t.records, t.base, _, t.err = readRecords(dir)
@@ -227,8 +227,8 @@ func (s *sim) opened(t taken) error {
 	w.updates <- s.set // it may have changed since the epoch began
 	s.mu.Unlock()
 	n.tasks.Go(func() {
-		err := n.k.Own(n.ctx, OwnerConfig{Tenant: tenant, Epoch: t.epoch, Voters: t.set.Voters, Learners: t.set.Learners,
-			Pieces: there, Promote: func(_ context.Context, _ []command.Replica, want Replicas) (Replicas, error) {
+		err := n.k.Replicate(n.ctx, OwnerConfig{Tenant: tenant, Epoch: t.epoch, Voters: t.set.Voters, Learners: t.set.Learners,
+			WorkerConn: there, Promote: func(_ context.Context, _ []command.Replica, want Replicas) (Replicas, error) {
 				return s.promote(t.epoch, want)
 			}, Updates: w.updates})
 		w.kill()

@@ -80,7 +80,7 @@ func (s *sim) replaceDisk(n *simNode) {
 			return
 		}
 	}
-	old := n.k.Receiver()
+	old := n.k.DiskID()
 	clear(s.synced[n.index])
 	n.kill()
 	n.disk.cut(s.rng)
@@ -183,7 +183,7 @@ func (s *sim) finish() error {
 	}
 	text := ""
 	for _, n := range s.nodes {
-		text += fmt.Sprintf("; %s: %+v %+v", n.id, n.k.Statuses(), n.k.Copies())
+		text += fmt.Sprintf("; %s: %+v %+v", n.id, n.k.Statuses(), n.k.LocalStatuses())
 	}
 	return fmt.Errorf("not served after everything was repaired: epoch %d%s", s.epoch, text)
 }

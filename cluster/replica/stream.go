@@ -21,7 +21,7 @@ const (
 
 // session serves one stream from another node.
 type session struct {
-	k     *Keeper
+	k     *Store
 	conn  net.Conn
 	r     *bufio.Reader
 	buf   []byte
@@ -36,7 +36,7 @@ type session struct {
 
 // HandleStream serves one stream from the node peer until it ends. It is the handler of
 // the service "replica" of package streams.
-func (k *Keeper) HandleStream(ctx context.Context, peer string, conn net.Conn) {
+func (k *Store) HandleStream(ctx context.Context, peer string, conn net.Conn) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	leave, err := k.enter(conn, cancel)
@@ -125,7 +125,7 @@ func (s *session) greet() error {
 	}
 	s.hello = f.hello
 	if f.hello.receiver != s.k.receiver {
-		return fmt.Errorf("%w: this is %s", ErrReceiver, s.k.receiver)
+		return fmt.Errorf("%w: this is %s", ErrWrongDisk, s.k.receiver)
 	}
 	if s.book, err = s.k.book(f.hello.tenant); err != nil {
 		return err

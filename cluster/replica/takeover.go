@@ -13,8 +13,8 @@ import (
 	"go.uber.org/zap"
 )
 
-// TakeOver holds the arguments of Keeper.TakeOver.
-type TakeOver struct {
+// FailoverRequest holds the arguments of Keeper.Failover.
+type FailoverRequest struct {
 	Tenant bulkhead.TenantID
 	Epoch  bulkhead.Epoch    // the new epoch that Raft assigned to this node
 	Voters []command.Replica // voters of the journal at that epoch
@@ -26,16 +26,16 @@ const (
 	sealRetry   = 200 * time.Millisecond // between tries to reach a node
 )
 
-// TakeOver seals the copies of a quorum of the voters with the new epoch, chooses the
+// Failover seals the copies of a quorum of the voters with the new epoch, chooses the
 // best one and makes this node's copy equal to it. When it returns nil, no record of an
 // older epoch can be acknowledged any more, and this node's journal holds every
 // acknowledged record. The worker of the new epoch may then start and write the
 // journal.
 //
 // The error is a *bulkhead.Error of kind Unavailable; most codes are listed at
-// ErrNoQuorum and the errors after it. TakeOver may be repeated with the same epoch,
+// ErrNoQuorum and the errors after it. FailoverRequest may be repeated with the same epoch,
 // except after ErrFenced: then it needs an epoch above Promised(err).
-func (k *Keeper) TakeOver(ctx context.Context, t TakeOver) (Position, error) {
+func (k *Store) Failover(ctx context.Context, t FailoverRequest) (Position, error) {
 	pos, err := k.takeOver(ctx, t)
 	if err == nil {
 		return pos, nil
@@ -61,7 +61,7 @@ func (k *Keeper) TakeOver(ctx context.Context, t TakeOver) (Position, error) {
 	return Position{}, unavailable(bulkhead.CodeTakeoverFailed, "The tenant's journal cannot be taken over now.", err)
 }
 
-func (k *Keeper) takeOver(ctx context.Context, t TakeOver) (Position, error) {
+func (k *Store) takeOver(ctx context.Context, t FailoverRequest) (Position, error) {
 	b, err := k.book(t.Tenant)
 	if err != nil {
 		return Position{}, err
@@ -142,7 +142,7 @@ type answer struct {
 
 // seal asks all voters at once and returns when a quorum of copies that count has
 // promised the epoch. It returns these copies; the caller must close their links.
-func (k *Keeper) seal(ctx context.Context, t TakeOver, self answer) (counted []answer, err error) {
+func (k *Store) seal(ctx context.Context, t FailoverRequest, self answer) (counted []answer, err error) {
 	ctx, cancel := context.WithTimeout(ctx, sealTimeout)
 	answers := make(chan answer)
 	var asking sync.WaitGroup
@@ -198,7 +198,7 @@ func (k *Keeper) seal(ctx context.Context, t TakeOver, self answer) (counted []a
 	return counted, k.noQuorum(need, len(counted), damaged, reasons)
 }
 
-func (k *Keeper) noQuorum(need, have, damaged int, reasons []error) error {
+func (k *Store) noQuorum(need, have, damaged int, reasons []error) error {
 	is := ErrNoQuorum
 	if have+damaged >= need {
 		is = ErrDamaged
@@ -212,13 +212,13 @@ func (k *Keeper) noQuorum(need, have, damaged int, reasons []error) error {
 
 // sealPeer seals the copy on another node. It retries until the node answers or
 // refuses, or ctx ends.
-func (k *Keeper) sealPeer(ctx context.Context, to command.Replica, t TakeOver) answer {
+func (k *Store) sealPeer(ctx context.Context, to command.Replica, t FailoverRequest) answer {
 	for {
 		l, pos, err := k.dial(ctx, to, t.Tenant, t.Epoch)
 		if err == nil {
 			return answer{to: to, link: l, pos: pos}
 		}
-		if errors.Is(err, ErrFenced) || errors.Is(err, ErrReceiver) || errors.Is(err, ErrProtocol) || errors.Is(err, ErrPoisoned) {
+		if errors.Is(err, ErrFenced) || errors.Is(err, ErrWrongDisk) || errors.Is(err, ErrProtocol) || errors.Is(err, ErrPoisoned) {
 			return answer{to: to, err: err}
 		}
 		timer := time.NewTimer(sealRetry)

@@ -95,7 +95,7 @@ func (w *walker) segmentOf(seq uint64) (found bool, err error) {
 }
 
 // seek moves to the group after p. It returns ErrPosition if p is not a point of the
-// journal, and ErrRetained if the journal begins after p.
+// journal, and ErrExpired if the journal begins after p.
 func (w *walker) seek(p Point) error {
 	found, err := w.segmentOf(p.Seq + 1)
 	if err != nil {
@@ -110,7 +110,7 @@ func (w *walker) seek(p Point) error {
 		return nil
 	}
 	if w.at.Seq > p.Seq {
-		return fmt.Errorf("%w: begins with record %d", ErrRetained, w.at.Seq+1)
+		return fmt.Errorf("%w: begins with record %d", ErrExpired, w.at.Seq+1)
 	}
 	for w.at.Seq < p.Seq {
 		if more, err := w.skip(p.Seq); err != nil || !more {

@@ -49,13 +49,13 @@ func TestErrorsCrossTheWire(t *testing.T) {
 		if e, err := call("plain"); e.Kind != bulkhead.Internal || !strings.Contains(err.Error(), "plain") {
 			t.Errorf("%s: plain: %+v", node, e)
 		}
-		if e, err := call("unknown outcome"); !errors.Is(err, ErrNoAnswer) || e.Kind != bulkhead.Unavailable {
+		if e, err := call("unknown outcome"); !errors.Is(err, ErrNoResponse) || e.Kind != bulkhead.Unavailable {
 			t.Errorf("%s: unknown outcome: %v", node, err)
 		}
 		if e, _ := call("huge"); e.Code != "message_too_large" {
 			t.Errorf("%s: huge: %v", node, e)
 		}
-		if err := a.Call(t.Context(), node, "nonesuch", nil, nil); bulkhead.AsError(err).Code != "method_unknown" || errors.Is(err, ErrNoAnswer) {
+		if err := a.Call(t.Context(), node, "nonesuch", nil, nil); bulkhead.AsError(err).Code != "method_unknown" || errors.Is(err, ErrNoResponse) {
 			t.Errorf("%s: no such method: %v", node, err)
 		}
 	}
@@ -99,7 +99,7 @@ func TestDeadlineAndCancellationReachTheHandler(t *testing.T) {
 		err := a.Call(ctx, "b", "wait", nil, nil)
 		cancel()
 		<-ended
-		if !errors.Is(err, ErrNoAnswer) && bulkhead.AsError(err).Kind != bulkhead.Internal {
+		if !errors.Is(err, ErrNoResponse) && bulkhead.AsError(err).Kind != bulkhead.Internal {
 			t.Errorf("deadline: %v", err)
 		}
 		if d := <-left; d != 30*time.Second {
@@ -110,7 +110,7 @@ func TestDeadlineAndCancellationReachTheHandler(t *testing.T) {
 		go func() { result <- a.Call(ctx, "b", "wait", nil, nil) }()
 		synctest.Wait()
 		cancel()
-		if err := <-result; !errors.Is(err, ErrNoAnswer) || !errors.Is(err, context.Canceled) {
+		if err := <-result; !errors.Is(err, ErrNoResponse) || !errors.Is(err, context.Canceled) {
 			t.Errorf("cancelled: %v", err)
 		}
 		<-ended
@@ -130,7 +130,7 @@ func TestCallEndsWithTheConnection(t *testing.T) {
 		<-begun
 		b.Disconnect("a")
 	}()
-	if err := a.Call(t.Context(), "b", "wait", nil, nil); !errors.Is(err, ErrNoAnswer) {
+	if err := a.Call(t.Context(), "b", "wait", nil, nil); !errors.Is(err, ErrNoResponse) {
 		t.Fatalf("got %v", err)
 	}
 }
@@ -144,7 +144,7 @@ func TestUnreachable(t *testing.T) {
 	for _, node := range []string{"b", "stranger"} {
 		err := a.Call(t.Context(), node, "echo", nil, nil)
 		e := bulkhead.AsError(err)
-		if e.Kind != bulkhead.Unavailable || e.Code != "node_unreachable" || e.RetryAfter <= 0 || errors.Is(err, ErrNoAnswer) {
+		if e.Kind != bulkhead.Unavailable || e.Code != "node_unreachable" || e.RetryAfter <= 0 || errors.Is(err, ErrNoResponse) {
 			t.Errorf("%s: %v", node, err)
 		}
 	}
@@ -160,7 +160,7 @@ func TestCallOverAFreshCutHasNoAnswer(t *testing.T) {
 		mustPing(t, a, "b")
 		n.CutOff("a", "b", true)
 		err := ping(t, a, "b")
-		if !errors.Is(err, ErrNoAnswer) || errors.Is(err, ErrUnreachable) {
+		if !errors.Is(err, ErrNoResponse) || errors.Is(err, ErrUnreachable) {
 			t.Fatalf("got %v", err)
 		}
 		n.CutOff("a", "b", false)

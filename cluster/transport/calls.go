@@ -103,7 +103,7 @@ func (t *Transport) serveCalls(p *Port) {
 // twice.
 //
 // The error wraps the handler's *bulkhead.Error, with kind, code, message, param and
-// RetryAfter; or ErrUnreachable: the call was not carried out; or ErrNoAnswer, in a
+// RetryAfter; or ErrUnreachable: the call was not carried out; or ErrNoResponse, in a
 // *bulkhead.Error of kind Unavailable with the code no_answer.
 func (t *Transport) Call(ctx context.Context, node, method string, in, out any) error {
 	answer, err := t.call(ctx, node, method, in)
@@ -235,5 +235,5 @@ func tooLarge() error {
 
 func noAnswer(node string, cause error) error {
 	return bulkhead.E(bulkhead.CodeNoAnswer, "A node of the cluster did not answer.").
-		With(fmt.Errorf("%w: node %s: %w", ErrNoAnswer, node, cause))
+		With(fmt.Errorf("%w: node %s: %w", ErrNoResponse, node, cause))
 }

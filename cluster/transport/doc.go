@@ -13,7 +13,7 @@
 // Calls between nodes are HTTP/1.1 with JSON (Call), or fetch files named by their
 // SHA-256 (Fetch). Each running call has its own connection, so it waits neither for
 // other calls nor for tenants' data. Errors distinguish "not sent" (ErrUnreachable)
-// from "sent, no answer" (ErrNoAnswer). After ErrNoAnswer the caller must not assume
+// from "sent, no answer" (ErrNoResponse). After ErrNoResponse the caller must not assume
 // that the call was carried out, nor that it was not.
 //
 // Not guaranteed: a connection does not end when its certificate expires.

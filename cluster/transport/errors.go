@@ -14,9 +14,9 @@ var (
 	// node_unreachable.
 	ErrUnreachable = errors.New("node cannot be reached")
 
-	// ErrNoAnswer means that a call was sent but not answered. It may have been carried
+	// ErrNoResponse means that a call was sent but not answered. It may have been carried
 	// out, or may still be.
-	ErrNoAnswer = errors.New("sent, but no answer")
+	ErrNoResponse = errors.New("sent, but no answer")
 
 	// ErrRefused means that the peer refused this node's connection. This node's
 	// certificate has expired or is from another cluster, or this node is not a member.

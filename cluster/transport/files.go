@@ -20,9 +20,9 @@ const (
 	worthAnother = 1 << 20          // least progress, in bytes, after which a failed download is retried from the same node
 )
 
-// ErrWrongSum means that a file is complete but does not have the SHA-256 that was
+// ErrChecksumMismatch means that a file is complete but does not have the SHA-256 that was
 // asked for.
-var ErrWrongSum = errors.New("content has another SHA-256")
+var ErrChecksumMismatch = errors.New("content has another SHA-256")
 
 // IsDigest reports whether s is a SHA-256 in lower-case hex. Such a string is a safe
 // file name.
@@ -53,7 +53,7 @@ func (t *Transport) HandleFiles(class, dir string) {
 
 // Fetch downloads the file with the SHA-256 digest and writes it to w, at most limit
 // bytes. It tries the nodes in turn and continues a broken download where it stopped.
-// After an error w may hold part of the file. ErrWrongSum means that some node sent
+// After an error w may hold part of the file. ErrChecksumMismatch means that some node sent
 // wrong data; the caller can start again without the first node.
 func (t *Transport) Fetch(ctx context.Context, class, digest string, limit int64, w io.Writer, nodes ...string) error {
 	sum := sha256.New()
@@ -67,7 +67,7 @@ func (t *Transport) Fetch(ctx context.Context, class, digest string, limit int64
 				return nil
 			}
 			if err == nil {
-				return fmt.Errorf("fetch %s: %w, the last part came from node %s", digest, ErrWrongSum, node)
+				return fmt.Errorf("fetch %s: %w, the last part came from node %s", digest, ErrChecksumMismatch, node)
 			}
 			failures = append(failures, fmt.Errorf("from node %s: %w", node, err))
 			again = d.at-before >= worthAnother

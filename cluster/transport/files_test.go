@@ -126,7 +126,7 @@ func TestFetchFails(t *testing.T) {
 		t.Errorf("from nodes without files: %v", err)
 	}
 	offer(t, b, digest, append([]byte("x"), data[1:]...))
-	if err := fetch(digest, len(data)); !errors.Is(err, ErrWrongSum) {
+	if err := fetch(digest, len(data)); !errors.Is(err, ErrChecksumMismatch) {
 		t.Errorf("another content: %v", err)
 	}
 	if err := fetch(digest, len(data)-1); err == nil || !strings.Contains(err.Error(), "at most") {
@@ -136,7 +136,7 @@ func TestFetchFails(t *testing.T) {
 		if IsDigest(evil) {
 			t.Errorf("%q passes for a digest", evil)
 		}
-		if err := fetch(evil, len(data)); err == nil || errors.Is(err, ErrWrongSum) {
+		if err := fetch(evil, len(data)); err == nil || errors.Is(err, ErrChecksumMismatch) {
 			t.Errorf("%q: %v", evil, err)
 		}
 	}

@@ -159,7 +159,7 @@ func TestRemovedNodeIsCutOffAndKeptOut(t *testing.T) {
 	<-begun
 	w.set(func() { w.removed["b"] = true })
 	a.Recheck()
-	if err := <-held; !errors.Is(err, ErrNoAnswer) {
+	if err := <-held; !errors.Is(err, ErrNoResponse) {
 		t.Errorf("call: %v", err)
 	}
 	for _, conn := range []net.Conn{in, out} {

@@ -33,22 +33,22 @@ type JoinRequest struct {
 	Remote   string `json:"-"` // address of the joining node
 }
 
-// JoinAnswer is the answer to a node that may join. It is encrypted, and only the
+// JoinResponse is the answer to a node that may join. It is encrypted, and only the
 // holder of the token receives it.
-type JoinAnswer struct {
+type JoinResponse struct {
 	Chain   []byte          `json:"chain"`             // PEM: the node's certificate, then its root
 	Roots   []byte          `json:"roots"`             // PEM: all trusted roots
 	Payload json.RawMessage `json:"payload,omitempty"` // any JSON that the joining node and the JoinHandler agree on
 }
 
 type joinReply struct {
-	Answer *JoinAnswer `json:"answer,omitempty"`
-	Error  *WireError  `json:"error,omitempty"`
+	Answer *JoinResponse `json:"answer,omitempty"`
+	Error  *WireError    `json:"error,omitempty"`
 }
 
 // JoinHandler decides whether a node may join. The joining node gets its error as a
 // *bulkhead.Error without details.
-type JoinHandler = func(context.Context, JoinRequest) (JoinAnswer, error)
+type JoinHandler = func(context.Context, JoinRequest) (JoinResponse, error)
 
 // HandleJoin sets the handler of join requests. Without one, all nodes that want to
 // join are refused.
@@ -115,12 +115,12 @@ func (t *Transport) decideJoin(req JoinRequest) (reply joinReply) {
 	return reply
 }
 
-func (t *Transport) handleJoin(ctx context.Context, req JoinRequest) (JoinAnswer, error) {
+func (t *Transport) handleJoin(ctx context.Context, req JoinRequest) (JoinResponse, error) {
 	t.mu.Lock()
 	f := t.join
 	t.mu.Unlock()
 	if f == nil {
-		return JoinAnswer{}, bulkhead.E(bulkhead.CodeJoinUnavailable, "This node lets nobody join now.")
+		return JoinResponse{}, bulkhead.E(bulkhead.CodeJoinUnavailable, "This node lets nobody join now.")
 	}
 	return f(ctx, req)
 }

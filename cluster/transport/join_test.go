@@ -37,7 +37,7 @@ func (d *desk) token(t *testing.T, ttl time.Duration) ca.Token {
 
 var errToken = &bulkhead.Error{Kind: bulkhead.PermissionDenied, Code: "bad_token", Message: "The join token is not good."}
 
-func (d *desk) join(_ context.Context, r JoinRequest) (a JoinAnswer, err error) {
+func (d *desk) join(_ context.Context, r JoinRequest) (a JoinResponse, err error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.proofs = append(d.proofs, r.Proof)
@@ -73,7 +73,7 @@ func TestJoinThenTalk(t *testing.T) {
 	a := w.node("a")
 	d := newDesk(w, a)
 	cfg := joinConfig(t, w, d.token(t, time.Hour))
-	j := must[Joined](t)(Join(t.Context(), cfg))
+	j := must[JoinResult](t)(Join(t.Context(), cfg))
 	if j.ClusterID != "c1" || string(j.Payload) != `{"addr":"n:1"}` {
 		t.Errorf("joined: %q, %s", j.ClusterID, j.Payload)
 	}
@@ -100,7 +100,7 @@ func TestJoinIsRefused(t *testing.T) {
 		"unknown": must[ca.Token](t)(ca.NewToken(w.ca.SPKI())),
 	} {
 		_, err := Join(t.Context(), joinConfig(t, w, tok))
-		if e := bulkhead.AsError(err); e.Code != "bad_token" || errors.Is(err, ErrNoAnswer) {
+		if e := bulkhead.AsError(err); e.Code != "bad_token" || errors.Is(err, ErrNoResponse) {
 			t.Errorf("%s: %v", name, err)
 		} else if e.Err != nil && e.Err.Error() != "" {
 			t.Errorf("%s: detail goes to a stranger: %v", name, e.Err)
@@ -129,7 +129,7 @@ func TestJoinProofHoldsForItsConnectionOnly(t *testing.T) {
 	d := newDesk(w, a)
 	tok := d.token(t, time.Hour)
 	var seen [][]byte
-	a.HandleJoin(func(_ context.Context, r JoinRequest) (JoinAnswer, error) {
+	a.HandleJoin(func(_ context.Context, r JoinRequest) (JoinResponse, error) {
 		if !ca.VerifyProof(tok.Key(), r.Exporter, r.Proof) {
 			t.Error("a good proof is refused")
 		}
@@ -139,7 +139,7 @@ func TestJoinProofHoldsForItsConnectionOnly(t *testing.T) {
 			}
 		}
 		seen = append(seen, r.Proof)
-		return JoinAnswer{}, errToken
+		return JoinResponse{}, errToken
 	})
 	for range 3 {
 		_, _ = Join(t.Context(), joinConfig(t, w, tok))
@@ -155,27 +155,27 @@ func TestJoinerChecksTheAnswer(t *testing.T) {
 	a := w.node("a")
 	foreign := newCA(t, "c1")
 	for name, f := range map[string]JoinHandler{
-		"another node's name": func(_ context.Context, r JoinRequest) (JoinAnswer, error) {
+		"another node's name": func(_ context.Context, r JoinRequest) (JoinResponse, error) {
 			chain, err := w.ca.Sign(r.CSR, "m", ca.NodeTTL)
-			return JoinAnswer{Chain: chain, Roots: w.ca.CertPEM()}, err
+			return JoinResponse{Chain: chain, Roots: w.ca.CertPEM()}, err
 		},
-		"another key": func(_ context.Context, r JoinRequest) (JoinAnswer, error) {
+		"another key": func(_ context.Context, r JoinRequest) (JoinResponse, error) {
 			csr, err := ca.NewCSR(must[*ecdsa.PrivateKey](t)(ca.NewKey()))
 			if err != nil {
-				return JoinAnswer{}, err
+				return JoinResponse{}, err
 			}
 			chain, err := w.ca.Sign(csr, r.Node, ca.NodeTTL)
-			return JoinAnswer{Chain: chain, Roots: w.ca.CertPEM()}, err
+			return JoinResponse{Chain: chain, Roots: w.ca.CertPEM()}, err
 		},
-		"another authority": func(_ context.Context, r JoinRequest) (JoinAnswer, error) {
+		"another authority": func(_ context.Context, r JoinRequest) (JoinResponse, error) {
 			chain, err := foreign.Sign(r.CSR, r.Node, ca.NodeTTL)
-			return JoinAnswer{Chain: chain, Roots: foreign.CertPEM()}, err
+			return JoinResponse{Chain: chain, Roots: foreign.CertPEM()}, err
 		},
-		"roots without ours": func(_ context.Context, r JoinRequest) (JoinAnswer, error) {
+		"roots without ours": func(_ context.Context, r JoinRequest) (JoinResponse, error) {
 			chain, err := w.ca.Sign(r.CSR, r.Node, ca.NodeTTL)
-			return JoinAnswer{Chain: chain, Roots: foreign.CertPEM()}, err
+			return JoinResponse{Chain: chain, Roots: foreign.CertPEM()}, err
 		},
-		"nothing": func(context.Context, JoinRequest) (JoinAnswer, error) { return JoinAnswer{}, nil },
+		"nothing": func(context.Context, JoinRequest) (JoinResponse, error) { return JoinResponse{}, nil },
 	} {
 		a.HandleJoin(f)
 		if _, err := Join(t.Context(), joinConfig(t, w, must[ca.Token](t)(ca.NewToken(w.ca.SPKI())))); err == nil {
@@ -189,10 +189,10 @@ func TestJoinsAreFewAtATime(t *testing.T) {
 	w := newWorld(t, nil)
 	a, b := w.node("a"), w.node("b")
 	release, begun := make(chan struct{}), make(chan struct{}, maxJoins)
-	a.HandleJoin(func(context.Context, JoinRequest) (JoinAnswer, error) {
+	a.HandleJoin(func(context.Context, JoinRequest) (JoinResponse, error) {
 		begun <- struct{}{}
 		<-release
-		return JoinAnswer{}, errToken
+		return JoinResponse{}, errToken
 	})
 	tok := must[ca.Token](t)(ca.NewToken(w.ca.SPKI()))
 	var wg sync.WaitGroup

@@ -26,9 +26,9 @@ type JoinConfig struct {
 	Now  func() time.Time                                         // nil: time.Now
 }
 
-// Joined is the result of a successful Join.
-type Joined struct {
-	JoinAnswer
+// JoinResult is the result of a successful Join.
+type JoinResult struct {
+	JoinResponse
 	ClusterID string
 }
 
@@ -37,10 +37,10 @@ type Joined struct {
 // and that cluster; otherwise Join returns an error. Join does not send the token's
 // secret, only a proof that is valid for this connection alone.
 //
-// The error wraps the cluster's *bulkhead.Error, or ErrNoAnswer if the request was sent
+// The error wraps the cluster's *bulkhead.Error, or ErrNoResponse if the request was sent
 // but the result is unknown (the token may be used up). Other errors occur before the
 // request is sent, or mean that the answer is invalid.
-func Join(ctx context.Context, cfg JoinConfig) (Joined, error) {
+func Join(ctx context.Context, cfg JoinConfig) (JoinResult, error) {
 	if cfg.Dial == nil {
 		cfg.Dial = dialTCP
 	}
@@ -49,15 +49,15 @@ func Join(ctx context.Context, cfg JoinConfig) (Joined, error) {
 	}
 	j, err := join(ctx, &cfg)
 	if err != nil {
-		return Joined{}, fmt.Errorf("join the cluster through %s: %w", cfg.Addr, err)
+		return JoinResult{}, fmt.Errorf("join the cluster through %s: %w", cfg.Addr, err)
 	}
 	return j, nil
 }
 
-func join(ctx context.Context, cfg *JoinConfig) (Joined, error) {
+func join(ctx context.Context, cfg *JoinConfig) (JoinResult, error) {
 	req, err := cfg.request()
 	if err != nil {
-		return Joined{}, err
+		return JoinResult{}, err
 	}
 	tc, j, pinned, err := cfg.connect(ctx)
 	if err != nil {
@@ -74,13 +74,13 @@ func join(ctx context.Context, cfg *JoinConfig) (Joined, error) {
 	reply, err := askJoin(ctx, tc, req)
 	switch {
 	case err != nil:
-		return j, fmt.Errorf("%w: %w", ErrNoAnswer, err)
+		return j, fmt.Errorf("%w: %w", ErrNoResponse, err)
 	case reply.Error != nil:
 		return j, reply.Error.Err(cfg.Addr)
 	case reply.Answer == nil:
-		return j, fmt.Errorf("%w: it was empty", ErrNoAnswer)
+		return j, fmt.Errorf("%w: it was empty", ErrNoResponse)
 	}
-	j.JoinAnswer = *reply.Answer
+	j.JoinResponse = *reply.Answer
 	return j, cfg.check(&j, pinned)
 }
 
@@ -101,7 +101,7 @@ func (cfg *JoinConfig) request() (req JoinRequest, err error) {
 }
 
 // connect opens a connection and returns it with the pinned root in PEM.
-func (cfg *JoinConfig) connect(ctx context.Context) (tc *tls.Conn, j Joined, root []byte, err error) {
+func (cfg *JoinConfig) connect(ctx context.Context) (tc *tls.Conn, j JoinResult, root []byte, err error) {
 	ctx, cancel := context.WithTimeout(ctx, handshakeTimeout)
 	defer cancel()
 	conn, err := cfg.Dial(ctx, cfg.Addr)
@@ -143,7 +143,7 @@ func askJoin(ctx context.Context, tc *tls.Conn, request JoinRequest) (reply join
 }
 
 // check verifies the certificates in the answer.
-func (cfg *JoinConfig) check(j *Joined, pinned []byte) error {
+func (cfg *JoinConfig) check(j *JoinResult, pinned []byte) error {
 	roots, err := ca.Roots(j.Roots)
 	if err != nil {
 		return err

@@ -19,7 +19,7 @@ type WireError struct {
 	Param        string        `json:"param,omitempty"`
 	RetryAfterMS int64         `json:"retry_after_ms,omitempty"`
 	Detail       string        `json:"detail,omitempty"`    // for the operator's log
-	NoAnswer     bool          `json:"no_answer,omitempty"` // the handler's own error was ErrNoAnswer
+	NoResponse   bool          `json:"no_answer,omitempty"` // the handler's own error was ErrNoResponse
 }
 
 func kindName(k bulkhead.Kind) string {
@@ -79,7 +79,7 @@ func ToWire(err error) *WireError {
 	out := &WireError{
 		Kind: kindName(e.Kind), Code: e.Code, Message: e.Message, Param: e.Param,
 		RetryAfterMS: int64((e.RetryAfter + time.Millisecond - 1) / time.Millisecond),
-		NoAnswer:     errors.Is(err, ErrNoAnswer),
+		NoResponse:   errors.Is(err, ErrNoResponse),
 	}
 	if e.Err != nil {
 		detail := e.Err.Error()
@@ -93,8 +93,8 @@ func (w *WireError) Err(node string) *bulkhead.Error {
 	e := &bulkhead.Error{Kind: kindNamed(w.Kind), Code: w.Code, Message: w.Message}
 	e.Param, e.RetryAfter = w.Param, time.Duration(w.RetryAfterMS)*time.Millisecond
 	switch {
-	case w.NoAnswer:
-		e.Err = fmt.Errorf("%w: node %s: %s", ErrNoAnswer, node, w.Detail)
+	case w.NoResponse:
+		e.Err = fmt.Errorf("%w: node %s: %s", ErrNoResponse, node, w.Detail)
 	case w.Detail != "":
 		e.Err = fmt.Errorf("node %s: %s", node, w.Detail)
 	}

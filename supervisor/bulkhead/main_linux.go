@@ -25,7 +25,7 @@ var version string
 func main() { os.Exit(run()) }
 
 func run() int {
-	if len(os.Args) > 1 && os.Args[1] == spawn.Verb {
+	if len(os.Args) > 1 && os.Args[1] == spawn.Subcommand {
 		return spawn.Main() // before anything grows the heap: it is the process that clones
 	}
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)

@@ -203,16 +203,16 @@ func (a *API) member(ctx context.Context, id string) (wire.ClusterStatus, wire.N
 
 // Everywhere waits for the other nodes of the cluster.
 type Everywhere interface {
-	// Everywhere returns once every node that may still serve has applied the log up to
+	// WaitApplied returns once every node that may still serve has applied the log up to
 	// index, and its data plane and workers act on it. For an unreachable node it waits
 	// until the node's lease has expired.
-	Everywhere(ctx context.Context, index uint64) error
+	WaitApplied(ctx context.Context, index uint64) error
 }
 
 // alone implements Everywhere for a standalone node.
 type alone struct{}
 
-func (alone) Everywhere(context.Context, uint64) error { return nil }
+func (alone) WaitApplied(context.Context, uint64) error { return nil }
 
 // spread limits how long the response with a new key waits for the other nodes. It is
 // longer than a lease, after which an unreachable node serves nothing. The response
@@ -221,5 +221,5 @@ const spread = 6 * time.Second
 
 // everywhere waits until all nodes act on the current state.
 func (a *API) everywhere(ctx context.Context) error {
-	return a.cfg.Everywhere.Everywhere(ctx, a.cfg.Cluster.State().Index())
+	return a.cfg.Everywhere.WaitApplied(ctx, a.cfg.Cluster.State().Index())
 }

@@ -70,7 +70,7 @@ func (a *API) addPlugin(ctx context.Context, in *pluginUpload) (*reply[wire.Regi
 	}
 	cmd := &command.Apply{Upsert: []manifest.Object{{Ref: manifest.Ref{Kind: manifest.KindPlugin, Name: in.Name}, Spec: &p}}}
 	noteAfter(ctx, p)
-	err = a.cfg.Plugins.Keep(func() error {
+	err = a.cfg.Plugins.Pin(func() error {
 		f, err := a.cfg.Plugins.Open(p.SHA256)
 		if err != nil { // it was that of a plugin which is gone now
 			return a.fail("add plugin", err)

@@ -36,7 +36,7 @@ func (a *API) weightRoutes() {
 // uploadWeights stores one file. If this node has it, the answer comes before the body, which
 // the client then need not send.
 func (a *API) uploadWeights(_ context.Context, in *weightFileInput) (*struct{}, error) {
-	owner := weights.Folder(bulkhead.TenantID(in.Tenant))
+	owner := weights.OwnerDir(bulkhead.TenantID(in.Tenant))
 	if f, err := a.cfg.Weights.Open(path.Join(owner, in.SHA256)); err == nil {
 		return nil, f.Close()
 	}

@@ -158,7 +158,7 @@ func (asleep) Models(_ context.Context, _ bulkhead.TenantID, output string) (wir
 
 // stock is a folder for uploads on a disk without end. Nothing is deleted there.
 func stock(dir string) *relay.Stock {
-	return relay.OpenStock(relay.StockConfig{Dir: dir, Mode: 0o500, Room: func(int64) error { return nil }})
+	return relay.OpenStock(relay.StockConfig{Dir: dir, Mode: 0o500, CheckSpace: func(int64) error { return nil }})
 }
 
 // Cluster is a state machine without Raft.

@@ -122,8 +122,8 @@ func (f *Fleet) Remove(_ context.Context, _, node string, acceptLoss bool) error
 	return f.called("remove %s", node)
 }
 
-// Everywhere implements admin.Everywhere.
-func (f *Fleet) Everywhere(_ context.Context, index uint64) error {
+// WaitApplied implements admin.Everywhere.
+func (f *Fleet) WaitApplied(_ context.Context, index uint64) error {
 	return f.called("everywhere %d", index)
 }
 

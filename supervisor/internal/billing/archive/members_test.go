@@ -107,7 +107,7 @@ func TestMembersCloseMonths(t *testing.T) {
 				t.Fatal(err)
 			}
 			m := &member{Node: c.Node(id), clock: time.Duration(i-1) * 150 * time.Minute, calm: &calm}
-			m.files = relay.OpenStock(relay.StockConfig{Dir: files, Mode: 0o500, Room: func(int64) error { return nil }})
+			m.files = relay.OpenStock(relay.StockConfig{Dir: files, Mode: 0o500, CheckSpace: func(int64) error { return nil }})
 			m.archive = archive.New(archive.Config{
 				Cluster: m, Files: m.files, Keys: box, Name: "test", Signer: signer, Leading: func() bool { return true },
 				Held: func(context.Context) func(*command.CloseUsage) bool {

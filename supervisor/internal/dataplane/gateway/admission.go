@@ -11,7 +11,7 @@ import (
 // admission limits how many requests of a tenant enter its worker at a time; further
 // requests wait in a queue. So a tenant with many requests does not delay the other
 // tenants' requests. A request stops counting when the worker's response headers
-// arrive, or after Caps.EnterTime, so that a slow provider does not block the queue.
+// arrive, or after Caps.AdmissionSlotTimeout, so that a slow provider does not block the queue.
 type admission struct {
 	limit func() int
 
@@ -85,7 +85,7 @@ type contention struct {
 	shared atomic.Int64 // Unix nanoseconds of the last change of latest
 }
 
-// crowded is how long the lower limit Caps.Entering applies after a request of one
+// crowded is how long the lower limit Caps.AdmissionSlots applies after a request of one
 // tenant was followed by a request of another tenant.
 const crowded = time.Second
 
@@ -98,9 +98,9 @@ func (c *contention) seen(t *tenant, now time.Time) {
 
 // limit returns how many requests of each tenant may enter its worker at a time:
 // caps.Entering while several tenants send requests, else caps.EnteringAlone.
-func (c *contention) limit(caps *Caps) int {
+func (c *contention) limit(caps *TenantLimits) int {
 	if time.Now().UnixNano()-c.shared.Load() < int64(crowded) {
-		return caps.Entering
+		return caps.AdmissionSlots
 	}
-	return caps.EnteringAlone
+	return caps.UncontendedAdmissionSlots
 }

@@ -90,24 +90,24 @@ func TestEnteringEndsByItself(t *testing.T) {
 // moment a second one comes until it has been away for a second.
 func TestCrowd(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		caps := Caps{}.withDefaults()
+		caps := TenantLimits{}.withDefaults()
 		var c contention
 		a, b := &tenant{}, &tenant{}
 		for range 3 {
 			c.seen(a, time.Now())
 		}
-		if got := c.limit(&caps); got != caps.EnteringAlone {
-			t.Errorf("alone: %d, want %d", got, caps.EnteringAlone)
+		if got := c.limit(&caps); got != caps.UncontendedAdmissionSlots {
+			t.Errorf("alone: %d, want %d", got, caps.UncontendedAdmissionSlots)
 		}
 		c.seen(b, time.Now())
-		if got := c.limit(&caps); got != caps.Entering {
-			t.Errorf("two tenants: %d, want %d", got, caps.Entering)
+		if got := c.limit(&caps); got != caps.AdmissionSlots {
+			t.Errorf("two tenants: %d, want %d", got, caps.AdmissionSlots)
 		}
 		c.seen(a, time.Now())
 		time.Sleep(crowded)
 		c.seen(a, time.Now())
-		if got := c.limit(&caps); got != caps.EnteringAlone {
-			t.Errorf("alone again: %d, want %d", got, caps.EnteringAlone)
+		if got := c.limit(&caps); got != caps.UncontendedAdmissionSlots {
+			t.Errorf("alone again: %d, want %d", got, caps.UncontendedAdmissionSlots)
 		}
 	})
 }

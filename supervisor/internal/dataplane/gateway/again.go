@@ -57,7 +57,7 @@ func (x *exchange) keep(out *outgoing, piece []byte) {
 	n := int64(len(piece))
 	switch {
 	case out.dropped:
-	case int64(len(out.later))+n <= maxKept && x.r.ContentLength <= maxKept && take(&x.tenant.buffered, n, x.g.cfg.Caps.BufferedBytes/2):
+	case int64(len(out.later))+n <= maxKept && x.r.ContentLength <= maxKept && take(&x.tenant.buffered, n, x.g.cfg.TenantLimits.BufferedBytes/2):
 		x.charged += n
 		out.later = append(out.later, piece...)
 	default:

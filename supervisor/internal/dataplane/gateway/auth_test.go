@@ -27,15 +27,15 @@ func get(path string, headers ...string) string {
 }
 
 func TestCredentials(t *testing.T) {
-	r := newRig(t, func(c *Config) { c.Door.FailuresPerMin = 1 << 30 })
+	r := newRig(t, func(c *Config) { c.ListenerLimits.FailuresPerMin = 1 << 30 })
 	var calls atomic.Int64
 	r.fleet.start("acme", func(w http.ResponseWriter, q *http.Request) { calls.Add(1); echo(w, q) })
-	r.keys.add("bh_revoked", Grant{Tenant: "acme", Key: "k", Revoked: true})
-	r.keys.add("bh_expired", Grant{Tenant: "acme", Key: "k", ExpiresAt: time.Now().Add(-time.Second).UnixMilli()})
-	r.keys.add("bh_nobody", Grant{Key: "k"})
-	r.keys.add("bh_paused", Grant{Tenant: "acme", Key: "k", Paused: true})
-	r.keys.add("bh_suspended", Grant{Tenant: "initech", Key: "k", Suspended: true})
-	r.keys.add("", Grant{Tenant: "acme", Key: "k"}) // a table that holds the hash of nothing must not let anybody in
+	r.keys.add("bh_revoked", Identity{Tenant: "acme", Key: "k", Revoked: true})
+	r.keys.add("bh_expired", Identity{Tenant: "acme", Key: "k", ExpiresAt: time.Now().Add(-time.Second).UnixMilli()})
+	r.keys.add("bh_nobody", Identity{Key: "k"})
+	r.keys.add("bh_paused", Identity{Tenant: "acme", Key: "k", KeySuspended: true})
+	r.keys.add("bh_suspended", Identity{Tenant: "initech", Key: "k", TenantSuspended: true})
+	r.keys.add("", Identity{Tenant: "acme", Key: "k"}) // a table that holds the hash of nothing must not let anybody in
 	bearer := func(s string) string { return "Authorization: Bearer " + s }
 	for _, row := range []struct {
 		name    string
@@ -109,7 +109,7 @@ func TestCredentials(t *testing.T) {
 // TestEveryRouteNeedsAKey is V4: also what does not exist, and every method. Only whether the node
 // wants requests is told without.
 func TestEveryRouteNeedsAKey(t *testing.T) {
-	r := newRig(t, func(c *Config) { c.Door.FailuresPerMin = 1 << 30 })
+	r := newRig(t, func(c *Config) { c.ListenerLimits.FailuresPerMin = 1 << 30 })
 	paths := []string{"/", "/v1", "/healthz", "/metrics", "/admin/v1/tenants", "/v1/unknown", "/v1/models/x"}
 	for _, e := range bulkhead.Endpoints() {
 		paths = append(paths, strings.ReplaceAll("/v1/"+string(e.Endpoint), "{id}", "x"))
@@ -130,7 +130,7 @@ func TestEveryRouteNeedsAKey(t *testing.T) {
 }
 
 func TestBadKeysAreDamped(t *testing.T) {
-	r := newRig(t, func(c *Config) { c.Door.FailuresPerMin = 5 })
+	r := newRig(t, func(c *Config) { c.ListenerLimits.FailuresPerMin = 5 })
 	r.fleet.start("acme", echo)
 	w := r.dial(t)
 	for i := range 10 {
@@ -158,9 +158,9 @@ func TestBadKeysAreDamped(t *testing.T) {
 func TestTableDown(t *testing.T) {
 	r := newRig(t, nil)
 	r.fleet.start("acme", echo)
-	r.keys.add("bh_revoked_0123456789abcdefghijklmnopqrstuv", Grant{Tenant: "acme", Key: "k_old", Revoked: true})
-	r.keys.add("bh_suspended_0123456789abcdefghijklmnopqrst", Grant{Tenant: "initech", Key: "k_s", Suspended: true})
-	r.keys.add("bh_paused_0123456789abcdefghijklmnopqrstuv", Grant{Tenant: "acme", Key: "k_p", Paused: true})
+	r.keys.add("bh_revoked_0123456789abcdefghijklmnopqrstuv", Identity{Tenant: "acme", Key: "k_old", Revoked: true})
+	r.keys.add("bh_suspended_0123456789abcdefghijklmnopqrst", Identity{Tenant: "initech", Key: "k_s", TenantSuspended: true})
+	r.keys.add("bh_paused_0123456789abcdefghijklmnopqrstuv", Identity{Tenant: "acme", Key: "k_p", KeySuspended: true})
 	r.keys.down.Store(true)
 	for key, want := range map[string]int{
 		"bh_paused_0123456789abcdefghijklmnopqrstuv": 503,
@@ -215,7 +215,7 @@ func TestForwardedHeaders(t *testing.T) {
 }
 
 func TestRefusedHeads(t *testing.T) {
-	r := newRig(t, func(c *Config) { c.Caps.MaxBody = 1000 })
+	r := newRig(t, func(c *Config) { c.TenantLimits.MaxBody = 1000 })
 	r.fleet.start("acme", echo)
 	big := strings.Repeat("a", 1001)
 	for name, row := range map[string]struct {

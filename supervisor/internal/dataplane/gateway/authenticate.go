@@ -21,7 +21,7 @@ func (x *exchange) authenticate() *bulkhead.Error {
 	if err != nil {
 		return err
 	}
-	var grant Grant
+	var grant Identity
 	granted, refusal := 0, errKey
 	for _, cred := range creds {
 		g, err := x.lookup(cred)
@@ -40,32 +40,32 @@ func (x *exchange) authenticate() *bulkhead.Error {
 	case refusal.Kind == bulkhead.Unauthenticated:
 		return x.refused(refusal)
 	case refusal.Kind == bulkhead.PermissionDenied:
-		x.g.cfg.Refused(x.client)
+		x.g.cfg.OnAuthFailure(x.client)
 	}
 	return refusal
 }
 
 // lookup returns what a credential grants: a key, or the token of a person from the
 // identity provider. A suspended tenant's credential grants something, too.
-func (x *exchange) lookup(cred string) (grant Grant, err *bulkhead.Error) {
+func (x *exchange) lookup(cred string) (grant Identity, err *bulkhead.Error) {
 	ready, found, refusal := x.g.cfg.Keys.Ready(), true, errKey
 	if x.g.cfg.Tokens != nil && isToken(cred) {
 		if grant, err = x.person(x.r.Context(), cred); err != nil {
-			return Grant{}, err
+			return Identity{}, err
 		}
-		found, refusal = grant.Person != nil, errToken
+		found, refusal = grant.User != nil, errToken
 	} else {
 		sum, ok := hashKey(cred)
 		grant, found = x.g.cfg.Keys.Lookup(&sum)
 		if !ok {
-			return Grant{}, errKey
+			return Identity{}, errKey
 		}
 	}
 	switch {
-	case !ready && !grant.Revoked && (!found || grant.Suspended || grant.Paused):
-		return Grant{}, errCluster // this node's table may be outdated
+	case !ready && !grant.Revoked && (!found || grant.TenantSuspended || grant.KeySuspended):
+		return Identity{}, errCluster // this node's table may be outdated
 	case !found || grant.Revoked || x.expired(&grant) || grant.Tenant == "":
-		return Grant{}, refusal
+		return Identity{}, refusal
 	}
 	return grant, nil
 }
@@ -73,8 +73,8 @@ func (x *exchange) lookup(cred string) (grant Grant, err *bulkhead.Error) {
 // person returns the grant of the person whom token names. Errors of unexpected kinds
 // become errIdentity (503), so that a failing identity provider never looks like an
 // invalid token.
-func (x *exchange) person(ctx context.Context, token string) (Grant, *bulkhead.Error) {
-	grant, err := x.g.cfg.Tokens.Person(ctx, token)
+func (x *exchange) person(ctx context.Context, token string) (Identity, *bulkhead.Error) {
+	grant, err := x.g.cfg.Tokens.Authenticate(ctx, token)
 	if err == nil {
 		return grant, nil
 	}
@@ -85,17 +85,17 @@ func (x *exchange) person(ctx context.Context, token string) (Grant, *bulkhead.E
 	if e.Kind == bulkhead.Unavailable {
 		x.g.cfg.Log.Warn("identity provider", zap.String("request", string(x.id)), zap.Error(err))
 	}
-	return Grant{}, e
+	return Identity{}, e
 }
 
-func (x *exchange) expired(g *Grant) bool {
+func (x *exchange) expired(g *Identity) bool {
 	return g.ExpiresAt != 0 && x.started.UnixMilli() >= g.ExpiresAt
 }
 
 // refused counts a wrong credential for the client's address. It returns err, or
 // errAuthRate if the address has sent too many wrong credentials.
 func (x *exchange) refused(err *bulkhead.Error) *bulkhead.Error {
-	x.g.cfg.Refused(x.client)
+	x.g.cfg.OnAuthFailure(x.client)
 	if x.g.guard.failed(x.client, time.Now()) {
 		x.g.metrics.authLimited.Inc()
 		return errAuthRate
@@ -105,17 +105,17 @@ func (x *exchange) refused(err *bulkhead.Error) *bulkhead.Error {
 
 // enter assigns the request to the tenant of g. It fails if the tenant or the key is suspended, or
 // the key does not allow the client's address.
-func (x *exchange) enter(g *Grant) *bulkhead.Error {
+func (x *exchange) enter(g *Identity) *bulkhead.Error {
 	x.grant = *g
 	x.tenant = x.g.tenantOf(g.Tenant)
-	if g.Suspended {
+	if g.TenantSuspended {
 		return errSuspended
 	}
-	if g.Paused {
+	if g.KeySuspended {
 		return errPaused
 	}
 	if len(g.Sources) > 0 && !from(g.Sources, x.client) {
-		x.g.cfg.Refused(x.client)
+		x.g.cfg.OnAuthFailure(x.client)
 		return errSource
 	}
 	return nil

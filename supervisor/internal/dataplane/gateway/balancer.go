@@ -12,7 +12,7 @@ import (
 // these lines of X-Forwarded-For. Only balancers are believed, each about who is before it: the
 // client is the last address that is not a balancer's.
 func (g *Gateway) clientOf(peer netip.Addr, lines []string) netip.Addr {
-	if !g.cfg.Forwarded || !from(g.cfg.Balancers, peer) {
+	if !g.cfg.UseForwardedFor || !from(g.cfg.TrustedProxies, peer) {
 		return peer
 	}
 	for _, text := range slices.Backward(strings.Split(strings.Join(lines, ","), ",")) {
@@ -24,7 +24,7 @@ func (g *Gateway) clientOf(peer netip.Addr, lines []string) netip.Addr {
 		if err != nil {
 			return peer
 		}
-		if peer = a.Unmap().WithZone(""); !from(g.cfg.Balancers, peer) {
+		if peer = a.Unmap().WithZone(""); !from(g.cfg.TrustedProxies, peer) {
 			return peer
 		}
 	}

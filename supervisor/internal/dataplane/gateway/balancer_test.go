@@ -30,7 +30,7 @@ func TestForwardedFor(t *testing.T) {
 		"":                                "127.0.0.1",
 		"10.1.2.3":                        "10.1.2.3",
 	} {
-		g := &Gateway{cfg: Config{Balancers: hops, Forwarded: true}}
+		g := &Gateway{cfg: Config{TrustedProxies: hops, UseForwardedFor: true}}
 		if got := g.clientOf(netip.MustParseAddr("127.0.0.1"), strings.Split(lines, "|")); got.String() != want {
 			t.Errorf("%q: %s, want %s", lines, got, want)
 		}
@@ -45,9 +45,9 @@ func TestForwardedFor(t *testing.T) {
 func TestClientBehindBalancer(t *testing.T) {
 	t.Parallel()
 	for _, forwarded := range []bool{false, true} {
-		r := newRig(t, func(c *Config) { c.Balancers, c.Forwarded = loopback, forwarded })
+		r := newRig(t, func(c *Config) { c.TrustedProxies, c.UseForwardedFor = loopback, forwarded })
 		r.fleet.start("acme", echo)
-		r.keys.add("bh_bound", Grant{Tenant: "acme", Key: "k_src", Sources: []netip.Prefix{netip.MustParsePrefix("192.0.2.7/32")}})
+		r.keys.add("bh_bound", Identity{Tenant: "acme", Key: "k_src", Sources: []netip.Prefix{netip.MustParsePrefix("192.0.2.7/32")}})
 		for client, status := range map[string]int{"192.0.2.7": 200, "192.0.2.8": 403} {
 			w, header := r.dial(t), ""
 			if forwarded {
@@ -71,7 +71,7 @@ func TestClientBehindBalancer(t *testing.T) {
 func TestCrowdBehindBalancer(t *testing.T) {
 	t.Parallel()
 	for _, forwarded := range []bool{false, true} {
-		r := newRig(t, func(c *Config) { c.Balancers, c.Forwarded, c.Door.PerIP = loopback, forwarded, 4 })
+		r := newRig(t, func(c *Config) { c.TrustedProxies, c.UseForwardedFor, c.ListenerLimits.PerIP = loopback, forwarded, 4 })
 		r.fleet.start("acme", echo)
 		open := func(client string) *wire {
 			w := r.dial(t)
@@ -95,7 +95,7 @@ func TestCrowdBehindBalancer(t *testing.T) {
 // speak it itself from another address.
 func TestProxyLineIsRequired(t *testing.T) {
 	t.Parallel()
-	r := newRig(t, func(c *Config) { c.Balancers = loopback })
+	r := newRig(t, func(c *Config) { c.TrustedProxies = loopback })
 	w := r.dial(t)
 	w.send(get("/v1/models", "x-api-key: "+acmeKey))
 	w.ends()
@@ -114,7 +114,7 @@ func TestHealthChecks(t *testing.T) {
 	well := true
 	refused := new(refusals)
 	r := newRig(t, func(c *Config) {
-		c.Available, c.Refused, c.Door.FailuresPerMin = func() bool { return well }, refused.add, 1
+		c.Available, c.OnAuthFailure, c.ListenerLimits.FailuresPerMin = func() bool { return well }, refused.add, 1
 	})
 	for _, well = range []bool{true, false} {
 		for request, ready := range map[string]bool{

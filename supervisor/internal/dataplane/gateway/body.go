@@ -36,7 +36,7 @@ func (x *exchange) readBody(p []byte) (int, error) {
 		err = io.EOF // HTTP/2 returns io.EOF only from the next read
 	}
 	switch {
-	case x.in > x.g.cfg.Caps.MaxBody:
+	case x.in > x.g.cfg.TenantLimits.MaxBody:
 		return n, errTooLarge
 	case err == io.EOF:
 		x.body.ended = true
@@ -59,15 +59,15 @@ func (x *exchange) armBody() {
 		x.body.since = now
 	}
 	x.body.timed = true
-	x.setReadDeadline(now.Add(x.g.cfg.Caps.BodyGrace))
+	x.setReadDeadline(now.Add(x.g.cfg.TenantLimits.BodyGrace))
 }
 
 func (x *exchange) tooSlow() bool {
 	if !x.body.timed {
 		return false
 	}
-	late := time.Since(x.body.since) - x.g.cfg.Caps.BodyGrace
-	return late > 0 && float64(x.in) < late.Seconds()*float64(x.g.cfg.Caps.MinBodyRate)
+	late := time.Since(x.body.since) - x.g.cfg.TenantLimits.BodyGrace
+	return late > 0 && float64(x.in) < late.Seconds()*float64(x.g.cfg.TenantLimits.MinBodyRate)
 }
 
 // errLeft is returned when the client has disconnected.

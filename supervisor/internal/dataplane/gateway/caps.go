@@ -2,44 +2,44 @@ package gateway
 
 import "time"
 
-// Caps limits what each tenant may use of the gateway. All tenants have the same caps.
+// TenantLimits limits what each tenant may use of the gateway. All tenants have the same caps.
 // A zero field takes the default that its comment names.
-type Caps struct {
-	Connections   int           // client connections whose latest request was the tenant's; default 1024
-	InFlight      int           // requests from admission to the last byte of the response; default 128
-	Entering      int           // requests entering the worker at a time while other tenants send requests; further ones wait; default 16
-	EnteringAlone int           // requests entering the worker at a time while no other tenant sends any; default 64
-	EnterTime     time.Duration // longest time that a request counts as entering; default 20 ms
-	BufferedBytes int64         // bytes of requests and responses buffered in the gateway; default 16 MiB
-	MaxBody       int64         // largest request body in bytes; default 32 MiB
-	MinBodyRate   int64         // bytes per second that a request body must average after BodyGrace; default 1 KiB/s
-	BodyGrace     time.Duration // longest pause within a request body, and time before MinBodyRate applies; default 10 s
-	WriteTimeout  time.Duration // longest time a client may take to accept a part of the response; default 30 s
-	AnswerTimeout time.Duration // longest time without a byte from the worker; default 15 min
-	Park          time.Duration // delay before a request over a cap is refused; default 100 ms
-	ParkingLot    int           // refusals delayed at a time; further ones are sent at once and close the connection; default 512
+type TenantLimits struct {
+	Connections               int           // client connections whose latest request was the tenant's; default 1024
+	InFlight                  int           // requests from admission to the last byte of the response; default 128
+	AdmissionSlots            int           // requests entering the worker at a time while other tenants send requests; further ones wait; default 16
+	UncontendedAdmissionSlots int           // requests entering the worker at a time while no other tenant sends any; default 64
+	AdmissionSlotTimeout      time.Duration // longest time that a request counts as entering; default 20 ms
+	BufferedBytes             int64         // bytes of requests and responses buffered in the gateway; default 16 MiB
+	MaxBody                   int64         // largest request body in bytes; default 32 MiB
+	MinBodyRate               int64         // bytes per second that a request body must average after BodyGrace; default 1 KiB/s
+	BodyGrace                 time.Duration // longest pause within a request body, and time before MinBodyRate applies; default 10 s
+	WriteTimeout              time.Duration // longest time a client may take to accept a part of the response; default 30 s
+	ResponseTimeout           time.Duration // longest time without a byte from the worker; default 15 min
+	RejectionDelay            time.Duration // delay before a request over a cap is refused; default 100 ms
+	MaxDelayedRejections      int           // refusals delayed at a time; further ones are sent at once and close the connection; default 512
 }
 
-func (c Caps) withDefaults() Caps {
+func (c TenantLimits) withDefaults() TenantLimits {
 	setDefault(&c.Connections, 1024)
 	setDefault(&c.InFlight, 128)
-	setDefault(&c.Entering, 16)
-	setDefault(&c.EnteringAlone, 64)
-	setDefault(&c.EnterTime, 20*time.Millisecond)
+	setDefault(&c.AdmissionSlots, 16)
+	setDefault(&c.UncontendedAdmissionSlots, 64)
+	setDefault(&c.AdmissionSlotTimeout, 20*time.Millisecond)
 	setDefault(&c.BufferedBytes, 16<<20)
 	setDefault(&c.MaxBody, 32<<20)
 	setDefault(&c.MinBodyRate, 1<<10)
 	setDefault(&c.BodyGrace, 10*time.Second)
 	setDefault(&c.WriteTimeout, 30*time.Second)
-	setDefault(&c.AnswerTimeout, 15*time.Minute)
-	setDefault(&c.Park, 100*time.Millisecond)
-	setDefault(&c.ParkingLot, 512)
+	setDefault(&c.ResponseTimeout, 15*time.Minute)
+	setDefault(&c.RejectionDelay, 100*time.Millisecond)
+	setDefault(&c.MaxDelayedRejections, 512)
 	return c
 }
 
-// Door limits what clients may use before their tenant is known. A zero field takes the
+// ListenerLimits limits what clients may use before their tenant is known. A zero field takes the
 // default that its comment names.
-type Door struct {
+type ListenerLimits struct {
 	HeaderTimeout  time.Duration // longest time for the TLS handshake, and from first to last byte of a request head; default 5 s
 	IdleTimeout    time.Duration // longest pause between requests of a connection; default 120 s
 	Connections    int           // client connections in total; default 16384
@@ -48,7 +48,7 @@ type Door struct {
 	Streams        int           // concurrent HTTP/2 streams of a connection; default 128
 }
 
-func (d Door) withDefaults() Door {
+func (d ListenerLimits) withDefaults() ListenerLimits {
 	setDefault(&d.HeaderTimeout, 5*time.Second)
 	setDefault(&d.IdleTimeout, 120*time.Second)
 	setDefault(&d.Connections, 16384)

@@ -27,7 +27,7 @@ func hanging(entered chan<- struct{}, release <-chan struct{}) http.HandlerFunc 
 // TestInFlightCap: a tenant over its cap is refused after the held time, never
 // told 503, and another tenant notices nothing.
 func TestInFlightCap(t *testing.T) {
-	r := newRig(t, func(c *Config) { c.Caps.InFlight = 3 })
+	r := newRig(t, func(c *Config) { c.TenantLimits.InFlight = 3 })
 	entered, release := make(chan struct{}, 10), make(chan struct{})
 	r.fleet.start("acme", hanging(entered, release))
 	r.fleet.start("globex", echo)
@@ -69,7 +69,9 @@ func TestInFlightCap(t *testing.T) {
 // TestParkingLot: beyond the lot refusals are answered at once and cost the
 // connection.
 func TestParkingLot(t *testing.T) {
-	r := newRig(t, func(c *Config) { c.Caps.InFlight, c.Caps.ParkingLot, c.Caps.Park = 1, 2, time.Hour })
+	r := newRig(t, func(c *Config) {
+		c.TenantLimits.InFlight, c.TenantLimits.MaxDelayedRejections, c.TenantLimits.RejectionDelay = 1, 2, time.Hour
+	})
 	entered, release := make(chan struct{}, 1), make(chan struct{})
 	defer close(release)
 	r.fleet.start("acme", hanging(entered, release))
@@ -94,7 +96,7 @@ func TestParkingLot(t *testing.T) {
 }
 
 func TestConnectionCap(t *testing.T) {
-	r := newRig(t, func(c *Config) { c.Caps.Connections = 2; c.Caps.Park = time.Millisecond })
+	r := newRig(t, func(c *Config) { c.TenantLimits.Connections = 2; c.TenantLimits.RejectionDelay = time.Millisecond })
 	r.fleet.start("acme", echo)
 	r.fleet.start("globex", echo)
 	acme, globex := get("/v1/models", "x-api-key: "+acmeKey), get("/v1/models", "x-api-key: "+globexKey)
@@ -121,7 +123,7 @@ func TestConnectionCap(t *testing.T) {
 }
 
 func TestUnauthenticatedConnectionCap(t *testing.T) {
-	r := newRig(t, func(c *Config) { c.Door.PerIP = 3 })
+	r := newRig(t, func(c *Config) { c.ListenerLimits.PerIP = 3 })
 	r.fleet.start("acme", echo)
 	known := r.dial(t)
 	ask := func() {
@@ -148,7 +150,10 @@ func TestUnauthenticatedConnectionCap(t *testing.T) {
 }
 
 func TestBufferedBytes(t *testing.T) {
-	r := newRig(t, func(c *Config) { c.Caps.BufferedBytes = largeBuffer + 2*smallBuffer; c.Caps.Park = time.Millisecond })
+	r := newRig(t, func(c *Config) {
+		c.TenantLimits.BufferedBytes = largeBuffer + 2*smallBuffer
+		c.TenantLimits.RejectionDelay = time.Millisecond
+	})
 	entered, release := make(chan struct{}, 2), make(chan struct{})
 	r.fleet.start("acme", hanging(entered, release))
 	w := r.dial(t)
@@ -168,8 +173,8 @@ func TestBufferedBytes(t *testing.T) {
 // TestSlowClients is V26: heads and bodies that crawl, first and later requests.
 func TestSlowClients(t *testing.T) {
 	r := newRig(t, func(c *Config) {
-		c.Door.HeaderTimeout = 300 * time.Millisecond
-		c.Caps.BodyGrace = 300 * time.Millisecond
+		c.ListenerLimits.HeaderTimeout = 300 * time.Millisecond
+		c.TenantLimits.BodyGrace = 300 * time.Millisecond
 	})
 	r.fleet.start("acme", echo)
 	for _, row := range []struct{ name, send, code string }{
@@ -199,7 +204,10 @@ func TestSlowClients(t *testing.T) {
 
 // TestCrawlingBody: a body with steady but too few bytes is cut by its rate.
 func TestCrawlingBody(t *testing.T) {
-	r := newRig(t, func(c *Config) { c.Caps.BodyGrace = 200 * time.Millisecond; c.Caps.MinBodyRate = 1 << 20 })
+	r := newRig(t, func(c *Config) {
+		c.TenantLimits.BodyGrace = 200 * time.Millisecond
+		c.TenantLimits.MinBodyRate = 1 << 20
+	})
 	r.fleet.start("acme", echo)
 	w := r.dial(t)
 	w.send("POST /v1/responses HTTP/1.1\r\nHost: h\r\n" + auth + "Content-Length: 1000000\r\n\r\n")
@@ -222,7 +230,7 @@ func TestCrawlingBody(t *testing.T) {
 // waits for its answer, nor one with a pipelined head behind it.
 func TestIdleInFlight(t *testing.T) {
 	r := newRig(t, func(c *Config) {
-		c.Door.HeaderTimeout, c.Caps.BodyGrace = time.Second, time.Second
+		c.ListenerLimits.HeaderTimeout, c.TenantLimits.BodyGrace = time.Second, time.Second
 	})
 	r.fleet.start("acme", func(w http.ResponseWriter, q *http.Request) {
 		io.Copy(io.Discard, q.Body)
@@ -246,7 +254,7 @@ func TestIdleInFlight(t *testing.T) {
 
 // TestSlowReader: a client that does not read is cut, and its worker told so.
 func TestSlowReader(t *testing.T) {
-	r := newRig(t, func(c *Config) { c.Caps.WriteTimeout = 300 * time.Millisecond })
+	r := newRig(t, func(c *Config) { c.TenantLimits.WriteTimeout = 300 * time.Millisecond })
 	gone := make(chan error, 1)
 	r.fleet.start("acme", func(w http.ResponseWriter, q *http.Request) {
 		w.Header().Set("Content-Type", "text/event-stream")
@@ -277,8 +285,8 @@ func TestCapsWithoutAWorker(t *testing.T) {
 	waits, release := make(chan struct{}, 2*workerless), make(chan struct{})
 	gone := bulkhead.E(bulkhead.CodeTenantUnavailable, "Try again.")
 	r := newRig(t, func(c *Config) {
-		c.Caps.InFlight = workerless
-		c.Workers = workersFunc(func(Call) (Worker, error) {
+		c.TenantLimits.InFlight = workerless
+		c.Workers = workersFunc(func(AcquireRequest) (Worker, error) {
 			waits <- struct{}{}
 			<-release
 			return nil, gone

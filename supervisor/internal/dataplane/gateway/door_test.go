@@ -95,7 +95,7 @@ func (q *sample) over2(t *testing.T, r *rig, client *tls.Config) (status int, an
 // worker sees no difference.
 func TestBothVersions(t *testing.T) {
 	t.Parallel()
-	r, client := newTLSRig(t, func(c *Config) { c.Caps.MaxBody = 1000; c.Door.FailuresPerMin = 1 << 30 })
+	r, client := newTLSRig(t, func(c *Config) { c.TenantLimits.MaxBody = 1000; c.ListenerLimits.FailuresPerMin = 1 << 30 })
 	r.fleet.start("acme", echo)
 	r.fleet.start("globex", echo)
 	head := func(more ...string) []string { return append([]string{"host", "h", "x-api-key", acmeKey}, more...) }

@@ -25,11 +25,11 @@ import (
 // keyring is a table of keys by name.
 type keyring struct {
 	mu     sync.Mutex
-	grants map[hash]Grant
+	grants map[hash]Identity
 	down   atomic.Bool
 }
 
-func (k *keyring) Lookup(h *[32]byte) (Grant, bool) {
+func (k *keyring) Lookup(h *[32]byte) (Identity, bool) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	g, ok := k.grants[*h]
@@ -38,7 +38,7 @@ func (k *keyring) Lookup(h *[32]byte) (Grant, bool) {
 
 func (k *keyring) Ready() bool { return !k.down.Load() }
 
-func (k *keyring) add(key string, g Grant) {
+func (k *keyring) add(key string, g Identity) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	k.grants[sha256.Sum256([]byte(key))] = g
@@ -73,7 +73,7 @@ func (w *fakeWorker) Release() { w.fleet.released.Add(1) }
 
 var errNoWorker = errors.New("no such worker")
 
-func (f *fleet) Acquire(_ context.Context, call Call) (Worker, error) {
+func (f *fleet) Acquire(_ context.Context, call AcquireRequest) (Worker, error) {
 	t := call.Tenant
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -153,10 +153,10 @@ func newRig(tb testing.TB, change func(*Config)) *rig {
 		tb.Fatal(err)
 	}
 	r := &rig{tb: tb, addr: l.Addr().String(), registry: prometheus.NewRegistry(),
-		keys:  &keyring{grants: map[hash]Grant{}},
+		keys:  &keyring{grants: map[hash]Identity{}},
 		fleet: &fleet{tb: tb, workers: map[bulkhead.TenantID]*fakeWorker{}}}
-	r.keys.add(acmeKey, Grant{Tenant: "acme", Key: "k_acme", Rev: 7})
-	r.keys.add(globexKey, Grant{Tenant: "globex", Key: "k_globex", Rev: 7})
+	r.keys.add(acmeKey, Identity{Tenant: "acme", Key: "k_acme", Rev: 7})
+	r.keys.add(globexKey, Identity{Tenant: "globex", Key: "k_globex", Rev: 7})
 	cfg := Config{Listener: l, Keys: r.keys, Workers: r.fleet, Metrics: r.registry}
 	if change != nil {
 		change(&cfg)

@@ -32,7 +32,7 @@ type outgoing struct {
 // to the client.
 func (x *exchange) forward() {
 	x.g.contention.seen(x.tenant, time.Now())
-	entered, err := x.tenant.admission.enter(x.r.Context(), x.g.cfg.Caps.EnterTime)
+	entered, err := x.tenant.admission.enter(x.r.Context(), x.g.cfg.TenantLimits.AdmissionSlotTimeout)
 	if err != nil {
 		x.fail(errLeft)
 		return
@@ -74,7 +74,7 @@ func (x *exchange) try(out *outgoing, entered func()) error {
 	if err := x.sendRest(l, out); err != nil {
 		return err
 	}
-	if x.tenant.buffered.Load() > x.g.cfg.Caps.BufferedBytes/2 {
+	if x.tenant.buffered.Load() > x.g.cfg.TenantLimits.BufferedBytes/2 {
 		x.drop(out) // other requests need the memory
 	}
 	a.buf = x.g.buffers.get(smallBuffer)
@@ -155,7 +155,7 @@ const deathNotice = time.Second
 func (x *exchange) reach(out *outgoing) (worker Worker, l *link, stop func() bool, err error) {
 	for began := time.Now(); ; {
 		x.tenant.waiting.Add(1)
-		worker, err = x.g.cfg.Workers.Acquire(x.r.Context(), Call{
+		worker, err = x.g.cfg.Workers.Acquire(x.r.Context(), AcquireRequest{
 			Tenant: x.tenant.id, Request: x.id, Rev: x.grant.Rev, Bytes: int64(len(out.first) + len(out.later)),
 		})
 		x.tenant.waiting.Add(-1)
@@ -220,7 +220,7 @@ func (x *exchange) link(worker Worker) (*link, error) {
 		x.g.metrics.links.Add(1)
 		l = &link{Conn: conn, epoch: epoch, open: x.g.metrics.links}
 	}
-	l.SetDeadline(time.Now().Add(x.g.cfg.Caps.AnswerTimeout))
+	l.SetDeadline(time.Now().Add(x.g.cfg.TenantLimits.ResponseTimeout))
 	return l, nil
 }
 
@@ -256,7 +256,7 @@ func (x *exchange) sendRest(l *link, out *outgoing) error {
 			}
 			return nil
 		}
-		l.SetDeadline(time.Now().Add(x.g.cfg.Caps.AnswerTimeout))
+		l.SetDeadline(time.Now().Add(x.g.cfg.TenantLimits.ResponseTimeout))
 	}
 	return nil
 }
@@ -350,9 +350,9 @@ func (x *exchange) copyAnswer(a *answer) {
 			body.flush()
 			unflushed = false
 		}
-		if now := time.Now(); now.Sub(last) > x.g.cfg.Caps.AnswerTimeout/4 {
+		if now := time.Now(); now.Sub(last) > x.g.cfg.TenantLimits.ResponseTimeout/4 {
 			last = now
-			a.link.SetDeadline(now.Add(x.g.cfg.Caps.AnswerTimeout))
+			a.link.SetDeadline(now.Add(x.g.cfg.TenantLimits.ResponseTimeout))
 		}
 		if err := x.fillBody(a); err != nil {
 			x.broken(&body, err)
@@ -365,7 +365,7 @@ func (x *exchange) copyAnswer(a *answer) {
 // buffer replaces it as far as the tenant's Caps.BufferedBytes allows.
 func (x *exchange) fillBody(a *answer) error {
 	full := a.w == len(a.buf)
-	if full && len(a.buf) == smallBuffer && take(&x.tenant.buffered, copyBuffer, x.g.cfg.Caps.BufferedBytes) {
+	if full && len(a.buf) == smallBuffer && take(&x.tenant.buffered, copyBuffer, x.g.cfg.TenantLimits.BufferedBytes) {
 		x.charged += copyBuffer
 		a.grow()
 	}

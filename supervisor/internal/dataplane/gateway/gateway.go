@@ -18,17 +18,17 @@ import (
 	"github.com/bulkhead-ai/bulkhead/worker/control"
 )
 
-// Grant says to which tenant a credential belongs and how it may be used.
-type Grant struct {
-	Tenant    bulkhead.TenantID
-	Key       bulkhead.KeyID // id of the key, or of the person
-	Rev       uint64         // revision of the policy that the worker must have applied before it decides
-	ExpiresAt int64          // Unix milliseconds, 0 = never
-	Revoked   bool
-	Paused    bool            // the key itself is suspended
-	Suspended bool            // the tenant is suspended or being erased
-	Sources   []netip.Prefix  // client addresses that may use the credential; empty = all
-	Person    *control.Person // the person, if the credential is a token; nil = a key
+// Identity says to which tenant a credential belongs and how it may be used.
+type Identity struct {
+	Tenant          bulkhead.TenantID
+	Key             bulkhead.KeyID // id of the key, or of the person
+	Rev             uint64         // revision of the policy that the worker must have applied before it decides
+	ExpiresAt       int64          // Unix milliseconds, 0 = never
+	Revoked         bool
+	KeySuspended    bool            // the key itself is suspended
+	TenantSuspended bool            // the tenant is suspended or being erased
+	Sources         []netip.Prefix  // client addresses that may use the credential; empty = all
+	User            *control.Person // the person, if the credential is a token; nil = a key
 }
 
 // Keys looks up API keys.
@@ -36,7 +36,7 @@ type Keys interface {
 	// Lookup returns the grant of a key, or false if the key is unknown. hash is the
 	// SHA-256 of the whole key. Lookup must not block or allocate, and must be safe for
 	// concurrent use.
-	Lookup(hash *[32]byte) (Grant, bool)
+	Lookup(hash *[32]byte) (Identity, bool)
 	// Ready reports whether this node's table of keys is as new as the cluster's. While
 	// it is false, a key that Lookup does not find gets 503, and so does a suspended
 	// key or one of a suspended tenant. Other valid keys go on to the worker, which checks them again.
@@ -46,19 +46,19 @@ type Keys interface {
 
 // Tokens identifies persons by the tokens of an identity provider.
 type Tokens interface {
-	// Person returns the grant of the person whom token names. The gateway has only
+	// Authenticate returns the grant of the person whom token names. The gateway has only
 	// checked that token has three base64url parts and at most 24 KiB. Person must set
-	// Grant.Person. If this node does not know the tenant, Person returns a suspended
+	// Grant.User. If this node does not know the tenant, Person returns a suspended
 	// grant without Rev instead of an error.
 	//
 	// A *bulkhead.Error is sent to the client unchanged and must be of kind
 	// Unauthenticated, PermissionDenied or Unavailable; any other error becomes 503.
 	// Person may wait for the identity provider, and must be safe for concurrent use.
-	Person(ctx context.Context, token string) (Grant, error)
+	Authenticate(ctx context.Context, token string) (Identity, error)
 }
 
-// Call describes a request for which Workers.Acquire finds the worker.
-type Call struct {
+// AcquireRequest describes a request for which Workers.Acquire finds the worker.
+type AcquireRequest struct {
 	Tenant  bulkhead.TenantID
 	Request bulkhead.RequestID
 	Rev     uint64 // Grant.Rev: the node that runs the worker must have at least this revision
@@ -75,7 +75,7 @@ type Workers interface {
 	// Unavailable, PermissionDenied or, for a cap of the worker's node, RateLimited.
 	// Any other error becomes 503 worker_unavailable. After an error, nothing of the
 	// request was sent. Acquire must be safe for concurrent use.
-	Acquire(ctx context.Context, call Call) (Worker, error)
+	Acquire(ctx context.Context, call AcquireRequest) (Worker, error)
 }
 
 // Worker is an acquired worker process, which does not hibernate before Release.
@@ -94,25 +94,25 @@ type Worker interface {
 
 // Config holds the settings of a Gateway.
 type Config struct {
-	Listener   net.Listener          // required; the gateway closes it
-	TLS        *tls.Config           // certificates; nil = plain HTTP, on loopback only; New replaces NextProtos
-	AllowPlain bool                  // allow plain HTTP on other addresses too
-	Keys       Keys                  // required
-	Tokens     Tokens                // nil = persons cannot sign in; a token is treated as an unknown key
-	Workers    Workers               // required
-	Balancers  []netip.Prefix        // that may say who the client is; nil = none
-	Forwarded  bool                  // they say so in the header X-Forwarded-For of each request, else by the PROXY protocol
-	Available  func() bool           // whether balancers should send requests here; nil = Keys.Ready
-	Origins    []string              // of web pages that may call the API, as browsers send them: https://chat.example; nil = none
-	Caps       Caps                  // limits of each tenant
-	Door       Door                  // limits of clients before their tenant is known
-	Metrics    prometheus.Registerer // nil = none
-	Observer   Observer              // nil = none
-	Log        *zap.Logger           // nil = none; the log never holds a key, a body or a query
+	Listener        net.Listener          // required; the gateway closes it
+	TLS             *tls.Config           // certificates; nil = plain HTTP, on loopback only; New replaces NextProtos
+	AllowPlain      bool                  // allow plain HTTP on other addresses too
+	Keys            Keys                  // required
+	Tokens          Tokens                // nil = persons cannot sign in; a token is treated as an unknown key
+	Workers         Workers               // required
+	TrustedProxies  []netip.Prefix        // that may say who the client is; nil = none
+	UseForwardedFor bool                  // they say so in the header X-Forwarded-For of each request, else by the PROXY protocol
+	Available       func() bool           // whether balancers should send requests here; nil = Keys.Ready
+	Origins         []string              // of web pages that may call the API, as browsers send them: https://chat.example; nil = none
+	TenantLimits    TenantLimits          // limits of each tenant
+	ListenerLimits  ListenerLimits        // limits of clients before their tenant is known
+	Metrics         prometheus.Registerer // nil = none
+	Observer        Observer              // nil = none
+	Log             *zap.Logger           // nil = none; the log never holds a key, a body or a query
 
-	// Refused is called with the client's address for every refused credential. It must
+	// OnAuthFailure is called with the client's address for every refused credential. It must
 	// not block and must be safe for concurrent use. nil = not called.
-	Refused func(netip.Addr)
+	OnAuthFailure func(netip.Addr)
 }
 
 // Gateway serves the requests of clients. New makes a Gateway, Run serves, Shutdown
@@ -145,17 +145,17 @@ func New(cfg Config) (*Gateway, error) {
 	if err := checkPlain(&cfg); err != nil {
 		return nil, err
 	}
-	cfg.Caps, cfg.Door = cfg.Caps.withDefaults(), cfg.Door.withDefaults()
+	cfg.TenantLimits, cfg.ListenerLimits = cfg.TenantLimits.withDefaults(), cfg.ListenerLimits.withDefaults()
 	if cfg.Log == nil {
 		cfg.Log = zap.NewNop()
 	}
 	if cfg.Available == nil {
 		cfg.Available = cfg.Keys.Ready
 	}
-	if cfg.Refused == nil {
-		cfg.Refused = func(netip.Addr) {}
+	if cfg.OnAuthFailure == nil {
+		cfg.OnAuthFailure = func(netip.Addr) {}
 	}
-	g := &Gateway{cfg: cfg, guard: newGuard(cfg.Door), metrics: newMetrics(cfg.Metrics), closing: make(chan struct{})}
+	g := &Gateway{cfg: cfg, guard: newGuard(cfg.ListenerLimits), metrics: newMetrics(cfg.Metrics), closing: make(chan struct{})}
 	if cfg.TLS != nil {
 		g.tls = tlsConfig(cfg.TLS)
 	}
@@ -174,8 +174,8 @@ func New(cfg Config) (*Gateway, error) {
 func (g *Gateway) server(connContext func(context.Context, net.Conn) context.Context) *http.Server {
 	return &http.Server{
 		Handler:           g,
-		ReadHeaderTimeout: g.cfg.Door.HeaderTimeout,
-		IdleTimeout:       g.cfg.Door.IdleTimeout,
+		ReadHeaderTimeout: g.cfg.ListenerLimits.HeaderTimeout,
+		IdleTimeout:       g.cfg.ListenerLimits.IdleTimeout,
 		MaxHeaderBytes:    2 * maxHead, // the inspector refuses shorter heads already, with a JSON error
 		ErrorLog:          zap.NewStdLog(g.cfg.Log.Named("http")),
 		ConnContext:       connContext,
@@ -190,12 +190,12 @@ func (g *Gateway) configureHTTP2() {
 	g.server2.Protocols.SetHTTP2(true)
 	g.server2.MaxHeaderBytes = 4 * maxHead // scanRequest refuses shorter heads already, with a JSON error
 	g.server2.HTTP2 = &http.HTTP2Config{
-		MaxConcurrentStreams:          g.cfg.Door.Streams,
+		MaxConcurrentStreams:          g.cfg.ListenerLimits.Streams,
 		MaxReceiveBufferPerConnection: 1 << 20,
 		MaxReceiveBufferPerStream:     256 << 10,
 		SendPingTimeout:               30 * time.Second,
 		PingTimeout:                   15 * time.Second,
-		WriteByteTimeout:              g.cfg.Caps.WriteTimeout,
+		WriteByteTimeout:              g.cfg.TenantLimits.WriteTimeout,
 	}
 }
 

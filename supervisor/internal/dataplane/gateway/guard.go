@@ -13,7 +13,7 @@ const maxSources = 1 << 16
 // source address. Requests with a valid key are not counted. It is safe for concurrent
 // use.
 type guard struct {
-	door Door
+	door ListenerLimits
 
 	mu      sync.Mutex
 	sources map[netip.Addr]*source
@@ -28,7 +28,7 @@ type source struct {
 	since    time.Time // start of the minute that failures counts
 }
 
-func newGuard(d Door) *guard {
+func newGuard(d ListenerLimits) *guard {
 	return &guard{door: d, sources: map[netip.Addr]*source{}}
 }
 

@@ -27,7 +27,7 @@ type exchange struct {
 
 	// Set by admit.
 	tenant   *tenant // nil until authenticated
-	grant    Grant
+	grant    Identity
 	endpoint *bulkhead.EndpointSpec
 	path     string // path of the request to the worker
 	charged  int64  // bytes counted in tenant.buffered
@@ -99,7 +99,7 @@ func (x *exchange) done() {
 			zap.String("path", x.path), zap.Stringer("result", x.result), zap.Int64("in", x.in), zap.Int64("out", x.out),
 			zap.Duration("took", time.Since(x.started)))
 	}
-	if x.h2 != nil && x.result == cancelled && x.status == 0 && x.peer.reset(x.g.cfg.Door.Streams) {
+	if x.h2 != nil && x.result == cancelled && x.status == 0 && x.peer.reset(x.g.cfg.ListenerLimits.Streams) {
 		x.h2.Close()
 	}
 	counters := &x.g.metrics.unauthenticated
@@ -243,7 +243,7 @@ func (x *exchange) checkHead() *bulkhead.Error {
 		x.w.Header()["Accept-Encoding"] = []string{"gzip"}
 		return errEncoding
 	}
-	if x.r.ContentLength > x.g.cfg.Caps.MaxBody {
+	if x.r.ContentLength > x.g.cfg.TenantLimits.MaxBody {
 		return errTooLarge
 	}
 	return nil
@@ -280,7 +280,7 @@ func (x *exchange) leave() {
 // only after a quarter of that time, because a new timer for every chunk is expensive.
 func (x *exchange) armWrite() {
 	now := time.Now()
-	limit := x.g.cfg.Caps.WriteTimeout
+	limit := x.g.cfg.TenantLimits.WriteTimeout
 	if now.Sub(x.armed) < limit/4 {
 		return
 	}

@@ -11,7 +11,7 @@ import (
 // TestRefusalReachesABusyClient: a client that is still sending its body when it
 // is refused gets the refusal, though its connection ends with it.
 func TestRefusalReachesABusyClient(t *testing.T) {
-	r := newRig(t, func(c *Config) { c.Caps.MaxBody = 1 << 20 })
+	r := newRig(t, func(c *Config) { c.TenantLimits.MaxBody = 1 << 20 })
 	client := &http.Client{Transport: &http.Transport{DisableKeepAlives: true}}
 	body := bytes.Repeat([]byte("x"), 8<<20)
 	for i := range 20 {
@@ -35,7 +35,7 @@ func TestRefusalReachesABusyClient(t *testing.T) {
 // gets the refusal, too.
 func TestRefusalAfterTheBody(t *testing.T) {
 	t.Parallel()
-	r := newRig(t, func(c *Config) { c.Caps.MaxBody = 1 << 20 })
+	r := newRig(t, func(c *Config) { c.TenantLimits.MaxBody = 1 << 20 })
 	w := r.dial(t)
 	w.Conn.(*net.TCPConn).SetWriteBuffer(64 << 10)
 	w.send(post("/v1/responses", strings.Repeat("x", 32<<20)))

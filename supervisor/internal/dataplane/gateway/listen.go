@@ -83,16 +83,16 @@ func (g *Gateway) accept() error {
 // counted for the client that the balancer names.
 func (g *Gateway) admitConn(raw net.Conn) {
 	addr := addrOf(raw.RemoteAddr())
-	if !from(g.cfg.Balancers, addr) {
+	if !from(g.cfg.TrustedProxies, addr) {
 		g.count(raw, addr, false)
 		return
 	}
-	if g.cfg.Forwarded {
+	if g.cfg.UseForwardedFor {
 		g.count(raw, addr, true)
 		return
 	}
 	g.handshakes.Go(func() {
-		c := proxyproto.NewConn(raw, proxyproto.WithPolicy(proxyproto.REQUIRE), proxyproto.SetReadHeaderTimeout(g.cfg.Door.HeaderTimeout))
+		c := proxyproto.NewConn(raw, proxyproto.WithPolicy(proxyproto.REQUIRE), proxyproto.SetReadHeaderTimeout(g.cfg.ListenerLimits.HeaderTimeout))
 		h := c.ProxyHeader() // waits for it
 		if h == nil {
 			g.metrics.handshakesFailed.Inc()
@@ -134,7 +134,7 @@ func (g *Gateway) count(raw net.Conn, addr netip.Addr, shared bool) {
 }
 
 func (g *Gateway) inspect(c net.Conn, p *peer) *inspector {
-	return &inspector{Conn: c, peer: p, pool: &g.buffers, headerTimeout: g.cfg.Door.HeaderTimeout, closing: g.closing}
+	return &inspector{Conn: c, peer: p, pool: &g.buffers, headerTimeout: g.cfg.ListenerLimits.HeaderTimeout, closing: g.closing}
 }
 
 // handshake performs the TLS handshake and passes the connection to the HTTP server of
@@ -142,7 +142,7 @@ func (g *Gateway) inspect(c net.Conn, p *peer) *inspector {
 // connections need an inspector.
 func (g *Gateway) handshake(c *countedConn) {
 	conn := tls.Server(c, g.tls)
-	ctx, cancel := context.WithTimeout(context.Background(), g.cfg.Door.HeaderTimeout)
+	ctx, cancel := context.WithTimeout(context.Background(), g.cfg.ListenerLimits.HeaderTimeout)
 	defer cancel()
 	if err := conn.HandshakeContext(ctx); err != nil {
 		g.metrics.handshakesFailed.Inc()

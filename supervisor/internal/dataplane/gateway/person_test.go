@@ -18,18 +18,18 @@ import (
 // people knows tokens by their whole text.
 type people struct {
 	mu    sync.Mutex
-	known map[string]Grant
+	known map[string]Identity
 	asked []string
 	err   error // for what is unknown
 }
 
-func (p *people) Person(_ context.Context, token string) (Grant, error) {
+func (p *people) Authenticate(_ context.Context, token string) (Identity, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.asked = append(p.asked, token)
 	g, ok := p.known[token]
 	if !ok {
-		return Grant{}, p.err
+		return Identity{}, p.err
 	}
 	return g, nil
 }
@@ -67,13 +67,13 @@ func (r *refusals) take() []netip.Addr {
 
 func personRig(t *testing.T) (*rig, *people, *refusals) {
 	m := member()
-	p := &people{err: errBadToken, known: map[string]Grant{
-		token: {Tenant: "acme", Key: personKey, Rev: 9, Person: m, ExpiresAt: m.ExpiresAt},
+	p := &people{err: errBadToken, known: map[string]Identity{
+		token: {Tenant: "acme", Key: personKey, Rev: 9, User: m, ExpiresAt: m.ExpiresAt},
 	}}
 	refused := new(refusals)
 	r := newRig(t, func(c *Config) {
-		c.Tokens, c.Refused = p, refused.add
-		c.Door.FailuresPerMin = 1 << 30
+		c.Tokens, c.OnAuthFailure = p, refused.add
+		c.ListenerLimits.FailuresPerMin = 1 << 30
 	})
 	return r, p, refused
 }
@@ -106,8 +106,8 @@ func TestPerson(t *testing.T) {
 func TestBadPersons(t *testing.T) {
 	r, p, refused := personRig(t)
 	r.fleet.start("acme", echo)
-	r.keys.add("a.b.c", Grant{Tenant: "acme", Key: "k"}) // what looks like a token is never a key
-	add := func(name string, g Grant) string {
+	r.keys.add("a.b.c", Identity{Tenant: "acme", Key: "k"}) // what looks like a token is never a key
+	add := func(name string, g Identity) string {
 		p.mu.Lock()
 		defer p.mu.Unlock()
 		p.known["e30."+name+".c2ln"] = g
@@ -127,10 +127,10 @@ func TestBadPersons(t *testing.T) {
 		{"unknown", "e30.e30.c2ln", errBadToken, 401, "invalid_token", true, true},
 		{"unsigned", "e30.e30.", errBadToken, 401, "invalid_token", true, true},
 		{"looks like a token", "a.b.c", errBadToken, 401, "invalid_token", true, true},
-		{"expired since", add("late", Grant{Tenant: "acme", Key: personKey, Person: member(), ExpiresAt: past}), nil, 401, "invalid_token", true, true},
-		{"no tenant", add("none", Grant{Key: personKey, Person: member(), ExpiresAt: ends}), nil, 401, "invalid_token", true, true},
-		{"no member", add("key", Grant{Tenant: "acme", Key: personKey, ExpiresAt: ends}), nil, 401, "invalid_token", true, true},
-		{"suspended", add("off", Grant{Tenant: "acme", Key: personKey, Person: member(), ExpiresAt: ends, Suspended: true}), nil, 403, "tenant_suspended", true, false},
+		{"expired since", add("late", Identity{Tenant: "acme", Key: personKey, User: member(), ExpiresAt: past}), nil, 401, "invalid_token", true, true},
+		{"no tenant", add("none", Identity{Key: personKey, User: member(), ExpiresAt: ends}), nil, 401, "invalid_token", true, true},
+		{"no member", add("key", Identity{Tenant: "acme", Key: personKey, ExpiresAt: ends}), nil, 401, "invalid_token", true, true},
+		{"suspended", add("off", Identity{Tenant: "acme", Key: personKey, User: member(), ExpiresAt: ends, TenantSuspended: true}), nil, 403, "tenant_suspended", true, false},
 		{"no place", "e30.e30.c2ln", bulkhead.E(bulkhead.CodeMemberNotAllowed, "No."), 403, "member_not_allowed", true, true},
 		{"issuer down", "e30.e30.c2ln", &bulkhead.Error{Kind: bulkhead.Unavailable, Code: bulkhead.CodeIdentityProviderUnavailable, RetryAfter: time.Second}, 503, "identity_provider_unavailable", true, false},
 		{"bug", "e30.e30.c2ln", errors.New("dial tcp 10.0.0.7: no"), 503, "identity_provider_unavailable", true, false},
@@ -167,7 +167,7 @@ func TestBadPersons(t *testing.T) {
 			t.Errorf("%s: refused %v", row.name, got)
 		}
 	}
-	other := add("other", Grant{Tenant: "globex", Key: personKey, Person: member(), ExpiresAt: ends})
+	other := add("other", Identity{Tenant: "globex", Key: personKey, User: member(), ExpiresAt: ends})
 	for name, row := range map[string]struct {
 		bearer, key string
 		status      int
@@ -195,7 +195,7 @@ func TestPersonWhileTableIsDown(t *testing.T) {
 	if res, body := r.ask(t, get("/v1/models", "x-api-key: "+token)); res.StatusCode != 200 {
 		t.Errorf("known: %d %s", res.StatusCode, body)
 	}
-	p.known["e30.e30.c2ln"] = Grant{Tenant: "acme", Key: personKey, Person: member(), Suspended: true, ExpiresAt: member().ExpiresAt}
+	p.known["e30.e30.c2ln"] = Identity{Tenant: "acme", Key: personKey, User: member(), TenantSuspended: true, ExpiresAt: member().ExpiresAt}
 	if res, body := r.ask(t, get("/v1/models", "x-api-key: e30.e30.c2ln")); res.StatusCode != 503 || !strings.Contains(body, "cluster_unavailable") {
 		t.Errorf("suspended: %d %s", res.StatusCode, body)
 	}
@@ -205,8 +205,8 @@ func TestPersonWhileTableIsDown(t *testing.T) {
 // beyond the limit, good ones and keys of the same address are not disturbed.
 func TestTokensAreDamped(t *testing.T) {
 	m := member()
-	p := &people{err: errBadToken, known: map[string]Grant{token: {Tenant: "acme", Key: personKey, Person: m, ExpiresAt: m.ExpiresAt}}}
-	r := newRig(t, func(c *Config) { c.Tokens, c.Door.FailuresPerMin = p, 5 })
+	p := &people{err: errBadToken, known: map[string]Identity{token: {Tenant: "acme", Key: personKey, User: m, ExpiresAt: m.ExpiresAt}}}
+	r := newRig(t, func(c *Config) { c.Tokens, c.ListenerLimits.FailuresPerMin = p, 5 })
 	r.fleet.start("acme", echo)
 	w := r.dial(t)
 	for i := range 10 {
@@ -242,7 +242,7 @@ func TestNoTokens(t *testing.T) {
 // others, whatever headers say, and nothing of the request is handed on.
 func TestSources(t *testing.T) {
 	refused := new(refusals)
-	r := newRig(t, func(c *Config) { c.Refused = refused.add })
+	r := newRig(t, func(c *Config) { c.OnAuthFailure = refused.add })
 	r.fleet.start("acme", echo)
 	prefixes := func(s ...string) (out []netip.Prefix) {
 		for _, p := range s {
@@ -263,7 +263,7 @@ func TestSources(t *testing.T) {
 		"one that is broken": {[]netip.Prefix{{}}, false},
 	} {
 		key := "bh_" + strings.ReplaceAll(name, " ", "_")
-		r.keys.add(key, Grant{Tenant: "acme", Key: "k_src", Sources: row.sources})
+		r.keys.add(key, Identity{Tenant: "acme", Key: "k_src", Sources: row.sources})
 		before := r.fleet.acquired.Load()
 		res, body := r.ask(t, get("/v1/models", "x-api-key: "+key, "X-Forwarded-For: 10.0.0.1", "Forwarded: for=10.0.0.1", "X-Real-Ip: 10.0.0.1"))
 		switch {
@@ -281,7 +281,7 @@ func TestSources(t *testing.T) {
 // TestRefusedKeysAreTold: every refused credential, whatever it was answered.
 func TestRefusedKeysAreTold(t *testing.T) {
 	refused := new(refusals)
-	r := newRig(t, func(c *Config) { c.Refused, c.Door.FailuresPerMin = refused.add, 1 })
+	r := newRig(t, func(c *Config) { c.OnAuthFailure, c.ListenerLimits.FailuresPerMin = refused.add, 1 })
 	r.fleet.start("acme", echo)
 	for _, headers := range [][]string{{"x-api-key: wrong"}, {"x-api-key: wrong"}, {}} {
 		r.ask(t, get("/v1/models", headers...))

@@ -23,9 +23,9 @@ func (w *elsewhere) Epoch() bulkhead.Epoch                  { return 0 }
 func (w *elsewhere) Dial(context.Context) (net.Conn, error) { return w.dial() }
 func (w *elsewhere) Release()                               { w.fleet.released.Add(1) }
 
-type workersFunc func(Call) (Worker, error)
+type workersFunc func(AcquireRequest) (Worker, error)
 
-func (f workersFunc) Acquire(_ context.Context, c Call) (Worker, error) { return f(c) }
+func (f workersFunc) Acquire(_ context.Context, c AcquireRequest) (Worker, error) { return f(c) }
 
 // TestRemoteConnectionsAreNotReused: each request gets the connection that was
 // made for it, however clean the one before was.
@@ -33,7 +33,7 @@ func TestRemoteConnectionsAreNotReused(t *testing.T) {
 	var calls atomic.Int64
 	var r *rig
 	r = newRig(t, func(c *Config) {
-		c.Workers = workersFunc(func(call Call) (Worker, error) {
+		c.Workers = workersFunc(func(call AcquireRequest) (Worker, error) {
 			if call.Tenant != "acme" || call.Rev != 7 || call.Request == "" || call.Bytes < 100 || call.Bytes > 4<<10 {
 				t.Errorf("call %+v", call)
 			}
@@ -73,7 +73,7 @@ func TestRemoteWriteFails(t *testing.T) {
 	var calls atomic.Int64
 	var r *rig
 	r = newRig(t, func(c *Config) {
-		c.Workers = workersFunc(func(Call) (Worker, error) {
+		c.Workers = workersFunc(func(AcquireRequest) (Worker, error) {
 			calls.Add(1)
 			r.fleet.acquired.Add(1)
 			return &elsewhere{r.fleet, func() (net.Conn, error) {
@@ -91,24 +91,24 @@ func TestRemoteWriteFails(t *testing.T) {
 
 // TestVisits share the cap with the node's own requests, of the one tenant.
 func TestVisits(t *testing.T) {
-	r := newRig(t, func(c *Config) { c.Caps.InFlight = 2 })
+	r := newRig(t, func(c *Config) { c.TenantLimits.InFlight = 2 })
 	entered, release := make(chan struct{}, 1), make(chan struct{})
 	r.fleet.start("acme", hanging(entered, release))
 	r.fleet.start("globex", echo)
 	busy := r.dial(t)
 	busy.send(post("/v1/completions", "{}"))
 	<-entered
-	leave, err := r.g.Visit("acme")
+	leave, err := r.g.AdmitRemote("acme")
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, err := r.g.Visit("acme"); bulkhead.AsError(err).Kind != bulkhead.RateLimited {
+	if _, err := r.g.AdmitRemote("acme"); bulkhead.AsError(err).Kind != bulkhead.RateLimited {
 		t.Errorf("third of two: %v", err)
 	}
 	if res, body := r.ask(t, post("/v1/completions", "{}")); res.StatusCode != 429 {
 		t.Errorf("%d %s", res.StatusCode, body)
 	}
-	if other, err := r.g.Visit("globex"); err != nil {
+	if other, err := r.g.AdmitRemote("globex"); err != nil {
 		t.Error(err)
 	} else {
 		other()
@@ -126,7 +126,7 @@ func TestVisits(t *testing.T) {
 // TestCapOfTheOwner: another node's refusal for a cap is told as one, and counted.
 func TestCapOfTheOwner(t *testing.T) {
 	r := newRig(t, func(c *Config) {
-		c.Workers = workersFunc(func(Call) (Worker, error) { return nil, errInFlight })
+		c.Workers = workersFunc(func(AcquireRequest) (Worker, error) { return nil, errInFlight })
 	})
 	res, body := r.ask(t, post("/v1/completions", "{}"))
 	if res.StatusCode != http.StatusTooManyRequests || !strings.Contains(body, "too_many_requests_in_flight") || r.count("acme", refusedCap) != 1 {

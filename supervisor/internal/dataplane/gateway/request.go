@@ -92,7 +92,7 @@ func readTag(v string) (tag string, ok bool) {
 
 // head returns what the gateway knows of the sender, which the worker trusts.
 func (x *exchange) head() control.Head {
-	return control.Head{Request: x.id, Key: x.grant.Key, Rev: x.grant.Rev, Person: x.grant.Person, Client: x.client}
+	return control.Head{Request: x.id, Key: x.grant.Key, Rev: x.grant.Rev, Person: x.grant.User, Client: x.client}
 }
 
 func appendField(b []byte, name, value string) []byte {

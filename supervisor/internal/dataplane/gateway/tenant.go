@@ -12,7 +12,7 @@ import (
 // connections to its worker. Tenants share no counts and no connections.
 type tenant struct {
 	id   bulkhead.TenantID
-	caps *Caps
+	caps *TenantLimits
 	m    *tenantMetrics
 	pool linkPool
 
@@ -57,15 +57,15 @@ func take(count *atomic.Int64, n, limit int64) bool {
 	return true
 }
 
-// park delays a refusal by Caps.Park, to slow down clients that retry at once. If
-// Caps.ParkingLot refusals are delayed already, it returns false at once, and the
+// park delays a refusal by Caps.RejectionDelay, to slow down clients that retry at once. If
+// Caps.MaxDelayedRejections refusals are delayed already, it returns false at once, and the
 // caller must close the connection.
 func (t *tenant) park(ctx context.Context) bool {
-	if !take(&t.parked, 1, int64(t.caps.ParkingLot)) {
+	if !take(&t.parked, 1, int64(t.caps.MaxDelayedRejections)) {
 		return false
 	}
 	defer t.parked.Add(-1)
-	timer := time.NewTimer(t.caps.Park)
+	timer := time.NewTimer(t.caps.RejectionDelay)
 	defer timer.Stop()
 	select {
 	case <-timer.C:
@@ -74,12 +74,12 @@ func (t *tenant) park(ctx context.Context) bool {
 	return true
 }
 
-// Visit counts a request that a client sent to another node against this node's
+// AdmitRemote counts a request that a client sent to another node against this node's
 // Caps.InFlight. The caller must call leave once, when the request has ended. So the
 // tenant's worker has at most Caps.InFlight requests at a time, however many nodes the
 // clients use. The error is a *bulkhead.Error of kind RateLimited or Unavailable. Visit
 // is safe for concurrent use.
-func (g *Gateway) Visit(id bulkhead.TenantID) (leave func(), err error) {
+func (g *Gateway) AdmitRemote(id bulkhead.TenantID) (leave func(), err error) {
 	t := g.tenantOf(id)
 	if !take(&t.inFlight, 1, int64(t.caps.InFlight)) {
 		return nil, t.full(errInFlight, time.Now())
@@ -93,8 +93,8 @@ func (g *Gateway) tenantOf(id bulkhead.TenantID) *tenant {
 	if t, ok := g.tenants.Load(id); ok {
 		return t.(*tenant)
 	}
-	t := &tenant{id: id, caps: &g.cfg.Caps, m: g.metrics.of(id)}
-	t.admission.limit = func() int { return g.contention.limit(&g.cfg.Caps) }
+	t := &tenant{id: id, caps: &g.cfg.TenantLimits, m: g.metrics.of(id)}
+	t.admission.limit = func() int { return g.contention.limit(&g.cfg.TenantLimits) }
 	t.pool.links = g.metrics.links
 	got, loaded := g.tenants.LoadOrStore(id, t)
 	if !loaded {

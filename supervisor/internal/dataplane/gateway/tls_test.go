@@ -155,7 +155,7 @@ func TestHTTP2Heads(t *testing.T) {
 // TestRapidReset is V57: the connection of a client that resets its streams as
 // fast as it opens them is closed, and workers see no more than the bound.
 func TestRapidReset(t *testing.T) {
-	r, client := newTLSRig(t, func(c *Config) { c.Door.Streams = 8 })
+	r, client := newTLSRig(t, func(c *Config) { c.ListenerLimits.Streams = 8 })
 	r.fleet.start("acme", func(w http.ResponseWriter, q *http.Request) { <-q.Context().Done() })
 	c, fr := h2Conn(t, r, client)
 	go func() {

@@ -99,7 +99,7 @@ func TestAcquireErrors(t *testing.T) {
 
 type acquireFunc func() error
 
-func (f acquireFunc) Acquire(context.Context, Call) (Worker, error) { return nil, f() }
+func (f acquireFunc) Acquire(context.Context, AcquireRequest) (Worker, error) { return nil, f() }
 
 // TestClientLeaves: the worker's request context ends when the client does, in
 // every phase of the request.
@@ -140,7 +140,7 @@ func TestClientLeaves(t *testing.T) {
 
 // TestLargeBodies stream through a gateway that may hold far less than they are.
 func TestLargeBodies(t *testing.T) {
-	r := newRig(t, func(c *Config) { c.Caps.BufferedBytes = 256 << 10; c.Caps.MaxBody = 20 << 20 })
+	r := newRig(t, func(c *Config) { c.TenantLimits.BufferedBytes = 256 << 10; c.TenantLimits.MaxBody = 20 << 20 })
 	r.fleet.start("acme", func(w http.ResponseWriter, q *http.Request) {
 		body, err := io.ReadAll(q.Body)
 		if err != nil {

@@ -13,22 +13,22 @@ import (
 // key makes a new Entry. What belongs to the tenant is asked of its TenantRoute
 // and may change at any time.
 type Entry struct {
-	KeyID     bulkhead.KeyID
-	Tenant    bulkhead.TenantID
-	Project   string
-	Env       string
-	Account   string
-	ExpiresAt int64 // Unix milliseconds, 0 = never
-	Revoked   bool
-	Paused    bool           // the key itself is suspended, whatever its tenant is
-	Sources   []netip.Prefix // the only addresses that it may be used from; empty = all
-	Route     *TenantRoute   // never nil, the same for all keys of the tenant
+	KeyID        bulkhead.KeyID
+	Tenant       bulkhead.TenantID
+	Project      string
+	Env          string
+	Account      string
+	ExpiresAt    int64 // Unix milliseconds, 0 = never
+	Revoked      bool
+	KeySuspended bool           // the key itself is suspended, whatever its tenant is
+	Sources      []netip.Prefix // the only addresses that it may be used from; empty = all
+	Route        *TenantRoute   // never nil, the same for all keys of the tenant
 
 	hash [32]byte
 }
 
-// Suspended reports whether the tenant is suspended, being erased, or gone.
-func (e *Entry) Suspended() bool { return e.Route.Suspended() }
+// TenantSuspended reports whether the tenant is suspended, being erased, or gone.
+func (e *Entry) TenantSuspended() bool { return e.Route.Suspended() }
 
 // Rev is the policy that the tenant's worker must have applied before it
 // decides about a request of this key.
@@ -42,7 +42,7 @@ func (e *Entry) Expired(now time.Time) bool {
 func newEntry(k *command.Key, route *TenantRoute) *Entry {
 	return &Entry{
 		KeyID: k.ID, Tenant: k.Tenant, Project: k.Project, Env: k.Env, Account: k.Account,
-		ExpiresAt: k.ExpiresAt, Revoked: k.RevokedAt != 0, Paused: k.Suspended, Sources: prefixes(k.Sources), Route: route, hash: [32]byte(k.Hash),
+		ExpiresAt: k.ExpiresAt, Revoked: k.RevokedAt != 0, KeySuspended: k.Suspended, Sources: prefixes(k.Sources), Route: route, hash: [32]byte(k.Hash),
 	}
 }
 
@@ -75,11 +75,11 @@ type TenantRoute struct {
 type standing struct {
 	rev       uint64
 	suspended bool // for clients; a tenant that is being erased may still be queried
-	place     Place
+	place     Placement
 }
 
-// Place says where a tenant is served.
-type Place struct {
+// Placement says where a tenant is served.
+type Placement struct {
 	Suspended bool           // or gone: nowhere. Not while it is being erased: its export reads it
 	Assigned  string         // the node that may serve it; "" = none, or no cluster
 	Node      string         // the node where the present epoch began
@@ -89,7 +89,7 @@ type Place struct {
 	Changed <-chan struct{}
 }
 
-func (p *Place) same(o *Place) bool {
+func (p *Placement) same(o *Placement) bool {
 	return p.Suspended == o.Suspended && p.Assigned == o.Assigned && p.Node == o.Node && p.Epoch == o.Epoch
 }
 
@@ -100,8 +100,8 @@ func (r *TenantRoute) Suspended() bool { return r.standing.Load().suspended }
 // Rev is the index of the last change of the tenant's policy.
 func (r *TenantRoute) Rev() uint64 { return r.standing.Load().rev }
 
-// Place returns where the tenant is served, as of one moment.
-func (r *TenantRoute) Place() Place { return r.standing.Load().place }
+// Placement returns where the tenant is served, as of one moment.
+func (r *TenantRoute) Placement() Placement { return r.standing.Load().place }
 
 // set takes over a newer standing. Table.mu is held.
 func (r *TenantRoute) set(now *standing) {

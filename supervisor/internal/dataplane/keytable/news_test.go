@@ -29,27 +29,27 @@ func TestPlaceFollowsTheState(t *testing.T) {
 	if table.Clustered() {
 		t.Error("a node that is alone counts as a cluster")
 	}
-	if p := table.Tenant("acme").Place(); p.Assigned != "" || p.Epoch != 0 || p.Suspended {
+	if p := table.Tenant("acme").Placement(); p.Assigned != "" || p.Epoch != 0 || p.Suspended {
 		t.Errorf("place %+v", p)
 	}
 	steps := []struct {
 		name string
 		cmd  command.Command
-		want Place // but Changed
+		want Placement // but Changed
 	}{
 		{"cluster", &command.InitCluster{ID: "c1", CACert: []byte("c"), CAKey: []byte("k"),
-			Node: command.Node{ID: "n1", Addr: "h:1", Level: 1, Receiver: "d1"}}, Place{Assigned: "n1"}},
-		{"epoch", &command.BeginEpoch{Tenant: "acme", Node: "n1", PublicKey: make([]byte, 32)}, Place{Assigned: "n1", Node: "n1", Epoch: 1}},
-		{"taken away", &command.Assign{Moves: []command.Move{{Tenant: "acme", From: "n1"}}}, Place{Node: "n1", Epoch: 1}},
-		{"suspended", &command.SetSuspended{Tenant: "acme", Suspended: true}, Place{Node: "n1", Epoch: 1, Suspended: true}},
+			Node: command.Node{ID: "n1", Addr: "h:1", Level: 1, Receiver: "d1"}}, Placement{Assigned: "n1"}},
+		{"epoch", &command.BeginEpoch{Tenant: "acme", Node: "n1", PublicKey: make([]byte, 32)}, Placement{Assigned: "n1", Node: "n1", Epoch: 1}},
+		{"taken away", &command.Assign{Moves: []command.Move{{Tenant: "acme", From: "n1"}}}, Placement{Node: "n1", Epoch: 1}},
+		{"suspended", &command.SetSuspended{Tenant: "acme", Suspended: true}, Placement{Node: "n1", Epoch: 1, Suspended: true}},
 	}
 	other := table.Tenant("globex")
 	for _, s := range steps {
-		before := table.Tenant("acme").Place()
-		elsewhere := other.Place()
+		before := table.Tenant("acme").Placement()
+		elsewhere := other.Placement()
 		m.must(s.cmd)
 		table.Sync(m.st)
-		p := table.Tenant("acme").Place()
+		p := table.Tenant("acme").Placement()
 		if !isClosed(before.Changed) || isClosed(p.Changed) || !p.same(&s.want) {
 			t.Errorf("%s: %+v, was told %v", s.name, p, isClosed(before.Changed))
 		}
@@ -60,7 +60,7 @@ func TestPlaceFollowsTheState(t *testing.T) {
 	if !table.Clustered() {
 		t.Error("the cluster is not seen")
 	}
-	before, rev := table.Tenant("acme").Place(), table.Tenant("acme").Rev()
+	before, rev := table.Tenant("acme").Placement(), table.Tenant("acme").Rev()
 	m.must(key("acme", "k1"))
 	table.Sync(m.st)
 	if isClosed(before.Changed) || table.Tenant("acme").Rev() == rev {

@@ -20,8 +20,8 @@ func TestErasing(t *testing.T) {
 	for name, table := range map[string]*Table{"one that follows": table, "a new one": NewTable()} {
 		table.Sync(m.st)
 		r := table.Tenant("acme")
-		if !r.Suspended() || r.Place().Suspended || !table.find("k1").Suspended() || !table.find("k1").Revoked {
-			t.Errorf("%s: suspended for clients %v, for all %v", name, r.Suspended(), r.Place().Suspended)
+		if !r.Suspended() || r.Placement().Suspended || !table.find("k1").TenantSuspended() || !table.find("k1").Revoked {
+			t.Errorf("%s: suspended for clients %v, for all %v", name, r.Suspended(), r.Placement().Suspended)
 		}
 		if table.Tenant("globex").Suspended() {
 			t.Errorf("%s: another tenant is suspended", name)
@@ -34,7 +34,7 @@ func TestErasing(t *testing.T) {
 	}
 	m.must(&command.SetSuspended{Tenant: "acme", Suspended: true})
 	table.Sync(m.st)
-	if r := table.Tenant("acme"); !r.Suspended() || !r.Place().Suspended {
+	if r := table.Tenant("acme"); !r.Suspended() || !r.Placement().Suspended {
 		t.Error("suspended as before: it is not")
 	}
 }

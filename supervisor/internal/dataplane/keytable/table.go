@@ -191,9 +191,9 @@ func (t *Table) setTenants(v *state.View, ids []bulkhead.TenantID) {
 	present := *t.tenants.Load()
 	grown := present
 	for _, id := range ids {
-		now := &standing{suspended: true, place: Place{Suspended: true}}
+		now := &standing{suspended: true, place: Placement{Suspended: true}}
 		if tenant, ok := v.Tenant(id); ok {
-			now = &standing{rev: tenant.Rev, suspended: tenant.Suspended || tenant.Erasing, place: Place{
+			now = &standing{rev: tenant.Rev, suspended: tenant.Suspended || tenant.Erasing, place: Placement{
 				Suspended: tenant.Suspended && !tenant.Erasing, Assigned: tenant.Assigned, Node: tenant.Node, Epoch: tenant.Epoch,
 			}}
 		}

@@ -81,8 +81,8 @@ func TestSyncFollowsTheState(t *testing.T) {
 	if e == nil || e.KeyID != "k1" || e.Tenant != "acme" || e.Project != "chat" || e.Env != "prod" || e.Account != "bot" || e.Revoked {
 		t.Fatalf("entry %+v", e)
 	}
-	if tenant, _ := m.st.View().Tenant("acme"); e.Rev() != tenant.Rev || e.Suspended() {
-		t.Errorf("Rev %d, suspended %v; the state has %+v", e.Rev(), e.Suspended(), tenant)
+	if tenant, _ := m.st.View().Tenant("acme"); e.Rev() != tenant.Rev || e.TenantSuspended() {
+		t.Errorf("Rev %d, suspended %v; the state has %+v", e.Rev(), e.TenantSuspended(), tenant)
 	}
 	if e.Expired(time.UnixMilli(1_799_999_999_999)) || !e.Expired(time.UnixMilli(1_800_000_000_000)) {
 		t.Error("the key expires at another time than it says")
@@ -102,7 +102,7 @@ func TestSyncFollowsTheState(t *testing.T) {
 	}
 	m.must(&command.SetSuspended{Tenant: "acme", Suspended: true})
 	table.Sync(m.st)
-	if !table.find("k2").Suspended() {
+	if !table.find("k2").TenantSuspended() {
 		t.Error("the tenant is not suspended")
 	}
 	before := table.find("k2").Rev()
@@ -127,7 +127,7 @@ func TestDeletedTenantIsSuspended(t *testing.T) {
 	}
 	m.must(del)
 	table.Sync(m.st) // a first Sync that only ever sees the tombstone
-	if e := table.find("k1"); e == nil || !e.Revoked || !e.Suspended() {
+	if e := table.find("k1"); e == nil || !e.Revoked || !e.TenantSuspended() {
 		t.Errorf("key of a deleted tenant: %+v", e)
 	}
 }
@@ -168,7 +168,7 @@ func TestIncrementalEqualsRebuild(t *testing.T) {
 			if a == nil || b == nil {
 				t.Fatalf("key %d is missing", i+1)
 			}
-			if a.Revoked != b.Revoked || a.Tenant != b.Tenant || a.Suspended() != b.Suspended() || a.Rev() != b.Rev() {
+			if a.Revoked != b.Revoked || a.Tenant != b.Tenant || a.TenantSuspended() != b.TenantSuspended() || a.Rev() != b.Rev() {
 				t.Fatalf("key %d: followed %+v, rebuilt %+v", i+1, a, b)
 			}
 		}
@@ -241,7 +241,7 @@ func TestLookupBesideSync(t *testing.T) {
 					return
 				default:
 				}
-				if e := table.find("k0"); e == nil || e.Suspended() {
+				if e := table.find("k0"); e == nil || e.TenantSuspended() {
 					t.Error("a key vanished while the table grew")
 					return
 				}
@@ -282,7 +282,7 @@ func TestLookupDoesNotAllocate(t *testing.T) {
 	if n := testing.AllocsPerRun(10_000, func() {
 		i++
 		e := table.Lookup(&hashes[i%len(hashes)])
-		if e == nil || e.Suspended() || table.Lookup(&absent) != nil {
+		if e == nil || e.TenantSuspended() || table.Lookup(&absent) != nil {
 			t.Fatal("wrong entry")
 		}
 	}); n != 0 {
@@ -334,7 +334,7 @@ func BenchmarkLookup1M(b *testing.B) {
 	b.Run("table and tenant", func(b *testing.B) {
 		b.ReportAllocs()
 		for i := 0; b.Loop(); i++ {
-			if table.Lookup(&hashes[i%len(hashes)]).Suspended() {
+			if table.Lookup(&hashes[i%len(hashes)]).TenantSuspended() {
 				b.Fatal("suspended")
 			}
 		}

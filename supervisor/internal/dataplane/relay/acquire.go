@@ -32,13 +32,13 @@ func (m *moving) Unwrap() error { return m.cause }
 
 // found is an acquired worker: on this node (lease) or on another one (stream).
 type found struct {
-	lease  Lease
+	lease  WorkerHandle
 	stream *stream
 }
 
 // Acquire implements gateway.Workers. A worker on another node reports epoch 0 and can
 // be dialed once.
-func (r *Router) Acquire(ctx context.Context, call gateway.Call) (gateway.Worker, error) {
+func (r *Router) Acquire(ctx context.Context, call gateway.AcquireRequest) (gateway.Worker, error) {
 	f, err := r.find(ctx, call, false)
 	if err != nil {
 		return nil, err
@@ -50,8 +50,8 @@ func (r *Router) Acquire(ctx context.Context, call gateway.Call) (gateway.Worker
 }
 
 // find acquires the tenant's worker. It retries while the tenant moves, until the
-// worker is found, the request is refused or Config.Wait is over.
-func (r *Router) find(ctx context.Context, call gateway.Call, query bool) (found, error) {
+// worker is found, the request is refused or Config.MoveTimeout is over.
+func (r *Router) find(ctx context.Context, call gateway.AcquireRequest, query bool) (found, error) {
 	if !r.cfg.Table.Clustered() {
 		lease, err := r.cfg.Workers.Acquire(ctx, call.Tenant)
 		if err == nil {
@@ -64,10 +64,10 @@ func (r *Router) find(ctx context.Context, call gateway.Call, query bool) (found
 		return found{}, errGone
 	}
 	now := time.Now()
-	v := visit{router: r, call: call, query: query, route: route, until: now.Add(r.cfg.Wait), last: now.Add(r.cfg.WaitStart)}
+	v := visit{router: r, call: call, query: query, route: route, until: now.Add(r.cfg.MoveTimeout), last: now.Add(r.cfg.AcquireTimeout)}
 	defer v.leaveRoom()
 	for {
-		place := route.Place()
+		place := route.Placement()
 		f, err := v.try(ctx, &place)
 		if err == nil {
 			return f, nil
@@ -85,7 +85,7 @@ func (r *Router) find(ctx context.Context, call gateway.Call, query bool) (found
 // visit is the search for the worker of one request. Only one goroutine may use it.
 type visit struct {
 	router *Router
-	call   gateway.Call
+	call   gateway.AcquireRequest
 	query  bool
 	route  *keytable.TenantRoute
 
@@ -97,7 +97,7 @@ type visit struct {
 
 // try makes one attempt to acquire the worker, on the node to which the state assigns
 // the tenant.
-func (v *visit) try(ctx context.Context, place *keytable.Place) (found, error) {
+func (v *visit) try(ctx context.Context, place *keytable.Placement) (found, error) {
 	r := v.router
 	if place.Suspended || !v.query && v.route.Suspended() {
 		return found{}, errSuspended
@@ -126,7 +126,7 @@ func (v *visit) try(ctx context.Context, place *keytable.Place) (found, error) {
 	return found{stream: s}, err
 }
 
-// extend lets the request wait until t, but not longer than Config.WaitStart in all.
+// extend lets the request wait until t, but not longer than Config.AcquireTimeout in all.
 func (v *visit) extend(t time.Time) {
 	v.until = t
 	if t.After(v.last) {
@@ -136,15 +136,15 @@ func (v *visit) extend(t time.Time) {
 
 // acquireHere acquires the tenant's worker on this node. It gives up when the tenant is
 // assigned to another node.
-func (r *Router) acquireHere(ctx context.Context, route *keytable.TenantRoute) (Lease, error) {
-	if !r.cfg.Held() {
+func (r *Router) acquireHere(ctx context.Context, route *keytable.TenantRoute) (WorkerHandle, error) {
+	if !r.cfg.HoldsLease() {
 		return nil, &moving{cause: fmt.Errorf("node %s does not hold its lease", r.cfg.Node)}
 	}
 	here, cancel := whileAssigned(ctx, route, r.cfg.Node)
 	defer cancel()
 	lease, err := r.cfg.Workers.Acquire(here, route.ID)
 	switch {
-	case err == nil && (route.Place().Assigned != r.cfg.Node || !r.cfg.Held()):
+	case err == nil && (route.Placement().Assigned != r.cfg.Node || !r.cfg.HoldsLease()):
 		lease.Release()
 		return nil, &moving{cause: fmt.Errorf("tenant has left node %s", r.cfg.Node)}
 	case err == nil:
@@ -162,7 +162,7 @@ func (r *Router) acquireHere(ctx context.Context, route *keytable.TenantRoute) (
 func whileAssigned(ctx context.Context, route *keytable.TenantRoute, node string) (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithCancel(ctx)
 	go func() { // ends with ctx, which its owner cancels
-		for place := route.Place(); place.Assigned == node; place = route.Place() {
+		for place := route.Placement(); place.Assigned == node; place = route.Placement() {
 			select {
 			case <-place.Changed:
 			case <-ctx.Done():

@@ -20,21 +20,21 @@ func TestAlone(t *testing.T) {
 	n.table.Sync(c.st)
 	n.workers = &workers{node: n, serving: map[bulkhead.TenantID]*worker{}, handlers: map[bulkhead.TenantID]http.HandlerFunc{}}
 	t.Cleanup(n.workers.close)
-	r, err := New(Config{Node: "n1", Table: n.table, Workers: n.workers, Held: func() bool { return false }})
+	r, err := New(Config{Node: "n1", Table: n.table, Workers: n.workers, HoldsLease: func() bool { return false }})
 	if err != nil {
 		t.Fatal(err)
 	}
-	w, err := r.Acquire(t.Context(), gateway.Call{Tenant: "acme"})
+	w, err := r.Acquire(t.Context(), gateway.AcquireRequest{Tenant: "acme"})
 	if err != nil || w.Epoch() != 1 {
 		t.Fatal(w, err)
 	}
 	w.Release()
 	refusal := bulkhead.E(bulkhead.CodeShuttingDown, "m")
 	n.workers.refuse = refusal
-	if _, err := r.Acquire(t.Context(), gateway.Call{Tenant: "acme"}); !errors.Is(err, refusal) {
+	if _, err := r.Acquire(t.Context(), gateway.AcquireRequest{Tenant: "acme"}); !errors.Is(err, refusal) {
 		t.Errorf("%v", err)
 	}
-	if err := r.Everywhere(t.Context(), n.table.Index()); err != nil {
+	if err := r.WaitApplied(t.Context(), n.table.Index()); err != nil {
 		t.Error(err)
 	}
 }

@@ -31,23 +31,23 @@ const (
 	appliedPatience = time.Second // before its lease is asked after as well
 )
 
-// Everywhere returns nil once the change at index is in force on every node that may
+// WaitApplied returns nil once the change at index is in force on every node that may
 // still serve, in its look-up table and in its workers' policies. For a node that does
 // not answer, it waits until the node's lease has surely expired. Such a node must
 // catch up before it gets a new lease. If Everywhere fails, usually because ctx ended,
 // the change may be in force on some nodes only.
-func (r *Router) Everywhere(ctx context.Context, index uint64) error {
-	return r.EverywhereFor(ctx, index)
+func (r *Router) WaitApplied(ctx context.Context, index uint64) error {
+	return r.WaitAppliedFor(ctx, index)
 }
 
-// EverywhereFor is like Everywhere, but waits only for the workers of the given
+// WaitAppliedFor is like Everywhere, but waits only for the workers of the given
 // tenants. Without tenants it waits for all workers.
-func (r *Router) EverywhereFor(ctx context.Context, index uint64, tenants ...bulkhead.TenantID) error {
+func (r *Router) WaitAppliedFor(ctx context.Context, index uint64, tenants ...bulkhead.TenantID) error {
 	ask := appliedAsk{Index: index, Tenants: tenants}
 	if !r.cfg.Table.Clustered() {
 		return r.appliedHere(ctx, &ask)
 	}
-	if r.cfg.Caller == nil || r.cfg.Members == nil || r.cfg.LeaseOver == nil {
+	if r.cfg.Caller == nil || r.cfg.Members == nil || r.cfg.WaitLeaseExpired == nil {
 		return errors.New("edge: this node cannot ask the others")
 	}
 	members := r.cfg.Members()
@@ -132,7 +132,7 @@ func (r *Router) appliedThere(ctx context.Context, node string, a *appliedAsk) e
 	r.cfg.Log.Warn("a node does not confirm a change", zap.String("node", node), zap.Uint64("index", a.Index), zap.Error(err))
 	over := make(chan struct{})
 	running.Go(func() {
-		if r.cfg.LeaseOver(asking, node) == nil {
+		if r.cfg.WaitLeaseExpired(asking, node) == nil {
 			close(over)
 		}
 	})

@@ -18,7 +18,7 @@ import (
 func (c *cluster) everywhere(ctx context.Context) <-chan error {
 	done := make(chan error, 1)
 	index := c.nodes["n1"].table.Index()
-	go func() { done <- c.nodes["n1"].router.Everywhere(ctx, index) }()
+	go func() { done <- c.nodes["n1"].router.WaitApplied(ctx, index) }()
 	return done
 }
 
@@ -67,7 +67,7 @@ func TestPolicyEverywhere(t *testing.T) {
 		w.policy = map[bulkhead.TenantID]chan struct{}{"globex": applied}
 		w.mu.Unlock()
 		done := c.everywhere(t.Context())
-		if err := c.nodes["n1"].router.EverywhereFor(t.Context(), c.nodes["n1"].table.Index(), "acme"); err != nil {
+		if err := c.nodes["n1"].router.WaitAppliedFor(t.Context(), c.nodes["n1"].table.Index(), "acme"); err != nil {
 			t.Errorf("another tenant's policy: %v", err)
 		}
 		open(t, done)

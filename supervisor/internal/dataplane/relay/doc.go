@@ -14,7 +14,7 @@
 //     lease, and its state is at least as new as the edge's. So a new key works on
 //     all nodes at once.
 //   - While a tenant moves, its requests wait at the edge. Their number and bytes
-//     are limited per tenant. After Config.Wait without a sign of life of an owner
+//     are limited per tenant. After Config.MoveTimeout without a sign of life of an owner
 //     they fail with 503 tenant_unavailable.
 //   - At the owner, a stream holds at most two small buffers and the transport's
 //     window. A client that reads slowly delays only its own stream.

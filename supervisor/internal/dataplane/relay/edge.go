@@ -44,15 +44,15 @@ type Calls interface {
 	HandleCall(method string, handle func(ctx context.Context, peer string, in json.RawMessage) (any, error))
 }
 
-// Lease keeps a worker of this node running; see tenants.Lease.
-type Lease interface {
+// WorkerHandle keeps a worker of this node running; see tenants.Lease.
+type WorkerHandle interface {
 	gateway.Worker
 	DialQuery(ctx context.Context) (net.Conn, error)
 }
 
 // Workers starts and holds the workers of this node; Local implements it.
 type Workers interface {
-	Acquire(ctx context.Context, tenant bulkhead.TenantID) (Lease, error)
+	Acquire(ctx context.Context, tenant bulkhead.TenantID) (WorkerHandle, error)
 	// WaitPolicy returns once no worker of the tenant enforces a policy older than rev.
 	WaitPolicy(ctx context.Context, tenant bulkhead.TenantID, rev uint64) error
 }
@@ -65,23 +65,23 @@ type Config struct {
 
 	Dialer Dialer // required in a cluster
 	Caller Caller // required for Everywhere
-	// Held reports whether this node holds its lease. nil = always.
-	Held func() bool
-	// Enter counts a request from another node against the tenant's limit on this node,
+	// HoldsLease reports whether this node holds its lease. nil = always.
+	HoldsLease func() bool
+	// AdmitRemote counts a request from another node against the tenant's limit on this node,
 	// like gateway.Visit. nil = such requests are not limited.
-	Enter func(tenant bulkhead.TenantID) (leave func(), err error)
+	AdmitRemote func(tenant bulkhead.TenantID) (leave func(), err error)
 	// Members returns the ids of the cluster's nodes. Required for Everywhere.
 	Members func() []string
-	// LeaseOver returns nil once the node surely holds no lease. It waits as long as the
+	// WaitLeaseExpired returns nil once the node surely holds no lease. It waits as long as the
 	// node renews it, and returns an error when ctx ends. Required for Everywhere.
-	LeaseOver func(ctx context.Context, node string) error
+	WaitLeaseExpired func(ctx context.Context, node string) error
 
-	Wait         time.Duration // maximum time a request waits while its tenant moves; default 6 s
-	WaitStart    time.Duration // maximum time a request waits in all, also for workers that start; default 2 * Wait
-	Silence      time.Duration // maximum time without a message from an owner that starts a worker; default 3 s
-	FenceGrace   time.Duration // time for bytes in transit before a stream of an old epoch is closed; default 2 s
-	WaitingCalls int           // maximum number of waiting requests per tenant; default 256
-	WaitingBytes int64         // maximum size of waiting requests per tenant; default 8 MiB
+	MoveTimeout        time.Duration // maximum time a request waits while its tenant moves; default 6 s
+	AcquireTimeout     time.Duration // maximum time a request waits in all, also for workers that start; default 2 * Wait
+	KeepaliveTimeout   time.Duration // maximum time without a message from an owner that starts a worker; default 3 s
+	FenceGrace         time.Duration // time for bytes in transit before a stream of an old epoch is closed; default 2 s
+	MaxWaitingRequests int           // maximum number of waiting requests per tenant; default 256
+	MaxWaitingBytes    int64         // maximum size of waiting requests per tenant; default 8 MiB
 
 	Metrics prometheus.Registerer // nil = none
 	Log     *zap.Logger           // nil = none; never sees a key or a body
@@ -93,21 +93,21 @@ func (c Config) withDefaults() Config {
 			*v = d
 		}
 	}
-	orDuration(&c.Wait, 6*time.Second)
-	orDuration(&c.WaitStart, 2*c.Wait)
-	orDuration(&c.Silence, 3*time.Second)
+	orDuration(&c.MoveTimeout, 6*time.Second)
+	orDuration(&c.AcquireTimeout, 2*c.MoveTimeout)
+	orDuration(&c.KeepaliveTimeout, 3*time.Second)
 	orDuration(&c.FenceGrace, 2*time.Second)
-	if c.WaitingCalls <= 0 {
-		c.WaitingCalls = 256
+	if c.MaxWaitingRequests <= 0 {
+		c.MaxWaitingRequests = 256
 	}
-	if c.WaitingBytes <= 0 {
-		c.WaitingBytes = 8 << 20
+	if c.MaxWaitingBytes <= 0 {
+		c.MaxWaitingBytes = 8 << 20
 	}
-	if c.Held == nil {
-		c.Held = func() bool { return true }
+	if c.HoldsLease == nil {
+		c.HoldsLease = func() bool { return true }
 	}
-	if c.Enter == nil {
-		c.Enter = func(bulkhead.TenantID) (func(), error) { return func() {}, nil }
+	if c.AdmitRemote == nil {
+		c.AdmitRemote = func(bulkhead.TenantID) (func(), error) { return func() {}, nil }
 	}
 	if c.Log == nil {
 		c.Log = zap.NewNop()
@@ -137,7 +137,7 @@ func New(cfg Config) (*Router, error) {
 		return nil, errors.New("edge: table and workers are required")
 	}
 	r := &Router{cfg: cfg.withDefaults(), metrics: newMetrics(cfg.Metrics), streams: map[bulkhead.TenantID]map[*stream]struct{}{}}
-	r.waiting.calls, r.waiting.bytes = r.cfg.WaitingCalls, r.cfg.WaitingBytes
+	r.waiting.calls, r.waiting.bytes = r.cfg.MaxWaitingRequests, r.cfg.MaxWaitingBytes
 	return r, nil
 }
 

@@ -39,7 +39,7 @@ func (r *Router) sweep() {
 		if route == nil {
 			continue
 		}
-		epoch := route.Place().Epoch
+		epoch := route.Placement().Epoch
 		for s := range streams {
 			r.fenceLocked(s, epoch)
 		}

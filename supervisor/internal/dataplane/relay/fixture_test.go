@@ -185,10 +185,10 @@ func (c *cluster) start(id string, change func(*Config)) *node {
 	n.workers = &workers{node: n, serving: map[bulkhead.TenantID]*worker{}, handlers: map[bulkhead.TenantID]http.HandlerFunc{}}
 	place := c.wires.attach(id)
 	cfg := Config{
-		Node: id, Table: n.table, Workers: n.workers, Dialer: place, Caller: place, Held: n.held.Load, Metrics: n.reg,
-		Enter:   func(t bulkhead.TenantID) (func(), error) { return n.gateway.Visit(t) },
-		Members: func() []string { return []string{"n1", "n2", "n3"} },
-		LeaseOver: func(ctx context.Context, node string) error {
+		Node: id, Table: n.table, Workers: n.workers, Dialer: place, Caller: place, HoldsLease: n.held.Load, Metrics: n.reg,
+		AdmitRemote: func(t bulkhead.TenantID) (func(), error) { return n.gateway.AdmitRemote(t) },
+		Members:     func() []string { return []string{"n1", "n2", "n3"} },
+		WaitLeaseExpired: func(ctx context.Context, node string) error {
 			select {
 			case <-c.nodes[node].over:
 				return nil
@@ -196,7 +196,7 @@ func (c *cluster) start(id string, change func(*Config)) *node {
 				return ctx.Err()
 			}
 		},
-		Wait: 20 * time.Second, Silence: 20 * time.Second, FenceGrace: time.Millisecond,
+		MoveTimeout: 20 * time.Second, KeepaliveTimeout: 20 * time.Second, FenceGrace: time.Millisecond,
 	}
 	if change != nil {
 		change(&cfg)
@@ -205,7 +205,7 @@ func (c *cluster) start(id string, change func(*Config)) *node {
 		tb.Fatal(err)
 	}
 	n.gateway, err = gateway.New(gateway.Config{Listener: l, Keys: &keys{n.table, &n.held}, Tokens: persons{n}, Workers: n.router,
-		Caps: gateway.Caps{InFlight: 128, Park: time.Millisecond}})
+		TenantLimits: gateway.TenantLimits{InFlight: 128, RejectionDelay: time.Millisecond}})
 	if err != nil {
 		tb.Fatal(err)
 	}
@@ -241,12 +241,12 @@ type keys struct {
 	ready *atomic.Bool
 }
 
-func (k *keys) Lookup(hash *[32]byte) (gateway.Grant, bool) {
+func (k *keys) Lookup(hash *[32]byte) (gateway.Identity, bool) {
 	e := k.table.Lookup(hash)
 	if e == nil {
-		return gateway.Grant{}, false
+		return gateway.Identity{}, false
 	}
-	return gateway.Grant{Tenant: e.Tenant, Key: e.KeyID, Rev: e.Rev(), Revoked: e.Revoked, Suspended: e.Suspended()}, true
+	return gateway.Identity{Tenant: e.Tenant, Key: e.KeyID, Rev: e.Rev(), Revoked: e.Revoked, TenantSuspended: e.TenantSuspended()}, true
 }
 
 func (k *keys) Ready() bool { return k.ready.Load() }

@@ -13,7 +13,7 @@ type Local struct{ Manager *tenants.Manager }
 var _ Workers = Local{}
 
 // Acquire implements Workers.
-func (l Local) Acquire(ctx context.Context, tenant bulkhead.TenantID) (Lease, error) {
+func (l Local) Acquire(ctx context.Context, tenant bulkhead.TenantID) (WorkerHandle, error) {
 	lease, err := l.Manager.Acquire(ctx, tenant)
 	if err != nil {
 		return nil, err // not lease: a nil *tenants.Lease would be a Lease

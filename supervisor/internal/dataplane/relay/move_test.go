@@ -50,7 +50,7 @@ func requestsWaitWhileTheTenantMoves(t *testing.T, wires fabric) {
 // TestWaitIsBounded: in time, in number and in bytes.
 func TestWaitIsBounded(t *testing.T) {
 	t.Run("time", func(t *testing.T) {
-		c := newCluster(t, newPlainFabric(t), func(cfg *Config) { cfg.Wait = 50 * time.Millisecond })
+		c := newCluster(t, newPlainFabric(t), func(cfg *Config) { cfg.MoveTimeout = 50 * time.Millisecond })
 		c.assign("acme", "")
 		res := c.nodes["n1"].ask(t, post("acme", ""), 503, "tenant_unavailable")
 		if res.Header.Get("Retry-After") == "" {
@@ -61,7 +61,7 @@ func TestWaitIsBounded(t *testing.T) {
 		}
 	})
 	t.Run("number", func(t *testing.T) {
-		c := newCluster(t, newPlainFabric(t), func(cfg *Config) { cfg.WaitingCalls = 1 })
+		c := newCluster(t, newPlainFabric(t), func(cfg *Config) { cfg.MaxWaitingRequests = 1 })
 		c.assign("acme", "")
 		c.assign("globex", "")
 		first, other := c.nodes["n2"].dial(t), c.nodes["n2"].dial(t)
@@ -76,7 +76,7 @@ func TestWaitIsBounded(t *testing.T) {
 		other.expect(200, "n1 ")
 	})
 	t.Run("bytes", func(t *testing.T) {
-		c := newCluster(t, newPlainFabric(t), func(cfg *Config) { cfg.WaitingBytes = 10 << 10 })
+		c := newCluster(t, newPlainFabric(t), func(cfg *Config) { cfg.MaxWaitingBytes = 10 << 10 })
 		c.assign("acme", "")
 		c.nodes["n2"].ask(t, post("acme", strings.Repeat("x", 20<<10)), 503, "tenant_unavailable")
 		small := c.nodes["n2"].dial(t)
@@ -129,7 +129,7 @@ func TestSilentOwner(t *testing.T) {
 	client.expect(200, "n3 ")
 
 	impatient := newPlainFabric(t)
-	c = newCluster(t, impatient, func(cfg *Config) { cfg.Silence = 20 * time.Millisecond })
+	c = newCluster(t, impatient, func(cfg *Config) { cfg.KeepaliveTimeout = 20 * time.Millisecond })
 	var tries atomic.Int64
 	serve := c.nodes["n1"].router.ServeTenant
 	impatient.places["n1"].HandleStream(ServiceTenant, func(ctx context.Context, peer string, conn net.Conn) {
@@ -154,9 +154,9 @@ func slowStartIsWaitedFor(t *testing.T, wires fabric) {
 	t.Parallel() // it only waits
 	const silence = 3 * time.Second
 	c := newCluster(t, wires, func(cfg *Config) {
-		cfg.Wait, cfg.WaitStart, cfg.Silence = silence, time.Minute, silence
+		cfg.MoveTimeout, cfg.AcquireTimeout, cfg.KeepaliveTimeout = silence, time.Minute, silence
 		if cfg.Node == "n1" {
-			cfg.Silence = silence / 12 // 36 signs of life within the time that allows none to be missing
+			cfg.KeepaliveTimeout = silence / 12 // 36 signs of life within the time that allows none to be missing
 		}
 	})
 	open := c.nodes["n1"].workers.hold()
@@ -168,12 +168,12 @@ func slowStartIsWaitedFor(t *testing.T, wires fabric) {
 }
 
 // TestAStartIsNotWaitedForWithoutEnd: a worker that does not get ready, as one whose copies lack a
-// majority, costs a request WaitStart, on its node and on the others.
+// majority, costs a request AcquireTimeout, on its node and on the others.
 func TestAStartIsNotWaitedForWithoutEnd(t *testing.T) { onBoth(t, aStartIsNotWaitedForWithoutEnd) }
 
 func aStartIsNotWaitedForWithoutEnd(t *testing.T, wires fabric) {
 	c := newCluster(t, wires, func(cfg *Config) {
-		cfg.Wait, cfg.WaitStart, cfg.Silence = 200*time.Millisecond, 400*time.Millisecond, 300*time.Millisecond
+		cfg.MoveTimeout, cfg.AcquireTimeout, cfg.KeepaliveTimeout = 200*time.Millisecond, 400*time.Millisecond, 300*time.Millisecond
 	})
 	defer c.nodes["n1"].workers.hold()()
 	for _, id := range []string{"n1", "n2"} {
@@ -333,7 +333,7 @@ func TestKeyMadeAMomentAgo(t *testing.T) {
 // TestOwnerBehind: an owner that does not catch up refuses, and the edge goes on
 // trying within its time.
 func TestOwnerBehind(t *testing.T) {
-	c := newCluster(t, newPlainFabric(t), func(cfg *Config) { cfg.Wait = 60 * time.Millisecond })
+	c := newCluster(t, newPlainFabric(t), func(cfg *Config) { cfg.MoveTimeout = 60 * time.Millisecond })
 	c.nodes["n1"].lags.Store(true)
 	c.key("acme", "bh_fresh_0123456789abcdefghijklmnopqrstuvwx")
 	c.nodes["n2"].ask(t, postWith("bh_fresh_0123456789abcdefghijklmnopqrstuvwx", "x"), 503, "tenant_unavailable")

@@ -139,7 +139,7 @@ func (h *hosted) reach(ctx context.Context) (conn net.Conn, done func(), epoch b
 	}
 	leave := func() {}
 	if !h.ask.Query {
-		if leave, err = r.cfg.Enter(h.ask.Tenant); err != nil {
+		if leave, err = r.cfg.AdmitRemote(h.ask.Tenant); err != nil {
 			return nil, nil, 0, err
 		}
 	}
@@ -156,7 +156,7 @@ func (h *hosted) reach(ctx context.Context) (conn net.Conn, done func(), epoch b
 func (h *hosted) route(ctx context.Context) (*keytable.TenantRoute, error) {
 	r := h.router
 	if r.cfg.Table.Index() < h.ask.Rev {
-		wait, cancel := context.WithTimeout(ctx, r.cfg.Wait)
+		wait, cancel := context.WithTimeout(ctx, r.cfg.MoveTimeout)
 		defer cancel()
 		if err := r.cfg.Table.Wait(wait, h.ask.Rev); err != nil {
 			return nil, &moving{cause: err}
@@ -166,7 +166,7 @@ func (h *hosted) route(ctx context.Context) (*keytable.TenantRoute, error) {
 	if route == nil {
 		return nil, errGone
 	}
-	place := route.Place()
+	place := route.Placement()
 	if place.Suspended || !h.ask.Query && route.Suspended() {
 		return nil, errSuspended
 	}
@@ -178,7 +178,7 @@ func (h *hosted) route(ctx context.Context) (*keytable.TenantRoute, error) {
 
 // connect acquires the worker and connects to it. It retries for deathNotice, since a
 // worker that was just killed may still count as running.
-func (h *hosted) connect(ctx context.Context, route *keytable.TenantRoute) (Lease, net.Conn, error) {
+func (h *hosted) connect(ctx context.Context, route *keytable.TenantRoute) (WorkerHandle, net.Conn, error) {
 	for began := time.Now(); ; {
 		lease, err := h.router.acquireHere(ctx, route)
 		if err != nil {
@@ -226,7 +226,7 @@ func (h *hosted) startBeat() *time.Timer {
 	var t *time.Timer
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	every := h.router.cfg.Silence / 3
+	every := h.router.cfg.KeepaliveTimeout / 3
 	t = time.AfterFunc(every, func() {
 		if h.say(&answer{State: stateWorking}) == nil {
 			h.mu.Lock()

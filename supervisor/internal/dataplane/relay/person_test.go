@@ -19,10 +19,10 @@ type persons struct{ node *node }
 
 const personToken = "e30.e30.c2ln"
 
-func (p persons) Person(context.Context, string) (gateway.Grant, error) {
+func (p persons) Authenticate(context.Context, string) (gateway.Identity, error) {
 	m := &control.Person{Project: "chat", Env: "prod", Account: "bot", Owner: "ann@x.example", ExpiresAt: time.Now().Add(time.Hour).UnixMilli()}
 	route := p.node.table.Tenant("acme")
-	return gateway.Grant{Tenant: "acme", Key: "person_0123456789abcdef", Rev: route.Rev(), Suspended: route.Suspended(), ExpiresAt: m.ExpiresAt, Person: m}, nil
+	return gateway.Identity{Tenant: "acme", Key: "person_0123456789abcdef", Rev: route.Rev(), TenantSuspended: route.Suspended(), ExpiresAt: m.ExpiresAt, User: m}, nil
 }
 
 // TestPersonAnywhere: who a person is reaches the worker, on whatever node the

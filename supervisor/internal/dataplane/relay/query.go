@@ -15,7 +15,7 @@ import (
 // requests does not matter. Query starts the worker if needed, and waits while the
 // tenant moves.
 func (r *Router) Query(ctx context.Context, tenant bulkhead.TenantID) (*http.Client, func(), error) {
-	f, err := r.find(ctx, gateway.Call{Tenant: tenant}, true)
+	f, err := r.find(ctx, gateway.AcquireRequest{Tenant: tenant}, true)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -44,7 +44,7 @@ func (q *query) dial(ctx context.Context, _, _ string) (net.Conn, error) {
 	if s != nil {
 		return s, nil
 	}
-	f, err := q.router.find(ctx, gateway.Call{Tenant: q.tenant}, true)
+	f, err := q.router.find(ctx, gateway.AcquireRequest{Tenant: q.tenant}, true)
 	if err != nil {
 		return nil, err
 	}

@@ -14,7 +14,7 @@ import (
 // TestRefusals: what the owner refuses with reaches the client; what it must not
 // refuse with does not.
 func TestRefusals(t *testing.T) {
-	c := newCluster(t, newPlainFabric(t), func(cfg *Config) { cfg.Wait = time.Second })
+	c := newCluster(t, newPlainFabric(t), func(cfg *Config) { cfg.MoveTimeout = time.Second })
 	owner := c.nodes["n1"].workers
 	for _, row := range []struct {
 		err    error
@@ -65,7 +65,7 @@ func TestShareOfTheOwner(t *testing.T) {
 	left.Store(most)
 	full := &bulkhead.Error{Kind: bulkhead.RateLimited, Code: bulkhead.CodeTooManyRequestsInFlight, Message: "m", RetryAfter: time.Second}
 	c := newCluster(t, newPlainFabric(t), func(cfg *Config) {
-		cfg.Enter = func(bulkhead.TenantID) (func(), error) {
+		cfg.AdmitRemote = func(bulkhead.TenantID) (func(), error) {
 			if left.Add(-1) < 0 {
 				left.Add(1)
 				return nil, full
@@ -100,7 +100,7 @@ func TestVisitsCount(t *testing.T) {
 	c := newCluster(t, newPlainFabric(t), nil)
 	var leaves []func()
 	for {
-		leave, err := c.nodes["n1"].gateway.Visit("acme")
+		leave, err := c.nodes["n1"].gateway.AdmitRemote("acme")
 		if err != nil {
 			break
 		}

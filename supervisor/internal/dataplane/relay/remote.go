@@ -107,7 +107,7 @@ func (r *Router) open(ctx context.Context, v *visit, node string) (*stream, erro
 		s.Close()
 		return nil, v.notHanded(ctx, err)
 	}
-	r.remember(s, v.route.Place().Epoch)
+	r.remember(s, v.route.Placement().Epoch)
 	return s, nil
 }
 
@@ -133,7 +133,7 @@ func (r *refused) Error() string { return r.err.Error() }
 
 // converse sends the ask and reads answers until the final one.
 func (r *Router) converse(s *stream, v *visit, node string, patience *time.Timer) error {
-	s.SetDeadline(time.Now().Add(r.cfg.Silence))
+	s.SetDeadline(time.Now().Add(r.cfg.KeepaliveTimeout))
 	err := transport.WriteMessage(s, maxFrame, &ask{Tenant: v.call.Tenant, Request: v.call.Request, Rev: max(v.call.Rev, v.route.Rev()), Query: v.query})
 	for err == nil {
 		var a answer
@@ -142,9 +142,9 @@ func (r *Router) converse(s *stream, v *visit, node string, patience *time.Timer
 		}
 		switch a.State {
 		case stateWorking:
-			v.extend(time.Now().Add(r.cfg.Wait))
+			v.extend(time.Now().Add(r.cfg.MoveTimeout))
 			patience.Reset(time.Until(v.until))
-			s.SetDeadline(time.Now().Add(r.cfg.Silence))
+			s.SetDeadline(time.Now().Add(r.cfg.KeepaliveTimeout))
 			continue
 		case stateHanded:
 			s.SetDeadline(time.Time{})

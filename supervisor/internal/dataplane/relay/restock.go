@@ -43,7 +43,7 @@ func (s *Stock) Run(ctx context.Context, changed <-chan struct{}) {
 		if look = look && s.verifyOne(ctx, wanted); look {
 			continue
 		}
-		if retry == nil && s.cfg.Files != nil && len(s.Lacking()) > 0 {
+		if retry == nil && s.cfg.Transport != nil && len(s.Missing()) > 0 {
 			retry = time.After(refetchAfter)
 		}
 		select {
@@ -53,7 +53,7 @@ func (s *Stock) Run(ctx context.Context, changed <-chan struct{}) {
 		case <-retry:
 			look, retry = true, nil
 		case <-hourly.C: // not at the start, when the state may be an old one
-			look, all = true, s.cfg.Current()
+			look, all = true, s.cfg.IsCurrent()
 		case <-ctx.Done():
 		}
 	}
@@ -64,9 +64,9 @@ func (s *Stock) Run(ctx context.Context, changed <-chan struct{}) {
 func (s *Stock) drop(named map[string]Item, all bool) map[string]Item {
 	s.names.Lock()
 	defer s.names.Unlock()
-	wanted := s.cfg.Wanted()
+	wanted := s.cfg.Referenced()
 	var gone []string
-	if s.cfg.Linger == 0 {
+	if s.cfg.Retention == 0 {
 		gone = slices.Collect(maps.Keys(named))
 	}
 	if all {
@@ -74,7 +74,7 @@ func (s *Stock) drop(named map[string]Item, all bool) map[string]Item {
 			if err != nil || d.IsDir() || !transport.IsDigest(path.Base(p)) {
 				return nil
 			}
-			if info, err := d.Info(); err == nil && time.Since(info.ModTime()) > max(unnamedFor, s.cfg.Linger) {
+			if info, err := d.Info(); err == nil && time.Since(info.ModTime()) > max(unnamedFor, s.cfg.Retention) {
 				gone = append(gone, p)
 			}
 			return nil
@@ -99,16 +99,16 @@ func (s *Stock) fetchAll(ctx context.Context, wanted map[string]Item) {
 	s.lacking = lacking
 	s.mu.Unlock()
 	for _, p := range slices.Sorted(maps.Keys(lacking)) {
-		item, still := s.cfg.Wanted()[p] // the last one may have taken an hour
+		item, still := s.cfg.Referenced()[p] // the last one may have taken an hour
 		if ctx.Err() != nil {
 			return
 		}
 		if still {
 			if err := s.fetch(ctx, p, item.Size); err != nil {
-				s.cfg.Log.Warn("a file is missing", zap.String("of", item.Of), zap.Error(err))
+				s.cfg.Log.Warn("a file is missing", zap.String("of", item.Object), zap.Error(err))
 				continue
 			}
-			s.cfg.Log.Info("fetched a file", zap.String("of", item.Of), zap.String("path", p), zap.Int64("bytes", item.Size))
+			s.cfg.Log.Info("fetched a file", zap.String("of", item.Object), zap.String("path", p), zap.Int64("bytes", item.Size))
 		}
 		s.mu.Lock()
 		delete(lacking, p)
@@ -126,33 +126,33 @@ func (s *Stock) fetch(ctx context.Context, name string, size int64) error {
 	if len(nodes) == 0 {
 		return fmt.Errorf("file %s is not on this node, and there is no other", name)
 	}
-	if err := s.cfg.Room(size); err != nil {
+	if err := s.cfg.CheckSpace(size); err != nil {
 		return fmt.Errorf("fetch file %s: %w", name, err)
 	}
 	owner = path.Clean(owner)
 	for {
 		err := s.store(owner, func(f io.Writer) (string, error) {
-			return digest, s.cfg.Files.Fetch(ctx, path.Join(s.cfg.Class, owner), digest, size, f, nodes...)
+			return digest, s.cfg.Transport.Fetch(ctx, path.Join(s.cfg.Class, owner), digest, size, f, nodes...)
 		})
-		if !errors.Is(err, transport.ErrWrongSum) || len(nodes) == 1 {
+		if !errors.Is(err, transport.ErrChecksumMismatch) || len(nodes) == 1 {
 			return err
 		}
 		nodes = nodes[1:]
 	}
 }
 
-// Lacking returns what this node lacked files for at Run's last look, sorted, by the names that
+// Missing returns what this node lacked files for at Run's last look, sorted, by the names that
 // NodeStatus.Lacks uses. Before the first look it returns everything that the state names.
-func (s *Stock) Lacking() []string {
+func (s *Stock) Missing() []string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	lacking := s.lacking
 	if lacking == nil {
-		lacking = s.cfg.Wanted()
+		lacking = s.cfg.Referenced()
 	}
 	var names []string
 	for _, item := range lacking {
-		names = append(names, item.Of)
+		names = append(names, item.Object)
 	}
 	slices.Sort(names)
 	return slices.Compact(names)
@@ -164,7 +164,7 @@ func (s *Stock) verifyOne(ctx context.Context, wanted map[string]Item) bool {
 	for name, item := range wanted {
 		file := filepath.Join(s.cfg.Dir, name)
 		info, err := os.Stat(file)
-		if err != nil || time.Since(info.ModTime()) < s.cfg.Reread {
+		if err != nil || time.Since(info.ModTime()) < s.cfg.ScrubInterval {
 			continue
 		}
 		now := time.Now()
@@ -177,10 +177,10 @@ func (s *Stock) verifyOne(ctx context.Context, wanted map[string]Item) bool {
 		case ctx.Err() != nil:
 			_ = os.Chtimes(file, info.ModTime(), info.ModTime())
 		case err != nil: // it may be the last copy
-			s.cfg.Log.Error("a file cannot be read", zap.String("of", item.Of), zap.String("path", name), zap.Error(err))
+			s.cfg.Log.Error("a file cannot be read", zap.String("of", item.Object), zap.String("path", name), zap.Error(err))
 		case got != path.Base(name):
-			s.cfg.Log.Error("a file is damaged and fetched again", zap.String("of", item.Of), zap.String("path", name), zap.String("is", got))
-			s.Reject(name)
+			s.cfg.Log.Error("a file is damaged and fetched again", zap.String("of", item.Object), zap.String("path", name), zap.String("is", got))
+			s.MarkDamaged(name)
 		}
 		return true
 	}

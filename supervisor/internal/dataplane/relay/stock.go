@@ -18,34 +18,34 @@ import (
 	"go.uber.org/zap"
 )
 
-// Files copies files, which are named by their SHA-256, between nodes; see
+// Transport copies files, which are named by their SHA-256, between nodes; see
 // cluster/transport.
-type Files interface {
+type Transport interface {
 	HandleFiles(class, dir string)
 	Fetch(ctx context.Context, class, digest string, limit int64, w io.Writer, nodes ...string) error
 }
 
 // Item is a file that every node must have.
 type Item struct {
-	Size int64  // in bytes
-	Of   string // what needs it, by the name that NodeStatus.Lacks uses
+	Size   int64  // in bytes
+	Object string // what needs it, by the name that NodeStatus.Lacks uses
 }
 
 // StockConfig configures a Stock.
 type StockConfig struct {
-	Class   string                  // name under which nodes serve the files to each other
-	Node    string                  // this one
-	Dir     string                  // existing folder
-	Mode    fs.FileMode             // of the files
-	Reread  time.Duration           // a file is verified again so long after the last time
-	Linger  time.Duration           // how long a file stays that the state names no longer
-	Wanted  func() map[string]Item  // required: what the current state names, by path below Dir
-	Current func() bool             // required: whether this node follows its cluster, so that its state is not an old one
-	Owned   func(owner string) bool // whether an owner's files may be here; nil = there are no owners
-	Files   Files                   // required in a cluster
-	Members func() []string         // required: the nodes of the cluster, this one may be among them
-	Room    func(bytes int64) error // required: returns an error if the disk is too full for so many bytes more
-	Log     *zap.Logger             // nil = none
+	Class         string                  // name under which nodes serve the files to each other
+	Node          string                  // this one
+	Dir           string                  // existing folder
+	Mode          fs.FileMode             // of the files
+	ScrubInterval time.Duration           // a file is verified again so long after the last time
+	Retention     time.Duration           // how long a file stays that the state names no longer
+	Referenced    func() map[string]Item  // required: what the current state names, by path below Dir
+	IsCurrent     func() bool             // required: whether this node follows its cluster, so that its state is not an old one
+	OwnerAllowed  func(owner string) bool // whether an owner's files may be here; nil = there are no owners
+	Transport     Transport               // required in a cluster
+	Members       func() []string         // required: the nodes of the cluster, this one may be among them
+	CheckSpace    func(bytes int64) error // required: returns an error if the disk is too full for so many bytes more
+	Log           *zap.Logger             // nil = none
 
 	KeepDamaged bool // a damaged file stays, with the suffix .damaged, and is opened until there is a good one
 }
@@ -85,17 +85,17 @@ func OpenStock(cfg StockConfig) *Stock {
 }
 
 // Register makes this node's files available to others.
-func (s *Stock) Register() { s.cfg.Files.HandleFiles(s.cfg.Class, s.cfg.Dir) }
+func (s *Stock) Register() { s.cfg.Transport.HandleFiles(s.cfg.Class, s.cfg.Dir) }
 
-// ErrTooLong means that a body has more bytes than it may have.
-var ErrTooLong = errors.New("the file is longer than it may be")
+// ErrTooLarge means that a body has more bytes than it may have.
+var ErrTooLarge = errors.New("the file is longer than it may be")
 
 // Put stores the content of body, at most limit bytes, as a file of owner, which is empty where
 // there are no owners. The disk must have room for limit bytes. It returns the SHA-256 in hex and
 // the size, which is more than limit if body has more. A file that the state does not name within
 // a day is deleted.
 func (s *Stock) Put(owner string, limit int64, body io.Reader) (digest string, size int64, err error) {
-	if err := s.cfg.Room(limit); err != nil {
+	if err := s.cfg.CheckSpace(limit); err != nil {
 		return "", 0, fmt.Errorf("store file: %w", err)
 	}
 	err = s.store(owner, func(f io.Writer) (string, error) {
@@ -104,7 +104,7 @@ func (s *Stock) Put(owner string, limit int64, body io.Reader) (digest string, s
 			return "", err
 		}
 		if size > limit {
-			return "", ErrTooLong
+			return "", ErrTooLarge
 		}
 		digest = hex.EncodeToString(sum.Sum(nil))
 		return digest, nil
@@ -121,16 +121,16 @@ func (s *Stock) Open(path string) (*os.File, error) {
 	return f, err
 }
 
-// Keep calls f, and deletes no files until it returns. So what f finds is there when a command
+// Pin calls f, and deletes no files until it returns. So what f finds is there when a command
 // that f proposes names it.
-func (s *Stock) Keep(f func() error) error {
+func (s *Stock) Pin(f func() error) error {
 	s.names.RLock()
 	defer s.names.RUnlock()
 	return f()
 }
 
-// Forget deletes all files of an owner, durably. None comes back unless Owned allows it.
-func (s *Stock) Forget(owner string) error {
+// DeleteOwner deletes all files of an owner, durably. None comes back unless Owned allows it.
+func (s *Stock) DeleteOwner(owner string) error {
 	s.names.Lock()
 	defer s.names.Unlock()
 	if err := os.RemoveAll(filepath.Join(s.cfg.Dir, owner)); err != nil {
@@ -139,8 +139,8 @@ func (s *Stock) Forget(owner string) error {
 	return durable.SyncDir(s.cfg.Dir)
 }
 
-// Reject takes a damaged file out of use and has Run fetch it again.
-func (s *Stock) Reject(path string) {
+// MarkDamaged takes a damaged file out of use and has Run fetch it again.
+func (s *Stock) MarkDamaged(path string) {
 	s.names.Lock()
 	defer s.names.Unlock()
 	file := filepath.Join(s.cfg.Dir, path)
@@ -179,7 +179,7 @@ func (s *Stock) store(owner string, fill func(io.Writer) (string, error)) error 
 	}
 	s.names.Lock()
 	defer s.names.Unlock()
-	if s.cfg.Owned != nil && !s.cfg.Owned(owner) {
+	if s.cfg.OwnerAllowed != nil && !s.cfg.OwnerAllowed(owner) {
 		return fmt.Errorf("store file: %s may have none here", owner)
 	}
 	if err := f.CommitAs(filepath.Join(dir, name)); err != nil {

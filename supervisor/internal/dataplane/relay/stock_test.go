@@ -43,7 +43,7 @@ func (w *wants) set(paths ...string) {
 	defer w.mu.Unlock()
 	w.now = map[string]Item{}
 	for _, p := range paths {
-		w.now[p] = Item{Size: 4 << 20, Of: "of " + p}
+		w.now[p] = Item{Size: 4 << 20, Object: "of " + p}
 	}
 }
 
@@ -65,8 +65,8 @@ func newExchange(t *testing.T) *exchange {
 	for _, id := range members {
 		x.dirs[id] = t.TempDir()
 		x.of[id] = OpenStock(StockConfig{
-			Class: "plugins", Node: id, Dir: x.dirs[id], Mode: 0o500, Reread: time.Hour, Wanted: x.state.get, Owned: x.state.owned,
-			Files: x.wires.place(id).Transport, Members: func() []string { return members }, Room: func(int64) error { return x.full },
+			Class: "plugins", Node: id, Dir: x.dirs[id], Mode: 0o500, ScrubInterval: time.Hour, Referenced: x.state.get, OwnerAllowed: x.state.owned,
+			Transport: x.wires.place(id).Transport, Members: func() []string { return members }, CheckSpace: func(int64) error { return x.full },
 		})
 		x.of[id].Register()
 	}
@@ -202,11 +202,11 @@ func TestRunFollowsTheState(t *testing.T) {
 	}
 	x.of["n1"] = OpenStock(x.of["n1"].cfg)
 	x.state.set(one)
-	if got := x.of["n1"].Lacking(); !slices.Equal(got, []string{"of " + one}) {
+	if got := x.of["n1"].Missing(); !slices.Equal(got, []string{"of " + one}) {
 		t.Errorf("before the first look it lacks %q", got)
 	}
 	changed := x.run(t, "n1")
-	eventually(t, "the first file is there", func() bool { return x.has("n1", one) && len(x.of["n1"].Lacking()) == 0 })
+	eventually(t, "the first file is there", func() bool { return x.has("n1", one) && len(x.of["n1"].Missing()) == 0 })
 	x.holds(t, "n1", map[string][]byte{one: first})
 	x.state.set(two)
 	changed()
@@ -241,8 +241,8 @@ func TestRunDeletesTheForgotten(t *testing.T) {
 		dir := t.TempDir()
 		var current atomic.Bool
 		s := OpenStock(StockConfig{
-			Dir: dir, Mode: 0o400, Reread: time.Hour, Wanted: func() map[string]Item { return nil },
-			Current: current.Load, Room: func(int64) error { return nil },
+			Dir: dir, Mode: 0o400, ScrubInterval: time.Hour, Referenced: func() map[string]Item { return nil },
+			IsCurrent: current.Load, CheckSpace: func(int64) error { return nil },
 		})
 		ctx, cancel := context.WithCancel(t.Context())
 		defer cancel()
@@ -282,12 +282,12 @@ func TestOwners(t *testing.T) {
 	x.state.set("acme/"+digest, "bank/"+digest)
 	changed := x.run(t, "n1")
 	eventually(t, "the file is there", func() bool { return x.has("n1", "acme/"+digest) })
-	eventually(t, "the other owner's is missed", func() bool { return slices.Equal(x.of["n1"].Lacking(), []string{"of bank/" + digest}) })
+	eventually(t, "the other owner's is missed", func() bool { return slices.Equal(x.of["n1"].Missing(), []string{"of bank/" + digest}) })
 	x.state.mu.Lock()
 	x.state.gone = "acme"
 	x.state.mu.Unlock()
 	for range 2 {
-		if err := x.of["n1"].Forget("acme"); err != nil {
+		if err := x.of["n1"].DeleteOwner("acme"); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -307,7 +307,7 @@ func TestPutFails(t *testing.T) {
 	if _, _, err := x.of["n1"].Put("", 100, cut); !errors.Is(err, io.ErrUnexpectedEOF) {
 		t.Errorf("cut off: %v", err)
 	}
-	if _, _, err := x.of["n1"].Put("", 3, strings.NewReader("long")); !errors.Is(err, ErrTooLong) {
+	if _, _, err := x.of["n1"].Put("", 3, strings.NewReader("long")); !errors.Is(err, ErrTooLarge) {
 		t.Errorf("too long: %v", err)
 	}
 	x.holds(t, "n1", nil)

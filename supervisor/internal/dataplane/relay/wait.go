@@ -20,7 +20,7 @@ const (
 // wait returns nil when another attempt makes sense: the tenant's assignment has
 // changed or a pause is over. It returns an error if the time is up, ctx has ended or
 // too many requests of the tenant wait already.
-func (v *visit) wait(ctx context.Context, place *keytable.Place, m *moving) error {
+func (v *visit) wait(ctx context.Context, place *keytable.Placement, m *moving) error {
 	r := v.router
 	if v.room == nil {
 		room, ok := r.waiting.enter(v.call.Tenant, v.call.Bytes)

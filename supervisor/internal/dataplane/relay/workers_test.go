@@ -53,7 +53,7 @@ func (l *lease) Release() {
 	l.once.Do(func() { l.of.holds.Add(-1) })
 }
 
-func (w *workers) Acquire(ctx context.Context, id bulkhead.TenantID) (Lease, error) {
+func (w *workers) Acquire(ctx context.Context, id bulkhead.TenantID) (WorkerHandle, error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if w.refuse != nil {

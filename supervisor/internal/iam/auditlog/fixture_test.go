@@ -135,14 +135,14 @@ func (p *place) beside(t testing.TB) *place {
 
 func (p *place) HandleFiles(string, string) {}
 
-// Fetch implements relay.Files.
+// Fetch implements relay.Transport.
 func (p *place) Fetch(_ context.Context, _, digest string, _ int64, w io.Writer, _ ...string) error {
 	raw, err := os.ReadFile(filepath.Join(p.peer.dir, digest))
 	if err != nil {
 		return err
 	}
 	if sum := sha256.Sum256(raw); hex.EncodeToString(sum[:]) != digest {
-		return transport.ErrWrongSum
+		return transport.ErrChecksumMismatch
 	}
 	_, err = w.Write(raw)
 	return err
@@ -153,18 +153,18 @@ func (p *place) open(t testing.TB) *Store {
 	var s *Store
 	yes := func() bool { return true }
 	cfg := relay.StockConfig{
-		Dir: p.dir, Mode: 0o400, Reread: time.Hour, KeepDamaged: true, Current: yes, Room: func(int64) error { return nil },
+		Dir: p.dir, Mode: 0o400, ScrubInterval: time.Hour, KeepDamaged: true, IsCurrent: yes, CheckSpace: func(int64) error { return nil },
 		Members: func() []string { return []string{"n2"} },
-		Wanted: func() map[string]relay.Item {
+		Referenced: func() map[string]relay.Item {
 			out := map[string]relay.Item{}
 			for _, f := range s.Closed() {
-				out[f.SHA256] = relay.Item{Size: f.Size, Of: f.SHA256}
+				out[f.SHA256] = relay.Item{Size: f.Size, Object: f.SHA256}
 			}
 			return out
 		},
 	}
 	if p.peer != nil {
-		cfg.Files = p
+		cfg.Transport = p
 	}
 	p.stock = relay.OpenStock(cfg)
 	s, err := OpenStore(StoreConfig{

@@ -26,8 +26,8 @@ import (
 type Files interface {
 	Put(owner string, limit int64, body io.Reader) (digest string, size int64, err error)
 	Open(path string) (*os.File, error)
-	Reject(path string) // of a damaged file
-	Lacking() []string
+	MarkDamaged(path string) // of a damaged file
+	Missing() []string
 }
 
 // StoreConfig configures a Store. All fields but Log are required.
@@ -163,7 +163,7 @@ func (s *Store) read(name string) ([][]byte, error) {
 		return nil, fmt.Errorf("read file of the audit trail: %w", err)
 	}
 	if sum := sha256.Sum256(raw); hex.EncodeToString(sum[:]) != name {
-		s.cfg.Files.Reject(name)
+		s.cfg.Files.MarkDamaged(name)
 	}
 	return bytes.Split(bytes.TrimSuffix(raw, []byte("\n")), []byte("\n")), nil
 }

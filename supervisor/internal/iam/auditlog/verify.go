@@ -177,7 +177,7 @@ func (s *Store) Run(ctx context.Context, t Teller) {
 func (s *Store) settled(ctx context.Context) {
 	missing := func() bool {
 		_, clustered := s.cfg.View().Cluster()
-		return clustered && len(s.cfg.Files.Lacking()) > 0
+		return clustered && len(s.cfg.Files.Missing()) > 0
 	}
 	for begun := time.Now(); !s.cfg.Current() || s.Ready() != nil || missing() && time.Since(begun) < fetchWithin; {
 		select {

@@ -28,49 +28,49 @@ type JoinAnswer struct {
 // join handler and works on every node. The command that adds the node also uses up the
 // token, so a token admits one node. If the connection breaks after that, the machine
 // needs a new token.
-func (s *Steward) Admit(ctx context.Context, req transport.JoinRequest) (transport.JoinAnswer, error) {
+func (s *Steward) Admit(ctx context.Context, req transport.JoinRequest) (transport.JoinResponse, error) {
 	ctx, cancel := context.WithTimeout(ctx, 2*proposeFor)
 	defer cancel()
 	if err := s.verifyToken(ctx, req); err != nil {
-		return transport.JoinAnswer{}, err
+		return transport.JoinResponse{}, err
 	}
 	var node command.Node
 	if err := json.Unmarshal(req.Payload, &node); err != nil || node.ID != req.Node {
 		e := bulkhead.E(bulkhead.CodeInvalidJoin, "The request does not describe the node.")
-		return transport.JoinAnswer{}, e.With(err)
+		return transport.JoinResponse{}, e.With(err)
 	}
 	c, ok := s.raft.State().View().Cluster()
 	if !ok {
-		return transport.JoinAnswer{}, bulkhead.E(bulkhead.CodeNoCluster, "This node is not in a cluster.")
+		return transport.JoinResponse{}, bulkhead.E(bulkhead.CodeNoCluster, "This node is not in a cluster.")
 	}
 	// Steps that may fail come first, so that a failure does not use up the token.
 	key, err := s.cfg.ClusterKey()
 	if err != nil {
-		return transport.JoinAnswer{}, fmt.Errorf("cluster key: %w", err)
+		return transport.JoinResponse{}, fmt.Errorf("cluster key: %w", err)
 	}
 	token, err := s.cfg.AdminToken()
 	if err != nil {
-		return transport.JoinAnswer{}, fmt.Errorf("admin token: %w", err)
+		return transport.JoinResponse{}, fmt.Errorf("admin token: %w", err)
 	}
 	chain, err := s.signing.sign(c, req.CSR, req.Node)
 	if err != nil {
-		return transport.JoinAnswer{}, err
+		return transport.JoinResponse{}, err
 	}
-	return s.takeIn(ctx, req.Token, node, JoinAnswer{ClusterKey: key, AdminToken: token}, transport.JoinAnswer{Chain: chain, Roots: c.CACert})
+	return s.takeIn(ctx, req.Token, node, JoinAnswer{ClusterKey: key, AdminToken: token}, transport.JoinResponse{Chain: chain, Roots: c.CACert})
 }
 
-func (s *Steward) takeIn(ctx context.Context, token string, n command.Node, a JoinAnswer, t transport.JoinAnswer) (transport.JoinAnswer, error) {
+func (s *Steward) takeIn(ctx context.Context, token string, n command.Node, a JoinAnswer, t transport.JoinResponse) (transport.JoinResponse, error) {
 	result, err := s.raft.Propose(ctx, &command.JoinNode{Token: token, Node: n})
 	if err != nil {
-		return transport.JoinAnswer{}, err
+		return transport.JoinResponse{}, err
 	}
 	var ok bool
 	if a.Node, ok = result.(command.Node); !ok {
-		return transport.JoinAnswer{}, fmt.Errorf("join of %s: result of type %T", n.ID, result)
+		return transport.JoinResponse{}, fmt.Errorf("join of %s: result of type %T", n.ID, result)
 	}
 	a.Peers = s.raft.State().View().Nodes()
 	if t.Payload, err = json.Marshal(a); err != nil {
-		return transport.JoinAnswer{}, fmt.Errorf("join of %s: encode the answer: %w", n.ID, err)
+		return transport.JoinResponse{}, fmt.Errorf("join of %s: encode the answer: %w", n.ID, err)
 	}
 	s.cfg.Log.Info("node joined the cluster", zap.String("node", n.ID), zap.String("addr", n.Addr))
 	return t, nil

@@ -101,7 +101,7 @@ func TestTokenLetsOneNodeIn(t *testing.T) {
 	})
 }
 
-func checkChain(t *testing.T, a transport.JoinAnswer, node string) {
+func checkChain(t *testing.T, a transport.JoinResponse, node string) {
 	t.Helper()
 	pool, err := ca.Roots(a.Roots)
 	if err != nil {

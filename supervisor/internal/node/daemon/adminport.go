@@ -41,7 +41,7 @@ func (n *Node) newAdmin() (*http.Server, error) {
 		Fleet: n.fleet(), Everywhere: n.everywhere(), Snapshots: &backups{n}, Rekey: n.rekey, Log: n.log.Named("admin"),
 		People: n.adminPeople(), SignIn: signIn(n.cfg.Access), TokenReadsContent: n.cfg.Access.TokenReadsContent(),
 		Trail: n.trail.recorder, Audit: n.trail.store, Refused: n.refused("admin"), Metrics: n.metrics,
-		Erasures: n.ending.exporter, Shares: n.shares.ring, Resting: n.resting, Failing: n.failing, Models: hosting{n}, TryPlugin: n.spawner.TryPlugin,
+		Erasures: n.ending.exporter, Shares: n.shares.ring, Resting: n.resting, Failing: n.failing, Models: hosting{n}, TryPlugin: n.spawner.CheckPlugin,
 		Worker: n.workerOf, ConsoleLink: n.sessions.Link,
 	})
 	if err != nil {

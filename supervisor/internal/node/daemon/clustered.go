@@ -38,7 +38,7 @@ type membership struct {
 	identity  *member.Identity
 	transport *transport.Transport // calls
 	streams   *streams.Mux         // tenants' requests and the copies of their journals
-	keeper    *replica.Keeper
+	keeper    *replica.Store
 	page      *lease.Page
 	steward   *controller.Steward
 	agent     *controller.Agent
@@ -121,7 +121,7 @@ func (m *membership) openKeeper(n *Node) error {
 		return m.streams.Open(ctx, node, serviceReplica)
 	}
 	cfg.Fence = n.fence
-	keeper, err := replica.OpenKeeper(cfg)
+	keeper, err := replica.OpenStore(cfg)
 	if err != nil {
 		return err
 	}
@@ -229,7 +229,7 @@ func (n *Node) openSteward() error {
 	m.agent, err = m.steward.Agent(controller.AgentConfig{
 		Start: command.StartNode{
 			ID: n.cfg.NodeID, Addr: n.cfg.Cluster.Advertise, Version: n.version, Level: state.Level(),
-			Receiver: m.keeper.Receiver(), Boot: boot, RaftIndex: n.cluster.OpenedAt(),
+			Receiver: m.keeper.DiskID(), Boot: boot, RaftIndex: n.cluster.OpenedAt(),
 			Capacity: member.Capacity(n.cfg), Labels: n.cfg.Node.Labels,
 		},
 		Earlier: earlier,
@@ -247,7 +247,7 @@ func (n *Node) openSteward() error {
 // on, which nobody can reach then.
 func (n *Node) lost() {
 	n.member.serves.Store(false)
-	n.slices.Serve(false)
+	n.slices.SetServing(false)
 	n.manager.KillAll()
 }
 
@@ -258,7 +258,7 @@ func (n *Node) gained() {
 		return
 	}
 	n.member.serves.Store(true)
-	n.slices.Serve(true)
+	n.slices.SetServing(true)
 	if err := n.manager.Resume(); err != nil {
 		n.log.Warn("look for unbooked receipts", zap.Error(err))
 	}
@@ -341,10 +341,10 @@ func (n *Node) reports() (tenants []controller.TenantReport, lacks []string) {
 			of(s.Tenant).Failing = why
 		}
 	}
-	for _, c := range n.member.keeper.Copies() {
+	for _, c := range n.member.keeper.LocalStatuses() {
 		if c.Incomplete {
 			of(c.Tenant).Mending = true
-		} else if c.Known {
+		} else if c.Loaded {
 			of(c.Tenant).Copy = &placement.Position{Epoch: c.Epoch, Seq: c.Seq}
 		}
 	}
@@ -361,7 +361,7 @@ func (n *Node) runMember(ctx context.Context, g *errgroup.Group) {
 	g.Go(func() error { m.steward.Run(ctx); return nil })
 	g.Go(func() error { n.wakeMoved(ctx); return nil })
 	go m.room.run(ctx) // not in g: the disk may hang
-	g.Go(func() error { m.keeper.Patrol(ctx, patrolEvery, n.keptHere); return nil })
+	g.Go(func() error { m.keeper.RunScrubber(ctx, patrolEvery, n.keptHere); return nil })
 	g.Go(func() error { n.watchExpulsion(ctx); return nil })
 	g.Go(func() error {
 		if err := m.agent.Register(ctx); err != nil {

@@ -22,7 +22,7 @@ import (
 // copies implements tenants.Replication with the keeper. The state says which nodes
 // keep a tenant's copies.
 type copies struct {
-	keeper *replica.Keeper
+	keeper *replica.Store
 	node   *cluster.Node
 }
 
@@ -36,8 +36,8 @@ func (c *copies) TakeOver(ctx context.Context, tenant bulkhead.TenantID, epoch b
 	if err != nil {
 		return err
 	}
-	_, err = c.keeper.TakeOver(ctx, replica.TakeOver{Tenant: tenant, Epoch: epoch, Voters: t.Voters, MinSeq: t.AppliedSeq})
-	if promised := replica.Promised(err); promised > 0 {
+	_, err = c.keeper.Failover(ctx, replica.FailoverRequest{Tenant: tenant, Epoch: epoch, Voters: t.Voters, MinSeq: t.AppliedSeq})
+	if promised := replica.PromisedEpoch(err); promised > 0 {
 		return &tenants.Overtaken{Promised: promised, Err: err}
 	}
 	return err
@@ -55,9 +55,9 @@ func (c *copies) Own(ctx context.Context, tenant bulkhead.TenantID, epoch bulkhe
 		c.follow(ctx, tenant, setOf(t), updates)
 	}()
 	defer func() { stop(); <-ended }()
-	return c.keeper.Own(ctx, replica.OwnerConfig{
-		Tenant: tenant, Epoch: epoch, Voters: t.Voters, Learners: t.Learners, Pieces: pieces, Updates: updates,
-		Gone: func(v command.Replica) bool {
+	return c.keeper.Replicate(ctx, replica.OwnerConfig{
+		Tenant: tenant, Epoch: epoch, Voters: t.Voters, Learners: t.Learners, WorkerConn: pieces, Updates: updates,
+		IsRemoved: func(v command.Replica) bool {
 			_, member := c.node.State().View().Node(v.Node)
 			return !member
 		},
@@ -69,7 +69,7 @@ func (c *copies) Own(ctx context.Context, tenant bulkhead.TenantID, epoch bulkhe
 
 // Forget implements tenants.Replication.
 func (c *copies) Forget(tenant bulkhead.TenantID, epoch bulkhead.Epoch) error {
-	return c.keeper.Forget(tenant, epoch)
+	return c.keeper.DeleteTenant(tenant, epoch)
 }
 
 // present returns the tenant's state. It fails unless epoch is the tenant's current
@@ -129,10 +129,10 @@ func (n *Node) lacks() (names []string) {
 	for _, id := range n.shares.exchange.Lacking() {
 		names = append(names, wire.Share(id))
 	}
-	names = append(names, n.stocks.plugins.Lacking()...)
-	names = append(names, n.stocks.weights.Lacking()...)
-	names = append(names, n.stocks.usage.Lacking()...)
-	names = append(names, n.stocks.audit.Lacking()...)
+	names = append(names, n.stocks.plugins.Missing()...)
+	names = append(names, n.stocks.weights.Missing()...)
+	names = append(names, n.stocks.usage.Missing()...)
+	names = append(names, n.stocks.audit.Missing()...)
 	slices.Sort(names)
 	return names
 }
@@ -147,7 +147,7 @@ func (n *Node) patrolAlone(ctx context.Context) {
 		view := n.view()
 		for _, id := range view.Tenants() {
 			t, _ := view.Tenant(id)
-			if err := replica.ScrubAlone(ctx, member.KeeperConfig(n.cfg).Dir(id)); errors.Is(err, replica.ErrDamaged) {
+			if err := replica.ScrubDir(ctx, member.KeeperConfig(n.cfg).Dir(id)); errors.Is(err, replica.ErrDamaged) {
 				n.log.Error("a tenant's journal is damaged: export what can be read, then bulkhead tenant renew", zap.String("tenant", string(id)), zap.Error(err))
 				n.damaged.Store(t.LogID(), err)
 			}

@@ -66,7 +66,7 @@ type Node struct {
 	models   *models.Manager
 	manager  *tenants.Manager
 	gpu      gpu.Driver // nil: the node has no GPU
-	slices   *gpuslice.Keeper
+	slices   *gpuslice.Manager
 	gateway  *gateway.Gateway
 	tls      *certificate // nil: none is configured
 	leaving  atomic.Bool  // the node ends soon

@@ -18,9 +18,9 @@ func (n *Node) openEdge() error {
 	m := n.member
 	if m != nil {
 		cfg.Dialer, cfg.Caller, cfg.Members = m.streams, m.transport, n.members
-		cfg.Held = func() bool { return m.agent.Lease().Held() }
-		cfg.LeaseOver = func(ctx context.Context, node string) error { return m.steward.WaitGone(ctx, node) }
-		cfg.Enter = func(t bulkhead.TenantID) (func(), error) { return n.gateway.Visit(t) }
+		cfg.HoldsLease = func() bool { return m.agent.Lease().Held() }
+		cfg.WaitLeaseExpired = func(ctx context.Context, node string) error { return m.steward.WaitGone(ctx, node) }
+		cfg.AdmitRemote = func(t bulkhead.TenantID) (func(), error) { return n.gateway.AdmitRemote(t) }
 	}
 	router, err := relay.New(cfg)
 	if err != nil {

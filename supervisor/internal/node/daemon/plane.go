@@ -23,14 +23,14 @@ type keys struct {
 	ready func() bool
 }
 
-func (k *keys) Lookup(hash *[32]byte) (gateway.Grant, bool) {
+func (k *keys) Lookup(hash *[32]byte) (gateway.Identity, bool) {
 	e := k.table.Lookup(hash)
 	if e == nil {
-		return gateway.Grant{}, false
+		return gateway.Identity{}, false
 	}
-	return gateway.Grant{
+	return gateway.Identity{
 		Tenant: e.Tenant, Key: e.KeyID, Rev: e.Rev(), ExpiresAt: e.ExpiresAt,
-		Revoked: e.Revoked, Paused: e.Paused, Suspended: e.Suspended(), Sources: e.Sources,
+		Revoked: e.Revoked, KeySuspended: e.KeySuspended, TenantSuspended: e.TenantSuspended(), Sources: e.Sources,
 	}, true
 }
 
@@ -50,14 +50,14 @@ func newTokens(people *sso.People, table *keytable.Table) gateway.Tokens {
 	return &tokens{people, table}
 }
 
-func (t *tokens) Person(ctx context.Context, token string) (gateway.Grant, error) {
+func (t *tokens) Authenticate(ctx context.Context, token string) (gateway.Identity, error) {
 	m, err := t.people.Person(ctx, token)
 	if err != nil {
-		return gateway.Grant{}, err
+		return gateway.Identity{}, err
 	}
-	g := gateway.Grant{Tenant: m.Tenant, Key: m.ID, ExpiresAt: m.ExpiresAt, Person: &m.Person, Suspended: true}
+	g := gateway.Identity{Tenant: m.Tenant, Key: m.ID, ExpiresAt: m.ExpiresAt, User: &m.Person, TenantSuspended: true}
 	if route := t.table.Tenant(m.Tenant); route != nil {
-		g.Rev, g.Suspended = route.Rev(), route.Suspended()
+		g.Rev, g.TenantSuspended = route.Rev(), route.Suspended()
 	}
 	return g, nil
 }
@@ -71,15 +71,15 @@ func newGateway(cfg *configs.Server, k *keys, people gateway.Tokens, refused fun
 	}
 	g := cfg.Gateway
 	gw, err := gateway.New(gateway.Config{
-		Listener: l, TLS: conf, AllowPlain: cfg.AllowPlain, Keys: k, Tokens: people, Refused: refused, Workers: r,
-		Balancers: cfg.Balancer.Addresses, Forwarded: cfg.Balancer.Client == configs.ForwardedFor, Available: available,
+		Listener: l, TLS: conf, AllowPlain: cfg.AllowPlain, Keys: k, Tokens: people, OnAuthFailure: refused, Workers: r,
+		TrustedProxies: cfg.Balancer.Addresses, UseForwardedFor: cfg.Balancer.Client == configs.ForwardedFor, Available: available,
 		Origins: g.Origins, Metrics: reg, Observer: o, Log: log.Named("gateway"),
-		Caps: gateway.Caps{
+		TenantLimits: gateway.TenantLimits{
 			Connections: g.Connections, InFlight: g.InFlight, BufferedBytes: int64(g.BufferedBytes), MaxBody: int64(g.MaxBody),
-			MinBodyRate: int64(g.MinBodyRate), WriteTimeout: g.WriteTimeout, AnswerTimeout: g.AnswerTimeout,
-			Park: g.Park, ParkingLot: g.Parked,
+			MinBodyRate: int64(g.MinBodyRate), WriteTimeout: g.WriteTimeout, ResponseTimeout: g.AnswerTimeout,
+			RejectionDelay: g.Park, MaxDelayedRejections: g.Parked,
 		},
-		Door: gateway.Door{HeaderTimeout: g.HeaderTimeout},
+		ListenerLimits: gateway.ListenerLimits{HeaderTimeout: g.HeaderTimeout},
 	})
 	if err != nil {
 		l.Close()

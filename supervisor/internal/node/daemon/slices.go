@@ -48,11 +48,11 @@ func (n *Node) openSlices() error {
 		})
 	}
 	n.slices, err = gpuslice.Open(gpuslice.Config{
-		Node: n.cfg.NodeID, Cluster: n.cluster, Driver: n.gpu, Host: host, Boot: strings.TrimSpace(string(boot)),
+		Node: n.cfg.NodeID, Cluster: n.cluster, Driver: n.gpu, Host: host, BootID: strings.TrimSpace(string(boot)),
 		Dir: filepath.Join(n.cfg.DataDir, "slices"), Charge: n.charge, Log: n.log.Named("slices"),
 	})
 	if err == nil && n.member != nil {
-		n.slices.Serve(false) // until gained
+		n.slices.SetServing(false) // until gained
 	}
 	return err
 }

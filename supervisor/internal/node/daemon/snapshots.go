@@ -118,7 +118,7 @@ func (b *backups) restore(ctx context.Context, r io.Reader) error {
 		return bulkhead.E(bulkhead.CodeNoLeader, "The cluster has no leader now. Try again.")
 	}
 	err := b.n.member.transport.Call(ctx, leader, callRestore, r, nil)
-	if errors.Is(err, transport.ErrNoAnswer) {
+	if errors.Is(err, transport.ErrNoResponse) {
 		return restoreUnknown(err)
 	}
 	return err

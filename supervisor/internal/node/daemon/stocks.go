@@ -52,7 +52,7 @@ func (n *Node) openStocks() error {
 	n.stocks.weights = n.stock(weights.Class, 0o400, rereadWeights, n.weightFiles, n.ownsWeights)
 	n.stocks.usage = n.stock(usageClass, 0o400, rereadUsage, n.usageFiles, n.ownsUsage)
 	var err error
-	if n.stocks.clones, err = weights.Open(weights.Config{Dir: n.cfg.DataDir, View: n.cluster.State().View, Room: n.spare}); err != nil {
+	if n.stocks.clones, err = weights.Open(weights.Config{Dir: n.cfg.DataDir, View: n.cluster.State().View, CheckSpace: n.spare}); err != nil {
 		return err
 	}
 	return n.openArchive()
@@ -60,15 +60,15 @@ func (n *Node) openStocks() error {
 
 func (n *Node) stock(class string, mode fs.FileMode, reread time.Duration, wanted func() map[string]relay.Item, owned func(string) bool) *relay.Stock {
 	cfg := relay.StockConfig{
-		Class: class, Node: n.cfg.NodeID, Dir: filepath.Join(n.cfg.DataDir, class), Mode: mode, Reread: reread,
-		Wanted: wanted, Owned: owned, Current: func() bool { return n.ready() == nil }, Members: n.members, Room: n.spare, Log: n.log.Named("files"),
+		Class: class, Node: n.cfg.NodeID, Dir: filepath.Join(n.cfg.DataDir, class), Mode: mode, ScrubInterval: reread,
+		Referenced: wanted, OwnerAllowed: owned, IsCurrent: func() bool { return n.ready() == nil }, Members: n.members, CheckSpace: n.spare, Log: n.log.Named("files"),
 		KeepDamaged: class == auditClass,
 	}
 	if class == usageClass {
-		cfg.Linger = lingerUsage
+		cfg.Retention = lingerUsage
 	}
 	if n.member != nil {
-		cfg.Files = n.member.transport
+		cfg.Transport = n.member.transport
 	}
 	return relay.OpenStock(cfg)
 }
@@ -77,7 +77,7 @@ func (n *Node) pluginFiles() map[string]relay.Item {
 	files := map[string]relay.Item{}
 	for _, o := range n.cluster.State().View().Objects(manifest.KindPlugin) {
 		p := o.Spec.(*manifest.Plugin)
-		files[p.SHA256] = relay.Item{Size: p.Size, Of: wire.Plugin(p.SHA256)}
+		files[p.SHA256] = relay.Item{Size: p.Size, Object: wire.Plugin(p.SHA256)}
 	}
 	return files
 }
@@ -85,12 +85,12 @@ func (n *Node) pluginFiles() map[string]relay.Item {
 func (n *Node) weightFiles() map[string]relay.Item {
 	files := map[string]relay.Item{}
 	for _, o := range n.cluster.State().View().Objects(manifest.KindWeights) {
-		owner := weights.Folder(o.Tenant)
+		owner := weights.OwnerDir(o.Tenant)
 		if !n.ownsWeights(owner) {
 			continue
 		}
 		for _, f := range o.Spec.(*manifest.Weights).Files {
-			files[path.Join(owner, f.SHA256)] = relay.Item{Size: f.Size, Of: wire.Weights(o.Tenant, o.Name)}
+			files[path.Join(owner, f.SHA256)] = relay.Item{Size: f.Size, Object: wire.Weights(o.Tenant, o.Name)}
 		}
 	}
 	return files
@@ -99,7 +99,7 @@ func (n *Node) weightFiles() map[string]relay.Item {
 func (n *Node) auditFiles() map[string]relay.Item {
 	files := map[string]relay.Item{}
 	for _, f := range n.trail.store.Closed() {
-		files[f.SHA256] = relay.Item{Size: f.Size, Of: wire.AuditFile(f.SHA256)}
+		files[f.SHA256] = relay.Item{Size: f.Size, Object: wire.AuditFile(f.SHA256)}
 	}
 	return files
 }
@@ -108,12 +108,12 @@ func (n *Node) usageFiles() map[string]relay.Item {
 	files := map[string]relay.Item{}
 	for _, a := range n.cluster.State().View().Archived("") {
 		if a.File != "" && n.ownsUsage(string(a.Tenant)) {
-			files[path.Join(string(a.Tenant), a.File)] = relay.Item{Size: a.Size, Of: wire.Receipts(a.Tenant, a.First)}
+			files[path.Join(string(a.Tenant), a.File)] = relay.Item{Size: a.Size, Object: wire.Receipts(a.Tenant, a.First)}
 		}
 	}
 	for _, c := range n.cluster.State().View().Closings("") {
 		if n.ownsUsage(string(c.Tenant)) {
-			files[path.Join(string(c.Tenant), c.File)] = relay.Item{Size: c.Size, Of: wire.Usage(c.Tenant, c.Month)}
+			files[path.Join(string(c.Tenant), c.File)] = relay.Item{Size: c.Size, Object: wire.Usage(c.Tenant, c.Month)}
 		}
 	}
 	return files
@@ -131,7 +131,7 @@ func (n *Node) ownsUsage(tenant string) bool {
 func (n *Node) ownsWeights(folder string) bool {
 	view := n.cluster.State().View()
 	t, ok := view.Tenant(bulkhead.TenantID(folder))
-	return folder == weights.Folder("") || ok && !tenants.Erasing(view, t)
+	return folder == weights.OwnerDir("") || ok && !tenants.Erasing(view, t)
 }
 
 // run keeps the stocks as the state wants them, until ctx ends.
@@ -148,7 +148,7 @@ func (s *stocks) run(ctx context.Context, g *errgroup.Group, watch func() (<-cha
 		tick := time.NewTicker(tidyEvery)
 		defer tick.Stop()
 		for {
-			if err := s.clones.Tidy(); err != nil {
+			if err := s.clones.Prune(); err != nil {
 				log.Warn("delete unused clones", zap.Error(err))
 			}
 			select {
@@ -171,7 +171,7 @@ func (f tenantFiles) EraseFiles(ctx context.Context, id bulkhead.TenantID) error
 	if err := f.Manager.EraseFiles(ctx, id); err != nil { // also where the tenant must not be erased
 		return err
 	}
-	return errors.Join(f.stocks.weights.Forget(weights.Folder(id)), f.stocks.usage.Forget(string(id)), f.stocks.clones.Forget(id))
+	return errors.Join(f.stocks.weights.DeleteOwner(weights.OwnerDir(id)), f.stocks.usage.DeleteOwner(string(id)), f.stocks.clones.DeleteTenant(id))
 }
 
 // spare returns an error if the disk would have too little room for journals with so many bytes

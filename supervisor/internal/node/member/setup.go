@@ -166,9 +166,9 @@ func (s Setup) Join(ctx context.Context, token string, addrs []string) error {
 
 // ask sends the join request to the addresses in turn until one accepts it. It stops at
 // a refusal, and when it is unknown whether the request was executed.
-func (s Setup) ask(ctx context.Context, c transport.JoinConfig, addrs []string) (transport.Joined, error) {
+func (s Setup) ask(ctx context.Context, c transport.JoinConfig, addrs []string) (transport.JoinResult, error) {
 	if len(addrs) == 0 {
-		return transport.Joined{}, errors.New("the token names no address; give one with --peer HOST:PORT")
+		return transport.JoinResult{}, errors.New("the token names no address; give one with --peer HOST:PORT")
 	}
 	var failures []error
 	for _, c.Addr = range addrs {
@@ -178,11 +178,11 @@ func (s Setup) ask(ctx context.Context, c transport.JoinConfig, addrs []string) 
 		}
 		failures = append(failures, err)
 		var refused *bulkhead.Error
-		if ctx.Err() != nil || errors.Is(err, transport.ErrNoAnswer) || errors.As(err, &refused) && refused.Kind != bulkhead.Unavailable {
+		if ctx.Err() != nil || errors.Is(err, transport.ErrNoResponse) || errors.As(err, &refused) && refused.Kind != bulkhead.Unavailable {
 			break
 		}
 	}
-	return transport.Joined{}, errors.Join(failures...)
+	return transport.JoinResult{}, errors.Join(failures...)
 }
 
 // Recover makes the given voters the only members that vote, from the next start on. It
@@ -205,22 +205,22 @@ func (s Setup) self() (command.Node, error) {
 	if err := s.Config.Cluster.Reachable(); err != nil {
 		return command.Node{}, err
 	}
-	keeper, err := replica.OpenKeeper(KeeperConfig(s.Config))
+	keeper, err := replica.OpenStore(KeeperConfig(s.Config))
 	if err != nil {
 		return command.Node{}, err
 	}
 	n := command.Node{
-		ID: s.Config.NodeID, Addr: s.Config.Cluster.Advertise, Version: s.Version, Level: state.Level(), Receiver: keeper.Receiver(),
+		ID: s.Config.NodeID, Addr: s.Config.Cluster.Advertise, Version: s.Version, Level: state.Level(), Receiver: keeper.DiskID(),
 		Capacity: Capacity(s.Config), Labels: s.Config.Node.Labels,
 	}
 	return n, keeper.Close()
 }
 
 // KeeperConfig returns where a node stores its copies of journals.
-func KeeperConfig(cfg configs.Server) replica.KeeperConfig {
-	return replica.KeeperConfig{
+func KeeperConfig(cfg configs.Server) replica.StoreConfig {
+	return replica.StoreConfig{
 		Node: cfg.NodeID, MetaDir: KeeperDir(cfg.DataDir), MinFree: int64(cfg.Journal.MinFree),
-		Most: int64(cfg.Journal.Quota + cfg.Journal.Segment), // a copy drops segments after the worker does
+		MaxBytes: int64(cfg.Journal.Quota + cfg.Journal.Segment), // a copy drops segments after the worker does
 		Dir: func(t bulkhead.TenantID) string {
 			return filepath.Join(cfg.DataDir, "tenants", string(t), "data", "journal")
 		},

@@ -23,10 +23,10 @@ var denied = prefixes(
 // DeniedError says that a resolved address may not be connected to.
 type DeniedError struct {
 	Address netip.Addr
-	Why     string
+	Reason  string
 }
 
-func (e *DeniedError) Error() string { return fmt.Sprintf("address %s is %s", e.Address, e.Why) }
+func (e *DeniedError) Error() string { return fmt.Sprintf("address %s is %s", e.Address, e.Reason) }
 
 // rules decide about one literal address. The zero value admits public
 // addresses only.

@@ -66,16 +66,16 @@ func (h *held) revoke() {
 func (h *held) reap() bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if h.fd >= 0 && !Ended(h.fd) {
+	if h.fd >= 0 && !IsSocketClosed(h.fd) {
 		return false
 	}
 	h.close()
 	return true
 }
 
-// Ended reports whether a connected socket carries nothing more in either direction. One
+// IsSocketClosed reports whether a connected socket carries nothing more in either direction. One
 // that only the provider has finished is still open: the worker is not done.
-func Ended(fd int) bool {
+func IsSocketClosed(fd int) bool {
 	fds := []unix.PollFd{{Fd: int32(fd)}}
 	n, err := unix.Poll(fds, 0)
 	return n > 0 || err != nil && err != unix.EINTR

@@ -147,7 +147,7 @@ func detail(err error) string {
 	case errors.As(err, &model): // for clients: what it wraps is not
 		return model.Message
 	case errors.As(err, &denied):
-		return denied.Why
+		return denied.Reason
 	case errors.As(err, &broker):
 		return broker.Detail
 	}

@@ -17,7 +17,7 @@ import (
 )
 
 // bindAll tells the state at each change what it does not know yet, until ctx ends.
-func (k *Keeper) bindAll(ctx context.Context) {
+func (k *Manager) bindAll(ctx context.Context) {
 	moved, stop := k.cfg.Cluster.Watch()
 	defer stop()
 	for failures := 0; ctx.Err() == nil; {
@@ -46,7 +46,7 @@ func sleep(ctx context.Context, d time.Duration) {
 
 // bind proposes the node's offer and what has become of its tenants' claims. One that is
 // refused does not keep it from the others.
-func (k *Keeper) bind(ctx context.Context) (failure error) {
+func (k *Manager) bind(ctx context.Context) (failure error) {
 	if k.lease.Load() == 0 {
 		return nil // the state may be old
 	}
@@ -80,7 +80,7 @@ func (k *Keeper) bind(ctx context.Context) (failure error) {
 }
 
 // offer returns the node's offer if the state has another one.
-func (k *Keeper) offer() *command.OfferSlices {
+func (k *Manager) offer() *command.OfferSlices {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	last, ok := k.offered()
@@ -99,7 +99,7 @@ func (k *Keeper) offer() *command.OfferSlices {
 }
 
 // offered returns what the state has as the node's offer.
-func (k *Keeper) offered() (gpu.Inventory, bool) {
+func (k *Manager) offered() (gpu.Inventory, bool) {
 	for _, o := range k.cfg.Cluster.State().View().Offers() {
 		if o.Node == k.cfg.Node {
 			return o.Inventory, true
@@ -110,9 +110,9 @@ func (k *Keeper) offered() (gpu.Inventory, bool) {
 
 // inventory returns what the node has, with all that keeps cards from taking new slices.
 // k.mu is held.
-func (k *Keeper) inventory() gpu.Inventory {
+func (k *Manager) inventory() gpu.Inventory {
 	inv := k.seen
-	inv.Boot, inv.Host, inv.Cards = k.cfg.Boot, k.cfg.Host, slices.Clone(k.seen.Cards)
+	inv.Boot, inv.Host, inv.Cards = k.cfg.BootID, k.cfg.Host, slices.Clone(k.seen.Cards)
 	for i := range inv.Cards {
 		c := &inv.Cards[i]
 		c.Fault = cmp.Or(k.failed[c.UUID], c.Fault, k.trouble)
@@ -122,7 +122,7 @@ func (k *Keeper) inventory() gpu.Inventory {
 
 // owns reports whether an instance was made for a claim. One that the node has tried in
 // vain to destroy counts as somebody else's, so that people see it. k.mu is held.
-func (k *Keeper) owns(card string, in gpu.Instance) bool {
+func (k *Manager) owns(card string, in gpu.Instance) bool {
 	return slices.ContainsFunc(k.holdings, func(h *holding) bool {
 		return h.Place.Card == card && h.is(in) && !(h.Old && h.failures > 0)
 	})

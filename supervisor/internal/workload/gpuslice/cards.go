@@ -20,7 +20,7 @@ const (
 
 // watchCards looks at the cards, and takes one step on each, until ctx ends. It looks again
 // after each step.
-func (k *Keeper) watchCards(ctx context.Context) {
+func (k *Manager) watchCards(ctx context.Context) {
 	for failures := 0; ctx.Err() == nil; {
 		inv, err := k.cfg.Driver.Inventory(ctx)
 		if err = k.see(inv, err); err != nil {
@@ -48,7 +48,7 @@ func (k *Keeper) watchCards(ctx context.Context) {
 
 // hearCards takes failed cards out of service at once, and looks when anything else has
 // happened, until ctx ends.
-func (k *Keeper) hearCards(ctx context.Context) {
+func (k *Manager) hearCards(ctx context.Context) {
 	for failures := 1; ctx.Err() == nil; failures++ {
 		err := k.cfg.Driver.Watch(ctx, func(e gpu.Event) {
 			failures = 0
@@ -68,7 +68,7 @@ func (k *Keeper) hearCards(ctx context.Context) {
 
 // see takes in what the driver has answered. An empty answer after a full one is an error,
 // and not a node without cards.
-func (k *Keeper) see(inv gpu.Inventory, err error) error {
+func (k *Manager) see(inv gpu.Inventory, err error) error {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	if err == nil && len(inv.Cards) == 0 && len(k.seen.Cards) > 0 {
@@ -94,7 +94,7 @@ func (k *Keeper) see(inv gpu.Inventory, err error) error {
 }
 
 // countFaults takes cards out of service whose fault does not pass. k.mu is held.
-func (k *Keeper) countFaults() {
+func (k *Manager) countFaults() {
 	cards := map[string]bool{}
 	for _, c := range k.seen.Cards {
 		cards[c.UUID] = true
@@ -114,7 +114,7 @@ func (k *Keeper) countFaults() {
 }
 
 // card returns a card as the driver described it last.
-func (k *Keeper) card(uuid string) gpu.Card {
+func (k *Manager) card(uuid string) gpu.Card {
 	i := slices.IndexFunc(k.seen.Cards, func(c gpu.Card) bool { return c.UUID == uuid })
 	if i < 0 {
 		return gpu.Card{UUID: uuid, Fault: "the driver does not list it any more"}
@@ -123,7 +123,7 @@ func (k *Keeper) card(uuid string) gpu.Card {
 }
 
 // fail takes a card and all its slices out of service. k.mu is held.
-func (k *Keeper) fail(card, why string) {
+func (k *Manager) fail(card, why string) {
 	if k.failed[card] != "" {
 		return
 	}

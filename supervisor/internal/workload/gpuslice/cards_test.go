@@ -287,7 +287,7 @@ func TestReconcile(t *testing.T) {
 		}},
 		{"an empty inventory is an error", func(s *site) {
 			got := s.mustAcquire("a", "tiny")
-			s.Keeper.see(gpu.Inventory{Driver: "x"}, nil)
+			s.Manager.see(gpu.Inventory{Driver: "x"}, nil)
 			s.settle()
 			if got.ended() {
 				s.Error("the server lost its slice")

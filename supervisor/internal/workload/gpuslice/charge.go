@@ -16,7 +16,7 @@ const chargeFor = time.Minute // for one interval; it is about hanging
 
 // meterTime beats every ten seconds, and when a slice is given up, until ctx ends, and hands
 // over what is due. A worker that does not take it delays no beat and no other claim.
-func (k *Keeper) meterTime(ctx context.Context) {
+func (k *Manager) meterTime(ctx context.Context) {
 	var charging sync.WaitGroup
 	defer charging.Wait()
 	tick := time.NewTicker(beatEvery)
@@ -36,7 +36,7 @@ func (k *Keeper) meterTime(ctx context.Context) {
 
 // beat measures the slices that no driver watches, writes down what all hold, and returns
 // the meters with something due that nobody hands over yet.
-func (k *Keeper) beat() (due []*meter) {
+func (k *Manager) beat() (due []*meter) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	if k.lease.Load() == 0 {
@@ -62,7 +62,7 @@ func (k *Keeper) beat() (due []*meter) {
 
 // forget removes the meters of deleted claims when all is charged, and of deleted tenants.
 // k.mu is held.
-func (k *Keeper) forget() {
+func (k *Manager) forget() {
 	view := k.cfg.Cluster.State().View()
 	for id, m := range k.meters {
 		_, exists := view.Tenant(id.Tenant)
@@ -74,7 +74,7 @@ func (k *Keeper) forget() {
 }
 
 // charge hands over what is due for a claim, in order, until something is refused.
-func (k *Keeper) charge(ctx context.Context, m *meter) {
+func (k *Manager) charge(ctx context.Context, m *meter) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	defer func() { m.charging = false }()
@@ -158,10 +158,10 @@ func (m *meter) stop() {
 }
 
 // now returns the time in whole milliseconds, so that intervals add up.
-func (k *Keeper) now() time.Duration { return k.cfg.Clock.Now().Truncate(time.Millisecond) }
+func (k *Manager) now() time.Duration { return k.cfg.Clock.Now().Truncate(time.Millisecond) }
 
 // measure extends the time of a holding to a moment at which it was good. k.mu is held.
-func (k *Keeper) measure(h *holding, at time.Duration) {
+func (k *Manager) measure(h *holding, at time.Duration) {
 	lease := k.lease.Load()
 	if !h.ready || lease == 0 {
 		return

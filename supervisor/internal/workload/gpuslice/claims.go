@@ -15,7 +15,7 @@ import (
 
 // sync makes holdings of the places that the state gives to claims here, and ends all
 // others. k.mu is held.
-func (k *Keeper) sync(view *state.View) {
+func (k *Manager) sync(view *state.View) {
 	if k.synced == view.Index() {
 		return
 	}
@@ -45,7 +45,7 @@ func (k *Keeper) sync(view *state.View) {
 }
 
 // binding returns what the state says of a claim on this node, or the zero value.
-func (k *Keeper) binding(view *state.View, id claimID) command.BindSlice {
+func (k *Manager) binding(view *state.View, id claimID) command.BindSlice {
 	for _, b := range view.Bindings(id.Tenant) {
 		if b.Claim == id.Claim && b.Node == k.cfg.Node {
 			return b.BindSlice
@@ -62,7 +62,7 @@ const (
 )
 
 // barred returns why a claim may have no slice here now, "" if it may. k.mu is held.
-func (k *Keeper) barred(view *state.View, id claimID) string {
+func (k *Manager) barred(view *state.View, id claimID) string {
 	t, ok := view.Tenant(id.Tenant)
 	_, clustered := view.Cluster()
 	switch {
@@ -82,7 +82,7 @@ func stands(b command.BindSlice) bool {
 }
 
 // hold begins to have a place for a claim. k.mu is held.
-func (k *Keeper) hold(id claimID, p gpu.Place, exclusive bool) {
+func (k *Manager) hold(id claimID, p gpu.Place, exclusive bool) {
 	h := &holding{claimID: id, Place: p, Exclusive: exclusive, profile: p.Profile}
 	k.holdings = append(k.holdings, h)
 	switch {
@@ -96,7 +96,7 @@ func (k *Keeper) hold(id claimID, p gpu.Place, exclusive bool) {
 }
 
 // settle returns what has become of a claim if the state does not know it yet.
-func (k *Keeper) settle(ref manifest.Ref) *command.BindSlice {
+func (k *Manager) settle(ref manifest.Ref) *command.BindSlice {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	view := k.cfg.Cluster.State().View()
@@ -117,7 +117,7 @@ func (k *Keeper) settle(ref manifest.Ref) *command.BindSlice {
 
 // verdict returns what has become of a claim, nil if that is not known yet or another
 // node's business. k.mu is held.
-func (k *Keeper) verdict(view *state.View, o manifest.Object) *command.BindSlice {
+func (k *Manager) verdict(view *state.View, o manifest.Object) *command.BindSlice {
 	id, c := claimID{o.Tenant, o.Name}, o.Spec.(*manifest.SliceClaim)
 	b := &command.BindSlice{Tenant: id.Tenant, Claim: id.Claim, Node: k.cfg.Node, State: "pending"}
 	h, why := k.of(id), k.barred(view, id)
@@ -145,7 +145,7 @@ func (k *Keeper) verdict(view *state.View, o manifest.Object) *command.BindSlice
 
 // lacks returns a label that the node does not have, "" if it has all. A node that stands
 // alone has every label.
-func (k *Keeper) lacks(view *state.View, labels map[string]string) string {
+func (k *Manager) lacks(view *state.View, labels map[string]string) string {
 	n, clustered := view.Node(k.cfg.Node)
 	for _, key := range slices.Sorted(maps.Keys(labels)) {
 		if clustered && n.Labels[key] != labels[key] {
@@ -157,7 +157,7 @@ func (k *Keeper) lacks(view *state.View, labels map[string]string) string {
 
 // place finds a place for a claim, or says why there is none. The tenant reads that, so it
 // names nobody else's claims. k.mu is held.
-func (k *Keeper) place(b *command.BindSlice, w gpu.Want) {
+func (k *Manager) place(b *command.BindSlice, w gpu.Want) {
 	p, err := gpu.Fit(k.inventory(), k.taken(), w)
 	var why *gpu.Misfit
 	switch {

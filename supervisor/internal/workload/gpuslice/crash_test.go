@@ -135,9 +135,9 @@ func (w *world) begin(dir string) {
 		w.fault("%v", err)
 	}
 	l := &life{world: w, dir: dir, ended: make(chan struct{}), dead: make(chan struct{})}
-	l.Keeper, err = Open(Config{
+	l.Manager, err = Open(Config{
 		Node: "n1", Cluster: mortalCluster{w.cluster, l}, Driver: mortalDriver{w.sim, l}, Host: gpu.Share{CPUMilli: 8000, MemoryBytes: 16 << 30},
-		Boot: inv.Boot, Dir: dir, Charge: l.charge, Clock: bubbleClock{time.Date(2000, 1, 1, 0, 0, 0, 0, time.UTC)},
+		BootID: inv.Boot, Dir: dir, Charge: l.charge, Clock: bubbleClock{time.Date(2000, 1, 1, 0, 0, 0, 0, time.UTC)},
 	})
 	if err != nil {
 		w.fault("start: %v", err)
@@ -197,7 +197,7 @@ func (w *world) bury(l *life) {
 
 // life is one run of a supervisor. Once it is over, nothing that it does reaches the world.
 type life struct {
-	*Keeper
+	*Manager
 	world   *world
 	dir     string
 	stop    func()
@@ -287,7 +287,7 @@ func (l *life) serve(claim string, work time.Duration, giveBack bool) {
 		defer l.world.sim.Use(s.UUID, 1)()
 	}
 	select {
-	case <-s.Lost():
+	case <-s.Revoked():
 		time.Sleep(time.Second)
 	case <-time.After(work):
 	case <-l.dead:

@@ -69,7 +69,7 @@ func (c bubbleClock) Now() time.Duration { return time.Since(c.start) }
 // stay. It lives in a synctest bubble.
 type site struct {
 	*testing.T
-	*Keeper
+	*Manager
 	cluster *oneNode
 	sim     *gputest.Sim // nil = no GPU
 	dir     string
@@ -118,7 +118,7 @@ func (s *site) boot() string {
 func (s *site) start() {
 	s.Helper()
 	cfg := Config{
-		Node: "n1", Cluster: s.cluster, Host: gpu.Share{CPUMilli: 8000, MemoryBytes: 16 << 30}, Dir: s.dir, Boot: s.boot(),
+		Node: "n1", Cluster: s.cluster, Host: gpu.Share{CPUMilli: 8000, MemoryBytes: 16 << 30}, Dir: s.dir, BootID: s.boot(),
 		Clock: bubbleClock{time.Date(2000, 1, 1, 0, 0, 0, 0, time.UTC)}, Charge: s.book, Log: zaptest.NewLogger(s, zaptest.Level(zap.ErrorLevel)),
 	}
 	if s.sim != nil {
@@ -131,7 +131,7 @@ func (s *site) start() {
 	ctx, cancel := context.WithCancel(context.Background())
 	done := make(chan struct{})
 	go func() { defer close(done); k.Run(ctx) }()
-	s.Keeper, s.halt = k, func() { cancel(); <-done }
+	s.Manager, s.halt = k, func() { cancel(); <-done }
 	s.settle()
 }
 

@@ -55,7 +55,7 @@ func (h *holding) is(in gpu.Instance) bool {
 func (h *holding) at(in gpu.Instance) bool { return in.ID == h.Place.ID && in.Start == h.Place.Start }
 
 // of returns what a claim has here, nil if that is nothing. k.mu is held.
-func (k *Keeper) of(id claimID) *holding {
+func (k *Manager) of(id claimID) *holding {
 	for _, h := range k.holdings {
 		if h.claimID == id && !h.Old {
 			return h
@@ -65,7 +65,7 @@ func (k *Keeper) of(id claimID) *holding {
 }
 
 // state returns what the replicated state says of h. k.mu is held.
-func (k *Keeper) state(h *holding) (state, reason string) {
+func (k *Manager) state(h *holding) (state, reason string) {
 	reason = h.reason
 	if reason == "" && h.Place.Card != "" {
 		reason = k.trouble
@@ -80,7 +80,7 @@ func (k *Keeper) state(h *holding) (state, reason string) {
 }
 
 // end takes the slice from its server and ends the claim's time. k.mu is held.
-func (k *Keeper) end(h *holding) {
+func (k *Manager) end(h *holding) {
 	h.ready = false
 	if m := k.meters[h.claimID]; m != nil {
 		m.stop()
@@ -94,7 +94,7 @@ func (k *Keeper) end(h *holding) {
 
 // lose takes a slice out of use until its card is good again. Time counts up to the last
 // moment at which it was good. k.mu is held.
-func (k *Keeper) lose(h *holding, why string) {
+func (k *Manager) lose(h *holding, why string) {
 	if h.reason != why {
 		h.reason = why
 		k.end(h)
@@ -102,7 +102,7 @@ func (k *Keeper) lose(h *holding, why string) {
 }
 
 // leave ends a holding that its claim does not want any more. k.mu is held.
-func (k *Keeper) leave(h *holding) {
+func (k *Manager) leave(h *holding) {
 	k.measure(h, k.now())
 	k.end(h)
 	h.Old = true
@@ -110,7 +110,7 @@ func (k *Keeper) leave(h *holding) {
 }
 
 // drop forgets an old holding if nothing of it is left. k.mu is held.
-func (k *Keeper) drop(h *holding) {
+func (k *Manager) drop(h *holding) {
 	if h.Old && h.server == nil && (!h.noted || k.cfg.Driver == nil) {
 		k.holdings = slices.DeleteFunc(slices.Clone(k.holdings), func(o *holding) bool { return o == h })
 		k.synced = 0
@@ -119,7 +119,7 @@ func (k *Keeper) drop(h *holding) {
 }
 
 // taken returns all that is in use, also what is being taken apart. k.mu is held.
-func (k *Keeper) taken() (taken []gpu.Taken) {
+func (k *Manager) taken() (taken []gpu.Taken) {
 	for _, h := range k.holdings {
 		t := gpu.Taken{Tenant: string(h.Tenant), Claim: h.Claim, Exclusive: h.Exclusive, Place: h.Place}
 		if h.Old {

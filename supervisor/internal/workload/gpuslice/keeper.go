@@ -35,7 +35,7 @@ type Config struct {
 	Cluster Cluster
 	Driver  gpu.Driver // nil = the node has no GPU
 	Host    gpu.Share  // what the node offers to all model servers together
-	Boot    string     // the kernel's boot id
+	BootID  string     // the kernel's boot id
 	Dir     string     // for the node's own record; it is created
 
 	// Charge hands held time to the tenant's worker. It returns nil once the worker has it
@@ -45,8 +45,8 @@ type Config struct {
 	Log    *zap.Logger // nil = none
 }
 
-// Keeper keeps the slices of a node. Its methods may be called concurrently.
-type Keeper struct {
+// Manager keeps the slices of a node. Its methods may be called concurrently.
+type Manager struct {
 	cfg    Config
 	leases atomic.Uint64 // that the node has had
 	lease  atomic.Uint64 // number of the present one; 0 = none
@@ -73,8 +73,8 @@ type Keeper struct {
 
 // Open reads the node's record. Run starts the work. A member of a cluster calls Serve(false)
 // before, for it has no lease yet.
-func Open(cfg Config) (*Keeper, error) {
-	if cfg.Node == "" || cfg.Cluster == nil || cfg.Boot == "" || cfg.Dir == "" || cfg.Charge == nil {
+func Open(cfg Config) (*Manager, error) {
+	if cfg.Node == "" || cfg.Cluster == nil || cfg.BootID == "" || cfg.Dir == "" || cfg.Charge == nil {
 		return nil, errors.New("slices: node, cluster, boot, dir and charge are required")
 	}
 	if cfg.Clock == nil {
@@ -86,18 +86,18 @@ func Open(cfg Config) (*Keeper, error) {
 	if err := os.MkdirAll(cfg.Dir, 0o700); err != nil {
 		return nil, fmt.Errorf("make the folder of slices: %w", err)
 	}
-	k := &Keeper{
+	k := &Manager{
 		cfg: cfg, poke: make(chan struct{}, 1), look: make(chan struct{}, 1), pay: make(chan struct{}, 1), changed: make(chan struct{}),
 		returned: map[claimID]bool{}, meters: map[claimID]*meter{}, looked: cfg.Driver == nil, faults: map[string]int{}, failed: map[string]string{},
 	}
-	k.Serve(true)
+	k.SetServing(true)
 	return k, k.load()
 }
 
-// Serve says whether the node holds its lease; one that stands alone always does. Without it
+// SetServing says whether the node holds its lease; one that stands alone always does. Without it
 // another node may have the tenants: claims are left as they are, and no time is charged. It
 // does not block.
-func (k *Keeper) Serve(on bool) {
+func (k *Manager) SetServing(on bool) {
 	if !on {
 		k.lease.Store(0)
 		return
@@ -108,7 +108,7 @@ func (k *Keeper) Serve(on bool) {
 
 // Run keeps the slices until ctx ends. Then all servers lose theirs; the MIG instances
 // stay for the next start. It may be called once.
-func (k *Keeper) Run(ctx context.Context) {
+func (k *Manager) Run(ctx context.Context) {
 	var parts sync.WaitGroup
 	parts.Go(func() { k.bindAll(ctx) })
 	parts.Go(func() { k.meterTime(ctx) })
@@ -122,7 +122,7 @@ func (k *Keeper) Run(ctx context.Context) {
 
 // close ends the use of all slices. Cards that had failed get another chance at the next
 // start, for an orderly end is taken for an operator's word; a crash is not.
-func (k *Keeper) close() {
+func (k *Manager) close() {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	k.closed = true
@@ -136,7 +136,7 @@ func (k *Keeper) close() {
 }
 
 // touch wakes all who wait for a change. k.mu is held.
-func (k *Keeper) touch() {
+func (k *Manager) touch() {
 	k.news = true
 	close(k.changed)
 	k.changed = make(chan struct{})

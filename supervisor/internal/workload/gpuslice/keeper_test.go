@@ -96,14 +96,14 @@ func TestLease(t *testing.T) {
 		s.apply(claim("acme", "a", manifest.SliceClaim{}))
 		got := s.mustAcquire("a", "tiny")
 		time.Sleep(25 * time.Second)
-		s.Serve(false)
+		s.SetServing(false)
 		s.apply(claim("acme", "b", manifest.SliceClaim{}))
 		time.Sleep(8 * time.Second)
 		s.expect("b", "", "")
 		if got.ended() {
 			t.Error("the server has lost its slice")
 		}
-		s.Serve(true)
+		s.SetServing(true)
 		s.expect("b", "ready", "")
 		time.Sleep(25 * time.Second)
 		got.Release(true)

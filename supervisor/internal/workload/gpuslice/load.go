@@ -18,14 +18,14 @@ type Load struct {
 
 // Loads returns the load of the claims that have a GPU slice, as it was at most lookEvery
 // ago. While the driver does not tell it, the list is empty.
-func (k *Keeper) Loads() []Load {
+func (k *Manager) Loads() []Load {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	return k.loads
 }
 
 // sample asks the driver for the load of all slices that are ready.
-func (k *Keeper) sample(ctx context.Context) {
+func (k *Manager) sample(ctx context.Context) {
 	held := map[string]claimID{}
 	k.mu.Lock()
 	for _, h := range k.holdings {

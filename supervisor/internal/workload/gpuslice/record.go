@@ -25,11 +25,11 @@ type record struct {
 	Meters   []*meter          `json:"meters,omitempty"`
 }
 
-func (k *Keeper) path() string { return filepath.Join(k.cfg.Dir, "record.json") }
+func (k *Manager) path() string { return filepath.Join(k.cfg.Dir, "record.json") }
 
 // load reads the record. What an earlier boot made is gone, and its cards are given another
 // chance. The time of what was held at the end is due.
-func (k *Keeper) load() error {
+func (k *Manager) load() error {
 	if err := durable.Sweep(k.cfg.Dir); err != nil {
 		return err
 	}
@@ -44,7 +44,7 @@ func (k *Keeper) load() error {
 	if err != nil {
 		return fmt.Errorf("read the record of slices: %w", err)
 	}
-	if r.Boot == k.cfg.Boot {
+	if r.Boot == k.cfg.BootID {
 		for _, h := range r.Made {
 			h.noted, h.profile = true, h.Place.Profile
 		}
@@ -62,9 +62,9 @@ func (k *Keeper) load() error {
 }
 
 // save writes the record. k.mu is held.
-func (k *Keeper) save() error {
+func (k *Manager) save() error {
 	r := record{
-		Boot: k.cfg.Boot, Failed: k.failed, Returned: slices.Collect(maps.Keys(k.returned)), Meters: slices.Collect(maps.Values(k.meters)),
+		Boot: k.cfg.BootID, Failed: k.failed, Returned: slices.Collect(maps.Keys(k.returned)), Meters: slices.Collect(maps.Values(k.meters)),
 	}
 	for _, h := range k.holdings {
 		if h.noted {
@@ -83,7 +83,7 @@ func (k *Keeper) save() error {
 
 // note is save where the next one will do, too. It reports whether the record is written.
 // k.mu is held.
-func (k *Keeper) note() bool {
+func (k *Manager) note() bool {
 	err := k.save()
 	if err != nil {
 		k.cfg.Log.Warn("slices", zap.Error(err))

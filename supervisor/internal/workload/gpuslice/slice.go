@@ -15,7 +15,7 @@ type Slice struct {
 	UUID    string   // of the MIG instance or whole card, for gpu.Driver.Sample; empty = no GPU
 	Devices []string // the nodes in /dev that the server needs, and may have
 
-	keeper  *Keeper
+	keeper  *Manager
 	holding *holding
 	model   string
 	lost    chan struct{}
@@ -24,7 +24,7 @@ type Slice struct {
 // Acquire lends the slice of a claim to the server of a model. It waits until the slice is
 // ready. A claim that was given back is bound again first. The error is a *bulkhead.Error;
 // its detail says why there is no slice, and what would cure it.
-func (k *Keeper) Acquire(ctx context.Context, tenant bulkhead.TenantID, claim, model string) (*Slice, error) {
+func (k *Manager) Acquire(ctx context.Context, tenant bulkhead.TenantID, claim, model string) (*Slice, error) {
 	id := claimID{tenant, claim}
 	for {
 		s, changed, err := k.lend(id, model)
@@ -45,7 +45,7 @@ func (k *Keeper) Acquire(ctx context.Context, tenant bulkhead.TenantID, claim, m
 
 // lend returns the slice if it is ready, or a channel that is closed after the next
 // change, or why there is no slice.
-func (k *Keeper) lend(id claimID, model string) (*Slice, <-chan struct{}, error) {
+func (k *Manager) lend(id claimID, model string) (*Slice, <-chan struct{}, error) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	if k.returned[id] {
@@ -74,7 +74,7 @@ func (k *Keeper) lend(id claimID, model string) (*Slice, <-chan struct{}, error)
 }
 
 // refusal returns why it makes no sense to wait for a slice, "" if it does. k.mu is held.
-func (k *Keeper) refusal(id claimID) string {
+func (k *Manager) refusal(id claimID) string {
 	view := k.cfg.Cluster.State().View()
 	if _, _, ok := view.Object(id.ref()); !ok {
 		return "there is no such SliceClaim"
@@ -95,9 +95,9 @@ func (k *Keeper) refusal(id claimID) string {
 	return ""
 }
 
-// Lost returns a channel that is closed when the server must end now: its claim is gone or
+// Revoked returns a channel that is closed when the server must end now: its claim is gone or
 // has changed, the card has failed, or the node stops.
-func (s *Slice) Lost() <-chan struct{} { return s.lost }
+func (s *Slice) Revoked() <-chan struct{} { return s.lost }
 
 func (s *Slice) ended() bool {
 	select {
@@ -127,14 +127,14 @@ func (s *Slice) Release(giveBack bool) {
 	k.touch()
 }
 
-// GiveBack is Release with giveBack for a claim whose slice no server has.
-func (k *Keeper) GiveBack(tenant bulkhead.TenantID, claim string) {
+// Relinquish is Release with giveBack for a claim whose slice no server has.
+func (k *Manager) Relinquish(tenant bulkhead.TenantID, claim string) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	k.giveBack(claimID{tenant, claim})
 }
 
-func (k *Keeper) giveBack(id claimID) {
+func (k *Manager) giveBack(id claimID) {
 	h := k.of(id)
 	if k.returned[id] || h != nil && h.server != nil {
 		return

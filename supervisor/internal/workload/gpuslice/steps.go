@@ -25,7 +25,7 @@ type step struct {
 
 // plan compares what the cards have with what the holdings want. It returns at most one step
 // for each card, those that make room first, and how long nothing else is due.
-func (k *Keeper) plan() (steps []step, wait time.Duration) {
+func (k *Manager) plan() (steps []step, wait time.Duration) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	wait = lookEvery
@@ -58,7 +58,7 @@ func (k *Keeper) plan() (steps []step, wait time.Duration) {
 
 // next returns the next step of a holding with a card, nil if it has what it wants or can
 // only wait. k.mu is held.
-func (k *Keeper) next(h *holding) *step {
+func (k *Manager) next(h *holding) *step {
 	c := k.card(h.Place.Card)
 	switch {
 	case k.failed[c.UUID] != "" && !h.Old:
@@ -82,7 +82,7 @@ func (k *Keeper) next(h *holding) *step {
 
 // dismantle leads an old holding to its end. Instances of others at its place are left
 // alone. k.mu is held.
-func (k *Keeper) dismantle(c gpu.Card, h *holding) *step {
+func (k *Manager) dismantle(c gpu.Card, h *holding) *step {
 	if h.server != nil {
 		return nil // it is ending
 	}
@@ -96,7 +96,7 @@ func (k *Keeper) dismantle(c gpu.Card, h *holding) *step {
 }
 
 // build leads a holding to its MIG instance. k.mu is held.
-func (k *Keeper) build(c gpu.Card, h *holding) *step {
+func (k *Manager) build(c gpu.Card, h *holding) *step {
 	i := slices.IndexFunc(c.Instances, h.at)
 	switch {
 	case h.ready && (i < 0 || c.Instances[i].UUID != h.UUID):
@@ -122,7 +122,7 @@ func (k *Keeper) build(c gpu.Card, h *holding) *step {
 }
 
 // good makes a slice ready, or measures that it still is. k.mu is held.
-func (k *Keeper) good(h *holding, uuid string, devices []string) {
+func (k *Manager) good(h *holding, uuid string, devices []string) {
 	if !h.ready {
 		if h.server != nil {
 			return // it has lost the slice, and ends
@@ -135,7 +135,7 @@ func (k *Keeper) good(h *holding, uuid string, devices []string) {
 }
 
 // take takes a step. What has become of it, the next look says.
-func (k *Keeper) take(ctx context.Context, s step) {
+func (k *Manager) take(ctx context.Context, s step) {
 	wanted, err := k.intend(s)
 	switch {
 	case err != nil:
@@ -165,7 +165,7 @@ func (k *Keeper) take(ctx context.Context, s step) {
 
 // intend writes down that an instance may exist from now on, if s creates one. wanted is
 // false if its claim does not want it any more.
-func (k *Keeper) intend(s step) (wanted bool, err error) {
+func (k *Manager) intend(s step) (wanted bool, err error) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	if s.remove != nil || s.Old {

@@ -51,7 +51,7 @@ func BenchmarkColdStart(b *testing.B) {
 			b.Fatal(err)
 		}
 		part(0)
-		p, err := n.spawner.Server(spawn.ServerSpec{Tenant: "acme", Slot: t.Slot, Name: "tiny", Argv: argv, Read: read, Weights: dir, Log: null,
+		p, err := n.spawner.StartServer(spawn.ServerSpec{Tenant: "acme", Slot: t.Slot, Name: "tiny", Argv: argv, Read: read, Weights: dir, Log: null,
 			Limits: spawn.Limits{MemoryBytes: 1 << 30}})
 		if err != nil {
 			b.Fatal(err)

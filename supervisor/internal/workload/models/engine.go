@@ -149,5 +149,5 @@ func (s *server) start(ctx context.Context, p plan) (*spawn.Process, error) {
 		defer out.Close()
 		_, _ = io.Copy(&s.output, out) // until the last process has closed it
 	})
-	return s.m.cfg.Spawner.Server(spec)
+	return s.m.cfg.Spawner.StartServer(spec)
 }

@@ -50,7 +50,7 @@ func (s *server) wanted(ctx context.Context) bool {
 			s.returnSlice(true)
 			continue
 		case s.slice != nil:
-			lost = s.slice.Lost()
+			lost = s.slice.Revoked()
 		}
 		select {
 		case <-lost:
@@ -83,7 +83,7 @@ func (s *server) returnSlice(giveBack bool) {
 	if s.slice != nil {
 		s.slice.Release(giveBack)
 	} else if giveBack {
-		s.m.cfg.Slices.GiveBack(s.id.Tenant, s.claim)
+		s.m.cfg.Slices.Relinquish(s.id.Tenant, s.claim)
 	}
 	s.slice, s.free = nil, giveBack
 }
@@ -113,7 +113,7 @@ func (s *server) live(ctx context.Context, p plan) (ran time.Duration, err error
 	}
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	lost := s.slice.Lost()
+	lost := s.slice.Revoked()
 	s.m.live.Go(func() {
 		select {
 		case <-process.Done():

@@ -24,7 +24,7 @@ import (
 type Config struct {
 	Node    string
 	State   func() *state.View
-	Slices  *gpuslice.Keeper
+	Slices  *gpuslice.Manager
 	Spawner *spawn.Spawner
 	Weights *weights.Store
 

@@ -71,7 +71,7 @@ type node struct {
 	dir     string
 	mu      sync.Mutex
 
-	slices  *gpuslice.Keeper
+	slices  *gpuslice.Manager
 	weights *weights.Store
 	spawner *spawn.Spawner
 }
@@ -96,13 +96,13 @@ func newNode(t testing.TB, cfg models.Config) *node {
 		}
 	}
 	keeper, err := gpuslice.Open(gpuslice.Config{
-		Node: "n1", Cluster: n, Host: gpu.Share{CPUMilli: 4000, MemoryBytes: 4 << 30}, Boot: "b", Dir: filepath.Join(dir, "slices"),
+		Node: "n1", Cluster: n, Host: gpu.Share{CPUMilli: 4000, MemoryBytes: 4 << 30}, BootID: "b", Dir: filepath.Join(dir, "slices"),
 		Charge: func(context.Context, bulkhead.TenantID, control.Held) error { return nil },
 	})
 	if err != nil {
 		t.Fatal(err)
 	}
-	store, err := weights.Open(weights.Config{Dir: dir, View: n.state.View, Room: func(int64) error { return nil }})
+	store, err := weights.Open(weights.Config{Dir: dir, View: n.state.View, CheckSpace: func(int64) error { return nil }})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -165,7 +165,7 @@ func (n *node) weigh(tenant bulkhead.TenantID, text string) {
 	n.Helper()
 	sum := sha256.Sum256([]byte(text))
 	digest := hex.EncodeToString(sum[:])
-	dir := filepath.Join(n.dir, "weights", weights.Folder(tenant))
+	dir := filepath.Join(n.dir, "weights", weights.OwnerDir(tenant))
 	if err := errors.Join(os.MkdirAll(dir, 0o700), os.WriteFile(filepath.Join(dir, digest), []byte(text), 0o400)); err != nil {
 		n.Fatal(err)
 	}

@@ -219,7 +219,7 @@ func (s *server) running() int {
 		s.used = time.Now()
 	}
 	s.conns = slices.DeleteFunc(s.conns, func(fd int) bool {
-		if !egress.Ended(fd) {
+		if !egress.IsSocketClosed(fd) {
 			return false
 		}
 		unix.Close(fd)

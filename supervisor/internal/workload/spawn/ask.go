@@ -33,7 +33,7 @@ func (s *Spawner) ask(r request, files ...*os.File) (answer, error) {
 	if a.reply.Err != "" {
 		closeAll(a.files)
 		if a.reply.Forged {
-			return answer{}, fmt.Errorf("%w: %s", ErrForged, a.reply.Err)
+			return answer{}, fmt.Errorf("%w: %s", ErrDigestMismatch, a.reply.Err)
 		}
 		return answer{}, errors.New(a.reply.Err)
 	}

@@ -141,7 +141,7 @@ func spawnChild(t testing.TB, s *Spawner, tenant, dir string, limits Limits) *in
 	}
 	page := leasePage(t)
 	requests, queries := listener(t), listener(t)
-	p, err := s.Worker(WorkerSpec{
+	p, err := s.StartWorker(WorkerSpec{
 		Tenant: bulkhead.TenantID(tenant), Slot: 7, Dir: dir, Limits: limits,
 		Log: write, Control: theirs, Requests: requests, Queries: queries, Broker: theirBroker, Replica: theirReplica, Lease: page,
 	})

@@ -103,8 +103,8 @@ func sealedCopy(binary *os.File) (*os.File, error) {
 	return os.Open("/proc/self/fd/" + strconv.Itoa(int(w.Fd())))
 }
 
-// ErrForged means that a plugin's binary is not the one that was registered.
-var ErrForged = errors.New("the plugin's binary was changed")
+// ErrDigestMismatch means that a plugin's binary is not the one that was registered.
+var ErrDigestMismatch = errors.New("the plugin's binary was changed")
 
 // check compares the digest and refuses what could not run in an empty root.
 func check(f *os.File, digest string) error {
@@ -113,7 +113,7 @@ func check(f *os.File, digest string) error {
 		return fmt.Errorf("hash the plugin's binary: %w", err)
 	}
 	if got := hex.EncodeToString(sum.Sum(nil)); got != digest {
-		return fmt.Errorf("%w: it has the digest %s, %s is registered", ErrForged, got, digest)
+		return fmt.Errorf("%w: it has the digest %s, %s is registered", ErrDigestMismatch, got, digest)
 	}
 	program, err := elf.NewFile(f)
 	if err != nil {

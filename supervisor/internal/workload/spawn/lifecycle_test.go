@@ -34,14 +34,14 @@ func TestWorkerIsWhatItSays(t *testing.T) {
 		t.Errorf("using the data directory: %s", got)
 	}
 	checkProcess(t, w.PID())
-	if err := s.Ready(w.Process); err != nil {
+	if err := s.MarkReady(w.Process); err != nil {
 		t.Errorf("ready: %v", err)
 	}
 	w.control.Close()
 	if e := w.wait(); e.Code != 0 {
 		t.Errorf("ended with %v: %s", e, w.said())
 	}
-	if err := s.Ready(w.Process); err == nil {
+	if err := s.MarkReady(w.Process); err == nil {
 		t.Error("an ended process can be made ready")
 	}
 }
@@ -111,7 +111,7 @@ func TestOneWorkerPerTenant(t *testing.T) {
 	}
 	defer null.Close()
 	spec := WorkerSpec{Tenant: "acme", Dir: dir, Log: null, Control: null, Requests: null, Queries: null, Broker: null, Replica: null, Lease: null}
-	if _, err := s.Worker(spec); err == nil {
+	if _, err := s.StartWorker(spec); err == nil {
 		t.Fatal("a second worker was started")
 	}
 	first.Kill()
@@ -126,11 +126,11 @@ func TestOneWorkerPerTenant(t *testing.T) {
 		{Tenant: "../x", Dir: dir}, {Tenant: "globex", Dir: "relative"}, {Tenant: "globex", Dir: "/does/not/exist"},
 	} {
 		bad.Log, bad.Control, bad.Requests, bad.Queries, bad.Broker = null, null, null, null, null
-		if _, err := s.Worker(bad); err == nil {
+		if _, err := s.StartWorker(bad); err == nil {
 			t.Errorf("%+v was started", bad)
 		}
 	}
-	if _, err := s.Worker(WorkerSpec{Tenant: "globex", Dir: dir}); err == nil {
+	if _, err := s.StartWorker(WorkerSpec{Tenant: "globex", Dir: dir}); err == nil {
 		t.Error("a worker without descriptors was started")
 	}
 }
@@ -232,7 +232,7 @@ func TestSpawnerKilled(t *testing.T) {
 	}
 	<-s.Done()
 	gone(t, w.PID())
-	if err := s.Ready(w.Process); !errors.Is(err, ErrClosed) {
+	if err := s.MarkReady(w.Process); !errors.Is(err, ErrClosed) {
 		t.Errorf("got %v from a dead spawner", err)
 	}
 	// The next spawner sweeps what this one could not. Where another one of this
@@ -276,7 +276,7 @@ func TestCgroups(t *testing.T) {
 			t.Errorf("%s is %s, want %s", c.file, got, c.want)
 		}
 	}
-	if err := s.Ready(w.Process); err != nil {
+	if err := s.MarkReady(w.Process); err != nil {
 		t.Fatal(err)
 	}
 	if got := read("cpu", "cpu.shares"); got != "2048" {

@@ -156,7 +156,7 @@ func (s *server) handle(r request, files []*os.File) {
 		err = fmt.Errorf("request %q with %d descriptors is not understood", r.Op, len(files))
 	}
 	if err != nil {
-		s.answer(r.ID, reply{Err: err.Error(), Forged: errors.Is(err, ErrForged)})
+		s.answer(r.ID, reply{Err: err.Error(), Forged: errors.Is(err, ErrDigestMismatch)})
 	}
 }
 

@@ -47,10 +47,10 @@ func (s *Spawner) ServerUID(slot uint32) int {
 // as high as theirs.
 func (s *Spawner) givesUIDs() bool { return os.Geteuid() == 0 && s.has("uid") }
 
-// Server starts a model server. It has been executed when Server returns, and
+// StartServer starts a model server. It has been executed when Server returns, and
 // listens when [Spawner.ConnectServer] succeeds. It ends with the spawner, and
 // its process's exit status is the server's. A host without namespaces refuses.
-func (s *Spawner) Server(spec ServerSpec) (*Process, error) {
+func (s *Spawner) StartServer(spec ServerSpec) (*Process, error) {
 	p, err := s.server(spec)
 	if err != nil {
 		return nil, fmt.Errorf("start the model server %s of %s: %w", spec.Name, spec.Tenant, err)

@@ -41,7 +41,7 @@ func serve(t testing.TB, s *Spawner, change func(*ServerSpec)) *modelServer {
 	if change != nil {
 		change(&spec)
 	}
-	p, err := s.Server(spec)
+	p, err := s.StartServer(spec)
 	if err != nil {
 		b, _ := os.ReadFile(log.Name())
 		t.Fatalf("%v\n%s", err, b)
@@ -310,7 +310,7 @@ func TestModelServerRefused(t *testing.T) {
 		}
 		spec := good
 		c.change(&spec)
-		p, err := c.s.Server(spec)
+		p, err := c.s.StartServer(spec)
 		if err == nil {
 			p.Kill()
 			t.Errorf("%+v was started", spec)

@@ -44,7 +44,7 @@ func bearPlugin(t testing.TB, s *Spawner, w *inmate, o orders) *guest {
 	if err != nil {
 		t.Fatal(err)
 	}
-	p, stdout, stderr, err := s.Plugin(PluginSpec{
+	p, stdout, stderr, err := s.StartPlugin(PluginSpec{
 		Worker: w.Process, Name: "escape", Path: fixture, Digest: digestOf(t, fixture),
 		Env: []string{"ESCAPE_ORDERS=" + string(b), "PLUGIN_UNIX_SOCKET_DIR=/tmp"},
 	})
@@ -169,7 +169,7 @@ func TestPluginEndsWithItsWorker(t *testing.T) {
 		t.Errorf("the plugin ended with %s", got)
 	}
 	gone(t, g.PID())
-	_, _, _, err := s.Plugin(PluginSpec{Worker: w.Process, Name: "escape", Path: fixture, Digest: digestOf(t, fixture)})
+	_, _, _, err := s.StartPlugin(PluginSpec{Worker: w.Process, Name: "escape", Path: fixture, Digest: digestOf(t, fixture)})
 	if err == nil {
 		t.Error("a plugin of an ended worker was started")
 	}
@@ -193,7 +193,7 @@ func TestPluginRefused(t *testing.T) {
 		{"escape", "/does/not/exist", "", "no such file"},
 		{"../x", fixture, digestOf(t, fixture), "name"},
 	} {
-		p, _, _, err := s.Plugin(PluginSpec{Worker: w.Process, Name: c.name, Path: c.path, Digest: c.digest})
+		p, _, _, err := s.StartPlugin(PluginSpec{Worker: w.Process, Name: c.name, Path: c.path, Digest: c.digest})
 		if err == nil {
 			p.Kill()
 			t.Errorf("%s %s was started", c.name, c.path)

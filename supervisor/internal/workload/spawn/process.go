@@ -101,9 +101,9 @@ func (p *Process) end(e Exit) {
 	close(p.done)
 }
 
-// Worker starts a worker. When it returns, the worker is in its cgroup and may
+// StartWorker starts a worker. When it returns, the worker is in its cgroup and may
 // be told its secrets. A tenant whose worker has not ended yet gets an error.
-func (s *Spawner) Worker(spec WorkerSpec) (*Process, error) {
+func (s *Spawner) StartWorker(spec WorkerSpec) (*Process, error) {
 	p := newProcess(s)
 	r := request{Op: opWorker, Worker: &workerRequest{
 		Tenant: string(spec.Tenant), Slot: spec.Slot, Dir: spec.Dir, Env: spec.Env, Limits: spec.Limits,
@@ -114,15 +114,15 @@ func (s *Spawner) Worker(spec WorkerSpec) (*Process, error) {
 	return p, nil
 }
 
-// Ready lowers the worker's weight from the high one that starts it quickly to
+// MarkReady lowers the worker's weight from the high one that starts it quickly to
 // its own. It is called when the worker serves.
-func (s *Spawner) Ready(p *Process) error {
+func (s *Spawner) MarkReady(p *Process) error {
 	_, err := s.ask(request{Op: opReady, Process: p.id})
 	return err
 }
 
-// Plugin starts a plugin and returns its output pipes, which are the caller's.
-func (s *Spawner) Plugin(spec PluginSpec) (p *Process, stdout, stderr *os.File, err error) {
+// StartPlugin starts a plugin and returns its output pipes, which are the caller's.
+func (s *Spawner) StartPlugin(spec PluginSpec) (p *Process, stdout, stderr *os.File, err error) {
 	p = newProcess(s)
 	r := request{Op: opPlugin, Process: spec.Worker.id, Plugin: &pluginRequest{
 		Name: spec.Name, Digest: spec.Digest, Env: spec.Env, Limits: spec.Limits,

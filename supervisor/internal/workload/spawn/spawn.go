@@ -21,8 +21,8 @@ var ErrClosed = errors.New("spawner has ended")
 // BaseUID is the uid of slot 0 when the supervisor is root.
 const BaseUID = 700000
 
-// Verb is the hidden verb of the supervisor's binary that runs [Main].
-const Verb = "spawner"
+// Subcommand is the hidden verb of the supervisor's binary that runs [Main].
+const Subcommand = "spawner"
 
 // lowMemory is a worker's RLIMIT_DATA where no cgroup bounds its memory.
 const lowMemory = 512 << 20
@@ -88,7 +88,7 @@ func Start(cfg Config) (*Spawner, error) {
 		s.log = zap.NewNop()
 	}
 	s.cmd = &exec.Cmd{
-		Path: "/proc/self/exe", Args: []string{"bulkhead-spawner", Verb},
+		Path: "/proc/self/exe", Args: []string{"bulkhead-spawner", Subcommand},
 		Env: []string{runtimeEnv()}, Stderr: os.Stderr, ExtraFiles: []*os.File{theirs},
 		// A session of its own: an interrupt from the terminal is the
 		// supervisor's to handle.

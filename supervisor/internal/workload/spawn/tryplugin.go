@@ -13,9 +13,9 @@ import (
 	"github.com/bulkhead-ai/bulkhead/worker/control"
 )
 
-// TryPlugin runs a plugin in a sandbox like that of its later life, where it has to describe
+// CheckPlugin runs a plugin in a sandbox like that of its later life, where it has to describe
 // itself. The error says in words for its author why it cannot run on this node.
-func (s *Spawner) TryPlugin(name, digest string, binary *os.File) error {
+func (s *Spawner) CheckPlugin(name, digest string, binary *os.File) error {
 	program, err := elf.NewFile(binary)
 	if err != nil {
 		return errors.New("it is no whole Linux binary (ELF)")

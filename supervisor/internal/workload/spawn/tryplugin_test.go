@@ -43,7 +43,7 @@ func TestTryPlugin(t *testing.T) {
 			t.Fatal(err)
 		}
 		defer f.Close()
-		err = s.TryPlugin(c.name, digestOf(t, path), f)
+		err = s.CheckPlugin(c.name, digestOf(t, path), f)
 		if (err == nil) != (c.want == "") || err != nil && !strings.Contains(err.Error(), c.want) {
 			t.Errorf("%s: %v, want %q", c.name, err, c.want)
 		}

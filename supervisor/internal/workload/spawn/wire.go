@@ -76,7 +76,7 @@ type serverRequest struct {
 type reply struct {
 	ID     uint64          `json:"id"`
 	Err    string          `json:"err,omitempty"`
-	Forged bool            `json:"forged,omitempty"` // Err is an ErrForged
+	Forged bool            `json:"forged,omitempty"` // Err is an ErrDigestMismatch
 	PID    int             `json:"pid,omitempty"`
 	Layers []control.Layer `json:"layers,omitempty"`
 	Said   []byte          `json:"said,omitempty"`

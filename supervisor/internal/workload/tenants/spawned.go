@@ -22,7 +22,7 @@ type Spawned struct {
 
 // Worker implements Spawner.
 func (s *Spawned) Worker(_ context.Context, spec WorkerSpec) (Process, error) {
-	p, err := s.Spawner.Worker(spawn.WorkerSpec{
+	p, err := s.Spawner.StartWorker(spawn.WorkerSpec{
 		Tenant: spec.Tenant, Slot: spec.Slot, Dir: spec.Dir, Limits: s.WorkerLimits,
 		Log: spec.Log, Control: spec.Control, Requests: spec.Requests, Queries: spec.Queries, Broker: spec.Broker,
 		Replica: spec.Replica, Lease: spec.Lease,
@@ -39,13 +39,13 @@ func (s *Spawned) Plugin(_ context.Context, spec PluginSpec) (Plugin, error) {
 	if !ok {
 		return nil, errors.New("internal error: the plugin's worker is another spawner's")
 	}
-	p, stdout, stderr, err := s.Spawner.Plugin(spawn.PluginSpec{
+	p, stdout, stderr, err := s.Spawner.StartPlugin(spawn.PluginSpec{
 		Worker: worker.Process, Name: spec.Adapter, Path: s.PluginPath(spec.Adapter, spec.Digest),
 		Digest: spec.Digest, Env: spec.Env, Limits: s.PluginLimits,
 	})
-	if errors.Is(err, spawn.ErrForged) {
+	if errors.Is(err, spawn.ErrDigestMismatch) {
 		s.Forged(spec.Adapter, spec.Digest)
-		return nil, &control.BrokerError{Op: control.OpPluginStart, Code: control.CodeDenied, Detail: spawn.ErrForged.Error()}
+		return nil, &control.BrokerError{Op: control.OpPluginStart, Code: control.CodeDenied, Detail: spawn.ErrDigestMismatch.Error()}
 	}
 	if err != nil {
 		return nil, err
@@ -64,7 +64,7 @@ func (p *spawnedProcess) Exit() string { return p.Process.Exit().String() }
 
 // Ready implements Process. It ignores an error, which means that the spawner or the
 // process is gone; Done reports that.
-func (p *spawnedProcess) Ready() { _ = p.spawner.Ready(p.Process) }
+func (p *spawnedProcess) Ready() { _ = p.spawner.MarkReady(p.Process) }
 
 type spawnedPlugin struct {
 	spawnedProcess

@@ -34,7 +34,7 @@ type WorkerSpec struct {
 
 // PluginSpec describes the plugin to start.
 type PluginSpec struct {
-	Worker  Process  // returned by Spawner.Worker; the plugin ends with this worker
+	Worker  Process  // returned by Spawner.StartWorker; the plugin ends with this worker
 	Adapter string   // name of the registered plugin
 	Digest  string   // SHA-256 (hex) that the opened binary must have
 	Env     []string // all environment variables of the plugin

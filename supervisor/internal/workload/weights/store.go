@@ -27,12 +27,12 @@ const Class = "weights"
 // platform is the folder of the files for all tenants. No tenant has such a name.
 const platform = "_platform"
 
-// Folder returns the folder of a tenant's files below DIR/weights; that of the files for
+// OwnerDir returns the folder of a tenant's files below DIR/weights; that of the files for
 // all tenants if tenant is empty.
 //
 // Tenants do not share files, even equal ones: otherwise who knows the SHA-256 of another
 // tenant's file could have it, or learn that it exists.
-func Folder(tenant bulkhead.TenantID) string {
+func OwnerDir(tenant bulkhead.TenantID) string {
 	if tenant == "" {
 		return platform
 	}
@@ -49,14 +49,14 @@ type Store struct {
 
 // Config configures a Store. All fields are required.
 type Config struct {
-	Dir  string                  // the node's data folder
-	View func() *state.View      // returns the current state
-	Room func(bytes int64) error // returns an error if the disk is too full for so many bytes more
+	Dir        string                  // the node's data folder
+	View       func() *state.View      // returns the current state
+	CheckSpace func(bytes int64) error // returns an error if the disk is too full for so many bytes more
 }
 
 // Open returns the store of a node. It deletes clones that a crash has left unfinished.
 func Open(cfg Config) (*Store, error) {
-	s := &Store{files: filepath.Join(cfg.Dir, Class), clones: filepath.Join(cfg.Dir, "clones"), view: cfg.View, room: cfg.Room}
+	s := &Store{files: filepath.Join(cfg.Dir, Class), clones: filepath.Join(cfg.Dir, "clones"), view: cfg.View, room: cfg.CheckSpace}
 	for _, d := range []string{s.files, s.clones} {
 		if err := os.MkdirAll(d, 0o700); err != nil {
 			return nil, fmt.Errorf("open weights: %w", err)
@@ -91,7 +91,7 @@ func (s *Store) Open(ctx context.Context, tenant bulkhead.TenantID, name string,
 	if _, err := os.Stat(dir); !errors.Is(err, fs.ErrNotExist) {
 		return dir, err
 	}
-	if err := s.clone(ctx, filepath.Join(s.files, Folder(owner)), dir, spec, uid); err != nil {
+	if err := s.clone(ctx, filepath.Join(s.files, OwnerDir(owner)), dir, spec, uid); err != nil {
 		return "", fmt.Errorf("clone weights %s for %s: %w", name, tenant, err)
 	}
 	if _, _, err := find(s.view(), tenant, name); err != nil { // Forget may have come before the clone
@@ -124,9 +124,9 @@ func digest(w *manifest.Weights) string {
 	return hex.EncodeToString(sum[:16])
 }
 
-// Tidy deletes the clones of weights that no Model of their tenant names any more. Servers
+// Prune deletes the clones of weights that no Model of their tenant names any more. Servers
 // that have their files open keep them.
-func (s *Store) Tidy() error {
+func (s *Store) Prune() error {
 	clones, err := filepath.Glob(filepath.Join(s.clones, "*", "*.*"))
 	if err != nil {
 		return fmt.Errorf("tidy clones of weights: %w", err)
@@ -152,8 +152,8 @@ func (s *Store) Tidy() error {
 	return nil
 }
 
-// Forget deletes all clones of a tenant on this node, durably.
-func (s *Store) Forget(tenant bulkhead.TenantID) error {
+// DeleteTenant deletes all clones of a tenant on this node, durably.
+func (s *Store) DeleteTenant(tenant bulkhead.TenantID) error {
 	if !bulkhead.ValidName(string(tenant)) {
 		return fmt.Errorf("delete clones of tenant %q: not a name", tenant)
 	}

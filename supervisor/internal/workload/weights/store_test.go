@@ -45,7 +45,7 @@ func newNodeIn(t *testing.T, dir string) *node {
 func (n *node) open() {
 	n.t.Helper()
 	var err error
-	n.Store, err = weights.Open(weights.Config{Dir: n.dir, View: n.state.View, Room: func(int64) error { return n.full }})
+	n.Store, err = weights.Open(weights.Config{Dir: n.dir, View: n.state.View, CheckSpace: func(int64) error { return n.full }})
 	if err != nil {
 		n.t.Fatal(err)
 	}
@@ -77,7 +77,7 @@ func (n *node) add(tenant bulkhead.TenantID, name string, content []byte) {
 	n.t.Helper()
 	sum := sha256.Sum256(content)
 	digest := hex.EncodeToString(sum[:])
-	dir := filepath.Join(n.dir, "weights", weights.Folder(tenant))
+	dir := filepath.Join(n.dir, "weights", weights.OwnerDir(tenant))
 	if err := errors.Join(os.MkdirAll(dir, 0o700), os.WriteFile(filepath.Join(dir, digest), content, 0o400)); err != nil {
 		n.t.Fatal(err)
 	}
@@ -213,7 +213,7 @@ func TestDiskFillsUp(t *testing.T) {
 	n := newNode(t)
 	n.add("", "llama", make([]byte, 65<<20))
 	asked := 0
-	store, err := weights.Open(weights.Config{Dir: n.dir, View: n.state.View, Room: func(int64) error {
+	store, err := weights.Open(weights.Config{Dir: n.dir, View: n.state.View, CheckSpace: func(int64) error {
 		if asked++; asked > 1 {
 			return syscall.ENOSPC
 		}
@@ -263,7 +263,7 @@ func TestTidy(t *testing.T) {
 	}
 	stays := func(tenant string, want int) {
 		t.Helper()
-		must(t, n.Tidy())
+		must(t, n.Prune())
 		if got := n.clones(tenant); len(got) != want {
 			t.Errorf("%s has the clones %q, want %d", tenant, got, want)
 		}
@@ -286,7 +286,7 @@ func TestForget(t *testing.T) {
 		n.mustOpen(tenant, "own", os.Getuid())
 	}
 	for range 2 { // it may be repeated
-		must(t, n.Forget("fraud"))
+		must(t, n.DeleteTenant("fraud"))
 	}
 	err := filepath.WalkDir(filepath.Join(n.dir, "clones"), func(path string, d os.DirEntry, err error) error {
 		if err == nil && d.Type().IsRegular() {
@@ -299,7 +299,7 @@ func TestForget(t *testing.T) {
 	must(t, err)
 	n.mustOpen("legal", "own", os.Getuid())
 	for _, evil := range []bulkhead.TenantID{"", "..", "_platform"} {
-		if n.Forget(evil) == nil {
+		if n.DeleteTenant(evil) == nil {
 			t.Errorf("forgot %q", evil)
 		}
 	}
