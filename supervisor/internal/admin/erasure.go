@@ -21,8 +21,8 @@ import (
 // Erasures exports tenants and verifies certificates of destruction. Methods may be
 // called concurrently.
 type Erasures interface {
-	// Expected returns the approximate size of a tenant's export in bytes.
-	Expected(tenant bulkhead.TenantID) int64
+	// EstimateSize returns the approximate size of a tenant's export in bytes.
+	EstimateSize(tenant bulkhead.TenantID) int64
 	// Export writes all data of a tenant to w, as an archive encrypted to the age key
 	// recipient. After an error, w holds no valid archive.
 	Export(ctx context.Context, w io.Writer, tenant bulkhead.TenantID, recipient string) error

@@ -530,7 +530,7 @@ func TestAWatchSuspends(t *testing.T) {
 	w := newWatched(t)
 	w.apply(t, manifest.Object{Ref: manifest.Ref{Kind: manifest.KindWatch, Name: "stop"}, Spec: &manifest.Watch{Rules: []string{"budget"}, Percent: 80, Action: manifest.ActionSuspend}})
 	rules := func() []control.Rule {
-		p, _, _, err := tenants.Policy(w.Cluster.State().View(), "acme", nil)
+		p, _, _, err := tenants.BuildTenantConfig(w.Cluster.State().View(), "acme", nil)
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -44,7 +44,7 @@ type Calls interface {
 	HandleCall(method string, handle func(ctx context.Context, peer string, in json.RawMessage) (any, error))
 }
 
-// WorkerHandle keeps a worker of this node running; see tenants.Lease.
+// WorkerHandle keeps a worker of this node running; see tenants.WorkerHandle.
 type WorkerHandle interface {
 	gateway.Worker
 	DialQuery(ctx context.Context) (net.Conn, error)

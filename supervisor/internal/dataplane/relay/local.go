@@ -16,12 +16,12 @@ var _ Workers = Local{}
 func (l Local) Acquire(ctx context.Context, tenant bulkhead.TenantID) (WorkerHandle, error) {
 	lease, err := l.Manager.Acquire(ctx, tenant)
 	if err != nil {
-		return nil, err // not lease: a nil *tenants.Lease would be a Lease
+		return nil, err // not lease: a nil *tenants.WorkerHandle would be a Lease
 	}
 	return lease, nil
 }
 
 // WaitPolicy implements Workers.
 func (l Local) WaitPolicy(ctx context.Context, tenant bulkhead.TenantID, rev uint64) error {
-	return l.Manager.WaitPolicy(ctx, tenant, rev)
+	return l.Manager.WaitConfig(ctx, tenant, rev)
 }

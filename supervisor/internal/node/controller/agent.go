@@ -19,12 +19,12 @@ import (
 
 // AgentConfig configures an Agent. All fields but Gained and DiskFull are required.
 type AgentConfig struct {
-	Start   command.StartNode // how this start of the node registers itself; Boot is random
-	Earlier []string          // Boot of the earlier starts that the node's disk knows of
+	Start        command.StartNode // how this start of the node registers itself; Boot is random
+	EarlierBoots []string          // Boot of the earlier starts that the node's disk knows of
 
-	Page   lease.Deadline // what the workers read
-	Kill   func()         // ends all workers at once; when it returns, none is alive
-	Gained func()         // the node may serve again
+	Page            lease.Deadline // what the workers read
+	KillWorkers     func()         // ends all workers at once; when it returns, none is alive
+	OnLeaseAcquired func()         // the node may serve again
 
 	// Reports returns a report for every tenant whose worker or copy this node has, and
 	// the names of data that the node lacks; see wire.NodeStatus. It is called every two
@@ -47,7 +47,7 @@ type AgentConfig struct {
 // Agent holds this node's lease and reports to the leader. Its methods may be called
 // concurrently.
 type Agent struct {
-	*Steward
+	*Controller
 	agent  AgentConfig
 	holder *lease.Holder
 	deltas deltas
@@ -56,19 +56,19 @@ type Agent struct {
 	behind uint64 // index that must be applied before the lease is taken up again
 }
 
-// Agent returns this node's agent and registers its calls. The agent becomes active
+// NewAgent returns this node's agent and registers its calls. The agent becomes active
 // with Run.
-func (s *Steward) Agent(cfg AgentConfig) (*Agent, error) {
-	if cfg.Page == nil || cfg.Kill == nil || cfg.Reports == nil || cfg.Release == nil || cfg.Certificate == nil || cfg.SetIdentity == nil {
+func (s *Controller) NewAgent(cfg AgentConfig) (*Agent, error) {
+	if cfg.Page == nil || cfg.KillWorkers == nil || cfg.Reports == nil || cfg.Release == nil || cfg.Certificate == nil || cfg.SetIdentity == nil {
 		return nil, errors.New("agent: a part is missing")
 	}
 	if cfg.Start.ID != s.cfg.Node || cfg.Start.Boot == "" {
 		return nil, errors.New("agent: the start is not this node's")
 	}
-	a := &Agent{Steward: s, agent: cfg, deltas: deltas{read: cfg.Reports}}
+	a := &Agent{Controller: s, agent: cfg, deltas: deltas{read: cfg.Reports}}
 	var err error
 	a.holder, err = lease.NewHolder(lease.HolderConfig{
-		Clock: s.cfg.Clock, Page: cfg.Page, Renew: a.renew, Ready: a.caughtUp, Lost: a.lost, Gained: cfg.Gained,
+		Clock: s.cfg.Clock, Page: cfg.Page, Renew: a.renew, Ready: a.caughtUp, Lost: a.lost, Gained: cfg.OnLeaseAcquired,
 	})
 	if err != nil {
 		return nil, fmt.Errorf("agent: %w", err)
@@ -88,7 +88,7 @@ func (a *Agent) Lease() *lease.Holder { return a.holder }
 func (a *Agent) Register(ctx context.Context) error {
 	for {
 		leader, _ := a.raft.Leader()
-		request, err := startRequest{Start: a.agent.Start, Earlier: a.agent.Earlier}.sign(a.agent.Certificate())
+		request, err := startRequest{Start: a.agent.Start, Earlier: a.agent.EarlierBoots}.sign(a.agent.Certificate())
 		if err != nil {
 			return fmt.Errorf("sign the start of %s: %w", a.cfg.Node, err)
 		}
@@ -181,7 +181,7 @@ func (a *Agent) followLeader(ctx context.Context) {
 }
 
 func (a *Agent) lost() {
-	a.agent.Kill()
+	a.agent.KillWorkers()
 	a.cfg.Log.Error("this node has no lease any more; its workers were ended", zap.NamedError("last_renewal", a.holder.Err()))
 }
 

@@ -243,7 +243,7 @@ func TestNodeServesAgainOnlyWhenItHasCaughtUp(t *testing.T) {
 			t.Error("lost its lease because it is behind")
 		}
 		f.set(func() { n.cut = true })
-		if err := f.nodes["n2"].steward.WaitGone(t.Context(), "n3"); err != nil {
+		if err := f.nodes["n2"].steward.WaitLeaseExpired(t.Context(), "n3"); err != nil {
 			t.Error(err)
 		}
 		if n.agent.Lease().Held() {

@@ -49,7 +49,7 @@ func (n *fakeNode) reports() (list []TenantReport, lacks []string) {
 	defer n.mu.Unlock()
 	for _, id := range n.st.View().AssignedTo(n.id) {
 		t, _ := n.st.View().Tenant(id)
-		list = append(list, TenantReport{Tenant: id, Running: true, InFlight: n.busy[id], Copy: &placement.Position{Epoch: t.Epoch, Seq: 7}})
+		list = append(list, TenantReport{Tenant: id, Running: true, InFlight: n.busy[id], Position: &placement.Position{Epoch: t.Epoch, Seq: 7}})
 	}
 	return list, slices.Clone(n.lacks)
 }

@@ -46,7 +46,7 @@ type moveAt struct {
 type fakeNode struct {
 	*fleet
 	id      string
-	steward *Steward
+	steward *Controller
 	agent   *Agent
 	cancel  context.CancelFunc
 	done    chan struct{}
@@ -189,9 +189,9 @@ func (n *fakeNode) run() {
 	if n.newStart != nil {
 		start = *n.newStart
 	}
-	n.agent, err = n.steward.Agent(AgentConfig{
-		Start: start, Earlier: n.earlier,
-		Page: n, Kill: n.kill, Gained: func() {}, Reports: n.reports, Release: n.releaseWorker, DiskFull: n.diskFull,
+	n.agent, err = n.steward.NewAgent(AgentConfig{
+		Start: start, EarlierBoots: n.earlier,
+		Page: n, KillWorkers: n.kill, OnLeaseAcquired: func() {}, Reports: n.reports, Release: n.releaseWorker, DiskFull: n.diskFull,
 		Certificate: n.cert, SetIdentity: n.setIdentity,
 	})
 	if err != nil {

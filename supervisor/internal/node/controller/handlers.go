@@ -12,7 +12,7 @@ import (
 	"go.uber.org/zap"
 )
 
-func (s *Steward) register() {
+func (s *Controller) register() {
 	s.cfg.Peers.HandleCall(callRenew, handles(s.renew))
 	s.cfg.Peers.HandleCall(callRelease, handles(s.release))
 	s.cfg.Peers.HandleCall(callExpired, handles(s.expired))
@@ -23,7 +23,7 @@ func (s *Steward) register() {
 
 // renew grants a lease from memory. It reads the clock first, so that any delay only
 // makes the leader wait longer for the lease to expire.
-func (s *Steward) renew(_ context.Context, peer string, in renewal) (any, error) {
+func (s *Controller) renew(_ context.Context, peer string, in renewal) (any, error) {
 	now := s.cfg.Clock.Now()
 	l := s.present.Load()
 	if l == nil {
@@ -74,7 +74,7 @@ func (l *leadership) caughtUp(node string, in renewal, last uint64) bool {
 	return true
 }
 
-func (s *Steward) release(_ context.Context, peer string, in release) (any, error) {
+func (s *Controller) release(_ context.Context, peer string, in release) (any, error) {
 	l := s.present.Load()
 	if l == nil {
 		return nil, notLeading()
@@ -86,7 +86,7 @@ func (s *Steward) release(_ context.Context, peer string, in release) (any, erro
 
 // expired reports whether a node surely holds no lease. The caller relies on it for a
 // change that the node may not know. So the leader confirms first that it still leads.
-func (s *Steward) expired(ctx context.Context, _ string, in expiredQuestion) (any, error) {
+func (s *Controller) expired(ctx context.Context, _ string, in expiredQuestion) (any, error) {
 	l := s.present.Load()
 	if l == nil {
 		return nil, notLeading()
@@ -108,7 +108,7 @@ func (s *Steward) expired(ctx context.Context, _ string, in expiredQuestion) (an
 // startNode registers the start of a node, which cannot do so itself before it is
 // admitted. It refuses a node whose disk does not know the node's latest start: the
 // disk was restored from an older copy and lacks acknowledged records.
-func (s *Steward) startNode(ctx context.Context, peer string, in startRequest) (any, error) {
+func (s *Controller) startNode(ctx context.Context, peer string, in startRequest) (any, error) {
 	if leader, _ := s.raft.Leader(); leader != s.cfg.Node { // only the leader surely knows the latest start
 		if in.Start.ID != peer {
 			return nil, notLeading() // it was passed on already
@@ -136,7 +136,7 @@ func (s *Steward) startNode(ctx context.Context, peer string, in startRequest) (
 	return nothing{}, nil
 }
 
-func (s *Steward) sign(_ context.Context, peer string, in signRequest) (any, error) {
+func (s *Controller) sign(_ context.Context, peer string, in signRequest) (any, error) {
 	if _, ok := s.raft.State().View().Node(peer); !ok {
 		return nil, &bulkhead.Error{Kind: bulkhead.PermissionDenied, Code: bulkhead.CodeNodeUnknown, Message: "The node is not a member of the cluster."}
 	}
@@ -151,10 +151,10 @@ func (s *Steward) sign(_ context.Context, peer string, in signRequest) (any, err
 	return signed{Chain: chain}, nil
 }
 
-// WaitGone returns nil once the node surely holds no lease, so that it serves nobody,
-// or is no longer a member. The node may get a new lease later. WaitGone works on every
+// WaitLeaseExpired returns nil once the node surely holds no lease, so that it serves nobody,
+// or is no longer a member. The node may get a new lease later. WaitLeaseExpired works on every
 // node. It returns an error when ctx ends.
-func (s *Steward) WaitGone(ctx context.Context, node string) error {
+func (s *Controller) WaitLeaseExpired(ctx context.Context, node string) error {
 	for {
 		var a expiredAnswer
 		call, cancel := context.WithTimeout(ctx, callTimeout)

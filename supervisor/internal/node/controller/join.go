@@ -14,21 +14,21 @@ import (
 	"go.uber.org/zap"
 )
 
-// JoinAnswer is the payload of the response to a joining node. The request's payload is
-// the node's command.Node. JoinAnswer contains the cluster key: it is sent only to a
+// JoinResponse is the payload of the response to a joining node. The request's payload is
+// the node's command.Node. JoinResponse contains the cluster key: it is sent only to a
 // machine that has proved to know a join token, over a connection that it has verified.
-type JoinAnswer struct {
+type JoinResponse struct {
 	ClusterKey []byte         `json:"cluster_key"`
 	AdminToken string         `json:"admin_token"` // the command line's, the same on every node
 	Node       command.Node   `json:"node"`        // as the cluster knows it
 	Peers      []command.Node `json:"peers"`       // all members
 }
 
-// Admit adds a machine with a valid join token to the cluster. It is the transport's
+// HandleJoin adds a machine with a valid join token to the cluster. It is the transport's
 // join handler and works on every node. The command that adds the node also uses up the
 // token, so a token admits one node. If the connection breaks after that, the machine
 // needs a new token.
-func (s *Steward) Admit(ctx context.Context, req transport.JoinRequest) (transport.JoinResponse, error) {
+func (s *Controller) HandleJoin(ctx context.Context, req transport.JoinRequest) (transport.JoinResponse, error) {
 	ctx, cancel := context.WithTimeout(ctx, 2*proposeFor)
 	defer cancel()
 	if err := s.verifyToken(ctx, req); err != nil {
@@ -56,10 +56,10 @@ func (s *Steward) Admit(ctx context.Context, req transport.JoinRequest) (transpo
 	if err != nil {
 		return transport.JoinResponse{}, err
 	}
-	return s.takeIn(ctx, req.Token, node, JoinAnswer{ClusterKey: key, AdminToken: token}, transport.JoinResponse{Chain: chain, Roots: c.CACert})
+	return s.takeIn(ctx, req.Token, node, JoinResponse{ClusterKey: key, AdminToken: token}, transport.JoinResponse{Chain: chain, Roots: c.CACert})
 }
 
-func (s *Steward) takeIn(ctx context.Context, token string, n command.Node, a JoinAnswer, t transport.JoinResponse) (transport.JoinResponse, error) {
+func (s *Controller) takeIn(ctx context.Context, token string, n command.Node, a JoinResponse, t transport.JoinResponse) (transport.JoinResponse, error) {
 	result, err := s.raft.Propose(ctx, &command.JoinNode{Token: token, Node: n})
 	if err != nil {
 		return transport.JoinResponse{}, err
@@ -79,7 +79,7 @@ func (s *Steward) takeIn(ctx context.Context, token string, n command.Node, a Jo
 // verifyToken checks the proof that the machine knows the token. Unknown tokens and
 // wrong proofs get the same error. If the token is unknown, verifyToken waits until
 // this node's state is up to date: it may just have been created on another node.
-func (s *Steward) verifyToken(ctx context.Context, req transport.JoinRequest) error {
+func (s *Controller) verifyToken(ctx context.Context, req transport.JoinRequest) error {
 	token, ok := s.raft.State().View().JoinToken(req.Token)
 	if !ok {
 		ctx, cancel := context.WithTimeout(ctx, callTimeout)

@@ -74,17 +74,17 @@ func TestTokenLetsOneNodeIn(t *testing.T) {
 		unsigned := j.request(t, "n3")
 		unsigned.CSR = []byte("none")
 		for want, req := range map[string]transport.JoinRequest{"token_unknown": elsewhere, "invalid_join": liar, "invalid_csr": unsigned} {
-			if _, err := at.Admit(t.Context(), req); code(err) != want {
+			if _, err := at.HandleJoin(t.Context(), req); code(err) != want {
 				t.Errorf("%v, want %s", err, want)
 			}
 		}
 
 		req := j.request(t, "n3")
-		a, err := at.Admit(t.Context(), req)
+		a, err := at.HandleJoin(t.Context(), req)
 		if err != nil {
 			t.Fatalf("refusals must not cost the token: %v", err)
 		}
-		var payload JoinAnswer
+		var payload JoinResponse
 		if err := json.Unmarshal(a.Payload, &payload); err != nil {
 			t.Fatal(err)
 		}
@@ -92,7 +92,7 @@ func TestTokenLetsOneNodeIn(t *testing.T) {
 			t.Errorf("answer %+v", payload)
 		}
 		checkChain(t, a, "n3")
-		if _, err := at.Admit(t.Context(), j.request(t, "n4")); code(err) != "token_used" {
+		if _, err := at.HandleJoin(t.Context(), j.request(t, "n4")); code(err) != "token_used" {
 			t.Errorf("second use: %v, want token_used", err)
 		}
 		if _, ok := f.st.View().Node("n4"); ok {
@@ -125,7 +125,7 @@ func TestOfTwoWithOneTokenOneIsLetIn(t *testing.T) {
 			at := f.nodes[f.names()[i]].steward
 			req := j.request(t, node)
 			go func() {
-				_, err := at.Admit(context.Background(), req)
+				_, err := at.HandleJoin(context.Background(), req)
 				results <- err
 			}()
 		}

@@ -54,21 +54,21 @@ type grant struct {
 
 // TenantReport is a node's report about a tenant whose worker or copy it has.
 type TenantReport struct {
-	Tenant   bulkhead.TenantID   `json:"tenant"`
-	Running  bool                `json:"running,omitempty"`   // the worker lives
-	InFlight int                 `json:"in_flight,omitempty"` // requests
-	Copy     *placement.Position `json:"copy,omitempty"`      // of its journal on this node
-	Mending  bool                `json:"mending,omitempty"`   // the copy does not count until it is repaired
-	Failing  string              `json:"failing,omitempty"`   // why the worker does not start
-	Resting  []string            `json:"resting,omitempty"`   // PROVIDER/MODEL of targets that its worker tries last, a few
+	Tenant      bulkhead.TenantID   `json:"tenant"`
+	Running     bool                `json:"running,omitempty"`   // the worker lives
+	InFlight    int                 `json:"in_flight,omitempty"` // requests
+	Position    *placement.Position `json:"copy,omitempty"`      // of its journal on this node
+	Repairing   bool                `json:"mending,omitempty"`   // the copy does not count until it is repaired
+	StartError  string              `json:"failing,omitempty"`   // why the worker does not start
+	CoolingDown []string            `json:"resting,omitempty"`   // PROVIDER/MODEL of targets that its worker tries last, a few
 }
 
 func (r TenantReport) equal(o TenantReport) bool {
-	if (r.Copy == nil) != (o.Copy == nil) || r.Copy != nil && *r.Copy != *o.Copy {
+	if (r.Position == nil) != (o.Position == nil) || r.Position != nil && *r.Position != *o.Position {
 		return false
 	}
-	return r.Tenant == o.Tenant && r.Running == o.Running && r.Mending == o.Mending && r.InFlight == o.InFlight && r.Failing == o.Failing &&
-		slices.Equal(r.Resting, o.Resting)
+	return r.Tenant == o.Tenant && r.Running == o.Running && r.Repairing == o.Repairing && r.InFlight == o.InFlight && r.StartError == o.StartError &&
+		slices.Equal(r.CoolingDown, o.CoolingDown)
 }
 
 type release struct {
@@ -104,7 +104,7 @@ type nothing struct{}
 type handler = func(ctx context.Context, peer string, in json.RawMessage) (any, error)
 
 // callLeader calls the current leader, which may be this node.
-func (s *Steward) callLeader(ctx context.Context, method string, in, out any) error {
+func (s *Controller) callLeader(ctx context.Context, method string, in, out any) error {
 	id, _ := s.raft.Leader()
 	if id == "" {
 		return noLeader()

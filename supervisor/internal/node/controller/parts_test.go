@@ -11,5 +11,5 @@ var (
 	_ Raft                  = (*cluster.Node)(nil)
 	_ Peers                 = (*transport.Transport)(nil)
 	_ lease.Deadline        = (*lease.Page)(nil)
-	_ transport.JoinHandler = (*Steward)(nil).Admit
+	_ transport.JoinHandler = (*Controller)(nil).HandleJoin
 )

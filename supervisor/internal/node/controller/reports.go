@@ -83,7 +83,7 @@ func (r *reports) resting(node string) (list []string) {
 	defer r.mu.Unlock()
 	if n := r.nodes[node]; n != nil {
 		for id, t := range n.tenants {
-			for _, target := range t.Resting {
+			for _, target := range t.CoolingDown {
 				list = append(list, string(id)+"/"+target)
 			}
 		}
@@ -98,8 +98,8 @@ func (r *reports) failing(view *state.View) (list []wire.Unassigned) {
 	defer r.mu.Unlock()
 	for node, n := range r.nodes {
 		for id, t := range n.tenants {
-			if is, _ := view.Tenant(id); t.Failing != "" && is.Assigned == node {
-				list = append(list, wire.Unassigned{Tenant: id, Reason: "its worker on " + node + " does not start: " + t.Failing})
+			if is, _ := view.Tenant(id); t.StartError != "" && is.Assigned == node {
+				list = append(list, wire.Unassigned{Tenant: id, Reason: "its worker on " + node + " does not start: " + t.StartError})
 			}
 		}
 	}
@@ -155,10 +155,10 @@ func (r *reports) describe(t *placement.Tenant) (running bool) {
 		if !ok {
 			continue
 		}
-		if rep.Copy != nil {
-			t.Positions[node] = *rep.Copy
+		if rep.Position != nil {
+			t.Positions[node] = *rep.Position
 		}
-		if rep.Mending {
+		if rep.Repairing {
 			t.Mending = append(t.Mending, node)
 		}
 		t.Busy = t.Busy || rep.InFlight > 0

@@ -22,7 +22,7 @@ func TestDeltasAddUp(t *testing.T) {
 		truth := map[bulkhead.TenantID]TenantReport{}
 		for i := range maxReports + 100 {
 			id := bulkhead.TenantID(fmt.Sprintf("t%04d", i))
-			truth[id] = TenantReport{Tenant: id, InFlight: i, Copy: &placement.Position{Epoch: 1, Seq: uint64(i)}}
+			truth[id] = TenantReport{Tenant: id, InFlight: i, Position: &placement.Position{Epoch: 1, Seq: uint64(i)}}
 		}
 		d := deltas{read: func() (list []TenantReport, _ []string) {
 			for _, r := range truth {
@@ -45,7 +45,7 @@ func TestDeltasAddUp(t *testing.T) {
 			for id, want := range truth {
 				p := placement.Tenant{ID: id}
 				r.describe(&p)
-				if p.Positions["n1"] != *want.Copy || p.Busy != (want.InFlight > 0) {
+				if p.Positions["n1"] != *want.Position || p.Busy != (want.InFlight > 0) {
 					t.Fatalf("%s: %+v, want %+v", id, p, want)
 				}
 			}
@@ -60,7 +60,7 @@ func TestDeltasAddUp(t *testing.T) {
 		if n := renew(first, "first", false); n != 0 {
 			t.Errorf("%d reports though nothing changed", n)
 		}
-		truth["t0001"] = TenantReport{Tenant: "t0001", Copy: &placement.Position{Epoch: 2, Seq: 9}}
+		truth["t0001"] = TenantReport{Tenant: "t0001", Position: &placement.Position{Epoch: 2, Seq: 9}}
 		delete(truth, "t0002")
 		if n := renew(first, "first", true); n != 2 { // the answer is lost
 			t.Errorf("%d reports of two changes", n)
@@ -86,7 +86,7 @@ func TestDeltasAddUp(t *testing.T) {
 func TestRestingTargets(t *testing.T) {
 	r := newReports()
 	report := func(targets ...string) {
-		r.take("n1", "x", renewal{Boot: "b", Leadership: "x", Reports: []TenantReport{{Tenant: "acme", Resting: targets}}})
+		r.take("n1", "x", renewal{Boot: "b", Leadership: "x", Reports: []TenantReport{{Tenant: "acme", CoolingDown: targets}}})
 	}
 	report("main/small", "main/big")
 	if got := r.resting("n1"); !slices.Equal(got, []string{"acme/main/big", "acme/main/small"}) || r.resting("n2") != nil {
@@ -95,7 +95,7 @@ func TestRestingTargets(t *testing.T) {
 	if report(); len(r.resting("n1")) != 0 {
 		t.Error("a target that serves again still rests")
 	}
-	if (TenantReport{Resting: []string{"a/b"}}).equal(TenantReport{}) {
+	if (TenantReport{CoolingDown: []string{"a/b"}}).equal(TenantReport{}) {
 		t.Error("a change is not reported")
 	}
 }

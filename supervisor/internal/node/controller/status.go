@@ -17,7 +17,7 @@ import (
 // Status returns the state of the cluster as its leader sees it. It works on every
 // node. If no leader answers before ctx ends or a second has passed, it returns what
 // this node knows: members and assignments, with no node alive, and which nodes answer.
-func (s *Steward) Status(ctx context.Context) wire.ClusterStatus {
+func (s *Controller) Status(ctx context.Context) wire.ClusterStatus {
 	asked, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()
 	var st wire.ClusterStatus
@@ -31,7 +31,7 @@ func (s *Steward) Status(ctx context.Context) wire.ClusterStatus {
 }
 
 // probe notes which nodes answer this one, within a second. They need not lead.
-func (s *Steward) probe(ctx context.Context, nodes []wire.NodeStatus) {
+func (s *Controller) probe(ctx context.Context, nodes []wire.NodeStatus) {
 	ctx, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()
 	var all sync.WaitGroup
@@ -45,7 +45,7 @@ func (s *Steward) probe(ctx context.Context, nodes []wire.NodeStatus) {
 	all.Wait()
 }
 
-func (s *Steward) answerStatus(context.Context, string, nothing) (any, error) {
+func (s *Controller) answerStatus(context.Context, string, nothing) (any, error) {
 	l := s.present.Load()
 	if l == nil {
 		return nil, notLeading()
@@ -53,7 +53,7 @@ func (s *Steward) answerStatus(context.Context, string, nothing) (any, error) {
 	return l.status(), nil
 }
 
-func (s *Steward) ownStatus() wire.ClusterStatus {
+func (s *Controller) ownStatus() wire.ClusterStatus {
 	view, raft := s.raft.State().View(), s.raft.Status()
 	c, _ := view.Cluster()
 	st := wire.ClusterStatus{
@@ -142,6 +142,6 @@ func (l *leadership) unassigned() (list []wire.Unassigned) {
 
 // Drained reports whether no tenant is assigned to the node, according to this node's
 // state.
-func (s *Steward) Drained(node string) bool {
+func (s *Controller) Drained(node string) bool {
 	return len(s.raft.State().View().AssignedTo(node)) == 0
 }

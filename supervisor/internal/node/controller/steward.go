@@ -13,9 +13,9 @@ import (
 	"go.uber.org/zap"
 )
 
-// Steward runs the leader's tasks while its node leads. Its methods may be called
+// Controller runs the leader's tasks while its node leads. Its methods may be called
 // concurrently.
-type Steward struct {
+type Controller struct {
 	cfg     Config
 	raft    Raft
 	signing signer
@@ -24,12 +24,12 @@ type Steward struct {
 }
 
 // New returns a Steward and registers its calls. It becomes active with Run.
-func New(cfg Config) (*Steward, error) {
+func New(cfg Config) (*Controller, error) {
 	cfg, err := cfg.withDefaults()
 	if err != nil {
 		return nil, fmt.Errorf("steward: %w", err)
 	}
-	s := &Steward{cfg: cfg, raft: cfg.Raft}
+	s := &Controller{cfg: cfg, raft: cfg.Raft}
 	s.signing.open = cfg.CA
 	s.register()
 	return s, nil
@@ -37,7 +37,7 @@ func New(cfg Config) (*Steward, error) {
 
 // Run does the leader's tasks whenever this node leads, until ctx ends. It may be
 // called once.
-func (s *Steward) Run(ctx context.Context) {
+func (s *Controller) Run(ctx context.Context) {
 	changed, stop := s.raft.LeaderChanged()
 	defer stop()
 	again := time.NewTicker(time.Second) // in case a notification is missed
@@ -57,7 +57,7 @@ func (s *Steward) Run(ctx context.Context) {
 // leadership is the state of one term in which this node leads. It is dropped at the
 // end of the term.
 type leadership struct {
-	*Steward
+	*Controller
 	id      string // random: reports are made to it
 	term    uint64 // of Raft
 	began   time.Duration
@@ -76,9 +76,9 @@ type leadership struct {
 // lead runs the leader's tasks until the leadership ends. It grants leases as soon as a
 // majority has confirmed the leadership. The other tasks begin when the state is
 // complete.
-func (s *Steward) lead(ctx context.Context) {
+func (s *Controller) lead(ctx context.Context) {
 	l := &leadership{
-		Steward: s, id: rand.Text(), term: s.raft.Status().Term, table: lease.NewTable(),
+		Controller: s, id: rand.Text(), term: s.raft.Status().Term, table: lease.NewTable(),
 		reports: newReports(), lostAt: map[string]time.Duration{}, catchUp: map[string]uint64{},
 	}
 	l.began = s.cfg.Clock.Now()

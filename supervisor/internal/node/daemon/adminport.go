@@ -25,7 +25,7 @@ import (
 type effects struct{ manager *tenants.Manager }
 
 func (e effects) Await(ctx context.Context, tenant bulkhead.TenantID, rev uint64) error {
-	return e.manager.WaitPolicy(ctx, tenant, rev)
+	return e.manager.WaitConfig(ctx, tenant, rev)
 }
 
 // newAdmin returns the server of the admin port. It serves the admin API, the console,
@@ -110,7 +110,7 @@ type tenantMetrics struct {
 // resting returns the targets that rest on this node; see wire.NodeStatus.
 func (n *Node) resting() (names []string) {
 	for _, s := range n.manager.Statuses() {
-		for _, target := range s.Resting() {
+		for _, target := range s.TargetsInCooldown() {
 			names = append(names, string(s.Tenant)+"/"+target)
 		}
 	}
@@ -120,7 +120,7 @@ func (n *Node) resting() (names []string) {
 // failing returns the tenants whose workers do not start on this node.
 func (n *Node) failing() (list []wire.Unassigned) {
 	for _, s := range n.manager.Statuses() {
-		if why := s.Failing(); why != "" {
+		if why := s.FailureReason(); why != "" {
 			list = append(list, wire.Unassigned{Tenant: s.Tenant, Reason: "its worker does not start: " + why})
 		}
 	}
@@ -167,7 +167,7 @@ func (m *tenantMetrics) Collect(out chan<- prometheus.Metric) {
 		out <- prometheus.MustNewConstMetric(describe("worker_state", "1 for the state the tenant's worker is in.", "tenant", "state"),
 			prometheus.GaugeValue, 1, t, string(s.State))
 		gauge("worker_leases", "Requests that hold the tenant's worker awake.", float64(s.Leases))
-		gauge("limit_used_ratio", "Used and reserved part of the limit of which the tenant has the least left, 0 to 1.", s.Nearest)
+		gauge("limit_used_ratio", "Used and reserved part of the limit of which the tenant has the least left, 0 to 1.", s.LimitUsedRatio)
 		gauge("egress_open", "Upstream connections that the worker holds.", float64(s.Egress.Open))
 		counter("worker_starts_total", "Starts of the tenant's worker.", s.Counts.Starts)
 		counter("worker_start_failures_total", "Starts that never served.", s.Counts.StartFailures)

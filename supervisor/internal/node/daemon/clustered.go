@@ -40,7 +40,7 @@ type membership struct {
 	streams   *streams.Mux         // tenants' requests and the copies of their journals
 	keeper    *replica.Store
 	page      *lease.Page
-	steward   *controller.Steward
+	steward   *controller.Controller
 	agent     *controller.Agent
 	room      *room
 	state     atomic.Pointer[state.State] // nil until the log was opened
@@ -70,7 +70,7 @@ const (
 // node it does nothing.
 func (n *Node) openMember() error {
 	identity, err := member.Open(n.cfg.DataDir)
-	if errors.Is(err, member.ErrNone) {
+	if errors.Is(err, member.ErrNotMember) {
 		return nil
 	}
 	if err == nil && identity.NodeID != n.cfg.NodeID {
@@ -115,7 +115,7 @@ func (n *Node) openMember() error {
 }
 
 func (m *membership) openKeeper(n *Node) error {
-	cfg := member.KeeperConfig(n.cfg)
+	cfg := member.ReplicaStoreConfig(n.cfg)
 	cfg.Log = n.log.Named("keeper")
 	cfg.Open = func(ctx context.Context, node string) (net.Conn, error) {
 		return m.streams.Open(ctx, node, serviceReplica)
@@ -226,20 +226,20 @@ func (n *Node) openSteward() error {
 	if err != nil {
 		return err
 	}
-	m.agent, err = m.steward.Agent(controller.AgentConfig{
+	m.agent, err = m.steward.NewAgent(controller.AgentConfig{
 		Start: command.StartNode{
 			ID: n.cfg.NodeID, Addr: n.cfg.Cluster.Advertise, Version: n.version, Level: state.Level(),
 			Receiver: m.keeper.DiskID(), Boot: boot, RaftIndex: n.cluster.OpenedAt(),
 			Capacity: member.Capacity(n.cfg), Labels: n.cfg.Node.Labels,
 		},
-		Earlier: earlier,
-		Page:    m.page, Kill: n.lost, Gained: n.gained, Reports: n.reports, Release: n.release, DiskFull: m.room.Full,
+		EarlierBoots: earlier,
+		Page:         m.page, KillWorkers: n.lost, OnLeaseAcquired: n.gained, Reports: n.reports, Release: n.release, DiskFull: m.room.Full,
 		Certificate: m.identity.Certificate, SetIdentity: m.identity.Renew,
 	})
 	if err != nil {
 		return fmt.Errorf("set up the node's lease: %w", err)
 	}
-	m.transport.HandleJoin(m.steward.Admit)
+	m.transport.HandleJoin(m.steward.HandleJoin)
 	return nil
 }
 
@@ -278,7 +278,7 @@ func (n *Node) wakeMoved(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		}
-		ids, err := n.manager.Unbooked()
+		ids, err := n.manager.Uncommitted()
 		for _, id := range ids {
 			_, release, asked := n.router.Query(ctx, id)
 			if asked == nil {
@@ -318,7 +318,7 @@ func (n *Node) fence(ctx context.Context, tenant bulkhead.TenantID, epoch bulkhe
 	if err := n.manager.Fence(ctx, tenant, epoch); err != nil {
 		return false, err
 	}
-	return n.manager.Claim(tenant)
+	return n.manager.PrepareDir(tenant)
 }
 
 // reports returns the state of this node's tenants and the names of the data it lacks,
@@ -336,16 +336,16 @@ func (n *Node) reports() (tenants []controller.TenantReport, lacks []string) {
 	for _, s := range n.manager.Statuses() {
 		if s.PID != 0 {
 			r := of(s.Tenant)
-			r.Running, r.InFlight, r.Resting = true, s.Leases, s.Resting()
-		} else if why := s.Failing(); why != "" {
-			of(s.Tenant).Failing = why
+			r.Running, r.InFlight, r.CoolingDown = true, s.Leases, s.TargetsInCooldown()
+		} else if why := s.FailureReason(); why != "" {
+			of(s.Tenant).StartError = why
 		}
 	}
 	for _, c := range n.member.keeper.LocalStatuses() {
 		if c.Incomplete {
-			of(c.Tenant).Mending = true
+			of(c.Tenant).Repairing = true
 		} else if c.Loaded {
-			of(c.Tenant).Copy = &placement.Position{Epoch: c.Epoch, Seq: c.Seq}
+			of(c.Tenant).Position = &placement.Position{Epoch: c.Epoch, Seq: c.Seq}
 		}
 	}
 	for _, r := range all {

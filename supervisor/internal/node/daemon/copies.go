@@ -31,19 +31,19 @@ func (c *copies) Replicated(tenant bulkhead.TenantID) bool {
 	return ok && len(t.Voters) > 0
 }
 
-func (c *copies) TakeOver(ctx context.Context, tenant bulkhead.TenantID, epoch bulkhead.Epoch) error {
+func (c *copies) Failover(ctx context.Context, tenant bulkhead.TenantID, epoch bulkhead.Epoch) error {
 	t, err := c.present(tenant, epoch)
 	if err != nil {
 		return err
 	}
 	_, err = c.keeper.Failover(ctx, replica.FailoverRequest{Tenant: tenant, Epoch: epoch, Voters: t.Voters, MinSeq: t.AppliedSeq})
 	if promised := replica.PromisedEpoch(err); promised > 0 {
-		return &tenants.Overtaken{Promised: promised, Err: err}
+		return &tenants.EpochSupersededError{Promised: promised, Err: err}
 	}
 	return err
 }
 
-func (c *copies) Own(ctx context.Context, tenant bulkhead.TenantID, epoch bulkhead.Epoch, pieces net.Conn) error {
+func (c *copies) Replicate(ctx context.Context, tenant bulkhead.TenantID, epoch bulkhead.Epoch, pieces net.Conn) error {
 	t, err := c.present(tenant, epoch)
 	if err != nil {
 		return err
@@ -126,7 +126,7 @@ func (c *copies) promote(ctx context.Context, tenant bulkhead.TenantID, epoch bu
 // lacks returns the names of data that every member keeps and this node lacks or has
 // damaged; see wire.NodeStatus. Copies of journals are not included.
 func (n *Node) lacks() (names []string) {
-	for _, id := range n.shares.exchange.Lacking() {
+	for _, id := range n.shares.exchange.Missing() {
 		names = append(names, wire.Share(id))
 	}
 	names = append(names, n.stocks.plugins.Missing()...)
@@ -147,7 +147,7 @@ func (n *Node) patrolAlone(ctx context.Context) {
 		view := n.view()
 		for _, id := range view.Tenants() {
 			t, _ := view.Tenant(id)
-			if err := replica.ScrubDir(ctx, member.KeeperConfig(n.cfg).Dir(id)); errors.Is(err, replica.ErrDamaged) {
+			if err := replica.ScrubDir(ctx, member.ReplicaStoreConfig(n.cfg).Dir(id)); errors.Is(err, replica.ErrDamaged) {
 				n.log.Error("a tenant's journal is damaged: export what can be read, then bulkhead tenant renew", zap.String("tenant", string(id)), zap.Error(err))
 				n.damaged.Store(t.LogID(), err)
 			}

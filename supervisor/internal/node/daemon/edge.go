@@ -19,7 +19,7 @@ func (n *Node) openEdge() error {
 	if m != nil {
 		cfg.Dialer, cfg.Caller, cfg.Members = m.streams, m.transport, n.members
 		cfg.HoldsLease = func() bool { return m.agent.Lease().Held() }
-		cfg.WaitLeaseExpired = func(ctx context.Context, node string) error { return m.steward.WaitGone(ctx, node) }
+		cfg.WaitLeaseExpired = func(ctx context.Context, node string) error { return m.steward.WaitLeaseExpired(ctx, node) }
 		cfg.AdmitRemote = func(t bulkhead.TenantID) (func(), error) { return n.gateway.AdmitRemote(t) }
 	}
 	router, err := relay.New(cfg)

@@ -34,14 +34,14 @@ func (n *Node) openErasure() error {
 		Cluster: n.cluster, Workers: n.router, Usage: n.ledger, Audit: n.trail.store, VerifierKey: key,
 	})}
 	if e.driver, err = erasure.NewDriver(erasure.DriverConfig{
-		Node: n.cfg.NodeID, Name: n.cfg.Cluster.Name, Cluster: n.cluster, Watch: n.cluster, Leads: leadership{n.leading},
-		Shares: n.shares.store, Signer: signer, Trail: n.trail.recorder, Log: log,
+		Node: n.cfg.NodeID, Name: n.cfg.Cluster.Name, Cluster: n.cluster, Watch: n.cluster, Leadership: leadership{n.leading},
+		Shares: n.shares.store, Signer: signer, Audit: n.trail.recorder, Log: log,
 	}); err != nil {
 		return err
 	}
 	e.agent, err = erasure.NewAgent(erasure.AgentConfig{
 		Node: n.cfg.NodeID, Cluster: n.cluster, Watch: n.cluster, Shares: n.shares.store, Tenants: tenantFiles{n.manager, &n.stocks},
-		Snapshots: n.cluster, Trail: n.trail.recorder, Log: log,
+		Snapshots: n.cluster, Audit: n.trail.recorder, Log: log,
 	})
 	n.ending = e
 	return err

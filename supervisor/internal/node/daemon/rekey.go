@@ -75,19 +75,19 @@ func (n *Node) oldSecrets(ctx context.Context, view *state.View) (old []command.
 		}
 	}
 	if c, ok := view.Cluster(); ok {
-		now, err := n.box.Renew(member.CAContext(c.ID), c.CAKey)
+		now, err := n.box.Reseal(member.CAContext(c.ID), c.CAKey)
 		add("the certificate authority", c.CAKey, now, err)
 	}
 	for _, id := range view.Tenants() {
 		if t, _ := view.Tenant(id); len(t.DataKey) > 0 {
-			now, err := n.box.RenewDataKey(ctx, id, t.DataKey, t.ShareID)
+			now, err := n.box.RewrapDataKey(ctx, id, t.DataKey, t.ShareID)
 			add("tenant "+string(id), t.DataKey, now, err)
 		}
 	}
 	for _, o := range view.AllObjects() {
 		if s, ok := o.Spec.(manifest.Secured); ok && s.Secret() != nil {
 			was := s.Secret().Sealed
-			now, err := n.box.Renew(seal.CredentialContext(o.Tenant, o.SecretName()), was)
+			now, err := n.box.Reseal(seal.CredentialContext(o.Tenant, o.SecretName()), was)
 			add(o.Ref.String(), was, now, err)
 		}
 	}
@@ -98,12 +98,12 @@ func (n *Node) oldSecrets(ctx context.Context, view *state.View) (old []command.
 func (n *Node) checkKey() error {
 	view, fits := n.view(), true
 	if c, ok := view.Cluster(); ok {
-		_, err := n.box.Renew(member.CAContext(c.ID), c.CAKey)
+		_, err := n.box.Reseal(member.CAContext(c.ID), c.CAKey)
 		fits = err == nil
 	} else {
 		for _, id := range view.Tenants() {
 			if t, _ := view.Tenant(id); len(t.DataKey) > 0 {
-				_, err := n.box.RenewDataKey(context.Background(), id, t.DataKey, t.ShareID)
+				_, err := n.box.RewrapDataKey(context.Background(), id, t.DataKey, t.ShareID)
 				fits = err == nil
 				break
 			}

@@ -103,13 +103,13 @@ func (n *Node) openTenants() error {
 func pluginDir(data string) string { return filepath.Join(data, "plugins") }
 
 // spawned returns the spawner with the configured resource limits for workers.
-func (n *Node) spawned() *tenants.Spawned {
+func (n *Node) spawned() *tenants.SandboxSpawner {
 	w := n.cfg.Worker
 	limits := spawn.Limits{
 		MemoryBytes: int64(w.MemoryMax), Pids: int64(w.PidsMax), Weight: uint64(w.CPUWeight), CPUPercent: int64(w.CPUQuota),
 	}
-	return &tenants.Spawned{
-		Spawner: n.spawner, WorkerLimits: limits, Forged: n.trail.forged,
+	return &tenants.SandboxSpawner{
+		Spawner: n.spawner, WorkerLimits: limits, OnDigestMismatch: n.trail.forged,
 		PluginPath: func(_, digest string) string { return filepath.Join(pluginDir(n.cfg.DataDir), digest) },
 	}
 }

@@ -138,7 +138,7 @@ func (f *founder) run(l net.Listener) {
 		AdminToken: func() (string, error) { return adminToken, nil },
 	})
 	check(f, err)
-	tr.HandleJoin(st.Admit)
+	tr.HandleJoin(st.HandleJoin)
 }
 
 // token lets one node in.

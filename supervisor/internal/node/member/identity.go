@@ -17,8 +17,8 @@ import (
 	"github.com/bulkhead-ai/bulkhead/worker/durable"
 )
 
-// ErrNone is returned by Open if a data directory contains no membership.
-var ErrNone = errors.New("this node is no member of a cluster")
+// ErrNotMember is returned by Open if a data directory contains no membership.
+var ErrNotMember = errors.New("this node is no member of a cluster")
 
 const (
 	nodeName  = "node.pem"
@@ -43,13 +43,13 @@ type Identity struct {
 
 func dirOf(data string) string { return filepath.Join(data, "member") }
 
-// Open reads the membership in the data directory data. It returns ErrNone if there is
+// Open reads the membership in the data directory data. It returns ErrNotMember if there is
 // none.
 func Open(data string) (*Identity, error) {
 	i := &Identity{dir: dirOf(data)}
 	raw, err := os.ReadFile(filepath.Join(i.dir, infoName))
 	if errors.Is(err, fs.ErrNotExist) {
-		return nil, ErrNone
+		return nil, ErrNotMember
 	}
 	if err == nil {
 		err = json.Unmarshal(raw, &i.info)

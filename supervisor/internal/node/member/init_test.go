@@ -18,7 +18,7 @@ import (
 // TestInit: a node becomes the first of a cluster, once; its files are its own.
 func TestInit(t *testing.T) {
 	s := stopped(t, "n1")
-	if _, err := Open(s.Config.DataDir); !errors.Is(err, ErrNone) {
+	if _, err := Open(s.Config.DataDir); !errors.Is(err, ErrNotMember) {
 		t.Fatalf("a directory that is not there: %v", err)
 	}
 	id := s.init(t)
@@ -80,7 +80,7 @@ func TestInitAfterACrash(t *testing.T) {
 		if lost == nil {
 			check(t, os.RemoveAll(dirOf(s.Config.DataDir)))
 		}
-		if _, err := Open(s.Config.DataDir); !errors.Is(err, ErrNone) {
+		if _, err := Open(s.Config.DataDir); !errors.Is(err, ErrNotMember) {
 			t.Errorf("without %v: %v", lost, err)
 		}
 		if again := s.init(t); again != id {
@@ -105,7 +105,7 @@ func TestDamagedMembership(t *testing.T) {
 		check(t, err)
 		for _, bad := range [][]byte{nil, good[:len(good)/2], []byte("{}"), []byte("-----BEGIN X-----")} {
 			check(t, os.WriteFile(s.file(name), bad, 0o600))
-			if i, err := Open(s.Config.DataDir); err == nil || errors.Is(err, ErrNone) {
+			if i, err := Open(s.Config.DataDir); err == nil || errors.Is(err, ErrNotMember) {
 				t.Errorf("%s is %q: %+v, %v", name, bad, i, err)
 			}
 			if _, err := s.Init(t.Context()); err == nil {
@@ -114,7 +114,7 @@ func TestDamagedMembership(t *testing.T) {
 		}
 		check(t, os.Remove(s.file(name)))
 		if name != infoName {
-			if _, err := Open(s.Config.DataDir); err == nil || errors.Is(err, ErrNone) {
+			if _, err := Open(s.Config.DataDir); err == nil || errors.Is(err, ErrNotMember) {
 				t.Errorf("without %s: %v", name, err)
 			}
 		}
@@ -200,7 +200,7 @@ func rootOf(t testing.TB, s Setup) (root *ca.CA) {
 
 func TestRecover(t *testing.T) {
 	s := stopped(t, "n1")
-	if err := s.Recover([]string{"n1"}); !errors.Is(err, ErrNone) {
+	if err := s.Recover([]string{"n1"}); !errors.Is(err, ErrNotMember) {
 		t.Errorf("no member: %v", err)
 	}
 	s.init(t)

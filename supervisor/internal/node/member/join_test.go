@@ -72,7 +72,7 @@ func TestJoin(t *testing.T) {
 // untouched fails when something of a cluster is on the node.
 func untouched(t testing.TB, s Setup) {
 	t.Helper()
-	if _, err := Open(s.Config.DataDir); !errors.Is(err, ErrNone) {
+	if _, err := Open(s.Config.DataDir); !errors.Is(err, ErrNotMember) {
 		t.Errorf("%s is a member: %v", s.Config.NodeID, err)
 	}
 	if !missing(s.Config.Cluster.KeyFile) || !missing(filepath.Join(s.Config.DataDir, "admin.token")) {
@@ -143,7 +143,7 @@ func TestJoinWithAKey(t *testing.T) {
 	if err := wrong.join(t, f.token(f.addr)); err == nil || !strings.Contains(err.Error(), "is not the cluster's") {
 		t.Errorf("another key: %v", err)
 	}
-	if _, err := Open(wrong.Config.DataDir); !errors.Is(err, ErrNone) {
+	if _, err := Open(wrong.Config.DataDir); !errors.Is(err, ErrNotMember) {
 		t.Errorf("it is a member: %v", err)
 	}
 	if b, err := os.ReadFile(wrong.Config.Cluster.KeyFile); err != nil || string(b) != theirs {
@@ -199,7 +199,7 @@ func TestJoinAfterACrash(t *testing.T) {
 	s := stopped(t, "n2")
 	check(t, s.join(t, f.token(f.addr)))
 	check(t, os.Remove(s.file(infoName)))
-	if _, err := Open(s.Config.DataDir); !errors.Is(err, ErrNone) {
+	if _, err := Open(s.Config.DataDir); !errors.Is(err, ErrNotMember) {
 		t.Fatalf("a member without its last file: %v", err)
 	}
 	if err := s.join(t, f.token(f.addr)); code(err) != "node_exists" {

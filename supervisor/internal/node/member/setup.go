@@ -25,10 +25,10 @@ import (
 	"github.com/bulkhead-ai/bulkhead/worker/durable"
 )
 
-// RaftDir and KeeperDir return the folders of the Raft log and of the node's copies of
+// RaftDir and ReplicaDir return the folders of the Raft log and of the node's copies of
 // journals.
-func RaftDir(data string) string   { return filepath.Join(data, "cluster") }
-func KeeperDir(data string) string { return filepath.Join(data, "keeper") }
+func RaftDir(data string) string    { return filepath.Join(data, "cluster") }
+func ReplicaDir(data string) string { return filepath.Join(data, "keeper") }
 
 // CAContext returns the context with which the private key of the cluster's certificate
 // authority is sealed.
@@ -146,7 +146,7 @@ func (s Setup) Join(ctx context.Context, token string, addrs []string) error {
 	if err != nil {
 		return err
 	}
-	var answer controller.JoinAnswer
+	var answer controller.JoinResponse
 	if err := json.Unmarshal(joined.Payload, &answer); err != nil {
 		return fmt.Errorf("read the cluster's answer: %w", err)
 	}
@@ -205,7 +205,7 @@ func (s Setup) self() (command.Node, error) {
 	if err := s.Config.Cluster.Reachable(); err != nil {
 		return command.Node{}, err
 	}
-	keeper, err := replica.OpenStore(KeeperConfig(s.Config))
+	keeper, err := replica.OpenStore(ReplicaStoreConfig(s.Config))
 	if err != nil {
 		return command.Node{}, err
 	}
@@ -216,10 +216,10 @@ func (s Setup) self() (command.Node, error) {
 	return n, keeper.Close()
 }
 
-// KeeperConfig returns where a node stores its copies of journals.
-func KeeperConfig(cfg configs.Server) replica.StoreConfig {
+// ReplicaStoreConfig returns where a node stores its copies of journals.
+func ReplicaStoreConfig(cfg configs.Server) replica.StoreConfig {
 	return replica.StoreConfig{
-		Node: cfg.NodeID, MetaDir: KeeperDir(cfg.DataDir), MinFree: int64(cfg.Journal.MinFree),
+		Node: cfg.NodeID, MetaDir: ReplicaDir(cfg.DataDir), MinFree: int64(cfg.Journal.MinFree),
 		MaxBytes: int64(cfg.Journal.Quota + cfg.Journal.Segment), // a copy drops segments after the worker does
 		Dir: func(t bulkhead.TenantID) string {
 			return filepath.Join(cfg.DataDir, "tenants", string(t), "data", "journal")
@@ -236,7 +236,7 @@ func Capacity(cfg configs.Server) command.Capacity {
 func (s Setup) free() error {
 	m, err := Open(s.Config.DataDir)
 	switch {
-	case errors.Is(err, ErrNone):
+	case errors.Is(err, ErrNotMember):
 		return os.MkdirAll(s.Config.DataDir, 0o700)
 	case err != nil:
 		return err
@@ -272,7 +272,7 @@ func (s Setup) NextKey() ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	return box.Next(key)
+	return box.NextKeyFile(key)
 }
 
 // keyPlace returns an error if keepKey would fail because of the configuration. It is

@@ -31,8 +31,8 @@ const (
 	alphabet = "0123456789ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz"
 )
 
-// ErrForm is returned for strings that cannot be an API key of this gateway.
-var ErrForm = errors.New("not an API key of this gateway")
+// ErrMalformed is returned for strings that cannot be an API key of this gateway.
+var ErrMalformed = errors.New("not an API key of this gateway")
 
 // NewKey returns a new random key and its hash, as HashKey returns it. The key must be
 // shown once and never stored.
@@ -50,21 +50,21 @@ func NewKey() (secret string, hash [32]byte) {
 // looked up. It does not allocate.
 func HashKey(key []byte) [32]byte { return sha256.Sum256(key) }
 
-// ParseKey returns ErrForm unless key has the right length, prefix, alphabet and
+// ParseKey returns ErrMalformed unless key has the right length, prefix, alphabet and
 // checksum. It does not check whether the key exists. It does not allocate.
 func ParseKey(key []byte) error {
 	if len(key) != Len || string(key[:len(Prefix)]) != Prefix {
-		return ErrForm
+		return ErrMalformed
 	}
 	for _, c := range key[len(Prefix):] {
 		if !alphanumeric(c) {
-			return ErrForm
+			return ErrMalformed
 		}
 	}
 	sum := crc32.ChecksumIEEE(key[:Len-sumLen])
 	for i := Len - 1; i >= Len-sumLen; i-- {
 		if key[i] != alphabet[sum%62] {
-			return ErrForm
+			return ErrMalformed
 		}
 		sum /= 62
 	}

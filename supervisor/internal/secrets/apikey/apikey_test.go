@@ -64,7 +64,7 @@ func TestParseKeyRefuses(t *testing.T) {
 		"NUL":              secret[:10] + "\x00" + secret[11:],
 		"high bit":         secret[:10] + "\xe9" + secret[11:],
 	} {
-		if err := ParseKey([]byte(key)); !errors.Is(err, ErrForm) {
+		if err := ParseKey([]byte(key)); !errors.Is(err, ErrMalformed) {
 			t.Errorf("%s: ParseKey(%q) = %v, want ErrForm", name, key, err)
 		}
 	}

@@ -24,7 +24,7 @@ type AgentConfig struct {
 	Shares    Shares
 	Tenants   Tenants
 	Snapshots Snapshots
-	Trail     Trail            // nil = no audit trail
+	Audit     AuditRecorder    // nil = no audit trail
 	Now       func() time.Time // default time.Now; only distances are looked at
 	Log       *zap.Logger      // default: none
 }
@@ -175,7 +175,7 @@ func (a *Agent) shred(ctx context.Context, p *command.Erasure, share []byte) err
 	e.After = stepDetail(command.StepShred)
 	e.Op += "/shred/" + a.cfg.Node
 	e.Phase, e.Result = audit.Intent, audit.Pending
-	if err := record(ctx, a.cfg.Trail, log, e); err != nil {
+	if err := record(ctx, a.cfg.Audit, log, e); err != nil {
 		return fmt.Errorf("record the intent: %w", err)
 	}
 	e.Phase, e.Result = audit.Outcome, audit.Done
@@ -183,7 +183,7 @@ func (a *Agent) shred(ctx context.Context, p *command.Erasure, share []byte) err
 	if err != nil {
 		e.Result = audit.Failed
 	}
-	if note := record(ctx, a.cfg.Trail, log, e); err == nil && note != nil {
+	if note := record(ctx, a.cfg.Audit, log, e); err == nil && note != nil {
 		return fmt.Errorf("record the outcome: %w", note) // then again: all of it may be repeated
 	}
 	return err
@@ -260,7 +260,7 @@ func (a *Agent) eraseAgain(ctx context.Context, id bulkhead.TenantID) error {
 	e := nodeEvent(&p, a.cfg.Node, ActionRestored)
 	e.Phase, e.Result = audit.Single, audit.Done
 	for _, log := range []string{audit.TenantLog(id), audit.Platform} {
-		if err := record(ctx, a.cfg.Trail, log, e); err != nil {
+		if err := record(ctx, a.cfg.Audit, log, e); err != nil {
 			return fmt.Errorf("record that %s is back: %w", id, err)
 		}
 	}

@@ -19,33 +19,33 @@ import (
 // Certificate states what data of a tenant was destroyed, when and by which nodes, and
 // what was not. Times are those of the replicated state. Hashes are SHA-256 in hex.
 type Certificate struct {
-	Cluster     string            `json:"cluster"`
-	Tenant      bulkhead.TenantID `json:"tenant"`
-	Plan        string            `json:"plan"`
-	Reason      string            `json:"reason"`
-	By          string            `json:"by"`
-	Started     time.Time         `json:"started"`
-	Certified   time.Time         `json:"certified"`
-	Steps       []StepEnd         `json:"steps"`
-	Nodes       []NodeWord        `json:"nodes"`
-	Share       string            `json:"share,omitempty"`    // the destroyed key share; empty: the tenant never had one, nothing was encrypted
-	DataKey     string            `json:"data_key,omitempty"` // the wrapped data key that was forgotten
-	KeysRevoked int               `json:"keys_revoked"`
-	Export      string            `json:"export,omitempty"` // the archive that the owner took before
-	Usage       []Total           `json:"usage"`            // what stays on the bill
-	AuditLog    AuditHead         `json:"audit_log"`
-	Method      []string          `json:"method"`
-	NotCovered  []string          `json:"not_covered"`
+	Cluster     string             `json:"cluster"`
+	Tenant      bulkhead.TenantID  `json:"tenant"`
+	Plan        string             `json:"plan"`
+	Reason      string             `json:"reason"`
+	By          string             `json:"by"`
+	Started     time.Time          `json:"started"`
+	Certified   time.Time          `json:"certified"`
+	Steps       []CompletedStep    `json:"steps"`
+	Nodes       []NodeConfirmation `json:"nodes"`
+	Share       string             `json:"share,omitempty"`    // the destroyed key share; empty: the tenant never had one, nothing was encrypted
+	DataKey     string             `json:"data_key,omitempty"` // the wrapped data key that was forgotten
+	KeysRevoked int                `json:"keys_revoked"`
+	Export      string             `json:"export,omitempty"` // the archive that the owner took before
+	Usage       []Total            `json:"usage"`            // what stays on the bill
+	AuditLog    AuditHead          `json:"audit_log"`
+	Method      []string           `json:"method"`
+	NotCovered  []string           `json:"not_covered"`
 }
 
-// StepEnd says when a step of the plan was completed.
-type StepEnd struct {
+// CompletedStep says when a step of the plan was completed.
+type CompletedStep struct {
 	Step string    `json:"step"`
 	At   time.Time `json:"at"`
 }
 
-// NodeWord is a node's confirmation of its part of a step.
-type NodeWord struct {
+// NodeConfirmation is a node's confirmation of its part of a step.
+type NodeConfirmation struct {
 	Node string    `json:"node"`
 	Step string    `json:"step"`
 	At   time.Time `json:"at"`
@@ -102,10 +102,10 @@ func certificateOf(view *state.View, p *command.Erasure, cluster string) (*Certi
 		c.NotCovered = append(c.NotCovered, "Usage that had not been booked when the tenant ended: its loss was accepted.")
 	}
 	for _, s := range p.Passed {
-		c.Steps = append(c.Steps, StepEnd{s.Step, instant(s.At)})
+		c.Steps = append(c.Steps, CompletedStep{s.Step, instant(s.At)})
 	}
 	for _, n := range p.Confirmed {
-		c.Nodes = append(c.Nodes, NodeWord{n.Node, n.Step, instant(n.At)})
+		c.Nodes = append(c.Nodes, NodeConfirmation{n.Node, n.Step, instant(n.At)})
 	}
 	name := audit.TenantLog(p.Tenant)
 	c.AuditLog.Name = name

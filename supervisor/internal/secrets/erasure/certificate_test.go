@@ -12,8 +12,8 @@ func sample() *Certificate {
 	at := time.UnixMilli(1_700_000_000_123).UTC()
 	return &Certificate{
 		Cluster: "bank", Tenant: "acme", Plan: "era_1", Reason: "line\nbreak, \"quotes\", <b> and \u2028 and \x7f", By: "admin@bank.example",
-		Started: at, Certified: at.Add(time.Hour), Steps: []StepEnd{{"drain", at}, {"export", at}},
-		Nodes: []NodeWord{{"n1", "shred", at}, {"n2", "shred", at}}, Share: "aa", DataKey: "bb", KeysRevoked: 3,
+		Started: at, Certified: at.Add(time.Hour), Steps: []CompletedStep{{"drain", at}, {"export", at}},
+		Nodes: []NodeConfirmation{{"n1", "shred", at}, {"n2", "shred", at}}, Share: "aa", DataKey: "bb", KeysRevoked: 3,
 		Usage:    []Total{{"", 1, 0, 0, "0"}, {"USD", 12, 34, 56, "1.25"}},
 		AuditLog: AuditHead{"tenant/acme", 7, "cm9vdA=="}, Method: method(), NotCovered: notCovered(),
 	}

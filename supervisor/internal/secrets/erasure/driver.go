@@ -23,16 +23,16 @@ type Leadership interface {
 
 // DriverConfig configures a Driver. All fields but Now, Trail and Log are required.
 type DriverConfig struct {
-	Node    string // this node's id
-	Name    string // of the cluster, for the certificate
-	Cluster Cluster
-	Watch   Watcher
-	Leads   Leadership
-	Shares  Shares
-	Signer  note.Signer      // of certificates
-	Now     func() time.Time // the clock that retention ends by; default time.Now
-	Trail   Trail            // nil = no audit trail
-	Log     *zap.Logger      // default: none
+	Node       string // this node's id
+	Name       string // of the cluster, for the certificate
+	Cluster    Cluster
+	Watch      Watcher
+	Leadership Leadership
+	Shares     Shares
+	Signer     note.Signer      // of certificates
+	Now        func() time.Time // the clock that retention ends by; default time.Now
+	Audit      AuditRecorder    // nil = no audit trail
+	Log        *zap.Logger      // default: none
 }
 
 // Driver advances erasures while its node leads.
@@ -40,7 +40,7 @@ type Driver struct{ cfg DriverConfig }
 
 // NewDriver returns a Driver. It becomes active with Run.
 func NewDriver(cfg DriverConfig) (*Driver, error) {
-	if cfg.Node == "" || cfg.Cluster == nil || cfg.Watch == nil || cfg.Leads == nil || cfg.Shares == nil || cfg.Signer == nil {
+	if cfg.Node == "" || cfg.Cluster == nil || cfg.Watch == nil || cfg.Leadership == nil || cfg.Shares == nil || cfg.Signer == nil {
 		return nil, errors.New("erasure: node, cluster, watch, leads, shares and signer are required")
 	}
 	if cfg.Now == nil {
@@ -58,7 +58,7 @@ func (d *Driver) Run(ctx context.Context) { watch(ctx, d.cfg.Watch, d.look) }
 // look advances every plan as far as possible.
 func (d *Driver) look(ctx context.Context) {
 	for _, p := range d.cfg.Cluster.State().View().Erasures() {
-		for running(&p) && ctx.Err() == nil && d.cfg.Leads.Leading() {
+		for running(&p) && ctx.Err() == nil && d.cfg.Leadership.Leading() {
 			moved, err := d.move(ctx, &p)
 			if err != nil && !settled(err) {
 				d.cfg.Log.Warn("advance an erasure", zap.String("tenant", string(p.Tenant)), zap.String("step", p.Step), zap.Error(err))
@@ -119,7 +119,7 @@ func (d *Driver) advance(ctx context.Context, p *command.Erasure, cmd *command.A
 	e.Before, e.After = stepDetail(cmd.Step), stepDetail(cmd.Next)
 	if final {
 		e.Phase, e.Result = audit.Intent, audit.Pending
-		if err := record(ctx, d.cfg.Trail, audit.TenantLog(p.Tenant), e); err != nil {
+		if err := record(ctx, d.cfg.Audit, audit.TenantLog(p.Tenant), e); err != nil {
 			return fmt.Errorf("record the intent: %w", err)
 		}
 	}
@@ -134,7 +134,7 @@ func (d *Driver) advance(ctx context.Context, p *command.Erasure, cmd *command.A
 	case err != nil:
 		e.Result = audit.Unknown
 	}
-	if note := record(ctx, d.cfg.Trail, audit.TenantLog(p.Tenant), e); note != nil {
+	if note := record(ctx, d.cfg.Audit, audit.TenantLog(p.Tenant), e); note != nil {
 		d.cfg.Log.Warn("record the outcome of an erasure's step", zap.String("tenant", string(p.Tenant)), zap.Error(note))
 	}
 	return err

@@ -64,8 +64,8 @@ const (
 	bytesAtLeast    = 16 << 10
 )
 
-// Expected returns the approximate size of the tenant's archive in bytes.
-func (e *Exporter) Expected(tenant bulkhead.TenantID) int64 {
+// EstimateSize returns the approximate size of the tenant's archive in bytes.
+func (e *Exporter) EstimateSize(tenant bulkhead.TenantID) int64 {
 	view := e.cfg.Cluster.State().View()
 	t, _ := view.Tenant(tenant)
 	log, _ := view.AuditLog(audit.TenantLog(tenant))

@@ -27,8 +27,8 @@ type Watcher interface {
 	Watch() (changed <-chan struct{}, stop func())
 }
 
-// Trail is the audit trail.
-type Trail interface {
+// AuditRecorder is the audit trail.
+type AuditRecorder interface {
 	// Record returns nil once the event is committed.
 	Record(ctx context.Context, log string, e audit.Event) error
 }
@@ -160,7 +160,7 @@ func watch(ctx context.Context, w Watcher, look func(context.Context)) {
 }
 
 // record records an event in the trail, with a timeout. It does nothing if t is nil.
-func record(ctx context.Context, t Trail, log string, e audit.Event) error {
+func record(ctx context.Context, t AuditRecorder, log string, e audit.Event) error {
 	if t == nil {
 		return nil
 	}

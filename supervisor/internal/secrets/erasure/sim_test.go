@@ -170,13 +170,13 @@ func (n *simNode) start() {
 	var err error
 	watch := noWatch{}
 	n.agent, err = NewAgent(AgentConfig{
-		Node: n.id, Cluster: n, Watch: watch, Shares: n, Tenants: n, Snapshots: n, Trail: n, Now: n.clock,
+		Node: n.id, Cluster: n, Watch: watch, Shares: n, Tenants: n, Snapshots: n, Audit: n, Now: n.clock,
 	})
 	if err != nil {
 		n.t.Fatal(err)
 	}
 	n.driver, err = NewDriver(DriverConfig{
-		Node: n.id, Name: "bank", Cluster: n, Watch: watch, Leads: n, Shares: n, Signer: n.signer, Now: n.clock, Trail: n,
+		Node: n.id, Name: "bank", Cluster: n, Watch: watch, Leadership: n, Shares: n, Signer: n.signer, Now: n.clock, Audit: n,
 	})
 	if err != nil {
 		n.t.Fatal(err)

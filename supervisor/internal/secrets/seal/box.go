@@ -106,10 +106,10 @@ func (r *ring) add(cluster string, k []byte) (audit []byte, err error) {
 	return audit, nil
 }
 
-// Next returns the text of a key file with a new key, and with the first of the present
+// NextKeyFile returns the text of a key file with a new key, and with the first of the present
 // keys, which Source.Load returned. The new one also has the secret that signs the audit
 // trail, so that what was signed can still be verified when the old key is gone.
-func (b *Box) Next(present []byte) ([]byte, error) {
+func (b *Box) NextKeyFile(present []byte) ([]byte, error) {
 	keys, err := parseRing(present)
 	if err != nil {
 		return nil, err
@@ -141,9 +141,9 @@ func (b *Box) open(context string, sealed []byte) (plain []byte, with int, err e
 	return nil, 0, fmt.Errorf("open %s: %w", context, ErrOpen)
 }
 
-// Renew seals what is sealed to an older key to the present one. It returns nil if it is
+// Reseal seals what is sealed to an older key to the present one. It returns nil if it is
 // sealed to that already.
-func (b *Box) Renew(context string, sealed []byte) ([]byte, error) {
+func (b *Box) Reseal(context string, sealed []byte) ([]byte, error) {
 	plain, with, err := b.open(context, sealed)
 	if err != nil || with == 0 {
 		return nil, err

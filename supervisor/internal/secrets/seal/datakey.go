@@ -75,9 +75,9 @@ func (b *Box) unwrap(ctx context.Context, wrapped, aad []byte) (inner []byte, wi
 	return nil, 0, err
 }
 
-// RenewDataKey wraps a data key that is wrapped with an older cluster key with the present
+// RewrapDataKey wraps a data key that is wrapped with an older cluster key with the present
 // one, without its share. It returns nil if it is wrapped with that already.
-func (b *Box) RenewDataKey(ctx context.Context, tenant bulkhead.TenantID, wrapped, shareID []byte) ([]byte, error) {
+func (b *Box) RewrapDataKey(ctx context.Context, tenant bulkhead.TenantID, wrapped, shareID []byte) ([]byte, error) {
 	aad := b.about(tenant, shareID)
 	inner, with, err := b.unwrap(ctx, wrapped, aad)
 	if err != nil || with == 0 {

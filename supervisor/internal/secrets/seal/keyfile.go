@@ -31,7 +31,7 @@ const maxKeyFile = 1 << 10
 
 // Load returns the cluster key, for New and WriteKey. The source contains it as 32 raw
 // bytes, 64 hexadecimal digits or base64. While the key is changed, it contains a key a
-// line, as Box.Next returns them: the first is in force, the others still open what they
+// line, as Box.NextKeyFile returns them: the first is in force, the others still open what they
 // have sealed.
 func (s Source) Load() ([]byte, error) {
 	switch {

@@ -201,7 +201,7 @@ func TestTheKeyCanBeChanged(t *testing.T) {
 	signer, _ := box.AuditVerifier("trail")
 	present := testKey(1)
 	for range 2 { // and once more
-		next, err := box.Next(present)
+		next, err := box.NextKeyFile(present)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -219,13 +219,13 @@ func TestTheKeyCanBeChanged(t *testing.T) {
 		if got, err := box.Open("x", secret); err != nil || string(got) != "secret" {
 			t.Fatalf("while it is changed: %q, %v", got, err)
 		}
-		if secret, err = box.Renew("x", secret); err != nil || secret == nil {
+		if secret, err = box.Reseal("x", secret); err != nil || secret == nil {
 			t.Fatalf("seal anew: %v", err)
 		}
-		if wrapped, err = box.RenewDataKey(t.Context(), "acme", wrapped, ShareID(share)); err != nil || wrapped == nil {
+		if wrapped, err = box.RewrapDataKey(t.Context(), "acme", wrapped, ShareID(share)); err != nil || wrapped == nil {
 			t.Fatalf("wrap anew: %v", err)
 		}
-		if again, err := box.Renew("x", secret); err != nil || again != nil {
+		if again, err := box.Reseal("x", secret); err != nil || again != nil {
 			t.Errorf("sealed twice: %v", err)
 		}
 		present, _, _ = bytes.Cut(both, []byte("\n"))

@@ -90,7 +90,7 @@ func TestPutIsWholeOrNotAtAll(t *testing.T) {
 			after := m.afterCrash(names)
 			s := mustOpen(t, after)
 			_, err := s.Get("acme", id)
-			if stored && err != nil || err != nil && !errors.Is(err, ErrNone) {
+			if stored && err != nil || err != nil && !errors.Is(err, ErrNotFound) {
 				t.Fatalf("stored %t, names %t: %v", stored, names, err)
 			}
 		}

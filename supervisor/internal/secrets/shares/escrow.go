@@ -210,7 +210,7 @@ func (x *Exchange) restore(ctx context.Context, e Entry) error {
 			return erased(err)
 		}
 	}
-	err = x.Spread(ctx, e.Tenant, e.ID, e.Share)
+	err = x.Replicate(ctx, e.Tenant, e.ID, e.Share)
 	if isErased(err) && !had {
 		err = errors.Join(err, x.cfg.Store.Forget(e.Tenant, e.ID))
 	}

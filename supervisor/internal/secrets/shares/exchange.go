@@ -177,7 +177,7 @@ func (x *Exchange) Get(ctx context.Context, tenant bulkhead.TenantID, id []byte)
 	if err == nil {
 		return share, nil
 	}
-	if !errors.Is(err, ErrNone) {
+	if !errors.Is(err, ErrNotFound) {
 		x.cfg.Log.Error("this node's key share cannot be read, other members are asked", zap.Error(err))
 	}
 	share, fetchErr := x.fetch(ctx, tenant, id)

@@ -49,7 +49,7 @@ func TestKeyGoesIntoTheStateOnlyWithAMajority(t *testing.T) {
 			if _, _, _, err := n1.ring.NewDataKey(t.Context(), "acme"); code(err) != "share_not_spread" || bulkhead.AsError(err).Kind != bulkhead.Unavailable {
 				t.Fatalf("without a majority: %v", err)
 			}
-			held := n1.store.Held()
+			held := n1.store.List()
 			if len(held) != 1 || first != nil && !bytes.Equal(first, held[0].ID) {
 				t.Fatalf("tries leave shares behind: %+v", held)
 			}
@@ -66,8 +66,8 @@ func TestKeyGoesIntoTheStateOnlyWithAMajority(t *testing.T) {
 		time.Sleep(3 * time.Minute) // n3 is behind, and catches up
 		w.apart()
 		time.Sleep(2 * time.Minute)
-		if got := w.holders("acme", id); len(got) != 3 || len(w.nodes["n3"].Lacking()) != 0 {
-			t.Fatalf("held by %v, n3 lacks %v", got, w.nodes["n3"].Lacking())
+		if got := w.holders("acme", id); len(got) != 3 || len(w.nodes["n3"].Missing()) != 0 {
+			t.Fatalf("held by %v, n3 lacks %v", got, w.nodes["n3"].Missing())
 		}
 	})
 }
@@ -211,7 +211,7 @@ func TestDecidedDestructionEndsEveryAnswer(t *testing.T) {
 		}
 		w.shred("acme")
 		for _, n := range w.nodes {
-			if _, destroyed := n.store.Destroyed("acme", id); !destroyed || len(n.Lacking()) != 0 {
+			if _, destroyed := n.store.Destroyed("acme", id); !destroyed || len(n.Missing()) != 0 {
 				t.Errorf("%s has not destroyed it", n.id)
 			}
 			if holdsBytes(t, n.dir, share) {

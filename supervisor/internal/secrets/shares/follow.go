@@ -40,10 +40,10 @@ func (x *Exchange) Run(ctx context.Context) {
 	}
 }
 
-// Lacking returns the live tenants whose share was missing or damaged on this node at
+// Missing returns the live tenants whose share was missing or damaged on this node at
 // Run's last check, in no order. Before the first check it returns all tenants with a
 // share.
-func (x *Exchange) Lacking() []bulkhead.TenantID {
+func (x *Exchange) Missing() []bulkhead.TenantID {
 	x.mu.Lock()
 	lacking := x.lacking
 	x.mu.Unlock()
@@ -85,7 +85,7 @@ func (f *follower) look(all bool) {
 	if all || !known || f.rewound != view.Rewound() {
 		touched = view.Tenants()
 		f.lacking, f.doomed = map[bulkhead.TenantID]struct{}{}, map[key]struct{}{}
-		for _, h := range f.x.cfg.Store.Held() {
+		for _, h := range f.x.cfg.Store.List() {
 			f.judge(view, h.Tenant, h.ID)
 		}
 	}

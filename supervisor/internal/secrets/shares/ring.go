@@ -42,7 +42,7 @@ func (r *Ring) NewDataKey(ctx context.Context, tenant bulkhead.TenantID) (key, w
 	share := r.begin(tenant)
 	defer clear(share)
 	shareID = seal.ShareID(share)
-	if err := r.exchange.Spread(ctx, tenant, shareID, share); err != nil {
+	if err := r.exchange.Replicate(ctx, tenant, shareID, share); err != nil {
 		return nil, nil, nil, err
 	}
 	key, wrapped, err = r.box.NewDataKey(ctx, tenant, share)

@@ -50,7 +50,7 @@ func TestDamagedSharesAreRepairedBeforeAnybodyAsks(t *testing.T) {
 						if now, err := os.ReadFile(w.nodes[n].dir + "/" + k.shareFile()); err != nil || !bytes.Equal(now, good) {
 							t.Errorf("%s has not repaired its file: %v", n, err)
 						}
-						if left := w.nodes[n].Lacking(); len(left) != 0 {
+						if left := w.nodes[n].Missing(); len(left) != 0 {
 							t.Errorf("%s lacks %v", n, left)
 						}
 					}
@@ -83,13 +83,13 @@ func TestWhatCannotBeRepairedIsLacking(t *testing.T) {
 		n2 = w.start("n2", n2.dir)
 		for _, after := range []time.Duration{0, time.Minute, time.Hour} {
 			time.Sleep(after)
-			if left := n2.Lacking(); !slices.Equal(left, w.state.View().Tenants()) {
+			if left := n2.Missing(); !slices.Equal(left, w.state.View().Tenants()) {
 				t.Errorf("after %s it lacks %v", after, left)
 			}
 		}
 		w.apart()
 		time.Sleep(2 * time.Minute)
-		if left := n2.Lacking(); len(left) != 0 {
+		if left := n2.Missing(); len(left) != 0 {
 			t.Errorf("it lacks %v", left)
 		}
 	})

@@ -58,7 +58,7 @@ func (x *Exchange) serveGet(peer string, n shareName) (any, error) {
 		return nil, err
 	}
 	share, err := x.cfg.Store.Get(n.Tenant, n.ID)
-	if errors.Is(err, ErrNone) {
+	if errors.Is(err, ErrNotFound) {
 		return nil, bulkhead.E(bulkhead.CodeShareNotFound, "This member does not have the key share.")
 	}
 	if err != nil {
@@ -82,11 +82,11 @@ func (x *Exchange) keep(tenant bulkhead.TenantID, id, share []byte) error {
 	return nil
 }
 
-// Spread stores a share on this node and sends it to the other members. It returns nil
+// Replicate stores a share on this node and sends it to the other members. It returns nil
 // once a majority of all members has stored it durably, and goes on in the background.
 // It returns share_destroyed (Conflict) if a member has destroyed the share, and
 // share_not_spread (Unavailable) if no majority stores it.
-func (x *Exchange) Spread(ctx context.Context, tenant bulkhead.TenantID, id, share []byte) error {
+func (x *Exchange) Replicate(ctx context.Context, tenant bulkhead.TenantID, id, share []byte) error {
 	if err := x.keep(tenant, id, share); err != nil {
 		return err
 	}

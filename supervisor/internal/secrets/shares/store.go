@@ -17,8 +17,8 @@ import (
 
 // What callers must tell apart.
 var (
-	// ErrNone means that this node does not have the share.
-	ErrNone = errors.New("no such key share here")
+	// ErrNotFound means that this node does not have the share.
+	ErrNotFound = errors.New("no such key share here")
 	// ErrDestroyed means that the share was destroyed. Data encrypted with its help is
 	// lost for ever.
 	ErrDestroyed = errors.New("the key share was destroyed")
@@ -61,8 +61,8 @@ type folder interface {
 	Close() error
 }
 
-// Held identifies a share that a Store has.
-type Held struct {
+// Ref identifies a share that a Store has.
+type Ref struct {
 	Tenant bulkhead.TenantID
 	ID     []byte // SHA-256 of the share
 }
@@ -183,7 +183,7 @@ func (s *Store) create(name string, b []byte) error {
 	return s.dir.Sync()
 }
 
-// Get returns a share. It fails with ErrNone, ErrDestroyed or ErrDamaged.
+// Get returns a share. It fails with ErrNotFound, ErrDestroyed or ErrDamaged.
 func (s *Store) Get(tenant bulkhead.TenantID, id []byte) ([]byte, error) {
 	k, err := newKey(tenant, id)
 	if err != nil {
@@ -197,7 +197,7 @@ func (s *Store) Get(tenant bulkhead.TenantID, id []byte) ([]byte, error) {
 	share, exists := s.held[k]
 	switch {
 	case !exists:
-		return nil, fmt.Errorf("key share %s: %w", k, ErrNone)
+		return nil, fmt.Errorf("key share %s: %w", k, ErrNotFound)
 	case share != nil:
 		return bytes.Clone(share), nil
 	}
@@ -210,7 +210,7 @@ func (s *Store) Get(tenant bulkhead.TenantID, id []byte) ([]byte, error) {
 
 // Check reads and verifies a share's file. It repairs a damaged file if the share is in
 // memory. Otherwise it returns ErrDamaged or the disk's error, and Put can repair the
-// file. It can also return ErrNone or ErrDestroyed.
+// file. It can also return ErrNotFound or ErrDestroyed.
 func (s *Store) Check(tenant bulkhead.TenantID, id []byte) error {
 	k, err := newKey(tenant, id)
 	if err != nil {
@@ -222,7 +222,7 @@ func (s *Store) Check(tenant bulkhead.TenantID, id []byte) error {
 	if _, destroyed := s.tombs[k]; destroyed {
 		err = ErrDestroyed
 	} else if !exists {
-		err = ErrNone
+		err = ErrNotFound
 	} else if err = s.verify(k); err != nil && share != nil {
 		s.log.Error("repairing the file of a key share from memory", zap.Stringer("share", k), zap.Error(err))
 		err = s.save(k, share)
@@ -266,17 +266,17 @@ func (s *Store) Has(tenant bulkhead.TenantID, id []byte) bool {
 	return exists && !destroyed
 }
 
-// Held returns the ids of this node's shares, sorted by tenant.
-func (s *Store) Held() []Held {
+// List returns the ids of this node's shares, sorted by tenant.
+func (s *Store) List() []Ref {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	var out []Held
+	var out []Ref
 	for k := range s.held {
 		if _, destroyed := s.tombs[k]; !destroyed {
-			out = append(out, Held{k.tenant, bytes.Clone(k.id[:])})
+			out = append(out, Ref{k.tenant, bytes.Clone(k.id[:])})
 		}
 	}
-	slices.SortFunc(out, func(a, b Held) int {
+	slices.SortFunc(out, func(a, b Ref) int {
 		return cmp.Or(strings.Compare(string(a.Tenant), string(b.Tenant)), bytes.Compare(a.ID, b.ID))
 	})
 	return out

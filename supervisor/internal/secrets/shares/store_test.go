@@ -42,10 +42,10 @@ func TestSharesStayOverARestart(t *testing.T) {
 	if got, err := s.Get("acme", seal.ShareID(share)); err != nil || !bytes.Equal(got, share) {
 		t.Fatalf("after a restart: %v", err)
 	}
-	if _, err := s.Get("globex", seal.ShareID(share)); !errors.Is(err, ErrNone) {
+	if _, err := s.Get("globex", seal.ShareID(share)); !errors.Is(err, ErrNotFound) {
 		t.Fatalf("another tenant's: %v", err)
 	}
-	if held := s.Held(); len(held) != 2 || held[0].Tenant != "acme" || held[1].Tenant != "globex" || !bytes.Equal(held[1].ID, seal.ShareID(other)) {
+	if held := s.List(); len(held) != 2 || held[0].Tenant != "acme" || held[1].Tenant != "globex" || !bytes.Equal(held[1].ID, seal.ShareID(other)) {
 		t.Fatalf("held: %+v", held)
 	}
 	if st, err := os.Stat(dir); err != nil || st.Mode().Perm() != 0o700 {
@@ -71,7 +71,7 @@ func TestPutRefuses(t *testing.T) {
 			t.Errorf("%s: accepted", name)
 		}
 	}
-	if len(s.Held()) != 0 {
+	if len(s.List()) != 0 {
 		t.Error("something is kept")
 	}
 	open := filepath.Join(t.TempDir(), "open")
@@ -210,7 +210,7 @@ func TestForgetLeavesNoTombstone(t *testing.T) {
 	if err := errors.Join(s.Put("acme", id, share), s.Forget("acme", id), s.Forget("acme", id)); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := s.Get("acme", id); !errors.Is(err, ErrNone) {
+	if _, err := s.Get("acme", id); !errors.Is(err, ErrNotFound) {
 		t.Fatal(err)
 	}
 	if err := s.Put("acme", id, share); err != nil {

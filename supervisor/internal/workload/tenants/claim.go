@@ -6,10 +6,10 @@ import (
 	"github.com/bulkhead-ai/bulkhead"
 )
 
-// Claim prepares the tenant's folder on this node. It must be called before copies of
+// PrepareDir prepares the tenant's folder on this node. It must be called before copies of
 // the tenant's journal are stored there. It deletes the files of another log under the same
 // name, and then returns true. The error wraps ErrNoTenant if the state has no such tenant.
-func (m *Manager) Claim(id bulkhead.TenantID) (deleted bool, err error) {
+func (m *Manager) PrepareDir(id bulkhead.TenantID) (deleted bool, err error) {
 	t, ok := m.env.cluster.State().View().Tenant(id)
 	if !ok {
 		return false, fmt.Errorf("claim the folder of %s: %w", id, ErrNoTenant)

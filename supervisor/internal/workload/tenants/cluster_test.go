@@ -39,19 +39,19 @@ func (c *copies) note(format string, args ...any) {
 
 func (c *copies) Replicated(bulkhead.TenantID) bool { return true }
 
-func (c *copies) TakeOver(_ context.Context, id bulkhead.TenantID, e bulkhead.Epoch) error {
+func (c *copies) Failover(_ context.Context, id bulkhead.TenantID, e bulkhead.Epoch) error {
 	c.note("take over %s %d", id, e)
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.vowed != nil {
 		if promised := c.vowed(); promised >= e {
-			return fmt.Errorf("take over: %w", &Overtaken{Promised: promised, Err: errors.New("fenced")})
+			return fmt.Errorf("take over: %w", &EpochSupersededError{Promised: promised, Err: errors.New("fenced")})
 		}
 	}
 	return c.refuse
 }
 
-func (c *copies) Own(ctx context.Context, id bulkhead.TenantID, e bulkhead.Epoch, pieces net.Conn) error {
+func (c *copies) Replicate(ctx context.Context, id bulkhead.TenantID, e bulkhead.Epoch, pieces net.Conn) error {
 	c.note("own %s %d", id, e)
 	c.started <- e
 	read := make(chan struct{})

@@ -42,16 +42,16 @@ type KeyRing interface {
 	OpenCredential(tenant bulkhead.TenantID, provider string, sealed []byte) ([]byte, error)
 }
 
-// Bookkeeper books signed batches of receipts.
-type Bookkeeper interface {
+// Ledger books signed batches of receipts.
+type Ledger interface {
 	// Book adds a batch to the tenant's ledger and returns the sequence number of the
 	// last booked journal record. It retries after temporary errors. An error means
 	// that the batch was refused or that ctx has ended.
 	Book(ctx context.Context, tenant bulkhead.TenantID, batch []byte) (appliedSeq uint64, err error)
 }
 
-// Page is the node's lease page, which shows until when the node may serve.
-type Page interface {
+// LeasePage is the node's lease page, which shows until when the node may serve.
+type LeasePage interface {
 	// File opens the page for reading. The caller closes the file.
 	File() (*os.File, error)
 }
@@ -79,13 +79,13 @@ type Config struct {
 	Report func(tenant bulkhead.TenantID, raw []byte)
 
 	Replication Replication // nil = journals have no copies
-	Page        Page        // shows until when the node may serve; nil = for ever
+	Page        LeasePage   // shows until when the node may serve; nil = for ever
 
 	IdleTimeout     time.Duration // time without requests before a worker hibernates, unless the tenant sets another; 0 = never
 	StartTimeout    time.Duration // from the start of a worker until it serves; default 20 s
 	DrainTimeout    time.Duration // for running requests when a worker hibernates; default 30 s
 	SuspendGrace    time.Duration // for running requests when a tenant is suspended; default 2 s
-	PolicyTimeout   time.Duration // for a worker to apply a policy before it is killed; default 5 s
+	ConfigTimeout   time.Duration // for a worker to apply a policy before it is killed; default 5 s
 	SendTimeout     time.Duration // for a worker to read one message; default 5 s
 	RecoverAfter    time.Duration // before a crashed worker restarts without a request; default 1 s
 	RecoverAttempts int           // failures in a row after which only a request restarts it; default 5
@@ -100,7 +100,7 @@ func (c Config) withDefaults() Config {
 		value time.Duration
 	}{
 		{&c.StartTimeout, 20 * time.Second}, {&c.DrainTimeout, 30 * time.Second}, {&c.SuspendGrace, 2 * time.Second},
-		{&c.PolicyTimeout, 5 * time.Second}, {&c.SendTimeout, 5 * time.Second}, {&c.RecoverAfter, time.Second},
+		{&c.ConfigTimeout, 5 * time.Second}, {&c.SendTimeout, 5 * time.Second}, {&c.RecoverAfter, time.Second},
 	} {
 		if *d.field <= 0 {
 			*d.field = d.value

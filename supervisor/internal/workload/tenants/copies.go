@@ -15,36 +15,36 @@ import (
 // may be called concurrently.
 type Replication interface {
 	// Replicated reports whether copies of the tenant's journal are kept. If not,
-	// TakeOver and Own are not called.
+	// Failover and Own are not called.
 	Replicated(tenant bulkhead.TenantID) bool
-	// TakeOver makes the copy of the journal on this node the current one. From then on
-	// no earlier epoch gets its records acknowledged. When TakeOver returns nil, the
+	// Failover makes the copy of the journal on this node the current one. From then on
+	// no earlier epoch gets its records acknowledged. When Failover returns nil, the
 	// worker may use the journal's files. The error is *Overtaken if a copy knows a
 	// newer epoch.
-	TakeOver(ctx context.Context, tenant bulkhead.TenantID, epoch bulkhead.Epoch) error
-	// Own sends what the worker writes to the copies and acknowledges it to the worker
+	Failover(ctx context.Context, tenant bulkhead.TenantID, epoch bulkhead.Epoch) error
+	// Replicate sends what the worker writes to the copies and acknowledges it to the worker
 	// (see control.ReadPiece). It returns nil when the connection ends. It also returns
 	// when ctx ends, or with an error if the worker must end because a newer epoch has
 	// begun.
-	Own(ctx context.Context, tenant bulkhead.TenantID, epoch bulkhead.Epoch, pieces net.Conn) error
+	Replicate(ctx context.Context, tenant bulkhead.TenantID, epoch bulkhead.Epoch, pieces net.Conn) error
 	// Forget closes this node's copy and refuses further data of epoch and of older
 	// ones. The caller must have ended the tenant's worker, and deletes the files
 	// afterwards. Forget may be repeated.
 	Forget(tenant bulkhead.TenantID, epoch bulkhead.Epoch) error
 }
 
-// Overtaken means that a copy of the journal has already promised the epoch that was
+// EpochSupersededError means that a copy of the journal has already promised the epoch that was
 // begun, or a newer one. If an older state was restored, Promised may be above every
 // epoch that the state knows. Then only an epoch above Promised can continue the
 // journal.
-type Overtaken struct {
+type EpochSupersededError struct {
 	Promised bulkhead.Epoch
 	Err      error
 }
 
-func (o *Overtaken) Unwrap() error { return o.Err }
+func (o *EpochSupersededError) Unwrap() error { return o.Err }
 
-func (o *Overtaken) Error() string {
+func (o *EpochSupersededError) Error() string {
 	return fmt.Sprintf("epoch %d is promised: %v", o.Promised, o.Err)
 }
 
@@ -55,11 +55,11 @@ func (w *worker) takeOver(ctx context.Context, epoch bulkhead.Epoch) (bool, erro
 	if copies == nil || !copies.Replicated(w.id) {
 		return false, nil
 	}
-	if err := copies.TakeOver(ctx, w.id, epoch); err != nil {
+	if err := copies.Failover(ctx, w.id, epoch); err != nil {
 		return false, fmt.Errorf("take over the journal: %w", err)
 	}
 	w.helpers.Go(func() {
-		err := copies.Own(w.lifetime, w.id, epoch, w.ch.replica)
+		err := copies.Replicate(w.lifetime, w.id, epoch, w.ch.replica)
 		w.ch.replica.Close()
 		switch {
 		case w.lifetime.Err() != nil:

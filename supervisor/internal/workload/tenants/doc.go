@@ -10,7 +10,7 @@
 //     no other tenant.
 //   - Messages from a worker are limited in size and refused if they are not allowed at
 //     that moment.
-//   - A worker that does not apply a policy in time is killed, so WaitPolicy always
+//   - A worker that does not apply a policy in time is killed, so WaitConfig always
 //     returns.
 //   - After Close no process and no goroutine is left.
 //   - No process starts without the tenant's key share, or while the tenant's data is

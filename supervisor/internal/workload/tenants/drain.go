@@ -12,14 +12,14 @@ import (
 	"github.com/bulkhead-ai/bulkhead/cluster/state"
 )
 
-// ErrUnbooked means that the journal on this node may contain receipts that are not
+// ErrUncommitted means that the journal on this node may contain receipts that are not
 // booked.
-var ErrUnbooked = errors.New("receipts are not booked yet")
+var ErrUncommitted = errors.New("receipts are not booked yet")
 
 // Drain ends the tenant's worker on this node and books its receipts, for the step
 // drain of an erasure. If an earlier process left receipts, Drain starts a worker once
 // to book them. After Drain returns nil, no process is left and all receipts that were
-// signed here are booked. After ErrUnbooked or any other error, call it again. A worker
+// signed here are booked. After ErrUncommitted or any other error, call it again. A worker
 // that a query starts later does no harm.
 func (m *Manager) Drain(ctx context.Context, id bulkhead.TenantID) error {
 	r, err := m.resident(id)
@@ -45,7 +45,7 @@ func (m *Manager) Drain(ctx context.Context, id bulkhead.TenantID) error {
 	}
 	booked, err := m.env.dirs.booked(id)
 	if err == nil && !booked {
-		err = fmt.Errorf("drain %s: %w", id, ErrUnbooked)
+		err = fmt.Errorf("drain %s: %w", id, ErrUncommitted)
 	}
 	return err
 }

@@ -201,7 +201,7 @@ func (n *node) apply(objects ...manifest.Object) {
 	n.propose(&command.Apply{Upsert: objects})
 }
 
-func (n *node) acquire() *Lease {
+func (n *node) acquire() *WorkerHandle {
 	n.Helper()
 	ctx, cancel := context.WithTimeout(n.Context(), hang)
 	defer cancel()
@@ -214,7 +214,7 @@ func (n *node) acquire() *Lease {
 }
 
 // get asks the worker of a lease.
-func (n *node) get(l *Lease, path string) (string, error) {
+func (n *node) get(l *WorkerHandle, path string) (string, error) {
 	transport := &http.Transport{
 		DisableKeepAlives: true,
 		DialContext:       func(ctx context.Context, _, _ string) (net.Conn, error) { return l.Dial(ctx) },
@@ -232,7 +232,7 @@ func (n *node) get(l *Lease, path string) (string, error) {
 	return string(body), err
 }
 
-func (n *node) mustGet(l *Lease, path string) string {
+func (n *node) mustGet(l *WorkerHandle, path string) string {
 	n.Helper()
 	body, err := n.get(l, path)
 	if err != nil {
@@ -264,7 +264,7 @@ func (n *node) until(want State) Status {
 }
 
 // ended waits until the process of l has ended and the tenant's state says so.
-func (n *node) ended(l *Lease) {
+func (n *node) ended(l *WorkerHandle) {
 	n.Helper()
 	deadline := time.After(hang)
 	for {

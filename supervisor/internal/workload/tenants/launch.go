@@ -26,7 +26,7 @@ type launchEnv struct {
 	cluster Cluster
 	keys    KeyRing
 	spawner Spawner
-	books   Bookkeeper
+	books   Ledger
 	dirs    *directories
 	sockets *socketNames
 	page    *os.File // the lease page, read only
@@ -42,7 +42,7 @@ func (e *launchEnv) rev(id bulkhead.TenantID) (uint64, bool) {
 // launch starts a worker and leads it through the handshake. On an error no process is
 // left.
 //
-//	Start -> Hello -> (Raft: BeginEpoch) -> (copies: TakeOver) -> Serve -> Ready
+//	Start -> Hello -> (Raft: BeginEpoch) -> (copies: Failover) -> Serve -> Ready
 //
 // It calls begun with the new epoch before anything is done under that epoch.
 func (e *launchEnv) launch(ctx context.Context, id bulkhead.TenantID, out *egress.Tenant, begun func(bulkhead.Epoch)) (*worker, error) {
@@ -148,7 +148,7 @@ func (e *launchEnv) spawn(ctx context.Context, t state.Tenant, dir string, out *
 
 // policy returns the tenant's current policy and puts its egress allow-list in force.
 func (e *launchEnv) policy(id bulkhead.TenantID, out *egress.Tenant, log *zap.Logger) (control.TenantConfig, error) {
-	p, targets, problems, err := Policy(e.cluster.State().View(), id, e.openCredential)
+	p, targets, problems, err := BuildTenantConfig(e.cluster.State().View(), id, e.openCredential)
 	if err != nil {
 		return p, err
 	}
@@ -230,7 +230,7 @@ func (w *worker) begin(ctx context.Context, publicKey []byte) (control.Serve, er
 			return control.Serve{}, err
 		}
 		serve.Replicated, err = w.takeOver(ctx, serve.Epoch)
-		var overtaken *Overtaken
+		var overtaken *EpochSupersededError
 		if !errors.As(err, &overtaken) || overtaken.Promised < serve.Epoch || tries == maxEpochs {
 			return serve, err
 		}

@@ -132,7 +132,7 @@ func (l life) notBegun() {
 }
 
 // serving asks for a lease and lets the start succeed.
-func (l life) serving() (*Lease, *fakeProcess) {
+func (l life) serving() (*WorkerHandle, *fakeProcess) {
 	l.Helper()
 	got := l.asks(context.Background())
 	s := l.begun()
@@ -146,7 +146,7 @@ func (l life) serving() (*Lease, *fakeProcess) {
 }
 
 type asked struct {
-	lease *Lease
+	lease *WorkerHandle
 	err   error
 }
 

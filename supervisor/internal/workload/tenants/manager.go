@@ -43,7 +43,7 @@ type resident struct {
 }
 
 // New prepares the directories and returns a Manager. It starts no worker.
-func New(cfg Config, cluster Cluster, keys KeyRing, spawner Spawner, books Bookkeeper) (*Manager, error) {
+func New(cfg Config, cluster Cluster, keys KeyRing, spawner Spawner, books Ledger) (*Manager, error) {
 	m := &Manager{cfg: cfg.withDefaults(), residents: make(map[bulkhead.TenantID]*resident)}
 	dirs, err := openDirectories(m.cfg.Dir)
 	if err != nil {
@@ -68,7 +68,7 @@ func New(cfg Config, cluster Cluster, keys KeyRing, spawner Spawner, books Bookk
 // It waits at most until ctx ends. It fails at once if the tenant is suspended or
 // backing off, or if too many requests wait for it already. Errors that a client may
 // see are *bulkhead.Error of kind Unavailable or PermissionDenied.
-func (m *Manager) Acquire(ctx context.Context, id bulkhead.TenantID) (*Lease, error) {
+func (m *Manager) Acquire(ctx context.Context, id bulkhead.TenantID) (*WorkerHandle, error) {
 	r, err := m.resident(id)
 	if err != nil {
 		if bulkhead.AsError(err).Kind == bulkhead.NotFound { // deleted under a request that had passed the key check
@@ -145,9 +145,9 @@ func (m *Manager) Recover() error {
 	return nil
 }
 
-// Unbooked returns the tenants whose journals on this node may contain receipts that
+// Uncommitted returns the tenants whose journals on this node may contain receipts that
 // are not booked.
-func (m *Manager) Unbooked() ([]bulkhead.TenantID, error) { return m.env.dirs.unbooked() }
+func (m *Manager) Uncommitted() ([]bulkhead.TenantID, error) { return m.env.dirs.unbooked() }
 
 // Sync applies changes of the cluster's state: it suspends and resumes tenants and
 // sends new policies to their workers. Call it after commands were applied. It does not
@@ -196,11 +196,11 @@ func (m *Manager) syncOne(r *resident, view *state.View) {
 	}
 }
 
-// WaitPolicy returns when no process of the tenant enforces a policy older than rev,
+// WaitConfig returns when no process of the tenant enforces a policy older than rev,
 // the index of the command that changed it. A worker that does not apply the policy is
-// killed, so WaitPolicy returns soon after PolicyTimeout at the latest. It returns an
+// killed, so WaitConfig returns soon after ConfigTimeout at the latest. It returns an
 // error only if ctx ends first.
-func (m *Manager) WaitPolicy(ctx context.Context, id bulkhead.TenantID, rev uint64) error {
+func (m *Manager) WaitConfig(ctx context.Context, id bulkhead.TenantID, rev uint64) error {
 	m.mu.RLock()
 	r := m.residents[id]
 	m.mu.RUnlock()

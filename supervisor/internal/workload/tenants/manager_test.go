@@ -23,7 +23,7 @@ import (
 
 func TestAcquireStartsAWorker(t *testing.T) {
 	n := newNode(t, Config{})
-	var leases [5]*Lease
+	var leases [5]*WorkerHandle
 	var asking sync.WaitGroup
 	for i := range leases {
 		asking.Go(func() { leases[i], _ = n.Acquire(t.Context(), "acme") })
@@ -211,31 +211,31 @@ func TestPolicyReachesTheWorker(t *testing.T) {
 	if now.Rev <= before {
 		t.Fatalf("revision %d after %d", now.Rev, before)
 	}
-	if err := n.WaitPolicy(t.Context(), "acme", now.Rev); err != nil {
+	if err := n.WaitConfig(t.Context(), "acme", now.Rev); err != nil {
 		t.Fatal(err)
 	}
 	if after := n.mustGet(lease, "/rev"); after != strconv.FormatUint(now.Rev, 10) {
 		t.Fatalf("the worker is at %s, want %d", after, now.Rev)
 	}
-	if err := n.WaitPolicy(t.Context(), "acme", now.Rev+1000); err != nil { // of somebody else's
+	if err := n.WaitConfig(t.Context(), "acme", now.Rev+1000); err != nil { // of somebody else's
 		t.Fatal(err)
 	}
-	if err := n.WaitPolicy(t.Context(), "globex", 1); err != nil {
+	if err := n.WaitConfig(t.Context(), "globex", 1); err != nil {
 		t.Fatal(err)
 	}
 }
 
 func TestDeafWorkerIsKilled(t *testing.T) {
-	n := newNode(t, Config{PolicyTimeout: time.Second, RecoverAfter: time.Hour})
+	n := newNode(t, Config{ConfigTimeout: time.Second, RecoverAfter: time.Hour})
 	n.spawner.setMode("deaf")
 	lease := n.acquire()
 	n.apply(manifest.Object{Ref: ref(manifest.KindTenant, "", "acme"), Spec: &manifest.Tenant{Owner: "other@bank.example", CostCenter: "CC-1"}})
 	now, _ := n.cluster.State().View().Tenant("acme")
-	if err := n.WaitPolicy(t.Context(), "acme", now.Rev); err != nil {
+	if err := n.WaitConfig(t.Context(), "acme", now.Rev); err != nil {
 		t.Fatal(err)
 	}
 	select {
-	case <-lease.Done(): // WaitPolicy came back because the process is gone
+	case <-lease.Done(): // WaitConfig came back because the process is gone
 	default:
 		t.Fatal("a worker with an old policy still runs")
 	}
@@ -246,7 +246,7 @@ func TestSuspendedWorkerIsWaitedFor(t *testing.T) {
 	lease := n.acquire()
 	n.propose(&command.SetSuspended{Tenant: "acme", Suspended: true})
 	now, _ := n.cluster.State().View().Tenant("acme")
-	if err := n.WaitPolicy(t.Context(), "acme", now.Rev); err != nil {
+	if err := n.WaitConfig(t.Context(), "acme", now.Rev); err != nil {
 		t.Fatal(err)
 	}
 	n.ended(lease)
@@ -331,7 +331,7 @@ func TestEgressOfAWorker(t *testing.T) {
 	defer conn.Close()
 	n.propose(&command.Apply{Delete: []manifest.Ref{provider.Ref, route.Ref}})
 	now, _ := n.cluster.State().View().Tenant("acme")
-	if err := n.WaitPolicy(t.Context(), "acme", now.Rev); err != nil {
+	if err := n.WaitConfig(t.Context(), "acme", now.Rev); err != nil {
 		t.Fatal(err)
 	}
 	select { // the connection ended with its provider
@@ -376,7 +376,7 @@ func TestCredentialIsOpenedForItsTenantOnly(t *testing.T) {
 			{Provider: "main", Model: "m", Per: 1000000, Input: "0.25", Output: "2.00"}, {Provider: "unrouted", Model: "m", Per: 1, Input: "1", Output: "1"},
 		}}},
 	)
-	p, targets, problems, err := Policy(n.cluster.State().View(), "acme", n.box.OpenCredential)
+	p, targets, problems, err := BuildTenantConfig(n.cluster.State().View(), "acme", n.box.OpenCredential)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -392,7 +392,7 @@ func TestCredentialIsOpenedForItsTenantOnly(t *testing.T) {
 	if p.Prices.Version != "default@1" || len(p.Prices.Entries) != 1 || p.Prices.Entries[0].Rates[bulkhead.ClassInput] != 250000 || p.Prices.Entries[0].Rates[bulkhead.ClassOutput] != 2000000 {
 		t.Fatalf("prices %+v", p.Prices)
 	}
-	if _, _, _, err := Policy(n.cluster.State().View(), "nobody", n.box.OpenCredential); !errors.Is(err, ErrNoTenant) {
+	if _, _, _, err := BuildTenantConfig(n.cluster.State().View(), "nobody", n.box.OpenCredential); !errors.Is(err, ErrNoTenant) {
 		t.Fatalf("got %v", err)
 	}
 }

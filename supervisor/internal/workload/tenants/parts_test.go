@@ -155,7 +155,7 @@ func TestPolicyHasHostedModels(t *testing.T) {
 		manifest.Object{Ref: ref(manifest.KindRoute, "acme", "fast"), Spec: &manifest.Route{Targets: []manifest.Target{{Provider: "tiny", Model: "m"}}}},
 		manifest.Object{Ref: ref(manifest.KindPriceBook, "", "default"), Spec: &manifest.PriceBook{Currency: "USD", Prices: []manifest.Price{{Provider: "tiny", Model: "m", Per: 1000, Input: "1", Output: "2"}}}},
 	)
-	p, targets, problems, err := Policy(n.cluster.State().View(), "acme", n.box.OpenCredential)
+	p, targets, problems, err := BuildTenantConfig(n.cluster.State().View(), "acme", n.box.OpenCredential)
 	if err != nil || problems != nil {
 		t.Fatal(err, problems)
 	}
@@ -165,7 +165,7 @@ func TestPolicyHasHostedModels(t *testing.T) {
 	if want := (egress.Target{Hosted: true}); len(targets) != 1 || targets["tiny"] != want {
 		t.Errorf("targets %+v", targets)
 	}
-	if p, targets, _, err = Policy(n.cluster.State().View(), "globex", n.box.OpenCredential); err != nil || len(p.Providers)+len(targets) != 0 {
+	if p, targets, _, err = BuildTenantConfig(n.cluster.State().View(), "globex", n.box.OpenCredential); err != nil || len(p.Providers)+len(targets) != 0 {
 		t.Errorf("another tenant: %+v, %+v, %v", p.Providers, targets, err)
 	}
 }
@@ -186,7 +186,7 @@ func TestPolicyKeys(t *testing.T) {
 		}
 	}
 	n.propose(&command.SetSuspended{Tenant: "acme", Key: "k0", Suspended: true})
-	p, _, problems, err := Policy(n.cluster.State().View(), "acme", n.box.OpenCredential)
+	p, _, problems, err := BuildTenantConfig(n.cluster.State().View(), "acme", n.box.OpenCredential)
 	if err != nil || problems != nil {
 		t.Fatal(err, problems)
 	}

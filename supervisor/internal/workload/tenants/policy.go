@@ -22,7 +22,7 @@ type OpenCredential func(tenant bulkhead.TenantID, provider string, sealed []byt
 // ErrNoTenant means that the cluster's state has no such tenant.
 var ErrNoTenant = errors.New("no such tenant")
 
-// Policy returns the policy for the worker of one tenant. It contains the tenant's own
+// BuildTenantConfig returns the policy for the worker of one tenant. It contains the tenant's own
 // objects, and of the platform's the routes, the policies, the providers that a route
 // of the tenant reaches, and their prices. targets is the allow-list of the worker's
 // egress. Equal views give equal policies.
@@ -30,7 +30,7 @@ var ErrNoTenant = errors.New("no such tenant")
 // A provider that cannot be used is left out, so that it fails alone: for example, its
 // credential does not open or its plugin is not registered. problems names these
 // providers and the reasons. err is nil or wraps ErrNoTenant.
-func Policy(v *state.View, id bulkhead.TenantID, open OpenCredential) (p control.TenantConfig, targets map[string]egress.Target, problems error, err error) {
+func BuildTenantConfig(v *state.View, id bulkhead.TenantID, open OpenCredential) (p control.TenantConfig, targets map[string]egress.Target, problems error, err error) {
 	t, ok := v.Tenant(id)
 	if !ok {
 		return control.TenantConfig{}, nil, nil, fmt.Errorf("policy of %s: %w", id, ErrNoTenant)

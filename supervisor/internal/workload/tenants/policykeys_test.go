@@ -21,7 +21,7 @@ func policyObject(tenant bulkhead.TenantID, name string, spec manifest.Policy) m
 
 func (n *node) policy() control.TenantConfig {
 	n.Helper()
-	p, _, problems, err := Policy(n.cluster.State().View(), "acme", n.box.OpenCredential)
+	p, _, problems, err := BuildTenantConfig(n.cluster.State().View(), "acme", n.box.OpenCredential)
 	if err != nil || problems != nil {
 		n.Fatal(err, problems)
 	}
@@ -125,7 +125,7 @@ func TestTokenHosts(t *testing.T) {
 		manifest.Object{Ref: ref(manifest.KindProvider, "acme", "main"), Spec: spec},
 		manifest.Object{Ref: ref(manifest.KindRoute, "acme", "fast"), Spec: &manifest.Route{Targets: []manifest.Target{{Provider: "main", Model: "m"}}}},
 	)
-	_, targets, problems, err := Policy(n.cluster.State().View(), "acme", n.box.OpenCredential)
+	_, targets, problems, err := BuildTenantConfig(n.cluster.State().View(), "acme", n.box.OpenCredential)
 	if err != nil || problems != nil {
 		t.Fatal(err, problems)
 	}
@@ -172,7 +172,7 @@ func TestOwnPrices(t *testing.T) {
 		manifest.Object{Ref: ref(manifest.KindRoute, "acme", "fast"), Spec: &manifest.Route{Targets: []manifest.Target{{Provider: "own", Model: "m"}, {Provider: "all", Model: "m"}}}},
 		book("", "3", "own", "all"), book("acme", "1", "own"),
 	)
-	p, _, problems, err := Policy(n.cluster.State().View(), "acme", n.box.OpenCredential)
+	p, _, problems, err := BuildTenantConfig(n.cluster.State().View(), "acme", n.box.OpenCredential)
 	if err != nil || problems != nil {
 		t.Fatal(err, problems)
 	}

@@ -9,19 +9,19 @@ import (
 	"github.com/bulkhead-ai/bulkhead/worker/control"
 )
 
-// Spawned implements Spawner with package spawn.
-type Spawned struct {
+// SandboxSpawner implements Spawner with package spawn.
+type SandboxSpawner struct {
 	Spawner *spawn.Spawner
 	// PluginPath returns the path of a registered plugin's binary.
 	PluginPath func(adapter, digest string) string
-	// Forged is told of a plugin whose binary is not the registered one, at each start of it.
-	Forged func(adapter, digest string)
+	// OnDigestMismatch is told of a plugin whose binary is not the registered one, at each start of it.
+	OnDigestMismatch func(adapter, digest string)
 	// WorkerLimits and PluginLimits limit the cgroup of a worker and that of a plugin.
 	WorkerLimits, PluginLimits spawn.Limits
 }
 
 // Worker implements Spawner.
-func (s *Spawned) Worker(_ context.Context, spec WorkerSpec) (Process, error) {
+func (s *SandboxSpawner) Worker(_ context.Context, spec WorkerSpec) (Process, error) {
 	p, err := s.Spawner.StartWorker(spawn.WorkerSpec{
 		Tenant: spec.Tenant, Slot: spec.Slot, Dir: spec.Dir, Limits: s.WorkerLimits,
 		Log: spec.Log, Control: spec.Control, Requests: spec.Requests, Queries: spec.Queries, Broker: spec.Broker,
@@ -34,7 +34,7 @@ func (s *Spawned) Worker(_ context.Context, spec WorkerSpec) (Process, error) {
 }
 
 // Plugin implements Spawner.
-func (s *Spawned) Plugin(_ context.Context, spec PluginSpec) (Plugin, error) {
+func (s *SandboxSpawner) Plugin(_ context.Context, spec PluginSpec) (Plugin, error) {
 	worker, ok := spec.Worker.(*spawnedProcess)
 	if !ok {
 		return nil, errors.New("internal error: the plugin's worker is another spawner's")
@@ -44,7 +44,7 @@ func (s *Spawned) Plugin(_ context.Context, spec PluginSpec) (Plugin, error) {
 		Digest: spec.Digest, Env: spec.Env, Limits: s.PluginLimits,
 	})
 	if errors.Is(err, spawn.ErrDigestMismatch) {
-		s.Forged(spec.Adapter, spec.Digest)
+		s.OnDigestMismatch(spec.Adapter, spec.Digest)
 		return nil, &control.BrokerError{Op: control.OpPluginStart, Code: control.CodeDenied, Detail: spawn.ErrDigestMismatch.Error()}
 	}
 	if err != nil {

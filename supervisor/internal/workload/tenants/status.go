@@ -31,17 +31,17 @@ type Status struct {
 	// worker reports them: bounded, each once.
 	Targets []control.TargetStatus `json:"targets,omitempty"`
 
-	// Nearest is the used part of the tenant's nearest limit, 0 to 1, as the worker reported
+	// LimitUsedRatio is the used part of the tenant's nearest limit, 0 to 1, as the worker reported
 	// it last; 0 if the window is over.
-	Nearest float64 `json:"nearest_limit,omitempty"`
+	LimitUsedRatio float64 `json:"nearest_limit,omitempty"`
 
 	// Held is the charged time for which the tenant held slices since the supervisor
 	// started, by control.Held.Slice.
 	Held map[string]time.Duration `json:"-"`
 }
 
-// Failing returns why the worker has ended or does not start, "" if nothing is wrong with it.
-func (s *Status) Failing() string {
+// FailureReason returns why the worker has ended or does not start, "" if nothing is wrong with it.
+func (s *Status) FailureReason() string {
 	const longest = 300 // bytes
 	if s.State != Crashed && s.State != BackingOff {
 		return ""
@@ -52,8 +52,8 @@ func (s *Status) Failing() string {
 // maxResting is how many targets Resting returns at most.
 const maxResting = 8
 
-// Resting returns PROVIDER/MODEL of the first targets that requests try last.
-func (s *Status) Resting() (names []string) {
+// TargetsInCooldown returns PROVIDER/MODEL of the first targets that requests try last.
+func (s *Status) TargetsInCooldown() (names []string) {
 	for _, t := range s.Targets {
 		if t.State != control.TargetServing && len(names) < maxResting {
 			names = append(names, t.Provider+"/"+t.Model)
@@ -93,7 +93,7 @@ func (t *tenant) status() Status {
 	if t.run != nil {
 		i := t.run.process.info()
 		s.PID, s.Epoch, s.Rev, s.Layers, s.Leases = i.pid, i.epoch, i.rev, i.layers, t.run.leases
-		s.Targets, s.Nearest = bound(i.measured)
+		s.Targets, s.LimitUsedRatio = bound(i.measured)
 	}
 	return s
 }

@@ -116,7 +116,7 @@ func newTenant(id bulkhead.TenantID, owner environment, log *zap.Logger) *tenant
 // want returns a lease if the process serves, or an error if the request is refused.
 // Otherwise it starts a process if necessary, and returns a channel. The caller should
 // call want again when the channel is closed.
-func (t *tenant) want() (*Lease, <-chan struct{}, error) {
+func (t *tenant) want() (*WorkerHandle, <-chan struct{}, error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if err := t.barred(); err != nil {
@@ -125,7 +125,7 @@ func (t *tenant) want() (*Lease, <-chan struct{}, error) {
 	switch t.state {
 	case Serving:
 		t.run.leases++
-		return &Lease{tenant: t, run: t.run}, nil, nil
+		return &WorkerHandle{tenant: t, run: t.run}, nil, nil
 	case Hibernating, Crashed:
 		t.begin()
 	case BackingOff:
@@ -332,7 +332,7 @@ func (t *tenant) isSuspended() bool {
 
 // acquire waits until the worker serves and returns a lease on it. It returns an error
 // if the request is refused or if ctx ends.
-func (t *tenant) acquire(ctx context.Context) (*Lease, error) {
+func (t *tenant) acquire(ctx context.Context) (*WorkerHandle, error) {
 	lease, wait, err := t.want()
 	if lease != nil || err != nil {
 		return lease, err

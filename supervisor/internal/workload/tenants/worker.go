@@ -165,7 +165,7 @@ func (w *worker) loop() error {
 					return err
 				}
 				if sent && policyAlarm == nil {
-					policyAlarm = time.After(w.env.cfg.PolicyTimeout)
+					policyAlarm = time.After(w.env.cfg.ConfigTimeout)
 				}
 			}
 			var err error
@@ -173,7 +173,7 @@ func (w *worker) loop() error {
 				return err
 			}
 		case <-policyAlarm:
-			return fmt.Errorf("worker did not apply policy %d within %s", w.sentRev, w.env.cfg.PolicyTimeout)
+			return fmt.Errorf("worker did not apply policy %d within %s", w.sentRev, w.env.cfg.ConfigTimeout)
 		case <-drainAlarm:
 			return errors.New("worker did not drain in time")
 		case err := <-w.failed:
