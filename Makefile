@@ -56,20 +56,20 @@ test: go ## The main job and every package, in minutes; needs nothing but Go
 
 .PHONY: idps
 idps: ## Build the identity providers of the stories in which people sign in
-	cd scripts/idp && go build -o ../../bin/dex github.com/dexidp/dex/cmd/dex
-	cd scripts/idp && go build -o ../../bin/saml ./saml
+	cd scripts/compat/idp && go build -o ../../../bin/dex github.com/dexidp/dex/cmd/dex
+	cd scripts/compat/idp && go build -o ../../../bin/saml ./saml
 
 .PHONY: firstrun
 firstrun: ## The README's commands as strangers in containers meet them (root, podman, runc)
-	scripts/firstrun.sh
+	scripts/release/firstrun.sh
 
 .PHONY: release
 release: build ## deb, rpm, tarball, OCI image, SBOM and checksums into dist/ (SIGNING_KEY: an SSH key that signs them)
-	scripts/release.sh
+	scripts/release/build.sh
 
 .PHONY: packages
 packages: ## Two releases must be equal; then they are installed, run, upgraded and removed (root, podman, runc, rpm)
-	scripts/packages.sh
+	scripts/release/packages.sh
 
 .PHONY: lint
 lint: ## gofmt, go vet and staticcheck
@@ -79,7 +79,7 @@ lint: ## gofmt, go vet and staticcheck
 
 .PHONY: fuzz
 fuzz: ## Run every fuzz target for FUZZTIME (default 10s)
-	scripts/fuzz.sh $(or $(FUZZTIME),10s)
+	scripts/tools/fuzz.sh $(or $(FUZZTIME),10s)
 
 .PHONY: exact
 exact: build ## 1,000 parallel requests against limits: never one more, never fewer than fit
@@ -91,7 +91,7 @@ biller: go ## BILLED requests (100000) to providers that fail and keep books of 
 
 .PHONY: money-demo
 money-demo: build ## A month of three teams: closed, its statement checked, a byte flipped, the invoice explained
-	scripts/money-demo.sh
+	scripts/demo/billing.sh
 
 .PHONY: chaos
 chaos: build ## KILLS (1000) random kills and CUTS (20) power cuts of one node, FAULTS (300) of a cluster of three; then the books
@@ -104,7 +104,7 @@ mutants: build ## Four builds with a promise broken on purpose: the campaigns mu
 
 .PHONY: upgrade
 upgrade: build ## FAULTS (40) of a cluster whose nodes change between this build and that of the revision FROM
-	scripts/upgrade.sh '$(FROM)' $(or $(FAULTS),40) $(SEED)
+	scripts/systemtest/upgrade.sh '$(FROM)' $(or $(FAULTS),40) $(SEED)
 
 .PHONY: bench
 bench: build ## Cost and isolation, side by side with a bare Go proxy
@@ -115,7 +115,7 @@ bench: build ## Cost and isolation, side by side with a bare Go proxy
 
 .PHONY: ledger
 ledger: ## Book RECEIPTS (10000000) of a month, then reports beside DuckDB and SQLite; memory of rows and idle tenants
-	DUCKDB=$$(scripts/program.sh duckdb duckdb-cli --version) RECEIPTS=$(or $(RECEIPTS),10000000) \
+	DUCKDB=$$(scripts/tools/find-program.sh duckdb duckdb-cli --version) RECEIPTS=$(or $(RECEIPTS),10000000) \
 	go test -count=1 -v -timeout 4h -run 'TestScale|TestMemory' ./supervisor/internal/billing/archive ./cluster/state
 
 .PHONY: soak
@@ -124,23 +124,23 @@ soak: build ## SOAK minutes (60) of load with memory and descriptor slopes
 
 .PHONY: realmodel
 realmodel: build ## The main job on the real language model in the file MODEL
-	MODEL='$(MODEL)' scripts/realmodel.sh
+	MODEL='$(MODEL)' scripts/compat/realmodel/run.sh
 
 .PHONY: hosted
 hosted: build ## A real model server in a tenant's walls: MODEL=FILE.gguf or a toy, on llama-server
-	scripts/hosted.sh
+	scripts/demo/hosted.sh
 
 # Before a command that needs Node 22 or newer.
-WITH_NODE = node=$$(scripts/program.sh node nodejs=24 -e 'process.exit(+(parseInt(process.versions.node) < 22))') || { echo "Node 22 or newer is needed, or micromamba"; exit 1; }; \
-	PATH=$${node%/*}:$$PATH; cd scripts/clients
+WITH_NODE = node=$$(scripts/tools/find-program.sh node nodejs=24 -e 'process.exit(+(parseInt(process.versions.node) < 22))') || { echo "Node 22 or newer is needed, or micromamba"; exit 1; }; \
+	PATH=$${node%/*}:$$PATH; cd scripts/compat/clients
 
 .PHONY: clients
-clients: build ## SDKs against every adapter: is scripts/clients/matrix.md true? (SHORT=1: without those for Go, UPDATE=1: write it)
-	@$(WITH_NODE) && { [ node_modules/.package-lock.json -nt package-lock.json ] || npm ci --ignore-scripts --no-audit --no-fund; } && node matrix.mjs ../../bin
+clients: build ## SDKs against every adapter: is scripts/compat/clients/matrix.md true? (SHORT=1: without those for Go, UPDATE=1: write it)
+	@$(WITH_NODE) && { [ node_modules/.package-lock.json -nt package-lock.json ] || npm ci --ignore-scripts --no-audit --no-fund; } && node matrix.mjs ../../../bin
 
 .PHONY: browser
 browser: build ## The console in Chromium: every screen by role, and a whole story (UPDATE=1: write docs/console)
-	scripts/browser/run.sh
+	scripts/compat/browser/run.sh
 
 AGENTS ?= claude codex opencode qwen cn cline
 .PHONY: agents
@@ -156,20 +156,20 @@ monitoring: build ## Metrics, alerts and the board against promtool and a real P
 
 .PHONY: collector
 collector: build ## Traces and metrics against the receiver of the OpenTelemetry Collector, and the CPU time that they cost
-	cd scripts/collector && go test -count=1 .
+	cd scripts/compat/collector && go test -count=1 .
 	BULKHEAD_BIN=$(CURDIR)/bin go test -run '^$$' -bench TelemetryCost -benchtime 10x -timeout 30m ./supervisor/e2e
 
 .PHONY: terraform
 terraform: ## Build the Terraform provider and try it with a real OpenTofu, which is built once into the cache
 	go build -trimpath -ldflags '$(LDFLAGS)' -o bin/terraform-provider-bulkhead ./supervisor/terraform-provider-bulkhead
-	scripts/terraform.sh
+	scripts/compat/terraform.sh
 
 .PHONY: check
 check: test firstrun lint build idps ## What CI runs: `make test`, then every test with the race detector, and campaigns
 	CGO_ENABLED=1 go run $(GOTESTSUM) --format pkgname -- -race -timeout 40m ./...
-	scripts/fuzz.sh 500x
-	scripts/hosted.sh
-	scripts/money-demo.sh
+	scripts/tools/fuzz.sh 500x
+	scripts/demo/hosted.sh
+	scripts/demo/billing.sh
 	scripts/rig.sh exact
 	scripts/chaos.sh 100 2
 	scripts/cluster.sh 8 11

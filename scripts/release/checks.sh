@@ -1,4 +1,4 @@
-# What scripts/packages.sh and systemd.sh share. They define `node ARGS`, which runs bulkhead
+# What scripts/release/packages.sh and systemd.sh share. They define `node ARGS`, which runs bulkhead
 # beside the node, and set $pid to a process in the node's network namespace.
 die() { echo "packages: $*" >&2; exit 1; }
 

@@ -1,4 +1,4 @@
-# The deb and the rpm. scripts/release.sh sets the variables.
+# The deb and the rpm. scripts/release/build.sh sets the variables.
 name: bulkhead
 arch: ${ARCH}
 version: ${RELEASE}

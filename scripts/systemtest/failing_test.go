@@ -96,7 +96,7 @@ func failingProviders() (good *provider, bad []*provider, err error) {
 	return good, append(bad, d), err
 }
 
-// patience is how long the clients wait for an answer; scripts/clients/calls.mjs has the same.
+// patience is how long the clients wait for an answer; scripts/compat/clients/calls.mjs has the same.
 const patience = 4 * time.Second
 
 // sdkCall tells how long a chat call took, and how it ended.
@@ -113,12 +113,12 @@ var sdks = []struct {
 
 func nodeCalls(url, key, model string, n int) ([]sdkCall, error) {
 	cmd := exec.Command("node", "calls.mjs")
-	cmd.Dir = filepath.Join("scripts", "clients")
+	cmd.Dir = filepath.Join("scripts", "compat", "clients")
 	cmd.Env = append(os.Environ(), "BASE_URL="+url, "KEY="+key, "MODEL="+model, "CALLS="+strconv.Itoa(n))
 	cmd.Stderr = os.Stderr
 	out, err := cmd.Output()
 	if err != nil {
-		return nil, fmt.Errorf("scripts/clients/calls.mjs (after `npm ci` there): %w", err)
+		return nil, fmt.Errorf("scripts/compat/clients/calls.mjs (after `npm ci` there): %w", err)
 	}
 	var calls []sdkCall
 	return calls, json.Unmarshal(out, &calls)

@@ -10,7 +10,7 @@ import (
 )
 
 // source is the folder of the package, from supervisor/e2e.
-const source = "../../scripts/idp/oidc-provider"
+const source = "../../scripts/compat/idp/oidc-provider"
 
 // OIDCProvider is a running oidc-provider from npm.
 type OIDCProvider struct {
@@ -27,7 +27,7 @@ func StartOIDCProvider(t testing.TB, people []Person) *OIDCProvider {
 	}
 	if _, err := os.Stat(filepath.Join(source, "node_modules", "oidc-provider")); err != nil {
 		if os.Getenv("CI") != "true" {
-			t.Skip("the npm package is not installed: run `npm ci` in scripts/idp/oidc-provider")
+			t.Skip("the npm package is not installed: run `npm ci` in scripts/compat/idp/oidc-provider")
 		}
 		cmd := exec.Command("npm", "ci", "--ignore-scripts", "--no-audit", "--no-fund")
 		cmd.Dir = source

@@ -28,7 +28,7 @@ var sources = map[string]string{
 	"bulkhead-provider-echo":   "./plugins/echo/bulkhead-provider-echo",
 	"escape":                   "./worker/internal/sandbox/testdata/escape",
 	"modelserver":              "./supervisor/internal/workload/models/testdata/server",
-	"toygguf":                  "./scripts/toygguf",
+	"toygguf":                  "./scripts/demo/toygguf",
 }
 
 func TestMain(m *testing.M) { os.Exit(run(m)) }

@@ -17,7 +17,7 @@ func TestDuckDB(t *testing.T) {
 	t.Parallel()
 	program, err := exec.LookPath(cmp.Or(os.Getenv("DUCKDB"), "duckdb"))
 	if err != nil {
-		t.Skipf("no DuckDB here; DUCKDB=$(scripts/program.sh duckdb duckdb-cli --version) has one: %v", err)
+		t.Skipf("no DuckDB here; DUCKDB=$(scripts/tools/find-program.sh duckdb duckdb-cli --version) has one: %v", err)
 	}
 	page, err := os.ReadFile("../../../docs/questions.md")
 	if err != nil {

@@ -13,7 +13,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead/worker/receipt"
 )
 
-// TestBrowser lets scripts/browser/screens.mjs look at a bank with a month of usage.
+// TestBrowser lets scripts/compat/browser/screens.mjs look at a bank with a month of usage.
 func TestBrowser(t *testing.T) {
 	if os.Getenv("BROWSER_SHOTS") == "" {
 		t.Skip("it needs Chromium and Node: run make browser")
@@ -37,7 +37,7 @@ func TestBrowser(t *testing.T) {
 		b.logs[id] = b.logs[id][len(receipts)-9:]
 	}
 	b.furnish()
-	node := exec.CommandContext(t.Context(), "node", "../../../scripts/browser/screens.mjs", b.url, b.request, b.month)
+	node := exec.CommandContext(t.Context(), "node", "../../../scripts/compat/browser/screens.mjs", b.url, b.request, b.month)
 	node.Stdout, node.Stderr = os.Stdout, os.Stderr
 	b.must(node.Run())
 }

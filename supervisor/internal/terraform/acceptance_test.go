@@ -19,12 +19,12 @@ import (
 	state "github.com/hashicorp/terraform-plugin-testing/terraform"
 )
 
-// These tests start a real OpenTofu. scripts/terraform.sh builds one and sets what
+// These tests start a real OpenTofu. scripts/compat/terraform.sh builds one and sets what
 // they need.
 func needTofu(t *testing.T) {
 	t.Helper()
 	if os.Getenv("TF_ACC") == "" {
-		t.Skip("needs OpenTofu: scripts/terraform.sh builds one and runs this")
+		t.Skip("needs OpenTofu: scripts/compat/terraform.sh builds one and runs this")
 	}
 }
 

@@ -3,12 +3,12 @@
 # "globex" on the echo adapter, both through openai-go, streaming and not; prints
 # the transcript and what was booked.
 #
-#   MODEL=FILE.gguf scripts/realmodel.sh
+#   MODEL=FILE.gguf scripts/compat/realmodel/run.sh
 #
 # MODEL is any small GGUF model. Node and npm are needed, and the npm registry
 # once (RUNTIME names a folder that keeps what is installed; default: a temporary one).
 set -euo pipefail
-cd "$(dirname "$0")/.."
+cd "$(dirname "$0")/../../.."
 : "${MODEL:?the path of a GGUF model file}"
 MODEL=$(readlink -f "$MODEL")
 work=$(mktemp -d); node=; model=
@@ -20,11 +20,11 @@ cleanup() {
 trap cleanup EXIT
 runtime=${RUNTIME:-$work/runtime}
 mkdir -p "$runtime"
-cp scripts/realmodel/server.mjs scripts/realmodel/package.json "$runtime/"
+cp scripts/compat/realmodel/server.mjs scripts/compat/realmodel/package.json "$runtime/"
 if [ ! -d "$runtime/node_modules/node-llama-cpp" ]; then
   (cd "$runtime" && npm install --no-audit --no-fund --loglevel=error) || { echo "realmodel: npm cannot install node-llama-cpp" >&2; exit 1; }
 fi
-free() { go run ./scripts/transcript -free; }
+free() { go run ./scripts/compat/realmodel/transcript -free; }
 port=$(free); data=$(free); admin=$(free)
 (cd "$runtime" && exec node server.mjs "$MODEL" "$port") > "$work/model.log" 2>&1 & model=$!
 bin/bulkhead dev --data "$work/data" --listen "127.0.0.1:$data" --admin-listen "127.0.0.1:$admin" > "$work/node.log" 2>&1 & node=$!
@@ -64,7 +64,7 @@ spec:
 YAML
 key=$(bulkhead key create --tenant real --project stories --env prod --service-account writer -o json | sed 's/.*"key": *"\([^"]*\)".*/\1/' | grep -o 'bh_[A-Za-z0-9_]*' | head -1)
 export BASE_URL="$BULKHEAD_URL/v1" REAL_KEY=$key ECHO_KEY=$GLOBEX_PROD_KEY
-go run ./scripts/transcript
+go run ./scripts/compat/realmodel/transcript
 sleep 1.5 # receipts are booked once a second
 say() { echo; echo "\$ bulkhead $*"; bulkhead "$@"; }
 say usage report --by tenant,model

@@ -1,4 +1,4 @@
-module github.com/bulkhead-ai/bulkhead/scripts/clients/go
+module github.com/bulkhead-ai/bulkhead/scripts/compat/clients/goclients
 
 go 1.26.0
 

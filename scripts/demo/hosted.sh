@@ -2,12 +2,12 @@
 # A real model server inside a tenant's walls, on a node of its own: weights in, desired state,
 # the first request, which starts the server, and what it cost. Prints the transcript.
 #
-#   scripts/hosted.sh                       with the one on the PATH, or conda-forge's
-#   LLAMA_SERVER=PATH scripts/hosted.sh     with that one
-#   MODEL=FILE.gguf scripts/hosted.sh       default: a toy of random weights, which is made here
+#   scripts/demo/hosted.sh                       with the one on the PATH, or conda-forge's
+#   LLAMA_SERVER=PATH scripts/demo/hosted.sh     with that one
+#   MODEL=FILE.gguf scripts/demo/hosted.sh       default: a toy of random weights, which is made here
 set -euo pipefail
-cd "$(dirname "$0")/.."
-if ! server=${LLAMA_SERVER:-$(scripts/program.sh llama-server llama.cpp --version)}; then
+cd "$(dirname "$0")/../.."
+if ! server=${LLAMA_SERVER:-$(scripts/tools/find-program.sh llama-server llama.cpp --version)}; then
   echo "hosted: left out: it needs llama-server on the PATH, LLAMA_SERVER=PATH, or micromamba to install it"
   exit 0
 fi
@@ -18,7 +18,7 @@ cleanup() {
 }
 trap cleanup EXIT
 model=${MODEL:-$work/toy.gguf}
-[ -n "${MODEL:-}" ] || go run ./scripts/toygguf "$model"
+[ -n "${MODEL:-}" ] || go run ./scripts/demo/toygguf "$model"
 PATH=$(dirname "$server"):$PATH bin/bulkhead dev --data "$work/data" \
   --listen 127.0.0.1:0 --admin-listen 127.0.0.1:0 > "$work/node.out" 2> "$work/node.log" & node=$!
 for _ in $(seq 600); do grep -qs curl "$work/node.out" && break; sleep 0.1; done

@@ -18,7 +18,7 @@ import { assignment, task } from './sim/task.mjs';
 const [programs, ...chosen] = process.argv.slice(2);
 const turns = Number(process.env.TURNS ?? 0);
 const bin = new URL('agents/node_modules/.bin', import.meta.url).pathname;
-const page = readFileSync(new URL('../../docs/agents.md', import.meta.url), 'utf8');
+const page = readFileSync(new URL('../../../docs/agents.md', import.meta.url), 'utf8');
 
 // headless is what stands behind an agent's last line there when nobody sits there: it
 // may use its tools without asking, and ends when it is done.
@@ -89,7 +89,7 @@ try {
 }
 if (process.env.UPDATE && !some) writeFileSync(file, table);
 else if (wrong.length) {
-  console.error(`\nThe table in scripts/clients/matrix.md says otherwise; \`make agents UPDATE=1\` writes it.\n${wrong.join('\n')}`);
+  console.error(`\nThe table in scripts/compat/clients/matrix.md says otherwise; \`make agents UPDATE=1\` writes it.\n${wrong.join('\n')}`);
   process.exitCode = 1;
 }
 process.exit();

@@ -2,11 +2,11 @@
 # Tries a machine with an NVIDIA card: what no simulated driver can show. It changes
 # no card: neither MIG mode nor an instance. Needs root, and bin/bulkhead-gpu or Go.
 #
-#   scripts/gpu-check.sh [FOLDER]     # FOLDER (gpu-check) gets the inventory, to be kept as a fixture
+#   scripts/compat/gpu-check.sh [FOLDER]     # FOLDER (gpu-check) gets the inventory, to be kept as a fixture
 #
 # Exit status: 0 all as expected, 1 something not, or no card here.
 set -uo pipefail
-cd "$(dirname "$0")/.."
+cd "$(dirname "$0")/../.."
 out=${1:-gpu-check}
 agent=bin/bulkhead-gpu
 [ -x "$agent" ] || make gpu || exit 1

@@ -7,7 +7,7 @@
 # day that its tag x-bulkhead-feature says. The node itself is the one in bin/, and closes last month
 # because it is over.
 set -euo pipefail
-cd "$(dirname "$0")/.."
+cd "$(dirname "$0")/../.."
 work=$(mktemp -d); node=; provider=
 cleanup() {
   for pid in $node $provider; do kill "$pid" 2>/dev/null && wait "$pid" || true; done
@@ -42,7 +42,7 @@ ln -s "$PWD"/bin/* "$work/bin/"; rm "$work/bin/bulkhead" "$work/bin/bulkhead-wor
 cp bin/bulkhead "$work/bin/" # it looks for the worker beside itself
 export CGO_ENABLED=0
 go build -buildvcs=false -trimpath -overlay "$work/overlay.json" -o "$work/bin/bulkhead-worker" ./worker/bulkhead-worker
-go build -buildvcs=false -o "$work/serve" ./scripts/fakeprovider/serve
+go build -buildvcs=false -o "$work/serve" ./scripts/fakeprovider/fakeprovider
 
 "$work/serve" > "$work/provider" & provider=$!
 start() {

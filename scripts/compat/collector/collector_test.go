@@ -72,7 +72,7 @@ func TestDevExports(t *testing.T) {
 	const trace = "4bf92f3577b34da6a3ce929d0e0e4736"
 	address, got := receive(t)
 	data := t.TempDir()
-	dev := exec.Command("../../bin/bulkhead", "dev", "--data", data, "--listen", "127.0.0.1:0", "--admin-listen", "127.0.0.1:0")
+	dev := exec.Command("../../../bin/bulkhead", "dev", "--data", data, "--listen", "127.0.0.1:0", "--admin-listen", "127.0.0.1:0")
 	dev.Env, dev.Stderr = append(os.Environ(), "OTEL_EXPORTER_OTLP_ENDPOINT=http://"+address, "OTEL_METRIC_EXPORT_INTERVAL=1000"), os.Stderr
 	check(t, dev.Start())
 	defer dev.Wait()

@@ -8,7 +8,7 @@ import axe from 'axe-core';
 import { chromium } from 'playwright-core';
 
 const patience = 120_000; // milliseconds after which something is taken to hang
-export const file = (path) => fileURLToPath(new URL(`../../${path}`, import.meta.url));
+export const file = (path) => fileURLToPath(new URL(`../../../${path}`, import.meta.url));
 export const browser = await chromium.launch({ executablePath: process.env.CHROMIUM, args: ['--disable-gpu', '--disable-lcd-text', '--font-render-hinting=none'] });
 export const tally = { pages: 0, figures: 0, axe: 0 };
 

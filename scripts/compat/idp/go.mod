@@ -1,4 +1,4 @@
-module github.com/bulkhead-ai/bulkhead/scripts/idp
+module github.com/bulkhead-ai/bulkhead/scripts/compat/idp
 
 go 1.26.0
 

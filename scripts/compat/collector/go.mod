@@ -1,4 +1,4 @@
-module github.com/bulkhead-ai/bulkhead/scripts/collector
+module github.com/bulkhead-ai/bulkhead/scripts/compat/collector
 
 go 1.26.0
 

@@ -3,7 +3,7 @@
 # an empty root file system, started by its unit's command line, upgraded and removed; the rpm is
 # installed and removed; the tarball and the image run. The builds share Go's cache unless COLD=1.
 set -euo pipefail
-cd "$(dirname "$0")/.."
+cd "$(dirname "$0")/../.."
 . scripts/release/checks.sh
 for program in podman runc dpkg rpm jq curl nsenter ssh-keygen systemd-sysusers; do
 	if [ "$(id -u)" != 0 ] || ! command -v $program >/dev/null; then

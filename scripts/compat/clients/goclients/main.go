@@ -1,4 +1,4 @@
-// Command go does with Go clients what ../features.mjs does with those for Node:
+// Command goclients does with Go clients what ../features.mjs does with those for Node:
 //
 //	BULKHEAD_URL=http://... BULKHEAD_KEY=bh_... MODELS=gpt,claude go run .
 //

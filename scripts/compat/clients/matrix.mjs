@@ -49,7 +49,7 @@ async function nodeRows([name, client, features]) {
 async function goRows({ url, key }) {
   if (SHORT) return [];
   const env = { ...process.env, BULKHEAD_URL: url, BULKHEAD_KEY: key, MODELS: models.join(',') };
-  const child = spawn('go', ['run', '.'], { cwd: new URL('go', import.meta.url), env, stdio: ['ignore', 'pipe', 'inherit'] });
+  const child = spawn('go', ['run', '.'], { cwd: new URL('goclients', import.meta.url), env, stdio: ['ignore', 'pipe', 'inherit'] });
   const ended = new Promise((resolve) => { child.on('close', resolve); });
   const rows = [];
   for await (const line of createInterface(child.stdout)) {
@@ -70,7 +70,7 @@ try {
   const news = rows.filter((line) => !MODELS && !text.includes(`${line}\n`));
   if (whole && UPDATE) writeFileSync(file, next);
   else if (news.length || whole && next !== text) {
-    console.error(`\nThe table in scripts/clients/matrix.md says otherwise; \`make clients UPDATE=1\` writes it.\n${news.join('\n')}`);
+    console.error(`\nThe table in scripts/compat/clients/matrix.md says otherwise; \`make clients UPDATE=1\` writes it.\n${news.join('\n')}`);
     process.exitCode = 1;
   }
 } finally {

@@ -3,7 +3,7 @@
 # signed if SIGNING_KEY names an SSH key. Needs jq and Debian's ca-certificates; no root, no daemon.
 # Every time in the output is SOURCE_DATE_EPOCH, by default that of the last commit.
 set -euo pipefail
-cd "$(dirname "$0")/.."
+cd "$(dirname "$0")/../.."
 umask 022
 nfpm=github.com/goreleaser/nfpm/v2/cmd/nfpm@v2.45.0
 export LC_ALL=C TZ=UTC SOURCE_DATE_EPOCH ARCH RELEASE STAGE

@@ -5,7 +5,7 @@
 # runc, and Docker's profile from its Go module. The containers see this machine's
 # programs through an overlay and leave nothing behind.
 set -euo pipefail
-cd "$(dirname "$0")/.."
+cd "$(dirname "$0")/../.."
 if [ "$(id -u)" != 0 ] || ! command -v podman >/dev/null || ! command -v runc >/dev/null; then
 	echo "firstrun: left out: it needs root, podman and runc"
 	exit "$([ "${CI:-}" = true ] && echo 1 || echo 0)"
@@ -35,7 +35,7 @@ visit() {
 		--cap-drop all --cap-add chown,dac_override,fowner,fsetid,kill,setgid,setuid,setpcap,net_bind_service,net_raw,sys_chroot,mknod,audit_write,setfcap \
 		--security-opt "seccomp=$profile" --ulimit nofile=1024:4096 --ulimit nproc=4096:4096 \
 		--env "PATH=$PATH" --env HOME=/tmp --env GOENV=off --env GOPROXY=off --env "GOCACHE=$work/cache" --env "GOMODCACHE=$(go env GOMODCACHE)" \
-		--workdir "$here/src" --rootfs /:O sh scripts/firstrun/commands.sh
+		--workdir "$here/src" --rootfs /:O sh scripts/release/firstrun-commands.sh
 }
 
 for uid in 0 1000; do

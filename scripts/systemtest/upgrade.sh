@@ -1,9 +1,9 @@
 #!/usr/bin/env bash
 # A cluster of three whose nodes go from this build to that of another revision
 # and back, one at a time, under load and faults; then the books (root; iproute2
-# and nftables): scripts/upgrade.sh REVISION [FAULTS] [SEED]
+# and nftables): scripts/systemtest/upgrade.sh REVISION [FAULTS] [SEED]
 set -euo pipefail
-cd "$(dirname "$0")/.."
+cd "$(dirname "$0")/../.."
 revision=${1:?a revision whose build is compatible with this one}
 other=$(mktemp -d)
 trap 'git worktree remove --force "$other/src"; rm -rf "$other"' EXIT

@@ -30,7 +30,7 @@ async function stopAll() {
 
 async function startProvider() {
   const people = [{ Email: 'ada@bank.example', Groups: ['admins'] }, { Email: 'olga@bank.example', Groups: ['leads'] }];
-  const [, issuer] = await start(/^issuer (\S+)\n/m, 'node', file('scripts/idp/oidc-provider/server.mjs'), '0', JSON.stringify(people));
+  const [, issuer] = await start(/^issuer (\S+)\n/m, 'node', file('scripts/compat/idp/oidc-provider/server.mjs'), '0', JSON.stringify(people));
   return issuer;
 }
 

@@ -1,6 +1,6 @@
 // Command transcript talks to a node as two tenants through openai-go, plain and
 // streamed, and prints what was asked, what came back and what it cost. It is
-// the client of scripts/realmodel.sh and proves nothing by itself: a call that
+// the client of scripts/compat/realmodel/run.sh and proves nothing by itself: a call that
 // fails ends it with status 1.
 //
 // It reads BASE_URL, REAL_KEY (a tenant whose model "tiny" is a real one) and

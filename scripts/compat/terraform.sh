@@ -2,13 +2,13 @@
 # The Terraform provider's acceptance tests: a real OpenTofu against a real admin
 # API. Arguments are handed to go test.
 #
-#   scripts/terraform.sh [-run REGEXP]
+#   scripts/compat/terraform.sh [-run REGEXP]
 #
 # OpenTofu is built from its module, once for each version, into
 # ${XDG_CACHE_HOME:-$HOME/.cache}/bulkhead: five to ten minutes of CPU, and the
 # module proxy. TOFU names a program to use instead.
 set -euo pipefail
-cd "$(dirname "$0")/.."
+cd "$(dirname "$0")/../.."
 version=v1.12.6
 module=github.com/opentofu/opentofu
 cache=${XDG_CACHE_HOME:-$HOME/.cache}/bulkhead
