@@ -178,8 +178,8 @@ func (r *Registry) launch(ctx context.Context, name string, env []string, newest
 	}, nil
 }
 
-// Keep ends the plugins of providers that are gone.
-func (r *Registry) Keep(providers []control.Provider) {
+// Retain ends the plugins of providers that are gone.
+func (r *Registry) Retain(providers []control.Provider) {
 	keep := make(map[string]bool, len(providers))
 	for _, p := range providers {
 		keep[p.Name] = true

@@ -193,12 +193,12 @@ func TestReplaced(t *testing.T) {
 	if n, alive := s.count(); n != 2 || alive != 1 {
 		t.Errorf("%d starts, %d run", n, alive)
 	}
-	r.Keep([]control.Provider{*pluginOf("a", "d2")})
+	r.Retain([]control.Provider{*pluginOf("a", "d2")})
 	use(t, r, pluginOf("a", "d2"))
 	if n, _ := s.count(); n != 2 {
 		t.Error("a provider that was kept started again")
 	}
-	r.Keep(nil)
+	r.Retain(nil)
 	r.Close()
 	if _, alive := s.count(); alive != 0 {
 		t.Errorf("%d run after their providers went", alive)

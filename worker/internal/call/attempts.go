@@ -212,7 +212,7 @@ func (a *attempts) ceiling(t *target) int64 {
 		left = a.entry.Left()
 	}
 	most := a.mostOutput(t)
-	if left /= a.doc.Outputs(); left < most || a.doc.Ceiling > 0 && a.doc.OtherCeiling {
+	if left /= a.doc.Outputs(); left < most || a.doc.StandardMaxOutput > 0 && a.doc.HasNonstandardMaxOutput {
 		return min(left, most)
 	}
 	return 0

@@ -16,8 +16,8 @@ const firstPiece = 1 << 20
 
 // receive reads the whole request body.
 func (q *request) receive() (b []byte, err error) {
-	size, limit := int64(4<<10), q.h.cfg.MaxBody
-	if n := q.in.Length; n > limit {
+	size, limit := int64(4<<10), q.h.cfg.MaxBodyBytes
+	if n := q.in.ContentLength; n > limit {
 		return nil, errBodyTooLarge
 	} else if n >= 0 {
 		size, limit = min(n, firstPiece), n
@@ -44,10 +44,10 @@ func (q *request) receive() (b []byte, err error) {
 	}
 }
 
-// enlarge returns b with a capacity of size bytes. It waits up to Config.QueueTime while
+// enlarge returns b with a capacity of size bytes. It waits up to Config.QueueTimeout while
 // other requests hold the memory.
 func (q *request) enlarge(b []byte, size int) ([]byte, error) {
-	ctx, cancel := context.WithTimeout(q.ctx, q.h.cfg.QueueTime)
+	ctx, cancel := context.WithTimeout(q.ctx, q.h.cfg.QueueTimeout)
 	defer cancel()
 	b, err := q.memory.grow(ctx, b, size)
 	if err == nil {

@@ -21,7 +21,9 @@ func long(body string, n int) string {
 }
 
 // littleMemory holds one of the tests' long bodies, or none.
-func littleMemory(c *call.Config) { c.Memory, c.MaxBody, c.QueueTime = 256<<10, 2<<20, 20*time.Second }
+func littleMemory(c *call.Config) {
+	c.MaxMemoryBytes, c.MaxBodyBytes, c.QueueTimeout = 256<<10, 2<<20, 20*time.Second
+}
 
 // TestLongBodiesDoNotBlock: while the answers to long requests last, their bodies take
 // no memory that other requests of the tenant wait for, whatever the route and however
@@ -76,7 +78,7 @@ func TestLongAnswersTakeTurns(t *testing.T) {
 	all.Wait()
 }
 
-// TestBodyBounds: a body as long as Config.MaxBody passes whole, one byte more does not.
+// TestBodyBounds: a body as long as Config.MaxBodyBytes passes whole, one byte more does not.
 func TestBodyBounds(t *testing.T) {
 	t.Parallel()
 	asked := new(seen)
@@ -108,7 +110,7 @@ func TestBodyBounds(t *testing.T) {
 func TestNoMemory(t *testing.T) {
 	t.Parallel()
 	s := newShop(t, setup{main: reply(200, completion(goodUsage)), config: littleMemory})
-	impatient := newShop(t, setup{config: func(c *call.Config) { littleMemory(c); c.QueueTime = 20 * time.Millisecond }})
+	impatient := newShop(t, setup{config: func(c *call.Config) { littleMemory(c); c.QueueTimeout = 20 * time.Millisecond }})
 	s.calls.Fill()
 	impatient.calls.Fill()
 	if a := impatient.do(ask{body: long(solo, 1<<20)}); a.status != 429 || a.code() != "bodies_full" || a.header.Get("Retry-After") == "" {
@@ -122,7 +124,7 @@ func TestNoMemory(t *testing.T) {
 }
 
 // TestCompressedBodies: a gzip body is served as what is in it, whose length is what
-// Config.MaxBody bounds. The person's tag keeps its letters.
+// Config.MaxBodyBytes bounds. The person's tag keeps its letters.
 func TestCompressedBodies(t *testing.T) {
 	t.Parallel()
 	asked := new(seen)

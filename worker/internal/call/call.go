@@ -52,24 +52,24 @@ type Adapters interface {
 
 // Config holds the settings and dependencies of a Caller; every field is required.
 type Config struct {
-	Tenant    bulkhead.TenantID
-	Policy    *control.TenantConfig
-	Books     *accounting.Books
-	Adapters  Adapters
-	Upstreams *upstream.Pool
-	Seal      *Seal
-	MaxBody   int64         // largest request body in bytes
-	Memory    int64         // bytes that all bodies and answers may hold together; one request at a time may exceed it. Answers kept for retries may take as much again
-	QueueTime time.Duration // longest wait for limits and concurrency
-	KeepAlive time.Duration // interval of keep-alive comments on a silent event stream
-	Report    bool          // measure requests for Caller.Report
-	Log       *zap.Logger
+	Tenant         bulkhead.TenantID
+	TenantConfig   *control.TenantConfig
+	Accountant     *accounting.Books
+	Adapters       Adapters
+	Upstreams      *upstream.Pool
+	ResponseIDs    *ResponseIDCodec
+	MaxBodyBytes   int64         // largest request body in bytes
+	MaxMemoryBytes int64         // bytes that all bodies and answers may hold together; one request at a time may exceed it. Answers kept for retries may take as much again
+	QueueTimeout   time.Duration // longest wait for limits and concurrency
+	KeepAlive      time.Duration // interval of keep-alive comments on a silent event stream
+	ReportMetrics  bool          // measure requests for Caller.TakeReport
+	Log            *zap.Logger
 }
 
 // Caller makes the tenant's metered calls. Its methods are safe for concurrent use.
 type Caller struct {
 	cfg      Config
-	current  *policy.Current
+	current  *policy.Store
 	running  *running
 	learned  *learned
 	health   *health
@@ -86,29 +86,29 @@ type Caller struct {
 // New returns a Caller that is ready for requests.
 func New(cfg Config) *Caller {
 	return &Caller{
-		cfg: cfg, current: policy.NewCurrent(cfg.Policy), running: newRunning(), learned: newLearned(), health: newHealth(),
-		work: work{models: map[string]*worked{}}, memory: memory{limit: cfg.Memory}, documented: documentedFields(),
+		cfg: cfg, current: policy.NewStore(cfg.TenantConfig), running: newRunning(), learned: newLearned(), health: newHealth(),
+		work: work{models: map[string]*worked{}}, memory: memory{limit: cfg.MaxMemoryBytes}, documented: documentedFields(),
 	}
 }
 
-// SetPolicy applies a newer policy to all requests that start later. Running requests
+// SetTenantConfig applies a newer policy to all requests that start later. Running requests
 // continue under the old policy, unless their key is no longer valid: those requests
 // end with the code key_revoked.
-func (c *Caller) SetPolicy(p *control.TenantConfig) {
+func (c *Caller) SetTenantConfig(p *control.TenantConfig) {
 	c.current.Set(p)
 	c.running.judge(c.current.View())
 	names := make(map[string]bool, len(p.Providers))
 	for _, pr := range p.Providers {
 		names[pr.Name] = true
 	}
-	c.cfg.Upstreams.Keep(names)
+	c.cfg.Upstreams.Retain(names)
 	c.health.keep(p)
 }
 
 // Status returns what the Caller has measured.
 func (c *Caller) Status() control.Status {
 	s := control.Status{Targets: c.health.status()}
-	if all := c.cfg.Books.Ceilings("", "", "", ""); len(all) > 0 {
+	if all := c.cfg.Accountant.Ceilings("", "", "", ""); len(all) > 0 {
 		s.Nearest = &all[0]
 	}
 	return s
@@ -127,29 +127,29 @@ var errClientGone = errors.New("client went away")
 
 // Request is a request to a provider, with its sender and its tags.
 type Request struct {
-	Head     control.Head         // from the gateway: who sent the request
-	Endpoint bulkhead.Endpoint    // a metered endpoint
-	User     string               // tag; empty = the person in Head, if any
-	Feature  string               // tag
-	Trace    string               // value of traceparent; see W3C Trace Context
-	State    string               // value of tracestate
-	Gateway  control.TraceContext // of the gateway's span; zero = the request is not traced
-	Retry    int                  // number of the client's retry, as the client says; 0 = its first try
-	OnceKey  string               // idempotency key: of requests with the same one only the first is charged; empty = none
-	Header   map[string]string    // see provider.ClientHeaders
-	Method   string               // of HTTP
-	ID       string               // in the path: of a stored response, or the model that an Azure client names; empty = none
-	Query    string               // encoded; read for stored responses only
-	Type     string               // media type of Body
-	Body     io.Reader            // JSON or a multipart form; read only after the key is checked
-	Length   int64                // of Body in bytes; negative = unknown
+	Meta           control.Head         // from the gateway: who sent the request
+	Endpoint       bulkhead.Endpoint    // a metered endpoint
+	User           string               // tag; empty = the person in Head, if any
+	Feature        string               // tag
+	TraceParent    string               // value of traceparent; see W3C Trace Context
+	TraceState     string               // value of tracestate
+	GatewayTrace   control.TraceContext // of the gateway's span; zero = the request is not traced
+	RetryCount     int                  // number of the client's retry, as the client says; 0 = its first try
+	IdempotencyKey string               // idempotency key: of requests with the same one only the first is charged; empty = none
+	Header         map[string]string    // see provider.ClientHeaders
+	Method         string               // of HTTP
+	PathID         string               // in the path: of a stored response, or the model that an Azure client names; empty = none
+	Query          string               // encoded; read for stored responses only
+	ContentType    string               // media type of Body
+	Body           io.Reader            // JSON or a multipart form; read only after the key is checked
+	ContentLength  int64                // of Body in bytes; negative = unknown
 }
 
-// Sink receives the response to a Request. Do never calls it concurrently.
-type Sink interface {
-	// Begin is called once, before the first Write, with the HTTP status and headers of
+// ResponseWriter receives the response to a Request. Do never calls it concurrently.
+type ResponseWriter interface {
+	// WriteHeader is called once, before the first Write, with the HTTP status and headers of
 	// the response.
-	Begin(status int, header http.Header)
+	WriteHeader(status int, header http.Header)
 	// Write sends a plain response, whole or in large parts, or whole events of a stream.
 	// An error means that the client has disconnected.
 	Write(b []byte) (int, error)
@@ -159,9 +159,9 @@ type Sink interface {
 // client's API, to out. It returns false if the response is incomplete and out has got
 // no error that says so. ctx must end when the client disconnects; this cancels the
 // call.
-func (c *Caller) Do(ctx context.Context, r Request, out Sink) (whole bool) {
+func (c *Caller) Do(ctx context.Context, r Request, out ResponseWriter) (whole bool) {
 	q := c.request(ctx, r, out)
-	if q.step("prepare", nil); c.cfg.Report {
+	if q.step("prepare", nil); c.cfg.ReportMetrics {
 		defer q.report()
 	}
 	defer q.memory.keep(0)
@@ -170,7 +170,7 @@ func (c *Caller) Do(ctx context.Context, r Request, out Sink) (whole bool) {
 		q.refuse(err)
 	}
 	if q.key != nil {
-		near := c.cfg.Books.Rate(q.key.Project, q.key.Env, q.key.Account, q.key.ID).Nearest
+		near := c.cfg.Accountant.Rate(q.key.Project, q.key.Env, q.key.Account, q.key.ID).Nearest
 		if percent := int64(100 * near.Share()); c.near.Swap(percent) != percent {
 			c.health.news()
 		}
@@ -180,8 +180,8 @@ func (c *Caller) Do(ctx context.Context, r Request, out Sink) (whole bool) {
 
 // Model is a model as clients name it.
 type Model struct {
-	Name    string
-	Context int64 // tokens that each of its targets takes; 0 = unknown
+	Name          string
+	ContextWindow int64 // tokens that each of its targets takes; 0 = unknown
 }
 
 // Models returns the models that the sender of r may call, sorted by name. It costs nothing,
@@ -191,15 +191,15 @@ func (c *Caller) Models(ctx context.Context, r Request) ([]Model, error) {
 	if err := q.identify(); err != nil {
 		return nil, err
 	}
-	if err := q.view.Admits(q.key, q.in.Feature, q.in.User); err != nil {
+	if err := q.view.CheckSender(q.key, q.in.Feature, q.in.User); err != nil {
 		return nil, err
 	}
 	var out []Model
 	for _, name := range q.view.Models(q.key) {
 		m := Model{Name: name}
-		for i, t := range q.view.Policy.Routes[name].Targets {
-			if i == 0 || t.Context < m.Context {
-				m.Context = t.Context
+		for i, t := range q.view.Config.Routes[name].Targets {
+			if i == 0 || t.Context < m.ContextWindow {
+				m.ContextWindow = t.Context
 			}
 		}
 		out = append(out, m)
@@ -207,28 +207,28 @@ func (c *Caller) Models(ctx context.Context, r Request) ([]Model, error) {
 	return out, nil
 }
 
-func (c *Caller) request(ctx context.Context, r Request, out Sink) *request {
+func (c *Caller) request(ctx context.Context, r Request, out ResponseWriter) *request {
 	start := time.Now()
-	if r.User == "" && r.Head.Person != nil {
-		r.User = r.Head.Person.Owner // only services need the tag, to name the user for whom they send the request
+	if r.User == "" && r.Meta.Person != nil {
+		r.User = r.Meta.Person.Owner // only services need the tag, to name the user for whom they send the request
 	}
 	q := &request{
-		h: c, memory: share{of: &c.memory}, ctx: ctx, in: r, out: out, header: http.Header{}, start: start, head: r.Head, endpoint: r.Endpoint, steps: make([]step, 0, 7),
+		h: c, memory: share{of: &c.memory}, ctx: ctx, in: r, out: out, header: http.Header{}, start: start, head: r.Meta, endpoint: r.Endpoint, steps: make([]step, 0, 7),
 		line: receipt.Receipt{
-			Tenant: c.cfg.Tenant, Request: r.Head.Request, StartedAt: start.UnixMilli(), Endpoint: string(r.Endpoint),
+			Tenant: c.cfg.Tenant, Request: r.Meta.Request, StartedAt: start.UnixMilli(), Endpoint: string(r.Endpoint),
 			User: r.User, Feature: r.Feature, Salt: receipt.NewSalt(),
 		},
 	}
-	q.header["X-Bulkhead-Receipt"] = []string{string(c.cfg.Tenant) + "/" + string(r.Head.Request)}
-	if !c.current.View().Policy.OldLedger {
-		q.hashed = &hashed{Sink: out, sum: sha256.New()}
+	q.header["X-Bulkhead-Receipt"] = []string{string(c.cfg.Tenant) + "/" + string(r.Meta.Request)}
+	if !c.current.View().Config.OldLedger {
+		q.hashed = &hashed{ResponseWriter: out, sum: sha256.New()}
 		q.out = q.hashed
 	}
 	q.responses = r.Endpoint.In([]string{string(bulkhead.Responses)})
-	q.details.Retry = r.Retry
-	q.details.Trace = control.ParseTraceContext(r.Trace).Trace
-	if r.Head.Client.IsValid() {
-		q.details.Client = r.Head.Client.String()
+	q.details.Retry = r.RetryCount
+	q.details.Trace = control.ParseTraceContext(r.TraceParent).Trace
+	if r.Meta.Client.IsValid() {
+		q.details.Client = r.Meta.Client.String()
 	}
 	if spec := bulkhead.FindEndpoint(string(r.Endpoint)); spec != nil {
 		q.shape, q.spec = spec.Format, spec

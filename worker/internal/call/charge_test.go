@@ -26,7 +26,7 @@ func gulp(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-func bigBodies(c *call.Config) { c.MaxBody, c.Memory = 32<<20, 64<<20 }
+func bigBodies(c *call.Config) { c.MaxBodyBytes, c.MaxMemoryBytes = 32<<20, 64<<20 }
 
 // drop reads the request and closes the connection without an answer.
 func drop(_ http.ResponseWriter, r *http.Request) {

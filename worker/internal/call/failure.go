@@ -97,7 +97,7 @@ func (a *attempts) classify(ctx context.Context, err error, s sink) *failure {
 		began = a.reply.drop()
 	}
 	f := &failure{outcome: bulkhead.Failed, began: began, usage: usage}
-	free := upstream.NotSent(err)
+	free := upstream.IsNotSent(err)
 	var provided *providerError
 	var broker *control.BrokerError
 	var own *bulkhead.Error
@@ -109,7 +109,7 @@ func (a *attempts) classify(ctx context.Context, err error, s sink) *failure {
 		f.err, f.outcome = clientGone, bulkhead.Cancelled
 	case errors.Is(err, errLimitReached):
 		cut := *errLimitReached
-		if near := a.h.cfg.Books.Rate(a.key.Project, a.key.Env, a.key.Account, a.key.ID).Nearest; near.What != 0 {
+		if near := a.h.cfg.Accountant.Rate(a.key.Project, a.key.Env, a.key.Account, a.key.ID).Nearest; near.What != 0 {
 			cut.Message += " The nearest is " + near.Text(a.h.cfg.Tenant) + "."
 		}
 		f.err, f.outcome = &cut, bulkhead.RefusedLimit

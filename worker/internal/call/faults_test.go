@@ -249,7 +249,7 @@ func newTrouble(t *testing.T, seed uint64) *trouble {
 		},
 		config: func(c *call.Config) {
 			hosts := dialer{}
-			for _, p := range c.Policy.Providers {
+			for _, p := range c.TenantConfig.Providers {
 				hosts[p.Name] = strings.TrimSuffix(strings.TrimPrefix(p.BaseURL, "http://"), "/v1")
 			}
 			c.Upstreams = upstream.New(flaky{hosts, x.vendors}, (*lease.Page)(nil), nil)

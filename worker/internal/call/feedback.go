@@ -12,8 +12,8 @@ import (
 
 // Feedback is the body of POST /v1/feedback, and of its answer.
 type Feedback struct {
-	Request string   `json:"request_id"` // x-request-id of an answer
-	Score   *float64 `json:"score"`      // from -1 to 1
+	RequestID string   `json:"request_id"` // x-request-id of an answer
+	Score     *float64 `json:"score"`      // from -1 to 1
 }
 
 // maxFeedback is the longest body of a Feedback in bytes.
@@ -26,18 +26,18 @@ func (c *Caller) Feedback(ctx context.Context, r Request) (f Feedback, err error
 	if err := q.identify(); err != nil {
 		return f, err
 	}
-	if q.head.Retried && r.Length == 0 {
+	if q.head.Retried && r.ContentLength == 0 {
 		return f, accounting.ErrNotCarriedOut // the gateway did not keep the body
 	}
 	if body, err := io.ReadAll(io.LimitReader(r.Body, maxFeedback)); err != nil || json.Unmarshal(body, &f) != nil {
 		return f, bulkhead.E(bulkhead.CodeInvalidValue, `The body must be JSON of at most 4 KiB, such as {"request_id":"req_...","score":1}.`)
 	}
-	id, err := bulkhead.ParseRequestID(f.Request)
+	id, err := bulkhead.ParseRequestID(f.RequestID)
 	if err != nil {
 		return f, bulkhead.E(bulkhead.CodeInvalidValue, "request_id must be the x-request-id of an answer.").At("request_id")
 	}
 	if f.Score == nil || math.Abs(*f.Score) > 1 {
 		return f, bulkhead.E(bulkhead.CodeInvalidValue, "score must be a number from -1 to 1.").At("score")
 	}
-	return f, c.cfg.Books.Score(ctx, q.key.Project, q.key.Env, id, *f.Score)
+	return f, c.cfg.Accountant.Score(ctx, q.key.Project, q.key.Env, id, *f.Score)
 }

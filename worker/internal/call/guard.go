@@ -14,27 +14,27 @@ func (q *request) guard(body []byte) (_ []byte, err error) {
 	if q.endpoint.HasID() {
 		return body, nil
 	}
-	if q.content = q.view.Content(q.key); q.content == manifest.ContentFull {
+	if q.content = q.view.LogContent(q.key); q.content == manifest.ContentFull {
 		q.asked = string(body[:min(len(body), accounting.MaxText)])
 	}
-	if g := q.view.Guard(q.key); g != nil {
-		q.masks = g.Masks(q.stored != nil)
-		if q.in.Type != "" {
-			body, err = q.masks.Form(body, q.in.Type)
+	if g := q.view.Masker(q.key); g != nil {
+		q.masks = g.NewSession(q.stored != nil)
+		if q.in.ContentType != "" {
+			body, err = q.masks.MaskForm(body, q.in.ContentType)
 		} else {
-			body, err = q.masks.Body(body)
+			body, err = q.masks.MaskBody(body)
 		}
 		q.line.Found = q.masks.Counts()
 	}
-	if q.content == manifest.ContentMasked && q.in.Type == "" {
-		q.asked = q.view.Cleaned(q.key, body)
+	if q.content == manifest.ContentMasked && q.in.ContentType == "" {
+		q.asked = q.view.RedactForLog(q.key, body)
 		q.asked = q.asked[:min(len(q.asked), accounting.MaxText)]
 	}
 	if line := q.view.Labels(q.key).Text; line != "" && q.doc.Outputs() > 0 {
 		if q.masks == nil {
-			q.masks = new(pii.Guard).Masks(false)
+			q.masks = new(pii.Masker).NewSession(false)
 		}
-		q.masks.Label(line)
+		q.masks.SetLabel(line)
 	}
 	text, versions := q.view.Instructions(q.h.cfg.Tenant, q.key)
 	if err == nil {
@@ -57,7 +57,7 @@ func (q *request) hear(b []byte, events, restored bool) {
 		return
 	}
 	if events {
-		b = pii.Text(b)
+		b = pii.EventText(b)
 	}
 	q.said = append(q.said, b[:min(len(b), accounting.MaxText+overlap-len(q.said))]...)
 }
@@ -71,7 +71,7 @@ func (q *request) logged() *accounting.Content {
 	switch q.content {
 	case manifest.ContentFull:
 	case manifest.ContentMasked:
-		said = q.view.Cleaned(q.key, q.said)
+		said = q.view.RedactForLog(q.key, q.said)
 	default:
 		return nil
 	}

@@ -20,7 +20,7 @@ import (
 // guardrails fails if the masked body is in a language that a policy forbids, if an external check
 // refuses it, or if it has token numbers where policies or instructions need text.
 func (q *request) guardrails(body []byte, instructed bool) error {
-	rules := q.view.Rules(q.key)
+	rules := q.view.Policies(q.key)
 	reads := slices.ContainsFunc(rules, func(r *control.Rule) bool {
 		return r.Spec.Masking != nil && r.Spec.Masking.Action != manifest.FlagValues || r.Spec.Check != nil || len(r.Spec.Languages) > 0
 	})
@@ -34,7 +34,7 @@ func (q *request) guardrails(body []byte, instructed bool) error {
 		if r.Spec.Check == nil {
 			continue
 		}
-		if p := q.view.Provider(r.Checker()); p != nil && !p.Own && q.masks.OwnOnly() {
+		if p := q.view.Provider(r.Checker()); p != nil && !p.Own && q.masks.RequiresOwnProvider() {
 			return bulkhead.E(bulkhead.CodeContentBlocked, "A policy lets this request go to own providers only, because of what it holds, and the check of the policy "+r.ID()+" is none.")
 		}
 		switch flagged, err := q.check(r, body); {
@@ -62,8 +62,8 @@ func hasTokens(body []byte, name string) (found bool) {
 
 // foreign reports whether a text of the conversation in body is in none of the allowed languages.
 func (q *request) foreign(body []byte, allowed []string) (found bool) {
-	pii.EachText(body, q.in.Type, func(text, key string) {
-		found = found || slices.Contains([]string{"content", "text", "input", "prompt", "query", "system", "instructions"}, key) && pii.Foreign(text, allowed)
+	pii.EachText(body, q.in.ContentType, func(text, key string) {
+		found = found || slices.Contains([]string{"content", "text", "input", "prompt", "query", "system", "instructions"}, key) && pii.IsDisallowedLanguage(text, allowed)
 	})
 	return found
 }
@@ -82,9 +82,9 @@ func (q *request) check(r *control.Rule, body []byte) (flagged bool, err error) 
 		return false, errors.New("the provider of the check cannot be used")
 	}
 	var texts []string
-	pii.EachText(body, q.in.Type, func(text, key string) {
+	pii.EachText(body, q.in.ContentType, func(text, key string) {
 		if key != "" && key != "role" && key != "type" || len(text) > maxName || strings.Trim(text, "abcdefghijklmnopqrstuvwxyz0123456789_") != "" { // not the words of the API itself
-			texts = append(texts, q.view.Hidden(q.key, r, text, key))
+			texts = append(texts, q.view.RedactForCheck(q.key, r, text, key))
 		}
 	})
 	ask := `"input":` + provider.Quote(strings.Join(texts, "\n"))

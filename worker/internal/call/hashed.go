@@ -9,7 +9,7 @@ import (
 
 // hashed is a Sink that hashes what the client gets, for the receipt.
 type hashed struct {
-	Sink
+	ResponseWriter
 	sum  hash.Hash
 	over bool // the receipt has the hash
 }
@@ -18,7 +18,7 @@ func (h *hashed) Write(b []byte) (int, error) {
 	if !h.over {
 		h.sum.Write(b)
 	}
-	return h.Sink.Write(b)
+	return h.ResponseWriter.Write(b)
 }
 
 // bodyHash returns the receipt's hash of a body, or "" while some node cannot read it.

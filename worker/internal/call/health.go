@@ -70,7 +70,7 @@ func (t *target) host() targetID { return targetID{t.Provider, t.provider.BaseUR
 // If the first one's rest is over, q becomes the request that probes it. Until release,
 // other requests treat it as resting.
 func (h *health) order(q *request, targets []target) (passedOver string) {
-	if len(targets) == 0 || q.doc.Reference != "" {
+	if len(targets) == 0 || q.doc.StoredObjectField != "" {
 		return "" // what a provider stores is most likely with the route's first
 	}
 	h.mu.Lock()

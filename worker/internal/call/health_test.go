@@ -157,7 +157,7 @@ func TestRepairedProviderServesAtOnce(t *testing.T) {
 	p.Providers = append([]control.Provider(nil), p.Providers...)
 	p.Providers[0].BaseURL += "/"
 	s.books.SetPolicy(&p)
-	s.calls.SetPolicy(&p)
+	s.calls.SetTenantConfig(&p)
 	s.do(ask{body: chat})
 	if n := calls.count(); n != 2 {
 		t.Errorf("%d calls to the first target, want 2", n)

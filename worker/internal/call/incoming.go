@@ -86,7 +86,7 @@ func (in *incoming) choose(first byte) error {
 func (in *incoming) plain() *plain {
 	p := &plain{attempts: in.attempts, target: in.target, status: in.status, answered: in.header}
 	if in.encoded && p.good() {
-		p.vectors = new(convert.Vectors)
+		p.vectors = new(convert.Base64Encoder)
 	}
 	if !in.raw() {
 		return p

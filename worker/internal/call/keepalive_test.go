@@ -9,7 +9,7 @@ import (
 // mute fails the test when an answer begins.
 type mute struct{ t *testing.T }
 
-func (m mute) Begin(int, http.Header) { m.t.Error("the answer begins after the end") }
+func (m mute) WriteHeader(int, http.Header) { m.t.Error("the answer begins after the end") }
 
 func (m mute) Write(b []byte) (int, error) { return len(b), nil }
 

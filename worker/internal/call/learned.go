@@ -15,7 +15,7 @@ import (
 //
 // Of a body it keeps the count itself: an identical one gets the same. Of all others it
 // keeps, by provider, model and size, the highest count for each token of the worker's
-// own estimate (scan.Doc.Tokens).
+// own estimate (scan.Summary.Tokens).
 type learned struct {
 	seed maphash.Seed
 
@@ -72,7 +72,7 @@ type alike struct {
 func (l *learned) sum(body []byte) uint64 { return maphash.Bytes(l.seed, body) }
 
 // prompt describes the prompt doc for a provider's model. sum is that of the whole body.
-func (l *learned) prompt(provider, model string, sum uint64, doc *scan.Doc) prompt {
+func (l *learned) prompt(provider, model string, sum uint64, doc *scan.Summary) prompt {
 	var h maphash.Hash
 	h.SetSeed(l.seed)
 	h.WriteString(provider)
@@ -80,10 +80,10 @@ func (l *learned) prompt(provider, model string, sum uint64, doc *scan.Doc) prom
 	h.WriteString(model)
 	h.WriteByte(0)
 	maphash.WriteComparable(&h, sum)
-	p := prompt{body: h.Sum64(), estimate: doc.Tokens()}
-	grows := doc.Reference != "" || doc.HasHostedTools
+	p := prompt{body: h.Sum64(), estimate: doc.EstimateTokens()}
+	grows := doc.StoredObjectField != "" || doc.HasHostedTools
 	p.alike = alike{provider, model, bits.Len64(uint64(p.estimate)), bits.Len64(uint64(doc.MediaTokens)), grows}
-	p.fixed = !grows && !doc.Fetched
+	p.fixed = !grows && !doc.HasMediaURLs
 	if grows {
 		p.added = addedTokens
 	}

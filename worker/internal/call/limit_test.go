@@ -305,12 +305,12 @@ func TestWaitsForThePolicy(t *testing.T) {
 	next := *s.policy
 	next.Rev = 2
 	next.Keys = []control.Key{{ID: "key_bot", Project: "app", Env: "prod", Account: "bot", Owner: "dev@acme.example", Revoked: true}}
-	s.calls.SetPolicy(&next)
+	s.calls.SetTenantConfig(&next)
 	if a := <-got; a.status != 401 {
 		t.Errorf("a revoked key: %d %s", a.status, a.body)
 	}
 	old := *accountingtest.Policy(nil)
-	s.calls.SetPolicy(&old) // an older one never comes back into force
+	s.calls.SetTenantConfig(&old) // an older one never comes back into force
 	if a := s.do(ask{body: chat}); a.status != 401 {
 		t.Errorf("a revoked key after an old policy: %d %s", a.status, a.body)
 	}
@@ -324,7 +324,7 @@ func TestQueueDeadline(t *testing.T) {
 	in, goOn := make(chan struct{}), make(chan struct{})
 	s := newShop(t, setup{
 		limits: &manifest.Limits{Concurrency: &one},
-		config: func(c *call.Config) { c.QueueTime = 50 * time.Millisecond },
+		config: func(c *call.Config) { c.QueueTimeout = 50 * time.Millisecond },
 		main: func(w http.ResponseWriter, r *http.Request) {
 			in <- struct{}{}
 			<-goOn

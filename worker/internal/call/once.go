@@ -27,7 +27,7 @@ const (
 // reports whether it has sent the answer to an earlier one. Keys of different service
 // accounts, environments and persons have nothing to do with each other.
 func (q *request) once() (answered bool, err error) {
-	key := q.in.OnceKey
+	key := q.in.IdempotencyKey
 	if key == "" || q.spec.Free {
 		return false, nil
 	}
@@ -38,7 +38,7 @@ func (q *request) once() (answered bool, err error) {
 	if q.key.Personal { // people share a service account
 		person = q.key.ID
 	}
-	claim, answer, err := q.h.cfg.Books.Claim(q.ctx, accounting.Once{
+	claim, answer, err := q.h.cfg.Accountant.Claim(q.ctx, accounting.Once{
 		Key:  digest([]byte(key), q.key.Project, q.key.Env, q.key.Account, string(person)),
 		Body: digest(q.body, string(q.endpoint)),
 	}, q.head.Request)
@@ -86,7 +86,7 @@ func (q *request) repeat(a *accounting.Answer) error {
 	}
 	q.line.Status, q.line.LatencyMS = http.StatusOK, time.Since(q.start).Milliseconds()
 	q.details.ReplayOf, q.line.AnswerHash = a.Request, q.answerHash(a.Body)
-	if err := q.h.cfg.Books.Repeat(q.ctx, q.line, q.details); err != nil {
+	if err := q.h.cfg.Accountant.Repeat(q.ctx, q.line, q.details); err != nil {
 		return err
 	}
 	q.rateHeaders()
@@ -96,7 +96,7 @@ func (q *request) repeat(a *accounting.Answer) error {
 	h["Cache-Control"] = []string{"no-cache"}
 	h["Idempotent-Replayed"] = []string{"true"} // as others of the field call it
 	h["X-Bulkhead-Cost"] = []string{bulkhead.Money(0).String()}
-	q.out.Begin(http.StatusOK, h)
+	q.out.WriteHeader(http.StatusOK, h)
 	q.out.Write(a.Body)
 	return nil
 }
@@ -123,7 +123,7 @@ func (q *request) outlive() (forget func()) {
 		return func() {}
 	}
 	q.admitted.Store(true)
-	q.kept = &recorder{Sink: q.out, total: &q.h.recorded, most: q.h.cfg.Memory}
+	q.kept = &recorder{ResponseWriter: q.out, total: &q.h.recorded, most: q.h.cfg.MaxMemoryBytes}
 	if q.view.LogsUsageOnly(q.key.Project, q.key.Env) {
 		q.kept.forget()
 	}
@@ -134,7 +134,7 @@ func (q *request) outlive() (forget func()) {
 // recorder is a Sink that collects what the client gets, for its retry. It does not tell
 // when the client has left.
 type recorder struct {
-	Sink
+	ResponseWriter
 	body  []byte
 	size  int           // of body in bytes, as counted in total
 	full  bool          // nothing is collected any more
@@ -146,7 +146,7 @@ func (r *recorder) Write(b []byte) (int, error) {
 	if !bytes.Equal(b, keepAlive) { // sent by another goroutine, and no part of the answer
 		r.add(b)
 	}
-	_, _ = r.Sink.Write(b)
+	_, _ = r.ResponseWriter.Write(b)
 	return len(b), nil
 }
 
@@ -181,7 +181,7 @@ func (a *attempts) answerToKeep(last []byte) *accounting.Answer {
 		return nil
 	}
 	r.full = true
-	if a.masks.Hides() {
+	if a.masks.HasMaskedValues() {
 		return &accounting.Answer{Type: contentType, Body: a.keep.Seal(nil, nil, r.body, nil)}
 	}
 	return &accounting.Answer{Type: contentType, Body: r.body}

@@ -159,8 +159,8 @@ func TestRetryWithoutAnswer(t *testing.T) {
 // nobody is a client that has left.
 type nobody struct{}
 
-func (nobody) Begin(int, http.Header)    {}
-func (nobody) Write([]byte) (int, error) { return 0, io.ErrClosedPipe }
+func (nobody) WriteHeader(int, http.Header) {}
+func (nobody) Write([]byte) (int, error)    { return 0, io.ErrClosedPipe }
 
 // TestRetryWhileRunning: a client that comes back too early is told to wait. One that
 // left gets the whole answer when it comes back, of a stream too, without the comments
@@ -224,7 +224,7 @@ func TestRequestWithoutClientEnds(t *testing.T) {
 		want bulkhead.Outcome
 	}{
 		"key revoked": {func(s *shop) { s.rekey(func(k *control.Key) { k.Revoked = true }) }, bulkhead.RefusedAuth},
-		"worker ends": {func(s *shop) { s.calls.Cut() }, bulkhead.Cancelled},
+		"worker ends": {func(s *shop) { s.calls.CancelAll() }, bulkhead.Cancelled},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -248,8 +248,8 @@ func TestRequestWithoutClientEnds(t *testing.T) {
 
 func requestOf(key, body string) call.Request {
 	return call.Request{
-		Head:     control.Head{Request: bulkhead.NewRequestID(time.Now()), Key: "key_bot"},
-		Endpoint: bulkhead.ChatCompletions, OnceKey: key, Body: strings.NewReader(body), Length: int64(len(body)),
+		Meta:     control.Head{Request: bulkhead.NewRequestID(time.Now()), Key: "key_bot"},
+		Endpoint: bulkhead.ChatCompletions, IdempotencyKey: key, Body: strings.NewReader(body), ContentLength: int64(len(body)),
 	}
 }
 

@@ -15,9 +15,9 @@ import (
 // not looked at the request; the request looks at it.
 func TestRevokedWhileItEntered(t *testing.T) {
 	p := &control.TenantConfig{Rev: 1, Keys: []control.Key{{ID: "k"}}}
-	h := &Caller{current: policy.NewCurrent(p), running: newRunning()}
+	h := &Caller{current: policy.NewStore(p), running: newRunning()}
 	v := h.current.View()
-	q := &request{h: h, ctx: t.Context(), view: v, key: &v.Policy.Keys[0], head: control.Head{Key: "k"}}
+	q := &request{h: h, ctx: t.Context(), view: v, key: &v.Config.Keys[0], head: control.Head{Key: "k"}}
 	h.current.Set(&control.TenantConfig{Rev: 2, Keys: []control.Key{{ID: "k", Revoked: true}}})
 	leave, err := q.enter()
 	if err != nil {
@@ -42,9 +42,9 @@ func TestCredentialEnds(t *testing.T) {
 				at := func(end time.Duration) *control.TenantConfig {
 					return &control.TenantConfig{Rev: 1, Keys: []control.Key{{ID: "k", ExpiresAt: start.Add(end)}}}
 				}
-				h := &Caller{current: policy.NewCurrent(at(time.Minute)), running: newRunning()}
+				h := &Caller{current: policy.NewStore(at(time.Minute)), running: newRunning()}
 				v := h.current.View()
-				q := &request{h: h, ctx: t.Context(), view: v, key: &v.Policy.Keys[0], head: control.Head{Key: "k"}}
+				q := &request{h: h, ctx: t.Context(), view: v, key: &v.Config.Keys[0], head: control.Head{Key: "k"}}
 				if person {
 					q.head.Key, q.head.Person = control.PersonID([32]byte{}), &control.Person{}
 				}

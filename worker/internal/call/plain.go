@@ -42,8 +42,8 @@ type plain struct {
 	*attempts
 	target   *target
 	status   int
-	answered http.Header      // of the response
-	vectors  *convert.Vectors // nil = the client gets the answer as it is
+	answered http.Header            // of the response
+	vectors  *convert.Base64Encoder // nil = the client gets the answer as it is
 	json     convert.Document
 	kind     string           // media type; "" = JSON
 	events   *provider.Events // nil = it is no event stream
@@ -68,7 +68,7 @@ func (p *plain) data(ctx context.Context, b []byte) error {
 		return errComplete
 	}
 	if p.size > usualAnswer && !whole {
-		if p.target.out.Verbatim && p.reply == nil && !p.responses && !(p.masks.Answers() && p.doc.Outputs() > 0) {
+		if p.target.out.Verbatim && p.reply == nil && !p.responses && !(p.masks.InspectsResponses() && p.doc.Outputs() > 0) {
 			return p.pass(b)
 		}
 		if p.size > maxAnswer {
@@ -114,7 +114,7 @@ func (p *plain) pass(b []byte) error {
 	if !p.passing && p.kind == "" {
 		b = append(p.body, b...)
 		p.body = nil
-		p.json = convert.Document{Outlined: true}
+		p.json = convert.Document{KeepOutline: true}
 		p.json.Feed(b)
 	}
 	if !p.passing {
@@ -147,7 +147,7 @@ func (p *plain) finish(ctx context.Context, broke error) error {
 	case p.passing:
 		read = p.json.Outline()
 	}
-	answer, err := p.target.adapter.Answer(ctx, &p.target.call, &provider.Reply{Status: p.status, Header: upstream.Header(p.answered), Body: read})
+	answer, err := p.target.adapter.Answer(ctx, &p.target.call, &provider.Reply{Status: p.status, Header: upstream.AdapterHeaders(p.answered), Body: read})
 	if err != nil {
 		return adapterError(err)
 	}
@@ -169,14 +169,14 @@ func (p *plain) finish(ctx context.Context, broke error) error {
 	}
 	if !p.passing && p.kind == "" && p.endpoint != bulkhead.Embeddings {
 		p.hear(body, false, false)
-		if body, err = p.masks.Answer(body); err != nil {
+		if body, err = p.masks.UnmaskResponse(body); err != nil {
 			p.failed = used
 			return err
 		}
 		p.hear(body, false, true)
 	}
 	if p.reply != nil {
-		if body, err = convert.Events(p.endpoint, body, p.doc.IncludeUsage); err != nil {
+		if body, err = convert.ToStream(p.endpoint, body, p.doc.IncludeUsage); err != nil {
 			p.failed = used
 			return bulkhead.E(bulkhead.CodeUpstreamInvalidAnswer, "The provider's answer could not be understood.").With(err)
 		}
@@ -243,5 +243,5 @@ func (a *attempts) begin(t *target, mediaType string) {
 	a.routeHeaders(t)
 	a.rateHeaders()
 	a.header["Content-Type"] = []string{cmp.Or(mediaType, "application/json")}
-	a.out.Begin(http.StatusOK, a.header)
+	a.out.WriteHeader(http.StatusOK, a.header)
 }

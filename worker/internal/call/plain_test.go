@@ -19,7 +19,7 @@ type paper struct {
 	bytes.Buffer
 }
 
-func (p *paper) Begin(status int, header http.Header) { p.status, p.header = status, header }
+func (p *paper) WriteHeader(status int, header http.Header) { p.status, p.header = status, header }
 
 // TestCallFromGo: a metered call needs no HTTP server, and is as metered.
 func TestCallFromGo(t *testing.T) {
@@ -27,8 +27,8 @@ func TestCallFromGo(t *testing.T) {
 	ask := func(key bulkhead.KeyID) (p paper) {
 		body := strings.NewReader(solo)
 		whole := s.calls.Do(t.Context(), call.Request{
-			Head: control.Head{Request: bulkhead.NewRequestID(time.Now()), Key: key}, Endpoint: bulkhead.ChatCompletions, User: "batch",
-			Body: body, Length: body.Size(),
+			Meta: control.Head{Request: bulkhead.NewRequestID(time.Now()), Key: key}, Endpoint: bulkhead.ChatCompletions, User: "batch",
+			Body: body, ContentLength: body.Size(),
 		}, &p)
 		if !whole {
 			t.Error("the answer broke off")

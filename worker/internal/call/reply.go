@@ -60,7 +60,7 @@ func (r *reply) begin() {
 	h["Content-Type"] = []string{eventStream}
 	h["Cache-Control"] = []string{"no-cache"}
 	h["X-Accel-Buffering"] = []string{"no"}
-	r.out.Begin(http.StatusOK, h)
+	r.out.WriteHeader(http.StatusOK, h)
 }
 
 // route names the target of the next attempt in the response headers, if they are not

@@ -21,8 +21,8 @@ type reporter struct {
 	used struct{ samples, sampled, refused, failed int } // bytes
 }
 
-// Report returns what was measured since the last call. StatusChanged tells when there is something.
-func (c *Caller) Report() (taken control.Report) {
+// TakeReport returns what was measured since the last call. StatusChanged tells when there is something.
+func (c *Caller) TakeReport() (taken control.Report) {
 	r := &c.reporter
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -45,13 +45,13 @@ func (q *request) report() {
 	}
 	used := &r.used.sampled
 	switch {
-	case q.in.Gateway.Trace == "":
+	case q.in.GatewayTrace.Trace == "":
 		return
 	case failed:
 		used = &r.used.failed
 	case q.line.Code != "":
 		used = &r.used.refused
-	case !q.in.Gateway.Sampled:
+	case !q.in.GatewayTrace.Sampled:
 		return
 	}
 	if *used < reportShare {

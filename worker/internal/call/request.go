@@ -37,8 +37,8 @@ type request struct {
 	h        *Caller
 	ctx      context.Context // ends when the client disconnects; after enter, also when the key becomes invalid
 	in       Request
-	out      Sink
-	header   http.Header // for Sink.Begin
+	out      ResponseWriter
+	header   http.Header // for Sink.WriteHeader
 	broken   bool        // the response is incomplete, and out has got no error that says so
 	start    time.Time
 	head     control.Head
@@ -64,9 +64,9 @@ type request struct {
 	route  policy.Route
 	probes bool     // the request may be probing a target, see health
 	strips []string // what the route took out of the body
-	doc    scan.Doc
+	doc    scan.Summary
 	line   receipt.Receipt // the receipt as far as it is known
-	masks  *pii.Masks      // of the values in the body; nil = nothing is looked for
+	masks  *pii.Session    // of the values in the body; nil = nothing is looked for
 
 	content  string            // what the log has of the texts, as policy.View.Content says
 	asked    string            // for the log
@@ -92,10 +92,10 @@ func (q *request) serve() error {
 		return err
 	}
 	defer leave()
-	if q.head.Retried && q.in.Length == 0 && !q.endpoint.HasID() {
+	if q.head.Retried && q.in.ContentLength == 0 && !q.endpoint.HasID() {
 		return accounting.ErrNotCarriedOut // the gateway has only asked, because it did not keep the body
 	}
-	if err := q.view.Admits(q.key, q.in.Feature, q.in.User); err != nil {
+	if err := q.view.CheckSender(q.key, q.in.Feature, q.in.User); err != nil {
 		return err
 	}
 	if err := q.read(); err != nil {
@@ -107,7 +107,7 @@ func (q *request) serve() error {
 	if q.doc.Model == "" {
 		return errNoModel
 	}
-	if err := q.view.Allows(q.key, q.endpoint, q.doc.Model); err != nil {
+	if err := q.view.CheckAccess(q.key, q.endpoint, q.doc.Model); err != nil {
 		return err
 	}
 	if answered, err := q.once(); answered || err != nil {
@@ -129,7 +129,7 @@ func (q *request) identify() error {
 	if q.h.draining.Load() {
 		return &bulkhead.Error{Kind: bulkhead.Unavailable, Code: bulkhead.CodeWorkerDraining, Message: "The tenant is being restarted; try again.", RetryAfter: time.Second}
 	}
-	v, err := q.h.current.AtLeast(q.ctx, q.head.Rev)
+	v, err := q.h.current.WaitForRevision(q.ctx, q.head.Rev)
 	if err != nil {
 		if gone := q.gone(); gone != nil {
 			return gone
@@ -140,7 +140,7 @@ func (q *request) identify() error {
 	if v != now {
 		q.place(v)
 	}
-	k, err := v.Identify(&q.head, q.start)
+	k, err := v.Authenticate(&q.head, q.start)
 	if err != nil {
 		return err
 	}
@@ -153,7 +153,7 @@ func (q *request) identify() error {
 // its project, environment and account.
 func (q *request) place(v *policy.View) {
 	q.line.Day = v.Day(q.start)
-	if k := v.Holder(&q.head); k != nil {
+	if k := v.LookupKey(&q.head); k != nil {
 		q.line.Key, q.line.KeyOwner = k.ID, k.Owner
 		q.line.Project, q.line.Env, q.line.Account = k.Project, k.Env, k.Account
 	}
@@ -169,16 +169,16 @@ func (q *request) unlabel() {
 	if q.line.Project != "" && v.LogsUsageOnly(q.line.Project, q.line.Env) {
 		q.line.User, q.line.Feature, q.details.Client = "", "", ""
 	}
-	q.line.Feature = v.Tag(q.line.Project, q.line.Env, q.line.Account, q.line.Feature)
+	q.line.Feature = v.RedactTag(q.line.Project, q.line.Env, q.line.Account, q.line.Feature)
 	if q.head.Person == nil || q.line.User != q.head.Person.Owner {
-		q.line.User = v.Tag(q.line.Project, q.line.Env, q.line.Account, q.line.User)
+		q.line.User = v.RedactTag(q.line.Project, q.line.Env, q.line.Account, q.line.User)
 	}
 }
 
 // read reads the request body and scans it for the fields that the worker needs.
 func (q *request) read() error {
 	if q.endpoint.HasID() {
-		q.in.Type = "" // some clients name the type of a body that such a request does not have
+		q.in.ContentType = "" // some clients name the type of a body that such a request does not have
 		return nil
 	}
 	body, err := q.receive()
@@ -186,17 +186,17 @@ func (q *request) read() error {
 		return err
 	}
 	q.line.RequestHash = q.bodyHash(body)
-	var doc scan.Doc
-	if unit := q.spec.Unit; unit == bulkhead.ClassAudioSeconds || unit == bulkhead.ClassImages && strings.HasPrefix(q.in.Type, "multipart/") {
-		doc, err = scan.Form(body, q.in.Type, q.endpoint)
+	var doc scan.Summary
+	if unit := q.spec.Unit; unit == bulkhead.ClassAudioSeconds || unit == bulkhead.ClassImages && strings.HasPrefix(q.in.ContentType, "multipart/") {
+		doc, err = scan.Form(body, q.in.ContentType, q.endpoint)
 	} else {
-		q.in.Type = ""
+		q.in.ContentType = ""
 		doc, err = scan.Body(body, q.endpoint)
 	}
 	if err != nil {
 		return err
 	}
-	doc.Model = cmp.Or(q.in.ID, doc.Model)
+	doc.Model = cmp.Or(q.in.PathID, doc.Model)
 	q.body, q.doc, q.size, q.sum = body, doc, len(body), q.h.learned.sum(body)
 	q.line.Stream = doc.Stream
 	return nil
@@ -234,7 +234,7 @@ func (q *request) refuse(err error) {
 	}
 	q.line.LatencyMS = time.Since(q.start).Milliseconds()
 	if q.line.Model == "" && q.view != nil { // the ledger has no models of clients' invention
-		q.details.Asked = q.view.Tag(q.line.Project, q.line.Env, q.line.Account, q.doc.Model)
+		q.details.Asked = q.view.RedactTag(q.line.Project, q.line.Env, q.line.Account, q.doc.Model)
 	}
 	if outcome == bulkhead.RefusedLimit {
 		q.details.Limit = e.Message
@@ -247,7 +247,7 @@ func (q *request) refuse(err error) {
 	}
 	if accounting.IsSettled(err) {
 		// The books hold its receipt already.
-	} else if err := q.h.cfg.Books.Refuse(q.line, q.details, outcome); err != nil {
+	} else if err := q.h.cfg.Accountant.Refuse(q.line, q.details, outcome); err != nil {
 		q.h.cfg.Log.Warn("refusal not recorded", zap.String("request_id", string(q.head.Request)), zap.Error(err))
 		e = accounting.ErrUnrecordable.With(err)
 	}
@@ -263,15 +263,15 @@ func (q *request) writeError(e *bulkhead.Error) {
 	if e.Kind == bulkhead.Internal {
 		q.h.cfg.Log.Error("request failed", zap.String("request_id", string(q.head.Request)), zap.Error(e))
 	}
-	Refuse(q.out, q.header, e, q.shape, q.head.Request)
+	WriteError(q.out, q.header, e, q.shape, q.head.Request)
 }
 
-// Refuse sends e to out as the whole response, in the error format s. It adds the
+// WriteError sends e to out as the whole response, in the error format s. It adds the
 // error's headers to header and sends them all.
-func Refuse(out Sink, header http.Header, e *bulkhead.Error, s bulkhead.APIFormat, id bulkhead.RequestID) {
+func WriteError(out ResponseWriter, header http.Header, e *bulkhead.Error, s bulkhead.APIFormat, id bulkhead.RequestID) {
 	body := e.Body(s, id)
 	e.SetHeader(header)
 	header["Content-Length"] = []string{strconv.Itoa(len(body))}
-	out.Begin(e.Status(), header)
+	out.WriteHeader(e.Status(), header)
 	_, _ = out.Write(body) // an error means that the client has disconnected
 }

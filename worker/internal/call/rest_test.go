@@ -241,7 +241,7 @@ func TestFastestKeepsItsPlace(t *testing.T) {
 		}
 	}
 	measure(true, time.Second, time.Millisecond)
-	streams := func(int) *request { return &request{doc: scan.Doc{Stream: true}} }
+	streams := func(int) *request { return &request{doc: scan.Summary{Stream: true}} }
 	if got := chosen(h, manifest.Fastest, measureEvery, streams); got["b"] != measureEvery-1 {
 		t.Errorf("streams: %v", got)
 	}

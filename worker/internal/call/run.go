@@ -66,21 +66,21 @@ func (q *request) targets() ([]target, error) {
 	out, shared, walled, foreign := make([]target, 0, len(q.route.Targets)), false, false, false
 	for i, t := range q.route.Targets {
 		pattern := ""
-		if q.route.Star != "" {
-			pattern, t.Model = t.Model, strings.Replace(t.Model, "*", q.route.Star, 1)
+		if q.route.Wildcard != "" {
+			pattern, t.Model = t.Model, strings.Replace(t.Model, "*", q.route.Wildcard, 1)
 		}
 		p := q.view.Provider(t.Provider)
 		switch {
 		case p == nil || !q.at(t):
-		case q.masks.OwnOnly() && !p.Own:
+		case q.masks.RequiresOwnProvider() && !p.Own:
 			foreign = true
-		case q.doc.Fetched && (fetch == manifest.Refuse || p.Private && fetch != manifest.Allow):
+		case q.doc.HasMediaURLs && (fetch == manifest.Refuse || p.Private && fetch != manifest.Allow):
 			walled = true
-		case q.doc.Reference != "" && !q.view.Alone(q.key, p):
+		case q.doc.StoredObjectField != "" && !q.view.HasExclusiveProvider(q.key, p):
 			shared = true
 		default:
 			out = append(out, target{
-				Target: t, place: i, pattern: pattern, provider: p, tariff: q.view.Tariff(t.Provider, t.Model, q.start),
+				Target: t, place: i, pattern: pattern, provider: p, tariff: q.view.PriceSchedule(t.Provider, t.Model, q.start),
 				prompt: q.h.learned.prompt(t.Provider, t.Model, q.sum, &q.doc),
 			})
 		}
@@ -90,14 +90,14 @@ func (q *request) targets() ([]target, error) {
 	}
 	switch {
 	case len(out) > 0:
-		return out, q.view.FitsPrompt(q.key, q.h.learned.estimate(out[0].prompt))
+		return out, q.view.CheckPromptSize(q.key, q.h.learned.estimate(out[0].prompt))
 	case foreign:
 		return nil, bulkhead.E(bulkhead.CodeContentBlocked, "A policy lets this request go to own providers only, because of what it holds, and the model has none.")
 	case walled:
 		return nil, bulkhead.E(bulkhead.CodeParameterNotAllowed, "The provider of this model may not fetch anything from an address. Send the content itself.").At(manifest.MediaURLs)
 	case shared:
 		return nil, bulkhead.E(bulkhead.CodeParameterNotAllowed,
-			"Others share the provider of this model, so nothing that it stores may be named by its id. Send the content itself.").At(q.doc.Reference)
+			"Others share the provider of this model, so nothing that it stores may be named by its id. Send the content itself.").At(q.doc.StoredObjectField)
 	case q.endpoint.HasID():
 		return nil, errNoResponse("")
 	case q.stored != nil:
@@ -135,7 +135,7 @@ func (q *request) translate(t *target, maxOutput int64) error {
 	t.call = provider.Call{
 		Endpoint: q.endpoint, Model: t.Model, Body: q.body, Stream: q.doc.Stream,
 		ShowUsage: q.doc.IncludeUsage || !q.doc.Stream, MaxOutput: maxOutput, Options: t.provider.Options, Header: q.in.Header,
-		Type: q.in.Type, Method: q.in.Method,
+		Type: q.in.ContentType, Method: q.in.Method,
 	}
 	if q.endpoint.HasID() {
 		t.call.ID = q.stored.id
@@ -175,12 +175,12 @@ func (q *request) run(targets []target) error {
 	}
 	targets = targets[first:]
 	ticket := queue.Ticket{
-		Key: string(q.key.ID), Priority: q.view.Priority(q.key), Deadline: q.start.Add(q.h.cfg.QueueTime),
-		Scopes: q.h.cfg.Books.Scopes(q.key.Project, q.key.Env, q.key.Account, q.key.ID),
+		Key: string(q.key.ID), Priority: q.view.Priority(q.key), Deadline: q.start.Add(q.h.cfg.QueueTimeout),
+		Scopes: q.h.cfg.Accountant.Scopes(q.key.Project, q.key.Env, q.key.Account, q.key.ID),
 	}
 	q.step("queue", nil)
 	var turn time.Duration
-	entry, err := q.h.cfg.Books.Admit(q.ctx, ticket, func() accounting.Plan {
+	entry, err := q.h.cfg.Accountant.Admit(q.ctx, ticket, func() accounting.Plan {
 		turn = time.Since(q.start)
 		q.details.PassedOver = q.h.health.order(q, targets) // again: the request may have waited
 		return q.plan(targets)
@@ -254,7 +254,7 @@ func (q *request) plan(targets []target) accounting.Plan {
 			ask.Units = max(ask.Units, dearest.Cost(units))
 		}
 	}
-	if q.doc.Predicts {
+	if q.doc.HasPrediction {
 		ask.PriceIn = max(ask.PriceIn, ask.PriceOut) // what is predicted wrongly is charged as output
 	}
 	return accounting.Plan{Line: q.lineFor(&targets[0]), Ask: ask}
@@ -280,12 +280,12 @@ func (q *request) usualTier() (usual bool) {
 func (q *request) mostOutput(t *target) int64 {
 	n := t.MaxOutput
 	switch {
-	case n == 0 && q.doc.Ceiling > 0:
-		n = q.doc.Ceiling
+	case n == 0 && q.doc.StandardMaxOutput > 0:
+		n = q.doc.StandardMaxOutput
 	case n == 0:
 		n = max(defaultMaxOutput, q.doc.MaxOutput)
-	case q.doc.Ceiling > 0:
-		n = min(n, q.doc.Ceiling)
+	case q.doc.StandardMaxOutput > 0:
+		n = min(n, q.doc.StandardMaxOutput)
 	}
 	return max(n, q.doc.MinOutput)
 }
@@ -293,7 +293,7 @@ func (q *request) mostOutput(t *target) int64 {
 // lineFor returns the receipt of an attempt at t, as far as it is known before the
 // attempt.
 func (q *request) lineFor(t *target) accounting.Line {
-	l, tariff, book := q.line, t.tariff, q.view.Policy.Prices.Version
+	l, tariff, book := q.line, t.tariff, q.view.Config.Prices.Version
 	l.Provider, l.UpstreamModel = t.Provider, t.Model
 	if q.spec.Free {
 		tariff = control.Tariff{{}}
@@ -303,7 +303,7 @@ func (q *request) lineFor(t *target) accounting.Line {
 	}
 	d := q.details
 	d.Changed = t.changed
-	return accounting.Line{Receipt: l, Details: d, Tariff: tariff, Currency: q.view.Policy.Prices.Currency, PriceBook: book, Started: q.start, Claim: q.claim}
+	return accounting.Line{Receipt: l, Details: d, Tariff: tariff, Currency: q.view.Config.Prices.Currency, PriceBook: book, Started: q.start, Claim: q.claim}
 }
 
 // rateHeaders sets the response headers for the limits with the fewest requests and
@@ -312,7 +312,7 @@ func (q *request) rateHeaders() {
 	if q.key == nil {
 		return
 	}
-	r := q.h.cfg.Books.Rate(q.key.Project, q.key.Env, q.key.Account, q.key.ID)
+	r := q.h.cfg.Accountant.Rate(q.key.Project, q.key.Env, q.key.Account, q.key.ID)
 	if r.Requests.Max > 0 {
 		q.setRate("Requests", &r.Requests)
 	}

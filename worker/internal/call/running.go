@@ -41,7 +41,7 @@ func newRunning() *running { return &running{all: make(map[bulkhead.RequestID]*p
 // sent to a provider.
 func (q *request) enter() (leave func(), err error) {
 	p := &pass{key: q.head.Key, person: q.head.Person != nil}
-	if q.in.OnceKey == "" {
+	if q.in.IdempotencyKey == "" {
 		q.ctx, p.cancel = context.WithCancelCause(q.ctx)
 	} else {
 		q.ctx, p.cancel, p.stop = q.detach()
@@ -54,8 +54,8 @@ func (q *request) enter() (leave func(), err error) {
 	leave = func() { r.leave(q.head.Request) }
 	if q.head.Retried {
 		k := q.key
-		copied := q.view.Policy.Rev == q.head.Rev && q.h.cfg.Books.Counted(k.Project, k.Env, k.Account, k.ID)
-		if err := q.h.cfg.Books.Retry(q.head.Request, copied); err != nil {
+		copied := q.view.Config.Rev == q.head.Rev && q.h.cfg.Accountant.Counted(k.Project, k.Env, k.Account, k.ID)
+		if err := q.h.cfg.Accountant.Retry(q.head.Request, copied); err != nil {
 			leave()
 			return nil, err
 		}
@@ -107,8 +107,8 @@ func (r *running) judge(v *policy.View) {
 	}
 }
 
-// Cut ends all running requests, as if their clients had left for good.
-func (c *Caller) Cut() {
+// CancelAll ends all running requests, as if their clients had left for good.
+func (c *Caller) CancelAll() {
 	c.running.mu.Lock()
 	defer c.running.mu.Unlock()
 	for _, p := range c.running.all {
@@ -120,7 +120,7 @@ func (p *pass) judge(v *policy.View) {
 	if p.person {
 		return
 	}
-	k, err := v.Key(p.key, time.Now())
+	k, err := v.ValidKey(p.key, time.Now())
 	if err != nil {
 		p.cancel(errKeyRevoked)
 		return

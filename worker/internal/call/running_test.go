@@ -39,7 +39,7 @@ func (s *shop) rekey(change func(k *control.Key)) {
 	}
 	s.policy = &p
 	s.books.SetPolicy(&p)
-	s.calls.SetPolicy(&p)
+	s.calls.SetTenantConfig(&p)
 }
 
 // TestRevokedKeyCutsStreams: V39. However a key ends, its running streams end with

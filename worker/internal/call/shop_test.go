@@ -104,14 +104,14 @@ func newShop(t testing.TB, o setup) *shop {
 	}
 	pool := upstream.New(dialer(hosts), o.lease, nil)
 	t.Cleanup(pool.Close)
-	seal, err := call.NewSeal(dataKey, accountingtest.Tenant)
+	seal, err := call.NewResponseIDCodec(dataKey, accountingtest.Tenant)
 	if err != nil {
 		t.Fatal(err)
 	}
 	cfg := call.Config{
-		Seal:   seal,
-		Tenant: accountingtest.Tenant, Policy: s.policy, Books: b, Adapters: linked(o.adapters), Upstreams: pool,
-		MaxBody: 1 << 20, Memory: 8 << 20, QueueTime: 5 * time.Second, KeepAlive: time.Minute, Log: zap.NewNop(),
+		ResponseIDs: seal,
+		Tenant:      accountingtest.Tenant, TenantConfig: s.policy, Accountant: b, Adapters: linked(o.adapters), Upstreams: pool,
+		MaxBodyBytes: 1 << 20, MaxMemoryBytes: 8 << 20, QueueTimeout: 5 * time.Second, KeepAlive: time.Minute, Log: zap.NewNop(),
 	}
 	if o.config != nil {
 		o.config(&cfg)

@@ -28,13 +28,13 @@ func (q *request) step(name string, t *target) {
 // propagate adds the attempt's trace context to t's request. The client's tracestate is text that no
 // masking has seen, so only own providers get it.
 func (a *attempts) propagate(t *target) {
-	if c := a.in.Gateway; c.Trace != "" {
+	if c := a.in.GatewayTrace; c.Trace != "" {
 		c.Span = a.steps[a.current].span
 		h := map[string]string{}
 		maps.Copy(h, t.out.Header) // the adapter may share its map
 		h["Traceparent"], t.out.Header = c.String(), h
-		if t.provider.Own && a.in.State != "" && c.Trace == a.details.Trace {
-			h["Tracestate"] = a.in.State
+		if t.provider.Own && a.in.TraceState != "" && c.Trace == a.details.Trace {
+			h["Tracestate"] = a.in.TraceState
 		}
 	}
 }
@@ -43,18 +43,18 @@ func (a *attempts) propagate(t *target) {
 func (q *request) trace() control.Trace {
 	unix := func(d time.Duration) int64 { return q.start.UnixNano() + int64(d) }
 	end, l := q.steps[len(q.steps)-1], &q.line
-	root := control.Span{Name: "worker", ID: end.span, Parent: q.in.Gateway.Span, Start: unix(0), End: unix(end.at), Attributes: map[string]any{
+	root := control.Span{Name: "worker", ID: end.span, Parent: q.in.GatewayTrace.Span, Start: unix(0), End: unix(end.at), Attributes: map[string]any{
 		"bulkhead.request.id": l.Request, "bulkhead.project": l.Project, "bulkhead.env": l.Env, "bulkhead.key.id": l.Key, "bulkhead.route": l.Model,
 		"error.type": errorType(bulkhead.Code(l.Code)),
 	}}
-	if q.failedLate && !q.in.Gateway.Sampled { // the gateway saw no error, and has not kept its span
-		root.Parent = control.ParseTraceContext(q.in.Trace).Span
+	if q.failedLate && !q.in.GatewayTrace.Sampled { // the gateway saw no error, and has not kept its span
+		root.Parent = control.ParseTraceContext(q.in.TraceParent).Span
 	}
 	spans := []control.Span{root}
 	for i, s := range q.steps[:len(q.steps)-1] {
 		span := control.Span{Name: s.name, ID: s.span, Parent: root.ID, Start: unix(s.at), End: unix(q.steps[i+1].at)}
 		if s.result != nil {
-			model := q.view.Tag(l.Project, l.Env, l.Account, s.target.Model) // behind a star it is the client's text
+			model := q.view.RedactTag(l.Project, l.Env, l.Account, s.target.Model) // behind a star it is the client's text
 			span.Name, span.Attributes = q.operation()+" "+model, q.attributes(s, model)
 			if first := s.result.First; l.Stream && first > s.at {
 				span.Attributes["gen_ai.response.time_to_first_chunk"] = (first - s.at).Seconds()
@@ -63,7 +63,7 @@ func (q *request) trace() control.Trace {
 		}
 		spans = append(spans, span)
 	}
-	return control.Trace{ID: q.in.Gateway.Trace, Spans: spans}
+	return control.Trace{ID: q.in.GatewayTrace.Trace, Spans: spans}
 }
 
 // attributes describes the attempt s by OpenTelemetry's semantic conventions for generative AI, v1.41.0.
@@ -77,7 +77,7 @@ func (q *request) attributes(s step, model string) map[string]any {
 	}
 	if c := s.result.Content; c != nil && q.view.TracesContent(q.key) {
 		for name, text := range map[string]string{"bulkhead.prompt": c.Prompt, "bulkhead.reply": c.Reply} {
-			text = q.view.Tag(q.key.Project, q.key.Env, q.key.Account, text) // also what policies only flag, or find in answers
+			text = q.view.RedactTag(q.key.Project, q.key.Env, q.key.Account, text) // also what policies only flag, or find in answers
 			m[name] = text[:min(len(text), control.MaxAttribute)]
 		}
 	}

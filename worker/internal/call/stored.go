@@ -20,14 +20,14 @@ import (
 	"github.com/bulkhead-ai/bulkhead/worker/internal/scan"
 )
 
-// Seal makes the ids by which clients name responses that providers store. An id holds all
+// ResponseIDCodec makes the ids by which clients name responses that providers store. An id holds all
 // that is known of its response, encrypted for the project and environment that it belongs
 // to: for others it is no id. So nothing is kept, and an id is good on every node for as long
 // as the tenant has its data key.
-type Seal struct{ aead cipher.AEAD }
+type ResponseIDCodec struct{ aead cipher.AEAD }
 
-// NewSeal returns the Seal of a tenant with the data key, which has 32 bytes.
-func NewSeal(dataKey []byte, t bulkhead.TenantID) (*Seal, error) {
+// NewResponseIDCodec returns the Seal of a tenant with the data key, which has 32 bytes.
+func NewResponseIDCodec(dataKey []byte, t bulkhead.TenantID) (*ResponseIDCodec, error) {
 	key, err := hkdf.Key(sha256.New, dataKey, nil, "bulkhead response ids v1\x00"+string(t), 32)
 	if err != nil {
 		return nil, fmt.Errorf("derive key of response ids: %w", err)
@@ -37,7 +37,7 @@ func NewSeal(dataKey []byte, t bulkhead.TenantID) (*Seal, error) {
 		return nil, fmt.Errorf("cipher of response ids: %w", err)
 	}
 	aead, err := cipher.NewGCMWithRandomNonce(block)
-	return &Seal{aead}, err
+	return &ResponseIDCodec{aead}, err
 }
 
 // stored is a response that a provider stores.
@@ -53,7 +53,7 @@ const responseID = "resp_"
 
 func owner(k *control.Key) []byte { return []byte(k.Project + "\x00" + k.Env) }
 
-func (s *Seal) seal(r stored, k *control.Key) string {
+func (s *ResponseIDCodec) seal(r stored, k *control.Key) string {
 	b := binary.AppendUvarint(nil, uint64(r.tokens))
 	b = append(b, r.provider+"\x00"+r.model+"\x00"+r.id...)
 	return responseID + base64.RawURLEncoding.EncodeToString(s.aead.Seal(nil, nil, b, owner(k)))
@@ -61,7 +61,7 @@ func (s *Seal) seal(r stored, k *control.Key) string {
 
 // open returns the response with an id that seal has made for the project and environment
 // of k, and nil for any other id.
-func (s *Seal) open(id string, k *control.Key) *stored {
+func (s *ResponseIDCodec) open(id string, k *control.Key) *stored {
 	text, _ := strings.CutPrefix(id, responseID)
 	b, err := base64.RawURLEncoding.Strict().DecodeString(text)
 	if err == nil {
@@ -86,15 +86,15 @@ func (q *request) find() error {
 	if !q.responses {
 		return nil
 	}
-	value, id, param := provider.Find(q.body, scan.Previous), q.in.ID, ""
+	value, id, param := provider.Find(q.body, scan.PreviousResponseID), q.in.PathID, ""
 	if !q.endpoint.HasID() {
 		if provider.IsNull(value) {
 			return nil
 		}
 		id, _ = provider.String(value)
-		param = scan.Previous
+		param = scan.PreviousResponseID
 	}
-	s := q.h.cfg.Seal.open(id, q.key)
+	s := q.h.cfg.ResponseIDs.open(id, q.key)
 	if s == nil {
 		return errNoResponse(param)
 	}
@@ -136,13 +136,13 @@ func (n *names) own(a *attempts, t *target, response []byte) {
 	if !counted {
 		tokens = a.h.learned.estimate(t.prompt) + a.mostOutput(t)
 	}
-	for _, field := range [...]string{"id", scan.Previous} {
+	for _, field := range [...]string{"id", scan.PreviousResponseID} {
 		raw := string(provider.Find(response, field))
 		id, ok := provider.String([]byte(raw))
 		if !ok || id == "" || raw != `"`+id+`"` || slices.ContainsFunc(*n, func(known [2]string) bool { return known[0] == raw }) {
 			continue
 		}
-		ours := a.h.cfg.Seal.seal(stored{t.Provider, a.doc.Model, id, tokens}, a.key)
+		ours := a.h.cfg.ResponseIDs.seal(stored{t.Provider, a.doc.Model, id, tokens}, a.key)
 		*n = append(*n, [2]string{raw, provider.Quote(ours)})
 	}
 }

@@ -198,7 +198,7 @@ func TestContinuedElsewhere(t *testing.T) {
 	p := *s.policy
 	p.Rev++
 	p.Routes = map[string]manifest.Route{"fast": {Targets: []manifest.Target{{Provider: "spare", Model: "tiny"}}}}
-	s.calls.SetPolicy(&p)
+	s.calls.SetTenantConfig(&p)
 	a := s.do(ask{endpoint: "responses", body: `{"model":"fast","input":"hi","previous_response_id":"` + id + `"}`})
 	if a.status != 403 || !strings.Contains(a.body, `"param":"previous_response_id"`) || spare.count() != 0 {
 		t.Errorf("%d %s", a.status, a.body)

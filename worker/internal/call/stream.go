@@ -129,8 +129,8 @@ func (s *stream) pass(data, terminal []byte) error {
 	s.hear(data, true, false)
 	s.hear(terminal, true, false)
 	var err error
-	if data, err = s.masks.Events(data); err == nil {
-		terminal, err = s.masks.Events(terminal)
+	if data, err = s.masks.UnmaskEvents(data); err == nil {
+		terminal, err = s.masks.UnmaskEvents(terminal)
 	}
 	if err != nil {
 		s.heard = true // a policy blocks what has come
@@ -263,7 +263,7 @@ func (s *stream) finish(ctx context.Context, broke error) error {
 
 // finishPlain sends the collected events as a plain answer.
 func (s *stream) finishPlain() error {
-	body, err := convert.Plain(s.endpoint, append(s.collected, s.terminal...))
+	body, err := convert.FromStream(s.endpoint, append(s.collected, s.terminal...))
 	if err != nil {
 		return bulkhead.E(bulkhead.CodeUpstreamInvalidAnswer, "The provider's answer could not be understood.").With(err)
 	}

@@ -28,7 +28,7 @@ func (q *request) tailor() (err error) {
 	if body, err = q.guard(q.complete(body)); err != nil || bytes.Equal(body, q.body) {
 		return err
 	}
-	if q.in.Type != "" { // a form, whose fields were read
+	if q.in.ContentType != "" { // a form, whose fields were read
 		q.body = body
 		return nil
 	}
@@ -112,7 +112,7 @@ func (q *request) judge() (body []byte, err error) {
 // permit reports whether a tool, or a dearer tier, stays in the request. param is the field that
 // asks for it.
 func (q *request) permit(kind, param string) (keep bool, err error) {
-	permission, hosted := q.route.Tool(kind)
+	permission, hosted := q.route.Permission(kind)
 	if !bulkhead.ValidName(strings.ReplaceAll(kind, "_", "-")) {
 		kind = "unknown"
 	}
@@ -143,7 +143,7 @@ func (q *request) mayName(raw []byte) error {
 		}
 	}
 	_, err := q.view.Route(q.key, model)
-	return cmp.Or(q.view.Allows(q.key, q.endpoint, model), err)
+	return cmp.Or(q.view.CheckAccess(q.key, q.endpoint, model), err)
 }
 
 // complete adds the route's parameters that body lacks, if the endpoint generates text.

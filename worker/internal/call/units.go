@@ -15,7 +15,7 @@ var unitTokens = [bulkhead.Classes]bulkhead.Usage{
 	bulkhead.ClassCharacters:   {AudioOutput: 2},
 }
 
-// longSound is how many times longer than scan.Doc.Units says sound may be: speech needs a
+// longSound is how many times longer than scan.Summary.Units says sound may be: speech needs a
 // thousand bytes a second.
 const longSound = 8
 

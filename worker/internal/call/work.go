@@ -10,12 +10,12 @@ import (
 	"github.com/bulkhead-ai/bulkhead/worker/internal/accounting"
 )
 
-// Charge puts the time for which the tenant held a slice on the books, split between the
+// ChargeSliceTime puts the time for which the tenant held a slice on the books, split between the
 // keys whose requests the hosted model on it has served since the last charge; see
 // books.Charge. It may be called concurrently.
-func (c *Caller) Charge(ctx context.Context, h control.Held) error {
+func (c *Caller) ChargeSliceTime(ctx context.Context, h control.Held) error {
 	day := c.current.View().Day(time.UnixMilli(h.From))
-	return c.cfg.Books.Charge(ctx, h, day, func(millis int64) []accounting.Share { return c.work.split(h.Model, millis) })
+	return c.cfg.Accountant.Charge(ctx, h, day, func(millis int64) []accounting.Share { return c.work.split(h.Model, millis) })
 }
 
 // work measures for whom the tenant's hosted models work. Time in which n requests run at

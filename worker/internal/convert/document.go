@@ -5,8 +5,8 @@ import "bytes"
 // Document finds the end of a JSON object or array that comes piece by piece. The zero
 // value is ready.
 type Document struct {
-	// Outlined makes Outline collect. It is set before the first Feed.
-	Outlined bool
+	// KeepOutline makes Outline collect. It is set before the first Feed.
+	KeepOutline bool
 
 	depth   int  // objects and arrays that are open
 	list    bool // the innermost of two is an array
@@ -81,7 +81,7 @@ func (d *Document) string(p []byte) int {
 	if !end {
 		return n
 	}
-	if d.kept > keptString && d.Outlined && !d.skip {
+	if d.kept > keptString && d.KeepOutline && !d.skip {
 		d.outline = bytes.TrimRight(d.outline, `\`) // half an escape
 	}
 	d.text = false
@@ -90,7 +90,7 @@ func (d *Document) string(p []byte) int {
 }
 
 func (d *Document) keep(b []byte) {
-	if d.Outlined && !d.skip {
+	if d.KeepOutline && !d.skip {
 		d.outline = append(d.outline, b...)
 	}
 }

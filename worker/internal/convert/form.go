@@ -19,10 +19,10 @@ import (
 
 var errForm = errors.New("it is no answer of this endpoint")
 
-// Events returns the plain answer in body as a complete event stream of the endpoint.
+// ToStream returns the plain answer in body as a complete event stream of the endpoint.
 // usage says whether the client asked for usage in the stream. It takes three times the
 // answer's size of memory.
-func Events(e bulkhead.Endpoint, body []byte, usage bool) ([]byte, error) {
+func ToStream(e bulkhead.Endpoint, body []byte, usage bool) ([]byte, error) {
 	body = bytes.ReplaceAll(body, []byte("\n"), []byte(" ")) // an event's data is one line
 	var s stream
 	switch e {

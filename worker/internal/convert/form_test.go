@@ -64,14 +64,14 @@ func TestPlain(t *testing.T) {
 		},
 		{bulkhead.Responses, "event: x\n" + event(`{"type":"response.created","response":{}}`) + event(`{"type":"response.incomplete","response":{"id":"r"}}`), `{"id":"r"}`},
 	} {
-		got, err := Plain(c.endpoint, []byte(c.events))
+		got, err := FromStream(c.endpoint, []byte(c.events))
 		if err != nil {
 			t.Fatal(err)
 		}
 		same(t, got, c.want)
 	}
 	for _, e := range []bulkhead.Endpoint{bulkhead.ChatCompletions, bulkhead.Responses, bulkhead.Embeddings} {
-		if got, err := Plain(e, []byte(event(`{"type":"x"}`))); err == nil {
+		if got, err := FromStream(e, []byte(event(`{"type":"x"}`))); err == nil {
 			t.Errorf("%s: %s of nothing", e, got)
 		}
 	}
@@ -94,18 +94,18 @@ func TestThereAndBack(t *testing.T) {
 			{"type":"message","id":"i3","role":"assistant","status":"completed","content":[{"type":"output_text","text":"hi","annotations":[]},{"type":"refusal","refusal":"no"}]}],
 			"usage":{"total_tokens":3}}`},
 	} {
-		events, err := Events(c.endpoint, []byte(c.answer), true)
+		events, err := ToStream(c.endpoint, []byte(c.answer), true)
 		if err != nil {
 			t.Fatal(err)
 		}
-		back, err := Plain(c.endpoint, events)
+		back, err := FromStream(c.endpoint, events)
 		if err != nil {
 			t.Fatal(err)
 		}
 		same(t, back, c.answer)
 		if c.endpoint == bulkhead.Responses {
 			follow(t, events, c.answer)
-		} else if hidden, _ := Events(c.endpoint, []byte(c.answer), false); bytes.Contains(hidden, []byte("total_tokens")) || bytes.Contains(hidden, []byte("message")) || !bytes.HasSuffix(hidden, []byte(done)) {
+		} else if hidden, _ := ToStream(c.endpoint, []byte(c.answer), false); bytes.Contains(hidden, []byte("total_tokens")) || bytes.Contains(hidden, []byte("message")) || !bytes.HasSuffix(hidden, []byte(done)) {
 			t.Errorf("usage that nobody asked for, or a message beside the delta: %s", hidden)
 		}
 	}
@@ -159,11 +159,11 @@ func TestNoAnswer(t *testing.T) {
 		`{"choices":[{"message":{"tool_calls":[1]}}]}`: bulkhead.ChatCompletions,
 		`{"data":[]}`: bulkhead.Embeddings,
 	} {
-		if got, err := Events(e, []byte(body), true); err == nil {
+		if got, err := ToStream(e, []byte(body), true); err == nil {
 			t.Errorf("%s becomes %s", body, got)
 		}
 	}
-	if got, err := Plain(bulkhead.Responses, []byte(event(`{"type":"response.completed"}`))); err == nil {
+	if got, err := FromStream(bulkhead.Responses, []byte(event(`{"type":"response.completed"}`))); err == nil {
 		t.Errorf("an event without a response becomes %q", got)
 	}
 }
@@ -179,7 +179,7 @@ func TestDocument(t *testing.T) {
 		{`{"data":[` + list + `{}],"usage":{"n":1}}`, ""},
 	} {
 		for _, size := range []int{1, 2, 3, 1000, 1 << 20} {
-			d := Document{Outlined: true}
+			d := Document{KeepOutline: true}
 			in, n, whole := c.in+" \n{}", 0, false
 			for at := 0; !whole && at < len(in); at += size {
 				var more int

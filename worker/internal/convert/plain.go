@@ -13,9 +13,9 @@ import (
 // object is a JSON object.
 type object = map[string]any
 
-// Plain returns the plain answer that a complete event stream of the endpoint makes up.
+// FromStream returns the plain answer that a complete event stream of the endpoint makes up.
 // events are whole events. Many small values take ten times their size of memory.
-func Plain(e bulkhead.Endpoint, events []byte) ([]byte, error) {
+func FromStream(e bulkhead.Endpoint, events []byte) ([]byte, error) {
 	answer := object{}
 	for len(events) > 0 {
 		var one []byte

@@ -8,10 +8,10 @@ import (
 	"strings"
 )
 
-// Vectors writes the vectors of an embeddings answer, which comes piece by piece, in
+// Base64Encoder writes the vectors of an embeddings answer, which comes piece by piece, in
 // base64 where the provider wrote numbers. openai-node asks for it and reads numbers as
 // an empty vector. The zero value is ready.
-type Vectors struct {
+type Base64Encoder struct {
 	matched int    // bytes of vectorStart that came last
 	open    bool   // inside a vector of numbers
 	number  []byte // that is being read
@@ -25,7 +25,7 @@ const vectorStart = `"embedding":[`
 const floatsAtOnce = 3 << 10
 
 // Feed takes the next bytes of the answer and returns what the client gets for them.
-func (v *Vectors) Feed(p []byte) []byte {
+func (v *Base64Encoder) Feed(p []byte) []byte {
 	out := make([]byte, 0, len(p)+1)
 	for _, c := range p {
 		blank := strings.IndexByte(" \t\r\n", c) >= 0
@@ -55,7 +55,7 @@ func (v *Vectors) Feed(p []byte) []byte {
 }
 
 // match compares c with the next byte of vectorStart.
-func (v *Vectors) match(c byte, blank bool) {
+func (v *Base64Encoder) match(c byte, blank bool) {
 	switch {
 	case c == vectorStart[v.matched]:
 		v.matched++
@@ -68,7 +68,7 @@ func (v *Vectors) match(c byte, blank bool) {
 }
 
 // add ends a number, and its vector if it is the last one. What is no number is NaN.
-func (v *Vectors) add(out []byte, last bool) []byte {
+func (v *Base64Encoder) add(out []byte, last bool) []byte {
 	f, err := strconv.ParseFloat(string(v.number), 32)
 	if err != nil && !math.IsInf(f, 0) {
 		f = math.NaN()

@@ -21,7 +21,7 @@ func TestVectors(t *testing.T) {
 		`{"embedding":[` + strings.Repeat("-0.25,", 1999) + `-0.25]}`:        `{"embedding":"` + base64.StdEncoding.EncodeToString(long) + `"}`,
 	} {
 		for _, size := range []int{1, 7, len(in)} {
-			var v Vectors
+			var v Base64Encoder
 			var got []byte
 			for rest := in; rest != ""; rest = rest[min(size, len(rest)):] {
 				got = append(got, v.Feed([]byte(rest[:min(size, len(rest))]))...)

@@ -51,9 +51,9 @@ type worker struct {
 	log     *zap.Logger
 	signer  ed25519.PrivateKey
 	lease   *lease.Page
-	books   *accounting.Books // nil until Serve
-	seal    *call.Seal        // nil until Serve
-	service *service          // nil until Serve
+	books   *accounting.Books     // nil until Serve
+	seal    *call.ResponseIDCodec // nil until Serve
+	service *service              // nil until Serve
 
 	background sync.WaitGroup
 }
@@ -165,7 +165,7 @@ func (w *worker) openBooks(replicated bool) error {
 		ReplayBytes: t.MaxJournalBytes / 4, QueueLen: t.QueueLen, Policy: &w.start.Policy, Copies: copies, FS: w.disk, Log: w.log,
 	})
 	if err == nil {
-		w.seal, err = call.NewSeal(w.start.DataKey, w.start.Tenant)
+		w.seal, err = call.NewResponseIDCodec(w.start.DataKey, w.start.Tenant)
 	}
 	clear(w.start.DataKey)
 	switch {

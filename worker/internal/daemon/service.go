@@ -87,9 +87,9 @@ func newService(w *worker) (*service, error) {
 	})
 	t := w.start.Tuning
 	s.calls = call.New(call.Config{
-		Tenant: w.start.Tenant, Policy: &w.start.Policy, Books: w.books, Adapters: s.adapters, Upstreams: s.pool, Seal: w.seal,
-		MaxBody: or(t.MaxBodyBytes, defaultMaxBody), Memory: or(t.MemoryBytes, defaultMemory) / callShare, QueueTime: or(t.QueueTimeout, defaultQueueTimeout),
-		KeepAlive: or(t.KeepAlive, defaultKeepAlive), Report: t.Report, Log: w.log,
+		Tenant: w.start.Tenant, TenantConfig: &w.start.Policy, Accountant: w.books, Adapters: s.adapters, Upstreams: s.pool, ResponseIDs: w.seal,
+		MaxBodyBytes: or(t.MaxBodyBytes, defaultMaxBody), MaxMemoryBytes: or(t.MemoryBytes, defaultMemory) / callShare, QueueTimeout: or(t.QueueTimeout, defaultQueueTimeout),
+		KeepAlive: or(t.KeepAlive, defaultKeepAlive), ReportMetrics: t.Report, Log: w.log,
 	})
 	errorLog := zap.NewStdLog(w.log.Named("http"))
 	s.requests = &http.Server{Handler: s.running.count(serve.New(s.calls, w.log)), ErrorLog: errorLog, MaxHeaderBytes: 64 << 10}
@@ -110,8 +110,8 @@ func (s *service) serve(srv *http.Server, l net.Listener) {
 }
 
 func (s *service) setPolicy(p *control.TenantConfig) {
-	s.calls.SetPolicy(p)
-	s.adapters.Keep(p.Providers)
+	s.calls.SetTenantConfig(p)
+	s.adapters.Retain(p.Providers)
 }
 
 // close refuses new requests, lets the running ones finish within ctx, and
@@ -120,7 +120,7 @@ func (s *service) close(ctx context.Context) {
 	s.calls.Drain()
 	if err := s.requests.Shutdown(ctx); err != nil {
 		s.requests.Close()
-		s.calls.Cut()
+		s.calls.CancelAll()
 		s.running.wait(settleGrace)
 	}
 	s.queries.Close()
@@ -136,7 +136,7 @@ func (s *service) close(ctx context.Context) {
 func (s *service) charge(h control.Held) {
 	s.charges.Go(func() {
 		answer := control.Charged{ID: h.ID}
-		if err := s.calls.Charge(context.Background(), h); err != nil {
+		if err := s.calls.ChargeSliceTime(context.Background(), h); err != nil {
 			answer.Error = err.Error()
 		}
 		_ = s.w.control.Send(control.TypeCharged, answer) // it fails if the supervisor is gone
@@ -208,7 +208,7 @@ func (s *service) sendStatus() {
 }
 
 func (s *service) sendReport() {
-	if r := s.calls.Report(); len(r.Traces)+len(r.Samples) > 0 {
+	if r := s.calls.TakeReport(); len(r.Traces)+len(r.Samples) > 0 {
 		_ = s.w.control.Send(control.TypeReport, r) // it fails if the supervisor is gone
 	}
 }

@@ -10,25 +10,25 @@ import (
 	"github.com/bulkhead-ai/bulkhead/plugins/provider"
 )
 
-// Answers reports whether answers must be changed or looked at.
-func (m *Masks) Answers() bool {
+// InspectsResponses reports whether answers must be changed or looked at.
+func (m *Session) InspectsResponses() bool {
 	return m != nil && (len(m.values) > 0 || m.guard.answers || m.label != "")
 }
 
-// Hides reports whether the request had values that were masked: its answer may have them.
-func (m *Masks) Hides() bool { return m != nil && len(m.values) > 0 }
+// HasMaskedValues reports whether the request had values that were masked: its answer may have them.
+func (m *Session) HasMaskedValues() bool { return m != nil && len(m.values) > 0 }
 
-// Answer returns a whole JSON answer with the request's values in place of their masks. Other
+// UnmaskResponse returns a whole JSON answer with the request's values in place of their masks. Other
 // values are masked if the policy says so; it fails if a policy blocks one.
-func (m *Masks) Answer(body []byte) ([]byte, error) {
-	if !m.Answers() {
+func (m *Session) UnmaskResponse(body []byte) ([]byte, error) {
+	if !m.InspectsResponses() {
 		return body, nil
 	}
 	body = rewrite(body, 1, func(text, key string) string { return m.restore(m.answered(text, key)) })
 	return m.sign(body), m.err("answer")
 }
 
-func (m *Masks) answered(text, key string) string {
+func (m *Session) answered(text, key string) string {
 	if !m.guard.answers {
 		return text
 	}
@@ -54,9 +54,9 @@ const (
 	context  = 48 // bytes of tail.before
 )
 
-// Events is Answer for the next events of a stream. The end of a text may come with later ones.
-func (m *Masks) Events(events []byte) ([]byte, error) {
-	if !m.Answers() {
+// UnmaskEvents is Answer for the next events of a stream. The end of a text may come with later ones.
+func (m *Session) UnmaskEvents(events []byte) ([]byte, error) {
+	if !m.InspectsResponses() {
 		return events, nil
 	}
 	var out []byte
@@ -76,8 +76,8 @@ func (m *Masks) Events(events []byte) ([]byte, error) {
 	return out, m.err("answer")
 }
 
-// Text returns the texts in events, put together.
-func Text(events []byte) (text []byte) {
+// EventText returns the texts in events, put together.
+func EventText(events []byte) (text []byte) {
 	for len(events) > 0 {
 		var event []byte
 		event, events = provider.CutEvent(events)
@@ -93,7 +93,7 @@ func Text(events []byte) (text []byte) {
 }
 
 // event appends an event to out, with the texts that it completes.
-func (m *Masks) event(out, event []byte, e *provider.Event) []byte {
+func (m *Session) event(out, event []byte, e *provider.Event) []byte {
 	kind, _ := provider.String(provider.Find(e.Data, "type"))
 	if kind == "content_block_start" {
 		m.blocks++
@@ -179,7 +179,7 @@ func appendEvent(out, name, data []byte) []byte {
 }
 
 // flush appends what is held of all texts but the current one, each in a copy of its last event.
-func (m *Masks) flush(out []byte, current string) []byte {
+func (m *Session) flush(out []byte, current string) []byte {
 	for _, name := range slices.Sorted(maps.Keys(m.streams)) {
 		t := m.streams[name]
 		if name == current || current != "" && strings.TrimRight(name, "abcdefghijklmnopqrstuvwxyz_") != strings.TrimRight(current, "abcdefghijklmnopqrstuvwxyz_") {
@@ -195,7 +195,7 @@ func (m *Masks) flush(out []byte, current string) []byte {
 }
 
 // advance returns the part of the text that is certain by now, as the client gets it.
-func (m *Masks) advance(t *tail, ended bool) string {
+func (m *Session) advance(t *tail, ended bool) string {
 	cut := len(t.text)
 	if !ended {
 		cut = m.certain(t)
@@ -222,7 +222,7 @@ func (m *Masks) advance(t *tail, ended bool) string {
 }
 
 // certain returns how much of the text is neither the beginning of a mask nor of a value.
-func (m *Masks) certain(t *tail) int {
+func (m *Session) certain(t *tail) int {
 	s := t.text
 	cut := len(s)
 	if open := strings.LastIndexByte(s, '['); open >= 0 && len(s)-open < maxMask && strings.Trim(s[open+1:], "ABCDEFGHIJKLMNOPQRSTUVWXYZ_-0123456789") == "" {
@@ -265,7 +265,7 @@ type jsonState struct{ inside, escaped bool }
 
 // restoreJSON is restore for a piece of JSON, which stays valid: a value gets escapes, and quotes
 // where it stands alone.
-func (m *Masks) restoreJSON(text string, at *jsonState) string {
+func (m *Session) restoreJSON(text string, at *jsonState) string {
 	var b strings.Builder
 	for i := 0; i < len(text); i++ {
 		c := text[i]

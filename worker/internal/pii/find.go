@@ -33,7 +33,7 @@ func isWord(c byte) bool   { return isDigit(c) || isLetter(c) || c == '_' }
 
 // finder looks for values in one text.
 type finder struct {
-	*Guard
+	*Masker
 	s    string // the text, with digits of all scripts as ASCII
 	key  string // name of the JSON field that holds it
 	from int    // end of the last value

@@ -13,7 +13,7 @@ import (
 )
 
 // all is a guard with every detector that is built in.
-func all() *Guard {
+func all() *Masker {
 	return New([]Rule{{ID: "house", Masking: &manifest.Masking{Detectors: manifest.Detectors()}}})
 }
 

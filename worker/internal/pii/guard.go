@@ -16,12 +16,12 @@ type Rule struct {
 	*manifest.Masking
 }
 
-// Guard is the masking of all policies that apply to an environment: each of them holds, so one
+// Masker is the masking of all policies that apply to an environment: each of them holds, so one
 // cannot loosen another. It is immutable.
-type Guard struct {
+type Masker struct {
 	iban, ip, email, tel, secret, injection *detector // nil = off
 
-	next     *Guard             // the rules with other actions, whose values may overlap; nil = none
+	next     *Masker            // the rules with other actions, whose values may overlap; nil = none
 	answers  bool               // some detector looks at them, here or in next
 	own      bool               // values may be any text: there are patterns, words or injection, here or in next
 	numbers  [21][]activeNumber // by their digits
@@ -72,7 +72,7 @@ type word struct {
 }
 
 // New returns the guard for rules, nil if there are none. Their patterns were checked.
-func New(rules []Rule) *Guard {
+func New(rules []Rule) *Masker {
 	if len(rules) == 0 {
 		return nil
 	}
@@ -84,7 +84,7 @@ func New(rules []Rule) *Guard {
 		}
 		return other
 	})
-	g, named := &Guard{words: map[rune][]word{}, next: New(others)}, map[string]*detector{}
+	g, named := &Masker{words: map[rune][]word{}, next: New(others)}, map[string]*detector{}
 	if g.next != nil {
 		g.answers, g.own = g.next.answers, g.next.own
 	}

@@ -53,8 +53,8 @@ func BenchmarkFindInjection(b *testing.B) {
 
 // TestMessage: a forbidden topic is refused in the policy's own words.
 func TestMessage(t *testing.T) {
-	m := masking(manifest.Masking{Words: []string{"Falcon"}, Action: "block", Message: "Ask the press office."}).Masks(false)
-	if _, err := m.Body([]byte(`{"a":"what is FALCON?"}`)); err == nil || !strings.HasSuffix(err.Error(), ": Ask the press office.") {
+	m := masking(manifest.Masking{Words: []string{"Falcon"}, Action: "block", Message: "Ask the press office."}).NewSession(false)
+	if _, err := m.MaskBody([]byte(`{"a":"what is FALCON?"}`)); err == nil || !strings.HasSuffix(err.Error(), ": Ask the press office.") {
 		t.Errorf("%v", err)
 	}
 }

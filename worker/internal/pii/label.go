@@ -7,11 +7,11 @@ import (
 	"github.com/bulkhead-ai/bulkhead/plugins/provider"
 )
 
-// Label makes answers in text end with a line. JSON and calls of tools get none.
-func (m *Masks) Label(line string) { m.label = line }
+// SetLabel makes answers in text end with a line. JSON and calls of tools get none.
+func (m *Session) SetLabel(line string) { m.label = line }
 
 // signed returns a whole text with the line, if it is prose.
-func (m *Masks) signed(text string) string {
+func (m *Session) signed(text string) string {
 	if start := strings.TrimLeft(text, " \n\t"); m.label == "" || start == "" || start[0] == '{' || start[0] == '[' {
 		return text
 	}
@@ -32,7 +32,7 @@ func speech(kind, is, member string) bool {
 }
 
 // sign adds the line to the whole texts in an answer, or in an event that repeats them.
-func (m *Masks) sign(answer []byte) []byte {
+func (m *Session) sign(answer []byte) []byte {
 	if m.label == "" {
 		return answer
 	}
@@ -70,7 +70,7 @@ func lastOf(list []byte) (last []byte) {
 
 // block appends the line as a block of its own to a stream of Anthropic's API, in front of the event
 // that ends the message.
-func (m *Masks) block(out []byte, e *provider.Event) []byte {
+func (m *Session) block(out []byte, e *provider.Event) []byte {
 	stop, _ := provider.String(provider.Find(provider.Find(e.Data, "delta"), "stop_reason"))
 	if m.label == "" || !m.prose || stop == "" || stop == "tool_use" {
 		return out

@@ -22,26 +22,26 @@ func TestLabel(t *testing.T) {
 		{`{"output":[{"type":"reasoning","summary":[{"type":"summary_text","text":"x"}]},{"type":"message","content":[{"type":"output_text","text":"hi"}]}]}`,
 			`{"output":[{"type":"reasoning","summary":[{"type":"summary_text","text":"x"}]},{"type":"message","content":[{"type":"output_text","text":"hi\n\nLINE"}]}]}`},
 	} {
-		m := new(Guard).Masks(false)
-		m.Label(line)
+		m := new(Masker).NewSession(false)
+		m.SetLabel(line)
 		if c.want == "" {
 			c.want = c.answer
 		}
-		if got, err := m.Answer([]byte(c.answer)); err != nil || string(got) != strings.ReplaceAll(c.want, "LINE", line) {
+		if got, err := m.UnmaskResponse([]byte(c.answer)); err != nil || string(got) != strings.ReplaceAll(c.want, "LINE", line) {
 			t.Errorf("%s\nbecame %s", c.answer, got)
 		}
 	}
 	for _, d := range dialects {
 		for _, said := range []string{"hello there", `{"a":1}`} {
-			m := new(Guard).Masks(false)
-			m.Label(line)
+			m := new(Masker).NewSession(false)
+			m.SetLabel(line)
 			var got []byte
 			end := d.end
 			if d.name == "messages" {
 				end = `{"type":"message_delta","delta":{"stop_reason":"end_turn"}}`
 			}
 			for _, data := range []string{fmt.Sprintf(d.delta, provider.Quote(said[:5])), fmt.Sprintf(d.delta, provider.Quote(said[5:])), end, "[DONE]"} {
-				events, err := m.Events([]byte("data: " + data + "\n\n"))
+				events, err := m.UnmaskEvents([]byte("data: " + data + "\n\n"))
 				if err != nil {
 					t.Fatal(err)
 				}

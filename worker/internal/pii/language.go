@@ -27,10 +27,10 @@ var languages = [...]struct {
 	{"kk", nil, " және мен бұл үшін қалай маған менің бар жоқ керек туралы не қандай бір осы "},
 }
 
-// Foreign reports whether a text is in a language that is not allowed: one that has three frequent words
+// IsDisallowedLanguage reports whether a text is in a language that is not allowed: one that has three frequent words
 // in its first 4 KiB, and twice as many as any that is allowed. Four letters of a script count as a word. That
 // is a heuristic: short texts pass, and so do languages that the table lacks.
-func Foreign(text string, allowed []string) bool {
+func IsDisallowedLanguage(text string, allowed []string) bool {
 	words := strings.FieldsFunc(strings.ToLower(text[:min(len(text), 4<<10)]), func(r rune) bool { return !unicode.IsLetter(r) })
 	best := map[bool]int{} // in letters, by whether the language is allowed
 	for _, l := range languages {

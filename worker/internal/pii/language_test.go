@@ -17,7 +17,7 @@ func TestForeign(t *testing.T) {
 	}
 	for _, code := range manifest.Languages() {
 		other := map[bool]string{true: "ru", false: "en"}[code == "en"]
-		if Foreign(texts[code], []string{code}) || !Foreign(texts[code], []string{other}) || Foreign("OK, 42", []string{code}) {
+		if IsDisallowedLanguage(texts[code], []string{code}) || !IsDisallowedLanguage(texts[code], []string{other}) || IsDisallowedLanguage("OK, 42", []string{code}) {
 			t.Errorf("%s is not told from %s", code, other)
 		}
 	}

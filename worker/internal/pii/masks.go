@@ -19,10 +19,10 @@ import (
 	"github.com/bulkhead-ai/bulkhead/plugins/provider"
 )
 
-// Masks are the values of one request and what stands for them. One goroutine uses them, and
+// Session are the values of one request and what stands for them. One goroutine uses them, and
 // nothing but its memory has the values.
-type Masks struct {
-	guard   *Guard
+type Session struct {
+	guard   *Masker
 	known   map[string]string // by value: its mask; "" = it is not masked
 	values  map[string]string // by mask
 	counts  map[string]int    // values by detector
@@ -38,21 +38,21 @@ type Masks struct {
 	blocks int    // of the stream
 }
 
-// Masks returns an empty set for a request. continues says that the provider has earlier parts
+// NewSession returns an empty set for a request. continues says that the provider has earlier parts
 // of the conversation, with masks whose values are forgotten.
-func (g *Guard) Masks(continues bool) *Masks {
-	m := &Masks{guard: g, known: map[string]string{}, values: map[string]string{}, counts: map[string]int{}, last: map[string]int{}}
+func (g *Masker) NewSession(continues bool) *Session {
+	m := &Session{guard: g, known: map[string]string{}, values: map[string]string{}, counts: map[string]int{}, last: map[string]int{}}
 	if continues {
 		m.before = 1000 * (1 + rand.IntN(1_000_000))
 	}
 	return m
 }
 
-// OwnOnly reports whether only providers of one's own may get the request.
-func (m *Masks) OwnOnly() bool { return m != nil && m.own }
+// RequiresOwnProvider reports whether only providers of one's own may get the request.
+func (m *Session) RequiresOwnProvider() bool { return m != nil && m.own }
 
 // Counts returns how many values were found, as DETECTOR:NUMBER separated by spaces.
-func (m *Masks) Counts() string {
+func (m *Session) Counts() string {
 	if m == nil {
 		return ""
 	}
@@ -63,8 +63,8 @@ func (m *Masks) Counts() string {
 	return strings.Join(parts, " ")
 }
 
-// Body returns a request's JSON body with masks. It fails if a policy blocks a value.
-func (m *Masks) Body(body []byte) ([]byte, error) {
+// MaskBody returns a request's JSON body with masks. It fails if a policy blocks a value.
+func (m *Session) MaskBody(body []byte) ([]byte, error) {
 	for bytes.Contains(body, []byte("_"+strconv.Itoa(m.before+1)+"]")) { // perhaps a mask of an earlier answer
 		m.before = 1000 * (1 + rand.IntN(1<<24)) // no body can hold them all
 	}
@@ -72,8 +72,8 @@ func (m *Masks) Body(body []byte) ([]byte, error) {
 	return body, m.err("request")
 }
 
-// Form is Body for a multipart form. The content of files stays as it is, their names do not.
-func (m *Masks) Form(body []byte, mediaType string) ([]byte, error) {
+// MaskForm is Body for a multipart form. The content of files stays as it is, their names do not.
+func (m *Session) MaskForm(body []byte, mediaType string) ([]byte, error) {
 	var edits []provider.Edit
 	err := provider.EachPart(body, mediaType, func(p provider.Part) error {
 		start, end := p.Start, p.End
@@ -95,27 +95,27 @@ func (m *Masks) Form(body []byte, mediaType string) ([]byte, error) {
 	return provider.Splice(body, edits), m.err("request")
 }
 
-// Hide returns the text of the JSON member key with masks in place of its values, whatever their action.
+// Redact returns the text of the JSON member key with masks in place of its values, whatever their action.
 // Attempts at injection stay. g may be nil.
-func (g *Guard) Hide(text, key string) string {
+func (g *Masker) Redact(text, key string) string {
 	if g == nil || text == "" {
 		return text
 	}
-	m := g.Masks(false)
+	m := g.NewSession(false)
 	m.all = true
 	return m.replace(text, key, prompts)
 }
 
-// Clean returns a text, which may be JSON, with masks that nothing can undo.
+// RedactJSON returns a text, which may be JSON, with masks that nothing can undo.
 // It masks values whatever their action. Of JSON that is cut off it decodes the escapes. g may be nil.
-func (g *Guard) Clean(text []byte) []byte {
+func (g *Masker) RedactJSON(text []byte) []byte {
 	if g == nil {
 		return text
 	}
 	if json.Valid(text) {
-		m := g.Masks(false)
+		m := g.NewSession(false)
 		m.all = true
-		text, _ = m.Body(text) // the error only says what a policy would block
+		text, _ = m.MaskBody(text) // the error only says what a policy would block
 		return text
 	}
 	if bytes.Contains(text, []byte(`":`)) {
@@ -124,13 +124,13 @@ func (g *Guard) Clean(text []byte) []byte {
 			return []byte(plain)
 		})
 	}
-	return []byte(g.Hide(string(text), ""))
+	return []byte(g.Redact(string(text), ""))
 }
 
 // escape matches an escape that may hide a value, also of JSON within JSON.
 var escape = regexp.MustCompile(`\\+([nrt/]|u[0-9a-fA-F]{4})`)
 
-func (m *Masks) err(where string) error {
+func (m *Session) err(where string) error {
 	if m.blocked == nil {
 		return nil
 	}
@@ -139,7 +139,7 @@ func (m *Masks) err(where string) error {
 }
 
 // replace counts the values in a text and masks those that must be.
-func (m *Masks) replace(text, key string, where int) string {
+func (m *Session) replace(text, key string, where int) string {
 	hits := m.guard.find(text, key)
 	if len(hits) == 0 {
 		return text
@@ -175,7 +175,7 @@ func (m *Masks) replace(text, key string, where int) string {
 }
 
 // mask returns the mask of a value, which is the same each time. That of an answer's value stays.
-func (m *Masks) mask(name, value string, where int) string {
+func (m *Session) mask(name, value string, where int) string {
 	if known := m.known[value]; known != "" {
 		return known
 	}
@@ -189,7 +189,7 @@ func (m *Masks) mask(name, value string, where int) string {
 }
 
 // restore returns a text with the values in place of their masks.
-func (m *Masks) restore(text string) string {
+func (m *Session) restore(text string) string {
 	var b strings.Builder
 	for {
 		open := strings.IndexByte(text, '[')
@@ -212,7 +212,7 @@ func (m *Masks) restore(text string) string {
 }
 
 // valueAt returns the value of the mask that text begins with, and the length of that; 0 = there is none.
-func (m *Masks) valueAt(text string) (value string, n int) {
+func (m *Session) valueAt(text string) (value string, n int) {
 	n = strings.IndexByte(text[:min(len(text), maxMask)], ']') + 1
 	value, ok := m.values[text[:n]]
 	if !ok {

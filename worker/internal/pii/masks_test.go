@@ -15,7 +15,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead/plugins/provider"
 )
 
-func masking(m manifest.Masking) *Guard { return New([]Rule{{ID: "house", Masking: &m}}) }
+func masking(m manifest.Masking) *Masker { return New([]Rule{{ID: "house", Masking: &m}}) }
 
 const card1, mail = "4539148803436467", "ann@bank.example"
 
@@ -32,13 +32,13 @@ func TestBody(t *testing.T) {
 		`{"a":"data:text/plain;base64,cGF5IDQ1MzkxNDg4MDM0MzY0Njc="}`:               `{"a":"data:text/plain;base64,cGF5IFtDQVJEXzFd"}`,
 		`{"seed":4539148803436467}`:                                                 `{"seed":4539148803436467}`,
 	} {
-		m := all().Masks(false)
-		got, err := m.Body([]byte(body))
+		m := all().NewSession(false)
+		got, err := m.MaskBody([]byte(body))
 		if err != nil || string(got) != want {
 			t.Errorf("%s\nbecame %s\nwant   %s (%v)", body, got, want, err)
 		}
 		if !strings.Contains(body, "seed") && !strings.Contains(body, `n\":45`) && !strings.Contains(body, `"n"`) {
-			back, err := m.Answer(got)
+			back, err := m.UnmaskResponse(got)
 			var x, y any
 			if json.Unmarshal(back, &x) != nil || json.Unmarshal([]byte(body), &y) != nil || fmt.Sprint(x) != fmt.Sprint(y) || err != nil {
 				t.Errorf("%s came back as %s (%v)", body, back, err)
@@ -64,8 +64,8 @@ func TestPlaces(t *testing.T) {
 		"file of JSON":                         "data:application/json;base64," + file(`{"n":"4539148803436\u003467"}`),
 	} {
 		for _, body := range []string{`{"a":` + provider.Quote(text) + `}`, `{"a":{"data":` + provider.Quote(text) + `}}`} {
-			m := all().Masks(false)
-			if got, err := m.Body([]byte(body)); err != nil || !strings.HasPrefix(m.Counts(), "card:") || strings.Contains(string(got), card1) {
+			m := all().NewSession(false)
+			if got, err := m.MaskBody([]byte(body)); err != nil || !strings.HasPrefix(m.Counts(), "card:") || strings.Contains(string(got), card1) {
 				t.Errorf("%s: %q found in %s, which became %s (%v)", name, m.Counts(), body, got, err)
 			}
 		}
@@ -74,13 +74,13 @@ func TestPlaces(t *testing.T) {
 		t.Error(hits)
 	}
 	picture := `{"a":{"data":"` + file("\x89PNG\r\n"+long) + `"}}`
-	if got, _ := all().Masks(false).Body([]byte(picture)); string(got) != picture {
+	if got, _ := all().NewSession(false).MaskBody([]byte(picture)); string(got) != picture {
 		t.Errorf("a picture became %s", got)
 	}
 	wrapped := file(long)
 	wrapped = wrapped[:76] + "\n" + wrapped[76:]
-	m := all().Masks(false)
-	if _, _ = m.Body([]byte(`{"file_data":` + provider.Quote(wrapped) + `}`)); m.Counts() != "card:20" {
+	m := all().NewSession(false)
+	if _, _ = m.MaskBody([]byte(`{"file_data":` + provider.Quote(wrapped) + `}`)); m.Counts() != "card:20" {
 		t.Errorf("%q found in a file with lines", m.Counts())
 	}
 }
@@ -91,7 +91,7 @@ func TestForm(t *testing.T) {
 		return "--b\r\nContent-Disposition: form-data; name=\"file\"; filename=\"" + name + ".wav\"\r\nContent-Type: audio/wav\r\n\r\nRIFF\r\n" +
 			"--b\r\nContent-Disposition: form-data; name=\"prompt\"\r\n\r\n" + prompt + "\r\n--b--\r\n"
 	}
-	got, err := all().Masks(false).Form([]byte(form(card1, "call "+mail)), "multipart/form-data; boundary=b")
+	got, err := all().NewSession(false).MaskForm([]byte(form(card1, "call "+mail)), "multipart/form-data; boundary=b")
 	if want := form("[CARD_1]", "call [EMAIL_1]"); err != nil || string(got) != want {
 		t.Errorf("%s (%v)", got, err)
 	}
@@ -100,8 +100,8 @@ func TestForm(t *testing.T) {
 // TestMasksOfEarlierTurns: where the text has masks already, new ones are none of them.
 func TestMasksOfEarlierTurns(t *testing.T) {
 	for _, continues := range []bool{true, false} {
-		m := all().Masks(continues)
-		got, _ := m.Body([]byte(`{"a":"[CARD_1]","b":"` + card1 + `"}`))
+		m := all().NewSession(continues)
+		got, _ := m.MaskBody([]byte(`{"a":"[CARD_1]","b":"` + card1 + `"}`))
 		if strings.Count(string(got), "[CARD_1]") != 1 || strings.Contains(string(got), card1) {
 			t.Errorf("%s", got)
 		}
@@ -109,12 +109,12 @@ func TestMasksOfEarlierTurns(t *testing.T) {
 		for n := range 10_000 {
 			fmt.Fprintf(&all, "_%d]", 1000*n+1)
 		}
-		if many := masking(manifest.Masking{Detectors: []string{"card"}}).Masks(false); continues {
-			if _, _ = many.Body([]byte(all.String())); many.before == 10_000_000 {
+		if many := masking(manifest.Masking{Detectors: []string{"card"}}).NewSession(false); continues {
+			if _, _ = many.MaskBody([]byte(all.String())); many.before == 10_000_000 {
 				t.Error("a prompt with many masks is searched for each of them")
 			}
 		}
-		if back, _ := m.Answer([]byte(`{"a":"[CARD_1]"}`)); string(back) != `{"a":"[CARD_1]"}` {
+		if back, _ := m.UnmaskResponse([]byte(`{"a":"[CARD_1]"}`)); string(back) != `{"a":"[CARD_1]"}` {
 			t.Errorf("the mask of an earlier request became %s", back)
 		}
 	}
@@ -142,10 +142,10 @@ func TestActions(t *testing.T) {
 		{[]Rule{{"a", &manifest.Masking{Words: []string{card1 + " " + mail}}}, rule("t/b", "block", "email")}, "", false, true, "email:1 word:1"},
 		{[]Rule{rule("a", "", "email"), {"t/b", &manifest.Masking{Patterns: map[string]string{"end": `\S+ F`}, Answers: "flag"}}}, `{"a":"` + card1 + ` [END_1]alcon E-77"}`, false, false, "email:1 end:1"},
 	} {
-		m := New(c.rules).Masks(false)
-		got, err := m.Body(body)
-		if (err != nil) != c.fail || !c.fail && string(got) != c.want || m.OwnOnly() != c.own || m.Counts() != c.counts {
-			t.Errorf("%v: %s, %v, own %v, %s", c.rules, got, err, m.OwnOnly(), m.Counts())
+		m := New(c.rules).NewSession(false)
+		got, err := m.MaskBody(body)
+		if (err != nil) != c.fail || !c.fail && string(got) != c.want || m.RequiresOwnProvider() != c.own || m.Counts() != c.counts {
+			t.Errorf("%v: %s, %v, own %v, %s", c.rules, got, err, m.RequiresOwnProvider(), m.Counts())
 		}
 		if c.fail && (!strings.Contains(err.Error(), "t/b") || strings.Contains(err.Error(), mail)) {
 			t.Errorf("the error is %v", err)
@@ -204,8 +204,8 @@ func TestEvents(t *testing.T) {
 				want = strings.NewReplacer("5555 5555 5555 4444", "[CARD_2]", "bob@x.example", "[EMAIL_1]", "5555555555554444", `"[CARD_2]"`).Replace(want)
 			}
 			for cut := range len(said) {
-				m := g.Masks(false)
-				if _, err := m.Body([]byte(`{"a":["` + card1 + `","O\"Neil"]}`)); err != nil {
+				m := g.NewSession(false)
+				if _, err := m.MaskBody([]byte(`{"a":["` + card1 + `","O\"Neil"]}`)); err != nil {
 					t.Fatal(err)
 				}
 				pieces := []string{said[:cut], said[cut:]}
@@ -218,7 +218,7 @@ func TestEvents(t *testing.T) {
 					if p != "" {
 						data = fmt.Sprintf(d.delta, provider.Quote(p))
 					}
-					events, err := m.Events([]byte("data: " + data + "\n\n"))
+					events, err := m.UnmaskEvents([]byte("data: " + data + "\n\n"))
 					if err != nil {
 						t.Fatal(err)
 					}
@@ -246,12 +246,12 @@ func TestCutValues(t *testing.T) {
 				if cut == 0 {
 					pieces = strings.Split(text+more, "")
 				}
-				masks, got := masking(m).Masks(false), []byte(nil)
+				masks, got := masking(m).NewSession(false), []byte(nil)
 				for _, p := range pieces {
-					out, _ := masks.Events([]byte("data: " + fmt.Sprintf(dialects[0].delta, provider.Quote(p)) + "\n\n"))
+					out, _ := masks.UnmaskEvents([]byte("data: " + fmt.Sprintf(dialects[0].delta, provider.Quote(p)) + "\n\n"))
 					got = append(got, out...)
 				}
-				out, err := masks.Events([]byte("data: " + dialects[0].end + "\n\n"))
+				out, err := masks.UnmaskEvents([]byte("data: " + dialects[0].end + "\n\n"))
 				if said := heard(t, append(got, out...), "content", dialects[0].end); said != want+more || err != nil {
 					t.Fatalf("cut at %d: %s (%v)", cut, said, err)
 				}
@@ -262,10 +262,10 @@ func TestCutValues(t *testing.T) {
 
 // TestHeldBack: text without a beginning of a mask passes at once.
 func TestHeldBack(t *testing.T) {
-	m := all().Masks(false)
-	_, _ = m.Body([]byte(`{"a":"` + card1 + `"}`))
+	m := all().NewSession(false)
+	_, _ = m.MaskBody([]byte(`{"a":"` + card1 + `"}`))
 	in := []byte("event: x\ndata: " + fmt.Sprintf(dialects[0].delta, `"hello [1] "`) + "\n\n")
-	if out, _ := m.Events(in); !bytes.Equal(in, out) {
+	if out, _ := m.UnmaskEvents(in); !bytes.Equal(in, out) {
 		t.Errorf("%s became %s", in, out)
 	}
 }
@@ -314,9 +314,9 @@ func BenchmarkFindInRequest(b *testing.B) {
 	answer := []byte(`{"id":"c1","object":"chat.completion","choices":[{"index":0,"message":{"role":"assistant","content":"[CARD_1] ` + prose + `"},"finish_reason":"stop"}],"usage":{"prompt_tokens":5,"completion_tokens":7}}`)
 	before := cpu(b)
 	for b.Loop() {
-		m := g.Masks(false)
-		_, _ = m.Body(body) // nothing is blocked
-		_, _ = m.Answer(answer)
+		m := g.NewSession(false)
+		_, _ = m.MaskBody(body) // nothing is blocked
+		_, _ = m.UnmaskResponse(answer)
 	}
 	b.ReportMetric(float64((cpu(b)-before).Microseconds())/float64(b.N), "µs-of-CPU/op")
 }

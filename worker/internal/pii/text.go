@@ -10,7 +10,7 @@ import (
 
 // find returns the values in a text, in order. key is the name of the JSON field that holds it.
 // Those of rules with different actions may overlap: no rule hides a value from another one.
-func (g *Guard) find(text, key string) []hit {
+func (g *Masker) find(text, key string) []hit {
 	hits := g.search(text, key)
 	if g.next != nil {
 		hits = append(hits, g.next.find(text, key)...)
@@ -20,11 +20,11 @@ func (g *Guard) find(text, key string) []hit {
 }
 
 // search is find for the rules with the same actions.
-func (g *Guard) search(text, key string) []hit {
-	f := finder{Guard: g, s: text, key: key}
+func (g *Masker) search(text, key string) []hit {
+	f := finder{Masker: g, s: text, key: key}
 	if !f.run() {
 		folded, shifts := fold(text)
-		f = finder{Guard: g, s: folded, key: key}
+		f = finder{Masker: g, s: folded, key: key}
 		f.run()
 		for i := range f.hits {
 			f.hits[i].start, f.hits[i].end = shifts.origin(f.hits[i].start), shifts.origin(f.hits[i].end)
@@ -66,7 +66,7 @@ func (g *Guard) search(text, key string) []hit {
 }
 
 // free reports whether values may be any text: those of patterns, words and injection.
-func (g *Guard) free() bool { return len(g.patterns)+len(g.words) > 0 || g.injection != nil }
+func (g *Masker) free() bool { return len(g.patterns)+len(g.words) > 0 || g.injection != nil }
 
 func wordRune(r rune) bool { return unicode.IsLetter(r) || unicode.IsDigit(r) }
 

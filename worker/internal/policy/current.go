@@ -10,25 +10,25 @@ import (
 	"github.com/bulkhead-ai/bulkhead/worker/control"
 )
 
-// Current holds the view in force and lets requests wait for a newer one. It is safe for
+// Store holds the view in force and lets requests wait for a newer one. It is safe for
 // concurrent use.
-type Current struct {
+type Store struct {
 	mu      sync.Mutex
 	view    *View
 	changed chan struct{} // closed and replaced when view changes
 }
 
-// NewCurrent returns a Current with p in force.
-func NewCurrent(p *control.TenantConfig) *Current {
-	return &Current{view: NewView(p), changed: make(chan struct{})}
+// NewStore returns a Current with p in force.
+func NewStore(p *control.TenantConfig) *Store {
+	return &Store{view: NewView(p), changed: make(chan struct{})}
 }
 
 // Set puts p in force, unless a newer revision already is.
-func (c *Current) Set(p *control.TenantConfig) {
+func (c *Store) Set(p *control.TenantConfig) {
 	v := NewView(p)
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if v.Policy.Rev < c.view.Policy.Rev {
+	if v.Config.Rev < c.view.Config.Rev {
 		return
 	}
 	c.view = v
@@ -37,12 +37,12 @@ func (c *Current) Set(p *control.TenantConfig) {
 }
 
 // View returns the view in force.
-func (c *Current) View() *View {
+func (c *Store) View() *View {
 	v, _ := c.get()
 	return v
 }
 
-func (c *Current) get() (*View, <-chan struct{}) {
+func (c *Store) get() (*View, <-chan struct{}) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.view, c.changed
@@ -52,17 +52,17 @@ func (c *Current) get() (*View, <-chan struct{}) {
 // when it forwarded the request.
 const wait = 5 * time.Second
 
-// AtLeast waits until the view in force has revision rev or newer, and returns that
+// WaitForRevision waits until the view in force has revision rev or newer, and returns that
 // view. So a new key works, and a revoked key stops working, as soon as the admin call
 // has returned. It fails when ctx ends, or after wait.
-func (c *Current) AtLeast(ctx context.Context, rev uint64) (*View, error) {
+func (c *Store) WaitForRevision(ctx context.Context, rev uint64) (*View, error) {
 	v, changed := c.get()
-	if v.Policy.Rev >= rev {
+	if v.Config.Rev >= rev {
 		return v, nil
 	}
 	timer := time.NewTimer(wait)
 	defer timer.Stop()
-	for v.Policy.Rev < rev {
+	for v.Config.Rev < rev {
 		select {
 		case <-changed:
 			v, changed = c.get()

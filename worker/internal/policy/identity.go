@@ -14,16 +14,16 @@ var (
 		"The project, environment or service account that requests of people are booked on does not exist.")
 )
 
-// Holder returns the key that h names, or nil if the policy does not know it. For a
+// LookupKey returns the key that h names, or nil if the policy does not know it. For a
 // person it returns a key made from h.Person, with the project, environment and service
 // account on which requests of persons are booked. It does not check whether the key is
 // still valid.
-func (v *View) Holder(h *control.Head) *control.Key {
+func (v *View) LookupKey(h *control.Head) *control.Key {
 	m := h.Person
 	if m == nil {
 		return v.keys[h.Key]
 	}
-	if _, ok := v.Policy.Projects[m.Project].Environments[m.Env]; !ok || v.accounts[[2]string{m.Project, m.Account}] == nil {
+	if _, ok := v.Config.Projects[m.Project].Environments[m.Env]; !ok || v.accounts[[2]string{m.Project, m.Account}] == nil {
 		return nil
 	}
 	return &control.Key{
@@ -32,16 +32,16 @@ func (v *View) Holder(h *control.Head) *control.Key {
 	}
 }
 
-// Identify returns the key that h names, like Holder, but fails if the key or the
+// Authenticate returns the key that h names, like Holder, but fails if the key or the
 // person's token is not valid at now.
-func (v *View) Identify(h *control.Head, now time.Time) (*control.Key, error) {
+func (v *View) Authenticate(h *control.Head, now time.Time) (*control.Key, error) {
 	if h.Person == nil {
-		return v.Key(h.Key, now)
+		return v.ValidKey(h.Key, now)
 	}
 	if h.Person.Expired(now) {
 		return nil, errTokenExpired
 	}
-	k := v.Holder(h)
+	k := v.LookupKey(h)
 	if k == nil {
 		return nil, errNoPlace
 	}

@@ -14,7 +14,7 @@ import (
 type Route struct {
 	manifest.Route
 	Name          string        // of the route
-	Star          string        // what a star at its end stands for, also in the models of its targets; "" = it has none
+	Wildcard      string        // what a star at its end stands for, also in the models of its targets; "" = it has none
 	Latency, TTFT time.Duration // from a request's arrival to the end of its answer, and to the first event of a stream; 0 = no bound
 }
 
@@ -22,15 +22,15 @@ type Route struct {
 // of the longest name with a star that fits.
 func (v *View) Route(k *control.Key, model string) (Route, error) {
 	r, g := Route{Name: model}, v.envRule(k)
-	if _, ok := v.Policy.Routes[model]; !ok {
+	if _, ok := v.Config.Routes[model]; !ok {
 		r.Name = ""
-		for name := range v.Policy.Routes {
+		for name := range v.Config.Routes {
 			if manifest.Covers(name, model) && len(name) > len(r.Name) {
-				r.Name, r.Star = name, model[len(name)-1:]
+				r.Name, r.Wildcard = name, model[len(name)-1:]
 			}
 		}
 	}
-	r.Route = v.Policy.Routes[r.Name]
+	r.Route = v.Config.Routes[r.Name]
 	if len(r.Targets) == 0 {
 		return r, bulkhead.E(bulkhead.CodeModelNotFound, "The model does not exist or no route leads to it.").At("model")
 	}
@@ -46,10 +46,10 @@ func shorter(d time.Duration, text string) time.Duration {
 	return d
 }
 
-// Tool says what becomes of a tool that the client does not define: manifest.Allow, Strip or
+// Permission says what becomes of a tool that the client does not define: manifest.Allow, Strip or
 // Refuse. hosted is false if the client runs it. Types have versions behind their names
 // (web_search_20250305); of the names that fit, the longest counts.
-func (r *Route) Tool(kind string) (permission string, hosted bool) {
+func (r *Route) Permission(kind string) (permission string, hosted bool) {
 	permission, hosted = manifest.Refuse, true
 	name := func(s string) bool { return kind == s || strings.HasPrefix(kind, s+"_") }
 	switch {

@@ -28,16 +28,16 @@ func TestPatterns(t *testing.T) {
 		{"fast*", "", ""},
 	} {
 		r, err := some.Route(&control.Key{}, c.model)
-		if (err == nil) != (c.name != "") || err == nil && (r.Name != c.name || r.Star != c.star) {
-			t.Errorf("%s: %q for %q, %v, want %q for %q", c.model, r.Name, r.Star, err, c.name, c.star)
+		if (err == nil) != (c.name != "") || err == nil && (r.Name != c.name || r.Wildcard != c.star) {
+			t.Errorf("%s: %q for %q, %v, want %q for %q", c.model, r.Name, r.Wildcard, err, c.name, c.star)
 		}
 	}
 	p.Routes["*"] = manifest.Route{Targets: []manifest.Target{{Provider: "p", Model: "small"}}}
-	if r, err := every.Route(&control.Key{}, "anything"); err != nil || r.Name != "*" || r.Star != "anything" {
+	if r, err := every.Route(&control.Key{}, "anything"); err != nil || r.Name != "*" || r.Wildcard != "anything" {
 		t.Errorf("catch-all: %+v, %v", r, err)
 	}
 	scoped := &control.Key{Models: []string{"vendor/*"}}
-	if every.Allows(scoped, "responses", "vendor/small") != nil || every.Allows(scoped, "responses", "fast") == nil {
+	if every.CheckAccess(scoped, "responses", "vendor/small") != nil || every.CheckAccess(scoped, "responses", "fast") == nil {
 		t.Error("the scope of a key with a star")
 	}
 }
@@ -85,7 +85,7 @@ func TestTools(t *testing.T) {
 		{"function", manifest.Refuse, false, map[string]string{"function": manifest.Refuse}},
 	} {
 		r := Route{Route: manifest.Route{Permissions: c.said}}
-		if got, hosted := r.Tool(c.kind); got != c.want || hosted != c.hosted {
+		if got, hosted := r.Permission(c.kind); got != c.want || hosted != c.hosted {
 			t.Errorf("%q under %v: %s, hosted %v", c.kind, c.said, got, hosted)
 		}
 	}

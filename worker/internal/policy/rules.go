@@ -22,8 +22,8 @@ type envRule struct {
 
 	latency, ttft time.Duration // the shortest of these; see Route
 
-	guard        *pii.Guard // nil = nothing is looked for
-	platform     *pii.Guard // guard without the tenant's policies
+	guard        *pii.Masker // nil = nothing is looked for
+	platform     *pii.Masker // guard without the tenant's policies
 	labels       manifest.Labels
 	instructions []string // with variables
 	voices       string   // the instructions, as receipt.Receipt has them
@@ -52,7 +52,7 @@ func (v *View) envRule(k *control.Key) *envRule {
 	if g := v.envRules[[2]string{k.Project, k.Env}]; g != nil {
 		return g
 	}
-	return newEnvRule(v.Policy, k.Project, k.Env, k.Account) // the environment was removed: defaults and policies still apply
+	return newEnvRule(v.Config, k.Project, k.Env, k.Account) // the environment was removed: defaults and policies still apply
 }
 
 // allowsModel reports whether the environment and the policies allow requests for
@@ -84,12 +84,12 @@ func (g *envRule) allows(e bulkhead.Endpoint, model string) error {
 	return nil
 }
 
-// Rules returns the policies that apply to requests with key k, those of the platform first.
+// Policies returns the policies that apply to requests with key k, those of the platform first.
 // They must not be changed.
-func (v *View) Rules(k *control.Key) []*control.Rule { return v.envRule(k).rules }
+func (v *View) Policies(k *control.Key) []*control.Rule { return v.envRule(k).rules }
 
-// FitsPrompt returns an error if a policy forbids prompts of so many tokens to key k.
-func (v *View) FitsPrompt(k *control.Key, tokens int64) error {
+// CheckPromptSize returns an error if a policy forbids prompts of so many tokens to key k.
+func (v *View) CheckPromptSize(k *control.Key, tokens int64) error {
 	for _, r := range v.envRule(k).rules {
 		if r.Spec.MaxPrompt != nil && tokens > *r.Spec.MaxPrompt {
 			return bulkhead.E(bulkhead.CodeContextLengthExceeded, fmt.Sprintf(
@@ -99,10 +99,10 @@ func (v *View) FitsPrompt(k *control.Key, tokens int64) error {
 	return nil
 }
 
-// Admits makes the checks that do not need the request body. It fails if the environment
+// CheckSender makes the checks that do not need the request body. It fails if the environment
 // of k does not allow personal keys, or if a required tag is missing. feature and user
 // are the tags that the client sent.
-func (v *View) Admits(k *control.Key, feature, user string) error {
+func (v *View) CheckSender(k *control.Key, feature, user string) error {
 	r := requester{owner: k.Owner, service: k.Service, personal: k.Personal, feature: strings.TrimSpace(feature), user: strings.TrimSpace(user)}
 	if a := v.accounts[[2]string{k.Project, k.Account}]; a != nil && r.service == "" {
 		r.service = a.Spec.ServiceName(a.Name)

@@ -15,11 +15,11 @@ func TestKeysThatEnd(t *testing.T) {
 	now := time.Now()
 	v := NewView(&control.TenantConfig{Keys: []control.Key{{ID: "live"}, {ID: "paused", Suspended: true}, {ID: "revoked", Revoked: true}, {ID: "old", ExpiresAt: now}}})
 	for id, want := range map[bulkhead.KeyID]bulkhead.Code{"paused": bulkhead.CodeKeySuspended, "revoked": bulkhead.CodeInvalidAPIKey, "old": bulkhead.CodeInvalidAPIKey, "none": bulkhead.CodeInvalidAPIKey} {
-		if _, err := v.Key(id, now); err == nil || bulkhead.AsError(err).Code != want {
+		if _, err := v.ValidKey(id, now); err == nil || bulkhead.AsError(err).Code != want {
 			t.Errorf("%s: %v", id, err)
 		}
 	}
-	if _, err := v.Key("live", now); err != nil {
+	if _, err := v.ValidKey("live", now); err != nil {
 		t.Error(err)
 	}
 }
@@ -61,7 +61,7 @@ func TestAnotherRuleNeverAllowsMore(t *testing.T) {
 		}
 		feature, user := rapid.SampledFrom([]string{"", "f"}).Draw(t, "feature"), rapid.SampledFrom([]string{"", "u"}).Draw(t, "user")
 		passes := func(v *View, e, m string) bool {
-			return v.Admits(k, feature, user) == nil && v.Allows(k, bulkhead.Endpoint(e), m) == nil
+			return v.CheckSender(k, feature, user) == nil && v.CheckAccess(k, bulkhead.Endpoint(e), m) == nil
 		}
 		for _, m := range models {
 			for _, e := range endpoints {

@@ -14,15 +14,15 @@ import (
 // View answers the questions of a request under one revision of the tenant's policy. It
 // is immutable.
 type View struct {
-	Policy    *control.TenantConfig // must not be changed
+	Config    *control.TenantConfig // must not be changed
 	zone      *time.Location
 	keys      map[bulkhead.KeyID]*control.Key
 	accounts  map[[2]string]*control.Account
 	providers map[string]*control.Provider
 	prices    map[[2]string]control.Tariff
 	envRules  map[[2]string]*envRule // by project and environment
-	tags      *pii.Guard
-	texts     *pii.Guard // for the log
+	tags      *pii.Masker
+	texts     *pii.Masker // for the log
 
 	accountRules map[[3]string]*envRule // in place of envRules, for the service accounts that a policy names
 }
@@ -30,7 +30,7 @@ type View struct {
 // NewView returns the view of p, which must not change from then on.
 func NewView(p *control.TenantConfig) *View {
 	v := &View{
-		Policy:    p,
+		Config:    p,
 		zone:      time.UTC,
 		keys:      make(map[bulkhead.KeyID]*control.Key, len(p.Keys)),
 		accounts:  make(map[[2]string]*control.Account, len(p.Accounts)),
@@ -71,9 +71,9 @@ func NewView(p *control.TenantConfig) *View {
 	return v
 }
 
-// Key returns the key with an id. It fails if the key is unknown, revoked, suspended or
+// ValidKey returns the key with an id. It fails if the key is unknown, revoked, suspended or
 // expired at now.
-func (v *View) Key(id bulkhead.KeyID, now time.Time) (*control.Key, error) {
+func (v *View) ValidKey(id bulkhead.KeyID, now time.Time) (*control.Key, error) {
 	k := v.keys[id]
 	if k == nil || k.Revoked || (!k.ExpiresAt.IsZero() && !now.Before(k.ExpiresAt)) {
 		return nil, bulkhead.E(bulkhead.CodeInvalidAPIKey, "The API key is not valid.")
@@ -84,9 +84,9 @@ func (v *View) Key(id bulkhead.KeyID, now time.Time) (*control.Key, error) {
 	return k, nil
 }
 
-// Allows returns an error if the key, its environment or a policy forbids the endpoint
+// CheckAccess returns an error if the key, its environment or a policy forbids the endpoint
 // or the model.
-func (v *View) Allows(k *control.Key, e bulkhead.Endpoint, model string) error {
+func (v *View) CheckAccess(k *control.Key, e bulkhead.Endpoint, model string) error {
 	if len(k.Endpoints) > 0 && !e.In(k.Endpoints) {
 		return bulkhead.E(bulkhead.CodeEndpointNotAllowed, "This API key may not use this endpoint.")
 	}
@@ -102,9 +102,9 @@ func inScope(models []string, model string) bool {
 	return len(models) == 0 || slices.ContainsFunc(models, func(name string) bool { return manifest.Covers(name, model) })
 }
 
-// Alone reports whether only requests of k's environment can reach provider p, and none
+// HasExclusiveProvider reports whether only requests of k's environment can reach provider p, and none
 // of another environment or tenant.
-func (v *View) Alone(k *control.Key, p *control.Provider) bool {
+func (v *View) HasExclusiveProvider(k *control.Key, p *control.Provider) bool {
 	if p.Tenant == "" {
 		return false
 	}
@@ -113,7 +113,7 @@ func (v *View) Alone(k *control.Key, p *control.Provider) bool {
 		if place == [2]string{k.Project, k.Env} {
 			continue
 		}
-		for model, r := range v.Policy.Routes {
+		for model, r := range v.Config.Routes {
 			if slices.ContainsFunc(r.Targets, toProvider) && (strings.HasSuffix(model, "*") || g.allowsModel(model)) {
 				return false
 			}
@@ -126,7 +126,7 @@ func (v *View) Alone(k *control.Key, p *control.Provider) bool {
 func (v *View) Models(k *control.Key) []string {
 	var out []string
 	g := v.envRule(k)
-	for m := range v.Policy.Routes {
+	for m := range v.Config.Routes {
 		if inScope(k.Models, m) && g.allowsModel(m) && !strings.HasSuffix(m, "*") {
 			out = append(out, m)
 		}
@@ -146,8 +146,8 @@ func (v *View) Priority(k *control.Key) int {
 // Provider returns the provider with a name, or nil.
 func (v *View) Provider(name string) *control.Provider { return v.providers[name] }
 
-// Tariff returns the prices of a provider's model for requests that began at a time.
-func (v *View) Tariff(provider, model string, began time.Time) control.Tariff {
+// PriceSchedule returns the prices of a provider's model for requests that began at a time.
+func (v *View) PriceSchedule(provider, model string, began time.Time) control.Tariff {
 	return v.prices[[2]string{provider, model}].At(began)
 }
 

@@ -42,46 +42,46 @@ func (g *envRule) speak(p *control.TenantConfig, project, env string) {
 	g.guard, g.platform, g.voices = pii.New(rules), pii.New(platform), strings.Join(voices, " ")
 }
 
-// Guard returns the masking for requests with key k, nil if there is none.
-func (v *View) Guard(k *control.Key) *pii.Guard { return v.envRule(k).guard }
+// Masker returns the masking for requests with key k, nil if there is none.
+func (v *View) Masker(k *control.Key) *pii.Masker { return v.envRule(k).guard }
 
-// Tag returns a tag that a service account of an environment has sent as the log may have it. Numbers of
+// RedactTag returns a tag that a service account of an environment has sent as the log may have it. Numbers of
 // cards, accounts, people and telephones, and secrets, are masked also without a policy.
-func (v *View) Tag(project, env, account, text string) string {
+func (v *View) RedactTag(project, env, account, text string) string {
 	if text == "" {
 		return ""
 	}
-	return v.envRule(&control.Key{Project: project, Env: env, Account: account}).guard.Hide(v.tags.Hide(text, ""), "")
+	return v.envRule(&control.Key{Project: project, Env: env, Account: account}).guard.Redact(v.tags.Redact(text, ""), "")
 }
 
-// Content says what the log has of the texts of requests with key k: manifest.ContentNone,
+// LogContent says what the log has of the texts of requests with key k: manifest.ContentNone,
 // ContentMasked or ContentFull.
-func (v *View) Content(k *control.Key) string { return v.envRule(k).settings.Content }
+func (v *View) LogContent(k *control.Key) string { return v.envRule(k).settings.Content }
 
 // TracesContent reports whether traces have the logged texts of requests with key k. They never have unmasked ones.
 func (v *View) TracesContent(k *control.Key) bool {
-	return v.Content(k) == manifest.ContentMasked && v.Policy.Projects[k.Project].Environments[k.Env].TraceContent
+	return v.LogContent(k) == manifest.ContentMasked && v.Config.Projects[k.Project].Environments[k.Env].TraceContent
 }
 
-// Cleaned returns a text of a request with key k or of its answer, in JSON or not, as a log without personal data has it.
-func (v *View) Cleaned(k *control.Key, text []byte) string {
-	return string(v.Guard(k).Clean(v.texts.Clean(text)))
+// RedactForLog returns a text of a request with key k or of its answer, in JSON or not, as a log without personal data has it.
+func (v *View) RedactForLog(k *control.Key, text []byte) string {
+	return string(v.Masker(k).RedactJSON(v.texts.RedactJSON(text)))
 }
 
-// Hidden returns a text of a request with key k with masks for the values of all detectors and of the
+// RedactForCheck returns a text of a request with key k with masks for the values of all detectors and of the
 // policies' own patterns and words, whatever their action. field is the name of its JSON member.
 // The text is for the check of policy r: if that is the platform's, the tenant's policies hide nothing.
-func (v *View) Hidden(k *control.Key, r *control.Rule, text, field string) string {
-	g := v.Guard(k)
+func (v *View) RedactForCheck(k *control.Key, r *control.Rule, text, field string) string {
+	g := v.Masker(k)
 	if r.Tenant == "" {
 		g = v.envRule(k).platform
 	}
-	return v.texts.Hide(g.Hide(text, field), field)
+	return v.texts.Redact(g.Redact(text, field), field)
 }
 
 // always is the masking that needs no policy: that of tags, where a user's e-mail address is what many
 // send on purpose, and that of logged texts.
-func always(except ...string) *pii.Guard {
+func always(except ...string) *pii.Masker {
 	names := slices.DeleteFunc(manifest.Detectors(), func(name string) bool { return slices.Contains(except, name) })
 	return pii.New([]pii.Rule{{Masking: &manifest.Masking{Detectors: names}}})
 }
@@ -101,6 +101,6 @@ func (v *View) Instructions(t bulkhead.TenantID, k *control.Key) (text, versions
 		service = a.Spec.ServiceName(a.Name)
 	}
 	return manifest.Fill(strings.Join(g.instructions, "\n\n"), map[string]string{
-		"tenant": cmp.Or(v.Policy.Tenant.DisplayName, string(t)), "project": k.Project, "environment": k.Env, "service": service, "owner": k.Owner,
+		"tenant": cmp.Or(v.Config.Tenant.DisplayName, string(t)), "project": k.Project, "environment": k.Env, "service": service, "owner": k.Owner,
 	}), g.voices
 }

@@ -33,7 +33,7 @@ func (s *scanner) address(key []byte) *bulkhead.Error {
 	if bad != nil || u.Scheme != "http" && u.Scheme != "https" || u.User != nil || !isPublicName(strings.ToLower(u.Hostname())) {
 		return errNotAllowed(printable(key), "Media may come from an http address at a public host name only. Send the content itself.")
 	}
-	s.doc.Fetched = true
+	s.doc.HasMediaURLs = true
 	return nil
 }
 

@@ -67,8 +67,8 @@ func TestAddresses(t *testing.T) {
 		for endpoint, bodies := range places {
 			for _, body := range bodies {
 				d, err := scan.Body([]byte(strings.Replace(body, "URL", c.address, 1)), endpoint)
-				if (err == nil) != c.allowed || err == nil && d.Fetched != c.fetched {
-					t.Errorf("%s in %s: %v, fetched %v", c.address, body, err, d.Fetched)
+				if (err == nil) != c.allowed || err == nil && d.HasMediaURLs != c.fetched {
+					t.Errorf("%s in %s: %v, fetched %v", c.address, body, err, d.HasMediaURLs)
 				}
 			}
 		}

@@ -54,7 +54,7 @@ func (s *scanner) known(name name, key []byte) *bulkhead.Error {
 	case nameThinking:
 		return s.valueIn(inThinking)
 	case namePrediction:
-		s.doc.Predicts = !s.at('n')
+		s.doc.HasPrediction = !s.at('n')
 	case nameN:
 		return s.answers("n", &s.doc.N)
 	case nameBestOf:
@@ -77,7 +77,7 @@ func (s *scanner) known(name name, key []byte) *bulkhead.Error {
 		}
 		return s.valueIn(inTools)
 	case nameReference:
-		if !s.blank() && (string(key) != Previous || !s.ep.In([]string{string(bulkhead.Responses)})) {
+		if !s.blank() && (string(key) != PreviousResponseID || !s.ep.In([]string{string(bulkhead.Responses)})) {
 			s.refer(key)
 		}
 	case nameOptions:
@@ -112,7 +112,7 @@ func (s *scanner) model() *bulkhead.Error {
 	return s.doc.setModel(text)
 }
 
-func (d *Doc) setModel(text []byte) *bulkhead.Error {
+func (d *Summary) setModel(text []byte) *bulkhead.Error {
 	if name := string(text[:min(len(text), 129)]); name == "" || bulkhead.ValidModel(name) {
 		d.Model = name
 		return nil
@@ -196,7 +196,7 @@ func (s *scanner) maxOutput(key []byte) *bulkhead.Error {
 		}
 	}
 	own := s.depth == 1 && slices.Contains(s.ep.Ceilings, param)
-	s.doc.OtherCeiling = s.doc.OtherCeiling || !own
+	s.doc.HasNonstandardMaxOutput = s.doc.HasNonstandardMaxOutput || !own
 	if param[0] == 'n' && !s.positive() { // "no ceiling"
 		return s.value()
 	}
@@ -205,7 +205,7 @@ func (s *scanner) maxOutput(key []byte) *bulkhead.Error {
 		return err
 	}
 	if s.doc.MaxOutput = max(s.doc.MaxOutput, v); own {
-		s.doc.Ceiling = max(s.doc.Ceiling, v)
+		s.doc.StandardMaxOutput = max(s.doc.StandardMaxOutput, v)
 	}
 	return nil
 }

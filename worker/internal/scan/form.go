@@ -12,8 +12,8 @@ import (
 
 // Form reads a multipart form as Body reads JSON, with the same errors. mediaType is the
 // body's type with its boundary. Files count as the endpoint's Unit only.
-func Form(body []byte, mediaType string, ep bulkhead.Endpoint) (Doc, error) {
-	d, named, picture := Doc{N: 1, BestOf: 1, Prompts: 1}, false, int64(0)
+func Form(body []byte, mediaType string, ep bulkhead.Endpoint) (Summary, error) {
+	d, named, picture := Summary{N: 1, BestOf: 1, Prompts: 1}, false, int64(0)
 	unit := bulkhead.FindEndpoint(string(ep)).Unit
 	if unit == bulkhead.ClassImages {
 		picture = pictureTokens
@@ -48,7 +48,7 @@ func Form(body []byte, mediaType string, ep bulkhead.Endpoint) (Doc, error) {
 		return nil
 	})
 	if err != nil {
-		return Doc{}, bulkhead.AsError(err)
+		return Summary{}, bulkhead.AsError(err)
 	}
 	d.count(unit, body)
 	return d, nil
@@ -57,7 +57,7 @@ func Form(body []byte, mediaType string, ep bulkhead.Endpoint) (Doc, error) {
 // unitDocuments is how many documents Cohere ranks for one search unit.
 const unitDocuments = 100
 
-func (d *Doc) count(unit bulkhead.Class, body []byte) {
+func (d *Summary) count(unit bulkhead.Class, body []byte) {
 	switch unit {
 	case bulkhead.ClassImages:
 		d.Units = d.N

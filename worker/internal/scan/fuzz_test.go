@@ -66,8 +66,8 @@ func FuzzBody(f *testing.F) {
 				ceiling = max(ceiling, *v)
 			}
 		}
-		if ceiling != d.Ceiling || ceiling > d.MaxOutput { // other spellings may be higher
-			t.Errorf("ceiling: got %d, encoding/json %d", d.Ceiling, ceiling)
+		if ceiling != d.StandardMaxOutput || ceiling > d.MaxOutput { // other spellings may be higher
+			t.Errorf("ceiling: got %d, encoding/json %d", d.StandardMaxOutput, ceiling)
 		}
 		if d.PromptBytes < 0 || d.PromptBytes > int64(len(body))+1024 || d.MediaTokens < 0 || d.MinOutput < 0 {
 			t.Errorf("%d bytes of text in %d, %d tokens of media", d.PromptBytes, len(body), d.MediaTokens)

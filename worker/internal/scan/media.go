@@ -78,7 +78,7 @@ func (s *scanner) medium() *bulkhead.Error {
 	case at > 0 && len(head) > 5 && bytes.EqualFold(head[:5], []byte("data:")):
 		head = head[at+len(";base64,"):]
 	case bytes.Contains(head[:min(len(head), 10)], []byte("://")):
-		s.doc.Fetched = true
+		s.doc.HasMediaURLs = true
 		tokens := s.remote
 		if bytes.HasSuffix(bytes.ToLower(data), []byte(".pdf")) {
 			tokens = remoteTokens

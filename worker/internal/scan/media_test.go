@@ -76,11 +76,11 @@ func TestMediaCountByWhatTheyAre(t *testing.T) {
 			t.Fatalf("%s is no JSON", name)
 		}
 		d, err := scan.Body([]byte(c.body), c.endpoint)
-		if n := d.Tokens(); err != nil || n < c.low || n > c.high {
+		if n := d.EstimateTokens(); err != nil || n < c.low || n > c.high {
 			t.Errorf("%s: %d tokens, want %d to %d (%d bytes of text, %d tokens of media, %v)", name, n, c.low, c.high, d.PromptBytes, d.MediaTokens, err)
 		}
-		if strings.Contains(name, "drawn") && d.Reference != "" {
-			t.Errorf("%s: taken for something stored: %s", name, d.Reference)
+		if strings.Contains(name, "drawn") && d.StoredObjectField != "" {
+			t.Errorf("%s: taken for something stored: %s", name, d.StoredObjectField)
 		}
 	}
 }

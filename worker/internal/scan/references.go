@@ -11,8 +11,8 @@ const itemDepth = 3
 
 // refer notes that a field names something that the provider stores.
 func (s *scanner) refer(field []byte) {
-	if s.doc.Reference == "" {
-		s.doc.Reference = printable(field)
+	if s.doc.StoredObjectField == "" {
+		s.doc.StoredObjectField = printable(field)
 	}
 }
 

@@ -69,9 +69,9 @@ func TestReferences(t *testing.T) {
 	} {
 		for _, ep := range []bulkhead.Endpoint{bulkhead.ChatCompletions, bulkhead.Completions, bulkhead.Embeddings, bulkhead.Responses, bulkhead.Messages} {
 			d, err := scan.Body([]byte(body), ep)
-			known := ep == bulkhead.Responses && want == scan.Previous && d.Reference == "" // whose it is
-			if err != nil || d.Reference != want && !known {
-				t.Errorf("%s %s: reference %q, %v; want %q", ep, body, d.Reference, err, want)
+			known := ep == bulkhead.Responses && want == scan.PreviousResponseID && d.StoredObjectField == "" // whose it is
+			if err != nil || d.StoredObjectField != want && !known {
+				t.Errorf("%s %s: reference %q, %v; want %q", ep, body, d.StoredObjectField, err, want)
 			}
 		}
 	}
@@ -85,8 +85,8 @@ func TestEscapesHideNoReference(t *testing.T) {
 		`{"type":"image_generation_call","id":"ig_1","revised_prompt":"a"}`,
 	} {
 		doc, err := scan.Body([]byte(`{"model":"m","input":[`+item+`]}`), bulkhead.Responses)
-		if err != nil || doc.Reference != "input" {
-			t.Errorf("%s: reference %q, %v", item, doc.Reference, err)
+		if err != nil || doc.StoredObjectField != "input" {
+			t.Errorf("%s: reference %q, %v", item, doc.StoredObjectField, err)
 		}
 	}
 }

@@ -20,44 +20,44 @@ const (
 // Anthropic, about 150 in Qwen's template), which a small body would not cover.
 const toolOverhead = 1024
 
-// Doc is what the body says. Its slices alias the body.
-type Doc struct {
-	Model        string // "" when the body names none; else a bulkhead.ValidModel
-	Stream       bool
-	IncludeUsage bool  // stream_options.include_usage
-	MaxOutput    int64 // the highest ceiling of output tokens of one answer, of all that the client set; 1..2^31-1, 0 = none
-	Ceiling      int64 // the highest of those in fields of the endpoint's API, which every provider obeys; 0 = none
-	OtherCeiling bool  // there are others, which some servers obey instead
-	MinOutput    int64 // output tokens that one answer must be able to have: min_tokens, a thinking budget; 0..2^31
-	N            int64 // n, 1..128; 1 when absent
-	BestOf       int64 // best_of, 1..128; 1 when absent
-	Prompts      int64 // prompts of a completions request, at least 1
-	PromptBytes  int64 // of the body, without what MediaTokens counts
-	MediaTokens  int64 // estimate of the tokens of pictures, sound, video and documents, and those that the client sent as numbers
+// Summary is what the body says. Its slices alias the body.
+type Summary struct {
+	Model                   string // "" when the body names none; else a bulkhead.ValidModel
+	Stream                  bool
+	IncludeUsage            bool  // stream_options.include_usage
+	MaxOutput               int64 // the highest ceiling of output tokens of one answer, of all that the client set; 1..2^31-1, 0 = none
+	StandardMaxOutput       int64 // the highest of those in fields of the endpoint's API, which every provider obeys; 0 = none
+	HasNonstandardMaxOutput bool  // there are others, which some servers obey instead
+	MinOutput               int64 // output tokens that one answer must be able to have: min_tokens, a thinking budget; 0..2^31
+	N                       int64 // n, 1..128; 1 when absent
+	BestOf                  int64 // best_of, 1..128; 1 when absent
+	Prompts                 int64 // prompts of a completions request, at least 1
+	PromptBytes             int64 // of the body, without what MediaTokens counts
+	MediaTokens             int64 // estimate of the tokens of pictures, sound, video and documents, and those that the client sent as numbers
 
-	// Predicts says that the body holds a predicted answer. What of it is wrong is
+	// HasPrediction says that the body holds a predicted answer. What of it is wrong is
 	// charged as output.
-	Predicts bool
-	// Reference is the first field by which the body names something that the
+	HasPrediction bool
+	// StoredObjectField is the first field by which the body names something that the
 	// provider stores (a conversation, a file, a container), "" if there is none; Previous
 	// does not count at the endpoints of responses. What is stored may become prompt.
-	Reference string
+	StoredObjectField string
 	// HasHostedTools says that the provider may run tools itself (web search,
 	// MCP, code), whose results become prompt and which it may charge for.
 	HasHostedTools bool
 	// Units estimates how many of the endpoint's Unit the request is charged for.
 	Units int64
-	// Fetched says that the prompt names media by address: the provider counts what
+	// HasMediaURLs says that the prompt names media by address: the provider counts what
 	// it finds there.
-	Fetched bool
+	HasMediaURLs bool
 
 	Fields []Field // the top level, in the body's order
 
 	text bool // the endpoint generates text
 }
 
-// Previous is the field by which a response continues an earlier one.
-const Previous = "previous_response_id"
+// PreviousResponseID is the field by which a response continues an earlier one.
+const PreviousResponseID = "previous_response_id"
 
 // Field is one key of the top level and where its value lies in the body.
 type Field struct {
@@ -67,17 +67,17 @@ type Field struct {
 
 // Outputs is how many answers the provider generates, and so how many times
 // MaxOutput can be used: 0 where the endpoint generates no text.
-func (d *Doc) Outputs() int64 {
+func (d *Summary) Outputs() int64 {
 	if !d.text {
 		return 0
 	}
 	return d.Prompts * max(d.N, d.BestOf)
 }
 
-// Tokens estimates the prompt's tokens: one for four bytes of text, as OpenAI and Gemini
+// EstimateTokens estimates the prompt's tokens: one for four bytes of text, as OpenAI and Gemini
 // count English, and media by what they are. What Reference and HasHostedTools add is
 // not in it.
-func (d *Doc) Tokens() int64 { return (d.PromptBytes+3)/4 + d.MediaTokens }
+func (d *Summary) EstimateTokens() int64 { return (d.PromptBytes+3)/4 + d.MediaTokens }
 
 // Body reads a request's body for one endpoint. An error is a *bulkhead.Error
 // that may be shown to the client: InvalidRequest with code invalid_json,
@@ -85,16 +85,16 @@ func (d *Doc) Tokens() int64 { return (d.PromptBytes+3)/4 + d.MediaTokens }
 // trailing_data, invalid_value or unknown_parameter, NotFound with code
 // model_not_found for what cannot be a model's name, or PermissionDenied with code
 // parameter_not_allowed. Body may be called concurrently.
-func Body(body []byte, ep bulkhead.Endpoint) (Doc, error) {
+func Body(body []byte, ep bulkhead.Endpoint) (Summary, error) {
 	if !utf8.Valid(body) {
-		return Doc{}, errUTF8(firstInvalid(body))
+		return Summary{}, errUTF8(firstInvalid(body))
 	}
-	s := scanner{b: body, doc: Doc{N: 1, BestOf: 1, Prompts: 1}}
+	s := scanner{b: body, doc: Summary{N: 1, BestOf: 1, Prompts: 1}}
 	if spec := bulkhead.FindEndpoint(string(ep)); spec != nil {
 		s.ep, s.doc.text = *spec, len(spec.Ceilings) > 0
 	}
 	if err := s.document(); err != nil {
-		return Doc{}, err
+		return Summary{}, err
 	}
 	s.doc.count(s.ep.Unit, body)
 	s.doc.PromptBytes += provider.UnescapedBytes(body)
@@ -124,7 +124,7 @@ type scanner struct {
 	plain  bool   // the media being read are text
 	link   []byte // the key of the media being read, if its strings may be addresses
 	ep     bulkhead.EndpointSpec
-	doc    Doc
+	doc    Summary
 	keys   keySet
 }
 

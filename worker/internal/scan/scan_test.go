@@ -177,54 +177,54 @@ func TestRefuses(t *testing.T) {
 }
 
 func TestReads(t *testing.T) {
-	base := func(body string) scan.Doc {
-		return scan.Doc{N: 1, BestOf: 1, Prompts: 1, PromptBytes: int64(len(body) - 3*strings.Count(body, `\u`))}
+	base := func(body string) scan.Summary {
+		return scan.Summary{N: 1, BestOf: 1, Prompts: 1, PromptBytes: int64(len(body) - 3*strings.Count(body, `\u`))}
 	}
 	for _, c := range []struct {
 		ep   bulkhead.Endpoint
 		body string
-		want func(*scan.Doc)
+		want func(*scan.Summary)
 	}{
-		{bulkhead.ChatCompletions, `{}`, func(*scan.Doc) {}},
-		{bulkhead.ChatCompletions, ` { "model" : "meta-llama/Llama-3.1-8B:free" } `, func(d *scan.Doc) { d.Model = "meta-llama/Llama-3.1-8B:free" }},
+		{bulkhead.ChatCompletions, `{}`, func(*scan.Summary) {}},
+		{bulkhead.ChatCompletions, ` { "model" : "meta-llama/Llama-3.1-8B:free" } `, func(d *scan.Summary) { d.Model = "meta-llama/Llama-3.1-8B:free" }},
 		{bulkhead.ChatCompletions, `{"model":"a\u002fb","stream":true,"stream_options":{"x":[{}],"include_usage":true}}`,
-			func(d *scan.Doc) { d.Model, d.Stream, d.IncludeUsage = "a/b", true, true }},
-		{bulkhead.ChatCompletions, `{"stream":null,"max_tokens":null,"n":null,"service_tier":null,"stream_options":null}`, func(*scan.Doc) {}},
-		{bulkhead.ChatCompletions, `{"stream":false,"stream_options":{}}`, func(*scan.Doc) {}},
+			func(d *scan.Summary) { d.Model, d.Stream, d.IncludeUsage = "a/b", true, true }},
+		{bulkhead.ChatCompletions, `{"stream":null,"max_tokens":null,"n":null,"service_tier":null,"stream_options":null}`, func(*scan.Summary) {}},
+		{bulkhead.ChatCompletions, `{"stream":false,"stream_options":{}}`, func(*scan.Summary) {}},
 		{bulkhead.ChatCompletions, `{"max_tokens":10,"max_completion_tokens":30,"n":4}`,
-			func(d *scan.Doc) { d.MaxOutput, d.Ceiling, d.N = 30, 30, 4 }},
+			func(d *scan.Summary) { d.MaxOutput, d.StandardMaxOutput, d.N = 30, 30, 4 }},
 		{bulkhead.ChatCompletions, `{"max_completion_tokens":2147483647,"max_tokens":10}`,
-			func(d *scan.Doc) { d.MaxOutput, d.Ceiling = 2147483647, 2147483647 }},
-		{bulkhead.ChatCompletions, `{"max_output_tokens":7}`, func(d *scan.Doc) { d.MaxOutput, d.OtherCeiling = 7, true }},
-		{bulkhead.Responses, `{"max_output_tokens":7,"max_tokens":9}`, func(d *scan.Doc) { d.MaxOutput, d.Ceiling, d.OtherCeiling = 9, 7, true }},
-		{bulkhead.ChatCompletions, `{"n_predict":-1,"num_predict":0,"max_new_tokens":null}`, func(d *scan.Doc) { d.OtherCeiling = true }},
-		{bulkhead.ChatCompletions, `{"max_tokens":5,"options":{"num_predict":400}}`, func(d *scan.Doc) { d.MaxOutput, d.Ceiling, d.OtherCeiling = 400, 5, true }},
-		{bulkhead.Completions, `{"n_predict":400,"min_tokens":30}`, func(d *scan.Doc) { d.MaxOutput, d.MinOutput, d.OtherCeiling = 400, 30, true }},
+			func(d *scan.Summary) { d.MaxOutput, d.StandardMaxOutput = 2147483647, 2147483647 }},
+		{bulkhead.ChatCompletions, `{"max_output_tokens":7}`, func(d *scan.Summary) { d.MaxOutput, d.HasNonstandardMaxOutput = 7, true }},
+		{bulkhead.Responses, `{"max_output_tokens":7,"max_tokens":9}`, func(d *scan.Summary) { d.MaxOutput, d.StandardMaxOutput, d.HasNonstandardMaxOutput = 9, 7, true }},
+		{bulkhead.ChatCompletions, `{"n_predict":-1,"num_predict":0,"max_new_tokens":null}`, func(d *scan.Summary) { d.HasNonstandardMaxOutput = true }},
+		{bulkhead.ChatCompletions, `{"max_tokens":5,"options":{"num_predict":400}}`, func(d *scan.Summary) { d.MaxOutput, d.StandardMaxOutput, d.HasNonstandardMaxOutput = 400, 5, true }},
+		{bulkhead.Completions, `{"n_predict":400,"min_tokens":30}`, func(d *scan.Summary) { d.MaxOutput, d.MinOutput, d.HasNonstandardMaxOutput = 400, 30, true }},
 		{bulkhead.Messages, `{"max_tokens":9000,"thinking":{"type":"enabled","budget_tokens":8000}}`,
-			func(d *scan.Doc) { d.MaxOutput, d.Ceiling, d.MinOutput = 9000, 9000, 8001 }},
-		{bulkhead.ChatCompletions, `{"min_tokens":0,"thinking_budget":-1,"reasoning":{"effort":"low","max_tokens":200}}`, func(d *scan.Doc) { d.MinOutput = 201 }},
-		{bulkhead.ChatCompletions, `{"prediction":{"type":"content","content":"x"}}`, func(d *scan.Doc) { d.Predicts = true }},
+			func(d *scan.Summary) { d.MaxOutput, d.StandardMaxOutput, d.MinOutput = 9000, 9000, 8001 }},
+		{bulkhead.ChatCompletions, `{"min_tokens":0,"thinking_budget":-1,"reasoning":{"effort":"low","max_tokens":200}}`, func(d *scan.Summary) { d.MinOutput = 201 }},
+		{bulkhead.ChatCompletions, `{"prediction":{"type":"content","content":"x"}}`, func(d *scan.Summary) { d.HasPrediction = true }},
 		{bulkhead.Messages, `{"max_tokens":9,"service_tier":"standard_only"}`,
-			func(d *scan.Doc) { d.MaxOutput, d.Ceiling = 9, 9 }},
-		{bulkhead.Embeddings, `{"max_tokens":9,"input":["a","b"]}`, func(d *scan.Doc) { d.MaxOutput, d.OtherCeiling = 9, true }},
-		{bulkhead.Completions, `{"prompt":"x","max_tokens":5,"best_of":3}`, func(d *scan.Doc) { d.MaxOutput, d.Ceiling, d.BestOf = 5, 5, 3 }},
-		{bulkhead.Completions, `{"prompt":["x","y","z"]}`, func(d *scan.Doc) { d.Prompts = 3 }},
-		{bulkhead.Completions, `{"prompt":[1,2,3]}`, func(d *scan.Doc) { d.PromptBytes, d.MediaTokens = 13, 3 }},
-		{bulkhead.Completions, `{"prompt":[[1,2],[3]]}`, func(d *scan.Doc) { d.Prompts, d.PromptBytes, d.MediaTokens = 2, 18, 3 }},
-		{bulkhead.Completions, `{"prompt":[1,"a",[3]]}`, func(d *scan.Doc) { d.Prompts, d.PromptBytes, d.MediaTokens = 3, 19, 2 }},
-		{bulkhead.Completions, `{"prompt":[]}`, func(*scan.Doc) {}},
+			func(d *scan.Summary) { d.MaxOutput, d.StandardMaxOutput = 9, 9 }},
+		{bulkhead.Embeddings, `{"max_tokens":9,"input":["a","b"]}`, func(d *scan.Summary) { d.MaxOutput, d.HasNonstandardMaxOutput = 9, true }},
+		{bulkhead.Completions, `{"prompt":"x","max_tokens":5,"best_of":3}`, func(d *scan.Summary) { d.MaxOutput, d.StandardMaxOutput, d.BestOf = 5, 5, 3 }},
+		{bulkhead.Completions, `{"prompt":["x","y","z"]}`, func(d *scan.Summary) { d.Prompts = 3 }},
+		{bulkhead.Completions, `{"prompt":[1,2,3]}`, func(d *scan.Summary) { d.PromptBytes, d.MediaTokens = 13, 3 }},
+		{bulkhead.Completions, `{"prompt":[[1,2],[3]]}`, func(d *scan.Summary) { d.Prompts, d.PromptBytes, d.MediaTokens = 2, 18, 3 }},
+		{bulkhead.Completions, `{"prompt":[1,"a",[3]]}`, func(d *scan.Summary) { d.Prompts, d.PromptBytes, d.MediaTokens = 3, 19, 2 }},
+		{bulkhead.Completions, `{"prompt":[]}`, func(*scan.Summary) {}},
 		{bulkhead.ChatCompletions, `{"messages":[{"role":"user","content":[{"type":"image_url","image_url":{"url":"x"}}]}]}`,
-			func(*scan.Doc) {}},
-		{bulkhead.Messages, `{"messages":[{"role":"user","content":[{"type":"im\u0061ge","source":{}}]}]}`, func(*scan.Doc) {}},
-		{bulkhead.Responses, `{"input":[{"type":"input_file","file_id":"f"}]}`, func(d *scan.Doc) { d.Reference = "file_id" }},
-		{bulkhead.Responses, `{"input":[{"type":"item_reference","id":"f"}]}`, func(d *scan.Doc) { d.Reference = "input" }},
-		{bulkhead.Responses, `{"previous_response_id":"r","prompt":{"id":"p"}}`, func(d *scan.Doc) { d.Reference = "prompt" }},
-		{bulkhead.Responses, `{"previous_response_id":null,"background":false}`, func(*scan.Doc) {}},
+			func(*scan.Summary) {}},
+		{bulkhead.Messages, `{"messages":[{"role":"user","content":[{"type":"im\u0061ge","source":{}}]}]}`, func(*scan.Summary) {}},
+		{bulkhead.Responses, `{"input":[{"type":"input_file","file_id":"f"}]}`, func(d *scan.Summary) { d.StoredObjectField = "file_id" }},
+		{bulkhead.Responses, `{"input":[{"type":"item_reference","id":"f"}]}`, func(d *scan.Summary) { d.StoredObjectField = "input" }},
+		{bulkhead.Responses, `{"previous_response_id":"r","prompt":{"id":"p"}}`, func(d *scan.Summary) { d.StoredObjectField = "prompt" }},
+		{bulkhead.Responses, `{"previous_response_id":null,"background":false}`, func(*scan.Summary) {}},
 		{bulkhead.ChatCompletions, `{"tools":[{"type":"function","function":{"name":"f","parameters":{"type":"object","properties":{"file_id":{"type":"string"}}}}}]}`,
-			func(d *scan.Doc) { d.PromptBytes += 1024 }},
-		{bulkhead.ChatCompletions, `{"tools":null}`, func(*scan.Doc) {}},
-		{bulkhead.Responses, `{"tools":[{"type":"web_search"}]}`, func(d *scan.Doc) { d.PromptBytes += 1024; d.HasHostedTools = true }},
-		{bulkhead.ChatCompletions, `{"web_search_options":{}}`, func(d *scan.Doc) { d.HasHostedTools = true }},
+			func(d *scan.Summary) { d.PromptBytes += 1024 }},
+		{bulkhead.ChatCompletions, `{"tools":null}`, func(*scan.Summary) {}},
+		{bulkhead.Responses, `{"tools":[{"type":"web_search"}]}`, func(d *scan.Summary) { d.PromptBytes += 1024; d.HasHostedTools = true }},
+		{bulkhead.ChatCompletions, `{"web_search_options":{}}`, func(d *scan.Summary) { d.HasHostedTools = true }},
 	} {
 		got, err := scan.Body([]byte(c.body), c.ep)
 		if err != nil {
@@ -243,11 +243,11 @@ func TestReads(t *testing.T) {
 	}
 }
 
-func equal(a, b scan.Doc) bool {
+func equal(a, b scan.Summary) bool {
 	return a.Model == b.Model && a.Stream == b.Stream && a.IncludeUsage == b.IncludeUsage &&
-		a.MaxOutput == b.MaxOutput && a.Ceiling == b.Ceiling && a.OtherCeiling == b.OtherCeiling && a.N == b.N && a.BestOf == b.BestOf &&
-		a.Prompts == b.Prompts && a.PromptBytes == b.PromptBytes && a.MediaTokens == b.MediaTokens && a.MinOutput == b.MinOutput && a.Predicts == b.Predicts &&
-		a.Reference == b.Reference && a.HasHostedTools == b.HasHostedTools
+		a.MaxOutput == b.MaxOutput && a.StandardMaxOutput == b.StandardMaxOutput && a.HasNonstandardMaxOutput == b.HasNonstandardMaxOutput && a.N == b.N && a.BestOf == b.BestOf &&
+		a.Prompts == b.Prompts && a.PromptBytes == b.PromptBytes && a.MediaTokens == b.MediaTokens && a.MinOutput == b.MinOutput && a.HasPrediction == b.HasPrediction &&
+		a.StoredObjectField == b.StoredObjectField && a.HasHostedTools == b.HasHostedTools
 }
 
 func TestFieldsAndOutputs(t *testing.T) {
@@ -274,7 +274,7 @@ func TestFieldsAndOutputs(t *testing.T) {
 			t.Errorf("%s: %d outputs, %v", e.Endpoint, d.Outputs(), err)
 		}
 		for _, name := range e.Ceilings {
-			if d, err := scan.Body([]byte(`{"`+name+`":7}`), e.Endpoint); err != nil || d.MaxOutput != 7 || d.Ceiling != 7 {
+			if d, err := scan.Body([]byte(`{"`+name+`":7}`), e.Endpoint); err != nil || d.MaxOutput != 7 || d.StandardMaxOutput != 7 {
 				t.Errorf("%s: %s does not bound the output (%d, %v): classify does not know it", e.Endpoint, name, d.MaxOutput, err)
 			}
 		}

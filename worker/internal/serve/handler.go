@@ -45,21 +45,21 @@ func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	path := strings.TrimPrefix(r.URL.Path, "/v1/")
 	spec := bulkhead.FindEndpoint(path)
 	if spec == nil { // the gateway is newer, and knows the endpoint
-		call.Refuse(sink{w}, http.Header{}, bulkhead.E(bulkhead.CodeWorkerUnavailable, "The tenant's worker is too old for this endpoint. Try again when it has restarted."), bulkhead.OpenAI, head.Request)
+		call.WriteError(sink{w}, http.Header{}, bulkhead.E(bulkhead.CodeWorkerUnavailable, "The tenant's worker is too old for this endpoint. Try again when it has restarted."), bulkhead.OpenAI, head.Request)
 		return
 	}
 	id, _ := spec.ID(path)
 	in := call.Request{
-		Head: head, Endpoint: spec.Endpoint, ID: id, Method: strings.Replace(r.Method, http.MethodHead, http.MethodGet, 1), Query: r.URL.RawQuery, Type: r.Header.Get("Content-Type"),
+		Meta: head, Endpoint: spec.Endpoint, PathID: id, Method: strings.Replace(r.Method, http.MethodHead, http.MethodGet, 1), Query: r.URL.RawQuery, ContentType: r.Header.Get("Content-Type"),
 		User: r.Header.Get(control.HeaderUser), Feature: r.Header.Get(control.HeaderFeature),
-		State: strings.Join(r.Header["Tracestate"], ","), Gateway: control.ParseTraceContext(r.Header.Get(control.HeaderTrace)),
-		Trace: r.Header.Get("Traceparent"), OnceKey: strings.Join(r.Header["Idempotency-Key"], ","), Header: clientHeaders(r.Header), Body: r.Body, Length: r.ContentLength,
+		TraceState: strings.Join(r.Header["Tracestate"], ","), GatewayTrace: control.ParseTraceContext(r.Header.Get(control.HeaderTrace)),
+		TraceParent: r.Header.Get("Traceparent"), IdempotencyKey: strings.Join(r.Header["Idempotency-Key"], ","), Header: clientHeaders(r.Header), Body: r.Body, ContentLength: r.ContentLength,
 	}
 	if n, err := strconv.Atoi(r.Header.Get("X-Stainless-Retry-Count")); err == nil && n > 0 { // OpenAI's and Anthropic's clients count from 0
-		in.Retry = n
+		in.RetryCount = n
 	}
 	if r.Header.Get("Content-Encoding") != "" && r.ContentLength != 0 { // the gateway lets gzip pass only
-		in.Body, in.Length = &unzipper{packed: r.Body}, -1
+		in.Body, in.ContentLength = &unzipper{packed: r.Body}, -1
 	}
 	if in.Endpoint.In([]string{string(bulkhead.Models)}) {
 		h.models(w, r, in)
@@ -77,7 +77,7 @@ func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 func (h *Handler) feedback(w http.ResponseWriter, r *http.Request, in call.Request) {
 	f, err := h.calls.Feedback(r.Context(), in)
 	if err != nil {
-		call.Refuse(sink{w}, http.Header{}, bulkhead.AsError(err), bulkhead.OpenAI, in.Head.Request)
+		call.WriteError(sink{w}, http.Header{}, bulkhead.AsError(err), bulkhead.OpenAI, in.Meta.Request)
 		return
 	}
 	w.Header().Set("Content-Type", "application/json")
@@ -113,10 +113,10 @@ func (u *unzipper) Read(b []byte) (n int, err error) {
 	return u.plain.Read(b)
 }
 
-// sink implements call.Sink with an HTTP response.
+// sink implements call.ResponseWriter with an HTTP response.
 type sink struct{ w http.ResponseWriter }
 
-func (s sink) Begin(status int, header http.Header) {
+func (s sink) WriteHeader(status int, header http.Header) {
 	maps.Copy(s.w.Header(), header)
 	s.w.WriteHeader(status)
 }

@@ -25,7 +25,7 @@ func (h *Handler) models(w http.ResponseWriter, r *http.Request, in call.Request
 		one, shape = anthropic, bulkhead.Anthropic
 	}
 	models, err := h.calls.Models(r.Context(), in)
-	i, found := slices.BinarySearchFunc(models, in.ID, byName)
+	i, found := slices.BinarySearchFunc(models, in.PathID, byName)
 	var answer any
 	switch {
 	case err != nil:
@@ -41,7 +41,7 @@ func (h *Handler) models(w http.ResponseWriter, r *http.Request, in call.Request
 		answer = map[string]any{"object": "list", "data": each(models, one)}
 	}
 	if err != nil {
-		call.Refuse(sink{w}, http.Header{}, bulkhead.AsError(err), shape, in.Head.Request)
+		call.WriteError(sink{w}, http.Header{}, bulkhead.AsError(err), shape, in.Meta.Request)
 		return
 	}
 	writeJSON(w, answer)
@@ -99,8 +99,8 @@ func page(models []call.Model, q url.Values) (any, error) {
 // refuses the list if a field is missing: openai/codex, codex-rs/protocol/src/openai_models.rs.
 func codex(m call.Model) any {
 	var window any
-	if m.Context > 0 {
-		window = m.Context
+	if m.ContextWindow > 0 {
+		window = m.ContextWindow
 	}
 	return map[string]any{
 		"slug": m.Name, "display_name": m.Name, "description": nil, "context_window": window,

@@ -145,7 +145,7 @@ func TestTokens(t *testing.T) {
 
 		answer.Store(401)
 		var e *bulkhead.Error
-		if _, err := send(); !NotSent(err) || !errors.As(err, &e) || e.Code != bulkhead.CodeUpstreamAuthFailed || !strings.Contains(e.Error(), "401") || strings.Contains(e.Error(), "access_token") {
+		if _, err := send(); !IsNotSent(err) || !errors.As(err, &e) || e.Code != bulkhead.CodeUpstreamAuthFailed || !strings.Contains(e.Error(), "401") || strings.Contains(e.Error(), "access_token") {
 			t.Errorf("%s: refused key: %v", auth, err)
 		}
 		answer.Store(200)
@@ -183,7 +183,7 @@ func TestTokens(t *testing.T) {
 			t.Errorf("%s: after a failure, %v, it asks again at once", auth, err)
 		}
 		keeper.newest.Store(nil)
-		if _, err := send(); !NotSent(err) || !strings.Contains(err.Error(), "denied") {
+		if _, err := send(); !IsNotSent(err) || !strings.Contains(err.Error(), "denied") {
 			t.Errorf("%s: token endpoint out of reach: %v", auth, err)
 		}
 	}
@@ -224,7 +224,7 @@ func TestHostileTokens(t *testing.T) {
 		}
 		pool := New(hosts{"main": api.Listener.Addr().String(), "main@0": issuer.Listener.Addr().String()}, alone{}, nil)
 		_, err = pool.Send(t.Context(), &control.Provider{Name: "main", BaseURL: "http://api.example", Credentials: credentials}, 0, bearer(), ask(), "id", time.Minute)
-		if !NotSent(err) || strings.Contains(err.Error(), "secret") || asked.Load()+elsewhere.Load() > 0 {
+		if !IsNotSent(err) || strings.Contains(err.Error(), "secret") || asked.Load()+elsewhere.Load() > 0 {
 			t.Errorf("%s: %v; the provider was asked %d times, another host %d times", name, err, asked.Load(), elsewhere.Load())
 		}
 		pool.Close()

@@ -60,9 +60,9 @@ func (pl *Pool) Release(resp *http.Response) {
 	})
 }
 
-// Header returns the headers of an answer that adapters get, by their names in lower case:
+// AdapterHeaders returns the headers of an answer that adapters get, by their names in lower case:
 // the type of its content, ids of the request, and what Amazon says of errors and usage.
-func Header(h http.Header) map[string]string {
+func AdapterHeaders(h http.Header) map[string]string {
 	out := map[string]string{}
 	for name, values := range h {
 		if name == "Content-Type" || strings.HasSuffix(name, "Request-Id") || strings.HasPrefix(name, "X-Amzn-") {

@@ -143,7 +143,7 @@ func TestUnknownEncoding(t *testing.T) {
 			resp.Body.Close()
 		}
 		var e *bulkhead.Error
-		if err == nil || NotSent(err) || errors.As(err, &e) != (encoding != "gzip") {
+		if err == nil || IsNotSent(err) || errors.As(err, &e) != (encoding != "gzip") {
 			t.Errorf("%s: %v", encoding, err)
 		}
 		pool.Close()

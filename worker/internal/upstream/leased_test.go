@@ -50,13 +50,13 @@ func TestLeaseIsLookedAtRightBeforeTheRequest(t *testing.T) {
 	l := &lapse{}
 	pool := New(slowDialer{d, l}, l, nil)
 	defer pool.Close()
-	if _, err := pool.Send(t.Context(), main(), 0, bearer(), ask(), "1", time.Minute); !errors.Is(err, errLost) || !NotSent(err) || served.Load() != 0 {
+	if _, err := pool.Send(t.Context(), main(), 0, bearer(), ask(), "1", time.Minute); !errors.Is(err, errLost) || !IsNotSent(err) || served.Load() != 0 {
 		t.Fatalf("lost while dialling: %v, %d served", err, served.Load())
 	}
 	if dials := d.dials.Load(); dials != 1 {
 		t.Errorf("%d dials", dials)
 	}
-	if _, err := pool.Send(t.Context(), main(), 0, bearer(), ask(), "2", time.Minute); !errors.Is(err, errLost) || !NotSent(err) || d.dials.Load() != 1 {
+	if _, err := pool.Send(t.Context(), main(), 0, bearer(), ask(), "2", time.Minute); !errors.Is(err, errLost) || !IsNotSent(err) || d.dials.Load() != 1 {
 		t.Errorf("lost before: %v, %d dials", err, d.dials.Load())
 	}
 
@@ -69,7 +69,7 @@ func TestLeaseIsLookedAtRightBeforeTheRequest(t *testing.T) {
 	}
 	read(t, resp)
 	held.looks.Store(2) // the one of Send passes, the one of the kept connection does not
-	if _, err := kept.Send(t.Context(), main(), 0, bearer(), ask(), "4", time.Minute); !errors.Is(err, errLost) || !NotSent(err) || served.Load() != 1 {
+	if _, err := kept.Send(t.Context(), main(), 0, bearer(), ask(), "4", time.Minute); !errors.Is(err, errLost) || !IsNotSent(err) || served.Load() != 1 {
 		t.Errorf("lost on a kept connection: %v, %d served", err, served.Load())
 	}
 }
@@ -83,8 +83,8 @@ func TestLeaseLostInTheMiddle(t *testing.T) {
 	pool := New(d, l, nil)
 	defer pool.Close()
 	r := &provider.Request{Path: "/x", Body: bytes.Repeat([]byte("x"), 1<<20)}
-	if _, err := pool.Send(t.Context(), main(), 0, bearer(), r, "1", time.Minute); !errors.Is(err, errLost) || !NotSent(err) {
-		t.Errorf("%v, not sent %v", err, NotSent(err))
+	if _, err := pool.Send(t.Context(), main(), 0, bearer(), r, "1", time.Minute); !errors.Is(err, errLost) || !IsNotSent(err) {
+		t.Errorf("%v, not sent %v", err, IsNotSent(err))
 	}
 }
 

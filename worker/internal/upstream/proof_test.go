@@ -33,7 +33,7 @@ func TestClientCertificateRequired(t *testing.T) {
 		p.BaseURL = "https://example.com/v1"
 		for _, size := range []int{10, 1 << 20} {
 			r := &provider.Request{Path: "/x", Body: bytes.Repeat([]byte("x"), size)}
-			if _, err := pool.Send(t.Context(), p, 0, bearer(), r, "id", time.Minute); !NotSent(err) || served {
+			if _, err := pool.Send(t.Context(), p, 0, bearer(), r, "id", time.Minute); !IsNotSent(err) || served {
 				t.Errorf("%s, %d bytes: %v, served %v", tls.VersionName(version), size, err, served)
 			}
 		}
@@ -67,7 +67,7 @@ func (c *brokenConn) Write(b []byte) (int, error) {
 func TestBrokenWhileWriting(t *testing.T) {
 	pool := New(broken{serve(t, func(http.ResponseWriter, *http.Request) {})}, alone{}, nil)
 	defer pool.Close()
-	if _, err := pool.Send(t.Context(), main(), 0, bearer(), ask(), "id", time.Minute); !NotSent(err) {
+	if _, err := pool.Send(t.Context(), main(), 0, bearer(), ask(), "id", time.Minute); !IsNotSent(err) {
 		t.Errorf("%v", err)
 	}
 }
@@ -102,7 +102,7 @@ func TestPartOfTheRequest(t *testing.T) {
 	pool := New(&dialer{address: l.Addr().String()}, alone{}, nil)
 	defer pool.Close()
 	r := &provider.Request{Path: "/x", Body: make([]byte, 32<<20)} // more than the sockets hold
-	if _, err := pool.Send(t.Context(), main(), 0, bearer(), r, "id", time.Minute); !NotSent(err) {
+	if _, err := pool.Send(t.Context(), main(), 0, bearer(), r, "id", time.Minute); !IsNotSent(err) {
 		t.Errorf("%v", err)
 	}
 }
@@ -129,7 +129,7 @@ func TestConnectTime(t *testing.T) {
 		pool := New(d, alone{}, nil)
 		start := time.Now()
 		_, err := pool.Send(t.Context(), secure, 0, bearer(), ask(), "id", 20*time.Millisecond)
-		if took := time.Since(start); !NotSent(err) || took > 9*time.Second { // the limit of a handshake is 10 s
+		if took := time.Since(start); !IsNotSent(err) || took > 9*time.Second { // the limit of a handshake is 10 s
 			t.Errorf("%T: %v after %s", d, err, took)
 		}
 		pool.Close()
@@ -169,7 +169,7 @@ func TestRootsAreReplaced(t *testing.T) {
 	defer pool.Close()
 	p, r := main(), &provider.Request{Path: "/x", Body: []byte("{}")}
 	p.BaseURL = "https://example.com/v1"
-	if _, err := pool.Send(t.Context(), p, 0, bearer(), r, "id", time.Minute); !NotSent(err) {
+	if _, err := pool.Send(t.Context(), p, 0, bearer(), r, "id", time.Minute); !IsNotSent(err) {
 		t.Fatalf("an unknown authority: %v", err)
 	}
 	roots := x509.NewCertPool()

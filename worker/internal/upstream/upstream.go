@@ -52,8 +52,8 @@ func (e *NotSentError) Error() string { return "connect: " + e.Err.Error() }
 
 func (e *NotSentError) Unwrap() error { return e.Err }
 
-// NotSent reports whether err proves that the provider has not had the whole request.
-func NotSent(err error) bool {
+// IsNotSent reports whether err proves that the provider has not had the whole request.
+func IsNotSent(err error) bool {
 	var e *NotSentError
 	return errors.As(err, &e)
 }
@@ -92,7 +92,7 @@ func (pl *Pool) SetRoots(roots *x509.CertPool) {
 	pl.mu.Lock()
 	pl.roots = roots
 	pl.mu.Unlock()
-	pl.Keep(nil)
+	pl.Retain(nil)
 }
 
 // Send writes one request to p and returns the answer once its head is there;
@@ -153,7 +153,7 @@ func (pl *Pool) Send(ctx context.Context, p *control.Provider, key int, info pro
 	}
 	b.detach()
 	cut(nil)
-	last, unsent := try.Load(), NotSent(err)
+	last, unsent := try.Load(), IsNotSent(err)
 	if last != nil && !unsent {
 		err = last.cause(err)
 	}
@@ -260,8 +260,8 @@ func (pl *Pool) newTransport(name string, once bool) *http.Transport {
 	}
 }
 
-// Keep closes the connections of every provider that is not named.
-func (pl *Pool) Keep(names map[string]bool) {
+// Retain closes the connections of every provider that is not named.
+func (pl *Pool) Retain(names map[string]bool) {
 	pl.mu.Lock()
 	defer pl.mu.Unlock()
 	for name, t := range pl.transports {
@@ -275,5 +275,5 @@ func (pl *Pool) Keep(names map[string]bool) {
 // Close closes all idle connections. It waits for those that Release gives back.
 func (pl *Pool) Close() {
 	pl.rests.Wait()
-	pl.Keep(nil)
+	pl.Retain(nil)
 }

@@ -139,7 +139,7 @@ func TestRequestLine(t *testing.T) {
 			t.Errorf("%q %q, want %q %q", line, kind, c.line, c.kind)
 		}
 	}
-	if _, err := pool.Send(t.Context(), main(), 0, bearer(), &provider.Request{Path: "/%zz"}, "id", time.Minute); !NotSent(err) {
+	if _, err := pool.Send(t.Context(), main(), 0, bearer(), &provider.Request{Path: "/%zz"}, "id", time.Minute); !IsNotSent(err) {
 		t.Errorf("path that cannot be decoded: %v", err)
 	}
 }
@@ -147,7 +147,7 @@ func TestRequestLine(t *testing.T) {
 func TestHeader(t *testing.T) {
 	h := http.Header{"Content-Type": {"text/plain"}, "X-Amzn-Errortype": {"A:b"}, "X-Amzn-Bedrock-Input-Token-Count": {"3"}, "Request-Id": {"r"}, "Set-Cookie": {"s"}, "Server": {"x"}}
 	want := map[string]string{"content-type": "text/plain", "x-amzn-errortype": "A:b", "x-amzn-bedrock-input-token-count": "3", "request-id": "r"}
-	if got := Header(h); !maps.Equal(got, want) {
+	if got := AdapterHeaders(h); !maps.Equal(got, want) {
 		t.Errorf("%v, want %v", got, want)
 	}
 }
@@ -204,7 +204,7 @@ func TestConnectionsAreReused(t *testing.T) {
 	other.Name = "other"
 	send(other)
 	expect(3, "another provider")
-	pool.Keep(map[string]bool{"main": true})
+	pool.Retain(map[string]bool{"main": true})
 	send(moved)
 	expect(3, "kept")
 	send(other)
@@ -255,12 +255,12 @@ func TestNotSent(t *testing.T) {
 		if err == nil {
 			resp.Body.Close()
 			t.Errorf("%s: status %d", c.name, resp.StatusCode)
-		} else if NotSent(err) != c.want {
-			t.Errorf("%s: not sent %v, want %v: %v", c.name, NotSent(err), c.want, err)
+		} else if IsNotSent(err) != c.want {
+			t.Errorf("%s: not sent %v, want %v: %v", c.name, IsNotSent(err), c.want, err)
 		}
 		pool.Close()
 	}
-	if NotSent(nil) || NotSent(io.EOF) {
+	if IsNotSent(nil) || IsNotSent(io.EOF) {
 		t.Error("other errors prove nothing")
 	}
 }
@@ -287,7 +287,7 @@ func TestStaleConnection(t *testing.T) {
 	}
 	// Whether the transport had seen the end of the idle connection is a race; a
 	// second try has none to use.
-	if _, err = pool.Send(t.Context(), main(), 0, bearer(), ask(), "id", time.Minute); !NotSent(err) {
+	if _, err = pool.Send(t.Context(), main(), 0, bearer(), ask(), "id", time.Minute); !IsNotSent(err) {
 		t.Errorf("nobody listens: %v", err)
 	}
 }
@@ -321,7 +321,7 @@ func TestTLS(t *testing.T) {
 		case err == nil:
 			resp.Body.Close()
 			t.Errorf("%s: accepted", c.name)
-		case c.ok || !NotSent(err):
+		case c.ok || !IsNotSent(err):
 			t.Errorf("%s: %v", c.name, err)
 		}
 		pool.Close()
@@ -381,7 +381,7 @@ func TestPrivateTrust(t *testing.T) {
 	} {
 		p := whole
 		change(&p)
-		if err := send(p); !NotSent(err) || asked.Load() != 1 {
+		if err := send(p); !IsNotSent(err) || asked.Load() != 1 {
 			t.Errorf("without %s: %v, asked %d times", name, err, asked.Load())
 		}
 	}
