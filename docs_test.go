@@ -43,7 +43,7 @@ func TestExamplesOfMovesApply(t *testing.T) {
 				continue
 			}
 			for _, o := range objects {
-				if s, ok := o.Spec.(manifest.Secured); ok && s.Secret() != nil {
+				if s, ok := o.Spec.(manifest.CredentialHolder); ok && s.Secret() != nil {
 					s.Secret().Sealed = []byte{1}
 				}
 			}

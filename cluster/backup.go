@@ -110,7 +110,7 @@ func (n *Node) RestoreSnapshot(ctx context.Context, r io.Reader) error {
 		return fmt.Errorf("restore snapshot: %w", err)
 	}
 	defer os.Remove(f.Name())
-	if err := saved.Keep(n.State().View()); err != nil {
+	if err := saved.PreserveOnRestore(n.State().View()); err != nil {
 		return errors.Join(fmt.Errorf("restore snapshot: %w", err), f.Close())
 	}
 	size, err := writeState(f, saved.View())

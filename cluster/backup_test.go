@@ -12,7 +12,7 @@ import (
 
 func initCluster(id string) *command.InitCluster {
 	return &command.InitCluster{ID: id, CACert: []byte("cert"), CAKey: []byte("key"),
-		Node: command.Node{ID: "n1", Addr: "127.0.0.1:8082", Receiver: "r1", Level: 1}}
+		Node: command.Node{ID: "n1", Addr: "127.0.0.1:8082", DiskID: "r1", Level: 1}}
 }
 
 func save(t *testing.T, n *Node) []byte {

@@ -39,7 +39,7 @@ type Config struct {
 	// It must return when ctx ends. A *bulkhead.Error with the code "node_unreachable"
 	// means that nothing was sent; after any other error the command may be applied.
 	// nil: only the leader accepts proposals.
-	Forward func(ctx context.Context, leader string, raw []byte) (Forwarded, error)
+	Forward func(ctx context.Context, leader string, raw []byte) (ForwardResult, error)
 	// StableFor is how long a member must keep up with the leader before Promote
 	// accepts it as a voter. 0 means 10 s.
 	StableFor time.Duration

@@ -84,10 +84,10 @@ func (tr *trio) restart(t *testing.T, id string) {
 	tr.start(t, id, loopback{l, tr.peers})
 }
 
-func (tr *trio) forward(ctx context.Context, leader string, raw []byte) (Forwarded, error) {
+func (tr *trio) forward(ctx context.Context, leader string, raw []byte) (ForwardResult, error) {
 	n := tr.node(leader)
 	if n == nil {
-		return Forwarded{}, bulkhead.E(bulkhead.CodeNodeUnreachable, "The node cannot be reached.")
+		return ForwardResult{}, bulkhead.E(bulkhead.CodeNodeUnreachable, "The node cannot be reached.")
 	}
 	return n.HandleForward(ctx, raw)
 }

@@ -12,18 +12,18 @@ import (
 	"github.com/bulkhead-ai/bulkhead/cluster/state"
 )
 
-// Forwarded is a leader's answer to a forwarded command. Exactly one of Result (with
+// ForwardResult is a leader's answer to a forwarded command. Exactly one of Result (with
 // Index), Refusal, NotApplied and Unknown is set.
-type Forwarded struct {
+type ForwardResult struct {
 	Index      uint64          `json:"index,omitempty"`       // log index of the command, with Result and Refusal
 	Result     json.RawMessage `json:"result,omitempty"`      // result of the command; see state.DecodeResult
-	Refusal    *Refusal        `json:"refusal,omitempty"`     // why the state machine or the leader refused the command
+	Rejection  *Rejection      `json:"refusal,omitempty"`     // why the state machine or the leader refused the command
 	NotApplied string          `json:"not_applied,omitempty"` // why the command was not and will not be applied
 	Unknown    string          `json:"unknown,omitempty"`     // why the leader does not know the outcome
 }
 
-// Refusal is a *bulkhead.Error in the form in which nodes send it to each other.
-type Refusal struct {
+// Rejection is a *bulkhead.Error in the form in which nodes send it to each other.
+type Rejection struct {
 	Kind       bulkhead.Kind `json:"kind"`
 	Code       bulkhead.Code `json:"code"`
 	Message    string        `json:"message"`
@@ -32,15 +32,15 @@ type Refusal struct {
 	Detail     string        `json:"detail,omitempty"` // for the operator
 }
 
-func refusalOf(e *bulkhead.Error) *Refusal {
-	r := &Refusal{Kind: e.Kind, Code: e.Code, Message: e.Message, Param: e.Param, RetryAfter: e.RetryAfter}
+func refusalOf(e *bulkhead.Error) *Rejection {
+	r := &Rejection{Kind: e.Kind, Code: e.Code, Message: e.Message, Param: e.Param, RetryAfter: e.RetryAfter}
 	if e.Err != nil {
 		r.Detail = e.Err.Error()
 	}
 	return r
 }
 
-func (r *Refusal) err() *bulkhead.Error {
+func (r *Rejection) err() *bulkhead.Error {
 	e := &bulkhead.Error{Kind: r.Kind, Code: r.Code, Message: r.Message, Param: r.Param, RetryAfter: r.RetryAfter}
 	if r.Detail != "" {
 		e.Err = errors.New(r.Detail)
@@ -52,16 +52,16 @@ func (r *Refusal) err() *bulkhead.Error {
 // leader. The caller must have authenticated that member. The answer holds the
 // command's outcome. An error means that raw is not a valid command; nothing has
 // happened then.
-func (n *Node) HandleForward(ctx context.Context, raw []byte) (Forwarded, error) {
+func (n *Node) HandleForward(ctx context.Context, raw []byte) (ForwardResult, error) {
 	env, err := state.Decode(raw)
 	switch {
 	case errors.Is(err, state.ErrUnknown) || err == nil && env.Command == nil:
-		return Forwarded{Refusal: refusalOf(levelTooLow())}, nil // a command of a newer build must not enter the log
+		return ForwardResult{Rejection: refusalOf(levelTooLow())}, nil // a command of a newer build must not enter the log
 	case err != nil:
-		return Forwarded{}, bulkhead.E(bulkhead.CodeInvalidCommand, "The change cannot be decoded.").With(err)
+		return ForwardResult{}, bulkhead.E(bulkhead.CodeInvalidCommand, "The change cannot be decoded.").With(err)
 	}
 	if err := n.gate(env.Command); err != nil {
-		return Forwarded{Refusal: refusalOf(bulkhead.AsError(err))}, nil
+		return ForwardResult{Rejection: refusalOf(bulkhead.AsError(err))}, nil
 	}
 	ctx, cancel := n.requested(ctx)
 	defer cancel()
@@ -69,27 +69,27 @@ func (n *Node) HandleForward(ctx context.Context, raw []byte) (Forwarded, error)
 }
 
 // answer converts the outcome to the form that is sent to the other node.
-func (o outcome) answer() Forwarded {
+func (o outcome) answer() ForwardResult {
 	switch o.fate {
 	case applied:
 		raw, err := json.Marshal(o.result)
 		if err != nil {
-			return Forwarded{Unknown: "encode the result: " + err.Error()}
+			return ForwardResult{Unknown: "encode the result: " + err.Error()}
 		}
-		return Forwarded{Index: o.index, Result: raw}
+		return ForwardResult{Index: o.index, Result: raw}
 	case refused:
-		return Forwarded{Index: o.index, Refusal: refusalOf(bulkhead.AsError(o.err))}
+		return ForwardResult{Index: o.index, Rejection: refusalOf(bulkhead.AsError(o.err))}
 	case not:
-		return Forwarded{NotApplied: o.err.Error()}
+		return ForwardResult{NotApplied: o.err.Error()}
 	}
-	return Forwarded{Unknown: o.err.Error()}
+	return ForwardResult{Unknown: o.err.Error()}
 }
 
 // outcome converts a leader's answer to cmd into an outcome.
-func (f *Forwarded) outcome(cmd command.Command) outcome {
+func (f *ForwardResult) outcome(cmd command.Command) outcome {
 	switch {
-	case f.Refusal != nil:
-		return outcome{fate: refused, index: f.Index, err: f.Refusal.err()}
+	case f.Rejection != nil:
+		return outcome{fate: refused, index: f.Index, err: f.Rejection.err()}
 	case f.NotApplied != "":
 		return outcome{fate: not, err: errors.New(f.NotApplied)}
 	case f.Unknown != "":

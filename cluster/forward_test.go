@@ -39,7 +39,7 @@ func TestUnknownCommandDoesNotEnterTheLog(t *testing.T) {
 	for _, typ := range []byte{99, 99 | maySkip} {
 		raw[0] = typ
 		f, err := n.HandleForward(testContext(t), raw)
-		if err != nil || f.Refusal == nil || f.Refusal.Code != "level_too_low" {
+		if err != nil || f.Rejection == nil || f.Rejection.Code != "level_too_low" {
 			t.Errorf("type %d: %+v, %v", typ, f, err)
 		}
 	}
@@ -69,7 +69,7 @@ func TestForwardedResultsAreTheSame(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		var back Forwarded
+		var back ForwardResult
 		if err := json.Unmarshal(wire, &back); err != nil {
 			t.Fatal(err)
 		}
@@ -87,19 +87,19 @@ func TestOutcomesOfSending(t *testing.T) {
 	unreachable := bulkhead.E(bulkhead.CodeNodeUnreachable, "no")
 	for _, c := range []struct {
 		what   string
-		answer Forwarded
+		answer ForwardResult
 		err    error
 		want   outcome
 	}{
-		{"not sent", Forwarded{}, unreachable, outcome{fate: not}},
-		{"no answer", Forwarded{}, errors.New("reset"), outcome{fate: unknown, inFlight: true}},
-		{"another leader", Forwarded{NotApplied: "not the leader"}, nil, outcome{fate: not}},
-		{"lost leadership", Forwarded{Unknown: "leadership lost"}, nil, outcome{fate: unknown}},
-		{"refused", Forwarded{Index: 3, Refusal: refusalOf(unreachable)}, nil, outcome{fate: refused, index: 3}},
-		{"nonsense", Forwarded{Index: 3, Result: []byte("{")}, nil, outcome{fate: unknown}},
-		{"applied", Forwarded{Index: 3, Result: []byte("7")}, nil, outcome{fate: applied, index: 3, result: bulkhead.Epoch(7)}},
+		{"not sent", ForwardResult{}, unreachable, outcome{fate: not}},
+		{"no answer", ForwardResult{}, errors.New("reset"), outcome{fate: unknown, inFlight: true}},
+		{"another leader", ForwardResult{NotApplied: "not the leader"}, nil, outcome{fate: not}},
+		{"lost leadership", ForwardResult{Unknown: "leadership lost"}, nil, outcome{fate: unknown}},
+		{"refused", ForwardResult{Index: 3, Rejection: refusalOf(unreachable)}, nil, outcome{fate: refused, index: 3}},
+		{"nonsense", ForwardResult{Index: 3, Result: []byte("{")}, nil, outcome{fate: unknown}},
+		{"applied", ForwardResult{Index: 3, Result: []byte("7")}, nil, outcome{fate: applied, index: 3, result: bulkhead.Epoch(7)}},
 	} {
-		n := &Node{cfg: Config{Forward: func(context.Context, string, []byte) (Forwarded, error) { return c.answer, c.err }}}
+		n := &Node{cfg: Config{Forward: func(context.Context, string, []byte) (ForwardResult, error) { return c.answer, c.err }}}
 		got := n.send(t.Context(), "n2", &proposal{cmd: &command.BeginEpoch{}})
 		got.err = nil
 		if !reflect.DeepEqual(got, c.want) {

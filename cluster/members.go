@@ -12,13 +12,13 @@ import (
 // Member describes a member of the Raft group. Only the leader knows the fields after
 // Voter; on other nodes Heard is negative.
 type Member struct {
-	ID        string        `json:"id"`
-	Voter     bool          `json:"voter"`
-	Alive     bool          `json:"alive"`      // answered the leader within the last two heartbeat timeouts
-	Heard     time.Duration `json:"heard"`      // time since its last answer; 0 for the leader itself, negative: never
-	LastIndex uint64        `json:"last_index"` // last index of its log at its last answer
-	Lag       uint64        `json:"lag"`        // entries of the leader's log that it lacks
-	Stable    bool          `json:"stable"`     // has been alive and kept up for Config.StableFor, so it may become a voter
+	ID          string        `json:"id"`
+	Voter       bool          `json:"voter"`
+	Alive       bool          `json:"alive"`      // answered the leader within the last two heartbeat timeouts
+	LastContact time.Duration `json:"heard"`      // time since its last answer; 0 for the leader itself, negative: never
+	LastIndex   uint64        `json:"last_index"` // last index of its log at its last answer
+	Lag         uint64        `json:"lag"`        // entries of the leader's log that it lacks
+	Stable      bool          `json:"stable"`     // has been alive and kept up for Config.StableFor, so it may become a voter
 }
 
 // Members returns the members in the order of Raft's latest configuration, which may
@@ -30,7 +30,7 @@ func (n *Node) Members() ([]Member, error) {
 	_, self := n.Leader()
 	var out []Member
 	for _, s := range n.raft.GetConfiguration().Configuration().Servers {
-		m := Member{ID: string(s.ID), Voter: s.Suffrage == raft.Voter, Heard: -1}
+		m := Member{ID: string(s.ID), Voter: s.Suffrage == raft.Voter, LastContact: -1}
 		if self {
 			n.describe(&m)
 		}
@@ -43,14 +43,14 @@ func (n *Node) Members() ([]Member, error) {
 func (n *Node) describe(m *Member) {
 	end := n.raft.LastIndex()
 	if m.ID == n.cfg.NodeID {
-		m.Alive, m.Stable, m.Heard, m.LastIndex = true, true, 0, end
+		m.Alive, m.Stable, m.LastContact, m.LastIndex = true, true, 0, end
 		return
 	}
 	p, alive := n.heard.of(m.ID)
 	if p.at.IsZero() {
 		return
 	}
-	m.Alive, m.Heard, m.LastIndex = alive, time.Since(p.at), p.last
+	m.Alive, m.LastContact, m.LastIndex = alive, time.Since(p.at), p.last
 	if p.last < end {
 		m.Lag = end - p.last
 	}

@@ -223,7 +223,7 @@ func TestRefusalsAreValues(t *testing.T) {
 	if !errors.As(err, &refusal) || refusal.Kind != bulkhead.NotFound {
 		t.Errorf("key without a tenant: %v", err)
 	}
-	big := &command.BookReceipts{Tenant: "acme", Batch: make([]byte, state.MaxSize)}
+	big := &command.CommitReceipts{Tenant: "acme", Batch: make([]byte, state.MaxSize)}
 	if _, err := n.Propose(testContext(t), big); !errors.As(err, &refusal) || refusal.Kind != bulkhead.TooLarge {
 		t.Errorf("command above the bound: %v", err)
 	}

@@ -69,7 +69,7 @@ func (n *Node) order(ctx context.Context, cmd command.Command, raw []byte) outco
 // stays revoked even on a node that later restarts alone. An error does not undo the
 // command.
 func (n *Node) spread(ctx context.Context, cmd command.Command) {
-	if _, many := cmd.(*command.BookReceipts); many || n.otherVoters() == 0 { // receipts are frequent, and nobody waits for them
+	if _, many := cmd.(*command.CommitReceipts); many || n.otherVoters() == 0 { // receipts are frequent, and nobody waits for them
 		return
 	}
 	if _, revoked := cmd.(*command.RevokeKey); revoked {

@@ -72,8 +72,8 @@ func sow(t *testing.T, n *Node, nodes ...string) {
 	for _, id := range nodes {
 		step(command.StepShred, "", id)
 	}
-	step(command.StepShred, command.StepForget, "")
-	step(command.StepForget, command.StepSnapshots, "")
+	step(command.StepShred, command.StepDeleteState, "")
+	step(command.StepDeleteState, command.StepSnapshots, "")
 }
 
 // another is a tenant that has nothing to do with it.
@@ -128,7 +128,7 @@ func TestPurgeUnderLoad(t *testing.T) {
 	for w := range 4 {
 		load.Go(func() {
 			for i := 0; ctx.Err() == nil; i++ {
-				cmd := &command.SetHold{Tenant: "nobody", Reason: fmt.Sprint(w, i), By: "admin"}
+				cmd := &command.SetLegalHold{Tenant: "nobody", Reason: fmt.Sprint(w, i), By: "admin"}
 				_, _ = n.Propose(ctx, cmd) // refused, but in the log
 			}
 		})

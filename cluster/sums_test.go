@@ -26,13 +26,13 @@ func TestStateSums(t *testing.T) {
 	}
 	all.Wait()
 	n.crash(t) // waits for what runs
-	sums := n.StateSums()
+	sums := n.StateChecksums()
 	if len(sums) != 1 || sums[0].Index != sumEvery || len(sums[0].Sections) < 10 {
 		t.Fatalf("%+v", sums)
 	}
 	again := openNode(t, n.cfg)
 	again.crash(t)
-	if got := again.StateSums(); !reflect.DeepEqual(got, sums) {
+	if got := again.StateChecksums(); !reflect.DeepEqual(got, sums) {
 		t.Errorf("%+v after a restart, it was %+v", got, sums)
 	}
 }

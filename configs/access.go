@@ -12,16 +12,16 @@ import (
 // say the same.
 type Access struct {
 	Issuers []Issuer   `yaml:"issuers"`
-	Token   TokenReach `yaml:"token"` // what the node's own token may do; "" = all while there is no issuer, else platform
+	Token   TokenScope `yaml:"token"` // what the node's own token may do; "" = all while there is no issuer, else platform
 }
 
-// TokenReach is what the node's own token may do.
-type TokenReach string
+// TokenScope is what the node's own token may do.
+type TokenScope string
 
 // The reaches.
 const (
-	TokenAll      TokenReach = "all"      // also read what tenants sent and got
-	TokenPlatform TokenReach = "platform" // run the platform; content needs a grant of its tenant's owner
+	TokenAll      TokenScope = "all"      // also read what tenants sent and got
+	TokenPlatform TokenScope = "platform" // run the platform; content needs a grant of its tenant's owner
 )
 
 // TokenReadsContent reports whether the node's own token may read what tenants
@@ -32,15 +32,15 @@ func (a Access) TokenReadsContent() bool {
 
 // Issuer is an identity provider whose tokens are believed, and how far.
 type Issuer struct {
-	Issuer     string      `yaml:"issuer"`     // URL, byte for byte the iss of its tokens; https, or http on loopback
-	ClientID   string      `yaml:"client_id"`  // of the command line, a public client; required with audiences.admin
-	Audiences  Audiences   `yaml:"audiences"`  // one of them must be in a token's aud
-	Algorithms []string    `yaml:"algorithms"` // of signatures; RS256 and ES256 when empty
-	CAFile     string      `yaml:"ca_file"`    // PEM: the only roots that are trusted for it; "" = the system's
-	Claims     Claims      `yaml:"claims"`
-	Scopes     []string    `yaml:"scopes"` // that the command line asks for; openid and email when empty
-	Roles      []RoleRule  `yaml:"roles"`  // of each tenant the first rule that holds counts
-	Places     []PlaceRule `yaml:"places"` // the first rule that holds counts
+	Issuer        string      `yaml:"issuer"`     // URL, byte for byte the iss of its tokens; https, or http on loopback
+	ClientID      string      `yaml:"client_id"`  // of the command line, a public client; required with audiences.admin
+	Audiences     Audiences   `yaml:"audiences"`  // one of them must be in a token's aud
+	Algorithms    []string    `yaml:"algorithms"` // of signatures; RS256 and ES256 when empty
+	CAFile        string      `yaml:"ca_file"`    // PEM: the only roots that are trusted for it; "" = the system's
+	Claims        Claims      `yaml:"claims"`
+	Scopes        []string    `yaml:"scopes"` // that the command line asks for; openid and email when empty
+	Roles         []RoleRule  `yaml:"roles"`  // of each tenant the first rule that holds counts
+	RequestScopes []ScopeRule `yaml:"places"` // the first rule that holds counts
 }
 
 // Audiences tell apart what tokens are for.
@@ -75,8 +75,8 @@ type RoleRule struct {
 	TenantClaim bool   `yaml:"tenant_claim"` // or: where the token's tenant claim says
 }
 
-// PlaceRule says where requests of people on the data plane are booked.
-type PlaceRule struct {
+// ScopeRule says where requests of people on the data plane are booked.
+type ScopeRule struct {
 	Tenant         string `yaml:"tenant"`          // of people with a role there that may send requests
 	TenantClaim    bool   `yaml:"tenant_claim"`    // or: any tenant that the token's claim names
 	Group          string `yaml:"group"`           // "" = all of them
@@ -121,7 +121,7 @@ func (a Access) completed() Access {
 }
 
 func (v *validation) access(a Access) {
-	if !slices.Contains([]TokenReach{"", TokenAll, TokenPlatform}, a.Token) {
+	if !slices.Contains([]TokenScope{"", TokenAll, TokenPlatform}, a.Token) {
 		v.add("access.token", fmt.Sprintf("%.40q is no reach of the token; one of all, platform", a.Token))
 	}
 	if len(a.Issuers) > 16 {
@@ -229,13 +229,13 @@ func (v *validation) whichTenant(at, tenant string, claim bool) {
 
 func (v *validation) places(at string, i *Issuer) {
 	switch data := len(i.Audiences.Data) > 0; {
-	case data && len(i.Places) == 0:
+	case data && len(i.RequestScopes) == 0:
 		v.add(at+".places", "want a rule: requests of people are booked somewhere (or leave audiences.data out)")
-	case !data && len(i.Places) > 0:
+	case !data && len(i.RequestScopes) > 0:
 		v.add(at+".places", "are of no use without audiences.data")
 	}
-	for n := range i.Places {
-		p, at := &i.Places[n], fmt.Sprintf("%s.places[%d]", at, n)
+	for n := range i.RequestScopes {
+		p, at := &i.RequestScopes[n], fmt.Sprintf("%s.places[%d]", at, n)
 		if p.Tenant == "" && !p.TenantClaim {
 			v.add(at+".tenant", "is missing (or set tenant_claim)")
 		}

@@ -13,9 +13,9 @@ import (
 // maxAddr bounds an address that is told to other nodes, in bytes.
 const maxAddr = 300
 
-// Reachable returns why other nodes could not dial this one, nil when nothing
+// CheckAdvertise returns why other nodes could not dial this one, nil when nothing
 // speaks against it. A node needs it only to begin or join a cluster.
-func (c Cluster) Reachable() error {
+func (c Cluster) CheckAdvertise() error {
 	if c.Advertise == "" {
 		return fmt.Errorf("cluster.advertise: is missing, and cluster.listen (%s) names no address that other nodes could dial", c.Listen)
 	}

@@ -20,7 +20,7 @@ func TestSamplesOfThreeNodes(t *testing.T) {
 		if s.NodeID != name {
 			t.Errorf("%s.yaml is of node %s", name, s.NodeID)
 		}
-		if err := s.Cluster.Reachable(); err != nil {
+		if err := s.Cluster.CheckAdvertise(); err != nil {
 			t.Errorf("%s.yaml: %v", name, err)
 		}
 		if s.Node.Capacity.Memory == 0 || s.Node.Capacity.CPU == 0 || len(s.Node.Labels) == 0 {
@@ -62,11 +62,11 @@ func TestAdvertiseFollowsListen(t *testing.T) {
 			t.Errorf("%s: %v", tt.cluster, err)
 			continue
 		}
-		if got := s.Cluster.Advertise; got != tt.want || (s.Cluster.Reachable() == nil) != tt.reachable {
-			t.Errorf("%s: advertised as %q, %v", tt.cluster, got, s.Cluster.Reachable())
+		if got := s.Cluster.Advertise; got != tt.want || (s.Cluster.CheckAdvertise() == nil) != tt.reachable {
+			t.Errorf("%s: advertised as %q, %v", tt.cluster, got, s.Cluster.CheckAdvertise())
 		}
 	}
-	if err := (Cluster{Advertise: "nowhere"}).Reachable(); err == nil {
+	if err := (Cluster{Advertise: "nowhere"}).CheckAdvertise(); err == nil {
 		t.Error("an address that is none is reachable")
 	}
 }

@@ -55,14 +55,14 @@ func (v *validation) network(s Server) {
 	}
 }
 
-// IsWebAddress reports whether s is an http or https URL with a host.
-func IsWebAddress(s string) bool {
+// IsHTTPURL reports whether s is an http or https URL with a host.
+func IsHTTPURL(s string) bool {
 	u, err := url.Parse(s)
 	return err == nil && u.Host != "" && (u.Scheme == "http" || u.Scheme == "https")
 }
 
 func (v *validation) telemetry(t Telemetry) {
-	if t.Endpoint != "" && !IsWebAddress(t.Endpoint) {
+	if t.Endpoint != "" && !IsHTTPURL(t.Endpoint) {
 		v.add("telemetry.endpoint", "want a URL such as http://collector:4318")
 	}
 	v.number("telemetry.trace_one_in", t.TraceOneIn, 0, 1_000_000)

@@ -88,19 +88,19 @@ type Worker struct {
 // Gateway caps what one tenant may take of the shared door, so that a neighbour
 // keeps its own share.
 type Gateway struct {
-	Connections   int           `yaml:"connections"`    // client connections
-	InFlight      int           `yaml:"in_flight"`      // requests
-	BufferedBytes Size          `yaml:"buffered_bytes"` // bytes held on the way
-	MaxBody       Size          `yaml:"max_body"`       // of one request
-	MinBodyRate   Size          `yaml:"min_body_rate"`  // bytes per second
-	HeaderTimeout time.Duration `yaml:"header_timeout"` // for the whole head
-	WriteTimeout  time.Duration `yaml:"write_timeout"`  // for a client to take a chunk
-	AnswerTimeout time.Duration `yaml:"answer_timeout"` // longest silence of an upstream
-	Park          time.Duration `yaml:"park"`           // how long a refusal is held back
-	Parked        int           `yaml:"parked"`         // refusals held at a time
-	DrainNotice   time.Duration `yaml:"drain_notice"`   // from the end of readiness to the end of service, so that balancers notice
-	DrainTimeout  time.Duration `yaml:"drain_timeout"`  // for running requests on shutdown
-	Origins       []string      `yaml:"origins"`        // web pages that may call the API from a browser; none = no page
+	Connections          int           `yaml:"connections"`    // client connections
+	InFlight             int           `yaml:"in_flight"`      // requests
+	BufferedBytes        Size          `yaml:"buffered_bytes"` // bytes held on the way
+	MaxBody              Size          `yaml:"max_body"`       // of one request
+	MinBodyRate          Size          `yaml:"min_body_rate"`  // bytes per second
+	HeaderTimeout        time.Duration `yaml:"header_timeout"` // for the whole head
+	WriteTimeout         time.Duration `yaml:"write_timeout"`  // for a client to take a chunk
+	ResponseTimeout      time.Duration `yaml:"answer_timeout"` // longest silence of an upstream
+	RejectionDelay       time.Duration `yaml:"park"`           // how long a refusal is held back
+	MaxDelayedRejections int           `yaml:"parked"`         // refusals held at a time
+	DrainNotice          time.Duration `yaml:"drain_notice"`   // from the end of readiness to the end of service, so that balancers notice
+	DrainTimeout         time.Duration `yaml:"drain_timeout"`  // for running requests on shutdown
+	Origins              []string      `yaml:"origins"`        // web pages that may call the API from a browser; none = no page
 }
 
 // Journal bounds each tenant's journal on disk.
@@ -146,17 +146,17 @@ func Defaults() Server {
 			ReceiptInterval: time.Second,
 		},
 		Gateway: Gateway{
-			Connections:   1024,
-			InFlight:      128,
-			BufferedBytes: 16 << 20,
-			MaxBody:       32 << 20,
-			MinBodyRate:   1 << 10,
-			HeaderTimeout: 5 * time.Second,
-			WriteTimeout:  30 * time.Second,
-			AnswerTimeout: 15 * time.Minute,
-			Park:          100 * time.Millisecond,
-			Parked:        512,
-			DrainTimeout:  30 * time.Second,
+			Connections:          1024,
+			InFlight:             128,
+			BufferedBytes:        16 << 20,
+			MaxBody:              32 << 20,
+			MinBodyRate:          1 << 10,
+			HeaderTimeout:        5 * time.Second,
+			WriteTimeout:         30 * time.Second,
+			ResponseTimeout:      15 * time.Minute,
+			RejectionDelay:       100 * time.Millisecond,
+			MaxDelayedRejections: 512,
+			DrainTimeout:         30 * time.Second,
 		},
 		Journal:   Journal{Segment: 4 << 20, Quota: 1 << 30, MinFree: 256 << 20},
 		Telemetry: Telemetry{TraceOneIn: 100, Interval: time.Minute, Tenants: 250},

@@ -13,8 +13,8 @@ type Slices struct {
 	MIG    []string `yaml:"mig"`    // UUIDs of the cards to cut into MIG instances, or all; the others are given whole
 }
 
-// Cuts reports whether the card with this UUID is to be cut into MIG instances.
-func (s Slices) Cuts(uuid string) bool {
+// UsesMIG reports whether the card with this UUID is to be cut into MIG instances.
+func (s Slices) UsesMIG(uuid string) bool {
 	return slices.Contains(s.MIG, uuid) || slices.Contains(s.MIG, "all")
 }
 

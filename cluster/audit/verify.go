@@ -7,15 +7,15 @@ import (
 	"github.com/bulkhead-ai/bulkhead/worker/receipt"
 )
 
-// Damage is the first thing that is wrong with a log.
-type Damage struct {
+// CorruptionError is the first thing that is wrong with a log.
+type CorruptionError struct {
 	Log    string `json:"log"`
 	Seq    uint64 `json:"seq"` // the record that is changed, missing or misplaced
 	Reason string `json:"reason"`
 }
 
 // Error implements error.
-func (d *Damage) Error() string {
+func (d *CorruptionError) Error() string {
 	return fmt.Sprintf("audit log %s: record %d: %s", d.Log, d.Seq, d.Reason)
 }
 
@@ -161,6 +161,6 @@ func (v *Verifier) Finish() error {
 func (v *Verifier) Log() Log { return v.log }
 
 func (v *Verifier) damaged(seq uint64, reason string) error {
-	v.found = &Damage{Log: v.log.Name, Seq: seq, Reason: reason}
+	v.found = &CorruptionError{Log: v.log.Name, Seq: seq, Reason: reason}
 	return v.found
 }

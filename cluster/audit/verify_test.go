@@ -63,7 +63,7 @@ func damage(t testing.TB, name string, lines [][]byte, points map[uint64]receipt
 	if end == nil {
 		return 0
 	}
-	var d *Damage
+	var d *CorruptionError
 	if !errors.As(end, &d) || d.Log != name {
 		t.Fatalf("%v, want a Damage of %s", end, name)
 	}
@@ -191,7 +191,7 @@ func TestForkedCheckpoints(t *testing.T) {
 	if err := v.Expect(2, roots[1]); err != nil {
 		t.Fatal(err)
 	}
-	var d *Damage
+	var d *CorruptionError
 	if err := v.Expect(2, roots[0]); !errors.As(err, &d) || d.Seq != 2 {
 		t.Errorf("two roots of one size: %v", err)
 	}

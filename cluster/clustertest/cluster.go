@@ -61,7 +61,7 @@ func (c *Cluster) Start(id string, join bool) error {
 	stream := c.Net.Listen(id)
 	p, err := cluster.Open(context.Background(), cluster.Config{
 		NodeID: id, Dir: n.dir, Stream: stream, Clustered: true, Join: join, StableFor: stableFor,
-		Forward: func(ctx context.Context, leader string, raw []byte) (cluster.Forwarded, error) {
+		Forward: func(ctx context.Context, leader string, raw []byte) (cluster.ForwardResult, error) {
 			return c.forward(ctx, id, leader, raw)
 		},
 		FailStop:    func(err error) { c.calls.Go(func() { c.failStop(n, err) }) },
@@ -172,8 +172,8 @@ func (c *Cluster) Node(id string) *cluster.Node {
 	return nil
 }
 
-// Up lists the nodes that run, sorted.
-func (c *Cluster) Up() (ids []string) {
+// Running lists the nodes that run, sorted.
+func (c *Cluster) Running() (ids []string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for id, n := range c.nodes {
@@ -200,7 +200,7 @@ func (c *Cluster) IDs() (ids []string) {
 // the one of the highest term.
 func (c *Cluster) Leader() string {
 	leader, term := "", uint64(0)
-	for _, id := range c.Up() {
+	for _, id := range c.Running() {
 		if s := c.Node(id).Status(); s.Role == "leader" && s.Term > term {
 			leader, term = id, s.Term
 		}
@@ -220,7 +220,7 @@ func (c *Cluster) Close() error {
 	}
 	c.mu.Unlock()
 	var err error
-	for _, id := range c.Up() {
+	for _, id := range c.Running() {
 		err = errors.Join(err, c.Kill(id))
 	}
 	c.calls.Wait()
@@ -229,13 +229,13 @@ func (c *Cluster) Close() error {
 
 // forward carries a proposal to the leader and the answer back. A handler goes
 // on when its caller has given up: the worst that a network may do.
-func (c *Cluster) forward(ctx context.Context, from, leader string, raw []byte) (cluster.Forwarded, error) {
+func (c *Cluster) forward(ctx context.Context, from, leader string, raw []byte) (cluster.ForwardResult, error) {
 	if err := c.Net.travel(ctx, from, leader); err != nil {
-		return cluster.Forwarded{}, err
+		return cluster.ForwardResult{}, err
 	}
 	p := c.Node(leader)
 	if p == nil {
-		return cluster.Forwarded{}, bulkhead.E(bulkhead.CodeNodeUnreachable, "The node cannot be reached.")
+		return cluster.ForwardResult{}, bulkhead.E(bulkhead.CodeNodeUnreachable, "The node cannot be reached.")
 	}
 	type reply struct {
 		raw []byte
@@ -254,11 +254,11 @@ func (c *Cluster) forward(ctx context.Context, from, leader string, raw []byte) 
 	select {
 	case r := <-answer:
 		if err := c.Net.travel(ctx, leader, from); err != nil || r.err != nil {
-			return cluster.Forwarded{}, errors.Join(err, r.err)
+			return cluster.ForwardResult{}, errors.Join(err, r.err)
 		}
-		var f cluster.Forwarded
+		var f cluster.ForwardResult
 		return f, json.Unmarshal(r.raw, &f)
 	case <-ctx.Done():
-		return cluster.Forwarded{}, ctx.Err()
+		return cluster.ForwardResult{}, ctx.Err()
 	}
 }

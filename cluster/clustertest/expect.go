@@ -77,7 +77,7 @@ func (s *story) expectSameTerm() error {
 func (s *story) expectVoters(want []string) error {
 	want = slices.Sorted(slices.Values(want))
 	return s.eventually(func() error {
-		for _, id := range s.Up() {
+		for _, id := range s.Running() {
 			members, err := s.Node(id).Members()
 			if err != nil {
 				return err
@@ -123,7 +123,7 @@ func (s *story) expectTolerance(id, want string) error {
 func (s *story) equal() error {
 	var first string
 	var sum [32]byte
-	for _, id := range s.Up() {
+	for _, id := range s.Running() {
 		got, err := s.Node(id).State().View().Sum()
 		switch {
 		case err != nil:

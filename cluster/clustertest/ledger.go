@@ -199,13 +199,13 @@ func (s *story) conclude() error {
 	if err := s.eventually(s.someLeader); err != nil {
 		return fmt.Errorf("at the end: %w", err)
 	}
-	if err := s.propose([]string{s.Up()[0]}); err != nil {
+	if err := s.propose([]string{s.Running()[0]}); err != nil {
 		return fmt.Errorf("at the end, propose: %w", err)
 	}
 	if err := s.eventually(s.equal); err != nil {
 		return fmt.Errorf("at the end: %w", err)
 	}
-	t, _ := s.Node(s.Up()[0]).State().View().Tenant(tenant)
+	t, _ := s.Node(s.Running()[0]).State().View().Tenant(tenant)
 	if err := s.ledger.check(t.Epoch); err != nil {
 		return fmt.Errorf("at the end: %w", err)
 	}

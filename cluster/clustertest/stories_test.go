@@ -26,7 +26,7 @@ func tell(t *testing.T, text string) {
 	dir := t.TempDir()
 	synctest.Test(t, func(t *testing.T) {
 		c := New(dir)
-		if err := c.Story(t.Context(), text, t.Logf); err != nil {
+		if err := c.RunScenario(t.Context(), text, t.Logf); err != nil {
 			t.Error(err)
 		}
 		if err := c.Close(); err != nil {

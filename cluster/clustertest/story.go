@@ -9,7 +9,7 @@ import (
 	"time"
 )
 
-// Story runs a text, one step a line, on the cluster; the first step that fails
+// RunScenario runs a text, one step a line, on the cluster; the first step that fails
 // ends it. # begins a comment. "! STEP" must fail, "! STEP -- TEXT" with TEXT in
 // the error. "within DURATION STEP" must not take longer, in the bubble's time.
 // Nodes are named by id or by a name given with let.
@@ -41,7 +41,7 @@ import (
 //	expect revoked A KEY / expect key A KEY active
 //	expect equal             all nodes that run have the same state
 //	expect tolerance A N     as A, the leader, reports it
-func (c *Cluster) Story(ctx context.Context, text string, logf func(string, ...any)) error {
+func (c *Cluster) RunScenario(ctx context.Context, text string, logf func(string, ...any)) error {
 	s := &story{Cluster: c, ctx: ctx, logf: logf, names: map[string]string{}, ledger: newLedger(), files: map[string][]byte{}}
 	defer s.endLoad()
 	for i, line := range strings.Split(text, "\n") {
@@ -194,7 +194,7 @@ func (s *story) let(args []string) error {
 	names, role := args[:len(args)-1], args[len(args)-1]
 	ids := []string{leader}
 	if role == "followers" {
-		ids = slices.DeleteFunc(s.Up(), func(id string) bool { return id == leader })
+		ids = slices.DeleteFunc(s.Running(), func(id string) bool { return id == leader })
 	}
 	if len(names) > len(ids) {
 		return fmt.Errorf("only %v", ids)
@@ -223,7 +223,7 @@ func (s *story) delay(a []string) error {
 
 func (s *story) mark([]string) error {
 	s.marked.leader, s.marked.terms = s.Leader(), map[string]uint64{}
-	for _, id := range s.Up() {
+	for _, id := range s.Running() {
 		s.marked.terms[id] = s.Node(id).Status().Term
 	}
 	return nil

@@ -13,9 +13,9 @@ type RotateKey struct {
 	OldExpiresAt int64          `json:"old_expires_at,omitempty"` // Unix milliseconds; 0 = the old key's expiry does not change; never extends it
 }
 
-// CreateWrap stores a sealed API key that one reader can fetch once, through a link.
+// CreateWrappedKey stores a sealed API key that one reader can fetch once, through a link.
 // Only the link contains the secret that opens it. The result is nil.
-type CreateWrap struct {
+type CreateWrappedKey struct {
 	ID        string            `json:"id"`   // 1 to 64 printable characters
 	Hash      []byte            `json:"hash"` // SHA-256 of the link's secret
 	Sealed    []byte            `json:"sealed"`
@@ -24,18 +24,18 @@ type CreateWrap struct {
 	ExpiresAt int64             `json:"expires_at"` // Unix milliseconds, at most 30 days away
 }
 
-// OpenWrap deletes a wrapped secret and returns its sealed bytes. An unknown or expired
+// UnwrapKey deletes a wrapped secret and returns its sealed bytes. An unknown or expired
 // id, a wrong hash and a second read all give the same error, wrap_not_found, so that
-// guessing reveals nothing. Expired secrets are deleted by a later CreateWrap or
-// OpenWrap.
-type OpenWrap struct {
+// guessing reveals nothing. Expired secrets are deleted by a later CreateWrappedKey or
+// UnwrapKey.
+type UnwrapKey struct {
 	ID   string `json:"id"`
 	Hash []byte `json:"hash"`
 }
 
-// PassLaunch notes at a project that it passed the launch check. Error: project_not_found. The result
+// RecordLaunchCheck notes at a project that it passed the launch check. Error: project_not_found. The result
 // is nil. Feature level 3.
-type PassLaunch struct {
+type RecordLaunchCheck struct {
 	Tenant  bulkhead.TenantID `json:"tenant"`
 	Project string            `json:"project"`
 }
@@ -59,9 +59,9 @@ type AccessGrant struct {
 	ExpiresAt int64             `json:"expires_at"` // Unix milliseconds, at most 30 days away
 }
 
-// EndAccess ends a grant before it expires. Repeating it changes nothing; an unknown id
+// RevokeAccess ends a grant before it expires. Repeating it changes nothing; an unknown id
 // gives grant_not_found. Grants are deleted a year after their end.
-type EndAccess struct {
+type RevokeAccess struct {
 	ID     string            `json:"id"`
 	Tenant bulkhead.TenantID `json:"tenant"`
 }

@@ -33,10 +33,10 @@ type Anchor struct {
 	Note []byte `json:"note"` // C2SP signed note, at most 2 KiB
 }
 
-// CloseAudit names the files that have the records First to Last of the audit trail, counted over
-// all logs. It goes on after the newest CloseAudit, or replaces it if First is the same. Records
+// ArchiveAudit names the files that have the records First to Last of the audit trail, counted over
+// all logs. It goes on after the newest ArchiveAudit, or replaces it if First is the same. Records
 // before First, which are in files named before, leave the state. Feature level 3.
-type CloseAudit struct {
+type ArchiveAudit struct {
 	First uint64      `json:"first"`
 	Last  uint64      `json:"last"`
 	Files []AuditFile `json:"files"` // each log's records in their order

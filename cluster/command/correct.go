@@ -2,9 +2,9 @@ package command
 
 import "github.com/bulkhead-ai/bulkhead"
 
-// Correct changes what a tenant is charged for a model on a day. Its receipts stay as they are. The
+// CorrectUsage changes what a tenant is charged for a model on a day. Its receipts stay as they are. The
 // same evidence corrects a day of a model once for each kind. Feature level 3.
-type Correct struct {
+type CorrectUsage struct {
 	Tenant   bulkhead.TenantID `json:"tenant" maxLength:"63"`
 	Day      string            `json:"day" format:"date" doc:"of the usage"`
 	Provider string            `json:"provider" maxLength:"63"`

@@ -20,14 +20,14 @@ type BeginErasure struct {
 
 // The steps of an erasure, in order. AdvanceErasure moves from one to the next.
 const (
-	StepDrain     = "drain"     // the worker ends and its last receipts are booked
-	StepExport    = "export"    // the owner downloads the archive, if one was requested
-	StepRetain    = "retain"    // the data is kept until NotBefore, and during a legal hold
-	StepShred     = "shred"     // every node destroys its key share and the tenant's files
-	StepForget    = "forget"    // the tenant's objects, key hashes and sealed data key are deleted from the state
-	StepSnapshots = "snapshots" // every node deletes the Raft log and snapshots from before that deletion
-	StepCertify   = "certify"   // the certificate is signed
-	StepDone      = "done"
+	StepDrain       = "drain"     // the worker ends and its last receipts are booked
+	StepExport      = "export"    // the owner downloads the archive, if one was requested
+	StepRetain      = "retain"    // the data is kept until NotBefore, and during a legal hold
+	StepShred       = "shred"     // every node destroys its key share and the tenant's files
+	StepDeleteState = "forget"    // the tenant's objects, key hashes and sealed data key are deleted from the state
+	StepSnapshots   = "snapshots" // every node deletes the Raft log and snapshots from before that deletion
+	StepCertify     = "certify"   // the certificate is signed
+	StepDone        = "done"
 )
 
 // Erasure is the erasure of one tenant's data: its options, progress and certificate.
@@ -93,10 +93,10 @@ type CancelErasure struct {
 	ID     string            `json:"id"`
 }
 
-// SetHold puts a tenant under legal hold or ends the hold. During a hold no data of the
+// SetLegalHold puts a tenant under legal hold or ends the hold. During a hold no data of the
 // tenant is destroyed. A hold comes too late once StepShred has begun (erasure_begun).
 // The result is nil.
-type SetHold struct {
+type SetLegalHold struct {
 	Tenant bulkhead.TenantID `json:"tenant"`
 	Hold   bool              `json:"hold"`
 	Reason string            `json:"reason"`

@@ -9,7 +9,7 @@ type Node struct {
 	Addr        string            `json:"addr"`                  // host:port at which the other nodes reach its cluster port
 	Version     string            `json:"version,omitempty"`     // version of its build, for people
 	Level       uint32            `json:"level"`                 // newest feature level that its build knows
-	Receiver    string            `json:"receiver"`              // random id of the disk that keeps journal copies; a wiped disk gets a new one
+	DiskID      string            `json:"receiver"`              // random id of the disk that keeps journal copies; a wiped disk gets a new one
 	Boot        string            `json:"boot,omitempty"`        // random id of the latest start
 	Starts      uint64            `json:"starts,omitempty"`      // number of starts
 	RaftIndex   uint64            `json:"raft_index,omitempty"`  // the node has stored the Raft log at least up to this index
@@ -64,17 +64,17 @@ type StartNode struct {
 	Addr      string            `json:"addr"`
 	Version   string            `json:"version"`
 	Level     uint32            `json:"level"`
-	Receiver  string            `json:"receiver"`
+	DiskID    string            `json:"receiver"`
 	Boot      string            `json:"boot"`
 	RaftIndex uint64            `json:"raft_index"` // last log index on its disk at the start
 	Capacity  Capacity          `json:"capacity,omitzero"`
 	Labels    map[string]string `json:"labels,omitempty"`
 }
 
-// MarkNodes records up to which index each member has stored the Raft log. Indexes must
+// RecordRaftIndexes records up to which index each member has stored the Raft log. Indexes must
 // be of committed entries, because others may be truncated. They never decrease.
 // Unknown nodes are ignored.
-type MarkNodes struct {
+type RecordRaftIndexes struct {
 	RaftIndex map[string]uint64 `json:"raft_index"` // by node id
 }
 
@@ -93,8 +93,8 @@ type RemoveNode struct {
 
 // Replica is one copy of a tenant's journal: its node and the id of the node's disk.
 type Replica struct {
-	Node     string `json:"node"`
-	Receiver string `json:"receiver"`
+	Node   string `json:"node"`
+	DiskID string `json:"receiver"`
 }
 
 // Move assigns a tenant to the node To, or to no node if To is empty. It fails if the
@@ -124,11 +124,11 @@ type Assign struct {
 // voter may be added, but any number may be removed, except those whose disk is still
 // that of a member. Records that only the lost copies had are lost.
 type SetReplicas struct {
-	Tenant   bulkhead.TenantID `json:"tenant"`
-	Epoch    bulkhead.Epoch    `json:"epoch"`
-	Was      []Replica         `json:"was,omitempty"` // current voters; needed only if Voters differs from them
-	Voters   []Replica         `json:"voters"`
-	Learners []Replica         `json:"learners,omitempty"` // receive copies but do not count for a majority
+	Tenant    bulkhead.TenantID `json:"tenant"`
+	Epoch     bulkhead.Epoch    `json:"epoch"`
+	OldVoters []Replica         `json:"was,omitempty"` // current voters; needed only if Voters differs from them
+	Voters    []Replica         `json:"voters"`
+	Learners  []Replica         `json:"learners,omitempty"` // receive copies but do not count for a majority
 
 	AcceptLoss bool `json:"accept_loss,omitempty"`
 }

@@ -19,11 +19,11 @@ type OfferSlices struct {
 // moves, or the claim is changed or deleted, the binding ends. The result is the
 // state.Binding.
 type BindSlice struct {
-	Tenant bulkhead.TenantID `json:"tenant"`
-	Claim  string            `json:"claim"`
-	Asked  uint64            `json:"asked"` // generation of the claim that this answers; another than the present one is refused
-	Node   string            `json:"node"`
-	Place  *gpu.Place        `json:"place,omitempty"`  // nil = it has none
-	State  string            `json:"state"`            // pending, bound, ready or lost
-	Reason string            `json:"reason,omitempty"` // of pending and lost: why, and what would cure it
+	Tenant          bulkhead.TenantID `json:"tenant"`
+	Claim           string            `json:"claim"`
+	ClaimGeneration uint64            `json:"asked"` // generation of the claim that this answers; another than the present one is refused
+	Node            string            `json:"node"`
+	Placement       *gpu.Place        `json:"place,omitempty"`  // nil = it has none
+	State           string            `json:"state"`            // pending, bound, ready or lost
+	Reason          string            `json:"reason,omitempty"` // of pending and lost: why, and what would cure it
 }

@@ -28,16 +28,16 @@ package lease
 import "time"
 
 const (
-	// RenewEvery is how often a node asks the leader to renew its lease.
-	RenewEvery = 500 * time.Millisecond
+	// RenewInterval is how often a node asks the leader to renew its lease.
+	RenewInterval = 500 * time.Millisecond
 	// TTL is how long a lease lasts on the node's clock, counted from before the
 	// request was sent.
 	TTL = 3 * time.Second
 	// Margin is how much longer than TTL the leader counts a lease, from when it
-	// received the request. It covers the errors of both clocks and ConfirmFor.
+	// received the request. It covers the errors of both clocks and ConfirmationTTL.
 	Margin = 650 * time.Millisecond
-	// ConfirmFor is how long a leader may grant leases after a majority confirmed it.
-	ConfirmFor = 500 * time.Millisecond
+	// ConfirmationTTL is how long a leader may grant leases after a majority confirmed it.
+	ConfirmationTTL = 500 * time.Millisecond
 
 	renewTimeout = 500 * time.Millisecond // for one request; then the node asks again
 	retryEvery   = 100 * time.Millisecond // after a refusal or an error, because a new leader may be there soon

@@ -27,13 +27,13 @@ type HolderConfig struct {
 	// without a lease does not accept a new one. nil: always ready.
 	Ready func() bool
 
-	// Lost is called each time the lease is lost, before the node accepts a new one.
+	// OnLost is called each time the lease is lost, before the node accepts a new one.
 	// When it returns, every worker that served under the lost lease must have ended.
-	Lost func()
+	OnLost func()
 
-	// Gained is called each time the node gets a lease after having none, when Page
+	// OnAcquired is called each time the node gets a lease after having none, when Page
 	// already shows the deadline. Optional.
-	Gained func()
+	OnAcquired func()
 }
 
 // Holder keeps a node's lease renewed. Its methods may be called from any goroutine.
@@ -50,7 +50,7 @@ type Holder struct {
 
 // NewHolder returns a Holder without a lease; Run acquires one.
 func NewHolder(cfg HolderConfig) (*Holder, error) {
-	if cfg.Renew == nil || cfg.Lost == nil || cfg.Page == nil {
+	if cfg.Renew == nil || cfg.OnLost == nil || cfg.Page == nil {
 		return nil, errors.New("lease holder: want Renew, Lost and Page")
 	}
 	if cfg.Clock == nil {
@@ -59,8 +59,8 @@ func NewHolder(cfg HolderConfig) (*Holder, error) {
 	if cfg.Ready == nil {
 		cfg.Ready = func() bool { return true }
 	}
-	if cfg.Gained == nil {
-		cfg.Gained = func() {}
+	if cfg.OnAcquired == nil {
+		cfg.OnAcquired = func() {}
 	}
 	return &Holder{
 		cfg: cfg, turn: make(chan struct{}, 1), poke: make(chan struct{}, 1),
@@ -69,10 +69,10 @@ func NewHolder(cfg HolderConfig) (*Holder, error) {
 }
 
 // Held reports whether the node holds its lease at this moment.
-func (h *Holder) Held() bool { return h.Left() > 0 }
+func (h *Holder) Held() bool { return h.Remaining() > 0 }
 
-// Left returns how much longer the lease lasts, 0 if there is none.
-func (h *Holder) Left() time.Duration {
+// Remaining returns how much longer the lease lasts, 0 if there is none.
+func (h *Holder) Remaining() time.Duration {
 	if !h.held.Load() {
 		return 0
 	}
@@ -90,8 +90,8 @@ func (h *Holder) Err() error {
 	return nil
 }
 
-// Poke makes Run ask for a renewal now, for example because there is a new leader.
-func (h *Holder) Poke() {
+// RenewNow makes Run ask for a renewal now, for example because there is a new leader.
+func (h *Holder) RenewNow() {
 	select {
 	case h.poke <- struct{}{}:
 	default:
@@ -120,7 +120,7 @@ func (h *Holder) watch(ctx context.Context) {
 		case <-timer.C:
 			h.inTurn(h.expire)
 			wait := lookEvery
-			if left := h.Left(); left > 0 {
+			if left := h.Remaining(); left > 0 {
 				wait = min(wait, left)
 			}
 			timer.Reset(wait)
@@ -140,7 +140,7 @@ func (h *Holder) renew(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		}
-		wait := RenewEvery
+		wait := RenewInterval
 		if err := h.ask(ctx); err != nil {
 			wait = retryEvery
 		}
@@ -183,7 +183,7 @@ func (h *Holder) expire() {
 func (h *Holder) lose() {
 	h.held.Store(false)
 	h.cfg.Page.SetDeadline(0)
-	h.cfg.Lost()
+	h.cfg.OnLost()
 }
 
 // granted takes up a lease that was requested at sent. If the old lease expired while
@@ -203,7 +203,7 @@ func (h *Holder) granted(sent time.Duration) {
 	gained := !h.held.Swap(true)
 	h.cfg.Page.SetDeadline(int64(until))
 	if gained {
-		h.cfg.Gained()
+		h.cfg.OnAcquired()
 	}
 }
 

@@ -70,7 +70,7 @@ func startHolder(t *testing.T) (*script, *Holder, func()) {
 	s := &script{start: time.Now()}
 	h, err := NewHolder(HolderConfig{
 		Clock: s, Page: s, Renew: s.renew,
-		Lost: func() { s.note("lost") }, Gained: func() { s.note("gained") },
+		OnLost: func() { s.note("lost") }, OnAcquired: func() { s.note("gained") },
 	})
 	if err != nil {
 		t.Fatal(err)
@@ -93,15 +93,15 @@ func TestLeaseIsLostOnceAndGainedAgain(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, h, stop := startHolder(t)
 		time.Sleep(time.Minute + 100*time.Millisecond) // between two renewals
-		if !h.Held() || h.Left() > TTL || h.Left() < TTL-RenewEvery {
-			t.Errorf("after a quiet minute: held %v, left %v", h.Held(), h.Left())
+		if !h.Held() || h.Remaining() > TTL || h.Remaining() < TTL-RenewInterval {
+			t.Errorf("after a quiet minute: held %v, left %v", h.Held(), h.Remaining())
 		}
 		s.set(errors.New("no leader"), 0)
-		time.Sleep(TTL - RenewEvery - time.Millisecond)
+		time.Sleep(TTL - RenewInterval - time.Millisecond)
 		if !h.Held() {
 			t.Error("lost before the time was over")
 		}
-		time.Sleep(RenewEvery)
+		time.Sleep(RenewInterval)
 		if h.Held() || h.Err() == nil {
 			t.Errorf("after %v without a leader: held %v, err %v", TTL, h.Held(), h.Err())
 		}
@@ -135,7 +135,7 @@ func TestSleeperKillsBeforeItRenews(t *testing.T) {
 		if h.Held() {
 			t.Error("held after 20 s of suspend")
 		}
-		h.Poke()
+		h.RenewNow()
 		time.Sleep(time.Second)
 		s.mu.Lock()
 		defer s.mu.Unlock()
@@ -151,8 +151,8 @@ func TestLateAnswersGrantLittle(t *testing.T) {
 		s, h, _ := startHolder(t)
 		s.set(nil, 400*time.Millisecond)
 		time.Sleep(time.Minute)
-		if !h.Held() || h.Left() > TTL-400*time.Millisecond+RenewEvery {
-			t.Errorf("with slow answers: held %v, left %v", h.Held(), h.Left())
+		if !h.Held() || h.Remaining() > TTL-400*time.Millisecond+RenewInterval {
+			t.Errorf("with slow answers: held %v, left %v", h.Held(), h.Remaining())
 		}
 		if got := h.Deadline() - s.Now(); got > TTL-400*time.Millisecond {
 			t.Errorf("the deadline is %v away, more than was asked for", got)
@@ -177,7 +177,7 @@ func TestNothingHappensWhileWorkersAreKilled(t *testing.T) {
 					t.Error("a deadline was shown while workers of the lost lease lived")
 				}
 			}),
-			Lost: func() { killing = true; time.Sleep(5 * time.Second); killing = false },
+			OnLost: func() { killing = true; time.Sleep(5 * time.Second); killing = false },
 		})
 		if err != nil {
 			t.Fatal(err)

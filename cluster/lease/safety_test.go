@@ -140,7 +140,7 @@ func (w *world) renew(ctx context.Context) error {
 		w.mu.Unlock()
 		// The leader's process may be stopped with the request in its socket.
 		l.clock.stopped()
-		granted := l.table.Renewed("n1", "boot", l.clock.read())
+		granted := l.table.RecordRenewal("n1", "boot", l.clock.read())
 		time.Sleep(w.delay())
 		if granted {
 			answer <- nil
@@ -208,7 +208,7 @@ func run(t *testing.T, seed uint64, v variant) (errs []string, calls, losses int
 		w.node = &node{clock: newOscillator(rnd, start, true)}
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
-		h, err := NewHolder(HolderConfig{Clock: w.node.clock, Page: w.node, Renew: w.renew, Lost: w.node.killWorkers, Gained: w.node.startWorkers})
+		h, err := NewHolder(HolderConfig{Clock: w.node.clock, Page: w.node, Renew: w.renew, OnLost: w.node.killWorkers, OnAcquired: w.node.startWorkers})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -306,7 +306,7 @@ func TestBrokenLeasesAreCaught(t *testing.T) {
 		{name: "no margin", table: func(t *Table) { t.term, t.waiting = TTL, TTL }},
 		{name: "a new leader does not wait", table: func(t *Table) { t.waiting = 0 }},
 		{name: "a leader grants without confirmation", table: func(t *Table) { t.window = time.Hour }},
-		{name: "a late answer revives the workers", hold: func(h *Holder) { h.cfg.Lost = func() {} }},
+		{name: "a late answer revives the workers", hold: func(h *Holder) { h.cfg.OnLost = func() {} }},
 	} {
 		t.Run(v.name, func(t *testing.T) {
 			for seed := range uint64(400) {

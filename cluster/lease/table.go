@@ -28,7 +28,7 @@ type renewal struct {
 
 // NewTable returns a table that grants nothing until Reset.
 func NewTable() *Table {
-	return &Table{term: TTL + Margin, window: ConfirmFor, waiting: TTL + Margin, nodes: map[string]renewal{}}
+	return &Table{term: TTL + Margin, window: ConfirmationTTL, waiting: TTL + Margin, nodes: map[string]renewal{}}
 }
 
 // Reset starts a leadership. It forgets all leases and assumes that every node may hold
@@ -55,11 +55,11 @@ func (t *Table) Confirm(asked time.Duration) {
 	t.confirmed = max(t.confirmed, asked)
 }
 
-// Renewed records a renewal that was received at the time at, and reports whether the
+// RecordRenewal records a renewal that was received at the time at, and reports whether the
 // lease is granted. boot identifies the start of the node's process. A process that
 // released its lease gets no other one, because its request must have been sent before
 // the release.
-func (t *Table) Renewed(node, boot string, at time.Duration) bool {
+func (t *Table) RecordRenewal(node, boot string, at time.Duration) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if !t.leads || t.confirmed < t.began || at-t.confirmed >= t.window {
@@ -86,9 +86,9 @@ func (t *Table) Release(node, boot string) {
 	t.nodes[node] = r
 }
 
-// GoneAt returns the time from which the node certainly holds no lease, unless it
+// ExpiresAt returns the time from which the node certainly holds no lease, unless it
 // renews before. It returns false if this node is not the leader and so cannot know.
-func (t *Table) GoneAt(node string) (time.Duration, bool) {
+func (t *Table) ExpiresAt(node string) (time.Duration, bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return t.goneAt(node), t.leads
@@ -121,9 +121,9 @@ func (t *Table) Expired(now time.Duration, nodes []string) (gone []string) {
 	return gone
 }
 
-// Heard returns how long ago the node last renewed, and false if it has not renewed
+// SinceRenewal returns how long ago the node last renewed, and false if it has not renewed
 // since Reset or has released its lease.
-func (t *Table) Heard(node string, now time.Duration) (ago time.Duration, ok bool) {
+func (t *Table) SinceRenewal(node string, now time.Duration) (ago time.Duration, ok bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	r, ok := t.nodes[node]

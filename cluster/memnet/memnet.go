@@ -35,8 +35,8 @@ func (n *Net) change(f func()) {
 	n.changed = make(chan struct{})
 }
 
-// CutOff makes the connections of two nodes silent, or heals them.
-func (n *Net) CutOff(a, b string, cut bool) {
+// Partition makes the connections of two nodes silent, or heals them.
+func (n *Net) Partition(a, b string, cut bool) {
 	n.change(func() { n.cut[[2]string{a, b}], n.cut[[2]string{b, a}] = cut, cut })
 }
 

@@ -12,8 +12,8 @@ type Claim struct {
 	Labels map[string]string // the node must have all of them
 }
 
-// Refuses returns why a node cannot run a tenant, "" if it can. It does not look at claims.
-func Refuses(n Node, t Tenant) string { return (&place{Node: n}).refuses(&t) }
+// RejectionReason returns why a node cannot run a tenant, "" if it can. It does not look at claims.
+func RejectionReason(n Node, t Tenant) string { return (&place{Node: n}).refuses(&t) }
 
 // hosts reports whether all claims of the tenant have slices of the node, or would get them
 // beside those of others.
@@ -25,7 +25,7 @@ func (p *place) hosts(t *Tenant) bool {
 // lodge returns the slices of the node with those that the tenant's claims would get, and
 // whether all of them would get one.
 func (p *place) lodge(t *Tenant) (taken []gpu.Taken, all bool) {
-	taken, all = slices.Clip(p.Taken), true
+	taken, all = slices.Clip(p.Allocations), true
 	for _, c := range t.Claims {
 		if slices.ContainsFunc(taken, func(s gpu.Taken) bool { return s.Tenant == c.Tenant && s.Claim == c.Claim }) {
 			continue
@@ -41,5 +41,5 @@ func (p *place) lodge(t *Tenant) (taken []gpu.Taken, all bool) {
 
 // serves reports whether the tenant has a slice of the node.
 func (p *place) serves(t *Tenant) bool {
-	return slices.ContainsFunc(p.Taken, func(s gpu.Taken) bool { return s.Tenant == string(t.ID) })
+	return slices.ContainsFunc(p.Allocations, func(s gpu.Taken) bool { return s.Tenant == string(t.ID) })
 }

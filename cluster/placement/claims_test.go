@@ -35,22 +35,22 @@ func TestClaimsChooseTheNode(t *testing.T) {
 		{"the only one with a card", func(n []Node) { n[2].Offer = offer("a") }, []Claim{half("acme", "c1")}, "n3"},
 		{"the only one with room", func(n []Node) {
 			n[0].Offer, n[1].Offer = offer("a"), offer("b")
-			n[0].Taken = []gpu.Taken{has(half("x", "c1"), "a", 0), has(half("x", "c2"), "a", 4)}
+			n[0].Allocations = []gpu.Taken{has(half("x", "c1"), "a", 0), has(half("x", "c2"), "a", 4)}
 		}, []Claim{half("acme", "c1")}, "n2"},
 		{"the only one with room for both", func(n []Node) {
 			n[0].Offer, n[1].Offer, n[2].Offer = offer("a"), offer("b"), offer("c")
-			n[0].Taken, n[2].Taken = []gpu.Taken{has(half("x", "c1"), "a", 0)}, []gpu.Taken{has(half("x", "c2"), "c", 4)}
+			n[0].Allocations, n[2].Allocations = []gpu.Taken{has(half("x", "c1"), "a", 0)}, []gpu.Taken{has(half("x", "c2"), "c", 4)}
 		}, []Claim{half("acme", "c1"), half("acme", "c2")}, "n2"},
 		{"the only one with the claim's label", func(n []Node) {
 			n[0].Offer, n[1].Offer, n[2].Offer = offer("a"), offer("b"), offer("c")
 			n[1].Labels = labelled.Labels
 		}, []Claim{labelled}, "n2"},
 		{"a node without room is better than a full disk", func(n []Node) { n[0].Offer, n[0].Full, n[1].Full = offer("a"), true, true }, []Claim{half("acme", "c1")}, "n3"},
-		{"an unsteady node with room is better than one without", func(n []Node) { n[0].Offer, n[0].Unsteady = offer("a"), true }, []Claim{half("acme", "c1")}, "n1"},
+		{"an unsteady node with room is better than one without", func(n []Node) { n[0].Offer, n[0].Flapping = offer("a"), true }, []Claim{half("acme", "c1")}, "n1"},
 		{"nobody has room, and the tenant is served", func(n []Node) { n[0].Alive, n[2].Alive = false, false }, []Claim{half("acme", "c1")}, "n2"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			f := Facts{Nodes: three(), Tenants: []Tenant{{ID: "acme", Claims: c.claims}}}
+			f := Input{Nodes: three(), Tenants: []Tenant{{ID: "acme", Claims: c.claims}}}
 			c.nodes(f.Nodes)
 			moves, stuck := Plan(f)
 			if len(moves) != 1 || moves[0].To != c.want || len(stuck) > 0 {
@@ -62,7 +62,7 @@ func TestClaimsChooseTheNode(t *testing.T) {
 
 // The claims of tenants that are placed together count, before any of them is bound.
 func TestClaimsAreCountedAsTenantsArePlaced(t *testing.T) {
-	f := Facts{Nodes: three()}
+	f := Input{Nodes: three()}
 	f.Nodes[0].Offer, f.Nodes[1].Offer = offer("a"), offer("b")
 	for _, id := range []string{"a", "b", "c", "d"} {
 		f.Tenants = append(f.Tenants, Tenant{ID: bulkhead.TenantID(id), Claims: []Claim{half(id, "c1")}})
@@ -89,24 +89,24 @@ func TestRelocateForClaims(t *testing.T) {
 		{"no node has room", func([]Node) {}, []Claim{mine}, ""},
 		{"it has room here", func(n []Node) { n[0].Offer, n[1].Offer = offer("a"), offer("b") }, []Claim{mine}, ""},
 		{"it has its slice here, on a card that is gone", func(n []Node) {
-			n[0].Taken, n[1].Offer = []gpu.Taken{has(mine, "a", 0)}, offer("b")
+			n[0].Allocations, n[1].Offer = []gpu.Taken{has(mine, "a", 0)}, offer("b")
 		}, []Claim{mine}, ""},
 		{"one of two has room here", func(n []Node) {
 			n[0].Offer, n[1].Offer = offer("a"), offer("b")
-			n[0].Taken = []gpu.Taken{has(mine, "a", 0), has(half("x", "c1"), "a", 4)}
+			n[0].Allocations = []gpu.Taken{has(mine, "a", 0), has(half("x", "c1"), "a", 4)}
 		}, []Claim{mine, half("acme", "c2")}, "n2"},
 		{"one of two has room on each", func(n []Node) {
 			n[0].Offer, n[1].Offer = offer("a"), offer("b")
-			n[0].Taken = []gpu.Taken{has(mine, "a", 0), has(half("x", "c1"), "a", 4)}
-			n[1].Taken = []gpu.Taken{has(half("x", "c2"), "b", 0)}
+			n[0].Allocations = []gpu.Taken{has(mine, "a", 0), has(half("x", "c1"), "a", 4)}
+			n[1].Allocations = []gpu.Taken{has(half("x", "c2"), "b", 0)}
 		}, []Claim{mine, half("acme", "c2")}, ""},
 		{"its node drains", func(n []Node) {
 			n[0].Offer, n[2].Offer, n[0].Draining = offer("a"), offer("c"), true
-			n[0].Taken = []gpu.Taken{has(mine, "a", 0)}
+			n[0].Allocations = []gpu.Taken{has(mine, "a", 0)}
 		}, []Claim{mine}, "n3"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			f := Facts{Nodes: three(), Tenants: []Tenant{{ID: "acme", Assigned: "n1", Claims: c.claims}}}
+			f := Input{Nodes: three(), Tenants: []Tenant{{ID: "acme", Assigned: "n1", Claims: c.claims}}}
 			c.nodes(f.Nodes)
 			moves, stuck := Relocate(f)
 			to := ""
@@ -123,9 +123,9 @@ func TestRelocateForClaims(t *testing.T) {
 // No model server starts again for the sake of balance.
 func TestBalanceLeavesSlicesAlone(t *testing.T) {
 	mine := half("acme", "c1")
-	f := Facts{Nodes: three()[:2], Tenants: []Tenant{{ID: "acme", Assigned: "n1", Load: 1, Claims: []Claim{mine}}, {ID: "other", Assigned: "n1", Load: 1}}}
+	f := Input{Nodes: three()[:2], Tenants: []Tenant{{ID: "acme", Assigned: "n1", Load: 1, Claims: []Claim{mine}}, {ID: "other", Assigned: "n1", Load: 1}}}
 	f.Nodes[0].Offer, f.Nodes[1].Offer = offer("a"), offer("b")
-	f.Nodes[0].Taken = []gpu.Taken{has(mine, "a", 0)}
+	f.Nodes[0].Allocations = []gpu.Taken{has(mine, "a", 0)}
 	if m, ok := relieve(f); !ok || m.Tenant != "other" {
 		t.Errorf("%v %t, want other to move", m, ok)
 	}

@@ -18,36 +18,36 @@ import (
 	"github.com/bulkhead-ai/bulkhead/gpu"
 )
 
-// Copies is the number of voters of a tenant's journal, if the cluster has that many
+// ReplicationFactor is the number of voters of a tenant's journal, if the cluster has that many
 // nodes.
-const Copies = 3
+const ReplicationFactor = 3
 
 // nearEnough is how many records a copy may be behind the best one and still count as
 // equally good. A take-over fetches so few records in an instant, and the leader's
 // knowledge of positions is older than that anyway.
 const nearEnough = 4096
 
-// Facts is everything that a decision depends on. Nodes and Tenants may be in any
+// Input is everything that a decision depends on. Nodes and Tenants may be in any
 // order.
-type Facts struct {
+type Input struct {
 	Nodes   []Node   // all members
 	Tenants []Tenant // all tenants that exist
 }
 
 // Node is a member of the cluster.
 type Node struct {
-	ID       string
-	Receiver string // identity of the node's disk; see replica.Store
-	Alive    bool   // holds a lease, or may still hold one: its tenants stay
-	Silent   bool   // has not been heard of lately: gets no new tenants
-	Unsteady bool   // lost its lease lately: gets new tenants only if no other node can take them
-	Full     bool   // has almost no disk space left: gets new tenants only if no other node can take them, and its own move away
-	Draining bool
-	Outdated bool // runs an older build than the cluster requires
-	Capacity command.Capacity
-	Labels   map[string]string
-	Offer    gpu.Inventory // what the node offers to slices
-	Taken    []gpu.Taken   // slices that claims have of it
+	ID          string
+	DiskID      string // identity of the node's disk; see replica.Store
+	Alive       bool   // holds a lease, or may still hold one: its tenants stay
+	Silent      bool   // has not been heard of lately: gets no new tenants
+	Flapping    bool   // lost its lease lately: gets new tenants only if no other node can take them
+	Full        bool   // has almost no disk space left: gets new tenants only if no other node can take them, and its own move away
+	Draining    bool
+	Outdated    bool // runs an older build than the cluster requires
+	Capacity    command.Capacity
+	Labels      map[string]string
+	Offer       gpu.Inventory // what the node offers to slices
+	Allocations []gpu.Taken   // slices that claims have of it
 }
 
 // Tenant describes a tenant, its present node and the copies of its journal.
@@ -66,7 +66,7 @@ type Tenant struct {
 	Voters    []command.Replica
 	Learners  []command.Replica
 	Positions map[string]Position // by node: last known end of its copy
-	Mending   []string            // nodes whose copy does not count until it is repaired
+	Repairing []string            // nodes whose copy does not count until it is repaired
 }
 
 // Position is the end of a copy of a journal.

@@ -29,7 +29,7 @@ type place struct {
 	copies int // copies of journals on the node
 }
 
-func newBoard(f Facts) *board {
+func newBoard(f Input) *board {
 	b := &board{byID: map[string]*place{}}
 	for _, n := range f.Nodes {
 		p := &place{Node: n}
@@ -45,7 +45,7 @@ func newBoard(f Facts) *board {
 			p.add(t, 1)
 		}
 		for _, r := range slices.Concat(t.Voters, t.Learners) {
-			if p := b.byID[r.Node]; p != nil && p.Receiver == r.Receiver {
+			if p := b.byID[r.Node]; p != nil && p.DiskID == r.DiskID {
 				p.copies++
 			}
 		}
@@ -65,9 +65,9 @@ func (p *place) add(t *Tenant, sign int64) {
 	p.taken.CPUMilli += sign * t.Reserve.CPUMilli
 	p.weight += float64(sign) * weight(t)
 	if sign > 0 {
-		p.Taken, _ = p.lodge(t)
+		p.Allocations, _ = p.lodge(t)
 	} else {
-		p.Taken = slices.DeleteFunc(slices.Clone(p.Taken), func(s gpu.Taken) bool { return s.Tenant == string(t.ID) })
+		p.Allocations = slices.DeleteFunc(slices.Clone(p.Allocations), func(s gpu.Taken) bool { return s.Tenant == string(t.ID) })
 	}
 }
 
@@ -107,7 +107,7 @@ func (p *place) lacks(labels map[string]string) string {
 // copyOf returns why the node cannot take over the tenant's journal, "" if it can: its
 // disk must be one of the voters.
 func (p *place) copyOf(t *Tenant) string {
-	if len(t.Voters) == 0 || slices.Contains(t.Voters, command.Replica{Node: p.ID, Receiver: p.Receiver}) {
+	if len(t.Voters) == 0 || slices.Contains(t.Voters, command.Replica{Node: p.ID, DiskID: p.DiskID}) {
 		return ""
 	}
 	if slices.ContainsFunc(t.Voters, func(r command.Replica) bool { return r.Node == p.ID }) {
@@ -168,7 +168,7 @@ func (b *board) choose(t *Tenant, able []*place) *place {
 }
 
 func (p *place) hasDisk() bool { return !p.Full }
-func (p *place) steady() bool  { return !p.Unsteady } // has not lost its lease lately
+func (p *place) steady() bool  { return !p.Flapping } // has not lost its lease lately
 
 // prefer returns the nodes for which good is true, or all of able if there are none.
 func prefer(able []*place, good func(*place) bool) []*place {

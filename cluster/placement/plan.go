@@ -10,7 +10,7 @@ import (
 // Plan assigns a node to every tenant that has none: tenants never assigned, and those
 // of nodes that are gone. Other tenants stay where they are. A tenant that no node can
 // take keeps its assignment, if any, and is returned in stuck.
-func Plan(f Facts) (moves []command.Move, stuck []Unplaced) {
+func Plan(f Input) (moves []command.Move, stuck []Unplaced) {
 	b := newBoard(f)
 	for _, t := range b.homeless() {
 		if t.Hold != "" {
@@ -61,7 +61,7 @@ func (b *board) move(t *Tenant, to *place) command.Move {
 // also moves tenants away from full disks, if another node has room, and tenants whose
 // claims lack room, if another node has room for all of them. Idle tenants go first. stuck
 // lists the tenants that must move and cannot.
-func Relocate(f Facts) (moves []command.Move, stuck []Unplaced) {
+func Relocate(f Input) (moves []command.Move, stuck []Unplaced) {
 	b := newBoard(f)
 	var list []*Tenant
 	for i := range b.tenants {

@@ -14,15 +14,15 @@ const gib = 1 << 30
 // three returns three living nodes.
 func three() []Node {
 	return []Node{
-		{ID: "n1", Receiver: "d1", Alive: true},
-		{ID: "n2", Receiver: "d2", Alive: true},
-		{ID: "n3", Receiver: "d3", Alive: true},
+		{ID: "n1", DiskID: "d1", Alive: true},
+		{ID: "n2", DiskID: "d2", Alive: true},
+		{ID: "n3", DiskID: "d3", Alive: true},
 	}
 }
 
 func replicas(nodes ...string) (list []command.Replica) {
 	for _, n := range nodes {
-		list = append(list, command.Replica{Node: n, Receiver: "d" + n[1:]})
+		list = append(list, command.Replica{Node: n, DiskID: "d" + n[1:]})
 	}
 	return list
 }
@@ -46,10 +46,10 @@ func TestWhoMayTakeATenant(t *testing.T) {
 		{"pinned to nobody", func([]Node) {}, Tenant{Pin: "n9"}, "", "which is no node of the cluster"},
 		{"only one is up to date", func(n []Node) { n[0].Outdated, n[2].Outdated = true, true }, Tenant{}, "n2", ""},
 		{"silent nodes get nothing", func(n []Node) { n[0].Silent, n[1].Silent = true, true }, Tenant{}, "n3", ""},
-		{"unsteady nodes get nothing if there is another", func(n []Node) { n[0].Unsteady, n[1].Unsteady = true, true }, Tenant{}, "n3", ""},
-		{"an unsteady node is better than none", func(n []Node) { n[0].Alive, n[1].Alive, n[2].Unsteady = false, false, true }, Tenant{}, "n3", ""},
+		{"unsteady nodes get nothing if there is another", func(n []Node) { n[0].Flapping, n[1].Flapping = true, true }, Tenant{}, "n3", ""},
+		{"an unsteady node is better than none", func(n []Node) { n[0].Alive, n[1].Alive, n[2].Flapping = false, false, true }, Tenant{}, "n3", ""},
 		{"full disks get nothing if there is another", func(n []Node) { n[0].Full, n[1].Full = true, true }, Tenant{}, "n3", ""},
-		{"an unsteady node is better than a full disk", func(n []Node) { n[0].Full, n[1].Full, n[2].Unsteady = true, true, true }, Tenant{}, "n3", ""},
+		{"an unsteady node is better than a full disk", func(n []Node) { n[0].Full, n[1].Full, n[2].Flapping = true, true, true }, Tenant{}, "n3", ""},
 		{"a full disk is better than none", func(n []Node) { n[0].Alive, n[1].Alive, n[2].Full = false, false, true }, Tenant{}, "n3", ""},
 		{"memory", func(n []Node) {
 			n[0].Capacity.MemoryBytes, n[1].Capacity.MemoryBytes, n[2].Capacity.MemoryBytes = gib, 2*gib, gib
@@ -63,14 +63,14 @@ func TestWhoMayTakeATenant(t *testing.T) {
 			Tenant{Reserve: command.Capacity{CPUMilli: 200}}, "", "100 thousandths of a core left"},
 		{"the journal is elsewhere", func([]Node) {}, Tenant{Epoch: 1, Voters: replicas("n2")}, "n2", ""},
 		{"the journal's only node is down", func(n []Node) { n[1].Alive = false }, Tenant{Epoch: 1, Voters: replicas("n2")}, "", "n1 keeps no copy"},
-		{"a wiped disk", func(n []Node) { n[0].Receiver, n[1].Alive, n[2].Alive = "new", false, false },
+		{"a wiped disk", func(n []Node) { n[0].DiskID, n[1].Alive, n[2].Alive = "new", false, false },
 			Tenant{Epoch: 1, Voters: all}, "", "n1 has a new disk"},
 		{"the longest copy", func([]Node) {}, Tenant{Epoch: 2, Voters: all,
 			Positions: map[string]Position{"n1": {2, 10}, "n2": {2, 90_000}, "n3": {1, 200_000}}}, "n2", ""},
 		{"its last node may still serve it", func([]Node) {}, Tenant{Hold: "wait for n4"}, "", "wait for n4"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			f := Facts{Nodes: three(), Tenants: []Tenant{c.tenant}}
+			f := Input{Nodes: three(), Tenants: []Tenant{c.tenant}}
 			f.Tenants[0].ID = "acme"
 			c.nodes(f.Nodes)
 			moves, stuck := Plan(f)
@@ -88,7 +88,7 @@ func TestWhoMayTakeATenant(t *testing.T) {
 }
 
 func TestCapacityIsCountedAsTenantsArePlaced(t *testing.T) {
-	f := Facts{Nodes: three()}
+	f := Input{Nodes: three()}
 	for i := range f.Nodes {
 		f.Nodes[i].Capacity.MemoryBytes = gib
 	}
@@ -106,7 +106,7 @@ func TestCapacityIsCountedAsTenantsArePlaced(t *testing.T) {
 }
 
 func TestTenantsWithoutAPlaceKeepTheirAssignment(t *testing.T) {
-	f := Facts{Nodes: three(), Tenants: []Tenant{{ID: "vault", Assigned: "n3", Pin: "n3"}}}
+	f := Input{Nodes: three(), Tenants: []Tenant{{ID: "vault", Assigned: "n3", Pin: "n3"}}}
 	f.Nodes[2].Alive = false
 	if moves, stuck := Plan(f); len(moves) != 0 || len(stuck) != 1 {
 		t.Errorf("moves %v, stuck %v", moves, stuck)
@@ -118,7 +118,7 @@ func TestTenantsWithoutAPlaceKeepTheirAssignment(t *testing.T) {
 }
 
 func TestRelocate(t *testing.T) {
-	f := Facts{Nodes: three(), Tenants: []Tenant{
+	f := Input{Nodes: three(), Tenants: []Tenant{
 		{ID: "busy", Assigned: "n1", Busy: true, Load: 1},
 		{ID: "heavy", Assigned: "n1", Load: 9},
 		{ID: "idle", Assigned: "n1"},
@@ -145,7 +145,7 @@ func TestRelocate(t *testing.T) {
 
 // Tenants leave a full disk for one that has room, and only for such a one.
 func TestRelocateFromAFullDisk(t *testing.T) {
-	f := Facts{Nodes: three(), Tenants: []Tenant{
+	f := Input{Nodes: three(), Tenants: []Tenant{
 		{ID: "any", Assigned: "n1"}, {ID: "stays", Assigned: "n2"},
 		{ID: "pinned", Assigned: "n1", Pin: "n1"},
 		{ID: "nocopy", Assigned: "n1", Epoch: 1, Voters: replicas("n1", "n3")},
@@ -166,8 +166,8 @@ func TestRelocateFromAFullDisk(t *testing.T) {
 }
 
 func TestInitialVoters(t *testing.T) {
-	five := append(three(), Node{ID: "n4", Receiver: "d4", Alive: true}, Node{ID: "n5", Receiver: "d5", Alive: true})
-	f := Facts{Nodes: five}
+	five := append(three(), Node{ID: "n4", DiskID: "d4", Alive: true}, Node{ID: "n5", DiskID: "d5", Alive: true})
+	f := Input{Nodes: five}
 	for range 30 {
 		f.Tenants = append(f.Tenants, Tenant{ID: bulkhead.TenantID("t" + string(rune('a'+len(f.Tenants))))})
 	}
@@ -176,7 +176,7 @@ func TestInitialVoters(t *testing.T) {
 	moves, _ := Plan(f)
 	copies := map[string]int{}
 	for _, m := range moves {
-		if len(m.Voters) != Copies || !slices.Contains(m.Voters, replicas(m.To)[0]) {
+		if len(m.Voters) != ReplicationFactor || !slices.Contains(m.Voters, replicas(m.To)[0]) {
 			t.Fatalf("%s on %s has the voters %v", m.Tenant, m.To, m.Voters)
 		}
 		for _, v := range m.Voters {
@@ -201,7 +201,7 @@ func TestInitialVoters(t *testing.T) {
 	}
 	// With a node down the third voter is the node that is down: it counts when it
 	// comes back, and two of three must agree either way.
-	f = Facts{Nodes: three(), Tenants: []Tenant{{ID: "acme"}}}
+	f = Input{Nodes: three(), Tenants: []Tenant{{ID: "acme"}}}
 	f.Nodes[0].Alive = false
 	if moves, _ := Plan(f); len(moves) != 1 || !slices.Equal(moves[0].Voters, replicas("n1", "n2", "n3")) {
 		t.Errorf("moves %v", moves)
@@ -220,23 +220,23 @@ func TestLacking(t *testing.T) {
 	}{
 		{"whole", func(n []Node) []Node { return n }, all, 0},
 		{"a node is down", func(n []Node) []Node { n[2].Alive = false; return n }, all, 0},
-		{"a wiped disk", func(n []Node) []Node { n[2].Receiver = "new"; return n }, all, 1},
+		{"a wiped disk", func(n []Node) []Node { n[2].DiskID = "new"; return n }, all, 1},
 		{"a small cluster", func(n []Node) []Node { return n[:2] }, all, 0},
 		{"the cluster has grown", func(n []Node) []Node { return n }, replicas("n1", "n2"), 1},
 		{"one that drains", func(n []Node) []Node { n[2].Draining = true; return n }, replicas("n1"), 1},
 		{"no journal yet", func(n []Node) []Node { return n }, nil, 0},
 	} {
-		f := Facts{Nodes: c.nodes(three()), Tenants: []Tenant{{ID: "acme", Voters: c.voters}, {ID: "new"}}}
-		if got := Lacking(f); got != c.want {
+		f := Input{Nodes: c.nodes(three()), Tenants: []Tenant{{ID: "acme", Voters: c.voters}, {ID: "new"}}}
+		if got := UnderReplicated(f); got != c.want {
 			t.Errorf("%s: %d, want %d", c.name, got, c.want)
 		}
 	}
-	f := Facts{Nodes: three(), Tenants: []Tenant{{ID: "acme", Voters: all, Mending: []string{"n2"}}, {ID: "other", Voters: replicas("n1", "n3", "n4"), Mending: []string{"n2"}}}}
-	if got := Lacking(f); got != 2 { // other: its third voter is no node
+	f := Input{Nodes: three(), Tenants: []Tenant{{ID: "acme", Voters: all, Repairing: []string{"n2"}}, {ID: "other", Voters: replicas("n1", "n3", "n4"), Repairing: []string{"n2"}}}}
+	if got := UnderReplicated(f); got != 2 { // other: its third voter is no node
 		t.Errorf("a copy that is being mended: %d, want 2", got)
 	}
-	f.Tenants[0].Mending = []string{"n4"}
-	if got := Lacking(f); got != 1 {
+	f.Tenants[0].Repairing = []string{"n4"}
+	if got := UnderReplicated(f); got != 1 {
 		t.Errorf("a copy that no voter has: %d, want 1", got)
 	}
 }
@@ -252,24 +252,24 @@ func TestRepairs(t *testing.T) {
 	}{
 		{"whole", func(n []Node) []Node { return n }, all, nil, nil, true},
 		{"a node is down", func(n []Node) []Node { n[2].Alive = false; return n }, all, nil, nil, true},
-		{"a wiped disk", func(n []Node) []Node { n[2].Receiver = "new"; return n }, all, nil, []command.Replica{{Node: "n3", Receiver: "new"}}, false},
-		{"a wiped disk that learns already", func(n []Node) []Node { n[2].Receiver = "new"; return n }, all, []command.Replica{{Node: "n3", Receiver: "new"}}, nil, true},
-		{"wiped again", func(n []Node) []Node { n[2].Receiver = "newer"; return n }, all, []command.Replica{{Node: "n3", Receiver: "new"}},
-			[]command.Replica{{Node: "n3", Receiver: "newer"}}, false},
+		{"a wiped disk", func(n []Node) []Node { n[2].DiskID = "new"; return n }, all, nil, []command.Replica{{Node: "n3", DiskID: "new"}}, false},
+		{"a wiped disk that learns already", func(n []Node) []Node { n[2].DiskID = "new"; return n }, all, []command.Replica{{Node: "n3", DiskID: "new"}}, nil, true},
+		{"wiped again", func(n []Node) []Node { n[2].DiskID = "newer"; return n }, all, []command.Replica{{Node: "n3", DiskID: "new"}},
+			[]command.Replica{{Node: "n3", DiskID: "newer"}}, false},
 		{"a removed node, nobody to replace it", func(n []Node) []Node { return n[:2] }, all, nil, nil, true},
-		{"a removed node and a spare", func(n []Node) []Node { return append(n[:2], Node{ID: "n4", Receiver: "d4", Alive: true}) }, all, nil, replicas("n4"), false},
+		{"a removed node and a spare", func(n []Node) []Node { return append(n[:2], Node{ID: "n4", DiskID: "d4", Alive: true}) }, all, nil, replicas("n4"), false},
 		{"the cluster has grown", func(n []Node) []Node { return n }, replicas("n1"), nil, replicas("n2", "n3"), false},
 		{"a spare that drains", func(n []Node) []Node {
-			return append(n[:2], Node{ID: "n4", Receiver: "d4", Alive: true, Draining: true})
+			return append(n[:2], Node{ID: "n4", DiskID: "d4", Alive: true, Draining: true})
 		}, all, nil, nil, true},
 		{"a spare with a full disk", func(n []Node) []Node {
-			return append(n[:2], Node{ID: "n4", Receiver: "d4", Alive: true, Full: true})
+			return append(n[:2], Node{ID: "n4", DiskID: "d4", Alive: true, Full: true})
 		}, all, nil, nil, true},
 		{"a learner that votes by now", func(n []Node) []Node { return n }, all, replicas("n3"), nil, false},
 		{"no journal yet", func(n []Node) []Node { return n }, nil, nil, nil, true},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			f := Facts{Nodes: c.nodes(three()), Tenants: []Tenant{{ID: "acme", Epoch: 4, Assigned: "n1", Voters: c.voters, Learners: c.learners}}}
+			f := Input{Nodes: c.nodes(three()), Tenants: []Tenant{{ID: "acme", Epoch: 4, Assigned: "n1", Voters: c.voters, Learners: c.learners}}}
 			got := Repairs(f)
 			if c.none {
 				if len(got) > 0 {

@@ -10,12 +10,12 @@ import (
 const (
 	// MaxImbalance is the Imbalance up to which no tenant is moved for balance alone.
 	MaxImbalance = 1.25
-	// Patience is how long Imbalance must exceed MaxImbalance before the first such
+	// ImbalanceDelay is how long Imbalance must exceed MaxImbalance before the first such
 	// move.
-	Patience = 10 * time.Minute
-	// Pace is the least time between two such moves, so that a node that comes back is
+	ImbalanceDelay = 10 * time.Minute
+	// MoveInterval is the least time between two such moves, so that a node that comes back is
 	// filled slowly.
-	Pace = time.Minute
+	MoveInterval = time.Minute
 )
 
 // Balancer decides when to move tenants for balance. It is not safe for concurrent use.
@@ -28,27 +28,27 @@ type Balancer struct {
 // Next returns the next move and true, or false if there is none at the time now. It
 // moves one idle tenant at a time, only after Patience and at most once per Pace. now
 // is the time on any clock that never goes back.
-func (s *Balancer) Next(f Facts, now time.Duration) (command.Move, bool) {
+func (s *Balancer) Next(f Input, now time.Duration) (command.Move, bool) {
 	if Imbalance(f) <= MaxImbalance {
 		s.tilted = false
 		return command.Move{}, false
 	}
 	if !s.tilted {
-		s.tilted, s.next = true, now+Patience
+		s.tilted, s.next = true, now+ImbalanceDelay
 	}
 	if now < s.next {
 		return command.Move{}, false
 	}
 	m, ok := relieve(f)
 	if ok {
-		s.next = now + Pace
+		s.next = now + MoveInterval
 	}
 	return m, ok
 }
 
 // Imbalance returns the load of the most loaded node divided by the mean load, 1 if
 // there is no load. It counts only nodes that accept tenants.
-func Imbalance(f Facts) float64 {
+func Imbalance(f Input) float64 {
 	nodes := newBoard(f).open()
 	var most, sum float64
 	for _, p := range nodes {
@@ -61,14 +61,14 @@ func Imbalance(f Facts) float64 {
 }
 
 func (b *board) open() []*place {
-	return slices.DeleteFunc(slices.Clone(b.nodes), func(p *place) bool { return p.takes() != "" || p.Unsteady || p.Full })
+	return slices.DeleteFunc(slices.Clone(b.nodes), func(p *place) bool { return p.takes() != "" || p.Flapping || p.Full })
 }
 
 // relieve moves one idle tenant away from the most loaded node, but none that has slices
 // there: its model servers would have to start again. It picks the move after which the
 // more loaded of the two nodes has the least load, and makes no move that does not lower
 // that peak.
-func relieve(f Facts) (command.Move, bool) {
+func relieve(f Input) (command.Move, bool) {
 	b := newBoard(f)
 	nodes := b.open()
 	if len(nodes) < 2 {
@@ -99,7 +99,7 @@ func relieve(f Facts) (command.Move, bool) {
 
 func (b *board) lightest(t *Tenant, from *place) *place {
 	able, _ := b.candidates(t)
-	able = slices.DeleteFunc(near(t, able), func(p *place) bool { return p == from || p.Unsteady || p.Full })
+	able = slices.DeleteFunc(near(t, able), func(p *place) bool { return p == from || p.Flapping || p.Full })
 	if len(able) == 0 {
 		return nil
 	}

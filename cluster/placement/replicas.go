@@ -12,7 +12,7 @@ import (
 // better than no third voter: a quorum needs two either way, and the node counts when
 // it comes back.
 func (b *board) voters(t *Tenant, owner *place) []command.Replica {
-	others := slices.DeleteFunc(slices.Clone(b.nodes), func(p *place) bool { return p == owner || p.Receiver == "" })
+	others := slices.DeleteFunc(slices.Clone(b.nodes), func(p *place) bool { return p == owner || p.DiskID == "" })
 	slices.SortFunc(others, func(x, y *place) int {
 		return cmp.Or(
 			cmp.Compare(rank(x), rank(y)),
@@ -20,11 +20,11 @@ func (b *board) voters(t *Tenant, owner *place) []command.Replica {
 			cmp.Compare(rendezvous(t.ID, y.ID), rendezvous(t.ID, x.ID)),
 		)
 	})
-	chosen := append([]*place{owner}, others[:min(len(others), Copies-1)]...)
+	chosen := append([]*place{owner}, others[:min(len(others), ReplicationFactor-1)]...)
 	voters := make([]command.Replica, 0, len(chosen))
 	for _, p := range chosen {
 		p.copies++
-		voters = append(voters, command.Replica{Node: p.ID, Receiver: p.Receiver})
+		voters = append(voters, command.Replica{Node: p.ID, DiskID: p.DiskID})
 	}
 	slices.SortFunc(voters, byNode)
 	return voters
@@ -47,7 +47,7 @@ func byNode(x, y command.Replica) int { return cmp.Compare(x.Node, y.Node) }
 // if a voter's disk was wiped, its node was removed, or the cluster had too few nodes
 // when the tenant was created. A node that is only down is not replaced, because its
 // copy is still good. Learners whose disk or node is gone are removed from the list.
-func Repairs(f Facts) (list []Repair) {
+func Repairs(f Input) (list []Repair) {
 	b := newBoard(f)
 	for i := range b.tenants {
 		t := &b.tenants[i]
@@ -61,9 +61,9 @@ func Repairs(f Facts) (list []Repair) {
 	return list
 }
 
-// Lacking returns the number of tenants whose journal has too few voters on present
+// UnderReplicated returns the number of tenants whose journal has too few voters on present
 // disks, or a voter whose copy is still being repaired.
-func Lacking(f Facts) (tenants int) {
+func UnderReplicated(f Input) (tenants int) {
 	b := newBoard(f)
 	for i := range b.tenants {
 		if t := &b.tenants[i]; len(t.Voters) > 0 && (b.missing(t) > 0 || b.mending(t)) {
@@ -76,7 +76,7 @@ func Lacking(f Facts) (tenants int) {
 // mending reports whether a voter's copy is being repaired.
 func (b *board) mending(t *Tenant) bool {
 	return slices.ContainsFunc(t.Voters, func(v command.Replica) bool {
-		return b.present(v) && slices.Contains(t.Mending, v.Node)
+		return b.present(v) && slices.Contains(t.Repairing, v.Node)
 	})
 }
 
@@ -88,7 +88,7 @@ func (b *board) missing(t *Tenant) int {
 			good++
 		}
 	}
-	return max(0, min(Copies, len(b.nodes))-good)
+	return max(0, min(ReplicationFactor, len(b.nodes))-good)
 }
 
 // learners returns who should be a learner of the tenant's journal: one for each
@@ -106,14 +106,14 @@ func (b *board) learners(t *Tenant) []command.Replica {
 
 func (b *board) present(r command.Replica) bool {
 	p := b.byID[r.Node]
-	return p != nil && p.Receiver == r.Receiver
+	return p != nil && p.DiskID == r.DiskID
 }
 
 func (b *board) newLearners(t *Tenant, keep []command.Replica, n int) []command.Replica {
 	has := slices.Concat(t.Voters, keep)
 	free := slices.DeleteFunc(slices.Clone(b.nodes), func(p *place) bool {
-		return !p.Alive || p.Silent || p.Draining || p.Full || p.Receiver == "" ||
-			slices.Contains(has, command.Replica{Node: p.ID, Receiver: p.Receiver})
+		return !p.Alive || p.Silent || p.Draining || p.Full || p.DiskID == "" ||
+			slices.Contains(has, command.Replica{Node: p.ID, DiskID: p.DiskID})
 	})
 	slices.SortFunc(free, func(x, y *place) int {
 		// The node of a wiped voter is its own best replacement.
@@ -127,7 +127,7 @@ func (b *board) newLearners(t *Tenant, keep []command.Replica, n int) []command.
 	list := make([]command.Replica, 0, len(free))
 	for _, p := range free {
 		p.copies++
-		list = append(list, command.Replica{Node: p.ID, Receiver: p.Receiver})
+		list = append(list, command.Replica{Node: p.ID, DiskID: p.DiskID})
 	}
 	slices.SortFunc(list, byNode)
 	return list

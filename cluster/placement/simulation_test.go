@@ -14,10 +14,10 @@ import (
 
 // fleet is a simulated cluster: three nodes and tenants with weights as real
 // ones have them, few heavy and many light.
-func fleet(rnd *rand.Rand, nodes, tenants int) Facts {
-	var f Facts
+func fleet(rnd *rand.Rand, nodes, tenants int) Input {
+	var f Input
 	for i := range nodes {
-		f.Nodes = append(f.Nodes, Node{ID: fmt.Sprintf("n%d", i+1), Receiver: fmt.Sprintf("disk%d", i+1), Alive: true})
+		f.Nodes = append(f.Nodes, Node{ID: fmt.Sprintf("n%d", i+1), DiskID: fmt.Sprintf("disk%d", i+1), Alive: true})
 	}
 	for i := range tenants {
 		f.Tenants = append(f.Tenants, Tenant{
@@ -29,7 +29,7 @@ func fleet(rnd *rand.Rand, nodes, tenants int) Facts {
 
 // carry carries out moves and answers how many there were of tenants that were
 // somewhere, besides those from the given node.
-func carry(f *Facts, moves []command.Move, from string) (others int) {
+func carry(f *Input, moves []command.Move, from string) (others int) {
 	for _, m := range moves {
 		i := slices.IndexFunc(f.Tenants, func(t Tenant) bool { return t.ID == m.Tenant })
 		t := &f.Tenants[i]
@@ -49,7 +49,7 @@ func carry(f *Facts, moves []command.Move, from string) (others int) {
 
 // spread is the load of the most loaded node against the best that is possible:
 // the mean, or the heaviest tenant alone.
-func spread(f Facts) float64 {
+func spread(f Input) float64 {
 	load := map[string]float64{}
 	var most, sum, heaviest float64
 	n := 0.0
@@ -161,11 +161,11 @@ func TestReturningNodeIsFilledSlowly(t *testing.T) {
 	if len(at) == 0 || Imbalance(f) > MaxImbalance {
 		t.Fatalf("%d moves, still %.2f above the mean", len(at), Imbalance(f))
 	}
-	if at[0] < time.Hour+Patience {
+	if at[0] < time.Hour+ImbalanceDelay {
 		t.Errorf("first move after %v", at[0]-time.Hour)
 	}
 	for i := 1; i < len(at); i++ {
-		if at[i]-at[i-1] < Pace {
+		if at[i]-at[i-1] < MoveInterval {
 			t.Errorf("moves %v apart", at[i]-at[i-1])
 		}
 	}

@@ -34,7 +34,7 @@ func TestCloseDoesNotWaitForAFence(t *testing.T) {
 	})
 	must(t, err)
 	defer here.Close()
-	go here.dial(t.Context(), command.Replica{Node: "n1", Receiver: there.DiskID()}, tenant, 7)
+	go here.dial(t.Context(), command.Replica{Node: "n1", DiskID: there.DiskID()}, tenant, 7)
 	<-waiting
 	closed := make(chan error, 1)
 	go func() { closed <- there.Close() }()

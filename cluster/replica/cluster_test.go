@@ -130,7 +130,7 @@ func (n *rigNode) stop() {
 
 func (r *rig) voters() (all []command.Replica) {
 	for _, n := range r.nodes {
-		all = append(all, command.Replica{Node: n.id, Receiver: n.k.DiskID()})
+		all = append(all, command.Replica{Node: n.id, DiskID: n.k.DiskID()})
 	}
 	return all
 }

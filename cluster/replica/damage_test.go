@@ -177,10 +177,10 @@ func TestWipedDiskIsReplaced(t *testing.T) {
 	must(t, os.RemoveAll(n.dir))
 	must(t, os.MkdirAll(n.dir, 0o700))
 	n.start()
-	if n.k.DiskID() == voters[2].Receiver {
+	if n.k.DiskID() == voters[2].DiskID {
 		t.Fatal("a wiped disk keeps its identity")
 	}
-	fresh := command.Replica{Node: "n2", Receiver: n.k.DiskID()}
+	fresh := command.Replica{Node: "n2", DiskID: n.k.DiskID()}
 	must(t, o.write(1, 0)) // n1 is the quorum
 	updates <- Replicas{Voters: voters, Learners: []command.Replica{fresh}}
 	for try := range 2 {

@@ -46,11 +46,11 @@ func (k *Store) dial(ctx context.Context, to command.Replica, tenant bulkhead.Te
 }
 
 func (l *link) begin(tenant bulkhead.TenantID, epoch bulkhead.Epoch) (Position, error) {
-	if err := l.send(&frame{typ: typeHello, hello: hello{tenant, epoch, l.to.Receiver}}); err != nil {
+	if err := l.send(&frame{typ: typeHello, hello: hello{tenant, epoch, l.to.DiskID}}); err != nil {
 		return Position{}, err
 	}
 	f, err := l.call(&frame{typ: typeSeal, epoch: epoch}, typePosition)
-	if err == nil && f.position.DiskID != l.to.Receiver {
+	if err == nil && f.position.DiskID != l.to.DiskID {
 		err = fmt.Errorf("node %s: %w: %s", l.to.Node, ErrWrongDisk, f.position.DiskID)
 	}
 	return f.position, err

@@ -60,7 +60,7 @@ func (k *Store) Replicate(ctx context.Context, cfg OwnerConfig) error {
 	}
 	ctx, stop := context.WithCancelCause(ctx)
 	defer stop(nil)
-	o := &owner{k: k, b: b, cfg: cfg, stop: stop, self: command.Replica{Node: k.cfg.Node, Receiver: k.receiver},
+	o := &owner{k: k, b: b, cfg: cfg, stop: stop, self: command.Replica{Node: k.cfg.Node, DiskID: k.receiver},
 		set: Replicas{cfg.Voters, cfg.Learners}, peers: map[command.Replica]*peer{},
 		changed: make(chan struct{}), wakeAck: make(chan struct{}, 1)}
 	if err := b.beginOwn(o); err != nil {

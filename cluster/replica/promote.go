@@ -226,7 +226,7 @@ func (o *owner) status() Status {
 			Counted: p.counted, Acked: p.acked, Lag: o.head.Seq - min(p.acked, o.head.Seq), Err: p.err})
 	}
 	slices.SortFunc(s.Peers, func(a, b PeerStatus) int {
-		return strings.Compare(a.Replica.Node+a.Replica.Receiver, b.Replica.Node+b.Replica.Receiver)
+		return strings.Compare(a.Replica.Node+a.Replica.DiskID, b.Replica.Node+b.Replica.DiskID)
 	})
 	return s
 }

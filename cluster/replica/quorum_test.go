@@ -10,7 +10,7 @@ import (
 
 func replicas(nodes string) (all []command.Replica) {
 	for _, c := range nodes {
-		all = append(all, command.Replica{Node: string(c), Receiver: "r" + string(c)})
+		all = append(all, command.Replica{Node: string(c), DiskID: "r" + string(c)})
 	}
 	return all
 }
@@ -38,7 +38,7 @@ func TestWith(t *testing.T) {
 			t.Errorf("%s with %s: %v", c.voters, c.learner, got)
 		}
 	}
-	wiped := command.Replica{Node: "b", Receiver: "new"}
+	wiped := command.Replica{Node: "b", DiskID: "new"}
 	got := with(replicas("abc"), wiped)
 	if len(got) != 3 || got[1] != wiped {
 		t.Errorf("a wiped disk takes its node's place: %v", got)

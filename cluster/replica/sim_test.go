@@ -121,7 +121,7 @@ func (n *simNode) zapTrace() *zap.Logger {
 }
 
 func (n *simNode) replica() command.Replica {
-	return command.Replica{Node: n.id, Receiver: n.k.DiskID()}
+	return command.Replica{Node: n.id, DiskID: n.k.DiskID()}
 }
 
 func (n *simNode) start() {

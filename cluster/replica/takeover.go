@@ -71,7 +71,7 @@ func (k *Store) takeOver(ctx context.Context, t FailoverRequest) (Position, erro
 		return Position{}, err
 	}
 	defer b.leave()
-	self := answer{to: command.Replica{Node: k.cfg.Node, Receiver: k.receiver}, pos: own}
+	self := answer{to: command.Replica{Node: k.cfg.Node, DiskID: k.receiver}, pos: own}
 	answers, err := k.seal(ctx, t, self)
 	defer func() {
 		for _, a := range answers {

@@ -24,7 +24,7 @@ const (
 // scopeLogs is the only scope that a grant can have.
 const scopeLogs = "logs"
 
-func (t *tx) createWrap(cmd *command.CreateWrap) error {
+func (t *tx) createWrap(cmd *command.CreateWrappedKey) error {
 	w := *cmd
 	if err := checkWrap(&w); err != nil {
 		return err
@@ -50,7 +50,7 @@ func (t *tx) createWrap(cmd *command.CreateWrap) error {
 	return nil
 }
 
-func checkWrap(w *command.CreateWrap) error {
+func checkWrap(w *command.CreateWrappedKey) error {
 	switch {
 	case !validRandom(w.ID):
 		return invalid("id", "The id of a wrapped secret has 1 to 64 printable ASCII characters.")
@@ -68,7 +68,7 @@ func checkWrap(w *command.CreateWrap) error {
 
 // openWrap deletes a wrapped secret and returns it. All failures give the same error,
 // so that guessing reveals nothing.
-func (t *tx) openWrap(cmd *command.OpenWrap) ([]byte, error) {
+func (t *tx) openWrap(cmd *command.UnwrapKey) ([]byte, error) {
 	w, ok := t.wraps.get(cmd.ID)
 	if !ok || w.ExpiresAt <= t.now || subtle.ConstantTimeCompare(w.Hash, cmd.Hash) != 1 {
 		return nil, bulkhead.E(bulkhead.CodeWrapNotFound, "The link is not valid, has expired or was used already.")
@@ -81,7 +81,7 @@ func (t *tx) openWrap(cmd *command.OpenWrap) ([]byte, error) {
 
 // forgetWraps deletes the wrapped secrets that have expired.
 func (t *tx) forgetWraps() {
-	t.wraps.scan("", func(id string, w *command.CreateWrap) bool {
+	t.wraps.scan("", func(id string, w *command.CreateWrappedKey) bool {
 		if w.ExpiresAt <= t.now {
 			t.wraps = t.wraps.del(id)
 		}
@@ -133,7 +133,7 @@ func checkGrant(g *command.AccessGrant) error {
 	return nil
 }
 
-func (t *tx) endAccess(cmd *command.EndAccess) error {
+func (t *tx) endAccess(cmd *command.RevokeAccess) error {
 	t.forgetGrants(cmd.Tenant)
 	key := grantKey(cmd.Tenant, cmd.ID)
 	old, ok := t.grants.get(key)
@@ -158,12 +158,12 @@ func (t *tx) forgetGrants(tenant bulkhead.TenantID) {
 	})
 }
 
-// Wrapped returns the wrapped secret with this id, even if it has expired. It reports
+// WrappedKey returns the wrapped secret with this id, even if it has expired. It reports
 // false if there is none or if it was read already.
-func (v *View) Wrapped(id string) (command.CreateWrap, bool) {
+func (v *View) WrappedKey(id string) (command.CreateWrappedKey, bool) {
 	w, ok := v.wraps.get(id)
 	if !ok {
-		return command.CreateWrap{}, false
+		return command.CreateWrappedKey{}, false
 	}
 	return *w, true
 }

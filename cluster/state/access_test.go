@@ -40,8 +40,8 @@ func TestKeyTags(t *testing.T) {
 	own := testKey("acme", "k3")
 	own.Key.Service, own.Key.Label, own.Key.CreatedBy = "own", "for me", "admin"
 	own.Key.Sources = []string{"192.0.2.0/24", "2001:db8::/32", "198.51.100.7/32"}
-	own.Key.Previous, own.Key.Successor = "k1", "k2" // a rotation's to say
-	if k = m.must(own).(command.Key); k.Service != "own" || len(k.Sources) != 3 || k.Previous != "" || k.Successor != "" {
+	own.Key.Predecessor, own.Key.Successor = "k1", "k2" // a rotation's to say
+	if k = m.must(own).(command.Key); k.Service != "own" || len(k.Sources) != 3 || k.Predecessor != "" || k.Successor != "" {
 		t.Errorf("created %+v", k)
 	}
 	for _, source := range []string{"192.0.2.1", "192.0.2.1/24", "::ffff:192.0.2.0/120", "2001:DB8::/32", "fe80::%eth0/64", "", "192.0.2.0/024"} {
@@ -95,7 +95,7 @@ func TestRotation(t *testing.T) {
 	end := m.in(day)
 	at := m.index
 	next := m.must(rotate("k1", "k2", func(c *command.RotateKey) { c.OldExpiresAt = end })).(command.Key)
-	if next.Previous != "k1" || next.Label != "main" || !slices.Equal(next.Models, []string{"fast"}) || len(next.Sources) != 1 || next.ExpiresAt != 0 {
+	if next.Predecessor != "k1" || next.Label != "main" || !slices.Equal(next.Models, []string{"fast"}) || len(next.Sources) != 1 || next.ExpiresAt != 0 {
 		t.Errorf("successor %+v", next)
 	}
 	if old, _ := m.st.View().Key("k1"); old.Successor != "k2" || old.ExpiresAt != end || old.RevokedAt != 0 {
@@ -169,12 +169,14 @@ func TestPeopleHaveNoKey(t *testing.T) {
 	}
 }
 
-func wrap(m *machine, id string) *command.CreateWrap {
+func wrap(m *machine, id string) *command.CreateWrappedKey {
 	h := sha256.Sum256([]byte(id))
-	return &command.CreateWrap{ID: id, Hash: h[:], Sealed: []byte("sealed " + id), Tenant: "acme", Key: "k1", ExpiresAt: m.in(day)}
+	return &command.CreateWrappedKey{ID: id, Hash: h[:], Sealed: []byte("sealed " + id), Tenant: "acme", Key: "k1", ExpiresAt: m.in(day)}
 }
 
-func open(w *command.CreateWrap) *command.OpenWrap { return &command.OpenWrap{ID: w.ID, Hash: w.Hash} }
+func open(w *command.CreateWrappedKey) *command.UnwrapKey {
+	return &command.UnwrapKey{ID: w.ID, Hash: w.Hash}
+}
 
 func TestWrapIsReadOnce(t *testing.T) {
 	m := newMachine(t)
@@ -184,10 +186,10 @@ func TestWrapIsReadOnce(t *testing.T) {
 	w := wrap(m, "w1")
 	m.must(w)
 	m.refused("wrap_exists", w)
-	for name, edit := range map[string]func(*command.CreateWrap){
-		"no id": func(w *command.CreateWrap) { w.ID = "" }, "hash": func(w *command.CreateWrap) { w.Hash = w.Hash[:31] },
-		"nothing": func(w *command.CreateWrap) { w.Sealed = nil }, "much": func(w *command.CreateWrap) { w.Sealed = make([]byte, maxSealed+1) },
-		"over": func(w *command.CreateWrap) { w.ExpiresAt = 1 }, "long": func(w *command.CreateWrap) { w.ExpiresAt = m.in(31 * day) },
+	for name, edit := range map[string]func(*command.CreateWrappedKey){
+		"no id": func(w *command.CreateWrappedKey) { w.ID = "" }, "hash": func(w *command.CreateWrappedKey) { w.Hash = w.Hash[:31] },
+		"nothing": func(w *command.CreateWrappedKey) { w.Sealed = nil }, "much": func(w *command.CreateWrappedKey) { w.Sealed = make([]byte, maxSealed+1) },
+		"over": func(w *command.CreateWrappedKey) { w.ExpiresAt = 1 }, "long": func(w *command.CreateWrappedKey) { w.ExpiresAt = m.in(31 * day) },
 	} {
 		other := wrap(m, "w2")
 		edit(other)
@@ -196,26 +198,26 @@ func TestWrapIsReadOnce(t *testing.T) {
 	stranger := wrap(m, "w2")
 	stranger.Tenant = "globex"
 	m.refused("key_not_found", stranger)
-	m.refused("wrap_not_found", &command.OpenWrap{ID: "w1", Hash: make([]byte, 32)})
-	m.refused("wrap_not_found", &command.OpenWrap{ID: "w1"})
-	m.refused("wrap_not_found", &command.OpenWrap{ID: "w9", Hash: w.Hash})
+	m.refused("wrap_not_found", &command.UnwrapKey{ID: "w1", Hash: make([]byte, 32)})
+	m.refused("wrap_not_found", &command.UnwrapKey{ID: "w1"})
+	m.refused("wrap_not_found", &command.UnwrapKey{ID: "w9", Hash: w.Hash})
 	m.st = restored(t, m.st)
 	if got := m.must(open(w)).([]byte); string(got) != "sealed w1" {
 		t.Errorf("opened %q", got)
 	}
 	m.refused("wrap_not_found", open(w))
-	if _, ok := m.st.View().Wrapped("w1"); ok {
+	if _, ok := m.st.View().WrappedKey("w1"); ok {
 		t.Error("it was read and is still there")
 	}
 	late := wrap(m, "w3")
 	m.must(late)
 	m.now = m.now.Add(day * 1e6)
 	m.refused("wrap_not_found", open(late))
-	if _, ok := m.st.View().Wrapped("w3"); !ok {
+	if _, ok := m.st.View().WrappedKey("w3"); !ok {
 		t.Error("a refusal changed something")
 	}
 	m.must(wrap(m, "w4"))
-	if _, ok := m.st.View().Wrapped("w3"); ok {
+	if _, ok := m.st.View().WrappedKey("w3"); ok {
 		t.Error("its time is over and it is not forgotten")
 	}
 }
@@ -250,13 +252,13 @@ func TestGrants(t *testing.T) {
 	if all := m.st.View().Grants("acme"); len(all) != 3 || all[1].ID != "g2" || all[1].CreatedAt == 0 {
 		t.Errorf("grants are %+v", all)
 	}
-	m.must(&command.EndAccess{Tenant: "acme", ID: "g2"})
+	m.must(&command.RevokeAccess{Tenant: "acme", ID: "g2"})
 	ended := m.st.View().Grants("acme")[1]
-	m.must(&command.EndAccess{Tenant: "acme", ID: "g2"})
+	m.must(&command.RevokeAccess{Tenant: "acme", ID: "g2"})
 	if again := m.st.View().Grants("acme")[1]; again.ExpiresAt != ended.ExpiresAt || again.ExpiresAt > m.in(0) {
 		t.Errorf("ended at %d, then at %d", ended.ExpiresAt, again.ExpiresAt)
 	}
-	m.refused("grant_not_found", &command.EndAccess{Tenant: "acme", ID: "g9"})
+	m.refused("grant_not_found", &command.RevokeAccess{Tenant: "acme", ID: "g9"})
 	m.now = m.now.Add((365*day + day/2) * 1e6)
 	m.must(grant(m, "g9", "x", day))
 	if all := m.st.View().Grants("acme"); len(all) != 3 || all[1].ID != "g3" { // g2 ended a day before the others

@@ -60,7 +60,7 @@ func TestRestoreRefusesImpossibleAccess(t *testing.T) {
 		"bad grant": func(v *View) {
 			v.grants = v.grants.put(grantKey("acme", "g1"), &command.AccessGrant{ID: "g1", Tenant: "acme"})
 		},
-		"bad wrap": func(v *View) { v.wraps = v.wraps.put("w1", &command.CreateWrap{ID: "w1"}) },
+		"bad wrap": func(v *View) { v.wraps = v.wraps.put("w1", &command.CreateWrappedKey{ID: "w1"}) },
 	} {
 		v := base
 		edit(&v)

@@ -37,10 +37,10 @@ func (t *tx) setAlerts(cmd *command.SetAlerts) error {
 		a := cmd.Alerts[i]
 		old, known := t.alerts.get(alertID(a.Tenant, a.ID))
 		if known {
-			sent, seen := a.Sent, a.Seen
+			sent, seen := a.Sent, a.Ack
 			a = *old
-			if a.Seen == nil {
-				a.Seen = seen
+			if a.Ack == nil {
+				a.Ack = seen
 			}
 			a.Sent = slices.Clone(a.Sent)
 			for _, name := range sent {
@@ -52,14 +52,14 @@ func (t *tx) setAlerts(cmd *command.SetAlerts) error {
 			if _, err := t.liveTenant(a.Tenant); err != nil {
 				return err
 			}
-			a.At, a.Sent, a.Seen = t.now, nil, nil
+			a.At, a.Sent, a.Ack = t.now, nil, nil
 			t.forgetAlerts(a.Tenant)
 		}
 		if err := checkAlert(&a); err != nil {
 			return err
 		}
 		t.alerts = t.alerts.put(alertID(a.Tenant, a.ID), &a)
-		if a.Limits != nil && (!known || a.Seen != old.Seen) {
+		if a.Limits != nil && (!known || a.Ack != old.Ack) {
 			t.bumpTenant(a.Tenant)
 		}
 	}
@@ -70,7 +70,7 @@ func (t *tx) setAlerts(cmd *command.SetAlerts) error {
 func (t *tx) forgetAlerts(tenant bulkhead.TenantID) {
 	all := t.Alerts(tenant)
 	for i, a := range all {
-		if a.At+keepAlert < t.now || a.Rule == command.Digest && a.Ends < t.now || len(all)-i >= maxAlerts {
+		if a.At+keepAlert < t.now || a.Rule == command.DigestRule && a.ExpiresAt < t.now || len(all)-i >= maxAlerts {
 			t.alerts = t.alerts.del(alertID(tenant, a.ID))
 		}
 	}
@@ -80,11 +80,11 @@ func checkAlert(a *command.Alert) error {
 	switch {
 	case !bulkhead.ValidName(string(a.Tenant)):
 		return invalid("tenant", "Not the name of a tenant.")
-	case !validRandom(a.ID) || a.Rule == "" || a.Ends <= 0 || a.At < 0:
+	case !validRandom(a.ID) || a.Rule == "" || a.ExpiresAt <= 0 || a.At < 0:
 		return invalid("id", "An alert has an id, a rule and an end.")
 	case len(a.Rule)+len(a.Subject)+len(a.Text) > maxAlertText || len(a.Sinks) > maxAlertSinks:
 		return invalid("text", "An alert has at most 4096 bytes of text and 64 sinks.")
-	case a.Seen != nil && len(a.Seen.By)+len(a.Seen.Reason) > maxAlertText:
+	case a.Ack != nil && len(a.Ack.By)+len(a.Ack.Reason) > maxAlertText:
 		return invalid("seen", "The reason has at most 4096 bytes.")
 	}
 	return nil

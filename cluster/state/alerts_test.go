@@ -10,7 +10,7 @@ import (
 )
 
 func (m *machine) alert(id string, change func(*command.Alert)) *command.SetAlerts {
-	a := command.Alert{Tenant: "acme", ID: id, Rule: "spike", Subject: "tenant acme", Text: "too much", Ends: m.in(day)}
+	a := command.Alert{Tenant: "acme", ID: id, Rule: "spike", Subject: "tenant acme", Text: "too much", ExpiresAt: m.in(day)}
 	if change != nil {
 		change(&a)
 	}
@@ -24,13 +24,13 @@ func TestAlertsAreStoredOnce(t *testing.T) {
 	m.must(m.alert("a1", func(a *command.Alert) { a.Sinks = []string{"one", "two"} }))
 	m.must(m.alert("a1", func(a *command.Alert) { a.Text, a.Sinks = "other", nil }))
 	m.must(m.alert("a1", func(a *command.Alert) { a.Sent = []string{"two", "never asked"} }))
-	m.must(m.alert("a1", func(a *command.Alert) { a.Sent, a.Seen = []string{"two"}, &command.Seen{By: "me"} }))
-	m.must(m.alert("a1", func(a *command.Alert) { a.Seen = &command.Seen{By: "somebody later"} }))
+	m.must(m.alert("a1", func(a *command.Alert) { a.Sent, a.Ack = []string{"two"}, &command.AlertAck{By: "me"} }))
+	m.must(m.alert("a1", func(a *command.Alert) { a.Ack = &command.AlertAck{By: "somebody later"} }))
 	a, ok := m.st.View().Alert("acme", "a1")
-	if !ok || a.Text != "too much" || !slices.Equal(a.Sent, []string{"two"}) || a.Seen.By != "me" {
+	if !ok || a.Text != "too much" || !slices.Equal(a.Sent, []string{"two"}) || a.Ack.By != "me" {
 		t.Errorf("got %+v", a)
 	}
-	m.refused("tenant_not_found", &command.SetAlerts{Alerts: []command.Alert{{Tenant: "nobody", ID: "a1", Rule: "spike", Ends: 1}}})
+	m.refused("tenant_not_found", &command.SetAlerts{Alerts: []command.Alert{{Tenant: "nobody", ID: "a1", Rule: "spike", ExpiresAt: 1}}})
 }
 
 // TestAlertsAreForgotten: what is older than 40 days goes, digests after their day, and the oldest
@@ -38,7 +38,7 @@ func TestAlertsAreStoredOnce(t *testing.T) {
 func TestAlertsAreForgotten(t *testing.T) {
 	m := newMachine(t)
 	m.must(team("acme"))
-	m.must(m.alert("digest", func(a *command.Alert) { a.Rule = command.Digest }))
+	m.must(m.alert("digest", func(a *command.Alert) { a.Rule = command.DigestRule }))
 	m.must(m.alert("old", nil))
 	has := func(want ...string) {
 		t.Helper()
@@ -83,7 +83,7 @@ func TestLimitsOfAlertsReachThePolicy(t *testing.T) {
 	rev(false, m.alert("a1", nil))
 	rev(true, m.alert("a2", limited))
 	rev(false, m.alert("a2", limited))
-	rev(true, m.alert("a2", func(a *command.Alert) { a.Seen = &command.Seen{By: "me"} }))
+	rev(true, m.alert("a2", func(a *command.Alert) { a.Ack = &command.AlertAck{By: "me"} }))
 	if a, _ := m.st.View().Alert("acme", "a2"); a.LimitsAt(m.now.UnixMilli()) != nil {
 		t.Error("the limits hold though somebody has ended them")
 	}

@@ -59,9 +59,9 @@ func (s *State) Apply(index uint64, env Envelope) (result any, err error) {
 	return result, err
 }
 
-// Try returns the state that cmd would lead to, or the refusal that it would meet. It changes
+// DryRun returns the state that cmd would lead to, or the refusal that it would meet. It changes
 // nothing.
-func (v *View) Try(cmd command.Command) (*View, error) {
+func (v *View) DryRun(cmd command.Command) (*View, error) {
 	next := v.begin(v.index+1, Envelope{At: time.UnixMilli(v.clock)})
 	_, err := rowFor(cmd).apply(next, cmd)
 	return &next.View, err

@@ -94,7 +94,7 @@ func (t *tx) setReplicas(cmd *command.SetReplicas) (inForce Replicas, err error)
 		return inForce, invalid("learners", "A copy counts or does not.")
 	}
 	if !slices.Equal(voters, rec.Voters) {
-		if !slices.Equal(sorted(cmd.Was), rec.Voters) {
+		if !slices.Equal(sorted(cmd.OldVoters), rec.Voters) {
 			return inForce, conflict("The voters of tenant " + quote(string(cmd.Tenant)) + " are others by now.")
 		}
 		if err := t.checkStep(cmd.AcceptLoss, rec.Voters, voters); err != nil {
@@ -121,7 +121,7 @@ func (t *tx) checkStep(acceptLoss bool, old, voters []command.Replica) error {
 		return conflict("To accept a loss brings no new voter.")
 	}
 	for _, r := range old {
-		if n, ok := t.nodes.get(r.Node); ok && n.Receiver == r.Receiver && !slices.Contains(voters, r) {
+		if n, ok := t.nodes.get(r.Node); ok && n.DiskID == r.DiskID && !slices.Contains(voters, r) {
 			return conflict("The copy of node " + quote(r.Node) + " is not lost: the node is a member.")
 		}
 	}
@@ -144,7 +144,7 @@ func (t *tx) freshReplicas(old, set []command.Replica) ([]command.Replica, error
 		if err != nil {
 			return nil, err
 		}
-		if n.Receiver != r.Receiver {
+		if n.DiskID != r.DiskID {
 			return nil, conflict("Node " + quote(r.Node) + " has another disk by now.")
 		}
 	}
@@ -157,7 +157,7 @@ func checkReplicas(set []command.Replica) error {
 		return invalid("voters", "A journal has at most 7 voters and 7 learners.")
 	}
 	for i, r := range set {
-		if !bulkhead.ValidName(r.Node) || !validRandom(r.Receiver) {
+		if !bulkhead.ValidName(r.Node) || !validRandom(r.DiskID) {
 			return invalid("voters", "A copy is named by its node and the identity of its disk.")
 		}
 		if i > 0 && set[i-1].Node >= r.Node {
@@ -175,7 +175,7 @@ func sorted(set []command.Replica) []command.Replica {
 	}
 	set = slices.Clone(set)
 	slices.SortFunc(set, func(a, b command.Replica) int {
-		return cmp.Or(cmp.Compare(a.Node, b.Node), cmp.Compare(a.Receiver, b.Receiver))
+		return cmp.Or(cmp.Compare(a.Node, b.Node), cmp.Compare(a.DiskID, b.DiskID))
 	})
 	return set
 }

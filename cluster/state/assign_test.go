@@ -14,7 +14,7 @@ import (
 func replicas(m *machine, nodes ...string) (out []command.Replica) {
 	m.t.Helper()
 	for _, id := range nodes {
-		out = append(out, command.Replica{Node: id, Receiver: m.node(id).Receiver})
+		out = append(out, command.Replica{Node: id, DiskID: m.node(id).DiskID})
 	}
 	return out
 }
@@ -80,10 +80,10 @@ func TestAssignRefusesVotersThatAreNone(t *testing.T) {
 		code   string
 		voters []command.Replica
 	}{
-		{"replicas_conflict", []command.Replica{{Node: "n1", Receiver: "disk-old"}}},
-		{"node_unknown", []command.Replica{{Node: "n9", Receiver: "disk-n9"}}},
+		{"replicas_conflict", []command.Replica{{Node: "n1", DiskID: "disk-old"}}},
+		{"node_unknown", []command.Replica{{Node: "n9", DiskID: "disk-n9"}}},
 		{"invalid_command", []command.Replica{{Node: "n1"}}},
-		{"invalid_command", append(replicas(m, "n1"), command.Replica{Node: "n1", Receiver: "other"})},
+		{"invalid_command", append(replicas(m, "n1"), command.Replica{Node: "n1", DiskID: "other"})},
 		{"invalid_command", make([]command.Replica, maxReplicas+1)},
 	} {
 		cmd.Moves[0].Voters = tt.voters
@@ -131,7 +131,7 @@ func TestReplicasChangeOneByOne(t *testing.T) {
 	m.join(testNode("n4"))
 	m.must(&command.BeginEpoch{Tenant: "acme", Node: "n1", PublicKey: make([]byte, 32)})
 	set := func(was, voters, learners []command.Replica) *command.SetReplicas {
-		return &command.SetReplicas{Tenant: "acme", Epoch: 1, Was: was, Voters: voters, Learners: learners}
+		return &command.SetReplicas{Tenant: "acme", Epoch: 1, OldVoters: was, Voters: voters, Learners: learners}
 	}
 	one, two := replicas(m, "n1"), replicas(m, "n1", "n2")
 	// The leader's part: learners, the voters as they are.
@@ -160,8 +160,8 @@ func TestReplicasChangeOneByOne(t *testing.T) {
 	m.refused("invalid_command", set(four, nil, nil))
 	m.refused("invalid_command", set(four, four, replicas(m, "n4")))
 	m.refused("invalid_command", set(four, append(four, four[0]), nil))
-	m.refused("node_unknown", set(four, append(four, command.Replica{Node: "n9", Receiver: "r"}), nil))
-	m.refused("replicas_conflict", set(four, append(four, command.Replica{Node: "n3", Receiver: "old"}), nil))
+	m.refused("node_unknown", set(four, append(four, command.Replica{Node: "n9", DiskID: "r"}), nil))
+	m.refused("replicas_conflict", set(four, append(four, command.Replica{Node: "n3", DiskID: "old"}), nil))
 	m.refused("tenant_not_found", &command.SetReplicas{Tenant: "nobody"})
 }
 
@@ -175,10 +175,10 @@ func TestReplicasOfLostNodesAreReplaced(t *testing.T) {
 	m.must(team("globex"))
 	m.must(&command.Assign{Moves: []command.Move{{Tenant: "globex", To: "n4", Voters: old}}})
 	set := func(was, voters, learners []command.Replica) *command.SetReplicas {
-		return &command.SetReplicas{Tenant: "globex", Was: was, Voters: voters, Learners: learners}
+		return &command.SetReplicas{Tenant: "globex", OldVoters: was, Voters: voters, Learners: learners}
 	}
 	wiped := startOf(m.node("n3"), "boot-2")
-	wiped.Receiver = "disk-n3b"
+	wiped.DiskID = "disk-n3b"
 	m.must(wiped)
 	m.must(&command.RemoveNode{ID: "n2"})
 	m.must(set(nil, old, replicas(m, "n1", "n3")))
@@ -197,18 +197,18 @@ func TestLossOfAMajorityIsAccepted(t *testing.T) {
 	m.must(team("globex"))
 	all := replicas(m, "n1", "n2", "n3")
 	m.must(&command.Assign{Moves: []command.Move{{Tenant: "globex", To: "n1", Voters: all}}})
-	cmd := &command.SetReplicas{Tenant: "globex", Was: all, Voters: replicas(m, "n1"), AcceptLoss: true}
+	cmd := &command.SetReplicas{Tenant: "globex", OldVoters: all, Voters: replicas(m, "n1"), AcceptLoss: true}
 	m.refused("replicas_conflict", cmd)
 	m.must(&command.RemoveNode{ID: "n2"})
 	m.refused("replicas_conflict", cmd) // n3 is still there
 	wiped := startOf(m.node("n3"), "boot-2")
-	wiped.Receiver = "disk-n3b"
+	wiped.DiskID = "disk-n3b"
 	m.must(wiped)
 	more := *cmd
 	more.Voters = replicas(m, "n1", "n3")
 	m.refused("replicas_conflict", &more)
 	late := *cmd
-	late.Was = all[:2]
+	late.OldVoters = all[:2]
 	m.refused("replicas_conflict", &late)
 	usual := *cmd
 	usual.AcceptLoss = false
@@ -254,7 +254,7 @@ func TestDecodeResult(t *testing.T) {
 	if _, err := DecodeResult(new(string), []byte("null")); !errors.Is(err, ErrUnknown) {
 		t.Errorf("of no command: %v", err)
 	}
-	if r, err := DecodeResult(&command.BookReceipts{}, []byte(`{"AppliedSeq":7}`)); err != nil || r.(BookResult).AppliedSeq != 7 {
+	if r, err := DecodeResult(&command.CommitReceipts{}, []byte(`{"AppliedSeq":7}`)); err != nil || r.(CommitResult).AppliedSeq != 7 {
 		t.Errorf("%v, %v", r, err)
 	}
 	if _, err := DecodeResult(&command.BeginEpoch{}, []byte(`"one"`)); err == nil {

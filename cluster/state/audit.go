@@ -31,8 +31,8 @@ type AuditLine struct {
 type trail struct {
 	lines  tree[*AuditLine] // by big-endian N; never emptied
 	bytes  int
-	count  uint64                    // N of the last line
-	closed tree[*command.CloseAudit] // by big-endian First
+	count  uint64                      // N of the last line
+	closed tree[*command.ArchiveAudit] // by big-endian First
 }
 
 func (r trail) add(l *AuditLine) trail {
@@ -56,12 +56,12 @@ func (r trail) drop() trail {
 
 // closeAudit records the files of closed records. Those of the newest files stay in the state as
 // well, so that another leader can write the files again.
-func (t *tx) closeAudit(cmd *command.CloseAudit) error {
+func (t *tx) closeAudit(cmd *command.ArchiveAudit) error {
 	if err := checkClosed(cmd); err != nil {
 		return err
 	}
-	var last command.CloseAudit
-	if closed := t.ClosedAudit(); len(closed) > 0 {
+	var last command.ArchiveAudit
+	if closed := t.AuditArchives(); len(closed) > 0 {
 		last = closed[len(closed)-1]
 	}
 	first := indexKey(cmd.First)
@@ -75,7 +75,7 @@ func (t *tx) closeAudit(cmd *command.CloseAudit) error {
 	return nil
 }
 
-func checkClosed(c *command.CloseAudit) error {
+func checkClosed(c *command.ArchiveAudit) error {
 	if c.First == 0 || c.Last < c.First || len(c.Files) == 0 || len(c.Files) > maxClosed {
 		return invalid("files", "A command closes records of the audit trail with 1 to 65536 files.")
 	}
@@ -246,10 +246,10 @@ func (v *View) AuditSince(n uint64, fn func(AuditLine) bool) (whole bool) {
 	return n+1 >= first
 }
 
-// AuditKept returns the number of lines that the state still has, and their bytes.
-func (v *View) AuditKept() (records, bytes int) { return v.trail.lines.len(), v.trail.bytes }
+// AuditRetained returns the number of lines that the state still has, and their bytes.
+func (v *View) AuditRetained() (records, bytes int) { return v.trail.lines.len(), v.trail.bytes }
 
-// ClosedAudit returns which files have the closed part of the audit trail, the oldest first.
-func (v *View) ClosedAudit() []command.CloseAudit {
+// AuditArchives returns which files have the closed part of the audit trail, the oldest first.
+func (v *View) AuditArchives() []command.ArchiveAudit {
 	return values(v.trail.closed, "")
 }

@@ -212,12 +212,12 @@ func TestAuditIsNotInTheFeed(t *testing.T) {
 // forgotten any more.
 func TestAuditIsClosed(t *testing.T) {
 	m := newMachine(t)
-	closing := func(first, last uint64) *command.CloseAudit {
-		return &command.CloseAudit{First: first, Last: last, Files: []command.AuditFile{{SHA256: strings.Repeat("5a", 32), Size: 7}}}
+	closing := func(first, last uint64) *command.ArchiveAudit {
+		return &command.ArchiveAudit{First: first, Last: last, Files: []command.AuditFile{{SHA256: strings.Repeat("5a", 32), Size: 7}}}
 	}
 	kept := func(want int) {
 		t.Helper()
-		if got, _ := m.st.View().AuditKept(); got != want {
+		if got, _ := m.st.View().AuditRetained(); got != want {
 			t.Errorf("the state has %d records, want %d", got, want)
 		}
 	}
@@ -228,7 +228,7 @@ func TestAuditIsClosed(t *testing.T) {
 	m.refused("invalid_command", closing(1, 255)) // the next one is in no file, and not here
 	m.refused("invalid_command", closing(2, 300))
 	m.refused("invalid_command", closing(1, 4353))
-	m.refused("invalid_command", &command.CloseAudit{First: 1, Last: 300})
+	m.refused("invalid_command", &command.ArchiveAudit{First: 1, Last: 300})
 	m.must(closing(1, 300))
 	m.must(closing(1, 400)) // written again
 	kept(trailLen)
@@ -239,7 +239,7 @@ func TestAuditIsClosed(t *testing.T) {
 	kept(4353 - 400)
 	m.st = restored(t, m.st)
 	m.refused("invalid_command", closing(1, 4353))
-	if all := m.st.View().ClosedAudit(); len(all) != 2 || all[0].Last != 400 || all[1].First != 401 {
+	if all := m.st.View().AuditArchives(); len(all) != 2 || all[0].Last != 400 || all[1].First != 401 {
 		t.Errorf("%+v", all)
 	}
 }

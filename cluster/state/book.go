@@ -12,8 +12,8 @@ import (
 	"github.com/bulkhead-ai/bulkhead/worker/receipt"
 )
 
-// BookResult is the position of a tenant's ledger.
-type BookResult struct {
+// CommitResult is the position of a tenant's ledger.
+type CommitResult struct {
 	AppliedSeq uint64 // sequence number of the last booked journal record
 	TreeSize   uint64 // number of booked receipts
 	TreeRoot   []byte // RFC 6962 root of the booked receipts; nil if there are none
@@ -26,7 +26,7 @@ type BookResult struct {
 //
 // Workers are not trusted. A batch is refused as a whole if it names a key of another
 // tenant, or a key with the wrong project, environment or account.
-func (t *tx) book(cmd *command.BookReceipts) (booked BookResult, err error) {
+func (t *tx) book(cmd *command.CommitReceipts) (booked CommitResult, err error) {
 	old, ok := t.tenants.get(string(cmd.Tenant))
 	if !ok {
 		return booked, bulkhead.E(bulkhead.CodeTenantNotFound, "There is no tenant "+quote(string(cmd.Tenant))+".")
@@ -62,8 +62,8 @@ func (t *tx) book(cmd *command.BookReceipts) (booked BookResult, err error) {
 	return rec.booked(), nil
 }
 
-func (t *tenant) booked() BookResult {
-	return BookResult{AppliedSeq: t.AppliedSeq, TreeSize: t.TreeSize, TreeRoot: slices.Clone(t.TreeRoot)}
+func (t *tenant) booked() CommitResult {
+	return CommitResult{AppliedSeq: t.AppliedSeq, TreeSize: t.TreeSize, TreeRoot: slices.Clone(t.TreeRoot)}
 }
 
 // extend moves the ledger's position and tree to the end of the batch.
@@ -112,7 +112,7 @@ func (t *tx) addUsage(batch *receipt.Batch, rec *tenant) error {
 		}
 		sum := t.booked(fresh, row)
 		if sum == nil && bounded && !rec.beginRow(t.now) {
-			row.Names = receipt.Names{Model: Other, Day: max(row.Day, dateOf(t.now-maxAge)), Currency: row.Currency}
+			row.Names = receipt.Names{Model: OtherName, Day: max(row.Day, dateOf(t.now-maxAge)), Currency: row.Currency}
 			row.Hosting = ""
 			sum = t.booked(fresh, row)
 		}

@@ -51,7 +51,7 @@ func TestBookCountsEveryReceiptOnce(t *testing.T) {
 		t.Fatalf("%d rows: %+v", len(got), got)
 	}
 	want := UsageRow{
-		Tenant: "acme", CostCenter: "CC-1", Tier: "standard", Hosting: External,
+		Tenant: "acme", CostCenter: "CC-1", Tier: "standard", Hosting: HostingExternal,
 		Names: receipt.Names{
 			Project: "chat", Env: "prod", Account: "bot", Key: "k1", Model: "tiny", Day: "2023-11-14", Currency: "USD", Provider: "main", UpstreamModel: "tiny", Hour: "22",
 		},
@@ -80,7 +80,7 @@ func TestBookRepeatedIsAnsweredAndNotCounted(t *testing.T) {
 	first := m.must(cmd)
 	before := m.sumWithout()
 	for range 3 {
-		if again := m.must(cmd).(BookResult); fmt.Sprint(again) != fmt.Sprint(first) {
+		if again := m.must(cmd).(CommitResult); fmt.Sprint(again) != fmt.Sprint(first) {
 			t.Errorf("repeated: %+v, first %+v", again, first)
 		}
 	}
@@ -114,7 +114,7 @@ func TestBookRefuses(t *testing.T) {
 		r.Seq = w.seq + 1
 		return []receipt.Receipt{r}
 	}
-	seal := func(rs []receipt.Receipt, edit ...spoil) *command.BookReceipts {
+	seal := func(rs []receipt.Receipt, edit ...spoil) *command.CommitReceipts {
 		w.seq++
 		defer func() { w.seq-- }()
 		return w.batch(rs, edit...)
@@ -127,17 +127,17 @@ func TestBookRefuses(t *testing.T) {
 	torn.Batch = torn.Batch[:len(torn.Batch)-1]
 	tests := []struct {
 		name, code string
-		cmd        *command.BookReceipts
+		cmd        *command.CommitReceipts
 	}{
 		{"gap", "receipts_out_of_order", seal(nil, func(b *receipt.Batch) { b.From++; b.To += 5 })},
 		{"overlap", "receipts_out_of_order", seal(nil, func(b *receipt.Batch) { b.From-- })},
 		{"older epoch", "stale_epoch", seal(nil, func(b *receipt.Batch) { b.Epoch += 7 })},
-		{"other tenant in the command", "stale_epoch", &command.BookReceipts{Tenant: "globex", Batch: seal(one()).Batch}},
+		{"other tenant in the command", "stale_epoch", &command.CommitReceipts{Tenant: "globex", Batch: seal(one()).Batch}},
 		{"other tenant in the batch", "receipts_invalid", seal(nil, func(b *receipt.Batch) { b.Tenant = "globex" })},
-		{"unknown tenant", "tenant_not_found", &command.BookReceipts{Tenant: "nobody", Batch: seal(one()).Batch}},
+		{"unknown tenant", "tenant_not_found", &command.CommitReceipts{Tenant: "nobody", Batch: seal(one()).Batch}},
 		{"another's signature", "receipts_invalid", forged.batch(one())},
 		{"torn", "receipts_invalid", torn},
-		{"empty", "receipts_invalid", &command.BookReceipts{Tenant: "acme"}},
+		{"empty", "receipts_invalid", &command.CommitReceipts{Tenant: "acme"}},
 		{"wrong root", "receipts_invalid", seal(one(), func(b *receipt.Batch) { b.Root[0] ^= 1 })},
 		{"wrong tree size", "receipts_invalid", seal(one(), func(b *receipt.Batch) { b.TreeSize++ })},
 		{"another tenant's key", "receipts_invalid", seal(one(func(r *receipt.Receipt) { r.Key = "g1" }))},

@@ -9,9 +9,9 @@ import (
 	"github.com/bulkhead-ai/bulkhead/configs/manifest"
 )
 
-// BookVersion names a version of a price book as receipts do: name@generation, after TENANT/ for a
+// PriceBookLabel names a version of a price book as receipts do: name@generation, after TENANT/ for a
 // tenant's own.
-func BookVersion(ref manifest.Ref, generation uint64) string {
+func PriceBookLabel(ref manifest.Ref, generation uint64) string {
 	version := fmt.Sprintf("%s@%d", ref.Name, generation)
 	if ref.Tenant != "" {
 		version = string(ref.Tenant) + "/" + version
@@ -19,8 +19,8 @@ func BookVersion(ref manifest.Ref, generation uint64) string {
 	return version
 }
 
-// Book is a version of a price book.
-type Book struct {
+// PriceBookVersion is a version of a price book.
+type PriceBookVersion struct {
 	manifest.Ref
 	Generation uint64
 	From       int64 // Unix milliseconds at which it came in force
@@ -28,9 +28,9 @@ type Book struct {
 	Spec       *manifest.PriceBook
 }
 
-// Books calls fn for every version of every price book, sorted by tenant and name, the newest first, until fn
+// RangePriceBooks calls fn for every version of every price book, sorted by tenant and name, the newest first, until fn
 // returns false.
-func (v *View) Books(fn func(b Book) bool) {
+func (v *View) RangePriceBooks(fn func(b PriceBookVersion) bool) {
 	var names tree[*object] // nil = deleted
 	v.prices.scan("", func(_ string, old *oldBook) bool { names = names.put(refKey(old.Ref), nil); return true })
 	v.objects.prefix(string(manifest.KindPriceBook)+"\x00", func(key string, o *object) bool { names = names.put(key, o); return true })
@@ -38,14 +38,14 @@ func (v *View) Books(fn func(b Book) bool) {
 		next := new(manifest.PriceBook)
 		if o != nil {
 			next = o.Object.Spec.(*manifest.PriceBook)
-			if !fn(Book{o.Object.Ref, o.Meta.Generation, o.Meta.UpdatedAt, 0, next}) {
+			if !fn(PriceBookVersion{o.Object.Ref, o.Meta.Generation, o.Meta.UpdatedAt, 0, next}) {
 				return false
 			}
 		}
 		var kept []*oldBook
 		v.prices.prefix(key+"\x00", func(_ string, old *oldBook) bool { kept = append(kept, old); return true })
 		for _, old := range slices.Backward(kept) {
-			if next = old.restore(next); !fn(Book{old.Ref, old.Generation, old.From, old.Until, next}) {
+			if next = old.restore(next); !fn(PriceBookVersion{old.Ref, old.Generation, old.From, old.Until, next}) {
 				return false
 			}
 		}
@@ -124,7 +124,7 @@ func bookKey(b *oldBook) string { return refKey(b.Ref) + "\x00" + indexKey(b.Gen
 
 func checkBook(v *View, b *oldBook) (string, error) {
 	if b.Kind != manifest.KindPriceBook || b.Spec == nil || b.Generation == 0 || b.From > b.Until || b.Until > v.clock {
-		return "", fmt.Errorf("price book %q out of range", BookVersion(b.Ref, b.Generation))
+		return "", fmt.Errorf("price book %q out of range", PriceBookLabel(b.Ref, b.Generation))
 	}
 	return bookKey(b), nil
 }

@@ -37,14 +37,14 @@ func TestBooksAreKept(t *testing.T) {
 			if _, now, ok := m.st.View().Object(book.Ref); ok && now != meta {
 				generation++
 				raw, _ := json.Marshal(spec)
-				want[BookVersion(book.Ref, uint64(generation))] = string(raw)
+				want[PriceBookLabel(book.Ref, uint64(generation))] = string(raw)
 			}
 		}
 		for _, st := range []*State{m.st, restored(t, m.st)} {
 			got := map[string]string{}
-			st.View().Books(func(b Book) bool {
+			st.View().RangePriceBooks(func(b PriceBookVersion) bool {
 				raw, _ := json.Marshal(b.Spec)
-				got[BookVersion(b.Ref, b.Generation)] = string(raw)
+				got[PriceBookLabel(b.Ref, b.Generation)] = string(raw)
 				return true
 			})
 			if !maps.Equal(got, want) {

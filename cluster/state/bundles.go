@@ -9,8 +9,8 @@ import (
 	"github.com/bulkhead-ai/bulkhead/cluster/command"
 )
 
-// Archived lists the files with receipts of a tenant, or of all tenants for "", in their order.
-func (v *View) Archived(tenant bulkhead.TenantID) []command.ArchiveReceipts {
+// ReceiptArchives lists the files with receipts of a tenant, or of all tenants for "", in their order.
+func (v *View) ReceiptArchives(tenant bulkhead.TenantID) []command.ArchiveReceipts {
 	return values(v.archived, ofTenant(tenant))
 }
 

@@ -34,11 +34,11 @@ func TestArchiveReceipts(t *testing.T) {
 	m.refused("receipts_out_of_order", archived("acme", 4, 2, seq(7)))
 	m.refused("receipts_out_of_order", archived("nobody", 0, 1, 1))
 	m.must(archived("acme", 4, 2, seq(5)))
-	if got := m.st.View().Archived("acme"); len(got) != 2 || got[1].First != 4 {
+	if got := m.st.View().ReceiptArchives("acme"); len(got) != 2 || got[1].First != 4 {
 		t.Errorf("archived: %+v", got)
 	}
 	m.erase("acme")
-	if got := m.st.View().Archived(""); len(got) != 0 {
+	if got := m.st.View().ReceiptArchives(""); len(got) != 0 {
 		t.Errorf("after the erasure: %+v", got)
 	}
 }
@@ -61,7 +61,7 @@ func TestSmallFilesAreBounded(t *testing.T) {
 	if most := uint64(maxRows / smallRows); made < most-1 || made > most {
 		t.Errorf("%d small files, want %d", made, most)
 	}
-	if got := m.st.View().Crowded(); len(got) != 1 || got[0] != "acme" {
+	if got := m.st.View().TenantsAtCardinalityLimit(); len(got) != 1 || got[0] != "acme" {
 		t.Errorf("crowded: %v", got)
 	}
 }

@@ -56,10 +56,10 @@ func (v *View) Changes(since uint64, fn func(keys []bulkhead.KeyID, tenants []bu
 	return true
 }
 
-// Rewound returns how often an older state was restored since this node started. When
+// RestoreCount returns how often an older state was restored since this node started. When
 // it grows, discard everything that was derived from earlier views: epochs and
 // revisions, which otherwise only grow, have gone back.
-func (v *View) Rewound() uint64 { return v.rewound }
+func (v *View) RestoreCount() uint64 { return v.rewound }
 
 // floorAfter returns the floor of the feed after v was restored in place of old. It is
 // above every earlier index, so that readers of old read everything again. If old was

@@ -5,24 +5,24 @@ import (
 	"github.com/bulkhead-ai/bulkhead/gpu"
 )
 
-// Want returns what a SliceClaim asks for. Its labels are not part of it: they choose the
+// ClaimRequest returns what a SliceClaim asks for. Its labels are not part of it: they choose the
 // node.
-func Want(o manifest.Object) gpu.Want {
+func ClaimRequest(o manifest.Object) gpu.Want {
 	c := o.Spec.(*manifest.SliceClaim)
 	w := gpu.Want{Tenant: string(o.Tenant), Claim: o.Name, Profile: c.Profile, Whole: c.GPU != "", Exclusive: c.ExclusiveGPU}
-	w.CPUMilli, w.MemoryBytes = c.Host()
+	w.CPUMilli, w.MemoryBytes = c.HostResources()
 	if c.VRAM != "" {
 		w.VRAM, _ = manifest.ParseSize(c.VRAM) // manifest.Check has refused others
 	}
 	return w
 }
 
-// Taken lists the places that claims have on a node, sorted by tenant and claim.
-func (v *View) Taken(node string) (list []gpu.Taken) {
+// GPUAllocations lists the places that claims have on a node, sorted by tenant and claim.
+func (v *View) GPUAllocations(node string) (list []gpu.Taken) {
 	v.bindings.scan("", func(_ string, b *Binding) bool {
-		if b.Node == node && b.Place != nil {
+		if b.Node == node && b.Placement != nil {
 			list = append(list, gpu.Taken{
-				Tenant: string(b.Tenant), Claim: b.Claim, Exclusive: v.claim(b.Tenant, b.Claim).ExclusiveGPU, Place: *b.Place,
+				Tenant: string(b.Tenant), Claim: b.Claim, Exclusive: v.claim(b.Tenant, b.Claim).ExclusiveGPU, Place: *b.Placement,
 			})
 		}
 		return true

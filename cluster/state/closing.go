@@ -21,15 +21,15 @@ const (
 	keepShared = 12 // months whose shared costs are kept, longer than any statement takes
 )
 
-// Closings lists the files with closed days of a tenant, or of all tenants for "", one tenant after the
+// UsageArchives lists the files with closed days of a tenant, or of all tenants for "", one tenant after the
 // other: first the next file, if there is one, which is not Moved, then those in force, the oldest month first.
-func (v *View) Closings(tenant bulkhead.TenantID) []command.CloseUsage {
+func (v *View) UsageArchives(tenant bulkhead.TenantID) []command.ArchiveUsage {
 	return values(v.closings, ofTenant(tenant))
 }
 
-// Settled returns what the state keeps of the rows in a month's file: sums that name neither project, key nor
+// ArchivedTotals returns what the state keeps of the rows in a month's file: sums that name neither project, key nor
 // the clients' model, as of the month's first day.
-func (v *View) Settled(c *command.CloseUsage) []UsageRow {
+func (v *View) ArchivedTotals(c *command.ArchiveUsage) []UsageRow {
 	var out []UsageRow
 	v.settled.prefix(string(c.Tenant)+"\x00", func(key string, p packed) bool {
 		if r := new(UsageRow).unpack(key, p); strings.HasPrefix(r.Day, c.Month) {
@@ -62,7 +62,7 @@ func (v *View) UsageUntil(tenant bulkhead.TenantID, until string, fn func(row *U
 // closeUsage records the tenant's next file and marks the rows that are in it or, in the second step,
 // puts the file in force and deletes these rows. Their sums by cost centre and provider stay: they
 // are all that is left after an erasure.
-func (t *tx) closeUsage(cmd *command.CloseUsage) error {
+func (t *tx) closeUsage(cmd *command.ArchiveUsage) error {
 	if err := checkClosing(cmd); err != nil {
 		return err
 	}
@@ -73,9 +73,9 @@ func (t *tx) closeUsage(cmd *command.CloseUsage) error {
 		return bulkhead.E(bulkhead.CodeUsageChanged, "The month is closed already, or with another file.")
 	}
 	if cmd.Moved {
-		room := maxSettled - len(t.Settled(cmd))
+		room := maxSettled - len(t.ArchivedTotals(cmd))
 		t.UsageOf(cmd.Tenant, func(r UsageRow) bool {
-			if r.Filed != "" {
+			if r.ArchiveMark != "" {
 				t.usage = t.usage.del(r.key())
 				t.addSettled(&r, cmd.Month, &room)
 			}
@@ -90,10 +90,10 @@ func (t *tx) closeUsage(cmd *command.CloseUsage) error {
 		return bulkhead.E(bulkhead.CodeUsageChanged, "The tenant has other usage until this day than the file.")
 	}
 	for _, r := range rows {
-		if r.Filed != "" {
+		if r.ArchiveMark != "" {
 			continue
 		}
-		t.usage, r.Filed = t.usage.del(r.key()), nextFile
+		t.usage, r.ArchiveMark = t.usage.del(r.key()), nextFile
 		if sum := t.booked(tree[*UsageRow]{}, r); sum != nil { // in a file that was lost
 			r.Plus(&sum.Figures)
 		}
@@ -111,7 +111,7 @@ func (t *tx) addSettled(r *UsageRow, month string, room *int) {
 	}}
 	if _, known := t.settled.get(bare.key()); !known {
 		if *room--; *room < 0 {
-			bare.Names, bare.Hosting = receipt.Names{Day: bare.Day, Currency: r.Currency, Provider: Other}, ""
+			bare.Names, bare.Hosting = receipt.Names{Day: bare.Day, Currency: r.Currency, Provider: OtherName}, ""
 		}
 	}
 	if old, ok := t.settled.get(bare.key()); ok {
@@ -160,7 +160,7 @@ func (t *tx) forgetUsage(tenant bulkhead.TenantID) {
 		t.settled, t.usage = t.settled.del(key), t.usage.put(key, p)
 		return true
 	})
-	t.closings.prefix(prefix, func(key string, _ *command.CloseUsage) bool { t.closings = t.closings.del(key); return true })
+	t.closings.prefix(prefix, func(key string, _ *command.ArchiveUsage) bool { t.closings = t.closings.del(key); return true })
 	t.archived.prefix(prefix, func(key string, _ *command.ArchiveReceipts) bool { t.archived = t.archived.del(key); return true })
 }
 
@@ -178,7 +178,7 @@ func (t *tx) partUsage(tenant bulkhead.TenantID) {
 	})
 }
 
-func checkClosing(c *command.CloseUsage) error {
+func checkClosing(c *command.ArchiveUsage) error {
 	_, err := time.Parse(monthForm, c.Month)
 	switch {
 	case !bulkhead.ValidName(string(c.Tenant)):
@@ -198,7 +198,7 @@ func validSum(s string) bool {
 	return len(s) == 2*sha256.Size && strings.Trim(s, "0123456789abcdef") == ""
 }
 
-func closingOf(_ *View, c *command.CloseUsage) (string, error) {
+func closingOf(_ *View, c *command.ArchiveUsage) (string, error) {
 	month := c.Month
 	if !c.Moved {
 		month = nextFile

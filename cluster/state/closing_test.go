@@ -12,7 +12,7 @@ import (
 )
 
 // closeMonth returns the command that names the last file of a month and the rows that it gets.
-func closeMonth(m *machine, tenant bulkhead.TenantID, month string) (*command.CloseUsage, []UsageRow) {
+func closeMonth(m *machine, tenant bulkhead.TenantID, month string) (*command.ArchiveUsage, []UsageRow) {
 	c, in := closeDays(m, tenant, month+"-31")
 	c.Final = true
 	return c, in
@@ -20,13 +20,13 @@ func closeMonth(m *machine, tenant bulkhead.TenantID, month string) (*command.Cl
 
 // closeDays returns the command that names a file with the tenant's usage until a day, and the
 // rows that it gets.
-func closeDays(m *machine, tenant bulkhead.TenantID, until string) (*command.CloseUsage, []UsageRow) {
+func closeDays(m *machine, tenant bulkhead.TenantID, until string) (*command.ArchiveUsage, []UsageRow) {
 	var in []UsageRow
 	digest := m.st.View().UsageUntil(tenant, until, func(r *UsageRow) { in = append(in, *r) })
-	return &command.CloseUsage{Tenant: tenant, Month: until[:7], Until: until, Digest: digest, File: strings.Repeat("0a", 32), Size: 7, First: until[:7] + "-01", Last: until, Salt: make([]byte, 32)}, in
+	return &command.ArchiveUsage{Tenant: tenant, Month: until[:7], Until: until, Digest: digest, File: strings.Repeat("0a", 32), Size: 7, First: until[:7] + "-01", Last: until, Salt: make([]byte, 32)}, in
 }
 
-func moved(c *command.CloseUsage) *command.CloseUsage {
+func moved(c *command.ArchiveUsage) *command.ArchiveUsage {
 	done := *c
 	done.Moved = true
 	return &done
@@ -81,7 +81,7 @@ func TestCloseUsage(t *testing.T) {
 	if _, in := closeMonth(m, "acme", "2023-11"); len(in) != 2 || total(in).Requests != 3 {
 		t.Errorf("November has %+v", in)
 	}
-	if got := m.st.View().Closings("acme"); len(got) != 1 || !got[0].Moved || got[0].Month != "2023-10" {
+	if got := m.st.View().UsageArchives("acme"); len(got) != 1 || !got[0].Moved || got[0].Month != "2023-10" {
 		t.Errorf("closed: %+v", got)
 	}
 }
@@ -106,10 +106,10 @@ func TestCloseDays(t *testing.T) {
 	next, in := closeDays(m, "acme", "2023-11-14")
 	next.File = strings.Repeat("0b", 32)
 	m.must(next)
-	if files := m.st.View().Closings("acme"); len(in) != 2 || len(files) != 2 || files[0].File != next.File || files[1].File != first.File {
+	if files := m.st.View().UsageArchives("acme"); len(in) != 2 || len(files) != 2 || files[0].File != next.File || files[1].File != first.File {
 		t.Errorf("while the nodes fetch the next file with %+v, the state names %+v", in, files)
 	}
-	if again := restored(t, m.st); sumOf(t, again.View()) != sumOf(t, m.st.View()) || len(again.View().Closings("acme")) != 2 {
+	if again := restored(t, m.st); sumOf(t, again.View()) != sumOf(t, m.st.View()) || len(again.View().UsageArchives("acme")) != 2 {
 		t.Error("a snapshot loses files")
 	}
 	m.must(moved(next))
@@ -117,7 +117,7 @@ func TestCloseDays(t *testing.T) {
 	m.must(last)
 	m.must(moved(last))
 	m.refused("usage_changed", last)
-	if files := m.st.View().Closings("acme"); len(in) != 0 || len(files) != 1 || !files[0].Final || len(rows(m.st)) != 0 {
+	if files := m.st.View().UsageArchives("acme"); len(in) != 0 || len(files) != 1 || !files[0].Final || len(rows(m.st)) != 0 {
 		t.Errorf("in the end: %+v", files)
 	}
 	m.erase("acme")
@@ -171,7 +171,7 @@ func TestErasureLeavesSums(t *testing.T) {
 			t.Errorf("%+v", r)
 		}
 	}
-	if got := m.st.View().Closings(""); len(got) != 0 {
+	if got := m.st.View().UsageArchives(""); len(got) != 0 {
 		t.Errorf("the salts of its files are still there: %+v", got)
 	}
 	for n := range int64(3) { // whoever has the name next is not charged

@@ -47,7 +47,7 @@ func (t *tx) initCluster(cmd *command.InitCluster) (n command.Node, err error) {
 	}
 	t.cluster = &c
 	t.putNode(&n)
-	only := []command.Replica{{Node: n.ID, Receiver: n.Receiver}}
+	only := []command.Replica{{Node: n.ID, DiskID: n.DiskID}}
 	for _, id := range t.Tenants() {
 		rec, _ := t.tenants.get(string(id))
 		next := *rec

@@ -118,7 +118,7 @@ func rowOfNumber(n byte) *commandRow {
 
 // Level returns the newest feature level that this build knows.
 func Level() (newest uint32) {
-	newest = manifest.Newest()
+	newest = manifest.MaxLevel()
 	for i := range commands {
 		newest = max(newest, commands[i].since)
 	}
@@ -143,11 +143,11 @@ func LevelOf(cmd command.Command) uint32 {
 		usesLevel3 = c.Key != ""
 	case *command.AdvanceErasure:
 		usesLevel3 = c.SumsOnly
-	case *command.BookReceipts:
+	case *command.CommitReceipts:
 		usesLevel3 = !receipt.IsWhole(c.Batch)
 	case *command.CreateKey:
-		usesLevel3 = c.Key.Foreign || c.Key.Limits != nil
-	case *command.SetHold:
+		usesLevel3 = c.Key.Imported || c.Key.Limits != nil
+	case *command.SetLegalHold:
 		usesLevel3 = c.Tell
 	}
 	if usesLevel3 {

@@ -9,9 +9,9 @@ import (
 	"github.com/bulkhead-ai/bulkhead/worker/receipt"
 )
 
-// Correction is a booked command.Correct.
+// Correction is a booked command.CorrectUsage.
 type Correction struct {
-	command.Correct
+	command.CorrectUsage
 	CostCenter string `json:"cost_center,omitempty"`
 	Hosting    string `json:"hosting,omitempty"`
 	At         int64  `json:"at"` // Unix milliseconds
@@ -35,8 +35,8 @@ func (c *Correction) Row() UsageRow {
 	}
 }
 
-func (t *tx) correct(cmd *command.Correct) error {
-	c := &Correction{Correct: *cmd, At: t.now}
+func (t *tx) correct(cmd *command.CorrectUsage) error {
+	c := &Correction{CorrectUsage: *cmd, At: t.now}
 	key, err := correctionKey(nil, c)
 	if err != nil {
 		return err

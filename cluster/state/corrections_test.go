@@ -14,15 +14,15 @@ import (
 func TestCorrections(t *testing.T) {
 	t.Parallel()
 	m, _ := ledger(t)
-	c := command.Correct{
+	c := command.CorrectUsage{
 		Tenant: "acme", Day: "2023-11-14", Provider: "main", Model: "tiny", Kind: "refund", Amount: bulkhead.TotalOf(-7), Currency: "USD",
 		Evidence: strings.Repeat("0f", 32), Reason: "Zoë asked", By: "zoe@bank.example",
 	}
 	m.must(&c)
 	m.refused("correction_exists", &c)
-	for name, change := range map[string]func(*command.Correct){
-		"tenant_not_found": func(c *command.Correct) { c.Tenant = "globex" },
-		"invalid_command":  func(c *command.Correct) { c.Evidence = "letter" },
+	for name, change := range map[string]func(*command.CorrectUsage){
+		"tenant_not_found": func(c *command.CorrectUsage) { c.Tenant = "globex" },
+		"invalid_command":  func(c *command.CorrectUsage) { c.Evidence = "letter" },
 	} {
 		other := c
 		change(&other)
@@ -50,7 +50,7 @@ func TestCorrections(t *testing.T) {
 		return all
 	}
 	got := booked(restored(t, m.st).View())
-	if len(got) != 1 || got[0].CostCenter != "CC-1" || got[0].Hosting != External || got[0].By != c.By || got[0].Amount.Cmp(c.Amount) != 0 {
+	if len(got) != 1 || got[0].CostCenter != "CC-1" || got[0].Hosting != HostingExternal || got[0].By != c.By || got[0].Amount.Cmp(c.Amount) != 0 {
 		t.Errorf("booked: %+v", got)
 	}
 	m.erase("acme")

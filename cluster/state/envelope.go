@@ -114,7 +114,7 @@ func encode(cmd command.Command, id string, at time.Time) ([]byte, error) {
 }
 
 func encodeBody(cmd command.Command, h *header) ([]byte, error) {
-	if b, ok := cmd.(*command.BookReceipts); ok {
+	if b, ok := cmd.(*command.CommitReceipts); ok {
 		h.Tenant = string(b.Tenant)
 		return b.Batch, nil
 	}
@@ -158,7 +158,7 @@ func (e *Envelope) decodeBody(h header, t, ver byte, body []byte) error {
 	}
 	cmd := row.fresh()
 	e.Command = cmd
-	if b, ok := cmd.(*command.BookReceipts); ok {
+	if b, ok := cmd.(*command.CommitReceipts); ok {
 		b.Batch = body
 		b.Tenant = bulkhead.TenantID(h.Tenant)
 		return nil // its sequence numbers, not its id, make it apply once

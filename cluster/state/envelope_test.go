@@ -120,13 +120,13 @@ func TestEncodeRefuses(t *testing.T) {
 		"long id":     second(Encode(revoke, strings.Repeat("i", MaxIDLen+1), at)),
 		"newline":     second(Encode(revoke, "a\nb", at)),
 		"no time":     second(Encode(revoke, "x", time.Time{})),
-		"long tenant": second(Encode(&command.BookReceipts{Tenant: bulkhead.TenantID(strings.Repeat("t", 2000))}, "x", at)),
+		"long tenant": second(Encode(&command.CommitReceipts{Tenant: bulkhead.TenantID(strings.Repeat("t", 2000))}, "x", at)),
 	} {
 		if err == nil {
 			t.Errorf("%s: encoded", name)
 		}
 	}
-	if _, err := Encode(&command.BookReceipts{Batch: make([]byte, MaxSize)}, "x", at); !errors.Is(err, ErrTooLarge) {
+	if _, err := Encode(&command.CommitReceipts{Batch: make([]byte, MaxSize)}, "x", at); !errors.Is(err, ErrTooLarge) {
 		t.Errorf("above the bound: %v", err)
 	}
 }

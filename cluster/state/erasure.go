@@ -33,7 +33,7 @@ type hold struct {
 func steps() []string {
 	return []string{
 		command.StepDrain, command.StepExport, command.StepRetain, command.StepShred,
-		command.StepForget, command.StepSnapshots, command.StepCertify, command.StepDone,
+		command.StepDeleteState, command.StepSnapshots, command.StepCertify, command.StepDone,
 	}
 }
 
@@ -205,7 +205,7 @@ func (t *tx) leaveStep(e *command.Erasure, next string) error {
 	if !isStep(next) || !before(e.Step, next) {
 		return invalid("next", "The next step is a later one.")
 	}
-	for _, s := range [...]string{command.StepShred, command.StepForget, command.StepSnapshots, command.StepCertify} {
+	for _, s := range [...]string{command.StepShred, command.StepDeleteState, command.StepSnapshots, command.StepCertify} {
 		if before(e.Step, s) && before(s, next) {
 			return invalid("next", "The step "+s+" cannot be passed over.")
 		}
@@ -278,7 +278,7 @@ func (t *tx) cancelErasure(cmd *command.CancelErasure) error {
 
 // setHold puts a tenant under legal hold or ends the hold. A hold cannot begin once the
 // tenant's data is being destroyed.
-func (t *tx) setHold(cmd *command.SetHold) error {
+func (t *tx) setHold(cmd *command.SetLegalHold) error {
 	if _, err := t.liveTenant(cmd.Tenant); err != nil {
 		return err
 	}

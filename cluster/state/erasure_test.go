@@ -32,7 +32,7 @@ func used(t testing.TB) *machine {
 	m.must(rotate("k1", "k3"))
 	m.must(wrap(m, "w1"))
 	m.must(wrap(m, "w2"))
-	m.must(&command.OpenWrap{ID: "w2", Hash: wrap(m, "w2").Hash})
+	m.must(&command.UnwrapKey{ID: "w2", Hash: wrap(m, "w2").Hash})
 	m.must(grant(m, "g1", "admin@bank.example", day))
 	m.must(appendAudit(audit.TenantLog("acme"), audit.Platform))
 	m.must(team("globex"))
@@ -128,7 +128,7 @@ func (m *machine) wantErased(t *testing.T) {
 	if len(m.st.View().Grants("acme")) != 0 {
 		t.Error("a grant stays")
 	}
-	if _, ok := m.st.View().Wrapped("w1"); ok {
+	if _, ok := m.st.View().WrappedKey("w1"); ok {
 		t.Error("a wrapped secret stays")
 	}
 	book, meta, _ := m.st.View().Object(bookObject("").Ref)
@@ -150,7 +150,7 @@ func TestErasureForgetsAnswers(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	m.must(&command.OpenWrap{ID: "w1", Hash: wrap(m, "w1").Hash})
+	m.must(&command.UnwrapKey{ID: "w1", Hash: wrap(m, "w1").Hash})
 	m.erase("acme")
 	m.st = restored(t, m.st)
 	r, err := m.tryID("key", ids["key"])
@@ -199,7 +199,7 @@ func TestStepsOfAnErasure(t *testing.T) {
 	m.refused("erasure_step", to("", func(c *command.AdvanceErasure) { c.Step = command.StepExport }))
 	m.refused("invalid_command", to(command.StepDrain))
 	m.refused("invalid_command", to("never"))
-	m.refused("invalid_command", to(command.StepForget))
+	m.refused("invalid_command", to(command.StepDeleteState))
 	m.refused("invalid_command", to("", func(c *command.AdvanceErasure) { c.ExportSHA256 = make([]byte, 32) }))
 	m.refused("invalid_command", to("", func(c *command.AdvanceErasure) { c.ExportLost = true }))
 	moves("", func(c *command.AdvanceErasure) { c.Waiting = "a worker" })
@@ -212,19 +212,19 @@ func TestStepsOfAnErasure(t *testing.T) {
 	m.refused("invalid_command", to("", by("n1")))
 	m.refused("invalid_command", to("", func(c *command.AdvanceErasure) { c.ExportSHA256 = make([]byte, 31) }))
 	moves(command.StepRetain, func(c *command.AdvanceErasure) { c.ExportSHA256 = bytes.Repeat([]byte{7}, 32) })
-	m.must(&command.SetHold{Tenant: "acme", Hold: true, Reason: "case 7", By: "admin"})
+	m.must(&command.SetLegalHold{Tenant: "acme", Hold: true, Reason: "case 7", By: "admin"})
 	m.refused("legal_hold", to(command.StepShred))
-	m.must(&command.SetHold{Tenant: "acme"})
+	m.must(&command.SetLegalHold{Tenant: "acme"})
 	moves(command.StepShred)
-	m.refused("erasure_begun", &command.SetHold{Tenant: "acme", Hold: true, Reason: "too late", By: "admin"})
+	m.refused("erasure_begun", &command.SetLegalHold{Tenant: "acme", Hold: true, Reason: "too late", By: "admin"})
 	m.refused("erasure_begun", &command.CancelErasure{Tenant: "acme", ID: e.ID})
 	m.refused("tenant_erasing", &command.BeginEpoch{Tenant: "acme", Node: "n1", PublicKey: make([]byte, 32)})
-	m.refused("erasure_unconfirmed", to(command.StepForget))
+	m.refused("erasure_unconfirmed", to(command.StepDeleteState))
 	moves("", by("n1"))
 	moves("", by("n1")) // twice is once
-	m.refused("erasure_unconfirmed", to(command.StepForget))
+	m.refused("erasure_unconfirmed", to(command.StepDeleteState))
 	m.refused("node_unknown", to("", by("n9")))
-	moves(command.StepForget, by("n2"))
+	moves(command.StepDeleteState, by("n2"))
 	m.refused("use_tenant_delete", &command.Apply{Delete: refs(team("acme").Upsert...)})
 	moves(command.StepSnapshots)
 	m.refused("tenant_erasing", team("acme"))
@@ -305,7 +305,7 @@ func TestCancelledErasure(t *testing.T) {
 func TestHold(t *testing.T) {
 	m := newMachine(t)
 	m.must(team("acme"))
-	hold := &command.SetHold{Tenant: "acme", Hold: true, Reason: "case 7", By: "admin", Tell: true}
+	hold := &command.SetLegalHold{Tenant: "acme", Hold: true, Reason: "case 7", By: "admin", Tell: true}
 	if got := LevelOf(hold); got != 3 {
 		t.Errorf("needs feature level %d, but builds below 3 stop at Tell", got)
 	}
@@ -315,15 +315,15 @@ func TestHold(t *testing.T) {
 		t.Error("the worker does not learn of the hold")
 	}
 	m.st = restored(t, m.st)
-	if why, held := m.st.View().Held("acme"); !held || why != "case 7" {
+	if why, held := m.st.View().LegalHold("acme"); !held || why != "case 7" {
 		t.Errorf("%q, %v", why, held)
 	}
 	m.refused("legal_hold", beginErasure("acme"))
 	m.refused("legal_hold", &command.Apply{Delete: refs(team("acme").Upsert...)})
-	m.refused("invalid_command", &command.SetHold{Tenant: "acme", Hold: true, By: "admin"})
-	m.refused("tenant_not_found", &command.SetHold{Tenant: "nobody", Hold: true, Reason: "x", By: "admin"})
-	m.must(&command.SetHold{Tenant: "acme"})
-	if _, held := m.st.View().Held("acme"); held {
+	m.refused("invalid_command", &command.SetLegalHold{Tenant: "acme", Hold: true, By: "admin"})
+	m.refused("tenant_not_found", &command.SetLegalHold{Tenant: "nobody", Hold: true, Reason: "x", By: "admin"})
+	m.must(&command.SetLegalHold{Tenant: "acme"})
+	if _, held := m.st.View().LegalHold("acme"); held {
 		t.Error("it ended and holds")
 	}
 	m.must(&command.Apply{Delete: refs(team("acme").Upsert...)})

@@ -25,8 +25,8 @@ func (v *View) Erasures() []command.Erasure {
 	return out
 }
 
-// Held reports whether a tenant is under legal hold, and why.
-func (v *View) Held(tenant bulkhead.TenantID) (reason string, held bool) {
+// LegalHold reports whether a tenant is under legal hold, and why.
+func (v *View) LegalHold(tenant bulkhead.TenantID) (reason string, held bool) {
 	h, ok := v.holds.get(string(tenant))
 	if !ok {
 		return "", false

@@ -257,7 +257,7 @@ func (w *worker) receipt(edit ...func(*receipt.Receipt)) receipt.Receipt {
 
 // batch seals receipts that cover everything from the ledger's end to the last
 // sequence number; each edit may spoil it before it is signed.
-func (w *worker) batch(receipts []receipt.Receipt, edit ...func(*receipt.Batch)) *command.BookReceipts {
+func (w *worker) batch(receipts []receipt.Receipt, edit ...func(*receipt.Batch)) *command.CommitReceipts {
 	w.m.t.Helper()
 	t, _ := w.m.st.View().Tenant(w.tenant)
 	b := &receipt.Batch{Tenant: w.tenant, Epoch: w.epoch, From: t.AppliedSeq + 1, To: w.seq}
@@ -279,13 +279,13 @@ func (w *worker) batch(receipts []receipt.Receipt, edit ...func(*receipt.Batch))
 	if err != nil {
 		w.m.t.Fatal(err)
 	}
-	return &command.BookReceipts{Tenant: w.tenant, Batch: raw}
+	return &command.CommitReceipts{Tenant: w.tenant, Batch: raw}
 }
 
 // book books receipts and follows the tree.
-func (w *worker) book(receipts ...receipt.Receipt) BookResult {
+func (w *worker) book(receipts ...receipt.Receipt) CommitResult {
 	w.m.t.Helper()
-	r := w.m.must(w.batch(receipts)).(BookResult)
+	r := w.m.must(w.batch(receipts)).(CommitResult)
 	for _, x := range receipts {
 		w.tree.Append(receipt.LeafHash(x.AppendJSON(nil)))
 	}

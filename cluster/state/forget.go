@@ -31,7 +31,7 @@ func (t *tx) forgetTenant(id bulkhead.TenantID) error {
 		}
 		return true
 	})
-	t.wraps.scan("", func(key string, w *command.CreateWrap) bool {
+	t.wraps.scan("", func(key string, w *command.CreateWrappedKey) bool {
 		if w.Tenant == id {
 			t.wraps = t.wraps.del(key)
 		}
@@ -55,7 +55,7 @@ func (t *tx) forgetUsers(id bulkhead.TenantID) {
 			return true
 		}
 		t.usage = t.usage.del(key)
-		row.Project, row.Env, row.Account, row.Key, row.Model, row.Hour, row.Filed = "", "", "", "", "", "", ""
+		row.Project, row.Env, row.Account, row.Key, row.Model, row.Hour, row.ArchiveMark = "", "", "", "", "", "", ""
 		if sum := t.booked(tree[*UsageRow]{}, row); sum != nil {
 			row.Plus(&sum.Figures)
 		}

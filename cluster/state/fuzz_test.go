@@ -59,13 +59,13 @@ func FuzzApply(f *testing.F) {
 		&command.SetSuspended{Tenant: "acme", Suspended: true}, dataKey("acme", "w"),
 		upsert(providerObject("", "main"), bookObject("0.25")), remove1(projectObject("acme", "chat")),
 		initCluster("n1"), m.token("next"), &command.JoinNode{Token: "unused", Node: testNode("n3")}, startOf(testNode("n2"), "boot-2"),
-		&command.MarkNodes{RaftIndex: map[string]uint64{"n1": 2, "n2": 1}}, &command.SetDraining{ID: "n2", Draining: true},
+		&command.RecordRaftIndexes{RaftIndex: map[string]uint64{"n1": 2, "n2": 1}}, &command.SetDraining{ID: "n2", Draining: true},
 		&command.RemoveNode{ID: "n2"}, move("acme", "n1", "n2"), &command.SetLevel{Level: 1},
-		&command.SetReplicas{Tenant: "acme", Epoch: 1, Was: replicas(m, "n1"), Voters: replicas(m, "n1", "n2")},
+		&command.SetReplicas{Tenant: "acme", Epoch: 1, OldVoters: replicas(m, "n1"), Voters: replicas(m, "n1", "n2")},
 		appendAudit(audit.Platform, "tenant/acme"), &command.AnchorAudit{Anchors: []command.Anchor{{Log: audit.Platform, Size: 1, Note: []byte("x")}}},
-		rotate("k1", "k2"), wrap(m, "w1"), open(wrap(m, "w1")), grant(m, "g1", "a@bank.example", day), &command.EndAccess{ID: "g1", Tenant: "acme"},
+		rotate("k1", "k2"), wrap(m, "w1"), open(wrap(m, "w1")), grant(m, "g1", "a@bank.example", day), &command.RevokeAccess{ID: "g1", Tenant: "acme"},
 		beginErasure("acme"), &command.AdvanceErasure{Tenant: "acme", ID: "e-acme", Step: command.StepDrain, Next: command.StepShred},
-		&command.CancelErasure{Tenant: "acme", ID: "e-acme"}, &command.SetHold{Tenant: "acme", Hold: true, Reason: "r", By: "b"},
+		&command.CancelErasure{Tenant: "acme", ID: "e-acme"}, &command.SetLegalHold{Tenant: "acme", Hold: true, Reason: "r", By: "b"},
 	} {
 		raw, err := Encode(cmd, "id", m.now)
 		if err != nil {
@@ -118,9 +118,9 @@ func read(st *State) {
 	v.AuditSince(0, func(AuditLine) bool { return true })
 	for _, e := range v.Erasures() {
 		v.Erasure(e.Tenant)
-		v.Held(e.Tenant)
+		v.LegalHold(e.Tenant)
 	}
-	v.Wrapped("w1")
+	v.WrappedKey("w1")
 	v.LastUsed("k1")
 	v.AllObjects()
 	v.Objects(manifest.KindTenant)

@@ -118,7 +118,7 @@ func history(t testing.TB) *machine {
 	m.refused("key_rotated", rotate("k2", "k4"))
 	m.must(&command.RevokeKey{ID: "k2"})
 	foreign := testKey("acme", "k5")
-	foreign.Key.Foreign = true
+	foreign.Key.Imported = true
 	m.refused("invalid_command", foreign) // it has no end
 	foreign.Key.ExpiresAt = m.in(90 * day)
 	m.must(foreign)
@@ -139,12 +139,12 @@ func history(t testing.TB) *machine {
 	m.must(open(wrap(m, "w1")))
 	m.must(grant(m, "g1", "a@bank.example", day, "test"))
 	m.must(grant(m, "g2", "a@bank.example", day))
-	m.must(&command.EndAccess{ID: "g1", Tenant: "acme"})
+	m.must(&command.RevokeAccess{ID: "g1", Tenant: "acme"})
 	event := appendAudit(audit.Platform, audit.TenantLog("acme"))
 	event.Entries[0].Event.Before, event.Entries[0].Event.Reason = []byte(`{"b": "<&>\u2028", "a": 1e3}`), "why <é>\x7f"
 	m.must(event)
 	m.must(&command.AnchorAudit{Anchors: []command.Anchor{{Log: audit.Platform, Size: 1, Note: []byte("note")}}})
-	m.must(&command.CloseAudit{First: 1, Last: 1, Files: []command.AuditFile{{SHA256: strings.Repeat("5a", 32), Size: 700}}})
+	m.must(&command.ArchiveAudit{First: 1, Last: 1, Files: []command.AuditFile{{SHA256: strings.Repeat("5a", 32), Size: 700}}})
 
 	m.refused("no_cluster", m.token("early"))
 	m.must(initCluster("n1"))
@@ -152,11 +152,11 @@ func history(t testing.TB) *machine {
 	m.join(testNode("n3"))
 	m.must(m.token("unused"))
 	m.must(startOf(m.node("n2"), "boot-2"))
-	m.must(&command.MarkNodes{RaftIndex: map[string]uint64{"n1": 9, "n2": 12}})
+	m.must(&command.RecordRaftIndexes{RaftIndex: map[string]uint64{"n1": 9, "n2": 12}})
 	m.refused("disk_rolled_back", startOf(testNode("n2"), "boot-3"))
 	m.must(&command.SetDraining{ID: "n1", Draining: true})
 	m.must(move("acme", "n1", "n2"))
-	m.must(&command.SetReplicas{Tenant: "acme", Epoch: 1, Was: replicas(m, "n1"), Voters: replicas(m, "n1", "n2"), Learners: replicas(m, "n3")})
+	m.must(&command.SetReplicas{Tenant: "acme", Epoch: 1, OldVoters: replicas(m, "n1"), Voters: replicas(m, "n1", "n2"), Learners: replicas(m, "n3")})
 	m.must(&command.RemoveNode{ID: "n3"})
 	m.slices()
 	m.refused("level_unsupported", &command.SetLevel{Level: 99})
@@ -166,7 +166,7 @@ func history(t testing.TB) *machine {
 		m.must(startOf(n, "boot-level-3-"+id))
 	}
 	m.must(&command.SetLevel{Level: 3})
-	correction := command.Correct{
+	correction := command.CorrectUsage{
 		Tenant: "acme", Day: "2023-11-14", Provider: "main", Model: "tiny", Kind: "unknown", Amount: bulkhead.TotalOf(7), Currency: "USD",
 		Evidence: strings.Repeat("0f", 32), Reason: "invoice of November", By: "admin", Bound: bulkhead.TotalOf(10),
 	}
@@ -186,21 +186,21 @@ func history(t testing.TB) *machine {
 	m.must(shared)
 	m.refused("usage_changed", shared)
 	m.refused("invalid_command", &command.ShareCosts{Month: "2023-13"})
-	m.must(&command.PassLaunch{Tenant: "acme", Project: "chat"})
-	m.refused("project_not_found", &command.PassLaunch{Tenant: "acme", Project: "none"})
+	m.must(&command.RecordLaunchCheck{Tenant: "acme", Project: "chat"})
+	m.refused("project_not_found", &command.RecordLaunchCheck{Tenant: "acme", Project: "none"})
 
 	m.must(archived("acme", 0, 4, 5))
 	m.refused("receipts_out_of_order", archived("acme", 0, 4, 5))
-	m.must(&command.Rekey{Secrets: []command.Resealed{{Was: []byte("w"), Now: []byte("w2")}}})
-	m.must(&command.RenewLog{Tenant: "acme"})
+	m.must(&command.Rekey{Secrets: []command.ResealedSecret{{Old: []byte("w"), New: []byte("w2")}}})
+	m.must(&command.ResetLog{Tenant: "acme"})
 
-	alert := command.Alert{Tenant: "acme", ID: "a1", Rule: "budget", Subject: "tenant acme", Text: "is at 80 %", Ends: m.in(day), Limits: &manifest.Limits{Concurrency: new(int64)}, Sinks: []string{"oncall"}}
+	alert := command.Alert{Tenant: "acme", ID: "a1", Rule: "budget", Subject: "tenant acme", Text: "is at 80 %", ExpiresAt: m.in(day), Limits: &manifest.Limits{Concurrency: new(int64)}, Sinks: []string{"oncall"}}
 	m.must(&command.SetAlerts{Alerts: []command.Alert{alert}})
 	m.refused("invalid_command", &command.SetAlerts{Alerts: []command.Alert{{Tenant: "acme", ID: "a2"}}})
-	m.must(&command.SetAlerts{Alerts: []command.Alert{{Tenant: "acme", ID: "a1", Sent: []string{"oncall"}, Seen: &command.Seen{By: "o@acme.example", Reason: "why", At: 1}}}})
-	watch := manifest.Object{Ref: manifest.Ref{Kind: manifest.KindWatch, Name: "oncall"}, Spec: &manifest.Watch{Format: manifest.FormatSlack, URL: "https://hooks.example/x"}}
+	m.must(&command.SetAlerts{Alerts: []command.Alert{{Tenant: "acme", ID: "a1", Sent: []string{"oncall"}, Ack: &command.AlertAck{By: "o@acme.example", Reason: "why", At: 1}}}})
+	watch := manifest.Object{Ref: manifest.Ref{Kind: manifest.KindAlertRule, Name: "oncall"}, Spec: &manifest.AlertRule{Format: manifest.FormatSlack, URL: "https://hooks.example/x"}}
 	m.must(upsert(watch, manifest.Object{Ref: manifest.Ref{Kind: manifest.KindPolicy, Name: "pii"}, Spec: &manifest.Policy{Masking: &manifest.Masking{Detectors: []string{"card"}}}}))
-	m.must(&command.SetHold{Tenant: "acme", Hold: true, Reason: "case 7", By: "admin"})
+	m.must(&command.SetLegalHold{Tenant: "acme", Hold: true, Reason: "case 7", By: "admin"})
 	m.refused("legal_hold", beginErasure("acme"))
 	for _, id := range []string{"left", "stays", "leaves"} {
 		m.must(team(id))
@@ -209,7 +209,7 @@ func history(t testing.TB) *machine {
 		m.must(beginErasure(id))
 	}
 	m.must(&command.CancelErasure{Tenant: "stays", ID: "e-stays"})
-	m.refused("tenant_not_suspended", &command.RenewLog{Tenant: "left"})
+	m.refused("tenant_not_suspended", &command.ResetLog{Tenant: "left"})
 	m.must(&command.SetDraining{ID: "n1"})
 	m.must(move("left", "", "n1"))
 	left := newWorker(m, "left", "left")

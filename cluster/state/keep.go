@@ -10,13 +10,13 @@ import (
 	"github.com/bulkhead-ai/bulkhead/worker/receipt"
 )
 
-// Keep copies from present what the restore of s must not undo: the members of the
+// PreserveOnRestore copies from present what the restore of s must not undo: the members of the
 // cluster, the audit trail, and where the tenants' logs are and what opens them. Call it
 // before anybody reads s. On an error s is unchanged.
 //
 // If present does not continue the history of s, as on new machines, it has none of the
 // logs: the tenants begin new ones, and only the members are kept.
-func (s *State) Keep(present *View) error {
+func (s *State) PreserveOnRestore(present *View) error {
 	v := *s.view.Load()
 	same := present.Continues(&v)
 	v.cluster, v.nodes, v.removed, v.tokens = present.cluster, present.nodes, present.removed, present.tokens

@@ -16,7 +16,7 @@ func TestTrailGoesOnOverARestore(t *testing.T) {
 	m.must(appendAudit(audit.Platform, audit.Platform))
 	old := restored(t, m.st)
 	m.must(appendAudit(audit.Platform))
-	if err := old.Keep(m.st.View()); err != nil {
+	if err := old.PreserveOnRestore(m.st.View()); err != nil {
 		t.Fatal(err)
 	}
 	if log, _ := old.View().AuditLog(audit.Platform); log.Size != 3 || old.View().AuditCount() != 3 {
@@ -33,7 +33,7 @@ func TestTrailGoesOnOverARestore(t *testing.T) {
 		m := newMachine(t)
 		m.must(appendAudit(audit.Platform, audit.Platform))
 		want, _ := m.st.View().AuditLog(audit.Platform)
-		if err := m.st.Keep(present.st.View()); err != nil {
+		if err := m.st.PreserveOnRestore(present.st.View()); err != nil {
 			t.Fatal(err)
 		}
 		if log, _ := m.st.View().AuditLog(audit.Platform); log.Size != 2 || string(log.Head) != string(want.Head) {
@@ -61,7 +61,7 @@ func TestLogsOutliveARestore(t *testing.T) {
 		m.must(move(id, "", "n1"))
 	}
 	m.must(&command.RemoveNode{ID: m.join(testNode("n2")).ID})
-	if err := old.Keep(m.st.View()); err != nil {
+	if err := old.PreserveOnRestore(m.st.View()); err != nil {
 		t.Fatal(err)
 	}
 	again := restored(t, old)
@@ -86,7 +86,7 @@ func TestNothingOfAnotherHistoryIsKept(t *testing.T) {
 	fresh.must(team("b"))
 	fresh.must(dataKey("b", "b"))
 	old := restored(t, lost.st)
-	if err := old.Keep(fresh.st.View()); err != nil {
+	if err := old.PreserveOnRestore(fresh.st.View()); err != nil {
 		t.Fatal(err)
 	}
 	if tenants := restored(t, old).View().Tenants(); len(tenants) != 1 {
@@ -104,7 +104,7 @@ func TestTenantMadeAgain(t *testing.T) {
 	m.erase("x")
 	m.must(team("x"))
 	m.must(dataKey("x", "new"))
-	if err := old.Keep(m.st.View()); err != nil {
+	if err := old.PreserveOnRestore(m.st.View()); err != nil {
 		t.Fatal(err)
 	}
 	v := restored(t, old).View()
@@ -130,12 +130,12 @@ func TestNewLogsGoOnWithTheLedger(t *testing.T) {
 
 	moved, fresh := restored(t, m.st), newMachine(t)
 	fresh.must(initCluster("n1")) // a machine may have the name of a lost one
-	if err := moved.Keep(fresh.st.View()); err != nil {
+	if err := moved.PreserveOnRestore(fresh.st.View()); err != nil {
 		t.Fatal(err)
 	}
-	m.refused("tenant_not_suspended", &command.RenewLog{Tenant: "acme"})
+	m.refused("tenant_not_suspended", &command.ResetLog{Tenant: "acme"})
 	m.must(&command.SetSuspended{Tenant: "acme", Suspended: true})
-	m.must(&command.RenewLog{Tenant: "acme"})
+	m.must(&command.ResetLog{Tenant: "acme"})
 	for what, st := range map[string]*State{"new machines": restored(t, moved), "renewed": restored(t, m.st)} {
 		node := st.View().Nodes()[0].ID
 		is, ok := st.View().Tenant("acme")
@@ -143,7 +143,7 @@ func TestNewLogsGoOnWithTheLedger(t *testing.T) {
 			t.Errorf("%s: %+v, it was %+v", what, is, was)
 		}
 		next := uint64(0)
-		for _, a := range st.View().Archived("acme") {
+		for _, a := range st.View().ReceiptArchives("acme") {
 			if a.First != next || a.Seq != 0 {
 				t.Errorf("%s: archived %+v, want it to begin with %d", what, a, next)
 			}
@@ -174,8 +174,8 @@ func TestARestoreKeepsTheMembers(t *testing.T) {
 	m.must(initCluster("n1"))
 	m.join(testNode("n2"))
 	m.must(move("acme", "n1", "n2"))
-	m.must(&command.MarkNodes{RaftIndex: map[string]uint64{"n1": m.index}})
-	if err := old.Keep(m.st.View()); err != nil {
+	m.must(&command.RecordRaftIndexes{RaftIndex: map[string]uint64{"n1": m.index}})
+	if err := old.PreserveOnRestore(m.st.View()); err != nil {
 		t.Fatal(err)
 	}
 	v := restored(t, old).View()
@@ -194,13 +194,13 @@ func TestRestoreAfterANewLog(t *testing.T) {
 	w.book(w.receipt(), w.receipt())
 	saved := restored(t, m.st)
 	m.must(&command.SetSuspended{Tenant: "acme", Suspended: true})
-	m.must(&command.RenewLog{Tenant: "acme"})
+	m.must(&command.ResetLog{Tenant: "acme"})
 	for _, opened := range []bool{false, true} {
 		if opened {
 			m.must(dataKey("acme", "new"))
 		}
 		st := restored(t, saved)
-		if err := st.Keep(m.st.View()); err != nil {
+		if err := st.PreserveOnRestore(m.st.View()); err != nil {
 			t.Fatal(err)
 		}
 		is, _ := st.View().Tenant("acme")
@@ -213,14 +213,14 @@ func TestRestoreAfterANewLog(t *testing.T) {
 	other := newMachine(t)
 	other.must(team("acme"))
 	other.must(&command.SetSuspended{Tenant: "acme", Suspended: true})
-	other.must(&command.RenewLog{Tenant: "acme"})
+	other.must(&command.ResetLog{Tenant: "acme"})
 	other.must(initCluster("n9"))
-	if err := saved.Keep(other.st.View()); err != nil {
+	if err := saved.PreserveOnRestore(other.st.View()); err != nil {
 		t.Fatal(err)
 	}
 	is, _ := saved.View().Tenant("acme")
 	if there, _ := other.st.View().Tenant("acme"); is.LogID() <= there.LogID() {
-		t.Errorf("log %d is on the disks as %d", is.Log, there.Log)
+		t.Errorf("log %d is on the disks as %d", is.LogGeneration, there.LogGeneration)
 	}
 }
 
@@ -235,7 +235,7 @@ func TestRestoreLeavesGoneNodes(t *testing.T) {
 	saved := restored(t, m.st)
 	m.must(move("acme", "n2", "n1"))
 	m.must(&command.RemoveNode{ID: "n2"})
-	if err := saved.Keep(m.st.View()); err != nil {
+	if err := saved.PreserveOnRestore(m.st.View()); err != nil {
 		t.Fatal(err)
 	}
 	if is, _ := restored(t, saved).View().Tenant("acme"); is.Assigned == "n2" {

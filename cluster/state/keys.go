@@ -20,7 +20,7 @@ const (
 
 func (t *tx) createKey(cmd *command.CreateKey) (command.Key, error) {
 	k := cmd.Key
-	k.Previous, t.secret = "", k.Tenant
+	k.Predecessor, t.secret = "", k.Tenant
 	return t.addKey(k)
 }
 
@@ -34,7 +34,7 @@ func (t *tx) addKey(k command.Key) (command.Key, error) {
 	if k.ExpiresAt != 0 && k.ExpiresAt <= t.now {
 		return k, invalid("expires_at", "The key would be expired already.")
 	}
-	if k.Foreign && (k.ExpiresAt == 0 || k.ExpiresAt > t.now+maxForeignLife) {
+	if k.Imported && (k.ExpiresAt == 0 || k.ExpiresAt > t.now+maxForeignLife) {
 		return k, invalid("expires_at", "A key of another gateway ends within 90 days.")
 	}
 	if err := t.checkPersonal(&k); err != nil {
@@ -154,7 +154,7 @@ func checkKey(k *command.Key) error {
 		return invalid("hash", "A key is stored as a SHA-256 hash of 32 bytes.")
 	case len(k.Display) > maxText || len(k.Owner) > maxText || len(k.Service) > maxText || len(k.Label) > maxText || len(k.CreatedBy) > maxText:
 		return invalid("owner", "Owner, service, label, maker and display of a key have at most 256 bytes each.")
-	case !printable(string(k.Successor), maxIDLen) || !printable(string(k.Previous), maxIDLen):
+	case !printable(string(k.Successor), maxIDLen) || !printable(string(k.Predecessor), maxIDLen):
 		return invalid("successor", "A key id has 1 to 64 printable ASCII characters.")
 	case k.ExpiresAt < 0:
 		return invalid("expires_at", "A time is not negative.")

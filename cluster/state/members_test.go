@@ -79,7 +79,7 @@ func TestRestoreRefusesImpossibleMembers(t *testing.T) {
 			v.tokens = v.tokens.put("x", &joinToken{CreateJoinToken: command.CreateJoinToken{ID: "x"}})
 		},
 		"a tenant on a stranger": func(v *View) { acme(v, func(r *tenant) { r.Assigned = "n3" }) },
-		"a copy on a stranger":   func(v *View) { acme(v, func(r *tenant) { r.Voters = []command.Replica{{Node: "n9", Receiver: "r"}} }) },
+		"a copy on a stranger":   func(v *View) { acme(v, func(r *tenant) { r.Voters = []command.Replica{{Node: "n9", DiskID: "r"}} }) },
 		"a copy that is two":     func(v *View) { acme(v, func(r *tenant) { r.Learners = r.Voters }) },
 		"two copies on a node":   func(v *View) { acme(v, func(r *tenant) { r.Voters = append(slices.Clone(r.Voters), r.Voters...) }) },
 		"a deleted tenant placed": func(v *View) {
@@ -124,7 +124,7 @@ func drawMembers(rt *rapid.T, m *machine, name string) command.Command {
 	id := func() string { return rapid.SampledFrom([]string{"n1", "n2", "n3", "n4"}).Draw(rt, "node") }
 	disk := func() command.Node {
 		n := testNode(id())
-		n.Receiver += rapid.SampledFrom([]string{"", "b", "c"}).Draw(rt, "disk")
+		n.DiskID += rapid.SampledFrom([]string{"", "b", "c"}).Draw(rt, "disk")
 		n.Level = rapid.Uint32Range(0, 2).Draw(rt, "level")
 		return n
 	}
@@ -141,7 +141,7 @@ func drawMembers(rt *rapid.T, m *machine, name string) command.Command {
 		cmd.RaftIndex = rapid.Uint64Range(0, m.index).Draw(rt, "held")
 		return cmd
 	case 5:
-		return &command.MarkNodes{RaftIndex: map[string]uint64{id(): rapid.Uint64Range(0, m.index+2).Draw(rt, "mark"), "n9": 1}}
+		return &command.RecordRaftIndexes{RaftIndex: map[string]uint64{id(): rapid.Uint64Range(0, m.index+2).Draw(rt, "mark"), "n9": 1}}
 	case 6:
 		return &command.SetDraining{ID: id(), Draining: rapid.Bool().Draw(rt, "draining")}
 	case 7:
@@ -163,7 +163,7 @@ func drawMembers(rt *rapid.T, m *machine, name string) command.Command {
 func drawSet(rt *rapid.T, m *machine) (set []command.Replica) {
 	for _, n := range m.st.View().Nodes() {
 		if rapid.Bool().Draw(rt, "member") {
-			set = append(set, command.Replica{Node: n.ID, Receiver: n.Receiver})
+			set = append(set, command.Replica{Node: n.ID, DiskID: n.DiskID})
 		}
 	}
 	return set
@@ -173,7 +173,7 @@ func drawReplicas(rt *rapid.T, m *machine, name string) command.Command {
 	t, _ := m.st.View().Tenant(bulkhead.TenantID(name))
 	cmd := &command.SetReplicas{Tenant: bulkhead.TenantID(name), Epoch: t.Epoch, Voters: t.Voters, Learners: drawSet(rt, m)}
 	if rapid.Bool().Draw(rt, "voters") {
-		cmd.Voters, cmd.Was = drawSet(rt, m), t.Voters
+		cmd.Voters, cmd.OldVoters = drawSet(rt, m), t.Voters
 		cmd.AcceptLoss = rapid.IntRange(0, 3).Draw(rt, "loss") == 0
 	}
 	return cmd
@@ -244,7 +244,7 @@ func checkLoss(rt *rapid.T, before *View, old, now []command.Replica) {
 		rt.Fatalf("a loss brought a voter: %v to %v", old, now)
 	}
 	for _, r := range old {
-		if n, ok := before.Node(r.Node); ok && n.Receiver == r.Receiver && !slices.Contains(now, r) {
+		if n, ok := before.Node(r.Node); ok && n.DiskID == r.DiskID && !slices.Contains(now, r) {
 			rt.Fatalf("the copy %v is not lost", r)
 		}
 	}

@@ -46,7 +46,7 @@ func (t *tx) joinNode(cmd *command.JoinNode) (n command.Node, err error) {
 	if err := t.checkLevel(n.Level); err != nil {
 		return n, err
 	}
-	if t.receiverKnown(n.Receiver) {
+	if t.receiverKnown(n.DiskID) {
 		return n, bulkhead.E(bulkhead.CodeReceiverKnown,
 			"The disk of node "+quote(n.ID)+" was in the cluster before. Join with an empty data directory.")
 	}
@@ -79,7 +79,7 @@ func (t *tx) startNode(cmd *command.StartNode) (n command.Node, err error) {
 		return n, err
 	}
 	n = *old
-	n.Addr, n.Version, n.Level, n.Receiver, n.Boot = cmd.Addr, cmd.Version, cmd.Level, cmd.Receiver, cmd.Boot
+	n.Addr, n.Version, n.Level, n.DiskID, n.Boot = cmd.Addr, cmd.Version, cmd.Level, cmd.DiskID, cmd.Boot
 	n.Capacity, n.Labels = cmd.Capacity, cmd.Labels
 	if err := checkNode(&n); err != nil {
 		return n, err
@@ -90,7 +90,7 @@ func (t *tx) startNode(cmd *command.StartNode) (n command.Node, err error) {
 	if err := t.checkLevel(n.Level); err != nil {
 		return n, err
 	}
-	if n.Receiver != old.Receiver && t.receiverElsewhere(n.ID, n.Receiver) {
+	if n.DiskID != old.DiskID && t.receiverElsewhere(n.ID, n.DiskID) {
 		return n, bulkhead.E(bulkhead.CodeReceiverKnown, "The disk of node "+quote(n.ID)+" is that of another node.")
 	}
 	if n.Boot != old.Boot {
@@ -106,7 +106,7 @@ func (t *tx) startNode(cmd *command.StartNode) (n command.Node, err error) {
 
 // markNodes records up to which index each member has stored the Raft log. Only
 // startNode needs this, so NodesRev does not change.
-func (t *tx) markNodes(cmd *command.MarkNodes) error {
+func (t *tx) markNodes(cmd *command.RecordRaftIndexes) error {
 	var err error
 	marked := t.nodes
 	t.nodes.scan("", func(id string, old *command.Node) bool {
@@ -158,7 +158,7 @@ func (t *tx) removeNode(cmd *command.RemoveNode) error {
 	t.nodes = t.nodes.del(n.ID)
 	t.offers = t.offers.del(n.ID)
 	t.removed = t.removed.put(n.ID, &removedNode{
-		ID: n.ID, Incarnation: n.Incarnation, Receiver: n.Receiver, RemovedAt: t.now,
+		ID: n.ID, Incarnation: n.Incarnation, Receiver: n.DiskID, RemovedAt: t.now,
 	})
 	t.nodesRev = t.index
 	return nil
@@ -188,7 +188,7 @@ func (t *tx) receiverKnown(receiver string) bool {
 	t.tenants.scan("", func(_ string, rec *tenant) bool {
 		for _, set := range [...][]command.Replica{rec.Voters, rec.Learners} {
 			for _, r := range set {
-				known = known || r.Receiver == receiver
+				known = known || r.DiskID == receiver
 			}
 		}
 		return !known
@@ -201,7 +201,7 @@ func (t *tx) receiverKnown(receiver string) bool {
 func (t *tx) receiverElsewhere(id, receiver string) bool {
 	found := false
 	t.nodes.scan("", func(_ string, n *command.Node) bool {
-		found = n.ID != id && n.Receiver == receiver
+		found = n.ID != id && n.DiskID == receiver
 		return !found
 	})
 	if found {
@@ -221,7 +221,7 @@ func checkNode(n *command.Node) error {
 		return invalid("id", "The id of a node is 1 to 63 of a-z, 0-9 and inner hyphens.")
 	case !validAddr(n.Addr):
 		return invalid("addr", "The address of a node is host:port, as the others reach it.")
-	case !validRandom(n.Receiver):
+	case !validRandom(n.DiskID):
 		return invalid("receiver", "The identity of a disk has 1 to 64 printable ASCII characters.")
 	case !printable(n.Boot, maxRandom):
 		return invalid("boot", "The id of a start has at most 64 printable ASCII characters.")

@@ -14,7 +14,7 @@ import (
 
 func testNode(id string) command.Node {
 	return command.Node{
-		ID: id, Addr: id + ".example:8082", Version: "v1", Level: 1, Receiver: "disk-" + id, Boot: "boot-" + id,
+		ID: id, Addr: id + ".example:8082", Version: "v1", Level: 1, DiskID: "disk-" + id, Boot: "boot-" + id,
 		Capacity: command.Capacity{MemoryBytes: 1 << 30, CPUMilli: 4000}, Labels: map[string]string{"zone": "a"},
 	}
 }
@@ -49,7 +49,7 @@ func three(t testing.TB) *machine {
 
 func startOf(n command.Node, boot string) *command.StartNode {
 	return &command.StartNode{
-		ID: n.ID, Addr: n.Addr, Version: n.Version, Level: n.Level, Receiver: n.Receiver, Boot: boot,
+		ID: n.ID, Addr: n.Addr, Version: n.Version, Level: n.Level, DiskID: n.DiskID, Boot: boot,
 		Capacity: n.Capacity, Labels: n.Labels, RaftIndex: n.RaftIndex,
 	}
 }
@@ -72,7 +72,7 @@ func TestInitTakesOverWhatRunsAlone(t *testing.T) {
 	m.must(&command.BeginEpoch{Tenant: "acme", Node: "n1", PublicKey: make([]byte, 32)})
 	before, _ := m.st.View().Tenant("acme")
 	for _, cmd := range []command.Command{
-		m.token("x"), &command.JoinNode{Token: "x", Node: testNode("n2")}, startOf(testNode("n1"), "b"), &command.MarkNodes{},
+		m.token("x"), &command.JoinNode{Token: "x", Node: testNode("n2")}, startOf(testNode("n1"), "b"), &command.RecordRaftIndexes{},
 		&command.SetDraining{ID: "n1"}, &command.RemoveNode{ID: "n1"}, &command.Assign{}, &command.SetReplicas{}, &command.SetLevel{},
 	} {
 		m.refused("no_cluster", cmd)
@@ -88,7 +88,7 @@ func TestInitTakesOverWhatRunsAlone(t *testing.T) {
 		t.Errorf("cluster %+v, %v", c, ok)
 	}
 	a, _ := m.st.View().Tenant("acme")
-	if a.Assigned != "n1" || !slices.Equal(a.Voters, []command.Replica{{Node: "n1", Receiver: "disk-n1"}}) || a.Learners != nil {
+	if a.Assigned != "n1" || !slices.Equal(a.Voters, []command.Replica{{Node: "n1", DiskID: "disk-n1"}}) || a.Learners != nil {
 		t.Errorf("acme is on %q with the voters %v", a.Assigned, a.Voters)
 	}
 	if a.Rev != before.Rev || a.Epoch != before.Epoch {
@@ -117,8 +117,8 @@ func TestInitRefuses(t *testing.T) {
 		"port":           func(c *command.InitCluster) { c.Node.Addr = "n1:65536" },
 		"port name":      func(c *command.InitCluster) { c.Node.Addr = "n1:raft" },
 		"long address":   func(c *command.InitCluster) { c.Node.Addr = strings.Repeat("n", maxAddr) + ":1" },
-		"no receiver":    func(c *command.InitCluster) { c.Node.Receiver = "" },
-		"receiver":       func(c *command.InitCluster) { c.Node.Receiver = "a b" },
+		"no receiver":    func(c *command.InitCluster) { c.Node.DiskID = "" },
+		"receiver":       func(c *command.InitCluster) { c.Node.DiskID = "a b" },
 		"boot":           func(c *command.InitCluster) { c.Node.Boot = strings.Repeat("b", maxRandom+1) },
 		"version":        func(c *command.InitCluster) { c.Node.Version = strings.Repeat("v", maxVersion+1) },
 		"memory":         func(c *command.InitCluster) { c.Node.Capacity.MemoryBytes = -1 },
@@ -150,7 +150,7 @@ func TestJoinConsumesTheToken(t *testing.T) {
 	old.Level = 0
 	m.refused("build_too_old", &command.JoinNode{Token: "once", Node: old})
 	clone := testNode("n4")
-	clone.Receiver = "disk-n1"
+	clone.DiskID = "disk-n1"
 	m.refused("receiver_known", &command.JoinNode{Token: "once", Node: clone})
 	m.refused("invalid_command", &command.JoinNode{Token: "once", Node: command.Node{ID: "n4"}})
 	m.must(&command.JoinNode{Token: "once", Node: testNode("n4")})
@@ -239,12 +239,12 @@ func TestClusterHasAtMostSevenNodes(t *testing.T) {
 func TestRolledBackDiskDoesNotStart(t *testing.T) {
 	m := three(t)
 	mark := m.index - 1
-	m.must(&command.MarkNodes{RaftIndex: map[string]uint64{"n2": mark, "n9": 1}})
-	m.must(&command.MarkNodes{RaftIndex: map[string]uint64{"n2": 1, "n1": 1}}) // marks never go back
+	m.must(&command.RecordRaftIndexes{RaftIndex: map[string]uint64{"n2": mark, "n9": 1}})
+	m.must(&command.RecordRaftIndexes{RaftIndex: map[string]uint64{"n2": 1, "n1": 1}}) // marks never go back
 	if got := m.node("n2").RaftIndex; got != mark {
 		t.Fatalf("mark %d, want %d", got, mark)
 	}
-	m.refused("invalid_command", &command.MarkNodes{RaftIndex: map[string]uint64{"n3": m.index + 1}})
+	m.refused("invalid_command", &command.RecordRaftIndexes{RaftIndex: map[string]uint64{"n3": m.index + 1}})
 
 	start := startOf(m.node("n2"), "boot-2")
 	start.RaftIndex = mark - 1
@@ -252,13 +252,13 @@ func TestRolledBackDiskDoesNotStart(t *testing.T) {
 	start.RaftIndex = 0
 	m.refused("disk_rolled_back", start)
 	start.RaftIndex = mark
-	start.Addr, start.Version, start.Receiver = "new.example:1", "v2", "disk-new"
+	start.Addr, start.Version, start.DiskID = "new.example:1", "v2", "disk-new"
 	n := m.must(start).(command.Node)
-	if n.Addr != "new.example:1" || n.Version != "v2" || n.Receiver != "disk-new" || n.Starts != 2 || n.RaftIndex != mark {
+	if n.Addr != "new.example:1" || n.Version != "v2" || n.DiskID != "disk-new" || n.Starts != 2 || n.RaftIndex != mark {
 		t.Errorf("started as %+v", n)
 	}
 	// The outcome was not known, and the mark has moved on meanwhile.
-	m.must(&command.MarkNodes{RaftIndex: map[string]uint64{"n2": m.index}})
+	m.must(&command.RecordRaftIndexes{RaftIndex: map[string]uint64{"n2": m.index}})
 	if n := m.must(start).(command.Node); n.Starts != 2 || n.RaftIndex <= mark {
 		t.Errorf("the same start again: %+v", n)
 	}
@@ -272,7 +272,7 @@ func TestStartRefuses(t *testing.T) {
 	for code, edit := range map[string]func(*command.StartNode){
 		"node_unknown":    func(c *command.StartNode) { c.ID = "n9" },
 		"build_too_old":   func(c *command.StartNode) { c.Level = 0 },
-		"receiver_known":  func(c *command.StartNode) { c.Receiver = "disk-n3" },
+		"receiver_known":  func(c *command.StartNode) { c.DiskID = "disk-n3" },
 		"invalid_command": func(c *command.StartNode) { c.Boot = "" },
 	} {
 		cmd := startOf(n, "boot-2")
@@ -316,14 +316,14 @@ func TestRemovedNodeComesBackAsAnother(t *testing.T) {
 	m.must(m.token("back"))
 	m.refused("receiver_known", &command.JoinNode{Token: "back", Node: testNode("n2")})
 	n := testNode("n2")
-	n.Receiver = "disk-empty"
+	n.DiskID = "disk-empty"
 	n = m.must(&command.JoinNode{Token: "back", Node: n}).(command.Node)
 	if n.Incarnation != 2 || n.RaftIndex != 0 || m.st.View().Removed("n2") {
 		t.Errorf("came back as %+v", n)
 	}
 	// The copy of its first life is on another disk and counts no more than before.
 	other := testNode("n5")
-	other.Receiver = "disk-n2"
+	other.DiskID = "disk-n2"
 	m.must(m.token("thief"))
 	m.refused("receiver_known", &command.JoinNode{Token: "thief", Node: other})
 }
@@ -364,7 +364,7 @@ func TestNodesRevTellsOfNodesOnly(t *testing.T) {
 	if rev != m.index {
 		t.Errorf("changed at %d, want %d", rev, m.index)
 	}
-	m.must(&command.MarkNodes{RaftIndex: map[string]uint64{"n1": 1}})
+	m.must(&command.RecordRaftIndexes{RaftIndex: map[string]uint64{"n1": 1}})
 	m.must(&command.SetDraining{ID: "n1"}) // as it is
 	m.must(m.token("x"))
 	m.must(&command.SetSuspended{Tenant: "acme", Suspended: true})

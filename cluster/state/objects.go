@@ -242,7 +242,7 @@ func (t *tx) checkKeyHomes(res *ApplyResult) error {
 	return bulkhead.E(bulkhead.CodeKeyInUse, text).With(why)
 }
 
-func (t *tx) passLaunch(cmd *command.PassLaunch) error {
+func (t *tx) passLaunch(cmd *command.RecordLaunchCheck) error {
 	key := refKey(manifest.Ref{Kind: manifest.KindProject, Tenant: cmd.Tenant, Name: cmd.Project})
 	old, ok := t.objects.get(key)
 	if !ok {

@@ -241,10 +241,10 @@ func TestTry(t *testing.T) {
 	m.must(testKey("acme", "b"))
 	before := m.st.View()
 	gone := remove1(accountObject("acme", "chat", "bot"))
-	if _, err := before.Try(gone); err == nil || !strings.Contains(bulkhead.AsError(err).Message, `"a", "b"`) {
+	if _, err := before.DryRun(gone); err == nil || !strings.Contains(bulkhead.AsError(err).Message, `"a", "b"`) {
 		t.Errorf("keys in the way: %v", err)
 	}
-	after, err := before.Try(&command.RevokeKey{ID: "a"})
+	after, err := before.DryRun(&command.RevokeKey{ID: "a"})
 	if err != nil {
 		t.Fatal(err)
 	}

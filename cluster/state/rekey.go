@@ -9,10 +9,10 @@ import (
 func (t *tx) rekey(cmd *command.Rekey) error {
 	now := map[string][]byte{}
 	for _, s := range cmd.Secrets {
-		if len(s.Was) == 0 || len(s.Now) == 0 || len(s.Now) > maxCAKey+maxWrapped+manifest.MaxSealed {
+		if len(s.Old) == 0 || len(s.New) == 0 || len(s.New) > maxCAKey+maxWrapped+manifest.MaxSealed {
 			return invalid("secrets", "A secret has a sealed form before and after.")
 		}
-		now[string(s.Was)] = s.Now
+		now[string(s.Old)] = s.New
 	}
 	tenants, objects := t.tenants, t.objects
 	tenants.scan("", func(id string, rec *tenant) bool {
@@ -24,7 +24,7 @@ func (t *tx) rekey(cmd *command.Rekey) error {
 		return true
 	})
 	objects.scan("", func(key string, o *object) bool {
-		if s, ok := o.Object.Spec.(manifest.Secured); ok && s.Secret() != nil {
+		if s, ok := o.Object.Spec.(manifest.CredentialHolder); ok && s.Secret() != nil {
 			if next, ok := now[string(s.Secret().Sealed)]; ok {
 				renewed := *o
 				renewed.Object.Spec = s.WithSecret(&manifest.Credential{Sealed: next})

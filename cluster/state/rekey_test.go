@@ -21,7 +21,7 @@ func TestRekey(t *testing.T) {
 	}
 	cmd := new(command.Rekey)
 	for _, was := range []string{"sealed", "data", "credential", "older"} {
-		cmd.Secrets = append(cmd.Secrets, command.Resealed{Was: []byte(was), Now: []byte(was + "2")})
+		cmd.Secrets = append(cmd.Secrets, command.ResealedSecret{Old: []byte(was), New: []byte(was + "2")})
 	}
 	m.must(cmd)
 	v := restored(t, m.st).View()

@@ -7,7 +7,7 @@ import (
 )
 
 // renewLog gives up the log of a suspended tenant.
-func (t *tx) renewLog(cmd *command.RenewLog) error {
+func (t *tx) renewLog(cmd *command.ResetLog) error {
 	rec, err := t.liveTenant(cmd.Tenant)
 	if err == nil {
 		err = t.notDestroyed(cmd.Tenant)
@@ -31,25 +31,25 @@ func (v *View) beginLog(id bulkhead.TenantID, rec *tenant) {
 	rec.DataKey, rec.ShareID, rec.AppliedSeq = nil, nil, 0
 	rec.Assigned, rec.Voters, rec.Learners = "", nil, nil
 	next := uint64(0)
-	for _, a := range v.Archived(id) {
+	for _, a := range v.ReceiptArchives(id) {
 		next, a.Seq = a.First+a.Count, 0 // of the old log
 		v.putArchived(&a)
 	}
-	for _, gone := range GoneReceipts(id, next, rec.TreeSize, rec.Frontier) {
+	for _, gone := range MissingReceiptRanges(id, next, rec.TreeSize, rec.Frontier) {
 		v.putArchived(&gone)
 	}
 }
 
-// GoneReceipts returns what stands in the archive for a tenant's receipts from leaf first of their tree to its
+// MissingReceiptRanges returns what stands in the archive for a tenant's receipts from leaf first of their tree to its
 // end that are in no file: the complete subtrees. frontier is the encoded receipt.Frontier of the tree, which
 // has their roots if first is 0; else the roots are zero.
-func GoneReceipts(id bulkhead.TenantID, first, size uint64, frontier []byte) (gone []command.ArchiveReceipts) {
+func MissingReceiptRanges(id bulkhead.TenantID, first, size uint64, frontier []byte) (gone []command.ArchiveReceipts) {
 	var roots []receipt.Hash
 	if f := new(receipt.Frontier); first == 0 && f.UnmarshalBinary(frontier) == nil {
 		roots = f.Trees()
 	}
 	for first < size {
-		a := command.ArchiveReceipts{Tenant: id, First: first, Count: Subtree(first, size-first), Root: make([]byte, len(receipt.Hash{}))}
+		a := command.ArchiveReceipts{Tenant: id, First: first, Count: LargestSubtree(first, size-first), Root: make([]byte, len(receipt.Hash{}))}
 		if len(roots) > 0 {
 			a.Root, roots = roots[0][:], roots[1:]
 		}
@@ -58,9 +58,9 @@ func GoneReceipts(id bulkhead.TenantID, first, size uint64, frontier []byte) (go
 	return gone
 }
 
-// Subtree returns the size of the largest complete subtree that begins with leaf first and has at most
+// LargestSubtree returns the size of the largest complete subtree that begins with leaf first and has at most
 // most leaves.
-func Subtree(first, most uint64) uint64 {
+func LargestSubtree(first, most uint64) uint64 {
 	n := uint64(1)
 	for 2*n <= most && first%(2*n) == 0 {
 		n *= 2

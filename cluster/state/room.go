@@ -20,10 +20,10 @@ const (
 func (t *tx) checkRoom(b *Binding, claim *manifest.SliceClaim, inv *gpu.Inventory) error {
 	others, left := t.neighbours(b), inv.Host
 	for _, o := range others {
-		left.CPUMilli -= o.Place.CPUMilli
-		left.MemoryBytes -= o.Place.MemoryBytes
+		left.CPUMilli -= o.Placement.CPUMilli
+		left.MemoryBytes -= o.Placement.MemoryBytes
 	}
-	p := b.Place
+	p := b.Placement
 	if p.CPUMilli > left.CPUMilli || p.MemoryBytes > left.MemoryBytes {
 		return taken("Node " + quote(b.Node) + " has too little processor time or memory left for the slice.")
 	}
@@ -37,7 +37,7 @@ func (t *tx) checkRoom(b *Binding, claim *manifest.SliceClaim, inv *gpu.Inventor
 	if i < 0 || inv.Cards[i].Fault != "" {
 		return taken("Node " + quote(b.Node) + " does not offer the card " + quote(p.Card) + ".")
 	}
-	others = slices.DeleteFunc(others, func(o *Binding) bool { return o.Place.Card != p.Card })
+	others = slices.DeleteFunc(others, func(o *Binding) bool { return o.Placement.Card != p.Card })
 	for _, o := range others {
 		if theirs := t.claim(o.Tenant, o.Claim); o.Tenant != b.Tenant && (claim.ExclusiveGPU || theirs.ExclusiveGPU) {
 			return taken("The card " + quote(p.Card) + " is shared with no other tenant.")
@@ -54,7 +54,7 @@ func (t *tx) checkRoom(b *Binding, claim *manifest.SliceClaim, inv *gpu.Inventor
 func cardHolds(c *gpu.Card, p *gpu.Place, others []*Binding) bool {
 	places := make([]gpu.Place, 0, len(others)+len(c.Instances))
 	for _, o := range others {
-		places = append(places, *o.Place)
+		places = append(places, *o.Placement)
 	}
 	for _, i := range c.Instances {
 		places = append(places, gpu.Place{Card: c.UUID, ID: i.ID, Start: i.Start, Size: i.Size})
@@ -92,7 +92,7 @@ func profileOf(c *gpu.Card, id int) *gpu.Profile {
 // neighbours returns the other bindings with a place on the node of b.
 func (v *View) neighbours(b *Binding) (list []*Binding) {
 	v.bindings.scan("", func(_ string, o *Binding) bool {
-		if o.Node == b.Node && o.Place != nil && (o.Tenant != b.Tenant || o.Claim != b.Claim) {
+		if o.Node == b.Node && o.Placement != nil && (o.Tenant != b.Tenant || o.Claim != b.Claim) {
 			list = append(list, o)
 		}
 		return true

@@ -37,7 +37,7 @@ func (t *tx) rotateKey(cmd *command.RotateKey) (made command.Key, err error) {
 	}
 	k.Models, k.Endpoints, k.Sources, k.Personal, k.Limits = old.Models, old.Endpoints, old.Sources, old.Personal, old.Limits
 	k.Owner, k.Service, k.Label = or(k.Owner, old.Owner), or(k.Service, old.Service), or(k.Label, old.Label)
-	k.Previous = old.ID
+	k.Predecessor = old.ID
 	t.secret = k.Tenant
 	if made, err = t.addKey(k); err != nil {
 		return made, err

@@ -37,18 +37,18 @@ func sections() []sectionRow {
 		{12, "audit trail", 1, stored(func(v *View) *tree[*AuditLine] { return &v.trail.lines }, appendTrail, parseTrail)},
 		{13, "checkpoints", 1, documents(func(v *View) *tree[*command.Anchor] { return &v.anchors }, anchorKey)},
 		{14, "key use", 1, documents(func(v *View) *tree[*keyUse] { return &v.uses }, useKey)},
-		{15, "wrapped secrets", 1, documents(func(v *View) *tree[*command.CreateWrap] { return &v.wraps }, wrapKey)},
+		{15, "wrapped secrets", 1, documents(func(v *View) *tree[*command.CreateWrappedKey] { return &v.wraps }, wrapKey)},
 		{16, "grants", 1, documents(func(v *View) *tree[*command.AccessGrant] { return &v.grants }, accessKey)},
 		{17, "erasures", 1, documents(func(v *View) *tree[*erasure] { return &v.erasures }, planKey)},
 		{18, "holds", 1, documents(func(v *View) *tree[*hold] { return &v.holds }, holdKey)},
 		{19, "offers", 2, documents(func(v *View) *tree[*Offer] { return &v.offers }, offerKey)},
 		{20, "bindings", 2, documents(func(v *View) *tree[*Binding] { return &v.bindings }, placeKey)},
-		{21, "closed days", 3, documents(func(v *View) *tree[*command.CloseUsage] { return &v.closings }, closingOf)},
+		{21, "closed days", 3, documents(func(v *View) *tree[*command.ArchiveUsage] { return &v.closings }, closingOf)},
 		{22, "settled usage", 3, stored(func(v *View) *tree[packed] { return &v.settled }, appendUsage, parseUsage)},
 		{23, "archived receipts", 3, documents(func(v *View) *tree[*command.ArchiveReceipts] { return &v.archived }, archivedKey)},
 		{24, "alerts", 3, documents(func(v *View) *tree[*command.Alert] { return &v.alerts }, alertKey)},
 		{25, "corrections", 3, documents(func(v *View) *tree[*Correction] { return &v.corrections }, correctionKey)},
-		{26, "closed audit trail", 3, documents(func(v *View) *tree[*command.CloseAudit] { return &v.trail.closed }, closedKey)},
+		{26, "closed audit trail", 3, documents(func(v *View) *tree[*command.ArchiveAudit] { return &v.trail.closed }, closedKey)},
 		{27, "price books", 3, documents(func(v *View) *tree[*oldBook] { return &v.prices }, checkBook)},
 		{33, "shared costs", 3, documents(func(v *View) *tree[*command.ShareCosts] { return &v.shared }, sharedKey)},
 	}
@@ -256,7 +256,7 @@ func parseTrail(v *View, rec []byte) (string, *AuditLine, error) {
 	return indexKey(l.N), l, nil
 }
 
-func closedKey(v *View, c *command.CloseAudit) (string, error) {
+func closedKey(v *View, c *command.ArchiveAudit) (string, error) {
 	if c.Last > v.trail.count {
 		return "", fmt.Errorf("files of line %d of the audit trail are of the future", c.Last)
 	}
@@ -277,7 +277,7 @@ func useKey(v *View, u *keyUse) (string, error) {
 	return string(u.Key), nil
 }
 
-func wrapKey(_ *View, w *command.CreateWrap) (string, error) { return w.ID, checkWrap(w) }
+func wrapKey(_ *View, w *command.CreateWrappedKey) (string, error) { return w.ID, checkWrap(w) }
 
 func accessKey(_ *View, g *command.AccessGrant) (string, error) {
 	return grantKey(g.Tenant, g.ID), checkGrant(g)

@@ -65,7 +65,7 @@ func (t *tx) bindSlice(cmd *command.BindSlice) (b Binding, err error) {
 	if !ok {
 		return b, bulkhead.E(bulkhead.CodeObjectNotFound, "There is no "+claimRef(cmd.Tenant, cmd.Claim).String()+".")
 	}
-	if cmd.Asked != claim.Meta.Generation {
+	if cmd.ClaimGeneration != claim.Meta.Generation {
 		return b, taken("The claim asks for something else by now.")
 	}
 	offer, ok := t.offers.get(cmd.Node)
@@ -74,9 +74,9 @@ func (t *tx) bindSlice(cmd *command.BindSlice) (b Binding, err error) {
 	}
 	b = Binding{BindSlice: *cmd, Generation: t.index}
 	key := bindingKey(cmd.Tenant, cmd.Claim)
-	if old, ok := t.bindings.get(key); ok && samePlace(old.Place, cmd.Place) {
+	if old, ok := t.bindings.get(key); ok && samePlace(old.Placement, cmd.Placement) {
 		b.Generation = old.Generation
-	} else if cmd.Place != nil {
+	} else if cmd.Placement != nil {
 		if err := t.checkRoom(&b, claim.Object.Spec.(*manifest.SliceClaim), &offer.Inventory); err != nil {
 			return Binding{}, err
 		}
@@ -115,7 +115,7 @@ func bindingKey(id bulkhead.TenantID, claim string) string { return string(id) +
 func samePlace(a, b *gpu.Place) bool { return a == b || a != nil && b != nil && *a == *b }
 
 func checkBinding(b *command.BindSlice) error {
-	placed := b.Place != nil
+	placed := b.Placement != nil
 	switch {
 	case !slices.Contains([]string{"pending", "bound", "ready", "lost"}, b.State):
 		return invalid("state", "A claim is pending, bound, ready or lost.")
@@ -123,7 +123,7 @@ func checkBinding(b *command.BindSlice) error {
 		return invalid("place", "A claim that is bound or ready has a place, a pending one has none.")
 	case len(b.Reason) > audit.MaxText:
 		return invalid("reason", "A reason has at most 512 bytes.")
-	case placed && !(within(b.Place.CPUMilli, maxCapacity) && within(b.Place.MemoryBytes, maxCapacity)):
+	case placed && !(within(b.Placement.CPUMilli, maxCapacity) && within(b.Placement.MemoryBytes, maxCapacity)):
 		return invalid("place", "A share of a host is not negative, and believable.")
 	}
 	return nil
@@ -146,7 +146,7 @@ func (v *View) checkSlices() error {
 			err = errors.New("it does not exist")
 		case !offered || v.cluster != nil && rec.Assigned != b.Node:
 			err = fmt.Errorf("it is bound on %q, which does not run its tenant", b.Node)
-		case b.Place != nil && slices.ContainsFunc(v.neighbours(b), func(o *Binding) bool { return overlap(b.Place, o.Place) }):
+		case b.Placement != nil && slices.ContainsFunc(v.neighbours(b), func(o *Binding) bool { return overlap(b.Placement, o.Placement) }):
 			err = errors.New("another one has its place")
 		}
 		if err != nil {

@@ -57,7 +57,7 @@ func half(uuid string, start int) *gpu.Place {
 }
 
 func bind(tenant, claim, node string, p *gpu.Place) *command.BindSlice {
-	cmd := &command.BindSlice{Tenant: bulkhead.TenantID(tenant), Claim: claim, Asked: 1, Node: node, Place: p, State: "bound"}
+	cmd := &command.BindSlice{Tenant: bulkhead.TenantID(tenant), Claim: claim, ClaimGeneration: 1, Node: node, Placement: p, State: "bound"}
 	if p == nil {
 		cmd.State, cmd.Reason = "pending", "no card has room"
 	}
@@ -124,12 +124,12 @@ func TestBindSlice(t *testing.T) {
 		{"a card that is exclusive to another tenant", nil, []*command.BindSlice{bind("globex", "only", "n1", eighth("GPU-a", 0))}, bind("acme", "c1", "n1", eighth("GPU-a", 1)), "slice_taken"},
 		{"an exclusive card of the same tenant", nil, []*command.BindSlice{bind("globex", "only", "n1", eighth("GPU-a", 0))}, bind("globex", "c1", "n1", eighth("GPU-a", 1)), ""},
 		{"a claim that does not exist", nil, nil, bind("acme", "c9", "n1", nil), "object_not_found"},
-		{"the answer to an earlier claim", nil, nil, &command.BindSlice{Tenant: "acme", Claim: "c1", Node: "n1", Asked: 2, State: "pending"}, "slice_taken"},
+		{"the answer to an earlier claim", nil, nil, &command.BindSlice{Tenant: "acme", Claim: "c1", Node: "n1", ClaimGeneration: 2, State: "pending"}, "slice_taken"},
 		{"a tenant that does not exist", nil, nil, bind("nobody", "c1", "n1", nil), "tenant_not_found"},
 		{"a node that offers nothing", nil, nil, bind("acme", "c1", "n2", nil), "not_assigned"},
-		{"bound nowhere", nil, nil, &command.BindSlice{Tenant: "acme", Claim: "c1", Asked: 1, Node: "n1", State: "bound"}, "invalid_command"},
-		{"pending somewhere", nil, nil, &command.BindSlice{Tenant: "acme", Claim: "c1", Asked: 1, Node: "n1", State: "pending", Place: eighth("GPU-a", 0)}, "invalid_command"},
-		{"an unknown state", nil, nil, &command.BindSlice{Tenant: "acme", Claim: "c1", Asked: 1, Node: "n1", State: "asleep"}, "invalid_command"},
+		{"bound nowhere", nil, nil, &command.BindSlice{Tenant: "acme", Claim: "c1", ClaimGeneration: 1, Node: "n1", State: "bound"}, "invalid_command"},
+		{"pending somewhere", nil, nil, &command.BindSlice{Tenant: "acme", Claim: "c1", ClaimGeneration: 1, Node: "n1", State: "pending", Placement: eighth("GPU-a", 0)}, "invalid_command"},
+		{"an unknown state", nil, nil, &command.BindSlice{Tenant: "acme", Claim: "c1", ClaimGeneration: 1, Node: "n1", State: "asleep"}, "invalid_command"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			m := shared(t)
@@ -271,7 +271,7 @@ func drawSlices(rt *rapid.T, m *machine) command.Command {
 	cmd := drawSlice(rt)
 	if b, ok := cmd.(*command.BindSlice); ok {
 		_, meta, _ := m.st.View().Object(claimRef(b.Tenant, b.Claim))
-		b.Asked = meta.Generation
+		b.ClaimGeneration = meta.Generation
 	}
 	return cmd
 }
@@ -305,25 +305,25 @@ func checkSlices(rt *rapid.T, v *View) {
 	tenants, alone := map[string]map[bulkhead.TenantID]bool{}, map[string]bool{}
 	for _, id := range v.Tenants() {
 		for _, b := range v.Bindings(id) {
-			if b.Place == nil {
+			if b.Placement == nil {
 				continue
 			}
-			size := b.Place.Size
+			size := b.Placement.Size
 			if size == 0 {
 				size = 8
 			}
 			for i := range size {
-				slice := fmt.Sprint(b.Place.Card, b.Place.Start+i)
+				slice := fmt.Sprint(b.Placement.Card, b.Placement.Start+i)
 				if owner[slice] != "" {
 					rt.Fatalf("%s belongs to %s and to %s %s", slice, owner[slice], id, b.Claim)
 				}
 				owner[slice] = string(id) + " " + b.Claim
 			}
-			if tenants[b.Place.Card] == nil {
-				tenants[b.Place.Card] = map[bulkhead.TenantID]bool{}
+			if tenants[b.Placement.Card] == nil {
+				tenants[b.Placement.Card] = map[bulkhead.TenantID]bool{}
 			}
-			tenants[b.Place.Card][id] = true
-			alone[b.Place.Card] = alone[b.Place.Card] || v.claim(id, b.Claim).ExclusiveGPU
+			tenants[b.Placement.Card][id] = true
+			alone[b.Placement.Card] = alone[b.Placement.Card] || v.claim(id, b.Claim).ExclusiveGPU
 		}
 	}
 	for uuid := range tenants {

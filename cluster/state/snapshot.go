@@ -52,29 +52,29 @@ func (v *View) Sum() ([32]byte, error) {
 	return [32]byte(h.Sum(nil)), nil
 }
 
-// Sums holds the checksums of a snapshot's header and sections. Nodes that applied the
+// Checksums holds the checksums of a snapshot's header and sections. Nodes that applied the
 // same commands up to Index get the same ones.
-type Sums struct {
-	Index    uint64       `json:"index"`
-	Sections []SectionSum `json:"sections"`
+type Checksums struct {
+	Index    uint64            `json:"index"`
+	Sections []SectionChecksum `json:"sections"`
 }
 
-// SectionSum is the CRC-32C of a section.
-type SectionSum struct {
+// SectionChecksum is the CRC-32C of a section.
+type SectionChecksum struct {
 	Name string `json:"name"`
 	Sum  uint32 `json:"sum"`
 }
 
-// Sums returns the checksums of the view's snapshot. It encodes the whole view, so it
+// Checksums returns the checksums of the view's snapshot. It encodes the whole view, so it
 // takes as long as WriteTo.
-func (v *View) Sums() (Sums, error) {
+func (v *View) Checksums() (Checksums, error) {
 	_, sums, err := v.write(io.Discard)
-	return Sums{v.index, sums}, err
+	return Checksums{v.index, sums}, err
 }
 
-// Differ returns the names of the sections whose checksums differ. Both arguments must
+// Diff returns the names of the sections whose checksums differ. Both arguments must
 // be of the same index.
-func (s Sums) Differ(o Sums) (names []string) {
+func (s Checksums) Diff(o Checksums) (names []string) {
 	for _, x := range slices.Concat(s.Sections, o.Sections) {
 		same := slices.Contains(s.Sections, x) && slices.Contains(o.Sections, x)
 		if !same && !slices.Contains(names, x.Name) {
@@ -86,7 +86,7 @@ func (s Sums) Differ(o Sums) (names []string) {
 
 // write writes a snapshot to w. It returns the number of bytes written and the
 // checksums of the sections.
-func (v *View) write(w io.Writer) (int64, []SectionSum, error) {
+func (v *View) write(w io.Writer) (int64, []SectionChecksum, error) {
 	sw := &sectionWriter{w: bufio.NewWriterSize(w, 256<<10)}
 	sw.header(v)
 	for _, s := range sections() {
@@ -109,7 +109,7 @@ func (v *View) write(w io.Writer) (int64, []SectionSum, error) {
 type sectionWriter struct {
 	w    *bufio.Writer
 	crc  uint32
-	sums []SectionSum // of the header and sections that are complete
+	sums []SectionChecksum // of the header and sections that are complete
 	size [4]byte
 	n    int64
 	err  error
@@ -127,7 +127,7 @@ func (w *sectionWriter) put(b []byte) {
 
 // sum ends a header or section with its CRC.
 func (w *sectionWriter) sum(name string) {
-	w.sums = append(w.sums, SectionSum{name, w.crc})
+	w.sums = append(w.sums, SectionChecksum{name, w.crc})
 	w.put(binary.BigEndian.AppendUint32(nil, w.crc))
 	w.crc = 0
 }

@@ -52,7 +52,7 @@ func full(t testing.TB) *machine {
 	m.must(&command.AnchorAudit{Anchors: []command.Anchor{{Log: audit.Platform, Size: 1, Note: []byte("note")}}})
 	m.must(wrap(m, "w1"))
 	m.must(grant(m, "g1", "a@bank.example", day))
-	m.must(&command.SetHold{Tenant: "acme", Hold: true, Reason: "case 7", By: "admin"})
+	m.must(&command.SetLegalHold{Tenant: "acme", Hold: true, Reason: "case 7", By: "admin"})
 	m.must(team("left"))
 	m.must(beginErasure("left"))
 	m.must(upsert(claimObject("acme", "c1", false)))
@@ -156,7 +156,7 @@ func TestReplayEqualsSnapshotAndTail(t *testing.T) {
 			e := m.must(beginErasure("acme")).(command.Erasure)
 			e = m.must(advance(e, command.StepShred)).(command.Erasure)
 			m.confirm(*advance(e, ""))
-			m.must(advance(e, command.StepForget))
+			m.must(advance(e, command.StepDeleteState))
 		}
 		twin := restored(t, m.st)
 		workers := []*worker{first}
@@ -245,9 +245,9 @@ func drawAccess(rt *rapid.T, m *machine, name, key string) command.Command {
 		cmd.Grant.Tenant = tenant
 		return cmd
 	case 8:
-		return &command.EndAccess{ID: id, Tenant: tenant}
+		return &command.RevokeAccess{ID: id, Tenant: tenant}
 	case 9:
-		return &command.SetHold{Tenant: tenant, Hold: id == "a" && key == "k1", Reason: "case 7", By: "admin"}
+		return &command.SetLegalHold{Tenant: tenant, Hold: id == "a" && key == "k1", Reason: "case 7", By: "admin"}
 	case 10:
 		return beginErasure(name)
 	case 11:

@@ -30,7 +30,7 @@ type View struct {
 	hashes   tree[bulkhead.KeyID]           // by hash: no two keys share one
 	byTenant tree[*command.Key]             // by tenant NUL key id
 	usage    tree[packed]                   // by UsageRow.key
-	closings tree[*command.CloseUsage]      // by closingKey
+	closings tree[*command.ArchiveUsage]    // by closingKey
 	archived tree[*command.ArchiveReceipts] // by archivedKey
 	settled  tree[packed]                   // sums of closed days without projects, keys and models, by UsageRow.key
 	done     window                         // results of the latest commands
@@ -47,16 +47,16 @@ type View struct {
 	tokens   tree[*joinToken]    // by id
 	byNode   tree[bool]          // assigned tenants, by node NUL tenant
 
-	trail    trail                      // last lines of the audit trail
-	logs     tree[*audit.Log]           // size and last hash of each audit log, by name
-	anchors  tree[*command.Anchor]      // newest checkpoints, by log
-	uses     tree[*keyUse]              // by key id
-	wraps    tree[*command.CreateWrap]  // by id
-	grants   tree[*command.AccessGrant] // by tenant NUL id
-	erasures tree[*erasure]             // by erasureKey
-	holds    tree[*hold]                // by tenant
-	offers   tree[*Offer]               // to slices, by node
-	bindings tree[*Binding]             // by bindingKey
+	trail    trail                           // last lines of the audit trail
+	logs     tree[*audit.Log]                // size and last hash of each audit log, by name
+	anchors  tree[*command.Anchor]           // newest checkpoints, by log
+	uses     tree[*keyUse]                   // by key id
+	wraps    tree[*command.CreateWrappedKey] // by id
+	grants   tree[*command.AccessGrant]      // by tenant NUL id
+	erasures tree[*erasure]                  // by erasureKey
+	holds    tree[*hold]                     // by tenant
+	offers   tree[*Offer]                    // to slices, by node
+	bindings tree[*Binding]                  // by bindingKey
 
 	changes feed   // what the latest commands changed; not replicated
 	rewound uint64 // number of restores of an older state; not replicated
@@ -79,31 +79,31 @@ type Meta struct {
 // Tenant is a tenant with its configuration, its worker's epoch and its ledger's
 // position.
 type Tenant struct {
-	ID         bulkhead.TenantID
-	Spec       manifest.Tenant
-	Suspended  bool
-	Erasing    bool           // an erasure is running: requests are refused, and from StepShred on no worker runs
-	CreatedAt  int64          // Unix milliseconds
-	Rev        uint64         // index of the last command that changed anything the tenant's policy depends on
-	Epoch      bulkhead.Epoch // 0 = no worker was ever started
-	Node       string         // node that began the epoch
-	Assigned   string         // node that may begin an epoch; "" = none, or there is no cluster
-	PublicKey  []byte         // Ed25519 key of the epoch
-	DataKey    []byte         // sealed with the cluster key and the key share; nil = not created yet
-	ShareID    []byte         // SHA-256 of the key share that is needed to open DataKey
-	Slot       uint32         // small unique number, never reused; the worker's uid is a base plus Slot
-	Log        uint32         // how often the tenant's log was given up and begun anew
-	AppliedSeq uint64         // sequence number of the last booked journal record
-	TreeSize   uint64         // number of booked receipts
-	TreeRoot   []byte         // RFC 6962 root of the booked receipts; nil if there are none
-	Frontier   []byte         // encoded receipt.Frontier of the booked receipts; never empty
+	ID            bulkhead.TenantID
+	Spec          manifest.Tenant
+	Suspended     bool
+	Erasing       bool           // an erasure is running: requests are refused, and from StepShred on no worker runs
+	CreatedAt     int64          // Unix milliseconds
+	Rev           uint64         // index of the last command that changed anything the tenant's policy depends on
+	Epoch         bulkhead.Epoch // 0 = no worker was ever started
+	Node          string         // node that began the epoch
+	Assigned      string         // node that may begin an epoch; "" = none, or there is no cluster
+	PublicKey     []byte         // Ed25519 key of the epoch
+	DataKey       []byte         // sealed with the cluster key and the key share; nil = not created yet
+	ShareID       []byte         // SHA-256 of the key share that is needed to open DataKey
+	Slot          uint32         // small unique number, never reused; the worker's uid is a base plus Slot
+	LogGeneration uint32         // how often the tenant's log was given up and begun anew
+	AppliedSeq    uint64         // sequence number of the last booked journal record
+	TreeSize      uint64         // number of booked receipts
+	TreeRoot      []byte         // RFC 6962 root of the booked receipts; nil if there are none
+	Frontier      []byte         // encoded receipt.Frontier of the booked receipts; never empty
 
 	Voters   []command.Replica // copies of the journal that count for a majority, sorted by node
 	Learners []command.Replica // copies that do not count for a majority, sorted by node
 }
 
 // LogID returns a number that no other log of the cluster has or had.
-func (t *Tenant) LogID() uint64 { return uint64(t.Log)<<32 | uint64(t.Slot) }
+func (t *Tenant) LogID() uint64 { return uint64(t.LogGeneration)<<32 | uint64(t.Slot) }
 
 // New returns the empty state before the first command.
 func New() *State {

@@ -18,28 +18,28 @@ import (
 type UsageRow struct {
 	Tenant string // in parentheses if another tenant has the name now
 	receipt.Names
-	CostCenter string // who paid when the receipts were booked
-	Tier       string // of the tenant then
-	Hosting    string // Own or External; "" = no provider, or one that was deleted before the receipts were booked
-	Filed      string // "+" = the tenant's next file has the row; later receipts are in another one
+	CostCenter  string // who paid when the receipts were booked
+	Tier        string // of the tenant then
+	Hosting     string // Own or External; "" = no provider, or one that was deleted before the receipts were booked
+	ArchiveMark string // "+" = the tenant's next file has the row; later receipts are in another one
 	receipt.Figures
 }
 
 // The values of Hosting.
 const (
-	Own      = "own" // a hosted model, or a provider that may be at a private address
-	External = "external"
+	HostingOwn      = "own" // a hosted model, or a provider that may be at a private address
+	HostingExternal = "external"
 )
 
-// Other is the name of a provider that the state never had, and the model of the row that
+// OtherName is the name of a provider that the state never had, and the model of the row that
 // takes the usage beyond maxRows.
-const Other = "(other)"
+const OtherName = "(other)"
 
 // names returns the names of the row. The first eight are in every row.
 func (r *UsageRow) names() [16]*string {
 	return [...]*string{
 		&r.Tenant, &r.Project, &r.Env, &r.Account, &r.Key, &r.Model, &r.Day, &r.Currency,
-		&r.Profile, &r.CostCenter, &r.Provider, &r.UpstreamModel, &r.Hosting, &r.Hour, &r.Tier, &r.Filed,
+		&r.Profile, &r.CostCenter, &r.Provider, &r.UpstreamModel, &r.Hosting, &r.Hour, &r.Tier, &r.ArchiveMark,
 	}
 }
 
@@ -98,9 +98,9 @@ func (t *tx) place(r *UsageRow) {
 		{Kind: manifest.KindProvider, Tenant: tenant, Name: r.Provider}, {Kind: manifest.KindProvider, Name: r.Provider},
 	} {
 		if o, ok := t.objects.get(refKey(ref)); ok {
-			r.Hosting = Own
+			r.Hosting = HostingOwn
 			if p, ok := o.Object.Spec.(*manifest.Provider); ok && !p.AllowPrivate {
-				r.Hosting = External
+				r.Hosting = HostingExternal
 			}
 			return
 		}
@@ -108,6 +108,6 @@ func (t *tx) place(r *UsageRow) {
 		known = known || was
 	}
 	if !known {
-		r.Provider = Other
+		r.Provider = OtherName
 	}
 }

@@ -116,11 +116,11 @@ func TestHostileWorkerIsBounded(t *testing.T) {
 	if n := count(); n < maxRows || n > maxRows+others {
 		t.Errorf("%d rows, want %d and at most %d for the rest", n, maxRows, others)
 	}
-	if got := m.st.View().Crowded(); !slices.Equal(got, []bulkhead.TenantID{"acme"}) {
+	if got := m.st.View().TenantsAtCardinalityLimit(); !slices.Equal(got, []bulkhead.TenantID{"acme"}) {
 		t.Errorf("crowded are %v", got)
 	}
 	m.st.View().UsageOf("acme", func(r UsageRow) bool {
-		if r.Day > "2023-11-15" || r.Model == Other && (r.Day < "2023-09-13" || r.Hosting != "") {
+		if r.Day > "2023-11-15" || r.Model == OtherName && (r.Day < "2023-09-13" || r.Hosting != "") {
 			t.Errorf("usage of %s on 2023-11-14: %+v", r.Day, r.Names)
 		}
 		return !t.Failed()
@@ -146,7 +146,7 @@ func TestHostileWorkerIsBounded(t *testing.T) {
 	}
 	m.now = m.now.Add(day * 1e6) // the next day
 	w.book(w.receipt(func(r *receipt.Receipt) { r.Currency, r.Model = "AAA", "tomorrow" }))
-	if got := requests(m.st, func(r UsageRow) string { return r.Model }); got["tomorrow"] != 1 || len(m.st.View().Crowded()) != 0 {
+	if got := requests(m.st, func(r UsageRow) string { return r.Model }); got["tomorrow"] != 1 || len(m.st.View().TenantsAtCardinalityLimit()) != 0 {
 		t.Error("the next day begins without room")
 	}
 }
@@ -164,7 +164,7 @@ func TestMemory(t *testing.T) {
 	v, before := new(View), heap()
 	for i := range n {
 		r := &UsageRow{
-			Tenant: fmt.Sprintf("team-%04d", i/100), CostCenter: fmt.Sprintf("CC-%04d", i/100), Hosting: External,
+			Tenant: fmt.Sprintf("team-%04d", i/100), CostCenter: fmt.Sprintf("CC-%04d", i/100), Hosting: HostingExternal,
 			Names: receipt.Names{
 				Project: "scoring", Env: "prod", Account: "scorer", Key: fmt.Sprintf("key_%016x", i), Model: "gpt-4o-mini", Day: "2026-12-24",
 				Currency: "USD", Provider: "openai", UpstreamModel: "gpt-4o-mini-2024-07-18",

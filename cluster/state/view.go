@@ -71,15 +71,15 @@ func (v *View) Tenant(id bulkhead.TenantID) (Tenant, bool) {
 	}
 	return Tenant{
 		ID: id, Spec: *o.Object.Spec.(*manifest.Tenant), Suspended: t.Suspended, Erasing: t.Erasing, CreatedAt: o.Meta.CreatedAt, Rev: max(t.Rev, v.platformRev),
-		Epoch: t.Epoch, Node: t.Node, Assigned: t.Assigned, PublicKey: t.PublicKey, DataKey: t.DataKey, ShareID: t.ShareID, Slot: t.Slot, Log: t.Log,
+		Epoch: t.Epoch, Node: t.Node, Assigned: t.Assigned, PublicKey: t.PublicKey, DataKey: t.DataKey, ShareID: t.ShareID, Slot: t.Slot, LogGeneration: t.Log,
 		AppliedSeq: t.AppliedSeq, TreeSize: t.TreeSize, TreeRoot: t.TreeRoot, Frontier: t.Frontier,
 		Voters: t.Voters, Learners: t.Learners,
 	}, true
 }
 
-// Crowded returns the tenants with so many new usage rows today (UTC) that what comes later
+// TenantsAtCardinalityLimit returns the tenants with so many new usage rows today (UTC) that what comes later
 // is added up in rows with the model Other.
-func (v *View) Crowded() (out []bulkhead.TenantID) {
+func (v *View) TenantsAtCardinalityLimit() (out []bulkhead.TenantID) {
 	v.tenants.scan("", func(id string, t *tenant) bool {
 		if t.crowded(v.clock) {
 			out = append(out, bulkhead.TenantID(id))

@@ -19,11 +19,11 @@ func TestRepeatedIDAppliesOnce(t *testing.T) {
 	commands := []command.Command{
 		team("acme"), testKey("acme", "k1"), &command.RevokeKey{ID: "k1"}, begin(),
 		dataKey("acme", "w"), &command.SetSuspended{Tenant: "acme", Suspended: true},
-		testKey("acme", "k2"), rotate("k2", "k3"), wrap(m, "w1"), grant(m, "g1", "a@bank.example", day), &command.EndAccess{Tenant: "acme", ID: "g1"},
+		testKey("acme", "k2"), rotate("k2", "k3"), wrap(m, "w1"), grant(m, "g1", "a@bank.example", day), &command.RevokeAccess{Tenant: "acme", ID: "g1"},
 		appendAudit("platform"), &command.AnchorAudit{Anchors: []command.Anchor{{Log: "platform", Size: 1, Note: []byte("note")}}},
-		&command.SetHold{Tenant: "acme", Hold: true, Reason: "case 7", By: "admin"}, &command.SetHold{Tenant: "acme"},
+		&command.SetLegalHold{Tenant: "acme", Hold: true, Reason: "case 7", By: "admin"}, &command.SetLegalHold{Tenant: "acme"},
 	}
-	wrapped := commands[8].(*command.CreateWrap)
+	wrapped := commands[8].(*command.CreateWrappedKey)
 	wrapped.Key = "k3"
 	commands = append(commands, open(wrapped), beginErasure("acme"), &command.AdvanceErasure{Tenant: "acme", ID: "e-acme", Step: command.StepDrain, Node: "n1"})
 	var first []any
@@ -121,14 +121,14 @@ func TestRewound(t *testing.T) {
 			t.Fatal(err)
 		}
 		m.must(begin())
-		if got := m.st.View().Rewound(); got != want {
+		if got := m.st.View().RestoreCount(); got != want {
 			t.Errorf("%d times, want %d", got, want)
 		}
 	}
 	put(snapshotOf(t, m.st), 0) // the same
 	put(older, 1)
 	put(older, 2)
-	if restored(t, m.st).View().Rewound() != 0 {
+	if restored(t, m.st).View().RestoreCount() != 0 {
 		t.Error("a state that was read at the start of a node counts")
 	}
 }

@@ -54,7 +54,7 @@ func TestCutCableIsNoticedAndHealed(t *testing.T) {
 			t.Fatal(err)
 		}
 		time.Sleep(time.Minute)
-		n.CutOff("a", "b", true)
+		n.Partition("a", "b", true)
 		at := time.Now()
 		if _, err := c.Read(make([]byte, 1)); !errors.Is(err, ErrBroken) {
 			t.Fatalf("read over a cut: %v", err)
@@ -72,7 +72,7 @@ func TestCutCableIsNoticedAndHealed(t *testing.T) {
 		if _, err := a.Open(t.Context(), "b", "hold"); err == nil || time.Since(at) > 0 {
 			t.Fatalf("right after a failure: %v after %v", err, time.Since(at))
 		}
-		n.CutOff("a", "b", false)
+		n.Partition("a", "b", false)
 		at = time.Now()
 		for ping(t, a, "b") != nil {
 			time.Sleep(50 * time.Millisecond)
@@ -110,14 +110,14 @@ func TestRestartedNodeIsFound(t *testing.T) {
 func TestOpenEndsWithItsContext(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		a, _, n := pair(t)
-		n.CutOff("a", "b", true)
+		n.Partition("a", "b", true)
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
 		at := time.Now()
 		if _, err := a.Open(ctx, "b", "echo"); !errors.Is(err, context.DeadlineExceeded) || time.Since(at) != time.Second {
 			t.Errorf("%v after %v", err, time.Since(at))
 		}
-		n.CutOff("a", "b", false)
+		n.Partition("a", "b", false)
 		synctest.Wait()
 		mustPing(t, a, "b")
 	})

@@ -158,12 +158,12 @@ func TestCallOverAFreshCutHasNoAnswer(t *testing.T) {
 		a := w.node("a")
 		w.node("b")
 		mustPing(t, a, "b")
-		n.CutOff("a", "b", true)
+		n.Partition("a", "b", true)
 		err := ping(t, a, "b")
 		if !errors.Is(err, ErrNoResponse) || errors.Is(err, ErrUnreachable) {
 			t.Fatalf("got %v", err)
 		}
-		n.CutOff("a", "b", false)
+		n.Partition("a", "b", false)
 		mustPing(t, a, "b")
 	})
 }

@@ -93,7 +93,7 @@ func TestRaftDialOverACutEndsInTime(t *testing.T) {
 		w := newWorld(t, n)
 		w.node("a")
 		b := w.node("b")
-		n.CutOff("a", "b", true)
+		n.Partition("a", "b", true)
 		at := time.Now()
 		if _, err := b.Raft().DialNode("a", 500*time.Millisecond); !errors.Is(err, ErrUnreachable) {
 			t.Errorf("got %v", err)

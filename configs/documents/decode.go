@@ -132,7 +132,7 @@ func (c *decoding) structure(n *yaml.Node, v reflect.Value, path string) {
 	c.eachEntry(n, path, func(e entry, key, at string) {
 		index, ok := fields[key]
 		if !ok {
-			c.fail(e.key, at, "unknown field"+Nearest(key, slices.Collect(maps.Keys(fields))))
+			c.fail(e.key, at, "unknown field"+Suggest(key, slices.Collect(maps.Keys(fields))))
 			return
 		}
 		c.value(e.value, v.Field(index), at)

@@ -62,9 +62,9 @@ func describe(n *yaml.Node) string {
 	return `"` + printable(n.Value, 40) + `"`
 }
 
-// Nearest ends an error about an unknown word with the known one that was probably meant;
+// Suggest ends an error about an unknown word with the known one that was probably meant;
 // it returns "" if none is near.
-func Nearest(word string, known []string) string {
+func Suggest(word string, known []string) string {
 	known = slices.Sorted(slices.Values(known))
 	for _, name := range known {
 		if len(word) <= 40 && distance(strings.ToLower(word), name) <= 2 {

@@ -112,7 +112,7 @@ func decodeDocument(d *Doc) (manifest.Object, Errors) {
 		return o, append(errs, d.At("kind", unknownKind(env.Kind)))
 	}
 	errs = append(errs, d.Part("spec", o.Spec)...)
-	manifest.Canonical(o.Spec)
+	manifest.NormalizeEnvironments(o.Spec)
 	if b, ok := o.Spec.(*manifest.PriceBook); ok && b.Prices == nil {
 		b.Prices = []manifest.Price{} // one form for "no prices": null and [] would differ once stored
 	}

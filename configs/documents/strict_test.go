@@ -234,10 +234,10 @@ func TestOtherNamesOfEnvironments(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if got := objects[0].Spec.(*manifest.Project); got.About() != "prod test sandbox" || got.Environments["test"].Log != "usage" {
+	if got := objects[0].Spec.(*manifest.Project); got.Summary() != "prod test sandbox" || got.Environments["test"].Log != "usage" {
 		t.Errorf("%+v", got)
 	}
-	if got := objects[1].Spec.About(); got != "for test prod" {
+	if got := objects[1].Spec.Summary(); got != "for test prod" {
 		t.Error(got)
 	}
 	if _, err := Objects("x.yaml", strings.NewReader(strings.Replace(project, "%s", "dev: {}, sandbox: {}", 1))); err == nil {

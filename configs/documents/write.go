@@ -100,7 +100,7 @@ func FormOf(o manifest.Object) Form {
 
 func encodeObject(o manifest.Object) ([]byte, error) {
 	credential := ""
-	if s, ok := o.Spec.(manifest.Secured); ok && s.Secret() != nil {
+	if s, ok := o.Spec.(manifest.CredentialHolder); ok && s.Secret() != nil {
 		o.Spec = s.WithSecret(nil)
 		credential = "  # credential: sealed in the cluster, not shown; kept while the address stays, replaced by {env: NAME} or {file: PATH}\n"
 		if c := s.Secret(); c.Sealed == nil && c.Env+c.File != "" {

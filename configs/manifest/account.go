@@ -12,8 +12,8 @@ type ServiceAccount struct {
 	Limits   *Limits `json:"limits,omitempty" doc:"Ceilings. Those of tenant, project, environment and service account must all hold; what is not written is not limited."`
 }
 
-// About implements Spec.
-func (a *ServiceAccount) About() string { return a.Owner }
+// Summary implements Spec.
+func (a *ServiceAccount) Summary() string { return a.Owner }
 
 func (a *ServiceAccount) check(c *object) {
 	c.email("spec.owner", a.Owner)

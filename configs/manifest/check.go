@@ -69,7 +69,7 @@ func (c *set) index(objects []Object) {
 		if o.Kind == KindProvider || o.Kind == KindModel {
 			c.providers[o.Name] = true
 		}
-		if b, ok := o.Spec.(*PriceBook); ok && o.Tenant == "" && o.Name == DefaultBook {
+		if b, ok := o.Spec.(*PriceBook); ok && o.Tenant == "" && o.Name == DefaultPriceBook {
 			c.currency = b.Currency
 		}
 		if p, ok := o.Spec.(*Provider); ok {
@@ -119,8 +119,8 @@ func (c *object) checkRef() {
 	}
 	c.name("metadata.name", c.ref.Name, valid, rule)
 	scope := c.ref.Kind.Scope()
-	c.owner("metadata.tenant", string(c.ref.Tenant), scope >= OfTenant, scope != OfPlatform)
-	c.owner("metadata.project", c.ref.Project, scope == OfProject, scope == OfProject)
+	c.owner("metadata.tenant", string(c.ref.Tenant), scope >= TenantScope, scope != PlatformScope)
+	c.owner("metadata.project", c.ref.Project, scope == ProjectScope, scope == ProjectScope)
 }
 
 func (c *object) name(field, s string, valid func(string) bool, rule string) {

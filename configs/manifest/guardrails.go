@@ -30,13 +30,13 @@ func Languages() []string {
 	return []string{"ar", "de", "el", "en", "es", "fr", "he", "hi", "it", "ja", "kk", "ko", "pl", "pt", "ru", "th", "tr", "uk", "zh"}
 }
 
-// Bundle returns the policy that p.Profile stands for, in the environments of p. It returns nil if
+// ProfilePolicy returns the policy that p.Profile stands for, in the environments of p. It returns nil if
 // there is no such profile.
-func (p *Policy) Bundle() *Policy {
+func (p *Policy) ProfilePolicy() *Policy {
 	b := &Policy{Environments: p.Environments, Masking: &Masking{Profile: p.Profile}, LogContent: ContentMasked}
 	switch p.Profile {
 	case "pci":
-		b.Masking.Answers = MaskValues
+		b.Masking.Responses = MaskValues
 	case "gdpr":
 		b.ContentRetention, b.Labels = "30d", &Labels{Header: true}
 	case "kz-data-law":
@@ -48,7 +48,7 @@ func (p *Policy) Bundle() *Policy {
 }
 
 func (p *Policy) checkGuardrails(c *object) {
-	if p.Profile != "" && p.Bundle() == nil {
+	if p.Profile != "" && p.ProfilePolicy() == nil {
 		c.add("spec.profile", "want gdpr, kz-data-law, pci")
 	}
 	c.oneOf("spec.languages", p.Languages, Languages(), "is no known language")

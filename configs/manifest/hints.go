@@ -10,9 +10,9 @@ import (
 	"github.com/bulkhead-ai/bulkhead"
 )
 
-// Ceilings returns the limits that are set, by their fields, such as daily.cost. Money is in
+// Values returns the limits that are set, by their fields, such as daily.cost. Money is in
 // pico-units. l may be nil.
-func (l *Limits) Ceilings() map[string]int64 {
+func (l *Limits) Values() map[string]int64 {
 	out := map[string]int64{}
 	if l == nil {
 		return out
@@ -35,12 +35,12 @@ func (l *Limits) Ceilings() map[string]int64 {
 	return out
 }
 
-// Hints returns what is allowed in a complete set of objects and yet likely a mistake: a
+// Warnings returns what is allowed in a complete set of objects and yet likely a mistake: a
 // limit above that of the project or tenant, which refuses first, a prod without any, and a
 // model without a price in a tenant with a limit of cost, which refuses it; and prices of
 // providers that do not exist, or of which the output is strangely cheap. It looks at the objects
 // for which about is true.
-func Hints(objects []Object, about func(Ref) bool) []Problem {
+func Warnings(objects []Object, about func(Ref) bool) []Problem {
 	h := hints{of: map[Ref]*Limits{}, priced: map[[3]string]bool{}}
 	providers := map[string]bool{}
 	ruled := map[bulkhead.TenantID]bool{} // a policy limits prod
@@ -52,14 +52,14 @@ func Hints(objects []Object, about func(Ref) bool) []Problem {
 		case *Project:
 			h.of[o.Ref] = s.Limits
 		case *PriceBook:
-			if o.Name != DefaultBook {
+			if o.Name != DefaultPriceBook {
 				continue
 			}
 			for _, p := range s.Prices {
 				h.priced[[...]string{string(o.Tenant), p.Provider, p.Model}] = true
 			}
 		case *Policy:
-			ruled[o.Tenant] = ruled[o.Tenant] || s.Applies("prod") && len(s.Limits.Ceilings()) > 0
+			ruled[o.Tenant] = ruled[o.Tenant] || s.Applies("prod") && len(s.Limits.Values()) > 0
 		}
 	}
 	for _, o := range objects {
@@ -95,7 +95,7 @@ func Hints(objects []Object, about func(Ref) bool) []Problem {
 				h.compare(o.Ref, "spec.environments."+name+".limits.", e.Limits, tenant, o.Ref)
 			}
 			prod, ok := s.Environments["prod"]
-			if ok && !ruled[""] && !ruled[o.Tenant] && len(prod.Limits.Ceilings())+len(s.Limits.Ceilings())+len(h.of[tenant].Ceilings()) == 0 {
+			if ok && !ruled[""] && !ruled[o.Tenant] && len(prod.Limits.Values())+len(s.Limits.Values())+len(h.of[tenant].Values()) == 0 {
 				h.found = append(h.found, Problem{o.Ref, "spec.environments.prod", "has no limit, nor has its project or tenant"})
 			}
 		}
@@ -115,7 +115,7 @@ type hints struct {
 
 // price finds a model that the tenant's limits of cost refuse.
 func (h *hints) price(ref Ref, field, provider, model string) {
-	most := h.of[Ref{Kind: KindTenant, Name: string(ref.Tenant)}].Ceilings()
+	most := h.of[Ref{Kind: KindTenant, Name: string(ref.Tenant)}].Values()
 	if most["daily.cost"]+most["monthly.cost"] > 0 && model != "*" && !h.priced[[...]string{string(ref.Tenant), provider, model}] && !h.priced[[...]string{"", provider, model}] {
 		h.found = append(h.found, Problem{ref, field, provider + "/" + model + " is refused until it has a price: the tenant has a limit of cost"})
 	}
@@ -123,13 +123,13 @@ func (h *hints) price(ref Ref, field, provider, model string) {
 
 // compare finds the limits in l that are above those of one of the holders.
 func (h *hints) compare(ref Ref, field string, l *Limits, holders ...Ref) {
-	for name, n := range l.Ceilings() {
+	for name, n := range l.Values() {
 		amount := func(n int64) string { return strconv.FormatInt(n, 10) }
 		if strings.HasSuffix(name, ".cost") {
 			amount = func(n int64) string { return bulkhead.Money(n).String() }
 		}
 		for _, holder := range holders {
-			if most, ok := h.of[holder].Ceilings()[name]; ok && n > most {
+			if most, ok := h.of[holder].Values()[name]; ok && n > most {
 				h.found = append(h.found, Problem{ref, field + name, amount(n) + " cannot count: " + holder.String() + " has " + amount(most)})
 				break
 			}

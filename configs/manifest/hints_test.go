@@ -56,11 +56,11 @@ func TestHints(t *testing.T) {
 		}}}}, 1, "PriceBook default: spec.prices[0]: output costs less than a 20th of input: is it for as many tokens?"},
 		"prod with its own limit": {[]manifest.Object{tenant(nil), project(nil, manifest.Environment{Limits: all(1)})}, 0, ""},
 	} {
-		got := manifest.Hints(c.objects, func(manifest.Ref) bool { return true })
+		got := manifest.Warnings(c.objects, func(manifest.Ref) bool { return true })
 		if len(got) != c.want || c.one != "" && !slices.ContainsFunc(got, func(p manifest.Problem) bool { return p.String() == c.one }) {
 			t.Errorf("%s: %v", name, got)
 		}
-		if got := manifest.Hints(c.objects, func(manifest.Ref) bool { return false }); got != nil {
+		if got := manifest.Warnings(c.objects, func(manifest.Ref) bool { return false }); got != nil {
 			t.Errorf("%s: hints about nothing: %v", name, got)
 		}
 	}

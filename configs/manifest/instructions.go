@@ -28,8 +28,8 @@ type Labels struct {
 	Text   string `json:"text,omitempty" doc:"Line at the end of answers in text; never in JSON or calls of tools."`
 }
 
-// About implements Spec.
-func (i *Instructions) About() string { return "version " + strconv.Itoa(i.Version) }
+// Summary implements Spec.
+func (i *Instructions) Summary() string { return "version " + strconv.Itoa(i.Version) }
 
 func (i *Instructions) check(c *object) {
 	if i.Version < 1 {
@@ -39,13 +39,13 @@ func (i *Instructions) check(c *object) {
 	if i.Text == "" && len(i.Terms) == 0 {
 		c.add("spec.text", "is missing")
 	}
-	c.instructions("spec.text", i.Whole())
+	c.instructions("spec.text", i.FullText())
 }
 
 func (i *Instructions) refer(c *set, from Ref) { (*ServiceAccount)(nil).refer(c, from) }
 
-// Whole returns the text with the terms behind it.
-func (i *Instructions) Whole() string {
+// FullText returns the text with the terms behind it.
+func (i *Instructions) FullText() string {
 	text := i.Text
 	for n, usual := range slices.Sorted(maps.Keys(i.Terms)) {
 		if n == 0 {
@@ -59,8 +59,8 @@ func (i *Instructions) Whole() string {
 // variable is how instructions name a fact of the request's key.
 var variable = regexp.MustCompile(`\{\{[^{}]*\}\}`)
 
-// Fill returns a text of instructions with the facts in place of {{NAME}}.
-func Fill(text string, facts map[string]string) string {
+// ExpandVariables returns a text of instructions with the facts in place of {{NAME}}.
+func ExpandVariables(text string, facts map[string]string) string {
 	return variable.ReplaceAllStringFunc(text, func(v string) string { return cmp.Or(facts[strings.TrimSpace(v[2:len(v)-2])], v) })
 }
 

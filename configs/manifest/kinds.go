@@ -25,25 +25,25 @@ const (
 	KindWeights        Kind = "Weights"
 	KindModel          Kind = "Model"
 	KindInstructions   Kind = "Instructions"
-	KindWatch          Kind = "Watch"
+	KindAlertRule      Kind = "Watch"
 )
 
 // Scope says to whom the objects of a kind belong.
 type Scope int
 
 const (
-	OfPlatform Scope = iota // to the platform
-	OfAnyone                // to a tenant, or to the platform, whose objects every tenant has
-	OfTenant                // to a tenant
-	OfProject               // to a project of a tenant
+	PlatformScope         Scope = iota // to the platform
+	PlatformOrTenantScope              // to a tenant, or to the platform, whose objects every tenant has
+	TenantScope                        // to a tenant
+	ProjectScope                       // to a project of a tenant
 )
 
 // Spec is what the objects of a kind hold: a pointer to a struct whose fields have
 // the names of documents in their json tags and say in their doc tags what they
 // mean. A Spec that refers to other objects also has the method of refers.
 type Spec interface {
-	// About tells the object from others of its kind in a few words.
-	About() string
+	// Summary tells the object from others of its kind in a few words.
+	Summary() string
 	// check adds what is wrong with the fields whatever else exists.
 	check(c *object)
 }
@@ -64,19 +64,19 @@ var table = []struct {
 	spec  Spec   // its type only
 	doc   string
 }{
-	{KindTenant, OfPlatform, 1, (*Tenant)(nil), "A team: the unit of isolation, access and accounting. One that has data is not deleted with its document but by `bulkhead tenant delete`, which says who wanted it and proves that it was done."},
-	{KindPlugin, OfPlatform, 1, (*Plugin)(nil), "An adapter, registered by `bulkhead plugin add`."},
-	{KindProvider, OfAnyone, 1, (*Provider)(nil), "An upstream service; without `tenant` it is offered to all."},
-	{KindWeights, OfAnyone, 2, (*Weights)(nil), "Files of a language model, registered by `bulkhead weights add`; without `tenant` for all."},
-	{KindSliceClaim, OfTenant, 2, (*SliceClaim)(nil), "A claim to a share of a node, with or without a GPU, for one model server of the tenant."},
-	{KindModel, OfTenant, 2, (*Model)(nil), "A hosted model: a server of the tenant's own on its slice. It is a provider to routes and prices."},
-	{KindRoute, OfAnyone, 1, (*Route)(nil), "Maps what clients name as the model to providers; without `tenant` for all."},
-	{KindProject, OfTenant, 1, (*Project)(nil), "A product of a tenant, with its environments."},
-	{KindServiceAccount, OfProject, 1, (*ServiceAccount)(nil), "A bot, pipeline or integration; keys belong to it."},
-	{KindPriceBook, OfAnyone, 1, (*PriceBook)(nil), "Prices of models. The books named `default` are in force: that of the platform, and that of a `tenant` for its own providers."},
-	{KindPolicy, OfAnyone, 1, (*Policy)(nil), "Narrows what a tenant may do, or, without `tenant`, every tenant. All that apply must hold."},
-	{KindInstructions, OfProject, 3, (*Instructions)(nil), "What models are told above everything that clients of a project send. A Policy has `instructions` for a tenant, or for all."},
-	{KindWatch, OfAnyone, 3, (*Watch)(nil), "Sends alerts about unusual usage and near limits; without `tenant` those of every tenant."},
+	{KindTenant, PlatformScope, 1, (*Tenant)(nil), "A team: the unit of isolation, access and accounting. One that has data is not deleted with its document but by `bulkhead tenant delete`, which says who wanted it and proves that it was done."},
+	{KindPlugin, PlatformScope, 1, (*Plugin)(nil), "An adapter, registered by `bulkhead plugin add`."},
+	{KindProvider, PlatformOrTenantScope, 1, (*Provider)(nil), "An upstream service; without `tenant` it is offered to all."},
+	{KindWeights, PlatformOrTenantScope, 2, (*Weights)(nil), "Files of a language model, registered by `bulkhead weights add`; without `tenant` for all."},
+	{KindSliceClaim, TenantScope, 2, (*SliceClaim)(nil), "A claim to a share of a node, with or without a GPU, for one model server of the tenant."},
+	{KindModel, TenantScope, 2, (*Model)(nil), "A hosted model: a server of the tenant's own on its slice. It is a provider to routes and prices."},
+	{KindRoute, PlatformOrTenantScope, 1, (*Route)(nil), "Maps what clients name as the model to providers; without `tenant` for all."},
+	{KindProject, TenantScope, 1, (*Project)(nil), "A product of a tenant, with its environments."},
+	{KindServiceAccount, ProjectScope, 1, (*ServiceAccount)(nil), "A bot, pipeline or integration; keys belong to it."},
+	{KindPriceBook, PlatformOrTenantScope, 1, (*PriceBook)(nil), "Prices of models. The books named `default` are in force: that of the platform, and that of a `tenant` for its own providers."},
+	{KindPolicy, PlatformOrTenantScope, 1, (*Policy)(nil), "Narrows what a tenant may do, or, without `tenant`, every tenant. All that apply must hold."},
+	{KindInstructions, ProjectScope, 3, (*Instructions)(nil), "What models are told above everything that clients of a project send. A Policy has `instructions` for a tenant, or for all."},
+	{KindAlertRule, PlatformOrTenantScope, 3, (*AlertRule)(nil), "Sends alerts about unusual usage and near limits; without `tenant` those of every tenant."},
 }
 
 // Kinds returns the kinds of this build in the order of their dependence.
@@ -101,10 +101,10 @@ func (k Kind) index() int {
 // Known reports whether this build has the kind.
 func (k Kind) Known() bool { return k.index() < len(table) }
 
-// Scope says to whom objects of the kind belong; OfPlatform for an unknown kind.
+// Scope says to whom objects of the kind belong; PlatformScope for an unknown kind.
 func (k Kind) Scope() Scope {
 	if !k.Known() {
-		return OfPlatform
+		return PlatformScope
 	}
 	return table[k.index()].scope
 }
@@ -134,8 +134,8 @@ func (k Kind) NewSpec() Spec {
 	return reflect.New(reflect.TypeOf(table[k.index()].spec).Elem()).Interface().(Spec)
 }
 
-// Snake is the kind as JSON and Terraform name it, such as price_book.
-func (k Kind) Snake() string {
+// SnakeCase is the kind as JSON and Terraform name it, such as price_book.
+func (k Kind) SnakeCase() string {
 	var b strings.Builder
 	for i, r := range k {
 		if unicode.IsUpper(r) && i > 0 {
@@ -166,7 +166,7 @@ var jsonForm = func() reflect.Type {
 	fields := append(slices.Collect(reflect.TypeFor[Ref]().Fields()), revision)
 	for _, row := range table {
 		fields = append(fields, reflect.StructField{
-			Name: string(row.kind) + "Spec", Type: reflect.TypeOf(row.spec), Tag: reflect.StructTag(`json:"` + row.kind.Snake() + `_spec,omitempty"`),
+			Name: string(row.kind) + "Spec", Type: reflect.TypeOf(row.spec), Tag: reflect.StructTag(`json:"` + row.kind.SnakeCase() + `_spec,omitempty"`),
 		})
 	}
 	return reflect.StructOf(fields)

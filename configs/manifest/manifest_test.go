@@ -234,8 +234,8 @@ func TestReplicatedFormStays(t *testing.T) {
 			t.Fatalf("%s is written as\n%s, %v\nwant\n%s", o.Ref, got, err, golden.Text())
 		}
 		var back manifest.Object
-		if err := json.Unmarshal(got, &back); err != nil || back.Unknown() != nil || !manifest.Equal(o, back) {
-			t.Errorf("%s is read as %+v, %v, %v", o.Ref, back, err, back.Unknown())
+		if err := json.Unmarshal(got, &back); err != nil || back.UnknownFieldError() != nil || !manifest.Equal(o, back) {
+			t.Errorf("%s is read as %+v, %v, %v", o.Ref, back, err, back.UnknownFieldError())
 		}
 	}
 	if golden.Scan() {
@@ -255,7 +255,7 @@ func TestUnknownFields(t *testing.T) {
 		`{"kind":"Route","name":"a","route_spec":{"targets":[]},"later_spec":{"a":[]}}`: false,
 	} {
 		var o manifest.Object
-		if err := json.Unmarshal([]byte(text), &o); err != nil || o.Name != "a" || (o.Unknown() == nil) != good || (o.Spec == nil) != (o.Kind == "Later") {
+		if err := json.Unmarshal([]byte(text), &o); err != nil || o.Name != "a" || (o.UnknownFieldError() == nil) != good || (o.Spec == nil) != (o.Kind == "Later") {
 			t.Errorf("%s: %+v, %v", text, o, err)
 		}
 	}

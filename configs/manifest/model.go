@@ -61,8 +61,8 @@ func (m *Model) IdleTimes() (sleep, release time.Duration) {
 	return sleep, release
 }
 
-// About implements Spec.
-func (m *Model) About() string { return m.Engine + " " + m.Weights + " on " + m.Claim }
+// Summary implements Spec.
+func (m *Model) Summary() string { return m.Engine + " " + m.Weights + " on " + m.Claim }
 
 func (m *Model) check(c *object) {
 	c.name("spec.claim", m.Claim, bulkhead.ValidName, "want the name of a SliceClaim")

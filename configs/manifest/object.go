@@ -67,10 +67,10 @@ type Object struct {
 	unknown error // of UnmarshalJSON
 }
 
-// Unknown returns an error where the object was decoded from JSON with a field that
+// UnknownFieldError returns an error where the object was decoded from JSON with a field that
 // this build does not know. Who shows objects may ignore it; who puts them in force
 // would drop what was meant.
-func (o Object) Unknown() error { return o.unknown }
+func (o Object) UnknownFieldError() error { return o.unknown }
 
 // fits reports whether the spec is there and of the object's kind.
 func (o Object) fits() bool {

@@ -24,8 +24,8 @@ type Plan struct {
 type Change struct {
 	Ref   Ref    `json:"ref"`
 	Field string `json:"field"`         // path below the document, as in Problem
-	Was   string `json:"was,omitempty"` // JSON; empty = there was none
-	Is    string `json:"is,omitempty"`  // JSON; empty = there is none any more
+	Old   string `json:"was,omitempty"` // JSON; empty = there was none
+	New   string `json:"is,omitempty"`  // JSON; empty = there is none any more
 }
 
 // maxChanges bounds the fields that are told of one object. Books of prices have thousands.
@@ -102,9 +102,9 @@ func byRef(objects []Object) map[Ref]Object {
 func differences(was, is Object) []Change {
 	var out []Change
 	add := func(field string, x, y any) {
-		c := Change{Ref: is.Ref, Field: field, Was: jsonText(x), Is: jsonText(y)}
+		c := Change{Ref: is.Ref, Field: field, Old: jsonText(x), New: jsonText(y)}
 		if strings.HasPrefix(field, "spec.credential") {
-			c = Change{Ref: is.Ref, Field: "spec.credential", Was: "sealed", Is: "another"}
+			c = Change{Ref: is.Ref, Field: "spec.credential", Old: "sealed", New: "another"}
 		}
 		out = append(out, c)
 	}
@@ -185,8 +185,8 @@ func (p Plan) String() string {
 	fields := map[Ref]string{}
 	for _, c := range p.Changes {
 		fields[c.Ref] += "    " + c.Field
-		if c.Was != "" || c.Is != "" {
-			fields[c.Ref] += ": " + cmp.Or(c.Was, "(none)") + " -> " + cmp.Or(c.Is, "(none)")
+		if c.Old != "" || c.New != "" {
+			fields[c.Ref] += ": " + cmp.Or(c.Old, "(none)") + " -> " + cmp.Or(c.New, "(none)")
 		}
 		fields[c.Ref] += "\n"
 	}

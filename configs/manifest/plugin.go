@@ -13,8 +13,8 @@ type Plugin struct {
 	Size   int64  `json:"size" doc:"Bytes."`
 }
 
-// About implements Spec.
-func (p *Plugin) About() string { return fmt.Sprintf("sha256:%.12s", p.SHA256) }
+// Summary implements Spec.
+func (p *Plugin) Summary() string { return fmt.Sprintf("sha256:%.12s", p.SHA256) }
 
 func (p *Plugin) check(c *object) {
 	if len(p.SHA256) != 64 || strings.Trim(p.SHA256, "0123456789abcdef") != "" {

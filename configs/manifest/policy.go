@@ -46,8 +46,8 @@ type Policy struct {
 	ContentRetention string         `json:"content_retention,omitempty" since:"3" doc:"The longest content_retention of environments, such as 7d."`
 }
 
-// About implements Spec.
-func (p *Policy) About() string {
+// Summary implements Spec.
+func (p *Policy) Summary() string {
 	return "for " + cmp.Or(strings.Join(p.Environments, " "), "all environments")
 }
 
@@ -127,9 +127,9 @@ func ParseEnvironment(s string) (string, error) {
 	return s, nil
 }
 
-// Canonical gives the environments in a document that was just read their own names. One that
+// NormalizeEnvironments gives the environments in a document that was just read their own names. One that
 // stands there under both stays, for Check to refuse.
-func Canonical(s Spec) {
+func NormalizeEnvironments(s Spec) {
 	switch s := s.(type) {
 	case *Project:
 		for alias, name := range aliases {

@@ -166,7 +166,7 @@ func TestEffective(t *testing.T) {
 		{"sandbox", manifest.Environment{PersonalKeys: new(false)}, []*manifest.Policy{{PersonalKeys: new(true)}}, manifest.Settings{"sandbox", manifest.LogUsage, false, 0, month, []string{"owner"}, manifest.ContentNone}},
 		{"sandbox", manifest.Environment{MaxKeyLife: "?"}, nil, manifest.Settings{"sandbox", manifest.LogUsage, true, 1, 1, []string{"owner"}, manifest.ContentNone}},
 	} {
-		got := c.env.Effective(c.name).Under(c.policies...)
+		got := c.env.Effective(c.name).WithPolicies(c.policies...)
 		tags := slices.Equal(got.RequiredTags, c.want.RequiredTags)
 		got.RequiredTags, c.want.RequiredTags = nil, nil
 		if !tags || got.Env != c.want.Env || got.Log != c.want.Log || got.PersonalKeys != c.want.PersonalKeys ||
@@ -200,8 +200,8 @@ func TestAnotherPolicyNeverAllowsMore(t *testing.T) {
 		}
 		e := manifest.Environment{MaxKeyLife: rapid.SampledFrom([]string{"", "2h"}).Draw(t, "life"), LogContent: rapid.SampledFrom([]string{"", "none", "masked", "full"}).Draw(t, "log")}
 		env := rapid.SampledFrom([]string{"prod", "test", "sandbox"}).Draw(t, "env")
-		before := e.Effective(env).Under(policies...)
-		after := e.Effective(env).Under(append(policies, drawPolicy(t))...)
+		before := e.Effective(env).WithPolicies(policies...)
+		after := e.Effective(env).WithPolicies(append(policies, drawPolicy(t))...)
 		for _, personal := range []bool{true, false} {
 			if x, y := before.KeyLife(personal), after.KeyLife(personal); x != 0 && (y == 0 || y > x) {
 				t.Fatalf("keys live longer: %v, then %v", x, y)

@@ -11,8 +11,8 @@ import (
 
 const maxPrices = 100_000
 
-// DefaultBook is the name of the price books that are in force.
-const DefaultBook = "default"
+// DefaultPriceBook is the name of the price books that are in force.
+const DefaultPriceBook = "default"
 
 // PriceBook prices provider models. The books named "default" are in force: that of the platform,
 // and that of a tenant, which prices the tenant's own providers and counts before the other.
@@ -70,8 +70,8 @@ type Price struct {
 	Tier  string `json:"tier,omitempty" since:"3" doc:"The price if the provider says that it served the request in this service tier: batch, fast, flex, priority, scale, or us (Anthropic's inference_geo). One without prices costs as usual."`
 }
 
-// About implements Spec.
-func (b *PriceBook) About() string {
+// Summary implements Spec.
+func (b *PriceBook) Summary() string {
 	return b.Currency + ", " + strconv.Itoa(len(b.Prices)) + " prices"
 }
 

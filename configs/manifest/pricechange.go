@@ -17,13 +17,13 @@ type PriceChange struct {
 	Old, New bulkhead.Money // of one token or unit, or NoPrice
 }
 
-// Jumps reports whether the price is more than ten times what it was, or less than a tenth.
-func (c *PriceChange) Jumps() bool {
+// IsTenfold reports whether the price is more than ten times what it was, or less than a tenth.
+func (c *PriceChange) IsTenfold() bool {
 	return c.Old > 0 && c.New > 0 && (c.New > c.Old.Times(10) || c.Old > c.New.Times(10))
 }
 
-// Terms says in words for which requests the price holds; "" = for all.
-func (p *Price) Terms() string {
+// Conditions says in words for which requests the price holds; "" = for all.
+func (p *Price) Conditions() string {
 	var out []string
 	for _, t := range [...][2]string{{"tier", p.Tier}, {"above", strconv.FormatInt(p.Above, 10)}, {"from", p.From}, {"until", p.Until}} {
 		if t[1] != "" && t[1] != "0" {

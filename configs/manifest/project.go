@@ -33,8 +33,8 @@ type Environment struct {
 // LaunchRequired is the value of Environment.Launch.
 const LaunchRequired = "required"
 
-// About implements Spec.
-func (p *Project) About() string {
+// Summary implements Spec.
+func (p *Project) Summary() string {
 	var envs []string
 	for _, name := range environments() {
 		if _, ok := p.Environments[name]; ok {

@@ -51,8 +51,8 @@ const (
 	AuthCertificate = "certificate"
 )
 
-// Secured is the Spec of an object that can have a credential.
-type Secured interface {
+// CredentialHolder is the Spec of an object that can have a credential.
+type CredentialHolder interface {
 	Spec
 	Secret() *Credential           // nil = none
 	WithSecret(c *Credential) Spec // a copy with another one
@@ -67,8 +67,8 @@ type Credential struct {
 	Sealed []byte `json:"sealed,omitempty" yaml:"-"`
 }
 
-// About implements Spec.
-func (p *Provider) About() string {
+// Summary implements Spec.
+func (p *Provider) Summary() string {
 	return strings.Join(strings.Fields(p.Preset+" "+p.Adapter+" "+p.BaseURL), " ")
 }
 

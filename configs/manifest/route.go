@@ -38,24 +38,24 @@ type Route struct {
 
 // Target is one provider's model.
 type Target struct {
-	Provider  string   `json:"provider" doc:"Name of a provider of the tenant or of the platform."`
-	Model     string   `json:"model" doc:"The provider's model. In a route whose name ends in a star, a star here is what that one stands for."`
-	MaxOutput int64    `json:"max_output,omitempty" doc:"The most output tokens that the model generates for one answer; default 16384. Under a limit of tokens or money, a request is told to stay below what is left only if that is less."`
-	Context   int64    `json:"context,omitempty" doc:"The model's context window in tokens. If the provider reports more, the report is not believed. A longer prompt goes to a target with a larger one; default unknown."`
-	Weight    int64    `json:"weight,omitempty" since:"3" doc:"Share of the conversations if the order is weighted; default 1."`
-	Fast      bool     `json:"fast,omitempty" since:"3" doc:"Answers soon: takes over what another target did not answer within max_latency or max_ttft."`
-	Lacks     []string `json:"lacks,omitempty" since:"3" doc:"What the model cannot do: tools, vision. Requests that need it go to other targets."`
+	Provider    string   `json:"provider" doc:"Name of a provider of the tenant or of the platform."`
+	Model       string   `json:"model" doc:"The provider's model. In a route whose name ends in a star, a star here is what that one stands for."`
+	MaxOutput   int64    `json:"max_output,omitempty" doc:"The most output tokens that the model generates for one answer; default 16384. Under a limit of tokens or money, a request is told to stay below what is left only if that is less."`
+	Context     int64    `json:"context,omitempty" doc:"The model's context window in tokens. If the provider reports more, the report is not believed. A longer prompt goes to a target with a larger one; default unknown."`
+	Weight      int64    `json:"weight,omitempty" since:"3" doc:"Share of the conversations if the order is weighted; default 1."`
+	Fast        bool     `json:"fast,omitempty" since:"3" doc:"Answers soon: takes over what another target did not answer within max_latency or max_ttft."`
+	Unsupported []string `json:"lacks,omitempty" since:"3" doc:"What the model cannot do: tools, vision. Requests that need it go to other targets."`
 }
 
-// Covers reports whether a route, or an entry of a list of models, with the given name is
+// MatchesModel reports whether a route, or an entry of a list of models, with the given name is
 // meant for model.
-func Covers(name, model string) bool {
+func MatchesModel(name, model string) bool {
 	prefix, pattern := strings.CutSuffix(name, "*")
 	return name == model || pattern && strings.HasPrefix(model, prefix)
 }
 
-// About implements Spec.
-func (r *Route) About() string {
+// Summary implements Spec.
+func (r *Route) Summary() string {
 	var targets []string
 	for _, t := range r.Targets {
 		targets = append(targets, t.Provider+"/"+t.Model)
@@ -80,7 +80,7 @@ func (r *Route) check(c *object) {
 		c.name(field+".model", t.Model, bulkhead.ValidUpstreamModel, "want the provider's model name")
 		c.tokens(field+".max_output", t.MaxOutput)
 		c.tokens(field+".context", t.Context)
-		c.oneOf(field+".lacks", t.Lacks, []string{"tools", "vision"}, "is nothing that a model may lack")
+		c.oneOf(field+".lacks", t.Unsupported, []string{"tools", "vision"}, "is nothing that a model may lack")
 		if t.Weight < 0 || t.Weight > maxWeight {
 			c.add(field+".weight", fmt.Sprintf("want 0 to %d", maxWeight))
 		}

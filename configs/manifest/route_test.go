@@ -17,7 +17,7 @@ func TestRouteRefuses(t *testing.T) {
 		"spec.parameters":          func(r *manifest.Route) { r.Parameters = map[string]string{"stop": strings.Repeat("x", 20_000)} },
 		"spec.permissions":         func(r *manifest.Route) { r.Permissions = map[string]string{"media_urls": "strip"} },
 		"spec.targets[0].weight":   func(r *manifest.Route) { r.Targets[0].Weight = -1 },
-		"spec.targets[0].lacks[0]": func(r *manifest.Route) { r.Targets[0].Lacks = []string{"wit"} },
+		"spec.targets[0].lacks[0]": func(r *manifest.Route) { r.Targets[0].Unsupported = []string{"wit"} },
 	} {
 		r := manifest.Route{Targets: []manifest.Target{{Provider: "p", Model: "m"}}}
 		change(&r)

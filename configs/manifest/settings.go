@@ -78,9 +78,9 @@ func (e Environment) Effective(name string) Settings {
 	return s
 }
 
-// Under returns the settings as the policies that apply to the environment
+// WithPolicies returns the settings as the policies that apply to the environment
 // narrow them; others change nothing.
-func (s Settings) Under(policies ...*Policy) Settings {
+func (s Settings) WithPolicies(policies ...*Policy) Settings {
 	s.RequiredTags = slices.Clone(s.RequiredTags)
 	for _, p := range policies {
 		if !p.Applies(s.Env) {
@@ -104,9 +104,9 @@ func (s Settings) KeyLife(personal bool) time.Duration {
 	return s.MaxKeyLife
 }
 
-// KeyEnd is when a key ends that was made at created and was to end at expires, all in Unix
+// KeyExpiry is when a key ends that was made at created and was to end at expires, all in Unix
 // milliseconds; 0 = never. A bound that came later holds for it, too.
-func (s Settings) KeyEnd(created, expires int64, personal bool) int64 {
+func (s Settings) KeyExpiry(created, expires int64, personal bool) int64 {
 	life := s.KeyLife(personal).Milliseconds()
 	if s.KeyLife(personal) == 0 || created >= math.MaxInt64-life || expires != 0 && expires <= created+life {
 		return expires
@@ -152,7 +152,7 @@ func (p *Policy) AppliesTo(env, account string) bool {
 
 // AllowsModel reports whether the policy lets requests name the model.
 func (p *Policy) AllowsModel(model string) bool {
-	return len(p.Models) == 0 || slices.ContainsFunc(p.Models, func(name string) bool { return Covers(name, model) })
+	return len(p.Models) == 0 || slices.ContainsFunc(p.Models, func(name string) bool { return MatchesModel(name, model) })
 }
 
 // AllowsEndpoint reports whether the policy lets requests use the endpoint.

@@ -50,8 +50,8 @@ func tagged(f reflect.StructField) uint32 {
 	return uint32(n)
 }
 
-// Newest is the highest feature level that a kind or a field of one has.
-func Newest() (newest uint32) {
+// MaxLevel is the highest feature level that a kind or a field of one has.
+func MaxLevel() (newest uint32) {
 	for _, row := range table {
 		newest = max(newest, row.since, newestIn(reflect.TypeOf(row.spec)))
 	}

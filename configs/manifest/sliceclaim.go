@@ -26,8 +26,8 @@ type SliceClaim struct {
 // HasGPU reports whether the slice has a share of a GPU.
 func (s *SliceClaim) HasGPU() bool { return s.Profile != "" || s.VRAM != "" || s.GPU != "" }
 
-// Host returns the slice's share of the host: thousandths of a core, and bytes.
-func (s *SliceClaim) Host() (cpuMilli, memory int64) {
+// HostResources returns the slice's share of the host: thousandths of a core, and bytes.
+func (s *SliceClaim) HostResources() (cpuMilli, memory int64) {
 	memory, err := ParseSize(cmp.Or(s.Memory, "4GiB"))
 	if err != nil {
 		memory = 0 // Check has refused it
@@ -35,9 +35,9 @@ func (s *SliceClaim) Host() (cpuMilli, memory int64) {
 	return cmp.Or(s.CPU, 2) * 1000, memory
 }
 
-// About implements Spec.
-func (s *SliceClaim) About() string {
-	cpu, memory := s.Host()
+// Summary implements Spec.
+func (s *SliceClaim) Summary() string {
+	cpu, memory := s.HostResources()
 	host := fmt.Sprintf("%d cores, %d MiB", cpu/1000, memory>>20)
 	switch {
 	case s.GPU != "":

@@ -22,8 +22,8 @@ type Tenant struct {
 	Placement   *Placement `json:"placement,omitempty" doc:"Where in a cluster it may run; default: any node."`
 }
 
-// About implements Spec.
-func (t *Tenant) About() string { return cmp.Or(t.Tier, "standard") + ", " + t.Owner }
+// Summary implements Spec.
+func (t *Tenant) Summary() string { return cmp.Or(t.Tier, "standard") + ", " + t.Owner }
 
 func (t *Tenant) check(c *object) {
 	c.text("spec.display_name", t.DisplayName, 128)

@@ -12,9 +12,9 @@ import (
 // on demand has no name here. "us" is a place: that Anthropic's inference stays in the United States.
 var tiers = [...]string{"batch", "fast", "flex", "priority", "scale", "us"}
 
-// Term returns the time for which the price holds, from its first millisecond to before its
+// Validity returns the time for which the price holds, from its first millisecond to before its
 // last, in Unix milliseconds.
-func (p *Price) Term() (from, until int64, err error) {
+func (p *Price) Validity() (from, until int64, err error) {
 	from, until = math.MinInt64, math.MaxInt64
 	for _, end := range [...]struct {
 		text string
@@ -48,7 +48,7 @@ type line struct {
 }
 
 func (b *PriceBook) line(i int) (line, error) {
-	from, until, err := b.Prices[i].Term()
+	from, until, err := b.Prices[i].Validity()
 	return line{&b.Prices[i], i, from, until}, err
 }
 

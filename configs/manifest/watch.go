@@ -11,9 +11,9 @@ import (
 	"time"
 )
 
-// Watch sends alerts about tenants' usage to people and programs, and can slow a tenant down: one of
+// AlertRule sends alerts about tenants' usage to people and programs, and can slow a tenant down: one of
 // the platform (without a tenant) is about every tenant, one of a tenant about that tenant.
-type Watch struct {
+type AlertRule struct {
 	Rules        []string    `json:"rules,omitempty" doc:"Of which rules it sends alerts, as bulkhead alerts names them; digest is the daily report. Default: all."`
 	Percent      int         `json:"percent,omitempty" doc:"Used part of a budget from which on it sends: 50, 80, 95 or 100. Default: 50."`
 	Quiet        string      `json:"quiet,omitempty" doc:"Part of the tenant's day after which it sends what was seen in it, such as 20:00-07:00."`
@@ -37,27 +37,27 @@ const (
 
 // The actions of a Watch.
 const (
-	ActionTell     = "tell"
+	ActionNotify   = "tell"
 	ActionThrottle = "throttle"
 	ActionSuspend  = "suspend"
 )
 
-// About implements Spec.
-func (w *Watch) About() string {
-	return strings.Join(strings.Fields(cmp.Or(w.Action, ActionTell)+" "+w.Format+" "+w.URL), " ")
+// Summary implements Spec.
+func (w *AlertRule) Summary() string {
+	return strings.Join(strings.Fields(cmp.Or(w.Action, ActionNotify)+" "+w.Format+" "+w.URL), " ")
 }
 
 // Secret implements Secured.
-func (w *Watch) Secret() *Credential { return w.Credential }
+func (w *AlertRule) Secret() *Credential { return w.Credential }
 
 // WithSecret implements Secured.
-func (w *Watch) WithSecret(c *Credential) Spec {
+func (w *AlertRule) WithSecret(c *Credential) Spec {
 	next := *w
 	next.Credential = c
 	return &next
 }
 
-func (w *Watch) check(c *object) {
+func (w *AlertRule) check(c *object) {
 	if len(w.Rules) > maxNamed || len(w.To) > maxNamed {
 		c.add("spec.rules", fmt.Sprintf("more than %d names", maxNamed))
 	}
@@ -67,13 +67,13 @@ func (w *Watch) check(c *object) {
 	if _, _, ok := w.QuietHours(); !ok {
 		c.add("spec.quiet", fmt.Sprintf("%.40q is no part of a day such as 20:00-07:00", w.Quiet))
 	}
-	if !slices.Contains([]string{"", ActionTell, ActionThrottle, ActionSuspend}, w.Action) {
+	if !slices.Contains([]string{"", ActionNotify, ActionThrottle, ActionSuspend}, w.Action) {
 		c.add("spec.action", "want tell, throttle or suspend")
 	}
 	if (w.Limits != nil) != (w.Action == ActionThrottle) {
 		c.add("spec.limits", "belong to the action throttle, which needs them")
 	}
-	if w.Action != "" && w.Action != ActionTell && len(w.Rules) == 0 {
+	if w.Action != "" && w.Action != ActionNotify && len(w.Rules) == 0 {
 		c.add("spec.rules", "are missing: say which of them "+w.Action+" a tenant")
 	}
 	c.limits("spec.limits", w.Limits)
@@ -81,11 +81,11 @@ func (w *Watch) check(c *object) {
 	c.secret(w.Credential)
 }
 
-func (w *Watch) checkSink(c *object) {
+func (w *AlertRule) checkSink(c *object) {
 	u, err := url.Parse(w.URL)
 	switch {
 	case w.Format == "" && w.URL == "" && w.From == "" && w.To == nil && w.Credential == nil:
-		if w.Action == "" || w.Action == ActionTell {
+		if w.Action == "" || w.Action == ActionNotify {
 			c.add("spec.format", "is missing: it would tell nobody")
 		}
 	case w.Format == FormatMail:
@@ -106,7 +106,7 @@ func (w *Watch) checkSink(c *object) {
 	}
 }
 
-func (w *Watch) refer(c *set, from Ref) {
+func (w *AlertRule) refer(c *set, from Ref) {
 	if w.Credential != nil && len(w.Credential.Sealed) == 0 {
 		c.add(from, "spec.credential", "is not sealed to this cluster")
 	}
@@ -124,7 +124,7 @@ func SigningKey(secret string) ([]byte, error) {
 
 // QuietHours returns begin and end of Quiet as times since midnight; both are 0 if there is none. It
 // reports false if Quiet is malformed.
-func (w *Watch) QuietHours() (from, to time.Duration, ok bool) {
+func (w *AlertRule) QuietHours() (from, to time.Duration, ok bool) {
 	if w.Quiet == "" {
 		return 0, 0, true
 	}

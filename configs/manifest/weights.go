@@ -30,8 +30,10 @@ func (w *Weights) Bytes() (n int64) {
 	return n
 }
 
-// About implements Spec.
-func (w *Weights) About() string { return fmt.Sprintf("%d files, %d MiB", len(w.Files), w.Bytes()>>20) }
+// Summary implements Spec.
+func (w *Weights) Summary() string {
+	return fmt.Sprintf("%d files, %d MiB", len(w.Files), w.Bytes()>>20)
+}
 
 func (w *Weights) check(c *object) {
 	if len(w.Files) == 0 || len(w.Files) > maxWeightFiles {

@@ -51,7 +51,7 @@ func checkProvider(p *manifest.Provider) []manifest.Problem {
 	preset, ok := catalogue()[p.Preset]
 	if p.Preset != "" && !ok {
 		known := slices.Collect(maps.Keys(catalogue()))
-		return []manifest.Problem{{Field: "spec.preset", Reason: fmt.Sprintf("there is no preset %.64q", p.Preset) + documents.Nearest(p.Preset, known)}}
+		return []manifest.Problem{{Field: "spec.preset", Reason: fmt.Sprintf("there is no preset %.64q", p.Preset) + documents.Suggest(p.Preset, known)}}
 	}
 	e := Effective(p)
 	var problems []manifest.Problem
@@ -67,7 +67,7 @@ func checkProvider(p *manifest.Provider) []manifest.Problem {
 		switch {
 		case !ok:
 			problems = append(problems, manifest.Problem{Field: "spec.options." + name,
-				Reason: "the adapter " + e.Adapter + " has no such option" + documents.Nearest(name, slices.Collect(maps.Keys(known)))})
+				Reason: "the adapter " + e.Adapter + " has no such option" + documents.Suggest(name, slices.Collect(maps.Keys(known)))})
 		case values != nil && !slices.Contains(values, p.Options[name]):
 			problems = append(problems, manifest.Problem{Field: "spec.options." + name, Reason: "want " + strings.Join(values, " or ")})
 		}

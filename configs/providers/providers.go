@@ -101,10 +101,10 @@ func Effective(p *manifest.Provider) manifest.Provider {
 	return out
 }
 
-// Known returns t with what the catalogue knows of its model and t does not say. A ceiling of
+// WithModelDefaults returns t with what the catalogue knows of its model and t does not say. A ceiling of
 // the output is only taken if it is below the default of targets, since whatever a target may
 // generate is reserved.
-func Known(p *manifest.Provider, t manifest.Target) manifest.Target {
+func WithModelDefaults(p *manifest.Provider, t manifest.Target) manifest.Target {
 	for _, m := range catalogue()[p.Preset].Models {
 		if m.Name != t.Model {
 			continue
@@ -114,8 +114,8 @@ func Known(p *manifest.Provider, t manifest.Target) manifest.Target {
 			t.MaxOutput = cmp.Or(t.MaxOutput, m.MaxOutput)
 		}
 		for capability, lack := range map[string]string{"tools": "tools", "images": "vision"} {
-			if !slices.Contains(m.Capabilities, capability) && !slices.Contains(t.Lacks, lack) {
-				t.Lacks = append(slices.Clip(t.Lacks), lack)
+			if !slices.Contains(m.Capabilities, capability) && !slices.Contains(t.Unsupported, lack) {
+				t.Unsupported = append(slices.Clip(t.Unsupported), lack)
 			}
 		}
 	}

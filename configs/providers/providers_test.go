@@ -113,12 +113,12 @@ func TestKnown(t *testing.T) {
 		p        *manifest.Provider
 		in, want manifest.Target
 	}{
-		{cohere, manifest.Target{Model: "command-a-03-2025"}, manifest.Target{Model: "command-a-03-2025", Context: 256000, MaxOutput: 8000, Lacks: []string{"vision"}}},
-		{cohere, manifest.Target{Model: "command-a-03-2025", Context: 9, MaxOutput: 8}, manifest.Target{Model: "command-a-03-2025", Context: 9, MaxOutput: 8, Lacks: []string{"vision"}}},
+		{cohere, manifest.Target{Model: "command-a-03-2025"}, manifest.Target{Model: "command-a-03-2025", Context: 256000, MaxOutput: 8000, Unsupported: []string{"vision"}}},
+		{cohere, manifest.Target{Model: "command-a-03-2025", Context: 9, MaxOutput: 8}, manifest.Target{Model: "command-a-03-2025", Context: 9, MaxOutput: 8, Unsupported: []string{"vision"}}},
 		{openai, manifest.Target{Model: "gpt-5"}, manifest.Target{Model: "gpt-5", Context: 400000}},
 		{openai, manifest.Target{Model: "new"}, manifest.Target{Model: "new"}},
 	} {
-		if got := Known(tt.p, tt.in); !reflect.DeepEqual(got, tt.want) {
+		if got := WithModelDefaults(tt.p, tt.in); !reflect.DeepEqual(got, tt.want) {
 			t.Errorf("%s: %+v, want %+v", tt.p.Preset, got, tt.want)
 		}
 	}

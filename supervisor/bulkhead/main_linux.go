@@ -51,7 +51,7 @@ func run() int {
 		},
 		Cluster: daemon.Ops{Version: version},
 		Cards: func(gid int, cfg configs.Server, out io.Writer) error {
-			return devices.Host{Root: "/", GID: gid, MIG: cfg.Slices.Cuts, Out: out}.Prepare()
+			return devices.Host{Root: "/", GID: gid, MIG: cfg.Slices.UsesMIG, Out: out}.Prepare()
 		},
 		Rules:   alerting.Rules(),
 		Spawner: spawn.Main,

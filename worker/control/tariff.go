@@ -17,7 +17,7 @@ func PriceOf(p *manifest.Price) (e Price, err error) {
 	if e.Rates, err = p.Rates(); err != nil {
 		return e, err
 	}
-	from, until, err := p.Term()
+	from, until, err := p.Validity()
 	if p.From != "" {
 		e.From = from
 	}

@@ -53,12 +53,12 @@ func (a *API) alertRoutes() {
 func (a *API) listAlerts(ctx context.Context, in *tenantsInput) (*reply[[]wire.Alert], error) {
 	out, view := answer([]wire.Alert{}), a.cfg.Cluster.State().View()
 	for _, x := range slices.Backward(view.Alerts(bulkhead.TenantID(in.Tenant))) {
-		if x.Rule == command.Digest || !a.rules["list-alerts"].Admits(principalOf(ctx), x.Tenant, "", "") {
+		if x.Rule == command.DigestRule || !a.rules["list-alerts"].Admits(principalOf(ctx), x.Tenant, "", "") {
 			continue
 		}
-		row := wire.Alert{Tenant: x.Tenant, ID: x.ID, Rule: x.Rule, Subject: x.Subject, Text: x.Text, At: timeOf(x.At), EndsAt: timeOf(x.Ends), Limits: x.Limits, Unsent: alerting.Unsent(view, &x)}
-		if x.Seen != nil {
-			row.SeenBy, row.SeenReason = x.Seen.By, x.Seen.Reason
+		row := wire.Alert{Tenant: x.Tenant, ID: x.ID, Rule: x.Rule, Subject: x.Subject, Text: x.Text, At: timeOf(x.At), EndsAt: timeOf(x.ExpiresAt), Limits: x.Limits, Unsent: alerting.Unsent(view, &x)}
+		if x.Ack != nil {
+			row.SeenBy, row.SeenReason = x.Ack.By, x.Ack.Reason
 		}
 		out.Body = append(out.Body, row)
 	}
@@ -74,7 +74,7 @@ func (a *API) aboutWatch(_ context.Context, in *watchInput) (m subject, err erro
 }
 
 func (a *API) testWatch(ctx context.Context, in *watchInput) (*struct{}, error) {
-	err := a.cfg.Watch.Test(ctx, manifest.Ref{Kind: manifest.KindWatch, Tenant: bulkhead.TenantID(in.Tenant), Name: in.Name})
+	err := a.cfg.Watch.Test(ctx, manifest.Ref{Kind: manifest.KindAlertRule, Tenant: bulkhead.TenantID(in.Tenant), Name: in.Name})
 	if known := (*bulkhead.Error)(nil); errors.As(err, &known) {
 		return nil, a.fail("test watch", err)
 	} else if err != nil {
@@ -104,7 +104,7 @@ func (a *API) ackAlert(ctx context.Context, in *seenInput) (*struct{}, error) {
 	if by == "" {
 		by = c.principal.Subject
 	}
-	seen := &command.Seen{By: by, Reason: c.reason, At: time.Now().UnixMilli()}
-	_, err := a.propose(ctx, "mark alert as seen", in.op(), &command.SetAlerts{Alerts: []command.Alert{{Tenant: id, ID: in.ID, Seen: seen}}}, id)
+	seen := &command.AlertAck{By: by, Reason: c.reason, At: time.Now().UnixMilli()}
+	_, err := a.propose(ctx, "mark alert as seen", in.op(), &command.SetAlerts{Alerts: []command.Alert{{Tenant: id, ID: in.ID, Ack: seen}}}, id)
 	return nil, err
 }

@@ -75,7 +75,7 @@ func (a *API) aboutApply(ctx context.Context, in *applyInput) (subject, error) {
 	for _, ref := range refs {
 		named[ref] = true
 	}
-	for _, p := range manifest.Hints(result, func(ref manifest.Ref) bool {
+	for _, p := range manifest.Warnings(result, func(ref manifest.Ref) bool {
 		return named[ref] || named[manifest.Ref{Kind: manifest.KindTenant, Name: string(ref.Tenant)}]
 	}) {
 		in.warnings = append(in.warnings, p.String())
@@ -113,7 +113,7 @@ func (a *API) changing(ctx context.Context, current, desired []manifest.Object) 
 	}
 	stored := map[manifest.Ref]manifest.Object{}
 	for _, o := range current {
-		if s, ok := o.Spec.(manifest.Secured); ok {
+		if s, ok := o.Spec.(manifest.CredentialHolder); ok {
 			o.Spec = s.WithSecret(nil)
 		}
 		stored[o.Ref] = o
@@ -244,7 +244,7 @@ func (a *API) apply(ctx context.Context, in *applyInput) (*reply[wire.Applied], 
 	touched := slices.Concat(in.plan.Created, in.plan.Updated, in.plan.Pruned)
 	cmd.Names = slices.ContainsFunc(touched, freelyNamed)
 	now := a.cfg.Cluster.State().View()
-	after, err := now.Try(cmd)
+	after, err := now.DryRun(cmd)
 	if err != nil {
 		return nil, a.fail("apply", err)
 	}

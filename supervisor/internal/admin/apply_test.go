@@ -58,7 +58,7 @@ func TestApplyTellsNobodyWhatIsThere(t *testing.T) {
 	o.must(403, nil, "owner", "POST", "/apply", wire.Apply{Objects: o.objects(account + house), DryRun: true})
 	main := o.objects("kind: Provider\nmetadata: {name: main, tenant: acme}\nspec: {adapter: openai, base_url: \"https://upstream.example/v1\"}\n")
 	o.must(200, nil, "power", "POST", "/apply", wire.Apply{Objects: main, DryRun: true})
-	main[0].Spec = main[0].Spec.(manifest.Secured).WithSecret(&manifest.Credential{Sealed: []byte("sealed")})
+	main[0].Spec = main[0].Spec.(manifest.CredentialHolder).WithSecret(&manifest.Credential{Sealed: []byte("sealed")})
 	if _, err := o.Cluster.Propose(t.Context(), &command.Apply{Upsert: main}); err != nil {
 		t.Fatal(err)
 	}

@@ -59,7 +59,7 @@ func (a *API) knownAction(action string) error {
 	if slices.Contains(known, action) {
 		return nil
 	}
-	return invalid("action", fmt.Sprintf("%.80q is never recorded", action)+documents.Nearest(action, known))
+	return invalid("action", fmt.Sprintf("%.80q is never recorded", action)+documents.Suggest(action, known))
 }
 
 // AuditPlace is exported because huma fills only exported embedded fields.

@@ -23,7 +23,7 @@ func effects(now, after *state.View, at time.Time) []string {
 				s = settingsOf(v, k.Tenant, k.Project, k.Env)
 				known[place] = s
 			}
-			end := s.KeyEnd(k.CreatedAt, k.ExpiresAt, k.Personal)
+			end := s.KeyExpiry(k.CreatedAt, k.ExpiresAt, k.Personal)
 			return k.RevokedAt == 0 && (end == 0 || end > ms)
 		}
 	}

@@ -34,7 +34,7 @@ func TestEffectsOfAShorterLife(t *testing.T) {
 	}
 	apply(&command.RevokeKey{ID: "acmea"})
 	for life, want := range map[string][]string{"1h": {"ends 3 keys of 2 tenants now: older than they may be"}, "3h": nil} {
-		after, err := st.View().Try(&command.Apply{Upsert: []manifest.Object{
+		after, err := st.View().DryRun(&command.Apply{Upsert: []manifest.Object{
 			{Ref: manifest.Ref{Kind: manifest.KindPolicy, Name: "house"}, Spec: &manifest.Policy{MaxKeyLife: life, Environments: []string{"prod"}}},
 		}})
 		if err != nil {

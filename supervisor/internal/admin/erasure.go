@@ -125,14 +125,14 @@ func (a *API) cancelErasure(ctx context.Context, in *tenantInput) (*struct{}, er
 
 func (a *API) aboutHold(_ context.Context, in *tenantBodyInput[wire.HoldTenant]) (subject, error) {
 	m, err := a.ofTenant(in.Tenant)
-	reason, held := a.cfg.Cluster.State().View().Held(bulkhead.TenantID(in.Tenant))
+	reason, held := a.cfg.Cluster.State().View().LegalHold(bulkhead.TenantID(in.Tenant))
 	m.platform, m.before, m.after = true, map[string]any{"hold": held, "reason": reason}, map[string]bool{"hold": in.Body.Hold}
 	return m, err
 }
 
 func (a *API) holdTenant(ctx context.Context, in *tenantBodyInput[wire.HoldTenant]) (*reply[wire.TenantEnd], error) {
 	id := bulkhead.TenantID(in.Tenant)
-	cmd := &command.SetHold{Tenant: id, Tell: a.atLevel3(), Hold: in.Body.Hold, Reason: callerOf(ctx).reason, By: byline(principalOf(ctx))}
+	cmd := &command.SetLegalHold{Tenant: id, Tell: a.atLevel3(), Hold: in.Body.Hold, Reason: callerOf(ctx).reason, By: byline(principalOf(ctx))}
 	if _, err := a.cfg.Cluster.ProposeID(ctx, in.op(), cmd); err != nil {
 		return nil, a.fail("hold tenant", err)
 	}
@@ -168,7 +168,7 @@ func (a *API) showCertificate(_ context.Context, in *ofTenantInput) (*reply[wire
 func (a *API) endOf(id bulkhead.TenantID) wire.TenantEnd {
 	view := a.cfg.Cluster.State().View()
 	out := wire.TenantEnd{Tenant: id}
-	out.Hold, _ = view.Held(id)
+	out.Hold, _ = view.LegalHold(id)
 	t, exists := view.Tenant(id)
 	out.Exists = exists
 	out.Extent = a.extentOf(view, id, &t)
@@ -193,8 +193,8 @@ func (a *API) extentOf(view *state.View, id bulkhead.TenantID, t *state.Tenant) 
 		}
 	}
 	view.UsageOf(id, func(state.UsageRow) bool { e.Rows++; return true })
-	for _, c := range view.Closings(id) {
-		e.Rows += len(view.Settled(&c))
+	for _, c := range view.UsageArchives(id) {
+		e.Rows += len(view.ArchivedTotals(&c))
 	}
 	if log, ok := view.AuditLog(audit.TenantLog(id)); ok {
 		e.Events = log.Size

@@ -98,7 +98,7 @@ func (a *API) answerProblem(out huma.Context, err error) {
 // for a finished one: another tenant may have the name by then.
 func destroys(step string) bool {
 	switch step {
-	case command.StepShred, command.StepForget, command.StepSnapshots, command.StepCertify:
+	case command.StepShred, command.StepDeleteState, command.StepSnapshots, command.StepCertify:
 		return true
 	}
 	return false

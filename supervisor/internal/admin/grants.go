@@ -89,7 +89,7 @@ func (a *API) aboutGrant(ctx context.Context, in *endGrantInput) (subject, error
 }
 
 func (a *API) revokeGrant(ctx context.Context, in *endGrantInput) (*struct{}, error) {
-	_, err := a.cfg.Cluster.ProposeID(ctx, in.op(), &command.EndAccess{ID: in.ID, Tenant: bulkhead.TenantID(in.Tenant)})
+	_, err := a.cfg.Cluster.ProposeID(ctx, in.op(), &command.RevokeAccess{ID: in.ID, Tenant: bulkhead.TenantID(in.Tenant)})
 	if err != nil {
 		return nil, a.fail("revoke grant", err)
 	}

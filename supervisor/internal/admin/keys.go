@@ -54,7 +54,7 @@ func (a *API) keyRoutes() {
 			return m, err
 		},
 		func(ctx context.Context, in *bodyInput[wire.Launch]) (*struct{}, error) {
-			_, err := a.propose(ctx, "pass launch", in.op(), &command.PassLaunch{Tenant: in.Body.Tenant, Project: in.Body.Project})
+			_, err := a.propose(ctx, "pass launch", in.op(), &command.RecordLaunchCheck{Tenant: in.Body.Tenant, Project: in.Body.Project})
 			return nil, err
 		})
 	guarded(a, operation("list-keys", http.MethodGet, "/keys", "List keys"), a.aboutKeys("list-keys"), a.listKeys)
@@ -118,7 +118,7 @@ func (a *API) createKey(ctx context.Context, in *bodyInput[wire.CreateKey]) (*re
 		if k.Hash, err = hex.DecodeString(in.Body.Hash); err != nil || in.Body.WrapSeconds != 0 {
 			return nil, invalid("hash", "is not 64 hexadecimal digits, or there is a link to be made: a key that is not known cannot be handed over")
 		}
-		secret, k.Display, k.Foreign = "", in.Body.Display, true
+		secret, k.Display, k.Imported = "", in.Body.Display, true
 	}
 	if err := a.hasten(ctx, "create key", in.op(), &command.CreateKey{Key: k}, k.Tenant); err != nil {
 		return nil, err
@@ -170,7 +170,7 @@ func (a *API) rotateKey(ctx context.Context, in *rotateKeyInput) (*reply[wire.Ke
 		return nil, err
 	}
 	k := old
-	k.Successor, k.CreatedBy, k.Foreign = "", principalOf(ctx).Name(), false
+	k.Successor, k.CreatedBy, k.Imported = "", principalOf(ctx).Name(), false
 	if body.Owner != "" {
 		if k.Owner = body.Owner; k.Personal || !manifest.ValidOwner(k.Owner) {
 			return nil, invalid("owner", "is no e-mail address, or the key is a person's own")

@@ -126,7 +126,7 @@ func settingsOf(v *state.View, tenant bulkhead.TenantID, project, env string) ma
 	}
 	s := e.Effective(env)
 	for _, o := range slices.Concat(v.ObjectsOf(manifest.KindPolicy, ""), v.ObjectsOf(manifest.KindPolicy, tenant)) {
-		s = s.Under(o.Spec.(*manifest.Policy))
+		s = s.WithPolicies(o.Spec.(*manifest.Policy))
 	}
 	return s
 }
@@ -178,7 +178,7 @@ func successorLife(s manifest.Settings, old *command.Key) (time.Duration, error)
 		return 0, noPersonal(s.Env)
 	}
 	longest := s.KeyLife(old.Personal)
-	if old.ExpiresAt == 0 || old.Foreign {
+	if old.ExpiresAt == 0 || old.Imported {
 		return longest, nil
 	}
 	life := time.Duration(old.ExpiresAt-old.CreatedAt) * time.Millisecond

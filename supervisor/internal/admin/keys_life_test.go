@@ -220,7 +220,7 @@ func TestRotation(t *testing.T) {
 	if left := time.Until(time.UnixMilli(old.ExpiresAt)); left < 23*time.Hour || left > 25*time.Hour || old.RevokedAt != 0 || old.Successor != next.ID {
 		t.Errorf("the old key %+v has %s left", old, left)
 	}
-	if successor.Previous != first.ID || successor.Label != "ci" || !slices.Equal(successor.Sources, old.Sources) || !slices.Equal(successor.Models, old.Models) {
+	if successor.Predecessor != first.ID || successor.Label != "ci" || !slices.Equal(successor.Sources, old.Sources) || !slices.Equal(successor.Models, old.Models) {
 		t.Errorf("successor %+v", successor)
 	}
 	if ended, _ := f.Cluster.State().View().Key(third.ID); ended.RevokedAt == 0 {

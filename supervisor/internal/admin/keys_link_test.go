@@ -145,7 +145,7 @@ func TestLinkEnds(t *testing.T) {
 	// A link that cannot be stored leaves no key that nobody has.
 	wraps := 0
 	f.Cluster.SetBefore(func(cmd command.Command) error {
-		if _, ok := cmd.(*command.CreateWrap); ok {
+		if _, ok := cmd.(*command.CreateWrappedKey); ok {
 			wraps++
 			return bulkhead.E(bulkhead.CodeNoLeader, "The cluster cannot take changes now.")
 		}

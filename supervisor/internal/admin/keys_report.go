@@ -18,7 +18,7 @@ func keyOf(v *state.View, k *command.Key) wire.Key {
 		ServiceAccount: k.Account, Owner: k.Owner, Label: k.Label, Service: k.Service, Personal: k.Personal,
 		Models: k.Models, Endpoints: k.Endpoints, Sources: k.Sources, CreatedBy: k.CreatedBy,
 		CreatedAt: timeOf(k.CreatedAt), ExpiresAt: timeOf(k.ExpiresAt), RevokedAt: timeOf(k.RevokedAt),
-		LastUsed: timeOf(last), Requests: requests, Successor: k.Successor, Predecessor: k.Previous, Foreign: k.Foreign, Limits: k.Limits, Suspended: k.Suspended,
+		LastUsed: timeOf(last), Requests: requests, Successor: k.Successor, Predecessor: k.Predecessor, Foreign: k.Imported, Limits: k.Limits, Suspended: k.Suspended,
 	}
 }
 
@@ -34,7 +34,7 @@ func rotations(v *state.View, usage Usage, now time.Time, see func(*command.Key)
 	q := ledger.Query{By: []string{"key", "day"}, From: now.UTC().Format(time.DateOnly), Now: now}
 	used := map[string]int{} // where in out a replaced key is that is in use
 	v.RangeKeys(func(k *command.Key) bool {
-		if (k.Successor != "" || k.Foreign) && live(k, now.UnixMilli()) && see(k) {
+		if (k.Successor != "" || k.Imported) && live(k, now.UnixMilli()) && see(k) {
 			r := rotationOf(v, k)
 			if r.InUse && k.Successor != "" {
 				used[string(k.ID)] = len(out)

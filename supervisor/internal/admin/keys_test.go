@@ -105,14 +105,14 @@ func TestSuspend(t *testing.T) {
 	f.must(404, nil, "POST", "/admin/v1/tenants/ghost/suspend", nil)
 	// A new log that fails leaves the tenant served, and so does the same write when it is repeated.
 	f.Cluster.SetBefore(func(cmd command.Command) error {
-		if _, ok := cmd.(*command.RenewLog); ok {
+		if _, ok := cmd.(*command.ResetLog); ok {
 			return bulkhead.E(bulkhead.CodeLevelTooLow, "Not yet.")
 		}
 		return nil
 	})
 	for _, status := range []int{409, 200} {
 		f.must(status, nil, "POST", "/admin/v1/tenants/acme/renew", nil, wire.Reason, "the disk broke", wire.IdempotencyKey, "renew-0001")
-		if tenant, _ := f.Cluster.State().View().Tenant("acme"); tenant.Suspended || (tenant.Log == 1) != (status == 200) {
+		if tenant, _ := f.Cluster.State().View().Tenant("acme"); tenant.Suspended || (tenant.LogGeneration == 1) != (status == 200) {
 			t.Errorf("after %d: %+v", status, tenant)
 		}
 		f.Cluster.SetBefore(nil)

@@ -33,7 +33,7 @@ func (a *API) wrap(ctx context.Context, op string, k *command.Key, secret string
 	if err != nil {
 		return link, err
 	}
-	_, err = a.cfg.Cluster.ProposeID(ctx, partOp(op, "wrap"), &command.CreateWrap{
+	_, err = a.cfg.Cluster.ProposeID(ctx, partOp(op, "wrap"), &command.CreateWrappedKey{
 		ID: link.ID(), Hash: link.Hash(), Sealed: sealed, Tenant: k.Tenant, Key: k.ID,
 		ExpiresAt: time.Now().Add(life).UnixMilli(),
 	})
@@ -57,7 +57,7 @@ func (a *API) aboutUnwrap() func(context.Context, *bodyInput[wire.Unwrap]) (subj
 			return subject{stranger: true}, errLink
 		}
 		m := subject{tenants: []bulkhead.TenantID{k.Tenant}, env: k.Env, object: "Key " + string(k.ID), before: keyOf(v, &k)}
-		w, ok := v.Wrapped(link.ID())
+		w, ok := v.WrappedKey(link.ID())
 		if ok && live(&k, now.UnixMilli()) && w.ExpiresAt > now.UnixMilli() && subtle.ConstantTimeCompare(w.Hash, link.Hash()) == 1 {
 			return m, nil
 		}
@@ -100,7 +100,7 @@ func (a *API) unwrapKey(ctx context.Context, in *bodyInput[wire.Unwrap]) (*reply
 		return nil, errLink
 	}
 	// Use a new command id each time: a repeated request must not get the key again.
-	result, err := a.propose(ctx, "unwrap key", Writing{}.op(), &command.OpenWrap{ID: link.ID(), Hash: link.Hash()})
+	result, err := a.propose(ctx, "unwrap key", Writing{}.op(), &command.UnwrapKey{ID: link.ID(), Hash: link.Hash()})
 	if statusOf(err) == http.StatusNotFound {
 		return nil, errLink
 	}

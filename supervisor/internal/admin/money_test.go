@@ -22,7 +22,7 @@ func TestMoneyIsOfWhatOneMaySee(t *testing.T) {
 			Tenant: tenant, Request: bulkhead.NewRequestID(time.Now()), Day: "2026-01-08", Final: true, Attempt: 1, Outcome: bulkhead.Cancelled, Status: 499,
 			Endpoint: "chat/completions", Provider: "openai", UpstreamModel: "m", Unknown: true, UpperBound: 9_000_000_000, Currency: "USD",
 		})
-		alert := command.Alert{Tenant: tenant, ID: strings.Repeat("ab", 8), Rule: "budget", Ends: time.Now().Add(time.Hour).UnixMilli(), Limits: &manifest.Limits{RequestsPerMinute: new(int64)}}
+		alert := command.Alert{Tenant: tenant, ID: strings.Repeat("ab", 8), Rule: "budget", ExpiresAt: time.Now().Add(time.Hour).UnixMilli(), Limits: &manifest.Limits{RequestsPerMinute: new(int64)}}
 		if _, err := o.Cluster.Propose(t.Context(), &command.SetAlerts{Alerts: []command.Alert{alert}}); err != nil {
 			t.Fatal(err)
 		}

@@ -83,7 +83,7 @@ func parseKind(s string) (manifest.Kind, error) {
 // withoutSecrets returns o without the content of its credential. Not even the ciphertext may be
 // read.
 func withoutSecrets(o manifest.Object) manifest.Object {
-	if s, ok := o.Spec.(manifest.Secured); ok && s.Secret() != nil {
+	if s, ok := o.Spec.(manifest.CredentialHolder); ok && s.Secret() != nil {
 		o.Spec = s.WithSecret(&manifest.Credential{})
 	}
 	return o
@@ -95,7 +95,7 @@ func reach(s manifest.Spec) (url string, private bool) {
 	switch s := s.(type) {
 	case *manifest.Provider:
 		return providers.Effective(s).BaseURL, s.AllowPrivate
-	case *manifest.Watch:
+	case *manifest.AlertRule:
 		return s.URL, s.AllowPrivate
 	}
 	return "", false
@@ -110,14 +110,14 @@ func reach(s manifest.Spec) (url string, private bool) {
 // the credential was not meant for the new one.
 func (a *API) keepCredentials(current, desired []manifest.Object) []manifest.Problem {
 	var problems []manifest.Problem
-	stored := map[manifest.Ref]manifest.Secured{}
+	stored := map[manifest.Ref]manifest.CredentialHolder{}
 	for _, o := range current {
-		if s, ok := o.Spec.(manifest.Secured); ok && s.Secret() != nil {
+		if s, ok := o.Spec.(manifest.CredentialHolder); ok && s.Secret() != nil {
 			stored[o.Ref] = s
 		}
 	}
 	for i, o := range desired {
-		s, ok := o.Spec.(manifest.Secured)
+		s, ok := o.Spec.(manifest.CredentialHolder)
 		old := stored[o.Ref]
 		if !ok || s.Secret() == nil && old == nil {
 			continue

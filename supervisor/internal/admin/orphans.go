@@ -196,7 +196,7 @@ func (f *finder) wholeTenant(id bulkhead.TenantID, t *state.Tenant, accountsWith
 		last = max(last, row.Day)
 		return true
 	})
-	for _, c := range f.v.Closings(id) {
+	for _, c := range f.v.UsageArchives(id) {
 		last = max(last, c.Last)
 	}
 	if at, err := time.Parse(time.DateOnly, last); err == nil {

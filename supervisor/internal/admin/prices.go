@@ -31,8 +31,8 @@ func (a *API) priceRoutes() {
 func (a *API) prices(ctx context.Context, in *pricesInput) (*reply[[]wire.BookVersion], error) {
 	p, rule := principalOf(ctx), a.rules["list-prices"]
 	out := answer([]wire.BookVersion{})
-	a.cfg.Cluster.State().View().Books(func(b state.Book) bool {
-		version := state.BookVersion(b.Ref, b.Generation)
+	a.cfg.Cluster.State().View().RangePriceBooks(func(b state.PriceBookVersion) bool {
+		version := state.PriceBookLabel(b.Ref, b.Generation)
 		name, _, _ := strings.Cut(version, "@")
 		named := in.Version == version || in.Version == name
 		if !rule.Admits(p, b.Tenant, "", "") || in.Tenant != "" && string(b.Tenant) != in.Tenant || in.Version != "" && !named {
@@ -62,7 +62,7 @@ func jumps(current, desired []manifest.Object) (warnings []string) {
 			continue
 		}
 		for _, c := range manifest.ComparePrices(books[o.Ref], b) {
-			if c.Jumps() {
+			if c.IsTenfold() {
 				warnings = append(warnings, fmt.Sprintf("%s: %s of %s/%s goes from %s to %s: is it for as many tokens?", o.Ref, c.Class.Name(), c.Price.Provider, c.Price.Model, c.Old, c.New))
 			}
 		}

@@ -124,7 +124,7 @@ func (a *API) gather(ctx context.Context, ids []bulkhead.TenantID, q url.Values,
 func usedSince(view *state.View, id bulkhead.TenantID, from time.Time) (used bool) {
 	day := from.Add(-24 * time.Hour).UTC().Format(time.DateOnly)
 	view.UsageOf(id, func(r state.UsageRow) bool { used = r.Day >= day; return !used })
-	return used || len(view.Closings(id)) > 0 && time.Since(from) > 24*time.Hour
+	return used || len(view.UsageArchives(id)) > 0 && time.Since(from) > 24*time.Hour
 }
 
 // linesOf returns the first limit requests that the tenant's worker answers to q.

@@ -23,8 +23,8 @@ func checkScopes(v *state.View, b *wire.CreateKey) error {
 		}
 	}
 	for _, m := range b.Models {
-		if !slices.ContainsFunc(names, func(name string) bool { return manifest.Covers(name, m) || manifest.Covers(m, name) }) {
-			return invalid("models", fmt.Sprintf("%.128q is no model of the tenant", m)+documents.Nearest(m, names))
+		if !slices.ContainsFunc(names, func(name string) bool { return manifest.MatchesModel(name, m) || manifest.MatchesModel(m, name) }) {
+			return invalid("models", fmt.Sprintf("%.128q is no model of the tenant", m)+documents.Suggest(m, names))
 		}
 	}
 	for _, e := range b.Endpoints {
@@ -57,5 +57,5 @@ func unknownEndpoint(entry string) string {
 		}
 		names = append(names, string(e.Endpoint))
 	}
-	return fmt.Sprintf("%.64q is no endpoint", entry) + documents.Nearest(entry, names)
+	return fmt.Sprintf("%.64q is no endpoint", entry) + documents.Suggest(entry, names)
 }

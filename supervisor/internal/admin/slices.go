@@ -34,7 +34,7 @@ func (a *API) listGPUs(ctx context.Context, _ *struct{}) (*reply[wire.Hardware],
 			Node: o.Node, Alive: alive(&status.Body, o.Node), Driver: o.Inventory.Driver,
 			Host: o.Inventory.Host, Free: o.Inventory.Host, Cards: []wire.CardHardware{},
 		}
-		n.Taken = append([]gpu.Taken{}, view.Taken(o.Node)...)
+		n.Taken = append([]gpu.Taken{}, view.GPUAllocations(o.Node)...)
 		for _, t := range n.Taken {
 			n.Free.CPUMilli -= t.CPUMilli
 			n.Free.MemoryBytes -= t.MemoryBytes
@@ -87,10 +87,10 @@ func (a *API) listSlices(ctx context.Context, in *tenantsInput) (*reply[wire.Sli
 }
 
 func sliceOf(view *state.View, o manifest.Object) wire.Slice {
-	s := wire.Slice{Tenant: o.Tenant, Claim: o.Name, Asks: o.Spec.About(), State: "pending", Reason: "no node has looked for a place yet"}
+	s := wire.Slice{Tenant: o.Tenant, Claim: o.Name, Asks: o.Spec.Summary(), State: "pending", Reason: "no node has looked for a place yet"}
 	for _, b := range view.Bindings(o.Tenant) {
 		if b.Claim == o.Name {
-			s.State, s.Reason, s.Node, s.Place = b.State, b.Reason, b.Node, b.Place
+			s.State, s.Reason, s.Node, s.Place = b.State, b.Reason, b.Node, b.Placement
 		}
 	}
 	return s

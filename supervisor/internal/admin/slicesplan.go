@@ -78,8 +78,8 @@ func (a *API) newPlanner(ctx context.Context, objects []manifest.Object) (*plann
 	for _, o := range view.Offers() {
 		n, _ := view.Node(o.Node)
 		p.nodes = append(p.nodes, &planned{Node: placement.Node{
-			ID: o.Node, Receiver: n.Receiver, Draining: n.Draining, Labels: n.Labels,
-			Alive: alive(&status.Body, o.Node), Offer: o.Inventory, Taken: slices.DeleteFunc(view.Taken(o.Node), changed),
+			ID: o.Node, DiskID: n.DiskID, Draining: n.Draining, Labels: n.Labels,
+			Alive: alive(&status.Body, o.Node), Offer: o.Inventory, Allocations: slices.DeleteFunc(view.GPUAllocations(o.Node), changed),
 		}})
 	}
 	return p, nil
@@ -133,7 +133,7 @@ func (p *planner) tenant(id bulkhead.TenantID) placement.Tenant {
 	now, _ := p.view.Tenant(id)
 	t := placement.Tenant{ID: id, Assigned: now.Assigned, Voters: now.Voters}
 	objects := slices.DeleteFunc(p.view.ObjectsOf(manifest.KindSliceClaim, id), func(o manifest.Object) bool {
-		return !slices.ContainsFunc(p.view.Bindings(id), func(b state.Binding) bool { return b.Claim == o.Name && b.Place != nil })
+		return !slices.ContainsFunc(p.view.Bindings(id), func(b state.Binding) bool { return b.Claim == o.Name && b.Placement != nil })
 	})
 	if o, _, ok := p.view.Object(manifest.Ref{Kind: manifest.KindTenant, Name: string(id)}); ok {
 		objects = append(objects, o)
@@ -146,7 +146,7 @@ func (p *planner) tenant(id bulkhead.TenantID) placement.Tenant {
 			}
 		case *manifest.SliceClaim:
 			if o.Tenant == id {
-				t.Claims = append(t.Claims, placement.Claim{Want: state.Want(o), Labels: s.Labels})
+				t.Claims = append(t.Claims, placement.Claim{Want: state.ClaimRequest(o), Labels: s.Labels})
 			}
 		}
 	}
@@ -161,15 +161,15 @@ func (p *planner) with(n planned, t placement.Tenant, missing map[string]string)
 		if !clustered {
 			return ""
 		}
-		return placement.Refuses(n.Node, t)
+		return placement.RejectionReason(n.Node, t)
 	}
 	never := refuses(t)
 	n.kept = slices.Clip(n.kept)
 	for _, c := range t.Claims {
-		has := slices.IndexFunc(n.Taken, func(s gpu.Taken) bool { return s.Tenant == c.Tenant && s.Claim == c.Claim })
+		has := slices.IndexFunc(n.Allocations, func(s gpu.Taken) bool { return s.Tenant == c.Tenant && s.Claim == c.Claim })
 		if has >= 0 {
 			if p.askedFor(c.Want) {
-				n.kept = append(n.kept, n.Taken[has])
+				n.kept = append(n.kept, n.Allocations[has])
 			}
 			continue
 		}
@@ -178,7 +178,7 @@ func (p *planner) with(n planned, t placement.Tenant, missing map[string]string)
 			continue
 		}
 		wants := append(slices.Clip(n.wants), c.Want)
-		plan, err := gpu.Plan(n.Offer, n.Taken, wants)
+		plan, err := gpu.Plan(n.Offer, n.Allocations, wants)
 		if err != nil {
 			missing[c.Claim] = err.Error()
 			continue

@@ -34,7 +34,7 @@ func racked(t *testing.T) *office {
 		}
 	}
 	node := func(id string) command.Node {
-		return command.Node{ID: id, Addr: id + ".example:8082", Level: 2, Receiver: "disk-" + id, Labels: map[string]string{"rack": id}}
+		return command.Node{ID: id, Addr: id + ".example:8082", Level: 2, DiskID: "disk-" + id, Labels: map[string]string{"rack": id}}
 	}
 	propose(&command.InitCluster{ID: "c1", CACert: []byte("cert"), CAKey: []byte("key"), Node: node("n1")})
 	for _, id := range []string{"n2", "n3"} {
@@ -42,8 +42,8 @@ func racked(t *testing.T) *office {
 		propose(&command.CreateJoinToken{ID: id, Key: key[:], ExpiresAt: time.Now().Add(time.Hour).UnixMilli()})
 		propose(&command.JoinNode{Token: id, Node: node(id)})
 	}
-	was := []command.Replica{{Node: "n1", Receiver: "disk-n1"}}
-	propose(&command.SetReplicas{Tenant: "spare", Was: was, Voters: append(was, command.Replica{Node: "n2", Receiver: "disk-n2"})})
+	was := []command.Replica{{Node: "n1", DiskID: "disk-n1"}}
+	propose(&command.SetReplicas{Tenant: "spare", OldVoters: was, Voters: append(was, command.Replica{Node: "n2", DiskID: "disk-n2"})})
 	host := gpu.Share{CPUMilli: 8000, MemoryBytes: 64 << 30}
 	propose(&command.OfferSlices{Node: "n1", Inventory: gpu.Inventory{Host: host, Cards: []gpu.Card{{
 		UUID: "GPU-a", MIG: true, Compute: 7, Memory: 8, Profiles: []gpu.Profile{
@@ -53,9 +53,9 @@ func racked(t *testing.T) *office {
 	}}}})
 	propose(&command.OfferSlices{Node: "n2", Inventory: gpu.Inventory{Host: host}})
 	for _, b := range []command.BindSlice{{Tenant: "acme", Claim: "small"}, {Tenant: "globex", Claim: "other"}} {
-		b.Node, b.Asked, b.State, b.Place = "n1", 1, "ready", &gpu.Place{Share: gpu.Share{CPUMilli: 1000}, Card: "GPU-a", Profile: "1g.18gb", Start: 1, Size: 1}
+		b.Node, b.ClaimGeneration, b.State, b.Placement = "n1", 1, "ready", &gpu.Place{Share: gpu.Share{CPUMilli: 1000}, Card: "GPU-a", Profile: "1g.18gb", Start: 1, Size: 1}
 		if b.Tenant == "globex" {
-			b.Place.Start = 5
+			b.Placement.Start = 5
 		}
 		propose(&b)
 	}

@@ -34,7 +34,7 @@ func (a *API) statementRoutes() {
 
 // aboutCorrection returns the subject of a correction. It sets the bound of one for attempts whose charge
 // was not known, which the state holds against all of them.
-func (a *API) aboutCorrection(_ context.Context, in *bodyInput[command.Correct]) (subject, error) {
+func (a *API) aboutCorrection(_ context.Context, in *bodyInput[command.CorrectUsage]) (subject, error) {
 	c := &in.Body
 	c.Bound = bulkhead.Total{}
 	m, err := a.ofTenant(string(c.Tenant))
@@ -54,7 +54,7 @@ func (a *API) aboutCorrection(_ context.Context, in *bodyInput[command.Correct])
 	return m, nil
 }
 
-func (a *API) correct(ctx context.Context, in *bodyInput[command.Correct]) (*struct{}, error) {
+func (a *API) correct(ctx context.Context, in *bodyInput[command.CorrectUsage]) (*struct{}, error) {
 	in.Body.Reason, in.Body.By = callerOf(ctx).reason, byline(principalOf(ctx))
 	if _, err := a.cfg.Cluster.ProposeID(ctx, in.op(), &in.Body); err != nil {
 		return nil, a.fail("book correction", err)
@@ -64,7 +64,7 @@ func (a *API) correct(ctx context.Context, in *bodyInput[command.Correct]) (*str
 
 func (a *API) listStatements(ctx context.Context, in *tenantsInput) (*reply[[]wire.ClosedMonth], error) {
 	out := answer([]wire.ClosedMonth{})
-	for _, c := range a.cfg.Cluster.State().View().Closings("") {
+	for _, c := range a.cfg.Cluster.State().View().UsageArchives("") {
 		if c.Final && (in.Tenant == "" || in.Tenant == string(c.Tenant)) && a.rules["list-statements"].Admits(principalOf(ctx), c.Tenant, "", "") {
 			out.Body = append(out.Body, wire.ClosedMonth{Tenant: c.Tenant, Month: c.Month, Bytes: c.Size, Moved: c.Moved})
 		}

@@ -65,7 +65,7 @@ func (a *API) listTenants(ctx context.Context, in *tenantPageInput) (*reply[wire
 		}
 		t, _ := view.Tenant(id)
 		row := wire.TenantRow{Tenant: id, Node: t.Assigned, Owner: t.Spec.Owner, Tier: string(t.Spec.Tier), Reason: failing[id]}
-		hold, held := view.Held(id)
+		hold, held := view.LegalHold(id)
 		var states []string
 		for _, s := range []struct {
 			name string
@@ -112,7 +112,7 @@ func (a *API) renewLog(ctx context.Context, in *tenantInput) (*reply[wire.Tenant
 	}
 	err := suspend(ctx, true)
 	if err == nil {
-		_, err = a.propose(ctx, "renew log", in.op(), &command.RenewLog{Tenant: id}, id)
+		_, err = a.propose(ctx, "renew log", in.op(), &command.ResetLog{Tenant: id}, id)
 	}
 	if err = cmp.Or(err, suspend(context.WithoutCancel(ctx), t.Suspended)); err != nil {
 		return nil, err

@@ -136,12 +136,12 @@ func (a *app) readManifest(ctx context.Context, name string) ([]documents.Docume
 func (a *app) sealCredentials(ctx context.Context, cl *client.Client, docs []documents.Document) error {
 	var key wire.SealingKey
 	for _, d := range docs {
-		s, ok := d.Spec.(manifest.Secured)
+		s, ok := d.Spec.(manifest.CredentialHolder)
 		if !ok || s.Secret() == nil {
 			continue
 		}
 		secret, err := a.secret(s.Secret())
-		if w, ok := d.Spec.(*manifest.Watch); ok && err == nil && w.Format == manifest.FormatWebhook {
+		if w, ok := d.Spec.(*manifest.AlertRule); ok && err == nil && w.Format == manifest.FormatWebhook {
 			_, err = manifest.SigningKey(string(secret))
 		}
 		if err != nil {

@@ -152,8 +152,8 @@ func TestManifestPage(t *testing.T) {
 	}
 	for _, k := range manifest.Kinds() {
 		where := map[manifest.Scope]string{
-			manifest.OfPlatform: "`metadata`: `name`.", manifest.OfAnyone: "`metadata`: `name`, and `tenant` unless it is for all.",
-			manifest.OfTenant: "`metadata`: `name`, `tenant`.", manifest.OfProject: "`metadata`: `name`, `tenant`, `project`.",
+			manifest.PlatformScope: "`metadata`: `name`.", manifest.PlatformOrTenantScope: "`metadata`: `name`, and `tenant` unless it is for all.",
+			manifest.TenantScope: "`metadata`: `name`, `tenant`.", manifest.ProjectScope: "`metadata`: `name`, `tenant`, `project`.",
 		}[k.Scope()]
 		fmt.Fprintf(&out, "\n## %s\n\n%s\n%s\n", k, k.Doc(), where)
 		blockTable(string(k), reflect.TypeOf(k.NewSpec()).Elem())

@@ -31,8 +31,8 @@ func TestForeignKeys(t *testing.T) {
 	}
 	var first command.Key
 	f.Cluster.State().View().RangeKeys(func(k *command.Key) bool {
-		if life := time.Duration(k.ExpiresAt-k.CreatedAt) * time.Millisecond; !k.Foreign || life > 90*24*time.Hour+time.Minute || life < 89*24*time.Hour {
-			t.Errorf("%s is foreign: %v, lives %s", k.Display, k.Foreign, life)
+		if life := time.Duration(k.ExpiresAt-k.CreatedAt) * time.Millisecond; !k.Imported || life > 90*24*time.Hour+time.Minute || life < 89*24*time.Hour {
+			t.Errorf("%s is foreign: %v, lives %s", k.Display, k.Imported, life)
 		}
 		if k.Display == "sk-...1111" {
 			first = *k
@@ -46,7 +46,7 @@ func TestForeignKeys(t *testing.T) {
 	if err := json.Unmarshal([]byte(s.ok("key", "rotate", string(first.ID), "--overlap", "0", "-o", "json")), &next); err != nil {
 		t.Fatal(err)
 	}
-	if k, _ := f.Cluster.State().View().Key(next.ID); k.Foreign || k.ExpiresAt != 0 || k.Previous != first.ID {
+	if k, _ := f.Cluster.State().View().Key(next.ID); k.Imported || k.ExpiresAt != 0 || k.Predecessor != first.ID {
 		t.Errorf("the successor is %+v", k)
 	}
 	if out := s.ok("key", "rotations"); strings.Count(out, "\n") != 2 || strings.Contains(out, string(first.ID)) {

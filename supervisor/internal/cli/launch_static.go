@@ -43,7 +43,7 @@ func (l *launcher) environments(t team) (out []environment, problem string) {
 		case !ok:
 			return nil, "it has neither test nor sandbox: what is tried out would run in production"
 		}
-		out = append(out, environment{t, name, spec, spec.Effective(name).Under(l.policies(t.tenant)...), l.models(t.tenant, name, spec)})
+		out = append(out, environment{t, name, spec, spec.Effective(name).WithPolicies(l.policies(t.tenant)...), l.models(t.tenant, name, spec)})
 	}
 	return out, ""
 }
@@ -129,12 +129,12 @@ func listed(what string, items []string) string {
 // test can use up what prod needs.
 func (l *launcher) limitsPresent(e environment) {
 	const check = "limits present"
-	if len(e.spec.Limits.Ceilings()) > 0 {
+	if len(e.spec.Limits.Values()) > 0 {
 		l.add(e.team, e.name, check, passed, "the environment has limits of its own")
 		return
 	}
 	for _, o := range l.objects {
-		if p, ok := o.Spec.(*manifest.Policy); ok && (o.Tenant == "" || o.Tenant == e.team.tenant) && len(p.Environments) == 1 && p.Applies(e.name) && len(p.Limits.Ceilings()) > 0 {
+		if p, ok := o.Spec.(*manifest.Policy); ok && (o.Tenant == "" || o.Tenant == e.team.tenant) && len(p.Environments) == 1 && p.Applies(e.name) && len(p.Limits.Values()) > 0 {
 			l.add(e.team, e.name, check, passed, "policy %s limits it", o.Name)
 			return
 		}

@@ -179,15 +179,15 @@ func TestAlertsTest(t *testing.T) {
 		w.WriteHeader(status)
 	}))
 	defer sink.Close()
-	watch := func(tenant bulkhead.TenantID, name string, spec manifest.Watch) manifest.Object {
+	watch := func(tenant bulkhead.TenantID, name string, spec manifest.AlertRule) manifest.Object {
 		if spec.Rules = []string{"budget"}; spec.Format != "" {
 			spec.URL, spec.AllowPrivate, spec.Quiet = sink.URL, true, "00:00-23:59"
 		}
-		return manifest.Object{Ref: manifest.Ref{Kind: manifest.KindWatch, Tenant: tenant, Name: name}, Spec: &spec}
+		return manifest.Object{Ref: manifest.Ref{Kind: manifest.KindAlertRule, Tenant: tenant, Name: name}, Spec: &spec}
 	}
 	if _, err := f.Cluster.Propose(t.Context(), &command.Apply{Upsert: []manifest.Object{
 		{Ref: manifest.Ref{Kind: manifest.KindTenant, Name: "acme"}, Spec: &manifest.Tenant{Owner: "o@acme.example", CostCenter: "CC-1"}},
-		watch("", "chat", manifest.Watch{Format: manifest.FormatSlack}), watch("acme", "am", manifest.Watch{Format: manifest.FormatAlertmanager}), watch("", "limits", manifest.Watch{Action: manifest.ActionSuspend}),
+		watch("", "chat", manifest.AlertRule{Format: manifest.FormatSlack}), watch("acme", "am", manifest.AlertRule{Format: manifest.FormatAlertmanager}), watch("", "limits", manifest.AlertRule{Action: manifest.ActionSuspend}),
 	}}); err != nil {
 		t.Fatal(err)
 	}

@@ -143,7 +143,7 @@ func (a *app) printObjects(objects []manifest.Object, single bool) error {
 	for _, o := range objects {
 		about := ""
 		if o.Spec != nil { // else of a kind that only a newer build knows
-			about = o.Spec.About()
+			about = o.Spec.Summary()
 		}
 		t.add(string(o.Kind), string(o.Tenant), o.Project, o.Name, about)
 		docs = append(docs, documents.FormOf(o))

@@ -76,7 +76,7 @@ func (a *app) pricesShowCommand() *cobra.Command {
 
 // priceBook asks for a version of a price book; "" = the newest of the platform's.
 func (a *app) priceBook(cmd *cobra.Command, version string) (o manifest.Object, err error) {
-	version = cmp.Or(version, manifest.DefaultBook)
+	version = cmp.Or(version, manifest.DefaultPriceBook)
 	var found []wire.BookVersion
 	if err := a.do(cmd.Context(), client.Call{Method: http.MethodGet, Path: "/prices", Query: query("version", version)}, &found); err != nil {
 		return o, err
@@ -172,7 +172,7 @@ func (a *app) printPriceChanges(older, newer *manifest.PriceBook) error {
 		case c.Old > 0:
 			change = new(big.Rat).Mul(big.NewRat(int64(c.New-c.Old), int64(c.Old)), big.NewRat(100, 1)).FloatString(1) + " %"
 		}
-		t.add(c.Price.Provider, c.Price.Model, c.Price.Terms(), c.Class.Name(), amounts[0], amounts[1], change, unit)
+		t.add(c.Price.Provider, c.Price.Model, c.Price.Conditions(), c.Class.Name(), amounts[0], amounts[1], change, unit)
 	}
 	return a.print(t, t.objects())
 }

@@ -44,7 +44,7 @@ func (a *app) pricesImportCommand() *cobra.Command {
 				from, _ := list[key]["litellm_provider"].(string)
 				there[from]++
 				name := strings.TrimPrefix(key, from+"/")
-				wanted := len(models) == 0 || slices.ContainsFunc(models, func(m string) bool { return manifest.Covers(m, name) })
+				wanted := len(models) == 0 || slices.ContainsFunc(models, func(m string) bool { return manifest.MatchesModel(m, name) })
 				if providers[from] == "" || !wanted || !bulkhead.ValidUpstreamModel(name) {
 					continue
 				}
@@ -66,7 +66,7 @@ func (a *app) pricesImportCommand() *cobra.Command {
 			if book.Prices == nil {
 				return fmt.Errorf("%s has no price that is wanted and understood", args[0])
 			}
-			return documents.Write(a.streams.Out, []manifest.Object{{Ref: manifest.Ref{Kind: manifest.KindPriceBook, Name: manifest.DefaultBook}, Spec: book}})
+			return documents.Write(a.streams.Out, []manifest.Object{{Ref: manifest.Ref{Kind: manifest.KindPriceBook, Name: manifest.DefaultPriceBook}, Spec: book}})
 		},
 	}
 	c.Flags().StringToStringVar(&providers, "provider", nil, "litellm_provider in the list, and the name of the provider here, such as openai=main; may be repeated (required)")

@@ -107,7 +107,7 @@ func TestReceiptIsProven(t *testing.T) {
 	if err := f.Receipts.Archive(t.Context(), "acme", worker); err != nil {
 		t.Fatal(err)
 	}
-	if files := f.Cluster.State().View().Archived("acme"); len(files) != 3 || files[0].Count != 16 || files[2].Count != 1 {
+	if files := f.Cluster.State().View().ReceiptArchives("acme"); len(files) != 3 || files[0].Count != 16 || files[2].Count != 1 {
 		t.Errorf("archived: %+v", files)
 	}
 	book(now, 2)

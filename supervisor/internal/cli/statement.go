@@ -103,7 +103,7 @@ func (a *app) statementVerifyCommand() *cobra.Command {
 }
 
 func (a *app) statementCorrectCommand() *cobra.Command {
-	var c command.Correct
+	var c command.CorrectUsage
 	var tenant, cost, evidence string
 	cmd := &cobra.Command{
 		Use: "correct DAY --tenant T --provider P --model M --cost AMOUNT --evidence FILE --reason TEXT", Short: "Charge a tenant more or less for a day, such as -1.50 as a refund", Args: exactArgs("DAY"),

@@ -22,7 +22,7 @@ func TestTeamsAsATable(t *testing.T) {
 		t.Errorf("tenant %+v", search.Spec)
 	}
 	crawler, _, _ := v.Object(manifest.Ref{Kind: manifest.KindServiceAccount, Tenant: "search", Project: "faq", Name: "crawler"})
-	if crawler.Spec == nil || crawler.Spec.About() != "tom@x.example" {
+	if crawler.Spec == nil || crawler.Spec.Summary() != "tom@x.example" {
 		t.Errorf("service %+v", crawler)
 	}
 	back := s.ok("get", "teams", "-o", "csv")

@@ -16,7 +16,7 @@ import (
 func stepNames() []string {
 	return []string{
 		command.StepDrain, command.StepExport, command.StepRetain, command.StepShred,
-		command.StepForget, command.StepSnapshots, command.StepCertify, command.StepDone,
+		command.StepDeleteState, command.StepSnapshots, command.StepCertify, command.StepDone,
 	}
 }
 

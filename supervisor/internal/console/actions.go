@@ -179,7 +179,7 @@ func (a action) desired(v *visit) ([]manifest.Object, error) {
 		return nil, problem(http.StatusUnprocessableEntity, "%v", cmp.Or(err, errors.New("the document is empty")))
 	}
 	for _, o := range objects {
-		if s, ok := o.Spec.(manifest.Secured); ok && s.Secret() != nil {
+		if s, ok := o.Spec.(manifest.CredentialHolder); ok && s.Secret() != nil {
 			return nil, problem(http.StatusUnprocessableEntity, "%s: set credentials with bulkhead apply, which seals them on your own machine.", o.Ref)
 		}
 	}

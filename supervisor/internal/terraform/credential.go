@@ -23,7 +23,7 @@ const maxCredential = 48 << 10
 // sealed to the cluster. It goes with every write: the server keeps the stored one
 // when it is the same.
 func (r *objectResource) sealCredential(ctx context.Context, o *manifest.Object, config tftypes.Value) error {
-	s, ok := o.Spec.(manifest.Secured)
+	s, ok := o.Spec.(manifest.CredentialHolder)
 	if !ok {
 		return nil
 	}
@@ -43,7 +43,7 @@ func (r *objectResource) sealCredential(ctx context.Context, o *manifest.Object,
 	case strings.ContainsAny(secret, "\r\n\x00"):
 		return errors.New(credentialAttribute + " holds more than one line; a header cannot carry that")
 	}
-	if w, ok := o.Spec.(*manifest.Watch); ok && w.Format == manifest.FormatWebhook {
+	if w, ok := o.Spec.(*manifest.AlertRule); ok && w.Format == manifest.FormatWebhook {
 		if _, err := manifest.SigningKey(secret); err != nil {
 			return fmt.Errorf("%s %w", credentialAttribute, err)
 		}
@@ -64,7 +64,7 @@ func (r *objectResource) sealCredential(ctx context.Context, o *manifest.Object,
 // cluster will hold a credential, so that one that somebody removed is a change
 // though no plan may hold the credential itself.
 func (r *objectResource) ModifyPlan(ctx context.Context, req resource.ModifyPlanRequest, resp *resource.ModifyPlanResponse) {
-	if _, ok := r.kind.NewSpec().(manifest.Secured); !ok || req.Plan.Raw.IsNull() {
+	if _, ok := r.kind.NewSpec().(manifest.CredentialHolder); !ok || req.Plan.Raw.IsNull() {
 		return
 	}
 	credential := fieldsOf(req.Config.Raw)[credentialAttribute]

@@ -33,10 +33,10 @@ func (k kind) schema() schema.Schema {
 	out := schema.Schema{MarkdownDescription: k.Doc(), Attributes: attributesOf(reflect.TypeOf(k.NewSpec()).Elem())}
 	out.Attributes[idAttribute] = identifier("What `import` takes: the names of tenant, project and object that it has, joined by slashes.")
 	out.Attributes[nameAttribute] = identity("Its name.", true)
-	if scope := k.Scope(); scope != manifest.OfPlatform {
-		out.Attributes[tenantAttribute] = identity("Name of the tenant that it belongs to.", scope >= manifest.OfTenant)
+	if scope := k.Scope(); scope != manifest.PlatformScope {
+		out.Attributes[tenantAttribute] = identity("Name of the tenant that it belongs to.", scope >= manifest.TenantScope)
 	}
-	if k.Scope() == manifest.OfProject {
+	if k.Scope() == manifest.ProjectScope {
 		out.Attributes[projectAttribute] = identity("Name of the project that it belongs to.", true)
 	}
 	return out
@@ -118,7 +118,7 @@ func (k kind) state(o manifest.Object, want tftypes.Object, prior tftypes.Value)
 	if o.Project != "" {
 		spec[projectAttribute] = o.Project
 	}
-	if s, ok := o.Spec.(manifest.Secured); ok {
+	if s, ok := o.Spec.(manifest.CredentialHolder); ok {
 		spec[sealedAttribute] = s.Secret() != nil
 		if version := fieldsOf(prior)[versionAttribute]; version.Type() != nil {
 			v, err := encode(version)
@@ -151,15 +151,15 @@ func (k kind) parseID(s string) (manifest.Ref, error) {
 	want, ok := "NAME", true
 	var tenant string
 	switch {
-	case k.Scope() == manifest.OfProject:
+	case k.Scope() == manifest.ProjectScope:
 		want, ok = "TENANT/PROJECT/NAME", strings.Count(s, "/") == 2
 		tenant, s, _ = strings.Cut(s, "/")
 		ref.Project, ref.Name, _ = strings.Cut(s, "/")
 		ok = ok && ref.Project != ""
-	case k.Scope() >= manifest.OfTenant:
+	case k.Scope() >= manifest.TenantScope:
 		want = "TENANT/NAME"
 		tenant, ref.Name, ok = strings.Cut(s, "/")
-	case k.Scope() == manifest.OfAnyone:
+	case k.Scope() == manifest.PlatformOrTenantScope:
 		want = "TENANT/NAME, or NAME for one of the platform"
 		if tenant, ref.Name, ok = strings.Cut(s, "/"); !ok {
 			tenant, ref.Name, ok = "", s, true
@@ -168,7 +168,7 @@ func (k kind) parseID(s string) (manifest.Ref, error) {
 		ref.Name, ok = s, !strings.Contains(s, "/")
 	}
 	ref.Tenant = bulkhead.TenantID(tenant)
-	if !ok || ref.Name == "" || k.Scope() >= manifest.OfTenant && tenant == "" {
+	if !ok || ref.Name == "" || k.Scope() >= manifest.TenantScope && tenant == "" {
 		return ref, fmt.Errorf("%q is no id of a %s: want %s", s, k.Kind, want)
 	}
 	return ref, nil

@@ -46,7 +46,7 @@ func (c *connected) Configure(_ context.Context, req resource.ConfigureRequest, 
 
 // Metadata implements resource.Resource.
 func (r *objectResource) Metadata(_ context.Context, req resource.MetadataRequest, resp *resource.MetadataResponse) {
-	resp.TypeName = req.ProviderTypeName + "_" + r.Snake()
+	resp.TypeName = req.ProviderTypeName + "_" + r.SnakeCase()
 }
 
 // Schema implements resource.Resource.
@@ -67,7 +67,7 @@ func (r *objectResource) Create(ctx context.Context, req resource.CreateRequest,
 		var exists bool
 		if _, exists, err = r.find(ctx, ref); exists {
 			resp.Diagnostics.AddError(fmt.Sprintf("%s exists already", ref),
-				fmt.Sprintf("Import it to manage it here: tofu import bulkhead_%s.NAME %s", r.Snake(), id(ref)))
+				fmt.Sprintf("Import it to manage it here: tofu import bulkhead_%s.NAME %s", r.SnakeCase(), id(ref)))
 			return
 		}
 	}
@@ -101,7 +101,7 @@ func (r *objectResource) apply(ctx context.Context, verb string, plan, config, b
 	}
 	fields := maps.Clone(fieldsOf(plan))
 	fields[idAttribute] = tftypes.NewValue(tftypes.String, id(o.Ref))
-	if s, ok := o.Spec.(manifest.Secured); ok {
+	if s, ok := o.Spec.(manifest.CredentialHolder); ok {
 		fields[sealedAttribute] = tftypes.NewValue(tftypes.Bool, s.Secret() != nil || keepsCredential(plan, before))
 	}
 	state.Raw = tftypes.NewValue(plan.Type(), fields)

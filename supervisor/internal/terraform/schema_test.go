@@ -20,7 +20,7 @@ func TestSchemaStays(t *testing.T) {
 	var out strings.Builder
 	for _, k := range kinds() {
 		s := k.schema()
-		fmt.Fprintf(&out, "%s: %s\n", k.Snake(), s.MarkdownDescription)
+		fmt.Fprintf(&out, "%s: %s\n", k.SnakeCase(), s.MarkdownDescription)
 		describe(&out, "  ", s.Attributes)
 	}
 	const golden = "testdata/schema.txt"

@@ -54,7 +54,7 @@ func TestMaskedLogHasNoValue(t *testing.T) {
 		"model":    {ask{body: strings.Replace(solo, "solo", private[0], 1)}, ""},
 	} {
 		s := newShop(t, setup{main: reply(200, strings.Replace(completion(goodUsage), "hello", c.answer, 1)), policy: func(p *control.TenantConfig) {
-			masked(manifest.Masking{Words: []string{"Falcon"}, Action: "route", Answers: "mask"})(p)
+			masked(manifest.Masking{Words: []string{"Falcon"}, Action: "route", Responses: "mask"})(p)
 			p.Providers[0].Own = true
 			p.Projects["app"].Environments["prod"] = manifest.Environment{LogContent: "masked"}
 		}})

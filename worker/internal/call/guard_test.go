@@ -270,7 +270,7 @@ func TestBlockedAnswer(t *testing.T) {
 		events(piece("4539"), piece("148803436467 "), finish, usage, done),
 	} {
 		for _, stream := range []bool{false, true} {
-			s := newShop(t, setup{main: up, policy: masked(manifest.Masking{Profile: "pci", Answers: "block"})})
+			s := newShop(t, setup{main: up, policy: masked(manifest.Masking{Profile: "pci", Responses: "block"})})
 			a := s.do(ask{body: fmt.Sprintf(`{"model":"solo","stream":%v,"messages":[{"role":"user","content":"hi"}]}`, stream)})
 			r := s.last(1)
 			if a.code() != "content_blocked" || strings.Contains(a.body, "4539") || r.Outcome != bulkhead.RefusedPolicy || r.Code != "content_blocked" || r.Usage.Total() == 0 {

@@ -202,9 +202,9 @@ func TestAbleTargets(t *testing.T) {
 		larger     int64 // window of the second
 		want       string
 	}{
-		{"text", chat, nil, manifest.Target{Lacks: []string{"vision", "tools"}, Context: 8000}, 0, "main"},
-		{"picture", picture, nil, manifest.Target{Lacks: []string{"vision"}}, 0, "spare"},
-		{"tools", tools, nil, manifest.Target{Lacks: []string{"tools"}}, 0, "spare"},
+		{"text", chat, nil, manifest.Target{Unsupported: []string{"vision", "tools"}, Context: 8000}, 0, "main"},
+		{"picture", picture, nil, manifest.Target{Unsupported: []string{"vision"}}, 0, "spare"},
+		{"tools", tools, nil, manifest.Target{Unsupported: []string{"tools"}}, 0, "spare"},
 		{"long", long, nil, manifest.Target{Context: 8000}, 0, "spare"},
 		{"too long for all", long, nil, manifest.Target{Context: 8000}, 4000, "main"},
 		{"longer than it seems", chat, overflow, manifest.Target{Context: 8000}, 16_000, "spare"},
@@ -217,7 +217,7 @@ func TestAbleTargets(t *testing.T) {
 		}
 		s := newShop(t, setup{main: main, spare: good, policy: func(p *control.TenantConfig) {
 			targets := p.Routes["fast"].Targets
-			targets[0].Lacks, targets[0].Context, targets[1].Context = c.first.Lacks, c.first.Context, c.larger
+			targets[0].Unsupported, targets[0].Context, targets[1].Context = c.first.Unsupported, c.first.Context, c.larger
 		}})
 		a := s.do(ask{body: c.body})
 		if got, _, _ := strings.Cut(a.header.Get("X-Bulkhead-Route"), "/"); a.status == 200 && got != c.want || (a.status == 200) != (c.want != "") {

@@ -114,8 +114,8 @@ func (q *request) beyond(t target) bool {
 		media -= q.stored.tokens // of a conversation, most likely text
 	}
 	return t.Context > 0 && q.h.learned.estimate(t.prompt) > t.Context ||
-		slices.Contains(t.Lacks, "vision") && media > 0 ||
-		slices.Contains(t.Lacks, "tools") && slices.ContainsFunc(q.doc.Fields, func(f scan.Field) bool { return string(f.Key) == "tools" })
+		slices.Contains(t.Unsupported, "vision") && media > 0 ||
+		slices.Contains(t.Unsupported, "tools") && slices.ContainsFunc(q.doc.Fields, func(f scan.Field) bool { return string(f.Key) == "tools" })
 }
 
 // translate lets the target's adapter build the provider's request. A positive

@@ -212,7 +212,7 @@ func TestContinuedElsewhere(t *testing.T) {
 func TestContinuationSeesNothing(t *testing.T) {
 	var calls seen
 	s := newShop(t, setup{main: calls.then(newVault().ServeHTTP), policy: func(p *control.TenantConfig) {
-		p.Routes["fast"] = manifest.Route{Targets: []manifest.Target{{Provider: "main", Model: "reads", Lacks: []string{"vision"}}, {Provider: "main", Model: "sees"}}}
+		p.Routes["fast"] = manifest.Route{Targets: []manifest.Target{{Provider: "main", Model: "reads", Unsupported: []string{"vision"}}, {Provider: "main", Model: "sees"}}}
 	}})
 	id := member(t, s.do(ask{endpoint: "responses", body: `{"model":"fast","input":"hi"}`}).body, "id")
 	a := s.do(ask{endpoint: "responses", body: `{"model":"fast","input":"hi","previous_response_id":"` + id + `"}`})

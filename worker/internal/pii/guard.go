@@ -78,7 +78,7 @@ func New(rules []Rule) *Masker {
 	}
 	var others []Rule
 	rules = slices.DeleteFunc(slices.Clone(rules), func(r Rule) bool {
-		other := r.Answers != rules[0].Answers || cmp.Or(r.Action, manifest.MaskValues) != cmp.Or(rules[0].Action, manifest.MaskValues)
+		other := r.Responses != rules[0].Responses || cmp.Or(r.Action, manifest.MaskValues) != cmp.Or(rules[0].Action, manifest.MaskValues)
 		if other {
 			others = append(others, r)
 		}
@@ -95,15 +95,15 @@ func New(rules []Rule) *Masker {
 			named[name] = d
 		}
 		in := actionOf(cmp.Or(r.Action, manifest.MaskValues))
-		if (in|actionOf(r.Answers))&block != 0 {
+		if (in|actionOf(r.Responses))&block != 0 {
 			d.message = cmp.Or(d.message, r.Message)
 		}
 		if in == block && d.actions[prompts]&block == 0 {
 			d.rule = r.ID
 		}
 		d.actions[prompts] |= in
-		d.actions[answers] |= actionOf(r.Answers)
-		g.answers = g.answers || r.Answers != ""
+		d.actions[answers] |= actionOf(r.Responses)
+		g.answers = g.answers || r.Responses != ""
 		return d
 	}
 	for _, r := range rules {

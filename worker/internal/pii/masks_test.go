@@ -140,7 +140,7 @@ func TestActions(t *testing.T) {
 		// A team's own rule hides nothing from the platform's.
 		{[]Rule{rule("a", "", "card"), {"t/b", &manifest.Masking{Patterns: map[string]string{"all": `.+`}, Action: "flag"}}}, `{"a":"[CARD_1] ` + mail + ` Falcon E-77"}`, false, false, "all:2 card:1"},
 		{[]Rule{{"a", &manifest.Masking{Words: []string{card1 + " " + mail}}}, rule("t/b", "block", "email")}, "", false, true, "email:1 word:1"},
-		{[]Rule{rule("a", "", "email"), {"t/b", &manifest.Masking{Patterns: map[string]string{"end": `\S+ F`}, Answers: "flag"}}}, `{"a":"` + card1 + ` [END_1]alcon E-77"}`, false, false, "email:1 end:1"},
+		{[]Rule{rule("a", "", "email"), {"t/b", &manifest.Masking{Patterns: map[string]string{"end": `\S+ F`}, Responses: "flag"}}}, `{"a":"` + card1 + ` [END_1]alcon E-77"}`, false, false, "email:1 end:1"},
 	} {
 		m := New(c.rules).NewSession(false)
 		got, err := m.MaskBody(body)
@@ -194,7 +194,7 @@ func heard(t *testing.T, events []byte, member, end string) string {
 // no mask stays, new values are masked, and arguments of tools stay JSON.
 func TestEvents(t *testing.T) {
 	for _, looks := range []string{"", "mask"} {
-		g := masking(manifest.Masking{Detectors: manifest.Detectors(), Words: []string{`O"Neil`}, Answers: looks})
+		g := masking(manifest.Masking{Detectors: manifest.Detectors(), Words: []string{`O"Neil`}, Responses: looks})
 		for _, d := range dialects {
 			said, want := `Use [CARD_1], not [x] or [CARD_2; [WORD_1] has 5555 5555 5555 4444 and bob@x.example.`, `Use `+card1+`, not [x] or [CARD_2; O"Neil has 5555 5555 5555 4444 and bob@x.example.`
 			if strings.Contains(d.name, "tool") {
@@ -237,8 +237,8 @@ func TestEvents(t *testing.T) {
 func TestCutValues(t *testing.T) {
 	const text = "Pay 5555 5555 5555 4444 or ask bob@x.example about case E-77 blue sky, "
 	for want, m := range map[string]manifest.Masking{
-		"Pay [CARD_1] or ask [EMAIL_1] about case E-77 blue sky, ":              {Detectors: []string{"card", "email"}, Answers: "mask"},
-		"Pay 5555 5555 5555 4444 or ask bob@x.example about case [CASE_1]sky, ": {Patterns: map[string]string{"case": `E-\d+ [a-z]+ `}, Answers: "mask"},
+		"Pay [CARD_1] or ask [EMAIL_1] about case E-77 blue sky, ":              {Detectors: []string{"card", "email"}, Responses: "mask"},
+		"Pay 5555 5555 5555 4444 or ask bob@x.example about case [CASE_1]sky, ": {Patterns: map[string]string{"case": `E-\d+ [a-z]+ `}, Responses: "mask"},
 	} {
 		for _, more := range []string{"", strings.Repeat("and so on; ", 20)} {
 			for cut := range len(text) {

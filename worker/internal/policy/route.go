@@ -25,7 +25,7 @@ func (v *View) Route(k *control.Key, model string) (Route, error) {
 	if _, ok := v.Config.Routes[model]; !ok {
 		r.Name = ""
 		for name := range v.Config.Routes {
-			if manifest.Covers(name, model) && len(name) > len(r.Name) {
+			if manifest.MatchesModel(name, model) && len(name) > len(r.Name) {
 				r.Name, r.Wildcard = name, model[len(name)-1:]
 			}
 		}

@@ -36,7 +36,7 @@ func newEnvRule(p *control.TenantConfig, project, env, account string) *envRule 
 	for i := range p.Rules {
 		if r := &p.Rules[i]; r.Spec.AppliesTo(env, account) {
 			g.rules = append(g.rules, r)
-			g.settings = g.settings.Under(&r.Spec)
+			g.settings = g.settings.WithPolicies(&r.Spec)
 			g.latency, g.ttft = shorter(g.latency, r.Spec.MaxLatency), shorter(g.ttft, r.Spec.MaxTTFT)
 		}
 	}

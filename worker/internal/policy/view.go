@@ -99,7 +99,7 @@ func (v *View) CheckAccess(k *control.Key, e bulkhead.Endpoint, model string) er
 
 // inScope reports whether models contains model. An empty list allows every model.
 func inScope(models []string, model string) bool {
-	return len(models) == 0 || slices.ContainsFunc(models, func(name string) bool { return manifest.Covers(name, model) })
+	return len(models) == 0 || slices.ContainsFunc(models, func(name string) bool { return manifest.MatchesModel(name, model) })
 }
 
 // HasExclusiveProvider reports whether only requests of k's environment can reach provider p, and none

@@ -35,7 +35,7 @@ func (g *envRule) speak(p *control.TenantConfig, project, env string) {
 	}
 	for _, i := range p.Instructions {
 		if i.Project == project && (len(i.Spec.Environments) == 0 || slices.Contains(i.Spec.Environments, env)) {
-			g.instructions = append(g.instructions, i.Spec.Whole())
+			g.instructions = append(g.instructions, i.Spec.FullText())
 			voices = append(voices, i.Name+"@"+strconv.Itoa(i.Spec.Version))
 		}
 	}
@@ -100,7 +100,7 @@ func (v *View) Instructions(t bulkhead.TenantID, k *control.Key) (text, versions
 	if a := v.accounts[[2]string{k.Project, k.Account}]; a != nil && service == "" {
 		service = a.Spec.ServiceName(a.Name)
 	}
-	return manifest.Fill(strings.Join(g.instructions, "\n\n"), map[string]string{
+	return manifest.ExpandVariables(strings.Join(g.instructions, "\n\n"), map[string]string{
 		"tenant": cmp.Or(v.Config.Tenant.DisplayName, string(t)), "project": k.Project, "environment": k.Env, "service": service, "owner": k.Owner,
 	}), g.voices
 }

@@ -85,8 +85,8 @@ func Start(t testing.TB, log *zap.Logger, fleet *Fleet, change func(*admin.Confi
 	}
 	f.Archive = archive.New(archive.Config{
 		Cluster: c, Files: stock(f.UsageDir), Keys: box, Name: "test", Signer: signer, Leading: func() bool { return true },
-		Held: func(context.Context) func(*command.CloseUsage) bool {
-			return func(*command.CloseUsage) bool { return !f.Unheld }
+		Held: func(context.Context) func(*command.ArchiveUsage) bool {
+			return func(*command.ArchiveUsage) bool { return !f.Unheld }
 		},
 	})
 	vkey, err := box.AuditVerifier("test")
@@ -286,7 +286,7 @@ func (f *Fixture) Book(t testing.TB, receipts ...receipt.Receipt) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, err := f.Cluster.Propose(context.Background(), &command.BookReceipts{Tenant: tenant, Batch: raw}); err != nil {
+	if _, err := f.Cluster.Propose(context.Background(), &command.CommitReceipts{Tenant: tenant, Batch: raw}); err != nil {
 		t.Fatal(err)
 	}
 }

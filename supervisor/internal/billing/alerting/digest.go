@@ -26,9 +26,9 @@ func (w *Watcher) digest(ctx context.Context, view *state.View, t *state.Tenant,
 	if last.digest || now.Hour() < digestHour {
 		return nil, nil
 	}
-	a := newAlert(&Facts{Tenant: t.ID, Now: now}, command.Digest, Finding{Subject: Subject{tenant, string(t.ID)}})
+	a := newAlert(&Facts{Tenant: t.ID, Now: now}, command.DigestRule, Finding{Subject: Subject{tenant, string(t.ID)}})
 	for _, s := range sinksOf(view, t.ID) {
-		if s.Format != "" && s.wants(command.Digest) {
+		if s.Format != "" && s.wants(command.DigestRule) {
 			a.Sinks = append(a.Sinks, s.id)
 		}
 	}
@@ -97,7 +97,7 @@ func (w *Watcher) report(ctx context.Context, view *state.View, f *Facts) string
 	}
 	part("Nearest limits of the month", near)
 	for _, a := range view.Alerts(f.Tenant) {
-		if a.Rule != command.Digest && time.UnixMilli(a.At).In(f.Now.Location()).Format(time.DateOnly) == day {
+		if a.Rule != command.DigestRule && time.UnixMilli(a.At).In(f.Now.Location()).Format(time.DateOnly) == day {
 			told = append(told, a.Text)
 		}
 	}

@@ -23,7 +23,7 @@ func TestOneTenantSilencesNobody(t *testing.T) {
 	w := newWatched(t)
 	w.apply(t, manifest.Object{Ref: manifest.Ref{Kind: manifest.KindTenant, Name: "globex"}, Spec: &manifest.Tenant{Owner: "o@globex.example", CostCenter: "CC-2"}})
 	for i := range 70 {
-		w.apply(t, manifest.Object{Ref: manifest.Ref{Kind: manifest.KindWatch, Tenant: "acme", Name: fmt.Sprint("w", i)}, Spec: &manifest.Watch{Format: manifest.FormatSlack, URL: "https://chat.example"}})
+		w.apply(t, manifest.Object{Ref: manifest.Ref{Kind: manifest.KindAlertRule, Tenant: "acme", Name: fmt.Sprint("w", i)}, Spec: &manifest.AlertRule{Format: manifest.FormatSlack, URL: "https://chat.example"}})
 	}
 	for i := range 10 {
 		w.Workers.Ceilings = append(w.Workers.Ceilings, control.Ceiling{Level: "project", Name: fmt.Sprint(i, strings.Repeat("é", 230)), Limit: "cost per month", Max: "1.00", Used: "2.00"})
@@ -62,7 +62,7 @@ func TestSlackIsNotFooled(t *testing.T) {
 		http.Redirect(out, q, "/other", http.StatusTemporaryRedirect)
 	}))
 	defer r.Close()
-	w.apply(t, w.sending(t, "", &manifest.Watch{Format: manifest.FormatSlack, URL: r.URL, AllowPrivate: true}, "x"))
+	w.apply(t, w.sending(t, "", &manifest.AlertRule{Format: manifest.FormatSlack, URL: r.URL, AllowPrivate: true}, "x"))
 	w.Workers.Ceilings = []control.Ceiling{{Level: "project", Name: "<!channel>", Limit: "cost per day", Max: "1.00", Used: "2.00"}}
 	w.use(t, 0, nil)
 	w.look(t)

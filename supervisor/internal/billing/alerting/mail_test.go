@@ -81,7 +81,7 @@ func TestOwnersGetMail(t *testing.T) {
 	w, office := newWatched(t), newPostOffice(t)
 	y, m, d := w.now.Date()
 	w.now = time.Date(y, m, d, 6, 59, 0, 0, time.UTC)
-	w.apply(t, manifest.Object{Ref: manifest.Ref{Kind: manifest.KindWatch, Name: "owners"}, Spec: &manifest.Watch{
+	w.apply(t, manifest.Object{Ref: manifest.Ref{Kind: manifest.KindAlertRule, Name: "owners"}, Spec: &manifest.AlertRule{
 		Format: manifest.FormatMail, URL: "smtp://" + office.Addr().String(), From: "bulkhead@bank.example", AllowPrivate: true,
 	}})
 	w.again(t) // nobody wanted a digest before
@@ -135,12 +135,12 @@ func TestADigestOutlivesAFailure(t *testing.T) {
 	w := newWatched(t)
 	y, m, d := w.now.Date()
 	w.now = time.Date(y, m, d, 8, 0, 0, 0, time.UTC)
-	w.apply(t, manifest.Object{Ref: manifest.Ref{Kind: manifest.KindWatch, Name: "owners"}, Spec: &manifest.Watch{Format: manifest.FormatSlack, URL: "http://127.0.0.1:1"}})
+	w.apply(t, manifest.Object{Ref: manifest.Ref{Kind: manifest.KindAlertRule, Name: "owners"}, Spec: &manifest.AlertRule{Format: manifest.FormatSlack, URL: "http://127.0.0.1:1"}})
 	w.use(t, 1, nil)
 	usage := &cutOff{ledger.NewLedger(w.Cluster), 4} // yesterday's, and that of the weeks before, each with its models
 	usage.Archive = w.Archive
 	w.watch(usage)
 	w.look(t)
 	w.look(t)
-	w.want(t, command.Digest+" tenant acme")
+	w.want(t, command.DigestRule+" tenant acme")
 }

@@ -27,7 +27,7 @@ const mostSinks = 64
 
 // sinksOf returns the Watches of the platform and then those of a tenant, mostSinks in all.
 func sinksOf(view *state.View, id bulkhead.TenantID) (out []sink) {
-	for _, o := range append(view.ObjectsOf(manifest.KindWatch, ""), view.ObjectsOf(manifest.KindWatch, id)...) {
+	for _, o := range append(view.ObjectsOf(manifest.KindAlertRule, ""), view.ObjectsOf(manifest.KindAlertRule, id)...) {
 		out = append(out, newSink(view, o))
 	}
 	return out[:min(len(out), mostSinks)]
@@ -77,7 +77,7 @@ func (w *Watcher) Send(ctx context.Context, now time.Time) error {
 	var wg sync.WaitGroup
 	var mu sync.Mutex
 	var all []error
-	for _, o := range view.Objects(manifest.KindWatch) {
+	for _, o := range view.Objects(manifest.KindAlertRule) {
 		s := newSink(view, o)
 		s.out = w.cfg.Egress
 		mu.Lock()
@@ -122,16 +122,16 @@ func (w *Watcher) Test(ctx context.Context, watch manifest.Ref) error {
 		return bulkhead.E(bulkhead.CodeInvalidQuery, "The Watch has no format, so it sends nothing.")
 	}
 	s.out = w.cfg.Egress
-	if copied := *s.Watch; len(s.To) == 0 && watch.Tenant == "" { // its mails go to each tenant's owner
+	if copied := *s.AlertRule; len(s.To) == 0 && watch.Tenant == "" { // its mails go to each tenant's owner
 		copied.To = []string{s.From}
-		s.Watch = &copied
+		s.AlertRule = &copied
 	}
 	if err := s.open(w.cfg.Open); err != nil {
 		return err
 	}
 	return s.send(ctx, []command.Alert{{
 		Tenant: cmp.Or(watch.Tenant, "platform"), ID: strconv.FormatInt(now.UnixMilli(), 16), Rule: "test", Subject: "watch " + s.id,
-		Text: "This is a test of the Watch " + s.id + ". Nothing is wrong.", At: now.UnixMilli(), Ends: now.Add(lookEvery).UnixMilli(),
+		Text: "This is a test of the Watch " + s.id + ". Nothing is wrong.", At: now.UnixMilli(), ExpiresAt: now.Add(lookEvery).UnixMilli(),
 	}})
 }
 
@@ -139,7 +139,7 @@ func (w *Watcher) Test(ctx context.Context, watch manifest.Ref) error {
 func (w *Watcher) sendAll(ctx context.Context, s *sink, now time.Time) error {
 	var due, sent []command.Alert
 	for _, a := range s.view.Alerts(s.ref.Tenant) {
-		again := s.Format == manifest.FormatAlertmanager && a.Ends > now.UnixMilli() // it wants to hear of them until they end
+		again := s.Format == manifest.FormatAlertmanager && a.ExpiresAt > now.UnixMilli() // it wants to hear of them until they end
 		if slices.Contains(a.Sinks, s.id) && (again || !slices.Contains(a.Sent, s.id)) && !s.quiet(now.In(ledger.Zone(s.view, a.Tenant))) {
 			due = append(due, a)
 		}

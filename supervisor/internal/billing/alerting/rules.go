@@ -145,7 +145,7 @@ func projections(f *Facts) (out []Finding) {
 // Rules describes every rule, a line each.
 func Rules() string {
 	var b strings.Builder
-	for _, r := range append(rules[:], rule{name: command.Digest, doc: "the daily report"}) {
+	for _, r := range append(rules[:], rule{name: command.DigestRule, doc: "the daily report"}) {
 		fmt.Fprintf(&b, "  %-11s %s\n", r.name, r.doc)
 	}
 	return b.String()
@@ -155,7 +155,7 @@ func Rules() string {
 // allow_private. manifest.Check cannot: what is in force may have them.
 func Check(objects []manifest.Object) (out []manifest.Problem) {
 	for _, o := range objects {
-		w, ok := o.Spec.(*manifest.Watch)
+		w, ok := o.Spec.(*manifest.AlertRule)
 		if !ok {
 			continue
 		}

@@ -29,7 +29,7 @@ import (
 // sink is a Watch and where it sends. It connects only to addresses that a provider with the same
 // allow_private may have.
 type sink struct {
-	*manifest.Watch
+	*manifest.AlertRule
 	view   *state.View
 	ref    manifest.Ref
 	id     string // by which alerts know it: NAME, or TENANT/NAME of a tenant's own
@@ -38,7 +38,7 @@ type sink struct {
 }
 
 func newSink(view *state.View, o manifest.Object) sink {
-	return sink{Watch: o.Spec.(*manifest.Watch), view: view, ref: o.Ref, id: strings.TrimPrefix(string(o.Tenant)+"/"+o.Name, "/")}
+	return sink{AlertRule: o.Spec.(*manifest.AlertRule), view: view, ref: o.Ref, id: strings.TrimPrefix(string(o.Tenant)+"/"+o.Name, "/")}
 }
 
 // Unsent returns the ids of the Watches that still have to send the alert. Deleted ones do not count.
@@ -104,7 +104,7 @@ func (s *sink) webhook(ctx context.Context, a *command.Alert) error {
 		return fmt.Errorf("the credential %w", err)
 	}
 	body, err := json.Marshal(map[string]any{"type": "usage." + a.Rule, "timestamp": stamp(a.At), "data": map[string]any{
-		"id": a.ID, "tenant": a.Tenant, "subject": a.Subject, "text": a.Text, "ends_at": stamp(a.Ends), "limits": a.Limits,
+		"id": a.ID, "tenant": a.Tenant, "subject": a.Subject, "text": a.Text, "ends_at": stamp(a.ExpiresAt), "limits": a.Limits,
 	}})
 	if err != nil {
 		return fmt.Errorf("encode alert: %w", err)
@@ -123,9 +123,9 @@ func stamp(ms int64) string { return time.UnixMilli(ms).UTC().Format(time.RFC333
 // an alert stays the same one.
 func forAlertmanager(alerts []command.Alert) (out []map[string]any) {
 	for _, a := range alerts {
-		ends := a.Ends
-		if a.Seen != nil {
-			ends = a.Seen.At
+		ends := a.ExpiresAt
+		if a.Ack != nil {
+			ends = a.Ack.At
 		}
 		out = append(out, map[string]any{
 			"labels":      map[string]string{"alertname": "bulkhead_" + a.Rule, "tenant": string(a.Tenant), "subject": a.Subject, "id": a.ID},

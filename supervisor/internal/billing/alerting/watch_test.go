@@ -316,9 +316,9 @@ func (r *receiver) take(down bool) []received {
 }
 
 // sending is a Watch of the platform with a credential.
-func (w *watched) sending(t *testing.T, tenant bulkhead.TenantID, spec *manifest.Watch, secret string) manifest.Object {
+func (w *watched) sending(t *testing.T, tenant bulkhead.TenantID, spec *manifest.AlertRule, secret string) manifest.Object {
 	t.Helper()
-	o := manifest.Object{Ref: manifest.Ref{Kind: manifest.KindWatch, Tenant: tenant, Name: "oncall"}, Spec: spec}
+	o := manifest.Object{Ref: manifest.Ref{Kind: manifest.KindAlertRule, Tenant: tenant, Name: "oncall"}, Spec: spec}
 	sealed, err := seal.Seal(w.Box.PublicKey(), seal.CredentialContext(tenant, o.SecretName()), []byte(secret))
 	if err != nil {
 		t.Fatal(err)
@@ -332,7 +332,7 @@ func (w *watched) sending(t *testing.T, tenant bulkhead.TenantID, spec *manifest
 func TestADeadSinkLosesNothing(t *testing.T) {
 	const secret = "whsec_MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw"
 	w, r := newWatched(t), newReceiver(t)
-	w.apply(t, w.sending(t, "", &manifest.Watch{Format: manifest.FormatWebhook, URL: r.URL + "/in", AllowPrivate: true}, secret))
+	w.apply(t, w.sending(t, "", &manifest.AlertRule{Format: manifest.FormatWebhook, URL: r.URL + "/in", AllowPrivate: true}, secret))
 	w.Workers.Ceilings = []control.Ceiling{spent("cost per day", "5.00")}
 	w.use(t, 0, nil)
 	w.look(t)
@@ -380,7 +380,7 @@ func TestManySinksFailAtOnce(t *testing.T) {
 	w := newWatched(t)
 	var all []manifest.Object
 	for i := range 500 {
-		all = append(all, manifest.Object{Ref: manifest.Ref{Kind: manifest.KindWatch, Name: fmt.Sprint("w", i)}, Spec: &manifest.Watch{
+		all = append(all, manifest.Object{Ref: manifest.Ref{Kind: manifest.KindAlertRule, Name: fmt.Sprint("w", i)}, Spec: &manifest.AlertRule{
 			Format: manifest.FormatSlack, URL: "http://127.0.0.1:1", Credential: &manifest.Credential{Sealed: []byte("damaged")},
 		}})
 	}
@@ -399,8 +399,8 @@ func TestManySinksFailAtOnce(t *testing.T) {
 func TestSlackAndAlertmanager(t *testing.T) {
 	w, r := newWatched(t), newReceiver(t)
 	r.take(false)
-	slack := w.sending(t, "", &manifest.Watch{Format: manifest.FormatSlack, URL: r.URL + "/services", AllowPrivate: true}, "T0/B0/x")
-	am := w.sending(t, "acme", &manifest.Watch{Format: manifest.FormatAlertmanager, URL: r.URL, AllowPrivate: true}, "token")
+	slack := w.sending(t, "", &manifest.AlertRule{Format: manifest.FormatSlack, URL: r.URL + "/services", AllowPrivate: true}, "T0/B0/x")
+	am := w.sending(t, "acme", &manifest.AlertRule{Format: manifest.FormatAlertmanager, URL: r.URL, AllowPrivate: true}, "token")
 	w.apply(t, slack, am)
 	w.Workers.Ceilings = []control.Ceiling{spent("cost per day", "5.00")}
 	w.use(t, 0, nil)
@@ -445,7 +445,7 @@ func TestSlackAndAlertmanager(t *testing.T) {
 // Watch connects to nothing of the platform's network.
 func TestATenantReachesNoPrivateAddress(t *testing.T) {
 	w, r := newWatched(t), newReceiver(t)
-	for _, spec := range []*manifest.Watch{
+	for _, spec := range []*manifest.AlertRule{
 		{Format: manifest.FormatSlack, URL: r.URL}, {Format: manifest.FormatMail, URL: strings.Replace(r.URL, "http", "smtp", 1), From: "b@bank.example"},
 	} {
 		w.apply(t, w.sending(t, "acme", spec, "a:b"))
@@ -462,7 +462,7 @@ func TestATenantReachesNoPrivateAddress(t *testing.T) {
 // TestAlertsLeaveAtOnce: the look that raises one has it sent. A deleted Watch is not waited for.
 func TestAlertsLeaveAtOnce(t *testing.T) {
 	w, r := newWatched(t), newReceiver(t)
-	o := w.sending(t, "acme", &manifest.Watch{Format: manifest.FormatSlack, URL: r.URL, AllowPrivate: true}, "x")
+	o := w.sending(t, "acme", &manifest.AlertRule{Format: manifest.FormatSlack, URL: r.URL, AllowPrivate: true}, "x")
 	w.apply(t, o)
 	w.use(t, 0, func(r *receipt.Receipt) { r.Unpriced, r.Cost, r.Currency = true, 0, "" })
 	w.again(t)
@@ -494,7 +494,7 @@ func TestQuietHoursHoldBack(t *testing.T) {
 	w, r := newWatched(t), newReceiver(t)
 	r.take(false)
 	at := func(d time.Duration) string { return w.now.Add(d).Format("15:04") }
-	w.apply(t, w.sending(t, "", &manifest.Watch{Format: manifest.FormatSlack, URL: r.URL, AllowPrivate: true, Quiet: at(-time.Hour) + "-" + at(time.Hour)}, "x"))
+	w.apply(t, w.sending(t, "", &manifest.AlertRule{Format: manifest.FormatSlack, URL: r.URL, AllowPrivate: true, Quiet: at(-time.Hour) + "-" + at(time.Hour)}, "x"))
 	w.use(t, 0, func(r *receipt.Receipt) { r.Unpriced, r.Cost, r.Currency = true, 0, "" })
 	w.look(t)
 	for _, step := range []struct {
@@ -528,7 +528,7 @@ func TestNothingIsSentThatIsNotOnRecord(t *testing.T) {
 // once somebody has seen to it.
 func TestAWatchSuspends(t *testing.T) {
 	w := newWatched(t)
-	w.apply(t, manifest.Object{Ref: manifest.Ref{Kind: manifest.KindWatch, Name: "stop"}, Spec: &manifest.Watch{Rules: []string{"budget"}, Percent: 80, Action: manifest.ActionSuspend}})
+	w.apply(t, manifest.Object{Ref: manifest.Ref{Kind: manifest.KindAlertRule, Name: "stop"}, Spec: &manifest.AlertRule{Rules: []string{"budget"}, Percent: 80, Action: manifest.ActionSuspend}})
 	rules := func() []control.Rule {
 		p, _, _, err := tenants.BuildTenantConfig(w.Cluster.State().View(), "acme", nil)
 		if err != nil {
@@ -550,7 +550,7 @@ func TestAWatchSuspends(t *testing.T) {
 		t.Fatalf("at 80 %%: %+v", got)
 	}
 	for _, a := range w.Cluster.State().View().Alerts("acme") {
-		if _, err := w.Cluster.Propose(t.Context(), &command.SetAlerts{Alerts: []command.Alert{{Tenant: "acme", ID: a.ID, Seen: &command.Seen{By: "me"}}}}); err != nil {
+		if _, err := w.Cluster.Propose(t.Context(), &command.SetAlerts{Alerts: []command.Alert{{Tenant: "acme", ID: a.ID, Ack: &command.AlertAck{By: "me"}}}}); err != nil {
 			t.Fatal(err)
 		}
 	}

@@ -195,7 +195,7 @@ func (w *Watcher) limits(ctx context.Context, id bulkhead.TenantID) []control.Ce
 func judge(view *state.View, f *Facts) (out []command.Alert) {
 	today := map[string]int{}
 	for _, a := range view.Alerts(f.Tenant) {
-		if a.Ends == midnight(f.Now).UnixMilli() {
+		if a.ExpiresAt == midnight(f.Now).UnixMilli() {
 			today[a.Rule]++
 		}
 	}
@@ -228,7 +228,7 @@ func newAlert(f *Facts, rule string, of Finding) command.Alert {
 	sum := sha256.Sum256(fmt.Appendf(nil, "%s\x00%s\x00%s\x00%d\x00%s", f.Tenant, rule, of.Subject, of.Percent, period))
 	return command.Alert{
 		Tenant: f.Tenant, ID: hex.EncodeToString(sum[:8]), Rule: rule, Subject: of.Subject.String(),
-		Text: of.Subject.String() + " " + of.Text + ".", Ends: midnight(f.Now).UnixMilli(),
+		Text: of.Subject.String() + " " + of.Text + ".", ExpiresAt: midnight(f.Now).UnixMilli(),
 	}
 }
 
@@ -242,7 +242,7 @@ func midnight(now time.Time) time.Time {
 func (w *Watcher) raise(ctx context.Context, alerts []command.Alert) error {
 	for i := range alerts {
 		a := &alerts[i]
-		if a.Rule == command.Digest {
+		if a.Rule == command.DigestRule {
 			continue
 		}
 		seen, err := json.Marshal(map[string]any{"text": a.Text, "limits": a.Limits})

@@ -43,7 +43,7 @@ type Config struct {
 	Signer  note.Signer // of statements
 	Leading func() bool // only the leader closes days
 	// Held returns a function that reports whether enough nodes have a file, so that it cannot get lost.
-	Held func(ctx context.Context) func(c *command.CloseUsage) bool
+	Held func(ctx context.Context) func(c *command.ArchiveUsage) bool
 	Log  *zap.Logger // nil = none
 }
 
@@ -75,7 +75,7 @@ func New(cfg Config) *Archive {
 // Rows adds up the usage rows in a file that agree in their currency and in the given names, which are of
 // ledger.Names; nil = all names. It calls fn for the sums, of which several may have the same names; fn must not
 // keep them. The error usage_not_here means that this node has not fetched the file yet; fn was not called then.
-func (a *Archive) Rows(c *command.CloseUsage, names []string, fn func(r *state.UsageRow)) error {
+func (a *Archive) Rows(c *command.ArchiveUsage, names []string, fn func(r *state.UsageRow)) error {
 	file, err := a.read(c)
 	if err != nil {
 		return err
@@ -88,7 +88,7 @@ func (a *Archive) Rows(c *command.CloseUsage, names []string, fn func(r *state.U
 
 // Statement returns the signed statement of a closed month; see Statement.
 func (a *Archive) Statement(tenant bulkhead.TenantID, month string) ([]byte, error) {
-	for _, c := range a.cfg.Cluster.State().View().Closings(tenant) {
+	for _, c := range a.cfg.Cluster.State().View().UsageArchives(tenant) {
 		if c.Month == month && c.Final {
 			file, err := a.read(&c)
 			if err != nil {
@@ -143,10 +143,10 @@ func (a *Archive) Close(ctx context.Context, now time.Time) error {
 }
 
 // step takes the next step for a tenant. It reports whether there may be another.
-func (a *Archive) step(ctx context.Context, id bulkhead.TenantID, now time.Time, held func(*command.CloseUsage) bool) (more bool, err error) {
+func (a *Archive) step(ctx context.Context, id bulkhead.TenantID, now time.Time, held func(*command.ArchiveUsage) bool) (more bool, err error) {
 	view := a.cfg.Cluster.State().View()
-	var last, named *command.CloseUsage
-	for _, c := range view.Closings(id) {
+	var last, named *command.ArchiveUsage
+	for _, c := range view.UsageArchives(id) {
 		if c.Moved {
 			last = &c
 		} else {
@@ -192,7 +192,7 @@ func (a *Archive) step(ctx context.Context, id bulkhead.TenantID, now time.Time,
 	if last != nil {
 		err = a.Rows(last, nil, func(r *state.UsageRow) { old = append(old, *r) })
 		if err != nil && now.Sub(a.started) > lostAfter && !held(last) {
-			old, err = view.Settled(last), nil
+			old, err = view.ArchivedTotals(last), nil
 		}
 	}
 	if err != nil {
@@ -203,8 +203,8 @@ func (a *Archive) step(ctx context.Context, id bulkhead.TenantID, now time.Time,
 
 // due returns what is to be closed next: days of the month that last has begun, or else of the
 // first month with usage since oldest. It returns nil if nothing is.
-func due(last *command.CloseUsage, oldest string, now time.Time) *command.CloseUsage {
-	c := new(command.CloseUsage)
+func due(last *command.ArchiveUsage, oldest string, now time.Time) *command.ArchiveUsage {
+	c := new(command.ArchiveUsage)
 	if last != nil {
 		c.Month = last.Month
 	} else {
@@ -223,8 +223,8 @@ func due(last *command.CloseUsage, oldest string, now time.Time) *command.CloseU
 
 // write makes the file of c, with the rows of the month's file before it, and has the state name it.
 // It reports whether that was done.
-func (a *Archive) write(ctx context.Context, tenant *state.Tenant, c *command.CloseUsage, rows []state.UsageRow, now time.Time) (bool, error) {
-	c.Tenant, c.First, c.NamedAt = tenant.ID, "~", time.Now().UnixMilli()
+func (a *Archive) write(ctx context.Context, tenant *state.Tenant, c *command.ArchiveUsage, rows []state.UsageRow, now time.Time) (bool, error) {
+	c.Tenant, c.First, c.RegisteredAt = tenant.ID, "~", time.Now().UnixMilli()
 	c.Digest = a.cfg.Cluster.State().View().UsageUntil(tenant.ID, c.Until, func(r *state.UsageRow) { rows = append(rows, *r) })
 	var plain bytes.Buffer
 	t := newTable(&plain)
@@ -261,7 +261,7 @@ func (a *Archive) write(ctx context.Context, tenant *state.Tenant, c *command.Cl
 
 // propose proposes a command and reports whether it was applied. If receipts for its days have come
 // while the file was written, the next look writes it again.
-func (a *Archive) propose(ctx context.Context, c *command.CloseUsage) (bool, error) {
+func (a *Archive) propose(ctx context.Context, c *command.ArchiveUsage) (bool, error) {
 	_, err := a.cfg.Cluster.Propose(ctx, c)
 	var refused *bulkhead.Error
 	if errors.As(err, &refused) && refused.Code == bulkhead.CodeUsageChanged {

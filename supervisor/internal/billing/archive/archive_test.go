@@ -62,8 +62,8 @@ func booked(t *testing.T, f *admintest.Fixture) ledger.Row {
 }
 
 // months returns the files with the statement of a month.
-func months(f *admintest.Fixture) []command.CloseUsage {
-	return slices.DeleteFunc(f.Cluster.State().View().Closings("acme"), func(c command.CloseUsage) bool { return !c.Final })
+func months(f *admintest.Fixture) []command.ArchiveUsage {
+	return slices.DeleteFunc(f.Cluster.State().View().UsageArchives("acme"), func(c command.ArchiveUsage) bool { return !c.Final })
 }
 
 // statements returns the sum of all statements, each of which must hold.
@@ -319,7 +319,7 @@ func TestLostFile(t *testing.T) {
 		}
 		f.Unheld = true
 	}
-	if c := f.Cluster.State().View().Closings("acme"); len(c) != 2 {
+	if c := f.Cluster.State().View().UsageArchives("acme"); len(c) != 2 {
 		t.Errorf("files: %+v", c)
 	}
 	_ = f.Archive.Close(t.Context(), first.AddDate(0, 0, 9))
@@ -390,7 +390,7 @@ func TestCorrectionsAreChargedOnce(t *testing.T) {
 			want = want.Add(1)
 		}
 		amount := bulkhead.Money(1000 * (i - 7))
-		if _, err := f.Cluster.Propose(t.Context(), &command.Correct{Tenant: "acme", Day: day, Kind: "refund", Amount: bulkhead.TotalOf(amount), Currency: "USD", Evidence: strings.Repeat("0", 64)}); err != nil {
+		if _, err := f.Cluster.Propose(t.Context(), &command.CorrectUsage{Tenant: "acme", Day: day, Kind: "refund", Amount: bulkhead.TotalOf(amount), Currency: "USD", Evidence: strings.Repeat("0", 64)}); err != nil {
 			t.Fatal(err)
 		}
 		want = want.Add(amount)
@@ -471,7 +471,7 @@ func TestClosedUsageEndsWithItsTenant(t *testing.T) {
 			t.Errorf("at %s: %+v", tt.at, got)
 		}
 	}
-	closed := f.Cluster.State().View().Closings("acme")
+	closed := f.Cluster.State().View().UsageArchives("acme")
 	if len(closed) != 1 || !closed[0].Moved {
 		t.Fatalf("closed: %+v", closed)
 	}

@@ -97,7 +97,7 @@ type monthEnds struct {
 	now    time.Time
 	zones  map[bulkhead.TenantID]string
 	want   sums
-	booked []*command.BookReceipts
+	booked []*command.CommitReceipts
 }
 
 func newMonthEnds(t *testing.T, seed uint64) (*monthEnds, note.Verifier) {
@@ -113,7 +113,7 @@ func newMonthEnds(t *testing.T, seed uint64) (*monthEnds, note.Verifier) {
 		}
 	}
 	f.Cluster.SetBefore(func(c command.Command) error {
-		if b, ok := c.(*command.BookReceipts); ok {
+		if b, ok := c.(*command.CommitReceipts); ok {
 			m.booked = append(m.booked, b)
 		}
 		return nil
@@ -237,7 +237,7 @@ func TestConservation(t *testing.T) {
 			t.Fatal(err)
 		}
 		got, seen := sums{}, map[string]bool{}
-		for _, c := range m.Cluster.State().View().Closings("") {
+		for _, c := range m.Cluster.State().View().UsageArchives("") {
 			if seen[string(c.Tenant)+c.Month] {
 				continue
 			}

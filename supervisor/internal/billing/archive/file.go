@@ -45,7 +45,7 @@ func (a *Archive) cipher(tenant bulkhead.TenantID, salt []byte) (cipher.AEAD, er
 }
 
 // read returns the content of a file. Whatever keeps it from that is the error usage_not_here.
-func (a *Archive) read(c *command.CloseUsage) ([]byte, error) {
+func (a *Archive) read(c *command.ArchiveUsage) ([]byte, error) {
 	plain, err := a.open(c)
 	if err != nil {
 		return nil, bulkhead.E(bulkhead.CodeUsageNotHere, "This node is still fetching the usage of "+c.Month+". Try again, or ask another node.").With(err)
@@ -53,7 +53,7 @@ func (a *Archive) read(c *command.CloseUsage) ([]byte, error) {
 	return plain, nil
 }
 
-func (a *Archive) open(c *command.CloseUsage) ([]byte, error) {
+func (a *Archive) open(c *command.ArchiveUsage) ([]byte, error) {
 	f, err := a.cfg.Files.Open(path(c))
 	if err != nil {
 		return nil, err
@@ -80,4 +80,4 @@ func (a *Archive) open(c *command.CloseUsage) ([]byte, error) {
 }
 
 // path returns the path of a file in the stock.
-func path(c *command.CloseUsage) string { return string(c.Tenant) + "/" + c.File }
+func path(c *command.ArchiveUsage) string { return string(c.Tenant) + "/" + c.File }

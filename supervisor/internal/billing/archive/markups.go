@@ -34,7 +34,7 @@ func (a *Archive) share(ctx context.Context, month string, now time.Time) (*comm
 		return nil, fmt.Errorf("usage of %s: %w", month, err)
 	}
 	var rows [][]string
-	o, _, _ := view.Object(manifest.Ref{Kind: manifest.KindPriceBook, Name: manifest.DefaultBook})
+	o, _, _ := view.Object(manifest.Ref{Kind: manifest.KindPriceBook, Name: manifest.DefaultPriceBook})
 	book, ok := o.Spec.(*manifest.PriceBook)
 	if !ok {
 		book = new(manifest.PriceBook)
@@ -80,7 +80,7 @@ func markups(v *state.View, tenant *state.Tenant, month string, usage []ledger.R
 			}
 		}
 	}
-	o, _, _ := v.Object(manifest.Ref{Kind: manifest.KindPriceBook, Name: manifest.DefaultBook})
+	o, _, _ := v.Object(manifest.Ref{Kind: manifest.KindPriceBook, Name: manifest.DefaultPriceBook})
 	book, ok := o.Spec.(*manifest.PriceBook)
 	if !ok {
 		return lines, nil

@@ -87,7 +87,7 @@ func TestSharedCosts(t *testing.T) {
 			t.Fatal(err)
 		}
 		n := 0
-		for _, c := range f.Cluster.State().View().Closings("") {
+		for _, c := range f.Cluster.State().View().UsageArchives("") {
 			if c.Final {
 				n++
 			}

@@ -50,14 +50,14 @@ func (m *member) Propose(ctx context.Context, cmd command.Command) (any, error) 
 	return nil, errors.Join(errors.New("ended after the command"), err)
 }
 
-func (m *member) has(c *command.CloseUsage) bool {
+func (m *member) has(c *command.ArchiveUsage) bool {
 	f, err := m.files.Open(string(c.Tenant) + "/" + c.File)
 	return err == nil && f.Close() == nil
 }
 
 // fetch copies the files that the state names from another node.
 func (m *member) fetch(t *testing.T, from *member) {
-	for _, c := range m.State().View().Closings("") {
+	for _, c := range m.State().View().UsageArchives("") {
 		f, err := from.files.Open(string(c.Tenant) + "/" + c.File)
 		if err != nil || m.has(&c) {
 			continue
@@ -96,12 +96,12 @@ func TestMembersCloseMonths(t *testing.T) {
 	}
 	synctest.Test(t, func(t *testing.T) {
 		c := clustertest.New(dir)
-		if err := c.Story(t.Context(), "form a b c", t.Logf); err != nil {
+		if err := c.RunScenario(t.Context(), "form a b c", t.Logf); err != nil {
 			t.Fatal(err)
 		}
 		var calm bool
 		members := map[string]*member{}
-		for i, id := range c.Up() {
+		for i, id := range c.Running() {
 			files := filepath.Join(dir, id+"-files")
 			if err := os.Mkdir(files, 0o700); err != nil {
 				t.Fatal(err)
@@ -110,8 +110,8 @@ func TestMembersCloseMonths(t *testing.T) {
 			m.files = relay.OpenStock(relay.StockConfig{Dir: files, Mode: 0o500, CheckSpace: func(int64) error { return nil }})
 			m.archive = archive.New(archive.Config{
 				Cluster: m, Files: m.files, Keys: box, Name: "test", Signer: signer, Leading: func() bool { return true },
-				Held: func(context.Context) func(*command.CloseUsage) bool {
-					return func(c *command.CloseUsage) bool {
+				Held: func(context.Context) func(*command.ArchiveUsage) bool {
+					return func(c *command.ArchiveUsage) bool {
 						n := 0
 						for _, m := range members {
 							if m.has(c) {
@@ -156,7 +156,7 @@ func TestMembersCloseMonths(t *testing.T) {
 			if _, err := m.State().View().WriteTo(&got); err != nil {
 				t.Fatal(err)
 			}
-			closed := m.State().View().Closings("")
+			closed := m.State().View().UsageArchives("")
 			for i := range closed {
 				signed, err := m.archive.Statement(closed[i].Tenant, closed[i].Month)
 				if err != nil || !closed[i].Final || !closed[i].Moved {

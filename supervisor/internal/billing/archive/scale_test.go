@@ -89,7 +89,7 @@ func (p *payer) book(t *testing.T, c ledger.Cluster, at time.Time, n int) {
 	b.To, b.TreeSize, b.Root = p.seq, p.tree.Size(), p.tree.Root()
 	raw, err := receipt.SealBatch(b, p.key)
 	if err == nil {
-		_, err = c.Propose(t.Context(), &command.BookReceipts{Tenant: p.id, Batch: raw})
+		_, err = c.Propose(t.Context(), &command.CommitReceipts{Tenant: p.id, Batch: raw})
 	}
 	if err != nil {
 		t.Fatal(err)
@@ -229,7 +229,7 @@ func export(t *testing.T, f *admintest.Fixture, dir string) (rows, sealed int) {
 			fmt.Fprintf(lines, "%s,%s,%s,%s,%s,%s,%d,%d,%d,%d\n", r.Tenant, r.Key, r.Model, r.Day, r.Hour, r.CostCenter, r.Requests, r.InputTokens, r.OutputTokens, int64(cost))
 			yield(r)
 		}
-		for _, c := range f.Cluster.State().View().Closings("") {
+		for _, c := range f.Cluster.State().View().UsageArchives("") {
 			sealed += int(c.Size)
 			if err := f.Archive.Rows(&c, nil, each); err != nil {
 				t.Fatal(err)

@@ -60,7 +60,7 @@ func (a *Archive) sign(tenant *state.Tenant, month string, now time.Time, rows [
 	lines, err := ledger.Sum(rows, lineNames())
 	if len(lines) > maxLines {
 		for i := range rows {
-			rows[i].Model = state.Other
+			rows[i].Model = state.OtherName
 		}
 		lines, err = ledger.Sum(rows, lineNames())
 	}
@@ -97,7 +97,7 @@ func (a *Archive) sign(tenant *state.Tenant, month string, now time.Time, rows [
 // corrections returns what was booked until the end of a month and is in no statement before it.
 func corrections(v *state.View, tenant bulkhead.TenantID, month string, zone *time.Location) (all []state.Correction) {
 	closed := ""
-	for _, c := range v.Closings(tenant) {
+	for _, c := range v.UsageArchives(tenant) {
 		if c.Final && c.Month < month {
 			closed = max(closed, c.Month)
 		}

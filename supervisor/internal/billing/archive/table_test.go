@@ -45,7 +45,7 @@ func TestTableHasEverything(t *testing.T) {
 	for i := range rows {
 		r := &rows[i]
 		fill(reflect.ValueOf(r).Elem())
-		r.Filed = ""
+		r.ArchiveMark = ""
 		r.InputTokens, r.OutputTokens = r.Usage.InputTokens(), r.Usage.OutputTokens()
 	}
 	var file bytes.Buffer

@@ -24,7 +24,7 @@ func november(t *testing.T) *Statement {
 	} {
 		s.Lines = append(s.Lines, json.RawMessage(line))
 	}
-	s.Corrections = []state.Correction{{CostCenter: "CC-1", Correct: command.Correct{
+	s.Corrections = []state.Correction{{CostCenter: "CC-1", CorrectUsage: command.CorrectUsage{
 		Tenant: "fraud", Day: "2026-10-31", Provider: "openai", Model: "gpt-5", Kind: "refund", Amount: bulkhead.TotalOf(-250_000_000_000), Currency: "USD", Reason: "an outage",
 	}}}
 	var err error

@@ -40,7 +40,7 @@ type Result struct {
 	Findings []Finding `json:"findings"` // what differs first, then the largest amounts first
 	// Resolved are charges for attempts whose charge was not known. Each explains all that differs in a
 	// model on a day, is within the bound, and was of the only tenant with such attempts.
-	Resolved []command.Correct `json:"resolved"`
+	Resolved []command.CorrectUsage `json:"resolved"`
 }
 
 // Finding is the verdict on some days of a model, or of an item that is charged beside models. With money in several
@@ -83,7 +83,7 @@ func Compare(files []*File, rows []Booked, now time.Time) *Result {
 				c.verdict = Tier
 			case c.verdict == Unknown && len(c.open) == 1:
 				o := c.open[0]
-				r.Resolved = append(r.Resolved, command.Correct{
+				r.Resolved = append(r.Resolved, command.CorrectUsage{
 					Tenant: o.Tenant, Day: day, Provider: o.Provider, Model: o.Model, Kind: string(Unknown), Amount: *total(c.above(o.Currency)), Currency: o.Currency, Evidence: c.evidence,
 				})
 			}

@@ -33,7 +33,7 @@ const (
 
 // Archive reads the usage of closed days; see package archive.
 type Archive interface {
-	Rows(c *command.CloseUsage, names []string, fn func(r *state.UsageRow)) error
+	Rows(c *command.ArchiveUsage, names []string, fn func(r *state.UsageRow)) error
 }
 
 // The pace at which a tenant's batches may come. All tenants share the Raft log, and a
@@ -124,14 +124,14 @@ func (l *Ledger) open(tenant bulkhead.TenantID, raw []byte) (*receipt.Batch, err
 func (l *Ledger) propose(ctx context.Context, tenant bulkhead.TenantID, raw []byte) (uint64, error) {
 	ctx, cancel := context.WithTimeout(ctx, oneTry)
 	defer cancel()
-	result, err := l.cluster.Propose(ctx, &command.BookReceipts{Tenant: tenant, Batch: raw})
+	result, err := l.cluster.Propose(ctx, &command.CommitReceipts{Tenant: tenant, Batch: raw})
 	if err != nil {
 		if refusal(err) {
 			return 0, fmt.Errorf("%w: %w", ErrRefused, err)
 		}
 		return 0, err
 	}
-	booked, ok := result.(state.BookResult)
+	booked, ok := result.(state.CommitResult)
 	if !ok {
 		return 0, fmt.Errorf("%w: internal error: result %T", ErrRefused, result)
 	}

@@ -172,7 +172,7 @@ func ratesOf(v *state.View) func(*Row) *bulkhead.Rates {
 		alike[c] = 1
 	}
 	for _, tenant := range append(v.Tenants(), "") { // those with a book of their own, and the platform
-		o, _, _ := v.Object(manifest.Ref{Kind: manifest.KindPriceBook, Tenant: tenant, Name: manifest.DefaultBook})
+		o, _, _ := v.Object(manifest.Ref{Kind: manifest.KindPriceBook, Tenant: tenant, Name: manifest.DefaultPriceBook})
 		book, ok := o.Spec.(*manifest.PriceBook)
 		for i := 0; ok && i < len(book.Prices); i++ {
 			if rates, err := book.Prices[i].Rates(); err == nil && book.Prices[i].Tier == "" && book.Prices[i].Above == 0 { // the usual one

@@ -101,7 +101,7 @@ func pico(t *testing.T, amount bulkhead.Total) *big.Int {
 func TestRatesOf(t *testing.T) {
 	c := newCluster(t, "acme", "globex")
 	book := func(tenant bulkhead.TenantID, input string) manifest.Object {
-		return manifest.Object{Ref: manifest.Ref{Kind: manifest.KindPriceBook, Tenant: tenant, Name: manifest.DefaultBook},
+		return manifest.Object{Ref: manifest.Ref{Kind: manifest.KindPriceBook, Tenant: tenant, Name: manifest.DefaultPriceBook},
 			Spec: &manifest.PriceBook{Currency: "USD", Prices: []manifest.Price{{Provider: "main", Model: "m", Per: 1, Input: input, Output: "9"}}}}
 	}
 	main := func(tenant bulkhead.TenantID) manifest.Object {

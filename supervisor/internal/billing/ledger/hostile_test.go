@@ -94,7 +94,7 @@ func TestHostileWorker(t *testing.T) {
 			t.Errorf("every node keeps %v bytes after as many rounds", sizes)
 		}
 		t.Logf("%d receipts in each of %d rounds; every node keeps %v bytes", batches*each, rounds, sizes)
-		if got := c.st.View().Crowded(); !slices.Equal(got, []bulkhead.TenantID{"acme"}) {
+		if got := c.st.View().TenantsAtCardinalityLimit(); !slices.Equal(got, []bulkhead.TenantID{"acme"}) {
 			t.Errorf("the alarm names %v", got)
 		}
 		if after := neighbour(); after != before {

@@ -117,7 +117,7 @@ func (l *Ledger) each(view *state.View, q *Query, fn func(r *state.UsageRow, bef
 	} else {
 		view.UsageOf(q.Tenant, func(r state.UsageRow) bool { row = r; return each(&row) })
 	}
-	closings := view.Closings(q.Tenant)
+	closings := view.UsageArchives(q.Tenant)
 	needed := append([]string{"tenant", "day"}, q.By...)
 	if q.Compare || q.UTC {
 		needed = append(needed, "hour")
@@ -129,7 +129,7 @@ func (l *Ledger) each(view *state.View, q *Query, fn func(r *state.UsageRow, bef
 		}
 		err := l.Archive.Rows(c, needed, func(r *state.UsageRow) { each(r) })
 		if missing := new(bulkhead.Error); errors.As(err, &missing) && missing.Code == bulkhead.CodeUsageNotHere {
-			for _, r := range view.Settled(c) { // after a disaster its file may be lost, and the bill must not be
+			for _, r := range view.ArchivedTotals(c) { // after a disaster its file may be lost, and the bill must not be
 				each(&r)
 			}
 		} else if err != nil {
@@ -155,7 +155,7 @@ func zoneNames(view *state.View, only bulkhead.TenantID) map[string]string {
 
 // needs reports whether a file may have rows of s, which is that of UTC: other time zones may be a
 // day before or behind it.
-func (s *span) needs(c *command.CloseUsage) bool {
+func (s *span) needs(c *command.ArchiveUsage) bool {
 	last := c.Last
 	if s.step != (step{}) {
 		last = s.step.after(last)

@@ -32,14 +32,14 @@ func (p *Prover) Archive(ctx context.Context, id bulkhead.TenantID, worker *http
 		}
 		next, safe := command.ArchiveReceipts{Tenant: id}, uint64(0)
 		held, all := p.Held(ctx), true
-		for _, a := range view.Archived(id) {
+		for _, a := range view.ReceiptArchives(id) {
 			next.First, next.Seq = a.First+a.Count, a.Seq
-			if all = all && (a.File == "" || held(a.NamedAt, wire.Receipts(id, a.First))); all {
+			if all = all && (a.File == "" || held(a.RegisteredAt, wire.Receipts(id, a.First))); all {
 				safe = a.Seq
 			}
 		}
 		if next.First < t.TreeSize {
-			next.Count = state.Subtree(next.First, min(t.TreeSize-next.First, maxBundle))
+			next.Count = state.LargestSubtree(next.First, min(t.TreeSize-next.First, maxBundle))
 		}
 		full := view.CheckArchive(id, next.Count)
 		if full != nil {
@@ -95,7 +95,7 @@ func (p *Prover) archiveNext(ctx context.Context, t *state.Tenant, next command.
 	if next.File, next.Size, err = p.Files.Put(string(t.ID), int64(next.Count)*receipt.MaxReceipt, resp.Body); err != nil {
 		return false, err
 	}
-	next.NamedAt = time.Now().UnixMilli()
+	next.RegisteredAt = time.Now().UnixMilli()
 	_, err = p.Cluster.Propose(ctx, &next)
 	return err == nil, err
 }
@@ -104,7 +104,7 @@ func (p *Prover) archiveNext(ctx context.Context, t *state.Tenant, next command.
 // before an older state was restored. In the first case the state knows enough of their tree to prove
 // later ones.
 func (p *Prover) skip(ctx context.Context, t *state.Tenant, first uint64) error {
-	for _, gone := range state.GoneReceipts(t.ID, first, t.TreeSize, t.Frontier) {
+	for _, gone := range state.MissingReceiptRanges(t.ID, first, t.TreeSize, t.Frontier) {
 		gone.Seq = t.AppliedSeq
 		if _, err := p.Cluster.Propose(ctx, &gone); err != nil {
 			return err

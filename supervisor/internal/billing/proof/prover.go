@@ -44,7 +44,7 @@ func (p *Prover) Prove(ctx context.Context, tenant bulkhead.TenantID, request bu
 	if !ok {
 		return nil, bulkhead.E(bulkhead.CodeTenantNotFound, "There is no such tenant.")
 	}
-	log := &leaves{ctx: ctx, ask: ask, files: p.Files, archived: view.Archived(tenant), size: t.TreeSize, last: t.AppliedSeq}
+	log := &leaves{ctx: ctx, ask: ask, files: p.Files, archived: view.ReceiptArchives(tenant), size: t.TreeSize, last: t.AppliedSeq}
 	r, index, err := log.find(request)
 	if err != nil {
 		return nil, err

@@ -61,7 +61,7 @@ func TestWorkerInForeignHands(t *testing.T) {
 	digest := sha256.Sum256(raw[body:])
 	text := base64.StdEncoding.EncodeToString
 	copy(raw[signature:], ed25519.Sign(private, fmt.Appendf(nil, "bulkhead receipts v2\nacme\n%d 1 1 1\n%s\n%s\n", epoch, text(leaf[:]), text(digest[:]))))
-	propose(&command.BookReceipts{Tenant: "acme", Batch: raw})
+	propose(&command.CommitReceipts{Tenant: "acme", Batch: raw})
 	p, err := f.Receipts.Prove(t.Context(), "acme", r.Request, func(_ context.Context, q url.Values, _ io.Reader) (io.ReadCloser, error) {
 		return io.NopCloser(bytes.NewReader(receipt.AppendLeaf(nil, forged, bulkhead.RequestID(q.Get("request"))))), nil
 	})

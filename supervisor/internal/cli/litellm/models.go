@@ -194,5 +194,5 @@ func (c *conversion) book() {
 	for _, id := range slices.Sorted(maps.Keys(c.prices)) {
 		b.Prices = append(b.Prices, c.prices[id]...)
 	}
-	c.add(manifest.KindPriceBook, c.to.Tenant, "", manifest.DefaultBook, b)
+	c.add(manifest.KindPriceBook, c.to.Tenant, "", manifest.DefaultPriceBook, b)
 }

@@ -23,7 +23,7 @@ func told(t *testing.T, prices []manifest.Price) string {
 		if p.CacheRead != nil {
 			read = *p.CacheRead
 		}
-		out = append(out, strings.TrimSpace(fmt.Sprintf("%s %s/%s/%s", p.Terms(), p.Input, read, p.Output)))
+		out = append(out, strings.TrimSpace(fmt.Sprintf("%s %s/%s/%s", p.Conditions(), p.Input, read, p.Output)))
 	}
 	return strings.Join(out, "; ")
 }

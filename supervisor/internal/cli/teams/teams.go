@@ -93,7 +93,7 @@ func headerOf(cells []string, at func(manifest.Object) documents.Document) (head
 			name = known
 		}
 		if !slices.Contains(columns, name) || slices.Contains(header, name) {
-			errs = append(errs, at(manifest.Object{}).At(name, "is no column, or stands twice; the columns are "+strings.Join(columns, ", ")+documents.Nearest(name, columns)))
+			errs = append(errs, at(manifest.Object{}).At(name, "is no column, or stands twice; the columns are "+strings.Join(columns, ", ")+documents.Suggest(name, columns)))
 		}
 		header = append(header, name)
 	}
@@ -225,10 +225,10 @@ func Rows(objects []manifest.Object) [][]string {
 		for i, p := range under(manifest.KindProject, bulkhead.TenantID(team.Name), "") {
 			accounts := under(manifest.KindServiceAccount, p.Tenant, p.Name)
 			if len(accounts) == 0 || i == 0 && accounts[0].Spec.(*manifest.ServiceAccount).Owner != t.Owner { // the first row names a new team's owner
-				rows = append(rows, []string{team.Name, p.Name, t.Owner, "", budget, t.CostCenter, t.Tier, p.Spec.About()})
+				rows = append(rows, []string{team.Name, p.Name, t.Owner, "", budget, t.CostCenter, t.Tier, p.Spec.Summary()})
 			}
 			for _, a := range accounts {
-				rows = append(rows, []string{team.Name, p.Name, a.Spec.(*manifest.ServiceAccount).Owner, a.Name, budget, t.CostCenter, t.Tier, p.Spec.About()})
+				rows = append(rows, []string{team.Name, p.Name, a.Spec.(*manifest.ServiceAccount).Owner, a.Name, budget, t.CostCenter, t.Tier, p.Spec.Summary()})
 			}
 		}
 	}

@@ -17,7 +17,7 @@ func TestErasedKeysAreGone(t *testing.T) {
 	table.Sync(m.st)
 	m.must(&command.BeginErasure{ID: "e1", Tenant: "acme", Reason: "the team left", By: "admin"})
 	for _, step := range []struct{ at, node, next string }{
-		{command.StepDrain, "", command.StepShred}, {command.StepShred, "n1", command.StepForget}, {command.StepForget, "", command.StepSnapshots},
+		{command.StepDrain, "", command.StepShred}, {command.StepShred, "n1", command.StepDeleteState}, {command.StepDeleteState, "", command.StepSnapshots},
 	} {
 		m.must(&command.AdvanceErasure{Tenant: "acme", ID: "e1", Step: step.at, Node: step.node, Next: step.next})
 	}

@@ -38,7 +38,7 @@ func TestPlaceFollowsTheState(t *testing.T) {
 		want Placement // but Changed
 	}{
 		{"cluster", &command.InitCluster{ID: "c1", CACert: []byte("c"), CAKey: []byte("k"),
-			Node: command.Node{ID: "n1", Addr: "h:1", Level: 1, Receiver: "d1"}}, Placement{Assigned: "n1"}},
+			Node: command.Node{ID: "n1", Addr: "h:1", Level: 1, DiskID: "d1"}}, Placement{Assigned: "n1"}},
 		{"epoch", &command.BeginEpoch{Tenant: "acme", Node: "n1", PublicKey: make([]byte, 32)}, Placement{Assigned: "n1", Node: "n1", Epoch: 1}},
 		{"taken away", &command.Assign{Moves: []command.Move{{Tenant: "acme", From: "n1"}}}, Placement{Node: "n1", Epoch: 1}},
 		{"suspended", &command.SetSuspended{Tenant: "acme", Suspended: true}, Placement{Node: "n1", Epoch: 1, Suspended: true}},

@@ -94,7 +94,7 @@ func newCluster(tb testing.TB, wires fabric, change func(*Config)) *cluster {
 var epochStart = time.UnixMilli(1_700_000_000_000)
 
 func member(id string) command.Node {
-	return command.Node{ID: id, Addr: "127.0.0.1:1", Level: 1, Receiver: "disk-" + id, Boot: "boot-" + id}
+	return command.Node{ID: id, Addr: "127.0.0.1:1", Level: 1, DiskID: "disk-" + id, Boot: "boot-" + id}
 }
 
 func team(name string) *command.Apply {

@@ -145,7 +145,7 @@ func Writes(r Role, kind manifest.Kind) bool {
 	case Owner:
 		return slices.Contains([]manifest.Kind{
 			manifest.KindProject, manifest.KindServiceAccount, manifest.KindProvider, manifest.KindRoute, manifest.KindPolicy,
-			manifest.KindModel, manifest.KindPriceBook, manifest.KindWatch, manifest.KindInstructions,
+			manifest.KindModel, manifest.KindPriceBook, manifest.KindAlertRule, manifest.KindInstructions,
 		}, kind)
 	case PowerUser:
 		return kind == manifest.KindServiceAccount

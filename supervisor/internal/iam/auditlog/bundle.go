@@ -39,7 +39,7 @@ var ErrBundle = errors.New("not a whole audit export")
 // Export writes a log to w as a bundle. It signs a new checkpoint, so that every record
 // is covered. If the log does not exist, it returns a *bulkhead.Error of kind NotFound
 // (log_not_found) and writes nothing. If this node's copy is damaged, it returns an
-// *audit.Damage and the output is incomplete.
+// *audit.CorruptionError and the output is incomplete.
 func (s *Store) Export(ctx context.Context, log string, w io.Writer) error {
 	now := s.now()
 	truth, ok := now.AuditLog(log)
@@ -126,7 +126,7 @@ type BundleReport struct {
 }
 
 // VerifyBundle reads a bundle and verifies its hash chain, its tree and every
-// checkpoint with the public key. It needs no node. Errors are *audit.Damage, or wrap
+// checkpoint with the public key. It needs no node. Errors are *audit.CorruptionError, or wrap
 // ErrBundle or audit.ErrCheckpoint.
 func VerifyBundle(r io.Reader, key note.Verifier) (BundleReport, error) {
 	in := bufio.NewScanner(r)

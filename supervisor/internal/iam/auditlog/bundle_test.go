@@ -68,7 +68,7 @@ func TestExportsAreVerifiedOffline(t *testing.T) {
 		"other name":         {bytes.Replace(good, []byte(acme), []byte("tenant/globex"), 1), 0},
 	} {
 		_, err := VerifyBundle(bytes.NewReader(bad.raw), verifier(t, p.key))
-		var d *audit.Damage
+		var d *audit.CorruptionError
 		switch {
 		case err == nil:
 			t.Errorf("%s: it holds", name)

@@ -45,7 +45,7 @@ func (s *Store) runClosing(ctx context.Context) {
 // state cannot name files yet, each node keeps its own.
 func (s *Store) close(ctx context.Context) error {
 	view := s.cfg.View()
-	closed := view.ClosedAudit()
+	closed := view.AuditArchives()
 	if len(closed) == 0 {
 		return s.closeOwn(ctx, view)
 	}
@@ -61,11 +61,11 @@ func (s *Store) close(ctx context.Context) error {
 	}
 	next, here := s.again(view, last), s.has(last)
 	if here || next == nil {
-		records, _ := view.AuditKept()
+		records, _ := view.AuditRetained()
 		if (here || records < mostKept/2) && !s.cfg.Held(ctx, last.Files) {
 			return nil // their records must stay in the state, unless only that can be the end of it
 		}
-		next = &command.CloseAudit{First: last.Last + 1, Last: last.Last}
+		next = &command.ArchiveAudit{First: last.Last + 1, Last: last.Last}
 	}
 	next, err := s.extend(view, next)
 	if err != nil {
@@ -76,8 +76,8 @@ func (s *Store) close(ctx context.Context) error {
 
 // again returns a CloseAudit that extend fills with the records of last. It replaces last, whose files
 // may be lost with the node that wrote them. It returns nil if this node lacks some of the records.
-func (s *Store) again(view *state.View, last *command.CloseAudit) *command.CloseAudit {
-	next := &command.CloseAudit{First: last.First, Last: last.First - 1}
+func (s *Store) again(view *state.View, last *command.ArchiveAudit) *command.ArchiveAudit {
+	next := &command.ArchiveAudit{First: last.First, Last: last.First - 1}
 	if own := s.keptOwn(); last.First == 1 && own != nil && s.whole() && s.has(own) {
 		next = own
 	}
@@ -89,17 +89,17 @@ func (s *Store) again(view *state.View, last *command.CloseAudit) *command.Close
 
 // full reports whether the records after the one with number last are enough for a file.
 func full(view *state.View, last uint64) bool {
-	_, size := view.AuditKept()
+	_, size := view.AuditRetained()
 	return view.AuditCount() >= last+fileRecords || size > 2*fileBytes && view.AuditCount() >= last+fileRecords/16
 }
 
-func (s *Store) propose(ctx context.Context, c *command.CloseAudit) error {
+func (s *Store) propose(ctx context.Context, c *command.ArchiveAudit) error {
 	s.named = time.Now()
 	_, err := s.cfg.Proposer.ProposeID(ctx, "close-"+strings.ToLower(rand.Text()), c)
 	return err
 }
 
-func (s *Store) has(c *command.CloseAudit) bool {
+func (s *Store) has(c *command.ArchiveAudit) bool {
 	return !slices.ContainsFunc(c.Files, func(f command.AuditFile) bool {
 		file, err := s.cfg.Files.Open(f.SHA256)
 		if err == nil {
@@ -111,7 +111,7 @@ func (s *Store) has(c *command.CloseAudit) bool {
 
 // extend returns c with another file, which has the records of the state after those of c. In front
 // of them are the signed checkpoints that are about them.
-func (s *Store) extend(view *state.View, c *command.CloseAudit) (*command.CloseAudit, error) {
+func (s *Store) extend(view *state.View, c *command.ArchiveAudit) (*command.ArchiveAudit, error) {
 	var file, records bytes.Buffer
 	first, last := map[string]uint64{}, map[string]uint64{}
 	view.AuditSince(c.Last, func(l state.AuditLine) bool {
@@ -132,7 +132,7 @@ func (s *Store) extend(view *state.View, c *command.CloseAudit) (*command.CloseA
 	}
 	file.Write(records.Bytes())
 	files, err := s.put(c.Files, &file)
-	return &command.CloseAudit{First: c.First, Last: view.AuditCount(), Files: files}, err
+	return &command.ArchiveAudit{First: c.First, Last: view.AuditCount(), Files: files}, err
 }
 
 // put stores the content of buf, if any, and returns files with the new file. It empties buf.

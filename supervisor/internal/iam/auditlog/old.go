@@ -32,7 +32,7 @@ func (s *Store) loadOwn() error {
 	case errors.Is(err, fs.ErrNotExist) && len(s.segments("*")) > 0:
 		return nil
 	case errors.Is(err, fs.ErrNotExist):
-		s.own = &command.CloseAudit{First: 1}
+		s.own = &command.ArchiveAudit{First: 1}
 		return nil
 	case err == nil:
 		err = json.Unmarshal(raw, &s.own)
@@ -43,13 +43,13 @@ func (s *Store) loadOwn() error {
 	return nil
 }
 
-func (s *Store) keptOwn() *command.CloseAudit {
+func (s *Store) keptOwn() *command.ArchiveAudit {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.own
 }
 
-func (s *Store) keepOwn(c *command.CloseAudit) error {
+func (s *Store) keepOwn(c *command.ArchiveAudit) error {
 	raw, err := json.Marshal(c)
 	if err == nil {
 		err = durable.Replace(filepath.Join(s.cfg.Dir, ownFile), raw)
@@ -80,8 +80,8 @@ func (s *Store) dropOwn() {
 }
 
 // adopt moves what an older build has left into files: all records before those in the state.
-func (s *Store) adopt(view *state.View) (*command.CloseAudit, error) {
-	own := &command.CloseAudit{First: 1, Last: view.AuditCount()}
+func (s *Store) adopt(view *state.View) (*command.ArchiveAudit, error) {
+	own := &command.ArchiveAudit{First: 1, Last: view.AuditCount()}
 	next := map[string]uint64{} // by log, the first record in the state
 	view.AuditSince(0, func(l state.AuditLine) bool {
 		own.Last = min(own.Last, l.N-1)
@@ -103,7 +103,7 @@ func (s *Store) adopt(view *state.View) (*command.CloseAudit, error) {
 }
 
 // adoptLog moves the records of a log before the one with number end, and the log's checkpoints.
-func (s *Store) adoptLog(own *command.CloseAudit, log string, end uint64) (err error) {
+func (s *Store) adoptLog(own *command.ArchiveAudit, log string, end uint64) (err error) {
 	folder := strings.Replace(log, "/", "-", 1)
 	var buf bytes.Buffer
 	notes, _ := os.ReadFile(filepath.Join(s.cfg.Dir, folder, "checkpoints.ndjson")) // the state has the latest

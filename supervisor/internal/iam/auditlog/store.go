@@ -68,8 +68,8 @@ type Store struct {
 	checked atomic.Bool       // all logs, since the start
 
 	mu   sync.Mutex
-	own  *command.CloseAudit // this node's files, until the state names files; nil: see adopt
-	tidy bool                // see dropOwn
+	own  *command.ArchiveAudit // this node's files, until the state names files; nil: see adopt
+	tidy bool                  // see dropOwn
 }
 
 // OpenStore returns a Store. It becomes active with Run.
@@ -108,8 +108,8 @@ func (s *Store) rouse() {
 // Ready implements Keeper.
 func (s *Store) Ready() error {
 	now := s.now()
-	records, size := now.AuditKept()
-	named := len(now.ClosedAudit()) > 0
+	records, size := now.AuditRetained()
+	named := len(now.AuditArchives()) > 0
 	info, err := os.Stat(s.cfg.Dir)
 	switch {
 	case err != nil:
@@ -137,7 +137,7 @@ type moment struct {
 func (s *Store) now() moment {
 	own := s.keptOwn()
 	m := moment{View: s.cfg.View()}
-	closed := m.ClosedAudit()
+	closed := m.AuditArchives()
 	if len(closed) == 0 && own != nil {
 		closed = append(closed, *own)
 	}

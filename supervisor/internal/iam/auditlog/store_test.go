@@ -36,7 +36,7 @@ func closed(t *testing.T) (*fakeCluster, *place, *Store) {
 	s.checked.Store(true)
 	steps(t, s, 1)
 	c.put(t, acme, 10)
-	if n := len(c.View().ClosedAudit()); n != 1 {
+	if n := len(c.View().AuditArchives()); n != 1 {
 		t.Fatalf("%d times were files named", n)
 	}
 	return c, p, s
@@ -53,12 +53,12 @@ func TestStoreFollowsTheState(t *testing.T) {
 	c.put(t, acme, 2000)
 	p.held = false
 	steps(t, s, 3)
-	if n, _ := c.View().AuditKept(); n != 3510 {
+	if n, _ := c.View().AuditRetained(); n != 3510 {
 		t.Fatalf("the state has %d records while a node lacks the file", n)
 	}
 	p.held = true
 	steps(t, s, 3)
-	if n, _ := c.View().AuditKept(); n != 2010 || len(p.files(s)) != 2 {
+	if n, _ := c.View().AuditRetained(); n != 2010 || len(p.files(s)) != 2 {
 		t.Fatalf("the state has %d records, and there are %d files", n, len(p.files(s)))
 	}
 	mustHold(t, s, acme, 3210)
@@ -86,7 +86,7 @@ func TestTheNextLeaderWritesTheFileAgain(t *testing.T) {
 		t.Fatal("the old leader has the new file")
 	}
 	mustHold(t, n, acme, 2310)
-	if all := c.View().ClosedAudit(); len(all) != 1 || all[0].Last != 2610 {
+	if all := c.View().AuditArchives(); len(all) != 1 || all[0].Last != 2610 {
 		t.Errorf("closed: %+v", all)
 	}
 }
@@ -156,7 +156,7 @@ func TestDamageIsRepairedFromANode(t *testing.T) {
 	defer func() { cancel(); <-done }()
 	fetched := func() {
 		t.Helper()
-		for end := time.Now().Add(20 * time.Second); !s.has(&c.View().ClosedAudit()[0]) || s.bad(); time.Sleep(10 * time.Millisecond) {
+		for end := time.Now().Add(20 * time.Second); !s.has(&c.View().AuditArchives()[0]) || s.bad(); time.Sleep(10 * time.Millisecond) {
 			if time.Now().After(end) {
 				t.Fatal("the file does not come")
 			}
@@ -270,7 +270,7 @@ func older(t *testing.T, p *place, log string) {
 func TestRecordsOfOlderBuildsStay(t *testing.T) {
 	c := newCluster()
 	p := newPlace(t, c)
-	n := command.Node{ID: "n1", Addr: "n1.example:8082", Version: "v1", Level: 2, Receiver: "disk-1", Boot: "boot-1"}
+	n := command.Node{ID: "n1", Addr: "n1.example:8082", Version: "v1", Level: 2, DiskID: "disk-1", Boot: "boot-1"}
 	c.must(t, &command.InitCluster{ID: "c1", CACert: []byte("cert"), CAKey: []byte("sealed"), Node: n})
 	c.put(t, acme, 1500)
 	c.put(t, audit.Platform, 1500)
@@ -288,7 +288,7 @@ func TestRecordsOfOlderBuildsStay(t *testing.T) {
 		c.put(t, acme, 1000)
 		steps(t, s, 1)
 	}
-	if n := len(c.View().ClosedAudit()); n != 0 {
+	if n := len(c.View().AuditArchives()); n != 0 {
 		t.Fatal("files were named that an older node does not know")
 	}
 	mustHold(t, s, audit.Platform, 1500)
@@ -296,7 +296,7 @@ func TestRecordsOfOlderBuildsStay(t *testing.T) {
 	if r := mustHold(t, s, acme, 8501); r.Checkpoints < 2 {
 		t.Errorf("the old checkpoints are gone: %+v", r)
 	}
-	c.must(t, &command.StartNode{ID: n.ID, Addr: n.Addr, Version: "v2", Level: 3, Receiver: n.Receiver, Boot: "boot-2", RaftIndex: 1})
+	c.must(t, &command.StartNode{ID: n.ID, Addr: n.Addr, Version: "v2", Level: 3, DiskID: n.DiskID, Boot: "boot-2", RaftIndex: 1})
 	c.must(t, &command.SetLevel{Level: 3})
 	if err := s.check(t.Context(), new(told)); err != nil {
 		t.Fatal(err)
@@ -304,7 +304,7 @@ func TestRecordsOfOlderBuildsStay(t *testing.T) {
 	steps(t, s, 1)
 	c.put(t, acme, 2000)
 	steps(t, s, 2)
-	if n := len(c.View().ClosedAudit()); n != 2 {
+	if n := len(c.View().AuditArchives()); n != 2 {
 		t.Fatalf("files were named %d times", n)
 	}
 	mustHold(t, s, acme, 10501)
@@ -332,12 +332,12 @@ func TestNobodyReplacesWhatItCannotWrite(t *testing.T) {
 	n.checked.Store(true)
 	c.put(t, acme, 2000)
 	steps(t, n, 2)
-	if all := c.View().ClosedAudit(); len(all) != 1 || all[0].Last != 6000 {
+	if all := c.View().AuditArchives(); len(all) != 1 || all[0].Last != 6000 {
 		t.Fatalf("closed: %+v", all)
 	}
 	next.held = true
 	steps(t, n, 1)
-	if all := c.View().ClosedAudit(); len(all) != 2 || all[1].First != 6001 {
+	if all := c.View().AuditArchives(); len(all) != 2 || all[1].First != 6001 {
 		t.Fatalf("closed: %+v", all)
 	}
 }

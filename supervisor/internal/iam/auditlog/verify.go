@@ -122,7 +122,7 @@ func (c *logCheck) find(err error) {
 		return
 	}
 	f := Finding{From: c.Log().Size + 1, Why: err.Error()}
-	if d := new(audit.Damage); errors.As(err, &d) {
+	if d := new(audit.CorruptionError); errors.As(err, &d) {
 		f.From, f.Why = d.Seq, d.Reason
 	}
 	f.To = f.From

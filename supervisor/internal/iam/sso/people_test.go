@@ -40,7 +40,7 @@ func conf(issuer string) configs.Issuer {
 			{Group: "initech-dev", Role: "user", Tenant: "initech"},
 			{Claim: "employee", Value: "true", Role: "user", TenantClaim: true},
 		},
-		Places: []configs.PlaceRule{
+		RequestScopes: []configs.ScopeRule{
 			{Tenant: "acme", Group: "acme-leads", Project: "lab", Env: "prod", ServiceAccount: "leads"},
 			{Tenant: "acme", Project: "lab", Env: "test", ServiceAccount: "people"},
 			{TenantClaim: true, Project: "desk", Env: "sandbox", ServiceAccount: "people"},

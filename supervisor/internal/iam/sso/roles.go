@@ -106,9 +106,9 @@ func (v *identity) named(tenant string, claim bool) []bulkhead.TenantID {
 
 // place finds the first rule of the data plane that holds, and its tenant. A token
 // that names tenants is for those only, whatever the person's groups say.
-func (p *People) place(v *identity) (*configs.PlaceRule, bulkhead.TenantID) {
-	for n := range v.issuer.conf.Places {
-		r := &v.issuer.conf.Places[n]
+func (p *People) place(v *identity) (*configs.ScopeRule, bulkhead.TenantID) {
+	for n := range v.issuer.conf.RequestScopes {
+		r := &v.issuer.conf.RequestScopes[n]
 		if r.Group != "" && !slices.Contains(v.groups, r.Group) {
 			continue
 		}

@@ -68,7 +68,7 @@ func (s *Controller) NewAgent(cfg AgentConfig) (*Agent, error) {
 	a := &Agent{Controller: s, agent: cfg, deltas: deltas{read: cfg.Reports}}
 	var err error
 	a.holder, err = lease.NewHolder(lease.HolderConfig{
-		Clock: s.cfg.Clock, Page: cfg.Page, Renew: a.renew, Ready: a.caughtUp, Lost: a.lost, Gained: cfg.OnLeaseAcquired,
+		Clock: s.cfg.Clock, Page: cfg.Page, Renew: a.renew, Ready: a.caughtUp, OnLost: a.lost, OnAcquired: cfg.OnLeaseAcquired,
 	})
 	if err != nil {
 		return nil, fmt.Errorf("agent: %w", err)
@@ -173,7 +173,7 @@ func (a *Agent) followLeader(ctx context.Context) {
 	for {
 		select {
 		case <-changed:
-			a.holder.Poke()
+			a.holder.RenewNow()
 		case <-ctx.Done():
 			return
 		}
@@ -188,13 +188,13 @@ func (a *Agent) lost() {
 func (a *Agent) renew(ctx context.Context) error {
 	raft := a.raft.Status()
 	in := renewal{
-		Held: a.holder.Held(), Boot: a.agent.Start.Boot, Receiver: a.agent.Start.Receiver,
+		Held: a.holder.Held(), Boot: a.agent.Start.Boot, Receiver: a.agent.Start.DiskID,
 		Applied: raft.AppliedIndex, Last: raft.LastIndex, FsyncP99: raft.FsyncP99,
 	}
 	if a.agent.DiskFull != nil {
 		in.DiskFull = a.agent.DiskFull()
 	}
-	if sums := a.raft.StateSums(); len(sums) > 0 {
+	if sums := a.raft.StateChecksums(); len(sums) > 0 {
 		in.Sums = sums[len(sums)-1:]
 	}
 	a.deltas.next(&in)

@@ -40,7 +40,7 @@ type Log interface {
 	WaitApplied(ctx context.Context, index uint64) error
 	State() *state.State
 	Status() cluster.Status
-	StateSums() []state.Sums // of this node, oldest first
+	StateChecksums() []state.Checksums // of this node, oldest first
 }
 
 // Raft contains the methods of *cluster.Node that this package uses.
@@ -105,7 +105,7 @@ func (c Config) withDefaults() (Config, error) {
 }
 
 const (
-	confirmEvery = 150 * time.Millisecond // three tries within lease.ConfirmFor
+	confirmEvery = 150 * time.Millisecond // three tries within lease.ConfirmationTTL
 	lookEvery    = 100 * time.Millisecond // at leases and homeless tenants
 	upkeepEvery  = time.Second
 	repairEvery  = 3 * time.Second
@@ -113,7 +113,7 @@ const (
 	settleFor    = 2 * time.Second // a new leader waits this long to hear of every node before it places
 	retryEvery   = time.Second     // of what could not be placed
 	standstill   = time.Second     // between two looks: the leader itself was stopped
-	silentAfter  = 3 * lease.RenewEvery
+	silentAfter  = 3 * lease.RenewInterval
 	steadyAfter  = time.Minute     // after a node lost its lease
 	proposeFor   = 5 * time.Second // longest wait for a command
 	confirmFor   = 400 * time.Millisecond

@@ -10,7 +10,7 @@ import (
 
 // copies fills in which data each node lacks. It also lowers the failure tolerance: if
 // only one living node still has some data, no further node may fail.
-func (l *leadership) copies(st *wire.ClusterStatus, facts placement.Facts) {
+func (l *leadership) copies(st *wire.ClusterStatus, facts placement.Input) {
 	lacking := map[string]bool{}
 	for i := range st.Nodes {
 		n := &st.Nodes[i]
@@ -34,11 +34,11 @@ func (l *leadership) copies(st *wire.ClusterStatus, facts placement.Facts) {
 			st.FailureTolerance = min(st.FailureTolerance, good-1)
 		}
 	}
-	st.LackCopies = placement.Lacking(facts) + len(lacking)
+	st.LackCopies = placement.UnderReplicated(facts) + len(lacking)
 	for _, t := range facts.Tenants {
 		for i := range st.Nodes {
 			n := &st.Nodes[i]
-			if slices.Contains(t.Mending, n.ID) && slices.ContainsFunc(t.Voters, func(v command.Replica) bool { return v.Node == n.ID }) {
+			if slices.Contains(t.Repairing, n.ID) && slices.ContainsFunc(t.Voters, func(v command.Replica) bool { return v.Node == n.ID }) {
 				n.Lacks = append(n.Lacks, wire.Journal(t.ID))
 			}
 		}

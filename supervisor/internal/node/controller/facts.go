@@ -12,9 +12,9 @@ import (
 )
 
 // facts returns the input for placement decisions.
-func (l *leadership) facts(view *state.View, now time.Duration) placement.Facts {
+func (l *leadership) facts(view *state.View, now time.Duration) placement.Input {
 	cluster, _ := view.Cluster()
-	var f placement.Facts
+	var f placement.Input
 	members := view.Nodes()
 	gone := l.table.Expired(now, ids(members))
 	offers := map[string]gpu.Inventory{}
@@ -23,9 +23,9 @@ func (l *leadership) facts(view *state.View, now time.Duration) placement.Facts 
 	}
 	for _, n := range members {
 		f.Nodes = append(f.Nodes, placement.Node{
-			ID: n.ID, Receiver: n.Receiver, Draining: n.Draining, Capacity: n.Capacity, Labels: n.Labels,
-			Alive: !slices.Contains(gone, n.ID), Silent: l.silent(n.ID, now), Unsteady: l.unsteady(n.ID, now),
-			Full: l.full(n.ID), Outdated: n.Level < cluster.Level, Offer: offers[n.ID], Taken: view.Taken(n.ID),
+			ID: n.ID, DiskID: n.DiskID, Draining: n.Draining, Capacity: n.Capacity, Labels: n.Labels,
+			Alive: !slices.Contains(gone, n.ID), Silent: l.silent(n.ID, now), Flapping: l.unsteady(n.ID, now),
+			Full: l.full(n.ID), Outdated: n.Level < cluster.Level, Offer: offers[n.ID], Allocations: view.GPUAllocations(n.ID),
 		})
 	}
 	for _, id := range view.Tenants() {
@@ -42,7 +42,7 @@ func (l *leadership) tenantFacts(view *state.View, t *state.Tenant, now time.Dur
 		p.Pin, p.Labels = w.Node, w.Labels
 	}
 	for _, o := range view.ObjectsOf(manifest.KindSliceClaim, t.ID) {
-		p.Claims = append(p.Claims, placement.Claim{Want: state.Want(o), Labels: o.Spec.(*manifest.SliceClaim).Labels})
+		p.Claims = append(p.Claims, placement.Claim{Want: state.ClaimRequest(o), Labels: o.Spec.(*manifest.SliceClaim).Labels})
 	}
 	if t.Assigned == "" && t.Node != "" && view.Removed(t.Node) && len(l.table.Expired(now, []string{t.Node})) == 0 {
 		p.Hold = "node " + t.Node + " was removed and may still hold its lease"
@@ -54,7 +54,7 @@ func (l *leadership) tenantFacts(view *state.View, t *state.Tenant, now time.Dur
 }
 
 func (l *leadership) silent(node string, now time.Duration) bool {
-	ago, ok := l.table.Heard(node, now)
+	ago, ok := l.table.SinceRenewal(node, now)
 	return !ok || ago > silentAfter
 }
 

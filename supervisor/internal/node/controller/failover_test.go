@@ -48,7 +48,7 @@ func TestDeadNodesTenantsMoveAfterTheLeaseAndNotBefore(t *testing.T) {
 		}
 		for _, m := range moves {
 			// The last renewal was up to half a second old.
-			if after := m.at - died; m.From != "n3" || after < term-lease.RenewEvery || after > term+200*time.Millisecond {
+			if after := m.at - died; m.From != "n3" || after < term-lease.RenewInterval || after > term+200*time.Millisecond {
 				t.Errorf("%s moved from %s %v after the death", m.Tenant, m.From, after)
 			}
 		}

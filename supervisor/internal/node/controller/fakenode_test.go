@@ -192,7 +192,7 @@ func (n *fakeNode) ProposeAsLeader(ctx context.Context, cmd command.Command) (an
 func (n *fakeNode) WaitApplied(context.Context, uint64) error { return nil }
 func (n *fakeNode) State() *state.State                       { return n.st }
 
-func (n *fakeNode) StateSums() []state.Sums {
+func (n *fakeNode) StateChecksums() []state.Checksums {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	return n.sums

@@ -60,7 +60,7 @@ type fakeNode struct {
 	down, cut    bool
 	full         bool     // its disk
 	lacks        []string // see wire.NodeStatus
-	sums         []state.Sums
+	sums         []state.Checksums
 	skew         time.Duration
 	lag          uint64 // entries that it has not applied
 	deadline     int64
@@ -117,7 +117,7 @@ func (f *fleet) enter(id string) {
 }
 
 func describe(id string) command.Node {
-	return command.Node{ID: id, Addr: id + ".bank.example:8082", Level: 1, Receiver: "disk-" + id, Boot: "boot-" + id}
+	return command.Node{ID: id, Addr: id + ".bank.example:8082", Level: 1, DiskID: "disk-" + id, Boot: "boot-" + id}
 }
 
 func (f *fleet) add(id string) *fakeNode {
@@ -185,7 +185,7 @@ func (n *fakeNode) run() {
 		n.t.Fatal(err)
 	}
 	self, _ := n.st.View().Node(n.id)
-	start := command.StartNode{ID: n.id, Addr: self.Addr, Level: self.Level, Receiver: self.Receiver, Boot: self.Boot}
+	start := command.StartNode{ID: n.id, Addr: self.Addr, Level: self.Level, DiskID: self.DiskID, Boot: self.Boot}
 	if n.newStart != nil {
 		start = *n.newStart
 	}

@@ -33,7 +33,7 @@ func (s *Controller) renew(_ context.Context, peer string, in renewal) (any, err
 	switch {
 	case !ok:
 		return nil, &bulkhead.Error{Kind: bulkhead.PermissionDenied, Code: bulkhead.CodeNodeUnknown, Message: "The node is not a member of the cluster."}
-	case n.Boot != in.Boot || n.Receiver != in.Receiver:
+	case n.Boot != in.Boot || n.DiskID != in.Receiver:
 		return nil, bulkhead.E(bulkhead.CodeNodeNotStarted, "The node has not registered this start of it.")
 	}
 	// Use the end of the log, not the commit index: a new leader does not yet know
@@ -42,11 +42,11 @@ func (s *Controller) renew(_ context.Context, peer string, in renewal) (any, err
 	if !l.caughtUp(peer, in, last) {
 		return nil, bulkhead.E(bulkhead.CodeNodeBehind, "The node has not caught up with the cluster yet.")
 	}
-	if !l.table.Renewed(peer, in.Boot, now) {
+	if !l.table.RecordRenewal(peer, in.Boot, now) {
 		return nil, notLeading()
 	}
 	l.reports.take(peer, l.id, in)
-	if differs := l.reports.compare(peer, in.Sums, s.raft.StateSums()); len(differs) > 0 {
+	if differs := l.reports.compare(peer, in.Sums, s.raft.StateChecksums()); len(differs) > 0 {
 		s.cfg.Log.Error("a node's state differs from the leader's: one of the two has not done what the log says",
 			zap.String("peer", peer), zap.Strings("sections", differs))
 	}
@@ -95,7 +95,7 @@ func (s *Controller) expired(ctx context.Context, _ string, in expiredQuestion) 
 		return nil, bulkhead.E(bulkhead.CodeNodeUnknown, "The cluster has no such node.")
 	}
 	now := s.cfg.Clock.Now()
-	at, ok := l.table.GoneAt(in.Node)
+	at, ok := l.table.ExpiresAt(in.Node)
 	if !ok || l.stoodStill(now) {
 		return nil, notLeading()
 	}

@@ -165,7 +165,7 @@ func TestCertificateIsRenewedInTime(t *testing.T) {
 func TestStartOfAnotherNode(t *testing.T) {
 	f := newFleet(t, 3, 0)
 	f.run()
-	start := startRequest{Start: command.StartNode{ID: "n3", Addr: "moved.bank.example:8082", Level: 1, Receiver: "disk-n3", Boot: "boot-2"}, Earlier: []string{"boot-n3"}}
+	start := startRequest{Start: command.StartNode{ID: "n3", Addr: "moved.bank.example:8082", Level: 1, DiskID: "disk-n3", Boot: "boot-2"}, Earlier: []string{"boot-n3"}}
 	signed := func(by string, r startRequest) startRequest {
 		r, err := r.sign(f.nodes[by].cert())
 		if err != nil {
@@ -192,10 +192,10 @@ func TestStartOfAnotherNode(t *testing.T) {
 func TestStartIsRegisteredOrRefusedForGood(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFleet(t, 3, 1)
-		f.must(&command.MarkNodes{RaftIndex: map[string]uint64{"n3": f.last()}})
+		f.must(&command.RecordRaftIndexes{RaftIndex: map[string]uint64{"n3": f.last()}})
 		n, mark := f.nodes["n3"], f.last()
 		d := describe("n3")
-		n.newStart = &command.StartNode{ID: "n3", Addr: d.Addr, Level: 1, Receiver: d.Receiver, Boot: "boot-2", RaftIndex: 1}
+		n.newStart = &command.StartNode{ID: "n3", Addr: d.Addr, Level: 1, DiskID: d.DiskID, Boot: "boot-2", RaftIndex: 1}
 		n.earlier = []string{"boot-0"}
 		f.run()
 		time.Sleep(5 * time.Second)

@@ -32,15 +32,15 @@ const (
 
 // renewal asks the leader to renew the lease, and reports the node's state.
 type renewal struct {
-	Boot     string        `json:"boot"`
-	Receiver string        `json:"receiver"`
-	Held     bool          `json:"held"`       // the node holds its lease while it asks
-	Applied  uint64        `json:"applied"`    // the state is there, and the log on the disk reaches as far
-	Last     uint64        `json:"last_index"` // last entry on the disk
-	FsyncP99 time.Duration `json:"fsync_p99"`
-	DiskFull bool          `json:"disk_full,omitempty"`
-	Lacks    []string      `json:"lacks,omitempty"` // see wire.NodeStatus
-	Sums     []state.Sums  `json:"sums,omitempty"`  // the newest of its state
+	Boot     string            `json:"boot"`
+	Receiver string            `json:"receiver"`
+	Held     bool              `json:"held"`       // the node holds its lease while it asks
+	Applied  uint64            `json:"applied"`    // the state is there, and the log on the disk reaches as far
+	Last     uint64            `json:"last_index"` // last entry on the disk
+	FsyncP99 time.Duration     `json:"fsync_p99"`
+	DiskFull bool              `json:"disk_full,omitempty"`
+	Lacks    []string          `json:"lacks,omitempty"` // see wire.NodeStatus
+	Sums     []state.Checksums `json:"sums,omitempty"`  // the newest of its state
 
 	Leadership string         `json:"leadership,omitempty"` // to which the earlier reports were made
 	Reports    []TenantReport `json:"reports,omitempty"`    // what changed since then

@@ -192,16 +192,16 @@ func TestWipedDiskLearns(t *testing.T) {
 		time.Sleep(10 * time.Second)
 		f.nodes["n3"].stop()
 		s := describe("n3")
-		f.must(&command.StartNode{ID: "n3", Addr: s.Addr, Level: 1, Receiver: "disk-new", Boot: "boot-2", RaftIndex: f.last()})
+		f.must(&command.StartNode{ID: "n3", Addr: s.Addr, Level: 1, DiskID: "disk-new", Boot: "boot-2", RaftIndex: f.last()})
 		time.Sleep(5 * time.Second)
 		f.nodes["n3"].run()
 		time.Sleep(5 * time.Second)
 		for _, id := range f.st.View().Tenants() {
 			tn, _ := f.st.View().Tenant(id)
-			if want := []command.Replica{{Node: "n3", Receiver: "disk-new"}}; !slices.Equal(tn.Learners, want) {
+			if want := []command.Replica{{Node: "n3", DiskID: "disk-new"}}; !slices.Equal(tn.Learners, want) {
 				t.Errorf("%s: learners %v, want %v", id, tn.Learners, want)
 			}
-			if slices.Contains(tn.Voters, command.Replica{Node: "n3", Receiver: "disk-new"}) {
+			if slices.Contains(tn.Voters, command.Replica{Node: "n3", DiskID: "disk-new"}) {
 				t.Errorf("%s: the wiped disk votes: %v", id, tn.Voters)
 			}
 			if tn.Assigned == "n3" {
@@ -279,7 +279,7 @@ func TestMarksAndLevelFollowTheNodes(t *testing.T) {
 				t.Fatalf("level %d before %s runs the new build", c.Level, id)
 			}
 			n, _ := f.st.View().Node(id)
-			f.must(&command.StartNode{ID: id, Addr: n.Addr, Level: 2, Receiver: n.Receiver, Boot: n.Boot})
+			f.must(&command.StartNode{ID: id, Addr: n.Addr, Level: 2, DiskID: n.DiskID, Boot: n.Boot})
 			time.Sleep(3 * time.Second)
 		}
 		if c, _ := f.st.View().Cluster(); c.Level != 2 {

@@ -50,7 +50,7 @@ func (r *reports) take(node, leadership string, in renewal) {
 
 // compare compares checksums of a node's state with the leader's at the same index. It
 // returns the sections that differ if they are not the same as last time.
-func (r *reports) compare(node string, theirs, own []state.Sums) (news []string) {
+func (r *reports) compare(node string, theirs, own []state.Checksums) (news []string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	n := r.nodes[node]
@@ -59,7 +59,7 @@ func (r *reports) compare(node string, theirs, own []state.Sums) (news []string)
 			if a.Index != b.Index {
 				continue
 			}
-			if differs := a.Differ(b); !slices.Equal(differs, n.differs) {
+			if differs := a.Diff(b); !slices.Equal(differs, n.differs) {
 				n.differs, news = differs, differs
 			}
 		}
@@ -159,7 +159,7 @@ func (r *reports) describe(t *placement.Tenant) (running bool) {
 			t.Positions[node] = *rep.Position
 		}
 		if rep.Repairing {
-			t.Mending = append(t.Mending, node)
+			t.Repairing = append(t.Repairing, node)
 		}
 		t.Busy = t.Busy || rep.InFlight > 0
 		running = running || rep.Running

@@ -157,11 +157,11 @@ func TestStateThatDiffersIsNamed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFleet(t, 3, 0)
 		f.run()
-		at := func(index uint64, keys uint32) []state.Sums {
-			return []state.Sums{{Index: index, Sections: []state.SectionSum{{Name: "keys", Sum: keys}, {Name: "usage", Sum: 1}}}}
+		at := func(index uint64, keys uint32) []state.Checksums {
+			return []state.Checksums{{Index: index, Sections: []state.SectionChecksum{{Name: "keys", Sum: keys}, {Name: "usage", Sum: 1}}}}
 		}
 		for _, c := range []struct {
-			leaders, theirs []state.Sums
+			leaders, theirs []state.Checksums
 			want            []string
 		}{
 			{at(4096, 7), nil, nil}, {at(4096, 7), at(4096, 7), nil},

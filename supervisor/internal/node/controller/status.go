@@ -80,9 +80,9 @@ func (l *leadership) status() wire.ClusterStatus {
 	lag := replicaLag(facts)
 	for i := range st.Nodes {
 		n := &st.Nodes[i]
-		if at, ok := l.table.GoneAt(n.ID); ok {
+		if at, ok := l.table.ExpiresAt(n.ID); ok {
 			n.Alive = now < at
-			if ago, heard := l.table.Heard(n.ID, now); heard {
+			if ago, heard := l.table.SinceRenewal(n.ID, now); heard {
 				n.LastContactMS = ago.Milliseconds()
 				n.LeaseLeftMS = max(0, lease.TTL-ago).Milliseconds()
 			}
@@ -101,7 +101,7 @@ func (l *leadership) status() wire.ClusterStatus {
 
 // replicaLag returns, by node, how many journal records the node should hold but has
 // not reported to have.
-func replicaLag(facts placement.Facts) map[string]int64 {
+func replicaLag(facts placement.Input) map[string]int64 {
 	lag := map[string]int64{}
 	for _, t := range facts.Tenants {
 		var best placement.Position

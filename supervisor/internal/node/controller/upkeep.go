@@ -126,7 +126,7 @@ func (u *upkeep) repair(ctx context.Context, view *state.View, now time.Duration
 	u.looked = now
 	repairs := placement.Repairs(u.facts(view, now))
 	for _, r := range repairs[:min(len(repairs), maxRepairs)] {
-		cmd := &command.SetReplicas{Tenant: r.Tenant, Epoch: r.Epoch, Was: r.Voters, Voters: r.Voters, Learners: r.Learners}
+		cmd := &command.SetReplicas{Tenant: r.Tenant, Epoch: r.Epoch, OldVoters: r.Voters, Voters: r.Voters, Learners: r.Learners}
 		if err := u.propose(ctx, "repair the copies of "+string(r.Tenant), cmd); err != nil {
 			if bulkhead.AsError(err).Kind == bulkhead.Conflict {
 				continue // it has just changed: next time
@@ -155,7 +155,7 @@ func (u *upkeep) mark(ctx context.Context, view *state.View, now time.Duration) 
 		}
 	}
 	if len(marks) > 0 {
-		_ = u.propose(ctx, "mark the nodes", &command.MarkNodes{RaftIndex: marks}) // tried again
+		_ = u.propose(ctx, "mark the nodes", &command.RecordRaftIndexes{RaftIndex: marks}) // tried again
 	}
 }
 

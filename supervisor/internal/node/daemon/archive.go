@@ -22,9 +22,9 @@ func (n *Node) openArchive() error {
 	n.archive = archive.New(archive.Config{
 		Cluster: n.cluster, Files: n.stocks.usage, Keys: n.box, Name: n.cfg.Cluster.Name, Signer: signer,
 		Leading: n.leading, Log: n.log.Named("archive"),
-		Held: func(ctx context.Context) func(*command.CloseUsage) bool {
+		Held: func(ctx context.Context) func(*command.ArchiveUsage) bool {
 			held := n.held(ctx)
-			return func(c *command.CloseUsage) bool { return held(c.NamedAt, wire.Usage(c.Tenant, c.Month)) }
+			return func(c *command.ArchiveUsage) bool { return held(c.RegisteredAt, wire.Usage(c.Tenant, c.Month)) }
 		},
 	})
 	n.ledger.Archive = n.archive

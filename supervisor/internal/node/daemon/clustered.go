@@ -77,7 +77,7 @@ func (n *Node) openMember() error {
 		err = fmt.Errorf("this data directory is that of node %s, the configuration says %s", identity.NodeID, n.cfg.NodeID)
 	}
 	if err == nil {
-		err = n.cfg.Cluster.Reachable()
+		err = n.cfg.Cluster.CheckAdvertise()
 	}
 	if err != nil {
 		return err
@@ -171,7 +171,7 @@ func (m *membership) resolve(node string) (string, bool) {
 func (m *membership) raftConfig(c cluster.Config, multiplier int) cluster.Config {
 	c.Clustered, c.Join, c.RaftMultiplier = true, true, multiplier
 	c.Stream = m.transport.Raft()
-	c.Forward = func(ctx context.Context, leader string, raw []byte) (out cluster.Forwarded, err error) {
+	c.Forward = func(ctx context.Context, leader string, raw []byte) (out cluster.ForwardResult, err error) {
 		err = m.transport.Call(ctx, leader, callForward, raw, &out)
 		return out, err
 	}
@@ -229,7 +229,7 @@ func (n *Node) openSteward() error {
 	m.agent, err = m.steward.NewAgent(controller.AgentConfig{
 		Start: command.StartNode{
 			ID: n.cfg.NodeID, Addr: n.cfg.Cluster.Advertise, Version: n.version, Level: state.Level(),
-			Receiver: m.keeper.DiskID(), Boot: boot, RaftIndex: n.cluster.OpenedAt(),
+			DiskID: m.keeper.DiskID(), Boot: boot, RaftIndex: n.cluster.OpenedAt(),
 			Capacity: member.Capacity(n.cfg), Labels: n.cfg.Node.Labels,
 		},
 		EarlierBoots: earlier,

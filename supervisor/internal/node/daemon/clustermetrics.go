@@ -24,7 +24,7 @@ func (n clusterMetrics) Collect(out chan<- prometheus.Metric) {
 	out <- prometheus.MustNewConstMetric(describe("cluster_leader_changes_total", "Changes of the leader that this node saw."), prometheus.CounterValue, float64(raft.LeaderChanges))
 	gauge("failure_tolerance", "Live voters that may still die before the cluster decides nothing; below 0 where nobody leads.", float64(leaders.FailureTolerance))
 	gauge("fsync_p99_seconds", "99th percentile of a synced append to the Raft log.", raft.FsyncP99.Seconds())
-	gauge("lease_left_seconds", "How long this node may still serve without a word from the leader.", n.member.agent.Lease().Left().Seconds())
+	gauge("lease_left_seconds", "How long this node may still serve without a word from the leader.", n.member.agent.Lease().Remaining().Seconds())
 	gauge("raft_lag", "Committed commands that this node has not applied.", float64(raft.CommitIndex-min(raft.CommitIndex, raft.AppliedIndex)))
 	gauge("replica_lag", "Journal records that the slowest voting copy lacks, of tenants served here.", float64(n.replicaLag()))
 	gauge("state_differs", "Nodes whose replicated state is not the leader's.", float64(differ))

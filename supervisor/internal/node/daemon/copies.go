@@ -111,7 +111,7 @@ func (c *copies) follow(ctx context.Context, tenant bulkhead.TenantID, last repl
 // promote proposes the set want as the tenant's replicas, and returns the set that is
 // then in force. That may be another one, if the set was changed concurrently.
 func (c *copies) promote(ctx context.Context, tenant bulkhead.TenantID, epoch bulkhead.Epoch, was []command.Replica, want replica.Replicas) (replica.Replicas, error) {
-	_, err := c.node.Propose(ctx, &command.SetReplicas{Tenant: tenant, Epoch: epoch, Was: was, Voters: want.Voters, Learners: want.Learners})
+	_, err := c.node.Propose(ctx, &command.SetReplicas{Tenant: tenant, Epoch: epoch, OldVoters: was, Voters: want.Voters, Learners: want.Learners})
 	var refused *bulkhead.Error
 	if err != nil && !(errors.As(err, &refused) && refused.Kind == bulkhead.Conflict) {
 		return replica.Replicas{}, fmt.Errorf("change the copies of %s: %w", tenant, err)

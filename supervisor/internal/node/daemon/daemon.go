@@ -232,7 +232,7 @@ func (n *Node) openTelemetry() (err error) {
 
 func (n *Node) openPorts() error {
 	n.metrics.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
-	n.metrics.MustRegister(&tenantMetrics{n.manager, func() []gpuslice.Load { return n.slices.Loads() }, func() []bulkhead.TenantID { return n.cluster.State().View().Crowded() }})
+	n.metrics.MustRegister(&tenantMetrics{n.manager, func() []gpuslice.Load { return n.slices.Loads() }, func() []bulkhead.TenantID { return n.cluster.State().View().TenantsAtCardinalityLimit() }})
 	n.metrics.MustRegister(n.trail.metrics()...)
 	if n.member != nil {
 		n.metrics.MustRegister(clusterMetrics{n}, n.member.agent.Collector())

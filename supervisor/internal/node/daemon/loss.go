@@ -97,7 +97,7 @@ func losers(view *state.View, without string) (lost []bulkhead.TenantID) {
 // node without.
 func present(view *state.View, copies []command.Replica, without string) (left []command.Replica) {
 	for _, r := range copies {
-		if n, ok := view.Node(r.Node); ok && r.Node != without && n.Receiver == r.Receiver {
+		if n, ok := view.Node(r.Node); ok && r.Node != without && n.DiskID == r.DiskID {
 			left = append(left, r)
 		}
 	}
@@ -147,7 +147,7 @@ func (f *fleet) shrink(ctx context.Context, id bulkhead.TenantID) (bool, error) 
 		}
 		lost := slices.DeleteFunc(slices.Clone(t.Voters), func(r command.Replica) bool { return slices.Contains(left, r) })
 		_, err := f.n.cluster.Propose(ctx, &command.SetReplicas{
-			Tenant: id, Epoch: t.Epoch, Was: t.Voters, Voters: left, Learners: present(view, t.Learners, ""), AcceptLoss: true,
+			Tenant: id, Epoch: t.Epoch, OldVoters: t.Voters, Voters: left, Learners: present(view, t.Learners, ""), AcceptLoss: true,
 		})
 		var refused *bulkhead.Error
 		switch {

@@ -31,7 +31,7 @@ func lossy(t *testing.T, copies map[bulkhead.TenantID][]string) (*fleet, *observ
 	core, logs := observer.New(zap.ErrorLevel)
 	f := &fleet{&Node{cluster: raft, log: zap.New(core)}, func(context.Context) wire.ClusterStatus { return wire.ClusterStatus{} }}
 	node := func(id string) command.Node {
-		return command.Node{ID: id, Addr: id + ".example:8082", Level: state.Level(), Receiver: "disk-" + id}
+		return command.Node{ID: id, Addr: id + ".example:8082", Level: state.Level(), DiskID: "disk-" + id}
 	}
 	f.must(t, &command.InitCluster{ID: "c1", CACert: []byte("cert"), CAKey: []byte("sealed"), Node: node("n1")})
 	for _, id := range []string{"n2", "n3"} {
@@ -44,7 +44,7 @@ func lossy(t *testing.T, copies map[bulkhead.TenantID][]string) (*fleet, *observ
 		}}})
 		var voters []command.Replica
 		for _, n := range nodes {
-			voters = append(voters, command.Replica{Node: n, Receiver: "disk-" + n})
+			voters = append(voters, command.Replica{Node: n, DiskID: "disk-" + n})
 		}
 		f.must(t, &command.Assign{Moves: []command.Move{{Tenant: id, To: "n1", Voters: voters}}})
 		f.must(t, &command.BeginEpoch{Tenant: id, Node: "n1", PublicKey: make([]byte, 32)})

@@ -14,7 +14,7 @@ import (
 // and a removed node is heard by nobody who knows of it.
 func TestWhoIsHeard(t *testing.T) {
 	node := func(id string) command.Node {
-		return command.Node{ID: id, Addr: id + ".example:8082", Level: 1, Receiver: "disk-" + id}
+		return command.Node{ID: id, Addr: id + ".example:8082", Level: 1, DiskID: "disk-" + id}
 	}
 	st, at := state.New(), time.Now()
 	for i, cmd := range []command.Command{

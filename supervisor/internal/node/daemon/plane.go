@@ -76,8 +76,8 @@ func newGateway(cfg *configs.Server, k *keys, people gateway.Tokens, refused fun
 		Origins: g.Origins, Metrics: reg, Observer: o, Log: log.Named("gateway"),
 		TenantLimits: gateway.TenantLimits{
 			Connections: g.Connections, InFlight: g.InFlight, BufferedBytes: int64(g.BufferedBytes), MaxBody: int64(g.MaxBody),
-			MinBodyRate: int64(g.MinBodyRate), WriteTimeout: g.WriteTimeout, ResponseTimeout: g.AnswerTimeout,
-			RejectionDelay: g.Park, MaxDelayedRejections: g.Parked,
+			MinBodyRate: int64(g.MinBodyRate), WriteTimeout: g.WriteTimeout, ResponseTimeout: g.ResponseTimeout,
+			RejectionDelay: g.RejectionDelay, MaxDelayedRejections: g.MaxDelayedRejections,
 		},
 		ListenerLimits: gateway.ListenerLimits{HeaderTimeout: g.HeaderTimeout},
 	})

@@ -65,13 +65,13 @@ func (n *Node) rekey(ctx context.Context) (done wire.Rekeyed, err error) {
 
 // oldSecrets seals with the present cluster key what view has under an older one. It fails
 // if a secret opens with none.
-func (n *Node) oldSecrets(ctx context.Context, view *state.View) (old []command.Resealed, err error) {
+func (n *Node) oldSecrets(ctx context.Context, view *state.View) (old []command.ResealedSecret, err error) {
 	add := func(of string, was, now []byte, failed error) {
 		if failed != nil && err == nil {
 			err = bulkhead.E(bulkhead.CodeClusterKeyDiffers, "No key of this node opens the secret of "+of+".").With(failed)
 		}
 		if now != nil {
-			old = append(old, command.Resealed{Was: was, Now: now})
+			old = append(old, command.ResealedSecret{Old: was, New: now})
 		}
 	}
 	if c, ok := view.Cluster(); ok {
@@ -85,7 +85,7 @@ func (n *Node) oldSecrets(ctx context.Context, view *state.View) (old []command.
 		}
 	}
 	for _, o := range view.AllObjects() {
-		if s, ok := o.Spec.(manifest.Secured); ok && s.Secret() != nil {
+		if s, ok := o.Spec.(manifest.CredentialHolder); ok && s.Secret() != nil {
 			was := s.Secret().Sealed
 			now, err := n.box.Reseal(seal.CredentialContext(o.Tenant, o.SecretName()), was)
 			add(o.Ref.String(), was, now, err)

@@ -103,7 +103,7 @@ func (b *backups) RestoreSnapshot(ctx context.Context, r io.Reader) error {
 	}
 	// The restored state has an old index. Nodes reach the index of a new command
 	// only after they have restored the state.
-	if _, err := b.n.cluster.Propose(ctx, &command.MarkNodes{}); err != nil {
+	if _, err := b.n.cluster.Propose(ctx, &command.RecordRaftIndexes{}); err != nil {
 		return bulkhead.E(bulkhead.CodeRestoreUnconfirmed, "The snapshot is restored, but this node has not seen it yet.").With(err)
 	}
 	return nil

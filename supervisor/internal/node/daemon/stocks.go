@@ -106,12 +106,12 @@ func (n *Node) auditFiles() map[string]relay.Item {
 
 func (n *Node) usageFiles() map[string]relay.Item {
 	files := map[string]relay.Item{}
-	for _, a := range n.cluster.State().View().Archived("") {
+	for _, a := range n.cluster.State().View().ReceiptArchives("") {
 		if a.File != "" && n.ownsUsage(string(a.Tenant)) {
 			files[path.Join(string(a.Tenant), a.File)] = relay.Item{Size: a.Size, Object: wire.Receipts(a.Tenant, a.First)}
 		}
 	}
-	for _, c := range n.cluster.State().View().Closings("") {
+	for _, c := range n.cluster.State().View().UsageArchives("") {
 		if n.ownsUsage(string(c.Tenant)) {
 			files[path.Join(string(c.Tenant), c.File)] = relay.Item{Size: c.Size, Object: wire.Usage(c.Tenant, c.Month)}
 		}

@@ -39,7 +39,7 @@ func (*alertMetrics) Describe(chan<- *prometheus.Desc) {}
 func (m *alertMetrics) Collect(out chan<- prometheus.Metric) {
 	now, open := time.Now(), map[[2]string]float64{} // by tenant and rule
 	for _, a := range m.view().Alerts("") {
-		if a.Rule != command.Digest && a.Seen == nil && a.Ends > now.UnixMilli() {
+		if a.Rule != command.DigestRule && a.Ack == nil && a.ExpiresAt > now.UnixMilli() {
 			open[[...]string{string(a.Tenant), a.Rule}]++
 		}
 	}

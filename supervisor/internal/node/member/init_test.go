@@ -39,7 +39,7 @@ func TestInit(t *testing.T) {
 	s.offline(t, func(n *cluster.Node) {
 		c, _ := n.State().View().Cluster()
 		nodes := n.State().View().Nodes()
-		if c.ID != id || len(nodes) != 1 || nodes[0].ID != "n1" || nodes[0].Receiver == "" || nodes[0].Level != state.Level() {
+		if c.ID != id || len(nodes) != 1 || nodes[0].ID != "n1" || nodes[0].DiskID == "" || nodes[0].Level != state.Level() {
 			t.Errorf("%s, %+v", c.ID, nodes)
 		}
 		if bytes.Contains(c.CAKey, []byte("PRIVATE")) {
@@ -62,7 +62,7 @@ func TestInitKeepsTenants(t *testing.T) {
 	s.offline(t, func(n *cluster.Node) {
 		node, _ := n.State().View().Node("n1")
 		got, ok := n.State().View().Tenant("bank")
-		if want := (command.Replica{Node: "n1", Receiver: node.Receiver}); !ok || got.Assigned != "n1" || len(got.Voters) != 1 || got.Voters[0] != want {
+		if want := (command.Replica{Node: "n1", DiskID: node.DiskID}); !ok || got.Assigned != "n1" || len(got.Voters) != 1 || got.Voters[0] != want {
 			t.Errorf("%+v", got)
 		}
 	})

@@ -54,7 +54,7 @@ func TestJoin(t *testing.T) {
 	if b, err := os.ReadFile(filepath.Join(s.Config.DataDir, "admin.token")); err != nil || strings.TrimSpace(string(b)) != adminToken {
 		t.Errorf("admin token %q, %v", b, err)
 	}
-	if n, ok := f.raft.State().View().Node("n2"); !ok || n.Version != "v1" || n.Receiver == "" || n.Incarnation != 1 {
+	if n, ok := f.raft.State().View().Node("n2"); !ok || n.Version != "v1" || n.DiskID == "" || n.Incarnation != 1 {
 		t.Errorf("%+v", n)
 	}
 

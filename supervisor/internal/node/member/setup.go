@@ -202,7 +202,7 @@ func (s Setup) Recover(voters []string) error {
 // self returns the description of this node for the cluster. It creates the identity of
 // the node's disk if there is none.
 func (s Setup) self() (command.Node, error) {
-	if err := s.Config.Cluster.Reachable(); err != nil {
+	if err := s.Config.Cluster.CheckAdvertise(); err != nil {
 		return command.Node{}, err
 	}
 	keeper, err := replica.OpenStore(ReplicaStoreConfig(s.Config))
@@ -210,7 +210,7 @@ func (s Setup) self() (command.Node, error) {
 		return command.Node{}, err
 	}
 	n := command.Node{
-		ID: s.Config.NodeID, Addr: s.Config.Cluster.Advertise, Version: s.Version, Level: state.Level(), Receiver: keeper.DiskID(),
+		ID: s.Config.NodeID, Addr: s.Config.Cluster.Advertise, Version: s.Version, Level: state.Level(), DiskID: keeper.DiskID(),
 		Capacity: Capacity(s.Config), Labels: s.Config.Node.Labels,
 	}
 	return n, keeper.Close()

@@ -42,7 +42,7 @@ func newExporter(cfg Config, signal string, failures prometheus.Counter) (*expor
 	base := cmp.Or(env("ENDPOINT"), cfg.Endpoint)
 	if base == "" || os.Getenv("OTEL_"+own+"EXPORTER") == "none" || strings.EqualFold(os.Getenv("OTEL_SDK_DISABLED"), "true") {
 		return nil, nil
-	} else if !configs.IsWebAddress(base) || env("PROTOCOL") == "grpc" { // the environment may be meant for other programs, so the node serves
+	} else if !configs.IsHTTPURL(base) || env("PROTOCOL") == "grpc" { // the environment may be meant for other programs, so the node serves
 		cfg.Log.Error("nothing is exported: want OTLP over HTTP, such as "+prefix+"ENDPOINT=http://collector:4318", zap.String("signal", signal))
 		return nil, nil
 	}

@@ -232,7 +232,7 @@ func (a *Agent) purge(ctx context.Context, view *state.View) {
 // erases them again. It runs after every restore, and regularly in case this node was
 // down then.
 func (a *Agent) search(ctx context.Context, view *state.View) {
-	if a.rewound == view.Rewound() && !a.searched.IsZero() && a.cfg.Now().Sub(a.searched) < searchEvery {
+	if a.rewound == view.RestoreCount() && !a.searched.IsZero() && a.cfg.Now().Sub(a.searched) < searchEvery {
 		return
 	}
 	whole := true
@@ -251,7 +251,7 @@ func (a *Agent) search(ctx context.Context, view *state.View) {
 	}
 	a.searched = a.cfg.Now()
 	if whole {
-		a.rewound = view.Rewound()
+		a.rewound = view.RestoreCount()
 	}
 }
 

@@ -30,7 +30,7 @@ func writeObjects(w io.Writer, view *state.View, id bulkhead.TenantID) error {
 		objects = append(objects, view.ObjectsOf(kind, id)...)
 	}
 	for i := range objects {
-		if s, ok := objects[i].Spec.(manifest.Secured); ok {
+		if s, ok := objects[i].Spec.(manifest.CredentialHolder); ok {
 			objects[i].Spec = s.WithSecret(nil) // even sealed it is of no use outside
 		}
 	}

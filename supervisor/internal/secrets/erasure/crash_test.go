@@ -103,7 +103,7 @@ func TestHoldAtEveryPoint(t *testing.T) {
 				s := st.start(t)
 				var accepted bool
 				s.before[at] = func() {
-					_, err := s.apply(&command.SetHold{Tenant: tenantName, Hold: true, Reason: "case 7", By: "legal"})
+					_, err := s.apply(&command.SetLegalHold{Tenant: tenantName, Hold: true, Reason: "case 7", By: "legal"})
 					accepted = err == nil
 				}
 				for range 10 {
@@ -124,7 +124,7 @@ func TestHoldAtEveryPoint(t *testing.T) {
 							t.Fatalf("hold before operation %d: %s destroyed something", at, n.id)
 						}
 					}
-					s.must(&command.SetHold{Tenant: tenantName, Reason: "closed", By: "legal"})
+					s.must(&command.SetLegalHold{Tenant: tenantName, Reason: "closed", By: "legal"})
 				}
 				s.finish(60)
 			}

@@ -92,8 +92,8 @@ func (d *Driver) move(ctx context.Context, p *command.Erasure) (moved bool, err 
 	case command.StepRetain:
 		cmd.Next = command.StepShred
 	case command.StepShred:
-		cmd.Next = command.StepForget
-	case command.StepForget:
+		cmd.Next = command.StepDeleteState
+	case command.StepDeleteState:
 		cmd.Next = command.StepSnapshots
 		c, clustered := view.Cluster()
 		cmd.SumsOnly = !clustered || c.Level >= 3

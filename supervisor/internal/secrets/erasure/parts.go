@@ -88,7 +88,7 @@ func running(p *command.Erasure) bool { return p.Step != command.StepDone }
 func order(step string) int {
 	for i, s := range [...]string{
 		command.StepDrain, command.StepExport, command.StepRetain, command.StepShred,
-		command.StepForget, command.StepSnapshots, command.StepCertify, command.StepDone,
+		command.StepDeleteState, command.StepSnapshots, command.StepCertify, command.StepDone,
 	} {
 		if s == step {
 			return i

@@ -156,7 +156,7 @@ func (s *sim) addNode(id string) *simNode {
 }
 
 func memberOf(id string) command.Node {
-	return command.Node{ID: id, Addr: id + ".example:8082", Version: "v1", Level: 1, Receiver: "disk-" + id, Boot: "boot-" + id}
+	return command.Node{ID: id, Addr: id + ".example:8082", Version: "v1", Level: 1, DiskID: "disk-" + id, Boot: "boot-" + id}
 }
 
 func (s *sim) join(id string) {
@@ -301,7 +301,7 @@ func (n *simNode) may(what string) {
 	if !ok || order(p.Step) < order(command.StepShred) {
 		n.t.Fatalf("%s: %s at step %q", n.id, what, p.Step)
 	}
-	if _, held := n.st.View().Held(tenantName); held {
+	if _, held := n.st.View().LegalHold(tenantName); held {
 		n.t.Fatalf("%s: %s under a hold", n.id, what)
 	}
 	if p.NotBefore > n.now.UnixMilli() || p.Recipient != "" && len(p.ExportSHA256) == 0 && !p.ExportLost {

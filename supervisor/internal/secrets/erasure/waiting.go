@@ -59,7 +59,7 @@ func (d *Driver) drainWaits(view *state.View, p *command.Erasure) string {
 // state's clock or this node's says so, since the state's clock stands still in an idle
 // cluster.
 func (d *Driver) retainWaits(view *state.View, p *command.Erasure) string {
-	if reason, held := view.Held(p.Tenant); held {
+	if reason, held := view.LegalHold(p.Tenant); held {
 		return "legal hold: " + reason
 	}
 	if until := time.UnixMilli(p.NotBefore); p.NotBefore != 0 && view.Time().Before(until) && d.cfg.Now().Before(until) {

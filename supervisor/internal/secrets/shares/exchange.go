@@ -129,7 +129,7 @@ func condemned(view *state.View, tenant bulkhead.TenantID, id []byte) bool {
 // data.
 func destroys(step string) bool {
 	switch step {
-	case command.StepShred, command.StepForget, command.StepSnapshots, command.StepCertify, command.StepDone:
+	case command.StepShred, command.StepDeleteState, command.StepSnapshots, command.StepCertify, command.StepDone:
 		return true
 	}
 	return false

@@ -82,7 +82,7 @@ func (f *follower) look(all bool) {
 	known := view.Changes(f.seen, func(_ []bulkhead.KeyID, tenants []bulkhead.TenantID, _ bool) {
 		touched = append(touched, tenants...)
 	})
-	if all || !known || f.rewound != view.Rewound() {
+	if all || !known || f.rewound != view.RestoreCount() {
 		touched = view.Tenants()
 		f.lacking, f.doomed = map[bulkhead.TenantID]struct{}{}, map[key]struct{}{}
 		for _, h := range f.x.cfg.Store.List() {
@@ -92,7 +92,7 @@ func (f *follower) look(all bool) {
 	if all || f.good == nil {
 		f.good = map[bulkhead.TenantID]string{}
 	}
-	f.seen, f.rewound = view.Index(), view.Rewound()
+	f.seen, f.rewound = view.Index(), view.RestoreCount()
 	for _, id := range touched {
 		f.lookAt(view, id)
 	}

@@ -111,7 +111,7 @@ func (w *world) tenant(name string) {
 // join makes a node a member and runs it.
 func (w *world) join(id string) *simNode {
 	w.Helper()
-	n := command.Node{ID: id, Addr: id + ".example:8082", Version: "v1", Level: 1, Receiver: "r-" + id, Boot: "b-" + id, Starts: 1}
+	n := command.Node{ID: id, Addr: id + ".example:8082", Version: "v1", Level: 1, DiskID: "r-" + id, Boot: "b-" + id, Starts: 1}
 	if _, clustered := w.state.View().Cluster(); !clustered {
 		w.propose(&command.InitCluster{ID: "c1", CACert: []byte("cert"), CAKey: []byte("sealed"), Node: n})
 	} else {
@@ -247,5 +247,5 @@ func (w *world) shred(tenant bulkhead.TenantID) {
 		}
 		w.propose(&command.AdvanceErasure{Tenant: tenant, ID: e.ID, Step: command.StepShred, Node: n.id})
 	}
-	w.propose(&command.AdvanceErasure{Tenant: tenant, ID: e.ID, Step: command.StepShred, Next: command.StepForget})
+	w.propose(&command.AdvanceErasure{Tenant: tenant, ID: e.ID, Step: command.StepShred, Next: command.StepDeleteState})
 }

@@ -37,13 +37,13 @@ func (w *world) compare() {
 	view, want := w.cluster.st.View(), 0
 	for _, o := range view.Objects(manifest.KindSliceClaim) {
 		b := w.binding(view, claimID{o.Tenant, o.Name})
-		_, fits := gpu.Room(inv, view.Taken("n1"), state.Want(o))
+		_, fits := gpu.Room(inv, view.GPUAllocations("n1"), state.ClaimRequest(o))
 		switch {
-		case b.State == "ready" && b.Place.Card != "":
+		case b.State == "ready" && b.Placement.Card != "":
 			want++
 			found := false
 			for _, in := range inv.Cards[0].Instances {
-				found = found || in.ID == b.Place.ID && in.Start == b.Place.Start && in.UUID != ""
+				found = found || in.ID == b.Placement.ID && in.Start == b.Placement.Start && in.UUID != ""
 			}
 			if !found {
 				w.fault("%s is ready, and has no instance", o.Name)

@@ -27,8 +27,8 @@ func (s *site) one(claim string) gpu.Instance {
 	s.Helper()
 	b := s.expect(claim, "ready", "")
 	is := s.instances()
-	if len(is) != 1 || is[0].Start != b.Place.Start || is[0].ID != b.Place.ID || is[0].UUID == "" {
-		s.Fatalf("the card has %+v; want one at %+v", is, b.Place)
+	if len(is) != 1 || is[0].Start != b.Placement.Start || is[0].ID != b.Placement.ID || is[0].UUID == "" {
+		s.Fatalf("the card has %+v; want one at %+v", is, b.Placement)
 	}
 	return is[0]
 }
@@ -173,7 +173,7 @@ func TestReconcile(t *testing.T) {
 			s.halt()
 			s.release("a")
 			s.sim.Wipe(s.card())
-			h := &holding{claimID: claimID{"acme", "a"}, Place: *b.Place, Old: true}
+			h := &holding{claimID: claimID{"acme", "a"}, Place: *b.Placement, Old: true}
 			s.take(s.Context(), step{holding: h, fence: s.cluster.st.View().Index()})
 			s.none()
 			s.start()
@@ -208,8 +208,8 @@ func TestReconcile(t *testing.T) {
 			}
 			s.halt()
 			s.start()
-			if again := s.expect("a", "ready", ""); *again.Place != *b.Place {
-				s.Errorf("was at %+v, is at %+v", b.Place, again.Place)
+			if again := s.expect("a", "ready", ""); *again.Placement != *b.Placement {
+				s.Errorf("was at %+v, is at %+v", b.Placement, again.Placement)
 			}
 		}},
 		{"the card fails: a crash does not bring it back, a new boot does", func(s *site) {
@@ -281,8 +281,8 @@ func TestReconcile(t *testing.T) {
 				s.Fatal(err)
 			}
 			time.Sleep(lookEvery)
-			if x, y := s.expect("a", "ready", ""), s.expect("b", "ready", ""); *x.Place != *a.Place || *y.Place != *b.Place {
-				s.Errorf("were at %+v and %+v, are at %+v and %+v", a.Place, b.Place, x.Place, y.Place)
+			if x, y := s.expect("a", "ready", ""), s.expect("b", "ready", ""); *x.Placement != *a.Placement || *y.Placement != *b.Placement {
+				s.Errorf("were at %+v and %+v, are at %+v and %+v", a.Placement, b.Placement, x.Placement, y.Placement)
 			}
 		}},
 		{"an empty inventory is an error", func(s *site) {

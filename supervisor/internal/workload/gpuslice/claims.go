@@ -27,13 +27,13 @@ func (k *Manager) sync(view *state.View) {
 	places := map[claimID]bool{}
 	for _, o := range view.Objects(manifest.KindSliceClaim) {
 		id := claimID{o.Tenant, o.Name}
-		if b := k.binding(view, id); b.Place != nil && k.barred(view, id) == "" {
+		if b := k.binding(view, id); b.Placement != nil && k.barred(view, id) == "" {
 			places[id] = true
-			if h := k.of(id); h != nil && h.Place != *b.Place {
+			if h := k.of(id); h != nil && h.Place != *b.Placement {
 				k.leave(h)
 			}
 			if k.of(id) == nil {
-				k.hold(id, *b.Place, o.Spec.(*manifest.SliceClaim).ExclusiveGPU)
+				k.hold(id, *b.Placement, o.Spec.(*manifest.SliceClaim).ExclusiveGPU)
 			}
 		}
 	}
@@ -107,7 +107,7 @@ func (k *Manager) settle(ref manifest.Ref) *command.BindSlice {
 	}
 	now := k.verdict(view, o)
 	if now != nil {
-		now.Asked = meta.Generation
+		now.ClaimGeneration = meta.Generation
 		if same(*now, k.binding(view, claimID{ref.Tenant, ref.Name})) {
 			return nil
 		}
@@ -128,14 +128,14 @@ func (k *Manager) verdict(view *state.View, o manifest.Object) *command.BindSlic
 		b.Reason = why
 	case h != nil:
 		place := h.Place
-		b.Place = &place
+		b.Placement = &place
 		b.State, b.Reason = k.state(h)
 	case k.lacks(view, c.Labels) != "":
 		b.Reason = "the node has no label " + k.lacks(view, c.Labels)
 	case !k.search && stands(k.binding(view, id)):
 		return nil
 	default:
-		k.place(b, state.Want(o))
+		k.place(b, state.ClaimRequest(o))
 	}
 	if len(b.Reason) > audit.MaxText {
 		b.Reason = strings.ToValidUTF8(b.Reason[:audit.MaxText], "")
@@ -166,8 +166,8 @@ func (k *Manager) place(b *command.BindSlice, w gpu.Want) {
 	case err != nil:
 		b.Reason = err.Error()
 	case p.Card == "":
-		b.Place, b.State = &p, "ready"
+		b.Placement, b.State = &p, "ready"
 	default:
-		b.Place, b.State = &p, "bound"
+		b.Placement, b.State = &p, "bound"
 	}
 }

@@ -323,11 +323,11 @@ type mortalCluster struct {
 func (c mortalCluster) Propose(ctx context.Context, cmd command.Command) (out any, err error) {
 	failure := c.reach(func() error {
 		out, err = c.oneNode.Propose(ctx, cmd)
-		if b, ok := cmd.(*command.BindSlice); ok && err == nil && b.Place != nil {
+		if b, ok := cmd.(*command.BindSlice); ok && err == nil && b.Placement != nil {
 			w := c.world
 			w.mu.Lock()
 			defer w.mu.Unlock()
-			w.places[b.Claim] = append(w.places[b.Claim], placed{time.Now(), *b.Place})
+			w.places[b.Claim] = append(w.places[b.Claim], placed{time.Now(), *b.Placement})
 		}
 		return err
 	})

@@ -101,7 +101,7 @@ func clustered(t *testing.T, c *copies) *node {
 }
 
 func member(id string) command.Node {
-	return command.Node{ID: id, Addr: id + ".example:8082", Version: "v1", Level: 1, Receiver: "r-" + id, Boot: "b-" + id, Starts: 1}
+	return command.Node{ID: id, Addr: id + ".example:8082", Version: "v1", Level: 1, DiskID: "r-" + id, Boot: "b-" + id, Starts: 1}
 }
 
 func (n *node) assign(from, to string) {

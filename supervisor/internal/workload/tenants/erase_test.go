@@ -18,7 +18,7 @@ import (
 func (n *node) erase(to string) {
 	n.Helper()
 	n.propose(&command.BeginErasure{ID: "e1", Tenant: "acme", Reason: "the team has left", By: "admin@bank.example"})
-	for _, step := range []string{command.StepDrain, command.StepExport, command.StepRetain, command.StepShred, command.StepForget} {
+	for _, step := range []string{command.StepDrain, command.StepExport, command.StepRetain, command.StepShred, command.StepDeleteState} {
 		if step == to {
 			break
 		}
@@ -30,7 +30,7 @@ func (n *node) erase(to string) {
 		}
 		next := map[string]string{
 			command.StepDrain: command.StepExport, command.StepExport: command.StepRetain, command.StepRetain: command.StepShred,
-			command.StepShred: command.StepForget, command.StepForget: command.StepSnapshots,
+			command.StepShred: command.StepDeleteState, command.StepDeleteState: command.StepSnapshots,
 		}[step]
 		n.propose(&command.AdvanceErasure{Tenant: "acme", ID: "e1", Step: step, Next: next})
 	}
@@ -124,8 +124,8 @@ func TestALaterTenantOfTheNameKeepsItsFiles(t *testing.T) {
 		t.Fatal(err)
 	}
 	n.propose(&command.AdvanceErasure{Tenant: "acme", ID: "e1", Step: command.StepShred, Node: "n1"})
-	n.propose(&command.AdvanceErasure{Tenant: "acme", ID: "e1", Step: command.StepShred, Next: command.StepForget})
-	n.propose(&command.AdvanceErasure{Tenant: "acme", ID: "e1", Step: command.StepForget, Next: command.StepSnapshots})
+	n.propose(&command.AdvanceErasure{Tenant: "acme", ID: "e1", Step: command.StepShred, Next: command.StepDeleteState})
+	n.propose(&command.AdvanceErasure{Tenant: "acme", ID: "e1", Step: command.StepDeleteState, Next: command.StepSnapshots})
 	n.propose(&command.AdvanceErasure{Tenant: "acme", ID: "e1", Step: command.StepSnapshots, Node: "n1"})
 	n.propose(&command.AdvanceErasure{Tenant: "acme", ID: "e1", Step: command.StepSnapshots, Next: command.StepCertify})
 	n.propose(&command.AdvanceErasure{Tenant: "acme", ID: "e1", Step: command.StepCertify, Certificate: []byte("note"), Next: command.StepDone})

@@ -57,7 +57,7 @@ func New(cfg Config, cluster Cluster, keys KeyRing, spawner Spawner, books Ledge
 	if err != nil {
 		return nil, err
 	}
-	m.starts, m.rewound = make(chan struct{}, m.cfg.ColdStarts), cluster.State().View().Rewound()
+	m.starts, m.rewound = make(chan struct{}, m.cfg.ColdStarts), cluster.State().View().RestoreCount()
 	m.env = &launchEnv{
 		cfg: &m.cfg, cluster: cluster, keys: keys, spawner: spawner, books: books, dirs: dirs, sockets: sockets, page: page,
 	}
@@ -156,8 +156,8 @@ func (m *Manager) Sync() {
 	m.syncMu.Lock()
 	defer m.syncMu.Unlock()
 	view := m.env.cluster.State().View()
-	if seen := m.rewound; seen != view.Rewound() {
-		m.rewound, m.synced = view.Rewound(), view.Index()
+	if seen := m.rewound; seen != view.RestoreCount() {
+		m.rewound, m.synced = view.RestoreCount(), view.Index()
 		m.rewind(view)
 		return
 	}

@@ -42,7 +42,7 @@ func BuildTenantConfig(v *state.View, id bulkhead.TenantID, open OpenCredential)
 	p.Providers = b.providers(p.Routes)
 	p.Prices = b.prices(p.Providers)
 	p.Providers = append(p.Providers, b.checkers(p.Rules)...)
-	_, p.LegalHold = v.Held(id)
+	_, p.LegalHold = v.LegalHold(id)
 	cluster, ok := v.Cluster()
 	p.OldLedger = ok && cluster.Level < 3
 	return p, b.targets, errors.Join(b.problems...), nil
@@ -113,7 +113,7 @@ func (b *builder) routes() map[string]manifest.Route {
 	for _, r := range out {
 		for i, t := range r.Targets {
 			if o, ok := visible[t.Provider]; ok {
-				r.Targets[i] = providers.Known(o.Spec.(*manifest.Provider), t)
+				r.Targets[i] = providers.WithModelDefaults(o.Spec.(*manifest.Provider), t)
 			}
 		}
 	}
@@ -242,12 +242,12 @@ func (b *builder) plugin(p *control.Provider) error {
 func (b *builder) prices(visible []control.Provider) (out control.Prices) {
 	priced := map[[2]string]bulkhead.TenantID{} // whose book it was
 	for _, tenant := range []bulkhead.TenantID{b.tenant, ""} {
-		o, meta, ok := b.view.Object(manifest.Ref{Kind: manifest.KindPriceBook, Tenant: tenant, Name: manifest.DefaultBook})
+		o, meta, ok := b.view.Object(manifest.Ref{Kind: manifest.KindPriceBook, Tenant: tenant, Name: manifest.DefaultPriceBook})
 		if !ok {
 			continue
 		}
 		book := o.Spec.(*manifest.PriceBook)
-		out.Version, out.Currency = state.BookVersion(o.Ref, meta.Generation), book.Currency
+		out.Version, out.Currency = state.PriceBookLabel(o.Ref, meta.Generation), book.Currency
 		lines := map[[2]string]int{}
 		for _, price := range book.Prices {
 			lines[[2]string{price.Provider, price.Model}]++

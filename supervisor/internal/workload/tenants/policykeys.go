@@ -21,13 +21,13 @@ func (b *builder) rules() []control.Rule {
 	for _, o := range slices.Concat(b.view.ObjectsOf(manifest.KindPolicy, ""), b.view.ObjectsOf(manifest.KindPolicy, b.tenant)) {
 		spec := o.Spec.(*manifest.Policy)
 		out = append(out, control.Rule{Name: o.Name, Tenant: o.Tenant, Spec: *spec})
-		if bundle := spec.Bundle(); bundle != nil {
+		if bundle := spec.ProfilePolicy(); bundle != nil {
 			out = append(out, control.Rule{Name: o.Name, Tenant: o.Tenant, Spec: *bundle})
 		}
 	}
 	for _, a := range b.view.Alerts(b.tenant) {
 		if limits := a.LimitsAt(b.view.Time().UnixMilli()); limits != nil {
-			out = append(out, control.Rule{Name: "alert " + a.ID, Spec: manifest.Policy{Limits: limits}, Until: time.UnixMilli(a.Ends), Why: a.Text})
+			out = append(out, control.Rule{Name: "alert " + a.ID, Spec: manifest.Policy{Limits: limits}, Until: time.UnixMilli(a.ExpiresAt), Why: a.Text})
 		}
 	}
 	return out
@@ -81,9 +81,9 @@ func (l *lives) end(k command.Key) int64 {
 	if !ok {
 		s = l.projects[k.Project].Environments[k.Env].Effective(k.Env)
 		for i := range l.rules {
-			s = s.Under(&l.rules[i].Spec)
+			s = s.WithPolicies(&l.rules[i].Spec)
 		}
 		l.known[at] = s
 	}
-	return s.KeyEnd(k.CreatedAt, k.ExpiresAt, k.Personal)
+	return s.KeyExpiry(k.CreatedAt, k.ExpiresAt, k.Personal)
 }

@@ -164,7 +164,7 @@ func TestOwnPrices(t *testing.T) {
 		for _, p := range providers {
 			b.Prices = append(b.Prices, manifest.Price{Provider: p, Model: "m", Per: 1, Input: input, Output: "0"})
 		}
-		return manifest.Object{Ref: ref(manifest.KindPriceBook, tenant, manifest.DefaultBook), Spec: b}
+		return manifest.Object{Ref: ref(manifest.KindPriceBook, tenant, manifest.DefaultPriceBook), Spec: b}
 	}
 	n.apply(
 		manifest.Object{Ref: ref(manifest.KindProvider, "acme", "own"), Spec: &manifest.Provider{Adapter: "echo"}},
@@ -188,7 +188,7 @@ func TestOwnPrices(t *testing.T) {
 		t.Errorf("the platform's: %+v of %s", e, p.Prices.Version)
 	}
 	n.apply(manifest.Object{Ref: ref(manifest.KindProvider, "", "own"), Spec: &manifest.Provider{Adapter: "echo"}})
-	n.propose(&command.Apply{Delete: []manifest.Ref{ref(manifest.KindPriceBook, "acme", manifest.DefaultBook)}})
+	n.propose(&command.Apply{Delete: []manifest.Ref{ref(manifest.KindPriceBook, "acme", manifest.DefaultPriceBook)}})
 	if p := n.policy(); len(p.Prices.Entries) != 1 || p.Prices.Entries[0].Provider != "all" {
 		t.Errorf("the team's provider has the price of the platform's with the same name: %+v", p.Prices.Entries)
 	}

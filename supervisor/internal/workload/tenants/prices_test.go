@@ -76,8 +76,8 @@ func TestRepricing(t *testing.T) {
 				}
 			}
 		}
-		books := map[string]state.Book{}
-		n.cluster.State().View().Books(func(b state.Book) bool { books[state.BookVersion(b.Ref, b.Generation)] = b; return true })
+		books := map[string]state.PriceBookVersion{}
+		n.cluster.State().View().RangePriceBooks(func(b state.PriceBookVersion) bool { books[state.PriceBookLabel(b.Ref, b.Generation)] = b; return true })
 		for _, c := range charges {
 			version, line, _ := strings.Cut(c.version, "#")
 			b, ok := books[version]
@@ -90,7 +90,7 @@ func TestRepricing(t *testing.T) {
 			if err != nil || p.Provider != c.provider || rates.Cost(c.usage) != c.cost {
 				rt.Errorf("%+v is charged again as %s by %+v: %v", c, rates.Cost(c.usage), p, err)
 			}
-			from, until, _ := p.Term()
+			from, until, _ := p.Validity()
 			if at := c.began.UnixMilli(); at < from || at >= until || (p.Above == 1000) != (c.usage.InputTokens() > 1000) || p.Tier != c.tier && p.Tier != "" {
 				rt.Errorf("%+v has the price of others: %+v", c, p)
 			}

@@ -130,7 +130,7 @@ func TestOnlyOlderStatesRewind(t *testing.T) {
 		t.Error("the worker was replaced")
 	default:
 	}
-	if n.cluster.st.View().Rewound() != 0 {
+	if n.cluster.st.View().RestoreCount() != 0 {
 		t.Error("counts as an older state")
 	}
 }

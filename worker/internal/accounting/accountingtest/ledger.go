@@ -148,7 +148,7 @@ func (l *Ledger) Tenant() state.Tenant {
 // A batch that the ledger refuses fails the test.
 func (l *Ledger) Book(batch []byte) uint64 {
 	l.t.Helper()
-	return l.must(&command.BookReceipts{Tenant: Tenant, Batch: batch}).(state.BookResult).AppliedSeq
+	return l.must(&command.CommitReceipts{Tenant: Tenant, Batch: batch}).(state.CommitResult).AppliedSeq
 }
 
 // Rows are the usage rows.
