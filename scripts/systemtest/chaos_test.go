@@ -193,8 +193,8 @@ func (c *chaos) killOne(kind, title string) int {
 
 // weigh keeps the largest resident size of each kind of process.
 func (c *chaos) weigh() {
-	for kind, found := range map[string][]testbed.Stat{
-		"supervisor": testbed.Family(c.n.Process.Pid)[:1], "worker": c.n.find(workerTitle), "plugin": c.n.find(pluginTitle),
+	for kind, found := range map[string][]testbed.ProcessInfo{
+		"supervisor": testbed.ProcessTree(c.n.Process.Pid)[:1], "worker": c.n.find(workerTitle), "plugin": c.n.find(pluginTitle),
 	} {
 		for _, s := range found {
 			c.peak[kind] = max(c.peak[kind], s.RSS)

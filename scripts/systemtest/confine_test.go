@@ -23,7 +23,7 @@ const netnsDir = "/run/netns"
 
 // noHosts returns why hosts cannot be made here, "" when they can.
 func noHosts() string {
-	if !testbed.Has(unix.CAP_SYS_ADMIN) || !testbed.Has(unix.CAP_NET_ADMIN) {
+	if !testbed.HasCapability(unix.CAP_SYS_ADMIN) || !testbed.HasCapability(unix.CAP_NET_ADMIN) {
 		return "no right to make namespaces (CAP_SYS_ADMIN, CAP_NET_ADMIN)"
 	}
 	for _, tool := range []string{"ip", "nft", "mount"} {

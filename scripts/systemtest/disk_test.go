@@ -23,7 +23,7 @@ type disk struct {
 
 // noDisks returns why there can be no disks here, "" when there can.
 func noDisks() string {
-	if !testbed.Has(unix.CAP_SYS_ADMIN) {
+	if !testbed.HasCapability(unix.CAP_SYS_ADMIN) {
 		return "no right to mount (CAP_SYS_ADMIN)"
 	}
 	for _, tool := range []string{"mkfs.ext4", "mount", "umount", "losetup", "cp"} {

@@ -329,7 +329,7 @@ func (c *campaign) oldDisk(m *node) error {
 		return err
 	}
 	select {
-	case <-m.Ended:
+	case <-m.Exited:
 	case <-time.After(startTimeout):
 		return errors.New("a node on yesterday's disk goes on")
 	}

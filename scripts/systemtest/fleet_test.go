@@ -116,7 +116,7 @@ func (f *fleet) close() {
 	ending.Wait()
 }
 
-func (f *fleet) status() (s testbed.Status, err error) {
+func (f *fleet) status() (s testbed.ClusterStatus, err error) {
 	raw, err := f.cli("", "cluster", "status", "-o", "json")
 	if err != nil {
 		return s, err

@@ -99,7 +99,7 @@ func (n *node) serve() error {
 	if err := n.start(); err != nil {
 		return err
 	}
-	if err := n.Await(startTimeout, func() error {
+	if err := n.WaitUntilReady(startTimeout, func() error {
 		resp, err := http.Get(n.admin() + "/readyz")
 		if err != nil {
 			return err
@@ -129,7 +129,7 @@ func (n *node) tail() string {
 // stop ends the node as an operator would; one that does not end is killed.
 func (n *node) stop() {
 	n.wanted = false
-	n.End(syscall.SIGTERM, startTimeout)
+	n.Stop(syscall.SIGTERM, startTimeout)
 }
 
 // kill ends the node and everything it started, at once.
@@ -142,7 +142,7 @@ func (n *node) kill() error {
 // outlives it.
 func (n *node) end() {
 	n.Process.Kill()
-	<-n.Ended
+	<-n.Exited
 }
 
 func (n *node) base() string  { return "http://" + n.ip + ":" + n.port[0] }

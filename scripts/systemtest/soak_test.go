@@ -132,7 +132,7 @@ func (b *bench) wave(n *node, keys []string, d time.Duration) error {
 
 func (n *node) sample(at time.Duration) sample {
 	s := sample{at: at}
-	supervisor, err := testbed.Look(n.Process.Pid)
+	supervisor, err := testbed.ReadProcess(n.Process.Pid)
 	if err != nil {
 		return s
 	}

@@ -96,7 +96,7 @@ func (b *bench) coldRow(n *node, what string, names []string, keys map[string]st
 func (b *bench) live(n *node, before int64, live int) (string, error) {
 	time.Sleep(2 * time.Second) // what the last request left behind
 	workers := n.find(workerTitle)
-	pss, own := memory(testbed.Family(n.Process.Pid)), memory([]testbed.Stat{{PID: n.Process.Pid}})
+	pss, own := memory(testbed.ProcessTree(n.Process.Pid)), memory([]testbed.ProcessInfo{{PID: n.Process.Pid}})
 	after := available()
 	t0, _, err := used(n.pid())
 	if err != nil {

@@ -21,7 +21,7 @@ func used(pids string) (cpu time.Duration, rss int64, err error) {
 		if err != nil {
 			return 0, 0, fmt.Errorf("pid %q: %w", p, err)
 		}
-		family := testbed.Family(pid)
+		family := testbed.ProcessTree(pid)
 		if len(family) == 0 {
 			return 0, 0, fmt.Errorf("no process %d", pid)
 		}
@@ -33,8 +33,8 @@ func used(pids string) (cpu time.Duration, rss int64, err error) {
 }
 
 // find lists the node's processes whose title starts with prefix.
-func (n *node) find(prefix string) []testbed.Stat {
-	return slices.DeleteFunc(testbed.Family(n.Process.Pid), func(s testbed.Stat) bool { return !strings.HasPrefix(testbed.Title(s.PID), prefix) })
+func (n *node) find(prefix string) []testbed.ProcessInfo {
+	return slices.DeleteFunc(testbed.ProcessTree(n.Process.Pid), func(s testbed.ProcessInfo) bool { return !strings.HasPrefix(testbed.ProcessTitle(s.PID), prefix) })
 }
 
 // keepKilling kills what find finds, every so often, until end is closed.
@@ -54,7 +54,7 @@ func (n *node) keepKilling(prefix string, every time.Duration, end <-chan struct
 }
 
 // memory is what processes hold together, shared pages counted once (KiB).
-func memory(of []testbed.Stat) (pss int64) {
+func memory(of []testbed.ProcessInfo) (pss int64) {
 	for _, s := range of {
 		b, _ := os.ReadFile(fmt.Sprintf("/proc/%d/smaps_rollup", s.PID))
 		pss += field(b, "Pss:")

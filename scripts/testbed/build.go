@@ -14,7 +14,7 @@ import (
 // and whoever owns the checkout. dir is where pkg and to are relative to, "" for
 // the present folder; flags are further ones of `go build`.
 func Build(dir, to, pkg string, flags ...string) error {
-	if err := consult(dir); err != nil {
+	if err := trackSources(dir); err != nil {
 		return fmt.Errorf("build %s: %w", pkg, err)
 	}
 	args := append([]string{"build", "-buildvcs=false", "-trimpath", "-o", to}, flags...)
@@ -26,10 +26,10 @@ func Build(dir, to, pkg string, flags ...string) error {
 	return nil
 }
 
-// consult reads the folders of the module that dir is in. go test sees that, and
+// trackSources reads the folders of the module that dir is in. go test sees that, and
 // runs a test again when a source of the programs it builds has changed, where it
 // would otherwise repeat an earlier result.
-func consult(dir string) error {
+func trackSources(dir string) error {
 	root, err := filepath.Abs(dir)
 	if err != nil {
 		return err

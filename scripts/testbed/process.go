@@ -13,9 +13,9 @@ import (
 	"time"
 )
 
-// Stat is a process as it was seen once; the start time tells it from a later one
+// ProcessInfo is a process as it was seen once; the start time tells it from a later one
 // of the same number.
-type Stat struct {
+type ProcessInfo struct {
 	PID, Parent int
 	State       string        // a letter, as ps prints it
 	Start       string        // clock ticks since boot
@@ -26,8 +26,8 @@ type Stat struct {
 // clockTick is the unit of CPU times in /proc on Linux (USER_HZ).
 const clockTick = 10 * time.Millisecond
 
-// Look returns the process with the number pid.
-func Look(pid int) (s Stat, err error) {
+// ReadProcess returns the process with the number pid.
+func ReadProcess(pid int) (s ProcessInfo, err error) {
 	b, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
 	if err != nil {
 		return s, err
@@ -37,39 +37,39 @@ func Look(pid int) (s Stat, err error) {
 		n, _ := strconv.ParseInt(f[i], 10, 64)
 		return n
 	}
-	return Stat{PID: pid, Parent: int(number(1)), State: f[0], Start: f[19],
+	return ProcessInfo{PID: pid, Parent: int(number(1)), State: f[0], Start: f[19],
 		CPU: time.Duration(number(11)+number(12)+number(13)+number(14)) * clockTick,
 		RSS: number(21) * int64(os.Getpagesize()) / 1024}, nil
 }
 
 // Alive reports whether the process still runs.
-func (s Stat) Alive() bool {
-	now, err := Look(s.PID)
+func (s ProcessInfo) Alive() bool {
+	now, err := ReadProcess(s.PID)
 	return err == nil && now.Start == s.Start && now.State != "Z"
 }
 
-// Title returns what ps prints of a process.
-func Title(pid int) string {
+// ProcessTitle returns what ps prints of a process.
+func ProcessTitle(pid int) string {
 	b, _ := os.ReadFile(fmt.Sprintf("/proc/%d/cmdline", pid))
 	return strings.TrimSpace(string(bytes.ReplaceAll(b, []byte{0}, []byte(" "))))
 }
 
-// Family returns a process, if there is one of that number, and all its descendants,
+// ProcessTree returns a process, if there is one of that number, and all its descendants,
 // parents before their children.
-func Family(pid int) []Stat {
-	self, err := Look(pid)
+func ProcessTree(pid int) []ProcessInfo {
+	self, err := ReadProcess(pid)
 	if err != nil {
 		return nil
 	}
-	children := map[int][]Stat{}
+	children := map[int][]ProcessInfo{}
 	dirs, _ := filepath.Glob("/proc/[0-9]*")
 	for _, d := range dirs {
 		id, _ := strconv.Atoi(filepath.Base(d))
-		if s, err := Look(id); err == nil {
+		if s, err := ReadProcess(id); err == nil {
 			children[s.Parent] = append(children[s.Parent], s)
 		}
 	}
-	out := []Stat{self}
+	out := []ProcessInfo{self}
 	for i := 0; i < len(out); i++ {
 		out = append(out, children[out[i].PID]...)
 	}
@@ -79,7 +79,7 @@ func Family(pid int) []Stat {
 // Child is a program that was started. It dies with the process that started it.
 type Child struct {
 	*exec.Cmd
-	Ended chan struct{} // closed when the program was waited for
+	Exited chan struct{} // closed when the program was waited for
 }
 
 // Start starts a program.
@@ -92,7 +92,7 @@ func Start(cmd *exec.Cmd) (*Child, error) {
 		return nil, fmt.Errorf("start %s: %w", cmd.Path, err)
 	}
 	c := &Child{cmd, make(chan struct{})}
-	go func() { cmd.Wait(); close(c.Ended) }()
+	go func() { cmd.Wait(); close(c.Exited) }()
 	return c, nil
 }
 
@@ -102,16 +102,16 @@ func (c *Child) Running() bool {
 		return false
 	}
 	select {
-	case <-c.Ended:
+	case <-c.Exited:
 		return false
 	default:
 		return true
 	}
 }
 
-// Await repeats step until it returns nil. It fails when the program ends before that,
+// WaitUntilReady repeats step until it returns nil. It fails when the program ends before that,
 // and after patience.
-func (c *Child) Await(patience time.Duration, step func() error) error {
+func (c *Child) WaitUntilReady(patience time.Duration, step func() error) error {
 	for deadline := time.Now().Add(patience); ; time.Sleep(20 * time.Millisecond) {
 		err := step()
 		switch {
@@ -125,15 +125,15 @@ func (c *Child) Await(patience time.Duration, step func() error) error {
 	}
 }
 
-// End sends a signal to the program and waits for it. After patience it is killed,
+// Stop sends a signal to the program and waits for it. After patience it is killed,
 // which is an error.
-func (c *Child) End(s syscall.Signal, patience time.Duration) error {
+func (c *Child) Stop(s syscall.Signal, patience time.Duration) error {
 	if !c.Running() {
 		return nil
 	}
 	c.Process.Signal(s)
 	select {
-	case <-c.Ended:
+	case <-c.Exited:
 		return nil
 	case <-time.After(patience):
 		return errors.Join(fmt.Errorf("%s did not end within %s of %s", filepath.Base(c.Path), patience, s), c.Kill())
@@ -146,7 +146,7 @@ func (c *Child) Freeze() (stopped []int, err error) {
 	seen := map[int]bool{}
 	for range 100 {
 		fresh := false
-		for _, s := range Family(c.Process.Pid) {
+		for _, s := range ProcessTree(c.Process.Pid) {
 			if seen[s.PID] {
 				continue
 			}
@@ -174,6 +174,6 @@ func (c *Child) Kill() error {
 		syscall.Kill(pid, syscall.SIGKILL)
 	}
 	c.Process.Kill()
-	<-c.Ended
+	<-c.Exited
 	return err
 }

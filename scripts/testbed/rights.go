@@ -8,24 +8,24 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Has reports whether a capability, such as unix.CAP_SYS_ADMIN, is in effect: root
+// HasCapability reports whether a capability, such as unix.CAP_SYS_ADMIN, is in effect: root
 // of a container may lack any.
-func Has(capability int) bool {
+func HasCapability(capability int) bool {
 	h := unix.CapUserHeader{Version: unix.LINUX_CAPABILITY_VERSION_3}
 	var sets [2]unix.CapUserData
 	return unix.Capget(&h, &sets[0]) == nil && sets[capability/32].Effective&(1<<(capability%32)) != 0
 }
 
-// MayBecome reports whether this process can start others with that uid and gid:
+// CanSwitchUser reports whether this process can start others with that uid and gid:
 // root of a container may lack the right, or have no such ids.
-func MayBecome(id int) bool {
+func CanSwitchUser(id int) bool {
 	groups, err := os.ReadFile("/proc/self/setgroups")
 	return err == nil && string(groups) != "deny\n" &&
-		Has(unix.CAP_SETUID) && Has(unix.CAP_SETGID) && mapped("uid_map", id) && mapped("gid_map", id)
+		HasCapability(unix.CAP_SETUID) && HasCapability(unix.CAP_SETGID) && isIDMapped("uid_map", id) && isIDMapped("gid_map", id)
 }
 
-// mapped reports whether an id exists in this user namespace.
-func mapped(file string, id int) bool {
+// isIDMapped reports whether an id exists in this user namespace.
+func isIDMapped(file string, id int) bool {
 	b, err := os.ReadFile("/proc/self/" + file)
 	if err != nil {
 		return false

@@ -13,13 +13,13 @@ func TestMayBecome(t *testing.T) {
 	for _, id := range []int{0, 1234, 65534, 700_007} {
 		cmd := exec.Command("/proc/self/exe", "-test.run=^$")
 		cmd.SysProcAttr = &syscall.SysProcAttr{Credential: &syscall.Credential{Uid: uint32(id), Gid: uint32(id)}}
-		if err := cmd.Start(); (err == nil) != MayBecome(id) {
-			t.Errorf("MayBecome(%d) is %v, but starting a process: %v", id, MayBecome(id), err)
+		if err := cmd.Start(); (err == nil) != CanSwitchUser(id) {
+			t.Errorf("MayBecome(%d) is %v, but starting a process: %v", id, CanSwitchUser(id), err)
 		} else if err == nil {
 			cmd.Wait() // it may be unable to read the program: that is not asked here
 		}
 	}
-	if unix.Geteuid() != 0 && Has(unix.CAP_SYS_MODULE) {
+	if unix.Geteuid() != 0 && HasCapability(unix.CAP_SYS_MODULE) {
 		t.Error("an ordinary user has the capability CAP_SYS_MODULE")
 	}
 }

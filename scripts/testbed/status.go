@@ -2,8 +2,8 @@ package testbed
 
 import "encoding/json"
 
-// Status is what tests read of `bulkhead cluster status -o json`.
-type Status struct {
+// ClusterStatus is what tests read of `bulkhead cluster status -o json`.
+type ClusterStatus struct {
 	Leader           string
 	Level            uint32
 	FailureTolerance int `json:"failure_tolerance"`

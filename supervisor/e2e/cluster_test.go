@@ -365,7 +365,7 @@ func TestDevNodes(t *testing.T) {
 	check(t, err)
 	id, err := strconv.Atoi(strings.TrimSpace(string(pid)))
 	check(t, err)
-	*n.family = append(*n.family, testbed.Family(id)...)
+	*n.family = append(*n.family, testbed.ProcessTree(id)...)
 	check(t, syscall.Kill(id, syscall.SIGKILL))
 	for _, url := range urls[:2] {
 		eventually(t, "another node answers", func() error { return ask(url) })

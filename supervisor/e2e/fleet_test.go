@@ -130,7 +130,7 @@ func (f *fleet) running() *node {
 	return nil
 }
 
-func (n *node) status() (s testbed.Status, err error) {
+func (n *node) status() (s testbed.ClusterStatus, err error) {
 	r := n.run("", "cluster", "status", "-o", "json")
 	if r.code != 0 {
 		return s, fmt.Errorf("cluster status: exit %d: %s", r.code, r.err)
@@ -187,7 +187,7 @@ func (f *fleet) others(but *node) (out []*node) {
 
 // signal sends a signal to a node and everything below it.
 func (n *node) signal(s syscall.Signal) {
-	family := testbed.Family(n.Process.Pid)
+	family := testbed.ProcessTree(n.Process.Pid)
 	*n.family = append(*n.family, family...)
 	if s == syscall.SIGCONT { // the eldest last: it must find its children awake
 		slices.Reverse(family)

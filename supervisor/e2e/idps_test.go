@@ -43,7 +43,7 @@ func (p *idpProcess) start(ready string) {
 	var err error
 	p.Child, err = testbed.Start(cmd)
 	check(p.t, err)
-	check(p.t, p.Await(hanging, func() error {
+	check(p.t, p.WaitUntilReady(hanging, func() error {
 		resp, err := http.Get(ready)
 		if err != nil {
 			return err

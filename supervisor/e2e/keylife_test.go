@@ -173,10 +173,10 @@ func (n *node) tellsNothing(secrets map[string]string) {
 	for _, args := range [][]string{{"logs", "--tenant", "fraud", "-o", "json"}, {"key", "list", "-o", "json"}, {"get", "all", "-o", "yaml"}, {"audit", "--tenant", "fraud", "-o", "csv"}} {
 		canaries(t, strings.Join(args, " "), []byte(n.must("", args...)), secrets)
 	}
-	for _, p := range testbed.Family(n.Process.Pid) {
+	for _, p := range testbed.ProcessTree(n.Process.Pid) {
 		for _, file := range []string{"environ", "cmdline"} {
 			b, _ := os.ReadFile(fmt.Sprintf("/proc/%d/%s", p.PID, file)) // it may have ended
-			canaries(t, fmt.Sprintf("%s of %s", file, testbed.Title(p.PID)), b, secrets)
+			canaries(t, fmt.Sprintf("%s of %s", file, testbed.ProcessTitle(p.PID)), b, secrets)
 		}
 	}
 }

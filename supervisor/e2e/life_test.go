@@ -53,7 +53,7 @@ func TestNothingOutlivesItsSupervisor(t *testing.T) {
 	s := n.stream(k.Key, chat("[[up gate=slow]]", `"stream":true`))
 	s.next()
 	n.one("bulkhead-provider-openai tenant=bank")
-	before := cgroupsOf(testbed.Family(n.Process.Pid)[1:])
+	before := cgroupsOf(testbed.ProcessTree(n.Process.Pid)[1:])
 
 	n.kill()
 	n.nothingLeft()
@@ -77,7 +77,7 @@ func TestNothingOutlivesItsSupervisor(t *testing.T) {
 
 // cgroupsOf lists the cgroups of this project that the processes are in, as
 // folders.
-func cgroupsOf(family []testbed.Stat) map[string]bool {
+func cgroupsOf(family []testbed.ProcessInfo) map[string]bool {
 	out := map[string]bool{}
 	for _, p := range family {
 		b, _ := os.ReadFile(fmt.Sprintf("/proc/%d/cgroup", p.PID))

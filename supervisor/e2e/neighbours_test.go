@@ -157,7 +157,7 @@ func TestFullQuota(t *testing.T) {
 func TestDrain(t *testing.T) {
 	t.Parallel()
 	x := startNeighbours(t, startDev(t))
-	*x.family = append(*x.family, testbed.Family(x.Process.Pid)...)
+	*x.family = append(*x.family, testbed.ProcessTree(x.Process.Pid)...)
 	done := make(chan struct{})
 	go func() { defer close(done); x.stop() }()
 	eventually(t, "the node takes nothing new", func() error {

@@ -35,8 +35,8 @@ type node struct {
 	secure  *x509.CertPool    // of a node that speaks TLS
 
 	*testbed.Child
-	family *[]testbed.Stat // every process that was seen below it
-	killed bool            // once at least, so that it could not clean up
+	family *[]testbed.ProcessInfo // every process that was seen below it
+	killed bool                   // once at least, so that it could not clean up
 }
 
 // startDev starts `bulkhead dev` on free ports.
@@ -81,7 +81,7 @@ func newNode(t testing.TB) *node {
 	t.Helper()
 	dir, err := os.MkdirTemp("", "e2e-") // short: sockets have no room for a test's name
 	check(t, err)
-	n := &node{t: t, dir: dir, family: new([]testbed.Stat)}
+	n := &node{t: t, dir: dir, family: new([]testbed.ProcessInfo)}
 	check(t, os.Mkdir(n.temp(), 0o700))
 	t.Cleanup(n.close)
 	return n
@@ -110,7 +110,7 @@ func (n *node) start() {
 	var err error
 	n.Child, err = testbed.Start(cmd)
 	check(n.t, err)
-	if err := n.Await(hanging, func() error {
+	if err := n.WaitUntilReady(hanging, func() error {
 		if err := n.readAddresses(from); err != nil {
 			return err
 		}
@@ -187,8 +187,8 @@ func (n *node) end(s syscall.Signal) {
 	if !n.Running() {
 		return
 	}
-	*n.family = append(*n.family, testbed.Family(n.Process.Pid)...)
-	if err := n.End(s, hanging); err != nil {
+	*n.family = append(*n.family, testbed.ProcessTree(n.Process.Pid)...)
+	if err := n.Stop(s, hanging); err != nil {
 		n.t.Error(err)
 	}
 }
@@ -210,7 +210,7 @@ func (n *node) nothingLeft() {
 	eventually(n.t, "every process of the node is gone", func() error {
 		for _, p := range *n.family {
 			if p.Alive() {
-				return fmt.Errorf("process %d is alive: %q", p.PID, testbed.Title(p.PID))
+				return fmt.Errorf("process %d is alive: %q", p.PID, testbed.ProcessTitle(p.PID))
 			}
 		}
 		return nil

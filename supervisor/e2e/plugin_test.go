@@ -42,7 +42,7 @@ func TestPluginAnswersTheSame(t *testing.T) {
 	pid := n.one("bulkhead-provider-openai tenant=bank")
 	t.Run("environment", func(t *testing.T) {
 		environ, err := os.ReadFile(fmt.Sprintf("/proc/%d/environ", pid))
-		if errors.Is(err, fs.ErrPermission) && !testbed.Has(unix.CAP_SYS_PTRACE) {
+		if errors.Is(err, fs.ErrPermission) && !testbed.HasCapability(unix.CAP_SYS_PTRACE) {
 			t.Skip("needs CAP_SYS_PTRACE to look into another uid's process: ", err)
 		}
 		check(t, err)
@@ -59,7 +59,7 @@ func TestPluginAnswersTheSame(t *testing.T) {
 	killProcess(t, n.one("bulkhead-worker tenant=bank"))
 	eventually(t, "the plugin has died with its worker", func() error {
 		if exists(fmt.Sprintf("/proc/%d", pid)) {
-			return fmt.Errorf("process %d: %s", pid, testbed.Title(pid))
+			return fmt.Errorf("process %d: %s", pid, testbed.ProcessTitle(pid))
 		}
 		return nil
 	})

@@ -11,8 +11,8 @@ import (
 // find lists the node's processes that ps prints as name.
 func (n *node) find(name string) []int {
 	var out []int
-	for _, p := range testbed.Family(n.Process.Pid) {
-		if testbed.Title(p.PID) == name {
+	for _, p := range testbed.ProcessTree(n.Process.Pid) {
+		if testbed.ProcessTitle(p.PID) == name {
 			out = append(out, p.PID)
 			*n.family = append(*n.family, p)
 		}
@@ -34,11 +34,11 @@ func (n *node) one(name string) int {
 // has reaped it: before that it may still hold sockets that take connections.
 func killProcess(t testing.TB, pid int) {
 	t.Helper()
-	before, err := testbed.Look(pid)
+	before, err := testbed.ReadProcess(pid)
 	check(t, err)
 	check(t, syscall.Kill(pid, syscall.SIGKILL))
 	eventually(t, "the killed process is reaped", func() error {
-		if now, err := testbed.Look(pid); err == nil && now.Start == before.Start {
+		if now, err := testbed.ReadProcess(pid); err == nil && now.Start == before.Start {
 			return fmt.Errorf("process %d is there, state %s", pid, now.State)
 		}
 		return nil

@@ -132,10 +132,10 @@ func TestHostsThatRefuse(t *testing.T) {
 // of the host, and those for which this process has the right.
 func owed() []string {
 	layers := []string{"capabilities", "no_new_privs", "seccomp"}
-	if testbed.MayBecome(spawn.BaseUID) {
+	if testbed.CanSwitchUser(spawn.BaseUID) {
 		layers = append(layers, "uid")
 	}
-	if testbed.Has(unix.CAP_SYS_ADMIN) {
+	if testbed.HasCapability(unix.CAP_SYS_ADMIN) {
 		layers = append(layers, "userns", "mount", "pid", "net", "ipc", "uts")
 	}
 	return layers

@@ -235,7 +235,7 @@ func scriptPgrep(ts *testscript.TestScript, neg bool, args []string) {
 	poll(ts, "ps shows "+args[0], func() error {
 		found := false
 		for _, c := range ts.BackgroundCmds() {
-			n := &node{Child: &testbed.Child{Cmd: c}, family: new([]testbed.Stat)}
+			n := &node{Child: &testbed.Child{Cmd: c}, family: new([]testbed.ProcessInfo)}
 			found = found || len(n.find(args[0])) > 0
 		}
 		if found == neg {

@@ -90,9 +90,9 @@ func TestSecretsStayWhereTheyBelong(t *testing.T) {
 		},
 		"log of the node": func() []byte { b, _ := os.ReadFile(n.logs()); return b },
 	}
-	for _, p := range testbed.Family(n.Process.Pid) {
+	for _, p := range testbed.ProcessTree(n.Process.Pid) {
 		for _, file := range []string{"environ", "cmdline"} {
-			places[fmt.Sprintf("%s of %s", file, testbed.Title(p.PID))] = func() []byte { b, _ := os.ReadFile(fmt.Sprintf("/proc/%d/%s", p.PID, file)); return b }
+			places[fmt.Sprintf("%s of %s", file, testbed.ProcessTitle(p.PID))] = func() []byte { b, _ := os.ReadFile(fmt.Sprintf("/proc/%d/%s", p.PID, file)); return b }
 		}
 	}
 	secrets := map[string]string{"client key": k.Key, "revoked key": revoked.Key, "credential": credential, "prompt": prompt, "upstream's words": "upstream-secret-words"}

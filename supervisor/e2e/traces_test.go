@@ -183,7 +183,7 @@ func BenchmarkTelemetryCost(b *testing.B) {
 
 // cpu returns the nanoseconds for which the node's processes have run.
 func (n *node) cpu() (sum float64) {
-	for _, p := range testbed.Family(n.Process.Pid) {
+	for _, p := range testbed.ProcessTree(n.Process.Pid) {
 		sum += float64(p.CPU)
 	}
 	return sum

@@ -70,7 +70,7 @@ func writeUntilKilled(dir string) error {
 // disk image below its file system, and opens the copy: what the kernel held in
 // memory is lost as in a power cut. Every acknowledged record must be there.
 func TestPowerCut(t *testing.T) {
-	if !testbed.Has(unix.CAP_SYS_ADMIN) {
+	if !testbed.HasCapability(unix.CAP_SYS_ADMIN) {
 		t.Skip("needs CAP_SYS_ADMIN to mount a disk image")
 	}
 	for _, tool := range []string{"mkfs.ext4", "mount", "umount"} {

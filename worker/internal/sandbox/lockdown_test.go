@@ -142,7 +142,7 @@ func confine(t *testing.T, program string, box control.Sandbox, attempt string, 
 		Path: program, Args: []string{"bulkhead-worker", "tenant=acme"}, Env: []string{"ESCAPE_HOME=" + home},
 		Dir: "/", ExtraFiles: []*os.File{theirs}, Stderr: os.Stderr, SysProcAttr: &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL},
 	}
-	if testbed.MayBecome(65534) {
+	if testbed.CanSwitchUser(65534) {
 		cmd.SysProcAttr.Credential = &syscall.Credential{Uid: 65534, Gid: 65534}
 	}
 	runtime.LockOSThread() // its death would be the child's

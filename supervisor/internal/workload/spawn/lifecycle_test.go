@@ -73,7 +73,7 @@ func checkProcess(t *testing.T, pid int) {
 		"Name": "bulkhead-worker", "CapEff": "0000000000000000", "CapPrm": "0000000000000000",
 		"NoNewPrivs": "1", "Seccomp": "2",
 	}
-	if os.Geteuid() == 0 && testbed.MayBecome(BaseUID+7) {
+	if os.Geteuid() == 0 && testbed.CanSwitchUser(BaseUID+7) {
 		uid := fmt.Sprint(BaseUID + 7)
 		want["Uid"] = strings.Join([]string{uid, uid, uid, uid}, "\t")
 		want["Gid"] = want["Uid"]

@@ -15,7 +15,7 @@ func TestUnprivileged(t *testing.T) {
 	if testing.Short() {
 		t.Skip("everything again: `make check` does it")
 	}
-	if !testbed.MayBecome(nobody) {
+	if !testbed.CanSwitchUser(nobody) {
 		t.Skip("needs CAP_SETUID to become an ordinary user, or is one already")
 	}
 	cmd := exec.Command("/proc/self/exe", "-test.timeout=2m", "-test.skip=^(TestUnprivileged|TestEscapesOutside)$")
