@@ -161,7 +161,9 @@ collector: build ## Traces and metrics against the receiver of the OpenTelemetry
 
 .PHONY: terraform
 terraform: ## Build the Terraform provider and try it with a real OpenTofu, which is built once into the cache
-	go build -trimpath -ldflags '$(LDFLAGS)' -o bin/terraform-provider-bulkhead ./supervisor/terraform-provider-bulkhead
+	go -C supervisor/terraform vet ./...
+	go -C supervisor/terraform test ./...
+	go -C supervisor/terraform build -trimpath -ldflags '$(LDFLAGS)' -o $(CURDIR)/bin/terraform-provider-bulkhead ./terraform-provider-bulkhead
 	scripts/compat/terraform.sh
 
 .PHONY: check

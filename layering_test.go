@@ -59,7 +59,7 @@ var soleDoors = []struct {
 	{"github.com/aws/smithy-go", "one place reads Amazon's frames", []string{"worker/internal/upstream"}},
 	{"golang.org/x/oauth2/jwt", "one place exchanges keys for tokens", []string{"worker/internal/upstream"}},
 	{"github.com/coreos/go-oidc/v3", "one place knows what makes a token good, and one how a person gets it", []string{"supervisor/internal/iam/sso", "supervisor/internal/iam/signin"}},
-	{"github.com/hashicorp/terraform-plugin-framework", "the provider is a program of its own", []string{"supervisor/internal/terraform", "supervisor/terraform-provider-bulkhead"}},
+	{"github.com/hashicorp/terraform-plugin-framework", "the Terraform provider is a separate module", nil},
 	{"github.com/NVIDIA/go-nvml", "one package looks functions up before it calls them", []string{"gpu/nvml"}},
 	{"github.com/nyaruka/phonenumbers", "it would cost every worker 37 ms at its start; tests hold our table to it", nil},
 	{"go.opentelemetry.io", "one place bounds what leaves for a collector", []string{"supervisor/internal/node/telemetry"}},
@@ -95,7 +95,6 @@ var mustNotLink = []struct {
 	{"supervisor/bulkhead", "worker/internal", "the supervisor knows the worker by its contract packages"},
 	{"supervisor/bulkhead", "plugins", "adapters run in workers"},
 	{"supervisor/bulkhead", "gpu/gputest", "nobody's model runs on a simulated card"},
-	{"supervisor/terraform-provider-bulkhead", "cluster", "the provider knows the admin API and nothing behind it"},
 	{"supervisor/internal/node/controller", "cluster/streams", "leases and the leader's loop must not wait behind tenants' bytes"},
 	{"cluster", "cluster/streams", "Raft must not wait behind tenants' bytes"},
 }

@@ -88,7 +88,7 @@ groups:
         labels: {severity: critical}
         annotations: {summary: "A copy of the audit trail does not hold."}
       - alert: BulkheadWatchFailing
-        expr: bulkhead_watch_failing_seconds > 3600
+        expr: bulkhead_alert_delivery_failing_seconds > 3600
         labels: {severity: warning}
         annotations: {summary: "Alerts about usage are not delivered."}
       - alert: BulkheadOutcomeUnrecorded

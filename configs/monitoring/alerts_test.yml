@@ -204,13 +204,13 @@ tests:
             exp_annotations: {summary: "A copy of the audit trail does not hold."}
   - interval: 1m
     input_series:
-      - {series: 'bulkhead_watch_failing_seconds{instance="wrong",watch="finance"}', values: '3601+0x20'}
-      - {series: 'bulkhead_watch_failing_seconds{instance="right",watch="finance"}', values: '3600+0x20'}
+      - {series: 'bulkhead_alert_delivery_failing_seconds{instance="wrong",alert_rule="finance"}', values: '3601+0x20'}
+      - {series: 'bulkhead_alert_delivery_failing_seconds{instance="right",alert_rule="finance"}', values: '3600+0x20'}
     alert_rule_test:
       - alertname: BulkheadWatchFailing
         eval_time: 10m
         exp_alerts:
-          - exp_labels: {severity: warning, instance: wrong, watch: finance}
+          - exp_labels: {severity: warning, instance: wrong, alert_rule: finance}
             exp_annotations: {summary: "Alerts about usage are not delivered."}
   - interval: 1m
     input_series:

@@ -34,4 +34,4 @@ trap 'rm -f "$config"' EXIT
 # one's warnings end up in what the tests read.
 TF_ACC=1 TF_ACC_TERRAFORM_PATH=$tofu TF_ACC_PROVIDER_HOST=registry.opentofu.org TF_ACC_PROVIDER_NAMESPACE=bulkhead-ai \
   CHECKPOINT_DISABLE=1 TF_CLI_CONFIG_FILE=$config \
-  go test -count=1 -v -run "${RUN:-^TestAcc}" ./supervisor/internal/terraform "$@"
+  go -C supervisor/terraform test -count=1 -v -run "${RUN:-^TestAcc}" . "$@"

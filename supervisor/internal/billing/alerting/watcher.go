@@ -80,8 +80,8 @@ type look struct {
 // New returns a Watcher. It watches while Run runs.
 func New(cfg Config) *Watcher {
 	return &Watcher{cfg: cfg, looked: map[bulkhead.TenantID]look{}, rests: map[string]rest{}, raised: make(chan struct{}, 1), Failing: prometheus.NewGaugeVec(prometheus.GaugeOpts{
-		Name: "bulkhead_watch_failing_seconds", Help: "For how long a Watch has not been able to send its alerts; only the leader knows.",
-	}, []string{"watch"})}
+		Name: "bulkhead_alert_delivery_failing_seconds", Help: "For how long a Watch has not been able to send its alerts; only the leader knows.",
+	}, []string{"alert_rule"})}
 }
 
 // Run watches until ctx ends. It may be called once.

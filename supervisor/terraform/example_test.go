@@ -51,10 +51,10 @@ func newOperator(t *testing.T, f *admintest.Fixture) *operator {
 	t.Helper()
 	o := &operator{t: t, dir: t.TempDir()}
 	bin := t.TempDir()
-	if err := testbed.Build("", filepath.Join(bin, "terraform-provider-bulkhead"), "github.com/bulkhead-ai/bulkhead/supervisor/terraform-provider-bulkhead"); err != nil {
+	if err := testbed.Build("", filepath.Join(bin, "terraform-provider-bulkhead"), "github.com/bulkhead-ai/bulkhead/supervisor/terraform/terraform-provider-bulkhead"); err != nil {
 		t.Fatal(err)
 	}
-	sample, err := os.ReadFile("../../../configs/terraform/main.tf")
+	sample, err := os.ReadFile("../../configs/terraform/main.tf")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -9,7 +9,7 @@ import (
 	"testing"
 
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/admintest"
-	"github.com/bulkhead-ai/bulkhead/supervisor/internal/terraform"
+	"github.com/bulkhead-ai/bulkhead/supervisor/terraform"
 	"github.com/hashicorp/terraform-plugin-framework/providerserver"
 	"github.com/hashicorp/terraform-plugin-go/tfprotov6"
 	"github.com/hashicorp/terraform-plugin-go/tftypes"

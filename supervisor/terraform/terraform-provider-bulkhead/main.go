@@ -8,7 +8,7 @@ import (
 	"flag"
 	"log"
 
-	"github.com/bulkhead-ai/bulkhead/supervisor/internal/terraform"
+	"github.com/bulkhead-ai/bulkhead/supervisor/terraform"
 	"github.com/hashicorp/terraform-plugin-framework/provider"
 	"github.com/hashicorp/terraform-plugin-framework/providerserver"
 )
