@@ -50,10 +50,10 @@ func run() int {
 			return daemon.Doctor(o.Config, o.Output == "json", o.Out)
 		},
 		Cluster: daemon.Ops{Version: version},
-		Cards: func(gid int, cfg configs.Server, out io.Writer) error {
+		PrepareGPUs: func(gid int, cfg configs.Server, out io.Writer) error {
 			return devices.Host{Root: "/", GID: gid, MIG: cfg.Slices.UsesMIG, Out: out}.Prepare()
 		},
-		Rules:   alerting.Rules(),
-		Spawner: spawn.Main,
+		AlertRules: alerting.DescribeRules(),
+		Spawner:    spawn.Main,
 	})
 }

@@ -88,7 +88,7 @@ func (w *activityWatch) next(ctx context.Context) (wire.Activity, error) {
 	}
 	view, list := w.api.cfg.Cluster.State().View(), []wire.TenantActivity{}
 	for _, id := range view.Tenants() {
-		if q.Tenant != "" && id != q.Tenant || q.Within != nil && !slices.Contains(q.Within, id) {
+		if q.Tenant != "" && id != q.Tenant || q.AllowedTenants != nil && !slices.Contains(q.AllowedTenants, id) {
 			continue
 		}
 		t := today[id]

@@ -63,7 +63,7 @@ type Workers interface {
 // Usage reports sums from the ledger.
 type Usage interface {
 	Report(q ledger.Query) ([]ledger.Row, error)
-	Explain(q ledger.Query) ([]ledger.Part, error)
+	Explain(q ledger.Query) ([]ledger.CostDriver, error)
 }
 
 // Config configures an API. The fields before Log are required.

@@ -18,7 +18,7 @@ import (
 // Watch reports on a tenant's last day, and tests where alerts go; see package watch.
 type Watch interface {
 	Digest(ctx context.Context, tenant bulkhead.TenantID, now time.Time) (string, error)
-	Test(ctx context.Context, watch manifest.Ref) error
+	SendTest(ctx context.Context, watch manifest.Ref) error
 }
 
 type watchInput struct {
@@ -56,7 +56,7 @@ func (a *API) listAlerts(ctx context.Context, in *tenantsInput) (*reply[[]wire.A
 		if x.Rule == command.DigestRule || !a.rules["list-alerts"].Admits(principalOf(ctx), x.Tenant, "", "") {
 			continue
 		}
-		row := wire.Alert{Tenant: x.Tenant, ID: x.ID, Rule: x.Rule, Subject: x.Subject, Text: x.Text, At: timeOf(x.At), EndsAt: timeOf(x.ExpiresAt), Limits: x.Limits, Unsent: alerting.Unsent(view, &x)}
+		row := wire.Alert{Tenant: x.Tenant, ID: x.ID, Rule: x.Rule, Subject: x.Subject, Text: x.Text, At: timeOf(x.At), EndsAt: timeOf(x.ExpiresAt), Limits: x.Limits, Unsent: alerting.PendingRules(view, &x)}
 		if x.Ack != nil {
 			row.SeenBy, row.SeenReason = x.Ack.By, x.Ack.Reason
 		}
@@ -74,7 +74,7 @@ func (a *API) aboutWatch(_ context.Context, in *watchInput) (m subject, err erro
 }
 
 func (a *API) testWatch(ctx context.Context, in *watchInput) (*struct{}, error) {
-	err := a.cfg.Watch.Test(ctx, manifest.Ref{Kind: manifest.KindAlertRule, Tenant: bulkhead.TenantID(in.Tenant), Name: in.Name})
+	err := a.cfg.Watch.SendTest(ctx, manifest.Ref{Kind: manifest.KindAlertRule, Tenant: bulkhead.TenantID(in.Tenant), Name: in.Name})
 	if known := (*bulkhead.Error)(nil); errors.As(err, &known) {
 		return nil, a.fail("test watch", err)
 	} else if err != nil {

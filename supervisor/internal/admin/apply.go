@@ -64,7 +64,7 @@ func (a *API) aboutApply(ctx context.Context, in *applyInput) (subject, error) {
 	in.refused = append(in.refused, checkVersions(a.cfg.Cluster.State().View(), in.desired)...)
 	in.refused = append(in.refused, checkEndpoints(in.desired)...)
 	in.refused = append(in.refused, providers.Check(in.desired)...)
-	in.refused = append(in.refused, alerting.Check(in.desired)...)
+	in.refused = append(in.refused, alerting.Validate(in.desired)...)
 	in.plan = manifest.Diff(within(principalOf(ctx), current, refs, m.tenants), in.desired, in.Body.Prune)
 	if err := errors.Join(mayReach(ctx, current, in.desired), mayRun(ctx, current, in.desired)); err != nil {
 		return m, err

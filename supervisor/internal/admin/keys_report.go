@@ -38,15 +38,15 @@ func rotations(v *state.View, usage Usage, now time.Time, see func(*command.Key)
 			r := rotationOf(v, k)
 			if r.InUse && k.Successor != "" {
 				used[string(k.ID)] = len(out)
-				q.From, q.Within = min(q.From, rotationDay(v, &r)), append(q.Within, k.Tenant)
+				q.From, q.AllowedTenants = min(q.From, rotationDay(v, &r)), append(q.AllowedTenants, k.Tenant)
 			}
 			out = append(out, r)
 		}
 		return true
 	})
 	if len(used) > 0 {
-		slices.Sort(q.Within)
-		q.Within = slices.Compact(q.Within)
+		slices.Sort(q.AllowedTenants)
+		q.AllowedTenants = slices.Compact(q.AllowedTenants)
 		rows, err := usage.Report(q)
 		if err != nil {
 			return nil, err
@@ -88,7 +88,7 @@ func rotationOf(v *state.View, k *command.Key) wire.Rotation {
 
 // rotationDay returns the day of a rotation in the tenant's time zone.
 func rotationDay(v *state.View, r *wire.Rotation) string {
-	return r.RotatedAt.In(ledger.Zone(v, r.Tenant)).Format(time.DateOnly)
+	return r.RotatedAt.In(ledger.TimeZone(v, r.Tenant)).Format(time.DateOnly)
 }
 
 // timeOf returns the time of ms, which are Unix milliseconds, in whole seconds: their

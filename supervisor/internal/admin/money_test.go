@@ -34,7 +34,7 @@ func TestMoneyIsOfWhatOneMaySee(t *testing.T) {
 	o.must(422, nil, "padmin", "POST", "/corrections", settle("0.005", "b"), wire.Reason, "invoice") // together above the bound
 	other := strings.Replace(settle("0.005", "c"), `"m"`, `"another","bound":"1"`, 1)
 	o.must(422, nil, "padmin", "POST", "/corrections", other, wire.Reason, "invoice") // the ledger says the bound, not who asks
-	if err := o.Archive.Close(t.Context(), time.Now()); err != nil {
+	if err := o.Archive.ClosePeriods(t.Context(), time.Now()); err != nil {
 		t.Fatal(err)
 	}
 	for _, list := range []string{"/alerts", "/statements", "/prices"} {

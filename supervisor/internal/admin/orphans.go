@@ -209,7 +209,7 @@ func (f *finder) wholeTenant(id bulkhead.TenantID, t *state.Tenant, accountsWith
 	switch {
 	case last == "":
 		f.add(o, reasonNeverUsed, "no request ever", todo)
-	case last < f.since.In(ledger.Zone(f.v, id)).Format(time.DateOnly):
+	case last < f.since.In(ledger.TimeZone(f.v, id)).Format(time.DateOnly):
 		f.add(o, reasonUnused, "last request "+last, todo)
 	}
 }

@@ -84,7 +84,7 @@ func (a *API) overview(ctx context.Context, in *tenantsInput) (*reply[wire.Overv
 
 // addRow adds the figures of r to s. budgeted says whether the row's tenant has a budget.
 func addRow(s *wire.Spending, r *ledger.Row, budgeted bool) {
-	s.Currency, s.CostBefore = cmp.Or(s.Currency, r.Currency), s.CostBefore.Plus(r.Before.Cost)
+	s.Currency, s.CostBefore = cmp.Or(s.Currency, r.Currency), s.CostBefore.Plus(r.Previous.Cost)
 	if budgeted {
 		s.BudgetUsed = s.BudgetUsed.Plus(r.Cost)
 	}

@@ -40,7 +40,7 @@ func (r usageRow) MarshalJSON() ([]byte, error) { return json.Marshal(r.Row) }
 // Schema implements huma.SchemaProvider. It lists the row's columns.
 func (usageRow) Schema(huma.Registry) *huma.Schema {
 	s := &huma.Schema{Type: huma.TypeObject, Description: "the chosen names, then the figures; amounts are decimal strings", Properties: map[string]*huma.Schema{}}
-	sample := ledger.Row{By: ledger.Names(), Values: make([]string, len(ledger.Names())), Before: new(receipt.Figures)}
+	sample := ledger.Row{By: ledger.Dimensions(), Values: make([]string, len(ledger.Dimensions())), Previous: new(receipt.Figures)}
 	for i, name := range sample.Columns() {
 		t := huma.TypeInteger
 		if cell := sample.Cells()[i]; cell == "" || strings.Contains(cell, ".") {
@@ -91,7 +91,7 @@ func (a *API) ofRows(ctx context.Context, action, tenant string) subject {
 func (a *API) query(ctx context.Context, action string, in *UsageSpan) ledger.Query {
 	q := ledger.Query{From: in.From, To: in.To, Now: time.Now(), Tenant: bulkhead.TenantID(in.Tenant)}
 	if tenants, all := a.rules[action].Scope(principalOf(ctx)); !all {
-		q.Within = append([]bulkhead.TenantID{}, tenants...)
+		q.AllowedTenants = append([]bulkhead.TenantID{}, tenants...)
 	}
 	return q
 }
@@ -118,7 +118,7 @@ func (a *API) usage(ctx context.Context, in *usageInput) (*reply[[]usageRow], er
 	return out, nil
 }
 
-func (a *API) explain(ctx context.Context, in *UsageSpan) (*reply[[]ledger.Part], error) {
+func (a *API) explain(ctx context.Context, in *UsageSpan) (*reply[[]ledger.CostDriver], error) {
 	parts, err := a.cfg.Usage.Explain(a.query(ctx, "usage-explain", in))
 	if err != nil {
 		return nil, a.fail("explain usage", err)

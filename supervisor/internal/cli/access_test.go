@@ -38,12 +38,12 @@ func TestGrants(t *testing.T) {
 	if out := s.ok("grant", "list", "--tenant", "acme"); strings.Contains(out, "true") {
 		t.Errorf("after revoke:\n%s", out)
 	}
-	s.fails(cli.WrongUsage, "--reason is missing", slices.Delete(slices.Clone(create), 10, 12)...)
-	s.fails(cli.WrongUsage, "--to is missing", "grant", "create", "--tenant", "acme", "--reason", "x", "--expires-in", "1h")
-	s.fails(cli.WrongUsage, "want up to 720h", "grant", "create", "--tenant", "acme", "--to", "a@b.example", "--reason", "x", "--expires-in", "721h")
-	s.fails(cli.Failed, `no tenant "ghost"`, "grant", "list", "--tenant", "ghost")
-	s.fails(cli.Failed, "no grant", "grant", "revoke", "--tenant", "acme", "grant_none")
-	s.fails(cli.WrongUsage, "say which: create, list, revoke", "grant")
+	s.fails(cli.ExitUsage, "--reason is missing", slices.Delete(slices.Clone(create), 10, 12)...)
+	s.fails(cli.ExitUsage, "--to is missing", "grant", "create", "--tenant", "acme", "--reason", "x", "--expires-in", "1h")
+	s.fails(cli.ExitUsage, "want up to 720h", "grant", "create", "--tenant", "acme", "--to", "a@b.example", "--reason", "x", "--expires-in", "721h")
+	s.fails(cli.ExitFailure, `no tenant "ghost"`, "grant", "list", "--tenant", "ghost")
+	s.fails(cli.ExitFailure, "no grant", "grant", "revoke", "--tenant", "acme", "grant_none")
+	s.fails(cli.ExitUsage, "say which: create, list, revoke", "grant")
 }
 
 // TestReason: the flag reaches the audit trail, also where nobody asked for it.
@@ -54,13 +54,13 @@ func TestReason(t *testing.T) {
 	if e := f.Trail.Taken(); len(e) != 1 || e[0].Reason != "Prüfung des Jahres" {
 		t.Errorf("events: %+v", e)
 	}
-	s.fails(cli.WrongUsage, "--reason: want one line", "get", "all", "--reason", "two\nlines")
-	s.fails(cli.WrongUsage, "--reason: want one line", "get", "all", "--reason", strings.Repeat("x", 513))
+	s.fails(cli.ExitUsage, "--reason: want one line", "get", "all", "--reason", "two\nlines")
+	s.fails(cli.ExitUsage, "--reason: want one line", "get", "all", "--reason", strings.Repeat("x", 513))
 }
 
 func TestCommandsThatWantAReason(t *testing.T) {
 	s, _, fleet, _ := startMember(t)
-	s.fails(cli.Failed, "say why with --reason TEXT", "cluster", "remove", "n3")
+	s.fails(cli.ExitFailure, "say why with --reason TEXT", "cluster", "remove", "n3")
 	if calls := fleet.Calls(); len(calls) != 0 {
 		t.Errorf("asked for %q", calls)
 	}

@@ -15,7 +15,7 @@ func (a *app) alertsCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use: "alerts", Short: "Near limits and unusual usage, the newest first", Args: noArgs,
 		Long: "Near limits and unusual usage of the last 40 days, the newest first. Each rule speaks once a day of each subject,\n" +
-			"of budgets for a month once a month. A Watch sends alerts to people and programs.\n\nRules:\n" + a.programs.Rules,
+			"of budgets for a month once a month. A Watch sends alerts to people and programs.\n\nRules:\n" + a.programs.AlertRules,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			var list []wire.Alert
 			if err := a.do(cmd.Context(), client.Call{Method: http.MethodGet, Path: "/alerts", Query: query("tenant", tenant)}, &list); err != nil {

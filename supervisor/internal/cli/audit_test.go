@@ -103,14 +103,14 @@ func TestAuditExportVerifiesWithoutANode(t *testing.T) {
 	if err := os.WriteFile(bad, bytes.Replace(raw, []byte("owner@acme"), []byte("owner@evil"), 1), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if status, _, errs := s.run("audit", "verify", "--file", bad, "--key", key); status != cli.Failed || !strings.Contains(errs, "record") {
+	if status, _, errs := s.run("audit", "verify", "--file", bad, "--key", key); status != cli.ExitFailure || !strings.Contains(errs, "record") {
 		t.Fatal(status, errs)
 	}
 	for _, args := range [][]string{
 		{"audit", "verify", "--file", file}, {"audit", "verify", "--key", key}, {"audit", "export"}, {"audit", "--limit", "0"},
 		{"audit", "--from", "yesterday"}, {"audit", "--result", "maybe"}, {"audit", "--log", "platform", "--tenant", "acme"}, {"audit", "nothing"},
 	} {
-		if status, _, _ := s.run(args...); status != cli.WrongUsage {
+		if status, _, _ := s.run(args...); status != cli.ExitUsage {
 			t.Errorf("%v: exit %d", args, status)
 		}
 	}

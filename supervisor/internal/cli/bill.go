@@ -143,7 +143,7 @@ func (t *table) compare(v *view, names, lines int) {
 	digits := decimals(top)
 	for i, row := range t.rows {
 		change, share, bar := " ", " ", " "
-		if before >= 0 && (i < lines || !ledger.Chronological(t.columns)) { // else each line has its own time before
+		if before >= 0 && (i < lines || !ledger.IsChronological(t.columns)) { // else each line has its own time before
 			was := number(row[before])
 			more := new(big.Rat).Sub(number(row[cost]), was)
 			if change = signed(more, digits); was.Sign() > 0 {

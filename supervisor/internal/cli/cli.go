@@ -14,21 +14,21 @@ import (
 
 // Exit statuses.
 const (
-	Done       = 0
-	Failed     = 1
-	WrongUsage = 2
+	ExitOK      = 0
+	ExitFailure = 1
+	ExitUsage   = 2
 )
 
 // Programs are what the daemon provides. A function blocks until its program
 // ends; its error, if any, is printed.
 type Programs struct {
-	Version string
-	Server  func(ctx context.Context, cfg configs.Server) error
-	Dev     func(ctx context.Context, opts DevOptions) error
-	Doctor  func(ctx context.Context, opts DoctorOptions) error
-	Cluster ClusterOps
-	Cards   func(gid int, cfg configs.Server, out io.Writer) error // prepares the machine's GPUs for the group
-	Rules   string                                                 // of alerts, a line each
+	Version     string
+	Server      func(ctx context.Context, cfg configs.Server) error
+	Dev         func(ctx context.Context, opts DevOptions) error
+	Doctor      func(ctx context.Context, opts DoctorOptions) error
+	Cluster     ClusterOps
+	PrepareGPUs func(gid int, cfg configs.Server, out io.Writer) error // prepares the machine's GPUs for the group
+	AlertRules  string                                                 // of alerts, a line each
 	// Spawner is the hidden child that starts workers; it answers the exit
 	// status.
 	Spawner func() int
@@ -76,13 +76,13 @@ func Main(ctx context.Context, args []string, s Streams, p Programs) int {
 	var usage *usageError
 	var config configs.Errors
 	if errors.As(err, &usage) || errors.As(err, &config) && !errors.Is(err, errManifest) {
-		return WrongUsage
+		return ExitUsage
 	}
 	var node interface{ ExitStatus() int }
 	if errors.As(err, &node) {
 		return node.ExitStatus()
 	}
-	return Failed
+	return ExitFailure
 }
 
 // explain is an error's text: one line, but for files, of which every wrong line

@@ -72,7 +72,7 @@ func (s *shell) run(args ...string) (status int, out, errs string) {
 func (s *shell) ok(args ...string) string {
 	s.t.Helper()
 	status, out, errs := s.run(args...)
-	if status != cli.Done || strings.TrimSuffix(errs, "bulkhead: there is nothing to show\n") != "" {
+	if status != cli.ExitOK || strings.TrimSuffix(errs, "bulkhead: there is nothing to show\n") != "" {
 		s.t.Fatalf("bulkhead %s: exit %d\n%s", strings.Join(args, " "), status, errs)
 	}
 	return out
@@ -144,10 +144,10 @@ func TestApplyGetDelete(t *testing.T) {
 	if o.Spec.(*manifest.Provider).BaseURL != "https://elsewhere.example/v1" || o.Spec.(*manifest.Provider).Credential != nil {
 		t.Errorf("a credential followed its provider to another address: %+v", o.Spec.(*manifest.Provider))
 	}
-	s.fails(cli.Failed, "Project acme/web", "delete", "Route", "fast", "--tenant", "acme")
-	s.fails(cli.Failed, "there is no Route nope", "get", "route", "nope")
+	s.fails(cli.ExitFailure, "Project acme/web", "delete", "Route", "fast", "--tenant", "acme")
+	s.fails(cli.ExitFailure, "there is no Route nope", "get", "route", "nope")
 	s.ok("delete", "ServiceAccount", "bot", "--tenant", "acme", "--project", "web")
-	s.fails(cli.Failed, "There is no ServiceAccount", "delete", "ServiceAccount", "bot", "--tenant", "acme", "--project", "web")
+	s.fails(cli.ExitFailure, "There is no ServiceAccount", "delete", "ServiceAccount", "bot", "--tenant", "acme", "--project", "web")
 	s.stdin = strings.Split(desired, "---")[0]
 	if out := s.ok("apply", "-f", "-", "--prune", "--yes", "-o", "csv"); out != "action,kind,tenant,project,name\npruned,Provider,acme,,main\npruned,Route,acme,,fast\npruned,Project,acme,,web\nunchanged,Tenant,,,acme\n" {
 		t.Errorf("prune:\n%s", out)
@@ -169,12 +169,12 @@ func TestApplyRefusesWithFileAndLine(t *testing.T) {
 	}
 	for _, tt := range tests {
 		path := s.file("acme.yaml", strings.Replace(desired, tt.from, tt.to, 1))
-		s.fails(cli.Failed, tt.want, "apply", "-f", path)
+		s.fails(cli.ExitFailure, tt.want, "apply", "-f", path)
 	}
 	good := s.file("a.yaml", desired)
-	s.fails(cli.Failed, "Tenant acme stands already in another file", "apply", "-f", good, "-f", s.file("b.yaml", desired))
-	s.fails(cli.Failed, "no such file", "apply", "-f", "/nonexistent/x.yaml")
-	s.fails(cli.Failed, "no document", "apply", "-f", s.file("c.yaml", "# nothing\n"))
+	s.fails(cli.ExitFailure, "Tenant acme stands already in another file", "apply", "-f", good, "-f", s.file("b.yaml", desired))
+	s.fails(cli.ExitFailure, "no such file", "apply", "-f", "/nonexistent/x.yaml")
+	s.fails(cli.ExitFailure, "no document", "apply", "-f", s.file("c.yaml", "# nothing\n"))
 	if f.Cluster.State().Index() != 0 {
 		t.Error("a refused file reached the state")
 	}
@@ -203,9 +203,9 @@ func TestKeys(t *testing.T) {
 	if strings.Count(list, "\n") != 3 || strings.Contains(list, k["key"]) || strings.Contains(list, next["key"]) {
 		t.Errorf("list:\n%s", list)
 	}
-	s.fails(cli.WrongUsage, "--service-account is missing", create[:8]...)
-	s.fails(cli.Failed, `no environment "sandbox"`, "key", "create", "--tenant", "acme", "--project", "web", "--env", "dev", "--service-account", "bot")
-	s.fails(cli.Failed, `there is no key "key_none"`, "key", "revoke", "key_none")
+	s.fails(cli.ExitUsage, "--service-account is missing", create[:8]...)
+	s.fails(cli.ExitFailure, `no environment "sandbox"`, "key", "create", "--tenant", "acme", "--project", "web", "--env", "dev", "--service-account", "bot")
+	s.fails(cli.ExitFailure, `there is no key "key_none"`, "key", "revoke", "key_none")
 }
 
 func TestUsageLogsAndTenants(t *testing.T) {
@@ -246,7 +246,7 @@ func TestUsageLogsAndTenants(t *testing.T) {
 		t.Errorf("export:\n%s", out)
 	}
 	for _, bad := range [][]string{{"--by", "colour"}, {"--by", "day,day"}, {"--from", "2023-13-01"}, {"--from", "2023-02-01", "--to", "2023-01-01"}} {
-		s.fails(cli.WrongUsage, "", append([]string{"usage", "report"}, bad...)...)
+		s.fails(cli.ExitUsage, "", append([]string{"usage", "report"}, bad...)...)
 	}
 	line := s.ok("logs", "--tenant", "acme", "--request", string(request), "-o", "json")
 	if strings.Count(line, "\n") != 1 || !strings.Contains(line, `"cost":"1.25"`) {
@@ -259,15 +259,15 @@ func TestUsageLogsAndTenants(t *testing.T) {
 		t.Errorf("logs table:\n%s", out)
 	}
 	f.Workers.SetCut(true)
-	if status, _, errs := s.run("logs", "--tenant", "acme", "-o", "json"); status != cli.Failed || errs == "" {
+	if status, _, errs := s.run("logs", "--tenant", "acme", "-o", "json"); status != cli.ExitFailure || errs == "" {
 		t.Errorf("a log that broke off: exit %d %s", status, errs)
 	}
-	s.fails(cli.WrongUsage, "--project needs --tenant", "logs", "--project", "web")
+	s.fails(cli.ExitUsage, "--project needs --tenant", "logs", "--project", "web")
 	if out := s.ok("tenant", "suspend", "acme", "-o", "yaml"); out != "tenant: acme\nsuspended: true\n" {
 		t.Errorf("suspend: %s", out)
 	}
 	s.ok("tenant", "resume", "acme")
-	s.fails(cli.Failed, "ghost", "tenant", "suspend", "ghost")
+	s.fails(cli.ExitFailure, "ghost", "tenant", "suspend", "ghost")
 }
 
 func TestPlugins(t *testing.T) {
@@ -284,14 +284,14 @@ func TestPlugins(t *testing.T) {
 	if out := s.ok("plugin", "list", "-o", "json"); !strings.Contains(out, `"name": "special"`) {
 		t.Errorf("list: %s", out)
 	}
-	s.fails(cli.Failed, "no Linux binary", "plugin", "add", "x", s.file("script", "#!/bin/sh\n"))
+	s.fails(cli.ExitFailure, "no Linux binary", "plugin", "add", "x", s.file("script", "#!/bin/sh\n"))
 	large := s.file("large", strings.Repeat("no binary", 2<<20)) // more than the socket takes while nobody reads
-	s.fails(cli.Failed, "no Linux binary", "plugin", "add", "x", large)
-	s.fails(cli.Failed, "name must be 1 to 63", "plugin", "add", "Bad Name", large)
-	s.fails(cli.Failed, "no such file", "plugin", "add", "x", "/nonexistent/plugin")
-	s.fails(cli.Failed, "is no file", "plugin", "add", "x", t.TempDir())
+	s.fails(cli.ExitFailure, "no Linux binary", "plugin", "add", "x", large)
+	s.fails(cli.ExitFailure, "name must be 1 to 63", "plugin", "add", "Bad Name", large)
+	s.fails(cli.ExitFailure, "no such file", "plugin", "add", "x", "/nonexistent/plugin")
+	s.fails(cli.ExitFailure, "is no file", "plugin", "add", "x", t.TempDir())
 	s.ok("plugin", "remove", "special")
-	s.fails(cli.Failed, "There is no Plugin special", "plugin", "remove", "special")
+	s.fails(cli.ExitFailure, "There is no Plugin special", "plugin", "remove", "special")
 }
 
 func TestAddressAndToken(t *testing.T) {
@@ -304,22 +304,22 @@ func TestAddressAndToken(t *testing.T) {
 	l.Close()
 	s.env["BULKHEAD_ADDR"] = dead + " , " + strings.TrimPrefix(f.URL, "http://") + "/"
 	s.ok("get", "all")
-	s.fails(cli.Failed, "nothing answers at "+dead+"; is the node running? Set BULKHEAD_ADDR or --addr", "get", "all", "--addr", dead)
+	s.fails(cli.ExitFailure, "nothing answers at "+dead+"; is the node running? Set BULKHEAD_ADDR or --addr", "get", "all", "--addr", dead)
 	f.Cluster.SetDown(&bulkhead.Error{Kind: bulkhead.Unavailable, Code: "x", Message: "The cluster cannot take changes now."})
-	s.fails(cli.Failed, "The cluster cannot take changes now.", "plugin", "remove", "x", "--addr", f.URL+","+f.URL)
+	s.fails(cli.ExitFailure, "The cluster cannot take changes now.", "plugin", "remove", "x", "--addr", f.URL+","+f.URL)
 	f.Cluster.SetDown(nil)
 	token := s.file("token", admintest.Token+"\n")
 	s.env["BULKHEAD_TOKEN"] = "wrong"
-	s.fails(cli.Failed, f.URL+" refused the admin token (see BULKHEAD_TOKEN and --token-file)", "get", "all")
+	s.fails(cli.ExitFailure, f.URL+" refused the admin token (see BULKHEAD_TOKEN and --token-file)", "get", "all")
 	s.ok("get", "all", "--token-file", token)
 	if err := os.Chmod(token, 0o644); err != nil {
 		t.Fatal(err)
 	}
-	s.fails(cli.Failed, "mode 0644", "get", "all", "--token-file", token)
+	s.fails(cli.ExitFailure, "mode 0644", "get", "all", "--token-file", token)
 	delete(s.env, "BULKHEAD_TOKEN")
-	s.fails(cli.WrongUsage, "no admin token", "get", "all")
+	s.fails(cli.ExitUsage, "no admin token", "get", "all")
 	for _, bad := range []string{"ftp://x", "http://", "http://u:p@h", "http://h/admin", ","} {
-		s.fails(cli.WrongUsage, "address", "get", "all", "--addr", bad)
+		s.fails(cli.ExitUsage, "address", "get", "all", "--addr", bad)
 	}
 }
 
@@ -331,13 +331,13 @@ func TestTokenStaysWithItsAddress(t *testing.T) {
 	defer thief.Close()
 	lure := httptest.NewServer(http.RedirectHandler(thief.URL, http.StatusTemporaryRedirect))
 	defer lure.Close()
-	s.fails(cli.Failed, "is this the admin port?", "get", "all", "--addr", lure.URL)
+	s.fails(cli.ExitFailure, "is this the admin port?", "get", "all", "--addr", lure.URL)
 	data := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		w.WriteHeader(http.StatusUnauthorized)
 		io.WriteString(w, `{"error":{"message":"The API key is missing or not valid."}}`)
 	}))
 	defer data.Close()
-	s.fails(cli.Failed, "401 Unauthorized; is this the admin port?", "get", "all", "--addr", data.URL)
+	s.fails(cli.ExitFailure, "401 Unauthorized; is this the admin port?", "get", "all", "--addr", data.URL)
 	hostile := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		w.WriteHeader(400)
 		io.WriteString(w, `{"detail": "\u001b[2Jgone"}`)
@@ -359,7 +359,7 @@ func TestRepeatedWriteHasOneName(t *testing.T) {
 	}))
 	defer broken.Close()
 	s.env["BULKHEAD_ADDR"] = broken.URL + "," + f.URL
-	s.fails(cli.Failed, "revoke it and create another", "key", "create", "--tenant", "acme", "--project", "web", "--env", "prod", "--service-account", "bot")
+	s.fails(cli.ExitFailure, "revoke it and create another", "key", "create", "--tenant", "acme", "--project", "web", "--env", "prod", "--service-account", "bot")
 	if n := len(f.Cluster.State().View().Keys("acme")); n != 1 {
 		t.Errorf("one command made %d keys", n)
 	}
@@ -383,7 +383,7 @@ func TestPrograms(t *testing.T) {
 	}
 	s.ok("server", "--config", s.file("n.yaml", "node_id: n1\nallow_plain: true\n"))
 	s.ok("dev", "--listen", "127.0.0.1:1")
-	s.fails(cli.Failed, "layer uid is missing", "doctor", "-o", "json")
+	s.fails(cli.ExitFailure, "layer uid is missing", "doctor", "-o", "json")
 	want := []any{"n1", ".bulkhead", true, "127.0.0.1:1", "127.0.0.1:8081", "json"}
 	for i := range want {
 		if len(got) != len(want) || got[i] != want[i] {
@@ -399,10 +399,10 @@ func TestPrograms(t *testing.T) {
 	if out := s.ok("version", "-o", "json"); !strings.Contains(out, `"version": "v1.2.3"`) {
 		t.Errorf("version: %s", out)
 	}
-	s.fails(cli.WrongUsage, "n.yaml:2: listne: unknown field; did you mean listen?\n     1 | node_id: n1\n>    2 | listne: x\n         ^", "server", "--config", s.file("n.yaml", "node_id: n1\nlistne: x\n"))
-	s.fails(cli.WrongUsage, "no such file", "server", "--config", "/nonexistent/n.yaml")
-	s.fails(cli.WrongUsage, "--config is missing", "server")
-	s.fails(cli.WrongUsage, "this command has", "doctor", "-o", "csv")
+	s.fails(cli.ExitUsage, "n.yaml:2: listne: unknown field; did you mean listen?\n     1 | node_id: n1\n>    2 | listne: x\n         ^", "server", "--config", s.file("n.yaml", "node_id: n1\nlistne: x\n"))
+	s.fails(cli.ExitUsage, "no such file", "server", "--config", "/nonexistent/n.yaml")
+	s.fails(cli.ExitUsage, "--config is missing", "server")
+	s.fails(cli.ExitUsage, "this command has", "doctor", "-o", "csv")
 }
 
 func TestWrongUsage(t *testing.T) {
@@ -423,9 +423,9 @@ func TestWrongUsage(t *testing.T) {
 		`--limit: want a number from 1`:     {"logs", "--tenant", "acme", "--limit", "0"},
 		`invalid argument`:                  {"logs", "--tenant", "acme", "--limit", "x"},
 	} {
-		s.fails(cli.WrongUsage, want, args...)
+		s.fails(cli.ExitUsage, want, args...)
 	}
-	if status, out, _ := s.run("--help"); status != cli.Done || !strings.Contains(out, "apply") || strings.Contains(out, "spawner") {
+	if status, out, _ := s.run("--help"); status != cli.ExitOK || !strings.Contains(out, "apply") || strings.Contains(out, "spawner") {
 		t.Errorf("help: exit %d\n%s", status, out)
 	}
 }

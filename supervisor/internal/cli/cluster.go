@@ -69,7 +69,7 @@ func (a *app) clusterStatusCommand() *cobra.Command {
 				a.clusterHead(&st)
 			}
 			if st.NoLeader() != "" {
-				a.status = Failed
+				a.status = ExitFailure
 			}
 			if err := a.print(t, st); err != nil || out != tableOut {
 				return err

@@ -31,9 +31,9 @@ type ops struct {
 	fail  error
 }
 
-func (o *ops) Init(_ context.Context, cfg configs.Server) (cli.Founded, error) {
+func (o *ops) Init(_ context.Context, cfg configs.Server) (cli.InitResult, error) {
 	o.calls = append(o.calls, "init "+cfg.NodeID)
-	return cli.Founded{ID: "c1", Node: cfg.NodeID, Addr: cfg.Cluster.Listen}, o.fail
+	return cli.InitResult{ID: "c1", Node: cfg.NodeID, Addr: cfg.Cluster.Listen}, o.fail
 }
 
 func (o *ops) Join(_ context.Context, cfg configs.Server, token string, peers []string) error {
@@ -93,15 +93,15 @@ func TestClusterOnAConfigFile(t *testing.T) {
 	if !slices.Equal(o.calls, want) {
 		t.Errorf("calls %q", o.calls)
 	}
-	s.fails(cli.WrongUsage, "--config is missing", "cluster", "init")
-	s.fails(cli.WrongUsage, "no such file", "cluster", "init", "--config", "/nonexistent/n.yaml")
-	s.fails(cli.WrongUsage, "node_id", "cluster", "join", "--token", "x", "--config", s.file("bad.yaml", "listen: x\n"))
-	s.fails(cli.WrongUsage, "--token is missing", "cluster", "join", "--config", path)
-	s.fails(cli.WrongUsage, "one of --token and --token-from", "cluster", "join", "--config", path, "--token", "a", "--token-from", "b")
-	s.fails(cli.Failed, "more than one word", "cluster", "join", "--config", path, "--token", "a b")
-	s.fails(cli.WrongUsage, "say which: init, token, join, status, drain, transfer, remove, snapshot, shares, rekey, recover", "cluster")
+	s.fails(cli.ExitUsage, "--config is missing", "cluster", "init")
+	s.fails(cli.ExitUsage, "no such file", "cluster", "init", "--config", "/nonexistent/n.yaml")
+	s.fails(cli.ExitUsage, "node_id", "cluster", "join", "--token", "x", "--config", s.file("bad.yaml", "listen: x\n"))
+	s.fails(cli.ExitUsage, "--token is missing", "cluster", "join", "--config", path)
+	s.fails(cli.ExitUsage, "one of --token and --token-from", "cluster", "join", "--config", path, "--token", "a", "--token-from", "b")
+	s.fails(cli.ExitFailure, "more than one word", "cluster", "join", "--config", path, "--token", "a b")
+	s.fails(cli.ExitUsage, "say which: init, token, join, status, drain, transfer, remove, snapshot, shares, rekey, recover", "cluster")
 	o.fail = errors.New("the node runs")
-	s.fails(cli.Failed, "the node runs", "cluster", "init", "--config", path)
+	s.fails(cli.ExitFailure, "the node runs", "cluster", "init", "--config", path)
 }
 
 func TestClusterVerbs(t *testing.T) {
@@ -143,17 +143,17 @@ func TestClusterVerbs(t *testing.T) {
 	if got := fleet.Calls(); !slices.Equal(got, []string{"transfer n1", "transfer n2", "draining n1 false", "remove n3", "remove n3 accepting loss"}) {
 		t.Errorf("asked %q", got)
 	}
-	s.fails(cli.Failed, "1 live voters", "cluster", "remove", "--reason", "test", "n2")
-	s.fails(cli.Failed, `no node "n9"`, "cluster", "drain", "n9")
-	s.fails(cli.WrongUsage, "want NODE", "cluster", "drain")
-	s.fails(cli.WrongUsage, "at most one NODE", "cluster", "transfer", "a", "b")
-	s.fails(cli.WrongUsage, "nothing to wait for", "cluster", "drain", "n1", "--off", "--wait")
-	s.fails(cli.WrongUsage, "--expires-in", "cluster", "token", "--expires-in", "1000h")
+	s.fails(cli.ExitFailure, "1 live voters", "cluster", "remove", "--reason", "test", "n2")
+	s.fails(cli.ExitFailure, `no node "n9"`, "cluster", "drain", "n9")
+	s.fails(cli.ExitUsage, "want NODE", "cluster", "drain")
+	s.fails(cli.ExitUsage, "at most one NODE", "cluster", "transfer", "a", "b")
+	s.fails(cli.ExitUsage, "nothing to wait for", "cluster", "drain", "n1", "--off", "--wait")
+	s.fails(cli.ExitUsage, "--expires-in", "cluster", "token", "--expires-in", "1000h")
 	alone, _ := start(t)
 	if out := alone.ok("cluster", "status"); !strings.Contains(out, "this node is alone") || !strings.Contains(out, "alive") {
 		t.Errorf("status of a node without a cluster: %s", out)
 	}
-	alone.fails(cli.Failed, "this node is alone", "cluster", "transfer")
+	alone.fails(cli.ExitFailure, "this node is alone", "cluster", "transfer")
 }
 
 func TestDrainWaits(t *testing.T) {
@@ -165,11 +165,11 @@ func TestDrainWaits(t *testing.T) {
 		}
 	})
 	status, out, errs := s.run("cluster", "drain", "n2", "--wait")
-	if status != cli.Done || !strings.Contains(out, "n2    alive, draining  0") || !strings.Contains(errs, "2 of 2 tenants moved\n") {
+	if status != cli.ExitOK || !strings.Contains(out, "n2    alive, draining  0") || !strings.Contains(errs, "2 of 2 tenants moved\n") {
 		t.Errorf("drain: exit %d\n%s\n%s", status, out, errs)
 	}
 	s.progress = false
-	s.fails(cli.Failed, "2 tenants are still there", "cluster", "drain", "n3", "--wait", "--timeout", "50ms")
+	s.fails(cli.ExitFailure, "2 tenants are still there", "cluster", "drain", "n3", "--wait", "--timeout", "50ms")
 }
 
 func TestSnapshots(t *testing.T) {
@@ -180,8 +180,8 @@ func TestSnapshots(t *testing.T) {
 		t.Errorf("save: %s", out)
 	}
 	s.ok("cluster", "snapshot", "inspect", path)
-	s.fails(cli.Failed, "exists", "cluster", "snapshot", "save", path)
-	if status, _, errs := s.run("cluster", "snapshot", "restore", "--reason", "test", path); status != cli.WrongUsage || !strings.Contains(errs, "--yes") {
+	s.fails(cli.ExitFailure, "exists", "cluster", "snapshot", "save", path)
+	if status, _, errs := s.run("cluster", "snapshot", "restore", "--reason", "test", path); status != cli.ExitUsage || !strings.Contains(errs, "--yes") {
 		t.Errorf("nobody was asked: exit %d, %s", status, errs)
 	}
 	if got := fleet.Calls(); slices.Contains(got, "restore") || !slices.Contains(got, "drill") {
@@ -195,13 +195,13 @@ func TestSnapshots(t *testing.T) {
 		t.Errorf("asked %q", got)
 	}
 	bad := s.file("bad", "snap")
-	s.fails(cli.Failed, "checksum", "cluster", "snapshot", "inspect", bad)
-	s.fails(cli.Failed, "checksum", "cluster", "snapshot", "restore", "--reason", "test", bad)
+	s.fails(cli.ExitFailure, "checksum", "cluster", "snapshot", "inspect", bad)
+	s.fails(cli.ExitFailure, "checksum", "cluster", "snapshot", "restore", "--reason", "test", bad)
 	if got := fleet.Calls(); len(got) != 0 {
 		t.Errorf("a bad file was sent: %q", got)
 	}
 	fleet.Fail(errors.New("broken"))
-	if status, _, _ := s.run("cluster", "snapshot", "save", filepath.Join(dir, "half")); status != cli.Failed {
+	if status, _, _ := s.run("cluster", "snapshot", "save", filepath.Join(dir, "half")); status != cli.ExitFailure {
 		t.Errorf("half a snapshot: exit %d", status)
 	}
 	if files, _ := os.ReadDir(dir); len(files) != 1 {
@@ -298,14 +298,14 @@ func TestAddressesInTurn(t *testing.T) {
 		says   string
 		asked  [2]int // how often
 	}{
-		{"refused", nil, &turn{ready: true, serve: revoked}, cli.Done, "", [2]int{0, 1}},
-		{"no lease", &turn{serve: problem(503, "no lease")}, &turn{ready: true, serve: revoked}, cli.Done, "", [2]int{0, 1}},
-		{"ready, then not", &turn{ready: true, serve: problem(503, "no leader")}, &turn{ready: true, serve: revoked}, cli.Done, "", [2]int{1, 1}},
-		{"cut in a write", &turn{ready: true, serve: cut}, &turn{ready: true, serve: revoked}, cli.Done, "", [2]int{1, 1}},
-		{"unknown outcome", &turn{ready: true, serve: problem(504, "unknown")}, &turn{ready: true, serve: revoked}, cli.Done, "", [2]int{1, 1}},
-		{"unknown everywhere", &turn{ready: true, serve: problem(504, "unknown")}, &turn{ready: true, serve: problem(504, "unknown here too")}, cli.Failed, "unknown here too", [2]int{2, 2}},
-		{"refused for a reason", &turn{ready: true, serve: problem(404, "no key")}, &turn{ready: true, serve: revoked}, cli.Failed, "no key", [2]int{1, 0}},
-		{"none ready", &turn{serve: problem(503, "no lease")}, &turn{serve: problem(503, "no lease here")}, cli.Failed, "no lease here", [2]int{1, 1}},
+		{"refused", nil, &turn{ready: true, serve: revoked}, cli.ExitOK, "", [2]int{0, 1}},
+		{"no lease", &turn{serve: problem(503, "no lease")}, &turn{ready: true, serve: revoked}, cli.ExitOK, "", [2]int{0, 1}},
+		{"ready, then not", &turn{ready: true, serve: problem(503, "no leader")}, &turn{ready: true, serve: revoked}, cli.ExitOK, "", [2]int{1, 1}},
+		{"cut in a write", &turn{ready: true, serve: cut}, &turn{ready: true, serve: revoked}, cli.ExitOK, "", [2]int{1, 1}},
+		{"unknown outcome", &turn{ready: true, serve: problem(504, "unknown")}, &turn{ready: true, serve: revoked}, cli.ExitOK, "", [2]int{1, 1}},
+		{"unknown everywhere", &turn{ready: true, serve: problem(504, "unknown")}, &turn{ready: true, serve: problem(504, "unknown here too")}, cli.ExitFailure, "unknown here too", [2]int{2, 2}},
+		{"refused for a reason", &turn{ready: true, serve: problem(404, "no key")}, &turn{ready: true, serve: revoked}, cli.ExitFailure, "no key", [2]int{1, 0}},
+		{"none ready", &turn{serve: problem(503, "no lease")}, &turn{serve: problem(503, "no lease here")}, cli.ExitFailure, "no lease here", [2]int{1, 1}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			var addrs []string
@@ -359,5 +359,5 @@ func TestDevNodesFlag(t *testing.T) {
 	if got.Nodes != 3 {
 		t.Errorf("%+v", got)
 	}
-	s.fails(cli.WrongUsage, "want 1 or 3", "dev", "--nodes", "2")
+	s.fails(cli.ExitUsage, "want 1 or 3", "dev", "--nodes", "2")
 }

@@ -15,7 +15,7 @@ import (
 type ClusterOps interface {
 	// Init makes the node the first one of a new cluster; what a node that was
 	// alone holds is kept.
-	Init(ctx context.Context, cfg configs.Server) (Founded, error)
+	Init(ctx context.Context, cfg configs.Server) (InitResult, error)
 	// Join asks a member to take the node in and stores what it needs to start.
 	// Peers are cluster addresses beside those in the token.
 	Join(ctx context.Context, cfg configs.Server, token string, peers []string) error
@@ -28,8 +28,8 @@ type ClusterOps interface {
 	InspectSnapshot(r io.Reader) (wire.SnapshotInfo, error)
 }
 
-// Founded is a new cluster with its first node.
-type Founded struct {
+// InitResult is a new cluster with its first node.
+type InitResult struct {
 	ID   string `json:"id"`
 	Node string `json:"node"`
 	Addr string `json:"addr"` // cluster port

@@ -174,7 +174,7 @@ func TestManifestPage(t *testing.T) {
 func TestSchema(t *testing.T) {
 	t.Parallel()
 	var printed strings.Builder
-	if status := Main(t.Context(), []string{"schema"}, Streams{Out: &printed, Err: os.Stderr, Getenv: os.Getenv}, Programs{}); status != Done {
+	if status := Main(t.Context(), []string{"schema"}, Streams{Out: &printed, Err: os.Stderr, Getenv: os.Getenv}, Programs{}); status != ExitOK {
 		t.Fatal(status)
 	}
 	var schema object

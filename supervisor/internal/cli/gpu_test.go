@@ -91,7 +91,7 @@ func TestGPUSlices(t *testing.T) {
 		`acme|scoring|1g.18gb, 2 cores, 4096 MiB|ready|n1|GPU-a|1g.18gb at 3|`)
 	s.ok("apply", "-f", s.file("b.yaml", "kind: Tenant\nmetadata: {name: globex}\nspec: {owner: a@b.example, cost_center: C}\n"))
 	expect(t, s.rows("gpu", "slices", "--tenant", "globex"))
-	s.fails(cli.Failed, "there is no tenant", "gpu", "slices", "--tenant", "nobody")
+	s.fails(cli.ExitFailure, "there is no tenant", "gpu", "slices", "--tenant", "nobody")
 }
 
 func TestGPUPlan(t *testing.T) {
@@ -119,7 +119,7 @@ func TestGPUPlan(t *testing.T) {
 	if f.Cluster.State().Index() != before {
 		t.Error("the plan changed the state")
 	}
-	s.fails(cli.WrongUsage, "-f is missing", "gpu", "plan")
-	s.fails(cli.Failed, "has no SliceClaim", "gpu", "plan", "-f", s.file("none.yaml", desired))
-	s.fails(cli.Failed, "want 1 to 1024 cores", "gpu", "plan", "-f", s.file("wrong.yaml", "kind: SliceClaim\nmetadata: {name: x, tenant: acme}\nspec: {cpu: 9999}\n"))
+	s.fails(cli.ExitUsage, "-f is missing", "gpu", "plan")
+	s.fails(cli.ExitFailure, "has no SliceClaim", "gpu", "plan", "-f", s.file("none.yaml", desired))
+	s.fails(cli.ExitFailure, "want 1 to 1024 cores", "gpu", "plan", "-f", s.file("wrong.yaml", "kind: SliceClaim\nmetadata: {name: x, tenant: acme}\nspec: {cpu: 9999}\n"))
 }

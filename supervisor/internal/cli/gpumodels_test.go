@@ -15,9 +15,9 @@ func TestGPUModels(t *testing.T) {
 	if out := s.ok("gpu", "models", "--tenant", "acme", "--log", "tiny"); out != "loaded ?[2Jall\n" {
 		t.Errorf("printed %q", out)
 	}
-	s.fails(cli.WrongUsage, "--tenant is missing", "gpu", "models")
-	s.fails(cli.Failed, "has no model tinny", "gpu", "models", "--tenant", "acme", "--log", "tinny")
+	s.fails(cli.ExitUsage, "--tenant is missing", "gpu", "models")
+	s.fails(cli.ExitFailure, "has no model tinny", "gpu", "models", "--tenant", "acme", "--log", "tinny")
 	if os.Geteuid() != 0 {
-		s.fails(cli.Failed, "only root", "gpu", "prepare", "--config", "/etc/bulkhead/server.yaml")
+		s.fails(cli.ExitFailure, "only root", "gpu", "prepare", "--config", "/etc/bulkhead/server.yaml")
 	}
 }

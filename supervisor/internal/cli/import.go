@@ -50,8 +50,8 @@ func (a *app) importCommand() *cobra.Command {
 			done := litellm.Convert(from, to)
 			for _, note := range done.Notes {
 				fmt.Fprintln(a.streams.Err, printable(note))
-				if strict && strings.HasPrefix(note, litellm.Missing) {
-					a.status = Failed
+				if strict && strings.HasPrefix(note, litellm.MissingPrefix) {
+					a.status = ExitFailure
 				}
 			}
 			if keys != "" {

@@ -52,7 +52,7 @@ func TestForeignKeys(t *testing.T) {
 	if out := s.ok("key", "rotations"); strings.Count(out, "\n") != 2 || strings.Contains(out, string(first.ID)) {
 		t.Errorf("rotations, one key later:\n%s", out)
 	}
-	s.fails(cli.Failed, "here a key lives at most 2160h", "key", "import", s.file("late.json", row("sk-third-3333", "")), "--expires-in", "2400h")
-	s.fails(cli.Failed, "object 1: it has no hash", "key", "import", s.file("bare.json", `{"tenant":"acme"}`))
-	s.fails(cli.Failed, "a personal key is made here", "key", "import", s.file("own.json", strings.Replace(row("sk-4-4444", `,"personal":true,"owner":"a@b.example"`), "prod", "test", 1)))
+	s.fails(cli.ExitFailure, "here a key lives at most 2160h", "key", "import", s.file("late.json", row("sk-third-3333", "")), "--expires-in", "2400h")
+	s.fails(cli.ExitFailure, "object 1: it has no hash", "key", "import", s.file("bare.json", `{"tenant":"acme"}`))
+	s.fails(cli.ExitFailure, "a personal key is made here", "key", "import", s.file("own.json", strings.Replace(row("sk-4-4444", `,"personal":true,"owner":"a@b.example"`), "prod", "test", 1)))
 }

@@ -54,9 +54,9 @@ func TestKeyByLink(t *testing.T) {
 		t.Errorf("unwrapped: %v", got)
 	}
 	s.env["BULKHEAD_ADDR"] = addr
-	s.fails(cli.Failed, "used already", "key", "unwrap", token)
-	s.fails(cli.Failed, "the link is not valid", "key", "unwrap", "bhl_nonsense")
-	s.fails(cli.WrongUsage, "no token", "key", "unwrap", " ")
+	s.fails(cli.ExitFailure, "used already", "key", "unwrap", token)
+	s.fails(cli.ExitFailure, "the link is not valid", "key", "unwrap", "bhl_nonsense")
+	s.fails(cli.ExitUsage, "no token", "key", "unwrap", " ")
 }
 
 func TestKeyFlags(t *testing.T) {
@@ -76,14 +76,14 @@ func TestKeyFlags(t *testing.T) {
 	}
 	key := made["key"].(string)
 	for _, verb := range []string{"revoke", "rotate"} {
-		s.fails(cli.WrongUsage, "that is a key; want its id", "key", verb, key)
+		s.fails(cli.ExitUsage, "that is a key; want its id", "key", verb, key)
 		if _, out, errs := s.run("key", verb, key); strings.Contains(out+errs, key) {
 			t.Errorf("key %s says the key: %s%s", verb, out, errs)
 		}
 	}
-	s.fails(cli.WrongUsage, "whole seconds", with("--env", "test", "--wrap", "1500ms")...)
-	s.fails(cli.Failed, "is no address", with("--env", "test", "--source", "office")...)
-	s.fails(cli.Failed, "wrap_seconds", with("--env", "test", "--wrap", "1s")...)
+	s.fails(cli.ExitUsage, "whole seconds", with("--env", "test", "--wrap", "1500ms")...)
+	s.fails(cli.ExitFailure, "is no address", with("--env", "test", "--source", "office")...)
+	s.fails(cli.ExitFailure, "wrap_seconds", with("--env", "test", "--wrap", "1s")...)
 }
 
 func TestKeyRotations(t *testing.T) {
@@ -98,8 +98,8 @@ func TestKeyRotations(t *testing.T) {
 	if k, _ := f.Cluster.State().View().Key(bulkhead.KeyID(next)); k.RevokedAt == 0 {
 		t.Error("an overlap of 0 leaves the old key")
 	}
-	s.fails(cli.Failed, "overlap_seconds", "key", "rotate", old, "--overlap", "2161h")
-	s.fails(cli.WrongUsage, "--overlap", "key", "rotate", old, "--overlap", "-1h")
+	s.fails(cli.ExitFailure, "overlap_seconds", "key", "rotate", old, "--overlap", "2161h")
+	s.fails(cli.ExitUsage, "--overlap", "key", "rotate", old, "--overlap", "-1h")
 }
 
 // TestSomebodyLeaves: personal keys end, after one question; services go on, and what is left
@@ -112,7 +112,7 @@ func TestSomebodyLeaves(t *testing.T) {
 	service := decoded(t, s.ok(with("--env", "prod")...))["id"].(string)
 	named := decoded(t, s.ok(with("--env", "prod", "--owner", "other@acme.example")...))["id"].(string)
 	revoke := []string{"key", "revoke", "--owner", "Dev@acme.example"}
-	for terminal, want := range map[bool]int{false: cli.WrongUsage, true: cli.Failed} {
+	for terminal, want := range map[bool]int{false: cli.ExitUsage, true: cli.ExitFailure} {
 		s.progress, s.stdin = terminal, "n\n"
 		if status, _, errs := s.run(revoke...); status != want || !strings.Contains(errs, personal) || !strings.Contains(errs, "nothing was done") {
 			t.Errorf("on a terminal %v: exit %d: %s", terminal, status, errs)
@@ -127,7 +127,7 @@ func TestSomebodyLeaves(t *testing.T) {
 		t.Fatal("a key ended without a yes")
 	}
 	status, out, errs := s.run(append(revoke, "--yes")...)
-	if status != cli.Done || strings.Count(out, "\n") != 3 || !strings.Contains(errs, "kept "+service) || live(personal) || !live(service) {
+	if status != cli.ExitOK || strings.Count(out, "\n") != 3 || !strings.Contains(errs, "kept "+service) || live(personal) || !live(service) {
 		t.Errorf("revoked:\n%s%s", out, errs)
 	}
 	left := s.ok("get", "orphans", "--owner", "dev@acme.example", "-o", "csv")
@@ -152,11 +152,11 @@ func TestSomebodyLeaves(t *testing.T) {
 	if live(service) || live(next) {
 		t.Error("keys of the account go on")
 	}
-	s.fails(cli.Failed, "no keys of", "key", "revoke", "--owner", "nobody@acme.example", "--tenant", "acme")
-	s.fails(cli.Failed, "no keys of", "key", "revoke", "--owner", "nobody@acme.example")
-	s.fails(cli.WrongUsage, "--tenant is missing", "key", "revoke", "--service-account", "bot")
-	s.fails(cli.WrongUsage, "want ID", "key", "revoke")
-	s.fails(cli.WrongUsage, "want either ID or", "key", "revoke", "key_1", "--owner", "leaver@acme.example")
+	s.fails(cli.ExitFailure, "no keys of", "key", "revoke", "--owner", "nobody@acme.example", "--tenant", "acme")
+	s.fails(cli.ExitFailure, "no keys of", "key", "revoke", "--owner", "nobody@acme.example")
+	s.fails(cli.ExitUsage, "--tenant is missing", "key", "revoke", "--service-account", "bot")
+	s.fails(cli.ExitUsage, "want ID", "key", "revoke")
+	s.fails(cli.ExitUsage, "want either ID or", "key", "revoke", "key_1", "--owner", "leaver@acme.example")
 }
 
 // TestKeySuspend: a suspended key can be resumed, but not be rotated into one that works.
@@ -170,12 +170,12 @@ func TestKeySuspend(t *testing.T) {
 			t.Errorf("key %s: %+v", verb, k)
 		}
 		if verb == "suspend" {
-			s.fails(cli.Failed, "is suspended", "key", "rotate", id)
+			s.fails(cli.ExitFailure, "is suspended", "key", "rotate", id)
 		}
 	}
 	s.ok("key", "revoke", id)
-	s.fails(cli.Failed, "is revoked", "key", "suspend", id)
-	s.fails(cli.Failed, "there is no key", "key", "suspend", "key_none")
+	s.fails(cli.ExitFailure, "is revoked", "key", "suspend", id)
+	s.fails(cli.ExitFailure, "there is no key", "key", "suspend", "key_none")
 }
 
 func TestOrphansTable(t *testing.T) {
@@ -196,5 +196,5 @@ func TestOrphansTable(t *testing.T) {
 	if found := decoded(t, s.ok("get", "orphans", "--unused-days", "0", "-o", "json")); found["unused_days"] != 0.0 {
 		t.Errorf("orphans: %v", found)
 	}
-	s.fails(cli.WrongUsage, "--unused-days", "get", "orphans", "--unused-days", "-1")
+	s.fails(cli.ExitUsage, "--unused-days", "get", "orphans", "--unused-days", "-1")
 }

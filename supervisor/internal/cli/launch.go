@@ -148,7 +148,7 @@ func (a *app) printFindings(found []finding) error {
 	for _, f := range found {
 		t.add(f.Team, f.Env, f.Check, string(f.Result), f.Why)
 		if f.Result == failing {
-			a.status = Failed
+			a.status = ExitFailure
 		}
 	}
 	return a.print(t, found)

@@ -203,7 +203,7 @@ func (s *shell) launch(args ...string) (status int, found []checked, errs string
 func TestLaunchOfReadyTeams(t *testing.T) {
 	s, d := startLaunch(t, ready)
 	status, found, errs := s.launch("--team", "acme/web", "--team", "globex/shop")
-	if status != cli.Done || !strings.Contains(errs, "send two small requests to "+s.env["BULKHEAD_URL"]) {
+	if status != cli.ExitOK || !strings.Contains(errs, "send two small requests to "+s.env["BULKHEAD_URL"]) {
 		t.Errorf("exit %d: %+v\n%s", status, found, errs)
 	}
 	ok := map[string]int{}
@@ -228,7 +228,7 @@ func TestLaunchOfReadyTeams(t *testing.T) {
 		t.Errorf("%d requests: %q", len(d.asked), d.asked)
 	}
 	// A day's limit counts accounts, and each run has its own.
-	if status, again, _ := s.launch("--team", "acme/web"); status != cli.Done {
+	if status, again, _ := s.launch("--team", "acme/web"); status != cli.ExitOK {
 		t.Errorf("the second run: %+v", again)
 	}
 }
@@ -245,7 +245,7 @@ func TestLaunchByAnAdministratorWhoSignedIn(t *testing.T) {
 			records++
 		}
 	}
-	if status != cli.Done || records != 4 {
+	if status != cli.ExitOK || records != 4 {
 		t.Errorf("exit %d, %d records: %+v", status, records, found)
 	}
 	d.clean(2)
@@ -256,15 +256,15 @@ func TestLaunchByAnAdministratorWhoSignedIn(t *testing.T) {
 func TestLaunchRequired(t *testing.T) {
 	s, d := startLaunch(t, strings.Replace(ready, "prod: {limits", "prod: {launch: required, limits", 1))
 	create := []string{"key", "create", "--tenant", "globex", "--project", "shop", "--service-account", "bot", "--env"}
-	s.fails(cli.Failed, "bulkhead doctor --launch --team globex/shop", append(create, "prod")...)
+	s.fails(cli.ExitFailure, "bulkhead doctor --launch --team globex/shop", append(create, "prod")...)
 	s.ok(append(create, "prod", "--expires-in", "10m")...)
 	d.fault = "no limit"
-	if status, _, _ := s.launch("--team", "globex/shop"); status != cli.Failed {
+	if status, _, _ := s.launch("--team", "globex/shop"); status != cli.ExitFailure {
 		t.Fatalf("exit %d", status)
 	}
-	s.fails(cli.Failed, "wants a launch check", append(create, "prod")...)
+	s.fails(cli.ExitFailure, "wants a launch check", append(create, "prod")...)
 	d.fault = ""
-	if status, found, _ := s.launch("--team", "globex/shop"); status != cli.Done {
+	if status, found, _ := s.launch("--team", "globex/shop"); status != cli.ExitOK {
 		t.Fatalf("exit %d: %+v", status, found)
 	}
 	s.ok("apply", "-f", s.file("more.yaml", strings.Replace(ready, "prod: {limits", "prod: {launch: required, models: [fast], limits", 1))) // it stays passed
@@ -283,12 +283,12 @@ func TestLaunchOfATeamWithoutProd(t *testing.T) {
 			served++
 		}
 	}
-	if status != cli.Done || served != 1 {
+	if status != cli.ExitOK || served != 1 {
 		t.Errorf("exit %d: %+v", status, found)
 	}
 	d.clean(2)
 	s, _ = startLaunch(t, strings.Replace(ready, sandbox, "", 1))
-	if status, found, _ := s.launch("--team", "globex/shop"); status != cli.Failed || !strings.Contains(found[0].Why, "neither test nor sandbox") {
+	if status, found, _ := s.launch("--team", "globex/shop"); status != cli.ExitFailure || !strings.Contains(found[0].Why, "neither test nor sandbox") {
 		t.Errorf("only prod: exit %d: %+v", status, found)
 	}
 }
@@ -363,7 +363,7 @@ func TestLaunchFinds(t *testing.T) {
 					named = true
 				}
 			}
-			if status != cli.Failed || !named {
+			if status != cli.ExitFailure || !named {
 				t.Errorf("exit %d, %q of %q is not named: %+v", status, tt.why, tt.check, found)
 			}
 			d.clean(living)
@@ -388,7 +388,7 @@ func TestLaunchAsksFirst(t *testing.T) {
 	s.progress = true
 	for answer, want := range map[string]string{"n\n": "nothing was done", "\n": "nothing was done", "": "nothing was done"} {
 		s.stdin = answer
-		if status, out, errs := s.run("doctor", "--launch", "--team", "acme/web"); status != cli.Failed || out != "" || !strings.Contains(errs, "Go on? [y/N]") || !strings.Contains(errs, want) {
+		if status, out, errs := s.run("doctor", "--launch", "--team", "acme/web"); status != cli.ExitFailure || out != "" || !strings.Contains(errs, "Go on? [y/N]") || !strings.Contains(errs, want) {
 			t.Errorf("answer %q: exit %d %s%s", answer, status, out, errs)
 		}
 	}
@@ -396,7 +396,7 @@ func TestLaunchAsksFirst(t *testing.T) {
 		t.Errorf("asked %q without leave", d.asked)
 	}
 	s.stdin = "y\n"
-	if status, out, errs := s.run("doctor", "--launch", "--team", "acme/web"); status != cli.Done || !strings.Contains(out, "limit trips") {
+	if status, out, errs := s.run("doctor", "--launch", "--team", "acme/web"); status != cli.ExitOK || !strings.Contains(out, "limit trips") {
 		t.Errorf("exit %d %s%s", status, out, errs)
 	}
 	s.progress = false
@@ -407,24 +407,24 @@ func TestLaunchAsksFirst(t *testing.T) {
 		"stands twice":           {"--team", "acme/web", "--team", "acme/web", "--yes"},
 		"want http://HOST:PORT ": {"--team", "acme/web", "--url", "ftp://x"},
 	} {
-		if status, _, errs := s.run(append([]string{"doctor", "--launch"}, args...)...); status != cli.WrongUsage || !strings.Contains(errs, want) {
+		if status, _, errs := s.run(append([]string{"doctor", "--launch"}, args...)...); status != cli.ExitUsage || !strings.Contains(errs, want) {
 			t.Errorf("%v: exit %d %s", args, status, errs)
 		}
 	}
 	delete(s.env, "BULKHEAD_URL")
-	s.fails(cli.WrongUsage, "set BULKHEAD_URL or give --url", "doctor", "--launch", "--team", "acme/web", "--yes")
+	s.fails(cli.ExitUsage, "set BULKHEAD_URL or give --url", "doctor", "--launch", "--team", "acme/web", "--yes")
 }
 
 func TestLaunchWithoutDataPlaneOrTeam(t *testing.T) {
 	s, d := startLaunch(t, ready)
 	status, found, _ := s.launch("--team", "acme/nothing", "--team", "ghost/web")
-	if status != cli.Failed || len(found) != 2 && len(found) != 3 || !strings.Contains(found[0].Why, "no project nothing") || !strings.Contains(found[1].Why, "no tenant ghost") {
+	if status != cli.ExitFailure || len(found) != 2 && len(found) != 3 || !strings.Contains(found[0].Why, "no project nothing") || !strings.Contains(found[1].Why, "no tenant ghost") {
 		t.Errorf("exit %d: %+v", status, found)
 	}
 	dead := httptest.NewServer(nil)
 	dead.Close()
 	status, found, _ = s.launch("--team", "acme/web", "--url", dead.URL)
-	if status != cli.Failed || !slices.ContainsFunc(found, func(f checked) bool {
+	if status != cli.ExitFailure || !slices.ContainsFunc(found, func(f checked) bool {
 		return f.Check == "request" && f.Result == "FAIL" && strings.Contains(f.Why, "connection refused")
 	}) {
 		t.Errorf("exit %d: %+v", status, found)
@@ -449,7 +449,7 @@ func TestLaunchInterrupted(t *testing.T) {
 			status := cli.Main(ctx, []string{"doctor", "--launch", "--team", "acme/web", "--yes"}, cli.Streams{
 				In: strings.NewReader(""), Out: &out, Err: &errs, Getenv: func(name string) string { return s.env[name] },
 			}, s.programs)
-			if status != cli.Failed || !strings.Contains(out.String(), "cleaned up") {
+			if status != cli.ExitFailure || !strings.Contains(out.String(), "cleaned up") {
 				t.Errorf("exit %d\n%s%s", status, out.String(), errs.String())
 			}
 			d.mu.Lock()

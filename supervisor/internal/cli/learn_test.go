@@ -24,24 +24,24 @@ func TestContexts(t *testing.T) {
 	s.ok("context", "add", "prod", "--addr", f.URL, "--token-file", token)
 	s.ok("get", "all")
 	s.ok("context", "add", "gone", "--addr", "http://127.0.0.1:1", "--token-file", token)
-	s.fails(cli.Failed, "nothing answers at http://127.0.0.1:1", "get", "all")
+	s.fails(cli.ExitFailure, "nothing answers at http://127.0.0.1:1", "get", "all")
 	s.ok("context", "use", "prod")
 	s.ok("get", "all")
 	if out := s.ok("context", "list"); !strings.Contains(out, "*        prod") || !strings.Contains(out, "-        gone") {
 		t.Errorf("contexts:\n%s", out)
 	}
-	s.fails(cli.WrongUsage, "no admin token", "get", "all", "--addr", f.URL)
+	s.fails(cli.ExitUsage, "no admin token", "get", "all", "--addr", f.URL)
 	s.env["BULKHEAD_ADDR"] = f.URL
-	s.fails(cli.WrongUsage, "no admin token", "get", "all")
+	s.fails(cli.ExitUsage, "no admin token", "get", "all")
 	s.env["BULKHEAD_TOKEN_FILE"] = token
 	s.ok("get", "all")
 	delete(s.env, "BULKHEAD_ADDR")
 	delete(s.env, "BULKHEAD_TOKEN_FILE")
 	s.ok("context", "remove", "prod")
-	s.fails(cli.WrongUsage, "no admin token", "get", "all")
-	s.fails(cli.Failed, "no context", "context", "use", "prod")
-	s.fails(cli.WrongUsage, "no admin address", "context", "add", "x")
-	s.fails(cli.WrongUsage, "want a name", "context", "add", "../x", "--addr", f.URL)
+	s.fails(cli.ExitUsage, "no admin token", "get", "all")
+	s.fails(cli.ExitFailure, "no context", "context", "use", "prod")
+	s.fails(cli.ExitUsage, "no admin address", "context", "add", "x")
+	s.fails(cli.ExitUsage, "want a name", "context", "add", "../x", "--addr", f.URL)
 }
 
 // TestWrongScheme: a command that speaks plain HTTP to a TLS port, TLS to a plain one, or does not
@@ -53,9 +53,9 @@ func TestWrongScheme(t *testing.T) {
 	secure.Config.ErrorLog = log.New(io.Discard, "", 0)
 	secure.StartTLS()
 	defer secure.Close()
-	s.fails(cli.Failed, "write https://", "get", "all", "--addr", strings.Replace(secure.URL, "https", "http", 1))
-	s.fails(cli.Failed, "write http://", "get", "all", "--addr", strings.Replace(f.URL, "http", "https", 1))
-	s.fails(cli.Failed, "BULKHEAD_CA_FILE", "get", "all", "--addr", secure.URL)
+	s.fails(cli.ExitFailure, "write https://", "get", "all", "--addr", strings.Replace(secure.URL, "https", "http", 1))
+	s.fails(cli.ExitFailure, "write http://", "get", "all", "--addr", strings.Replace(f.URL, "http", "https", 1))
+	s.fails(cli.ExitFailure, "BULKHEAD_CA_FILE", "get", "all", "--addr", secure.URL)
 	s.env["BULKHEAD_CA_FILE"] = s.file("ca.pem", string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: secure.Certificate().Raw})))
 	s.ok("get", "all", "--addr", secure.URL)
 }
@@ -67,7 +67,7 @@ func TestTablesFit(t *testing.T) {
 	s.ok("key", "create", "--tenant", "acme", "--project", "web", "--env", "prod", "--service-account", "bot", "--label", strings.Repeat("long ", 12))
 	for _, args := range []string{"key list", "get orphans", "audit coverage", "usage", "logs --tenant acme"} {
 		status, out, errs := s.run(strings.Fields(args)...)
-		if status != cli.Done && args != "logs --tenant acme" {
+		if status != cli.ExitOK && args != "logs --tenant acme" {
 			t.Errorf("%s: %s", args, errs)
 		}
 		for line := range strings.Lines(out) {
@@ -87,7 +87,7 @@ func TestDidYouMean(t *testing.T) {
 		"keys list": "did you mean key?", "key lst": "did you mean list?", "apply " + filepath.Join("configs", "acme.yaml"): "did you mean -f configs/acme.yaml?",
 		"explain Rout": "is no kind", "explain Route.target": "it has targets, order",
 	} {
-		s.fails(cli.WrongUsage, want, strings.Fields(args)...)
+		s.fails(cli.ExitUsage, want, strings.Fields(args)...)
 	}
 	s.programs.Version = "v1.2.3"
 	if out := s.ok("--version"); out != "v1.2.3\n" {

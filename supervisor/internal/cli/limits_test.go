@@ -26,7 +26,7 @@ func TestLimitsFitATerminal(t *testing.T) {
 	s := nodeWith(t, 1, func(int) any { return list })
 	status, out, errs := s.run("limits", "--tenant", "fraud")
 	lines := strings.Split(strings.TrimSpace(out), "\n")
-	if status != cli.Done || len(lines) != 6 || !strings.HasPrefix(lines[5], "alert 8b7af9c2ce995bcf ") || !strings.Contains(lines[2], "431.1234  0.25  68.6265") || !strings.Contains(lines[2], "30d0h") || !strings.HasSuffix(strings.TrimSpace(lines[4]), "-") {
+	if status != cli.ExitOK || len(lines) != 6 || !strings.HasPrefix(lines[5], "alert 8b7af9c2ce995bcf ") || !strings.Contains(lines[2], "431.1234  0.25  68.6265") || !strings.Contains(lines[2], "30d0h") || !strings.HasSuffix(strings.TrimSpace(lines[4]), "-") {
 		t.Errorf("exit %d %s\n%s", status, errs, out)
 	}
 	for _, line := range lines {

@@ -50,7 +50,7 @@ func TestFourCommandsRenewOnce(t *testing.T) {
 	var wg sync.WaitGroup
 	for range 4 {
 		wg.Go(func() {
-			if status, _, errs := s.run("whoami"); status != cli.Done {
+			if status, _, errs := s.run("whoami"); status != cli.ExitOK {
 				t.Errorf("exit %d: %s", status, errs)
 			}
 		})

@@ -54,7 +54,7 @@ func TestListsAreWhole(t *testing.T) {
 			if args == "-o csv --limit 1199" {
 				cut = true
 			}
-			if got := strings.Count(out, "\n"); status != cli.Done || got != want || strings.Contains(errs, "there are more") != cut {
+			if got := strings.Count(out, "\n"); status != cli.ExitOK || got != want || strings.Contains(errs, "there are more") != cut {
 				t.Errorf("%s %s: exit %d, %d lines, want %d\n%s", list, args, status, got, want, errs)
 			}
 		}

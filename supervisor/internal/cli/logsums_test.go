@@ -26,8 +26,8 @@ func TestLogSums(t *testing.T) {
 	if out := s.ok("logs", "--tenant", "acme", "--by", "feature", "-o", "json"); !strings.Contains(out, `"requests": "5"`) {
 		t.Errorf("json: %s", out)
 	}
-	s.fails(cli.WrongUsage, "want any of", "logs", "--tenant", "acme", "--by", "colour")
-	s.fails(cli.WrongUsage, "is no time", "logs", "--tenant", "acme", "--at", "noon")
+	s.fails(cli.ExitUsage, "want any of", "logs", "--tenant", "acme", "--by", "colour")
+	s.fails(cli.ExitUsage, "is no time", "logs", "--tenant", "acme", "--at", "noon")
 }
 
 // TestRequestsForPrograms: requests of all tenants are an object a line, as those of one are.

@@ -15,7 +15,7 @@ import (
 func printed(t *testing.T, args ...string) string {
 	t.Helper()
 	var out strings.Builder
-	if status := Main(t.Context(), args, Streams{Out: &out, Err: &out, Getenv: func(string) string { return "" }}, Programs{}); status != Done {
+	if status := Main(t.Context(), args, Streams{Out: &out, Err: &out, Getenv: func(string) string { return "" }}, Programs{}); status != ExitOK {
 		t.Fatalf("%v: exit %d: %s", args, status, &out)
 	}
 	return out.String()

@@ -45,7 +45,7 @@ func TestMonthEnd(t *testing.T) {
 	if out := s.ok("reconcile", "openai", invoice("0.002000")); !strings.Contains(out, "matched") || !strings.Contains(out, "Charged 0.003, booked 0.003 USD: 0.00 apart.") {
 		t.Errorf("the same bill:\n%s", out)
 	}
-	if status, out, errs := s.run("reconcile", "openai", invoice("0.003000")); status != cli.Failed || !strings.Contains(out, "price") || !strings.Contains(errs, "1 of 1 lines differ") ||
+	if status, out, errs := s.run("reconcile", "openai", invoice("0.003000")); status != cli.ExitFailure || !strings.Contains(out, "price") || !strings.Contains(errs, "1 of 1 lines differ") ||
 		!strings.Contains(out, "  25.00  ") || !strings.Contains(out, "Charged 0.004, booked 0.003 USD: 0.001 more there than here.") {
 		t.Errorf("a dearer bill: exit %d\n%s%s", status, out, errs)
 	}
@@ -57,12 +57,12 @@ func TestMonthEnd(t *testing.T) {
 			t.Errorf("charged %s: %v\n%s", cost, err, text)
 		}
 	}
-	s.fails(cli.Failed, "there never was a provider azure: see bulkhead get Provider", "reconcile", "azure", invoice("0.002000"))
-	s.fails(cli.Failed, `there is no tenant "amce"`, "reconcile", "openai", invoice("0.002000"), "--tenant", "amce")
-	s.fails(cli.Failed, "costs.csv have the same content", "reconcile", "openai", invoice("0.002000"), invoice("0.002000"))
+	s.fails(cli.ExitFailure, "there never was a provider azure: see bulkhead get Provider", "reconcile", "azure", invoice("0.002000"))
+	s.fails(cli.ExitFailure, `there is no tenant "amce"`, "reconcile", "openai", invoice("0.002000"), "--tenant", "amce")
+	s.fails(cli.ExitFailure, "costs.csv have the same content", "reconcile", "openai", invoice("0.002000"), invoice("0.002000"))
 	for _, provider := range []string{"openai", "unused"} {
 		quiet := s.file("quiet.csv", "usage_date_utc,model_version,usage_input_tokens_no_cache\n2026-01-05,gpt-5,9\n")
-		if status, out, _ := s.run("reconcile", provider, quiet); status != cli.Failed || !strings.Contains(out, "missing ours") || !strings.Contains(out, "The ledger has 0.00 % of the tokens") {
+		if status, out, _ := s.run("reconcile", provider, quiet); status != cli.ExitFailure || !strings.Contains(out, "missing ours") || !strings.Contains(out, "The ledger has 0.00 % of the tokens") {
 			t.Errorf("a day on which nothing of %s was counted: exit %d\n%s", provider, status, out)
 		}
 	}
@@ -72,10 +72,10 @@ func TestMonthEnd(t *testing.T) {
 		Model: "fast", Provider: "openai", UpstreamModel: "gpt-5", Unknown: true, UpperBound: 9_000_000_000, Currency: "USD",
 	})
 	broken := s.file("broken.csv", "start_time_iso,amount_value,amount_currency,quantity,line_item\n2026-01-08,0.004,usd,400,\"gpt-5, output\"\n")
-	if status, out, _ := s.run("reconcile", "openai", broken); status != cli.Failed || !strings.Contains(out, "1 attempts broke off") {
+	if status, out, _ := s.run("reconcile", "openai", broken); status != cli.ExitFailure || !strings.Contains(out, "1 attempts broke off") {
 		t.Errorf("an answer that broke off: exit %d\n%s", status, out)
 	}
-	s.fails(cli.Failed, "--reason TEXT", "reconcile", "openai", broken, "--resolve")
+	s.fails(cli.ExitFailure, "--reason TEXT", "reconcile", "openai", broken, "--resolve")
 	if out := s.ok("reconcile", "openai", broken, "--resolve", "--reason", "invoice of January"); !strings.Contains(out, "settled") {
 		t.Errorf("resolved:\n%s", out)
 	}
@@ -84,17 +84,17 @@ func TestMonthEnd(t *testing.T) {
 	}
 
 	correct := []string{"statement", "correct", "2026-01-08", "--tenant", "acme", "--provider", "openai", "--model", "gpt-5", "--evidence", broken, "--cost"}
-	s.fails(cli.WrongUsage, "--reason", append(correct, "-0.001")...)
-	s.fails(cli.WrongUsage, "no amount", append(correct, "much", "--reason", "outage")...)
+	s.fails(cli.ExitUsage, "--reason", append(correct, "-0.001")...)
+	s.fails(cli.ExitUsage, "no amount", append(correct, "much", "--reason", "outage")...)
 	s.ok(append(correct, "-0.001", "--reason", "outage")...)
-	s.fails(cli.Failed, "has corrected the model on this day already", append(correct, "-0.001", "--reason", "outage")...)
+	s.fails(cli.ExitFailure, "has corrected the model on this day already", append(correct, "-0.001", "--reason", "outage")...)
 	if out := s.ok("usage", "2026-01", "--by", "upstream_model", "-o", "json"); !strings.Contains(out, `"corrections": "0.003"`) {
 		t.Errorf("after a refund:\n%s", out)
 	}
 
-	s.fails(cli.WrongUsage, "no month such as", "statement", "show", "january", "--tenant", "acme")
-	s.fails(cli.Failed, "had no usage", "statement", "show", "2026-01", "--tenant", "acme")
-	if err := f.Archive.Close(t.Context(), time.Now()); err != nil {
+	s.fails(cli.ExitUsage, "no month such as", "statement", "show", "january", "--tenant", "acme")
+	s.fails(cli.ExitFailure, "had no usage", "statement", "show", "2026-01", "--tenant", "acme")
+	if err := f.Archive.ClosePeriods(t.Context(), time.Now()); err != nil {
 		t.Fatal(err)
 	}
 	if out := s.ok("statement", "list"); !strings.Contains(out, "2026-01") {
@@ -112,7 +112,7 @@ func TestMonthEnd(t *testing.T) {
 		r.Out.URL.Path = strings.Replace(r.Out.URL.Path, "2026-02", "2026-01", 1)
 	}})
 	defer liar.Close()
-	s.fails(cli.Failed, "the node sent the statement of acme for 2026-01", "--addr", liar.URL, "statement", "show", "2026-02", "--tenant", "acme")
+	s.fails(cli.ExitFailure, "the node sent the statement of acme for 2026-01", "--addr", liar.URL, "statement", "show", "2026-02", "--tenant", "acme")
 	if out := s.ok("usage", "2026-01", "-o", "csv"); !strings.Contains(out, "0.003") {
 		t.Errorf("the report has lost the closed month:\n%s", out)
 	}
@@ -128,7 +128,7 @@ func TestMonthEnd(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	s.fails(cli.Failed, "does not hold", "statement", "verify", s.file("forged", strings.Replace(string(signed), "0.003", "0.002", 1)), "--key", key)
+	s.fails(cli.ExitFailure, "does not hold", "statement", "verify", s.file("forged", strings.Replace(string(signed), "0.003", "0.002", 1)), "--key", key)
 }
 
 // TestQuestionsAreAnswered: each command of docs/questions.md is one that this build has.
@@ -142,7 +142,7 @@ func TestQuestionsAreAnswered(t *testing.T) {
 	commands := regexp.MustCompile("`bulkhead ([^`]+)`").FindAllStringSubmatch(string(page), -1)
 	for _, c := range commands {
 		lacks := regexp.MustCompile("^(reconcile|statement show|receipt show|audit|prices) ").MatchString(c[1]) // a file, a closed month, a trail
-		if status, _, errs := s.run(strings.Fields(c[1])...); status == cli.WrongUsage || status != cli.Done && !lacks {
+		if status, _, errs := s.run(strings.Fields(c[1])...); status == cli.ExitUsage || status != cli.ExitOK && !lacks {
 			t.Errorf("bulkhead %s: exit %d\n%s", c[1], status, errs)
 		}
 	}
@@ -161,10 +161,10 @@ func TestMistypedNames(t *testing.T) {
 	}{
 		{"there is no Project", "limits --tenant acme --project nope"}, {"there is no tenant", "usage --tenant nope"}, {"want req_", "logs --tenant acme --request foo"},
 	} {
-		s.fails(cli.Failed, c.says, strings.Fields(c.args)...)
+		s.fails(cli.ExitFailure, c.says, strings.Fields(c.args)...)
 	}
-	s.fails(cli.WrongUsage, "did you mean --tenant acme", "limits", "acme")
-	s.fails(cli.WrongUsage, "bulkhead logs --tenant TENANT --by feature", "usage", "--by", "feature")
+	s.fails(cli.ExitUsage, "did you mean --tenant acme", "limits", "acme")
+	s.fails(cli.ExitUsage, "bulkhead logs --tenant TENANT --by feature", "usage", "--by", "feature")
 }
 
 // TestAlertsTest: a test message arrives whatever a Watch is about, and a sink that refuses it is told of.
@@ -191,9 +191,9 @@ func TestAlertsTest(t *testing.T) {
 	}}); err != nil {
 		t.Fatal(err)
 	}
-	s.fails(cli.Failed, "the sink answers 403", "alerts", "test", "chat")
-	s.fails(cli.Failed, "There is no", "alerts", "test", "am")
-	s.fails(cli.Failed, "sends nothing", "alerts", "test", "limits")
+	s.fails(cli.ExitFailure, "the sink answers 403", "alerts", "test", "chat")
+	s.fails(cli.ExitFailure, "There is no", "alerts", "test", "am")
+	s.fails(cli.ExitFailure, "sends nothing", "alerts", "test", "limits")
 	status = http.StatusNoContent
 	for want, args := range map[string][]string{`platform: This is a test of the Watch chat.`: {"chat"}, `"alertname":"bulkhead_test"`: {"am", "--tenant", "acme"}} {
 		if out := s.ok(append([]string{"alerts", "test"}, args...)...); !strings.Contains(out, "accepted") || !strings.Contains(got, want) {

@@ -22,21 +22,21 @@ func TestPlanSaysWhatFollows(t *testing.T) {
 		t.Errorf("the fields:\n%s", plan)
 	}
 	prune := []string{"apply", "-f", s.file("acme.yaml", owned), "--prune"}
-	for answer, want := range map[string]int{"n\n": cli.Failed, "": cli.Failed, "y\n": cli.Done} {
+	for answer, want := range map[string]int{"n\n": cli.ExitFailure, "": cli.ExitFailure, "y\n": cli.ExitOK} {
 		s.ok("apply", "-f", s.file("policy.yaml", "kind: Policy\nmetadata: {name: house}\nspec: {personal_keys: false}\n"))
 		s.progress, s.stdin = true, answer
-		if status, out, errs := s.run(prune...); status != want || !strings.Contains(errs, "- Policy house\n") || (out != "") != (want == cli.Done) {
+		if status, out, errs := s.run(prune...); status != want || !strings.Contains(errs, "- Policy house\n") || (out != "") != (want == cli.ExitOK) {
 			t.Errorf("answer %q: exit %d %s%s", answer, status, out, errs)
 		}
 		s.progress = false
-		if _, _, there := f.Cluster.State().View().Object(manifest.Ref{Kind: manifest.KindPolicy, Name: "house"}); there != (want != cli.Done) {
+		if _, _, there := f.Cluster.State().View().Object(manifest.Ref{Kind: manifest.KindPolicy, Name: "house"}); there != (want != cli.ExitOK) {
 			t.Errorf("answer %q: the policy is there: %v", answer, there)
 		}
 	}
 	// What would be refused is refused in the dry run, in the same words.
 	tenant := s.file("tenant.yaml", strings.Split(owned, "---")[0])
 	for _, args := range [][]string{{"--dry-run"}, {"--yes"}} {
-		s.fails(cli.Failed, "Keys belong to what would go: ", append([]string{"apply", "-f", tenant, "--prune"}, args...)...)
+		s.fails(cli.ExitFailure, "Keys belong to what would go: ", append([]string{"apply", "-f", tenant, "--prune"}, args...)...)
 	}
 }
 
@@ -48,12 +48,12 @@ func TestTwoEditors(t *testing.T) {
 	edit := func(to string) string { return s.file(to+".yaml", strings.Replace(read, "CC-1", to, 1)) }
 	s.ok("apply", "-f", edit("CC-2"))
 	for _, args := range [][]string{{}, {"--dry-run"}} {
-		s.fails(cli.Failed, "Tenant acme was changed after this was read", append([]string{"apply", "-f", edit("CC-3")}, args...)...)
+		s.fails(cli.ExitFailure, "Tenant acme was changed after this was read", append([]string{"apply", "-f", edit("CC-3")}, args...)...)
 	}
 	if out := s.ok("apply", "-f", edit("CC-2")); !strings.Contains(out, "1 unchanged") {
 		t.Errorf("the same again:\n%s", out)
 	}
-	s.fails(cli.Failed, "metadata.revision", "apply", "-f", s.file("x.yaml", strings.Replace(read, `"1"`, `"-1"`, 1)))
+	s.fails(cli.ExitFailure, "metadata.revision", "apply", "-f", s.file("x.yaml", strings.Replace(read, `"1"`, `"-1"`, 1)))
 }
 
 // TestInterruptEndsAQuestion: a person who is frightened by a question can leave.
@@ -77,7 +77,7 @@ func TestInterruptEndsAQuestion(t *testing.T) {
 			}
 		})
 		status := cli.Main(ctx, args, cli.Streams{In: keyboard, Out: io.Discard, Err: screen, Progress: true, Getenv: func(name string) string { return s.env[name] }}, s.programs)
-		if hand.Close(); status != cli.Failed {
+		if hand.Close(); status != cli.ExitFailure {
 			t.Errorf("%v: exit %d", args, status)
 		}
 	}
@@ -94,6 +94,6 @@ func (w writer) Write(b []byte) (int, error) { w(b); return len(b), nil }
 func TestFiltersThatMeanNothing(t *testing.T) {
 	s, _ := start(t)
 	s.ok("apply", "-f", s.file("acme.yaml", owned))
-	s.fails(cli.WrongUsage, "is no environment", "logs", "--tenant", "acme", "--env", "nope")
-	s.fails(cli.Failed, "did you mean revoke-key?", "audit", "--action", "revoke-kay")
+	s.fails(cli.ExitUsage, "is no environment", "logs", "--tenant", "acme", "--env", "nope")
+	s.fails(cli.ExitFailure, "did you mean revoke-key?", "audit", "--action", "revoke-kay")
 }

@@ -49,8 +49,8 @@ func (a *app) pricesImportCommand() *cobra.Command {
 					continue
 				}
 				prices, err := litellm.Prices(providers[from], name, list[key], func(field string) bool { return slices.Contains(ignored, field) })
-				if unknown := (*litellm.UnknownPrice)(nil); errors.As(err, &unknown) {
-					a.status = Failed
+				if unknown := (*litellm.UnknownPriceError)(nil); errors.As(err, &unknown) {
+					a.status = ExitFailure
 					fmt.Fprintf(a.streams.Err, "%s:%d: %s is left out: %s\n", args[0], lineOf(raw, key, unknown.Field), printable(name), printable(err.Error()))
 				} else if err != nil {
 					return err

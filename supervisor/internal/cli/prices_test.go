@@ -45,7 +45,7 @@ func TestPrices(t *testing.T) {
 		t.Errorf("what changes:\n%s", out)
 	}
 	status, out, errs := s.run("prices", "preview", "-f", next, "--month", "2026-01", "-o", "csv")
-	if status != cli.Done || !strings.Contains(errs, "no price for main/other") || out != "provider,upstream_model,cost,currency,usual,at_most,new_currency\nmain,m,4.00,USD,41.00,41.60,USD\nmain,other,1.00,USD,,,USD\n" {
+	if status != cli.ExitOK || !strings.Contains(errs, "no price for main/other") || out != "provider,upstream_model,cost,currency,usual,at_most,new_currency\nmain,m,4.00,USD,41.00,41.60,USD\nmain,other,1.00,USD,,,USD\n" {
 		t.Errorf("exit %d\n%s%s", status, out, errs)
 	}
 	euros := s.file("eur.yaml", strings.Replace(priceBook, "USD", "EUR", 1))
@@ -59,7 +59,7 @@ func TestPrices(t *testing.T) {
 	if out := s.ok("prices", "diff", "-f", first, "-o", "csv"); !strings.HasSuffix(out, "\n,,,currency,,USD,new,all prices\nmain,m,,input,,1000.00,new,1M tokens\nmain,m,,output,,3000.00,new,1M tokens\n") {
 		t.Errorf("a tenant's first book:\n%s", out)
 	}
-	s.fails(cli.WrongUsage, "--month december: want a month such as 2026-11", "prices", "preview", "-f", next, "--month", "december")
+	s.fails(cli.ExitUsage, "--month december: want a month such as 2026-11", "prices", "preview", "-f", next, "--month", "december")
 	if _, _, errs := s.run("apply", "-f", next); !strings.Contains(errs, "output of main/m goes from 0.003 to 0.04") || !strings.Contains(errs, `provider "late" does not exist`) {
 		t.Errorf("warnings: %s", errs)
 	}
@@ -72,8 +72,8 @@ func TestPrices(t *testing.T) {
 	if out := s.ok("prices", "show", "default@2#2"); !strings.Contains(out, "above: 200000") || strings.Contains(out, "late") {
 		t.Errorf("a price that a receipt names:\n%s", out)
 	}
-	s.fails(cli.Failed, "there is no price book default@3", "prices", "show", "default@3")
-	s.fails(cli.Failed, "has no price 9", "prices", "show", "default@2#9")
+	s.fails(cli.ExitFailure, "there is no price book default@3", "prices", "show", "default@3")
+	s.fails(cli.ExitFailure, "has no price 9", "prices", "show", "default@2#9")
 	s.ok("delete", string(manifest.KindProvider), "main") // no price keeps it
 
 	s.run("apply", "-f", s.file("shared.yaml", priceBook+"  shared: [{name: servers, monthly: \"100\", by: requests}, {name: gpus, monthly: \"50\", by: held_ms}]\n"))
@@ -81,7 +81,7 @@ func TestPrices(t *testing.T) {
 	s.ok("apply", "-f", s.file("globex.yaml", "kind: Tenant\nmetadata: {name: globex}\nspec: {owner: o@globex.example, cost_center: CC-2}\n"))
 	f.Book(t, r)
 	status, out, errs = s.run("prices", "shared", "--month", "2026-01", "-o", "csv")
-	if status != cli.Done || !strings.Contains(errs, "gpus is shared by nobody") ||
+	if status != cli.ExitOK || !strings.Contains(errs, "gpus is shared by nobody") ||
 		out != "shared,tenant,cost_center,by,used,cost,currency\nservers,acme,CC-1,requests,2,66.666666666667,USD\nservers,globex,CC-2,requests,1,33.333333333333,USD\n" {
 		t.Errorf("exit %d\n%s%s", status, out, errs)
 	}
@@ -98,14 +98,14 @@ func TestPricesImport(t *testing.T) {
   "input_cost_per_dream": 1},
 "azure/gpt-5": {"litellm_provider": "azure", "input_cost_per_token": 1}}`)
 	status, out, errs := s.run("prices", "import", "litellm", list, "--provider", "openai=main")
-	if status != cli.Failed || !strings.Contains(errs, "list.json:5: gpt-6 is left out: input_cost_per_dream is not understood") ||
+	if status != cli.ExitFailure || !strings.Contains(errs, "list.json:5: gpt-6 is left out: input_cost_per_dream is not understood") ||
 		strings.Count(out, "model:") != 1 || !strings.Contains(out, "provider: main") || !strings.Contains(out, `input: "1.25"`) {
 		t.Errorf("exit %d\n%s%s", status, out, errs)
 	}
 	if out := s.ok("prices", "import", "litellm", list, "--provider", "openai=main", "--ignore", "input_cost_per_dream", "--model", "gpt-6*"); strings.Count(out, "model:") != 1 || !strings.Contains(out, "gpt-6") {
 		t.Errorf("without dreams:\n%s", out)
 	}
-	s.fails(cli.WrongUsage, "provider", "prices", "import", "litellm", list)
-	s.fails(cli.Failed, "list.json is of foo; it has: openai, azure, one of many", "prices", "import", "litellm", list, "--provider", "foo=main")
-	s.fails(cli.Failed, "no price that is wanted and understood", "prices", "import", "litellm", list, "--provider", "openai=main", "--model", "o9")
+	s.fails(cli.ExitUsage, "provider", "prices", "import", "litellm", list)
+	s.fails(cli.ExitFailure, "list.json is of foo; it has: openai, azure, one of many", "prices", "import", "litellm", list, "--provider", "foo=main")
+	s.fails(cli.ExitFailure, "no price that is wanted and understood", "prices", "import", "litellm", list, "--provider", "openai=main", "--model", "o9")
 }

@@ -63,7 +63,7 @@ func monthly(q ledger.Query, month string) (ledger.Query, error) {
 		return q, usagef("--month %s: want a month such as 2026-11", month)
 	}
 	q.From, q.To, q.Now = month, month, time.Now()
-	return q.Check()
+	return q.Normalize()
 }
 
 func (a *app) pricesSharedCommand() *cobra.Command {
@@ -89,7 +89,7 @@ func (a *app) pricesSharedCommand() *cobra.Command {
 			t := table{columns: []string{"shared", "tenant", "cost_center", "by", "used", "cost", "currency"}}
 			usage.rows = slices.DeleteFunc(usage.rows, func(row []string) bool { return row[0][0] == '(' }) // is gone, and gets no statement
 			for _, s := range spec.Shared {
-				parts := markup.Parts(&s, usage.columns, usage.rows)
+				parts := markup.AllocateRows(&s, usage.columns, usage.rows)
 				if parts == nil {
 					fmt.Fprintf(a.streams.Err, "bulkhead: nobody has %s in %s: %s is shared by nobody\n", s.By, month, s.Name)
 				}

@@ -48,7 +48,7 @@ func TestReceiptIsProven(t *testing.T) {
 		}
 	}
 	book("2026-01-07", 13)
-	if err := f.Archive.Close(t.Context(), time.Now()); err != nil {
+	if err := f.Archive.ClosePeriods(t.Context(), time.Now()); err != nil {
 		t.Fatal(err)
 	}
 	book("2026-02-01", 6)
@@ -68,7 +68,7 @@ func TestReceiptIsProven(t *testing.T) {
 		if i < 13 {
 			s.ok("receipt", "verify", file, "--key", key, "--statement", statement)
 		} else {
-			s.fails(cli.Failed, "the receipt is in another statement", "receipt", "verify", file, "--key", key, "--statement", statement)
+			s.fails(cli.ExitFailure, "the receipt is in another statement", "receipt", "verify", file, "--key", key, "--statement", statement)
 		}
 		checkPublicly(t, shown, key)
 	}
@@ -92,11 +92,11 @@ func TestReceiptIsProven(t *testing.T) {
 		forge(`"tenant": "acme"`, `"tenant": "acm3"`):  "the receipt was changed",
 		forge(`"tenant": "acme"`, `"tenants": "acme"`): "unknown field",
 	} {
-		s.fails(cli.Failed, want, "receipt", "verify", file, "--key", key)
+		s.fails(cli.ExitFailure, want, "receipt", "verify", file, "--key", key)
 	}
 	good := s.file("receipt", shown)
-	s.fails(cli.Failed, "request "+reply+" does not hold: the receipt is of other bytes", "receipt", "verify", good, "--key", key, "--request", reply, "--answer", reply)
-	s.fails(cli.Failed, "answer "+body+" does not hold", "receipt", "verify", good, "--key", key, "--request", body, "--answer", body)
+	s.fails(cli.ExitFailure, "request "+reply+" does not hold: the receipt is of other bytes", "receipt", "verify", good, "--key", key, "--request", reply, "--answer", reply)
+	s.fails(cli.ExitFailure, "answer "+body+" does not hold", "receipt", "verify", good, "--key", key, "--request", body, "--answer", body)
 
 	// The same when most receipts are in the archive.
 	worker, release, err := f.Workers.Query(t.Context(), "acme")
@@ -114,7 +114,7 @@ func TestReceiptIsProven(t *testing.T) {
 	for i := range ids {
 		check(i)
 	}
-	s.fails(cli.Failed, "No receipt of this request is booked", "receipt", "show", "acme/"+string(bulkhead.NewRequestID(time.Now())))
+	s.fails(cli.ExitFailure, "No receipt of this request is booked", "receipt", "show", "acme/"+string(bulkhead.NewRequestID(time.Now())))
 }
 
 // TestReceiptsBeforeTheArchive: what a journal dropped before there was an archive cannot be proven, and
@@ -151,7 +151,7 @@ func TestReceiptsBeforeTheArchive(t *testing.T) {
 	book(6)
 	archive()
 	book(2)
-	s.fails(cli.Failed, "No receipt of this request is booked", "receipt", "show", "acme/"+string(ids[4]))
+	s.fails(cli.ExitFailure, "No receipt of this request is booked", "receipt", "show", "acme/"+string(ids[4]))
 	for _, id := range ids[13:] {
 		s.ok("receipt", "show", "acme/"+string(id))
 	}

@@ -81,7 +81,7 @@ func readInvoice(names []string, since time.Duration) ([]*invoice.File, error) {
 			return nil, fmt.Errorf("%s: %w", name, err)
 		}
 		if since > 0 {
-			f.Since(time.Now().UTC().Add(-since).Format(time.DateOnly))
+			f.DropBefore(time.Now().UTC().Add(-since).Format(time.DateOnly))
 		}
 		if same := slices.IndexFunc(files, func(o *invoice.File) bool { return o.SHA256 == f.SHA256 }); same >= 0 {
 			return nil, fmt.Errorf("%s and %s have the same content, which would count twice", names[same], name)
@@ -96,14 +96,14 @@ func readInvoice(names []string, since time.Duration) ([]*invoice.File, error) {
 
 // booked returns the ledger's rows of the providers with these names for the days of the files, of all
 // tenants that the caller may see.
-func (a *app) booked(cmd *cobra.Command, tenant string, providers []string, files []*invoice.File) ([]invoice.Booked, error) {
+func (a *app) booked(cmd *cobra.Command, tenant string, providers []string, files []*invoice.File) ([]invoice.LedgerRow, error) {
 	first, last := "~", ""
 	for _, f := range files {
 		if len(f.Lines) > 0 {
 			first, last = min(first, f.First), max(last, f.Last)
 		}
 	}
-	var rows, out []invoice.Booked
+	var rows, out []invoice.LedgerRow
 	q := query("by", "tenant,day,provider,upstream_model", "from", first, "to", last, "utc", "true", "tenant", tenant)
 	if err := a.do(cmd.Context(), client.Call{Method: http.MethodGet, Path: "/usage", Query: q}, &rows); err != nil {
 		return nil, err
@@ -121,12 +121,12 @@ func (a *app) booked(cmd *cobra.Command, tenant string, providers []string, file
 
 // everHad fails if neither the ledger nor the desired state has any of the providers.
 func (a *app) everHad(cmd *cobra.Command, providers []string) error {
-	var rows []invoice.Booked
+	var rows []invoice.LedgerRow
 	var list wire.Objects
 	err := errors.Join(
 		a.do(cmd.Context(), client.Call{Method: http.MethodGet, Path: "/usage", Query: query("by", "provider")}, &rows),
 		a.do(cmd.Context(), client.Call{Method: http.MethodGet, Path: "/objects", Query: query("kind", string(manifest.KindProvider))}, &list))
-	if err == nil && !slices.ContainsFunc(rows, func(r invoice.Booked) bool { return slices.Contains(providers, r.Provider) }) &&
+	if err == nil && !slices.ContainsFunc(rows, func(r invoice.LedgerRow) bool { return slices.Contains(providers, r.Provider) }) &&
 		!slices.ContainsFunc(list.Objects, func(o manifest.Object) bool { return slices.Contains(providers, o.Name) }) {
 		return fmt.Errorf("there never was a provider %s: see bulkhead get Provider", strings.Join(providers, ", "))
 	}
@@ -142,7 +142,7 @@ func writeMetrics(name, provider string, r *invoice.Result) error {
 	text := fmt.Sprintf("bulkhead_invoice_compared_seconds{provider=%q} %d\n", provider, time.Now().Unix())
 	for _, f := range r.Findings {
 		if !f.Verdict.OK() {
-			text += fmt.Sprintf("bulkhead_invoice_off_percent{provider=%q,model=%q,verdict=%q,currency=%q} %s\n", provider, printable(f.Model), f.Verdict, f.Currency, f.Off)
+			text += fmt.Sprintf("bulkhead_invoice_off_percent{provider=%q,model=%q,verdict=%q,currency=%q} %s\n", provider, printable(f.Model), f.Verdict, f.Currency, f.DiffPercent)
 		}
 	}
 	if err := os.WriteFile(name+".tmp", []byte(text), 0o644); err != nil {
@@ -155,8 +155,8 @@ func (a *app) printReconciled(r *invoice.Result) error {
 	t, differ := table{columns: []string{"model", "verdict", "first", "last", "tokens_there", "tokens_here", "charged", "booked", "currency", "off_%", "why"}}, 0
 	for i := range r.Findings {
 		f := &r.Findings[i]
-		t.add(f.Model, string(f.Verdict), f.First, f.Last, strconv.FormatInt(f.There.Total(), 10), strconv.FormatInt(f.Here.Total(), 10),
-			amount(f.Charged), amount(f.Booked), f.Currency, f.Off, f.Why)
+		t.add(f.Model, string(f.Verdict), f.First, f.Last, strconv.FormatInt(f.InvoiceTokens.Total(), 10), strconv.FormatInt(f.LedgerTokens.Total(), 10),
+			amount(f.InvoiceCost), amount(f.LedgerCost), f.Currency, f.DiffPercent, f.Reason)
 		if !f.Verdict.OK() {
 			differ++
 		}
@@ -167,8 +167,8 @@ func (a *app) printReconciled(r *invoice.Result) error {
 	if a.output == "" || a.output == tableOut {
 		a.printSums(r)
 		for _, f := range r.Files {
-			for _, currency := range slices.Sorted(maps.Keys(f.LeftOutCost)) {
-				fmt.Fprintf(a.streams.Out, "Left out: %d lines of services without models, %s %s.\n", f.LeftOut, f.LeftOutCost[currency], currency)
+			for _, currency := range slices.Sorted(maps.Keys(f.SkippedCost)) {
+				fmt.Fprintf(a.streams.Out, "Left out: %d lines of services without models, %s %s.\n", f.Skipped, f.SkippedCost[currency], currency)
 			}
 		}
 	}
@@ -181,14 +181,14 @@ func (a *app) printReconciled(r *invoice.Result) error {
 // printSums says how much is charged and booked in each currency or, if the files have no money, how many of their
 // tokens the ledger has.
 func (a *app) printSums(r *invoice.Result) {
-	if !slices.ContainsFunc(r.Findings, func(f invoice.Finding) bool { return f.Charged != nil }) {
+	if !slices.ContainsFunc(r.Findings, func(f invoice.Finding) bool { return f.InvoiceCost != nil }) {
 		fmt.Fprintf(a.streams.Out, "The ledger has %s %% of the tokens in the files.\n", r.Coverage)
 		return
 	}
 	sums, none := map[string][2]bulkhead.Total{}, new(bulkhead.Total)
 	for _, f := range r.Findings {
 		s := sums[f.Currency]
-		sums[f.Currency] = [2]bulkhead.Total{s[0].Plus(*cmp.Or(f.Charged, none)), s[1].Plus(*cmp.Or(f.Booked, none))}
+		sums[f.Currency] = [2]bulkhead.Total{s[0].Plus(*cmp.Or(f.InvoiceCost, none)), s[1].Plus(*cmp.Or(f.LedgerCost, none))}
 	}
 	for _, currency := range slices.Sorted(maps.Keys(sums)) {
 		charged, booked := sums[currency][0], sums[currency][1]

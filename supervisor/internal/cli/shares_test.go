@@ -62,9 +62,9 @@ func TestShares(t *testing.T) {
 	file, recipient := filepath.Join(dir, "escrow"), owner.Recipient().String()
 	identity := s.file("identity", "# created by the owner\n"+owner.String()+"\n")
 
-	s.fails(cli.WrongUsage, "--recipient", "cluster", "shares", "save", "-f", file, "--reason", "backup")
-	s.fails(cli.WrongUsage, "-f is missing", "cluster", "shares", "save", "--recipient", recipient, "--reason", "backup")
-	s.fails(cli.Failed, "say why", "cluster", "shares", "save", "--recipient", recipient, "-f", file)
+	s.fails(cli.ExitUsage, "--recipient", "cluster", "shares", "save", "-f", file, "--reason", "backup")
+	s.fails(cli.ExitUsage, "-f is missing", "cluster", "shares", "save", "--recipient", recipient, "--reason", "backup")
+	s.fails(cli.ExitFailure, "say why", "cluster", "shares", "save", "--recipient", recipient, "-f", file)
 	s.ok("cluster", "shares", "save", "--recipient", recipient, "-f", file, "--reason", "backup")
 	raw, err := os.ReadFile(file)
 	if err != nil || bytes.Contains(raw, share) {
@@ -78,9 +78,9 @@ func TestShares(t *testing.T) {
 	if err := store.Forget("acme", id); err != nil {
 		t.Fatal(err)
 	}
-	s.fails(cli.Failed, "say why", restore[:len(restore)-2]...)
-	s.fails(cli.Failed, "no age private key", "cluster", "shares", "restore", "-f", file, "--identity", s.file("other", "x"), "--reason", "x")
-	s.fails(cli.Failed, "decrypt", "cluster", "shares", "restore", "-f", s.file("bad", "x"), "--identity", identity, "--reason", "x")
+	s.fails(cli.ExitFailure, "say why", restore[:len(restore)-2]...)
+	s.fails(cli.ExitFailure, "no age private key", "cluster", "shares", "restore", "-f", file, "--identity", s.file("other", "x"), "--reason", "x")
+	s.fails(cli.ExitFailure, "decrypt", "cluster", "shares", "restore", "-f", s.file("bad", "x"), "--identity", identity, "--reason", "x")
 	if out := s.ok(restore...); !strings.Contains(out, "acme") || !strings.Contains(out, "yes") {
 		t.Errorf("restore:\n%s", out)
 	}
@@ -92,7 +92,7 @@ func TestShares(t *testing.T) {
 		t.Fatal(err)
 	}
 	status, out, errs := s.run(restore...)
-	if status != cli.Failed || !strings.Contains(out, "destroyed") || !strings.Contains(errs, "1 of 1 key shares were not restored") {
+	if status != cli.ExitFailure || !strings.Contains(out, "destroyed") || !strings.Contains(errs, "1 of 1 key shares were not restored") {
 		t.Errorf("of a destroyed share: exit %d\n%s%s", status, out, errs)
 	}
 	for _, e := range f.Trail.Taken() {

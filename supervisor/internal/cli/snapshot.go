@@ -151,7 +151,7 @@ func (a *app) snapshotDrillCommand() *cobra.Command {
 				return err
 			}
 			if d.Key != "" || len(d.LackShares) > 0 {
-				a.status = Failed
+				a.status = ExitFailure
 			}
 			if a.output != "" && a.output != tableOut {
 				return a.print(snapshotTable(d.SnapshotInfo), d)

@@ -145,7 +145,7 @@ func (a *app) printStatement(signed []byte, key note.Verifier, tenant, month str
 	}
 	switch a.output {
 	case htmlOut:
-		return s.WritePage(a.streams.Out)
+		return s.WriteHTML(a.streams.Out)
 	case focusOut:
 		t := table{}
 		if t.columns, t.rows, err = s.FOCUS(); err != nil {

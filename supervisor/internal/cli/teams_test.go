@@ -47,8 +47,8 @@ func TestTeamsAsATable(t *testing.T) {
 // TestTableErrors: every wrong cell is told at once, at its line.
 func TestTableErrors(t *testing.T) {
 	s, _ := start(t)
-	s.fails(cli.Failed, "did you mean budget?", "apply", "-f", s.file("a.csv", "team,bugdet\na,1\n"))
-	s.fails(cli.Failed, "team: is missing", "apply", "-f", s.file("a.csv", "project\na\n"))
+	s.fails(cli.ExitFailure, "did you mean budget?", "apply", "-f", s.file("a.csv", "team,bugdet\na,1\n"))
+	s.fails(cli.ExitFailure, "team: is missing", "apply", "-f", s.file("a.csv", "project\na\n"))
 	_, _, errs := s.run("apply", "-f", s.file("a.csv", "team,owner,service,budget,env\na,nobody,bot,1,\nB C,o@x.example,bot,,\nd,o@x.example,,much,\ne,o@x.example,,,live\na,,bot,2,\n"))
 	for _, want := range []string{"a.csv:2: spec.owner: ", "a.csv:3: metadata.name: ", "a.csv:4: budget: ", "a.csv:5: environments: ", "a.csv:6: budget: "} {
 		if !strings.Contains(errs, want) {

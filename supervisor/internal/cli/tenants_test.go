@@ -90,16 +90,16 @@ type lateExporter struct{ *erasure.Exporter }
 
 func TestTenantDeleteAsksFirst(t *testing.T) {
 	s, f, _ := erasing(t)
-	s.fails(cli.WrongUsage, "--reason is missing", "tenant", "delete", "acme", "--yes")
-	s.fails(cli.WrongUsage, "--export needs --recipient", "tenant", "delete", "acme", "--reason", "x", "--export", "f")
-	s.fails(cli.WrongUsage, "--not-before", "tenant", "delete", "acme", "--reason", "x", "--not-before", "soon")
-	s.fails(cli.Failed, "there is no tenant", "tenant", "delete", "nobody", "--reason", "x", "--yes")
+	s.fails(cli.ExitUsage, "--reason is missing", "tenant", "delete", "acme", "--yes")
+	s.fails(cli.ExitUsage, "--export needs --recipient", "tenant", "delete", "acme", "--reason", "x", "--export", "f")
+	s.fails(cli.ExitUsage, "--not-before", "tenant", "delete", "acme", "--reason", "x", "--not-before", "soon")
+	s.fails(cli.ExitFailure, "there is no tenant", "tenant", "delete", "nobody", "--reason", "x", "--yes")
 	status, out, errs := s.run("tenant", "delete", "acme", "--reason", "the team leaves")
-	if status != cli.WrongUsage || out != "" || !strings.Contains(errs, "nobody can be asked here; --yes") || !strings.Contains(errs, "0 API keys") {
+	if status != cli.ExitUsage || out != "" || !strings.Contains(errs, "nobody can be asked here; --yes") || !strings.Contains(errs, "0 API keys") {
 		t.Errorf("in a pipe: %d %q %q", status, out, errs)
 	}
 	s.progress, s.stdin = true, "acmé\n"
-	if status, _, errs := s.run("tenant", "delete", "acme", "--reason", "x"); status != cli.Failed || !strings.Contains(errs, "not the tenant's name") {
+	if status, _, errs := s.run("tenant", "delete", "acme", "--reason", "x"); status != cli.ExitFailure || !strings.Contains(errs, "not the tenant's name") {
 		t.Errorf("a wrong name: %d %q", status, errs)
 	}
 	if _, ok := f.Cluster.State().View().Erasure("acme"); ok {
@@ -107,7 +107,7 @@ func TestTenantDeleteAsksFirst(t *testing.T) {
 	}
 	s.stdin = "acme\n"
 	status, out, errs = s.run("tenant", "delete", "acme", "--reason", "the team leaves")
-	if status != cli.Done || !strings.Contains(out, `reason: "the team leaves"`) || !strings.Contains(errs, "7/7 done") {
+	if status != cli.ExitOK || !strings.Contains(out, `reason: "the team leaves"`) || !strings.Contains(errs, "7/7 done") {
 		t.Errorf("confirmed on a terminal: %d\n%s\n%q", status, out, errs)
 	}
 }
@@ -143,15 +143,15 @@ func TestTenantDeleteEndsWithACertificate(t *testing.T) {
 		t.Fatal(err)
 	}
 	bad := s.file("bad.cert", strings.Replace(string(raw), "the team leaves", "the team stayed", 1))
-	s.fails(cli.Failed, "verify certificate", "tenant", "certificate", "--verify", bad, "--key", vkey)
-	s.fails(cli.WrongUsage, "--key is missing", "tenant", "certificate", "--verify", file)
+	s.fails(cli.ExitFailure, "verify certificate", "tenant", "certificate", "--verify", bad, "--key", vkey)
+	s.fails(cli.ExitUsage, "--key is missing", "tenant", "certificate", "--verify", file)
 }
 
 func TestTenantDeleteStandsForHoldAndRetention(t *testing.T) {
 	s, f, _ := erasing(t)
-	s.fails(cli.WrongUsage, "--reason is missing", "tenant", "hold", "acme")
+	s.fails(cli.ExitUsage, "--reason is missing", "tenant", "hold", "acme")
 	s.ok("tenant", "hold", "acme", "--reason", "case 7")
-	s.fails(cli.Failed, "under legal hold", "tenant", "delete", "acme", "--reason", "x", "--yes")
+	s.fails(cli.ExitFailure, "under legal hold", "tenant", "delete", "acme", "--reason", "x", "--yes")
 	s.ok("tenant", "hold", "acme", "--release", "--reason", "closed")
 	out := s.ok("tenant", "delete", "acme", "--reason", "x", "--yes", "--not-before", "2999-01-01")
 	if !strings.Contains(out, "retain") || !strings.Contains(out, "retention until 2999-01-01") {
@@ -179,13 +179,13 @@ func TestTenantDeleteTakesTheArchiveFirst(t *testing.T) {
 	if out := s.ok("tenant", "delete", "acme", "--reason", "x", "--yes", "--recipient", recipient); !strings.Contains(out, "has not been taken") {
 		t.Errorf("nobody took the archive:\n%s", out)
 	}
-	s.fails(cli.Failed, "recipient", "tenant", "export", "acme", "--recipient", "age1bad", "-f", file)
+	s.fails(cli.ExitFailure, "recipient", "tenant", "export", "acme", "--recipient", "age1bad", "-f", file)
 	if _, err := os.Stat(file); err == nil {
 		t.Error("a refused export left a file")
 	}
 	s.progress = true
 	status, out, errs := s.run("tenant", "export", "acme", "--recipient", recipient, "-f", file)
-	if status != cli.Done || !strings.Contains(out, "true") || !strings.Contains(errs, "100 %") {
+	if status != cli.ExitOK || !strings.Contains(out, "true") || !strings.Contains(errs, "100 %") {
 		t.Fatalf("export: %d\n%s\n%q", status, out, errs)
 	}
 	s.progress = false
@@ -212,5 +212,5 @@ func TestTenantDeleteTakesTheArchiveFirst(t *testing.T) {
 
 func TestDeleteTenantPointsToTenantDelete(t *testing.T) {
 	s, _, _ := erasing(t)
-	s.fails(cli.Failed, "tenant delete", "delete", "tenant", "acme")
+	s.fails(cli.ExitFailure, "tenant delete", "delete", "tenant", "acme")
 }

@@ -10,7 +10,7 @@ import (
 
 func TestCompletion(t *testing.T) {
 	s, _ := bank(t)
-	s.fails(cli.WrongUsage, "tcsh", "completion", "tcsh")
+	s.fails(cli.ExitUsage, "tcsh", "completion", "tcsh")
 	for line, want := range map[string]string{
 		"key rev": "revoke\t", "limits --tenant ": "chatbot\nfraud\n", "tenant suspend ": "chatbot\nfraud\n", "get rou": "route\n",
 		"usage -o ": "table\n", "logs --env ": "prod\n", "--addr http://127.0.0.1:1 limits --tenant ": ":4\n",

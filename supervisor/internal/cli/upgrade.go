@@ -30,7 +30,7 @@ func (a *app) upgradeCommand() *cobra.Command {
 			t := table{columns: []string{"check", "result", "detail"}}
 			add := func(name string, f upgradeFinding) {
 				if t.add(name, f.result, f.detail); f.result == "stop" {
-					a.status = Failed
+					a.status = ExitFailure
 				}
 			}
 			add("configuration", upgradeConfig(path))

@@ -15,14 +15,14 @@ func TestUpgradeCheck(t *testing.T) {
 		config, want string
 		status       int
 	}{
-		{func(st *wire.ClusterStatus) { st.Nodes[1].Version = "v2" }, "", "v2: n3 (test), then n1 (test)\n", cli.Done},
-		{func(st *wire.ClusterStatus) { st.Level = state.Level() }, "", "going back remains possible", cli.Done},
-		{func(st *wire.ClusterStatus) { st.Level = state.Level() - 1 }, "", "no way back", cli.Done},
-		{func(st *wire.ClusterStatus) { st.Level = state.Level() + 1 }, "", "this build knows only", cli.Failed},
-		{func(st *wire.ClusterStatus) { st.Nodes[2].Alive = false }, "", "n3: dead", cli.Failed},
-		{func(st *wire.ClusterStatus) { st.LackCopies = 2 }, "", "lack good copies", cli.Failed},
-		{func(st *wire.ClusterStatus) { st.FailureTolerance = 0 }, "", "would cost the majority", cli.Failed},
-		{func(*wire.ClusterStatus) {}, "retired: true\n", "retired", cli.Failed},
+		{func(st *wire.ClusterStatus) { st.Nodes[1].Version = "v2" }, "", "v2: n3 (test), then n1 (test)\n", cli.ExitOK},
+		{func(st *wire.ClusterStatus) { st.Level = state.Level() }, "", "going back remains possible", cli.ExitOK},
+		{func(st *wire.ClusterStatus) { st.Level = state.Level() - 1 }, "", "no way back", cli.ExitOK},
+		{func(st *wire.ClusterStatus) { st.Level = state.Level() + 1 }, "", "this build knows only", cli.ExitFailure},
+		{func(st *wire.ClusterStatus) { st.Nodes[2].Alive = false }, "", "n3: dead", cli.ExitFailure},
+		{func(st *wire.ClusterStatus) { st.LackCopies = 2 }, "", "lack good copies", cli.ExitFailure},
+		{func(st *wire.ClusterStatus) { st.FailureTolerance = 0 }, "", "would cost the majority", cli.ExitFailure},
+		{func(*wire.ClusterStatus) {}, "retired: true\n", "retired", cli.ExitFailure},
 	} {
 		s, _, fleet, _ := startMember(t)
 		s.programs.Version = "v2"
@@ -31,5 +31,5 @@ func TestUpgradeCheck(t *testing.T) {
 			t.Errorf("exit %d, want %d and %q:\n%s%s", status, c.status, c.want, out, errs)
 		}
 	}
-	(&shell{t: t}).fails(cli.WrongUsage, "--check is missing", "upgrade")
+	(&shell{t: t}).fails(cli.ExitUsage, "--check is missing", "upgrade")
 }

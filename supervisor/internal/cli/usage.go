@@ -30,17 +30,17 @@ func (p *period) flags(c *cobra.Command) {
 }
 
 func (p *period) byFlag(c *cobra.Command) {
-	c.Flags().StringSliceVar(&p.by, "by", []string{"tenant"}, "split by any of "+strings.Join(ledger.Names(), ","))
+	c.Flags().StringSliceVar(&p.by, "by", []string{"tenant"}, "split by any of "+strings.Join(ledger.Dimensions(), ","))
 }
 
 // query checks the flags as the node does, and adds what names need beside them.
 func (p *period) query(compare bool) (ledger.Query, error) {
 	for _, name := range p.by {
-		if slices.Contains(sumNames(), name) && !slices.Contains(ledger.Names(), name) {
+		if slices.Contains(sumNames(), name) && !slices.Contains(ledger.Dimensions(), name) {
 			return ledger.Query{}, usagef("--by %s: only the tenant's own log has that: bulkhead logs --tenant TENANT --by %s", name, name)
 		}
 	}
-	q, err := ledger.Query{By: p.by, From: p.from, To: p.to, Now: time.Now(), Tenant: bulkhead.TenantID(p.tenant), Sort: p.sort, Compare: compare}.Check()
+	q, err := ledger.Query{By: p.by, From: p.from, To: p.to, Now: time.Now(), Tenant: bulkhead.TenantID(p.tenant), Sort: p.sort, Compare: compare}.Normalize()
 	if err != nil {
 		return q, usagef("--%s", bulkhead.AsError(err).Message)
 	}
@@ -50,14 +50,14 @@ func (p *period) query(compare bool) (ledger.Query, error) {
 // compareCommand makes a command that compares a period, by default this month or, if it is split
 // by month, all time. It can be named in several ways, of which only one may be used.
 func (p *period) compareCommand(c *cobra.Command, run func(*cobra.Command, ledger.Query) error) *cobra.Command {
-	words := make([]bool, len(ledger.Words()))
-	for i, word := range ledger.Words() {
+	words := make([]bool, len(ledger.RelativePeriods()))
+	for i, word := range ledger.RelativePeriods() {
 		c.Flags().BoolVar(&words[i], word, false, "same as PERIOD "+word)
 	}
 	p.flags(c)
 	c.Args = cobra.ArbitraryArgs
 	c.RunE = func(cmd *cobra.Command, args []string) error {
-		for i, word := range ledger.Words() {
+		for i, word := range ledger.RelativePeriods() {
 			if words[i] {
 				args = append(args, word)
 			}
@@ -93,7 +93,7 @@ func (a *app) usageCommand() *cobra.Command {
 			"with the same one a day before, anything else with as many days before. Of what has not ended the same time counts\n" +
 			"on both sides.",
 	}, func(cmd *cobra.Command, q ledger.Query) error {
-		if q.Sort == "" && !ledger.Chronological(q.By) {
+		if q.Sort == "" && !ledger.IsChronological(q.By) {
 			q.Sort = "cost"
 		}
 		v.sort = q.Sort
@@ -133,7 +133,7 @@ func (a *app) usageExplainCommand() *cobra.Command {
 
 // usageReportCommand makes a command for scripts. With csv as its format it is split by every name.
 func (a *app) usageReportCommand(name, short string, byDefault format) *cobra.Command {
-	p := period{by: ledger.Names()}
+	p := period{by: ledger.Dimensions()}
 	var layout, out string
 	var utc bool
 	c := &cobra.Command{
@@ -152,7 +152,7 @@ func (a *app) usageReportCommand(name, short string, byDefault format) *cobra.Co
 			}
 			q.UTC = utc
 			t, rows, err := a.usage(cmd, "/usage", q, q.Columns())
-			if err == nil && a.output == tableOut && len(rows) > 0 && !ledger.Chronological(q.By) {
+			if err == nil && a.output == tableOut && len(rows) > 0 && !ledger.IsChronological(q.By) {
 				err = a.addTrend(cmd, q, &t)
 			}
 			if err != nil {

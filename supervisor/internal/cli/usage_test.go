@@ -92,15 +92,15 @@ total    5.00                                      USD              2          2
 		}
 	}
 	status, out, errs := s.run("usage", last, "--top", "1", "-o", "csv")
-	if status != cli.Done || strings.Count(out, "\n") != 2 || !strings.Contains(out, "\nfraud,3,") || !strings.Contains(out, ",40.333333333333,") || !strings.Contains(errs, "left out: 1") {
+	if status != cli.ExitOK || strings.Count(out, "\n") != 2 || !strings.Contains(out, "\nfraud,3,") || !strings.Contains(out, ",40.333333333333,") || !strings.Contains(errs, "left out: 1") {
 		t.Errorf("csv: exit %d\n%s%s", status, out, errs)
 	}
 	if _, out, errs := s.run("usage", "2001"); !strings.Contains(errs, "nothing to show") {
 		t.Errorf("nothing was used, and it says\n%s%s", out, errs)
 	}
-	s.fails(cli.WrongUsage, `PERIOD: "someday": want today`, "usage", "someday")
+	s.fails(cli.ExitUsage, `PERIOD: "someday": want today`, "usage", "someday")
 	for _, bad := range []string{"--to someday", "--today --week", "2026-11 --from 2026-10", "--by minute", "--sort colour", "--from 2026-11 --to 2026-10"} {
-		s.fails(cli.WrongUsage, "", append([]string{"usage"}, strings.Fields(bad)...)...)
+		s.fails(cli.ExitUsage, "", append([]string{"usage"}, strings.Fields(bad)...)...)
 	}
 }
 

@@ -35,7 +35,7 @@ func TestWeights(t *testing.T) {
 	add := func() string {
 		t.Helper()
 		status, out, errs := s.run("weights", "add", "tiny", dir, "--tenant", "acme", "--reason", "a test")
-		if status != cli.Done || !strings.Contains(out, "acme") || !strings.Contains(out, "2 files, 1 MiB") {
+		if status != cli.ExitOK || !strings.Contains(out, "acme") || !strings.Contains(out, "2 files, 1 MiB") {
 			t.Fatalf("add: %d\n%s%s", status, out, errs)
 		}
 		return errs
@@ -52,7 +52,7 @@ func TestWeights(t *testing.T) {
 		t.Errorf("stored %v, %v", stored, err)
 	}
 	expect(t, s.rows("weights", "list"), "Weights|acme||tiny|2 files, 1 MiB")
-	s.fails(cli.Failed, "There is no Weights tiny", "weights", "remove", "tiny")
+	s.fails(cli.ExitFailure, "There is no Weights tiny", "weights", "remove", "tiny")
 	s.ok("weights", "remove", "tiny", "--tenant", "acme")
 	expect(t, s.rows("get", "weights"))
 }
@@ -78,10 +78,10 @@ func TestWeightsRefused(t *testing.T) {
 			t.Errorf("not said: %s\n%s", want, errs)
 		}
 	}
-	s.fails(cli.WrongUsage, "--reason is missing", "weights", "add", "tiny", dir)
-	s.fails(cli.WrongUsage, "want NAME PATH...", "weights", "add", "Bad Name", dir, "--reason", "a test")
-	s.fails(cli.Failed, "no such file", "weights", "add", "tiny", "/nonexistent", "--reason", "a test")
-	s.fails(cli.Failed, "is empty", "weights", "add", "tiny", t.TempDir(), "--reason", "a test")
+	s.fails(cli.ExitUsage, "--reason is missing", "weights", "add", "tiny", dir)
+	s.fails(cli.ExitUsage, "want NAME PATH...", "weights", "add", "Bad Name", dir, "--reason", "a test")
+	s.fails(cli.ExitFailure, "no such file", "weights", "add", "tiny", "/nonexistent", "--reason", "a test")
+	s.fails(cli.ExitFailure, "is empty", "weights", "add", "tiny", t.TempDir(), "--reason", "a test")
 	if stored, err := os.ReadDir(f.WeightsDir); err != nil || len(stored) > 0 {
 		t.Errorf("stored %v, %v", stored, err)
 	}

@@ -172,7 +172,7 @@ func (b *bank) served(team string, at time.Time, cents, n int64) receipt.Receipt
 	return receipt.Receipt{
 		Tenant: bulkhead.TenantID(tenant), Project: project, Env: "prod", Account: "backend", Key: b.keys[team], Request: bulkhead.NewRequestID(at),
 		Attempt: 1, Final: true, Outcome: bulkhead.Served, Status: 200, Endpoint: "chat/completions", Model: route[0], Provider: route[1], UpstreamModel: route[2],
-		StartedAt: at.UnixMilli(), SettledAt: at.UnixMilli(), Day: at.In(ledger.Zone(b.Cluster.State().View(), bulkhead.TenantID(tenant))).Format(time.DateOnly),
+		StartedAt: at.UnixMilli(), SettledAt: at.UnixMilli(), Day: at.In(ledger.TimeZone(b.Cluster.State().View(), bulkhead.TenantID(tenant))).Format(time.DateOnly),
 		Usage: bulkhead.Usage{Input: 310*cents + n%97, Output: 40 + n*37%900}, Cost: bulkhead.Money(cents * 1e10), Currency: "USD", PriceBook: "default@1",
 		QueueMS: 24, FirstMS: 410, LatencyMS: 900 + n*131%1100, Stream: true,
 	}
@@ -208,7 +208,7 @@ func (b *bank) furnish() *bank {
 			b.request = string(now.Request)
 		}
 	}
-	b.must(b.Archive.Close(b.t.Context(), time.Now()))
+	b.must(b.Archive.ClosePeriods(b.t.Context(), time.Now()))
 	b.post("owner", "/tenants/fraud/grants", wire.CreateGrant{To: "oncall@bank.example", Reason: "Incident 4711: slow answers", ExpiresIn: 7200}, nil)
 	b.propose(&command.SetAlerts{Alerts: []command.Alert{{Tenant: "support", ID: "a1", Rule: "limit", Subject: "tenant support", Text: "80% of the tokens per month are used.", ExpiresAt: time.Now().Add(time.Hour).UnixMilli()}}})
 	profiles := []gpu.Profile{{ID: 0, Name: "1g.18gb", Compute: 1, Starts: []int{0, 1, 2, 3, 4, 5, 6}, Size: 1, Max: 7}, {ID: 2, Name: "3g.71gb", Compute: 3, Starts: []int{0, 4}, Size: 4, Max: 2}}

@@ -50,7 +50,7 @@ type Fixture struct {
 	Archive    *archive.Archive // it closes months when a test calls Close
 	Receipts   *proof.Prover
 	Unheld     bool              // no other node has fetched the file of a closed month
-	Watch      *alerting.Watcher // it looks and sends when a test says so
+	Watch      *alerting.Monitor // it looks and sends when a test says so
 }
 
 // New starts the API of a node that is alone; it ends with the test.
@@ -84,8 +84,8 @@ func Start(t testing.TB, log *zap.Logger, fleet *Fleet, change func(*admin.Confi
 		t.Fatal(err)
 	}
 	f.Archive = archive.New(archive.Config{
-		Cluster: c, Files: stock(f.UsageDir), Keys: box, Name: "test", Signer: signer, Leading: func() bool { return true },
-		Held: func(context.Context) func(*command.ArchiveUsage) bool {
+		Cluster: c, Files: stock(f.UsageDir), Keys: box, ClusterName: "test", Signer: signer, IsLeader: func() bool { return true },
+		ReplicationCheck: func(context.Context) func(*command.ArchiveUsage) bool {
 			return func(*command.ArchiveUsage) bool { return !f.Unheld }
 		},
 	})
@@ -98,18 +98,18 @@ func Start(t testing.TB, log *zap.Logger, fleet *Fleet, change func(*admin.Confi
 		t.Fatal(err)
 	}
 	f.Receipts = &proof.Prover{
-		Cluster: c, Files: stock(f.UsageDir), Held: func(context.Context) func(int64, ...string) bool {
+		Cluster: c, Files: stock(f.UsageDir), ReplicationCheck: func(context.Context) func(int64, ...string) bool {
 			return func(int64, ...string) bool { return !f.Unheld }
 		}, Statements: f.Archive, Signer: signer, Key: key,
 	}
 	usage := ledger.NewLedger(c)
 	usage.Archive = f.Archive
 	f.Watch = alerting.New(alerting.Config{
-		Cluster: c, Usage: usage, Record: f.Trail.Record, Open: box.OpenCredential, Leading: func() bool { return true }, Log: zap.NewNop(),
+		Cluster: c, Usage: usage, RecordAudit: f.Trail.Record, OpenCredential: box.OpenCredential, IsLeader: func() bool { return true }, Log: zap.NewNop(),
 		Limits: func(ctx context.Context, tenant bulkhead.TenantID) ([]control.Ceiling, error) {
 			return admin.Ceilings(ctx, f.Workers, tenant, nil)
 		},
-		Places: func(ctx context.Context, tenant bulkhead.TenantID) (map[bulkhead.KeyID]int, error) {
+		KeyNetworks: func(ctx context.Context, tenant bulkhead.TenantID) (map[bulkhead.KeyID]int, error) {
 			return admin.Places(ctx, f.Workers, tenant)
 		},
 	})
@@ -268,7 +268,7 @@ func (f *Fixture) Book(t testing.TB, receipts ...receipt.Receipt) {
 	t.Helper()
 	tenant := receipts[0].Tenant
 	b := f.books(t, tenant)
-	batch := &receipt.Batch{Tenant: tenant, Epoch: b.epoch, From: b.seq + 1, Zone: ledger.Zone(f.Cluster.State().View(), tenant)}
+	batch := &receipt.Batch{Tenant: tenant, Epoch: b.epoch, From: b.seq + 1, Zone: ledger.TimeZone(f.Cluster.State().View(), tenant)}
 	for i := range receipts {
 		r := &receipts[i]
 		b.seq++

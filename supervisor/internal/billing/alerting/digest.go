@@ -22,7 +22,7 @@ const (
 
 // digest returns the digest of yesterday as an alert, once it is time for it, if there was any usage
 // and a Watch wants it.
-func (w *Watcher) digest(ctx context.Context, view *state.View, t *state.Tenant, last *look, now time.Time) ([]command.Alert, error) {
+func (w *Monitor) digest(ctx context.Context, view *state.View, t *state.Tenant, last *look, now time.Time) ([]command.Alert, error) {
 	if last.digest || now.Hour() < digestHour {
 		return nil, nil
 	}
@@ -52,9 +52,9 @@ func (w *Watcher) digest(ctx context.Context, view *state.View, t *state.Tenant,
 
 // Digest returns what the tenant's owner should know of yesterday: the cost against the usual, what
 // failed, the dearest services, the nearest limits and the alerts.
-func (w *Watcher) Digest(ctx context.Context, id bulkhead.TenantID, now time.Time) (string, error) {
+func (w *Monitor) Digest(ctx context.Context, id bulkhead.TenantID, now time.Time) (string, error) {
 	view := w.cfg.Cluster.State().View()
-	f, err := w.facts(id, now.In(ledger.Zone(view, id)).AddDate(0, 0, -1), nil)
+	f, err := w.facts(id, now.In(ledger.TimeZone(view, id)).AddDate(0, 0, -1), nil)
 	if err != nil {
 		return "", err
 	}
@@ -62,13 +62,13 @@ func (w *Watcher) Digest(ctx context.Context, id bulkhead.TenantID, now time.Tim
 }
 
 // report is the digest of the day of f.
-func (w *Watcher) report(ctx context.Context, view *state.View, f *Facts) string {
+func (w *Monitor) report(ctx context.Context, view *state.View, f *Facts) string {
 	whole := Subject{tenant, string(f.Tenant)}
-	all, usual, day := f.Today[whole], f.Usual[whole], f.Now.Format(time.DateOnly)
+	all, usual, day := f.Today[whole], f.Baselines[whole], f.Now.Format(time.DateOnly)
 	var b strings.Builder
 	fmt.Fprintf(&b, "%s, %s: %s for %d requests", f.Tenant, day, f.money(all.Cost), all.Requests)
 	if usual.Days >= firstWeek {
-		fmt.Fprintf(&b, "; a %s usually costs %s", f.Now.Weekday(), f.money(usual.Weekday))
+		fmt.Fprintf(&b, "; a %s usually costs %s", f.Now.Weekday(), f.money(usual.WeekdayMedian))
 	}
 	fmt.Fprintf(&b, "\nFailed: %d. Refused by limits: %d. More attempts: %d.\n", all.Failed, all.Refused, all.Retried)
 	part := func(title string, lines []string) {

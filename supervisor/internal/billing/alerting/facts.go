@@ -12,13 +12,13 @@ import (
 
 // Facts are what the rules know of a tenant.
 type Facts struct {
-	Tenant   bulkhead.TenantID
-	Now      time.Time // in the tenant's time zone
-	Currency string
-	Today    map[Subject]Use
-	Usual    map[Subject]Usual
-	Limits   []control.Ceiling      // of days and months; nil = not known
-	Places   map[bulkhead.KeyID]int // networks that a key was used from today, if several
+	Tenant      bulkhead.TenantID
+	Now         time.Time // in the tenant's time zone
+	Currency    string
+	Today       map[Subject]DailyUsage
+	Baselines   map[Subject]Baseline
+	Limits      []control.Ceiling      // of days and months; nil = not known
+	KeyNetworks map[bulkhead.KeyID]int // networks that a key was used from today, if several
 }
 
 // Subject is whose usage is looked at: a holder of limits, as control.Ceiling names it, or a
@@ -40,8 +40,8 @@ const mostModels = 10_000
 
 // facts reads today's usage and, unless usual is given, that of the days before. If there is none
 // today, it leaves out the rest.
-func (w *Watcher) facts(id bulkhead.TenantID, now time.Time, usual map[Subject]Usual) (*Facts, error) {
-	f := &Facts{Tenant: id, Now: now, Today: map[Subject]Use{}, Usual: usual}
+func (w *Monitor) facts(id bulkhead.TenantID, now time.Time, usual map[Subject]Baseline) (*Facts, error) {
+	f := &Facts{Tenant: id, Now: now, Today: map[Subject]DailyUsage{}, Baselines: usual}
 	err := w.each(id, now, 0, 0, func(s Subject, _ int, r *ledger.Row, hour int) {
 		u := f.Today[s]
 		u.add(r, hour)
@@ -50,27 +50,27 @@ func (w *Watcher) facts(id bulkhead.TenantID, now time.Time, usual map[Subject]U
 	if err != nil || usual != nil || len(f.Today) == 0 {
 		return f, err
 	}
-	f.Usual = map[Subject]Usual{}
-	past := map[Subject]*[window]Use{}
+	f.Baselines = map[Subject]Baseline{}
+	past := map[Subject]*[window]DailyUsage{}
 	err = w.each(id, now, window, 1, func(s Subject, ago int, r *ledger.Row, hour int) {
 		if s.Level == model { // rules ask only whether it is new
-			f.Usual[s] = Usual{Days: ago}
+			f.Baselines[s] = Baseline{Days: ago}
 			return
 		}
 		if past[s] == nil {
-			past[s] = new([window]Use)
+			past[s] = new([window]DailyUsage)
 		}
 		past[s][ago-1].add(r, hour)
 	})
 	for s, uses := range past {
-		f.Usual[s] = UsualOf(uses, now)
+		f.Baselines[s] = NewBaseline(uses, now)
 	}
 	return f, err
 }
 
 // each calls fn for the subjects of the tenant's usage, from first to last days ago. hour is -1 where
 // it is not known. Of a model all is one row, as if it were of the last day.
-func (w *Watcher) each(id bulkhead.TenantID, now time.Time, first, last int, fn func(s Subject, ago int, r *ledger.Row, hour int)) error {
+func (w *Monitor) each(id bulkhead.TenantID, now time.Time, first, last int, fn func(s Subject, ago int, r *ledger.Row, hour int)) error {
 	y, m, d := now.Date()
 	today := time.Date(y, m, d, 0, 0, 0, 0, time.UTC)
 	q := ledger.Query{
@@ -100,7 +100,7 @@ func (w *Watcher) each(id bulkhead.TenantID, now time.Time, first, last int, fn 
 			fn(s, int(today.Sub(day).Hours()/24), &rows[i], hour)
 		}
 	}
-	q.By, q.Most = []string{"provider", "upstream_model", "profile"}, mostModels
+	q.By, q.MaxGroups = []string{"provider", "upstream_model", "profile"}, mostModels
 	rows, err = w.cfg.Usage.Report(q)
 	for i := range rows {
 		if v := rows[i].Values; v[0] != "" && v[2] == "" { // else no provider was asked

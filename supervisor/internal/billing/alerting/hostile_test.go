@@ -66,7 +66,7 @@ func TestSlackIsNotFooled(t *testing.T) {
 	w.Workers.Ceilings = []control.Ceiling{{Level: "project", Name: "<!channel>", Limit: "cost per day", Max: "1.00", Used: "2.00"}}
 	w.use(t, 0, nil)
 	w.look(t)
-	if err := w.Watch.Send(t.Context(), w.now); err == nil || len(got) != 1 || !strings.Contains(got[0], "project &lt;!channel&gt; has used") {
+	if err := w.Watch.SendPending(t.Context(), w.now); err == nil || len(got) != 1 || !strings.Contains(got[0], "project &lt;!channel&gt; has used") {
 		t.Errorf("%q, %v", got, err)
 	}
 }

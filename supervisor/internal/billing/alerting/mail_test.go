@@ -93,7 +93,7 @@ func TestOwnersGetMail(t *testing.T) {
 	w.use(t, 0, nil)
 	for range 4 {
 		w.look(t)
-		if err := w.Watch.Send(t.Context(), w.now); err != nil {
+		if err := w.Watch.SendPending(t.Context(), w.now); err != nil {
 			t.Fatal(err)
 		}
 		w.now = w.now.Add(time.Minute)

@@ -69,8 +69,8 @@ type rest struct {
 	pause        time.Duration
 }
 
-// Send sends what waits, and returns why some of it could not be sent.
-func (w *Watcher) Send(ctx context.Context, now time.Time) error {
+// SendPending sends what waits, and returns why some of it could not be sent.
+func (w *Monitor) SendPending(ctx context.Context, now time.Time) error {
 	ctx, cancel := context.WithTimeout(ctx, sendFor)
 	defer cancel()
 	view := w.cfg.Cluster.State().View()
@@ -92,7 +92,7 @@ func (w *Watcher) Send(ctx context.Context, now time.Time) error {
 			defer mu.Unlock()
 			if err == nil {
 				delete(w.rests, s.id)
-				w.Failing.DeleteLabelValues(s.id)
+				w.FailingSeconds.DeleteLabelValues(s.id)
 				return
 			}
 			if last.since.IsZero() {
@@ -101,7 +101,7 @@ func (w *Watcher) Send(ctx context.Context, now time.Time) error {
 			last.pause = min(max(lookEvery, 2*last.pause), longest)
 			last.until = now.Add(last.pause)
 			w.rests[s.id] = last
-			w.Failing.WithLabelValues(s.id).Set(now.Sub(last.since).Seconds())
+			w.FailingSeconds.WithLabelValues(s.id).Set(now.Sub(last.since).Seconds())
 			all = append(all, fmt.Errorf("watch %s: %w", s.id, err))
 		})
 	}
@@ -109,9 +109,9 @@ func (w *Watcher) Send(ctx context.Context, now time.Time) error {
 	return errors.Join(all...)
 }
 
-// Test sends a message by a Watch at once, whatever it is about and at whatever time. Its error says why
+// SendTest sends a message by a Watch at once, whatever it is about and at whatever time. Its error says why
 // the message was not accepted; it is a *bulkhead.Error if there is no such Watch or it sends nothing.
-func (w *Watcher) Test(ctx context.Context, watch manifest.Ref) error {
+func (w *Monitor) SendTest(ctx context.Context, watch manifest.Ref) error {
 	view, now := w.cfg.Cluster.State().View(), time.Now()
 	o, _, ok := view.Object(watch)
 	if !ok {
@@ -126,7 +126,7 @@ func (w *Watcher) Test(ctx context.Context, watch manifest.Ref) error {
 		copied.To = []string{s.From}
 		s.AlertRule = &copied
 	}
-	if err := s.open(w.cfg.Open); err != nil {
+	if err := s.open(w.cfg.OpenCredential); err != nil {
 		return err
 	}
 	return s.send(ctx, []command.Alert{{
@@ -136,11 +136,11 @@ func (w *Watcher) Test(ctx context.Context, watch manifest.Ref) error {
 }
 
 // sendAll sends what waits for one sink, the oldest first, and stores which it has accepted.
-func (w *Watcher) sendAll(ctx context.Context, s *sink, now time.Time) error {
+func (w *Monitor) sendAll(ctx context.Context, s *sink, now time.Time) error {
 	var due, sent []command.Alert
 	for _, a := range s.view.Alerts(s.ref.Tenant) {
 		again := s.Format == manifest.FormatAlertmanager && a.ExpiresAt > now.UnixMilli() // it wants to hear of them until they end
-		if slices.Contains(a.Sinks, s.id) && (again || !slices.Contains(a.Sent, s.id)) && !s.quiet(now.In(ledger.Zone(s.view, a.Tenant))) {
+		if slices.Contains(a.Sinks, s.id) && (again || !slices.Contains(a.Sent, s.id)) && !s.quiet(now.In(ledger.TimeZone(s.view, a.Tenant))) {
 			due = append(due, a)
 		}
 	}
@@ -148,7 +148,7 @@ func (w *Watcher) sendAll(ctx context.Context, s *sink, now time.Time) error {
 	if s.Format == manifest.FormatAlertmanager {
 		n = max(1, len(due)) // it takes them all in one
 	}
-	err := s.open(w.cfg.Open)
+	err := s.open(w.cfg.OpenCredential)
 	for part := range slices.Chunk(due, n) {
 		if err == nil {
 			err = s.send(ctx, part)

@@ -47,14 +47,14 @@ func TestSimulation(t *testing.T) {
 		r := rand.New(rand.NewPCG(7, uint64(len(k.name))))
 		alarms, hits, tries, looked := map[string]float64{}, map[string]float64{}, 0.0, 0.0
 		for range tenants {
-			var past [56]alerting.Use
+			var past [56]alerting.DailyUsage
 			day := time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
 			for n := range days {
 				cost := k.draw(r, day.Weekday())
-				usual := alerting.UsualOf(&past, day)
+				usual := alerting.NewBaseline(&past, day)
 				find := func(rule string, cost float64) bool {
 					s := alerting.Subject{Level: "tenant", Name: "x"}
-					f := &alerting.Facts{Tenant: "x", Now: day, Today: map[alerting.Subject]alerting.Use{s: {Cost: cost, Requests: 9}}, Usual: map[alerting.Subject]alerting.Usual{s: usual}}
+					f := &alerting.Facts{Tenant: "x", Now: day, Today: map[alerting.Subject]alerting.DailyUsage{s: {Cost: cost, Requests: 9}}, Baselines: map[alerting.Subject]alerting.Baseline{s: usual}}
 					return len(alerting.Find(rule, f)) > 0
 				}
 				if n >= 28 {
@@ -73,7 +73,7 @@ func TestSimulation(t *testing.T) {
 					}
 				}
 				copy(past[1:], past[:55])
-				past[0] = alerting.Use{Cost: cost, Requests: int64(min(cost, 9))}
+				past[0] = alerting.DailyUsage{Cost: cost, Requests: int64(min(cost, 9))}
 				day = day.AddDate(0, 0, 1)
 			}
 		}

@@ -41,8 +41,8 @@ func newSink(view *state.View, o manifest.Object) sink {
 	return sink{AlertRule: o.Spec.(*manifest.AlertRule), view: view, ref: o.Ref, id: strings.TrimPrefix(string(o.Tenant)+"/"+o.Name, "/")}
 }
 
-// Unsent returns the ids of the Watches that still have to send the alert. Deleted ones do not count.
-func Unsent(view *state.View, a *command.Alert) (out []string) {
+// PendingRules returns the ids of the Watches that still have to send the alert. Deleted ones do not count.
+func PendingRules(view *state.View, a *command.Alert) (out []string) {
 	for _, s := range sinksOf(view, a.Tenant) {
 		if slices.Contains(a.Sinks, s.id) && !slices.Contains(a.Sent, s.id) {
 			out = append(out, s.id)

@@ -18,14 +18,14 @@ const (
 	strays = 4
 )
 
-// Use is what a subject used on one day.
-type Use struct {
+// DailyUsage is what a subject used on one day.
+type DailyUsage struct {
 	Cost                                                                 float64
 	Requests, Served, Failed, Refused, Retried, Unpriced, Unknown, Input int64
 	Hours                                                                [24]int64 // requests
 }
 
-func (u *Use) add(r *ledger.Row, hour int) {
+func (u *DailyUsage) add(r *ledger.Row, hour int) {
 	u.Cost += number(r.Cost.String())
 	u.Requests, u.Served, u.Failed = u.Requests+r.Requests, u.Served+r.Served, u.Failed+r.Failed+r.TimedOut
 	u.Refused, u.Retried = u.Refused+r.RefusedLimit, u.Retried+r.Retried
@@ -36,13 +36,13 @@ func (u *Use) add(r *ledger.Row, hour int) {
 }
 
 // many reports whether n is at least leastRequests, and one of share requests.
-func (u *Use) many(n, share int64) bool { return n >= leastRequests && n*share >= u.Requests }
+func (u *DailyUsage) many(n, share int64) bool { return n >= leastRequests && n*share >= u.Requests }
 
 // prompt returns the mean length of a prompt in tokens.
-func (u *Use) prompt() float64 { return float64(u.Input) / float64(max(1, u.Served)) }
+func (u *DailyUsage) prompt() float64 { return float64(u.Input) / float64(max(1, u.Served)) }
 
 // hours returns a bit for each hour with requests, and all 24 if they are not known.
-func (u *Use) hours() (set uint32) {
+func (u *DailyUsage) hours() (set uint32) {
 	for h, n := range u.Hours {
 		if n > 0 {
 			set |= 1 << h
@@ -56,7 +56,7 @@ func (u *Use) hours() (set uint32) {
 
 // outside returns the number of requests more than an hour away from the usual hours, and the first
 // hour with any.
-func (u *Use) outside(usual uint32) (n int64, first int) {
+func (u *DailyUsage) outside(usual uint32) (n int64, first int) {
 	usual |= usual<<1 | usual>>1 | usual<<23 | usual>>23 // midnight has neighbours, too
 	for h, requests := range slices.Backward(u.Hours[:]) {
 		if usual>>h&1 == 0 && requests > 0 {
@@ -66,33 +66,33 @@ func (u *Use) outside(usual uint32) (n int64, first int) {
 	return n, first
 }
 
-// Usual sums up the days before today.
-type Usual struct {
-	Days    int     // since the first use, today not included
-	Busy    int     // of the last 28, days with requests
-	Costly  int     // of the last 28, days with cost
-	Third   float64 // third largest cost of the last 28 days
-	Weekday float64 // median cost of the same day of the week
-	Spread  float64 // median distance of a day's cost from that of its weekday, as a logarithm
-	Prompt  float64 // longest mean prompt of the last 28 days
-	Failing float64 // failed share of the requests of the last 28 days
-	Hours   uint32  // a bit for each hour with requests, on weekends or else on other days of the last 28
-	Spent   float64 // this month
-	Rest    float64 // what the days of this month after today will cost if each is as its weekday
+// Baseline sums up the days before today.
+type Baseline struct {
+	Days             int     // since the first use, today not included
+	ActiveDays       int     // of the last 28, days with requests
+	DaysWithCost     int     // of the last 28, days with cost
+	ThirdHighestCost float64 // third largest cost of the last 28 days
+	WeekdayMedian    float64 // median cost of the same day of the week
+	LogDeviation     float64 // median distance of a day's cost from that of its weekday, as a logarithm
+	MaxMeanPrompt    float64 // longest mean prompt of the last 28 days
+	FailureRate      float64 // failed share of the requests of the last 28 days
+	ActiveHours      uint32  // a bit for each hour with requests, on weekends or else on other days of the last 28
+	MonthToDate      float64 // this month
+	RestOfMonth      float64 // what the days of this month after today will cost if each is as its weekday
 }
 
-// Factor is by how much a day's cost must be above its weekday's to be unusual.
-func (u *Usual) Factor() float64 { return math.Exp(strays * 1.4826 * max(u.Spread, 0.1)) }
+// SpikeFactor is by how much a day's cost must be above its weekday's to be unusual.
+func (u *Baseline) SpikeFactor() float64 { return math.Exp(strays * 1.4826 * max(u.LogDeviation, 0.1)) }
 
-// UsualOf sums up past, of which the first day is yesterday.
-func UsualOf(past *[window]Use, today time.Time) Usual {
-	var u Usual
+// NewBaseline sums up past, of which the first day is yesterday.
+func NewBaseline(past *[window]DailyUsage, today time.Time) Baseline {
+	var u Baseline
 	for i := range past {
 		if past[i].Requests > 0 || past[i].Cost > 0 {
 			u.Days = i + 1
 		}
 		if i < today.Day()-1 {
-			u.Spent += past[i].Cost
+			u.MonthToDate += past[i].Cost
 		}
 	}
 	weekday := func(i int) int { return (int(today.Weekday()) + window - 1 - i) % 7 }
@@ -106,23 +106,23 @@ func UsualOf(past *[window]Use, today time.Time) Usual {
 		}
 		median[d] = middle(costs)
 	}
-	u.Weekday = median[today.Weekday()]
+	u.WeekdayMedian = median[today.Weekday()]
 	for d := today.AddDate(0, 0, 1); d.Month() == today.Month(); d = d.AddDate(0, 0, 1) {
-		u.Rest += median[d.Weekday()]
+		u.RestOfMonth += median[d.Weekday()]
 	}
 	var costs, distances []float64
-	var all Use // of 4 weeks
+	var all DailyUsage // of 4 weeks
 	for i := range past[:28] {
 		d := &past[i]
 		all.Requests, all.Failed = all.Requests+d.Requests, all.Failed+d.Failed
 		if d.Served >= leastRequests {
-			u.Prompt = max(u.Prompt, d.prompt())
+			u.MaxMeanPrompt = max(u.MaxMeanPrompt, d.prompt())
 		}
 		if d.Requests > 0 {
-			u.Busy++
+			u.ActiveDays++
 		}
 		if weekend(weekday(i)) == weekend(int(today.Weekday())) {
-			u.Hours |= d.hours()
+			u.ActiveHours |= d.hours()
 		}
 		if d.Cost > 0 {
 			costs = append(costs, d.Cost)
@@ -132,10 +132,10 @@ func UsualOf(past *[window]Use, today time.Time) Usual {
 		}
 	}
 	slices.Sort(costs)
-	u.Costly, u.Spread = len(costs), middle(distances)
-	u.Failing = float64(all.Failed) / float64(max(1, all.Requests))
+	u.DaysWithCost, u.LogDeviation = len(costs), middle(distances)
+	u.FailureRate = float64(all.Failed) / float64(max(1, all.Requests))
 	if len(costs) >= 3 {
-		u.Third = costs[len(costs)-3]
+		u.ThirdHighestCost = costs[len(costs)-3]
 	}
 	return u
 }

@@ -78,7 +78,7 @@ func (w *watched) use(t *testing.T, daysAgo int, change func(*receipt.Receipt)) 
 
 func (w *watched) look(t *testing.T) {
 	t.Helper()
-	if err := w.Watch.Look(t.Context(), w.now); err != nil {
+	if err := w.Watch.Evaluate(t.Context(), w.now); err != nil {
 		t.Fatal(err)
 	}
 }
@@ -116,12 +116,12 @@ func (w *watched) watch(usage interface {
 	Report(q ledger.Query) ([]ledger.Row, error)
 }) {
 	w.Watch = alerting.New(alerting.Config{
-		Cluster: w.Cluster, Usage: usage, Record: w.Trail.Record, Open: w.Box.OpenCredential, Leading: func() bool { return true }, Log: zap.NewNop(),
+		Cluster: w.Cluster, Usage: usage, RecordAudit: w.Trail.Record, OpenCredential: w.Box.OpenCredential, IsLeader: func() bool { return true }, Log: zap.NewNop(),
 		Limits: func(ctx context.Context, tenant bulkhead.TenantID) ([]control.Ceiling, error) {
 			w.ask(ctx)
 			return admin.Ceilings(ctx, w.Workers, tenant, nil)
 		},
-		Places: func(ctx context.Context, tenant bulkhead.TenantID) (map[bulkhead.KeyID]int, error) {
+		KeyNetworks: func(ctx context.Context, tenant bulkhead.TenantID) (map[bulkhead.KeyID]int, error) {
 			w.ask(ctx)
 			return admin.Places(ctx, w.Workers, tenant)
 		},
@@ -260,7 +260,7 @@ func TestOffHours(t *testing.T) {
 	}{
 		{0, 9, true, ""}, {0, 7, true, ""}, {0, 18, true, ""}, {0, 19, true, "from 19:00 on"}, {0, 0, true, "from 00:00 on"}, {5, 12, true, "from 12:00 on"}, {0, 0, false, ""}, {5, 12, false, "from 12:00 on"},
 	} {
-		now, past := monday.AddDate(0, 0, c.day), [56]alerting.Use{}
+		now, past := monday.AddDate(0, 0, c.day), [56]alerting.DailyUsage{}
 		for i := range past {
 			if d := now.AddDate(0, 0, -1-i).Weekday(); d != time.Saturday && d != time.Sunday {
 				past[i].Requests = 100
@@ -269,9 +269,9 @@ func TestOffHours(t *testing.T) {
 				}
 			}
 		}
-		use := alerting.Use{Requests: 20}
+		use := alerting.DailyUsage{Requests: 20}
 		use.Hours[c.hour] = 20
-		found := alerting.Find("off_hours", &alerting.Facts{Now: now, Today: map[alerting.Subject]alerting.Use{s: use}, Usual: map[alerting.Subject]alerting.Usual{s: alerting.UsualOf(&past, now)}})
+		found := alerting.Find("off_hours", &alerting.Facts{Now: now, Today: map[alerting.Subject]alerting.DailyUsage{s: use}, Baselines: map[alerting.Subject]alerting.Baseline{s: alerting.NewBaseline(&past, now)}})
 		if (len(found) > 0) != (c.want != "") || c.want != "" && !strings.Contains(found[0].Text, c.want) {
 			t.Errorf("%+v: %+v", c, found)
 		}
@@ -336,26 +336,26 @@ func TestADeadSinkLosesNothing(t *testing.T) {
 	w.Workers.Ceilings = []control.Ceiling{spent("cost per day", "5.00")}
 	w.use(t, 0, nil)
 	w.look(t)
-	if err := w.Watch.Send(t.Context(), w.now); err == nil {
+	if err := w.Watch.SendPending(t.Context(), w.now); err == nil {
 		t.Error("nobody hears of the dead sink")
 	}
 	first := r.take(false)
-	if err := w.Watch.Send(t.Context(), w.now); err != nil || len(r.take(false)) > 0 {
+	if err := w.Watch.SendPending(t.Context(), w.now); err != nil || len(r.take(false)) > 0 {
 		t.Errorf("the sink gets no rest: %v", err)
 	}
 	r.take(true)
-	if err := w.Watch.Send(t.Context(), w.now.Add(2*time.Hour)); err == nil {
+	if err := w.Watch.SendPending(t.Context(), w.now.Add(2*time.Hour)); err == nil {
 		t.Error("it is not tried again after two hours")
 	}
 	metrics := prometheus.NewRegistry()
-	metrics.MustRegister(w.Watch.Failing)
+	metrics.MustRegister(w.Watch.FailingSeconds)
 	if got, err := metrics.Gather(); err != nil || len(got) != 1 || got[0].Metric[0].GetGauge().GetValue() != 7200 {
 		t.Errorf("after two hours the metric is %v, %v", got, err)
 	}
 	r.take(false)
 	w.again(t)
 	for range 2 {
-		if err := w.Watch.Send(t.Context(), w.now); err != nil {
+		if err := w.Watch.SendPending(t.Context(), w.now); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -385,11 +385,11 @@ func TestManySinksFailAtOnce(t *testing.T) {
 		}})
 	}
 	w.apply(t, all...)
-	err := w.Watch.Send(t.Context(), w.now)
+	err := w.Watch.SendPending(t.Context(), w.now)
 	if err == nil || strings.Count(err.Error(), "watch w") != len(all) {
 		t.Errorf("the first time: %.200v", err)
 	}
-	if err := w.Watch.Send(t.Context(), w.now); err != nil {
+	if err := w.Watch.SendPending(t.Context(), w.now); err != nil {
 		t.Errorf("they get no rest: %.200v", err)
 	}
 }
@@ -407,7 +407,7 @@ func TestSlackAndAlertmanager(t *testing.T) {
 	w.look(t)
 	var labels []string
 	for i := range 3 {
-		if err := w.Watch.Send(t.Context(), w.now); err != nil {
+		if err := w.Watch.SendPending(t.Context(), w.now); err != nil {
 			t.Fatal(err)
 		}
 		texts := 0
@@ -436,7 +436,7 @@ func TestSlackAndAlertmanager(t *testing.T) {
 		t.Errorf("the Alertmanager got %q", labels)
 	}
 	w.now = w.now.AddDate(0, 0, 2)
-	if err := w.Watch.Send(t.Context(), w.now); err != nil || len(r.take(false)) > 0 {
+	if err := w.Watch.SendPending(t.Context(), w.now); err != nil || len(r.take(false)) > 0 {
 		t.Errorf("after its end it is sent again: %v", err)
 	}
 }
@@ -452,7 +452,7 @@ func TestATenantReachesNoPrivateAddress(t *testing.T) {
 		w.use(t, 0, func(r *receipt.Receipt) { r.Unpriced, r.Cost, r.Currency = true, 0, "" })
 		w.look(t)
 		w.again(t)
-		err := w.Watch.Send(t.Context(), w.now)
+		err := w.Watch.SendPending(t.Context(), w.now)
 		if err == nil || !strings.Contains(err.Error(), "allow_private") || len(r.take(false)) > 0 {
 			t.Errorf("%s: %v", spec.Format, err)
 		}
@@ -476,7 +476,7 @@ func TestAlertsLeaveAtOnce(t *testing.T) {
 	running.Wait()
 	unsent := func() []string {
 		view := w.Cluster.State().View()
-		return alerting.Unsent(view, &view.Alerts("acme")[0])
+		return alerting.PendingRules(view, &view.Alerts("acme")[0])
 	}
 	if got := unsent(); len(got) != 1 || got[0] != "acme/oncall" {
 		t.Errorf("%q have to send what the sink refused", got)
@@ -501,7 +501,7 @@ func TestQuietHoursHoldBack(t *testing.T) {
 		after time.Duration
 		want  int
 	}{{0, 0}, {59 * time.Minute, 0}, {time.Hour, 1}} {
-		if err := w.Watch.Send(t.Context(), w.now.Add(step.after)); err != nil {
+		if err := w.Watch.SendPending(t.Context(), w.now.Add(step.after)); err != nil {
 			t.Fatal(err)
 		}
 		if got := r.take(false); len(got) != step.want {
@@ -515,7 +515,7 @@ func TestNothingIsSentThatIsNotOnRecord(t *testing.T) {
 	w := newWatched(t)
 	w.Trail.Fail(func(audit.Event) error { return errors.New("full disk") })
 	w.use(t, 0, func(r *receipt.Receipt) { r.Unpriced, r.Cost, r.Currency = true, 0, "" })
-	if err := w.Watch.Look(t.Context(), w.now); err == nil {
+	if err := w.Watch.Evaluate(t.Context(), w.now); err == nil {
 		t.Error("it looks as if all was well")
 	}
 	w.want(t)

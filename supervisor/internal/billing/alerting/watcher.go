@@ -41,15 +41,15 @@ type Config struct {
 	}
 	// Limits returns all limits of a tenant. It may start the tenant's worker.
 	Limits func(ctx context.Context, tenant bulkhead.TenantID) ([]control.Ceiling, error)
-	// Places returns from how many networks each key of a tenant was used today, if from several.
-	Places func(ctx context.Context, tenant bulkhead.TenantID) (map[bulkhead.KeyID]int, error)
-	// Record writes to the audit trail; see trail.Recorder.
-	Record func(ctx context.Context, log string, e audit.Event) error
-	// Open opens the credential of a Watch; name is its manifest.Ref.SecretName.
-	Open    func(tenant bulkhead.TenantID, name string, sealed []byte) ([]byte, error)
-	Leading func() bool   // only the leader watches
-	Egress  egress.Config // the way to the addresses of a Watch
-	Log     *zap.Logger
+	// KeyNetworks returns from how many networks each key of a tenant was used today, if from several.
+	KeyNetworks func(ctx context.Context, tenant bulkhead.TenantID) (map[bulkhead.KeyID]int, error)
+	// RecordAudit writes to the audit trail; see trail.Recorder.
+	RecordAudit func(ctx context.Context, log string, e audit.Event) error
+	// OpenCredential opens the credential of a Watch; name is its manifest.Ref.SecretName.
+	OpenCredential func(tenant bulkhead.TenantID, name string, sealed []byte) ([]byte, error)
+	IsLeader       func() bool   // only the leader watches
+	Egress         egress.Config // the way to the addresses of a Watch
+	Log            *zap.Logger
 }
 
 const (
@@ -59,38 +59,38 @@ const (
 	mostOfARule = 10              // alerts about a tenant and a day: a worker can invent subjects
 )
 
-// Watcher finds alerts and sends them. Only one call of Look and one of Send may run at a time.
-type Watcher struct {
+// Monitor finds alerts and sends them. Only one call of Look and one of Send may run at a time.
+type Monitor struct {
 	cfg    Config
 	looked map[bulkhead.TenantID]look
 	rests  map[string]rest // of sinks that fail, by id
 	raised chan struct{}   // holds one if there are alerts that the last Send has not seen
 
-	Failing *prometheus.GaugeVec // seconds for which a Watch has been failing
+	FailingSeconds *prometheus.GaugeVec // seconds for which a Watch has been failing
 }
 
 // look is what the last look at a tenant has left.
 type look struct {
 	day    string
 	seq    uint64 // of the last booked receipt
-	usual  map[Subject]Usual
+	usual  map[Subject]Baseline
 	digest bool // yesterday's digest is stored, or nobody wants one
 }
 
 // New returns a Watcher. It watches while Run runs.
-func New(cfg Config) *Watcher {
-	return &Watcher{cfg: cfg, looked: map[bulkhead.TenantID]look{}, rests: map[string]rest{}, raised: make(chan struct{}, 1), Failing: prometheus.NewGaugeVec(prometheus.GaugeOpts{
+func New(cfg Config) *Monitor {
+	return &Monitor{cfg: cfg, looked: map[bulkhead.TenantID]look{}, rests: map[string]rest{}, raised: make(chan struct{}, 1), FailingSeconds: prometheus.NewGaugeVec(prometheus.GaugeOpts{
 		Name: "bulkhead_alert_delivery_failing_seconds", Help: "For how long a Watch has not been able to send its alerts; only the leader knows.",
 	}, []string{"alert_rule"})}
 }
 
 // Run watches until ctx ends. It may be called once.
-func (w *Watcher) Run(ctx context.Context) {
+func (w *Monitor) Run(ctx context.Context) {
 	every := func(what string, early <-chan struct{}, do func(context.Context, time.Time) error, forget func()) {
 		tick := time.NewTicker(lookEvery)
 		defer tick.Stop()
 		for {
-			if w.cfg.Leading() {
+			if w.cfg.IsLeader() {
 				if err := do(ctx, time.Now()); err != nil && ctx.Err() == nil {
 					w.cfg.Log.Warn(what, zap.Error(err))
 				}
@@ -106,14 +106,16 @@ func (w *Watcher) Run(ctx context.Context) {
 		}
 	}
 	var sending sync.WaitGroup
-	sending.Go(func() { every("send alerts", w.raised, w.Send, func() { clear(w.rests); w.Failing.Reset() }) })
-	every("watch usage", nil, w.Look, func() { clear(w.looked) })
+	sending.Go(func() {
+		every("send alerts", w.raised, w.SendPending, func() { clear(w.rests); w.FailingSeconds.Reset() })
+	})
+	every("watch usage", nil, w.Evaluate, func() { clear(w.looked) })
 	sending.Wait()
 }
 
-// Look looks at all tenants whose usage has changed since the last look, and stores the alerts. Its
+// Evaluate looks at all tenants whose usage has changed since the last look, and stores the alerts. Its
 // error names the tenants whose alerts could not be stored.
-func (w *Watcher) Look(ctx context.Context, now time.Time) error {
+func (w *Monitor) Evaluate(ctx context.Context, now time.Time) error {
 	view := w.cfg.Cluster.State().View()
 	if c, clustered := view.Cluster(); clustered && c.Level < 3 {
 		return nil // an older build could not follow
@@ -131,7 +133,7 @@ func (w *Watcher) Look(ctx context.Context, now time.Time) error {
 		before := w.looked[id]
 		g.Go(func() error {
 			last := before
-			alerts, err := w.tenant(ctx, view, &t, &last, now.In(ledger.Zone(view, id)))
+			alerts, err := w.tenant(ctx, view, &t, &last, now.In(ledger.TimeZone(view, id)))
 			if err != nil {
 				w.cfg.Log.Warn("watch usage", zap.String("tenant", string(id)), zap.Error(err))
 			}
@@ -151,7 +153,7 @@ func (w *Watcher) Look(ctx context.Context, now time.Time) error {
 }
 
 // tenant returns the new alerts about a tenant, and brings last up to date.
-func (w *Watcher) tenant(ctx context.Context, view *state.View, t *state.Tenant, last *look, now time.Time) ([]command.Alert, error) {
+func (w *Monitor) tenant(ctx context.Context, view *state.View, t *state.Tenant, last *look, now time.Time) ([]command.Alert, error) {
 	if day := now.Format(time.DateOnly); last.day != day {
 		*last = look{day: day}
 	}
@@ -167,17 +169,17 @@ func (w *Watcher) tenant(ctx context.Context, view *state.View, t *state.Tenant,
 		f.Limits = w.limits(ctx, t.ID)
 		ask, cancel := context.WithTimeout(ctx, askFor)
 		defer cancel()
-		if f.Places, err = w.cfg.Places(ask, t.ID); err != nil {
+		if f.KeyNetworks, err = w.cfg.KeyNetworks(ask, t.ID); err != nil {
 			w.cfg.Log.Warn("ask for places", zap.String("tenant", string(t.ID)), zap.Error(err))
 		}
 	}
-	last.usual, last.seq = f.Usual, t.AppliedSeq
+	last.usual, last.seq = f.Baselines, t.AppliedSeq
 	return append(digest, judge(view, f)...), nil
 }
 
 // limits returns the limits of days and months that the tenant's worker tells. A worker may be in
 // foreign hands, so what no limit is written like is left out.
-func (w *Watcher) limits(ctx context.Context, id bulkhead.TenantID) []control.Ceiling {
+func (w *Monitor) limits(ctx context.Context, id bulkhead.TenantID) []control.Ceiling {
 	ctx, cancel := context.WithTimeout(ctx, askFor)
 	defer cancel()
 	list, err := w.cfg.Limits(ctx, id)
@@ -239,7 +241,7 @@ func midnight(now time.Time) time.Time {
 }
 
 // raise records alerts in the audit trail and stores them. What is stored already stays as it is.
-func (w *Watcher) raise(ctx context.Context, alerts []command.Alert) error {
+func (w *Monitor) raise(ctx context.Context, alerts []command.Alert) error {
 	for i := range alerts {
 		a := &alerts[i]
 		if a.Rule == command.DigestRule {
@@ -249,7 +251,7 @@ func (w *Watcher) raise(ctx context.Context, alerts []command.Alert) error {
 		if err != nil {
 			return fmt.Errorf("record alert: %w", err)
 		}
-		if err := w.cfg.Record(ctx, audit.TenantLog(a.Tenant), audit.Event{
+		if err := w.cfg.RecordAudit(ctx, audit.TenantLog(a.Tenant), audit.Event{
 			Phase: audit.Single, Action: auditlog.ActionAlert, Tenant: a.Tenant, Actor: audit.Actor{Method: "node"}, Object: a.Rule + " " + a.ID, After: seen, Result: audit.Done,
 		}); err != nil {
 			return err
@@ -266,7 +268,7 @@ func (w *Watcher) raise(ctx context.Context, alerts []command.Alert) error {
 	return err
 }
 
-func (w *Watcher) store(ctx context.Context, alerts []command.Alert) error {
+func (w *Monitor) store(ctx context.Context, alerts []command.Alert) error {
 	for part := range slices.Chunk(alerts, command.MaxAlerts) {
 		if _, err := w.cfg.Cluster.Propose(ctx, &command.SetAlerts{Alerts: part}); err != nil {
 			return fmt.Errorf("store alerts: %w", err)

@@ -22,9 +22,9 @@ type Cluster interface {
 	State() *state.State
 }
 
-// Files keeps the files on this node, from which the others fetch those that the state names; see
+// BlobStore keeps the files on this node, from which the others fetch those that the state names; see
 // relay.Stock.
-type Files interface {
+type BlobStore interface {
 	Put(owner string, limit int64, body io.Reader) (digest string, size int64, err error)
 	Open(path string) (*os.File, error)
 }
@@ -36,15 +36,15 @@ type Keys interface {
 
 // Config configures an Archive. All fields but Log are required.
 type Config struct {
-	Cluster Cluster
-	Files   Files
-	Keys    Keys
-	Name    string      // of the cluster
-	Signer  note.Signer // of statements
-	Leading func() bool // only the leader closes days
-	// Held returns a function that reports whether enough nodes have a file, so that it cannot get lost.
-	Held func(ctx context.Context) func(c *command.ArchiveUsage) bool
-	Log  *zap.Logger // nil = none
+	Cluster     Cluster
+	Files       BlobStore
+	Keys        Keys
+	ClusterName string      // of the cluster
+	Signer      note.Signer // of statements
+	IsLeader    func() bool // only the leader closes days
+	// ReplicationCheck returns a function that reports whether enough nodes have a file, so that it cannot get lost.
+	ReplicationCheck func(ctx context.Context) func(c *command.ArchiveUsage) bool
+	Log              *zap.Logger // nil = none
 }
 
 const (
@@ -73,7 +73,7 @@ func New(cfg Config) *Archive {
 }
 
 // Rows adds up the usage rows in a file that agree in their currency and in the given names, which are of
-// ledger.Names; nil = all names. It calls fn for the sums, of which several may have the same names; fn must not
+// ledger.Dimensions; nil = all names. It calls fn for the sums, of which several may have the same names; fn must not
 // keep them. The error usage_not_here means that this node has not fetched the file yet; fn was not called then.
 func (a *Archive) Rows(c *command.ArchiveUsage, names []string, fn func(r *state.UsageRow)) error {
 	file, err := a.read(c)
@@ -108,8 +108,8 @@ func (a *Archive) Run(ctx context.Context) {
 	tick := time.NewTicker(lookEvery)
 	defer tick.Stop()
 	for {
-		if a.cfg.Leading() {
-			if err := a.Close(ctx, time.Now()); err != nil && ctx.Err() == nil {
+		if a.cfg.IsLeader() {
+			if err := a.ClosePeriods(ctx, time.Now()); err != nil && ctx.Err() == nil {
 				a.cfg.Log.Warn("close days", zap.Error(err))
 			}
 		}
@@ -121,15 +121,15 @@ func (a *Archive) Run(ctx context.Context) {
 	}
 }
 
-// Close moves the usage of all days that are over at the given time out of the state, and signs the
+// ClosePeriods moves the usage of all days that are over at the given time out of the state, and signs the
 // statements of months that are over, or takes the next step: first a file is written and named,
 // then, once enough nodes have it, the rows leave the state.
-func (a *Archive) Close(ctx context.Context, now time.Time) error {
+func (a *Archive) ClosePeriods(ctx context.Context, now time.Time) error {
 	view := a.cfg.Cluster.State().View()
 	if c, clustered := view.Cluster(); clustered && c.Level < 3 {
 		return nil // an older build could not follow
 	}
-	held := a.cfg.Held(ctx)
+	held := a.cfg.ReplicationCheck(ctx)
 	var errs []error
 	for _, id := range view.Tenants() {
 		for more := true; more; {

@@ -115,7 +115,7 @@ func TestNothingIsLostByClosing(t *testing.T) {
 			if r.IntN(4) == 0 {
 				f.Cluster.SetDown(errors.New("no leader")) // after a file was written
 			}
-			_ = f.Archive.Close(t.Context(), at)
+			_ = f.Archive.ClosePeriods(t.Context(), at)
 			f.Cluster.SetDown(nil)
 			if got := booked(t, f); got.Cost.Cmp(want) != 0 {
 				t.Fatalf("seed %d, %s: the report has %s, booked were %s", seed, at, got.Cost, want)
@@ -125,7 +125,7 @@ func TestNothingIsLostByClosing(t *testing.T) {
 			}
 			f.Unheld = false
 			next := at.AddDate(0, 0, 1) // what came late waits for the next day
-			if err := f.Archive.Close(t.Context(), next); err != nil {
+			if err := f.Archive.ClosePeriods(t.Context(), next); err != nil {
 				t.Fatal(err)
 			}
 			today := next.In(zone).Format(time.DateOnly)
@@ -145,7 +145,7 @@ func TestNothingIsLostByClosing(t *testing.T) {
 			})
 		}
 		f.Unheld = false
-		if err := f.Archive.Close(t.Context(), end.AddDate(0, 2, 0)); err != nil {
+		if err := f.Archive.ClosePeriods(t.Context(), end.AddDate(0, 2, 0)); err != nil {
 			t.Fatal(err)
 		}
 		if got := statements(t, f, key); got.Cmp(want) != 0 {
@@ -178,7 +178,7 @@ func TestReportsOutliveTheClosing(t *testing.T) {
 			for _, q := range []ledger.Query{
 				{From: day.Format("2006-01"), To: day.Format("2006-01")}, {From: day.Format(time.DateOnly)}, {From: day.Format(time.DateOnly), To: day.Format(time.DateOnly)},
 				{By: []string{"month"}, From: day.Format("2006-01")}, {By: []string{"day"}, To: day.Format("2006-01")},
-				{By: []string{"model", "hour"}, From: day.Format("2006-01"), To: day.Format("2006-01")}, {From: "2020", Within: []bulkhead.TenantID{"globex"}},
+				{By: []string{"model", "hour"}, From: day.Format("2006-01"), To: day.Format("2006-01")}, {From: "2020", AllowedTenants: []bulkhead.TenantID{"globex"}},
 			} {
 				for _, q.Compare = range []bool{false, true} {
 					q.Now, q.Tenant = now, []bulkhead.TenantID{"", "acme"}[i%2]
@@ -198,7 +198,7 @@ func TestReportsOutliveTheClosing(t *testing.T) {
 	}
 	before := reports()
 	for _, f.Unheld = range []bool{true, false} {
-		if err := f.Archive.Close(t.Context(), now); err != nil {
+		if err := f.Archive.ClosePeriods(t.Context(), now); err != nil {
 			t.Fatal(err)
 		}
 		for i, after := range reports() {
@@ -256,13 +256,13 @@ func TestHours(t *testing.T) {
 			}
 			days, hours := of("day", noon.AddDate(0, 0, 2)), of("hour", noon.AddDate(0, 0, 2))
 			two := hours[tt.day+"T02"]
-			if days[tt.day].Requests != tt.all || two.Requests != tt.in || two.Before.Requests != 2 || len(hours) != 24 {
-				t.Errorf("%s, %s: the day has %d, its second hour %d, the day before %d; %d hours", tt.zone, tt.day, days[tt.day].Requests, two.Requests, two.Before.Requests, len(hours))
+			if days[tt.day].Requests != tt.all || two.Requests != tt.in || two.Previous.Requests != 2 || len(hours) != 24 {
+				t.Errorf("%s, %s: the day has %d, its second hour %d, the day before %d; %d hours", tt.zone, tt.day, days[tt.day].Requests, two.Requests, two.Previous.Requests, len(hours))
 			}
-			if at := of("hour", noon); at[tt.day+"T12"].Before.Requests != 2 || at[tt.day+"T13"].Before.Requests != 0 || days[tt.day].Before.Requests != 48 || of("day", noon)[tt.day].Before.Requests != 26 {
-				t.Errorf("%s, %s: at noon it is compared with %+v", tt.zone, tt.day, of("day", noon)[tt.day].Before)
+			if at := of("hour", noon); at[tt.day+"T12"].Previous.Requests != 2 || at[tt.day+"T13"].Previous.Requests != 0 || days[tt.day].Previous.Requests != 48 || of("day", noon)[tt.day].Previous.Requests != 26 {
+				t.Errorf("%s, %s: at noon it is compared with %+v", tt.zone, tt.day, of("day", noon)[tt.day].Previous)
 			}
-			if err := f.Archive.Close(t.Context(), noon.AddDate(0, 0, 9)); err != nil {
+			if err := f.Archive.ClosePeriods(t.Context(), noon.AddDate(0, 0, 9)); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -277,7 +277,7 @@ func TestIdleTenantsCostNothing(t *testing.T) {
 	closeAt := func(day int, hours ...int) (commands uint64) {
 		before := f.Cluster.State().Index()
 		for _, hour := range hours {
-			if err := f.Archive.Close(t.Context(), time.Date(2026, 1, day, hour, 0, 0, 0, time.UTC)); err != nil {
+			if err := f.Archive.ClosePeriods(t.Context(), time.Date(2026, 1, day, hour, 0, 0, 0, time.UTC)); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -313,7 +313,7 @@ func TestLostFile(t *testing.T) {
 	for i, day := range []int{4, 6} {
 		f.Cluster.Turn(first.AddDate(0, 0, day).Sub(f.Cluster.State().View().Time()))
 		f.Book(t, use(first.AddDate(0, 0, day-1).Format(time.DateOnly), bulkhead.Money(i+1)))
-		_ = f.Archive.Close(t.Context(), first.AddDate(0, 0, day+2))
+		_ = f.Archive.ClosePeriods(t.Context(), first.AddDate(0, 0, day+2))
 		if err := os.RemoveAll(filepath.Join(f.UsageDir, "acme")); err != nil {
 			t.Fatal(err)
 		}
@@ -322,9 +322,9 @@ func TestLostFile(t *testing.T) {
 	if c := f.Cluster.State().View().UsageArchives("acme"); len(c) != 2 {
 		t.Errorf("files: %+v", c)
 	}
-	_ = f.Archive.Close(t.Context(), first.AddDate(0, 0, 9))
+	_ = f.Archive.ClosePeriods(t.Context(), first.AddDate(0, 0, 9))
 	f.Unheld = false
-	if err := f.Archive.Close(t.Context(), first.AddDate(0, 2, 0)); err != nil {
+	if err := f.Archive.ClosePeriods(t.Context(), first.AddDate(0, 2, 0)); err != nil {
 		t.Fatal(err)
 	}
 	if got := statements(t, f, key); got.Cmp(bulkhead.TotalOf(3)) != 0 {
@@ -340,7 +340,7 @@ func TestLateForTheFile(t *testing.T) {
 	at := time.Date(2026, 2, 10, 0, 0, 0, 0, time.UTC)
 	for _, f.Unheld = range []bool{true, false} {
 		f.Book(t, use("2026-01-31", 1))
-		if err := f.Archive.Close(t.Context(), at); err != nil {
+		if err := f.Archive.ClosePeriods(t.Context(), at); err != nil {
 			t.Fatal(err)
 		}
 		if closed := months(f); len(closed) != 1 || closed[0].Moved == f.Unheld {
@@ -348,7 +348,7 @@ func TestLateForTheFile(t *testing.T) {
 		}
 	}
 	for later := range 2 {
-		if err := f.Archive.Close(t.Context(), at.AddDate(0, later, 0)); err != nil {
+		if err := f.Archive.ClosePeriods(t.Context(), at.AddDate(0, later, 0)); err != nil {
 			t.Fatal(err)
 		}
 		if got := statements(t, f, key); got.Cmp(bulkhead.TotalOf(bulkhead.Money(1+later))) != 0 || booked(t, f).Requests != 2 {
@@ -364,7 +364,7 @@ func TestInventedDays(t *testing.T) {
 	for year := range 50 {
 		f.Book(t, use(fmt.Sprintf("%04d-05-01", 1000+year), 1))
 	}
-	if err := f.Archive.Close(t.Context(), time.Now()); err != nil {
+	if err := f.Archive.ClosePeriods(t.Context(), time.Now()); err != nil {
 		t.Fatal(err)
 	}
 	if closed := months(f); len(closed) != 1 || statements(t, f, key).Cmp(bulkhead.TotalOf(50)) != 0 {
@@ -394,14 +394,14 @@ func TestCorrectionsAreChargedOnce(t *testing.T) {
 			t.Fatal(err)
 		}
 		want = want.Add(amount)
-		if err := f.Archive.Close(t.Context(), now); err != nil {
+		if err := f.Archive.ClosePeriods(t.Context(), now); err != nil {
 			t.Fatal(err)
 		}
 		f.Cluster.Turn(7 * 24 * time.Hour)
 		now = now.Add(7 * 24 * time.Hour)
 	}
 	f.Book(t, use(now.Format(time.DateOnly), 1))
-	if err := f.Archive.Close(t.Context(), now.AddDate(0, 2, 0)); err != nil {
+	if err := f.Archive.ClosePeriods(t.Context(), now.AddDate(0, 2, 0)); err != nil {
 		t.Fatal(err)
 	}
 	if got := statements(t, f, key); got.Cmp(want.Add(1)) != 0 {
@@ -421,7 +421,7 @@ func TestStatementIsBoundToItsBytes(t *testing.T) {
 	euros := use("2026-01-31", 2_000_000_000_000)
 	euros.Currency = "EUR"
 	f.Book(t, euros)
-	if err := f.Archive.Close(t.Context(), time.Now()); err != nil {
+	if err := f.Archive.ClosePeriods(t.Context(), time.Now()); err != nil {
 		t.Fatal(err)
 	}
 	signed, err := f.Archive.Statement("acme", "2026-01")
@@ -464,7 +464,7 @@ func TestClosedUsageEndsWithItsTenant(t *testing.T) {
 		at   time.Time
 		want int
 	}{{time.Date(2026, 2, 3, 10, 59, 0, 0, time.UTC), 0}, {time.Date(2026, 2, 3, 11, 1, 0, 0, time.UTC), 1}} { // Apia is 13 hours ahead
-		if err := f.Archive.Close(t.Context(), tt.at); err != nil {
+		if err := f.Archive.ClosePeriods(t.Context(), tt.at); err != nil {
 			t.Fatal(err)
 		}
 		if got := months(f); len(got) != tt.want {

@@ -219,7 +219,7 @@ func TestConservation(t *testing.T) {
 				m.again()
 			case 3:
 				m.Unheld = m.rand.IntN(2) == 0
-				if err := m.Archive.Close(t.Context(), m.now.AddDate(0, -m.rand.IntN(3), 0)); err != nil {
+				if err := m.Archive.ClosePeriods(t.Context(), m.now.AddDate(0, -m.rand.IntN(3), 0)); err != nil {
 					t.Fatal(err)
 				}
 			default:
@@ -233,7 +233,7 @@ func TestConservation(t *testing.T) {
 			}
 		}
 		m.Unheld = false
-		if err := m.Archive.Close(t.Context(), m.now.AddDate(0, 2, 0)); err != nil {
+		if err := m.Archive.ClosePeriods(t.Context(), m.now.AddDate(0, 2, 0)); err != nil {
 			t.Fatal(err)
 		}
 		got, seen := sums{}, map[string]bool{}
@@ -278,7 +278,7 @@ func TestStatementOfInventedModels(t *testing.T) {
 		}
 		f.Book(t, list...)
 	}
-	if err := f.Archive.Close(t.Context(), time.Now().AddDate(0, 2, 0)); err != nil {
+	if err := f.Archive.ClosePeriods(t.Context(), time.Now().AddDate(0, 2, 0)); err != nil {
 		t.Fatal(err)
 	}
 	signed, err := f.Archive.Statement("acme", time.Now().AddDate(0, -1, 0).Format("2006-01"))

@@ -53,7 +53,7 @@ func (a *Archive) share(ctx context.Context, month string, now time.Time) (*comm
 	}
 	for n, cost := range book.Shared {
 		c.Costs = append(c.Costs, cost.Name)
-		for i, part := range markup.Parts(&cost, q.Columns(), rows) {
+		for i, part := range markup.AllocateRows(&cost, q.Columns(), rows) {
 			c.Parts[bulkhead.TenantID(rows[i][0])][rows[i][1]][n] += part
 		}
 	}

@@ -30,7 +30,7 @@ func TestMarkups(t *testing.T) {
 		t.Fatal(err)
 	}
 	f.Book(t, use("2026-01-07", 10*unit))
-	if err := f.Archive.Close(t.Context(), time.Date(2026, 2, 10, 0, 0, 0, 0, time.UTC)); err != nil {
+	if err := f.Archive.ClosePeriods(t.Context(), time.Date(2026, 2, 10, 0, 0, 0, 0, time.UTC)); err != nil {
 		t.Fatal(err)
 	}
 	signed, err := f.Archive.Statement("acme", "2026-01")
@@ -83,7 +83,7 @@ func TestSharedCosts(t *testing.T) {
 	delete(zones, "gone")
 	closed := map[int]bool{}
 	for at := time.Date(2026, 2, 3, 10, 0, 0, 0, time.UTC); at.Day() < 5; at = at.Add(time.Hour) {
-		if err := f.Archive.Close(t.Context(), at); err != nil {
+		if err := f.Archive.ClosePeriods(t.Context(), at); err != nil {
 			t.Fatal(err)
 		}
 		n := 0

@@ -109,8 +109,8 @@ func TestMembersCloseMonths(t *testing.T) {
 			m := &member{Node: c.Node(id), clock: time.Duration(i-1) * 150 * time.Minute, calm: &calm}
 			m.files = relay.OpenStock(relay.StockConfig{Dir: files, Mode: 0o500, CheckSpace: func(int64) error { return nil }})
 			m.archive = archive.New(archive.Config{
-				Cluster: m, Files: m.files, Keys: box, Name: "test", Signer: signer, Leading: func() bool { return true },
-				Held: func(context.Context) func(*command.ArchiveUsage) bool {
+				Cluster: m, Files: m.files, Keys: box, ClusterName: "test", Signer: signer, IsLeader: func() bool { return true },
+				ReplicationCheck: func(context.Context) func(*command.ArchiveUsage) bool {
 					return func(c *command.ArchiveUsage) bool {
 						n := 0
 						for _, m := range members {
@@ -138,7 +138,7 @@ func TestMembersCloseMonths(t *testing.T) {
 				payers[rand.IntN(2)].book(t, m.Node, at.AddDate(0, 0, -rand.IntN(3)), n)
 				booked += int64(n)
 			}
-			if err := m.archive.Close(t.Context(), at.Add(m.clock)); err != nil && calm {
+			if err := m.archive.ClosePeriods(t.Context(), at.Add(m.clock)); err != nil && calm {
 				t.Error(err)
 			}
 			for _, m := range members {

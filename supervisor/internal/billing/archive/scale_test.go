@@ -147,7 +147,7 @@ func TestScale(t *testing.T) {
 		}
 		if hour%(7*24) == 7*24-1 {
 			from := time.Now()
-			if err := f.Archive.Close(t.Context(), at.AddDate(0, 0, 2)); err != nil {
+			if err := f.Archive.ClosePeriods(t.Context(), at.AddDate(0, 0, 2)); err != nil {
 				t.Fatal(err)
 			}
 			closing += time.Since(from)

@@ -54,7 +54,7 @@ const maxLines = 10_000
 // shared costs. It may change the rows' models.
 func (a *Archive) sign(tenant *state.Tenant, month string, now time.Time, rows []state.UsageRow, shared *command.ShareCosts) ([]byte, error) {
 	s := Statement{
-		Cluster: a.cfg.Name, Tenant: tenant.ID, Month: month, TimeZone: now.Location().String(), Owner: tenant.Spec.Owner,
+		Cluster: a.cfg.ClusterName, Tenant: tenant.ID, Month: month, TimeZone: now.Location().String(), Owner: tenant.Spec.Owner,
 		ClosedAt: now.UTC().Truncate(time.Second), Receipts: tenant.TreeSize, Root: base64.StdEncoding.EncodeToString(tenant.TreeRoot),
 	}
 	lines, err := ledger.Sum(rows, lineNames())

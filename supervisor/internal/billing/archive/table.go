@@ -40,7 +40,7 @@ func newTable(w io.Writer) *table {
 	t := &table{columns: columns()}
 	nodes := parquet.Group{}
 	for _, c := range t.columns {
-		switch c.At(new(state.UsageRow)).(type) {
+		switch c.Field(new(state.UsageRow)).(type) {
 		case *string:
 			nodes[c.Name] = parquet.Encoded(parquet.String(), &parquet.RLEDictionary)
 		case *int64:
@@ -57,7 +57,7 @@ func (t *table) add(r *state.UsageRow) error {
 	values := make(parquet.Row, len(t.columns))
 	for i, c := range t.columns {
 		var v parquet.Value
-		switch at := c.At(r).(type) {
+		switch at := c.Field(r).(type) {
 		case *string:
 			v = parquet.ByteArrayValue([]byte(*at))
 		case *int64:
@@ -83,7 +83,7 @@ func Export(w io.Writer, report []json.RawMessage) error {
 		err := json.Unmarshal(line, &cells)
 		var r state.UsageRow
 		for _, c := range t.columns {
-			err = errors.Join(err, json.Unmarshal(cells[c.Name], c.At(&r)))
+			err = errors.Join(err, json.Unmarshal(cells[c.Name], c.Field(&r)))
 		}
 		if err != nil {
 			return fmt.Errorf("read usage: %w", err)
@@ -107,7 +107,7 @@ func readTable(file []byte, names []string, fn func(r *state.UsageRow)) error {
 		texts, figures := []column(nil), []column(nil)
 		sums, of := 1, make([]int32, group.NumRows()) // of each row, the sum that it is in
 		for _, c := range columns() {
-			_, text := c.At(new(state.UsageRow)).(*string)
+			_, text := c.Field(new(state.UsageRow)).(*string)
 			leaf, ok := f.Schema().Lookup(c.Name) // not in a file that is older than the column
 			if !ok || text && names != nil && c.Name != "currency" && !slices.Contains(names, c.Name) {
 				continue
@@ -119,7 +119,7 @@ func readTable(file []byte, names []string, fn func(r *state.UsageRow)) error {
 			if err != nil {
 				return fmt.Errorf("column %s: %w", c.Name, err)
 			}
-			if col.at = c.At; text {
+			if col.at = c.Field; text {
 				texts, sums = append(texts, col), split(of, col.codes)
 			} else {
 				figures = append(figures, col)

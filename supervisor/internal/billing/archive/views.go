@@ -103,8 +103,8 @@ type part struct {
 	Sums       []Sum
 }
 
-// WritePage writes the statement as an HTML page for print.
-func (s *Statement) WritePage(w io.Writer) error {
+// WriteHTML writes the statement as an HTML page for print.
+func (s *Statement) WriteHTML(w io.Writer) error {
 	page, err := template.New("statement").Parse(pageText)
 	if err != nil {
 		return fmt.Errorf("read the page's template: %w", err)

@@ -39,7 +39,7 @@ func november(t *testing.T) *Statement {
 func TestStatementForPrint(t *testing.T) {
 	t.Parallel()
 	var page strings.Builder
-	if err := november(t).WritePage(&page); err != nil {
+	if err := november(t).WriteHTML(&page); err != nil {
 		t.Fatal(err)
 	}
 	for _, want := range []string{

@@ -77,7 +77,7 @@ func reconcile(t *testing.T, receipts []receipt.Receipt, texts ...string) []invo
 	if err != nil {
 		t.Fatal(err)
 	}
-	var rows []invoice.Booked
+	var rows []invoice.LedgerRow
 	if err := json.Unmarshal(text, &rows); err != nil {
 		t.Fatal(err)
 	}
@@ -164,7 +164,7 @@ func TestBillerPlantsDifferences(t *testing.T) {
 					if f.Verdict == invoice.Matched {
 						continue
 					}
-					if differ++; f.Verdict != tt.want || f.Model != model || f.First != day || f.Why == "" && f.Verdict != invoice.Rounding {
+					if differ++; f.Verdict != tt.want || f.Model != model || f.First != day || f.Reason == "" && f.Verdict != invoice.Rounding {
 						t.Errorf("seed %d, %s of %s: %+v", seed, day, model, f)
 					}
 				}

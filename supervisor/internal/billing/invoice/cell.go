@@ -120,9 +120,9 @@ type cell struct {
 	again       side // what the files have twice
 	tiers       []string
 	rounding    *big.Rat
-	evidence    string    // SHA-256 of the file with the money
-	sum         Booked    // sums of what the ledger's rows have beside tokens and cost, such as Unpriced
-	open        []*Booked // the rows with attempts whose charge is not known
+	evidence    string       // SHA-256 of the file with the money
+	sum         LedgerRow    // sums of what the ledger's rows have beside tokens and cost, such as Unpriced
+	open        []*LedgerRow // the rows with attempts whose charge is not known
 	verdict     Verdict
 }
 
@@ -131,10 +131,10 @@ func (c *cell) addLine(l *Line) {
 	if l.Cost != nil {
 		s.money = map[string]*big.Rat{l.Currency: l.Cost}
 	}
-	if c.there.add(s); l.Again {
+	if c.there.add(s); l.IsDuplicate {
 		c.again.add(s)
 	}
-	c.item, c.counted = l.Model == "", c.counted || l.Counted
+	c.item, c.counted = l.Model == "", c.counted || l.HasTokens
 	c.rounding = new(big.Rat).Add(cmp.Or(c.rounding, new(big.Rat)), cmp.Or(l.Rounding, new(big.Rat)))
 	c.addTier(l.Tier)
 }
@@ -147,7 +147,7 @@ func (c *cell) addTier(tiers ...string) {
 	}
 }
 
-func (c *cell) addRow(r *Booked) {
+func (c *cell) addRow(r *LedgerRow) {
 	write := r.CacheWrite + r.CacheWriteHour
 	c.here.add(side{Counts{r.Input - r.CacheRead - write, r.CacheRead, write, r.Output}, map[string]*big.Rat{r.Currency: exact(r.Cost.Plus(r.Corrections))}, 1})
 	if c.addSum(r); r.Unknown > 0 {
@@ -155,7 +155,7 @@ func (c *cell) addRow(r *Booked) {
 	}
 }
 
-func (c *cell) addSum(r *Booked) {
+func (c *cell) addSum(r *LedgerRow) {
 	s := &c.sum
 	s.Unpriced, s.Unknown, s.Estimated, s.Suspect = s.Unpriced+r.Unpriced, s.Unknown+r.Unknown, s.Estimated+r.Estimated, s.Suspect+r.Suspect
 	s.UnknownCost, s.Corrections = s.UnknownCost.Plus(r.UnknownCost), s.Corrections.Plus(r.Corrections)
@@ -263,8 +263,8 @@ func (c *cell) finding(name string, v Verdict, currency string) Finding {
 		off.Quo(off, most)
 	}
 	return Finding{
-		Model: name, Verdict: v, Why: c.why(v, currency), First: c.days[0], Last: c.days[len(c.days)-1], Days: len(c.days),
-		There: c.there.Counts, Here: c.here.Counts, Charged: total(c.there.money[currency]), Booked: total(c.here.money[currency]),
-		Currency: currency, Off: off.Mul(off, big.NewRat(100, 1)).FloatString(2),
+		Model: name, Verdict: v, Reason: c.why(v, currency), First: c.days[0], Last: c.days[len(c.days)-1], Days: len(c.days),
+		InvoiceTokens: c.there.Counts, LedgerTokens: c.here.Counts, InvoiceCost: total(c.there.money[currency]), LedgerCost: total(c.here.money[currency]),
+		Currency: currency, DiffPercent: off.Mul(off, big.NewRat(100, 1)).FloatString(2),
 	}
 }

@@ -12,8 +12,8 @@ import (
 	"github.com/bulkhead-ai/bulkhead/cluster/command"
 )
 
-// Booked is what the ledger has of a provider's model on a day: a row of a usage report.
-type Booked struct {
+// LedgerRow is what the ledger has of a provider's model on a day: a row of a usage report.
+type LedgerRow struct {
 	Tenant         bulkhead.TenantID `json:"tenant"`
 	Day            string            `json:"day"`
 	Currency       string            `json:"currency"`
@@ -46,24 +46,24 @@ type Result struct {
 // Finding is the verdict on some days of a model, or of an item that is charged beside models. With money in several
 // currencies there is one for each; all of them have the same tokens.
 type Finding struct {
-	Model    string          `json:"model"` // as the ledger names it; as the file does where the ledger has none
-	Verdict  Verdict         `json:"verdict"`
-	Why      string          `json:"why"`
-	First    string          `json:"first"` // day with the verdict
-	Last     string          `json:"last"`
-	Days     int             `json:"days"` // with the verdict, from First to Last
-	There    Counts          `json:"there"`
-	Here     Counts          `json:"here"`
-	Charged  *bulkhead.Total `json:"charged"` // by the file, to the pico; nil = it has none in the currency
-	Booked   *bulkhead.Total `json:"booked"`  // by the ledger; nil = it has none in the currency
-	Currency string          `json:"currency"`
-	Off      string          `json:"off"` // the difference in percent of the larger side: of its tokens or, if those are equal, its money
+	Model         string          `json:"model"` // as the ledger names it; as the file does where the ledger has none
+	Verdict       Verdict         `json:"verdict"`
+	Reason        string          `json:"why"`
+	First         string          `json:"first"` // day with the verdict
+	Last          string          `json:"last"`
+	Days          int             `json:"days"` // with the verdict, from First to Last
+	InvoiceTokens Counts          `json:"there"`
+	LedgerTokens  Counts          `json:"here"`
+	InvoiceCost   *bulkhead.Total `json:"charged"` // by the file, to the pico; nil = it has none in the currency
+	LedgerCost    *bulkhead.Total `json:"booked"`  // by the ledger; nil = it has none in the currency
+	Currency      string          `json:"currency"`
+	DiffPercent   string          `json:"off"` // the difference in percent of the larger side: of its tokens or, if those are equal, its money
 }
 
 // Compare compares the files of a provider with the ledger's rows of the same days. Where one of
 // them has tokens and no money, the tokens of those with money are not used. Days to which the
 // provider may still add at the time now raise no alarm.
-func Compare(files []*File, rows []Booked, now time.Time) *Result {
+func Compare(files []*File, rows []LedgerRow, now time.Time) *Result {
 	models := gather(files, rows)
 	usual, delay := usualTiers(models), 0
 	for _, f := range files {
@@ -98,7 +98,7 @@ func Compare(files []*File, rows []Booked, now time.Time) *Result {
 			}
 		}
 	}
-	amount := func(f *Finding) bulkhead.Total { return *cmp.Or(f.Charged, f.Booked, new(bulkhead.Total)) }
+	amount := func(f *Finding) bulkhead.Total { return *cmp.Or(f.InvoiceCost, f.LedgerCost, new(bulkhead.Total)) }
 	slices.SortFunc(r.Findings, func(a, b Finding) int {
 		if a.Verdict.OK() != b.Verdict.OK() {
 			return map[bool]int{false: -1, true: 1}[a.Verdict.OK()]
@@ -133,7 +133,7 @@ type model struct {
 }
 
 // gather returns the models and items of both sides.
-func gather(files []*File, rows []Booked) map[string]*model {
+func gather(files []*File, rows []LedgerRow) map[string]*model {
 	models, keys := map[string]*model{}, map[string]string{}
 	at := func(name, item, day string) *cell {
 		key, ok := keys[name]
@@ -161,7 +161,7 @@ func gather(files []*File, rows []Booked) map[string]*model {
 	for _, f := range files {
 		for _, l := range f.Lines {
 			if usage && l.Cost != nil {
-				l.Counts, l.Counted = Counts{}, false
+				l.Counts, l.HasTokens = Counts{}, false
 			}
 			c := at(l.Model, l.Item, l.Day)
 			if c.addLine(&l); l.Cost != nil {

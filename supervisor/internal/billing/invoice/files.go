@@ -27,16 +27,16 @@ type Counts [meters]int64
 
 // Line is a position of a provider's file.
 type Line struct {
-	Day      string // YYYY-MM-DD in UTC
-	Model    string // as the provider writes it; "" = no model, Item says what was charged
-	Item     string
-	Tier     string // service tier, region and the like, if they are not the usual ones
-	Counts   Counts
-	Counted  bool     // the file has tokens
-	Cost     *big.Rat // nil = the file has no money
-	Rounding *big.Rat // Cost differs by less from what was summed; nil = 0
-	Currency string   // such as USD
-	Again    bool     // the file has the same row before this one
+	Day         string // YYYY-MM-DD in UTC
+	Model       string // as the provider writes it; "" = no model, Item says what was charged
+	Item        string
+	Tier        string // service tier, region and the like, if they are not the usual ones
+	Counts      Counts
+	HasTokens   bool     // the file has tokens
+	Cost        *big.Rat // nil = the file has no money
+	Rounding    *big.Rat // Cost differs by less from what was summed; nil = 0
+	Currency    string   // such as USD
+	IsDuplicate bool     // the file has the same row before this one
 
 	credit  *big.Rat // what the provider gives back, beside Cost
 	foreign bool     // of a service that has no models
@@ -83,7 +83,7 @@ func openAIUsage(r *row) (l Line, err error) {
 		}
 		return l, nil // a day without requests
 	}
-	l.Day, l.Counted, l.Tier = r.day("start_time_iso", "start_time"), true, r.tier("service_tier")
+	l.Day, l.HasTokens, l.Tier = r.day("start_time_iso", "start_time"), true, r.tier("service_tier")
 	if r.text("batch") == "true" {
 		l.Tier = "batch"
 	}
@@ -106,14 +106,14 @@ func openAICosts(r *row) (l Line, err error) {
 	if i := strings.LastIndex(l.Item, ", "); i > 0 {
 		l.Model = l.Item[:i]
 		if m, ok := meterOf(l.Item[i:]); ok && r.text("quantity") != "" { // others are searches, seconds and the like
-			l.Counted, l.Counts[m] = true, r.count("quantity")
+			l.HasTokens, l.Counts[m] = true, r.count("quantity")
 		}
 	}
 	return l, nil
 }
 
 func anthropicUsage(r *row) (l Line, err error) {
-	l = Line{Day: r.day("usage_date_utc", "starting_at"), Model: r.text("model_version", "model"), Counted: true}
+	l = Line{Day: r.day("usage_date_utc", "starting_at"), Model: r.text("model_version", "model"), HasTokens: true}
 	l.Tier = r.tier("service_tier", "context_window", "inference_geo")
 	l.Counts[Prompt] = r.count("usage_input_tokens_no_cache", "uncached_input_tokens")
 	l.Counts[CacheRead] = r.count("usage_input_tokens_cache_read", "cache_read_input_tokens")
@@ -192,7 +192,7 @@ func (c cloud) read(r *row) (l Line, err error) {
 		l.foreign = !withModels.MatchString(meter) && !slices.ContainsFunc(c.services, func(s string) bool { return withModels.MatchString(r.text(s)) })
 		return l, nil
 	}
-	l.Model, l.Counted = meter, true
+	l.Model, l.HasTokens = meter, true
 	l.Tier = strings.ToLower(strings.TrimSpace(strings.Join(tiers.FindAllString(meter, -1), " ") + " " + r.tier(c.region)))
 	n, _ := r.number(c.quantity)
 	if n == nil {

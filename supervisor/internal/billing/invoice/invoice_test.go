@@ -43,14 +43,14 @@ func month() (all []bill) {
 	return all
 }
 
-func rowsOf(all []bill) (rows []Booked) {
+func rowsOf(all []bill) (rows []LedgerRow) {
 	for _, c := range all {
 		cost, err := bulkhead.ParseTotal(decimal(c.micros()))
 		if err != nil {
 			panic(err)
 		}
 		prompt := c.counts[Prompt] + c.counts[CacheRead] + c.counts[CacheWrite]
-		rows = append(rows, Booked{
+		rows = append(rows, LedgerRow{
 			Day: c.day, Model: c.model, Currency: "USD", Input: prompt, Output: c.counts[Output],
 			CacheRead: c.counts[CacheRead], CacheWrite: c.counts[CacheWrite] / 2, CacheWriteHour: c.counts[CacheWrite] - c.counts[CacheWrite]/2, Cost: cost,
 		})
@@ -177,7 +177,7 @@ var exports = map[string]func([]bill) string{
 // end is when the providers add nothing to November any more.
 var end = time.Date(2026, 12, 24, 0, 0, 0, 0, time.UTC)
 
-func compare(t *testing.T, rows []Booked, files ...string) []Finding {
+func compare(t *testing.T, rows []LedgerRow, files ...string) []Finding {
 	t.Helper()
 	var read []*File
 	for _, file := range files {
@@ -208,31 +208,31 @@ var says = map[string]int{
 func TestPlantedDifferences(t *testing.T) {
 	t.Parallel()
 	const model, day = "gpt-4o-2024-08-06", "2026-11-12"
-	more := func(n int64) func(*bill, *Booked) { return func(c *bill, _ *Booked) { c.counts[Output] += n } }
+	more := func(n int64) func(*bill, *LedgerRow) { return func(c *bill, _ *LedgerRow) { c.counts[Output] += n } }
 	for _, tt := range []struct {
 		want  Verdict
-		plant func(c *bill, r *Booked) // of the day
+		plant func(c *bill, r *LedgerRow) // of the day
 		needs int
 	}{
-		{Matched, func(*bill, *Booked) {}, 0},
-		{Price, func(c *bill, _ *Booked) { c.price[Output]++ }, tokens | money},
-		{Tier, func(c *bill, _ *Booked) { c.price[Output] *= 2; c.tier = "-priority" }, tokens | money | tier},
+		{Matched, func(*bill, *LedgerRow) {}, 0},
+		{Price, func(c *bill, _ *LedgerRow) { c.price[Output]++ }, tokens | money},
+		{Tier, func(c *bill, _ *LedgerRow) { c.price[Output] *= 2; c.tier = "-priority" }, tokens | money | tier},
 		{MissingOurs, more(700), tokens},
 		{MissingTheirs, more(-700), tokens},
-		{CachedSplit, func(c *bill, _ *Booked) { c.counts[CacheRead] -= 5; c.counts[Prompt] += 5 }, tokens},
-		{Unknown, func(c *bill, r *Booked) {
+		{CachedSplit, func(c *bill, _ *LedgerRow) { c.counts[CacheRead] -= 5; c.counts[Prompt] += 5 }, tokens},
+		{Unknown, func(c *bill, r *LedgerRow) {
 			c.counts[Output] += 16
 			r.Unknown, r.UnknownCost = 14, bulkhead.TotalOf(200_000_000)
 		}, tokens | money},
-		{MissingOurs, func(c *bill, r *Booked) { // more than the attempts that broke off may have cost
+		{MissingOurs, func(c *bill, r *LedgerRow) { // more than the attempts that broke off may have cost
 			c.counts[Output] += 700
 			r.Unknown, r.UnknownCost = 14, bulkhead.TotalOf(200_000_000)
 		}, tokens | money},
-		{Bounded, func(c *bill, r *Booked) { c.counts[Output] += 9_000_000; r.Suspect = 1 }, tokens},
-		{Estimated, func(c *bill, r *Booked) { c.counts[Output] -= 30; r.Estimated = 100 }, tokens},
-		{MissingTheirs, func(c *bill, r *Booked) { c.counts[Output] -= 700; r.Estimated = 100 }, tokens},
-		{Unpriced, func(_ *bill, r *Booked) { r.Unpriced, r.Cost, r.Currency = 1, bulkhead.Total{}, "" }, tokens | money},
-		{Currency, func(_ *bill, r *Booked) { r.Currency = "EUR" }, tokens | money},
+		{Bounded, func(c *bill, r *LedgerRow) { c.counts[Output] += 9_000_000; r.Suspect = 1 }, tokens},
+		{Estimated, func(c *bill, r *LedgerRow) { c.counts[Output] -= 30; r.Estimated = 100 }, tokens},
+		{MissingTheirs, func(c *bill, r *LedgerRow) { c.counts[Output] -= 700; r.Estimated = 100 }, tokens},
+		{Unpriced, func(_ *bill, r *LedgerRow) { r.Unpriced, r.Cost, r.Currency = 1, bulkhead.Total{}, "" }, tokens | money},
+		{Currency, func(_ *bill, r *LedgerRow) { r.Currency = "EUR" }, tokens | money},
 	} {
 		for name, export := range exports {
 			if says[name]&tt.needs != tt.needs {
@@ -248,13 +248,13 @@ func TestPlantedDifferences(t *testing.T) {
 			differ := 0
 			for _, f := range compare(t, rows, export(bills)) {
 				if f.Verdict.OK() {
-					if f.Verdict == Matched && !strings.HasPrefix(strings.TrimPrefix(f.Off, "-"), "0.") {
-						t.Errorf("%s: matches, and is off by %s %%: %+v", name, f.Off, f)
+					if f.Verdict == Matched && !strings.HasPrefix(strings.TrimPrefix(f.DiffPercent, "-"), "0.") {
+						t.Errorf("%s: matches, and is off by %s %%: %+v", name, f.DiffPercent, f)
 					}
 					continue
 				}
 				differ++
-				if f.Verdict != tt.want || modelKey(f.Model) != modelKey(model) || f.First != day || f.Last != day || f.Why == "" || f.Off == "0.00" && tt.want != Currency && tt.want != CachedSplit {
+				if f.Verdict != tt.want || modelKey(f.Model) != modelKey(model) || f.First != day || f.Last != day || f.Reason == "" || f.DiffPercent == "0.00" && tt.want != Currency && tt.want != CachedSplit {
 					t.Errorf("%s, %s: %+v", tt.want, name, f)
 				}
 			}
@@ -278,7 +278,7 @@ func TestDifferencesOfSeveralDays(t *testing.T) {
 	verdicts := func(all []Finding) (out []string) {
 		for _, f := range all {
 			if f.Verdict != Matched {
-				out = append(out, fmt.Sprintf("%s %s %s %d %s", f.Model, f.Verdict, f.First, f.Days, f.Why))
+				out = append(out, fmt.Sprintf("%s %s %s %d %s", f.Model, f.Verdict, f.First, f.Days, f.Reason))
 			}
 		}
 		return out
@@ -309,7 +309,7 @@ func TestDifferencesOfSeveralDays(t *testing.T) {
 		"claude-sonnet-4-5-20250929 price 2026-11-01 30 the same tokens cost 1.111 times what the price book says")
 
 	file = exports["OpenAI's costs"](bills) + "2026-11-01,0.25,usd,1,calls,file search tool calls\n2026-11-01,0E-6176,usd,0,tokens,\"o9, input\"\n"
-	expect("a tool, and a model of the ledger", compare(t, append(rows, Booked{Day: "2026-11-01", Model: "gpt-5", Input: 1}), file),
+	expect("a tool, and a model of the ledger", compare(t, append(rows, LedgerRow{Day: "2026-11-01", Model: "gpt-5", Input: 1}), file),
 		"file search tool calls only in cost 2026-11-01 1 charged beside models: a tool, a session, a seat or a tax", "gpt-5 missing theirs")
 
 	searches := rowsOf(bills)
@@ -344,7 +344,7 @@ func TestBesideTokens(t *testing.T) {
 		}
 	}
 	f, err := Read(strings.NewReader(exports["Google's export"](month())))
-	if err != nil || f.LeftOut != 1 || f.LeftOutCost["USD"].String() != "100.00" {
+	if err != nil || f.Skipped != 1 || f.SkippedCost["USD"].String() != "100.00" {
 		t.Errorf("%+v, %v", f, err)
 	}
 }
@@ -353,7 +353,7 @@ func TestBesideTokens(t *testing.T) {
 func TestWhatIsRounded(t *testing.T) {
 	t.Parallel()
 	cost, _ := bulkhead.ParseTotal("0.0549")
-	rows := []Booked{{Day: "2026-11-01", Currency: "USD", Model: "gpt-5", Input: 10, Cost: cost}}
+	rows := []LedgerRow{{Day: "2026-11-01", Currency: "USD", Model: "gpt-5", Input: 10, Cost: cost}}
 	for amount, want := range map[string]Verdict{"0.05": Rounding, "0.06": Rounding, "0.0549": Matched, "0.07": Price, "0.0559": Price} {
 		file := "start_time_iso,amount_value,amount_currency,quantity,line_item\n2026-11-01," + amount + ",usd,10,\"gpt-5, input\"\n"
 		if got := compare(t, rows, file); len(got) != 1 || got[0].Verdict != want {
@@ -366,24 +366,24 @@ func TestWhatIsRounded(t *testing.T) {
 func TestCurrencies(t *testing.T) {
 	t.Parallel()
 	const dollars, euros = "2026-11-01,3,usd,10,\"gpt-5, input\"\n", "2026-11-01,2,eur,5,\"gpt-5, input\"\n"
-	row := func(currency string, tokens int64, cost bulkhead.Money) Booked {
-		return Booked{Day: "2026-11-01", Model: "gpt-5", Currency: currency, Input: tokens, Cost: bulkhead.TotalOf(cost * 1e12)}
+	row := func(currency string, tokens int64, cost bulkhead.Money) LedgerRow {
+		return LedgerRow{Day: "2026-11-01", Model: "gpt-5", Currency: currency, Input: tokens, Cost: bulkhead.TotalOf(cost * 1e12)}
 	}
 	inDollars, inEuros := row("USD", 10, 3), row("EUR", 5, 2)
 	for _, tt := range []struct {
 		file string
-		rows []Booked
+		rows []LedgerRow
 		want string
 	}{
-		{dollars + euros, []Booked{inDollars, inEuros}, "matched 3.00 3.00 USD, matched 2.00 2.00 EUR"},
-		{dollars, []Booked{inDollars, inEuros}, "currency 3.00 3.00 USD, currency - 2.00 EUR"},
-		{euros, []Booked{inDollars}, "currency - 3.00 USD, currency 2.00 - EUR"},
-		{euros, []Booked{row("USD", 5, 2)}, "currency 2.00 - EUR, currency - 2.00 USD"},
-		{dollars + euros, []Booked{inDollars, row("EUR", 5, 1)}, "price 3.00 3.00 USD, price 2.00 1.00 EUR"},
+		{dollars + euros, []LedgerRow{inDollars, inEuros}, "matched 3.00 3.00 USD, matched 2.00 2.00 EUR"},
+		{dollars, []LedgerRow{inDollars, inEuros}, "currency 3.00 3.00 USD, currency - 2.00 EUR"},
+		{euros, []LedgerRow{inDollars}, "currency - 3.00 USD, currency 2.00 - EUR"},
+		{euros, []LedgerRow{row("USD", 5, 2)}, "currency 2.00 - EUR, currency - 2.00 USD"},
+		{dollars + euros, []LedgerRow{inDollars, row("EUR", 5, 1)}, "price 3.00 3.00 USD, price 2.00 1.00 EUR"},
 	} {
 		var got []string
 		for _, f := range compare(t, tt.rows, "start_time_iso,amount_value,amount_currency,quantity,line_item\n"+tt.file) {
-			text := fmt.Sprintf("%s %v %v %s", f.Verdict, f.Charged, f.Booked, f.Currency)
+			text := fmt.Sprintf("%s %v %v %s", f.Verdict, f.InvoiceCost, f.LedgerCost, f.Currency)
 			got = append(got, strings.ReplaceAll(text, "<nil>", "-"))
 		}
 		if s := strings.Join(got, ", "); s != tt.want {

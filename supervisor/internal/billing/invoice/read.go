@@ -26,8 +26,8 @@ type File struct {
 	Last   string `json:"last"`
 	Lines  []Line `json:"-"`
 
-	LeftOut     int                       `json:"left_out"`      // lines of services without models
-	LeftOutCost map[string]bulkhead.Total `json:"left_out_cost"` // what they cost, by currency
+	Skipped     int                       `json:"left_out"`      // lines of services without models
+	SkippedCost map[string]bulkhead.Total `json:"left_out_cost"` // what they cost, by currency
 
 	delay int // days in which the provider may still add to a day
 }
@@ -46,7 +46,7 @@ func Read(r io.Reader) (*File, error) {
 	if head = bytes.TrimLeft(head, " \t\r\n"); len(head) > 0 && (head[0] == '{' || head[0] == '[') {
 		rows = documents
 	}
-	f, seen := &File{LeftOutCost: map[string]bulkhead.Total{}}, map[[sha256.Size]byte]bool{}
+	f, seen := &File{SkippedCost: map[string]bulkhead.Total{}}, map[[sha256.Size]byte]bool{}
 	for row, err := range rows(in) {
 		if limited.N == 0 {
 			return nil, fmt.Errorf("the file has more than %d MiB", maxFile>>20)
@@ -78,9 +78,9 @@ func (f *File) add(r *row, seen map[[sha256.Size]byte]bool) error {
 		return err
 	}
 	if l.foreign {
-		f.LeftOut++
+		f.Skipped++
 		if l.Cost != nil {
-			f.LeftOutCost[l.Currency] = f.LeftOutCost[l.Currency].Plus(*total(l.Cost))
+			f.SkippedCost[l.Currency] = f.SkippedCost[l.Currency].Plus(*total(l.Cost))
 		}
 		return nil
 	}
@@ -91,7 +91,7 @@ func (f *File) add(r *row, seen map[[sha256.Size]byte]bool) error {
 		return nil
 	}
 	digest := sha256.Sum256([]byte(strings.Join(r.cells, "\x00")))
-	l.Again, seen[digest] = seen[digest], true
+	l.IsDuplicate, seen[digest] = seen[digest], true
 	f.Lines = append(f.Lines, l)
 	if f.First == "" || l.Day < f.First {
 		f.First = l.Day
@@ -100,8 +100,8 @@ func (f *File) add(r *row, seen map[[sha256.Size]byte]bool) error {
 	return nil
 }
 
-// Since forgets the lines of days before the given one.
-func (f *File) Since(day string) {
+// DropBefore forgets the lines of days before the given one.
+func (f *File) DropBefore(day string) {
 	f.Lines = slices.DeleteFunc(f.Lines, func(l Line) bool { return l.Day < day })
 	f.First = max(f.First, day)
 }

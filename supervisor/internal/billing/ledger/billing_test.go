@@ -148,7 +148,7 @@ func TestBookIsExactlyOnce(t *testing.T) {
 		raw  []byte
 		want uint64
 	}{{first, 2}, {first, 2}, {second, 3}, {first, 3}, {second, 3}} {
-		if seq, err := l.Book(t.Context(), "acme", step.raw); err != nil || seq != step.want {
+		if seq, err := l.Commit(t.Context(), "acme", step.raw); err != nil || seq != step.want {
 			t.Fatalf("step %d: booked up to %d, %v", i, seq, err)
 		}
 	}
@@ -169,7 +169,7 @@ func TestLostAnswersAreRepeated(t *testing.T) {
 				c := newCluster(t, "acme")
 				l, w := NewLedger(c), c.begin(t, "acme")
 				set(c, c.proposals+5)
-				if seq, err := l.Book(t.Context(), "acme", w.batch(t, plain)); err != nil || seq != 1 {
+				if seq, err := l.Commit(t.Context(), "acme", w.batch(t, plain)); err != nil || seq != 1 {
 					t.Fatalf("booked up to %d, %v", seq, err)
 				}
 				if sum := total(t, l); sum.Requests != 1 {
@@ -196,8 +196,8 @@ func TestBookEndsWithItsContext(t *testing.T) {
 		c.before = func(int) error { return bulkhead.E(bulkhead.CodeNoLeader, "no leader") }
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
-		_, err := l.Book(ctx, "acme", w.batch(t, plain))
-		if !errors.Is(err, context.DeadlineExceeded) || errors.Is(err, ErrRefused) {
+		_, err := l.Commit(ctx, "acme", w.batch(t, plain))
+		if !errors.Is(err, context.DeadlineExceeded) || errors.Is(err, ErrRejected) {
 			t.Fatalf("got %v", err)
 		}
 	})
@@ -224,25 +224,25 @@ func TestForgedBatchesAreRefused(t *testing.T) {
 		"too large":        make([]byte, receipt.MaxBatch+1),
 	} {
 		before := c.proposals
-		if _, err := l.Book(t.Context(), "acme", raw); !errors.Is(err, ErrRefused) {
+		if _, err := l.Commit(t.Context(), "acme", raw); !errors.Is(err, ErrRejected) {
 			t.Errorf("%s: got %v, want ErrRefused", name, err)
 		}
 		if c.proposals != before {
 			t.Errorf("%s: cost a place in the log", name)
 		}
 	}
-	if _, err := l.Book(t.Context(), "nobody", good); !errors.Is(err, ErrRefused) {
+	if _, err := l.Commit(t.Context(), "nobody", good); !errors.Is(err, ErrRejected) {
 		t.Errorf("no tenant: %v", err)
 	}
 	foreign := w.batch(t, func(r *receipt.Receipt) { r.Key, r.Project, r.Env = "k-of-globex", "p", "prod" })
-	if _, err := l.Book(t.Context(), "acme", good); err != nil {
+	if _, err := l.Commit(t.Context(), "acme", good); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := l.Book(t.Context(), "acme", foreign); !errors.Is(err, ErrRefused) { // only the state machine can tell
+	if _, err := l.Commit(t.Context(), "acme", foreign); !errors.Is(err, ErrRejected) { // only the state machine can tell
 		t.Errorf("another tenant's key: %v", err)
 	}
 	c.begin(t, "acme")
-	if _, err := l.Book(t.Context(), "acme", good); !errors.Is(err, ErrRefused) {
+	if _, err := l.Commit(t.Context(), "acme", good); !errors.Is(err, ErrRejected) {
 		t.Errorf("old epoch: %v", err)
 	}
 	if sum := total(t, l); sum.Requests != 1 {
@@ -256,7 +256,7 @@ func TestReport(t *testing.T) {
 	acme, globex := c.begin(t, "acme"), c.begin(t, "globex")
 	book := func(w *signer, raw []byte) {
 		t.Helper()
-		if _, err := l.Book(t.Context(), w.tenant, raw); err != nil {
+		if _, err := l.Commit(t.Context(), w.tenant, raw); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -287,11 +287,11 @@ func TestReport(t *testing.T) {
 		{"one day", Query{By: []string{"day", "model"}, Tenant: "acme", From: "2026-03-02", To: "2026-03-02"}, []string{
 			`{"day":"2026-03-02","model":"fast","requests":1,"served":0,"failed":0,"timed_out":0,"cancelled":1,"refused_limit":0,"refused_policy":0,"refused_auth":0,"input_tokens":10,"output_tokens":5,"cost":"0.0015","currency":"USD"` + fmt.Sprintf(tail, 0, 0, "0.00"),
 		}},
-		{"within one", Query{By: []string{"tenant", "day"}, Within: []bulkhead.TenantID{"acme"}, From: "2026-03-02"}, []string{
+		{"within one", Query{By: []string{"tenant", "day"}, AllowedTenants: []bulkhead.TenantID{"acme"}, From: "2026-03-02"}, []string{
 			`{"tenant":"acme","day":"2026-03-02","requests":1,"served":0,"failed":0,"timed_out":0,"cancelled":1,"refused_limit":0,"refused_policy":0,"refused_auth":0,"input_tokens":10,"output_tokens":5,"cost":"0.0015","currency":"USD"` + fmt.Sprintf(tail, 0, 0, "0.00"),
 		}},
-		{"within none", Query{By: []string{"tenant"}, Within: []bulkhead.TenantID{}}, []string{}},
-		{"asked for one and within another", Query{By: []string{"tenant"}, Tenant: "globex", Within: []bulkhead.TenantID{"acme"}}, []string{}},
+		{"within none", Query{By: []string{"tenant"}, AllowedTenants: []bulkhead.TenantID{}}, []string{}},
+		{"asked for one and within another", Query{By: []string{"tenant"}, Tenant: "globex", AllowedTenants: []bulkhead.TenantID{"acme"}}, []string{}},
 		{"nothing", Query{By: []string{"tenant"}, To: "2026-02-28"}, []string{}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
@@ -327,7 +327,7 @@ func TestReportOfHeldTime(t *testing.T) {
 			r.Claim, r.Interval, r.HeldMS, r.Profile = "scoring", "s/1", ms, profile
 		}
 	}
-	if _, err := l.Book(t.Context(), "acme", w.batch(t, plain, held(60_000, "1g.18gb"), held(500, "1g.18gb"), held(7, "cpu"))); err != nil {
+	if _, err := l.Commit(t.Context(), "acme", w.batch(t, plain, held(60_000, "1g.18gb"), held(500, "1g.18gb"), held(7, "cpu"))); err != nil {
 		t.Fatal(err)
 	}
 	for by, want := range map[string]string{
@@ -359,7 +359,7 @@ func TestReportRefuses(t *testing.T) {
 			t.Errorf("%+v: got %v", q, err)
 		}
 	}
-	if rows, err := l.Report(Query{By: Names()}); err != nil || len(rows) != 0 {
+	if rows, err := l.Report(Query{By: Dimensions()}); err != nil || len(rows) != 0 {
 		t.Errorf("got %v, %v", rows, err)
 	}
 }
@@ -372,7 +372,7 @@ func TestBatchesHaveAPace(t *testing.T) {
 		l, w := NewLedger(c), c.begin(t, "acme")
 		begin, before := time.Now(), c.proposals
 		for time.Since(begin) < 5*time.Second {
-			if _, err := l.Book(t.Context(), "acme", w.batch(t, plain)); err != nil {
+			if _, err := l.Commit(t.Context(), "acme", w.batch(t, plain)); err != nil {
 				t.Fatal(err)
 			}
 		}

@@ -20,9 +20,9 @@ type Cluster interface {
 	State() *state.State
 }
 
-// ErrRefused says that a batch can never be booked: its signature, epoch, order
+// ErrRejected says that a batch can never be booked: its signature, epoch, order
 // or content is wrong.
-var ErrRefused = errors.New("receipts refused")
+var ErrRejected = errors.New("receipts refused")
 
 // The pauses between proposals while the cluster cannot take one.
 const (
@@ -46,27 +46,27 @@ const (
 // Ledger books receipts and reports on them. Its methods may be called
 // concurrently.
 type Ledger struct {
-	cluster Cluster
-	Archive Archive              // required once a day was closed; set before the first report
-	Booked  func(*receipt.Batch) // is told every batch that Book has booked; nil = nobody; set before the first
+	cluster  Cluster
+	Archive  Archive              // required once a day was closed; set before the first report
+	OnCommit func(*receipt.Batch) // is told every batch that Book has booked; nil = nobody; set before the first
 }
 
 // NewLedger makes a Ledger on a cluster.
 func NewLedger(c Cluster) *Ledger { return &Ledger{cluster: c} }
 
-// Book brings one signed batch into the ledger and answers up to which journal
+// Commit brings one signed batch into the ledger and answers up to which journal
 // record the tenant's receipts are booked then. While the cluster cannot answer,
 // or leaves it open whether it did, the same batch is proposed again. Book takes at least
-// the time that the batch has at the pace of a tenant. The error is ErrRefused, or ctx's.
-func (l *Ledger) Book(ctx context.Context, tenant bulkhead.TenantID, raw []byte) (appliedSeq uint64, err error) {
+// the time that the batch has at the pace of a tenant. The error is ErrRejected, or ctx's.
+func (l *Ledger) Commit(ctx context.Context, tenant bulkhead.TenantID, raw []byte) (appliedSeq uint64, err error) {
 	batch, err := l.open(tenant, raw)
 	if err != nil {
 		return 0, err
 	}
 	next := time.After(time.Duration(max(len(raw), leastBatch)) * time.Second / pace)
 	defer func() {
-		if err == nil && l.Booked != nil {
-			l.Booked(batch)
+		if err == nil && l.OnCommit != nil {
+			l.OnCommit(batch)
 		}
 		select {
 		case <-next:
@@ -81,7 +81,7 @@ func (l *Ledger) Book(ctx context.Context, tenant bulkhead.TenantID, raw []byte)
 		if err == nil {
 			err = fmt.Errorf("internal error: booked up to %d, not %d", seq, batch.To)
 		}
-		if errors.Is(err, ErrRefused) {
+		if errors.Is(err, ErrRejected) {
 			return 0, err
 		}
 		// A lost answer: if the batch is in the ledger already there is
@@ -102,21 +102,21 @@ func (l *Ledger) Book(ctx context.Context, tenant bulkhead.TenantID, raw []byte)
 func (l *Ledger) open(tenant bulkhead.TenantID, raw []byte) (*receipt.Batch, error) {
 	t, ok := l.cluster.State().View().Tenant(tenant)
 	if !ok {
-		return nil, fmt.Errorf("%w: no tenant %s", ErrRefused, tenant)
+		return nil, fmt.Errorf("%w: no tenant %s", ErrRejected, tenant)
 	}
 	_, clustered := l.cluster.State().View().Cluster()
 	batch, err := receipt.OpenBatch(raw, t.PublicKey)
 	switch {
 	case err != nil:
-		return nil, fmt.Errorf("%w: %w", ErrRefused, err)
+		return nil, fmt.Errorf("%w: %w", ErrRejected, err)
 	case batch.Tenant != tenant:
-		return nil, fmt.Errorf("%w: batch of tenant %s came from %s", ErrRefused, batch.Tenant, tenant)
+		return nil, fmt.Errorf("%w: batch of tenant %s came from %s", ErrRejected, batch.Tenant, tenant)
 	case batch.Epoch != t.Epoch:
-		return nil, fmt.Errorf("%w: batch of epoch %d in epoch %d", ErrRefused, batch.Epoch, t.Epoch)
+		return nil, fmt.Errorf("%w: batch of epoch %d in epoch %d", ErrRejected, batch.Epoch, t.Epoch)
 	case batch.Whole && !clustered:
-		return nil, fmt.Errorf("%w: a batch for an older cluster", ErrRefused)
+		return nil, fmt.Errorf("%w: a batch for an older cluster", ErrRejected)
 	case batch.From > t.AppliedSeq+1:
-		return nil, fmt.Errorf("%w: batch begins at record %d, the ledger ends at %d", ErrRefused, batch.From, t.AppliedSeq)
+		return nil, fmt.Errorf("%w: batch begins at record %d, the ledger ends at %d", ErrRejected, batch.From, t.AppliedSeq)
 	}
 	return batch, nil
 }
@@ -127,13 +127,13 @@ func (l *Ledger) propose(ctx context.Context, tenant bulkhead.TenantID, raw []by
 	result, err := l.cluster.Propose(ctx, &command.CommitReceipts{Tenant: tenant, Batch: raw})
 	if err != nil {
 		if refusal(err) {
-			return 0, fmt.Errorf("%w: %w", ErrRefused, err)
+			return 0, fmt.Errorf("%w: %w", ErrRejected, err)
 		}
 		return 0, err
 	}
 	booked, ok := result.(state.CommitResult)
 	if !ok {
-		return 0, fmt.Errorf("%w: internal error: result %T", ErrRefused, result)
+		return 0, fmt.Errorf("%w: internal error: result %T", ErrRejected, result)
 	}
 	return booked.AppliedSeq, nil
 }

@@ -9,9 +9,9 @@ import (
 	"github.com/bulkhead-ai/bulkhead/cluster/state"
 )
 
-// Chronological reports whether a report that is split by these names has rows for
+// IsChronological reports whether a report that is split by these names has rows for
 // hours, days, weeks or months.
-func Chronological(by []string) bool { return stepOf(by) != step{} }
+func IsChronological(by []string) bool { return stepOf(by) != step{} }
 
 // stepOf returns the length of the shortest time in by; zero if there is none.
 func stepOf(by []string) step {
@@ -34,8 +34,8 @@ func hourOf(r *state.UsageRow) string {
 	return r.Day + "T" + r.Hour
 }
 
-// Words are the periods that depend on the present day.
-func Words() []string { return []string{"today", "yesterday", "week", "month"} }
+// RelativePeriods are the periods that depend on the present day.
+func RelativePeriods() []string { return []string{"today", "yesterday", "week", "month"} }
 
 // period returns the first and the last day, at midnight UTC, of one of Words or of a year,
 // month, week or day in the forms of ISO 8601: 2026, 2026-11, 2026-W48, 2026-11-30. Weeks
@@ -144,8 +144,8 @@ func (q *Query) span(zone *time.Location) (s span, err error) {
 
 const wantPeriod = "want today, yesterday, week, month, or such as 2026, 2026-11, 2026-W48, 2026-11-30"
 
-// Zone returns the time zone of a tenant's days; UTC if it has none or is gone.
-func Zone(v *state.View, tenant bulkhead.TenantID) *time.Location {
+// TimeZone returns the time zone of a tenant's days; UTC if it has none or is gone.
+func TimeZone(v *state.View, tenant bulkhead.TenantID) *time.Location {
 	if t, ok := v.Tenant(tenant); ok {
 		if loc, err := time.LoadLocation(t.Spec.TimeZone); err == nil {
 			return loc

@@ -28,7 +28,7 @@ func TestPeriods(t *testing.T) {
 			day := first.AddDate(0, 0, i).Format(time.DateOnly)
 			days = append(days, func(r *receipt.Receipt) { r.Day, r.Cost = day, 1_000_000_000_000 })
 		}
-		if _, err := l.Book(t.Context(), w.tenant, w.batch(t, days...)); err != nil {
+		if _, err := l.Commit(t.Context(), w.tenant, w.batch(t, days...)); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -56,7 +56,7 @@ func TestPeriods(t *testing.T) {
 		}
 		var got []string
 		for _, r := range rows {
-			got = append(got, fmt.Sprintf("%s %s %s", r.Values[0], strings.TrimSuffix(r.Cost.String(), ".00"), strings.TrimSuffix(r.Before.Cost.String(), ".00")))
+			got = append(got, fmt.Sprintf("%s %s %s", r.Values[0], strings.TrimSuffix(r.Cost.String(), ".00"), strings.TrimSuffix(r.Previous.Cost.String(), ".00")))
 			if r.Owner != r.Values[0]+"@bank.example" {
 				t.Errorf("%s belongs to %q", r.Values[0], r.Owner)
 			}
@@ -71,7 +71,7 @@ func TestPeriods(t *testing.T) {
 	}
 	var got []string
 	for _, r := range rows {
-		got = append(got, r.Values[0]+" "+r.Cost.String()+" "+r.Before.Cost.String())
+		got = append(got, r.Values[0]+" "+r.Cost.String()+" "+r.Previous.Cost.String())
 	}
 	if want := "2026-08 31.00 0.00, 2026-09 30.00 31.00, 2026-10 31.00 30.00, 2026-11 30.00 31.00, 2026-12 3.00 3.00"; strings.Join(got, ", ") != want {
 		t.Errorf("by month: got %s\nwant %s", strings.Join(got, ", "), want)

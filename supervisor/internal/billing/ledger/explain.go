@@ -11,8 +11,8 @@ import (
 	"github.com/bulkhead-ai/bulkhead/configs/manifest"
 )
 
-// Part is one cause of the difference between two bills.
-type Part struct {
+// CostDriver is one cause of the difference between two bills.
+type CostDriver struct {
 	Cause    string         `json:"cause" doc:"in words, such as longer answers"`
 	Tenant   string         `json:"tenant"`
 	Project  string         `json:"project"`
@@ -54,7 +54,7 @@ var words = [...][2]string{
 //     have changed the model; only the others are more or fewer.
 //   - A model that is new in a project, or gone, has only these two causes.
 //   - The present price book says how the classes of usage weigh against each other, also before.
-func (l *Ledger) Explain(q Query) ([]Part, error) {
+func (l *Ledger) Explain(q Query) ([]CostDriver, error) {
 	q.By, q.Sort, q.Compare = []string{"tenant", "project", "provider", "upstream_model"}, "", true
 	rows, err := l.Report(q)
 	if err != nil {
@@ -64,13 +64,13 @@ func (l *Ledger) Explain(q Query) ([]Part, error) {
 }
 
 // explain wants rows by tenant, project, provider and the provider's model.
-func explain(rows []Row, rates func(*Row) *bulkhead.Rates) []Part {
+func explain(rows []Row, rates func(*Row) *bulkhead.Rates) []CostDriver {
 	type project struct{ tenant, name, currency string }
 	of := func(r *Row) project { return project{r.Values[0], r.Values[1], r.Currency} }
 	won, lost := map[project]int64{}, map[project]int64{} // requests, by models with more and with fewer
 	most, winner := map[project]int64{}, map[project]string{}
 	for _, r := range rows {
-		p, more := of(&r), r.Served-r.Before.Served
+		p, more := of(&r), r.Served-r.Previous.Served
 		won[p] += max(0, more)
 		lost[p] += max(0, -more)
 		if more > most[p] {
@@ -85,9 +85,9 @@ func explain(rows []Row, rates func(*Row) *bulkhead.Rates) []Part {
 	sums := map[place]bulkhead.Total{}
 	add := func(at place, change bulkhead.Total) { sums[at] = sums[at].Plus(change) }
 	for _, r := range rows {
-		p, last, steps := of(&r), r.Before.Cost, r.substitute(rates(&r))
+		p, last, steps := of(&r), r.Previous.Cost, r.substitute(rates(&r))
 		all := max(1, won[p])
-		if r.Served < r.Before.Served {
+		if r.Served < r.Previous.Served {
 			all = lost[p]
 		}
 		moved := steps[0].Minus(last).Share(big.NewRat(min(won[p], lost[p]), all))
@@ -95,20 +95,20 @@ func explain(rows []Row, rates func(*Row) *bulkhead.Rates) []Part {
 		add(place{p, r.Values[3], requests}, steps[0].Minus(last).Minus(moved))
 		for i, next := range steps[1:] {
 			cause := models + 1 + i
-			if cause == prices && r.Unpriced+r.Before.Unpriced > 0 {
+			if cause == prices && r.Unpriced+r.Previous.Unpriced > 0 {
 				cause = unpriced
 			}
 			add(place{p, r.Values[3], cause}, next.Minus(steps[i]))
 		}
 	}
-	out := []Part{}
+	out := []CostDriver{}
 	for at, change := range sums {
 		sign := change.Cmp(bulkhead.Total{})
 		if sign != 0 {
-			out = append(out, Part{words[at.cause][(1-sign)/2], at.tenant, at.name, at.model, change, at.currency})
+			out = append(out, CostDriver{words[at.cause][(1-sign)/2], at.tenant, at.name, at.model, change, at.currency})
 		}
 	}
-	slices.SortFunc(out, func(a, b Part) int {
+	slices.SortFunc(out, func(a, b CostDriver) int {
 		return cmp.Or(b.Cost.Abs().Cmp(a.Cost.Abs()), cmp.Compare(fmt.Sprint(a), fmt.Sprint(b)))
 	})
 	return out
@@ -117,7 +117,7 @@ func explain(rows []Row, rates func(*Row) *bulkhead.Rates) []Part {
 // substitute returns what the row would have cost after each step: with the present number of requests,
 // then also length of prompts, their share from a cache, answers, units and prices.
 func (r *Row) substitute(rates *bulkhead.Rates) (sums [6]bulkhead.Total) {
-	was := r.Before
+	was := r.Previous
 	for i := range sums {
 		sums[i] = r.Cost
 	}

@@ -64,10 +64,10 @@ func TestExplainKnownCauses(t *testing.T) {
 	} {
 		var rows []Row
 		for model := range list {
-			r := Row{Values: []string{"fraud", "scoring", "main", model}, Currency: "USD", Before: new(receipt.Figures)}
+			r := Row{Values: []string{"fraud", "scoring", "main", model}, Currency: "USD", Previous: new(receipt.Figures)}
 			for _, u := range c.before {
 				if u.model == model {
-					r.Before = u.figures()
+					r.Previous = u.figures()
 				}
 			}
 			for _, u := range c.now {
@@ -140,11 +140,11 @@ func TestExplainAddsUp(t *testing.T) {
 		want := map[string]*big.Int{"USD": new(big.Int), "EUR": new(big.Int)}
 		var rows []Row
 		for i := range 1 + rnd.IntN(12) {
-			r := Row{Figures: *month(), Before: month(), Currency: []string{"USD", "EUR"}[rnd.IntN(2)]}
+			r := Row{Figures: *month(), Previous: month(), Currency: []string{"USD", "EUR"}[rnd.IntN(2)]}
 			r.Values = []string{fmt.Sprint("team", i%2), fmt.Sprint("project", i%3), "main", []string{"small", "large"}[rnd.IntN(2)]}
 			rows = append(rows, r)
 			want[r.Currency].Add(want[r.Currency], pico(t, r.Cost))
-			want[r.Currency].Sub(want[r.Currency], pico(t, r.Before.Cost))
+			want[r.Currency].Sub(want[r.Currency], pico(t, r.Previous.Cost))
 		}
 		for _, p := range explain(rows, listed) {
 			want[p.Currency].Sub(want[p.Currency], pico(t, p.Cost))

@@ -26,7 +26,7 @@ func TestHostileWorker(t *testing.T) {
 		good, bad := c.begin(t, "globex"), c.begin(t, "acme")
 		book := func(w *signer, edits ...func(*receipt.Receipt)) error {
 			before := *w
-			_, err := l.Book(t.Context(), w.tenant, w.batch(t, edits...))
+			_, err := l.Commit(t.Context(), w.tenant, w.batch(t, edits...))
 			if err != nil {
 				*w = before
 			}
@@ -39,7 +39,7 @@ func TestHostileWorker(t *testing.T) {
 		}
 		neighbour := func() string {
 			var out []string
-			for _, q := range []Query{{By: Names(), Tenant: "globex"}, {By: []string{"tenant"}}, {By: []string{"tenant", "month"}, From: "2000-01"}, {By: []string{"cost_center", "tenant"}}} {
+			for _, q := range []Query{{By: Dimensions(), Tenant: "globex"}, {By: []string{"tenant"}}, {By: []string{"tenant", "month"}, From: "2000-01"}, {By: []string{"cost_center", "tenant"}}} {
 				rows, err := l.Report(q)
 				if err != nil {
 					t.Fatal(err)
@@ -65,7 +65,7 @@ func TestHostileWorker(t *testing.T) {
 		}
 		before, empty := neighbour(), size()
 
-		if err := book(bad, func(r *receipt.Receipt) { r.Project, r.Env = "invented", "prod" }); !errors.Is(err, ErrRefused) {
+		if err := book(bad, func(r *receipt.Receipt) { r.Project, r.Env = "invented", "prod" }); !errors.Is(err, ErrRejected) {
 			t.Errorf("a project without a key: %v", err)
 		}
 		const rounds, batches, each = 3, 10, 1000

@@ -37,8 +37,8 @@ func (n *name) value(r *state.UsageRow) string {
 	return *n.at(r)
 }
 
-// Names lists the names that a report can be split by.
-func Names() []string {
+// Dimensions lists the names that a report can be split by.
+func Dimensions() []string {
 	out := make([]string, len(names))
 	for i, n := range names {
 		out[i] = n.name
@@ -48,8 +48,8 @@ func Names() []string {
 
 // Column is a column of the usage in files; see Columns.
 type Column struct {
-	Name string
-	At   func(*state.UsageRow) any // where a row has it: a *string, *int64 or *bulkhead.Total
+	Name  string
+	Field func(*state.UsageRow) any // where a row has it: a *string, *int64 or *bulkhead.Total
 }
 
 // Columns lists what files have of a usage row: the names that reports do not derive from others,

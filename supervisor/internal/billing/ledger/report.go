@@ -22,15 +22,15 @@ type Query struct {
 	To     string            // a period, to its last day; empty = until now
 	Now    time.Time         // what today is, in each tenant's time zone
 	Tenant bulkhead.TenantID // only this one; empty = all
-	// Within leaves out every other tenant, and the rows of none; nil = all. An
+	// AllowedTenants leaves out every other tenant, and the rows of none; nil = all. An
 	// empty list leaves out everything.
-	Within []bulkhead.TenantID
+	AllowedTenants []bulkhead.TenantID
 	// Compare adds to each row who answers for it, and its cost before: one day, week or
 	// month earlier if the report is split by them, else in as many days before From.
-	Compare bool
-	UTC     bool   // days and hours are those of UTC, not the tenant's, as far as hours are known
-	Sort    string // a figure, the largest first; empty = the order of the names' values
-	Most    int    // groups of rows with equal names; the usage of others is left out; 0 = all
+	Compare   bool
+	UTC       bool   // days and hours are those of UTC, not the tenant's, as far as hours are known
+	Sort      string // a figure, the largest first; empty = the order of the names' values
+	MaxGroups int    // groups of rows with equal names; the usage of others is left out; 0 = all
 }
 
 // owners are the names without which another is ambiguous: two teams may both have a
@@ -50,7 +50,7 @@ func owners(name string) []string {
 // currency; amounts of several currencies stand in several rows. Errors are
 // *bulkhead.Error of kind InvalidRequest.
 func (l *Ledger) Report(q Query) ([]Row, error) {
-	q, err := q.Check()
+	q, err := q.Normalize()
 	if err != nil {
 		return nil, err
 	}
@@ -64,7 +64,7 @@ func (l *Ledger) Report(q Query) ([]Row, error) {
 
 // Rows calls fn for all usage rows of a tenant, of open and closed days; it must not keep them.
 func (l *Ledger) Rows(tenant bulkhead.TenantID, fn func(r *state.UsageRow)) error {
-	q := &Query{By: Names(), Tenant: tenant, Now: time.Now()}
+	q := &Query{By: Dimensions(), Tenant: tenant, Now: time.Now()}
 	return l.each(l.cluster.State().View(), q, func(r *state.UsageRow, _ bool) { fn(r) })
 }
 
@@ -81,12 +81,12 @@ func (l *Ledger) each(view *state.View, q *Query, fn func(r *state.UsageRow, bef
 	all, _ := q.span(time.UTC)                                            // was checked
 	zones, calendars := zoneNames(view, q.Tenant), map[string]*calendar{} // calendars are by the name of the zone
 	each := func(r *state.UsageRow) bool {
-		if q.Within != nil && !slices.Contains(q.Within, bulkhead.TenantID(r.Tenant)) {
+		if q.AllowedTenants != nil && !slices.Contains(q.AllowedTenants, bulkhead.TenantID(r.Tenant)) {
 			return true
 		}
 		s := calendars[zones[r.Tenant]]
 		if s == nil {
-			s = &calendar{span: all, zone: Zone(view, bulkhead.TenantID(r.Tenant)), later: map[string]string{}}
+			s = &calendar{span: all, zone: TimeZone(view, bulkhead.TenantID(r.Tenant)), later: map[string]string{}}
 			if calendars[zones[r.Tenant]] = s; !q.UTC {
 				s.span, _ = q.span(s.zone)
 			}
@@ -124,7 +124,7 @@ func (l *Ledger) each(view *state.View, q *Query, fn func(r *state.UsageRow, bef
 	}
 	for i := range closings {
 		c := &closings[i]
-		if q.Within != nil && !slices.Contains(q.Within, c.Tenant) || !all.needs(c) {
+		if q.AllowedTenants != nil && !slices.Contains(q.AllowedTenants, c.Tenant) || !all.needs(c) {
 			continue
 		}
 		err := l.Archive.Rows(c, needed, func(r *state.UsageRow) { each(r) })
@@ -167,7 +167,7 @@ func (s *span) needs(c *command.ArchiveUsage) bool {
 func (q *Query) row(values []string) *Row {
 	r := &Row{By: q.By, Values: values}
 	if q.Compare {
-		r.Before = new(receipt.Figures)
+		r.Previous = new(receipt.Figures)
 	}
 	return r
 }
@@ -175,13 +175,13 @@ func (q *Query) row(values []string) *Row {
 // Columns are those of the report's rows.
 func (q *Query) Columns() []string { return q.row(nil).Columns() }
 
-// Check returns q with the names that its own need beside them: those of a project's team.
+// Normalize returns q with the names that its own need beside them: those of a project's team.
 // Errors are as of Report.
-func (q Query) Check() (Query, error) {
+func (q Query) Normalize() (Query, error) {
 	var by []string
 	for i, want := range q.By {
-		if !slices.Contains(Names(), want) || slices.Contains(q.By[:i], want) {
-			return q, invalid("by", fmt.Sprintf("%q: want each at most once of %s", want, strings.Join(Names(), ", ")))
+		if !slices.Contains(Dimensions(), want) || slices.Contains(q.By[:i], want) {
+			return q, invalid("by", fmt.Sprintf("%q: want each at most once of %s", want, strings.Join(Dimensions(), ", ")))
 		}
 		for _, owner := range owners(want) {
 			if !slices.Contains(q.By, owner) && !slices.Contains(by, owner) {
@@ -207,7 +207,7 @@ func invalid(param, text string) *bulkhead.Error {
 
 // Sum folds usage rows like Report, split by the names in by.
 func Sum(rows []state.UsageRow, by []string) ([]Row, error) {
-	q, err := Query{By: by}.Check()
+	q, err := Query{By: by}.Normalize()
 	if err != nil {
 		return nil, err
 	}
@@ -233,7 +233,7 @@ type fold struct {
 func newFold(view *state.View, q *Query) *fold {
 	f := &fold{view: view, query: q, index: map[string]int{}}
 	for _, by := range q.By {
-		f.of = append(f.of, names[slices.Index(Names(), by)].value)
+		f.of = append(f.of, names[slices.Index(Dimensions(), by)].value)
 	}
 	return f
 }
@@ -246,7 +246,7 @@ func (f *fold) add(r *state.UsageRow, before bool) {
 	}
 	g, ok := f.index[string(f.key)]
 	if !ok {
-		if g = len(f.groups); f.query.Most > 0 && g == f.query.Most {
+		if g = len(f.groups); f.query.MaxGroups > 0 && g == f.query.MaxGroups {
 			return
 		}
 		f.index[string(f.key)], f.groups = g, append(f.groups, nil)
@@ -260,7 +260,7 @@ func (f *fold) add(r *state.UsageRow, before bool) {
 		f.groups[g] = slices.Insert(f.groups[g], at, sum)
 	}
 	if sum := f.groups[g][at]; before {
-		sum.Before.Plus(&r.Figures)
+		sum.Previous.Plus(&r.Figures)
 	} else {
 		sum.Plus(&r.Figures)
 	}

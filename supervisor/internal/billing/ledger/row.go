@@ -18,8 +18,8 @@ type Row struct {
 	Currency string // "" where nothing was priced
 	receipt.Figures
 
-	Before *receipt.Figures // of the time before; nil = not asked for
-	Owner  string           // who answers for the line; "" = several, nobody any more, or not asked for
+	Previous *receipt.Figures // of the time before; nil = not asked for
+	Owner    string           // who answers for the line; "" = several, nobody any more, or not asked for
 }
 
 // figure is a column of a report.
@@ -36,7 +36,7 @@ func (r *Row) cell(f *figure) any {
 	case "owner":
 		return &r.Owner
 	case "cost_before":
-		return &r.Before.Cost
+		return &r.Previous.Cost
 	}
 	return f.of(&r.Figures)
 }
@@ -81,7 +81,7 @@ var figures = append([]figure{
 
 // columns are the figures of the row.
 func (r *Row) columns() []figure {
-	if r.Before == nil {
+	if r.Previous == nil {
 		return figures
 	}
 	return append(slices.Clip(figures), figure{name: "cost_before"}, figure{name: "owner"})
@@ -149,7 +149,7 @@ func (r Row) MarshalJSON() ([]byte, error) {
 
 func (r *Row) add(s *Row) {
 	r.Plus(&s.Figures)
-	if s.Before != nil {
-		r.Before.Plus(s.Before)
+	if s.Previous != nil {
+		r.Previous.Plus(s.Previous)
 	}
 }

@@ -22,19 +22,19 @@ func Percent(of bulkhead.Total, percent bulkhead.Money) (bulkhead.Total, error) 
 	return bulkhead.ParseTotal(share.Mul(share, part).Quo(share, big.NewRat(100, 1)).FloatString(2))
 }
 
-// Parts divides a cost of the platform's own between the rows of a usage report, whose columns are named; see Share.
-func Parts(cost *manifest.SharedCost, columns []string, rows [][]string) []bulkhead.Money {
+// AllocateRows divides a cost of the platform's own between the rows of a usage report, whose columns are named; see Share.
+func AllocateRows(cost *manifest.SharedCost, columns []string, rows [][]string) []bulkhead.Money {
 	weights, at := make([]int64, len(rows)), slices.Index(columns, cost.By)
 	for i, row := range rows {
 		weights[i], _ = strconv.ParseInt(row[at], 10, 64) // a report has it
 	}
-	return Share(cost.Monthly, weights)
+	return Allocate(cost.Monthly, weights)
 }
 
-// Share divides an amount in proportion to weights. The parts add up to it exactly: each is rounded down to a whole
+// Allocate divides an amount in proportion to weights. The parts add up to it exactly: each is rounded down to a whole
 // pico-unit, and what is left goes to those that lost most, the first ones before others. Neither the amount nor a
 // weight may be negative. Without a weight above 0 it returns nil.
-func Share(amount bulkhead.Money, weights []int64) []bulkhead.Money {
+func Allocate(amount bulkhead.Money, weights []int64) []bulkhead.Money {
 	sum := new(big.Int)
 	for _, w := range weights {
 		sum.Add(sum, big.NewInt(w))

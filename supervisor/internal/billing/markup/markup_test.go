@@ -21,7 +21,7 @@ func TestShare(t *testing.T) {
 		for _, w := range weights {
 			all.Add(all, big.NewInt(w))
 		}
-		parts := markup.Share(bulkhead.Money(amount), weights)
+		parts := markup.Allocate(bulkhead.Money(amount), weights)
 		if all.Sign() == 0 {
 			if parts != nil {
 				t.Fatalf("%v without a weight", parts)

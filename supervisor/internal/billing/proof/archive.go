@@ -31,7 +31,7 @@ func (p *Prover) Archive(ctx context.Context, id bulkhead.TenantID, worker *http
 			return bulkhead.E(bulkhead.CodeTenantNotFound, "The tenant does not exist.")
 		}
 		next, safe := command.ArchiveReceipts{Tenant: id}, uint64(0)
-		held, all := p.Held(ctx), true
+		held, all := p.ReplicationCheck(ctx), true
 		for _, a := range view.ReceiptArchives(id) {
 			next.First, next.Seq = a.First+a.Count, a.Seq
 			if all = all && (a.File == "" || held(a.RegisteredAt, wire.Receipts(id, a.First))); all {

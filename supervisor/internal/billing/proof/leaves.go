@@ -20,8 +20,8 @@ import (
 // journal has. It implements tlog.HashReader.
 type leaves struct {
 	ctx      context.Context
-	ask      Ask
-	files    archive.Files
+	ask      LeafFetcher
+	files    archive.BlobStore
 	archived []command.ArchiveReceipts
 	size     uint64 // number of all leaves
 	last     uint64 // journal record of the last one

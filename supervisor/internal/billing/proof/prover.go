@@ -20,25 +20,25 @@ import (
 // afterwards. Its methods may be called concurrently.
 type Prover struct {
 	Cluster archive.Cluster
-	Files   archive.Files
-	// Held asks the nodes which files they lack. What it returns reports whether enough nodes have all
+	Files   archive.BlobStore
+	// ReplicationCheck asks the nodes which files they lack. What it returns reports whether enough nodes have all
 	// files with these names, which are those of wire.NodeStatus, so that none can get lost. since is
 	// when the state began to name the files, in Unix milliseconds.
-	Held       func(ctx context.Context) func(since int64, names ...string) bool
-	Statements interface {
+	ReplicationCheck func(ctx context.Context) func(since int64, names ...string) bool
+	Statements       interface {
 		Statement(tenant bulkhead.TenantID, month string) ([]byte, error)
 	}
 	Signer note.Signer // of the cluster; its name is the cluster's
 	Key    note.Verifier
 }
 
-// Ask asks the tenant's worker for the leaves of receipts in its journal or, with a body, in a file of
+// LeafFetcher asks the tenant's worker for the leaves of receipts in its journal or, with a body, in a file of
 // the archive; see package daemon of the worker.
-type Ask func(ctx context.Context, q url.Values, body io.Reader) (io.ReadCloser, error)
+type LeafFetcher func(ctx context.Context, q url.Values, body io.Reader) (io.ReadCloser, error)
 
 // Prove proves the final receipt of a request. The checkpoint is that of the first statement that has
 // the receipt or, before there is one, of all receipts that are booked.
-func (p *Prover) Prove(ctx context.Context, tenant bulkhead.TenantID, request bulkhead.RequestID, ask Ask) (*wire.ReceiptProof, error) {
+func (p *Prover) Prove(ctx context.Context, tenant bulkhead.TenantID, request bulkhead.RequestID, ask LeafFetcher) (*wire.ReceiptProof, error) {
 	view := p.Cluster.State().View()
 	t, ok := view.Tenant(tenant)
 	if !ok {

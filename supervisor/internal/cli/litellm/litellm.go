@@ -43,8 +43,8 @@ type Result struct {
 	Notes   []string          // sorted; those that begin with Missing say what has no counterpart
 }
 
-// Missing begins notes about what is not translated although somebody will miss it.
-const Missing = "missing: "
+// MissingPrefix begins notes about what is not translated although somebody will miss it.
+const MissingPrefix = "missing: "
 
 // conversion is one proxy under translation.
 type conversion struct {
@@ -82,7 +82,7 @@ func Convert(s Source, to Target) Result {
 	if to.CostCenter != "" {
 		c.add(manifest.KindTenant, "", "", string(to.Tenant), &manifest.Tenant{Owner: to.Owner, CostCenter: to.CostCenter, Limits: limits})
 	} else if limits != nil {
-		c.note(Missing + "setting max_budget: the tenant exists; give it the limit yourself")
+		c.note(MissingPrefix + "setting max_budget: the tenant exists; give it the limit yourself")
 	}
 	keys := c.teams(s.Teams, s.Keys)
 	manifest.Sort(c.objects)

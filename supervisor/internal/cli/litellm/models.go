@@ -38,7 +38,7 @@ func (c *conversion) deployment(m map[string]any) {
 		problem = "clients cannot name it so"
 	}
 	if problem != "" {
-		c.note(Missing+"model %s: %s", name, problem)
+		c.note(MissingPrefix+"model %s: %s", name, problem)
 		return
 	}
 	t := manifest.Target{Provider: c.provider(p, vendor.env, params), Model: strings.TrimPrefix(strings.TrimPrefix(id, "converse/"), "invoke/")}
@@ -161,7 +161,7 @@ func (c *conversion) parameters(name string, r *manifest.Route, params map[strin
 		case field == "rpm" || field == "tpm" || field == "max_parallel_requests":
 			c.note("model %s: %s is left out; limits are of tenants, projects and keys", name, field)
 		case body[field] == nil && !slices.Contains(parameters, field):
-			c.note(Missing+"model %s: %s has no counterpart", name, field)
+			c.note(MissingPrefix+"model %s: %s has no counterpart", name, field)
 		case ok && old != value:
 			c.note("model %s: %s differs between its targets; the first one's is for all", name, field)
 		default:
@@ -175,11 +175,11 @@ func (c *conversion) price(t manifest.Target, params, info map[string]any) {
 	all := maps.Clone(params)
 	maps.Copy(all, info)
 	prices, err := Prices(t.Provider, t.Model, all, func(field string) bool {
-		c.note(Missing+"model %s of %s: the price %s has no counterpart", t.Model, t.Provider, field)
+		c.note(MissingPrefix+"model %s of %s: the price %s has no counterpart", t.Model, t.Provider, field)
 		return true
 	})
 	if err != nil {
-		c.note(Missing+"model %s of %s has no price: %s", t.Model, t.Provider, err)
+		c.note(MissingPrefix+"model %s of %s has no price: %s", t.Model, t.Provider, err)
 	} else if len(prices) > 0 {
 		c.prices[t.Provider+"\x00"+t.Model] = prices
 	}

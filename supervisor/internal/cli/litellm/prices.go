@@ -27,10 +27,10 @@ var (
 	terms = regexp.MustCompile(`^(.+?)(?:_above_(\d+)k_tokens)?(?:_(batches|fast|flex|priority))?$`)
 )
 
-// UnknownPrice is a field that could be money and is not understood. The model is then not to be priced.
-type UnknownPrice struct{ Field, Reason string }
+// UnknownPriceError is a field that could be money and is not understood. The model is then not to be priced.
+type UnknownPriceError struct{ Field, Reason string }
 
-func (e *UnknownPrice) Error() string { return e.Field + " " + e.Reason }
+func (e *UnknownPriceError) Error() string { return e.Field + " " + e.Reason }
 
 // term says for which requests an amount is.
 type term struct {
@@ -43,7 +43,7 @@ type sheet map[term]map[string]*big.Rat
 
 // Prices returns the prices of a model that LiteLLM describes so: in its list of all models, in a configuration, or in
 // the answer of a proxy. There are none if it has no price at all. A missing one is never 0, and a field that could be
-// money and is not understood is an *UnknownPrice, unless ignored returns true for it.
+// money and is not understood is an *UnknownPriceError, unless ignored returns true for it.
 func Prices(provider, model string, described map[string]any, ignored func(field string) bool) ([]manifest.Price, error) {
 	s := sheet{}
 	for _, name := range slices.Sorted(maps.Keys(described)) {
@@ -57,11 +57,11 @@ func Prices(provider, model string, described map[string]any, ignored func(field
 		case v == nil || !money.MatchString(name) || class == "" && (text(v) == "0" || ignored(name)):
 			continue
 		case class == "":
-			return nil, &UnknownPrice{name, "is not understood"}
+			return nil, &UnknownPriceError{name, "is not understood"}
 		}
 		amount, ok := new(big.Rat).SetString(text(v))
 		if !ok || amount.Sign() < 0 || !new(big.Rat).Mul(amount, big.NewRat(1e12, 1)).IsInt() {
-			return nil, &UnknownPrice{name, fmt.Sprintf("is %.40v, no whole number of pico-units (1e-12)", v)}
+			return nil, &UnknownPriceError{name, fmt.Sprintf("is %.40v, no whole number of pico-units (1e-12)", v)}
 		}
 		t := term{tier: strings.Replace(part[3], "batches", "batch", 1)}
 		thousands, _ := strconv.ParseInt(part[2], 10, 32) // the pattern has only digits
@@ -119,7 +119,7 @@ func (s sheet) prices(provider, model string) (out []manifest.Price, err error) 
 				price["input"], price["output"] = "0", "0" // it charges by units only
 			}
 			if price["input"] == nil || price["output"] == nil {
-				return nil, &UnknownPrice{"input or output", "has no price"}
+				return nil, &UnknownPriceError{"input or output", "has no price"}
 			}
 			var p manifest.Price
 			raw, err := json.Marshal(price)

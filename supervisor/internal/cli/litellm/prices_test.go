@@ -57,7 +57,7 @@ func TestPrices(t *testing.T) {
 		`1e-06`:                          `-1e-06`,
 	} {
 		text := strings.Replace(listed, old, changed, 1)
-		var unknown *litellm.UnknownPrice
+		var unknown *litellm.UnknownPriceError
 		if _, err := read(text); text == listed || !errors.As(err, &unknown) {
 			t.Errorf("%s: %v", changed, err)
 		}

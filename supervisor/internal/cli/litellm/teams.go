@@ -46,7 +46,7 @@ func (c *conversion) settings() map[string]any {
 	}
 	for name, v := range all {
 		if why, ok := settings[name]; !ok && given(v) {
-			c.note(Missing+"setting %s: has no counterpart", name)
+			c.note(MissingPrefix+"setting %s: has no counterpart", name)
 		} else if why != "" {
 			c.note("setting %s: %s", name, why)
 		}
@@ -62,7 +62,7 @@ const fallbackShare = 10_000
 func (c *conversion) fallback(name, other string, own map[string][]manifest.Target) {
 	r := c.routes[name]
 	if r == nil || own[other] == nil {
-		c.note(Missing+"fallback of %s to %s: one of them is not translated", name, other)
+		c.note(MissingPrefix+"fallback of %s to %s: one of them is not translated", name, other)
 		return
 	}
 	if len(r.Targets) == len(own[name]) {
@@ -137,7 +137,7 @@ func (c *conversion) key(k map[string]any, project string, allowed []string) []w
 	case !ok || !end.IsZero() && end.Before(c.to.Now):
 		return nil
 	case !served || err != nil && k["expires"] != nil:
-		c.note(Missing+"%s: what it may do, or when it ends, cannot be said here", who)
+		c.note(MissingPrefix+"%s: what it may do, or when it ends, cannot be said here", who)
 		return nil
 	case end.After(c.to.Now.Add(90 * 24 * time.Hour)):
 		end = time.Time{} // as late as possible
@@ -169,7 +169,7 @@ func (c *conversion) endpoints(k map[string]any) (out []string, served bool) {
 func (c *conversion) rest(who string, of map[string]any) {
 	for field, v := range of {
 		if given(v) && !slices.Contains(known, field) {
-			c.note(Missing+"%s: %s has no counterpart", who, field)
+			c.note(MissingPrefix+"%s: %s has no counterpart", who, field)
 		}
 	}
 }
@@ -186,7 +186,7 @@ func (c *conversion) models(who string, of map[string]any) (out []string, ok boo
 		}
 	}
 	if ok = len(out) > 0 || len(list(of["models"])) == 0; !ok {
-		c.note(Missing+"%s: none of its models is translated", who)
+		c.note(MissingPrefix+"%s: none of its models is translated", who)
 	}
 	return out, ok
 }
@@ -201,14 +201,14 @@ func (c *conversion) limits(who string, of map[string]any, models []string) *man
 		switch span := text(b["budget_duration"]); {
 		case b["max_budget"] == nil:
 		case err != nil || !c.priced(models):
-			c.note(Missing+"%s: its budget, under which models without a price would be refused", who)
+			c.note(MissingPrefix+"%s: its budget, under which models without a price would be refused", who)
 		case span == "1d" || span == "24h":
 			l.Daily = budget
 		case span == "30d" || span == "1mo":
 			l.Monthly = budget
 			c.note("%s: its budget is for a calendar month, not for 30 days", who)
 		default:
-			c.note(Missing+"%s: its budget for %q: there are those for a day and for a month", who, span)
+			c.note(MissingPrefix+"%s: its budget for %q: there are those for a day and for a month", who, span)
 		}
 	}
 	if l == (manifest.Limits{}) {

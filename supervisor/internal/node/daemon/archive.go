@@ -20,9 +20,9 @@ func (n *Node) openArchive() error {
 		return err
 	}
 	n.archive = archive.New(archive.Config{
-		Cluster: n.cluster, Files: n.stocks.usage, Keys: n.box, Name: n.cfg.Cluster.Name, Signer: signer,
-		Leading: n.leading, Log: n.log.Named("archive"),
-		Held: func(ctx context.Context) func(*command.ArchiveUsage) bool {
+		Cluster: n.cluster, Files: n.stocks.usage, Keys: n.box, ClusterName: n.cfg.Cluster.Name, Signer: signer,
+		IsLeader: n.leading, Log: n.log.Named("archive"),
+		ReplicationCheck: func(ctx context.Context) func(*command.ArchiveUsage) bool {
 			held := n.held(ctx)
 			return func(c *command.ArchiveUsage) bool { return held(c.RegisteredAt, wire.Usage(c.Tenant, c.Month)) }
 		},
@@ -36,7 +36,7 @@ func (n *Node) openArchive() error {
 	if err != nil {
 		return fmt.Errorf("read the cluster's key: %w", err)
 	}
-	n.prover = &proof.Prover{Cluster: n.cluster, Files: n.stocks.usage, Held: n.held, Statements: n.archive, Signer: signer, Key: key}
+	n.prover = &proof.Prover{Cluster: n.cluster, Files: n.stocks.usage, ReplicationCheck: n.held, Statements: n.archive, Signer: signer, Key: key}
 	return nil
 }
 

@@ -62,7 +62,7 @@ type Node struct {
 	ledger   *ledger.Ledger
 	archive  *archive.Archive
 	prover   *proof.Prover
-	watch    *alerting.Watcher
+	watch    *alerting.Monitor
 	models   *models.Manager
 	manager  *tenants.Manager
 	gpu      gpu.Driver // nil: the node has no GPU

@@ -18,9 +18,9 @@ type Ops struct{ Version string }
 var _ cli.ClusterOps = Ops{}
 
 // Init implements cli.ClusterOps.
-func (o Ops) Init(ctx context.Context, cfg configs.Server) (cli.Founded, error) {
+func (o Ops) Init(ctx context.Context, cfg configs.Server) (cli.InitResult, error) {
 	id, err := o.setup(cfg).Init(ctx)
-	return cli.Founded{ID: id, Node: cfg.NodeID, Addr: cfg.Cluster.Advertise}, err
+	return cli.InitResult{ID: id, Node: cfg.NodeID, Addr: cfg.Cluster.Advertise}, err
 }
 
 // Join implements cli.ClusterOps.

@@ -22,7 +22,7 @@ func (u freshUsage) Report(q ledger.Query) ([]ledger.Row, error) {
 	return u.n.ledger.Report(q)
 }
 
-func (u freshUsage) Explain(q ledger.Query) ([]ledger.Part, error) {
+func (u freshUsage) Explain(q ledger.Query) ([]ledger.CostDriver, error) {
 	u.n.awaitUsage(q)
 	return u.n.ledger.Explain(q)
 }
@@ -35,7 +35,7 @@ func (n *Node) flushTime() time.Duration { return min(n.cfg.Worker.ReceiptInterv
 // awaitUsage flushes the workers of q's tenants on all nodes, and waits until this node's ledger has
 // their receipts. It gives up on a worker or node that is late.
 func (n *Node) awaitUsage(q ledger.Query) {
-	ids := q.Within
+	ids := q.AllowedTenants
 	if q.Tenant != "" {
 		ids = []bulkhead.TenantID{q.Tenant}
 	}

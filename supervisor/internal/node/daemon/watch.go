@@ -17,15 +17,15 @@ import (
 // openWatch sets up the alerts about usage.
 func (n *Node) openWatch() error {
 	n.watch = alerting.New(alerting.Config{
-		Cluster: n.cluster, Usage: n.ledger, Record: n.trail.recorder.Record, Open: n.box.OpenCredential, Leading: n.leading, Log: n.log.Named("watch"), Egress: wayOut(&n.cfg.Egress),
+		Cluster: n.cluster, Usage: n.ledger, RecordAudit: n.trail.recorder.Record, OpenCredential: n.box.OpenCredential, IsLeader: n.leading, Log: n.log.Named("watch"), Egress: wayOut(&n.cfg.Egress),
 		Limits: func(ctx context.Context, tenant bulkhead.TenantID) ([]control.Ceiling, error) {
 			return admin.Ceilings(ctx, n.router, tenant, nil)
 		},
-		Places: func(ctx context.Context, tenant bulkhead.TenantID) (map[bulkhead.KeyID]int, error) {
+		KeyNetworks: func(ctx context.Context, tenant bulkhead.TenantID) (map[bulkhead.KeyID]int, error) {
 			return admin.Places(ctx, n.router, tenant)
 		},
 	})
-	n.metrics.MustRegister(n.watch.Failing, &alertMetrics{func() *state.View { return n.cluster.State().View() }})
+	n.metrics.MustRegister(n.watch.FailingSeconds, &alertMetrics{func() *state.View { return n.cluster.State().View() }})
 	return nil
 }
 

@@ -57,7 +57,7 @@ func workerBinary() (string, error) {
 
 func (n *Node) openTenants() error {
 	n.ledger = ledger.NewLedger(n.cluster)
-	n.ledger.Booked = n.observer.Booked
+	n.ledger.OnCommit = n.observer.Booked
 	box := n.spawner.Sandbox()
 	box.Require = n.cfg.Isolation.Required()
 	roots := &systemRoots{}

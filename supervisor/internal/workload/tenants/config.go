@@ -44,10 +44,10 @@ type KeyRing interface {
 
 // Ledger books signed batches of receipts.
 type Ledger interface {
-	// Book adds a batch to the tenant's ledger and returns the sequence number of the
+	// Commit adds a batch to the tenant's ledger and returns the sequence number of the
 	// last booked journal record. It retries after temporary errors. An error means
 	// that the batch was refused or that ctx has ended.
-	Book(ctx context.Context, tenant bulkhead.TenantID, batch []byte) (appliedSeq uint64, err error)
+	Commit(ctx context.Context, tenant bulkhead.TenantID, batch []byte) (appliedSeq uint64, err error)
 }
 
 // LeasePage is the node's lease page, which shows until when the node may serve.

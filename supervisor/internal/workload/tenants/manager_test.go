@@ -147,7 +147,7 @@ func TestHostileMessagesEndTheWorker(t *testing.T) {
 			n.ended(lease)
 			want := "worker broke the protocol"
 			if path == "/forge" {
-				want = ledger.ErrRefused.Error()
+				want = ledger.ErrRejected.Error()
 			}
 			if s := n.until(Crashed); !strings.Contains(s.LastError, want) {
 				t.Fatalf("status %+v", s)

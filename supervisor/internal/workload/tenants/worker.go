@@ -366,7 +366,7 @@ func (w *worker) book() {
 		}
 	})
 	for raw := range w.batches {
-		seq, err := w.env.books.Book(ctx, w.id, raw)
+		seq, err := w.env.books.Commit(ctx, w.id, raw)
 		if err != nil {
 			w.booked = false
 			w.fail(fmt.Errorf("book receipts: %w", err))
