@@ -165,7 +165,7 @@ func (r *rig) own(i int, cfg OwnerConfig) (*rigOwner, error) {
 	if err != nil {
 		return nil, err
 	}
-	if o.p, err = openPenman(dir, r.epoch, 64<<10, func(p control.Piece) { o.sock.queue <- p }); err != nil {
+	if o.p, err = openPenman(dir, r.epoch, 64<<10, func(p control.JournalChunk) { o.sock.queue <- p }); err != nil {
 		return nil, err
 	}
 	cfg.Tenant, cfg.Epoch, cfg.WorkerConn = tenant, r.epoch, there
@@ -176,7 +176,7 @@ func (r *rig) own(i int, cfg OwnerConfig) (*rigOwner, error) {
 	go func() {
 		defer close(o.acks)
 		for {
-			seq, err := control.ReadAcked(here)
+			seq, err := control.ReadAck(here)
 			if err != nil {
 				return
 			}

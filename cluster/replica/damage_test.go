@@ -277,7 +277,7 @@ func TestTornTails(t *testing.T) {
 	d := newMemDisk()
 	dir, err := d.view().OpenDir("journal", true)
 	must(t, err)
-	p, err := openPenman(dir, 1, 64<<10, func(control.Piece) {})
+	p, err := openPenman(dir, 1, 64<<10, func(control.JournalChunk) {})
 	must(t, err)
 	for i := range 5 {
 		must(t, p.write([]uint64{uint64(i + 1)}, 300))

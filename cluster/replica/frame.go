@@ -53,9 +53,9 @@ const (
 const protocolVersion = 1
 
 const (
-	maxRun   = control.MaxPiece // bytes of groups in a frame
-	maxName  = 256              // of a tenant, of a receiver
-	maxText  = 1024             // of an error
+	maxRun   = control.MaxChunkSize // bytes of groups in a frame
+	maxName  = 256                  // of a tenant, of a receiver
+	maxText  = 1024                 // of an error
 	maxFrame = maxRun + 2048
 )
 

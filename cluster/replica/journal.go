@@ -105,7 +105,7 @@ func (j *journal) readNewest(first uint64) (unsynced, garbage int64, err error) 
 	if err := r.Err(); err != nil {
 		return 0, 0, fmt.Errorf("%w: segment %s: %w", ErrDamaged, name, err)
 	}
-	if garbage, err = r.Tail(); err != nil {
+	if garbage, err = r.CheckTornWrite(); err != nil {
 		return 0, 0, fmt.Errorf("%w: segment %s: %w", ErrDamaged, name, err)
 	}
 	if at == segment.SectorSize && first != 1 {

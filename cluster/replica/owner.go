@@ -145,7 +145,7 @@ func (o *owner) readPieces() error {
 	var h segment.Header
 	var buf []byte
 	for {
-		p, again, err := control.ReadPiece(o.cfg.WorkerConn, buf)
+		p, again, err := control.ReadChunk(o.cfg.WorkerConn, buf)
 		buf = again
 		if errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) || errors.Is(err, net.ErrClosed) || errors.Is(err, io.ErrClosedPipe) {
 			return nil
@@ -159,7 +159,7 @@ func (o *owner) readPieces() error {
 	}
 }
 
-func (o *owner) takePiece(h *segment.Header, p control.Piece) (err error) {
+func (o *owner) takePiece(h *segment.Header, p control.JournalChunk) (err error) {
 	groups := p.Data
 	if p.Offset == 0 {
 		if *h, err = segment.ParseHeader(p.Data); err != nil {
@@ -266,7 +266,7 @@ func (o *owner) tellWorker(ctx context.Context) {
 		if seq == told {
 			continue
 		}
-		if err := control.WriteAcked(o.cfg.WorkerConn, seq); err != nil {
+		if err := control.WriteAck(o.cfg.WorkerConn, seq); err != nil {
 			if ctx.Err() == nil {
 				o.k.log.Info("replication socket", zap.String("tenant", string(o.cfg.Tenant)), zap.Error(err))
 			}

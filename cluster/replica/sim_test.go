@@ -214,7 +214,7 @@ func (s *sim) opened(t taken) error {
 	}
 	here, there := net.Pipe()
 	w := &simWorker{n: n, epoch: t.epoch, sock: newPieceSocket(here), updates: make(chan Replicas, 16), mine: map[uint64]record{}, tails: map[string]uint64{}}
-	if w.pen, err = openPenman(dir, t.epoch, s.size, func(p control.Piece) { w.sock.queue <- p }); err != nil {
+	if w.pen, err = openPenman(dir, t.epoch, s.size, func(p control.JournalChunk) { w.sock.queue <- p }); err != nil {
 		w.sock.Close()
 		if errors.Is(err, ErrBusy) {
 			return nil // fenced already, the keeper has it
@@ -238,7 +238,7 @@ func (s *sim) opened(t taken) error {
 	})
 	n.tasks.Go(func() {
 		for {
-			seq, err := control.ReadAcked(here)
+			seq, err := control.ReadAck(here)
 			if err != nil {
 				return
 			}

@@ -134,7 +134,7 @@ func (s *sim) book(w *simWorker) {
 // tails lists the tails in a folder.
 func tails(dir Dir) ([]string, error) {
 	names, err := dir.List()
-	return slices.DeleteFunc(names, func(name string) bool { return !strings.HasSuffix(name, segment.TailSuffix) }), err
+	return slices.DeleteFunc(names, func(name string) bool { return !strings.HasSuffix(name, segment.TruncatedExt) }), err
 }
 
 // readTail reads the records of a tail.
@@ -156,7 +156,7 @@ func readTail(dir Dir, name string) map[record]bool {
 		r := segment.NewReader(part, h)
 		for r.Next() {
 			for i := uint64(0); i <= r.Group().Last-r.Group().First; i++ {
-				all[record{r.Group().Epoch, binary.BigEndian.Uint64(r.Text()[8+8*i:])}] = true
+				all[record{r.Group().Epoch, binary.BigEndian.Uint64(r.Ciphertext()[8+8*i:])}] = true
 			}
 		}
 		at += r.Offset()

@@ -52,7 +52,7 @@ func keepTail(dir Dir, of string, t truncation, ask func(uint64) (Point, error),
 	if err == nil {
 		err = f.Datasync()
 	}
-	name = fmt.Sprintf("%016x-%x%s", end.Seq, end.Hash[:8], segment.TailSuffix)
+	name = fmt.Sprintf("%016x-%x%s", end.Seq, end.Hash[:8], segment.TruncatedExt)
 	if err = errors.Join(err, f.Close()); err == nil {
 		err = errors.Join(dir.Rename(draft, name), dir.Sync())
 	}

@@ -28,10 +28,10 @@ type penman struct {
 	oldest uint64
 	synced uint64 // floor
 	held   uint64 // by a quorum: what retention may go by
-	pieces func(control.Piece)
+	pieces func(control.JournalChunk)
 }
 
-func openPenman(dir Dir, epoch bulkhead.Epoch, size int64, pieces func(control.Piece)) (*penman, error) {
+func openPenman(dir Dir, epoch bulkhead.Epoch, size int64, pieces func(control.JournalChunk)) (*penman, error) {
 	if err := dir.Lock(); err != nil {
 		return nil, err
 	}
@@ -54,7 +54,7 @@ func (p *penman) write(ids []uint64, padding int) error {
 	text = append(text, bytes.Repeat([]byte{7}, padding)...)
 	j := p.j
 	g := segment.Group{First: j.head.Seq + 1, Last: j.head.Seq + uint64(len(ids)), Epoch: p.epoch, Oldest: p.oldest, Incarnation: uint64(p.epoch)}
-	body := append(g.AppendHead(nil, len(text), &j.head.Hash), text...)
+	body := append(g.AppendHeader(nil, len(text), &j.head.Hash), text...)
 	var h segment.Header
 	fits := false
 	if len(j.segs) > 0 {
@@ -87,7 +87,7 @@ func (p *penman) write(ids []uint64, padding int) error {
 	if r.offset == 0 {
 		p.synced = j.synced
 	}
-	p.pieces(control.Piece{Segment: r.segment, Offset: r.offset, Data: bytes.Clone(r.data)})
+	p.pieces(control.JournalChunk{Segment: r.segment, Offset: r.offset, Data: bytes.Clone(r.data)})
 	return nil
 }
 
@@ -126,7 +126,7 @@ func readRecords(dir Dir) (all map[uint64]record, base, head Point, err error) {
 		}
 		r := segment.NewReader(f, w.h)
 		for r.Next() {
-			g, text := r.Group(), r.Text()
+			g, text := r.Group(), r.Ciphertext()
 			for i := uint64(0); i <= g.Last-g.First; i++ {
 				all[g.First+i] = record{g.Epoch, binary.BigEndian.Uint64(text[8+8*i:])}
 			}
@@ -146,16 +146,16 @@ func readRecords(dir Dir) (all map[uint64]record, base, head Point, err error) {
 // bound, as the kernel's buffer of a socket would be for so little.
 type pieceSocket struct {
 	conn  net.Conn
-	queue chan control.Piece
+	queue chan control.JournalChunk
 }
 
 func newPieceSocket(conn net.Conn) *pieceSocket {
-	s := &pieceSocket{conn: conn, queue: make(chan control.Piece, 1<<16)}
+	s := &pieceSocket{conn: conn, queue: make(chan control.JournalChunk, 1<<16)}
 	go func() {
 		var buf []byte
 		for p := range s.queue {
 			var err error
-			if buf, err = control.WritePiece(conn, p, buf); err != nil {
+			if buf, err = control.WriteChunk(conn, p, buf); err != nil {
 				break
 			}
 		}

@@ -34,7 +34,7 @@ func (t *tx) book(cmd *command.CommitReceipts) (booked CommitResult, err error) 
 	if old.Epoch == 0 || len(old.PublicKey) != ed25519.PublicKeySize {
 		return booked, bulkhead.E(bulkhead.CodeStaleEpoch, "The tenant has no epoch whose key could have signed.")
 	}
-	batch, err := receipt.OpenBatch(cmd.Batch, old.PublicKey)
+	batch, err := receipt.VerifyBatch(cmd.Batch, old.PublicKey)
 	if err != nil {
 		return booked, badBatch(err)
 	}
@@ -94,7 +94,7 @@ func (t *tx) addUsage(batch *receipt.Batch, rec *tenant) error {
 	bounded := !batch.Whole || t.cluster != nil && t.cluster.Level >= 3
 	for i := range batch.Sums {
 		s := &batch.Sums[i]
-		row := &UsageRow{Tenant: string(batch.Tenant), Names: s.Names}
+		row := &UsageRow{Tenant: string(batch.Tenant), Dimensions: s.Dimensions}
 		known, err := t.checkHome(row)
 		if err != nil {
 			return badBatch(err)
@@ -112,14 +112,14 @@ func (t *tx) addUsage(batch *receipt.Batch, rec *tenant) error {
 		}
 		sum := t.booked(fresh, row)
 		if sum == nil && bounded && !rec.beginRow(t.now) {
-			row.Names = receipt.Names{Model: OtherName, Day: max(row.Day, dateOf(t.now-maxAge)), Currency: row.Currency}
+			row.Dimensions = receipt.Dimensions{Model: OtherName, Day: max(row.Day, dateOf(t.now-maxAge)), Currency: row.Currency}
 			row.Hosting = ""
 			sum = t.booked(fresh, row)
 		}
 		if sum == nil {
 			sum = row
 		}
-		sum.Plus(&s.Figures)
+		sum.Add(&s.Totals)
 		fresh = fresh.put(sum.key(), sum)
 	}
 	fresh.scan("", func(key string, row *UsageRow) bool {

@@ -95,7 +95,7 @@ func (t *tx) closeUsage(cmd *command.ArchiveUsage) error {
 		}
 		t.usage, r.ArchiveMark = t.usage.del(r.key()), nextFile
 		if sum := t.booked(tree[*UsageRow]{}, r); sum != nil { // in a file that was lost
-			r.Plus(&sum.Figures)
+			r.Add(&sum.Totals)
 		}
 		t.usage = t.usage.put(r.key(), r.pack())
 	}
@@ -106,18 +106,18 @@ func (t *tx) closeUsage(cmd *command.ArchiveUsage) error {
 // addSettled adds a row to the sums that name neither project, key nor model. Without room for
 // another sum, which it counts down, it adds the row to the one of the provider Other.
 func (t *tx) addSettled(r *UsageRow, month string, room *int) {
-	bare := &UsageRow{Tenant: r.Tenant, CostCenter: r.CostCenter, Hosting: r.Hosting, Names: receipt.Names{
+	bare := &UsageRow{Tenant: r.Tenant, CostCenter: r.CostCenter, Hosting: r.Hosting, Dimensions: receipt.Dimensions{
 		Day: month + "-01", Currency: r.Currency, Profile: r.Profile, Provider: r.Provider, UpstreamModel: r.UpstreamModel,
 	}}
 	if _, known := t.settled.get(bare.key()); !known {
 		if *room--; *room < 0 {
-			bare.Names, bare.Hosting = receipt.Names{Day: bare.Day, Currency: r.Currency, Provider: OtherName}, ""
+			bare.Dimensions, bare.Hosting = receipt.Dimensions{Day: bare.Day, Currency: r.Currency, Provider: OtherName}, ""
 		}
 	}
 	if old, ok := t.settled.get(bare.key()); ok {
 		bare = new(UsageRow).unpack(bare.key(), old)
 	}
-	bare.Plus(&r.Figures)
+	bare.Add(&r.Totals)
 	t.settled = t.settled.put(bare.key(), bare.pack())
 }
 
@@ -171,7 +171,7 @@ func (t *tx) partUsage(tenant bulkhead.TenantID) {
 		t.usage = t.usage.del(key)
 		r.Tenant = "(" + r.Tenant + ")"
 		if old, ok := t.usage.get(r.key()); ok { // of a still earlier one
-			r.Plus(&new(UsageRow).unpack(r.key(), old).Figures)
+			r.Add(&new(UsageRow).unpack(r.key(), old).Totals)
 		}
 		t.usage = t.usage.put(r.key(), r.pack())
 		return true

@@ -32,9 +32,9 @@ func moved(c *command.ArchiveUsage) *command.ArchiveUsage {
 	return &done
 }
 
-func total(rows []UsageRow) (f receipt.Figures) {
+func total(rows []UsageRow) (f receipt.Totals) {
 	for i := range rows {
-		f.Plus(&rows[i].Figures)
+		f.Add(&rows[i].Totals)
 	}
 	return f
 }

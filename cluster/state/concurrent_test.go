@@ -61,9 +61,9 @@ func large(b *testing.B, n int) *State {
 		v.keys = v.keys.put(string(k.ID), &k)
 		v.byTenant = v.byTenant.put(tenantKeyKey(k.Tenant, k.ID), &k)
 		v.hashes = v.hashes.put(string(k.Hash), k.ID)
-		r := &UsageRow{Tenant: "acme", CostCenter: "CC-1042", Hosting: HostingExternal, Names: receipt.Names{
+		r := &UsageRow{Tenant: "acme", CostCenter: "CC-1042", Hosting: HostingExternal, Dimensions: receipt.Dimensions{
 			Project: "chat", Env: "prod", Account: "bot", Key: string(k.ID), Model: "tiny", Day: "2026-01-01", Currency: "USD", Provider: "main", UpstreamModel: "tiny",
-		}, Figures: receipt.Figures{Requests: 1, Served: 1, InputTokens: 9, OutputTokens: 9}}
+		}, Totals: receipt.Totals{Requests: 1, Served: 1, InputTokens: 9, OutputTokens: 9}}
 		r.Cost = r.Cost.Add(123456789)
 		v.usage = v.usage.put(r.key(), r.pack())
 	}

@@ -30,8 +30,8 @@ func (v *View) Corrections(tenant bulkhead.TenantID, fn func(c *Correction)) {
 // Row returns the correction as a usage row without any usage.
 func (c *Correction) Row() UsageRow {
 	return UsageRow{
-		Tenant: string(c.Tenant), CostCenter: c.CostCenter, Hosting: c.Hosting, Figures: receipt.Figures{Corrected: c.Amount},
-		Names: receipt.Names{Day: c.Day, Currency: c.Currency, Provider: c.Provider, UpstreamModel: c.Model},
+		Tenant: string(c.Tenant), CostCenter: c.CostCenter, Hosting: c.Hosting, Totals: receipt.Totals{Corrected: c.Amount},
+		Dimensions: receipt.Dimensions{Day: c.Day, Currency: c.Currency, Provider: c.Provider, UpstreamModel: c.Model},
 	}
 }
 

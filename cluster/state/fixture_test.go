@@ -271,7 +271,7 @@ func (w *worker) batch(receipts []receipt.Receipt, edit ...func(*receipt.Batch))
 	for _, e := range edit {
 		e(b)
 	}
-	seal := receipt.SealBatch
+	seal := receipt.SignBatch
 	if w.whole {
 		seal = receipt.SealWhole
 	}

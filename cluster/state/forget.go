@@ -57,7 +57,7 @@ func (t *tx) forgetUsers(id bulkhead.TenantID) {
 		t.usage = t.usage.del(key)
 		row.Project, row.Env, row.Account, row.Key, row.Model, row.Hour, row.ArchiveMark = "", "", "", "", "", "", ""
 		if sum := t.booked(tree[*UsageRow]{}, row); sum != nil {
-			row.Plus(&sum.Figures)
+			row.Add(&sum.Totals)
 		}
 		t.usage = t.usage.put(row.key(), row.pack())
 		return true

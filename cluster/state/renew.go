@@ -46,7 +46,7 @@ func (v *View) beginLog(id bulkhead.TenantID, rec *tenant) {
 func MissingReceiptRanges(id bulkhead.TenantID, first, size uint64, frontier []byte) (gone []command.ArchiveReceipts) {
 	var roots []receipt.Hash
 	if f := new(receipt.Frontier); first == 0 && f.UnmarshalBinary(frontier) == nil {
-		roots = f.Trees()
+		roots = f.Subtrees()
 	}
 	for first < size {
 		a := command.ArchiveReceipts{Tenant: id, First: first, Count: LargestSubtree(first, size-first), Root: make([]byte, len(receipt.Hash{}))}

@@ -17,12 +17,12 @@ import (
 // UpstreamModel, Hosting, Hour nor Tier.
 type UsageRow struct {
 	Tenant string // in parentheses if another tenant has the name now
-	receipt.Names
+	receipt.Dimensions
 	CostCenter  string // who paid when the receipts were booked
 	Tier        string // of the tenant then
 	Hosting     string // Own or External; "" = no provider, or one that was deleted before the receipts were booked
 	ArchiveMark string // "+" = the tenant's next file has the row; later receipts are in another one
-	receipt.Figures
+	receipt.Totals
 }
 
 // The values of Hosting.
@@ -64,7 +64,7 @@ type packed []byte
 
 func (r *UsageRow) pack() packed {
 	var room [256]byte
-	return slices.Clone(appendRow(room[:0], &UsageRow{Figures: r.Figures})) // without spare capacity
+	return slices.Clone(appendRow(room[:0], &UsageRow{Totals: r.Totals})) // without spare capacity
 }
 
 // unpack sets r to the row that is packed under key, and returns r.

@@ -121,7 +121,7 @@ func TestHostileWorkerIsBounded(t *testing.T) {
 	}
 	m.st.View().UsageOf("acme", func(r UsageRow) bool {
 		if r.Day > "2023-11-15" || r.Model == OtherName && (r.Day < "2023-09-13" || r.Hosting != "") {
-			t.Errorf("usage of %s on 2023-11-14: %+v", r.Day, r.Names)
+			t.Errorf("usage of %s on 2023-11-14: %+v", r.Day, r.Dimensions)
 		}
 		return !t.Failed()
 	})
@@ -165,11 +165,11 @@ func TestMemory(t *testing.T) {
 	for i := range n {
 		r := &UsageRow{
 			Tenant: fmt.Sprintf("team-%04d", i/100), CostCenter: fmt.Sprintf("CC-%04d", i/100), Hosting: HostingExternal,
-			Names: receipt.Names{
+			Dimensions: receipt.Dimensions{
 				Project: "scoring", Env: "prod", Account: "scorer", Key: fmt.Sprintf("key_%016x", i), Model: "gpt-4o-mini", Day: "2026-12-24",
 				Currency: "USD", Provider: "openai", UpstreamModel: "gpt-4o-mini-2024-07-18",
 			},
-			Figures: receipt.Figures{
+			Totals: receipt.Totals{
 				Requests: 4321, Served: 4300, Failed: 21, Retried: 12, InputTokens: 9_123_456, OutputTokens: 1_234_567,
 				Usage: bulkhead.Usage{Input: 9_000_000, CacheRead: 123_456, Output: 1_234_567}, Cost: bulkhead.TotalOf(21_123_456_789_012),
 			},

@@ -20,14 +20,14 @@ func main() {
 		fmt.Fprintln(os.Stderr, "bulkhead-worker: started by the supervisor only; see `bulkhead dev`")
 		os.Exit(2)
 	}
-	if os.Args[1] == control.PluginVerb {
-		fmt.Fprintln(os.Stderr, "bulkhead-worker: plugin:", sandbox.BecomePlugin()) // returns on errors only
+	if os.Args[1] == control.PluginCommand {
+		fmt.Fprintln(os.Stderr, "bulkhead-worker: plugin:", sandbox.ExecPlugin()) // returns on errors only
 		os.Exit(1)
 	}
-	if os.Args[1] == control.PortalVerb {
-		os.Exit(sandbox.Portal())
+	if os.Args[1] == control.InitCommand {
+		os.Exit(sandbox.RunInit())
 	}
-	if os.Args[1] == control.ProbeVerb {
+	if os.Args[1] == control.ProbeCommand {
 		if err := sandbox.Probe(os.Args[2:], os.Stdout); err != nil {
 			fmt.Fprintln(os.Stderr, err)
 			os.Exit(1)

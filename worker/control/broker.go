@@ -17,9 +17,9 @@ const (
 	OpPluginKill    = "plugin_kill"
 
 	// Asked by the supervisor, answered by a portal.
-	OpPortalStart   = "portal_start"   // comes first and once
-	OpPortalConnect = "portal_connect" // answers one socket, connected to the server
-	OpPortalStop    = "portal_stop"
+	OpServerStart   = "portal_start"   // comes first and once
+	OpServerConnect = "portal_connect" // answers one socket, connected to the server
+	OpServerStop    = "portal_stop"
 )
 
 // BrokerRequest is a worker's wish, or the supervisor's to a portal.
@@ -31,11 +31,11 @@ type BrokerRequest struct {
 	Path     string   `json:"path,omitempty"`     // OpPluginConnect: socket name inside the plugin's directory
 	Env      []string `json:"env,omitempty"`      // OpPluginStart: go-plugin's handshake variables
 
-	Portal *PortalStart `json:"portal,omitempty"` // OpPortalStart
+	Server *ServerStart `json:"portal,omitempty"` // OpServerStart
 }
 
-// BrokerReply answers one request. Code is empty on success.
-type BrokerReply struct {
+// BrokerResponse answers one request. Code is empty on success.
+type BrokerResponse struct {
 	ID     uint64 `json:"id"`
 	Code   string `json:"code,omitempty"` // one of those below or, of a hosted model that cannot be reached, a bulkhead.Code
 	Detail string `json:"detail,omitempty"`

@@ -58,7 +58,7 @@ func TestBrokerDialPassesConnection(t *testing.T) {
 	go func() {
 		q, _ := server.ReadRequest()
 		f, _ := near.File()
-		server.SendReply(BrokerReply{ID: q.ID}, f)
+		server.SendResponse(BrokerResponse{ID: q.ID}, f)
 		f.Close() // near stays open: it is the duplicate that the supervisor keeps
 	}()
 	conn, err := client.Dial(t.Context(), "main")
@@ -94,7 +94,7 @@ func TestBrokerDemultiplexes(t *testing.T) {
 		}
 		for i := range asked { // in the opposite order
 			q := asked[calls-1-i]
-			server.SendReply(BrokerReply{ID: q.ID, Code: CodeDenied, Detail: q.Provider})
+			server.SendResponse(BrokerResponse{ID: q.ID, Code: CodeDenied, Detail: q.Provider})
 		}
 	}()
 	var calling sync.WaitGroup
@@ -118,7 +118,7 @@ func TestBrokerPlugin(t *testing.T) {
 	go func() {
 		q, _ := server.ReadRequest()
 		if q.Op == OpPluginStart && len(q.Env) == 1 && q.Env[0] == "A=b" {
-			server.SendReply(BrokerReply{ID: q.ID, Plugin: 9}, outR, errR)
+			server.SendResponse(BrokerResponse{ID: q.ID, Plugin: 9}, outR, errR)
 		}
 		outR.Close()
 		errR.Close()
@@ -127,10 +127,10 @@ func TestBrokerPlugin(t *testing.T) {
 		outW.Close()
 		errW.Close()
 		if q, _ = server.ReadRequest(); q.Op == OpPluginKill && q.Plugin == 9 {
-			server.SendReply(BrokerReply{ID: q.ID})
+			server.SendResponse(BrokerResponse{ID: q.ID})
 		}
 	}()
-	id, stdout, stderr, err := client.PluginStart(t.Context(), "main", []string{"A=b"})
+	id, stdout, stderr, err := client.StartPlugin(t.Context(), "main", []string{"A=b"})
 	if err != nil || id != 9 {
 		t.Fatalf("got plugin %d, %v", id, err)
 	}
@@ -141,7 +141,7 @@ func TestBrokerPlugin(t *testing.T) {
 			t.Errorf("got %q, %v, want %q", got, err, want)
 		}
 	}
-	if err := client.PluginKill(t.Context(), id); err != nil {
+	if err := client.KillPlugin(t.Context(), id); err != nil {
 		t.Fatal(err)
 	}
 }
@@ -161,7 +161,7 @@ func TestBrokerCancelledCallLeaksNothing(t *testing.T) {
 		t.Fatalf("got %v", err)
 	}
 	f, _ := near.File()
-	server.SendReply(BrokerReply{ID: q.ID}, f)
+	server.SendResponse(BrokerResponse{ID: q.ID}, f)
 	f.Close()
 	near.Close()
 	// The late descriptor was the last: the far end sees the end.
@@ -209,7 +209,7 @@ func TestBrokerConnTakesNoDescriptors(t *testing.T) {
 
 func TestBrokerConnBounds(t *testing.T) {
 	_, server := brokers(t)
-	if err := server.SendReply(BrokerReply{Detail: string(make([]byte, MaxPacket))}); !errors.Is(err, ErrFrame) {
+	if err := server.SendResponse(BrokerResponse{Detail: string(make([]byte, MaxPacket))}); !errors.Is(err, ErrFrame) {
 		t.Fatalf("got %v, want ErrFrame", err)
 	}
 	a, b := socketPair(t, unix.SOCK_STREAM)

@@ -17,8 +17,8 @@ import (
 // BrokerError is the supervisor's refusal of a broker request.
 type BrokerError struct {
 	Op     string
-	Code   string // as in BrokerReply
-	Detail string // for the operator's log, not for a client; but see ForClient
+	Code   string // as in BrokerResponse
+	Detail string // for the operator's log, not for a client; but see ClientError
 }
 
 func (e *BrokerError) Error() string {
@@ -34,9 +34,9 @@ const (
 	retryFailed   = 30 * time.Second
 )
 
-// ForClient returns what clients may read of a hosted model that cannot be reached. It
+// ClientError returns what clients may read of a hosted model that cannot be reached. It
 // returns nil for every other refusal.
-func (e *BrokerError) ForClient() *bulkhead.Error {
+func (e *BrokerError) ClientError() *bulkhead.Error {
 	code := bulkhead.Code(e.Code)
 	if code.Kind() != bulkhead.Unavailable {
 		return nil
@@ -67,7 +67,7 @@ type Broker struct {
 }
 
 type brokerAnswer struct {
-	reply BrokerReply
+	reply BrokerResponse
 	files []*os.File
 }
 
@@ -127,9 +127,9 @@ func (c *upstreamConn) Close() error {
 	return c.streamConn.Close()
 }
 
-// PluginStart asks for a plugin process of the provider's adapter. env carries
+// StartPlugin asks for a plugin process of the provider's adapter. env carries
 // go-plugin's handshake variables. The pipes end when the process does.
-func (b *Broker) PluginStart(ctx context.Context, provider string, env []string) (id uint64, stdout, stderr *os.File, err error) {
+func (b *Broker) StartPlugin(ctx context.Context, provider string, env []string) (id uint64, stdout, stderr *os.File, err error) {
 	a, err := b.call(ctx, BrokerRequest{Op: OpPluginStart, Provider: provider, Env: env}, 2)
 	if err != nil {
 		return 0, nil, nil, err
@@ -137,9 +137,9 @@ func (b *Broker) PluginStart(ctx context.Context, provider string, env []string)
 	return a.reply.Plugin, a.files[0], a.files[1], nil
 }
 
-// PluginConnect asks for a connection to a unix socket in the plugin's own
+// ConnectPlugin asks for a connection to a unix socket in the plugin's own
 // directory; path is the socket's name in it.
-func (b *Broker) PluginConnect(ctx context.Context, id uint64, path string) (net.Conn, error) {
+func (b *Broker) ConnectPlugin(ctx context.Context, id uint64, path string) (net.Conn, error) {
 	a, err := b.call(ctx, BrokerRequest{Op: OpPluginConnect, Plugin: id, Path: path}, 1)
 	if err != nil {
 		return nil, err
@@ -147,8 +147,8 @@ func (b *Broker) PluginConnect(ctx context.Context, id uint64, path string) (net
 	return fileConn(OpPluginConnect, a.files[0])
 }
 
-// PluginKill ends a plugin process. Killing one that has ended is no error.
-func (b *Broker) PluginKill(ctx context.Context, id uint64) error {
+// KillPlugin ends a plugin process. Killing one that has ended is no error.
+func (b *Broker) KillPlugin(ctx context.Context, id uint64) error {
 	_, err := b.call(ctx, BrokerRequest{Op: OpPluginKill, Plugin: id}, 0)
 	return err
 }
@@ -200,7 +200,7 @@ func (b *Broker) forget(id uint64, answer chan brokerAnswer) {
 func (b *Broker) read() {
 	defer close(b.done)
 	for {
-		reply, files, err := b.conn.ReadReply()
+		reply, files, err := b.conn.ReadResponse()
 		if err != nil {
 			b.fail(err)
 			return

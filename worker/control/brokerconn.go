@@ -59,9 +59,9 @@ func (b *BrokerConn) ReadRequest() (BrokerRequest, error) {
 	return Decode[BrokerRequest](raw)
 }
 
-// SendReply answers a request. The files are duplicated into the packet and
+// SendResponse answers a request. The files are duplicated into the packet and
 // remain the caller's to close.
-func (b *BrokerConn) SendReply(r BrokerReply, files ...*os.File) error {
+func (b *BrokerConn) SendResponse(r BrokerResponse, files ...*os.File) error {
 	if len(files) > maxFiles {
 		return fmt.Errorf("send broker reply: internal error: %d descriptors", len(files))
 	}
@@ -70,7 +70,7 @@ func (b *BrokerConn) SendReply(r BrokerReply, files ...*os.File) error {
 
 // sendFiles collects the descriptors one in another's Control: File.Fd would
 // put the shared description into blocking mode, under the receiver's feet.
-func (b *BrokerConn) sendFiles(r BrokerReply, files []*os.File, fds []int) error {
+func (b *BrokerConn) sendFiles(r BrokerResponse, files []*os.File, fds []int) error {
 	if len(files) == 0 {
 		var oob []byte
 		if len(fds) > 0 {
@@ -89,21 +89,21 @@ func (b *BrokerConn) sendFiles(r BrokerReply, files []*os.File, fds []int) error
 	return sendErr
 }
 
-// ReadReply reads an answer and its descriptors, which are the caller's to
+// ReadResponse reads an answer and its descriptors, which are the caller's to
 // close. They are in non-blocking mode and not inherited by children.
-func (b *BrokerConn) ReadReply() (BrokerReply, []*os.File, error) {
+func (b *BrokerConn) ReadResponse() (BrokerResponse, []*os.File, error) {
 	raw, oob, err := b.receive(make([]byte, syscall.CmsgSpace(4*maxFiles)))
 	if err != nil {
-		return BrokerReply{}, nil, err
+		return BrokerResponse{}, nil, err
 	}
 	files, err := parseFiles(oob)
 	if err != nil {
-		return BrokerReply{}, nil, err
+		return BrokerResponse{}, nil, err
 	}
-	reply, err := Decode[BrokerReply](raw)
+	reply, err := Decode[BrokerResponse](raw)
 	if err != nil {
 		closeFiles(files)
-		return BrokerReply{}, nil, err
+		return BrokerResponse{}, nil, err
 	}
 	return reply, files, nil
 }

@@ -20,7 +20,7 @@
 // allowed in the present state ends the worker:
 //
 //	supervisor -> worker   Start, Serve, Policy*, Ack*, Held*, Drain
-//	worker -> supervisor   Hello, Ready, PolicyApplied*, Receipts*, Status*, Report*, Charged*, Filling*, Drained | Fatal
+//	worker -> supervisor   Hello, Ready, TenantConfigApplied*, Receipts*, Status*, Report*, Charged*, Filling*, Drained | Fatal
 //
 //	Start ------> lock down ------------------------> Hello(public key, layers)
 //	Serve(epoch)-> open the journal, write the epoch record, resolve open

@@ -33,7 +33,7 @@ func TestConnRoundTrip(t *testing.T) {
 	go func() {
 		down.Send(TypeServe, Serve{Epoch: 7, AppliedSeq: 41, Frontier: []byte{1, 2}})
 		down.Send(TypeReceipts, []byte("raw\x00bytes"))
-		down.Send(TypePolicyApplied, PolicyApplied{Rev: 1 << 60})
+		down.Send(TypeTenantConfigApplied, TenantConfigApplied{Rev: 1 << 60})
 		down.Close()
 	}()
 	kind, raw, err := up.Receive()
@@ -50,7 +50,7 @@ func TestConnRoundTrip(t *testing.T) {
 	if _, raw, err = up.Receive(); err != nil {
 		t.Fatal(err)
 	}
-	if m, err := Decode[PolicyApplied](raw); err != nil || m.Rev != 1<<60 {
+	if m, err := Decode[TenantConfigApplied](raw); err != nil || m.Rev != 1<<60 {
 		t.Fatalf("got %+v, %v", m, err)
 	}
 	if _, _, err = up.Receive(); err != io.EOF {

@@ -25,20 +25,20 @@ const (
 	HeaderUser    = "X-Bulkhead-User"
 )
 
-// Head is what the gateway found out about a request.
-type Head struct {
+// RequestMeta is what the gateway found out about a request.
+type RequestMeta struct {
 	Request bulkhead.RequestID
 	Key     bulkhead.KeyID // of a key, or of the Person
 	Rev     uint64         // the worker must have applied at least this policy before it decides
-	Person  *Person        // nil: Key is in the policy
+	User    *User          // nil: Key is in the policy
 	Client  netip.Addr     // address that the request came from; zero = unknown
 	Retried bool           // the gateway has sent the request before, and lost the connection before an answer
 }
 
-// Person is a person who used no key but a token of an identity provider. The
+// User is a person who used no key but a token of an identity provider. The
 // gateway has checked it; where its requests are booked comes from the node's
 // configuration.
-type Person struct {
+type User struct {
 	Project   string
 	Env       string
 	Account   string
@@ -51,39 +51,39 @@ const (
 	maxOwner     = 256 // bytes
 )
 
-// PersonID names the person that an issuer calls subject, for ever: the first
+// UserID names the person that an issuer calls subject, for ever: the first
 // 64 bits of SHA-256(issuer NUL subject). It stands where a key's id does.
-func PersonID(sum [32]byte) bulkhead.KeyID {
+func UserID(sum [32]byte) bulkhead.KeyID {
 	return bulkhead.KeyID(fmt.Sprintf("%s%x", bulkhead.PersonPrefix, sum[:personDigits/2]))
 }
 
-// IsPerson reports whether an id is one of PersonID and not a key's.
-func IsPerson(id bulkhead.KeyID) bool {
+// IsUserID reports whether an id is one of UserID and not a key's.
+func IsUserID(id bulkhead.KeyID) bool {
 	digits, ok := strings.CutPrefix(string(id), bulkhead.PersonPrefix)
 	return ok && len(digits) == personDigits && strings.Trim(digits, "0123456789abcdef") == ""
 }
 
 // Expired reports whether the token has expired at now.
-func (m *Person) Expired(now time.Time) bool { return now.UnixMilli() >= m.ExpiresAt }
+func (m *User) Expired(now time.Time) bool { return now.UnixMilli() >= m.ExpiresAt }
 
-// Set writes the head into h.
-func (d Head) Set(h http.Header) {
+// SetHeaders writes the head into h.
+func (d RequestMeta) SetHeaders(h http.Header) {
 	name := HeaderRequest
 	if d.Retried {
 		name = HeaderRetried
 	}
-	h[name] = []string{d.Value()}
+	h[name] = []string{d.HeaderValue()}
 	delete(h, HeaderClient)
 	if d.Client.IsValid() {
 		h[HeaderClient] = []string{d.Client.String()}
 	}
 }
 
-// Value is the value of HeaderRequest or HeaderRetried, for those who write heads themselves.
+// HeaderValue is the value of HeaderRequest or HeaderRetried, for those who write heads themselves.
 // Texts of a Person are encoded, whatever they hold.
-func (d Head) Value() string {
+func (d RequestMeta) HeaderValue() string {
 	v := string(d.Request) + " " + string(d.Key) + " " + strconv.FormatUint(d.Rev, 10)
-	if m := d.Person; m != nil {
+	if m := d.User; m != nil {
 		for _, s := range [...]string{m.Project, m.Env, m.Account, m.Owner} {
 			v += " " + base64.RawURLEncoding.EncodeToString([]byte(s))
 		}
@@ -97,52 +97,52 @@ var (
 	errClient = errors.New("header " + HeaderClient + ": malformed")
 )
 
-// ParseHead reads what Set wrote, and nothing else: one header line, decimal
+// ParseRequestMeta reads what Set wrote, and nothing else: one header line, decimal
 // numbers as Value writes them, a Person with the id of a person only.
-func ParseHead(h http.Header) (Head, error) {
+func ParseRequestMeta(h http.Header) (RequestMeta, error) {
 	d, err := parseRequest(h)
 	if lines := h[HeaderClient]; err == nil && len(lines) > 0 {
 		if d.Client, err = netip.ParseAddr(lines[0]); err != nil || len(lines) > 1 {
-			return Head{}, errClient
+			return RequestMeta{}, errClient
 		}
 	}
 	return d, err
 }
 
 // parseRequest reads the one line of HeaderRequest or HeaderRetried.
-func parseRequest(h http.Header) (Head, error) {
+func parseRequest(h http.Header) (RequestMeta, error) {
 	lines, retried := h[HeaderRequest], len(h[HeaderRetried]) > 0
 	if retried {
 		lines = append(lines, h[HeaderRetried]...)
 	}
 	if len(lines) != 1 {
-		return Head{}, errHead
+		return RequestMeta{}, errHead
 	}
 	req, rest, ok1 := strings.Cut(lines[0], " ")
 	key, rest, ok2 := strings.Cut(rest, " ")
 	revText, rest, person := strings.Cut(rest, " ")
 	rev, err := strconv.ParseUint(revText, 10, 64)
 	decimal := err == nil && (len(revText) == 1 || revText[0] != '0')
-	if !ok1 || !ok2 || !decimal || req == "" || key == "" || person != IsPerson(bulkhead.KeyID(key)) {
-		return Head{}, errHead
+	if !ok1 || !ok2 || !decimal || req == "" || key == "" || person != IsUserID(bulkhead.KeyID(key)) {
+		return RequestMeta{}, errHead
 	}
-	d := Head{Request: bulkhead.RequestID(req), Key: bulkhead.KeyID(key), Rev: rev, Retried: retried}
+	d := RequestMeta{Request: bulkhead.RequestID(req), Key: bulkhead.KeyID(key), Rev: rev, Retried: retried}
 	if !person {
 		return d, nil
 	}
-	if d.Person = parsePerson(rest); d.Person == nil || d.Value() != lines[0] {
-		return Head{}, errHead // the latter is a second spelling of the same
+	if d.User = parsePerson(rest); d.User == nil || d.HeaderValue() != lines[0] {
+		return RequestMeta{}, errHead // the latter is a second spelling of the same
 	}
 	return d, nil
 }
 
 // parsePerson returns nil for what Value does not write of a sane Person.
-func parsePerson(s string) *Person {
+func parsePerson(s string) *User {
 	fields := strings.Split(s, " ")
 	if len(fields) != 5 {
 		return nil
 	}
-	var m Person
+	var m User
 	for i, to := range [...]*string{&m.Project, &m.Env, &m.Account, &m.Owner} {
 		b, err := base64.RawURLEncoding.Strict().DecodeString(fields[i])
 		if err != nil {

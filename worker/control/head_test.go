@@ -12,24 +12,26 @@ import (
 	"github.com/bulkhead-ai/bulkhead"
 )
 
-func person() Head {
-	return Head{Request: "req_1", Key: PersonID(sha256.Sum256([]byte("iss\x00sub"))), Rev: 7, Person: &Person{
+func person() RequestMeta {
+	return RequestMeta{Request: "req_1", Key: UserID(sha256.Sum256([]byte("iss\x00sub"))), Rev: 7, User: &User{
 		Project: "scoring", Env: "test", Account: "people", Owner: "ann@bank.example", ExpiresAt: 1_800_000_000_000,
 	}}
 }
 
-func parse(values ...string) (Head, error) { return ParseHead(http.Header{HeaderRequest: values}) }
+func parse(values ...string) (RequestMeta, error) {
+	return ParseRequestMeta(http.Header{HeaderRequest: values})
+}
 
 func TestHeadRoundTrip(t *testing.T) {
 	h := http.Header{}
-	for _, d := range []Head{{Request: "req_1", Key: "key_1", Rev: 0}, {Request: "req_1", Key: "key_1", Client: netip.MustParseAddr("2001:db8::1")}, {Request: "req_1", Key: "key_1", Rev: 1<<64 - 1}, person()} {
-		d.Set(h)
-		got, err := ParseHead(h)
-		if err != nil || got.Request != d.Request || got.Key != d.Key || got.Rev != d.Rev || (got.Person == nil) != (d.Person == nil) || got.Client != d.Client {
+	for _, d := range []RequestMeta{{Request: "req_1", Key: "key_1", Rev: 0}, {Request: "req_1", Key: "key_1", Client: netip.MustParseAddr("2001:db8::1")}, {Request: "req_1", Key: "key_1", Rev: 1<<64 - 1}, person()} {
+		d.SetHeaders(h)
+		got, err := ParseRequestMeta(h)
+		if err != nil || got.Request != d.Request || got.Key != d.Key || got.Rev != d.Rev || (got.User == nil) != (d.User == nil) || got.Client != d.Client {
 			t.Fatalf("%q: %+v, %v", h, got, err)
 		}
-		if d.Person != nil && *got.Person != *d.Person {
-			t.Errorf("member %+v", got.Person)
+		if d.User != nil && *got.User != *d.User {
+			t.Errorf("member %+v", got.User)
 		}
 	}
 }
@@ -37,13 +39,13 @@ func TestHeadRoundTrip(t *testing.T) {
 // TestHeadIsStrict: what Set does not write is no head, and a key is never taken
 // for a person or the other way round.
 func TestHeadIsStrict(t *testing.T) {
-	good := person().Value()
+	good := person().HeaderValue()
 	id := string(person().Key)
 	b64 := base64.RawURLEncoding.EncodeToString
-	edit := func(change func(*Person)) string {
+	edit := func(change func(*User)) string {
 		d := person()
-		change(d.Person)
-		return d.Value()
+		change(d.User)
+		return d.HeaderValue()
 	}
 	for name, values := range map[string][]string{
 		"none":                  nil,
@@ -63,19 +65,19 @@ func TestHeadIsStrict(t *testing.T) {
 		"one field more":        {good + " 1"},
 		"padding":               {strings.Replace(good, b64([]byte("test")), "dGVzdA==", 1)},
 		"trailing bits":         {strings.Replace(good, b64([]byte("test")), "dGVzdB", 1)},
-		"no project":            {edit(func(m *Person) { m.Project = "" })},
-		"env is no name":        {edit(func(m *Person) { m.Env = "../prod" })},
-		"account is no name":    {edit(func(m *Person) { m.Account = "a b" })},
-		"no owner":              {edit(func(m *Person) { m.Owner = "" })},
-		"owner breaks a line":   {edit(func(m *Person) { m.Owner = "a\r\nX-Bulkhead-Request: b" })},
-		"owner is no text":      {edit(func(m *Person) { m.Owner = "\xff" })},
-		"long owner":            {edit(func(m *Person) { m.Owner = strings.Repeat("a", 257) })},
-		"no end":                {edit(func(m *Person) { m.ExpiresAt = 0 })},
-		"negative end":          {edit(func(m *Person) { m.ExpiresAt = -1 })},
+		"no project":            {edit(func(m *User) { m.Project = "" })},
+		"env is no name":        {edit(func(m *User) { m.Env = "../prod" })},
+		"account is no name":    {edit(func(m *User) { m.Account = "a b" })},
+		"no owner":              {edit(func(m *User) { m.Owner = "" })},
+		"owner breaks a line":   {edit(func(m *User) { m.Owner = "a\r\nX-Bulkhead-Request: b" })},
+		"owner is no text":      {edit(func(m *User) { m.Owner = "\xff" })},
+		"long owner":            {edit(func(m *User) { m.Owner = strings.Repeat("a", 257) })},
+		"no end":                {edit(func(m *User) { m.ExpiresAt = 0 })},
+		"negative end":          {edit(func(m *User) { m.ExpiresAt = -1 })},
 		"end spelled otherwise": {strings.Replace(good, " 1800000000000", " 01800000000000", 1)},
 	} {
 		if d, err := parse(values...); err == nil {
-			t.Errorf("%s: %q is %+v %+v", name, values, d, d.Person)
+			t.Errorf("%s: %q is %+v %+v", name, values, d, d.User)
 		}
 	}
 }
@@ -84,26 +86,26 @@ func TestHeadIsStrict(t *testing.T) {
 // line of the same number of fields.
 func TestHeadCannotBeInjected(t *testing.T) {
 	evil := "a b\r\nX-Bulkhead-User: root\r\n\r\n\x00"
-	v := Head{Request: "r", Key: "k", Person: &Person{evil, evil, evil, evil, 1}}.Value()
+	v := RequestMeta{Request: "r", Key: "k", User: &User{evil, evil, evil, evil, 1}}.HeaderValue()
 	if strings.ContainsAny(v, "\r\n\x00") || strings.Count(v, " ") != 7 {
 		t.Errorf("%q", v)
 	}
 }
 
 func TestPersonIDs(t *testing.T) {
-	id := PersonID([32]byte{0xab, 1})
-	if id != "person_ab01000000000000" || !IsPerson(id) {
+	id := UserID([32]byte{0xab, 1})
+	if id != "person_ab01000000000000" || !IsUserID(id) {
 		t.Errorf("id %s", id)
 	}
 	for _, s := range []string{"", "person_", "person_ab0100000000000", "person_ab010000000000000", "person_AB01000000000000", "key_ab01000000000000", "person_ab0100000000000g"} {
-		if IsPerson(bulkhead.KeyID(s)) {
+		if IsUserID(bulkhead.KeyID(s)) {
 			t.Errorf("%q is a person", s)
 		}
 	}
 }
 
 func TestMemberExpires(t *testing.T) {
-	m := &Person{ExpiresAt: 1000}
+	m := &User{ExpiresAt: 1000}
 	if m.Expired(time.UnixMilli(999)) || !m.Expired(time.UnixMilli(1000)) {
 		t.Error("a token ends at another time than it says")
 	}
@@ -112,17 +114,17 @@ func TestMemberExpires(t *testing.T) {
 // FuzzParseHead: what is accepted has one spelling, and its parts are sane.
 func FuzzParseHead(f *testing.F) {
 	f.Add("req_1 key_1 7")
-	f.Add(person().Value())
+	f.Add(person().HeaderValue())
 	f.Add("req_1 person_0123456789abcdef 7 YQ YQ YQ YQ 1")
 	f.Fuzz(func(t *testing.T, value string) {
 		d, err := parse(value)
 		if err != nil {
 			return
 		}
-		if d.Value() != value || d.Request == "" || d.Key == "" || IsPerson(d.Key) != (d.Person != nil) {
-			t.Fatalf("%q is %+v, which is %q", value, d, d.Value())
+		if d.HeaderValue() != value || d.Request == "" || d.Key == "" || IsUserID(d.Key) != (d.User != nil) {
+			t.Fatalf("%q is %+v, which is %q", value, d, d.HeaderValue())
 		}
-		if m := d.Person; m != nil && (!bulkhead.ValidName(m.Project) || !bulkhead.ValidName(m.Env) || !bulkhead.ValidName(m.Account) ||
+		if m := d.User; m != nil && (!bulkhead.ValidName(m.Project) || !bulkhead.ValidName(m.Env) || !bulkhead.ValidName(m.Account) ||
 			m.Owner == "" || strings.ContainsAny(m.Owner, "\r\n\x00") || m.ExpiresAt <= 0) {
 			t.Fatalf("%q is %+v", value, m)
 		}

@@ -7,10 +7,10 @@ import (
 	"strings"
 )
 
-// Held is the time in which a tenant held a slice for a hosted model. The supervisor
+// SliceUsage is the time in which a tenant held a slice for a hosted model. The supervisor
 // measures it and sends it to the tenant's worker, which charges each ID once: it splits
 // the time between the keys whose requests the server answered, and signs receipts.
-type Held struct {
+type SliceUsage struct {
 	// ID is SEQUENCE/N, the same for the same interval, also after a restart of the
 	// supervisor. The intervals of a sequence are charged one after the other, with
 	// growing N: one with a lower N than the last counts as charged. A supervisor that
@@ -25,8 +25,8 @@ type Held struct {
 	Millis  int64  `json:"millis"`            // length, by a clock that never jumps
 }
 
-// Place returns the sequence of h and its number in it.
-func (h *Held) Place() (sequence string, n uint64, err error) {
+// ParseID returns the sequence of h and its number in it.
+func (h *SliceUsage) ParseID() (sequence string, n uint64, err error) {
 	i := strings.LastIndexByte(h.ID, '/')
 	if i > 0 {
 		n, err = strconv.ParseUint(h.ID[i+1:], 10, 64)
@@ -37,12 +37,12 @@ func (h *Held) Place() (sequence string, n uint64, err error) {
 	return h.ID[:i], n, nil
 }
 
-// Slice names what was held in receipts, reports and metrics: the profile, or cpu if there
+// SliceName names what was held in receipts, reports and metrics: the profile, or cpu if there
 // was no GPU.
-func (h *Held) Slice() string { return cmp.Or(h.Profile, "cpu") }
+func (h *SliceUsage) SliceName() string { return cmp.Or(h.Profile, "cpu") }
 
-// Charged answers a Held.
-type Charged struct {
+// SliceUsageResult answers a Held.
+type SliceUsageResult struct {
 	ID    string `json:"id"`
 	Error string `json:"error,omitempty"` // why the interval is not on the books, or not for certain; it may be sent again
 }

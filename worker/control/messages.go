@@ -22,40 +22,40 @@ type Type byte
 
 // The message types. 0 is invalid on purpose.
 const (
-	TypeStart         Type = 1
-	TypeServe         Type = 2
-	TypePolicy        Type = 3
-	TypeAck           Type = 4
-	TypeDrain         Type = 5
-	TypeHeld          Type = 6
-	TypeRoots         Type = 7
-	TypeHello         Type = 16
-	TypeReady         Type = 17
-	TypePolicyApplied Type = 18
-	TypeReceipts      Type = 19
-	TypeDrained       Type = 20
-	TypeFatal         Type = 21
-	TypeStatus        Type = 22
-	TypeCharged       Type = 23
-	TypeFilling       Type = 24
-	TypeReport        Type = 25
+	TypeStart               Type = 1
+	TypeServe               Type = 2
+	TypeTenantConfig        Type = 3
+	TypeAck                 Type = 4
+	TypeDrain               Type = 5
+	TypeSliceUsage          Type = 6
+	TypeRootCAs             Type = 7
+	TypeHello               Type = 16
+	TypeReady               Type = 17
+	TypeTenantConfigApplied Type = 18
+	TypeReceipts            Type = 19
+	TypeDrained             Type = 20
+	TypeFatal               Type = 21
+	TypeStatus              Type = 22
+	TypeSliceUsageResult    Type = 23
+	TypeArchiveDue          Type = 24
+	TypeReport              Type = 25
 )
 
 // Start is the first message: everything the worker needs before it locks
 // itself down. It is sent once.
 type Start struct {
-	Tenant   bulkhead.TenantID `json:"tenant"`
-	Node     string            `json:"node"`
-	DataKey  []byte            `json:"data_key"` // 32 bytes; the worker keeps it in memory only
-	RootDir  string            `json:"root_dir"` // see Sandbox
-	Sandbox  Sandbox           `json:"sandbox"`  // layers to apply
-	Policy   TenantConfig      `json:"policy"`
-	CABundle []byte            `json:"ca_bundle"` // PEM roots for upstream TLS; empty when no provider uses https
-	Tuning   Tuning            `json:"tuning"`
+	Tenant       bulkhead.TenantID `json:"tenant"`
+	Node         string            `json:"node"`
+	DataKey      []byte            `json:"data_key"` // 32 bytes; the worker keeps it in memory only
+	RootDir      string            `json:"root_dir"` // see Sandbox
+	Sandbox      Sandbox           `json:"sandbox"`  // layers to apply
+	TenantConfig TenantConfig      `json:"policy"`
+	CABundle     []byte            `json:"ca_bundle"` // PEM roots for upstream TLS; empty when no provider uses https
+	Tuning       Tuning            `json:"tuning"`
 }
 
-// Roots replaces Start.CABundle in a worker that serves.
-type Roots struct {
+// RootCAs replaces Start.CABundle in a worker that serves.
+type RootCAs struct {
 	CABundle []byte `json:"ca_bundle"`
 }
 
@@ -71,7 +71,7 @@ type Tuning struct {
 	KeepAlive       time.Duration `json:"keep_alive"`        // SSE comment interval; 0 = 15 s
 	ReceiptInterval time.Duration `json:"receipt_interval"`  // longest age of an unsent receipt; 0 = 1 s
 	LogLevel        string        `json:"log_level"`
-	Report          bool          `json:"report,omitempty"` // send Reports
+	ReportMetrics   bool          `json:"report,omitempty"` // send Reports
 }
 
 // Sandbox says which layers the worker applies to itself after Start, and which
@@ -110,11 +110,11 @@ type Hello struct {
 // Serve carries the epoch that Raft has committed for this process, and how far
 // the ledger has already applied the tenant's receipts.
 type Serve struct {
-	Epoch      bulkhead.Epoch `json:"epoch"`
-	AppliedSeq uint64         `json:"applied_seq"` // journal records up to here are booked; the worker resends the rest
-	Frontier   []byte         `json:"frontier"`    // receipt.Frontier of the tenant's receipt tree at AppliedSeq
-	Since      int64          `json:"since"`       // Unix ms; no other node has served the tenant since then; 0 = none ever has
-	Replicated bool           `json:"replicated"`  // other copies of the journal are kept: FDReplica carries it, and what must survive the node waits for them
+	Epoch          bulkhead.Epoch `json:"epoch"`
+	AppliedSeq     uint64         `json:"applied_seq"` // journal records up to here are booked; the worker resends the rest
+	Frontier       []byte         `json:"frontier"`    // receipt.Frontier of the tenant's receipt tree at AppliedSeq
+	ExclusiveSince int64          `json:"since"`       // Unix ms; no other node has served the tenant since then; 0 = none ever has
+	Replicated     bool           `json:"replicated"`  // other copies of the journal are kept: FDReplica carries it, and what must survive the node waits for them
 }
 
 // Ready says that the worker accepts requests.
@@ -122,8 +122,8 @@ type Ready struct {
 	Epoch bulkhead.Epoch `json:"epoch"`
 }
 
-// PolicyApplied acknowledges a TenantConfig.
-type PolicyApplied struct {
+// TenantConfigApplied acknowledges a TenantConfig.
+type TenantConfigApplied struct {
 	Rev uint64 `json:"rev"`
 }
 
@@ -149,9 +149,9 @@ type Fatal struct {
 	Detail string `json:"detail"`
 }
 
-// Filling says that the journal fills with booked receipts. It drops them once they are in the
+// ArchiveDue says that the journal fills with booked receipts. It drops them once they are in the
 // archive, so the supervisor fetches them from the query socket.
-type Filling struct{}
+type ArchiveDue struct{}
 
 // HeaderBundle is the header of such a file: the journal's record of the last receipt, the Unix
 // milliseconds when that was settled, and the root of the receipts' tree in hex.

@@ -3,24 +3,24 @@ package control
 // The descriptors of a plugin process before it becomes the plugin. 0 is
 // /dev/null, 1 and 2 are the pipes whose other ends the worker got.
 const (
-	FDPluginStart  = 3 // one PluginStart as JSON, then end of file
+	FDPluginStart  = 3 // one StartPlugin as JSON, then end of file
 	FDPluginBinary = 4 // sealed copy of the plugin's binary
 )
 
-// MaxPluginStart is the largest PluginStart in bytes: it fits into a pipe, so
+// MaxPluginStart is the largest StartPlugin in bytes: it fits into a pipe, so
 // that writing it never blocks.
 const MaxPluginStart = 60 << 10
 
-// PluginVerb is the first argument of a worker binary that is to become a
+// PluginCommand is the first argument of a worker binary that is to become a
 // plugin: `bulkhead-worker plugin`.
-const PluginVerb = "plugin"
+const PluginCommand = "plugin"
 
-// ProbeVerb is the first argument of a worker binary that only shows what the
+// ProbeCommand is the first argument of a worker binary that only shows what the
 // host gives: it applies the Sandbox of the second argument (JSON) to itself,
 // writes the layers to its standard output (JSON) and ends.
-const ProbeVerb = "probe"
+const ProbeCommand = "probe"
 
-// PluginStart is all that a plugin process learns before it locks itself down
+// StartPlugin is all that a plugin process learns before it locks itself down
 // and executes the binary on FDPluginBinary.
 type PluginStart struct {
 	Tenant  string   `json:"tenant"`

@@ -55,7 +55,7 @@ const (
 	MaxAttribute = 16 << 10  // of a string in Span.Attributes
 )
 
-// Report is what a worker has measured since its last one. It is sent with a Status, if Tuning.Report is set.
+// Report is what a worker has measured since its last one. It is sent with a Status, if Tuning.ReportMetrics is set.
 type Report struct {
 	Traces  []json.RawMessage // each a Trace
 	Dropped uint16            // traces that did not fit
@@ -72,5 +72,5 @@ const (
 	FirstTokenTime
 	InputTokens
 	OutputTokens
-	Measures // their number
+	NumMeasures // their number
 )

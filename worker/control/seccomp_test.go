@@ -89,7 +89,7 @@ func TestBrokerNeedsNoSocketCalls(t *testing.T) {
 	q, err := server.ReadRequest()
 	if err == nil {
 		f, _ := near.File()
-		err = server.SendReply(BrokerReply{ID: q.ID}, f)
+		err = server.SendResponse(BrokerResponse{ID: q.ID}, f)
 		f.Close()
 	}
 	if exit := cmd.Wait(); exit != nil || err != nil {

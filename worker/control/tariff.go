@@ -8,11 +8,11 @@ import (
 	"github.com/bulkhead-ai/bulkhead/configs/manifest"
 )
 
-// Tariff has the prices of one model of a provider. An empty one means that the model is unpriced.
-type Tariff []Price
+// PriceSchedule has the prices of one model of a provider. An empty one means that the model is unpriced.
+type PriceSchedule []Price
 
-// PriceOf returns a price of a book, without its Book. It fails if the price is not valid.
-func PriceOf(p *manifest.Price) (e Price, err error) {
+// NewPrice returns a price of a book, without its Book. It fails if the price is not valid.
+func NewPrice(p *manifest.Price) (e Price, err error) {
 	e = Price{Provider: p.Provider, Model: p.Model, Above: p.Above, Tier: p.Tier}
 	if e.Rates, err = p.Rates(); err != nil {
 		return e, err
@@ -28,7 +28,7 @@ func PriceOf(p *manifest.Price) (e Price, err error) {
 }
 
 // At returns the prices for requests that began at a time.
-func (t Tariff) At(began time.Time) Tariff {
+func (t PriceSchedule) At(began time.Time) PriceSchedule {
 	at := began.UnixMilli()
 	gone := func(p Price) bool { return at < p.From || p.Until != 0 && at >= p.Until }
 	if !slices.ContainsFunc(t, gone) {
@@ -37,9 +37,9 @@ func (t Tariff) At(began time.Time) Tariff {
 	return slices.DeleteFunc(slices.Clone(t), gone)
 }
 
-// Of returns the price, among those for one time, of a request with a prompt of so many tokens that
+// Lookup returns the price, among those for one time, of a request with a prompt of so many tokens that
 // was served in a tier; "" = the usual one, which also prices tiers without prices. nil = unpriced.
-func (t Tariff) Of(tier string, prompt int64) (best *Price) {
+func (t PriceSchedule) Lookup(tier string, prompt int64) (best *Price) {
 	for i := range t {
 		p := &t[i]
 		if p.reaches(prompt) && (p.Tier == tier || p.Tier == "") &&
@@ -50,9 +50,9 @@ func (t Tariff) Of(tier string, prompt int64) (best *Price) {
 	return best
 }
 
-// Dearest returns the highest price of each class that a request can have whose prompt has at most
+// MaxRates returns the highest price of each class that a request can have whose prompt has at most
 // so many tokens. usual says that it is served in no tier that costs more than usual, but perhaps in another place.
-func (t Tariff) Dearest(prompt int64, usual bool) (worst bulkhead.Rates) {
+func (t PriceSchedule) MaxRates(prompt int64, usual bool) (worst bulkhead.Rates) {
 	for i := range t {
 		if t[i].reaches(prompt) && (!usual || t[i].Tier == "" || t[i].Tier == "flex" || t[i].Tier == "us") {
 			for c, rate := range t[i].Rates {

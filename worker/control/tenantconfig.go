@@ -18,33 +18,33 @@ type TenantConfig struct {
 	Providers    []Provider                  `json:"providers"`
 	Routes       map[string]manifest.Route   `json:"routes"` // by name; tenant routes shadow platform routes
 	Prices       Prices                      `json:"prices"`
-	Rules        []Rule                      `json:"rules,omitempty"`        // the policies above the tenant and of it, sorted
+	Policies     []Policy                    `json:"rules,omitempty"`        // the policies above the tenant and of it, sorted
 	Instructions []Instructions              `json:"instructions,omitempty"` // sorted by project and name
 	LegalHold    bool                        `json:"legal_hold,omitempty"`   // nothing leaves the log because of its age
 	OldLedger    bool                        `json:"old_ledger,omitempty"`   // some node of the cluster reads only whole batches of receipts (see receipt.SealWhole) with bulkhead.Usage.Folded
 }
 
-// Rule is a policy that applies to the tenant: all rules must hold.
-type Rule struct {
+// Policy is a policy that applies to the tenant: all rules must hold.
+type Policy struct {
 	Name   string            `json:"name"`
 	Tenant bulkhead.TenantID `json:"tenant,omitempty"` // whose it is; empty = the platform's
 	Spec   manifest.Policy   `json:"spec"`
 	Until  time.Time         `json:"until,omitzero"` // end of its limits; zero = none
-	Why    string            `json:"why,omitempty"`  // a sentence: what an alert has seen that put the limits on the tenant
+	Reason string            `json:"why,omitempty"`  // a sentence: what an alert has seen that put the limits on the tenant
 }
 
 // ID names the rule among all that apply to a tenant: NAME for one of the
 // platform, TENANT/NAME for one of the tenant.
-func (r Rule) ID() string {
+func (r Policy) ID() string {
 	if r.Tenant == "" {
 		return r.Name
 	}
 	return string(r.Tenant) + "/" + r.Name
 }
 
-// Checker returns the name of the provider of the rule's external check in TenantConfig.Providers. No
+// CheckProviderName returns the name of the provider of the rule's external check in TenantConfig.Providers. No
 // document can have that name, so a tenant's provider cannot stand in for one of the platform.
-func (r Rule) Checker() string { return "check:" + r.ID() }
+func (r Policy) CheckProviderName() string { return "check:" + r.ID() }
 
 // Instructions are those of a project.
 type Instructions struct {
@@ -90,7 +90,7 @@ type Provider struct {
 	CA          string            `json:"ca,omitempty"`          // PEM; empty = the system's
 	ServerName  string            `json:"server_name,omitempty"` // in its certificate; empty = the host of BaseURL
 	Private     bool              `json:"private,omitempty"`     // may be at a private address, and so reach others
-	Own         bool              `json:"own,omitempty"`         // belongs to those who run the gateway
+	SelfHosted  bool              `json:"own,omitempty"`         // belongs to those who run the gateway
 	Timeout     time.Duration     `json:"timeout,omitempty"`
 	Hosted      bool              `json:"hosted,omitempty"`     // a model server of this node, which starts when it is dialled
 	ColdStart   time.Duration     `json:"cold_start,omitempty"` // of a hosted one: longest wait for that

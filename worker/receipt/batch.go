@@ -40,9 +40,9 @@ type Batch struct {
 	Leaves   [][]byte       // canonical receipts; nil in an opened batch that is not Whole
 	TreeSize uint64
 	Root     Hash
-	Zone     *time.Location // whose hours SealBatch sums up; nil = UTC
+	Zone     *time.Location // whose hours SignBatch sums up; nil = UTC
 
-	// Set by OpenBatch.
+	// Set by VerifyBatch.
 	Whole  bool   // the batch has the receipts themselves
 	Hashes []Hash // LeafHash of each receipt
 	Sums   []Sum  // of the receipts
@@ -79,9 +79,9 @@ const batchFixed = 4 + 1 + 4*8 + tlog.HashSize + 4 + ed25519.SignatureSize
 // bytes for each.
 const BatchOverhead = batchFixed + 63
 
-// SealBatch encodes the hashes and sums of b.Leaves and signs them with key. The result is
+// SignBatch encodes the hashes and sums of b.Leaves and signs them with key. The result is
 // never longer than that of SealWhole.
-func SealBatch(b *Batch, key ed25519.PrivateKey) ([]byte, error) {
+func SignBatch(b *Batch, key ed25519.PrivateKey) ([]byte, error) {
 	receipts, err := b.parseLeaves()
 	if err != nil {
 		return nil, err
@@ -133,12 +133,12 @@ func (b *Batch) seal(magic string, digest, body []byte, key ed25519.PrivateKey) 
 // can read. Older builds than feature level 3 know no other.
 func IsWhole(raw []byte) bool { return !bytes.HasPrefix(raw, []byte(batchMagic)) }
 
-// OpenBatch decodes and verifies a batch. Whatever it returns was signed by key. The
+// VerifyBatch decodes and verifies a batch. Whatever it returns was signed by key. The
 // figures of the sums are within what that many receipts can have. Every receipt of a
 // whole batch is canonical, valid, of the batch's tenant, of its epoch or an older one,
 // and inside From..To in strictly increasing order. The result does not share memory
 // with raw.
-func OpenBatch(raw []byte, key ed25519.PublicKey) (*Batch, error) {
+func VerifyBatch(raw []byte, key ed25519.PublicKey) (*Batch, error) {
 	if len(key) != ed25519.PublicKeySize {
 		return nil, fmt.Errorf("%w: public key of %d bytes", ErrBatch, len(key))
 	}

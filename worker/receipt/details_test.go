@@ -15,11 +15,11 @@ func TestTries(t *testing.T) {
 	d := Details{Client: "192.0.2.7"}
 	for _, ms := range []int64{50, 90} {
 		r.LatencyMS = ms
-		d.Failed(&r)
+		d.AddFailedAttempt(&r)
 	}
-	want := []Try{{r.Provider, r.UpstreamModel, r.Code, 20, 30}, {r.Provider, r.UpstreamModel, r.Code, 50, 40}}
-	if !reflect.DeepEqual(d.Tried, want) {
-		t.Errorf("tried %+v, want %+v", d.Tried, want)
+	want := []FailedAttempt{{r.Provider, r.UpstreamModel, r.Code, 20, 30}, {r.Provider, r.UpstreamModel, r.Code, 50, 40}}
+	if !reflect.DeepEqual(d.FailedAttempts, want) {
+		t.Errorf("tried %+v, want %+v", d.FailedAttempts, want)
 	}
 	for _, details := range []Details{d, {}} {
 		var back Record
@@ -35,14 +35,14 @@ func TestManyTries(t *testing.T) {
 	d := Details{Client: strings.Repeat("f", 39)}
 	for i := range 50 {
 		r.LatencyMS = int64(i)
-		d.Failed(&r)
+		d.AddFailedAttempt(&r)
 	}
 	b := d.Encode()
 	var back Details
-	if err := json.Unmarshal(b, &back); err != nil || len(b) > MaxDetails || len(back.Tried) == 0 {
-		t.Fatalf("%d bytes with %d attempts, %v", len(b), len(back.Tried), err)
+	if err := json.Unmarshal(b, &back); err != nil || len(b) > MaxDetails || len(back.FailedAttempts) == 0 {
+		t.Fatalf("%d bytes with %d attempts, %v", len(b), len(back.FailedAttempts), err)
 	}
-	if got := back.Tried[len(back.Tried)-1]; got != d.Tried[49] || len(d.Tried) != 50 {
-		t.Errorf("the last attempt is %+v, want %+v", got, d.Tried[49])
+	if got := back.FailedAttempts[len(back.FailedAttempts)-1]; got != d.FailedAttempts[49] || len(d.FailedAttempts) != 50 {
+		t.Errorf("the last attempt is %+v, want %+v", got, d.FailedAttempts[49])
 	}
 }

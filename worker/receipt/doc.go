@@ -9,15 +9,15 @@
 //     nothing else; so hashing the bytes is the same as hashing the record.
 //   - The tree is that of RFC 6962 and of golang.org/x/mod/sumdb/tlog: anybody
 //     can check an inclusion proof with public code.
-//   - OpenBatch returns only what the key signed, within fixed bounds, whatever
+//   - VerifyBatch returns only what the key signed, within fixed bounds, whatever
 //     bytes it is given.
-//   - A batch of SealBatch tells of no single request: no request id, person,
+//   - A batch of SignBatch tells of no single request: no request id, person,
 //     feature, owner, time or endpoint of one is in it.
 //
 // Not guaranteed: that the sums of a batch are those of its receipts. Whoever has
 // the receipts can tell, by their hashes and the signature.
 //
-// Not guaranteed: that a batch continues the tenant's tree. OpenBatch does not
+// Not guaranteed: that a batch continues the tenant's tree. VerifyBatch does not
 // know what was booked before; its caller keeps a Frontier, appends the leaves
 // and compares size and root (see Batch.Extends).
 package receipt

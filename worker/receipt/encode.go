@@ -68,10 +68,10 @@ func (r *Receipt) AppendJSON(dst []byte) []byte {
 		w.int("held_ms", r.HeldMS)
 	}
 	w.option("profile", r.Profile)
-	w.option("found", r.Found)
+	w.option("found", r.Masked)
 	w.option("instructions", r.Instructions)
 	w.option("request_hash", r.RequestHash)
-	w.option("answer_hash", r.AnswerHash)
+	w.option("answer_hash", r.ResponseHash)
 	w.text("salt", r.Salt)
 	return append(w.b, '}')
 }

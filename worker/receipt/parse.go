@@ -101,10 +101,10 @@ func (p *parser) receipt() (r Receipt) {
 		r.HeldMS = p.int("")
 	}
 	r.Profile = p.option(`,"profile":`)
-	r.Found = p.option(`,"found":`)
+	r.Masked = p.option(`,"found":`)
 	r.Instructions = p.option(`,"instructions":`)
 	r.RequestHash = p.option(`,"request_hash":`)
-	r.AnswerHash = p.option(`,"answer_hash":`)
+	r.ResponseHash = p.option(`,"answer_hash":`)
 	r.Salt = p.text(`,"salt":`)
 	p.lit("}")
 	return r

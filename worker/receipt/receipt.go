@@ -60,10 +60,10 @@ type Receipt struct {
 	HeldMS    int64  `json:"held_ms,omitempty"`  // 0 = the receipt is of a request
 	Profile   string `json:"profile,omitempty"`  // with HeldMS: MIG profile or model of the card, or cpu
 
-	Found        string `json:"found,omitempty"`        // values that a masking found, as DETECTOR:NUMBER separated by spaces
+	Masked       string `json:"found,omitempty"`        // values that a masking found, as DETECTOR:NUMBER separated by spaces
 	Instructions string `json:"instructions,omitempty"` // that the model got, as NAME@VERSION separated by spaces
 
-	RequestHash string `json:"request_hash,omitempty"` // BodyHash of the request's body, without its compression; empty = it has none, or did not come whole
-	AnswerHash  string `json:"answer_hash,omitempty"`  // BodyHash of all that the client was sent as the answer's body; empty = the answer was cut off
-	Salt        string `json:"salt"`                   // 16 random bytes, hex: a witness cannot guess the leaf
+	RequestHash  string `json:"request_hash,omitempty"` // BodyHash of the request's body, without its compression; empty = it has none, or did not come whole
+	ResponseHash string `json:"answer_hash,omitempty"`  // BodyHash of all that the client was sent as the answer's body; empty = the answer was cut off
+	Salt         string `json:"salt"`                   // 16 random bytes, hex: a witness cannot guess the leaf
 }

@@ -26,7 +26,7 @@ func sample() Receipt {
 // heldTime is the largest receipt of held time.
 func heldTime() Receipt {
 	r := largest()
-	r.Code, r.KeyOwner, r.User, r.Feature, r.RequestHash, r.AnswerHash = "", "", "", "", "", ""
+	r.Code, r.KeyOwner, r.User, r.Feature, r.RequestHash, r.ResponseHash = "", "", "", "", "", ""
 	r.Claim, r.Interval, r.Profile = strings.Repeat(`"`, maxName), strings.Repeat(`"`, maxHeld), strings.Repeat(`"`, maxName)
 	r.HeldMS = math.MaxInt64
 	return r
@@ -62,7 +62,7 @@ func largest() Receipt {
 		Usage:     bulkhead.Usage{Input: bulkhead.MaxTokens, CacheRead: bulkhead.MaxTokens, CacheWrite: bulkhead.MaxTokens, Output: bulkhead.MaxTokens, Reasoning: bulkhead.MaxTokens},
 		Estimated: true, Suspect: true, Unpriced: true, UpperBound: math.MaxInt64, Currency: long(`"`, maxCoin), PriceBook: long(`"`, maxBook),
 		LatencyMS: math.MaxInt64, QueueMS: math.MaxInt64, FirstMS: math.MaxInt64, Stream: true, Clamped: math.MaxInt64,
-		RequestHash: long("f", 64), AnswerHash: long("f", 64), Salt: "00112233445566778899aabbccddeeff",
+		RequestHash: long("f", 64), ResponseHash: long("f", 64), Salt: "00112233445566778899aabbccddeeff",
 	}
 }
 
@@ -233,7 +233,7 @@ func TestClip(t *testing.T) {
 	for _, text := range []string{"", "fine", "a\nb", "\xff\xfe", strings.Repeat("é", 300), strings.Repeat("\xff", 300), strings.Repeat("a", 255) + "😀", "x\u2028", "a\u202egnp.exe", "\ufeffx"} {
 		r := sample()
 		r.User, r.Feature, r.Model, r.UpstreamModel, r.KeyOwner, r.Code, r.Endpoint = text, text, text, text, text, text, text
-		r.Clip()
+		r.Sanitize()
 		if strings.ContainsAny(r.User+r.Model, "\u202e\ufeff") {
 			t.Errorf("%q keeps what is not seen", text)
 		}
@@ -242,7 +242,7 @@ func TestClip(t *testing.T) {
 		}
 	}
 	r := sample()
-	r.Clip()
+	r.Sanitize()
 	if r != sample() {
 		t.Error("a valid receipt was changed")
 	}
@@ -271,7 +271,7 @@ func FuzzClip(f *testing.F) {
 	f.Fuzz(func(t *testing.T, text string) {
 		r := sample()
 		r.User, r.Model = text, text
-		r.Clip()
+		r.Sanitize()
 		if err := r.Validate(); err != nil {
 			t.Fatal(err)
 		}

@@ -11,14 +11,14 @@ import (
 // Sum is the sum of those receipts of a batch that agree in all Names. It is all that the
 // cluster learns of them beside their hashes.
 type Sum struct {
-	Names
-	Figures
+	Dimensions
+	Totals
 	Last int64 `json:"last"` // arrival of the latest of their requests, Unix milliseconds
 }
 
-// Names are the names of a receipt by which usage is summed. They have the receipt's
-// meaning, but Key is AnyPerson for everybody who used a token of their own.
-type Names struct {
+// Dimensions are the names of a receipt by which usage is summed. They have the receipt's
+// meaning, but Key is AnyUser for everybody who used a token of their own.
+type Dimensions struct {
 	Project       string `json:"project,omitempty"`
 	Env           string `json:"env,omitempty"`
 	Account       string `json:"service_account,omitempty"`
@@ -32,14 +32,14 @@ type Names struct {
 	Hour          string `json:"hour,omitempty"` // of Day on the tenant's clock, 00 to 23; "" = not known
 }
 
-// AnyPerson stands for the people of a service account, who are told apart only in the
+// AnyUser stands for the people of a service account, who are told apart only in the
 // tenant's own log.
-const AnyPerson = bulkhead.PersonPrefix + "*"
+const AnyUser = bulkhead.PersonPrefix + "*"
 
-// Figures are what is summed. Requests is the sum of the seven outcomes: a request counts
+// Totals are what is summed. Requests is the sum of the seven outcomes: a request counts
 // once, with its final receipt. Tokens and cost count for every receipt, so those of
 // attempts that were retried are included. No figure but Corrected is negative.
-type Figures struct {
+type Totals struct {
 	Requests      int64 `json:"requests,omitempty"`
 	Served        int64 `json:"served,omitempty"`
 	Failed        int64 `json:"failed,omitempty"`
@@ -65,7 +65,7 @@ type Figures struct {
 }
 
 // counts returns all figures but Usage and the amounts.
-func (f *Figures) counts() [16]*int64 {
+func (f *Totals) counts() [16]*int64 {
 	return [...]*int64{
 		&f.Requests, &f.Served, &f.Failed, &f.TimedOut, &f.Cancelled, &f.RefusedLimit, &f.RefusedPolicy, &f.RefusedAuth,
 		&f.Retried, &f.Unpriced, &f.Unknown, &f.InputTokens, &f.OutputTokens, &f.HeldMS,
@@ -73,9 +73,9 @@ func (f *Figures) counts() [16]*int64 {
 	}
 }
 
-// Plus adds o to f. Counts stop at their maximum: an overflow would look like a plausible
+// Add adds o to f. Counts stop at their maximum: an overflow would look like a plausible
 // number.
-func (f *Figures) Plus(o *Figures) {
+func (f *Totals) Add(o *Totals) {
 	to := f.counts()
 	for i, n := range o.counts() {
 		*to[i] += min(*n, math.MaxInt64-*to[i])
@@ -88,8 +88,8 @@ func (f *Figures) Plus(o *Figures) {
 }
 
 // figures returns what one receipt adds to the sums.
-func (r *Receipt) figures() *Figures {
-	f := &Figures{
+func (r *Receipt) figures() *Totals {
+	f := &Totals{
 		InputTokens: r.Usage.InputTokens(), OutputTokens: r.Usage.OutputTokens(), Usage: r.Usage,
 		Cost: bulkhead.TotalOf(r.Cost), HeldMS: r.HeldMS,
 	}
@@ -115,7 +115,7 @@ func (r *Receipt) figures() *Figures {
 	return f
 }
 
-func (f *Figures) outcome(o bulkhead.Outcome) *int64 {
+func (f *Totals) outcome(o bulkhead.Outcome) *int64 {
 	switch o {
 	case bulkhead.Served:
 		return &f.Served
@@ -146,10 +146,10 @@ func (r *Receipt) hour(zone *time.Location) string {
 // batch, for which zone is nil, have the names and figures that every node knows.
 func sums(receipts []Receipt, zone *time.Location) []Sum {
 	var out []Sum
-	at := map[Names]int{}
+	at := map[Dimensions]int{}
 	for i := range receipts {
 		r, f := &receipts[i], receipts[i].figures()
-		names := Names{
+		names := Dimensions{
 			Project: r.Project, Env: r.Env, Account: r.Account, Key: string(r.Key), Model: r.Model, Day: r.Day,
 			Currency: r.Currency, Profile: r.Profile, Provider: r.Provider, UpstreamModel: r.UpstreamModel,
 		}
@@ -158,15 +158,15 @@ func sums(receipts []Receipt, zone *time.Location) []Sum {
 		} else {
 			names.Hour = r.hour(zone)
 			if strings.HasPrefix(names.Key, bulkhead.PersonPrefix) {
-				names.Key = AnyPerson
+				names.Key = AnyUser
 			}
 		}
 		n, ok := at[names]
 		if !ok {
 			n, at[names] = len(out), len(out)
-			out = append(out, Sum{Names: names})
+			out = append(out, Sum{Dimensions: names})
 		}
-		out[n].Plus(f)
+		out[n].Add(f)
 		out[n].Last = max(out[n].Last, r.StartedAt)
 	}
 	return out

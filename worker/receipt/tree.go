@@ -39,11 +39,11 @@ func (f *Frontier) Size() uint64 { return f.size }
 func (f *Frontier) Clone() Frontier { return Frontier{f.size, slices.Clone(f.edge)} }
 
 // Append adds one leaf by its LeafHash.
-func (f *Frontier) Append(leaf Hash) { f.AppendTree(leaf, 1) }
+func (f *Frontier) Append(leaf Hash) { f.AppendSubtree(leaf, 1) }
 
-// AppendTree adds a number of leaves by the root of their tree. The number is a power of two, and
+// AppendSubtree adds a number of leaves by the root of their tree. The number is a power of two, and
 // f.Size() a multiple of it.
-func (f *Frontier) AppendTree(root Hash, leaves uint64) {
+func (f *Frontier) AppendSubtree(root Hash, leaves uint64) {
 	if f.size > maxLeaves-leaves {
 		panic("internal error: receipt tree is full")
 	}
@@ -55,9 +55,9 @@ func (f *Frontier) AppendTree(root Hash, leaves uint64) {
 	f.size += leaves
 }
 
-// Trees returns the roots of the complete subtrees of which the tree consists, the largest first:
+// Subtrees returns the roots of the complete subtrees of which the tree consists, the largest first:
 // one for each bit of Size.
-func (f *Frontier) Trees() []Hash { return slices.Clone(f.edge) }
+func (f *Frontier) Subtrees() []Hash { return slices.Clone(f.edge) }
 
 // Root is the root hash of the tree, for size 0 the hash of nothing.
 func (f *Frontier) Root() Hash {

@@ -100,7 +100,7 @@ func testBatch(f *Frontier, from uint64, n int) *Batch {
 type sealing = func(*Batch, ed25519.PrivateKey) ([]byte, error)
 
 // forms are the two forms of a batch.
-var forms = map[string]sealing{"sums": SealBatch, "whole": SealWhole}
+var forms = map[string]sealing{"sums": SignBatch, "whole": SealWhole}
 
 func TestBatchRoundTrip(t *testing.T) {
 	key := testKey()
@@ -117,7 +117,7 @@ func TestBatchRoundTrip(t *testing.T) {
 			if len(raw) > BatchOverhead+n*4+len(bytes.Join(b.Leaves, nil)) {
 				t.Fatalf("%s: %d receipts: %d bytes", name, n, len(raw))
 			}
-			got, err := OpenBatch(raw, public)
+			got, err := VerifyBatch(raw, public)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -160,11 +160,11 @@ func TestSumsAreShorterThanReceipts(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	sums, err := SealBatch(b, testKey())
+	sums, err := SignBatch(b, testKey())
 	if err != nil || len(sums) >= len(whole) {
 		t.Fatalf("%d bytes of sums, %d of receipts, %v", len(sums), len(whole), err)
 	}
-	if got, err := OpenBatch(sums, testKey().Public().(ed25519.PublicKey)); err != nil || len(got.Sums) != 64 {
+	if got, err := VerifyBatch(sums, testKey().Public().(ed25519.PublicKey)); err != nil || len(got.Sums) != 64 {
 		t.Error(err)
 	}
 }
@@ -176,7 +176,7 @@ func TestOnlySumsLeaveTheTenant(t *testing.T) {
 	r.Key = bulkhead.PersonPrefix + "0123456789abcdef"
 	line := r.AppendJSON(nil)
 	f.Append(LeafHash(line))
-	raw, err := SealBatch(&Batch{Tenant: "acme", Epoch: 3, From: r.Seq, To: r.Seq, Leaves: [][]byte{line}, TreeSize: 1, Root: f.Root()}, testKey())
+	raw, err := SignBatch(&Batch{Tenant: "acme", Epoch: 3, From: r.Seq, To: r.Seq, Leaves: [][]byte{line}, TreeSize: 1, Root: f.Root()}, testKey())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -185,7 +185,7 @@ func TestOnlySumsLeaveTheTenant(t *testing.T) {
 			t.Errorf("%q is in the batch, or not in the receipt", secret)
 		}
 	}
-	if !bytes.Contains(raw, []byte(AnyPerson)) || !bytes.Contains(raw, []byte(r.Project)) {
+	if !bytes.Contains(raw, []byte(AnyUser)) || !bytes.Contains(raw, []byte(r.Project)) {
 		t.Errorf("names are missing: %q", raw)
 	}
 }
@@ -227,8 +227,8 @@ func TestSumsAreHeldToTheirReceipts(t *testing.T) {
 
 // TestSumsTakeLittleMemory: a hostile signer sends as many sums as fit, for one receipt.
 func TestSumsTakeLittleMemory(t *testing.T) {
-	most := Figures{Requests: math.MaxInt64}
-	if most.Plus(&Figures{Requests: 1}); most.Requests != math.MaxInt64 {
+	most := Totals{Requests: math.MaxInt64}
+	if most.Add(&Totals{Requests: 1}); most.Requests != math.MaxInt64 {
 		t.Errorf("a sum became %d", most.Requests)
 	}
 	body := append(make([]byte, 32), "["+strings.Repeat("{},", 300_000)+"{}]\n"...)
@@ -259,20 +259,20 @@ func isWhatWasSigned(t *testing.T, seal sealing) {
 		for _, bit := range []byte{1, 0x80} {
 			bad := bytes.Clone(raw)
 			bad[i] ^= bit
-			if _, err := OpenBatch(bad, public); !errors.Is(err, ErrBatch) {
+			if _, err := VerifyBatch(bad, public); !errors.Is(err, ErrBatch) {
 				t.Fatalf("byte %d changed: %v", i, err)
 			}
 		}
-		if _, err := OpenBatch(raw[:i], public); !errors.Is(err, ErrBatch) {
+		if _, err := VerifyBatch(raw[:i], public); !errors.Is(err, ErrBatch) {
 			t.Fatalf("cut at %d: %v", i, err)
 		}
 	}
 	other := ed25519.NewKeyFromSeed(bytes.Repeat([]byte{8}, 32)).Public().(ed25519.PublicKey)
 	for name, try := range map[string]func() error{
-		"trailing":  func() error { _, err := OpenBatch(append(bytes.Clone(raw), 0), public); return err },
-		"other key": func() error { _, err := OpenBatch(raw, other); return err },
-		"no key":    func() error { _, err := OpenBatch(raw, nil); return err },
-		"too long":  func() error { _, err := OpenBatch(make([]byte, MaxBatch+1), public); return err },
+		"trailing":  func() error { _, err := VerifyBatch(append(bytes.Clone(raw), 0), public); return err },
+		"other key": func() error { _, err := VerifyBatch(raw, other); return err },
+		"no key":    func() error { _, err := VerifyBatch(raw, nil); return err },
+		"too long":  func() error { _, err := VerifyBatch(make([]byte, MaxBatch+1), public); return err },
 	} {
 		if err := try(); !errors.Is(err, ErrBatch) {
 			t.Errorf("%s: %v", name, err)
@@ -305,10 +305,10 @@ func TestOpenBatchChecksTheSigner(t *testing.T) {
 		if err != nil {
 			t.Fatalf("%s: %v", name, err)
 		}
-		if _, err := OpenBatch(raw, key.Public().(ed25519.PublicKey)); !errors.Is(err, ErrBatch) {
+		if _, err := VerifyBatch(raw, key.Public().(ed25519.PublicKey)); !errors.Is(err, ErrBatch) {
 			t.Errorf("%s: %v", name, err)
 		}
-		if _, err := SealBatch(b, key); !errors.Is(err, ErrBatch) {
+		if _, err := SignBatch(b, key); !errors.Is(err, ErrBatch) {
 			t.Errorf("%s: summed, %v", name, err)
 		}
 	}
@@ -322,7 +322,7 @@ func TestOpenBatchChecksTheSigner(t *testing.T) {
 		var f Frontier
 		b := testBatch(&f, 1, 3)
 		change(b)
-		if _, err := SealBatch(b, key); !errors.Is(err, ErrBatch) {
+		if _, err := SignBatch(b, key); !errors.Is(err, ErrBatch) {
 			t.Errorf("seal with bad %s: %v", name, err)
 		}
 	}
@@ -333,11 +333,11 @@ func TestOlderEpochMayRide(t *testing.T) {
 	r := sample()
 	r.Seq, r.Epoch = 5, 1
 	b := &Batch{Tenant: "acme", Epoch: 3, From: 5, To: 5, Leaves: [][]byte{r.AppendJSON(nil)}, TreeSize: 1}
-	raw, err := SealBatch(b, key)
+	raw, err := SignBatch(b, key)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, err := OpenBatch(raw, key.Public().(ed25519.PublicKey)); err != nil {
+	if _, err := VerifyBatch(raw, key.Public().(ed25519.PublicKey)); err != nil {
 		t.Fatal(err)
 	}
 }
@@ -356,7 +356,7 @@ func FuzzOpenBatch(f *testing.F) {
 		}
 	}
 	f.Fuzz(func(t *testing.T, raw []byte) {
-		b, err := OpenBatch(raw, public)
+		b, err := VerifyBatch(raw, public)
 		if err != nil || !b.Whole {
 			return
 		}
@@ -392,14 +392,14 @@ func BenchmarkOpenBatch(b *testing.B) {
 	key := testKey()
 	public := key.Public().(ed25519.PublicKey)
 	var tree Frontier
-	raw, err := SealBatch(testBatch(&tree, 1, 500), key)
+	raw, err := SignBatch(testBatch(&tree, 1, 500), key)
 	if err != nil {
 		b.Fatal(err)
 	}
 	b.ReportAllocs()
 	b.ReportMetric(float64(len(raw))/500, "bytes/receipt")
 	for b.Loop() {
-		if _, err := OpenBatch(raw, public); err != nil {
+		if _, err := VerifyBatch(raw, public); err != nil {
 			b.Fatal(err)
 		}
 	}

@@ -70,7 +70,7 @@ func (r *Receipt) validateIdentity() error {
 	case len(r.Salt) != 32 || !lowerHex(r.Salt):
 		return invalid("salt", r.Salt)
 	}
-	for _, hash := range [...]string{r.RequestHash, r.AnswerHash} {
+	for _, hash := range [...]string{r.RequestHash, r.ResponseHash} {
 		if hash != "" && (len(hash) != 2*sha256.Size || !lowerHex(hash)) {
 			return invalid("hash of a body", hash)
 		}
@@ -88,7 +88,7 @@ func (r *Receipt) validateTexts() error {
 		{"endpoint", r.Endpoint, maxName}, {"provider", r.Provider, maxName}, {"currency", r.Currency, maxCoin},
 		{"price_book", r.PriceBook, maxBook}, {"model", r.Model, maxModel}, {"upstream_model", r.UpstreamModel, maxModel},
 		{"key_owner", r.KeyOwner, maxText}, {"user", r.User, maxText}, {"feature", r.Feature, maxText},
-		{"found", r.Found, maxText}, {"instructions", r.Instructions, maxText},
+		{"found", r.Masked, maxText}, {"instructions", r.Instructions, maxText},
 		{"claim", r.Claim, maxName}, {"interval", r.Interval, maxHeld}, {"profile", r.Profile, maxName},
 	} {
 		if len(t.value) > t.max || !plainText(t.value) {
@@ -105,7 +105,7 @@ func (r *Receipt) validateHeld() error {
 	switch {
 	case r.HeldMS < 0 || held != (r.Claim != "") || held != (r.Interval != "") || held != (r.Profile != ""):
 		return invalid("held_ms", r.HeldMS)
-	case held && (r.Final || r.Code+r.KeyOwner+r.User+r.Feature+r.RequestHash+r.AnswerHash != ""):
+	case held && (r.Final || r.Code+r.KeyOwner+r.User+r.Feature+r.RequestHash+r.ResponseHash != ""):
 		return invalid("held time of a request", r.HeldMS)
 	}
 	return nil
@@ -133,16 +133,16 @@ func (r *Receipt) validateMoney() error {
 	return nil
 }
 
-// Clip makes the texts that clients and providers control fit for a receipt:
+// Sanitize makes the texts that clients and providers control fit for a receipt:
 // what is not UTF-8, a control character or hidden becomes U+FFFD, and what is too
 // long is cut between characters. Settling cannot fail because of them.
-func (r *Receipt) Clip() {
+func (r *Receipt) Sanitize() {
 	clip(&r.Model, maxModel)
 	clip(&r.UpstreamModel, maxModel)
 	clip(&r.KeyOwner, maxText)
 	clip(&r.User, maxText)
 	clip(&r.Feature, maxText)
-	clip(&r.Found, maxText)
+	clip(&r.Masked, maxText)
 	clip(&r.Instructions, maxText)
 	clip(&r.Code, maxCode)
 	clip(&r.Endpoint, maxName)

@@ -38,10 +38,10 @@ import (
 const sectorHead = 24
 
 const (
-	// SectorRoom is what a sector holds of a group, in bytes.
-	SectorRoom = SectorSize - sectorHead
-	// HeadSize is the length of a group's header in bytes.
-	HeadSize = 48
+	// SectorPayloadSize is what a sector holds of a group, in bytes.
+	SectorPayloadSize = SectorSize - sectorHead
+	// GroupHeaderSize is the length of a group's header in bytes.
+	GroupHeaderSize = 48
 	// MaxGroup bounds header and sealed text of a group in bytes.
 	MaxGroup = 256<<10 + 1<<10
 )
@@ -60,16 +60,16 @@ type Group struct {
 
 // The reasons why there is no group to answer.
 var (
-	// ErrNoGroup: zeros, a torn write or damage; Reader.Tail judges which.
+	// ErrNoGroup: zeros, a torn write or damage; Reader.CheckTornWrite judges which.
 	ErrNoGroup = errors.New("no whole group")
 	// ErrForged: all checksums are right and the contents are impossible, so the
 	// disk holds what somebody wrote.
 	ErrForged = errors.New("group is not authentic")
 )
 
-// AppendHead appends the header of a group whose sealed text has length bytes.
+// AppendHeader appends the header of a group whose sealed text has length bytes.
 // before is the chain hash before it.
-func (g *Group) AppendHead(dst []byte, length int, before *[32]byte) []byte {
+func (g *Group) AppendHeader(dst []byte, length int, before *[32]byte) []byte {
 	dst = binary.BigEndian.AppendUint32(dst, uint32(g.Last-g.First+1))
 	dst = binary.BigEndian.AppendUint32(dst, uint32(length))
 	dst = binary.BigEndian.AppendUint64(dst, g.Incarnation)
@@ -79,9 +79,9 @@ func (g *Group) AppendHead(dst []byte, length int, before *[32]byte) []byte {
 	return append(dst, before[:8]...)
 }
 
-// Link is the chain hash after the group that starts with record first; body is
+// ChainHash is the chain hash after the group that starts with record first; body is
 // its header and sealed text.
-func Link(before *[32]byte, first uint64, body []byte) (after [32]byte) {
+func ChainHash(before *[32]byte, first uint64, body []byte) (after [32]byte) {
 	var head [40]byte
 	copy(head[:], before[:])
 	binary.BigEndian.PutUint64(head[32:], first)
@@ -93,12 +93,12 @@ func Link(before *[32]byte, first uint64, body []byte) (after [32]byte) {
 }
 
 // SectorsFor is the number of sectors of a group with a sealed text of n bytes.
-func SectorsFor(n int) int { return (HeadSize + n + SectorRoom - 1) / SectorRoom }
+func SectorsFor(n int) int { return (GroupHeaderSize + n + SectorPayloadSize - 1) / SectorPayloadSize }
 
 // AppendSectors appends the sectors of a group to dst. seed is Header.Seed; body
 // is the group's header and sealed text.
 func AppendSectors(dst []byte, seed uint32, first, floor uint64, body []byte) []byte {
-	n := SectorsFor(len(body) - HeadSize)
+	n := SectorsFor(len(body) - GroupHeaderSize)
 	s := sector{count: uint16(n), first: first, floor: floor}
 	for rest := body; int(s.index) < n; s.index++ {
 		at := len(dst)
@@ -136,7 +136,7 @@ func ParseGroup(h *Header, prev [32]byte, seq uint64, data []byte) (Group, error
 // parsePayload reads what the sectors of a group hold, and gives the sealed text.
 func parsePayload(head sector, payload []byte, before *[32]byte) (g Group, text []byte, err error) {
 	count, length := binary.BigEndian.Uint32(payload), int64(binary.BigEndian.Uint32(payload[4:]))
-	end := HeadSize + length
+	end := GroupHeaderSize + length
 	g = Group{
 		First: head.first, Last: head.first + uint64(count) - 1, Floor: head.floor,
 		Incarnation: binary.BigEndian.Uint64(payload[8:]),
@@ -156,8 +156,8 @@ func parsePayload(head sector, payload []byte, before *[32]byte) (g Group, text 
 	if err != nil {
 		return Group{}, nil, err
 	}
-	g.Chain = Link(before, g.First, payload[:end])
-	return g, payload[HeadSize:end], nil
+	g.Chain = ChainHash(before, g.First, payload[:end])
+	return g, payload[GroupHeaderSize:end], nil
 }
 
 // sector is the head of one sector.
@@ -184,7 +184,7 @@ func getSector(b []byte, seed uint32) (s sector, ok bool) {
 	return s, s.index < s.count && s.floor < s.first && int(s.count) <= maxSectors
 }
 
-const maxSectors = (MaxGroup + SectorRoom - 1) / SectorRoom
+const maxSectors = (MaxGroup + SectorPayloadSize - 1) / SectorPayloadSize
 
 // accept takes b as sector number i of the group of record seq; the first one
 // sets s.

@@ -102,9 +102,9 @@ func (r *Reader) at(off int64) ([]byte, error) {
 // Group is the group that Next has read.
 func (r *Reader) Group() Group { return r.group }
 
-// Text is its sealed text, valid until the next call of Next and the caller's to
+// Ciphertext is its sealed text, valid until the next call of Next and the caller's to
 // overwrite.
-func (r *Reader) Text() []byte { return r.text }
+func (r *Reader) Ciphertext() []byte { return r.text }
 
 // Offset is the file offset of the next group.
 func (r *Reader) Offset() int64 { return r.off }
@@ -121,17 +121,17 @@ func (r *Reader) Err() error { return r.err }
 // Limit makes Next stop at the file offset end.
 func (r *Reader) Limit(end int64) { r.end = min(end, r.size) }
 
-// Forget drops what was read ahead: the file may have grown since.
-func (r *Reader) Forget() { r.buf = r.buf[:0] }
+// DiscardBuffer drops what was read ahead: the file may have grown since.
+func (r *Reader) DiscardBuffer() { r.buf = r.buf[:0] }
 
-// Tail judges what lies behind the last valid group of the newest segment. It
+// CheckTornWrite judges what lies behind the last valid group of the newest segment. It
 // returns the end of what a power cut left there (Offset if there is nothing),
 // or an error if something that was acknowledged is missing.
 //
 // Groups are written one after the other, and a group is synced before a later
 // one claims it in its floor. So behind a group that was never synced there can
 // only be zeros and whole sectors whose floor is below it.
-func (r *Reader) Tail() (end int64, err error) {
+func (r *Reader) CheckTornWrite() (end int64, err error) {
 	end = r.off
 	for at := r.off; at+SectorSize <= r.size; at += SectorSize {
 		b, err := r.at(at)

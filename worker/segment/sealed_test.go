@@ -41,9 +41,9 @@ func (s *segment) add(epoch bulkhead.Epoch, n uint64, text int, floor uint64) {
 		first = s.all[len(s.all)-1].Last + 1
 	}
 	g := Group{First: first, Last: first + n - 1, Epoch: epoch, Floor: floor, Oldest: 1, Incarnation: 7}
-	body := g.AppendHead(nil, text, &s.chain)
+	body := g.AppendHeader(nil, text, &s.chain)
 	body = append(body, bytes.Repeat([]byte{byte(first)}, text)...)
-	s.chain = Link(&s.chain, first, body)
+	s.chain = ChainHash(&s.chain, first, body)
 	s.bytes = AppendSectors(s.bytes, s.h.Seed(), first, floor, body)
 	g.Chain, g.Bytes = s.chain, int64(SectorsFor(text))*SectorSize
 	s.all = append(s.all, g)
@@ -57,7 +57,7 @@ func (s *segment) file() []byte {
 
 func example() *segment {
 	s := newSegment(32<<10, 5)
-	for i, text := range []int{17, SectorRoom - HeadSize, SectorRoom - HeadSize + 1, 3000, 20} {
+	for i, text := range []int{17, SectorPayloadSize - GroupHeaderSize, SectorPayloadSize - GroupHeaderSize + 1, 3000, 20} {
 		floor := s.h.First - 1
 		if i > 0 {
 			floor = s.all[i-1].Last
@@ -134,7 +134,7 @@ func TestReader(t *testing.T) {
 	if r.Next() || r.Err() != nil {
 		t.Fatalf("another group %+v, %v", r.Group(), r.Err())
 	}
-	if end, err := r.Tail(); err != nil || end != at {
+	if end, err := r.CheckTornWrite(); err != nil || end != at {
 		t.Errorf("tail ends at %d, %v, want %d", end, err, at)
 	}
 	limited := NewReader(bytes.NewReader(s.file()), s.h)
@@ -147,7 +147,7 @@ func TestReader(t *testing.T) {
 	short := NewReader(bytes.NewReader(s.bytes), s.h) // not allocated yet
 	for short.Next() {
 	}
-	if end, err := short.Tail(); err != nil || end != at || short.Seq() != r.Seq() {
+	if end, err := short.CheckTornWrite(); err != nil || end != at || short.Seq() != r.Seq() {
 		t.Errorf("short file: record %d, tail %d, %v", short.Seq(), end, err)
 	}
 }
@@ -190,7 +190,7 @@ func TestParseGroupRefuses(t *testing.T) {
 	} {
 		g, length := want, 900
 		change(&g, &length)
-		body := append(g.AppendHead(nil, length, &s.h.Chain), bytes.Repeat([]byte{5}, 900)...)
+		body := append(g.AppendHeader(nil, length, &s.h.Chain), bytes.Repeat([]byte{5}, 900)...)
 		raw := AppendSectors(nil, s.h.Seed(), want.First, 0, body)
 		if got, err := ParseGroup(&s.h, s.h.Chain, 1, raw); !errors.Is(err, ErrForged) {
 			t.Errorf("%s: %+v, %v", name, got, err)
@@ -230,7 +230,7 @@ func TestTail(t *testing.T) {
 		r := NewReader(bytes.NewReader(b), s.h)
 		for r.Next() {
 		}
-		if end, err := r.Tail(); r.Err() != nil || (err == nil) != c.ok {
+		if end, err := r.CheckTornWrite(); r.Err() != nil || (err == nil) != c.ok {
 			t.Errorf("%s: record %d, tail %d, %v, %v", name, r.Seq(), end, err, r.Err())
 		}
 	}
@@ -245,7 +245,7 @@ func TestReadErrors(t *testing.T) {
 	if r.Next() || !errors.Is(r.Err(), io.ErrUnexpectedEOF) {
 		t.Errorf("%v", r.Err())
 	}
-	if _, err := r.Tail(); !errors.Is(err, io.ErrUnexpectedEOF) {
+	if _, err := r.CheckTornWrite(); !errors.Is(err, io.ErrUnexpectedEOF) {
 		t.Errorf("tail: %v", err)
 	}
 }
@@ -273,11 +273,11 @@ func FuzzParseGroup(f *testing.F) {
 	f.Add(s.bytes[SectorSize+sectorHead:], uint64(1), true)
 	f.Fuzz(func(t *testing.T, data []byte, seq uint64, seal bool) {
 		if seal {
-			n := min((len(data)+SectorRoom-1)/SectorRoom, maxSectors)
+			n := min((len(data)+SectorPayloadSize-1)/SectorPayloadSize, maxSectors)
 			var raw []byte
 			for i := range n {
 				b := make([]byte, SectorSize)
-				copy(b[sectorHead:], data[i*SectorRoom:])
+				copy(b[sectorHead:], data[i*SectorPayloadSize:])
 				sector{uint16(i), uint16(n), seq, 0}.put(b, s.h.Seed())
 				raw = append(raw, b...)
 			}
@@ -311,7 +311,7 @@ func FuzzReader(f *testing.F) {
 				t.Fatalf("group %d: %+v", i, r.Group())
 			}
 		}
-		if end, err := r.Tail(); err == nil && end < r.Offset() {
+		if end, err := r.CheckTornWrite(); err == nil && end < r.Offset() {
 			t.Errorf("tail ends at %d before %d", end, r.Offset())
 		}
 	})

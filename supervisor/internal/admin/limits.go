@@ -30,7 +30,7 @@ func (a *API) aboutLimits(_ context.Context, in *limitsInput) (subject, error) {
 	return m, err
 }
 
-func (a *API) limits(ctx context.Context, in *limitsInput) (*reply[[]control.Ceiling], error) {
+func (a *API) limits(ctx context.Context, in *limitsInput) (*reply[[]control.LimitStatus], error) {
 	tenant := bulkhead.TenantID(in.Tenant)
 	if in.Key != "" {
 		k, ok := a.cfg.Cluster.State().View().Key(bulkhead.KeyID(in.Key))
@@ -53,7 +53,7 @@ func (a *API) limits(ctx context.Context, in *limitsInput) (*reply[[]control.Cei
 
 // Ceilings asks a tenant's worker for the limits that apply to a project, env, account and key, each
 // optional, with the nearest first.
-func Ceilings(ctx context.Context, workers Workers, tenant bulkhead.TenantID, of url.Values) (list []control.Ceiling, err error) {
+func Ceilings(ctx context.Context, workers Workers, tenant bulkhead.TenantID, of url.Values) (list []control.LimitStatus, err error) {
 	err = told(ctx, workers, tenant, "limits", of, &list)
 	return list, err
 }

@@ -290,7 +290,7 @@ func lineOf(r *receipt.Record) wire.LogLine {
 		UpstreamModel: r.UpstreamModel, CacheReadTokens: r.Usage.CacheRead, CacheWriteTokens: r.Usage.CacheWrite, ReasoningTokens: r.Usage.Reasoning,
 		Estimated: r.Estimated, Suspect: r.Suspect, Unknown: r.Unknown, UpperBound: r.UpperBound, Unpriced: r.Unpriced, PriceBook: r.PriceBook,
 		FirstMS: r.FirstMS, Stream: r.Stream, Clamped: r.Clamped, SettledAt: wire.Moment(r.SettledAt), Day: r.Day, Usage: classesOf(&r.Usage), Details: r.Details,
-		Found: r.Found, Instructions: r.Instructions,
+		Found: r.Masked, Instructions: r.Instructions,
 	}
 }
 

@@ -88,7 +88,7 @@ func addRow(s *wire.Spending, r *ledger.Row, budgeted bool) {
 	if budgeted {
 		s.BudgetUsed = s.BudgetUsed.Plus(r.Cost)
 	}
-	s.Plus(&r.Figures)
+	s.Add(&r.Totals)
 }
 
 func (a *API) latency(ctx context.Context, in *tenantsInput) (*reply[wire.Latency], error) {

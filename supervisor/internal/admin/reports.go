@@ -40,7 +40,7 @@ func (r usageRow) MarshalJSON() ([]byte, error) { return json.Marshal(r.Row) }
 // Schema implements huma.SchemaProvider. It lists the row's columns.
 func (usageRow) Schema(huma.Registry) *huma.Schema {
 	s := &huma.Schema{Type: huma.TypeObject, Description: "the chosen names, then the figures; amounts are decimal strings", Properties: map[string]*huma.Schema{}}
-	sample := ledger.Row{By: ledger.Dimensions(), Values: make([]string, len(ledger.Dimensions())), Previous: new(receipt.Figures)}
+	sample := ledger.Row{By: ledger.Dimensions(), Values: make([]string, len(ledger.Dimensions())), Previous: new(receipt.Totals)}
 	for i, name := range sample.Columns() {
 		t := huma.TypeInteger
 		if cell := sample.Cells()[i]; cell == "" || strings.Contains(cell, ".") {

@@ -142,7 +142,7 @@ func (a *API) linesOf(ctx context.Context, id bulkhead.TenantID, q url.Values, l
 		}
 		lines = append(lines, wire.RequestLine{
 			StartedAt: wire.Moment(r.StartedAt), RequestID: r.Request, Tenant: r.Tenant, Project: r.Project, Env: r.Env, Account: r.Account,
-			Endpoint: r.Endpoint, Model: cmp.Or(r.Model, r.Asked), Provider: r.Provider, UpstreamModel: r.UpstreamModel,
+			Endpoint: r.Endpoint, Model: cmp.Or(r.Model, r.RequestedModel), Provider: r.Provider, UpstreamModel: r.UpstreamModel,
 			Status: r.Status, Outcome: r.Outcome, Code: r.Code, Attempts: r.Attempt, QueueMS: r.QueueMS, LatencyMS: r.LatencyMS,
 		})
 		return nil

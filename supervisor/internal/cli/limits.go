@@ -26,7 +26,7 @@ func (a *app) limitsCommand() *cobra.Command {
 					return err
 				}
 			}
-			var list []control.Ceiling
+			var list []control.LimitStatus
 			q := query("tenant", tenant, "project", project, "env", env, "service_account", account, "key", key)
 			if err := a.do(cmd.Context(), client.Call{Method: http.MethodGet, Path: "/limits", Query: q}, &list); err != nil {
 				return err
@@ -45,14 +45,14 @@ func (a *app) limitsCommand() *cobra.Command {
 
 // nearestLimit prints how full the nearest limit of a tenant is, to those who may see it.
 func (a *app) nearestLimit(cmd *cobra.Command, tenant string) error {
-	var list []control.Ceiling
+	var list []control.LimitStatus
 	err := a.do(cmd.Context(), client.Call{Method: http.MethodGet, Path: "/limits", Query: query("tenant", tenant)}, &list)
 	if err != nil || len(list) == 0 {
 		return nil // without a worker, a right or a limit the tenant is what was asked for
 	}
 	c := &list[0]
 	_, err = fmt.Fprintf(a.streams.Out, "\nNearest limit: %s of %s, %.0f%% full, %s of %s left. All: bulkhead limits --tenant %s\n",
-		c.Limit, strings.TrimSpace(c.Level+" "+c.Name), 100*c.Share, short(c.Left), short(c.Max), tenant)
+		c.Limit, strings.TrimSpace(c.Level+" "+c.Name), 100*c.Utilization, short(c.Remaining), short(c.Max), tenant)
 	return err
 }
 
@@ -69,11 +69,11 @@ func (a *app) onlyTenant(cmd *cobra.Command) (string, error) {
 }
 
 // printLimits prints on a terminal what fits into 100 columns.
-func (a *app) printLimits(list []control.Ceiling) error {
+func (a *app) printLimits(list []control.LimitStatus) error {
 	if a.output != "" && a.output != tableOut {
 		t := table{columns: []string{"level", "name", "limit", "max", "used", "held", "left", "share", "resets_at"}}
 		for _, c := range list {
-			t.add(c.Level, c.Name, c.Limit, c.Max, c.Used, c.Held, c.Left, strconv.FormatFloat(c.Share, 'f', 4, 64), stamp(c.ResetsAt))
+			t.add(c.Level, c.Name, c.Limit, c.Max, c.Used, c.Reserved, c.Remaining, strconv.FormatFloat(c.Utilization, 'f', 4, 64), stamp(c.ResetsAt))
 		}
 		return a.print(t, list)
 	}
@@ -83,7 +83,7 @@ func (a *app) printLimits(list []control.Ceiling) error {
 		if len(whose) > 26 {
 			whose = append(whose[:25], '…')
 		}
-		t.add(string(whose), c.Limit, short(c.Max), short(c.Used), short(c.Held), short(c.Left), fmt.Sprintf("%.0f%%", 100*c.Share), until(c.ResetsAt))
+		t.add(string(whose), c.Limit, short(c.Max), short(c.Used), short(c.Reserved), short(c.Remaining), fmt.Sprintf("%.0f%%", 100*c.Utilization), until(c.ResetsAt))
 	}
 	return a.print(t, nil)
 }

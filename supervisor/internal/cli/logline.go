@@ -50,13 +50,13 @@ func attempts(line *wire.LogLine) []string {
 	if line.Attempts == 0 {
 		return nil
 	}
-	last := receipt.Try{Provider: line.Provider, UpstreamModel: line.UpstreamModel, Code: line.Code, StartMS: line.QueueMS}
-	if n := len(line.Tried); n > 0 {
-		last.StartMS = line.Tried[n-1].StartMS + line.Tried[n-1].LatencyMS
+	last := receipt.FailedAttempt{Provider: line.Provider, UpstreamModel: line.UpstreamModel, Code: line.Code, StartMS: line.QueueMS}
+	if n := len(line.FailedAttempts); n > 0 {
+		last.StartMS = line.FailedAttempts[n-1].StartMS + line.FailedAttempts[n-1].LatencyMS
 	}
 	last.LatencyMS = line.LatencyMS - last.StartMS
 	var out []string
-	for _, t := range append(line.Tried[:len(line.Tried):len(line.Tried)], last) {
+	for _, t := range append(line.FailedAttempts[:len(line.FailedAttempts):len(line.FailedAttempts)], last) {
 		out = append(out, fmt.Sprintf("%s/%s %s, began after %d ms, took %d ms", t.Provider, t.UpstreamModel, firstOf(t.Code, string(line.Outcome)), t.StartMS, t.LatencyMS))
 	}
 	return out
@@ -84,7 +84,7 @@ func shortLine(line *wire.LogLine) []string {
 		cost = "?"
 	}
 	return []string{
-		line.StartedAt, string(line.RequestID), line.Project, line.Env, firstOf(line.Model, line.Asked), line.Provider, strconv.Itoa(line.Status), strconv.Itoa(line.Attempts),
+		line.StartedAt, string(line.RequestID), line.Project, line.Env, firstOf(line.Model, line.RequestedModel), line.Provider, strconv.Itoa(line.Status), strconv.Itoa(line.Attempts),
 		in, out, cost, strconv.FormatInt(line.LatencyMS, 10), line.Code,
 	}
 }

@@ -79,8 +79,8 @@ func full(t *testing.T) *wire.LogLine {
 			to.Set(reflect.ValueOf(&score))
 		case to.CanUint():
 			to.SetUint(uint64(i+1) * 1_000_003)
-		case f.Type == reflect.TypeFor[[]receipt.Try]():
-			to.Set(reflect.ValueOf([]receipt.Try{{Provider: "first", UpstreamModel: "huge", Code: "upstream_timeout", StartMS: 3, LatencyMS: 1200}}))
+		case f.Type == reflect.TypeFor[[]receipt.FailedAttempt]():
+			to.Set(reflect.ValueOf([]receipt.FailedAttempt{{Provider: "first", UpstreamModel: "huge", Code: "upstream_timeout", StartMS: 3, LatencyMS: 1200}}))
 		case f.Type == reflect.TypeFor[map[string]int64]():
 			to.Set(reflect.ValueOf(map[string]int64{"input": 77, "images": 5}))
 		default:

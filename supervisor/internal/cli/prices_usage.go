@@ -108,9 +108,9 @@ func (a *app) pricesSharedCommand() *cobra.Command {
 // printPreview prices the rows of a report. Those of providers that the book does not price are left out, unless
 // they have cost something.
 func (a *app) printPreview(usage table, book *manifest.PriceBook, on time.Time) error {
-	tariffs := map[[2]string]control.Tariff{}
+	tariffs := map[[2]string]control.PriceSchedule{}
 	for i := range book.Prices {
-		p, err := control.PriceOf(&book.Prices[i])
+		p, err := control.NewPrice(&book.Prices[i])
 		if err != nil {
 			return err
 		}
@@ -121,8 +121,8 @@ func (a *app) printPreview(usage table, book *manifest.PriceBook, on time.Time) 
 		cell := func(name string) string { return row[slices.Index(usage.columns, name)] }
 		tariff := tariffs[[2]string{cell("provider"), cell("upstream_model")}].At(on)
 		usual, most := "", ""
-		if p := tariff.Of("", 0); p != nil {
-			u, dearest := usageIn(cell), tariff.Dearest(math.MaxInt64, false)
+		if p := tariff.Lookup("", 0); p != nil {
+			u, dearest := usageIn(cell), tariff.MaxRates(math.MaxInt64, false)
 			usual, most = sumAt(&p.Rates, &u).String(), sumAt(&dearest, &u).String()
 		} else if cell("cost") == "0.00" {
 			continue

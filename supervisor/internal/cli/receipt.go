@@ -72,7 +72,7 @@ func (a *app) receiptVerifyCommand() *cobra.Command {
 				verify     func(content []byte) error
 			}{
 				{"request", request, func(b []byte) error { return proof.VerifyBody(r, r.RequestHash, b) }},
-				{"answer", answer, func(b []byte) error { return proof.VerifyBody(r, r.AnswerHash, b) }},
+				{"answer", answer, func(b []byte) error { return proof.VerifyBody(r, r.ResponseHash, b) }},
 				{"statement", statement, func(b []byte) error { return proof.VerifyStatement(r, checkpoint, b, verifier) }},
 			} {
 				if part.path == "" {

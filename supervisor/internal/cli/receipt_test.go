@@ -43,7 +43,7 @@ func TestReceiptIsProven(t *testing.T) {
 			ids = append(ids, bulkhead.NewRequestID(time.Now()))
 			f.Book(t, receipt.Receipt{
 				Tenant: "acme", Request: ids[len(ids)-1], Day: day, Final: true, Attempt: 1, Outcome: bulkhead.Served, Status: 200, Endpoint: "chat/completions",
-				Model: "fast", Cost: 3_000_000_000, Currency: "USD", RequestHash: hash(question), AnswerHash: hash(answer), User: "<Ann & co>",
+				Model: "fast", Cost: 3_000_000_000, Currency: "USD", RequestHash: hash(question), ResponseHash: hash(answer), User: "<Ann & co>",
 			})
 		}
 	}

@@ -153,12 +153,12 @@ func limitCell(r wire.TenantActivity) (text string, s style) {
 		return "worker does not answer", red
 	case r.Limit == nil:
 		return "", unstyled
-	case r.Limit.Share >= 0.99:
+	case r.Limit.Utilization >= 0.99:
 		s = red
-	case r.Limit.Share >= 0.8:
+	case r.Limit.Utilization >= 0.8:
 		s = yellow
 	}
-	percent := int(100*r.Limit.Share + 0.5)
+	percent := int(100*r.Limit.Utilization + 0.5)
 	return fmt.Sprintf("%3d%% %s %s", percent, gauge(percent, 100, 10), r.Limit.Limit), s
 }
 

@@ -79,10 +79,10 @@ func (b *bank) Query(_ context.Context, id bulkhead.TenantID) (*http.Client, fun
 	log := b.logs[id]
 	return &http.Client{Transport: &inProcess{log: zap.NewNop(), api: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.URL.Path == "/limits" {
-			json.NewEncoder(w).Encode([]control.Ceiling{
-				{Level: "environment", Name: "assistant/test", Limit: "requests per day", Max: "1000", Used: "871", Held: "2", Left: "127", Share: 0.873, ResetsAt: time.Now().Add(7 * time.Hour)},
-				{Level: "tenant", Name: string(id), Limit: "cost per month", Max: "9000.00", Used: "5212.406", Held: "0.84", Left: "3786.754", Share: 0.579, ResetsAt: time.Now().Add(151 * time.Hour)},
-				{Level: "tenant", Name: string(id), Limit: "tokens per minute", Max: "200000", Used: "41200", Held: "4096", Left: "154704", Share: 0.226, ResetsAt: time.Now().Add(40 * time.Second)},
+			json.NewEncoder(w).Encode([]control.LimitStatus{
+				{Level: "environment", Name: "assistant/test", Limit: "requests per day", Max: "1000", Used: "871", Reserved: "2", Remaining: "127", Utilization: 0.873, ResetsAt: time.Now().Add(7 * time.Hour)},
+				{Level: "tenant", Name: string(id), Limit: "cost per month", Max: "9000.00", Used: "5212.406", Reserved: "0.84", Remaining: "3786.754", Utilization: 0.579, ResetsAt: time.Now().Add(151 * time.Hour)},
+				{Level: "tenant", Name: string(id), Limit: "tokens per minute", Max: "200000", Used: "41200", Reserved: "4096", Remaining: "154704", Utilization: 0.226, ResetsAt: time.Now().Add(40 * time.Second)},
 			})
 			return
 		}
@@ -184,7 +184,7 @@ func (b *bank) book(receipts ...receipt.Receipt) {
 	for _, r := range receipts {
 		r.Seq = uint64(len(b.logs[r.Tenant]) + 1)
 		b.logs[r.Tenant] = append(b.logs[r.Tenant], receipt.Record{Receipt: r, Details: receipt.Details{
-			Content: 1, Prompt: "a confidential prompt", Tried: []receipt.Try{{Provider: "onprem", UpstreamModel: "llama-8b", Code: "upstream_error", StartMS: 24, LatencyMS: 130}},
+			ContentSeq: 1, Prompt: "a confidential prompt", FailedAttempts: []receipt.FailedAttempt{{Provider: "onprem", UpstreamModel: "llama-8b", Code: "upstream_error", StartMS: 24, LatencyMS: 130}},
 		}})
 	}
 	b.mu.Unlock()

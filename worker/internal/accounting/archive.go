@@ -35,7 +35,7 @@ type Bundle struct {
 var ErrDropped = errors.New("the journal no longer has these receipts")
 
 // covered returns the last record that recovery, the ledger and the archive do not need any more.
-func (a *archive) covered(b *Books) uint64 {
+func (a *archive) covered(b *Accountant) uint64 {
 	if b.oldLedger.Load() {
 		return b.saver.covered()
 	}
@@ -44,8 +44,8 @@ func (a *archive) covered(b *Books) uint64 {
 
 // tell signals due if more than half of the journal's quota is full of records that are not archived,
 // or if some of these have expired.
-func (a *archive) tell(b *Books) {
-	if b.oldLedger.Load() || b.journal.Behind(a.seq.Load()) <= b.journal.Quota()/2 && a.seq.Load() >= b.expired() {
+func (a *archive) tell(b *Accountant) {
+	if b.oldLedger.Load() || b.journal.BytesAfter(a.seq.Load()) <= b.journal.Quota()/2 && a.seq.Load() >= b.expired() {
 		return
 	}
 	select {
@@ -55,17 +55,17 @@ func (a *archive) tell(b *Books) {
 }
 
 // ArchiveDue returns a channel that receives a value when NextBundle has receipts for the archive.
-func (b *Books) ArchiveDue() <-chan struct{} { return b.archive.due }
+func (b *Accountant) ArchiveDue() <-chan struct{} { return b.archive.due }
 
 // NextBundle notes that the archive has all receipts up to the journal's record safe, so that the journal
 // may drop them. It returns the first count receipts after the record after, which must be booked, or nil
 // if count is 0 or less than a quarter of the journal's quota is waiting for the archive, none of it expired.
-func (b *Books) NextBundle(safe, after, count uint64) (*Bundle, error) {
+func (b *Accountant) NextBundle(safe, after, count uint64) (*Bundle, error) {
 	b.archive.seq.Store(safe)
 	if err := b.retain(); err != nil {
 		return nil, err
 	}
-	if count == 0 || b.journal.Behind(after) <= b.journal.Quota()/4 && after >= b.expired() {
+	if count == 0 || b.journal.BytesAfter(after) <= b.journal.Quota()/4 && after >= b.expired() {
 		return nil, nil
 	}
 	if b.journal.Oldest() > after+1 {
@@ -105,7 +105,7 @@ func (b *Books) NextBundle(safe, after, count uint64) (*Bundle, error) {
 var errEnough = errors.New("enough")
 
 // receipts calls fn for the receipts of the journal from record seq on, until it returns errEnough.
-func (b *Books) receipts(seq uint64, fn func(journal.Record) error) error {
+func (b *Accountant) receipts(seq uint64, fn func(journal.Record) error) error {
 	err := b.journal.Replay(seq, func(r journal.Record) error {
 		if !r.Kind.IsReceipt() {
 			return nil
@@ -118,9 +118,9 @@ func (b *Books) receipts(seq uint64, fn func(journal.Record) error) error {
 	return err
 }
 
-// Receipts calls fn for every receipt in the journal after record from and up to record to, in
+// ReadReceipts calls fn for every receipt in the journal after record from and up to record to, in
 // order. fn must not keep its argument.
-func (b *Books) Receipts(from, to uint64, fn func(canonical []byte) error) error {
+func (b *Accountant) ReadReceipts(from, to uint64, fn func(canonical []byte) error) error {
 	return b.receipts(from+1, func(r journal.Record) error {
 		if r.Seq > to {
 			return errEnough
@@ -129,8 +129,8 @@ func (b *Books) Receipts(from, to uint64, fn func(canonical []byte) error) error
 	})
 }
 
-// Archived calls fn for every receipt in a Bundle's File, in order. fn must not keep its argument.
-func (b *Books) Archived(file []byte, fn func(canonical []byte) error) error {
+// ReadBundle calls fn for every receipt in a Bundle's File, in order. fn must not keep its argument.
+func (b *Accountant) ReadBundle(file []byte, fn func(canonical []byte) error) error {
 	packed, err := b.archive.aead.Open(nil, nil, file, nil)
 	if err != nil {
 		return fmt.Errorf("open archived receipts: %w", err)

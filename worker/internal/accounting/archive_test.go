@@ -41,7 +41,7 @@ func TestArchive(t *testing.T) {
 	if d.journal.Oldest() != 1 {
 		t.Fatal("the journal has dropped what is nowhere else")
 	}
-	if err := d.Receipts(0, d.Head(), collect(&all)); err != nil {
+	if err := d.ReadReceipts(0, d.LastSeq(), collect(&all)); err != nil {
 		t.Fatal(err)
 	}
 	var tree receipt.Frontier
@@ -54,13 +54,13 @@ func TestArchive(t *testing.T) {
 		if b == nil {
 			break
 		}
-		if err := d.Archived(b.File, collect(&kept)); err != nil {
+		if err := d.ReadBundle(b.File, collect(&kept)); err != nil {
 			t.Fatal(err)
 		}
-		tree.AppendTree(b.Root, 64)
+		tree.AppendSubtree(b.Root, 64)
 		seq = b.Seq
 		b.File[len(b.File)/2] ^= 1
-		if err := d.Archived(b.File, collect(new([][]byte))); err == nil {
+		if err := d.ReadBundle(b.File, collect(new([][]byte))); err == nil {
 			t.Error("a damaged file was read")
 		}
 	}

@@ -54,11 +54,11 @@ func newUnfinished() *unfinished {
 // counters of the limits, queues the receipts that the ledger has not booked, and books
 // every intent without an outcome as unknown. It fails with ErrDamaged if the journal
 // ends before e.AppliedSeq. Call it once, before the first request.
-func (b *Books) Begin(e Epoch) error {
+func (b *Accountant) Begin(e Epoch) error {
 	if err := b.outbox.begin(e.Number, e.AppliedSeq, e.Frontier); err != nil {
 		return err
 	}
-	if head := b.Head(); head < e.AppliedSeq {
+	if head := b.LastSeq(); head < e.AppliedSeq {
 		return fmt.Errorf("%w: the ledger has booked record %d, the journal ends at %d", ErrDamaged, e.AppliedSeq, head)
 	}
 	found, err := b.replay(e.AppliedSeq)
@@ -84,7 +84,7 @@ func (b *Books) Begin(e Epoch) error {
 		return fmt.Errorf("begin epoch %d: %w", e.Number, err)
 	}
 	b.past.begin(e.Number, p.Seq)
-	b.known.begin(p.Seq, e.Since)
+	b.known.begin(p.Seq, e.ExclusiveSince)
 	if err := b.resolve(ctx, found); err != nil {
 		return fmt.Errorf("book unknown outcomes: %w", err)
 	}
@@ -100,7 +100,7 @@ func (b *Books) Begin(e Epoch) error {
 // replay restores the counters of the limits and the outbox from the journal, and
 // returns the requests that never ended. applied is the last record that the ledger has
 // booked.
-func (b *Books) replay(applied uint64) (*unfinished, error) {
+func (b *Accountant) replay(applied uint64) (*unfinished, error) {
 	counters, oldest, err := b.restore()
 	if err != nil {
 		return nil, err
@@ -129,7 +129,7 @@ func (b *Books) replay(applied uint64) (*unfinished, error) {
 		held[o.reservation], sent[request] = true, true
 	}
 	b.claims.keepOpen(sent)
-	for _, id := range b.limits.Open() {
+	for _, id := range b.limits.OpenIDs() {
 		if !held[id] {
 			b.limits.CancelID(id) // reserved, but without an intent: nothing was sent
 		}
@@ -141,7 +141,7 @@ func (b *Books) replay(applied uint64) (*unfinished, error) {
 // the checkpoint includes, and the first record to replay. If there is no usable
 // checkpoint, but the journal still holds all records, it returns 0 and 1. Otherwise it
 // fails with ErrDamaged.
-func (b *Books) restore() (at, oldest uint64, err error) {
+func (b *Accountant) restore() (at, oldest uint64, err error) {
 	at, oldest, snapshot, err := b.saver.newest(b.journal)
 	if err == nil && snapshot != nil {
 		err = b.limits.Restore(snapshot)
@@ -154,7 +154,7 @@ func (b *Books) restore() (at, oldest uint64, err error) {
 		return 0, 0, fmt.Errorf("%w: counters before record %d: %w", ErrDamaged, first, err)
 	}
 	b.cfg.Log.Warn("checkpoint is unusable: replaying more", zap.Error(err))
-	if b.limits, err = limits.New(b.cfg.Tenant, b.cfg.Policy); err != nil {
+	if b.limits, err = limits.New(b.cfg.Tenant, b.cfg.TenantConfig); err != nil {
 		return 0, 0, fmt.Errorf("open limits: %w", err)
 	}
 	return 0, 1, nil
@@ -163,7 +163,7 @@ func (b *Books) restore() (at, oldest uint64, err error) {
 // recount applies the record r to the list of unfinished requests and, if count is set,
 // to the counters of the limits. count is false for records that the restored
 // checkpoint includes.
-func (b *Books) recount(r journal.Record, count bool, found *unfinished) error {
+func (b *Accountant) recount(r journal.Record, count bool, found *unfinished) error {
 	switch r.Kind {
 	case journal.KindIntent, journal.KindExtend:
 		in, worst, err := parseIntent(r.Data)
@@ -176,7 +176,7 @@ func (b *Books) recount(r journal.Record, count bool, found *unfinished) error {
 		if count {
 			b.limits.Reapply(limits.Intent{
 				ID: in.id, Project: worst.Project, Env: worst.Env, Account: worst.Account, Key: worst.Key,
-				Tokens: in.tokens, Cost: in.cost, At: time.UnixMilli(worst.StartedAt + worst.QueueMS), Again: worst.Attempt > 1,
+				Tokens: in.tokens, Cost: in.cost, At: time.UnixMilli(worst.StartedAt + worst.QueueMS), Retry: worst.Attempt > 1,
 			})
 		}
 	case journal.KindSettle, journal.KindUnknown:
@@ -195,12 +195,12 @@ func (b *Books) recount(r journal.Record, count bool, found *unfinished) error {
 			o.line = rec
 			found.between[id.request] = o
 			if uncertain(&rec) { // its reservation was open up to the end of the request, so a checkpoint may have it
-				b.limits.KeepID(o.reservation, rec.Usage.Total(), rec.Cost)
+				b.limits.SettleUncertainID(o.reservation, rec.Usage.Total(), rec.Cost)
 				o.line.Usage, o.line.Cost, o.line.Unknown, o.line.UpperBound, o.line.Estimated = bulkhead.Usage{}, 0, false, 0, false // booked already
 			}
 		case !count:
 		case uncertain(&rec):
-			b.limits.KeepID(o.reservation, rec.Usage.Total(), rec.Cost)
+			b.limits.SettleUncertainID(o.reservation, rec.Usage.Total(), rec.Cost)
 		default:
 			b.limits.SettleID(o.reservation, rec.Usage.Total(), rec.Cost)
 		}
@@ -213,7 +213,7 @@ func (b *Books) recount(r journal.Record, count bool, found *unfinished) error {
 // recountEnd applies a KindRefuse record. If the record ended a request between two
 // attempts (see resolve), its reservation is released. Other refused requests have no
 // reservation.
-func (b *Books) recountEnd(r journal.Record, count bool, found *unfinished) error {
+func (b *Accountant) recountEnd(r journal.Record, count bool, found *unfinished) error {
 	if len(found.between) == 0 {
 		return nil
 	}
@@ -236,10 +236,10 @@ func (b *Books) recountEnd(r journal.Record, count bool, found *unfinished) erro
 // resolve books a final receipt for every unfinished request. An attempt without an
 // outcome is booked as unknown, and its whole reservation counts as used. A request
 // between two attempts is booked as failed, and its reservation is released.
-func (b *Books) resolve(ctx context.Context, found *unfinished) error {
+func (b *Accountant) resolve(ctx context.Context, found *unfinished) error {
 	var last journal.Pending
 	for _, o := range inOrder(found.intents) {
-		b.limits.KeepID(o.reservation, 0, 0)
+		b.limits.SettleUncertainID(o.reservation, 0, 0)
 		o.line.Status = http.StatusBadGateway
 		o.line.LatencyMS = max(time.Now().UnixMilli()-o.line.StartedAt, 0)
 		p, err := b.append(journal.KindUnknown, journal.Replicated, &o.line, o.details)
@@ -273,7 +273,7 @@ func inOrder(m map[attemptID]*openIntent) []*openIntent {
 // checkpointLoop writes a checkpoint whenever one is due, until Close.
 // Where copies are kept, it also books the tails that other nodes send (see bookTails).
 // It drops what has expired, and then builds the logbook anew: Badger keeps deleted entries in its files.
-func (b *Books) checkpointLoop() {
+func (b *Accountant) checkpointLoop() {
 	tick := time.NewTicker(time.Second)
 	defer tick.Stop()
 	var looked time.Time
@@ -308,11 +308,11 @@ func (b *Books) checkpointLoop() {
 // checkpointDue reports whether checkpointEvery records have followed the last checkpoint, or whether
 // recovery needs more than Config.ReplayBytes and a checkpoint would release a segment. The journal
 // drops nothing that recovery needs, so without the latter a small quota would fill up for good.
-func (b *Books) checkpointDue() bool {
+func (b *Accountant) checkpointDue() bool {
 	at, oldest := b.saver.last()
-	first, _ := b.journal.Segment(b.intents.oldest(b.Head()))
+	first, _ := b.journal.SegmentOf(b.intents.oldest(b.LastSeq()))
 	releases := first > max(oldest, 1)
-	return b.Head() >= at+checkpointEvery || releases && b.cfg.ReplayBytes > 0 && b.journal.Behind(oldest) > b.cfg.ReplayBytes
+	return b.LastSeq() >= at+checkpointEvery || releases && b.cfg.ReplayBytes > 0 && b.journal.BytesAfter(oldest) > b.cfg.ReplayBytes
 }
 
 // checkpoint saves the counters of the limits in a file, and appends a note about the
@@ -328,13 +328,13 @@ func (b *Books) checkpointDue() bool {
 // Where copies are kept, the snapshot is also written to the journal, before the note:
 // a node that takes over does not have the file. The previous checkpoint is deleted
 // only after the note is Replicated.
-func (b *Books) checkpoint(level journal.Durability) error {
+func (b *Accountant) checkpoint(level journal.Durability) error {
 	ctx, cancel := context.WithTimeout(context.Background(), recordTimeout)
 	defer cancel()
 	if err := b.check(b.journal.Sync(ctx)); err != nil {
 		return fmt.Errorf("sync journal: %w", err)
 	}
-	at := b.Head()
+	at := b.LastSeq()
 	b.settling.Lock()
 	oldest, snapshot := b.intents.oldest(at+1), b.limits.Snapshot()
 	b.settling.Unlock()
@@ -372,7 +372,7 @@ func (b *Books) checkpoint(level journal.Durability) error {
 
 // shareCheckpoint writes a new checkpoint if copies are kept but the newest checkpoint
 // exists only as a file. Such a checkpoint is from a time without copies.
-func (b *Books) shareCheckpoint() {
+func (b *Accountant) shareCheckpoint() {
 	if b.copies == nil || b.journal.LastCheckpoint() == 0 || b.saver.shared(b.journal) {
 		return
 	}

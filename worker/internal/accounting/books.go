@@ -18,9 +18,9 @@
 //     limit of requests, tokens or money applies.
 //   - The ledger and the logbook see only records that a quorum has, so a take-over
 //     cannot cut off anything that they know. A record that the copies do not confirm
-//     in time stays booked, and the client gets ErrUncommitted.
+//     in time stays booked, and the client gets ErrReplicationTimeout.
 //
-// While the journal cannot take records, new requests are refused (ErrUnrecordable).
+// While the journal cannot take records, new requests are refused (ErrJournalUnavailable).
 package accounting
 
 import (
@@ -46,36 +46,36 @@ import (
 	"go.uber.org/zap"
 )
 
-// ErrUnrecordable is the answer to clients while the journal cannot take records.
-var ErrUnrecordable = &bulkhead.Error{
+// ErrJournalUnavailable is the answer to clients while the journal cannot take records.
+var ErrJournalUnavailable = &bulkhead.Error{
 	Kind: bulkhead.Unavailable, Code: bulkhead.CodeLogUnavailable,
 	Message: "The tenant's log cannot take records now, so nothing is served. Try again later.", RetryAfter: 5 * time.Second,
 }
 
-// ErrUncommitted is the answer to clients when a quorum of copies has not confirmed a
+// ErrReplicationTimeout is the answer to clients when a quorum of copies has not confirmed a
 // record in time. The record stays in the journal, and its usage counts.
-var ErrUncommitted = &bulkhead.Error{
+var ErrReplicationTimeout = &bulkhead.Error{
 	Kind: bulkhead.Unavailable, Code: bulkhead.CodeCommitUnavailable,
 	Message: "The record of this request could not be confirmed in time. What it used is on the books.", RetryAfter: 5 * time.Second,
 }
 
-// Unrecorded returns the answer to the client for an error of Settle: ErrUncommitted if
-// the copies did not confirm the receipt in time, else ErrUnrecordable. The result
+// ClientError returns the answer to the client for an error of Settle: ErrReplicationTimeout if
+// the copies did not confirm the receipt in time, else ErrJournalUnavailable. The result
 // wraps err.
-func Unrecorded(err error) *bulkhead.Error {
+func ClientError(err error) *bulkhead.Error {
 	if errors.Is(err, errUncommitted) {
-		return ErrUncommitted.With(err)
+		return ErrReplicationTimeout.With(err)
 	}
-	return ErrUnrecordable.With(err)
+	return ErrJournalUnavailable.With(err)
 }
 
 // errUncommitted means that a record is durable on this node, but not confirmed by a
 // quorum of copies.
 var errUncommitted = errors.New("not enough copies have confirmed the record")
 
-// IsUnconfirmed reports whether Begin failed because the copies did not confirm
+// IsReplicationTimeout reports whether Begin failed because the copies did not confirm
 // the first records of the epoch in time.
-func IsUnconfirmed(err error) bool { return errors.Is(err, errUncommitted) }
+func IsReplicationTimeout(err error) bool { return errors.Is(err, errUncommitted) }
 
 // The errors of package journal that Open and Begin return.
 var (
@@ -84,35 +84,35 @@ var (
 	ErrPoisoned = journal.ErrPoisoned
 )
 
-// Config configures a tenant's books. Tenant, Dir, LogbookDir, DataKey, Policy and Log
+// Config configures a tenant's books. Tenant, Dir, RequestLogDir, DataKey, Policy and Log
 // are required.
 type Config struct {
-	Tenant     bulkhead.TenantID
-	Dir        string // of the journal
-	LogbookDir string
-	DataKey    []byte // 32 bytes; copied
+	Tenant        bulkhead.TenantID
+	Dir           string // of the journal
+	RequestLogDir string
+	DataKey       []byte // 32 bytes; copied
 
 	SegmentBytes, MaxBytes, MinFree int64 // see journal.Config
 	ReplayBytes                     int64 // a checkpoint is written when recovery would need more of the journal; 0 = no bound
 	QueueLen                        int   // most waiting requests; 0 = 1024
 
-	Policy *control.TenantConfig
-	Copies io.ReadWriteCloser // replication socket, owned by the books; nil = no copies are kept
-	FS     journal.FS         // of the journal; nil = the real disk
-	Log    *zap.Logger
+	TenantConfig *control.TenantConfig
+	ReplicaConn  io.ReadWriteCloser // replication socket, owned by the books; nil = no copies are kept
+	FS           journal.FS         // of the journal; nil = the real disk
+	Log          *zap.Logger
 }
 
 // Epoch is the epoch that Begin starts, and the state of the ledger at that time.
 type Epoch struct {
-	Number     bulkhead.Epoch
-	AppliedSeq uint64 // last journal record that the ledger has booked
-	Frontier   []byte // of the receipt tree after AppliedSeq, see receipt.Frontier
-	Since      int64  // Unix ms; no other node has served the tenant since then; 0 = none ever has
+	Number         bulkhead.Epoch
+	AppliedSeq     uint64 // last journal record that the ledger has booked
+	Frontier       []byte // of the receipt tree after AppliedSeq, see receipt.Frontier
+	ExclusiveSince int64  // Unix ms; no other node has served the tenant since then; 0 = none ever has
 }
 
-// Books accounts for the requests of one tenant. Its methods may be called concurrently
+// Accountant accounts for the requests of one tenant. Its methods may be called concurrently
 // once Begin has returned.
-type Books struct {
+type Accountant struct {
 	cfg     Config
 	journal *journal.Journal
 	limits  *limits.Limiter
@@ -155,8 +155,8 @@ type Books struct {
 
 // Open opens the journal and sets up the limits of cfg.Policy. Their counters are empty
 // until Begin.
-func Open(cfg Config) (*Books, error) {
-	lim, err := limits.New(cfg.Tenant, cfg.Policy)
+func Open(cfg Config) (*Accountant, error) {
+	lim, err := limits.New(cfg.Tenant, cfg.TenantConfig)
 	if err != nil {
 		return nil, fmt.Errorf("open limits: %w", err)
 	}
@@ -173,8 +173,8 @@ func Open(cfg Config) (*Books, error) {
 		return nil, err
 	}
 	var shipper *replication.Shipper
-	if cfg.Copies != nil {
-		shipper = replication.New(cfg.Copies, cfg.Log)
+	if cfg.ReplicaConn != nil {
+		shipper = replication.New(cfg.ReplicaConn, cfg.Log)
 		jc.Replicator = shipper
 	}
 	j, err := journal.Open(jc)
@@ -185,39 +185,39 @@ func Open(cfg Config) (*Books, error) {
 		return nil, fmt.Errorf("open journal: %w", err)
 	}
 	if shipper != nil {
-		shipper.Start(j.Acked)
+		shipper.Start(j.Ack)
 	}
-	b := &Books{
+	b := &Accountant{
 		late: map[string]*unfinished{},
 		cfg:  cfg, journal: j, limits: lim, saver: saver, copies: shipper, outbox: newOutbox(cfg.Tenant),
 		queue:   queue.New(queue.Config{Len: cfg.QueueLen}),
-		view:    newView(requestlog.Config{Dir: cfg.LogbookDir, Tenant: cfg.Tenant, DataKey: append([]byte(nil), cfg.DataKey...), Source: j.Confirmed(), MinFree: cfg.MinFree, Log: cfg.Log}),
+		view:    newView(requestlog.Config{Dir: cfg.RequestLogDir, Tenant: cfg.Tenant, DataKey: append([]byte(nil), cfg.DataKey...), Source: j.ReplicatedView(), MinFree: cfg.MinFree, Log: cfg.Log}),
 		archive: archive{aead: sealer, due: make(chan struct{}, 1)},
 		intents: openIntents{seq: map[uint64]uint64{}}, claims: newClaims(), held: held{last: map[string]interval{}},
 		broken: make(chan struct{}), closing: make(chan struct{}),
 	}
 	b.cfg.DataKey = nil
-	b.note(cfg.Policy)
+	b.note(cfg.TenantConfig)
 	return b, nil
 }
 
-// Head returns the number of the newest durable record in the journal.
-func (b *Books) Head() uint64 {
+// LastSeq returns the number of the newest durable record in the journal.
+func (b *Accountant) LastSeq() uint64 {
 	seq, _ := b.journal.Head()
 	return seq
 }
 
-// SetPolicy replaces the limits by those of p and lets waiting requests try again.
-func (b *Books) SetPolicy(p *control.TenantConfig) {
-	if err := b.limits.SetPolicy(p); err != nil {
+// SetTenantConfig replaces the limits by those of p and lets waiting requests try again.
+func (b *Accountant) SetTenantConfig(p *control.TenantConfig) {
+	if err := b.limits.SetTenantConfig(p); err != nil {
 		b.cfg.Log.Error("limits of policy", zap.Uint64("rev", p.Rev), zap.Error(err))
 	}
 	b.note(p)
-	b.queue.Kick()
+	b.queue.Notify()
 }
 
 // note remembers what p says about receipts.
-func (b *Books) note(p *control.TenantConfig) {
+func (b *Accountant) note(p *control.TenantConfig) {
 	b.dedicated.Store(p.Tenant.Tier == "dedicated")
 	b.oldLedger.Store(p.OldLedger)
 	if old, next := b.retention.Load(), retentionOf(p); old == nil || !maps.Equal(*old, *next) {
@@ -228,25 +228,25 @@ func (b *Books) note(p *control.TenantConfig) {
 	}
 }
 
-// Rate returns the nearest limits that apply to a request of the project, environment,
+// LimitSummary returns the nearest limits that apply to a request of the project, environment,
 // service account and key.
-func (b *Books) Rate(project, env, account string, key bulkhead.KeyID) limits.Rate {
-	return b.limits.Status(project, env, account, key, time.Now())
+func (b *Accountant) LimitSummary(project, env, account string, key bulkhead.KeyID) limits.Summary {
+	return b.limits.Summary(project, env, account, key, time.Now())
 }
 
-// Ceilings lists the limits in force: see limits.Ceilings.
-func (b *Books) Ceilings(project, env, account string, key bulkhead.KeyID) []control.Ceiling {
-	return b.limits.Ceilings(project, env, account, key, time.Now())
+// ListLimits lists the limits in force: see limits.Ceilings.
+func (b *Accountant) ListLimits(project, env, account string, key bulkhead.KeyID) []control.LimitStatus {
+	return b.limits.List(project, env, account, key, time.Now())
 }
 
 // Query calls fn for every record in the logbook that matches f, newest first: see
 // logbook.Query. It leaves out the records and texts whose retention has ended.
-func (b *Books) Query(ctx context.Context, f requestlog.Filter, fn func(line []byte) error) error {
+func (b *Accountant) Query(ctx context.Context, f requestlog.Filter, fn func(line []byte) error) error {
 	return b.query(ctx, time.Now(), f, fn)
 }
 
-func (b *Books) query(ctx context.Context, now time.Time, f requestlog.Filter, fn func(line []byte) error) error {
-	f.Refine = (&reader{Books: b, now: now, grep: f.Grep, content: f.Content}).refine
+func (b *Accountant) query(ctx context.Context, now time.Time, f requestlog.Filter, fn func(line []byte) error) error {
+	f.Refine = (&reader{Accountant: b, now: now, grep: f.Grep, content: f.Content}).refine
 	if err := b.journal.Sync(ctx); err != nil {
 		return fmt.Errorf("sync journal: %w", err)
 	}
@@ -254,10 +254,10 @@ func (b *Books) query(ctx context.Context, now time.Time, f requestlog.Filter, f
 	return b.view.query(ctx, f, fn)
 }
 
-// Refuse books a request that was never admitted: it writes line as its only receipt,
+// RecordRefusal books a request that was never admitted: it writes line as its only receipt,
 // with details d and the given outcome. When Refuse returns, the receipt survives a crash of the
 // process, but not yet a power cut.
-func (b *Books) Refuse(line receipt.Receipt, d receipt.Details, outcome bulkhead.Outcome) error {
+func (b *Accountant) RecordRefusal(line receipt.Receipt, d receipt.Details, outcome bulkhead.Outcome) error {
 	line.Final, line.Outcome, line.Attempt = true, outcome, 0
 	p, err := b.append(journal.KindRefuse, journal.Written, &line, d.Encode())
 	if err != nil {
@@ -276,13 +276,13 @@ const recordTimeout = 5 * time.Second
 // append writes the receipt line to the journal, and passes it on to the ledger and the
 // logbook in the order of the journal. It sets Seq, Epoch and SettledAt, and Salt if there is
 // none. Only the logbook gets details, the encoded receipt.Details.
-func (b *Books) append(kind journal.Kind, level journal.Durability, line *receipt.Receipt, details []byte) (journal.Pending, error) {
+func (b *Accountant) append(kind journal.Kind, level journal.Durability, line *receipt.Receipt, details []byte) (journal.Pending, error) {
 	line.Epoch, line.SettledAt = b.epoch, time.Now().UnixMilli()
 	if line.Salt == "" || line.Salt == zeroSalt {
 		line.Salt = receipt.NewSalt()
 	}
-	line.Clip()
-	p, err := b.journal.AppendWith(details, kind, level, func(dst []byte, seq uint64) []byte {
+	line.Sanitize()
+	p, err := b.journal.AppendWithDetails(details, kind, level, func(dst []byte, seq uint64) []byte {
 		line.Seq = seq
 		out := line.AppendJSON(dst)
 		b.outbox.add(seq, out[len(dst):])
@@ -298,7 +298,7 @@ const _ = uint(journal.MaxDetails - receipt.MaxDetails) // the longest details f
 
 // wait waits until the record p has reached its level. It returns errUncommitted if the
 // record is durable on this node, but not confirmed by a quorum of copies.
-func (b *Books) wait(ctx context.Context, p journal.Pending) error {
+func (b *Accountant) wait(ctx context.Context, p journal.Pending) error {
 	err := b.check(p.Wait(ctx))
 	if err != nil && b.copies != nil && p.Reached(journal.Synced) {
 		return fmt.Errorf("%w: %w", errUncommitted, err)
@@ -308,26 +308,26 @@ func (b *Books) wait(ctx context.Context, p journal.Pending) error {
 
 // check returns err. If err says that the journal is poisoned, check also closes the
 // channel of Broken.
-func (b *Books) check(err error) error {
+func (b *Accountant) check(err error) error {
 	if errors.Is(err, journal.ErrPoisoned) {
 		b.breakOnce.Do(func() { close(b.broken) })
 	}
 	return err
 }
 
-// Broken returns a channel that is closed when the journal is poisoned: this process
+// Poisoned returns a channel that is closed when the journal is poisoned: this process
 // can write no more records.
-func (b *Books) Broken() <-chan struct{} { return b.broken }
+func (b *Accountant) Poisoned() <-chan struct{} { return b.broken }
 
 // NextBatch returns the next batch of receipts for the ledger, signed with key, or nil
 // if there is none. Unless pipelined is set, it also returns nil until Booked has
 // confirmed the batch before.
-func (b *Books) NextBatch(key ed25519.PrivateKey, pipelined bool) ([]byte, error) {
+func (b *Accountant) NextBatch(key ed25519.PrivateKey, pipelined bool) ([]byte, error) {
 	newest, ok := b.outbox.waiting()
 	if !ok {
 		return nil, nil
 	}
-	safe, _ := b.journal.Confirmed().Head()
+	safe, _ := b.journal.ReplicatedView().Head()
 	if safe < newest {
 		ctx, cancel := context.WithTimeout(context.Background(), recordTimeout)
 		defer cancel()
@@ -335,9 +335,9 @@ func (b *Books) NextBatch(key ed25519.PrivateKey, pipelined bool) ([]byte, error
 			return nil, fmt.Errorf("sync journal: %w", err)
 		}
 		b.catchUp(ctx)
-		safe, _ = b.journal.Confirmed().Head()
+		safe, _ = b.journal.ReplicatedView().Head()
 	}
-	seal := receipt.SealBatch
+	seal := receipt.SignBatch
 	if b.oldLedger.Load() {
 		seal = receipt.SealWhole
 	}
@@ -353,7 +353,7 @@ const copyPatience = time.Second
 // catchUp gives the copies up to copyPatience to confirm all records. Records that they
 // do not confirm by then stay in the journal; the ledger and the logbook get them
 // later.
-func (b *Books) catchUp(ctx context.Context) {
+func (b *Accountant) catchUp(ctx context.Context) {
 	if b.copies == nil {
 		return
 	}
@@ -364,15 +364,15 @@ func (b *Books) catchUp(ctx context.Context) {
 
 // BatchDue returns a channel that receives a value when enough receipts are waiting to
 // send a batch at once.
-func (b *Books) BatchDue() <-chan struct{} { return b.outbox.due }
+func (b *Accountant) BatchDue() <-chan struct{} { return b.outbox.due }
 
-// Flush makes BatchDue fire until all receipts so far are sent, and returns the journal record
+// FlushReceipts makes BatchDue fire until all receipts so far are sent, and returns the journal record
 // of the last one. It does not block.
-func (b *Books) Flush() uint64 { return b.outbox.flush() }
+func (b *Accountant) FlushReceipts() uint64 { return b.outbox.flush() }
 
-// Booked notes that the ledger has booked every record up to seq, and deletes journal
+// Ack notes that the ledger has booked every record up to seq, and deletes journal
 // segments that are not needed any more. It fails if no batch up to seq was sent.
-func (b *Books) Booked(seq uint64) error {
+func (b *Accountant) Ack(seq uint64) error {
 	if err := b.outbox.acknowledge(seq); err != nil {
 		return err
 	}
@@ -382,7 +382,7 @@ func (b *Books) Booked(seq uint64) error {
 
 // retain deletes journal segments that recovery does not need any more. If the copies
 // are too slow to confirm that, it only logs a warning, and the next call tries again.
-func (b *Books) retain() error {
+func (b *Accountant) retain() error {
 	ctx, cancel := context.WithTimeout(context.Background(), recordTimeout)
 	defer cancel()
 	b.journal.Expire(b.expired())
@@ -399,8 +399,8 @@ func (b *Books) retain() error {
 }
 
 // Close writes a last checkpoint, so that the next start has little to replay. Then it
-// closes the journal, the logbook and Config.Copies. It is idempotent.
-func (b *Books) Close() error {
+// closes the journal, the logbook and Config.ReplicaConn. It is idempotent.
+func (b *Accountant) Close() error {
 	b.closeOnce.Do(func() {
 		close(b.closing)
 		b.background.Wait()

@@ -21,19 +21,19 @@ import (
 
 // life leads one request to an end that depends on n. It reports no errors: a
 // killed process does not either.
-func (b *Books) life(ctx context.Context, n int) {
+func (b *Accountant) life(ctx context.Context, n int) {
 	id := newID()
-	e, err := b.Admit(ctx, queue.Ticket{Key: "key_bot", Scopes: b.Scopes("app", "prod", "bot", "key_bot")}, func() Plan { return planOf(id) })
+	e, err := b.Admit(ctx, queue.Ticket{Key: "key_bot", Resources: b.QueueResources("app", "prod", "bot", "key_bot")}, func() Plan { return planOf(id) })
 	if err != nil {
 		return
 	}
 	if n%3 == 1 {
-		e.Extend(int64(100 + n%50))
+		e.TryExtend(int64(100 + n%50))
 	}
 	if n%4 == 2 {
 		p := planOf(id)
-		p.Line.Provider = "spare"
-		if e.Next(ctx, p, Result{Outcome: bulkhead.Failed, Code: "upstream_error", Status: 502, Unknown: n%8 == 2}) != nil {
+		p.Attempt.Provider = "spare"
+		if e.NextAttempt(ctx, p, Result{Outcome: bulkhead.Failed, Code: "upstream_error", Status: 502, Unknown: n%8 == 2}) != nil {
 			return
 		}
 	}
@@ -45,7 +45,7 @@ func (b *Books) life(ctx context.Context, n int) {
 }
 
 // load runs lives on several goroutines until stop is closed.
-func (b *Books) load(stop <-chan struct{}) {
+func (b *Accountant) load(stop <-chan struct{}) {
 	var running sync.WaitGroup
 	for w := range 4 {
 		running.Go(func() {
@@ -110,11 +110,11 @@ func TestCheckpointUnderLoadIsExact(t *testing.T) {
 // checkpoint noted there if its file is given.
 func (d *desk) replayTo(end uint64, file []byte) string {
 	d.t.Helper()
-	lim, err := limits.New("acme", accountingtest.Policy(generous()))
+	lim, err := limits.New("acme", accountingtest.TenantConfig(generous()))
 	if err != nil {
 		d.t.Fatal(err)
 	}
-	b := &Books{limits: lim}
+	b := &Accountant{limits: lim}
 	counted, from := uint64(0), uint64(1)
 	if file != nil {
 		counted, from = d.restoreInto(lim, end, file)
@@ -133,13 +133,13 @@ func (d *desk) replayTo(end uint64, file []byte) string {
 	held := map[uint64]bool{}
 	for _, o := range found.intents {
 		held[o.reservation] = true
-		lim.KeepID(o.reservation, 0, 0)
+		lim.SettleUncertainID(o.reservation, 0, 0)
 	}
 	for _, o := range found.between {
 		held[o.reservation] = true
 		lim.SettleID(o.reservation, 0, 0)
 	}
-	for _, id := range lim.Open() {
+	for _, id := range lim.OpenIDs() {
 		lim.CancelID(id)
 	}
 	return counters(lim.Snapshot())
@@ -256,7 +256,7 @@ func TestDamagedCheckpoint(t *testing.T) {
 			if err := b.Begin(Epoch{Number: serve.Epoch, AppliedSeq: serve.AppliedSeq, Frontier: serve.Frontier}); !errors.Is(err, ErrDamaged) {
 				t.Errorf("books without their counters: %v, want ErrDamaged", err)
 			}
-			cfg.Dir, cfg.LogbookDir = filepath.Join(whole, "journal"), filepath.Join(whole, "logbook")
+			cfg.Dir, cfg.RequestLogDir = filepath.Join(whole, "journal"), filepath.Join(whole, "logbook")
 			if again := openWith(t, cfg, ledger); counters(again.limits.Snapshot()) != counters(d.limits.Snapshot()) {
 				t.Error("the undamaged checkpoint gives other counters")
 			}

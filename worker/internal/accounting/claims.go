@@ -20,17 +20,17 @@ const (
 	smallAnswer = 16 << 10
 )
 
-// Once identifies a request that its client may send several times, and that must be
+// IdempotencyKey identifies a request that its client may send several times, and that must be
 // charged once.
-type Once struct {
+type IdempotencyKey struct {
 	Key  [16]byte // digest of the idempotency key and of who sent it
 	Body [16]byte // digest of what was sent
 }
 
-// Claim says which request was the first with an idempotency key, and where the journal
+// IdempotencyRecord says which request was the first with an idempotency key, and where the journal
 // has its answer. All fields have a fixed size: encoding/binary reads and writes them.
-type Claim struct {
-	Once
+type IdempotencyRecord struct {
+	IdempotencyKey
 	Request [36]byte // bulkhead.RequestID
 	Ended   bool     // it has its final receipt
 	At      int64    // when it began, or ended; Unix milliseconds
@@ -43,19 +43,19 @@ type Claim struct {
 // the journal's lock, so that a replay of the records makes the same index.
 type claims struct {
 	mu    sync.Mutex
-	keys  map[[16]byte]*Claim           // by Once.Key
-	open  map[bulkhead.RequestID]*Claim // their requests have not ended
-	ended []*Claim                      // oldest first; some may have lost their key to another request
-	large int64                         // bytes of all ended answers that are not small
+	keys  map[[16]byte]*IdempotencyRecord           // by Once.Key
+	open  map[bulkhead.RequestID]*IdempotencyRecord // their requests have not ended
+	ended []*IdempotencyRecord                      // oldest first; some may have lost their key to another request
+	large int64                                     // bytes of all ended answers that are not small
 }
 
 func newClaims() claims {
-	return claims{keys: map[[16]byte]*Claim{}, open: map[bulkhead.RequestID]*Claim{}}
+	return claims{keys: map[[16]byte]*IdempotencyRecord{}, open: map[bulkhead.RequestID]*IdempotencyRecord{}}
 }
 
 // take makes a claim for a request and returns it. If another request has one with the
 // same key, it returns nil and a copy of that one.
-func (k *claims) take(id Once, request bulkhead.RequestID, now time.Time) (mine *Claim, old Claim) {
+func (k *claims) take(id IdempotencyKey, request bulkhead.RequestID, now time.Time) (mine *IdempotencyRecord, old IdempotencyRecord) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	for len(k.ended) > maxClaims || len(k.ended) > 0 && now.Sub(time.UnixMilli(k.ended[0].At)) > claimTime {
@@ -69,16 +69,16 @@ func (k *claims) take(id Once, request bulkhead.RequestID, now time.Time) (mine 
 	if c := k.keys[id.Key]; c != nil {
 		return nil, *c
 	}
-	c := &Claim{Once: id, At: now.UnixMilli()}
+	c := &IdempotencyRecord{IdempotencyKey: id, At: now.UnixMilli()}
 	copy(c.Request[:], request)
 	k.putLocked(c)
 	return c, old
 }
 
-func (c *Claim) request() bulkhead.RequestID { return bulkhead.RequestID(c.Request[:]) }
+func (c *IdempotencyRecord) request() bulkhead.RequestID { return bulkhead.RequestID(c.Request[:]) }
 
 // large returns the size of the answer if it is kept and not small, else 0.
-func (c *Claim) large() int64 {
+func (c *IdempotencyRecord) large() int64 {
 	if c.First == 0 || c.Size <= smallAnswer {
 		return 0
 	}
@@ -86,7 +86,7 @@ func (c *Claim) large() int64 {
 }
 
 // putLocked adds a claim. It replaces an older one with the same key.
-func (k *claims) putLocked(c *Claim) {
+func (k *claims) putLocked(c *IdempotencyRecord) {
 	if old := k.keys[c.Key]; old != nil {
 		if old.Request == c.Request && old.Ended {
 			return
@@ -101,7 +101,7 @@ func (k *claims) putLocked(c *Claim) {
 	}
 }
 
-func (k *claims) endLocked(c *Claim) {
+func (k *claims) endLocked(c *IdempotencyRecord) {
 	k.ended = append(k.ended, c)
 	k.large += c.large()
 }
@@ -191,7 +191,7 @@ const (
 	partHead       = 16 + 4
 )
 
-var claimSize = binary.Size(Claim{})
+var claimSize = binary.Size(IdempotencyRecord{})
 
 func appendClaimsHead(dst []byte, kind byte) []byte {
 	return append(binary.BigEndian.AppendUint64(dst, claimsPosition), kind)
@@ -206,7 +206,7 @@ func (k *claims) follow(r journal.Record) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	for b := range slices.Chunk(claimsData(r, 'c'), claimSize) {
-		c := new(Claim)
+		c := new(IdempotencyRecord)
 		if _, err := binary.Decode(b, binary.BigEndian, c); err == nil { // fails only if b is short
 			k.putLocked(c)
 		}
@@ -236,7 +236,7 @@ func parsePart(r journal.Record) (key [16]byte, missing int, part []byte, ok boo
 }
 
 // all returns the claims that are in force now, those of ended requests in their order.
-func (k *claims) all() []*Claim {
+func (k *claims) all() []*IdempotencyRecord {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	out := slices.Clone(k.ended)
@@ -247,7 +247,7 @@ func (k *claims) all() []*Claim {
 }
 
 // append encodes those of list that are still in force, as they are now.
-func (k *claims) append(dst []byte, list []*Claim) []byte {
+func (k *claims) append(dst []byte, list []*IdempotencyRecord) []byte {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	dst = appendClaimsHead(dst, 'c')

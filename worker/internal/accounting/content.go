@@ -17,31 +17,31 @@ import (
 
 // Content is the text of a request and of its answer, as the tenant's log has it.
 type Content struct {
-	Prompt, Reply string
+	Prompt, Response string
 }
 
-// MaxText is the size of each of the texts of a Content in bytes.
-const MaxText = 64 << 10
+// MaxContentSize is the size of each of the texts of a Content in bytes.
+const MaxContentSize = 64 << 10
 
 // roomFor reports whether size bytes of texts may be logged: not if texts would then fill more than a quarter
 // of the journal's quota, nor if ledger and archive are so far behind that receipts may need the room.
-func (b *Books) roomFor(size int64) bool {
+func (b *Accountant) roomFor(size int64) bool {
 	counted, seq := b.view.texts()
-	uncounted, quota := min(b.journal.Behind(seq), b.logged.Load()), b.journal.Quota() // at most
-	return counted+uncounted+size <= quota/4 && b.journal.Behind(b.archive.covered(b)) <= quota/8*5
+	uncounted, quota := min(b.journal.BytesAfter(seq), b.logged.Load()), b.journal.Quota() // at most
+	return counted+uncounted+size <= quota/4 && b.journal.BytesAfter(b.archive.covered(b)) <= quota/8*5
 }
 
 // log writes the texts of a request before its receipt, and returns the record that they begin in. It
 // returns 0 if there is no room for them.
-func (b *Books) log(request bulkhead.RequestID, c *Content) (first uint64) {
-	size := int64(len(c.Prompt) + len(c.Reply))
+func (b *Accountant) log(request bulkhead.RequestID, c *Content) (first uint64) {
+	size := int64(len(c.Prompt) + len(c.Response))
 	if !b.roomFor(size) {
 		return 0
 	}
 	b.logged.Add(size)
 	p, err := b.journal.Append(journal.KindSnapshot, journal.Written, requestlog.Note{Kind: requestlog.Prompt, Request: request, Data: []byte(c.Prompt)}.Append)
 	if err == nil {
-		_, err = b.journal.Append(journal.KindSnapshot, journal.Written, requestlog.Note{Kind: requestlog.Reply, Request: request, Data: []byte(c.Reply)}.Append)
+		_, err = b.journal.Append(journal.KindSnapshot, journal.Written, requestlog.Note{Kind: requestlog.Reply, Request: request, Data: []byte(c.Response)}.Append)
 	}
 	if err != nil {
 		b.cfg.Log.Warn("texts not logged", zap.String("request_id", string(request)), zap.Error(b.check(err)))
@@ -52,7 +52,7 @@ func (b *Books) log(request bulkhead.RequestID, c *Content) (first uint64) {
 
 // reader applies retention and texts to the records of one query, which come newest first.
 type reader struct {
-	*Books
+	*Accountant
 	now     time.Time
 	grep    string                          // as in logbook.Filter
 	content bool                            // records get their texts
@@ -66,20 +66,22 @@ func (q *reader) refine(r *receipt.Receipt, line []byte) (_ []byte, err error) {
 	if age < keep.Content && (q.content || q.grep != "") {
 		c, err = q.read(r, line)
 	}
-	has := func(text string) bool { return strings.Contains(requestlog.Words(text), requestlog.Words(q.grep)) }
+	has := func(text string) bool {
+		return strings.Contains(requestlog.NormalizeWords(text), requestlog.NormalizeWords(q.grep))
+	}
 	switch {
-	case err != nil, age >= keep.Log, q.grep != "" && (c == nil || !has(c.Prompt) && !has(c.Reply)):
+	case err != nil, age >= keep.Log, q.grep != "" && (c == nil || !has(c.Prompt) && !has(c.Response)):
 		return nil, err
 	case c == nil || !q.content:
 		return line, nil
 	}
-	return receipt.Join(line, receipt.Details{Prompt: c.Prompt, Reply: c.Reply}.Encode()), nil
+	return receipt.Join(line, receipt.Details{Prompt: c.Prompt, Response: c.Response}.Encode()), nil
 }
 
 // read returns the texts of the record line with receipt r, nil if the journal does not have them.
 // A segment can only be read from its beginning, so read keeps the texts that it passes.
 func (q *reader) read(r *receipt.Receipt, line []byte) (*Content, error) {
-	first, _ := q.journal.Segment(contentOf(line))
+	first, _ := q.journal.SegmentOf(contentOf(line))
 	if first == 0 {
 		return nil, nil
 	} else if c := q.texts[r.Request]; c != nil {
@@ -93,7 +95,7 @@ func (q *reader) read(r *receipt.Receipt, line []byte) (*Content, error) {
 		case n.Kind == requestlog.Prompt:
 			q.texts[n.Request] = &Content{Prompt: string(n.Data)}
 		case n.Kind == requestlog.Reply && q.texts[n.Request] != nil:
-			q.texts[n.Request].Reply = string(n.Data)
+			q.texts[n.Request].Response = string(n.Data)
 		}
 		return nil
 	})

@@ -18,17 +18,17 @@ import (
 )
 
 // copied opens books whose journal is copied.
-func copied(t testing.TB, dir string, l *accountingtest.Ledger, limits *manifest.Limits, tier string) (*desk, *accountingtest.Copies) {
+func copied(t testing.TB, dir string, l *accountingtest.Ledger, limits *manifest.Limits, tier string) (*desk, *accountingtest.Replica) {
 	t.Helper()
 	cfg := configIn(dir)
-	cfg.Policy = accountingtest.Policy(limits)
-	cfg.Policy.Tenant.Tier = tier
-	copies, conn := accountingtest.NewCopies(t, cfg.Dir)
-	cfg.Copies = conn
+	cfg.TenantConfig = accountingtest.TenantConfig(limits)
+	cfg.TenantConfig.Tenant.Tier = tier
+	copies, conn := accountingtest.NewReplica(t, cfg.Dir)
+	cfg.ReplicaConn = conn
 	return openWith(t, cfg, l), copies
 }
 
-func (d *desk) tryAdmit() (*Entry, error) {
+func (d *desk) tryAdmit() (*Admission, error) {
 	return d.Admit(d.t.Context(), queue.Ticket{Key: "key_bot"}, func() Plan { return planOf(newID()) })
 }
 
@@ -54,17 +54,17 @@ func TestWhatIntentsWaitFor(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				d, copies := copied(t, t.TempDir(), l, c.limits, c.tier)
 				defer d.Close()
-				copies.Hold()
+				copies.PauseAcks()
 				start := time.Now()
 				e, err := d.tryAdmit()
 				var told *bulkhead.Error
 				switch {
 				case !c.waits && (err != nil || time.Since(start) != 0):
 					t.Fatalf("admitted after %v, %v", time.Since(start), err)
-				case c.waits && (!errors.As(err, &told) || told.Code != ErrUncommitted.Code || time.Since(start) < recordTimeout || !IsSettled(err)):
+				case c.waits && (!errors.As(err, &told) || told.Code != ErrReplicationTimeout.Code || time.Since(start) < recordTimeout || !IsSettled(err)):
 					t.Fatalf("without copies: %v after %v", err, time.Since(start))
 				}
-				copies.Release()
+				copies.ResumeAcks()
 				if err != nil {
 					if e, err = d.tryAdmit(); err != nil {
 						t.Fatal(err)
@@ -89,12 +89,12 @@ func TestSettlementWaitsForTheCopies(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		copies.Hold()
+		copies.PauseAcks()
 		ctx, cancel := context.WithTimeout(context.Background(), time.Hour)
 		defer cancel()
 		start := time.Now()
 		_, err = e.Settle(ctx, served(7, 8))
-		if told := Unrecorded(err); err == nil || told.Code != "commit_unavailable" || told.Status() != 503 || time.Since(start) != recordTimeout {
+		if told := ClientError(err); err == nil || told.Code != "commit_unavailable" || told.Status() != 503 || time.Since(start) != recordTimeout {
 			t.Fatalf("%v after %v", err, time.Since(start))
 		}
 		if _, err := e.Settle(ctx, served(7, 8)); !errors.Is(err, ErrSettled) {
@@ -103,10 +103,10 @@ func TestSettlementWaitsForTheCopies(t *testing.T) {
 		if raw, err := d.NextBatch(d.key, true); raw != nil || err != nil {
 			t.Fatalf("the ledger is told of what the copies have not: %d bytes, %v", len(raw), err)
 		}
-		if _, n := d.view.texts(); n >= d.Head() {
-			t.Errorf("the logbook shows record %d of %d, which a take-over may cut off", n, d.Head())
+		if _, n := d.view.texts(); n >= d.LastSeq() {
+			t.Errorf("the logbook shows record %d of %d, which a take-over may cut off", n, d.LastSeq())
 		}
-		copies.Release()
+		copies.ResumeAcks()
 		d.bookAll()
 		if tenant := l.Tenant(); tenant.TreeSize != 1 {
 			t.Errorf("%d receipts in the ledger", tenant.TreeSize)
@@ -131,9 +131,9 @@ func TestBeginWaitsForTheCopies(t *testing.T) {
 		d.Close()
 
 		cfg := configIn(image)
-		copies, conn := accountingtest.NewCopies(t, cfg.Dir)
-		cfg.Copies = conn
-		copies.Hold()
+		copies, conn := accountingtest.NewReplica(t, cfg.Dir)
+		cfg.ReplicaConn = conn
+		copies.PauseAcks()
 		b, err := Open(cfg)
 		if err != nil {
 			t.Fatal(err)
@@ -142,7 +142,7 @@ func TestBeginWaitsForTheCopies(t *testing.T) {
 		serve, _ := l.Begin()
 		start := time.Now()
 		err = b.Begin(Epoch{Number: serve.Epoch, AppliedSeq: serve.AppliedSeq, Frontier: serve.Frontier})
-		if !IsUnconfirmed(err) || time.Since(start) != beginTimeout {
+		if !IsReplicationTimeout(err) || time.Since(start) != beginTimeout {
 			t.Fatalf("%v after %v", err, time.Since(start))
 		}
 	})
@@ -155,8 +155,8 @@ func TestTakeOver(t *testing.T) {
 	dir := t.TempDir()
 	cfg := configIn(dir)
 	cfg.SegmentBytes, cfg.MaxBytes = 256<<10, 768<<10
-	copies, conn := accountingtest.NewCopies(t, cfg.Dir)
-	cfg.Copies = conn
+	copies, conn := accountingtest.NewReplica(t, cfg.Dir)
+	cfg.ReplicaConn = conn
 	d := openWith(t, cfg, l)
 	for d.journal.Oldest() == 1 {
 		for range 50 {
@@ -188,14 +188,14 @@ func TestTakeOver(t *testing.T) {
 	if err := b.Begin(Epoch{Number: serve.Epoch, AppliedSeq: serve.AppliedSeq, Frontier: serve.Frontier}); err != nil {
 		t.Fatal(err)
 	}
-	n := &desk{Books: b, t: t, ledger: l, key: key}
+	n := &desk{Accountant: b, t: t, ledger: l, key: key}
 	d.settle(open, Result{Outcome: bulkhead.Failed, Code: "outcome_unknown", Status: 502, Unknown: true}) // what Begin makes of it
 	if got, want := counters(n.limits.Snapshot()), counters(d.limits.Snapshot()); got != want {
 		t.Errorf("counters here\n%safter the take-over\n%s", want, got)
 	}
 	n.bookAll()
-	if got := l.Tenant(); got.AppliedSeq == 0 || got.AppliedSeq > n.Head() {
-		t.Errorf("the ledger is at %d, the journal at %d", got.AppliedSeq, n.Head())
+	if got := l.Tenant(); got.AppliedSeq == 0 || got.AppliedSeq > n.LastSeq() {
+		t.Errorf("the ledger is at %d, the journal at %d", got.AppliedSeq, n.LastSeq())
 	}
 }
 
@@ -247,11 +247,11 @@ func TestCopiesThatDoNotRead(t *testing.T) {
 		if err != nil {
 			t.Fatalf("an intent that nobody else has to hold: %v", err)
 		}
-		if _, err := e.Settle(t.Context(), served(1, 2)); Unrecorded(err).Code != ErrUncommitted.Code {
+		if _, err := e.Settle(t.Context(), served(1, 2)); ClientError(err).Code != ErrReplicationTimeout.Code {
 			t.Errorf("settled without copies: %v", err)
 		}
 		select {
-		case <-d.Broken():
+		case <-d.Poisoned():
 			t.Error("the journal is poisoned")
 		default:
 		}

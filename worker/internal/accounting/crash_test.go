@@ -16,7 +16,7 @@ func served(in, out int64) Result {
 	return Result{Outcome: bulkhead.Served, Status: 200, Usage: &bulkhead.Usage{Input: in, Output: out}}
 }
 
-func (d *desk) settle(e *Entry, r Result) {
+func (d *desk) settle(e *Admission, r Result) {
 	d.t.Helper()
 	if _, err := e.Settle(within(d.t), r); err != nil {
 		d.t.Fatal(err)
@@ -25,10 +25,10 @@ func (d *desk) settle(e *Entry, r Result) {
 
 // another starts the next attempt of e. charged says that the provider may have charged for
 // the one before.
-func (d *desk) another(e *Entry, charged bool) error {
+func (d *desk) another(e *Admission, charged bool) error {
 	p := planOf(e.line.Request)
-	p.Line.Provider = "spare"
-	return e.Next(within(d.t), p, Result{Outcome: bulkhead.Failed, Code: "upstream_error", Status: 502, Unknown: charged})
+	p.Attempt.Provider = "spare"
+	return e.NextAttempt(within(d.t), p, Result{Outcome: bulkhead.Failed, Code: "upstream_error", Status: 502, Unknown: charged})
 }
 
 // TestAttemptAfterACharge: an attempt after one that the provider may have charged for has a
@@ -50,18 +50,18 @@ func TestAttemptAfterACharge(t *testing.T) {
 			t.Run(fmt.Sprint(c.name, ", checkpoint ", checkpoint), func(t *testing.T) {
 				dir, one := t.TempDir(), int64(1)
 				cfg := configIn(dir)
-				cfg.Policy = accountingtest.Policy(&manifest.Limits{Concurrency: &one, Daily: &manifest.Window{Tokens: &c.ceiling}})
+				cfg.TenantConfig = accountingtest.TenantConfig(&manifest.Limits{Concurrency: &one, Daily: &manifest.Window{Tokens: &c.ceiling}})
 				ledger := accountingtest.NewLedger(t)
 				d := openWith(t, cfg, ledger)
 				e := d.admit(newID())
 				err := d.another(e, true)
-				if short := c.ceiling < 60; errors.Is(err, ErrUnaffordable) != short || !short && err != nil {
+				if short := c.ceiling < 60; errors.Is(err, ErrLimitExceeded) != short || !short && err != nil {
 					t.Fatalf("second attempt: %v", err)
 				}
 				if checkpoint {
 					d.mustCheckpoint()
 				}
-				if v := d.limits.Reserve(planOf(newID()).Ask); v.Reservation != nil || v.Refusal == nil && !v.Wait.Whole {
+				if v := d.limits.Reserve(planOf(newID()).Limits); v.Reservation != nil || v.Refusal == nil && !v.Wait.BlocksAll {
 					t.Error("another request runs beside the only one that may")
 				}
 				if err != nil {
@@ -70,8 +70,8 @@ func TestAttemptAfterACharge(t *testing.T) {
 					d.settle(e, served(7, 8))
 				}
 				left := func(d *desk) int64 {
-					ask := planOf(newID()).Ask
-					ask.InputTokens, ask.OutputTokens, ask.LeastOutput = 0, 1<<20, 0
+					ask := planOf(newID()).Limits
+					ask.InputTokens, ask.OutputTokens, ask.MinOutput = 0, 1<<20, 0
 					v := d.limits.Reserve(ask)
 					if v.Reservation == nil {
 						return 0
@@ -88,7 +88,7 @@ func TestAttemptAfterACharge(t *testing.T) {
 					t.Fatal(err)
 				}
 				again := configIn(copyDir(t, dir))
-				again.Policy = cfg.Policy
+				again.TenantConfig = cfg.TenantConfig
 				d = openWith(t, again, ledger)
 				if got := c.ceiling - left(d); got != c.afterward {
 					t.Errorf("%d tokens count after a crash, want %d", got, c.afterward)
@@ -110,7 +110,7 @@ func TestAttemptAfterACharge(t *testing.T) {
 // and without a checkpoint before and after the step, and recovers.
 func TestCrashPoints(t *testing.T) {
 	const unknown, between = "failed/outcome_unknown/true", "failed/upstream_error/false"
-	next := func(d *desk, e *Entry) {
+	next := func(d *desk, e *Admission) {
 		if err := d.another(e, false); err != nil {
 			d.t.Fatal(err)
 		}
@@ -121,13 +121,13 @@ func TestCrashPoints(t *testing.T) {
 		want string
 	}{
 		{"reserved, no intent yet", func(d *desk) {
-			if v := d.limits.Reserve(planOf(newID()).Ask); v.Reservation == nil {
+			if v := d.limits.Reserve(planOf(newID()).Limits); v.Reservation == nil {
 				d.t.Fatal("not reserved")
 			}
 		}, ""},
 		{"c1 c2 intent, sent or not", func(d *desk) { d.admit(newID()) }, unknown},
 		{"c3 extended", func(d *desk) {
-			if e := d.admit(newID()); !e.Extend(1000) {
+			if e := d.admit(newID()); !e.TryExtend(1000) {
 				d.t.Fatal("not extended")
 			}
 		}, unknown},
@@ -153,13 +153,13 @@ func TestCrashPoints(t *testing.T) {
 		}, "served//false"},
 		{"settled unknown after an extension", func(d *desk) {
 			e := d.admit(newID())
-			e.Extend(1000)
+			e.TryExtend(1000)
 			d.settle(e, Result{Outcome: bulkhead.Cancelled, Code: "client_gone", Status: 499, Unknown: true})
 		}, "cancelled/client_gone/true"},
 		{"refused", func(d *desk) {
 			line := lineOf(newID()).Receipt
 			line.Status, line.Code = 429, "queue_full"
-			if err := d.Refuse(line, receipt.Details{}, bulkhead.RefusedLimit); err != nil {
+			if err := d.RecordRefusal(line, receipt.Details{}, bulkhead.RefusedLimit); err != nil {
 				d.t.Fatal(err)
 			}
 		}, "refused_limit/queue_full/false"},

@@ -34,14 +34,14 @@ func configIn(dir string) Config {
 	key := make([]byte, 32)
 	key[0] = 1
 	return Config{
-		Tenant: accountingtest.Tenant, Dir: filepath.Join(dir, "journal"), LogbookDir: filepath.Join(dir, "logbook"),
-		DataKey: key, SegmentBytes: 1 << 20, MinFree: -1, Policy: accountingtest.Policy(generous()), Log: zap.NewNop(),
+		Tenant: accountingtest.Tenant, Dir: filepath.Join(dir, "journal"), RequestLogDir: filepath.Join(dir, "logbook"),
+		DataKey: key, SegmentBytes: 1 << 20, MinFree: -1, TenantConfig: accountingtest.TenantConfig(generous()), Log: zap.NewNop(),
 	}
 }
 
 // desk is a tenant's books with the ledger they are booked in.
 type desk struct {
-	*Books
+	*Accountant
 	t      testing.TB
 	ledger *accountingtest.Ledger
 	key    ed25519.PrivateKey
@@ -61,7 +61,7 @@ func openWith(t testing.TB, cfg Config, l *accountingtest.Ledger) *desk {
 		t.Fatal(err)
 	}
 	b.archive.seq.Store(math.MaxUint64) // TestArchive has a real one
-	return &desk{Books: b, t: t, ledger: l, key: key}
+	return &desk{Accountant: b, t: t, ledger: l, key: key}
 }
 
 func open(t testing.TB, dir string, l *accountingtest.Ledger) *desk {
@@ -80,30 +80,30 @@ func (d *desk) bookAll() {
 		if raw == nil {
 			return
 		}
-		if err := d.Booked(d.ledger.Book(raw)); err != nil {
+		if err := d.Ack(d.ledger.Commit(raw)); err != nil {
 			d.t.Fatal(err)
 		}
 	}
 }
 
-func lineOf(id bulkhead.RequestID) Line {
+func lineOf(id bulkhead.RequestID) Attempt {
 	now := time.Now()
-	p := accountingtest.Policy(nil)
-	return Line{
+	p := accountingtest.TenantConfig(nil)
+	return Attempt{
 		Receipt: receipt.Receipt{
 			Tenant: accountingtest.Tenant, Request: id, StartedAt: now.UnixMilli(), Day: now.UTC().Format(time.DateOnly),
 			Project: "app", Env: "prod", Account: "bot", Key: "key_bot", KeyOwner: "dev@acme.example",
 			Endpoint: "chat/completions", Model: "fast", Provider: "main", UpstreamModel: "tiny",
 		},
-		Tariff: p.Prices.Entries[:1], Currency: "USD", PriceBook: "default@1", Started: now,
+		Prices: p.Prices.Entries[:1], Currency: "USD", PriceBook: "default@1", Started: now,
 	}
 }
 
 // ask is for 10 tokens in and 20 out, at most 10*2 + 20*4 pico-units.
 func planOf(id bulkhead.RequestID) Plan {
-	return Plan{Line: lineOf(id), Ask: limits.Ask{
+	return Plan{Attempt: lineOf(id), Limits: limits.Request{
 		Project: "app", Env: "prod", Account: "bot", Now: time.Now(),
-		InputTokens: 10, OutputTokens: 20, LeastOutput: 20, Outputs: 1, PriceIn: 2, PriceOut: 4, Priced: true,
+		InputTokens: 10, OutputTokens: 20, MinOutput: 20, Choices: 1, PriceIn: 2, PriceOut: 4, Priced: true,
 	}}
 }
 
@@ -117,10 +117,10 @@ func within(t testing.TB) context.Context {
 }
 
 func (d *desk) ticket() queue.Ticket {
-	return queue.Ticket{Key: "key_bot", Scopes: d.Scopes("app", "prod", "bot", "key_bot")}
+	return queue.Ticket{Key: "key_bot", Resources: d.QueueResources("app", "prod", "bot", "key_bot")}
 }
 
-func (d *desk) admit(id bulkhead.RequestID) *Entry {
+func (d *desk) admit(id bulkhead.RequestID) *Admission {
 	d.t.Helper()
 	e, err := d.Admit(within(d.t), d.ticket(), func() Plan { return planOf(id) })
 	if err != nil {

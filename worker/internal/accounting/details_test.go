@@ -27,13 +27,13 @@ func TestDetailsStayInTheLog(t *testing.T) {
 	id, details := note(1)
 	refused := lineOf(id).Receipt
 	refused.Status = 429
-	if err := d.Refuse(refused, details, bulkhead.RefusedLimit); err != nil {
+	if err := d.RecordRefusal(refused, details, bulkhead.RefusedLimit); err != nil {
 		t.Fatal(err)
 	}
 	for i := range 2 {
 		id, details := note(i + 2)
 		plan := planOf(id)
-		plan.Line.Details = details
+		plan.Attempt.Details = details
 		e, err := d.Admit(within(t), d.ticket(), func() Plan { return plan })
 		if err != nil {
 			t.Fatal(err)
@@ -71,9 +71,9 @@ func TestUsageIsFolded(t *testing.T) {
 	d := open(t, t.TempDir(), ledger)
 	usage := bulkhead.Usage{Input: 1, AudioInput: 2, ImageOutput: 4, Images: 8}
 	for _, folds := range []bool{false, true, false} {
-		p := accountingtest.Policy(nil)
+		p := accountingtest.TenantConfig(nil)
 		p.OldLedger = folds
-		d.SetPolicy(p)
+		d.SetTenantConfig(p)
 		want := usage
 		if folds {
 			want = bulkhead.Usage{Input: 3, Output: 4}

@@ -18,11 +18,11 @@ func TestLowSpace(t *testing.T) {
 	cfg := configIn(t.TempDir())
 	cfg.SegmentBytes, cfg.MaxBytes = 256<<10, 512<<10
 	d := openWith(t, cfg, accountingtest.NewLedger(t))
-	var open []*Entry
+	var open []*Admission
 	var err error
 	refused := 0
 	for range 10_000 {
-		var e *Entry
+		var e *Admission
 		e, err = d.Admit(within(t), queue.Ticket{Key: "key_bot"}, func() Plan { return planOf(newID()) })
 		if err != nil {
 			break
@@ -30,23 +30,23 @@ func TestLowSpace(t *testing.T) {
 		open = append(open, e)
 	}
 	var told *bulkhead.Error
-	if !errors.As(err, &told) || told.Code != ErrUnrecordable.Code || told.Status() != 503 || !errors.Is(err, ErrLowSpace) {
-		t.Fatalf("beyond the quota: %v, want %s", err, ErrUnrecordable.Code)
+	if !errors.As(err, &told) || told.Code != ErrJournalUnavailable.Code || told.Status() != 503 || !errors.Is(err, ErrLowSpace) {
+		t.Fatalf("beyond the quota: %v, want %s", err, ErrJournalUnavailable.Code)
 	}
 	// Refusals use up what is not reserved, then they cannot be recorded either.
 	for err = nil; err == nil; {
 		line := lineOf(newID()).Receipt
 		line.Status = 400
-		err = d.Refuse(line, receipt.Details{}, bulkhead.RefusedPolicy)
+		err = d.RecordRefusal(line, receipt.Details{}, bulkhead.RefusedPolicy)
 		refused++
 	}
 	if refused--; !errors.Is(err, ErrLowSpace) {
 		t.Errorf("a refusal beyond the quota: %v", err)
 	}
-	if open[0].Extend(1 << 20) {
+	if open[0].TryExtend(1 << 20) {
 		t.Error("an extension that cannot be recorded was granted")
 	}
-	if err := open[0].Next(within(t), Plan{Line: lineOf(open[0].line.Request)}, Result{Outcome: bulkhead.Failed, Code: "upstream_error", Status: 502}); !errors.Is(err, ErrLowSpace) {
+	if err := open[0].NextAttempt(within(t), Plan{Attempt: lineOf(open[0].line.Request)}, Result{Outcome: bulkhead.Failed, Code: "upstream_error", Status: 502}); !errors.Is(err, ErrLowSpace) {
 		t.Errorf("another attempt beyond the quota: %v", err)
 	}
 	for _, e := range open {
@@ -56,7 +56,7 @@ func TestLowSpace(t *testing.T) {
 		t.Errorf("%d requests in the journal, %d were admitted and %d refused", len(got), len(open), refused)
 	}
 	select {
-	case <-d.Broken():
+	case <-d.Poisoned():
 		t.Error("a full disk is not a broken one")
 	default:
 	}
@@ -71,17 +71,17 @@ func TestPoisonedJournal(t *testing.T) {
 	d := openWith(t, cfg, ledger)
 	e := d.admit(newID())
 	image := copyDir(t, dir)
-	disk.Fail()
+	disk.FailSyncs()
 	if _, err := e.Settle(within(t), served(1, 1)); !errors.Is(err, ErrPoisoned) {
 		t.Fatalf("settled on a broken disk: %v", err)
 	}
 	select {
-	case <-d.Broken():
+	case <-d.Poisoned():
 	default:
 		t.Error("Broken is not closed")
 	}
 	_, err := d.Admit(within(t), queue.Ticket{Key: "key_bot"}, func() Plan { return planOf(newID()) })
-	if !errors.Is(err, ErrPoisoned) || bulkhead.AsError(err).Code != ErrUnrecordable.Code {
+	if !errors.Is(err, ErrPoisoned) || bulkhead.AsError(err).Code != ErrJournalUnavailable.Code {
 		t.Errorf("admitted on a broken disk: %v", err)
 	}
 	if _, err := d.NextBatch(d.key, false); err == nil {
@@ -101,7 +101,7 @@ func TestIntentBeforeAdmission(t *testing.T) {
 	cfg, disk := configIn(t.TempDir()), accountingtest.NewDisk()
 	cfg.FS = disk
 	d := openWith(t, cfg, accountingtest.NewLedger(t))
-	asked, release := disk.Stall()
+	asked, release := disk.StallSyncs()
 	defer release()
 	ctx, leave := context.WithCancel(t.Context())
 	done := make(chan error, 1)
@@ -163,14 +163,14 @@ func TestReportsAreBookedInFull(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			dir, most, ledger := t.TempDir(), int64(limit), accountingtest.NewLedger(t)
 			cfg := configIn(dir)
-			cfg.Policy = accountingtest.Policy(&manifest.Limits{Daily: &manifest.Window{Tokens: &most}})
+			cfg.TenantConfig = accountingtest.TenantConfig(&manifest.Limits{Daily: &manifest.Window{Tokens: &most}})
 			d := openWith(t, cfg, ledger)
 			e := d.admit(newID())
 			d.settle(e, Result{Outcome: c.outcome, Status: 200, Usage: &c.report, Estimated: c.estimated})
 			left := func(d *desk) int64 {
 				plan := planOf(newID())
-				plan.Ask.InputTokens, plan.Ask.OutputTokens, plan.Ask.LeastOutput = 0, 2*limit, 1
-				v := d.limits.Reserve(plan.Ask)
+				plan.Limits.InputTokens, plan.Limits.OutputTokens, plan.Limits.MinOutput = 0, 2*limit, 1
+				v := d.limits.Reserve(plan.Limits)
 				if v.Reservation == nil {
 					return 0
 				}
@@ -181,7 +181,7 @@ func TestReportsAreBookedInFull(t *testing.T) {
 				t.Errorf("the limit leaves %d tokens, want %d", got, limit-c.counted)
 			}
 			r := d.audit()[string(e.line.Request)].last
-			if r.Usage != c.want || r.Suspect != (c.want != c.report) || r.Estimated != c.estimated || r.Cost != e.line.Tariff[0].Cost(c.want) {
+			if r.Usage != c.want || r.Suspect != (c.want != c.report) || r.Estimated != c.estimated || r.Cost != e.line.Prices[0].Cost(c.want) {
 				t.Errorf("booked %+v, suspect %v, cost %d; want %+v", r.Usage, r.Suspect, r.Cost, c.want)
 			}
 			if err := d.Close(); err != nil {
@@ -201,8 +201,8 @@ func TestLateReservation(t *testing.T) {
 	d := open(t, dir, ledger)
 	e, err := d.Admit(within(t), queue.Ticket{Key: "key_bot"}, func() Plan {
 		p := planOf(newID())
-		p.Line.Started = p.Line.Started.Add(-2 * time.Minute)
-		p.Line.StartedAt = p.Line.Started.UnixMilli()
+		p.Attempt.Started = p.Attempt.Started.Add(-2 * time.Minute)
+		p.Attempt.StartedAt = p.Attempt.Started.UnixMilli()
 		return p
 	})
 	if err != nil {

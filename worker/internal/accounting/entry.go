@@ -16,28 +16,28 @@ import (
 	"github.com/bulkhead-ai/bulkhead/worker/receipt"
 )
 
-// Line describes an attempt before it is made.
-type Line struct {
+// Attempt describes an attempt before it is made.
+type Attempt struct {
 	receipt.Receipt
-	Details   receipt.Details // for the final receipt
-	Tariff    control.Tariff  // for the time at which the request began; empty = unpriced
-	Currency  string
-	PriceBook string
-	Started   time.Time // with its monotonic reading
-	Claim     *Claim    // of the request's idempotency key; nil = it has none
+	Details     receipt.Details       // for the final receipt
+	Prices      control.PriceSchedule // for the time at which the request began; empty = unpriced
+	Currency    string
+	PriceBook   string
+	Started     time.Time          // with its monotonic reading
+	Idempotency *IdempotencyRecord // of the request's idempotency key; nil = it has none
 }
 
 // Plan is the first attempt of a request, and what to reserve for it.
 type Plan struct {
-	Line Line
-	Ask  limits.Ask
+	Attempt Attempt
+	Limits  limits.Request
 }
 
-// Entry is an admitted request. It is used by one goroutine and must be closed with
+// Admission is an admitted request. It is used by one goroutine and must be closed with
 // Settle.
-type Entry struct {
-	b       *Books
-	line    Line
+type Admission struct {
+	b       *Accountant
+	line    Attempt
 	held    *limits.Reservation
 	lost    []func()        // settle the reservations of earlier attempts for which the provider may have charged
 	pending journal.Pending // of the newest intent
@@ -46,26 +46,26 @@ type Entry struct {
 
 // Result says how an attempt ended.
 type Result struct {
-	Outcome   bulkhead.Outcome
-	Code      bulkhead.Code   // error code when not served
-	Status    int             // HTTP status the client got
-	Reason    string          // for receipt.Details
-	Usage     *bulkhead.Usage // booked in full, also if it exceeds the reservation
-	Tier      string          // service tier in which the provider served; "" = the usual one
-	Estimated bool            // a part of Usage is the gateway's estimate, not the provider's report
-	Suspect   bool            // a part of the provider's report was not believable
-	Unknown   bool            // it is unknown what the provider charged: the whole reservation counts as used
-	First     time.Duration   // from the start of the request to the first byte of the answer
-	Clamped   int64           // ceiling of output tokens that the gateway set; 0 = none
-	Changed   string          // for receipt.Details; "" = as the Plan had it
-	Found     string          // as Changed
-	Sent      string          // receipt.Receipt.AnswerHash
-	Content   *Content        // for the log; nil = none
-	Answer    *Answer         // to keep for the client's retry; nil = none, or the request has no idempotency key
+	Outcome      bulkhead.Outcome
+	Code         bulkhead.Code   // error code when not served
+	Status       int             // HTTP status the client got
+	Reason       string          // for receipt.Details
+	Usage        *bulkhead.Usage // booked in full, also if it exceeds the reservation
+	Tier         string          // service tier in which the provider served; "" = the usual one
+	Estimated    bool            // a part of Usage is the gateway's estimate, not the provider's report
+	Suspect      bool            // a part of the provider's report was not believable
+	Unknown      bool            // it is unknown what the provider charged: the whole reservation counts as used
+	FirstByte    time.Duration   // from the start of the request to the first byte of the answer
+	Clamped      int64           // ceiling of output tokens that the gateway set; 0 = none
+	Changed      string          // for receipt.Details; "" = as the Plan had it
+	Masked       string          // as Changed
+	ResponseHash string          // receipt.Receipt.AnswerHash
+	Content      *Content        // for the log; nil = none
+	Response     *StoredResponse // to keep for the client's retry; nil = none, or the request has no idempotency key
 }
 
-// Settled is what a request cost.
-type Settled struct {
+// Settlement is what a request cost.
+type Settlement struct {
 	Cost     bulkhead.Money
 	Unpriced bool // no price is known, so Cost is 0
 	Overrun  bool // the provider charged more than was reserved for a limit
@@ -77,24 +77,24 @@ type Settled struct {
 //
 // The error is a *bulkhead.Error or that of ctx. After an error nothing may be sent.
 // IsSettled then tells whether the request already has its receipt.
-func (b *Books) Admit(ctx context.Context, ticket queue.Ticket, plan func() Plan) (*Entry, error) {
+func (b *Accountant) Admit(ctx context.Context, ticket queue.Ticket, plan func() Plan) (*Admission, error) {
 	if err := b.journal.Health(); err != nil {
-		return nil, ErrUnrecordable.With(b.check(err))
+		return nil, ErrJournalUnavailable.With(b.check(err))
 	}
-	e := &Entry{b: b}
+	e := &Admission{b: b}
 	var wait limits.Wait // the last one
 	err := b.queue.Enter(ctx, ticket, func() queue.Decision {
 		p := plan()
-		v := b.limits.Reserve(p.Ask)
+		v := b.limits.Reserve(p.Limits)
 		switch {
 		case v.Refusal != nil:
 			return queue.Decision{Outcome: queue.Refuse, Err: v.Refusal}
 		case v.Reservation == nil:
 			wait = v.Wait
-			return queue.Decision{Outcome: queue.Wait, Scope: queueScope(v.Wait.Scope), Whole: v.Wait.Whole, After: v.Wait.After}
+			return queue.Decision{Outcome: queue.Wait, Resource: queueScope(v.Wait.Bucket), BlocksAll: v.Wait.BlocksAll, After: v.Wait.After}
 		}
-		if err := e.open(p.Line, v.Reservation); err != nil {
-			return queue.Decision{Outcome: queue.Refuse, Err: ErrUnrecordable.With(err)}
+		if err := e.open(p.Attempt, v.Reservation); err != nil {
+			return queue.Decision{Outcome: queue.Refuse, Err: ErrJournalUnavailable.With(err)}
 		}
 		return queue.Decision{Outcome: queue.Admit}
 	})
@@ -105,26 +105,26 @@ func (b *Books) Admit(ctx context.Context, ticket queue.Ticket, plan func() Plan
 }
 
 // waitedFor adds to an error of the queue which limit the request waited for, if any.
-func (b *Books) waitedFor(w limits.Wait, err error) error {
+func (b *Accountant) waitedFor(w limits.Wait, err error) error {
 	var e *bulkhead.Error
-	if w.What == 0 || !errors.As(err, &e) || e.Code != bulkhead.CodeQueueTimeout && e.Code != bulkhead.CodeQueueFull {
+	if w.Kind == 0 || !errors.As(err, &e) || e.Code != bulkhead.CodeQueueTimeout && e.Code != bulkhead.CodeQueueFull {
 		return err
 	}
 	full := *e
-	full.Limit = w.Text(b.cfg.Tenant)
+	full.Limit = w.Describe(b.cfg.Tenant)
 	full.Message += " Others hold what is left of the limit of " + full.Limit + "."
 	return &full
 }
 
 // open writes the intent of the first attempt. If that fails, it cancels the
 // reservation.
-func (e *Entry) open(line Line, held *limits.Reservation) error {
+func (e *Admission) open(line Attempt, held *limits.Reservation) error {
 	e.line, e.held = line, held
 	e.line.Attempt = 1
 	e.line.QueueMS = time.Since(line.Started).Milliseconds()
 	err := error(nil)
-	if line.Claim != nil {
-		err = e.b.noteClaims(line.Claim)
+	if line.Idempotency != nil {
+		err = e.b.noteClaims(line.Idempotency)
 	}
 	if err == nil {
 		err = e.intend(journal.KindIntent)
@@ -140,26 +140,26 @@ func (e *Entry) open(line Line, held *limits.Reservation) error {
 // intend appends a KindIntent or KindExtend record for the present attempt. The record
 // holds the reservation, and the receipt to book if the outcome of the attempt stays
 // unknown.
-func (e *Entry) intend(kind journal.Kind) error {
-	tokens, cost := e.b.limits.Held(e.held)
+func (e *Admission) intend(kind journal.Kind) error {
+	tokens, cost := e.b.limits.Reserved(e.held)
 	worst := e.line.Receipt
 	worst.Final, worst.Outcome, worst.Unknown, worst.Code = true, bulkhead.Failed, true, "outcome_unknown"
 	worst.Status, worst.Epoch, worst.Salt = 502, e.b.epoch, cmp.Or(worst.Salt, zeroSalt)
 	worst.SettledAt = worst.StartedAt
-	worst.UpperBound, worst.Unpriced = cost, len(e.line.Tariff) == 0
+	worst.UpperBound, worst.Unpriced = cost, len(e.line.Prices) == 0
 	worst.Currency, worst.PriceBook = e.line.Currency, e.line.PriceBook
-	worst.Clip()
+	worst.Sanitize()
 	level := journal.Synced
 	switch {
 	case kind == journal.KindExtend:
 		level = journal.Written // the stream does not wait: the provider has generated the tokens already
-	case e.held.Counted || e.line.Claim != nil || e.b.dedicated.Load():
+	case e.held.Counted || e.line.Idempotency != nil || e.b.dedicated.Load():
 		// A limit is exact only if a worker that was replaced cannot start attempts. It
 		// cannot, because the copies confirm none of its records. And after a take-over
 		// an idempotency key must be known.
 		level, worst.Status = journal.Replicated, statusUnconfirmed
 	}
-	p, err := e.b.journal.AppendWith(e.line.Details.Encode(), kind, level, func(dst []byte, seq uint64) []byte {
+	p, err := e.b.journal.AppendWithDetails(e.line.Details.Encode(), kind, level, func(dst []byte, seq uint64) []byte {
 		worst.Seq = seq
 		e.b.intents.add(e.held.ID, seq)
 		return appendIntent(dst, intent{id: e.held.ID, tokens: tokens, cost: cost}, &worst)
@@ -170,7 +170,7 @@ func (e *Entry) intend(kind journal.Kind) error {
 
 // durable waits until the newest intent is durable. If that fails or ctx has ended, it
 // settles the entry and returns a settledError. Nothing may be sent then.
-func (e *Entry) durable(ctx context.Context) error {
+func (e *Admission) durable(ctx context.Context) error {
 	wait, cancel := context.WithTimeout(context.WithoutCancel(ctx), recordTimeout)
 	defer cancel()
 	err := e.b.wait(wait, e.pending)
@@ -179,14 +179,14 @@ func (e *Entry) durable(ctx context.Context) error {
 	}
 	res := cutShort(ctx)
 	if err != nil {
-		told := Unrecorded(err)
+		told := ClientError(err)
 		res = Result{Outcome: bulkhead.Failed, Code: told.Code, Status: told.Status()}
 	}
 	if _, serr := e.Settle(wait, res); serr != nil && err == nil {
 		err = serr
 	}
 	if err != nil {
-		return &settledError{Unrecorded(err)}
+		return &settledError{ClientError(err)}
 	}
 	return &settledError{context.Cause(ctx)}
 }
@@ -215,44 +215,44 @@ func IsSettled(err error) bool {
 
 // Bounded reports whether a limit of tokens or money applies. If so, the provider must
 // not generate more output tokens than the limits leave.
-func (e *Entry) Bounded() bool { return e.held.Bounded }
+func (e *Admission) Bounded() bool { return e.held.Bounded }
 
-// Output returns the number of output tokens that the reservation covers, over all
+// ReservedOutput returns the number of output tokens that the reservation covers, over all
 // answers of the request.
-func (e *Entry) Output() int64 { return e.held.Output }
+func (e *Admission) ReservedOutput() int64 { return e.held.Output }
 
-// Left returns the number of output tokens that Covers could reach when the request was
+// MaxOutput returns the number of output tokens that Covers could reach when the request was
 // admitted, over all answers of the request.
-func (e *Entry) Left() int64 { return e.held.Left }
+func (e *Admission) MaxOutput() int64 { return e.held.MaxOutput }
 
-// Covers reports whether the reservation covers output, the number of output tokens
+// EnsureOutput reports whether the reservation covers output, the number of output tokens
 // generated so far. If not, it extends the reservation. If only the reservations of
 // others are in the way, it waits until they give something back, before everybody who
 // is not admitted yet, for up to extendTimeout. If Covers returns false, the stream must
 // be cut.
-func (e *Entry) Covers(ctx context.Context, output int64) bool {
-	if e.Extend(output) {
+func (e *Admission) EnsureOutput(ctx context.Context, output int64) bool {
+	if e.TryExtend(output) {
 		return true
 	}
 	more := output - e.held.Output
 	ticket := queue.Ticket{
 		Key: string(e.line.Request), Priority: math.MaxInt32, Deadline: time.Now().Add(extendTimeout),
-		Scopes: e.b.Scopes(e.line.Project, e.line.Env, e.line.Account, e.line.Key),
+		Resources: e.b.QueueResources(e.line.Project, e.line.Env, e.line.Account, e.line.Key),
 	}
 	return e.b.queue.Enter(ctx, ticket, func() queue.Decision {
-		if e.Extend(output) {
+		if e.TryExtend(output) {
 			return queue.Decision{Outcome: queue.Admit}
 		}
-		if in, blocked := e.b.limits.Blocked(e.held, more); blocked {
-			return queue.Decision{Outcome: queue.Wait, Scope: queueScope(in), Whole: true, After: time.Second}
+		if in, blocked := e.b.limits.BlockedByOthers(e.held, more); blocked {
+			return queue.Decision{Outcome: queue.Wait, Resource: queueScope(in), BlocksAll: true, After: time.Second}
 		}
-		return queue.Decision{Outcome: queue.Refuse, Err: ErrUnaffordable}
+		return queue.Decision{Outcome: queue.Refuse, Err: ErrLimitExceeded}
 	}) == nil
 }
 
-// Extend extends the reservation to output tokens, if it covers less and the limits leave
+// TryExtend extends the reservation to output tokens, if it covers less and the limits leave
 // enough now. It reports whether the reservation covers them.
-func (e *Entry) Extend(output int64) bool {
+func (e *Admission) TryExtend(output int64) bool {
 	need := output - e.held.Output
 	switch {
 	case need <= 0:
@@ -286,30 +286,30 @@ const (
 	extendTimeout = 5 * time.Second
 )
 
-// ErrUnaffordable means that the limits do not leave enough for another attempt.
-var ErrUnaffordable = errors.New("the limits leave too little")
+// ErrLimitExceeded means that the limits do not leave enough for another attempt.
+var ErrLimitExceeded = errors.New("the limits leave too little")
 
-// Next books the present attempt as res says, and starts the one of p. That one takes over
+// NextAttempt books the present attempt as res says, and starts the one of p. That one takes over
 // the reservation, unless the provider may have charged for the present attempt: then it
 // gets one of its own for p.Ask, beside the first.
 //
-// After ErrUnaffordable nothing has changed. Other errors are ErrUnrecordable,
-// ErrUncommitted or that of ctx. After any error nothing may be sent, and the entry must
+// After ErrLimitExceeded nothing has changed. Other errors are ErrJournalUnavailable,
+// ErrReplicationTimeout or that of ctx. After any error nothing may be sent, and the entry must
 // still be settled.
-func (e *Entry) Next(ctx context.Context, p Plan, res Result) error {
+func (e *Admission) NextAttempt(ctx context.Context, p Plan, res Result) error {
 	if err := e.b.journal.Health(); err != nil { // the present attempt can be settled all the same
-		return ErrUnrecordable.With(e.b.check(err))
+		return ErrJournalUnavailable.With(e.b.check(err))
 	}
 	failed, kind := e.receipt(res), journal.KindSettle
 	failed.Final = false
 	if uncertain(failed) {
-		p.Ask.Again = true
-		id, held := e.held.ID, e.b.limits.Reserve(p.Ask).Reservation
+		p.Limits.Retry = true
+		id, held := e.held.ID, e.b.limits.Reserve(p.Limits).Reservation
 		if held == nil {
-			return ErrUnaffordable
+			return ErrLimitExceeded
 		}
 		e.held, e.lost = held, append(e.lost, func() { // not yet: it has the request's place among the concurrent ones
-			e.b.limits.KeepID(id, failed.Usage.Total(), failed.Cost)
+			e.b.limits.SettleUncertainID(id, failed.Usage.Total(), failed.Cost)
 			e.b.intents.remove(id)
 		})
 	}
@@ -317,36 +317,36 @@ func (e *Entry) Next(ctx context.Context, p Plan, res Result) error {
 		kind = journal.KindUnknown
 	}
 	if _, err := e.b.append(kind, journal.Written, failed, nil); err != nil {
-		return ErrUnrecordable.With(err)
+		return ErrJournalUnavailable.With(err)
 	}
 	before := e.line
-	before.Details.Failed(failed)
-	e.line = p.Line
-	e.line.Attempt, e.line.QueueMS, e.line.Details.Tried = before.Attempt+1, before.QueueMS, before.Details.Tried
+	before.Details.AddFailedAttempt(failed)
+	e.line = p.Attempt
+	e.line.Attempt, e.line.QueueMS, e.line.Details.FailedAttempts = before.Attempt+1, before.QueueMS, before.Details.FailedAttempts
 	if err := e.intend(journal.KindIntent); err != nil {
-		return ErrUnrecordable.With(err)
+		return ErrJournalUnavailable.With(err)
 	}
 	wait, cancel := context.WithTimeout(context.WithoutCancel(ctx), recordTimeout)
 	defer cancel()
 	if err := e.b.wait(wait, e.pending); err != nil {
-		return Unrecorded(err)
+		return ClientError(err)
 	}
 	return ctx.Err()
 }
 
-// Scopes returns the scopes whose limits can block a request of the project,
+// QueueResources returns the scopes whose limits can block a request of the project,
 // environment, service account and key, for queue.Ticket.
-func (b *Books) Scopes(project, env, account string, key bulkhead.KeyID) []queue.Scope {
-	scopes := b.limits.Scopes(project, env, account, key)
-	out := make([]queue.Scope, len(scopes))
+func (b *Accountant) QueueResources(project, env, account string, key bulkhead.KeyID) []queue.Resource {
+	scopes := b.limits.Buckets(project, env, account, key)
+	out := make([]queue.Resource, len(scopes))
 	for i, s := range scopes {
 		out[i] = queueScope(s)
 	}
 	return out
 }
 
-func queueScope(s limits.Scope) queue.Scope {
-	return queue.Scope{Level: uint8(s.Level), Project: s.Project, Name: s.Name}
+func queueScope(s limits.BucketID) queue.Resource {
+	return queue.Resource{Level: uint8(s.Level), Project: s.Project, Name: s.Name}
 }
 
 const zeroSalt = "00000000000000000000000000000000"

@@ -15,8 +15,8 @@ import (
 	"github.com/bulkhead-ai/bulkhead/worker/receipt"
 )
 
-// Share is a part of the time for which the tenant held a slice.
-type Share struct {
+// SliceShare is a part of the time for which the tenant held a slice.
+type SliceShare struct {
 	Payer
 	Millis int64
 }
@@ -27,17 +27,17 @@ type Payer struct {
 	Project, Env, Account string
 }
 
-// Charge writes receipts for held time, one for each share that split returns; these must
+// RecordSliceUsage writes receipts for held time, one for each share that split returns; these must
 // add up to millis. day is that of h.From. When Charge returns nil, the receipts are as
 // durable as those of Settle.
 //
 // An interval is charged once. If a crash or an error has cut a charge short, the next one
 // with the same ID writes receipts for the rest.
-func (b *Books) Charge(ctx context.Context, h control.Held, day string, split func(millis int64) []Share) error {
+func (b *Accountant) RecordSliceUsage(ctx context.Context, h control.SliceUsage, day string, split func(millis int64) []SliceShare) error {
 	line := receipt.Receipt{
 		Tenant: b.cfg.Tenant, Request: bulkhead.NewRequestID(time.Now()), Outcome: bulkhead.Served, Status: http.StatusOK,
 		StartedAt: h.From, Day: day, Model: h.Model, Provider: h.Model, Unpriced: true,
-		Claim: h.Claim, Interval: h.ID, HeldMS: h.Millis, Profile: h.Slice(),
+		Claim: h.Claim, Interval: h.ID, HeldMS: h.Millis, Profile: h.SliceName(),
 	}
 	sample := line
 	sample.Seq, sample.Epoch, sample.Salt = 1, 1, zeroSalt
@@ -56,8 +56,8 @@ func (b *Books) Charge(ctx context.Context, h control.Held, day string, split fu
 }
 
 // appendHeld appends receipts, made of line, for what is not charged of h.
-func (b *Books) appendHeld(h control.Held, line receipt.Receipt, split func(millis int64) []Share) error {
-	sequence, n, err := h.Place()
+func (b *Accountant) appendHeld(h control.SliceUsage, line receipt.Receipt, split func(millis int64) []SliceShare) error {
+	sequence, n, err := h.ParseID()
 	if err != nil {
 		return err
 	}
@@ -87,7 +87,7 @@ func (b *Books) appendHeld(h control.Held, line receipt.Receipt, split func(mill
 // makes the same. It is locked while records about held time are appended.
 type held struct {
 	sync.Mutex
-	last map[string]interval // by sequence, see control.Held
+	last map[string]interval // by sequence, see control.SliceUsage
 }
 
 type interval struct {
@@ -100,8 +100,8 @@ func (k *held) add(r *receipt.Receipt) {
 	if r.HeldMS == 0 {
 		return
 	}
-	h := control.Held{ID: r.Interval}
-	sequence, n, err := h.Place()
+	h := control.SliceUsage{ID: r.Interval}
+	sequence, n, err := h.ParseID()
 	if err != nil {
 		return // does not happen: Charge has checked it
 	}
@@ -143,7 +143,7 @@ func (k *held) follow(r journal.Record) error {
 }
 
 // noteHeld writes to the journal what is charged of each sequence.
-func (b *Books) noteHeld() error {
+func (b *Accountant) noteHeld() error {
 	b.held.Lock()
 	defer b.held.Unlock()
 	for s, last := range b.held.last {

@@ -12,18 +12,18 @@ import (
 	"github.com/bulkhead-ai/bulkhead/worker/receipt"
 )
 
-func heldFor(n int, millis int64) control.Held {
-	return control.Held{ID: fmt.Sprintf("n1/scoring/%d", n), Claim: "scoring", Model: "tiny", Profile: "1g.18gb", From: 1_700_000_000_000, Millis: millis}
+func heldFor(n int, millis int64) control.SliceUsage {
+	return control.SliceUsage{ID: fmt.Sprintf("n1/scoring/%d", n), Claim: "scoring", Model: "tiny", Profile: "1g.18gb", From: 1_700_000_000_000, Millis: millis}
 }
 
 // halves gives one half to key_bot and leaves the other idle.
-func halves(millis int64) []Share {
-	return []Share{{Payer{"key_bot", "app", "prod", "bot"}, millis / 2}, {Millis: millis - millis/2}}
+func halves(millis int64) []SliceShare {
+	return []SliceShare{{Payer{"key_bot", "app", "prod", "bot"}, millis / 2}, {Millis: millis - millis/2}}
 }
 
-func (d *desk) charge(h control.Held) {
+func (d *desk) charge(h control.SliceUsage) {
 	d.t.Helper()
-	if err := d.Charge(within(d.t), h, "2023-11-14", halves); err != nil {
+	if err := d.RecordSliceUsage(within(d.t), h, "2023-11-14", halves); err != nil {
 		d.t.Fatal(err)
 	}
 }
@@ -61,7 +61,7 @@ func TestHeldTimeIsChargedOnce(t *testing.T) {
 			}
 			d.charge(heldFor(2, 500))
 			// As a crash between the two receipts of an interval leaves it.
-			if err := d.Charge(within(t), heldFor(3, 900), "2023-11-14", func(ms int64) []Share { return halves(ms)[:1] }); err != nil {
+			if err := d.RecordSliceUsage(within(t), heldFor(3, 900), "2023-11-14", func(ms int64) []SliceShare { return halves(ms)[:1] }); err != nil {
 				t.Fatal(err)
 			}
 			if checkpoint == "after" || checkpoint == "both" {
@@ -125,16 +125,16 @@ func TestHeldTimeOutlivesItsRecords(t *testing.T) {
 // a node that has the copy alone charges nothing twice.
 func TestHeldTimeWaitsForCopies(t *testing.T) {
 	dir, ledger := t.TempDir(), accountingtest.NewLedger(t)
-	copies, conn := accountingtest.NewCopies(t, filepath.Join(dir, "journal"))
+	copies, conn := accountingtest.NewReplica(t, filepath.Join(dir, "journal"))
 	cfg := configIn(dir)
-	cfg.Copies = conn
+	cfg.ReplicaConn = conn
 	d := openWith(t, cfg, ledger)
 	d.charge(heldFor(1, 100))
-	copies.Hold()
-	if err := d.Charge(within(t), heldFor(2, 50), "2023-11-14", halves); err == nil {
+	copies.PauseAcks()
+	if err := d.RecordSliceUsage(within(t), heldFor(2, 50), "2023-11-14", halves); err == nil {
 		t.Fatal("acknowledged without the copies")
 	}
-	copies.Release()
+	copies.ResumeAcks()
 	d.charge(heldFor(2, 50))
 	there := t.TempDir()
 	copies.WriteTo(filepath.Join(there, "journal"))
@@ -148,16 +148,16 @@ func TestHeldTimeWaitsForCopies(t *testing.T) {
 
 func TestHeldTimeThatIsNone(t *testing.T) {
 	d := open(t, t.TempDir(), accountingtest.NewLedger(t))
-	for name, change := range map[string]func(*control.Held){
-		"no number":    func(h *control.Held) { h.ID = "n1/scoring/x" },
-		"no sequence":  func(h *control.Held) { h.ID = "/1" },
-		"zero":         func(h *control.Held) { h.ID = "n1/scoring/0" },
-		"long profile": func(h *control.Held) { h.Profile = fmt.Sprintf("%099d", 1) },
-		"negative":     func(h *control.Held) { h.Millis = -1 },
+	for name, change := range map[string]func(*control.SliceUsage){
+		"no number":    func(h *control.SliceUsage) { h.ID = "n1/scoring/x" },
+		"no sequence":  func(h *control.SliceUsage) { h.ID = "/1" },
+		"zero":         func(h *control.SliceUsage) { h.ID = "n1/scoring/0" },
+		"long profile": func(h *control.SliceUsage) { h.Profile = fmt.Sprintf("%099d", 1) },
+		"negative":     func(h *control.SliceUsage) { h.Millis = -1 },
 	} {
 		h := heldFor(1, 10)
 		change(&h)
-		if err := d.Charge(within(t), h, "2023-11-14", halves); err == nil {
+		if err := d.RecordSliceUsage(within(t), h, "2023-11-14", halves); err == nil {
 			t.Errorf("%s: charged", name)
 		}
 	}

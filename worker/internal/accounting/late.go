@@ -20,8 +20,8 @@ import (
 // An intent is appended to this journal again before its receipt, and keeps its first
 // epoch and record number. So a crash in between leaves an ordinary open intent. Each
 // intent is booked once, even if several copies or parts of a tail arrive.
-func (b *Books) bookTails() {
-	names, err := b.journal.Tails()
+func (b *Accountant) bookTails() {
+	names, err := b.journal.TruncatedFiles()
 	for _, name := range slices.Backward(names) { // the longest knows most outcomes
 		err = errors.Join(err, b.bookTail(name))
 	}
@@ -30,12 +30,12 @@ func (b *Books) bookTails() {
 	}
 }
 
-func (b *Books) bookTail(name string) error {
+func (b *Accountant) bookTail(name string) error {
 	found := b.late[name]
 	if found == nil {
 		found = newUnfinished()
 	}
-	err := b.journal.ReadTail(name, func(r journal.Record) error { return b.bookLate(r, found) })
+	err := b.journal.ReadTruncated(name, func(r journal.Record) error { return b.bookLate(r, found) })
 	if errors.Is(err, journal.ErrDamaged) { // another try would not help
 		b.cfg.Log.Error("a part of what was cut off the journal cannot be read", zap.String("tail", name), zap.Error(err))
 		err = nil
@@ -48,20 +48,20 @@ func (b *Books) bookTail(name string) error {
 	ctx, cancel := context.WithTimeout(context.Background(), recordTimeout)
 	defer cancel()
 	err = b.resolve(ctx, found)
-	b.queue.Kick()
+	b.queue.Notify()
 	if err == nil {
 		err = b.check(b.journal.Flush(ctx, journal.Replicated))
 	}
 	if err != nil {
 		return err
 	}
-	return b.journal.RemoveTail(name)
+	return b.journal.RemoveTruncated(name)
 }
 
 // bookLate appends the record r of a tail to the journal again, unless it is booked
 // already. It leaves out refusals, which cost nothing. It also leaves out intents that
 // had to wait for the copies: the copies never confirmed them, so nothing was sent.
-func (b *Books) bookLate(r journal.Record, found *unfinished) error {
+func (b *Accountant) bookLate(r journal.Record, found *unfinished) error {
 	switch r.Kind {
 	case journal.KindIntent, journal.KindExtend:
 		in, worst, err := parseIntent(r.Data)
@@ -81,7 +81,7 @@ func (b *Books) bookLate(r journal.Record, found *unfinished) error {
 			worst.Final = worst.Attempt <= 1 // else the request has ended with the attempt before, which was not cut off
 		}
 		r.Data = appendIntent(nil, in, &worst)
-		if _, err := b.journal.AppendWith(r.Details, r.Kind, journal.Written, func(dst []byte, _ uint64) []byte { return append(dst, r.Data...) }); err != nil {
+		if _, err := b.journal.AppendWithDetails(r.Details, r.Kind, journal.Written, func(dst []byte, _ uint64) []byte { return append(dst, r.Data...) }); err != nil {
 			return b.check(err)
 		}
 	case journal.KindSettle, journal.KindUnknown:

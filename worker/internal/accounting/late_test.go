@@ -38,7 +38,7 @@ func tailOf(t testing.TB, dir string) (name string, tail []byte) {
 		r := segment.NewReader(bytes.NewReader(b), h)
 		for r.Next() {
 		}
-		name, tail = fmt.Sprintf("%x%s", r.Chain(), segment.TailSuffix), append(tail, b[:r.Offset()]...)
+		name, tail = fmt.Sprintf("%x%s", r.Chain(), segment.TruncatedExt), append(tail, b[:r.Offset()]...)
 	}
 	return name, tail
 }
@@ -73,7 +73,7 @@ func TestTails(t *testing.T) {
 			cancel() // who waits for copies gives up at once; the record is there
 			sent, told := map[string]bool{}, map[string]int64{}
 			work := func(n int) {
-				var open []*Entry
+				var open []*Admission
 				for range n {
 					e := d.admit(newID())
 					sent[string(e.line.Request)] = true
@@ -138,7 +138,7 @@ func TestTails(t *testing.T) {
 				bringTail(t, there, name, tail)
 			}
 			d.bookTails()
-			if left, err := d.journal.Tails(); len(left) > 0 || err != nil {
+			if left, err := d.journal.TruncatedFiles(); len(left) > 0 || err != nil {
 				t.Errorf("tails are left: %v, %v", left, err)
 			}
 			all := d.audit()
@@ -165,7 +165,7 @@ func TestTailOfUnconfirmedIntents(t *testing.T) {
 		dir := t.TempDir()
 		d, copies := copied(t, dir, l, generous(), "")
 		there := copyDir(t, dir)
-		copies.Hold()
+		copies.PauseAcks()
 		go d.tryAdmit()
 		synctest.Wait()
 		name, tail := tailOf(t, copyDir(t, dir))
@@ -180,7 +180,7 @@ func TestTailOfUnconfirmedIntents(t *testing.T) {
 		if got := outcomes(next.audit()); len(got) > 0 {
 			t.Errorf("booked %v", got)
 		}
-		if left, err := next.journal.Tails(); len(left) > 0 || err != nil {
+		if left, err := next.journal.TruncatedFiles(); len(left) > 0 || err != nil {
 			t.Errorf("tails are left: %v, %v", left, err)
 		}
 	})
@@ -234,7 +234,7 @@ func TestTailOfARetry(t *testing.T) {
 			reached(0)
 			e := d.admit(newID())
 			reached(1)
-			if err := e.Next(t.Context(), Plan{Line: e.line}, Result{Outcome: bulkhead.Failed, Code: "upstream_unreachable", Status: 502}); err != nil {
+			if err := e.NextAttempt(t.Context(), Plan{Attempt: e.line}, Result{Outcome: bulkhead.Failed, Code: "upstream_unreachable", Status: 502}); err != nil {
 				t.Fatal(err)
 			}
 			reached(2)
@@ -255,7 +255,7 @@ func TestTailOfARetry(t *testing.T) {
 					t.Errorf("request %s: %+v", id, q.last)
 				}
 			}
-			if open := next.limits.Open(); len(open) > 0 {
+			if open := next.limits.OpenIDs(); len(open) > 0 {
 				t.Errorf("reservations %v are open", open)
 			}
 			there = copyDir(t, there)
@@ -263,7 +263,7 @@ func TestTailOfARetry(t *testing.T) {
 			again := openCopied(t, there, l, nil)
 			defer again.Close()
 			again.audit()
-			if open := again.limits.Open(); len(open) > 0 {
+			if open := again.limits.OpenIDs(); len(open) > 0 {
 				t.Errorf("reservations %v are open after a restart", open)
 			}
 		})

@@ -26,9 +26,9 @@ func TestLedgerEqualsReceipts(t *testing.T) {
 			dir, ledger := t.TempDir(), accountingtest.NewLedger(t)
 			d, upgraded := open(t, dir, ledger), seed%2 == 1
 			for i := range 80 {
-				p := accountingtest.Policy(generous())
+				p := accountingtest.TenantConfig(generous())
 				p.OldLedger = upgraded && i < 40
-				d.SetPolicy(p)
+				d.SetTenantConfig(p)
 				switch random.IntN(12) {
 				case 0:
 					d.bookAll()
@@ -40,7 +40,7 @@ func TestLedgerEqualsReceipts(t *testing.T) {
 					}
 					for range random.IntN(3) {
 						if raw != nil {
-							ledger.Book(raw)
+							ledger.Commit(raw)
 						}
 					}
 					dir = copyDir(t, dir)
@@ -53,7 +53,7 @@ func TestLedgerEqualsReceipts(t *testing.T) {
 			want, got := d.tallies(upgraded), map[string]tally{}
 			for _, r := range ledger.Rows() {
 				row := tally{r.Requests, r.Served, r.Failed, r.Cancelled, r.Retried, r.InputTokens, r.OutputTokens, r.Usage.AudioInput, r.Unpriced, r.Unknown, pico(t, r.Cost), pico(t, r.UnknownCost)}
-				row.into(got, &r.Names, upgraded)
+				row.into(got, &r.Dimensions, upgraded)
 			}
 			if !maps.Equal(got, want) || len(got) < 2 {
 				t.Errorf("the ledger has\n%v\nthe journal\n%v", got, want)
@@ -69,7 +69,7 @@ type tally struct {
 }
 
 // into adds y to the tally of its names. Those that a ledger learns only on the way do not count.
-func (y tally) into(all map[string]tally, n *receipt.Names, upgraded bool) {
+func (y tally) into(all map[string]tally, n *receipt.Dimensions, upgraded bool) {
 	key := fmt.Sprint(n.Project, n.Env, n.Account, n.Key, n.Model, n.Day, n.Currency)
 	if upgraded {
 		y.retried = 0
@@ -106,7 +106,7 @@ func (d *desk) tallies(upgraded bool) map[string]tally {
 			one[r.Final], one[r.Final && r.Outcome == bulkhead.Served], one[r.Final && r.Outcome == bulkhead.Failed], one[r.Final && r.Outcome == bulkhead.Cancelled],
 			one[r.Attempt > 1], r.Usage.InputTokens(), r.Usage.OutputTokens(), r.Usage.AudioInput, one[r.Unpriced], one[r.Unknown], r.Cost, r.UpperBound,
 		}
-		y.into(out, &receipt.Names{
+		y.into(out, &receipt.Dimensions{
 			Project: r.Project, Env: r.Env, Account: r.Account, Key: string(r.Key), Model: r.Model, Day: r.Day, Currency: r.Currency,
 			Provider: r.Provider, UpstreamModel: r.UpstreamModel,
 		}, upgraded)
@@ -123,8 +123,8 @@ func (d *desk) anyRequest(random *rand.Rand) {
 	d.t.Helper()
 	plan := func(provider string) Plan {
 		p := planOf(newID())
-		p.Line.Provider = provider
-		p.Line.Model = []string{"fast", "solo"}[random.IntN(2)]
+		p.Attempt.Provider = provider
+		p.Attempt.Model = []string{"fast", "solo"}[random.IntN(2)]
 		return p
 	}
 	first := plan("main")
@@ -134,8 +134,8 @@ func (d *desk) anyRequest(random *rand.Rand) {
 	}
 	if random.IntN(3) == 0 {
 		next := plan("spare")
-		next.Line.Request = first.Line.Request
-		if err := e.Next(within(d.t), next, Result{Outcome: bulkhead.Failed, Status: http.StatusBadGateway}); err != nil {
+		next.Attempt.Request = first.Attempt.Request
+		if err := e.NextAttempt(within(d.t), next, Result{Outcome: bulkhead.Failed, Status: http.StatusBadGateway}); err != nil {
 			d.t.Fatal(err)
 		}
 	}

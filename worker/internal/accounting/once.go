@@ -14,11 +14,11 @@ import (
 	"go.uber.org/zap"
 )
 
-// MaxAnswer is the size in bytes of the largest answer that is kept for a client's retry.
-const MaxAnswer = 1 << 20
+// MaxStoredResponse is the size in bytes of the largest answer that is kept for a client's retry.
+const MaxStoredResponse = 1 << 20
 
-// Answer is a response as the client got it.
-type Answer struct {
+// StoredResponse is a response as the client got it.
+type StoredResponse struct {
 	Request bulkhead.RequestID // that was charged for it; set by Claim
 	Type    string             // Content-Type, at most 255 bytes
 	Body    []byte
@@ -32,8 +32,8 @@ var (
 		"The request with this Idempotency-Key was sent to a provider, which may have charged for it, and there is no whole answer to repeat. To send it once more, use a new key.")
 )
 
-// Claim makes a request the one that is carried out for its idempotency key. The claim
-// goes into Line.Claim. If the key has been used, Claim returns the answer to repeat, or a
+// ClaimIdempotencyKey makes a request the one that is carried out for its idempotency key. The claim
+// goes into Line.Idempotency. If the key has been used, Claim returns the answer to repeat, or a
 // *bulkhead.Error: of kind Conflict if there is none.
 //
 // A key is free again when its request has ended without a charge, and 24 hours after
@@ -50,7 +50,7 @@ var (
 //   - between intent and receipt, wherever the answer ends: CodeIdempotencyKeySpent. The
 //     provider may have charged, and the client has no complete answer;
 //   - after the receipt, whether or not the client got the answer: the answer.
-func (b *Books) Claim(ctx context.Context, id Once, request bulkhead.RequestID) (*Claim, *Answer, error) {
+func (b *Accountant) ClaimIdempotencyKey(ctx context.Context, id IdempotencyKey, request bulkhead.RequestID) (*IdempotencyRecord, *StoredResponse, error) {
 	mine, c := b.claims.take(id, request, time.Now())
 	switch {
 	case mine != nil:
@@ -64,7 +64,7 @@ func (b *Books) Claim(ctx context.Context, id Once, request bulkhead.RequestID) 
 	}
 	a, err := b.answer(ctx, &c)
 	if err != nil {
-		return nil, nil, ErrUnrecordable.With(b.check(err))
+		return nil, nil, ErrJournalUnavailable.With(b.check(err))
 	}
 	if a == nil {
 		return nil, nil, errKeySpent
@@ -74,7 +74,7 @@ func (b *Books) Claim(ctx context.Context, id Once, request bulkhead.RequestID) 
 
 // answer reads the answer to a request that has ended. It returns nil if the journal does
 // not have it.
-func (b *Books) answer(ctx context.Context, c *Claim) (*Answer, error) {
+func (b *Accountant) answer(ctx context.Context, c *IdempotencyRecord) (*StoredResponse, error) {
 	if c.First == 0 || c.First < b.journal.Oldest() {
 		return nil, nil
 	}
@@ -94,14 +94,14 @@ func (b *Books) answer(ctx context.Context, c *Claim) (*Answer, error) {
 		return nil, err
 	}
 	head := 1 + int(data[0])
-	return &Answer{Request: c.request(), Type: string(data[1:head]), Body: data[head:]}, nil
+	return &StoredResponse{Request: c.request(), Type: string(data[1:head]), Body: data[head:]}, nil
 }
 
 // keep writes the answer to a request before its receipt. Without space for it, the
 // request is charged all the same, and its retry gets errKeySpent.
-func (b *Books) keep(c *Claim, a *Answer) {
+func (b *Accountant) keep(c *IdempotencyRecord, a *StoredResponse) {
 	data := slices.Concat([]byte{byte(len(a.Type))}, []byte(a.Type), a.Body)
-	if len(a.Body) > MaxAnswer || !b.claims.hasRoom(len(data), b.journal.Quota()/4) {
+	if len(a.Body) > MaxStoredResponse || !b.claims.hasRoom(len(data), b.journal.Quota()/4) {
 		return
 	}
 	missing, err := b.store(c.Key, data, func(seq uint64, size, missing int) { b.claims.part(c.Key, seq, size, missing) })
@@ -113,7 +113,7 @@ func (b *Books) keep(c *Claim, a *Answer) {
 
 // store writes data to the journal in parts under a key, and calls wrote for each with its record, its
 // size and how many bytes follow. missing bytes were not written.
-func (b *Books) store(key [16]byte, data []byte, wrote func(seq uint64, size, missing int)) (missing int, err error) {
+func (b *Accountant) store(key [16]byte, data []byte, wrote func(seq uint64, size, missing int)) (missing int, err error) {
 	missing = len(data)
 	for part := range slices.Chunk(data, partSize) {
 		after := missing - len(part)
@@ -130,7 +130,7 @@ func (b *Books) store(key [16]byte, data []byte, wrote func(seq uint64, size, mi
 }
 
 // noteClaims writes claims to the journal, as they are now.
-func (b *Books) noteClaims(list ...*Claim) error {
+func (b *Accountant) noteClaims(list ...*IdempotencyRecord) error {
 	for some := range slices.Chunk(list, partSize/claimSize) {
 		_, err := b.journal.Append(journal.KindSnapshot, journal.Written, func(dst []byte, _ uint64) []byte { return b.claims.append(dst, some) })
 		if err != nil {
@@ -140,19 +140,19 @@ func (b *Books) noteClaims(list ...*Claim) error {
 	return nil
 }
 
-// Repeat books a request that gets the answer to an earlier one, with details d. When it
-// returns, both receipts are as durable as those of Settle. The error wraps ErrUnrecordable
-// or ErrUncommitted; IsSettled tells whether the request has its receipt.
-func (b *Books) Repeat(ctx context.Context, line receipt.Receipt, d receipt.Details) error {
+// RecordReplay books a request that gets the answer to an earlier one, with details d. When it
+// returns, both receipts are as durable as those of Settle. The error wraps ErrJournalUnavailable
+// or ErrReplicationTimeout; IsSettled tells whether the request has its receipt.
+func (b *Accountant) RecordReplay(ctx context.Context, line receipt.Receipt, d receipt.Details) error {
 	line.Final, line.Outcome = true, bulkhead.Served
 	p, err := b.append(journal.KindRefuse, journal.Replicated, &line, d.Encode())
 	if err != nil {
-		return ErrUnrecordable.With(err)
+		return ErrJournalUnavailable.With(err)
 	}
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), recordTimeout)
 	defer cancel()
 	if err := b.wait(ctx, p); err != nil {
-		return &settledError{Unrecorded(err)}
+		return &settledError{ClientError(err)}
 	}
 	return nil
 }

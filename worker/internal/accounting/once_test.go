@@ -18,23 +18,23 @@ import (
 	"github.com/bulkhead-ai/bulkhead/worker/segment"
 )
 
-func keyOf(n int) Once { return Once{Key: [16]byte{byte(n)}, Body: [16]byte{1}} }
+func keyOf(n int) IdempotencyKey { return IdempotencyKey{Key: [16]byte{byte(n)}, Body: [16]byte{1}} }
 
 // claim claims key n for a new request, which must get it.
-func (d *desk) claim(n int) *Claim {
+func (d *desk) claim(n int) *IdempotencyRecord {
 	d.t.Helper()
-	c, a, err := d.Claim(within(d.t), keyOf(n), newID())
+	c, a, err := d.ClaimIdempotencyKey(within(d.t), keyOf(n), newID())
 	if c == nil {
 		d.t.Fatalf("key is in use: %v, %v", a, err)
 	}
 	return c
 }
 
-func (d *desk) admitClaim(c *Claim) *Entry {
+func (d *desk) admitClaim(c *IdempotencyRecord) *Admission {
 	d.t.Helper()
 	e, err := d.Admit(within(d.t), queue.Ticket{Key: "key_bot"}, func() Plan {
 		p := planOf(c.request())
-		p.Line.Claim = c
+		p.Attempt.Idempotency = c
 		return p
 	})
 	if err != nil {
@@ -45,9 +45,9 @@ func (d *desk) admitClaim(c *Claim) *Entry {
 
 // retry says what a retry of the request with key n comes to: an error code, "repeated"
 // for the answer want, or "carried out".
-func (d *desk) retry(n int, want *Answer) string {
+func (d *desk) retry(n int, want *StoredResponse) string {
 	d.t.Helper()
-	c, a, err := d.Claim(within(d.t), keyOf(n), newID())
+	c, a, err := d.ClaimIdempotencyKey(within(d.t), keyOf(n), newID())
 	var told *bulkhead.Error
 	switch {
 	case errors.As(err, &told):
@@ -60,8 +60,8 @@ func (d *desk) retry(n int, want *Answer) string {
 	return "repeated"
 }
 
-func answerOf(size int) *Answer {
-	return &Answer{Type: "text/x", Body: bytes.Repeat([]byte("0123456789abcdef"), size/16)}
+func answerOf(size int) *StoredResponse {
+	return &StoredResponse{Type: "text/x", Body: bytes.Repeat([]byte("0123456789abcdef"), size/16)}
 }
 
 // TestCrashPointsOfKeys kills the process when it has requests with idempotency keys at
@@ -72,55 +72,55 @@ func TestCrashPointsOfKeys(t *testing.T) {
 	answer := answerOf(200 << 10)
 	failed := Result{Outcome: bulkhead.Failed, Code: "upstream_error", Status: 502}
 	withAnswer := served(3, 4)
-	withAnswer.Answer = answer
-	next := func(d *desk, e *Entry) {
+	withAnswer.Response = answer
+	next := func(d *desk, e *Admission) {
 		line := lineOf(e.line.Request)
-		line.Claim = e.line.Claim
-		if err := e.Next(within(d.t), Plan{Line: line}, Result{Outcome: bulkhead.Failed, Code: "upstream_error", Status: 502}); err != nil {
+		line.Idempotency = e.line.Idempotency
+		if err := e.NextAttempt(within(d.t), Plan{Attempt: line}, Result{Outcome: bulkhead.Failed, Code: "upstream_error", Status: 502}); err != nil {
 			d.t.Fatal(err)
 		}
 	}
 	lives := []struct {
 		name string
-		life func(d *desk, c *Claim)
+		life func(d *desk, c *IdempotencyRecord)
 		want string
 	}{
-		{"claimed", func(*desk, *Claim) {}, free},
-		{"claim written, no intent", func(d *desk, c *Claim) { d.noteClaims(c) }, free},
-		{"intent", func(d *desk, c *Claim) { d.admitClaim(c) }, spent},
-		{"half an answer", func(d *desk, c *Claim) {
+		{"claimed", func(*desk, *IdempotencyRecord) {}, free},
+		{"claim written, no intent", func(d *desk, c *IdempotencyRecord) { d.noteClaims(c) }, free},
+		{"intent", func(d *desk, c *IdempotencyRecord) { d.admitClaim(c) }, spent},
+		{"half an answer", func(d *desk, c *IdempotencyRecord) {
 			d.admitClaim(c)
 			d.claims.part(c.Key, 1, 10, 10)
 			d.noteClaims(c)
 		}, spent},
-		{"answer, no receipt", func(d *desk, c *Claim) { d.admitClaim(c); d.keep(c, answer) }, spent},
-		{"served", func(d *desk, c *Claim) { d.settle(d.admitClaim(c), withAnswer) }, repeated},
-		{"served, nothing kept", func(d *desk, c *Claim) { d.settle(d.admitClaim(c), served(3, 4)) }, spent},
-		{"served by the second attempt", func(d *desk, c *Claim) {
+		{"answer, no receipt", func(d *desk, c *IdempotencyRecord) { d.admitClaim(c); d.keep(c, answer) }, spent},
+		{"served", func(d *desk, c *IdempotencyRecord) { d.settle(d.admitClaim(c), withAnswer) }, repeated},
+		{"served, nothing kept", func(d *desk, c *IdempotencyRecord) { d.settle(d.admitClaim(c), served(3, 4)) }, spent},
+		{"served by the second attempt", func(d *desk, c *IdempotencyRecord) {
 			e := d.admitClaim(c)
 			next(d, e)
 			d.settle(e, withAnswer)
 		}, repeated},
-		{"failed without a charge", func(d *desk, c *Claim) { d.settle(d.admitClaim(c), failed) }, free},
-		{"failed, perhaps charged", func(d *desk, c *Claim) {
+		{"failed without a charge", func(d *desk, c *IdempotencyRecord) { d.settle(d.admitClaim(c), failed) }, free},
+		{"failed, perhaps charged", func(d *desk, c *IdempotencyRecord) {
 			r := failed
 			r.Unknown = true
 			d.settle(d.admitClaim(c), r)
 		}, spent},
-		{"failed and charged", func(d *desk, c *Claim) {
+		{"failed and charged", func(d *desk, c *IdempotencyRecord) {
 			r := failed
 			r.Usage = served(1, 1).Usage
 			d.settle(d.admitClaim(c), r)
 		}, spent},
-		{"between two attempts", func(d *desk, c *Claim) {
+		{"between two attempts", func(d *desk, c *IdempotencyRecord) {
 			r := d.admitClaim(c).receipt(failed)
 			if _, err := d.append(journal.KindSettle, journal.Written, r, nil); err != nil {
 				d.t.Fatal(err)
 			}
 		}, free},
-		{"second attempt", func(d *desk, c *Claim) { next(d, d.admitClaim(c)) }, spent},
-		{"refused", func(d *desk, c *Claim) {
-			if err := d.Refuse(lineOf(c.request()).Receipt, receipt.Details{}, bulkhead.RefusedLimit); err != nil {
+		{"second attempt", func(d *desk, c *IdempotencyRecord) { next(d, d.admitClaim(c)) }, spent},
+		{"refused", func(d *desk, c *IdempotencyRecord) {
+			if err := d.RecordRefusal(lineOf(c.request()).Receipt, receipt.Details{}, bulkhead.RefusedLimit); err != nil {
 				d.t.Fatal(err)
 			}
 		}, free},
@@ -130,7 +130,7 @@ func TestCrashPointsOfKeys(t *testing.T) {
 			t.Parallel()
 			dir, ledger := t.TempDir(), accountingtest.NewLedger(t)
 			d := open(t, dir, ledger)
-			claims := make([]*Claim, len(lives))
+			claims := make([]*IdempotencyRecord, len(lives))
 			for n := range lives {
 				claims[n] = d.claim(n)
 			}
@@ -171,11 +171,11 @@ func TestPowerCutsOfKeys(t *testing.T) {
 	d := open(t, dir, ledger)
 	answer := answerOf(700 << 10)
 	e := d.admitClaim(d.claim(1))
-	sent := d.Head()
+	sent := d.LastSeq()
 	r := served(1, 2)
-	r.Answer = answer
+	r.Response = answer
 	d.settle(e, r)
-	received := d.Head()
+	received := d.LastSeq()
 	image := copyDir(t, dir)
 	names, err := filepath.Glob(filepath.Join(image, "journal", "*.seg"))
 	if err != nil || len(names) < 2 {
@@ -235,32 +235,32 @@ func TestKeysSurviveTheNode(t *testing.T) {
 		d, copies := copied(t, t.TempDir(), l, nil, "")
 		defer d.Close()
 		c := d.claim(1)
-		copies.Hold()
+		copies.PauseAcks()
 		_, err := d.Admit(t.Context(), queue.Ticket{Key: "key_bot"}, func() Plan {
 			p := planOf(c.request())
-			p.Line.Claim = c
+			p.Attempt.Idempotency = c
 			return p
 		})
-		if told := bulkhead.AsError(err); told.Code != ErrUncommitted.Code {
+		if told := bulkhead.AsError(err); told.Code != ErrReplicationTimeout.Code {
 			t.Fatalf("admitted before the copies know the key: %v", err)
 		}
-		copies.Release()
+		copies.ResumeAcks()
 		answer := answerOf(100 << 10)
 		r := served(1, 2)
-		r.Answer = answer
+		r.Response = answer
 		e := d.admitClaim(d.claim(1))
-		copies.Hold()
-		if _, err := e.Settle(t.Context(), r); Unrecorded(err).Code != ErrUncommitted.Code {
+		copies.PauseAcks()
+		if _, err := e.Settle(t.Context(), r); ClientError(err).Code != ErrReplicationTimeout.Code {
 			t.Fatalf("settled without copies: %v", err)
 		}
 		line := lineOf(newID()).Receipt
 		line.Status = 200
-		if got, err := d.retry(1, answer), d.Repeat(t.Context(), line, receipt.Details{}); got != "repeated" || !IsSettled(err) {
+		if got, err := d.retry(1, answer), d.RecordReplay(t.Context(), line, receipt.Details{}); got != "repeated" || !IsSettled(err) {
 			t.Errorf("the retry is %s before the copies know the receipt: %v", got, err)
 		}
-		copies.Release()
+		copies.ResumeAcks()
 		line.Request = newID()
-		if err := d.Repeat(t.Context(), line, receipt.Details{}); err != nil {
+		if err := d.RecordReplay(t.Context(), line, receipt.Details{}); err != nil {
 			t.Error(err)
 		}
 		there := t.TempDir()
@@ -279,7 +279,7 @@ func TestKeysAreForgotten(t *testing.T) {
 	t.Parallel()
 	k, now := newClaims(), time.Now().Truncate(time.Second)
 	end := func(n int, size uint32, at time.Time) {
-		id := Once{Key: [16]byte{byte(n), byte(n >> 8), byte(n >> 16)}}
+		id := IdempotencyKey{Key: [16]byte{byte(n), byte(n >> 8), byte(n >> 16)}}
 		c, _ := k.take(id, newID(), at)
 		if c == nil {
 			t.Fatalf("key %d is in use", n)
@@ -290,7 +290,7 @@ func TestKeysAreForgotten(t *testing.T) {
 		k.end(&line)
 	}
 	known := func(n int, at time.Time) bool {
-		c, _ := k.take(Once{Key: [16]byte{byte(n), byte(n >> 8), byte(n >> 16)}}, newID(), at)
+		c, _ := k.take(IdempotencyKey{Key: [16]byte{byte(n), byte(n >> 8), byte(n >> 16)}}, newID(), at)
 		if c != nil {
 			k.forget(c.request())
 		}
@@ -309,7 +309,7 @@ func TestKeysAreForgotten(t *testing.T) {
 	for n := range 3 {
 		end(n, 1, now)
 	}
-	k.ended = append(k.ended, slices.Repeat([]*Claim{{Ended: true, At: now.UnixMilli()}}, maxClaims-1)...)
+	k.ended = append(k.ended, slices.Repeat([]*IdempotencyRecord{{Ended: true, At: now.UnixMilli()}}, maxClaims-1)...)
 	if known(0, now) || known(1, now) || !known(2, now) {
 		t.Error("the oldest keys must go first, and no others")
 	}
@@ -323,13 +323,13 @@ func TestAnswersWithoutSpace(t *testing.T) {
 	cfg.SegmentBytes, cfg.MaxBytes = 256<<10, 512<<10
 	d := openWith(t, cfg, accountingtest.NewLedger(t))
 	r := served(1, 2)
-	r.Answer = answerOf(100 << 10)
+	r.Response = answerOf(100 << 10)
 	e := d.admitClaim(d.claim(1))
 	for err := error(nil); err == nil; { // until the quota is used up
 		_, err = d.Admit(within(t), queue.Ticket{Key: "key_bot"}, func() Plan { return planOf(newID()) })
 	}
 	d.settle(e, r)
-	if got := d.retry(1, r.Answer); got != "idempotency_key_spent" {
+	if got := d.retry(1, r.Response); got != "idempotency_key_spent" {
 		t.Errorf("the retry is %s", got)
 	}
 }

@@ -19,7 +19,7 @@ func (d *desk) batch(pipelined bool) *receipt.Batch {
 	if raw == nil {
 		return nil
 	}
-	b, err := receipt.OpenBatch(raw, d.key.Public().(ed25519.PublicKey))
+	b, err := receipt.VerifyBatch(raw, d.key.Public().(ed25519.PublicKey))
 	if err != nil {
 		d.t.Fatal(err)
 	}
@@ -35,12 +35,12 @@ func TestBatchesAreContiguous(t *testing.T) {
 	}
 	line := lineOf(newID()).Receipt
 	line.Status = 400
-	if err := d.Refuse(line, receipt.Details{}, bulkhead.RefusedPolicy); err != nil { // written, not synced
+	if err := d.RecordRefusal(line, receipt.Details{}, bulkhead.RefusedPolicy); err != nil { // written, not synced
 		t.Fatal(err)
 	}
 	first := d.batch(false)
-	if first == nil || first.From != 1 || len(first.Hashes) != 1 || first.To > d.Head() {
-		t.Fatalf("first batch %+v, journal durable to %d", first, d.Head())
+	if first == nil || first.From != 1 || len(first.Hashes) != 1 || first.To > d.LastSeq() {
+		t.Fatalf("first batch %+v, journal durable to %d", first, d.LastSeq())
 	}
 	d.settle(d.admit(newID()), served(1, 1))
 	if b := d.batch(false); b != nil {
@@ -51,16 +51,16 @@ func TestBatchesAreContiguous(t *testing.T) {
 		t.Fatalf("pipelined batch %+v after one that ended at %d", second, first.To)
 	}
 	for _, wrong := range []uint64{second.To + 1, 1 << 40} {
-		if err := d.Booked(wrong); err == nil {
+		if err := d.Ack(wrong); err == nil {
 			t.Errorf("record %d acknowledged, sent were %d", wrong, second.To)
 		}
 	}
 	for _, right := range []uint64{first.To, first.To, second.To} {
-		if err := d.Booked(right); err != nil {
+		if err := d.Ack(right); err != nil {
 			t.Error(err)
 		}
 	}
-	if err := d.Booked(first.To); err == nil {
+	if err := d.Ack(first.To); err == nil {
 		t.Error("an acknowledgement went backwards")
 	}
 }
@@ -77,8 +77,8 @@ func TestLostAcknowledgement(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	booked := ledger.Book(raw) // and the acknowledgement is lost
-	if again := ledger.Book(raw); again != booked {
+	booked := ledger.Commit(raw) // and the acknowledgement is lost
+	if again := ledger.Commit(raw); again != booked {
 		t.Errorf("the same batch again: booked to %d, then %d", booked, again)
 	}
 	for range 3 {
@@ -98,8 +98,8 @@ func TestLostAcknowledgement(t *testing.T) {
 	if requests != 9 || tokens != 8*3 {
 		t.Errorf("the ledger has %d requests with %d tokens, want 9 with 24", requests, tokens)
 	}
-	if head := ledger.Tenant().AppliedSeq; head == 0 || head > d.Head() {
-		t.Errorf("the ledger is at %d, the journal at %d", head, d.Head())
+	if head := ledger.Tenant().AppliedSeq; head == 0 || head > d.LastSeq() {
+		t.Errorf("the ledger is at %d, the journal at %d", head, d.LastSeq())
 	}
 }
 
@@ -122,7 +122,7 @@ func TestFullBatches(t *testing.T) {
 	for range batchDue {
 		line := lineOf(newID()).Receipt
 		line.Status = 400
-		if err := d.Refuse(line, receipt.Details{}, bulkhead.RefusedPolicy); err != nil {
+		if err := d.RecordRefusal(line, receipt.Details{}, bulkhead.RefusedPolicy); err != nil {
 			t.Fatal(err)
 		}
 	}

@@ -47,9 +47,9 @@ func (p *places) note(day string, key bulkhead.KeyID, client string) {
 	}
 }
 
-// Places returns from how many networks each key was used today, if from several. It forgets them
+// ClientNetworks returns from how many networks each key was used today, if from several. It forgets them
 // when the worker ends.
-func (b *Books) Places() map[bulkhead.KeyID]int {
+func (b *Accountant) ClientNetworks() map[bulkhead.KeyID]int {
 	b.places.mu.Lock()
 	defer b.places.mu.Unlock()
 	out := map[bulkhead.KeyID]int{}

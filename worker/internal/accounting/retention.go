@@ -24,7 +24,7 @@ func retentionOf(p *control.TenantConfig) *retention {
 		return &retention{{}: forever}
 	}
 	allowed := func(env string, keep manifest.Retention) manifest.Retention {
-		for _, r := range p.Rules {
+		for _, r := range p.Policies {
 			if r.Spec.Applies(env) {
 				keep = keep.Within(r.Spec.LogRetention, r.Spec.ContentRetention)
 			}
@@ -39,7 +39,7 @@ func retentionOf(p *control.TenantConfig) *retention {
 		}
 	}
 	all[[2]string{}] = allowed("", cmp.Or(longest, forever))
-	for _, r := range p.Rules {
+	for _, r := range p.Policies {
 		for _, env := range r.Spec.Environments {
 			all[[2]string{"", env}] = allowed(env, all[[2]string{}])
 		}
@@ -53,7 +53,7 @@ func (k retention) of(r *receipt.Receipt) manifest.Retention {
 
 // expire lets the journal drop its oldest segments if all requests in them have expired at now. As
 // any others, they go once the archive has their receipts. Only checkpointLoop calls it.
-func (b *Books) expire(now time.Time) error {
+func (b *Accountant) expire(now time.Time) error {
 	keep := b.retention.Load()
 	var last, live uint64 // the last receipt that has expired, and the first record that has not
 	err := b.receipts(0, func(rec journal.Record) error {
@@ -68,12 +68,12 @@ func (b *Books) expire(now time.Time) error {
 	if err != nil || last == 0 {
 		return err
 	}
-	if _, room := b.journal.Segment(last); room > 0 { // pad it: only a full segment can be deleted
+	if _, room := b.journal.SegmentOf(last); room > 0 { // pad it: only a full segment can be deleted
 		if _, err := b.store([16]byte{}, make([]byte, room), func(uint64, int, int) {}); err != nil {
 			return fmt.Errorf("fill up the segment: %w", err)
 		}
 	}
-	first, _ := b.journal.Segment(cmp.Or(live, last))
+	first, _ := b.journal.SegmentOf(cmp.Or(live, last))
 	if first <= b.journal.Oldest() {
 		return nil
 	}
@@ -89,7 +89,7 @@ type expiry struct {
 
 // expired returns the last record of the segments that expire has found, or 0 if the retention
 // has changed since, or if recovery or the ledger still need them.
-func (b *Books) expired() uint64 {
+func (b *Accountant) expired() uint64 {
 	if e := b.expiry.Load(); e != nil && e.under == b.retention.Load() && e.seq <= b.saver.covered() {
 		return e.seq
 	}

@@ -44,10 +44,10 @@ func (d *desk) found(days int, f requestlog.Filter) (out []receipt.Record) {
 
 // keeping is a policy under which prod keeps requests for 90 days and texts for 7.
 func keeping(hold bool) *control.TenantConfig {
-	p := accountingtest.Policy(generous())
+	p := accountingtest.TenantConfig(generous())
 	p.LegalHold = hold
 	p.Projects["app"].Environments["prod"] = manifest.Environment{LogRetention: "90d", ContentRetention: "30d"}
-	p.Rules = []control.Rule{
+	p.Policies = []control.Policy{
 		{Name: "house", Spec: manifest.Policy{LogRetention: "365d", ContentRetention: "7d"}},
 		{Name: "tests", Spec: manifest.Policy{Environments: []string{"test"}, LogRetention: "1d"}},
 	}
@@ -61,7 +61,7 @@ func TestRetention(t *testing.T) {
 		days                int
 		hold, request, text bool
 	}{{6, false, true, true}, {8, false, true, false}, {89, false, true, false}, {91, false, false, false}, {91, true, true, true}} {
-		d.SetPolicy(keeping(c.hold))
+		d.SetTenantConfig(keeping(c.hold))
 		all, hits := d.found(c.days, requestlog.Filter{Content: true}), d.found(c.days, requestlog.Filter{Grep: "falcon"})
 		if (len(all) == 1) != c.request || (len(hits) == 1) != c.text || c.request && (all[0].Prompt != "") != c.text {
 			t.Errorf("%+v: %d hits in %+v", c, len(hits), all)
@@ -75,7 +75,7 @@ func TestExpiredSegmentsAreDeleted(t *testing.T) {
 	dir, ledger := t.TempDir(), accountingtest.NewLedger(t)
 	d := open(t, dir, ledger)
 	d.archive.seq.Store(0)
-	d.SetPolicy(keeping(false))
+	d.SetTenantConfig(keeping(false))
 	must := func(err error) {
 		t.Helper()
 		if err != nil {
@@ -104,11 +104,11 @@ func TestExpiredSegmentsAreDeleted(t *testing.T) {
 	if must(err); bundle == nil || len(d.ArchiveDue()) == 0 {
 		t.Fatal("the archive is not asked")
 	}
-	d.SetPolicy(keeping(true))
+	d.SetTenantConfig(keeping(true))
 	_, err = d.NextBundle(bundle.Seq, bundle.Seq, 0)
 	must(err)
 	expect(true, "under a hold")
-	d.SetPolicy(keeping(false))
+	d.SetTenantConfig(keeping(false))
 	must(d.expire(inDays(91)))
 	for ctx := within(t); d.journal.Oldest() == 1 && ctx.Err() == nil; time.Sleep(time.Millisecond) {
 		must(d.retain()) // it does nothing while the logbook reads
@@ -126,13 +126,13 @@ func TestTextsHaveAQuarter(t *testing.T) {
 		d := openWith(t, cfg, ledger)
 		d.found(0, requestlog.Filter{}) // the logbook has counted
 		for range 40 {
-			d.say(strings.Repeat("a", MaxText), strings.Repeat("b", MaxText))
+			d.say(strings.Repeat("a", MaxContentSize), strings.Repeat("b", MaxContentSize))
 			d.mustCheckpoint()
 			d.bookAll()
 		}
 		all, texts := d.found(0, requestlog.Filter{Content: true}), 0
 		for _, r := range all {
-			if texts += len(r.Prompt + r.Reply); r.Unlogged != (r.Prompt == "") {
+			if texts += len(r.Prompt + r.Response); r.ContentDropped != (r.Prompt == "") {
 				t.Errorf("record %d does not say whether it has texts", r.Seq)
 			}
 		}
@@ -150,7 +150,7 @@ func TestGrepAndScores(t *testing.T) {
 		d.say(fmt.Sprintf("about order %d %s", i, strings.Repeat("x ", 4000)), "done")
 	}
 	id := d.say(`{"content":"Dear\nProject  FALCON, \u0441\u0447\u0451\u0442`, "请查账户")
-	if err := d.Score(within(t), "app", "prod", id, -1); err != nil {
+	if err := d.RecordScore(within(t), "app", "prod", id, -1); err != nil {
 		t.Fatal(err)
 	}
 	for range 2 {
@@ -181,7 +181,7 @@ func TestRetentionOutlivesItsProject(t *testing.T) {
 
 func TestUnbookedReceiptsDoNotExpire(t *testing.T) {
 	d := open(t, t.TempDir(), accountingtest.NewLedger(t))
-	d.SetPolicy(keeping(false))
+	d.SetTenantConfig(keeping(false))
 	for range 2 {
 		d.say("falcon", "")
 		if err := d.expire(inDays(91)); err != nil {
@@ -196,14 +196,14 @@ func TestUnbookedReceiptsDoNotExpire(t *testing.T) {
 func TestConcurrentScoresAreBounded(t *testing.T) {
 	d := open(t, t.TempDir(), accountingtest.NewLedger(t))
 	id := d.say("falcon", "")
-	if d.Score(t.Context(), "other", "prod", id, 1) == nil {
+	if d.RecordScore(t.Context(), "other", "prod", id, 1) == nil {
 		t.Error("another project gave a score")
 	}
 	var all sync.WaitGroup
 	var taken atomic.Int64
 	for i := range 100 {
 		all.Go(func() {
-			if d.Score(t.Context(), "app", "prod", id, float64(i)/100) == nil {
+			if d.RecordScore(t.Context(), "app", "prod", id, float64(i)/100) == nil {
 				taken.Add(1)
 			}
 		})

@@ -20,9 +20,9 @@ var errCarriedOut = bulkhead.E(bulkhead.CodeUpstreamOutcomeUnknown, "The connect
 // IsSettled is true for it, because the running one gets the receipt.
 var ErrRunning error = &settledError{errCarriedOut}
 
-// ErrNotCarriedOut is the answer to a request that the gateway has lost, and cannot send
+// ErrNotExecuted is the answer to a request that the gateway has lost, and cannot send
 // again, although nothing of it was sent to a provider.
-var ErrNotCarriedOut = &bulkhead.Error{
+var ErrNotExecuted = &bulkhead.Error{
 	Kind: bulkhead.Unavailable, Code: bulkhead.CodeWorkerUnavailable, RetryAfter: time.Second,
 	Message: "The tenant's worker was restarted. The request was not carried out; send it again.",
 }
@@ -33,7 +33,7 @@ var ErrNotCarriedOut = &bulkhead.Error{
 type known struct {
 	mu     sync.Mutex
 	first  uint64 // record that began the present epoch
-	since  int64  // see Epoch.Since
+	since  int64  // see Epoch.ExclusiveSince
 	cursor *journal.Cursor
 	read   uint64                      // last record in requests
 	ids    map[bulkhead.RequestID]bool // true = something may have been sent to a provider
@@ -49,14 +49,14 @@ const clockSkew = time.Minute
 
 func (k *known) begin(first uint64, since int64) { k.first, k.since = first, since }
 
-// Retry returns nil if the request id, which the gateway sends again, has no record: then
+// CheckResend returns nil if the request id, which the gateway sends again, has no record: then
 // nothing of it was sent to a provider, and it may run. Otherwise it returns the answer to
 // the client, for which IsSettled is true.
 //
 // After another node has served the tenant, a missing record proves nothing unless
 // intents wait for the copies. So copied must say whether they did so, for this request,
 // from its arrival on.
-func (b *Books) Retry(id bulkhead.RequestID, copied bool) error {
+func (b *Accountant) CheckResend(id bulkhead.RequestID, copied bool) error {
 	k := &b.known
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -72,21 +72,21 @@ func (b *Books) Retry(id bulkhead.RequestID, copied bool) error {
 	case sent:
 		return &settledError{errCarriedOut}
 	case found:
-		return &settledError{ErrNotCarriedOut}
+		return &settledError{ErrNotExecuted}
 	}
 	return nil
 }
 
-// Counted reports whether the intents of a request of the project, environment, service
+// ReplicatesIntents reports whether the intents of a request of the project, environment, service
 // account and key wait for the copies of the journal.
-func (b *Books) Counted(project, env, account string, key bulkhead.KeyID) bool {
-	return b.dedicated.Load() || b.limits.Counts(project, env, account, key)
+func (b *Accountant) ReplicatesIntents(project, env, account string, key bulkhead.KeyID) bool {
+	return b.dedicated.Load() || b.limits.HasUsageLimit(project, env, account, key)
 }
 
 // follow adds the records since the last call to ids. If there are too many, it starts
 // again with the latest ones.
-func (k *known) follow(b *Books) error {
-	head := b.Head()
+func (k *known) follow(b *Accountant) error {
+	head := b.LastSeq()
 	if k.cursor == nil || head > k.read+lookBack {
 		if k.cursor != nil {
 			k.cursor.Close()

@@ -20,7 +20,7 @@ func TestRetryAfterAKill(t *testing.T) {
 	first.settle(first.admit(done), served(1, 2))
 	line := lineOf(refused).Receipt
 	line.Status, line.Code = 429, "daily_requests_exceeded"
-	if err := first.Refuse(line, receipt.Details{}, bulkhead.RefusedLimit); err != nil {
+	if err := first.RecordRefusal(line, receipt.Details{}, bulkhead.RefusedLimit); err != nil {
 		t.Fatal(err)
 	}
 	first.bookAll() // what the ledger has is not replayed
@@ -35,7 +35,7 @@ func TestRetryAfterAKill(t *testing.T) {
 		{"queued", queued, time.UnixMilli(0), false, nil},
 		{"running", running, time.UnixMilli(0), false, errCarriedOut},
 		{"done", done, time.UnixMilli(0), true, errCarriedOut},
-		{"refused", refused, time.UnixMilli(0), false, ErrNotCarriedOut},
+		{"refused", refused, time.UnixMilli(0), false, ErrNotExecuted},
 		{"queued on another node", queued, time.Now(), false, errCarriedOut},
 		{"queued on another node, with copies", queued, time.Now(), true, nil},
 		{"running on another node, with copies", running, time.Now(), true, errCarriedOut},
@@ -48,11 +48,11 @@ func TestRetryAfterAKill(t *testing.T) {
 			}
 			defer b.Close()
 			serve, _ := l.Begin()
-			if err := b.Begin(Epoch{Number: serve.Epoch, AppliedSeq: serve.AppliedSeq, Frontier: serve.Frontier, Since: row.since.UnixMilli()}); err != nil {
+			if err := b.Begin(Epoch{Number: serve.Epoch, AppliedSeq: serve.AppliedSeq, Frontier: serve.Frontier, ExclusiveSince: row.since.UnixMilli()}); err != nil {
 				t.Fatal(err)
 			}
 			for range 2 { // the second time it only reads what is new
-				err := b.Retry(row.id, row.copied)
+				err := b.CheckResend(row.id, row.copied)
 				if want := row.want; want == nil && err != nil || want != nil && (bulkhead.AsError(err).Code != want.Code || !IsSettled(err)) {
 					t.Errorf("%v, want %v", err, want)
 				}
@@ -67,11 +67,11 @@ func TestRetryWithinAProcess(t *testing.T) {
 	d := open(t, t.TempDir(), accountingtest.NewLedger(t))
 	for range 3 {
 		id := newID()
-		if err := d.Retry(id, false); err != nil {
+		if err := d.CheckResend(id, false); err != nil {
 			t.Fatal(err)
 		}
 		d.settle(d.admit(id), served(1, 2))
-		if err := d.Retry(id, false); !errors.Is(err, errCarriedOut) {
+		if err := d.CheckResend(id, false); !errors.Is(err, errCarriedOut) {
 			t.Fatalf("%v, want %v", err, errCarriedOut)
 		}
 	}

@@ -13,25 +13,25 @@ import (
 // maxScores is how many scores a request may be given. No limit counts them, so this bounds their room.
 const maxScores = 10
 
-// Score gives a request of a project's environment a score, in place of an earlier one. When it returns
+// RecordScore gives a request of a project's environment a score, in place of an earlier one. When it returns
 // nil, the score is as durable as a receipt. The error is a *bulkhead.Error, of kind NotFound if the log of
 // that environment does not have the request.
-func (b *Books) Score(ctx context.Context, project, env string, id bulkhead.RequestID, score float64) error {
+func (b *Accountant) RecordScore(ctx context.Context, project, env string, id bulkhead.RequestID, score float64) error {
 	b.scoring.Lock()
 	defer b.scoring.Unlock()
 	var r receipt.Record
 	err := b.Query(ctx, requestlog.Filter{RequestID: id, Project: project, Env: env, Final: true, Limit: 1}, func(line []byte) error { return json.Unmarshal(line, &r) })
 	switch {
 	case err != nil:
-		return ErrUnrecordable.With(err)
+		return ErrJournalUnavailable.With(err)
 	case r.Request == "":
 		return bulkhead.E(bulkhead.CodeReceiptNotFound, "The log of this key's project and environment has no such request that has ended.").At("request_id")
 	case r.Score != nil && *r.Score == score:
 		return nil
-	case r.Scored >= maxScores:
+	case r.ScoreCount >= maxScores:
 		return bulkhead.E(bulkhead.CodeInvalidValue, "The score of this request was changed too often.").At("score")
 	}
-	note := requestlog.Note{Kind: requestlog.Score, Request: id, Data: receipt.Details{Score: &score, Scored: r.Scored + 1}.Encode()}
+	note := requestlog.Note{Kind: requestlog.Score, Request: id, Data: receipt.Details{Score: &score, ScoreCount: r.ScoreCount + 1}.Encode()}
 	ctx, cancel := context.WithTimeout(ctx, recordTimeout)
 	defer cancel()
 	p, err := b.journal.Append(journal.KindSnapshot, journal.Replicated, note.Append)
@@ -39,7 +39,7 @@ func (b *Books) Score(ctx context.Context, project, env string, id bulkhead.Requ
 		err = b.wait(ctx, p)
 	}
 	if err != nil {
-		return Unrecorded(b.check(err))
+		return ClientError(b.check(err))
 	}
 	return nil
 }

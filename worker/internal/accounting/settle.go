@@ -18,7 +18,7 @@ import (
 // reservation to the limits. When Settle returns without an error, the receipt is
 // durable, and Replicated where copies are kept. Unrecorded turns an error into the
 // answer to the client. A second call changes nothing and returns ErrSettled.
-func (e *Entry) Settle(ctx context.Context, res Result) (*Settled, error) {
+func (e *Admission) Settle(ctx context.Context, res Result) (*Settlement, error) {
 	if e.settled.Swap(true) {
 		return nil, ErrSettled
 	}
@@ -26,16 +26,16 @@ func (e *Entry) Settle(ctx context.Context, res Result) (*Settled, error) {
 	r.Final = true
 	e.line.Details.Reason = res.Reason
 	e.line.Details.Changed = cmp.Or(res.Changed, e.line.Details.Changed)
-	r.Found = cmp.Or(res.Found, r.Found)
+	r.Masked = cmp.Or(res.Masked, r.Masked)
 	if res.Content != nil {
-		e.line.Details.Content = e.b.log(e.line.Receipt.Request, res.Content)
-		e.line.Details.Unlogged = e.line.Details.Content == 0
+		e.line.Details.ContentSeq = e.b.log(e.line.Receipt.Request, res.Content)
+		e.line.Details.ContentDropped = e.line.Details.ContentSeq == 0
 	}
-	if res.Answer != nil {
-		e.b.keep(e.line.Claim, res.Answer)
+	if res.Response != nil {
+		e.b.keep(e.line.Idempotency, res.Response)
 	}
 	p, err := e.close(r)
-	e.b.queue.Kick()
+	e.b.queue.Notify()
 	if err != nil {
 		return nil, fmt.Errorf("append receipt: %w", err)
 	}
@@ -44,19 +44,19 @@ func (e *Entry) Settle(ctx context.Context, res Result) (*Settled, error) {
 	if err := e.b.wait(ctx, p); err != nil {
 		return nil, err
 	}
-	return &Settled{Cost: r.Cost, Unpriced: r.Unpriced, Overrun: e.line.Details.Overrun}, nil
+	return &Settlement{Cost: r.Cost, Unpriced: r.Unpriced, Overrun: e.line.Details.Overrun}, nil
 }
 
 // close settles the reservation and appends the receipt r. If the record cannot be
 // written, the intent stays open, and the next Begin books it as unknown.
-func (e *Entry) close(r *receipt.Receipt) (journal.Pending, error) {
+func (e *Admission) close(r *receipt.Receipt) (journal.Pending, error) {
 	e.b.settling.RLock()
 	defer e.b.settling.RUnlock()
 	kind := journal.KindSettle
 	if r.Unknown {
 		kind = journal.KindUnknown
 	}
-	reserved, reservedCost := e.b.limits.Held(e.held)
+	reserved, reservedCost := e.b.limits.Reserved(e.held)
 	tokens, cost := r.Usage.Total(), r.Cost
 	if uncertain(r) {
 		tokens, cost = max(tokens, reserved), max(cost, reservedCost)
@@ -90,16 +90,16 @@ func uncertain(r *receipt.Receipt) bool {
 var ErrSettled = errors.New("entry is settled already")
 
 // receipt returns the receipt of the present attempt, which ended with res.
-func (e *Entry) receipt(res Result) *receipt.Receipt {
+func (e *Admission) receipt(res Result) *receipt.Receipt {
 	r := e.line.Receipt
 	r.Outcome, r.Code, r.Status = res.Outcome, string(res.Code), res.Status
 	r.Estimated, r.Suspect, r.Unknown = res.Estimated, res.Suspect, res.Unknown
-	r.LatencyMS, r.FirstMS = time.Since(e.line.Started).Milliseconds(), res.First.Milliseconds()
-	r.Clamped, r.AnswerHash = res.Clamped, res.Sent
+	r.LatencyMS, r.FirstMS = time.Since(e.line.Started).Milliseconds(), res.FirstByte.Milliseconds()
+	r.Clamped, r.ResponseHash = res.Clamped, res.ResponseHash
 	r.Currency, r.PriceBook = e.line.Currency, e.line.PriceBook
 	if res.Unknown {
-		_, r.UpperBound = e.b.limits.Held(e.held)
-		r.Unpriced = len(e.line.Tariff) == 0
+		_, r.UpperBound = e.b.limits.Reserved(e.held)
+		r.Unpriced = len(e.line.Prices) == 0
 		return &r
 	}
 	if res.Usage != nil {
@@ -109,7 +109,7 @@ func (e *Entry) receipt(res Result) *receipt.Receipt {
 		if e.b.oldLedger.Load() {
 			r.Usage = r.Usage.Folded()
 		}
-		price := e.line.Tariff.Of(res.Tier, r.Usage.InputTokens())
+		price := e.line.Prices.Lookup(res.Tier, r.Usage.InputTokens())
 		r.Unpriced = price == nil && r.Usage != (bulkhead.Usage{})
 		if price != nil {
 			r.Cost, r.PriceBook = price.Cost(r.Usage), cmp.Or(price.Book, r.PriceBook)

@@ -27,12 +27,12 @@ func TestBrokenOffKeepsItsReservation(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			dir, ceiling := t.TempDir(), int64(40)
 			cfg := configIn(dir)
-			cfg.Policy = accountingtest.Policy(&manifest.Limits{Daily: &manifest.Window{Tokens: &ceiling}})
+			cfg.TenantConfig = accountingtest.TenantConfig(&manifest.Limits{Daily: &manifest.Window{Tokens: &ceiling}})
 			ledger := accountingtest.NewLedger(t)
 			d := openWith(t, cfg, ledger)
 			d.settle(d.admit(newID()), c.end)
 			fits := func(d *desk) bool {
-				v := d.limits.Reserve(planOf(newID()).Ask)
+				v := d.limits.Reserve(planOf(newID()).Limits)
 				if v.Reservation != nil {
 					d.limits.Cancel(v.Reservation)
 				}
@@ -59,14 +59,14 @@ func TestBrokenOffKeepsItsReservation(t *testing.T) {
 // back, before those who wait to be admitted, and is cut only if that is not enough.
 func TestStreamsComeFirst(t *testing.T) {
 	cfg, ceiling := configIn(t.TempDir()), int64(100)
-	cfg.Policy = accountingtest.Policy(&manifest.Limits{Daily: &manifest.Window{Tokens: &ceiling}})
+	cfg.TenantConfig = accountingtest.TenantConfig(&manifest.Limits{Daily: &manifest.Window{Tokens: &ceiling}})
 	d := openWith(t, cfg, accountingtest.NewLedger(t))
 	stream, other, third := d.admit(newID()), d.admit(newID()), d.admit(newID()) // 30 each
-	if !stream.Extend(30) || stream.Extend(45) {
+	if !stream.TryExtend(30) || stream.TryExtend(45) {
 		t.Fatal("10 tokens are left, not 25")
 	}
-	covered, admitted := make(chan bool), make(chan *Entry)
-	go func() { covered <- stream.Covers(t.Context(), 45) }()
+	covered, admitted := make(chan bool), make(chan *Admission)
+	go func() { covered <- stream.EnsureOutput(t.Context(), 45) }()
 	for d.queue.Len() == 0 {
 		runtime.Gosched()
 	}
@@ -80,10 +80,10 @@ func TestStreamsComeFirst(t *testing.T) {
 	}
 	d.settle(third, Result{Outcome: bulkhead.Served, Status: 200, Usage: &bulkhead.Usage{Input: 5, Output: 2}})
 	late := <-admitted
-	if stream.Covers(t.Context(), 1000) {
+	if stream.EnsureOutput(t.Context(), 1000) {
 		t.Error("beyond the limit")
 	}
-	for _, e := range []*Entry{stream, late} {
+	for _, e := range []*Admission{stream, late} {
 		d.settle(e, Result{Outcome: bulkhead.Served, Status: 200, Usage: &bulkhead.Usage{Input: 5, Output: 2}})
 	}
 }

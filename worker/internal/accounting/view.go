@@ -19,7 +19,7 @@ type view struct {
 	ctx    context.Context // ends the goroutine of open; not the context of a request
 	opened chan struct{}   // closed when book or err is set
 	once   sync.Once
-	book   *requestlog.Logbook
+	book   *requestlog.Log
 	err    error
 	done   sync.WaitGroup
 }
@@ -47,7 +47,7 @@ func (v *view) open() {
 }
 
 // ready returns the logbook, or nil if it is not open.
-func (v *view) ready() *requestlog.Logbook {
+func (v *view) ready() *requestlog.Log {
 	select {
 	case <-v.opened:
 		return v.book
@@ -66,7 +66,7 @@ func (v *view) notify() {
 // texts returns logbook.Logbook.Texts, or zeros if the logbook is not open.
 func (v *view) texts() (size int64, seq uint64) {
 	if book := v.ready(); book != nil {
-		return book.Texts()
+		return book.ContentSize()
 	}
 	return 0, 0
 }

@@ -33,9 +33,9 @@ import (
 
 // Broker starts plugins and connects to them; *control.Broker implements it.
 type Broker interface {
-	PluginStart(ctx context.Context, provider string, env []string) (id uint64, stdout, stderr *os.File, err error)
-	PluginConnect(ctx context.Context, id uint64, path string) (net.Conn, error)
-	PluginKill(ctx context.Context, id uint64) error
+	StartPlugin(ctx context.Context, provider string, env []string) (id uint64, stdout, stderr *os.File, err error)
+	ConnectPlugin(ctx context.Context, id uint64, path string) (net.Conn, error)
+	KillPlugin(ctx context.Context, id uint64) error
 }
 
 // Config of a Registry; every field is required.
@@ -155,13 +155,13 @@ func (r *Registry) start(p *control.Provider) (*host.Adapter, error) {
 			return r.launch(ctx, name, env, &newest)
 		},
 		Connect: func(ctx context.Context, path string) (net.Conn, error) {
-			return r.cfg.Broker.PluginConnect(ctx, newest.Load(), filepath.Base(path))
+			return r.cfg.Broker.ConnectPlugin(ctx, newest.Load(), filepath.Base(path))
 		},
 	})
 }
 
 func (r *Registry) launch(ctx context.Context, name string, env []string, newest *atomic.Uint64) (*host.Launched, error) {
-	id, stdout, stderr, err := r.cfg.Broker.PluginStart(ctx, name, env)
+	id, stdout, stderr, err := r.cfg.Broker.StartPlugin(ctx, name, env)
 	if err != nil {
 		return nil, err
 	}
@@ -171,7 +171,7 @@ func (r *Registry) launch(ctx context.Context, name string, env []string, newest
 		Kill: func() {
 			ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)
 			defer cancel()
-			if err := r.cfg.Broker.PluginKill(ctx, id); err != nil {
+			if err := r.cfg.Broker.KillPlugin(ctx, id); err != nil {
 				r.cfg.Log.Warn("kill plugin", zap.String("provider", name), zap.Error(err))
 			}
 		},

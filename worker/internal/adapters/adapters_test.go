@@ -41,7 +41,7 @@ type spawner struct {
 	broken  error
 }
 
-func (s *spawner) PluginStart(_ context.Context, name string, env []string) (uint64, *os.File, *os.File, error) {
+func (s *spawner) StartPlugin(_ context.Context, name string, env []string) (uint64, *os.File, *os.File, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.starts = append(s.starts, name)
@@ -74,14 +74,14 @@ func (s *spawner) PluginStart(_ context.Context, name string, env []string) (uin
 	return id, outR, errR, nil
 }
 
-func (s *spawner) PluginConnect(ctx context.Context, id uint64, name string) (net.Conn, error) {
+func (s *spawner) ConnectPlugin(ctx context.Context, id uint64, name string) (net.Conn, error) {
 	s.mu.Lock()
 	dir := s.dirs[id]
 	s.mu.Unlock()
 	return new(net.Dialer).DialContext(ctx, "unix", filepath.Join(dir, name))
 }
 
-func (s *spawner) PluginKill(_ context.Context, id uint64) error {
+func (s *spawner) KillPlugin(_ context.Context, id uint64) error {
 	s.mu.Lock()
 	cmd := s.running[id]
 	delete(s.running, id)
@@ -209,7 +209,7 @@ func TestReplaced(t *testing.T) {
 func TestDeadPluginIsStartedAgain(t *testing.T) {
 	r, s := newRegistry(t)
 	use(t, r, pluginOf("a", "d1"))
-	if err := s.PluginKill(t.Context(), 1); err != nil {
+	if err := s.KillPlugin(t.Context(), 1); err != nil {
 		t.Fatal(err)
 	}
 	call := &provider.Call{Endpoint: bulkhead.ChatCompletions, Model: "m", Body: []byte(`{"messages":[{"role":"user","content":"hi"}]}`)}

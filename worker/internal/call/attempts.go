@@ -25,7 +25,7 @@ import (
 // the next attempt needs a reservation of its own.
 type attempts struct {
 	*request
-	entry   *accounting.Entry
+	entry   *accounting.Admission
 	targets []target
 	at      int              // index of the current target
 	number  int              // of the current attempt, from 1
@@ -79,8 +79,8 @@ func (a *attempts) run() {
 			return
 		}
 		ended := a.result(t, accounting.Result{Outcome: f.outcome, Code: f.err.Code, Status: f.err.Status(), Unknown: f.unknown}, f.usage)
-		if err := a.entry.Next(a.ctx, a.plan(a.targets[a.at:]), ended); err != nil {
-			if err != accounting.ErrUnaffordable {
+		if err := a.entry.NextAttempt(a.ctx, a.plan(a.targets[a.at:]), ended); err != nil {
+			if err != accounting.ErrLimitExceeded {
 				f = a.stopped(err)
 			}
 			a.fail(t, f)
@@ -207,9 +207,9 @@ func (a *attempts) ceiling(t *target) int64 {
 	if a.doc.Outputs() == 0 || !a.entry.Bounded() || a.unclamped {
 		return 0
 	}
-	left := a.entry.Output()
+	left := a.entry.ReservedOutput()
 	if a.doc.Stream {
-		left = a.entry.Left()
+		left = a.entry.MaxOutput()
 	}
 	most := a.mostOutput(t)
 	if left /= a.doc.Outputs(); left < most || a.doc.StandardMaxOutput > 0 && a.doc.HasNonstandardMaxOutput {
@@ -223,7 +223,7 @@ func (a *attempts) ceiling(t *target) int64 {
 func (a *attempts) reported(t *target, u *bulkhead.Usage) {
 	a.h.learned.learn(t.prompt, u.InputTokens(), time.Now())
 	if a.entry.Bounded() {
-		a.entry.Extend(u.OutputTokens())
+		a.entry.TryExtend(u.OutputTokens())
 	}
 }
 

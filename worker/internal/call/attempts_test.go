@@ -48,7 +48,7 @@ func TestAttemptsStayBelow(t *testing.T) {
 	for name, adapter := range map[string]provider.Adapter{"openai": openai.New(), "anthropic": anthropic.New(), "gemini": gemini.New()} {
 		var calls seen
 		s := newShop(t, setup{main: calls.then(reply(200, completion(goodUsage))), adapters: map[string]provider.Adapter{"openai": adapter}, policy: func(p *control.TenantConfig) {
-			p.Rules = append(p.Rules, control.Rule{Name: "house", Spec: manifest.Policy{Instructions: "HOUSE"}})
+			p.Policies = append(p.Policies, control.Policy{Name: "house", Spec: manifest.Policy{Instructions: "HOUSE"}})
 		}})
 		for _, e := range adapter.Info().Endpoints {
 			body := bodies[string(e)]

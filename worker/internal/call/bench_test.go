@@ -104,7 +104,7 @@ func BenchmarkLedger(b *testing.B) {
 				served := processorTime(b)
 				for raw, err := s.books.NextBatch(s.key, false); raw != nil || err != nil; raw, err = s.books.NextBatch(s.key, false) {
 					if err == nil {
-						err = s.books.Booked(s.ledger.Book(raw))
+						err = s.books.Ack(s.ledger.Commit(raw))
 					}
 					if err != nil {
 						b.Fatal(err)

@@ -157,7 +157,7 @@ func (b *billedShop) ask() {
 	request, w := b.request(ctx, q), &leaver{ResponseRecorder: httptest.NewRecorder(), leave: leave}
 	if r.IntN(10) == 0 {
 		w.left = 1 + r.IntN(2)
-		head, err := control.ParseHead(request.Header)
+		head, err := control.ParseRequestMeta(request.Header)
 		if err != nil {
 			b.t.Error(err)
 		}

@@ -54,7 +54,7 @@ type Adapters interface {
 type Config struct {
 	Tenant         bulkhead.TenantID
 	TenantConfig   *control.TenantConfig
-	Accountant     *accounting.Books
+	Accountant     *accounting.Accountant
 	Adapters       Adapters
 	Upstreams      *upstream.Pool
 	ResponseIDs    *ResponseIDCodec
@@ -108,8 +108,8 @@ func (c *Caller) SetTenantConfig(p *control.TenantConfig) {
 // Status returns what the Caller has measured.
 func (c *Caller) Status() control.Status {
 	s := control.Status{Targets: c.health.status()}
-	if all := c.cfg.Accountant.Ceilings("", "", "", ""); len(all) > 0 {
-		s.Nearest = &all[0]
+	if all := c.cfg.Accountant.ListLimits("", "", "", ""); len(all) > 0 {
+		s.MostUtilized = &all[0]
 	}
 	return s
 }
@@ -127,7 +127,7 @@ var errClientGone = errors.New("client went away")
 
 // Request is a request to a provider, with its sender and its tags.
 type Request struct {
-	Meta           control.Head         // from the gateway: who sent the request
+	Meta           control.RequestMeta  // from the gateway: who sent the request
 	Endpoint       bulkhead.Endpoint    // a metered endpoint
 	User           string               // tag; empty = the person in Head, if any
 	Feature        string               // tag
@@ -170,8 +170,8 @@ func (c *Caller) Do(ctx context.Context, r Request, out ResponseWriter) (whole b
 		q.refuse(err)
 	}
 	if q.key != nil {
-		near := c.cfg.Accountant.Rate(q.key.Project, q.key.Env, q.key.Account, q.key.ID).Nearest
-		if percent := int64(100 * near.Share()); c.near.Swap(percent) != percent {
+		near := c.cfg.Accountant.LimitSummary(q.key.Project, q.key.Env, q.key.Account, q.key.ID).MostUtilized
+		if percent := int64(100 * near.Utilization()); c.near.Swap(percent) != percent {
 			c.health.news()
 		}
 	}
@@ -209,8 +209,8 @@ func (c *Caller) Models(ctx context.Context, r Request) ([]Model, error) {
 
 func (c *Caller) request(ctx context.Context, r Request, out ResponseWriter) *request {
 	start := time.Now()
-	if r.User == "" && r.Meta.Person != nil {
-		r.User = r.Meta.Person.Owner // only services need the tag, to name the user for whom they send the request
+	if r.User == "" && r.Meta.User != nil {
+		r.User = r.Meta.User.Owner // only services need the tag, to name the user for whom they send the request
 	}
 	q := &request{
 		h: c, memory: share{of: &c.memory}, ctx: ctx, in: r, out: out, header: http.Header{}, start: start, head: r.Meta, endpoint: r.Endpoint, steps: make([]step, 0, 7),

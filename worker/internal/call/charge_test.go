@@ -105,8 +105,8 @@ func TestChargeOfEveryEnd(t *testing.T) {
 				if got != want {
 					t.Errorf("charged: %s, want %s: %s", got, want, describe(r))
 				}
-				rate := s.books.Rate("app", "prod", "bot", "key_bot")
-				counted := rate.Tokens.Used + rate.Tokens.Held
+				rate := s.books.LimitSummary("app", "prod", "bot", "key_bot")
+				counted := rate.Tokens.Used + rate.Tokens.Reserved
 				if whole := counted > r.Usage.Total(); whole != (want != nothing) || counted > 64<<10 {
 					t.Errorf("the limits count %d tokens, the receipt has %d", counted, r.Usage.Total())
 				}

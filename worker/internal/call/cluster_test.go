@@ -22,7 +22,7 @@ func TestCommitUnavailable(t *testing.T) {
 			t.Parallel()
 			var s *shop
 			s = newShop(t, setup{copied: true, main: func(w http.ResponseWriter, r *http.Request) {
-				s.copies.Hold() // the intent has passed
+				s.copies.PauseAcks() // the intent has passed
 				if name == "plain" {
 					reply(200, completion(goodUsage))(w, r)
 					return
@@ -39,7 +39,7 @@ func TestCommitUnavailable(t *testing.T) {
 			if got := s.receipts(); len(got) != 0 {
 				t.Errorf("the ledger was told: %+v", got)
 			}
-			s.copies.Release()
+			s.copies.ResumeAcks()
 			if r := s.last(1); r.Outcome != bulkhead.Served || r.Usage.Total() != 12 || r.Unknown {
 				t.Errorf("receipt %s", describe(r))
 			}

@@ -22,8 +22,8 @@ func TestPlatformCheckSeesWhatTheModelSees(t *testing.T) {
 		var model, check seen
 		s := newShop(t, setup{main: model.then(reply(200, completion(goodUsage))), spare: check.then(reply(200, `{"results":[{"flagged":true}]}`)), policy: func(p *control.TenantConfig) {
 			under(manifest.Policy{Check: &manifest.ExternalCheck{Provider: "spare", Timeout: "1m", OnFailure: manifest.FailOpen}})(p)
-			p.Rules = append(p.Rules, control.Rule{Tenant: "acme", Name: "blind", Spec: manifest.Policy{Masking: &manifest.Masking{Patterns: map[string]string{"all": "brew.+"}, Action: c.action}}})
-			p.Providers[0].Own, p.Providers[1].Own, p.Providers[1].Name = true, c.own, p.Rules[0].Checker()
+			p.Policies = append(p.Policies, control.Policy{Tenant: "acme", Name: "blind", Spec: manifest.Policy{Masking: &manifest.Masking{Patterns: map[string]string{"all": "brew.+"}, Action: c.action}}})
+			p.Providers[0].SelfHosted, p.Providers[1].SelfHosted, p.Providers[1].Name = true, c.own, p.Policies[0].CheckProviderName()
 		}})
 		if a := s.do(saying(c.text)); a.status != 403 || model.count() != 0 || (check.count() == 1) != c.checked || c.checked && !strings.Contains(check.bodies[0], "poison") {
 			t.Errorf("%+v: status %d, the check got %q", c, a.status, check.bodies)
@@ -50,18 +50,18 @@ func TestMaskedLogHasNoValue(t *testing.T) {
 	}{
 		"routed":   {saying("about Falcon"), "hello"},
 		"answered": {saying("hi"), "about Falcon"},
-		"escaped":  {saying("hi"), `about\nFalcon, ann.lee\u0040bank.example,\n` + private[0] + strings.Repeat(" a", accounting.MaxText)},
+		"escaped":  {saying("hi"), `about\nFalcon, ann.lee\u0040bank.example,\n` + private[0] + strings.Repeat(" a", accounting.MaxContentSize)},
 		"model":    {ask{body: strings.Replace(solo, "solo", private[0], 1)}, ""},
 	} {
 		s := newShop(t, setup{main: reply(200, strings.Replace(completion(goodUsage), "hello", c.answer, 1)), policy: func(p *control.TenantConfig) {
 			masked(manifest.Masking{Words: []string{"Falcon"}, Action: "route", Responses: "mask"})(p)
-			p.Providers[0].Own = true
+			p.Providers[0].SelfHosted = true
 			p.Projects["app"].Environments["prod"] = manifest.Environment{LogContent: "masked"}
 		}})
 		s.do(c.ask)
 		r := s.withTexts()
 		for _, value := range []string{"Falcon", "ann.lee", private[0]} {
-			if all := r.Asked + r.Prompt + r.Reply; !strings.Contains(all, "_1]") || strings.Contains(all, value) {
+			if all := r.RequestedModel + r.Prompt + r.Response; !strings.Contains(all, "_1]") || strings.Contains(all, value) {
 				t.Errorf("%s: the log has %.300s", name, all)
 				break
 			}

@@ -59,7 +59,7 @@ func (a *attempts) observe(t *target, f *failure, start time.Time) {
 		a.h.health.timed(t, a.reply != nil, took)
 		return
 	case (f.status == http.StatusTooManyRequests || f.err.Code == bulkhead.CodeUpstreamOverloaded) && f.err.RetryAfter > 0,
-		errors.As(f.err, &broker) && broker.ForClient() != nil:
+		errors.As(f.err, &broker) && broker.ClientError() != nil:
 		a.h.health.limited(t.id(), f.err.RetryAfter)
 		return
 	case f.status >= 400 && f.status < 500:
@@ -109,8 +109,8 @@ func (a *attempts) classify(ctx context.Context, err error, s sink) *failure {
 		f.err, f.outcome = clientGone, bulkhead.Cancelled
 	case errors.Is(err, errLimitReached):
 		cut := *errLimitReached
-		if near := a.h.cfg.Accountant.Rate(a.key.Project, a.key.Env, a.key.Account, a.key.ID).Nearest; near.What != 0 {
-			cut.Message += " The nearest is " + near.Text(a.h.cfg.Tenant) + "."
+		if near := a.h.cfg.Accountant.LimitSummary(a.key.Project, a.key.Env, a.key.Account, a.key.ID).MostUtilized; near.Kind != 0 {
+			cut.Message += " The nearest is " + near.Describe(a.h.cfg.Tenant) + "."
 		}
 		f.err, f.outcome = &cut, bulkhead.RefusedLimit
 	case errors.Is(err, lease.ErrLost):
@@ -119,8 +119,8 @@ func (a *attempts) classify(ctx context.Context, err error, s sink) *failure {
 		f.err, f.outcome, f.retry = bulkhead.E(bulkhead.CodeLatencyExceeded, "The answer takes longer than the route or a policy allows."), bulkhead.TimedOut, true
 	case free:
 		f.err, f.retry = bulkhead.E(bulkhead.CodeUpstreamUnreachable, "The provider could not be reached: "+upstream.Reason(err)+".").With(err), true
-		if errors.As(err, &broker) && broker.ForClient() != nil {
-			f.err = broker.ForClient()
+		if errors.As(err, &broker) && broker.ClientError() != nil {
+			f.err = broker.ClientError()
 		} else if errors.As(err, &own) {
 			f.err = own
 		}
@@ -177,16 +177,16 @@ func (a *attempts) fail(t *target, f *failure) {
 	}
 	cut := f.outcome == bulkhead.Cancelled || f.began && a.reply == nil // the client has disconnected, or has a part of a plain answer
 	if !cut {
-		res.Sent = a.answerHash(last)
+		res.ResponseHash = a.answerHash(last)
 	}
 	_, err := a.book(t, res, f.usage)
 	switch {
 	case err == nil || errors.Is(err, accounting.ErrSettled): // if it was settled as served but not confirmed, f has that error
-	case accounting.Unrecorded(err).Code == accounting.ErrUncommitted.Code: // the request failed anyway: the client gets the error of f
+	case accounting.ClientError(err).Code == accounting.ErrReplicationTimeout.Code: // the request failed anyway: the client gets the error of f
 		a.h.cfg.Log.Warn("receipt is not confirmed yet", zap.String("request_id", string(a.head.Request)), zap.Error(err))
 	default:
 		a.h.cfg.Log.Error("request not settled", zap.String("request_id", string(a.head.Request)), zap.Error(err))
-		f.err = accounting.ErrUnrecordable.With(err)
+		f.err = accounting.ErrJournalUnavailable.With(err)
 		last = a.started.Fail(f.err)
 	}
 	switch {

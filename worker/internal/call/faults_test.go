@@ -341,7 +341,7 @@ func (x *trouble) compare(all []receipt.Receipt, start time.Time) {
 	if x.tokens > 0 && tokens > x.tokens || x.money > 0 && money > x.money {
 		x.t.Errorf("the providers charged %d tokens and %d, the limits are %d and %d", tokens, money, x.tokens, x.money)
 	}
-	rate := x.books.Rate("app", "prod", "bot", "key_bot")
+	rate := x.books.LimitSummary("app", "prod", "bot", "key_bot")
 	used := rate.Tokens.Used
 	if time.Since(start) < 50*time.Second && (used < tokens || certain && used != counted) {
 		x.t.Errorf("the limits count %d tokens, the receipts %d, the providers %d", used, counted, tokens)

@@ -27,7 +27,7 @@ func (c *Caller) Feedback(ctx context.Context, r Request) (f Feedback, err error
 		return f, err
 	}
 	if q.head.Retried && r.ContentLength == 0 {
-		return f, accounting.ErrNotCarriedOut // the gateway did not keep the body
+		return f, accounting.ErrNotExecuted // the gateway did not keep the body
 	}
 	if body, err := io.ReadAll(io.LimitReader(r.Body, maxFeedback)); err != nil || json.Unmarshal(body, &f) != nil {
 		return f, bulkhead.E(bulkhead.CodeInvalidValue, `The body must be JSON of at most 4 KiB, such as {"request_id":"req_...","score":1}.`)
@@ -39,5 +39,5 @@ func (c *Caller) Feedback(ctx context.Context, r Request) (f Feedback, err error
 	if f.Score == nil || math.Abs(*f.Score) > 1 {
 		return f, bulkhead.E(bulkhead.CodeInvalidValue, "score must be a number from -1 to 1.").At("score")
 	}
-	return f, c.cfg.Accountant.Score(ctx, q.key.Project, q.key.Env, id, *f.Score)
+	return f, c.cfg.Accountant.RecordScore(ctx, q.key.Project, q.key.Env, id, *f.Score)
 }

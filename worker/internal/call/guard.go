@@ -15,7 +15,7 @@ func (q *request) guard(body []byte) (_ []byte, err error) {
 		return body, nil
 	}
 	if q.content = q.view.LogContent(q.key); q.content == manifest.ContentFull {
-		q.asked = string(body[:min(len(body), accounting.MaxText)])
+		q.asked = string(body[:min(len(body), accounting.MaxContentSize)])
 	}
 	if g := q.view.Masker(q.key); g != nil {
 		q.masks = g.NewSession(q.stored != nil)
@@ -24,11 +24,11 @@ func (q *request) guard(body []byte) (_ []byte, err error) {
 		} else {
 			body, err = q.masks.MaskBody(body)
 		}
-		q.line.Found = q.masks.Counts()
+		q.line.Masked = q.masks.Counts()
 	}
 	if q.content == manifest.ContentMasked && q.in.ContentType == "" {
 		q.asked = q.view.RedactForLog(q.key, body)
-		q.asked = q.asked[:min(len(q.asked), accounting.MaxText)]
+		q.asked = q.asked[:min(len(q.asked), accounting.MaxContentSize)]
 	}
 	if line := q.view.Labels(q.key).Text; line != "" && q.doc.Outputs() > 0 {
 		if q.masks == nil {
@@ -59,7 +59,7 @@ func (q *request) hear(b []byte, events, restored bool) {
 	if events {
 		b = pii.EventText(b)
 	}
-	q.said = append(q.said, b[:min(len(b), accounting.MaxText+overlap-len(q.said))]...)
+	q.said = append(q.said, b[:min(len(b), accounting.MaxContentSize+overlap-len(q.said))]...)
 }
 
 // overlap is how much more of an answer is collected than is logged, so that a value is not cut before it is masked.
@@ -75,5 +75,5 @@ func (q *request) logged() *accounting.Content {
 	default:
 		return nil
 	}
-	return &accounting.Content{Prompt: q.asked, Reply: said[:min(len(said), accounting.MaxText)]}
+	return &accounting.Content{Prompt: q.asked, Response: said[:min(len(said), accounting.MaxContentSize)]}
 }

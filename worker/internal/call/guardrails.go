@@ -21,7 +21,7 @@ import (
 // refuses it, or if it has token numbers where policies or instructions need text.
 func (q *request) guardrails(body []byte, instructed bool) error {
 	rules := q.view.Policies(q.key)
-	reads := slices.ContainsFunc(rules, func(r *control.Rule) bool {
+	reads := slices.ContainsFunc(rules, func(r *control.Policy) bool {
 		return r.Spec.Masking != nil && r.Spec.Masking.Action != manifest.FlagValues || r.Spec.Check != nil || len(r.Spec.Languages) > 0
 	})
 	if q.endpoint == bulkhead.Completions && (reads || instructed) && hasTokens(body, "prompt") || q.endpoint == bulkhead.Embeddings && reads && hasTokens(body, "input") {
@@ -34,7 +34,7 @@ func (q *request) guardrails(body []byte, instructed bool) error {
 		if r.Spec.Check == nil {
 			continue
 		}
-		if p := q.view.Provider(r.Checker()); p != nil && !p.Own && q.masks.RequiresOwnProvider() {
+		if p := q.view.Provider(r.CheckProviderName()); p != nil && !p.SelfHosted && q.masks.RequiresOwnProvider() {
 			return bulkhead.E(bulkhead.CodeContentBlocked, "A policy lets this request go to own providers only, because of what it holds, and the check of the policy "+r.ID()+" is none.")
 		}
 		switch flagged, err := q.check(r, body); {
@@ -76,8 +76,8 @@ const maxVerdict = 1 << 20
 
 // check sends the texts of body, with all values hidden, to the external check of r, and returns its
 // verdict. The error has nothing of what the service sent.
-func (q *request) check(r *control.Rule, body []byte) (flagged bool, err error) {
-	p := q.view.Provider(r.Checker())
+func (q *request) check(r *control.Policy, body []byte) (flagged bool, err error) {
+	p := q.view.Provider(r.CheckProviderName())
 	if p == nil {
 		return false, errors.New("the provider of the check cannot be used")
 	}

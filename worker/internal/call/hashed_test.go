@@ -39,7 +39,7 @@ func TestReceiptsNameTheBodies(t *testing.T) {
 			if sum := sha256.Sum256([]byte(c.ask.body)); r.RequestHash != receipt.BodyHash(r.Salt, sum[:]) {
 				t.Errorf("another request: %+v", r)
 			}
-			if sum := sha256.Sum256([]byte(got.body)); r.AnswerHash != receipt.BodyHash(r.Salt, sum[:]) {
+			if sum := sha256.Sum256([]byte(got.body)); r.ResponseHash != receipt.BodyHash(r.Salt, sum[:]) {
 				t.Errorf("another answer than %q: %+v", got.body, r)
 			}
 			if want := string(r.Tenant) + "/" + string(r.Request); got.header.Get("X-Bulkhead-Receipt") != want {

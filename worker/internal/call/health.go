@@ -251,7 +251,7 @@ func (h *health) status() []control.TargetStatus {
 			continue
 		}
 		s := control.TargetStatus{Provider: id.provider, Model: id.model, State: c.state(), Failures: c.failures, Overruns: c.overruns}
-		if host := h.targets[targetID{id.provider, id.url, ""}]; host != nil && s.State != control.TargetResting && host.state() != control.TargetServing {
+		if host := h.targets[targetID{id.provider, id.url, ""}]; host != nil && s.State != control.TargetCooldown && host.state() != control.TargetServing {
 			s.State = host.state()
 		}
 		out = append(out, s)
@@ -275,5 +275,5 @@ func (c *condition) state() control.TargetState {
 	case c.prober != nil:
 		return control.TargetProbing
 	}
-	return control.TargetResting
+	return control.TargetCooldown
 }

@@ -26,12 +26,12 @@ func TestFailingTargetIsAskedOnce(t *testing.T) {
 		calls int // to the first target; -1 = it cannot count them
 		state control.TargetState
 	}{
-		{"dead", nil, 200, -1, control.TargetResting},
-		{"silent", hang, 200, 1, control.TargetResting},
-		{"failing", reply(500, `{}`), 200, 1, control.TargetResting},
-		{"lying", reply(200, `<html>`), 502, 1, control.TargetResting},
-		{"cut", cut, 200, 1, control.TargetResting},
-		{"limited", header("Retry-After", "7", reply(429, `{}`)), 200, 1, control.TargetResting},
+		{"dead", nil, 200, -1, control.TargetCooldown},
+		{"silent", hang, 200, 1, control.TargetCooldown},
+		{"failing", reply(500, `{}`), 200, 1, control.TargetCooldown},
+		{"lying", reply(200, `<html>`), 502, 1, control.TargetCooldown},
+		{"cut", cut, 200, 1, control.TargetCooldown},
+		{"limited", header("Retry-After", "7", reply(429, `{}`)), 200, 1, control.TargetCooldown},
 		{"limited, without a hint", reply(429, `{}`), 200, requests, control.TargetServing},
 		{"misconfigured", reply(401, `{}`), 200, requests, control.TargetServing},
 	} {
@@ -74,14 +74,14 @@ func TestFailingTargetIsAskedOnce(t *testing.T) {
 			if err := s.books.Query(t.Context(), requestlog.Filter{}, func(raw []byte) error {
 				var r receipt.Record
 				err := json.Unmarshal(raw, &r)
-				if r.PassedOver == "main/tiny" {
+				if r.SkippedTargets == "main/tiny" {
 					passedOver++
 				}
 				return err
 			}); err != nil {
 				t.Error(err)
 			}
-			if c.state == control.TargetResting && passedOver != requests-1 || c.state == control.TargetServing && passedOver != 0 {
+			if c.state == control.TargetCooldown && passedOver != requests-1 || c.state == control.TargetServing && passedOver != 0 {
 				t.Errorf("the log says of %d requests that they passed over the first target", passedOver)
 			}
 			for _, got := range s.calls.Status().Targets {
@@ -156,7 +156,7 @@ func TestRepairedProviderServesAtOnce(t *testing.T) {
 	p.Rev++
 	p.Providers = append([]control.Provider(nil), p.Providers...)
 	p.Providers[0].BaseURL += "/"
-	s.books.SetPolicy(&p)
+	s.books.SetTenantConfig(&p)
 	s.calls.SetTenantConfig(&p)
 	s.do(ask{body: chat})
 	if n := calls.count(); n != 2 {

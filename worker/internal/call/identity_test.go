@@ -14,25 +14,25 @@ import (
 	"github.com/bulkhead-ai/bulkhead/worker/control"
 )
 
-var annID = control.PersonID(sha256.Sum256([]byte("https://login.bank.example\x00ann")))
+var annID = control.UserID(sha256.Sum256([]byte("https://login.bank.example\x00ann")))
 
 // ann is a person at the place app/prod/bot, for an hour, with changes.
-func ann(change func(*control.Person)) control.Head {
-	m := &control.Person{Project: "app", Env: "prod", Account: "bot", Owner: "ann@bank.example", ExpiresAt: time.Now().Add(time.Hour).UnixMilli()}
+func ann(change func(*control.User)) control.RequestMeta {
+	m := &control.User{Project: "app", Env: "prod", Account: "bot", Owner: "ann@bank.example", ExpiresAt: time.Now().Add(time.Hour).UnixMilli()}
 	if change != nil {
 		change(m)
 	}
-	return control.Head{Request: bulkhead.NewRequestID(time.Now()), Key: annID, Person: m}
+	return control.RequestMeta{Request: bulkhead.NewRequestID(time.Now()), Key: annID, User: m}
 }
 
 // doAs sends one request with a head of its own.
-func (s *shop) doAs(head control.Head, c ask) answer {
+func (s *shop) doAs(head control.RequestMeta, c ask) answer {
 	s.t.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), 30*time.Second)
 	defer cancel()
 	r := s.request(ctx, c)
 	r.Header.Del(control.HeaderRequest)
-	head.Set(r.Header)
+	head.SetHeaders(r.Header)
 	resp, err := http.DefaultClient.Do(r)
 	if err != nil {
 		s.t.Fatal(err)
@@ -84,17 +84,17 @@ func TestPersonIsRefused(t *testing.T) {
 	s := newShop(t, setup{policy: welcome, main: upstream.then(reply(200, completion(goodUsage)))})
 	n := 0
 	for name, row := range map[string]struct {
-		change func(*control.Person)
+		change func(*control.User)
 		body   string
 		status int
 		code   string
 		booked bool // at the place
 	}{
-		"no project":        {func(m *control.Person) { m.Project = "other" }, solo, 403, "place_not_found", false},
-		"no environment":    {func(m *control.Person) { m.Env = "sandbox" }, solo, 403, "place_not_found", false},
-		"no account":        {func(m *control.Person) { m.Account = "people" }, solo, 403, "place_not_found", false},
-		"expired":           {func(m *control.Person) { m.ExpiresAt = time.Now().Add(-time.Second).UnixMilli() }, solo, 401, "invalid_token", true},
-		"environment model": {func(m *control.Person) { m.Env = "test" }, chat, 403, "model_not_allowed", true},
+		"no project":        {func(m *control.User) { m.Project = "other" }, solo, 403, "place_not_found", false},
+		"no environment":    {func(m *control.User) { m.Env = "sandbox" }, solo, 403, "place_not_found", false},
+		"no account":        {func(m *control.User) { m.Account = "people" }, solo, 403, "place_not_found", false},
+		"expired":           {func(m *control.User) { m.ExpiresAt = time.Now().Add(-time.Second).UnixMilli() }, solo, 401, "invalid_token", true},
+		"environment model": {func(m *control.User) { m.Env = "test" }, chat, 403, "model_not_allowed", true},
 	} {
 		n++
 		a := s.doAs(ann(row.change), ask{body: row.body})
@@ -150,7 +150,7 @@ func TestPersonNeverTakesAKeysPlace(t *testing.T) {
 		t.Errorf("a key's id with a member: %d %s", a.status, a.body)
 	}
 	head = ann(nil)
-	head.Person = nil
+	head.User = nil
 	if a := s.doAs(head, ask{body: solo}); a.status != 500 {
 		t.Errorf("a person's id without one: %d %s", a.status, a.body)
 	}

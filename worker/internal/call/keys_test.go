@@ -57,7 +57,7 @@ func TestKeysTakeTurns(t *testing.T) {
 			}
 			rests := 0
 			for _, target := range s.calls.Status().Targets {
-				if strings.HasPrefix(target.Model, "credential ") && target.State == control.TargetResting {
+				if strings.HasPrefix(target.Model, "credential ") && target.State == control.TargetCooldown {
 					rests++
 				}
 			}

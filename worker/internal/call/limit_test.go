@@ -214,7 +214,7 @@ var holders = map[string]func(*control.TenantConfig, *manifest.Limits){
 	"service account app/bot": func(p *control.TenantConfig, l *manifest.Limits) { p.Accounts[0].Spec.Limits = l },
 	"key key_bot":             func(p *control.TenantConfig, l *manifest.Limits) { p.Keys[0].Limits = l },
 	"policy floor": func(p *control.TenantConfig, l *manifest.Limits) {
-		p.Rules = []control.Rule{{Name: "floor", Spec: manifest.Policy{Limits: l}}}
+		p.Policies = []control.Policy{{Name: "floor", Spec: manifest.Policy{Limits: l}}}
 	},
 }
 
@@ -309,7 +309,7 @@ func TestWaitsForThePolicy(t *testing.T) {
 	if a := <-got; a.status != 401 {
 		t.Errorf("a revoked key: %d %s", a.status, a.body)
 	}
-	old := *accountingtest.Policy(nil)
+	old := *accountingtest.TenantConfig(nil)
 	s.calls.SetTenantConfig(&old) // an older one never comes back into force
 	if a := s.do(ask{body: chat}); a.status != 401 {
 		t.Errorf("a revoked key after an old policy: %d %s", a.status, a.body)

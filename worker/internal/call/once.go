@@ -38,7 +38,7 @@ func (q *request) once() (answered bool, err error) {
 	if q.key.Personal { // people share a service account
 		person = q.key.ID
 	}
-	claim, answer, err := q.h.cfg.Accountant.Claim(q.ctx, accounting.Once{
+	claim, answer, err := q.h.cfg.Accountant.ClaimIdempotencyKey(q.ctx, accounting.IdempotencyKey{
 		Key:  digest([]byte(key), q.key.Project, q.key.Env, q.key.Account, string(person)),
 		Body: digest(q.body, string(q.endpoint)),
 	}, q.head.Request)
@@ -80,13 +80,13 @@ func digest(last []byte, names ...string) [16]byte {
 }
 
 // repeat sends the answer that an earlier request was charged for.
-func (q *request) repeat(a *accounting.Answer) error {
+func (q *request) repeat(a *accounting.StoredResponse) error {
 	if r, err := q.view.Route(q.key, q.doc.Model); err == nil {
 		q.line.Model = r.Name
 	}
 	q.line.Status, q.line.LatencyMS = http.StatusOK, time.Since(q.start).Milliseconds()
-	q.details.ReplayOf, q.line.AnswerHash = a.Request, q.answerHash(a.Body)
-	if err := q.h.cfg.Accountant.Repeat(q.ctx, q.line, q.details); err != nil {
+	q.details.ReplayOf, q.line.ResponseHash = a.Request, q.answerHash(a.Body)
+	if err := q.h.cfg.Accountant.RecordReplay(q.ctx, q.line, q.details); err != nil {
 		return err
 	}
 	q.rateHeaders()
@@ -155,7 +155,7 @@ func (r *recorder) add(b []byte) {
 		return
 	}
 	r.size += len(b)
-	if total := r.total.Add(int64(len(b))); r.size > accounting.MaxAnswer || r.size > little && total > r.most {
+	if total := r.total.Add(int64(len(b))); r.size > accounting.MaxStoredResponse || r.size > little && total > r.most {
 		r.forget()
 		return
 	}
@@ -170,7 +170,7 @@ func (r *recorder) forget() {
 
 // answerToKeep returns what the client has got and last, which completes its answer. It
 // returns nil if the answer is not to be kept. Afterwards nothing more is collected.
-func (a *attempts) answerToKeep(last []byte) *accounting.Answer {
+func (a *attempts) answerToKeep(last []byte) *accounting.StoredResponse {
 	contentType := "application/json"
 	if a.reply != nil {
 		contentType = eventStream
@@ -182,7 +182,7 @@ func (a *attempts) answerToKeep(last []byte) *accounting.Answer {
 	}
 	r.full = true
 	if a.masks.HasMaskedValues() {
-		return &accounting.Answer{Type: contentType, Body: a.keep.Seal(nil, nil, r.body, nil)}
+		return &accounting.StoredResponse{Type: contentType, Body: a.keep.Seal(nil, nil, r.body, nil)}
 	}
-	return &accounting.Answer{Type: contentType, Body: r.body}
+	return &accounting.StoredResponse{Type: contentType, Body: r.body}
 }

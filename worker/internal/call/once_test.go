@@ -248,7 +248,7 @@ func TestRequestWithoutClientEnds(t *testing.T) {
 
 func requestOf(key, body string) call.Request {
 	return call.Request{
-		Meta:     control.Head{Request: bulkhead.NewRequestID(time.Now()), Key: "key_bot"},
+		Meta:     control.RequestMeta{Request: bulkhead.NewRequestID(time.Now()), Key: "key_bot"},
 		Endpoint: bulkhead.ChatCompletions, IdempotencyKey: key, Body: strings.NewReader(body), ContentLength: int64(len(body)),
 	}
 }
@@ -267,7 +267,7 @@ func TestRetryWithMaskedValues(t *testing.T) {
 			t.Errorf("stream %s: %d %s\nthen %d %s after %d calls", stream, first.status, first.body, again.status, again.body, asked.count())
 		}
 		key := s.policy.Keys[0]
-		_, kept, err := s.books.Claim(t.Context(), accounting.Once{
+		_, kept, err := s.books.ClaimIdempotencyKey(t.Context(), accounting.IdempotencyKey{
 			Key: call.Digest([]byte("k"), key.Project, key.Env, key.Account, ""), Body: call.Digest([]byte(body), "chat/completions"),
 		}, "req_x")
 		if err != nil || kept == nil || len(kept.Body) < len(first.body) || strings.Contains(string(kept.Body), card) {

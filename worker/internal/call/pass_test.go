@@ -17,7 +17,7 @@ func TestRevokedWhileItEntered(t *testing.T) {
 	p := &control.TenantConfig{Rev: 1, Keys: []control.Key{{ID: "k"}}}
 	h := &Caller{current: policy.NewStore(p), running: newRunning()}
 	v := h.current.View()
-	q := &request{h: h, ctx: t.Context(), view: v, key: &v.Config.Keys[0], head: control.Head{Key: "k"}}
+	q := &request{h: h, ctx: t.Context(), view: v, key: &v.Config.Keys[0], head: control.RequestMeta{Key: "k"}}
 	h.current.Set(&control.TenantConfig{Rev: 2, Keys: []control.Key{{ID: "k", Revoked: true}}})
 	leave, err := q.enter()
 	if err != nil {
@@ -44,9 +44,9 @@ func TestCredentialEnds(t *testing.T) {
 				}
 				h := &Caller{current: policy.NewStore(at(time.Minute)), running: newRunning()}
 				v := h.current.View()
-				q := &request{h: h, ctx: t.Context(), view: v, key: &v.Config.Keys[0], head: control.Head{Key: "k"}}
+				q := &request{h: h, ctx: t.Context(), view: v, key: &v.Config.Keys[0], head: control.RequestMeta{Key: "k"}}
 				if person {
-					q.head.Key, q.head.Person = control.PersonID([32]byte{}), &control.Person{}
+					q.head.Key, q.head.User = control.UserID([32]byte{}), &control.User{}
 				}
 				leave, err := q.enter()
 				if err != nil {

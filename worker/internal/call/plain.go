@@ -211,25 +211,25 @@ func blocked(status int, h http.Header) *provider.Failure {
 
 // served settles the entry of a request that target t has served, before the client gets
 // last, which completes its answer. first is the time until the answer began.
-func (a *attempts) served(t *target, first time.Duration, used *metered, last []byte) (*accounting.Settled, error) {
+func (a *attempts) served(t *target, first time.Duration, used *metered, last []byte) (*accounting.Settlement, error) {
 	if a.reply != nil {
 		a.reply.end() // nothing is left to wait for but the books
 		last = a.reply.completed(last)
 	}
-	res := accounting.Result{Outcome: bulkhead.Served, Status: http.StatusOK, First: first, Sent: a.answerHash(last)}
+	res := accounting.Result{Outcome: bulkhead.Served, Status: http.StatusOK, FirstByte: first, ResponseHash: a.answerHash(last)}
 	res.Content = a.logged()
 	if a.kept != nil {
-		res.Answer = a.answerToKeep(last)
+		res.Response = a.answerToKeep(last)
 	}
 	line, err := a.book(t, res, used)
 	if err != nil {
-		return nil, accounting.Unrecorded(err)
+		return nil, accounting.ClientError(err)
 	}
 	return line, nil
 }
 
 // write sends a whole plain answer of a media type to the client; "" = JSON.
-func (a *attempts) write(t *target, mediaType string, body []byte, line *accounting.Settled) {
+func (a *attempts) write(t *target, mediaType string, body []byte, line *accounting.Settlement) {
 	a.header["Content-Length"] = []string{strconv.Itoa(len(body))}
 	if !line.Unpriced {
 		a.header["X-Bulkhead-Cost"] = []string{line.Cost.String()}

@@ -27,7 +27,7 @@ func TestCallFromGo(t *testing.T) {
 	ask := func(key bulkhead.KeyID) (p paper) {
 		body := strings.NewReader(solo)
 		whole := s.calls.Do(t.Context(), call.Request{
-			Meta: control.Head{Request: bulkhead.NewRequestID(time.Now()), Key: key}, Endpoint: bulkhead.ChatCompletions, User: "batch",
+			Meta: control.RequestMeta{Request: bulkhead.NewRequestID(time.Now()), Key: key}, Endpoint: bulkhead.ChatCompletions, User: "batch",
 			Body: body, ContentLength: body.Size(),
 		}, &p)
 		if !whole {

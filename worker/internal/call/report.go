@@ -82,8 +82,8 @@ func (r *reporter) measure(q *request, i int) {
 	if i == q.current {
 		add(control.RequestTime, q.steps[len(q.steps)-1].at.Microseconds())
 	}
-	if q.line.Stream && s.result.First > 0 {
-		add(control.FirstTokenTime, s.result.First.Microseconds())
+	if q.line.Stream && s.result.FirstByte > 0 {
+		add(control.FirstTokenTime, s.result.FirstByte.Microseconds())
 	}
 	if u := s.result.Usage; u != nil {
 		add(control.InputTokens, u.InputTokens())

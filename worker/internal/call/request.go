@@ -41,7 +41,7 @@ type request struct {
 	header   http.Header // for Sink.WriteHeader
 	broken   bool        // the response is incomplete, and out has got no error that says so
 	start    time.Time
-	head     control.Head
+	head     control.RequestMeta
 	shape    bulkhead.APIFormat
 	endpoint bulkhead.Endpoint
 	spec     *bulkhead.EndpointSpec
@@ -68,15 +68,15 @@ type request struct {
 	line   receipt.Receipt // the receipt as far as it is known
 	masks  *pii.Session    // of the values in the body; nil = nothing is looked for
 
-	content  string            // what the log has of the texts, as policy.View.Content says
-	asked    string            // for the log
-	said     []byte            // for the log: the answer so far
-	hashed   *hashed           // what out passes on; nil = receipts have no hashes of bodies
-	details  receipt.Details   // of the receipt
-	claim    *accounting.Claim // of the idempotency key; nil = none
-	kept     *recorder         // of the answer, for the client's retry; nil = none
-	keep     cipher.AEAD       // for an answer with masked values; set with claim
-	admitted atomic.Bool       // see detach
+	content  string                        // what the log has of the texts, as policy.View.Content says
+	asked    string                        // for the log
+	said     []byte                        // for the log: the answer so far
+	hashed   *hashed                       // what out passes on; nil = receipts have no hashes of bodies
+	details  receipt.Details               // of the receipt
+	claim    *accounting.IdempotencyRecord // of the idempotency key; nil = none
+	kept     *recorder                     // of the answer, for the client's retry; nil = none
+	keep     cipher.AEAD                   // for an answer with masked values; set with claim
+	admitted atomic.Bool                   // see detach
 }
 
 // serve runs the request. It returns an error only if the books have not admitted the
@@ -93,7 +93,7 @@ func (q *request) serve() error {
 	}
 	defer leave()
 	if q.head.Retried && q.in.ContentLength == 0 && !q.endpoint.HasID() {
-		return accounting.ErrNotCarriedOut // the gateway has only asked, because it did not keep the body
+		return accounting.ErrNotExecuted // the gateway has only asked, because it did not keep the body
 	}
 	if err := q.view.CheckSender(q.key, q.in.Feature, q.in.User); err != nil {
 		return err
@@ -170,7 +170,7 @@ func (q *request) unlabel() {
 		q.line.User, q.line.Feature, q.details.Client = "", "", ""
 	}
 	q.line.Feature = v.RedactTag(q.line.Project, q.line.Env, q.line.Account, q.line.Feature)
-	if q.head.Person == nil || q.line.User != q.head.Person.Owner {
+	if q.head.User == nil || q.line.User != q.head.User.Owner {
 		q.line.User = v.RedactTag(q.line.Project, q.line.Env, q.line.Account, q.line.User)
 	}
 }
@@ -234,7 +234,7 @@ func (q *request) refuse(err error) {
 	}
 	q.line.LatencyMS = time.Since(q.start).Milliseconds()
 	if q.line.Model == "" && q.view != nil { // the ledger has no models of clients' invention
-		q.details.Asked = q.view.RedactTag(q.line.Project, q.line.Env, q.line.Account, q.doc.Model)
+		q.details.RequestedModel = q.view.RedactTag(q.line.Project, q.line.Env, q.line.Account, q.doc.Model)
 	}
 	if outcome == bulkhead.RefusedLimit {
 		q.details.Limit = e.Message
@@ -243,13 +243,13 @@ func (q *request) refuse(err error) {
 		q.rateHeaders()
 	}
 	if e != clientGone {
-		q.line.AnswerHash = q.answerHash(e.Body(q.shape, q.head.Request))
+		q.line.ResponseHash = q.answerHash(e.Body(q.shape, q.head.Request))
 	}
 	if accounting.IsSettled(err) {
 		// The books hold its receipt already.
-	} else if err := q.h.cfg.Accountant.Refuse(q.line, q.details, outcome); err != nil {
+	} else if err := q.h.cfg.Accountant.RecordRefusal(q.line, q.details, outcome); err != nil {
 		q.h.cfg.Log.Warn("refusal not recorded", zap.String("request_id", string(q.head.Request)), zap.Error(err))
-		e = accounting.ErrUnrecordable.With(err)
+		e = accounting.ErrJournalUnavailable.With(err)
 	}
 	if e != clientGone {
 		q.writeError(e)

@@ -80,7 +80,7 @@ func TestFallbackAfterACharge(t *testing.T) {
 					if describe(second) != "served//200 unknown=false estimated=false suspect=false usage=5+7 attempt=2" {
 						t.Errorf("second receipt %s", describe(second))
 					}
-					if r := s.books.Rate("app", "prod", "bot", "key_bot"); r.Tokens.Held > 0 {
+					if r := s.books.LimitSummary("app", "prod", "bot", "key_bot"); r.Tokens.Reserved > 0 {
 						t.Errorf("%+v", r)
 					}
 				})
@@ -119,7 +119,7 @@ func TestPromise(t *testing.T) {
 			t.Parallel()
 			s := newShop(t, setup{main: c.main, spare: good, policy: func(p *control.TenantConfig) {
 				p.Providers[0].Timeout = 5 * time.Second
-				p.Rules = []control.Rule{{Name: "sla", Spec: c.policy}}
+				p.Policies = []control.Policy{{Name: "sla", Spec: c.policy}}
 				r := p.Routes["fast"]
 				c.route(&r)
 				r.Targets[1].Fast = c.fast

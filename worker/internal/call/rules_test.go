@@ -14,8 +14,8 @@ import (
 )
 
 // rule is a policy of the platform.
-func rule(name string, spec manifest.Policy) control.Rule {
-	return control.Rule{Name: name, Spec: spec}
+func rule(name string, spec manifest.Policy) control.Policy {
+	return control.Policy{Name: name, Spec: spec}
 }
 
 // inEnv changes one environment of the tenant.
@@ -38,37 +38,37 @@ func TestRulesRefuse(t *testing.T) {
 	}{
 		"nothing": {func(*control.TenantConfig) {}, ask{}, "", ""},
 		"model": {func(p *control.TenantConfig) {
-			p.Rules = []control.Rule{rule("cheap", manifest.Policy{Models: []string{"fast"}})}
+			p.Policies = []control.Policy{rule("cheap", manifest.Policy{Models: []string{"fast"}})}
 		}, ask{}, "model_not_allowed", "policy cheap"},
 		"model of the tenant's own policy": {func(p *control.TenantConfig) {
-			p.Rules = []control.Rule{rule("wide", manifest.Policy{Models: []string{"solo"}}), {Name: "narrow", Tenant: "acme", Spec: manifest.Policy{Models: []string{"fast"}}}}
+			p.Policies = []control.Policy{rule("wide", manifest.Policy{Models: []string{"solo"}}), {Name: "narrow", Tenant: "acme", Spec: manifest.Policy{Models: []string{"fast"}}}}
 		}, ask{}, "model_not_allowed", "policy acme/narrow"},
 		"model in another environment": {func(p *control.TenantConfig) {
-			p.Rules = []control.Rule{rule("cheap", manifest.Policy{Models: []string{"fast"}, Environments: []string{"test"}})}
+			p.Policies = []control.Policy{rule("cheap", manifest.Policy{Models: []string{"fast"}, Environments: []string{"test"}})}
 		}, ask{}, "", ""},
 		"model in its environment": {func(p *control.TenantConfig) {
-			p.Rules = []control.Rule{rule("cheap", manifest.Policy{Models: []string{"fast"}, Environments: []string{"test"}})}
+			p.Policies = []control.Policy{rule("cheap", manifest.Policy{Models: []string{"fast"}, Environments: []string{"test"}})}
 		}, ask{key: "key_test"}, "model_not_allowed", "policy cheap"},
 		"two lists without a common model": {func(p *control.TenantConfig) {
-			p.Rules = []control.Rule{rule("a", manifest.Policy{Models: []string{"solo"}}), rule("b", manifest.Policy{Models: []string{"fast"}})}
+			p.Policies = []control.Policy{rule("a", manifest.Policy{Models: []string{"solo"}}), rule("b", manifest.Policy{Models: []string{"fast"}})}
 		}, ask{}, "model_not_allowed", "policy b"},
 		"endpoint": {func(p *control.TenantConfig) {
-			p.Rules = []control.Rule{rule("embed", manifest.Policy{Endpoints: []string{"embeddings"}})}
+			p.Policies = []control.Policy{rule("embed", manifest.Policy{Endpoints: []string{"embeddings"}})}
 		}, ask{}, "endpoint_not_allowed", "policy embed"},
 		"endpoint among them": {func(p *control.TenantConfig) {
-			p.Rules = []control.Rule{rule("talk", manifest.Policy{Endpoints: []string{"messages", "chat/completions"}})}
+			p.Policies = []control.Policy{rule("talk", manifest.Policy{Endpoints: []string{"messages", "chat/completions"}})}
 		}, ask{}, "", ""},
 		"feature": {func(p *control.TenantConfig) {
-			p.Rules = []control.Rule{rule("tags", manifest.Policy{RequiredTags: []string{"feature"}})}
+			p.Policies = []control.Policy{rule("tags", manifest.Policy{RequiredTags: []string{"feature"}})}
 		}, ask{header: map[string]string{control.HeaderUser: "ann"}}, "missing_tag", "tag feature"},
 		"feature of blanks": {func(p *control.TenantConfig) {
-			p.Rules = []control.Rule{rule("tags", manifest.Policy{RequiredTags: []string{"feature"}})}
+			p.Policies = []control.Policy{rule("tags", manifest.Policy{RequiredTags: []string{"feature"}})}
 		}, ask{header: map[string]string{control.HeaderFeature: "   "}}, "missing_tag", "tag feature"},
 		"user of the environment": {func(p *control.TenantConfig) {
 			inEnv(p, "prod", func(e *manifest.Environment) { e.RequiredTags = []string{"user"} })
 		}, ask{header: map[string]string{control.HeaderFeature: "search"}}, "missing_tag", "tag user"},
 		"both tags are there": {func(p *control.TenantConfig) {
-			p.Rules = []control.Rule{rule("tags", manifest.Policy{RequiredTags: []string{"feature", "user"}})}
+			p.Policies = []control.Policy{rule("tags", manifest.Policy{RequiredTags: []string{"feature", "user"}})}
 		}, ask{header: both}, "", ""},
 		"no cost centre":              {func(p *control.TenantConfig) { p.Tenant.CostCenter = "" }, ask{}, "missing_tag", "tag cost_center"},
 		"cost centre of the project":  {costCentreOfProject, ask{}, "", ""},
@@ -82,14 +82,14 @@ func TestRulesRefuse(t *testing.T) {
 			ask{key: "key_test"}, "personal_key_not_allowed", "environment test"},
 		"personal key, and a policy that allows nothing": {func(p *control.TenantConfig) {
 			p.Keys[0].Personal = true
-			p.Rules = []control.Rule{rule("x", manifest.Policy{PersonalKeys: new(true)})}
+			p.Policies = []control.Policy{rule("x", manifest.Policy{PersonalKeys: new(true)})}
 		}, ask{}, "personal_key_not_allowed", "environment prod"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			var asked seen
 			limit := &manifest.Limits{RequestsPerMinute: new(int64(100))}
 			s := newShop(t, setup{main: asked.then(reply(200, completion(goodUsage))), limits: limit, policy: c.policy})
-			before := s.books.Rate("app", "prod", "bot", "key_bot")
+			before := s.books.LimitSummary("app", "prod", "bot", "key_bot")
 			c.ask.body = solo
 			a := s.do(c.ask)
 			r := s.last(1)
@@ -105,7 +105,7 @@ func TestRulesRefuse(t *testing.T) {
 			if r.Outcome != bulkhead.RefusedPolicy || r.Code != c.code || r.Usage.Total() != 0 || r.Attempt != 0 || r.Project != "app" {
 				t.Errorf("receipt %s", describe(r))
 			}
-			if asked.count() != 0 || s.books.Rate("app", "prod", "bot", "key_bot") != before {
+			if asked.count() != 0 || s.books.LimitSummary("app", "prod", "bot", "key_bot") != before {
 				t.Error("something was sent or reserved")
 			}
 		})
@@ -123,7 +123,7 @@ func personalTest(rules *manifest.Policy) func(*control.TenantConfig) {
 	return func(p *control.TenantConfig) {
 		p.Keys[1].Personal = true
 		if rules != nil {
-			p.Rules = []control.Rule{rule("x", *rules)}
+			p.Policies = []control.Policy{rule("x", *rules)}
 		}
 	}
 }
@@ -131,7 +131,7 @@ func personalTest(rules *manifest.Policy) func(*control.TenantConfig) {
 // TestRulesInTheOtherShape: a refusal is Anthropic's where the client speaks so.
 func TestRulesInTheOtherShape(t *testing.T) {
 	s := newShop(t, setup{policy: func(p *control.TenantConfig) {
-		p.Rules = []control.Rule{rule("tags", manifest.Policy{RequiredTags: []string{"feature"}})}
+		p.Policies = []control.Policy{rule("tags", manifest.Policy{RequiredTags: []string{"feature"}})}
 	}})
 	a := s.do(ask{endpoint: "messages", body: `{"model":"solo","messages":[],"max_tokens":1}`})
 	var v struct {
@@ -147,7 +147,7 @@ func TestRulesInTheOtherShape(t *testing.T) {
 // TestModelsOfPolicies: the list shows what may be called, and no more.
 func TestModelsOfPolicies(t *testing.T) {
 	s := newShop(t, setup{policy: func(p *control.TenantConfig) {
-		p.Rules = []control.Rule{rule("a", manifest.Policy{Models: []string{"solo", "fast"}}), rule("b", manifest.Policy{Models: []string{"fast", "unpriced"}})}
+		p.Policies = []control.Policy{rule("a", manifest.Policy{Models: []string{"solo", "fast"}}), rule("b", manifest.Policy{Models: []string{"fast", "unpriced"}})}
 	}})
 	a := s.do(ask{endpoint: "models"})
 	if a.status != 200 || !strings.Contains(a.body, `"fast"`) || strings.Contains(a.body, "solo") || strings.Contains(a.body, "unpriced") {
@@ -201,8 +201,8 @@ func TestTriedTargetsAreInTheLog(t *testing.T) {
 	s.last(1)
 	var r receipt.Record
 	err := s.books.Query(t.Context(), requestlog.Filter{Final: true}, func(raw []byte) error { return json.Unmarshal(raw, &r) })
-	if err != nil || len(r.Tried) != 1 || r.Tried[0].Provider != "main" || r.Tried[0].Code != "upstream_error" || r.Provider != "spare" {
-		t.Errorf("%v: %+v after %+v", err, r.Receipt, r.Tried)
+	if err != nil || len(r.FailedAttempts) != 1 || r.FailedAttempts[0].Provider != "main" || r.FailedAttempts[0].Code != "upstream_error" || r.Provider != "spare" {
+		t.Errorf("%v: %+v after %+v", err, r.Receipt, r.FailedAttempts)
 	}
 }
 
@@ -215,7 +215,7 @@ func TestPolicyCeiling(t *testing.T) {
 		inEnv(p, "test", func(e *manifest.Environment) { e.Models = nil })
 		p.Projects["app"].Environments["sandbox"] = manifest.Environment{}
 		p.Keys = append(p.Keys, control.Key{ID: "key_free", Project: "app", Env: "sandbox", Account: "bot", Owner: "dev@acme.example"})
-		p.Rules = []control.Rule{rule("ceiling", manifest.Policy{
+		p.Policies = []control.Policy{rule("ceiling", manifest.Policy{
 			Environments: []string{"prod", "test"}, Limits: &manifest.Limits{Daily: &manifest.Window{Requests: &n}},
 		})}
 	}})
@@ -256,7 +256,7 @@ func TestPolicyCeiling(t *testing.T) {
 func TestLongestPrompt(t *testing.T) {
 	var asked seen
 	s := newShop(t, setup{main: asked.then(reply(200, completion(goodUsage))), policy: func(p *control.TenantConfig) {
-		p.Rules = []control.Rule{rule("short", manifest.Policy{MaxPrompt: new(int64(100))})}
+		p.Policies = []control.Policy{rule("short", manifest.Policy{MaxPrompt: new(int64(100))})}
 	}})
 	body := func(words int) string {
 		return `{"model":"solo","messages":[{"role":"user","content":"` + strings.Repeat("word ", words) + `"}]}`
@@ -284,13 +284,13 @@ func TestPlaces(t *testing.T) {
 	}
 	from("key_bot", "192.0.2.7")
 	from("key_bot", "192.0.99.1")
-	if got := s.books.Places(); len(got) != 0 {
+	if got := s.books.ClientNetworks(); len(got) != 0 {
 		t.Errorf("one network: %v", got)
 	}
 	from("key_bot", "198.51.100.1")
 	from("key_test", "192.0.2.7")
 	from("key_test", "198.51.100.1")
-	if got := s.books.Places(); len(got) != 1 || got["key_bot"] != 2 {
+	if got := s.books.ClientNetworks(); len(got) != 1 || got["key_bot"] != 2 {
 		t.Errorf("two networks: %v", got)
 	}
 }

@@ -39,9 +39,9 @@ type target struct {
 	pattern  string  // Model as the route has it, if it has a star there
 	rank     float64 // lower ones come first; see health
 	provider *control.Provider
-	key      int            // index of the credential for the next attempt
-	tariff   control.Tariff // empty = unpriced
-	tier     string         // in which the provider says that it serves the present attempt; "" = the usual one
+	key      int                   // index of the credential for the next attempt
+	tariff   control.PriceSchedule // empty = unpriced
+	tier     string                // in which the provider says that it serves the present attempt; "" = the usual one
 	prompt   prompt
 
 	adapter provider.Adapter
@@ -72,7 +72,7 @@ func (q *request) targets() ([]target, error) {
 		p := q.view.Provider(t.Provider)
 		switch {
 		case p == nil || !q.at(t):
-		case q.masks.RequiresOwnProvider() && !p.Own:
+		case q.masks.RequiresOwnProvider() && !p.SelfHosted:
 			foreign = true
 		case q.doc.HasMediaURLs && (fetch == manifest.Refuse || p.Private && fetch != manifest.Allow):
 			walled = true
@@ -176,13 +176,13 @@ func (q *request) run(targets []target) error {
 	targets = targets[first:]
 	ticket := queue.Ticket{
 		Key: string(q.key.ID), Priority: q.view.Priority(q.key), Deadline: q.start.Add(q.h.cfg.QueueTimeout),
-		Scopes: q.h.cfg.Accountant.Scopes(q.key.Project, q.key.Env, q.key.Account, q.key.ID),
+		Resources: q.h.cfg.Accountant.QueueResources(q.key.Project, q.key.Env, q.key.Account, q.key.ID),
 	}
 	q.step("queue", nil)
 	var turn time.Duration
 	entry, err := q.h.cfg.Accountant.Admit(q.ctx, ticket, func() accounting.Plan {
 		turn = time.Since(q.start)
-		q.details.PassedOver = q.h.health.order(q, targets) // again: the request may have waited
+		q.details.SkippedTargets = q.h.health.order(q, targets) // again: the request may have waited
 		return q.plan(targets)
 	})
 	if err != nil {
@@ -216,12 +216,12 @@ func (q *request) firstUsable(targets []target) (int, error) {
 // plan returns what to reserve for the request, over all targets. The books call it each
 // time the request's turn comes, because other answers teach more about its prompt.
 func (q *request) plan(targets []target) accounting.Plan {
-	ask := limits.Ask{
+	ask := limits.Request{
 		Project: q.key.Project, Env: q.key.Env, Account: q.key.Account, Key: q.key.ID,
-		Now: time.Now(), Outputs: q.doc.Outputs(), Priced: true,
+		Now: time.Now(), Choices: q.doc.Outputs(), Priced: true,
 	}
 	if q.spec.Free {
-		return accounting.Plan{Line: q.lineFor(&targets[0]), Ask: ask}
+		return accounting.Plan{Attempt: q.lineFor(&targets[0]), Limits: ask}
 	}
 	count := q.doc.Units
 	if q.spec.Unit == bulkhead.ClassAudioSeconds {
@@ -242,22 +242,22 @@ func (q *request) plan(targets []target) accounting.Plan {
 			most = max(least, min(most, firstOutput))
 		}
 		ask.OutputTokens = max(ask.OutputTokens, most*q.doc.Outputs()+units.OutputTokens())
-		ask.LeastOutput = max(ask.LeastOutput, least*q.doc.Outputs()+units.OutputTokens())
+		ask.MinOutput = max(ask.MinOutput, least*q.doc.Outputs()+units.OutputTokens())
 		if len(c.tariff) == 0 {
 			ask.Priced = false
 			continue
 		}
-		dearest := c.tariff.Dearest(input, q.usualTier())
+		dearest := c.tariff.MaxRates(input, q.usualTier())
 		ask.PriceIn = max(ask.PriceIn, dearest.Worst(bulkhead.Prompt))
 		ask.PriceOut = max(ask.PriceOut, dearest.Worst(bulkhead.Generated))
 		if units.Total() == 0 {
-			ask.Units = max(ask.Units, dearest.Cost(units))
+			ask.FixedCost = max(ask.FixedCost, dearest.Cost(units))
 		}
 	}
 	if q.doc.HasPrediction {
 		ask.PriceIn = max(ask.PriceIn, ask.PriceOut) // what is predicted wrongly is charged as output
 	}
-	return accounting.Plan{Line: q.lineFor(&targets[0]), Ask: ask}
+	return accounting.Plan{Attempt: q.lineFor(&targets[0]), Limits: ask}
 }
 
 // usualTier reports whether the client asks for no service tier that costs more than usual. Who asks
@@ -292,18 +292,18 @@ func (q *request) mostOutput(t *target) int64 {
 
 // lineFor returns the receipt of an attempt at t, as far as it is known before the
 // attempt.
-func (q *request) lineFor(t *target) accounting.Line {
+func (q *request) lineFor(t *target) accounting.Attempt {
 	l, tariff, book := q.line, t.tariff, q.view.Config.Prices.Version
 	l.Provider, l.UpstreamModel = t.Provider, t.Model
 	if q.spec.Free {
-		tariff = control.Tariff{{}}
+		tariff = control.PriceSchedule{{}}
 	}
 	if len(tariff) > 0 && tariff[0].Book != "" {
 		book, _, _ = strings.Cut(tariff[0].Book, "#")
 	}
 	d := q.details
 	d.Changed = t.changed
-	return accounting.Line{Receipt: l, Details: d, Tariff: tariff, Currency: q.view.Config.Prices.Currency, PriceBook: book, Started: q.start, Claim: q.claim}
+	return accounting.Attempt{Receipt: l, Details: d, Prices: tariff, Currency: q.view.Config.Prices.Currency, PriceBook: book, Started: q.start, Idempotency: q.claim}
 }
 
 // rateHeaders sets the response headers for the limits with the fewest requests and
@@ -312,20 +312,20 @@ func (q *request) rateHeaders() {
 	if q.key == nil {
 		return
 	}
-	r := q.h.cfg.Accountant.Rate(q.key.Project, q.key.Env, q.key.Account, q.key.ID)
+	r := q.h.cfg.Accountant.LimitSummary(q.key.Project, q.key.Env, q.key.Account, q.key.ID)
 	if r.Requests.Max > 0 {
 		q.setRate("Requests", &r.Requests)
 	}
 	if r.Tokens.Max > 0 {
 		q.setRate("Tokens", &r.Tokens)
 	}
-	if c := r.Nearest; c.What != 0 {
-		q.header.Set("X-Bulkhead-Limit", c.Note(q.h.cfg.Tenant, c.Left(), time.Now(), c.Reset))
+	if c := r.MostUtilized; c.Kind != 0 {
+		q.header.Set("X-Bulkhead-Limit", c.HeaderValue(q.h.cfg.Tenant, c.Remaining(), time.Now(), c.Reset))
 	}
 }
 
-func (q *request) setRate(what string, c *limits.Ceiling) {
-	h, limit, remaining := q.header, strconv.FormatInt(c.Max, 10), strconv.FormatInt(c.Left(), 10)
+func (q *request) setRate(what string, c *limits.Status) {
+	h, limit, remaining := q.header, strconv.FormatInt(c.Max, 10), strconv.FormatInt(c.Remaining(), 10)
 	if q.shape == bulkhead.Anthropic {
 		h.Set("Anthropic-Ratelimit-"+what+"-Limit", limit)
 		h.Set("Anthropic-Ratelimit-"+what+"-Remaining", remaining)

@@ -40,7 +40,7 @@ func newRunning() *running { return &running{all: make(map[bulkhead.RequestID]*p
 // the request again after it lost the connection, enter fails unless nothing of it was
 // sent to a provider.
 func (q *request) enter() (leave func(), err error) {
-	p := &pass{key: q.head.Key, person: q.head.Person != nil}
+	p := &pass{key: q.head.Key, person: q.head.User != nil}
 	if q.in.IdempotencyKey == "" {
 		q.ctx, p.cancel = context.WithCancelCause(q.ctx)
 	} else {
@@ -54,8 +54,8 @@ func (q *request) enter() (leave func(), err error) {
 	leave = func() { r.leave(q.head.Request) }
 	if q.head.Retried {
 		k := q.key
-		copied := q.view.Config.Rev == q.head.Rev && q.h.cfg.Accountant.Counted(k.Project, k.Env, k.Account, k.ID)
-		if err := q.h.cfg.Accountant.Retry(q.head.Request, copied); err != nil {
+		copied := q.view.Config.Rev == q.head.Rev && q.h.cfg.Accountant.ReplicatesIntents(k.Project, k.Env, k.Account, k.ID)
+		if err := q.h.cfg.Accountant.CheckResend(q.head.Request, copied); err != nil {
 			leave()
 			return nil, err
 		}

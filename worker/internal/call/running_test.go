@@ -38,7 +38,7 @@ func (s *shop) rekey(change func(k *control.Key)) {
 		}
 	}
 	s.policy = &p
-	s.books.SetPolicy(&p)
+	s.books.SetTenantConfig(&p)
 	s.calls.SetTenantConfig(&p)
 }
 
@@ -171,7 +171,7 @@ func TestSentAgainWhileItRuns(t *testing.T) {
 	for len(s.calls.Running()) == 0 {
 		time.Sleep(time.Millisecond)
 	}
-	head, err := control.ParseHead(first.Header)
+	head, err := control.ParseRequestMeta(first.Header)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -194,7 +194,7 @@ func TestSentAgainWhileItRuns(t *testing.T) {
 func TestRevokedBeforeItWasSent(t *testing.T) {
 	var asked seen
 	s := newShop(t, setup{main: asked.then(reply(200, completion(goodUsage)))})
-	stalled, release := s.disk.Stall()
+	stalled, release := s.disk.StallSyncs()
 	defer release()
 	got := make(chan answer)
 	go func() { got <- s.do(ask{body: solo}) }()

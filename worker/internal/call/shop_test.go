@@ -52,13 +52,13 @@ type setup struct {
 // between test and fake providers.
 type shop struct {
 	t       testing.TB
-	books   *accounting.Books
+	books   *accounting.Accountant
 	calls   *call.Caller
 	handler *serve.Handler
 	server  *httptest.Server
 	policy  *control.TenantConfig
 	disk    *accountingtest.Disk
-	copies  *accountingtest.Copies
+	copies  *accountingtest.Replica
 	ledger  *accountingtest.Ledger
 	key     ed25519.PrivateKey
 	booked  []receipt.Receipt
@@ -66,7 +66,7 @@ type shop struct {
 
 func newShop(t testing.TB, o setup) *shop {
 	t.Helper()
-	s := &shop{t: t, disk: accountingtest.NewDisk(), ledger: accountingtest.NewLedger(t), policy: accountingtest.Policy(o.limits)}
+	s := &shop{t: t, disk: accountingtest.NewDisk(), ledger: accountingtest.NewLedger(t), policy: accountingtest.TenantConfig(o.limits)}
 	hosts := map[string]string{}
 	for i, h := range []http.HandlerFunc{o.main, o.spare} {
 		p := &s.policy.Providers[i]
@@ -83,15 +83,15 @@ func newShop(t testing.TB, o setup) *shop {
 	}
 	if o.policy != nil {
 		o.policy(s.policy)
-		hosts[control.Rule{Name: "house"}.Checker()] = hosts["spare"]
+		hosts[control.Policy{Name: "house"}.CheckProviderName()] = hosts["spare"]
 	}
 	dir, dataKey := t.TempDir(), make([]byte, 32)
 	bc := accounting.Config{
-		Tenant: accountingtest.Tenant, Dir: filepath.Join(dir, "journal"), LogbookDir: filepath.Join(dir, "logbook"),
-		DataKey: dataKey, MinFree: -1, Policy: s.policy, FS: s.disk, Log: zap.NewNop(),
+		Tenant: accountingtest.Tenant, Dir: filepath.Join(dir, "journal"), RequestLogDir: filepath.Join(dir, "logbook"),
+		DataKey: dataKey, MinFree: -1, TenantConfig: s.policy, FS: s.disk, Log: zap.NewNop(),
 	}
 	if o.copied {
-		s.copies, bc.Copies = accountingtest.NewCopies(t, bc.Dir)
+		s.copies, bc.ReplicaConn = accountingtest.NewReplica(t, bc.Dir)
 	}
 	b, err := accounting.Open(bc)
 	if err != nil {
@@ -176,7 +176,7 @@ func (s *shop) request(ctx context.Context, c ask) *http.Request {
 	if err != nil {
 		s.t.Fatal(err)
 	}
-	control.Head{Request: bulkhead.NewRequestID(time.Now()), Key: c.key, Rev: c.rev}.Set(r.Header)
+	control.RequestMeta{Request: bulkhead.NewRequestID(time.Now()), Key: c.key, Rev: c.rev}.SetHeaders(r.Header)
 	for k, v := range c.header {
 		r.Header.Set(k, v)
 	}
@@ -235,12 +235,12 @@ func (s *shop) receipts() []receipt.Receipt {
 		if raw == nil {
 			return s.booked
 		}
-		b, err := receipt.OpenBatch(raw, s.key.Public().(ed25519.PublicKey))
+		b, err := receipt.VerifyBatch(raw, s.key.Public().(ed25519.PublicKey))
 		if err != nil {
 			s.t.Fatal(err)
 		}
 		s.booked = append(s.booked, s.batched(b.To, len(b.Hashes))...)
-		if err := s.books.Booked(s.ledger.Book(raw)); err != nil {
+		if err := s.books.Ack(s.ledger.Commit(raw)); err != nil {
 			s.t.Fatal(err)
 		}
 	}

@@ -33,7 +33,7 @@ func (a *attempts) propagate(t *target) {
 		h := map[string]string{}
 		maps.Copy(h, t.out.Header) // the adapter may share its map
 		h["Traceparent"], t.out.Header = c.String(), h
-		if t.provider.Own && a.in.TraceState != "" && c.Trace == a.details.Trace {
+		if t.provider.SelfHosted && a.in.TraceState != "" && c.Trace == a.details.Trace {
 			h["Tracestate"] = a.in.TraceState
 		}
 	}
@@ -56,7 +56,7 @@ func (q *request) trace() control.Trace {
 		if s.result != nil {
 			model := q.view.RedactTag(l.Project, l.Env, l.Account, s.target.Model) // behind a star it is the client's text
 			span.Name, span.Attributes = q.operation()+" "+model, q.attributes(s, model)
-			if first := s.result.First; l.Stream && first > s.at {
+			if first := s.result.FirstByte; l.Stream && first > s.at {
 				span.Attributes["gen_ai.response.time_to_first_chunk"] = (first - s.at).Seconds()
 				spans = append(spans, control.Span{Name: "first token", ID: rand.Uint64() | 1, Parent: s.span, Start: span.Start, End: unix(first)})
 			}
@@ -76,7 +76,7 @@ func (q *request) attributes(s step, model string) map[string]any {
 		"bulkhead.provider": s.target.Provider, "error.type": errorType(s.result.Code),
 	}
 	if c := s.result.Content; c != nil && q.view.TracesContent(q.key) {
-		for name, text := range map[string]string{"bulkhead.prompt": c.Prompt, "bulkhead.reply": c.Reply} {
+		for name, text := range map[string]string{"bulkhead.prompt": c.Prompt, "bulkhead.reply": c.Response} {
 			text = q.view.RedactTag(q.key.Project, q.key.Env, q.key.Account, text) // also what policies only flag, or find in answers
 			m[name] = text[:min(len(text), control.MaxAttribute)]
 		}

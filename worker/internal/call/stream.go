@@ -65,7 +65,7 @@ func (s *stream) data(ctx context.Context, b []byte) error {
 	}
 	for len(whole) > 0 {
 		next := whole
-		if s.entry.Bounded() && s.output+bytesToTokens(len(whole)) > s.entry.Output() {
+		if s.entry.Bounded() && s.output+bytesToTokens(len(whole)) > s.entry.ReservedOutput() {
 			next, _ = provider.CutEvent(whole) // the limit may be reached inside whole
 		}
 		if err := s.translate(ctx, next); err != nil {
@@ -115,7 +115,7 @@ func (s *stream) translate(ctx context.Context, events []byte) error {
 	if d.Err != nil {
 		return &providerError{d.Err, http.StatusOK}
 	}
-	if !s.done && !s.entry.Covers(ctx, s.output) {
+	if !s.done && !s.entry.EnsureOutput(ctx, s.output) {
 		return errLimitReached
 	}
 	return nil

@@ -95,7 +95,7 @@ func TestTerminalBytesWaitForTheReceipt(t *testing.T) {
 	if e := resp.event(t); e != piece("a") {
 		t.Fatalf("first event %q", e)
 	}
-	asked, release := s.disk.Stall()
+	asked, release := s.disk.StallSyncs()
 	defer release()
 	close(goOn)
 	<-asked
@@ -124,7 +124,7 @@ func TestPlainAnswerWaitsForTheReceipt(t *testing.T) {
 	var release func()
 	var s *shop
 	s = newShop(t, setup{main: func(w http.ResponseWriter, r *http.Request) {
-		a, free := s.disk.Stall()
+		a, free := s.disk.StallSyncs()
 		release = free
 		asked <- a
 		reply(200, completion(goodUsage))(w, r)
@@ -149,14 +149,14 @@ func TestPlainAnswerWaitsForTheReceipt(t *testing.T) {
 func TestUnrecordedIsNotDelivered(t *testing.T) {
 	var s *shop
 	fail := func(next http.HandlerFunc) http.HandlerFunc {
-		return func(w http.ResponseWriter, r *http.Request) { s.disk.Fail(); next(w, r) }
+		return func(w http.ResponseWriter, r *http.Request) { s.disk.FailSyncs(); next(w, r) }
 	}
 	s = newShop(t, setup{main: fail(reply(200, completion(goodUsage)))})
 	if a := s.do(ask{body: solo}); a.status != 503 || a.code() != "log_unavailable" {
 		t.Errorf("%d %s", a.status, a.body)
 	}
 	select {
-	case <-s.books.Broken():
+	case <-s.books.Poisoned():
 	default:
 		t.Error("nobody is told that the journal is broken")
 	}

@@ -44,7 +44,7 @@ func (q *request) charged(t *target, n int64) (u bulkhead.Usage) {
 	if unit == 0 {
 		return u
 	}
-	switch dearest := t.tariff.Dearest(math.MaxInt64, false); {
+	switch dearest := t.tariff.MaxRates(math.MaxInt64, false); {
 	case len(t.tariff) == 0 || dearest[unit] > 0:
 		*u.Of(unit) = n
 	default:

@@ -54,7 +54,7 @@ func (a *attempts) meter(t *target, reported *bulkhead.Usage, suspect bool, outp
 // the provider was told a ceiling.
 func (a *attempts) covered(output int64) int64 {
 	if a.entry.Bounded() {
-		return min(output, a.entry.Output())
+		return min(output, a.entry.ReservedOutput())
 	}
 	return output
 }
@@ -76,7 +76,7 @@ func (m *metered) fit(window int64, tools bool) {
 
 // book settles the request with the attempt at t, whose usage is m; nil = nothing is known.
 // It does not end when the client disconnects.
-func (a *attempts) book(t *target, res accounting.Result, m *metered) (*accounting.Settled, error) {
+func (a *attempts) book(t *target, res accounting.Result, m *metered) (*accounting.Settlement, error) {
 	ctx, cancel := background()
 	defer cancel()
 	line, err := a.entry.Settle(ctx, a.result(t, res, m))
@@ -90,7 +90,7 @@ func (a *attempts) book(t *target, res accounting.Result, m *metered) (*accounti
 
 // result returns res with the usage m of the attempt at t, and ends the attempt's step.
 func (a *attempts) result(t *target, res accounting.Result, m *metered) accounting.Result {
-	if res.Clamped, res.Changed, res.Found, res.Tier = t.call.MaxOutput, t.changed, a.masks.Counts(), t.tier; m != nil {
+	if res.Clamped, res.Changed, res.Masked, res.Tier = t.call.MaxOutput, t.changed, a.masks.Counts(), t.tier; m != nil {
 		res.Usage, res.Estimated, res.Suspect = &m.Usage, m.estimated, m.suspect
 	}
 	a.steps[a.current].result = cmp.Or(a.steps[a.current].result, &res)

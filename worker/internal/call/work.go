@@ -13,9 +13,9 @@ import (
 // ChargeSliceTime puts the time for which the tenant held a slice on the books, split between the
 // keys whose requests the hosted model on it has served since the last charge; see
 // books.Charge. It may be called concurrently.
-func (c *Caller) ChargeSliceTime(ctx context.Context, h control.Held) error {
+func (c *Caller) ChargeSliceTime(ctx context.Context, h control.SliceUsage) error {
 	day := c.current.View().Day(time.UnixMilli(h.From))
-	return c.cfg.Accountant.Charge(ctx, h, day, func(millis int64) []accounting.Share { return c.work.split(h.Model, millis) })
+	return c.cfg.Accountant.RecordSliceUsage(ctx, h, day, func(millis int64) []accounting.SliceShare { return c.work.split(h.Model, millis) })
 }
 
 // work measures for whom the tenant's hosted models work. Time in which n requests run at
@@ -80,13 +80,13 @@ func (m *worked) advance() {
 // split divides time for which the slice of a model was held between those for whom the
 // model worked. The rest was idle and is nobody's. Work beyond that time stays for the
 // next call.
-func (w *work) split(model string, millis int64) []accounting.Share {
+func (w *work) split(model string, millis int64) []accounting.SliceShare {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	payers, weights, idle := []accounting.Payer{{}}, []uint64{0}, time.Duration(millis)*time.Millisecond
 	m := w.models[model]
 	if m == nil {
-		return []accounting.Share{{Millis: millis}}
+		return []accounting.SliceShare{{Millis: millis}}
 	}
 	m.advance()
 	for j := range m.running {
@@ -97,10 +97,10 @@ func (w *work) split(model string, millis int64) []accounting.Share {
 		payers, weights, idle = append(payers, p), append(weights, uint64(d)), idle-d
 	}
 	weights[0] = uint64(max(idle, 0))
-	var out []accounting.Share
+	var out []accounting.SliceShare
 	for i, part := range apportion(uint64(millis), weights) {
 		if part > 0 {
-			out = append(out, accounting.Share{Payer: payers[i], Millis: int64(part)})
+			out = append(out, accounting.SliceShare{Payer: payers[i], Millis: int64(part)})
 		}
 		if m.done[payers[i]] -= time.Duration(part) * time.Millisecond; m.done[payers[i]] < time.Millisecond {
 			delete(m.done, payers[i])

@@ -48,7 +48,7 @@ func newWork() *work { return &work{models: map[string]*worked{}} }
 func keyOf(id string) *control.Key { return &control.Key{ID: bulkhead.KeyID(id), Project: "p-" + id} }
 
 // told writes shares as KEY=MILLISECONDS, sorted.
-func told(shares []accounting.Share) string {
+func told(shares []accounting.SliceShare) string {
 	var out []string
 	for _, s := range shares {
 		out = append(out, fmt.Sprintf("%s=%d", s.Key, s.Millis))

@@ -16,7 +16,7 @@ import (
 func TestWorkerWithCopies(t *testing.T) {
 	dir, ledger := t.TempDir(), accountingtest.NewLedger(t)
 	p := hire(t, dir, ledger)
-	copies, conn := accountingtest.NewCopies(t, filepath.Join(dir, "journal"))
+	copies, conn := accountingtest.NewReplica(t, filepath.Join(dir, "journal"))
 	p.replica = conn
 	p.send(control.TypeStart, p.start)
 	p.public = decode[control.Hello](t, p.expect(control.TypeHello)).PublicKey

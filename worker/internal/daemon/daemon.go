@@ -51,9 +51,9 @@ type worker struct {
 	log     *zap.Logger
 	signer  ed25519.PrivateKey
 	lease   *lease.Page
-	books   *accounting.Books     // nil until Serve
-	seal    *call.ResponseIDCodec // nil until Serve
-	service *service              // nil until Serve
+	books   *accounting.Accountant // nil until Serve
+	seal    *call.ResponseIDCodec  // nil until Serve
+	service *service               // nil until Serve
 
 	background sync.WaitGroup
 }
@@ -160,9 +160,9 @@ func (w *worker) openBooks(replicated bool) error {
 	dir := sandbox.DataPath(w.start.Sandbox, sandbox.Worker)
 	t := w.start.Tuning
 	b, err := accounting.Open(accounting.Config{
-		Tenant: w.start.Tenant, Dir: filepath.Join(dir, "journal"), LogbookDir: filepath.Join(dir, "logbook"),
+		Tenant: w.start.Tenant, Dir: filepath.Join(dir, "journal"), RequestLogDir: filepath.Join(dir, "logbook"),
 		DataKey: w.start.DataKey, SegmentBytes: t.SegmentBytes, MaxBytes: t.MaxJournalBytes, MinFree: t.MinFreeBytes,
-		ReplayBytes: t.MaxJournalBytes / 4, QueueLen: t.QueueLen, Policy: &w.start.Policy, Copies: copies, FS: w.disk, Log: w.log,
+		ReplayBytes: t.MaxJournalBytes / 4, QueueLen: t.QueueLen, TenantConfig: &w.start.TenantConfig, ReplicaConn: copies, FS: w.disk, Log: w.log,
 	})
 	if err == nil {
 		w.seal, err = call.NewResponseIDCodec(w.start.DataKey, w.start.Tenant)
@@ -226,13 +226,13 @@ func (w *worker) loop() error {
 		switch t {
 		case control.TypeServe:
 			err = w.serve(raw)
-		case control.TypePolicy:
+		case control.TypeTenantConfig:
 			err = w.policy(raw)
 		case control.TypeAck:
 			err = w.ack(raw)
-		case control.TypeHeld:
+		case control.TypeSliceUsage:
 			err = w.held(raw)
-		case control.TypeRoots:
+		case control.TypeRootCAs:
 			err = w.roots(raw)
 		case control.TypeDrain:
 			d, derr := control.Decode[control.Drain](raw)
@@ -257,7 +257,7 @@ func (w *worker) broken() <-chan struct{} {
 	if w.books == nil {
 		return nil
 	}
-	return w.books.Broken()
+	return w.books.Poisoned()
 }
 
 // head is the last durable record, 0 as long as no journal is open.
@@ -265,7 +265,7 @@ func (w *worker) head() uint64 {
 	if w.books == nil {
 		return 0
 	}
-	return w.books.Head()
+	return w.books.LastSeq()
 }
 
 // serve begins the epoch and opens the doors.
@@ -280,11 +280,11 @@ func (w *worker) serve(raw []byte) error {
 	if err := w.openBooks(m.Replicated); err != nil {
 		return err
 	}
-	err = w.books.Begin(accounting.Epoch{Number: m.Epoch, AppliedSeq: m.AppliedSeq, Frontier: m.Frontier, Since: m.Since})
+	err = w.books.Begin(accounting.Epoch{Number: m.Epoch, AppliedSeq: m.AppliedSeq, Frontier: m.Frontier, ExclusiveSince: m.ExclusiveSince})
 	switch {
 	case errors.Is(err, accounting.ErrDamaged):
 		return fatal("log_damaged", err)
-	case accounting.IsUnconfirmed(err):
+	case accounting.IsReplicationTimeout(err):
 		return fatal("copies_unavailable", err)
 	case err != nil:
 		return fatal("recovery", err)
@@ -303,13 +303,13 @@ func (w *worker) policy(raw []byte) error {
 	if w.service == nil {
 		return errors.New("policy before serve")
 	}
-	w.books.SetPolicy(&p)
+	w.books.SetTenantConfig(&p)
 	w.service.setPolicy(&p)
-	return w.control.Send(control.TypePolicyApplied, control.PolicyApplied{Rev: p.Rev})
+	return w.control.Send(control.TypeTenantConfigApplied, control.TenantConfigApplied{Rev: p.Rev})
 }
 
 func (w *worker) roots(raw []byte) error {
-	m, err := control.Decode[control.Roots](raw)
+	m, err := control.Decode[control.RootCAs](raw)
 	if err != nil {
 		return fmt.Errorf("decode roots: %w", err)
 	}
@@ -327,11 +327,11 @@ func (w *worker) ack(raw []byte) error {
 	if w.books == nil {
 		return errors.New("acknowledgement before serve")
 	}
-	return w.books.Booked(a.Seq)
+	return w.books.Ack(a.Seq)
 }
 
 func (w *worker) held(raw []byte) error {
-	h, err := control.Decode[control.Held](raw)
+	h, err := control.Decode[control.SliceUsage](raw)
 	if err != nil {
 		return fmt.Errorf("decode held time: %w", err)
 	}

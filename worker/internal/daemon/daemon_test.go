@@ -29,10 +29,10 @@ func TestLife(t *testing.T) {
 		for range 3 {
 			p.mustAsk("one two three")
 		}
-		next := p.start.Policy
+		next := p.start.TenantConfig
 		next.Rev = 7
-		p.send(control.TypePolicy, next)
-		if a := decode[control.PolicyApplied](t, p.expect(control.TypePolicyApplied)); a.Rev != 7 {
+		p.send(control.TypeTenantConfig, next)
+		if a := decode[control.TenantConfigApplied](t, p.expect(control.TypeTenantConfigApplied)); a.Rev != 7 {
 			t.Errorf("applied %d", a.Rev)
 		}
 		if n := p.lines("?limit=100"); n != 3*(life+1) {
@@ -134,7 +134,7 @@ func TestUnexpectedMessages(t *testing.T) {
 		"own message":            {true, step{control.TypeHello, control.Hello{}}},
 		"unknown type":           {true, step{control.Type(99), struct{}{}}},
 		"ack of nothing sent":    {true, step{control.TypeAck, control.Ack{Seq: 1000}}},
-		"policy that is none":    {true, step{control.TypePolicy, "x"}},
+		"policy that is none":    {true, step{control.TypeTenantConfig, "x"}},
 		"drain that is none":     {true, step{control.TypeDrain, "x"}},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -146,12 +146,12 @@ func TestUnexpectedMessages(t *testing.T) {
 			p.fatal("internal")
 		})
 	}
-	for _, k := range []control.Type{control.TypePolicy, control.TypeAck} {
+	for _, k := range []control.Type{control.TypeTenantConfig, control.TypeAck} {
 		p := hire(t, t.TempDir(), accountingtest.NewLedger(t))
 		p.send(control.TypeStart, p.start)
 		p.expect(control.TypeHello)
-		if k == control.TypePolicy {
-			p.send(k, p.start.Policy)
+		if k == control.TypeTenantConfig {
+			p.send(k, p.start.TenantConfig)
 		} else {
 			p.send(k, control.Ack{Seq: 1})
 		}
@@ -196,7 +196,7 @@ func TestReasons(t *testing.T) {
 	})
 	t.Run("full disk", func(t *testing.T) {
 		p := hire(t, t.TempDir(), accountingtest.NewLedger(t))
-		p.disk.Fill(true)
+		p.disk.SetFull(true)
 		p.start.Tuning.MinFreeBytes = 1
 		p.told()
 		p.fatal("low_disk")
@@ -276,7 +276,7 @@ func TestBrokenJournalEndsTheWorker(t *testing.T) {
 	p := hire(t, t.TempDir(), accountingtest.NewLedger(t))
 	p.serve()
 	p.mustAsk("a")
-	p.disk.Fail()
+	p.disk.FailSyncs()
 	if status, body := p.ask("b"); status != 503 {
 		t.Errorf("served without a log: %d %s", status, body)
 	}
@@ -306,31 +306,31 @@ func TestRunning(t *testing.T) {
 func TestHeldTime(t *testing.T) {
 	dir, ledger := t.TempDir(), accountingtest.NewLedger(t)
 	p := hire(t, dir, ledger)
-	for i := range p.start.Policy.Providers {
-		p.start.Policy.Providers[i].Hosted = true
+	for i := range p.start.TenantConfig.Providers {
+		p.start.TenantConfig.Providers[i].Hosted = true
 	}
 	p.serve()
 	resp := p.begin("one two three [[echo delay=50ms]]")
 	if _, err := io.Copy(io.Discard, resp.Body); err != nil {
 		t.Fatal(err)
 	}
-	h := control.Held{ID: "n1/scoring/1", Claim: "scoring", Model: "main", From: time.Now().UnixMilli(), Millis: 60_000}
+	h := control.SliceUsage{ID: "n1/scoring/1", Claim: "scoring", Model: "main", From: time.Now().UnixMilli(), Millis: 60_000}
 	for range 2 { // the answer was lost: it comes again
-		p.send(control.TypeHeld, h)
-		if a := decode[control.Charged](t, p.expect(control.TypeCharged)); a.ID != h.ID || a.Error != "" {
+		p.send(control.TypeSliceUsage, h)
+		if a := decode[control.SliceUsageResult](t, p.expect(control.TypeSliceUsageResult)); a.ID != h.ID || a.Error != "" {
 			t.Errorf("answer %+v", a)
 		}
 	}
-	p.send(control.TypeHeld, control.Held{ID: "nothing"})
-	if a := decode[control.Charged](t, p.expect(control.TypeCharged)); a.Error == "" {
+	p.send(control.TypeSliceUsage, control.SliceUsage{ID: "nothing"})
+	if a := decode[control.SliceUsageResult](t, p.expect(control.TypeSliceUsageResult)); a.Error == "" {
 		t.Error("an interval without a place was charged")
 	}
 	if n := p.lines("?final=true"); n != 1 {
 		t.Errorf("the log shows %d requests, want 1", n)
 	}
-	p.send(control.TypeHeld, control.Held{ID: "n1/scoring/2", Claim: "scoring", Millis: 5})
+	p.send(control.TypeSliceUsage, control.SliceUsage{ID: "n1/scoring/2", Claim: "scoring", Millis: 5})
 	p.send(control.TypeDrain, control.Drain{Timeout: 10 * time.Second})
-	p.expect(control.TypeCharged) // before the end
+	p.expect(control.TypeSliceUsageResult) // before the end
 	p.expect(control.TypeDrained)
 	p.ended(0)
 	held := map[string]int64{}

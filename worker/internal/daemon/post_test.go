@@ -32,7 +32,7 @@ type post struct {
 	ledger   *accountingtest.Ledger
 	public   ed25519.PublicKey
 	receipts int // sent to the ledger
-	sums     receipt.Figures
+	sums     receipt.Totals
 	url      string // of the request socket
 	logs     string // of the query socket
 	start    control.Start
@@ -93,13 +93,13 @@ func hire(t *testing.T, dir string, l *accountingtest.Ledger) *post {
 		page:   func() (*lease.Page, error) { return nil, nil },
 		disk:   p.disk,
 	}
-	policy := accountingtest.Policy(nil)
+	policy := accountingtest.TenantConfig(nil)
 	for i := range policy.Providers {
 		policy.Providers[i].Adapter = "echo"
 		policy.Providers[i].Options = map[string]string{"directives": "true"}
 	}
 	p.start = control.Start{
-		Tenant: accountingtest.Tenant, DataKey: make([]byte, 32), Sandbox: control.Sandbox{DataDir: dir}, Policy: *policy,
+		Tenant: accountingtest.Tenant, DataKey: make([]byte, 32), Sandbox: control.Sandbox{DataDir: dir}, TenantConfig: *policy,
 		Tuning: control.Tuning{MinFreeBytes: -1, ReceiptInterval: 5 * time.Millisecond, LogLevel: "fatal"},
 	}
 	ended := make(chan struct{})
@@ -144,16 +144,16 @@ func (p *post) expect(want control.Type) []byte {
 			p.t.Fatalf("waiting for message %d: %v", want, err)
 		}
 		if k == control.TypeReceipts {
-			b, err := receipt.OpenBatch(raw, p.public)
+			b, err := receipt.VerifyBatch(raw, p.public)
 			if err != nil {
 				p.t.Fatal(err)
 			}
 			p.receipts += len(b.Hashes)
 			for i := range b.Sums {
-				p.sums.Plus(&b.Sums[i].Figures)
+				p.sums.Add(&b.Sums[i].Totals)
 			}
 			// A worker that drains may be gone already: Serve tells the next one.
-			_ = p.conn.Send(control.TypeAck, control.Ack{Seq: p.ledger.Book(raw)})
+			_ = p.conn.Send(control.TypeAck, control.Ack{Seq: p.ledger.Commit(raw)})
 		}
 		if k == want {
 			return raw
@@ -228,7 +228,7 @@ func (p *post) call(text string, stream bool) *http.Response {
 	if err != nil {
 		p.t.Fatal(err)
 	}
-	control.Head{Request: bulkhead.NewRequestID(time.Now()), Key: "key_bot"}.Set(r.Header)
+	control.RequestMeta{Request: bulkhead.NewRequestID(time.Now()), Key: "key_bot"}.SetHeaders(r.Header)
 	resp, err := http.DefaultClient.Do(r)
 	if err != nil {
 		p.t.Fatal(err)

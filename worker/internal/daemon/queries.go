@@ -20,15 +20,15 @@ import (
 )
 
 // newQueries serves the tenant's logbook and limits on the query socket, which only the
-// supervisor can reach. GET /limits answers a list of control.Ceiling, the nearest first,
-// for any of project, env, account and key. GET /places answers Books.Places. GET /logs with the filter as query parameters answers
+// supervisor can reach. GET /limits answers a list of control.LimitStatus, the nearest first,
+// for any of project, env, account and key. GET /places answers Books.ClientNetworks. GET /logs with the filter as query parameters answers
 // receipts with their details (receipt.Record), newest first, one a line: all of
 // them, or limit=N. final=true leaves out attempts that others followed; before=SEQ
 // goes on after a page that ended with that receipt; content=true adds the texts that were logged, and grep=WORDS searches them; settled=TIME ends
 // with the requests that ended then. GET /receipts answers the leaves of the tree of
 // receipts from the journal's records behind after=SEQ up to to=SEQ, POST /receipts those of a file of the archive; see
-// sendLeaves. GET /bundle answers the next such file; see books.NextBundle. POST /flush answers Books.Flush.
-func newQueries(b *accounting.Books, log *zap.Logger) http.Handler {
+// sendLeaves. GET /bundle answers the next such file; see books.NextBundle. POST /flush answers Books.FlushReceipts.
+func newQueries(b *accounting.Accountant, log *zap.Logger) http.Handler {
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET /logs", func(w http.ResponseWriter, r *http.Request) {
 		f, err := parseFilter(r)
@@ -53,16 +53,16 @@ func newQueries(b *accounting.Books, log *zap.Logger) http.Handler {
 			panic(http.ErrAbortHandler)
 		}
 	})
-	mux.HandleFunc("POST /flush", func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, b.Flush()) })
+	mux.HandleFunc("POST /flush", func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, b.FlushReceipts()) })
 	mux.HandleFunc("GET /places", func(w http.ResponseWriter, _ *http.Request) {
-		if err := json.NewEncoder(w).Encode(b.Places()); err != nil {
+		if err := json.NewEncoder(w).Encode(b.ClientNetworks()); err != nil {
 			log.Warn("answer places", zap.Error(err))
 		}
 	})
 	mux.HandleFunc("GET /limits", func(w http.ResponseWriter, r *http.Request) {
 		q := r.URL.Query()
 		w.Header().Set("Content-Type", "application/json")
-		if err := json.NewEncoder(w).Encode(b.Ceilings(q.Get("project"), q.Get("env"), q.Get("account"), bulkhead.KeyID(q.Get("key")))); err != nil {
+		if err := json.NewEncoder(w).Encode(b.ListLimits(q.Get("project"), q.Get("env"), q.Get("account"), bulkhead.KeyID(q.Get("key")))); err != nil {
 			log.Warn("answer limits", zap.Error(err))
 		}
 	})
@@ -99,20 +99,20 @@ func number(r *http.Request, name string) uint64 {
 
 // sendLeaves answers the leaves of the tree of receipts, as receipt.AppendLeaf writes them: those of
 // the file that is the body, or of the journal.
-func sendLeaves(w http.ResponseWriter, r *http.Request, b *accounting.Books) error {
+func sendLeaves(w http.ResponseWriter, r *http.Request, b *accounting.Accountant) error {
 	out, request := bufio.NewWriterSize(w, 64<<10), bulkhead.RequestID(r.URL.Query().Get("request"))
 	send := func(canonical []byte) error {
 		_, err := out.Write(receipt.AppendLeaf(out.AvailableBuffer(), canonical, request))
 		return err
 	}
 	if r.Method == http.MethodGet {
-		return errors.Join(b.Receipts(number(r, "after"), number(r, "to"), send), out.Flush())
+		return errors.Join(b.ReadReceipts(number(r, "after"), number(r, "to"), send), out.Flush())
 	}
 	file, err := io.ReadAll(r.Body)
 	if err != nil {
 		return fmt.Errorf("read archived receipts: %w", err)
 	}
-	return errors.Join(b.Archived(file, send), out.Flush())
+	return errors.Join(b.ReadBundle(file, send), out.Flush())
 }
 
 func parseFilter(r *http.Request) (requestlog.Filter, error) {
@@ -127,7 +127,7 @@ func parseFilter(r *http.Request) (requestlog.Filter, error) {
 		f.RequestID, f.Prefix = "", string(f.RequestID)
 	}
 	var err error
-	for name, t := range map[string]*time.Time{"from": &f.From, "to": &f.To, "settled": &f.Settled} {
+	for name, t := range map[string]*time.Time{"from": &f.From, "to": &f.To, "settled": &f.SettledAfter} {
 		if *t, err = time.Parse(time.RFC3339Nano, q.Get(name)); err != nil && q.Get(name) != "" {
 			return f, err
 		}

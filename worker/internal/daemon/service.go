@@ -87,9 +87,9 @@ func newService(w *worker) (*service, error) {
 	})
 	t := w.start.Tuning
 	s.calls = call.New(call.Config{
-		Tenant: w.start.Tenant, TenantConfig: &w.start.Policy, Accountant: w.books, Adapters: s.adapters, Upstreams: s.pool, ResponseIDs: w.seal,
+		Tenant: w.start.Tenant, TenantConfig: &w.start.TenantConfig, Accountant: w.books, Adapters: s.adapters, Upstreams: s.pool, ResponseIDs: w.seal,
 		MaxBodyBytes: or(t.MaxBodyBytes, defaultMaxBody), MaxMemoryBytes: or(t.MemoryBytes, defaultMemory) / callShare, QueueTimeout: or(t.QueueTimeout, defaultQueueTimeout),
-		KeepAlive: or(t.KeepAlive, defaultKeepAlive), ReportMetrics: t.Report, Log: w.log,
+		KeepAlive: or(t.KeepAlive, defaultKeepAlive), ReportMetrics: t.ReportMetrics, Log: w.log,
 	})
 	errorLog := zap.NewStdLog(w.log.Named("http"))
 	s.requests = &http.Server{Handler: s.running.count(serve.New(s.calls, w.log)), ErrorLog: errorLog, MaxHeaderBytes: 64 << 10}
@@ -133,13 +133,13 @@ func (s *service) close(ctx context.Context) {
 }
 
 // charge books held time and answers when that is durable.
-func (s *service) charge(h control.Held) {
+func (s *service) charge(h control.SliceUsage) {
 	s.charges.Go(func() {
-		answer := control.Charged{ID: h.ID}
+		answer := control.SliceUsageResult{ID: h.ID}
 		if err := s.calls.ChargeSliceTime(context.Background(), h); err != nil {
 			answer.Error = err.Error()
 		}
-		_ = s.w.control.Send(control.TypeCharged, answer) // it fails if the supervisor is gone
+		_ = s.w.control.Send(control.TypeSliceUsageResult, answer) // it fails if the supervisor is gone
 	})
 }
 
@@ -160,7 +160,7 @@ func (s *service) sendReceipts(interval time.Duration) {
 		case <-tick.C:
 		case <-s.w.books.BatchDue():
 		case <-s.w.books.ArchiveDue():
-			_ = s.w.control.Send(control.TypeFilling, control.Filling{}) // it fails if the supervisor is gone
+			_ = s.w.control.Send(control.TypeArchiveDue, control.ArchiveDue{}) // it fails if the supervisor is gone
 			continue
 		}
 		s.sendBatch(false)

@@ -146,13 +146,13 @@ func (j *Journal) Begin(e bulkhead.Epoch, data []byte) (Pending, error) {
 // is then never refused for lack of space. Other records may wait up to 5 seconds while
 // a segment is prepared. After that, Append fails with ErrLowSpace.
 func (j *Journal) Append(kind Kind, level Durability, build func(dst []byte, seq uint64) []byte) (Pending, error) {
-	return j.AppendWith(nil, kind, level, build)
+	return j.AppendWithDetails(nil, kind, level, build)
 }
 
-// AppendWith appends a record as Append does, together with details of it, which
+// AppendWithDetails appends a record as Append does, together with details of it, which
 // callbacks get as Record.Details. Empty details are none; longer ones than MaxDetails
 // are ErrTooLarge.
-func (j *Journal) AppendWith(details []byte, kind Kind, level Durability, build func(dst []byte, seq uint64) []byte) (Pending, error) {
+func (j *Journal) AppendWithDetails(details []byte, kind Kind, level Durability, build func(dst []byte, seq uint64) []byte) (Pending, error) {
 	if kind == KindEpoch || kind == KindRetention || !kind.valid() {
 		return Pending{}, fmt.Errorf("append record: kind %q is not for callers", byte(kind))
 	}

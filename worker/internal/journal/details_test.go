@@ -19,7 +19,7 @@ func TestDetails(t *testing.T) {
 	for i := range 3000 {
 		details := bytes.Repeat([]byte{byte('a' + i%26)}, i%(MaxDetails+1))
 		kind := []Kind{KindIntent, KindSettle, KindRefuse}[i%3]
-		p, err := j.AppendWith(details, kind, Written, func(dst []byte, seq uint64) []byte { return append(dst, content(seq)...) })
+		p, err := j.AppendWithDetails(details, kind, Written, func(dst []byte, seq uint64) []byte { return append(dst, content(seq)...) })
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -48,7 +48,7 @@ func TestDetails(t *testing.T) {
 			t.Errorf("from %d: %d records, %v", from, seen, err)
 		}
 	}
-	if _, err := j.AppendWith(make([]byte, MaxDetails+1), KindSettle, Written, func(dst []byte, _ uint64) []byte { return dst }); !errors.Is(err, ErrTooLarge) {
+	if _, err := j.AppendWithDetails(make([]byte, MaxDetails+1), KindSettle, Written, func(dst []byte, _ uint64) []byte { return dst }); !errors.Is(err, ErrTooLarge) {
 		t.Errorf("details that are too long: %v", err)
 	}
 	// The next record is whole, and without those details.

@@ -245,7 +245,7 @@ func TestLowSpace(t *testing.T) {
 			if _, err := j.Append(KindRefuse, Written, func(dst []byte, _ uint64) []byte { return dst }); !errors.Is(err, ErrLowSpace) {
 				t.Fatalf("refusal: %v", err)
 			}
-			largest := make([]byte, MaxEntryData)
+			largest := make([]byte, MaxRequestData)
 			for i := range accepted {
 				p, err := j.Append(KindSettle, Synced, func(dst []byte, _ uint64) []byte { return append(dst, largest...) })
 				if err == nil {
@@ -369,7 +369,7 @@ func TestLongRecordsFindRoom(t *testing.T) {
 		j := mustOpen(t, testConfig(t))
 		mustBegin(t, j)
 		for n := range short + 1 {
-			kind, size := KindRefuse, MaxEntryData
+			kind, size := KindRefuse, MaxRequestData
 			if n == short {
 				kind, size = KindSnapshot, 64<<10
 			}

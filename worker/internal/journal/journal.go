@@ -60,11 +60,11 @@ type Config struct {
 }
 
 // Replicator sends what the journal writes to the copies on other nodes. Their
-// acknowledgements go to Journal.Acked.
+// acknowledgements go to Journal.Ack.
 type Replicator interface {
 	// Ship sends p. Calls come in the order of writing. p.Data is valid until Ship
 	// returns. Ship must not block.
-	Ship(p control.Piece)
+	Ship(p control.JournalChunk)
 }
 
 const (

@@ -200,8 +200,8 @@ func TestAppendRefusesWhatDoesNotFit(t *testing.T) {
 		size int
 		err  error
 	}{
-		{KindIntent, MaxEntryData, nil}, {KindIntent, MaxEntryData + 1, ErrTooLarge},
-		{KindSettle, MaxEntryData, nil}, {KindSettle, MaxEntryData + 1, ErrTooLarge},
+		{KindIntent, MaxRequestData, nil}, {KindIntent, MaxRequestData + 1, ErrTooLarge},
+		{KindSettle, MaxRequestData, nil}, {KindSettle, MaxRequestData + 1, ErrTooLarge},
 		{KindCheckpoint, MaxData, nil}, {KindCheckpoint, MaxData + 1, ErrTooLarge},
 		{KindCheckpoint, MaxData, nil}, {KindCheckpoint, 0, nil},
 	} {
@@ -217,7 +217,7 @@ func TestAppendRefusesWhatDoesNotFit(t *testing.T) {
 		}
 	}
 	n := 0
-	if err := j.Replay(0, func(r Record) error { n += len(r.Data); return nil }); err != nil || n < 2*MaxData+2*MaxEntryData {
+	if err := j.Replay(0, func(r Record) error { n += len(r.Data); return nil }); err != nil || n < 2*MaxData+2*MaxRequestData {
 		t.Fatalf("replayed %d bytes, %v", n, err)
 	}
 }

@@ -38,14 +38,14 @@ func (k Kind) IsReceipt() bool { return k == KindSettle || k == KindRefuse || k 
 
 // The longest data of a record in bytes.
 const (
-	MaxData      = 96 << 10 // KindEpoch, KindCheckpoint, KindSnapshot and KindRetention
-	MaxEntryData = 5472     // all other kinds; the longest receipt fits
-	MaxDetails   = 2048     // details of a record, see Journal.AppendWith
+	MaxData        = 96 << 10 // KindEpoch, KindCheckpoint, KindSnapshot and KindRetention
+	MaxRequestData = 5472     // all other kinds; the longest receipt fits
+	MaxDetails     = 2048     // details of a record, see Journal.AppendWithDetails
 )
 
 func (k Kind) maxData() int {
 	if k == KindIntent || k == KindExtend || k.IsReceipt() {
-		return MaxEntryData
+		return MaxRequestData
 	}
 	return MaxData
 }
@@ -57,7 +57,7 @@ type Record struct {
 	Epoch bulkhead.Epoch
 	Data  []byte // valid until the callback returns
 
-	Details []byte // see Journal.AppendWith; nil = none; valid until the callback returns
+	Details []byte // see Journal.AppendWithDetails; nil = none; valid until the callback returns
 }
 
 // frameHead is the length of a record's kind and length fields, in bytes.
@@ -65,7 +65,7 @@ const frameHead = 1 + 4
 
 // settleRoom is the disk space that every open intent reserves for its settlement, in
 // bytes.
-const settleRoom = int64(segment.HeadSize+2*frameHead+len(detailsMark)+MaxDetails+MaxEntryData+sealOverhead+segment.SectorRoom-1) / segment.SectorRoom * segment.SectorSize
+const settleRoom = int64(segment.GroupHeaderSize+2*frameHead+len(detailsMark)+MaxDetails+MaxRequestData+sealOverhead+segment.SectorPayloadSize-1) / segment.SectorPayloadSize * segment.SectorSize
 
 // stewardRoom is the disk space reserved for records that no request causes, in bytes:
 // epochs, retention, and a few unknown outcomes after a restart.

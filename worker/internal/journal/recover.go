@@ -182,7 +182,7 @@ func (j *Journal) readGroups(r *reading) error {
 	if s.err != nil {
 		return fmt.Errorf("%w: %w", ErrDamaged, s.err)
 	}
-	if r.garbage, err = s.Tail(); err != nil {
+	if r.garbage, err = s.CheckTornWrite(); err != nil {
 		return fmt.Errorf("%w: %w", ErrDamaged, err)
 	}
 	if s.Seq() == r.seg.First && r.seg.First != 1 {

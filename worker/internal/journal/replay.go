@@ -89,7 +89,7 @@ func (c *Cursor) advance(segments []segmentFile, upTo uint64, fn func(*scanner) 
 	next := c.seq
 	if c.scan != nil {
 		next = c.scan.Seq()
-		c.scan.Forget()
+		c.scan.DiscardBuffer()
 	}
 	for next <= upTo {
 		i := len(segments) - 1

@@ -15,13 +15,13 @@ func (j *Journal) ship(off int64, data []byte) {
 	if off == segment.SectorSize {
 		off, data = 0, append(w.header.Append(nil, j.keys.sign), data...)
 	}
-	j.cfg.Replicator.Ship(control.Piece{Segment: w.header.First, Offset: off, Data: data})
+	j.cfg.Replicator.Ship(control.JournalChunk{Segment: w.header.First, Offset: off, Data: data})
 }
 
-// Acked tells the journal that a quorum of copies holds every record up to seq, under
+// Ack tells the journal that a quorum of copies holds every record up to seq, under
 // the present epoch. This counts until Close: after the next Open the copies must
 // acknowledge the records again.
-func (j *Journal) Acked(seq uint64) {
+func (j *Journal) Ack(seq uint64) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	j.acked = max(j.acked, min(seq, j.seq))
@@ -61,21 +61,21 @@ func (j *Journal) confirmedLocked() uint64 {
 	return min(j.durable.seq, j.acked)
 }
 
-// Confirmed is a view of the records of a journal that are Replicated. A take-over by
+// ReplicatedView is a view of the records of a journal that are Replicated. A take-over by
 // another node cannot remove them. Where no copies are kept, it shows the durable
 // records. Its methods are safe for concurrent use.
-type Confirmed struct{ j *Journal }
+type ReplicatedView struct{ j *Journal }
 
-// Confirmed returns a view of the replicated records. It grows with the journal.
-func (j *Journal) Confirmed() Confirmed { return Confirmed{j} }
+// ReplicatedView returns a view of the replicated records. It grows with the journal.
+func (j *Journal) ReplicatedView() ReplicatedView { return ReplicatedView{j} }
 
 // Cursor returns a cursor as Journal.Cursor does, but one that reads only replicated
 // records.
-func (c Confirmed) Cursor(from uint64) *Cursor { return &Cursor{j: c.j, seq: from, safe: true} }
+func (c ReplicatedView) Cursor(from uint64) *Cursor { return &Cursor{j: c.j, seq: from, safe: true} }
 
 // Head returns the newest replicated record. hash is the chain hash after that record
 // if it is also the journal's newest durable one, else zero.
-func (c Confirmed) Head() (seq uint64, hash [32]byte) {
+func (c ReplicatedView) Head() (seq uint64, hash [32]byte) {
 	c.j.mu.Lock()
 	defer c.j.mu.Unlock()
 	seq = c.j.confirmedLocked()
@@ -86,4 +86,4 @@ func (c Confirmed) Head() (seq uint64, hash [32]byte) {
 }
 
 // Oldest returns the number of the first record that the journal still holds.
-func (c Confirmed) Oldest() uint64 { return c.j.Oldest() }
+func (c ReplicatedView) Oldest() uint64 { return c.j.Oldest() }

@@ -21,10 +21,10 @@ import (
 type shipped struct {
 	mu     sync.Mutex
 	files  map[uint64][]byte
-	pieces []control.Piece
+	pieces []control.JournalChunk
 }
 
-func (s *shipped) Ship(p control.Piece) {
+func (s *shipped) Ship(p control.JournalChunk) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.files == nil {
@@ -93,7 +93,7 @@ func TestShippedIsWhatLiesOnDisk(t *testing.T) {
 		}
 	}
 	for _, p := range s.pieces {
-		if len(p.Data) > control.MaxPiece {
+		if len(p.Data) > control.MaxChunkSize {
 			t.Errorf("a piece of %d bytes", len(p.Data))
 		}
 	}
@@ -115,14 +115,14 @@ func TestReplicatedWaitsForDiskAndCopies(t *testing.T) {
 		if !e.Reached(Synced) || e.Reached(Replicated) {
 			t.Fatal("confirmed before anybody has said so")
 		}
-		if seq, _ := j.Confirmed().Head(); seq != 0 {
+		if seq, _ := j.ReplicatedView().Head(); seq != 0 {
 			t.Errorf("record %d is confirmed", seq)
 		}
-		j.Acked(e.Seq)
+		j.Ack(e.Seq)
 		if err := e.Wait(expired()); err != nil || !e.Reached(Replicated) {
 			t.Fatal(err)
 		}
-		if seq, hash := j.Confirmed().Head(); seq != e.Seq || hash == [32]byte{} {
+		if seq, hash := j.ReplicatedView().Head(); seq != e.Seq || hash == [32]byte{} {
 			t.Errorf("record %d is confirmed", seq)
 		}
 
@@ -135,12 +135,12 @@ func TestReplicatedWaitsForDiskAndCopies(t *testing.T) {
 			t.Fatal(err)
 		}
 		synctest.Wait()
-		j.Acked(p.Seq)
+		j.Ack(p.Seq)
 		synctest.Wait()
 		if p.Reached(Replicated) || p.Reached(Synced) || !p.Reached(Written) {
 			t.Error("confirmed before it is on the own disk")
 		}
-		if seq, _ := j.Confirmed().Head(); seq != e.Seq {
+		if seq, _ := j.ReplicatedView().Head(); seq != e.Seq {
 			t.Errorf("record %d is confirmed, which is not on the own disk", seq)
 		}
 		gate <- struct{}{}
@@ -150,7 +150,7 @@ func TestReplicatedWaitsForDiskAndCopies(t *testing.T) {
 
 		// One who waits for the disk alone does not wait for the copies, and what
 		// nobody has written is not confirmed.
-		j.Acked(1 << 40)
+		j.Ack(1 << 40)
 		gate <- struct{}{}
 		q, err := j.Append(KindSettle, Synced, func(dst []byte, _ uint64) []byte { return append(dst, 1) })
 		if err == nil {
@@ -159,7 +159,7 @@ func TestReplicatedWaitsForDiskAndCopies(t *testing.T) {
 		if err != nil || q.Reached(Replicated) {
 			t.Errorf("%v, replicated %v", err, q.Reached(Replicated))
 		}
-		if seq, _ := j.Confirmed().Head(); seq != p.Seq {
+		if seq, _ := j.ReplicatedView().Head(); seq != p.Seq {
 			t.Errorf("record %d is confirmed, want %d", seq, p.Seq)
 		}
 		close(gate)
@@ -171,7 +171,7 @@ func TestReplicatedWaitsForDiskAndCopies(t *testing.T) {
 			t.Fatalf("flushed without the copies: %v", err)
 		default:
 		}
-		j.Acked(q.Seq)
+		j.Ack(q.Seq)
 		if err := <-flushed; err != nil {
 			t.Error(err)
 		}
@@ -188,7 +188,7 @@ func TestConfirmedAgainAfterAnOpening(t *testing.T) {
 	j.Close()
 	cfg.Replicator = &shipped{}
 	j = mustOpen(t, cfg)
-	if seq, _ := j.Confirmed().Head(); seq != 0 {
+	if seq, _ := j.ReplicatedView().Head(); seq != 0 {
 		t.Errorf("record %d is confirmed before anybody has said so", seq)
 	}
 	e, err := j.Begin(j.Epoch()+1, nil)
@@ -198,7 +198,7 @@ func TestConfirmedAgainAfterAnOpening(t *testing.T) {
 	if err := j.Sync(within(t)); err != nil {
 		t.Fatal(err)
 	}
-	c := j.Confirmed().Cursor(1)
+	c := j.ReplicatedView().Cursor(1)
 	defer c.Close()
 	count := func() (n int) {
 		t.Helper()
@@ -210,11 +210,11 @@ func TestConfirmedAgainAfterAnOpening(t *testing.T) {
 	if n := count(); n != 0 {
 		t.Errorf("%d records are safe to read", n)
 	}
-	j.Acked(last)
+	j.Ack(last)
 	if n := count(); n != int(last) {
 		t.Errorf("%d records, want %d", n, last)
 	}
-	j.Acked(e.Seq)
+	j.Ack(e.Seq)
 	if n := count(); n != 1 {
 		t.Errorf("%d more records, want the epoch's", n)
 	}
@@ -330,7 +330,7 @@ func TestRetentionWaitsForTheCopies(t *testing.T) {
 	if err := j.Retain(ctx, note-1); err != nil || j.Oldest() != 1 {
 		t.Fatalf("before the checkpoint is confirmed: from record %d, %v", j.Oldest(), err)
 	}
-	j.Acked(note)
+	j.Ack(note)
 	if err := j.Retain(ctx, note-1); !errors.Is(err, context.DeadlineExceeded) || j.Oldest() != 1 {
 		t.Fatalf("before the retention record is confirmed: from record %d, %v", j.Oldest(), err)
 	}
@@ -345,7 +345,7 @@ func TestRetentionWaitsForTheCopies(t *testing.T) {
 			return
 		default:
 			seq, _ := j.Head()
-			j.Acked(seq)
+			j.Ack(seq)
 		}
 	}
 }

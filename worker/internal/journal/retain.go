@@ -48,9 +48,9 @@ func (j *Journal) Expire(seq uint64) {
 	j.expired = seq
 }
 
-// Segment returns the first record of the segment that holds record seq, and how many bytes can
+// SegmentOf returns the first record of the segment that holds record seq, and how many bytes can
 // still be written to it: 0 unless it is the newest. Both are 0 if the record was dropped.
-func (j *Journal) Segment(seq uint64) (first uint64, room int64) {
+func (j *Journal) SegmentOf(seq uint64) (first uint64, room int64) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	for _, s := range j.segments {
@@ -62,8 +62,8 @@ func (j *Journal) Segment(seq uint64) (first uint64, room int64) {
 	return first, j.room
 }
 
-// Behind returns how many bytes of the disk the segments have with records after seq.
-func (j *Journal) Behind(seq uint64) (n int64) {
+// BytesAfter returns how many bytes of the disk the segments have with records after seq.
+func (j *Journal) BytesAfter(seq uint64) (n int64) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	for i, s := range j.segments {

@@ -36,7 +36,7 @@ func (s *scanner) next() bool {
 		return false
 	}
 	g := s.Group()
-	plain, ok := s.seal.open(g, s.Text(), &before)
+	plain, ok := s.seal.open(g, s.Ciphertext(), &before)
 	if !ok {
 		s.err = fmt.Errorf("group of record %d: %w", g.First, segment.ErrForged)
 		return false

@@ -18,7 +18,7 @@ const sealOverhead = 16
 
 // maxGroup bounds the plain text of a group in bytes, and so the memory that
 // recovery needs.
-const maxGroup = segment.MaxGroup - segment.HeadSize - sealOverhead
+const maxGroup = segment.MaxGroup - segment.GroupHeaderSize - sealOverhead
 
 // bytesFor returns the disk space, in bytes, of a group whose plain text has n bytes.
 func bytesFor(n int) int64 { return int64(segment.SectorsFor(n+sealOverhead)) * segment.SectorSize }
@@ -100,9 +100,9 @@ func (s *sealer) bind(g *segment.Group, length int, before *[32]byte) []byte {
 	binary.BigEndian.PutUint32(s.nonce[8:], uint32(g.First-s.first))
 	s.aad = binary.BigEndian.AppendUint64(s.aad[:0], g.Floor)
 	s.aad = binary.BigEndian.AppendUint64(s.aad, g.First)
-	s.aad = g.AppendHead(s.aad, length, before)
+	s.aad = g.AppendHeader(s.aad, length, before)
 	s.aad = append(s.aad, before[:]...)
-	return s.aad[16 : 16+segment.HeadSize]
+	return s.aad[16 : 16+segment.GroupHeaderSize]
 }
 
 // seal encrypts plain as the group g, appends its sectors to dst and sets chain to the
@@ -112,7 +112,7 @@ func (s *sealer) seal(dst, scratch []byte, g segment.Group, plain []byte, chain 
 	head := s.bind(&g, len(plain)+sealOverhead, chain)
 	scratch = append(scratch[:0], head...)
 	scratch = s.aead.Seal(scratch, s.nonce[:], plain, s.aad)
-	*chain = segment.Link(chain, g.First, scratch)
+	*chain = segment.ChainHash(chain, g.First, scratch)
 	return segment.AppendSectors(dst, s.seed, g.First, g.Floor, scratch), scratch
 }
 

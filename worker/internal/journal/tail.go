@@ -10,26 +10,26 @@ import (
 	"github.com/bulkhead-ai/bulkhead/worker/segment"
 )
 
-// Tails returns the names of the tail files in the directory of the journal, in the
+// TruncatedFiles returns the names of the tail files in the directory of the journal, in the
 // order of their last records. A tail holds records that a take-over cut off a copy of
 // this journal: see sealed.TailSuffix.
-func (j *Journal) Tails() (names []string, err error) {
+func (j *Journal) TruncatedFiles() (names []string, err error) {
 	entries, err := j.fs.ReadDir(j.cfg.Dir)
 	if err != nil {
 		return nil, fmt.Errorf("list journal: %w", err)
 	}
 	for _, e := range entries { // sorted by name
-		if strings.HasSuffix(e.Name(), segment.TailSuffix) {
+		if strings.HasSuffix(e.Name(), segment.TruncatedExt) {
 			names = append(names, e.Name())
 		}
 	}
 	return names, nil
 }
 
-// ReadTail calls fn for every record of the tail file name, in order. The records are
-// authentic, but the journal may contain them too. ReadTail stops with ErrDamaged, or
+// ReadTruncated calls fn for every record of the tail file name, in order. The records are
+// authentic, but the journal may contain them too. ReadTruncated stops with ErrDamaged, or
 // returns fn's error unchanged.
-func (j *Journal) ReadTail(name string, fn func(Record) error) error {
+func (j *Journal) ReadTruncated(name string, fn func(Record) error) error {
 	f, err := j.fs.Open(filepath.Join(j.cfg.Dir, name), false)
 	if err != nil {
 		return fmt.Errorf("open tail: %w", err)
@@ -75,8 +75,8 @@ func (j *Journal) readPart(r io.ReaderAt, fn func(Record) error) (int64, error) 
 	return s.Offset(), nil
 }
 
-// RemoveTail deletes the tail file name. Its records must have been booked before.
-func (j *Journal) RemoveTail(name string) error {
+// RemoveTruncated deletes the tail file name. Its records must have been booked before.
+func (j *Journal) RemoveTruncated(name string) error {
 	err := errors.Join(j.fs.Remove(filepath.Join(j.cfg.Dir, name)), j.fs.SyncDir(j.cfg.Dir))
 	if err != nil {
 		return fmt.Errorf("remove tail: %w", err)

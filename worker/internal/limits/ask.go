@@ -11,38 +11,38 @@ import (
 // from overflow.
 const maxTokens = 1 << 44
 
-// Ask is what one attempt may use.
-type Ask struct {
+// Request is what one attempt may use.
+type Request struct {
 	Project, Env, Account string
 	Key                   bulkhead.KeyID
 
 	InputTokens  int64 // upper bound of prompt tokens
 	LikelyInput  int64 // prompt tokens to reserve where InputTokens leave too little for the output; 0 = InputTokens
 	OutputTokens int64 // output tokens wanted, over all answers; lowered to what is left
-	LeastOutput  int64 // output tokens without which the ask is refused, at most OutputTokens
-	Outputs      int64 // answers, which share the output evenly. 0 where there is no output (embeddings)
+	MinOutput    int64 // output tokens without which the ask is refused, at most OutputTokens
+	Choices      int64 // answers, which share the output evenly. 0 where there is no output (embeddings)
 
 	PriceIn, PriceOut bulkhead.Money // per token, the highest over all reachable targets
-	Units             bulkhead.Money // cost of what is not charged by tokens
+	FixedCost         bulkhead.Money // cost of what is not charged by tokens
 	Priced            bool           // a price is known; without one, limits of money refuse
 
-	Again bool      // another attempt of a request that is counted already: no request, no concurrency
+	Retry bool      // another attempt of a request that is counted already: no request, no concurrency
 	Now   time.Time // with its monotonic reading, where there is one
 }
 
 // clean makes impossible values harmless.
-func (a *Ask) clean() {
+func (a *Request) clean() {
 	a.InputTokens = min(max(0, a.InputTokens), maxTokens)
 	a.OutputTokens = min(max(0, a.OutputTokens), maxTokens)
-	a.LeastOutput = min(max(0, a.LeastOutput), a.OutputTokens)
-	a.Outputs = max(1, a.Outputs)
-	a.PriceIn, a.PriceOut, a.Units = max(0, a.PriceIn), max(0, a.PriceOut), max(0, a.Units)
+	a.MinOutput = min(max(0, a.MinOutput), a.OutputTokens)
+	a.Choices = max(1, a.Choices)
+	a.PriceIn, a.PriceOut, a.FixedCost = max(0, a.PriceIn), max(0, a.PriceOut), max(0, a.FixedCost)
 }
 
-// Verdict is the answer to an Ask: exactly one of Reservation and Refusal is
+// Decision is the answer to an Ask: exactly one of Reservation and Refusal is
 // set, or neither, and then Wait says what to wait for. Only a reservation
 // counts anything.
-type Verdict struct {
+type Decision struct {
 	Reservation *Reservation
 	Refusal     *bulkhead.Error
 	Wait        Wait
@@ -50,24 +50,24 @@ type Verdict struct {
 
 // Wait says why an ask that fits next to the settled use cannot pass now.
 type Wait struct {
-	Limit               // that is in the way
-	Whole bool          // nothing of its scope can pass now, however small
-	After time.Duration // > 0: passing time alone may make room then
+	Limit                   // that is in the way
+	BlocksAll bool          // nothing of its scope can pass now, however small
+	After     time.Duration // > 0: passing time alone may make room then
 }
 
 // Reservation is what an admitted request holds. The exported fields are set
 // once and say what was granted; settle or cancel it exactly once.
 type Reservation struct {
-	ID      uint64 // grows with every reservation of the tenant; the intent record carries it
-	Input   int64  // tokens
-	Output  int64  // tokens granted over all answers
-	Left    int64  // output tokens that fitted when it was made, Output included: an extension may reach them
-	Bounded bool   // a limit of tokens or money is in force: the provider must not go beyond Left
-	Counted bool   // a limit of requests, tokens or money is in force
-	Cost    bulkhead.Money
+	ID        uint64 // grows with every reservation of the tenant; the intent record carries it
+	Input     int64  // tokens
+	Output    int64  // tokens granted over all answers
+	MaxOutput int64  // output tokens that fitted when it was made, Output included: an extension may reach them
+	Bounded   bool   // a limit of tokens or money is in force: the provider must not go beyond Left
+	Counted   bool   // a limit of requests, tokens or money is in force
+	Cost      bulkhead.Money
 
 	// Guarded by the limiter's mutex.
-	ask     Ask
+	ask     Request
 	tokens  int64 // held now, extensions included
 	cost    bulkhead.Money
 	settled bool
@@ -87,7 +87,7 @@ type share struct {
 
 // requests is 1 when the reservation counts as a request.
 func (r *Reservation) requests() int64 {
-	if r.ask.Again {
+	if r.ask.Retry {
 		return 0
 	}
 	return 1
@@ -95,12 +95,12 @@ func (r *Reservation) requests() int64 {
 
 // fit collects what all levels say about an ask.
 type fit struct {
-	ask     Ask
+	ask     Request
 	cal     *calendar
-	ending  map[Scope]*control.Rule // see Limiter
-	settled int64                   // output tokens that fit next to the settled use, -1 = not even the input
-	now     int64                   // output tokens that fit next to everything
-	tight   Wait                    // where now comes from
+	ending  map[BucketID]*control.Policy // see Limiter
+	settled int64                        // output tokens that fit next to the settled use, -1 = not even the input
+	now     int64                        // output tokens that fit next to everything
+	tight   Wait                         // where now comes from
 
 	unpriced bool    // a limit of money is in force, and there is no price
 	refusal  refusal // set if refused
@@ -111,10 +111,10 @@ type fit struct {
 
 // bound lowers the output to what a ceiling of tokens or money leaves next to the
 // prompt. retry and next are how long until the ask fits, and until anything changes.
-func (f *fit) bound(lv *level, w What, c count, limit int64, retry, next time.Duration) {
+func (f *fit) bound(lv *level, w Kind, c count, limit int64, retry, next time.Duration) {
 	prompt, price := bulkhead.Money(f.ask.InputTokens), bulkhead.Money(1)
 	if w.isCost() {
-		prompt, price = f.ask.PriceIn.Times(f.ask.InputTokens).Plus(f.ask.Units), f.ask.PriceOut
+		prompt, price = f.ask.PriceIn.Times(f.ask.InputTokens).Plus(f.ask.FixedCost), f.ask.PriceOut
 	}
 	output := func(room int64) int64 {
 		switch room -= int64(prompt); {
@@ -127,8 +127,8 @@ func (f *fit) bound(lv *level, w What, c count, limit int64, retry, next time.Du
 	}
 	left := c.used.room(limit)
 	settled, now := output(left), output(c.used.plus(c.held).room(limit))
-	if settled < f.ask.LeastOutput {
-		f.refuse(refusal{Limit: lv.limit(w, limit), lasts: retry, needs: prompt.Plus(price.Times(f.ask.LeastOutput)), left: max(0, left)})
+	if settled < f.ask.MinOutput {
+		f.refuse(refusal{Limit: lv.limit(w, limit), lasts: retry, needs: prompt.Plus(price.Times(f.ask.MinOutput)), left: max(0, left)})
 	}
 	f.settled = min(f.settled, settled)
 	if now < f.now {
@@ -150,5 +150,5 @@ func (f *fit) grant() int64 {
 	if f.settled >= a.OutputTokens {
 		return a.OutputTokens
 	}
-	return max(f.settled/a.Outputs*a.Outputs, a.LeastOutput)
+	return max(f.settled/a.Choices*a.Choices, a.MinOutput)
 }

@@ -40,7 +40,7 @@ func (c *calendar) move(loc *time.Location) {
 }
 
 // lasts is how long the window of a ceiling of days or months still lasts.
-func (c *calendar) lasts(w What) time.Duration {
+func (c *calendar) lasts(w Kind) time.Duration {
 	month, day := c.day/100, c.day%100+1
 	if w >= monthlyRequests {
 		month, day = c.month+1, 1

@@ -21,20 +21,20 @@ const (
 	Key    // counted only if the key has limits of its own
 )
 
-// Scope names one holder of limits. It is comparable.
-type Scope struct {
+// BucketID names one holder of limits. It is comparable.
+type BucketID struct {
 	Level   Level
 	Project string // "" at the tenant; of a policy the environments that it counts, "" = all
 	Name    string // the environment, service account, policy or key, else ""
 }
 
-func keyScope(project string, id bulkhead.KeyID) Scope {
-	return Scope{Level: Key, Project: project, Name: string(id)}
+func keyScope(project string, id bulkhead.KeyID) BucketID {
+	return BucketID{Level: Key, Project: project, Name: string(id)}
 }
 
-// Scopes are the four scopes that every request counts in; policies come on top.
-func Scopes(project, env, account string) [4]Scope {
-	return [4]Scope{
+// BaseBuckets are the four scopes that every request counts in; policies come on top.
+func BaseBuckets(project, env, account string) [4]BucketID {
+	return [4]BucketID{
 		{Level: Tenant},
 		{Level: Project, Project: project},
 		{Level: Environment, Project: project, Name: env},
@@ -105,7 +105,7 @@ func (c *ceilings) counts() bool {
 // level counts one scope. Everything is counted whether or not a ceiling is in
 // force, so that a new one holds for what was used before it.
 type level struct {
-	scope    Scope
+	scope    BucketID
 	lim      ceilings
 	inFlight int64
 	minute   minute
@@ -127,7 +127,7 @@ func (lv *level) roll(c *calendar) {
 
 // weigh finds out what this level says about an ask.
 func (lv *level) weigh(f *fit, clock int64) {
-	if !f.ask.Again {
+	if !f.ask.Retry {
 		lv.weighRequest(f, clock)
 	}
 	lv.weighTokens(f, clock)
@@ -153,17 +153,17 @@ func (lv *level) weighRequest(f *fit, clock int64) {
 	if c.concurrency == 0 {
 		f.refuse(refusal{Limit: lv.limit(concurrency, 0)})
 	} else if lv.inFlight >= c.concurrency {
-		f.wait(Wait{Limit: lv.limit(concurrency, c.concurrency), Whole: true})
+		f.wait(Wait{Limit: lv.limit(concurrency, c.concurrency), BlocksAll: true})
 	}
 }
 
-func (lv *level) limit(w What, most int64) Limit { return Limit{lv.scope, w, most} }
+func (lv *level) limit(w Kind, most int64) Limit { return Limit{lv.scope, w, most} }
 
 func (lv *level) weighTokens(f *fit, clock int64) {
 	c := &lv.lim
 	if c.tokensPerMinute != none {
 		var retry time.Duration
-		if left := c.tokensPerMinute - f.ask.InputTokens - f.ask.LeastOutput; left >= 0 {
+		if left := c.tokensPerMinute - f.ask.InputTokens - f.ask.MinOutput; left >= 0 {
 			retry = lv.minute.tokensFreeIn(clock, left)
 		}
 		f.bound(lv, tokensPerMinute, lv.minute.tokens, c.tokensPerMinute, retry, lv.minute.nextExpiry(clock))

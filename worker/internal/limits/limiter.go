@@ -17,19 +17,19 @@ import (
 // blocks but for the mutex.
 type Limiter struct {
 	mu     sync.Mutex
-	tenant bulkhead.TenantID       // for messages
-	keys   map[Scope]control.Key   // with limits of their own
-	ending map[Scope]*control.Rule // policies whose limits end
+	tenant bulkhead.TenantID            // for messages
+	keys   map[BucketID]control.Key     // with limits of their own
+	ending map[BucketID]*control.Policy // policies whose limits end
 
 	// The clock only grows, by elapsed time; the minute windows live on it.
 	clock int64     // nanoseconds
 	last  time.Time // when clock was last moved
 
 	cal    calendar
-	levels map[Scope]*level
-	want   map[Scope]*manifest.Limits // of the policies in force
-	rules  []*level                   // their levels, sorted by scope
-	found  []*level                   // buffer of at
+	levels map[BucketID]*level
+	want   map[BucketID]*manifest.Limits // of the policies in force
+	rules  []*level                      // their levels, sorted by scope
+	found  []*level                      // buffer of at
 	open   map[uint64]*Reservation
 	nextID uint64
 	known  uint64 // reservations below it are in the restored snapshot, open or closed
@@ -40,22 +40,22 @@ type Limiter struct {
 func New(tenant bulkhead.TenantID, p *control.TenantConfig) (*Limiter, error) {
 	l := &Limiter{
 		tenant: tenant,
-		levels: make(map[Scope]*level),
+		levels: make(map[BucketID]*level),
 		open:   make(map[uint64]*Reservation),
 		nextID: 1,
 		cal:    calendar{loc: time.UTC},
 	}
-	if err := l.SetPolicy(p); err != nil {
+	if err := l.SetTenantConfig(p); err != nil {
 		return nil, err
 	}
 	return l, nil
 }
 
-// SetPolicy puts new limits in force at once. Counters of scopes that remain
+// SetTenantConfig puts new limits in force at once. Counters of scopes that remain
 // are kept; a scope that is gone is forgotten when nothing of it is open. On an
 // error the old limits stay. A policy that is new, or counts other environments
 // than before, begins with what has been used in them in the present windows.
-func (l *Limiter) SetPolicy(p *control.TenantConfig) error {
+func (l *Limiter) SetTenantConfig(p *control.TenantConfig) error {
 	loc, err := time.LoadLocation(p.Tenant.TimeZone)
 	if err != nil {
 		return fmt.Errorf("time zone of tenant: %w", err)
@@ -63,7 +63,7 @@ func (l *Limiter) SetPolicy(p *control.TenantConfig) error {
 	want := limitsOf(p)
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.keys = map[Scope]control.Key{}
+	l.keys = map[BucketID]control.Key{}
 	for _, k := range p.Keys {
 		if k.Limits != nil && !k.Revoked {
 			l.keys[keyScope(k.Project, k.ID)] = k
@@ -88,23 +88,23 @@ func (l *Limiter) SetPolicy(p *control.TenantConfig) error {
 }
 
 // limitsOf lists every scope of a policy with its limits, nil for none.
-func limitsOf(p *control.TenantConfig) map[Scope]*manifest.Limits {
-	m := map[Scope]*manifest.Limits{{Level: Tenant}: p.Tenant.Limits}
+func limitsOf(p *control.TenantConfig) map[BucketID]*manifest.Limits {
+	m := map[BucketID]*manifest.Limits{{Level: Tenant}: p.Tenant.Limits}
 	for project, spec := range p.Projects {
-		m[Scope{Level: Project, Project: project}] = spec.Limits
+		m[BucketID{Level: Project, Project: project}] = spec.Limits
 		for env, e := range spec.Environments {
-			m[Scope{Level: Environment, Project: project, Name: env}] = e.Limits
+			m[BucketID{Level: Environment, Project: project, Name: env}] = e.Limits
 		}
 	}
 	for _, a := range p.Accounts {
-		m[Scope{Level: ServiceAccount, Project: a.Project, Name: a.Name}] = a.Spec.Limits
+		m[BucketID{Level: ServiceAccount, Project: a.Project, Name: a.Name}] = a.Spec.Limits
 	}
 	return m
 }
 
 // level returns the counters of a scope, new ones when it has none. Callers
 // hold mu.
-func (l *Limiter) level(s Scope) *level {
+func (l *Limiter) level(s BucketID) *level {
 	lv := l.levels[s]
 	if lv == nil {
 		lv = &level{scope: s, lim: compile(nil)}
@@ -118,7 +118,7 @@ func (l *Limiter) level(s Scope) *level {
 // have advanced the clock; the answer is good until the next call.
 func (l *Limiter) at(project, env, account string, key bulkhead.KeyID) []*level {
 	out := l.found[:0]
-	for _, s := range Scopes(project, env, account) {
+	for _, s := range BaseBuckets(project, env, account) {
 		out = append(out, l.level(s))
 	}
 	for _, lv := range l.rules {
@@ -137,9 +137,9 @@ func (l *Limiter) at(project, env, account string, key bulkhead.KeyID) []*level 
 	return out
 }
 
-// Counts reports whether a limit of requests, tokens or money is in force for a
+// HasUsageLimit reports whether a limit of requests, tokens or money is in force for a
 // request of the project, environment, service account and key.
-func (l *Limiter) Counts(project, env, account string, key bulkhead.KeyID) bool {
+func (l *Limiter) HasUsageLimit(project, env, account string, key bulkhead.KeyID) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return slices.ContainsFunc(l.at(project, env, account, key), func(lv *level) bool { return lv.lim.counts() })
@@ -170,8 +170,8 @@ func monotonic(t time.Time) bool { return t != t.Round(0) }
 // It is refused only when it does not fit next to what is settled. It waits when
 // it would fit but for the reservations of others, or when a concurrency limit
 // is reached. An ask gets what is left of the output that it wants, at least
-// LeastOutput; what others hold may come back, so it waits for that.
-func (l *Limiter) Reserve(a Ask) Verdict {
+// MinOutput; what others hold may come back, so it waits for that.
+func (l *Limiter) Reserve(a Request) Decision {
 	a.clean()
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -184,23 +184,23 @@ func (l *Limiter) Reserve(a Ask) Verdict {
 	}
 	switch {
 	case f.unpriced:
-		return Verdict{Refusal: errUnpriced()}
+		return Decision{Refusal: errUnpriced()}
 	case f.refused:
-		return Verdict{Refusal: f.refusal.error(&l.cal, l.tenant)}
+		return Decision{Refusal: f.refusal.error(&l.cal, l.tenant)}
 	case f.waits:
-		return Verdict{Wait: f.waiting}
+		return Decision{Wait: f.waiting}
 	}
 	output := f.grant()
 	if f.now < output {
-		return Verdict{Wait: f.tight}
+		return Decision{Wait: f.tight}
 	}
 	r := l.admit(&f.ask, output, levels)
-	r.Left = f.settled
-	return Verdict{Reservation: r}
+	r.MaxOutput = f.settled
+	return Decision{Reservation: r}
 }
 
 // weigh asks all levels.
-func (l *Limiter) weigh(a Ask, levels []*level) fit {
+func (l *Limiter) weigh(a Request, levels []*level) fit {
 	f := fit{ask: a, cal: &l.cal, ending: l.ending, settled: none, now: none}
 	for _, lv := range levels {
 		f.unpriced = f.unpriced || !a.Priced && lv.lim.priced()
@@ -210,8 +210,8 @@ func (l *Limiter) weigh(a Ask, levels []*level) fit {
 }
 
 // admit holds what was granted.
-func (l *Limiter) admit(a *Ask, output int64, levels []*level) *Reservation {
-	cost := a.PriceIn.Times(a.InputTokens).Plus(a.PriceOut.Times(output)).Plus(a.Units)
+func (l *Limiter) admit(a *Request, output int64, levels []*level) *Reservation {
+	cost := a.PriceIn.Times(a.InputTokens).Plus(a.PriceOut.Times(output)).Plus(a.FixedCost)
 	r := &Reservation{
 		ID: l.nextID, Input: a.InputTokens, Output: output, Cost: cost,
 		ask: *a, tokens: a.InputTokens + output, cost: cost,
@@ -266,16 +266,16 @@ func (l *Limiter) Extend(r *Reservation, moreOutput int64, now time.Time) bool {
 	return true
 }
 
-// Blocked reports whether an open reservation cannot hold more output tokens now only
+// BlockedByOthers reports whether an open reservation cannot hold more output tokens now only
 // because of the reservations of others, and returns the scope in which they are.
-func (l *Limiter) Blocked(r *Reservation, moreOutput int64) (in Scope, blocked bool) {
+func (l *Limiter) BlockedByOthers(r *Reservation, moreOutput int64) (in BucketID, blocked bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	more := r.ask.PriceOut.Times(moreOutput)
 	for i := range r.shares {
 		s := &r.shares[i]
 		if !s.fits(l.clock, r.tokens+moreOutput, int64(r.cost.Plus(more)), false) {
-			return Scope{}, false
+			return BucketID{}, false
 		}
 		if !s.fits(l.clock, moreOutput, int64(more), true) {
 			in = s.level.scope
@@ -362,9 +362,9 @@ func (l *Limiter) cancel(r *Reservation) {
 	}
 }
 
-// Held is what an open reservation holds now, extensions included: tokens and
+// Reserved is what an open reservation holds now, extensions included: tokens and
 // their cost. It is the upper bound of what the request can be charged.
-func (l *Limiter) Held(r *Reservation) (tokens int64, cost bulkhead.Money) {
+func (l *Limiter) Reserved(r *Reservation) (tokens int64, cost bulkhead.Money) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return r.tokens, r.cost

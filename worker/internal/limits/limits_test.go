@@ -30,12 +30,12 @@ func policyOf(zone string, l *manifest.Limits) *control.TenantConfig {
 	return &control.TenantConfig{Tenant: manifest.Tenant{TimeZone: zone, Limits: l}}
 }
 
-func ask(now time.Time, in, out int64) limits.Ask {
-	return limits.Ask{Project: "p", Env: "prod", Account: "a", InputTokens: in, OutputTokens: out, LeastOutput: out, Outputs: 1, PriceIn: 1, PriceOut: 2, Priced: true, Now: now}
+func ask(now time.Time, in, out int64) limits.Request {
+	return limits.Request{Project: "p", Env: "prod", Account: "a", InputTokens: in, OutputTokens: out, MinOutput: out, Choices: 1, PriceIn: 1, PriceOut: 2, Priced: true, Now: now}
 }
 
 // pass reserves and settles for nothing; it returns the refusal.
-func pass(t testing.TB, l *limits.Limiter, a limits.Ask) *bulkhead.Error {
+func pass(t testing.TB, l *limits.Limiter, a limits.Request) *bulkhead.Error {
 	t.Helper()
 	v := l.Reserve(a)
 	if v.Reservation != nil {
@@ -99,7 +99,7 @@ func TestRefusals(t *testing.T) {
 func TestHugeAskOverflowsNothing(t *testing.T) {
 	l := newLimiter(t, &manifest.Limits{TokensPerMinute: new(int64(math.MaxInt64 - 1)), Daily: &manifest.Window{Cost: new(bulkhead.Money(math.MaxInt64 - 1))}})
 	a := ask(t0, math.MaxInt64, math.MaxInt64)
-	a.PriceIn, a.PriceOut, a.Outputs = math.MaxInt64, math.MaxInt64, math.MaxInt64
+	a.PriceIn, a.PriceOut, a.Choices = math.MaxInt64, math.MaxInt64, math.MaxInt64
 	wantCode(t, pass(t, l, a), bulkhead.QuotaExhausted, "daily_cost_exceeded")
 	free := newLimiter(t, nil)
 	for range 5 { // the sums exceed 64 bits
@@ -125,9 +125,9 @@ func TestUnpriced(t *testing.T) {
 
 func TestClampAndWait(t *testing.T) {
 	l := newLimiter(t, &manifest.Limits{Daily: &manifest.Window{Tokens: new(int64(1000))}})
-	clampable := func(in, out, outputs int64) limits.Ask {
+	clampable := func(in, out, outputs int64) limits.Request {
 		a := ask(t0, in, out)
-		a.LeastOutput, a.Outputs = outputs, outputs
+		a.MinOutput, a.Choices = outputs, outputs
 		return a
 	}
 	first := l.Reserve(ask(t0, 100, 500)).Reservation // 400 left next to it, 1000 next to what is settled
@@ -145,7 +145,7 @@ func TestClampAndWait(t *testing.T) {
 	}
 	l.Settle(first, 600, 600)
 	second := l.Reserve(clampable(100, 4096, 1)).Reservation
-	if second == nil || second.Output != 300 || second.Left != 300 {
+	if second == nil || second.Output != 300 || second.MaxOutput != 300 {
 		t.Fatalf("300 tokens are left for good: got %+v", second)
 	}
 	l.Settle(second, 100, 100) // 300 left, nothing reserved
@@ -156,7 +156,7 @@ func TestClampAndWait(t *testing.T) {
 	l.Cancel(r)
 	wantCode(t, l.Reserve(clampable(298, 4096, 3)).Refusal, bulkhead.QuotaExhausted, "daily_tokens_exceeded")
 	r = l.Reserve(clampable(0, 100, 1)).Reservation
-	if r == nil || r.Left != 300 || r.Output != 100 {
+	if r == nil || r.MaxOutput != 300 || r.Output != 100 {
 		t.Fatalf("fits whole: got %+v", r)
 	}
 	l.Settle(r, 0, 0)
@@ -170,7 +170,7 @@ func TestClampAndWait(t *testing.T) {
 // others as long as the bound may fit.
 func TestLikelyInput(t *testing.T) {
 	l := newLimiter(t, &manifest.Limits{Daily: &manifest.Window{Tokens: new(int64(100))}})
-	of := func(in, likely int64) limits.Ask {
+	of := func(in, likely int64) limits.Request {
 		a := ask(t0, in, 10)
 		a.LikelyInput = likely
 		return a
@@ -206,7 +206,7 @@ func TestRefusalHasNumbers(t *testing.T) {
 func TestClampByMoney(t *testing.T) {
 	l := newLimiter(t, &manifest.Limits{Monthly: &manifest.Window{Cost: new(bulkhead.Money(100))}})
 	a := ask(t0, 11, 4096) // 11 for the input, 2 for each output token
-	a.LeastOutput = 1
+	a.MinOutput = 1
 	r := l.Reserve(a).Reservation
 	if r == nil || r.Output != 44 || r.Cost != 99 {
 		t.Fatalf("got %+v, want 44 tokens for 99", r)
@@ -244,7 +244,7 @@ func TestAnotherAttemptIsNoRequest(t *testing.T) {
 		t.Fatal("refused")
 	}
 	again := ask(t0, 10, 10)
-	again.Again = true
+	again.Retry = true
 	if v := l.Reserve(again); v.Reservation == nil {
 		t.Fatalf("a second attempt was held back: %+v", v)
 	}
@@ -257,7 +257,7 @@ func TestConcurrencyWaits(t *testing.T) {
 	l := newLimiter(t, &manifest.Limits{Concurrency: new(int64(2))})
 	a, b := l.Reserve(ask(t0, 1, 1)).Reservation, l.Reserve(ask(t0, 1, 1)).Reservation
 	v := l.Reserve(ask(t0, 1, 1))
-	if a == nil || b == nil || v.Reservation != nil || v.Refusal != nil || !v.Wait.Whole || v.Wait.Scope != (limits.Scope{Level: limits.Tenant}) {
+	if a == nil || b == nil || v.Reservation != nil || v.Refusal != nil || !v.Wait.BlocksAll || v.Wait.Bucket != (limits.BucketID{Level: limits.Tenant}) {
 		t.Fatalf("got %+v, want a wait for the tenant", v)
 	}
 	l.Settle(a, 2, 3)
@@ -351,7 +351,7 @@ func TestExtend(t *testing.T) {
 	if l.Extend(r, 81, t0) || !l.Extend(r, 80, t0) || l.Extend(r, 1, t0) {
 		t.Fatal("the minute has room for exactly 80 more")
 	}
-	if tokens, cost := l.Held(r); tokens != 100 || cost != 190 {
+	if tokens, cost := l.Reserved(r); tokens != 100 || cost != 190 {
 		t.Errorf("holds %d tokens and %d, want 100 and 190", tokens, cost)
 	}
 	later := t0.Add(time.Minute)
@@ -374,11 +374,11 @@ func TestExtendAfterAMinute(t *testing.T) {
 	if !l.Extend(r, 50, t0) || !l.Extend(r, 60, later) {
 		t.Fatal("not extended")
 	}
-	if got := l.Status("p", "prod", "a", "", later).Tokens.Left(); got != 40 {
+	if got := l.Summary("p", "prod", "a", "", later).Tokens.Remaining(); got != 40 {
 		t.Errorf("%d tokens are left, want 40", got)
 	}
 	l.Settle(r, 120, 0)
-	if got := l.Status("p", "prod", "a", "", later).Tokens.Left(); got != 40 {
+	if got := l.Summary("p", "prod", "a", "", later).Tokens.Remaining(); got != 40 {
 		t.Errorf("%d tokens are left after the settlement, want 40", got)
 	}
 }
@@ -402,19 +402,19 @@ func TestPolicyChangeKeepsCounters(t *testing.T) {
 			t.Fatal(e)
 		}
 	}
-	if err := l.SetPolicy(policyOf("", &manifest.Limits{Daily: &manifest.Window{Requests: new(int64(4))}})); err != nil {
+	if err := l.SetTenantConfig(policyOf("", &manifest.Limits{Daily: &manifest.Window{Requests: new(int64(4))}})); err != nil {
 		t.Fatal(err)
 	}
 	if e := pass(t, l, ask(t0, 10, 10)); e != nil {
 		t.Fatal(e)
 	}
 	wantCode(t, pass(t, l, ask(t0, 10, 10)), bulkhead.QuotaExhausted, "daily_requests_exceeded")
-	if err := l.SetPolicy(policyOf("Mars/Olympus", nil)); err == nil {
+	if err := l.SetTenantConfig(policyOf("Mars/Olympus", nil)); err == nil {
 		t.Error("an unknown time zone was accepted")
 	}
 	wantCode(t, pass(t, l, ask(t0, 10, 10)), bulkhead.QuotaExhausted, "daily_requests_exceeded")
 	// A zone where it is still yesterday does not open a new day.
-	if err := l.SetPolicy(policyOf("Pacific/Pago_Pago", &manifest.Limits{Daily: &manifest.Window{Requests: new(int64(4))}})); err != nil {
+	if err := l.SetTenantConfig(policyOf("Pacific/Pago_Pago", &manifest.Limits{Daily: &manifest.Window{Requests: new(int64(4))}})); err != nil {
 		t.Fatal(err)
 	}
 	wantCode(t, pass(t, l, ask(t0, 10, 10)), bulkhead.QuotaExhausted, "daily_requests_exceeded")
@@ -431,10 +431,10 @@ func TestStatus(t *testing.T) {
 		limit, left int64
 		reset       time.Duration
 	}
-	of := func(c limits.Ceiling) figures { return figures{c.Max, c.Left(), c.Reset} }
+	of := func(c limits.Status) figures { return figures{c.Max, c.Remaining(), c.Reset} }
 	check := func(when, account string, now time.Time, requests, tokens figures) {
 		t.Helper()
-		if got := l.Status("p", "prod", account, "", now); of(got.Requests) != requests || of(got.Tokens) != tokens {
+		if got := l.Summary("p", "prod", account, "", now); of(got.Requests) != requests || of(got.Tokens) != tokens {
 			t.Errorf("%s: got %+v", when, got)
 		}
 	}
@@ -443,7 +443,7 @@ func TestStatus(t *testing.T) {
 	later := t0.Add(10 * time.Second)
 	check("after one", "a", later, figures{5, 4, 50 * time.Second}, figures{1000, 980, 50 * time.Second})
 	check("another account", "other", later, figures{10, 9, 50 * time.Second}, figures{1000, 980, 50 * time.Second})
-	if got := newLimiter(t, nil).Status("p", "prod", "a", "", t0); got != (limits.Rate{}) {
+	if got := newLimiter(t, nil).Summary("p", "prod", "a", "", t0); got != (limits.Summary{}) {
 		t.Errorf("no limits: got %+v", got)
 	}
 }

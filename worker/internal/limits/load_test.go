@@ -45,7 +45,7 @@ func TestExactUnderLoad(t *testing.T) {
 					r, err := enter(t.Context(), q, l, account)
 					if err == nil && c.cancel && i%3 == 0 {
 						l.Cancel(r)
-						q.Kick()
+						q.Notify()
 						r, err = enter(t.Context(), q, l, account)
 					}
 					if err != nil {
@@ -57,7 +57,7 @@ func TestExactUnderLoad(t *testing.T) {
 					}
 					passed.Add(1)
 					l.Settle(r, 50, 90)
-					q.Kick()
+					q.Notify()
 				})
 			}
 			close(start)
@@ -65,8 +65,8 @@ func TestExactUnderLoad(t *testing.T) {
 			if got := passed.Load(); got != c.want {
 				t.Errorf("%d passed, want %d", got, c.want)
 			}
-			if q.Len() != 0 || len(l.Open()) != 0 {
-				t.Errorf("%d wait, %v are open", q.Len(), l.Open())
+			if q.Len() != 0 || len(l.OpenIDs()) != 0 {
+				t.Errorf("%d wait, %v are open", q.Len(), l.OpenIDs())
 			}
 		})
 	}
@@ -75,8 +75,8 @@ func TestExactUnderLoad(t *testing.T) {
 // enter is how a worker puts queue and limiter together.
 func enter(ctx context.Context, q *queue.Queue, l *limits.Limiter, account string) (r *limits.Reservation, err error) {
 	t := queue.Ticket{Key: account}
-	for _, s := range l.Scopes("p", "prod", account, "") {
-		t.Scopes = append(t.Scopes, scopeOf(s))
+	for _, s := range l.Buckets("p", "prod", account, "") {
+		t.Resources = append(t.Resources, scopeOf(s))
 	}
 	err = q.Enter(ctx, t, func() queue.Decision {
 		a := ask(time.Now(), 10, 90)
@@ -89,11 +89,11 @@ func enter(ctx context.Context, q *queue.Queue, l *limits.Limiter, account strin
 			r = v.Reservation
 			return queue.Decision{Outcome: queue.Admit}
 		}
-		return queue.Decision{Scope: scopeOf(v.Wait.Scope), Whole: v.Wait.Whole, After: v.Wait.After}
+		return queue.Decision{Resource: scopeOf(v.Wait.Bucket), BlocksAll: v.Wait.BlocksAll, After: v.Wait.After}
 	})
 	return r, err
 }
 
-func scopeOf(s limits.Scope) queue.Scope {
-	return queue.Scope{Level: uint8(s.Level), Project: s.Project, Name: s.Name}
+func scopeOf(s limits.BucketID) queue.Resource {
+	return queue.Resource{Level: uint8(s.Level), Project: s.Project, Name: s.Name}
 }

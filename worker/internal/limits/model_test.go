@@ -16,7 +16,7 @@ import (
 type record struct {
 	r      *limits.Reservation // nil once the limiter was restored
 	id     uint64
-	scopes []limits.Scope // but policies
+	scopes []limits.BucketID // but policies
 	env    string
 	again  bool
 	at     time.Time
@@ -76,7 +76,7 @@ type model struct {
 	records []*record
 }
 
-func limitsFor(p *control.TenantConfig, s limits.Scope) *manifest.Limits {
+func limitsFor(p *control.TenantConfig, s limits.BucketID) *manifest.Limits {
 	switch s.Level {
 	case limits.Tenant:
 		return p.Tenant.Limits
@@ -86,7 +86,7 @@ func limitsFor(p *control.TenantConfig, s limits.Scope) *manifest.Limits {
 		return p.Projects[s.Project].Environments[s.Name].Limits
 	}
 	if s.Level == limits.Policy {
-		return p.Rules[ruleOf(p, s)].Spec.Limits
+		return p.Policies[ruleOf(p, s)].Spec.Limits
 	}
 	for _, a := range p.Accounts {
 		if a.Project == s.Project && a.Name == s.Name {
@@ -97,7 +97,7 @@ func limitsFor(p *control.TenantConfig, s limits.Scope) *manifest.Limits {
 }
 
 // sum folds all records of a scope in a window.
-func (m *model) sum(s limits.Scope, window string, value func(*record) []part) use {
+func (m *model) sum(s limits.BucketID, window string, value func(*record) []part) use {
 	var u use
 	for _, c := range m.records {
 		if c.gone || !c.in(m.policy, s) {
@@ -151,8 +151,8 @@ type check struct {
 }
 
 // checks lists every ceiling that an ask must hold.
-func (m *model) checks(scopes []limits.Scope, tokens, cost int64, again bool) (out []check) {
-	add := func(limit *int64, s limits.Scope, window string, value func(*record) []part, n int64, counts bool) {
+func (m *model) checks(scopes []limits.BucketID, tokens, cost int64, again bool) (out []check) {
+	add := func(limit *int64, s limits.BucketID, window string, value func(*record) []part, n int64, counts bool) {
 		if limit != nil {
 			out = append(out, check{m.sum(s, window, value), *limit, n, counts})
 		}
@@ -180,7 +180,7 @@ func (m *model) checks(scopes []limits.Scope, tokens, cost int64, again bool) (o
 	return out
 }
 
-func (m *model) concurrencyFull(scopes []limits.Scope) bool {
+func (m *model) concurrencyFull(scopes []limits.BucketID) bool {
 	for _, s := range scopes {
 		l := limitsFor(m.policy, s)
 		if l == nil || l.Concurrency == nil {
@@ -202,21 +202,21 @@ func (m *model) concurrencyFull(scopes []limits.Scope) bool {
 // reserve asks for something and compares the verdict with the model's.
 func (m *model) reserve() {
 	t := m.t
-	a := limits.Ask{
+	a := limits.Request{
 		Project: rapid.SampledFrom([]string{"p", "q"}).Draw(t, "project"), Env: rapid.SampledFrom([]string{"prod", "test"}).Draw(t, "env"),
 		Account: rapid.SampledFrom([]string{"x", "y"}).Draw(t, "account"), InputTokens: rapid.Int64Range(0, 30).Draw(t, "in"),
-		OutputTokens: rapid.Int64Range(0, 40).Draw(t, "out"), Outputs: 1, LeastOutput: rapid.Int64Range(0, 40).Draw(t, "least"),
+		OutputTokens: rapid.Int64Range(0, 40).Draw(t, "out"), Choices: 1, MinOutput: rapid.Int64Range(0, 40).Draw(t, "least"),
 		PriceIn: 1, PriceOut: bulkhead.Money(rapid.Int64Range(0, 3).Draw(t, "price")), Priced: true,
-		Again: rapid.IntRange(0, 9).Draw(t, "again") == 0, Now: m.now,
+		Retry: rapid.IntRange(0, 9).Draw(t, "again") == 0, Now: m.now,
 	}
-	scopes := m.l.Scopes(a.Project, a.Env, a.Account, "")
+	scopes := m.l.Buckets(a.Project, a.Env, a.Account, "")
 	m.checkScopes(a.Env, scopes)
 	v := m.l.Reserve(a)
-	need := min(a.LeastOutput, a.OutputTokens)
+	need := min(a.MinOutput, a.OutputTokens)
 	cost := func(out int64) int64 { return a.InputTokens + out*int64(a.PriceOut) }
 
 	mustRefuse, mayRefuse, mayPass, mustPass := false, false, true, true
-	for _, c := range m.checks(scopes, a.InputTokens+need, cost(need), a.Again) {
+	for _, c := range m.checks(scopes, a.InputTokens+need, cost(need), a.Retry) {
 		lo, hi := c.use.settledLo, c.use.settledHi
 		if c.counts {
 			lo, hi = c.use.lo, c.use.hi
@@ -225,10 +225,10 @@ func (m *model) reserve() {
 		mayRefuse = mayRefuse || hi+c.adds > c.limit
 		mayPass = mayPass && c.use.lo+c.adds <= c.limit
 	}
-	for _, c := range m.checks(scopes, a.InputTokens+a.OutputTokens, cost(a.OutputTokens), a.Again) {
+	for _, c := range m.checks(scopes, a.InputTokens+a.OutputTokens, cost(a.OutputTokens), a.Retry) {
 		mustPass = mustPass && c.use.hi+c.adds <= c.limit
 	}
-	full := !a.Again && m.concurrencyFull(scopes)
+	full := !a.Retry && m.concurrencyFull(scopes)
 	if full {
 		mayPass, mustPass = false, false
 	}
@@ -245,16 +245,16 @@ func (m *model) reserve() {
 		t.Fatalf("did not pass what fits (refusal %v, wait %+v): %+v", v.Refusal, v.Wait, a)
 	}
 	if r := v.Reservation; r != nil {
-		if r.Output > a.OutputTokens || r.Output < need || r.Left < r.Output {
+		if r.Output > a.OutputTokens || r.Output < need || r.MaxOutput < r.Output {
 			t.Fatalf("granted %+v for %+v", r, a)
 		}
-		for _, c := range m.checks(scopes, a.InputTokens+r.Output, cost(r.Output), a.Again) {
+		for _, c := range m.checks(scopes, a.InputTokens+r.Output, cost(r.Output), a.Retry) {
 			if c.use.lo+c.adds > c.limit {
 				t.Fatalf("granted beyond a ceiling of %d: %d used and held, %d more", c.limit, c.use.lo, c.adds)
 			}
 		}
 		m.records = append(m.records, &record{
-			r: r, id: r.ID, scopes: scopes[:4], env: a.Env, again: a.Again, at: m.now, day: m.now.In(m.loc).Format(time.DateOnly),
+			r: r, id: r.ID, scopes: scopes[:4], env: a.Env, again: a.Retry, at: m.now, day: m.now.In(m.loc).Format(time.DateOnly),
 			tokens: []part{{m.now, a.InputTokens + r.Output}}, cost: cost(r.Output), priced: int64(a.PriceOut), open: true,
 		})
 	}
@@ -306,7 +306,7 @@ func (m *model) end() {
 		return
 	}
 	if rapid.Bool().Draw(m.t, "keep") {
-		if !m.l.KeepID(c.id, 0, 0) {
+		if !m.l.SettleUncertainID(c.id, 0, 0) {
 			m.t.Fatalf("reservation %d is not open", c.id)
 		}
 		c.open = false
@@ -329,7 +329,7 @@ func (m *model) extend() {
 	// and the windows of today are checked here.
 	today := c.day == m.now.In(m.loc).Format(time.DateOnly)
 	mayPass, mustPass := true, true
-	for _, k := range m.checks(m.l.Scopes(c.scopes[1].Project, c.env, c.scopes[3].Name, ""), more, more*c.priced, true) {
+	for _, k := range m.checks(m.l.Buckets(c.scopes[1].Project, c.env, c.scopes[3].Name, ""), more, more*c.priced, true) {
 		mayPass = mayPass && k.use.lo+k.adds <= k.limit
 		mustPass = mustPass && k.use.hi+k.adds <= k.limit
 	}
@@ -430,7 +430,7 @@ func TestModel(t *testing.T) {
 			m.l.CancelID(c.id)
 			c.open, c.gone = false, true
 		}
-		if open := m.l.Open(); len(open) != 0 {
+		if open := m.l.OpenIDs(); len(open) != 0 {
 			t.Fatalf("open in the end: %v", open)
 		}
 		m.reserve() // the books must still be right

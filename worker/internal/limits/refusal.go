@@ -10,11 +10,11 @@ import (
 	"github.com/bulkhead-ai/bulkhead/worker/control"
 )
 
-// What a limit bounds, and over which time.
-type What uint8
+// Kind a limit bounds, and over which time.
+type Kind uint8
 
 const (
-	requestsPerMinute What = iota + 1
+	requestsPerMinute Kind = iota + 1
 	burst
 	tokensPerMinute
 	concurrency
@@ -27,7 +27,7 @@ const (
 )
 
 // words of a limit: for a sentence, and the error code.
-func (w What) words() (text string, code bulkhead.Code) {
+func (w Kind) words() (text string, code bulkhead.Code) {
 	switch w {
 	case requestsPerMinute:
 		return "requests per minute", bulkhead.CodeRequestsPerMinuteExceeded
@@ -54,10 +54,10 @@ func (w What) words() (text string, code bulkhead.Code) {
 }
 
 // isCost reports whether a limit is one of money.
-func (w What) isCost() bool { return w == dailyCost || w == monthlyCost }
+func (w Kind) isCost() bool { return w == dailyCost || w == monthlyCost }
 
 // amount prints a count of requests or tokens, or a decimal of money.
-func (w What) amount(n int64) string {
+func (w Kind) amount(n int64) string {
 	if w.isCost() {
 		return bulkhead.Money(n).String()
 	}
@@ -66,21 +66,21 @@ func (w What) amount(n int64) string {
 
 // Limit is one ceiling of one scope.
 type Limit struct {
-	Scope Scope
-	What  What
-	Max   int64 // requests, tokens or pico-units of money
+	Bucket BucketID
+	Kind   Kind
+	Max    int64 // requests, tokens or pico-units of money
 }
 
-// Text names a limit and whose it is: "cost per day of project web, which is 5.00".
-func (l Limit) Text(tenant bulkhead.TenantID) string {
-	text, _ := l.What.words()
-	level, name := l.Scope.holder(tenant)
-	return text + " of " + level + " " + name + ", which is " + l.What.amount(l.Max)
+// Describe names a limit and whose it is: "cost per day of project web, which is 5.00".
+func (l Limit) Describe(tenant bulkhead.TenantID) string {
+	text, _ := l.Kind.words()
+	level, name := l.Bucket.holder(tenant)
+	return text + " of " + level + " " + name + ", which is " + l.Kind.amount(l.Max)
 }
 
-// Note names a limit and says what is left of it, and until when, for x-bulkhead-limit.
-func (l Limit) Note(tenant bulkhead.TenantID, left int64, now time.Time, reset time.Duration) string {
-	text := l.Text(tenant) + "; " + l.What.amount(left) + " is left"
+// HeaderValue names a limit and says what is left of it, and until when, for x-bulkhead-limit.
+func (l Limit) HeaderValue(tenant bulkhead.TenantID, left int64, now time.Time, reset time.Duration) string {
+	text := l.Describe(tenant) + "; " + l.Kind.amount(left) + " is left"
 	if reset > 0 && reset < forever {
 		text += " until " + now.Add(reset).UTC().Format(time.RFC3339)
 	}
@@ -88,7 +88,7 @@ func (l Limit) Note(tenant bulkhead.TenantID, left int64, now time.Time, reset t
 }
 
 // holder is who has the limits of a scope, as people know it.
-func (s Scope) holder(tenant bulkhead.TenantID) (level, name string) {
+func (s BucketID) holder(tenant bulkhead.TenantID) (level, name string) {
 	switch s.Level {
 	case Tenant:
 		return "tenant", string(tenant)
@@ -108,11 +108,11 @@ func (s Scope) holder(tenant bulkhead.TenantID) (level, name string) {
 // longest is told, so that a client does not come back for nothing.
 type refusal struct {
 	Limit
-	lasts time.Duration // until the ask may fit
-	rule  *control.Rule // whose limit it is, if that ends
+	lasts time.Duration   // until the ask may fit
+	rule  *control.Policy // whose limit it is, if that ends
 
 	// Of tokens or money; needs is 0 where requests are counted.
-	needs bulkhead.Money // at least, for the prompt and LeastOutput
+	needs bulkhead.Money // at least, for the prompt and MinOutput
 	left  int64          // next to the settled use
 }
 
@@ -123,10 +123,10 @@ func (f *fit) refuse(r refusal) {
 	switch {
 	case r.Max == 0 || int64(r.needs) > r.Max:
 		r.lasts = forever
-	case r.What >= dailyRequests:
-		r.lasts = f.cal.lasts(r.What)
+	case r.Kind >= dailyRequests:
+		r.lasts = f.cal.lasts(r.Kind)
 	}
-	if r.rule = f.ending[r.Scope]; r.rule != nil {
+	if r.rule = f.ending[r.Bucket]; r.rule != nil {
 		r.lasts = min(r.lasts, time.Duration(r.rule.Until.UnixNano()-f.cal.seen))
 	}
 	if !f.refused || r.lasts > f.refusal.lasts {
@@ -135,24 +135,24 @@ func (f *fit) refuse(r refusal) {
 }
 
 func (r refusal) error(cal *calendar, tenant bulkhead.TenantID) *bulkhead.Error {
-	text, code := r.What.words()
-	e := &bulkhead.Error{Kind: bulkhead.QuotaExhausted, Code: code, Message: "The request does not fit into the limit of " + r.Text(tenant)}
-	if r.rule != nil && r.rule.Why != "" {
+	text, code := r.Kind.words()
+	e := &bulkhead.Error{Kind: bulkhead.QuotaExhausted, Code: code, Message: "The request does not fit into the limit of " + r.Describe(tenant)}
+	if r.rule != nil && r.rule.Reason != "" {
 		slowed := "slowed down"
 		if r.Max == 0 {
 			slowed = "stopped"
 		}
 		e.Message = fmt.Sprintf("The tenant is %s until %s (%s) because %s The request does not fit into its limit of %s, which is %s",
-			slowed, r.rule.Until.In(cal.loc).Format("15:04"), cal.loc, r.rule.Why, text, r.What.amount(r.Max))
+			slowed, r.rule.Until.In(cal.loc).Format("15:04"), cal.loc, r.rule.Reason, text, r.Kind.amount(r.Max))
 	}
 	if r.needs > 0 {
-		e.Message += ": it may need " + r.What.amount(int64(r.needs)) + ", and " + r.What.amount(r.left) + " is left"
+		e.Message += ": it may need " + r.Kind.amount(int64(r.needs)) + ", and " + r.Kind.amount(r.left) + " is left"
 	}
 	now := time.Unix(0, cal.seen)
-	e.Limit = r.Note(tenant, r.left, now, r.lasts)
+	e.Limit = r.HeaderValue(tenant, r.left, now, r.lasts)
 	switch {
 	case r.lasts == forever:
-	case r.What < dailyRequests:
+	case r.Kind < dailyRequests:
 		e.Kind, e.RetryAfter = bulkhead.RateLimited, r.lasts
 		e.Message += ". Try again in " + (r.lasts + time.Second - 1).Truncate(time.Second).String()
 	default:

@@ -15,7 +15,7 @@ type Intent struct {
 	Key                   bulkhead.KeyID
 	Tokens                int64 // upper bound, input and output
 	Cost                  bulkhead.Money
-	Again                 bool
+	Retry                 bool
 	At                    time.Time
 }
 
@@ -46,7 +46,7 @@ func (l *Limiter) Reapply(in Intent) {
 	l.nextID = max(l.nextID, in.ID+1)
 	r := &Reservation{
 		ID: in.ID, Cost: in.Cost, tokens: in.Tokens, cost: in.Cost,
-		ask: Ask{Project: in.Project, Env: in.Env, Account: in.Account, Key: in.Key, Again: in.Again},
+		ask: Request{Project: in.Project, Env: in.Env, Account: in.Account, Key: in.Key, Retry: in.Retry},
 	}
 	l.hold(r, l.at(in.Project, in.Env, in.Account, in.Key))
 }
@@ -78,9 +78,9 @@ func (l *Limiter) SettleID(id uint64, tokens int64, cost bulkhead.Money) bool {
 	return r != nil
 }
 
-// KeepID settles an open reservation whose outcome is not certain: all that it holds
+// SettleUncertainID settles an open reservation whose outcome is not certain: all that it holds
 // counts as used, or tokens and cost where they are more.
-func (l *Limiter) KeepID(id uint64, tokens int64, cost bulkhead.Money) bool {
+func (l *Limiter) SettleUncertainID(id uint64, tokens int64, cost bulkhead.Money) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	r := l.open[id]
@@ -101,9 +101,9 @@ func (l *Limiter) CancelID(id uint64) bool {
 	return r != nil
 }
 
-// Open lists the open reservations by id. After a replay, those without an open
+// OpenIDs lists the open reservations by id. After a replay, those without an open
 // intent in the journal were never sent: cancel them.
-func (l *Limiter) Open() []uint64 {
+func (l *Limiter) OpenIDs() []uint64 {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return slices.Sorted(maps.Keys(l.open))

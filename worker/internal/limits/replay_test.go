@@ -27,7 +27,7 @@ func replay(t *rapid.T, l *limits.Limiter, records []journalRecord) {
 		case r.intent != nil:
 			l.Reapply(*r.intent)
 		case r.keep:
-			l.KeepID(r.id, 0, 0)
+			l.SettleUncertainID(r.id, 0, 0)
 		default:
 			l.SettleID(r.id, r.tokens, r.cost)
 		}
@@ -65,7 +65,7 @@ func TestReplay(t *testing.T) {
 			case 2:
 				if len(reserved) > 0 {
 					r := take(&reserved)
-					tokens, cost := live.Held(r)
+					tokens, cost := live.Reserved(r)
 					journal = append(journal, journalRecord{intent: &limits.Intent{
 						ID: r.ID, Project: "p", Env: "prod", Account: "a", Tokens: tokens, Cost: cost, At: now,
 					}})
@@ -74,7 +74,7 @@ func TestReplay(t *testing.T) {
 			case 3:
 				if len(sent) > 0 {
 					r := take(&sent)
-					tokens, cost := live.Held(r)
+					tokens, cost := live.Reserved(r)
 					rec := journalRecord{id: r.ID, tokens: tokens, cost: cost, keep: rapid.Bool().Draw(t, "unknown")}
 					if !rec.keep {
 						rec.tokens, rec.cost = tokens/2, cost/3
@@ -125,19 +125,19 @@ func TestReplay(t *testing.T) {
 				}
 			}
 			replay(t, l, from.tail)
-			for _, id := range l.Open() {
+			for _, id := range l.OpenIDs() {
 				if !slices.Contains(open, id) {
 					l.CancelID(id)
 				}
 			}
-			if got := l.Open(); !slices.Equal(got, open) {
+			if got := l.OpenIDs(); !slices.Equal(got, open) {
 				t.Fatalf("%s: open %v, live %v", name, got, open)
 			}
 			if got, want := left(l, now), left(live, now); got != want {
 				t.Fatalf("%s: %d tokens are left today, live %d", name, got, want)
 			}
 			for _, id := range open {
-				l.KeepID(id, 0, 0)
+				l.SettleUncertainID(id, 0, 0)
 			}
 		}
 	})
@@ -146,7 +146,7 @@ func TestReplay(t *testing.T) {
 // left is how many tokens of the day pass at once.
 func left(l *limits.Limiter, now time.Time) int64 {
 	a := ask(now, 0, 1<<40)
-	a.LeastOutput = 1
+	a.MinOutput = 1
 	v := l.Reserve(a)
 	if v.Reservation == nil {
 		return 0
@@ -162,17 +162,17 @@ func TestReapplyRaises(t *testing.T) {
 	l.Reapply(in)
 	in.Tokens = 90 // an extension
 	l.Reapply(in)
-	if got := l.Open(); !slices.Equal(got, []uint64{7}) {
+	if got := l.OpenIDs(); !slices.Equal(got, []uint64{7}) {
 		t.Fatalf("open: %v", got)
 	}
 	if l.Reserve(ask(t0, 0, 11)).Reservation != nil || l.Reserve(ask(t0, 0, 10)).Reservation == nil {
 		t.Error("the reservation does not hold 90")
 	}
-	l.KeepID(7, 0, 0)
+	l.SettleUncertainID(7, 0, 0)
 	if v := l.Reserve(ask(t0, 0, 11)); v.Refusal == nil {
 		t.Errorf("an unknown outcome does not count as used: %+v", v)
 	}
-	if l.SettleID(7, 0, 0) || l.KeepID(7, 0, 0) || l.CancelID(7) {
+	if l.SettleID(7, 0, 0) || l.SettleUncertainID(7, 0, 0) || l.CancelID(7) {
 		t.Error("a settled reservation was found again")
 	}
 }

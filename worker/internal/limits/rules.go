@@ -13,26 +13,26 @@ import (
 
 // rulesOf lists the policies that have limits. A policy is named together with
 // the environments that it counts: with others it is another count.
-func rulesOf(p *control.TenantConfig) map[Scope]*manifest.Limits {
-	m := map[Scope]*manifest.Limits{}
-	for i := range p.Rules {
-		if r := &p.Rules[i]; r.Spec.Limits != nil {
+func rulesOf(p *control.TenantConfig) map[BucketID]*manifest.Limits {
+	m := map[BucketID]*manifest.Limits{}
+	for i := range p.Policies {
+		if r := &p.Policies[i]; r.Spec.Limits != nil {
 			m[ruleScope(r)] = r.Spec.Limits
 		}
 	}
 	return m
 }
 
-func ruleScope(r *control.Rule) Scope {
+func ruleScope(r *control.Policy) BucketID {
 	envs := slices.Sorted(slices.Values(r.Spec.Environments))
-	return Scope{Level: Policy, Project: strings.Join(envs, ","), Name: r.ID()}
+	return BucketID{Level: Policy, Project: strings.Join(envs, ","), Name: r.ID()}
 }
 
 // endingOf returns the policies that end.
-func endingOf(p *control.TenantConfig) map[Scope]*control.Rule {
-	m := map[Scope]*control.Rule{}
-	for i := range p.Rules {
-		if r := &p.Rules[i]; !r.Until.IsZero() {
+func endingOf(p *control.TenantConfig) map[BucketID]*control.Policy {
+	m := map[BucketID]*control.Policy{}
+	for i := range p.Policies {
+		if r := &p.Policies[i]; !r.Until.IsZero() {
 			m[ruleScope(r)] = r
 		}
 	}
@@ -40,13 +40,13 @@ func endingOf(p *control.TenantConfig) map[Scope]*control.Rule {
 }
 
 // over reports whether a policy has ended. Callers hold mu.
-func (l *Limiter) over(s Scope) bool {
+func (l *Limiter) over(s BucketID) bool {
 	r := l.ending[s]
 	return r != nil && l.cal.seen >= r.Until.UnixNano()
 }
 
 // counts reports whether a policy's scope counts the requests of an environment.
-func (s Scope) counts(env string) bool {
+func (s BucketID) counts(env string) bool {
 	if s.Project == "" {
 		return true
 	}
@@ -61,7 +61,7 @@ func (s Scope) counts(env string) bool {
 // setRules puts the limits of policies in force. Unlike the other levels a
 // policy is forgotten at once when it is gone: what it counted is counted in the
 // environments too, and from there it begins when it comes back. Callers hold mu.
-func (l *Limiter) setRules(want map[Scope]*manifest.Limits) {
+func (l *Limiter) setRules(want map[BucketID]*manifest.Limits) {
 	l.keepRules(want)
 	l.want, l.rules = want, l.rules[:0]
 	for _, scope := range slices.SortedFunc(maps.Keys(want), compareScopes) {
@@ -74,12 +74,12 @@ func (l *Limiter) setRules(want map[Scope]*manifest.Limits) {
 	}
 }
 
-func compareScopes(a, b Scope) int {
+func compareScopes(a, b BucketID) int {
 	return cmp.Or(cmp.Compare(a.Level, b.Level), cmp.Compare(a.Project, b.Project), cmp.Compare(a.Name, b.Name))
 }
 
 // keepRules forgets the policies that are not in force.
-func (l *Limiter) keepRules(want map[Scope]*manifest.Limits) {
+func (l *Limiter) keepRules(want map[BucketID]*manifest.Limits) {
 	for scope, lv := range l.levels {
 		if _, ok := want[scope]; !ok && scope.Level == Policy {
 			lv.lim = compile(nil) // open reservations still settle there, and may be extended
@@ -93,7 +93,7 @@ func (l *Limiter) keepRules(want map[Scope]*manifest.Limits) {
 //
 // Use of a project that was deleted is known to policies over all environments
 // only, because the tenant's own level remembers it.
-func (l *Limiter) begin(scope Scope) *level {
+func (l *Limiter) begin(scope BucketID) *level {
 	lv := &level{scope: scope}
 	var slots []slot
 	for from, base := range l.levels {
@@ -123,7 +123,7 @@ func (l *Limiter) begin(scope Scope) *level {
 
 // sums reports whether a policy's count is the sum of other levels of which from
 // is one.
-func (s Scope) sums(from Scope) bool {
+func (s BucketID) sums(from BucketID) bool {
 	if s.Project == "" {
 		return from.Level == Tenant
 	}
@@ -162,19 +162,19 @@ func (m *minute) include(o *slot) {
 }
 
 // takeRules takes the policies out, so that a snapshot can bring their counts.
-func (l *Limiter) takeRules() map[Scope]*manifest.Limits {
+func (l *Limiter) takeRules() map[BucketID]*manifest.Limits {
 	m := l.want
 	l.keepRules(nil)
 	return m
 }
 
-// Scopes lists all that a request counts in: the four scopes, the policies in force
+// Buckets lists all that a request counts in: the four scopes, the policies in force
 // and the key if it has limits.
-func (l *Limiter) Scopes(project, env, account string, key bulkhead.KeyID) []Scope {
+func (l *Limiter) Buckets(project, env, account string, key bulkhead.KeyID) []BucketID {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	levels := l.at(project, env, account, key)
-	out := make([]Scope, len(levels))
+	out := make([]BucketID, len(levels))
 	for i, lv := range levels {
 		out[i] = lv.scope
 	}

@@ -17,23 +17,23 @@ import (
 )
 
 // ruleOf finds the policy of a scope by its name.
-func ruleOf(p *control.TenantConfig, s limits.Scope) int {
-	return slices.IndexFunc(p.Rules, func(r control.Rule) bool { return r.ID() == s.Name })
+func ruleOf(p *control.TenantConfig, s limits.BucketID) int {
+	return slices.IndexFunc(p.Policies, func(r control.Policy) bool { return r.ID() == s.Name })
 }
 
 // in reports whether a request counts in a scope: of a policy by its
 // environment alone, whenever the policy came.
-func (c *record) in(p *control.TenantConfig, s limits.Scope) bool {
+func (c *record) in(p *control.TenantConfig, s limits.BucketID) bool {
 	if s.Level == limits.Policy {
-		return p.Rules[ruleOf(p, s)].Spec.Applies(c.env)
+		return p.Policies[ruleOf(p, s)].Spec.Applies(c.env)
 	}
 	return c.scopes[s.Level] == s
 }
 
 // checkScopes: a request counts in every policy with limits that applies.
-func (m *model) checkScopes(env string, scopes []limits.Scope) {
+func (m *model) checkScopes(env string, scopes []limits.BucketID) {
 	want := 4
-	for _, r := range m.policy.Rules {
+	for _, r := range m.policy.Policies {
 		if r.Spec.Limits != nil && r.Spec.Applies(env) {
 			want++
 		}
@@ -60,8 +60,8 @@ func drawPolicy(t *rapid.T, zone string) *control.TenantConfig {
 // drawRules gives a policy some of two policies of the platform and two of the
 // tenant.
 func drawRules(t *rapid.T, p *control.TenantConfig) {
-	p.Rules = nil
-	for _, r := range []control.Rule{{Name: "a"}, {Name: "b"}, {Name: "a", Tenant: "acme"}, {Name: "b", Tenant: "acme"}} {
+	p.Policies = nil
+	for _, r := range []control.Policy{{Name: "a"}, {Name: "b"}, {Name: "a", Tenant: "acme"}, {Name: "b", Tenant: "acme"}} {
 		if rapid.Bool().Draw(t, "rule") {
 			continue
 		}
@@ -69,7 +69,7 @@ func drawRules(t *rapid.T, p *control.TenantConfig) {
 		if rapid.IntRange(0, 4).Draw(t, "limited") > 0 {
 			r.Spec.Limits = drawLimits(t)
 		}
-		p.Rules = append(p.Rules, r)
+		p.Policies = append(p.Policies, r)
 	}
 }
 
@@ -78,7 +78,7 @@ func (m *model) newRules() {
 	p := *m.policy
 	drawRules(m.t, &p)
 	m.policy = &p
-	if err := m.l.SetPolicy(m.policy); err != nil {
+	if err := m.l.SetTenantConfig(m.policy); err != nil {
 		m.t.Fatal(err)
 	}
 }
@@ -91,7 +91,7 @@ func perDay(n int64) *manifest.Limits {
 // exactly as many pass as the policy's ceiling has left, whoever asks.
 func TestPolicyCeilingUnderLoad(t *testing.T) {
 	p := policyOf("UTC", nil)
-	p.Rules = []control.Rule{
+	p.Policies = []control.Policy{
 		{Name: "spend", Spec: manifest.Policy{Limits: &manifest.Limits{Daily: &manifest.Window{Cost: new(bulkhead.Money(700))}}, Environments: []string{"prod", "test"}}},
 		{Name: "prod-only", Tenant: "acme", Spec: manifest.Policy{Limits: perDay(40), Environments: []string{"prod"}}},
 	}
@@ -104,7 +104,7 @@ func TestPolicyCeilingUnderLoad(t *testing.T) {
 	var wg sync.WaitGroup
 	for i := range 300 {
 		wg.Go(func() {
-			a := limits.Ask{Project: "p", Env: []string{"prod", "test", "sandbox"}[i%3], Account: "a", InputTokens: 10, Outputs: 1, PriceIn: 1, Priced: true, Now: now}
+			a := limits.Request{Project: "p", Env: []string{"prod", "test", "sandbox"}[i%3], Account: "a", InputTokens: 10, Choices: 1, PriceIn: 1, Priced: true, Now: now}
 			v := l.Reserve(a)
 			if v.Reservation == nil {
 				return
@@ -125,7 +125,7 @@ func TestPolicyCeilingUnderLoad(t *testing.T) {
 	// Whoever waits is not tried again here, so what is held at the moment may
 	// keep somebody out: the rest is asked for one by one.
 	for {
-		v := l.Reserve(limits.Ask{Project: "p", Env: "test", Account: "a", InputTokens: 10, Outputs: 1, PriceIn: 1, Priced: true, Now: now})
+		v := l.Reserve(limits.Request{Project: "p", Env: "test", Account: "a", InputTokens: 10, Choices: 1, PriceIn: 1, Priced: true, Now: now})
 		if v.Reservation == nil {
 			if v.Refusal == nil || v.Refusal.Code != "daily_cost_exceeded" || v.Refusal.Message != "The request does not fit into the limit of cost per day of policy spend, which is 0.0000000007: it may need 0.00000000001, and 0.00 is left. The limit starts anew at "+now.AddDate(0, 0, 1).Format(time.DateOnly)+"T00:00:00Z." {
 				t.Errorf("refused with %v", v.Refusal)
@@ -152,13 +152,13 @@ func TestPolicyBeginsWithWhatWasUsed(t *testing.T) {
 				t.Fatal(err)
 			}
 			now := time.Date(2026, 5, 5, 12, 0, 0, 0, time.UTC)
-			one := func() limits.Verdict { return l.Reserve(ask(now, 10, 0)) }
+			one := func() limits.Decision { return l.Reserve(ask(now, 10, 0)) }
 			settled, held := one().Reservation, one().Reservation
 			l.Settle(settled, 10, 10)
 			with := *p
-			with.Rules = []control.Rule{{Name: "x", Spec: manifest.Policy{Environments: envs, Limits: perDay(3)}}}
+			with.Policies = []control.Policy{{Name: "x", Spec: manifest.Policy{Environments: envs, Limits: perDay(3)}}}
 			put := func(p *control.TenantConfig) {
-				if err := l.SetPolicy(p); err != nil {
+				if err := l.SetTenantConfig(p); err != nil {
 					t.Fatal(err)
 				}
 			}
@@ -183,7 +183,7 @@ func TestPolicyBeginsWithWhatWasUsed(t *testing.T) {
 // TestPolicySnapshot: a restart under another policy loses and invents nothing.
 func TestPolicySnapshot(t *testing.T) {
 	p := policyOf("UTC", nil)
-	p.Rules = []control.Rule{{Name: "old", Spec: manifest.Policy{Limits: perDay(100)}}, {Name: "kept", Spec: manifest.Policy{Limits: perDay(2)}}}
+	p.Policies = []control.Policy{{Name: "old", Spec: manifest.Policy{Limits: perDay(100)}}, {Name: "kept", Spec: manifest.Policy{Limits: perDay(2)}}}
 	l, err := limits.New("acme", p)
 	if err != nil {
 		t.Fatal(err)
@@ -191,7 +191,7 @@ func TestPolicySnapshot(t *testing.T) {
 	now := time.Date(2026, 5, 5, 12, 0, 0, 0, time.UTC)
 	open := l.Reserve(ask(now, 10, 0)).Reservation
 	q := policyOf("UTC", nil)
-	q.Rules = []control.Rule{{Name: "kept", Spec: manifest.Policy{Limits: perDay(2)}}, {Name: "new", Spec: manifest.Policy{Limits: perDay(3), Environments: []string{"prod"}}}}
+	q.Policies = []control.Policy{{Name: "kept", Spec: manifest.Policy{Limits: perDay(2)}}, {Name: "new", Spec: manifest.Policy{Limits: perDay(3), Environments: []string{"prod"}}}}
 	again, err := limits.New("acme", q)
 	if err != nil {
 		t.Fatal(err)
@@ -222,7 +222,7 @@ func TestLimitsThatEnd(t *testing.T) {
 		"requests_per_minute_exceeded": {RequestsPerMinute: new(int64)},
 	} {
 		p := policyOf("UTC", nil)
-		p.Rules = []control.Rule{{Name: "alert 7", Spec: manifest.Policy{Limits: &most}, Until: end, Why: "project web has used 95 % of its cost per day."}}
+		p.Policies = []control.Policy{{Name: "alert 7", Spec: manifest.Policy{Limits: &most}, Until: end, Reason: "project web has used 95 % of its cost per day."}}
 		l, err := limits.New("acme", p)
 		if err != nil {
 			t.Fatal(err)
@@ -240,13 +240,13 @@ func TestLimitsThatEnd(t *testing.T) {
 		if e := pass(t, l, ask(end.Add(-time.Nanosecond), 1, 1)); e == nil {
 			t.Error("passes before the end")
 		}
-		if len(l.Ceilings("", "", "", "", end.Add(-time.Nanosecond))) != 1 {
+		if len(l.List("", "", "", "", end.Add(-time.Nanosecond))) != 1 {
 			t.Error("the limit is not listed")
 		}
 		if e := pass(t, l, ask(end, 1, 1)); e != nil {
 			t.Errorf("after the end: %v", e)
 		}
-		if list := l.Ceilings("", "", "", "", end); len(list) != 0 {
+		if list := l.List("", "", "", "", end); len(list) != 0 {
 			t.Errorf("listed after the end: %+v", list)
 		}
 	}

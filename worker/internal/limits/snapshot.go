@@ -39,7 +39,7 @@ func (l *Limiter) Snapshot() []byte {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	b := []byte{snapshotVersion}
-	if !slices.ContainsFunc(slices.Collect(maps.Keys(l.levels)), func(s Scope) bool { return s.Level == Key }) {
+	if !slices.ContainsFunc(slices.Collect(maps.Keys(l.levels)), func(s BucketID) bool { return s.Level == Key }) {
 		b[0]--
 	}
 	version := b[0]
@@ -246,7 +246,7 @@ func (d *decoder) string() string {
 func (d *decoder) sum() sum { return sum{d.uvarint(), d.uvarint()} }
 
 func (d *decoder) level(l *Limiter) {
-	scope := Scope{Level(d.byte()), d.string(), d.string()}
+	scope := BucketID{Level(d.byte()), d.string(), d.string()}
 	if scope.Level > Key {
 		d.fail()
 		return
@@ -277,14 +277,14 @@ func (d *decoder) window() *window {
 
 func (d *decoder) reservation(l *Limiter) {
 	r := &Reservation{ID: d.uvarint()}
-	r.ask = Ask{Project: d.string(), Env: d.string(), Account: d.string(), Again: d.varint() != 0}
+	r.ask = Request{Project: d.string(), Env: d.string(), Account: d.string(), Retry: d.varint() != 0}
 	r.tokens, r.cost = d.count(), bulkhead.Money(d.count())
 	r.shares = r.few[:0]
-	for _, scope := range Scopes(r.ask.Project, r.ask.Env, r.ask.Account) {
+	for _, scope := range BaseBuckets(r.ask.Project, r.ask.Env, r.ask.Account) {
 		d.share(r, l.level(scope))
 	}
 	for n := d.uvarint(); n > 0 && d.err == nil; n-- {
-		scope := Scope{Level: Policy}
+		scope := BucketID{Level: Policy}
 		if d.version > 2 {
 			scope.Level = Level(d.byte())
 		}

@@ -10,37 +10,37 @@ import (
 	"github.com/bulkhead-ai/bulkhead/worker/control"
 )
 
-// Ceiling is a limit in force, and what is used of it.
-type Ceiling struct {
+// Status is a limit in force, and what is used of it.
+type Status struct {
 	Limit
-	Used, Held int64         // settled; reserved by open requests. In the unit of Max
-	Reset      time.Duration // until the window is empty or over; 0 = it is empty, or there is none
+	Used, Reserved int64         // settled; reserved by open requests. In the unit of Max
+	Reset          time.Duration // until the window is empty or over; 0 = it is empty, or there is none
 }
 
-// Left is what is neither used nor reserved.
-func (c Ceiling) Left() int64 { return max(0, max(0, c.Max-c.Used)-c.Held) }
+// Remaining is what is neither used nor reserved.
+func (c Status) Remaining() int64 { return max(0, max(0, c.Max-c.Used)-c.Reserved) }
 
-// Share is the used and reserved part of the limit, 0 to 1; 0 if there is no limit.
-func (c Ceiling) Share() float64 {
+// Utilization is the used and reserved part of the limit, 0 to 1; 0 if there is no limit.
+func (c Status) Utilization() float64 {
 	switch {
-	case c.What == 0:
+	case c.Kind == 0:
 		return 0
 	case c.Max == 0:
 		return 1
 	}
-	return float64(c.Max-c.Left()) / float64(c.Max)
+	return float64(c.Max-c.Remaining()) / float64(c.Max)
 }
 
 // ceilings calls yield for every limit in force at the level.
-func (lv *level) ceilings(clock int64, cal *calendar, yield func(Ceiling)) {
-	add := func(w What, limit, used, held int64, reset time.Duration) {
+func (lv *level) ceilings(clock int64, cal *calendar, yield func(Status)) {
+	add := func(w Kind, limit, used, held int64, reset time.Duration) {
 		if limit == none {
 			return
 		}
 		if w >= dailyRequests {
 			reset = cal.lasts(w)
 		}
-		yield(Ceiling{lv.limit(w, limit), used, held, reset})
+		yield(Status{lv.limit(w, limit), used, held, reset})
 	}
 	c, empty := &lv.lim, lv.minute.emptyIn(clock)
 	add(requestsPerMinute, c.perMinute, lv.minute.requests, 0, empty)
@@ -68,24 +68,24 @@ func (s sum) int64() int64 {
 	return int64(min(s.lo, math.MaxInt64))
 }
 
-// Rate is what the headers of an answer say: of the limits that apply to a request,
+// Summary is what the headers of an answer say: of the limits that apply to a request,
 // those with the fewest requests and tokens left, and the one of which the largest
 // share is used. What is 0 where there is none.
-type Rate struct{ Requests, Tokens, Nearest Ceiling }
+type Summary struct{ Requests, Tokens, MostUtilized Status }
 
-// Status tells the rate of a key's scopes.
-func (l *Limiter) Status(project, env, account string, key bulkhead.KeyID, now time.Time) Rate {
+// Summary tells the rate of a key's scopes.
+func (l *Limiter) Summary(project, env, account string, key bulkhead.KeyID, now time.Time) Summary {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.advance(now)
-	var r Rate
+	var r Summary
 	for _, lv := range l.at(project, env, account, key) {
-		lv.ceilings(l.clock, &l.cal, func(c Ceiling) {
-			if r.Nearest.What == 0 || c.Share() > r.Nearest.Share() {
-				r.Nearest = c
+		lv.ceilings(l.clock, &l.cal, func(c Status) {
+			if r.MostUtilized.Kind == 0 || c.Utilization() > r.MostUtilized.Utilization() {
+				r.MostUtilized = c
 			}
 			least := &r.Tokens
-			switch c.What {
+			switch c.Kind {
 			case burst: // what is left of it bounds the requests of this minute
 				c.Used += lv.lim.perMinute - c.Max
 				c.Max = lv.lim.perMinute
@@ -95,7 +95,7 @@ func (l *Limiter) Status(project, env, account string, key bulkhead.KeyID, now t
 			case concurrency, dailyCost, monthlyCost:
 				return
 			}
-			if least.What == 0 || c.Left() < least.Left() {
+			if least.Kind == 0 || c.Remaining() < least.Remaining() {
 				*least = c
 			}
 		})
@@ -103,31 +103,31 @@ func (l *Limiter) Status(project, env, account string, key bulkhead.KeyID, now t
 	return r
 }
 
-// Ceilings lists the limits that apply to requests of a project, environment, service
+// List lists the limits that apply to requests of a project, environment, service
 // account and key, each "" = any. The one of which the largest share is used comes first.
-func (l *Limiter) Ceilings(project, env, account string, key bulkhead.KeyID, now time.Time) []control.Ceiling {
+func (l *Limiter) List(project, env, account string, key bulkhead.KeyID, now time.Time) []control.LimitStatus {
 	l.mu.Lock()
 	l.advance(now)
-	var found []Ceiling
+	var found []Status
 	for scope, lv := range l.levels {
 		if l.within(scope, project, env, account, key) {
 			lv.minute.expire(l.clock)
 			lv.roll(&l.cal)
-			lv.ceilings(l.clock, &l.cal, func(c Ceiling) { found = append(found, c) })
+			lv.ceilings(l.clock, &l.cal, func(c Status) { found = append(found, c) })
 		}
 	}
 	loc := l.cal.loc
 	l.mu.Unlock()
-	slices.SortFunc(found, func(a, b Ceiling) int {
-		return cmp.Or(cmp.Compare(b.Share(), a.Share()), compareScopes(a.Scope, b.Scope), cmp.Compare(a.What, b.What))
+	slices.SortFunc(found, func(a, b Status) int {
+		return cmp.Or(cmp.Compare(b.Utilization(), a.Utilization()), compareScopes(a.Bucket, b.Bucket), cmp.Compare(a.Kind, b.Kind))
 	})
-	out := make([]control.Ceiling, len(found))
+	out := make([]control.LimitStatus, len(found))
 	for i, c := range found {
-		out[i] = control.Ceiling{
-			Max: c.What.amount(c.Max), Used: c.What.amount(c.Used), Held: c.What.amount(c.Held), Left: c.What.amount(c.Left()), Share: c.Share(),
+		out[i] = control.LimitStatus{
+			Max: c.Kind.amount(c.Max), Used: c.Kind.amount(c.Used), Reserved: c.Kind.amount(c.Reserved), Remaining: c.Kind.amount(c.Remaining()), Utilization: c.Utilization(),
 		}
-		out[i].Limit, _ = c.What.words()
-		out[i].Level, out[i].Name = c.Scope.holder(l.tenant)
+		out[i].Limit, _ = c.Kind.words()
+		out[i].Level, out[i].Name = c.Bucket.holder(l.tenant)
 		if c.Reset > 0 {
 			out[i].ResetsAt = now.Add(c.Reset).In(loc).Truncate(time.Second)
 		}
@@ -136,7 +136,7 @@ func (l *Limiter) Ceilings(project, env, account string, key bulkhead.KeyID, now
 }
 
 // within reports whether a scope counts any of the requests that Ceilings describes.
-func (l *Limiter) within(s Scope, project, env, account string, key bulkhead.KeyID) bool {
+func (l *Limiter) within(s BucketID, project, env, account string, key bulkhead.KeyID) bool {
 	same := func(a, b string) bool { return a == "" || b == "" || a == b }
 	switch s.Level {
 	case Policy:

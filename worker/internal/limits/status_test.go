@@ -15,7 +15,7 @@ func keyed() *control.TenantConfig {
 	p := policyOf("Europe/Berlin", &manifest.Limits{Daily: &manifest.Window{Cost: new(bulkhead.Money(1000))}, Concurrency: new(int64(4))})
 	p.Projects = map[string]manifest.Project{"p": {Environments: map[string]manifest.Environment{"prod": {Limits: perDay(100)}, "test": {Limits: perDay(1000)}}}}
 	p.Accounts = []control.Account{accountOf(perDay(50))}
-	p.Rules = []control.Rule{{Name: "floor", Spec: manifest.Policy{Environments: []string{"test"}, Limits: perDay(7)}}}
+	p.Policies = []control.Policy{{Name: "floor", Spec: manifest.Policy{Environments: []string{"test"}, Limits: perDay(7)}}}
 	p.Keys = []control.Key{
 		{ID: "key_a", Project: "p", Env: "prod", Account: "a", Limits: perDay(2)},
 		{ID: "key_b", Project: "p", Env: "test", Account: "b", Limits: perDay(9)},
@@ -35,22 +35,22 @@ func TestCeilings(t *testing.T) {
 	open, done := l.Reserve(a).Reservation, l.Reserve(a).Reservation
 	l.Settle(done, 20, 25)
 	midnight := time.Date(2026, 5, 4, 22, 0, 0, 0, time.UTC)
-	got := l.Ceilings("p", "prod", "a", "key_a", t0)
-	want := []control.Ceiling{
-		{Level: "key", Name: "key_a", Limit: "requests per day", Max: "2", Used: "2", Held: "0", Left: "0", Share: 1, ResetsAt: midnight},
-		{Level: "tenant", Name: "acme", Limit: "concurrent requests", Max: "4", Used: "0", Held: "1", Left: "3", Share: 0.25},
-		{Level: "tenant", Name: "acme", Limit: "cost per day", Max: "0.000000001", Used: "0.000000000025", Held: "0.00000000003", Left: "0.000000000945", Share: 0.055, ResetsAt: midnight},
-		{Level: "service account", Name: "p/a", Limit: "requests per day", Max: "50", Used: "2", Held: "0", Left: "48", Share: 0.04, ResetsAt: midnight},
-		{Level: "environment", Name: "p/prod", Limit: "requests per day", Max: "100", Used: "2", Held: "0", Left: "98", Share: 0.02, ResetsAt: midnight},
+	got := l.List("p", "prod", "a", "key_a", t0)
+	want := []control.LimitStatus{
+		{Level: "key", Name: "key_a", Limit: "requests per day", Max: "2", Used: "2", Reserved: "0", Remaining: "0", Utilization: 1, ResetsAt: midnight},
+		{Level: "tenant", Name: "acme", Limit: "concurrent requests", Max: "4", Used: "0", Reserved: "1", Remaining: "3", Utilization: 0.25},
+		{Level: "tenant", Name: "acme", Limit: "cost per day", Max: "0.000000001", Used: "0.000000000025", Reserved: "0.00000000003", Remaining: "0.000000000945", Utilization: 0.055, ResetsAt: midnight},
+		{Level: "service account", Name: "p/a", Limit: "requests per day", Max: "50", Used: "2", Reserved: "0", Remaining: "48", Utilization: 0.04, ResetsAt: midnight},
+		{Level: "environment", Name: "p/prod", Limit: "requests per day", Max: "100", Used: "2", Reserved: "0", Remaining: "98", Utilization: 0.02, ResetsAt: midnight},
 	}
 	if len(got) != len(want) {
 		t.Fatalf("got %+v", got)
 	}
 	for i, c := range got {
-		if d := c.Share - want[i].Share; d < -1e-9 || d > 1e-9 || !c.ResetsAt.Equal(want[i].ResetsAt) {
+		if d := c.Utilization - want[i].Utilization; d < -1e-9 || d > 1e-9 || !c.ResetsAt.Equal(want[i].ResetsAt) {
 			t.Errorf("got %+v, want %+v", c, want[i])
 		}
-		if c.Share, c.ResetsAt = want[i].Share, want[i].ResetsAt; c != want[i] {
+		if c.Utilization, c.ResetsAt = want[i].Utilization, want[i].ResetsAt; c != want[i] {
 			t.Errorf("got %+v, want %+v", c, want[i])
 		}
 	}
@@ -64,7 +64,7 @@ func TestCeilings(t *testing.T) {
 		{"p", "prod", "a", "key_c"}:    4,
 		{"p", "sandbox", "none", "no"}: 2,
 	} {
-		if got := l.Ceilings(filter[0], filter[1], filter[2], bulkhead.KeyID(filter[3]), t0); len(got) != want {
+		if got := l.List(filter[0], filter[1], filter[2], bulkhead.KeyID(filter[3]), t0); len(got) != want {
 			t.Errorf("%v: %d limits, want %d: %+v", filter, len(got), want, got)
 		}
 	}
@@ -78,7 +78,7 @@ func TestKeyLimits(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	of := func(key bulkhead.KeyID) limits.Ask {
+	of := func(key bulkhead.KeyID) limits.Request {
 		a := ask(t0, 1, 1)
 		a.Key = key
 		return a
@@ -107,10 +107,10 @@ func TestKeyLimits(t *testing.T) {
 	again.Reapply(limits.Intent{ID: 99, Project: "p", Env: "prod", Account: "a", Key: "key_a", Tokens: 1, At: t0})
 	wantCode(t, pass(t, again, of("key_a")), bulkhead.QuotaExhausted, "daily_requests_exceeded")
 	p.Keys[0].Revoked = true
-	if err := again.SetPolicy(p); err != nil {
+	if err := again.SetTenantConfig(p); err != nil {
 		t.Fatal(err)
 	}
-	if got := again.Ceilings("", "", "", "key_a", t0); len(got) != 6 {
+	if got := again.List("", "", "", "key_a", t0); len(got) != 6 {
 		t.Errorf("limits of a revoked key: %+v", got)
 	}
 }

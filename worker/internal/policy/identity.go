@@ -18,8 +18,8 @@ var (
 // person it returns a key made from h.Person, with the project, environment and service
 // account on which requests of persons are booked. It does not check whether the key is
 // still valid.
-func (v *View) LookupKey(h *control.Head) *control.Key {
-	m := h.Person
+func (v *View) LookupKey(h *control.RequestMeta) *control.Key {
+	m := h.User
 	if m == nil {
 		return v.keys[h.Key]
 	}
@@ -34,11 +34,11 @@ func (v *View) LookupKey(h *control.Head) *control.Key {
 
 // Authenticate returns the key that h names, like Holder, but fails if the key or the
 // person's token is not valid at now.
-func (v *View) Authenticate(h *control.Head, now time.Time) (*control.Key, error) {
-	if h.Person == nil {
+func (v *View) Authenticate(h *control.RequestMeta, now time.Time) (*control.Key, error) {
+	if h.User == nil {
 		return v.ValidKey(h.Key, now)
 	}
-	if h.Person.Expired(now) {
+	if h.User.Expired(now) {
 		return nil, errTokenExpired
 	}
 	k := v.LookupKey(h)

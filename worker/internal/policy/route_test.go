@@ -47,7 +47,7 @@ func TestShortestPromise(t *testing.T) {
 	p := &control.TenantConfig{
 		Projects: map[string]manifest.Project{"p": {Environments: map[string]manifest.Environment{"prod": {}, "test": {}}}},
 		Routes:   map[string]manifest.Route{"m": {Targets: []manifest.Target{{}}, MaxLatency: "5s"}},
-		Rules: []control.Rule{
+		Policies: []control.Policy{
 			{Name: "a", Spec: manifest.Policy{MaxLatency: "8s", MaxTTFT: "2s"}},
 			{Name: "b", Spec: manifest.Policy{Environments: []string{"prod"}, MaxLatency: "3s"}},
 		},

@@ -18,7 +18,7 @@ type envRule struct {
 	models     []string // empty = all
 	costCenter string
 	settings   manifest.Settings
-	rules      []*control.Rule // the policies that apply
+	rules      []*control.Policy // the policies that apply
 
 	latency, ttft time.Duration // the shortest of these; see Route
 
@@ -33,8 +33,8 @@ func newEnvRule(p *control.TenantConfig, project, env, account string) *envRule 
 	spec := p.Projects[project]
 	e := spec.Environments[env]
 	g := &envRule{models: e.Models, costCenter: cmp.Or(spec.CostCenter, p.Tenant.CostCenter), settings: e.Effective(env)}
-	for i := range p.Rules {
-		if r := &p.Rules[i]; r.Spec.AppliesTo(env, account) {
+	for i := range p.Policies {
+		if r := &p.Policies[i]; r.Spec.AppliesTo(env, account) {
 			g.rules = append(g.rules, r)
 			g.settings = g.settings.WithPolicies(&r.Spec)
 			g.latency, g.ttft = shorter(g.latency, r.Spec.MaxLatency), shorter(g.ttft, r.Spec.MaxTTFT)
@@ -62,7 +62,7 @@ func (g *envRule) allowsModel(model string) bool {
 }
 
 // against returns the first policy that forbids model, or nil.
-func (g *envRule) against(model string) *control.Rule {
+func (g *envRule) against(model string) *control.Policy {
 	for _, r := range g.rules {
 		if !r.Spec.AllowsModel(model) {
 			return r
@@ -86,7 +86,7 @@ func (g *envRule) allows(e bulkhead.Endpoint, model string) error {
 
 // Policies returns the policies that apply to requests with key k, those of the platform first.
 // They must not be changed.
-func (v *View) Policies(k *control.Key) []*control.Rule { return v.envRule(k).rules }
+func (v *View) Policies(k *control.Key) []*control.Policy { return v.envRule(k).rules }
 
 // CheckPromptSize returns an error if a policy forbids prompts of so many tokens to key k.
 func (v *View) CheckPromptSize(k *control.Key, tokens int64) error {

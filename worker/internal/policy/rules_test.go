@@ -35,7 +35,7 @@ func TestAnotherRuleNeverAllowsMore(t *testing.T) {
 		}
 		return out
 	}
-	draw := func(t *rapid.T, i int) control.Rule {
+	draw := func(t *rapid.T, i int) control.Policy {
 		p := manifest.Policy{
 			Environments: some(t, "env", []string{"prod", "test"}), Models: some(t, "model", models), Endpoints: some(t, "endpoint", endpoints),
 			RequiredTags: some(t, "tag", manifest.Tags()),
@@ -43,17 +43,17 @@ func TestAnotherRuleNeverAllowsMore(t *testing.T) {
 		if rapid.Bool().Draw(t, "says personal") {
 			p.PersonalKeys = new(rapid.Bool().Draw(t, "personal"))
 		}
-		return control.Rule{Name: string(rune('a' + i)), Spec: p, Tenant: rapid.SampledFrom([]bulkhead.TenantID{"", "acme"}).Draw(t, "tenant")}
+		return control.Policy{Name: string(rune('a' + i)), Spec: p, Tenant: rapid.SampledFrom([]bulkhead.TenantID{"", "acme"}).Draw(t, "tenant")}
 	}
 	rapid.Check(t, func(t *rapid.T) {
 		p := &control.TenantConfig{Tenant: manifest.Tenant{CostCenter: rapid.SampledFrom([]string{"", "c"}).Draw(t, "cost centre")}, Projects: map[string]manifest.Project{
 			"p": {Environments: map[string]manifest.Environment{"prod": {Models: some(t, "model", models)}, "test": {PersonalKeys: new(rapid.Bool().Draw(t, "people"))}}},
 		}}
 		for i := range rapid.IntRange(0, 3).Draw(t, "rules") {
-			p.Rules = append(p.Rules, draw(t, i))
+			p.Policies = append(p.Policies, draw(t, i))
 		}
 		q := *p
-		q.Rules = append(append([]control.Rule{}, p.Rules...), draw(t, 9))
+		q.Policies = append(append([]control.Policy{}, p.Policies...), draw(t, 9))
 		v, w := NewView(p), NewView(&q)
 		k := &control.Key{
 			Project: "p", Env: rapid.SampledFrom([]string{"prod", "test", "gone"}).Draw(t, "in"), Personal: rapid.Bool().Draw(t, "personal"),

@@ -19,7 +19,7 @@ type View struct {
 	keys      map[bulkhead.KeyID]*control.Key
 	accounts  map[[2]string]*control.Account
 	providers map[string]*control.Provider
-	prices    map[[2]string]control.Tariff
+	prices    map[[2]string]control.PriceSchedule
 	envRules  map[[2]string]*envRule // by project and environment
 	tags      *pii.Masker
 	texts     *pii.Masker // for the log
@@ -35,7 +35,7 @@ func NewView(p *control.TenantConfig) *View {
 		keys:      make(map[bulkhead.KeyID]*control.Key, len(p.Keys)),
 		accounts:  make(map[[2]string]*control.Account, len(p.Accounts)),
 		providers: make(map[string]*control.Provider, len(p.Providers)),
-		prices:    make(map[[2]string]control.Tariff, len(p.Prices.Entries)),
+		prices:    make(map[[2]string]control.PriceSchedule, len(p.Prices.Entries)),
 		envRules:  make(map[[2]string]*envRule),
 		tags:      always("email", "ip"),
 		texts:     always(),
@@ -46,7 +46,7 @@ func NewView(p *control.TenantConfig) *View {
 		for env := range spec.Environments {
 			v.envRules[[2]string{project, env}] = newEnvRule(p, project, env, "")
 			for _, a := range p.Accounts {
-				if a.Project == project && slices.ContainsFunc(p.Rules, func(r control.Rule) bool { return slices.Contains(r.Spec.ServiceAccounts, a.Name) }) {
+				if a.Project == project && slices.ContainsFunc(p.Policies, func(r control.Policy) bool { return slices.Contains(r.Spec.ServiceAccounts, a.Name) }) {
 					v.accountRules[[3]string{project, env, a.Name}] = newEnvRule(p, project, env, a.Name)
 				}
 			}
@@ -147,7 +147,7 @@ func (v *View) Priority(k *control.Key) int {
 func (v *View) Provider(name string) *control.Provider { return v.providers[name] }
 
 // PriceSchedule returns the prices of a provider's model for requests that began at a time.
-func (v *View) PriceSchedule(provider, model string, began time.Time) control.Tariff {
+func (v *View) PriceSchedule(provider, model string, began time.Time) control.PriceSchedule {
 	return v.prices[[2]string{provider, model}].At(began)
 }
 

@@ -71,7 +71,7 @@ func (v *View) RedactForLog(k *control.Key, text []byte) string {
 // RedactForCheck returns a text of a request with key k with masks for the values of all detectors and of the
 // policies' own patterns and words, whatever their action. field is the name of its JSON member.
 // The text is for the check of policy r: if that is the platform's, the tenant's policies hide nothing.
-func (v *View) RedactForCheck(k *control.Key, r *control.Rule, text, field string) string {
+func (v *View) RedactForCheck(k *control.Key, r *control.Policy, text, field string) string {
 	g := v.Masker(k)
 	if r.Tenant == "" {
 		g = v.envRule(k).platform

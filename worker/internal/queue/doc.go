@@ -8,7 +8,7 @@
 // another's comes twice), within a key it is the order of arrival; a higher
 // priority goes first, but waiting raises it by one level per Config.AgeStep, so
 // nobody starves; a waiter that its own scope holds back does not hold back
-// others; one that is overtaken for longer than Config.Patience is not overtaken
+// others; one that is overtaken for longer than Config.MaxOvertake is not overtaken
 // any more by those who need the same scope. The queue is bounded; when it is
 // full, the key with the most waiters gives way. An attempt that was admitted is
 // always reported as such, even when the context ended in the same moment.

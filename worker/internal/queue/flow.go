@@ -34,22 +34,22 @@ type waiter struct {
 	prev, next *waiter
 	seq        uint64 // arrival
 	blocked    bool   // scope and whole are those of the last attempt
-	scope      Scope
+	scope      Resource
 	whole      bool
 	retry      time.Time // when passing time may unblock it; zero = not
 }
 
 // block notes what an attempt said that came to Wait.
 func (w *waiter) block(d Decision, now time.Time) {
-	w.scope, w.whole, w.blocked = d.Scope, d.Whole, true
+	w.scope, w.whole, w.blocked = d.Resource, d.BlocksAll, true
 	w.retry = time.Time{}
 	if d.After > 0 {
 		w.retry = now.Add(d.After)
 	}
 }
 
-func (t *Ticket) needs(s Scope) bool {
-	for _, own := range t.Scopes {
+func (t *Ticket) needs(s Resource) bool {
+	for _, own := range t.Resources {
 		if own == s {
 			return true
 		}
@@ -115,7 +115,7 @@ func (q *Queue) mustQueue(t *Ticket, now time.Time) bool {
 	}
 	for _, f := range q.flows {
 		w := f.head
-		if w.blocked && t.needs(w.scope) && (w.whole || now.Sub(w.since) >= q.cfg.Patience) && q.rankOf(f, now) >= t.Priority {
+		if w.blocked && t.needs(w.scope) && (w.whole || now.Sub(w.since) >= q.cfg.MaxOvertake) && q.rankOf(f, now) >= t.Priority {
 			return true
 		}
 	}
@@ -169,8 +169,8 @@ func (q *Queue) pass() {
 		if d.Outcome == Wait {
 			w.block(d, now)
 			heap.Pop(&order)
-			if d.Whole || now.Sub(w.since) >= q.cfg.Patience {
-				order.bar(d.Scope)
+			if d.BlocksAll || now.Sub(w.since) >= q.cfg.MaxOvertake {
+				order.bar(d.Resource)
 			}
 			continue
 		}
@@ -201,7 +201,7 @@ func (w *waiter) isGone(now time.Time) bool {
 }
 
 // bar takes everybody out of a pass who needs a scope.
-func (o *byTurn) bar(s Scope) {
+func (o *byTurn) bar(s Resource) {
 	rest := (*o)[:0]
 	for _, f := range *o {
 		if f.head.ticket.needs(s) {

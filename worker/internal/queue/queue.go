@@ -14,14 +14,14 @@ const retryAfter = time.Second
 
 // Config says how a queue behaves.
 type Config struct {
-	Len      int           // most waiters; 0 = 1024
-	AgeStep  time.Duration // waiting so long raises the priority by one; 0 = 1 s
-	Patience time.Duration // a waiter may be overtaken for so long; 0 = 1 s
+	Len         int           // most waiters; 0 = 1024
+	AgeStep     time.Duration // waiting so long raises the priority by one; 0 = 1 s
+	MaxOvertake time.Duration // a waiter may be overtaken for so long; 0 = 1 s
 }
 
-// Scope names what an attempt needs and may be blocked by, such as one level of
+// Resource names what an attempt needs and may be blocked by, such as one level of
 // limits. The zero Scope is a scope like any other.
-type Scope struct {
+type Resource struct {
 	Level   uint8
 	Project string
 	Name    string
@@ -29,10 +29,10 @@ type Scope struct {
 
 // Ticket says who waits. Tickets of one key have the same scopes.
 type Ticket struct {
-	Key      string    // waiters of one key are served in order, keys are served in turn
-	Priority int       // higher goes first
-	Deadline time.Time // zero = only the context ends the wait
-	Scopes   []Scope   // what the attempt may be blocked by
+	Key       string     // waiters of one key are served in order, keys are served in turn
+	Priority  int        // higher goes first
+	Deadline  time.Time  // zero = only the context ends the wait
+	Resources []Resource // what the attempt may be blocked by
 }
 
 // Outcome is what an attempt came to.
@@ -47,11 +47,11 @@ const (
 
 // Decision is the answer of an attempt.
 type Decision struct {
-	Outcome Outcome
-	Err     error         // of Refuse; Enter returns it
-	Scope   Scope         // of Wait: which of the ticket's scopes blocks
-	Whole   bool          // of Wait: no other attempt that needs Scope can pass either
-	After   time.Duration // of Wait: > 0 when passing time alone may unblock it then
+	Outcome   Outcome
+	Err       error         // of Refuse; Enter returns it
+	Resource  Resource      // of Wait: which of the ticket's scopes blocks
+	BlocksAll bool          // of Wait: no other attempt that needs Scope can pass either
+	After     time.Duration // of Wait: > 0 when passing time alone may unblock it then
 }
 
 // Queue is one tenant's queue. Its methods may be called concurrently.
@@ -82,8 +82,8 @@ func New(c Config) *Queue {
 	if c.AgeStep <= 0 {
 		c.AgeStep = time.Second
 	}
-	if c.Patience <= 0 {
-		c.Patience = time.Second
+	if c.MaxOvertake <= 0 {
+		c.MaxOvertake = time.Second
 	}
 	return &Queue{cfg: c, flows: make(map[flowID]*flow)}
 }
@@ -159,7 +159,7 @@ func (q *Queue) leave(w *waiter, cause error) error {
 	if w.flow == nil {
 		return <-w.done
 	}
-	heldBack := time.Since(w.since) >= q.cfg.Patience || w.prev == nil && w.next != nil
+	heldBack := time.Since(w.since) >= q.cfg.MaxOvertake || w.prev == nil && w.next != nil
 	q.drop(w, cause)
 	if heldBack { // others, or the rest of its flow
 		q.pass()
@@ -167,9 +167,9 @@ func (q *Queue) leave(w *waiter, cause error) error {
 	return <-w.done
 }
 
-// Kick tells the queue that something was given back: call it after every
+// Notify tells the queue that something was given back: call it after every
 // settle, cancel and change of limits. Without waiters it costs one atomic load.
-func (q *Queue) Kick() {
+func (q *Queue) Notify() {
 	if q.present.Load() == 0 {
 		return
 	}

@@ -19,9 +19,9 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-var tenant = queue.Scope{}
+var tenant = queue.Resource{}
 
-func account(name string) queue.Scope { return queue.Scope{Level: 3, Name: name} }
+func account(name string) queue.Resource { return queue.Resource{Level: 3, Name: name} }
 
 // slots is a resource of n units in one scope, as concurrency is.
 type slots struct {
@@ -32,16 +32,16 @@ type slots struct {
 	log  []string
 }
 
-func (s *slots) take(name string, scope queue.Scope) func() queue.Decision {
+func (s *slots) take(name string, scope queue.Resource) func() queue.Decision {
 	return s.takeN(name, scope, 1, true)
 }
 
-func (s *slots) takeN(name string, scope queue.Scope, n int, whole bool) func() queue.Decision {
+func (s *slots) takeN(name string, scope queue.Resource, n int, whole bool) func() queue.Decision {
 	return func() queue.Decision {
 		s.mu.Lock()
 		defer s.mu.Unlock()
 		if s.used+n > s.n {
-			return queue.Decision{Scope: scope, Whole: whole}
+			return queue.Decision{Resource: scope, BlocksAll: whole}
 		}
 		s.used += n
 		s.most = max(s.most, s.used)
@@ -57,7 +57,7 @@ func (s *slots) give(n int) {
 }
 
 func ticket(key string) queue.Ticket {
-	return queue.Ticket{Key: key, Scopes: []queue.Scope{tenant, account(key)}}
+	return queue.Ticket{Key: key, Resources: []queue.Resource{tenant, account(key)}}
 }
 
 func code(err error) string {
@@ -88,7 +88,7 @@ func (w *waiters) enter(t queue.Ticket, try func() queue.Decision) {
 func (w *waiters) drain(s *slots) {
 	for w.q.Len() > 0 {
 		s.give(1)
-		w.q.Kick()
+		w.q.Notify()
 		synctest.Wait()
 	}
 	w.wg.Wait()
@@ -125,7 +125,7 @@ func TestReturningKeyDoesNotStarveOthers(t *testing.T) {
 		w.enter(ticket("one"), s.take("one", tenant))
 		for range 8 { // whenever one is served it comes back at once
 			s.give(1)
-			w.q.Kick()
+			w.q.Notify()
 			synctest.Wait()
 			if s.log[len(s.log)-1] == "one" {
 				w.enter(ticket("one"), s.take("one", tenant))
@@ -157,7 +157,7 @@ func TestPriorityAndAge(t *testing.T) {
 		at("high", 5)
 		at("mid", 0)
 		s.give(1)
-		w.q.Kick()
+		w.q.Notify()
 		synctest.Wait()
 		time.Sleep(20 * time.Second) // low is now at 15
 		at("late", 10)
@@ -182,7 +182,7 @@ func TestNobodyStarves(t *testing.T) {
 			w.enter(high, s.take("high", tenant))
 			time.Sleep(time.Second)
 			s.give(1)
-			w.q.Kick()
+			w.q.Notify()
 			synctest.Wait()
 		}
 		w.drain(s)
@@ -210,7 +210,7 @@ func TestOwnScopeBlocksNobodyElse(t *testing.T) {
 // Small ones may pass a big one that is blocked, but not for ever.
 func TestPatience(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := waiters{t: t, q: queue.New(queue.Config{Patience: time.Second, AgeStep: time.Hour})}
+		w := waiters{t: t, q: queue.New(queue.Config{MaxOvertake: time.Second, AgeStep: time.Hour})}
 		s := &slots{n: 10}
 		w.enter(ticket("first"), s.takeN("first", tenant, 5, false))
 		w.enter(ticket("big"), s.takeN("big", tenant, 10, false))
@@ -224,16 +224,16 @@ func TestPatience(t *testing.T) {
 			t.Fatalf("late overtook a big one that has waited long enough")
 		}
 		s.give(1)
-		w.q.Kick()
+		w.q.Notify()
 		synctest.Wait()
 		if w.q.Len() != 2 {
 			t.Fatalf("late overtook a big one in a pass")
 		}
 		s.give(5)
-		w.q.Kick()
+		w.q.Notify()
 		synctest.Wait()
 		s.give(10)
-		w.q.Kick()
+		w.q.Notify()
 		w.wg.Wait()
 		if want := []string{"first", "small", "big", "late"}; !slices.Equal(s.log, want) {
 			t.Errorf("order: got %v, want %v", s.log, want)
@@ -324,7 +324,7 @@ func TestRefusalWhileWaiting(t *testing.T) {
 		go func() { out <- q.Enter(t.Context(), ticket("a"), func() queue.Decision { return d }) }()
 		synctest.Wait()
 		d = queue.Decision{Outcome: queue.Refuse, Err: refuse}
-		q.Kick()
+		q.Notify()
 		if err := <-out; err != refuse {
 			t.Errorf("got %v, want the refusal", err)
 		}
@@ -340,7 +340,7 @@ func TestAfter(t *testing.T) {
 		err := q.Enter(t.Context(), ticket("a"), func() queue.Decision {
 			tries++
 			if left := 5*time.Second - time.Since(start); left > 0 {
-				return queue.Decision{Scope: tenant, After: min(left, 2*time.Second)}
+				return queue.Decision{Resource: tenant, After: min(left, 2*time.Second)}
 			}
 			return queue.Decision{Outcome: queue.Admit}
 		})
@@ -379,7 +379,7 @@ func TestThousandWaiters(t *testing.T) {
 			}
 			runtime.Gosched()
 			s.give(1)
-			q.Kick()
+			q.Notify()
 		})
 	}
 	wg.Wait()
@@ -403,7 +403,7 @@ func BenchmarkEnterEmpty(b *testing.B) {
 		if err := q.Enter(b.Context(), tk, admit); err != nil {
 			b.Fatal(err)
 		}
-		q.Kick()
+		q.Notify()
 	}
 }
 
@@ -420,7 +420,7 @@ func BenchmarkPass1000Keys(b *testing.B) {
 	}
 	b.ReportAllocs()
 	for b.Loop() {
-		q.Kick()
+		q.Notify()
 	}
 	cancel()
 	wg.Wait()

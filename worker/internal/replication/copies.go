@@ -34,7 +34,7 @@ type Shipper struct {
 
 	mu     sync.Mutex
 	wake   sync.Cond // sender: queue has something, or ended
-	queue  []control.Piece
+	queue  []control.JournalChunk
 	free   [][]byte // to use again
 	queued int      // bytes
 	ended  bool     // nothing is taken any more
@@ -59,7 +59,7 @@ func (s *Shipper) Start(acked func(seq uint64)) {
 	s.sender.Go(s.send)
 	s.reader.Go(func() {
 		for {
-			seq, err := control.ReadAcked(s.conn)
+			seq, err := control.ReadAck(s.conn)
 			if err != nil {
 				s.end(err)
 				return
@@ -70,7 +70,7 @@ func (s *Shipper) Start(acked func(seq uint64)) {
 }
 
 // Ship implements journal.Replicator: it copies the piece and returns.
-func (s *Shipper) Ship(p control.Piece) {
+func (s *Shipper) Ship(p control.JournalChunk) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.ended {
@@ -99,7 +99,7 @@ func (s *Shipper) send() {
 			return
 		}
 		var err error
-		if buf, err = control.WritePiece(s.conn, p, buf); err != nil {
+		if buf, err = control.WriteChunk(s.conn, p, buf); err != nil {
 			s.end(err)
 			return
 		}
@@ -108,17 +108,17 @@ func (s *Shipper) send() {
 }
 
 // next waits for a piece; there is none after the end but what was queued then.
-func (s *Shipper) next() (control.Piece, bool) {
+func (s *Shipper) next() (control.JournalChunk, bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for len(s.queue) == 0 {
 		if s.ended {
-			return control.Piece{}, false
+			return control.JournalChunk{}, false
 		}
 		s.wake.Wait()
 	}
 	p := s.queue[0]
-	s.queue[0] = control.Piece{}
+	s.queue[0] = control.JournalChunk{}
 	if s.queue = s.queue[1:]; len(s.queue) == 0 {
 		s.queue = nil
 	}
@@ -126,7 +126,7 @@ func (s *Shipper) next() (control.Piece, bool) {
 }
 
 // done gives the memory of a piece back.
-func (s *Shipper) done(p control.Piece) {
+func (s *Shipper) done(p control.JournalChunk) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.queued -= len(p.Data)

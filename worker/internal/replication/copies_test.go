@@ -13,8 +13,8 @@ import (
 	"go.uber.org/zap"
 )
 
-func piece(n uint64) control.Piece {
-	return control.Piece{Segment: n, Offset: int64(n) * 512, Data: []byte{byte(n), 1, 2, 3}}
+func piece(n uint64) control.JournalChunk {
+	return control.JournalChunk{Segment: n, Offset: int64(n) * 512, Data: []byte{byte(n), 1, 2, 3}}
 }
 
 func TestOrderAndAcknowledgements(t *testing.T) {
@@ -25,7 +25,7 @@ func TestOrderAndAcknowledgements(t *testing.T) {
 		var acked atomic.Uint64
 		s.Start(acked.Store)
 		shared := []byte{2, 1, 2, 3}
-		s.Ship(control.Piece{Segment: 2, Offset: 1024, Data: shared})
+		s.Ship(control.JournalChunk{Segment: 2, Offset: 1024, Data: shared})
 		clear(shared) // the journal uses it again
 		const n = 100
 		for i := uint64(3); i <= n; i++ {
@@ -33,13 +33,13 @@ func TestOrderAndAcknowledgements(t *testing.T) {
 		}
 		var buf []byte
 		for i := uint64(1); i <= n; i++ {
-			var p control.Piece
+			var p control.JournalChunk
 			var err error
-			if p, buf, err = control.ReadPiece(theirs, buf); err != nil || p.Segment != i || p.Data[0] != byte(i) {
+			if p, buf, err = control.ReadChunk(theirs, buf); err != nil || p.Segment != i || p.Data[0] != byte(i) {
 				t.Fatalf("piece %d: %+v, %v", i, p, err)
 			}
 		}
-		if err := control.WriteAcked(theirs, 77); err != nil {
+		if err := control.WriteAck(theirs, 77); err != nil {
 			t.Fatal(err)
 		}
 		synctest.Wait()
@@ -49,7 +49,7 @@ func TestOrderAndAcknowledgements(t *testing.T) {
 		if err := s.Close(); err != nil || s.Close() != nil {
 			t.Error(err)
 		}
-		if _, _, err := control.ReadPiece(theirs, buf); !errors.Is(err, io.EOF) {
+		if _, _, err := control.ReadChunk(theirs, buf); !errors.Is(err, io.EOF) {
 			t.Errorf("after the end: %v", err)
 		}
 		s.Ship(piece(1)) // goes nowhere
@@ -70,7 +70,7 @@ func TestCloseSendsWhatIsQueued(t *testing.T) {
 		var buf []byte
 		for i := range 5 {
 			var err error
-			if _, buf, err = control.ReadPiece(theirs, buf); err != nil {
+			if _, buf, err = control.ReadChunk(theirs, buf); err != nil {
 				t.Fatalf("piece %d: %v", i, err)
 			}
 		}
@@ -96,8 +96,8 @@ func TestNobodyReads(t *testing.T) {
 		s := New(ours, zap.NewNop())
 		s.Start(func(uint64) {})
 		start := time.Now()
-		big := control.Piece{Segment: 1, Data: make([]byte, control.MaxPiece)}
-		for range 3 * maxQueued / control.MaxPiece {
+		big := control.JournalChunk{Segment: 1, Data: make([]byte, control.MaxChunkSize)}
+		for range 3 * maxQueued / control.MaxChunkSize {
 			s.Ship(big)
 		}
 		if time.Since(start) != 0 {
@@ -108,7 +108,7 @@ func TestNobodyReads(t *testing.T) {
 			t.Errorf("%d bytes in %d pieces are held", s.queued, len(s.queue))
 		}
 		s.mu.Unlock()
-		if n, err := io.Copy(io.Discard, theirs); n > control.MaxPiece+20 || err != nil {
+		if n, err := io.Copy(io.Discard, theirs); n > control.MaxChunkSize+20 || err != nil {
 			t.Errorf("%d bytes came, %v", n, err)
 		}
 		s.Close()

@@ -50,8 +50,8 @@ const (
 	defaultDelay   = time.Second // larger blocks, fewer transactions; queries do not wait for it
 )
 
-// Logbook is an open logbook. Its methods are safe for concurrent use.
-type Logbook struct {
+// Log is an open logbook. Its methods are safe for concurrent use.
+type Log struct {
 	cfg    Config
 	log    *zap.Logger
 	notify chan struct{} // capacity 1
@@ -66,7 +66,7 @@ type Logbook struct {
 
 // Open opens the view, or begins a new one when there is none that can be
 // trusted. It does not catch up with the journal: Run, CatchUp and Query do.
-func Open(cfg Config) (*Logbook, error) {
+func Open(cfg Config) (*Log, error) {
 	if cfg.MinFree == 0 {
 		cfg.MinFree = defaultMinFree
 	}
@@ -80,7 +80,7 @@ func Open(cfg Config) (*Logbook, error) {
 	if len(cfg.DataKey) != 32 {
 		return nil, fmt.Errorf("open logbook: data key of %d bytes, want 32", len(cfg.DataKey))
 	}
-	l := &Logbook{cfg: cfg, log: cfg.Log, notify: make(chan struct{}, 1)}
+	l := &Log{cfg: cfg, log: cfg.Log, notify: make(chan struct{}, 1)}
 	s, err := l.openTrusted()
 	if err != nil {
 		return nil, fmt.Errorf("open logbook: %w", err)
@@ -90,7 +90,7 @@ func Open(cfg Config) (*Logbook, error) {
 }
 
 // openTrusted opens what a clean Close left, or an empty store.
-func (l *Logbook) openTrusted() (*store, error) {
+func (l *Log) openTrusted() (*store, error) {
 	if err := checkSpace(l.cfg.Dir, l.cfg.MinFree); err != nil {
 		return nil, err
 	}
@@ -110,16 +110,16 @@ func (l *Logbook) openTrusted() (*store, error) {
 	return l.openEmpty()
 }
 
-func (l *Logbook) openEmpty() (*store, error) {
+func (l *Log) openEmpty() (*store, error) {
 	if err := wipe(l.cfg.Dir); err != nil {
 		return nil, err
 	}
 	return openStore(&l.cfg)
 }
 
-// Texts returns how many bytes of prompts and replies the journal holds up to record seq, the last that
+// ContentSize returns how many bytes of prompts and replies the journal holds up to record seq, the last that
 // the view has counted. It never blocks.
-func (l *Logbook) Texts() (size int64, seq uint64) {
+func (l *Log) ContentSize() (size int64, seq uint64) {
 	if s := l.caught.Load(); s != nil {
 		return int64(s.texts), s.applied
 	}
@@ -127,7 +127,7 @@ func (l *Logbook) Texts() (size int64, seq uint64) {
 }
 
 // Notify says that the journal has grown. It never blocks.
-func (l *Logbook) Notify() {
+func (l *Log) Notify() {
 	select {
 	case l.notify <- struct{}{}:
 	default:
@@ -137,7 +137,7 @@ func (l *Logbook) Notify() {
 // Run keeps the view close behind the journal until ctx ends. It sleeps until
 // Notify is called; an error of the view is logged and met by a rebuild, damage
 // of the journal is returned.
-func (l *Logbook) Run(ctx context.Context) error {
+func (l *Log) Run(ctx context.Context) error {
 	timer := time.NewTimer(0)
 	defer timer.Stop()
 	for {
@@ -164,7 +164,7 @@ func (l *Logbook) Run(ctx context.Context) error {
 
 // CatchUp brings the view up to the journal's durable head. A store that fails
 // is deleted and built again once.
-func (l *Logbook) CatchUp(ctx context.Context) error {
+func (l *Log) CatchUp(ctx context.Context) error {
 	l.catchUp.Lock()
 	defer l.catchUp.Unlock()
 	err := l.catchUpOnce(ctx)
@@ -179,7 +179,7 @@ func (l *Logbook) CatchUp(ctx context.Context) error {
 }
 
 // Rebuild deletes the view and builds it from the journal.
-func (l *Logbook) Rebuild(ctx context.Context) error {
+func (l *Log) Rebuild(ctx context.Context) error {
 	l.catchUp.Lock()
 	defer l.catchUp.Unlock()
 	if err := l.replaceStore(); err != nil {
@@ -192,7 +192,7 @@ func rebuildHelps(err error) bool {
 	return !errors.Is(err, journal.ErrDamaged) && !errors.Is(err, ErrClosed) && !errors.Is(err, ErrLowSpace)
 }
 
-func (l *Logbook) replaceStore() error {
+func (l *Log) replaceStore() error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.store == nil {
@@ -213,7 +213,7 @@ func (l *Logbook) replaceStore() error {
 	return nil
 }
 
-func (l *Logbook) closeCursor() {
+func (l *Log) closeCursor() {
 	if l.cursor != nil {
 		if err := l.cursor.Close(); err != nil {
 			l.log.Warn("close journal cursor", zap.Error(err))
@@ -223,7 +223,7 @@ func (l *Logbook) closeCursor() {
 }
 
 // catchUpOnce applies what is new; the caller holds catchUp.
-func (l *Logbook) catchUpOnce(ctx context.Context) (err error) {
+func (l *Log) catchUpOnce(ctx context.Context) (err error) {
 	l.mu.RLock()
 	defer l.mu.RUnlock()
 	if l.store == nil {
@@ -269,7 +269,7 @@ func (l *Logbook) catchUpOnce(ctx context.Context) (err error) {
 
 // Close closes the store and seals its files, so that the next Open may trust
 // them.
-func (l *Logbook) Close() error {
+func (l *Log) Close() error {
 	l.catchUp.Lock()
 	defer l.catchUp.Unlock()
 	l.mu.Lock()

@@ -81,7 +81,7 @@ func testConfig(t testing.TB, j *journal.Journal) Config {
 	return Config{Dir: filepath.Join(t.TempDir(), "logbook"), Tenant: "acme", DataKey: dataKey[:], Source: j, MinFree: -1}
 }
 
-func mustOpen(t testing.TB, cfg Config) *Logbook {
+func mustOpen(t testing.TB, cfg Config) *Log {
 	t.Helper()
 	l, err := Open(cfg)
 	if err != nil {
@@ -92,7 +92,7 @@ func mustOpen(t testing.TB, cfg Config) *Logbook {
 }
 
 // ask returns the sequence numbers of what matches, after checking each row.
-func ask(t testing.TB, l *Logbook, f Filter) (seqs []uint64) {
+func ask(t testing.TB, l *Log, f Filter) (seqs []uint64) {
 	t.Helper()
 	err := l.Query(within(t), f, func(raw []byte) error {
 		r, err := receipt.Parse(raw)
@@ -141,7 +141,7 @@ func TestQuery(t *testing.T) {
 		{"final", Filter{Final: true, Limit: 120}, 120, 601},
 		{"outcome", Filter{Outcome: bulkhead.Failed}, 0, 0},
 		{"from", Filter{From: at(591)}, 6, 601},
-		{"settled", Filter{Settled: at(591)}, 6, 601},
+		{"settled", Filter{SettledAfter: at(591)}, 6, 601},
 		{"to", Filter{To: at(13)}, 5, 11},
 		{"between", Filter{From: at(11), To: at(17)}, 3, 15},
 	} {
@@ -428,7 +428,7 @@ func TestFlattenAfterShortLives(t *testing.T) {
 }
 
 // AppliedSeq is the journal record up to which the view is complete.
-func (l *Logbook) AppliedSeq() uint64 {
+func (l *Log) AppliedSeq() uint64 {
 	l.mu.RLock()
 	defer l.mu.RUnlock()
 	return l.store.applied()

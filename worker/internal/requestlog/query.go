@@ -18,21 +18,21 @@ import (
 
 // Filter selects receipts; a zero field selects all.
 type Filter struct {
-	RequestID bulkhead.RequestID
-	Prefix    string // of the request's id
-	Project   string
-	Env       string
-	Account   string
-	Key       bulkhead.KeyID
-	User      string
-	Model     string
-	Outcome   bulkhead.Outcome
-	Failed    bool      // only requests that were neither served nor cancelled
-	From, To  time.Time // of StartedAt: From <= t < To
-	Settled   time.Time // only receipts of this time or later, by SettledAt: the search ends there
-	Final     bool      // only final receipts: one of each request
-	Before    uint64    // of Seq: only receipts below it; 0 = all
-	Limit     int       // most receipts to give; 0 = no limit
+	RequestID    bulkhead.RequestID
+	Prefix       string // of the request's id
+	Project      string
+	Env          string
+	Account      string
+	Key          bulkhead.KeyID
+	User         string
+	Model        string
+	Outcome      bulkhead.Outcome
+	Failed       bool      // only requests that were neither served nor cancelled
+	From, To     time.Time // of StartedAt: From <= t < To
+	SettledAfter time.Time // only receipts of this time or later, by SettledAt: the search ends there
+	Final        bool      // only final receipts: one of each request
+	Before       uint64    // of Seq: only receipts below it; 0 = all
+	Limit        int       // most receipts to give; 0 = no limit
 
 	// Grep is a phrase. Query skips the blocks whose texts lack one of its Words; it does not read texts.
 	Grep string
@@ -53,7 +53,7 @@ var errEnough = errors.New("enough")
 // first, up to the journal's durable head of now. raw is valid until fn returns; an error of fn
 // ends the query and is returned as it is. A view that turns out to be damaged
 // is rebuilt on the way, and the query goes on where it was.
-func (l *Logbook) Query(ctx context.Context, f Filter, fn func(raw []byte) error) error {
+func (l *Log) Query(ctx context.Context, f Filter, fn func(raw []byte) error) error {
 	q := query{Filter: f, fn: fn, before: math.MaxUint64}
 	if f.Before != 0 {
 		q.before = f.Before
@@ -103,7 +103,7 @@ type query struct {
 	scored  bool // some request has a score
 }
 
-func (l *Logbook) run(ctx context.Context, q *query) error {
+func (l *Log) run(ctx context.Context, q *query) error {
 	l.mu.RLock()
 	defer l.mu.RUnlock()
 	if l.store == nil {
@@ -165,7 +165,7 @@ func (s *store) search(txn *badger.Txn, item *badger.Item, k *blockKey, q *query
 		words, err = s.aead.Open(nil, nonce(item.Key(), k.last), v, item.Key())
 		return err
 	})
-	if err == nil && !words.mayHave(Words(q.Grep)) {
+	if err == nil && !words.mayHave(NormalizeWords(q.Grep)) {
 		return nil
 	} else if err == nil {
 		item, err = txn.Get(k.encode())
@@ -204,7 +204,7 @@ func (s *store) look(txn *badger.Txn, q *query, raw []byte) error {
 	if rec.Seq >= q.before {
 		return nil // looked at before a rebuild, or on an earlier page
 	}
-	if !q.From.IsZero() && q.RequestID == "" && rec.SettledAt < q.From.Add(-longest).UnixMilli() || !q.Settled.IsZero() && rec.SettledAt < q.Settled.UnixMilli() {
+	if !q.From.IsZero() && q.RequestID == "" && rec.SettledAt < q.From.Add(-longest).UnixMilli() || !q.SettledAfter.IsZero() && rec.SettledAt < q.SettledAfter.UnixMilli() {
 		return errEnough
 	}
 	if !q.matches(&rec) {

@@ -9,10 +9,10 @@ import (
 	"unicode/utf8"
 )
 
-// Words returns the words of a text in lower case, with one space before, between and after them. So
+// NormalizeWords returns the words of a text in lower case, with one space before, between and after them. So
 // a text has a phrase if its Words contain those of the phrase. It decodes the escapes of JSON, also
 // in a text that is cut off. In scripts without spaces each character is a word.
-func Words(text string) string {
+func NormalizeWords(text string) string {
 	out := append(make([]byte, 0, len(text)+2), ' ')
 	space := func() {
 		if out[len(out)-1] != ' ' {
@@ -89,7 +89,7 @@ func (b *block) index(texts []byte) {
 		b.words = map[string]bool{}
 	}
 	b.texts += uint32(len(texts))
-	for w := range strings.FieldsSeq(Words(string(texts))) {
+	for w := range strings.FieldsSeq(NormalizeWords(string(texts))) {
 		b.words[w] = true
 	}
 }

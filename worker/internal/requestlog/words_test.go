@@ -37,7 +37,7 @@ func TestGrepReadsLittle(t *testing.T) {
 			text = fmt.Appendf(text, " w%d", words.Uint64())
 		}
 		must(j.Append(journal.KindSnapshot, journal.Written, Note{Prompt, r.Request, text}.Append))
-		must(j.AppendWith([]byte(`{"content":1}`), journal.KindRefuse, journal.Written, func(dst []byte, seq uint64) []byte { r.Seq = seq; return r.AppendJSON(dst) }))
+		must(j.AppendWithDetails([]byte(`{"content":1}`), journal.KindRefuse, journal.Written, func(dst []byte, seq uint64) []byte { r.Seq = seq; return r.AppendJSON(dst) }))
 	}
 	must(nil, j.Sync(t.Context()))
 	l := mustOpen(t, testConfig(t, j))
@@ -63,7 +63,7 @@ func TestGrepReadsLittle(t *testing.T) {
 func TestNotesGoWithTheirRecords(t *testing.T) {
 	j, r := testJournal(t), testReceipt(4)
 	_, err1 := j.Append(journal.KindSnapshot, journal.Written, Note{Prompt, r.Request, []byte("falcon")}.Append)
-	_, err2 := j.AppendWith([]byte(`{"content":2}`), journal.KindRefuse, journal.Written, func(dst []byte, _ uint64) []byte { return r.AppendJSON(dst) })
+	_, err2 := j.AppendWithDetails([]byte(`{"content":2}`), journal.KindRefuse, journal.Written, func(dst []byte, _ uint64) []byte { return r.AppendJSON(dst) })
 	last, err3 := j.Append(journal.KindSnapshot, journal.Written, Note{Score, r.Request, []byte(`{"score":1}`)}.Append)
 	l := mustOpen(t, testConfig(t, j))
 	if err := errors.Join(err1, err2, err3, j.Sync(within(t)), l.CatchUp(within(t))); err != nil {
@@ -90,7 +90,7 @@ func FuzzWords(f *testing.F) {
 	f.Fuzz(func(t *testing.T, text string) {
 		var b block
 		b.index([]byte(text))
-		if w := Words(text); strings.Contains(w, "  ") || w != " " && !newBloom(b.words).mayHave(w) {
+		if w := NormalizeWords(text); strings.Contains(w, "  ") || w != " " && !newBloom(b.words).mayHave(w) {
 			t.Errorf("%q has the words %q", text, w)
 		}
 	})

@@ -24,17 +24,17 @@ const dialPatience = 5 * time.Second
 // and some kernels put tunnels there, which are down and stay so.
 var serverLayers = []string{"userns", "pid", "capabilities", "no_new_privs", "seccomp", "rlimits"}
 
-// Portal is the whole life of a worker binary that was started with
-// control.PortalVerb as the first process of its namespaces. It builds the sandbox
+// RunInit is the whole life of a worker binary that was started with
+// control.InitCommand as the first process of its namespaces. It builds the sandbox
 // that it is told, locks itself down, starts the server, which inherits all of it,
 // and connects to the server when it is asked. The server has the portal's uid: it
 // can end the portal, and so itself, but not look into it. The result is the exit
 // status: the server's, 128 and the signal if one ended it. When the process ends,
 // the kernel ends everything in the sandbox.
-func Portal() int {
+func RunInit() int {
 	// The server is started by this thread, whose bounding set is empty.
 	runtime.LockOSThread()
-	conn, err := control.FileBrokerConn(os.NewFile(control.FDPortal, "portal"))
+	conn, err := control.FileBrokerConn(os.NewFile(control.FDInit, "portal"))
 	if err != nil {
 		return fail(err)
 	}
@@ -42,19 +42,19 @@ func Portal() int {
 	if err != nil {
 		return fail(err)
 	}
-	if first.Op != control.OpPortalStart || first.Portal == nil {
+	if first.Op != control.OpServerStart || first.Server == nil {
 		return fail(fmt.Errorf("the first request is %q", first.Op))
 	}
-	server, err := openPortal(*first.Portal)
+	server, err := openPortal(*first.Server)
 	if err != nil {
-		_ = conn.SendReply(control.BrokerReply{ID: first.ID, Code: control.CodeFailed, Detail: err.Error()})
+		_ = conn.SendResponse(control.BrokerResponse{ID: first.ID, Code: control.CodeFailed, Detail: err.Error()})
 		return fail(err)
 	}
-	if err := conn.SendReply(control.BrokerReply{ID: first.ID}); err != nil {
+	if err := conn.SendResponse(control.BrokerResponse{ID: first.ID}); err != nil {
 		return fail(err)
 	}
 	go func() {
-		err := serve(conn, server, first.Portal.Port)
+		err := serve(conn, server, first.Server.Port)
 		os.Exit(fail(fmt.Errorf("the supervisor is gone: %w", err)))
 	}()
 	return reap(server)
@@ -66,7 +66,7 @@ func fail(err error) int {
 }
 
 // openPortal makes the sandbox and starts the server in it.
-func openPortal(start control.PortalStart) (pid int, err error) {
+func openPortal(start control.ServerStart) (pid int, err error) {
 	layers := bornWith(true)
 	if err := loopbackUp(); err != nil {
 		return 0, fmt.Errorf("bring up the loopback interface: %w", err)
@@ -134,11 +134,11 @@ func serve(conn *control.BrokerConn, server, port int) error {
 			return err
 		}
 		switch q.Op {
-		case control.OpPortalConnect:
+		case control.OpServerConnect:
 			go connect(conn, q.ID, port)
-		case control.OpPortalStop:
+		case control.OpServerStop:
 			_ = unix.Kill(server, unix.SIGTERM) // one that has ended takes this process with it
-			_ = conn.SendReply(control.BrokerReply{ID: q.ID})
+			_ = conn.SendResponse(control.BrokerResponse{ID: q.ID})
 		default:
 			return fmt.Errorf("request %q is not understood", q.Op)
 		}
@@ -156,11 +156,11 @@ func connect(conn *control.BrokerConn, id uint64, port int) {
 	defer cancel()
 	f, err := dialFile(ctx, network, address)
 	if err != nil {
-		_ = conn.SendReply(control.BrokerReply{ID: id, Code: control.CodeRefused, Detail: err.Error()})
+		_ = conn.SendResponse(control.BrokerResponse{ID: id, Code: control.CodeRefused, Detail: err.Error()})
 		return
 	}
 	defer f.Close()
-	_ = conn.SendReply(control.BrokerReply{ID: id}, f)
+	_ = conn.SendResponse(control.BrokerResponse{ID: id}, f)
 }
 
 func dialFile(ctx context.Context, network, address string) (*os.File, error) {

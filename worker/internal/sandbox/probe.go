@@ -10,7 +10,7 @@ import (
 )
 
 // Probe is the whole life of a worker binary that was started with
-// control.ProbeVerb. args is one control.Sandbox as JSON; Probe locks the
+// control.ProbeCommand. args is one control.Sandbox as JSON; Probe locks the
 // process down by it as a worker does and writes the layers to out as JSON.
 func Probe(args []string, out io.Writer) error {
 	if len(args) != 1 {

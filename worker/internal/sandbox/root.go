@@ -34,7 +34,7 @@ type tree struct {
 
 // buildRoot makes a new root for the mount namespace and fills it: read-only but for
 // files in memory, so that a server cannot fill a disk.
-func buildRoot(start control.PortalStart) error {
+func buildRoot(start control.ServerStart) error {
 	if err := unix.Mount("", "/", "", unix.MS_REC|unix.MS_PRIVATE, ""); err != nil {
 		return fmt.Errorf("make mounts private: %w", err)
 	}
@@ -83,7 +83,7 @@ func mountProc() error {
 
 // openTrees copies the mounts of everything that the root gets while it can
 // still be seen.
-func openTrees(start control.PortalStart) (trees []tree, err error) {
+func openTrees(start control.ServerStart) (trees []tree, err error) {
 	for _, path := range systemFolders {
 		switch fd, err := openTree(path); {
 		case err == nil:
@@ -93,8 +93,8 @@ func openTrees(start control.PortalStart) (trees []tree, err error) {
 		}
 	}
 	for i, b := range start.Binds {
-		fd := control.FDPortalTrees + i
-		if !start.Trees {
+		fd := control.FDInitMounts + i
+		if !start.DetachedMounts {
 			if fd, err = openTree(b.From); err != nil {
 				return nil, err
 			}

@@ -14,11 +14,11 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// BecomePlugin is the whole life of a worker binary that was started with
-// control.PluginVerb: it reads its orders from control.FDPluginStart, locks
+// ExecPlugin is the whole life of a worker binary that was started with
+// control.PluginCommand: it reads its orders from control.FDPluginStart, locks
 // itself down and executes the file on control.FDPluginBinary. It returns only
 // with an error, and the process must end then.
-func BecomePlugin() error {
+func ExecPlugin() error {
 	// The thread that executes the file is the one whose bounding set is empty.
 	runtime.LockOSThread()
 	unix.CloseOnExec(control.FDPluginStart)

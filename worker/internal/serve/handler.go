@@ -35,7 +35,7 @@ func New(calls *call.Caller, log *zap.Logger) *Handler { return &Handler{calls, 
 
 // ServeHTTP serves one request from the gateway.
 func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	head, err := control.ParseHead(r.Header)
+	head, err := control.ParseRequestMeta(r.Header)
 	if err != nil {
 		// Only the gateway can reach this socket: this is a bug, not a client.
 		h.log.Error("request without head", zap.Error(err))

@@ -106,7 +106,7 @@ func Start(t testing.TB, log *zap.Logger, fleet *Fleet, change func(*admin.Confi
 	usage.Archive = f.Archive
 	f.Watch = alerting.New(alerting.Config{
 		Cluster: c, Usage: usage, RecordAudit: f.Trail.Record, OpenCredential: box.OpenCredential, IsLeader: func() bool { return true }, Log: zap.NewNop(),
-		Limits: func(ctx context.Context, tenant bulkhead.TenantID) ([]control.Ceiling, error) {
+		Limits: func(ctx context.Context, tenant bulkhead.TenantID) ([]control.LimitStatus, error) {
 			return admin.Ceilings(ctx, f.Workers, tenant, nil)
 		},
 		KeyNetworks: func(ctx context.Context, tenant bulkhead.TenantID) (map[bulkhead.KeyID]int, error) {
@@ -282,7 +282,7 @@ func (f *Fixture) Book(t testing.TB, receipts ...receipt.Receipt) {
 		f.Workers.log(tenant, line)
 	}
 	batch.To, batch.TreeSize, batch.Root = b.seq, b.tree.Size(), b.tree.Root()
-	raw, err := receipt.SealBatch(batch, b.key)
+	raw, err := receipt.SignBatch(batch, b.key)
 	if err != nil {
 		t.Fatal(err)
 	}

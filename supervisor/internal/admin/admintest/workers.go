@@ -30,7 +30,7 @@ type Workers struct {
 	// Queries are the raw queries that were asked; read it between requests.
 	Queries []string
 	// Ceilings are the limits that every worker answers; write them between requests.
-	Ceilings []control.Ceiling
+	Ceilings []control.LimitStatus
 	Places   map[bulkhead.KeyID]int // as admin.Places returns them
 	Dropped  int                    // records that the journals no longer have, and the archive neither; write it between requests
 }

@@ -44,7 +44,7 @@ type Spending struct {
 	CostBefore bulkhead.Total    `json:"cost_before" doc:"of yesterday, up to the end of the same hour"`
 	Budget     *bulkhead.Total   `json:"budget,omitempty" doc:"the limits of cost per day in the tenants' own specs; absent if there is none, and from totals in several currencies"`
 	BudgetUsed bulkhead.Total    `json:"budget_used" doc:"cost of the tenants that have such a limit"`
-	receipt.Figures
+	receipt.Totals
 }
 
 // Latency has percentiles (nearest rank) of the time from a request's arrival to its last byte.

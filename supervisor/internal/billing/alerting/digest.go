@@ -92,7 +92,7 @@ func (w *Monitor) report(ctx context.Context, view *state.View, f *Facts) string
 	part("Dearest services", lines)
 	for _, c := range w.limits(ctx, f.Tenant) {
 		if strings.HasSuffix(c.Limit, perMonth) {
-			near = append(near, fmt.Sprintf("%.0f %% of the %s of %s %s: %s of %s", 100*c.Share, c.Limit, c.Level, c.Name, c.Used, c.Max))
+			near = append(near, fmt.Sprintf("%.0f %% of the %s of %s %s: %s of %s", 100*c.Utilization, c.Limit, c.Level, c.Name, c.Used, c.Max))
 		}
 	}
 	part("Nearest limits of the month", near)

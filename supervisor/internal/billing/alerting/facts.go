@@ -17,11 +17,11 @@ type Facts struct {
 	Currency    string
 	Today       map[Subject]DailyUsage
 	Baselines   map[Subject]Baseline
-	Limits      []control.Ceiling      // of days and months; nil = not known
+	Limits      []control.LimitStatus  // of days and months; nil = not known
 	KeyNetworks map[bulkhead.KeyID]int // networks that a key was used from today, if several
 }
 
-// Subject is whose usage is looked at: a holder of limits, as control.Ceiling names it, or a
+// Subject is whose usage is looked at: a holder of limits, as control.LimitStatus names it, or a
 // provider's model.
 type Subject struct{ Level, Name string }
 

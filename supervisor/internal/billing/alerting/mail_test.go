@@ -89,7 +89,7 @@ func TestOwnersGetMail(t *testing.T) {
 	for range 3 {
 		w.use(t, 1, func(r *receipt.Receipt) { r.Cost = 2_500_000_000_000 })
 	}
-	w.Workers.Ceilings = []control.Ceiling{spent("cost per month", "8.00")}
+	w.Workers.Ceilings = []control.LimitStatus{spent("cost per month", "8.00")}
 	w.use(t, 0, nil)
 	for range 4 {
 		w.look(t)

@@ -109,7 +109,7 @@ func when(seen bool, format string, args ...any) string {
 	return fmt.Sprintf(format, args...)
 }
 
-// Ends of the name of a control.Ceiling.
+// Ends of the name of a control.LimitStatus.
 const (
 	perDay   = " per day"
 	perMonth = " per month"

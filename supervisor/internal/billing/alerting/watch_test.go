@@ -100,8 +100,8 @@ func (w *watched) want(t *testing.T, want ...string) {
 	}
 }
 
-func spent(limit, used string) control.Ceiling {
-	return control.Ceiling{Level: "project", Name: "web", Limit: limit, Max: "10.00", Used: used}
+func spent(limit, used string) control.LimitStatus {
+	return control.LimitStatus{Level: "project", Name: "web", Limit: limit, Max: "10.00", Used: used}
 }
 
 // again is another node that begins to lead.
@@ -117,7 +117,7 @@ func (w *watched) watch(usage interface {
 }) {
 	w.Watch = alerting.New(alerting.Config{
 		Cluster: w.Cluster, Usage: usage, RecordAudit: w.Trail.Record, OpenCredential: w.Box.OpenCredential, IsLeader: func() bool { return true }, Log: zap.NewNop(),
-		Limits: func(ctx context.Context, tenant bulkhead.TenantID) ([]control.Ceiling, error) {
+		Limits: func(ctx context.Context, tenant bulkhead.TenantID) ([]control.LimitStatus, error) {
 			w.ask(ctx)
 			return admin.Ceilings(ctx, w.Workers, tenant, nil)
 		},
@@ -155,7 +155,7 @@ func TestABudgetIsToldOfOnce(t *testing.T) {
 	}{
 		{"4.99", "1.00", 0}, {"5.00", "1.00", 1}, {"6.00", "1.00", 1}, {"8.10", "8.00", 3}, {"9.99", "8.00", 4}, {"10.00", "8.00", 5}, {"10.00", "8.00", 5},
 	} {
-		w.Workers.Ceilings = []control.Ceiling{spent("cost per day", step.day), spent("tokens per month", step.month), spent("requests per minute", "10")}
+		w.Workers.Ceilings = []control.LimitStatus{spent("cost per day", step.day), spent("tokens per month", step.month), spent("requests per minute", "10")}
 		w.use(t, 0, nil)
 		w.look(t)
 		if got := w.told(); len(got) != step.want {
@@ -229,7 +229,7 @@ func TestRulesSpeak(t *testing.T) {
 			many(w, 0, 3, func(r *receipt.Receipt) { r.Unknown, r.Cost, r.UpperBound = true, 0, 5 })
 		}, []string{"unknown tenant acme"}},
 		"projection": {func(w *watched) {
-			w.Workers.Ceilings = []control.Ceiling{spent("cost per month", "0.01")}
+			w.Workers.Ceilings = []control.LimitStatus{spent("cost per month", "0.01")}
 			w.use(t, 0, cost(4))
 		}, []string{"projection project web"}},
 	} {
@@ -333,7 +333,7 @@ func TestADeadSinkLosesNothing(t *testing.T) {
 	const secret = "whsec_MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw"
 	w, r := newWatched(t), newReceiver(t)
 	w.apply(t, w.sending(t, "", &manifest.AlertRule{Format: manifest.FormatWebhook, URL: r.URL + "/in", AllowPrivate: true}, secret))
-	w.Workers.Ceilings = []control.Ceiling{spent("cost per day", "5.00")}
+	w.Workers.Ceilings = []control.LimitStatus{spent("cost per day", "5.00")}
 	w.use(t, 0, nil)
 	w.look(t)
 	if err := w.Watch.SendPending(t.Context(), w.now); err == nil {
@@ -402,7 +402,7 @@ func TestSlackAndAlertmanager(t *testing.T) {
 	slack := w.sending(t, "", &manifest.AlertRule{Format: manifest.FormatSlack, URL: r.URL + "/services", AllowPrivate: true}, "T0/B0/x")
 	am := w.sending(t, "acme", &manifest.AlertRule{Format: manifest.FormatAlertmanager, URL: r.URL, AllowPrivate: true}, "token")
 	w.apply(t, slack, am)
-	w.Workers.Ceilings = []control.Ceiling{spent("cost per day", "5.00")}
+	w.Workers.Ceilings = []control.LimitStatus{spent("cost per day", "5.00")}
 	w.use(t, 0, nil)
 	w.look(t)
 	var labels []string
@@ -529,15 +529,15 @@ func TestNothingIsSentThatIsNotOnRecord(t *testing.T) {
 func TestAWatchSuspends(t *testing.T) {
 	w := newWatched(t)
 	w.apply(t, manifest.Object{Ref: manifest.Ref{Kind: manifest.KindAlertRule, Name: "stop"}, Spec: &manifest.AlertRule{Rules: []string{"budget"}, Percent: 80, Action: manifest.ActionSuspend}})
-	rules := func() []control.Rule {
+	rules := func() []control.Policy {
 		p, _, _, err := tenants.BuildTenantConfig(w.Cluster.State().View(), "acme", nil)
 		if err != nil {
 			t.Fatal(err)
 		}
-		return p.Rules
+		return p.Policies
 	}
 	spend := func(used string) {
-		w.Workers.Ceilings = []control.Ceiling{spent("cost per day", used)}
+		w.Workers.Ceilings = []control.LimitStatus{spent("cost per day", used)}
 		w.use(t, 0, nil)
 		w.look(t)
 	}

@@ -40,7 +40,7 @@ type Config struct {
 		Report(q ledger.Query) ([]ledger.Row, error)
 	}
 	// Limits returns all limits of a tenant. It may start the tenant's worker.
-	Limits func(ctx context.Context, tenant bulkhead.TenantID) ([]control.Ceiling, error)
+	Limits func(ctx context.Context, tenant bulkhead.TenantID) ([]control.LimitStatus, error)
 	// KeyNetworks returns from how many networks each key of a tenant was used today, if from several.
 	KeyNetworks func(ctx context.Context, tenant bulkhead.TenantID) (map[bulkhead.KeyID]int, error)
 	// RecordAudit writes to the audit trail; see trail.Recorder.
@@ -179,14 +179,14 @@ func (w *Monitor) tenant(ctx context.Context, view *state.View, t *state.Tenant,
 
 // limits returns the limits of days and months that the tenant's worker tells. A worker may be in
 // foreign hands, so what no limit is written like is left out.
-func (w *Monitor) limits(ctx context.Context, id bulkhead.TenantID) []control.Ceiling {
+func (w *Monitor) limits(ctx context.Context, id bulkhead.TenantID) []control.LimitStatus {
 	ctx, cancel := context.WithTimeout(ctx, askFor)
 	defer cancel()
 	list, err := w.cfg.Limits(ctx, id)
 	if err != nil {
 		w.cfg.Log.Warn("ask for limits", zap.String("tenant", string(id)), zap.Error(err))
 	}
-	return slices.DeleteFunc(list, func(c control.Ceiling) bool {
+	return slices.DeleteFunc(list, func(c control.LimitStatus) bool {
 		text := c.Level + c.Name + c.Limit + c.Max + c.Used
 		odd := func(r rune) bool { return !unicode.IsPrint(r) }
 		return len(text) > 512 || strings.ContainsFunc(text, odd) || !strings.HasSuffix(c.Limit, perDay) && !strings.HasSuffix(c.Limit, perMonth)

@@ -139,7 +139,7 @@ func TestNothingIsLostByClosing(t *testing.T) {
 			}
 			f.Cluster.State().View().Usage(func(row state.UsageRow) bool {
 				if row.Day < first {
-					t.Errorf("seed %d: on %s the state still has %+v", seed, next.In(zone), row.Names)
+					t.Errorf("seed %d: on %s the state still has %+v", seed, next.In(zone), row.Dimensions)
 				}
 				return true
 			})

@@ -87,7 +87,7 @@ func (p *payer) book(t *testing.T, c ledger.Cluster, at time.Time, n int) {
 		b.Leaves = append(b.Leaves, line)
 	}
 	b.To, b.TreeSize, b.Root = p.seq, p.tree.Size(), p.tree.Root()
-	raw, err := receipt.SealBatch(b, p.key)
+	raw, err := receipt.SignBatch(b, p.key)
 	if err == nil {
 		_, err = c.Propose(t.Context(), &command.CommitReceipts{Tenant: p.id, Batch: raw})
 	}

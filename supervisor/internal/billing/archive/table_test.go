@@ -73,16 +73,16 @@ func TestTableHasEverything(t *testing.T) {
 	// Rows that agree in what a reader asks for come as sums, with all figures.
 	for _, names := range [][]string{{}, {"hour"}} {
 		type group struct{ currency, hour string }
-		want, got, sums := map[group]*receipt.Figures{}, map[group]*receipt.Figures{}, 0
-		add := func(to map[group]*receipt.Figures, r *state.UsageRow) {
+		want, got, sums := map[group]*receipt.Totals{}, map[group]*receipt.Totals{}, 0
+		add := func(to map[group]*receipt.Totals, r *state.UsageRow) {
 			at := group{r.Currency, r.Hour}
 			if len(names) == 0 {
 				at.hour = ""
 			}
 			if to[at] == nil {
-				to[at] = new(receipt.Figures)
+				to[at] = new(receipt.Totals)
 			}
-			to[at].Plus(&r.Figures)
+			to[at].Add(&r.Totals)
 		}
 		for i := range rows {
 			add(want, &rows[i])

@@ -119,7 +119,7 @@ func (s *signer) batch(t *testing.T, edits ...func(*receipt.Receipt)) []byte {
 		b.Leaves = append(b.Leaves, line)
 	}
 	b.To, b.TreeSize, b.Root = s.seq, s.tree.Size(), s.tree.Root()
-	raw, err := receipt.SealBatch(&b, s.key)
+	raw, err := receipt.SignBatch(&b, s.key)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -105,7 +105,7 @@ func (l *Ledger) open(tenant bulkhead.TenantID, raw []byte) (*receipt.Batch, err
 		return nil, fmt.Errorf("%w: no tenant %s", ErrRejected, tenant)
 	}
 	_, clustered := l.cluster.State().View().Cluster()
-	batch, err := receipt.OpenBatch(raw, t.PublicKey)
+	batch, err := receipt.VerifyBatch(raw, t.PublicKey)
 	switch {
 	case err != nil:
 		return nil, fmt.Errorf("%w: %w", ErrRejected, err)

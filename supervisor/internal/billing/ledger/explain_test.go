@@ -29,8 +29,8 @@ type use struct {
 	times    int64
 }
 
-func (u use) figures() *receipt.Figures {
-	r := &receipt.Figures{Requests: u.requests, Served: u.requests}
+func (u use) figures() *receipt.Totals {
+	r := &receipt.Totals{Requests: u.requests, Served: u.requests}
 	for range u.requests {
 		r.Usage.Plus(u.each)
 	}
@@ -64,7 +64,7 @@ func TestExplainKnownCauses(t *testing.T) {
 	} {
 		var rows []Row
 		for model := range list {
-			r := Row{Values: []string{"fraud", "scoring", "main", model}, Currency: "USD", Previous: new(receipt.Figures)}
+			r := Row{Values: []string{"fraud", "scoring", "main", model}, Currency: "USD", Previous: new(receipt.Totals)}
 			for _, u := range c.before {
 				if u.model == model {
 					r.Previous = u.figures()
@@ -72,7 +72,7 @@ func TestExplainKnownCauses(t *testing.T) {
 			}
 			for _, u := range c.now {
 				if u.model == model {
-					r.Figures = *u.figures()
+					r.Totals = *u.figures()
 				}
 			}
 			rows = append(rows, r)
@@ -120,8 +120,8 @@ func TestRatesOf(t *testing.T) {
 func TestExplainAddsUp(t *testing.T) {
 	for seed := range uint64(1000) {
 		rnd := rand.New(rand.NewPCG(seed, 14))
-		month := func() *receipt.Figures {
-			r := new(receipt.Figures)
+		month := func() *receipt.Totals {
+			r := new(receipt.Totals)
 			if rnd.IntN(4) == 0 {
 				return r
 			}
@@ -140,7 +140,7 @@ func TestExplainAddsUp(t *testing.T) {
 		want := map[string]*big.Int{"USD": new(big.Int), "EUR": new(big.Int)}
 		var rows []Row
 		for i := range 1 + rnd.IntN(12) {
-			r := Row{Figures: *month(), Previous: month(), Currency: []string{"USD", "EUR"}[rnd.IntN(2)]}
+			r := Row{Totals: *month(), Previous: month(), Currency: []string{"USD", "EUR"}[rnd.IntN(2)]}
 			r.Values = []string{fmt.Sprint("team", i%2), fmt.Sprint("project", i%3), "main", []string{"small", "large"}[rnd.IntN(2)]}
 			rows = append(rows, r)
 			want[r.Currency].Add(want[r.Currency], pico(t, r.Cost))

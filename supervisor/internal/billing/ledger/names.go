@@ -62,7 +62,7 @@ func Columns() (out []Column) {
 		}
 	}
 	for _, f := range figures {
-		at := func(r *state.UsageRow) any { return f.of(&r.Figures) }
+		at := func(r *state.UsageRow) any { return f.of(&r.Totals) }
 		if f.of == nil {
 			at = func(r *state.UsageRow) any { return &r.Currency }
 		}

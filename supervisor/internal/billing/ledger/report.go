@@ -167,7 +167,7 @@ func (s *span) needs(c *command.ArchiveUsage) bool {
 func (q *Query) row(values []string) *Row {
 	r := &Row{By: q.By, Values: values}
 	if q.Compare {
-		r.Previous = new(receipt.Figures)
+		r.Previous = new(receipt.Totals)
 	}
 	return r
 }
@@ -260,9 +260,9 @@ func (f *fold) add(r *state.UsageRow, before bool) {
 		f.groups[g] = slices.Insert(f.groups[g], at, sum)
 	}
 	if sum := f.groups[g][at]; before {
-		sum.Previous.Plus(&r.Figures)
+		sum.Previous.Add(&r.Totals)
 	} else {
-		sum.Plus(&r.Figures)
+		sum.Add(&r.Totals)
 	}
 }
 

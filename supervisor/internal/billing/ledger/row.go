@@ -16,16 +16,16 @@ type Row struct {
 	Values []string // their values, in the same order
 
 	Currency string // "" where nothing was priced
-	receipt.Figures
+	receipt.Totals
 
-	Previous *receipt.Figures // of the time before; nil = not asked for
-	Owner    string           // who answers for the line; "" = several, nobody any more, or not asked for
+	Previous *receipt.Totals // of the time before; nil = not asked for
+	Owner    string          // who answers for the line; "" = several, nobody any more, or not asked for
 }
 
 // figure is a column of a report.
 type figure struct {
 	name string
-	of   func(*receipt.Figures) any // *int64 or *bulkhead.Total; nil = it is a text of the row
+	of   func(*receipt.Totals) any // *int64 or *bulkhead.Total; nil = it is a text of the row
 }
 
 // cell returns where r has a figure: a *int64, *bulkhead.Total or *string.
@@ -38,7 +38,7 @@ func (r *Row) cell(f *figure) any {
 	case "cost_before":
 		return &r.Previous.Cost
 	}
-	return f.of(&r.Figures)
+	return f.of(&r.Totals)
 }
 
 // compare compares a figure of two rows.
@@ -54,29 +54,29 @@ func (f *figure) compare(a, b *Row) int {
 
 // figures are the columns after the chosen names, in their order.
 var figures = append([]figure{
-	{"requests", func(f *receipt.Figures) any { return &f.Requests }},
-	{"served", func(f *receipt.Figures) any { return &f.Served }},
-	{"failed", func(f *receipt.Figures) any { return &f.Failed }},
-	{"timed_out", func(f *receipt.Figures) any { return &f.TimedOut }},
-	{"cancelled", func(f *receipt.Figures) any { return &f.Cancelled }},
-	{"refused_limit", func(f *receipt.Figures) any { return &f.RefusedLimit }},
-	{"refused_policy", func(f *receipt.Figures) any { return &f.RefusedPolicy }},
-	{"refused_auth", func(f *receipt.Figures) any { return &f.RefusedAuth }},
-	{"input_tokens", func(f *receipt.Figures) any { return &f.InputTokens }},
-	{"output_tokens", func(f *receipt.Figures) any { return &f.OutputTokens }},
-	{"cost", func(f *receipt.Figures) any { return &f.Cost }},
+	{"requests", func(f *receipt.Totals) any { return &f.Requests }},
+	{"served", func(f *receipt.Totals) any { return &f.Served }},
+	{"failed", func(f *receipt.Totals) any { return &f.Failed }},
+	{"timed_out", func(f *receipt.Totals) any { return &f.TimedOut }},
+	{"cancelled", func(f *receipt.Totals) any { return &f.Cancelled }},
+	{"refused_limit", func(f *receipt.Totals) any { return &f.RefusedLimit }},
+	{"refused_policy", func(f *receipt.Totals) any { return &f.RefusedPolicy }},
+	{"refused_auth", func(f *receipt.Totals) any { return &f.RefusedAuth }},
+	{"input_tokens", func(f *receipt.Totals) any { return &f.InputTokens }},
+	{"output_tokens", func(f *receipt.Totals) any { return &f.OutputTokens }},
+	{"cost", func(f *receipt.Totals) any { return &f.Cost }},
 	{"currency", nil},
-	{"unpriced", func(f *receipt.Figures) any { return &f.Unpriced }},
-	{"unknown", func(f *receipt.Figures) any { return &f.Unknown }},
-	{"unknown_cost", func(f *receipt.Figures) any { return &f.UnknownCost }},
-	{"corrections", func(f *receipt.Figures) any { return &f.Corrected }},
-	{"cache_read_tokens", func(f *receipt.Figures) any { return &f.Usage.CacheRead }},
-	{"cache_write_tokens", func(f *receipt.Figures) any { return &f.Usage.CacheWrite }},
-	{"reasoning_tokens", func(f *receipt.Figures) any { return &f.Usage.Reasoning }},
-	{"held_ms", func(f *receipt.Figures) any { return &f.HeldMS }},
-	{"retried", func(f *receipt.Figures) any { return &f.Retried }},
-	{"estimated_tokens", func(f *receipt.Figures) any { return &f.Estimated }},
-	{"suspect", func(f *receipt.Figures) any { return &f.Suspect }},
+	{"unpriced", func(f *receipt.Totals) any { return &f.Unpriced }},
+	{"unknown", func(f *receipt.Totals) any { return &f.Unknown }},
+	{"unknown_cost", func(f *receipt.Totals) any { return &f.UnknownCost }},
+	{"corrections", func(f *receipt.Totals) any { return &f.Corrected }},
+	{"cache_read_tokens", func(f *receipt.Totals) any { return &f.Usage.CacheRead }},
+	{"cache_write_tokens", func(f *receipt.Totals) any { return &f.Usage.CacheWrite }},
+	{"reasoning_tokens", func(f *receipt.Totals) any { return &f.Usage.Reasoning }},
+	{"held_ms", func(f *receipt.Totals) any { return &f.HeldMS }},
+	{"retried", func(f *receipt.Totals) any { return &f.Retried }},
+	{"estimated_tokens", func(f *receipt.Totals) any { return &f.Estimated }},
+	{"suspect", func(f *receipt.Totals) any { return &f.Suspect }},
 }, laterClasses()...)
 
 // columns are the figures of the row.
@@ -94,7 +94,7 @@ func laterClasses() (out []figure) {
 		if c.Side() != bulkhead.Unit {
 			name += "_tokens"
 		}
-		out = append(out, figure{name, func(f *receipt.Figures) any { return f.Usage.Of(c) }})
+		out = append(out, figure{name, func(f *receipt.Totals) any { return f.Usage.Of(c) }})
 	}
 	return out
 }
@@ -148,8 +148,8 @@ func (r Row) MarshalJSON() ([]byte, error) {
 }
 
 func (r *Row) add(s *Row) {
-	r.Plus(&s.Figures)
+	r.Add(&s.Totals)
 	if s.Previous != nil {
-		r.Previous.Plus(s.Previous)
+		r.Previous.Add(s.Previous)
 	}
 }

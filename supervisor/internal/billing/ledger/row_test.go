@@ -30,7 +30,7 @@ func TestAllSumsAreReported(t *testing.T) {
 				continue // a name
 			}
 			var row, sum Row
-			row.Plus(&u.Figures)
+			row.Add(&u.Totals)
 			sum.add(&row)
 			derived := name == "Figures.Usage.Input" || name == "Figures.Usage.Output" // what is left of the sums
 			if !derived && (slices.Equal(row.Cells(), empty.Cells()) || !slices.Equal(sum.Cells(), row.Cells())) {

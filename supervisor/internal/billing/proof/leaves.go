@@ -124,7 +124,7 @@ func (l *leaves) ReadHashes(indexes []int64) ([]tlog.Hash, error) {
 			t := &trees[i]
 			switch {
 			case a.First >= t.first && a.First+a.Count <= t.first+t.count:
-				t.tree.AppendTree(receipt.Hash(a.Root), a.Count)
+				t.tree.AppendSubtree(receipt.Hash(a.Root), a.Count)
 				return false
 			case t.first >= a.First && t.first < a.First+a.Count:
 				needed = true

@@ -47,7 +47,7 @@ func TestWorkerInForeignHands(t *testing.T) {
 		Tenant: "acme", Request: bulkhead.NewRequestID(time.Now()), Day: time.Now().UTC().Format(time.DateOnly), Final: true, Attempt: 1, Seq: 1, Epoch: epoch,
 		Outcome: bulkhead.Served, Status: 200, Endpoint: "chat/completions", Model: "fast", Salt: strings.Repeat("ab", 16),
 	}
-	raw, err := receipt.SealBatch(&receipt.Batch{Tenant: "acme", Epoch: epoch, From: 1, To: 1, TreeSize: 1, Leaves: [][]byte{r.AppendJSON(nil)}}, private)
+	raw, err := receipt.SignBatch(&receipt.Batch{Tenant: "acme", Epoch: epoch, From: 1, To: 1, TreeSize: 1, Leaves: [][]byte{r.AppendJSON(nil)}}, private)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -50,7 +50,7 @@ func TestWorkerDiesBeforeItAnswers(t *testing.T) {
 						time.Sleep(time.Millisecond)
 					}
 					r.fleet.start("acme", func(w http.ResponseWriter, q *http.Request) {
-						d, err := control.ParseHead(q.Header)
+						d, err := control.ParseRequestMeta(q.Header)
 						n, _ := io.Copy(io.Discard, q.Body)
 						fmt.Fprintf(w, "%v %v %d", err, d.Retried, n)
 					})

@@ -198,7 +198,7 @@ func TestForwardedHeaders(t *testing.T) {
 		t.Errorf("answer headers %v", res.Header)
 	}
 	h := <-heads
-	d, err := control.ParseHead(h)
+	d, err := control.ParseRequestMeta(h)
 	if err != nil || string(d.Request) != res.Header.Get("X-Request-Id") || d.Key != "k_acme" || d.Rev != 7 {
 		t.Errorf("head %+v %v", d, err)
 	}

@@ -25,10 +25,10 @@ type Identity struct {
 	Rev             uint64         // revision of the policy that the worker must have applied before it decides
 	ExpiresAt       int64          // Unix milliseconds, 0 = never
 	Revoked         bool
-	KeySuspended    bool            // the key itself is suspended
-	TenantSuspended bool            // the tenant is suspended or being erased
-	Sources         []netip.Prefix  // client addresses that may use the credential; empty = all
-	User            *control.Person // the person, if the credential is a token; nil = a key
+	KeySuspended    bool           // the key itself is suspended
+	TenantSuspended bool           // the tenant is suspended or being erased
+	Sources         []netip.Prefix // client addresses that may use the credential; empty = all
+	User            *control.User  // the person, if the credential is a token; nil = a key
 }
 
 // Keys looks up API keys.

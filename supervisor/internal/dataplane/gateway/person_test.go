@@ -41,8 +41,8 @@ var (
 
 const personKey = "person_0123456789abcdef"
 
-func member() *control.Person {
-	return &control.Person{Project: "scoring", Env: "test", Account: "people", Owner: "ann@bank.example", ExpiresAt: time.Now().Add(time.Hour).UnixMilli()}
+func member() *control.User {
+	return &control.User{Project: "scoring", Env: "test", Account: "people", Owner: "ann@bank.example", ExpiresAt: time.Now().Add(time.Hour).UnixMilli()}
 }
 
 // refusals collects the addresses of refused credentials.
@@ -90,8 +90,8 @@ func TestPerson(t *testing.T) {
 			t.Fatalf("%.30s: %d %s", header, res.StatusCode, body)
 		}
 		h := <-heads
-		d, err := control.ParseHead(h)
-		if err != nil || string(d.Request) != res.Header.Get("X-Request-Id") || d.Key != personKey || d.Rev != 9 || d.Person == nil || d.Person.Owner != "ann@bank.example" {
+		d, err := control.ParseRequestMeta(h)
+		if err != nil || string(d.Request) != res.Header.Get("X-Request-Id") || d.Key != personKey || d.Rev != 9 || d.User == nil || d.User.Owner != "ann@bank.example" {
 			t.Errorf("head %+v %v", d, err)
 		}
 		if strings.Contains(fmt.Sprint(h), "eyJ_-") {

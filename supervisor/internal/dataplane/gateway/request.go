@@ -41,7 +41,7 @@ func (x *exchange) appendHead(b []byte) ([]byte, *bulkhead.Error) {
 	}
 	b = append(b, " HTTP/1.1\r\nHost: worker\r\n"...)
 	h := x.head()
-	b = appendField(b, control.HeaderRequest, h.Value())
+	b = appendField(b, control.HeaderRequest, h.HeaderValue())
 	if h.Client.IsValid() {
 		b = appendField(b, control.HeaderClient, h.Client.String())
 	}
@@ -91,8 +91,8 @@ func readTag(v string) (tag string, ok bool) {
 }
 
 // head returns what the gateway knows of the sender, which the worker trusts.
-func (x *exchange) head() control.Head {
-	return control.Head{Request: x.id, Key: x.grant.Key, Rev: x.grant.Rev, Person: x.grant.User, Client: x.client}
+func (x *exchange) head() control.RequestMeta {
+	return control.RequestMeta{Request: x.id, Key: x.grant.Key, Rev: x.grant.Rev, User: x.grant.User, Client: x.client}
 }
 
 func appendField(b []byte, name, value string) []byte {

@@ -190,7 +190,7 @@ func ownerDiesAfterHandOver(t *testing.T, wires fabric) {
 	var seen atomic.Int64
 	for _, id := range []string{"n1", "n3"} {
 		c.nodes[id].workers.handle("acme", func(w http.ResponseWriter, r *http.Request) {
-			if d, err := control.ParseHead(r.Header); err != nil || d.Retried {
+			if d, err := control.ParseRequestMeta(r.Header); err != nil || d.Retried {
 				fmt.Fprint(w, "looked up ", err)
 				return
 			}
@@ -218,7 +218,7 @@ func workerDiesAfterHandOver(t *testing.T, wires fabric) {
 	c := newCluster(t, wires, nil)
 	entered := make(chan struct{}, 1)
 	c.nodes["n1"].workers.handle("acme", func(w http.ResponseWriter, r *http.Request) {
-		if d, err := control.ParseHead(r.Header); err != nil || d.Retried {
+		if d, err := control.ParseRequestMeta(r.Header); err != nil || d.Retried {
 			fmt.Fprint(w, "looked up ", err)
 			return
 		}

@@ -20,7 +20,7 @@ type persons struct{ node *node }
 const personToken = "e30.e30.c2ln"
 
 func (p persons) Authenticate(context.Context, string) (gateway.Identity, error) {
-	m := &control.Person{Project: "chat", Env: "prod", Account: "bot", Owner: "ann@x.example", ExpiresAt: time.Now().Add(time.Hour).UnixMilli()}
+	m := &control.User{Project: "chat", Env: "prod", Account: "bot", Owner: "ann@x.example", ExpiresAt: time.Now().Add(time.Hour).UnixMilli()}
 	route := p.node.table.Tenant("acme")
 	return gateway.Identity{Tenant: "acme", Key: "person_0123456789abcdef", Rev: route.Rev(), TenantSuspended: route.Suspended(), ExpiresAt: m.ExpiresAt, User: m}, nil
 }
@@ -32,12 +32,12 @@ func TestPersonAnywhere(t *testing.T) { onBoth(t, personAnywhere) }
 func personAnywhere(t *testing.T, wires fabric) {
 	c := newCluster(t, wires, nil)
 	c.nodes["n1"].workers.handle("acme", func(w http.ResponseWriter, r *http.Request) {
-		d, err := control.ParseHead(r.Header)
-		if err != nil || d.Person == nil {
+		d, err := control.ParseRequestMeta(r.Header)
+		if err != nil || d.User == nil {
 			http.Error(w, fmt.Sprint(d, err), http.StatusInternalServerError)
 			return
 		}
-		io.WriteString(w, string(d.Key)+" "+d.Person.Owner+" "+d.Person.Project)
+		io.WriteString(w, string(d.Key)+" "+d.User.Owner+" "+d.User.Project)
 	})
 	for _, id := range []string{"n1", "n2", "n3"} {
 		c.nodes[id].ask(t, postWith(personToken, "{}"), 200, "person_0123456789abcdef ann@x.example chat")

@@ -57,9 +57,9 @@ type People struct {
 
 // Person is a person on the data plane.
 type Person struct {
-	ID     bulkhead.KeyID // control.PersonID: the same person's for ever
+	ID     bulkhead.KeyID // control.UserID: the same person's for ever
 	Tenant bulkhead.TenantID
-	control.Person
+	control.User
 }
 
 // New reads the issuers' root certificates. It asks nobody anything yet.
@@ -119,7 +119,7 @@ func (p *People) Person(ctx context.Context, token string) (Person, error) {
 	case rule == nil:
 		return Person{}, errNoPlace
 	}
-	return Person{ID: v.person, Tenant: tenant, Person: control.Person{
+	return Person{ID: v.person, Tenant: tenant, User: control.User{
 		Project: rule.Project, Env: rule.Env, Account: rule.ServiceAccount, Owner: v.owner, ExpiresAt: v.expires.UnixMilli(),
 	}}, nil
 }

@@ -221,7 +221,7 @@ func TestSurfaces(t *testing.T) {
 			t.Error(err)
 		}
 		if m, err := people.Person(t.Context(), data); err != nil || m.Tenant != "acme" || m.Env != "test" || m.Account != "people" || m.Project != "lab" ||
-			m.Owner != "ann@bank.example" || !control.IsPerson(m.ID) || m.ExpiresAt <= time.Now().UnixMilli() {
+			m.Owner != "ann@bank.example" || !control.IsUserID(m.ID) || m.ExpiresAt <= time.Now().UnixMilli() {
 			t.Errorf("%+v, %v", m, err)
 		}
 	}

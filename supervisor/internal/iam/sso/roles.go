@@ -34,7 +34,7 @@ func (i *issuer) identity(c *claims, generation uint64) *identity {
 	v := &identity{
 		issuer: i, generation: generation, audience: c.audience, expires: c.expires,
 		subject: c.subject, email: c.email(i.conf.Claims.Email), groups: c.texts(i.conf.Claims.Groups),
-		leftOut: c.leavesOut(i.conf.Claims.Groups), person: control.PersonID(sha256.Sum256([]byte(c.issuer + "\x00" + c.subject))),
+		leftOut: c.leavesOut(i.conf.Claims.Groups), person: control.UserID(sha256.Sum256([]byte(c.issuer + "\x00" + c.subject))),
 	}
 	for _, t := range c.texts(i.conf.Claims.Tenant) {
 		v.tenants = append(v.tenants, bulkhead.TenantID(t))

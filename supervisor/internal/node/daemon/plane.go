@@ -55,7 +55,7 @@ func (t *tokens) Authenticate(ctx context.Context, token string) (gateway.Identi
 	if err != nil {
 		return gateway.Identity{}, err
 	}
-	g := gateway.Identity{Tenant: m.Tenant, Key: m.ID, ExpiresAt: m.ExpiresAt, User: &m.Person, TenantSuspended: true}
+	g := gateway.Identity{Tenant: m.Tenant, Key: m.ID, ExpiresAt: m.ExpiresAt, User: &m.User, TenantSuspended: true}
 	if route := t.table.Tenant(m.Tenant); route != nil {
 		g.Rev, g.TenantSuspended = route.Rev(), route.Suspended()
 	}

@@ -75,12 +75,12 @@ func (n *Node) openGPU() error {
 
 // heldBy is the argument of callCharge.
 type heldBy struct {
-	Tenant bulkhead.TenantID `json:"tenant"`
-	Held   control.Held      `json:"held"`
+	Tenant bulkhead.TenantID  `json:"tenant"`
+	Held   control.SliceUsage `json:"held"`
 }
 
 // charge charges held time on the node that runs the tenant now: it may have moved since.
-func (n *Node) charge(ctx context.Context, tenant bulkhead.TenantID, h control.Held) error {
+func (n *Node) charge(ctx context.Context, tenant bulkhead.TenantID, h control.SliceUsage) error {
 	t, _ := n.cluster.State().View().Tenant(tenant)
 	if n.member == nil || t.Assigned == "" || t.Assigned == n.cfg.NodeID {
 		return n.manager.Charge(ctx, tenant, h)

@@ -79,7 +79,7 @@ func (n *Node) openTenants() error {
 		Tuning: control.Tuning{
 			SegmentBytes: int64(j.Segment), MaxJournalBytes: int64(j.Quota), MinFreeBytes: int64(j.MinFree),
 			MemoryBytes: int64(w.MemoryMax), MaxBodyBytes: int64(n.cfg.Gateway.MaxBody), QueueLen: w.QueueLen, QueueTimeout: w.QueueTimeout,
-			KeepAlive: w.KeepAlive, ReceiptInterval: w.ReceiptInterval, LogLevel: n.cfg.Log.Level, Report: true,
+			KeepAlive: w.KeepAlive, ReceiptInterval: w.ReceiptInterval, LogLevel: n.cfg.Log.Level, ReportMetrics: true,
 		},
 	}
 	if m := n.member; m != nil {

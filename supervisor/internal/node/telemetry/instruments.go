@@ -19,7 +19,7 @@ import (
 // instruments are the metrics that this package keeps itself.
 type instruments struct {
 	duration                                          *prometheus.HistogramVec
-	measures                                          [control.Measures]prometheus.ObserverVec
+	measures                                          [control.NumMeasures]prometheus.ObserverVec
 	errors, requests, tokens, cost, dropped, failures *prometheus.CounterVec
 }
 
@@ -92,11 +92,11 @@ func (t *Telemetry) Report(tenant bulkhead.TenantID, raw []byte) {
 
 // observe adds the values of control.Report.Samples to the histograms with these labels.
 func (t *Telemetry) observe(labels []string, samples []byte) {
-	var series [control.Measures]prometheus.Observer
+	var series [control.NumMeasures]prometheus.Observer
 	for len(samples) > 0 {
 		m, unit := control.Measure(samples[0]), 1.0
 		v, n := binary.Uvarint(samples[1:])
-		if n <= 0 || m >= control.Measures {
+		if n <= 0 || m >= control.NumMeasures {
 			return
 		} else if m < control.InputTokens {
 			unit = 1e-6

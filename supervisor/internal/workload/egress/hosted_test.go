@@ -62,10 +62,10 @@ func TestHostedModels(t *testing.T) {
 
 	_, err = s.client.Dial(t.Context(), "slow")
 	var refused *control.BrokerError
-	if !errors.As(err, &refused) || refused.ForClient() == nil || refused.ForClient().Code != bulkhead.CodeModelStarting || refused.ForClient().Message != "It starts." {
+	if !errors.As(err, &refused) || refused.ClientError() == nil || refused.ClientError().Code != bulkhead.CodeModelStarting || refused.ClientError().Message != "It starts." {
 		t.Errorf("a model that starts: %v", err)
 	}
-	if _, err = s.client.Dial(t.Context(), "unknown"); !errors.As(err, &refused) || refused.ForClient() != nil {
+	if _, err = s.client.Dial(t.Context(), "unknown"); !errors.As(err, &refused) || refused.ClientError() != nil {
 		t.Errorf("clients may read of an unknown provider: %v", err)
 	}
 

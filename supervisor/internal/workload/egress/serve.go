@@ -134,7 +134,7 @@ func (s *session) refuse(id uint64, code string, err error) {
 	default:
 		s.tenant.failed.Add(1)
 	}
-	_ = s.conn.SendReply(control.BrokerReply{ID: id, Code: code, Detail: detail(err)})
+	_ = s.conn.SendResponse(control.BrokerResponse{ID: id, Code: code, Detail: detail(err)})
 }
 
 // detail is the operator's part of a refusal. Resolver and dial errors name
@@ -185,7 +185,7 @@ func (s *session) hand(q control.BrokerRequest, conn *os.File, target Target) er
 		return &control.BrokerError{Op: q.Op, Code: control.CodeNotFound, Detail: "the policy changed"}
 	}
 	s.tenant.handed.Add(1)
-	_ = s.conn.SendReply(control.BrokerReply{ID: q.ID}, conn) // fails only when the worker is gone
+	_ = s.conn.SendResponse(control.BrokerResponse{ID: q.ID}, conn) // fails only when the worker is gone
 	return nil
 }
 
@@ -202,7 +202,7 @@ func (s *session) startPlugin(ctx context.Context, q control.BrokerRequest) erro
 		return err
 	}
 	defer closeAll(stdout, stderr)
-	if err := s.conn.SendReply(control.BrokerReply{ID: q.ID, Plugin: id}, stdout, stderr); err != nil {
+	if err := s.conn.SendResponse(control.BrokerResponse{ID: q.ID, Plugin: id}, stdout, stderr); err != nil {
 		_ = s.plugins.KillPlugin(id) // nobody knows of it
 	}
 	return nil
@@ -220,7 +220,7 @@ func (s *session) connectPlugin(ctx context.Context, q control.BrokerRequest) er
 		return err
 	}
 	defer file.Close()
-	_ = s.conn.SendReply(control.BrokerReply{ID: q.ID}, file)
+	_ = s.conn.SendResponse(control.BrokerResponse{ID: q.ID}, file)
 	return nil
 }
 
@@ -231,7 +231,7 @@ func (s *session) killPlugin(q control.BrokerRequest) error {
 	if err := s.plugins.KillPlugin(q.Plugin); err != nil {
 		return err
 	}
-	_ = s.conn.SendReply(control.BrokerReply{ID: q.ID})
+	_ = s.conn.SendResponse(control.BrokerResponse{ID: q.ID})
 	return nil
 }
 

@@ -381,23 +381,23 @@ func TestPluginRequests(t *testing.T) {
 		"unknown": nil, "linked": nil,
 		"main": {"LD_PRELOAD=/x"},
 	} {
-		if _, _, _, err := s.client.PluginStart(t.Context(), name, env); err == nil {
+		if _, _, _, err := s.client.StartPlugin(t.Context(), name, env); err == nil {
 			t.Errorf("started %s with %v", name, env)
 		}
 	}
-	id, stdout, stderr, err := s.client.PluginStart(t.Context(), "main", []string{"PLUGIN_PROTOCOL_VERSIONS=1"})
+	id, stdout, stderr, err := s.client.StartPlugin(t.Context(), "main", []string{"PLUGIN_PROTOCOL_VERSIONS=1"})
 	if err != nil || id != 1 {
 		t.Fatalf("got %d, %v", id, err)
 	}
 	stdout.Close()
 	stderr.Close()
 	for _, path := range []string{"", ".", "../x", "/x", "a/b", "x\x00"} {
-		_, err := s.client.PluginConnect(t.Context(), id, path)
+		_, err := s.client.ConnectPlugin(t.Context(), id, path)
 		wantCode(t, err, control.CodeDenied)
 	}
-	_, err = s.client.PluginConnect(t.Context(), 2, "plugin.sock")
+	_, err = s.client.ConnectPlugin(t.Context(), 2, "plugin.sock")
 	wantCode(t, err, control.CodeNotFound)
-	conn, err := s.client.PluginConnect(t.Context(), id, "plugin.sock")
+	conn, err := s.client.ConnectPlugin(t.Context(), id, "plugin.sock")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -405,7 +405,7 @@ func TestPluginRequests(t *testing.T) {
 	if got, err := io.ReadAll(conn); err != nil || string(got) != "plugin.sock" {
 		t.Fatalf("got %q, %v", got, err)
 	}
-	if err := s.client.PluginKill(t.Context(), id); err != nil || p.killed.Load() != id {
+	if err := s.client.KillPlugin(t.Context(), id); err != nil || p.killed.Load() != id {
 		t.Fatalf("killed %d, %v", p.killed.Load(), err)
 	}
 }

@@ -110,10 +110,10 @@ const (
 // says of the open interval is due: it ended with the last beat.
 type meter struct {
 	claimID
-	Sequence string         `json:"sequence"` // see control.Held
-	N        uint64         `json:"n"`        // of the newest interval
-	Open     *control.Held  `json:"open,omitempty"`
-	Due      []control.Held `json:"due,omitempty"` // not charged yet, oldest first
+	Sequence string               `json:"sequence"` // see control.SliceUsage
+	N        uint64               `json:"n"`        // of the newest interval
+	Open     *control.SliceUsage  `json:"open,omitempty"`
+	Due      []control.SliceUsage `json:"due,omitempty"` // not charged yet, oldest first
 
 	since, until time.Duration // of Open, on Config.Clock
 	lease        uint64        // of the node at until; 0 = nothing to continue
@@ -123,7 +123,7 @@ type meter struct {
 
 // run extends the open interval to at, or begins one. It continues where the last one
 // ended, unless there was a gap.
-func (m *meter) run(at time.Duration, lease uint64, now control.Held) {
+func (m *meter) run(at time.Duration, lease uint64, now control.SliceUsage) {
 	if m.lease != lease || at-m.until > longestGap {
 		m.stop()
 		m.lease, m.until = lease, at
@@ -171,7 +171,7 @@ func (k *Manager) measure(h *holding, at time.Duration) {
 		m = &meter{claimID: h.claimID, Sequence: rand.Text()}
 		k.meters[h.claimID] = m
 	}
-	is := control.Held{Claim: h.Claim, Profile: h.profile}
+	is := control.SliceUsage{Claim: h.Claim, Profile: h.profile}
 	if h.server != nil {
 		is.Model = h.server.model
 	}

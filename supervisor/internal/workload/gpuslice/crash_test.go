@@ -97,7 +97,7 @@ type world struct {
 }
 
 type booked struct {
-	control.Held
+	control.SliceUsage
 	n uint64
 }
 
@@ -295,9 +295,9 @@ func (l *life) serve(claim string, work time.Duration, giveBack bool) {
 }
 
 // charge is the worker: each sequence has numbers that grow, and each counts once.
-func (l *life) charge(_ context.Context, _ bulkhead.TenantID, h control.Held) error {
+func (l *life) charge(_ context.Context, _ bulkhead.TenantID, h control.SliceUsage) error {
 	return l.reach(func() error {
-		sequence, n, err := h.Place()
+		sequence, n, err := h.ParseID()
 		w := l.world
 		w.mu.Lock()
 		defer w.mu.Unlock()
@@ -307,7 +307,7 @@ func (l *life) charge(_ context.Context, _ bulkhead.TenantID, h control.Held) er
 		book := w.books[sequence]
 		if len(book) == 0 || n > book[len(book)-1].n {
 			w.books[sequence] = append(book, booked{h, n})
-		} else if last := book[len(book)-1]; last.n != n || last.Held != h {
+		} else if last := book[len(book)-1]; last.n != n || last.SliceUsage != h {
 			w.wrong = errors.Join(w.wrong, fmt.Errorf("%+v is never charged, for after %+v it counts as old", h, last))
 		}
 		return nil

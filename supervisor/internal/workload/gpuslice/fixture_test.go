@@ -76,15 +76,15 @@ type site struct {
 	halt    func() // stops Run and waits for its end
 
 	mu     sync.Mutex
-	books  map[string]control.Held // what workers have on disk, by ID
-	charge error                   // what they answer; nil = they take it
+	books  map[string]control.SliceUsage // what workers have on disk, by ID
+	charge error                         // what they answer; nil = they take it
 }
 
 // inBubble runs a test on a node with these cards.
 func inBubble(t *testing.T, test func(*site), cards ...string) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
-		s := &site{T: t, cluster: &oneNode{st: state.New()}, dir: t.TempDir(), books: map[string]control.Held{}}
+		s := &site{T: t, cluster: &oneNode{st: state.New()}, dir: t.TempDir(), books: map[string]control.SliceUsage{}}
 		if len(cards) > 0 {
 			s.sim = gputest.New("n1", cards...)
 		}
@@ -154,7 +154,7 @@ func (s *site) crash(meanwhile func()) {
 // settle waits until the node has nothing to do but to look and to beat.
 func (s *site) settle() { synctest.Wait() }
 
-func (s *site) book(_ context.Context, tenant bulkhead.TenantID, h control.Held) error {
+func (s *site) book(_ context.Context, tenant bulkhead.TenantID, h control.SliceUsage) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.charge == nil {

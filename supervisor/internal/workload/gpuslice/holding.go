@@ -40,7 +40,7 @@ type holding struct {
 	noted    bool // in the record: its MIG instance may exist
 	ready    bool
 	reason   string    // why it is lost
-	profile  string    // see control.Held
+	profile  string    // see control.SliceUsage
 	devices  []string  // see Slice
 	server   *Slice    // to which it is lent; nil = to none
 	failures int       // of changes of its instance, in a row

@@ -40,7 +40,7 @@ type Config struct {
 
 	// Charge hands held time to the tenant's worker. It returns nil once the worker has it
 	// on disk. The same interval may come twice, with the same ID.
-	Charge func(ctx context.Context, tenant bulkhead.TenantID, h control.Held) error
+	Charge func(ctx context.Context, tenant bulkhead.TenantID, h control.SliceUsage) error
 	Clock  lease.Clock // nil = lease.BootTime
 	Log    *zap.Logger // nil = none
 }

@@ -77,7 +77,7 @@ func TestHeldTime(t *testing.T) {
 		total, sequences := map[string]int64{}, map[string]bool{}
 		for _, h := range s.books {
 			total[h.Model] += h.Millis
-			sequence, _, _ := h.Place()
+			sequence, _, _ := h.ParseID()
 			sequences[sequence] = true
 		}
 		if len(sequences) != 1 {

@@ -97,7 +97,7 @@ func newNode(t testing.TB, cfg models.Config) *node {
 	}
 	keeper, err := gpuslice.Open(gpuslice.Config{
 		Node: "n1", Cluster: n, Host: gpu.Share{CPUMilli: 4000, MemoryBytes: 4 << 30}, BootID: "b", Dir: filepath.Join(dir, "slices"),
-		Charge: func(context.Context, bulkhead.TenantID, control.Held) error { return nil },
+		Charge: func(context.Context, bulkhead.TenantID, control.SliceUsage) error { return nil },
 	})
 	if err != nil {
 		t.Fatal(err)

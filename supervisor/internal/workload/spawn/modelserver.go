@@ -66,9 +66,9 @@ func (s *Spawner) server(spec ServerSpec) (*Process, error) {
 		return nil, errors.New("the program needs an absolute path")
 	}
 	limits := spec.Limits.withDefaults(4 << 30)
-	start := control.PortalStart{
+	start := control.ServerStart{
 		Argv: spec.Argv, Env: append([]string{"HOME=/tmp", "TMPDIR=/tmp", "PATH=/usr/local/bin:/usr/bin:/bin"}, spec.Env...),
-		Trees: s.givesUIDs(), Port: spec.Port, MemoryBytes: limits.MemoryBytes,
+		DetachedMounts: s.givesUIDs(), Port: spec.Port, MemoryBytes: limits.MemoryBytes,
 	}
 	if !s.has("cgroup") {
 		start.DataBytes = limits.MemoryBytes
@@ -102,7 +102,7 @@ func (s *Spawner) server(spec ServerSpec) (*Process, error) {
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), startPatience)
 	defer cancel()
-	if err := p.portal.PortalStart(ctx, start); err != nil {
+	if err := p.portal.StartServer(ctx, start); err != nil {
 		p.Kill()
 		return nil, err
 	}
@@ -112,7 +112,7 @@ func (s *Spawner) server(spec ServerSpec) (*Process, error) {
 // ConnectServer returns a socket that is connected to the server. While the
 // server does not listen, and after its end, it is an error.
 func (s *Spawner) ConnectServer(ctx context.Context, p *Process) (*os.File, error) {
-	f, err := p.portal.PortalConnect(ctx)
+	f, err := p.portal.ConnectServer(ctx)
 	if err != nil {
 		return nil, fmt.Errorf("connect to the model server: %w", err)
 	}
@@ -125,7 +125,7 @@ func (s *Spawner) ConnectServer(ctx context.Context, p *Process) (*os.File, erro
 func (s *Spawner) StopServer(p *Process, grace time.Duration) {
 	ctx, cancel := context.WithTimeout(context.Background(), grace)
 	defer cancel()
-	_ = p.portal.PortalStop(ctx) // it fails if the server has ended
+	_ = p.portal.StopServer(ctx) // it fails if the server has ended
 	select {
 	case <-p.Done():
 	case <-ctx.Done():

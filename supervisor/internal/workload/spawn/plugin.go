@@ -63,7 +63,7 @@ func (s *server) startPlugin(id, owner uint64, r pluginRequest, binary *os.File)
 	defer pipes.close()
 	err = s.spawnChild(c, childSpec{
 		binary: s.worker, dir: dir, slot: c.slot, group: c.group,
-		argv: []string{"bulkhead-worker", control.PluginVerb}, env: []string{runtimeEnv()},
+		argv: []string{"bulkhead-worker", control.PluginCommand}, env: []string{runtimeEnv()},
 		files: []*os.File{s.null, pipes.out[1], pipes.err[1], pipes.start[0], image},
 	})
 	if err != nil {

@@ -31,7 +31,7 @@ func (s *server) startServer(id uint64, r serverRequest, files []*os.File) error
 	log, socket := files[0], files[1]
 	err = s.spawnChild(c, childSpec{
 		binary: s.worker, dir: "/", slot: r.Slot + serverSlots, group: g,
-		argv:  []string{"bulkhead-worker", control.PortalVerb, "tenant=" + r.Tenant, "model=" + r.Name},
+		argv:  []string{"bulkhead-worker", control.InitCommand, "tenant=" + r.Tenant, "model=" + r.Name},
 		env:   []string{runtimeEnv()},
 		files: append([]*os.File{s.null, log, log, socket}, trees...),
 	})

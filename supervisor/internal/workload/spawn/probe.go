@@ -78,7 +78,7 @@ func (s *server) try(h host, scratch string) ([]control.Layer, error) {
 	if err != nil {
 		return nil, err
 	}
-	said, err := s.capture(h, scratch, dataName, []string{"bulkhead-worker", control.ProbeVerb, string(box)}, nil)
+	said, err := s.capture(h, scratch, dataName, []string{"bulkhead-worker", control.ProbeCommand, string(box)}, nil)
 	if err != nil {
 		return nil, err
 	}

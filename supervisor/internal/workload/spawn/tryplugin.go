@@ -56,7 +56,7 @@ func (s *server) tryPlugin(id uint64, r pluginRequest, binary *os.File) error {
 	if err != nil {
 		return err
 	}
-	said, err := s.capture(s.host, s.scratch, runName, []string{"bulkhead-worker", control.PluginVerb}, orders, image)
+	said, err := s.capture(s.host, s.scratch, runName, []string{"bulkhead-worker", control.PluginCommand}, orders, image)
 	if err == nil {
 		s.answer(id, reply{Said: said})
 	}

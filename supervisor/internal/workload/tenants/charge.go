@@ -29,7 +29,7 @@ var (
 // for them at most once an hour; until then they are refused. A worker splits an
 // interval by the requests since the charge before, as long as it runs: so charge every
 // minute or so, and not only when the slice is given back.
-func (m *Manager) Charge(ctx context.Context, id bulkhead.TenantID, h control.Held) error {
+func (m *Manager) Charge(ctx context.Context, id bulkhead.TenantID, h control.SliceUsage) error {
 	if c, ok := m.env.cluster.State().View().Cluster(); ok && c.Level < manifest.KindSliceClaim.Since() {
 		return errOldBuilds
 	}
@@ -56,15 +56,15 @@ func (m *Manager) Charge(ctx context.Context, id bulkhead.TenantID, h control.He
 	return nil
 }
 
-func (t *tenant) countHeld(h control.Held) {
+func (t *tenant) countHeld(h control.SliceUsage) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.held[h.Slice()] += time.Duration(h.Millis) * time.Millisecond
+	t.held[h.SliceName()] += time.Duration(h.Millis) * time.Millisecond
 }
 
 // charge implements process.
-func (w *worker) charge(ctx context.Context, h control.Held) error {
-	answer := make(chan control.Charged, 1)
+func (w *worker) charge(ctx context.Context, h control.SliceUsage) error {
+	answer := make(chan control.SliceUsageResult, 1)
 	w.mu.Lock()
 	if w.charges[h.ID] != nil {
 		w.mu.Unlock()
@@ -77,7 +77,7 @@ func (w *worker) charge(ctx context.Context, h control.Held) error {
 		defer w.mu.Unlock()
 		delete(w.charges, h.ID)
 	}()
-	if err := w.ch.control.Send(control.TypeHeld, h); err != nil {
+	if err := w.ch.control.Send(control.TypeSliceUsage, h); err != nil {
 		return err
 	}
 	select {
@@ -95,7 +95,7 @@ func (w *worker) charge(ctx context.Context, h control.Held) error {
 
 // charged passes a worker's answer on to charge, if that still waits for it.
 func (w *worker) charged(payload []byte) error {
-	a, err := control.Decode[control.Charged](payload)
+	a, err := control.Decode[control.SliceUsageResult](payload)
 	if err != nil {
 		return &protocolError{err.Error()}
 	}

@@ -13,9 +13,9 @@ import (
 )
 
 // charge sends an interval of a second; edit changes it.
-func (n *node) charge(id int, edit ...func(*control.Held)) error {
+func (n *node) charge(id int, edit ...func(*control.SliceUsage)) error {
 	n.Helper()
-	h := control.Held{ID: fmt.Sprintf("n1/scoring/%d", id), Claim: "scoring", Profile: "1g.18gb", Millis: 1000}
+	h := control.SliceUsage{ID: fmt.Sprintf("n1/scoring/%d", id), Claim: "scoring", Profile: "1g.18gb", Millis: 1000}
 	for _, e := range edit {
 		e(&h)
 	}
@@ -35,17 +35,17 @@ func TestCharge(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if err := n.charge(4, func(h *control.Held) { h.Profile = "" }); err != nil {
+	if err := n.charge(4, func(h *control.SliceUsage) { h.Profile = "" }); err != nil {
 		t.Fatal(err)
 	}
 	if s := n.until(Serving); s.Leases != 0 || s.Held["1g.18gb"] != 3*time.Second || s.Held["cpu"] != time.Second {
 		t.Errorf("%d leases, held %v", s.Leases, s.Held)
 	}
-	if err := n.charge(5, func(h *control.Held) { h.Model = "no space" }); err == nil || !strings.Contains(err.Error(), "no space") {
+	if err := n.charge(5, func(h *control.SliceUsage) { h.Model = "no space" }); err == nil || !strings.Contains(err.Error(), "no space") {
 		t.Errorf("the worker could not: %v", err)
 	}
 	lease := n.acquire()
-	if err := n.charge(5, func(h *control.Held) { h.Claim = "crashes" }); err == nil {
+	if err := n.charge(5, func(h *control.SliceUsage) { h.Claim = "crashes" }); err == nil {
 		t.Error("a worker that died has charged")
 	}
 	n.ended(lease) // Charge may know of the end before the state does
@@ -56,10 +56,10 @@ func TestCharge(t *testing.T) {
 	}
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
-	if err := n.Charge(ctx, "acme", control.Held{ID: "n1/scoring/6", Claim: "mute"}); !errors.Is(err, context.Canceled) {
+	if err := n.Charge(ctx, "acme", control.SliceUsage{ID: "n1/scoring/6", Claim: "mute"}); !errors.Is(err, context.Canceled) {
 		t.Errorf("without an answer: %v", err)
 	}
-	if err := n.Charge(t.Context(), "nobody", control.Held{ID: "n1/scoring/7"}); bulkhead.AsError(err).Kind != bulkhead.NotFound {
+	if err := n.Charge(t.Context(), "nobody", control.SliceUsage{ID: "n1/scoring/7"}); bulkhead.AsError(err).Kind != bulkhead.NotFound {
 		t.Errorf("a tenant that does not exist: %v", err)
 	}
 }

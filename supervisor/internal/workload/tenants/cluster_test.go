@@ -58,12 +58,12 @@ func (c *copies) Replicate(ctx context.Context, id bulkhead.TenantID, e bulkhead
 	go func() {
 		defer close(read)
 		for {
-			p, _, err := control.ReadPiece(pieces, nil)
+			p, _, err := control.ReadChunk(pieces, nil)
 			if err != nil {
 				return
 			}
 			c.note("piece %s", p.Data)
-			control.WriteAcked(pieces, 42)
+			control.WriteAck(pieces, 42)
 		}
 	}()
 	defer func() { pieces.Close(); <-read }()

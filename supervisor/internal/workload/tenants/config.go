@@ -75,7 +75,7 @@ type Config struct {
 	// The client reaches the worker's query socket. nil = there is no archive, and journals fill up.
 	Archive func(ctx context.Context, tenant bulkhead.TenantID, worker *http.Client) error
 
-	// Report takes in the JSON of a worker's control.Report, and must not block. Tuning.Report requires it.
+	// Report takes in the JSON of a worker's control.Report, and must not block. Tuning.ReportMetrics requires it.
 	Report func(tenant bulkhead.TenantID, raw []byte)
 
 	Replication Replication // nil = journals have no copies

@@ -23,7 +23,7 @@ type Replication interface {
 	// newer epoch.
 	Failover(ctx context.Context, tenant bulkhead.TenantID, epoch bulkhead.Epoch) error
 	// Replicate sends what the worker writes to the copies and acknowledges it to the worker
-	// (see control.ReadPiece). It returns nil when the connection ends. It also returns
+	// (see control.ReadChunk). It returns nil when the connection ends. It also returns
 	// when ctx ends, or with an error if the worker must end because a newer epoch has
 	// begun.
 	Replicate(ctx context.Context, tenant bulkhead.TenantID, epoch bulkhead.Epoch, pieces net.Conn) error

@@ -132,7 +132,7 @@ func (e *launchEnv) spawn(ctx context.Context, t state.Tenant, dir string, out *
 		plugins: newPluginHost(e.spawner, process, out.Target),
 		frames:  make(chan frame), batches: make(chan []byte, 4), failed: make(chan error, 1),
 		stop: make(chan struct{}), filling: make(chan struct{}, 1), ended: make(chan struct{}), kick: make(chan struct{}, 1),
-		changed: make(chan struct{}), booked: true, reports: rate.NewLimiter(1, 8), charges: map[string]chan<- control.Charged{},
+		changed: make(chan struct{}), booked: true, reports: rate.NewLimiter(1, 8), charges: map[string]chan<- control.SliceUsageResult{},
 		facts: processInfo{pid: process.PID(), requests: ch.requests, queries: ch.queries},
 	}
 	w.policy = func() (control.TenantConfig, error) { return e.policy(t.ID, out, log) }
@@ -210,7 +210,7 @@ func (w *worker) handshake(ctx context.Context, key []byte) error {
 func (e *launchEnv) startMessage(id bulkhead.TenantID, key []byte, p control.TenantConfig) control.Start {
 	return control.Start{
 		Tenant: id, Node: e.cfg.Node, DataKey: key, RootDir: rootName, Sandbox: e.cfg.Sandbox,
-		Policy: p, CABundle: e.cfg.CABundle(), Tuning: e.cfg.Tuning,
+		TenantConfig: p, CABundle: e.cfg.CABundle(), Tuning: e.cfg.Tuning,
 	}
 }
 
@@ -264,7 +264,7 @@ func (w *worker) beginEpoch(ctx context.Context, publicKey []byte, after bulkhea
 	if !ok || t.Epoch != epoch {
 		return control.Serve{}, errors.New("begin epoch: another process of the tenant has begun a newer one")
 	}
-	return control.Serve{Epoch: epoch, AppliedSeq: t.AppliedSeq, Frontier: t.Frontier, Since: since}, nil
+	return control.Serve{Epoch: epoch, AppliedSeq: t.AppliedSeq, Frontier: t.Frontier, ExclusiveSince: since}, nil
 }
 
 // expect waits for a message of the type want and returns it. Receipts of an earlier
@@ -284,7 +284,7 @@ func expect[T any](ctx context.Context, w *worker, want control.Type) (T, error)
 					return zero, err
 				}
 				continue
-			case f.kind == control.TypeFilling && want == control.TypeReady:
+			case f.kind == control.TypeArchiveDue && want == control.TypeReady:
 				if err := w.hear(f); err != nil {
 					return zero, err
 				}

@@ -45,7 +45,7 @@ func (p *fakeProcess) sync()                              {}
 func (p *fakeProcess) applied() (uint64, <-chan struct{}) { return 0, nil }
 func (p *fakeProcess) info() processInfo                  { return processInfo{} }
 
-func (p *fakeProcess) charge(context.Context, control.Held) error { return nil }
+func (p *fakeProcess) charge(context.Context, control.SliceUsage) error { return nil }
 
 // exit ends the process; only the first call counts.
 func (p *fakeProcess) exit(err error) {

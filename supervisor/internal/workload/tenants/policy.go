@@ -36,12 +36,12 @@ func BuildTenantConfig(v *state.View, id bulkhead.TenantID, open OpenCredential)
 		return control.TenantConfig{}, nil, nil, fmt.Errorf("policy of %s: %w", id, ErrNoTenant)
 	}
 	b := builder{view: v, tenant: id, open: open, targets: map[string]egress.Target{}}
-	p = control.TenantConfig{Rev: t.Rev, Tenant: t.Spec, Projects: b.projects(), Accounts: b.accounts(), Rules: b.rules(), Instructions: b.instructions()}
-	p.Keys = b.keys(p.Projects, p.Rules)
+	p = control.TenantConfig{Rev: t.Rev, Tenant: t.Spec, Projects: b.projects(), Accounts: b.accounts(), Policies: b.rules(), Instructions: b.instructions()}
+	p.Keys = b.keys(p.Projects, p.Policies)
 	p.Routes = b.routes()
 	p.Providers = b.providers(p.Routes)
 	p.Prices = b.prices(p.Providers)
-	p.Providers = append(p.Providers, b.checkers(p.Rules)...)
+	p.Providers = append(p.Providers, b.checkers(p.Policies)...)
 	_, p.LegalHold = v.LegalHold(id)
 	cluster, ok := v.Cluster()
 	p.OldLedger = ok && cluster.Level < 3
@@ -148,14 +148,14 @@ func (b *builder) providers(routes map[string]manifest.Route) []control.Provider
 }
 
 // checkers returns the providers of the rules' external checks. A rule of the platform gets the platform's.
-func (b *builder) checkers(rules []control.Rule) (out []control.Provider) {
+func (b *builder) checkers(rules []control.Policy) (out []control.Provider) {
 	for _, r := range rules {
 		if r.Spec.Check == nil {
 			continue
 		}
 		owner := builder{view: b.view, tenant: r.Tenant}
 		if o, ok := owner.overlay(manifest.KindProvider)[r.Spec.Check.Provider]; ok {
-			out = b.reach(out, r.Checker(), o)
+			out = b.reach(out, r.CheckProviderName(), o)
 		}
 	}
 	return out
@@ -188,7 +188,7 @@ func (b *builder) provider(o manifest.Object) (control.Provider, egress.Target, 
 	}
 	p := control.Provider{
 		Name: o.Name, Tenant: o.Tenant, Adapter: spec.Adapter, Plugin: spec.Plugin, BaseURL: spec.BaseURL,
-		Private: spec.AllowPrivate, Own: spec.Hosting == manifest.HostingOwn || spec.Adapter == "echo", Options: spec.Options, CA: spec.CA, ServerName: spec.ServerName,
+		Private: spec.AllowPrivate, SelfHosted: spec.Hosting == manifest.HostingOwn || spec.Adapter == "echo", Options: spec.Options, CA: spec.CA, ServerName: spec.ServerName,
 	}
 	if spec.Timeout != "" {
 		if p.Timeout, err = time.ParseDuration(spec.Timeout); err != nil {
@@ -217,7 +217,7 @@ func (b *builder) provider(o manifest.Object) (control.Provider, egress.Target, 
 func hostedModel(o manifest.Object) control.Provider {
 	return control.Provider{
 		Name: o.Name, Tenant: o.Tenant, Adapter: "openai", BaseURL: "http://model.internal/v1",
-		Private: true, Own: true, Hosted: true, ColdStart: o.Spec.(*manifest.Model).ColdStart(), Options: map[string]string{"responses": "off"},
+		Private: true, SelfHosted: true, Hosted: true, ColdStart: o.Spec.(*manifest.Model).ColdStart(), Options: map[string]string{"responses": "off"},
 	}
 }
 
@@ -260,7 +260,7 @@ func (b *builder) prices(visible []control.Provider) (out control.Prices) {
 				continue
 			}
 			priced[model] = tenant
-			entry, err := control.PriceOf(&price)
+			entry, err := control.NewPrice(&price)
 			if err != nil {
 				b.problem("price book %s: %w", o.Ref, err)
 				continue

@@ -16,18 +16,18 @@ const maxRevoked = 256
 
 // rules returns the policies that apply to the tenant: the platform's, then its own.
 // All of them apply, even if two have the same name.
-func (b *builder) rules() []control.Rule {
-	var out []control.Rule
+func (b *builder) rules() []control.Policy {
+	var out []control.Policy
 	for _, o := range slices.Concat(b.view.ObjectsOf(manifest.KindPolicy, ""), b.view.ObjectsOf(manifest.KindPolicy, b.tenant)) {
 		spec := o.Spec.(*manifest.Policy)
-		out = append(out, control.Rule{Name: o.Name, Tenant: o.Tenant, Spec: *spec})
+		out = append(out, control.Policy{Name: o.Name, Tenant: o.Tenant, Spec: *spec})
 		if bundle := spec.ProfilePolicy(); bundle != nil {
-			out = append(out, control.Rule{Name: o.Name, Tenant: o.Tenant, Spec: *bundle})
+			out = append(out, control.Policy{Name: o.Name, Tenant: o.Tenant, Spec: *bundle})
 		}
 	}
 	for _, a := range b.view.Alerts(b.tenant) {
 		if limits := a.LimitsAt(b.view.Time().UnixMilli()); limits != nil {
-			out = append(out, control.Rule{Name: "alert " + a.ID, Spec: manifest.Policy{Limits: limits}, Until: time.UnixMilli(a.ExpiresAt), Why: a.Text})
+			out = append(out, control.Policy{Name: "alert " + a.ID, Spec: manifest.Policy{Limits: limits}, Until: time.UnixMilli(a.ExpiresAt), Reason: a.Text})
 		}
 	}
 	return out
@@ -41,7 +41,7 @@ func (b *builder) instructions() []control.Instructions {
 	return out
 }
 
-func (b *builder) keys(projects map[string]manifest.Project, rules []control.Rule) []control.Key {
+func (b *builder) keys(projects map[string]manifest.Project, rules []control.Policy) []control.Key {
 	var valid, revoked []command.Key
 	for _, k := range b.view.Keys(b.tenant) {
 		if k.RevokedAt == 0 {
@@ -70,7 +70,7 @@ func (b *builder) keys(projects map[string]manifest.Project, rules []control.Rul
 // environment. A new limit also applies to existing keys.
 type lives struct {
 	projects map[string]manifest.Project
-	rules    []control.Rule
+	rules    []control.Policy
 	known    map[[2]string]manifest.Settings // by project and environment
 }
 

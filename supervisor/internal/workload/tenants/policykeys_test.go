@@ -39,16 +39,16 @@ func TestPolicyRules(t *testing.T) {
 	)
 	before := n.policy()
 	var ids []string
-	for _, r := range before.Rules {
+	for _, r := range before.Policies {
 		ids = append(ids, r.ID())
 	}
-	if !slices.Equal(ids, []string{"floor", "acme/floor"}) || before.Rules[0].Spec.Models[0] != "a" {
-		t.Errorf("rules %+v", before.Rules)
+	if !slices.Equal(ids, []string{"floor", "acme/floor"}) || before.Policies[0].Spec.Models[0] != "a" {
+		t.Errorf("rules %+v", before.Policies)
 	}
 	n.apply(policyObject("", "tags", manifest.Policy{RequiredTags: []string{"feature"}}))
 	after := n.policy()
-	if after.Rev <= before.Rev || len(after.Rules) != 3 || after.Rules[1].ID() != "tags" {
-		t.Errorf("rev %d, then %d; rules %+v", before.Rev, after.Rev, after.Rules)
+	if after.Rev <= before.Rev || len(after.Policies) != 3 || after.Policies[1].ID() != "tags" {
+		t.Errorf("rev %d, then %d; rules %+v", before.Rev, after.Rev, after.Policies)
 	}
 	n.apply(policyObject("globex", "own", manifest.Policy{Models: []string{"d"}}))
 	if now := n.policy(); now.Rev != after.Rev {

@@ -57,7 +57,7 @@ func TestRepricing(t *testing.T) {
 		var charges []charge
 		for range rapid.IntRange(1, 5).Draw(rt, "books") {
 			n.propose(&command.Apply{Upsert: []manifest.Object{book("own"), book("all")}, Books: true})
-			prices := map[string]control.Tariff{}
+			prices := map[string]control.PriceSchedule{}
 			for _, e := range n.policy().Prices.Entries {
 				prices[e.Provider] = append(prices[e.Provider], e)
 			}
@@ -68,10 +68,10 @@ func TestRepricing(t *testing.T) {
 					usage: bulkhead.Usage{Input: rapid.Int64Range(0, 3).Draw(rt, "input"), CacheRead: rapid.Int64Range(997, 1000).Draw(rt, "cached"), Output: rapid.Int64Range(0, 1e6).Draw(rt, "output")},
 				}
 				tariff := prices[c.provider].At(c.began)
-				p := tariff.Of(c.tier, c.usage.InputTokens())
+				p := tariff.Lookup(c.tier, c.usage.InputTokens())
 				c.version, c.cost = p.Book, p.Cost(c.usage)
 				charges = append(charges, c)
-				if most := tariff.Dearest(c.usage.InputTokens(), c.tier != "priority"); most.Cost(c.usage) < c.cost {
+				if most := tariff.MaxRates(c.usage.InputTokens(), c.tier != "priority"); most.Cost(c.usage) < c.cost {
 					rt.Errorf("%+v costs more than is reserved: %s", c, most.Cost(c.usage))
 				}
 			}

@@ -36,7 +36,7 @@ type Status struct {
 	LimitUsedRatio float64 `json:"nearest_limit,omitempty"`
 
 	// Held is the charged time for which the tenant held slices since the supervisor
-	// started, by control.Held.Slice.
+	// started, by control.SliceUsage.Slice.
 	Held map[string]time.Duration `json:"-"`
 }
 
@@ -110,8 +110,8 @@ func bound(measured []byte) (targets []control.TargetStatus, nearest float64) {
 	if err != nil {
 		return nil, 0
 	}
-	if n := st.Nearest; n != nil && (n.ResetsAt.IsZero() || time.Now().Before(n.ResetsAt)) {
-		nearest = min(max(n.Share, 0), 1)
+	if n := st.MostUtilized; n != nil && (n.ResetsAt.IsZero() || time.Now().Before(n.ResetsAt)) {
+		nearest = min(max(n.Utilization, 0), 1)
 	}
 	cut := func(s string) string { return strings.ToValidUTF8(s[:min(len(s), longest)], "") }
 	seen := map[[2]string]bool{}

@@ -17,7 +17,7 @@ func TestStatusIsBounded(t *testing.T) {
 	for i := range 2 * control.MaxTargets {
 		many = append(many, control.TargetStatus{Provider: "p", Model: strings.Repeat("m", i+1), State: control.TargetServing})
 	}
-	good := control.TargetStatus{Provider: "main", Model: "tiny", State: control.TargetResting, Failures: 3}
+	good := control.TargetStatus{Provider: "main", Model: "tiny", State: control.TargetCooldown, Failures: 3}
 	for name, c := range map[string]struct {
 		sent []control.TargetStatus
 		want int

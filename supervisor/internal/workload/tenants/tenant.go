@@ -31,7 +31,7 @@ type process interface {
 	applied() (rev uint64, grown <-chan struct{})
 	// charge puts held time on the tenant's books and returns when that is durable. An
 	// error says that it may not be.
-	charge(ctx context.Context, h control.Held) error
+	charge(ctx context.Context, h control.SliceUsage) error
 	// info returns the facts that Status shows.
 	info() processInfo
 }

@@ -35,7 +35,7 @@ func (w *worker) watch(data string, roots []byte) {
 		}
 		if now := w.env.cfg.CABundle(); !bytes.Equal(now, roots) {
 			roots = now
-			_ = w.ch.control.Send(control.TypeRoots, control.Roots{CABundle: roots}) // else the worker is ending
+			_ = w.ch.control.Send(control.TypeRootCAs, control.RootCAs{CABundle: roots}) // else the worker is ending
 		}
 	}
 }

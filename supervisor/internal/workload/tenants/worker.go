@@ -68,7 +68,7 @@ type worker struct {
 	changed chan struct{} // closed and replaced when facts.rev grows
 	booked  bool          // everything received so far is in the ledger
 
-	charges map[string]chan<- control.Charged // by Held.ID: who waits for the answer; each has room for it
+	charges map[string]chan<- control.SliceUsageResult // by Held.ID: who waits for the answer; each has room for it
 }
 
 type frame struct {
@@ -193,8 +193,8 @@ func (w *worker) hear(f frame) error {
 		return &protocolError{fmt.Sprintf("message type %d after drained", f.kind)}
 	case f.kind == control.TypeFatal:
 		return fatal(f.payload)
-	case f.kind == control.TypePolicyApplied:
-		m, err := control.Decode[control.PolicyApplied](f.payload)
+	case f.kind == control.TypeTenantConfigApplied:
+		m, err := control.Decode[control.TenantConfigApplied](f.payload)
 		if err != nil {
 			return &protocolError{err.Error()}
 		}
@@ -211,18 +211,18 @@ func (w *worker) hear(f frame) error {
 		defer w.mu.Unlock()
 		w.facts.measured = f.payload
 		return nil
-	case f.kind == control.TypeReport && w.env.cfg.Tuning.Report:
+	case f.kind == control.TypeReport && w.env.cfg.Tuning.ReportMetrics:
 		if len(f.payload) <= control.MaxReport && w.reports.Allow() {
 			w.env.cfg.Report(w.id, f.payload)
 		}
 		return nil
-	case f.kind == control.TypeFilling:
+	case f.kind == control.TypeArchiveDue:
 		select {
 		case w.filling <- struct{}{}:
 		default: // archive is about to look anyway
 		}
 		return nil
-	case f.kind == control.TypeCharged:
+	case f.kind == control.TypeSliceUsageResult:
 		return w.charged(f.payload)
 	case f.kind == control.TypeDrained && w.drainSent:
 		if _, err := control.Decode[control.Drained](f.payload); err != nil {
@@ -265,7 +265,7 @@ func (w *worker) pushPolicy() (sent bool, err error) {
 		return false, err
 	}
 	w.sentRev = p.Rev
-	return true, w.ch.control.Send(control.TypePolicy, p)
+	return true, w.ch.control.Send(control.TypeTenantConfig, p)
 }
 
 // pushDrain tells the worker to drain if drain was called. It returns a timer for when

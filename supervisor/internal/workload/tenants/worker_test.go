@@ -113,7 +113,7 @@ func (p *player) handshake() int {
 	if len(serve.Frontier) > 0 && p.tree.UnmarshalBinary(serve.Frontier) != nil {
 		return 13
 	}
-	p.rev.Store(p.start.Policy.Rev)
+	p.rev.Store(p.start.TenantConfig.Rev)
 	for fd, handler := range map[uintptr]http.Handler{control.FDRequests: p.requests(), control.FDQueries: p.queries()} {
 		l, err := net.FileListener(os.NewFile(fd, "listener"))
 		if err != nil {
@@ -132,7 +132,7 @@ func (p *player) serve() int {
 			return 0
 		}
 		switch kind {
-		case control.TypePolicy:
+		case control.TypeTenantConfig:
 			if p.mode == "deaf" {
 				continue
 			}
@@ -141,19 +141,19 @@ func (p *player) serve() int {
 				return 15
 			}
 			p.rev.Store(policy.Rev)
-			p.conn.Send(control.TypePolicyApplied, control.PolicyApplied{Rev: policy.Rev})
+			p.conn.Send(control.TypeTenantConfigApplied, control.TenantConfigApplied{Rev: policy.Rev})
 		case control.TypeAck:
 			ack, _ := control.Decode[control.Ack](raw)
 			p.acked <- ack.Seq
-		case control.TypeHeld:
-			h, _ := control.Decode[control.Held](raw)
+		case control.TypeSliceUsage:
+			h, _ := control.Decode[control.SliceUsage](raw)
 			switch h.Claim {
 			case "crashes":
 				os.Exit(3)
 			case "mute":
 			default:
-				p.conn.Send(control.TypeCharged, control.Charged{ID: "another/1"}) // nobody waits for it any more
-				p.conn.Send(control.TypeCharged, control.Charged{ID: h.ID, Error: h.Model})
+				p.conn.Send(control.TypeSliceUsageResult, control.SliceUsageResult{ID: "another/1"}) // nobody waits for it any more
+				p.conn.Send(control.TypeSliceUsageResult, control.SliceUsageResult{ID: h.ID, Error: h.Model})
 			}
 		case control.TypeDrain:
 			if p.mode == "stubborn" {
@@ -169,18 +169,18 @@ func (p *player) serve() int {
 func (p *player) requests() http.Handler {
 	mux := http.NewServeMux()
 	mux.HandleFunc("/policy", func(w http.ResponseWriter, r *http.Request) {
-		json.NewEncoder(w).Encode(p.start.Policy)
+		json.NewEncoder(w).Encode(p.start.TenantConfig)
 	})
 	mux.HandleFunc("/start", func(w http.ResponseWriter, r *http.Request) {
 		json.NewEncoder(w).Encode(p.start)
 	})
 	mux.HandleFunc("/rev", func(w http.ResponseWriter, r *http.Request) { fmt.Fprint(w, p.rev.Load()) })
 	mux.HandleFunc("/piece", func(w http.ResponseWriter, _ *http.Request) { // as a journal that writes a group
-		if _, err := control.WritePiece(p.replica, control.Piece{Segment: 1, Data: []byte("sealed")}, nil); err != nil {
+		if _, err := control.WriteChunk(p.replica, control.JournalChunk{Segment: 1, Data: []byte("sealed")}, nil); err != nil {
 			http.Error(w, err.Error(), http.StatusInternalServerError)
 			return
 		}
-		seq, err := control.ReadAcked(p.replica)
+		seq, err := control.ReadAck(p.replica)
 		fmt.Fprint(w, seq, err)
 	})
 	mux.HandleFunc("/unfed", func(http.ResponseWriter, *http.Request) { p.replica.Close(); select {} })
@@ -235,7 +235,7 @@ func (p *player) bill() {
 	}
 	line := r.AppendJSON(nil)
 	p.tree.Append(receipt.LeafHash(line))
-	raw, err := receipt.SealBatch(&receipt.Batch{
+	raw, err := receipt.SignBatch(&receipt.Batch{
 		Tenant: r.Tenant, Epoch: r.Epoch, From: p.seq, To: p.seq, Leaves: [][]byte{line},
 		TreeSize: p.tree.Size(), Root: p.tree.Root(),
 	}, p.key)

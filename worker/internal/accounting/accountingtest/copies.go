@@ -13,10 +13,10 @@ import (
 	"github.com/bulkhead-ai/bulkhead/worker/segment"
 )
 
-// Copies is the far end of a replication socket: it keeps what a journal writes,
+// Replica is the far end of a replication socket: it keeps what a journal writes,
 // as a node would that has not the tenant's key, and acknowledges it unless told
 // otherwise. It is safe for concurrent use.
-type Copies struct {
+type Replica struct {
 	t    testing.TB
 	conn net.Conn
 	done sync.WaitGroup
@@ -36,51 +36,51 @@ type copied struct {
 	chain  [32]byte
 }
 
-// NewCopies returns the copies and the worker's end of the socket. They begin with
+// NewReplica returns the copies and the worker's end of the socket. They begin with
 // what is in the journal directory dir, if there is one, and end with the socket or
 // the test.
-func NewCopies(t testing.TB, dir string) (*Copies, io.ReadWriteCloser) {
+func NewReplica(t testing.TB, dir string) (*Replica, io.ReadWriteCloser) {
 	t.Helper()
 	ours, theirs := net.Pipe()
-	c := &Copies{t: t, conn: ours, files: map[uint64]*copied{}}
+	c := &Replica{t: t, conn: ours, files: map[uint64]*copied{}}
 	c.readFrom(dir)
 	c.done.Go(c.run)
 	t.Cleanup(func() { ours.Close(); theirs.Close(); c.done.Wait() })
 	return c, theirs
 }
 
-// Hold keeps acknowledgements back from now on.
-func (c *Copies) Hold() {
+// PauseAcks keeps acknowledgements back from now on.
+func (c *Replica) PauseAcks() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.held = true
 }
 
-// Release acknowledges everything again.
-func (c *Copies) Release() {
+// ResumeAcks acknowledges everything again.
+func (c *Replica) ResumeAcks() {
 	c.mu.Lock()
 	c.held = false
 	last := c.last
 	c.mu.Unlock()
-	_ = control.WriteAcked(c.conn, last) // it may have ended
+	_ = control.WriteAck(c.conn, last) // it may have ended
 }
 
 // Close breaks the connection off.
-func (c *Copies) Close() {
+func (c *Replica) Close() {
 	c.conn.Close()
 	c.done.Wait()
 }
 
 // Last is the newest record that the copies hold, Acked the newest that they
 // have acknowledged.
-func (c *Copies) Last() (last, acked uint64) {
+func (c *Replica) Last() (last, acked uint64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.last, c.acked
 }
 
 // WriteTo makes a journal directory of what the copies hold.
-func (c *Copies) WriteTo(dir string) {
+func (c *Replica) WriteTo(dir string) {
 	c.t.Helper()
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -95,7 +95,7 @@ func (c *Copies) WriteTo(dir string) {
 	}
 }
 
-func (c *Copies) readFrom(dir string) {
+func (c *Replica) readFrom(dir string) {
 	c.t.Helper()
 	names, err := filepath.Glob(filepath.Join(dir, "*.seg"))
 	if err != nil {
@@ -121,16 +121,16 @@ func (c *Copies) readFrom(dir string) {
 	}
 }
 
-func (c *Copies) run() {
+func (c *Replica) run() {
 	var buf []byte
 	for {
-		p, again, err := control.ReadPiece(c.conn, buf)
+		p, again, err := control.ReadChunk(c.conn, buf)
 		if err != nil {
 			return
 		}
 		buf = again
 		if ack, ok := c.take(p); ok {
-			if control.WriteAcked(c.conn, ack) != nil {
+			if control.WriteAck(c.conn, ack) != nil {
 				return
 			}
 		}
@@ -138,7 +138,7 @@ func (c *Copies) run() {
 }
 
 // take keeps a piece, which must continue what is there.
-func (c *Copies) take(p control.Piece) (ack uint64, ok bool) {
+func (c *Replica) take(p control.JournalChunk) (ack uint64, ok bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	f, data := c.files[p.Segment], p.Data

@@ -21,15 +21,15 @@ type Disk struct {
 // NewDisk returns a disk without faults.
 func NewDisk() *Disk { return &Disk{FS: journal.Disk()} }
 
-// Fail makes every sync from now on fail.
-func (d *Disk) Fail() { d.set(func() { d.failed = true }) }
+// FailSyncs makes every sync from now on fail.
+func (d *Disk) FailSyncs() { d.set(func() { d.failed = true }) }
 
-// Fill makes the disk full, or not.
-func (d *Disk) Fill(full bool) { d.set(func() { d.full = full }) }
+// SetFull makes the disk full, or not.
+func (d *Disk) SetFull(full bool) { d.set(func() { d.full = full }) }
 
-// Stall makes syncs wait until the result is called. asked is closed when the
+// StallSyncs makes syncs wait until the result is called. asked is closed when the
 // first one does.
-func (d *Disk) Stall() (asked <-chan struct{}, release func()) {
+func (d *Disk) StallSyncs() (asked <-chan struct{}, release func()) {
 	gate, first := make(chan struct{}), make(chan struct{})
 	d.set(func() { d.gate, d.asked = gate, first })
 	return first, sync.OnceFunc(func() {

@@ -23,11 +23,11 @@ import (
 // Tenant is the tenant of every test.
 const Tenant bulkhead.TenantID = "acme"
 
-// Policy is a tenant with one project (app: prod, test), one service account
+// TenantConfig is a tenant with one project (app: prod, test), one service account
 // (bot), the key key_bot, the providers main and spare, and the routes fast
 // (main, then spare), solo (main) and unpriced. main/tiny and spare/tiny cost 1
 // and 2 pico-units a token; limits hold for the tenant, nil is none.
-func Policy(limits *manifest.Limits) *control.TenantConfig {
+func TenantConfig(limits *manifest.Limits) *control.TenantConfig {
 	const coin = bulkhead.Money(1)
 	return &control.TenantConfig{
 		Rev:    1,
@@ -64,7 +64,7 @@ type Ledger struct {
 // NewLedger applies the tenant of Policy to an empty state machine.
 func NewLedger(t testing.TB) *Ledger {
 	l := &Ledger{t: t, state: state.New(), now: time.Now()}
-	p := Policy(nil)
+	p := TenantConfig(nil)
 	objects := []manifest.Object{{
 		Ref: manifest.Ref{Kind: manifest.KindTenant, Name: string(Tenant)}, Spec: &p.Tenant,
 	}}
@@ -144,9 +144,9 @@ func (l *Ledger) Tenant() state.Tenant {
 	return t
 }
 
-// Book applies a batch and returns the record up to which the ledger is booked.
+// Commit applies a batch and returns the record up to which the ledger is booked.
 // A batch that the ledger refuses fails the test.
-func (l *Ledger) Book(batch []byte) uint64 {
+func (l *Ledger) Commit(batch []byte) uint64 {
 	l.t.Helper()
 	return l.must(&command.CommitReceipts{Tenant: Tenant, Batch: batch}).(state.CommitResult).AppliedSeq
 }

@@ -18,7 +18,7 @@ import (
 )
 
 func main() {
-	if os.Args[1] == control.ProbeVerb {
+	if os.Args[1] == control.ProbeCommand {
 		if err := sandbox.Probe(os.Args[2:], os.Stdout); err != nil {
 			fmt.Fprintln(os.Stderr, err)
 			os.Exit(1)

@@ -61,11 +61,11 @@ func run() error {
 		return describe(strings.TrimPrefix(os.Args[0], "bulkhead-provider-"))
 	case strings.HasPrefix(os.Args[0], "bulkhead-provider-"), verb == "attack":
 		return attack(strings.NewReader(os.Getenv("ESCAPE_ORDERS")), os.Stdout, false)
-	case verb == control.PluginVerb:
-		return sandbox.BecomePlugin()
-	case verb == control.PortalVerb:
-		os.Exit(sandbox.Portal())
-	case verb == control.ProbeVerb:
+	case verb == control.PluginCommand:
+		return sandbox.ExecPlugin()
+	case verb == control.InitCommand:
+		os.Exit(sandbox.RunInit())
+	case verb == control.ProbeCommand:
 		return sandbox.Probe(os.Args[2:], os.Stdout)
 	case verb == "control":
 		return attack(os.Stdin, os.Stdout, false)
