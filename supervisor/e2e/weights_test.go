@@ -70,7 +70,7 @@ func TestKilledUpload(t *testing.T) {
 	req.ContentLength = int64(len(content))
 	req.Header.Set("Authorization", "Bearer "+n.env["BULKHEAD_TOKEN"])
 	req.Header.Set("Content-Type", "application/octet-stream")
-	req.Header.Set(wire.Reason, "a test")
+	req.Header.Set(wire.HeaderReason, "a test")
 	ended := make(chan struct{})
 	go func() {
 		defer close(ended)

@@ -171,7 +171,7 @@ func TestAccTenantWithData(t *testing.T) {
   owner       = "owner@bank.example"
   cost_center = "CC-1"
 }`
-	f.Cluster.SetBefore(func(cmd command.Command) error {
+	f.Cluster.SetProposeHook(func(cmd command.Command) error {
 		if a, ok := cmd.(*command.Apply); ok && len(a.Delete) > 0 {
 			return bulkhead.E(bulkhead.CodeUseTenantDelete, "Tenant fraud has data.")
 		}
@@ -182,7 +182,7 @@ func TestAccTenantWithData(t *testing.T) {
 		Steps: []resource.TestStep{
 			{Config: config},
 			{Config: config, Destroy: true, ExpectError: regexp.MustCompile(`bulkhead tenant delete fraud --reason`)},
-			{PreConfig: func() { f.Cluster.SetBefore(nil) }, Config: config}, // so that it goes at the end
+			{PreConfig: func() { f.Cluster.SetProposeHook(nil) }, Config: config}, // so that it goes at the end
 		},
 	})
 }

@@ -321,7 +321,7 @@ func TestCredentialIsSealedAndNeverKept(t *testing.T) {
 	if strings.Contains(state.String(), "canary") {
 		t.Errorf("the credential is in the state: %s", state)
 	}
-	for _, e := range f.Trail.Taken() {
+	for _, e := range f.AuditRecorder.TakeEvents() {
 		if raw, _ := json.Marshal(e); strings.Contains(string(raw), "canary") {
 			t.Errorf("the credential is in the trail: %s", raw)
 		}

@@ -15,7 +15,7 @@ import (
 // statusOf is the status that a refusal came with, or 0.
 func statusOf(err error) int {
 	var p *client.Problem
-	if errors.As(err, &p) && !p.Foreign {
+	if errors.As(err, &p) && !p.Unrecognized {
 		return p.Status
 	}
 	return 0
@@ -36,7 +36,7 @@ func codeOf(err error) string {
 func diagnose(summary string, err error, locate func(location string) (path.Path, bool)) diag.Diagnostics {
 	var ds diag.Diagnostics
 	var p *client.Problem
-	if errors.As(err, &p) && !p.Foreign {
+	if errors.As(err, &p) && !p.Unrecognized {
 		for _, e := range p.Errors {
 			if at, ok := locate(e.Location); ok {
 				ds.AddAttributeError(at, summary, e.Message)

@@ -90,7 +90,7 @@ func TestLostAnswersDoNotCountTwice(t *testing.T) {
 				return
 			}
 			mu.Lock()
-			ops, reasons = append(ops, r.Header.Get(wire.IdempotencyKey)), append(reasons, r.Header.Get(wire.Reason))
+			ops, reasons = append(ops, r.Header.Get(wire.HeaderIdempotencyKey)), append(reasons, r.Header.Get(wire.HeaderReason))
 			mu.Unlock()
 			if spoil == nil {
 				f.API.ServeHTTP(w, r)

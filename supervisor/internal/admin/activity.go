@@ -65,7 +65,7 @@ type activityWatch struct {
 
 // next returns the present frame for the caller in ctx.
 func (w *activityWatch) next(ctx context.Context) (wire.Activity, error) {
-	q := w.api.query(ctx, "watch-activity", &UsageSpan{From: "today", To: "today", Tenant: w.in.Tenant})
+	q := w.api.query(ctx, "watch-activity", &UsageFilter{From: "today", To: "today", Tenant: w.in.Tenant})
 	q.By = []string{"tenant"}
 	rows, err := w.api.cfg.Usage.Report(q)
 	if err != nil {
@@ -116,8 +116,8 @@ func (a *API) addNearestLimits(ctx context.Context, list []wire.TenantActivity) 
 	for i := range list {
 		if t := &list[i]; t.Requests > 0 && !t.Suspended {
 			asked.Go(func() {
-				limits, err := Ceilings(ctx, a.cfg.Workers, t.Tenant, nil)
-				if t.Silent = err != nil; err == nil && len(limits) > 0 {
+				limits, err := QueryLimits(ctx, a.cfg.Workers, t.Tenant, nil)
+				if t.Unresponsive = err != nil; err == nil && len(limits) > 0 {
 					t.Limit = &limits[0]
 				}
 			})

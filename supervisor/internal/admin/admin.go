@@ -36,8 +36,8 @@ type Cluster interface {
 	Healthy() error
 }
 
-// Effects tells when the data plane of this node acts on a change of the state.
-type Effects interface {
+// DataPlane tells when the data plane of this node acts on a change of the state.
+type DataPlane interface {
 	// Await returns nil once the look-up table mirrors the state and no worker of the
 	// tenant enforces a policy older than rev (see state.Tenant.Rev). If it returns an
 	// error, a worker may still enforce an older policy. It returns when ctx ends at the
@@ -71,10 +71,10 @@ type Config struct {
 	Token   Token
 	Node    string // node id
 	Version string
-	Plugins Stock // binaries of adapters, without owners
-	Weights Stock // files of language models; owners are folders as package weights names them
+	Plugins BlobStore // binaries of adapters, without owners
+	Weights BlobStore // files of language models; owners are folders as package weights names them
 	Cluster Cluster
-	Effects Effects
+	Effects DataPlane
 	Vault   Vault
 	Workers Workers
 	Usage   Usage
@@ -82,15 +82,15 @@ type Config struct {
 	// Statements has the closed months.
 	Statements Statements
 	Receipts   *proof.Prover
-	Watch      Watch
-	Trail      Trail
+	Watch      Alerter
+	Trail      AuditRecorder
 	// TryPlugin returns an error if a plugin with this name and digest cannot run on this node.
 	TryPlugin func(name, digest string, binary *os.File) error
 	Log       *zap.Logger
 	// Audit is this node's copy of the audit trail. nil = it keeps none.
-	Audit Audit
+	Audit AuditStore
 	// People identifies people by their tokens. nil = only the admin token is accepted.
-	People People
+	People Authenticator
 	// TokenReadsContent lets callers with the admin token read tenants' logs without a
 	// grant. Set it only while no identity provider is configured: tenants have no
 	// owners then who could create a grant.
@@ -103,9 +103,9 @@ type Config struct {
 	// Metrics registers the API's counters. nil = they are not registered.
 	Metrics prometheus.Registerer
 	// Erasures exports tenants and verifies certificates. nil = this node does neither.
-	Erasures Erasures
+	Erasures Exporter
 	// Fleet administers the cluster. nil = this node is not a member of a cluster.
-	Fleet Fleet
+	Fleet Membership
 	// Resting returns the targets that rest on this node; see wire.NodeStatus. Only a node
 	// without a Fleet needs it.
 	Resting func() []string
@@ -119,7 +119,7 @@ type Config struct {
 	// Models tells how hosted models are. nil = this node hosts none.
 	Models Models
 	// Everywhere waits for the other nodes. nil = there are none.
-	Everywhere Everywhere
+	Everywhere Propagation
 	// Snapshots saves and restores backups of the state. nil = this node does neither.
 	Snapshots Snapshots
 	// Rekey seals every secret of the state with the first key of the nodes' key files. nil =
@@ -224,7 +224,7 @@ func (a *API) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	_, pattern := a.mux.Handler(r)
-	by := access.Principal{Method: access.ByNobody}
+	by := access.Principal{Method: access.Anonymous}
 	if !a.open[pattern] {
 		var ok bool
 		if by, ok = a.identify(w, r); !ok {

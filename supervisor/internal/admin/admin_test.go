@@ -96,7 +96,7 @@ func (f *fixture) ask(method, path string, body any, header ...string) (int, str
 	}
 	req.Header.Set("Authorization", "Bearer "+admintest.Token)
 	req.Header.Set("Content-Type", "application/json")
-	req.Header.Set(wire.Reason, "because of a test")
+	req.Header.Set(wire.HeaderReason, "because of a test")
 	for i := 0; i+1 < len(header); i += 2 {
 		req.Header.Set(header[i], header[i+1])
 	}

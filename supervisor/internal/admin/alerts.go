@@ -15,8 +15,8 @@ import (
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/iam/access"
 )
 
-// Watch reports on a tenant's last day, and tests where alerts go; see package watch.
-type Watch interface {
+// Alerter reports on a tenant's last day, and tests where alerts go; see package watch.
+type Alerter interface {
 	Digest(ctx context.Context, tenant bulkhead.TenantID, now time.Time) (string, error)
 	SendTest(ctx context.Context, watch manifest.Ref) error
 }
@@ -27,7 +27,7 @@ type watchInput struct {
 }
 
 type seenInput struct {
-	Writing
+	WriteInput
 	Tenant string `path:"tenant" maxLength:"63"`
 	ID     string `path:"id" maxLength:"64"`
 }
@@ -53,7 +53,7 @@ func (a *API) alertRoutes() {
 func (a *API) listAlerts(ctx context.Context, in *tenantsInput) (*reply[[]wire.Alert], error) {
 	out, view := answer([]wire.Alert{}), a.cfg.Cluster.State().View()
 	for _, x := range slices.Backward(view.Alerts(bulkhead.TenantID(in.Tenant))) {
-		if x.Rule == command.DigestRule || !a.rules["list-alerts"].Admits(principalOf(ctx), x.Tenant, "", "") {
+		if x.Rule == command.DigestRule || !a.rules["list-alerts"].AllowsRow(principalOf(ctx), x.Tenant, "", "") {
 			continue
 		}
 		row := wire.Alert{Tenant: x.Tenant, ID: x.ID, Rule: x.Rule, Subject: x.Subject, Text: x.Text, At: timeOf(x.At), EndsAt: timeOf(x.ExpiresAt), Limits: x.Limits, Unsent: alerting.PendingRules(view, &x)}

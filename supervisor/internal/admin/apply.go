@@ -25,7 +25,7 @@ import (
 // applyInput is the input of apply. aboutApply stores the plan in it, so that the
 // handler executes exactly the plan that was authorized and recorded.
 type applyInput struct {
-	Writing
+	WriteInput
 	Body     wire.Apply
 	plan     manifest.Plan
 	desired  []manifest.Object
@@ -120,7 +120,7 @@ func (a *API) changing(ctx context.Context, current, desired []manifest.Object) 
 	}
 	var out []manifest.Ref
 	for _, o := range desired {
-		if old, ok := stored[o.Ref]; !ok || !manifest.Equal(old, o) || !rule.Admits(p, tenantOf(o.Ref), "", "") {
+		if old, ok := stored[o.Ref]; !ok || !manifest.Equal(old, o) || !rule.AllowsRow(p, tenantOf(o.Ref), "", "") {
 			out = append(out, o.Ref)
 		}
 	}
@@ -134,14 +134,14 @@ func (a *API) mayWrite(ctx context.Context, action string, m *subject, refs []ma
 	if slices.Contains(p.Platform, access.PlatformAdmin) {
 		return nil
 	}
-	switch verdict, _ := a.rules[action].Decide(p, access.Matter{Tenants: m.tenants}); verdict {
+	switch verdict, _ := a.rules[action].Decide(p, access.Resource{Tenants: m.tenants}); verdict {
 	case access.Hide:
 		return errHidden
 	case access.Deny:
 		return denied("%s", mayNot(a.rules[action], p))
 	}
 	for _, ref := range refs {
-		if ref.Tenant == "" || !access.Writes(p.Tenants[ref.Tenant], ref.Kind) {
+		if ref.Tenant == "" || !access.CanWrite(p.Tenants[ref.Tenant], ref.Kind) {
 			return denied("your role may not write %s", ref)
 		}
 	}
@@ -218,7 +218,7 @@ func within(p access.Principal, current []manifest.Object, desired []manifest.Re
 	}
 	var out []manifest.Object
 	for _, o := range current {
-		if slices.Contains(desired, o.Ref) || o.Tenant != "" && slices.Contains(named, o.Tenant) && access.Writes(p.Tenants[o.Tenant], o.Kind) {
+		if slices.Contains(desired, o.Ref) || o.Tenant != "" && slices.Contains(named, o.Tenant) && access.CanWrite(p.Tenants[o.Tenant], o.Kind) {
 			out = append(out, o)
 		}
 	}
@@ -249,7 +249,7 @@ func (a *API) apply(ctx context.Context, in *applyInput) (*reply[wire.Applied], 
 		return nil, a.fail("apply", err)
 	}
 	out.Body.Effects = effects(now, after, time.Now())
-	if out.Body.DryRun = in.Body.DryRun || in.Body.Ask && len(out.Body.Effects)+len(in.plan.Pruned) > 0; out.Body.DryRun {
+	if out.Body.DryRun = in.Body.DryRun || in.Body.DryRunIfDestructive && len(out.Body.Effects)+len(in.plan.Pruned) > 0; out.Body.DryRun {
 		return out, nil
 	}
 	_, err = a.propose(ctx, "apply", in.op(), cmd, a.tenantsOf(touched)...)
@@ -257,7 +257,7 @@ func (a *API) apply(ctx context.Context, in *applyInput) (*reply[wire.Applied], 
 }
 
 type deleteInput struct {
-	Writing
+	WriteInput
 	Kind    string `query:"kind" required:"true" maxLength:"63"`
 	Tenant  string `query:"tenant" maxLength:"63"`
 	Project string `query:"project" maxLength:"63"`

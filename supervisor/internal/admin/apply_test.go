@@ -72,7 +72,7 @@ func TestApplyAsksFirst(t *testing.T) {
 	rest := strings.Replace(company, "kind: SliceClaim\nmetadata: {name: cpu, tenant: acme}\nspec: {cpu: 1}\n---\n", "", 1)
 	for _, ask := range []bool{true, false} {
 		var plan wire.Applied
-		o.must(200, &plan, "padmin", "POST", "/apply", wire.Apply{Objects: o.objects(rest), Prune: true, Ask: ask})
+		o.must(200, &plan, "padmin", "POST", "/apply", wire.Apply{Objects: o.objects(rest), Prune: true, DryRunIfDestructive: ask})
 		if _, _, there := o.Cluster.State().View().Object(claim); there != ask || plan.DryRun != ask || refs(plan.Pruned) != "SliceClaim/cpu" {
 			t.Errorf("ask %v: %+v, the object is there: %v", ask, plan, there)
 		}
@@ -93,10 +93,10 @@ func refs(list []manifest.Ref) string {
 func TestApplyIsToldToEachTenant(t *testing.T) {
 	f := start(t)
 	f.apply(strings.ReplaceAll(desired, "upstream.example", "old.example"))
-	f.Trail.Taken()
+	f.AuditRecorder.TakeEvents()
 	f.apply(desired + "---\nkind: Tenant\nmetadata: {name: globex}\nspec: {owner: g@globex.example, cost_center: C}\n---\nkind: PriceBook\nmetadata: {name: default}\nspec: {currency: USD, prices: []}\n")
 	said := map[string]audit.Event{}
-	for _, e := range f.Trail.Taken() {
+	for _, e := range f.AuditRecorder.TakeEvents() {
 		said[e.Log+" "+string(e.Phase)] = e.Event
 		raw, _ := json.Marshal(e)
 		if strings.Contains(string(raw), canary) || strings.Contains(string(raw), "sealed") {
@@ -126,7 +126,7 @@ func TestApplyIsToldToEachTenant(t *testing.T) {
 func TestLargeApplyIsBrief(t *testing.T) {
 	f := start(t)
 	f.apply(desired)
-	f.Trail.Taken()
+	f.AuditRecorder.TakeEvents()
 	var b strings.Builder
 	for i := range 90 {
 		b.WriteString("---\nkind: Route\nmetadata: {name: r" + strings.Repeat("x", 40) + string(rune('a'+i%26)) + string(rune('a'+i/26)) + ", tenant: acme}\nspec: {targets: [")
@@ -136,7 +136,7 @@ func TestLargeApplyIsBrief(t *testing.T) {
 		b.WriteString("]}\n")
 	}
 	f.apply(strings.TrimPrefix(b.String(), "---\n"))
-	for _, e := range f.Trail.Taken() {
+	for _, e := range f.AuditRecorder.TakeEvents() {
 		if len(e.After) > audit.MaxDetail || len(e.Before) > audit.MaxDetail {
 			t.Errorf("%s: %d bytes", e.Phase, len(e.After))
 		}
@@ -173,7 +173,7 @@ func TestPrivateAddressesAreThePlatforms(t *testing.T) {
 // writes, of one person one.
 func TestNamesOfWritesAreOnesOwn(t *testing.T) {
 	o := newOffice(t)
-	name := []string{wire.IdempotencyKey, "deploy-2026"}
+	name := []string{wire.HeaderIdempotencyKey, "deploy-2026"}
 	body := func(tenant, project string) wire.CreateKey {
 		return wire.CreateKey{Tenant: bulkhead.TenantID(tenant), Project: project, Env: "prod", ServiceAccount: "bot"}
 	}

@@ -21,9 +21,9 @@ import (
 	"go.uber.org/zap"
 )
 
-// Audit is this node's copy of the audit trail; see trail.Store. Methods may be called
+// AuditStore is this node's copy of the audit trail; see trail.Store. Methods may be called
 // concurrently.
-type Audit interface {
+type AuditStore interface {
 	Search(ctx context.Context, q auditlog.Query, fn func(line []byte) error) error
 	Verify(ctx context.Context, log string, fn func(auditlog.LogReport) error) error
 	Export(ctx context.Context, log string, w io.Writer) error
@@ -179,7 +179,7 @@ func (a *API) verifyAudit(_ context.Context, in *auditPlaceInput) (*huma.StreamR
 	}
 	return a.streamLines("verify the audit trail", func(ctx context.Context, out *bufio.Writer, flush func() error) error {
 		enc := json.NewEncoder(out)
-		end := wire.AuditEnd{End: true, OK: true}
+		end := wire.AuditVerifySummary{End: true, OK: true}
 		err := a.cfg.Audit.Verify(ctx, log, func(r auditlog.LogReport) error {
 			end.OK, end.Logs = end.OK && r.OK, end.Logs+1
 			if err := enc.Encode(r); err != nil {

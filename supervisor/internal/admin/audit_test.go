@@ -55,7 +55,7 @@ func TestAuditRoutes(t *testing.T) {
 	}
 	status, body = askAudit(t, f, "/audit/verify")
 	lines := strings.Split(strings.TrimSpace(string(body)), "\n")
-	var end wire.AuditEnd
+	var end wire.AuditVerifySummary
 	if err := json.Unmarshal([]byte(lines[len(lines)-1]), &end); err != nil || status != http.StatusOK || !end.End || !end.OK || end.Logs != len(lines)-1 {
 		t.Fatalf("%d: %s", status, body)
 	}

@@ -18,12 +18,12 @@ import (
 )
 
 const (
-	reasonHeader = wire.Reason
+	reasonHeader = wire.HeaderReason
 	tokenSubject = "token" // subject of callers with the admin token
 )
 
-// People identifies people by their bearer tokens. Methods may be called concurrently.
-type People interface {
+// Authenticator identifies people by their bearer tokens. Methods may be called concurrently.
+type Authenticator interface {
 	// Identify returns the person to whom token belongs. It returns a *bulkhead.Error of
 	// kind Unauthenticated if the token is not valid, and of kind Unavailable if that
 	// cannot be checked now.
@@ -37,7 +37,7 @@ type caller struct {
 	request   bulkhead.RequestID
 	reason    string
 	token     string // the bearer token
-	record    bool   // see wire.Record
+	record    bool   // see wire.HeaderRecord
 	// Only the request's own goroutine may use after and drop.
 	after any    // see noteAfter
 	drop  func() // see onDrop
@@ -72,12 +72,12 @@ func (a *API) identify(w http.ResponseWriter, r *http.Request) (p access.Princip
 	case !ok:
 	case a.cfg.Token.is(secret):
 		return access.Principal{
-			Subject: tokenSubject, Method: access.ByToken,
-			Platform: []access.Role{access.PlatformAdmin}, Content: a.cfg.TokenReadsContent,
+			Subject: tokenSubject, Method: access.MethodToken,
+			Platform: []access.Role{access.PlatformAdmin}, ReadsContent: a.cfg.TokenReadsContent,
 		}, true
 	case a.cfg.People != nil:
 		p, err := a.cfg.People.Identify(r.Context(), secret)
-		if err == nil && p.Known() {
+		if err == nil && p.IsAuthenticated() {
 			return p, true
 		}
 		if err == nil {
@@ -135,14 +135,14 @@ func addressOf(r *http.Request) netip.Addr {
 // enter returns the request with its caller in the context: principal, address, new
 // request id and reason. If the reason is malformed, it answers 422 and returns false.
 func (a *API) enter(w http.ResponseWriter, r *http.Request, p access.Principal) (*http.Request, bool) {
-	reason := strings.TrimSpace(strings.Join(r.Header.Values(wire.Reason), "; "))
+	reason := strings.TrimSpace(strings.Join(r.Header.Values(wire.HeaderReason), "; "))
 	if len(reason) > audit.MaxText || !utf8.ValidString(reason) || strings.ContainsFunc(reason, unicode.IsControl) {
 		writeProblem(w, http.StatusUnprocessableEntity, "the reason is not a line of at most 512 bytes of UTF-8")
 		return nil, false
 	}
 	c := &caller{principal: p, address: addressOf(r), request: bulkhead.NewRequestID(time.Now()), reason: reason}
 	c.token, _ = bearer(r)
-	c.record = r.Header.Get(wire.Record) == "true"
+	c.record = r.Header.Get(wire.HeaderRecord) == "true"
 	w.Header().Set("X-Request-Id", string(c.request))
 	return r.WithContext(context.WithValue(r.Context(), callerKey{}, c)), true
 }
@@ -150,7 +150,7 @@ func (a *API) enter(w http.ResponseWriter, r *http.Request, p access.Principal) 
 func reasonParameter(required bool) *huma.Param {
 	maxLength := audit.MaxText
 	return &huma.Param{
-		Name: wire.Reason, In: "header", Description: "why, for the audit trail; wanted where content is read by a grant", Required: required,
+		Name: wire.HeaderReason, In: "header", Description: "why, for the audit trail; wanted where content is read by a grant", Required: required,
 		Schema: &huma.Schema{Type: huma.TypeString, MaxLength: &maxLength},
 	}
 }

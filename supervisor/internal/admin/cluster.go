@@ -11,11 +11,11 @@ import (
 	"github.com/danielgtaylor/huma/v2"
 )
 
-// Fleet administers the cluster of which this node is a member. Its methods may be
+// Membership administers the cluster of which this node is a member. Its methods may be
 // called on any member and concurrently; they pass tasks of the leader on to it. Errors
 // that clients may read are *bulkhead.Error. cluster.ErrUnknownOutcome means that a
 // change may have been made or not.
-type Fleet interface {
+type Membership interface {
 	// Status returns the state of the cluster. It does not wait for nodes that do not
 	// answer.
 	Status(ctx context.Context) (wire.ClusterStatus, error)
@@ -41,13 +41,13 @@ const (
 )
 
 type removeNodeInput struct {
-	Writing
+	WriteInput
 	ID         string `path:"id" maxLength:"63"`
 	AcceptLoss bool   `query:"accept_loss" doc:"go on with the copies of journals that are left, where a majority of them is lost with the node; what only the lost ones held is gone"`
 }
 
 type drainInput struct {
-	Writing
+	WriteInput
 	ID   string `path:"id" maxLength:"63"`
 	Body wire.Drain
 }
@@ -56,7 +56,7 @@ func (a *API) clusterRoutes() {
 	guarded(a, operation("cluster-status", http.MethodGet, "/cluster", "Members, leader, leases and placement"), ofPlatform[struct{}](""), a.clusterStatus)
 	token := operation("create-join-token", http.MethodPost, "/cluster/tokens", "Create a token with which one node may join; the answer is the only time that it is shown")
 	token.DefaultStatus = http.StatusCreated
-	guarded(a, token, func(_ context.Context, in *bodyInput[wire.CreateToken]) (subject, error) {
+	guarded(a, token, func(_ context.Context, in *bodyInput[wire.CreateJoinToken]) (subject, error) {
 		return subject{object: "join token", after: in.Body}, nil
 	}, a.createToken)
 	guarded(a, operation("drain-node", http.MethodPost, "/cluster/nodes/{id}/drain", "Move a node's tenants to others, or let them come again"),
@@ -97,7 +97,7 @@ func (a *API) alone() wire.ClusterStatus {
 	view := a.cfg.Cluster.State().View()
 	n := wire.NodeStatus{ID: a.cfg.Node, Version: a.cfg.Version, Voter: true, Leader: true, Alive: true, Tenants: len(view.Tenants())}
 	if a.cfg.Resting != nil {
-		n.Resting = a.cfg.Resting()
+		n.CircuitOpen = a.cfg.Resting()
 	}
 	st := wire.ClusterStatus{Node: a.cfg.Node, Leader: a.cfg.Node, Index: view.Index(), Nodes: []wire.NodeStatus{n}}
 	if a.cfg.Failing != nil {
@@ -106,7 +106,7 @@ func (a *API) alone() wire.ClusterStatus {
 	return st
 }
 
-func (a *API) createToken(ctx context.Context, in *bodyInput[wire.CreateToken]) (*reply[wire.JoinToken], error) {
+func (a *API) createToken(ctx context.Context, in *bodyInput[wire.CreateJoinToken]) (*reply[wire.JoinToken], error) {
 	if a.cfg.Fleet == nil {
 		return nil, standalone()
 	}
@@ -201,8 +201,8 @@ func (a *API) member(ctx context.Context, id string) (wire.ClusterStatus, wire.N
 	return st, wire.NodeStatus{}, huma.Error404NotFound(fmt.Sprintf("the cluster has no node %.63q", id))
 }
 
-// Everywhere waits for the other nodes of the cluster.
-type Everywhere interface {
+// Propagation waits for the other nodes of the cluster.
+type Propagation interface {
 	// WaitApplied returns once every node that may still serve has applied the log up to
 	// index, and its data plane and workers act on it. For an unreachable node it waits
 	// until the node's lease has expired.

@@ -15,14 +15,14 @@ import (
 	"go.uber.org/zap/zaptest/observer"
 )
 
-func member(t *testing.T) (*fixture, *admintest.Fleet) {
+func member(t *testing.T) (*fixture, *admintest.Membership) {
 	core, log := observer.New(zap.DebugLevel)
-	fleet := admintest.NewFleet()
+	fleet := admintest.NewMembership()
 	return &fixture{admintest.NewMember(t, zap.New(core), fleet), t, log}, fleet
 }
 
 // asked compares what was asked of the fleet, waits left out.
-func asked(t *testing.T, f *admintest.Fleet, want ...string) {
+func asked(t *testing.T, f *admintest.Membership, want ...string) {
 	t.Helper()
 	got := slices.DeleteFunc(f.Calls(), func(c string) bool { return strings.HasPrefix(c, "everywhere") })
 	if !slices.Equal(got, want) {
@@ -36,7 +36,7 @@ func TestNodeThatIsAlone(t *testing.T) {
 		method, path string
 		body         any
 	}{
-		{"POST", "/admin/v1/cluster/tokens", wire.CreateToken{}},
+		{"POST", "/admin/v1/cluster/tokens", wire.CreateJoinToken{}},
 		{"POST", "/admin/v1/cluster/transfer", wire.Transfer{}},
 		{"POST", "/admin/v1/cluster/nodes/n1/drain", wire.Drain{}},
 		{"DELETE", "/admin/v1/cluster/nodes/n1", nil},
@@ -61,12 +61,12 @@ func TestClusterRoutes(t *testing.T) {
 		t.Errorf("%+v", st)
 	}
 	var token wire.JoinToken
-	raw := f.must(201, &token, "POST", "/admin/v1/cluster/tokens", wire.CreateToken{ExpiresIn: 90})
+	raw := f.must(201, &token, "POST", "/admin/v1/cluster/tokens", wire.CreateJoinToken{ExpiresIn: 90})
 	if token.Token == "" {
 		t.Errorf("token: %s", raw)
 	}
-	f.must(201, nil, "POST", "/admin/v1/cluster/tokens", wire.CreateToken{})
-	f.must(422, nil, "POST", "/admin/v1/cluster/tokens", wire.CreateToken{ExpiresIn: 1 << 30})
+	f.must(201, nil, "POST", "/admin/v1/cluster/tokens", wire.CreateJoinToken{})
+	f.must(422, nil, "POST", "/admin/v1/cluster/tokens", wire.CreateJoinToken{ExpiresIn: 1 << 30})
 	asked(t, fleet, "token 1m30s", "token 1h0m0s")
 	var n wire.NodeStatus
 	f.must(200, &n, "POST", "/admin/v1/cluster/nodes/n2/drain", wire.Drain{})
@@ -79,7 +79,7 @@ func TestClusterRoutes(t *testing.T) {
 	f.must(200, nil, "POST", "/admin/v1/cluster/transfer", wire.Transfer{})
 	f.must(200, nil, "POST", "/admin/v1/cluster/transfer", wire.Transfer{To: "n3"})
 	f.must(404, nil, "POST", "/admin/v1/cluster/transfer", wire.Transfer{To: "n9"})
-	fleet.Change(func(st *wire.ClusterStatus) { st.Nodes[2].Alive = false })
+	fleet.UpdateStatus(func(st *wire.ClusterStatus) { st.Nodes[2].Alive = false })
 	f.must(409, nil, "POST", "/admin/v1/cluster/transfer", wire.Transfer{To: "n3"})
 	asked(t, fleet, "transfer n2", "transfer n3")
 	fleet.Fail(cluster.ErrUnknownOutcome)
@@ -114,7 +114,7 @@ func TestRemoveLeavesTwoLiveVoters(t *testing.T) {
 	} {
 		f, fleet := member(t)
 		if c.change != nil {
-			fleet.Change(c.change)
+			fleet.UpdateStatus(c.change)
 		}
 		status, body := f.ask("DELETE", "/admin/v1/cluster/nodes/"+c.id, nil)
 		var want []string
@@ -136,7 +136,7 @@ func TestRemoveAcceptingLoss(t *testing.T) {
 	f.must(204, nil, "DELETE", "/admin/v1/cluster/nodes/n9?accept_loss=true", nil)
 	f.must(422, nil, "DELETE", "/admin/v1/cluster/nodes/n3?accept_loss=perhaps", nil)
 	asked(t, fleet, "remove n3 accepting loss", "remove n9 accepting loss")
-	fleet.Change(func(st *wire.ClusterStatus) { st.Nodes[2].Alive = false })
+	fleet.UpdateStatus(func(st *wire.ClusterStatus) { st.Nodes[2].Alive = false })
 	f.must(409, nil, "DELETE", "/admin/v1/cluster/nodes/n2?accept_loss=true", nil) // votes are another matter
 	asked(t, fleet)
 }

@@ -20,8 +20,8 @@ import (
 	"golang.org/x/sync/errgroup"
 )
 
-// Trail records events of the audit trail. Methods may be called concurrently.
-type Trail interface {
+// AuditRecorder records events of the audit trail. Methods may be called concurrently.
+type AuditRecorder interface {
 	// Record returns nil once e is committed to the named log of the trail.
 	Record(ctx context.Context, log string, e audit.Event) error
 }
@@ -49,7 +49,7 @@ type decision struct {
 // done so already, this is a second check.
 func (a *API) begin(ctx context.Context, rule access.Rule, write bool) (*decision, error) {
 	by := callerOf(ctx)
-	if !rule.Open && !by.principal.Known() {
+	if !rule.Public && !by.principal.IsAuthenticated() {
 		a.cfg.Log.DPanic("internal error: a request of nobody reached " + rule.Action)
 		return nil, coded(http.StatusUnauthorized, "unauthenticated", "want a valid token as Authorization: Bearer TOKEN")
 	}
@@ -58,7 +58,7 @@ func (a *API) begin(ctx context.Context, rule access.Rule, write bool) (*decisio
 
 // silent reports whether the request leaves no event.
 func (d *decision) silent() bool {
-	return d.rule.Unaudited && (!d.by.record || d.rule.Open || d.rule.Anyone)
+	return d.rule.Unaudited && (!d.by.record || d.rule.Public || d.rule.AnyAuthenticated)
 }
 
 // stops reports whether failed, the result of recording the request, keeps it from being answered.
@@ -145,8 +145,8 @@ var errTrail = coded(http.StatusServiceUnavailable, "audit_unavailable", "the au
 func (d *decision) unrecorded(err error) error {
 	d.api.cfg.Log.Error("record "+d.rule.Action, zap.String("request", string(d.by.request)), zap.Error(err))
 	if fleet := d.api.cfg.Fleet; fleet != nil {
-		if st, err := fleet.Status(context.Background()); err == nil && st.NoLeader() != "" {
-			return huma.ErrorWithHeaders(coded(http.StatusServiceUnavailable, string(bulkhead.CodeNoLeader), "nothing was done: "+st.NoLeader()), http.Header{"Retry-After": {"5"}})
+		if st, err := fleet.Status(context.Background()); err == nil && st.NoLeaderMessage() != "" {
+			return huma.ErrorWithHeaders(coded(http.StatusServiceUnavailable, string(bulkhead.CodeNoLeader), "nothing was done: "+st.NoLeaderMessage()), http.Header{"Retry-After": {"5"}})
 		}
 	}
 	return huma.ErrorWithHeaders(errTrail, http.Header{"Retry-After": {"5"}})
@@ -241,7 +241,7 @@ func (d *decision) logs() []logPlace {
 
 // hides reports whether the subject names a tenant that p may not see.
 func (m *subject) hides(p access.Principal) bool {
-	return slices.ContainsFunc(m.tenants, func(t bulkhead.TenantID) bool { return !p.Sees(t) })
+	return slices.ContainsFunc(m.tenants, func(t bulkhead.TenantID) bool { return !p.CanSee(t) })
 }
 
 func resultOf(err error) audit.Result {

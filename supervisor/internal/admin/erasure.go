@@ -18,9 +18,9 @@ import (
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/secrets/erasure"
 )
 
-// Erasures exports tenants and verifies certificates of destruction. Methods may be
+// Exporter exports tenants and verifies certificates of destruction. Methods may be
 // called concurrently.
-type Erasures interface {
+type Exporter interface {
 	// EstimateSize returns the approximate size of a tenant's export in bytes.
 	EstimateSize(tenant bulkhead.TenantID) int64
 	// Export writes all data of a tenant to w, as an archive encrypted to the age key
@@ -130,7 +130,7 @@ func (a *API) aboutHold(_ context.Context, in *tenantBodyInput[wire.HoldTenant])
 	return m, err
 }
 
-func (a *API) holdTenant(ctx context.Context, in *tenantBodyInput[wire.HoldTenant]) (*reply[wire.TenantEnd], error) {
+func (a *API) holdTenant(ctx context.Context, in *tenantBodyInput[wire.HoldTenant]) (*reply[wire.ErasureStatus], error) {
 	id := bulkhead.TenantID(in.Tenant)
 	cmd := &command.SetLegalHold{Tenant: id, Tell: a.atLevel3(), Hold: in.Body.Hold, Reason: callerOf(ctx).reason, By: byline(principalOf(ctx))}
 	if _, err := a.cfg.Cluster.ProposeID(ctx, in.op(), cmd); err != nil {
@@ -139,7 +139,7 @@ func (a *API) holdTenant(ctx context.Context, in *tenantBodyInput[wire.HoldTenan
 	return answer(a.endOf(id)), nil
 }
 
-func (a *API) showErasure(_ context.Context, in *ofTenantInput) (*reply[wire.TenantEnd], error) {
+func (a *API) showErasure(_ context.Context, in *ofTenantInput) (*reply[wire.ErasureStatus], error) {
 	return answer(a.endOf(bulkhead.TenantID(in.Tenant))), nil
 }
 
@@ -165,9 +165,9 @@ func (a *API) showCertificate(_ context.Context, in *ofTenantInput) (*reply[wire
 }
 
 // endOf returns what data of a tenant exists, and the state of its erasure.
-func (a *API) endOf(id bulkhead.TenantID) wire.TenantEnd {
+func (a *API) endOf(id bulkhead.TenantID) wire.ErasureStatus {
 	view := a.cfg.Cluster.State().View()
-	out := wire.TenantEnd{Tenant: id}
+	out := wire.ErasureStatus{Tenant: id}
 	out.Hold, _ = view.LegalHold(id)
 	t, exists := view.Tenant(id)
 	out.Exists = exists
@@ -179,8 +179,8 @@ func (a *API) endOf(id bulkhead.TenantID) wire.TenantEnd {
 	return out
 }
 
-func (a *API) extentOf(view *state.View, id bulkhead.TenantID, t *state.Tenant) wire.Extent {
-	e := wire.Extent{Requests: t.TreeSize, Nodes: []string{}}
+func (a *API) extentOf(view *state.View, id bulkhead.TenantID, t *state.Tenant) wire.ErasureExtent {
+	e := wire.ErasureExtent{Requests: t.TreeSize, Nodes: []string{}}
 	if t.ID != "" {
 		e.Objects = 1
 	}
@@ -215,10 +215,10 @@ func erasureOf(p *command.Erasure) wire.Erasure {
 		FinishedAt: timeOf(p.FinishedAt), KeysRevoked: p.KeysRevoked, ExportSHA256: hex.EncodeToString(p.ExportSHA256),
 	}
 	for _, s := range p.Passed {
-		e.Passed = append(e.Passed, wire.Passage{Step: s.Step, At: timeOf(s.At)})
+		e.Passed = append(e.Passed, wire.CompletedStep{Step: s.Step, At: timeOf(s.At)})
 	}
 	for _, c := range p.Confirmed {
-		e.Confirmed = append(e.Confirmed, wire.Confirmation{Step: c.Step, Node: c.Node, At: timeOf(c.At)})
+		e.Confirmed = append(e.Confirmed, wire.StepConfirmation{Step: c.Step, Node: c.Node, At: timeOf(c.At)})
 	}
 	return e
 }

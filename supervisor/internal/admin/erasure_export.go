@@ -59,7 +59,7 @@ func (a *API) exportTenant(ctx context.Context, in *exportInput) (*huma.StreamRe
 	}
 	return &huma.StreamResponse{Body: func(out huma.Context) {
 		out.SetHeader("Content-Type", "application/octet-stream")
-		out.SetHeader(wire.ExpectedBytes, strconv.FormatInt(a.cfg.Erasures.EstimateSize(id), 10))
+		out.SetHeader(wire.HeaderExpectedBytes, strconv.FormatInt(a.cfg.Erasures.EstimateSize(id), 10))
 		body := &begun{to: out.BodyWriter()}
 		err := a.cfg.Erasures.Export(ctx, body, id, in.Recipient)
 		if err == nil {

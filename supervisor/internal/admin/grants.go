@@ -17,7 +17,7 @@ import (
 )
 
 type endGrantInput struct {
-	Writing
+	WriteInput
 	Tenant string `path:"tenant" maxLength:"63"`
 	ID     string `path:"id" maxLength:"64"`
 }
@@ -79,7 +79,7 @@ func (a *API) aboutGrant(ctx context.Context, in *endGrantInput) (subject, error
 	}
 	m.object = "grant " + in.ID
 	g, ok := a.grant(bulkhead.TenantID(in.Tenant), in.ID)
-	if !ok && principalOf(ctx).Sees(bulkhead.TenantID(in.Tenant)) {
+	if !ok && principalOf(ctx).CanSee(bulkhead.TenantID(in.Tenant)) {
 		return m, coded(http.StatusNotFound, "grant_not_found", fmt.Sprintf("there is no grant %.64q", in.ID))
 	}
 	if ok {

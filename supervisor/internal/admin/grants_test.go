@@ -19,24 +19,24 @@ import (
 // the owner's grant, for its time, with a reason, and the tenant can see that.
 func TestContentIsTheOwners(t *testing.T) {
 	o := newOffice(t)
-	o.Book(t, spent("acme", "prod"), spent("acme", "test"))
-	o.must(403, nil, "padmin", "GET", "/logs?tenant=acme", nil, wire.Reason, "I am curious")
+	o.CommitReceipts(t, spent("acme", "prod"), spent("acme", "test"))
+	o.must(403, nil, "padmin", "GET", "/logs?tenant=acme", nil, wire.HeaderReason, "I am curious")
 	var g wire.Grant
 	body := wire.CreateGrant{To: "PAdmin@bank.example", Envs: []string{"test"}, Reason: "incident 8", ExpiresIn: hours(2)}
 	o.must(403, nil, "padmin", "POST", "/tenants/acme/grants", body)
 	o.must(201, &g, "owner", "POST", "/tenants/acme/grants", body)
-	o.must(403, nil, "padmin", "GET", "/logs?tenant=acme", nil, wire.Reason, "incident 8")
-	o.must(403, nil, "padmin", "GET", "/logs?tenant=acme&env=prod", nil, wire.Reason, "incident 8")
-	o.must(404, nil, "norole", "GET", "/logs?tenant=acme&env=test", nil, wire.Reason, "incident 8")
+	o.must(403, nil, "padmin", "GET", "/logs?tenant=acme", nil, wire.HeaderReason, "incident 8")
+	o.must(403, nil, "padmin", "GET", "/logs?tenant=acme&env=prod", nil, wire.HeaderReason, "incident 8")
+	o.must(404, nil, "norole", "GET", "/logs?tenant=acme&env=test", nil, wire.HeaderReason, "incident 8")
 	if raw := o.must(422, nil, "padmin", "GET", "/logs?tenant=acme&env=test", nil); !strings.Contains(raw, `"reason_required"`) {
 		t.Errorf("without a reason: %s", raw)
 	}
 	o.settle()
-	log := o.must(200, nil, "padmin", "GET", "/logs?tenant=acme&env=test&model=fast", nil, wire.Reason, "incident 8: grüße")
+	log := o.must(200, nil, "padmin", "GET", "/logs?tenant=acme&env=test&model=fast", nil, wire.HeaderReason, "incident 8: grüße")
 	if strings.Count(log, "\n") != 1 || !strings.Contains(log, `"env":"test"`) {
 		t.Errorf("log:\n%s", log)
 	}
-	events := o.Trail.Taken()
+	events := o.AuditRecorder.TakeEvents()
 	if len(events) != 1 {
 		t.Fatalf("events: %+v", events)
 	}
@@ -49,16 +49,16 @@ func TestContentIsTheOwners(t *testing.T) {
 	followed := make(chan any)
 	go func() { // the log is followed until the grant ends
 		defer func() { followed <- recover() }()
-		o.ask("padmin", "GET", "/logs?tenant=acme&env=test&follow=true", nil, wire.Reason, "incident 8")
+		o.ask("padmin", "GET", "/logs?tenant=acme&env=test&follow=true", nil, wire.HeaderReason, "incident 8")
 	}()
-	for len(o.Trail.Taken()) == 0 {
+	for len(o.AuditRecorder.TakeEvents()) == 0 {
 		time.Sleep(time.Millisecond)
 	}
 	o.must(204, nil, "owner", "DELETE", "/tenants/acme/grants/"+g.ID, nil)
 	if cut := <-followed; cut != http.ErrAbortHandler {
 		t.Errorf("the log was followed until %v", cut)
 	}
-	o.must(403, nil, "padmin", "GET", "/logs?tenant=acme&env=test", nil, wire.Reason, "incident 8")
+	o.must(403, nil, "padmin", "GET", "/logs?tenant=acme&env=test", nil, wire.HeaderReason, "incident 8")
 	var list wire.Grants
 	o.must(200, &list, "tauditor", "GET", "/tenants/acme/grants", nil)
 	if i := slices.IndexFunc(list.Grants, func(x wire.Grant) bool { return x.ID == g.ID }); i < 0 || list.Grants[i].Live || list.Grants[i].By != "owner@bank.example" {
@@ -82,10 +82,10 @@ func TestTokenReadsContentOnlyWhileNobodySignsIn(t *testing.T) {
 	o.must(200, nil, admintest.Token, "GET", "/logs?tenant=acme", nil)
 	o.Fixture = admintest.Start(t, nil, nil, func(c *admin.Config) { c.People, c.TokenReadsContent = o.desk, false })
 	o.must(200, nil, admintest.Token, "POST", "/apply", wire.Apply{Objects: o.objects(company)})
-	o.must(403, nil, admintest.Token, "GET", "/logs?tenant=acme", nil, wire.Reason, "x")
+	o.must(403, nil, admintest.Token, "GET", "/logs?tenant=acme", nil, wire.HeaderReason, "x")
 	o.must(403, nil, admintest.Token, "POST", "/tenants/acme/grants", wire.CreateGrant{To: "token", Reason: "x", ExpiresIn: 9})
 	o.must(201, nil, "owner", "POST", "/tenants/acme/grants", wire.CreateGrant{To: "token", Reason: "x", ExpiresIn: 99})
-	o.must(200, nil, admintest.Token, "GET", "/logs?tenant=acme", nil, wire.Reason, "x")
+	o.must(200, nil, admintest.Token, "GET", "/logs?tenant=acme", nil, wire.HeaderReason, "x")
 }
 
 func spent(tenant bulkhead.TenantID, env string) receipt.Receipt {

@@ -79,12 +79,12 @@ func (a *API) ruled(op *huma.Operation) (access.Rule, bool) {
 		a.unruled = append(a.unruled, op.OperationID)
 		return rule, false
 	}
-	if rule.Open {
+	if rule.Public {
 		a.open[op.Method+" "+op.Path] = true
 		op.Security = []map[string][]string{{}}
 	}
 	if !rule.Unaudited {
-		op.Parameters = append(op.Parameters, reasonParameter(rule.Reason))
+		op.Parameters = append(op.Parameters, reasonParameter(rule.RequiresReason))
 	}
 	return rule, true
 }
@@ -160,7 +160,7 @@ func (d *decision) admit(ctx context.Context, m subject, err error) error {
 // request. It also fails if a reason is required and missing.
 func (d *decision) decide() error {
 	p, m := d.by.principal, &d.subject
-	verdict, role := d.rule.Decide(p, access.Matter{Tenants: m.tenants, Env: m.env, Owner: m.owner})
+	verdict, role := d.rule.Decide(p, access.Resource{Tenants: m.tenants, Env: m.env, Owner: m.owner})
 	d.role = string(role)
 	if verdict != access.Allow && d.rule.Grantable {
 		if id, ok := d.granted(); ok {
@@ -172,7 +172,7 @@ func (d *decision) decide() error {
 		return d.hidden()
 	case verdict != access.Allow:
 		return coded(http.StatusForbidden, "permission_denied", mayNot(d.rule, p))
-	case d.by.reason == "" && (d.rule.Reason || d.grant != ""):
+	case d.by.reason == "" && (d.rule.RequiresReason || d.grant != ""):
 		return coded(http.StatusUnprocessableEntity, "reason_required", "say why: this wants a reason in the header "+reasonHeader)
 	}
 	return nil
@@ -180,9 +180,9 @@ func (d *decision) decide() error {
 
 // mayNot says that p may not do what the rule is for, and who may.
 func mayNot(r access.Rule, p access.Principal) string {
-	why := "you may not do this: " + r.Action + "; it is for " + r.Who()
-	if p.LeftOut {
-		why += "; " + access.GroupsLeftOut
+	why := "you may not do this: " + r.Action + "; it is for " + r.AllowedRoles()
+	if p.GroupsOmitted {
+		why += "; " + access.GroupsOmittedHint
 	}
 	return why
 }
@@ -192,7 +192,7 @@ func (d *decision) hidden() error {
 		return d.subject.missing
 	}
 	for _, t := range d.subject.tenants {
-		if !d.by.principal.Sees(t) {
+		if !d.by.principal.CanSee(t) {
 			return noTenant(t)
 		}
 	}

@@ -23,9 +23,9 @@ import (
 func TestNobodyIsNobody(t *testing.T) {
 	for name, p := range map[string]access.Principal{
 		"zero":          {},
-		"no subject":    {Method: access.ByOIDC, Platform: []access.Role{access.PlatformAdmin}},
+		"no subject":    {Method: access.MethodOIDC, Platform: []access.Role{access.PlatformAdmin}},
 		"no method":     {Subject: "x", Platform: []access.Role{access.PlatformAdmin}},
-		"open's method": {Subject: "x", Method: access.ByNobody, Platform: []access.Role{access.PlatformAdmin}},
+		"open's method": {Subject: "x", Method: access.Anonymous, Platform: []access.Role{access.PlatformAdmin}},
 	} {
 		o := newOffice(t)
 		o.desk.people["nobody"] = p
@@ -143,7 +143,7 @@ func TestListsAreOfWhatOneMaySee(t *testing.T) {
 func TestUsageIsOfWhatOneMaySee(t *testing.T) {
 	o := newOffice(t)
 	for _, tenant := range []bulkhead.TenantID{"acme", "globex"} {
-		o.Book(t, spent(tenant, "prod"))
+		o.CommitReceipts(t, spent(tenant, "prod"))
 	}
 	for who, want := range map[string]string{"padmin": "acme globex", "owner": "acme", "user": "acme", "other": "globex", "both": "acme globex"} {
 		var rows []map[string]any
@@ -166,7 +166,7 @@ func TestUsageIsOfWhatOneMaySee(t *testing.T) {
 func TestReasons(t *testing.T) {
 	o := newOffice(t)
 	for _, c := range []struct{ method, path string }{{"DELETE", "/cluster/nodes/n3"}, {"PUT", "/cluster/snapshot"}} {
-		if w := o.ask("padmin", c.method, c.path, "snapshot", wire.Reason, "  "); w.Code != 422 || !strings.Contains(w.Body.String(), "X-Bulkhead-Reason") {
+		if w := o.ask("padmin", c.method, c.path, "snapshot", wire.HeaderReason, "  "); w.Code != 422 || !strings.Contains(w.Body.String(), "X-Bulkhead-Reason") {
 			t.Errorf("%s %s without a reason: %d %s", c.method, c.path, w.Code, w.Body)
 		}
 	}
@@ -177,12 +177,12 @@ func TestReasons(t *testing.T) {
 		t.Errorf("events: %q", got)
 	}
 	for name, reason := range map[string]string{"long": strings.Repeat("x", 513), "control": "a\x1b[2Jb", "no UTF-8": "a\xffb"} {
-		if w := o.ask("padmin", "GET", "/keys", nil, wire.Reason, reason); w.Code != 422 {
+		if w := o.ask("padmin", "GET", "/keys", nil, wire.HeaderReason, reason); w.Code != 422 {
 			t.Errorf("%s: %d", name, w.Code)
 		}
 	}
-	o.must(200, nil, "padmin", "GET", "/keys", nil, wire.Reason, "review of the year")
-	if e := o.Trail.Taken(); len(e) != 1 || e[0].Reason != "review of the year" {
+	o.must(200, nil, "padmin", "GET", "/keys", nil, wire.HeaderReason, "review of the year")
+	if e := o.AuditRecorder.TakeEvents(); len(e) != 1 || e[0].Reason != "review of the year" {
 		t.Errorf("a reason that nobody asked for: %+v", e)
 	}
 }
@@ -192,7 +192,7 @@ func TestReasons(t *testing.T) {
 func TestNoTrailNoService(t *testing.T) {
 	o := newOffice(t)
 	before := o.digest()
-	o.Trail.Fail(func(audit.Event) error { return errors.New("secret detail") })
+	o.AuditRecorder.Fail(func(audit.Event) error { return errors.New("secret detail") })
 	for _, c := range []struct{ who, method, path, body string }{
 		{"padmin", "GET", "/keys", ""}, {"owner", "GET", "/logs?tenant=acme", ""}, {"padmin", "POST", "/tenants/acme/suspend", ""},
 		{"owner", "POST", "/keys/{prod}/revoke", ""}, {"norole", "GET", "/keys", ""}, {"other", "GET", "/keys?tenant=acme", ""},
@@ -218,7 +218,7 @@ func TestNoTrailNoService(t *testing.T) {
 // would be nobody's; the trail says that it does not know the end.
 func TestOutcomeMayBeLost(t *testing.T) {
 	o := newOffice(t)
-	o.Trail.Fail(func(e audit.Event) error {
+	o.AuditRecorder.Fail(func(e audit.Event) error {
 		if e.Phase == audit.Outcome {
 			return errors.New("gone")
 		}
@@ -239,7 +239,7 @@ func TestOutcomeMayBeLost(t *testing.T) {
 func TestOutcomeOutlivesTheClient(t *testing.T) {
 	o := newOffice(t)
 	ctx, cancel := context.WithCancel(t.Context())
-	o.Trail.Fail(func(e audit.Event) error {
+	o.AuditRecorder.Fail(func(e audit.Event) error {
 		if e.Phase == audit.Intent {
 			cancel()
 		}
@@ -287,7 +287,7 @@ func TestWhoamiAndSignIn(t *testing.T) {
 	}
 	w = wire.Whoami{}
 	o.must(200, &w, admintest.Token, "GET", "/whoami", nil)
-	if w.Method != "token" || !w.Content || !slices.Equal(w.Platform, []string{"platform-admin"}) {
+	if w.Method != "token" || !w.ReadsContent || !slices.Equal(w.Platform, []string{"platform-admin"}) {
 		t.Errorf("the token: %+v", w)
 	}
 	if got := o.must(200, nil, "made up", "GET", "/sign-in", nil); !strings.Contains(got, `"providers":[]`) {

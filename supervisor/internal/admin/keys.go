@@ -22,12 +22,12 @@ import (
 const defaultOverlap = 24 * time.Hour
 
 type keyInput struct {
-	Writing
+	WriteInput
 	ID string `path:"id" maxLength:"64"`
 }
 
 type rotateKeyInput struct {
-	Writing
+	WriteInput
 	ID   string `path:"id" maxLength:"64"`
 	Body *wire.RotateKey
 }
@@ -38,13 +38,13 @@ func (a *API) keyRoutes() {
 	guarded(a, create, a.aboutCreate, a.createKey)
 	rotate := operation("rotate-key", http.MethodPost, "/keys/{id}/rotate", "Create a successor with the same scopes; both keys are valid for a while")
 	rotate.DefaultStatus = http.StatusCreated
-	guarded(a, rotate, func(_ context.Context, in *rotateKeyInput) (subject, error) { return a.aboutKey(&in.Writing, in.ID) }, a.rotateKey)
+	guarded(a, rotate, func(_ context.Context, in *rotateKeyInput) (subject, error) { return a.aboutKey(&in.WriteInput, in.ID) }, a.rotateKey)
 	guarded(a, operation("revoke-key", http.MethodPost, "/keys/{id}/revoke", "End a key for ever; it is refused everywhere when this answers"),
-		func(_ context.Context, in *keyInput) (subject, error) { return a.aboutKey(&in.Writing, in.ID) }, a.revokeKey)
+		func(_ context.Context, in *keyInput) (subject, error) { return a.aboutKey(&in.WriteInput, in.ID) }, a.revokeKey)
 	guarded(a, operation("suspend-key", http.MethodPost, "/keys/{id}/suspend", "Refuse a key until it is resumed; it is refused everywhere when this answers"),
-		func(_ context.Context, in *keyInput) (subject, error) { return a.aboutKey(&in.Writing, in.ID) }, a.suspendKey(true))
+		func(_ context.Context, in *keyInput) (subject, error) { return a.aboutKey(&in.WriteInput, in.ID) }, a.suspendKey(true))
 	guarded(a, operation("resume-key", http.MethodPost, "/keys/{id}/resume", "Accept a suspended key again"),
-		func(_ context.Context, in *keyInput) (subject, error) { return a.aboutKey(&in.Writing, in.ID) }, a.suspendKey(false))
+		func(_ context.Context, in *keyInput) (subject, error) { return a.aboutKey(&in.WriteInput, in.ID) }, a.suspendKey(false))
 	guarded(a, operation("revoke-keys", http.MethodPost, "/keys/revoke", "End all keys of a person or a service account; they are refused everywhere when this answers"),
 		a.aboutRevokeKeys, a.revokeKeys)
 	guarded(a, operation("pass-launch", http.MethodPost, "/launches", "Note that a project has passed the launch check; its environments with `launch: required` take lasting keys from then on"),
@@ -79,7 +79,7 @@ func (a *API) aboutCreate(ctx context.Context, in *bodyInput[wire.CreateKey]) (s
 
 // aboutKey returns the subject of a request about one key. A missing key and one that
 // the caller may not see get the same answer.
-func (a *API) aboutKey(w *Writing, id string) (subject, error) {
+func (a *API) aboutKey(w *WriteInput, id string) (subject, error) {
 	w.fix()
 	if !strings.HasPrefix(id, "key_") {
 		// The id may be a key, pasted by mistake: it must appear in no answer and no event.

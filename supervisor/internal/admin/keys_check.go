@@ -57,7 +57,7 @@ func wanted(v *state.View, who access.Principal, b *wire.CreateKey, now time.Tim
 	if !end.IsZero() {
 		k.ExpiresAt = end.UnixMilli()
 	}
-	if err == nil && (end.IsZero() || end.After(now.Add(wire.TrialLife+time.Minute))) {
+	if err == nil && (end.IsZero() || end.After(now.Add(wire.TrialKeyLifetime+time.Minute))) {
 		err = checkLaunch(v, b)
 	}
 	return k, err

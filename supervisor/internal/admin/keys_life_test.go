@@ -60,7 +60,7 @@ func (s staff) Identify(_ context.Context, token string) (access.Principal, erro
 
 func person(email string, role access.Role) access.Principal {
 	return access.Principal{
-		Subject: "sub-" + email, Email: email, Issuer: "https://idp.example", Method: access.ByOIDC,
+		Subject: "sub-" + email, Email: email, Issuer: "https://idp.example", Method: access.MethodOIDC,
 		Tenants: map[bulkhead.TenantID]access.Role{"acme": role},
 	}
 }
@@ -84,9 +84,9 @@ func startTeamAt(t *testing.T, d time.Duration) *team {
 		}
 		cfg.Refused = func(a netip.Addr) { f.refused = append(f.refused, a) }
 	}), t, log}
-	f.Cluster.Turn(d)
+	f.Cluster.AdvanceClock(d)
 	f.apply(desiredTeam)
-	f.Trail.Taken()
+	f.AuditRecorder.TakeEvents()
 	return f
 }
 
@@ -269,7 +269,7 @@ func (f *team) book(id bulkhead.KeyID, at time.Time) {
 	if err != nil {
 		f.t.Fatal(err)
 	}
-	f.Book(f.t, receipt.Receipt{
+	f.CommitReceipts(f.t, receipt.Receipt{
 		Tenant: k.Tenant, Request: bulkhead.NewRequestID(at), Attempt: 1, Final: true, Outcome: bulkhead.Served, Status: 200,
 		StartedAt: at.UnixMilli(), SettledAt: at.UnixMilli() + 5, Day: at.In(berlin).Format(time.DateOnly),
 		Project: k.Project, Env: k.Env, Account: k.Account, Key: k.ID, KeyOwner: k.Owner, Endpoint: "chat/completions", Model: "fast",
@@ -322,7 +322,7 @@ func TestOrphans(t *testing.T) {
 		}
 		out := map[string]string{}
 		for _, o := range list.Orphans {
-			if o.Why == "" || o.ToDo == "" {
+			if o.Explanation == "" || o.Remedy == "" {
 				t.Errorf("finding without a reason or an advice: %+v", o)
 			}
 			out[o.Kind+" "+string(o.Tenant)+" "+o.Name] += o.Reason + ","

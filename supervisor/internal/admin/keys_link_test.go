@@ -27,7 +27,7 @@ func TestLink(t *testing.T) {
 	if made.Key != "" || strings.Contains(raw, "bh_") || made.Link != "/admin/v1/unwrap#"+made.LinkToken || time.Until(made.ExpiresAt) > time.Hour || time.Until(made.ExpiresAt) < 50*time.Minute {
 		t.Fatalf("made %s", raw)
 	}
-	events := f.Trail.Taken()
+	events := f.AuditRecorder.TakeEvents()
 	kept := slices.Clone(events)
 	texts := []string{f.stateText(), f.said()}
 	var got wire.Unwrapped
@@ -35,9 +35,9 @@ func TestLink(t *testing.T) {
 	if got.ID != made.ID || !strings.HasPrefix(got.Key, "bh_") {
 		t.Fatalf("unwrapped %+v", got)
 	}
-	events = f.Trail.Taken()
+	events = f.AuditRecorder.TakeEvents()
 	if len(events) != 2 || events[0].Phase != audit.Intent || events[1].Result != audit.Done || events[0].Log != "tenant/acme" ||
-		events[0].Action != "unwrap-key" || events[0].Object != "Key "+string(made.ID) || events[0].Actor.Method != access.ByNobody {
+		events[0].Action != "unwrap-key" || events[0].Object != "Key "+string(made.ID) || events[0].Actor.Method != access.Anonymous {
 		t.Errorf("events of the reading: %+v", events)
 	}
 	again := f.must(404, nil, "POST", "/admin/v1/unwrap", wire.Unwrap{Token: made.LinkToken}, "Authorization", "")
@@ -45,12 +45,12 @@ func TestLink(t *testing.T) {
 		t.Errorf("second reading: %s", again)
 	}
 	kept = append(kept, events...)
-	events = f.Trail.Taken()
+	events = f.AuditRecorder.TakeEvents()
 	if last := events[len(events)-1]; len(events) != 1 || last.Result != audit.Denied || last.Object != "Key "+string(made.ID) || last.Log != "tenant/acme" || last.Code != "wrap_not_found" {
 		t.Errorf("event of the second reading: %+v", last)
 	}
 	f.must(404, nil, "POST", "/admin/v1/unwrap", wire.Unwrap{Token: made.LinkToken}, "Authorization", "")
-	if more := f.Trail.Taken(); len(more) != 0 {
+	if more := f.AuditRecorder.TakeEvents(); len(more) != 0 {
 		t.Errorf("a third reading within a minute is told again: %+v", more)
 	}
 	for _, guess := range []string{"", "x", "bhl_" + strings.Repeat("0", 69), got.Key, strings.Replace(made.LinkToken, "bhl_", "bhx_", 1)} {
@@ -58,7 +58,7 @@ func TestLink(t *testing.T) {
 			t.Errorf("a guess is answered %s, a spent link %s", other, again)
 		}
 	}
-	if more := f.Trail.Taken(); len(more) != 0 || len(f.refused) < 5 {
+	if more := f.AuditRecorder.TakeEvents(); len(more) != 0 || len(f.refused) < 5 {
 		t.Errorf("guesses: %d counted, events %+v", len(f.refused), more)
 	}
 	for _, path := range []string{got.Key, made.LinkToken[:64], "bh_" + got.Key} {
@@ -73,7 +73,7 @@ func TestLink(t *testing.T) {
 		}
 		texts = append(texts, answer)
 	}
-	eventText, err := json.Marshal(append(append(kept, events...), f.Trail.Taken()...))
+	eventText, err := json.Marshal(append(append(kept, events...), f.AuditRecorder.TakeEvents()...))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -138,13 +138,13 @@ func TestLinkEnds(t *testing.T) {
 		t.Errorf("rotation's link leads to %+v", got)
 	}
 	// A reading that cannot be recorded leaves the link as it is.
-	f.Trail.Fail(func(audit.Event) error { return errors.New("disk full") })
+	f.AuditRecorder.Fail(func(audit.Event) error { return errors.New("disk full") })
 	f.must(503, nil, "POST", "/admin/v1/unwrap", wire.Unwrap{Token: second.LinkToken})
-	f.Trail.Fail(nil)
+	f.AuditRecorder.Fail(nil)
 	f.must(200, nil, "POST", "/admin/v1/unwrap", wire.Unwrap{Token: second.LinkToken})
 	// A link that cannot be stored leaves no key that nobody has.
 	wraps := 0
-	f.Cluster.SetBefore(func(cmd command.Command) error {
+	f.Cluster.SetProposeHook(func(cmd command.Command) error {
 		if _, ok := cmd.(*command.CreateWrappedKey); ok {
 			wraps++
 			return bulkhead.E(bulkhead.CodeNoLeader, "The cluster cannot take changes now.")

@@ -38,7 +38,7 @@ func (a *API) sees(ctx context.Context, action, tenant string) func(*command.Key
 	rule, _ := access.Find(action)
 	who := principalOf(ctx)
 	return func(k *command.Key) bool {
-		return (tenant == "" || string(k.Tenant) == tenant) && rule.Admits(who, k.Tenant, k.Env, k.Owner)
+		return (tenant == "" || string(k.Tenant) == tenant) && rule.AllowsRow(who, k.Tenant, k.Env, k.Owner)
 	}
 }
 

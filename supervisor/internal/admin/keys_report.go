@@ -18,7 +18,7 @@ func keyOf(v *state.View, k *command.Key) wire.Key {
 		ServiceAccount: k.Account, Owner: k.Owner, Label: k.Label, Service: k.Service, Personal: k.Personal,
 		Models: k.Models, Endpoints: k.Endpoints, Sources: k.Sources, CreatedBy: k.CreatedBy,
 		CreatedAt: timeOf(k.CreatedAt), ExpiresAt: timeOf(k.ExpiresAt), RevokedAt: timeOf(k.RevokedAt),
-		LastUsed: timeOf(last), Requests: requests, Successor: k.Successor, Predecessor: k.Predecessor, Foreign: k.Imported, Limits: k.Limits, Suspended: k.Suspended,
+		LastUsed: timeOf(last), Requests: requests, Successor: k.Successor, Predecessor: k.Predecessor, Imported: k.Imported, Limits: k.Limits, Suspended: k.Suspended,
 	}
 }
 

@@ -73,8 +73,8 @@ func TestIdempotencyKey(t *testing.T) {
 	f.apply(desired)
 	body := wire.CreateKey{Tenant: "acme", Project: "web", Env: "prod", ServiceAccount: "bot"}
 	var k wire.KeyCreated
-	f.must(201, &k, "POST", "/admin/v1/keys", body, wire.IdempotencyKey, "create-0001")
-	raw := f.must(409, nil, "POST", "/admin/v1/keys", body, wire.IdempotencyKey, "create-0001")
+	f.must(201, &k, "POST", "/admin/v1/keys", body, wire.HeaderIdempotencyKey, "create-0001")
+	raw := f.must(409, nil, "POST", "/admin/v1/keys", body, wire.HeaderIdempotencyKey, "create-0001")
 	if !strings.Contains(raw, string(k.ID)) || strings.Contains(raw, k.Key) {
 		t.Errorf("repeated create: %s", raw)
 	}
@@ -82,11 +82,11 @@ func TestIdempotencyKey(t *testing.T) {
 		t.Errorf("%d keys of one write", n)
 	}
 	for range 2 {
-		f.must(200, nil, "POST", "/admin/v1/tenants/acme/suspend", nil, wire.IdempotencyKey, "suspend-0001")
+		f.must(200, nil, "POST", "/admin/v1/tenants/acme/suspend", nil, wire.HeaderIdempotencyKey, "suspend-0001")
 	}
 	// The same name for another write is a mistake of the caller.
-	f.must(409, nil, "POST", "/admin/v1/tenants/acme/resume", nil, wire.IdempotencyKey, "suspend-0001")
-	f.must(422, nil, "POST", "/admin/v1/tenants/acme/resume", nil, wire.IdempotencyKey, "short")
+	f.must(409, nil, "POST", "/admin/v1/tenants/acme/resume", nil, wire.HeaderIdempotencyKey, "suspend-0001")
+	f.must(422, nil, "POST", "/admin/v1/tenants/acme/resume", nil, wire.HeaderIdempotencyKey, "short")
 }
 
 func TestSuspend(t *testing.T) {
@@ -104,17 +104,17 @@ func TestSuspend(t *testing.T) {
 	}
 	f.must(404, nil, "POST", "/admin/v1/tenants/ghost/suspend", nil)
 	// A new log that fails leaves the tenant served, and so does the same write when it is repeated.
-	f.Cluster.SetBefore(func(cmd command.Command) error {
+	f.Cluster.SetProposeHook(func(cmd command.Command) error {
 		if _, ok := cmd.(*command.ResetLog); ok {
 			return bulkhead.E(bulkhead.CodeLevelTooLow, "Not yet.")
 		}
 		return nil
 	})
 	for _, status := range []int{409, 200} {
-		f.must(status, nil, "POST", "/admin/v1/tenants/acme/renew", nil, wire.Reason, "the disk broke", wire.IdempotencyKey, "renew-0001")
+		f.must(status, nil, "POST", "/admin/v1/tenants/acme/renew", nil, wire.HeaderReason, "the disk broke", wire.HeaderIdempotencyKey, "renew-0001")
 		if tenant, _ := f.Cluster.State().View().Tenant("acme"); tenant.Suspended || (tenant.LogGeneration == 1) != (status == 200) {
 			t.Errorf("after %d: %+v", status, tenant)
 		}
-		f.Cluster.SetBefore(nil)
+		f.Cluster.SetProposeHook(nil)
 	}
 }

@@ -100,7 +100,7 @@ func (a *API) unwrapKey(ctx context.Context, in *bodyInput[wire.Unwrap]) (*reply
 		return nil, errLink
 	}
 	// Use a new command id each time: a repeated request must not get the key again.
-	result, err := a.propose(ctx, "unwrap key", Writing{}.op(), &command.UnwrapKey{ID: link.ID(), Hash: link.Hash()})
+	result, err := a.propose(ctx, "unwrap key", WriteInput{}.op(), &command.UnwrapKey{ID: link.ID(), Hash: link.Hash()})
 	if statusOf(err) == http.StatusNotFound {
 		return nil, errLink
 	}

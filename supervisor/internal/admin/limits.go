@@ -44,22 +44,22 @@ func (a *API) limits(ctx context.Context, in *limitsInput) (*reply[[]control.Lim
 			return nil, coded(http.StatusNotFound, "object_not_found", "there is no "+ref.String())
 		}
 	}
-	list, err := Ceilings(ctx, a.cfg.Workers, tenant, url.Values{"project": {in.Project}, "env": {in.Env}, "account": {in.Account}, "key": {in.Key}})
+	list, err := QueryLimits(ctx, a.cfg.Workers, tenant, url.Values{"project": {in.Project}, "env": {in.Env}, "account": {in.Account}, "key": {in.Key}})
 	if err != nil {
 		return nil, a.fail("query limits", err)
 	}
 	return answer(list), nil
 }
 
-// Ceilings asks a tenant's worker for the limits that apply to a project, env, account and key, each
+// QueryLimits asks a tenant's worker for the limits that apply to a project, env, account and key, each
 // optional, with the nearest first.
-func Ceilings(ctx context.Context, workers Workers, tenant bulkhead.TenantID, of url.Values) (list []control.LimitStatus, err error) {
+func QueryLimits(ctx context.Context, workers Workers, tenant bulkhead.TenantID, of url.Values) (list []control.LimitStatus, err error) {
 	err = told(ctx, workers, tenant, "limits", of, &list)
 	return list, err
 }
 
-// Places asks a tenant's worker from how many networks each key was used today, if from several.
-func Places(ctx context.Context, workers Workers, tenant bulkhead.TenantID) (networks map[bulkhead.KeyID]int, err error) {
+// QueryKeyNetworks asks a tenant's worker from how many networks each key was used today, if from several.
+func QueryKeyNetworks(ctx context.Context, workers Workers, tenant bulkhead.TenantID) (networks map[bulkhead.KeyID]int, err error) {
 	err = told(ctx, workers, tenant, "places", nil, &networks)
 	return networks, err
 }

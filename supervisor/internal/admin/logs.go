@@ -286,10 +286,10 @@ func lineOf(r *receipt.Record) wire.LogLine {
 		Status: r.Status, Outcome: r.Outcome, Code: r.Code, Attempts: r.Attempt,
 		InputTokens: r.Usage.InputTokens(), OutputTokens: r.Usage.OutputTokens(),
 		Cost: r.Cost, Currency: r.Currency, LatencyMS: r.LatencyMS, QueueMS: r.QueueMS,
-		StartedAt: wire.Moment(r.StartedAt), Epoch: r.Epoch, Seq: r.Seq,
+		StartedAt: wire.FormatMillis(r.StartedAt), Epoch: r.Epoch, Seq: r.Seq,
 		UpstreamModel: r.UpstreamModel, CacheReadTokens: r.Usage.CacheRead, CacheWriteTokens: r.Usage.CacheWrite, ReasoningTokens: r.Usage.Reasoning,
 		Estimated: r.Estimated, Suspect: r.Suspect, Unknown: r.Unknown, UpperBound: r.UpperBound, Unpriced: r.Unpriced, PriceBook: r.PriceBook,
-		FirstMS: r.FirstMS, Stream: r.Stream, Clamped: r.Clamped, SettledAt: wire.Moment(r.SettledAt), Day: r.Day, Usage: classesOf(&r.Usage), Details: r.Details,
+		FirstMS: r.FirstMS, Stream: r.Stream, Clamped: r.Clamped, SettledAt: wire.FormatMillis(r.SettledAt), Day: r.Day, Usage: classesOf(&r.Usage), Details: r.Details,
 		Found: r.Masked, Instructions: r.Instructions,
 	}
 }

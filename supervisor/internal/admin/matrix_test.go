@@ -237,7 +237,7 @@ func (c cell) check(t *testing.T, o *office, who string, letter byte) {
 	if c.body != "" {
 		body = c.body
 	}
-	w := o.ask(token, c.method, c.path, body, wire.Reason, "because of a test")
+	w := o.ask(token, c.method, c.path, body, wire.HeaderReason, "because of a test")
 	status, events := c.wants(letter)
 	if letter == 'X' && (w.Code < 400 || w.Code == http.StatusForbidden) || letter != 'X' && w.Code != status {
 		t.Errorf("as %s: %d, want %c (%d): %s", who, w.Code, letter, status, w.Body)

@@ -18,7 +18,7 @@ func TestMoneyIsOfWhatOneMaySee(t *testing.T) {
 	o := newOffice(t)
 	for _, tenant := range []bulkhead.TenantID{"acme", "globex"} {
 		o.must(200, nil, "padmin", "POST", "/apply", wire.Apply{Objects: o.objects("kind: PriceBook\nmetadata: {name: default, tenant: " + string(tenant) + "}\nspec: {currency: USD, prices: []}\n")})
-		o.Book(t, receipt.Receipt{
+		o.CommitReceipts(t, receipt.Receipt{
 			Tenant: tenant, Request: bulkhead.NewRequestID(time.Now()), Day: "2026-01-08", Final: true, Attempt: 1, Outcome: bulkhead.Cancelled, Status: 499,
 			Endpoint: "chat/completions", Provider: "openai", UpstreamModel: "m", Unknown: true, UpperBound: 9_000_000_000, Currency: "USD",
 		})
@@ -30,10 +30,10 @@ func TestMoneyIsOfWhatOneMaySee(t *testing.T) {
 	settle := func(cost, evidence string) string {
 		return `{"tenant":"acme","day":"2026-01-08","provider":"(other)","upstream_model":"m","kind":"unknown","cost":"` + cost + `","currency":"USD","evidence":"` + strings.Repeat(evidence, 64) + `"}`
 	}
-	o.must(204, nil, "padmin", "POST", "/corrections", settle("0.005", "a"), wire.Reason, "invoice")
-	o.must(422, nil, "padmin", "POST", "/corrections", settle("0.005", "b"), wire.Reason, "invoice") // together above the bound
+	o.must(204, nil, "padmin", "POST", "/corrections", settle("0.005", "a"), wire.HeaderReason, "invoice")
+	o.must(422, nil, "padmin", "POST", "/corrections", settle("0.005", "b"), wire.HeaderReason, "invoice") // together above the bound
 	other := strings.Replace(settle("0.005", "c"), `"m"`, `"another","bound":"1"`, 1)
-	o.must(422, nil, "padmin", "POST", "/corrections", other, wire.Reason, "invoice") // the ledger says the bound, not who asks
+	o.must(422, nil, "padmin", "POST", "/corrections", other, wire.HeaderReason, "invoice") // the ledger says the bound, not who asks
 	if err := o.Archive.ClosePeriods(t.Context(), time.Now()); err != nil {
 		t.Fatal(err)
 	}
@@ -46,7 +46,7 @@ func TestMoneyIsOfWhatOneMaySee(t *testing.T) {
 		}
 	}
 	const ack = "/tenants/acme/alerts/abababababababab/ack"
-	o.must(403, nil, "owner", "POST", ack, nil, wire.Reason, "seen")
-	o.must(204, nil, "padmin", "POST", ack, nil, wire.Reason, "seen")
+	o.must(403, nil, "owner", "POST", ack, nil, wire.HeaderReason, "seen")
+	o.must(204, nil, "padmin", "POST", ack, nil, wire.HeaderReason, "seen")
 	o.must(403, nil, "owner", "POST", "/apply", wire.Apply{Objects: o.objects("kind: Watch\nmetadata: {name: w, tenant: acme}\nspec: {format: slack, url: \"http://10.0.0.1\", allow_private: true}\n")})
 }

@@ -44,7 +44,7 @@ func (a *API) listObjects(ctx context.Context, in *selectInput) (*reply[wire.Obj
 	p, rule, v := principalOf(ctx), a.rules["list-objects"], a.cfg.Cluster.State().View()
 	out := answer(wire.Objects{Objects: []manifest.Object{}})
 	for _, o := range v.AllObjects() {
-		if !rule.Admits(p, tenantOf(o.Ref), "", "") {
+		if !rule.AllowsRow(p, tenantOf(o.Ref), "", "") {
 			continue
 		}
 		ofTenant := in.Tenant == "" || string(o.Tenant) == in.Tenant || o.Kind == manifest.KindTenant && o.Name == in.Tenant

@@ -48,7 +48,7 @@ func (a *API) listOrphans(ctx context.Context, in *orphansInput) (*reply[wire.Or
 	f := finder{v: a.cfg.Cluster.State().View(), now: time.Now(), owner: in.Owner, found: []wire.Orphan{}}
 	f.since = f.now.AddDate(0, 0, -in.UnusedDays)
 	for _, id := range f.v.Tenants() {
-		if (in.Tenant == "" || in.Tenant == string(id)) && rule.Admits(principalOf(ctx), id, "", "") {
+		if (in.Tenant == "" || in.Tenant == string(id)) && rule.AllowsRow(principalOf(ctx), id, "", "") {
 			f.tenant(id)
 		}
 	}
@@ -81,7 +81,7 @@ func (f *finder) add(o wire.Orphan, reason, why, todo string) {
 	if (reason == reasonNeverUsed || reason == reasonNoKeys) && o.CreatedAt.After(f.since) && o.CreatedAt.After(f.now.AddDate(0, 0, -7)) {
 		return
 	}
-	o.Reason, o.Why, o.ToDo = reason, why, todo
+	o.Reason, o.Explanation, o.Remedy = reason, why, todo
 	f.found = append(f.found, o)
 }
 

@@ -38,14 +38,14 @@ func (a *API) overviewRoutes() {
 // covers returns a function that reports whether a summary includes a tenant: the caller may
 // see it, and only is empty or names it.
 func (a *API) covers(ctx context.Context, action, only string) func(bulkhead.TenantID) bool {
-	visible, all := a.rules[action].Scope(principalOf(ctx))
+	visible, all := a.rules[action].VisibleTenants(principalOf(ctx))
 	return func(id bulkhead.TenantID) bool {
 		return (only == "" || string(id) == only) && (all || slices.Contains(visible, id))
 	}
 }
 
 func (a *API) overview(ctx context.Context, in *tenantsInput) (*reply[wire.Overview], error) {
-	q := a.query(ctx, "overview", &UsageSpan{From: "today", Tenant: in.Tenant})
+	q := a.query(ctx, "overview", &UsageFilter{From: "today", Tenant: in.Tenant})
 	q.By, q.Compare = []string{"tenant"}, true
 	rows, err := a.cfg.Usage.Report(q)
 	if err != nil {
@@ -96,7 +96,7 @@ func (a *API) latency(ctx context.Context, in *tenantsInput) (*reply[wire.Latenc
 	sample := a.gather(ctx, a.usedLast(filter.From, a.covers(ctx, "latency", in.Tenant)), filter.query(), filter.Limit)
 	lines := sample.Requests
 	slices.SortFunc(lines, func(x, y wire.RequestLine) int { return cmp.Compare(x.LatencyMS, y.LatencyMS) })
-	out := wire.Latency{Requests: len(lines), Silent: sample.Silent}
+	out := wire.Latency{Requests: len(lines), Unresponsive: sample.Unresponsive}
 	if n := len(lines); n > 0 {
 		out.P50MS, out.P99MS = lines[(n*50-1)/100].LatencyMS, lines[(n*99-1)/100].LatencyMS
 	}

@@ -30,7 +30,7 @@ type desk struct {
 	refused []netip.Addr
 }
 
-// Identify implements admin.People.
+// Identify implements admin.Authenticator.
 func (s *desk) Identify(_ context.Context, token string) (access.Principal, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -52,7 +52,7 @@ func (s *desk) refuse(addr netip.Addr) {
 
 func somebody(name string, platform []access.Role, tenants map[bulkhead.TenantID]access.Role) access.Principal {
 	return access.Principal{
-		Subject: "sub-" + name, Email: name + "@bank.example", Issuer: "https://idp.example", Method: access.ByOIDC,
+		Subject: "sub-" + name, Email: name + "@bank.example", Issuer: "https://idp.example", Method: access.MethodOIDC,
 		Platform: platform, Tenants: tenants,
 	}
 }
@@ -126,13 +126,13 @@ type office struct {
 	*admintest.Fixture
 	t     *testing.T
 	desk  *desk
-	fleet *admintest.Fleet
+	fleet *admintest.Membership
 	ids   map[string]string // what stands in braces in paths and bodies
 }
 
 func newOffice(t *testing.T) *office {
 	t.Helper()
-	o := &office{t: t, desk: newDesk(), fleet: admintest.NewFleet(), ids: map[string]string{}}
+	o := &office{t: t, desk: newDesk(), fleet: admintest.NewMembership(), ids: map[string]string{}}
 	o.Fixture = admintest.Start(t, zap.NewNop(), o.fleet, func(c *admin.Config) {
 		c.People, c.Refused = o.desk, o.desk.refuse
 	})
@@ -157,7 +157,7 @@ func newOffice(t *testing.T) *office {
 
 // settle forgets what the setup did.
 func (o *office) settle() {
-	o.Trail.Taken()
+	o.AuditRecorder.TakeEvents()
 	o.fleet.Calls()
 }
 
@@ -226,7 +226,7 @@ func (o *office) must(status int, out any, token, method, path string, body any,
 // said are the events since the last call, a line each.
 func (o *office) said() []string {
 	var out []string
-	for _, e := range o.Trail.Taken() {
+	for _, e := range o.AuditRecorder.TakeEvents() {
 		out = append(out, strings.Join([]string{e.Log, string(e.Phase), e.Action, string(e.Result)}, " "))
 	}
 	slices.Sort(out)

@@ -18,7 +18,7 @@ import (
 const maxPlugin = 256 << 20
 
 type pluginInput struct {
-	Writing
+	WriteInput
 	Name string `path:"name" maxLength:"63"`
 }
 

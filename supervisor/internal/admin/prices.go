@@ -28,17 +28,17 @@ func (a *API) priceRoutes() {
 		}, a.prices)
 }
 
-func (a *API) prices(ctx context.Context, in *pricesInput) (*reply[[]wire.BookVersion], error) {
+func (a *API) prices(ctx context.Context, in *pricesInput) (*reply[[]wire.PriceBookVersion], error) {
 	p, rule := principalOf(ctx), a.rules["list-prices"]
-	out := answer([]wire.BookVersion{})
+	out := answer([]wire.PriceBookVersion{})
 	a.cfg.Cluster.State().View().RangePriceBooks(func(b state.PriceBookVersion) bool {
 		version := state.PriceBookLabel(b.Ref, b.Generation)
 		name, _, _ := strings.Cut(version, "@")
 		named := in.Version == version || in.Version == name
-		if !rule.Admits(p, b.Tenant, "", "") || in.Tenant != "" && string(b.Tenant) != in.Tenant || in.Version != "" && !named {
+		if !rule.AllowsRow(p, b.Tenant, "", "") || in.Tenant != "" && string(b.Tenant) != in.Tenant || in.Version != "" && !named {
 			return true
 		}
-		row := wire.BookVersion{Version: version, Currency: b.Spec.Currency, Count: len(b.Spec.Prices), From: b.From, Until: b.Until}
+		row := wire.PriceBookVersion{Version: version, Currency: b.Spec.Currency, Count: len(b.Spec.Prices), From: b.From, Until: b.Until}
 		if named {
 			row.Spec = b.Spec
 		}

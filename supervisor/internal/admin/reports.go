@@ -15,15 +15,15 @@ import (
 	"github.com/danielgtaylor/huma/v2"
 )
 
-// UsageSpan is what every question about usage may name.
-type UsageSpan struct {
+// UsageFilter is what every question about usage may name.
+type UsageFilter struct {
 	From   string `query:"from" json:"from,omitempty" maxLength:"10" doc:"from the first day of a period on: today, yesterday, week, month, 2026, 2026-11, 2026-W48 or 2026-11-30, in the tenant's time zone"`
 	To     string `query:"to" json:"to,omitempty" maxLength:"10" doc:"to the last day of such a period"`
 	Tenant string `query:"tenant" json:"tenant,omitempty" maxLength:"63" doc:"default: all tenants that the caller may see"`
 }
 
 type usageInput struct {
-	UsageSpan
+	UsageFilter
 	By      string `query:"by" json:"by,omitempty" maxLength:"256" doc:"names to split by, comma-separated; default: one total"`
 	Sort    string `query:"sort" json:"sort,omitempty" maxLength:"64" doc:"column of figures, the largest first; default: the order of the names"`
 	UTC     bool   `query:"utc" json:"utc,omitempty" doc:"days are those of UTC, not of the tenant's time zone"`
@@ -60,7 +60,7 @@ func (a *API) reportRoutes() {
 		}, a.usage)
 	guarded(a, operation("limits", http.MethodGet, "/limits", "Every limit that applies to a tenant's requests and what is left of it, the nearest first"), a.aboutLimits, a.limits)
 	guarded(a, operation("usage-explain", http.MethodGet, "/usage/explain", "Say why the cost differs from the time before, the largest part first"),
-		func(ctx context.Context, in *UsageSpan) (subject, error) {
+		func(ctx context.Context, in *UsageFilter) (subject, error) {
 			m := a.ofRows(ctx, "usage-explain", in.Tenant)
 			m.object, m.after = "usage", in
 			return m, nil
@@ -83,21 +83,21 @@ func (a *API) ofRows(ctx context.Context, action, tenant string) subject {
 	if tenant != "" {
 		return subject{tenants: []bulkhead.TenantID{bulkhead.TenantID(tenant)}}
 	}
-	tenants, _ := a.rules[action].Scope(principalOf(ctx))
+	tenants, _ := a.rules[action].VisibleTenants(principalOf(ctx))
 	return subject{tenants: tenants}
 }
 
 // query is about the tenants that the caller may see.
-func (a *API) query(ctx context.Context, action string, in *UsageSpan) ledger.Query {
+func (a *API) query(ctx context.Context, action string, in *UsageFilter) ledger.Query {
 	q := ledger.Query{From: in.From, To: in.To, Now: time.Now(), Tenant: bulkhead.TenantID(in.Tenant)}
-	if tenants, all := a.rules[action].Scope(principalOf(ctx)); !all {
+	if tenants, all := a.rules[action].VisibleTenants(principalOf(ctx)); !all {
 		q.AllowedTenants = append([]bulkhead.TenantID{}, tenants...)
 	}
 	return q
 }
 
 func (a *API) usage(ctx context.Context, in *usageInput) (*reply[[]usageRow], error) {
-	q := a.query(ctx, "usage-report", &in.UsageSpan)
+	q := a.query(ctx, "usage-report", &in.UsageFilter)
 	q.Sort, q.Compare, q.UTC = in.Sort, in.Compare, in.UTC
 	if in.By != "" {
 		q.By = strings.Split(in.By, ",")
@@ -118,7 +118,7 @@ func (a *API) usage(ctx context.Context, in *usageInput) (*reply[[]usageRow], er
 	return out, nil
 }
 
-func (a *API) explain(ctx context.Context, in *UsageSpan) (*reply[[]ledger.CostDriver], error) {
+func (a *API) explain(ctx context.Context, in *UsageFilter) (*reply[[]ledger.CostDriver], error) {
 	parts, err := a.cfg.Usage.Explain(a.query(ctx, "usage-explain", in))
 	if err != nil {
 		return nil, a.fail("explain usage", err)

@@ -80,7 +80,7 @@ func TestUsageAndLogs(t *testing.T) {
 	first := line(key, "a", bulkhead.Failed, false)
 	second := line(key, "a", bulkhead.Served, true)
 	second.Attempt = 2
-	f.Book(t, first, second, line(key, "b", bulkhead.Served, true), line(key, "c", bulkhead.Failed, true))
+	f.CommitReceipts(t, first, second, line(key, "b", bulkhead.Served, true), line(key, "c", bulkhead.Failed, true))
 
 	raw := f.must(200, nil, "GET", "/admin/v1/usage?by=tenant,model", nil)
 	const want = `[{"tenant":"acme","model":"fast","requests":3,"served":2,"failed":1,"timed_out":0,"cancelled":0,` +
@@ -130,7 +130,7 @@ func TestUsageAndLogs(t *testing.T) {
 	f.must(404, nil, "GET", "/admin/v1/logs?tenant=ghost", nil)
 	f.must(422, nil, "GET", "/admin/v1/logs", nil)
 	f.must(422, nil, "GET", "/admin/v1/logs?tenant=acme&limit=0", nil)
-	f.Workers.SetCut(true)
+	f.Workers.SetTruncate(true)
 	if _, body := f.ask("GET", "/admin/v1/logs?tenant=acme", nil); !strings.HasPrefix(body, "cut: ") {
 		t.Errorf("a log that breaks off looks whole: %s", body)
 	}

@@ -107,13 +107,13 @@ func (a *API) gather(ctx context.Context, ids []bulkhead.TenantID, q url.Values,
 			})
 			out.Requests = out.Requests[:min(len(out.Requests), limit+1)] // there may be thousands of tenants
 			if err != nil {
-				out.Silent = append(out.Silent, id)
+				out.Unresponsive = append(out.Unresponsive, id)
 			}
 			return nil
 		})
 	}
 	_ = g.Wait() // what fails is in out.Silent
-	slices.Sort(out.Silent)
+	slices.Sort(out.Unresponsive)
 	out.More = len(out.Requests) > limit
 	out.Requests = out.Requests[:min(len(out.Requests), limit)]
 	return out
@@ -141,7 +141,7 @@ func (a *API) linesOf(ctx context.Context, id bulkhead.TenantID, q url.Values, l
 			return errEnough
 		}
 		lines = append(lines, wire.RequestLine{
-			StartedAt: wire.Moment(r.StartedAt), RequestID: r.Request, Tenant: r.Tenant, Project: r.Project, Env: r.Env, Account: r.Account,
+			StartedAt: wire.FormatMillis(r.StartedAt), RequestID: r.Request, Tenant: r.Tenant, Project: r.Project, Env: r.Env, Account: r.Account,
 			Endpoint: r.Endpoint, Model: cmp.Or(r.Model, r.RequestedModel), Provider: r.Provider, UpstreamModel: r.UpstreamModel,
 			Status: r.Status, Outcome: r.Outcome, Code: r.Code, Attempts: r.Attempt, QueueMS: r.QueueMS, LatencyMS: r.LatencyMS,
 		})

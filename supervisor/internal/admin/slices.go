@@ -32,7 +32,7 @@ func (a *API) listGPUs(ctx context.Context, _ *struct{}) (*reply[wire.Hardware],
 	for _, o := range view.Offers() {
 		n := wire.NodeHardware{
 			Node: o.Node, Alive: alive(&status.Body, o.Node), Driver: o.Inventory.Driver,
-			Host: o.Inventory.Host, Free: o.Inventory.Host, Cards: []wire.CardHardware{},
+			Host: o.Inventory.Host, Free: o.Inventory.Host, GPUs: []wire.GPUHardware{},
 		}
 		n.Taken = append([]gpu.Taken{}, view.GPUAllocations(o.Node)...)
 		for _, t := range n.Taken {
@@ -40,7 +40,7 @@ func (a *API) listGPUs(ctx context.Context, _ *struct{}) (*reply[wire.Hardware],
 			n.Free.MemoryBytes -= t.MemoryBytes
 		}
 		for _, c := range o.Inventory.Cards {
-			n.Cards = append(n.Cards, wire.CardHardware{Card: c, Free: freeOf(c, n.Taken)})
+			n.GPUs = append(n.GPUs, wire.GPUHardware{Card: c, Free: freeOf(c, n.Taken)})
 		}
 		out.Body.Nodes = append(out.Body.Nodes, n)
 	}
@@ -79,7 +79,7 @@ func (a *API) listSlices(ctx context.Context, in *tenantsInput) (*reply[wire.Sli
 	view, rule := a.cfg.Cluster.State().View(), a.rules["list-slices"]
 	out := answer(wire.Slices{Slices: []wire.Slice{}})
 	for _, o := range view.Objects(manifest.KindSliceClaim) {
-		if (in.Tenant == "" || in.Tenant == string(o.Tenant)) && rule.Admits(principalOf(ctx), o.Tenant, "", "") {
+		if (in.Tenant == "" || in.Tenant == string(o.Tenant)) && rule.AllowsRow(principalOf(ctx), o.Tenant, "", "") {
 			out.Body.Slices = append(out.Body.Slices, sliceOf(view, o))
 		}
 	}
@@ -87,10 +87,10 @@ func (a *API) listSlices(ctx context.Context, in *tenantsInput) (*reply[wire.Sli
 }
 
 func sliceOf(view *state.View, o manifest.Object) wire.Slice {
-	s := wire.Slice{Tenant: o.Tenant, Claim: o.Name, Asks: o.Spec.Summary(), State: "pending", Reason: "no node has looked for a place yet"}
+	s := wire.Slice{Tenant: o.Tenant, Claim: o.Name, Requested: o.Spec.Summary(), State: "pending", Reason: "no node has looked for a place yet"}
 	for _, b := range view.Bindings(o.Tenant) {
 		if b.Claim == o.Name {
-			s.State, s.Reason, s.Node, s.Place = b.State, b.Reason, b.Node, b.Placement
+			s.State, s.Reason, s.Node, s.Placement = b.State, b.Reason, b.Node, b.Placement
 		}
 	}
 	return s

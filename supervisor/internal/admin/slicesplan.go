@@ -192,10 +192,10 @@ func (p *planner) answer() wire.SlicePlan {
 	out := wire.SlicePlan{Claims: p.refused, Moves: []wire.PlannedMove{}}
 	for _, n := range p.nodes {
 		for _, k := range n.kept {
-			out.Claims = append(out.Claims, wire.PlannedSlice{Tenant: k.Tenant, Claim: k.Claim, Node: n.ID, Place: &k.Place})
+			out.Claims = append(out.Claims, wire.PlannedSlice{Tenant: k.Tenant, Claim: k.Claim, Node: n.ID, Placement: &k.Place})
 		}
 		for i, w := range n.wants {
-			out.Claims = append(out.Claims, wire.PlannedSlice{Tenant: w.Tenant, Claim: w.Claim, Node: n.ID, Place: &n.plan.Places[i]})
+			out.Claims = append(out.Claims, wire.PlannedSlice{Tenant: w.Tenant, Claim: w.Claim, Node: n.ID, Placement: &n.plan.Places[i]})
 		}
 		for _, m := range n.plan.Moves {
 			out.Moves = append(out.Moves, wire.PlannedMove{Node: n.ID, Move: m})

@@ -88,12 +88,12 @@ func TestPlanSlices(t *testing.T) {
 					got = s
 				}
 			}
-			if got.Node != c.node || (got.Place != nil) != (c.node != "") || len(plan.Moves) != c.moves || !strings.HasPrefix(got.Reason, c.reason) {
+			if got.Node != c.node || (got.Placement != nil) != (c.node != "") || len(plan.Moves) != c.moves || !strings.HasPrefix(got.Reason, c.reason) {
 				t.Errorf("%+v", plan)
 			}
 		})
 	}
-	o.fleet.Change(func(st *wire.ClusterStatus) { st.Nodes[1].Alive = false })
+	o.fleet.UpdateStatus(func(st *wire.ClusterStatus) { st.Nodes[1].Alive = false })
 	var plan wire.SlicePlan
 	o.must(200, &plan, "padmin", "POST", "/slices/plan", wire.Objects{Objects: o.objects("kind: SliceClaim\nmetadata: {name: new, tenant: spare}\nspec: {cpu: 8}\n")})
 	if len(plan.Claims) != 1 || !strings.Contains(plan.Claims[0].Reason, "n2: is down") {

@@ -54,10 +54,10 @@ func (a *API) snapshotRoutes() {
 		}
 		return answer(d), nil
 	})
-	guarded(a, operation("rekey-cluster", http.MethodPost, "/cluster/rekey", "Seal every secret with the first key of the nodes' key files"), ofPlatform[Writing]("cluster key"), a.rekey)
+	guarded(a, operation("rekey-cluster", http.MethodPost, "/cluster/rekey", "Seal every secret with the first key of the nodes' key files"), ofPlatform[WriteInput]("cluster key"), a.rekey)
 }
 
-func (a *API) rekey(ctx context.Context, _ *Writing) (*reply[wire.Rekeyed], error) {
+func (a *API) rekey(ctx context.Context, _ *WriteInput) (*reply[wire.Rekeyed], error) {
 	if a.cfg.Rekey == nil {
 		return nil, huma.Error501NotImplemented("this node has no cluster key")
 	}
@@ -88,7 +88,7 @@ func errNoSnapshots() error { return huma.Error501NotImplemented("this node make
 
 // restoreInput streams the body instead of reading it into memory.
 type restoreInput struct {
-	Writing
+	WriteInput
 	body io.Reader
 }
 
@@ -98,7 +98,7 @@ func (in *restoreInput) Resolve(ctx huma.Context) []error {
 		return []error{err}
 	}
 	in.body = http.MaxBytesReader(nil, io.NopCloser(ctx.BodyReader()), maxSnapshot)
-	return in.Writing.Resolve(ctx)
+	return in.WriteInput.Resolve(ctx)
 }
 
 // restoreSnapshot replaces the replicated state with the uploaded snapshot. It goes on

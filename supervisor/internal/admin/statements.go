@@ -65,7 +65,7 @@ func (a *API) correct(ctx context.Context, in *bodyInput[command.CorrectUsage]) 
 func (a *API) listStatements(ctx context.Context, in *tenantsInput) (*reply[[]wire.ClosedMonth], error) {
 	out := answer([]wire.ClosedMonth{})
 	for _, c := range a.cfg.Cluster.State().View().UsageArchives("") {
-		if c.Final && (in.Tenant == "" || in.Tenant == string(c.Tenant)) && a.rules["list-statements"].Admits(principalOf(ctx), c.Tenant, "", "") {
+		if c.Final && (in.Tenant == "" || in.Tenant == string(c.Tenant)) && a.rules["list-statements"].AllowsRow(principalOf(ctx), c.Tenant, "", "") {
 			out.Body = append(out.Body, wire.ClosedMonth{Tenant: c.Tenant, Month: c.Month, Bytes: c.Size, Moved: c.Moved})
 		}
 	}

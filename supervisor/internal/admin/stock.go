@@ -10,9 +10,9 @@ import (
 	"github.com/danielgtaylor/huma/v2"
 )
 
-// Stock keeps uploaded files on this node, from which the others fetch those that the state
+// BlobStore keeps uploaded files on this node, from which the others fetch those that the state
 // names; see relay.Stock. Methods may be called concurrently.
-type Stock interface {
+type BlobStore interface {
 	// Put stores the content of body as a file of owner, which may be empty. It returns the
 	// SHA-256 in hex and the size. If that is more than limit, the error is not nil either.
 	Put(owner string, limit int64, body io.Reader) (digest string, size int64, err error)
@@ -28,14 +28,14 @@ const uploadSilence = time.Minute
 // Upload is the input of an operation whose body is too large for memory. It is exported because
 // huma fills only exported embedded fields.
 type Upload struct {
-	Writing
+	WriteInput
 	body io.Reader
 }
 
 // Resolve implements huma.Resolver.
 func (in *Upload) Resolve(ctx huma.Context) []error {
 	in.body = &patient{ctx}
-	return in.Writing.Resolve(ctx)
+	return in.WriteInput.Resolve(ctx)
 }
 
 // patient reads a request's body, which may take as long as it likes but must not pause.

@@ -13,7 +13,7 @@ import (
 )
 
 type tenantInput struct {
-	Writing
+	WriteInput
 	Tenant string `path:"tenant" maxLength:"63"`
 }
 
@@ -107,7 +107,7 @@ func (a *API) renewLog(ctx context.Context, in *tenantInput) (*reply[wire.Tenant
 	id := bulkhead.TenantID(in.Tenant)
 	t, _ := a.cfg.Cluster.State().View().Tenant(id)
 	suspend := func(ctx context.Context, on bool) error { // without the client's op: each try does it anew
-		_, err := a.propose(ctx, "renew log", Writing{}.op(), &command.SetSuspended{Tenant: id, Suspended: on}, id)
+		_, err := a.propose(ctx, "renew log", WriteInput{}.op(), &command.SetSuspended{Tenant: id, Suspended: on}, id)
 		return err
 	}
 	err := suspend(ctx, true)

@@ -15,10 +15,10 @@ func (a *API) accessRoutes() {
 	guarded(a, operation("whoami", http.MethodGet, "/whoami", "Who the caller is, and what that admits to"), ofPlatform[struct{}](""), a.whoami)
 	guarded(a, operation("sign-in", http.MethodGet, "/sign-in", "How people sign in; open to everybody"), ofPlatform[struct{}](""), a.signIn)
 	guarded(a, operation("console-link", http.MethodPost, "/console/links", "Create a link that signs one browser in to this node's console, as the caller"),
-		ofPlatform[Writing]("console"), a.consoleLink)
+		ofPlatform[WriteInput]("console"), a.consoleLink)
 }
 
-func (a *API) consoleLink(ctx context.Context, _ *Writing) (*reply[wire.ConsoleLink], error) {
+func (a *API) consoleLink(ctx context.Context, _ *WriteInput) (*reply[wire.ConsoleLink], error) {
 	if a.cfg.ConsoleLink == nil {
 		return nil, huma.Error501NotImplemented("this node has no console")
 	}
@@ -28,7 +28,7 @@ func (a *API) consoleLink(ctx context.Context, _ *Writing) (*reply[wire.ConsoleL
 
 func (a *API) whoami(ctx context.Context, _ *struct{}) (*reply[wire.Whoami], error) {
 	p := principalOf(ctx)
-	w := wire.Whoami{Subject: p.Subject, Email: p.Email, Issuer: p.Issuer, Method: p.Method, Content: p.Content, Actions: []string{}}
+	w := wire.Whoami{Subject: p.Subject, Email: p.Email, Issuer: p.Issuer, Method: p.Method, ReadsContent: p.ReadsContent, Actions: []string{}}
 	for _, r := range p.Platform {
 		w.Platform = append(w.Platform, string(r))
 	}
@@ -37,12 +37,12 @@ func (a *API) whoami(ctx context.Context, _ *struct{}) (*reply[wire.Whoami], err
 	}
 	slices.SortFunc(w.Tenants, func(x, y wire.TenantRole) int { return strings.Compare(string(x.Tenant), string(y.Tenant)) })
 	for _, r := range access.Table() {
-		if tenants, all := r.Scope(p); all || len(tenants) > 0 || r.Open || r.Anyone {
+		if tenants, all := r.VisibleTenants(p); all || len(tenants) > 0 || r.Public || r.AnyAuthenticated {
 			w.Actions = append(w.Actions, r.Action)
 		}
 	}
-	if p.LeftOut {
-		w.Note = access.GroupsLeftOut
+	if p.GroupsOmitted {
+		w.Note = access.GroupsOmittedHint
 	}
 	return answer(w), nil
 }

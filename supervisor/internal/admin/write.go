@@ -18,18 +18,18 @@ import (
 // does not follow is killed well before that.
 const effectTimeout = 30 * time.Second
 
-// Writing is embedded in the input of every write. It is exported because huma fills
+// WriteInput is embedded in the input of every write. It is exported because huma fills
 // only exported embedded fields.
-type Writing struct {
+type WriteInput struct {
 	Op  string `header:"Idempotency-Key" doc:"names this write: the same name again has no second effect; default: a new one" minLength:"8" maxLength:"100" pattern:"^[!-~]+$"`
 	who string
 }
 
-var _ huma.Resolver = (*Writing)(nil)
+var _ huma.Resolver = (*WriteInput)(nil)
 
 // Resolve implements huma.Resolver. It makes idempotency keys unique to the caller, so
 // that nobody can read or block another person's write by reusing its key.
-func (w *Writing) Resolve(ctx huma.Context) []error {
+func (w *WriteInput) Resolve(ctx huma.Context) []error {
 	p := callerOf(ctx.Context()).principal
 	w.who = p.Method + "\x00" + p.Issuer + "\x00" + p.Subject
 	return nil
@@ -37,7 +37,7 @@ func (w *Writing) Resolve(ctx huma.Context) []error {
 
 // op returns the command id of the write. It is the same for every repetition with the
 // same idempotency key.
-func (w Writing) op() string {
+func (w WriteInput) op() string {
 	if w.Op == "" {
 		return "admin-" + rand.Text()
 	}
@@ -47,7 +47,7 @@ func (w Writing) op() string {
 
 // fix sets a random idempotency key if the client sent none. Writes need one if they
 // consist of several commands, or if their event names an id derived from the key.
-func (w *Writing) fix() {
+func (w *WriteInput) fix() {
 	if w.Op == "" {
 		w.Op = rand.Text()
 	}
@@ -63,11 +63,11 @@ type (
 		Tenant string `path:"tenant" maxLength:"63"`
 	}
 	bodyInput[T any] struct {
-		Writing
+		WriteInput
 		Body T
 	}
 	tenantBodyInput[T any] struct {
-		Writing
+		WriteInput
 		Tenant string `path:"tenant" maxLength:"63"`
 		Body   T
 	}

@@ -49,9 +49,9 @@ func TestGrants(t *testing.T) {
 // TestReason: the flag reaches the audit trail, also where nobody asked for it.
 func TestReason(t *testing.T) {
 	s, f := start(t)
-	f.Trail.Taken()
+	f.AuditRecorder.TakeEvents()
 	s.ok("get", "all", "--reason", "Prüfung des Jahres")
-	if e := f.Trail.Taken(); len(e) != 1 || e[0].Reason != "Prüfung des Jahres" {
+	if e := f.AuditRecorder.TakeEvents(); len(e) != 1 || e[0].Reason != "Prüfung des Jahres" {
 		t.Errorf("events: %+v", e)
 	}
 	s.fails(cli.ExitUsage, "--reason: want one line", "get", "all", "--reason", "two\nlines")

@@ -61,13 +61,13 @@ func (a *app) apply(ctx context.Context, files []string, body wire.Apply, yes bo
 	for _, d := range docs {
 		body.Objects = append(body.Objects, d.Object)
 	}
-	body.Ask = !yes
+	body.DryRunIfDestructive = !yes
 	var done wire.Applied
 	if err := cl.Do(ctx, client.Call{Method: http.MethodPost, Path: "/apply", Body: body}, &done); err != nil {
 		return locate(err, docs)
 	}
 	if done.DryRun && !body.DryRun { // it destroys: the plan came back instead
-		body.Ask = false
+		body.DryRunIfDestructive = false
 		fmt.Fprint(a.streams.Err, planText(done))
 		if err := a.confirm(ctx, false); err != nil {
 			return err

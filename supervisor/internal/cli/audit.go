@@ -179,7 +179,7 @@ func auditCells(line []byte) ([]string, error) {
 	}
 	actor := firstOf(r.Actor.Name, r.Actor.Subject, strings.ToLower(r.Actor.Method))
 	return []string{
-		wire.Moment(r.At), strconv.FormatUint(r.Seq, 10), string(r.Phase), r.Action,
+		wire.FormatMillis(r.At), strconv.FormatUint(r.Seq, 10), string(r.Phase), r.Action,
 		actor, r.Actor.Role, r.Actor.Address, r.Object, result, r.Reason, r.Request, r.Log,
 	}, nil
 }

@@ -48,13 +48,13 @@ func (a *app) auditVerifyCommand() *cobra.Command {
 // verifyAudit fails unless every log holds.
 func (a *app) verifyAudit(ctx context.Context, tenant string) error {
 	var reports []auditlog.LogReport
-	var end wire.AuditEnd
+	var end wire.AuditVerifySummary
 	take := func(r io.Reader) error {
-		reports, end = nil, wire.AuditEnd{}
+		reports, end = nil, wire.AuditVerifySummary{}
 		in := bufio.NewScanner(r)
 		in.Buffer(make([]byte, 64<<10), maxLine)
 		for in.Scan() && !end.End {
-			var line wire.AuditEnd
+			var line wire.AuditVerifySummary
 			if err := json.Unmarshal(in.Bytes(), &line); err != nil {
 				return fmt.Errorf("read report: %w", err)
 			}
@@ -88,7 +88,7 @@ func verdict(reports []auditlog.LogReport, ok bool) error {
 	for _, r := range reports {
 		ok = ok && r.OK
 		for _, f := range r.Findings {
-			lines = append(lines, fmt.Sprintf("log %s, records %d to %d: %s", r.Log, f.From, f.To, printable(f.Why)))
+			lines = append(lines, fmt.Sprintf("log %s, records %d to %d: %s", r.Log, f.From, f.To, printable(f.Reason)))
 		}
 	}
 	if ok {
@@ -102,7 +102,7 @@ func verifyTable(reports []auditlog.LogReport) table {
 	for _, r := range reports {
 		first, why := "", ""
 		if len(r.Findings) > 0 {
-			first, why = strconv.FormatUint(r.Findings[0].From, 10), r.Findings[0].Why
+			first, why = strconv.FormatUint(r.Findings[0].From, 10), r.Findings[0].Reason
 		}
 		t.add(r.Log, strconv.FormatBool(r.OK), strconv.FormatUint(r.Records, 10), strconv.FormatUint(r.Signed, 10), strconv.Itoa(r.Checkpoints), first, why)
 	}
@@ -237,7 +237,7 @@ func (a *app) auditCoverageCommand() *cobra.Command {
 			rows := auditlog.Coverage()
 			t := table{columns: []string{"standard", "item", "asks_for", "met_by", "events", "tests"}}
 			for _, r := range rows {
-				t.add(r.Standard, r.Item, r.Asks, r.Met, strings.Join(r.Actions, " "), strings.Join(r.Tests, " "))
+				t.add(r.Standard, r.Item, r.Requirement, r.Implementation, strings.Join(r.Actions, " "), strings.Join(r.Tests, " "))
 			}
 			if a.output == "" {
 				t = t.pick("standard", "item", "met_by", "events")

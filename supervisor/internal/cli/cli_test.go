@@ -216,7 +216,7 @@ func TestUsageLogsAndTenants(t *testing.T) {
 		t.Fatal(err)
 	}
 	request, today := bulkhead.RequestID("req_"+strings.Repeat("a", 32)), time.Now().UTC().Format(time.DateOnly)
-	f.Book(t, receipt.Receipt{
+	f.CommitReceipts(t, receipt.Receipt{
 		Tenant: "acme", Request: request, Attempt: 1, Final: true, Outcome: bulkhead.Served, Status: 200,
 		StartedAt: 1_700_000_000_000, SettledAt: 1_700_000_000_100, Day: today, Project: "web", Env: "prod", Account: "bot",
 		Key: bulkhead.KeyID(k["id"]), KeyOwner: "dev@acme.example", User: "=cmd|' /C calc'!A0", Endpoint: "chat/completions", Model: "fast",
@@ -258,7 +258,7 @@ func TestUsageLogsAndTenants(t *testing.T) {
 	if out := s.ok("logs", "--tenant", "acme"); !strings.HasPrefix(out, "STARTED AT") || strings.Count(out, "\n") != 2 {
 		t.Errorf("logs table:\n%s", out)
 	}
-	f.Workers.SetCut(true)
+	f.Workers.SetTruncate(true)
 	if status, _, errs := s.run("logs", "--tenant", "acme", "-o", "json"); status != cli.ExitFailure || errs == "" {
 		t.Errorf("a log that broke off: exit %d %s", status, errs)
 	}

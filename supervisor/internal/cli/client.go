@@ -47,7 +47,7 @@ func (a *app) credential(addrs []string) (string, error) {
 		return wire.ReadToken(file)
 	}
 	token, err := a.signedIn(context.Background(), addrs)
-	if errors.Is(err, signin.ErrNone) {
+	if errors.Is(err, signin.ErrNoSession) {
 		return "", usagef("no admin token: set BULKHEAD_TOKEN or BULKHEAD_TOKEN_FILE, give --token-file, or sign in with bulkhead login")
 	}
 	return token, err

@@ -34,7 +34,7 @@ func (a *app) clusterTokenCommand() *cobra.Command {
 				return err
 			}
 			var t wire.JoinToken
-			r := client.Call{Method: http.MethodPost, Path: "/cluster/tokens", Body: wire.CreateToken{ExpiresIn: int64(ttl / time.Second)}}
+			r := client.Call{Method: http.MethodPost, Path: "/cluster/tokens", Body: wire.CreateJoinToken{ExpiresIn: int64(ttl / time.Second)}}
 			if err := a.do(cmd.Context(), r, &t); err != nil {
 				return err
 			}
@@ -68,7 +68,7 @@ func (a *app) clusterStatusCommand() *cobra.Command {
 				t = t.pick(t.columns[:len(t.columns)-1]...)
 				a.clusterHead(&st)
 			}
-			if st.NoLeader() != "" {
+			if st.NoLeaderMessage() != "" {
 				a.status = ExitFailure
 			}
 			if err := a.print(t, st); err != nil || out != tableOut {
@@ -89,18 +89,18 @@ func (a *app) clusterHead(st *wire.ClusterStatus) {
 		fmt.Fprintf(out, "cluster %s, leader %s, term %d, index %d, feature level %d, failure tolerance %d\n",
 			printable(st.ID), firstOf(printable(st.Leader), "none"), st.Term, st.Index, st.Level, st.FailureTolerance)
 	}
-	if why := st.NoLeader(); why != "" {
+	if why := st.NoLeaderMessage(); why != "" {
 		fmt.Fprintln(out, printable(why))
 	}
-	if st.LackCopies > 0 {
-		fmt.Fprintf(out, "%d journals or other things lack good copies\n", st.LackCopies)
+	if st.UnderReplicated > 0 {
+		fmt.Fprintf(out, "%d journals or other things lack good copies\n", st.UnderReplicated)
 	}
 	for _, n := range st.Nodes {
-		if len(n.Lacks) > 0 {
-			fmt.Fprintf(out, "%s lacks %s\n", printable(n.ID), printable(strings.Replace(strings.Join(n.Lacks, ", "), wire.LacksAll, "every copy, as far as anybody knows", 1)))
+		if len(n.Missing) > 0 {
+			fmt.Fprintf(out, "%s lacks %s\n", printable(n.ID), printable(strings.Replace(strings.Join(n.Missing, ", "), wire.MissingAll, "every copy, as far as anybody knows", 1)))
 		}
-		if len(n.Resting) > 0 {
-			fmt.Fprintf(out, "%s tries last, because they failed: %s\n", printable(n.ID), printable(strings.Join(n.Resting, ", ")))
+		if len(n.CircuitOpen) > 0 {
+			fmt.Fprintf(out, "%s tries last, because they failed: %s\n", printable(n.ID), printable(strings.Join(n.CircuitOpen, ", ")))
 		}
 	}
 	fmt.Fprintln(out)
@@ -113,8 +113,8 @@ func statusTable(st *wire.ClusterStatus) table {
 		if n.LastContactMS >= 0 {
 			contact = milliseconds(float64(n.LastContactMS))
 		}
-		t.add(n.ID, n.Addr, role(n), nodeState(n, st.NoLeader() != ""), strconv.Itoa(n.Tenants), milliseconds(float64(n.LeaseLeftMS)), contact,
-			strconv.FormatUint(n.Lag, 10), strconv.FormatInt(n.ReplicaLag, 10), milliseconds(n.FsyncP99MS), n.Version, strings.Join(n.Resting, " "))
+		t.add(n.ID, n.Addr, role(n), nodeState(n, st.NoLeaderMessage() != ""), strconv.Itoa(n.Tenants), milliseconds(float64(n.LeaseLeftMS)), contact,
+			strconv.FormatUint(n.Lag, 10), strconv.FormatInt(n.ReplicaLag, 10), milliseconds(n.FsyncP99MS), n.Version, strings.Join(n.CircuitOpen, " "))
 	}
 	return t
 }
@@ -136,7 +136,7 @@ func nodeState(n wire.NodeStatus, noLeader bool) string {
 	switch {
 	case n.Alive:
 		state = "alive"
-	case n.Answers:
+	case n.Responding:
 		state = "answers"
 	case noLeader:
 		state = "no answer"

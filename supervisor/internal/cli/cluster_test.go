@@ -56,8 +56,8 @@ func (o *ops) InspectSnapshot(r io.Reader) (wire.SnapshotInfo, error) {
 	return wire.SnapshotInfo{Cluster: "c1", Version: "v9", Index: 40, Tenants: 2, Size: int64(len(raw))}, nil
 }
 
-func startMember(t *testing.T) (*shell, *admintest.Fixture, *admintest.Fleet, *ops) {
-	fleet, o := admintest.NewFleet(), new(ops)
+func startMember(t *testing.T) (*shell, *admintest.Fixture, *admintest.Membership, *ops) {
+	fleet, o := admintest.NewMembership(), new(ops)
 	f := admintest.NewMember(t, nil, fleet)
 	s := &shell{t: t, env: map[string]string{"BULKHEAD_ADDR": f.URL, "BULKHEAD_TOKEN": admintest.Token}}
 	s.programs.Cluster = o
@@ -112,10 +112,10 @@ func TestClusterVerbs(t *testing.T) {
 	if out := s.ok("cluster", "token", "-o", "json"); !strings.Contains(out, `"expires_at"`) {
 		t.Errorf("token json: %s", out)
 	}
-	fleet.Change(func(st *wire.ClusterStatus) {
+	fleet.UpdateStatus(func(st *wire.ClusterStatus) {
 		st.Nodes[1].Draining, st.Nodes[2].Alive, st.Nodes[2].LastContactMS = true, false, -1
 		st.Unassigned = []wire.Unassigned{{Tenant: "acme", Reason: "no node has the label gpu"}}
-		st.Nodes[0].Resting = []string{"acme/main/tiny"}
+		st.Nodes[0].CircuitOpen = []string{"acme/main/tiny"}
 	})
 	out := s.ok("cluster", "status")
 	for _, want := range []string{"leader n1, term 3, index 40", "failure tolerance 1", "n1.example:8082  leader", "alive, draining", "dead", "never", "2500ms", "TENANT"} {
@@ -225,7 +225,7 @@ func (u *turn) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	u.mu.Lock()
-	u.ops = append(u.ops, r.Header.Get(wire.IdempotencyKey))
+	u.ops = append(u.ops, r.Header.Get(wire.HeaderIdempotencyKey))
 	u.mu.Unlock()
 	io.Copy(io.Discard, r.Body)
 	u.serve(w, r)

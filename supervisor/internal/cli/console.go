@@ -24,7 +24,7 @@ func (a *app) consoleCommand() *cobra.Command {
 			if err := cl.Do(cmd.Context(), client.Call{Method: http.MethodPost, Path: "/console/links"}, &l); err != nil {
 				return err
 			}
-			l.Link = cl.Served() + l.Link
+			l.Link = cl.LastAddr() + l.Link
 			if a.output == "" || a.output == tableOut {
 				return write(a.streams.Out, []byte(printable(l.Link)+"\n"))
 			}

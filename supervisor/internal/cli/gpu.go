@@ -32,7 +32,7 @@ func (a *app) gpuListCommand() *cobra.Command {
 					health = "the node is down"
 				}
 				t.add(n.Node, "", "host", "", "", health, takers(n.Taken, ""), shareText(n.Free))
-				for _, c := range n.Cards {
+				for _, c := range n.GPUs {
 					t.add(n.Node, c.UUID, c.Model, n.Driver, strconv.FormatBool(c.MIG), cmp.Or(c.Fault, health), takers(n.Taken, c.UUID), freeText(c.Free))
 				}
 			}
@@ -52,8 +52,8 @@ func (a *app) gpuSlicesCommand() *cobra.Command {
 			}
 			t := table{columns: []string{"tenant", "claim", "asks", "state", "node", "card", "place", "reason"}}
 			for _, s := range list.Slices {
-				card, place := placeText(s.Place)
-				t.add(string(s.Tenant), s.Claim, s.Asks, s.State, s.Node, card, place, s.Reason)
+				card, place := placeText(s.Placement)
+				t.add(string(s.Tenant), s.Claim, s.Requested, s.State, s.Node, card, place, s.Reason)
 			}
 			return a.print(t, list)
 		},
@@ -93,10 +93,10 @@ func planTable(plan wire.SlicePlan) table {
 	t := table{columns: []string{"what", "tenant", "claim", "node", "card", "place", "reason"}}
 	for _, c := range plan.Claims {
 		what := "fits"
-		if c.Place == nil {
+		if c.Placement == nil {
 			what = "waits"
 		}
-		card, place := placeText(c.Place)
+		card, place := placeText(c.Placement)
 		t.add(what, c.Tenant, c.Claim, c.Node, card, place, c.Reason)
 	}
 	for _, m := range plan.Moves {

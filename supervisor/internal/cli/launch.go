@@ -139,7 +139,7 @@ func (a *app) announce(ctx context.Context, l *launcher, yes bool) error {
   make a service account %s-...-%s that may send one request a day, and a key for it that ends within %s;
   send two small requests to %s, of which one is served and paid for, and some that must be refused;
   revoke the key and delete the service account again. The requests stay in log and bill, marked %s.
-`, strings.Join(names, ", "), launchName, l.run, wire.TrialLife, l.data.url, launchName)
+`, strings.Join(names, ", "), launchName, l.run, wire.TrialKeyLifetime, l.data.url, launchName)
 	return a.confirm(ctx, yes)
 }
 

@@ -38,7 +38,7 @@ func (a *app) dataPlane(addr string) (*dataPlane, error) {
 	}
 	transport := &http.Transport{DisableKeepAlives: true, TLSHandshakeTimeout: 5 * time.Second, ResponseHeaderTimeout: 2 * time.Minute}
 	if file := a.authorities(); file != "" {
-		if transport.TLSClientConfig, err = client.Trust(file); err != nil {
+		if transport.TLSClientConfig, err = client.LoadTLSConfig(file); err != nil {
 			return nil, err
 		}
 	}

@@ -94,7 +94,7 @@ func (l *launcher) make(ctx context.Context, t team, trials []*trial) error {
 	for _, x := range trials {
 		err := l.admin.Do(ctx, client.Call{Method: http.MethodPost, Path: "/keys", Body: wire.CreateKey{
 			Tenant: t.tenant, Project: t.project, Env: x.name, ServiceAccount: x.account,
-			Label: "launch check " + l.run, ExpiresAt: time.Now().Add(wire.TrialLife).UTC(),
+			Label: "launch check " + l.run, ExpiresAt: time.Now().Add(wire.TrialKeyLifetime).UTC(),
 		}}, &x.key)
 		if err != nil {
 			return err
@@ -127,7 +127,7 @@ func (l *launcher) remove(ctx context.Context, t team, trials []*trial) {
 
 func isNotFound(err error) bool {
 	var p *client.Problem
-	return errors.As(err, &p) && p.Status == http.StatusNotFound && !p.Foreign
+	return errors.As(err, &p) && p.Status == http.StatusNotFound && !p.Unrecognized
 }
 
 // send asks and adds the failure to ask as a finding.

@@ -168,7 +168,7 @@ func (d *dataPort) book(k *command.Key, request bulkhead.RequestID, model string
 	if d.fault == "no feature" {
 		rec.Feature = ""
 	}
-	d.f.Book(d.t, rec)
+	d.f.CommitReceipts(d.t, rec)
 }
 
 // startLaunch is a platform with two teams that are ready.

@@ -41,9 +41,9 @@ func (a *app) loginCommand() *cobra.Command {
 				return err
 			}
 			if device {
-				s.Token, err = p.Device(ctx, a.showCode)
+				s.Token, err = p.SignInWithDeviceCode(ctx, a.showCode)
 			} else {
-				s.Token, err = p.Browser(ctx, func(url string) { a.showPage(url, !noOpen) })
+				s.Token, err = p.SignInWithBrowser(ctx, func(url string) { a.showPage(url, !noOpen) })
 			}
 			if err != nil {
 				return err
@@ -70,7 +70,7 @@ func (a *app) logoutCommand() *cobra.Command {
 			if _, err := a.addrs(); err != nil {
 				return err
 			}
-			return signin.Forget(a.sessionFile())
+			return signin.Remove(a.sessionFile())
 		},
 	}
 }
@@ -117,7 +117,7 @@ func (a *app) signInInfo(ctx context.Context, addrs []string, issuer string) (si
 func provider(s signin.Session) (signin.Provider, error) {
 	hc := &http.Client{Timeout: 30 * time.Second}
 	if s.IssuerCA != "" {
-		conf, err := client.Trust(s.IssuerCA)
+		conf, err := client.LoadTLSConfig(s.IssuerCA)
 		if err != nil {
 			return signin.Provider{}, err
 		}
@@ -141,7 +141,7 @@ func sessionFor(path string, addrs []string) (s signin.Session, over bool, err e
 	}
 	for _, addr := range addrs {
 		if !slices.Contains(s.Addrs, addr) {
-			return signin.Session{}, false, fmt.Errorf("%w at %s: sign in with bulkhead login --addr %s", signin.ErrNone, addr, addr)
+			return signin.Session{}, false, fmt.Errorf("%w at %s: sign in with bulkhead login --addr %s", signin.ErrNoSession, addr, addr)
 		}
 	}
 	return s, !s.Token.Expiry.IsZero() && time.Until(s.Token.Expiry) <= 30*time.Second, nil

@@ -146,7 +146,7 @@ func (a *app) allRequests(cmd *cobra.Command, q url.Values, limit int) error {
 	if all.More {
 		fmt.Fprintln(a.streams.Err, "bulkhead: there are older ones: see --limit and --at")
 	}
-	for _, id := range all.Silent {
+	for _, id := range all.Unresponsive {
 		fmt.Fprintf(a.streams.Err, "bulkhead: the log of %s cannot be asked: see bulkhead tenant list\n", printable(string(id)))
 	}
 	if a.output == jsonOut { // an object a line, as of one tenant

@@ -35,7 +35,7 @@ func TestMonthEnd(t *testing.T) {
 	}}); err != nil {
 		t.Fatal(err)
 	}
-	f.Book(t, receipt.Receipt{ // at the provider it is still the day before
+	f.CommitReceipts(t, receipt.Receipt{ // at the provider it is still the day before
 		Tenant: "acme", Request: bulkhead.NewRequestID(time.Now()), Day: "2026-01-08", StartedAt: time.Date(2026, 1, 7, 23, 30, 0, 0, time.UTC).UnixMilli(), Final: true, Attempt: 1, Outcome: bulkhead.Served, Status: 200, Endpoint: "chat/completions",
 		Model: "fast", Provider: "openai", UpstreamModel: "gpt-5", Usage: bulkhead.Usage{Input: 1000, Output: 200}, Cost: 3_000_000_000, Currency: "USD",
 	})
@@ -67,7 +67,7 @@ func TestMonthEnd(t *testing.T) {
 		}
 	}
 
-	f.Book(t, receipt.Receipt{
+	f.CommitReceipts(t, receipt.Receipt{
 		Tenant: "acme", Request: bulkhead.NewRequestID(time.Now()), Day: "2026-01-08", StartedAt: time.Date(2026, 1, 8, 9, 0, 0, 0, time.UTC).UnixMilli(), Final: true, Attempt: 1, Outcome: bulkhead.Cancelled, Status: 499, Endpoint: "chat/completions",
 		Model: "fast", Provider: "openai", UpstreamModel: "gpt-5", Unknown: true, UpperBound: 9_000_000_000, Currency: "USD",
 	})

@@ -26,7 +26,7 @@ func (a *app) orphans(cmd *cobra.Command, tenant, person string, unusedDays int)
 	}
 	t := table{columns: []string{"kind", "tenant", "project", "env", "name", "owner", "label", "reason", "why", "to_do", "created_at", "last_used"}}
 	for _, o := range list.Orphans {
-		t.add(o.Kind, string(o.Tenant), o.Project, o.Env, o.Name, o.Owner, o.Label, o.Reason, o.Why, o.ToDo, stamp(o.CreatedAt), stamp(o.LastUsed))
+		t.add(o.Kind, string(o.Tenant), o.Project, o.Env, o.Name, o.Owner, o.Label, o.Reason, o.Explanation, o.Remedy, stamp(o.CreatedAt), stamp(o.LastUsed))
 	}
 	if a.output == "" || a.output == tableOut {
 		if person != "" {

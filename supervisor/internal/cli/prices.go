@@ -31,7 +31,7 @@ func (a *app) pricesListCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use: "list", Short: "List every version of the price books", Args: noArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			var books []wire.BookVersion
+			var books []wire.PriceBookVersion
 			if err := a.do(cmd.Context(), client.Call{Method: http.MethodGet, Path: "/prices", Query: query("tenant", tenant)}, &books); err != nil {
 				return err
 			}
@@ -77,7 +77,7 @@ func (a *app) pricesShowCommand() *cobra.Command {
 // priceBook asks for a version of a price book; "" = the newest of the platform's.
 func (a *app) priceBook(cmd *cobra.Command, version string) (o manifest.Object, err error) {
 	version = cmp.Or(version, manifest.DefaultPriceBook)
-	var found []wire.BookVersion
+	var found []wire.PriceBookVersion
 	if err := a.do(cmd.Context(), client.Call{Method: http.MethodGet, Path: "/prices", Query: query("version", version)}, &found); err != nil {
 		return o, err
 	}

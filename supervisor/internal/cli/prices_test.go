@@ -33,7 +33,7 @@ func TestPrices(t *testing.T) {
 	} {
 		r.Tenant, r.Provider, r.Day, r.Request = "acme", "main", "2026-01-07", bulkhead.NewRequestID(time.Now())
 		r.Final, r.Attempt, r.Outcome, r.Status, r.Endpoint, r.Model = true, 1, bulkhead.Served, 200, "chat/completions", "fast"
-		f.Book(t, r)
+		f.CommitReceipts(t, r)
 	}
 	next := s.file("new.yaml", strings.Replace(priceBook, `"3"}`, `"40"}
     - {provider: main, model: m, per: 1000, input: "2", cache_read: "0", output: "40", above: 200000}
@@ -79,7 +79,7 @@ func TestPrices(t *testing.T) {
 	s.run("apply", "-f", s.file("shared.yaml", priceBook+"  shared: [{name: servers, monthly: \"100\", by: requests}, {name: gpus, monthly: \"50\", by: held_ms}]\n"))
 	r := receipt.Receipt{Tenant: "globex", Day: "2026-01-07", Final: true, Attempt: 1, Outcome: bulkhead.Cancelled, Status: 499, Endpoint: "chat/completions", Request: bulkhead.NewRequestID(time.Now())}
 	s.ok("apply", "-f", s.file("globex.yaml", "kind: Tenant\nmetadata: {name: globex}\nspec: {owner: o@globex.example, cost_center: CC-2}\n"))
-	f.Book(t, r)
+	f.CommitReceipts(t, r)
 	status, out, errs = s.run("prices", "shared", "--month", "2026-01", "-o", "csv")
 	if status != cli.ExitOK || !strings.Contains(errs, "gpus is shared by nobody") ||
 		out != "shared,tenant,cost_center,by,used,cost,currency\nservers,acme,CC-1,requests,2,66.666666666667,USD\nservers,globex,CC-2,requests,1,33.333333333333,USD\n" {

@@ -39,7 +39,7 @@ func (a *app) receive(to io.Writer, from io.Reader) error {
 // expect starts over, with the size that a response's header estimates.
 func (t *transfer) expect(h http.Header) {
 	t.n, t.guessed = 0, true
-	t.size, _ = strconv.ParseInt(h.Get(wire.ExpectedBytes), 10, 64)
+	t.size, _ = strconv.ParseInt(h.Get(wire.HeaderExpectedBytes), 10, 64)
 }
 
 // Write implements io.Writer.

@@ -41,7 +41,7 @@ func TestReceiptIsProven(t *testing.T) {
 	book := func(day string, n int) {
 		for range n {
 			ids = append(ids, bulkhead.NewRequestID(time.Now()))
-			f.Book(t, receipt.Receipt{
+			f.CommitReceipts(t, receipt.Receipt{
 				Tenant: "acme", Request: ids[len(ids)-1], Day: day, Final: true, Attempt: 1, Outcome: bulkhead.Served, Status: 200, Endpoint: "chat/completions",
 				Model: "fast", Cost: 3_000_000_000, Currency: "USD", RequestHash: hash(question), ResponseHash: hash(answer), User: "<Ann & co>",
 			})
@@ -132,7 +132,7 @@ func TestReceiptsBeforeTheArchive(t *testing.T) {
 	book := func(n int) {
 		for range n {
 			ids = append(ids, bulkhead.NewRequestID(time.Now()))
-			f.Book(t, receipt.Receipt{Tenant: "acme", Request: ids[len(ids)-1], Day: "2026-01-07", Final: true, Outcome: bulkhead.RefusedLimit, Status: 429})
+			f.CommitReceipts(t, receipt.Receipt{Tenant: "acme", Request: ids[len(ids)-1], Day: "2026-01-07", Final: true, Outcome: bulkhead.RefusedLimit, Status: 429})
 		}
 	}
 	worker, release, err := f.Workers.Query(t.Context(), "acme")

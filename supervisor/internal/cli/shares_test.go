@@ -95,7 +95,7 @@ func TestShares(t *testing.T) {
 	if status != cli.ExitFailure || !strings.Contains(out, "destroyed") || !strings.Contains(errs, "1 of 1 key shares were not restored") {
 		t.Errorf("of a destroyed share: exit %d\n%s%s", status, out, errs)
 	}
-	for _, e := range f.Trail.Taken() {
+	for _, e := range f.AuditRecorder.TakeEvents() {
 		if text := string(e.After) + string(e.Before); strings.Contains(text, base64.StdEncoding.EncodeToString(share)) {
 			t.Error("the trail holds a share")
 		}

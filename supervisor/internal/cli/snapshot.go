@@ -116,8 +116,8 @@ func (a *app) snapshotRestoreCommand() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			if d.Key != "" {
-				return fmt.Errorf("nothing was restored: %s Give the nodes the cluster key and name of the time of the backup", d.Key)
+			if d.KeyError != "" {
+				return fmt.Errorf("nothing was restored: %s Give the nodes the cluster key and name of the time of the backup", d.KeyError)
 			}
 			if !yes {
 				a.tellDrill(a.streams.Err, &d)
@@ -150,7 +150,7 @@ func (a *app) snapshotDrillCommand() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			if d.Key != "" || len(d.LackShares) > 0 {
+			if d.KeyError != "" || len(d.MissingShares) > 0 {
 				a.status = ExitFailure
 			}
 			if a.output != "" && a.output != tableOut {
@@ -205,14 +205,14 @@ func (a *app) tellDrill(w io.Writer, d *wire.SnapshotDrill) {
 	}
 	fmt.Fprintf(w, "The backup is of %s.\n", d.TakenAt.Local().Format(time.DateTime))
 	switch {
-	case d.Key != "":
-		fmt.Fprintln(w, printable(d.Key))
-	case len(d.LackShares) == 0:
+	case d.KeyError != "":
+		fmt.Fprintln(w, printable(d.KeyError))
+	case len(d.MissingShares) == 0:
 		fmt.Fprintln(w, "It can be restored here: the cluster key fits, and no key share is missing.")
 	}
 	names(fmt.Sprintf("%d objects and keys go back to what they were then", len(d.Changed)), d.Changed)
 	names("The logs of these tenants are not on these machines. They begin new ones and their limits count from zero; what they used after the backup is on no bill", text(d.NewLogs))
-	names("The key shares of these tenants are missing, so they cannot start (`bulkhead cluster shares restore`, or `tenant renew`)", text(d.LackShares))
+	names("The key shares of these tenants are missing, so they cannot start (`bulkhead cluster shares restore`, or `tenant renew`)", text(d.MissingShares))
 }
 
 // checkSnapshot verifies a file before anything is sent.

@@ -88,7 +88,7 @@ func (a *app) tenantHoldCommand() *cobra.Command {
 			if err := a.needReason(cmd); err != nil {
 				return err
 			}
-			var end wire.TenantEnd
+			var end wire.ErasureStatus
 			r := client.Call{Method: http.MethodPost, Path: "/tenants/" + url.PathEscape(args[0]) + "/hold", Body: wire.HoldTenant{Hold: !release}}
 			if err := a.do(cmd.Context(), r, &end); err != nil {
 				return err
@@ -138,7 +138,7 @@ func erasureTable(list ...wire.Erasure) table {
 const stampFormat = "2006-01-02T15:04:05Z07:00"
 
 // tenantEnd asks what there is of a tenant.
-func tenantEnd(ctx context.Context, cl *client.Client, name string) (end wire.TenantEnd, err error) {
+func tenantEnd(ctx context.Context, cl *client.Client, name string) (end wire.ErasureStatus, err error) {
 	err = cl.Do(ctx, client.Call{Method: http.MethodGet, Path: "/tenants/" + url.PathEscape(name) + "/erasure"}, &end)
 	if err != nil {
 		return end, fmt.Errorf("look at tenant %s: %w", name, err)

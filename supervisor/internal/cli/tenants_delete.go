@@ -115,7 +115,7 @@ func (d *deletion) request() (wire.BeginErasure, error) {
 
 // confirmed shows what will happen and wants the tenant's name typed, unless --yes was
 // given. Nobody is asked in a pipe.
-func (d *deletion) confirmed(ctx context.Context, end *wire.TenantEnd, b *wire.BeginErasure) error {
+func (d *deletion) confirmed(ctx context.Context, end *wire.ErasureStatus, b *wire.BeginErasure) error {
 	if d.yes {
 		return nil
 	}
@@ -143,7 +143,7 @@ func (d *deletion) confirmed(ctx context.Context, end *wire.TenantEnd, b *wire.B
 }
 
 // follow shows the plan until it is done or stands.
-func (d *deletion) follow(ctx context.Context, end wire.TenantEnd) error {
+func (d *deletion) follow(ctx context.Context, end wire.ErasureStatus) error {
 	ctx, cancel := context.WithTimeout(ctx, d.patience)
 	defer cancel()
 	tick := time.NewTicker(drainPoll)
@@ -173,7 +173,7 @@ func (d *deletion) follow(ctx context.Context, end wire.TenantEnd) error {
 			return errors.Join(err, last)
 		case <-tick.C:
 		}
-		var now wire.TenantEnd
+		var now wire.ErasureStatus
 		if now, last = tenantEnd(ctx, d.cl, d.name); last == nil {
 			end = now
 		} else if final(last) {
@@ -194,7 +194,7 @@ func (d *deletion) mine(e *wire.Erasure) bool {
 }
 
 // stands reports whether the plan waits for what only people or time end.
-func stands(end *wire.TenantEnd) bool {
+func stands(end *wire.ErasureStatus) bool {
 	e := end.Erasure
 	if e.Waiting == "" {
 		return false // the driver has not looked yet
@@ -203,7 +203,7 @@ func stands(end *wire.TenantEnd) bool {
 }
 
 // standing prints a plan that waits.
-func (d *deletion) standing(end *wire.TenantEnd) error {
+func (d *deletion) standing(end *wire.ErasureStatus) error {
 	d.line("")
 	return d.print(erasureTable(*end.Erasure), end.Erasure)
 }

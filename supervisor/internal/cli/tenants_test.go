@@ -64,13 +64,13 @@ func erasing(t *testing.T) (*shell, *admintest.Fixture, string) {
 	exports.Exporter = erasure.NewExporter(erasure.ExporterConfig{Cluster: f.Cluster, Workers: f.Workers, Usage: ledger.NewLedger(f.Cluster), VerifierKey: vkey})
 	node := &ends{tombs: map[string]bool{}}
 	driver, err := erasure.NewDriver(erasure.DriverConfig{
-		Node: "n1", Name: "test", Cluster: f.Cluster, Watch: node, Leadership: node, Shares: node, Signer: signer, Audit: f.Trail,
+		Node: "n1", Name: "test", Cluster: f.Cluster, Watch: node, Leadership: node, Shares: node, Signer: signer, Audit: f.AuditRecorder,
 	})
 	if err != nil {
 		t.Fatal(err)
 	}
 	agent, err := erasure.NewAgent(erasure.AgentConfig{
-		Node: "n1", Cluster: f.Cluster, Watch: node, Shares: node, Tenants: node, Snapshots: node, Audit: f.Trail,
+		Node: "n1", Cluster: f.Cluster, Watch: node, Shares: node, Tenants: node, Snapshots: node, Audit: f.AuditRecorder,
 	})
 	if err != nil {
 		t.Fatal(err)

@@ -149,7 +149,7 @@ func limitCell(r wire.TenantActivity) (text string, s style) {
 	switch {
 	case r.Suspended:
 		return "suspended", yellow
-	case r.Silent:
+	case r.Unresponsive:
 		return "worker does not answer", red
 	case r.Limit == nil:
 		return "", unstyled

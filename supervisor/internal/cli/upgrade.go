@@ -73,7 +73,7 @@ func upgradeLevel(inForce, known uint32) upgradeFinding {
 
 // upgradeHealth says whether the cluster can spare a node for a restart.
 func upgradeHealth(st *wire.ClusterStatus) upgradeFinding {
-	if why := st.NoLeader(); why != "" {
+	if why := st.NoLeaderMessage(); why != "" {
 		return upgradeFinding{"stop", why}
 	}
 	for _, n := range st.Nodes {
@@ -82,8 +82,8 @@ func upgradeHealth(st *wire.ClusterStatus) upgradeFinding {
 		}
 	}
 	switch {
-	case st.LackCopies > 0:
-		return upgradeFinding{"stop", fmt.Sprintf("%d journals or other things lack good copies: see bulkhead cluster status", st.LackCopies)}
+	case st.UnderReplicated > 0:
+		return upgradeFinding{"stop", fmt.Sprintf("%d journals or other things lack good copies: see bulkhead cluster status", st.UnderReplicated)}
 	case len(st.Nodes) < 3:
 		return upgradeFinding{"note", "fewer than three nodes: nobody is served during a restart"}
 	case st.FailureTolerance < 1:

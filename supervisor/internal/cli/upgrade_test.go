@@ -20,13 +20,13 @@ func TestUpgradeCheck(t *testing.T) {
 		{func(st *wire.ClusterStatus) { st.Level = state.Level() - 1 }, "", "no way back", cli.ExitOK},
 		{func(st *wire.ClusterStatus) { st.Level = state.Level() + 1 }, "", "this build knows only", cli.ExitFailure},
 		{func(st *wire.ClusterStatus) { st.Nodes[2].Alive = false }, "", "n3: dead", cli.ExitFailure},
-		{func(st *wire.ClusterStatus) { st.LackCopies = 2 }, "", "lack good copies", cli.ExitFailure},
+		{func(st *wire.ClusterStatus) { st.UnderReplicated = 2 }, "", "lack good copies", cli.ExitFailure},
 		{func(st *wire.ClusterStatus) { st.FailureTolerance = 0 }, "", "would cost the majority", cli.ExitFailure},
 		{func(*wire.ClusterStatus) {}, "retired: true\n", "retired", cli.ExitFailure},
 	} {
 		s, _, fleet, _ := startMember(t)
 		s.programs.Version = "v2"
-		fleet.Change(c.change)
+		fleet.UpdateStatus(c.change)
 		if status, out, errs := s.run("upgrade", "--check", "--config", s.file("n.yaml", nodeConfig+c.config)); status != c.status || !strings.Contains(out, c.want) {
 			t.Errorf("exit %d, want %d and %q:\n%s%s", status, c.status, c.want, out, errs)
 		}

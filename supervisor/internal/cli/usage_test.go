@@ -46,7 +46,7 @@ func used(t *testing.T, f *admintest.Fixture, team, day, model string, cost bulk
 	for _, edit := range edits {
 		edit(&r)
 	}
-	f.Book(t, r)
+	f.CommitReceipts(t, r)
 }
 
 // months are the last month and the one before it, as 2026-11.

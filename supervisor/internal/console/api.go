@@ -212,7 +212,7 @@ type inProcess struct {
 	api    http.Handler
 	peer   string // the browser's address and port
 	once   string // replaces the idempotency key; "" = the client's own stays
-	record bool   // see wire.Record
+	record bool   // see wire.HeaderRecord
 	log    *zap.Logger
 }
 
@@ -222,12 +222,12 @@ func (t *inProcess) RoundTrip(r *http.Request) (*http.Response, error) {
 	ctx, cancel := context.WithCancel(r.Context())
 	r = r.Clone(ctx)
 	r.RemoteAddr = t.peer
-	r.Header.Set(wire.Record, strconv.FormatBool(t.record))
+	r.Header.Set(wire.HeaderRecord, strconv.FormatBool(t.record))
 	if r.Body == nil {
 		r.Body = http.NoBody
 	}
 	if t.once != "" {
-		r.Header.Set(wire.IdempotencyKey, t.once)
+		r.Header.Set(wire.HeaderIdempotencyKey, t.once)
 	}
 	body, pipe := io.Pipe()
 	w, done := &pipeWriter{header: http.Header{}, pipe: pipe, head: make(chan *http.Response, 1)}, make(chan struct{})

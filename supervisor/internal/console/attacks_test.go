@@ -51,7 +51,7 @@ func TestStreamsEndWithTheToken(t *testing.T) {
 
 // brittleTrail fails once broken is set.
 type brittleTrail struct {
-	admin.Trail
+	admin.AuditRecorder
 	broken atomic.Bool
 }
 
@@ -59,12 +59,12 @@ func (b *brittleTrail) Record(ctx context.Context, log string, e audit.Event) er
 	if b.broken.Load() {
 		return errors.New("no quorum")
 	}
-	return b.Trail.Record(ctx, log, e)
+	return b.AuditRecorder.Record(ctx, log, e)
 }
 
 func TestStatusScreensAreRecordedButNeedNoTrail(t *testing.T) {
 	var trail brittleTrail
-	b := newBank(t, func(cfg *admin.Config) { trail.Trail, cfg.Trail = cfg.Trail, &trail })
+	b := newBank(t, func(cfg *admin.Config) { trail.AuditRecorder, cfg.Trail = cfg.Trail, &trail })
 	x, owner := b.signIn("admin"), b.signIn("owner")
 	look := func() {
 		for _, name := range []string{"cluster", "nodes", "tenants"} {
@@ -118,7 +118,7 @@ func TestCrowdEndsItsOwnSessions(t *testing.T) {
 	for i := range maxAll - 1 {
 		s.all[[32]byte{byte(i), byte(i >> 8)}] = &session{who: fmt.Sprint(i / maxEach), ends: ends, used: time.Now()}
 	}
-	if s.Link("another", "token"); len(s.all) != maxAll || s.find(victim, "", peek) == nil {
+	if s.NewLink("another", "token"); len(s.all) != maxAll || s.find(victim, "", peek) == nil {
 		t.Errorf("%d sessions, or the victim's has ended", len(s.all))
 	}
 }
@@ -130,7 +130,7 @@ func TestSignInFromAnotherSite(t *testing.T) {
 		r.Header.Set("Sec-Fetch-Site", site)
 		x.want(200, r, want)
 	}
-	r := x.form("sign-in", "link", x.sessions.Link("owner", "owner").Link, "next", "requests?reason=forged")
+	r := x.form("sign-in", "link", x.sessions.NewLink("owner", "owner").Link, "next", "requests?reason=forged")
 	if to := x.want(303, r).Header().Get("Location"); to != "requests" {
 		t.Errorf("sent to %s", to)
 	}

@@ -43,7 +43,7 @@ type bank struct {
 	url      string
 	console  *Console
 	sessions Sessions
-	fleet    *admintest.Fleet
+	fleet    *admintest.Membership
 	keys     map[string]bulkhead.KeyID // by TENANT/PROJECT
 	request  string                    // the newest of the tenant fraud
 	month    string                    // that is closed
@@ -60,7 +60,7 @@ var people = []string{"admin", "auditor", "owner", "power", "user", "checker", "
 func (b *bank) Identify(_ context.Context, name string) (access.Principal, error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	p := access.Principal{Subject: name, Email: name + "@bank.example", Method: access.ByOIDC}
+	p := access.Principal{Subject: name, Email: name + "@bank.example", Method: access.MethodOIDC}
 	if !slices.Contains(people, name) || name == b.left {
 		return p, bulkhead.E(bulkhead.CodeInvalidToken, "The token is not valid.")
 	}
@@ -108,9 +108,9 @@ func (b *bank) must(err error) {
 }
 
 func newBank(t testing.TB, changes ...func(*admin.Config)) *bank {
-	b := &bank{t: t, fleet: admintest.NewFleet(), keys: map[string]bulkhead.KeyID{}, logs: map[bulkhead.TenantID][]receipt.Record{}, asked: map[bulkhead.TenantID]int{}}
+	b := &bank{t: t, fleet: admintest.NewMembership(), keys: map[string]bulkhead.KeyID{}, logs: map[bulkhead.TenantID][]receipt.Record{}, asked: map[bulkhead.TenantID]int{}}
 	b.Fixture, _ = admintest.NewAudited(t, func(cfg *admin.Config) {
-		cfg.People, cfg.Workers, cfg.Fleet, cfg.ConsoleLink = b, b, b.fleet, b.sessions.Link
+		cfg.People, cfg.Workers, cfg.Fleet, cfg.ConsoleLink = b, b, b.fleet, b.sessions.NewLink
 		cfg.Worker = func(context.Context, bulkhead.TenantID) (wire.Worker, error) {
 			w := wire.Worker{Node: "n2", State: "serving", MemoryBytes: 19_300_000, Starts: 3, Crashes: 1}
 			for name := range strings.FieldsSeq("uid userns mount pid net landlock seccomp rlimits cgroup") {
@@ -123,7 +123,7 @@ func newBank(t testing.TB, changes ...func(*admin.Config)) *bank {
 		}
 	})
 	var err error
-	b.console, err = New(Config{API: b.API, Sessions: &b.sessions, Node: "n1", Refused: func(netip.Addr) {}, Log: zap.NewExample()})
+	b.console, err = New(Config{API: b.API, Sessions: &b.sessions, Node: "n1", OnAuthFailure: func(netip.Addr) {}, Log: zap.NewExample()})
 	b.must(err)
 	mux := http.NewServeMux()
 	mux.Handle("/", b.API)
@@ -189,7 +189,7 @@ func (b *bank) book(receipts ...receipt.Receipt) {
 	}
 	b.mu.Unlock()
 	for batch := range slices.Chunk(receipts, 200) {
-		b.Book(b.t, batch...)
+		b.CommitReceipts(b.t, batch...)
 	}
 }
 
@@ -202,7 +202,7 @@ func (b *bank) furnish() *bank {
 		n := int64(i)
 		now := b.served(team, time.Now(), 31+n, 0)
 		now.Attempt, now.LatencyMS = 2, 780+n*97
-		b.Book(b.t, b.served(team, past, 81234+n*977, 0), b.served(team, past, 145078-n*9133, 1))
+		b.CommitReceipts(b.t, b.served(team, past, 81234+n*977, 0), b.served(team, past, 145078-n*9133, 1))
 		b.book(now)
 		if now.Tenant == "fraud" {
 			b.request = string(now.Request)
@@ -219,7 +219,7 @@ func (b *bank) furnish() *bank {
 		place := &gpu.Place{Share: gpu.Share{CPUMilli: 2000, MemoryBytes: 4 << 30}, Card: "GPU-a", Profile: profiles[i].Name, ID: profiles[i].ID, Start: 4 - 4*i, Size: profiles[i].Size}
 		b.propose(&command.BindSlice{Tenant: id, Claim: "scoring", ClaimGeneration: 1, Node: "n1", State: "ready", Placement: place})
 	}
-	b.fleet.Change(func(s *wire.ClusterStatus) { s.Nodes[2].Draining, s.Nodes[2].Tenants, s.Nodes[2].Lag = true, 1, 4 })
+	b.fleet.UpdateStatus(func(s *wire.ClusterStatus) { s.Nodes[2].Draining, s.Nodes[2].Tenants, s.Nodes[2].Lag = true, 1, 4 })
 	return b
 }
 
@@ -232,7 +232,7 @@ type tab struct {
 func (b *bank) signIn(who string) *tab {
 	b.t.Helper()
 	x := &tab{bank: b}
-	x.cookie, _, _ = strings.Cut(x.want(303, x.form("sign-in", "link", b.sessions.Link(who, who).Link)).Header().Get("Set-Cookie"), ";")
+	x.cookie, _, _ = strings.Cut(x.want(303, x.form("sign-in", "link", b.sessions.NewLink(who, who).Link)).Header().Get("Set-Cookie"), ";")
 	return x
 }
 

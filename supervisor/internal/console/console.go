@@ -48,9 +48,9 @@ type Config struct {
 	// Launch runs the launch check of a team, named TENANT/PROJECT, and returns its findings.
 	// It asks model or, if that is empty, one of the routes that the person can see.
 	Launch func(ctx context.Context, api *client.Client, team, model string) (any, error)
-	// Refused is called with the browser's address for every link that is not valid.
-	Refused func(addr netip.Addr)
-	Log     *zap.Logger
+	// OnAuthFailure is called with the browser's address for every link that is not valid.
+	OnAuthFailure func(addr netip.Addr)
+	Log           *zap.Logger
 }
 
 // Console is the handler of all paths below /console/. Its methods may be called concurrently.

@@ -159,7 +159,7 @@ func (b *bank) crowd(n, active int) {
 	for i, o := range objects[:active] {
 		r := b.served(o.Name, time.Now(), int64(i*7919%1000), 0)
 		r.Env, r.Account = "", ""
-		b.Book(b.t, r)
+		b.CommitReceipts(b.t, r)
 	}
 }
 
@@ -170,7 +170,7 @@ func TestOverviewHasTheDearestTen(t *testing.T) {
 	for i := range int64(20) {
 		r := b.served(fmt.Sprintf("t%05d", i), time.Now(), i*7%20, 0)
 		r.Env, r.Account = "", ""
-		b.Book(t, r)
+		b.CommitReceipts(t, r)
 	}
 	var o wire.Overview
 	b.do("admin", get("/overview"), &o)

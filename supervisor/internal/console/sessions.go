@@ -44,9 +44,9 @@ type session struct {
 	token signin.Token
 }
 
-// Link returns a link that signs one browser in within 15 minutes. Its session acts with bearer,
+// NewLink returns a link that signs one browser in within 15 minutes. Its session acts with bearer,
 // which is the token of the person who.
-func (s *Sessions) Link(who, bearer string) wire.ConsoleLink {
+func (s *Sessions) NewLink(who, bearer string) wire.ConsoleLink {
 	link := &session{who: who, token: signin.Token{Bearer: bearer}, ends: time.Now().Add(linkLife)}
 	return wire.ConsoleLink{Link: "/console/sign-in#" + s.add(link), ExpiresAt: link.ends.UTC().Truncate(time.Second)}
 }

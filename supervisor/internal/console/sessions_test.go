@@ -62,7 +62,9 @@ func TestSessionIsBound(t *testing.T) {
 		"another browser": func(_ *tab, r *http.Request) { r.Header.Set("User-Agent", "curl") },
 		"a bearer token":  func(_ *tab, r *http.Request) { r.Header = http.Header{"Authorization": {"Bearer owner"}} },
 		"signed out":      func(x *tab, _ *http.Request) { x.send(x.form("sign-out")) },
-		"signed in anew":  func(x *tab, _ *http.Request) { x.send(x.form("sign-in", "link", b.sessions.Link("user", "user").Link)) },
+		"signed in anew": func(x *tab, _ *http.Request) {
+			x.send(x.form("sign-in", "link", b.sessions.NewLink("user", "user").Link))
+		},
 		"token has ended": func(*tab, *http.Request) { b.left = "owner" },
 	} {
 		b.left = ""
@@ -91,7 +93,7 @@ func TestSessionsEnd(t *testing.T) {
 			}
 			return minutes
 		}
-		_, link, _ := strings.Cut(s.Link("a", "a").Link, "#")
+		_, link, _ := strings.Cut(s.NewLink("a", "a").Link, "#")
 		if got := []int{lasts(link, peek), lasts(start("a"), peek), lasts(start("a"), touch)}; !slices.Equal(got, []int{15, 30, 600}) {
 			t.Errorf("minutes of a link, an idle and a busy session: %v", got)
 		}

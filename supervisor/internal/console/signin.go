@@ -86,7 +86,7 @@ func (v *visit) redeemLink() error {
 	case v.findSession(touch) != nil: // the link was opened a second time
 		return v.redirect("overview")
 	}
-	v.console.cfg.Refused(v.address())
+	v.console.cfg.OnAuthFailure(v.address())
 	return v.signInPage(http.StatusUnauthorized, "This link has been used, has expired, or is another node's. Ask for a new one.")
 }
 

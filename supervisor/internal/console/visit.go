@@ -102,7 +102,7 @@ func (v *visit) identify() error {
 		return err
 	}
 	v.rules = access.Table()
-	v.roles = access.Principal{Subject: v.Me.Subject, Method: v.Me.Method, Content: v.Me.Content, Tenants: map[bulkhead.TenantID]access.Role{}}
+	v.roles = access.Principal{Subject: v.Me.Subject, Method: v.Me.Method, ReadsContent: v.Me.ReadsContent, Tenants: map[bulkhead.TenantID]access.Role{}}
 	for _, role := range v.Me.Platform {
 		v.roles.Platform = append(v.roles.Platform, access.Role(role))
 	}
@@ -119,14 +119,14 @@ func (v *visit) May(operations ...string) bool {
 		if !slices.Contains(operations, r.Action) {
 			return false
 		}
-		within, all := r.Scope(v.roles)
+		within, all := r.VisibleTenants(v.roles)
 		return all || slices.Contains(within, bulkhead.TenantID(v.Tenant))
 	})
 }
 
 // Writes reports whether the person may write objects of that kind in v.Tenant.
 func (v *visit) Writes(kind string) bool {
-	return slices.Contains(v.roles.Platform, access.PlatformAdmin) || access.Writes(v.Role(), manifest.Kind(kind))
+	return slices.Contains(v.roles.Platform, access.PlatformAdmin) || access.CanWrite(v.Role(), manifest.Kind(kind))
 }
 
 // Role returns the person's role in v.Tenant, or "".

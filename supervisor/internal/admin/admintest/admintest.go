@@ -38,19 +38,19 @@ const Token = "bha_test_token_0123456789abcdefghijklmnop"
 
 // Fixture is a running admin API.
 type Fixture struct {
-	URL        string
-	API        *admin.API
-	Cluster    *Cluster
-	Box        *seal.Box
-	PluginDir  string // binaries by their SHA-256
-	WeightsDir string // files of models, by owner and SHA-256
-	UsageDir   string // files of closed months, by tenant and SHA-256
-	Workers    *Workers
-	Trail      *Trail
-	Archive    *archive.Archive // it closes months when a test calls Close
-	Receipts   *proof.Prover
-	Unheld     bool              // no other node has fetched the file of a closed month
-	Watch      *alerting.Monitor // it looks and sends when a test says so
+	URL           string
+	API           *admin.API
+	Cluster       *Cluster
+	Box           *seal.Box
+	PluginDir     string // binaries by their SHA-256
+	WeightsDir    string // files of models, by owner and SHA-256
+	UsageDir      string // files of closed months, by tenant and SHA-256
+	Workers       *Workers
+	AuditRecorder *AuditRecorder
+	Archive       *archive.Archive // it closes months when a test calls Close
+	Receipts      *proof.Prover
+	Unreplicated  bool              // no other node has fetched the file of a closed month
+	Alerter       *alerting.Monitor // it looks and sends when a test says so
 }
 
 // New starts the API of a node that is alone; it ends with the test.
@@ -60,14 +60,14 @@ func New(t testing.TB, log *zap.Logger) *Fixture {
 }
 
 // NewMember starts the API of a member of the fleet.
-func NewMember(t testing.TB, log *zap.Logger, fleet *Fleet) *Fixture {
+func NewMember(t testing.TB, log *zap.Logger, fleet *Membership) *Fixture {
 	t.Helper()
 	return Start(t, log, fleet, nil)
 }
 
 // Start starts the API of a member of the fleet, or of a node that is alone for
 // nil, with what change makes of the configuration.
-func Start(t testing.TB, log *zap.Logger, fleet *Fleet, change func(*admin.Config)) *Fixture {
+func Start(t testing.TB, log *zap.Logger, fleet *Membership, change func(*admin.Config)) *Fixture {
 	t.Helper()
 	if log == nil {
 		log = zap.NewNop()
@@ -78,7 +78,7 @@ func Start(t testing.TB, log *zap.Logger, fleet *Fleet, change func(*admin.Confi
 		t.Fatal(err)
 	}
 	c := &Cluster{state: state.New(), now: time.Now()}
-	f := &Fixture{Cluster: c, Box: box, PluginDir: t.TempDir(), WeightsDir: t.TempDir(), UsageDir: t.TempDir(), Workers: newWorkers(t), Trail: new(Trail)}
+	f := &Fixture{Cluster: c, Box: box, PluginDir: t.TempDir(), WeightsDir: t.TempDir(), UsageDir: t.TempDir(), Workers: newWorkers(t), AuditRecorder: new(AuditRecorder)}
 	signer, err := box.AuditSigner("test")
 	if err != nil {
 		t.Fatal(err)
@@ -86,7 +86,7 @@ func Start(t testing.TB, log *zap.Logger, fleet *Fleet, change func(*admin.Confi
 	f.Archive = archive.New(archive.Config{
 		Cluster: c, Files: stock(f.UsageDir), Keys: box, ClusterName: "test", Signer: signer, IsLeader: func() bool { return true },
 		ReplicationCheck: func(context.Context) func(*command.ArchiveUsage) bool {
-			return func(*command.ArchiveUsage) bool { return !f.Unheld }
+			return func(*command.ArchiveUsage) bool { return !f.Unreplicated }
 		},
 	})
 	vkey, err := box.AuditVerifier("test")
@@ -99,24 +99,24 @@ func Start(t testing.TB, log *zap.Logger, fleet *Fleet, change func(*admin.Confi
 	}
 	f.Receipts = &proof.Prover{
 		Cluster: c, Files: stock(f.UsageDir), ReplicationCheck: func(context.Context) func(int64, ...string) bool {
-			return func(int64, ...string) bool { return !f.Unheld }
+			return func(int64, ...string) bool { return !f.Unreplicated }
 		}, Statements: f.Archive, Signer: signer, Key: key,
 	}
 	usage := ledger.NewLedger(c)
 	usage.Archive = f.Archive
-	f.Watch = alerting.New(alerting.Config{
-		Cluster: c, Usage: usage, RecordAudit: f.Trail.Record, OpenCredential: box.OpenCredential, IsLeader: func() bool { return true }, Log: zap.NewNop(),
+	f.Alerter = alerting.New(alerting.Config{
+		Cluster: c, Usage: usage, RecordAudit: f.AuditRecorder.Record, OpenCredential: box.OpenCredential, IsLeader: func() bool { return true }, Log: zap.NewNop(),
 		Limits: func(ctx context.Context, tenant bulkhead.TenantID) ([]control.LimitStatus, error) {
-			return admin.Ceilings(ctx, f.Workers, tenant, nil)
+			return admin.QueryLimits(ctx, f.Workers, tenant, nil)
 		},
 		KeyNetworks: func(ctx context.Context, tenant bulkhead.TenantID) (map[bulkhead.KeyID]int, error) {
-			return admin.Places(ctx, f.Workers, tenant)
+			return admin.QueryKeyNetworks(ctx, f.Workers, tenant)
 		},
 	})
 	cfg := admin.Config{
 		Token: token, Node: "n1", Version: "test", Plugins: stock(f.PluginDir), Weights: stock(f.WeightsDir),
-		Cluster: c, Effects: c, Vault: box, Workers: f.Workers, Usage: usage, Statements: f.Archive, Receipts: f.Receipts, Watch: f.Watch, Log: log.WithOptions(zap.Development()),
-		Trail: f.Trail, TokenReadsContent: true, Models: asleep{},
+		Cluster: c, Effects: c, Vault: box, Workers: f.Workers, Usage: usage, Statements: f.Archive, Receipts: f.Receipts, Watch: f.Alerter, Log: log.WithOptions(zap.Development()),
+		Trail: f.AuditRecorder, TokenReadsContent: true, Models: asleep{},
 		TryPlugin: func(string, string, *os.File) error { return nil },
 	}
 	if fleet != nil {
@@ -221,7 +221,7 @@ func (c *Cluster) Healthy() error {
 	return c.down
 }
 
-// Await implements admin.Effects and remembers who was waited for.
+// Await implements admin.DataPlane and remembers who was waited for.
 func (c *Cluster) Await(_ context.Context, tenant bulkhead.TenantID, rev uint64) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -241,15 +241,15 @@ func (c *Cluster) Awaited() []bulkhead.TenantID {
 	return out
 }
 
-// SetBefore lets the test refuse commands; nil ends it.
-func (c *Cluster) SetBefore(before func(command.Command) error) {
+// SetProposeHook lets the test refuse commands; nil ends it.
+func (c *Cluster) SetProposeHook(before func(command.Command) error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.before = before
 }
 
-// Turn moves the clock that stamps commands, which stands still between them.
-func (c *Cluster) Turn(d time.Duration) {
+// AdvanceClock moves the clock that stamps commands, which stands still between them.
+func (c *Cluster) AdvanceClock(d time.Duration) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.now = c.now.Add(d)
@@ -262,9 +262,9 @@ func (c *Cluster) SetDown(err error) {
 	c.down = err
 }
 
-// Book brings receipts of one tenant into the ledger and into its log. Identity,
+// CommitReceipts brings receipts of one tenant into the ledger and into its log. Identity,
 // sequence and salt are filled in.
-func (f *Fixture) Book(t testing.TB, receipts ...receipt.Receipt) {
+func (f *Fixture) CommitReceipts(t testing.TB, receipts ...receipt.Receipt) {
 	t.Helper()
 	tenant := receipts[0].Tenant
 	b := f.books(t, tenant)

@@ -44,13 +44,13 @@ func keepTrail(t testing.TB, cfg *admin.Config, dir string, signer note.Signer, 
 	yes := func() bool { return true }
 	store, err := auditlog.OpenStore(auditlog.StoreConfig{
 		Dir: dir, Files: stock(dir), Node: cfg.Node, Cluster: "test.example", Signer: signer, Key: key,
-		View: cfg.Cluster.State().View, Proposer: cfg.Cluster, Current: yes, Leading: yes,
-		Held: func(context.Context, []command.AuditFile) bool { return true },
+		View: cfg.Cluster.State().View, Proposer: cfg.Cluster, IsCurrent: yes, IsLeader: yes,
+		IsReplicated: func(context.Context, []command.AuditFile) bool { return true },
 	})
 	if err != nil {
 		t.Fatal(err)
 	}
-	recorder := auditlog.NewRecorder(auditlog.RecorderConfig{Node: cfg.Node, Proposer: cfg.Cluster, Keeper: store})
+	recorder := auditlog.NewRecorder(auditlog.RecorderConfig{Node: cfg.Node, Proposer: cfg.Cluster, Store: store})
 	done := make(chan struct{})
 	go func() { defer close(done); store.Run(t.Context(), recorder) }()
 	t.Cleanup(func() { <-done; recorder.Close() })

@@ -12,10 +12,10 @@ import (
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/wire"
 )
 
-// Fleet is a cluster of three nodes without any: it answers a status that the
-// test sets and notes what was asked of it. It stands in for admin.Fleet,
-// admin.Everywhere and admin.Snapshots.
-type Fleet struct {
+// Membership is a cluster of three nodes without any: it answers a status that the
+// test sets and notes what was asked of it. It stands in for admin.Membership,
+// admin.Propagation and admin.Snapshots.
+type Membership struct {
 	mu       sync.Mutex
 	status   wire.ClusterStatus
 	calls    []string
@@ -24,9 +24,9 @@ type Fleet struct {
 	onStatus func(*wire.ClusterStatus)
 }
 
-// NewFleet has the live voters n1, which leads, n2 and n3.
-func NewFleet() *Fleet {
-	f := &Fleet{snapshot: "snapshot"}
+// NewMembership has the live voters n1, which leads, n2 and n3.
+func NewMembership() *Membership {
+	f := &Membership{snapshot: "snapshot"}
 	f.status = wire.ClusterStatus{ID: "c1", Node: "n1", Leader: "n1", Term: 3, Index: 40, FailureTolerance: 1}
 	for _, id := range []string{"n1", "n2", "n3"} {
 		f.status.Nodes = append(f.status.Nodes, wire.NodeStatus{
@@ -36,29 +36,29 @@ func NewFleet() *Fleet {
 	return f
 }
 
-// Change lets the test change the status.
-func (f *Fleet) Change(change func(*wire.ClusterStatus)) {
+// UpdateStatus lets the test change the status.
+func (f *Membership) UpdateStatus(change func(*wire.ClusterStatus)) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	change(&f.status)
 }
 
 // OnStatus lets the test change the status after each time that it was asked for.
-func (f *Fleet) OnStatus(change func(*wire.ClusterStatus)) {
+func (f *Membership) OnStatus(change func(*wire.ClusterStatus)) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.onStatus = change
 }
 
 // Fail makes every later call fail with err; nil ends it.
-func (f *Fleet) Fail(err error) {
+func (f *Membership) Fail(err error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.fail = err
 }
 
 // Calls returns what was asked since the last call, status questions left out.
-func (f *Fleet) Calls() []string {
+func (f *Membership) Calls() []string {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	out := f.calls
@@ -66,15 +66,15 @@ func (f *Fleet) Calls() []string {
 	return out
 }
 
-func (f *Fleet) called(format string, args ...any) error {
+func (f *Membership) called(format string, args ...any) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.calls = append(f.calls, fmt.Sprintf(format, args...))
 	return f.fail
 }
 
-// Status implements admin.Fleet.
-func (f *Fleet) Status(context.Context) (wire.ClusterStatus, error) {
+// Status implements admin.Membership.
+func (f *Membership) Status(context.Context) (wire.ClusterStatus, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	st := f.status
@@ -85,18 +85,18 @@ func (f *Fleet) Status(context.Context) (wire.ClusterStatus, error) {
 	return st, f.fail
 }
 
-// NewToken implements admin.Fleet.
-func (f *Fleet) NewToken(_ context.Context, op string, ttl time.Duration) (wire.JoinToken, error) {
+// NewToken implements admin.Membership.
+func (f *Membership) NewToken(_ context.Context, op string, ttl time.Duration) (wire.JoinToken, error) {
 	err := f.called("token %s", ttl)
 	return wire.JoinToken{ID: "t1", Token: "bh1.pin.t1.secret", ExpiresAt: time.Unix(1_800_000_000, 0).UTC()}, err
 }
 
-// SetDraining implements admin.Fleet.
-func (f *Fleet) SetDraining(_ context.Context, _, node string, draining bool) error {
+// SetDraining implements admin.Membership.
+func (f *Membership) SetDraining(_ context.Context, _, node string, draining bool) error {
 	if err := f.called("draining %s %t", node, draining); err != nil {
 		return err
 	}
-	f.Change(func(st *wire.ClusterStatus) {
+	f.UpdateStatus(func(st *wire.ClusterStatus) {
 		for i := range st.Nodes {
 			if st.Nodes[i].ID == node {
 				st.Nodes[i].Draining = draining
@@ -106,40 +106,40 @@ func (f *Fleet) SetDraining(_ context.Context, _, node string, draining bool) er
 	return nil
 }
 
-// Transfer implements admin.Fleet.
-func (f *Fleet) Transfer(_ context.Context, node string) (string, error) {
+// Transfer implements admin.Membership.
+func (f *Membership) Transfer(_ context.Context, node string) (string, error) {
 	if node == "" {
 		node = "n2"
 	}
 	return node, f.called("transfer %s", node)
 }
 
-// Remove implements admin.Fleet.
-func (f *Fleet) Remove(_ context.Context, _, node string, acceptLoss bool) error {
+// Remove implements admin.Membership.
+func (f *Membership) Remove(_ context.Context, _, node string, acceptLoss bool) error {
 	if acceptLoss {
 		return f.called("remove %s accepting loss", node)
 	}
 	return f.called("remove %s", node)
 }
 
-// WaitApplied implements admin.Everywhere.
-func (f *Fleet) WaitApplied(_ context.Context, index uint64) error {
+// WaitApplied implements admin.Propagation.
+func (f *Membership) WaitApplied(_ context.Context, index uint64) error {
 	return f.called("everywhere %d", index)
 }
 
 // SaveSnapshot implements admin.Snapshots.
-func (f *Fleet) SaveSnapshot(_ context.Context, w io.Writer) error {
+func (f *Membership) SaveSnapshot(_ context.Context, w io.Writer) error {
 	io.WriteString(w, f.snapshot)
 	return f.called("save")
 }
 
 // DrillSnapshot implements admin.Snapshots.
-func (f *Fleet) DrillSnapshot(context.Context, io.Reader) (d wire.SnapshotDrill, err error) {
+func (f *Membership) DrillSnapshot(context.Context, io.Reader) (d wire.SnapshotDrill, err error) {
 	return d, f.called("drill")
 }
 
 // RestoreSnapshot implements admin.Snapshots.
-func (f *Fleet) RestoreSnapshot(_ context.Context, r io.Reader) error {
+func (f *Membership) RestoreSnapshot(_ context.Context, r io.Reader) error {
 	raw, err := io.ReadAll(r)
 	if err != nil {
 		return err

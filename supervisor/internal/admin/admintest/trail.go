@@ -7,21 +7,21 @@ import (
 	"github.com/bulkhead-ai/bulkhead/cluster/audit"
 )
 
-// Trail is an audit trail in memory. It stands in for admin.Trail.
-type Trail struct {
+// AuditRecorder is an audit trail in memory. It stands in for admin.AuditRecorder.
+type AuditRecorder struct {
 	mu     sync.Mutex
-	events []Recorded
+	events []RecordedEvent
 	down   func(audit.Event) error
 }
 
-// Recorded is an event with the log that it went to.
-type Recorded struct {
+// RecordedEvent is an event with the log that it went to.
+type RecordedEvent struct {
 	Log string
 	audit.Event
 }
 
-// Record implements admin.Trail.
-func (t *Trail) Record(ctx context.Context, log string, e audit.Event) error {
+// Record implements admin.AuditRecorder.
+func (t *AuditRecorder) Record(ctx context.Context, log string, e audit.Event) error {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if err := ctx.Err(); err != nil {
@@ -32,20 +32,20 @@ func (t *Trail) Record(ctx context.Context, log string, e audit.Event) error {
 			return err
 		}
 	}
-	t.events = append(t.events, Recorded{log, e})
+	t.events = append(t.events, RecordedEvent{log, e})
 	return nil
 }
 
 // Fail makes Record fail with what down answers for an event; nil ends it.
-func (t *Trail) Fail(down func(audit.Event) error) {
+func (t *AuditRecorder) Fail(down func(audit.Event) error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.down = down
 }
 
-// Taken returns the events since the last call, in the order in which they were
+// TakeEvents returns the events since the last call, in the order in which they were
 // recorded.
-func (t *Trail) Taken() []Recorded {
+func (t *AuditRecorder) TakeEvents() []RecordedEvent {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	out := t.events

@@ -25,18 +25,18 @@ type Workers struct {
 	server *httptest.Server
 	mu     sync.Mutex
 	lines  map[bulkhead.TenantID][][]byte
-	cut    bool // see SetCut
+	cut    bool // see SetTruncate
 	leases int
 	// Queries are the raw queries that were asked; read it between requests.
 	Queries []string
-	// Ceilings are the limits that every worker answers; write them between requests.
-	Ceilings []control.LimitStatus
-	Places   map[bulkhead.KeyID]int // as admin.Places returns them
-	Dropped  int                    // records that the journals no longer have, and the archive neither; write it between requests
+	// Limits are the limits that every worker answers; write them between requests.
+	Limits      []control.LimitStatus
+	KeyNetworks map[bulkhead.KeyID]int // as admin.QueryKeyNetworks returns them
+	Dropped     int                    // records that the journals no longer have, and the archive neither; write it between requests
 }
 
-// SetCut makes answers break off at their end.
-func (w *Workers) SetCut(on bool) {
+// SetTruncate makes answers break off at their end.
+func (w *Workers) SetTruncate(on bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.cut = on
@@ -99,11 +99,11 @@ func (w *Workers) serve(out http.ResponseWriter, r *http.Request) {
 	defer w.mu.Unlock()
 	w.Queries = append(w.Queries, r.URL.RawQuery)
 	if r.URL.Path == "/places" {
-		json.NewEncoder(out).Encode(w.Places)
+		json.NewEncoder(out).Encode(w.KeyNetworks)
 		return
 	}
 	if r.URL.Path == "/limits" {
-		json.NewEncoder(out).Encode(w.Ceilings)
+		json.NewEncoder(out).Encode(w.Limits)
 		return
 	}
 	if r.URL.Path == "/receipts" || r.URL.Path == "/bundle" {

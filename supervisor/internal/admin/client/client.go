@@ -70,7 +70,7 @@ func New(cfg Config) (*Client, error) {
 	}
 	if cfg.CAFile != "" {
 		var err error
-		if transport.TLSClientConfig, err = Trust(cfg.CAFile); err != nil {
+		if transport.TLSClientConfig, err = LoadTLSConfig(cfg.CAFile); err != nil {
 			return nil, err
 		}
 	}
@@ -79,11 +79,11 @@ func New(cfg Config) (*Client, error) {
 	return &Client{cfg: cfg, http: &http.Client{Transport: cmp.Or[http.RoundTripper](cfg.Transport, transport), CheckRedirect: stay}}, nil
 }
 
-// Served returns the address that served the last call, or "" if none has succeeded.
-func (c *Client) Served() string { return *cmp.Or(c.served.Load(), new(string)) }
+// LastAddr returns the address that served the last call, or "" if none has succeeded.
+func (c *Client) LastAddr() string { return *cmp.Or(c.served.Load(), new(string)) }
 
-// Trust returns a TLS configuration that trusts only the PEM certificates in the file.
-func Trust(file string) (*tls.Config, error) {
+// LoadTLSConfig returns a TLS configuration that trusts only the PEM certificates in the file.
+func LoadTLSConfig(file string) (*tls.Config, error) {
 	pem, err := os.ReadFile(file)
 	if err != nil {
 		return nil, fmt.Errorf("read certificates: %w", err)
@@ -153,13 +153,13 @@ func (c *Client) send(ctx context.Context, addr, op string, r Call, body []byte)
 		req.Header.Set("Authorization", "Bearer "+c.cfg.Token)
 	}
 	if c.cfg.Reason != "" {
-		req.Header.Set(wire.Reason, c.cfg.Reason)
+		req.Header.Set(wire.HeaderReason, c.cfg.Reason)
 	}
 	if payload != nil {
 		req.Header.Set("Content-Type", contentType)
 	}
 	if r.Method != http.MethodGet {
-		req.Header.Set(wire.IdempotencyKey, op)
+		req.Header.Set(wire.HeaderIdempotencyKey, op)
 	}
 	return c.http.Do(req)
 }

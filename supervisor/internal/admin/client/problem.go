@@ -26,7 +26,7 @@ type Problem struct {
 	Code   string         `json:"code"`
 	Errors []ProblemField `json:"errors"`
 
-	Foreign bool `json:"-"` // the response is no problem document: the address may not be an admin port
+	Unrecognized bool `json:"-"` // the response is no problem document: the address may not be an admin port
 
 	addr  string
 	hints Hints
@@ -42,7 +42,7 @@ func (c *Client) problem(resp *http.Response, addr string) error {
 	p := &Problem{addr: addr, hints: c.cfg.Hints}
 	raw, _ := io.ReadAll(io.LimitReader(resp.Body, maxProblem)) // what came will do
 	if json.Unmarshal(raw, p) != nil || p.Detail == "" && len(p.Errors) == 0 {
-		p.Title, p.Foreign = "unexpected answer "+resp.Status+"; is this the admin port?", true
+		p.Title, p.Unrecognized = "unexpected answer "+resp.Status+"; is this the admin port?", true
 		if bytes.Contains(raw, []byte("HTTP request to an HTTPS server")) { // net/http
 			p.Title = "wants TLS: write https://"
 		}
@@ -57,7 +57,7 @@ func (c *Client) problem(resp *http.Response, addr string) error {
 
 // Error returns the detail, followed by one line for each single error.
 func (p *Problem) Error() string {
-	if p.Status == http.StatusUnauthorized && !p.Foreign {
+	if p.Status == http.StatusUnauthorized && !p.Unrecognized {
 		return fmt.Sprintf("%s refused the admin token (see %s)", p.addr, p.hints.Token)
 	}
 	if p.Code == "reason_required" {

@@ -157,7 +157,7 @@ func (c *Client) ask(ctx context.Context, addr string, silent bool, op string, r
 	}
 	err = c.take(resp, addr, r, out)
 	var p *Problem
-	if !errors.As(err, &p) || p.Foreign && p.Status != http.StatusServiceUnavailable {
+	if !errors.As(err, &p) || p.Unrecognized && p.Status != http.StatusServiceUnavailable {
 		return err
 	}
 	switch {

@@ -6,9 +6,9 @@ import (
 	"github.com/bulkhead-ai/bulkhead"
 )
 
-// Reason is the header with the caller's reason for a request. It is recorded in the
+// HeaderReason is the header with the caller's reason for a request. It is recorded in the
 // audit trail.
-const Reason = "X-Bulkhead-Reason"
+const HeaderReason = "X-Bulkhead-Reason"
 
 // SignIn tells clients how people sign in at this installation. It contains no secrets.
 type SignIn struct {
@@ -29,15 +29,15 @@ type SignInProvider struct {
 
 // Whoami describes the caller, with roles and allowed operations.
 type Whoami struct {
-	Subject  string       `json:"subject"`
-	Email    string       `json:"email,omitempty"`
-	Issuer   string       `json:"issuer,omitempty"`
-	Method   string       `json:"method" doc:"token or oidc"`
-	Platform []string     `json:"platform,omitempty" doc:"roles of the platform"`
-	Tenants  []TenantRole `json:"tenants,omitempty" doc:"by tenant"`
-	Content  bool         `json:"content,omitempty" doc:"may read tenants' content without a grant"`
-	Actions  []string     `json:"actions" doc:"operations that one of the roles admits to"`
-	Note     string       `json:"note,omitempty" doc:"why roles may be missing"`
+	Subject      string       `json:"subject"`
+	Email        string       `json:"email,omitempty"`
+	Issuer       string       `json:"issuer,omitempty"`
+	Method       string       `json:"method" doc:"token or oidc"`
+	Platform     []string     `json:"platform,omitempty" doc:"roles of the platform"`
+	Tenants      []TenantRole `json:"tenants,omitempty" doc:"by tenant"`
+	ReadsContent bool         `json:"content,omitempty" doc:"may read tenants' content without a grant"`
+	Actions      []string     `json:"actions" doc:"operations that one of the roles admits to"`
+	Note         string       `json:"note,omitempty" doc:"why roles may be missing"`
 }
 
 // TenantRole is a person's role in a tenant.

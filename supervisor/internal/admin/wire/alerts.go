@@ -49,8 +49,8 @@ type Spending struct {
 
 // Latency has percentiles (nearest rank) of the time from a request's arrival to its last byte.
 type Latency struct {
-	Requests int                 `json:"requests" doc:"size of the sample: the newest 1,000 served in the last 15 minutes, of the 16 tenants whose keys were used last"`
-	P50MS    int64               `json:"p50_ms"`
-	P99MS    int64               `json:"p99_ms"`
-	Silent   []bulkhead.TenantID `json:"silent,omitempty" doc:"tenants that are missing from the sample, since their workers did not answer"`
+	Requests     int                 `json:"requests" doc:"size of the sample: the newest 1,000 served in the last 15 minutes, of the 16 tenants whose keys were used last"`
+	P50MS        int64               `json:"p50_ms"`
+	P99MS        int64               `json:"p99_ms"`
+	Unresponsive []bulkhead.TenantID `json:"silent,omitempty" doc:"tenants that are missing from the sample, since their workers did not answer"`
 }

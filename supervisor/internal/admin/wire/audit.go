@@ -1,8 +1,8 @@
 package wire
 
-// AuditEnd is the last line of the response that verifies the audit trail. A response
+// AuditVerifySummary is the last line of the response that verifies the audit trail. A response
 // without it was truncated and proves nothing.
-type AuditEnd struct {
+type AuditVerifySummary struct {
 	End  bool `json:"end"` // always true; the other lines lack this field
 	OK   bool `json:"ok"`  // all logs are intact
 	Logs int  `json:"logs"`

@@ -22,13 +22,13 @@ type ClusterStatus struct {
 	Level  uint32 `json:"level" doc:"feature level in force: what every member's build knows"`
 	// FailureTolerance is the number of live voters that may still fail.
 	FailureTolerance int          `json:"failure_tolerance"`
-	LackCopies       int          `json:"lack_copies" doc:"tenants whose journals have fewer copies that count than they should, and what else some node lacks: until it is 0 the next loss of a node may cost more than the node"`
+	UnderReplicated  int          `json:"lack_copies" doc:"tenants whose journals have fewer copies that count than they should, and what else some node lacks: until it is 0 the next loss of a node may cost more than the node"`
 	Nodes            []NodeStatus `json:"nodes" doc:"by id"`
 	Unassigned       []Unassigned `json:"unassigned,omitempty"`
 }
 
-// NoLeader says what is wrong and what to do, if the cluster has no leader; else it returns "".
-func (st *ClusterStatus) NoLeader() string {
+// NoLeaderMessage says what is wrong and what to do, if the cluster has no leader; else it returns "".
+func (st *ClusterStatus) NoLeaderMessage() string {
 	if st.ID == "" || st.Leader != "" {
 		return ""
 	}
@@ -36,7 +36,7 @@ func (st *ClusterStatus) NoLeader() string {
 	for _, n := range st.Nodes {
 		if n.Voter {
 			voters++
-			if n.Answers {
+			if n.Responding {
 				answer++
 			}
 		}
@@ -57,7 +57,7 @@ type NodeStatus struct {
 	Voter         bool    `json:"voter"`
 	Leader        bool    `json:"leader"`
 	Alive         bool    `json:"alive" doc:"holds a lease; nobody does while there is no leader"`
-	Answers       bool    `json:"answers,omitempty" doc:"without a leader: the node answers the one that was asked"`
+	Responding    bool    `json:"answers,omitempty" doc:"without a leader: the node answers the one that was asked"`
 	Draining      bool    `json:"draining"`
 	Lag           uint64  `json:"lag" doc:"committed commands that it has not applied"`
 	LastContactMS int64   `json:"last_contact_ms" doc:"since the leader heard of it; -1: never"`
@@ -67,37 +67,37 @@ type NodeStatus struct {
 	ReplicaLag    int64   `json:"replica_lag" doc:"records of journals that it should hold and does not"`
 	DiskFull      bool    `json:"disk_full" doc:"next to no disk is left: its tenants move to nodes that have some"`
 
-	// Lacks names data that the node should hold but has lost, damaged or not yet
+	// Missing names data that the node should hold but has lost, damaged or not yet
 	// received.
-	Lacks        []string `json:"lacks,omitempty" doc:"journal/TENANT, share/TENANT (a key share), plugin/SHA256, usage/TENANT/MONTH, receipts/TENANT/FIRST, audit/SHA256; * alone: too much to be listed, or the leader has not heard of it yet"`
-	Resting      []string `json:"resting,omitempty" doc:"targets that failed, so that requests try them last: TENANT/PROVIDER/MODEL"`
+	Missing      []string `json:"lacks,omitempty" doc:"journal/TENANT, share/TENANT (a key share), plugin/SHA256, usage/TENANT/MONTH, receipts/TENANT/FIRST, audit/SHA256; * alone: too much to be listed, or the leader has not heard of it yet"`
+	CircuitOpen  []string `json:"resting,omitempty" doc:"targets that failed, so that requests try them last: TENANT/PROVIDER/MODEL"`
 	StateDiffers []string `json:"state_differs,omitempty" doc:"sections of the replicated state in which it differs from the leader, which must never be"`
 }
 
-// Journal, Share, Plugin, Weights, Usage, Receipts and AuditFile return the names that NodeStatus.Lacks uses.
-func Journal(tenant bulkhead.TenantID) string { return "journal/" + string(tenant) }
-func Share(tenant bulkhead.TenantID) string   { return "share/" + string(tenant) }
-func Plugin(sha256 string) string             { return "plugin/" + sha256 }
-func AuditFile(sha256 string) string          { return "audit/" + sha256 }
-func Usage(tenant bulkhead.TenantID, month string) string {
+// JournalItem, Share, Plugin, Weights, Usage, Receipts and AuditFileItem return the names that NodeStatus.Missing uses.
+func JournalItem(tenant bulkhead.TenantID) string { return "journal/" + string(tenant) }
+func ShareItem(tenant bulkhead.TenantID) string   { return "share/" + string(tenant) }
+func PluginItem(sha256 string) string             { return "plugin/" + sha256 }
+func AuditFileItem(sha256 string) string          { return "audit/" + sha256 }
+func UsageItem(tenant bulkhead.TenantID, month string) string {
 	return path.Join("usage", string(tenant), month)
 }
-func Receipts(tenant bulkhead.TenantID, first uint64) string {
+func ReceiptsItem(tenant bulkhead.TenantID, first uint64) string {
 	return path.Join("receipts", string(tenant), strconv.FormatUint(first, 10))
 }
-func Weights(tenant bulkhead.TenantID, name string) string {
+func WeightsItem(tenant bulkhead.TenantID, name string) string {
 	return path.Join("weights", string(tenant), name)
 }
 
-// Has reports whether the node is alive and holds an undamaged copy of what, which is a
+// Holds reports whether the node is alive and holds an undamaged copy of what, which is a
 // name as used in Lacks.
-func (n *NodeStatus) Has(what string) bool {
-	return n.Alive && !slices.Contains(n.Lacks, what) && !slices.Contains(n.Lacks, LacksAll)
+func (n *NodeStatus) Holds(what string) bool {
+	return n.Alive && !slices.Contains(n.Missing, what) && !slices.Contains(n.Missing, MissingAll)
 }
 
-// LacksAll is the only entry of NodeStatus.Lacks if the node must be treated as having
+// MissingAll is the only entry of NodeStatus.Missing if the node must be treated as having
 // no copies at all.
-const LacksAll = "*"
+const MissingAll = "*"
 
 // TenantRow says who serves a tenant, and whether it is served.
 type TenantRow struct {
@@ -121,8 +121,8 @@ type Unassigned struct {
 	Reason string            `json:"reason"`
 }
 
-// CreateToken asks for a join token, with which one node can join the cluster.
-type CreateToken struct {
+// CreateJoinToken asks for a join token, with which one node can join the cluster.
+type CreateJoinToken struct {
 	ExpiresIn int64 `json:"expires_in,omitempty" minimum:"1" maximum:"604800" doc:"seconds; default: one hour"`
 }
 
@@ -164,10 +164,10 @@ type SnapshotInfo struct {
 // SnapshotDrill says what the restore of a snapshot would do.
 type SnapshotDrill struct {
 	SnapshotInfo
-	Key        string              `json:"key,omitempty" doc:"why the cluster key of this node does not open the snapshot's secrets; empty: it does"`
-	NewLogs    []bulkhead.TenantID `json:"new_logs,omitempty" doc:"tenants whose logs are not on these machines: they begin new ones, their limits count from zero, and what they used after the snapshot is on no bill"`
-	LackShares []bulkhead.TenantID `json:"lack_shares,omitempty" doc:"tenants that cannot start, since no node that answers has the key share of their log"`
-	Changed    []string            `json:"changed,omitempty" doc:"objects and keys that were made, changed or ended since: they go back"`
+	KeyError      string              `json:"key,omitempty" doc:"why the cluster key of this node does not open the snapshot's secrets; empty: it does"`
+	NewLogs       []bulkhead.TenantID `json:"new_logs,omitempty" doc:"tenants whose logs are not on these machines: they begin new ones, their limits count from zero, and what they used after the snapshot is on no bill"`
+	MissingShares []bulkhead.TenantID `json:"lack_shares,omitempty" doc:"tenants that cannot start, since no node that answers has the key share of their log"`
+	Changed       []string            `json:"changed,omitempty" doc:"objects and keys that were made, changed or ended since: they go back"`
 }
 
 // Rekeyed says how many secrets were sealed with the new cluster key.

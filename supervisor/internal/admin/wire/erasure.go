@@ -6,9 +6,9 @@ import (
 	"github.com/bulkhead-ai/bulkhead"
 )
 
-// ExpectedBytes is the response header with the approximate size of an export, for
+// HeaderExpectedBytes is the response header with the approximate size of an export, for
 // progress bars.
-const ExpectedBytes = "X-Bulkhead-Expected-Bytes"
+const HeaderExpectedBytes = "X-Bulkhead-Expected-Bytes"
 
 // BeginErasure asks to erase a tenant. The reason is in the header X-Bulkhead-Reason.
 type BeginErasure struct {
@@ -29,17 +29,17 @@ type ConfirmExport struct {
 	SHA256 string `json:"sha256" doc:"of the encrypted archive, hex" pattern:"^[0-9a-f]{64}$"`
 }
 
-// TenantEnd describes the data that exists of a tenant, and the state of its erasure.
-type TenantEnd struct {
+// ErasureStatus describes the data that exists of a tenant, and the state of its erasure.
+type ErasureStatus struct {
 	Tenant  bulkhead.TenantID `json:"tenant"`
 	Exists  bool              `json:"exists" doc:"false: the tenant is erased"`
 	Hold    string            `json:"hold,omitempty" doc:"why nothing may be destroyed"`
-	Extent  Extent            `json:"extent"`
+	Extent  ErasureExtent     `json:"extent"`
 	Erasure *Erasure          `json:"erasure,omitempty" doc:"the newest plan"`
 }
 
-// Extent counts the data that an erasure destroys or keeps.
-type Extent struct {
+// ErasureExtent counts the data that an erasure destroys or keeps.
+type ErasureExtent struct {
 	Keys     int      `json:"keys" doc:"API keys that live"`
 	Objects  int      `json:"objects" doc:"objects of desired state, the tenant included"`
 	Requests uint64   `json:"requests" doc:"records of the request log that are booked"`
@@ -50,31 +50,31 @@ type Extent struct {
 
 // Erasure is the erasure of a tenant and its progress.
 type Erasure struct {
-	ID           string            `json:"id"`
-	Tenant       bulkhead.TenantID `json:"tenant"`
-	Reason       string            `json:"reason"`
-	By           string            `json:"by"`
-	Recipient    string            `json:"recipient,omitempty"`
-	NotBefore    time.Time         `json:"not_before,omitzero"`
-	Step         string            `json:"step" doc:"drain, export, retain, shred, forget, snapshots, certify or done"`
-	Waiting      string            `json:"waiting,omitempty" doc:"what the present step waits for"`
-	StartedAt    time.Time         `json:"started_at"`
-	StepAt       time.Time         `json:"step_at" doc:"since when it is at this step"`
-	FinishedAt   time.Time         `json:"finished_at,omitzero"`
-	KeysRevoked  int               `json:"keys_revoked"`
-	ExportSHA256 string            `json:"export_sha256,omitempty" doc:"of the archive that was taken, hex"`
-	Passed       []Passage         `json:"passed,omitempty" doc:"steps that are over"`
-	Confirmed    []Confirmation    `json:"confirmed,omitempty" doc:"nodes that did their part of a step"`
+	ID           string             `json:"id"`
+	Tenant       bulkhead.TenantID  `json:"tenant"`
+	Reason       string             `json:"reason"`
+	By           string             `json:"by"`
+	Recipient    string             `json:"recipient,omitempty"`
+	NotBefore    time.Time          `json:"not_before,omitzero"`
+	Step         string             `json:"step" doc:"drain, export, retain, shred, forget, snapshots, certify or done"`
+	Waiting      string             `json:"waiting,omitempty" doc:"what the present step waits for"`
+	StartedAt    time.Time          `json:"started_at"`
+	StepAt       time.Time          `json:"step_at" doc:"since when it is at this step"`
+	FinishedAt   time.Time          `json:"finished_at,omitzero"`
+	KeysRevoked  int                `json:"keys_revoked"`
+	ExportSHA256 string             `json:"export_sha256,omitempty" doc:"of the archive that was taken, hex"`
+	Passed       []CompletedStep    `json:"passed,omitempty" doc:"steps that are over"`
+	Confirmed    []StepConfirmation `json:"confirmed,omitempty" doc:"nodes that did their part of a step"`
 }
 
-// Passage says when a step of an erasure was completed.
-type Passage struct {
+// CompletedStep says when a step of an erasure was completed.
+type CompletedStep struct {
 	Step string    `json:"step"`
 	At   time.Time `json:"at"`
 }
 
-// Confirmation says when a node completed its part of a step.
-type Confirmation struct {
+// StepConfirmation says when a node completed its part of a step.
+type StepConfirmation struct {
 	Step string    `json:"step"`
 	Node string    `json:"node"`
 	At   time.Time `json:"at"`

@@ -7,8 +7,8 @@ import (
 	"github.com/bulkhead-ai/bulkhead/configs/manifest"
 )
 
-// TrialLife is how long a key may live in an environment that still wants a launch check.
-const TrialLife = 10 * time.Minute
+// TrialKeyLifetime is how long a key may live in an environment that still wants a launch check.
+const TrialKeyLifetime = 10 * time.Minute
 
 // Launch names a project that has passed the launch check.
 type Launch struct {
@@ -90,7 +90,7 @@ type Key struct {
 	Requests       int64             `json:"requests" doc:"in the ledger"`
 	Successor      bulkhead.KeyID    `json:"successor,omitempty" doc:"that a rotation made"`
 	Predecessor    bulkhead.KeyID    `json:"predecessor,omitempty"`
-	Foreign        bool              `json:"foreign,omitempty" doc:"another gateway made it"`
+	Imported       bool              `json:"foreign,omitempty" doc:"another gateway made it"`
 	Limits         *manifest.Limits  `json:"limits,omitempty" doc:"of this key alone"`
 }
 
@@ -135,18 +135,18 @@ type Rotations struct {
 
 // Orphan is a key, service account or tenant that seems unused or has no valid owner.
 type Orphan struct {
-	Kind      string            `json:"kind" doc:"Key, ServiceAccount or Tenant"`
-	Tenant    bulkhead.TenantID `json:"tenant"`
-	Project   string            `json:"project,omitempty"`
-	Env       string            `json:"env,omitempty"`
-	Name      string            `json:"name" doc:"a key's id"`
-	Owner     string            `json:"owner,omitempty"`
-	Label     string            `json:"label,omitempty"`
-	Reason    string            `json:"reason" doc:"unused, never_used, expired, ownerless, no_account, no_environment, no_keys; of a person's: owned"`
-	Why       string            `json:"why" doc:"the reason as a sentence"`
-	ToDo      string            `json:"to_do" doc:"what ends it"`
-	CreatedAt time.Time         `json:"created_at,omitzero"`
-	LastUsed  time.Time         `json:"last_used,omitzero"`
+	Kind        string            `json:"kind" doc:"Key, ServiceAccount or Tenant"`
+	Tenant      bulkhead.TenantID `json:"tenant"`
+	Project     string            `json:"project,omitempty"`
+	Env         string            `json:"env,omitempty"`
+	Name        string            `json:"name" doc:"a key's id"`
+	Owner       string            `json:"owner,omitempty"`
+	Label       string            `json:"label,omitempty"`
+	Reason      string            `json:"reason" doc:"unused, never_used, expired, ownerless, no_account, no_environment, no_keys; of a person's: owned"`
+	Explanation string            `json:"why" doc:"the reason as a sentence"`
+	Remedy      string            `json:"to_do" doc:"what ends it"`
+	CreatedAt   time.Time         `json:"created_at,omitzero"`
+	LastUsed    time.Time         `json:"last_used,omitzero"`
 }
 
 // Orphans is a list of orphans, ordered by tenant, kind and name. An object appears

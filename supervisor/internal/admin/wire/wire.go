@@ -16,20 +16,20 @@ import (
 
 // Header names.
 const (
-	// IdempotencyKey is the header that identifies a write. Repeating a write with the
+	// HeaderIdempotencyKey is the header that identifies a write. Repeating a write with the
 	// same value has no second effect.
-	IdempotencyKey = "Idempotency-Key"
-	// Record is the header that, if "true", has a read of status recorded in the audit trail like
+	HeaderIdempotencyKey = "Idempotency-Key"
+	// HeaderRecord is the header that, if "true", has a read of status recorded in the audit trail like
 	// any other. Such a read is still answered when the trail cannot be written.
-	Record = "X-Bulkhead-Record"
+	HeaderRecord = "X-Bulkhead-Record"
 )
 
 // Apply creates, updates or deletes objects of desired state, all or none.
 type Apply struct {
-	Objects []manifest.Object `json:"objects" doc:"the desired objects; credentials sealed"`
-	Prune   bool              `json:"prune,omitempty" doc:"delete what is in force and not among the objects, except plugins"`
-	DryRun  bool              `json:"dry_run,omitempty" doc:"only answer the plan"`
-	Ask     bool              `json:"ask,omitempty" doc:"only answer the plan if it deletes objects or ends keys"`
+	Objects             []manifest.Object `json:"objects" doc:"the desired objects; credentials sealed"`
+	Prune               bool              `json:"prune,omitempty" doc:"delete what is in force and not among the objects, except plugins"`
+	DryRun              bool              `json:"dry_run,omitempty" doc:"only answer the plan"`
+	DryRunIfDestructive bool              `json:"ask,omitempty" doc:"only answer the plan if it deletes objects or ends keys"`
 }
 
 // Applied is the plan of an Apply request. It was executed unless DryRun is set, also where the request asked for a plan only if need be.
@@ -153,14 +153,16 @@ type RequestLine struct {
 
 // Requests are requests of all tenants, the newest first.
 type Requests struct {
-	Requests []RequestLine       `json:"requests"`
-	More     bool                `json:"more" doc:"there are older ones that match"`
-	Silent   []bulkhead.TenantID `json:"silent,omitempty" doc:"tenants whose logs could not be asked: their workers do not start"`
+	Requests     []RequestLine       `json:"requests"`
+	More         bool                `json:"more" doc:"there are older ones that match"`
+	Unresponsive []bulkhead.TenantID `json:"silent,omitempty" doc:"tenants whose logs could not be asked: their workers do not start"`
 }
 
-// Moment returns the text of a time in Unix milliseconds. All such texts have the same
+// FormatMillis returns the text of a time in Unix milliseconds. All such texts have the same
 // length, so they sort as the times do.
-func Moment(ms int64) string { return time.UnixMilli(ms).UTC().Format("2006-01-02T15:04:05.000Z") }
+func FormatMillis(ms int64) string {
+	return time.UnixMilli(ms).UTC().Format("2006-01-02T15:04:05.000Z")
+}
 
 // ClosedMonth is a month of a tenant whose usage does not change any more.
 type ClosedMonth struct {
@@ -170,8 +172,8 @@ type ClosedMonth struct {
 	Moved  bool              `json:"moved" doc:"false: the nodes are still fetching the file, and the cluster's state has the usage, too"`
 }
 
-// BookVersion is a version of a price book.
-type BookVersion struct {
+// PriceBookVersion is a version of a price book.
+type PriceBookVersion struct {
 	Version  string              `json:"version" doc:"as in receipts: name@generation, after TENANT/ for a tenant's own"`
 	Currency string              `json:"currency"`
 	Count    int                 `json:"count" doc:"number of prices"`

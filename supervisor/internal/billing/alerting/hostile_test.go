@@ -26,7 +26,7 @@ func TestOneTenantSilencesNobody(t *testing.T) {
 		w.apply(t, manifest.Object{Ref: manifest.Ref{Kind: manifest.KindAlertRule, Tenant: "acme", Name: fmt.Sprint("w", i)}, Spec: &manifest.AlertRule{Format: manifest.FormatSlack, URL: "https://chat.example"}})
 	}
 	for i := range 10 {
-		w.Workers.Ceilings = append(w.Workers.Ceilings, control.LimitStatus{Level: "project", Name: fmt.Sprint(i, strings.Repeat("é", 230)), Limit: "cost per month", Max: "1.00", Used: "2.00"})
+		w.Workers.Limits = append(w.Workers.Limits, control.LimitStatus{Level: "project", Name: fmt.Sprint(i, strings.Repeat("é", 230)), Limit: "cost per month", Max: "1.00", Used: "2.00"})
 	}
 	y, m, d := w.now.Date()
 	w.now = time.Date(y, m, d, 12, 0, 0, 0, time.UTC)
@@ -63,10 +63,10 @@ func TestSlackIsNotFooled(t *testing.T) {
 	}))
 	defer r.Close()
 	w.apply(t, w.sending(t, "", &manifest.AlertRule{Format: manifest.FormatSlack, URL: r.URL, AllowPrivate: true}, "x"))
-	w.Workers.Ceilings = []control.LimitStatus{{Level: "project", Name: "<!channel>", Limit: "cost per day", Max: "1.00", Used: "2.00"}}
+	w.Workers.Limits = []control.LimitStatus{{Level: "project", Name: "<!channel>", Limit: "cost per day", Max: "1.00", Used: "2.00"}}
 	w.use(t, 0, nil)
 	w.look(t)
-	if err := w.Watch.SendPending(t.Context(), w.now); err == nil || len(got) != 1 || !strings.Contains(got[0], "project &lt;!channel&gt; has used") {
+	if err := w.Alerter.SendPending(t.Context(), w.now); err == nil || len(got) != 1 || !strings.Contains(got[0], "project &lt;!channel&gt; has used") {
 		t.Errorf("%q, %v", got, err)
 	}
 }
@@ -84,7 +84,7 @@ func TestInventedModelsNeedNoRoom(t *testing.T) {
 				Outcome: bulkhead.Served, Status: 200, Endpoint: "chat/completions", Provider: "openai", UpstreamModel: fmt.Sprint(part, "-", i),
 			}
 		}
-		w.Book(t, list...)
+		w.CommitReceipts(t, list...)
 	}
 	w.again(t)
 	var before, after runtime.MemStats

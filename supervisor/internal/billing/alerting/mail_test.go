@@ -89,11 +89,11 @@ func TestOwnersGetMail(t *testing.T) {
 	for range 3 {
 		w.use(t, 1, func(r *receipt.Receipt) { r.Cost = 2_500_000_000_000 })
 	}
-	w.Workers.Ceilings = []control.LimitStatus{spent("cost per month", "8.00")}
+	w.Workers.Limits = []control.LimitStatus{spent("cost per month", "8.00")}
 	w.use(t, 0, nil)
 	for range 4 {
 		w.look(t)
-		if err := w.Watch.SendPending(t.Context(), w.now); err != nil {
+		if err := w.Alerter.SendPending(t.Context(), w.now); err != nil {
 			t.Fatal(err)
 		}
 		w.now = w.now.Add(time.Minute)
@@ -111,7 +111,7 @@ func TestOwnersGetMail(t *testing.T) {
 			t.Errorf("mail %d lacks %q: %s", i, want, office.got[i])
 		}
 	}
-	digest, err := w.Watch.Digest(t.Context(), "acme", w.now)
+	digest, err := w.Alerter.Digest(t.Context(), "acme", w.now)
 	if alerts := w.Cluster.State().View().Alerts("acme"); err != nil || alerts[1].Text != digest {
 		t.Errorf("the digest is %q and then %q, %v", alerts[1].Text, digest, err)
 	}

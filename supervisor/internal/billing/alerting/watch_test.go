@@ -73,12 +73,12 @@ func (w *watched) use(t *testing.T, daysAgo int, change func(*receipt.Receipt)) 
 	if change != nil {
 		change(&r)
 	}
-	w.Book(t, r)
+	w.CommitReceipts(t, r)
 }
 
 func (w *watched) look(t *testing.T) {
 	t.Helper()
-	if err := w.Watch.Evaluate(t.Context(), w.now); err != nil {
+	if err := w.Alerter.Evaluate(t.Context(), w.now); err != nil {
 		t.Fatal(err)
 	}
 }
@@ -115,15 +115,15 @@ func (w *watched) again(t *testing.T) {
 func (w *watched) watch(usage interface {
 	Report(q ledger.Query) ([]ledger.Row, error)
 }) {
-	w.Watch = alerting.New(alerting.Config{
-		Cluster: w.Cluster, Usage: usage, RecordAudit: w.Trail.Record, OpenCredential: w.Box.OpenCredential, IsLeader: func() bool { return true }, Log: zap.NewNop(),
+	w.Alerter = alerting.New(alerting.Config{
+		Cluster: w.Cluster, Usage: usage, RecordAudit: w.AuditRecorder.Record, OpenCredential: w.Box.OpenCredential, IsLeader: func() bool { return true }, Log: zap.NewNop(),
 		Limits: func(ctx context.Context, tenant bulkhead.TenantID) ([]control.LimitStatus, error) {
 			w.ask(ctx)
-			return admin.Ceilings(ctx, w.Workers, tenant, nil)
+			return admin.QueryLimits(ctx, w.Workers, tenant, nil)
 		},
 		KeyNetworks: func(ctx context.Context, tenant bulkhead.TenantID) (map[bulkhead.KeyID]int, error) {
 			w.ask(ctx)
-			return admin.Places(ctx, w.Workers, tenant)
+			return admin.QueryKeyNetworks(ctx, w.Workers, tenant)
 		},
 	})
 }
@@ -155,7 +155,7 @@ func TestABudgetIsToldOfOnce(t *testing.T) {
 	}{
 		{"4.99", "1.00", 0}, {"5.00", "1.00", 1}, {"6.00", "1.00", 1}, {"8.10", "8.00", 3}, {"9.99", "8.00", 4}, {"10.00", "8.00", 5}, {"10.00", "8.00", 5},
 	} {
-		w.Workers.Ceilings = []control.LimitStatus{spent("cost per day", step.day), spent("tokens per month", step.month), spent("requests per minute", "10")}
+		w.Workers.Limits = []control.LimitStatus{spent("cost per day", step.day), spent("tokens per month", step.month), spent("requests per minute", "10")}
 		w.use(t, 0, nil)
 		w.look(t)
 		if got := w.told(); len(got) != step.want {
@@ -179,7 +179,7 @@ func TestABudgetIsToldOfOnce(t *testing.T) {
 	if got := w.told(); len(got) != 6 {
 		t.Errorf("the next day has the day's budget again, and not the month's: %q", got)
 	}
-	if events := w.Trail.Taken(); len(events) != 6 || events[0].Event.Action != "usage.alert" || !strings.Contains(string(events[0].Event.After), "5.00 of 10.00") {
+	if events := w.AuditRecorder.TakeEvents(); len(events) != 6 || events[0].Event.Action != "usage.alert" || !strings.Contains(string(events[0].Event.After), "5.00 of 10.00") {
 		t.Errorf("the audit trail has %+v", events)
 	}
 }
@@ -212,7 +212,7 @@ func TestRulesSpeak(t *testing.T) {
 			w.use(t, 0, func(r *receipt.Receipt) { r.Provider, r.UpstreamModel = "openai", "gpt-9" })
 		}, []string{"new_model model (other)/gpt-9"}},
 		"places": {func(w *watched) {
-			w.Workers.Places = map[bulkhead.KeyID]int{"k1": 2, "k2": 2}
+			w.Workers.KeyNetworks = map[bulkhead.KeyID]int{"k1": 2, "k2": 2}
 			many(w, 0, 20, nil)
 		}, []string{"places key k1"}},
 		"errors": {func(w *watched) {
@@ -229,7 +229,7 @@ func TestRulesSpeak(t *testing.T) {
 			many(w, 0, 3, func(r *receipt.Receipt) { r.Unknown, r.Cost, r.UpperBound = true, 0, 5 })
 		}, []string{"unknown tenant acme"}},
 		"projection": {func(w *watched) {
-			w.Workers.Ceilings = []control.LimitStatus{spent("cost per month", "0.01")}
+			w.Workers.Limits = []control.LimitStatus{spent("cost per month", "0.01")}
 			w.use(t, 0, cost(4))
 		}, []string{"projection project web"}},
 	} {
@@ -333,29 +333,29 @@ func TestADeadSinkLosesNothing(t *testing.T) {
 	const secret = "whsec_MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw"
 	w, r := newWatched(t), newReceiver(t)
 	w.apply(t, w.sending(t, "", &manifest.AlertRule{Format: manifest.FormatWebhook, URL: r.URL + "/in", AllowPrivate: true}, secret))
-	w.Workers.Ceilings = []control.LimitStatus{spent("cost per day", "5.00")}
+	w.Workers.Limits = []control.LimitStatus{spent("cost per day", "5.00")}
 	w.use(t, 0, nil)
 	w.look(t)
-	if err := w.Watch.SendPending(t.Context(), w.now); err == nil {
+	if err := w.Alerter.SendPending(t.Context(), w.now); err == nil {
 		t.Error("nobody hears of the dead sink")
 	}
 	first := r.take(false)
-	if err := w.Watch.SendPending(t.Context(), w.now); err != nil || len(r.take(false)) > 0 {
+	if err := w.Alerter.SendPending(t.Context(), w.now); err != nil || len(r.take(false)) > 0 {
 		t.Errorf("the sink gets no rest: %v", err)
 	}
 	r.take(true)
-	if err := w.Watch.SendPending(t.Context(), w.now.Add(2*time.Hour)); err == nil {
+	if err := w.Alerter.SendPending(t.Context(), w.now.Add(2*time.Hour)); err == nil {
 		t.Error("it is not tried again after two hours")
 	}
 	metrics := prometheus.NewRegistry()
-	metrics.MustRegister(w.Watch.FailingSeconds)
+	metrics.MustRegister(w.Alerter.FailingSeconds)
 	if got, err := metrics.Gather(); err != nil || len(got) != 1 || got[0].Metric[0].GetGauge().GetValue() != 7200 {
 		t.Errorf("after two hours the metric is %v, %v", got, err)
 	}
 	r.take(false)
 	w.again(t)
 	for range 2 {
-		if err := w.Watch.SendPending(t.Context(), w.now); err != nil {
+		if err := w.Alerter.SendPending(t.Context(), w.now); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -385,11 +385,11 @@ func TestManySinksFailAtOnce(t *testing.T) {
 		}})
 	}
 	w.apply(t, all...)
-	err := w.Watch.SendPending(t.Context(), w.now)
+	err := w.Alerter.SendPending(t.Context(), w.now)
 	if err == nil || strings.Count(err.Error(), "watch w") != len(all) {
 		t.Errorf("the first time: %.200v", err)
 	}
-	if err := w.Watch.SendPending(t.Context(), w.now); err != nil {
+	if err := w.Alerter.SendPending(t.Context(), w.now); err != nil {
 		t.Errorf("they get no rest: %.200v", err)
 	}
 }
@@ -402,12 +402,12 @@ func TestSlackAndAlertmanager(t *testing.T) {
 	slack := w.sending(t, "", &manifest.AlertRule{Format: manifest.FormatSlack, URL: r.URL + "/services", AllowPrivate: true}, "T0/B0/x")
 	am := w.sending(t, "acme", &manifest.AlertRule{Format: manifest.FormatAlertmanager, URL: r.URL, AllowPrivate: true}, "token")
 	w.apply(t, slack, am)
-	w.Workers.Ceilings = []control.LimitStatus{spent("cost per day", "5.00")}
+	w.Workers.Limits = []control.LimitStatus{spent("cost per day", "5.00")}
 	w.use(t, 0, nil)
 	w.look(t)
 	var labels []string
 	for i := range 3 {
-		if err := w.Watch.SendPending(t.Context(), w.now); err != nil {
+		if err := w.Alerter.SendPending(t.Context(), w.now); err != nil {
 			t.Fatal(err)
 		}
 		texts := 0
@@ -436,7 +436,7 @@ func TestSlackAndAlertmanager(t *testing.T) {
 		t.Errorf("the Alertmanager got %q", labels)
 	}
 	w.now = w.now.AddDate(0, 0, 2)
-	if err := w.Watch.SendPending(t.Context(), w.now); err != nil || len(r.take(false)) > 0 {
+	if err := w.Alerter.SendPending(t.Context(), w.now); err != nil || len(r.take(false)) > 0 {
 		t.Errorf("after its end it is sent again: %v", err)
 	}
 }
@@ -452,7 +452,7 @@ func TestATenantReachesNoPrivateAddress(t *testing.T) {
 		w.use(t, 0, func(r *receipt.Receipt) { r.Unpriced, r.Cost, r.Currency = true, 0, "" })
 		w.look(t)
 		w.again(t)
-		err := w.Watch.SendPending(t.Context(), w.now)
+		err := w.Alerter.SendPending(t.Context(), w.now)
 		if err == nil || !strings.Contains(err.Error(), "allow_private") || len(r.take(false)) > 0 {
 			t.Errorf("%s: %v", spec.Format, err)
 		}
@@ -468,7 +468,7 @@ func TestAlertsLeaveAtOnce(t *testing.T) {
 	w.again(t)
 	ctx, stop := context.WithCancel(t.Context())
 	var running sync.WaitGroup
-	running.Go(func() { w.Watch.Run(ctx) })
+	running.Go(func() { w.Alerter.Run(ctx) })
 	for len(r.take(true)) == 0 {
 		time.Sleep(time.Millisecond)
 	}
@@ -501,7 +501,7 @@ func TestQuietHoursHoldBack(t *testing.T) {
 		after time.Duration
 		want  int
 	}{{0, 0}, {59 * time.Minute, 0}, {time.Hour, 1}} {
-		if err := w.Watch.SendPending(t.Context(), w.now.Add(step.after)); err != nil {
+		if err := w.Alerter.SendPending(t.Context(), w.now.Add(step.after)); err != nil {
 			t.Fatal(err)
 		}
 		if got := r.take(false); len(got) != step.want {
@@ -513,13 +513,13 @@ func TestQuietHoursHoldBack(t *testing.T) {
 // TestNothingIsSentThatIsNotOnRecord: while the audit trail is down there are no alerts, and then all.
 func TestNothingIsSentThatIsNotOnRecord(t *testing.T) {
 	w := newWatched(t)
-	w.Trail.Fail(func(audit.Event) error { return errors.New("full disk") })
+	w.AuditRecorder.Fail(func(audit.Event) error { return errors.New("full disk") })
 	w.use(t, 0, func(r *receipt.Receipt) { r.Unpriced, r.Cost, r.Currency = true, 0, "" })
-	if err := w.Watch.Evaluate(t.Context(), w.now); err == nil {
+	if err := w.Alerter.Evaluate(t.Context(), w.now); err == nil {
 		t.Error("it looks as if all was well")
 	}
 	w.want(t)
-	w.Trail.Fail(nil)
+	w.AuditRecorder.Fail(nil)
 	w.look(t)
 	w.want(t, "unpriced tenant acme")
 }
@@ -537,7 +537,7 @@ func TestAWatchSuspends(t *testing.T) {
 		return p.Policies
 	}
 	spend := func(used string) {
-		w.Workers.Ceilings = []control.LimitStatus{spent("cost per day", used)}
+		w.Workers.Limits = []control.LimitStatus{spent("cost per day", used)}
 		w.use(t, 0, nil)
 		w.look(t)
 	}

@@ -108,10 +108,10 @@ func TestNothingIsLostByClosing(t *testing.T) {
 			}
 			line := use(started.In(zone).Format(time.DateOnly), bulkhead.Money(r.Int64N(1e12)))
 			line.StartedAt = started.UnixMilli()
-			f.Book(t, line)
+			f.CommitReceipts(t, line)
 			want = want.Add(line.Cost)
 
-			f.Unheld = r.IntN(4) == 0
+			f.Unreplicated = r.IntN(4) == 0
 			if r.IntN(4) == 0 {
 				f.Cluster.SetDown(errors.New("no leader")) // after a file was written
 			}
@@ -123,7 +123,7 @@ func TestNothingIsLostByClosing(t *testing.T) {
 			if r.IntN(4) != 0 {
 				continue
 			}
-			f.Unheld = false
+			f.Unreplicated = false
 			next := at.AddDate(0, 0, 1) // what came late waits for the next day
 			if err := f.Archive.ClosePeriods(t.Context(), next); err != nil {
 				t.Fatal(err)
@@ -144,7 +144,7 @@ func TestNothingIsLostByClosing(t *testing.T) {
 				return true
 			})
 		}
-		f.Unheld = false
+		f.Unreplicated = false
 		if err := f.Archive.ClosePeriods(t.Context(), end.AddDate(0, 2, 0)); err != nil {
 			t.Fatal(err)
 		}
@@ -166,9 +166,9 @@ func TestReportsOutliveTheClosing(t *testing.T) {
 	for i := range 200 {
 		r := use(now.AddDate(0, 0, -i).Format(time.DateOnly), bulkhead.Money(i+1))
 		r.StartedAt = now.AddDate(0, 0, -i).UnixMilli()
-		f.Book(t, r)
+		f.CommitReceipts(t, r)
 		r.Tenant = "globex"
-		f.Book(t, r)
+		f.CommitReceipts(t, r)
 	}
 	l := ledger.NewLedger(f.Cluster)
 	l.Archive = f.Archive
@@ -197,7 +197,7 @@ func TestReportsOutliveTheClosing(t *testing.T) {
 		return out
 	}
 	before := reports()
-	for _, f.Unheld = range []bool{true, false} {
+	for _, f.Unreplicated = range []bool{true, false} {
 		if err := f.Archive.ClosePeriods(t.Context(), now); err != nil {
 			t.Fatal(err)
 		}
@@ -238,7 +238,7 @@ func TestHours(t *testing.T) {
 		for at := noon.AddDate(0, 0, -2); at.Before(noon.AddDate(0, 0, 2)); at = at.Add(30 * time.Minute) {
 			r := use(at.Format(time.DateOnly), 1)
 			r.StartedAt = at.UnixMilli()
-			f.Book(t, r)
+			f.CommitReceipts(t, r)
 		}
 		l := ledger.NewLedger(f.Cluster)
 		l.Archive = f.Archive
@@ -283,11 +283,11 @@ func TestIdleTenantsCostNothing(t *testing.T) {
 		}
 		return f.Cluster.State().Index() - before
 	}
-	f.Book(t, use("2026-01-05", 1))
+	f.CommitReceipts(t, use("2026-01-05", 1))
 	if n := closeAt(7, 0, 1, 2); n != 2 {
 		t.Errorf("a day was closed with %d commands", n)
 	}
-	f.Book(t, use("2026-01-05", 1))
+	f.CommitReceipts(t, use("2026-01-05", 1))
 	if n := closeAt(7, 3, 4); n != 0 {
 		t.Errorf("%d commands for what came late", n)
 	}
@@ -311,19 +311,19 @@ func TestLostFile(t *testing.T) {
 	now := time.Now()
 	first := time.Date(now.Year(), now.Month(), 1, 0, 0, 0, 0, time.UTC).AddDate(0, 1, 0)
 	for i, day := range []int{4, 6} {
-		f.Cluster.Turn(first.AddDate(0, 0, day).Sub(f.Cluster.State().View().Time()))
-		f.Book(t, use(first.AddDate(0, 0, day-1).Format(time.DateOnly), bulkhead.Money(i+1)))
+		f.Cluster.AdvanceClock(first.AddDate(0, 0, day).Sub(f.Cluster.State().View().Time()))
+		f.CommitReceipts(t, use(first.AddDate(0, 0, day-1).Format(time.DateOnly), bulkhead.Money(i+1)))
 		_ = f.Archive.ClosePeriods(t.Context(), first.AddDate(0, 0, day+2))
 		if err := os.RemoveAll(filepath.Join(f.UsageDir, "acme")); err != nil {
 			t.Fatal(err)
 		}
-		f.Unheld = true
+		f.Unreplicated = true
 	}
 	if c := f.Cluster.State().View().UsageArchives("acme"); len(c) != 2 {
 		t.Errorf("files: %+v", c)
 	}
 	_ = f.Archive.ClosePeriods(t.Context(), first.AddDate(0, 0, 9))
-	f.Unheld = false
+	f.Unreplicated = false
 	if err := f.Archive.ClosePeriods(t.Context(), first.AddDate(0, 2, 0)); err != nil {
 		t.Fatal(err)
 	}
@@ -338,13 +338,13 @@ func TestLateForTheFile(t *testing.T) {
 	t.Parallel()
 	f, key := shop(t, "")
 	at := time.Date(2026, 2, 10, 0, 0, 0, 0, time.UTC)
-	for _, f.Unheld = range []bool{true, false} {
-		f.Book(t, use("2026-01-31", 1))
+	for _, f.Unreplicated = range []bool{true, false} {
+		f.CommitReceipts(t, use("2026-01-31", 1))
 		if err := f.Archive.ClosePeriods(t.Context(), at); err != nil {
 			t.Fatal(err)
 		}
-		if closed := months(f); len(closed) != 1 || closed[0].Moved == f.Unheld {
-			t.Errorf("held by others: %t; closed: %+v", !f.Unheld, closed)
+		if closed := months(f); len(closed) != 1 || closed[0].Moved == f.Unreplicated {
+			t.Errorf("held by others: %t; closed: %+v", !f.Unreplicated, closed)
 		}
 	}
 	for later := range 2 {
@@ -362,7 +362,7 @@ func TestInventedDays(t *testing.T) {
 	t.Parallel()
 	f, key := shop(t, "")
 	for year := range 50 {
-		f.Book(t, use(fmt.Sprintf("%04d-05-01", 1000+year), 1))
+		f.CommitReceipts(t, use(fmt.Sprintf("%04d-05-01", 1000+year), 1))
 	}
 	if err := f.Archive.ClosePeriods(t.Context(), time.Now()); err != nil {
 		t.Fatal(err)
@@ -386,7 +386,7 @@ func TestCorrectionsAreChargedOnce(t *testing.T) {
 	for i := range 40 {
 		day := now.Format(time.DateOnly)
 		if i%10 < 5 { // every other month or so has no usage
-			f.Book(t, use(day, 1))
+			f.CommitReceipts(t, use(day, 1))
 			want = want.Add(1)
 		}
 		amount := bulkhead.Money(1000 * (i - 7))
@@ -397,10 +397,10 @@ func TestCorrectionsAreChargedOnce(t *testing.T) {
 		if err := f.Archive.ClosePeriods(t.Context(), now); err != nil {
 			t.Fatal(err)
 		}
-		f.Cluster.Turn(7 * 24 * time.Hour)
+		f.Cluster.AdvanceClock(7 * 24 * time.Hour)
 		now = now.Add(7 * 24 * time.Hour)
 	}
-	f.Book(t, use(now.Format(time.DateOnly), 1))
+	f.CommitReceipts(t, use(now.Format(time.DateOnly), 1))
 	if err := f.Archive.ClosePeriods(t.Context(), now.AddDate(0, 2, 0)); err != nil {
 		t.Fatal(err)
 	}
@@ -417,10 +417,10 @@ func TestCorrectionsAreChargedOnce(t *testing.T) {
 func TestStatementIsBoundToItsBytes(t *testing.T) {
 	t.Parallel()
 	f, key := shop(t, "")
-	f.Book(t, use("2026-01-31", 1_250_000_000_000))
+	f.CommitReceipts(t, use("2026-01-31", 1_250_000_000_000))
 	euros := use("2026-01-31", 2_000_000_000_000)
 	euros.Currency = "EUR"
-	f.Book(t, euros)
+	f.CommitReceipts(t, euros)
 	if err := f.Archive.ClosePeriods(t.Context(), time.Now()); err != nil {
 		t.Fatal(err)
 	}
@@ -459,7 +459,7 @@ func TestStatementIsBoundToItsBytes(t *testing.T) {
 func TestClosedUsageEndsWithItsTenant(t *testing.T) {
 	t.Parallel()
 	f, _ := shop(t, "Pacific/Apia")
-	f.Book(t, use("2026-01-31", 5))
+	f.CommitReceipts(t, use("2026-01-31", 5))
 	for _, tt := range []struct {
 		at   time.Time
 		want int

@@ -112,7 +112,7 @@ func newMonthEnds(t *testing.T, seed uint64) (*monthEnds, note.Verifier) {
 			t.Fatal(err)
 		}
 	}
-	f.Cluster.SetBefore(func(c command.Command) error {
+	f.Cluster.SetProposeHook(func(c command.Command) error {
 		if b, ok := c.(*command.CommitReceipts); ok {
 			m.booked = append(m.booked, b)
 		}
@@ -148,7 +148,7 @@ func (m *monthEnds) use() {
 	if len(list) == 0 {
 		return
 	}
-	m.Book(m.t, list...)
+	m.CommitReceipts(m.t, list...)
 	for i := range list {
 		r := &list[i]
 		at := fmt.Sprintf("%s %s", id, r.Day[:len("2006-01")])
@@ -218,7 +218,7 @@ func TestConservation(t *testing.T) {
 			case 2:
 				m.again()
 			case 3:
-				m.Unheld = m.rand.IntN(2) == 0
+				m.Unreplicated = m.rand.IntN(2) == 0
 				if err := m.Archive.ClosePeriods(t.Context(), m.now.AddDate(0, -m.rand.IntN(3), 0)); err != nil {
 					t.Fatal(err)
 				}
@@ -232,7 +232,7 @@ func TestConservation(t *testing.T) {
 				t.Fatalf("seed %d: the receipts and the report have %s", seed, differ)
 			}
 		}
-		m.Unheld = false
+		m.Unreplicated = false
 		if err := m.Archive.ClosePeriods(t.Context(), m.now.AddDate(0, 2, 0)); err != nil {
 			t.Fatal(err)
 		}
@@ -276,7 +276,7 @@ func TestStatementOfInventedModels(t *testing.T) {
 			r.Model = fmt.Sprint("invented-", b, "-", i)
 			list = append(list, r)
 		}
-		f.Book(t, list...)
+		f.CommitReceipts(t, list...)
 	}
 	if err := f.Archive.ClosePeriods(t.Context(), time.Now().AddDate(0, 2, 0)); err != nil {
 		t.Fatal(err)

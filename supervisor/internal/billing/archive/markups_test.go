@@ -29,7 +29,7 @@ func TestMarkups(t *testing.T) {
 	if _, err := f.Cluster.Propose(t.Context(), &command.Apply{Upsert: []manifest.Object{book}}); err != nil {
 		t.Fatal(err)
 	}
-	f.Book(t, use("2026-01-07", 10*unit))
+	f.CommitReceipts(t, use("2026-01-07", 10*unit))
 	if err := f.Archive.ClosePeriods(t.Context(), time.Date(2026, 2, 10, 0, 0, 0, 0, time.UTC)); err != nil {
 		t.Fatal(err)
 	}
@@ -69,7 +69,7 @@ func TestSharedCosts(t *testing.T) {
 			for range 1 + rand.IntN(3) {
 				r := use(day, 1)
 				r.Tenant, r.Usage.Output = id, rand.Int64N(1e6)
-				f.Book(t, r)
+				f.CommitReceipts(t, r)
 			}
 		}
 	}

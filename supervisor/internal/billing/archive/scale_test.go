@@ -134,7 +134,7 @@ func TestScale(t *testing.T) {
 	var closing time.Duration
 	for hour := range hours {
 		at := start.Add(time.Duration(hour) * time.Hour)
-		f.Cluster.Turn(at.Sub(f.Cluster.State().View().Time()))
+		f.Cluster.AdvanceClock(at.Sub(f.Cluster.State().View().Time()))
 		for _, p := range payers {
 			for left := receipts / hours / teams; left > 0; left -= perBatch {
 				p.book(t, f.Cluster, at, min(left, perBatch))

@@ -68,7 +68,7 @@ func reconcile(t *testing.T, receipts []receipt.Receipt, texts ...string) []invo
 	}}); err != nil {
 		t.Fatal(err)
 	}
-	f.Book(t, receipts...)
+	f.CommitReceipts(t, receipts...)
 	report, err := ledger.NewLedger(f.Cluster).Report(ledger.Query{By: []string{"tenant", "day", "provider", "upstream_model"}, Now: time.Now()})
 	if err != nil {
 		t.Fatal(err)

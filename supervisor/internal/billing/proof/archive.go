@@ -34,7 +34,7 @@ func (p *Prover) Archive(ctx context.Context, id bulkhead.TenantID, worker *http
 		held, all := p.ReplicationCheck(ctx), true
 		for _, a := range view.ReceiptArchives(id) {
 			next.First, next.Seq = a.First+a.Count, a.Seq
-			if all = all && (a.File == "" || held(a.RegisteredAt, wire.Receipts(id, a.First))); all {
+			if all = all && (a.File == "" || held(a.RegisteredAt, wire.ReceiptsItem(id, a.First))); all {
 				safe = a.Seq
 			}
 		}

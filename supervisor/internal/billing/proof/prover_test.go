@@ -104,24 +104,24 @@ func TestHeldBeforeDropped(t *testing.T) {
 	if _, err := f.Cluster.Propose(t.Context(), &command.Apply{Upsert: []manifest.Object{tenant}}); err != nil {
 		t.Fatal(err)
 	}
-	f.Book(t, receipt.Receipt{Tenant: "acme", Request: bulkhead.NewRequestID(time.Now()), Day: "2026-01-08", Final: true, Attempt: 1, Outcome: bulkhead.Served, Status: 200, Endpoint: "chat/completions"})
+	f.CommitReceipts(t, receipt.Receipt{Tenant: "acme", Request: bulkhead.NewRequestID(time.Now()), Day: "2026-01-08", Final: true, Attempt: 1, Outcome: bulkhead.Served, Status: 200, Endpoint: "chat/completions"})
 	worker, done, err := f.Workers.Query(t.Context(), "acme")
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer done()
-	for _, f.Unheld = range []bool{true, false} {
+	for _, f.Unreplicated = range []bool{true, false} {
 		ctx, cancel := context.WithCancel(t.Context())
 		err := f.Receipts.Archive(ctx, "acme", &http.Client{Transport: roundTripper(func(r *http.Request) (*http.Response, error) {
 			answer, err := worker.Transport.RoundTrip(r)
-			if f.Unheld && err == nil && answer.StatusCode == http.StatusNoContent {
+			if f.Unreplicated && err == nil && answer.StatusCode == http.StatusNoContent {
 				cancel() // it waits for the nodes
 			}
 			return answer, err
 		})})
 		cancel()
-		if last := f.Workers.Queries[len(f.Workers.Queries)-1]; (err != nil) != f.Unheld || strings.HasPrefix(last, "safe=0&") != f.Unheld {
-			t.Errorf("held by too few: %t; the worker was told %s, %v", f.Unheld, last, err)
+		if last := f.Workers.Queries[len(f.Workers.Queries)-1]; (err != nil) != f.Unreplicated || strings.HasPrefix(last, "safe=0&") != f.Unreplicated {
+			t.Errorf("held by too few: %t; the worker was told %s, %v", f.Unreplicated, last, err)
 		}
 	}
 }
@@ -142,7 +142,7 @@ func TestSmallFilesEnd(t *testing.T) {
 				Outcome: bulkhead.Served, Status: 200, Endpoint: "chat/completions", Provider: "p", UpstreamModel: fmt.Sprint(part, "-", i),
 			}
 		}
-		f.Book(t, many...)
+		f.CommitReceipts(t, many...)
 	}
 	archive := func() (asked string, err error) {
 		err = f.Receipts.Archive(t.Context(), "acme", &http.Client{Transport: roundTripper(func(r *http.Request) (*http.Response, error) {

@@ -13,7 +13,7 @@ const (
 	// maxCredential is the longest credential that is looked up as a key, in bytes. All
 	// valid keys are shorter.
 	maxCredential = 256
-	// maxToken is the longest token of a person, in bytes: sso.MaxToken.
+	// maxToken is the longest token of a person, in bytes: sso.MaxTokenBytes.
 	maxToken = 24 << 10
 )
 

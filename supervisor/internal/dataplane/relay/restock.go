@@ -142,7 +142,7 @@ func (s *Stock) fetch(ctx context.Context, name string, size int64) error {
 }
 
 // Missing returns what this node lacked files for at Run's last look, sorted, by the names that
-// NodeStatus.Lacks uses. Before the first look it returns everything that the state names.
+// NodeStatus.Missing uses. Before the first look it returns everything that the state names.
 func (s *Stock) Missing() []string {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -28,7 +28,7 @@ type Transport interface {
 // Item is a file that every node must have.
 type Item struct {
 	Size   int64  // in bytes
-	Object string // what needs it, by the name that NodeStatus.Lacks uses
+	Object string // what needs it, by the name that NodeStatus.Missing uses
 }
 
 // StockConfig configures a Stock.

@@ -29,39 +29,39 @@ const (
 	Auditor       Role = "auditor" // of the platform, or of a tenant; reads, and no content
 )
 
-// OfPlatform reports whether the role can be held without a tenant.
-func (r Role) OfPlatform() bool { return r == PlatformAdmin || r == Auditor }
+// IsPlatformRole reports whether the role can be held without a tenant.
+func (r Role) IsPlatformRole() bool { return r == PlatformAdmin || r == Auditor }
 
-// OfTenant reports whether the role can be held in a tenant.
-func (r Role) OfTenant() bool { return r != PlatformAdmin && r != "" }
+// IsTenantRole reports whether the role can be held in a tenant.
+func (r Role) IsTenantRole() bool { return r != PlatformAdmin && r != "" }
 
 // Methods of identification.
 const (
-	ByToken  = "token" // the node's own
-	ByOIDC   = "oidc"
-	ByNobody = "none" // an operation that is open to everybody
+	MethodToken = "token" // the node's own
+	MethodOIDC  = "oidc"
+	Anonymous   = "none" // an operation that is open to everybody
 )
 
 // Principal is who asks. A Principal is not changed once it is made.
 type Principal struct {
-	Subject  string // the issuer's subject, or "token"
-	Email    string // verified by the issuer; empty for the token
-	Issuer   string
-	Method   string
-	Platform []Role // PlatformAdmin, Auditor
-	Tenants  map[bulkhead.TenantID]Role
-	LeftOut  bool // the identity provider did not say which groups the person has, so roles may be missing
-	// Content admits to content without a grant: the node's own token, as long as
+	Subject       string // the issuer's subject, or "token"
+	Email         string // verified by the issuer; empty for the token
+	Issuer        string
+	Method        string
+	Platform      []Role // PlatformAdmin, Auditor
+	Tenants       map[bulkhead.TenantID]Role
+	GroupsOmitted bool // the identity provider did not say which groups the person has, so roles may be missing
+	// ReadsContent admits to content without a grant: the node's own token, as long as
 	// no identity provider knows who the owners are.
-	Content bool
+	ReadsContent bool
 }
 
-// GroupsLeftOut says why a person whose Principal has LeftOut lacks a role, and what to do.
-const GroupsLeftOut = "the identity provider left the groups out of the token, since there are too many; have it send only those assigned to this application"
+// GroupsOmittedHint says why a person whose Principal has GroupsOmitted lacks a role, and what to do.
+const GroupsOmittedHint = "the identity provider left the groups out of the token, since there are too many; have it send only those assigned to this application"
 
-// Known reports whether the Principal is somebody.
-func (p Principal) Known() bool {
-	return p.Subject != "" && (p.Method == ByToken || p.Method == ByOIDC)
+// IsAuthenticated reports whether the Principal is somebody.
+func (p Principal) IsAuthenticated() bool {
+	return p.Subject != "" && (p.Method == MethodToken || p.Method == MethodOIDC)
 }
 
 // Name is what a grant of content calls the Principal: the e-mail address in
@@ -70,14 +70,14 @@ func (p Principal) Name() string {
 	if p.Email != "" {
 		return strings.ToLower(p.Email)
 	}
-	if p.Method == ByToken {
+	if p.Method == MethodToken {
 		return p.Subject
 	}
 	return ""
 }
 
-// Sees reports whether the Principal may know that the tenant exists.
-func (p Principal) Sees(tenant bulkhead.TenantID) bool {
+// CanSee reports whether the Principal may know that the tenant exists.
+func (p Principal) CanSee(tenant bulkhead.TenantID) bool {
 	return len(p.Platform) > 0 || p.Tenants[tenant] != ""
 }
 

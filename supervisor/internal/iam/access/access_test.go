@@ -41,27 +41,27 @@ func TestTableKeepsItsPromises(t *testing.T) {
 		if (r.Content || r.Grantable) && len(r.Platform) > 0 {
 			t.Errorf("%s: a role of the platform opens a tenant's content", r.Action)
 		}
-		for _, roles := range [][]access.Role{r.Tenant, r.Low, r.Own} {
+		for _, roles := range [][]access.Role{r.Tenant, r.NonProd, r.Own} {
 			if slices.Contains(roles, access.PlatformAdmin) {
 				t.Errorf("%s: platform-admin is no role of a tenant", r.Action)
 			}
 		}
 		for name, p := range map[string]access.Principal{
-			"nobody": {}, "a name without a subject": {Email: "a@b.example", Method: access.ByOIDC, Platform: []access.Role{access.PlatformAdmin}},
-			"a subject without a method": {Subject: "x", Platform: []access.Role{access.PlatformAdmin}, Content: true, Tenants: map[bulkhead.TenantID]access.Role{"acme": access.Owner}},
+			"nobody": {}, "a name without a subject": {Email: "a@b.example", Method: access.MethodOIDC, Platform: []access.Role{access.PlatformAdmin}},
+			"a subject without a method": {Subject: "x", Platform: []access.Role{access.PlatformAdmin}, ReadsContent: true, Tenants: map[bulkhead.TenantID]access.Role{"acme": access.Owner}},
 		} {
-			if v, _ := r.Decide(p, access.Matter{Tenants: []bulkhead.TenantID{"acme"}}); v == access.Allow && !r.Open {
+			if v, _ := r.Decide(p, access.Resource{Tenants: []bulkhead.TenantID{"acme"}}); v == access.Allow && !r.Public {
 				t.Errorf("%s: %s may", r.Action, name)
 			}
-			if r.Admits(p, "acme", "test", "a@b.example") {
+			if r.AllowsRow(p, "acme", "test", "a@b.example") {
 				t.Errorf("%s: %s gets rows", r.Action, name)
 			}
-			if tenants, all := r.Scope(p); all || len(tenants) > 0 {
+			if tenants, all := r.VisibleTenants(p); all || len(tenants) > 0 {
 				t.Errorf("%s: %s has a scope", r.Action, name)
 			}
 		}
-		stranger := access.Principal{Subject: "s", Email: "s@b.example", Method: access.ByOIDC}
-		if v, _ := r.Decide(stranger, access.Matter{}); v == access.Allow && !r.Open && r.Action != "whoami" {
+		stranger := access.Principal{Subject: "s", Email: "s@b.example", Method: access.MethodOIDC}
+		if v, _ := r.Decide(stranger, access.Resource{}); v == access.Allow && !r.Public && r.Action != "whoami" {
 			t.Errorf("%s: somebody without a role may", r.Action)
 		}
 	}
@@ -80,26 +80,26 @@ func TestAuditorsOnlyRead(t *testing.T) {
 		"status", "cluster-status", "list-gpus", "list-slices", "list-models", "list-plugins", "list-tenants", "list-requests",
 		"follow-requests", "overview", "latency", "show-worker", "console-link",
 	}
-	auditor := access.Principal{Subject: "s", Method: access.ByOIDC, Platform: []access.Role{access.Auditor}, Tenants: map[bulkhead.TenantID]access.Role{"acme": access.Auditor}}
+	auditor := access.Principal{Subject: "s", Method: access.MethodOIDC, Platform: []access.Role{access.Auditor}, Tenants: map[bulkhead.TenantID]access.Role{"acme": access.Auditor}}
 	for _, r := range access.Table() {
-		if v, _ := r.Decide(auditor, access.Matter{Tenants: []bulkhead.TenantID{"acme"}, Env: "test"}); v == access.Allow && !slices.Contains(reads, r.Action) {
+		if v, _ := r.Decide(auditor, access.Resource{Tenants: []bulkhead.TenantID{"acme"}, Env: "test"}); v == access.Allow && !slices.Contains(reads, r.Action) {
 			t.Errorf("an auditor may %s", r.Action)
 		}
 	}
 }
 
 func TestDecide(t *testing.T) {
-	p := access.Principal{Subject: "s", Email: "Jo@Bank.example", Method: access.ByOIDC, Tenants: map[bulkhead.TenantID]access.Role{
+	p := access.Principal{Subject: "s", Email: "Jo@Bank.example", Method: access.MethodOIDC, Tenants: map[bulkhead.TenantID]access.Role{
 		"acme": access.Owner, "beta": access.PowerUser, "care": access.User,
 	}}
-	admin := access.Principal{Subject: "a", Method: access.ByOIDC, Platform: []access.Role{access.PlatformAdmin}}
-	token := access.Principal{Subject: "token", Method: access.ByToken, Platform: []access.Role{access.PlatformAdmin}, Content: true}
-	of := func(ts ...bulkhead.TenantID) access.Matter { return access.Matter{Tenants: ts} }
-	with := func(m access.Matter, env, owner string) access.Matter { m.Env, m.Owner = env, owner; return m }
+	admin := access.Principal{Subject: "a", Method: access.MethodOIDC, Platform: []access.Role{access.PlatformAdmin}}
+	token := access.Principal{Subject: "token", Method: access.MethodToken, Platform: []access.Role{access.PlatformAdmin}, ReadsContent: true}
+	of := func(ts ...bulkhead.TenantID) access.Resource { return access.Resource{Tenants: ts} }
+	with := func(m access.Resource, env, owner string) access.Resource { m.Env, m.Owner = env, owner; return m }
 	for _, tt := range []struct {
 		name, action string
 		p            access.Principal
-		m            access.Matter
+		m            access.Resource
 		want         access.Verdict
 	}{
 		{"own tenant", "create-key", p, with(of("acme"), "prod", ""), access.Allow},
@@ -138,7 +138,7 @@ func TestWrites(t *testing.T) {
 		for role, want := range map[access.Role]bool{
 			access.PlatformAdmin: true, access.Owner: own, access.PowerUser: kind == "ServiceAccount", access.User: false, access.Auditor: false, "": false,
 		} {
-			if access.Writes(role, kind) != want {
+			if access.CanWrite(role, kind) != want {
 				t.Errorf("%q writes %s: %t", role, kind, !want)
 			}
 		}
@@ -147,7 +147,7 @@ func TestWrites(t *testing.T) {
 
 func TestRoles(t *testing.T) {
 	for _, s := range []string{"platform-admin", "tenant-owner", "power-user", "user", "auditor"} {
-		if r := access.Role(s); r.OfPlatform() == (s != "platform-admin" && s != "auditor") || r.OfTenant() == (s == "platform-admin") {
+		if r := access.Role(s); r.IsPlatformRole() == (s != "platform-admin" && s != "auditor") || r.IsTenantRole() == (s == "platform-admin") {
 			t.Error(s)
 		}
 	}

@@ -4,9 +4,9 @@ package access
 // reason is on record for whatever leads to destruction, or away from it.
 func erasureRules() []Rule {
 	return []Rule{
-		{Action: "erase-tenant", Platform: admin, Reason: true},
-		{Action: "cancel-erasure", Platform: admin, Reason: true},
-		{Action: "hold-tenant", Platform: admin, Reason: true},
+		{Action: "erase-tenant", Platform: admin, RequiresReason: true},
+		{Action: "cancel-erasure", Platform: admin, RequiresReason: true},
+		{Action: "hold-tenant", Platform: admin, RequiresReason: true},
 		{Action: "list-erasures", Platform: readers},
 		{Action: "show-erasure", Platform: readers, Tenant: checks},
 		{Action: "show-certificate", Platform: readers, Tenant: checks},

@@ -18,7 +18,7 @@ func Markdown() string {
 	for _, r := range Table() {
 		fmt.Fprintf(&b, "| `%s` | %s | %s | %s | %s | %s | %s | %s | %s |\n", r.Action,
 			r.ofPlatform(PlatformAdmin), r.ofPlatform(Auditor), r.ofTenant(Owner), r.ofTenant(PowerUser), r.ofTenant(User), r.ofTenant(Auditor),
-			word(r.Reason, "must"), word(!r.Unaudited, "yes"))
+			word(r.RequiresReason, "must"), word(!r.Unaudited, "yes"))
 	}
 	b.WriteString("\nWhoever holds the node's token is a platform administrator; while no identity provider is configured, also what only an owner may. " +
 		"`apply` and `delete-object` of a tenant owner are for the kinds Project, ServiceAccount, Provider, Route, Policy and Model of the own tenant, of a power user for ServiceAccount.\n")
@@ -27,9 +27,9 @@ func Markdown() string {
 
 func (r Rule) ofPlatform(role Role) string {
 	switch {
-	case r.Open:
+	case r.Public:
 		return "open"
-	case r.Anyone || slices.Contains(r.Platform, role):
+	case r.AnyAuthenticated || slices.Contains(r.Platform, role):
 		return "yes"
 	case r.Grantable:
 		return "grant"
@@ -39,15 +39,15 @@ func (r Rule) ofPlatform(role Role) string {
 
 func (r Rule) ofTenant(role Role) string {
 	switch {
-	case r.Open:
+	case r.Public:
 		return "open"
-	case r.Anyone:
+	case r.AnyAuthenticated:
 		return "yes"
 	case slices.Contains(r.Tenant, role):
 		return "yes"
 	}
 	var parts []string
-	if slices.Contains(r.Low, role) {
+	if slices.Contains(r.NonProd, role) {
 		parts = append(parts, "test")
 	}
 	if slices.Contains(r.Own, role) {

@@ -14,35 +14,35 @@ type Rule struct {
 
 	Platform []Role // roles of the platform, whatever the tenant
 	Tenant   []Role // roles in the tenant
-	Low      []Role // roles in the tenant, for the environments test and sandbox only
+	NonProd  []Role // roles in the tenant, for the environments test and sandbox only
 	Own      []Role // roles in the tenant, for what belongs to the person, in test and sandbox
 
-	Filtered bool // a list: whoever may see a row of it may ask, and gets the rows that Admits says
-	Anyone   bool // everybody who is identified, with or without a role
-	Open     bool // without identification
+	Filtered         bool // a list: whoever may see a row of it may ask, and gets the rows that Admits says
+	AnyAuthenticated bool // everybody who is identified, with or without a role
+	Public           bool // without identification
 
 	// Content admits a Principal with Content, and nobody else beyond the groups.
 	Content bool
 	// Grantable admits who has a live grant of the tenant's owner, with a reason.
 	Grantable bool
-	// Reason must be given, whoever asks.
-	Reason bool
+	// RequiresReason must be given, whoever asks.
+	RequiresReason bool
 	// Unaudited leaves no event unless the client asks for one: it must work while
 	// nothing can be recorded, and tells nothing of a tenant.
 	Unaudited bool
 }
 
-// Matter is what something is done to.
-type Matter struct {
+// Resource is what something is done to.
+type Resource struct {
 	Tenants []bulkhead.TenantID // none = the platform
 	Env     string
 	Owner   string // e-mail address of the person that it belongs to, empty = no person
 }
 
-// Who names the roles that the Rule admits, for people.
-func (r Rule) Who() string {
+// AllowedRoles names the roles that the Rule admits, for people.
+func (r Rule) AllowedRoles() string {
 	var who []string
-	for _, role := range slices.Concat(r.Platform, r.Tenant, r.Low, r.Own) {
+	for _, role := range slices.Concat(r.Platform, r.Tenant, r.NonProd, r.Own) {
 		if !slices.Contains(who, string(role)) {
 			who = append(who, string(role))
 		}
@@ -65,26 +65,26 @@ const (
 
 // Decide reports whether the Principal may, and the role that admits it. Grants
 // are not looked at.
-func (r Rule) Decide(p Principal, m Matter) (Verdict, Role) {
-	if r.Open {
+func (r Rule) Decide(p Principal, m Resource) (Verdict, Role) {
+	if r.Public {
 		return Allow, ""
 	}
-	if !p.Known() {
+	if !p.IsAuthenticated() {
 		return Deny, ""
 	}
 	if role, ok := common(r.Platform, p.Platform); ok {
 		return Allow, role
 	}
 	switch {
-	case r.Anyone:
+	case r.AnyAuthenticated:
 		return Allow, ""
-	case r.Content && p.Content:
+	case r.Content && p.ReadsContent:
 		return Allow, PlatformAdmin
 	case len(m.Tenants) == 0:
 		return r.anywhere(p)
 	}
 	for _, t := range m.Tenants {
-		if !p.Sees(t) {
+		if !p.CanSee(t) {
 			return Hide, ""
 		}
 	}
@@ -98,22 +98,22 @@ func (r Rule) Decide(p Principal, m Matter) (Verdict, Role) {
 	return Allow, admitted
 }
 
-// Admits reports whether a row of a list is for the Principal.
-func (r Rule) Admits(p Principal, tenant bulkhead.TenantID, env, owner string) bool {
-	if _, ok := common(r.Platform, p.Platform); ok || r.Content && p.Content {
-		return p.Known()
+// AllowsRow reports whether a row of a list is for the Principal.
+func (r Rule) AllowsRow(p Principal, tenant bulkhead.TenantID, env, owner string) bool {
+	if _, ok := common(r.Platform, p.Platform); ok || r.Content && p.ReadsContent {
+		return p.IsAuthenticated()
 	}
-	return p.Known() && r.admits(p, tenant, env, owner, false)
+	return p.IsAuthenticated() && r.admits(p, tenant, env, owner, false)
 }
 
-// Scope are the tenants in which the Principal may ask for rows; all means every
+// VisibleTenants are the tenants in which the Principal may ask for rows; all means every
 // tenant and the platform.
-func (r Rule) Scope(p Principal) (tenants []bulkhead.TenantID, all bool) {
-	if _, ok := common(r.Platform, p.Platform); ok || r.Content && p.Content {
-		return nil, p.Known()
+func (r Rule) VisibleTenants(p Principal) (tenants []bulkhead.TenantID, all bool) {
+	if _, ok := common(r.Platform, p.Platform); ok || r.Content && p.ReadsContent {
+		return nil, p.IsAuthenticated()
 	}
 	for t := range p.Tenants {
-		if p.Known() && r.admits(p, t, "", "", true) {
+		if p.IsAuthenticated() && r.admits(p, t, "", "", true) {
 			tenants = append(tenants, t)
 		}
 	}
@@ -130,12 +130,12 @@ func (r Rule) admits(p Principal, tenant bulkhead.TenantID, env, owner string, l
 	}
 	low := env == "test" || env == "sandbox"
 	return slices.Contains(r.Tenant, role) ||
-		slices.Contains(r.Low, role) && (low || list) ||
+		slices.Contains(r.NonProd, role) && (low || list) ||
 		slices.Contains(r.Own, role) && (list || p.is(owner) && (low || r.Filtered))
 }
 
 func (r Rule) anywhere(p Principal) (Verdict, Role) {
-	tenants, _ := r.Scope(p)
+	tenants, _ := r.VisibleTenants(p)
 	if !r.Filtered || len(tenants) == 0 {
 		return Deny, ""
 	}

@@ -34,8 +34,8 @@ func Find(action string) (Rule, bool) {
 
 func openRules() []Rule {
 	return []Rule{
-		{Action: "sign-in", Open: true, Unaudited: true},
-		{Action: "whoami", Anyone: true, Unaudited: true},
+		{Action: "sign-in", Public: true, Unaudited: true},
+		{Action: "whoami", AnyAuthenticated: true, Unaudited: true},
 	}
 }
 
@@ -51,21 +51,21 @@ func objectRules() []Rule {
 
 func keyRules() []Rule {
 	return []Rule{
-		{Action: "create-key", Platform: admin, Tenant: owner, Low: power, Own: user},
-		{Action: "rotate-key", Platform: admin, Tenant: owner, Low: power, Own: user},
-		{Action: "revoke-key", Platform: admin, Tenant: owner, Low: power, Own: user},
-		{Action: "suspend-key", Platform: admin, Tenant: owner, Low: power},
-		{Action: "resume-key", Platform: admin, Tenant: owner, Low: power},
-		{Action: "list-keys", Platform: readers, Tenant: checks, Low: power, Own: []Role{PowerUser, User}, Filtered: true},
-		{Action: "key-rotations", Platform: readers, Tenant: checks, Low: power, Own: []Role{PowerUser, User}, Filtered: true},
+		{Action: "create-key", Platform: admin, Tenant: owner, NonProd: power, Own: user},
+		{Action: "rotate-key", Platform: admin, Tenant: owner, NonProd: power, Own: user},
+		{Action: "revoke-key", Platform: admin, Tenant: owner, NonProd: power, Own: user},
+		{Action: "suspend-key", Platform: admin, Tenant: owner, NonProd: power},
+		{Action: "resume-key", Platform: admin, Tenant: owner, NonProd: power},
+		{Action: "list-keys", Platform: readers, Tenant: checks, NonProd: power, Own: []Role{PowerUser, User}, Filtered: true},
+		{Action: "key-rotations", Platform: readers, Tenant: checks, NonProd: power, Own: []Role{PowerUser, User}, Filtered: true},
 		{Action: "revoke-keys", Platform: admin, Tenant: owner},
 		{Action: "pass-launch", Platform: admin, Tenant: owner},
 		{Action: "list-orphans", Platform: readers, Tenant: checks, Filtered: true},
-		{Action: "unwrap-key", Open: true}, // the token of the link is the credential
+		{Action: "unwrap-key", Public: true}, // the token of the link is the credential
 		{Action: "usage-report", Platform: readers, Tenant: members, Filtered: true},
 		{Action: "list-statements", Platform: readers, Tenant: checks, Filtered: true},
 		{Action: "get-statement", Platform: readers, Tenant: checks},
-		{Action: "correct-charge", Platform: admin, Reason: true},
+		{Action: "correct-charge", Platform: admin, RequiresReason: true},
 		{Action: "limits", Platform: readers, Tenant: members},
 		{Action: "list-prices", Platform: readers, Tenant: members, Filtered: true},
 		{Action: "usage-explain", Platform: readers, Tenant: members, Filtered: true},
@@ -73,7 +73,7 @@ func keyRules() []Rule {
 		{Action: "usage-digest", Platform: readers, Tenant: members},
 		{Action: "list-alerts", Platform: readers, Tenant: members, Filtered: true},
 		{Action: "test-watch", Platform: admin, Tenant: []Role{Owner, PowerUser}},
-		{Action: "ack-alert", Platform: admin, Tenant: []Role{Owner, PowerUser}, Reason: true},
+		{Action: "ack-alert", Platform: admin, Tenant: []Role{Owner, PowerUser}, RequiresReason: true},
 	}
 }
 
@@ -89,8 +89,8 @@ func tenantRules() []Rule {
 		{Action: "console-link", Platform: readers, Tenant: members, Filtered: true},
 		{Action: "suspend-tenant", Platform: admin},
 		{Action: "resume-tenant", Platform: admin},
-		{Action: "renew-log", Platform: admin, Reason: true},
-		{Action: "logs", Tenant: owner, Low: power, Content: true, Grantable: true},
+		{Action: "renew-log", Platform: admin, RequiresReason: true},
+		{Action: "logs", Tenant: owner, NonProd: power, Content: true, Grantable: true},
 		{Action: "get-receipt", Tenant: owner, Content: true, Grantable: true},
 		{Action: "list-models", Platform: readers, Tenant: members},
 		{Action: "model-output", Tenant: []Role{Owner, PowerUser}, Content: true, Grantable: true},
@@ -116,29 +116,29 @@ func platformRules() []Rule {
 		{Action: "create-join-token", Platform: admin},
 		{Action: "drain-node", Platform: admin},
 		{Action: "transfer-leadership", Platform: admin},
-		{Action: "remove-node", Platform: admin, Reason: true},
+		{Action: "remove-node", Platform: admin, RequiresReason: true},
 		{Action: "save-snapshot", Platform: admin},
-		{Action: "restore-snapshot", Platform: admin, Reason: true},
+		{Action: "restore-snapshot", Platform: admin, RequiresReason: true},
 		{Action: "drill-snapshot", Platform: admin},
-		{Action: "rekey-cluster", Platform: admin, Reason: true},
-		{Action: "save-shares", Platform: admin, Reason: true},
-		{Action: "restore-shares", Platform: admin, Reason: true},
+		{Action: "rekey-cluster", Platform: admin, RequiresReason: true},
+		{Action: "save-shares", Platform: admin, RequiresReason: true},
+		{Action: "restore-shares", Platform: admin, RequiresReason: true},
 		{Action: "list-plugins", Platform: readers},
 		{Action: "add-plugin", Platform: admin},
 		{Action: "remove-plugin", Platform: admin},
 		{Action: "list-gpus", Platform: readers},
 		{Action: "list-slices", Platform: readers, Tenant: members, Filtered: true},
 		{Action: "plan-slices", Platform: admin},
-		{Action: "upload-weights", Platform: admin, Reason: true},
+		{Action: "upload-weights", Platform: admin, RequiresReason: true},
 	}
 }
 
-// Writes reports whether a role may write objects of a kind that belong to a
+// CanWrite reports whether a role may write objects of a kind that belong to a
 // tenant. The objects of the platform, tenants among them, are the platform
 // administrator's alone. So are a tenant's slices, which take hardware from
 // others and are billed by time, and its weights, files that every node stores.
 // What runs on a slice is its owner's choice.
-func Writes(r Role, kind manifest.Kind) bool {
+func CanWrite(r Role, kind manifest.Kind) bool {
 	switch r {
 	case PlatformAdmin:
 		return true

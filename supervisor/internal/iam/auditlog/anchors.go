@@ -15,13 +15,13 @@ import (
 	"golang.org/x/mod/sumdb/note"
 )
 
-// AnchorsConfig configures an Anchors.
-type AnchorsConfig struct {
+// CheckpointerConfig configures an Anchors.
+type CheckpointerConfig struct {
 	Cluster  string      // its name, part of what is signed
 	Signer   note.Signer // required
 	Proposer Proposer
 	View     func() *state.View
-	Leading  func() bool // only the leader signs; nil = this node is alone
+	IsLeader func() bool // only the leader signs; nil = this node is alone
 	Log      *zap.Logger // nil = none
 }
 
@@ -31,27 +31,27 @@ const (
 	anchorRecords = 256         // most records without one, give or take a tick
 )
 
-// Anchors signs checkpoints of the logs. Each log with new records gets one per minute,
+// Checkpointer signs checkpoints of the logs. Each log with new records gets one per minute,
 // or after 256 records. It signs committed records only, so two leaders never sign
 // contradictory checkpoints.
-type Anchors struct {
-	cfg   AnchorsConfig
+type Checkpointer struct {
+	cfg   CheckpointerConfig
 	since map[string]time.Time // when a log was first seen with records that no checkpoint covers
 }
 
-// NewAnchors returns an Anchors. It becomes active with Run.
-func NewAnchors(cfg AnchorsConfig) (*Anchors, error) {
+// NewCheckpointer returns an Anchors. It becomes active with Run.
+func NewCheckpointer(cfg CheckpointerConfig) (*Checkpointer, error) {
 	if cfg.Signer == nil || cfg.Proposer == nil || cfg.View == nil || cfg.Cluster == "" {
 		return nil, errors.New("anchor audit logs: cluster, signer, proposer and state are required")
 	}
 	if cfg.Log == nil {
 		cfg.Log = zap.NewNop()
 	}
-	return &Anchors{cfg: cfg, since: map[string]time.Time{}}, nil
+	return &Checkpointer{cfg: cfg, since: map[string]time.Time{}}, nil
 }
 
 // Run signs checkpoints while this node leads, until ctx ends. It may be called once.
-func (a *Anchors) Run(ctx context.Context) {
+func (a *Checkpointer) Run(ctx context.Context) {
 	tick := time.NewTicker(anchorTick)
 	defer tick.Stop()
 	for {
@@ -60,7 +60,7 @@ func (a *Anchors) Run(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		}
-		if a.cfg.Leading != nil && !a.cfg.Leading() {
+		if a.cfg.IsLeader != nil && !a.cfg.IsLeader() {
 			clear(a.since)
 			continue
 		}
@@ -71,7 +71,7 @@ func (a *Anchors) Run(ctx context.Context) {
 }
 
 // due returns the logs that need a new checkpoint.
-func (a *Anchors) due(now time.Time) []audit.Log {
+func (a *Checkpointer) due(now time.Time) []audit.Log {
 	view := a.cfg.View()
 	var out []audit.Log
 	for _, l := range view.AuditLogs() {
@@ -92,7 +92,7 @@ func (a *Anchors) due(now time.Time) []audit.Log {
 }
 
 // anchor signs checkpoints of the logs and stores them in the replicated state.
-func (a *Anchors) anchor(ctx context.Context, logs []audit.Log) error {
+func (a *Checkpointer) anchor(ctx context.Context, logs []audit.Log) error {
 	for len(logs) > 0 {
 		n := min(len(logs), command.MaxAuditEntries)
 		cmd := &command.AnchorAudit{}

@@ -33,8 +33,8 @@ type (
 
 const bundleForm = "bulkhead-audit-1"
 
-// ErrBundle is returned for a file that is not a bundle or is incomplete.
-var ErrBundle = errors.New("not a whole audit export")
+// ErrInvalidBundle is returned for a file that is not a bundle or is incomplete.
+var ErrInvalidBundle = errors.New("not a whole audit export")
 
 // Export writes a log to w as a bundle. It signs a new checkpoint, so that every record
 // is covered. If the log does not exist, it returns a *bulkhead.Error of kind NotFound
@@ -127,7 +127,7 @@ type BundleReport struct {
 
 // VerifyBundle reads a bundle and verifies its hash chain, its tree and every
 // checkpoint with the public key. It needs no node. Errors are *audit.CorruptionError, or wrap
-// ErrBundle or audit.ErrCheckpoint.
+// ErrInvalidBundle or audit.ErrCheckpoint.
 func VerifyBundle(r io.Reader, key note.Verifier) (BundleReport, error) {
 	in := bufio.NewScanner(r)
 	in.Buffer(make([]byte, 64<<10), audit.MaxLine+2)
@@ -137,10 +137,10 @@ func VerifyBundle(r io.Reader, key note.Verifier) (BundleReport, error) {
 		err = b.body()
 	}
 	if err == nil && in.Scan() {
-		err = fmt.Errorf("%w: something comes after its end", ErrBundle)
+		err = fmt.Errorf("%w: something comes after its end", ErrInvalidBundle)
 	}
 	if err == nil && in.Err() != nil {
-		err = fmt.Errorf("%w: %w", ErrBundle, in.Err())
+		err = fmt.Errorf("%w: %w", ErrInvalidBundle, in.Err())
 	}
 	return b.report, err
 }
@@ -157,14 +157,14 @@ type bundle struct {
 
 func (b *bundle) head() error {
 	if !b.in.Scan() {
-		return fmt.Errorf("%w: it is empty", ErrBundle)
+		return fmt.Errorf("%w: it is empty", ErrInvalidBundle)
 	}
 	var h bundleHead
 	if err := json.Unmarshal(b.in.Bytes(), &h); err != nil || h.Bundle != bundleForm {
-		return fmt.Errorf("%w: a list of records, which may be filtered, cannot be verified as a whole; take bulkhead audit export", ErrBundle)
+		return fmt.Errorf("%w: a list of records, which may be filtered, cannot be verified as a whole; take bulkhead audit export", ErrInvalidBundle)
 	}
 	if !validLog(h.Log) {
-		return fmt.Errorf("%w: no log is named %.80q", ErrBundle, h.Log)
+		return fmt.Errorf("%w: no log is named %.80q", ErrInvalidBundle, h.Log)
 	}
 	b.check, b.size, b.report.Log = audit.NewVerifier(audit.Log{Name: h.Log}), h.Records, h.Log
 	return nil
@@ -194,7 +194,7 @@ func (b *bundle) body() error {
 	if err := b.check.Finish(); err != nil {
 		return err
 	}
-	return fmt.Errorf("%w: it is cut off after record %d", ErrBundle, b.report.Records)
+	return fmt.Errorf("%w: it is cut off after record %d", ErrInvalidBundle, b.report.Records)
 }
 
 func (b *bundle) checkpoint(signed string) error {
@@ -227,9 +227,9 @@ func (b *bundle) end(records uint64) error {
 	}
 	switch {
 	case records != b.report.Records || b.size != b.report.Records:
-		return fmt.Errorf("%w: it says %d records and has %d", ErrBundle, b.size, b.report.Records)
+		return fmt.Errorf("%w: it says %d records and has %d", ErrInvalidBundle, b.size, b.report.Records)
 	case b.newest != b.report.Records:
-		return fmt.Errorf("%w: its checkpoints cover %d of %d records", ErrBundle, b.newest, b.report.Records)
+		return fmt.Errorf("%w: its checkpoints cover %d of %d records", ErrInvalidBundle, b.newest, b.report.Records)
 	}
 	return nil
 }

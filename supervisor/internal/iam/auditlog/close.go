@@ -53,7 +53,7 @@ func (s *Store) close(ctx context.Context) error {
 		s.dropOwn()
 	}
 	last := &closed[len(closed)-1]
-	if !s.cfg.Leading() {
+	if !s.cfg.IsLeader() {
 		s.named = time.Now() // by another node, maybe
 	}
 	if !full(view, last.Last) || time.Since(s.named) < reported {
@@ -62,7 +62,7 @@ func (s *Store) close(ctx context.Context) error {
 	next, here := s.again(view, last), s.has(last)
 	if here || next == nil {
 		records, _ := view.AuditRetained()
-		if (here || records < mostKept/2) && !s.cfg.Held(ctx, last.Files) {
+		if (here || records < mostKept/2) && !s.cfg.IsReplicated(ctx, last.Files) {
 			return nil // their records must stay in the state, unless only that can be the end of it
 		}
 		next = &command.ArchiveAudit{First: last.Last + 1, Last: last.Last}
@@ -151,7 +151,7 @@ func (s *Store) put(files []command.AuditFile, buf *bytes.Buffer) ([]command.Aud
 // has them named there, or another node if the leader's are damaged.
 func (s *Store) closeOwn(ctx context.Context, view *state.View) error {
 	own, whole := s.keptOwn(), s.whole()
-	if s.cfg.Current() && (own == nil || own.Last > view.AuditCount()) { // the state was put back
+	if s.cfg.IsCurrent() && (own == nil || own.Last > view.AuditCount()) { // the state was put back
 		var err error
 		if own, err = s.adopt(view); err == nil {
 			own, err = s.extend(view, own) // before the state forgets the next one
@@ -166,7 +166,7 @@ func (s *Store) closeOwn(ctx context.Context, view *state.View) error {
 	}
 	c, clustered := view.Cluster()
 	shared, behind := !clustered || c.Level >= 3, own.Last
-	if shared && !s.cfg.Leading() {
+	if shared && !s.cfg.IsLeader() {
 		behind += fileRecords // the leader is about to name its own
 	}
 	if full(view, behind) {
@@ -181,7 +181,7 @@ func (s *Store) closeOwn(ctx context.Context, view *state.View) error {
 		return nil
 	}
 	turn := 10*time.Minute + s.jitter
-	if whole && s.cfg.Leading() {
+	if whole && s.cfg.IsLeader() {
 		turn = 0
 	} else if !whole {
 		turn = 2 * time.Hour

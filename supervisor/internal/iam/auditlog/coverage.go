@@ -1,13 +1,13 @@
 package auditlog
 
-// Cover describes how one item of a standard is met.
-type Cover struct {
-	Standard string   `json:"standard"`
-	Item     string   `json:"item"`
-	Asks     string   `json:"asks"`              // in short
-	Met      string   `json:"met"`               // how, and what is left to the operator
-	Actions  []string `json:"actions,omitempty"` // of the events that show it
-	Tests    []string `json:"tests"`             // functions of this repository
+// Control describes how one item of a standard is met.
+type Control struct {
+	Standard       string   `json:"standard"`
+	Item           string   `json:"item"`
+	Requirement    string   `json:"asks"`              // in short
+	Implementation string   `json:"met"`               // how, and what is left to the operator
+	Actions        []string `json:"actions,omitempty"` // of the events that show it
+	Tests          []string `json:"tests"`             // functions of this repository
 }
 
 // Names of the standards.
@@ -21,7 +21,7 @@ const (
 // Coverage returns, for items of standards, the events that meet them and the
 // tests that prove it. A test checks that each action and each test exists. Only an
 // assessor can say whether an organisation meets a standard.
-func Coverage() []Cover {
+func Coverage() []Control {
 	content := []string{"logs"}
 	reads := []string{"audit", "verify-audit", "export-audit", "audit-key"}
 	credentials := []string{"create-key", "rotate-key", "revoke-key", "revoke-keys", "unwrap-key", "create-grant", "revoke-grant", "create-join-token"}
@@ -29,7 +29,7 @@ func Coverage() []Cover {
 	admin := []string{"apply", "delete-object", "suspend-tenant", "resume-tenant", "drain-node", "transfer-leadership", "save-snapshot", "restore-snapshot"}
 	failures := []string{ActionDamaged, ActionRepaired}
 	whole := []string{"TestDamageIsFoundAndNamed", "TestExportsAreVerifiedOffline"}
-	return []Cover{
+	return []Control{
 		{pci, "10.2.1.1", "individual access to sensitive data", "every read of a tenant's log, in that tenant's own trail, with reason and filter", content, []string{"TestPeopleOfABank", "TestRecordIsCommittedWhenItReturns"}},
 		{pci, "10.2.1.2", "actions of administrators", "intent before, outcome after each change", admin, []string{"TestMatrix", "TestRecordIsCommittedWhenItReturns"}},
 		{pci, "10.2.1.3", "access to audit logs", "reading, verifying and exporting the trail are events of it", reads, []string{"TestAuditRoutes"}},

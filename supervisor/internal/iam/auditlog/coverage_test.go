@@ -26,7 +26,7 @@ func TestCoverageIsTrue(t *testing.T) {
 	seen := map[string]bool{}
 	for _, c := range Coverage() {
 		id := c.Standard + " " + c.Item
-		if seen[id] || c.Asks == "" || c.Met == "" || len(c.Tests) == 0 {
+		if seen[id] || c.Requirement == "" || c.Implementation == "" || len(c.Tests) == 0 {
 			t.Errorf("%s: twice, or not complete", id)
 		}
 		seen[id] = true

@@ -157,7 +157,7 @@ func (p *place) open(t testing.TB) *Store {
 		Members: func() []string { return []string{"n2"} },
 		Referenced: func() map[string]relay.Item {
 			out := map[string]relay.Item{}
-			for _, f := range s.Closed() {
+			for _, f := range s.ArchivedFiles() {
 				out[f.SHA256] = relay.Item{Size: f.Size, Object: f.SHA256}
 			}
 			return out
@@ -169,7 +169,7 @@ func (p *place) open(t testing.TB) *Store {
 	p.stock = relay.OpenStock(cfg)
 	s, err := OpenStore(StoreConfig{
 		Dir: p.dir, Files: p.stock, View: p.cluster.View, Proposer: p.cluster, Node: "n1", Cluster: "test.example", Signer: p.signer, Key: p.key,
-		Current: yes, Leading: func() bool { return p.leads }, Held: func(context.Context, []command.AuditFile) bool { return p.held },
+		IsCurrent: yes, IsLeader: func() bool { return p.leads }, IsReplicated: func(context.Context, []command.AuditFile) bool { return p.held },
 	})
 	if err != nil {
 		t.Fatal(err)
@@ -190,7 +190,7 @@ func steps(t testing.TB, s *Store, n int) {
 
 // files are the paths of the closed files.
 func (p *place) files(s *Store) (out []string) {
-	for _, f := range s.Closed() {
+	for _, f := range s.ArchivedFiles() {
 		out = append(out, filepath.Join(p.dir, f.SHA256))
 	}
 	return out
@@ -199,7 +199,7 @@ func (p *place) files(s *Store) (out []string) {
 // anchor has every log signed.
 func (p *place) anchor(t testing.TB) {
 	t.Helper()
-	a, err := NewAnchors(AnchorsConfig{Cluster: "test.example", Signer: p.signer, Proposer: p.cluster, View: p.cluster.View})
+	a, err := NewCheckpointer(CheckpointerConfig{Cluster: "test.example", Signer: p.signer, Proposer: p.cluster, View: p.cluster.View})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -44,7 +44,7 @@ func markdown() string {
 			standard = c.Standard
 			fmt.Fprintf(&b, "\n## %s\n\n| item | asks for | met by | events | tests |\n|---|---|---|---|---|\n", standard)
 		}
-		fmt.Fprintf(&b, "| %s | %s | %s | %s | %s |\n", c.Item, c.Asks, c.Met, quoted(c.Actions), quoted(c.Tests))
+		fmt.Fprintf(&b, "| %s | %s | %s | %s | %s |\n", c.Item, c.Requirement, c.Implementation, quoted(c.Actions), quoted(c.Tests))
 	}
 	return b.String()
 }

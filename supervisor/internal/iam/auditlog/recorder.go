@@ -20,8 +20,8 @@ type Proposer interface {
 	ProposeID(ctx context.Context, id string, cmd command.Command) (any, error)
 }
 
-// Keeper is this node's copy of the trail. Store implements it.
-type Keeper interface {
+// ReadyChecker is this node's copy of the trail. Store implements it.
+type ReadyChecker interface {
 	// Ready returns the reason why the copy cannot be kept, nil if it can.
 	Ready() error
 }
@@ -30,7 +30,7 @@ type Keeper interface {
 type RecorderConfig struct {
 	Node     string // required
 	Proposer Proposer
-	Keeper   Keeper
+	Store    ReadyChecker
 	Timeout  time.Duration // maximum duration of Record; 0 = 5 s
 	Log      *zap.Logger   // nil = none
 }
@@ -98,7 +98,7 @@ func (r *Recorder) Record(ctx context.Context, log string, e audit.Event) error 
 	if !validLog(log) {
 		return unavailable(fmt.Errorf("no log is named %.80q", log))
 	}
-	if err := r.cfg.Keeper.Ready(); err != nil {
+	if err := r.cfg.Store.Ready(); err != nil {
 		return unavailable(err)
 	}
 	e.Node = r.cfg.Node

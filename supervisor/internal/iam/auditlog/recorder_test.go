@@ -42,7 +42,7 @@ func (k keeper) Ready() error { return k.err }
 
 func newRecorder(t testing.TB, p Proposer) *Recorder {
 	t.Helper()
-	return NewRecorder(RecorderConfig{Node: "n1", Proposer: p, Keeper: keeper{}})
+	return NewRecorder(RecorderConfig{Node: "n1", Proposer: p, Store: keeper{}})
 }
 
 func wantUnavailable(t testing.TB, err error) {
@@ -208,7 +208,7 @@ func TestOneBadEventHarmsNoOther(t *testing.T) {
 
 func TestRecordRefusesWhatThisNodeCannotKeep(t *testing.T) {
 	p := &proposer{do: func(context.Context, int, *command.AppendAudit) error { return nil }}
-	r := NewRecorder(RecorderConfig{Node: "n1", Proposer: p, Keeper: keeper{errors.New("disk full")}})
+	r := NewRecorder(RecorderConfig{Node: "n1", Proposer: p, Store: keeper{errors.New("disk full")}})
 	defer r.Close()
 	wantUnavailable(t, r.Record(t.Context(), audit.Platform, event("apply")))
 	if len(p.ids) != 0 {

@@ -12,8 +12,8 @@ import (
 	"go.uber.org/zap"
 )
 
-// Teller records events. Recorder implements it.
-type Teller interface {
+// EventRecorder records events. Recorder implements it.
+type EventRecorder interface {
 	Record(ctx context.Context, log string, e audit.Event) error
 }
 
@@ -22,11 +22,11 @@ const (
 	maxRefusers   = 64 // addresses counted separately per period
 )
 
-// Refusals counts invalid credentials and records the counts. Single attempts are not
+// AuthFailures counts invalid credentials and records the counts. Single attempts are not
 // recorded, since an attacker could fill the trail with them. Every minute it records
 // one event per port and address, for at most 64 of them, and one event without an
 // address for all others. Its methods may be called concurrently.
-type Refusals struct {
+type AuthFailures struct {
 	log *zap.Logger
 
 	mu     sync.Mutex
@@ -39,23 +39,23 @@ type refuser struct {
 	addr netip.Addr
 }
 
-// NewRefusals returns an empty Refusals. log may be nil.
-func NewRefusals(log *zap.Logger) *Refusals {
+// NewAuthFailures returns an empty Refusals. log may be nil.
+func NewAuthFailures(log *zap.Logger) *AuthFailures {
 	if log == nil {
 		log = zap.NewNop()
 	}
-	return &Refusals{log: log, counts: map[refuser]int64{}}
+	return &AuthFailures{log: log, counts: map[refuser]int64{}}
 }
 
-// Refused counts one invalid credential from addr. port is the port's name, such as
+// Add counts one invalid credential from addr. port is the port's name, such as
 // "admin". It does not block.
-func (f *Refusals) Refused(port string, addr netip.Addr) {
+func (f *AuthFailures) Add(port string, addr netip.Addr) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.add(refuser{port, addr.Unmap()}, 1)
 }
 
-func (f *Refusals) add(who refuser, n int64) {
+func (f *AuthFailures) add(who refuser, n int64) {
 	if _, known := f.counts[who]; known || len(f.counts) < maxRefusers {
 		f.counts[who] += n
 		return
@@ -65,7 +65,7 @@ func (f *Refusals) add(who refuser, n int64) {
 
 // Run records the counts every minute and when ctx ends. Counts that cannot be recorded
 // are kept for the next time.
-func (f *Refusals) Run(ctx context.Context, t Teller) {
+func (f *AuthFailures) Run(ctx context.Context, t EventRecorder) {
 	tick := time.NewTicker(refusalPeriod)
 	defer tick.Stop()
 	for {
@@ -82,7 +82,7 @@ func (f *Refusals) Run(ctx context.Context, t Teller) {
 }
 
 // flush records all counts concurrently, so that they share a command.
-func (f *Refusals) flush(ctx context.Context, t Teller) {
+func (f *AuthFailures) flush(ctx context.Context, t EventRecorder) {
 	f.mu.Lock()
 	counts, others := f.counts, f.others
 	f.counts, f.others = map[refuser]int64{}, 0
@@ -105,7 +105,7 @@ func (f *Refusals) flush(ctx context.Context, t Teller) {
 	wg.Wait()
 }
 
-func (f *Refusals) keep(who refuser, n int64) {
+func (f *AuthFailures) keep(who refuser, n int64) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if who == (refuser{}) {
@@ -129,9 +129,9 @@ func refusalEvent(who refuser, n int64) audit.Event {
 	return e
 }
 
-// Waiting returns the number of addresses and of invalid credentials that are not
+// Pending returns the number of addresses and of invalid credentials that are not
 // recorded yet.
-func (f *Refusals) Waiting() (addresses int, total int64) {
+func (f *AuthFailures) Pending() (addresses int, total int64) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	total = f.others

@@ -17,16 +17,16 @@ import (
 func TestRefusalsAreCountedPerAddressAndMinute(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
-		f, d := NewRefusals(nil), new(told)
+		f, d := NewAuthFailures(nil), new(told)
 		done := make(chan struct{})
 		go func() { defer close(done); f.Run(ctx, d) }()
 		a, b := netip.MustParseAddr("192.0.2.1"), netip.MustParseAddr("2001:db8::1")
 		for range 1000 {
-			f.Refused("data", a)
+			f.Add("data", a)
 		}
-		f.Refused("data", netip.MustParseAddr("::ffff:192.0.2.1"))
-		f.Refused("admin", a)
-		f.Refused("data", b)
+		f.Add("data", netip.MustParseAddr("::ffff:192.0.2.1"))
+		f.Add("admin", a)
+		f.Add("data", b)
 		time.Sleep(59 * time.Second)
 		if d.count() != 0 {
 			t.Fatal("too early")
@@ -46,7 +46,7 @@ func TestRefusalsAreCountedPerAddressAndMinute(t *testing.T) {
 		if d.count() != 3 {
 			t.Fatal("nothing was refused since")
 		}
-		f.Refused("data", a)
+		f.Add("data", a)
 		cancel() // what is left is written
 		<-done
 		if d.count() != 4 {
@@ -56,19 +56,19 @@ func TestRefusalsAreCountedPerAddressAndMinute(t *testing.T) {
 }
 
 func TestRefusalsAreBounded(t *testing.T) {
-	f, d := NewRefusals(nil), new(told)
+	f, d := NewAuthFailures(nil), new(told)
 	for i := range 5000 {
-		f.Refused("data", netip.AddrFrom4([4]byte{10, 0, byte(i >> 8), byte(i)}))
+		f.Add("data", netip.AddrFrom4([4]byte{10, 0, byte(i >> 8), byte(i)}))
 	}
-	f.Refused("data", netip.Addr{})
-	if n, total := f.Waiting(); n != maxRefusers || total != 5001 {
+	f.Add("data", netip.Addr{})
+	if n, total := f.Pending(); n != maxRefusers || total != 5001 {
 		t.Fatal(n, total)
 	}
 	d.err = errors.New("down")
 	for range 3 {
 		f.flush(t.Context(), d)
 	}
-	if n, total := f.Waiting(); n != maxRefusers || total != 5001 {
+	if n, total := f.Pending(); n != maxRefusers || total != 5001 {
 		t.Fatalf("after failures: %d addresses, %d", n, total)
 	}
 	d.err = nil
@@ -87,7 +87,7 @@ func TestAnchorsSignWhatGrew(t *testing.T) {
 		c := newCluster()
 		signer, key := signing(t)
 		var leading atomic.Bool
-		a, err := NewAnchors(AnchorsConfig{Cluster: "test.example", Signer: signer, Proposer: c, View: c.View, Leading: leading.Load})
+		a, err := NewCheckpointer(CheckpointerConfig{Cluster: "test.example", Signer: signer, Proposer: c, View: c.View, IsLeader: leading.Load})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -133,7 +133,7 @@ func TestAnchorsSignWhatGrew(t *testing.T) {
 func TestAnchorsSplitLargeRounds(t *testing.T) {
 	c := newCluster()
 	signer, _ := signing(t)
-	a, err := NewAnchors(AnchorsConfig{Cluster: "test.example", Signer: signer, Proposer: c, View: c.View})
+	a, err := NewCheckpointer(CheckpointerConfig{Cluster: "test.example", Signer: signer, Proposer: c, View: c.View})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -22,8 +22,8 @@ import (
 	"golang.org/x/mod/sumdb/note"
 )
 
-// Files keeps files on all nodes; see relay.Stock.
-type Files interface {
+// BlobStore keeps files on all nodes; see relay.Stock.
+type BlobStore interface {
 	Put(owner string, limit int64, body io.Reader) (digest string, size int64, err error)
 	Open(path string) (*os.File, error)
 	MarkDamaged(path string) // of a damaged file
@@ -32,14 +32,14 @@ type Files interface {
 
 // StoreConfig configures a Store. All fields but Log are required.
 type StoreConfig struct {
-	Dir      string // of Files; older builds have left their segments there
-	Files    Files  // that Closed returns
-	Proposer Proposer
-	View     func() *state.View                                        // of the applied state
-	Current  func() bool                                               // whether this node follows its cluster, so that its state is not an old one
-	Leading  func() bool                                               // the leader closes records
-	Held     func(ctx context.Context, files []command.AuditFile) bool // whether enough nodes have the files, so that they cannot get lost
-	Node     string
+	Dir          string    // of Files; older builds have left their segments there
+	Files        BlobStore // that Closed returns
+	Proposer     Proposer
+	View         func() *state.View                                        // of the applied state
+	IsCurrent    func() bool                                               // whether this node follows its cluster, so that its state is not an old one
+	IsLeader     func() bool                                               // the leader closes records
+	IsReplicated func(ctx context.Context, files []command.AuditFile) bool // whether enough nodes have the files, so that they cannot get lost
+	Node         string
 
 	Cluster string      // its name, part of what is signed
 	Signer  note.Signer // of checkpoints
@@ -124,8 +124,8 @@ func (s *Store) Ready() error {
 	return nil
 }
 
-// Closed returns the files with the closed records. Every node must have them.
-func (s *Store) Closed() []command.AuditFile { return s.now().files }
+// ArchivedFiles returns the files with the closed records. Every node must have them.
+func (s *Store) ArchivedFiles() []command.AuditFile { return s.now().files }
 
 // moment is the trail at one moment: first the records in files, then those in the state.
 type moment struct {

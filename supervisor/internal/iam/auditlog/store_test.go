@@ -181,7 +181,7 @@ func TestDamageIsRepairedFromANode(t *testing.T) {
 
 // bad reports whether a damaged file is all that there is.
 func (s *Store) bad() bool {
-	for _, f := range s.Closed() {
+	for _, f := range s.ArchivedFiles() {
 		if _, err := os.Stat(filepath.Join(s.cfg.Dir, f.SHA256)); err != nil {
 			return true
 		}
@@ -191,7 +191,7 @@ func (s *Store) bad() bool {
 
 func TestAStoreThatCannotWriteRefuses(t *testing.T) {
 	c, p, s := closed(t)
-	r := NewRecorder(RecorderConfig{Node: "n1", Proposer: c, Keeper: s})
+	r := NewRecorder(RecorderConfig{Node: "n1", Proposer: c, Store: s})
 	defer r.Close()
 	if err := os.Rename(p.dir, p.dir+".away"); err != nil {
 		t.Fatal(err)

@@ -18,9 +18,9 @@ import (
 
 // Finding is a damaged or missing record, or a signed checkpoint that does not hold.
 type Finding struct {
-	From uint64 `json:"from"` // first record that does not hold
-	To   uint64 `json:"to"`   // the same; what comes after it was not checked
-	Why  string `json:"why"`
+	From   uint64 `json:"from"` // first record that does not hold
+	To     uint64 `json:"to"`   // the same; what comes after it was not checked
+	Reason string `json:"why"`
 }
 
 // LogReport is the result of checking one log.
@@ -121,9 +121,9 @@ func (c *logCheck) find(err error) {
 	if err == nil || len(c.report.Findings) > 0 {
 		return
 	}
-	f := Finding{From: c.Log().Size + 1, Why: err.Error()}
+	f := Finding{From: c.Log().Size + 1, Reason: err.Error()}
 	if d := new(audit.CorruptionError); errors.As(err, &d) {
-		f.From, f.Why = d.Seq, d.Reason
+		f.From, f.Reason = d.Seq, d.Reason
 	}
 	f.To = f.From
 	c.report.Findings = append(c.report.Findings, f)
@@ -150,7 +150,7 @@ const (
 
 // Run closes records and checks the trail until ctx ends. It records events about damage with t. It
 // may be called once.
-func (s *Store) Run(ctx context.Context, t Teller) {
+func (s *Store) Run(ctx context.Context, t EventRecorder) {
 	var closing sync.WaitGroup
 	defer closing.Wait()
 	closing.Go(func() { s.runClosing(ctx) })
@@ -179,7 +179,7 @@ func (s *Store) settled(ctx context.Context) {
 		_, clustered := s.cfg.View().Cluster()
 		return clustered && len(s.cfg.Files.Missing()) > 0
 	}
-	for begun := time.Now(); !s.cfg.Current() || s.Ready() != nil || missing() && time.Since(begun) < fetchWithin; {
+	for begun := time.Now(); !s.cfg.IsCurrent() || s.Ready() != nil || missing() && time.Since(begun) < fetchWithin; {
 		select {
 		case <-time.After(closeEvery):
 		case <-ctx.Done():
@@ -189,7 +189,7 @@ func (s *Store) settled(ctx context.Context) {
 }
 
 // check checks all logs, and records an event when a log does not hold any more, or holds again.
-func (s *Store) check(ctx context.Context, t Teller) (err error) {
+func (s *Store) check(ctx context.Context, t EventRecorder) (err error) {
 	damaged := 0
 	walked := s.verify(ctx, "", func(r LogReport) error {
 		e, now := audit.Event{Action: ActionRepaired, Result: audit.Done}, uint64(0)

@@ -14,9 +14,9 @@ import (
 	"golang.org/x/oauth2"
 )
 
-// Browser signs in with a browser on this machine. show gets the address that
+// SignInWithBrowser signs in with a browser on this machine. show gets the address that
 // the person must open. It ends with ctx.
-func (p Provider) Browser(ctx context.Context, show func(url string)) (Token, error) {
+func (p Provider) SignInWithBrowser(ctx context.Context, show func(url string)) (Token, error) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		return Token{}, fmt.Errorf("listen for the browser: %w", err)
@@ -86,9 +86,9 @@ func (r *returned) ServeHTTP(w http.ResponseWriter, req *http.Request) {
 	}
 }
 
-// Device signs in with a code that the person types into a browser anywhere.
+// SignInWithDeviceCode signs in with a code that the person types into a browser anywhere.
 // show gets the address and the code. It ends with ctx, or when the code expires.
-func (p Provider) Device(ctx context.Context, show func(url, code string)) (Token, error) {
+func (p Provider) SignInWithDeviceCode(ctx context.Context, show func(url, code string)) (Token, error) {
 	c, ctx, err := p.discover(ctx)
 	if err != nil {
 		return Token{}, err

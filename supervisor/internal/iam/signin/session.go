@@ -30,14 +30,14 @@ type Session struct {
 // maxSession bounds a session file in bytes.
 const maxSession = 256 << 10
 
-// ErrNone says that nobody has signed in.
-var ErrNone = errors.New("nobody is signed in")
+// ErrNoSession says that nobody has signed in.
+var ErrNoSession = errors.New("nobody is signed in")
 
 // Load reads a session file.
 func Load(path string) (Session, error) {
 	f, err := os.Open(path)
 	if errors.Is(err, fs.ErrNotExist) {
-		return Session{}, ErrNone
+		return Session{}, ErrNoSession
 	}
 	if err != nil {
 		return Session{}, fmt.Errorf("open session: %w", err)
@@ -100,8 +100,8 @@ func Lock(ctx context.Context, path string) (unlock func(), err error) {
 	}
 }
 
-// Forget removes a session file; it is no error that there is none.
-func Forget(path string) error {
+// Remove removes a session file; it is no error that there is none.
+func Remove(path string) error {
 	if err := os.Remove(path); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("remove session: %w", err)
 	}

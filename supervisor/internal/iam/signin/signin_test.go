@@ -52,7 +52,7 @@ func TestRefusedSignInSaysWhy(t *testing.T) {
 
 func TestSessionIsItsOwnersAlone(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "below", "session.json")
-	if _, err := Load(path); !errors.Is(err, ErrNone) {
+	if _, err := Load(path); !errors.Is(err, ErrNoSession) {
 		t.Errorf("without one: %v", err)
 	}
 	s := Session{Addrs: []string{"https://node"}, Issuer: "https://idp", ClientID: "c", Token: Token{Bearer: "b", Refresh: "r", Expiry: time.Unix(5, 0).UTC()}}
@@ -75,7 +75,7 @@ func TestSessionIsItsOwnersAlone(t *testing.T) {
 		t.Errorf("a session that others may read: %v", err)
 	}
 	for range 2 {
-		if err := Forget(path); err != nil {
+		if err := Remove(path); err != nil {
 			t.Error(err)
 		}
 	}

@@ -145,7 +145,7 @@ func (i *issuer) signed(ctx context.Context, token string, keys []crypto.PublicK
 
 // Client returns the HTTP client with which p reaches the issuer with that URL, or nil if no such
 // issuer is configured.
-func (p *People) Client(issuer string) *http.Client {
+func (p *Authenticator) Client(issuer string) *http.Client {
 	for _, i := range p.issuers {
 		if i.conf.Issuer == issuer {
 			return i.client

@@ -17,7 +17,7 @@ import (
 )
 
 // started runs People in the background of a bubble until the test ends.
-func started(t *testing.T, p *idp) *People {
+func started(t *testing.T, p *idp) *Authenticator {
 	people := newPeople(t, p)
 	ctx, cancel := context.WithCancel(t.Context())
 	done := make(chan struct{})
@@ -27,7 +27,7 @@ func started(t *testing.T, p *idp) *People {
 	return people
 }
 
-func (p *People) ask(t *testing.T, token string) string {
+func (p *Authenticator) ask(t *testing.T, token string) string {
 	t.Helper()
 	_, err := p.Identify(t.Context(), token)
 	return code(err)
@@ -120,7 +120,7 @@ func TestIssuerDown(t *testing.T) {
 			if e := bulkhead.AsError(err); e.Code != down || e.Status() != 503 || e.RetryAfter <= 0 {
 				t.Fatalf("before its keys were ever seen: %v", err)
 			}
-			if _, err := people.Person(t.Context(), p.Token("api", nil)); code(err) != down {
+			if _, err := people.IdentifyUser(t.Context(), p.Token("api", nil)); code(err) != down {
 				t.Fatalf("on the data plane: %v", err)
 			}
 		}
@@ -311,8 +311,8 @@ func TestTwoIssuers(t *testing.T) {
 		t.Fatalf("%+v %v", first, err)
 	}
 	data := object{"groups": []string{"acme-dev"}}
-	one, err1 := people.Person(t.Context(), a.Token("api", data))
-	two, err2 := people.Person(t.Context(), b.Token("api", data))
+	one, err1 := people.IdentifyUser(t.Context(), a.Token("api", data))
+	two, err2 := people.IdentifyUser(t.Context(), b.Token("api", data))
 	if err1 != nil || err2 != nil || one.ID == two.ID {
 		t.Errorf("the same subject of two issuers is one person: %v %v, %v %v", one, two, err1, err2)
 	}

@@ -19,9 +19,9 @@ import (
 	"github.com/bulkhead-ai/bulkhead/worker/control"
 )
 
-// MaxToken bounds the bytes of a token. One with 200 groups, the most that Entra writes
+// MaxTokenBytes bounds the bytes of a token. One with 200 groups, the most that Entra writes
 // into a token, has 12,000.
-const MaxToken = 24 << 10
+const MaxTokenBytes = 24 << 10
 
 // The errors a caller of Identify and Person gets. They are values that nobody
 // changes: every wrong token gets the same bytes.
@@ -29,7 +29,7 @@ var (
 	errToken = bulkhead.E(bulkhead.CodeInvalidToken, "The token is not valid.")
 
 	errNoPlace  = bulkhead.E(bulkhead.CodeMemberNotAllowed, "The holder of this token may not send requests.")
-	errNoGroups = bulkhead.E(bulkhead.CodeMemberNotAllowed, "The holder of this token may not send requests: "+access.GroupsLeftOut+".")
+	errNoGroups = bulkhead.E(bulkhead.CodeMemberNotAllowed, "The holder of this token may not send requests: "+access.GroupsOmittedHint+".")
 
 	errUnavailable = &bulkhead.Error{Kind: bulkhead.Unavailable, Code: bulkhead.CodeIdentityProviderUnavailable, RetryAfter: 5 * time.Second,
 		Message: "The identity provider is not available at the moment."}
@@ -48,29 +48,29 @@ type Config struct {
 	transport http.RoundTripper // tests; nil = the network
 }
 
-// People identifies people by their tokens. It is safe for concurrent use.
-type People struct {
+// Authenticator identifies people by their tokens. It is safe for concurrent use.
+type Authenticator struct {
 	cfg     Config
 	issuers map[string]*issuer // by iss
 	cache   *cache
 }
 
-// Person is a person on the data plane.
-type Person struct {
+// User is a person on the data plane.
+type User struct {
 	ID     bulkhead.KeyID // control.UserID: the same person's for ever
 	Tenant bulkhead.TenantID
 	control.User
 }
 
 // New reads the issuers' root certificates. It asks nobody anything yet.
-func New(cfg Config) (*People, error) {
+func New(cfg Config) (*Authenticator, error) {
 	if len(cfg.Issuers) == 0 || cfg.Tenants == nil || cfg.Owner == nil {
 		return nil, errors.New("sso: issuers and tenants are required")
 	}
 	if cfg.Log == nil {
 		cfg.Log = zap.NewNop()
 	}
-	p := &People{cfg: cfg, issuers: map[string]*issuer{}, cache: newCache(maxCached)}
+	p := &Authenticator{cfg: cfg, issuers: map[string]*issuer{}, cache: newCache(maxCached)}
 	for _, c := range cfg.Issuers {
 		i, err := newIssuer(c, cfg.transport, cfg.Log)
 		if err != nil {
@@ -86,7 +86,7 @@ func New(cfg Config) (*People, error) {
 
 // Run keeps the issuers' keys fresh until ctx is done. Without it tokens work as
 // well, but a withdrawn key is not noticed.
-func (p *People) Run(ctx context.Context) {
+func (p *Authenticator) Run(ctx context.Context) {
 	var wg sync.WaitGroup
 	for _, i := range p.issuers {
 		wg.Go(func() { i.keepFresh(ctx) })
@@ -96,7 +96,7 @@ func (p *People) Run(ctx context.Context) {
 
 // Identify returns who asks the admin API, perhaps without any role. Its error is
 // a *bulkhead.Error of kind Unauthenticated or Unavailable.
-func (p *People) Identify(ctx context.Context, token string) (access.Principal, error) {
+func (p *Authenticator) Identify(ctx context.Context, token string) (access.Principal, error) {
 	v, err := p.verified(ctx, token, func(i *issuer) []string { return i.conf.Audiences.Admin })
 	if err != nil {
 		return access.Principal{}, err
@@ -104,29 +104,29 @@ func (p *People) Identify(ctx context.Context, token string) (access.Principal, 
 	return p.principal(v), nil
 }
 
-// Person returns who asks the data plane, and where the requests are booked. Its
+// IdentifyUser returns who asks the data plane, and where the requests are booked. Its
 // error is a *bulkhead.Error of kind Unauthenticated, Unavailable or, for a known
 // person without a place, PermissionDenied.
-func (p *People) Person(ctx context.Context, token string) (Person, error) {
+func (p *Authenticator) IdentifyUser(ctx context.Context, token string) (User, error) {
 	v, err := p.verified(ctx, token, func(i *issuer) []string { return i.conf.Audiences.Data })
 	if err != nil {
-		return Person{}, err
+		return User{}, err
 	}
 	rule, tenant := p.place(v)
 	switch {
 	case rule == nil && v.leftOut:
-		return Person{}, errNoGroups
+		return User{}, errNoGroups
 	case rule == nil:
-		return Person{}, errNoPlace
+		return User{}, errNoPlace
 	}
-	return Person{ID: v.person, Tenant: tenant, User: control.User{
+	return User{ID: v.person, Tenant: tenant, User: control.User{
 		Project: rule.Project, Env: rule.Env, Account: rule.ServiceAccount, Owner: v.owner, ExpiresAt: v.expires.UnixMilli(),
 	}}, nil
 }
 
 // verified checks a token for the surface whose audiences are asked for.
-func (p *People) verified(ctx context.Context, token string, audiences func(*issuer) []string) (*identity, error) {
-	if len(token) > MaxToken {
+func (p *Authenticator) verified(ctx context.Context, token string, audiences func(*issuer) []string) (*identity, error) {
+	if len(token) > MaxTokenBytes {
 		return nil, errToken
 	}
 	sum := sha256.Sum256([]byte(token))
@@ -147,7 +147,7 @@ func (p *People) verified(ctx context.Context, token string, audiences func(*iss
 
 // check is verified for a token that was not seen before. What can be refused by
 // what the token says itself is refused first, and asks nobody.
-func (p *People) check(ctx context.Context, token string, now time.Time) (*identity, error) {
+func (p *Authenticator) check(ctx context.Context, token string, now time.Time) (*identity, error) {
 	head, claims, err := parse(token)
 	if err != nil {
 		return nil, errToken.With(err)

@@ -55,7 +55,7 @@ func owner(t bulkhead.TenantID) string {
 }
 
 // newPeople is People that reach p without a network.
-func newPeople(tb testing.TB, p *idp) *People {
+func newPeople(tb testing.TB, p *idp) *Authenticator {
 	tb.Helper()
 	people, err := New(Config{Issuers: []configs.Issuer{conf(p.Issuer)}, Tenants: tenants, Owner: owner, transport: p})
 	if err != nil {
@@ -143,7 +143,7 @@ func TestBadTokens(t *testing.T) {
 		"nbf as text":                 with(object{"nbf": "soon"}),
 		"no subject":                  with(object{"sub": nil}),
 		"long subject":                with(object{"sub": strings.Repeat("s", 256)}),
-		"long token":                  with(object{"pad": strings.Repeat("p", MaxToken)}),
+		"long token":                  with(object{"pad": strings.Repeat("p", MaxTokenBytes)}),
 		"padding":                     parts[0] + "=." + parts[1] + "." + parts[2],
 		"spare bits":                  token64(parts),
 		"line feed within":            parts[0] + "." + parts[1] + "." + parts[2][:10] + "\n" + parts[2][10:],
@@ -154,13 +154,13 @@ func TestBadTokens(t *testing.T) {
 			people := newPeople(t, p)
 			for range 2 { // the second may meet what the first has left behind
 				who, err := people.Identify(t.Context(), token)
-				if code(err) != "invalid_token" || bulkhead.AsError(err).Kind != bulkhead.Unauthenticated || who.Known() {
+				if code(err) != "invalid_token" || bulkhead.AsError(err).Kind != bulkhead.Unauthenticated || who.IsAuthenticated() {
 					t.Fatalf("%+v %v", who, err)
 				}
 				if got := string(bulkhead.AsError(err).Body(bulkhead.OpenAI, "")); !strings.Contains(got, `"message":"The token is not valid."`) {
 					t.Errorf("the answer tells more: %s", got)
 				}
-				if _, err := people.Person(t.Context(), token); code(err) != "invalid_token" {
+				if _, err := people.IdentifyUser(t.Context(), token); code(err) != "invalid_token" {
 					t.Fatalf("on the data plane: %v", err)
 				}
 			}
@@ -193,8 +193,8 @@ func TestGoodTokens(t *testing.T) {
 		people := newPeople(t, p)
 		for range 2 {
 			who, err := people.Identify(t.Context(), token)
-			if err != nil || who.Subject != "u-1" || who.Email != "ann@bank.example" || who.Issuer != issuerURL || who.Method != access.ByOIDC ||
-				len(who.Platform) != 1 || who.Platform[0] != access.PlatformAdmin || who.Content || !who.Known() {
+			if err != nil || who.Subject != "u-1" || who.Email != "ann@bank.example" || who.Issuer != issuerURL || who.Method != access.MethodOIDC ||
+				len(who.Platform) != 1 || who.Platform[0] != access.PlatformAdmin || who.ReadsContent || !who.IsAuthenticated() {
 				t.Errorf("%s: %+v, %v", name, who, err)
 			}
 		}
@@ -211,7 +211,7 @@ func TestSurfaces(t *testing.T) {
 	people := newPeople(t, p)
 	admin, data := p.Token("cli", object{"groups": []string{"acme-dev"}}), p.Token("api", object{"groups": []string{"acme-dev"}})
 	for range 2 {
-		if _, err := people.Person(t.Context(), admin); code(err) != "invalid_token" {
+		if _, err := people.IdentifyUser(t.Context(), admin); code(err) != "invalid_token" {
 			t.Errorf("the command line's token on the data plane: %v", err)
 		}
 		if _, err := people.Identify(t.Context(), data); code(err) != "invalid_token" {
@@ -220,7 +220,7 @@ func TestSurfaces(t *testing.T) {
 		if _, err := people.Identify(t.Context(), admin); err != nil {
 			t.Error(err)
 		}
-		if m, err := people.Person(t.Context(), data); err != nil || m.Tenant != "acme" || m.Env != "test" || m.Account != "people" || m.Project != "lab" ||
+		if m, err := people.IdentifyUser(t.Context(), data); err != nil || m.Tenant != "acme" || m.Env != "test" || m.Account != "people" || m.Project != "lab" ||
 			m.Owner != "ann@bank.example" || !control.IsUserID(m.ID) || m.ExpiresAt <= time.Now().UnixMilli() {
 			t.Errorf("%+v, %v", m, err)
 		}

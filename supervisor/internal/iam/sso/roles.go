@@ -59,14 +59,14 @@ func (i *issuer) identity(c *claims, generation uint64) *identity {
 }
 
 // principal is the person with the roles that hold now.
-func (p *People) principal(v *identity) access.Principal {
+func (p *Authenticator) principal(v *identity) access.Principal {
 	out := access.Principal{
-		Subject: v.subject, Email: v.email, Issuer: v.issuer.conf.Issuer, Method: access.ByOIDC,
-		Tenants: map[bulkhead.TenantID]access.Role{}, LeftOut: v.leftOut,
+		Subject: v.subject, Email: v.email, Issuer: v.issuer.conf.Issuer, Method: access.MethodOIDC,
+		Tenants: map[bulkhead.TenantID]access.Role{}, GroupsOmitted: v.leftOut,
 	}
 	for _, r := range v.rules {
 		role := access.Role(r.Role)
-		if r.Tenant == "" && !r.TenantClaim && role.OfPlatform() && !slices.Contains(out.Platform, role) {
+		if r.Tenant == "" && !r.TenantClaim && role.IsPlatformRole() && !slices.Contains(out.Platform, role) {
 			out.Platform = append(out.Platform, role)
 		}
 	}
@@ -80,7 +80,7 @@ func (p *People) principal(v *identity) access.Principal {
 
 // role is the person's role in a tenant, "" for none. Whom the Tenant names as its owner is
 // that; else the first rule counts, so that the operator decides which.
-func (p *People) role(v *identity, t bulkhead.TenantID) access.Role {
+func (p *Authenticator) role(v *identity, t bulkhead.TenantID) access.Role {
 	owner := p.cfg.Owner(t)
 	if owner == "" {
 		return "" // there is no such tenant
@@ -89,7 +89,7 @@ func (p *People) role(v *identity, t bulkhead.TenantID) access.Role {
 		return access.Owner
 	}
 	for _, r := range v.rules {
-		if role := access.Role(r.Role); role.OfTenant() && (r.Tenant != "" || r.TenantClaim) && slices.Contains(v.named(r.Tenant, r.TenantClaim), t) {
+		if role := access.Role(r.Role); role.IsTenantRole() && (r.Tenant != "" || r.TenantClaim) && slices.Contains(v.named(r.Tenant, r.TenantClaim), t) {
 			return role
 		}
 	}
@@ -106,7 +106,7 @@ func (v *identity) named(tenant string, claim bool) []bulkhead.TenantID {
 
 // place finds the first rule of the data plane that holds, and its tenant. A token
 // that names tenants is for those only, whatever the person's groups say.
-func (p *People) place(v *identity) (*configs.ScopeRule, bulkhead.TenantID) {
+func (p *Authenticator) place(v *identity) (*configs.ScopeRule, bulkhead.TenantID) {
 	for n := range v.issuer.conf.RequestScopes {
 		r := &v.issuer.conf.RequestScopes[n]
 		if r.Group != "" && !slices.Contains(v.groups, r.Group) {

@@ -48,7 +48,7 @@ func TestRoles(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			who, err := people.Identify(t.Context(), p.Token("cli", row.claims))
-			if err != nil || !slices.Equal(who.Platform, row.platform) || !maps.Equal(who.Tenants, row.tenants) || who.Content {
+			if err != nil || !slices.Equal(who.Platform, row.platform) || !maps.Equal(who.Tenants, row.tenants) || who.ReadsContent {
 				t.Errorf("%+v, %v", who, err)
 			}
 		})
@@ -78,7 +78,7 @@ func TestPlaces(t *testing.T) {
 		"claim of the same":           {object{"groups": []string{"acme-dev"}, "tenant": "acme"}, "acme/lab/test/people"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			m, err := people.Person(t.Context(), p.Token("api", row.claims))
+			m, err := people.IdentifyUser(t.Context(), p.Token("api", row.claims))
 			if row.want == "" {
 				if code(err) != "member_not_allowed" || bulkhead.AsError(err).Status() != 403 {
 					t.Errorf("%+v, %v", m, err)
@@ -110,7 +110,7 @@ func TestTenantsComeAndGo(t *testing.T) {
 		if _, has := who.Tenants["acme"]; err != nil || has != there {
 			t.Errorf("the tenant exists: %v; %+v, %v", there, who, err)
 		}
-		if _, err := people.Person(t.Context(), data); (err == nil) != there {
+		if _, err := people.IdentifyUser(t.Context(), data); (err == nil) != there {
 			t.Errorf("the tenant exists: %v; %v", there, err)
 		}
 	}
@@ -148,11 +148,11 @@ func TestWhatProvidersSend(t *testing.T) {
 		"owner elsewhere":       {object{"email": "lead@bank.example"}, "globex", "", false},
 	} {
 		who, err := people.Identify(t.Context(), p.Token("cli", row.claims))
-		if err != nil || who.Tenants[row.tenant] != row.role || who.LeftOut != row.leftOut {
+		if err != nil || who.Tenants[row.tenant] != row.role || who.GroupsOmitted != row.leftOut {
 			t.Errorf("%s: %+v, %v", name, who, err)
 		}
-		_, err = people.Person(t.Context(), p.Token("api", row.claims))
-		if told := strings.Contains(fmt.Sprint(err), access.GroupsLeftOut); told != row.leftOut {
+		_, err = people.IdentifyUser(t.Context(), p.Token("api", row.claims))
+		if told := strings.Contains(fmt.Sprint(err), access.GroupsOmittedHint); told != row.leftOut {
 			t.Errorf("%s: on the data plane: %v", name, err)
 		}
 	}
@@ -190,7 +190,7 @@ func TestEmail(t *testing.T) {
 				t.Errorf("e-mail %q, %v", who.Email, err)
 			}
 			row.claims["groups"] = []string{"acme-dev"}
-			m, err := people.Person(t.Context(), p.Token("api", row.claims))
+			m, err := people.IdentifyUser(t.Context(), p.Token("api", row.claims))
 			if err != nil || !strings.HasPrefix(m.Owner, row.owner) || row.owner == "person_" && m.Owner != string(m.ID) {
 				t.Errorf("owner %q, %v", m.Owner, err)
 			}
@@ -210,7 +210,7 @@ func FuzzToken(f *testing.F) {
 	f.Add(`{"payload":"e30","signatures":[]}`)
 	f.Fuzz(func(t *testing.T, token string) {
 		who, err := people.Identify(t.Context(), token)
-		if (err == nil) != (token == good) || who.Known() != (err == nil) {
+		if (err == nil) != (token == good) || who.IsAuthenticated() != (err == nil) {
 			t.Fatalf("%q: %+v %v", token, who, err)
 		}
 		if err != nil && code(err) != bad && code(err) != down {

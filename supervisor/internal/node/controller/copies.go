@@ -15,8 +15,8 @@ func (l *leadership) copies(st *wire.ClusterStatus, facts placement.Input) {
 	for i := range st.Nodes {
 		n := &st.Nodes[i]
 		r, heard := l.reports.node(n.ID)
-		if n.Lacks = slices.Clone(r.Lacks); n.Alive && !heard {
-			n.Lacks = []string{wire.LacksAll}
+		if n.Missing = slices.Clone(r.Lacks); n.Alive && !heard {
+			n.Missing = []string{wire.MissingAll}
 			continue
 		}
 		for _, what := range r.Lacks {
@@ -26,7 +26,7 @@ func (l *leadership) copies(st *wire.ClusterStatus, facts placement.Input) {
 	for what := range lacking {
 		good := 0
 		for i := range st.Nodes {
-			if st.Nodes[i].Has(what) {
+			if st.Nodes[i].Holds(what) {
 				good++
 			}
 		}
@@ -34,18 +34,18 @@ func (l *leadership) copies(st *wire.ClusterStatus, facts placement.Input) {
 			st.FailureTolerance = min(st.FailureTolerance, good-1)
 		}
 	}
-	st.LackCopies = placement.UnderReplicated(facts) + len(lacking)
+	st.UnderReplicated = placement.UnderReplicated(facts) + len(lacking)
 	for _, t := range facts.Tenants {
 		for i := range st.Nodes {
 			n := &st.Nodes[i]
 			if slices.Contains(t.Repairing, n.ID) && slices.ContainsFunc(t.Voters, func(v command.Replica) bool { return v.Node == n.ID }) {
-				n.Lacks = append(n.Lacks, wire.Journal(t.ID))
+				n.Missing = append(n.Missing, wire.JournalItem(t.ID))
 			}
 		}
 	}
 	for i := range st.Nodes {
-		if n := &st.Nodes[i]; len(n.Lacks) > maxLacks {
-			n.Lacks = []string{wire.LacksAll}
+		if n := &st.Nodes[i]; len(n.Missing) > maxLacks {
+			n.Missing = []string{wire.MissingAll}
 		}
 	}
 }

@@ -35,15 +35,15 @@ func TestStatusCountsWhatNodesLack(t *testing.T) {
 			f.run()
 			time.Sleep(10 * time.Second)
 			st := f.nodes["n2"].steward.Status(t.Context())
-			if st.LackCopies != c.lack || st.FailureTolerance != c.tolerance {
-				t.Errorf("%.40q %.40q %.40q: %d lack, tolerance %d; want %d, %d", c.n1, c.n2, c.n3, st.LackCopies, st.FailureTolerance, c.lack, c.tolerance)
+			if st.UnderReplicated != c.lack || st.FailureTolerance != c.tolerance {
+				t.Errorf("%.40q %.40q %.40q: %d lack, tolerance %d; want %d, %d", c.n1, c.n2, c.n3, st.UnderReplicated, st.FailureTolerance, c.lack, c.tolerance)
 			}
 			want := c.n2
 			if len(want) > maxLacks {
-				want = []string{wire.LacksAll}
+				want = []string{wire.MissingAll}
 			}
-			if !slices.Equal(st.Nodes[1].Lacks, want) {
-				t.Errorf("n2 lacks %.80q, want %.80q", st.Nodes[1].Lacks, want)
+			if !slices.Equal(st.Nodes[1].Missing, want) {
+				t.Errorf("n2 lacks %.80q, want %.80q", st.Nodes[1].Missing, want)
 			}
 		})
 	}

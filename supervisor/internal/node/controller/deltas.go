@@ -36,7 +36,7 @@ func (d *deltas) next(in *renewal) {
 		d.at, d.current = now, map[bulkhead.TenantID]TenantReport{}
 		tenants, lacks := d.read()
 		if len(lacks) > maxLacks {
-			lacks = []string{wire.LacksAll}
+			lacks = []string{wire.MissingAll}
 		}
 		d.lacks = lacks
 		for _, r := range tenants {

@@ -39,7 +39,7 @@ func (s *Controller) probe(ctx context.Context, nodes []wire.NodeStatus) {
 		all.Go(func() {
 			err := s.cfg.Peers.Call(ctx, nodes[i].ID, callStatus, nothing{}, nil)
 			var answered *bulkhead.Error
-			nodes[i].Answers = err == nil || errors.As(err, &answered) && answered.Code == bulkhead.CodeNotLeader
+			nodes[i].Responding = err == nil || errors.As(err, &answered) && answered.Code == bulkhead.CodeNotLeader
 		})
 	}
 	all.Wait()
@@ -88,7 +88,7 @@ func (l *leadership) status() wire.ClusterStatus {
 			}
 		}
 		if r, ok := l.reports.node(n.ID); ok {
-			n.DiskFull, n.StateDiffers, n.Resting = r.DiskFull, l.reports.differs(n.ID), l.reports.resting(n.ID)
+			n.DiskFull, n.StateDiffers, n.CircuitOpen = r.DiskFull, l.reports.differs(n.ID), l.reports.resting(n.ID)
 			n.FsyncP99MS = float64(r.FsyncP99.Microseconds()) / 1000
 			n.Lag = raft.CommitIndex - min(raft.CommitIndex, r.Applied)
 		}

@@ -20,7 +20,7 @@ import (
 	"go.uber.org/zap"
 )
 
-// effects implements admin.Effects. It waits for workers only: the look-up table is
+// effects implements admin.DataPlane. It waits for workers only: the look-up table is
 // updated before a command returns (cluster.Config.OnApply).
 type effects struct{ manager *tenants.Manager }
 
@@ -42,7 +42,7 @@ func (n *Node) newAdmin() (*http.Server, error) {
 		People: n.adminPeople(), SignIn: signIn(n.cfg.Access), TokenReadsContent: n.cfg.Access.TokenReadsContent(),
 		Trail: n.trail.recorder, Audit: n.trail.store, Refused: n.refused("admin"), Metrics: n.metrics,
 		Erasures: n.ending.exporter, Shares: n.shares.ring, Resting: n.resting, Failing: n.failing, Models: hosting{n}, TryPlugin: n.spawner.CheckPlugin,
-		Worker: n.workerOf, ConsoleLink: n.sessions.Link,
+		Worker: n.workerOf, ConsoleLink: n.sessions.NewLink,
 	})
 	if err != nil {
 		return nil, err

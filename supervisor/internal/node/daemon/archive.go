@@ -24,7 +24,7 @@ func (n *Node) openArchive() error {
 		IsLeader: n.leading, Log: n.log.Named("archive"),
 		ReplicationCheck: func(ctx context.Context) func(*command.ArchiveUsage) bool {
 			held := n.held(ctx)
-			return func(c *command.ArchiveUsage) bool { return held(c.RegisteredAt, wire.Usage(c.Tenant, c.Month)) }
+			return func(c *command.ArchiveUsage) bool { return held(c.RegisteredAt, wire.UsageItem(c.Tenant, c.Month)) }
 		},
 	})
 	n.ledger.Archive = n.archive
@@ -54,7 +54,7 @@ func (n *Node) held(ctx context.Context) func(since int64, names ...string) bool
 	return func(since int64, names ...string) bool {
 		have := 0
 		for i := range nodes {
-			if !slices.ContainsFunc(names, func(name string) bool { return !nodes[i].Has(name) }) {
+			if !slices.ContainsFunc(names, func(name string) bool { return !nodes[i].Holds(name) }) {
 				have++
 			}
 		}

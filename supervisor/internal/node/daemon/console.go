@@ -27,7 +27,7 @@ const consoleLine = "  console: %s (works once; `bulkhead console` prints anothe
 
 // newConsole returns the web console, which is a client of api.
 func (n *Node) newConsole(api http.Handler) (http.Handler, error) {
-	cfg := console.Config{API: api, Sessions: &n.sessions, Node: n.cfg.NodeID, Launch: n.launchCheck, Refused: n.refused("admin"), Log: n.log.Named("console")}
+	cfg := console.Config{API: api, Sessions: &n.sessions, Node: n.cfg.NodeID, Launch: n.launchCheck, OnAuthFailure: n.refused("admin"), Log: n.log.Named("console")}
 	for _, p := range signIn(n.cfg.Access).Providers {
 		cfg.Providers = append(cfg.Providers, signin.Provider{
 			Issuer: p.Issuer, ClientID: p.ClientID, Scopes: p.Scopes, Audience: p.Audience, UseIDToken: p.UseIDToken, HTTP: n.people.Client(p.Issuer),

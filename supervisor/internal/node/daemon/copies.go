@@ -127,7 +127,7 @@ func (c *copies) promote(ctx context.Context, tenant bulkhead.TenantID, epoch bu
 // damaged; see wire.NodeStatus. Copies of journals are not included.
 func (n *Node) lacks() (names []string) {
 	for _, id := range n.shares.exchange.Missing() {
-		names = append(names, wire.Share(id))
+		names = append(names, wire.ShareItem(id))
 	}
 	names = append(names, n.stocks.plugins.Missing()...)
 	names = append(names, n.stocks.weights.Missing()...)

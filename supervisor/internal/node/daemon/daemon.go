@@ -55,7 +55,7 @@ type Node struct {
 	cluster  *cluster.Node
 	router   *relay.Router
 	stocks   stocks
-	people   *sso.People // nil: nobody signs in but with the node's token
+	people   *sso.Authenticator // nil: nobody signs in but with the node's token
 	trail    *auditing
 	shares   *keyShares
 	ending   *ending

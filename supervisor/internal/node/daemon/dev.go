@@ -86,7 +86,7 @@ func Dev(ctx context.Context, o DevOptions) error {
 	}
 	fmt.Fprintf(o.Out, "bulkhead dev: data plane http://%s/v1, admin http://%s, data in %s\n", fromHere(n.gateway.Addr().String()), fromHere(n.admin.Addr().String()), data)
 	if token, err := n.adminToken(); err == nil { // else Run fails with the same error
-		fmt.Fprintf(o.Out, consoleLine, "http://"+fromHere(n.admin.Addr().String())+n.sessions.Link("dev", token).Link)
+		fmt.Fprintf(o.Out, consoleLine, "http://"+fromHere(n.admin.Addr().String())+n.sessions.NewLink("dev", token).Link)
 	}
 	greet(o.Out, n.spawner.Layers(), data)
 	var demo sync.WaitGroup

@@ -20,14 +20,14 @@ const callTransfer = "raft/transfer"
 // transferWait limits how long Transfer waits for a new leader.
 const transferWait = 5 * time.Second
 
-// fleet implements admin.Fleet.
+// fleet implements admin.Membership.
 type fleet struct {
 	n      *Node
 	status func(context.Context) wire.ClusterStatus
 }
 
 // fleet returns nil on a standalone node.
-func (n *Node) fleet() admin.Fleet {
+func (n *Node) fleet() admin.Membership {
 	if n.member == nil {
 		return nil
 	}
@@ -69,7 +69,7 @@ func (f *fleet) SetDraining(ctx context.Context, op, node string, draining bool)
 	return err
 }
 
-// Transfer implements admin.Fleet. It returns once there is a new leader.
+// Transfer implements admin.Membership. It returns once there is a new leader.
 func (f *fleet) Transfer(ctx context.Context, to string) (string, error) {
 	ctx, cancel := context.WithTimeout(ctx, transferWait)
 	defer cancel()
@@ -98,7 +98,7 @@ func (f *fleet) Transfer(ctx context.Context, to string) (string, error) {
 }
 
 // everywhere returns nil on a standalone node.
-func (n *Node) everywhere() admin.Everywhere {
+func (n *Node) everywhere() admin.Propagation {
 	if n.member == nil {
 		return nil
 	}

@@ -15,7 +15,7 @@ import (
 	"go.uber.org/zap"
 )
 
-// Remove implements admin.Fleet. Without acceptLoss it fails with copies_at_risk if a
+// Remove implements admin.Membership. Without acceptLoss it fails with copies_at_risk if a
 // journal would lose the majority of its copies, or if the node has the last undamaged
 // copy of anything.
 func (f *fleet) Remove(ctx context.Context, op, node string, acceptLoss bool) error {
@@ -57,15 +57,15 @@ func lastCopies(view *state.View, nodes []wire.NodeStatus, node string) (last []
 	var lacks []string // what the node itself lacks is not lost with it
 	for _, n := range nodes {
 		if n.ID == node {
-			lacks = n.Lacks
+			lacks = n.Missing
 		}
 	}
 	for _, n := range nodes {
-		for _, what := range n.Lacks {
+		for _, what := range n.Missing {
 			if n.ID == node || slices.Contains(lacks, what) || slices.Contains(last, what) {
 				continue
 			}
-			if !slices.ContainsFunc(nodes, func(o wire.NodeStatus) bool { return o.ID != node && o.Has(what) && keeps(view, o.ID, what) }) {
+			if !slices.ContainsFunc(nodes, func(o wire.NodeStatus) bool { return o.ID != node && o.Holds(what) && keeps(view, o.ID, what) }) {
 				last = append(last, what)
 			}
 		}
@@ -76,7 +76,7 @@ func lastCopies(view *state.View, nodes []wire.NodeStatus, node string) (last []
 // keeps reports whether node should have the data named what. Journals are on some
 // nodes, everything else is on all.
 func keeps(view *state.View, node, what string) bool {
-	tenant, journal := strings.CutPrefix(what, wire.Journal(""))
+	tenant, journal := strings.CutPrefix(what, wire.JournalItem(""))
 	t, _ := view.Tenant(bulkhead.TenantID(tenant))
 	return !journal || slices.ContainsFunc(t.Voters, func(r command.Replica) bool { return r.Node == node })
 }

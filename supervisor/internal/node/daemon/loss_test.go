@@ -120,29 +120,29 @@ func TestLossIsAccepted(t *testing.T) {
 // get nothing. The one that alone has something is not removed without the operator's
 // word, whatever it is.
 func TestTheLastGoodCopyStays(t *testing.T) {
-	for _, what := range []string{wire.Share("three"), wire.Plugin("ab12"), wire.AuditFile("ab12"), wire.Journal("three"), wire.LacksAll} {
+	for _, what := range []string{wire.ShareItem("three"), wire.PluginItem("ab12"), wire.AuditFileItem("ab12"), wire.JournalItem("three"), wire.MissingAll} {
 		f, _ := lossy(t, map[bulkhead.TenantID][]string{"three": {"n1", "n2", "n3"}})
 		st := wire.ClusterStatus{Nodes: []wire.NodeStatus{{ID: "n1", Alive: true}, {ID: "n2", Alive: true}, {ID: "n3", Alive: true}}}
 		f.status = func(context.Context) wire.ClusterStatus { return st }
 		n2, n3 := &st.Nodes[1], &st.Nodes[2]
-		n2.Lacks = []string{"share/other", what}
+		n2.Missing = []string{"share/other", what}
 		n3.Alive = false // and so it counts as having nothing, until it is back
 		f.wants(t, "n1", false, "copies_at_risk")
-		n3.Alive, n3.Lacks = true, []string{what}
+		n3.Alive, n3.Missing = true, []string{what}
 		f.wants(t, "n1", false, "copies_at_risk")
 		if _, ok := f.n.cluster.State().View().Node("n1"); !ok {
 			t.Fatal("it was refused and done")
 		}
-		n3.Lacks = nil
+		n3.Missing = nil
 		f.wants(t, "n1", false, "")
 	}
 }
 
 func TestLastCopies(t *testing.T) {
 	alive := func(id string, lacks ...string) wire.NodeStatus {
-		return wire.NodeStatus{ID: id, Alive: true, Lacks: lacks}
+		return wire.NodeStatus{ID: id, Alive: true, Missing: lacks}
 	}
-	dead := func(id string, lacks ...string) wire.NodeStatus { return wire.NodeStatus{ID: id, Lacks: lacks} }
+	dead := func(id string, lacks ...string) wire.NodeStatus { return wire.NodeStatus{ID: id, Missing: lacks} }
 	f, _ := lossy(t, map[bulkhead.TenantID][]string{"two": {"n1", "n2"}})
 	for _, c := range []struct {
 		nodes []wire.NodeStatus

@@ -28,9 +28,9 @@ func (n *Node) openPeople() error {
 	return err
 }
 
-// adminPeople returns the node's admin.People, or nil if there is no identity provider.
-// It avoids an interface that holds a nil *sso.People.
-func (n *Node) adminPeople() admin.People {
+// adminPeople returns the node's admin.Authenticator, or nil if there is no identity provider.
+// It avoids an interface that holds a nil *sso.Authenticator.
+func (n *Node) adminPeople() admin.Authenticator {
 	if n.people == nil {
 		return nil
 	}

@@ -38,12 +38,12 @@ func (k *keys) Ready() bool { return k.ready() }
 
 // tokens implements gateway.Tokens with the identity providers and the look-up table.
 type tokens struct {
-	people *sso.People
+	people *sso.Authenticator
 	table  *keytable.Table
 }
 
 // newTokens returns nil if people is nil, because no identity provider is configured.
-func newTokens(people *sso.People, table *keytable.Table) gateway.Tokens {
+func newTokens(people *sso.Authenticator, table *keytable.Table) gateway.Tokens {
 	if people == nil {
 		return nil
 	}
@@ -51,7 +51,7 @@ func newTokens(people *sso.People, table *keytable.Table) gateway.Tokens {
 }
 
 func (t *tokens) Authenticate(ctx context.Context, token string) (gateway.Identity, error) {
-	m, err := t.people.Person(ctx, token)
+	m, err := t.people.IdentifyUser(ctx, token)
 	if err != nil {
 		return gateway.Identity{}, err
 	}

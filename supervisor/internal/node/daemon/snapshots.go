@@ -47,7 +47,7 @@ func (b *backups) DrillSnapshot(ctx context.Context, r io.Reader) (d wire.Snapsh
 	d.SnapshotInfo = snapshotInfo(info)
 	saved, present := st.View(), b.n.view()
 	if _, err := b.n.oldSecrets(ctx, saved); err != nil {
-		d.Key = bulkhead.AsError(err).Message
+		d.KeyError = bulkhead.AsError(err).Message
 	}
 	here := present.Continues(saved)
 	for _, id := range saved.Tenants() {
@@ -59,7 +59,7 @@ func (b *backups) DrillSnapshot(ctx context.Context, r io.Reader) (d wire.Snapsh
 			share, err := b.n.shares.exchange.Get(ctx, id, is.ShareID)
 			clear(share)
 			if err != nil {
-				d.LackShares = append(d.LackShares, id)
+				d.MissingShares = append(d.MissingShares, id)
 			}
 		}
 	}

@@ -77,7 +77,7 @@ func (n *Node) pluginFiles() map[string]relay.Item {
 	files := map[string]relay.Item{}
 	for _, o := range n.cluster.State().View().Objects(manifest.KindPlugin) {
 		p := o.Spec.(*manifest.Plugin)
-		files[p.SHA256] = relay.Item{Size: p.Size, Object: wire.Plugin(p.SHA256)}
+		files[p.SHA256] = relay.Item{Size: p.Size, Object: wire.PluginItem(p.SHA256)}
 	}
 	return files
 }
@@ -90,7 +90,7 @@ func (n *Node) weightFiles() map[string]relay.Item {
 			continue
 		}
 		for _, f := range o.Spec.(*manifest.Weights).Files {
-			files[path.Join(owner, f.SHA256)] = relay.Item{Size: f.Size, Object: wire.Weights(o.Tenant, o.Name)}
+			files[path.Join(owner, f.SHA256)] = relay.Item{Size: f.Size, Object: wire.WeightsItem(o.Tenant, o.Name)}
 		}
 	}
 	return files
@@ -98,8 +98,8 @@ func (n *Node) weightFiles() map[string]relay.Item {
 
 func (n *Node) auditFiles() map[string]relay.Item {
 	files := map[string]relay.Item{}
-	for _, f := range n.trail.store.Closed() {
-		files[f.SHA256] = relay.Item{Size: f.Size, Object: wire.AuditFile(f.SHA256)}
+	for _, f := range n.trail.store.ArchivedFiles() {
+		files[f.SHA256] = relay.Item{Size: f.Size, Object: wire.AuditFileItem(f.SHA256)}
 	}
 	return files
 }
@@ -108,12 +108,12 @@ func (n *Node) usageFiles() map[string]relay.Item {
 	files := map[string]relay.Item{}
 	for _, a := range n.cluster.State().View().ReceiptArchives("") {
 		if a.File != "" && n.ownsUsage(string(a.Tenant)) {
-			files[path.Join(string(a.Tenant), a.File)] = relay.Item{Size: a.Size, Object: wire.Receipts(a.Tenant, a.First)}
+			files[path.Join(string(a.Tenant), a.File)] = relay.Item{Size: a.Size, Object: wire.ReceiptsItem(a.Tenant, a.First)}
 		}
 	}
 	for _, c := range n.cluster.State().View().UsageArchives("") {
 		if n.ownsUsage(string(c.Tenant)) {
-			files[path.Join(string(c.Tenant), c.File)] = relay.Item{Size: c.Size, Object: wire.Usage(c.Tenant, c.Month)}
+			files[path.Join(string(c.Tenant), c.File)] = relay.Item{Size: c.Size, Object: wire.UsageItem(c.Tenant, c.Month)}
 		}
 	}
 	return files

@@ -24,8 +24,8 @@ import (
 type auditing struct {
 	store    *auditlog.Store
 	recorder *auditlog.Recorder
-	refusals *auditlog.Refusals
-	anchors  *auditlog.Anchors
+	refusals *auditlog.AuthFailures
+	anchors  *auditlog.Checkpointer
 	told     sync.Map // digests of plugins that forged has recorded
 }
 
@@ -42,15 +42,15 @@ func (n *Node) openTrail() error {
 	if err != nil {
 		return err
 	}
-	a := &auditing{refusals: auditlog.NewRefusals(log)}
+	a := &auditing{refusals: auditlog.NewAuthFailures(log)}
 	n.stocks.audit = n.stock(auditClass, 0o400, rereadWeights, n.auditFiles, nil)
 	a.store, err = auditlog.OpenStore(auditlog.StoreConfig{
 		Dir: filepath.Join(n.cfg.DataDir, auditClass), Files: n.stocks.audit, Proposer: n.cluster, View: n.view,
-		Current: func() bool { return n.ready() == nil }, Leading: n.leading,
-		Held: func(ctx context.Context, files []command.AuditFile) bool {
+		IsCurrent: func() bool { return n.ready() == nil }, IsLeader: n.leading,
+		IsReplicated: func(ctx context.Context, files []command.AuditFile) bool {
 			var names []string
 			for _, f := range files {
-				names = append(names, wire.AuditFile(f.SHA256))
+				names = append(names, wire.AuditFileItem(f.SHA256))
 			}
 			return n.held(ctx)(0, names...) // it waits by itself until all have told
 		},
@@ -59,10 +59,10 @@ func (n *Node) openTrail() error {
 	if err != nil {
 		return fmt.Errorf("open the audit trail: %w", err)
 	}
-	a.recorder = auditlog.NewRecorder(auditlog.RecorderConfig{Node: n.cfg.NodeID, Proposer: n.cluster, Keeper: a.store, Log: log})
+	a.recorder = auditlog.NewRecorder(auditlog.RecorderConfig{Node: n.cfg.NodeID, Proposer: n.cluster, Store: a.store, Log: log})
 	n.onClose(func() { a.recorder.Close() })
-	a.anchors, err = auditlog.NewAnchors(auditlog.AnchorsConfig{
-		Cluster: name, Signer: signer, Proposer: n.cluster, View: n.view, Leading: n.leading, Log: log,
+	a.anchors, err = auditlog.NewCheckpointer(auditlog.CheckpointerConfig{
+		Cluster: name, Signer: signer, Proposer: n.cluster, View: n.view, IsLeader: n.leading, Log: log,
 	})
 	n.trail = a
 	return err
@@ -83,7 +83,7 @@ func (n *Node) leading() bool {
 // refused returns a function that counts invalid credentials by client address, for the
 // given port ("admin" or "data").
 func (n *Node) refused(port string) func(netip.Addr) {
-	return func(addr netip.Addr) { n.trail.refusals.Refused(port, addr) }
+	return func(addr netip.Addr) { n.trail.refusals.Add(port, addr) }
 }
 
 // run starts the trail's background tasks in g. They end with ctx.

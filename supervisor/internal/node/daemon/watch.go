@@ -19,10 +19,10 @@ func (n *Node) openWatch() error {
 	n.watch = alerting.New(alerting.Config{
 		Cluster: n.cluster, Usage: n.ledger, RecordAudit: n.trail.recorder.Record, OpenCredential: n.box.OpenCredential, IsLeader: n.leading, Log: n.log.Named("watch"), Egress: wayOut(&n.cfg.Egress),
 		Limits: func(ctx context.Context, tenant bulkhead.TenantID) ([]control.LimitStatus, error) {
-			return admin.Ceilings(ctx, n.router, tenant, nil)
+			return admin.QueryLimits(ctx, n.router, tenant, nil)
 		},
 		KeyNetworks: func(ctx context.Context, tenant bulkhead.TenantID) (map[bulkhead.KeyID]int, error) {
-			return admin.Places(ctx, n.router, tenant)
+			return admin.QueryKeyNetworks(ctx, n.router, tenant)
 		},
 	})
 	n.metrics.MustRegister(n.watch.FailingSeconds, &alertMetrics{func() *state.View { return n.cluster.State().View() }})
