@@ -21,7 +21,7 @@ func TestCodes(t *testing.T) {
 		if c.Code <= last || !regexp.MustCompile(`^[a-z][a-z0-9_]+$`).MatchString(string(c.Code)) {
 			t.Errorf("%s after %s", c.Code, last)
 		}
-		if c.Code.Kind() != c.Kind || !strings.HasSuffix(c.Sentence, ".") {
+		if c.Code.Kind() != c.Kind || !strings.HasSuffix(c.Message, ".") {
 			t.Errorf("%+v: kind %d", c, c.Code.Kind())
 		}
 		last = c.Code

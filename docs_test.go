@@ -68,7 +68,7 @@ func TestTheNightPageIsComplete(t *testing.T) {
 	page, _, _ = strings.Cut(page, "\n## ")
 	for _, c := range bulkhead.Codes() {
 		if ours := c.Kind == bulkhead.Unavailable || c.Kind == bulkhead.Internal; ours && !strings.Contains(page, "`"+string(c.Code)+"`") {
-			t.Errorf("%s (%s) has no row", c.Code, c.Sentence)
+			t.Errorf("%s (%s) has no row", c.Code, c.Message)
 		}
 	}
 	for _, m := range regexp.MustCompile("`([a-z]+_[a-z_]+)`").FindAllStringSubmatch(page, -1) {

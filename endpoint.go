@@ -28,15 +28,15 @@ const (
 // worker need to accept, meter and refuse requests of a new one; an adapter serves
 // it once its provider.Info names it. Of two rows that fit a path, the first counts.
 var endpoints = [...]EndpointSpec{
-	{Endpoint: ChatCompletions, Allow: "POST", Prefix: "/openai", Ceilings: []string{"max_completion_tokens", "max_tokens"}},
-	{Endpoint: Completions, Allow: "POST", Prefix: "/openai", Ceilings: []string{"max_tokens"}},
+	{Endpoint: ChatCompletions, Allow: "POST", Prefix: "/openai", MaxOutputFields: []string{"max_completion_tokens", "max_tokens"}},
+	{Endpoint: Completions, Allow: "POST", Prefix: "/openai", MaxOutputFields: []string{"max_tokens"}},
 	{Endpoint: Embeddings, Allow: "POST", Prefix: "/openai"},
-	{Endpoint: Responses, Allow: "POST", Prefix: "/openai", Format: OpenAIResponses, Ceilings: []string{"max_output_tokens"}},
+	{Endpoint: Responses, Allow: "POST", Prefix: "/openai", Format: OpenAIResponses, MaxOutputFields: []string{"max_output_tokens"}},
 	{Endpoint: "responses/input_tokens", Allow: "POST", Prefix: "/openai", Free: true},
 	{Endpoint: Response + "/cancel", Allow: "POST", Prefix: "/openai", Free: true},
 	{Endpoint: Response + "/input_items", Allow: "GET, HEAD", Prefix: "/openai", Free: true},
 	{Endpoint: Response, Allow: "GET, HEAD, DELETE", Prefix: "/openai", Free: true},
-	{Endpoint: Messages, Allow: "POST", Prefix: "/anthropic", Format: Anthropic, Ceilings: []string{"max_tokens"}},
+	{Endpoint: Messages, Allow: "POST", Prefix: "/anthropic", Format: Anthropic, MaxOutputFields: []string{"max_tokens"}},
 	{Endpoint: CountTokens, Allow: "POST", Prefix: "/anthropic", Format: Anthropic, Free: true},
 	{Endpoint: "images/generations", Allow: "POST", Prefix: "/openai", Unit: ClassImages},
 	{Endpoint: "images/edits", Allow: "POST", Prefix: "/openai", Unit: ClassImages},
@@ -53,12 +53,12 @@ var endpoints = [...]EndpointSpec{
 // EndpointSpec describes an endpoint. All but feedback and the lists of models are metered calls.
 type EndpointSpec struct {
 	Endpoint
-	Allow    string    // methods, as in the header of that name
-	Format   APIFormat // of errors
-	Prefix   string    // where it exists besides /v1; "" = under every prefix
-	Ceilings []string  // body fields that bound the output tokens of one answer; none = no text is generated
-	Free     bool      // providers charge nothing: no usage is reserved or booked
-	Unit     Class     // what providers charge for, if the model's price has it; 0 = tokens
+	Allow           string    // methods, as in the header of that name
+	Format          APIFormat // of errors
+	Prefix          string    // where it exists besides /v1; "" = under every prefix
+	MaxOutputFields []string  // body fields that bound the output tokens of one answer; none = no text is generated
+	Free            bool      // providers charge nothing: no usage is reserved or booked
+	Unit            Class     // what providers charge for, if the model's price has it; 0 = tokens
 }
 
 // maxID bounds an id in a path, in bytes.
@@ -71,7 +71,7 @@ const deployments = "deployments/"
 // result is shared and must not be changed.
 func FindEndpoint(path string) *EndpointSpec {
 	for i := range endpoints {
-		if _, at := endpoints[i].ID(path); at >= 0 {
+		if _, at := endpoints[i].MatchPath(path); at >= 0 {
 			return &endpoints[i]
 		}
 	}
@@ -81,10 +81,10 @@ func FindEndpoint(path string) *EndpointSpec {
 // HasID reports whether the endpoint names a resource.
 func (e Endpoint) HasID() bool { return strings.Contains(string(e), "{id}") }
 
-// ID returns the id in a path of the endpoint and where it begins. If HasID is false, it is
+// MatchPath returns the id in a path of the endpoint and where it begins. If HasID is false, it is
 // the model that an Azure client names there; others have none, which "begins" at the end
 // of the path. at is -1 if the path is not one of the endpoint.
-func (e *EndpointSpec) ID(path string) (id string, at int) {
+func (e *EndpointSpec) MatchPath(path string) (id string, at int) {
 	before, after, hasID := strings.Cut(string(e.Endpoint), "{id}")
 	if !hasID && strings.HasPrefix(path, deployments) {
 		before, after, hasID = deployments, "/"+before, true
@@ -100,9 +100,9 @@ func (e *EndpointSpec) ID(path string) (id string, at int) {
 	return id, len(before)
 }
 
-// In reports whether list has the endpoint or one above it: who may use "responses" may
+// CoveredBy reports whether list has the endpoint or one above it: who may use "responses" may
 // also read them.
-func (e Endpoint) In(list []string) bool {
+func (e Endpoint) CoveredBy(list []string) bool {
 	return slices.ContainsFunc(list, func(name string) bool {
 		rest, ok := strings.CutPrefix(string(e), name)
 		return ok && (rest == "" || rest[0] == '/')

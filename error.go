@@ -1,63 +1,116 @@
 package bulkhead
 
 import (
-	"encoding/json"
 	"errors"
 	"net/http"
 	"strconv"
 	"time"
 )
 
-// Kind classifies an error that a client sees. It decides status, type and
-// whether a client's SDK should retry, on both sides of the process boundary.
+// Kind classifies an error that a client sees. It determines the HTTP status, the error type in
+// the response body, and whether the client's SDK retries.
 type Kind uint8
 
-// The kinds. Trouble of the infrastructure is only ever Unavailable, Upstream,
-// UpstreamRefused, UpstreamTimeout or Internal: a client must never be told that
-// its key or its limit is wrong because a disk or a node is.
+// The error kinds, with their HTTP status. An infrastructure failure is always Unavailable,
+// Upstream, UpstreamRefused, UpstreamTimeout or Internal, so that an outage is never reported
+// as a problem with the client's key or limits.
 const (
-	Internal         Kind = iota // 500: a bug
+	Internal         Kind = iota // 500: a bug in the gateway
 	InvalidRequest               // 400
 	Unauthenticated              // 401
 	PermissionDenied             // 403
 	NotFound                     // 404
-	RequestTimeout               // 408: the client was too slow
+	RequestTimeout               // 408: the client sent its request too slowly
 	Conflict                     // 409
 	TooLarge                     // 413
 	UnsupportedMedia             // 415
-	HeadTooLarge                 // 431
-	RateLimited                  // 429: a short window; retry after RetryAfter
-	QuotaExhausted               // 429: a long window; do not retry
+	HeadersTooLarge              // 431
+	RateLimited                  // 429: a short-term limit; the client may retry after RetryAfter
+	QuotaExhausted               // 429: a daily or monthly limit; the client should not retry
 	Upstream                     // 502: the provider failed
-	Unavailable                  // 503: the gateway cannot serve now
-	UpstreamTimeout              // 504
+	Unavailable                  // 503: the gateway cannot serve the request now
+	UpstreamTimeout              // 504: the provider did not respond in time
 	MethodNotAllowed             // 405
-	UpstreamRefused              // 503: the provider refuses the gateway itself until the operator acts; do not retry
+	UpstreamRefused              // 503: the provider rejects the gateway until an operator acts; the client should not retry
 	UpgradeRequired              // 426
 )
 
-// Error is an error whose Message may be shown to a client. Texts of upstreams,
-// paths and keys never go into Message; they go into Err, which is for the
-// operator's log only.
-type Error struct {
-	Kind       Kind
-	Code       Code          // for programs
-	Message    string        // for the client
-	Param      string        // the request field at fault, or ""
-	Limit      string        // the limit that refuses and what is left of it, sent as x-bulkhead-limit; empty = none does
-	RetryAfter time.Duration // when to ask again, sent as Retry-After and retry-after-ms; 0 = unknown, nothing is sent
-	Err        error         // detail for the operator; never sent
+// kindSpec says how errors of one Kind are reported.
+type kindSpec struct {
+	status        int    // HTTP status
+	openAIType    string // error.type in OpenAI's API
+	anthropicType string // error.type in Anthropic's API
 }
 
-// E returns an error of the code's kind without detail.
-func E(c Code, message string) *Error { return &Error{Kind: c.Kind(), Code: c, Message: message} }
+// kinds is the read-only table of all error kinds.
+var kinds = [...]kindSpec{
+	Internal:         {http.StatusInternalServerError, "server_error", "api_error"},
+	InvalidRequest:   {http.StatusBadRequest, "invalid_request_error", "invalid_request_error"},
+	Unauthenticated:  {http.StatusUnauthorized, "authentication_error", "authentication_error"},
+	PermissionDenied: {http.StatusForbidden, "permission_error", "permission_error"},
+	NotFound:         {http.StatusNotFound, "invalid_request_error", "not_found_error"},
+	RequestTimeout:   {http.StatusRequestTimeout, "invalid_request_error", "invalid_request_error"},
+	Conflict:         {http.StatusConflict, "invalid_request_error", "conflict_error"},
+	TooLarge:         {http.StatusRequestEntityTooLarge, "invalid_request_error", "request_too_large"},
+	UnsupportedMedia: {http.StatusUnsupportedMediaType, "invalid_request_error", "invalid_request_error"},
+	HeadersTooLarge:  {http.StatusRequestHeaderFieldsTooLarge, "invalid_request_error", "invalid_request_error"},
+	RateLimited:      {http.StatusTooManyRequests, "rate_limit_error", "rate_limit_error"},
+	QuotaExhausted:   {http.StatusTooManyRequests, "insufficient_quota", "rate_limit_error"},
+	Upstream:         {http.StatusBadGateway, "server_error", "api_error"},
+	Unavailable:      {http.StatusServiceUnavailable, "server_error", "overloaded_error"},
+	UpstreamTimeout:  {http.StatusGatewayTimeout, "server_error", "api_error"},
+	MethodNotAllowed: {http.StatusMethodNotAllowed, "invalid_request_error", "invalid_request_error"},
+	UpstreamRefused:  {http.StatusServiceUnavailable, "server_error", "api_error"},
+	UpgradeRequired:  {http.StatusUpgradeRequired, "invalid_request_error", "invalid_request_error"},
+}
 
-// With returns a copy of e that carries the operator's detail.
-func (e *Error) With(err error) *Error { c := *e; c.Err = err; return &c }
+// spec returns the table row of k. An unknown kind, which a plugin could send, counts as Internal.
+func (k Kind) spec() kindSpec {
+	if int(k) >= len(kinds) {
+		return kinds[Internal]
+	}
+	return kinds[k]
+}
 
-// At returns a copy of e that blames a field of the request.
-func (e *Error) At(param string) *Error { c := *e; c.Param = param; return &c }
+// Error is an error that can be reported to a client. Message must not contain a provider's
+// text, a file path or a secret; such details belong in Err, which is only logged.
+type Error struct {
+	Kind    Kind
+	Code    Code
+	Message string // human-readable text for the client
+	Param   string // request field that caused the error, if any
 
+	// Limit describes the exceeded limit and its remaining amount, if a limit caused the
+	// error. It is sent as x-bulkhead-limit.
+	Limit string
+
+	// RetryAfter is the delay after which the client may retry. It is sent as Retry-After
+	// and retry-after-ms unless it is zero.
+	RetryAfter time.Duration
+
+	Err error // underlying cause for the operator's log; never sent to the client
+}
+
+// NewError returns an Error with the given code and message, and the kind of that code.
+func NewError(code Code, message string) *Error {
+	return &Error{Kind: code.Kind(), Code: code, Message: message}
+}
+
+// WithCause returns a copy of e whose underlying cause is err.
+func (e *Error) WithCause(err error) *Error {
+	clone := *e
+	clone.Err = err
+	return &clone
+}
+
+// WithParam returns a copy of e that names param as the request field that caused the error.
+func (e *Error) WithParam(param string) *Error {
+	clone := *e
+	clone.Param = param
+	return &clone
+}
+
+// Error returns the code followed by the underlying cause, or by the message if there is no cause.
 func (e *Error) Error() string {
 	if e.Err != nil {
 		return string(e.Code) + ": " + e.Err.Error()
@@ -65,183 +118,44 @@ func (e *Error) Error() string {
 	return string(e.Code) + ": " + e.Message
 }
 
+// Unwrap returns the underlying cause.
 func (e *Error) Unwrap() error { return e.Err }
 
-// AsError finds the *Error in err's chain, or wraps err as Internal with a text
-// that tells nothing about the inside.
+// AsError returns the first *Error in err's chain. If there is none, it wraps err in an Internal
+// error with a generic message.
 func AsError(err error) *Error {
 	var e *Error
 	if errors.As(err, &e) {
 		return e
 	}
-	return &Error{Kind: Internal, Code: CodeInternalError, Message: "The gateway failed to handle the request.", Err: err}
+	return NewError(CodeInternalError, CodeInternalError.Message()).WithCause(err)
 }
 
-// Status is the HTTP status of the kind.
-func (e *Error) Status() int {
-	switch e.Kind {
-	case InvalidRequest:
-		return http.StatusBadRequest
-	case Unauthenticated:
-		return http.StatusUnauthorized
-	case PermissionDenied:
-		return http.StatusForbidden
-	case NotFound:
-		return http.StatusNotFound
-	case MethodNotAllowed:
-		return http.StatusMethodNotAllowed
-	case UpgradeRequired:
-		return http.StatusUpgradeRequired
-	case RequestTimeout:
-		return http.StatusRequestTimeout
-	case Conflict:
-		return http.StatusConflict
-	case TooLarge:
-		return http.StatusRequestEntityTooLarge
-	case UnsupportedMedia:
-		return http.StatusUnsupportedMediaType
-	case HeadTooLarge:
-		return http.StatusRequestHeaderFieldsTooLarge
-	case RateLimited, QuotaExhausted:
-		return http.StatusTooManyRequests
-	case Upstream:
-		return http.StatusBadGateway
-	case Unavailable, UpstreamRefused:
-		return http.StatusServiceUnavailable
-	case UpstreamTimeout:
-		return http.StatusGatewayTimeout
-	}
-	return http.StatusInternalServerError
-}
+// Status returns the HTTP status of e.
+func (e *Error) Status() int { return e.Kind.spec().status }
 
-// APIFormat is the JSON form of errors that a client's SDK expects.
-type APIFormat uint8
-
-// The shapes.
-const (
-	OpenAI          APIFormat = iota // {"error":{"message","type","param","code","request_id"}}
-	Anthropic                        // {"type":"error","error":{"type","message"},"request_id"}
-	OpenAIResponses                  // as OpenAI, but for started streams and what no retry mends
-)
-
-// Body renders the error for a client, without a trailing newline.
-func (e *Error) Body(s APIFormat, id RequestID) []byte {
-	if s == Anthropic {
-		return mustJSON(anthropicError{
-			Type: "error", RequestID: id,
-			Error: anthropicDetail{Type: e.anthropicType(), Message: e.Message, Details: &ownCode{e.Code}},
-		})
-	}
-	d := e.openAIDetail(id)
-	if s == OpenAIResponses && e.Kind == UpstreamRefused { // Codex asks 30 times after any other 5xx
-		word := overloaded
-		d.Code, d.Details = &word, &ownCode{e.Code}
-	}
-	return mustJSON(openAIError{d})
-}
-
-func (e *Error) openAIDetail(id RequestID) openAIDetail {
-	d := openAIDetail{Message: e.Message, Type: e.openAIType(), RequestID: id}
-	if e.Param != "" {
-		d.Param = &e.Param
-	}
-	if e.Code != "" {
-		d.Code = &e.Code
-	}
-	return d
-}
-
-// SetHeader sets content type, x-bulkhead-limit, and Retry-After, retry-after-ms and
-// x-should-retry as the OpenAI and Anthropic SDKs read them. Without RetryAfter a client backs off
-// by its own rules. QuotaExhausted gets no Retry-After: Node's SDK would sleep until
-// the end of the month.
+// SetHeader sets the response headers for e: the content type, x-bulkhead-limit, and the retry
+// headers that the OpenAI and Anthropic SDKs read. Without RetryAfter a client uses its own
+// backoff. QuotaExhausted gets no Retry-After, because OpenAI's Node SDK would sleep until the
+// end of the month.
 func (e *Error) SetHeader(h http.Header) {
 	h.Set("Content-Type", "application/json")
 	if e.Limit != "" {
 		h.Set("X-Bulkhead-Limit", e.Limit)
 	}
+
+	// The SDKs retry 409, 429 and 503 unless x-should-retry forbids it.
+	permanentConflict := e.Kind == Conflict && e.RetryAfter == 0
 	switch {
-	case e.Kind == QuotaExhausted || e.Kind == UpstreamRefused,
-		e.Kind == Conflict && e.RetryAfter == 0: // SDKs try a 409 again
+	case e.Kind == QuotaExhausted || e.Kind == UpstreamRefused || permanentConflict:
 		h.Set("X-Should-Retry", "false")
 	case e.RetryAfter > 0:
-		h.Set("Retry-After", strconv.FormatInt(int64((e.RetryAfter+time.Second-1)/time.Second), 10))
-		h.Set("Retry-After-Ms", strconv.FormatInt(int64((e.RetryAfter+time.Millisecond-1)/time.Millisecond), 10))
+		h.Set("Retry-After", formatRoundedUp(e.RetryAfter, time.Second))
+		h.Set("Retry-After-Ms", formatRoundedUp(e.RetryAfter, time.Millisecond))
 	}
 }
 
-type openAIError struct {
-	Error openAIDetail `json:"error"`
-}
-
-type openAIDetail struct {
-	Message   string    `json:"message"`
-	Type      string    `json:"type"`
-	Param     *string   `json:"param"`
-	Code      *Code     `json:"code"`
-	RequestID RequestID `json:"request_id,omitempty"`
-	Details   *ownCode  `json:"details,omitempty"`
-}
-
-type anthropicError struct {
-	Type      string          `json:"type"`
-	Error     anthropicDetail `json:"error"`
-	RequestID RequestID       `json:"request_id,omitempty"`
-}
-
-type anthropicDetail struct {
-	Type    string   `json:"type"`
-	Message string   `json:"message"`
-	Details *ownCode `json:"details,omitempty"`
-}
-
-// ownCode is the gateway's code where the API has no place for it, or a word of its own.
-type ownCode struct {
-	ErrorCode Code `json:"error_code"`
-}
-
-func (e *Error) openAIType() string {
-	switch e.Kind {
-	case Unauthenticated:
-		return "authentication_error"
-	case PermissionDenied:
-		return "permission_error"
-	case RateLimited:
-		return "rate_limit_error"
-	case QuotaExhausted:
-		return "insufficient_quota"
-	case Internal, Upstream, UpstreamRefused, Unavailable, UpstreamTimeout:
-		return "server_error"
-	}
-	return "invalid_request_error"
-}
-
-func (e *Error) anthropicType() string {
-	switch e.Kind {
-	case Unauthenticated:
-		return "authentication_error"
-	case PermissionDenied:
-		return "permission_error"
-	case NotFound:
-		return "not_found_error"
-	case Conflict:
-		return "conflict_error"
-	case TooLarge:
-		return "request_too_large"
-	case RateLimited, QuotaExhausted:
-		return "rate_limit_error"
-	case Unavailable:
-		return "overloaded_error"
-	case Internal, Upstream, UpstreamRefused, UpstreamTimeout:
-		return "api_error"
-	}
-	return "invalid_request_error"
-}
-
-func mustJSON(v any) []byte {
-	b, err := json.Marshal(v)
-	if err != nil {
-		panic("internal error: encode error body: " + err.Error())
-	}
-	return b
+// formatRoundedUp formats d as a decimal number of units, rounded up.
+func formatRoundedUp(d, unit time.Duration) string {
+	return strconv.FormatInt(int64((d+unit-1)/unit), 10)
 }

@@ -14,7 +14,7 @@ import (
 // TestErrorNeverShowsDetail: what is for the operator stays with the operator,
 // in both shapes.
 func TestErrorNeverShowsDetail(t *testing.T) {
-	e := (&bulkhead.Error{Kind: bulkhead.Upstream, Code: "upstream_failed", Message: "The provider failed."}).With(errors.New("secret 10.0.0.7"))
+	e := (&bulkhead.Error{Kind: bulkhead.Upstream, Code: "upstream_failed", Message: "The provider failed."}).WithCause(errors.New("secret 10.0.0.7"))
 	for _, shape := range []bulkhead.APIFormat{bulkhead.OpenAI, bulkhead.Anthropic} {
 		if body := string(e.Body(shape, "req_1")); strings.Contains(body, "secret") {
 			t.Errorf("shape %d shows the detail: %s", shape, body)
@@ -40,7 +40,7 @@ func TestOpenAIShapeHasAllKeys(t *testing.T) {
 
 // TestCodexStops: after any other answer with 5xx Codex 0.177 asks 30 times.
 func TestCodexStops(t *testing.T) {
-	e := bulkhead.E(bulkhead.CodeUpstreamAuthFailed, "No.")
+	e := bulkhead.NewError(bulkhead.CodeUpstreamAuthFailed, "No.")
 	const want = `{"error":{"message":"No.","type":"server_error","param":null,"code":"server_is_overloaded","request_id":"req_1","details":{"error_code":"upstream_auth_failed"}}}`
 	if got := string(e.Body(bulkhead.OpenAIResponses, "req_1")); got != want || e.Status() != http.StatusServiceUnavailable {
 		t.Errorf("%d %s", e.Status(), got)

@@ -17,9 +17,9 @@ type TenantID string
 // KeyID names an API key; it is not the key and may be logged.
 type KeyID string
 
-// PersonPrefix begins the ids of people who use a token of their own instead of a key, and
+// UserIDPrefix begins the ids of people who use a token of their own instead of a key, and
 // no key's id.
-const PersonPrefix = "person_"
+const UserIDPrefix = "person_"
 
 // RequestID names one client request. It is minted by the gateway, never taken
 // from a client.

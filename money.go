@@ -141,8 +141,8 @@ func (t Total) Abs() Total {
 	return t
 }
 
-// Share returns t * part, rounded down to a whole pico-unit.
-func (t Total) Share(part *big.Rat) Total {
+// MulRat returns t * part, rounded down to a whole pico-unit.
+func (t Total) MulRat(part *big.Rat) Total {
 	n := new(big.Int).Mul(t.int(), part.Num())
 	return totalOf(n.Div(n, part.Denom()))
 }
@@ -153,16 +153,16 @@ func (t Total) IsZero() bool { return t == Total{} }
 // Cmp returns -1, 0 or 1 as t is less than, equal to or more than u.
 func (t Total) Cmp(u Total) int { return cmp.Or(cmp.Compare(t.hi, u.hi), cmp.Compare(t.lo, u.lo)) }
 
-// Fixed returns t in pico-units as a big-endian two's complement, the form of DECIMAL(38,12) in
+// Decimal128 returns t in pico-units as a big-endian two's complement, the form of DECIMAL(38,12) in
 // Parquet.
-func (t Total) Fixed() (b [16]byte) {
+func (t Total) Decimal128() (b [16]byte) {
 	binary.BigEndian.PutUint64(b[:8], uint64(t.hi))
 	binary.BigEndian.PutUint64(b[8:], t.lo)
 	return b
 }
 
-// TotalOfFixed returns the amount of which Fixed returned b.
-func TotalOfFixed(b [16]byte) Total {
+// TotalFromDecimal128 returns the amount of which Fixed returned b.
+func TotalFromDecimal128(b [16]byte) Total {
 	return Total{int64(binary.BigEndian.Uint64(b[:8])), binary.BigEndian.Uint64(b[8:])}
 }
 

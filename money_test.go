@@ -84,7 +84,7 @@ func TestTotal(t *testing.T) {
 		if b[0] >= 1<<7 {
 			v.Sub(v, new(big.Int).Lsh(big.NewInt(1), 128))
 		}
-		return bulkhead.TotalOfFixed(b), v
+		return bulkhead.TotalFromDecimal128(b), v
 	}
 	check := func(t *rapid.T, what string, got bulkhead.Total, want *big.Int) {
 		if want.Cmp(most) > 0 {
@@ -93,7 +93,7 @@ func TestTotal(t *testing.T) {
 			want = least
 		}
 		pico, ok := new(big.Rat).SetString(got.String())
-		if back, err := bulkhead.ParseTotal(got.String()); !ok || err != nil || back != got || bulkhead.TotalOfFixed(got.Fixed()) != got {
+		if back, err := bulkhead.ParseTotal(got.String()); !ok || err != nil || back != got || bulkhead.TotalFromDecimal128(got.Decimal128()) != got {
 			t.Fatalf("%s = %s, which reads as %s, %v", what, got, back, err)
 		}
 		if pico.Mul(pico, big.NewRat(1e12, 1)); pico.Cmp(new(big.Rat).SetInt(want)) != 0 {
@@ -109,7 +109,7 @@ func TestTotal(t *testing.T) {
 			check(t, "|a|", a.Abs(), new(big.Int).Abs(x))
 			check(t, "b + (0 - a)", b.Plus(bulkhead.Total{}.Minus(a)), new(big.Int).Sub(y, x))
 		}
-		check(t, "a * 2/3", a.Share(big.NewRat(2, 3)), new(big.Int).Div(new(big.Int).Mul(x, big.NewInt(2)), big.NewInt(3)))
+		check(t, "a * 2/3", a.MulRat(big.NewRat(2, 3)), new(big.Int).Div(new(big.Int).Mul(x, big.NewInt(2)), big.NewInt(3)))
 		if a.Cmp(b) != x.Cmp(y) || a.IsZero() != (x.Sign() == 0) {
 			t.Fatalf("%s against %s: %d", a, b, a.Cmp(b))
 		}

@@ -44,57 +44,57 @@ const (
 	ClassCharacters   Class = 12
 	ClassSearchUnits  Class = 13
 
-	Classes = 15 // number of classes
+	NumClasses = 15 // number of classes
 )
 
-// Side says what a class counts.
-type Side uint8
+// ClassKind says what a class counts.
+type ClassKind uint8
 
 // The sides.
 const (
-	Prompt    Side = iota // tokens of the prompt
-	Generated             // tokens of the answer
-	Unit                  // no tokens
+	PromptTokens    ClassKind = iota // tokens of the prompt
+	GeneratedTokens                  // tokens of the answer
+	NonTokenUnits                    // no tokens
 )
 
 // classes is a read-only table; the order is that of Usage's fields.
-var classes = [Classes]struct {
+var classes = [NumClasses]struct {
 	name string
-	side Side
+	side ClassKind
 	like Class // the class whose price it has where it has none of its own, and that older sums count it in; of a Unit itself
 	of   func(*Usage) *int64
 }{
-	{"input", Prompt, ClassInput, func(u *Usage) *int64 { return &u.Input }},
-	{"cache_read", Prompt, ClassInput, func(u *Usage) *int64 { return &u.CacheRead }},
-	{"cache_write", Prompt, ClassInput, func(u *Usage) *int64 { return &u.CacheWrite }},
-	{"output", Generated, ClassOutput, func(u *Usage) *int64 { return &u.Output }},
-	{"reasoning", Generated, ClassOutput, func(u *Usage) *int64 { return &u.Reasoning }},
-	{"cache_write_hour", Prompt, ClassCacheWrite, func(u *Usage) *int64 { return &u.CacheWriteHour }},
-	{"audio_input", Prompt, ClassInput, func(u *Usage) *int64 { return &u.AudioInput }},
-	{"image_input", Prompt, ClassInput, func(u *Usage) *int64 { return &u.ImageInput }},
-	{"audio_output", Generated, ClassOutput, func(u *Usage) *int64 { return &u.AudioOutput }},
-	{"image_output", Generated, ClassOutput, func(u *Usage) *int64 { return &u.ImageOutput }},
-	{"images", Unit, 10, func(u *Usage) *int64 { return &u.Images }},
-	{"audio_seconds", Unit, 11, func(u *Usage) *int64 { return &u.AudioSeconds }},
-	{"characters", Unit, 12, func(u *Usage) *int64 { return &u.Characters }},
-	{"search_units", Unit, 13, func(u *Usage) *int64 { return &u.SearchUnits }},
-	{"web_searches", Unit, 14, func(u *Usage) *int64 { return &u.WebSearches }},
+	{"input", PromptTokens, ClassInput, func(u *Usage) *int64 { return &u.Input }},
+	{"cache_read", PromptTokens, ClassInput, func(u *Usage) *int64 { return &u.CacheRead }},
+	{"cache_write", PromptTokens, ClassInput, func(u *Usage) *int64 { return &u.CacheWrite }},
+	{"output", GeneratedTokens, ClassOutput, func(u *Usage) *int64 { return &u.Output }},
+	{"reasoning", GeneratedTokens, ClassOutput, func(u *Usage) *int64 { return &u.Reasoning }},
+	{"cache_write_hour", PromptTokens, ClassCacheWrite, func(u *Usage) *int64 { return &u.CacheWriteHour }},
+	{"audio_input", PromptTokens, ClassInput, func(u *Usage) *int64 { return &u.AudioInput }},
+	{"image_input", PromptTokens, ClassInput, func(u *Usage) *int64 { return &u.ImageInput }},
+	{"audio_output", GeneratedTokens, ClassOutput, func(u *Usage) *int64 { return &u.AudioOutput }},
+	{"image_output", GeneratedTokens, ClassOutput, func(u *Usage) *int64 { return &u.ImageOutput }},
+	{"images", NonTokenUnits, 10, func(u *Usage) *int64 { return &u.Images }},
+	{"audio_seconds", NonTokenUnits, 11, func(u *Usage) *int64 { return &u.AudioSeconds }},
+	{"characters", NonTokenUnits, 12, func(u *Usage) *int64 { return &u.Characters }},
+	{"search_units", NonTokenUnits, 13, func(u *Usage) *int64 { return &u.SearchUnits }},
+	{"web_searches", NonTokenUnits, 14, func(u *Usage) *int64 { return &u.WebSearches }},
 }
 
 // Name is the class's name in receipts and price books.
 func (c Class) Name() string { return classes[c].name }
 
-// Side says what the class counts.
-func (c Class) Side() Side { return classes[c].side }
+// Kind says what the class counts.
+func (c Class) Kind() ClassKind { return classes[c].side }
 
-// Like is the class whose price this one has if it has none of its own; a Unit's is the
+// PriceFallback is the class whose price this one has if it has none of its own; a Unit's is the
 // class itself.
-func (c Class) Like() Class { return classes[c].like }
+func (c Class) PriceFallback() Class { return classes[c].like }
 
-// Of returns the field of u that counts the class.
-func (u *Usage) Of(c Class) *int64 { return classes[c].of(u) }
+// Counter returns the field of u that counts the class.
+func (u *Usage) Counter(c Class) *int64 { return classes[c].of(u) }
 
-func (u *Usage) sum(s Side) (sum int64) {
+func (u *Usage) sum(s ClassKind) (sum int64) {
 	for c, n := range u.counts() {
 		if classes[c].side == s {
 			sum += n
@@ -105,15 +105,15 @@ func (u *Usage) sum(s Side) (sum int64) {
 
 // counts returns the count of each class. Of does the same for one, but what it is given goes
 // to the heap.
-func (u *Usage) counts() [Classes]int64 {
+func (u *Usage) counts() [NumClasses]int64 {
 	return [...]int64{
 		u.Input, u.CacheRead, u.CacheWrite, u.Output, u.Reasoning, u.CacheWriteHour, u.AudioInput, u.ImageInput, u.AudioOutput, u.ImageOutput,
 		u.Images, u.AudioSeconds, u.Characters, u.SearchUnits, u.WebSearches,
 	}
 }
 
-// Plus adds v to u, class by class. Sums stop at the largest int64.
-func (u *Usage) Plus(v Usage) {
+// Add adds v to u, class by class. Sums stop at the largest int64.
+func (u *Usage) Add(v Usage) {
 	for c, more := range v.counts() {
 		n := classes[c].of(u)
 		if *n += more; *n < 0 {
@@ -122,13 +122,13 @@ func (u *Usage) Plus(v Usage) {
 	}
 }
 
-// Folded returns u with the tokens of every class beyond the first five counted in the one
+// Collapsed returns u with the tokens of every class beyond the first five counted in the one
 // of these that it is Like, and without units.
-func (u Usage) Folded() Usage {
-	for c := Class(Classes - 1); c > ClassReasoning; c-- {
-		n := u.Of(c)
-		if c.Side() != Unit {
-			*u.Of(c.Like()) += *n
+func (u Usage) Collapsed() Usage {
+	for c := Class(NumClasses - 1); c > ClassReasoning; c-- {
+		n := u.Counter(c)
+		if c.Kind() != NonTokenUnits {
+			*u.Counter(c.PriceFallback()) += *n
 		}
 		*n = 0
 	}
@@ -136,10 +136,10 @@ func (u Usage) Folded() Usage {
 }
 
 // InputTokens is the whole prompt.
-func (u Usage) InputTokens() int64 { return u.sum(Prompt) }
+func (u Usage) InputTokens() int64 { return u.sum(PromptTokens) }
 
 // OutputTokens is everything generated: visible output and reasoning.
-func (u Usage) OutputTokens() int64 { return u.sum(Generated) }
+func (u Usage) OutputTokens() int64 { return u.sum(GeneratedTokens) }
 
 // Total is every token of the attempt; token limits count it.
 func (u Usage) Total() int64 { return u.InputTokens() + u.OutputTokens() }
@@ -150,13 +150,13 @@ const MaxTokens = 1 << 40
 
 // Valid reports whether every class is within 0..MaxTokens.
 func (u Usage) Valid() bool {
-	_, all := u.Sound()
+	_, all := u.Sanitized()
 	return all
 }
 
-// Sound returns u without the classes that are not valid, which become 0, and
+// Sanitized returns u without the classes that are not valid, which become 0, and
 // reports whether all were.
-func (u Usage) Sound() (sound Usage, all bool) {
+func (u Usage) Sanitized() (sound Usage, all bool) {
 	all = true
 	for c := range classes {
 		if n := classes[c].of(&u); *n < 0 || *n > MaxTokens {
@@ -167,7 +167,7 @@ func (u Usage) Sound() (sound Usage, all bool) {
 }
 
 // Rates are the prices of one of each class, in pico-units.
-type Rates [Classes]Money
+type Rates [NumClasses]Money
 
 // Cost prices a usage, saturating.
 func (r *Rates) Cost(u Usage) (cost Money) {
@@ -177,8 +177,8 @@ func (r *Rates) Cost(u Usage) (cost Money) {
 	return cost
 }
 
-// Worst is the highest price of a token of one side: reservations use it.
-func (r *Rates) Worst(s Side) (worst Money) {
+// MaxRate is the highest price of a token of one side: reservations use it.
+func (r *Rates) MaxRate(s ClassKind) (worst Money) {
 	for c, rate := range r {
 		if classes[c].side == s {
 			worst = max(worst, rate)

@@ -8,11 +8,11 @@ import (
 
 // TestClasses: each class counts on one side, and costs its own price.
 func TestClasses(t *testing.T) {
-	for c := range bulkhead.Class(bulkhead.Classes) {
+	for c := range bulkhead.Class(bulkhead.NumClasses) {
 		var u bulkhead.Usage
-		*u.Of(c) = 7
+		*u.Counter(c) = 7
 		var want [3]int64
-		if want[c.Side()] = 7; want[bulkhead.Prompt] != u.InputTokens() || want[bulkhead.Generated] != u.OutputTokens() {
+		if want[c.Kind()] = 7; want[bulkhead.PromptTokens] != u.InputTokens() || want[bulkhead.GeneratedTokens] != u.OutputTokens() {
 			t.Errorf("%s: %d in, %d out", c.Name(), u.InputTokens(), u.OutputTokens())
 		}
 		var r bulkhead.Rates
@@ -21,9 +21,9 @@ func TestClasses(t *testing.T) {
 		}
 		into := c
 		if c > bulkhead.ClassReasoning {
-			into = c.Like()
+			into = c.PriceFallback()
 		}
-		if folded := u.Folded(); folded.Total() != u.Total() || *folded.Of(into) != u.Total() {
+		if folded := u.Collapsed(); folded.Total() != u.Total() || *folded.Counter(into) != u.Total() {
 			t.Errorf("%s: folded into %+v", c.Name(), folded)
 		}
 	}

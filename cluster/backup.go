@@ -95,7 +95,7 @@ func (n *Node) RestoreSnapshot(ctx context.Context, r io.Reader) error {
 	defer cancel()
 	info, saved, err := readBackup(r)
 	if err != nil {
-		return bulkhead.E(bulkhead.CodeSnapshotDamaged, "The snapshot is damaged or not one.").With(err)
+		return bulkhead.NewError(bulkhead.CodeSnapshotDamaged, "The file is damaged or is not a snapshot.").WithCause(err)
 	}
 	if err := n.ownSnapshot(saved); err != nil {
 		return err
@@ -149,7 +149,7 @@ func (n *Node) ownSnapshot(saved *state.State) error {
 	mine, ok := view.Cluster()
 	c, _ := saved.View().Cluster()
 	if ok && c.ID != mine.ID && len(view.Tenants()) > 0 && !view.Continues(saved.View()) {
-		return bulkhead.E(bulkhead.CodeForeignSnapshot, "The snapshot is of another cluster, and this one has tenants of its own.")
+		return bulkhead.NewError(bulkhead.CodeForeignSnapshot, "The snapshot is of another cluster, and this one has tenants of its own.")
 	}
 	return nil
 }

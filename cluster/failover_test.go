@@ -87,7 +87,7 @@ func (tr *trio) restart(t *testing.T, id string) {
 func (tr *trio) forward(ctx context.Context, leader string, raw []byte) (ForwardResult, error) {
 	n := tr.node(leader)
 	if n == nil {
-		return ForwardResult{}, bulkhead.E(bulkhead.CodeNodeUnreachable, "The node cannot be reached.")
+		return ForwardResult{}, bulkhead.NewError(bulkhead.CodeNodeUnreachable, "The node cannot be reached.")
 	}
 	return n.HandleForward(ctx, raw)
 }

@@ -58,7 +58,7 @@ func (n *Node) HandleForward(ctx context.Context, raw []byte) (ForwardResult, er
 	case errors.Is(err, state.ErrUnknown) || err == nil && env.Command == nil:
 		return ForwardResult{Rejection: refusalOf(levelTooLow())}, nil // a command of a newer build must not enter the log
 	case err != nil:
-		return ForwardResult{}, bulkhead.E(bulkhead.CodeInvalidCommand, "The change cannot be decoded.").With(err)
+		return ForwardResult{}, bulkhead.NewError(bulkhead.CodeInvalidCommand, "The change cannot be decoded.").WithCause(err)
 	}
 	if err := n.gate(env.Command); err != nil {
 		return ForwardResult{Rejection: refusalOf(bulkhead.AsError(err))}, nil

@@ -84,7 +84,7 @@ func TestForwardedResultsAreTheSame(t *testing.T) {
 }
 
 func TestOutcomesOfSending(t *testing.T) {
-	unreachable := bulkhead.E(bulkhead.CodeNodeUnreachable, "no")
+	unreachable := bulkhead.NewError(bulkhead.CodeNodeUnreachable, "no")
 	for _, c := range []struct {
 		what   string
 		answer ForwardResult

@@ -63,7 +63,7 @@ func (n *Node) describe(m *Member) {
 // refused, or ErrUnknownOutcome.
 func (n *Node) AddNonvoter(ctx context.Context, id string) error {
 	if id == "" || len(id) > maxNodeID {
-		return bulkhead.E(bulkhead.CodeInvalidNode, "A node id has 1 to 128 bytes.")
+		return bulkhead.NewError(bulkhead.CodeInvalidNode, "A node ID must have 1 to 128 bytes.")
 	}
 	return n.reshape(ctx, id, func(m *Member, timeout time.Duration) raft.Future {
 		if m != nil {
@@ -128,7 +128,7 @@ func (n *Node) reshape(ctx context.Context, id string, change memberChange) erro
 func (n *Node) reshapeChecked(ctx context.Context, id string, check memberCheck, change memberChange) error {
 	return n.reshapeWith(ctx, id, func(all []Member, m *Member) error {
 		if m == nil {
-			return bulkhead.E(bulkhead.CodeNodeNotFound, "The cluster has no such member.")
+			return bulkhead.NewError(bulkhead.CodeNodeNotFound, "The cluster has no such member.")
 		}
 		return check(all, m)
 	}, change)
@@ -169,7 +169,7 @@ func (n *Node) mayVote(_ []Member, m *Member) error {
 	if m.Voter || m.Stable {
 		return nil
 	}
-	return bulkhead.E(bulkhead.CodeNodeNotStable,
+	return bulkhead.NewError(bulkhead.CodeNodeNotStable,
 		fmt.Sprintf("The node has not kept up for %s yet; it lacks %d entries.", n.cfg.StableFor, m.Lag))
 }
 
@@ -189,7 +189,7 @@ func (n *Node) mayLose(all []Member, m *Member) error {
 		}
 	}
 	if alive < voters/2+1 {
-		return bulkhead.E(bulkhead.CodeQuorumAtRisk,
+		return bulkhead.NewError(bulkhead.CodeQuorumAtRisk,
 			fmt.Sprintf("Without the node %d of %d voters would be alive, fewer than a quorum.", alive, voters))
 	}
 	if m.ID == n.cfg.NodeID {

@@ -73,9 +73,9 @@ func (n *Node) encode(id string, cmd command.Command) ([]byte, error) {
 	case errors.As(err, &refusal):
 		return nil, refusal
 	case errors.Is(err, state.ErrTooLarge):
-		return nil, bulkhead.E(bulkhead.CodeCommandTooLarge, "The change is too large; split it.").With(err)
+		return nil, bulkhead.NewError(bulkhead.CodeCommandTooLarge, "The change is too large; split it.").WithCause(err)
 	case err != nil:
-		return nil, bulkhead.E(bulkhead.CodeInvalidCommand, "The change cannot be encoded.").With(err)
+		return nil, bulkhead.NewError(bulkhead.CodeInvalidCommand, "The change cannot be encoded.").WithCause(err)
 	}
 	return raw, n.gate(cmd)
 }
@@ -91,8 +91,8 @@ func (n *Node) gate(cmd command.Command) error {
 }
 
 func levelTooLow() *bulkhead.Error {
-	return bulkhead.E(bulkhead.CodeLevelTooLow,
-		"Not every node of the cluster knows this change yet. Finish the upgrade first.")
+	return bulkhead.NewError(bulkhead.CodeLevelTooLow,
+		"Not every node of the cluster supports this change yet. Finish the upgrade first.")
 }
 
 // proposal is a command that is being proposed, with what is known of earlier attempts.
@@ -185,7 +185,7 @@ func (n *Node) attempt(ctx context.Context, p *proposal, changed <-chan struct{}
 var errNoForward = errors.New("another node leads, and this one cannot reach it")
 
 func unavailable(err error) error {
-	e := bulkhead.E(bulkhead.CodeClusterUnavailable, "The cluster cannot take changes now. Try again.")
+	e := bulkhead.NewError(bulkhead.CodeClusterUnavailable, "The cluster cannot accept changes now. Try again.")
 	e.RetryAfter = time.Second
-	return e.With(err)
+	return e.WithCause(err)
 }

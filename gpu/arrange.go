@@ -12,14 +12,14 @@ import (
 type search struct {
 	limit   int
 	private map[string]bool // tenants with an exclusive slice; all others are alike
-	kinds   []Want
+	kinds   []Request
 	wants   []int // number of each kind
 }
 
 // way is what happens on the last card, and on those before it.
 type way struct {
 	open   []int // slices of each kind that need a place; negative: places for slices of later cards
-	leave  []Taken
+	leave  []Allocation
 	fill   []spot
 	moves  int // on all cards
 	before *way
@@ -28,11 +28,11 @@ type way struct {
 // spot is a place for a slice of a kind.
 type spot struct {
 	kind int
-	at   Place
+	at   Placement
 }
 
 // arrange finds places for all wants together.
-func (n *node) arrange(wants []Want, limit int) (Arrangement, bool) {
+func (n *node) arrange(wants []Request, limit int) (Arrangement, bool) {
 	all := slices.Clone(wants)
 	for _, c := range n.cards {
 		for _, t := range c.claimed() {
@@ -63,7 +63,7 @@ func (n *node) arrange(wants []Want, limit int) (Arrangement, bool) {
 }
 
 // classify finds the kinds of slices.
-func (s *search) classify(all []Want) {
+func (s *search) classify(all []Request) {
 	for _, w := range all {
 		s.private[w.Tenant] = s.private[w.Tenant] || w.Exclusive
 	}
@@ -75,8 +75,8 @@ func (s *search) classify(all []Want) {
 }
 
 // plain returns what w has in common with all of its kind.
-func (s *search) plain(w Want) Want {
-	w.Claim, w.Share = "", Share{}
+func (s *search) plain(w Request) Request {
+	w.Claim, w.Resources = "", Resources{}
 	if !s.private[w.Tenant] {
 		w.Tenant = ""
 	}
@@ -84,7 +84,7 @@ func (s *search) plain(w Want) Want {
 }
 
 // kind returns the number of the kind of w, or -1.
-func (s *search) kind(w Want) int { return slices.Index(s.kinds, s.plain(w)) }
+func (s *search) kind(w Request) int { return slices.Index(s.kinds, s.plain(w)) }
 
 // steps returns what can happen on a card: some of its slices leave, then others come.
 func (s *search) steps(c card) []*way {
@@ -110,8 +110,8 @@ func (s *search) steps(c card) []*way {
 			}
 		}
 	}
-	var leave func(c card, rest []Taken, w way)
-	leave = func(c card, rest []Taken, w way) {
+	var leave func(c card, rest []Allocation, w way)
+	leave = func(c card, rest []Allocation, w way) {
 		if len(rest) == 0 {
 			fill(c, spots, w)
 			return
@@ -125,8 +125,8 @@ func (s *search) steps(c card) []*way {
 		}
 	}
 	claimed := c.claimed()
-	others := slices.DeleteFunc(slices.Clone(c.on), func(t Taken) bool { return t.Claim != "" })
-	leave(card{Card: c.Card, on: others}, claimed, start)
+	others := slices.DeleteFunc(slices.Clone(c.on), func(t Allocation) bool { return t.Claim != "" })
+	leave(card{Device: c.Device, on: others}, claimed, start)
 	return all.ways
 }
 
@@ -184,28 +184,28 @@ func (t *tallies) add(w *way) {
 }
 
 // arrangement follows the steps back and gives each slice a place of its kind.
-func (s *search) arrangement(w *way, wants []Want) (a Arrangement) {
-	free := make([][]Place, len(s.kinds))
-	var leave []Taken
+func (s *search) arrangement(w *way, wants []Request) (a Arrangement) {
+	free := make([][]Placement, len(s.kinds))
+	var leave []Allocation
 	for ; w != nil; w = w.before {
 		leave = append(leave, w.leave...)
 		for _, sp := range w.fill {
 			free[sp.kind] = append(free[sp.kind], sp.at)
 		}
 	}
-	next := func(w Want) (p Place) {
+	next := func(w Request) (p Placement) {
 		if w.gpu() {
 			k := s.kind(w)
 			p, free[k] = free[k][0], free[k][1:]
 		}
-		p.Share = w.Share
+		p.Resources = w.Resources
 		return p
 	}
 	for _, w := range wants {
-		a.Places = append(a.Places, next(w))
+		a.Placements = append(a.Placements, next(w))
 	}
 	for _, t := range leave {
-		a.Moves = append(a.Moves, Move{Taken: t, To: next(t.want())})
+		a.Moves = append(a.Moves, Move{Allocation: t, To: next(t.want())})
 	}
 	return a
 }

@@ -8,16 +8,16 @@ import (
 )
 
 func BenchmarkRoom(b *testing.B) {
-	inv := gpu.Inventory{Cards: gputest.Cards("n1", "H200", "H200", "H200", "H200", "H200", "H200", "H200", "H200")}
-	var taken []gpu.Taken
+	inv := gpu.Inventory{GPUs: gputest.Devices("n1", "H200", "H200", "H200", "H200", "H200", "H200", "H200", "H200")}
+	var taken []gpu.Allocation
 	for range 20 {
-		p, ok := gpu.Room(inv, taken, gpu.Want{Tenant: "t", Claim: "new", Profile: "1g.18gb"})
+		p, ok := gpu.TryFit(inv, taken, gpu.Request{Tenant: "t", Claim: "new", Profile: "1g.18gb"})
 		if !ok {
 			b.Fatal("no room")
 		}
-		taken = append(taken, gpu.Taken{Tenant: "t", Claim: "old", Place: p})
+		taken = append(taken, gpu.Allocation{Tenant: "t", Claim: "old", Placement: p})
 	}
 	for b.Loop() {
-		gpu.Room(inv, taken, gpu.Want{Tenant: "t", Claim: "new", Profile: "1g.18gb"})
+		gpu.TryFit(inv, taken, gpu.Request{Tenant: "t", Claim: "new", Profile: "1g.18gb"})
 	}
 }

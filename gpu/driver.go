@@ -18,11 +18,11 @@ type Driver interface {
 	// If it exists, nothing changes. It never touches another instance. fence grows with
 	// each binding of the node: a call with an older one than the newest is refused
 	// (ErrStale).
-	Ensure(ctx context.Context, p Place, fence uint64) (Instance, error)
+	Ensure(ctx context.Context, p Placement, fence uint64) (Instance, error)
 	// Remove destroys the instance of a place if it has this UUID; an empty UUID stands for
 	// one without a compute instance. Another one is left alone (ErrStale). If there is none,
 	// nothing changes.
-	Remove(ctx context.Context, p Place, uuid string, fence uint64) error
+	Remove(ctx context.Context, p Placement, uuid string, fence uint64) error
 	// Sample returns the load of the instances or whole cards with these UUIDs, one for each.
 	Sample(ctx context.Context, uuids []string) ([]Sample, error)
 	// Watch calls report for each event until ctx ends or the driver does.
@@ -35,7 +35,7 @@ var (
 	ErrUnsupported = errors.New("the card, its driver or its mode does not support this")
 	ErrDenied      = errors.New("no right to change MIG instances")
 	ErrInUse       = errors.New("a process holds the instance")
-	ErrNoRoom      = errors.New("the place is taken or the card is exhausted")
+	ErrNoCapacity  = errors.New("the place is taken or the card is exhausted")
 	ErrLost        = errors.New("the card has failed")
 	ErrTimeout     = errors.New("the driver did not answer in time")
 	ErrStale       = errors.New("a newer binding is known")
@@ -51,7 +51,7 @@ type Sample struct {
 
 // Event is something that happened to a card.
 type Event struct {
-	Card    string `json:"card"`
+	GPU     string `json:"gpu"`
 	XID     int    `json:"xid,omitempty"`     // NVIDIA's number of the error; 0 = none
 	Changed bool   `json:"changed,omitempty"` // its MIG instances or mode were changed, by anybody
 	Fatal   bool   `json:"fatal,omitempty"`   // all slices of the card are lost

@@ -2,20 +2,20 @@ package gpu
 
 // Inventory is what a node offers to slices.
 type Inventory struct {
-	Boot   string `json:"boot"`             // the kernel's boot id: MIG instances of an earlier boot are gone
-	Driver string `json:"driver,omitempty"` // version of NVIDIA's driver; empty = no driver
-	Host   Share  `json:"host"`             // processor time and memory for all model servers of the node
-	Cards  []Card `json:"cards,omitempty"`  // sorted by UUID
+	Boot   string    `json:"boot"`             // the kernel's boot id: MIG instances of an earlier boot are gone
+	Driver string    `json:"driver,omitempty"` // version of NVIDIA's driver; empty = no driver
+	Host   Resources `json:"host"`             // processor time and memory for all model servers of the node
+	GPUs   []Device  `json:"gpus,omitempty"`   // sorted by UUID
 }
 
-// Share is processor time and main memory.
-type Share struct {
+// Resources is processor time and main memory.
+type Resources struct {
 	CPUMilli    int64 `json:"cpu_milli"` // thousandths of a core
 	MemoryBytes int64 `json:"memory_bytes"`
 }
 
-// Card is one GPU.
-type Card struct {
+// Device is one GPU.
+type Device struct {
 	UUID        string     `json:"uuid"`  // as NVML has it: GPU-...
 	Model       string     `json:"model"` // such as NVIDIA H200
 	Bus         string     `json:"bus,omitempty"`
@@ -40,11 +40,11 @@ type Profile struct {
 	Max         int    `json:"max"`    // instances of this profile on one card
 }
 
-// Place is where a slice is. In the life of a node it names at most one slice at a time,
+// Placement is where a slice is. In the life of a node it names at most one slice at a time,
 // and after a reboot the same one again.
-type Place struct {
-	Share
-	Card    string `json:"card,omitempty"`    // UUID; empty = the slice has no GPU
+type Placement struct {
+	Resources
+	GPU     string `json:"gpu,omitempty"`     // UUID; empty = the slice has no GPU
 	Profile string `json:"profile,omitempty"` // name; empty = the whole card
 	ID      int    `json:"id,omitempty"`      // Profile.ID
 	Start   int    `json:"start,omitempty"`   // first memory slice

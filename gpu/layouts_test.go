@@ -76,13 +76,13 @@ func TestAllLayouts(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		card := inv.Cards[0]
-		place := func(s spot) gpu.Place {
+		card := inv.GPUs[0]
+		place := func(s spot) gpu.Placement {
 			i := slices.IndexFunc(card.Profiles, func(p gpu.Profile) bool { return p.Name == s.profile })
-			return gpu.Place{Card: card.UUID, Profile: s.profile, ID: s.id, Start: s.start, Size: card.Profiles[i].Size}
+			return gpu.Placement{GPU: card.UUID, Profile: s.profile, ID: s.id, Start: s.start, Size: card.Profiles[i].Size}
 		}
 		for _, s := range l.spots {
-			if _, err := sim.Foreign(place(s)); err != nil {
+			if _, err := sim.CreateForeign(place(s)); err != nil {
 				t.Fatalf("%v: %+v: %v", l, s, err)
 			}
 		}
@@ -90,7 +90,7 @@ func TestAllLayouts(t *testing.T) {
 			t.Fatal(err)
 		}
 		// The oracle does not know the profile with media engines.
-		inv.Cards[0].Profiles = slices.DeleteFunc(slices.Clone(inv.Cards[0].Profiles), func(p gpu.Profile) bool { return p.ID == 7 })
+		inv.GPUs[0].Profiles = slices.DeleteFunc(slices.Clone(inv.GPUs[0].Profiles), func(p gpu.Profile) bool { return p.ID == 7 })
 
 		regret := map[string]int{} // the least one by profile
 		for _, s := range spots {
@@ -102,7 +102,7 @@ func TestAllLayouts(t *testing.T) {
 			if slices.Contains(l.spots, s) {
 				continue // it is there
 			}
-			if room != (err == nil) || !room && !errors.Is(err, gpu.ErrNoRoom) {
+			if room != (err == nil) || !room && !errors.Is(err, gpu.ErrNoCapacity) {
 				t.Errorf("beside %v: create %+v: %v", l.spots, s, err)
 			}
 			if err == nil {
@@ -112,7 +112,7 @@ func TestAllLayouts(t *testing.T) {
 			}
 		}
 		for _, s := range spots {
-			got, ok := gpu.Room(inv, nil, gpu.Want{Tenant: "t", Claim: "c", Profile: s.profile})
+			got, ok := gpu.TryFit(inv, nil, gpu.Request{Tenant: "t", Claim: "c", Profile: s.profile})
 			if ok != (regret[s.profile] > 0) {
 				t.Errorf("beside %v: %s: %v", l.spots, s.profile, ok)
 			}

@@ -6,57 +6,57 @@ import (
 	"strings"
 )
 
-// Misfit is why a claim has no place.
-type Misfit struct {
-	Reason string // such as: no card has room for 1g.18gb
-	Cure   string // such as: would fit after scoring of tenant fraud moved; empty = there is none
-	Never  bool   // it would not fit on the empty node either, as the node is set up now
+// FitError is why a claim has no place.
+type FitError struct {
+	Reason    string // such as: no card has room for 1g.18gb
+	Remedy    string // such as: would fit after scoring of tenant fraud moved; empty = there is none
+	Permanent bool   // it would not fit on the empty node either, as the node is set up now
 }
 
 // Error implements error.
-func (m *Misfit) Error() string {
-	if m.Cure == "" {
+func (m *FitError) Error() string {
+	if m.Remedy == "" {
 		return m.Reason
 	}
-	return m.Reason + ": " + m.Cure
+	return m.Reason + ": " + m.Remedy
 }
 
 // misfit explains why best has found no place for w.
-func (n *node) misfit(w Want) *Misfit {
+func (n *node) misfit(w Request) *FitError {
 	empty := n.inv
-	empty.Cards = slices.Clone(empty.Cards)
-	for i := range empty.Cards {
-		empty.Cards[i].Instances = nil
+	empty.GPUs = slices.Clone(empty.GPUs)
+	for i := range empty.GPUs {
+		empty.GPUs[i].Instances = nil
 	}
 	all := newNode(empty, nil)
 	_, ever := all.best(w)
 	switch {
 	case !all.hasHost(w):
-		return &Misfit{Never: true, Reason: "the node gives model servers " + n.inv.Host.words()}
+		return &FitError{Permanent: true, Reason: "the node gives model servers " + n.inv.Host.words()}
 	case !ever:
 		return n.unknown(w)
 	case !n.hasHost(w):
-		return &Misfit{Reason: "the node has " + n.host.words() + " left for model servers", Cure: "would fit after slices of other claims ended"}
+		return &FitError{Reason: "the node has " + n.host.words() + " left for model servers", Remedy: "would fit after slices of other claims ended"}
 	}
-	m := &Misfit{Reason: "no card has room for " + w.share(), Cure: "would fit without the MIG instances that belong to no claim"}
-	if a, ok := n.fewest([]Want{w}); ok {
-		var moved []Taken
+	m := &FitError{Reason: "no card has room for " + w.share(), Remedy: "would fit without the MIG instances that belong to no claim"}
+	if a, ok := n.fewest([]Request{w}); ok {
+		var moved []Allocation
 		for _, m := range a.Moves {
-			moved = append(moved, m.Taken)
+			moved = append(moved, m.Allocation)
 		}
-		m.Cure = "would fit after " + names(moved) + " moved"
+		m.Remedy = "would fit after " + names(moved) + " moved"
 	} else if ended := n.inTheWay(w); ended != nil {
-		m.Cure = "would fit after " + names(ended) + " ended"
+		m.Remedy = "would fit after " + names(ended) + " ended"
 	}
 	return m
 }
 
 // inTheWay returns the fewest slices of claims that must end before w has a place on a card,
 // or nil if others are in the way, too.
-func (n *node) inTheWay(w Want) (fewest []Taken) {
+func (n *node) inTheWay(w Request) (fewest []Allocation) {
 	for _, c := range n.cards {
 		for _, p := range c.places(w) {
-			rest, ended := card{Card: c.Card}, []Taken{}
+			rest, ended := card{Device: c.Device}, []Allocation{}
 			for _, t := range c.on {
 				if with := rest.with(t); with.fits(&w, &p) {
 					rest = with
@@ -64,7 +64,7 @@ func (n *node) inTheWay(w Want) (fewest []Taken) {
 					ended = append(ended, t)
 				}
 			}
-			claimed := !slices.ContainsFunc(ended, func(t Taken) bool { return t.Claim == "" })
+			claimed := !slices.ContainsFunc(ended, func(t Allocation) bool { return t.Claim == "" })
 			if c.Fault == "" && claimed && (fewest == nil || len(ended) < len(fewest)) {
 				fewest = ended
 			}
@@ -74,16 +74,16 @@ func (n *node) inTheWay(w Want) (fewest []Taken) {
 }
 
 // unknown explains why no card would have w, were it empty.
-func (n *node) unknown(w Want) *Misfit {
+func (n *node) unknown(w Request) *FitError {
 	if len(n.cards) == 0 {
-		return &Misfit{Never: true, Reason: "the node has no GPU"}
+		return &FitError{Permanent: true, Reason: "the node has no GPU"}
 	}
-	m := &Misfit{Never: true, Reason: "no card of the node offers " + w.share()}
+	m := &FitError{Permanent: true, Reason: "no card of the node offers " + w.share()}
 	var offers []string
 	for _, c := range n.cards {
 		switch {
 		case c.Fault != "":
-			m.Never = false
+			m.Permanent = false
 			offers = append(offers, fmt.Sprintf("%s, which takes no slices (%s)", c.UUID, c.Fault))
 		case !c.MIG:
 			offers = append(offers, "whole cards")
@@ -93,12 +93,12 @@ func (n *node) unknown(w Want) *Misfit {
 		}
 	}
 	slices.Sort(offers)
-	m.Cure = "there are " + strings.Join(slices.Compact(offers), ", ")
+	m.Remedy = "there are " + strings.Join(slices.Compact(offers), ", ")
 	return m
 }
 
 // share returns the share of a GPU in words.
-func (w *Want) share() string {
+func (w *Request) share() string {
 	share := w.Profile
 	switch {
 	case w.Whole:
@@ -112,7 +112,7 @@ func (w *Want) share() string {
 	return share
 }
 
-func names(all []Taken) string {
+func names(all []Allocation) string {
 	var names []string
 	for i, t := range all {
 		if i == maxMoves {
@@ -124,6 +124,6 @@ func names(all []Taken) string {
 	return strings.Join(names, " and ")
 }
 
-func (s Share) words() string {
+func (s Resources) words() string {
 	return fmt.Sprintf("%.4g cores and %.4g GiB of memory", float64(s.CPUMilli)/1000, float64(s.MemoryBytes)/(1<<30))
 }

@@ -8,21 +8,21 @@ import (
 // node is an inventory with who has what of it.
 type node struct {
 	inv   Inventory
-	host  Share // what is left
+	host  Resources // what is left
 	cards []card
 }
 
 // card is a card with what is on it. Instances that belong to no claim have no Claim.
 type card struct {
-	*Card
-	on []Taken
+	*Device
+	on []Allocation
 }
 
 // newNode leaves out what the claims of wants have already.
-func newNode(inv Inventory, taken []Taken, wants ...Want) *node {
+func newNode(inv Inventory, taken []Allocation, wants ...Request) *node {
 	n := &node{inv: inv, host: inv.Host}
-	for i := range inv.Cards {
-		n.cards = append(n.cards, card{Card: &inv.Cards[i], on: foreign(&inv.Cards[i], taken)})
+	for i := range inv.GPUs {
+		n.cards = append(n.cards, card{Device: &inv.GPUs[i], on: foreign(&inv.GPUs[i], taken)})
 	}
 	for _, t := range taken {
 		if !slices.ContainsFunc(wants, t.of) {
@@ -32,25 +32,25 @@ func newNode(inv Inventory, taken []Taken, wants ...Want) *node {
 	return n
 }
 
-func (t *Taken) of(w Want) bool { return t.Tenant == w.Tenant && t.Claim == w.Claim }
+func (t *Allocation) of(w Request) bool { return t.Tenant == w.Tenant && t.Claim == w.Claim }
 
 // foreign returns the instances of a card that no claim has.
-func foreign(c *Card, taken []Taken) (on []Taken) {
+func foreign(c *Device, taken []Allocation) (on []Allocation) {
 	for _, i := range c.Instances {
-		claimed := slices.ContainsFunc(taken, func(t Taken) bool {
-			return t.Card == c.UUID && t.ID == i.ID && t.Start == i.Start && t.Size == i.Size
+		claimed := slices.ContainsFunc(taken, func(t Allocation) bool {
+			return t.GPU == c.UUID && t.ID == i.ID && t.Start == i.Start && t.Size == i.Size
 		})
 		if !claimed {
-			on = append(on, Taken{Place: Place{Card: c.UUID, ID: i.ID, Start: i.Start, Size: i.Size}})
+			on = append(on, Allocation{Placement: Placement{GPU: c.UUID, ID: i.ID, Start: i.Start, Size: i.Size}})
 		}
 	}
 	return on
 }
 
-func (n *node) take(t Taken) {
+func (n *node) take(t Allocation) {
 	n.host.CPUMilli -= t.CPUMilli
 	n.host.MemoryBytes -= t.MemoryBytes
-	if c := n.card(t.Card); c != nil {
+	if c := n.card(t.GPU); c != nil {
 		c.on = append(c.on, t)
 	}
 }
@@ -65,7 +65,7 @@ func (n *node) card(uuid string) *card {
 	return nil
 }
 
-func (n *node) hasHost(wants ...Want) bool {
+func (n *node) hasHost(wants ...Request) bool {
 	left := n.host
 	for _, w := range wants {
 		left.CPUMilli -= w.CPUMilli
@@ -74,26 +74,26 @@ func (n *node) hasHost(wants ...Want) bool {
 	return left.CPUMilli >= 0 && left.MemoryBytes >= 0
 }
 
-func (w *Want) gpu() bool { return w.Profile != "" || w.VRAM != 0 || w.Whole }
+func (w *Request) gpu() bool { return w.Profile != "" || w.VRAM != 0 || w.Whole }
 
 // places returns where w could be if the card were empty.
-func (c *Card) places(w Want) (all []Place) {
+func (c *Device) places(w Request) (all []Placement) {
 	if w.Whole {
 		if c.MIG {
 			return nil
 		}
-		return []Place{{Share: w.Share, Card: c.UUID}}
+		return []Placement{{Resources: w.Resources, GPU: c.UUID}}
 	}
 	if p := c.pick(w); p != nil {
 		for _, start := range p.Starts {
-			all = append(all, Place{Share: w.Share, Card: c.UUID, Profile: p.Name, ID: p.ID, Start: start, Size: p.Size})
+			all = append(all, Placement{Resources: w.Resources, GPU: c.UUID, Profile: p.Name, ID: p.ID, Start: start, Size: p.Size})
 		}
 	}
 	return all
 }
 
 // pick returns the profile that w gets on this card, or nil.
-func (c *Card) pick(w Want) (best *Profile) {
+func (c *Device) pick(w Request) (best *Profile) {
 	if !c.MIG {
 		return nil
 	}
@@ -110,19 +110,19 @@ func (c *Card) pick(w Want) (best *Profile) {
 }
 
 // free returns where w could be now.
-func (c *card) free(w Want) []Place {
+func (c *card) free(w Request) []Placement {
 	if c.Fault != "" {
 		return nil
 	}
-	return slices.DeleteFunc(c.places(w), func(p Place) bool { return !c.fits(&w, &p) })
+	return slices.DeleteFunc(c.places(w), func(p Placement) bool { return !c.fits(&w, &p) })
 }
 
 // fits reports whether the card has room for w at p, beside what is on it.
-func (c *card) fits(w *Want, p *Place) bool {
+func (c *card) fits(w *Request, p *Placement) bool {
 	compute, same := c.profile(p.ID).Compute, 1
 	for i := range c.on {
 		t := &c.on[i]
-		if p.overlaps(&t.Place) || (t.Exclusive || w.Exclusive) && t.Tenant != w.Tenant {
+		if p.overlaps(&t.Placement) || (t.Exclusive || w.Exclusive) && t.Tenant != w.Tenant {
 			return false
 		}
 		compute += c.profile(t.ID).Compute
@@ -134,12 +134,12 @@ func (c *card) fits(w *Want, p *Place) bool {
 }
 
 // overlaps reports whether two places of one card share a memory slice.
-func (p *Place) overlaps(q *Place) bool {
+func (p *Placement) overlaps(q *Placement) bool {
 	return p.Size == 0 || q.Size == 0 || p.Start < q.Start+q.Size && q.Start < p.Start+p.Size
 }
 
 // profile returns the zero Profile for an instance of a kind that the card does not offer.
-func (c *Card) profile(id int) *Profile {
+func (c *Device) profile(id int) *Profile {
 	for i := range c.Profiles {
 		if c.Profiles[i].ID == id {
 			return &c.Profiles[i]
@@ -149,7 +149,7 @@ func (c *Card) profile(id int) *Profile {
 }
 
 // bytes returns the GPU memory of a place.
-func (c *Card) bytes(p *Place) int64 {
+func (c *Device) bytes(p *Placement) int64 {
 	if p.Size == 0 {
 		return c.MemoryBytes
 	}
@@ -157,10 +157,12 @@ func (c *Card) bytes(p *Place) int64 {
 }
 
 // with returns the card with t on it, too.
-func (c *card) with(t Taken) card { return card{Card: c.Card, on: append(slices.Clip(c.on), t)} }
+func (c *card) with(t Allocation) card {
+	return card{Device: c.Device, on: append(slices.Clip(c.on), t)}
+}
 
 // claimed returns the slices that claims have of the card.
-func (c *card) claimed() (on []Taken) {
+func (c *card) claimed() (on []Allocation) {
 	for _, t := range c.on {
 		if t.Claim != "" {
 			on = append(on, t)
@@ -169,10 +171,10 @@ func (c *card) claimed() (on []Taken) {
 	return on
 }
 
-func (w *Want) taken(p Place) Taken {
-	return Taken{Tenant: w.Tenant, Claim: w.Claim, Exclusive: w.Exclusive, Place: p}
+func (w *Request) taken(p Placement) Allocation {
+	return Allocation{Tenant: w.Tenant, Claim: w.Claim, Exclusive: w.Exclusive, Placement: p}
 }
 
-func (t *Taken) want() Want {
-	return Want{Tenant: t.Tenant, Claim: t.Claim, Profile: t.Profile, Whole: t.Size == 0 && t.Card != "", Exclusive: t.Exclusive, Share: t.Share}
+func (t *Allocation) want() Request {
+	return Request{Tenant: t.Tenant, Claim: t.Claim, Profile: t.Profile, Whole: t.Size == 0 && t.GPU != "", Exclusive: t.Exclusive, Resources: t.Resources}
 }

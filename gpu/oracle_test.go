@@ -13,16 +13,16 @@ import (
 
 // naive tries everything.
 type naive struct {
-	cards []gpu.Card
-	on    []gpu.Taken
+	cards []gpu.Device
+	on    []gpu.Allocation
 }
 
 // room reports whether w may be at p, beside all that is there.
-func (n *naive) room(w gpu.Want, card gpu.Card, p gpu.Profile, start int) bool {
+func (n *naive) room(w gpu.Request, card gpu.Device, p gpu.Profile, start int) bool {
 	mask := func(start, size int) uint { return (1<<size - 1) << start }
 	used, same := uint(0), 0
 	for _, t := range n.on {
-		if t.Card != card.UUID {
+		if t.GPU != card.UUID {
 			continue
 		}
 		if t.Tenant != w.Tenant && (t.Exclusive || w.Exclusive) {
@@ -37,12 +37,12 @@ func (n *naive) room(w gpu.Want, card gpu.Card, p gpu.Profile, start int) bool {
 }
 
 // free returns all places that w could have.
-func (n *naive) free(w gpu.Want) (free []gpu.Place) {
+func (n *naive) free(w gpu.Request) (free []gpu.Placement) {
 	for _, c := range n.cards {
 		for _, p := range c.Profiles {
 			for _, start := range p.Starts {
 				if p.Name == w.Profile && n.room(w, c, p, start) {
-					free = append(free, gpu.Place{Share: w.Share, Card: c.UUID, Profile: p.Name, ID: p.ID, Start: start, Size: p.Size})
+					free = append(free, gpu.Placement{Resources: w.Resources, GPU: c.UUID, Profile: p.Name, ID: p.ID, Start: start, Size: p.Size})
 				}
 			}
 		}
@@ -51,12 +51,12 @@ func (n *naive) free(w gpu.Want) (free []gpu.Place) {
 }
 
 // fits reports whether there are places for all wants together.
-func (n *naive) fits(wants []gpu.Want) bool {
+func (n *naive) fits(wants []gpu.Request) bool {
 	if len(wants) == 0 {
 		return true
 	}
 	for _, p := range n.free(wants[0]) {
-		with := naive{n.cards, append(slices.Clip(n.on), gpu.Taken{Tenant: wants[0].Tenant, Exclusive: wants[0].Exclusive, Place: p})}
+		with := naive{n.cards, append(slices.Clip(n.on), gpu.Allocation{Tenant: wants[0].Tenant, Exclusive: wants[0].Exclusive, Placement: p})}
 		if with.fits(wants[1:]) {
 			return true
 		}
@@ -66,15 +66,15 @@ func (n *naive) fits(wants []gpu.Want) bool {
 
 // moves returns the smallest number of slices that must move before wants fit, or -1 if
 // there are more than three.
-func moves(inv gpu.Inventory, taken []gpu.Taken, wants []gpu.Want) int {
+func moves(inv gpu.Inventory, taken []gpu.Allocation, wants []gpu.Request) int {
 	best := -1
 	for set := range uint(1) << len(taken) {
-		n, all := naive{cards: inv.Cards}, slices.Clone(wants)
+		n, all := naive{cards: inv.GPUs}, slices.Clone(wants)
 		for i, t := range taken {
 			if set>>i&1 == 0 {
 				n.on = append(n.on, t)
 			} else {
-				all = append(all, gpu.Want{Tenant: t.Tenant, Profile: t.Profile, Exclusive: t.Exclusive})
+				all = append(all, gpu.Request{Tenant: t.Tenant, Profile: t.Profile, Exclusive: t.Exclusive})
 			}
 		}
 		if k := bits.OnesCount(set); k <= 3 && (best < 0 || k < best) && n.fits(all) {
@@ -88,10 +88,10 @@ func moves(inv gpu.Inventory, taken []gpu.Taken, wants []gpu.Want) int {
 func TestPlanIsExact(t *testing.T) {
 	found := map[int]int{}
 	rapid.Check(t, func(t *rapid.T) {
-		inv := gpu.Inventory{Host: gpu.Share{CPUMilli: 1 << 20, MemoryBytes: 1 << 50}}
-		inv.Cards = gputest.Cards("n1", rapid.SampledFrom([][]string{{"H200"}, {"A30", "A30"}, {"A30", "A30", "A30"}}).Draw(t, "models")...)
+		inv := gpu.Inventory{Host: gpu.Resources{CPUMilli: 1 << 20, MemoryBytes: 1 << 50}}
+		inv.GPUs = gputest.Devices("n1", rapid.SampledFrom([][]string{{"H200"}, {"A30", "A30"}, {"A30", "A30", "A30"}}).Draw(t, "models")...)
 		claim := 0
-		next := func() gpu.Want {
+		next := func() gpu.Request {
 			for {
 				claim++
 				if w := draw(t, inv, claim); w.Profile != "" {
@@ -99,15 +99,15 @@ func TestPlanIsExact(t *testing.T) {
 				}
 			}
 		}
-		var taken []gpu.Taken
+		var taken []gpu.Allocation
 		for range rapid.IntRange(0, 9).Draw(t, "slices") {
 			w := next()
-			n := naive{cards: inv.Cards, on: taken}
+			n := naive{cards: inv.GPUs, on: taken}
 			if free := n.free(w); len(free) > 0 && len(taken) < 6 {
-				taken = append(taken, gpu.Taken{Tenant: w.Tenant, Claim: w.Claim, Exclusive: w.Exclusive, Place: rapid.SampledFrom(free).Draw(t, "place")})
+				taken = append(taken, gpu.Allocation{Tenant: w.Tenant, Claim: w.Claim, Exclusive: w.Exclusive, Placement: rapid.SampledFrom(free).Draw(t, "place")})
 			}
 		}
-		wants := []gpu.Want{next(), next()}[:rapid.IntRange(1, 2).Draw(t, "wants")]
+		wants := []gpu.Request{next(), next()}[:rapid.IntRange(1, 2).Draw(t, "wants")]
 		want, got := moves(inv, taken, wants), -1
 		if plan, err := gpu.Plan(inv, taken, wants); err == nil {
 			got = len(plan.Moves)
@@ -122,12 +122,12 @@ func TestPlanIsExact(t *testing.T) {
 
 // A slice of 10 GB takes two memory slices of the small card, and one of the large one.
 func TestPlanKnowsEachModel(t *testing.T) {
-	inv := gpu.Inventory{Cards: gputest.Cards("n1", "A100-40", "A100-80")}
-	slices.SortFunc(inv.Cards, func(a, b gpu.Card) int { return int(a.MemoryBytes - b.MemoryBytes) })
-	small, large := inv.Cards[0].UUID, inv.Cards[1].UUID
-	var taken []gpu.Taken
+	inv := gpu.Inventory{GPUs: gputest.Devices("n1", "A100-40", "A100-80")}
+	slices.SortFunc(inv.GPUs, func(a, b gpu.Device) int { return int(a.MemoryBytes - b.MemoryBytes) })
+	small, large := inv.GPUs[0].UUID, inv.GPUs[1].UUID
+	var taken []gpu.Allocation
 	add := func(card, profile string, id, start, size int) {
-		taken = append(taken, gpu.Taken{Tenant: "t", Claim: profile, Place: gpu.Place{Card: card, Profile: profile, ID: id, Start: start, Size: size}})
+		taken = append(taken, gpu.Allocation{Tenant: "t", Claim: profile, Placement: gpu.Placement{GPU: card, Profile: profile, ID: id, Start: start, Size: size}})
 	}
 	for _, start := range []int{0, 2, 4, 6} {
 		add(small, "1g.10gb", 9, start, 2)
@@ -135,23 +135,23 @@ func TestPlanKnowsEachModel(t *testing.T) {
 	add(large, "4g.40gb", 3, 0, 4)
 	add(large, "1g.10gb", 0, 6, 1)
 	for range 2 {
-		plan, err := gpu.Plan(inv, taken, []gpu.Want{{Tenant: "t", Claim: "new", Profile: "3g.20gb"}})
-		if err != nil || len(plan.Moves) != 2 || plan.Moves[0].To.Card != large || plan.Moves[1].To.Card != large {
+		plan, err := gpu.Plan(inv, taken, []gpu.Request{{Tenant: "t", Claim: "new", Profile: "3g.20gb"}})
+		if err != nil || len(plan.Moves) != 2 || plan.Moves[0].To.GPU != large || plan.Moves[1].To.GPU != large {
 			t.Errorf("want two moves to the large card: %+v, %v", plan, err)
 		}
-		slices.Reverse(inv.Cards)
+		slices.Reverse(inv.GPUs)
 	}
 }
 
 // To empty a card, its slices must move to the other one, which another program uses, too.
 func TestPlanMovesAtMostThree(t *testing.T) {
 	for full := range 2 {
-		inv := gpu.Inventory{Cards: gputest.Cards("n1", "H200", "H200")}
-		inv.Cards[1-full].Instances = []gpu.Instance{{ID: 1, Start: 0, Size: 2}}
-		var taken []gpu.Taken
+		inv := gpu.Inventory{GPUs: gputest.Devices("n1", "H200", "H200")}
+		inv.GPUs[1-full].Instances = []gpu.Instance{{ID: 1, Start: 0, Size: 2}}
+		var taken []gpu.Allocation
 		for n := 1; n <= 4; n++ {
-			taken = append(taken, gpu.Taken{Tenant: "t", Claim: "old", Place: gpu.Place{Card: inv.Cards[full].UUID, Profile: "1g.18gb", Start: n, Size: 1}})
-			plan, err := gpu.Plan(inv, taken, []gpu.Want{{Tenant: "t", Claim: "new", Profile: "7g.141gb"}})
+			taken = append(taken, gpu.Allocation{Tenant: "t", Claim: "old", Placement: gpu.Placement{GPU: inv.GPUs[full].UUID, Profile: "1g.18gb", Start: n, Size: 1}})
+			plan, err := gpu.Plan(inv, taken, []gpu.Request{{Tenant: "t", Claim: "new", Profile: "7g.141gb"}})
 			if (err == nil) != (n <= 3) || err == nil && len(plan.Moves) != n {
 				t.Errorf("card %d has %d slices: %+v, %v", full, n, plan, err)
 			}

@@ -7,23 +7,23 @@ const maxMoves = 3
 
 // Arrangement says how several claims would fit on a node together.
 type Arrangement struct {
-	Places []Place `json:"places"`          // one for each want
-	Moves  []Move  `json:"moves,omitempty"` // slices in the way. All of them end before a new one begins.
+	Placements []Placement `json:"placements"`      // one for each want
+	Moves      []Move      `json:"moves,omitempty"` // slices in the way. All of them end before a new one begins.
 }
 
 // Move is a slice that would have to be elsewhere on the node.
 type Move struct {
-	Taken
-	To Place `json:"to"`
+	Allocation
+	To Placement `json:"to"`
 }
 
 // Plan returns how all wants would fit on a node that has given away taken, with the fewest
 // moves of other slices. It changes nothing. What the claims of wants have already does not
 // count, so leave out those that are content. The error is a *[Misfit] about the first want
 // that does not fit beside those before it, even if three slices moved.
-func Plan(inv Inventory, taken []Taken, wants []Want) (Arrangement, error) {
+func Plan(inv Inventory, taken []Allocation, wants []Request) (Arrangement, error) {
 	if places, ok := newNode(inv, taken, wants...).inTurn(wants); ok {
-		return Arrangement{Places: places}, nil
+		return Arrangement{Placements: places}, nil
 	}
 	n := newNode(inv, taken, wants...)
 	if a, ok := n.fewest(wants); ok {
@@ -34,13 +34,13 @@ func Plan(inv Inventory, taken []Taken, wants []Want) (Arrangement, error) {
 		return !ok
 	})]
 	if _, ok := n.best(first); ok {
-		return Arrangement{}, &Misfit{Reason: first.Claim + " of tenant " + first.Tenant + " does not fit beside the claims before it"}
+		return Arrangement{}, &FitError{Reason: first.Claim + " of tenant " + first.Tenant + " does not fit beside the claims before it"}
 	}
 	return Arrangement{}, n.misfit(first)
 }
 
 // inTurn gives each want its place as Fit does, and takes it.
-func (n *node) inTurn(wants []Want) (places []Place, ok bool) {
+func (n *node) inTurn(wants []Request) (places []Placement, ok bool) {
 	for _, w := range wants {
 		p, ok := n.best(w)
 		if !ok {
@@ -53,7 +53,7 @@ func (n *node) inTurn(wants []Want) (places []Place, ok bool) {
 }
 
 // fewest finds places for all wants together with the fewest moves. Few are quickly found.
-func (n *node) fewest(wants []Want) (a Arrangement, ok bool) {
+func (n *node) fewest(wants []Request) (a Arrangement, ok bool) {
 	for limit := 0; limit <= maxMoves && !ok; limit++ {
 		a, ok = n.arrange(wants, limit)
 	}

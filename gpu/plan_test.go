@@ -15,8 +15,8 @@ import (
 // node is a node whose claims come and go, with the cards that must bear it.
 type node struct {
 	sim   *gputest.Sim
-	host  gpu.Share
-	taken []gpu.Taken
+	host  gpu.Resources
+	taken []gpu.Allocation
 	fence uint64
 }
 
@@ -30,27 +30,27 @@ func (n *node) inventory(t *rapid.T) gpu.Inventory {
 }
 
 // start creates a slice on the card, as the node would.
-func (n *node) start(t *rapid.T, w gpu.Want, p gpu.Place) {
+func (n *node) start(t *rapid.T, w gpu.Request, p gpu.Placement) {
 	n.fence++
 	if p.Size > 0 {
 		if _, err := n.sim.Ensure(t.Context(), p, n.fence); err != nil {
 			t.Fatalf("%+v was to fit at %+v: %v", w, p, err)
 		}
 	}
-	n.taken = append(n.taken, gpu.Taken{Tenant: w.Tenant, Claim: w.Claim, Exclusive: w.Exclusive, Place: p})
+	n.taken = append(n.taken, gpu.Allocation{Tenant: w.Tenant, Claim: w.Claim, Exclusive: w.Exclusive, Placement: p})
 }
 
 // stop destroys a slice.
-func (n *node) stop(t *rapid.T, gone gpu.Taken) {
+func (n *node) stop(t *rapid.T, gone gpu.Allocation) {
 	i := slices.Index(n.taken, gone)
 	if i < 0 {
 		t.Fatalf("%+v has no slice", gone)
 	}
 	n.taken = slices.Delete(n.taken, i, i+1)
-	for _, c := range n.inventory(t).Cards {
+	for _, c := range n.inventory(t).GPUs {
 		for _, i := range c.Instances {
-			if c.UUID == gone.Card && i.ID == gone.ID && i.Start == gone.Start {
-				if err := n.sim.Remove(t.Context(), gone.Place, i.UUID, n.fence); err != nil {
+			if c.UUID == gone.GPU && i.ID == gone.ID && i.Start == gone.Start {
+				if err := n.sim.Remove(t.Context(), gone.Placement, i.UUID, n.fence); err != nil {
 					t.Fatal(err)
 				}
 			}
@@ -65,7 +65,7 @@ func (n *node) sound(t *rapid.T) {
 		left.CPUMilli -= a.CPUMilli
 		left.MemoryBytes -= a.MemoryBytes
 		for _, b := range n.taken[:i] {
-			if a.Card != "" && a.Card == b.Card && a.Tenant != b.Tenant && (a.Exclusive || b.Exclusive) {
+			if a.GPU != "" && a.GPU == b.GPU && a.Tenant != b.Tenant && (a.Exclusive || b.Exclusive) {
 				t.Fatalf("%+v and %+v share a card", a, b)
 			}
 		}
@@ -76,12 +76,12 @@ func (n *node) sound(t *rapid.T) {
 }
 
 // draw returns a want for one of the node's cards.
-func draw(t *rapid.T, inv gpu.Inventory, claim int) gpu.Want {
-	w := gpu.Want{
+func draw(t *rapid.T, inv gpu.Inventory, claim int) gpu.Request {
+	w := gpu.Request{
 		Tenant: rapid.SampledFrom([]string{"fraud", "hr", "legal"}).Draw(t, "tenant"), Claim: fmt.Sprint("c", claim),
-		Share: gpu.Share{CPUMilli: rapid.Int64Range(1, 4).Draw(t, "cpu") * 1000, MemoryBytes: 1 << 30},
+		Resources: gpu.Resources{CPUMilli: rapid.Int64Range(1, 4).Draw(t, "cpu") * 1000, MemoryBytes: 1 << 30},
 	}
-	profiles := rapid.SampledFrom(inv.Cards).Draw(t, "card").Profiles
+	profiles := rapid.SampledFrom(inv.GPUs).Draw(t, "card").Profiles
 	p := rapid.SampledFrom(profiles).Draw(t, "profile")
 	switch rapid.IntRange(0, 9).Draw(t, "kind") {
 	case 0:
@@ -98,9 +98,9 @@ func draw(t *rapid.T, inv gpu.Inventory, claim int) gpu.Want {
 // Whatever comes and goes, the cards bear what Fit and Plan say.
 func plans(t *rapid.T) {
 	models := rapid.SliceOfN(rapid.SampledFrom([]string{"A30", "A100-40", "H200"}), 1, 3).Draw(t, "models")
-	n := &node{sim: gputest.New("n1", models...), host: gpu.Share{CPUMilli: 24_000, MemoryBytes: 16 << 30}}
+	n := &node{sim: gputest.New("n1", models...), host: gpu.Resources{CPUMilli: 24_000, MemoryBytes: 16 << 30}}
 	claims := 0
-	next := func(t *rapid.T) gpu.Want {
+	next := func(t *rapid.T) gpu.Request {
 		claims++
 		return draw(t, n.inventory(t), claims)
 	}
@@ -109,7 +109,7 @@ func plans(t *rapid.T) {
 		"claim": func(t *rapid.T) {
 			w := next(t)
 			p, err := gpu.Fit(n.inventory(t), n.taken, w)
-			var why *gpu.Misfit
+			var why *gpu.FitError
 			if errors.As(err, &why) {
 				t.Skip(why)
 			}
@@ -122,19 +122,19 @@ func plans(t *rapid.T) {
 			n.stop(t, rapid.SampledFrom(n.taken).Draw(t, "slice"))
 		},
 		"plan": func(t *rapid.T) {
-			wants := []gpu.Want{next(t), next(t), next(t)}
+			wants := []gpu.Request{next(t), next(t), next(t)}
 			plan, err := gpu.Plan(n.inventory(t), n.taken, wants)
 			if err != nil {
 				t.Skip(err)
 			}
 			for _, m := range plan.Moves {
-				n.stop(t, m.Taken)
+				n.stop(t, m.Allocation)
 			}
 			for _, m := range plan.Moves {
-				n.start(t, gpu.Want{Tenant: m.Tenant, Claim: m.Claim, Exclusive: m.Exclusive}, m.To)
+				n.start(t, gpu.Request{Tenant: m.Tenant, Claim: m.Claim, Exclusive: m.Exclusive}, m.To)
 			}
 			for i, w := range wants {
-				n.start(t, w, plan.Places[i])
+				n.start(t, w, plan.Placements[i])
 			}
 		},
 	})

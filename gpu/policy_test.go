@@ -13,7 +13,7 @@ import (
 // long or short, as telephone calls do.
 type crowd struct {
 	inv    gpu.Inventory
-	choose func(r *rand.Rand, taken []gpu.Taken, w gpu.Want) (gpu.Place, bool)
+	choose func(r *rand.Rand, taken []gpu.Allocation, w gpu.Request) (gpu.Placement, bool)
 	load   float64 // slices that would run at a time if none were refused
 }
 
@@ -22,7 +22,7 @@ type crowd struct {
 func (c *crowd) refused(n int) (refused int) {
 	demand, dice := rand.New(rand.NewPCG(1, 2)), rand.New(rand.NewPCG(3, 4))
 	type slice struct {
-		gpu.Taken
+		gpu.Allocation
 		end float64
 	}
 	var on []slice
@@ -31,11 +31,11 @@ func (c *crowd) refused(n int) (refused int) {
 		now += demand.ExpFloat64() / c.load
 		life, k := demand.ExpFloat64(), demand.IntN(100)
 		on = slices.DeleteFunc(on, func(s slice) bool { return s.end <= now })
-		var taken []gpu.Taken
+		var taken []gpu.Allocation
 		for _, s := range on {
-			taken = append(taken, s.Taken)
+			taken = append(taken, s.Allocation)
 		}
-		w := gpu.Want{Tenant: "t", Claim: "new", Profile: "7g.141gb"}
+		w := gpu.Request{Tenant: "t", Claim: "new", Profile: "7g.141gb"}
 		for i, share := range []int{40, 15, 20, 15, 5} {
 			if k -= share; k < 0 {
 				w.Profile = []string{"1g.18gb", "1g.35gb", "2g.35gb", "3g.71gb", "4g.71gb"}[i]
@@ -43,7 +43,7 @@ func (c *crowd) refused(n int) (refused int) {
 			}
 		}
 		if p, ok := c.choose(dice, taken, w); ok {
-			on = append(on, slice{gpu.Taken{Tenant: "t", Claim: "old", Place: p}, now + life})
+			on = append(on, slice{gpu.Allocation{Tenant: "t", Claim: "old", Placement: p}, now + life})
 		} else {
 			refused++
 		}
@@ -58,14 +58,16 @@ func TestLeastRegret(t *testing.T) {
 		load   float64
 		random float64 // at most so many times as many as a random choice refuses
 	}{{1, 2, 0.97}, {8, 20, 0.8}} {
-		inv := gpu.Inventory{Cards: gputest.Cards("n1", slices.Repeat([]string{"H200"}, node.cards)...)}
-		least := crowd{inv, func(_ *rand.Rand, taken []gpu.Taken, w gpu.Want) (gpu.Place, bool) { return gpu.Room(inv, taken, w) }, node.load}
-		pick := func(i func(r *rand.Rand, free int) int) func(*rand.Rand, []gpu.Taken, gpu.Want) (gpu.Place, bool) {
-			return func(r *rand.Rand, taken []gpu.Taken, w gpu.Want) (gpu.Place, bool) {
-				n := naive{inv.Cards, taken}
+		inv := gpu.Inventory{GPUs: gputest.Devices("n1", slices.Repeat([]string{"H200"}, node.cards)...)}
+		least := crowd{inv, func(_ *rand.Rand, taken []gpu.Allocation, w gpu.Request) (gpu.Placement, bool) {
+			return gpu.TryFit(inv, taken, w)
+		}, node.load}
+		pick := func(i func(r *rand.Rand, free int) int) func(*rand.Rand, []gpu.Allocation, gpu.Request) (gpu.Placement, bool) {
+			return func(r *rand.Rand, taken []gpu.Allocation, w gpu.Request) (gpu.Placement, bool) {
+				n := naive{inv.GPUs, taken}
 				free := n.free(w)
 				if len(free) == 0 {
-					return gpu.Place{}, false
+					return gpu.Placement{}, false
 				}
 				return free[i(r, len(free))], true
 			}

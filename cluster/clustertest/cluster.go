@@ -235,7 +235,7 @@ func (c *Cluster) forward(ctx context.Context, from, leader string, raw []byte) 
 	}
 	p := c.Node(leader)
 	if p == nil {
-		return cluster.ForwardResult{}, bulkhead.E(bulkhead.CodeNodeUnreachable, "The node cannot be reached.")
+		return cluster.ForwardResult{}, bulkhead.NewError(bulkhead.CodeNodeUnreachable, "The node cannot be reached.")
 	}
 	type reply struct {
 		raw []byte

@@ -30,7 +30,7 @@ func (c *Apply) Check() error {
 		problems = append(problems[:maxShown], fmt.Sprintf("and %d more", more))
 	}
 	if len(problems) > 0 {
-		return bulkhead.E(bulkhead.CodeInvalidManifest, strings.Join(problems, "; "))
+		return bulkhead.NewError(bulkhead.CodeInvalidManifest, strings.Join(problems, "; "))
 	}
 	return nil
 }
@@ -78,5 +78,5 @@ func checkLabels(labels map[string]string) error {
 }
 
 func invalid(param, message string) error {
-	return bulkhead.E(bulkhead.CodeInvalidCommand, message).At(param)
+	return bulkhead.NewError(bulkhead.CodeInvalidCommand, message).WithParam(param)
 }

@@ -62,7 +62,7 @@ type Confirmation struct {
 }
 
 // AdvanceErasure records progress of an erasure and, if Next is set, moves it to that
-// later step. Step must be the current step (erasure_step), so a repeated or late
+// later step. Step must be the current step (erasure_step_mismatch), so a repeated or late
 // command changes nothing. The result is the Erasure.
 //
 // To enter StepShred, there must be no legal hold (legal_hold), NotBefore must have
@@ -86,7 +86,7 @@ type AdvanceErasure struct {
 	SumsOnly     bool              `json:"sums_only,omitempty"` // only to enter StepSnapshots: sums by cost centre and provider are all that stays of the usage, and the platform's price books stay as they are; feature level 3
 }
 
-// CancelErasure cancels an erasure that has not reached StepShred yet (erasure_begun).
+// CancelErasure cancels an erasure that has not reached StepShred yet (erasure_in_progress).
 // Revoked keys stay revoked. The result is nil.
 type CancelErasure struct {
 	Tenant bulkhead.TenantID `json:"tenant"`
@@ -94,7 +94,7 @@ type CancelErasure struct {
 }
 
 // SetLegalHold puts a tenant under legal hold or ends the hold. During a hold no data of the
-// tenant is destroyed. A hold comes too late once StepShred has begun (erasure_begun).
+// tenant is destroyed. A hold comes too late once StepShred has begun (erasure_in_progress).
 // The result is nil.
 type SetLegalHold struct {
 	Tenant bulkhead.TenantID `json:"tenant"`

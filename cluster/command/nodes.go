@@ -48,7 +48,7 @@ type CreateJoinToken struct {
 // is the Node.
 //
 // Errors: token_unknown, token_used, token_expired; node_exists if the id is a member;
-// receiver_known if the disk was in the cluster before, because it may lack records
+// disk_id_in_use if the disk was in the cluster before, because it may lack records
 // that it once acknowledged.
 type JoinNode struct {
 	Token string `json:"token"`

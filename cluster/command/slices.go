@@ -5,7 +5,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead/gpu"
 )
 
-// OfferSlices replaces what a node offers to slices. Its Inventory.Cards list only those
+// OfferSlices replaces what a node offers to slices. Its Inventory.GPUs list only those
 // MIG instances that are not the node's own. A node proposes it when it starts and when
 // something has changed, never by time.
 type OfferSlices struct {
@@ -23,7 +23,7 @@ type BindSlice struct {
 	Claim           string            `json:"claim"`
 	ClaimGeneration uint64            `json:"asked"` // generation of the claim that this answers; another than the present one is refused
 	Node            string            `json:"node"`
-	Placement       *gpu.Place        `json:"place,omitempty"`  // nil = it has none
+	Placement       *gpu.Placement    `json:"place,omitempty"`  // nil = it has none
 	State           string            `json:"state"`            // pending, bound, ready or lost
 	Reason          string            `json:"reason,omitempty"` // of pending and lost: why, and what would cure it
 }

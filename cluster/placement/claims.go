@@ -8,7 +8,7 @@ import (
 
 // Claim is a tenant's claim to a slice of the node that runs it.
 type Claim struct {
-	gpu.Want
+	gpu.Request
 	Labels map[string]string // the node must have all of them
 }
 
@@ -24,15 +24,15 @@ func (p *place) hosts(t *Tenant) bool {
 
 // lodge returns the slices of the node with those that the tenant's claims would get, and
 // whether all of them would get one.
-func (p *place) lodge(t *Tenant) (taken []gpu.Taken, all bool) {
+func (p *place) lodge(t *Tenant) (taken []gpu.Allocation, all bool) {
 	taken, all = slices.Clip(p.Allocations), true
 	for _, c := range t.Claims {
-		if slices.ContainsFunc(taken, func(s gpu.Taken) bool { return s.Tenant == c.Tenant && s.Claim == c.Claim }) {
+		if slices.ContainsFunc(taken, func(s gpu.Allocation) bool { return s.Tenant == c.Tenant && s.Claim == c.Claim }) {
 			continue
 		}
-		at, ok := gpu.Room(p.Offer, taken, c.Want)
+		at, ok := gpu.TryFit(p.Offer, taken, c.Request)
 		if ok = ok && p.lacks(c.Labels) == ""; ok {
-			taken = append(taken, gpu.Taken{Tenant: c.Tenant, Claim: c.Claim, Exclusive: c.Exclusive, Place: at})
+			taken = append(taken, gpu.Allocation{Tenant: c.Tenant, Claim: c.Claim, Exclusive: c.Exclusive, Placement: at})
 		}
 		all = all && ok
 	}
@@ -41,5 +41,5 @@ func (p *place) lodge(t *Tenant) (taken []gpu.Taken, all bool) {
 
 // serves reports whether the tenant has a slice of the node.
 func (p *place) serves(t *Tenant) bool {
-	return slices.ContainsFunc(p.Allocations, func(s gpu.Taken) bool { return s.Tenant == string(t.ID) })
+	return slices.ContainsFunc(p.Allocations, func(s gpu.Allocation) bool { return s.Tenant == string(t.ID) })
 }

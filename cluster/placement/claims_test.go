@@ -9,18 +9,18 @@ import (
 
 // offer is a host of 8 cores with a card of two halves.
 func offer(uuid string) gpu.Inventory {
-	return gpu.Inventory{Host: gpu.Share{CPUMilli: 8000, MemoryBytes: 64 * gib}, Cards: []gpu.Card{{
+	return gpu.Inventory{Host: gpu.Resources{CPUMilli: 8000, MemoryBytes: 64 * gib}, GPUs: []gpu.Device{{
 		UUID: uuid, MIG: true, Compute: 7, Memory: 8,
 		Profiles: []gpu.Profile{{ID: 2, Name: "3g.71gb", Compute: 3, Starts: []int{0, 4}, Size: 4, Max: 2}},
 	}}}
 }
 
 func half(tenant, claim string) Claim {
-	return Claim{Want: gpu.Want{Tenant: tenant, Claim: claim, Profile: "3g.71gb", Share: gpu.Share{CPUMilli: 2000}}}
+	return Claim{Request: gpu.Request{Tenant: tenant, Claim: claim, Profile: "3g.71gb", Resources: gpu.Resources{CPUMilli: 2000}}}
 }
 
-func has(c Claim, uuid string, start int) gpu.Taken {
-	return gpu.Taken{Tenant: c.Tenant, Claim: c.Claim, Place: gpu.Place{Card: uuid, Profile: c.Profile, ID: 2, Start: start, Size: 4, Share: c.Share}}
+func has(c Claim, uuid string, start int) gpu.Allocation {
+	return gpu.Allocation{Tenant: c.Tenant, Claim: c.Claim, Placement: gpu.Placement{GPU: uuid, Profile: c.Profile, ID: 2, Start: start, Size: 4, Resources: c.Resources}}
 }
 
 func TestClaimsChooseTheNode(t *testing.T) {
@@ -35,11 +35,11 @@ func TestClaimsChooseTheNode(t *testing.T) {
 		{"the only one with a card", func(n []Node) { n[2].Offer = offer("a") }, []Claim{half("acme", "c1")}, "n3"},
 		{"the only one with room", func(n []Node) {
 			n[0].Offer, n[1].Offer = offer("a"), offer("b")
-			n[0].Allocations = []gpu.Taken{has(half("x", "c1"), "a", 0), has(half("x", "c2"), "a", 4)}
+			n[0].Allocations = []gpu.Allocation{has(half("x", "c1"), "a", 0), has(half("x", "c2"), "a", 4)}
 		}, []Claim{half("acme", "c1")}, "n2"},
 		{"the only one with room for both", func(n []Node) {
 			n[0].Offer, n[1].Offer, n[2].Offer = offer("a"), offer("b"), offer("c")
-			n[0].Allocations, n[2].Allocations = []gpu.Taken{has(half("x", "c1"), "a", 0)}, []gpu.Taken{has(half("x", "c2"), "c", 4)}
+			n[0].Allocations, n[2].Allocations = []gpu.Allocation{has(half("x", "c1"), "a", 0)}, []gpu.Allocation{has(half("x", "c2"), "c", 4)}
 		}, []Claim{half("acme", "c1"), half("acme", "c2")}, "n2"},
 		{"the only one with the claim's label", func(n []Node) {
 			n[0].Offer, n[1].Offer, n[2].Offer = offer("a"), offer("b"), offer("c")
@@ -89,20 +89,20 @@ func TestRelocateForClaims(t *testing.T) {
 		{"no node has room", func([]Node) {}, []Claim{mine}, ""},
 		{"it has room here", func(n []Node) { n[0].Offer, n[1].Offer = offer("a"), offer("b") }, []Claim{mine}, ""},
 		{"it has its slice here, on a card that is gone", func(n []Node) {
-			n[0].Allocations, n[1].Offer = []gpu.Taken{has(mine, "a", 0)}, offer("b")
+			n[0].Allocations, n[1].Offer = []gpu.Allocation{has(mine, "a", 0)}, offer("b")
 		}, []Claim{mine}, ""},
 		{"one of two has room here", func(n []Node) {
 			n[0].Offer, n[1].Offer = offer("a"), offer("b")
-			n[0].Allocations = []gpu.Taken{has(mine, "a", 0), has(half("x", "c1"), "a", 4)}
+			n[0].Allocations = []gpu.Allocation{has(mine, "a", 0), has(half("x", "c1"), "a", 4)}
 		}, []Claim{mine, half("acme", "c2")}, "n2"},
 		{"one of two has room on each", func(n []Node) {
 			n[0].Offer, n[1].Offer = offer("a"), offer("b")
-			n[0].Allocations = []gpu.Taken{has(mine, "a", 0), has(half("x", "c1"), "a", 4)}
-			n[1].Allocations = []gpu.Taken{has(half("x", "c2"), "b", 0)}
+			n[0].Allocations = []gpu.Allocation{has(mine, "a", 0), has(half("x", "c1"), "a", 4)}
+			n[1].Allocations = []gpu.Allocation{has(half("x", "c2"), "b", 0)}
 		}, []Claim{mine, half("acme", "c2")}, ""},
 		{"its node drains", func(n []Node) {
 			n[0].Offer, n[2].Offer, n[0].Draining = offer("a"), offer("c"), true
-			n[0].Allocations = []gpu.Taken{has(mine, "a", 0)}
+			n[0].Allocations = []gpu.Allocation{has(mine, "a", 0)}
 		}, []Claim{mine}, "n3"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
@@ -125,7 +125,7 @@ func TestBalanceLeavesSlicesAlone(t *testing.T) {
 	mine := half("acme", "c1")
 	f := Input{Nodes: three()[:2], Tenants: []Tenant{{ID: "acme", Assigned: "n1", Load: 1, Claims: []Claim{mine}}, {ID: "other", Assigned: "n1", Load: 1}}}
 	f.Nodes[0].Offer, f.Nodes[1].Offer = offer("a"), offer("b")
-	f.Nodes[0].Allocations = []gpu.Taken{has(mine, "a", 0)}
+	f.Nodes[0].Allocations = []gpu.Allocation{has(mine, "a", 0)}
 	if m, ok := relieve(f); !ok || m.Tenant != "other" {
 		t.Errorf("%v %t, want other to move", m, ok)
 	}

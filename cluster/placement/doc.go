@@ -46,8 +46,8 @@ type Node struct {
 	Outdated    bool // runs an older build than the cluster requires
 	Capacity    command.Capacity
 	Labels      map[string]string
-	Offer       gpu.Inventory // what the node offers to slices
-	Allocations []gpu.Taken   // slices that claims have of it
+	Offer       gpu.Inventory    // what the node offers to slices
+	Allocations []gpu.Allocation // slices that claims have of it
 }
 
 // Tenant describes a tenant, its present node and the copies of its journal.

@@ -67,7 +67,7 @@ func (p *place) add(t *Tenant, sign int64) {
 	if sign > 0 {
 		p.Allocations, _ = p.lodge(t)
 	} else {
-		p.Allocations = slices.DeleteFunc(slices.Clone(p.Allocations), func(s gpu.Taken) bool { return s.Tenant == string(t.ID) })
+		p.Allocations = slices.DeleteFunc(slices.Clone(p.Allocations), func(s gpu.Allocation) bool { return s.Tenant == string(t.ID) })
 	}
 }
 

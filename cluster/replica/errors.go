@@ -113,5 +113,5 @@ func refuse(err error, promised bulkhead.Epoch) *refusal {
 
 // unavailable returns the *bulkhead.Error with which FailoverRequest reports err.
 func unavailable(code bulkhead.Code, message string, err error) error {
-	return bulkhead.E(code, message).With(err)
+	return bulkhead.NewError(code, message).WithCause(err)
 }

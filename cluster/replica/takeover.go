@@ -46,10 +46,10 @@ func (k *Store) Failover(ctx context.Context, t FailoverRequest) (Position, erro
 		code    bulkhead.Code
 		message string
 	}{
-		{ErrFenced, bulkhead.CodeFenced, "The tenant has moved on to a newer assignment."},
-		{ErrBehindLedger, bulkhead.CodeBehindLedger, "The tenant's journal is behind what has been booked."},
-		{ErrDamaged, bulkhead.CodeLogDamaged, "Too many copies of the tenant's journal are damaged."},
-		{ErrNoQuorum, bulkhead.CodeNoQuorum, "Too few copies of the tenant's journal can be reached."},
+		{ErrFenced, bulkhead.CodeFenced, "The tenant has been reassigned with a newer epoch."},
+		{ErrBehindLedger, bulkhead.CodeBehindLedger, "The tenant's journal ends before the last receipt that the ledger has committed."},
+		{ErrDamaged, bulkhead.CodeLogDamaged, "Too many replicas of the tenant's journal are damaged."},
+		{ErrNoQuorum, bulkhead.CodeNoQuorum, "Too few replicas of the tenant's journal can be reached."},
 		{ErrLowSpace, bulkhead.CodeLowSpace, "There is no disk space for the tenant's journal."},
 		{ErrPoisoned, bulkhead.CodeLogPoisoned, "The disk of this node has failed."},
 		{ErrBusy, bulkhead.CodeLogBusy, "The tenant's journal is still in use on this node."},
@@ -58,7 +58,7 @@ func (k *Store) Failover(ctx context.Context, t FailoverRequest) (Position, erro
 			return Position{}, unavailable(c.code, c.message, err)
 		}
 	}
-	return Position{}, unavailable(bulkhead.CodeTakeoverFailed, "The tenant's journal cannot be taken over now.", err)
+	return Position{}, unavailable(bulkhead.CodeFailoverFailed, "The failover of the tenant's journal failed.", err)
 }
 
 func (k *Store) takeOver(ctx context.Context, t FailoverRequest) (Position, error) {

@@ -37,14 +37,14 @@ func (t *tx) createWrap(cmd *command.CreateWrappedKey) error {
 	}
 	k, ok := t.keys.get(string(w.Key))
 	if !ok || k.Tenant != w.Tenant {
-		return bulkhead.E(bulkhead.CodeKeyNotFound, "The tenant has no key "+quote(string(w.Key))+".")
+		return bulkhead.NewError(bulkhead.CodeKeyNotFound, "The tenant has no key "+quote(string(w.Key))+".")
 	}
 	t.forgetWraps()
 	if _, ok := t.wraps.get(w.ID); ok {
-		return bulkhead.E(bulkhead.CodeWrapExists, "There is a wrapped secret of this id already.")
+		return bulkhead.NewError(bulkhead.CodeWrapExists, "A wrapped secret with this ID already exists.")
 	}
 	if t.wraps.len() >= maxWraps {
-		return bulkhead.E(bulkhead.CodeTooManyWraps, "There are 4096 wrapped secrets. Wait until one is read or expires.")
+		return bulkhead.NewError(bulkhead.CodeTooManyWraps, "There are 4096 wrapped secrets. Wait until one is read or expires.")
 	}
 	t.wraps = t.wraps.put(w.ID, &w)
 	return nil
@@ -71,7 +71,7 @@ func checkWrap(w *command.CreateWrappedKey) error {
 func (t *tx) openWrap(cmd *command.UnwrapKey) ([]byte, error) {
 	w, ok := t.wraps.get(cmd.ID)
 	if !ok || w.ExpiresAt <= t.now || subtle.ConstantTimeCompare(w.Hash, cmd.Hash) != 1 {
-		return nil, bulkhead.E(bulkhead.CodeWrapNotFound, "The link is not valid, has expired or was used already.")
+		return nil, bulkhead.NewError(bulkhead.CodeWrapNotFound, "The link is not valid, has expired or was used already.")
 	}
 	t.wraps = t.wraps.del(w.ID)
 	t.secret = w.Tenant
@@ -104,10 +104,10 @@ func (t *tx) grantAccess(cmd *command.GrantAccess) error {
 	t.forgetGrants(g.Tenant)
 	key := grantKey(g.Tenant, g.ID)
 	if _, ok := t.grants.get(key); ok {
-		return bulkhead.E(bulkhead.CodeGrantExists, "There is a grant of this id already.")
+		return bulkhead.NewError(bulkhead.CodeGrantExists, "A grant with this ID already exists.")
 	}
 	if len(t.Grants(g.Tenant)) >= maxGrants {
-		return bulkhead.E(bulkhead.CodeTooManyGrants, "The tenant has 1024 grants of the last year.")
+		return bulkhead.NewError(bulkhead.CodeTooManyGrants, "The tenant has reached the limit of 1024 grants per year.")
 	}
 	t.grants = t.grants.put(key, &g)
 	return nil
@@ -138,7 +138,7 @@ func (t *tx) endAccess(cmd *command.RevokeAccess) error {
 	key := grantKey(cmd.Tenant, cmd.ID)
 	old, ok := t.grants.get(key)
 	if !ok {
-		return bulkhead.E(bulkhead.CodeGrantNotFound, "The tenant has no grant "+quote(cmd.ID)+".")
+		return bulkhead.NewError(bulkhead.CodeGrantNotFound, "The tenant has no grant "+quote(cmd.ID)+".")
 	}
 	if old.ExpiresAt > t.now {
 		g := *old

@@ -46,7 +46,7 @@ func (t *tx) move(m *command.Move) error {
 		return err
 	}
 	if rec.Assigned != m.From {
-		return bulkhead.E(bulkhead.CodeMoved,
+		return bulkhead.NewError(bulkhead.CodeMoved,
 			"Tenant "+quote(string(m.Tenant))+" is not on node "+quote(m.From)+" any more.")
 	}
 	if m.To != "" && m.To != m.From {
@@ -55,7 +55,7 @@ func (t *tx) move(m *command.Move) error {
 			return err
 		}
 		if to.Draining {
-			return bulkhead.E(bulkhead.CodeNodeDraining, "Node "+quote(m.To)+" takes no tenant: it is draining.")
+			return bulkhead.NewError(bulkhead.CodeNodeDraining, "Node "+quote(m.To)+" takes no tenant: it is draining.")
 		}
 	}
 	if len(rec.Voters) == 0 && len(m.Voters) > 0 {
@@ -77,7 +77,7 @@ func (t *tx) setReplicas(cmd *command.SetReplicas) (inForce Replicas, err error)
 		return inForce, err
 	}
 	if cmd.Epoch != rec.Epoch {
-		return inForce, bulkhead.E(bulkhead.CodeStaleEpoch, "Only the owner of the tenant's present epoch may vouch for its copies.")
+		return inForce, bulkhead.NewError(bulkhead.CodeStaleEpoch, "Only the owner of the tenant's current epoch may report on its replicas.")
 	}
 	if len(cmd.Voters) == 0 {
 		return inForce, invalid("voters", "A journal has 1 to 7 voters.")
@@ -191,7 +191,7 @@ func lacking(a, b []command.Replica) (n int) {
 }
 
 func conflict(message string) error {
-	return bulkhead.E(bulkhead.CodeReplicasConflict, message)
+	return bulkhead.NewError(bulkhead.CodeReplicasConflict, message)
 }
 
 // nodeTenantKey returns the tree key of an assignment; assignments are sorted by node.

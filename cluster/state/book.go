@@ -29,10 +29,10 @@ type CommitResult struct {
 func (t *tx) book(cmd *command.CommitReceipts) (booked CommitResult, err error) {
 	old, ok := t.tenants.get(string(cmd.Tenant))
 	if !ok {
-		return booked, bulkhead.E(bulkhead.CodeTenantNotFound, "There is no tenant "+quote(string(cmd.Tenant))+".")
+		return booked, bulkhead.NewError(bulkhead.CodeTenantNotFound, "There is no tenant "+quote(string(cmd.Tenant))+".")
 	}
 	if old.Epoch == 0 || len(old.PublicKey) != ed25519.PublicKeySize {
-		return booked, bulkhead.E(bulkhead.CodeStaleEpoch, "The tenant has no epoch whose key could have signed.")
+		return booked, bulkhead.NewError(bulkhead.CodeStaleEpoch, "The tenant has no epoch whose key could have signed.")
 	}
 	batch, err := receipt.VerifyBatch(cmd.Batch, old.PublicKey)
 	if err != nil {
@@ -42,13 +42,13 @@ func (t *tx) book(cmd *command.CommitReceipts) (booked CommitResult, err error) 
 		return booked, badBatch(fmt.Errorf("batch of tenant %s", batch.Tenant))
 	}
 	if batch.Epoch != old.Epoch {
-		return booked, bulkhead.E(bulkhead.CodeStaleEpoch, "The receipts are not of the tenant's current epoch.")
+		return booked, bulkhead.NewError(bulkhead.CodeStaleEpoch, "The receipts are not of the tenant's current epoch.")
 	}
 	if batch.To <= old.AppliedSeq {
 		return old.booked(), nil
 	}
 	if batch.From != old.AppliedSeq+1 {
-		return booked, bulkhead.E(bulkhead.CodeReceiptsOutOfOrder,
+		return booked, bulkhead.NewError(bulkhead.CodeReceiptsOutOfOrder,
 			fmt.Sprintf("The ledger continues at record %d; the batch begins at %d.", old.AppliedSeq+1, batch.From))
 	}
 	rec := *old
@@ -191,7 +191,7 @@ func (t *tx) checkHome(r *UsageRow) (known bool, err error) {
 		}
 		return true, nil
 	}
-	if strings.HasPrefix(r.Key, bulkhead.PersonPrefix) {
+	if strings.HasPrefix(r.Key, bulkhead.UserIDPrefix) {
 		_, err := t.account(&command.Key{Tenant: bulkhead.TenantID(r.Tenant), Project: r.Project, Env: r.Env, Account: r.Account})
 		return err == nil && printable(r.Key, maxIDLen), nil
 	}
@@ -208,5 +208,5 @@ func (t *tx) checkHome(r *UsageRow) (known bool, err error) {
 }
 
 func badBatch(err error) error {
-	return bulkhead.E(bulkhead.CodeReceiptsInvalid, "The receipts do not verify.").With(err)
+	return bulkhead.NewError(bulkhead.CodeReceiptsInvalid, "The receipts do not verify.").WithCause(err)
 }

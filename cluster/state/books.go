@@ -98,7 +98,7 @@ func (t *tx) keepBook(o *object, next *manifest.PriceBook) error {
 	if size := old.size(); old.Tenant != "" {
 		t.prices.prefix(string(manifest.KindPriceBook)+"\x00"+string(old.Tenant)+"\x00", func(_ string, b *oldBook) bool { size += b.size(); return true })
 		if size > maxKept {
-			return bulkhead.E(bulkhead.CodeInvalidManifest, old.Ref.String()+": the tenant's prices have changed too often to keep what they were; the platform's price books may have its next ones")
+			return bulkhead.NewError(bulkhead.CodeInvalidManifest, old.Ref.String()+": the tenant's prices have changed too often to keep what they were; the platform's price books may have its next ones")
 		}
 	}
 	t.prices = t.prices.put(bookKey(old), old)

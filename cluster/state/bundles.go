@@ -21,7 +21,7 @@ const smallFile, smallRows = 1 << 10, 8
 // CheckArchive returns an error if a file with count more receipts of a tenant would be one small file too many today.
 func (v *View) CheckArchive(id bulkhead.TenantID, count uint64) error {
 	if t, ok := v.tenants.get(string(id)); ok && count < smallFile && t.crowded(v.clock) {
-		return bulkhead.E(bulkhead.CodeWorkerFailed, "The tenant's worker wants too many small files of receipts today.")
+		return bulkhead.NewError(bulkhead.CodeWorkerFailed, "The tenant's worker wants too many small files of receipts today.")
 	}
 	return nil
 }
@@ -39,7 +39,7 @@ func (t *tx) archiveReceipts(cmd *command.ArchiveReceipts) error {
 		return true
 	})
 	if !ok || cmd.First != next || cmd.Count > tenant.TreeSize-next || cmd.Seq < after || cmd.Seq > tenant.AppliedSeq {
-		return bulkhead.E(bulkhead.CodeReceiptsOutOfOrder, "The receipts do not follow those in the archive, or are not booked.")
+		return bulkhead.NewError(bulkhead.CodeReceiptsOutOfOrder, "The receipts do not follow those in the archive, or are not booked.")
 	}
 	if cmd.Count < smallFile {
 		if err := t.CheckArchive(cmd.Tenant, cmd.Count); err != nil {

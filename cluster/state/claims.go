@@ -7,9 +7,9 @@ import (
 
 // ClaimRequest returns what a SliceClaim asks for. Its labels are not part of it: they choose the
 // node.
-func ClaimRequest(o manifest.Object) gpu.Want {
+func ClaimRequest(o manifest.Object) gpu.Request {
 	c := o.Spec.(*manifest.SliceClaim)
-	w := gpu.Want{Tenant: string(o.Tenant), Claim: o.Name, Profile: c.Profile, Whole: c.GPU != "", Exclusive: c.ExclusiveGPU}
+	w := gpu.Request{Tenant: string(o.Tenant), Claim: o.Name, Profile: c.Profile, Whole: c.GPU != "", Exclusive: c.ExclusiveGPU}
 	w.CPUMilli, w.MemoryBytes = c.HostResources()
 	if c.VRAM != "" {
 		w.VRAM, _ = manifest.ParseSize(c.VRAM) // manifest.Check has refused others
@@ -18,11 +18,11 @@ func ClaimRequest(o manifest.Object) gpu.Want {
 }
 
 // GPUAllocations lists the places that claims have on a node, sorted by tenant and claim.
-func (v *View) GPUAllocations(node string) (list []gpu.Taken) {
+func (v *View) GPUAllocations(node string) (list []gpu.Allocation) {
 	v.bindings.scan("", func(_ string, b *Binding) bool {
 		if b.Node == node && b.Placement != nil {
-			list = append(list, gpu.Taken{
-				Tenant: string(b.Tenant), Claim: b.Claim, Exclusive: v.claim(b.Tenant, b.Claim).ExclusiveGPU, Place: *b.Placement,
+			list = append(list, gpu.Allocation{
+				Tenant: string(b.Tenant), Claim: b.Claim, Exclusive: v.claim(b.Tenant, b.Claim).ExclusiveGPU, Placement: *b.Placement,
 			})
 		}
 		return true

@@ -70,7 +70,7 @@ func (t *tx) closeUsage(cmd *command.ArchiveUsage) error {
 	old, ok := t.closings.get(key)
 	next, named := t.closings.get(nextKey)
 	if ok && (old.Final || old.Until > cmd.Until) || cmd.Moved && (!named || next.File != cmd.File) || named && next.Until > cmd.Until {
-		return bulkhead.E(bulkhead.CodeUsageChanged, "The month is closed already, or with another file.")
+		return bulkhead.NewError(bulkhead.CodeUsageChanged, "The month is closed already, or with another file.")
 	}
 	if cmd.Moved {
 		room := maxSettled - len(t.ArchivedTotals(cmd))
@@ -87,7 +87,7 @@ func (t *tx) closeUsage(cmd *command.ArchiveUsage) error {
 	var rows []*UsageRow
 	digest := t.UsageUntil(cmd.Tenant, cmd.Until, func(r *UsageRow) { rows = append(rows, r) })
 	if !bytes.Equal(digest, cmd.Digest) || len(rows) == 0 && !(ok && cmd.Final) {
-		return bulkhead.E(bulkhead.CodeUsageChanged, "The tenant has other usage until this day than the file.")
+		return bulkhead.NewError(bulkhead.CodeUsageChanged, "The tenant has other usage until this day than the file.")
 	}
 	for _, r := range rows {
 		if r.ArchiveMark != "" {
@@ -131,7 +131,7 @@ func (t *tx) shareCosts(cmd *command.ShareCosts) error {
 		return err
 	}
 	if _, ok := t.shared.get(month); ok {
-		return bulkhead.E(bulkhead.CodeUsageChanged, "The month's costs were shared already.")
+		return bulkhead.NewError(bulkhead.CodeUsageChanged, "The month's costs were shared already.")
 	}
 	if t.shared = t.shared.put(month, cmd); t.shared.len() > keepShared {
 		t.shared = t.shared.del(t.shared.first())

@@ -35,7 +35,7 @@ type joinToken struct {
 // node and makes it the only voter of their journals.
 func (t *tx) initCluster(cmd *command.InitCluster) (n command.Node, err error) {
 	if t.cluster != nil {
-		return n, bulkhead.E(bulkhead.CodeClusterExists, "This node is in a cluster already.")
+		return n, bulkhead.NewError(bulkhead.CodeClusterExists, "This node is in a cluster already.")
 	}
 	n = newNode(cmd.Node, t.now)
 	c := Cluster{ID: cmd.ID, CACert: cmd.CACert, CAKey: cmd.CAKey, Level: n.Level}
@@ -73,7 +73,7 @@ func checkCluster(c *Cluster) error {
 }
 
 func noCluster() error {
-	return bulkhead.E(bulkhead.CodeNoCluster, "This node stands alone. Begin a cluster first (bulkhead cluster init).")
+	return bulkhead.NewError(bulkhead.CodeNoCluster, "This node is not part of a multi-node cluster. Run `bulkhead cluster init` first.")
 }
 
 // createJoinToken stores a join token and deletes the expired ones.
@@ -93,10 +93,10 @@ func (t *tx) createJoinToken(cmd *command.CreateJoinToken) error {
 		return true
 	})
 	if _, ok := kept.get(cmd.ID); ok {
-		return bulkhead.E(bulkhead.CodeTokenExists, "There is such a join token already.")
+		return bulkhead.NewError(bulkhead.CodeTokenExists, "There is such a join token already.")
 	}
 	if kept.len() >= maxTokens {
-		return bulkhead.E(bulkhead.CodeTooManyTokens, "There are 256 join tokens. Wait until one expires.")
+		return bulkhead.NewError(bulkhead.CodeTooManyTokens, "There are 256 join tokens. Wait until one expires.")
 	}
 	t.tokens = kept.put(cmd.ID, &token)
 	return nil
@@ -119,11 +119,11 @@ func (t *tx) liveToken(id string) (*joinToken, error) {
 	token, ok := t.tokens.get(id)
 	switch {
 	case !ok:
-		return nil, bulkhead.E(bulkhead.CodeTokenUnknown, "The join token is not valid.")
+		return nil, bulkhead.NewError(bulkhead.CodeTokenUnknown, "The join token is not valid.")
 	case token.UsedBy != "":
-		return nil, bulkhead.E(bulkhead.CodeTokenUsed, "The join token was used already.")
+		return nil, bulkhead.NewError(bulkhead.CodeTokenUsed, "The join token was used already.")
 	case token.ExpiresAt <= t.now:
-		return nil, bulkhead.E(bulkhead.CodeTokenExpired, "The join token has expired.")
+		return nil, bulkhead.NewError(bulkhead.CodeTokenExpired, "The join token has expired.")
 	}
 	return token, nil
 }
@@ -135,7 +135,7 @@ func (t *tx) setLevel(cmd *command.SetLevel) error {
 		return nil
 	}
 	if cmd.Level < t.cluster.Level {
-		return bulkhead.E(bulkhead.CodeLevelLowered,
+		return bulkhead.NewError(bulkhead.CodeLevelLowered,
 			"The feature level is "+level(t.cluster.Level)+" and never goes back.")
 	}
 	lowest, behind := uint32(math.MaxUint32), ""
@@ -146,7 +146,7 @@ func (t *tx) setLevel(cmd *command.SetLevel) error {
 		return true
 	})
 	if lowest < cmd.Level {
-		return bulkhead.E(bulkhead.CodeLevelUnsupported,
+		return bulkhead.NewError(bulkhead.CodeLevelUnsupported,
 			"The build of node "+quote(behind)+" knows feature level "+level(lowest)+" only.")
 	}
 	c := *t.cluster
@@ -162,7 +162,7 @@ func (t *tx) checkLevel(known uint32) error {
 	if known >= t.cluster.Level {
 		return nil
 	}
-	return bulkhead.E(bulkhead.CodeBuildTooOld,
+	return bulkhead.NewError(bulkhead.CodeBuildTooOld,
 		"The cluster is at feature level "+level(t.cluster.Level)+"; this build knows "+level(known)+" only. Upgrade it.")
 }
 

@@ -42,10 +42,10 @@ func (t *tx) correct(cmd *command.CorrectUsage) error {
 		return err
 	}
 	if _, ok := t.tenants.get(string(cmd.Tenant)); !ok {
-		return bulkhead.E(bulkhead.CodeTenantNotFound, "There is no tenant "+quote(string(cmd.Tenant))+".")
+		return bulkhead.NewError(bulkhead.CodeTenantNotFound, "There is no tenant "+quote(string(cmd.Tenant))+".")
 	}
 	if _, ok := t.corrections.get(key); ok {
-		return bulkhead.E(bulkhead.CodeCorrectionExists, "This evidence has corrected the model on this day already.")
+		return bulkhead.NewError(bulkhead.CodeCorrectionExists, "This evidence has already been used to correct this model's usage on this day.")
 	}
 	if sum := c.Amount; cmd.Kind == "unknown" {
 		t.corrections.prefix(strings.TrimSuffix(key, cmd.Evidence), func(_ string, old *Correction) bool {

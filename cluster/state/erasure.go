@@ -110,7 +110,7 @@ func (t *tx) advanceErasure(cmd *command.AdvanceErasure) (e command.Erasure, err
 		return e, erasureNotFound(cmd.Tenant)
 	}
 	if old.Step != cmd.Step || old.Step == command.StepDone {
-		return e, bulkhead.E(bulkhead.CodeErasureStep,
+		return e, bulkhead.NewError(bulkhead.CodeErasureStepMismatch,
 			"The erasure of tenant "+quote(string(cmd.Tenant))+" is at the step "+old.Step+".")
 	}
 	plan := *old
@@ -218,11 +218,11 @@ func (t *tx) leaveStep(e *command.Erasure, next string) error {
 	switch e.Step {
 	case command.StepShred, command.StepSnapshots:
 		if missing := t.unconfirmed(e); missing != "" {
-			return bulkhead.E(bulkhead.CodeErasureUnconfirmed, missing+" has not confirmed the step "+e.Step+" yet.")
+			return bulkhead.NewError(bulkhead.CodeErasureUnconfirmed, missing+" has not confirmed the step "+e.Step+" yet.")
 		}
 	case command.StepCertify:
 		if len(e.Certificate) == 0 {
-			return bulkhead.E(bulkhead.CodeErasureUncertified, "There is no certificate yet.")
+			return bulkhead.NewError(bulkhead.CodeErasureUncertified, "There is no certificate yet.")
 		}
 	}
 	return nil
@@ -235,10 +235,10 @@ func (t *tx) mayDestroy(e *command.Erasure) error {
 		return err
 	}
 	if t.now < e.NotBefore {
-		return bulkhead.E(bulkhead.CodeErasureRetained, "The data is kept until the time that the erasure names.")
+		return bulkhead.NewError(bulkhead.CodeErasureRetained, "The data is retained until the end of the erasure's retention period.")
 	}
 	if e.Recipient != "" && len(e.ExportSHA256) == 0 && !e.ExportLost {
-		return bulkhead.E(bulkhead.CodeErasureNotExported, "The export that was asked for was not taken yet.")
+		return bulkhead.NewError(bulkhead.CodeErasureNotExported, "The requested export has not been downloaded yet.")
 	}
 	return nil
 }
@@ -309,7 +309,7 @@ func checkHold(h *hold) error {
 
 func (t *tx) notHeld(tenant bulkhead.TenantID) error {
 	if _, held := t.holds.get(string(tenant)); held {
-		return bulkhead.E(bulkhead.CodeLegalHold, "Tenant "+quote(string(tenant))+" is under legal hold.")
+		return bulkhead.NewError(bulkhead.CodeLegalHold, "Tenant "+quote(string(tenant))+" is under legal hold.")
 	}
 	return nil
 }
@@ -334,13 +334,13 @@ func (t *tx) notDestroyed(id bulkhead.TenantID) error {
 }
 
 func tenantErasing(id bulkhead.TenantID) error {
-	return bulkhead.E(bulkhead.CodeTenantErasing, "Tenant "+quote(string(id))+" is being erased.")
+	return bulkhead.NewError(bulkhead.CodeTenantErasing, "Tenant "+quote(string(id))+" is being erased.")
 }
 
 func erasureBegun(id bulkhead.TenantID) error {
-	return bulkhead.E(bulkhead.CodeErasureBegun, "The data of tenant "+quote(string(id))+" is being destroyed already.")
+	return bulkhead.NewError(bulkhead.CodeErasureInProgress, "The data of tenant "+quote(string(id))+" is being destroyed already.")
 }
 
 func erasureNotFound(id bulkhead.TenantID) error {
-	return bulkhead.E(bulkhead.CodeErasureNotFound, "Tenant "+quote(string(id))+" has no such erasure.")
+	return bulkhead.NewError(bulkhead.CodeErasureNotFound, "Tenant "+quote(string(id))+" has no such erasure.")
 }

@@ -97,7 +97,7 @@ func TestErasure(t *testing.T) {
 	m.wantErased(t)
 	m.st = restored(t, m.st)
 	m.wantErased(t)
-	m.refused("erasure_step", advance(e, command.StepDone))
+	m.refused("erasure_step_mismatch", advance(e, command.StepDone))
 	m.refused("erasure_not_found", &command.CancelErasure{Tenant: "acme", ID: e.ID})
 }
 
@@ -196,7 +196,7 @@ func TestStepsOfAnErasure(t *testing.T) {
 		return func(c *command.AdvanceErasure) { c.Node = node }
 	}
 	m.refused("erasure_not_found", to("", func(c *command.AdvanceErasure) { c.ID = "other" }))
-	m.refused("erasure_step", to("", func(c *command.AdvanceErasure) { c.Step = command.StepExport }))
+	m.refused("erasure_step_mismatch", to("", func(c *command.AdvanceErasure) { c.Step = command.StepExport }))
 	m.refused("invalid_command", to(command.StepDrain))
 	m.refused("invalid_command", to("never"))
 	m.refused("invalid_command", to(command.StepDeleteState))
@@ -216,8 +216,8 @@ func TestStepsOfAnErasure(t *testing.T) {
 	m.refused("legal_hold", to(command.StepShred))
 	m.must(&command.SetLegalHold{Tenant: "acme"})
 	moves(command.StepShred)
-	m.refused("erasure_begun", &command.SetLegalHold{Tenant: "acme", Hold: true, Reason: "too late", By: "admin"})
-	m.refused("erasure_begun", &command.CancelErasure{Tenant: "acme", ID: e.ID})
+	m.refused("erasure_in_progress", &command.SetLegalHold{Tenant: "acme", Hold: true, Reason: "too late", By: "admin"})
+	m.refused("erasure_in_progress", &command.CancelErasure{Tenant: "acme", ID: e.ID})
 	m.refused("tenant_erasing", &command.BeginEpoch{Tenant: "acme", Node: "n1", PublicKey: make([]byte, 32)})
 	m.refused("erasure_unconfirmed", to(command.StepDeleteState))
 	moves("", by("n1"))

@@ -48,10 +48,10 @@ func (t *tx) addKey(k command.Key) (command.Key, error) {
 		return k, err
 	}
 	if _, ok := t.keys.get(string(k.ID)); ok {
-		return k, bulkhead.E(bulkhead.CodeKeyExists, "There is a key "+quote(string(k.ID))+" already.")
+		return k, bulkhead.NewError(bulkhead.CodeKeyExists, "There is a key "+quote(string(k.ID))+" already.")
 	}
 	if _, ok := t.hashes.get(string(k.Hash)); ok {
-		return k, bulkhead.E(bulkhead.CodeKeyExists, "This key exists already.")
+		return k, bulkhead.NewError(bulkhead.CodeKeyExists, "This key exists already.")
 	}
 	k.Owner = or(k.Owner, account.Owner)
 	k.Service = or(k.Service, or(account.Service, k.Account))
@@ -65,7 +65,7 @@ func (t *tx) addKey(k command.Key) (command.Key, error) {
 func (t *tx) revokeKey(cmd *command.RevokeKey) (command.Key, error) {
 	old, ok := t.keys.get(string(cmd.ID))
 	if !ok {
-		return command.Key{}, bulkhead.E(bulkhead.CodeKeyNotFound, "There is no key "+quote(string(cmd.ID))+".")
+		return command.Key{}, bulkhead.NewError(bulkhead.CodeKeyNotFound, "There is no key "+quote(string(cmd.ID))+".")
 	}
 	t.secret = old.Tenant
 	if old.RevokedAt != 0 {
@@ -81,9 +81,9 @@ func (t *tx) suspendKey(cmd *command.SetSuspended) error {
 	old, ok := t.keys.get(string(cmd.Key))
 	switch {
 	case !ok || old.Tenant != cmd.Tenant:
-		return bulkhead.E(bulkhead.CodeKeyNotFound, "There is no key "+quote(string(cmd.Key))+".")
+		return bulkhead.NewError(bulkhead.CodeKeyNotFound, "There is no key "+quote(string(cmd.Key))+".")
 	case old.RevokedAt != 0:
-		return bulkhead.E(bulkhead.CodeKeyRevoked, "Key "+quote(string(cmd.Key))+" is revoked.")
+		return bulkhead.NewError(bulkhead.CodeKeyRevoked, "Key "+quote(string(cmd.Key))+" is revoked.")
 	case old.Suspended != cmd.Suspended:
 		k := *old
 		k.Suspended = cmd.Suspended
@@ -127,18 +127,18 @@ func (t *tx) account(k *command.Key) (*manifest.ServiceAccount, error) {
 	}
 	project, ok := t.objects.get(refKey(manifest.Ref{Kind: manifest.KindProject, Tenant: k.Tenant, Name: k.Project}))
 	if !ok {
-		return nil, bulkhead.E(bulkhead.CodeProjectNotFound,
+		return nil, bulkhead.NewError(bulkhead.CodeProjectNotFound,
 			"Tenant "+quote(string(k.Tenant))+" has no project "+quote(k.Project)+".")
 	}
 	if _, ok := project.Object.Spec.(*manifest.Project).Environments[k.Env]; !ok {
-		return nil, bulkhead.E(bulkhead.CodeEnvironmentNotFound,
+		return nil, bulkhead.NewError(bulkhead.CodeEnvironmentNotFound,
 			"Project "+quote(k.Project)+" has no environment "+quote(k.Env)+".")
 	}
 	account, ok := t.objects.get(refKey(manifest.Ref{
 		Kind: manifest.KindServiceAccount, Tenant: k.Tenant, Project: k.Project, Name: k.Account,
 	}))
 	if !ok {
-		return nil, bulkhead.E(bulkhead.CodeServiceAccountNotFound,
+		return nil, bulkhead.NewError(bulkhead.CodeServiceAccountNotFound,
 			"Project "+quote(k.Project)+" has no service account "+quote(k.Account)+".")
 	}
 	return account.Object.Spec.(*manifest.ServiceAccount), nil
@@ -148,7 +148,7 @@ func checkKey(k *command.Key) error {
 	switch {
 	case !printable(string(k.ID), maxIDLen) || k.ID == "":
 		return invalid("id", "A key id has 1 to 64 printable ASCII characters.")
-	case strings.HasPrefix(string(k.ID), bulkhead.PersonPrefix):
+	case strings.HasPrefix(string(k.ID), bulkhead.UserIDPrefix):
 		return invalid("id", "No key id begins with person_: so the ids of people begin who have a token of their own.")
 	case len(k.Hash) != sha256.Size && (len(k.Hash) != 0 || k.RevokedAt == 0): // an erasure deletes the hash
 		return invalid("hash", "A key is stored as a SHA-256 hash of 32 bytes.")

@@ -37,17 +37,17 @@ func (t *tx) joinNode(cmd *command.JoinNode) (n command.Node, err error) {
 		return n, err
 	}
 	if _, ok := t.nodes.get(n.ID); ok {
-		return n, bulkhead.E(bulkhead.CodeNodeExists,
+		return n, bulkhead.NewError(bulkhead.CodeNodeExists,
 			"Node "+quote(n.ID)+" is in the cluster. Remove it before another machine takes its name.")
 	}
 	if t.nodes.len() >= maxNodes {
-		return n, bulkhead.E(bulkhead.CodeClusterFull, "A cluster has at most 7 nodes.")
+		return n, bulkhead.NewError(bulkhead.CodeClusterFull, "A cluster has at most 7 nodes.")
 	}
 	if err := t.checkLevel(n.Level); err != nil {
 		return n, err
 	}
 	if t.receiverKnown(n.DiskID) {
-		return n, bulkhead.E(bulkhead.CodeReceiverKnown,
+		return n, bulkhead.NewError(bulkhead.CodeDiskIDInUse,
 			"The disk of node "+quote(n.ID)+" was in the cluster before. Join with an empty data directory.")
 	}
 	if old, ok := t.removed.get(n.ID); ok {
@@ -91,11 +91,11 @@ func (t *tx) startNode(cmd *command.StartNode) (n command.Node, err error) {
 		return n, err
 	}
 	if n.DiskID != old.DiskID && t.receiverElsewhere(n.ID, n.DiskID) {
-		return n, bulkhead.E(bulkhead.CodeReceiverKnown, "The disk of node "+quote(n.ID)+" is that of another node.")
+		return n, bulkhead.NewError(bulkhead.CodeDiskIDInUse, "The disk of node "+quote(n.ID)+" is that of another node.")
 	}
 	if n.Boot != old.Boot {
 		if cmd.RaftIndex < old.RaftIndex {
-			return n, bulkhead.E(bulkhead.CodeDiskRolledBack,
+			return n, bulkhead.NewError(bulkhead.CodeDiskRolledBack,
 				"The disk of node "+quote(n.ID)+" holds less than it acknowledged: it was restored from a copy. Remove the node and join it with an empty data directory.")
 		}
 		n.Starts++
@@ -147,7 +147,7 @@ func (t *tx) removeNode(cmd *command.RemoveNode) error {
 		return err
 	}
 	if t.nodes.len() == 1 {
-		return bulkhead.E(bulkhead.CodeLastNode, "The last node of a cluster cannot be removed.")
+		return bulkhead.NewError(bulkhead.CodeLastNode, "The last node of a cluster cannot be removed.")
 	}
 	for _, id := range t.AssignedTo(n.ID) {
 		rec, _ := t.tenants.get(string(id))
@@ -176,9 +176,9 @@ func (t *tx) member(id string) (*command.Node, error) {
 		return n, nil
 	}
 	if _, ok := t.removed.get(id); ok {
-		return nil, bulkhead.E(bulkhead.CodeNodeRemoved, "Node "+quote(id)+" was removed from the cluster.")
+		return nil, bulkhead.NewError(bulkhead.CodeNodeRemoved, "Node "+quote(id)+" was removed from the cluster.")
 	}
-	return nil, bulkhead.E(bulkhead.CodeNodeUnknown, "The cluster has no node "+quote(id)+".")
+	return nil, bulkhead.NewError(bulkhead.CodeNodeUnknown, "The cluster has no node "+quote(id)+".")
 }
 
 // receiverKnown reports whether a disk belongs to a current or former member, or to a

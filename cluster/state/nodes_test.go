@@ -151,7 +151,7 @@ func TestJoinConsumesTheToken(t *testing.T) {
 	m.refused("build_too_old", &command.JoinNode{Token: "once", Node: old})
 	clone := testNode("n4")
 	clone.DiskID = "disk-n1"
-	m.refused("receiver_known", &command.JoinNode{Token: "once", Node: clone})
+	m.refused("disk_id_in_use", &command.JoinNode{Token: "once", Node: clone})
 	m.refused("invalid_command", &command.JoinNode{Token: "once", Node: command.Node{ID: "n4"}})
 	m.must(&command.JoinNode{Token: "once", Node: testNode("n4")})
 	m.refused("token_used", &command.JoinNode{Token: "once", Node: testNode("n5")})
@@ -272,7 +272,7 @@ func TestStartRefuses(t *testing.T) {
 	for code, edit := range map[string]func(*command.StartNode){
 		"node_unknown":    func(c *command.StartNode) { c.ID = "n9" },
 		"build_too_old":   func(c *command.StartNode) { c.Level = 0 },
-		"receiver_known":  func(c *command.StartNode) { c.DiskID = "disk-n3" },
+		"disk_id_in_use":  func(c *command.StartNode) { c.DiskID = "disk-n3" },
 		"invalid_command": func(c *command.StartNode) { c.Boot = "" },
 	} {
 		cmd := startOf(n, "boot-2")
@@ -314,7 +314,7 @@ func TestRemovedNodeComesBackAsAnother(t *testing.T) {
 	}
 
 	m.must(m.token("back"))
-	m.refused("receiver_known", &command.JoinNode{Token: "back", Node: testNode("n2")})
+	m.refused("disk_id_in_use", &command.JoinNode{Token: "back", Node: testNode("n2")})
 	n := testNode("n2")
 	n.DiskID = "disk-empty"
 	n = m.must(&command.JoinNode{Token: "back", Node: n}).(command.Node)
@@ -325,7 +325,7 @@ func TestRemovedNodeComesBackAsAnother(t *testing.T) {
 	other := testNode("n5")
 	other.DiskID = "disk-n2"
 	m.must(m.token("thief"))
-	m.refused("receiver_known", &command.JoinNode{Token: "thief", Node: other})
+	m.refused("disk_id_in_use", &command.JoinNode{Token: "thief", Node: other})
 }
 
 func TestLastNodeStays(t *testing.T) {

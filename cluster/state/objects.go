@@ -61,7 +61,7 @@ func checkRefs(cmd *command.Apply) error {
 			return err
 		}
 		if o.Spec == nil {
-			return bulkhead.E(bulkhead.CodeInvalidManifest,
+			return bulkhead.NewError(bulkhead.CodeInvalidManifest,
 				o.Ref.String()+": want exactly one spec, that of its kind")
 		}
 	}
@@ -71,15 +71,15 @@ func checkRefs(cmd *command.Apply) error {
 func note(seen *tree[bool], ref manifest.Ref, anyName bool) error {
 	for _, part := range [...]string{string(ref.Kind), string(ref.Tenant), ref.Project, ref.Name} {
 		if free := anyName && ref.Kind == manifest.KindRoute && bulkhead.ValidModel(part); !free && !printable(part, maxNamePart) {
-			return bulkhead.E(bulkhead.CodeInvalidManifest, "A name holds characters that no name may hold.")
+			return bulkhead.NewError(bulkhead.CodeInvalidManifest, "A name holds characters that no name may hold.")
 		}
 	}
 	if ref.Kind == manifest.KindTenant && (!bulkhead.ValidName(ref.Name) || ref.Tenant != "" || ref.Project != "") {
-		return bulkhead.E(bulkhead.CodeInvalidManifest, ref.String()+": no name of a tenant")
+		return bulkhead.NewError(bulkhead.CodeInvalidManifest, ref.String()+": no name of a tenant")
 	}
 	key := refKey(ref)
 	if _, twice := seen.get(key); twice || ref.Name == "" {
-		return bulkhead.E(bulkhead.CodeInvalidManifest, ref.String()+": named twice, or not at all")
+		return bulkhead.NewError(bulkhead.CodeInvalidManifest, ref.String()+": named twice, or not at all")
 	}
 	*seen = seen.put(key, true)
 	return nil
@@ -89,7 +89,7 @@ func (t *tx) deleteObject(ref manifest.Ref) error {
 	key := refKey(ref)
 	o, ok := t.objects.get(key)
 	if !ok {
-		return bulkhead.E(bulkhead.CodeObjectNotFound, "There is no "+ref.String()+".")
+		return bulkhead.NewError(bulkhead.CodeObjectNotFound, "There is no "+ref.String()+".")
 	}
 	if err := t.keepBook(o, new(manifest.PriceBook)); err != nil {
 		return err
@@ -117,7 +117,7 @@ func (t *tx) neverUsed(id bulkhead.TenantID) error {
 	}
 	rec, ok := t.tenants.get(string(id))
 	if ok && (rec.Erasing || len(rec.DataKey) > 0 || rec.AppliedSeq > 0 || rec.TreeSize > 0) {
-		return bulkhead.E(bulkhead.CodeUseTenantDelete, "Tenant "+quote(string(id))+
+		return bulkhead.NewError(bulkhead.CodeUseTenantDelete, "Tenant "+quote(string(id))+
 			" has data. Delete it with: bulkhead tenant delete "+string(id))
 	}
 	return nil
@@ -137,7 +137,7 @@ func (t *tx) upsertObject(o manifest.Object, res *ApplyResult) error {
 			return nil
 		}
 		if revision != 0 && revision != old.Meta.Generation {
-			return bulkhead.E(bulkhead.CodeObjectChanged, o.Ref.String()+" was changed after this was read: get it again, or leave its revision out to replace it.")
+			return bulkhead.NewError(bulkhead.CodeObjectChanged, o.Ref.String()+" was changed after this was read: get it again, or leave its revision out to replace it.")
 		}
 		if book, ok := o.Spec.(*manifest.PriceBook); ok {
 			if err := t.keepBook(old, book); err != nil {
@@ -239,14 +239,14 @@ func (t *tx) checkKeyHomes(res *ApplyResult) error {
 	if len(keys) > 1 {
 		text = "Keys belong to what would go: " + strings.Join(keys, ", ") + ". Revoke them first."
 	}
-	return bulkhead.E(bulkhead.CodeKeyInUse, text).With(why)
+	return bulkhead.NewError(bulkhead.CodeKeyInUse, text).WithCause(why)
 }
 
 func (t *tx) passLaunch(cmd *command.RecordLaunchCheck) error {
 	key := refKey(manifest.Ref{Kind: manifest.KindProject, Tenant: cmd.Tenant, Name: cmd.Project})
 	old, ok := t.objects.get(key)
 	if !ok {
-		return bulkhead.E(bulkhead.CodeProjectNotFound, "The tenant has no project "+quote(cmd.Project)+".")
+		return bulkhead.NewError(bulkhead.CodeProjectNotFound, "The tenant has no project "+quote(cmd.Project)+".")
 	}
 	o := *old
 	o.Meta.LaunchedAt = t.now

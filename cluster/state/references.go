@@ -16,9 +16,9 @@ func (t *tx) checkReferences(cmd *command.Apply) error {
 	var err error
 	check := func(o *manifest.Object) bool {
 		if missing := t.missing(o, cmd); missing != "" && len(cmd.Upsert) == 0 {
-			err = bulkhead.E(bulkhead.CodeStillReferenced, "Nothing was deleted, for "+quote(o.Ref.String())+" names "+missing+".")
+			err = bulkhead.NewError(bulkhead.CodeStillReferenced, "Nothing was deleted, for "+quote(o.Ref.String())+" names "+missing+".")
 		} else if missing != "" {
-			err = bulkhead.E(bulkhead.CodeInvalidManifest, o.Ref.String()+" names "+missing+", which does not exist.")
+			err = bulkhead.NewError(bulkhead.CodeInvalidManifest, o.Ref.String()+" names "+missing+", which does not exist.")
 		}
 		return err == nil
 	}

@@ -16,7 +16,7 @@ func (t *tx) renewLog(cmd *command.ResetLog) error {
 		return err
 	}
 	if !rec.Suspended {
-		return bulkhead.E(bulkhead.CodeTenantNotSuspended, "A tenant begins a new log while it is suspended.")
+		return bulkhead.NewError(bulkhead.CodeTenantNotSuspended, "A tenant begins a new log while it is suspended.")
 	}
 	t.beginLog(cmd.Tenant, &rec)
 	t.putTenant(cmd.Tenant, &rec)

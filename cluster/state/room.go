@@ -27,40 +27,40 @@ func (t *tx) checkRoom(b *Binding, claim *manifest.SliceClaim, inv *gpu.Inventor
 	if p.CPUMilli > left.CPUMilli || p.MemoryBytes > left.MemoryBytes {
 		return taken("Node " + quote(b.Node) + " has too little processor time or memory left for the slice.")
 	}
-	if p.Card == "" {
-		if *p != (gpu.Place{Share: p.Share}) {
+	if p.GPU == "" {
+		if *p != (gpu.Placement{Resources: p.Resources}) {
 			return taken("A slice without a card has no profile.")
 		}
 		return nil
 	}
-	i := slices.IndexFunc(inv.Cards, func(c gpu.Card) bool { return c.UUID == p.Card })
-	if i < 0 || inv.Cards[i].Fault != "" {
-		return taken("Node " + quote(b.Node) + " does not offer the card " + quote(p.Card) + ".")
+	i := slices.IndexFunc(inv.GPUs, func(c gpu.Device) bool { return c.UUID == p.GPU })
+	if i < 0 || inv.GPUs[i].Fault != "" {
+		return taken("Node " + quote(b.Node) + " does not offer the card " + quote(p.GPU) + ".")
 	}
-	others = slices.DeleteFunc(others, func(o *Binding) bool { return o.Placement.Card != p.Card })
+	others = slices.DeleteFunc(others, func(o *Binding) bool { return o.Placement.GPU != p.GPU })
 	for _, o := range others {
 		if theirs := t.claim(o.Tenant, o.Claim); o.Tenant != b.Tenant && (claim.ExclusiveGPU || theirs.ExclusiveGPU) {
-			return taken("The card " + quote(p.Card) + " is shared with no other tenant.")
+			return taken("The card " + quote(p.GPU) + " is shared with no other tenant.")
 		}
 	}
-	if !cardHolds(&inv.Cards[i], p, others) {
-		return taken("The place on the card " + quote(p.Card) + " is taken, or the card does not offer it.")
+	if !cardHolds(&inv.GPUs[i], p, others) {
+		return taken("The place on the card " + quote(p.GPU) + " is taken, or the card does not offer it.")
 	}
 	return nil
 }
 
 // cardHolds reports whether the card offers the place beside the other bindings on it and
 // the instances that are not the node's own.
-func cardHolds(c *gpu.Card, p *gpu.Place, others []*Binding) bool {
-	places := make([]gpu.Place, 0, len(others)+len(c.Instances))
+func cardHolds(c *gpu.Device, p *gpu.Placement, others []*Binding) bool {
+	places := make([]gpu.Placement, 0, len(others)+len(c.Instances))
 	for _, o := range others {
 		places = append(places, *o.Placement)
 	}
 	for _, i := range c.Instances {
-		places = append(places, gpu.Place{Card: c.UUID, ID: i.ID, Start: i.Start, Size: i.Size})
+		places = append(places, gpu.Placement{GPU: c.UUID, ID: i.ID, Start: i.Start, Size: i.Size})
 	}
 	if p.Size == 0 {
-		return !c.MIG && len(places) == 0 && *p == gpu.Place{Share: p.Share, Card: p.Card}
+		return !c.MIG && len(places) == 0 && *p == gpu.Placement{Resources: p.Resources, GPU: p.GPU}
 	}
 	profile := profileOf(c, p.ID)
 	if !c.MIG || profile == nil || profile.Name != p.Profile || profile.Size != p.Size || !slices.Contains(profile.Starts, p.Start) {
@@ -81,7 +81,7 @@ func cardHolds(c *gpu.Card, p *gpu.Place, others []*Binding) bool {
 	return compute <= c.Compute && same <= profile.Max
 }
 
-func profileOf(c *gpu.Card, id int) *gpu.Profile {
+func profileOf(c *gpu.Device, id int) *gpu.Profile {
 	i := slices.IndexFunc(c.Profiles, func(p gpu.Profile) bool { return p.ID == id })
 	if i < 0 {
 		return nil
@@ -102,8 +102,8 @@ func (v *View) neighbours(b *Binding) (list []*Binding) {
 
 // overlap reports whether two places are on one card and have a memory slice in common. A
 // whole card has one in common with every place on it.
-func overlap(a, b *gpu.Place) bool {
-	return a.Card != "" && a.Card == b.Card && (a.Size == 0 || b.Size == 0 || a.Start < b.Start+b.Size && b.Start < a.Start+a.Size)
+func overlap(a, b *gpu.Placement) bool {
+	return a.GPU != "" && a.GPU == b.GPU && (a.Size == 0 || b.Size == 0 || a.Start < b.Start+b.Size && b.Start < a.Start+a.Size)
 }
 
 // checkOffer returns an error if an offer holds numbers with which checkRoom cannot count.
@@ -112,7 +112,7 @@ func checkOffer(o *command.OfferSlices) error {
 	if !bulkhead.ValidName(o.Node) || !within(host.CPUMilli, maxCapacity) || !within(host.MemoryBytes, maxCapacity) {
 		return invalid("host", "An offer names its node, and a share of it that is not negative, and believable.")
 	}
-	cards := o.Inventory.Cards
+	cards := o.Inventory.GPUs
 	if len(cards) > maxCards {
 		return invalid("cards", "A node offers at most 64 cards.")
 	}
@@ -124,7 +124,7 @@ func checkOffer(o *command.OfferSlices) error {
 	return nil
 }
 
-func validCard(c *gpu.Card) bool {
+func validCard(c *gpu.Device) bool {
 	small := func(numbers ...int) bool {
 		return !slices.ContainsFunc(numbers, func(n int) bool { return n < 0 || n > maxSlices })
 	}
@@ -133,4 +133,4 @@ func validCard(c *gpu.Card) bool {
 		!slices.ContainsFunc(c.Instances, func(i gpu.Instance) bool { return !small(i.Start, i.Size) })
 }
 
-func taken(message string) error { return bulkhead.E(bulkhead.CodeSliceTaken, message) }
+func taken(message string) error { return bulkhead.NewError(bulkhead.CodeSliceTaken, message) }

@@ -23,7 +23,7 @@ type keyUse struct {
 func (t *tx) rotateKey(cmd *command.RotateKey) (made command.Key, err error) {
 	old, ok := t.keys.get(string(cmd.Old))
 	if !ok {
-		return made, bulkhead.E(bulkhead.CodeKeyNotFound, "There is no key "+quote(string(cmd.Old))+".")
+		return made, bulkhead.NewError(bulkhead.CodeKeyNotFound, "There is no key "+quote(string(cmd.Old))+".")
 	}
 	if err := t.rotatable(old); err != nil {
 		return made, err
@@ -59,13 +59,13 @@ func (t *tx) rotateKey(cmd *command.RotateKey) (made command.Key, err error) {
 func (t *tx) rotatable(old *command.Key) error {
 	switch {
 	case old.RevokedAt != 0:
-		return bulkhead.E(bulkhead.CodeKeyRevoked, "Key "+quote(string(old.ID))+" is revoked.")
+		return bulkhead.NewError(bulkhead.CodeKeyRevoked, "Key "+quote(string(old.ID))+" is revoked.")
 	case old.ExpiresAt != 0 && old.ExpiresAt <= t.now:
-		return bulkhead.E(bulkhead.CodeKeyRevoked, "Key "+quote(string(old.ID))+" has expired.")
+		return bulkhead.NewError(bulkhead.CodeKeyRevoked, "Key "+quote(string(old.ID))+" has expired.")
 	case old.Suspended:
-		return bulkhead.E(bulkhead.CodeKeySuspended, "Key "+quote(string(old.ID))+" is suspended.")
+		return bulkhead.NewError(bulkhead.CodeKeySuspended, "Key "+quote(string(old.ID))+" is suspended.")
 	case old.Successor != "":
-		return bulkhead.E(bulkhead.CodeKeyRotated,
+		return bulkhead.NewError(bulkhead.CodeKeyRotated,
 			"Key "+quote(string(old.ID))+" has the successor "+quote(string(old.Successor))+". Rotate that one.")
 	}
 	return nil

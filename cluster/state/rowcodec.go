@@ -34,9 +34,9 @@ func (r *UsageRow) counters() [17]*int64 {
 
 // later returns the counts of the classes of usage that came after the first five.
 func (r *UsageRow) later() []*int64 {
-	out := make([]*int64, 0, bulkhead.Classes)
-	for c := bulkhead.ClassReasoning + 1; c < bulkhead.Classes; c++ {
-		out = append(out, r.Usage.Of(c))
+	out := make([]*int64, 0, bulkhead.NumClasses)
+	for c := bulkhead.ClassReasoning + 1; c < bulkhead.NumClasses; c++ {
+		out = append(out, r.Usage.Counter(c))
 	}
 	return out
 }

@@ -63,7 +63,7 @@ func (t *tx) bindSlice(cmd *command.BindSlice) (b Binding, err error) {
 	}
 	claim, ok := t.objects.get(refKey(claimRef(cmd.Tenant, cmd.Claim)))
 	if !ok {
-		return b, bulkhead.E(bulkhead.CodeObjectNotFound, "There is no "+claimRef(cmd.Tenant, cmd.Claim).String()+".")
+		return b, bulkhead.NewError(bulkhead.CodeObjectNotFound, "There is no "+claimRef(cmd.Tenant, cmd.Claim).String()+".")
 	}
 	if cmd.ClaimGeneration != claim.Meta.Generation {
 		return b, taken("The claim asks for something else by now.")
@@ -112,7 +112,7 @@ func claimRef(id bulkhead.TenantID, name string) manifest.Ref {
 // bindingKey returns the tree key of a binding; bindings are sorted by tenant and claim.
 func bindingKey(id bulkhead.TenantID, claim string) string { return string(id) + "\x00" + claim }
 
-func samePlace(a, b *gpu.Place) bool { return a == b || a != nil && b != nil && *a == *b }
+func samePlace(a, b *gpu.Placement) bool { return a == b || a != nil && b != nil && *a == *b }
 
 func checkBinding(b *command.BindSlice) error {
 	placed := b.Placement != nil

@@ -18,17 +18,17 @@ import (
 const gib = 1 << 30
 
 // card is a card of 7 compute and 8 memory slices with three of its profiles.
-func card(uuid string) gpu.Card {
-	return gpu.Card{UUID: uuid, Model: "NVIDIA H200", MemoryBytes: 141 * gib, MIG: true, Compute: 7, Memory: 8, Profiles: []gpu.Profile{
+func card(uuid string) gpu.Device {
+	return gpu.Device{UUID: uuid, Model: "NVIDIA H200", MemoryBytes: 141 * gib, MIG: true, Compute: 7, Memory: 8, Profiles: []gpu.Profile{
 		{ID: 0, Name: "1g.18gb", Compute: 1, MemoryBytes: 16 * gib, Starts: []int{0, 1, 2, 3, 4, 5, 6}, Size: 1, Max: 7},
 		{ID: 2, Name: "3g.71gb", Compute: 3, MemoryBytes: 69 * gib, Starts: []int{0, 4}, Size: 4, Max: 2},
 		{ID: 7, Name: "1g.18gb+me", Compute: 1, MemoryBytes: 16 * gib, Starts: []int{0, 1, 2, 3, 4, 5, 6}, Size: 1, Max: 1},
 	}}
 }
 
-func offer(node string, cards ...gpu.Card) *command.OfferSlices {
-	host := gpu.Share{CPUMilli: 16_000, MemoryBytes: 64 * gib}
-	return &command.OfferSlices{Node: node, Inventory: gpu.Inventory{Boot: "b1", Host: host, Cards: cards}}
+func offer(node string, cards ...gpu.Device) *command.OfferSlices {
+	host := gpu.Resources{CPUMilli: 16_000, MemoryBytes: 64 * gib}
+	return &command.OfferSlices{Node: node, Inventory: gpu.Inventory{Boot: "b1", Host: host, GPUs: cards}}
 }
 
 func claimObject(tenant, name string, exclusive bool) manifest.Object {
@@ -48,15 +48,15 @@ func weightsObject() manifest.Object {
 }
 
 // eighth is the place of a 1g slice on a card, half that of a 3g one.
-func eighth(uuid string, start int) *gpu.Place {
-	return &gpu.Place{Share: gpu.Share{CPUMilli: 2000, MemoryBytes: 4 * gib}, Card: uuid, Profile: "1g.18gb", Start: start, Size: 1}
+func eighth(uuid string, start int) *gpu.Placement {
+	return &gpu.Placement{Resources: gpu.Resources{CPUMilli: 2000, MemoryBytes: 4 * gib}, GPU: uuid, Profile: "1g.18gb", Start: start, Size: 1}
 }
 
-func half(uuid string, start int) *gpu.Place {
-	return &gpu.Place{Card: uuid, Profile: "3g.71gb", ID: 2, Start: start, Size: 4}
+func half(uuid string, start int) *gpu.Placement {
+	return &gpu.Placement{GPU: uuid, Profile: "3g.71gb", ID: 2, Start: start, Size: 4}
 }
 
-func bind(tenant, claim, node string, p *gpu.Place) *command.BindSlice {
+func bind(tenant, claim, node string, p *gpu.Placement) *command.BindSlice {
 	cmd := &command.BindSlice{Tenant: bulkhead.TenantID(tenant), Claim: claim, ClaimGeneration: 1, Node: node, Placement: p, State: "bound"}
 	if p == nil {
 		cmd.State, cmd.Reason = "pending", "no card has room"
@@ -91,7 +91,7 @@ func shared(t testing.TB) *machine {
 }
 
 func TestBindSlice(t *testing.T) {
-	whole := &gpu.Place{Card: "GPU-a"}
+	whole := &gpu.Placement{GPU: "GPU-a"}
 	for _, c := range []struct {
 		name  string
 		offer func(*gpu.Inventory)
@@ -104,22 +104,22 @@ func TestBindSlice(t *testing.T) {
 		{"over another", nil, []*command.BindSlice{bind("acme", "c1", "n1", eighth("GPU-a", 3))}, bind("globex", "c1", "n1", half("GPU-a", 0)), "slice_taken"},
 		{"the same on another card", nil, []*command.BindSlice{bind("acme", "c1", "n1", eighth("GPU-a", 3))}, bind("globex", "c1", "n1", eighth("GPU-b", 3)), ""},
 		{"no start of the profile", nil, nil, bind("acme", "c1", "n1", half("GPU-a", 1)), "slice_taken"},
-		{"no profile of the card", nil, nil, bind("acme", "c1", "n1", &gpu.Place{Card: "GPU-a", Profile: "2g.35gb", ID: 1, Size: 2}), "slice_taken"},
+		{"no profile of the card", nil, nil, bind("acme", "c1", "n1", &gpu.Placement{GPU: "GPU-a", Profile: "2g.35gb", ID: 1, Size: 2}), "slice_taken"},
 		{"no card of the node", nil, nil, bind("acme", "c1", "n1", eighth("GPU-c", 0)), "slice_taken"},
-		{"a card with a fault", func(i *gpu.Inventory) { i.Cards[0].Fault = "XID 79" }, nil, bind("acme", "c1", "n1", eighth("GPU-a", 0)), "slice_taken"},
-		{"over somebody else's instance", func(i *gpu.Inventory) { i.Cards[0].Instances = []gpu.Instance{{ID: 2, Start: 0, Size: 4}} }, nil, bind("acme", "c1", "n1", eighth("GPU-a", 3)), "slice_taken"},
-		{"too many compute slices", func(i *gpu.Inventory) { i.Cards[0].Compute = 3 }, []*command.BindSlice{bind("acme", "c1", "n1", eighth("GPU-a", 0))},
+		{"a card with a fault", func(i *gpu.Inventory) { i.GPUs[0].Fault = "XID 79" }, nil, bind("acme", "c1", "n1", eighth("GPU-a", 0)), "slice_taken"},
+		{"over somebody else's instance", func(i *gpu.Inventory) { i.GPUs[0].Instances = []gpu.Instance{{ID: 2, Start: 0, Size: 4}} }, nil, bind("acme", "c1", "n1", eighth("GPU-a", 3)), "slice_taken"},
+		{"too many compute slices", func(i *gpu.Inventory) { i.GPUs[0].Compute = 3 }, []*command.BindSlice{bind("acme", "c1", "n1", eighth("GPU-a", 0))},
 			bind("acme", "c2", "n1", half("GPU-a", 4)), "slice_taken"},
-		{"too many of a profile", func(i *gpu.Inventory) { i.Cards[0].Profiles[0].Max = 1 }, []*command.BindSlice{bind("acme", "c1", "n1", eighth("GPU-a", 0))},
+		{"too many of a profile", func(i *gpu.Inventory) { i.GPUs[0].Profiles[0].Max = 1 }, []*command.BindSlice{bind("acme", "c1", "n1", eighth("GPU-a", 0))},
 			bind("acme", "c2", "n1", eighth("GPU-a", 1)), "slice_taken"},
 		{"a whole card that is cut", nil, nil, bind("acme", "c1", "n1", whole), "slice_taken"},
-		{"a whole card", func(i *gpu.Inventory) { i.Cards[0].MIG = false }, nil, bind("acme", "c1", "n1", whole), ""},
-		{"a whole card twice", func(i *gpu.Inventory) { i.Cards[0].MIG = false }, []*command.BindSlice{bind("acme", "c1", "n1", whole)}, bind("acme", "c2", "n1", whole), "slice_taken"},
-		{"a slice of a whole card", func(i *gpu.Inventory) { i.Cards[0].MIG = false }, nil, bind("acme", "c1", "n1", eighth("GPU-a", 0)), "slice_taken"},
+		{"a whole card", func(i *gpu.Inventory) { i.GPUs[0].MIG = false }, nil, bind("acme", "c1", "n1", whole), ""},
+		{"a whole card twice", func(i *gpu.Inventory) { i.GPUs[0].MIG = false }, []*command.BindSlice{bind("acme", "c1", "n1", whole)}, bind("acme", "c2", "n1", whole), "slice_taken"},
+		{"a slice of a whole card", func(i *gpu.Inventory) { i.GPUs[0].MIG = false }, nil, bind("acme", "c1", "n1", eighth("GPU-a", 0)), "slice_taken"},
 		{"more memory than the host has left", func(i *gpu.Inventory) { i.Host.MemoryBytes = 7 * gib }, []*command.BindSlice{bind("acme", "c1", "n1", eighth("GPU-a", 0))},
 			bind("acme", "c2", "n1", eighth("GPU-b", 0)), "slice_taken"},
-		{"no card, but a profile", nil, nil, bind("acme", "c1", "n1", &gpu.Place{Profile: "1g.18gb"}), "slice_taken"},
-		{"the host only", nil, nil, bind("acme", "c1", "n1", &gpu.Place{Share: gpu.Share{CPUMilli: 16_000}}), ""},
+		{"no card, but a profile", nil, nil, bind("acme", "c1", "n1", &gpu.Placement{Profile: "1g.18gb"}), "slice_taken"},
+		{"the host only", nil, nil, bind("acme", "c1", "n1", &gpu.Placement{Resources: gpu.Resources{CPUMilli: 16_000}}), ""},
 		{"an exclusive card that another tenant has", nil, []*command.BindSlice{bind("acme", "c1", "n1", eighth("GPU-a", 0))}, bind("globex", "only", "n1", eighth("GPU-a", 1)), "slice_taken"},
 		{"a card that is exclusive to another tenant", nil, []*command.BindSlice{bind("globex", "only", "n1", eighth("GPU-a", 0))}, bind("acme", "c1", "n1", eighth("GPU-a", 1)), "slice_taken"},
 		{"an exclusive card of the same tenant", nil, []*command.BindSlice{bind("globex", "only", "n1", eighth("GPU-a", 0))}, bind("globex", "c1", "n1", eighth("GPU-a", 1)), ""},
@@ -219,13 +219,13 @@ func TestRefusedOffers(t *testing.T) {
 	for name, edit := range map[string]func(*command.OfferSlices){
 		"no node":           func(o *command.OfferSlices) { o.Node = "" },
 		"negative memory":   func(o *command.OfferSlices) { o.Inventory.Host.MemoryBytes = -1 },
-		"one card twice":    func(o *command.OfferSlices) { o.Inventory.Cards[1].UUID = "GPU-a" },
-		"too many slices":   func(o *command.OfferSlices) { o.Inventory.Cards[0].Memory = 65 },
-		"a negative start":  func(o *command.OfferSlices) { o.Inventory.Cards[0].Profiles[0].Starts[0] = -1 },
-		"a vast instance":   func(o *command.OfferSlices) { o.Inventory.Cards[0].Instances = []gpu.Instance{{Size: 1 << 60}} },
-		"a vast profile":    func(o *command.OfferSlices) { o.Inventory.Cards[0].Profiles[0].Size = 1 << 60 },
-		"too many cards":    func(o *command.OfferSlices) { o.Inventory.Cards = make([]gpu.Card, maxCards+1) },
-		"a card by no name": func(o *command.OfferSlices) { o.Inventory.Cards[0].UUID = "" },
+		"one card twice":    func(o *command.OfferSlices) { o.Inventory.GPUs[1].UUID = "GPU-a" },
+		"too many slices":   func(o *command.OfferSlices) { o.Inventory.GPUs[0].Memory = 65 },
+		"a negative start":  func(o *command.OfferSlices) { o.Inventory.GPUs[0].Profiles[0].Starts[0] = -1 },
+		"a vast instance":   func(o *command.OfferSlices) { o.Inventory.GPUs[0].Instances = []gpu.Instance{{Size: 1 << 60}} },
+		"a vast profile":    func(o *command.OfferSlices) { o.Inventory.GPUs[0].Profiles[0].Size = 1 << 60 },
+		"too many cards":    func(o *command.OfferSlices) { o.Inventory.GPUs = make([]gpu.Device, maxCards+1) },
+		"a card by no name": func(o *command.OfferSlices) { o.Inventory.GPUs[0].UUID = "" },
 	} {
 		t.Run(name, func(t *testing.T) {
 			m := shared(t)
@@ -293,7 +293,7 @@ func drawSlice(rt *rapid.T) command.Command {
 	case 4:
 		return bind(tenant, claim, "n1", nil)
 	case 5:
-		return bind(tenant, claim, "n1", &gpu.Place{Card: uuid})
+		return bind(tenant, claim, "n1", &gpu.Placement{GPU: uuid})
 	case 6, 7:
 		return bind(tenant, claim, "n1", half(uuid, rapid.IntRange(0, 5).Draw(rt, "start")))
 	}
@@ -313,17 +313,17 @@ func checkSlices(rt *rapid.T, v *View) {
 				size = 8
 			}
 			for i := range size {
-				slice := fmt.Sprint(b.Placement.Card, b.Placement.Start+i)
+				slice := fmt.Sprint(b.Placement.GPU, b.Placement.Start+i)
 				if owner[slice] != "" {
 					rt.Fatalf("%s belongs to %s and to %s %s", slice, owner[slice], id, b.Claim)
 				}
 				owner[slice] = string(id) + " " + b.Claim
 			}
-			if tenants[b.Placement.Card] == nil {
-				tenants[b.Placement.Card] = map[bulkhead.TenantID]bool{}
+			if tenants[b.Placement.GPU] == nil {
+				tenants[b.Placement.GPU] = map[bulkhead.TenantID]bool{}
 			}
-			tenants[b.Placement.Card][id] = true
-			alone[b.Placement.Card] = alone[b.Placement.Card] || v.claim(id, b.Claim).ExclusiveGPU
+			tenants[b.Placement.GPU][id] = true
+			alone[b.Placement.GPU] = alone[b.Placement.GPU] || v.claim(id, b.Claim).ExclusiveGPU
 		}
 	}
 	for uuid := range tenants {

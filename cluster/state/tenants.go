@@ -104,7 +104,7 @@ func (t *tx) bumpTenant(id bulkhead.TenantID) {
 func (t *tx) liveTenant(id bulkhead.TenantID) (tenant, error) {
 	rec, ok := t.tenants.get(string(id))
 	if !ok || rec.Deleted {
-		return tenant{}, bulkhead.E(bulkhead.CodeTenantNotFound, "There is no tenant "+quote(string(id))+".")
+		return tenant{}, bulkhead.NewError(bulkhead.CodeTenantNotFound, "There is no tenant "+quote(string(id))+".")
 	}
 	return *rec, nil
 }
@@ -194,9 +194,9 @@ func (t *tx) keepTenant(id bulkhead.TenantID, rec *tenant) {
 }
 
 func notAssigned(id bulkhead.TenantID, node string) error {
-	return bulkhead.E(bulkhead.CodeNotAssigned, "Tenant "+quote(string(id))+" is not assigned to node "+quote(node)+".")
+	return bulkhead.NewError(bulkhead.CodeNotAssigned, "Tenant "+quote(string(id))+" is not assigned to node "+quote(node)+".")
 }
 
 func invalid(param, message string) error {
-	return bulkhead.E(bulkhead.CodeInvalidCommand, message).At(param)
+	return bulkhead.NewError(bulkhead.CodeInvalidCommand, message).WithParam(param)
 }

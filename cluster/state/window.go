@@ -67,8 +67,8 @@ func (w window) answered(row *commandRow, env *Envelope) (result any, known bool
 		return nil, false, nil
 	}
 	if d.Type != row.number || string(d.Sum) != string(env.Sum[:]) {
-		return nil, true, bulkhead.E(bulkhead.CodeCommandIDReused,
-			"This id was used for a different command.")
+		return nil, true, bulkhead.NewError(bulkhead.CodeCommandIDReused,
+			"This ID was used for a different command.")
 	}
 	result, err = d.decode()
 	return result, true, err

@@ -138,9 +138,9 @@ func streamRefusal(verdict byte) error {
 	case streamAccepted:
 		return nil
 	case streamUnknown:
-		return bulkhead.E(bulkhead.CodeServiceUnknown, "A node of the cluster does not offer this service.")
+		return bulkhead.NewError(bulkhead.CodeServiceUnknown, "A node of the cluster does not offer this service.")
 	case streamBusy:
-		return bulkhead.E(bulkhead.CodeNodeBusy, "A node of the cluster has no room for more work now.")
+		return bulkhead.NewError(bulkhead.CodeNodeBusy, "A node of the cluster is at capacity.")
 	}
 	return ErrBroken
 }

@@ -104,7 +104,7 @@ func (t *Transport) serveCalls(p *Port) {
 //
 // The error wraps the handler's *bulkhead.Error, with kind, code, message, param and
 // RetryAfter; or ErrUnreachable: the call was not carried out; or ErrNoResponse, in a
-// *bulkhead.Error of kind Unavailable with the code no_answer.
+// *bulkhead.Error of kind Unavailable with the code no_response.
 func (t *Transport) Call(ctx context.Context, node, method string, in, out any) error {
 	answer, err := t.call(ctx, node, method, in)
 	if err == nil && out != nil {
@@ -230,10 +230,10 @@ func readAll(r io.Reader) ([]byte, error) {
 }
 
 func tooLarge() error {
-	return bulkhead.E(bulkhead.CodeMessageTooLarge, "The message is too large for one call.")
+	return bulkhead.NewError(bulkhead.CodeMessageTooLarge, "The message is too large for one call.")
 }
 
 func noAnswer(node string, cause error) error {
-	return bulkhead.E(bulkhead.CodeNoAnswer, "A node of the cluster did not answer.").
-		With(fmt.Errorf("%w: node %s: %w", ErrNoResponse, node, cause))
+	return bulkhead.NewError(bulkhead.CodeNoResponse, "A node of the cluster did not respond.").
+		WithCause(fmt.Errorf("%w: node %s: %w", ErrNoResponse, node, cause))
 }

@@ -26,9 +26,9 @@ var (
 const retryUnreachable = time.Second
 
 func unreachable(node string, cause error) error {
-	e := bulkhead.E(bulkhead.CodeNodeUnreachable, "A node of the cluster cannot be reached now.")
+	e := bulkhead.NewError(bulkhead.CodeNodeUnreachable, "A node of the cluster cannot be reached now.")
 	e.RetryAfter = retryUnreachable
-	return e.With(fmt.Errorf("%w: %s: %w", ErrUnreachable, node, cause))
+	return e.WithCause(fmt.Errorf("%w: %s: %w", ErrUnreachable, node, cause))
 }
 
 var errClosed = errors.New("transport is closed")

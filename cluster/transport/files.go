@@ -43,7 +43,7 @@ func (t *Transport) HandleFiles(class, dir string) {
 			f, err = os.OpenInRoot(dir, name)
 		}
 		if err != nil {
-			refuse(w, bulkhead.E(bulkhead.CodeFileUnknown, "The node does not have the file.").With(err))
+			refuse(w, bulkhead.NewError(bulkhead.CodeFileUnknown, "The node does not have the file.").WithCause(err))
 			return
 		}
 		defer f.Close()

@@ -76,7 +76,7 @@ func (t *Transport) serveJoin(tc *tls.Conn, settled func()) {
 		_ = tc.SetDeadline(time.Now().Add(joinTime + handshakeTimeout))
 		reply = t.decideJoin(req)
 	default:
-		busy := bulkhead.E(bulkhead.CodeNodeBusy, "Other nodes are joining; try again.")
+		busy := bulkhead.NewError(bulkhead.CodeNodeBusy, "Other nodes are joining; try again.")
 		reply.Error = ToWire(busy)
 	}
 	if err := WriteMessage(tc, maxJoinAnswer, reply); err != nil { // the joiner sees when it is cut off
@@ -120,7 +120,7 @@ func (t *Transport) handleJoin(ctx context.Context, req JoinRequest) (JoinRespon
 	f := t.join
 	t.mu.Unlock()
 	if f == nil {
-		return JoinResponse{}, bulkhead.E(bulkhead.CodeJoinUnavailable, "This node lets nobody join now.")
+		return JoinResponse{}, bulkhead.NewError(bulkhead.CodeJoinUnavailable, "This node does not accept new members now.")
 	}
 	return f(ctx, req)
 }

@@ -42,10 +42,10 @@ func (d *desk) join(_ context.Context, r JoinRequest) (a JoinResponse, err error
 	defer d.mu.Unlock()
 	d.proofs = append(d.proofs, r.Proof)
 	if !ca.VerifyProof(d.tokens[r.Token], r.Exporter, r.Proof) {
-		return a, errToken.With(errors.New("proof of " + r.Remote))
+		return a, errToken.WithCause(errors.New("proof of " + r.Remote))
 	}
 	if time.Now().After(d.expires[r.Token]) {
-		return a, errToken.With(errors.New("expired"))
+		return a, errToken.WithCause(errors.New("expired"))
 	}
 	delete(d.tokens, r.Token)
 	a.Roots, a.Payload = d.ca.CertPEM(), r.Payload

@@ -47,8 +47,8 @@ func New(cfg Config) (*Transport, error) {
 	t.life, t.end = context.WithCancel(context.Background())
 	t.client = t.newClient()
 	t.api.HandleFunc("/", func(w http.ResponseWriter, r *http.Request) {
-		e := bulkhead.E(bulkhead.CodeMethodUnknown, "A node of the cluster does not offer this call.")
-		refuse(w, e.With(errors.New(r.URL.Path)))
+		e := bulkhead.NewError(bulkhead.CodeMethodUnknown, "A node of the cluster does not offer this call.")
+		refuse(w, e.WithCause(errors.New(r.URL.Path)))
 	})
 	return t, nil
 }

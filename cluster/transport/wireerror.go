@@ -18,8 +18,8 @@ type WireError struct {
 	Message      string        `json:"message"`
 	Param        string        `json:"param,omitempty"`
 	RetryAfterMS int64         `json:"retry_after_ms,omitempty"`
-	Detail       string        `json:"detail,omitempty"`    // for the operator's log
-	NoResponse   bool          `json:"no_answer,omitempty"` // the handler's own error was ErrNoResponse
+	Detail       string        `json:"detail,omitempty"`      // for the operator's log
+	NoResponse   bool          `json:"no_response,omitempty"` // the handler's own error was ErrNoResponse
 }
 
 func kindName(k bulkhead.Kind) string {
@@ -40,8 +40,8 @@ func kindName(k bulkhead.Kind) string {
 		return "too_large"
 	case bulkhead.UnsupportedMedia:
 		return "unsupported_media"
-	case bulkhead.HeadTooLarge:
-		return "head_too_large"
+	case bulkhead.HeadersTooLarge:
+		return "headers_too_large"
 	case bulkhead.RateLimited:
 		return "rate_limited"
 	case bulkhead.QuotaExhausted:

@@ -26,7 +26,7 @@ func (p *Price) Rates() (bulkhead.Rates, error) {
 type priceError struct{ class, reason string }
 
 // texts are the prices as they are written, in the order of the classes; nil = none.
-func (p *Price) texts() [bulkhead.Classes]*string {
+func (p *Price) texts() [bulkhead.NumClasses]*string {
 	return [...]*string{
 		&p.Input, p.CacheRead, p.CacheWrite, &p.Output, p.Reasoning,
 		p.CacheWriteHour, p.AudioInput, p.ImageInput, p.AudioOutput, p.ImageOutput,
@@ -40,11 +40,11 @@ func (p *Price) rates() (t bulkhead.Rates, bad []priceError) {
 	}
 	for i, text := range p.texts() {
 		c, per := bulkhead.Class(i), p.Per
-		if c.Side() == bulkhead.Unit {
+		if c.Kind() == bulkhead.NonTokenUnits {
 			per = 1
 		}
 		if text == nil {
-			t[c] = t[c.Like()] // its row comes first
+			t[c] = t[c.PriceFallback()] // its row comes first
 			continue
 		}
 		m, err := perToken(*text, per)

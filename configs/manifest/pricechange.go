@@ -73,10 +73,10 @@ func changes(before, now *Price) (out []PriceChange) {
 		about = p
 		rates[i], _ = p.Rates()
 	}
-	for c := range bulkhead.Class(bulkhead.Classes) {
+	for c := range bulkhead.Class(bulkhead.NumClasses) {
 		was, is := rates[0][c], rates[1][c]
-		follows := c.Like() != c && was == rates[0][c.Like()] && is == rates[1][c.Like()]
-		free := c.Side() == bulkhead.Unit && max(was, is) <= 0
+		follows := c.PriceFallback() != c && was == rates[0][c.PriceFallback()] && is == rates[1][c.PriceFallback()]
+		free := c.Kind() == bulkhead.NonTokenUnits && max(was, is) <= 0
 		if was != is && !follows && !free {
 			out = append(out, PriceChange{about, c, was, is})
 		}

@@ -157,7 +157,7 @@ func (p *Policy) AllowsModel(model string) bool {
 
 // AllowsEndpoint reports whether the policy lets requests use the endpoint.
 func (p *Policy) AllowsEndpoint(endpoint string) bool {
-	return len(p.Endpoints) == 0 || bulkhead.Endpoint(endpoint).In(p.Endpoints)
+	return len(p.Endpoints) == 0 || bulkhead.Endpoint(endpoint).CoveredBy(p.Endpoints)
 }
 
 // ServiceName is what an account of that name is for.

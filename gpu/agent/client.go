@@ -107,33 +107,33 @@ func (c *Client) Inventory(ctx context.Context) (gpu.Inventory, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	inv := a.Inventory
-	if errors.Is(err, gpu.ErrLost) && len(c.last.Cards) > 0 {
+	if errors.Is(err, gpu.ErrLost) && len(c.last.GPUs) > 0 {
 		inv.Boot, inv.Driver, err = c.last.Boot, c.last.Driver, nil
 	}
 	if err != nil {
 		return gpu.Inventory{}, err
 	}
-	for _, card := range inv.Cards {
+	for _, card := range inv.GPUs {
 		for _, in := range card.Instances {
 			if err := checkDevices(in); err != nil {
 				return gpu.Inventory{}, err
 			}
 		}
 	}
-	for _, old := range c.last.Cards {
-		if !slices.ContainsFunc(inv.Cards, func(card gpu.Card) bool { return card.UUID == old.UUID }) {
+	for _, old := range c.last.GPUs {
+		if !slices.ContainsFunc(inv.GPUs, func(card gpu.Device) bool { return card.UUID == old.UUID }) {
 			old.Fault, old.Profiles, old.Instances = "the driver does not list it any more", nil, nil
-			inv.Cards = append(inv.Cards, old)
+			inv.GPUs = append(inv.GPUs, old)
 		}
 	}
-	slices.SortFunc(inv.Cards, func(a, b gpu.Card) int { return strings.Compare(a.UUID, b.UUID) })
+	slices.SortFunc(inv.GPUs, func(a, b gpu.Device) int { return strings.Compare(a.UUID, b.UUID) })
 	c.last = inv
-	c.last.Cards = slices.Clone(inv.Cards)
+	c.last.GPUs = slices.Clone(inv.GPUs)
 	return inv, nil
 }
 
 // Ensure implements gpu.Driver.
-func (c *Client) Ensure(ctx context.Context, p gpu.Place, fence uint64) (gpu.Instance, error) {
+func (c *Client) Ensure(ctx context.Context, p gpu.Placement, fence uint64) (gpu.Instance, error) {
 	if err := c.pass(fence); err != nil {
 		return gpu.Instance{}, err
 	}
@@ -149,7 +149,7 @@ func (c *Client) Ensure(ctx context.Context, p gpu.Place, fence uint64) (gpu.Ins
 }
 
 // Remove implements gpu.Driver.
-func (c *Client) Remove(ctx context.Context, p gpu.Place, uuid string, fence uint64) error {
+func (c *Client) Remove(ctx context.Context, p gpu.Placement, uuid string, fence uint64) error {
 	if err := c.pass(fence); err != nil {
 		return err
 	}

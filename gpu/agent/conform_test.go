@@ -42,7 +42,7 @@ func conform(t *testing.T, open func(*testing.T) (gpu.Driver, *gputest.Sim)) {
 				t.Skip("needs a driver with a Sim behind it")
 			}
 			b := &bench{T: t, d: d, sim: s}
-			for _, c := range b.look().Cards {
+			for _, c := range b.look().GPUs {
 				if c.MIG && c.Fault == "" && b.card.UUID == "" {
 					b.card = c
 				}
@@ -60,7 +60,7 @@ type bench struct {
 	*testing.T
 	d    gpu.Driver
 	sim  *gputest.Sim
-	card gpu.Card
+	card gpu.Device
 }
 
 func (b *bench) look() gpu.Inventory {
@@ -73,15 +73,15 @@ func (b *bench) look() gpu.Inventory {
 }
 
 // now returns the card as it is now.
-func (b *bench) now() gpu.Card {
+func (b *bench) now() gpu.Device {
 	b.Helper()
-	for _, c := range b.look().Cards {
+	for _, c := range b.look().GPUs {
 		if c.UUID == b.card.UUID {
 			return c
 		}
 	}
 	b.Fatalf("%s is not in the inventory any more", b.card.UUID)
-	return gpu.Card{}
+	return gpu.Device{}
 }
 
 // is checks that these are the only instances of the card.
@@ -103,7 +103,7 @@ func (b *bench) refused(err, kind error) {
 	}
 }
 
-func (b *bench) ensure(p gpu.Place) gpu.Instance {
+func (b *bench) ensure(p gpu.Placement) gpu.Instance {
 	b.Helper()
 	i, err := b.d.Ensure(b.Context(), p, 1)
 	if err != nil {
@@ -122,15 +122,15 @@ func (b *bench) remove(i gpu.Instance) {
 	}
 }
 
-func (b *bench) place(i gpu.Instance) gpu.Place {
-	return gpu.Place{Card: b.card.UUID, ID: i.ID, Start: i.Start, Size: i.Size}
+func (b *bench) place(i gpu.Instance) gpu.Placement {
+	return gpu.Placement{GPU: b.card.UUID, ID: i.ID, Start: i.Start, Size: i.Size}
 }
 
 // places returns all places of the card, those of one profile after the other.
-func (b *bench) places() (all []gpu.Place) {
+func (b *bench) places() (all []gpu.Placement) {
 	for _, p := range b.card.Profiles {
 		for _, start := range p.Starts {
-			all = append(all, gpu.Place{Card: b.card.UUID, Profile: p.Name, ID: p.ID, Start: start, Size: p.Size})
+			all = append(all, gpu.Placement{GPU: b.card.UUID, Profile: p.Name, ID: p.ID, Start: start, Size: p.Size})
 		}
 	}
 	return all
@@ -138,7 +138,7 @@ func (b *bench) places() (all []gpu.Place) {
 
 func (b *bench) inventory() {
 	inv := b.look()
-	if inv.Boot == "" || inv.Driver == "" || !slices.IsSortedFunc(inv.Cards, func(a, b gpu.Card) int { return strings.Compare(a.UUID, b.UUID) }) {
+	if inv.Boot == "" || inv.Driver == "" || !slices.IsSortedFunc(inv.GPUs, func(a, b gpu.Device) int { return strings.Compare(a.UUID, b.UUID) }) {
 		b.Errorf("want a boot id, a version and cards in order: %+v", inv)
 	}
 	for _, p := range b.card.Profiles {
@@ -178,19 +178,19 @@ func (b *bench) twice() {
 
 func (b *bench) unsupported() {
 	p := b.places()[0]
-	for _, change := range []func(*gpu.Place){
-		func(p *gpu.Place) { p.Start = b.card.Memory },
-		func(p *gpu.Place) { p.Start = -1 },
-		func(p *gpu.Place) { p.ID = 99 },
-		func(p *gpu.Place) { p.Size += 2 },
-		func(p *gpu.Place) { *p = gpu.Place{Card: p.Card} },
+	for _, change := range []func(*gpu.Placement){
+		func(p *gpu.Placement) { p.Start = b.card.Memory },
+		func(p *gpu.Placement) { p.Start = -1 },
+		func(p *gpu.Placement) { p.ID = 99 },
+		func(p *gpu.Placement) { p.Size += 2 },
+		func(p *gpu.Placement) { *p = gpu.Placement{GPU: p.GPU} },
 	} {
 		q := p
 		change(&q)
 		_, err := b.d.Ensure(b.Context(), q, 1)
 		b.refused(err, gpu.ErrUnsupported)
 	}
-	p.Card = "GPU-unknown"
+	p.GPU = "GPU-unknown"
 	_, err := b.d.Ensure(b.Context(), p, 1)
 	b.refused(err, gpu.ErrAbsent)
 	b.is()
@@ -206,7 +206,7 @@ func (b *bench) noRoom() {
 			b.Fatalf("%+v beside %+v: %v", p, have, err)
 		}
 		if err != nil {
-			b.refused(err, gpu.ErrNoRoom)
+			b.refused(err, gpu.ErrNoCapacity)
 			continue
 		}
 		have = append(have, i)
@@ -216,11 +216,11 @@ func (b *bench) noRoom() {
 		if p.Max == 1 && len(p.Starts) > 1 {
 			b.remove(have[0])
 			b.remove(have[1])
-			at := gpu.Place{Card: b.card.UUID, ID: p.ID, Start: have[0].Start, Size: p.Size}
+			at := gpu.Placement{GPU: b.card.UUID, ID: p.ID, Start: have[0].Start, Size: p.Size}
 			b.ensure(at)
 			at.Start = have[1].Start
 			_, err := b.d.Ensure(b.Context(), at, 1)
-			b.refused(err, gpu.ErrNoRoom)
+			b.refused(err, gpu.ErrNoCapacity)
 			return
 		}
 	}

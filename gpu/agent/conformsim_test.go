@@ -12,14 +12,14 @@ import (
 
 func (b *bench) half() {
 	p := b.places()[0]
-	b.sim.Fail(gputest.CreateCI, gpu.ErrNoRoom)
+	b.sim.FailNext(gputest.CreateCI, gpu.ErrNoCapacity)
 	_, err := b.d.Ensure(b.Context(), p, 1)
-	b.refused(err, gpu.ErrNoRoom)
+	b.refused(err, gpu.ErrNoCapacity)
 	b.is(gpu.Instance{ID: p.ID, Start: p.Start, Size: p.Size})
 	i := b.ensure(p)
 	b.is(i)
 
-	b.sim.Fail(gputest.DestroyGI, gpu.ErrInUse)
+	b.sim.FailNext(gputest.DestroyGI, gpu.ErrInUse)
 	b.refused(b.d.Remove(b.Context(), p, i.UUID, 1), gpu.ErrInUse)
 	b.is(gpu.Instance{ID: p.ID, Start: p.Start, Size: p.Size})
 	b.remove(gpu.Instance{ID: p.ID, Start: p.Start, Size: p.Size})
@@ -28,12 +28,12 @@ func (b *bench) half() {
 
 func (b *bench) lostAnswer() {
 	p := b.places()[0]
-	b.sim.Fail(gputest.Answer, gpu.ErrTimeout)
+	b.sim.FailNext(gputest.Respond, gpu.ErrTimeout)
 	_, err := b.d.Ensure(b.Context(), p, 1)
 	b.refused(err, gpu.ErrTimeout)
 	i := b.ensure(p)
 	b.is(i)
-	b.sim.Fail(gputest.Answer, gpu.ErrTimeout)
+	b.sim.FailNext(gputest.Respond, gpu.ErrTimeout)
 	b.refused(b.d.Remove(b.Context(), p, i.UUID, 1), gpu.ErrTimeout)
 	b.remove(i)
 	b.is()
@@ -74,7 +74,7 @@ func (b *bench) reboot() {
 
 func (b *bench) denied() {
 	i := b.ensure(b.places()[0])
-	b.sim.Deny()
+	b.sim.DenyAccess()
 	_, err := b.d.Ensure(b.Context(), b.places()[1], 1)
 	b.refused(err, gpu.ErrDenied)
 	b.refused(b.d.Remove(b.Context(), b.place(i), i.UUID, 1), gpu.ErrDenied)
@@ -85,7 +85,7 @@ func (b *bench) denied() {
 
 func (b *bench) lost() {
 	i := b.ensure(b.places()[0])
-	b.sim.Lose(b.card.UUID, "it has fallen off the bus")
+	b.sim.FailGPU(b.card.UUID, "it has fallen off the bus")
 	if b.now().Fault == "" {
 		b.Error("the card looks sound")
 	}
@@ -105,11 +105,11 @@ func (b *bench) events() {
 			}
 		})
 	}()
-	want := gpu.Event{Card: b.card.UUID, XID: 79, Fatal: true, Detail: "GPU has fallen off the bus"}
+	want := gpu.Event{GPU: b.card.UUID, XID: 79, Fatal: true, Detail: "GPU has fallen off the bus"}
 	for again := time.NewTicker(10 * time.Millisecond); ; { // nobody knows when the watch has begun
 		select {
 		case <-again.C:
-			b.sim.Report(want)
+			b.sim.ReportEvent(want)
 			continue
 		case e := <-events:
 			again.Stop()

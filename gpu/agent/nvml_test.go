@@ -88,16 +88,16 @@ func (n *node) fault(text string) {
 	}
 }
 
-func (n *node) cards() []gpu.Card {
+func (n *node) cards() []gpu.Device {
 	n.Helper()
 	inv, err := n.Inventory(n.Context())
 	if err != nil {
 		n.Fatal(err)
 	}
-	if len(inv.Cards) != 2 {
-		n.Fatalf("want both cards, got %+v", inv.Cards)
+	if len(inv.GPUs) != 2 {
+		n.Fatalf("want both cards, got %+v", inv.GPUs)
 	}
-	return inv.Cards
+	return inv.GPUs
 }
 
 func (n *node) refused(err, kind error) {
@@ -109,7 +109,7 @@ func (n *node) refused(err, kind error) {
 
 const h200 = "GPU-00000000-0000-4000-8000-000000000000"
 
-var place = gpu.Place{Card: h200, ID: 0, Start: 3, Size: 1}
+var place = gpu.Placement{GPU: h200, ID: 0, Start: 3, Size: 1}
 
 func TestNVML(t *testing.T) {
 	r := newRig(t)
@@ -151,8 +151,8 @@ func TestNVML(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		for _, card := range inv.Cards {
-			if _, err := c.Ensure(t.Context(), gpu.Place{Card: card.UUID, Size: 1}, 1); !card.MIG && !errors.Is(err, gpu.ErrUnsupported) {
+		for _, card := range inv.GPUs {
+			if _, err := c.Ensure(t.Context(), gpu.Placement{GPU: card.UUID, Size: 1}, 1); !card.MIG && !errors.Is(err, gpu.ErrUnsupported) {
 				t.Errorf("an instance on a card without MIG mode: %v", err)
 			}
 		}
@@ -163,7 +163,7 @@ func TestNVML(t *testing.T) {
 func (n *node) errors() {
 	for fault, want := range map[string]error{
 		"nvmlDeviceCreateGpuInstanceWithPlacement 4":  gpu.ErrDenied,
-		"nvmlDeviceCreateGpuInstanceWithPlacement 23": gpu.ErrNoRoom,
+		"nvmlDeviceCreateGpuInstanceWithPlacement 23": gpu.ErrNoCapacity,
 		"nvmlDeviceCreateGpuInstanceWithPlacement 15": gpu.ErrLost,
 		"nvmlDeviceGetMemoryInfo 15":                  gpu.ErrLost,
 		"nvmlDeviceGetFieldValues 2":                  gpu.ErrLost,
@@ -183,7 +183,7 @@ func (n *node) errors() {
 func (n *node) half() {
 	n.fault("nvmlGpuInstanceCreateComputeInstance 23")
 	_, err := n.Ensure(n.Context(), place, 1)
-	n.refused(err, gpu.ErrNoRoom)
+	n.refused(err, gpu.ErrNoCapacity)
 	if have := n.cards()[0].Instances; len(have) != 1 || have[0].UUID != "" {
 		n.Fatalf("want a GPU instance without a compute instance, got %+v", have)
 	}
@@ -268,7 +268,7 @@ func (n *node) event() {
 	ctx, cancel := context.WithCancel(n.Context())
 	defer cancel()
 	err := n.Watch(ctx, func(e gpu.Event) {
-		if e.Card != h200 || e.XID != 79 || !e.Fatal {
+		if e.GPU != h200 || e.XID != 79 || !e.Fatal {
 			n.Errorf("event %+v", e)
 		}
 		cancel()

@@ -15,8 +15,8 @@ import (
 	"go.uber.org/zap"
 )
 
-// Verb is the argument with which bulkhead-gpu serves a call.
-const Verb = "serve"
+// ServeCommand is the argument with which bulkhead-gpu serves a call.
+const ServeCommand = "serve"
 
 const (
 	maxAnswer = 1 << 20         // bytes
@@ -69,7 +69,7 @@ func (c *Client) start() (cmd *exec.Cmd, in io.WriteCloser, out io.ReadCloser, e
 	}
 	cmd = &exec.Cmd{
 		// Not /proc/self: the child's descriptors are shuffled before it executes this.
-		Path: fmt.Sprintf("/proc/%d/fd/%d", os.Getpid(), int(c.binary.Fd())), Args: []string{"bulkhead-gpu", Verb}, Env: c.env, Dir: "/",
+		Path: fmt.Sprintf("/proc/%d/fd/%d", os.Getpid(), int(c.binary.Fd())), Args: []string{"bulkhead-gpu", ServeCommand}, Env: c.env, Dir: "/",
 		Stderr: os.Stderr,
 		// A session of its own: an interrupt from the terminal is the supervisor's to handle.
 		SysProcAttr: &syscall.SysProcAttr{Setsid: true},

@@ -112,7 +112,7 @@ func TestSimBehindAnAgentConforms(t *testing.T) {
 
 // TestKilledAtEveryStep: whatever a dying agent has left, the next Ensure makes it whole, once.
 func TestKilledAtEveryStep(t *testing.T) {
-	for _, step := range []gputest.Step{gputest.CreateGI, gputest.CreateCI, gputest.Answer} {
+	for _, step := range []gputest.Step{gputest.CreateGI, gputest.CreateCI, gputest.Respond} {
 		t.Run(string(step), func(t *testing.T) {
 			s := gputest.New("n1", "H200")
 			c, die := overSim(t, s)
@@ -120,9 +120,9 @@ func TestKilledAtEveryStep(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			s.Next(step, die)
-			card := inv.Cards[0]
-			p := gpu.Place{Card: card.UUID, ID: card.Profiles[0].ID, Start: 3, Size: card.Profiles[0].Size}
+			s.OnNext(step, die)
+			card := inv.GPUs[0]
+			p := gpu.Placement{GPU: card.UUID, ID: card.Profiles[0].ID, Start: 3, Size: card.Profiles[0].Size}
 			if _, err := c.Ensure(t.Context(), p, 1); !errors.Is(err, gpu.ErrTimeout) {
 				t.Fatalf("the agent died and Ensure said %v", err)
 			}
@@ -130,8 +130,8 @@ func TestKilledAtEveryStep(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			if inv, err = c.Inventory(t.Context()); err != nil || len(inv.Cards[0].Instances) != 1 || inv.Cards[0].Instances[0].UUID != in.UUID {
-				t.Errorf("want %+v alone, got %+v, %v", in, inv.Cards[0].Instances, err)
+			if inv, err = c.Inventory(t.Context()); err != nil || len(inv.GPUs[0].Instances) != 1 || inv.GPUs[0].Instances[0].UUID != in.UUID {
+				t.Errorf("want %+v alone, got %+v, %v", in, inv.GPUs[0].Instances, err)
 			}
 		})
 	}
@@ -140,7 +140,7 @@ func TestKilledAtEveryStep(t *testing.T) {
 func TestNewAgentKnowsTheFence(t *testing.T) {
 	s := gputest.New("n1", "H200")
 	c, _ := overSim(t, s)
-	p := gpu.Place{Card: gputest.Cards("n1", "H200")[0].UUID, Start: 0, Size: 1}
+	p := gpu.Placement{GPU: gputest.Devices("n1", "H200")[0].UUID, Start: 0, Size: 1}
 	if _, err := c.Ensure(t.Context(), p, 9); err != nil {
 		t.Fatal(err)
 	}

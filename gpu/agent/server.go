@@ -21,11 +21,11 @@ const (
 
 // call is what the supervisor asks.
 type call struct {
-	Verb  string    `json:"verb"`
-	Place gpu.Place `json:"place"`
-	UUID  string    `json:"uuid,omitempty"`
-	Fence uint64    `json:"fence,omitempty"`
-	UUIDs []string  `json:"uuids,omitempty"` // of sample
+	Verb  string        `json:"verb"`
+	Place gpu.Placement `json:"place"`
+	UUID  string        `json:"uuid,omitempty"`
+	Fence uint64        `json:"fence,omitempty"`
+	UUIDs []string      `json:"uuids,omitempty"` // of sample
 }
 
 // answer has the result of the call's verb, or an error.
@@ -40,7 +40,7 @@ type answer struct {
 
 // kinds are the errors that callers can tell apart.
 var kinds = [...]error{
-	gpu.ErrAbsent, gpu.ErrUnsupported, gpu.ErrDenied, gpu.ErrInUse, gpu.ErrNoRoom, gpu.ErrLost, gpu.ErrTimeout, gpu.ErrStale,
+	gpu.ErrAbsent, gpu.ErrUnsupported, gpu.ErrDenied, gpu.ErrInUse, gpu.ErrNoCapacity, gpu.ErrLost, gpu.ErrTimeout, gpu.ErrStale,
 }
 
 // Serve answers the one call that comes over in through d. It returns when the call is answered

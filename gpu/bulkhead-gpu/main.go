@@ -27,7 +27,7 @@ func run(args []string) error {
 	if err := confine(); err != nil {
 		return err
 	}
-	if len(args) == 1 && args[0] == agent.Verb {
+	if len(args) == 1 && args[0] == agent.ServeCommand {
 		return agent.Serve(os.Stdin, os.Stdout, nvml.Driver{Log: io.Discard})
 	}
 	if len(args) > 0 {

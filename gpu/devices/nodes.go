@@ -16,20 +16,20 @@ const (
 	MaxCompute   = 8  // compute instances of a GPU instance
 )
 
-// Card returns the nodes that a process needs to use a whole card; minor is the N of
+// GPUFiles returns the nodes that a process needs to use a whole card; minor is the N of
 // /dev/nvidiaN.
-func Card(minor int) []string {
+func GPUFiles(minor int) []string {
 	return []string{"/dev/nvidiactl", "/dev/nvidia-uvm", "/dev/nvidia-uvm-tools", fmt.Sprintf("/dev/nvidia%d", minor)}
 }
 
-// Instance returns the nodes that a process needs to use compute instance ci in GPU instance
+// InstanceFiles returns the nodes that a process needs to use compute instance ci in GPU instance
 // gi of a card, by the driver's numbers.
-func Instance(minor, gi, ci int) []string {
-	return append(Card(minor), Capability(GPUInstance(minor, gi)), Capability(ComputeInstance(minor, gi, ci)))
+func InstanceFiles(minor, gi, ci int) []string {
+	return append(GPUFiles(minor), CapabilityFile(GPUInstance(minor, gi)), CapabilityFile(ComputeInstance(minor, gi, ci)))
 }
 
-// Capability returns the node of a capability.
-func Capability(number int) string { return fmt.Sprintf("/dev/nvidia-caps/nvidia-cap%d", number) }
+// CapabilityFile returns the node of a capability.
+func CapabilityFile(number int) string { return fmt.Sprintf("/dev/nvidia-caps/nvidia-cap%d", number) }
 
 // GPUInstance returns the number of the capability to use a GPU instance. The driver gives
 // every instance that could ever exist a fixed one.

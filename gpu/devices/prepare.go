@@ -134,7 +134,7 @@ func (h Host) makeAll(cards map[string]int) error {
 		for _, name := range []string{"config", "monitor"} {
 			err = errors.Join(err, os.WriteFile(filepath.Join(rights, name), []byte("DeviceFileModify: 0\n"), 0))
 		}
-		err = errors.Join(err, h.makeSome("right to change instances", device{Capability(Config), caps, Config, 0o440, h.GID}, device{Capability(Monitor), caps, Monitor, 0o440, h.GID}))
+		err = errors.Join(err, h.makeSome("right to change instances", device{CapabilityFile(Config), caps, Config, 0o440, h.GID}, device{CapabilityFile(Monitor), caps, Monitor, 0o440, h.GID}))
 	}
 	for _, uuid := range slices.Sorted(maps.Keys(cards)) {
 		minor := cards[uuid]
@@ -144,7 +144,7 @@ func (h Host) makeAll(cards map[string]int) error {
 				return err
 			}
 			for n := GPUInstance(minor, 0); n < GPUInstance(minor, MaxInstances); n++ {
-				all = append(all, device{Capability(n), caps, n, 0o444, 0})
+				all = append(all, device{CapabilityFile(n), caps, n, 0o444, 0})
 			}
 		}
 		err = errors.Join(err, h.makeSome(uuid, all...))

@@ -84,7 +84,7 @@ func TestPrepare(t *testing.T) {
 	for path, want := range map[string][5]uint32{ // major, minor, mode, uid, gid
 		"/dev/nvidiactl": {195, 255, 0o666, 0, 0}, "/dev/nvidia5": {195, 5, 0o666, 0, 0}, "/dev/nvidia-uvm-tools": {511, 1, 0o666, 0, 0},
 		"/dev/nvidia-caps/nvidia-cap1": {235, 1, 0o440, 0, 4321}, "/dev/nvidia-caps/nvidia-cap2": {235, 2, 0o440, 0, 4321},
-		Instance(5, 14, 7)[4]: {235, 804, 0o444, 0, 0}, Instance(5, 14, 7)[5]: {235, 812, 0o444, 0, 0},
+		InstanceFiles(5, 14, 7)[4]: {235, 804, 0o444, 0, 0}, InstanceFiles(5, 14, 7)[5]: {235, 812, 0o444, 0, 0},
 	} {
 		var s unix.Stat_t
 		if err := unix.Stat(filepath.Join(h.Root, path), &s); err != nil {

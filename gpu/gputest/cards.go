@@ -62,9 +62,9 @@ func Models() (names []string) {
 	return names
 }
 
-// Cards returns the cards of a node in MIG mode, without instances, sorted by UUID. Their
+// Devices returns the cards of a node in MIG mode, without instances, sorted by UUID. Their
 // UUIDs depend on node, so two nodes have different ones. It panics for an unknown model.
-func Cards(node string, models ...string) (cards []gpu.Card) {
+func Devices(node string, models ...string) (cards []gpu.Device) {
 	for minor, name := range models {
 		i := slices.Index(Models(), name)
 		if i < 0 {
@@ -73,7 +73,7 @@ func Cards(node string, models ...string) (cards []gpu.Card) {
 		b := boards[i]
 		h := fnv.New64a()
 		fmt.Fprintf(h, "%s/%d", node, minor)
-		c := gpu.Card{
+		c := gpu.Device{
 			UUID: fmt.Sprintf("GPU-%08x-0000-4000-8000-%012x", h.Sum64()>>32, h.Sum64()&0xffffffff), Model: b.model,
 			Bus: fmt.Sprintf("0000:%02x:00.0", minor+1), Minor: minor, MIG: true,
 		}
@@ -88,6 +88,6 @@ func Cards(node string, models ...string) (cards []gpu.Card) {
 		}
 		cards = append(cards, c)
 	}
-	slices.SortFunc(cards, func(a, b gpu.Card) int { return strings.Compare(a.UUID, b.UUID) })
+	slices.SortFunc(cards, func(a, b gpu.Device) int { return strings.Compare(a.UUID, b.UUID) })
 	return cards
 }

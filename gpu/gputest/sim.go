@@ -30,11 +30,11 @@ type Sim struct {
 var _ gpu.Driver = (*Sim)(nil)
 
 type simCard struct {
-	gpu.Card  // as it is when it works; without Instances
-	ampere    bool
-	fault     string
-	instances []*simInstance
-	processes []*process
+	gpu.Device // as it is when it works; without Instances
+	ampere     bool
+	fault      string
+	instances  []*simInstance
+	processes  []*process
 }
 
 // process uses memory of the device with this UUID.
@@ -54,8 +54,8 @@ type simInstance struct {
 // New returns a node with these cards of [Cards], in MIG mode.
 func New(node string, models ...string) *Sim {
 	s := &Sim{node: node, next: map[Step][]func() error{}, grown: make(chan struct{})}
-	for _, c := range Cards(node, models...) {
-		s.cards = append(s.cards, &simCard{Card: c, ampere: strings.HasPrefix(c.Model, "NVIDIA A")})
+	for _, c := range Devices(node, models...) {
+		s.cards = append(s.cards, &simCard{Device: c, ampere: strings.HasPrefix(c.Model, "NVIDIA A")})
 	}
 	return s
 }
@@ -69,14 +69,14 @@ func (s *Sim) Inventory(ctx context.Context) (gpu.Inventory, error) {
 	}
 	inv := gpu.Inventory{Boot: fmt.Sprintf("%s-boot-%d", s.node, s.boots), Driver: "580.95.05"}
 	for _, c := range s.cards {
-		inv.Cards = append(inv.Cards, c.describe(s.denied))
+		inv.GPUs = append(inv.GPUs, c.describe(s.denied))
 	}
 	return inv, nil
 }
 
 // describe returns what the driver tells of a card. Instances are secret without the right.
-func (c *simCard) describe(denied bool) gpu.Card {
-	d := c.Card
+func (c *simCard) describe(denied bool) gpu.Device {
+	d := c.Device
 	switch {
 	case c.fault != "":
 		d.Fault, d.Profiles = c.fault, nil
@@ -95,23 +95,23 @@ func (c *simCard) describe(denied bool) gpu.Card {
 func (c *simCard) instance(i *simInstance) gpu.Instance {
 	out := gpu.Instance{ID: i.profile.ID, Start: i.start, Size: i.profile.Size, UUID: i.uuid}
 	if i.uuid != "" {
-		out.Devices = devices.Instance(c.Minor, i.id, 0)
+		out.Devices = devices.InstanceFiles(c.Minor, i.id, 0)
 	}
 	return out
 }
 
 // Ensure implements gpu.Driver.
-func (s *Sim) Ensure(ctx context.Context, p gpu.Place, fence uint64) (gpu.Instance, error) {
+func (s *Sim) Ensure(ctx context.Context, p gpu.Placement, fence uint64) (gpu.Instance, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	i, err := s.ensure(ctx, p, fence)
 	if err != nil {
-		return gpu.Instance{}, fmt.Errorf("create an instance at %d of %s: %w", p.Start, p.Card, err)
+		return gpu.Instance{}, fmt.Errorf("create an instance at %d of %s: %w", p.Start, p.GPU, err)
 	}
 	return i, nil
 }
 
-func (s *Sim) ensure(ctx context.Context, p gpu.Place, fence uint64) (none gpu.Instance, err error) {
+func (s *Sim) ensure(ctx context.Context, p gpu.Placement, fence uint64) (none gpu.Instance, err error) {
 	c, err := s.writable(p, fence)
 	if err != nil {
 		return none, err
@@ -131,12 +131,12 @@ func (s *Sim) ensure(ctx context.Context, p gpu.Place, fence uint64) (none gpu.I
 		}
 		s.fill(c, i)
 	}
-	return c.instance(i), s.step(ctx, Answer)
+	return c.instance(i), s.step(ctx, Respond)
 }
 
 // writable returns the card of a place if its instances may be changed now.
-func (s *Sim) writable(p gpu.Place, fence uint64) (*simCard, error) {
-	i := slices.IndexFunc(s.cards, func(c *simCard) bool { return c.UUID == p.Card })
+func (s *Sim) writable(p gpu.Placement, fence uint64) (*simCard, error) {
+	i := slices.IndexFunc(s.cards, func(c *simCard) bool { return c.UUID == p.GPU })
 	switch {
 	case i < 0:
 		return nil, gpu.ErrAbsent
@@ -154,7 +154,7 @@ func (s *Sim) writable(p gpu.Place, fence uint64) (*simCard, error) {
 }
 
 // at returns the instance at a place, or nil.
-func (c *simCard) at(p gpu.Place) *simInstance {
+func (c *simCard) at(p gpu.Placement) *simInstance {
 	for _, i := range c.instances {
 		if i.profile.ID == p.ID && i.start == p.Start {
 			return i
@@ -164,7 +164,7 @@ func (c *simCard) at(p gpu.Place) *simInstance {
 }
 
 // create makes a GPU instance if the hardware allows it.
-func (s *Sim) create(c *simCard, p gpu.Place) (*simInstance, error) {
+func (s *Sim) create(c *simCard, p gpu.Placement) (*simInstance, error) {
 	k := slices.IndexFunc(c.Profiles, func(q gpu.Profile) bool { return q.ID == p.ID && q.Size == p.Size })
 	if k < 0 || !slices.Contains(c.Profiles[k].Starts, p.Start) {
 		return nil, gpu.ErrUnsupported
@@ -181,7 +181,7 @@ func (s *Sim) create(c *simCard, p gpu.Place) (*simInstance, error) {
 		}
 	}
 	if used&span(p.Start, p.Size) != 0 || compute+profile.Compute > c.Compute || same == profile.Max {
-		return nil, gpu.ErrNoRoom
+		return nil, gpu.ErrNoCapacity
 	}
 	id := 14 // ids say nothing of the place, and are used again
 	for ids&(1<<id) != 0 {
@@ -190,7 +190,7 @@ func (s *Sim) create(c *simCard, p gpu.Place) (*simInstance, error) {
 	made := &simInstance{id: id, profile: profile, start: p.Start}
 	c.instances = append(c.instances, made)
 	slices.SortFunc(c.instances, func(a, b *simInstance) int { return a.start - b.start })
-	s.emit(gpu.Event{Card: c.UUID, Changed: true})
+	s.emit(gpu.Event{GPU: c.UUID, Changed: true})
 	return made, nil
 }
 
@@ -203,7 +203,7 @@ func (s *Sim) fill(c *simCard, i *simInstance) {
 }
 
 // Remove implements gpu.Driver.
-func (s *Sim) Remove(ctx context.Context, p gpu.Place, uuid string, fence uint64) error {
+func (s *Sim) Remove(ctx context.Context, p gpu.Placement, uuid string, fence uint64) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	c, err := s.writable(p, fence)
@@ -211,12 +211,12 @@ func (s *Sim) Remove(ctx context.Context, p gpu.Place, uuid string, fence uint64
 		err = s.remove(ctx, c, p, uuid)
 	}
 	if err != nil {
-		return fmt.Errorf("remove the instance at %d of %s: %w", p.Start, p.Card, err)
+		return fmt.Errorf("remove the instance at %d of %s: %w", p.Start, p.GPU, err)
 	}
 	return nil
 }
 
-func (s *Sim) remove(ctx context.Context, c *simCard, p gpu.Place, uuid string) error {
+func (s *Sim) remove(ctx context.Context, c *simCard, p gpu.Placement, uuid string) error {
 	i := c.at(p)
 	if i == nil {
 		return nil
@@ -234,8 +234,8 @@ func (s *Sim) remove(ctx context.Context, c *simCard, p gpu.Place, uuid string) 
 		return err
 	}
 	c.instances = slices.DeleteFunc(c.instances, func(j *simInstance) bool { return j == i })
-	s.emit(gpu.Event{Card: c.UUID, Changed: true})
-	return s.step(ctx, Answer)
+	s.emit(gpu.Event{GPU: c.UUID, Changed: true})
+	return s.step(ctx, Respond)
 }
 
 // Sample implements gpu.Driver. Instances of cards before Hopper do not say how busy they are.

@@ -17,19 +17,19 @@ const (
 	CreateGI  Step = "create gi"  // Ensure: before the GPU instance is made
 	CreateCI  Step = "create ci"  // Ensure: the GPU instance exists, and nothing can run in it
 	DestroyGI Step = "destroy gi" // Remove: the GPU instance is left, and nothing can run in it
-	Answer    Step = "answer"     // Ensure and Remove: the change is made, the caller does not know it
+	Respond   Step = "answer"     // Ensure and Remove: the change is made, the caller does not know it
 )
 
-// Next calls do when the step is reached for the next time; its error ends the call there.
+// OnNext calls do when the step is reached for the next time; its error ends the call there.
 // Several are taken one after the other. do may use the Sim.
-func (s *Sim) Next(at Step, do func() error) {
+func (s *Sim) OnNext(at Step, do func() error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.next[at] = append(s.next[at], do)
 }
 
-// Fail makes the step fail when it is reached for the next time.
-func (s *Sim) Fail(at Step, err error) { s.Next(at, func() error { return err }) }
+// FailNext makes the step fail when it is reached for the next time.
+func (s *Sim) FailNext(at Step, err error) { s.OnNext(at, func() error { return err }) }
 
 func (s *Sim) step(ctx context.Context, at Step) error {
 	if len(s.next[at]) > 0 {
@@ -75,8 +75,8 @@ func (s *Sim) SetMIG(on bool) error {
 	return nil
 }
 
-// Foreign creates an instance as another program of the node would.
-func (s *Sim) Foreign(p gpu.Place) (gpu.Instance, error) {
+// CreateForeign creates an instance as another program of the node would.
+func (s *Sim) CreateForeign(p gpu.Placement) (gpu.Instance, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	c, err := s.writable(p, s.fence)
@@ -91,14 +91,14 @@ func (s *Sim) Foreign(p gpu.Place) (gpu.Instance, error) {
 	return c.instance(i), nil
 }
 
-// Wipe destroys the instances of a card that no process uses, as another program would.
-func (s *Sim) Wipe(card string) {
+// RemoveUnused destroys the instances of a card that no process uses, as another program would.
+func (s *Sim) RemoveUnused(card string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, c := range s.cards {
 		if c.UUID == card {
 			c.instances = slices.DeleteFunc(c.instances, func(i *simInstance) bool { return !c.used(i.uuid) })
-			s.emit(gpu.Event{Card: card, Changed: true})
+			s.emit(gpu.Event{GPU: card, Changed: true})
 		}
 	}
 }
@@ -121,15 +121,15 @@ func (s *Sim) Use(uuid string, memory int64) (end func()) {
 	}
 }
 
-// Deny takes the right to list and change instances from the driver's caller.
-func (s *Sim) Deny() {
+// DenyAccess takes the right to list and change instances from the driver's caller.
+func (s *Sim) DenyAccess() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.denied = true
 }
 
-// Lose makes a card fail without an event: nothing of it answers until the next reboot.
-func (s *Sim) Lose(card, why string) {
+// FailGPU makes a card fail without an event: nothing of it answers until the next reboot.
+func (s *Sim) FailGPU(card, why string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, c := range s.cards {
@@ -139,10 +139,10 @@ func (s *Sim) Lose(card, why string) {
 	}
 }
 
-// Report sends an event of a card to those who watch. A fatal one makes the card fail first.
-func (s *Sim) Report(e gpu.Event) {
+// ReportEvent sends an event of a card to those who watch. A fatal one makes the card fail first.
+func (s *Sim) ReportEvent(e gpu.Event) {
 	if e.Fatal {
-		s.Lose(e.Card, fmt.Sprintf("XID %d", e.XID))
+		s.FailGPU(e.GPU, fmt.Sprintf("XID %d", e.XID))
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -16,7 +16,7 @@ import (
 
 // card is a card with the library's handles of what is on it, which look sets.
 type card struct {
-	gpu.Card
+	gpu.Device
 	dev       nvml.Device
 	kinds     []kind
 	instances []instance
@@ -185,7 +185,7 @@ func (c *card) instance(k kind, gi nvml.GpuInstance) (i instance, err error) {
 	if err := check("read a compute instance", ret); err != nil {
 		return i, err
 	}
-	i.device, i.Devices = first.Device, devices.Instance(c.Minor, int(info.Id), int(first.Id))
+	i.device, i.Devices = first.Device, devices.InstanceFiles(c.Minor, int(info.Id), int(first.Id))
 	i.UUID, ret = first.Device.GetUUID()
 	return i, check("read the UUID of a MIG device", ret)
 }

@@ -41,7 +41,7 @@ func (d Driver) Inventory(context.Context) (inv gpu.Inventory, err error) {
 		if err := l.look(c); err != nil {
 			c.Fault = err.Error()
 		}
-		inv.Cards = append(inv.Cards, c.Card)
+		inv.GPUs = append(inv.GPUs, c.Device)
 	}
 	inv.Boot, inv.Driver = strings.TrimSpace(string(boot)), version
 	return inv, err
@@ -49,7 +49,7 @@ func (d Driver) Inventory(context.Context) (inv gpu.Inventory, err error) {
 
 // find returns the card and the profile of a place whose instance may be changed, and the
 // instance if there is one.
-func (d Driver) find(p gpu.Place) (c *card, k kind, i *instance, err error) {
+func (d Driver) find(p gpu.Placement) (c *card, k kind, i *instance, err error) {
 	l, err := open(d.Log)
 	if err != nil {
 		return nil, k, nil, err
@@ -58,9 +58,9 @@ func (d Driver) find(p gpu.Place) (c *card, k kind, i *instance, err error) {
 	if err != nil {
 		return nil, k, nil, err
 	}
-	at := slices.IndexFunc(cards, func(c *card) bool { return c.UUID == p.Card })
+	at := slices.IndexFunc(cards, func(c *card) bool { return c.UUID == p.GPU })
 	if at < 0 {
-		return nil, k, nil, fmt.Errorf("%w: %s", gpu.ErrAbsent, p.Card)
+		return nil, k, nil, fmt.Errorf("%w: %s", gpu.ErrAbsent, p.GPU)
 	}
 	c = cards[at]
 	if err := l.look(c); err != nil {
@@ -79,7 +79,7 @@ func (d Driver) find(p gpu.Place) (c *card, k kind, i *instance, err error) {
 }
 
 // Ensure implements gpu.Driver.
-func (d Driver) Ensure(_ context.Context, p gpu.Place, _ uint64) (none gpu.Instance, err error) {
+func (d Driver) Ensure(_ context.Context, p gpu.Placement, _ uint64) (none gpu.Instance, err error) {
 	c, k, i, err := d.find(p)
 	if err != nil {
 		return none, err
@@ -109,7 +109,7 @@ func (d Driver) Ensure(_ context.Context, p gpu.Place, _ uint64) (none gpu.Insta
 }
 
 // Remove implements gpu.Driver.
-func (d Driver) Remove(_ context.Context, p gpu.Place, uuid string, _ uint64) error {
+func (d Driver) Remove(_ context.Context, p gpu.Placement, uuid string, _ uint64) error {
 	_, _, i, err := d.find(p)
 	if err != nil || i == nil {
 		return err

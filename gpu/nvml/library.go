@@ -77,7 +77,7 @@ func check(what string, ret nvml.Return) error {
 	case nvml.ERROR_IN_USE:
 		kind = gpu.ErrInUse
 	case nvml.ERROR_INSUFFICIENT_RESOURCES:
-		kind = gpu.ErrNoRoom
+		kind = gpu.ErrNoCapacity
 	case nvml.ERROR_GPU_IS_LOST, nvml.ERROR_RESET_REQUIRED, nvml.ERROR_GPU_NOT_FOUND:
 		kind = gpu.ErrLost
 	case nvml.ERROR_TIMEOUT:

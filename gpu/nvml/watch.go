@@ -42,7 +42,7 @@ func (d Driver) Watch(ctx context.Context, report func(gpu.Event)) error {
 			ret = c.dev.RegisterEvents(known&(nvml.EventTypeXidCriticalError|nvml.EventMigConfigChange), set)
 		}
 		if ret != nvml.SUCCESS && ret != nvml.ERROR_NOT_SUPPORTED {
-			report(gpu.Event{Card: c.UUID, Detail: check("ask for events", ret).Error()})
+			report(gpu.Event{GPU: c.UUID, Detail: check("ask for events", ret).Error()})
 		}
 	}
 	for ctx.Err() == nil {
@@ -64,7 +64,7 @@ func (d Driver) Watch(ctx context.Context, report func(gpu.Event)) error {
 
 func event(card string, e nvml.EventData) gpu.Event {
 	if e.EventType == nvml.EventMigConfigChange {
-		return gpu.Event{Card: card, Changed: true}
+		return gpu.Event{GPU: card, Changed: true}
 	}
-	return gpu.Event{Card: card, XID: int(e.EventData), Fatal: slices.Contains(fatal, e.EventData), Detail: fmt.Sprintf("XID %d", e.EventData)}
+	return gpu.Event{GPU: card, XID: int(e.EventData), Fatal: slices.Contains(fatal, e.EventData), Detail: fmt.Sprintf("XID %d", e.EventData)}
 }

@@ -6,7 +6,7 @@ import (
 	"strconv"
 
 	"github.com/bulkhead-ai/bulkhead/plugins/normalize"
-	"github.com/bulkhead-ai/bulkhead/plugins/provider"
+	"github.com/bulkhead-ai/bulkhead/plugins/rawjson"
 	"github.com/bulkhead-ai/bulkhead/plugins/translate"
 )
 
@@ -31,7 +31,7 @@ type piece struct {
 }
 
 // finishes is a read-only table of why a model stopped. Any other reason means that it was done.
-var finishes = map[string]translate.Finish{
+var finishes = map[string]translate.FinishReason{
 	"tool_use": translate.ToolCalls, "max_tokens": translate.Length, "model_context_window_exceeded": translate.Length,
 	"refusal": translate.Filtered, "pause_turn": translate.Paused,
 }
@@ -42,11 +42,11 @@ func read(data []byte, w *translate.Writer) error {
 	if err := json.Unmarshal(data, &a); err != nil {
 		return err
 	}
-	if !provider.IsNull(a.Error) {
-		return &translate.Failed{Failure: normalize.FailureIn(a.Error)}
+	if !rawjson.IsNull(a.Error) {
+		return &translate.ProviderError{Failure: normalize.ParseInlineFailure(a.Error)}
 	}
-	w.Report("message", a.Message)
-	w.Report("usage", a.Usage)
+	w.AddUsageReport("message", a.Message)
+	w.AddUsageReport("usage", a.Usage)
 	for i := range a.Content {
 		a.Content[i].tell(strconv.Itoa(i), w)
 	}
@@ -71,7 +71,7 @@ func (p *piece) tell(key string, w *translate.Writer) {
 		w.Signature(hidden + p.Data)
 	}
 	if p.Type == "tool_use" {
-		w.Call(key, p.ID, original(p.Name))
+		w.ToolCall(key, p.ID, original(p.Name))
 		if len(p.Input) > len("{}") { // at its start a stream has none
 			p.Partial = string(p.Input)
 		}

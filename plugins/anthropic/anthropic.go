@@ -18,6 +18,8 @@ import (
 	"github.com/bulkhead-ai/bulkhead"
 	"github.com/bulkhead-ai/bulkhead/plugins/normalize"
 	"github.com/bulkhead-ai/bulkhead/plugins/provider"
+	"github.com/bulkhead-ai/bulkhead/plugins/rawjson"
+	"github.com/bulkhead-ai/bulkhead/plugins/sse"
 	"github.com/bulkhead-ai/bulkhead/plugins/translate"
 )
 
@@ -51,7 +53,7 @@ func (*Adapter) Request(_ context.Context, c *provider.Call) (*provider.Request,
 	if !translated(c) {
 		return pass(c, &provider.Request{Path: "/v1/" + string(c.Endpoint), Body: native(c.Body), Verbatim: true}), nil
 	}
-	r, err := translate.Request(c, "/v1/messages", writer(generation(c.Model)).request)
+	r, err := translate.BuildRequest(c, "/v1/messages", writer(generation(c.Model)).request)
 	if err != nil {
 		return nil, err
 	}
@@ -61,35 +63,35 @@ func (*Adapter) Request(_ context.Context, c *provider.Call) (*provider.Request,
 // pass completes a request whose body is in the provider's own API.
 func pass(c *provider.Call, r *provider.Request) *provider.Request {
 	limit, bounded := strconv.FormatInt(c.MaxOutput, 10), c.MaxOutput == 0
-	var edits []provider.Edit
+	var edits []rawjson.Edit
 	// The body was scanned before.
-	_ = provider.EachMember(r.Body, func(key []byte, start, end int) bool {
+	_ = rawjson.EachMember(r.Body, func(key []byte, start, end int) bool {
 		value, text := r.Body[start:end], ""
 		switch string(key) {
 		case "model":
-			text = provider.Quote(c.Model)
+			text = rawjson.Quote(c.Model)
 		case "max_tokens":
-			if n, ok := provider.Tokens(value); !bounded && (!ok || n > c.MaxOutput) {
+			if n, ok := rawjson.TokenCount(value); !bounded && (!ok || n > c.MaxOutput) {
 				text = limit
 			}
 			bounded = true
 		case "thinking": // its budget must be below the ceiling
-			if n, _ := provider.Tokens(provider.Find(value, "budget_tokens")); c.MaxOutput > 0 && n >= c.MaxOutput {
+			if n, _ := rawjson.TokenCount(rawjson.Find(value, "budget_tokens")); c.MaxOutput > 0 && n >= c.MaxOutput {
 				text, r.Changed = `{"type":"disabled"}`, append(r.Changed, "thinking")
 			}
 		}
 		if text != "" {
-			edits = append(edits, provider.Edit{Start: start, End: end, Text: text})
+			edits = append(edits, rawjson.Edit{Start: start, End: end, Text: text})
 		}
 		return true
 	})
 	if !bounded && c.Endpoint != bulkhead.CountTokens {
-		edits = append(edits, provider.InsertMember(r.Body, "max_tokens", limit))
+		edits = append(edits, rawjson.InsertMember(r.Body, "max_tokens", limit))
 	}
-	r.Body = provider.Splice(r.Body, edits)
+	r.Body = rawjson.Splice(r.Body, edits)
 	for _, name := range list(c.Options["without"]) {
-		if provider.Find(r.Body, name) != nil {
-			r.Body, r.Changed = provider.Without(r.Body, name), append(r.Changed, name)
+		if rawjson.Find(r.Body, name) != nil {
+			r.Body, r.Changed = rawjson.RemoveMember(r.Body, name), append(r.Changed, name)
 		}
 	}
 	r.Header = map[string]string{"Anthropic-Version": cmp.Or(c.Header["Anthropic-Version"], "2023-06-01")}
@@ -112,21 +114,21 @@ func list(text string) []string {
 	return strings.FieldsFunc(text, func(r rune) bool { return r == ',' || r == ' ' })
 }
 
-// Answer implements provider.Adapter.
-func (*Adapter) Answer(_ context.Context, c *provider.Call, reply *provider.Reply) (*provider.Answer, error) {
+// Response implements provider.Adapter.
+func (*Adapter) Response(_ context.Context, c *provider.Call, reply *provider.UpstreamResponse) (*provider.Response, error) {
 	if reply.Status < 200 || reply.Status > 299 {
-		return &provider.Answer{Err: normalize.Failure(reply.Status, reply.Body, c.Body)}, nil
+		return &provider.Response{Err: normalize.ParseFailure(reply.Status, reply.Body, c.Body)}, nil
 	}
 	if translated(c) {
-		return translate.Answer(c, func(w *translate.Writer) error { return read(reply.Body, w) })
+		return translate.BuildResponse(c, func(w *translate.Writer) error { return read(reply.Body, w) })
 	}
-	return normalize.NewRelay(c).Answer(reply.Body), nil
+	return normalize.NewMessagesRelay(c).Answer(reply.Body), nil
 }
 
 // Stream implements provider.Adapter.
 func (*Adapter) Stream(ctx context.Context, c *provider.Call) (provider.Stream, error) {
 	if translated(c) {
-		return translate.Stream(ctx, c, func(e *provider.Event, w *translate.Writer) error { return read(e.Data, w) }), nil
+		return translate.NewStream(ctx, c, func(e *sse.Event, w *translate.Writer) error { return read(e.Data, w) }), nil
 	}
-	return normalize.NewRelay(c), nil
+	return normalize.NewMessagesRelay(c), nil
 }

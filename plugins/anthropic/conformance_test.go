@@ -83,8 +83,8 @@ func options() plugintest.Options {
 	o := plugintest.Options{UsageField: "input_tokens"}
 	for _, e := range []bulkhead.Endpoint{bulkhead.Messages, bulkhead.ChatCompletions, bulkhead.Responses} {
 		o.Exchanges = append(o.Exchanges,
-			plugintest.Exchange{Name: string(e[:4]) + " plain", Call: plugintest.Sample(e, false), Reply: plain, Usage: &bulkhead.Usage{Input: 12, CacheRead: 1800, CacheWrite: 148, CacheWriteHour: 100, Output: 6}},
-			plugintest.Exchange{Name: string(e[:4]) + " stream", Call: plugintest.Sample(e, true), Reply: start + thinks + uses + ends, Usage: &bulkhead.Usage{Input: 472, Output: 30}})
+			plugintest.Exchange{Name: string(e[:4]) + " plain", Call: plugintest.Sample(e, false), Upstream: plain, Usage: &bulkhead.Usage{Input: 12, CacheRead: 1800, CacheWrite: 148, CacheWriteHour: 100, Output: 6}},
+			plugintest.Exchange{Name: string(e[:4]) + " stream", Call: plugintest.Sample(e, true), Upstream: start + thinks + uses + ends, Usage: &bulkhead.Usage{Input: 472, Output: 30}})
 	}
 	return o
 }

@@ -42,7 +42,7 @@ func TestSameConversation(t *testing.T) {
 // said returns what a request of Messages says, without the places where it says so.
 func said(t *testing.T, body []byte) (out object) {
 	t.Helper()
-	turn, err := translate.Read(&provider.Call{Endpoint: bulkhead.Messages, Body: body})
+	turn, err := translate.ParseRequest(&provider.Call{Endpoint: bulkhead.Messages, Body: body})
 	if err != nil {
 		t.Fatalf("%v\n%s", err, body)
 	}

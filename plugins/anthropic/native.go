@@ -4,7 +4,7 @@ import (
 	"bytes"
 	"regexp"
 
-	"github.com/bulkhead-ai/bulkhead/plugins/provider"
+	"github.com/bulkhead-ai/bulkhead/plugins/rawjson"
 )
 
 // native returns a request of Messages without the thinking of other providers, which Anthropic
@@ -15,12 +15,12 @@ func native(body []byte) []byte {
 	}
 	return filter(body, "messages", func(message []byte) []byte {
 		message = filter(message, "content", func(block []byte) []byte {
-			if kind, _ := provider.String(provider.Find(block, "type")); kind == "thinking" && foreign.Match(block) {
+			if kind, _ := rawjson.String(rawjson.Find(block, "type")); kind == "thinking" && foreign.Match(block) {
 				return nil
 			}
 			return block
 		})
-		if string(provider.Find(message, "content")) == "[]" {
+		if string(rawjson.Find(message, "content")) == "[]" {
 			return nil
 		}
 		return message
@@ -34,8 +34,8 @@ var foreign = regexp.MustCompile(`"signature"\s*:\s*"(?:"|gemini_)`)
 // out.
 func filter(object []byte, name string, f func([]byte) []byte) []byte {
 	var kept [][]byte
-	list := provider.Find(object, name)
-	if provider.EachElement(list, func(v []byte) bool {
+	list := rawjson.Find(object, name)
+	if rawjson.EachElement(list, func(v []byte) bool {
 		if v = f(v); v != nil {
 			kept = append(kept, v)
 		}
@@ -44,5 +44,5 @@ func filter(object []byte, name string, f func([]byte) []byte) []byte {
 		return object // a text
 	}
 	at := cap(object) - cap(list)
-	return provider.Splice(object, []provider.Edit{{Start: at, End: at + len(list), Text: "[" + string(bytes.Join(kept, []byte(","))) + "]"}})
+	return rawjson.Splice(object, []rawjson.Edit{{Start: at, End: at + len(list), Text: "[" + string(bytes.Join(kept, []byte(","))) + "]"}})
 }

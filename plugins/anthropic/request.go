@@ -40,10 +40,10 @@ func generation(model string) int {
 // writer writes requests to a model of its generation.
 type writer int
 
-func (w writer) request(t *translate.Turn) (object, error) {
+func (w writer) request(t *translate.Request) (object, error) {
 	o := object{
 		"model": "set by pass", "max_tokens": cmp.Or(t.MaxOutput, usualMax), "stream": t.Stream,
-		"stop_sequences": t.Stop, "metadata": object{"user_id": t.User}.Set(),
+		"stop_sequences": t.Stop, "metadata": object{"user_id": t.User}.OmitEmpty(),
 	}
 	sampled := false // otherwise than by default, which is 1
 	for name, value := range map[string]json.Number{"temperature": t.Temperature, "top_p": t.TopP, "top_k": t.TopK} {
@@ -51,15 +51,15 @@ func (w writer) request(t *translate.Turn) (object, error) {
 		n, _ := value.Float64()
 		sampled = sampled || value != "" && n != 1
 		if n > 1 && name != "top_k" || sampled && w >= 407 { // newer models take only the default
-			return nil, translate.Refuse(name)
+			return nil, translate.UnsupportedField(name)
 		}
 	}
 	if slices.ContainsFunc(t.Stop, func(s string) bool { return strings.TrimSpace(s) == "" }) {
-		return nil, translate.Refuse("stop")
+		return nil, translate.UnsupportedField("stop")
 	}
 	output := object{}
 	if r := t.Reasoning; r != nil && !r.Off {
-		if w < 406 || t.Choice.Must || sampled { // older models think by a budget, and none before a call that it must make, or when sampled so
+		if w < 406 || t.ToolChoice.Required || sampled { // older models think by a budget, and none before a call that it must make, or when sampled so
 			t.Changed = append(t.Changed, "reasoning")
 		} else {
 			output["effort"], o["thinking"] = strings.Replace(r.Effort, "minimal", "low", 1), object{"type": "adaptive", "display": "summarized"}
@@ -67,12 +67,12 @@ func (w writer) request(t *translate.Turn) (object, error) {
 	}
 	if t.Format != nil {
 		if t.Format.Schema == nil {
-			return nil, translate.Refuse("response_format")
+			return nil, translate.UnsupportedField("response_format")
 		}
 		output["format"] = object{"type": "json_schema", "schema": t.Format.Schema}
 	}
-	o["output_config"] = output.Set()
-	if t.Take("prompt_cache_key") != nil {
+	o["output_config"] = output.OmitEmpty()
+	if t.TakeField("prompt_cache_key") != nil {
 		o["cache_control"] = object{"type": "ephemeral"}
 	}
 	tools(t, o)
@@ -81,10 +81,10 @@ func (w writer) request(t *translate.Turn) (object, error) {
 		return nil, err
 	}
 	o["messages"], err = messages(t)
-	return o.Set(), err
+	return o.OmitEmpty(), err
 }
 
-func messages(t *translate.Turn) (out []object, err error) {
+func messages(t *translate.Request) (out []object, err error) {
 	for _, m := range t.Messages {
 		role := "user" // also of instructions in the middle of a conversation
 		if m.Role == translate.Assistant {
@@ -118,14 +118,14 @@ func blocks(parts []translate.Part) (out []object, err error) {
 			} else {
 				continue
 			}
-		case translate.Call:
+		case translate.ToolCall:
 			b = object{"type": "tool_use", "id": safe(p.ID), "name": safe(p.Name), "input": json.RawMessage(p.Arguments)}
-		case translate.Result:
+		case translate.ToolResult:
 			content, err := blocks(p.Parts)
 			if err != nil {
 				return nil, err
 			}
-			b = object{"type": "tool_result", "tool_use_id": safe(p.ID), "content": content}.Set()
+			b = object{"type": "tool_result", "tool_use_id": safe(p.ID), "content": content}.OmitEmpty()
 		default:
 			kind, source := "document", object{"type": "base64", "media_type": cmp.Or(p.Media.Type, "application/pdf"), "data": p.Media.Data}
 			if p.Kind == translate.Image {
@@ -135,7 +135,7 @@ func blocks(parts []translate.Part) (out []object, err error) {
 				source = object{"type": "url", "url": p.Media.URL}
 			}
 			if p.Kind == translate.Audio || p.Media.ID != "" { // the file would be another provider's
-				return nil, translate.Refuse(p.Field)
+				return nil, translate.UnsupportedField(p.Field)
 			}
 			b = object{"type": kind, "source": source}
 		}
@@ -153,27 +153,27 @@ func marked(block object, ttl string) object {
 }
 
 // tools sets the tools, and whether the model may or must call them.
-func tools(t *translate.Turn, o object) {
-	choice := object{"type": "auto", "disable_parallel_tool_use": t.OneCall}
+func tools(t *translate.Request, o object) {
+	choice := object{"type": "auto", "disable_parallel_tool_use": t.NoParallelCalls}
 	switch {
-	case t.Choice.None || len(t.Tools) == 0:
+	case t.ToolChoice.None || len(t.Tools) == 0:
 		choice = object{"type": "none"}
-	case t.Choice.Must:
+	case t.ToolChoice.Required:
 		choice["type"] = "any"
 	}
-	if len(t.Tools) == 0 && slices.ContainsFunc(t.Messages, func(m translate.Message) bool { return m.Parts[0].Kind == translate.Result }) {
+	if len(t.Tools) == 0 && slices.ContainsFunc(t.Messages, func(m translate.Message) bool { return m.Parts[0].Kind == translate.ToolResult }) {
 		t.Tools = []translate.Tool{{Name: "none"}} // a conversation with calls needs one
 	}
 	var list []object
-	for _, f := range t.Offered() {
-		tool := object{"name": safe(f.Name), "description": f.Description, "strict": f.Strict}.Set()
+	for _, f := range t.AllowedTools() {
+		tool := object{"name": safe(f.Name), "description": f.Description, "strict": f.Strict}.OmitEmpty()
 		if tool["input_schema"] = f.Schema; f.Schema == nil {
 			tool["input_schema"] = object{"type": "object"}
 		}
 		list = append(list, marked(tool, f.Cache))
 	}
 	if list != nil {
-		o["tools"], o["tool_choice"] = list, choice.Set()
+		o["tools"], o["tool_choice"] = list, choice.OmitEmpty()
 	}
 }
 

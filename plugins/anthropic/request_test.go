@@ -11,6 +11,8 @@ import (
 	"github.com/bulkhead-ai/bulkhead"
 	"github.com/bulkhead-ai/bulkhead/plugins/anthropic"
 	"github.com/bulkhead-ai/bulkhead/plugins/provider"
+	"github.com/bulkhead-ai/bulkhead/plugins/rawjson"
+	"github.com/bulkhead-ai/bulkhead/plugins/sse"
 )
 
 // ask returns the request for the provider, or the name of the field that is refused.
@@ -145,8 +147,8 @@ data: {"type":"content_block_stop","index":1}
 	if err != nil || !d.Done {
 		t.Fatalf("%+v, %v", d, err)
 	}
-	completed := provider.ParseEvent(d.Terminal) // of several events the last data counts
-	output := string(provider.Find(provider.Find(completed.Data[strings.LastIndex(string(completed.Data), "\n")+1:], "response"), "output"))
+	completed := sse.ParseEvent(d.Terminal) // of several events the last data counts
+	output := string(rawjson.Find(rawjson.Find(completed.Data[strings.LastIndex(string(completed.Data), "\n")+1:], "response"), "output"))
 	body := `{"model":"m","input":[{"role":"user","content":"hi"},{"type":"reasoning","summary":[],"encrypted_content":"gAAAA"},` + strings.Trim(output, "[]") + `,{"role":"user","content":"go on"}]}`
 	r, refused := ask(t, provider.Call{Endpoint: bulkhead.Responses, Model: "claude-opus-4-7", Body: []byte(body)})
 	want := `{"signature":"EqQBCgIYAhIM1gbcDa9GJwZA2b3h","thinking":"The user wants the weather in San Francisco.","type":"thinking"},{"data":"ZGF0YQ==","type":"redacted_thinking"}`
@@ -160,7 +162,7 @@ data: {"type":"content_block_stop","index":1}
 func TestNamesComeBack(t *testing.T) {
 	taken := map[string]string{}
 	for _, name := range []string{"a.b", "a_b", "a_0x2Eb", "a 0x2Eb", "a+b", "a%2Bb", "a~b", "_0x", "_0x5F0x", "%", "é😀", "a/b", "a:b", strings.Repeat("f", 65)} {
-		quoted := provider.Quote(name)
+		quoted := rawjson.Quote(name)
 		c := provider.Call{Endpoint: bulkhead.ChatCompletions, Model: "claude-opus-4-7", Body: []byte(`{"model":"m","messages":[{"role":"user","content":"hi"}],"tools":[{"type":"function","function":{"name":` + quoted + `}}]}`)}
 		r, refused := ask(t, c)
 		if refused != "" {
@@ -175,7 +177,7 @@ func TestNamesComeBack(t *testing.T) {
 			t.Errorf("%q becomes %q, as %q", name, theirs, taken[theirs])
 		}
 		taken[theirs] = name
-		a, err := anthropic.New().Answer(t.Context(), &c, &provider.Reply{Status: 200, Body: []byte(`{"type":"message","content":[{"type":"tool_use","id":"t","name":"` + theirs + `","input":{}}],"stop_reason":"tool_use"}`)})
+		a, err := anthropic.New().Response(t.Context(), &c, &provider.UpstreamResponse{Status: 200, Body: []byte(`{"type":"message","content":[{"type":"tool_use","id":"t","name":"` + theirs + `","input":{}}],"stop_reason":"tool_use"}`)})
 		if err != nil || !strings.Contains(string(a.Body), `"name":`+quoted) {
 			t.Errorf("%q comes back in %s, %v", name, a.Body, err)
 		}

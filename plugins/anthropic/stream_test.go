@@ -8,11 +8,13 @@ import (
 	"github.com/bulkhead-ai/bulkhead"
 	"github.com/bulkhead-ai/bulkhead/plugins/anthropic"
 	"github.com/bulkhead-ai/bulkhead/plugins/provider"
+	"github.com/bulkhead-ai/bulkhead/plugins/rawjson"
+	"github.com/bulkhead-ai/bulkhead/plugins/sse"
 )
 
 func open(t testing.TB, e bulkhead.Endpoint, body string) provider.Stream {
 	t.Helper()
-	s, err := anthropic.New().Stream(t.Context(), &provider.Call{Endpoint: e, Model: "claude-opus-4-7", Body: []byte(body), Stream: true, ShowUsage: true})
+	s, err := anthropic.New().Stream(t.Context(), &provider.Call{Endpoint: e, Model: "claude-opus-4-7", Body: []byte(body), Stream: true, IncludeUsage: true})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -83,20 +85,20 @@ func TestChat(t *testing.T) {
 		var text, arguments, name, finish string
 		for rest := append(d.Data, d.Terminal...); len(rest) > 0; {
 			var one []byte
-			one, rest = provider.CutEvent(rest)
-			e := provider.ParseEvent(one)
-			_ = provider.EachElement(provider.Find(e.Data, "choices"), func(choice []byte) bool {
-				delta := provider.Find(choice, "delta")
-				piece, _ := provider.String(provider.Find(delta, "content"))
+			one, rest = sse.CutEvent(rest)
+			e := sse.ParseEvent(one)
+			_ = rawjson.EachElement(rawjson.Find(e.Data, "choices"), func(choice []byte) bool {
+				delta := rawjson.Find(choice, "delta")
+				piece, _ := rawjson.String(rawjson.Find(delta, "content"))
 				text += piece
-				if reason, ok := provider.String(provider.Find(choice, "finish_reason")); ok {
+				if reason, ok := rawjson.String(rawjson.Find(choice, "finish_reason")); ok {
 					finish = reason
 				}
-				_ = provider.EachElement(provider.Find(delta, "tool_calls"), func(call []byte) bool {
-					function := provider.Find(call, "function")
-					piece, _ := provider.String(provider.Find(function, "arguments"))
+				_ = rawjson.EachElement(rawjson.Find(delta, "tool_calls"), func(call []byte) bool {
+					function := rawjson.Find(call, "function")
+					piece, _ := rawjson.String(rawjson.Find(function, "arguments"))
 					arguments += piece
-					if n, ok := provider.String(provider.Find(function, "name")); ok {
+					if n, ok := rawjson.String(rawjson.Find(function, "name")); ok {
 						name = n
 					}
 					return true

@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"strconv"
 
-	"github.com/bulkhead-ai/bulkhead/plugins/provider"
+	"github.com/bulkhead-ai/bulkhead/plugins/rawjson"
 	"github.com/bulkhead-ai/bulkhead/plugins/translate"
 )
 
@@ -33,7 +33,7 @@ type block struct {
 }
 
 // finishes is a read-only table of why an answer ended. Any other reason is a failure.
-var finishes = map[string]translate.Finish{
+var finishes = map[string]translate.FinishReason{
 	"end_turn": translate.Stopped, "stop_sequence": translate.Stopped, "tool_use": translate.ToolCalls,
 	"max_tokens": translate.Length, "model_context_window_exceeded": translate.Length,
 	"guardrail_intervened": translate.Filtered, "content_filtered": translate.Filtered,
@@ -45,8 +45,8 @@ func read(body []byte, w *translate.Writer) error {
 	if err := json.Unmarshal(body, &a); err != nil {
 		return err
 	}
-	w.Report("usage", a.Usage)
-	w.Report("serviceTier", a.ServiceTier)
+	w.AddUsageReport("usage", a.Usage)
+	w.AddUsageReport("serviceTier", a.ServiceTier)
 	for i, b := range a.Output.Message.Content {
 		b.tell(strconv.Itoa(i), w)
 	}
@@ -64,9 +64,9 @@ func (b *block) tell(key string, w *translate.Writer) {
 	w.Text(b.Text)
 	if use := b.ToolUse; use != nil {
 		if use.Name != "" {
-			w.Call(key, use.ToolUseID, use.Name)
+			w.ToolCall(key, use.ToolUseID, use.Name)
 		}
-		piece, ok := provider.String(use.Input)
+		piece, ok := rawjson.String(use.Input)
 		if !ok {
 			piece = string(use.Input)
 		}

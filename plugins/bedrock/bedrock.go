@@ -18,6 +18,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead/plugins/anthropic"
 	"github.com/bulkhead-ai/bulkhead/plugins/normalize"
 	"github.com/bulkhead-ai/bulkhead/plugins/provider"
+	"github.com/bulkhead-ai/bulkhead/plugins/sse"
 	"github.com/bulkhead-ai/bulkhead/plugins/translate"
 )
 
@@ -43,7 +44,7 @@ func (*Adapter) Request(ctx context.Context, c *provider.Call) (*provider.Reques
 	if isClaude(c) {
 		return invoke(ctx, c)
 	}
-	return translate.Request(c, path(c, "converse", "converse-stream"), (&writer{model: c.Model}).request)
+	return translate.BuildRequest(c, path(c, "converse", "converse-stream"), (&writer{model: c.Model}).request)
 }
 
 // path returns the path of an operation. The id of a model may be an ARN, with colons and
@@ -55,15 +56,15 @@ func path(c *provider.Call, plain, stream string) string {
 	return "/model/" + strings.ReplaceAll(url.PathEscape(c.Model), ":", "%3A") + "/" + plain
 }
 
-// Answer implements provider.Adapter.
-func (*Adapter) Answer(ctx context.Context, c *provider.Call, reply *provider.Reply) (*provider.Answer, error) {
+// Response implements provider.Adapter.
+func (*Adapter) Response(ctx context.Context, c *provider.Call, reply *provider.UpstreamResponse) (*provider.Response, error) {
 	if reply.Status < 200 || reply.Status > 299 {
-		return &provider.Answer{Err: normalize.Failure(status(reply.Header["x-amzn-errortype"], reply.Status), reply.Body, c.Body)}, nil
+		return &provider.Response{Err: normalize.ParseFailure(status(reply.Header["x-amzn-errortype"], reply.Status), reply.Body, c.Body)}, nil
 	}
 	if isClaude(c) {
-		return anthropic.New().Answer(ctx, c, reply)
+		return anthropic.New().Response(ctx, c, reply)
 	}
-	return translate.Answer(c, func(w *translate.Writer) error { return read(reply.Body, w) })
+	return translate.BuildResponse(c, func(w *translate.Writer) error { return read(reply.Body, w) })
 }
 
 // Stream implements provider.Adapter.
@@ -72,10 +73,10 @@ func (*Adapter) Stream(ctx context.Context, c *provider.Call) (provider.Stream, 
 		s, err := anthropic.New().Stream(ctx, c)
 		return chunks{s}, err
 	}
-	return translate.Stream(ctx, c, func(e *provider.Event, w *translate.Writer) error {
+	return translate.NewStream(ctx, c, func(e *sse.Event, w *translate.Writer) error {
 		name := string(e.Name)
 		if strings.HasSuffix(name, "Exception") {
-			return &translate.Failed{Failure: normalize.Failure(status(name, 500), e.Data, nil)}
+			return &translate.ProviderError{Failure: normalize.ParseFailure(status(name, 500), e.Data, nil)}
 		}
 		err := read(e.Data, w)
 		if name == "metadata" && err == nil {

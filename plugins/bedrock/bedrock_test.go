@@ -8,6 +8,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead"
 	"github.com/bulkhead-ai/bulkhead/plugins/bedrock"
 	"github.com/bulkhead-ai/bulkhead/plugins/provider"
+	"github.com/bulkhead-ai/bulkhead/plugins/rawjson"
 )
 
 const (
@@ -82,7 +83,7 @@ func TestReasoning(t *testing.T) {
 		if err != nil {
 			t.Fatal(c, err)
 		}
-		if got := string(provider.Find(r.Body, "additionalModelRequestFields")); got != c[2] {
+		if got := string(rawjson.Find(r.Body, "additionalModelRequestFields")); got != c[2] {
 			t.Errorf("%s with %s: %s, want %s", c[0], c[1], got, c[2])
 		}
 	}
@@ -131,7 +132,7 @@ func TestException(t *testing.T) {
 		}
 		s.Close()
 	}
-	a, err := bedrock.New().Answer(t.Context(), &provider.Call{Endpoint: bulkhead.ChatCompletions}, &provider.Reply{
+	a, err := bedrock.New().Response(t.Context(), &provider.Call{Endpoint: bulkhead.ChatCompletions}, &provider.UpstreamResponse{
 		Status: 400, Body: []byte(`{"message":"x"}`), Header: map[string]string{"x-amzn-errortype": "ServiceQuotaExceededException:http://internal.amazon.com/coral/"}})
 	if err != nil || a.Err == nil || a.Err.Code != "upstream_quota_exhausted" {
 		t.Errorf("%+v, %v", a.Err, err)

@@ -9,6 +9,8 @@ import (
 
 	"github.com/bulkhead-ai/bulkhead/plugins/anthropic"
 	"github.com/bulkhead-ai/bulkhead/plugins/provider"
+	"github.com/bulkhead-ai/bulkhead/plugins/rawjson"
+	"github.com/bulkhead-ai/bulkhead/plugins/sse"
 )
 
 // isClaude reports whether the id of the call's model says that it is Claude.
@@ -28,13 +30,13 @@ func invoke(ctx context.Context, c *provider.Call) (*provider.Request, error) {
 	if err != nil {
 		return nil, err
 	}
-	body := provider.Without(provider.Without(r.Body, "model"), "stream")
-	edits := []provider.Edit{provider.InsertMember(body, "anthropic_version", `"bedrock-2023-05-31"`)}
+	body := rawjson.RemoveMember(rawjson.RemoveMember(r.Body, "model"), "stream")
+	edits := []rawjson.Edit{rawjson.InsertMember(body, "anthropic_version", `"bedrock-2023-05-31"`)}
 	if known := strings.FieldsFunc(r.Header["Anthropic-Beta"], func(r rune) bool { return r == ',' || r == ' ' }); known != nil {
 		list, _ := json.Marshal(known) // texts
-		edits = append(edits, provider.InsertMember(body, "anthropic_beta", string(list)))
+		edits = append(edits, rawjson.InsertMember(body, "anthropic_beta", string(list)))
 	}
-	r.Path, r.Header, r.Body = path(c, "invoke", "invoke-with-response-stream"), nil, provider.Splice(body, edits)
+	r.Path, r.Header, r.Body = path(c, "invoke", "invoke-with-response-stream"), nil, rawjson.Splice(body, edits)
 	return r, nil
 }
 
@@ -46,13 +48,13 @@ func (s chunks) Translate(frames []byte) (provider.Delta, error) {
 	var events []byte
 	for len(frames) > 0 {
 		var one []byte
-		one, frames = provider.CutEvent(frames)
-		e := provider.ParseEvent(one)
+		one, frames = sse.CutEvent(frames)
+		e := sse.ParseEvent(one)
 		var chunk struct{ Bytes []byte }
 		if string(e.Name) != "chunk" || json.Unmarshal(e.Data, &chunk) != nil { // an exception
-			chunk.Bytes = fmt.Appendf(nil, `{"type":"error","error":{"code":%d,"message":%s}}`, status(string(e.Name), 500), provider.Quote(string(e.Data)))
+			chunk.Bytes = fmt.Appendf(nil, `{"type":"error","error":{"code":%d,"message":%s}}`, status(string(e.Name), 500), rawjson.Quote(string(e.Data)))
 		}
-		kind, _ := provider.String(provider.Find(chunk.Bytes, "type"))
+		kind, _ := rawjson.String(rawjson.Find(chunk.Bytes, "type"))
 		events = fmt.Appendf(events, "event: %s\ndata: %s\n\n", kind, chunk.Bytes)
 	}
 	return s.Stream.Translate(events)

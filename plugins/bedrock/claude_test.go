@@ -9,6 +9,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead/plugins/bedrock"
 	"github.com/bulkhead-ai/bulkhead/plugins/plugintest"
 	"github.com/bulkhead-ai/bulkhead/plugins/provider"
+	"github.com/bulkhead-ai/bulkhead/plugins/rawjson"
 )
 
 const claude = "eu.anthropic.claude-opus-4-5-v1:0"
@@ -31,7 +32,7 @@ func TestClaude(t *testing.T) {
 func TestBetasAreTexts(t *testing.T) {
 	c := provider.Call{Endpoint: bulkhead.Messages, Model: claude, Header: map[string]string{"Anthropic-Beta": `x"],"model_id":["y`}, Options: map[string]string{"betas": ""}, Body: []byte(`{"max_tokens":9}`)}
 	r, err := bedrock.New().Request(t.Context(), &c)
-	if err != nil || provider.Find(r.Body, "model_id") != nil || !strings.Contains(string(r.Body), `"anthropic_beta":["x\"]","\"model_id\":[\"y"]`) {
+	if err != nil || rawjson.Find(r.Body, "model_id") != nil || !strings.Contains(string(r.Body), `"anthropic_beta":["x\"]","\"model_id\":[\"y"]`) {
 		t.Errorf("%s, %v", r.Body, err)
 	}
 }
@@ -44,11 +45,11 @@ func claudes() (list []plugintest.Exchange) {
 		plain.Model, stream.Model = claude, claude
 		list = append(list, plugintest.Exchange{
 			Name: "claude " + string(e[:4]) + " plain", Call: plain,
-			Reply: `{"id":"msg_bdrk_1","type":"message","role":"assistant","content":[{"type":"text","text":"Hello there."}],"stop_reason":"end_turn","usage":{"input_tokens":11,"output_tokens":5}}`,
-			Usage: &bulkhead.Usage{Input: 11, Output: 5},
+			Upstream: `{"id":"msg_bdrk_1","type":"message","role":"assistant","content":[{"type":"text","text":"Hello there."}],"stop_reason":"end_turn","usage":{"input_tokens":11,"output_tokens":5}}`,
+			Usage:    &bulkhead.Usage{Input: 11, Output: 5},
 		}, plugintest.Exchange{
-			Name: "claude " + string(e[:4]) + " stream", Call: stream, Hides: `"bytes"`,
-			Reply: packed(
+			Name: "claude " + string(e[:4]) + " stream", Call: stream, Secret: `"bytes"`,
+			Upstream: packed(
 				`{"type":"message_start","message":{"id":"msg_bdrk_2","type":"message","role":"assistant","content":[],"usage":{"input_tokens":11,"output_tokens":1}}}`,
 				`{"type":"content_block_start","index":0,"content_block":{"type":"text","text":""}}`,
 				`{"type":"content_block_delta","index":0,"delta":{"type":"text_delta","text":"Hello there, how are you?"}}`,

@@ -26,12 +26,12 @@ func options() plugintest.Options {
 	for _, e := range []bulkhead.Endpoint{bulkhead.ChatCompletions, bulkhead.Responses, bulkhead.Messages} {
 		o.Exchanges = append(o.Exchanges, plugintest.Exchange{
 			Name: string(e[:4]) + " plain", Call: plugintest.Sample(e, false),
-			Reply: `{"metrics":{"latencyMs":1275},"output":{"message":{"content":[{"text":"Here is a list of 3 pop songs."}],"role":"assistant"}},` +
+			Upstream: `{"metrics":{"latencyMs":1275},"output":{"message":{"content":[{"text":"Here is a list of 3 pop songs."}],"role":"assistant"}},` +
 				`"stopReason":"end_turn","usage":{"inputTokens":125,"outputTokens":60,"totalTokens":185}}`,
 			Usage: &bulkhead.Usage{Input: 125, Output: 60},
 		}, plugintest.Exchange{
-			Name: string(e[:4]) + " stream", Call: plugintest.Sample(e, true), Hides: "contentBlock",
-			Reply: events(
+			Name: string(e[:4]) + " stream", Call: plugintest.Sample(e, true), Secret: "contentBlock",
+			Upstream: events(
 				"messageStart", `{"role":"assistant"}`,
 				"contentBlockDelta", `{"contentBlockIndex":0,"delta":{"text":"The most popular song "}}`,
 				"contentBlockDelta", `{"contentBlockIndex":0,"delta":{"text":"on WZPZ is Elemental Hotel."}}`,

@@ -22,7 +22,7 @@ type writer struct {
 	files int  // so far
 }
 
-func (w *writer) request(t *translate.Turn) (object, error) {
+func (w *writer) request(t *translate.Request) (object, error) {
 	system, _ := w.blocks(t.System) // texts
 	var messages []object
 	for _, m := range t.Messages {
@@ -46,10 +46,10 @@ func (w *writer) request(t *translate.Turn) (object, error) {
 	}
 	r := object{
 		"messages": messages, "system": system,
-		"inferenceConfig": object{"maxTokens": t.MaxOutput, "temperature": t.Temperature, "topP": t.TopP, "stopSequences": t.Stop}.Set(),
+		"inferenceConfig": object{"maxTokens": t.MaxOutput, "temperature": t.Temperature, "topP": t.TopP, "stopSequences": t.Stop}.OmitEmpty(),
 	}
 	if n, _ := t.Temperature.Float64(); n > 1 {
-		return nil, translate.Refuse("temperature")
+		return nil, translate.UnsupportedField("temperature")
 	}
 	if t.User != "" {
 		t.Changed = append(t.Changed, "user")
@@ -61,22 +61,22 @@ func (w *writer) request(t *translate.Turn) (object, error) {
 	r["additionalModelRequestFields"] = maker
 	if t.Format != nil {
 		if t.Format.Schema == nil {
-			return nil, translate.Refuse("response_format")
+			return nil, translate.UnsupportedField("response_format")
 		}
-		schema := object{"schema": string(t.Format.Schema), "name": t.Format.Name}.Set()
+		schema := object{"schema": string(t.Format.Schema), "name": t.Format.Name}.OmitEmpty()
 		r["outputConfig"] = object{"textFormat": object{"type": "json_schema", "structure": object{"jsonSchema": schema}}}
 	}
 	tools, err := w.tools(t)
 	r["toolConfig"] = tools
-	return r.Set(), err
+	return r.OmitEmpty(), err
 }
 
 // maker returns the fields that only the API of the model's maker has. Amazon refuses those that
 // a model does not know.
-func (w *writer) maker(t *translate.Turn) (object, error) {
+func (w *writer) maker(t *translate.Request) (object, error) {
 	nova, fields := strings.Contains(w.model, "amazon.nova"), object{}
 	if t.TopK != "" && !nova {
-		return nil, translate.Refuse("top_k")
+		return nil, translate.UnsupportedField("top_k")
 	} else if t.TopK != "" {
 		fields["inferenceConfig"] = object{"topK": t.TopK}
 	}
@@ -113,10 +113,10 @@ func (w *writer) blocks(parts []translate.Part) (blocks []object, err error) {
 				continue
 			}
 			b = object{"text": p.Text}
-		case translate.Call:
+		case translate.ToolCall:
 			w.calls = true
 			b = object{"toolUse": object{"toolUseId": id(p.ID), "name": p.Name, "input": json.RawMessage(p.Arguments)}}
-		case translate.Result:
+		case translate.ToolResult:
 			content, err := w.blocks(p.Parts)
 			if err != nil {
 				return nil, err
@@ -128,7 +128,7 @@ func (w *writer) blocks(parts []translate.Part) (blocks []object, err error) {
 			b = object{"toolResult": result}
 		default:
 			if b = w.file(p); b == nil {
-				return nil, translate.Refuse(p.Field)
+				return nil, translate.UnsupportedField(p.Field)
 			}
 		}
 		blocks = append(blocks, b)
@@ -173,20 +173,20 @@ func id(id string) string {
 
 // tools returns the tools that the model may call. Where there are none, a conversation with
 // calls needs one all the same.
-func (w *writer) tools(t *translate.Turn) (object, error) {
+func (w *writer) tools(t *translate.Request) (object, error) {
 	var list []object
-	only := t.Choice.Only
+	only := t.ToolChoice.Only
 	for i, f := range t.Tools {
-		if t.Choice.None || len(only) > 0 && !slices.Contains(only, f.Name) {
+		if t.ToolChoice.None || len(only) > 0 && !slices.Contains(only, f.Name) {
 			continue
 		}
 		if !fits(f.Name) {
-			return nil, translate.Refuse(fmt.Sprintf("tools[%d]", i))
+			return nil, translate.UnsupportedField(fmt.Sprintf("tools[%d]", i))
 		}
 		if f.Schema == nil {
 			f.Schema = json.RawMessage(`{"type":"object"}`)
 		}
-		spec := object{"name": f.Name, "description": f.Description, "inputSchema": object{"json": f.Schema}, "strict": f.Strict}.Set()
+		spec := object{"name": f.Name, "description": f.Description, "inputSchema": object{"json": f.Schema}, "strict": f.Strict}.OmitEmpty()
 		list = append(list, object{"toolSpec": spec})
 	}
 	var choice object
@@ -195,10 +195,10 @@ func (w *writer) tools(t *translate.Turn) (object, error) {
 		return nil, nil
 	case len(list) == 0:
 		list = []object{{"toolSpec": object{"name": "none", "description": "Never call this.", "inputSchema": object{"json": object{"type": "object"}}}}}
-	case t.Choice.Must && len(only) == 1:
+	case t.ToolChoice.Required && len(only) == 1:
 		choice = object{"tool": object{"name": only[0]}}
-	case t.Choice.Must:
+	case t.ToolChoice.Required:
 		choice = object{"any": object{}}
 	}
-	return object{"tools": list, "toolChoice": choice}.Set(), nil
+	return object{"tools": list, "toolChoice": choice}.OmitEmpty(), nil
 }

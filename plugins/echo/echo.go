@@ -21,6 +21,8 @@ import (
 	"github.com/bulkhead-ai/bulkhead"
 	"github.com/bulkhead-ai/bulkhead/plugins/normalize"
 	"github.com/bulkhead-ai/bulkhead/plugins/provider"
+	"github.com/bulkhead-ai/bulkhead/plugins/rawjson"
+	"github.com/bulkhead-ai/bulkhead/plugins/sse"
 	"github.com/bulkhead-ai/bulkhead/plugins/translate"
 )
 
@@ -71,7 +73,7 @@ type event struct {
 	Arguments string // of the call
 	Usage     bulkhead.Usage
 	End       bool
-	Finish    translate.Finish
+	Finish    translate.FinishReason
 }
 
 func tell(raw []byte, w *translate.Writer) error {
@@ -83,7 +85,7 @@ func tell(raw []byte, w *translate.Writer) error {
 	w.Usage(e.Usage)
 	w.Text(e.Text)
 	if e.Call != "" {
-		w.Call("", "", e.Call)
+		w.ToolCall("", "", e.Call)
 	}
 	w.Arguments("", e.Arguments)
 	if e.End {
@@ -93,21 +95,21 @@ func tell(raw []byte, w *translate.Writer) error {
 	return nil
 }
 
-// Answer implements provider.Adapter.
-func (*Adapter) Answer(_ context.Context, c *provider.Call, r *provider.Reply) (*provider.Answer, error) {
+// Response implements provider.Adapter.
+func (*Adapter) Response(_ context.Context, c *provider.Call, r *provider.UpstreamResponse) (*provider.Response, error) {
 	switch {
 	case r.Status != 200:
-		return &provider.Answer{Err: normalize.Failure(r.Status, r.Body, c.Body)}, nil
+		return &provider.Response{Err: normalize.ParseFailure(r.Status, r.Body, c.Body)}, nil
 	case c.Endpoint != bulkhead.Embeddings:
-		return translate.Answer(c, func(w *translate.Writer) error { return tell(r.Body, w) })
+		return translate.BuildResponse(c, func(w *translate.Writer) error { return tell(r.Body, w) })
 	}
-	usage := normalize.Reports{Endpoint: c.Endpoint}
-	usage.Add([]byte("usage"), provider.Find(r.Body, "usage"))
+	usage := normalize.UsageReports{Endpoint: c.Endpoint}
+	usage.Add([]byte("usage"), rawjson.Find(r.Body, "usage"))
 	u, suspect := usage.Usage()
-	return &provider.Answer{Usage: u, Suspect: suspect}, nil
+	return &provider.Response{Usage: u, UsageInvalid: suspect}, nil
 }
 
 // Stream implements provider.Adapter.
 func (*Adapter) Stream(ctx context.Context, c *provider.Call) (provider.Stream, error) {
-	return translate.Stream(ctx, c, func(e *provider.Event, w *translate.Writer) error { return tell(e.Data, w) }), nil
+	return translate.NewStream(ctx, c, func(e *sse.Event, w *translate.Writer) error { return tell(e.Data, w) }), nil
 }

@@ -16,6 +16,7 @@ import (
 
 	"github.com/bulkhead-ai/bulkhead"
 	"github.com/bulkhead-ai/bulkhead/plugins/provider"
+	"github.com/bulkhead-ai/bulkhead/plugins/rawjson"
 )
 
 // ask returns what the client gets for each time that the adapter emits something.
@@ -31,7 +32,7 @@ func ask(ctx context.Context, c *provider.Call) (status int, answers []string, e
 			answers = append(answers, string(d.Data)+string(d.Terminal))
 			return err
 		}
-		a, err := New().Answer(ctx, c, &provider.Reply{Status: s, Body: data})
+		a, err := New().Response(ctx, c, &provider.UpstreamResponse{Status: s, Body: data})
 		if err == nil && a.Body != nil {
 			data = a.Body
 		}
@@ -44,7 +45,7 @@ func ask(ctx context.Context, c *provider.Call) (status int, answers []string, e
 func prompt(text string, stream bool) *provider.Call {
 	return &provider.Call{
 		Endpoint: bulkhead.ChatCompletions, Model: "m", Stream: stream, Options: map[string]string{"directives": "true"},
-		Body: []byte(`{"messages":[{"role":"user","content":` + provider.Quote(text) + `}]}`),
+		Body: []byte(`{"messages":[{"role":"user","content":` + rawjson.Quote(text) + `}]}`),
 	}
 }
 
@@ -154,7 +155,7 @@ func usage(t *testing.T, c *provider.Call) (u *bulkhead.Usage) {
 			u = d.Usage
 			return err
 		}
-		a, err := New().Answer(t.Context(), c, &provider.Reply{Status: 200, Body: data})
+		a, err := New().Response(t.Context(), c, &provider.UpstreamResponse{Status: 200, Body: data})
 		u = a.Usage
 		return err
 	}); err != nil {
@@ -245,7 +246,7 @@ func TestEmbeddingForms(t *testing.T) {
 
 func decode(t *testing.T, raw json.RawMessage) (out []float32) {
 	t.Helper()
-	s, ok := provider.String(raw)
+	s, ok := rawjson.String(raw)
 	if !ok {
 		if err := json.Unmarshal(raw, &out); err != nil {
 			t.Fatal(err)

@@ -8,7 +8,7 @@ import (
 	"math/rand/v2"
 	"strings"
 
-	"github.com/bulkhead-ai/bulkhead/plugins/provider"
+	"github.com/bulkhead-ai/bulkhead/plugins/rawjson"
 	"github.com/bulkhead-ai/bulkhead/plugins/translate"
 )
 
@@ -26,16 +26,16 @@ func (e *embeddings) read(body []byte) (tokens int64, err error) {
 	e.Dimensions = 64
 	var list []json.RawMessage
 	if json.Unmarshal(body, e) != nil || e.Dimensions < 1 || e.Dimensions > 4096 {
-		return 0, translate.Refuse("dimensions")
+		return 0, translate.UnsupportedField("dimensions")
 	}
 	if json.Unmarshal(e.Input, &list) != nil || len(list) > 0 && list[0][0] >= '0' && list[0][0] <= '9' {
 		list = []json.RawMessage{e.Input} // one text, perhaps in tokens
 	}
 	if len(e.Input) == 0 || len(list) == 0 || len(list) > 2048 {
-		return 0, translate.Refuse("input")
+		return 0, translate.UnsupportedField("input")
 	}
 	for _, raw := range list {
-		text, ok := provider.String(raw)
+		text, ok := rawjson.String(raw)
 		if !ok { // a word for each number
 			text = strings.NewReplacer("[", "", "]", "", ",", " ").Replace(string(raw))
 		}

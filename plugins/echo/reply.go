@@ -11,6 +11,7 @@ import (
 
 	"github.com/bulkhead-ai/bulkhead"
 	"github.com/bulkhead-ai/bulkhead/plugins/provider"
+	"github.com/bulkhead-ai/bulkhead/plugins/rawjson"
 	"github.com/bulkhead-ai/bulkhead/plugins/translate"
 )
 
@@ -18,7 +19,7 @@ import (
 type reply struct {
 	*request
 	id           string
-	finish       translate.Finish
+	finish       translate.FinishReason
 	output, said int64 // tokens in all, and in the events so far
 }
 
@@ -36,7 +37,7 @@ func newReply(c *provider.Call, q *request) *reply {
 	}
 	q.text = inFormat(q.format, q.text)
 	if q.tool != "" {
-		q.text, r.finish = `{"text":`+provider.Quote(q.text)+`}`, translate.ToolCalls
+		q.text, r.finish = `{"text":`+rawjson.Quote(q.text)+`}`, translate.ToolCalls
 	}
 	if r.output = CountTokens(q.text); q.ceiling > 0 && r.output > q.ceiling {
 		end := 0

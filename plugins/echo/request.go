@@ -33,12 +33,12 @@ func parse(c *provider.Call) (*request, error) {
 		q.input, err = q.vectors.read(c.Body)
 		return q, err
 	}
-	t, err := translate.Read(c)
+	t, err := translate.ParseRequest(c)
 	if err != nil {
 		return nil, err
 	}
-	if n := t.Take("n"); n != nil && string(n) != "1" {
-		return nil, translate.Refuse("n")
+	if n := t.TakeField("n"); n != nil && string(n) != "1" {
+		return nil, translate.UnsupportedField("n")
 	}
 	q.format, q.ceiling = t.Format, t.MaxOutput
 	q.input = CountTokens(textOf(t.System))
@@ -47,12 +47,12 @@ func parse(c *provider.Call) (*request, error) {
 		text := textOf(m.Parts)
 		q.input += CountTokens(text)
 		if m.Role == translate.User {
-			q.text, called = text, m.Parts[0].Kind == translate.Result
+			q.text, called = text, m.Parts[0].Kind == translate.ToolResult
 		}
 	}
 	if q.switches.Directives {
 		if q.text, err = q.switches.directive(q.text); err != nil {
-			return nil, bulkhead.E(bulkhead.CodeInvalidRequest, "The echo directive is wrong: "+err.Error()+".")
+			return nil, bulkhead.NewError(bulkhead.CodeInvalidRequest, "The echo directive is wrong: "+err.Error()+".")
 		}
 	}
 	if q.switches.Tool && len(t.Tools) > 0 && !called {

@@ -9,7 +9,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead/plugins/provider"
 )
 
-// Respond implements provider.Answerer.
+// Respond implements provider.Responder.
 func (*Adapter) Respond(ctx context.Context, c *provider.Call, _ *provider.Request, emit func(status int, data []byte) error) error {
 	q, err := parse(c)
 	if err != nil {

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/bulkhead-ai/bulkhead/plugins/provider"
+	"github.com/bulkhead-ai/bulkhead/plugins/rawjson"
 	"github.com/bulkhead-ai/bulkhead/plugins/translate"
 )
 
@@ -16,9 +16,9 @@ func inFormat(f *translate.Format, text string) string {
 	case f == nil:
 		return text
 	case f.Schema == nil:
-		return `{"text":` + provider.Quote(text) + `}`
+		return `{"text":` + rawjson.Quote(text) + `}`
 	}
-	e := example{root: f.Schema, text: provider.Quote(text), left: maxExample}
+	e := example{root: f.Schema, text: rawjson.Quote(text), left: maxExample}
 	return e.value(f.Schema, 0)
 }
 
@@ -73,8 +73,8 @@ func (e *example) value(raw json.RawMessage, depth int) string {
 	case s.Type == "object" || s.Type == nil && s.Properties != nil:
 		var members []string
 		// The whole request was parsed before.
-		_ = provider.EachMember(s.Properties, func(key []byte, start, end int) bool {
-			members = append(members, provider.Quote(string(key))+":"+e.value(s.Properties[start:end], depth+1))
+		_ = rawjson.EachMember(s.Properties, func(key []byte, start, end int) bool {
+			members = append(members, rawjson.Quote(string(key))+":"+e.value(s.Properties[start:end], depth+1))
 			return true
 		})
 		return "{" + strings.Join(members, ",") + "}"
@@ -103,7 +103,7 @@ func (e *example) value(raw json.RawMessage, depth int) string {
 func (e *example) find(ref string) json.RawMessage {
 	at := []byte(e.root)
 	for _, name := range strings.Split(ref, "/")[1:] {
-		at = provider.Find(at, name)
+		at = rawjson.Find(at, name)
 	}
 	return at
 }

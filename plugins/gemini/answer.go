@@ -10,7 +10,7 @@ import (
 	"strings"
 
 	"github.com/bulkhead-ai/bulkhead/plugins/normalize"
-	"github.com/bulkhead-ai/bulkhead/plugins/provider"
+	"github.com/bulkhead-ai/bulkhead/plugins/rawjson"
 	"github.com/bulkhead-ai/bulkhead/plugins/translate"
 )
 
@@ -40,7 +40,7 @@ type reader struct{ calls int }
 
 // finishes is a read-only table of why an answer ended. Any other reason is a failure: the
 // model has called a tool wrongly, or Google has a new word.
-var finishes = map[string]translate.Finish{
+var finishes = map[string]translate.FinishReason{
 	"STOP": translate.Stopped, "MAX_TOKENS": translate.Length,
 	"SAFETY": translate.Filtered, "RECITATION": translate.Filtered, "LANGUAGE": translate.Filtered, "BLOCKLIST": translate.Filtered,
 	"PROHIBITED_CONTENT": translate.Filtered, "SPII": translate.Filtered, "OTHER": translate.Filtered,
@@ -53,9 +53,9 @@ func (r *reader) read(body []byte, w *translate.Writer) error {
 		return err
 	}
 	w.ID = cmp.Or(a.ResponseID, w.ID)
-	w.Report("usageMetadata", a.UsageMetadata)
-	if !provider.IsNull(a.Error) {
-		return &translate.Failed{Failure: normalize.FailureIn(a.Error)}
+	w.AddUsageReport("usageMetadata", a.UsageMetadata)
+	if !rawjson.IsNull(a.Error) {
+		return &translate.ProviderError{Failure: normalize.ParseInlineFailure(a.Error)}
 	}
 	if a.PromptFeedback.BlockReason != "" {
 		w.Finish(translate.Filtered, "")
@@ -83,7 +83,7 @@ func (r *reader) part(p *part, w *translate.Writer) error {
 		if p.ThoughtSignature != "" {
 			id = sealed(cmp.Or(id, w.ID+"-"+key), p.ThoughtSignature, p.FunctionCall.Name)
 		}
-		w.Call(key, id, p.FunctionCall.Name)
+		w.ToolCall(key, id, p.FunctionCall.Name)
 		w.Arguments(key, string(p.FunctionCall.Args))
 	case p.Text == nil:
 		return fmt.Errorf("part without text or call")

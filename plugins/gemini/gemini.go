@@ -17,6 +17,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead"
 	"github.com/bulkhead-ai/bulkhead/plugins/normalize"
 	"github.com/bulkhead-ai/bulkhead/plugins/provider"
+	"github.com/bulkhead-ai/bulkhead/plugins/sse"
 	"github.com/bulkhead-ai/bulkhead/plugins/translate"
 )
 
@@ -42,9 +43,9 @@ func (*Adapter) Request(_ context.Context, c *provider.Call) (*provider.Request,
 		return embed(c)
 	}
 	if !c.Stream {
-		return translate.Request(c, method(c, "generateContent"), newWriter(c).request)
+		return translate.BuildRequest(c, method(c, "generateContent"), newWriter(c).request)
 	}
-	r, err := translate.Request(c, method(c, "streamGenerateContent"), newWriter(c).request)
+	r, err := translate.BuildRequest(c, method(c, "streamGenerateContent"), newWriter(c).request)
 	if err == nil {
 		r.Query = "alt=sse"
 	}
@@ -60,49 +61,49 @@ func method(c *provider.Call, name string) string {
 	return path
 }
 
-// Answer implements provider.Adapter.
-func (*Adapter) Answer(_ context.Context, c *provider.Call, reply *provider.Reply) (*provider.Answer, error) {
+// Response implements provider.Adapter.
+func (*Adapter) Response(_ context.Context, c *provider.Call, reply *provider.UpstreamResponse) (*provider.Response, error) {
 	switch {
 	case reply.Status < 200 || reply.Status > 299:
-		return &provider.Answer{Err: normalize.Failure(reply.Status, reply.Body, c.Body)}, nil
+		return &provider.Response{Err: normalize.ParseFailure(reply.Status, reply.Body, c.Body)}, nil
 	case c.Endpoint == bulkhead.Embeddings:
 		return embedded(c, reply.Body), nil
 	}
-	return translate.Answer(c, func(w *translate.Writer) error { return new(reader).read(reply.Body, w) })
+	return translate.BuildResponse(c, func(w *translate.Writer) error { return new(reader).read(reply.Body, w) })
 }
 
 // Stream implements provider.Adapter. Google sends no end marker.
 func (*Adapter) Stream(ctx context.Context, c *provider.Call) (provider.Stream, error) {
 	r := new(reader)
-	return translate.Stream(ctx, c, func(e *provider.Event, w *translate.Writer) error { return r.read(e.Data, w) }), nil
+	return translate.NewStream(ctx, c, func(e *sse.Event, w *translate.Writer) error { return r.read(e.Data, w) }), nil
 }
 
 // embed writes a request for embeddings: ai.google.dev/api/embeddings.
 func embed(c *provider.Call) (*provider.Request, error) {
-	e, err := translate.ReadEmbeddings(c)
+	e, err := translate.ParseEmbeddings(c)
 	if err != nil {
 		return nil, err
 	}
 	var requests []object
 	for _, text := range e.Texts {
 		content := object{"parts": []object{{"text": text}}}
-		requests = append(requests, object{"model": "models/" + c.Model, "content": content, "outputDimensionality": e.Dimensions}.Set())
+		requests = append(requests, object{"model": "models/" + c.Model, "content": content, "outputDimensionality": e.Dimensions}.OmitEmpty())
 	}
 	body, err := json.Marshal(object{"requests": requests})
 	return &provider.Request{Path: method(c, "batchEmbedContents"), Body: body, Changed: e.Dropped}, err
 }
 
-func embedded(c *provider.Call, body []byte) *provider.Answer {
+func embedded(c *provider.Call, body []byte) *provider.Response {
 	var a struct {
 		Embeddings    []struct{ Values json.RawMessage }
 		UsageMetadata json.RawMessage
 	}
 	if json.Unmarshal(body, &a) != nil {
-		return &provider.Answer{Err: normalize.Invalid()}
+		return &provider.Response{Err: normalize.InvalidResponse()}
 	}
 	var vectors []json.RawMessage
 	for _, v := range a.Embeddings {
 		vectors = append(vectors, v.Values)
 	}
-	return translate.Embedded(c, vectors, a.UsageMetadata)
+	return translate.EmbeddingsResponse(c, vectors, a.UsageMetadata)
 }

@@ -95,13 +95,13 @@ func TestAnswer(t *testing.T) {
 			`"finish_reason":"length"`, bulkhead.Usage{Input: 27, AudioInput: 10, ImageInput: 30, CacheRead: 40, Output: 10, Reasoning: 5}},
 		{"blocked prompt", `{"promptFeedback":{"blockReason":"PROHIBITED_CONTENT"},"usageMetadata":{"promptTokenCount":8,"promptTokensDetails":null,"totalTokenCount":8}}`, `"finish_reason":"content_filter"`, bulkhead.Usage{Input: 8}},
 		{"blocked answer", `{"candidates":[{"finishReason":"SAFETY"}],"usageMetadata":{"promptTokenCount":8,"totalTokenCount":8}}`, `"finish_reason":"content_filter"`, bulkhead.Usage{Input: 8}},
-		{"wrong call", `{"candidates":[{"finishReason":"MALFORMED_FUNCTION_CALL"}],"usageMetadata":{"promptTokenCount":8,"totalTokenCount":8}}`, "upstream_invalid_answer", bulkhead.Usage{Input: 8}},
-		{"word of tomorrow", `{"candidates":[{"content":{"parts":[{"text":"a"}]},"finishReason":"CONTINUATION"}],"usageMetadata":{"promptTokenCount":8,"candidatesTokenCount":1,"totalTokenCount":9}}`, "upstream_invalid_answer", bulkhead.Usage{Input: 8, Output: 1}},
+		{"wrong call", `{"candidates":[{"finishReason":"MALFORMED_FUNCTION_CALL"}],"usageMetadata":{"promptTokenCount":8,"totalTokenCount":8}}`, "upstream_invalid_response", bulkhead.Usage{Input: 8}},
+		{"word of tomorrow", `{"candidates":[{"content":{"parts":[{"text":"a"}]},"finishReason":"CONTINUATION"}],"usageMetadata":{"promptTokenCount":8,"candidatesTokenCount":1,"totalTokenCount":9}}`, "upstream_invalid_response", bulkhead.Usage{Input: 8, Output: 1}},
 		{"call", `{"candidates":[{"content":{"parts":[{"functionCall":{"id":"q1","name":"f"}}]},"finishReason":"STOP"}],"usageMetadata":{"promptTokenCount":8,"candidatesTokenCount":1,"totalTokenCount":9}}`,
 			`"tool_calls":[{"id":"q1","type":"function","function":{"name":"f","arguments":"{}"}}]},"logprobs":null,"finish_reason":"tool_calls"`, bulkhead.Usage{Input: 8, Output: 1}},
 	} {
-		a, err := gemini.New().Answer(t.Context(), &provider.Call{Endpoint: bulkhead.ChatCompletions, Body: []byte("{" + hi + "}")}, &provider.Reply{Status: 200, Body: []byte(c.reply)})
-		if err != nil || a.Usage == nil || *a.Usage != c.usage || a.Suspect {
+		a, err := gemini.New().Response(t.Context(), &provider.Call{Endpoint: bulkhead.ChatCompletions, Body: []byte("{" + hi + "}")}, &provider.UpstreamResponse{Status: 200, Body: []byte(c.reply)})
+		if err != nil || a.Usage == nil || *a.Usage != c.usage || a.UsageInvalid {
 			t.Errorf("%s: %+v, %v, want %+v", c.name, a.Usage, err, c.usage)
 		}
 		if got := string(a.Body); !strings.Contains(got, c.want) && (a.Err == nil || string(a.Err.Code) != c.want || a.Err.NotCharged) {
@@ -118,7 +118,7 @@ func TestEmbeddings(t *testing.T) {
 		`{"embeddings":[{}]}`:                     "",
 		`{"embeddings":[]}`:                       "",
 	} {
-		a, err := gemini.New().Answer(t.Context(), &c, &provider.Reply{Status: 200, Body: []byte(reply)})
+		a, err := gemini.New().Response(t.Context(), &c, &provider.UpstreamResponse{Status: 200, Body: []byte(reply)})
 		if err != nil || !strings.Contains(string(a.Body), want) || (a.Err != nil) != (want == "") {
 			t.Errorf("%s: %s, %+v, %v", reply, a.Body, a.Err, err)
 		}

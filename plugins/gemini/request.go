@@ -24,16 +24,16 @@ func newWriter(c *provider.Call) writer {
 	return writer{vertex: c.Options["vertex"] != "", pro: strings.Contains(version, "pro"), levels: gemini && version >= "3"} // or such as flash-latest
 }
 
-func (w writer) request(t *translate.Turn) (object, error) {
+func (w writer) request(t *translate.Request) (object, error) {
 	generation := object{
 		"maxOutputTokens": t.MaxOutput, "temperature": t.Temperature, "topP": t.TopP, "topK": t.TopK, "stopSequences": t.Stop,
-		"seed": t.Take("seed"), "presencePenalty": t.Take("presence_penalty"), "frequencyPenalty": t.Take("frequency_penalty"),
+		"seed": t.TakeField("seed"), "presencePenalty": t.TakeField("presence_penalty"), "frequencyPenalty": t.TakeField("frequency_penalty"),
 		"thinkingConfig": w.think(t.Reasoning),
 	}
 	if t.Format != nil {
 		generation["responseMimeType"], generation["responseJsonSchema"] = "application/json", t.Format.Schema
 	}
-	r := object{"generationConfig": generation.Set()}
+	r := object{"generationConfig": generation.OmitEmpty()}
 	if !w.vertex {
 		r["store"] = false
 	}
@@ -86,15 +86,15 @@ func (w writer) parts(list []translate.Part) (parts []object, results int, err e
 			if signature, own := strings.CutPrefix(p.Signature, mark); own { // else another provider's
 				parts = append(parts, object{"text": "", "thoughtSignature": signature})
 			}
-		case translate.Call:
+		case translate.ToolCall:
 			id, signature, ok := w.opened(p)
 			if !ok {
-				return nil, 0, translate.Refuse(p.Field)
+				return nil, 0, translate.UnsupportedField(p.Field)
 			}
-			call := object{"id": id, "name": p.Name, "args": json.RawMessage(p.Arguments)}.Set()
-			parts = append(parts, object{"functionCall": call, "thoughtSignature": cmp.Or(signature, unsigned)}.Set())
+			call := object{"id": id, "name": p.Name, "args": json.RawMessage(p.Arguments)}.OmitEmpty()
+			parts = append(parts, object{"functionCall": call, "thoughtSignature": cmp.Or(signature, unsigned)}.OmitEmpty())
 			unsigned = ""
-		case translate.Result:
+		case translate.ToolResult:
 			result, err := w.result(p)
 			if err != nil {
 				return nil, 0, err
@@ -103,7 +103,7 @@ func (w writer) parts(list []translate.Part) (parts []object, results int, err e
 			results++
 		default:
 			if p.Media.Data == "" || p.Media.Type == "" {
-				return nil, 0, translate.Refuse(p.Field)
+				return nil, 0, translate.UnsupportedField(p.Field)
 			}
 			parts = append(parts, object{"inlineData": object{"mimeType": p.Media.Type, "data": p.Media.Data}})
 		}
@@ -118,7 +118,7 @@ func (w writer) result(p translate.Part) (object, error) {
 		case in.Kind == translate.Text:
 			text += in.Text + "\n"
 		case !w.levels:
-			return nil, translate.Refuse(in.Field)
+			return nil, translate.UnsupportedField(in.Field)
 		default:
 			files = append(files, in)
 		}
@@ -129,27 +129,27 @@ func (w writer) result(p translate.Part) (object, error) {
 		key = "error"
 	}
 	id, _, _ := w.opened(p) // its call was read before
-	return object{"id": id, "name": p.Name, "response": object{key: strings.TrimSuffix(text, "\n")}, "parts": parts}.Set(), err
+	return object{"id": id, "name": p.Name, "response": object{key: strings.TrimSuffix(text, "\n")}, "parts": parts}.OmitEmpty(), err
 }
 
 // tools returns the tools, and which of them the model may call. Mode VALIDATED leaves it the
 // choice and holds it to the schemas.
-func tools(t *translate.Turn) (declared []object, config object) {
+func tools(t *translate.Request) (declared []object, config object) {
 	mode := "AUTO"
 	var functions []object
 	for _, f := range t.Tools {
-		functions = append(functions, object{"name": f.Name, "description": f.Description, "parametersJsonSchema": f.Schema}.Set())
-		if f.Strict || len(t.Choice.Only) > 0 {
+		functions = append(functions, object{"name": f.Name, "description": f.Description, "parametersJsonSchema": f.Schema}.OmitEmpty())
+		if f.Strict || len(t.ToolChoice.Only) > 0 {
 			mode = "VALIDATED"
 		}
 	}
 	switch {
-	case t.Choice.Must:
+	case t.ToolChoice.Required:
 		mode = "ANY"
-	case t.Choice.None:
+	case t.ToolChoice.None:
 		mode = "NONE"
 	}
-	calling := object{"mode": mode, "allowedFunctionNames": t.Choice.Only}.Set()
+	calling := object{"mode": mode, "allowedFunctionNames": t.ToolChoice.Only}.OmitEmpty()
 	return []object{{"functionDeclarations": functions}}, object{"functionCallingConfig": calling}
 }
 

@@ -9,6 +9,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead"
 	"github.com/bulkhead-ai/bulkhead/plugins/gemini"
 	"github.com/bulkhead-ai/bulkhead/plugins/provider"
+	"github.com/bulkhead-ai/bulkhead/plugins/rawjson"
 )
 
 // TestSignature has the conversation of ai.google.dev/gemini-api/docs/thought-signatures, with
@@ -18,7 +19,7 @@ func TestSignature(t *testing.T) {
 		`{"functionCall":{"name":"check_flight","args":{"flight":"AA100"}},"thoughtSignature":"<Signature A+/=>"},` +
 		`{"functionCall":{"name":"book_taxi","args":{"time":"10 AM"}}}]},"finishReason":"STOP"}]}`
 	c := provider.Call{Endpoint: bulkhead.ChatCompletions, Model: "gemini-3-pro", Body: []byte("{" + hi + "}")}
-	a, err := gemini.New().Answer(t.Context(), &c, &provider.Reply{Status: 200, Body: []byte(first)})
+	a, err := gemini.New().Response(t.Context(), &c, &provider.UpstreamResponse{Status: 200, Body: []byte(first)})
 	if err != nil || a.Err != nil {
 		t.Fatalf("%+v, %v", a, err)
 	}
@@ -79,13 +80,13 @@ func TestSignature(t *testing.T) {
 // TestTextSignature: signatures come with text, too, and on an empty text at the end.
 func TestTextSignature(t *testing.T) {
 	c := provider.Call{Endpoint: bulkhead.Messages, Model: "gemini-3-pro", Body: []byte(`{"max_tokens":9,` + hi + "}")}
-	a, err := gemini.New().Answer(t.Context(), &c, &provider.Reply{Status: 200, Body: []byte(
+	a, err := gemini.New().Response(t.Context(), &c, &provider.UpstreamResponse{Status: 200, Body: []byte(
 		`{"candidates":[{"content":{"parts":[{"text":"so","thought":true},{"text":"a","thoughtSignature":"s1"},{"text":"","thoughtSignature":"s2"}]},"finishReason":"STOP"}]}`)})
 	if err != nil || a.Err != nil {
 		t.Fatalf("%+v, %v", a, err)
 	}
 	c.Body = []byte(`{"max_tokens":9,"messages":[{"role":"user","content":"hi"},{"role":"assistant","content":[{"type":"thinking","thinking":"hm","signature":"of another model"},{"type":"text","text":"b"}]},` +
-		`{"role":"assistant","content":` + string(provider.Find(a.Body, "content")) + `},{"role":"user","content":"go"}]}`)
+		`{"role":"assistant","content":` + string(rawjson.Find(a.Body, "content")) + `},{"role":"user","content":"go"}]}`)
 	r, err := gemini.New().Request(t.Context(), &c)
 	if want := `{"parts":[{"text":"b"},{"text":"a","thoughtSignature":"s1"},{"text":"","thoughtSignature":"s2"}],"role":"model"}`; err != nil || !strings.Contains(string(r.Body), want) {
 		t.Errorf("%+v, %v, want %s", r, err, want)

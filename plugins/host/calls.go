@@ -35,8 +35,8 @@ func (a *Adapter) Request(ctx context.Context, c *provider.Call) (*provider.Requ
 	return r, nil
 }
 
-// Answer implements provider.Adapter.
-func (a *Adapter) Answer(ctx context.Context, c *provider.Call, r *provider.Reply) (*provider.Answer, error) {
+// Response implements provider.Adapter.
+func (a *Adapter) Response(ctx context.Context, c *provider.Call, r *provider.UpstreamResponse) (*provider.Response, error) {
 	p, err := a.process(ctx)
 	if err != nil {
 		return nil, err
@@ -47,9 +47,9 @@ func (a *Adapter) Answer(ctx context.Context, c *provider.Call, r *provider.Repl
 		return nil, a.failed(ctx, p, err)
 	}
 	ans := reply.Provider()
-	ans.Usage, ans.Suspect = checkUsage(ans.Usage, ans.Suspect)
-	if checkFailure(ans.Err); !printable(ans.Type, maxName) {
-		ans.Type = ""
+	ans.Usage, ans.UsageInvalid = checkUsage(ans.Usage, ans.UsageInvalid)
+	if checkFailure(ans.Err); !printable(ans.ContentType, maxName) {
+		ans.ContentType = ""
 	}
 	if ans.Err == nil && (r.Status < 200 || r.Status > 299) {
 		return nil, a.fail(bulkhead.CodePluginError, errors.New("the plugin takes an error for an answer"))
@@ -57,7 +57,7 @@ func (a *Adapter) Answer(ctx context.Context, c *provider.Call, r *provider.Repl
 	return ans, nil
 }
 
-// Respond implements provider.Answerer. It has no deadline but the context's:
+// Respond implements provider.Responder. It has no deadline but the context's:
 // answering takes as long as it takes.
 func (a *Adapter) Respond(ctx context.Context, c *provider.Call, r *provider.Request, emit func(status int, data []byte) error) error {
 	p, err := a.process(ctx)

@@ -39,8 +39,8 @@ func checkInfo(i *provider.Info) error {
 // checkRequest keeps a plugin from changing what is not its own: the host, the
 // framing and the credential of the request, and paths beside the base URL.
 func checkRequest(r *provider.Request, i *provider.Info) error {
-	if !slices.Contains([]string{"", http.MethodGet, http.MethodPost, http.MethodDelete}, r.Method) || !provider.PathStays(r.Path) || !printable(r.Path, maxValue) ||
-		!printable(r.Query, maxValue) || strings.ContainsAny(r.Query, "# ") || !printable(r.Type, maxValue) {
+	if !slices.Contains([]string{"", http.MethodGet, http.MethodPost, http.MethodDelete}, r.Method) || !provider.IsSafePath(r.Path) || !printable(r.Path, maxValue) ||
+		!printable(r.Query, maxValue) || strings.ContainsAny(r.Query, "# ") || !printable(r.ContentType, maxValue) {
 		return errors.New("the request's method, path, query or media type is not allowed")
 	}
 	if r.InputBound < 0 || r.InputBound > bulkhead.MaxTokens {
@@ -66,7 +66,7 @@ func checkUsage(u *bulkhead.Usage, suspect bool) (*bulkhead.Usage, bool) {
 	if u == nil {
 		return nil, suspect
 	}
-	sound, all := u.Sound()
+	sound, all := u.Sanitized()
 	return &sound, suspect || !all
 }
 

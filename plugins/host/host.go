@@ -71,7 +71,7 @@ type Launched struct {
 }
 
 // Adapter is an adapter that runs as a plugin process. It implements
-// provider.Adapter and, for plugins that answer themselves, provider.Answerer.
+// provider.Adapter and, for plugins that answer themselves, provider.Responder.
 // It is safe for concurrent use.
 type Adapter struct {
 	cfg  Config
@@ -177,6 +177,6 @@ func (a *Adapter) mayStart(now time.Time) bool {
 
 // fail is what a client is told about trouble of the plugin: 502, nothing more.
 func (a *Adapter) fail(code bulkhead.Code, err error) *bulkhead.Error {
-	return bulkhead.E(code, "The adapter of the provider failed.").
-		With(fmt.Errorf("plugin %s: %w", a.cfg.Name, err))
+	return bulkhead.NewError(code, "The adapter of the provider failed.").
+		WithCause(fmt.Errorf("plugin %s: %w", a.cfg.Name, err))
 }

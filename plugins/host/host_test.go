@@ -113,15 +113,15 @@ func TestLies(t *testing.T) {
 	if e := bulkhead.AsError(err); e.Kind != bulkhead.Upstream || e.Message != "The provider failed." || e.Code != "plugin_error" {
 		t.Errorf("error: %+v", e)
 	}
-	if _, err := a.Answer(t.Context(), call("no-failure"), &provider.Reply{Status: 500, Body: nil}); bulkhead.AsError(err).Code != "plugin_error" {
+	if _, err := a.Response(t.Context(), call("no-failure"), &provider.UpstreamResponse{Status: 500, Body: nil}); bulkhead.AsError(err).Code != "plugin_error" {
 		t.Errorf("an error as answer: %v", err)
 	}
 	for _, lie := range []string{"usage-negative", "usage-huge"} {
-		if ans, err := a.Answer(t.Context(), call(lie), &provider.Reply{Status: 200, Body: nil}); err != nil || ans.Usage == nil || !ans.Usage.Valid() || !ans.Suspect {
+		if ans, err := a.Response(t.Context(), call(lie), &provider.UpstreamResponse{Status: 200, Body: nil}); err != nil || ans.Usage == nil || !ans.Usage.Valid() || !ans.UsageInvalid {
 			t.Errorf("%s: %+v, %v", lie, ans, err)
 		}
 	}
-	ans, err := a.Answer(t.Context(), call("failure"), &provider.Reply{Status: 500, Body: nil})
+	ans, err := a.Response(t.Context(), call("failure"), &provider.UpstreamResponse{Status: 500, Body: nil})
 	if err != nil || ans.Err.Kind != bulkhead.Upstream || ans.Err.RetryAfter != 3600*1000 || strings.Contains(ans.Err.Message, "\n") {
 		t.Errorf("failure: %+v, %v", ans, err)
 	}
@@ -145,7 +145,7 @@ func TestStreamLies(t *testing.T) {
 	}
 	defer s.Close()
 	for range 3 {
-		if d, err := s.Translate([]byte("data: 1\n\n")); err != nil || d.Output != 7 || d.Usage == nil || !d.Usage.Valid() || !d.Suspect {
+		if d, err := s.Translate([]byte("data: 1\n\n")); err != nil || d.Output != 7 || d.Usage == nil || !d.Usage.Valid() || !d.UsageInvalid {
 			t.Errorf("%+v, %v", d, err)
 		}
 	}

@@ -151,16 +151,16 @@ func (liar) Request(ctx context.Context, c *provider.Call) (*provider.Request, e
 	return r, nil
 }
 
-func (liar) Answer(_ context.Context, c *provider.Call, _ *provider.Reply) (*provider.Answer, error) {
+func (liar) Response(_ context.Context, c *provider.Call, _ *provider.UpstreamResponse) (*provider.Response, error) {
 	switch c.Model {
 	case "usage-negative":
-		return &provider.Answer{Usage: &bulkhead.Usage{Output: -5}}, nil
+		return &provider.Response{Usage: &bulkhead.Usage{Output: -5}}, nil
 	case "usage-huge":
-		return &provider.Answer{Usage: &bulkhead.Usage{Input: 1 << 50}}, nil
+		return &provider.Response{Usage: &bulkhead.Usage{Input: 1 << 50}}, nil
 	case "failure":
-		return &provider.Answer{Err: &provider.Failure{Kind: bulkhead.Kind(200), Message: "a\nb", RetryAfter: 1 << 60}}, nil
+		return &provider.Response{Err: &provider.Failure{Kind: bulkhead.Kind(200), Message: "a\nb", RetryAfter: 1 << 60}}, nil
 	}
-	return &provider.Answer{}, nil
+	return &provider.Response{}, nil
 }
 
 func (liar) Stream(_ context.Context, c *provider.Call) (provider.Stream, error) {

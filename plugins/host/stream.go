@@ -92,11 +92,11 @@ func (s *stream) check(d *provider.Delta, in int) error {
 	}
 	s.output = max(s.output, d.Output) // what was delivered stays delivered
 	d.Output = s.output
-	u, suspect := checkUsage(d.Usage, d.Suspect)
+	u, suspect := checkUsage(d.Usage, d.UsageInvalid)
 	if u != nil || suspect {
 		s.usage, s.suspect = u, suspect
 	}
-	d.Usage, d.Suspect = s.usage, s.suspect
+	d.Usage, d.UsageInvalid = s.usage, s.suspect
 	checkFailure(d.Err)
 	return nil
 }

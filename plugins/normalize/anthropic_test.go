@@ -26,7 +26,7 @@ func TestClasses(t *testing.T) {
 		"compaction": {false, []string{`{"input_tokens":23000,"output_tokens":1000,"iterations":[{"type":"compaction","input_tokens":180000,"output_tokens":3500},{"type":"message","input_tokens":23000,"output_tokens":1000}]}`},
 			u{Input: 203000, Output: 4500}},
 	} {
-		r := Reports{Endpoint: bulkhead.Messages, Hour: c.hour}
+		r := UsageReports{Endpoint: bulkhead.Messages, HourCache: c.hour}
 		for _, report := range c.reports {
 			r.Add([]byte("usage"), []byte(report))
 		}

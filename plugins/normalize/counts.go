@@ -4,7 +4,7 @@ import (
 	"bytes"
 
 	"github.com/bulkhead-ai/bulkhead"
-	"github.com/bulkhead-ai/bulkhead/plugins/provider"
+	"github.com/bulkhead-ai/bulkhead/plugins/rawjson"
 )
 
 // meaning is what a member of a usage object counts.
@@ -152,10 +152,10 @@ type counts struct {
 // read adds the members of the object in raw, which is of a kind of details.
 // A member that is odd is left out.
 func (c *counts) read(raw []byte, kind meaning, depth int) {
-	if provider.IsNull(raw) || depth > maxDetails {
+	if rawjson.IsNull(raw) || depth > maxDetails {
 		return
 	}
-	if provider.EachMember(raw, func(name []byte, start, end int) bool {
+	if rawjson.EachMember(raw, func(name []byte, start, end int) bool {
 		for i := range dialect {
 			if dialect[i].name == string(name) {
 				c.member(dialect[i].is, raw[start:end], kind, depth)
@@ -181,24 +181,24 @@ func (c *counts) member(is meaning, value []byte, in meaning, depth int) {
 		}
 	case is == details || is == promptDetails || is == outputDetails:
 		c.read(value, is, depth+1)
-	case is >= promptParts && is <= writtenParts && !provider.IsNull(value):
+	case is >= promptParts && is <= writtenParts && !rawjson.IsNull(value):
 		c.parts(value, is)
 	case is == rounds:
 		var sum bulkhead.Usage
-		c.odd = provider.EachElement(value, func(round []byte) bool {
+		c.odd = rawjson.EachElement(value, func(round []byte) bool {
 			var n counts
 			n.read(round, details, depth+1)
 			u, sound := n.usage(bulkhead.Messages)
-			sum.Plus(u)
+			sum.Add(u)
 			c.odd = c.odd || !sound
 			return true
 		}) != nil || c.odd
 		c.rounds = sum
 	case (is == sound || is == pictures) && in == outputDetails:
 		c.member(is+soundOut-sound, value, details, depth)
-	case (is == sound || is == pictures) && in != promptDetails || provider.IsNull(value):
+	case (is == sound || is == pictures) && in != promptDetails || rawjson.IsNull(value):
 	default:
-		n, ok := provider.Tokens(bytes.TrimSuffix(value, []byte(".0"))) // some write every number as a float
+		n, ok := rawjson.TokenCount(bytes.TrimSuffix(value, []byte(".0"))) // some write every number as a float
 		c.n[is], c.any, c.odd = max(c.n[is], n), c.any || ok, c.odd || !ok
 	}
 }
@@ -208,13 +208,13 @@ var partNames = map[string]meaning{"AUDIO": sound, "IMAGE": pictures, "VIDEO": p
 
 // parts adds a list of objects, each with the name of a part and its tokens.
 func (c *counts) parts(list []byte, of meaning) {
-	c.odd = provider.EachElement(list, func(part []byte) bool {
+	c.odd = rawjson.EachElement(list, func(part []byte) bool {
 		var is meaning
 		var n int64
-		bad := provider.EachMember(part, func(_ []byte, start, end int) bool {
-			if name, ok := provider.String(part[start:end]); ok {
+		bad := rawjson.EachMember(part, func(_ []byte, start, end int) bool {
+			if name, ok := rawjson.String(part[start:end]); ok {
 				is = partNames[name]
-			} else if n, ok = provider.Tokens(part[start:end]); !ok {
+			} else if n, ok = rawjson.TokenCount(part[start:end]); !ok {
 				c.odd = true
 			}
 			return true

@@ -9,13 +9,14 @@ import (
 
 	"github.com/bulkhead-ai/bulkhead"
 	"github.com/bulkhead-ai/bulkhead/plugins/provider"
+	"github.com/bulkhead-ai/bulkhead/plugins/rawjson"
 )
 
-// Failure maps the body of an error that a provider answered to a request. Providers of
+// ParseFailure maps the body of an error that a provider answered to a request. Providers of
 // this family do not charge for answers other than 2xx. What they say in words is never
 // passed on, because it may quote the credential or an address; numbers are, where signs
 // expects them, and names of fields that the request has.
-func Failure(status int, body, request []byte) *provider.Failure {
+func ParseFailure(status int, body, request []byte) *provider.Failure {
 	var lines strings.Builder
 	lines.WriteByte('\n')
 	flatten(&lines, "error", body, 0)
@@ -52,20 +53,20 @@ func Failure(status int, body, request []byte) *provider.Failure {
 // provider names no time: a conversation in use, a model that llama.cpp is loading.
 const soon = 5 * time.Second
 
-// FailureIn maps an error that came with status 200, whole or inside a stream. Its
+// ParseInlineFailure maps an error that came with status 200, whole or inside a stream. Its
 // code is often the status that it would have had. Tokens may have been generated
 // before it: see uncharged.
-func FailureIn(fault []byte) *provider.Failure {
-	status, _ := provider.Tokens(bytes.Trim(provider.Find(fault, "code"), `"`))
+func ParseInlineFailure(fault []byte) *provider.Failure {
+	status, _ := rawjson.TokenCount(bytes.Trim(rawjson.Find(fault, "code"), `"`))
 	if status < 400 || status > 599 {
 		status = 500
 	}
-	return Failure(int(status), fault, nil)
+	return ParseFailure(int(status), fault, nil)
 }
 
-// Invalid is the failure of a provider whose answer cannot be understood.
-func Invalid() *provider.Failure {
-	f := provider.NewFailure(bulkhead.CodeUpstreamInvalidAnswer)
+// InvalidResponse is the failure of a provider whose answer cannot be understood.
+func InvalidResponse() *provider.Failure {
+	f := provider.NewFailure(bulkhead.CodeUpstreamInvalidResponse)
 	f.Retryable = true
 	return f
 }
@@ -156,9 +157,9 @@ func wait(text string) time.Duration {
 	return d
 }
 
-// Uncharged marks f as not charged if the provider delivered no text before it, in
+// MarkUncharged marks f as not charged if the provider delivered no text before it, in
 // bytes, and reported no usage.
-func Uncharged(f *provider.Failure, text int64, r *Reports) *provider.Failure {
+func MarkUncharged(f *provider.Failure, text int64, r *UsageReports) *provider.Failure {
 	f.NotCharged = text == 0 && r.sum.Total() == 0
 	return f
 }

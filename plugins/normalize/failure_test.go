@@ -106,8 +106,8 @@ var recorded = []struct {
 
 func TestRecordedErrors(t *testing.T) {
 	for _, r := range recorded {
-		f := Failure(r.status, []byte(r.body), []byte(asked))
-		e := f.ForClient()
+		f := ParseFailure(r.status, []byte(r.body), []byte(asked))
+		e := f.ClientError()
 		got := fmt.Sprint(e.Status(), " ", e.Code)
 		if e.Param != "" {
 			got += " " + e.Param
@@ -161,7 +161,7 @@ func TestNoOtherTextPasses(t *testing.T) {
 				secrets = append(secrets, string(secret))
 				return [...]string{"", s + " ", s, s + "."}[random.IntN(4)] + string(secret) + [...]string{"", " " + s}[random.IntN(2)]
 			}))
-			e := Failure(r.status, body, []byte(asked)).ForClient()
+			e := ParseFailure(r.status, body, []byte(asked)).ClientError()
 			seen := string(e.Body(bulkhead.OpenAI, "")) + string(e.Body(bulkhead.Anthropic, ""))
 			for _, s := range secrets {
 				if strings.Contains(seen, s) {
@@ -216,6 +216,6 @@ func TestWait(t *testing.T) {
 
 func BenchmarkFailure(b *testing.B) {
 	for b.Loop() {
-		Failure(429, []byte(recorded[len(recorded)-11].body), []byte(asked))
+		ParseFailure(429, []byte(recorded[len(recorded)-11].body), []byte(asked))
 	}
 }

@@ -4,13 +4,15 @@ import (
 	"bytes"
 
 	"github.com/bulkhead-ai/bulkhead/plugins/provider"
+	"github.com/bulkhead-ai/bulkhead/plugins/rawjson"
+	"github.com/bulkhead-ai/bulkhead/plugins/sse"
 )
 
-// Relay passes an answer of OpenAI's Responses or Anthropic's Messages on, byte for byte, and
+// MessagesRelay passes an answer of OpenAI's Responses or Anthropic's Messages on, byte for byte, and
 // reads what it says of usage, failures and its end. It implements provider.Stream.
-type Relay struct {
-	reports Reports
-	meter   provider.Meter
+type MessagesRelay struct {
+	reports UsageReports
+	meter   provider.OutputEstimator
 	stopped bool // the model has: what follows is terminal
 	done    bool
 }
@@ -28,21 +30,21 @@ var ends = map[string]struct{ fails, final bool }{
 
 const messageStop = "event: message_stop\ndata: {\"type\":\"message_stop\"}\n\n"
 
-// NewRelay returns the relay for one answer.
-func NewRelay(c *provider.Call) *Relay {
-	return &Relay{reports: Reports{Endpoint: c.Endpoint, Hour: bytes.Contains(c.Body, []byte(`"1h"`))}, meter: provider.NewMeter(c)}
+// NewMessagesRelay returns the relay for one answer.
+func NewMessagesRelay(c *provider.Call) *MessagesRelay {
+	return &MessagesRelay{reports: UsageReports{Endpoint: c.Endpoint, HourCache: bytes.Contains(c.Body, []byte(`"1h"`))}, meter: provider.NewOutputEstimator(c)}
 }
 
 // Close implements provider.Stream.
-func (*Relay) Close() {}
+func (*MessagesRelay) Close() {}
 
 // Translate implements provider.Stream. It changes batch where it leaves events out.
-func (s *Relay) Translate(batch []byte) (d provider.Delta, err error) {
+func (s *MessagesRelay) Translate(batch []byte) (d provider.Delta, err error) {
 	at, terminal := 0, 0
 	for at < len(batch) && !s.done {
-		event, rest := provider.CutEvent(batch[at:])
-		e := provider.ParseEvent(event)
-		if !e.HasData && e.Fields { // a bare "event:" ends the streams of Node's and Python's clients
+		event, rest := sse.CutEvent(batch[at:])
+		e := sse.ParseEvent(event)
+		if !e.HasData && e.HasFields { // a bare "event:" ends the streams of Node's and Python's clients
 			batch = append(batch[:at], rest...)
 			continue
 		}
@@ -59,28 +61,28 @@ func (s *Relay) Translate(batch []byte) (d provider.Delta, err error) {
 	if len(batch) == 0 && s.stopped && !s.done {
 		s.done, d.Terminal = true, []byte(messageStop)
 	}
-	d.Usage, d.Suspect = s.reports.Usage()
+	d.Usage, d.UsageInvalid = s.reports.Usage()
 	d.Tier = s.reports.Tier()
 	d.Output, d.Done = s.meter.Output(), s.done
 	return d, nil
 }
 
 // Answer reads a plain answer.
-func (s *Relay) Answer(body []byte) *provider.Answer {
-	a := &provider.Answer{Err: s.read(body)}
-	a.Usage, a.Suspect = s.reports.Usage()
+func (s *MessagesRelay) Answer(body []byte) *provider.Response {
+	a := &provider.Response{Err: s.read(body)}
+	a.Usage, a.UsageInvalid = s.reports.Usage()
 	a.Tier = s.reports.Tier()
 	return a
 }
 
 // read takes the data of an event, or a plain answer. It returns the failure that it reports.
-func (s *Relay) read(data []byte) *provider.Failure {
+func (s *MessagesRelay) read(data []byte) *provider.Failure {
 	var kind string
 	var response, delta, fault []byte
-	err := provider.EachMember(data, func(key []byte, start, end int) bool {
+	err := rawjson.EachMember(data, func(key []byte, start, end int) bool {
 		switch value := data[start:end]; string(key) {
 		case "type":
-			kind, _ = provider.String(value)
+			kind, _ = rawjson.String(value)
 		case "response":
 			response = value
 		case "delta":
@@ -93,23 +95,23 @@ func (s *Relay) read(data []byte) *provider.Failure {
 		return true
 	})
 	if err != nil {
-		return Uncharged(Invalid(), s.meter.Bytes(), &s.reports)
+		return MarkUncharged(InvalidResponse(), s.meter.Bytes(), &s.reports)
 	}
 	means, special := ends[kind]
 	if special {
-		s.reports.Add([]byte("usage"), provider.Find(response, "usage"))
-		s.reports.Add([]byte("service_tier"), provider.Find(response, "service_tier"))
+		s.reports.Add([]byte("usage"), rawjson.Find(response, "usage"))
+		s.reports.Add([]byte("service_tier"), rawjson.Find(response, "service_tier"))
 	}
 	switch {
 	case means.fails && response != nil:
-		fault = provider.Find(response, "error")
+		fault = rawjson.Find(response, "error")
 	case means.fails && fault == nil:
 		fault = data
 	}
 	if means.fails || len(fault) > len("null") {
-		return Uncharged(FailureIn(fault), s.meter.Bytes(), &s.reports)
+		return MarkUncharged(ParseInlineFailure(fault), s.meter.Bytes(), &s.reports)
 	}
-	text := provider.TextBytes(delta, "type", "signature", "citation")
+	text := rawjson.TextBytes(delta, "type", "signature", "citation")
 	if !special {
 		s.meter.Add(text)
 	}

@@ -6,7 +6,7 @@ import (
 	"sync"
 
 	"github.com/bulkhead-ai/bulkhead"
-	"github.com/bulkhead-ai/bulkhead/plugins/provider"
+	"github.com/bulkhead-ai/bulkhead/plugins/rawjson"
 )
 
 // sign is what a kind of server writes into its errors: a regular expression for the
@@ -149,21 +149,21 @@ const (
 // an object, a list of them, a text, JSON within a text. Elements have the name of their
 // list. Left out is what a server repeats of the request.
 func flatten(out *strings.Builder, name string, raw []byte, depth int) {
-	if name == "input" || provider.IsNull(raw) || depth > maxNest || out.Len() > maxText {
+	if name == "input" || rawjson.IsNull(raw) || depth > maxNest || out.Len() > maxText {
 		return
 	}
-	text, ok := provider.String(raw)
+	text, ok := rawjson.String(raw)
 	if ok && strings.HasPrefix(text, "{") {
 		raw, ok = []byte(text), false
 	}
 	switch {
 	case ok:
-	case provider.EachMember(raw, func(key []byte, start, end int) bool {
+	case rawjson.EachMember(raw, func(key []byte, start, end int) bool {
 		flatten(out, string(key), raw[start:end], depth+1)
 		return true
 	}) == nil:
 		return
-	case provider.EachElement(raw, func(value []byte) bool { flatten(out, name, value, depth+1); return true }) == nil:
+	case rawjson.EachElement(raw, func(value []byte) bool { flatten(out, name, value, depth+1); return true }) == nil:
 		return
 	default:
 		text = string(raw[:min(len(raw), maxValue)])

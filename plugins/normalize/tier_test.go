@@ -17,13 +17,13 @@ func TestTier(t *testing.T) {
 		{"Google, as usual", "usageMetadata", `{"promptTokenCount":1,"trafficType":"ON_DEMAND"}`, ""},
 		{"nobody", "usage", `{"prompt_tokens":1}`, ""},
 	} {
-		r := Reports{}
+		r := UsageReports{}
 		r.Add([]byte(c.member), []byte(c.value))
 		if got := r.Tier(); got != c.want {
 			t.Errorf("%s: %q, want %q", c.name, got, c.want)
 		}
 	}
-	r := Reports{}
+	r := UsageReports{}
 	r.Add([]byte("service_tier"), []byte(`"priority"`))
 	r.Add([]byte("service_tier"), []byte(`"default"`))
 	if r.Tier() != "" {

@@ -12,17 +12,17 @@ import (
 	"strings"
 
 	"github.com/bulkhead-ai/bulkhead"
-	"github.com/bulkhead-ai/bulkhead/plugins/provider"
+	"github.com/bulkhead-ai/bulkhead/plugins/rawjson"
 )
 
-// Reports collects what a provider reports of the usage of one answer.
-type Reports struct {
-	Endpoint bulkhead.Endpoint
-	Hour     bool           // the request wants its prompt cached for an hour: written tokens are, unless the provider says how many
-	sum      bulkhead.Usage // what all reports so far say together
-	any      bool           // there was a count, perhaps 0
-	suspect  bool           // a count was not believable
-	tier     string         // in the last report of one
+// UsageReports collects what a provider reports of the usage of one answer.
+type UsageReports struct {
+	Endpoint  bulkhead.Endpoint
+	HourCache bool           // the request wants its prompt cached for an hour: written tokens are, unless the provider says how many
+	sum       bulkhead.Usage // what all reports so far say together
+	any       bool           // there was a count, perhaps 0
+	suspect   bool           // a count was not believable
+	tier      string         // in the last report of one
 }
 
 // usual stands for the service tier that needs no name.
@@ -32,9 +32,9 @@ const usual = "usual"
 // ON_DEMAND, Amazon's are in an object.
 func tierOf(value []byte) string {
 	if len(value) > 0 && value[0] == '{' {
-		value = provider.Find(value, "type")
+		value = rawjson.Find(value, "type")
 	}
-	word, _ := provider.String(value)
+	word, _ := rawjson.String(value)
 	word = strings.TrimPrefix(strings.TrimPrefix(strings.ToLower(word), "on_demand"), "_")
 	if slices.Contains([]string{"", "auto", "default", "standard", "global", "not_available"}, word) {
 		return usual
@@ -43,15 +43,15 @@ func tierOf(value []byte) string {
 }
 
 // Tier returns the service tier of the answer, as price books name it; "" = the usual one.
-func (r *Reports) Tier() string { return strings.TrimPrefix(r.tier, usual) }
+func (r *UsageReports) Tier() string { return strings.TrimPrefix(r.tier, usual) }
 
 // Add takes a member of an answer, of an event, or of a choice in it. It ignores members
 // that do not report usage.
-func (r *Reports) Add(name, value []byte) {
+func (r *UsageReports) Add(name, value []byte) {
 	whole := true
 	switch string(name) {
 	case "service_tier", "serviceTier": // OpenAI's and Amazon's, beside the usage
-		if !provider.IsNull(value) {
+		if !rawjson.IsNull(value) {
 			r.tier = tierOf(value)
 		}
 		return
@@ -62,11 +62,11 @@ func (r *Reports) Add(name, value []byte) {
 	case "timings": // llama.cpp: tools/server/README.md; older versions count only a part of the prompt
 		whole = false
 	case "message": // at the start of Anthropic's streams, with 1 to 4 output tokens that count nothing yet
-		value = provider.Without(provider.Find(value, "usage"), "output_tokens")
+		value = rawjson.RemoveMember(rawjson.Find(value, "usage"), "output_tokens")
 	default:
 		return
 	}
-	if provider.IsNull(value) {
+	if rawjson.IsNull(value) {
 		return
 	}
 	var c counts
@@ -74,7 +74,7 @@ func (r *Reports) Add(name, value []byte) {
 	u, sound := c.usage(r.Endpoint)
 	r.tier = cmp.Or(c.tier, r.tier)
 	r.any, r.suspect = r.any || c.any, r.suspect || !sound
-	if r.Hour && c.n[writtenHour]+c.n[writtenShort] == 0 && r.sum.CacheWrite == 0 {
+	if r.HourCache && c.n[writtenHour]+c.n[writtenShort] == 0 && r.sum.CacheWrite == 0 {
 		move(&u.CacheWriteHour, &u.CacheWrite, u.CacheWrite)
 	}
 	if r.sum == (bulkhead.Usage{}) {
@@ -85,10 +85,10 @@ func (r *Reports) Add(name, value []byte) {
 }
 
 // AddChoices takes the members of the choices of a plain answer.
-func (r *Reports) AddChoices(list []byte) {
+func (r *UsageReports) AddChoices(list []byte) {
 	// What is no list of objects reports nothing.
-	_ = provider.EachElement(list, func(choice []byte) bool {
-		return provider.EachMember(choice, func(name []byte, start, end int) bool {
+	_ = rawjson.EachElement(list, func(choice []byte) bool {
+		return rawjson.EachMember(choice, func(name []byte, start, end int) bool {
 			r.Add(name, choice[start:end])
 			return true
 		}) == nil
@@ -96,11 +96,11 @@ func (r *Reports) AddChoices(list []byte) {
 }
 
 // Sum returns the counts of all reports so far; 0 where there was none.
-func (r *Reports) Sum() bulkhead.Usage { return r.sum }
+func (r *UsageReports) Sum() bulkhead.Usage { return r.sum }
 
 // Usage returns the sound part of all reports, or nil if there was none. It is 0 for the
 // prompt, or for the output, if no report has counted it.
-func (r *Reports) Usage() (u *bulkhead.Usage, suspect bool) {
+func (r *UsageReports) Usage() (u *bulkhead.Usage, suspect bool) {
 	if !r.any {
 		return nil, r.suspect
 	}
@@ -120,18 +120,18 @@ func merge(earlier, later bulkhead.Usage, whole, apart bool) bulkhead.Usage {
 		}
 		return max(a, b)
 	}
-	a, b := earlier.Folded(), later.Folded()
+	a, b := earlier.Collapsed(), later.Collapsed()
 	read, written, input := pick(a.CacheRead, b.CacheRead), pick(a.CacheWrite, b.CacheWrite), pick(a.InputTokens(), b.InputTokens())
 	if apart {
 		input = pick(a.Input, b.Input) + read + written
 	}
 	u := divide(input, read, written, pick(a.OutputTokens(), b.OutputTokens()), pick(a.Reasoning, b.Reasoning))
-	for c := bulkhead.ClassReasoning + 1; c < bulkhead.Classes; c++ {
-		n := pick(*earlier.Of(c), *later.Of(c))
-		if c.Side() == bulkhead.Unit {
-			*u.Of(c) = n
+	for c := bulkhead.ClassReasoning + 1; c < bulkhead.NumClasses; c++ {
+		n := pick(*earlier.Counter(c), *later.Counter(c))
+		if c.Kind() == bulkhead.NonTokenUnits {
+			*u.Counter(c) = n
 		} else {
-			move(u.Of(c), u.Of(c.Like()), n)
+			move(u.Counter(c), u.Counter(c.PriceFallback()), n)
 		}
 	}
 	return u

@@ -34,7 +34,7 @@ func FuzzUsage(f *testing.F) {
 	f.Add([]byte(`{"input_tokens":1e99,"output_tokens":-1}`))
 	f.Fuzz(func(t *testing.T, in []byte) {
 		for _, e := range []bulkhead.Endpoint{bulkhead.ChatCompletions, bulkhead.Embeddings, bulkhead.Responses} {
-			r := Reports{Endpoint: e}
+			r := UsageReports{Endpoint: e}
 			r.Add([]byte("usage"), in)
 			if u, _ := r.Usage(); u != nil && !u.Valid() {
 				t.Fatalf("%q: %+v", in, *u)

@@ -27,7 +27,7 @@ var foreign = regexp.MustCompile(`"encrypted_content"\s*:\s*"(?:gemini_|anthropi
 func asChat(c *provider.Call) (*provider.Request, error) {
 	own := *c
 	own.Endpoint = bulkhead.ChatCompletions
-	body, err := translate.Request(c, "", func(t *translate.Turn) (object, error) {
+	body, err := translate.BuildRequest(c, "", func(t *translate.Request) (object, error) {
 		own.MaxOutput = t.MaxOutput
 		return chat(&own, t)
 	})
@@ -43,9 +43,9 @@ func asChat(c *provider.Call) (*provider.Request, error) {
 }
 
 // chat makes a chat of a Turn, without model and ceiling.
-func chat(c *provider.Call, t *translate.Turn) (object, error) {
+func chat(c *provider.Call, t *translate.Request) (object, error) {
 	o := object{
-		"stream": t.Stream, "temperature": t.Temperature, "top_p": t.TopP, "top_k": t.TopK, "stop": t.Stop, "verbosity": t.Take("text.verbosity"),
+		"stream": t.Stream, "temperature": t.Temperature, "top_p": t.TopP, "top_k": t.TopK, "stop": t.Stop, "verbosity": t.TakeField("text.verbosity"),
 		"user": t.User[:min(len(t.User), 64)], // OpenAI takes no more
 	}
 	if r := t.Reasoning; r != nil && !r.Off {
@@ -63,21 +63,21 @@ func chat(c *provider.Call, t *translate.Turn) (object, error) {
 	}
 	if len(t.Tools) > 0 {
 		o["tool_choice"] = "auto"
-		if t.Choice.Must {
+		if t.ToolChoice.Required {
 			o["tool_choice"] = "required"
 		}
-		if t.Choice.None {
+		if t.ToolChoice.None {
 			o["tool_choice"] = "none"
 		}
 		var tools []object
-		for _, f := range t.Offered() {
+		for _, f := range t.AllowedTools() {
 			function := object{"name": f.Name, "description": f.Description, "parameters": f.Schema, "strict": f.Strict}
-			tools = append(tools, object{"type": "function", "function": function.Set()})
+			tools = append(tools, object{"type": "function", "function": function.OmitEmpty()})
 		}
 		o["tools"] = tools
 	}
-	o.Set()
-	if t.OneCall && len(t.Tools) > 0 {
+	o.OmitEmpty()
+	if t.NoParallelCalls && len(t.Tools) > 0 {
 		o["parallel_tool_calls"] = false
 	}
 	var err error
@@ -87,7 +87,7 @@ func chat(c *provider.Call, t *translate.Turn) (object, error) {
 
 // messages returns the conversation. Servers take back what their model thought in the field
 // named thinking; "" = nowhere.
-func messages(t *translate.Turn, thinking string) (out []object, err error) {
+func messages(t *translate.Request, thinking string) (out []object, err error) {
 	if len(t.System) > 0 { // one message: many models take no second one
 		out = append(out, object{"role": "system", "content": joined(t.System, translate.Text)})
 	}
@@ -98,7 +98,7 @@ func messages(t *translate.Turn, thinking string) (out []object, err error) {
 		}
 		var parts []translate.Part
 		for _, p := range m.Parts {
-			if p.Kind != translate.Result {
+			if p.Kind != translate.ToolResult {
 				parts = append(parts, p)
 				continue
 			}
@@ -111,7 +111,7 @@ func messages(t *translate.Turn, thinking string) (out []object, err error) {
 		content := make([]object, len(parts))
 		for i, p := range parts {
 			if content[i] = part(&p); content[i] == nil {
-				return nil, translate.Refuse(p.Field)
+				return nil, translate.UnsupportedField(p.Field)
 			}
 		}
 		switch { // the user also gives the instructions in the middle of a conversation
@@ -128,11 +128,11 @@ func messages(t *translate.Turn, thinking string) (out []object, err error) {
 func said(parts []translate.Part, thinking string) object {
 	var calls []object
 	for _, p := range parts {
-		if p.Kind == translate.Call {
+		if p.Kind == translate.ToolCall {
 			calls = append(calls, object{"id": p.ID, "type": "function", "function": object{"name": p.Name, "arguments": p.Arguments}})
 		}
 	}
-	o := object{"role": "assistant", "tool_calls": calls, thinking: joined(parts, translate.Thinking)}.Set()
+	o := object{"role": "assistant", "tool_calls": calls, thinking: joined(parts, translate.Thinking)}.OmitEmpty()
 	delete(o, "") // there is no field for the thinking
 	o["content"] = joined(parts, translate.Text)
 	return o

@@ -8,6 +8,7 @@ import (
 
 	"github.com/bulkhead-ai/bulkhead"
 	"github.com/bulkhead-ai/bulkhead/plugins/provider"
+	"github.com/bulkhead-ai/bulkhead/plugins/sse"
 )
 
 // TestAsChat: what clients of Messages ask for, in the words of a chat, or the field that is
@@ -98,7 +99,7 @@ func understood(t *testing.T, stream string) (blocks, stop string) {
 	t.Helper()
 	for rest := []byte(stream); len(rest) > 0; {
 		var one []byte
-		one, rest = provider.CutEvent(rest)
+		one, rest = sse.CutEvent(rest)
 		var e struct {
 			Type  string
 			Block struct{ Type, Name string } `json:"content_block"`
@@ -108,7 +109,7 @@ func understood(t *testing.T, stream string) (blocks, stop string) {
 				Stop           string  `json:"stop_reason"`
 			}
 		}
-		event := provider.ParseEvent(one)
+		event := sse.ParseEvent(one)
 		if err := json.Unmarshal(event.Data, &e); err != nil {
 			t.Fatalf("%v in %s", err, one)
 		}
@@ -138,8 +139,8 @@ func understood(t *testing.T, stream string) (blocks, stop string) {
 // TestNestedAnswers: lists inside lists, without end, cost no time.
 func TestNestedAnswers(t *testing.T) {
 	deep := strings.Repeat(`[{"text":`, 200_000) + `"x"` + strings.Repeat(`}]`, 200_000)
-	a, err := New().Answer(t.Context(), &provider.Call{Endpoint: bulkhead.Messages, Body: []byte(`{"model":"m"}`)},
-		&provider.Reply{Status: 200, Body: []byte(`{"choices":[{"message":{"content":` + deep + `},"finish_reason":"stop"}]}`)})
+	a, err := New().Response(t.Context(), &provider.Call{Endpoint: bulkhead.Messages, Body: []byte(`{"model":"m"}`)},
+		&provider.UpstreamResponse{Status: 200, Body: []byte(`{"choices":[{"message":{"content":` + deep + `},"finish_reason":"stop"}]}`)})
 	if err != nil || strings.Contains(string(a.Body), `"x"`) {
 		t.Errorf("%.300s, %v", a.Body, err)
 	}
@@ -184,10 +185,10 @@ func BenchmarkTranslated(b *testing.B) {
 		}
 	})
 	b.Run("answer", func(b *testing.B) {
-		reply := &provider.Reply{Status: 200, Body: []byte(`{"choices":[{"index":0,"message":{"role":"assistant","content":"` + strings.Repeat("lorem ", 150) + `"},"finish_reason":"stop"}],"usage":{"prompt_tokens":100,"completion_tokens":30,"total_tokens":130}}`)}
+		reply := &provider.UpstreamResponse{Status: 200, Body: []byte(`{"choices":[{"index":0,"message":{"role":"assistant","content":"` + strings.Repeat("lorem ", 150) + `"},"finish_reason":"stop"}],"usage":{"prompt_tokens":100,"completion_tokens":30,"total_tokens":130}}`)}
 		b.ReportAllocs()
 		for b.Loop() {
-			if a, err := New().Answer(b.Context(), c, reply); err != nil || a.Err != nil {
+			if a, err := New().Response(b.Context(), c, reply); err != nil || a.Err != nil {
 				b.Fatal(err, a.Err)
 			}
 		}

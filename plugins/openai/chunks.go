@@ -7,6 +7,8 @@ import (
 	"github.com/bulkhead-ai/bulkhead"
 	"github.com/bulkhead-ai/bulkhead/plugins/normalize"
 	"github.com/bulkhead-ai/bulkhead/plugins/provider"
+	"github.com/bulkhead-ai/bulkhead/plugins/rawjson"
+	"github.com/bulkhead-ai/bulkhead/plugins/sse"
 )
 
 // chunks translates the streams of chat/completions and completions.
@@ -17,11 +19,11 @@ import (
 // nothing about its end, and only [DONE] is terminal.
 type chunks struct {
 	call     *provider.Call
-	meter    provider.Meter
+	meter    provider.OutputEstimator
 	want     int      // choices that the request asks for
 	choices  []choice // that have begun
 	head     []byte   // members of the first chunk that every chunk repeats, such as its id
-	reports  normalize.Reports
+	reports  normalize.UsageReports
 	early    bool // text followed the last finish_reason
 	terminal bool
 	done     bool
@@ -45,9 +47,9 @@ type numbered struct {
 }
 
 func newChunks(c *provider.Call) *chunks {
-	n, meter := choices(c), provider.NewMeter(c)
-	meter.Ceiling *= int64(n)
-	return &chunks{call: c, want: n, meter: meter, reports: normalize.Reports{Endpoint: c.Endpoint}}
+	n, meter := choices(c), provider.NewOutputEstimator(c)
+	meter.MaxTokens *= int64(n)
+	return &chunks{call: c, want: n, meter: meter, reports: normalize.UsageReports{Endpoint: c.Endpoint}}
 }
 
 // Close implements provider.Stream.
@@ -59,7 +61,7 @@ func (s *chunks) Translate(events []byte) (provider.Delta, error) {
 	s.tail.reset(events)
 	var fail *provider.Failure
 	for at := 0; at < len(events) && !s.done && fail == nil; {
-		event, _ := provider.CutEvent(events[at:])
+		event, _ := sse.CutEvent(events[at:])
 		fail = s.event(event, at)
 		at += len(event)
 	}
@@ -69,7 +71,7 @@ func (s *chunks) Translate(events []byte) (provider.Delta, error) {
 	}
 	usage, suspect := s.reports.Usage()
 	return provider.Delta{
-		Data: s.data.bytes(), Terminal: s.tail.bytes(), Usage: usage, Suspect: suspect, Tier: s.reports.Tier(),
+		Data: s.data.bytes(), Terminal: s.tail.bytes(), Usage: usage, UsageInvalid: suspect, Tier: s.reports.Tier(),
 		Output: s.meter.Output(), Done: s.done, Err: fail,
 	}, nil
 }
@@ -77,10 +79,10 @@ func (s *chunks) Translate(events []byte) (provider.Delta, error) {
 const endMarker = "data: [DONE]\n\n"
 
 func (s *chunks) event(raw []byte, at int) *provider.Failure {
-	e := provider.ParseEvent(raw)
+	e := sse.ParseEvent(raw)
 	switch {
 	case !e.HasData:
-		if !e.Fields { // comments and blank lines are harmless, a bare "event:" ends Node's and Python's streams
+		if !e.HasFields { // comments and blank lines are harmless, a bare "event:" ends Node's and Python's streams
 			s.keep(at, at+len(raw))
 		}
 		return nil
@@ -97,25 +99,25 @@ func (s *chunks) event(raw []byte, at int) *provider.Failure {
 	}
 	c, err := s.parse(e.Data)
 	if err != nil {
-		return normalize.Uncharged(normalize.Invalid(), s.meter.Bytes(), &s.reports)
+		return normalize.MarkUncharged(normalize.InvalidResponse(), s.meter.Bytes(), &s.reports)
 	}
 	s.account(&c)
-	if !isBlank(c.fault) || string(e.Name) == "error" || c.fault != nil && c.choices < 0 && provider.IsNull(c.usage) {
+	if !isBlank(c.fault) || string(e.Name) == "error" || c.fault != nil && c.choices < 0 && rawjson.IsNull(c.usage) {
 		if isBlank(c.fault) {
 			c.fault = e.Data
 		}
-		return normalize.Uncharged(normalize.FailureIn(c.fault), s.meter.Bytes(), &s.reports)
+		return normalize.MarkUncharged(normalize.ParseInlineFailure(c.fault), s.meter.Bytes(), &s.reports)
 	}
-	if c.choices <= 0 && !provider.IsNull(c.usage) && !s.call.ShowUsage {
+	if c.choices <= 0 && !rawjson.IsNull(c.usage) && !s.call.IncludeUsage {
 		return nil // the usage that only the gateway asked for
 	}
 	if len(c.edits) == 0 && c.fault == nil && len(raw) == len("data: \n\n")+len(e.Data) { // else it has other fields or line ends
 		s.keep(at, at+len(raw))
 		return nil
 	}
-	data := provider.Splice(e.Data, c.edits)
+	data := rawjson.Splice(e.Data, c.edits)
 	if c.fault != nil {
-		data = provider.Without(data, "error") // openai-go ends a stream on it
+		data = rawjson.RemoveMember(data, "error") // openai-go ends a stream on it
 	}
 	s.put("data: " + string(bytes.ReplaceAll(data, []byte("\n"), nil)) + "\n\n")
 	return nil
@@ -182,15 +184,15 @@ type chunk struct {
 	choices int   // elements of choices; -1 = no such member
 	text    int64 // bytes of generated text
 	usage   []byte
-	fault   []byte          // of the whole or of a choice; nil = no member "error"
-	edits   []provider.Edit // of the data, for clients that need what is missing
+	fault   []byte         // of the whole or of a choice; nil = no member "error"
+	edits   []rawjson.Edit // of the data, for clients that need what is missing
 }
 
 func (s *chunks) parse(data []byte) (c chunk, err error) {
 	c.choices = -1
 	var list span
 	var bad error
-	err = provider.EachMember(data, func(key []byte, start, end int) bool {
+	err = rawjson.EachMember(data, func(key []byte, start, end int) bool {
 		s.reports.Add(key, data[start:end])
 		switch string(key) {
 		case "choices":
@@ -211,9 +213,9 @@ func (s *chunks) parse(data []byte) (c chunk, err error) {
 	switch {
 	case err != nil:
 	case c.choices < 0 && list.end > 0:
-		c.edits = append(c.edits, provider.Edit{Start: list.start, End: list.end, Text: "[]"})
+		c.edits = append(c.edits, rawjson.Edit{Start: list.start, End: list.end, Text: "[]"})
 	case c.choices < 0:
-		c.edits = append(c.edits, provider.InsertMember(data, "choices", "[]"))
+		c.edits = append(c.edits, rawjson.InsertMember(data, "choices", "[]"))
 	case c.choices > 0 && s.head == nil:
 		s.head = repeated(data)
 	}
@@ -221,12 +223,12 @@ func (s *chunks) parse(data []byte) (c chunk, err error) {
 }
 
 func (s *chunks) parseChoices(c *chunk, data, raw []byte) error {
-	if provider.IsNull(raw) {
+	if rawjson.IsNull(raw) {
 		return nil
 	}
 	c.choices = 0
 	var bad error
-	err := provider.EachElement(raw, func(choice []byte) bool {
+	err := rawjson.EachElement(raw, func(choice []byte) bool {
 		c.choices++
 		bad = s.parseChoice(c, cap(data)-cap(choice), choice)
 		return bad == nil
@@ -243,7 +245,7 @@ func (s *chunks) parseChoice(c *chunk, at int, raw []byte) error {
 	var delta, reason span
 	var text int64
 	var tools bool
-	err := provider.EachMember(raw, func(key []byte, start, end int) bool {
+	err := rawjson.EachMember(raw, func(key []byte, start, end int) bool {
 		value := raw[start:end]
 		s.reports.Add(key, value)
 		switch string(key) {
@@ -251,10 +253,10 @@ func (s *chunks) parseChoice(c *chunk, at int, raw []byte) error {
 			index = value
 		case "delta":
 			delta = span{start, end}
-			text += provider.TextBytes(value, "role", "id", "type")
-			tools = bytes.Contains(value, toolCalls) && !isBlank(provider.Find(value, "tool_calls"))
+			text += rawjson.TextBytes(value, "role", "id", "type")
+			tools = bytes.Contains(value, toolCalls) && !isBlank(rawjson.Find(value, "tool_calls"))
 		case "text":
-			text += provider.TextBytes(value)
+			text += rawjson.TextBytes(value)
 		case "finish_reason":
 			finish, reason = value, span{start, end}
 		case "error":
@@ -275,8 +277,8 @@ func (s *chunks) parseChoice(c *chunk, at int, raw []byte) error {
 	case text > 0:
 		state.finished = false
 	}
-	if finish != nil && !provider.IsNull(finish) && isBlank(finish) {
-		c.edits = append(c.edits, provider.Edit{Start: at + reason.start, End: at + reason.end, Text: "null"})
+	if finish != nil && !rawjson.IsNull(finish) && isBlank(finish) {
+		c.edits = append(c.edits, rawjson.Edit{Start: at + reason.start, End: at + reason.end, Text: "null"})
 	}
 	if s.call.Endpoint == bulkhead.ChatCompletions {
 		if state.tools = state.tools || tools; tools {
@@ -290,7 +292,7 @@ func (s *chunks) parseChoice(c *chunk, at int, raw []byte) error {
 // choice returns the state of the choice with a raw index, and whether it begins now.
 // Those that nobody asked for share one state.
 func (s *chunks) choice(index []byte) (c *choice, begins bool) {
-	n, _ := provider.Tokens(index) // without an index it is the first
+	n, _ := rawjson.TokenCount(index) // without an index it is the first
 	for i := range s.choices {
 		if s.choices[i].index == n {
 			return &s.choices[i], false
@@ -309,19 +311,19 @@ var toolCalls = []byte(`"tool_calls"`)
 // the first delta the role, without which SDKs refuse the answer.
 func (c *chunk) repair(at int, raw []byte, delta span, begins bool) {
 	value := delta.in(raw)
-	missing, role := provider.IsNull(value), `"role":"assistant"`
+	missing, role := rawjson.IsNull(value), `"role":"assistant"`
 	if !begins {
 		role = ""
 	}
 	switch {
 	case missing && delta.end > 0:
-		c.edits = append(c.edits, provider.Edit{Start: at + delta.start, End: at + delta.end, Text: "{" + role + "}"})
+		c.edits = append(c.edits, rawjson.Edit{Start: at + delta.start, End: at + delta.end, Text: "{" + role + "}"})
 	case missing:
-		e := provider.InsertMember(raw, "delta", "{"+role+"}")
-		c.edits = append(c.edits, provider.Edit{Start: at + e.Start, End: at + e.End, Text: e.Text})
-	case begins && value[0] == '{' && provider.Find(value, "role") == nil:
-		e := provider.InsertMember(value, "role", `"assistant"`)
-		c.edits = append(c.edits, provider.Edit{Start: at + delta.start + e.Start, End: at + delta.start + e.End, Text: e.Text})
+		e := rawjson.InsertMember(raw, "delta", "{"+role+"}")
+		c.edits = append(c.edits, rawjson.Edit{Start: at + e.Start, End: at + e.End, Text: e.Text})
+	case begins && value[0] == '{' && rawjson.Find(value, "role") == nil:
+		e := rawjson.InsertMember(value, "role", `"assistant"`)
+		c.edits = append(c.edits, rawjson.Edit{Start: at + delta.start + e.Start, End: at + delta.start + e.End, Text: e.Text})
 	}
 }
 
@@ -331,20 +333,20 @@ const maxCalls = 1 << 10
 // number gives each call in a delta an index of its own: some servers have one for all, or none.
 func (s *choice) number(c *chunk, at int, delta []byte) {
 	// The calls are valid: they are part of data that was parsed.
-	_ = provider.EachElement(provider.Find(delta, "tool_calls"), func(call []byte) bool {
-		raw, id := provider.Find(call, "index"), provider.Find(call, "id")
-		given, _ := provider.Tokens(raw)
+	_ = rawjson.EachElement(rawjson.Find(delta, "tool_calls"), func(call []byte) bool {
+		raw, id := rawjson.Find(call, "index"), rawjson.Find(call, "id")
+		given, _ := rawjson.TokenCount(raw)
 		own, begun := s.calls[given]
-		if !begun || !isBlank(id) && string(id) != own.id && !isBlank(provider.Find(provider.Find(call, "function"), "name")) {
+		if !begun || !isBlank(id) && string(id) != own.id && !isBlank(rawjson.Find(rawjson.Find(call, "function"), "name")) {
 			own = numbered{string(id), max(given, s.next)}
 			if s.next = own.index + 1; s.calls == nil || len(s.calls) > maxCalls {
 				s.calls = map[int64]numbered{}
 			}
 			s.calls[given] = own
 		}
-		e := provider.InsertMember(call, "index", strconv.FormatInt(own.index, 10))
+		e := rawjson.InsertMember(call, "index", strconv.FormatInt(own.index, 10))
 		if raw != nil {
-			e = provider.Edit{Start: cap(call) - cap(raw), End: cap(call) - cap(raw) + len(raw), Text: strconv.FormatInt(own.index, 10)}
+			e = rawjson.Edit{Start: cap(call) - cap(raw), End: cap(call) - cap(raw) + len(raw), Text: strconv.FormatInt(own.index, 10)}
 		}
 		if own.index != given || raw == nil {
 			e.Start, e.End = e.Start+at+cap(delta)-cap(call), e.End+at+cap(delta)-cap(call)
@@ -359,10 +361,10 @@ func (s *choice) number(c *chunk, at int, delta []byte) {
 func repeated(data []byte) []byte {
 	out := []byte{}
 	// data was parsed before.
-	_ = provider.EachMember(data, func(key []byte, start, end int) bool {
+	_ = rawjson.EachMember(data, func(key []byte, start, end int) bool {
 		switch string(key) {
 		case "id", "object", "created", "model":
-			out = append(append(out, provider.Quote(string(key))...), ':')
+			out = append(append(out, rawjson.Quote(string(key))...), ':')
 			out = append(append(out, data[start:end]...), ',')
 		}
 		return true

@@ -22,16 +22,16 @@ func TestErrorsInsideAnswers(t *testing.T) {
 		if d := translate(t, open(t, `{"messages":[]}`, bulkhead.ChatCompletions, 0), "data: "+inChoice+"\n\n"); d.Err == nil || d.Err.Code != want || len(d.Data)+len(d.Terminal) > 0 {
 			t.Errorf("%s in a stream: %+v", inChoice, d)
 		}
-		ans, err := New().Answer(t.Context(), &provider.Call{Endpoint: bulkhead.ChatCompletions, Body: []byte(`{"messages":[]}`)}, &provider.Reply{Status: 200, Body: []byte(inChoice)})
+		ans, err := New().Response(t.Context(), &provider.Call{Endpoint: bulkhead.ChatCompletions, Body: []byte(`{"messages":[]}`)}, &provider.UpstreamResponse{Status: 200, Body: []byte(inChoice)})
 		if err != nil || ans.Err == nil || ans.Err.Code != want {
 			t.Errorf("%s: %+v, %v", inChoice, ans.Err, err)
 		}
-		ans, err = New().Answer(t.Context(), &provider.Call{Endpoint: bulkhead.ChatCompletions, Body: []byte(`{"messages":[]}`)}, &provider.Reply{Status: 200, Body: []byte(body)})
+		ans, err = New().Response(t.Context(), &provider.Call{Endpoint: bulkhead.ChatCompletions, Body: []byte(`{"messages":[]}`)}, &provider.UpstreamResponse{Status: 200, Body: []byte(body)})
 		if err != nil || ans.Err == nil || ans.Err.Code != want || !ans.Err.NotCharged {
 			t.Errorf("%s: %+v, %v", body, ans.Err, err)
 		}
 		body = `{"choices":[{"index":0}],` + body[1:]
-		ans, err = New().Answer(t.Context(), &provider.Call{Endpoint: bulkhead.ChatCompletions, Body: []byte(`{"messages":[]}`)}, &provider.Reply{Status: 200, Body: []byte(body)})
+		ans, err = New().Response(t.Context(), &provider.Call{Endpoint: bulkhead.ChatCompletions, Body: []byte(`{"messages":[]}`)}, &provider.UpstreamResponse{Status: 200, Body: []byte(body)})
 		if err != nil || ans.Err == nil || ans.Err.Code != want || ans.Err.NotCharged {
 			t.Errorf("%s: %+v, %v", body, ans.Err, err)
 		}

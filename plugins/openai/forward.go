@@ -7,6 +7,7 @@ import (
 
 	"github.com/bulkhead-ai/bulkhead"
 	"github.com/bulkhead-ai/bulkhead/plugins/provider"
+	"github.com/bulkhead-ai/bulkhead/plugins/rawjson"
 )
 
 // endpoints is a read-only list of those that the adapter serves.
@@ -23,15 +24,15 @@ func forward(c *provider.Call) (*provider.Request, error) {
 	if err != nil {
 		return nil, err
 	}
-	r := &provider.Request{Method: c.Method, Header: header, Body: c.Body, Type: c.Type}
+	r := &provider.Request{Method: c.Method, Header: header, Body: c.Body, ContentType: c.ContentType}
 	r.Path = "/" + strings.Replace(string(c.Endpoint), "{id}", url.PathEscape(c.ID), 1)
-	if c.Type == "" {
+	if c.ContentType == "" {
 		return r, nil
 	}
-	var model provider.Edit
-	err = provider.EachPart(c.Body, c.Type, func(p provider.Part) error {
+	var model rawjson.Edit
+	err = provider.EachFormPart(c.Body, c.ContentType, func(p provider.FormPart) error {
 		if p.Name == "model" {
-			model = provider.Edit{Start: p.Start, End: p.End, Text: c.Model}
+			model = rawjson.Edit{Start: p.Start, End: p.End, Text: c.Model}
 		}
 		return nil
 	})
@@ -39,6 +40,6 @@ func forward(c *provider.Call) (*provider.Request, error) {
 		boundary, _, _ := bytes.Cut(c.Body, []byte("\r\n"))
 		model.Text = string(boundary) + "\r\nContent-Disposition: form-data; name=\"model\"\r\n\r\n" + c.Model + "\r\n"
 	}
-	r.Body = provider.Splice(c.Body, []provider.Edit{model})
+	r.Body = rawjson.Splice(c.Body, []rawjson.Edit{model})
 	return r, err
 }

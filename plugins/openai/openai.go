@@ -24,6 +24,8 @@ import (
 	"github.com/bulkhead-ai/bulkhead"
 	"github.com/bulkhead-ai/bulkhead/plugins/normalize"
 	"github.com/bulkhead-ai/bulkhead/plugins/provider"
+	"github.com/bulkhead-ai/bulkhead/plugins/rawjson"
+	"github.com/bulkhead-ai/bulkhead/plugins/sse"
 	"github.com/bulkhead-ai/bulkhead/plugins/translate"
 )
 
@@ -52,20 +54,20 @@ func (*Adapter) Info() provider.Info {
 	}
 }
 
-// Answer implements provider.Adapter.
-func (*Adapter) Answer(_ context.Context, c *provider.Call, reply *provider.Reply) (*provider.Answer, error) {
+// Response implements provider.Adapter.
+func (*Adapter) Response(_ context.Context, c *provider.Call, reply *provider.UpstreamResponse) (*provider.Response, error) {
 	status, body := reply.Status, reply.Body
 	switch {
 	case status < 200 || status > 299:
-		return &provider.Answer{Err: normalize.Failure(status, body, c.Body)}, nil
+		return &provider.Response{Err: normalize.ParseFailure(status, body, c.Body)}, nil
 	case len(body) == 0:
-		return &provider.Answer{Err: emptyAnswer(new(normalize.Reports))}, nil
+		return &provider.Response{Err: emptyAnswer(new(normalize.UsageReports))}, nil
 	case translated(c):
-		return translate.Answer(c, func(w *translate.Writer) error { return calls{}.read(&provider.Event{Data: body}, w) })
+		return translate.BuildResponse(c, func(w *translate.Writer) error { return calls{}.read(&sse.Event{Data: body}, w) })
 	}
 	var fault, content []byte
-	r := normalize.Reports{Endpoint: c.Endpoint}
-	err := provider.EachMember(body, func(key []byte, start, end int) bool {
+	r := normalize.UsageReports{Endpoint: c.Endpoint}
+	err := rawjson.EachMember(body, func(key []byte, start, end int) bool {
 		r.Add(key, body[start:end])
 		switch string(key) {
 		case "error":
@@ -76,22 +78,22 @@ func (*Adapter) Answer(_ context.Context, c *provider.Call, reply *provider.Repl
 		return true
 	})
 	if err != nil {
-		return &provider.Answer{Err: normalize.Invalid()}, nil
+		return &provider.Response{Err: normalize.InvalidResponse()}, nil
 	}
 	if r.Sum().Total() == 0 {
 		r.AddChoices(content)
 	}
 	if isBlank(fault) && bytes.Contains(content, []byte(`"error"`)) {
 		// The choices are valid: they are part of a body that was scanned.
-		_ = provider.EachElement(content, func(choice []byte) bool { fault = provider.Find(choice, "error"); return isBlank(fault) })
+		_ = rawjson.EachElement(content, func(choice []byte) bool { fault = rawjson.Find(choice, "error"); return isBlank(fault) })
 	}
-	a := &provider.Answer{}
-	a.Usage, a.Suspect = r.Usage()
+	a := &provider.Response{}
+	a.Usage, a.UsageInvalid = r.Usage()
 	a.Tier = r.Tier()
 	switch {
 	case c.ID != "": // the error is that of a stored response
 	case !isBlank(fault):
-		a.Err = normalize.Uncharged(normalize.FailureIn(fault), int64(len(content)), &r)
+		a.Err = normalize.MarkUncharged(normalize.ParseInlineFailure(fault), int64(len(content)), &r)
 	case isBlank(content) && (c.Endpoint == bulkhead.ChatCompletions || c.Endpoint == bulkhead.Completions):
 		a.Err = emptyAnswer(&r)
 	}
@@ -100,11 +102,11 @@ func (*Adapter) Answer(_ context.Context, c *provider.Call, reply *provider.Repl
 
 // emptyAnswer is the failure of a provider that answers with status 200 and without a
 // choice; nil if it reports output all the same, which another one would charge again.
-func emptyAnswer(r *normalize.Reports) *provider.Failure {
+func emptyAnswer(r *normalize.UsageReports) *provider.Failure {
 	if r.Sum().OutputTokens() > 0 {
 		return nil
 	}
-	f := normalize.Uncharged(normalize.Invalid(), 0, r)
+	f := normalize.MarkUncharged(normalize.InvalidResponse(), 0, r)
 	f.Message = "The provider's answer is empty."
 	return f
 }
@@ -112,13 +114,13 @@ func emptyAnswer(r *normalize.Reports) *provider.Failure {
 // Stream implements provider.Adapter.
 func (*Adapter) Stream(ctx context.Context, c *provider.Call) (provider.Stream, error) {
 	if translated(c) {
-		return translate.Stream(ctx, c, calls{}.read), nil
+		return translate.NewStream(ctx, c, calls{}.read), nil
 	}
 	switch c.Endpoint {
 	case bulkhead.ChatCompletions, bulkhead.Completions:
 		return newChunks(c), nil
 	case bulkhead.Responses:
-		return normalize.NewRelay(c), nil
+		return normalize.NewMessagesRelay(c), nil
 	}
 	return nil, fmt.Errorf("endpoint %s has no streams", c.Endpoint)
 }

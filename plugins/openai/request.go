@@ -12,6 +12,7 @@ import (
 
 	"github.com/bulkhead-ai/bulkhead"
 	"github.com/bulkhead-ai/bulkhead/plugins/provider"
+	"github.com/bulkhead-ai/bulkhead/plugins/rawjson"
 )
 
 // askUsage is what makes a provider report usage in a stream.
@@ -37,7 +38,7 @@ type fields struct {
 var ceilingNames = [...]string{"max_completion_tokens", "max_tokens", "max_output_tokens", "n_predict", "num_predict", "max_new_tokens"}
 
 func scan(body []byte) (f fields, err error) {
-	err = provider.EachMember(body, func(key []byte, start, end int) bool {
+	err = rawjson.EachMember(body, func(key []byte, start, end int) bool {
 		s := span{start, end}
 		switch string(key) {
 		case "model":
@@ -72,7 +73,7 @@ func (f *fields) ceiling(place int, key []byte, s span) {
 
 // inner looks for ceilings in an object within the body. What is no object has none.
 func (f *fields) inner(place int, body []byte, s span) {
-	_ = provider.EachMember(s.in(body), func(key []byte, start, end int) bool {
+	_ = rawjson.EachMember(s.in(body), func(key []byte, start, end int) bool {
 		f.ceiling(place, key, span{s.start + start, s.start + end})
 		return true
 	})
@@ -91,7 +92,7 @@ var signed = regexp.MustCompile(`id"\s*:\s*"gemini_[\w-]+"`)
 
 // pass sends a request of the provider's own API on.
 func pass(c *provider.Call) (*provider.Request, error) {
-	if c.ID != "" || c.Type != "" {
+	if c.ID != "" || c.ContentType != "" {
 		return forward(c)
 	}
 	if bytes.Contains(c.Body, []byte(`"gemini_`)) {
@@ -105,17 +106,17 @@ func pass(c *provider.Call) (*provider.Request, error) {
 	}
 	f, err := scan(c.Body)
 	if err != nil {
-		return nil, bulkhead.E(bulkhead.CodeInvalidJson, "The request body is not a JSON object.").With(err)
+		return nil, bulkhead.NewError(bulkhead.CodeInvalidJSON, "The request body is not a JSON object.").WithCause(err)
 	}
 	header, err := header(c)
 	if err != nil {
 		return nil, err
 	}
-	edits := make([]provider.Edit, 0, 4)
+	edits := make([]rawjson.Edit, 0, 4)
 	if f.model.end == 0 {
-		edits = append(edits, provider.InsertMember(c.Body, "model", provider.Quote(c.Model)))
+		edits = append(edits, rawjson.InsertMember(c.Body, "model", rawjson.Quote(c.Model)))
 	} else {
-		edits = append(edits, provider.Edit{Start: f.model.start, End: f.model.end, Text: provider.Quote(c.Model)})
+		edits = append(edits, rawjson.Edit{Start: f.model.start, End: f.model.end, Text: rawjson.Quote(c.Model)})
 	}
 	if c.Stream && (c.Endpoint == bulkhead.ChatCompletions || c.Endpoint == bulkhead.Completions) && c.Options["stream_usage"] != "off" {
 		if edits, err = addUsage(edits, c.Body, f.streamOptions); err != nil {
@@ -127,34 +128,34 @@ func pass(c *provider.Call) (*provider.Request, error) {
 			return nil, err
 		}
 	}
-	return &provider.Request{Path: "/" + string(c.Endpoint), Header: header, Body: provider.Splice(c.Body, edits), Verbatim: true}, nil
+	return &provider.Request{Path: "/" + string(c.Endpoint), Header: header, Body: rawjson.Splice(c.Body, edits), Verbatim: true}, nil
 }
 
-func addUsage(edits []provider.Edit, body []byte, s span) ([]provider.Edit, error) {
+func addUsage(edits []rawjson.Edit, body []byte, s span) ([]rawjson.Edit, error) {
 	raw := s.in(body)
 	if s.end == 0 {
-		return append(edits, provider.InsertMember(body, "stream_options", "{"+askUsage+"}")), nil
+		return append(edits, rawjson.InsertMember(body, "stream_options", "{"+askUsage+"}")), nil
 	}
 	text := "{" + askUsage + "}"
-	if !provider.IsNull(raw) {
+	if !rawjson.IsNull(raw) {
 		if raw[0] != '{' {
 			return nil, invalidField("stream_options", "an object")
 		}
-		rest := provider.Without(raw, "include_usage")
-		text = string(provider.Splice(rest, []provider.Edit{provider.InsertMember(rest, "include_usage", "true")}))
+		rest := rawjson.RemoveMember(raw, "include_usage")
+		text = string(rawjson.Splice(rest, []rawjson.Edit{rawjson.InsertMember(rest, "include_usage", "true")}))
 	}
-	return append(edits, provider.Edit{Start: s.start, End: s.end, Text: text}), nil
+	return append(edits, rawjson.Edit{Start: s.start, End: s.end, Text: text}), nil
 }
 
 // clamp lowers every ceiling that the request names to c.MaxOutput, and adds one
 // where it names none that every server knows. A negative ceiling means "unlimited" to
 // llama.cpp and Ollama, so it is replaced too.
-func clamp(edits []provider.Edit, c *provider.Call, f *fields) ([]provider.Edit, error) {
+func clamp(edits []rawjson.Edit, c *provider.Call, f *fields) ([]rawjson.Edit, error) {
 	limit := strconv.FormatInt(c.MaxOutput, 10)
 	bounded := false
 	for i, s := range f.ceilings {
 		raw := s.in(c.Body)
-		if provider.IsNull(raw) {
+		if rawjson.IsNull(raw) {
 			continue
 		}
 		name := ceilingNames[i%len(ceilingNames)]
@@ -164,7 +165,7 @@ func clamp(edits []provider.Edit, c *provider.Call, f *fields) ([]provider.Edit,
 		}
 		bounded = bounded || i < len(ceilingNames) && slices.Contains(official(c), name)
 		if n < 0 || n > c.MaxOutput {
-			edits = append(edits, provider.Edit{Start: s.start, End: s.end, Text: limit})
+			edits = append(edits, rawjson.Edit{Start: s.start, End: s.end, Text: limit})
 		}
 	}
 	if bounded {
@@ -172,13 +173,15 @@ func clamp(edits []provider.Edit, c *provider.Call, f *fields) ([]provider.Edit,
 	}
 	name := newCeiling(c, f)
 	if old := f.ceilings[slices.Index(ceilingNames[:], name)]; old.end != 0 { // it is there, as null
-		return append(edits, provider.Edit{Start: old.start, End: old.end, Text: limit}), nil
+		return append(edits, rawjson.Edit{Start: old.start, End: old.end, Text: limit}), nil
 	}
-	return append(edits, provider.InsertMember(c.Body, name, limit)), nil
+	return append(edits, rawjson.InsertMember(c.Body, name, limit)), nil
 }
 
 // official returns the ceilings that the API of the endpoint has.
-func official(c *provider.Call) []string { return bulkhead.FindEndpoint(string(c.Endpoint)).Ceilings }
+func official(c *provider.Call) []string {
+	return bulkhead.FindEndpoint(string(c.Endpoint)).MaxOutputFields
+}
 
 // newCeiling returns the field for a ceiling in a request that has none. In a chat it is
 // max_tokens, which every server knows, but for OpenAI's models that reason: they refuse it.
@@ -217,7 +220,7 @@ func header(c *provider.Call) (map[string]string, error) {
 }
 
 func invalidField(name, want string) error {
-	return bulkhead.E(bulkhead.CodeInvalidType, "The field "+name+" must be "+want+".").At(name)
+	return bulkhead.NewError(bulkhead.CodeInvalidType, "The field "+name+" must be "+want+".").WithParam(name)
 }
 
 // choices is how many choices the request asks for: n for every prompt.
@@ -227,13 +230,13 @@ func choices(c *provider.Call) int {
 		return 1
 	}
 	n := 1
-	if v, ok := provider.Tokens(f.n.in(c.Body)); ok && v > 1 {
+	if v, ok := rawjson.TokenCount(f.n.in(c.Body)); ok && v > 1 {
 		n = int(min(v, 1024))
 	}
 	if c.Endpoint == bulkhead.Completions && isStrings(f.prompt.in(c.Body)) {
 		prompts := 0
 		// The prompt is valid: it is part of a body that was scanned.
-		_ = provider.EachElement(f.prompt.in(c.Body), func([]byte) bool { prompts++; return true })
+		_ = rawjson.EachElement(f.prompt.in(c.Body), func([]byte) bool { prompts++; return true })
 		n *= max(prompts, 1)
 	}
 	return n
@@ -243,7 +246,7 @@ func choices(c *provider.Call) int {
 // one prompt.
 func isStrings(raw []byte) bool {
 	several := false
-	err := provider.EachElement(raw, func(v []byte) bool {
+	err := rawjson.EachElement(raw, func(v []byte) bool {
 		several = v[0] == '"' || v[0] == '['
 		return false
 	})

@@ -9,6 +9,7 @@ import (
 
 	"github.com/bulkhead-ai/bulkhead"
 	"github.com/bulkhead-ai/bulkhead/plugins/provider"
+	"github.com/bulkhead-ai/bulkhead/plugins/sse"
 )
 
 // servers are answers as real servers write them, without the parts that do not matter
@@ -108,11 +109,11 @@ func TestServers(t *testing.T) {
 	for _, s := range servers {
 		stream := open(t, `{}`, bulkhead.ChatCompletions, 0)
 		d := translate(t, stream, text+"data: "+s.answer+"\n\n"+done)
-		if d.Usage == nil || *d.Usage != s.want || d.Suspect || !d.Done {
-			t.Errorf("%s (%s), streamed: %+v, suspect %v, done %v; want %+v", s.name, s.source, d.Usage, d.Suspect, d.Done, s.want)
+		if d.Usage == nil || *d.Usage != s.want || d.UsageInvalid || !d.Done {
+			t.Errorf("%s (%s), streamed: %+v, suspect %v, done %v; want %+v", s.name, s.source, d.Usage, d.UsageInvalid, d.Done, s.want)
 		}
-		a, err := New().Answer(t.Context(), &provider.Call{Endpoint: bulkhead.ChatCompletions}, &provider.Reply{Status: 200, Body: []byte(s.answer)})
-		if err != nil || a.Usage == nil || *a.Usage != s.want || a.Suspect {
+		a, err := New().Response(t.Context(), &provider.Call{Endpoint: bulkhead.ChatCompletions}, &provider.UpstreamResponse{Status: 200, Body: []byte(s.answer)})
+		if err != nil || a.Usage == nil || *a.Usage != s.want || a.UsageInvalid {
 			t.Errorf("%s (%s): %+v, %v; want %+v", s.name, s.source, a, err, s.want)
 		}
 	}
@@ -132,8 +133,8 @@ func TestServersOfResponses(t *testing.T) {
 			bulkhead.Usage{Input: 12325, CacheRead: 21312, Output: 2861}},
 	} {
 		d := translate(t, open(t, `{}`, bulkhead.Responses, 0), `data: {"type":"response.completed","response":`+s.response+"}\n\n")
-		a, err := New().Answer(t.Context(), &provider.Call{Endpoint: bulkhead.Responses}, &provider.Reply{Status: 200, Body: []byte(s.response)})
-		if err != nil || a.Usage == nil || *a.Usage != s.want || a.Suspect || d.Usage == nil || *d.Usage != s.want || d.Suspect {
+		a, err := New().Response(t.Context(), &provider.Call{Endpoint: bulkhead.Responses}, &provider.UpstreamResponse{Status: 200, Body: []byte(s.response)})
+		if err != nil || a.Usage == nil || *a.Usage != s.want || a.UsageInvalid || d.Usage == nil || *d.Usage != s.want || d.UsageInvalid {
 			t.Errorf("%s (%s): %+v, streamed %+v; want %+v", s.name, s.source, a.Usage, d.Usage, s.want)
 		}
 	}
@@ -202,7 +203,7 @@ func TestOrderOfReports(t *testing.T) {
 			bulkhead.Usage{Input: 100, CacheRead: 400, Output: 80}},
 	} {
 		d := translate(t, open(t, `{}`, bulkhead.ChatCompletions, 0), text+strings.Join(c.events, text)+done)
-		if d.Usage == nil || *d.Usage != c.want || d.Suspect {
+		if d.Usage == nil || *d.Usage != c.want || d.UsageInvalid {
 			t.Errorf("%s: %+v, want %+v", name, d.Usage, c.want)
 		}
 	}
@@ -225,7 +226,7 @@ func FuzzPieces(f *testing.F) {
 
 // meterPieces returns what the adapter knows after the last piece of a stream.
 func meterPieces(t *testing.T, pieces ...[]byte) string {
-	var events provider.Events
+	var events sse.Splitter
 	var last provider.Delta
 	s := open(t, `{}`, bulkhead.ChatCompletions, 0)
 	for _, p := range pieces {
@@ -243,5 +244,5 @@ func meterPieces(t *testing.T, pieces ...[]byte) string {
 	if last.Usage == nil {
 		last.Usage = &bulkhead.Usage{Input: -1}
 	}
-	return fmt.Sprintf("%+v, suspect %v, output %d, done %v", *last.Usage, last.Suspect, last.Output, last.Done)
+	return fmt.Sprintf("%+v, suspect %v, output %d, done %v", *last.Usage, last.UsageInvalid, last.Output, last.Done)
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/bulkhead-ai/bulkhead"
 	"github.com/bulkhead-ai/bulkhead/plugins/provider"
+	"github.com/bulkhead-ai/bulkhead/plugins/sse"
 )
 
 func open(t testing.TB, body string, e bulkhead.Endpoint, limit int64) provider.Stream {
@@ -83,7 +84,7 @@ func TestCallsHaveIndexes(t *testing.T) {
 					}
 				}
 			}
-			if err := json.Unmarshal(provider.ParseEvent(d.Data).Data, &chunk); err != nil || chunk.Choices[0].Delta.Calls[0].Index == nil {
+			if err := json.Unmarshal(sse.ParseEvent(d.Data).Data, &chunk); err != nil || chunk.Choices[0].Delta.Calls[0].Index == nil {
 				t.Fatalf("%s: %v in %s", name, err, d.Data)
 			}
 			got += fmt.Sprint(*chunk.Choices[0].Delta.Calls[0].Index)
@@ -167,7 +168,7 @@ func TestEnd(t *testing.T) {
 				var events []byte
 				for i := 0; i < batch && len(rest) > 0; i++ {
 					var one []byte
-					one, rest = provider.CutEvent(rest)
+					one, rest = sse.CutEvent(rest)
 					events = append(events, one...)
 				}
 				last = translate(t, s, string(events))
@@ -248,7 +249,7 @@ func TestOutputEstimate(t *testing.T) {
 // client gets, with a mark before what is held back, and the last Delta.
 // With clean, the transfer ends properly.
 func pieces(t *testing.T, in []byte, size int, e bulkhead.Endpoint, clean bool) (string, provider.Delta) {
-	var events provider.Events
+	var events sse.Splitter
 	var data, held string
 	var d provider.Delta
 	s := open(t, `{}`, e, 0)
@@ -328,7 +329,7 @@ func FuzzStream(f *testing.F) {
 		endpoint := []bulkhead.Endpoint{bulkhead.ChatCompletions, bulkhead.Completions, bulkhead.Responses}[int(e)%3]
 		whole, want := pieces(t, in, len(in)+1, endpoint, true)
 		got, d := pieces(t, in, int(size)+1, endpoint, true)
-		if got != whole || d.Done != want.Done || (d.Err == nil) != (want.Err == nil) || d.Output != want.Output || d.Suspect != want.Suspect || !reflect.DeepEqual(d.Usage, want.Usage) {
+		if got != whole || d.Done != want.Done || (d.Err == nil) != (want.Err == nil) || d.Output != want.Output || d.UsageInvalid != want.UsageInvalid || !reflect.DeepEqual(d.Usage, want.Usage) {
 			t.Fatalf("pieces of %d: %q, %+v\nwhole: %q, %+v", int(size)+1, got, d, whole, want)
 		}
 		if d.Output < 0 || d.Usage != nil && !d.Usage.Valid() || len(got) > 7*len(in)+len(done)+1 {
@@ -356,7 +357,7 @@ func BenchmarkAnswer(b *testing.B) {
 	b.SetBytes(int64(len(reply)))
 	b.ReportAllocs()
 	for b.Loop() {
-		if _, err := New().Answer(b.Context(), c, &provider.Reply{Status: 200, Body: reply}); err != nil {
+		if _, err := New().Response(b.Context(), c, &provider.UpstreamResponse{Status: 200, Body: reply}); err != nil {
 			b.Fatal(err)
 		}
 	}

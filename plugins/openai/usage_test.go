@@ -14,11 +14,11 @@ func usageIn(t testing.TB, e bulkhead.Endpoint, members string) (*bulkhead.Usage
 	if !strings.Contains(members, `"choices"`) {
 		members += `,"choices":[{}]` // else the answer is empty
 	}
-	a, err := New().Answer(t.Context(), &provider.Call{Endpoint: e}, &provider.Reply{Status: 200, Body: []byte(`{` + members + `}`)})
+	a, err := New().Response(t.Context(), &provider.Call{Endpoint: e}, &provider.UpstreamResponse{Status: 200, Body: []byte(`{` + members + `}`)})
 	if err != nil || a.Err != nil {
 		t.Fatal(err, a.Err)
 	}
-	return a.Usage, a.Suspect
+	return a.Usage, a.UsageInvalid
 }
 
 // TestUsage: what is missing, odd or contradicts costs only itself.

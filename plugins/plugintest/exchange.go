@@ -11,6 +11,7 @@ import (
 
 	"github.com/bulkhead-ai/bulkhead"
 	"github.com/bulkhead-ai/bulkhead/plugins/provider"
+	"github.com/bulkhead-ai/bulkhead/plugins/sse"
 )
 
 // recorded lets an adapter that answers itself make its own exchanges.
@@ -29,7 +30,7 @@ func recorded(t *testing.T, a provider.Adapter) []Exchange {
 			if err != nil {
 				t.Fatalf("%s: %v", e, err)
 			}
-			x := Exchange{Name: fmt.Sprintf("recorded %s stream=%v", strings.ReplaceAll(string(e), "/", " "), stream), Call: c, Reply: string(body)}
+			x := Exchange{Name: fmt.Sprintf("recorded %s stream=%v", strings.ReplaceAll(string(e), "/", " "), stream), Call: c, Upstream: string(body)}
 			x.Usage = &bulkhead.Usage{Input: bound}
 			if streams(e) {
 				x.Usage.Output = bound // it echoes
@@ -46,7 +47,7 @@ func respond(ctx context.Context, a provider.Adapter, c *provider.Call) (body []
 		return nil, 0, err
 	}
 	var out bytes.Buffer
-	err = a.(provider.Answerer).Respond(ctx, c, r, func(status int, data []byte) error {
+	err = a.(provider.Responder).Respond(ctx, c, r, func(status int, data []byte) error {
 		if status != 200 {
 			return fmt.Errorf("status %d: %s", status, data)
 		}
@@ -75,13 +76,13 @@ func exchange(t *testing.T, a provider.Adapter, x Exchange, o Options) {
 
 func checkAnswer(t *testing.T, a provider.Adapter, x Exchange) {
 	t.Helper()
-	ans, err := a.Answer(ctx(t), &x.Call, &provider.Reply{Status: 200, Body: []byte(x.Reply)})
+	ans, err := a.Response(ctx(t), &x.Call, &provider.UpstreamResponse{Status: 200, Body: []byte(x.Upstream)})
 	if err != nil || ans.Err != nil {
 		t.Errorf("%s: answer: %+v, %v", x.Name, ans, err)
 		return
 	}
-	if !reflect.DeepEqual(ans.Usage, x.Usage) || ans.Suspect {
-		t.Errorf("%s: usage %+v (suspect %v), want %+v", x.Name, ans.Usage, ans.Suspect, x.Usage)
+	if !reflect.DeepEqual(ans.Usage, x.Usage) || ans.UsageInvalid {
+		t.Errorf("%s: usage %+v (suspect %v), want %+v", x.Name, ans.Usage, ans.UsageInvalid, x.Usage)
 	}
 }
 
@@ -97,11 +98,11 @@ func checkStream(t *testing.T, a provider.Adapter, x Exchange, batch int) string
 	defer s.Close()
 	var data, tail strings.Builder
 	var last provider.Delta
-	for rest := []byte(x.Reply); len(rest) > 0; {
+	for rest := []byte(x.Upstream); len(rest) > 0; {
 		var events []byte
 		for i := 0; i < batch && len(rest) > 0; i++ {
 			var one []byte
-			one, rest = provider.CutEvent(rest)
+			one, rest = sse.CutEvent(rest)
 			events = append(events, one...)
 		}
 		d, err := s.Translate(events)
@@ -138,14 +139,14 @@ func checkEnd(t *testing.T, x Exchange, last provider.Delta, tail, data string) 
 	if !last.Done || tail == "" {
 		t.Errorf("%s: done %v, terminal %q", x.Name, last.Done, tail)
 	}
-	if !reflect.DeepEqual(last.Usage, x.Usage) || last.Suspect {
-		t.Errorf("%s: usage %+v (suspect %v), want %+v", x.Name, last.Usage, last.Suspect, x.Usage)
+	if !reflect.DeepEqual(last.Usage, x.Usage) || last.UsageInvalid {
+		t.Errorf("%s: usage %+v (suspect %v), want %+v", x.Name, last.Usage, last.UsageInvalid, x.Usage)
 	}
 	if x.Usage != nil && last.Output < x.Usage.Output {
 		t.Errorf("%s: %d tokens estimated, %d delivered", x.Name, last.Output, x.Usage.Output)
 	}
-	if x.Hides != "" && strings.Contains(data+tail, x.Hides) {
-		t.Errorf("%s: %q is not hidden", x.Name, x.Hides)
+	if x.Secret != "" && strings.Contains(data+tail, x.Secret) {
+		t.Errorf("%s: %q is not hidden", x.Name, x.Secret)
 	}
 }
 
@@ -156,7 +157,7 @@ func cutShort(t *testing.T, a provider.Adapter, x Exchange) {
 		t.Fatal(err)
 	}
 	defer s.Close()
-	first, _ := provider.CutEvent([]byte(x.Reply))
+	first, _ := sse.CutEvent([]byte(x.Upstream))
 	if d, err := s.Translate(first); err != nil || d.Done {
 		t.Errorf("after one event: done %v, %v", d.Done, err)
 	}
@@ -166,12 +167,12 @@ func cutShort(t *testing.T, a provider.Adapter, x Exchange) {
 // the provider reported.
 func hostileUsage(t *testing.T, a provider.Adapter, x Exchange, field string) {
 	count := regexp.MustCompile(`("` + field + `":)\d+`)
-	if !count.MatchString(x.Reply) {
+	if !count.MatchString(x.Upstream) {
 		return
 	}
 	for _, v := range []string{"-1", "1e18", "1.5", `"12"`, "1000000000000000000", "NaN", "{}", "true", "01"} {
 		y := x
-		y.Reply = count.ReplaceAllString(x.Reply, "${1}"+v)
+		y.Upstream = count.ReplaceAllString(x.Upstream, "${1}"+v)
 		usage, suspect, failed := outcome(t, a, y)
 		if usage != nil && !failed && x.Usage != nil && (!usage.Valid() || usage.Total() > x.Usage.Total()) {
 			t.Errorf("%s %s: usage %+v is believed", field, v, *usage)
@@ -184,17 +185,17 @@ func hostileUsage(t *testing.T, a provider.Adapter, x Exchange, field string) {
 
 func outcome(t *testing.T, a provider.Adapter, x Exchange) (u *bulkhead.Usage, suspect, failed bool) {
 	if !x.Call.Stream {
-		ans, err := a.Answer(ctx(t), &x.Call, &provider.Reply{Status: 200, Body: []byte(x.Reply)})
+		ans, err := a.Response(ctx(t), &x.Call, &provider.UpstreamResponse{Status: 200, Body: []byte(x.Upstream)})
 		if err != nil {
 			return nil, false, true
 		}
-		return ans.Usage, ans.Suspect, ans.Err != nil
+		return ans.Usage, ans.UsageInvalid, ans.Err != nil
 	}
 	s, err := a.Stream(ctx(t), &x.Call)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer s.Close()
-	d, err := s.Translate([]byte(x.Reply))
-	return d.Usage, d.Suspect, err != nil || d.Err != nil
+	d, err := s.Translate([]byte(x.Upstream))
+	return d.Usage, d.UsageInvalid, err != nil || d.Err != nil
 }

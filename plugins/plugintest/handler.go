@@ -10,6 +10,8 @@ import (
 
 	"github.com/bulkhead-ai/bulkhead"
 	"github.com/bulkhead-ai/bulkhead/plugins/provider"
+	"github.com/bulkhead-ai/bulkhead/plugins/rawjson"
+	"github.com/bulkhead-ai/bulkhead/plugins/sse"
 )
 
 // Gateway is the smallest thing that serves clients through an adapter: no keys,
@@ -26,11 +28,11 @@ func (g *Gateway) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if err != nil {
 		return // the client is gone
 	}
-	model, _ := provider.String(provider.Find(body, "model"))
+	model, _ := rawjson.String(rawjson.Find(body, "model"))
 	c := &provider.Call{
 		Endpoint: bulkhead.Endpoint(strings.TrimPrefix(r.URL.Path, "/v1/")), Model: model, Body: body, Options: g.Options,
-		Stream:    string(provider.Find(body, "stream")) == "true",
-		ShowUsage: string(provider.Find(provider.Find(body, "stream_options"), "include_usage")) == "true",
+		Stream:       string(rawjson.Find(body, "stream")) == "true",
+		IncludeUsage: string(rawjson.Find(rawjson.Find(body, "stream_options"), "include_usage")) == "true",
 	}
 	if err := g.serve(r.Context(), w, c); err != nil {
 		e := bulkhead.AsError(err)
@@ -48,7 +50,7 @@ func (g *Gateway) serve(ctx context.Context, w http.ResponseWriter, c *provider.
 	t := &translation{g: g, c: c, w: w}
 	defer t.close()
 	if g.Adapter.Info().Local {
-		err = g.Adapter.(provider.Answerer).Respond(ctx, c, req, func(status int, data []byte) error { return t.take(ctx, status, data) })
+		err = g.Adapter.(provider.Responder).Respond(ctx, c, req, func(status int, data []byte) error { return t.take(ctx, status, data) })
 	} else {
 		err = g.forward(ctx, req, t)
 	}
@@ -79,7 +81,7 @@ func (g *Gateway) forward(ctx context.Context, req *provider.Request, t *transla
 		}
 		return t.take(ctx, resp.StatusCode, body)
 	}
-	var events provider.Events
+	var events sse.Splitter
 	buf := make([]byte, 4096)
 	for {
 		n, err := resp.Body.Read(buf)
@@ -108,7 +110,7 @@ type translation struct {
 	w      http.ResponseWriter
 	stream provider.Stream
 
-	started bulkhead.Started
+	started sse.ErrorWriter
 }
 
 func (t *translation) close() {
@@ -121,12 +123,12 @@ func (t *translation) take(ctx context.Context, status int, data []byte) error {
 	if t.c.Stream && status == 200 {
 		return t.events(ctx, data)
 	}
-	a, err := t.g.Adapter.Answer(ctx, t.c, &provider.Reply{Status: status, Body: data})
+	a, err := t.g.Adapter.Response(ctx, t.c, &provider.UpstreamResponse{Status: status, Body: data})
 	if err != nil {
 		return err
 	}
 	if a.Err != nil {
-		return a.Err.ForClient()
+		return a.Err.ClientError()
 	}
 	if a.Body != nil {
 		data = a.Body
@@ -141,7 +143,7 @@ func (t *translation) events(ctx context.Context, events []byte) (err error) {
 		if t.stream, err = t.g.Adapter.Stream(ctx, t.c); err != nil {
 			return err
 		}
-		t.started = bulkhead.Started{Format: bulkhead.FindEndpoint(string(t.c.Endpoint)).Format, Request: "req_test"}
+		t.started = sse.ErrorWriter{Format: bulkhead.FindEndpoint(string(t.c.Endpoint)).Format, Request: "req_test"}
 		t.w.Header().Set("Content-Type", "text/event-stream; charset=utf-8")
 	}
 	d, err := t.stream.Translate(events)
@@ -149,11 +151,11 @@ func (t *translation) events(ctx context.Context, events []byte) (err error) {
 		return err
 	}
 	for _, b := range [][]byte{d.Data, d.Terminal} {
-		t.started.Sent(b)
+		t.started.Observe(b)
 		t.w.Write(b)
 	}
 	if d.Err != nil {
-		t.w.Write(t.started.Fail(d.Err.ForClient()))
+		t.w.Write(t.started.ErrorEvents(d.Err.ClientError()))
 	}
 	http.NewResponseController(t.w).Flush()
 	return nil

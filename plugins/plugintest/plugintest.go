@@ -20,15 +20,16 @@ import (
 
 	"github.com/bulkhead-ai/bulkhead"
 	"github.com/bulkhead-ai/bulkhead/plugins/provider"
+	"github.com/bulkhead-ai/bulkhead/plugins/rawjson"
 )
 
 // Exchange is a request and what the provider answers to it.
 type Exchange struct {
-	Name  string
-	Call  provider.Call
-	Reply string          // the provider's body, or its events
-	Usage *bulkhead.Usage // what the adapter must read from it
-	Hides string          // text of the reply that the client must not get
+	Name     string
+	Call     provider.Call
+	Upstream string          // the provider's body, or its events
+	Usage    *bulkhead.Usage // what the adapter must read from it
+	Secret   string          // text of the reply that the client must not get
 }
 
 // Options say what the suite needs to know of an adapter.
@@ -58,7 +59,7 @@ func info(t *testing.T, a provider.Adapter) {
 	if !bulkhead.ValidName(i.Name) || i.Version == "" || len(i.Endpoints) == 0 {
 		t.Errorf("info is incomplete: %+v", i)
 	}
-	if _, ok := a.(provider.Answerer); i.Local && !ok {
+	if _, ok := a.(provider.Responder); i.Local && !ok {
 		t.Error("a local adapter must implement provider.Answerer")
 	}
 	if j := a.Info(); fmt.Sprint(i) != fmt.Sprint(j) {
@@ -69,7 +70,9 @@ func info(t *testing.T, a provider.Adapter) {
 const unknownField = "x_unknown"
 
 // streams reports whether an endpoint answers with the events that adapters translate.
-func streams(e bulkhead.Endpoint) bool { return len(bulkhead.FindEndpoint(string(e)).Ceilings) > 0 }
+func streams(e bulkhead.Endpoint) bool {
+	return len(bulkhead.FindEndpoint(string(e)).MaxOutputFields) > 0
+}
 
 // Sample is a valid request of an endpoint, with a field that nobody knows.
 func Sample(e bulkhead.Endpoint, stream bool) provider.Call {
@@ -108,7 +111,7 @@ func requests(t *testing.T, a provider.Adapter) {
 			var refused *bulkhead.Error
 			known := errors.As(err, &refused) && refused.Param == unknownField
 			if known { // an adapter that translates refuses by name what it does not know
-				c.Body = provider.Without(c.Body, unknownField)
+				c.Body = rawjson.RemoveMember(c.Body, unknownField)
 				r, err = a.Request(ctx(t), &c)
 			}
 			if err != nil {
@@ -141,7 +144,7 @@ func failures(t *testing.T, a provider.Adapter) {
 	}
 	for _, status := range []int{301, 400, 401, 402, 403, 404, 408, 409, 413, 422, 429, 451, 500, 502, 503, 504, 529} {
 		for _, body := range bodies {
-			ans, err := a.Answer(ctx(t), &c, &provider.Reply{Status: status, Body: []byte(body)})
+			ans, err := a.Response(ctx(t), &c, &provider.UpstreamResponse{Status: status, Body: []byte(body)})
 			if err != nil || ans.Err == nil {
 				t.Fatalf("%d %q: %+v, %v; want a failure", status, body, ans, err)
 			}
@@ -167,7 +170,7 @@ func garbage(t *testing.T, a provider.Adapter) {
 	for _, e := range a.Info().Endpoints {
 		for _, p := range pieces {
 			c := Sample(e, streams(e))
-			if ans, err := a.Answer(ctx(t), &c, &provider.Reply{Status: 200, Body: []byte(p)}); err == nil && ans.Usage != nil && !ans.Usage.Valid() {
+			if ans, err := a.Response(ctx(t), &c, &provider.UpstreamResponse{Status: 200, Body: []byte(p)}); err == nil && ans.Usage != nil && !ans.Usage.Valid() {
 				t.Errorf("%s: usage %+v from %q", e, *ans.Usage, p)
 			}
 			if !streams(e) {

@@ -11,23 +11,23 @@ import (
 	"github.com/bulkhead-ai/bulkhead"
 )
 
-// Part is a part of a multipart form and where its header and content lie in the body.
-type Part struct {
-	Name       string
-	File       bool
-	Head       int
-	Start, End int
+// FormPart is a part of a multipart form and where its header and content lie in the body.
+type FormPart struct {
+	Name        string
+	IsFile      bool
+	HeaderStart int
+	Start, End  int
 }
 
 // formName finds where a parser may see the name of a part.
 var formName = regexp.MustCompile(`(?i)[;\s]name\s*([*=]"?[\w.\[\]-]+"?)`)
 
-var errForm = bulkhead.E(bulkhead.CodeInvalidRequest, "The request body is not a valid multipart form.")
+var errForm = bulkhead.NewError(bulkhead.CodeInvalidRequest, "The request body is not a valid multipart form.")
 
-// EachPart calls f for every part of a multipart form, in order. mediaType is the body's,
+// EachFormPart calls f for every part of a multipart form, in order. mediaType is the body's,
 // with its boundary. It fails on what parsers read differently: text before the first
 // boundary or behind the last one, lines that do not end in CRLF, parts with no name or several.
-func EachPart(body []byte, mediaType string, f func(Part) error) error {
+func EachFormPart(body []byte, mediaType string, f func(FormPart) error) error {
 	kind, params, err := mime.ParseMediaType(mediaType)
 	if err != nil || kind != "multipart/form-data" || params["boundary"] == "" || strings.Contains(mediaType, "*") {
 		return errForm
@@ -50,7 +50,7 @@ func EachPart(body []byte, mediaType string, f func(Part) error) error {
 			len(names) != 1 || string(bytes.ReplaceAll(names[0][1], []byte(`"`), nil)) != "="+part.FormName() {
 			return errForm
 		}
-		if err := f(Part{part.FormName(), part.FileName() != "", start - len(headEnd) - len(head), start, at}); err != nil {
+		if err := f(FormPart{part.FormName(), part.FileName() != "", start - len(headEnd) - len(head), start, at}); err != nil {
 			return err
 		}
 	}

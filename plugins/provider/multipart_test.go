@@ -37,7 +37,7 @@ func TestHostileForms(t *testing.T) {
 			c.kind = "multipart/form-data; boundary=b"
 		}
 		got := ""
-		err := provider.EachPart([]byte(c.body), c.kind, func(p provider.Part) error { got += p.Name + " "; return nil })
+		err := provider.EachFormPart([]byte(c.body), c.kind, func(p provider.FormPart) error { got += p.Name + " "; return nil })
 		if (err == nil) != (c.want != "") || err == nil && got != c.want {
 			t.Errorf("%s: %q, %v, want %q", name, got, err, c.want)
 		}
@@ -56,13 +56,13 @@ func FuzzEachPart(f *testing.F) {
 	}
 	f.Fuzz(func(t *testing.T, body []byte) {
 		r := multipart.NewReader(bytes.NewReader(body), "b")
-		err := provider.EachPart(body, "multipart/form-data; boundary=b", func(p provider.Part) error {
+		err := provider.EachFormPart(body, "multipart/form-data; boundary=b", func(p provider.FormPart) error {
 			want, err := r.NextRawPart()
 			if err != nil {
 				t.Fatalf("%q: a part more than there are: %v", body, err)
 			}
 			content, err := io.ReadAll(want)
-			if err != nil || !bytes.Equal(content, body[p.Start:p.End]) || p.Name != want.FormName() || p.File != (want.FileName() != "") {
+			if err != nil || !bytes.Equal(content, body[p.Start:p.End]) || p.Name != want.FormName() || p.IsFile != (want.FileName() != "") {
 				t.Fatalf("%q: part %+v is %q, want %q of %q (%v)", body, p, body[p.Start:p.End], content, want.FormName(), err)
 			}
 			return nil

@@ -6,9 +6,9 @@ import (
 	"strings"
 )
 
-// PathStays reports whether an encoded path stays below the base URL at every server on the way.
+// IsSafePath reports whether an encoded path stays below the base URL at every server on the way.
 // What is still encoded after one decoding might be decoded again, and ";" ends a segment for some.
-func PathStays(encoded string) bool {
+func IsSafePath(encoded string) bool {
 	path, err := url.PathUnescape(encoded)
 	outside := func(segment string) bool {
 		segment, _, _ = strings.Cut(segment, ";")

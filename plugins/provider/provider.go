@@ -46,47 +46,47 @@ func ClientHeaders() []string {
 
 // Call is one attempt as an adapter sees it.
 type Call struct {
-	Endpoint  bulkhead.Endpoint
-	Model     string            // the provider's model name
-	Body      []byte            // the client's body; not to be modified or kept
-	Type      string            // the body's media type with its parameters; "" = JSON
-	Header    map[string]string // the client's, as far as ClientHeaders names them
-	Method    string            // HTTP method; "" = POST
-	ID        string            // the provider's id of the resource that the path names; "" = none
-	Stream    bool              // the client asked for a stream
-	ShowUsage bool              // the client gets the usage: it asked for it in the stream, or for a plain answer
-	MaxOutput int64             // > 0: clamp the request's ceiling of output tokens (of one choice) to this
-	Options   map[string]string // the provider's options of the desired state
+	Endpoint     bulkhead.Endpoint
+	Model        string            // the provider's model name
+	Body         []byte            // the client's body; not to be modified or kept
+	ContentType  string            // the body's media type with its parameters; "" = JSON
+	Header       map[string]string // the client's, as far as ClientHeaders names them
+	Method       string            // HTTP method; "" = POST
+	ID           string            // the provider's id of the resource that the path names; "" = none
+	Stream       bool              // the client asked for a stream
+	IncludeUsage bool              // the client gets the usage: it asked for it in the stream, or for a plain answer
+	MaxOutput    int64             // > 0: clamp the request's ceiling of output tokens (of one choice) to this
+	Options      map[string]string // the provider's options of the desired state
 }
 
 // Request is what to send to the provider.
 type Request struct {
-	Method     string            // HTTP method; "" = POST
-	Path       string            // below the provider's base URL, percent-encoded as it is to be sent, e.g. "/chat/completions"
-	Query      string            // encoded, without the question mark
-	Header     map[string]string // provider-specific; never a credential
-	Body       []byte
-	Type       string   // the body's media type; "" = JSON
-	InputBound int64    // no more prompt tokens than this can be charged; 0 = unknown, the worker then bounds by bytes
-	Changed    []string // fields of the client's request that the provider gets otherwise or not at all, such as "seed"; the client is told
-	Verbatim   bool     // Answer.Body will be nil, so that a large answer can pass while it comes; unknown to plugins
+	Method      string            // HTTP method; "" = POST
+	Path        string            // below the provider's base URL, percent-encoded as it is to be sent, e.g. "/chat/completions"
+	Query       string            // encoded, without the question mark
+	Header      map[string]string // provider-specific; never a credential
+	Body        []byte
+	ContentType string   // the body's media type; "" = JSON
+	InputBound  int64    // no more prompt tokens than this can be charged; 0 = unknown, the worker then bounds by bytes
+	Changed     []string // fields of the client's request that the provider gets otherwise or not at all, such as "seed"; the client is told
+	Verbatim    bool     // Answer.Body will be nil, so that a large answer can pass while it comes; unknown to plugins
 }
 
-// Reply is a provider's complete answer.
-type Reply struct {
+// UpstreamResponse is a provider's complete answer.
+type UpstreamResponse struct {
 	Status int
 	Header map[string]string // in lower case: the type of the content, and what names classes of errors or counts; see the worker's upstream package
 	Body   []byte
 }
 
-// Answer is a complete answer, translated.
-type Answer struct {
-	Body    []byte          // what the client gets; nil = the provider's body unchanged
-	Type    string          // its media type; "" = JSON
-	Usage   *bulkhead.Usage // nil = the provider reported none; 0 for a prompt or an output that it did not count
-	Suspect bool            // a part of the report was not believable (negative, fractional, contradictory); Usage is the rest
-	Tier    string          // service tier that the provider names in the answer, as price books do; "" = the usual one
-	Err     *Failure        // set when the provider answered with an error
+// Response is a complete answer, translated.
+type Response struct {
+	Body         []byte          // what the client gets; nil = the provider's body unchanged
+	ContentType  string          // its media type; "" = JSON
+	Usage        *bulkhead.Usage // nil = the provider reported none; 0 for a prompt or an output that it did not count
+	UsageInvalid bool            // a part of the report was not believable (negative, fractional, contradictory); Usage is the rest
+	Tier         string          // service tier that the provider names in the answer, as price books do; "" = the usual one
+	Err          *Failure        // set when the provider answered with an error
 }
 
 // Failure is an error of the provider in the gateway's words.
@@ -102,25 +102,25 @@ type Failure struct {
 
 // NewFailure returns a Failure with the kind and sentence of the code.
 func NewFailure(c bulkhead.Code) *Failure {
-	return &Failure{Kind: c.Kind(), Code: c, Message: c.Sentence()}
+	return &Failure{Kind: c.Kind(), Code: c, Message: c.Message()}
 }
 
-// ForClient returns f as the error that the client gets.
-func (f *Failure) ForClient() *bulkhead.Error {
+// ClientError returns f as the error that the client gets.
+func (f *Failure) ClientError() *bulkhead.Error {
 	return &bulkhead.Error{Kind: f.Kind, Code: f.Code, Message: f.Message, Param: f.Param, RetryAfter: time.Duration(f.RetryAfter) * time.Millisecond}
 }
 
 // Delta is what one or more events of a stream became. Data and Terminal are
 // this call's events only; the other fields say what is known so far.
 type Delta struct {
-	Data     []byte          // whole events for the client
-	Terminal []byte          // events that finish the answer (finish_reason, usage, [DONE]): held back until the books are closed, or until Data follows
-	Usage    *bulkhead.Usage // what all usage reports say together, as in Answer; nil = none yet
-	Suspect  bool            // a part of a usage report was not believable
-	Tier     string          // as in Answer
-	Output   int64           // estimate of output tokens delivered, at least one for each event with text; never above the request's ceiling unless the provider passed it
-	Done     bool            // the answer is complete: whatever follows is not read
-	Err      *Failure        // the provider reported an error inside the stream; Data and Terminal before it still hold
+	Data         []byte          // whole events for the client
+	Terminal     []byte          // events that finish the answer (finish_reason, usage, [DONE]): held back until the books are closed, or until Data follows
+	Usage        *bulkhead.Usage // what all usage reports say together, as in Answer; nil = none yet
+	UsageInvalid bool            // a part of a usage report was not believable
+	Tier         string          // as in Answer
+	Output       int64           // estimate of output tokens delivered, at least one for each event with text; never above the request's ceiling unless the provider passed it
+	Done         bool            // the answer is complete: whatever follows is not read
+	Err          *Failure        // the provider reported an error inside the stream; Data and Terminal before it still hold
 }
 
 // Adapter translates for one kind of provider. Methods may be called
@@ -131,8 +131,8 @@ type Adapter interface {
 	// Request translates a call. An error of type *bulkhead.Error is shown to
 	// the client; any other is an adapter failure (502).
 	Request(ctx context.Context, c *Call) (*Request, error)
-	// Answer translates a complete answer, whatever its status.
-	Answer(ctx context.Context, c *Call, r *Reply) (*Answer, error)
+	// Response translates a complete answer, whatever its status.
+	Response(ctx context.Context, c *Call, r *UpstreamResponse) (*Response, error)
 	// Stream starts the translation of an event stream that the provider
 	// answered with status 200. Of a stream in Amazon's binary frames each message comes
 	// as a server-sent event: its name is the :event-type or :exception-type, its data the
@@ -155,9 +155,9 @@ type Stream interface {
 	Close()
 }
 
-// Answerer is implemented by adapters with Info.Local: they produce the
+// Responder is implemented by adapters with Info.Local: they produce the
 // provider's answer themselves. Emit gets the provider's body (plain answers)
 // or its events one by one; it fails when the client is gone.
-type Answerer interface {
+type Responder interface {
 	Respond(ctx context.Context, c *Call, r *Request, emit func(status int, data []byte) error) error
 }

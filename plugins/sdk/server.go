@@ -45,7 +45,7 @@ func (s *Server) Request(ctx context.Context, c *wire.Call) (*wire.RequestReply,
 
 // Answer implements the protocol.
 func (s *Server) Answer(ctx context.Context, r *wire.AnswerRequest) (*wire.AnswerReply, error) {
-	a, err := s.adapter.Answer(ctx, r.GetCall().Provider(), &provider.Reply{Status: int(r.GetStatus()), Header: r.GetHeader(), Body: r.GetBody()})
+	a, err := s.adapter.Response(ctx, r.GetCall().Provider(), &provider.UpstreamResponse{Status: int(r.GetStatus()), Header: r.GetHeader(), Body: r.GetBody()})
 	if err != nil {
 		return nil, err
 	}
@@ -86,7 +86,7 @@ func (s *Server) Stream(g grpc.BidiStreamingServer[wire.StreamPart, wire.Delta])
 
 // Respond implements the protocol.
 func (s *Server) Respond(r *wire.RespondRequest, g grpc.ServerStreamingServer[wire.Chunk]) error {
-	a, ok := s.adapter.(provider.Answerer)
+	a, ok := s.adapter.(provider.Responder)
 	if !ok {
 		return status.Error(codes.Unimplemented, "the adapter does not answer itself")
 	}

@@ -10,6 +10,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead/plugins/normalize"
 	"github.com/bulkhead-ai/bulkhead/plugins/provider"
 	"github.com/bulkhead-ai/bulkhead/plugins/sdk"
+	"github.com/bulkhead-ai/bulkhead/plugins/sse"
 	"github.com/bulkhead-ai/bulkhead/plugins/translate"
 )
 
@@ -27,37 +28,37 @@ func (adapter) Info() provider.Info {
 // Request writes a client's request in the provider's words. What the provider cannot do is
 // refused by the name of the client's field.
 func (adapter) Request(_ context.Context, c *provider.Call) (*provider.Request, error) {
-	return translate.Request(c, "/generate", func(t *translate.Turn) (translate.Object, error) {
+	return translate.BuildRequest(c, "/generate", func(t *translate.Request) (translate.Object, error) {
 		var lines []translate.Object
 		for _, m := range append([]translate.Message{{Role: translate.System, Parts: t.System}}, t.Messages...) {
 			for _, p := range m.Parts {
 				if p.Kind != translate.Text {
-					return nil, translate.Refuse(p.Field)
+					return nil, translate.UnsupportedField(p.Field)
 				}
 				lines = append(lines, translate.Object{"from": [...]string{"user", "model", "system"}[m.Role], "text": p.Text})
 			}
 		}
 		for field, asked := range map[string]bool{"tools": t.Tools != nil, "response_format": t.Format != nil, "reasoning": t.Reasoning != nil} {
 			if asked {
-				return nil, translate.Refuse(field)
+				return nil, translate.UnsupportedField(field)
 			}
 		}
 		return translate.Object{"model": c.Model, "lines": lines, "most": t.MaxOutput, "stop": t.Stop, "stream": t.Stream,
-			"temperature": t.Temperature, "top_p": t.TopP, "top_k": t.TopK}.Set(), nil
+			"temperature": t.Temperature, "top_p": t.TopP, "top_k": t.TopK}.OmitEmpty(), nil
 	})
 }
 
-// Answer writes the provider's answer in the client's API.
-func (adapter) Answer(_ context.Context, c *provider.Call, r *provider.Reply) (*provider.Answer, error) {
+// Response writes the provider's answer in the client's API.
+func (adapter) Response(_ context.Context, c *provider.Call, r *provider.UpstreamResponse) (*provider.Response, error) {
 	if r.Status != 200 {
-		return &provider.Answer{Err: normalize.Failure(r.Status, r.Body, c.Body)}, nil
+		return &provider.Response{Err: normalize.ParseFailure(r.Status, r.Body, c.Body)}, nil
 	}
-	return translate.Answer(c, func(w *translate.Writer) error { return read(r.Body, w) })
+	return translate.BuildResponse(c, func(w *translate.Writer) error { return read(r.Body, w) })
 }
 
 // Stream does so with an answer in events.
 func (adapter) Stream(ctx context.Context, c *provider.Call) (provider.Stream, error) {
-	return translate.Stream(ctx, c, func(e *provider.Event, w *translate.Writer) error { return read(e.Data, w) }), nil
+	return translate.NewStream(ctx, c, func(e *sse.Event, w *translate.Writer) error { return read(e.Data, w) }), nil
 }
 
 func read(answer []byte, w *translate.Writer) error {
@@ -68,8 +69,8 @@ func read(answer []byte, w *translate.Writer) error {
 	}
 	err := json.Unmarshal(answer, &a)
 	w.Text(a.Text)
-	w.Report("usage", a.Usage)
-	if why, ok := map[string]translate.Finish{"done": translate.Stopped, "full": translate.Length}[a.End]; ok {
+	w.AddUsageReport("usage", a.Usage)
+	if why, ok := map[string]translate.FinishReason{"done": translate.Stopped, "full": translate.Length}[a.End]; ok {
 		w.Finish(why, "")
 	}
 	return err

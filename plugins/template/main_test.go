@@ -14,10 +14,10 @@ func TestConformance(t *testing.T) {
 	for _, e := range (adapter{}).Info().Endpoints {
 		o.Exchanges = append(o.Exchanges, plugintest.Exchange{
 			Name: string(e[:4]) + " plain", Call: plugintest.Sample(e, false),
-			Reply: `{"text":"Hello.","end":"done","usage":{"input_tokens":9,"output_tokens":2}}`, Usage: &bulkhead.Usage{Input: 9, Output: 2},
+			Upstream: `{"text":"Hello.","end":"done","usage":{"input_tokens":9,"output_tokens":2}}`, Usage: &bulkhead.Usage{Input: 9, Output: 2},
 		}, plugintest.Exchange{
 			Name: string(e[:4]) + " stream", Call: plugintest.Sample(e, true),
-			Reply: "data: {\"text\":\"Hel\"}\n\ndata: {\"text\":\"lo.\"}\n\ndata: {\"end\":\"full\",\"usage\":{\"input_tokens\":9,\"output_tokens\":2}}\n\n", Usage: &bulkhead.Usage{Input: 9, Output: 2},
+			Upstream: "data: {\"text\":\"Hel\"}\n\ndata: {\"text\":\"lo.\"}\n\ndata: {\"end\":\"full\",\"usage\":{\"input_tokens\":9,\"output_tokens\":2}}\n\n", Usage: &bulkhead.Usage{Input: 9, Output: 2},
 		})
 	}
 	plugintest.Run(t, func(*testing.T) provider.Adapter { return adapter{} }, o)

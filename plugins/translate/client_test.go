@@ -10,7 +10,7 @@ import (
 	"strings"
 
 	"github.com/bulkhead-ai/bulkhead"
-	"github.com/bulkhead-ai/bulkhead/plugins/provider"
+	"github.com/bulkhead-ai/bulkhead/plugins/sse"
 )
 
 // said is what a client understands of an answer, in words of no API.
@@ -45,8 +45,8 @@ func newClient(e bulkhead.Endpoint, showUsage bool) client {
 func follow(c client, stream []byte) (*said, error) {
 	for len(stream) > 0 {
 		var one []byte
-		one, stream = provider.CutEvent(stream)
-		e := provider.ParseEvent(one)
+		one, stream = sse.CutEvent(stream)
+		e := sse.ParseEvent(one)
 		if !e.HasData || bytes.Count(one, []byte("\n")) > 3 {
 			return nil, fmt.Errorf("odd event %q", one)
 		}

@@ -48,7 +48,7 @@ func TestCrossing(t *testing.T) {
 				if e == bulkhead.Responses {
 					c.Body = []byte(`{"model":"m","input":"hi"}`)
 				}
-				a, err := from.adapter.Answer(t.Context(), &c, &provider.Reply{Status: 200, Body: []byte(from.reply)})
+				a, err := from.adapter.Response(t.Context(), &c, &provider.UpstreamResponse{Status: 200, Body: []byte(from.reply)})
 				if err != nil || a.Err != nil {
 					t.Errorf("%s %s: %+v, %v", from.name, e, a, err)
 					continue

@@ -2,10 +2,10 @@ package translate
 
 import (
 	"github.com/bulkhead-ai/bulkhead"
-	"github.com/bulkhead-ai/bulkhead/plugins/provider"
+	"github.com/bulkhead-ai/bulkhead/plugins/rawjson"
 )
 
-// Instruct returns a request's body with text where the API has what the operator tells the model:
+// AddInstructions returns a request's body with text where the API has what the operator tells the model:
 // above the client's own system text, and apart from it where the API can hold two. An endpoint
 // that generates no text gets none.
 //
@@ -13,15 +13,15 @@ import (
 //	messages            the first block of system
 //	responses           the beginning of instructions
 //	completions         the beginning of each prompt in text
-func Instruct(e bulkhead.Endpoint, body []byte, text string) []byte {
-	quoted := provider.Quote(text)
+func AddInstructions(e bulkhead.Endpoint, body []byte, text string) []byte {
+	quoted := rawjson.Quote(text)
 	switch e {
 	case bulkhead.ChatCompletions:
 		return above(body, "messages", func(list []byte) string { return element(`{"role":"system","content":`+quoted+`}`, list) })
 	case bulkhead.Messages, bulkhead.CountTokens:
 		ours := `{"type":"text","text":` + quoted + `}`
 		return above(body, "system", func(theirs []byte) string {
-			if provider.IsNull(theirs) || theirs[0] == '"' && len(theirs) == len(`""`) {
+			if rawjson.IsNull(theirs) || theirs[0] == '"' && len(theirs) == len(`""`) {
 				return "[" + ours + "]"
 			}
 			if theirs[0] == '"' {
@@ -33,16 +33,16 @@ func Instruct(e bulkhead.Endpoint, body []byte, text string) []byte {
 		return above(body, "instructions", func(theirs []byte) string { return before(text, theirs) })
 	case bulkhead.Completions:
 		return above(body, "prompt", func(theirs []byte) string {
-			if provider.IsNull(theirs) || theirs[0] != '[' {
+			if rawjson.IsNull(theirs) || theirs[0] != '[' {
 				return before(text, theirs)
 			}
-			var edits []provider.Edit
-			provider.EachText(theirs, func(_ []byte, start, end, depth int) {
+			var edits []rawjson.Edit
+			rawjson.EachText(theirs, func(_ []byte, start, end, depth int) {
 				if depth == 1 && theirs[start] == '"' {
-					edits = append(edits, provider.Edit{Start: start, End: end, Text: before(text, theirs[start:end])})
+					edits = append(edits, rawjson.Edit{Start: start, End: end, Text: before(text, theirs[start:end])})
 				}
 			})
-			return string(provider.Splice(theirs, edits))
+			return string(rawjson.Splice(theirs, edits))
 		})
 	}
 	return body
@@ -50,18 +50,18 @@ func Instruct(e bulkhead.Endpoint, body []byte, text string) []byte {
 
 // above returns body with the member name as change makes it of the present value; nil = it is absent.
 func above(body []byte, name string, change func(value []byte) string) []byte {
-	var edits []provider.Edit
+	var edits []rawjson.Edit
 	// The body was scanned.
-	_ = provider.EachMember(body, func(key []byte, start, end int) bool {
+	_ = rawjson.EachMember(body, func(key []byte, start, end int) bool {
 		if string(key) == name {
-			edits = []provider.Edit{{Start: start, End: end, Text: change(body[start:end])}}
+			edits = []rawjson.Edit{{Start: start, End: end, Text: change(body[start:end])}}
 		}
 		return edits == nil
 	})
 	if value := change(nil); edits == nil && value != "" {
-		edits = []provider.Edit{provider.InsertMember(body, name, value)}
+		edits = []rawjson.Edit{rawjson.InsertMember(body, name, value)}
 	}
-	return provider.Splice(body, edits)
+	return rawjson.Splice(body, edits)
 }
 
 // element returns a JSON array with first in front of the elements of list, which may be no array:
@@ -70,7 +70,7 @@ func element(first string, list []byte) string {
 	if len(list) == 0 || list[0] != '[' {
 		return string(list)
 	}
-	if provider.EachElement(list, func([]byte) bool { first += ","; return false }) != nil {
+	if rawjson.EachElement(list, func([]byte) bool { first += ","; return false }) != nil {
 		return string(list)
 	}
 	return "[" + first + string(list[1:])
@@ -78,8 +78,8 @@ func element(first string, list []byte) string {
 
 // before returns text and the JSON string theirs as one.
 func before(text string, theirs []byte) string {
-	if own, ok := provider.String(theirs); ok && own != "" {
+	if own, ok := rawjson.String(theirs); ok && own != "" {
 		text += "\n\n" + own
 	}
-	return provider.Quote(text)
+	return rawjson.Quote(text)
 }

@@ -27,7 +27,7 @@ func TestInstruct(t *testing.T) {
 		{"completions", `{"prompt":["x",[1,2]]}`, `{"prompt":["Be \"kind\".\n\nx",[1,2]]}`},
 		{"embeddings", `{"input":"x"}`, `{"input":"x"}`},
 	} {
-		got := Instruct(c.endpoint, []byte(c.body), `Be "kind".`)
+		got := AddInstructions(c.endpoint, []byte(c.body), `Be "kind".`)
 		if string(got) != c.want || !json.Valid(got) {
 			t.Errorf("%s %s\nbecame %s\nwant   %s", c.endpoint, c.body, got, c.want)
 		}

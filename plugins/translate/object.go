@@ -13,9 +13,9 @@ import (
 // Object is a JSON object of a provider's API.
 type Object map[string]any
 
-// Set removes the fields that have no value, such as "", 0 and an empty list, and returns o:
+// OmitEmpty removes the fields that have no value, such as "", 0 and an empty list, and returns o:
 // what a client has not set does not go to the provider.
-func (o Object) Set() Object {
+func (o Object) OmitEmpty() Object {
 	maps.DeleteFunc(o, func(_ string, value any) bool {
 		v := reflect.ValueOf(value)
 		return !v.IsValid() || v.IsZero() || (v.Kind() == reflect.Slice || v.Kind() == reflect.Map) && v.Len() == 0
@@ -23,9 +23,9 @@ func (o Object) Set() Object {
 	return o
 }
 
-// Request returns the request in c for the path, with the body that write makes of its Turn.
-func Request(c *provider.Call, path string, write func(*Turn) (Object, error)) (*provider.Request, error) {
-	t, err := Read(c)
+// BuildRequest returns the request in c for the path, with the body that write makes of its Turn.
+func BuildRequest(c *provider.Call, path string, write func(*Request) (Object, error)) (*provider.Request, error) {
+	t, err := ParseRequest(c)
 	if err != nil {
 		return nil, err
 	}
@@ -33,7 +33,7 @@ func Request(c *provider.Call, path string, write func(*Turn) (Object, error)) (
 	if err != nil {
 		return nil, err
 	}
-	dropped, err := t.Rest()
+	dropped, err := t.CheckRemaining()
 	if err != nil {
 		return nil, err
 	}
@@ -51,7 +51,7 @@ func Request(c *provider.Call, path string, write func(*Turn) (Object, error)) (
 	return &provider.Request{Path: path, Body: raw, Changed: slices.Compact(changed)}, err
 }
 
-// Offered returns the tools that the model may call.
-func (t *Turn) Offered() []Tool {
-	return slices.DeleteFunc(slices.Clone(t.Tools), func(f Tool) bool { return t.Choice.Only != nil && !slices.Contains(t.Choice.Only, f.Name) })
+// AllowedTools returns the tools that the model may call.
+func (t *Request) AllowedTools() []Tool {
+	return slices.DeleteFunc(slices.Clone(t.Tools), func(f Tool) bool { return t.ToolChoice.Only != nil && !slices.Contains(t.ToolChoice.Only, f.Name) })
 }

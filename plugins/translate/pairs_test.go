@@ -14,6 +14,7 @@ import (
 
 	"github.com/bulkhead-ai/bulkhead"
 	"github.com/bulkhead-ai/bulkhead/plugins/provider"
+	"github.com/bulkhead-ai/bulkhead/plugins/rawjson"
 	"github.com/bulkhead-ai/bulkhead/plugins/translate"
 )
 
@@ -26,7 +27,7 @@ var piece = regexp.MustCompile(`[wkg]\d+_|cache_control|cachePoint`)
 // carried returns what a conversation must still have at a provider, in its order: texts and
 // arguments, marks for the cache, thinking where the provider reads it; and the ids of calls and
 // results.
-func carried(t *translate.Turn, to string) (said, ids []string) {
+func carried(t *translate.Request, to string) (said, ids []string) {
 	var walk func(parts []translate.Part)
 	walk = func(parts []translate.Part) {
 		for _, p := range parts {
@@ -115,7 +116,7 @@ func TestPairs(t *testing.T) {
 				}
 				served++
 				said := func(body []byte) []byte {
-					return slices.Concat(provider.Find(body, "messages"), provider.Find(body, "contents"), provider.Find(body, "input"))
+					return slices.Concat(rawjson.Find(body, "messages"), rawjson.Find(body, "contents"), rawjson.Find(body, "input"))
 				}
 				lost := bytes.Contains(raw, []byte(`"cache_control"`)) && !bytes.Contains(r.Body, []byte(`"cache`))
 				want, calls := carried(turn, to.name)
@@ -157,7 +158,7 @@ func TestPrefixStays(t *testing.T) {
 						t.Fatal(err)
 					}
 					if r, err := to.adapter.Request(t.Context(), &provider.Call{Endpoint: e, Model: to.model, Body: raw}); err == nil { // else TestPairs says why not
-						said[i] = string(slices.Concat(provider.Find(r.Body, "messages"), provider.Find(r.Body, "contents"), provider.Find(r.Body, "input")))
+						said[i] = string(slices.Concat(rawjson.Find(r.Body, "messages"), rawjson.Find(r.Body, "contents"), rawjson.Find(r.Body, "input")))
 					}
 				}
 				if (said[0] == "") != (said[1] == "") || !strings.HasPrefix(said[1], strings.TrimSuffix(said[0], "]")) {
@@ -171,16 +172,16 @@ func TestPrefixStays(t *testing.T) {
 // TestGoldenRequests shows one conversation, from clients of each API, as each provider gets it.
 func TestGoldenRequests(t *testing.T) {
 	call := func(id, city string) translate.Part {
-		return translate.Part{Kind: translate.Call, ID: id, Name: "weather", Arguments: `{"city":"` + city + `"}`}
+		return translate.Part{Kind: translate.ToolCall, ID: id, Name: "weather", Arguments: `{"city":"` + city + `"}`}
 	}
 	for _, to := range sides {
 		var got strings.Builder
 		for _, e := range apis {
 			result := func(id, text string) translate.Part {
-				return translate.Part{Kind: translate.Result, ID: id, Name: "weather", Parts: []translate.Part{{Text: text}}, Failed: text == "no such city"}
+				return translate.Part{Kind: translate.ToolResult, ID: id, Name: "weather", Parts: []translate.Part{{Text: text}}, Failed: text == "no such city"}
 			}
-			turn := &translate.Turn{
-				System: []translate.Part{{Text: "Be brief."}}, MaxOutput: 500, Temperature: "0.5", OneCall: true, User: "ann",
+			turn := &translate.Request{
+				System: []translate.Part{{Text: "Be brief."}}, MaxOutput: 500, Temperature: "0.5", NoParallelCalls: true, User: "ann",
 				Tools:     []translate.Tool{{Name: "weather", Description: "Tells the weather.", Schema: json.RawMessage(`{"type":"object","properties":{"city":{"type":"string"}}}`)}},
 				Reasoning: &translate.Reasoning{Effort: "low"},
 				Messages: []translate.Message{

@@ -18,11 +18,11 @@ allowed_callers=["direct"] background=false citations=[] citations={"enabled":fa
 logit_bias={} logprobs=false logprobs=[] modalities=["text"] n=1 parallel_tool_calls=true presence_penalty=0 presence_penalty=0.0 store=false
 service_tier="auto" service_tier="default" service_tier="standard_only" speed="standard" top_logprobs=0 truncation="disabled"`
 
-// Read returns the request in c as a Turn, which shares memory with c.Body. Its MaxOutput is
+// ParseRequest returns the request in c as a Turn, which shares memory with c.Body. Its MaxOutput is
 // within c.MaxOutput. An error is a *bulkhead.Error that names the field at fault.
 //
 // One reader knows the words of all three APIs, since the same word means the same in each.
-func Read(c *provider.Call) (*Turn, error) {
+func ParseRequest(c *provider.Call) (*Request, error) {
 	o := begin(c)
 	r := o.reader
 	if !slices.Contains([]string{"", "2023-06-01", "2026-10-21"}, c.Header["Anthropic-Version"]) {
@@ -47,17 +47,17 @@ func Read(c *provider.Call) (*Turn, error) {
 	return r.turn, r.err
 }
 
-// Take returns the raw value of a field that the Turn has no place for, such as "seed" or
+// TakeField returns the raw value of a field that the Turn has no place for, such as "seed" or
 // "text.verbosity", and marks it as carried; nil = the client has not set it.
-func (t *Turn) Take(name string) json.RawMessage {
+func (t *Request) TakeField(name string) json.RawMessage {
 	value := t.rest[name]
 	delete(t.rest, name)
 	return value
 }
 
-// Rest returns the names of the fields that nobody has taken and that change nothing which a
+// CheckRemaining returns the names of the fields that nobody has taken and that change nothing which a
 // client can count on, for provider.Request.Changed. If there is another one, it is the error.
-func (t *Turn) Rest() (dropped []string, err error) {
+func (t *Request) CheckRemaining() (dropped []string, err error) {
 	rows := strings.Fields(harmless)
 	for _, path := range slices.Sorted(maps.Keys(t.rest)) {
 		i := slices.IndexFunc(rows, func(row string) bool {
@@ -65,7 +65,7 @@ func (t *Turn) Rest() (dropped []string, err error) {
 			return strings.Contains("."+path+".", "."+name+".") && (!only || value == string(t.rest[path]))
 		})
 		if i < 0 {
-			return nil, Refuse(path)
+			return nil, UnsupportedField(path)
 		}
 		dropped = append(dropped, strings.Split(rows[i], "=")[0])
 	}
@@ -118,7 +118,7 @@ func (o object) effort(name string) string {
 }
 
 // add puts parts into the last message if that has the role, else into a new one.
-func (t *Turn) add(role Role, parts ...Part) {
+func (t *Request) add(role Role, parts ...Part) {
 	if n := len(t.Messages); len(parts) > 0 && (n == 0 || t.Messages[n-1].Role != role) {
 		t.Messages = append(t.Messages, Message{Role: role})
 	}
@@ -135,13 +135,13 @@ func (r *reader) settle() {
 	for _, m := range said {
 		var results []Part
 		for _, p := range m.Parts {
-			if p.Kind != Result {
+			if p.Kind != ToolResult {
 				r.turn.add(m.Role, p)
 			}
-			if found := r.results[p.ID]; p.Kind == Call && len(found) > 0 {
+			if found := r.results[p.ID]; p.Kind == ToolCall && len(found) > 0 {
 				found[0].Name, r.results[p.ID] = p.Name, found[1:]
 				results = append(results, found[0])
-			} else if p.Kind == Call {
+			} else if p.Kind == ToolCall {
 				r.fail(p.Field, "followed by its result, and there is none for the call "+p.ID)
 			}
 		}

@@ -24,11 +24,11 @@ func FuzzRead(f *testing.F) {
 	}
 	f.Fuzz(func(t *testing.T, body []byte) {
 		var in any
-		turn, err := Read(&provider.Call{Endpoint: bulkhead.ChatCompletions, Body: body})
+		turn, err := ParseRequest(&provider.Call{Endpoint: bulkhead.ChatCompletions, Body: body})
 		if err != nil || json.Unmarshal(body, &in) != nil {
 			return
 		}
-		dropped, err := turn.Rest()
+		dropped, err := turn.CheckRemaining()
 		if err != nil {
 			return
 		}

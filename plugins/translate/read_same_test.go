@@ -27,11 +27,11 @@ func TestSameTurn(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			got, err := Read(&provider.Call{Endpoint: endpoint, Body: body})
+			got, err := ParseRequest(&provider.Call{Endpoint: endpoint, Body: body})
 			if err != nil {
 				t.Fatalf("seed %d, %s: %v\n%s", seed, endpoint, err, body)
 			}
-			if rest, err := got.Rest(); show(got) != show(want) || len(rest) > 0 || err != nil {
+			if rest, err := got.CheckRemaining(); show(got) != show(want) || len(rest) > 0 || err != nil {
 				t.Fatalf("seed %d, %s: %s\n%s\nwant\n%s\nrest %q, %v", seed, endpoint, body, show(got), show(want), rest, err)
 			}
 		}
@@ -39,22 +39,22 @@ func TestSameTurn(t *testing.T) {
 }
 
 // Writers write a Turn in each API, and change it to what the API can say.
-var Writers = map[bulkhead.Endpoint]func(*Turn) dict{chatAPI: writeChat, responsesAPI: writeResponses, messagesAPI: writeMessages}
+var Writers = map[bulkhead.Endpoint]func(*Request) dict{chatAPI: writeChat, responsesAPI: writeResponses, messagesAPI: writeMessages}
 
-func RandomTurn(r *rand.Rand) *Turn {
+func RandomTurn(r *rand.Rand) *Request {
 	n := 0
 	mark := func(what string) string { n++; return fmt.Sprint(what, n, "_") } // TestPairs finds them again
 	word := func() string {
 		return [...]string{"a", "b c", "é\n", `"\`, "{}", "null"}[r.IntN(6)] + [...]string{"", mark(" w"), mark("\nw")}[r.IntN(3)]
 	}
 	cached := func() string { return [...]string{"", "", "5m", "1h"}[r.IntN(4)] }
-	t := &Turn{MaxOutput: 1 + r.Int64N(9999), Temperature: "0.5", User: "u", OneCall: r.IntN(2) == 0}
+	t := &Request{MaxOutput: 1 + r.Int64N(9999), Temperature: "0.5", User: "u", NoParallelCalls: r.IntN(2) == 0}
 	for range r.IntN(3) {
 		t.System = append(t.System, Part{Text: word()})
 	}
 	for i := range r.IntN(3) {
 		t.Tools = append(t.Tools, Tool{Name: fmt.Sprint("f", i), Description: word(), Schema: json.RawMessage(`{"type":"object"}`), Strict: r.IntN(2) == 0})
-		t.Choice = [...]Choice{{}, {None: true}, {Must: true}, {Must: true, Only: []string{"f0"}}}[r.IntN(4)]
+		t.ToolChoice = [...]ToolChoice{{}, {None: true}, {Required: true}, {Required: true, Only: []string{"f0"}}}[r.IntN(4)]
 	}
 	if r.IntN(2) == 0 {
 		t.Format = &Format{Name: "n", Schema: json.RawMessage(`{"type":"object"}`), Strict: true}
@@ -79,11 +79,11 @@ func RandomTurn(r *rand.Rand) *Turn {
 		}
 		t.add(Assistant, Part{Text: word()})
 		for i := range r.IntN(3) {
-			t.add(Assistant, Part{Kind: Call, ID: fmt.Sprint(i), Name: "f", Arguments: [...]string{"{}", `{"x":"\"é` + mark(" w") + `"}`}[r.IntN(2)]})
+			t.add(Assistant, Part{Kind: ToolCall, ID: fmt.Sprint(i), Name: "f", Arguments: [...]string{"{}", `{"x":"\"é` + mark(" w") + `"}`}[r.IntN(2)]})
 		}
 		for _, p := range t.Messages[len(t.Messages)-1].Parts {
-			if p.Kind == Call {
-				t.add(User, Part{Kind: Result, ID: p.ID, Name: "f", Parts: []Part{{Text: word()}, said()}, Cache: cached(), Failed: r.IntN(4) == 0})
+			if p.Kind == ToolCall {
+				t.add(User, Part{Kind: ToolResult, ID: p.ID, Name: "f", Parts: []Part{{Text: word()}, said()}, Cache: cached(), Failed: r.IntN(4) == 0})
 			}
 		}
 		t.add(User, said())
@@ -99,7 +99,7 @@ func marked(p Part, o dict) dict {
 	return o
 }
 
-func writeChat(t *Turn) dict {
+func writeChat(t *Request) dict {
 	out := dict{"model": "m", "max_completion_tokens": t.MaxOutput, "temperature": t.Temperature, "user": t.User}
 	content := func(parts []Part) (all list) {
 		for _, p := range parts {
@@ -124,9 +124,9 @@ func writeChat(t *Turn) dict {
 			case Thinking:
 				message["reasoning_content"] = p.Text
 				p.Signature = "" // it has no place for it
-			case Call:
+			case ToolCall:
 				calls = append(calls, dict{"id": p.ID, "type": "function", "function": dict{"name": p.Name, "arguments": p.Arguments}})
-			case Result:
+			case ToolResult:
 				p.Failed = false // likewise
 				said = append(said, marked(*p, dict{"role": "tool", "tool_call_id": p.ID, "content": content(p.Parts)}))
 			default:
@@ -151,19 +151,19 @@ func writeChat(t *Turn) dict {
 		out["reasoning_effort"] = t.Reasoning.Effort
 	}
 	out["tools"], out["tool_choice"] = tools, openAIChoice(t, dict{"type": "function", "function": dict{"name": "f0"}})
-	if t.OneCall {
+	if t.NoParallelCalls {
 		out["parallel_tool_calls"] = false
 	}
 	return out
 }
 
-func openAIChoice(t *Turn, named dict) any {
+func openAIChoice(t *Request, named dict) any {
 	switch {
-	case t.Choice.None:
+	case t.ToolChoice.None:
 		return "none"
-	case t.Choice.Only != nil:
+	case t.ToolChoice.Only != nil:
 		return named
-	case t.Choice.Must:
+	case t.ToolChoice.Required:
 		return "required"
 	}
 	return "auto"
@@ -176,7 +176,7 @@ func address(m *Media) string {
 	return "data:" + m.Type + ";base64," + m.Data
 }
 
-func writeResponses(t *Turn) dict {
+func writeResponses(t *Request) dict {
 	out := dict{"model": "m", "max_output_tokens": t.MaxOutput, "temperature": t.Temperature, "safety_identifier": t.User}
 	content := func(role Role, parts ...Part) (all list) {
 		for _, p := range parts {
@@ -201,9 +201,9 @@ func writeResponses(t *Turn) dict {
 			switch p.Kind {
 			case Thinking:
 				items = append(items, dict{"type": "reasoning", "summary": list{dict{"type": "summary_text", "text": p.Text}}, "encrypted_content": p.Signature})
-			case Call:
+			case ToolCall:
 				items = append(items, dict{"type": "function_call", "call_id": p.ID, "name": p.Name, "arguments": p.Arguments})
-			case Result:
+			case ToolResult:
 				items = append(items, marked(p, dict{"type": "function_call_output", "call_id": p.ID, "output": content(User, p.Parts...)}))
 			default:
 				items = append(items, dict{"type": "message", "role": [...]string{"user", "assistant", "system"}[m.Role], "content": content(m.Role, p)})
@@ -221,13 +221,13 @@ func writeResponses(t *Turn) dict {
 		out["reasoning"] = dict{"effort": t.Reasoning.Effort}
 	}
 	out["input"], out["tools"], out["tool_choice"] = items, tools, openAIChoice(t, dict{"type": "function", "name": "f0"})
-	if t.OneCall {
+	if t.NoParallelCalls {
 		out["parallel_tool_calls"] = false
 	}
 	return out
 }
 
-func writeMessages(t *Turn) dict {
+func writeMessages(t *Request) dict {
 	out := dict{"model": "m", "max_tokens": t.MaxOutput, "temperature": t.Temperature, "metadata": dict{"user_id": t.User}}
 	var content func(parts []Part) list
 	content = func(parts []Part) (all list) {
@@ -237,9 +237,9 @@ func writeMessages(t *Turn) dict {
 				all = append(all, marked(p, dict{"type": "text", "text": p.Text}))
 			case p.Kind == Thinking:
 				all = append(all, dict{"type": "thinking", "thinking": p.Text, "signature": p.Signature})
-			case p.Kind == Call:
+			case p.Kind == ToolCall:
 				all = append(all, dict{"type": "tool_use", "id": p.ID, "name": p.Name, "input": json.RawMessage(p.Arguments)})
-			case p.Kind == Result:
+			case p.Kind == ToolResult:
 				all = append(all, marked(p, dict{"type": "tool_result", "tool_use_id": p.ID, "content": content(p.Parts), "is_error": p.Failed}))
 			case p.Media.URL != "":
 				all = append(all, dict{"type": "image", "source": dict{"type": "url", "url": p.Media.URL}})
@@ -264,13 +264,13 @@ func writeMessages(t *Turn) dict {
 	if t.Reasoning != nil {
 		config["effort"] = t.Reasoning.Effort
 	}
-	choice := dict{"type": "auto", "disable_parallel_tool_use": t.OneCall}
+	choice := dict{"type": "auto", "disable_parallel_tool_use": t.NoParallelCalls}
 	switch {
-	case t.Choice.None:
+	case t.ToolChoice.None:
 		choice["type"] = "none"
-	case t.Choice.Only != nil:
+	case t.ToolChoice.Only != nil:
 		choice["type"], choice["name"] = "tool", "f0"
-	case t.Choice.Must:
+	case t.ToolChoice.Required:
 		choice["type"] = "any"
 	}
 	out["system"], out["messages"], out["tools"], out["output_config"], out["tool_choice"] = content(t.System), said, tools, config, choice
@@ -285,7 +285,7 @@ func BenchmarkRead(b *testing.B) {
 	b.SetBytes(int64(len(body)))
 	b.ReportAllocs()
 	for b.Loop() {
-		if _, err := Read(&provider.Call{Endpoint: chatAPI, Body: body}); err != nil {
+		if _, err := ParseRequest(&provider.Call{Endpoint: chatAPI, Body: body}); err != nil {
 			b.Fatal(err)
 		}
 	}

@@ -16,7 +16,7 @@ const (
 )
 
 // show writes a Turn in short, without the fields' places.
-func show(t *Turn) string {
+func show(t *Request) string {
 	var b strings.Builder
 	for _, p := range t.System {
 		fmt.Fprintf(&b, "system %s\n", showPart(p))
@@ -31,8 +31,8 @@ func show(t *Turn) string {
 	for _, tool := range t.Tools {
 		fmt.Fprintf(&b, "tool %s %q %s strict=%t%s\n", tool.Name, tool.Description, tool.Schema, tool.Strict, showCache(tool.Cache))
 	}
-	if c := t.Choice; c.None || c.Must || c.Only != nil || t.OneCall {
-		fmt.Fprintf(&b, "choice none=%t must=%t only=%v one=%t\n", c.None, c.Must, c.Only, t.OneCall)
+	if c := t.ToolChoice; c.None || c.Required || c.Only != nil || t.NoParallelCalls {
+		fmt.Fprintf(&b, "choice none=%t must=%t only=%v one=%t\n", c.None, c.Required, c.Only, t.NoParallelCalls)
 	}
 	if t.MaxOutput > 0 || t.Temperature+t.TopP+t.TopK != "" || t.Stop != nil || t.User != "" {
 		fmt.Fprintf(&b, "max=%d temperature=%s top_p=%s top_k=%s stop=%q user=%s\n", t.MaxOutput, t.Temperature, t.TopP, t.TopK, t.Stop, t.User)
@@ -52,9 +52,9 @@ func showPart(p Part) string {
 		return fmt.Sprintf("%q", p.Text) + showCache(p.Cache)
 	case Thinking:
 		return fmt.Sprintf("thinking(%q %s)", p.Text, p.Signature)
-	case Call:
+	case ToolCall:
 		return fmt.Sprintf("call(%s %s %s)", p.ID, p.Name, p.Arguments) + showCache(p.Cache)
-	case Result:
+	case ToolResult:
 		inner := ""
 		for _, p := range p.Parts {
 			inner += " " + showPart(p)
@@ -165,7 +165,7 @@ func TestRead(t *testing.T) {
 		{"thinking that a provider would store", responsesAPI, `{"input":[{"role":"user","content":"q"},{"type":"item_reference","id":"rs_1"}]}`, `user "q"`},
 		{"no thinking", messagesAPI, `{"messages":[{"role":"user","content":"q"}],"thinking":{"type":"disabled"}}`, "user \"q\"\nreasoning off=true effort= budget=0"},
 	} {
-		turn, err := Read(&provider.Call{Endpoint: c.endpoint, Body: []byte(c.body)})
+		turn, err := ParseRequest(&provider.Call{Endpoint: c.endpoint, Body: []byte(c.body)})
 		if err != nil {
 			t.Errorf("%s, %s: %v", c.endpoint, c.name, err)
 			continue
@@ -173,7 +173,7 @@ func TestRead(t *testing.T) {
 		if got := strings.TrimSpace(show(turn)); got != c.want {
 			t.Errorf("%s, %s:\n%s\nwant\n%s", c.endpoint, c.name, got, c.want)
 		}
-		if _, err := turn.Rest(); err != nil {
+		if _, err := turn.CheckRemaining(); err != nil {
 			t.Errorf("%s, %s: %v", c.endpoint, c.name, err)
 		}
 	}
@@ -186,7 +186,7 @@ func TestCeiling(t *testing.T) {
 		if c[0] == 0 {
 			body = `{"input":"q"}`
 		}
-		if turn, err := Read(&provider.Call{Endpoint: responsesAPI, Body: []byte(body), MaxOutput: c[1]}); err != nil || turn.MaxOutput != c[2] {
+		if turn, err := ParseRequest(&provider.Call{Endpoint: responsesAPI, Body: []byte(body), MaxOutput: c[1]}); err != nil || turn.MaxOutput != c[2] {
 			t.Errorf("%v: %+v, %v", c, turn, err)
 		}
 	}
@@ -234,9 +234,9 @@ func TestRefused(t *testing.T) {
 		{`{"messages":[{"role":"user","content":[{"type":"image_url","image_url":{"detail":"low"}}]}],"messages[0].content[0].image_url.url":"https://a/b"}`, "messages[0].content[0]", "data"},
 		{`{"input":"q","seed.x":1}`, `"seed.x"`, "asks for"},
 	} {
-		turn, err := Read(&provider.Call{Endpoint: chatAPI, Body: []byte(c.body)})
+		turn, err := ParseRequest(&provider.Call{Endpoint: chatAPI, Body: []byte(c.body)})
 		if err == nil {
-			_, err = turn.Rest()
+			_, err = turn.CheckRemaining()
 		}
 		if e := bulkhead.AsError(err); err == nil || e.Status() != 400 || e.Param != c.param || !strings.Contains(e.Message, c.says) {
 			t.Errorf("%s: %v, field %q; want %q and %q", c.body, err, e.Param, c.param, c.says)
@@ -248,7 +248,7 @@ func TestRefused(t *testing.T) {
 func TestVersions(t *testing.T) {
 	t.Parallel()
 	for version, known := range map[string]bool{"": true, "2023-06-01": true, "2026-10-21": true, "2030-01-01": false, "2023-06-01,2026-10-21": false} {
-		_, err := Read(&provider.Call{Endpoint: messagesAPI, Header: map[string]string{"Anthropic-Version": version}, Body: []byte(`{"messages":[{"role":"user","content":"q"}]}`)})
+		_, err := ParseRequest(&provider.Call{Endpoint: messagesAPI, Header: map[string]string{"Anthropic-Version": version}, Body: []byte(`{"messages":[{"role":"user","content":"q"}]}`)})
 		if e := bulkhead.AsError(err); (err == nil) != known || err != nil && (e.Status() != 400 || e.Param != "anthropic-version") {
 			t.Errorf("%q: %v", version, err)
 		}
@@ -269,11 +269,11 @@ func TestRest(t *testing.T) {
 		{"defaults spelled out", `{"messages":[{"role":"user","content":"q","name":"Ann"}],"n":1,"frequency_penalty":0,"presence_penalty":0.0,"logprobs":false,"logit_bias":{},"modalities":["text"],"stream_options":{"include_usage":true}}`,
 			"frequency_penalty logit_bias logprobs modalities n name presence_penalty stream_options"},
 	} {
-		turn, err := Read(&provider.Call{Endpoint: chatAPI, Body: []byte(c.body)})
+		turn, err := ParseRequest(&provider.Call{Endpoint: chatAPI, Body: []byte(c.body)})
 		if err != nil {
 			t.Fatal(err)
 		}
-		if dropped, err := turn.Rest(); err != nil || strings.Join(append(turn.Changed, dropped...), " ") != c.dropped {
+		if dropped, err := turn.CheckRemaining(); err != nil || strings.Join(append(turn.Changed, dropped...), " ") != c.dropped {
 			t.Errorf("%s: %q, %v", c.name, dropped, err)
 		}
 	}
@@ -281,16 +281,16 @@ func TestRest(t *testing.T) {
 
 func TestTake(t *testing.T) {
 	t.Parallel()
-	turn, err := Read(&provider.Call{Endpoint: chatAPI, Body: []byte(`{"input":"q","seed":7,"n":2,"text":{"verbosity":"low"}}`)})
+	turn, err := ParseRequest(&provider.Call{Endpoint: chatAPI, Body: []byte(`{"input":"q","seed":7,"n":2,"text":{"verbosity":"low"}}`)})
 	if err != nil {
 		t.Fatal(err)
 	}
 	for name, want := range map[string]string{"n": "2", "seed": "7", "text.verbosity": `"low"`, "logprobs": ""} {
-		if got := turn.Take(name); string(got) != want {
+		if got := turn.TakeField(name); string(got) != want {
 			t.Errorf("%s: %s", name, got)
 		}
 	}
-	if dropped, err := turn.Rest(); len(dropped) > 0 || err != nil {
+	if dropped, err := turn.CheckRemaining(); len(dropped) > 0 || err != nil {
 		t.Errorf("%q, %v", dropped, err)
 	}
 }

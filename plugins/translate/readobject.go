@@ -8,12 +8,13 @@ import (
 
 	"github.com/bulkhead-ai/bulkhead"
 	"github.com/bulkhead-ai/bulkhead/plugins/provider"
+	"github.com/bulkhead-ai/bulkhead/plugins/rawjson"
 )
 
 // reader reads one request. It takes what it understands out of the Turn's rest. Its first
 // error stays, and what is read after it does not count.
 type reader struct {
-	turn    *Turn
+	turn    *Request
 	results map[string][]Part // by the id of the call, which some models use again later
 	err     error
 }
@@ -25,9 +26,9 @@ func (r *reader) fail(field, want string) {
 	}
 }
 
-// Refuse returns the error for a field of the client's request that the provider cannot
+// UnsupportedField returns the error for a field of the client's request that the provider cannot
 // honour.
-func Refuse(field string) *bulkhead.Error {
+func UnsupportedField(field string) *bulkhead.Error {
 	message := fmt.Sprintf("The provider of this model cannot do what the field %.200s asks for.", field)
 	return &bulkhead.Error{Kind: bulkhead.InvalidRequest, Code: bulkhead.CodeUnsupportedParameter, Param: field, Message: message}
 }
@@ -41,7 +42,7 @@ type object struct {
 
 // begin opens the request in c.
 func begin(c *provider.Call) object {
-	r := &reader{turn: &Turn{Stream: c.Stream, rest: map[string]json.RawMessage{}}, results: map[string][]Part{}}
+	r := &reader{turn: &Request{Stream: c.Stream, rest: map[string]json.RawMessage{}}, results: map[string][]Part{}}
 	o := r.open("", c.Body)
 	o.take("model")
 	o.take("stream")
@@ -51,12 +52,12 @@ func begin(c *provider.Call) object {
 // open puts the members of the object in raw, if there is one, into the Turn's rest, but for nulls.
 func (r *reader) open(path string, raw []byte) object {
 	o := object{r, path}
-	if raw != nil && provider.EachMember(raw, func(key []byte, start, end int) bool {
+	if raw != nil && rawjson.EachMember(raw, func(key []byte, start, end int) bool {
 		name := string(key)
 		if strings.ContainsAny(name, ".[") { // else it could pass for a field inside another
 			name = strconv.Quote(name)
 		}
-		if value := raw[start:end:end]; !provider.IsNull(value) {
+		if value := raw[start:end:end]; !rawjson.IsNull(value) {
 			r.turn.rest[o.at(name)] = value
 		}
 		return true
@@ -67,7 +68,7 @@ func (r *reader) open(path string, raw []byte) object {
 }
 
 func (o object) at(name string) string            { return strings.TrimPrefix(o.path+"."+name, ".") }
-func (o object) take(name string) json.RawMessage { return o.turn.Take(o.at(name)) }
+func (o object) take(name string) json.RawMessage { return o.turn.TakeField(o.at(name)) }
 func (o object) object(name string) object        { return o.open(o.at(name), o.take(name)) }
 func (o object) is(name string) bool              { return value[bool](o, name, "true or false") }
 func (o object) number(name string) json.Number   { return value[json.Number](o, name, "a number") }
@@ -95,7 +96,7 @@ func (o object) tokens(name string) int64 {
 
 func (o object) text(name string) string {
 	raw := o.take(name)
-	s, ok := provider.String(raw) // encoding/json is slow for pictures
+	s, ok := rawjson.String(raw) // encoding/json is slow for pictures
 	if !ok && raw != nil {
 		o.fail(o.at(name), "a string")
 	}
@@ -123,7 +124,7 @@ func (o object) inner(names ...string) object {
 // each calls f with every object of the list in a field.
 func (o object) each(name string, f func(object)) {
 	i := 0
-	if raw := o.take(name); raw != nil && provider.EachElement(raw, func(value []byte) bool {
+	if raw := o.take(name); raw != nil && rawjson.EachElement(raw, func(value []byte) bool {
 		f(o.open(o.at(name)+"["+strconv.Itoa(i)+"]", value))
 		i++
 		return o.err == nil

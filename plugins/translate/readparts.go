@@ -36,9 +36,9 @@ func (r *reader) say(role string, parts ...Part) {
 		system := role == "system" || role == "developer"
 		switch {
 		case p.empty():
-		case p.Kind == Thinking || p.Kind == Call || p.Kind != Result && role == "assistant":
+		case p.Kind == Thinking || p.Kind == ToolCall || p.Kind != ToolResult && role == "assistant":
 			r.turn.add(Assistant, p)
-		case p.Kind == Result:
+		case p.Kind == ToolResult:
 			r.results[p.ID] = append(r.results[p.ID], p)
 			r.turn.add(User, p) // it ends the Assistant's message
 		case !system:
@@ -88,9 +88,9 @@ func (o object) part(kind string) Part {
 		}
 	case "tool_use", "function_call", "custom_tool_call":
 		in := o.inner("function", "custom")
-		p.Kind, p.ID, p.Name, p.Arguments = Call, cmp.Or(o.text("call_id"), o.text("id")), in.named(), in.arguments()
+		p.Kind, p.ID, p.Name, p.Arguments = ToolCall, cmp.Or(o.text("call_id"), o.text("id")), in.named(), in.arguments()
 	case "tool_result", "function_call_output", "custom_tool_call_output":
-		p.Kind, p.ID, p.Failed = Result, cmp.Or(o.text("tool_use_id"), o.text("tool_call_id"), o.text("call_id")), o.is("is_error")
+		p.Kind, p.ID, p.Failed = ToolResult, cmp.Or(o.text("tool_use_id"), o.text("tool_call_id"), o.text("call_id")), o.is("is_error")
 		p.Parts = append(o.parts("content"), o.parts("output")...)
 	case "item_reference": // of clients that are not told store: false
 		if p.Kind = Thinking; !strings.HasPrefix(o.text("id"), "rs_") {
@@ -205,9 +205,9 @@ func within(namespace, name string) string {
 }
 
 func (r *reader) choice(o object) {
-	c, choice := &r.turn.Choice, o.inner("tool_choice")
+	c, choice := &r.turn.ToolChoice, o.inner("tool_choice")
 	kind := o.text("tool_choice") + choice.text("type")
-	r.turn.OneCall = o.first("parallel_tool_calls") == "f" && !o.is("parallel_tool_calls") || choice.is("disable_parallel_tool_use")
+	r.turn.NoParallelCalls = o.first("parallel_tool_calls") == "f" && !o.is("parallel_tool_calls") || choice.is("disable_parallel_tool_use")
 	if kind == "allowed_tools" {
 		allowed := choice.inner("allowed_tools")
 		kind = allowed.text("mode")
@@ -215,9 +215,9 @@ func (r *reader) choice(o object) {
 	}
 	switch kind {
 	case "function", "custom", "tool":
-		c.Must, c.Only = true, []string{choice.named()}
+		c.Required, c.Only = true, []string{choice.named()}
 	case "any", "required":
-		c.Must = true
+		c.Required = true
 	case "", "auto", "none":
 		c.None = kind == "none"
 	default:

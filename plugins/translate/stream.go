@@ -11,17 +11,19 @@ import (
 
 	"github.com/bulkhead-ai/bulkhead/plugins/normalize"
 	"github.com/bulkhead-ai/bulkhead/plugins/provider"
+	"github.com/bulkhead-ai/bulkhead/plugins/rawjson"
+	"github.com/bulkhead-ai/bulkhead/plugins/sse"
 )
 
-// Failed is the error of a provider that reports a failure.
-type Failed struct{ *provider.Failure }
+// ProviderError is the error of a provider that reports a failure.
+type ProviderError struct{ *provider.Failure }
 
-func (f *Failed) Error() string { return "provider: " + string(f.Code) }
+func (f *ProviderError) Error() string { return "provider: " + string(f.Code) }
 
-// Answer returns the plain answer that write tells a Writer for the client's API of c. If
+// BuildResponse returns the plain answer that write tells a Writer for the client's API of c. If
 // write returns a *Failed, that is the answer's error; any other error says that the
 // provider's answer cannot be understood.
-func Answer(c *provider.Call, write func(*Writer) error) (*provider.Answer, error) {
+func BuildResponse(c *provider.Call, write func(*Writer) error) (*provider.Response, error) {
 	w := newWriter(c)
 	w.plain = true
 	if err := write(w); err != nil {
@@ -29,20 +31,20 @@ func Answer(c *provider.Call, write func(*Writer) error) (*provider.Answer, erro
 	}
 	w.Done()
 	if w.fail != nil {
-		return &provider.Answer{Usage: w.usage, Suspect: w.suspect, Tier: w.reports.Tier(), Err: w.fail}, nil
+		return &provider.Response{Usage: w.usage, UsageInvalid: w.suspect, Tier: w.reports.Tier(), Err: w.fail}, nil
 	}
-	return &provider.Answer{Usage: w.usage, Suspect: w.suspect, Tier: w.reports.Tier(), Body: []byte(w.fill(w.api.answer, new(block), ""))}, nil
+	return &provider.Response{Usage: w.usage, UsageInvalid: w.suspect, Tier: w.reports.Tier(), Body: []byte(w.fill(w.api.answer, new(block), ""))}, nil
 }
 
-// Stream returns the translation of an event stream: read tells the Writer what an event that
+// NewStream returns the translation of an event stream: read tells the Writer what an event that
 // has data says. Its errors mean what those of Answer's write do.
-func Stream(_ context.Context, c *provider.Call, read func(*provider.Event, *Writer) error) provider.Stream {
+func NewStream(_ context.Context, c *provider.Call, read func(*sse.Event, *Writer) error) provider.Stream {
 	return &stream{newWriter(c), read}
 }
 
 type stream struct {
 	*Writer
-	read func(*provider.Event, *Writer) error
+	read func(*sse.Event, *Writer) error
 }
 
 // Close implements provider.Stream.
@@ -57,15 +59,15 @@ func (s *stream) Translate(events []byte) (provider.Delta, error) {
 	}
 	for len(events) > 0 && !s.done && s.fail == nil {
 		var one []byte
-		one, events = provider.CutEvent(events)
-		if e := provider.ParseEvent(one); e.HasData {
+		one, events = sse.CutEvent(events)
+		if e := sse.ParseEvent(one); e.HasData {
 			if err := s.read(&e, s.Writer); err != nil {
 				s.refuse(err)
 			}
 		}
 	}
 	return provider.Delta{
-		Data: s.data.Bytes(), Terminal: s.tail.Bytes(), Usage: s.usage, Suspect: s.suspect, Tier: s.reports.Tier(),
+		Data: s.data.Bytes(), Terminal: s.tail.Bytes(), Usage: s.usage, UsageInvalid: s.suspect, Tier: s.reports.Tier(),
 		Output: s.meter.Output(), Done: s.done, Err: s.fail,
 	}, nil
 }
@@ -73,9 +75,9 @@ func (s *stream) Translate(events []byte) (provider.Delta, error) {
 func newWriter(c *provider.Call) *Writer {
 	w := &Writer{
 		ID: strings.ToLower(rand.Text()), Created: time.Now().Unix(), call: c, api: apis[c.Endpoint], values: map[string]string{"model": clientModel(c)},
-		single: takesOneCall(c.Body), reports: normalize.Reports{Endpoint: c.Endpoint}, meter: provider.NewMeter(c),
+		single: takesOneCall(c.Body), reports: normalize.UsageReports{Endpoint: c.Endpoint}, meter: provider.NewOutputEstimator(c),
 	}
-	if c.ShowUsage {
+	if c.IncludeUsage {
 		w.values["later"] = `,"usage":null`
 	}
 	return w
@@ -83,19 +85,19 @@ func newWriter(c *provider.Call) *Writer {
 
 // clientModel returns the client's name of the model, as JSON.
 func clientModel(c *provider.Call) string {
-	return cmp.Or(string(provider.Find(c.Body, "model")), provider.Quote(c.Model))
+	return cmp.Or(string(rawjson.Find(c.Body, "model")), rawjson.Quote(c.Model))
 }
 
 // takesOneCall reports whether a client wants to be asked for one call of a tool at a time.
 func takesOneCall(body []byte) bool {
-	return string(provider.Find(body, "parallel_tool_calls")) == "false" ||
-		string(provider.Find(provider.Find(body, "tool_choice"), "disable_parallel_tool_use")) == "true"
+	return string(rawjson.Find(body, "parallel_tool_calls")) == "false" ||
+		string(rawjson.Find(rawjson.Find(body, "tool_choice"), "disable_parallel_tool_use")) == "true"
 }
 
 // refuse ends the answer with the failure in err. Without one the provider's answer cannot be
 // understood. What came before it is charged.
 func (w *Writer) refuse(err error) {
-	f := &Failed{normalize.Invalid()}
+	f := &ProviderError{normalize.InvalidResponse()}
 	errors.As(err, &f)
 	if w.fail == nil {
 		w.fail = f.Failure

@@ -13,23 +13,23 @@ package translate
 
 import "encoding/json"
 
-// Turn is a client's request in neutral form.
-type Turn struct {
-	System      []Part // instructions in front of the conversation: texts
-	Messages    []Message
-	Tools       []Tool
-	Choice      Choice      // which tools the model may or must call
-	OneCall     bool        // the model may call one tool at a time only
-	MaxOutput   int64       // ceiling of generated tokens; 0 = none
-	Temperature json.Number // "" = not set; so the next ones
-	TopP        json.Number
-	TopK        json.Number
-	Stop        []string
-	Format      *Format    // nil = text
-	Reasoning   *Reasoning // nil = as the model likes
-	User        string     // id of the person behind the client
-	Stream      bool
-	Changed     []string // fields that the provider gets otherwise, for provider.Request
+// Request is a client's request in neutral form.
+type Request struct {
+	System          []Part // instructions in front of the conversation: texts
+	Messages        []Message
+	Tools           []Tool
+	ToolChoice      ToolChoice  // which tools the model may or must call
+	NoParallelCalls bool        // the model may call one tool at a time only
+	MaxOutput       int64       // ceiling of generated tokens; 0 = none
+	Temperature     json.Number // "" = not set; so the next ones
+	TopP            json.Number
+	TopK            json.Number
+	Stop            []string
+	Format          *Format    // nil = text
+	Reasoning       *Reasoning // nil = as the model likes
+	User            string     // id of the person behind the client
+	Stream          bool
+	Changed         []string // fields that the provider gets otherwise, for provider.Request
 
 	rest map[string]json.RawMessage // what the client has sent besides, by path; see Take
 }
@@ -55,13 +55,13 @@ type PartKind uint8
 
 // The kinds of parts. Results stand in a User's message, before its other parts.
 const (
-	Text     PartKind = iota
-	Image             // Media
-	Document          // Media
-	Audio             // Media
-	Thinking          // Text and Signature; with Signature alone, thinking that the provider has hidden
-	Call              // of a tool by the model: ID, Name, Arguments
-	Result            // of the call ID: Parts, Failed; Name is the tool's
+	Text       PartKind = iota
+	Image               // Media
+	Document            // Media
+	Audio               // Media
+	Thinking            // Text and Signature; with Signature alone, thinking that the provider has hidden
+	ToolCall            // of a tool by the model: ID, Name, Arguments
+	ToolResult          // of the call ID: Parts, Failed; Name is the tool's
 )
 
 // Part is a piece of a message.
@@ -97,11 +97,11 @@ type Tool struct {
 	Cache       string          // see Part
 }
 
-// Choice says which tools the model may call. The zero value lets it choose.
-type Choice struct {
-	None bool     // it must not call any
-	Must bool     // it must call one
-	Only []string // it may call only these; nil = all
+// ToolChoice says which tools the model may call. The zero value lets it choose.
+type ToolChoice struct {
+	None     bool     // it must not call any
+	Required bool     // it must call one
+	Only     []string // it may call only these; nil = all
 }
 
 // Format is the form that the answer must have.

@@ -7,7 +7,7 @@ import (
 	"strings"
 
 	"github.com/bulkhead-ai/bulkhead"
-	"github.com/bulkhead-ai/bulkhead/plugins/provider"
+	"github.com/bulkhead-ai/bulkhead/plugins/rawjson"
 )
 
 // apis is a read-only table.
@@ -49,7 +49,7 @@ func (w *Writer) fill(template string, b *block, s string) string {
 		case "raw":
 			return s
 		case "text":
-			return provider.Quote(s)
+			return rawjson.Quote(s)
 		case "input":
 			if isObject([]byte(s)) {
 				return s
@@ -65,7 +65,7 @@ func (w *Writer) fill(template string, b *block, s string) string {
 		case "items":
 			return w.join(text, textCall, ",")
 		case "content":
-			return provider.Quote(w.join(text, text, ""))
+			return rawjson.Quote(w.join(text, text, ""))
 		case "more":
 			return w.more()
 		case "usage":
@@ -89,7 +89,7 @@ func (w *Writer) join(from, to kind, separator string) string {
 // more returns the members of a chat's message that not every one has.
 func (w *Writer) more() (members string) {
 	if s := w.join(thinking, thinking, ""); s != "" {
-		members = `,"reasoning_content":` + provider.Quote(s)
+		members = `,"reasoning_content":` + rawjson.Quote(s)
 	}
 	if w.calls > 0 {
 		members += `,"tool_calls":[` + w.join(call, textCall, ",") + "]"
@@ -105,7 +105,7 @@ func (w *Writer) used() string {
 		u = *w.usage
 	}
 	if u.InputTokens() == 0 {
-		u.Input = provider.TextBytes(w.call.Body)/4 + 1
+		u.Input = rawjson.TextBytes(w.call.Body)/4 + 1
 	}
 	if u.OutputTokens() == 0 {
 		u.Output = w.meter.Output()

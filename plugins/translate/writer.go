@@ -10,24 +10,26 @@ import (
 	"github.com/bulkhead-ai/bulkhead"
 	"github.com/bulkhead-ai/bulkhead/plugins/normalize"
 	"github.com/bulkhead-ai/bulkhead/plugins/provider"
+	"github.com/bulkhead-ai/bulkhead/plugins/rawjson"
+	"github.com/bulkhead-ai/bulkhead/plugins/sse"
 )
 
-// Finish says why a model stopped.
-type Finish uint8
+// FinishReason says why a model stopped.
+type FinishReason uint8
 
 // The reasons.
 const (
-	Stopped   Finish = iota // it was done, or came to a stop sequence
-	Length                  // the ceiling of output tokens, or the end of the context
-	ToolCalls               // it waits for results
-	Filtered                // the provider's filter, or the model's refusal
-	Paused                  // the client must send the turn back to go on
+	Stopped   FinishReason = iota // it was done, or came to a stop sequence
+	Length                        // the ceiling of output tokens, or the end of the context
+	ToolCalls                     // it waits for results
+	Filtered                      // the provider's filter, or the model's refusal
+	Paused                        // the client must send the turn back to go on
 
 	atSequence // Stopped, with the sequence known
 )
 
 // state returns completed, or incomplete if the answer is not whole.
-func (f Finish) state() string {
+func (f FinishReason) state() string {
 	if f == Length || f == Filtered || f == Paused {
 		return "incomplete"
 	}
@@ -53,14 +55,14 @@ type Writer struct {
 	calls  int
 	blank  string // that has come behind the last block
 
-	why      Finish
+	why      FinishReason
 	finished bool // the provider has said why, and nothing came after it
 	done     bool
 	fail     *provider.Failure
 	usage    *bulkhead.Usage // nil = none reported
 	suspect  bool
-	reports  normalize.Reports
-	meter    provider.Meter
+	reports  normalize.UsageReports
+	meter    provider.OutputEstimator
 	number   int // of the next event
 
 	data, tail bytes.Buffer // events of this batch: see provider.Delta
@@ -122,14 +124,14 @@ func (w *Writer) Signature(signature string) {
 		return
 	}
 	b := w.at(thinking)
-	b.values["signature"] = provider.Quote(signature)
+	b.values["signature"] = rawjson.Quote(signature)
 	b.values["sealed"] = b.values["signature"]
 	w.next()
 }
 
-// Call begins a call of a tool. key tells it from calls that are under way at the same time;
+// ToolCall begins a call of a tool. key tells it from calls that are under way at the same time;
 // id may be "", then the Writer makes one.
-func (w *Writer) Call(key, id, name string) {
+func (w *Writer) ToolCall(key, id, name string) {
 	if w.fail != nil || w.single && w.calls > 0 {
 		return
 	}
@@ -139,12 +141,12 @@ func (w *Writer) Call(key, id, name string) {
 	if id == "" || slices.ContainsFunc(w.blocks, func(b *block) bool { return b.id == id }) {
 		id = w.api.call + w.ID + strconv.Itoa(w.calls)
 	}
-	b := &block{kind: call, key: key, id: id, values: map[string]string{"n": strconv.Itoa(w.calls), "call": provider.Quote(id), "name": provider.Quote(name)}}
+	b := &block{kind: call, key: key, id: id, values: map[string]string{"n": strconv.Itoa(w.calls), "call": rawjson.Quote(id), "name": rawjson.Quote(name)}}
 	if w.isCustom(name) {
 		b.kind = textCall
 	}
 	if space, inner, ok := strings.Cut(name, inNamespace); ok && w.call.Endpoint == bulkhead.Responses {
-		b.values["name"] = provider.Quote(inner) + `,"namespace":` + provider.Quote(space)
+		b.values["name"] = rawjson.Quote(inner) + `,"namespace":` + rawjson.Quote(space)
 	}
 	w.begin(b)
 	w.calls++
@@ -167,7 +169,7 @@ func (w *Writer) Arguments(key, piece string) {
 
 // Finish says why the model stopped. sequence is the stop sequence that it came to, if the
 // provider tells.
-func (w *Writer) Finish(why Finish, sequence string) {
+func (w *Writer) Finish(why FinishReason, sequence string) {
 	w.start()
 	w.values["sequence"] = "null"
 	switch {
@@ -176,7 +178,7 @@ func (w *Writer) Finish(why Finish, sequence string) {
 	case why == ToolCalls && w.calls == 0:
 		why = Stopped
 	case why == Stopped && sequence != "":
-		why, w.values["sequence"] = atSequence, provider.Quote(sequence)
+		why, w.values["sequence"] = atSequence, rawjson.Quote(sequence)
 	}
 	w.why, w.values["why"], w.values["state"] = why, w.api.why[why], why.state()
 	w.finished = true
@@ -189,8 +191,8 @@ func (w *Writer) Finish(why Finish, sequence string) {
 // Usage says what the provider has counted so far, in whole: the last call rules.
 func (w *Writer) Usage(u bulkhead.Usage) { w.usage = &u }
 
-// Report takes a member of the provider's answer that may report usage, in the provider's words.
-func (w *Writer) Report(name string, value []byte) {
+// AddUsageReport takes a member of the provider's answer that may report usage, in the provider's words.
+func (w *Writer) AddUsageReport(name string, value []byte) {
 	w.reports.Add([]byte(name), value)
 	u, suspect := w.reports.Usage()
 	if u != nil {
@@ -199,8 +201,8 @@ func (w *Writer) Report(name string, value []byte) {
 	w.suspect = w.suspect || suspect
 }
 
-// Suspect says that a part of the provider's usage was not believable.
-func (w *Writer) Suspect() { w.suspect = true }
+// MarkUsageInvalid says that a part of the provider's usage was not believable.
+func (w *Writer) MarkUsageInvalid() { w.suspect = true }
 
 // Done says that the provider has ended the answer properly: nothing that counts follows.
 func (w *Writer) Done() {
@@ -212,7 +214,7 @@ func (w *Writer) Done() {
 	case !w.finished:
 		w.Finish(Stopped, "")
 	}
-	if w.done = w.fail == nil; w.call.ShowUsage {
+	if w.done = w.fail == nil; w.call.IncludeUsage {
 		w.put(w.api.shown, new(block), "")
 	}
 	w.put(w.api.done, new(block), "")
@@ -221,7 +223,7 @@ func (w *Writer) Done() {
 // start begins the answer, once.
 func (w *Writer) start() {
 	if w.values["id"] == "" {
-		id := provider.Quote(w.ID)
+		id := rawjson.Quote(w.ID)
 		w.values["id"], w.values["created"] = id[1:len(id)-1], strconv.FormatInt(w.Created, 10)
 		w.put(w.api.start, new(block), "")
 	}
@@ -252,7 +254,7 @@ func (w *Writer) begin(b *block) {
 }
 
 func (w *Writer) add(b *block, piece string) {
-	if w.meter.Add(int64(len(piece))); w.meter.Bytes() > provider.MaxEvent {
+	if w.meter.Add(int64(len(piece))); w.meter.Bytes() > sse.MaxEventSize {
 		w.refuse(nil)
 		return
 	}
@@ -331,7 +333,7 @@ func (w *Writer) isCustom(name string) bool {
 		Type, Name string
 		Custom     struct{ Name string } // Chat Completions have the name here
 	}
-	_ = json.Unmarshal(provider.Find(w.call.Body, "tools"), &tools) // what is no list has none
+	_ = json.Unmarshal(rawjson.Find(w.call.Body, "tools"), &tools) // what is no list has none
 	for _, t := range tools {
 		if t.Type == "custom" && t.Name+t.Custom.Name == name {
 			return w.call.Endpoint != bulkhead.Messages // where custom means the client's own

@@ -18,6 +18,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead"
 	"github.com/bulkhead-ai/bulkhead/plugins/normalize"
 	"github.com/bulkhead-ai/bulkhead/plugins/provider"
+	"github.com/bulkhead-ai/bulkhead/plugins/sse"
 	"github.com/bulkhead-ai/bulkhead/plugins/translate"
 )
 
@@ -28,7 +29,7 @@ type step func(*translate.Writer)
 
 func request(e bulkhead.Endpoint, showUsage bool) *provider.Call {
 	return &provider.Call{Endpoint: e, Model: "upstream", Body: []byte(`{"model":"m \"1\"","tools":[{"type":"function","function":{"name":"f"}},` +
-		`{"type":"custom","name":"patch"},{"type":"custom","custom":{"name":"edit"}},{"type":"namespace","name":"files"}]}`), ShowUsage: showUsage}
+		`{"type":"custom","name":"patch"},{"type":"custom","custom":{"name":"edit"}},{"type":"namespace","name":"files"}]}`), IncludeUsage: showUsage}
 }
 
 // events gives each step an event of its own, and comments between.
@@ -39,8 +40,8 @@ func events(steps []step) (out []byte) {
 	return out
 }
 
-func play(steps []step) func(*provider.Event, *translate.Writer) error {
-	return func(e *provider.Event, w *translate.Writer) error {
+func play(steps []step) func(*sse.Event, *translate.Writer) error {
+	return func(e *sse.Event, w *translate.Writer) error {
 		i, err := strconv.Atoi(string(e.Data))
 		if err == nil {
 			steps[i](w)
@@ -52,7 +53,7 @@ func play(steps []step) func(*provider.Event, *translate.Writer) error {
 // stream translates the steps in batches of so many events, and the end of the stream.
 func stream(t *testing.T, c *provider.Call, steps []step, batch int) (data []byte, last provider.Delta) {
 	t.Helper()
-	s := translate.Stream(context.Background(), c, play(steps))
+	s := translate.NewStream(context.Background(), c, play(steps))
 	defer s.Close()
 	var terminal bool
 	rest := events(steps)
@@ -61,7 +62,7 @@ func stream(t *testing.T, c *provider.Call, steps []step, batch int) (data []byt
 		for range 2 * batch {
 			var one []byte
 			if len(rest) > 0 {
-				one, rest = provider.CutEvent(rest)
+				one, rest = sse.CutEvent(rest)
 				some = append(some, one...)
 			}
 		}
@@ -80,7 +81,7 @@ func stream(t *testing.T, c *provider.Call, steps []step, batch int) (data []byt
 type script struct {
 	steps []step
 	said  said
-	why   translate.Finish
+	why   translate.FinishReason
 	known bool // the provider has reported usage
 }
 
@@ -136,7 +137,7 @@ func newScript(r *rand.Rand) *script {
 			last = s.think(r)
 		}
 	}
-	s.why = translate.Finish(r.IntN(5))
+	s.why = translate.FinishReason(r.IntN(5))
 	if s.why == translate.Stopped && r.IntN(2) == 0 {
 		s.said.Sequence = "END"
 	}
@@ -198,7 +199,7 @@ func (s *script) calls(r *rand.Rand, before int) int {
 		} else if r.IntN(4) == 0 {
 			want, arguments = "{}", []string{"", " ", "null", "{}"}[r.IntN(4)]
 		}
-		call := []step{func(w *translate.Writer) { w.Call(key, id, name) }}
+		call := []step{func(w *translate.Writer) { w.ToolCall(key, id, name) }}
 		cut := pieces(r, arguments)
 		if arguments == "null" {
 			cut = []string{arguments}
@@ -309,7 +310,7 @@ func TestClients(t *testing.T) {
 		for _, e := range apis {
 			shown := e != bulkhead.ChatCompletions || r.IntN(2) == 0
 			want := s.understood(e)
-			a, err := translate.Answer(request(e, true), func(w *translate.Writer) error {
+			a, err := translate.BuildResponse(request(e, true), func(w *translate.Writer) error {
 				for _, f := range s.steps {
 					f(w)
 				}
@@ -354,8 +355,8 @@ func TestGolden(t *testing.T) {
 		},
 		"tools": func(w *translate.Writer) {
 			w.Text("I look.")
-			w.Call("a", "", "weather")
-			w.Call("b", "call_7", "time")
+			w.ToolCall("a", "", "weather")
+			w.ToolCall("b", "call_7", "time")
 			w.Arguments("a", `{"city":`)
 			w.Arguments("a", `"Bern"}`)
 			w.Finish(translate.Stopped, "")
@@ -369,7 +370,7 @@ func TestGolden(t *testing.T) {
 			return nil
 		}
 		for _, e := range apis {
-			a, err := translate.Answer(request(e, true), tell)
+			a, err := translate.BuildResponse(request(e, true), tell)
 			if err != nil || a.Err != nil {
 				t.Fatal(a, err)
 			}
@@ -391,7 +392,7 @@ func TestGolden(t *testing.T) {
 
 // TestFailures: what is no answer becomes a failure, charged if anything came before it.
 func TestFailures(t *testing.T) {
-	overloaded := &translate.Failed{Failure: provider.NewFailure(bulkhead.CodeUpstreamOverloaded)}
+	overloaded := &translate.ProviderError{Failure: provider.NewFailure(bulkhead.CodeUpstreamOverloaded)}
 	for name, c := range map[string]struct {
 		say  func(w *translate.Writer) error
 		code bulkhead.Code
@@ -400,19 +401,19 @@ func TestFailures(t *testing.T) {
 		"error first":       {func(*translate.Writer) error { return overloaded }, bulkhead.CodeUpstreamOverloaded, true},
 		"error after text":  {func(w *translate.Writer) error { w.Text("a"); return fmt.Errorf("read: %w", overloaded) }, bulkhead.CodeUpstreamOverloaded, false},
 		"error after usage": {func(w *translate.Writer) error { w.Usage(bulkhead.Usage{Input: 1}); return overloaded }, bulkhead.CodeUpstreamOverloaded, false},
-		"not understood":    {func(*translate.Writer) error { return errors.New("bad JSON") }, normalize.Invalid().Code, true},
+		"not understood":    {func(*translate.Writer) error { return errors.New("bad JSON") }, normalize.InvalidResponse().Code, true},
 		"too long": {func(w *translate.Writer) error {
 			for range 33 {
 				w.Thinking(strings.Repeat("a", 1<<20))
 			}
 			return nil
-		}, normalize.Invalid().Code, false},
+		}, normalize.InvalidResponse().Code, false},
 		"too many calls": {func(w *translate.Writer) error {
 			for i := range 20_000 {
-				w.Call("", strconv.Itoa(i), "f")
+				w.ToolCall("", strconv.Itoa(i), "f")
 			}
 			return nil
-		}, normalize.Invalid().Code, true},
+		}, normalize.InvalidResponse().Code, true},
 		"too many turns": {func(w *translate.Writer) error {
 			for range 20_000 {
 				w.Text("a")
@@ -420,23 +421,23 @@ func TestFailures(t *testing.T) {
 				w.Signature("c")
 			}
 			return nil
-		}, normalize.Invalid().Code, false},
-		"nothing":                  {func(w *translate.Writer) error { w.Done(); return nil }, normalize.Invalid().Code, true},
-		"arguments without a call": {func(w *translate.Writer) error { w.Text("a"); w.Arguments("x", "{"); return nil }, normalize.Invalid().Code, false},
-		"arguments no object":      {func(w *translate.Writer) error { w.Call("", "", "f"); w.Arguments("", "[1]"); w.Done(); return nil }, normalize.Invalid().Code, false},
+		}, normalize.InvalidResponse().Code, false},
+		"nothing":                  {func(w *translate.Writer) error { w.Done(); return nil }, normalize.InvalidResponse().Code, true},
+		"arguments without a call": {func(w *translate.Writer) error { w.Text("a"); w.Arguments("x", "{"); return nil }, normalize.InvalidResponse().Code, false},
+		"arguments no object":      {func(w *translate.Writer) error { w.ToolCall("", "", "f"); w.Arguments("", "[1]"); w.Done(); return nil }, normalize.InvalidResponse().Code, false},
 		"arguments cut": {func(w *translate.Writer) error {
-			w.Call("", "", "f")
+			w.ToolCall("", "", "f")
 			w.Arguments("", `{"a`)
 			w.Finish(translate.ToolCalls, "")
 			return nil
-		}, normalize.Invalid().Code, false},
+		}, normalize.InvalidResponse().Code, false},
 	} {
 		for _, e := range apis {
-			a, err := translate.Answer(request(e, true), c.say)
+			a, err := translate.BuildResponse(request(e, true), c.say)
 			if err != nil || a.Err == nil || a.Err.Code != c.code || a.Err.NotCharged != c.free || a.Body != nil {
 				t.Errorf("%s, %s: %+v, %v", name, e, a.Err, err)
 			}
-			s := translate.Stream(context.Background(), request(e, true), func(_ *provider.Event, w *translate.Writer) error { return c.say(w) })
+			s := translate.NewStream(context.Background(), request(e, true), func(_ *sse.Event, w *translate.Writer) error { return c.say(w) })
 			d, err := s.Translate([]byte("data: x\n\ndata: y\n\n"))
 			if err != nil || d.Done || d.Err == nil || d.Err.Code != c.code || d.Err.NotCharged != c.free {
 				t.Errorf("%s, %s streamed: %+v, %v", name, e, d, err)
@@ -453,7 +454,7 @@ func TestCut(t *testing.T) {
 			t.Errorf("%s: %+v", e, d)
 		}
 		steps = append(steps, func(w *translate.Writer) { w.Finish(translate.Stopped, "") })
-		if a, err := translate.Answer(request(e, true), func(w *translate.Writer) error { steps[1](w); return nil }); err != nil || a.Err != nil {
+		if a, err := translate.BuildResponse(request(e, true), func(w *translate.Writer) error { steps[1](w); return nil }); err != nil || a.Err != nil {
 			t.Errorf("%s: an answer without text that was charged: %+v", e, a.Err)
 		}
 		if _, d := stream(t, request(e, true), steps, 1); !d.Done {
@@ -465,11 +466,11 @@ func TestCut(t *testing.T) {
 // TestPrompt: a call goes on to the client while it comes, also behind another one.
 func TestPrompt(t *testing.T) {
 	steps := []step{
-		func(w *translate.Writer) { w.Call("a", "", "f"); w.Arguments("a", "{}"); w.Call("b", "", "g") },
+		func(w *translate.Writer) { w.ToolCall("a", "", "f"); w.Arguments("a", "{}"); w.ToolCall("b", "", "g") },
 		func(w *translate.Writer) { w.Arguments("b", `{"x":`) },
 	}
 	for _, e := range apis {
-		s := translate.Stream(context.Background(), request(e, true), play(steps))
+		s := translate.NewStream(context.Background(), request(e, true), play(steps))
 		for i, want := range []string{`"name":"g"`, `{\"x\":`} {
 			if d, err := s.Translate(fmt.Appendf(nil, "data: %d\n\n", i)); err != nil || !bytes.Contains(d.Data, []byte(want)) {
 				t.Errorf("%s: no %s in %+v", e, want, d)
@@ -481,13 +482,13 @@ func TestPrompt(t *testing.T) {
 // TestCutArguments: arguments that the ceiling has cut are no fault of the provider.
 func TestCutArguments(t *testing.T) {
 	say := func(w *translate.Writer) error {
-		w.Call("", "", "f")
+		w.ToolCall("", "", "f")
 		w.Arguments("", `{"city":"B`)
 		w.Finish(translate.Length, "")
 		return nil
 	}
 	for e, want := range map[bulkhead.Endpoint]string{bulkhead.ChatCompletions: `{"city":"B`, bulkhead.Responses: `{"city":"B`, bulkhead.Messages: `{}`} {
-		a, err := translate.Answer(request(e, true), say)
+		a, err := translate.BuildResponse(request(e, true), say)
 		if err != nil || a.Err != nil {
 			t.Fatal(e, a.Err, err)
 		}
@@ -521,9 +522,9 @@ func TestOneCall(t *testing.T) {
 	} {
 		c := request(e, true)
 		c.Body = []byte(body)
-		a, err := translate.Answer(c, func(w *translate.Writer) error {
+		a, err := translate.BuildResponse(c, func(w *translate.Writer) error {
 			for _, key := range []string{"1", "2"} {
-				w.Call(key, "", "f"+key)
+				w.ToolCall(key, "", "f"+key)
 				w.Arguments(key, "{}")
 			}
 			return nil
@@ -544,7 +545,7 @@ func TestEndless(t *testing.T) {
 	var blanks, calls []step
 	for range rounds {
 		blanks = append(blanks, func(w *translate.Writer) { w.Text("\n") })
-		calls = append(calls, func(w *translate.Writer) { w.Call("", "", "f"); w.Arguments("", "{}") })
+		calls = append(calls, func(w *translate.Writer) { w.ToolCall("", "", "f"); w.Arguments("", "{}") })
 	}
 	for _, e := range apis {
 		if _, d := stream(t, request(e, true), blanks, rounds); d.Output < rounds/2 {

@@ -37,7 +37,7 @@ func TestRetryAfterNodeDied(t *testing.T) {
 		})
 		switch {
 		case name == "running":
-			if again.status != 409 || again.code() != "idempotency_key_spent" {
+			if again.status != 409 || again.code() != "idempotency_key_consumed" {
 				t.Errorf("a request that was running: %s", again)
 			}
 		case again.status != 200 || again.body != first[name].body || again.header.Get("Idempotent-Replayed") != "true":

@@ -173,7 +173,7 @@ func TestAccTenantWithData(t *testing.T) {
 }`
 	f.Cluster.SetProposeHook(func(cmd command.Command) error {
 		if a, ok := cmd.(*command.Apply); ok && len(a.Delete) > 0 {
-			return bulkhead.E(bulkhead.CodeUseTenantDelete, "Tenant fraud has data.")
+			return bulkhead.NewError(bulkhead.CodeUseTenantDelete, "Tenant fraud has data.")
 		}
 		return nil
 	})

@@ -41,11 +41,11 @@ func (e *BrokerError) ClientError() *bulkhead.Error {
 	if code.Kind() != bulkhead.Unavailable {
 		return nil
 	}
-	said := bulkhead.E(code, e.Detail)
+	said := bulkhead.NewError(code, e.Detail)
 	if said.RetryAfter = retryFailed; code == bulkhead.CodeModelStarting {
 		said.RetryAfter = retryStarting
 	}
-	return said.With(e)
+	return said.WithCause(e)
 }
 
 // Timeout makes the error a net.Error where a deadline passed.

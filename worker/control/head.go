@@ -54,12 +54,12 @@ const (
 // UserID names the person that an issuer calls subject, for ever: the first
 // 64 bits of SHA-256(issuer NUL subject). It stands where a key's id does.
 func UserID(sum [32]byte) bulkhead.KeyID {
-	return bulkhead.KeyID(fmt.Sprintf("%s%x", bulkhead.PersonPrefix, sum[:personDigits/2]))
+	return bulkhead.KeyID(fmt.Sprintf("%s%x", bulkhead.UserIDPrefix, sum[:personDigits/2]))
 }
 
 // IsUserID reports whether an id is one of UserID and not a key's.
 func IsUserID(id bulkhead.KeyID) bool {
-	digits, ok := strings.CutPrefix(string(id), bulkhead.PersonPrefix)
+	digits, ok := strings.CutPrefix(string(id), bulkhead.UserIDPrefix)
 	return ok && len(digits) == personDigits && strings.Trim(digits, "0123456789abcdef") == ""
 }
 

@@ -122,8 +122,8 @@ func (w *writer) money(n string, v bulkhead.Money) {
 func (w *writer) usage(n string, u bulkhead.Usage) {
 	w.name(n)
 	in := writer{append(w.b, '{'), true}
-	for c := range bulkhead.Class(bulkhead.Classes) {
-		if n := *u.Of(c); c <= bulkhead.ClassReasoning || n != 0 {
+	for c := range bulkhead.Class(bulkhead.NumClasses) {
+		if n := *u.Counter(c); c <= bulkhead.ClassReasoning || n != 0 {
 			in.int(c.Name(), n)
 		}
 	}

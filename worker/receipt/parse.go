@@ -113,11 +113,11 @@ func (p *parser) receipt() (r Receipt) {
 func (p *parser) usage(name string) (u bulkhead.Usage) {
 	p.lit(name)
 	before := `"`
-	for c := range bulkhead.Class(bulkhead.Classes) {
+	for c := range bulkhead.Class(bulkhead.NumClasses) {
 		if field := before + c.Name() + `":`; c <= bulkhead.ClassReasoning {
-			*u.Of(c) = p.int(field)
+			*u.Counter(c) = p.int(field)
 		} else if p.has(field) {
-			*u.Of(c) = p.int("")
+			*u.Counter(c) = p.int("")
 		}
 		before = `,"`
 	}

@@ -34,7 +34,7 @@ type Dimensions struct {
 
 // AnyUser stands for the people of a service account, who are told apart only in the
 // tenant's own log.
-const AnyUser = bulkhead.PersonPrefix + "*"
+const AnyUser = bulkhead.UserIDPrefix + "*"
 
 // Totals are what is summed. Requests is the sum of the seven outcomes: a request counts
 // once, with its final receipt. Tokens and cost count for every receipt, so those of
@@ -80,7 +80,7 @@ func (f *Totals) Add(o *Totals) {
 	for i, n := range o.counts() {
 		*to[i] += min(*n, math.MaxInt64-*to[i])
 	}
-	f.Usage.Plus(o.Usage)
+	f.Usage.Add(o.Usage)
 	f.Cost, f.UnknownCost = f.Cost.Plus(o.Cost), f.UnknownCost.Plus(o.UnknownCost)
 	if !o.Corrected.IsZero() {
 		f.Corrected = f.Corrected.Plus(o.Corrected)
@@ -157,7 +157,7 @@ func sums(receipts []Receipt, zone *time.Location) []Sum {
 			names.Provider, names.UpstreamModel, f.Retried, f.Estimated, f.Suspect = "", "", 0, 0, 0
 		} else {
 			names.Hour = r.hour(zone)
-			if strings.HasPrefix(names.Key, bulkhead.PersonPrefix) {
+			if strings.HasPrefix(names.Key, bulkhead.UserIDPrefix) {
 				names.Key = AnyUser
 			}
 		}
@@ -189,8 +189,8 @@ func (s *Sum) valid(n int64) bool {
 			return false
 		}
 	}
-	for c := range bulkhead.Class(bulkhead.Classes) {
-		if count := *s.Usage.Of(c); count < 0 || count > n*bulkhead.MaxTokens {
+	for c := range bulkhead.Class(bulkhead.NumClasses) {
+		if count := *s.Usage.Counter(c); count < 0 || count > n*bulkhead.MaxTokens {
 			return false
 		}
 	}

@@ -173,7 +173,7 @@ func TestSumsAreShorterThanReceipts(t *testing.T) {
 func TestOnlySumsLeaveTheTenant(t *testing.T) {
 	var f Frontier
 	r := sample()
-	r.Key = bulkhead.PersonPrefix + "0123456789abcdef"
+	r.Key = bulkhead.UserIDPrefix + "0123456789abcdef"
 	line := r.AppendJSON(nil)
 	f.Append(LeafHash(line))
 	raw, err := SignBatch(&Batch{Tenant: "acme", Epoch: 3, From: r.Seq, To: r.Seq, Leaves: [][]byte{line}, TreeSize: 1, Root: f.Root()}, testKey())

@@ -33,8 +33,8 @@ func (w *Info) Provider() provider.Info {
 func FromCall(c *provider.Call) *Call {
 	return &Call{
 		Endpoint: string(c.Endpoint), Model: c.Model, Body: c.Body, Stream: c.Stream,
-		ShowUsage: c.ShowUsage, MaxOutput: c.MaxOutput, Options: c.Options,
-		Type: c.Type, Header: c.Header, Method: c.Method, Id: c.ID,
+		ShowUsage: c.IncludeUsage, MaxOutput: c.MaxOutput, Options: c.Options,
+		Type: c.ContentType, Header: c.Header, Method: c.Method, Id: c.ID,
 	}
 }
 
@@ -42,15 +42,15 @@ func FromCall(c *provider.Call) *Call {
 func (w *Call) Provider() *provider.Call {
 	return &provider.Call{
 		Endpoint: bulkhead.Endpoint(w.GetEndpoint()), Model: w.GetModel(), Body: w.GetBody(), Stream: w.GetStream(),
-		ShowUsage: w.GetShowUsage(), MaxOutput: w.GetMaxOutput(), Options: w.GetOptions(),
-		Type: w.GetType(), Header: w.GetHeader(), Method: w.GetMethod(), ID: w.GetId(),
+		IncludeUsage: w.GetShowUsage(), MaxOutput: w.GetMaxOutput(), Options: w.GetOptions(),
+		ContentType: w.GetType(), Header: w.GetHeader(), Method: w.GetMethod(), ID: w.GetId(),
 	}
 }
 
 // FromRequest converts a translated request; the body is shared.
 func FromRequest(r *provider.Request) *RequestReply {
 	return &RequestReply{
-		Method: r.Method, Path: r.Path, Query: r.Query, Header: r.Header, Body: r.Body, Type: r.Type,
+		Method: r.Method, Path: r.Path, Query: r.Query, Header: r.Header, Body: r.Body, Type: r.ContentType,
 		InputBound: r.InputBound, Changed: r.Changed,
 	}
 }
@@ -58,21 +58,21 @@ func FromRequest(r *provider.Request) *RequestReply {
 // Provider is the reverse of FromRequest.
 func (w *RequestReply) Provider() *provider.Request {
 	return &provider.Request{
-		Method: w.GetMethod(), Path: w.GetPath(), Query: w.GetQuery(), Header: w.GetHeader(), Body: w.GetBody(), Type: w.GetType(),
+		Method: w.GetMethod(), Path: w.GetPath(), Query: w.GetQuery(), Header: w.GetHeader(), Body: w.GetBody(), ContentType: w.GetType(),
 		InputBound: w.GetInputBound(), Changed: w.GetChanged(),
 	}
 }
 
 // FromAnswer converts a translated answer; the body is shared.
-func FromAnswer(a *provider.Answer) *AnswerReply {
+func FromAnswer(a *provider.Response) *AnswerReply {
 	return &AnswerReply{
-		Body: a.Body, Type: a.Type, Replace: a.Body != nil, Usage: FromUsage(a.Usage), Suspect: a.Suspect, Tier: a.Tier, Failure: FromFailure(a.Err),
+		Body: a.Body, Type: a.ContentType, Replace: a.Body != nil, Usage: FromUsage(a.Usage), Suspect: a.UsageInvalid, Tier: a.Tier, Failure: FromFailure(a.Err),
 	}
 }
 
 // Provider is the reverse of FromAnswer.
-func (w *AnswerReply) Provider() *provider.Answer {
-	a := &provider.Answer{Type: w.GetType(), Usage: w.GetUsage().Provider(), Suspect: w.GetSuspect(), Tier: w.GetTier(), Err: w.GetFailure().Provider()}
+func (w *AnswerReply) Provider() *provider.Response {
+	a := &provider.Response{ContentType: w.GetType(), Usage: w.GetUsage().Provider(), UsageInvalid: w.GetSuspect(), Tier: w.GetTier(), Err: w.GetFailure().Provider()}
 	if w.GetReplace() {
 		a.Body = append([]byte{}, w.GetBody()...)
 	}
@@ -82,7 +82,7 @@ func (w *AnswerReply) Provider() *provider.Answer {
 // FromDelta converts a translated batch; its bytes are shared.
 func FromDelta(d *provider.Delta) *Delta {
 	return &Delta{
-		Data: d.Data, Terminal: d.Terminal, Usage: FromUsage(d.Usage), Suspect: d.Suspect, Tier: d.Tier,
+		Data: d.Data, Terminal: d.Terminal, Usage: FromUsage(d.Usage), Suspect: d.UsageInvalid, Tier: d.Tier,
 		Output: d.Output, Done: d.Done, Failure: FromFailure(d.Err),
 	}
 }
@@ -90,7 +90,7 @@ func FromDelta(d *provider.Delta) *Delta {
 // Provider is the reverse of FromDelta.
 func (w *Delta) Provider() provider.Delta {
 	return provider.Delta{
-		Data: w.GetData(), Terminal: w.GetTerminal(), Usage: w.GetUsage().Provider(), Suspect: w.GetSuspect(), Tier: w.GetTier(),
+		Data: w.GetData(), Terminal: w.GetTerminal(), Usage: w.GetUsage().Provider(), UsageInvalid: w.GetSuspect(), Tier: w.GetTier(),
 		Output: w.GetOutput(), Done: w.GetDone(), Err: w.GetFailure().Provider(),
 	}
 }
@@ -101,8 +101,8 @@ func FromUsage(u *bulkhead.Usage) *Usage {
 		return nil
 	}
 	w := &Usage{Input: u.Input, CacheRead: u.CacheRead, CacheWrite: u.CacheWrite, Output: u.Output, Reasoning: u.Reasoning}
-	for c := bulkhead.ClassReasoning + 1; c < bulkhead.Classes; c++ {
-		if n := *u.Of(c); n != 0 {
+	for c := bulkhead.ClassReasoning + 1; c < bulkhead.NumClasses; c++ {
+		if n := *u.Counter(c); n != 0 {
 			if w.More == nil {
 				w.More = map[string]int64{}
 			}
@@ -118,8 +118,8 @@ func (w *Usage) Provider() *bulkhead.Usage {
 		return nil
 	}
 	u := &bulkhead.Usage{Input: w.Input, CacheRead: w.CacheRead, CacheWrite: w.CacheWrite, Output: w.Output, Reasoning: w.Reasoning}
-	for c := bulkhead.ClassReasoning + 1; c < bulkhead.Classes; c++ {
-		*u.Of(c) = w.More[c.Name()]
+	for c := bulkhead.ClassReasoning + 1; c < bulkhead.NumClasses; c++ {
+		*u.Counter(c) = w.More[c.Name()]
 	}
 	return u
 }

@@ -78,7 +78,7 @@ func (a *API) testWatch(ctx context.Context, in *watchInput) (*struct{}, error) 
 	if known := (*bulkhead.Error)(nil); errors.As(err, &known) {
 		return nil, a.fail("test watch", err)
 	} else if err != nil {
-		return nil, coded(http.StatusBadGateway, "not_accepted", "the message was not accepted: "+err.Error())
+		return nil, coded(http.StatusBadGateway, "notification_failed", "the message was not accepted: "+err.Error())
 	}
 	return nil, nil
 }

@@ -84,7 +84,7 @@ func TestClusterRoutes(t *testing.T) {
 	asked(t, fleet, "transfer n2", "transfer n3")
 	fleet.Fail(cluster.ErrUnknownOutcome)
 	f.must(504, nil, "POST", "/admin/v1/cluster/transfer", wire.Transfer{})
-	fleet.Fail(bulkhead.E(bulkhead.CodeClusterUnavailable, "There is no leader."))
+	fleet.Fail(bulkhead.NewError(bulkhead.CodeClusterUnavailable, "There is no leader."))
 	if _, body := f.ask("GET", "/admin/v1/cluster", nil); !strings.Contains(body, "There is no leader.") {
 		t.Errorf("status without a leader: %s", body)
 	}

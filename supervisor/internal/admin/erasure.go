@@ -155,7 +155,7 @@ func (a *API) showCertificate(_ context.Context, in *ofTenantInput) (*reply[wire
 	id := bulkhead.TenantID(in.Tenant)
 	p, ok := a.cfg.Cluster.State().View().Erasure(id)
 	if !ok || len(p.Certificate) == 0 {
-		return nil, coded(http.StatusNotFound, "no_certificate", "there is no certificate: the tenant is not erased")
+		return nil, coded(http.StatusNotFound, "certificate_not_found", "there is no certificate: the tenant is not erased")
 	}
 	out := answer(wire.Certificate{Tenant: id, Certificate: string(p.Certificate)})
 	if a.cfg.Erasures != nil {

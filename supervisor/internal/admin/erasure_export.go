@@ -55,7 +55,7 @@ func (a *API) exportTenant(ctx context.Context, in *exportInput) (*huma.StreamRe
 	}
 	id := bulkhead.TenantID(in.Tenant)
 	if p, ok := a.cfg.Cluster.State().View().Erasure(id); ok && destroys(p.Step) {
-		return nil, coded(http.StatusConflict, "erasure_begun", "the tenant's data is being destroyed: there is nothing to export any more")
+		return nil, coded(http.StatusConflict, "erasure_in_progress", "the tenant's data is being destroyed: there is nothing to export any more")
 	}
 	return &huma.StreamResponse{Body: func(out huma.Context) {
 		out.SetHeader("Content-Type", "application/octet-stream")
@@ -115,7 +115,7 @@ func (a *API) confirmExport(ctx context.Context, in *tenantBodyInput[wire.Confir
 	p, ok := a.cfg.Cluster.State().View().Erasure(id)
 	switch {
 	case !ok || p.Recipient == "":
-		return nil, coded(http.StatusConflict, "no_export_wanted", "no erasure of the tenant waits for an export")
+		return nil, coded(http.StatusConflict, "export_not_requested", "no erasure of the tenant waits for an export")
 	case bytes.Equal(p.ExportSHA256, sum):
 		return answer(erasureOf(&p)), nil
 	}

@@ -55,7 +55,7 @@ func (s staff) Identify(_ context.Context, token string) (access.Principal, erro
 	if p, ok := s[token]; ok {
 		return p, nil
 	}
-	return access.Principal{}, bulkhead.E(bulkhead.CodeInvalidToken, "nobody")
+	return access.Principal{}, bulkhead.NewError(bulkhead.CodeInvalidToken, "nobody")
 }
 
 func person(email string, role access.Role) access.Principal {

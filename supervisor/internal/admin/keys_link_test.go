@@ -147,7 +147,7 @@ func TestLinkEnds(t *testing.T) {
 	f.Cluster.SetProposeHook(func(cmd command.Command) error {
 		if _, ok := cmd.(*command.CreateWrappedKey); ok {
 			wraps++
-			return bulkhead.E(bulkhead.CodeNoLeader, "The cluster cannot take changes now.")
+			return bulkhead.NewError(bulkhead.CodeNoLeader, "The cluster cannot take changes now.")
 		}
 		return nil
 	})

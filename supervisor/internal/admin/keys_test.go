@@ -106,7 +106,7 @@ func TestSuspend(t *testing.T) {
 	// A new log that fails leaves the tenant served, and so does the same write when it is repeated.
 	f.Cluster.SetProposeHook(func(cmd command.Command) error {
 		if _, ok := cmd.(*command.ResetLog); ok {
-			return bulkhead.E(bulkhead.CodeLevelTooLow, "Not yet.")
+			return bulkhead.NewError(bulkhead.CodeLevelTooLow, "Not yet.")
 		}
 		return nil
 	})

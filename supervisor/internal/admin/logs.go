@@ -156,12 +156,12 @@ func ask(ctx context.Context, workers Workers, tenant bulkhead.TenantID, what st
 	resp, err := client.Do(req)
 	if err != nil {
 		release()
-		return nil, bulkhead.E(bulkhead.CodeWorkerUnavailable, "The tenant's worker does not answer.").With(errors.Unwrap(err)) // without the URL, whose filter may be content
+		return nil, bulkhead.NewError(bulkhead.CodeWorkerUnavailable, "The tenant's worker does not respond.").WithCause(errors.Unwrap(err)) // without the URL, whose filter may be content
 	}
 	answer := &held{resp.Body, release}
 	if resp.StatusCode != http.StatusOK {
 		answer.Close()
-		return nil, bulkhead.E(bulkhead.CodeWorkerFailed, "The tenant's worker refused the query.").With(errors.New(resp.Status))
+		return nil, bulkhead.NewError(bulkhead.CodeWorkerFailed, "The tenant's worker refused the query.").WithCause(errors.New(resp.Status))
 	}
 	return answer, nil
 }
@@ -296,8 +296,8 @@ func lineOf(r *receipt.Record) wire.LogLine {
 
 func classesOf(u *bulkhead.Usage) map[string]int64 {
 	out := map[string]int64{}
-	for c := range bulkhead.Class(bulkhead.Classes) {
-		if n := *u.Of(c); n != 0 {
+	for c := range bulkhead.Class(bulkhead.NumClasses) {
+		if n := *u.Counter(c); n != 0 {
 			out[c.Name()] = n
 		}
 	}

@@ -39,7 +39,7 @@ func (s *desk) Identify(_ context.Context, token string) (access.Principal, erro
 	}
 	p, ok := s.people[token]
 	if !ok {
-		return p, bulkhead.E(bulkhead.CodeInvalidToken, "The token is not valid.")
+		return p, bulkhead.NewError(bulkhead.CodeInvalidToken, "The token is not valid.")
 	}
 	return p, nil
 }

@@ -77,7 +77,7 @@ func (a *API) addPlugin(ctx context.Context, in *pluginUpload) (*reply[wire.Regi
 		}
 		defer f.Close()
 		if err := a.cfg.TryPlugin(in.Name, p.SHA256, f); err != nil {
-			return a.fail("add plugin", bulkhead.E(bulkhead.CodeInvalidPlugin, "The plugin cannot run: "+err.Error()+"."))
+			return a.fail("add plugin", bulkhead.NewError(bulkhead.CodeInvalidPlugin, "The plugin cannot run: "+err.Error()+"."))
 		}
 		_, err = a.propose(ctx, "add plugin", in.op(), cmd, a.cfg.Cluster.State().View().Tenants()...)
 		return err
@@ -92,11 +92,11 @@ func (a *API) storePlugin(body io.Reader) (p manifest.Plugin, err error) {
 	binary := bufio.NewReader(body)
 	if magic, err := binary.Peek(4); string(magic) != "\x7fELF" {
 		_, _ = io.Copy(io.Discard, io.LimitReader(binary, maxPlugin)) // a client that still sends would not see the answer
-		return p, bulkhead.E(bulkhead.CodeInvalidPlugin, "The file is no Linux binary (ELF).").With(err)
+		return p, bulkhead.NewError(bulkhead.CodeInvalidPlugin, "The file is not a Linux executable (ELF).").WithCause(err)
 	}
 	p.SHA256, p.Size, err = a.cfg.Plugins.Put("", maxPlugin, binary)
 	if p.Size > maxPlugin {
-		return p, bulkhead.E(bulkhead.CodePluginTooLarge, fmt.Sprintf("A plugin has at most %d bytes.", maxPlugin))
+		return p, bulkhead.NewError(bulkhead.CodePluginTooLarge, fmt.Sprintf("A plugin has at most %d bytes.", maxPlugin))
 	}
 	return p, err
 }

@@ -52,7 +52,7 @@ func checkEndpoints(objects []manifest.Object) (problems []manifest.Problem) {
 func unknownEndpoint(entry string) string {
 	var names []string
 	for _, e := range bulkhead.Endpoints() {
-		if e.In([]string{entry}) {
+		if e.CoveredBy([]string{entry}) {
 			return ""
 		}
 		names = append(names, string(e.Endpoint))

@@ -34,13 +34,13 @@ func (a *API) listGPUs(ctx context.Context, _ *struct{}) (*reply[wire.Hardware],
 			Node: o.Node, Alive: alive(&status.Body, o.Node), Driver: o.Inventory.Driver,
 			Host: o.Inventory.Host, Free: o.Inventory.Host, GPUs: []wire.GPUHardware{},
 		}
-		n.Taken = append([]gpu.Taken{}, view.GPUAllocations(o.Node)...)
+		n.Taken = append([]gpu.Allocation{}, view.GPUAllocations(o.Node)...)
 		for _, t := range n.Taken {
 			n.Free.CPUMilli -= t.CPUMilli
 			n.Free.MemoryBytes -= t.MemoryBytes
 		}
-		for _, c := range o.Inventory.Cards {
-			n.GPUs = append(n.GPUs, wire.GPUHardware{Card: c, Free: freeOf(c, n.Taken)})
+		for _, c := range o.Inventory.GPUs {
+			n.GPUs = append(n.GPUs, wire.GPUHardware{Device: c, Free: freeOf(c, n.Taken)})
 		}
 		out.Body.Nodes = append(out.Body.Nodes, n)
 	}
@@ -52,18 +52,18 @@ func alive(s *wire.ClusterStatus, node string) bool {
 }
 
 // freeOf returns how many more slices of each profile the card could give to a new tenant.
-func freeOf(c gpu.Card, taken []gpu.Taken) []wire.FreeSlices {
-	wants := []gpu.Want{{Whole: true}}
+func freeOf(c gpu.Device, taken []gpu.Allocation) []wire.FreeSlices {
+	wants := []gpu.Request{{Whole: true}}
 	for _, p := range c.Profiles {
-		wants = append(wants, gpu.Want{Profile: p.Name})
+		wants = append(wants, gpu.Request{Profile: p.Name})
 	}
-	alone := gpu.Inventory{Host: gpu.Share{CPUMilli: math.MaxInt64, MemoryBytes: math.MaxInt64}, Cards: []gpu.Card{c}}
+	alone := gpu.Inventory{Host: gpu.Resources{CPUMilli: math.MaxInt64, MemoryBytes: math.MaxInt64}, GPUs: []gpu.Device{c}}
 	free := []wire.FreeSlices{}
 	for _, w := range wants {
 		f, with := wire.FreeSlices{Profile: w.Profile}, slices.Clip(taken)
-		for at, ok := gpu.Room(alone, with, w); ok; at, ok = gpu.Room(alone, with, w) {
+		for at, ok := gpu.TryFit(alone, with, w); ok; at, ok = gpu.TryFit(alone, with, w) {
 			f.Count++
-			with = append(with, gpu.Taken{Claim: "more", Place: at})
+			with = append(with, gpu.Allocation{Claim: "more", Placement: at})
 		}
 		if w.Whole {
 			f.Profile = "whole"

@@ -57,8 +57,8 @@ type planner struct {
 // planned is a node with the claims that it would get.
 type planned struct {
 	placement.Node
-	kept  []gpu.Taken // slices that claims of the request have already
-	wants []gpu.Want
+	kept  []gpu.Allocation // slices that claims of the request have already
+	wants []gpu.Request
 	plan  gpu.Arrangement
 }
 
@@ -68,7 +68,7 @@ func (a *API) newPlanner(ctx context.Context, objects []manifest.Object) (*plann
 		return nil, err
 	}
 	view := a.cfg.Cluster.State().View()
-	changed := func(t gpu.Taken) bool {
+	changed := func(t gpu.Allocation) bool {
 		return slices.ContainsFunc(objects, func(o manifest.Object) bool {
 			now, _, _ := view.Object(o.Ref)
 			return o.Kind == manifest.KindSliceClaim && string(o.Tenant) == t.Tenant && o.Name == t.Claim && !manifest.Equal(now, o)
@@ -114,14 +114,14 @@ func (p *planner) plan(id bulkhead.TenantID) {
 		*at = best
 	}
 	for _, c := range t.Claims {
-		if _, missing := waits[c.Claim]; p.askedFor(c.Want) && (missing || at == nil) {
+		if _, missing := waits[c.Claim]; p.askedFor(c.Request) && (missing || at == nil) {
 			reason := cmp.Or(strings.TrimPrefix(reasons[c.Claim], "; "), "no node offers anything to slices")
 			p.refused = append(p.refused, wire.PlannedSlice{Tenant: c.Tenant, Claim: c.Claim, Reason: reason})
 		}
 	}
 }
 
-func (p *planner) askedFor(w gpu.Want) bool {
+func (p *planner) askedFor(w gpu.Request) bool {
 	return slices.ContainsFunc(p.asked, func(o manifest.Object) bool {
 		return o.Kind == manifest.KindSliceClaim && string(o.Tenant) == w.Tenant && o.Name == w.Claim
 	})
@@ -146,7 +146,7 @@ func (p *planner) tenant(id bulkhead.TenantID) placement.Tenant {
 			}
 		case *manifest.SliceClaim:
 			if o.Tenant == id {
-				t.Claims = append(t.Claims, placement.Claim{Want: state.ClaimRequest(o), Labels: s.Labels})
+				t.Claims = append(t.Claims, placement.Claim{Request: state.ClaimRequest(o), Labels: s.Labels})
 			}
 		}
 	}
@@ -166,9 +166,9 @@ func (p *planner) with(n planned, t placement.Tenant, missing map[string]string)
 	never := refuses(t)
 	n.kept = slices.Clip(n.kept)
 	for _, c := range t.Claims {
-		has := slices.IndexFunc(n.Allocations, func(s gpu.Taken) bool { return s.Tenant == c.Tenant && s.Claim == c.Claim })
+		has := slices.IndexFunc(n.Allocations, func(s gpu.Allocation) bool { return s.Tenant == c.Tenant && s.Claim == c.Claim })
 		if has >= 0 {
-			if p.askedFor(c.Want) {
+			if p.askedFor(c.Request) {
 				n.kept = append(n.kept, n.Allocations[has])
 			}
 			continue
@@ -177,7 +177,7 @@ func (p *planner) with(n planned, t placement.Tenant, missing map[string]string)
 			missing[c.Claim] = reason
 			continue
 		}
-		wants := append(slices.Clip(n.wants), c.Want)
+		wants := append(slices.Clip(n.wants), c.Request)
 		plan, err := gpu.Plan(n.Offer, n.Allocations, wants)
 		if err != nil {
 			missing[c.Claim] = err.Error()
@@ -192,10 +192,10 @@ func (p *planner) answer() wire.SlicePlan {
 	out := wire.SlicePlan{Claims: p.refused, Moves: []wire.PlannedMove{}}
 	for _, n := range p.nodes {
 		for _, k := range n.kept {
-			out.Claims = append(out.Claims, wire.PlannedSlice{Tenant: k.Tenant, Claim: k.Claim, Node: n.ID, Placement: &k.Place})
+			out.Claims = append(out.Claims, wire.PlannedSlice{Tenant: k.Tenant, Claim: k.Claim, Node: n.ID, Placement: &k.Placement})
 		}
 		for i, w := range n.wants {
-			out.Claims = append(out.Claims, wire.PlannedSlice{Tenant: w.Tenant, Claim: w.Claim, Node: n.ID, Placement: &n.plan.Places[i]})
+			out.Claims = append(out.Claims, wire.PlannedSlice{Tenant: w.Tenant, Claim: w.Claim, Node: n.ID, Placement: &n.plan.Placements[i]})
 		}
 		for _, m := range n.plan.Moves {
 			out.Moves = append(out.Moves, wire.PlannedMove{Node: n.ID, Move: m})

@@ -44,8 +44,8 @@ func racked(t *testing.T) *office {
 	}
 	was := []command.Replica{{Node: "n1", DiskID: "disk-n1"}}
 	propose(&command.SetReplicas{Tenant: "spare", OldVoters: was, Voters: append(was, command.Replica{Node: "n2", DiskID: "disk-n2"})})
-	host := gpu.Share{CPUMilli: 8000, MemoryBytes: 64 << 30}
-	propose(&command.OfferSlices{Node: "n1", Inventory: gpu.Inventory{Host: host, Cards: []gpu.Card{{
+	host := gpu.Resources{CPUMilli: 8000, MemoryBytes: 64 << 30}
+	propose(&command.OfferSlices{Node: "n1", Inventory: gpu.Inventory{Host: host, GPUs: []gpu.Device{{
 		UUID: "GPU-a", MIG: true, Compute: 7, Memory: 8, Profiles: []gpu.Profile{
 			{ID: 0, Name: "1g.18gb", Compute: 1, Starts: []int{0, 1, 2, 3, 4, 5, 6}, Size: 1, Max: 7},
 			{ID: 2, Name: "3g.71gb", Compute: 3, Starts: []int{0, 4}, Size: 4, Max: 2},
@@ -53,7 +53,7 @@ func racked(t *testing.T) *office {
 	}}}})
 	propose(&command.OfferSlices{Node: "n2", Inventory: gpu.Inventory{Host: host}})
 	for _, b := range []command.BindSlice{{Tenant: "acme", Claim: "small"}, {Tenant: "globex", Claim: "other"}} {
-		b.Node, b.ClaimGeneration, b.State, b.Placement = "n1", 1, "ready", &gpu.Place{Share: gpu.Share{CPUMilli: 1000}, Card: "GPU-a", Profile: "1g.18gb", Start: 1, Size: 1}
+		b.Node, b.ClaimGeneration, b.State, b.Placement = "n1", 1, "ready", &gpu.Placement{Resources: gpu.Resources{CPUMilli: 1000}, GPU: "GPU-a", Profile: "1g.18gb", Start: 1, Size: 1}
 		if b.Tenant == "globex" {
 			b.Placement.Start = 5
 		}

@@ -107,11 +107,11 @@ func planTable(plan wire.SlicePlan) table {
 }
 
 // takers names the claims that have slices of a card, or, without one, of the host alone.
-func takers(taken []gpu.Taken, card string) string {
+func takers(taken []gpu.Allocation, card string) string {
 	var list []string
 	for _, t := range taken {
-		if t.Card == card {
-			_, place := placeText(&t.Place)
+		if t.GPU == card {
+			_, place := placeText(&t.Placement)
 			list = append(list, t.Tenant+"/"+t.Claim+" "+place)
 		}
 	}
@@ -119,19 +119,19 @@ func takers(taken []gpu.Taken, card string) string {
 }
 
 // placeText returns the card of a place, and its slice: such as 1g.18gb at 3.
-func placeText(p *gpu.Place) (card, place string) {
+func placeText(p *gpu.Placement) (card, place string) {
 	switch {
 	case p == nil:
 		return "", ""
-	case p.Card == "":
-		return "", shareText(p.Share)
+	case p.GPU == "":
+		return "", shareText(p.Resources)
 	case p.Profile == "":
-		return p.Card, "whole"
+		return p.GPU, "whole"
 	}
-	return p.Card, fmt.Sprintf("%s at %d", p.Profile, p.Start)
+	return p.GPU, fmt.Sprintf("%s at %d", p.Profile, p.Start)
 }
 
-func shareText(s gpu.Share) string {
+func shareText(s gpu.Resources) string {
 	return fmt.Sprintf("%.4g cores, %.4g GiB", float64(s.CPUMilli)/1000, float64(s.MemoryBytes)/(1<<30))
 }
 

@@ -35,8 +35,8 @@ func racked(t *testing.T) (*shell, *admintest.Fixture) {
 		}
 	}
 	propose(&command.OfferSlices{Node: "n1", Inventory: gpu.Inventory{
-		Driver: "580.1", Host: gpu.Share{CPUMilli: 8000, MemoryBytes: 16 << 30},
-		Cards: []gpu.Card{{
+		Driver: "580.1", Host: gpu.Resources{CPUMilli: 8000, MemoryBytes: 16 << 30},
+		GPUs: []gpu.Device{{
 			UUID: "GPU-a", Model: "NVIDIA H200", MIG: true, Compute: 7, Memory: 8, Instances: []gpu.Instance{{ID: 2, Start: 4, Size: 4}},
 			Profiles: []gpu.Profile{
 				{ID: 0, Name: "1g.18gb", Compute: 1, Starts: []int{0, 1, 2, 3, 4, 5, 6}, Size: 1, Max: 7},
@@ -44,8 +44,8 @@ func racked(t *testing.T) (*shell, *admintest.Fixture) {
 			},
 		}, {UUID: "GPU-b", Model: "NVIDIA H200", Fault: "XID 79"}},
 	}})
-	share := gpu.Share{CPUMilli: 2000, MemoryBytes: 4 << 30}
-	propose(&command.BindSlice{Tenant: "acme", Claim: "scoring", ClaimGeneration: 1, Node: "n1", State: "ready", Placement: &gpu.Place{Share: share, Card: "GPU-a", Profile: "1g.18gb", Start: 3, Size: 1}})
+	share := gpu.Resources{CPUMilli: 2000, MemoryBytes: 4 << 30}
+	propose(&command.BindSlice{Tenant: "acme", Claim: "scoring", ClaimGeneration: 1, Node: "n1", State: "ready", Placement: &gpu.Placement{Resources: share, GPU: "GPU-a", Profile: "1g.18gb", Start: 3, Size: 1}})
 	propose(&command.BindSlice{Tenant: "acme", Claim: "large", ClaimGeneration: 1, Node: "n1", State: "pending", Reason: "no card has room for 3g.71gb"})
 	return s, f
 }

@@ -134,19 +134,19 @@ func (d *dataPort) admit(r *http.Request, model string) (command.Key, *bulkhead.
 		return true
 	})
 	if k.ID == "" || k.RevokedAt != 0 && d.fault != "revoked key works" {
-		return k, bulkhead.E(bulkhead.CodeInvalidAPIKey, "The API key is not valid.")
+		return k, bulkhead.NewError(bulkhead.CodeInvalidAPIKey, "The API key is not valid.")
 	}
 	project, _, _ := st.View().Object(manifest.Ref{Kind: manifest.KindProject, Tenant: k.Tenant, Name: k.Project})
 	env := project.Spec.(*manifest.Project).Environments[k.Env]
 	if len(env.Models) > 0 && !slices.Contains(env.Models, model) && d.fault != "models open" {
-		return k, bulkhead.E(bulkhead.CodeModelNotAllowed, "This API key may not use this model.")
+		return k, bulkhead.NewError(bulkhead.CodeModelNotAllowed, "This API key may not use this model.")
 	}
 	if slices.Contains(env.RequiredTags, "feature") && r.Header.Get("X-Bulkhead-Feature") == "" && d.fault != "tags open" {
-		return k, bulkhead.E(bulkhead.CodeMissingTag, "The request lacks the required tag feature.")
+		return k, bulkhead.NewError(bulkhead.CodeMissingTag, "The request lacks the required tag feature.")
 	}
 	account, _, ok := st.View().Object(manifest.Ref{Kind: manifest.KindServiceAccount, Tenant: k.Tenant, Project: k.Project, Name: k.Account})
 	if ok && d.served[k.ID] >= *account.Spec.(*manifest.ServiceAccount).Limits.Daily.Requests && d.fault != "no limit" {
-		return k, bulkhead.E(bulkhead.CodeDailyRequestsExceeded, "The service account's limit of requests per day is reached.")
+		return k, bulkhead.NewError(bulkhead.CodeDailyRequestsExceeded, "The service account's limit of requests per day is reached.")
 	}
 	d.served[k.ID]++
 	return k, nil

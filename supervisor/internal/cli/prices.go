@@ -153,13 +153,13 @@ func (a *app) printPriceChanges(older, newer *manifest.PriceBook) error {
 	}
 	for _, c := range manifest.ComparePrices(older, newer) {
 		per, unit := int64(1), "1"
-		if c.Class.Side() != bulkhead.Unit {
+		if c.Class.Kind() != bulkhead.NonTokenUnits {
 			per, unit = 1_000_000, "1M tokens"
 		}
 		amounts, change := [2]string{}, "new"
 		for i, m := range [...]bulkhead.Money{c.Old, c.New} {
 			if m != manifest.NoPrice {
-				amounts[i] = bulkhead.TotalOf(m).Share(big.NewRat(per, 1)).String()
+				amounts[i] = bulkhead.TotalOf(m).MulRat(big.NewRat(per, 1)).String()
 			}
 		}
 		switch {

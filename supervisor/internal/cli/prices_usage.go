@@ -140,12 +140,12 @@ func (a *app) printPreview(usage table, book *manifest.PriceBook, on time.Time) 
 
 // usageIn reads the usage of a report's row, whose sums of tokens include those of each class.
 func usageIn(cell func(name string) string) (u bulkhead.Usage) {
-	for c := range bulkhead.Class(bulkhead.Classes) {
+	for c := range bulkhead.Class(bulkhead.NumClasses) {
 		name := c.Name()
-		if c.Side() != bulkhead.Unit {
+		if c.Kind() != bulkhead.NonTokenUnits {
 			name += "_tokens"
 		}
-		*u.Of(c), _ = strconv.ParseInt(cell(name), 10, 64) // the node wrote it
+		*u.Counter(c), _ = strconv.ParseInt(cell(name), 10, 64) // the node wrote it
 	}
 	u.Input, u.Output = 2*u.Input-u.InputTokens(), 2*u.Output-u.OutputTokens()
 	return u
@@ -154,7 +154,7 @@ func usageIn(cell func(name string) string) (u bulkhead.Usage) {
 // sumAt prices a sum of usage without a bound.
 func sumAt(rates *bulkhead.Rates, u *bulkhead.Usage) (sum bulkhead.Total) {
 	for c, rate := range rates {
-		sum = sum.Plus(bulkhead.TotalOf(rate).Share(big.NewRat(*u.Of(bulkhead.Class(c)), 1)))
+		sum = sum.Plus(bulkhead.TotalOf(rate).MulRat(big.NewRat(*u.Counter(bulkhead.Class(c)), 1)))
 	}
 	return sum
 }

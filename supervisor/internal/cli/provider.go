@@ -158,15 +158,15 @@ func (l *launcher) provider(ctx context.Context, tenant bulkhead.TenantID, name,
 
 // advice says what to do about an error of a provider.
 var advice = map[bulkhead.Code]string{
-	bulkhead.CodeModelUnpriced:          " Add the price to the PriceBook.",
-	bulkhead.CodeUpstreamUnreachable:    " Check base_url. A private address needs allow_private: true, and the system of each node must trust the certificate.",
-	bulkhead.CodeUpstreamAuthFailed:     " Check the credential; bulkhead apply reads it anew.",
-	bulkhead.CodeUpstreamNotFound:       " Check the model's name, and base_url, which ends in /v1 for most.",
-	bulkhead.CodeUpstreamInvalidAnswer:  " Check base_url: it may lead to another service.",
-	bulkhead.CodeUpstreamInterrupted:    " Check base_url: http or https?",
-	bulkhead.CodeUpstreamTimeout:        " Is the model loaded? The provider's timeout may be longer.",
-	bulkhead.CodeUpstreamQuotaExhausted: " Top it up, or give the provider another credential.",
-	bulkhead.CodeUpstreamInvalidRequest: " Its own log says why.",
+	bulkhead.CodeModelUnpriced:           " Add the price to the PriceBook.",
+	bulkhead.CodeUpstreamUnreachable:     " Check base_url. A private address needs allow_private: true, and the system of each node must trust the certificate.",
+	bulkhead.CodeUpstreamAuthFailed:      " Check the credential; bulkhead apply reads it anew.",
+	bulkhead.CodeUpstreamNotFound:        " Check the model's name, and base_url, which ends in /v1 for most.",
+	bulkhead.CodeUpstreamInvalidResponse: " Check base_url: it may lead to another service.",
+	bulkhead.CodeUpstreamInterrupted:     " Check base_url: http or https?",
+	bulkhead.CodeUpstreamTimeout:         " Is the model loaded? The provider's timeout may be longer.",
+	bulkhead.CodeUpstreamQuotaExhausted:  " Top it up, or give the provider another credential.",
+	bulkhead.CodeUpstreamInvalidRequest:  " Its own log says why.",
 }
 
 // providerChecks are the requests of a test: what each adds to a chat completion, what must be in

@@ -114,8 +114,8 @@ func TestBillFits(t *testing.T) {
 			if outcome != bulkhead.Served {
 				r.Status, r.Code = 502, "upstream_error"
 			}
-			for c := range bulkhead.Class(bulkhead.Classes) {
-				*r.Usage.Of(c) = 1 << 38
+			for c := range bulkhead.Class(bulkhead.NumClasses) {
+				*r.Usage.Counter(c) = 1 << 38
 			}
 		})
 	}

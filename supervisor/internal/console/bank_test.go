@@ -62,7 +62,7 @@ func (b *bank) Identify(_ context.Context, name string) (access.Principal, error
 	defer b.mu.Unlock()
 	p := access.Principal{Subject: name, Email: name + "@bank.example", Method: access.MethodOIDC}
 	if !slices.Contains(people, name) || name == b.left {
-		return p, bulkhead.E(bulkhead.CodeInvalidToken, "The token is not valid.")
+		return p, bulkhead.NewError(bulkhead.CodeInvalidToken, "The token is not valid.")
 	}
 	p.Platform = map[string][]access.Role{"admin": {access.PlatformAdmin}, "auditor": {access.Auditor}}[name]
 	p.Tenants = map[string]map[bulkhead.TenantID]access.Role{
@@ -212,11 +212,11 @@ func (b *bank) furnish() *bank {
 	b.post("owner", "/tenants/fraud/grants", wire.CreateGrant{To: "oncall@bank.example", Reason: "Incident 4711: slow answers", ExpiresIn: 7200}, nil)
 	b.propose(&command.SetAlerts{Alerts: []command.Alert{{Tenant: "support", ID: "a1", Rule: "limit", Subject: "tenant support", Text: "80% of the tokens per month are used.", ExpiresAt: time.Now().Add(time.Hour).UnixMilli()}}})
 	profiles := []gpu.Profile{{ID: 0, Name: "1g.18gb", Compute: 1, Starts: []int{0, 1, 2, 3, 4, 5, 6}, Size: 1, Max: 7}, {ID: 2, Name: "3g.71gb", Compute: 3, Starts: []int{0, 4}, Size: 4, Max: 2}}
-	b.propose(&command.OfferSlices{Node: "n1", Inventory: gpu.Inventory{Host: gpu.Share{CPUMilli: 8000, MemoryBytes: 16 << 30}, Cards: []gpu.Card{
+	b.propose(&command.OfferSlices{Node: "n1", Inventory: gpu.Inventory{Host: gpu.Resources{CPUMilli: 8000, MemoryBytes: 16 << 30}, GPUs: []gpu.Device{
 		{UUID: "GPU-a", Model: "NVIDIA H200", MemoryBytes: 141 << 30, MIG: true, Compute: 7, Memory: 8, Profiles: profiles}, {UUID: "GPU-b", Model: "NVIDIA H200", MemoryBytes: 141 << 30},
 	}}})
 	for i, id := range []bulkhead.TenantID{"research", "fraud"} {
-		place := &gpu.Place{Share: gpu.Share{CPUMilli: 2000, MemoryBytes: 4 << 30}, Card: "GPU-a", Profile: profiles[i].Name, ID: profiles[i].ID, Start: 4 - 4*i, Size: profiles[i].Size}
+		place := &gpu.Placement{Resources: gpu.Resources{CPUMilli: 2000, MemoryBytes: 4 << 30}, GPU: "GPU-a", Profile: profiles[i].Name, ID: profiles[i].ID, Start: 4 - 4*i, Size: profiles[i].Size}
 		b.propose(&command.BindSlice{Tenant: id, Claim: "scoring", ClaimGeneration: 1, Node: "n1", State: "ready", Placement: place})
 	}
 	b.fleet.UpdateStatus(func(s *wire.ClusterStatus) { s.Nodes[2].Draining, s.Nodes[2].Tenants, s.Nodes[2].Lag = true, 1, 4 })

@@ -49,14 +49,14 @@ import (
 // ErrJournalUnavailable is the answer to clients while the journal cannot take records.
 var ErrJournalUnavailable = &bulkhead.Error{
 	Kind: bulkhead.Unavailable, Code: bulkhead.CodeLogUnavailable,
-	Message: "The tenant's log cannot take records now, so nothing is served. Try again later.", RetryAfter: 5 * time.Second,
+	Message: "The tenant's journal cannot accept records now, so no request is served. Try again later.", RetryAfter: 5 * time.Second,
 }
 
 // ErrReplicationTimeout is the answer to clients when a quorum of copies has not confirmed a
 // record in time. The record stays in the journal, and its usage counts.
 var ErrReplicationTimeout = &bulkhead.Error{
 	Kind: bulkhead.Unavailable, Code: bulkhead.CodeCommitUnavailable,
-	Message: "The record of this request could not be confirmed in time. What it used is on the books.", RetryAfter: 5 * time.Second,
+	Message: "The record of this request could not be confirmed in time. Its usage has been recorded.", RetryAfter: 5 * time.Second,
 }
 
 // ClientError returns the answer to the client for an error of Settle: ErrReplicationTimeout if
@@ -64,9 +64,9 @@ var ErrReplicationTimeout = &bulkhead.Error{
 // wraps err.
 func ClientError(err error) *bulkhead.Error {
 	if errors.Is(err, errUncommitted) {
-		return ErrReplicationTimeout.With(err)
+		return ErrReplicationTimeout.WithCause(err)
 	}
-	return ErrJournalUnavailable.With(err)
+	return ErrJournalUnavailable.WithCause(err)
 }
 
 // errUncommitted means that a record is durable on this node, but not confirmed by a

@@ -121,7 +121,7 @@ func TestIntentBeforeAdmission(t *testing.T) {
 		t.Errorf("the client left before the intent was durable: %v", err)
 	}
 	got := outcomes(d.audit())
-	if len(got) != 1 || got[0] != "cancelled/client_gone/false" {
+	if len(got) != 1 || got[0] != "cancelled/client_disconnected/false" {
 		t.Errorf("outcomes are %v", got)
 	}
 }

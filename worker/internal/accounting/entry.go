@@ -79,7 +79,7 @@ type Settlement struct {
 // IsSettled then tells whether the request already has its receipt.
 func (b *Accountant) Admit(ctx context.Context, ticket queue.Ticket, plan func() Plan) (*Admission, error) {
 	if err := b.journal.Health(); err != nil {
-		return nil, ErrJournalUnavailable.With(b.check(err))
+		return nil, ErrJournalUnavailable.WithCause(b.check(err))
 	}
 	e := &Admission{b: b}
 	var wait limits.Wait // the last one
@@ -94,7 +94,7 @@ func (b *Accountant) Admit(ctx context.Context, ticket queue.Ticket, plan func()
 			return queue.Decision{Outcome: queue.Wait, Resource: queueScope(v.Wait.Bucket), BlocksAll: v.Wait.BlocksAll, After: v.Wait.After}
 		}
 		if err := e.open(p.Attempt, v.Reservation); err != nil {
-			return queue.Decision{Outcome: queue.Refuse, Err: ErrJournalUnavailable.With(err)}
+			return queue.Decision{Outcome: queue.Refuse, Err: ErrJournalUnavailable.WithCause(err)}
 		}
 		return queue.Decision{Outcome: queue.Admit}
 	})
@@ -198,7 +198,7 @@ func cutShort(ctx context.Context) Result {
 	if errors.As(context.Cause(ctx), &e) && e.Kind == bulkhead.Unauthenticated {
 		return Result{Outcome: bulkhead.RefusedAuth, Code: e.Code, Status: e.Status()}
 	}
-	return Result{Outcome: bulkhead.Cancelled, Code: bulkhead.CodeClientGone, Status: 499}
+	return Result{Outcome: bulkhead.Cancelled, Code: bulkhead.CodeClientDisconnected, Status: 499}
 }
 
 // settledError is an error of Admit after which the request already has its receipt.
@@ -298,7 +298,7 @@ var ErrLimitExceeded = errors.New("the limits leave too little")
 // still be settled.
 func (e *Admission) NextAttempt(ctx context.Context, p Plan, res Result) error {
 	if err := e.b.journal.Health(); err != nil { // the present attempt can be settled all the same
-		return ErrJournalUnavailable.With(e.b.check(err))
+		return ErrJournalUnavailable.WithCause(e.b.check(err))
 	}
 	failed, kind := e.receipt(res), journal.KindSettle
 	failed.Final = false
@@ -317,14 +317,14 @@ func (e *Admission) NextAttempt(ctx context.Context, p Plan, res Result) error {
 		kind = journal.KindUnknown
 	}
 	if _, err := e.b.append(kind, journal.Written, failed, nil); err != nil {
-		return ErrJournalUnavailable.With(err)
+		return ErrJournalUnavailable.WithCause(err)
 	}
 	before := e.line
 	before.Details.AddFailedAttempt(failed)
 	e.line = p.Attempt
 	e.line.Attempt, e.line.QueueMS, e.line.Details.FailedAttempts = before.Attempt+1, before.QueueMS, before.Details.FailedAttempts
 	if err := e.intend(journal.KindIntent); err != nil {
-		return ErrJournalUnavailable.With(err)
+		return ErrJournalUnavailable.WithCause(err)
 	}
 	wait, cancel := context.WithTimeout(context.WithoutCancel(ctx), recordTimeout)
 	defer cancel()

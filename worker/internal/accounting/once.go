@@ -26,9 +26,9 @@ type StoredResponse struct {
 
 // The answers to a request whose idempotency key has been used.
 var (
-	errKeyReused = bulkhead.E(bulkhead.CodeIdempotencyKeyReused,
+	errKeyReused = bulkhead.NewError(bulkhead.CodeIdempotencyKeyReused,
 		"The Idempotency-Key was used for another request. Use a new key for each.")
-	errKeySpent = bulkhead.E(bulkhead.CodeIdempotencyKeySpent,
+	errKeySpent = bulkhead.NewError(bulkhead.CodeIdempotencyKeyConsumed,
 		"The request with this Idempotency-Key was sent to a provider, which may have charged for it, and there is no whole answer to repeat. To send it once more, use a new key.")
 )
 
@@ -58,13 +58,13 @@ func (b *Accountant) ClaimIdempotencyKey(ctx context.Context, id IdempotencyKey,
 	case c.Body != id.Body:
 		return nil, nil, errKeyReused
 	case !c.Ended:
-		busy := bulkhead.E(bulkhead.CodeIdempotencyKeyInUse, "The first request with this Idempotency-Key is still running. Ask again for its answer.")
+		busy := bulkhead.NewError(bulkhead.CodeIdempotencyKeyInUse, "The first request with this Idempotency-Key is still running. Ask again for its answer.")
 		busy.RetryAfter = min(max(time.Since(time.UnixMilli(c.At)), time.Second), time.Minute) // as long as it has been running
 		return nil, nil, busy
 	}
 	a, err := b.answer(ctx, &c)
 	if err != nil {
-		return nil, nil, ErrJournalUnavailable.With(b.check(err))
+		return nil, nil, ErrJournalUnavailable.WithCause(b.check(err))
 	}
 	if a == nil {
 		return nil, nil, errKeySpent
@@ -147,7 +147,7 @@ func (b *Accountant) RecordReplay(ctx context.Context, line receipt.Receipt, d r
 	line.Final, line.Outcome = true, bulkhead.Served
 	p, err := b.append(journal.KindRefuse, journal.Replicated, &line, d.Encode())
 	if err != nil {
-		return ErrJournalUnavailable.With(err)
+		return ErrJournalUnavailable.WithCause(err)
 	}
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), recordTimeout)
 	defer cancel()

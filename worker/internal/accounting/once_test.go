@@ -68,7 +68,7 @@ func answerOf(size int) *StoredResponse {
 // every step of their lives, with and without checkpoints before and after the steps.
 func TestCrashPointsOfKeys(t *testing.T) {
 	t.Parallel()
-	const free, spent, repeated = "carried out", "idempotency_key_spent", "repeated"
+	const free, spent, repeated = "carried out", "idempotency_key_consumed", "repeated"
 	answer := answerOf(200 << 10)
 	failed := Result{Outcome: bulkhead.Failed, Code: "upstream_error", Status: 502}
 	withAnswer := served(3, 4)
@@ -204,7 +204,7 @@ func TestPowerCutsOfKeys(t *testing.T) {
 			}
 			want := "carried out"
 			if last[n] >= sent {
-				want = "idempotency_key_spent"
+				want = "idempotency_key_consumed"
 			}
 			if last[n] >= received {
 				want = "repeated"
@@ -222,7 +222,7 @@ func TestPowerCutsOfKeys(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if tried["carried out"] == 0 || tried["idempotency_key_spent"] < 2 || tried["repeated"] == 0 {
+	if tried["carried out"] == 0 || tried["idempotency_key_consumed"] < 2 || tried["repeated"] == 0 {
 		t.Errorf("cuts tried: %v", tried)
 	}
 }
@@ -329,7 +329,7 @@ func TestAnswersWithoutSpace(t *testing.T) {
 		_, err = d.Admit(within(t), queue.Ticket{Key: "key_bot"}, func() Plan { return planOf(newID()) })
 	}
 	d.settle(e, r)
-	if got := d.retry(1, r.Response); got != "idempotency_key_spent" {
+	if got := d.retry(1, r.Response); got != "idempotency_key_consumed" {
 		t.Errorf("the retry is %s", got)
 	}
 }

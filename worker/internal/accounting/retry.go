@@ -14,7 +14,7 @@ import (
 
 // errCarriedOut is the answer to a request that the gateway sends again although the
 // provider may have got it the first time.
-var errCarriedOut = bulkhead.E(bulkhead.CodeUpstreamOutcomeUnknown, "The connection was lost while the request was running; it may have been carried out.")
+var errCarriedOut = bulkhead.NewError(bulkhead.CodeUpstreamOutcomeUnknown, "The connection was lost while the request was running; it may have been carried out.")
 
 // ErrRunning is the answer to a request that the gateway sends again while it still runs.
 // IsSettled is true for it, because the running one gets the receipt.
@@ -61,11 +61,11 @@ func (b *Accountant) CheckResend(id bulkhead.RequestID, copied bool) error {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	if moved := k.since > 0 && id.Time().Before(time.UnixMilli(k.since).Add(clockSkew)); moved && !copied {
-		return &settledError{errCarriedOut.With(errors.New("the tenant has moved, and intents had no copies"))}
+		return &settledError{errCarriedOut.WithCause(errors.New("the tenant has moved, and intents had no copies"))}
 	}
 	if err := k.follow(b); err != nil {
 		b.cfg.Log.Error("look for the records of a request", zap.String("request_id", string(id)), zap.Error(err))
-		return &settledError{errCarriedOut.With(err)}
+		return &settledError{errCarriedOut.WithCause(err)}
 	}
 	sent, found := k.ids[id]
 	switch {

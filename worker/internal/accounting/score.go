@@ -23,13 +23,13 @@ func (b *Accountant) RecordScore(ctx context.Context, project, env string, id bu
 	err := b.Query(ctx, requestlog.Filter{RequestID: id, Project: project, Env: env, Final: true, Limit: 1}, func(line []byte) error { return json.Unmarshal(line, &r) })
 	switch {
 	case err != nil:
-		return ErrJournalUnavailable.With(err)
+		return ErrJournalUnavailable.WithCause(err)
 	case r.Request == "":
-		return bulkhead.E(bulkhead.CodeReceiptNotFound, "The log of this key's project and environment has no such request that has ended.").At("request_id")
+		return bulkhead.NewError(bulkhead.CodeReceiptNotFound, "The log of this key's project and environment has no such request that has ended.").WithParam("request_id")
 	case r.Score != nil && *r.Score == score:
 		return nil
 	case r.ScoreCount >= maxScores:
-		return bulkhead.E(bulkhead.CodeInvalidValue, "The score of this request was changed too often.").At("score")
+		return bulkhead.NewError(bulkhead.CodeInvalidValue, "The score of this request was changed too often.").WithParam("score")
 	}
 	note := requestlog.Note{Kind: requestlog.Score, Request: id, Data: receipt.Details{Score: &score, ScoreCount: r.ScoreCount + 1}.Encode()}
 	ctx, cancel := context.WithTimeout(ctx, recordTimeout)

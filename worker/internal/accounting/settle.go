@@ -104,10 +104,10 @@ func (e *Admission) receipt(res Result) *receipt.Receipt {
 	}
 	if res.Usage != nil {
 		var sound bool
-		r.Usage, sound = res.Usage.Sound() // the ledger takes no other
+		r.Usage, sound = res.Usage.Sanitized() // the ledger takes no other
 		r.Suspect = r.Suspect || !sound
 		if e.b.oldLedger.Load() {
-			r.Usage = r.Usage.Folded()
+			r.Usage = r.Usage.Collapsed()
 		}
 		price := e.line.Prices.Lookup(res.Tier, r.Usage.InputTokens())
 		r.Unpriced = price == nil && r.Usage != (bulkhead.Usage{})

@@ -113,7 +113,7 @@ func failed(err error) error {
 	if errors.As(err, &e) {
 		return e
 	}
-	return bulkhead.E(bulkhead.CodeAdapterFailed, "The adapter of the provider failed.").With(err)
+	return bulkhead.NewError(bulkhead.CodeAdapterFailed, "The adapter of the provider failed.").WithCause(err)
 }
 
 // rested reports whether the start has failed, and another one may be tried.

@@ -15,6 +15,7 @@ import (
 
 	"github.com/bulkhead-ai/bulkhead"
 	"github.com/bulkhead-ai/bulkhead/plugins/provider"
+	"github.com/bulkhead-ai/bulkhead/plugins/sse"
 	"github.com/bulkhead-ai/bulkhead/worker/internal/accounting"
 
 	"go.uber.org/zap"
@@ -27,12 +28,12 @@ type attempts struct {
 	*request
 	entry   *accounting.Admission
 	targets []target
-	at      int              // index of the current target
-	number  int              // of the current attempt, from 1
-	until   time.Time        // when the current attempt is cut for the route's promise; zero = never
-	started bulkhead.Started // what the client has got of a stream
-	reply   *reply           // nil = the client asked for a plain answer
-	encoded bool             // the client asked for vectors in base64
+	at      int             // index of the current target
+	number  int             // of the current attempt, from 1
+	until   time.Time       // when the current attempt is cut for the route's promise; zero = never
+	started sse.ErrorWriter // what the client has got of a stream
+	reply   *reply          // nil = the client asked for a plain answer
+	encoded bool            // the client asked for vectors in base64
 
 	connect    time.Duration // longest time to connect in the current attempt
 	retryAfter time.Duration // from the provider's last response; 0 = none
@@ -229,7 +230,7 @@ func (a *attempts) reported(t *target, u *bulkhead.Usage) {
 
 // exchange sends the request to the provider and passes the provider's response to in.
 func (a *attempts) exchange(ctx context.Context, t *target, watch *watchdog, in *incoming) error {
-	if local, ok := t.adapter.(provider.Answerer); ok && t.info.Local {
+	if local, ok := t.adapter.(provider.Responder); ok && t.info.Local {
 		err := local.Respond(ctx, &t.call, t.out, func(status int, b []byte) error {
 			if err := context.Cause(ctx); err != nil {
 				return err

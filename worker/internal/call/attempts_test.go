@@ -11,6 +11,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead/plugins/gemini"
 	"github.com/bulkhead-ai/bulkhead/plugins/openai"
 	"github.com/bulkhead-ai/bulkhead/plugins/provider"
+	"github.com/bulkhead-ai/bulkhead/plugins/rawjson"
 	"github.com/bulkhead-ai/bulkhead/worker/control"
 )
 
@@ -57,7 +58,7 @@ func TestAttemptsStayBelow(t *testing.T) {
 			}
 			for _, attempt := range attempts {
 				before := calls.count()
-				a := s.do(ask{endpoint: string(e), body: strings.ReplaceAll(body, "ATTEMPT", provider.Quote(attempt))})
+				a := s.do(ask{endpoint: string(e), body: strings.ReplaceAll(body, "ATTEMPT", rawjson.Quote(attempt))})
 				if calls.count() != before+1 {
 					t.Fatalf("%s at %s: %d %s", e, name, a.status, a.body)
 				}

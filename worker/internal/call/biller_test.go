@@ -35,7 +35,7 @@ var billerClasses = [fakeprovider.Meters]bulkhead.Class{
 }
 
 func classOf(name string) bulkhead.Class {
-	for c := range bulkhead.Class(bulkhead.Classes) {
+	for c := range bulkhead.Class(bulkhead.NumClasses) {
 		if c.Name() == name {
 			return c
 		}
@@ -202,7 +202,7 @@ func (b *billedShop) compare(receipts []receipt.Receipt) {
 		case r.Estimated:
 			attempts["estimated"]++
 			estimated.Add(&estimated, pico(r.Cost))
-			s.tokens.Plus(r.Usage) // nobody else knows: judge looks at it
+			s.tokens.Add(r.Usage) // nobody else knows: judge looks at it
 			s.cost.Add(&s.cost, pico(r.Cost))
 		}
 	}
@@ -222,7 +222,7 @@ func (b *billedShop) compare(receipts []receipt.Receipt) {
 			if b.judge(&c, r) {
 				s := of(r)
 				for m, n := range c.Tokens {
-					*s.tokens.Of(billerClasses[m]) += n
+					*s.tokens.Counter(billerClasses[m]) += n
 				}
 				s.cost.Add(&s.cost, dollars(&c))
 			}
@@ -234,7 +234,7 @@ func (b *billedShop) compare(receipts []receipt.Receipt) {
 		if got[key] == nil {
 			got[key] = new(sum)
 		}
-		got[key].tokens.Plus(row.Usage)
+		got[key].tokens.Add(row.Usage)
 		got[key].cost.Add(&got[key].cost, total(b.t, row.Cost))
 		got[key].most.Add(&got[key].most, total(b.t, row.UnknownCost))
 	}

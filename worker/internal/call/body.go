@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/bulkhead-ai/bulkhead"
-	"github.com/bulkhead-ai/bulkhead/plugins/provider"
+	"github.com/bulkhead-ai/bulkhead/plugins/rawjson"
 )
 
 // firstPiece is the size of the first buffer for a long body, in bytes. Buffers double
@@ -39,7 +39,7 @@ func (q *request) receive() (b []byte, err error) {
 		case err != nil && q.gone() != nil:
 			return nil, q.gone()
 		case err != nil:
-			return nil, bulkhead.E(bulkhead.CodeBodyIncomplete, "The request body ended early, or its compression is damaged.").With(err)
+			return nil, bulkhead.NewError(bulkhead.CodeBodyIncomplete, "The request body ended early, or its compression is damaged.").WithCause(err)
 		}
 	}
 }
@@ -56,7 +56,7 @@ func (q *request) enlarge(b []byte, size int) ([]byte, error) {
 	if gone := q.gone(); gone != nil {
 		return nil, gone
 	}
-	return nil, &bulkhead.Error{Kind: bulkhead.RateLimited, Code: bulkhead.CodeBodiesFull, Message: "Too many large requests are being served; try again.", RetryAfter: time.Second}
+	return nil, &bulkhead.Error{Kind: bulkhead.RateLimited, Code: bulkhead.CodeBodyMemoryExhausted, Message: "Too many large requests are being served; try again.", RetryAfter: time.Second}
 }
 
 // unload gives back the memory of the request body, and shortens the body to its brief.
@@ -94,7 +94,7 @@ func (q *request) brief() []byte {
 		if len(b) > 1 {
 			b = append(b, ',')
 		}
-		b = append(b, provider.Quote(string(f.Key))...)
+		b = append(b, rawjson.Quote(string(f.Key))...)
 		b = append(b, ':')
 		b = append(b, q.body[f.Start:f.End]...)
 	}

@@ -113,7 +113,7 @@ func TestNoMemory(t *testing.T) {
 	impatient := newShop(t, setup{config: func(c *call.Config) { littleMemory(c); c.QueueTimeout = 20 * time.Millisecond }})
 	s.calls.Fill()
 	impatient.calls.Fill()
-	if a := impatient.do(ask{body: long(solo, 1<<20)}); a.status != 429 || a.code() != "bodies_full" || a.header.Get("Retry-After") == "" {
+	if a := impatient.do(ask{body: long(solo, 1<<20)}); a.status != 429 || a.code() != "body_memory_exhausted" || a.header.Get("Retry-After") == "" {
 		t.Errorf("long: %d %s %v", a.status, a.body, a.header)
 	}
 	for _, body := range []string{solo, long(solo, 100_000)} {

@@ -224,7 +224,7 @@ func (c *Caller) request(ctx context.Context, r Request, out ResponseWriter) *re
 		q.hashed = &hashed{ResponseWriter: out, sum: sha256.New()}
 		q.out = q.hashed
 	}
-	q.responses = r.Endpoint.In([]string{string(bulkhead.Responses)})
+	q.responses = r.Endpoint.CoveredBy([]string{string(bulkhead.Responses)})
 	q.details.Retry = r.RetryCount
 	q.details.Trace = control.ParseTraceContext(r.TraceParent).Trace
 	if r.Meta.Client.IsValid() {

@@ -175,7 +175,7 @@ func TestUsageOfABrokenAnswer(t *testing.T) {
 	t.Parallel()
 	s := newShop(t, setup{main: reply(200, strings.Replace(completion(goodUsage), `"content":"hello"`, `"tool_calls":[1]`, 1))})
 	a := s.do(ask{body: streamed})
-	if r := s.last(1); a.code() != "upstream_invalid_answer" || r.Outcome != bulkhead.Failed || r.Unknown || r.Usage.Total() != 12 {
+	if r := s.last(1); a.code() != "upstream_invalid_response" || r.Outcome != bulkhead.Failed || r.Unknown || r.Usage.Total() != 12 {
 		t.Errorf("%d %s, receipt %s", a.status, a.body, describe(r))
 	}
 }

@@ -307,8 +307,8 @@ func TestLargeAnswers(t *testing.T) {
 		{"embeddings, cut", "embeddings", `{"model":"solo","input":["a"]}`, script{"application/json", []string{embeddings[:3<<20]}, broken}, "", "upstream_interrupted"},
 		{"a picture in an event", "chat/completions", streamed, sse(clean, piece(picture), piece("b"), finish+usage+done), piece(picture) + piece("b") + finish + done, ""},
 		{"a picture in JSON", "chat/completions", solo, script{"application/json", []string{strings.Replace(completion(goodUsage), "hello", picture, 1)}, clean}, strings.Replace(completion(goodUsage), "hello", picture, 1), ""},
-		{"too large to be collected", "chat/completions", solo, sse(clean, piece(picture), piece(picture), piece(picture), finish+usage+done), "", "answer_too_large"},
-		{"too large to be changed", "chat/completions", streamed, script{"application/json", []string{strings.Replace(completion(goodUsage), "hello", strings.Repeat(picture, 11), 1)}, clean}, "", "answer_too_large"},
+		{"too large to be collected", "chat/completions", solo, sse(clean, piece(picture), piece(picture), piece(picture), finish+usage+done), "", "response_too_large"},
+		{"too large to be changed", "chat/completions", streamed, script{"application/json", []string{strings.Replace(completion(goodUsage), "hello", strings.Repeat(picture, 11), 1)}, clean}, "", "response_too_large"},
 	} {
 		s := newShop(t, setup{main: c.script.serve})
 		a := s.do(ask{endpoint: c.endpoint, body: c.ask})

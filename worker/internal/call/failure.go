@@ -77,7 +77,7 @@ func (a *attempts) observe(t *target, f *failure, start time.Time) {
 	switch f.err.Code {
 	case bulkhead.CodeUpstreamUnreachable:
 		a.h.health.failed(t, true, start)
-	case bulkhead.CodeUpstreamAuthFailed, bulkhead.CodeUpstreamError, bulkhead.CodeUpstreamOverloaded, bulkhead.CodeUpstreamTimeout, bulkhead.CodeUpstreamInterrupted, bulkhead.CodeUpstreamInvalidAnswer, bulkhead.CodeAdapterFailed:
+	case bulkhead.CodeUpstreamAuthFailed, bulkhead.CodeUpstreamError, bulkhead.CodeUpstreamOverloaded, bulkhead.CodeUpstreamTimeout, bulkhead.CodeUpstreamInterrupted, bulkhead.CodeUpstreamInvalidResponse, bulkhead.CodeAdapterFailed:
 		a.h.health.failed(t, false, start)
 	}
 }
@@ -116,18 +116,18 @@ func (a *attempts) classify(ctx context.Context, err error, s sink) *failure {
 	case errors.Is(err, lease.ErrLost):
 		f.err = lease.ErrLost
 	case errors.Is(cause, errUpstreamSilent) && !a.until.IsZero() && !time.Now().Before(a.until):
-		f.err, f.outcome, f.retry = bulkhead.E(bulkhead.CodeLatencyExceeded, "The answer takes longer than the route or a policy allows."), bulkhead.TimedOut, true
+		f.err, f.outcome, f.retry = bulkhead.NewError(bulkhead.CodeLatencyExceeded, "The response took longer than the route or a policy allows."), bulkhead.TimedOut, true
 	case free:
-		f.err, f.retry = bulkhead.E(bulkhead.CodeUpstreamUnreachable, "The provider could not be reached: "+upstream.Reason(err)+".").With(err), true
+		f.err, f.retry = bulkhead.NewError(bulkhead.CodeUpstreamUnreachable, "The provider could not be reached: "+upstream.Reason(err)+".").WithCause(err), true
 		if errors.As(err, &broker) && broker.ClientError() != nil {
 			f.err = broker.ClientError()
 		} else if errors.As(err, &own) {
 			f.err = own
 		}
 	case errors.Is(cause, errUpstreamSilent):
-		f.err, f.outcome, f.retry = bulkhead.E(bulkhead.CodeUpstreamTimeout, "The provider did not answer in time.").With(err), bulkhead.TimedOut, true
+		f.err, f.outcome, f.retry = bulkhead.NewError(bulkhead.CodeUpstreamTimeout, "The provider did not respond in time.").WithCause(err), bulkhead.TimedOut, true
 	case errors.As(err, &provided):
-		f.err = provided.ForClient().With(fmt.Errorf("provider answered %d", provided.status))
+		f.err = provided.ClientError().WithCause(fmt.Errorf("provider answered %d", provided.status))
 		if provided.Retryable {
 			f.err.RetryAfter = min(cmp.Or(f.err.RetryAfter, a.retryAfter), maxRetryAfter)
 		}
@@ -154,7 +154,7 @@ func interrupted(err error) *bulkhead.Error {
 	if errors.As(err, &e) {
 		return e
 	}
-	return bulkhead.E(bulkhead.CodeUpstreamInterrupted, "The provider's answer broke off.").With(err)
+	return bulkhead.NewError(bulkhead.CodeUpstreamInterrupted, "The provider's response was interrupted.").WithCause(err)
 }
 
 // fail settles the entry of a request that was not served, and sends the error to the
@@ -173,7 +173,7 @@ func (a *attempts) fail(t *target, f *failure) {
 	res := accounting.Result{Outcome: f.outcome, Code: f.err.Code, Status: status, Reason: reason, Unknown: f.unknown}
 	begun, last := a.reply != nil && a.reply.end(), f.err.Body(a.shape, a.head.Request)
 	if begun {
-		last = a.started.Fail(f.err)
+		last = a.started.ErrorEvents(f.err)
 	}
 	cut := f.outcome == bulkhead.Cancelled || f.began && a.reply == nil // the client has disconnected, or has a part of a plain answer
 	if !cut {
@@ -186,8 +186,8 @@ func (a *attempts) fail(t *target, f *failure) {
 		a.h.cfg.Log.Warn("receipt is not confirmed yet", zap.String("request_id", string(a.head.Request)), zap.Error(err))
 	default:
 		a.h.cfg.Log.Error("request not settled", zap.String("request_id", string(a.head.Request)), zap.Error(err))
-		f.err = accounting.ErrJournalUnavailable.With(err)
-		last = a.started.Fail(f.err)
+		f.err = accounting.ErrJournalUnavailable.WithCause(err)
+		last = a.started.ErrorEvents(f.err)
 	}
 	switch {
 	case cut:

@@ -30,14 +30,14 @@ func (c *Caller) Feedback(ctx context.Context, r Request) (f Feedback, err error
 		return f, accounting.ErrNotExecuted // the gateway did not keep the body
 	}
 	if body, err := io.ReadAll(io.LimitReader(r.Body, maxFeedback)); err != nil || json.Unmarshal(body, &f) != nil {
-		return f, bulkhead.E(bulkhead.CodeInvalidValue, `The body must be JSON of at most 4 KiB, such as {"request_id":"req_...","score":1}.`)
+		return f, bulkhead.NewError(bulkhead.CodeInvalidValue, `The body must be JSON of at most 4 KiB, such as {"request_id":"req_...","score":1}.`)
 	}
 	id, err := bulkhead.ParseRequestID(f.RequestID)
 	if err != nil {
-		return f, bulkhead.E(bulkhead.CodeInvalidValue, "request_id must be the x-request-id of an answer.").At("request_id")
+		return f, bulkhead.NewError(bulkhead.CodeInvalidValue, "request_id must be the x-request-id of an answer.").WithParam("request_id")
 	}
 	if f.Score == nil || math.Abs(*f.Score) > 1 {
-		return f, bulkhead.E(bulkhead.CodeInvalidValue, "score must be a number from -1 to 1.").At("score")
+		return f, bulkhead.NewError(bulkhead.CodeInvalidValue, "score must be a number from -1 to 1.").WithParam("score")
 	}
 	return f, c.cfg.Accountant.RecordScore(ctx, q.key.Project, q.key.Env, id, *f.Score)
 }

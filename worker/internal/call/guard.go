@@ -43,7 +43,7 @@ func (q *request) guard(body []byte) (_ []byte, err error) {
 	if err != nil || text == "" {
 		return body, err
 	}
-	told := translate.Instruct(q.endpoint, body, text)
+	told := translate.AddInstructions(q.endpoint, body, text)
 	if len(told) > len(body) {
 		q.line.Instructions = versions
 	}

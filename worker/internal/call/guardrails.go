@@ -13,6 +13,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead"
 	"github.com/bulkhead-ai/bulkhead/configs/manifest"
 	"github.com/bulkhead-ai/bulkhead/plugins/provider"
+	"github.com/bulkhead-ai/bulkhead/plugins/rawjson"
 	"github.com/bulkhead-ai/bulkhead/worker/control"
 	"github.com/bulkhead-ai/bulkhead/worker/internal/pii"
 )
@@ -25,21 +26,21 @@ func (q *request) guardrails(body []byte, instructed bool) error {
 		return r.Spec.Masking != nil && r.Spec.Masking.Action != manifest.FlagValues || r.Spec.Check != nil || len(r.Spec.Languages) > 0
 	})
 	if q.endpoint == bulkhead.Completions && (reads || instructed) && hasTokens(body, "prompt") || q.endpoint == bulkhead.Embeddings && reads && hasTokens(body, "input") {
-		return bulkhead.E(bulkhead.CodeContentBlocked, "The policies of this environment need the prompt as text, not as numbers of tokens.")
+		return bulkhead.NewError(bulkhead.CodeContentBlocked, "The policies of this environment need the prompt as text, not as numbers of tokens.")
 	}
 	for _, r := range rules {
 		if len(r.Spec.Languages) > 0 && q.foreign(body, r.Spec.Languages) {
-			return bulkhead.E(bulkhead.CodeContentBlocked, "The policy "+r.ID()+" allows only these languages: "+strings.Join(r.Spec.Languages, ", ")+".")
+			return bulkhead.NewError(bulkhead.CodeContentBlocked, "The policy "+r.ID()+" allows only these languages: "+strings.Join(r.Spec.Languages, ", ")+".")
 		}
 		if r.Spec.Check == nil {
 			continue
 		}
 		if p := q.view.Provider(r.CheckProviderName()); p != nil && !p.SelfHosted && q.masks.RequiresOwnProvider() {
-			return bulkhead.E(bulkhead.CodeContentBlocked, "A policy lets this request go to own providers only, because of what it holds, and the check of the policy "+r.ID()+" is none.")
+			return bulkhead.NewError(bulkhead.CodeContentBlocked, "A policy lets this request go to own providers only, because of what it holds, and the check of the policy "+r.ID()+" is none.")
 		}
 		switch flagged, err := q.check(r, body); {
 		case flagged:
-			return bulkhead.E(bulkhead.CodeContentBlocked, "The check of the policy "+r.ID()+" does not allow this request.")
+			return bulkhead.NewError(bulkhead.CodeContentBlocked, "The check of the policy "+r.ID()+" does not allow this request.")
 		case err == nil:
 		case q.gone() != nil:
 			return q.gone()
@@ -47,7 +48,7 @@ func (q *request) guardrails(body []byte, instructed bool) error {
 			q.details.Unchecked = true
 		default:
 			q.details.Reason = fmt.Sprintf("%.256s", err)
-			return bulkhead.E(bulkhead.CodeCheckUnavailable, "The check of the policy "+r.ID()+" gave no verdict. Try again.")
+			return bulkhead.NewError(bulkhead.CodeCheckUnavailable, "The check of the policy "+r.ID()+" gave no verdict. Try again.")
 		}
 	}
 	return nil
@@ -55,8 +56,8 @@ func (q *request) guardrails(body []byte, instructed bool) error {
 
 // hasTokens reports whether a member of body is a list with a number in it, or a list of such lists.
 func hasTokens(body []byte, name string) (found bool) {
-	list := provider.Find(body, name)
-	provider.EachText(list, func(member []byte, start, _, _ int) { found = found || member == nil && list[start] != '"' })
+	list := rawjson.Find(body, name)
+	rawjson.EachText(list, func(member []byte, start, _, _ int) { found = found || member == nil && list[start] != '"' })
 	return found
 }
 
@@ -87,9 +88,9 @@ func (q *request) check(r *control.Policy, body []byte) (flagged bool, err error
 			texts = append(texts, q.view.RedactForCheck(q.key, r, text, key))
 		}
 	})
-	ask := `"input":` + provider.Quote(strings.Join(texts, "\n"))
+	ask := `"input":` + rawjson.Quote(strings.Join(texts, "\n"))
 	if model := r.Spec.Check.Model; model != "" {
-		ask += `,"model":` + provider.Quote(model)
+		ask += `,"model":` + rawjson.Quote(model)
 	}
 	ctx, cancel := context.WithTimeout(q.ctx, r.Spec.Check.Deadline())
 	defer cancel()

@@ -12,6 +12,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead/plugins/gemini"
 	"github.com/bulkhead-ai/bulkhead/plugins/openai"
 	"github.com/bulkhead-ai/bulkhead/plugins/provider"
+	"github.com/bulkhead-ai/bulkhead/plugins/rawjson"
 	"github.com/bulkhead-ai/bulkhead/worker/control"
 )
 
@@ -22,7 +23,7 @@ func under(spec manifest.Policy) func(*control.TenantConfig) {
 }
 
 func saying(text string) ask {
-	return ask{body: strings.Replace(solo, `"hi"`, provider.Quote(text), 1)}
+	return ask{body: strings.Replace(solo, `"hi"`, rawjson.Quote(text), 1)}
 }
 
 // TestExternalCheck: only a verdict lets a request pass a closed check, and the check sees no value,
@@ -117,11 +118,11 @@ func TestOverridesStayBelow(t *testing.T) {
 		} {
 			for _, attempt := range attempts {
 				n := calls.count()
-				if a := s.do(ask{endpoint: endpoint, body: fmt.Sprintf(form, provider.Quote("THEIRS "+attempt))}); calls.count() != n+1 {
+				if a := s.do(ask{endpoint: endpoint, body: fmt.Sprintf(form, rawjson.Quote("THEIRS "+attempt))}); calls.count() != n+1 {
 					t.Fatalf("%s to %s: %s", endpoint, field, a.body)
 				}
 				sent := []byte(calls.bodies[n])
-				system := string(provider.Find(sent, "instructions")) + string(provider.Find(sent, field))
+				system := string(rawjson.Find(sent, "instructions")) + string(rawjson.Find(sent, field))
 				if at := strings.Index(system, `:"OURS`); at < 0 && !strings.HasPrefix(system, `"OURS`) || strings.Index(system, "THEIRS") <= at {
 					t.Fatalf("%s: the provider got %s", endpoint, sent)
 				}

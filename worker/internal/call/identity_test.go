@@ -90,9 +90,9 @@ func TestPersonIsRefused(t *testing.T) {
 		code   string
 		booked bool // at the place
 	}{
-		"no project":        {func(m *control.User) { m.Project = "other" }, solo, 403, "place_not_found", false},
-		"no environment":    {func(m *control.User) { m.Env = "sandbox" }, solo, 403, "place_not_found", false},
-		"no account":        {func(m *control.User) { m.Account = "people" }, solo, 403, "place_not_found", false},
+		"no project":        {func(m *control.User) { m.Project = "other" }, solo, 403, "scope_not_found", false},
+		"no environment":    {func(m *control.User) { m.Env = "sandbox" }, solo, 403, "scope_not_found", false},
+		"no account":        {func(m *control.User) { m.Account = "people" }, solo, 403, "scope_not_found", false},
 		"expired":           {func(m *control.User) { m.ExpiresAt = time.Now().Add(-time.Second).UnixMilli() }, solo, 401, "invalid_token", true},
 		"environment model": {func(m *control.User) { m.Env = "test" }, chat, 403, "model_not_allowed", true},
 	} {

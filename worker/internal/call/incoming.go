@@ -7,7 +7,7 @@ import (
 	"net/http"
 	"strings"
 
-	"github.com/bulkhead-ai/bulkhead/plugins/provider"
+	"github.com/bulkhead-ai/bulkhead/plugins/sse"
 	"github.com/bulkhead-ai/bulkhead/worker/internal/convert"
 )
 
@@ -92,7 +92,7 @@ func (in *incoming) plain() *plain {
 		return p
 	}
 	if p.kind = in.header.Get("Content-Type"); strings.HasPrefix(p.kind, "text/event-stream") {
-		p.events = new(provider.Events)
+		p.events = new(sse.Splitter)
 	}
 	if in.kept != nil {
 		in.kept.forget() // answers are kept as JSON or as the events of a text

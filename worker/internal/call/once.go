@@ -32,7 +32,7 @@ func (q *request) once() (answered bool, err error) {
 		return false, nil
 	}
 	if len(key) > maxOnceKey {
-		return false, bulkhead.E(bulkhead.CodeInvalidValue, "An Idempotency-Key has at most "+strconv.Itoa(maxOnceKey)+" bytes.")
+		return false, bulkhead.NewError(bulkhead.CodeInvalidValue, "An Idempotency-Key has at most "+strconv.Itoa(maxOnceKey)+" bytes.")
 	}
 	person := bulkhead.KeyID("")
 	if q.key.Personal { // people share a service account

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/bulkhead-ai/bulkhead/configs/manifest"
-	"github.com/bulkhead-ai/bulkhead/plugins/provider"
+	"github.com/bulkhead-ai/bulkhead/plugins/rawjson"
 )
 
 const (
@@ -81,12 +81,12 @@ func (q *request) conversation() (id uint64, goesOn bool) {
 		case "prompt_cache_key":
 			named = append(named, value...)
 		case "metadata": // Anthropic's has an id of the session or the person
-			named = append(named, provider.Find(value, "user_id")...)
+			named = append(named, rawjson.Find(value, "user_id")...)
 		case "messages", "input":
 			goesOn = bytes.Contains(value, []byte(`"assistant"`))
-			_ = provider.EachElement(value, func(turn []byte) bool { // a text has no elements
+			_ = rawjson.EachElement(value, func(turn []byte) bool { // a text has no elements
 				first = turn
-				return string(provider.Find(turn, "role")) != `"user"`
+				return string(rawjson.Find(turn, "role")) != `"user"`
 			})
 		}
 	}

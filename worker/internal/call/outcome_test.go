@@ -79,10 +79,10 @@ func TestOutcomes(t *testing.T) {
 		{"unreachable, then another", setup{spare: good}, ask{body: chat}, 200, "", "served//200 unknown=false estimated=false suspect=false usage=5+7 attempt=2"},
 		{"cut", setup{main: cut, spare: good}, ask{body: solo}, 502, "upstream_interrupted", "failed/upstream_interrupted/502 unknown=true estimated=false suspect=false usage=0+0 attempt=1"},
 		{"silent", setup{main: hang, spare: good, policy: shortTimeout}, ask{body: solo}, 504, "upstream_timeout", "timed_out/upstream_timeout/504 unknown=true estimated=false suspect=false usage=0+0 attempt=1"},
-		{"no JSON", setup{main: reply(200, `<html>`), spare: good}, ask{body: chat}, 502, "upstream_invalid_answer", "failed/upstream_invalid_answer/502 unknown=true estimated=false suspect=false usage=0+0 attempt=1"},
-		{"nothing with status 204", setup{main: reply(204, ``)}, ask{body: solo}, 502, "upstream_invalid_answer", "failed/upstream_invalid_answer/502 unknown=false estimated=false suspect=false usage=0+0 attempt=1"},
-		{"no choices", setup{main: reply(200, `{"choices":[]}`)}, ask{body: solo}, 502, "upstream_invalid_answer", "failed/upstream_invalid_answer/502 unknown=false estimated=false suspect=false usage=0+0 attempt=1"},
-		{"a page for sound", setup{main: header("Content-Type", "text/html", func(w http.ResponseWriter, _ *http.Request) { io.WriteString(w, "<script>secret</script>") })}, ask{endpoint: "audio/speech", body: `{"model":"solo","input":"hi"}`}, 502, "upstream_invalid_answer", "failed/upstream_invalid_answer/502 unknown=true estimated=false suspect=false usage=0+0 attempt=1"},
+		{"no JSON", setup{main: reply(200, `<html>`), spare: good}, ask{body: chat}, 502, "upstream_invalid_response", "failed/upstream_invalid_response/502 unknown=true estimated=false suspect=false usage=0+0 attempt=1"},
+		{"nothing with status 204", setup{main: reply(204, ``)}, ask{body: solo}, 502, "upstream_invalid_response", "failed/upstream_invalid_response/502 unknown=false estimated=false suspect=false usage=0+0 attempt=1"},
+		{"no choices", setup{main: reply(200, `{"choices":[]}`)}, ask{body: solo}, 502, "upstream_invalid_response", "failed/upstream_invalid_response/502 unknown=false estimated=false suspect=false usage=0+0 attempt=1"},
+		{"a page for sound", setup{main: header("Content-Type", "text/html", func(w http.ResponseWriter, _ *http.Request) { io.WriteString(w, "<script>secret</script>") })}, ask{endpoint: "audio/speech", body: `{"model":"solo","input":"hi"}`}, 502, "upstream_invalid_response", "failed/upstream_invalid_response/502 unknown=true estimated=false suspect=false usage=0+0 attempt=1"},
 		{"error with status 200", setup{main: reply(200, `{"error":{"message":"sk-secret"}}`)}, ask{body: solo}, 502, "upstream_error", "failed/upstream_error/502 unknown=false estimated=false suspect=false usage=0+0 attempt=1"},
 
 		{"unknown key", setup{main: good}, ask{key: "key_none", body: chat}, 401, "invalid_api_key", "refused_auth/invalid_api_key/401 unknown=false estimated=false suspect=false usage=0+0 attempt=0"},
@@ -276,7 +276,7 @@ func (b *buggy) Request(_ context.Context, c *provider.Call) (*provider.Request,
 	return &provider.Request{Path: "/chat/completions", Body: c.Body}, nil
 }
 
-func (*buggy) Answer(context.Context, *provider.Call, *provider.Reply) (*provider.Answer, error) {
+func (*buggy) Response(context.Context, *provider.Call, *provider.UpstreamResponse) (*provider.Response, error) {
 	panic("bug in Answer")
 }
 

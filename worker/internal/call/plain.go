@@ -13,6 +13,7 @@ import (
 
 	"github.com/bulkhead-ai/bulkhead"
 	"github.com/bulkhead-ai/bulkhead/plugins/provider"
+	"github.com/bulkhead-ai/bulkhead/plugins/sse"
 	"github.com/bulkhead-ai/bulkhead/worker/internal/accounting"
 	"github.com/bulkhead-ai/bulkhead/worker/internal/convert"
 	"github.com/bulkhead-ai/bulkhead/worker/internal/upstream"
@@ -24,7 +25,7 @@ const (
 	maxErrorAnswer = 64 << 10 // how much of a provider's error response is read, in bytes
 )
 
-var errAnswerTooLarge = bulkhead.E(bulkhead.CodeAnswerTooLarge, "The provider's answer is too large.")
+var errAnswerTooLarge = bulkhead.NewError(bulkhead.CodeResponseTooLarge, "The provider's response is too large.")
 
 // providerError is an error that the provider itself reported.
 type providerError struct {
@@ -45,12 +46,12 @@ type plain struct {
 	answered http.Header            // of the response
 	vectors  *convert.Base64Encoder // nil = the client gets the answer as it is
 	json     convert.Document
-	kind     string           // media type; "" = JSON
-	events   *provider.Events // nil = it is no event stream
-	body     []byte           // what the client has not received
-	size     int              // bytes of the whole answer
-	passing  bool             // the client has received a part
-	failed   *metered         // usage of an answer that is not served
+	kind     string        // media type; "" = JSON
+	events   *sse.Splitter // nil = it is no event stream
+	body     []byte        // what the client has not received
+	size     int           // bytes of the whole answer
+	passing  bool          // the client has received a part
+	failed   *metered      // usage of an answer that is not served
 }
 
 func (p *plain) data(ctx context.Context, b []byte) error {
@@ -95,7 +96,7 @@ func (p *plain) piece(b []byte) error {
 	if p.events != nil {
 		var err error
 		if b, err = p.events.Feed(b); err != nil {
-			return bulkhead.E(bulkhead.CodeEventTooLarge, "The provider sent an event that is too large.").With(err)
+			return bulkhead.NewError(bulkhead.CodeEventTooLarge, "The provider sent an event that is too large.").WithCause(err)
 		}
 		last = lastEvent(b)
 	}
@@ -141,19 +142,19 @@ func (p *plain) finish(ctx context.Context, broke error) error {
 	read := p.body
 	switch {
 	case p.events != nil:
-		read = provider.ParseEvent(p.body).Data // the last one reports the usage
+		read = sse.ParseEvent(p.body).Data // the last one reports the usage
 	case p.kind != "":
 		read = []byte("{}")
 	case p.passing:
 		read = p.json.Outline()
 	}
-	answer, err := p.target.adapter.Answer(ctx, &p.target.call, &provider.Reply{Status: p.status, Header: upstream.AdapterHeaders(p.answered), Body: read})
+	answer, err := p.target.adapter.Response(ctx, &p.target.call, &provider.UpstreamResponse{Status: p.status, Header: upstream.AdapterHeaders(p.answered), Body: read})
 	if err != nil {
 		return adapterError(err)
 	}
 	if p.target.tier = answer.Tier; answer.Err != nil {
 		if answer.Usage != nil {
-			p.failed = p.meter(p.target, answer.Usage, answer.Suspect, func() int64 { return 0 })
+			p.failed = p.meter(p.target, answer.Usage, answer.UsageInvalid, func() int64 { return 0 })
 		}
 		return &providerError{answer.Err, p.status}
 	}
@@ -161,7 +162,7 @@ func (p *plain) finish(ctx context.Context, broke error) error {
 	if answer.Body != nil {
 		body = answer.Body
 	}
-	used := p.meter(p.target, answer.Usage, answer.Suspect, func() int64 { return bytesToTokens(int(generated(read))) })
+	used := p.meter(p.target, answer.Usage, answer.UsageInvalid, func() int64 { return bytesToTokens(int(generated(read))) })
 	if p.responses {
 		ids := slices.Clip(p.names)
 		ids.own(p.attempts, p.target, body)
@@ -178,7 +179,7 @@ func (p *plain) finish(ctx context.Context, broke error) error {
 	if p.reply != nil {
 		if body, err = convert.ToStream(p.endpoint, body, p.doc.IncludeUsage); err != nil {
 			p.failed = used
-			return bulkhead.E(bulkhead.CodeUpstreamInvalidAnswer, "The provider's answer could not be understood.").With(err)
+			return bulkhead.NewError(bulkhead.CodeUpstreamInvalidResponse, "The provider's response is not valid.").WithCause(err)
 		}
 	}
 	line, err := p.served(p.target, time.Since(p.start), used, body)
@@ -191,7 +192,7 @@ func (p *plain) finish(ctx context.Context, broke error) error {
 	case p.reply != nil:
 		_ = p.reply.send(body) // as above
 	default:
-		p.write(p.target, cmp.Or(answer.Type, p.kind), body, line)
+		p.write(p.target, cmp.Or(answer.ContentType, p.kind), body, line)
 	}
 	return nil
 }

@@ -111,7 +111,7 @@ func (r *reply) write(b []byte) error {
 	if _, err := r.out.Write(b); err != nil {
 		return errClientGone
 	}
-	r.started.Sent(b)
+	r.started.Observe(b)
 	if r.first == 0 {
 		r.first = time.Since(r.start)
 	}

@@ -206,7 +206,7 @@ var errNoModel = &bulkhead.Error{
 	Kind: bulkhead.InvalidRequest, Code: bulkhead.CodeMissingRequiredParameter, Param: "model", Message: "The request names no model.",
 }
 
-var errBodyTooLarge = bulkhead.E(bulkhead.CodeRequestTooLarge, "The request body is larger than the gateway accepts.")
+var errBodyTooLarge = bulkhead.NewError(bulkhead.CodeRequestTooLarge, "The request body is larger than the gateway accepts.")
 
 // refuse ends a request that was not admitted: it records a receipt and sends err to
 // the client.
@@ -249,7 +249,7 @@ func (q *request) refuse(err error) {
 		// The books hold its receipt already.
 	} else if err := q.h.cfg.Accountant.RecordRefusal(q.line, q.details, outcome); err != nil {
 		q.h.cfg.Log.Warn("refusal not recorded", zap.String("request_id", string(q.head.Request)), zap.Error(err))
-		e = accounting.ErrJournalUnavailable.With(err)
+		e = accounting.ErrJournalUnavailable.WithCause(err)
 	}
 	if e != clientGone {
 		q.writeError(e)
@@ -257,7 +257,7 @@ func (q *request) refuse(err error) {
 }
 
 // clientGone is the error in the receipt of a request whose client disconnected.
-var clientGone = bulkhead.E(bulkhead.CodeClientGone, "The client went away.")
+var clientGone = bulkhead.NewError(bulkhead.CodeClientDisconnected, "The client disconnected.")
 
 func (q *request) writeError(e *bulkhead.Error) {
 	if e.Kind == bulkhead.Internal {

@@ -11,6 +11,8 @@ import (
 	"github.com/bulkhead-ai/bulkhead"
 	"github.com/bulkhead-ai/bulkhead/configs/manifest"
 	"github.com/bulkhead-ai/bulkhead/plugins/provider"
+	"github.com/bulkhead-ai/bulkhead/plugins/rawjson"
+	"github.com/bulkhead-ai/bulkhead/plugins/sse"
 	"github.com/bulkhead-ai/bulkhead/worker/control"
 	"github.com/bulkhead-ai/bulkhead/worker/internal/accounting"
 	"github.com/bulkhead-ai/bulkhead/worker/internal/limits"
@@ -92,18 +94,18 @@ func (q *request) targets() ([]target, error) {
 	case len(out) > 0:
 		return out, q.view.CheckPromptSize(q.key, q.h.learned.estimate(out[0].prompt))
 	case foreign:
-		return nil, bulkhead.E(bulkhead.CodeContentBlocked, "A policy lets this request go to own providers only, because of what it holds, and the model has none.")
+		return nil, bulkhead.NewError(bulkhead.CodeContentBlocked, "A policy lets this request go to own providers only, because of what it holds, and the model has none.")
 	case walled:
-		return nil, bulkhead.E(bulkhead.CodeParameterNotAllowed, "The provider of this model may not fetch anything from an address. Send the content itself.").At(manifest.MediaURLs)
+		return nil, bulkhead.NewError(bulkhead.CodeParameterNotAllowed, "The provider of this model may not fetch anything from an address. Send the content itself.").WithParam(manifest.MediaURLs)
 	case shared:
-		return nil, bulkhead.E(bulkhead.CodeParameterNotAllowed,
-			"Others share the provider of this model, so nothing that it stores may be named by its id. Send the content itself.").At(q.doc.StoredObjectField)
+		return nil, bulkhead.NewError(bulkhead.CodeParameterNotAllowed,
+			"The provider of this model is shared with other tenants, so objects stored there cannot be referenced by ID. Send the content itself.").WithParam(q.doc.StoredObjectField)
 	case q.endpoint.HasID():
 		return nil, errNoResponse("")
 	case q.stored != nil:
-		return nil, bulkhead.E(bulkhead.CodeParameterNotAllowed, "The model's route no longer leads to the provider that has this response.").At(q.needs)
+		return nil, bulkhead.NewError(bulkhead.CodeParameterNotAllowed, "The model's route no longer leads to the provider that has this response.").WithParam(q.needs)
 	default:
-		return nil, bulkhead.E(bulkhead.CodeNoProvider, "No provider of this model is configured.")
+		return nil, bulkhead.NewError(bulkhead.CodeNoProvider, "No provider of this model is configured.")
 	}
 }
 
@@ -130,12 +132,12 @@ func (q *request) translate(t *target, maxOutput int64) error {
 		t.adapter, t.info = a, a.Info()
 	}
 	if !slices.Contains(t.info.Endpoints, q.endpoint) {
-		return bulkhead.E(bulkhead.CodeUnsupportedEndpoint, "The provider of this model does not serve this endpoint.")
+		return bulkhead.NewError(bulkhead.CodeUnsupportedEndpoint, "The provider of this model does not serve this endpoint.")
 	}
 	t.call = provider.Call{
 		Endpoint: q.endpoint, Model: t.Model, Body: q.body, Stream: q.doc.Stream,
-		ShowUsage: q.doc.IncludeUsage || !q.doc.Stream, MaxOutput: maxOutput, Options: t.provider.Options, Header: q.in.Header,
-		Type: q.in.ContentType, Method: q.in.Method,
+		IncludeUsage: q.doc.IncludeUsage || !q.doc.Stream, MaxOutput: maxOutput, Options: t.provider.Options, Header: q.in.Header,
+		ContentType: q.in.ContentType, Method: q.in.Method,
 	}
 	if q.endpoint.HasID() {
 		t.call.ID = q.stored.id
@@ -144,8 +146,8 @@ func (q *request) translate(t *target, maxOutput int64) error {
 	if err != nil {
 		return adapterError(err)
 	}
-	if !provider.PathStays(out.Path) { // clients can choose a model's name where a route has a star
-		return bulkhead.E(bulkhead.CodeModelNotFound, bulkhead.CodeModelNotFound.Sentence()).At("model")
+	if !provider.IsSafePath(out.Path) { // clients can choose a model's name where a route has a star
+		return bulkhead.NewError(bulkhead.CodeModelNotFound, bulkhead.CodeModelNotFound.Message()).WithParam("model")
 	}
 	changed := strings.Join(slices.Concat(q.strips, out.Changed), " ")
 	t.changed = changed[:min(len(changed), maxChanged)]
@@ -160,7 +162,7 @@ func adapterError(err error) *bulkhead.Error {
 	if errors.As(err, &e) {
 		return e
 	}
-	return bulkhead.E(bulkhead.CodeAdapterFailed, "The provider's adapter failed.").With(err)
+	return bulkhead.NewError(bulkhead.CodeAdapterFailed, "The provider's adapter failed.").WithCause(err)
 }
 
 // run admits the request and serves it. It returns an error only if the request was not
@@ -191,8 +193,8 @@ func (q *request) run(targets []target) error {
 	q.step("journal", nil)
 	q.steps[len(q.steps)-1].at = turn
 	defer q.outlive()()
-	encoded := q.endpoint == bulkhead.Embeddings && string(provider.Find(q.body, "encoding_format")) == `"base64"`
-	a := &attempts{request: q, entry: entry, targets: targets, encoded: encoded, started: bulkhead.Started{Format: q.shape, Request: q.head.Request}}
+	encoded := q.endpoint == bulkhead.Embeddings && string(rawjson.Find(q.body, "encoding_format")) == `"base64"`
+	a := &attempts{request: q, entry: entry, targets: targets, encoded: encoded, started: sse.ErrorWriter{Format: q.shape, Request: q.head.Request}}
 	a.run()
 	return nil
 }
@@ -248,8 +250,8 @@ func (q *request) plan(targets []target) accounting.Plan {
 			continue
 		}
 		dearest := c.tariff.MaxRates(input, q.usualTier())
-		ask.PriceIn = max(ask.PriceIn, dearest.Worst(bulkhead.Prompt))
-		ask.PriceOut = max(ask.PriceOut, dearest.Worst(bulkhead.Generated))
+		ask.PriceIn = max(ask.PriceIn, dearest.MaxRate(bulkhead.PromptTokens))
+		ask.PriceOut = max(ask.PriceOut, dearest.MaxRate(bulkhead.GeneratedTokens))
 		if units.Total() == 0 {
 			ask.FixedCost = max(ask.FixedCost, dearest.Cost(units))
 		}
@@ -266,7 +268,7 @@ func (q *request) usualTier() (usual bool) {
 	for _, f := range q.doc.Fields {
 		switch string(f.Key) {
 		case "service_tier":
-			tier, _ := provider.String(q.body[f.Start:f.End])
+			tier, _ := rawjson.String(q.body[f.Start:f.End])
 			usual = slices.Contains([]string{"default", "flex", "standard", "standard_only"}, tier)
 		case "speed": // Anthropic's fast mode
 			return false

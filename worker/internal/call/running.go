@@ -12,7 +12,7 @@ import (
 )
 
 // errKeyRevoked ends a running request whose key or token was revoked or suspended, or has expired.
-var errKeyRevoked = &bulkhead.Error{Kind: bulkhead.Unauthenticated, Code: bulkhead.CodeKeyRevoked, Message: "The credential was revoked or suspended, or has expired: the request was cut."}
+var errKeyRevoked = &bulkhead.Error{Kind: bulkhead.Unauthenticated, Code: bulkhead.CodeKeyRevoked, Message: "The request was terminated because its credential was revoked, was suspended or has expired."}
 
 // running holds the requests that are being served, to end them when their key or token
 // becomes invalid. A response that has arrived completely by then is still delivered.

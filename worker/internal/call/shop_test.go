@@ -128,7 +128,7 @@ type dialer map[string]string
 
 func (d dialer) Dial(ctx context.Context, name string) (net.Conn, error) {
 	if code := bulkhead.Code(d[name]); code.Kind() == bulkhead.Unavailable {
-		return nil, &control.BrokerError{Op: control.OpDial, Code: d[name], Detail: code.Sentence()}
+		return nil, &control.BrokerError{Op: control.OpDial, Code: d[name], Detail: code.Message()}
 	}
 	return new(net.Dialer).DialContext(ctx, "tcp", d[name])
 }
@@ -144,7 +144,7 @@ func (l linked) Adapter(_ context.Context, p *control.Provider) (provider.Adapte
 	case p.Adapter == "openai":
 		return openai.New(), nil
 	}
-	return nil, bulkhead.E(bulkhead.CodeAdapterFailed, "The adapter of the provider failed.")
+	return nil, bulkhead.NewError(bulkhead.CodeAdapterFailed, "The adapter of the provider failed.")
 }
 
 // ask is one request to the worker.

@@ -86,7 +86,7 @@ func (q *request) attributes(s step, model string) map[string]any {
 
 // errorType returns code as a value of error.type, unless a provider has made it up.
 func errorType(code bulkhead.Code) string {
-	if code != "" && code.Sentence() == "" {
+	if code != "" && code.Message() == "" {
 		return "_OTHER"
 	}
 	return string(code)

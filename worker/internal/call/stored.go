@@ -15,7 +15,7 @@ import (
 
 	"github.com/bulkhead-ai/bulkhead"
 	"github.com/bulkhead-ai/bulkhead/configs/manifest"
-	"github.com/bulkhead-ai/bulkhead/plugins/provider"
+	"github.com/bulkhead-ai/bulkhead/plugins/rawjson"
 	"github.com/bulkhead-ai/bulkhead/worker/control"
 	"github.com/bulkhead-ai/bulkhead/worker/internal/scan"
 )
@@ -77,7 +77,7 @@ func (s *ResponseIDCodec) open(id string, k *control.Key) *stored {
 
 // errNoResponse is the same for ids that never existed and for those of others.
 func errNoResponse(param string) *bulkhead.Error {
-	return bulkhead.E(bulkhead.CodeResponseNotFound, bulkhead.CodeResponseNotFound.Sentence()).At(param)
+	return bulkhead.NewError(bulkhead.CodeResponseNotFound, bulkhead.CodeResponseNotFound.Message()).WithParam(param)
 }
 
 // find opens the id of the stored response that the request names in its path, or continues.
@@ -86,19 +86,19 @@ func (q *request) find() error {
 	if !q.responses {
 		return nil
 	}
-	value, id, param := provider.Find(q.body, scan.PreviousResponseID), q.in.PathID, ""
+	value, id, param := rawjson.Find(q.body, scan.PreviousResponseID), q.in.PathID, ""
 	if !q.endpoint.HasID() {
-		if provider.IsNull(value) {
+		if rawjson.IsNull(value) {
 			return nil
 		}
-		id, _ = provider.String(value)
+		id, _ = rawjson.String(value)
 		param = scan.PreviousResponseID
 	}
 	s := q.h.cfg.ResponseIDs.open(id, q.key)
 	if s == nil {
 		return errNoResponse(param)
 	}
-	q.stored, q.needs, q.names = s, param, names{{provider.Quote(s.id), provider.Quote(id)}}
+	q.stored, q.needs, q.names = s, param, names{{rawjson.Quote(s.id), rawjson.Quote(id)}}
 	if param == "" {
 		q.doc.Model = s.model
 		return nil
@@ -132,18 +132,18 @@ type names [][2]string
 
 // own adds the ids in an answer of t to n: that of the response, and that of the one it continues.
 func (n *names) own(a *attempts, t *target, response []byte) {
-	tokens, counted := provider.Tokens(provider.Find(provider.Find(response, "usage"), "total_tokens"))
+	tokens, counted := rawjson.TokenCount(rawjson.Find(rawjson.Find(response, "usage"), "total_tokens"))
 	if !counted {
 		tokens = a.h.learned.estimate(t.prompt) + a.mostOutput(t)
 	}
 	for _, field := range [...]string{"id", scan.PreviousResponseID} {
-		raw := string(provider.Find(response, field))
-		id, ok := provider.String([]byte(raw))
+		raw := string(rawjson.Find(response, field))
+		id, ok := rawjson.String([]byte(raw))
 		if !ok || id == "" || raw != `"`+id+`"` || slices.ContainsFunc(*n, func(known [2]string) bool { return known[0] == raw }) {
 			continue
 		}
 		ours := a.h.cfg.ResponseIDs.seal(stored{t.Provider, a.doc.Model, id, tokens}, a.key)
-		*n = append(*n, [2]string{raw, provider.Quote(ours)})
+		*n = append(*n, [2]string{raw, rawjson.Quote(ours)})
 	}
 }
 

@@ -10,6 +10,8 @@ import (
 
 	"github.com/bulkhead-ai/bulkhead"
 	"github.com/bulkhead-ai/bulkhead/plugins/provider"
+	"github.com/bulkhead-ai/bulkhead/plugins/rawjson"
+	"github.com/bulkhead-ai/bulkhead/plugins/sse"
 	"github.com/bulkhead-ai/bulkhead/worker/internal/convert"
 )
 
@@ -21,7 +23,7 @@ type stream struct {
 	target *target
 	watch  *watchdog
 	tr     provider.Stream
-	events provider.Events
+	events sse.Splitter
 
 	output    int64 // estimate of output tokens delivered
 	heard     bool  // the provider has begun to answer
@@ -53,12 +55,12 @@ func (s *stream) data(ctx context.Context, b []byte) error {
 	if s.gone() == errKeyRevoked {
 		return errKeyRevoked // b arrived after the key was revoked
 	}
-	if err := s.room(ctx, s.events.Unfinished()+len(b)+len(s.collected)); err != nil {
+	if err := s.room(ctx, s.events.Buffered()+len(b)+len(s.collected)); err != nil {
 		return err
 	}
 	whole, err := s.events.Feed(b)
 	if err != nil {
-		return bulkhead.E(bulkhead.CodeEventTooLarge, "The provider sent an event that is too large.").With(err)
+		return bulkhead.NewError(bulkhead.CodeEventTooLarge, "The provider sent an event that is too large.").WithCause(err)
 	}
 	if len(whole) == 0 {
 		return nil
@@ -66,14 +68,14 @@ func (s *stream) data(ctx context.Context, b []byte) error {
 	for len(whole) > 0 {
 		next := whole
 		if s.entry.Bounded() && s.output+bytesToTokens(len(whole)) > s.entry.ReservedOutput() {
-			next, _ = provider.CutEvent(whole) // the limit may be reached inside whole
+			next, _ = sse.CutEvent(whole) // the limit may be reached inside whole
 		}
 		if err := s.translate(ctx, next); err != nil {
 			return err
 		}
 		whole = whole[len(next):]
 	}
-	if s.held > 0 && s.reply != nil && s.events.Unfinished() <= little {
+	if s.held > 0 && s.reply != nil && s.events.Buffered() <= little {
 		s.held = 0
 		s.memory.keep(int64(cap(s.body)))
 	}
@@ -106,7 +108,7 @@ func (s *stream) translate(ctx context.Context, events []byte) error {
 		u := *d.Usage
 		s.usage = &u
 	}
-	s.suspect, s.target.tier = s.suspect || d.Suspect, d.Tier
+	s.suspect, s.target.tier = s.suspect || d.UsageInvalid, d.Tier
 	s.output = max(s.output, d.Output)
 	s.done = d.Done
 	if err := s.pass(d.Data, d.Terminal); err != nil {
@@ -177,9 +179,9 @@ func (s *stream) pass(data, terminal []byte) error {
 func (s *stream) own(events []byte) []byte {
 	for rest := events; s.id == "" && len(rest) > 0; {
 		var event []byte
-		event, rest = provider.CutEvent(rest)
-		if response := provider.Find(provider.ParseEvent(event).Data, "response"); response != nil {
-			s.id, _ = provider.String(provider.Find(response, "id"))
+		event, rest = sse.CutEvent(rest)
+		if response := rawjson.Find(sse.ParseEvent(event).Data, "response"); response != nil {
+			s.id, _ = rawjson.String(rawjson.Find(response, "id"))
 			s.names.own(s.attempts, s.target, response)
 		}
 	}
@@ -191,7 +193,7 @@ var dataField = []byte("data:")
 // lastEvent returns where the last event of p begins, which holds whole events.
 func lastEvent(p []byte) int {
 	for at := 0; ; {
-		event, rest := provider.CutEvent(p[at:])
+		event, rest := sse.CutEvent(p[at:])
 		if len(rest) == 0 {
 			return at
 		}
@@ -201,7 +203,7 @@ func lastEvent(p []byte) int {
 
 // errLimitReached ends a stream whose output exceeds its reservation, when the limits
 // leave nothing to extend the reservation.
-var errLimitReached = bulkhead.E(bulkhead.CodeLimitReached, "The stream was cut: a limit is used up.")
+var errLimitReached = bulkhead.NewError(bulkhead.CodeLimitReached, "The stream was terminated because a limit was reached.")
 
 func (s *stream) end() (bool, *metered) {
 	if s.usage == nil && !s.heard {
@@ -244,7 +246,7 @@ func (s *stream) finish(ctx context.Context, broke error) error {
 		}
 	}
 	if !s.done {
-		return cmp.Or(broke, error(bulkhead.E(bulkhead.CodeUpstreamInterrupted, "The provider's stream broke off.")))
+		return cmp.Or(broke, error(bulkhead.NewError(bulkhead.CodeUpstreamInterrupted, "The provider's stream broke off.")))
 	}
 	if s.reply == nil {
 		return s.finishPlain()
@@ -265,7 +267,7 @@ func (s *stream) finish(ctx context.Context, broke error) error {
 func (s *stream) finishPlain() error {
 	body, err := convert.FromStream(s.endpoint, append(s.collected, s.terminal...))
 	if err != nil {
-		return bulkhead.E(bulkhead.CodeUpstreamInvalidAnswer, "The provider's answer could not be understood.").With(err)
+		return bulkhead.NewError(bulkhead.CodeUpstreamInvalidResponse, "The provider's response is not valid.").WithCause(err)
 	}
 	line, err := s.served(s.target, time.Since(s.start), s.used(), body)
 	if err != nil {

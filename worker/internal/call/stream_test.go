@@ -317,7 +317,7 @@ func TestStreamFailures(t *testing.T) {
 		{"ends without an end", events(piece("a")), "upstream_interrupted", "failed/upstream_interrupted/502 unknown=false estimated=true suspect=false usage=23+1 attempt=1"},
 		{"error event", events(piece("a"), "data: {\"error\":{\"message\":\"sk-secret\"}}\n\n"), "upstream_error", "failed/upstream_error/502 unknown=false estimated=true suspect=false usage=23+1 attempt=1"},
 		{"error event behind text in one write", events(piece("a") + "data: {\"error\":{\"message\":\"sk-secret\"}}\n\n"), "upstream_error", "failed/upstream_error/502 unknown=false estimated=true suspect=false usage=23+1 attempt=1"},
-		{"not JSON", events(piece("a"), "data: <html>\n\n"), "upstream_invalid_answer", "failed/upstream_invalid_answer/502 unknown=false estimated=true suspect=false usage=23+1 attempt=1"},
+		{"not JSON", events(piece("a"), "data: <html>\n\n"), "upstream_invalid_response", "failed/upstream_invalid_response/502 unknown=false estimated=true suspect=false usage=23+1 attempt=1"},
 		{"usage before the cut", broken(piece("a"), usage), "upstream_interrupted", "failed/upstream_interrupted/502 unknown=false estimated=true suspect=false usage=5+7 attempt=1"},
 		{"endless line", events(piece("a"), "data: "+strings.Repeat("x", 33<<20)), "event_too_large", "failed/event_too_large/502 unknown=false estimated=true suspect=false usage=23+1 attempt=1"},
 		{"silent in the middle", silent(piece("a")), "upstream_timeout", "timed_out/upstream_timeout/504 unknown=false estimated=true suspect=false usage=23+1 attempt=1"},

@@ -10,7 +10,7 @@ import (
 
 	"github.com/bulkhead-ai/bulkhead"
 	"github.com/bulkhead-ai/bulkhead/configs/manifest"
-	"github.com/bulkhead-ai/bulkhead/plugins/provider"
+	"github.com/bulkhead-ai/bulkhead/plugins/rawjson"
 	"github.com/bulkhead-ai/bulkhead/worker/internal/scan"
 )
 
@@ -54,10 +54,10 @@ func (q *request) judge() (body []byte, err error) {
 	for _, f := range q.doc.Fields {
 		key, value, keep := string(f.Key), q.body[f.Start:f.End], true
 		switch {
-		case provider.IsNull(value):
+		case rawjson.IsNull(value):
 		case key == "models" || strings.Contains(key, "fallback"): // OpenRouter's, Anthropic's and LiteLLM's: who may answer instead
-			if provider.EachElement(value, func(v []byte) bool { err = q.mayName(v); return err == nil }) != nil {
-				err = bulkhead.E(bulkhead.CodeInvalidValue, key+" must be a list.").At(key)
+			if rawjson.EachElement(value, func(v []byte) bool { err = q.mayName(v); return err == nil }) != nil {
+				err = bulkhead.NewError(bulkhead.CodeInvalidValue, key+" must be a list.").WithParam(key)
 			}
 		case key == "web_search_options", key == "search_parameters", key == "enable_search": // OpenAI's, xAI's and Qwen's
 			keep, err = q.permit("web_search", key)
@@ -66,18 +66,18 @@ func (q *request) judge() (body []byte, err error) {
 		case key == "plugins": // OpenRouter's
 			keep, err = q.permit(key, key)
 		case key == "service_tier", key == "speed" && value[0] == '"': // the latter is Anthropic's; that of sound is a number
-			if tier, _ := provider.String(value); !slices.Contains([]string{"auto", "default", "flex", "standard", "standard_only"}, tier) {
+			if tier, _ := rawjson.String(value); !slices.Contains([]string{"auto", "default", "flex", "standard", "standard_only"}, tier) {
 				keep, err = q.permit(manifest.ServiceTier, key)
 			}
 		case key == "tools" && asked:
 			var kept [][]byte
 			stripped := len(q.strips)
-			_ = provider.EachElement(value, func(tool []byte) bool { // it was scanned
-				kind, _ := provider.String(provider.Find(tool, "type"))
+			_ = rawjson.EachElement(value, func(tool []byte) bool { // it was scanned
+				kind, _ := rawjson.String(rawjson.Find(tool, "type"))
 				if keep, err = q.permit(cmp.Or(kind, "function"), key); keep {
 					kept = append(kept, tool)
 				}
-				if keep && provider.Find(tool, "model") != nil {
+				if keep && rawjson.Find(tool, "model") != nil {
 					err = q.mayName(tool)
 				}
 				return err == nil
@@ -85,7 +85,7 @@ func (q *request) judge() (body []byte, err error) {
 			if keep = len(kept) > 0; !keep {
 				gone = append(gone, "tool_choice", "parallel_tool_calls")
 			} else if list := "[" + string(bytes.Join(kept, []byte(","))) + "]"; len(q.strips) > stripped {
-				body = provider.Splice(q.body, []provider.Edit{{Start: f.Start, End: f.End, Text: list}})
+				body = rawjson.Splice(q.body, []rawjson.Edit{{Start: f.Start, End: f.End, Text: list}})
 			}
 		case !q.h.documented[key]:
 			kind := manifest.UnknownFields
@@ -93,7 +93,7 @@ func (q *request) judge() (body []byte, err error) {
 				kind += "_beyond"
 			}
 			if keep, err = q.permit(kind, key); len(gone) == maxUnknown {
-				err = bulkhead.E(bulkhead.CodeInvalidValue, "The request has too many fields that the API does not have.").At(key)
+				err = bulkhead.NewError(bulkhead.CodeInvalidValue, "The request has too many fields that the API does not have.").WithParam(key)
 			}
 		}
 		if err != nil {
@@ -104,7 +104,7 @@ func (q *request) judge() (body []byte, err error) {
 		}
 	}
 	for _, key := range gone {
-		body = provider.Without(body, key)
+		body = rawjson.RemoveMember(body, key)
 	}
 	return body, nil
 }
@@ -131,15 +131,15 @@ func (q *request) permit(kind, param string) (keep bool, err error) {
 		q.strips = append(q.strips, name)
 		return false, nil
 	}
-	return false, bulkhead.E(bulkhead.CodeParameterNotAllowed, "The route does not allow "+kind+".").At(param)
+	return false, bulkhead.NewError(bulkhead.CodeParameterNotAllowed, "The route does not allow "+kind+".").WithParam(param)
 }
 
 // mayName fails if raw is a model, or an object with one, that the client may not use.
 func (q *request) mayName(raw []byte) error {
-	model, ok := provider.String(raw)
+	model, ok := rawjson.String(raw)
 	if !ok {
-		if model, ok = provider.String(provider.Find(raw, "model")); !ok {
-			return bulkhead.E(bulkhead.CodeInvalidValue, "A model must be named by a string or in the field model.").At("model")
+		if model, ok = rawjson.String(rawjson.Find(raw, "model")); !ok {
+			return bulkhead.NewError(bulkhead.CodeInvalidValue, "A model must be named by a string or in the field model.").WithParam("model")
 		}
 	}
 	_, err := q.view.Route(q.key, model)
@@ -151,18 +151,18 @@ func (q *request) complete(body []byte) []byte {
 	if len(q.route.Parameters) == 0 || q.doc.Outputs() == 0 {
 		return body
 	}
-	var edits []provider.Edit
+	var edits []rawjson.Edit
 	for _, name := range slices.Sorted(maps.Keys(q.route.Parameters)) {
 		value := q.route.Parameters[name]
 		if !json.Valid([]byte(value)) {
-			value = provider.Quote(value)
+			value = rawjson.Quote(value)
 		}
 		if in := map[bulkhead.Endpoint]string{bulkhead.Responses: "reasoning", bulkhead.Messages: "output_config"}[q.endpoint]; in != "" && name == "reasoning_effort" {
 			name, value = in, `{"effort":`+value+`}`
 		}
-		if provider.Find(body, name) == nil {
-			edits = append(edits, provider.InsertMember(body, name, value))
+		if rawjson.Find(body, name) == nil {
+			edits = append(edits, rawjson.InsertMember(body, name, value))
 		}
 	}
-	return provider.Splice(body, edits)
+	return rawjson.Splice(body, edits)
 }

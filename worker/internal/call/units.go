@@ -9,7 +9,7 @@ import (
 // unitTokens are the tokens that a model counts for one unit of an endpoint, at most, if it
 // is charged by tokens: OpenAI's gpt-image-1 in high quality, gpt-4o-transcribe and
 // gpt-4o-mini-tts (platform.openai.com/docs/pricing and guides).
-var unitTokens = [bulkhead.Classes]bulkhead.Usage{
+var unitTokens = [bulkhead.NumClasses]bulkhead.Usage{
 	bulkhead.ClassImages:       {ImageOutput: 6240},
 	bulkhead.ClassAudioSeconds: {AudioInput: 10, Output: 8},
 	bulkhead.ClassCharacters:   {AudioOutput: 2},
@@ -25,8 +25,8 @@ func (a *attempts) count(t *target, m *metered) bool {
 	unit, charged := a.spec.Unit, a.charged(t, a.doc.Units)
 	if m.Usage == (bulkhead.Usage{}) {
 		m.Usage = charged
-	} else if *m.Of(unit) == 0 {
-		*m.Of(unit) = *charged.Of(unit)
+	} else if *m.Counter(unit) == 0 {
+		*m.Counter(unit) = *charged.Counter(unit)
 	}
 	switch unit { // what these generate is no text
 	case bulkhead.ClassImages:
@@ -34,7 +34,7 @@ func (a *attempts) count(t *target, m *metered) bool {
 	case bulkhead.ClassCharacters:
 		m.AudioOutput, m.Output = m.AudioOutput+m.Output, 0
 	}
-	return *m.Of(unit) > 0
+	return *m.Counter(unit) > 0
 }
 
 // charged returns what t charges for n units of the endpoint: the units, or tokens if its
@@ -46,11 +46,11 @@ func (q *request) charged(t *target, n int64) (u bulkhead.Usage) {
 	}
 	switch dearest := t.tariff.MaxRates(math.MaxInt64, false); {
 	case len(t.tariff) == 0 || dearest[unit] > 0:
-		*u.Of(unit) = n
+		*u.Counter(unit) = n
 	default:
 		u = unitTokens[unit]
-		for c := range bulkhead.Class(bulkhead.Classes) {
-			*u.Of(c) *= n
+		for c := range bulkhead.Class(bulkhead.NumClasses) {
+			*u.Counter(c) *= n
 		}
 	}
 	return u

@@ -13,6 +13,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead/configs/manifest"
 	"github.com/bulkhead-ai/bulkhead/plugins/openai"
 	"github.com/bulkhead-ai/bulkhead/plugins/provider"
+	"github.com/bulkhead-ai/bulkhead/plugins/rawjson"
 	"github.com/bulkhead-ai/bulkhead/worker/control"
 )
 
@@ -90,9 +91,9 @@ func TestUnits(t *testing.T) {
 // packed is a provider that sends its sound as text.
 type packed struct{ *openai.Adapter }
 
-func (packed) Answer(_ context.Context, _ *provider.Call, r *provider.Reply) (*provider.Answer, error) {
-	sound, _ := provider.String(provider.Find(r.Body, "sound"))
-	return &provider.Answer{Body: []byte(sound), Type: "audio/wav"}, nil
+func (packed) Response(_ context.Context, _ *provider.Call, r *provider.UpstreamResponse) (*provider.Response, error) {
+	sound, _ := rawjson.String(rawjson.Find(r.Body, "sound"))
+	return &provider.Response{Body: []byte(sound), ContentType: "audio/wav"}, nil
 }
 
 // TestTypeOfTheAnswer: an adapter says what it has made of an answer.

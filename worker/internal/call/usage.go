@@ -5,7 +5,7 @@ import (
 	"strings"
 
 	"github.com/bulkhead-ai/bulkhead"
-	"github.com/bulkhead-ai/bulkhead/plugins/provider"
+	"github.com/bulkhead-ai/bulkhead/plugins/rawjson"
 	"github.com/bulkhead-ai/bulkhead/worker/internal/accounting"
 )
 
@@ -65,10 +65,10 @@ func (m *metered) fit(window int64, tools bool) {
 	if window == 0 || tools {
 		return
 	}
-	for side, tokens := range map[bulkhead.Side]int64{bulkhead.Prompt: m.InputTokens(), bulkhead.Generated: m.OutputTokens()} {
-		for c := range bulkhead.Class(bulkhead.Classes) {
-			if tokens > window && c.Side() == side {
-				*m.Of(c), m.suspect = 0, true
+	for side, tokens := range map[bulkhead.ClassKind]int64{bulkhead.PromptTokens: m.InputTokens(), bulkhead.GeneratedTokens: m.OutputTokens()} {
+		for c := range bulkhead.Class(bulkhead.NumClasses) {
+			if tokens > window && c.Kind() == side {
+				*m.Counter(c), m.suspect = 0, true
 			}
 		}
 	}
@@ -101,10 +101,10 @@ func (a *attempts) result(t *target, res accounting.Result, m *metered) accounti
 // generated returns the bytes of generated text in a whole response of any endpoint.
 func generated(body []byte) (n int64) {
 	// A response that is malformed counts up to its fault.
-	_ = provider.EachMember(body, func(key []byte, start, end int) bool {
+	_ = rawjson.EachMember(body, func(key []byte, start, end int) bool {
 		switch string(key) {
 		case "choices", "output", "content":
-			n += provider.TextBytes(body[start:end], "id", "type", "role", "status", "finish_reason", "logprobs")
+			n += rawjson.TextBytes(body[start:end], "id", "type", "role", "status", "finish_reason", "logprobs")
 		}
 		return true
 	})

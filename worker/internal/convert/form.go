@@ -14,7 +14,7 @@ import (
 	"strconv"
 
 	"github.com/bulkhead-ai/bulkhead"
-	"github.com/bulkhead-ai/bulkhead/plugins/provider"
+	"github.com/bulkhead-ai/bulkhead/plugins/rawjson"
 )
 
 var errForm = errors.New("it is no answer of this endpoint")
@@ -50,22 +50,22 @@ type stream struct {
 func (s *stream) chunks(answer []byte, usage bool) {
 	var choices []byte
 	each(answer, "choices", func(_ string, choice []byte) {
-		if message := provider.Find(choice, "message"); message != nil { // else a completion, whose chunks have the same form
+		if message := rawjson.Find(choice, "message"); message != nil { // else a completion, whose chunks have the same form
 			var calls []byte
 			each(message, "tool_calls", func(i string, call []byte) { calls = element(calls, set(call, "index", i)) })
 			if calls != nil {
 				message = set(message, "tool_calls", "["+string(calls)+"]")
 			}
-			choice = set(provider.Without(choice, "message"), "delta", string(message)) // openai-node trips over a message in a chunk
+			choice = set(rawjson.RemoveMember(choice, "message"), "delta", string(message)) // openai-node trips over a message in a chunk
 		}
 		choices = element(choices, choice)
 	})
 	head := set(answer, "choices", "[]", "usage", "null")
-	if string(provider.Find(answer, "object")) == `"chat.completion"` {
+	if string(rawjson.Find(answer, "object")) == `"chat.completion"` {
 		head = set(head, "object", `"chat.completion.chunk"`)
 	}
 	s.data(set(head, "choices", "["+string(choices)+"]"))
-	if used := provider.Find(answer, "usage"); usage && !provider.IsNull(used) {
+	if used := rawjson.Find(answer, "usage"); usage && !rawjson.IsNull(used) {
 		s.data(set(head, "usage", string(used)))
 	}
 	s.WriteString("data: [DONE]\n\n")
@@ -75,11 +75,11 @@ func (s *stream) chunks(answer []byte, usage bool) {
 func (s *stream) response(answer []byte) {
 	s.event("response.created", "response", string(set(answer, "status", `"in_progress"`, "output", "[]", "usage", "null")))
 	each(answer, "output", func(i string, item []byte) {
-		id, begun := string(provider.Find(item, "id")), set(item, "status", `"in_progress"`)
-		arguments := provider.Find(item, "arguments")
+		id, begun := string(rawjson.Find(item, "id")), set(item, "status", `"in_progress"`)
+		arguments := rawjson.Find(item, "arguments")
 		if arguments != nil {
 			begun = set(begun, "arguments", `""`)
-		} else if provider.Find(item, "content") != nil {
+		} else if rawjson.Find(item, "content") != nil {
 			begun = set(begun, "content", "[]")
 		}
 		s.event("response.output_item.added", "output_index", i, "item", string(begun))
@@ -87,7 +87,7 @@ func (s *stream) response(answer []byte) {
 			s.event("response.function_call_arguments.delta", "output_index", i, "item_id", id, "delta", string(arguments))
 		}
 		each(item, "content", func(j string, part []byte) {
-			begun, text := part, provider.Find(part, "text")
+			begun, text := part, rawjson.Find(part, "text")
 			if text != nil {
 				begun = set(part, "text", `""`)
 			}
@@ -100,7 +100,7 @@ func (s *stream) response(answer []byte) {
 		s.event("response.output_item.done", "output_index", i, "item", string(item))
 	})
 	last := "response.completed"
-	if string(provider.Find(answer, "status")) == `"incomplete"` {
+	if string(rawjson.Find(answer, "status")) == `"incomplete"` {
 		last = "response.incomplete"
 	}
 	s.event(last, "response", string(answer))
@@ -126,7 +126,7 @@ func (s *stream) data(raw []byte) {
 func each(raw []byte, name string, f func(i string, element []byte)) {
 	n := 0
 	// What is no array has no elements.
-	_ = provider.EachElement(provider.Find(raw, name), func(v []byte) bool {
+	_ = rawjson.EachElement(rawjson.Find(raw, name), func(v []byte) bool {
 		f(strconv.Itoa(n), v)
 		n++
 		return true
@@ -144,17 +144,17 @@ func element(list, v []byte) []byte {
 // set returns a copy of a JSON object, which has members, with others replaced or added:
 // name, raw value, and so on.
 func set(raw []byte, members ...string) []byte {
-	var edits []provider.Edit
+	var edits []rawjson.Edit
 	for i := 0; i < len(members); i += 2 {
-		e := provider.InsertMember(raw, members[i], members[i+1])
+		e := rawjson.InsertMember(raw, members[i], members[i+1])
 		// raw was read before.
-		_ = provider.EachMember(raw, func(key []byte, start, end int) bool {
+		_ = rawjson.EachMember(raw, func(key []byte, start, end int) bool {
 			if string(key) == members[i] {
-				e = provider.Edit{Start: start, End: end, Text: members[i+1]}
+				e = rawjson.Edit{Start: start, End: end, Text: members[i+1]}
 			}
 			return true
 		})
 		edits = append(edits, e)
 	}
-	return provider.Splice(raw, edits)
+	return rawjson.Splice(raw, edits)
 }

@@ -8,7 +8,8 @@ import (
 	"testing"
 
 	"github.com/bulkhead-ai/bulkhead"
-	"github.com/bulkhead-ai/bulkhead/plugins/provider"
+	"github.com/bulkhead-ai/bulkhead/plugins/rawjson"
+	"github.com/bulkhead-ai/bulkhead/plugins/sse"
 )
 
 func same(t *testing.T, got []byte, want string) {
@@ -118,7 +119,7 @@ func follow(t *testing.T, events []byte, answer string) {
 	var output []any
 	for len(events) > 0 {
 		var one []byte
-		one, events = provider.CutEvent(events)
+		one, events = sse.CutEvent(events)
 		var e struct {
 			Type           string
 			SequenceNumber int `json:"sequence_number"`
@@ -126,7 +127,7 @@ func follow(t *testing.T, events []byte, answer string) {
 			Part, Text     any
 			Delta          string
 		}
-		raw := provider.ParseEvent(one)
+		raw := sse.ParseEvent(one)
 		if err := json.Unmarshal(raw.Data, &e); err != nil || e.Type != string(raw.Name) || e.SequenceNumber != len(names) {
 			t.Fatalf("event %d: %v in %s", len(names), err, one)
 		}
@@ -147,7 +148,7 @@ func follow(t *testing.T, events []byte, answer string) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	same(t, raw, string(provider.Find([]byte(answer), "output")))
+	same(t, raw, string(rawjson.Find([]byte(answer), "output")))
 }
 
 // TestNoAnswer: what is no answer of the endpoint becomes an error, not broken events.
@@ -193,7 +194,7 @@ func TestDocument(t *testing.T) {
 			if c.outline != "" && string(short) != c.outline || len(short) > keptString+keptList+1000 {
 				t.Errorf("pieces of %d: outline of %d bytes: %.200s", size, len(short), short)
 			}
-			if c.outline == "" && string(provider.Find(short, "usage")) != `{"n":1}` {
+			if c.outline == "" && string(rawjson.Find(short, "usage")) != `{"n":1}` {
 				t.Errorf("pieces of %d: usage is lost: %s", size, short[max(0, len(short)-100):])
 			}
 		}

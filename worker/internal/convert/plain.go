@@ -7,7 +7,8 @@ import (
 	"slices"
 
 	"github.com/bulkhead-ai/bulkhead"
-	"github.com/bulkhead-ai/bulkhead/plugins/provider"
+	"github.com/bulkhead-ai/bulkhead/plugins/rawjson"
+	"github.com/bulkhead-ai/bulkhead/plugins/sse"
 )
 
 // object is a JSON object.
@@ -19,8 +20,8 @@ func FromStream(e bulkhead.Endpoint, events []byte) ([]byte, error) {
 	answer := object{}
 	for len(events) > 0 {
 		var one []byte
-		one, events = provider.CutEvent(events)
-		event := provider.ParseEvent(one)
+		one, events = sse.CutEvent(events)
+		event := sse.ParseEvent(one)
 		if !event.HasData || event.IsDone() {
 			continue
 		}
@@ -36,7 +37,7 @@ func FromStream(e bulkhead.Endpoint, events []byte) ([]byte, error) {
 			}
 			join("", answer, chunk)
 		} else if chunk["type"] == "response.completed" || chunk["type"] == "response.incomplete" {
-			if response := provider.Find(event.Data, "response"); !provider.IsNull(response) {
+			if response := rawjson.Find(event.Data, "response"); !rawjson.IsNull(response) {
 				return response, nil
 			}
 		}

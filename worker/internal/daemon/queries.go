@@ -134,13 +134,13 @@ func parseFilter(r *http.Request) (requestlog.Filter, error) {
 	}
 	if s := q.Get("before"); s != "" {
 		if f.Before, err = strconv.ParseUint(s, 10, 64); err != nil {
-			return f, bulkhead.E(bulkhead.CodeInvalidBefore, "before must be a sequence number")
+			return f, bulkhead.NewError(bulkhead.CodeInvalidBefore, "before must be a sequence number")
 		}
 	}
 	if s := q.Get("limit"); s != "" {
 		n, err := strconv.Atoi(s)
 		if err != nil || n < 1 {
-			return f, bulkhead.E(bulkhead.CodeInvalidLimit, "limit must be a number from 1 on")
+			return f, bulkhead.NewError(bulkhead.CodeInvalidLimit, "limit must be a number from 1 on")
 		}
 		f.Limit = n
 	}

@@ -163,6 +163,6 @@ func (r refusal) error(cal *calendar, tenant bulkhead.TenantID) *bulkhead.Error 
 }
 
 func errUnpriced() *bulkhead.Error {
-	return bulkhead.E(bulkhead.CodeModelUnpriced,
-		"The model has no price, and a limit of cost is in force.")
+	return bulkhead.NewError(bulkhead.CodeModelUnpriced,
+		"The model has no price, and a budget applies to the request.")
 }

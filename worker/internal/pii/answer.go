@@ -7,7 +7,8 @@ import (
 	"strings"
 	"unicode/utf8"
 
-	"github.com/bulkhead-ai/bulkhead/plugins/provider"
+	"github.com/bulkhead-ai/bulkhead/plugins/rawjson"
+	"github.com/bulkhead-ai/bulkhead/plugins/sse"
 )
 
 // InspectsResponses reports whether answers must be changed or looked at.
@@ -62,8 +63,8 @@ func (m *Session) UnmaskEvents(events []byte) ([]byte, error) {
 	var out []byte
 	for len(events) > 0 {
 		var event []byte
-		event, events = provider.CutEvent(events)
-		e := provider.ParseEvent(event)
+		event, events = sse.CutEvent(events)
+		e := sse.ParseEvent(event)
 		switch {
 		case !e.HasData:
 			out = append(out, event...)
@@ -80,11 +81,11 @@ func (m *Session) UnmaskEvents(events []byte) ([]byte, error) {
 func EventText(events []byte) (text []byte) {
 	for len(events) > 0 {
 		var event []byte
-		event, events = provider.CutEvent(events)
-		data := provider.ParseEvent(event).Data
-		kind, _ := provider.String(provider.Find(data, "type"))
-		provider.EachText(data, func(member []byte, start, end, _ int) {
-			if s, ok := provider.String(data[start:end]); ok && piece(kind, string(member)) {
+		event, events = sse.CutEvent(events)
+		data := sse.ParseEvent(event).Data
+		kind, _ := rawjson.String(rawjson.Find(data, "type"))
+		rawjson.EachText(data, func(member []byte, start, end, _ int) {
+			if s, ok := rawjson.String(data[start:end]); ok && piece(kind, string(member)) {
 				text = append(text, s...)
 			}
 		})
@@ -93,29 +94,29 @@ func EventText(events []byte) (text []byte) {
 }
 
 // event appends an event to out, with the texts that it completes.
-func (m *Session) event(out, event []byte, e *provider.Event) []byte {
-	kind, _ := provider.String(provider.Find(e.Data, "type"))
+func (m *Session) event(out, event []byte, e *sse.Event) []byte {
+	kind, _ := rawjson.String(rawjson.Find(e.Data, "type"))
 	if kind == "content_block_start" {
 		m.blocks++
 	}
 	place, ended := "", false
-	provider.EachText(e.Data, func(member []byte, start, end, _ int) {
+	rawjson.EachText(e.Data, func(member []byte, start, end, _ int) {
 		if strings.HasSuffix(string(member), "index") && e.Data[start] != '"' {
 			place += string(e.Data[start:end]) + ","
 		}
 		ended = ended || string(member) == "finish_reason" && e.Data[start] == '"'
 	})
-	var edits []provider.Edit
+	var edits []rawjson.Edit
 	current := ""
-	provider.EachText(e.Data, func(member []byte, start, end, depth int) {
-		text, isString := provider.String(e.Data[start:end])
+	rawjson.EachText(e.Data, func(member []byte, start, end, depth int) {
+		text, isString := rawjson.String(e.Data[start:end])
 		name := string(member)
 		if !isString || text == "" || member == nil {
 			return
 		}
 		if !piece(kind, name) {
 			if next := m.restore(changed(text, name, m.answered)); next != text {
-				edits = append(edits, provider.Edit{Start: start, End: end, Text: provider.Quote(next)})
+				edits = append(edits, rawjson.Edit{Start: start, End: end, Text: rawjson.Quote(next)})
 			}
 			return
 		}
@@ -136,7 +137,7 @@ func (m *Session) event(out, event []byte, e *provider.Event) []byte {
 			t.data, t.start, t.end = bytes.Clone(e.Data), start, end
 		}
 		if ready != text {
-			edits = append(edits, provider.Edit{Start: start, End: end, Text: provider.Quote(ready)})
+			edits = append(edits, rawjson.Edit{Start: start, End: end, Text: rawjson.Quote(ready)})
 		}
 		if m.streams == nil {
 			m.streams = map[string]*tail{}
@@ -147,7 +148,7 @@ func (m *Session) event(out, event []byte, e *provider.Event) []byte {
 	if kind == "message_delta" {
 		out = m.block(out, e)
 	}
-	data := provider.Splice(e.Data, edits)
+	data := rawjson.Splice(e.Data, edits)
 	if strings.HasPrefix(kind, "response.") && current == "" {
 		data = m.sign(data)
 	}
@@ -186,8 +187,8 @@ func (m *Session) flush(out []byte, current string) []byte {
 			continue // other choices and calls of tools go on
 		}
 		if rest := m.advance(t, true); rest != "" {
-			kind, _ := provider.String(provider.Find(t.data, "type"))
-			out = appendEvent(out, []byte(kind), provider.Splice(t.data, []provider.Edit{{Start: t.start, End: t.end, Text: provider.Quote(rest)}}))
+			kind, _ := rawjson.String(rawjson.Find(t.data, "type"))
+			out = appendEvent(out, []byte(kind), rawjson.Splice(t.data, []rawjson.Edit{{Start: t.start, End: t.end, Text: rawjson.Quote(rest)}}))
 		}
 		delete(m.streams, name)
 	}
@@ -270,7 +271,7 @@ func (m *Session) restoreJSON(text string, at *jsonState) string {
 	for i := 0; i < len(text); i++ {
 		c := text[i]
 		if value, n := m.valueAt(text[i:]); c == '[' && n > 0 {
-			if value = provider.Quote(value); at.inside {
+			if value = rawjson.Quote(value); at.inside {
 				value = value[1 : len(value)-1]
 			}
 			b.WriteString(value)

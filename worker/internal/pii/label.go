@@ -4,7 +4,8 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/bulkhead-ai/bulkhead/plugins/provider"
+	"github.com/bulkhead-ai/bulkhead/plugins/rawjson"
+	"github.com/bulkhead-ai/bulkhead/plugins/sse"
 )
 
 // SetLabel makes answers in text end with a line. JSON and calls of tools get none.
@@ -36,48 +37,48 @@ func (m *Session) sign(answer []byte) []byte {
 	if m.label == "" {
 		return answer
 	}
-	var edits []provider.Edit
+	var edits []rawjson.Edit
 	is, stop := "", ""
-	provider.EachText(answer, func(member []byte, start, end, _ int) {
-		switch text, _ := provider.String(answer[start:end]); {
+	rawjson.EachText(answer, func(member []byte, start, end, _ int) {
+		switch text, _ := rawjson.String(answer[start:end]); {
 		case string(member) == "type":
 			is = text
 		case string(member) == "stop_reason":
 			stop = text
 		case member != nil && answer[start] == '"' && speech("", is, string(member)):
 			if next := m.signed(text); next != text {
-				edits = append(edits, provider.Edit{Start: start, End: end, Text: provider.Quote(next)})
+				edits = append(edits, rawjson.Edit{Start: start, End: end, Text: rawjson.Quote(next)})
 			}
 		}
 	})
 	// The answer was read before.
-	_ = provider.EachMember(answer, func(key []byte, start, end int) bool {
+	_ = rawjson.EachMember(answer, func(key []byte, start, end int) bool {
 		if string(key) == "content" && answer[start] == '[' && stop != "" && stop != "tool_use" { // Anthropic's
-			text, _ := provider.String(provider.Find(lastOf(answer[start:end]), "text"))
+			text, _ := rawjson.String(rawjson.Find(lastOf(answer[start:end]), "text"))
 			if m.signed(text) != text {
-				edits = append(edits, provider.Edit{Start: end - 1, End: end - 1, Text: `,{"type":"text","text":` + provider.Quote(m.label) + `}`})
+				edits = append(edits, rawjson.Edit{Start: end - 1, End: end - 1, Text: `,{"type":"text","text":` + rawjson.Quote(m.label) + `}`})
 			}
 		}
 		return true
 	})
-	return provider.Splice(answer, edits)
+	return rawjson.Splice(answer, edits)
 }
 
 func lastOf(list []byte) (last []byte) {
-	_ = provider.EachElement(list, func(v []byte) bool { last = v; return true }) // as above
+	_ = rawjson.EachElement(list, func(v []byte) bool { last = v; return true }) // as above
 	return last
 }
 
 // block appends the line as a block of its own to a stream of Anthropic's API, in front of the event
 // that ends the message.
-func (m *Session) block(out []byte, e *provider.Event) []byte {
-	stop, _ := provider.String(provider.Find(provider.Find(e.Data, "delta"), "stop_reason"))
+func (m *Session) block(out []byte, e *sse.Event) []byte {
+	stop, _ := rawjson.String(rawjson.Find(rawjson.Find(e.Data, "delta"), "stop_reason"))
 	if m.label == "" || !m.prose || stop == "" || stop == "tool_use" {
 		return out
 	}
 	m.prose = false
 	at := `"index":` + strconv.Itoa(m.blocks)
 	out = appendEvent(out, []byte("content_block_start"), []byte(`{"type":"content_block_start",`+at+`,"content_block":{"type":"text","text":""}}`))
-	out = appendEvent(out, []byte("content_block_delta"), []byte(`{"type":"content_block_delta",`+at+`,"delta":{"type":"text_delta","text":`+provider.Quote(m.label)+`}}`))
+	out = appendEvent(out, []byte("content_block_delta"), []byte(`{"type":"content_block_delta",`+at+`,"delta":{"type":"text_delta","text":`+rawjson.Quote(m.label)+`}}`))
 	return appendEvent(out, []byte("content_block_stop"), []byte(`{"type":"content_block_stop",`+at+`}`))
 }

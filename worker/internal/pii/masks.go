@@ -17,6 +17,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead"
 	"github.com/bulkhead-ai/bulkhead/configs/manifest"
 	"github.com/bulkhead-ai/bulkhead/plugins/provider"
+	"github.com/bulkhead-ai/bulkhead/plugins/rawjson"
 )
 
 // Session are the values of one request and what stands for them. One goroutine uses them, and
@@ -74,17 +75,17 @@ func (m *Session) MaskBody(body []byte) ([]byte, error) {
 
 // MaskForm is Body for a multipart form. The content of files stays as it is, their names do not.
 func (m *Session) MaskForm(body []byte, mediaType string) ([]byte, error) {
-	var edits []provider.Edit
-	err := provider.EachPart(body, mediaType, func(p provider.Part) error {
+	var edits []rawjson.Edit
+	err := provider.EachFormPart(body, mediaType, func(p provider.FormPart) error {
 		start, end := p.Start, p.End
-		if p.File {
-			head := bytes.ToLower(body[p.Head:p.Start])
-			start = p.Head + bytes.Index(head, []byte("filename"))
+		if p.IsFile {
+			head := bytes.ToLower(body[p.HeaderStart:p.Start])
+			start = p.HeaderStart + bytes.Index(head, []byte("filename"))
 			end = start + bytes.IndexByte(body[start:], '\r')
 		}
-		if text := string(body[start:end]); p.File || p.Name != "model" {
+		if text := string(body[start:end]); p.IsFile || p.Name != "model" {
 			if masked := m.replace(text, p.Name, prompts); masked != text {
-				edits = append(edits, provider.Edit{Start: start, End: end, Text: masked})
+				edits = append(edits, rawjson.Edit{Start: start, End: end, Text: masked})
 			}
 		}
 		return nil
@@ -92,7 +93,7 @@ func (m *Session) MaskForm(body []byte, mediaType string) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	return provider.Splice(body, edits), m.err("request")
+	return rawjson.Splice(body, edits), m.err("request")
 }
 
 // Redact returns the text of the JSON member key with masks in place of its values, whatever their action.
@@ -120,7 +121,7 @@ func (g *Masker) RedactJSON(text []byte) []byte {
 	}
 	if bytes.Contains(text, []byte(`":`)) {
 		text = escape.ReplaceAllFunc(text, func(e []byte) []byte {
-			plain, _ := provider.String([]byte(`"\` + string(bytes.TrimLeft(e, `\`)) + `"`))
+			plain, _ := rawjson.String([]byte(`"\` + string(bytes.TrimLeft(e, `\`)) + `"`))
 			return []byte(plain)
 		})
 	}
@@ -134,7 +135,7 @@ func (m *Session) err(where string) error {
 	if m.blocked == nil {
 		return nil
 	}
-	return bulkhead.E(bulkhead.CodeContentBlocked, "The policy "+m.blocked.rule+" does not allow this "+where+": "+
+	return bulkhead.NewError(bulkhead.CodeContentBlocked, "The policy "+m.blocked.rule+" does not allow this "+where+": "+
 		cmp.Or(m.blocked.message, "it holds a value of the kind "+m.blocked.name+"."))
 }
 
@@ -228,8 +229,8 @@ func EachText(body []byte, mediaType string, f func(text, key string)) {
 		rewrite(body, 1, func(text, key string) string { f(text, key); return text })
 		return
 	}
-	_ = provider.EachPart(body, mediaType, func(p provider.Part) error {
-		if !p.File {
+	_ = provider.EachFormPart(body, mediaType, func(p provider.FormPart) error {
+		if !p.IsFile {
 			f(string(body[p.Start:p.End]), p.Name)
 		}
 		return nil
@@ -243,9 +244,9 @@ const longNumber = 9
 // long numbers, and the texts in strings that hold JSON or a text file. Without a change it is b. The
 // model and the numbers at depth top, which is that of a request's own fields, stay.
 func rewrite(b []byte, top int, change func(text, key string) string) []byte {
-	var edits []provider.Edit
-	provider.EachText(b, func(member []byte, start, end, depth int) {
-		text, isString := provider.String(b[start:end])
+	var edits []rawjson.Edit
+	rawjson.EachText(b, func(member []byte, start, end, depth int) {
+		text, isString := rawjson.String(b[start:end])
 		switch {
 		case isString && depth == top && string(member) == "model":
 			return
@@ -255,13 +256,13 @@ func rewrite(b []byte, top int, change func(text, key string) string) []byte {
 			text = string(b[start:end])
 		}
 		if next := changed(text, string(member), change); next != text {
-			edits = append(edits, provider.Edit{Start: start, End: end, Text: provider.Quote(next)})
+			edits = append(edits, rawjson.Edit{Start: start, End: end, Text: rawjson.Quote(next)})
 		}
 	})
 	if len(edits) == 0 {
 		return b
 	}
-	return provider.Splice(b, edits)
+	return rawjson.Splice(b, edits)
 }
 
 func changed(text, key string, change func(text, key string) string) string {

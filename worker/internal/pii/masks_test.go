@@ -12,7 +12,8 @@ import (
 	"time"
 
 	"github.com/bulkhead-ai/bulkhead/configs/manifest"
-	"github.com/bulkhead-ai/bulkhead/plugins/provider"
+	"github.com/bulkhead-ai/bulkhead/plugins/rawjson"
+	"github.com/bulkhead-ai/bulkhead/plugins/sse"
 )
 
 func masking(m manifest.Masking) *Masker { return New([]Rule{{ID: "house", Masking: &m}}) }
@@ -63,7 +64,7 @@ func TestPlaces(t *testing.T) {
 		"file in Cyrillic":                     "data:text/csv;base64," + file("aбв "+long),
 		"file of JSON":                         "data:application/json;base64," + file(`{"n":"4539148803436\u003467"}`),
 	} {
-		for _, body := range []string{`{"a":` + provider.Quote(text) + `}`, `{"a":{"data":` + provider.Quote(text) + `}}`} {
+		for _, body := range []string{`{"a":` + rawjson.Quote(text) + `}`, `{"a":{"data":` + rawjson.Quote(text) + `}}`} {
 			m := all().NewSession(false)
 			if got, err := m.MaskBody([]byte(body)); err != nil || !strings.HasPrefix(m.Counts(), "card:") || strings.Contains(string(got), card1) {
 				t.Errorf("%s: %q found in %s, which became %s (%v)", name, m.Counts(), body, got, err)
@@ -80,7 +81,7 @@ func TestPlaces(t *testing.T) {
 	wrapped := file(long)
 	wrapped = wrapped[:76] + "\n" + wrapped[76:]
 	m := all().NewSession(false)
-	if _, _ = m.MaskBody([]byte(`{"file_data":` + provider.Quote(wrapped) + `}`)); m.Counts() != "card:20" {
+	if _, _ = m.MaskBody([]byte(`{"file_data":` + rawjson.Quote(wrapped) + `}`)); m.Counts() != "card:20" {
 		t.Errorf("%q found in a file with lines", m.Counts())
 	}
 }
@@ -172,16 +173,16 @@ func heard(t *testing.T, events []byte, member, end string) string {
 	text := ""
 	for len(events) > 0 {
 		var event []byte
-		event, events = provider.CutEvent(events)
-		e := provider.ParseEvent(event)
+		event, events = sse.CutEvent(events)
+		e := sse.ParseEvent(event)
 		if string(e.Data) == end {
 			return text
 		}
 		if !json.Valid(e.Data) {
 			t.Fatalf("%q is no JSON", e.Data)
 		}
-		provider.EachText(e.Data, func(name []byte, start, stop, _ int) {
-			if s, ok := provider.String(e.Data[start:stop]); ok && string(name) == member {
+		rawjson.EachText(e.Data, func(name []byte, start, stop, _ int) {
+			if s, ok := rawjson.String(e.Data[start:stop]); ok && string(name) == member {
 				text += s
 			}
 		})
@@ -216,7 +217,7 @@ func TestEvents(t *testing.T) {
 				for _, p := range append(pieces, "") {
 					data := d.end
 					if p != "" {
-						data = fmt.Sprintf(d.delta, provider.Quote(p))
+						data = fmt.Sprintf(d.delta, rawjson.Quote(p))
 					}
 					events, err := m.UnmaskEvents([]byte("data: " + data + "\n\n"))
 					if err != nil {
@@ -248,7 +249,7 @@ func TestCutValues(t *testing.T) {
 				}
 				masks, got := masking(m).NewSession(false), []byte(nil)
 				for _, p := range pieces {
-					out, _ := masks.UnmaskEvents([]byte("data: " + fmt.Sprintf(dialects[0].delta, provider.Quote(p)) + "\n\n"))
+					out, _ := masks.UnmaskEvents([]byte("data: " + fmt.Sprintf(dialects[0].delta, rawjson.Quote(p)) + "\n\n"))
 					got = append(got, out...)
 				}
 				out, err := masks.UnmaskEvents([]byte("data: " + dialects[0].end + "\n\n"))

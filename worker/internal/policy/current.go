@@ -69,7 +69,7 @@ func (c *Store) WaitForRevision(ctx context.Context, rev uint64) (*View, error) 
 		case <-ctx.Done():
 			return nil, fmt.Errorf("wait for revision %d of the policy: %w", rev, ctx.Err())
 		case <-timer.C:
-			return nil, bulkhead.E(bulkhead.CodePolicyPending, "The tenant's configuration is being updated; try again.")
+			return nil, bulkhead.NewError(bulkhead.CodePolicyPending, "The tenant's configuration is being updated; try again.")
 		}
 	}
 	return v, nil

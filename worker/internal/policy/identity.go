@@ -8,10 +8,10 @@ import (
 )
 
 var (
-	errTokenExpired = bulkhead.E(bulkhead.CodeInvalidToken, "The token is not valid.")
+	errTokenExpired = bulkhead.NewError(bulkhead.CodeInvalidToken, "The token is not valid.")
 
-	errNoPlace = bulkhead.E(bulkhead.CodePlaceNotFound,
-		"The project, environment or service account that requests of people are booked on does not exist.")
+	errNoPlace = bulkhead.NewError(bulkhead.CodeScopeNotFound,
+		"The project, environment or service account to which requests of users are billed does not exist.")
 )
 
 // LookupKey returns the key that h names, or nil if the policy does not know it. For a

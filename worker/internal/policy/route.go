@@ -32,7 +32,7 @@ func (v *View) Route(k *control.Key, model string) (Route, error) {
 	}
 	r.Route = v.Config.Routes[r.Name]
 	if len(r.Targets) == 0 {
-		return r, bulkhead.E(bulkhead.CodeModelNotFound, "The model does not exist or no route leads to it.").At("model")
+		return r, bulkhead.NewError(bulkhead.CodeModelNotFound, "The model was not found. List the available models with GET /v1/models.").WithParam("model")
 	}
 	r.Latency, r.TTFT = shorter(g.latency, r.MaxLatency), shorter(g.ttft, r.MaxTTFT)
 	return r, nil

@@ -75,11 +75,11 @@ func (g *envRule) against(model string) *control.Policy {
 func (g *envRule) allows(e bulkhead.Endpoint, model string) error {
 	for _, r := range g.rules {
 		if !r.Spec.AllowsEndpoint(string(e)) {
-			return bulkhead.E(bulkhead.CodeEndpointNotAllowed, "The policy "+r.ID()+" does not allow this endpoint.")
+			return bulkhead.NewError(bulkhead.CodeEndpointNotAllowed, "The policy "+r.ID()+" does not allow this endpoint.")
 		}
 	}
 	if r := g.against(model); r != nil {
-		return bulkhead.E(bulkhead.CodeModelNotAllowed, "The policy "+r.ID()+" does not allow this model.").At("model")
+		return bulkhead.NewError(bulkhead.CodeModelNotAllowed, "The policy "+r.ID()+" does not allow this model.").WithParam("model")
 	}
 	return nil
 }
@@ -92,7 +92,7 @@ func (v *View) Policies(k *control.Key) []*control.Policy { return v.envRule(k).
 func (v *View) CheckPromptSize(k *control.Key, tokens int64) error {
 	for _, r := range v.envRule(k).rules {
 		if r.Spec.MaxPrompt != nil && tokens > *r.Spec.MaxPrompt {
-			return bulkhead.E(bulkhead.CodeContextLengthExceeded, fmt.Sprintf(
+			return bulkhead.NewError(bulkhead.CodeContextLengthExceeded, fmt.Sprintf(
 				"Prompt is too long: it has about %d tokens, and the policy %s allows %d. Please reduce the length of the messages.", tokens, r.ID(), *r.Spec.MaxPrompt))
 		}
 	}
@@ -128,12 +128,12 @@ type requester struct {
 // lacks a required tag.
 func (g *envRule) admits(r requester) error {
 	if r.personal && !g.settings.PersonalKeys {
-		return bulkhead.E(bulkhead.CodePersonalKeyNotAllowed,
+		return bulkhead.NewError(bulkhead.CodePersonalKeyNotAllowed,
 			"The environment "+g.settings.Env+" takes keys of services only, not those of people.")
 	}
 	for _, tag := range g.settings.RequiredTags {
 		if g.tag(r, tag) == "" {
-			return bulkhead.E(bulkhead.CodeMissingTag, "The request lacks the required tag "+tag+": "+tagSource(tag)).At(tag)
+			return bulkhead.NewError(bulkhead.CodeMissingTag, "The request lacks the required tag "+tag+": "+tagSource(tag)).WithParam(tag)
 		}
 	}
 	return nil

@@ -76,10 +76,10 @@ func NewView(p *control.TenantConfig) *View {
 func (v *View) ValidKey(id bulkhead.KeyID, now time.Time) (*control.Key, error) {
 	k := v.keys[id]
 	if k == nil || k.Revoked || (!k.ExpiresAt.IsZero() && !now.Before(k.ExpiresAt)) {
-		return nil, bulkhead.E(bulkhead.CodeInvalidAPIKey, "The API key is not valid.")
+		return nil, bulkhead.NewError(bulkhead.CodeInvalidAPIKey, "The API key is not valid.")
 	}
 	if k.Suspended {
-		return nil, bulkhead.E(bulkhead.CodeKeySuspended, "This API key is suspended.")
+		return nil, bulkhead.NewError(bulkhead.CodeKeySuspended, "This API key is suspended.")
 	}
 	return k, nil
 }
@@ -87,12 +87,12 @@ func (v *View) ValidKey(id bulkhead.KeyID, now time.Time) (*control.Key, error) 
 // CheckAccess returns an error if the key, its environment or a policy forbids the endpoint
 // or the model.
 func (v *View) CheckAccess(k *control.Key, e bulkhead.Endpoint, model string) error {
-	if len(k.Endpoints) > 0 && !e.In(k.Endpoints) {
-		return bulkhead.E(bulkhead.CodeEndpointNotAllowed, "This API key may not use this endpoint.")
+	if len(k.Endpoints) > 0 && !e.CoveredBy(k.Endpoints) {
+		return bulkhead.NewError(bulkhead.CodeEndpointNotAllowed, "This API key may not use this endpoint.")
 	}
 	g := v.envRule(k)
 	if !inScope(k.Models, model) || !inScope(g.models, model) {
-		return bulkhead.E(bulkhead.CodeModelNotAllowed, "This API key may not use this model.").At("model")
+		return bulkhead.NewError(bulkhead.CodeModelNotAllowed, "This API key may not use this model.").WithParam("model")
 	}
 	return g.allows(e, model)
 }

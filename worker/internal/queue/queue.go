@@ -222,19 +222,19 @@ func (q *Queue) alarm() {
 }
 
 func errFull() *bulkhead.Error {
-	e := bulkhead.E(bulkhead.CodeQueueFull, "Too many requests are waiting.")
+	e := bulkhead.NewError(bulkhead.CodeQueueFull, "Too many requests are waiting.")
 	e.RetryAfter = retryAfter
 	return e
 }
 
 func errTimeout() *bulkhead.Error {
-	e := bulkhead.E(bulkhead.CodeQueueTimeout, "The request waited too long for its turn.")
+	e := bulkhead.NewError(bulkhead.CodeQueueTimeout, "The request waited too long in the queue.")
 	e.RetryAfter = retryAfter
 	return e
 }
 
 func errClosed() *bulkhead.Error {
-	e := bulkhead.E(bulkhead.CodeDraining, "The gateway is restarting this tenant's worker.")
+	e := bulkhead.NewError(bulkhead.CodeDraining, "The gateway is restarting this tenant's worker.")
 	e.RetryAfter = retryAfter
 	return e
 }

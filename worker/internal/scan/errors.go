@@ -9,38 +9,38 @@ import (
 // The texts name offsets and field names only: never what the body says.
 
 func errJSON(at int, why string) *bulkhead.Error {
-	return bulkhead.E(bulkhead.CodeInvalidJson,
+	return bulkhead.NewError(bulkhead.CodeInvalidJSON,
 		"The request body is not valid JSON: "+why+" (byte "+strconv.Itoa(at)+").")
 }
 
 func errUTF8(at int) *bulkhead.Error {
-	return bulkhead.E(bulkhead.CodeInvalidUTF8,
+	return bulkhead.NewError(bulkhead.CodeInvalidUTF8,
 		"The request body is not valid UTF-8 (byte "+strconv.Itoa(at)+").")
 }
 
 func errSurrogate(at int) *bulkhead.Error {
-	return bulkhead.E(bulkhead.CodeInvalidUTF8,
+	return bulkhead.NewError(bulkhead.CodeInvalidUTF8,
 		"The request body holds half of a surrogate pair (byte "+strconv.Itoa(at)+").")
 }
 
 func errTrailing(at int) *bulkhead.Error {
-	return bulkhead.E(bulkhead.CodeTrailingData,
+	return bulkhead.NewError(bulkhead.CodeTrailingData,
 		"The request body goes on after its JSON object (byte "+strconv.Itoa(at)+").")
 }
 
 func errTooDeep(at int) *bulkhead.Error {
-	return bulkhead.E(bulkhead.CodeTooDeep,
+	return bulkhead.NewError(bulkhead.CodeTooDeep,
 		"The request body is nested more than "+strconv.Itoa(MaxDepth)+" levels deep (byte "+strconv.Itoa(at)+").")
 }
 
 func errTooManyKeys() *bulkhead.Error {
-	return bulkhead.E(bulkhead.CodeTooManyKeys,
+	return bulkhead.NewError(bulkhead.CodeTooManyKeys,
 		"The request body has more than "+strconv.Itoa(MaxKeys)+" keys.")
 }
 
 // errDuplicate names the key only at the top level: deeper ones are content.
 func errDuplicate(at int, key []byte, depth int) *bulkhead.Error {
-	e := bulkhead.E(bulkhead.CodeDuplicateKey,
+	e := bulkhead.NewError(bulkhead.CodeDuplicateKey,
 		"An object of the request body has the same key twice (byte "+strconv.Itoa(at)+").")
 	if depth == 1 {
 		e.Param = printable(key)
@@ -49,17 +49,17 @@ func errDuplicate(at int, key []byte, depth int) *bulkhead.Error {
 }
 
 func errAmbiguous(key []byte) *bulkhead.Error {
-	return bulkhead.E(bulkhead.CodeAmbiguousKey,
-		"A key of the request body is another spelling of a known parameter.").At(printable(key))
+	return bulkhead.NewError(bulkhead.CodeAmbiguousKey,
+		"A key in the request body is an alternative spelling of a known parameter.").WithParam(printable(key))
 }
 
 func errSteering(key []byte) *bulkhead.Error {
-	return bulkhead.E(bulkhead.CodeUnknownParameter,
-		"Upstream addresses and credentials cannot be chosen by a request.").At(printable(key))
+	return bulkhead.NewError(bulkhead.CodeUnknownParameter,
+		"Upstream addresses and credentials cannot be chosen by a request.").WithParam(printable(key))
 }
 
 func errValue(param, must string) *bulkhead.Error {
-	return bulkhead.E(bulkhead.CodeInvalidValue, param+" "+must+".").At(param)
+	return bulkhead.NewError(bulkhead.CodeInvalidValue, param+" "+must+".").WithParam(param)
 }
 
 func errRange(param string, limit int64) *bulkhead.Error {
@@ -67,7 +67,7 @@ func errRange(param string, limit int64) *bulkhead.Error {
 }
 
 func errNotAllowed(param, message string) *bulkhead.Error {
-	return bulkhead.E(bulkhead.CodeParameterNotAllowed, message).At(param)
+	return bulkhead.NewError(bulkhead.CodeParameterNotAllowed, message).WithParam(param)
 }
 
 // printable makes a key fit for an error: short, printable ASCII.

@@ -77,7 +77,7 @@ func (s *scanner) known(name name, key []byte) *bulkhead.Error {
 		}
 		return s.valueIn(inTools)
 	case nameReference:
-		if !s.blank() && (string(key) != PreviousResponseID || !s.ep.In([]string{string(bulkhead.Responses)})) {
+		if !s.blank() && (string(key) != PreviousResponseID || !s.ep.CoveredBy([]string{string(bulkhead.Responses)})) {
 			s.refer(key)
 		}
 	case nameOptions:
@@ -117,7 +117,7 @@ func (d *Summary) setModel(text []byte) *bulkhead.Error {
 		d.Model = name
 		return nil
 	}
-	return bulkhead.E(bulkhead.CodeModelNotFound, "The model does not exist or no route leads to it.").At("model")
+	return bulkhead.NewError(bulkhead.CodeModelNotFound, "The model was not found. List the available models with GET /v1/models.").WithParam("model")
 }
 
 // boolean reads true, false or null, which is false.
@@ -195,7 +195,7 @@ func (s *scanner) maxOutput(key []byte) *bulkhead.Error {
 			param = name
 		}
 	}
-	own := s.depth == 1 && slices.Contains(s.ep.Ceilings, param)
+	own := s.depth == 1 && slices.Contains(s.ep.MaxOutputFields, param)
 	s.doc.HasNonstandardMaxOutput = s.doc.HasNonstandardMaxOutput || !own
 	if param[0] == 'n' && !s.positive() { // "no ceiling"
 		return s.value()

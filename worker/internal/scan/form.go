@@ -8,6 +8,7 @@ import (
 
 	"github.com/bulkhead-ai/bulkhead"
 	"github.com/bulkhead-ai/bulkhead/plugins/provider"
+	"github.com/bulkhead-ai/bulkhead/plugins/rawjson"
 )
 
 // Form reads a multipart form as Body reads JSON, with the same errors. mediaType is the
@@ -18,7 +19,7 @@ func Form(body []byte, mediaType string, ep bulkhead.Endpoint) (Summary, error) 
 	if unit == bulkhead.ClassImages {
 		picture = pictureTokens
 	}
-	err := provider.EachPart(body, mediaType, func(p provider.Part) error {
+	err := provider.EachFormPart(body, mediaType, func(p provider.FormPart) error {
 		value := body[p.Start:p.End]
 		switch name := classifyFolded([]byte(p.Name)); {
 		case name == nameSteering:
@@ -38,7 +39,7 @@ func Form(body []byte, mediaType string, ep bulkhead.Endpoint) (Summary, error) 
 				return errRange("n", maxAnswers)
 			}
 			d.N = max(d.N, n)
-		case p.File:
+		case p.IsFile:
 			d.MediaTokens += picture
 		case link([]byte(strings.TrimSuffix(strings.ToLower(p.Name), "[]"))) != nil && !bytes.HasPrefix(value, []byte("data:")): // of unknown length
 			return errNotAllowed(p.Name, "Files must come in the form, and not as an address.")
@@ -64,12 +65,12 @@ func (d *Summary) count(unit bulkhead.Class, body []byte) {
 	case bulkhead.ClassAudioSeconds:
 		d.Units = int64(len(body))/soundRate + 1
 	case bulkhead.ClassCharacters:
-		text, _ := provider.String(provider.Find(body, "input")) // nothing else is spoken
+		text, _ := rawjson.String(rawjson.Find(body, "input")) // nothing else is spoken
 		d.Units = int64(utf8.RuneCountInString(text))
 	case bulkhead.ClassSearchUnits:
 		documents := 0
 		// What is no list has no documents.
-		_ = provider.EachElement(provider.Find(body, "documents"), func([]byte) bool { documents++; return true })
+		_ = rawjson.EachElement(rawjson.Find(body, "documents"), func([]byte) bool { documents++; return true })
 		d.Units = int64(max(1, (documents+unitDocuments-1)/unitDocuments))
 	}
 }

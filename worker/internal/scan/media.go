@@ -8,7 +8,7 @@ import (
 	"strings"
 
 	"github.com/bulkhead-ai/bulkhead"
-	"github.com/bulkhead-ai/bulkhead/plugins/provider"
+	"github.com/bulkhead-ai/bulkhead/plugins/rawjson"
 )
 
 // The tokens of media, as the vendors' documents give them for their largest usual
@@ -88,7 +88,7 @@ func (s *scanner) medium() *bulkhead.Error {
 	}
 	if n := tokensOf(head, data); n > 0 {
 		s.doc.MediaTokens += n
-		s.doc.PromptBytes -= provider.UnescapedBytes(data)
+		s.doc.PromptBytes -= rawjson.UnescapedBytes(data)
 	}
 	return nil
 }

@@ -5,7 +5,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/bulkhead-ai/bulkhead"
-	"github.com/bulkhead-ai/bulkhead/plugins/provider"
+	"github.com/bulkhead-ai/bulkhead/plugins/rawjson"
 )
 
 // The bounds of what is read; beyond them a body is refused.
@@ -91,13 +91,13 @@ func Body(body []byte, ep bulkhead.Endpoint) (Summary, error) {
 	}
 	s := scanner{b: body, doc: Summary{N: 1, BestOf: 1, Prompts: 1}}
 	if spec := bulkhead.FindEndpoint(string(ep)); spec != nil {
-		s.ep, s.doc.text = *spec, len(spec.Ceilings) > 0
+		s.ep, s.doc.text = *spec, len(spec.MaxOutputFields) > 0
 	}
 	if err := s.document(); err != nil {
 		return Summary{}, err
 	}
 	s.doc.count(s.ep.Unit, body)
-	s.doc.PromptBytes += provider.UnescapedBytes(body)
+	s.doc.PromptBytes += rawjson.UnescapedBytes(body)
 	return s.doc, nil
 }
 

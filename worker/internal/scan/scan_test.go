@@ -270,10 +270,10 @@ func TestFieldsAndOutputs(t *testing.T) {
 	}
 	for _, e := range bulkhead.Endpoints() {
 		d, err := scan.Body([]byte(`{"max_tokens":null}`), e.Endpoint)
-		if err != nil || (d.Outputs() > 0) != (len(e.Ceilings) > 0) {
+		if err != nil || (d.Outputs() > 0) != (len(e.MaxOutputFields) > 0) {
 			t.Errorf("%s: %d outputs, %v", e.Endpoint, d.Outputs(), err)
 		}
-		for _, name := range e.Ceilings {
+		for _, name := range e.MaxOutputFields {
 			if d, err := scan.Body([]byte(`{"`+name+`":7}`), e.Endpoint); err != nil || d.MaxOutput != 7 || d.StandardMaxOutput != 7 {
 				t.Errorf("%s: %s does not bound the output (%d, %v): classify does not know it", e.Endpoint, name, d.MaxOutput, err)
 			}

@@ -45,10 +45,10 @@ func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	path := strings.TrimPrefix(r.URL.Path, "/v1/")
 	spec := bulkhead.FindEndpoint(path)
 	if spec == nil { // the gateway is newer, and knows the endpoint
-		call.WriteError(sink{w}, http.Header{}, bulkhead.E(bulkhead.CodeWorkerUnavailable, "The tenant's worker is too old for this endpoint. Try again when it has restarted."), bulkhead.OpenAI, head.Request)
+		call.WriteError(sink{w}, http.Header{}, bulkhead.NewError(bulkhead.CodeWorkerUnavailable, "The tenant's worker is too old for this endpoint. Try again when it has restarted."), bulkhead.OpenAI, head.Request)
 		return
 	}
-	id, _ := spec.ID(path)
+	id, _ := spec.MatchPath(path)
 	in := call.Request{
 		Meta: head, Endpoint: spec.Endpoint, PathID: id, Method: strings.Replace(r.Method, http.MethodHead, http.MethodGet, 1), Query: r.URL.RawQuery, ContentType: r.Header.Get("Content-Type"),
 		User: r.Header.Get(control.HeaderUser), Feature: r.Header.Get(control.HeaderFeature),
@@ -61,7 +61,7 @@ func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if r.Header.Get("Content-Encoding") != "" && r.ContentLength != 0 { // the gateway lets gzip pass only
 		in.Body, in.ContentLength = &unzipper{packed: r.Body}, -1
 	}
-	if in.Endpoint.In([]string{string(bulkhead.Models)}) {
+	if in.Endpoint.CoveredBy([]string{string(bulkhead.Models)}) {
 		h.models(w, r, in)
 		return
 	}

@@ -32,7 +32,7 @@ func (h *Handler) models(w http.ResponseWriter, r *http.Request, in call.Request
 	case in.Endpoint.HasID() && found:
 		answer = one(models[i])
 	case in.Endpoint.HasID():
-		err = bulkhead.E(bulkhead.CodeModelNotFound, "The model does not exist or no route leads to it.").At("model")
+		err = bulkhead.NewError(bulkhead.CodeModelNotFound, "The model was not found. List the available models with GET /v1/models.").WithParam("model")
 	case shape == bulkhead.Anthropic:
 		answer, err = page(models, r.URL.Query())
 	case r.URL.Query().Has("client_version"): // Codex reads the second list only
@@ -70,7 +70,7 @@ func anthropic(m call.Model) any {
 func page(models []call.Model, q url.Values) (any, error) {
 	limit, err := strconv.Atoi(cmp.Or(q.Get("limit"), "20"))
 	if err != nil || limit < 1 || limit > 1000 {
-		e := bulkhead.E(bulkhead.CodeInvalidValue, "limit must be an integer from 1 to 1000.")
+		e := bulkhead.NewError(bulkhead.CodeInvalidValue, "limit must be an integer from 1 to 1000.")
 		e.Param = "limit"
 		return nil, e
 	}

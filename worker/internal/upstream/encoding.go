@@ -76,7 +76,7 @@ const maxEncodings = 3
 // by RFC 9659.
 const maxWindow = 8 << 20
 
-var errEncoding = bulkhead.E(bulkhead.CodeUpstreamInvalidAnswer, "The provider's answer has an unknown content encoding.")
+var errEncoding = bulkhead.NewError(bulkhead.CodeUpstreamInvalidResponse, "The provider's answer has an unknown content encoding.")
 
 // inflate reads "deflate", which is zlib's format by RFC 9110 and raw for some servers.
 func inflate(r io.Reader) (io.Reader, error) {

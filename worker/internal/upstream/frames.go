@@ -45,7 +45,7 @@ func (f *frames) next() error {
 		return err
 	}
 	if err == nil && binary.BigEndian.Uint32(prelude) > maxFrame {
-		return bulkhead.E(bulkhead.CodeEventTooLarge, bulkhead.CodeEventTooLarge.Sentence())
+		return bulkhead.NewError(bulkhead.CodeEventTooLarge, bulkhead.CodeEventTooLarge.Message())
 	}
 	m, err := eventstream.NewDecoder().Decode(f.src, nil)
 	if err == io.EOF {

@@ -119,7 +119,7 @@ func (pl *Pool) Send(ctx context.Context, p *control.Provider, key int, info pro
 		ContentLength: int64(len(r.Body)),
 	}
 	if err := t.authorize(ctx, req, p, key, info, r.Body); err != nil {
-		return nil, &NotSentError{bulkhead.E(bulkhead.CodeUpstreamAuthFailed, "The gateway has no valid credential for the provider.").With(err)}
+		return nil, &NotSentError{bulkhead.NewError(bulkhead.CodeUpstreamAuthFailed, "The gateway has no valid credential for the provider.").WithCause(err)}
 	}
 	// A request is sent again, on another connection, only when nothing of it was
 	// written, so what counts is the last try.
@@ -179,7 +179,7 @@ func address(base *url.URL, r *provider.Request) (*url.URL, error) {
 func header(r *provider.Request, id string) http.Header {
 	h := make(http.Header, len(r.Header)+5)
 	if len(r.Body) > 0 {
-		h["Content-Type"] = []string{cmp.Or(r.Type, "application/json")}
+		h["Content-Type"] = []string{cmp.Or(r.ContentType, "application/json")}
 	}
 	h["Accept-Encoding"] = []string{"identity"}
 	h["User-Agent"] = []string{"bulkhead"}

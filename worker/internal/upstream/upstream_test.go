@@ -123,7 +123,7 @@ func TestRequestLine(t *testing.T) {
 		line, kind string
 	}{
 		{"http://p.example", provider.Request{Path: "/model/arn%3Aaws%2Fx:0/converse", Body: []byte("{}")}, "POST /model/arn%3Aaws%2Fx:0/converse", "application/json 2"},
-		{"http://p.example/a%2Fb/", provider.Request{Path: "/m:generate", Query: "alt=sse&x=%20", Body: []byte("ab"), Type: "audio/mpeg"}, "POST /a%2Fb/m:generate?alt=sse&x=%20", "audio/mpeg 2"},
+		{"http://p.example/a%2Fb/", provider.Request{Path: "/m:generate", Query: "alt=sse&x=%20", Body: []byte("ab"), ContentType: "audio/mpeg"}, "POST /a%2Fb/m:generate?alt=sse&x=%20", "audio/mpeg 2"},
 		{"http://p.example/v1", provider.Request{Method: "GET", Path: "/responses/r_1"}, "GET /v1/responses/r_1", " "},
 		{"http://p.example/v1", provider.Request{Method: "DELETE", Path: "/responses/r_1"}, "DELETE /v1/responses/r_1", " "},
 		{"http://p.example/v1/", provider.Request{Path: "/v1/messages"}, "POST /v1/messages", " 0"},

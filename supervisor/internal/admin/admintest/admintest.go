@@ -195,7 +195,7 @@ func (c *Cluster) ProposeID(_ context.Context, id string, cmd command.Command) (
 	}
 	raw, err := state.Encode(cmd, id, c.now)
 	if err != nil {
-		return nil, bulkhead.E(bulkhead.CodeCommandTooLarge, "The change is too large; split it.").With(err)
+		return nil, bulkhead.NewError(bulkhead.CodeCommandTooLarge, "The change is too large; split it.").WithCause(err)
 	}
 	env, err := state.Decode(raw)
 	if err != nil {

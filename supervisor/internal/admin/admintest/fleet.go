@@ -145,7 +145,7 @@ func (f *Membership) RestoreSnapshot(_ context.Context, r io.Reader) error {
 		return err
 	}
 	if string(raw) != f.snapshot {
-		return bulkhead.E(bulkhead.CodeInvalidSnapshot, "The file is no whole snapshot.")
+		return bulkhead.NewError(bulkhead.CodeInvalidSnapshot, "The file is not a complete snapshot.")
 	}
 	return f.called("restore")
 }

@@ -12,18 +12,18 @@ type Hardware struct {
 
 // NodeHardware is what a node has for model servers.
 type NodeHardware struct {
-	Node   string        `json:"node"`
-	Alive  bool          `json:"alive"`
-	Driver string        `json:"driver,omitempty" doc:"version of NVIDIA's driver"`
-	Host   gpu.Share     `json:"host" doc:"for all model servers together"`
-	Free   gpu.Share     `json:"free" doc:"what is left of it"`
-	Taken  []gpu.Taken   `json:"taken" doc:"slices that claims have, with and without a share of a card"`
-	GPUs   []GPUHardware `json:"cards"`
+	Node   string           `json:"node"`
+	Alive  bool             `json:"alive"`
+	Driver string           `json:"driver,omitempty" doc:"version of NVIDIA's driver"`
+	Host   gpu.Resources    `json:"host" doc:"for all model servers together"`
+	Free   gpu.Resources    `json:"free" doc:"what is left of it"`
+	Taken  []gpu.Allocation `json:"taken" doc:"slices that claims have, with and without a share of a card"`
+	GPUs   []GPUHardware    `json:"cards"`
 }
 
 // GPUHardware is a card with what can still be had of it.
 type GPUHardware struct {
-	gpu.Card
+	gpu.Device
 	Free []FreeSlices `json:"free"`
 }
 
@@ -46,7 +46,7 @@ type Slice struct {
 	State     string            `json:"state" enum:"pending,bound,ready,lost" doc:"bound: it has its place, which is not ready yet"`
 	Reason    string            `json:"reason,omitempty" doc:"why it is pending or lost, and what would cure it"`
 	Node      string            `json:"node,omitempty" doc:"that runs its tenant"`
-	Placement *gpu.Place        `json:"place,omitempty"`
+	Placement *gpu.Placement    `json:"place,omitempty"`
 }
 
 // SlicePlan says where claims would fit and what would have to move for them. All claims of
@@ -58,11 +58,11 @@ type SlicePlan struct {
 
 // PlannedSlice is a claim with its place, if there is one for all claims of its tenant.
 type PlannedSlice struct {
-	Tenant    string     `json:"tenant"`
-	Claim     string     `json:"claim"`
-	Node      string     `json:"node,omitempty"`
-	Placement *gpu.Place `json:"place,omitempty"`
-	Reason    string     `json:"reason,omitempty" doc:"why no node has room"`
+	Tenant    string         `json:"tenant"`
+	Claim     string         `json:"claim"`
+	Node      string         `json:"node,omitempty"`
+	Placement *gpu.Placement `json:"place,omitempty"`
+	Reason    string         `json:"reason,omitempty" doc:"why no node has room"`
 }
 
 // PlannedMove is a slice that would have to be elsewhere on its node.

@@ -115,11 +115,11 @@ func (w *Monitor) SendTest(ctx context.Context, watch manifest.Ref) error {
 	view, now := w.cfg.Cluster.State().View(), time.Now()
 	o, _, ok := view.Object(watch)
 	if !ok {
-		return bulkhead.E(bulkhead.CodeObjectNotFound, "There is no "+watch.String()+".")
+		return bulkhead.NewError(bulkhead.CodeObjectNotFound, "There is no "+watch.String()+".")
 	}
 	s := newSink(view, o)
 	if s.Format == "" {
-		return bulkhead.E(bulkhead.CodeInvalidQuery, "The Watch has no format, so it sends nothing.")
+		return bulkhead.NewError(bulkhead.CodeInvalidQuery, "The Watch has no format, so it sends nothing.")
 	}
 	s.out = w.cfg.Egress
 	if copied := *s.AlertRule; len(s.To) == 0 && watch.Tenant == "" { // its mails go to each tenant's owner

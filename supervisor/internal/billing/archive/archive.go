@@ -74,7 +74,7 @@ func New(cfg Config) *Archive {
 
 // Rows adds up the usage rows in a file that agree in their currency and in the given names, which are of
 // ledger.Dimensions; nil = all names. It calls fn for the sums, of which several may have the same names; fn must not
-// keep them. The error usage_not_here means that this node has not fetched the file yet; fn was not called then.
+// keep them. The error usage_not_available means that this node has not fetched the file yet; fn was not called then.
 func (a *Archive) Rows(c *command.ArchiveUsage, names []string, fn func(r *state.UsageRow)) error {
 	file, err := a.read(c)
 	if err != nil {
@@ -98,9 +98,9 @@ func (a *Archive) Statement(tenant bulkhead.TenantID, month string) ([]byte, err
 		}
 	}
 	if month < time.Now().Add(-grace-lookEvery).Format(monthForm) {
-		return nil, bulkhead.E(bulkhead.CodeStatementNotFound, "The tenant has no statement of "+month+", because it had no usage then.")
+		return nil, bulkhead.NewError(bulkhead.CodeStatementNotFound, "The tenant has no statement of "+month+", because it had no usage then.")
 	}
-	return nil, bulkhead.E(bulkhead.CodeStatementNotFound, "The tenant has no statement of "+month+" yet. A month is closed three days after its end.")
+	return nil, bulkhead.NewError(bulkhead.CodeStatementNotFound, "The tenant has no statement of "+month+" yet. A month is closed three days after its end.")
 }
 
 // Run closes days and months until ctx ends. It may be called once.

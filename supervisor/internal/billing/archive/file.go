@@ -44,11 +44,11 @@ func (a *Archive) cipher(tenant bulkhead.TenantID, salt []byte) (cipher.AEAD, er
 	return cipher.NewGCM(block)
 }
 
-// read returns the content of a file. Whatever keeps it from that is the error usage_not_here.
+// read returns the content of a file. Whatever keeps it from that is the error usage_not_available.
 func (a *Archive) read(c *command.ArchiveUsage) ([]byte, error) {
 	plain, err := a.open(c)
 	if err != nil {
-		return nil, bulkhead.E(bulkhead.CodeUsageNotHere, "This node is still fetching the usage of "+c.Month+". Try again, or ask another node.").With(err)
+		return nil, bulkhead.NewError(bulkhead.CodeUsageNotAvailable, "This node is still fetching the usage of "+c.Month+". Try again, or ask another node.").WithCause(err)
 	}
 	return plain, nil
 }

@@ -63,7 +63,7 @@ func (t *table) add(r *state.UsageRow) error {
 		case *int64:
 			v = parquet.Int64Value(*at)
 		case *bulkhead.Total:
-			b := at.Fixed()
+			b := at.Decimal128()
 			v = parquet.FixedLenByteArrayValue(b[:])
 		}
 		values[i] = v.Level(0, 0, i)
@@ -207,7 +207,7 @@ func (c *column) sum(of []int32, rows []state.UsageRow) {
 		counts[of[i]] += min(n, math.MaxInt64-counts[of[i]])
 	}
 	for i, b := range c.amounts {
-		amounts[of[i]] = amounts[of[i]].Plus(bulkhead.TotalOfFixed(b))
+		amounts[of[i]] = amounts[of[i]].Plus(bulkhead.TotalFromDecimal128(b))
 	}
 	for i := range rows {
 		switch to := c.at(&rows[i]).(type) {

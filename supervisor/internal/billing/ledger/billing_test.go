@@ -158,7 +158,7 @@ func TestBookIsExactlyOnce(t *testing.T) {
 }
 
 func TestLostAnswersAreRepeated(t *testing.T) {
-	trouble := bulkhead.E(bulkhead.CodeNoLeader, "no leader")
+	trouble := bulkhead.NewError(bulkhead.CodeNoLeader, "no leader")
 	lost := errors.New("unknown whether the command was applied")
 	for name, set := range map[string]func(c *oneNode, until int){
 		"not applied": func(c *oneNode, until int) { c.before = failing(until, trouble) },
@@ -193,7 +193,7 @@ func TestBookEndsWithItsContext(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, "acme")
 		l, w := NewLedger(c), c.begin(t, "acme")
-		c.before = func(int) error { return bulkhead.E(bulkhead.CodeNoLeader, "no leader") }
+		c.before = func(int) error { return bulkhead.NewError(bulkhead.CodeNoLeader, "no leader") }
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
 		_, err := l.Commit(ctx, "acme", w.batch(t, plain))

@@ -90,7 +90,7 @@ func explain(rows []Row, rates func(*Row) *bulkhead.Rates) []CostDriver {
 		if r.Served < r.Previous.Served {
 			all = lost[p]
 		}
-		moved := steps[0].Minus(last).Share(big.NewRat(min(won[p], lost[p]), all))
+		moved := steps[0].Minus(last).MulRat(big.NewRat(min(won[p], lost[p]), all))
 		add(place{p, winner[p], models}, moved)
 		add(place{p, r.Values[3], requests}, steps[0].Minus(last).Minus(moved))
 		for i, next := range steps[1:] {
@@ -131,21 +131,21 @@ func (r *Row) substitute(rates *bulkhead.Rates) (sums [6]bulkhead.Total) {
 		all.Add(all, w)
 		before[side] = new(big.Rat).Mul(w, grown)
 	}
-	longer := now[bulkhead.Prompt]
+	longer := now[bulkhead.PromptTokens]
 	if old := was.Usage.InputTokens(); old > 0 {
 		longer = big.NewRat(r.Usage.InputTokens(), old)
-		longer.Mul(longer, before[bulkhead.Prompt]).Quo(longer, grown)
+		longer.Mul(longer, before[bulkhead.PromptTokens]).Quo(longer, grown)
 	}
-	sums[0] = was.Cost.Share(grown)
+	sums[0] = was.Cost.MulRat(grown)
 	for i, step := range [...]struct {
-		side  bulkhead.Side
+		side  bulkhead.ClassKind
 		worth *big.Rat
-	}{{bulkhead.Prompt, longer}, {bulkhead.Prompt, now[bulkhead.Prompt]}, {bulkhead.Generated, now[bulkhead.Generated]}, {bulkhead.Unit, now[bulkhead.Unit]}} {
+	}{{bulkhead.PromptTokens, longer}, {bulkhead.PromptTokens, now[bulkhead.PromptTokens]}, {bulkhead.GeneratedTokens, now[bulkhead.GeneratedTokens]}, {bulkhead.NonTokenUnits, now[bulkhead.NonTokenUnits]}} {
 		before[step.side] = step.worth
 		sums[i+1] = sums[0]
 		if all.Sign() > 0 {
 			sum := new(big.Rat).Add(before[0], before[1])
-			sums[i+1] = was.Cost.Share(sum.Add(sum, before[2]).Quo(sum, all))
+			sums[i+1] = was.Cost.MulRat(sum.Add(sum, before[2]).Quo(sum, all))
 		}
 	}
 	return sums
@@ -158,8 +158,8 @@ func worth(u *bulkhead.Usage, rates *bulkhead.Rates) (out [3]*big.Rat) {
 	}
 	for c, rate := range rates {
 		class := bulkhead.Class(c)
-		cost := new(big.Int).Mul(big.NewInt(int64(rate)), big.NewInt(*u.Of(class)))
-		out[class.Side()].Add(out[class.Side()], new(big.Rat).SetInt(cost))
+		cost := new(big.Int).Mul(big.NewInt(int64(rate)), big.NewInt(*u.Counter(class)))
+		out[class.Kind()].Add(out[class.Kind()], new(big.Rat).SetInt(cost))
 	}
 	return out
 }

@@ -32,7 +32,7 @@ type use struct {
 func (u use) figures() *receipt.Totals {
 	r := &receipt.Totals{Requests: u.requests, Served: u.requests}
 	for range u.requests {
-		r.Usage.Plus(u.each)
+		r.Usage.Add(u.each)
 	}
 	if u.times == 0 {
 		r.Unpriced = u.requests
@@ -126,9 +126,9 @@ func TestExplainAddsUp(t *testing.T) {
 				return r
 			}
 			r.Served = rnd.Int64N(1 << rnd.IntN(40))
-			for c := range bulkhead.Class(bulkhead.Classes) {
+			for c := range bulkhead.Class(bulkhead.NumClasses) {
 				if rnd.IntN(2) == 0 {
-					*r.Usage.Of(c) = rnd.Int64N(1 << rnd.IntN(62))
+					*r.Usage.Counter(c) = rnd.Int64N(1 << rnd.IntN(62))
 				}
 			}
 			r.Unpriced = rnd.Int64N(2)

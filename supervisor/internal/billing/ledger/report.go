@@ -128,7 +128,7 @@ func (l *Ledger) each(view *state.View, q *Query, fn func(r *state.UsageRow, bef
 			continue
 		}
 		err := l.Archive.Rows(c, needed, func(r *state.UsageRow) { each(r) })
-		if missing := new(bulkhead.Error); errors.As(err, &missing) && missing.Code == bulkhead.CodeUsageNotHere {
+		if missing := new(bulkhead.Error); errors.As(err, &missing) && missing.Code == bulkhead.CodeUsageNotAvailable {
 			for _, r := range view.ArchivedTotals(c) { // after a disaster its file may be lost, and the bill must not be
 				each(&r)
 			}
@@ -202,7 +202,7 @@ func (q Query) Normalize() (Query, error) {
 }
 
 func invalid(param, text string) *bulkhead.Error {
-	return bulkhead.E(bulkhead.CodeInvalidQuery, param+": "+text).At(param)
+	return bulkhead.NewError(bulkhead.CodeInvalidQuery, param+": "+text).WithParam(param)
 }
 
 // Sum folds usage rows like Report, split by the names in by.

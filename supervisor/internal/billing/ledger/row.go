@@ -89,12 +89,12 @@ func (r *Row) columns() []figure {
 
 // laterClasses returns a column for each class of usage that has none above.
 func laterClasses() (out []figure) {
-	for c := bulkhead.ClassReasoning + 1; c < bulkhead.Classes; c++ {
+	for c := bulkhead.ClassReasoning + 1; c < bulkhead.NumClasses; c++ {
 		name := c.Name()
-		if c.Side() != bulkhead.Unit {
+		if c.Kind() != bulkhead.NonTokenUnits {
 			name += "_tokens"
 		}
-		out = append(out, figure{name, func(f *receipt.Totals) any { return f.Usage.Of(c) }})
+		out = append(out, figure{name, func(f *receipt.Totals) any { return f.Usage.Counter(c) }})
 	}
 	return out
 }

@@ -28,7 +28,7 @@ func (p *Prover) Archive(ctx context.Context, id bulkhead.TenantID, worker *http
 		view := p.Cluster.State().View()
 		t, ok := view.Tenant(id)
 		if !ok {
-			return bulkhead.E(bulkhead.CodeTenantNotFound, "The tenant does not exist.")
+			return bulkhead.NewError(bulkhead.CodeTenantNotFound, "The tenant does not exist.")
 		}
 		next, safe := command.ArchiveReceipts{Tenant: id}, uint64(0)
 		held, all := p.ReplicationCheck(ctx), true

@@ -56,13 +56,13 @@ func (l *leaves) readFile(request bulkhead.RequestID, a *command.ArchiveReceipts
 	}
 	f, err := l.files.Open(string(a.Tenant) + "/" + a.File)
 	if err != nil {
-		return bulkhead.E(bulkhead.CodeReceiptsMissing, "This node is still fetching archived receipts. Try again, or ask another node.").With(err)
+		return bulkhead.NewError(bulkhead.CodeReceiptsMissing, "This node is still fetching archived receipts. Try again, or ask another node.").WithCause(err)
 	}
 	defer f.Close()
 	return l.read(url.Values{"request": {string(request)}}, f, a.First, a.First+a.Count, fn)
 }
 
-var errMissing = bulkhead.E(bulkhead.CodeReceiptsMissing, "The tenant's journal dropped these receipts before there was an archive.")
+var errMissing = bulkhead.NewError(bulkhead.CodeReceiptsMissing, "The tenant's journal dropped these receipts before there was an archive.")
 
 // read asks the worker for the leaves from index first up to end.
 func (l *leaves) read(q url.Values, body io.Reader, first, end uint64, fn leafFunc) error {
@@ -103,7 +103,7 @@ func (l *leaves) find(request bulkhead.RequestID) (r *receipt.Receipt, at uint64
 		return r, at, nil
 	}
 	if err == nil {
-		err = bulkhead.E(bulkhead.CodeReceiptNotFound, "No receipt of this request is booked, or it was dropped before there was an archive. A new one takes some seconds.")
+		err = bulkhead.NewError(bulkhead.CodeReceiptNotFound, "No receipt of this request is booked, or it was dropped before there was an archive. A new one takes some seconds.")
 	}
 	return nil, 0, err
 }

@@ -42,7 +42,7 @@ func (p *Prover) Prove(ctx context.Context, tenant bulkhead.TenantID, request bu
 	view := p.Cluster.State().View()
 	t, ok := view.Tenant(tenant)
 	if !ok {
-		return nil, bulkhead.E(bulkhead.CodeTenantNotFound, "There is no such tenant.")
+		return nil, bulkhead.NewError(bulkhead.CodeTenantNotFound, "There is no such tenant.")
 	}
 	log := &leaves{ctx: ctx, ask: ask, files: p.Files, archived: view.ReceiptArchives(tenant), size: t.TreeSize, last: t.AppliedSeq}
 	r, index, err := log.find(request)
@@ -50,7 +50,7 @@ func (p *Prover) Prove(ctx context.Context, tenant bulkhead.TenantID, request bu
 		return nil, err
 	}
 	if err := r.Validate(); err != nil || r.Tenant != tenant { // only its hash was booked: a worker in foreign hands invents the rest
-		return nil, bulkhead.E(bulkhead.CodeWorkerFailed, "The tenant's worker has a receipt that is none of the tenant's.").With(err)
+		return nil, bulkhead.NewError(bulkhead.CodeWorkerFailed, "The tenant's worker has a receipt that is none of the tenant's.").WithCause(err)
 	}
 	size, root, err := p.statement(r, index)
 	if err != nil {
@@ -64,7 +64,7 @@ func (p *Prover) Prove(ctx context.Context, tenant bulkhead.TenantID, request bu
 		err = tlog.CheckRecord(path, int64(size), root, int64(index), receipt.LeafHash(r.AppendJSON(nil)))
 	}
 	if err != nil {
-		return nil, bulkhead.E(bulkhead.CodeWorkerFailed, "The receipts that the tenant's worker has are not those that were booked.").With(err)
+		return nil, bulkhead.NewError(bulkhead.CodeWorkerFailed, "The receipts that the tenant's worker has are not those that were booked.").WithCause(err)
 	}
 	signed, err := audit.SignCheckpoint(p.Signer, origin(p.Signer.Name(), r), size, root)
 	if err != nil {

@@ -104,12 +104,12 @@ func (s sheet) prices(provider, model string) (out []manifest.Price, err error) 
 	for _, tier := range slices.Sorted(maps.Keys(tiers)) {
 		for _, length := range above {
 			price, units := map[string]any{"provider": provider, "model": model, "per": 1_000_000, "tier": tier, "above": length}, false
-			for c := range bulkhead.Class(bulkhead.Classes) {
+			for c := range bulkhead.Class(bulkhead.NumClasses) {
 				amount, per, decimals := s.at(term{tier, length}, c.Name(), above), int64(1_000_000), 6
 				if amount == nil {
 					continue
 				}
-				if c.Side() == bulkhead.Unit {
+				if c.Kind() == bulkhead.NonTokenUnits {
 					per, decimals, units = 1, 12, true
 				}
 				text := new(big.Rat).Mul(amount, big.NewRat(per, 1)).FloatString(decimals)

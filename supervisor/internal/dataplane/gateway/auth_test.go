@@ -75,7 +75,7 @@ func TestCredentials(t *testing.T) {
 		{"V1 escape", []string{bearer("%00")}, 401, "invalid_api_key"},
 		{"V1 UTF-8", []string{bearer("schlüssel")}, 401, "invalid_api_key"},
 		{"V1 9 KB", []string{bearer(strings.Repeat("a", 9<<10))}, 401, "invalid_api_key"},
-		{"V1 64 KB", []string{bearer(strings.Repeat("a", 64<<10))}, 431, "head_too_large"},
+		{"V1 64 KB", []string{bearer(strings.Repeat("a", 64<<10))}, 431, "headers_too_large"},
 		{"query key", []string{"X-A: b"}, 401, "invalid_api_key"},
 		{"revoked", []string{bearer("bh_revoked")}, 401, "invalid_api_key"},
 		{"expired", []string{bearer("bh_expired")}, 401, "invalid_api_key"},
@@ -235,7 +235,7 @@ func TestRefusedHeads(t *testing.T) {
 		"WebSocket":         {get("/v1/responses", "x-api-key: "+acmeKey, "Connection: Upgrade", "Upgrade: websocket"), 426, "upgrade_not_supported"},
 		"anthropic shape":   {get("/v1/nothing", "x-api-key: "+acmeKey, "anthropic-version: 2023-06-01"), 404, `"type":"error"`},
 		"anthropic route":   {"POST /v1/messages HTTP/1.1\r\nHost: h\r\n\r\n", 401, `"type":"error"`},
-		"long forwarded":    {post("/v1/responses", "", "Anthropic-Beta: "+strings.Repeat("a", 20<<10)), 431, "head_too_large"},
+		"long forwarded":    {post("/v1/responses", "", "Anthropic-Beta: "+strings.Repeat("a", 20<<10)), 431, "headers_too_large"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			res, body := r.ask(t, row.send)

@@ -80,7 +80,7 @@ func (x *exchange) person(ctx context.Context, token string) (Identity, *bulkhea
 	}
 	e := bulkhead.AsError(err)
 	if e.Kind != bulkhead.Unauthenticated && e.Kind != bulkhead.PermissionDenied && e.Kind != bulkhead.Unavailable {
-		e = errIdentity.With(err)
+		e = errIdentity.WithCause(err)
 	}
 	if e.Kind == bulkhead.Unavailable {
 		x.g.cfg.Log.Warn("identity provider", zap.String("request", string(x.id)), zap.Error(err))

@@ -178,8 +178,8 @@ func TestSlowClients(t *testing.T) {
 	})
 	r.fleet.start("acme", echo)
 	for _, row := range []struct{ name, send, code string }{
-		{"first head", "POST /v1/resp", "head_too_slow"},
-		{"later head", post("/v1/responses", "{}") + "POST /v1/resp", "head_too_slow"},
+		{"first head", "POST /v1/resp", "header_timeout"},
+		{"later head", post("/v1/responses", "{}") + "POST /v1/resp", "header_timeout"},
 		{"silent body", "POST /v1/responses HTTP/1.1\r\nHost: h\r\n" + auth + "Content-Length: 9\r\n\r\n{", "body_too_slow"},
 		{"silent large body", "POST /v1/responses HTTP/1.1\r\nHost: h\r\n" + auth + "Content-Length: 999999\r\n\r\n{", "body_too_slow"},
 		{"silent chunked body", "POST /v1/responses HTTP/1.1\r\nHost: h\r\n" + auth + "Transfer-Encoding: chunked\r\n\r\n1\r\n{\r\n", "body_too_slow"},
@@ -283,7 +283,7 @@ func TestSlowReader(t *testing.T) {
 // is no fault of the tenant: it is told 503, and never 429.
 func TestCapsWithoutAWorker(t *testing.T) {
 	waits, release := make(chan struct{}, 2*workerless), make(chan struct{})
-	gone := bulkhead.E(bulkhead.CodeTenantUnavailable, "Try again.")
+	gone := bulkhead.NewError(bulkhead.CodeTenantUnavailable, "Try again.")
 	r := newRig(t, func(c *Config) {
 		c.TenantLimits.InFlight = workerless
 		c.Workers = workersFunc(func(AcquireRequest) (Worker, error) {

@@ -12,6 +12,7 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/bulkhead-ai/bulkhead"
+	"github.com/bulkhead-ai/bulkhead/plugins/sse"
 )
 
 // outgoing is a request in the form in which it is sent to the worker. It is kept until
@@ -187,7 +188,7 @@ func (x *exchange) connect(worker Worker, out *outgoing) (l *link, stop func() b
 	for {
 		l, err := x.link(worker)
 		if err != nil {
-			return nil, nil, errWorker.With(err)
+			return nil, nil, errWorker.WithCause(err)
 		}
 		stop := context.AfterFunc(x.r.Context(), func() { l.Close() })
 		n, err := l.Write(out.first)
@@ -202,7 +203,7 @@ func (x *exchange) connect(worker Worker, out *outgoing) (l *link, stop func() b
 		case x.clientLeft():
 			return nil, nil, errLeft
 		case !l.reused:
-			return nil, nil, errWorker.With(fmt.Errorf("write to worker: %w", err))
+			return nil, nil, errWorker.WithCause(fmt.Errorf("write to worker: %w", err))
 		}
 		x.tenant.pool.sweep(time.Time{}) // the other pooled connections are probably broken too
 	}
@@ -287,7 +288,7 @@ func (x *exchange) lost(err error) error {
 	if x.clientLeft() {
 		return errLeft
 	}
-	return errUnknown.With(err)
+	return errUnknown.WithCause(err)
 }
 
 func (x *exchange) acquireError(err error) error {
@@ -298,7 +299,7 @@ func (x *exchange) acquireError(err error) error {
 	if ok && (e.Kind == bulkhead.Unavailable || e.Kind == bulkhead.PermissionDenied || e.Kind == bulkhead.RateLimited) {
 		return e
 	}
-	return errWorker.With(err)
+	return errWorker.WithCause(err)
 }
 
 // fail refuses a request that has no response yet with err, or aborts it if err is
@@ -329,7 +330,7 @@ func (x *exchange) copyAnswer(a *answer) {
 	x.armWrite()
 	x.w.WriteHeader(a.status)
 	x.status = a.status
-	body := bodyWriter{x: x, sse: a.sse, started: bulkhead.Started{Format: x.endpoint.Format, Request: x.id}}
+	body := bodyWriter{x: x, sse: a.sse, started: sse.ErrorWriter{Format: x.endpoint.Format, Request: x.id}}
 	last := time.Now()
 	for unflushed := true; ; {
 		piece, err := a.next()

@@ -57,8 +57,8 @@ func TestHostileHeads(t *testing.T) {
 		{"our own marker", refusedMethod + " / HTTP/1.1\r\nHost: h\r\n\r\n", "malformed_request"},
 		{"unknown expectation", start + "Expect: tea\r\n\r\n", "malformed_request"},
 		{"empty line first", "\r\nGET / HTTP/1.1\r\nHost: h\r\n\r\n", "malformed_request"},
-		{"431 long value", start + "X-A: " + strings.Repeat("a", maxHead) + "\r\n\r\n", "head_too_large"},
-		{"431 many fields", start + strings.Repeat("X-A: b\r\n", maxFields) + "\r\n", "head_too_large"},
+		{"431 long value", start + "X-A: " + strings.Repeat("a", maxHead) + "\r\n\r\n", "headers_too_large"},
+		{"431 many fields", start + strings.Repeat("X-A: b\r\n", maxFields) + "\r\n", "headers_too_large"},
 	}
 	next := post("/v1/chat/completions", "next")
 	for _, row := range rows {
@@ -74,7 +74,7 @@ func TestHostileHeads(t *testing.T) {
 				}
 				res, body := w.answer()
 				want := 400
-				if row.code == "head_too_large" {
+				if row.code == "headers_too_large" {
 					want = 431
 				}
 				if res.StatusCode != want || !strings.Contains(body, `"code":"`+row.code+`"`) || !res.Close {

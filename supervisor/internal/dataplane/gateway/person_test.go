@@ -35,7 +35,7 @@ func (p *people) Authenticate(_ context.Context, token string) (Identity, error)
 }
 
 var (
-	errBadToken = bulkhead.E(bulkhead.CodeInvalidToken, "The token is not valid.")
+	errBadToken = bulkhead.NewError(bulkhead.CodeInvalidToken, "The token is not valid.")
 	token       = "eyJhbGciOiJSUzI1NiJ9." + strings.Repeat("eyJ_-", 800) + ".c2lnbmF0dXJl" // 4 KiB: no key is as long
 )
 
@@ -131,7 +131,7 @@ func TestBadPersons(t *testing.T) {
 		{"no tenant", add("none", Identity{Key: personKey, User: member(), ExpiresAt: ends}), nil, 401, "invalid_token", true, true},
 		{"no member", add("key", Identity{Tenant: "acme", Key: personKey, ExpiresAt: ends}), nil, 401, "invalid_token", true, true},
 		{"suspended", add("off", Identity{Tenant: "acme", Key: personKey, User: member(), ExpiresAt: ends, TenantSuspended: true}), nil, 403, "tenant_suspended", true, false},
-		{"no place", "e30.e30.c2ln", bulkhead.E(bulkhead.CodeMemberNotAllowed, "No."), 403, "member_not_allowed", true, true},
+		{"no place", "e30.e30.c2ln", bulkhead.NewError(bulkhead.CodeMemberNotAllowed, "No."), 403, "member_not_allowed", true, true},
 		{"issuer down", "e30.e30.c2ln", &bulkhead.Error{Kind: bulkhead.Unavailable, Code: bulkhead.CodeIdentityProviderUnavailable, RetryAfter: time.Second}, 503, "identity_provider_unavailable", true, false},
 		{"bug", "e30.e30.c2ln", errors.New("dial tcp 10.0.0.7: no"), 503, "identity_provider_unavailable", true, false},
 		{"an upstream's error", "e30.e30.c2ln", &bulkhead.Error{Kind: bulkhead.Upstream, Code: "x", Message: "x"}, 503, "identity_provider_unavailable", true, false},

@@ -60,7 +60,7 @@ func route(path string, plain int) (*bulkhead.EndpointSpec, string) {
 	if e == nil {
 		return nil, ""
 	}
-	_, id := e.ID(name)
+	_, id := e.MatchPath(name)
 	switch {
 	case prefix != "" && e.Prefix != "" && e.Prefix != prefix || whole-len(name)+id > plain:
 		return nil, ""

@@ -4,6 +4,7 @@ import (
 	"bytes"
 
 	"github.com/bulkhead-ai/bulkhead"
+	"github.com/bulkhead-ai/bulkhead/plugins/sse"
 )
 
 // maxHeldLine is how many bytes of an unfinished line bodyWriter holds back at most.
@@ -15,7 +16,7 @@ const maxHeldLine = 32 << 10
 type bodyWriter struct {
 	x       *exchange
 	sse     bool
-	started bulkhead.Started
+	started sse.ErrorWriter
 
 	held   []byte  // the unfinished line
 	last   [2]byte // last bytes written
@@ -49,7 +50,7 @@ func (b *bodyWriter) put(p []byte) {
 	n, err := b.x.w.Write(p)
 	b.x.out += int64(n)
 	if b.sse {
-		b.started.Sent(p)
+		b.started.Observe(p)
 	}
 	if err != nil {
 		b.x.writeFailed(err)
@@ -91,7 +92,7 @@ func (b *bodyWriter) fail(e *bulkhead.Error) bool {
 	if b.last != [2]byte{} && b.last != [2]byte{'\n', '\n'} {
 		event = append(event, '\n') // ends the event whose lines were all sent
 	}
-	event = append(event, b.started.Fail(e)...)
+	event = append(event, b.started.ErrorEvents(e)...)
 	b.put(event)
 	b.flush()
 	return true

@@ -84,7 +84,7 @@ func TestAcquireErrors(t *testing.T) {
 	}{
 		"plain":       {errors.New("spawn /secret/path"), 503, "worker_unavailable"},
 		"unavailable": {&bulkhead.Error{Kind: bulkhead.Unavailable, Code: "low_disk", Message: "No space."}, 503, "low_disk"},
-		"denied":      {bulkhead.E(bulkhead.CodeTenantSuspended, "No."), 403, "tenant_suspended"},
+		"denied":      {bulkhead.NewError(bulkhead.CodeTenantSuspended, "No."), 403, "tenant_suspended"},
 		"wrong kind":  {&bulkhead.Error{Kind: bulkhead.Unauthenticated, Code: "x", Message: "y"}, 503, "worker_unavailable"},
 	} {
 		t.Run(name, func(t *testing.T) {

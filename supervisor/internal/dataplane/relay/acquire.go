@@ -15,7 +15,7 @@ import (
 var (
 	errUnavailable = &bulkhead.Error{Kind: bulkhead.Unavailable, Code: bulkhead.CodeTenantUnavailable, RetryAfter: time.Second,
 		Message: "The tenant is moving to another node or starting. Try again."}
-	errSuspended = bulkhead.E(bulkhead.CodeTenantSuspended, "The tenant is suspended.")
+	errSuspended = bulkhead.NewError(bulkhead.CodeTenantSuspended, "The tenant is suspended.")
 	errGone      = &bulkhead.Error{Kind: bulkhead.PermissionDenied, Code: bulkhead.CodeTenantNotFound, Message: "The tenant does not exist."}
 )
 

@@ -29,7 +29,7 @@ func TestAlone(t *testing.T) {
 		t.Fatal(w, err)
 	}
 	w.Release()
-	refusal := bulkhead.E(bulkhead.CodeShuttingDown, "m")
+	refusal := bulkhead.NewError(bulkhead.CodeShuttingDown, "m")
 	n.workers.refuse = refusal
 	if _, err := r.Acquire(t.Context(), gateway.AcquireRequest{Tenant: "acme"}); !errors.Is(err, refusal) {
 		t.Errorf("%v", err)

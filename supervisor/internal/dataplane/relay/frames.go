@@ -39,12 +39,12 @@ type answer struct {
 // like an invalid key.
 func refusal(w *transport.WireError, node string) *bulkhead.Error {
 	if w == nil {
-		return errUnavailable.With(fmt.Errorf("node %s refused without a reason", node))
+		return errUnavailable.WithCause(fmt.Errorf("node %s refused without a reason", node))
 	}
 	e := w.Err(node)
 	switch e.Kind {
 	case bulkhead.Unavailable, bulkhead.PermissionDenied, bulkhead.RateLimited:
 		return e
 	}
-	return errUnavailable.With(e)
+	return errUnavailable.WithCause(e)
 }

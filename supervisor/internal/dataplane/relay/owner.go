@@ -194,7 +194,7 @@ func (h *hosted) connect(ctx context.Context, route *keytable.TenantRoute) (Work
 		}
 		lease.Release()
 		if ctx.Err() != nil || time.Since(began) >= deathNotice {
-			return nil, nil, errWorker.With(err)
+			return nil, nil, errWorker.WithCause(err)
 		}
 		select {
 		case <-time.After(deathNotice / 100):

@@ -22,7 +22,7 @@ func TestRefusals(t *testing.T) {
 		code   string
 	}{
 		{&bulkhead.Error{Kind: bulkhead.Unavailable, Code: "low_disk", Message: "No space."}, 503, "low_disk"},
-		{bulkhead.E(bulkhead.CodeTenantSuspended, "No."), 403, "tenant_suspended"},
+		{bulkhead.NewError(bulkhead.CodeTenantSuspended, "No."), 403, "tenant_suspended"},
 		{&bulkhead.Error{Kind: bulkhead.Unauthenticated, Code: "bad_key", Message: "No."}, 503, "tenant_unavailable"},
 		{&bulkhead.Error{Kind: bulkhead.NotFound, Code: "nothing", Message: "No."}, 503, "tenant_unavailable"},
 		{errors.New("spawn /secret/path"), 503, "worker_unavailable"},
@@ -34,7 +34,7 @@ func TestRefusals(t *testing.T) {
 		c.nodes["n2"].ask(t, post("acme", "x"), row.status, row.code)
 	}
 	for _, passes := range []error{
-		bulkhead.E(bulkhead.CodeShuttingDown, "m"),
+		bulkhead.NewError(bulkhead.CodeShuttingDown, "m"),
 		&bulkhead.Error{Kind: bulkhead.Unavailable, Code: bulkhead.CodeWorkerRestarting, Message: "m", RetryAfter: time.Millisecond},
 	} {
 		owner.mu.Lock()

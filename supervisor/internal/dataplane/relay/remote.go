@@ -87,7 +87,7 @@ func (w *remote) Release() {
 // request was sent.
 func (r *Router) open(ctx context.Context, v *visit, node string) (*stream, error) {
 	if r.cfg.Dialer == nil {
-		return nil, errUnavailable.With(errors.New("this node reaches no other"))
+		return nil, errUnavailable.WithCause(errors.New("this node reaches no other"))
 	}
 	there, cancel := whileAssigned(ctx, v.route, node)
 	defer cancel()

@@ -26,7 +26,7 @@ func (v *visit) wait(ctx context.Context, place *keytable.Placement, m *moving) 
 		room, ok := r.waiting.enter(v.call.Tenant, v.call.Bytes)
 		if !ok {
 			r.metrics.expired.Inc()
-			return errUnavailable.With(fmt.Errorf("too many requests wait: %w", m))
+			return errUnavailable.WithCause(fmt.Errorf("too many requests wait: %w", m))
 		}
 		v.room = room
 		r.metrics.waiting.Add(1)
@@ -36,7 +36,7 @@ func (v *visit) wait(ctx context.Context, place *keytable.Placement, m *moving) 
 	left := time.Until(v.until)
 	if left <= 0 || m.after > left {
 		r.metrics.expired.Inc()
-		return errUnavailable.With(m)
+		return errUnavailable.WithCause(m)
 	}
 	timer := time.NewTimer(min(max(v.pause, m.after), left))
 	defer timer.Stop()

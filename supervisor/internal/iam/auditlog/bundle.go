@@ -44,7 +44,7 @@ func (s *Store) Export(ctx context.Context, log string, w io.Writer) error {
 	now := s.now()
 	truth, ok := now.AuditLog(log)
 	if !validLog(log) || !ok {
-		return bulkhead.E(bulkhead.CodeLogNotFound, "Nothing was ever written to this log.")
+		return bulkhead.NewError(bulkhead.CodeLogNotFound, "Nothing was ever written to this log.")
 	}
 	signed, err := sign(s.cfg.Cluster, s.cfg.Signer, truth)
 	if err != nil {

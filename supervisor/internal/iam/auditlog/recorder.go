@@ -136,7 +136,7 @@ func (r *Recorder) Record(ctx context.Context, log string, e audit.Event) error 
 }
 
 func unavailable(why error) error {
-	return bulkhead.E(bulkhead.CodeAuditUnavailable, "The action cannot be recorded in the audit trail now, so it was not done.").With(why)
+	return bulkhead.NewError(bulkhead.CodeAuditUnavailable, "The action cannot be recorded in the audit trail now, so it was not done.").WithCause(why)
 }
 
 func (r *Recorder) enqueue(p *pending) error {

@@ -183,7 +183,7 @@ func TestOneBadEventHarmsNoOther(t *testing.T) {
 			time.Sleep(time.Millisecond)
 			for _, e := range cmd.Entries {
 				if e.Event.Action == "bad" {
-					return bulkhead.E(bulkhead.CodeInvalidCommand, "no")
+					return bulkhead.NewError(bulkhead.CodeInvalidCommand, "no")
 				}
 			}
 			return nil

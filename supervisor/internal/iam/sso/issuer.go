@@ -117,16 +117,16 @@ func (i *issuer) verify(ctx context.Context, token string, h header) (generation
 		switch {
 		case brought > asked: // the fetch began after the token had come
 			i.noteAbsent(h.KeyID)
-			return 0, errToken.With(errors.New("the issuer has no such key"))
+			return 0, errToken.WithCause(errors.New("the issuer has no such key"))
 		case i.isAbsent(h.KeyID):
-			return 0, errToken.With(errors.New("the issuer had no such key"))
+			return 0, errToken.WithCause(errors.New("the issuer had no such key"))
 		}
 		err := i.refresh(ctx)
 		switch {
 		case err != nil && h.KeyID != "" && len(keys) > 0:
-			return 0, errToken.With(fmt.Errorf("the signature is wrong: %w", err))
+			return 0, errToken.WithCause(fmt.Errorf("the signature is wrong: %w", err))
 		case err != nil:
-			return 0, errUnavailable.With(fmt.Errorf("keys of %s: %w", i.conf.Issuer, err))
+			return 0, errUnavailable.WithCause(fmt.Errorf("keys of %s: %w", i.conf.Issuer, err))
 		}
 	}
 }

@@ -26,10 +26,10 @@ const MaxTokenBytes = 24 << 10
 // The errors a caller of Identify and Person gets. They are values that nobody
 // changes: every wrong token gets the same bytes.
 var (
-	errToken = bulkhead.E(bulkhead.CodeInvalidToken, "The token is not valid.")
+	errToken = bulkhead.NewError(bulkhead.CodeInvalidToken, "The token is not valid.")
 
-	errNoPlace  = bulkhead.E(bulkhead.CodeMemberNotAllowed, "The holder of this token may not send requests.")
-	errNoGroups = bulkhead.E(bulkhead.CodeMemberNotAllowed, "The holder of this token may not send requests: "+access.GroupsOmittedHint+".")
+	errNoPlace  = bulkhead.NewError(bulkhead.CodeMemberNotAllowed, "The holder of this token may not send requests.")
+	errNoGroups = bulkhead.NewError(bulkhead.CodeMemberNotAllowed, "The holder of this token may not send requests: "+access.GroupsOmittedHint+".")
 
 	errUnavailable = &bulkhead.Error{Kind: bulkhead.Unavailable, Code: bulkhead.CodeIdentityProviderUnavailable, RetryAfter: 5 * time.Second,
 		Message: "The identity provider is not available at the moment."}
@@ -150,14 +150,14 @@ func (p *Authenticator) verified(ctx context.Context, token string, audiences fu
 func (p *Authenticator) check(ctx context.Context, token string, now time.Time) (*identity, error) {
 	head, claims, err := parse(token)
 	if err != nil {
-		return nil, errToken.With(err)
+		return nil, errToken.WithCause(err)
 	}
 	i := p.issuers[claims.issuer]
 	if i == nil {
-		return nil, errToken.With(errors.New("no such issuer"))
+		return nil, errToken.WithCause(errors.New("no such issuer"))
 	}
 	if err := i.plausible(head, claims, now); err != nil {
-		return nil, errToken.With(err)
+		return nil, errToken.WithCause(err)
 	}
 	generation, err := i.verify(ctx, token, head)
 	if err != nil {

@@ -221,7 +221,7 @@ func (a *Agent) caughtUp() bool {
 // callers.
 func (a *Agent) releaseTenant(ctx context.Context, peer string, in releaseTenant) (any, error) {
 	if leader, _ := a.raft.Leader(); leader != peer {
-		return nil, bulkhead.E(bulkhead.CodeNotLeader, "Only the leader moves tenants.")
+		return nil, bulkhead.NewError(bulkhead.CodeNotLeader, "Only the leader moves tenants.")
 	}
 	if t, ok := a.raft.State().View().Tenant(in.Tenant); ok && t.Assigned != a.cfg.Node {
 		return nothing{}, nil

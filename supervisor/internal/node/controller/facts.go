@@ -42,7 +42,7 @@ func (l *leadership) tenantFacts(view *state.View, t *state.Tenant, now time.Dur
 		p.Pin, p.Labels = w.Node, w.Labels
 	}
 	for _, o := range view.ObjectsOf(manifest.KindSliceClaim, t.ID) {
-		p.Claims = append(p.Claims, placement.Claim{Want: state.ClaimRequest(o), Labels: o.Spec.(*manifest.SliceClaim).Labels})
+		p.Claims = append(p.Claims, placement.Claim{Request: state.ClaimRequest(o), Labels: o.Spec.(*manifest.SliceClaim).Labels})
 	}
 	if t.Assigned == "" && t.Node != "" && view.Removed(t.Node) && len(l.table.Expired(now, []string{t.Node})) == 0 {
 		p.Hold = "node " + t.Node + " was removed and may still hold its lease"

@@ -96,7 +96,7 @@ func (n *fakeNode) Call(ctx context.Context, node, method string, in, out any) e
 	n.mu.Unlock()
 	if h == nil {
 		<-ctx.Done() // packets go nowhere
-		return bulkhead.E(bulkhead.CodeNoAnswer, "A node did not answer.").With(ctx.Err())
+		return bulkhead.NewError(bulkhead.CodeNoResponse, "A node did not answer.").WithCause(ctx.Err())
 	}
 	answer := make(chan error, 1)
 	go func() {

@@ -34,13 +34,13 @@ func (s *Controller) renew(_ context.Context, peer string, in renewal) (any, err
 	case !ok:
 		return nil, &bulkhead.Error{Kind: bulkhead.PermissionDenied, Code: bulkhead.CodeNodeUnknown, Message: "The node is not a member of the cluster."}
 	case n.Boot != in.Boot || n.DiskID != in.Receiver:
-		return nil, bulkhead.E(bulkhead.CodeNodeNotStarted, "The node has not registered this start of it.")
+		return nil, bulkhead.NewError(bulkhead.CodeNodeNotStarted, "The node has not registered since it was last started.")
 	}
 	// Use the end of the log, not the commit index: a new leader does not yet know
 	// everything that its predecessor committed.
 	last := s.raft.Status().LastIndex
 	if !l.caughtUp(peer, in, last) {
-		return nil, bulkhead.E(bulkhead.CodeNodeBehind, "The node has not caught up with the cluster yet.")
+		return nil, bulkhead.NewError(bulkhead.CodeNodeBehind, "The node has not caught up with the cluster yet.")
 	}
 	if !l.table.RecordRenewal(peer, in.Boot, now) {
 		return nil, notLeading()
@@ -92,7 +92,7 @@ func (s *Controller) expired(ctx context.Context, _ string, in expiredQuestion) 
 		return nil, notLeading()
 	}
 	if _, ok := s.raft.State().View().Node(in.Node); !ok {
-		return nil, bulkhead.E(bulkhead.CodeNodeUnknown, "The cluster has no such node.")
+		return nil, bulkhead.NewError(bulkhead.CodeNodeUnknown, "The cluster has no such node.")
 	}
 	now := s.cfg.Clock.Now()
 	at, ok := l.table.ExpiresAt(in.Node)
@@ -119,13 +119,13 @@ func (s *Controller) startNode(ctx context.Context, peer string, in startRequest
 		c, _ := s.raft.State().View().Cluster()
 		own, err := in.proven(c)
 		if err != nil {
-			return nil, bulkhead.E(bulkhead.CodeWrongNode, "A node registers its own start.").With(err)
+			return nil, bulkhead.NewError(bulkhead.CodeWrongNode, "A node may register only itself.").WithCause(err)
 		}
 		in, peer = own, own.Start.ID
 	}
 	n, _ := s.raft.State().View().Node(peer)
 	if n.Boot != "" && n.Boot != in.Start.Boot && !slices.Contains(in.Earlier, n.Boot) {
-		return nil, bulkhead.E(bulkhead.CodeDiskRolledBack, "The disk of node "+strconv.Quote(peer)+
+		return nil, bulkhead.NewError(bulkhead.CodeDiskRolledBack, "The disk of node "+strconv.Quote(peer)+
 			" does not know of the node's latest start: it was restored from a copy. Remove the node and join it with an empty data directory.")
 	}
 	ctx, cancel := context.WithTimeout(ctx, proposeFor)

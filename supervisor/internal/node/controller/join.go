@@ -36,12 +36,12 @@ func (s *Controller) HandleJoin(ctx context.Context, req transport.JoinRequest) 
 	}
 	var node command.Node
 	if err := json.Unmarshal(req.Payload, &node); err != nil || node.ID != req.Node {
-		e := bulkhead.E(bulkhead.CodeInvalidJoin, "The request does not describe the node.")
-		return transport.JoinResponse{}, e.With(err)
+		e := bulkhead.NewError(bulkhead.CodeInvalidJoin, "The join request does not describe the node.")
+		return transport.JoinResponse{}, e.WithCause(err)
 	}
 	c, ok := s.raft.State().View().Cluster()
 	if !ok {
-		return transport.JoinResponse{}, bulkhead.E(bulkhead.CodeNoCluster, "This node is not in a cluster.")
+		return transport.JoinResponse{}, bulkhead.NewError(bulkhead.CodeNoCluster, "This node is not in a cluster.")
 	}
 	// Steps that may fail come first, so that a failure does not use up the token.
 	key, err := s.cfg.ClusterKey()
@@ -89,7 +89,7 @@ func (s *Controller) verifyToken(ctx context.Context, req transport.JoinRequest)
 		}
 	}
 	if !ok || !ca.VerifyProof(token.Key, req.Exporter, req.Proof) {
-		return bulkhead.E(bulkhead.CodeTokenUnknown, "The join token is not valid.")
+		return bulkhead.NewError(bulkhead.CodeTokenUnknown, "The join token is not valid.")
 	}
 	return nil
 }
@@ -116,7 +116,7 @@ func (g *signer) sign(c state.Cluster, csr []byte, node string) ([]byte, error) 
 	}
 	chain, err := g.root.Sign(csr, node, ca.NodeTTL)
 	if err != nil {
-		return nil, bulkhead.E(bulkhead.CodeInvalidCsr, "The certificate request cannot be signed.").With(err)
+		return nil, bulkhead.NewError(bulkhead.CodeInvalidCSR, "The certificate request cannot be signed.").WithCause(err)
 	}
 	return chain, nil
 }

@@ -113,7 +113,7 @@ func (s *Controller) callLeader(ctx context.Context, method string, in, out any)
 }
 
 func noLeader() error {
-	e := bulkhead.E(bulkhead.CodeNoLeader, "The cluster has no leader now.")
+	e := bulkhead.NewError(bulkhead.CodeNoLeader, "The cluster has no leader now.")
 	e.RetryAfter = time.Second
 	return e
 }
@@ -129,7 +129,7 @@ func handles[T any](f func(ctx context.Context, peer string, in T) (any, error))
 	return func(ctx context.Context, peer string, raw json.RawMessage) (any, error) {
 		var in T
 		if err := json.Unmarshal(raw, &in); err != nil {
-			return nil, bulkhead.E(bulkhead.CodeInvalidCall, "The call cannot be decoded.").With(err)
+			return nil, bulkhead.NewError(bulkhead.CodeInvalidCall, "The call cannot be decoded.").WithCause(err)
 		}
 		return f(ctx, peer, in)
 	}

@@ -299,7 +299,7 @@ func TestClaimMovesItsTenant(t *testing.T) {
 		if a.Assigned == there {
 			there = "n2"
 		}
-		f.must(&command.OfferSlices{Node: there, Inventory: gpu.Inventory{Host: gpu.Share{CPUMilli: 4000, MemoryBytes: 8 << 30}}})
+		f.must(&command.OfferSlices{Node: there, Inventory: gpu.Inventory{Host: gpu.Resources{CPUMilli: 4000, MemoryBytes: 8 << 30}}})
 		f.must(&command.Apply{Upsert: []manifest.Object{{
 			Ref: manifest.Ref{Kind: manifest.KindSliceClaim, Tenant: "t00", Name: "c1"}, Spec: &manifest.SliceClaim{CPU: 1},
 		}}})

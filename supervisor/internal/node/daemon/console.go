@@ -58,7 +58,7 @@ func (n *Node) workerOf(ctx context.Context, id bulkhead.TenantID) (w wire.Worke
 	if n.member == nil || t.Assigned == n.cfg.NodeID || t.Assigned == "" {
 		w = n.workerHere(id)
 	} else if err := n.member.transport.Call(ctx, t.Assigned, callWorker, id, &w); err != nil {
-		return w, bulkhead.E(bulkhead.CodeWorkerUnavailable, "The tenant's node does not answer.").With(err)
+		return w, bulkhead.NewError(bulkhead.CodeWorkerUnavailable, "The tenant's node does not answer.").WithCause(err)
 	}
 	if t.Suspended {
 		w.State = string(tenants.Suspended)

@@ -24,7 +24,7 @@ func gpuRows() []checkedLayer {
 		return []checkedLayer{{Layer: "gpu", Detail: err.Error()}}
 	}
 	cut, faults := 0, ""
-	for _, card := range inv.Cards {
+	for _, card := range inv.GPUs {
 		if card.MIG {
 			cut++
 		}
@@ -33,8 +33,8 @@ func gpuRows() []checkedLayer {
 		}
 	}
 	rows := []checkedLayer{
-		{Layer: "gpu", On: faults == "", Detail: fmt.Sprintf("driver %s, %d cards, %d in MIG mode%s", inv.Driver, len(inv.Cards), cut, faults)},
-		gpuRights(devices.Capability(devices.Config)),
+		{Layer: "gpu", On: faults == "", Detail: fmt.Sprintf("driver %s, %d cards, %d in MIG mode%s", inv.Driver, len(inv.GPUs), cut, faults)},
+		gpuRights(devices.CapabilityFile(devices.Config)),
 	}
 	unit, err := exec.Command("systemctl", "show", "bulkhead.service").Output()
 	if err != nil || !strings.Contains(string(unit), "\nLoadState=loaded\n") {

@@ -42,7 +42,7 @@ func (f *fleet) NewToken(ctx context.Context, op string, ttl time.Duration) (wir
 	view := f.n.cluster.State().View()
 	c, ok := view.Cluster()
 	if !ok {
-		return wire.JoinToken{}, bulkhead.E(bulkhead.CodeClusterUnavailable, "This node does not know its cluster yet. Try again.")
+		return wire.JoinToken{}, bulkhead.NewError(bulkhead.CodeClusterUnavailable, "This node does not know its cluster yet. Try again.")
 	}
 	root, err := member.OpenCA(f.n.box, c)
 	if err != nil {
@@ -77,7 +77,7 @@ func (f *fleet) Transfer(ctx context.Context, to string) (string, error) {
 	defer stop()
 	was, _ := f.n.cluster.Leader()
 	if was == "" {
-		return "", bulkhead.E(bulkhead.CodeNoLeader, "The cluster has no leader now. Try again.")
+		return "", bulkhead.NewError(bulkhead.CodeNoLeader, "The cluster has no leader now. Try again.")
 	}
 	if was == to {
 		return was, nil
@@ -92,7 +92,7 @@ func (f *fleet) Transfer(ctx context.Context, to string) (string, error) {
 		select {
 		case <-changed:
 		case <-ctx.Done():
-			return "", bulkhead.E(bulkhead.CodeTransferUnknown, "No other leader was seen in time. Look at the cluster's status.").With(ctx.Err())
+			return "", bulkhead.NewError(bulkhead.CodeTransferUnknown, "No new leader was observed in time. Check the cluster status.").WithCause(ctx.Err())
 		}
 	}
 }

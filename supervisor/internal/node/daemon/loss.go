@@ -15,7 +15,7 @@ import (
 	"go.uber.org/zap"
 )
 
-// Remove implements admin.Membership. Without acceptLoss it fails with copies_at_risk if a
+// Remove implements admin.Membership. Without acceptLoss it fails with replicas_at_risk if a
 // journal would lose the majority of its copies, or if the node has the last undamaged
 // copy of anything.
 func (f *fleet) Remove(ctx context.Context, op, node string, acceptLoss bool) error {
@@ -38,13 +38,13 @@ func (f *fleet) Remove(ctx context.Context, op, node string, acceptLoss bool) er
 func (f *fleet) atRisk(ctx context.Context, node string) error {
 	view := f.n.cluster.State().View()
 	if lost := losers(view, node); len(lost) > 0 {
-		return bulkhead.E(bulkhead.CodeCopiesAtRisk, fmt.Sprintf(
+		return bulkhead.NewError(bulkhead.CodeReplicasAtRisk, fmt.Sprintf(
 			"Without node %s the journals of %d tenants (%s) have no majority of their copies left. Accept the loss if the node will never come back.",
 			node, len(lost), some(lost)))
 	}
 	st := f.status(ctx)
 	if last := lastCopies(view, st.Nodes, node); len(last) > 0 {
-		return bulkhead.E(bulkhead.CodeCopiesAtRisk, fmt.Sprintf(
+		return bulkhead.NewError(bulkhead.CodeReplicasAtRisk, fmt.Sprintf(
 			"No other living node is known to have %d things undamaged (%s). Wait until the cluster's status shows that others have them, or accept the loss if node %s will never come back.",
 			len(last), some(last), node))
 	}
@@ -119,7 +119,7 @@ func (f *fleet) acceptLoss(ctx context.Context) error {
 		}
 	}
 	if len(gone) > 0 {
-		return bulkhead.E(bulkhead.CodeCopiesLost, fmt.Sprintf(
+		return bulkhead.NewError(bulkhead.CodeReplicasLost, fmt.Sprintf(
 			"The node is removed. No copy is left of the journals of %d tenants (%s): delete them.", len(gone), some(gone)))
 	}
 	return nil

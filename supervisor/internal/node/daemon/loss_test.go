@@ -84,7 +84,7 @@ func TestLossIsAccepted(t *testing.T) {
 	f, logs := lossy(t, map[bulkhead.TenantID][]string{"three": {"n1", "n2", "n3"}, "two": {"n1", "n2"}, "away": {"n3"}, "own": {"n1"}, "new": nil})
 	f.wants(t, "n9", false, "node_unknown")
 	f.wants(t, "n9", true, "node_unknown")
-	f.wants(t, "n2", false, "copies_at_risk") // two
+	f.wants(t, "n2", false, "replicas_at_risk") // two
 	if _, ok := f.n.cluster.State().View().Node("n2"); !ok {
 		t.Fatal("it was refused and done")
 	}
@@ -96,8 +96,8 @@ func TestLossIsAccepted(t *testing.T) {
 	if got := f.voters("three"); len(got) != 3 {
 		t.Errorf("three has its majority and lost a voter: %v", got)
 	}
-	f.wants(t, "n3", false, "copies_at_risk")
-	f.wants(t, "n3", true, "copies_lost") // of away, and only of that
+	f.wants(t, "n3", false, "replicas_at_risk")
+	f.wants(t, "n3", true, "replicas_lost") // of away, and only of that
 	if got := f.voters("three"); !slices.Equal(got, []string{"n1"}) {
 		t.Errorf("three: %v", got)
 	}
@@ -127,9 +127,9 @@ func TestTheLastGoodCopyStays(t *testing.T) {
 		n2, n3 := &st.Nodes[1], &st.Nodes[2]
 		n2.Missing = []string{"share/other", what}
 		n3.Alive = false // and so it counts as having nothing, until it is back
-		f.wants(t, "n1", false, "copies_at_risk")
+		f.wants(t, "n1", false, "replicas_at_risk")
 		n3.Alive, n3.Missing = true, []string{what}
-		f.wants(t, "n1", false, "copies_at_risk")
+		f.wants(t, "n1", false, "replicas_at_risk")
 		if _, ok := f.n.cluster.State().View().Node("n1"); !ok {
 			t.Fatal("it was refused and done")
 		}

@@ -30,7 +30,7 @@ func (n *Node) readKey(context.Context, string, json.RawMessage) (any, error) {
 		clear(key)
 	}
 	if err != nil {
-		return nil, bulkhead.E(bulkhead.CodeClusterKeyDiffers, "Node "+n.cfg.NodeID+": "+err.Error()+".")
+		return nil, bulkhead.NewError(bulkhead.CodeClusterKeyDiffers, "Node "+n.cfg.NodeID+": "+err.Error()+".")
 	}
 	return n.box.PublicKey(), nil
 }
@@ -47,7 +47,7 @@ func (n *Node) rekey(ctx context.Context) (done wire.Rekeyed, err error) {
 			return done, err
 		}
 		if !bytes.Equal(key, n.box.PublicKey()) {
-			return done, bulkhead.E(bulkhead.CodeClusterKeyDiffers, "The first line of node "+m.ID+"'s cluster key is not that of node "+n.cfg.NodeID+".")
+			return done, bulkhead.NewError(bulkhead.CodeClusterKeyDiffers, "The first line of node "+m.ID+"'s cluster key is not that of node "+n.cfg.NodeID+".")
 		}
 	}
 	for {
@@ -68,7 +68,7 @@ func (n *Node) rekey(ctx context.Context) (done wire.Rekeyed, err error) {
 func (n *Node) oldSecrets(ctx context.Context, view *state.View) (old []command.ResealedSecret, err error) {
 	add := func(of string, was, now []byte, failed error) {
 		if failed != nil && err == nil {
-			err = bulkhead.E(bulkhead.CodeClusterKeyDiffers, "No key of this node opens the secret of "+of+".").With(failed)
+			err = bulkhead.NewError(bulkhead.CodeClusterKeyDiffers, "No key of this node opens the secret of "+of+".").WithCause(failed)
 		}
 		if now != nil {
 			old = append(old, command.ResealedSecret{Old: was, New: now})

@@ -89,8 +89,8 @@ func (n *Node) charge(ctx context.Context, tenant bulkhead.TenantID, h control.S
 }
 
 // hostShare returns what the node offers to model servers.
-func hostShare(c configs.Slices) (gpu.Share, error) {
-	share := gpu.Share{CPUMilli: int64(c.CPU), MemoryBytes: int64(c.Memory)}
+func hostShare(c configs.Slices) (gpu.Resources, error) {
+	share := gpu.Resources{CPUMilli: int64(c.CPU), MemoryBytes: int64(c.Memory)}
 	if share.CPUMilli == 0 {
 		share.CPUMilli = int64(runtime.NumCPU()) * 1000
 	}

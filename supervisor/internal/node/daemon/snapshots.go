@@ -42,7 +42,7 @@ func (b *backups) SaveSnapshot(ctx context.Context, w io.Writer) error {
 func (b *backups) DrillSnapshot(ctx context.Context, r io.Reader) (d wire.SnapshotDrill, err error) {
 	info, st, err := cluster.OpenSnapshot(r)
 	if err != nil {
-		return d, bulkhead.E(bulkhead.CodeSnapshotDamaged, "The snapshot is damaged or not one.").With(err)
+		return d, bulkhead.NewError(bulkhead.CodeSnapshotDamaged, "The file is damaged or is not a snapshot.").WithCause(err)
 	}
 	d.SnapshotInfo = snapshotInfo(info)
 	saved, present := st.View(), b.n.view()
@@ -104,7 +104,7 @@ func (b *backups) RestoreSnapshot(ctx context.Context, r io.Reader) error {
 	// The restored state has an old index. Nodes reach the index of a new command
 	// only after they have restored the state.
 	if _, err := b.n.cluster.Propose(ctx, &command.RecordRaftIndexes{}); err != nil {
-		return bulkhead.E(bulkhead.CodeRestoreUnconfirmed, "The snapshot is restored, but this node has not seen it yet.").With(err)
+		return bulkhead.NewError(bulkhead.CodeRestoreUnconfirmed, "The snapshot is restored, but this node has not seen it yet.").WithCause(err)
 	}
 	return nil
 }
@@ -115,7 +115,7 @@ func (b *backups) restore(ctx context.Context, r io.Reader) error {
 	case self:
 		return b.n.cluster.RestoreSnapshot(ctx, r)
 	case leader == "":
-		return bulkhead.E(bulkhead.CodeNoLeader, "The cluster has no leader now. Try again.")
+		return bulkhead.NewError(bulkhead.CodeNoLeader, "The cluster has no leader now. Try again.")
 	}
 	err := b.n.member.transport.Call(ctx, leader, callRestore, r, nil)
 	if errors.Is(err, transport.ErrNoResponse) {
@@ -138,6 +138,6 @@ func (n *Node) takeSnapshot(ctx context.Context, peer string, file io.Reader) (a
 }
 
 func restoreUnknown(cause error) error {
-	return bulkhead.E(bulkhead.CodeRestoreUnknown,
-		"It is not known whether the snapshot was restored. Look at the cluster before trying again.").With(cause)
+	return bulkhead.NewError(bulkhead.CodeRestoreUnknown,
+		"The outcome of the restore is unknown. Check the cluster status before trying again.").WithCause(cause)
 }

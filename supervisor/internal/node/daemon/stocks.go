@@ -179,7 +179,7 @@ func (f tenantFiles) EraseFiles(ctx context.Context, id bulkhead.TenantID) error
 func (n *Node) spare(bytes int64) error {
 	free, err := freeBytes(n.cfg.DataDir)
 	if err == nil && free-bytes < 2*n.minFree() {
-		err = bulkhead.E(bulkhead.CodeLowSpace, fmt.Sprintf("The disk of the node has no room for %d MiB more.", bytes>>20))
+		err = bulkhead.NewError(bulkhead.CodeLowSpace, fmt.Sprintf("The disk of the node has no room for %d MiB more.", bytes>>20))
 	}
 	return err
 }

@@ -206,7 +206,7 @@ func TestJoinAfterACrash(t *testing.T) {
 		t.Errorf("again: %v", err)
 	}
 	f.remove("n2")
-	if err := s.join(t, f.token(f.addr)); code(err) != "receiver_known" {
+	if err := s.join(t, f.token(f.addr)); code(err) != "disk_id_in_use" {
 		t.Errorf("with the old disk: %v", err)
 	}
 	check(t, os.RemoveAll(s.Config.DataDir)) // the key stays: it is the same

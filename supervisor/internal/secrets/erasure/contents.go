@@ -145,11 +145,11 @@ func (p *logPages) next(ctx context.Context) (more bool, err error) {
 	}
 	resp, err := p.client.Do(req)
 	if err != nil {
-		return false, bulkhead.E(bulkhead.CodeWorkerUnavailable, "The tenant's worker does not answer.").With(err)
+		return false, bulkhead.NewError(bulkhead.CodeWorkerUnavailable, "The tenant's worker does not respond.").WithCause(err)
 	}
 	defer resp.Body.Close()
 	if resp.StatusCode != http.StatusOK {
-		return false, bulkhead.E(bulkhead.CodeWorkerFailed, "The tenant's worker refused the query.").With(errors.New(resp.Status))
+		return false, bulkhead.NewError(bulkhead.CodeWorkerFailed, "The tenant's worker refused the query.").WithCause(errors.New(resp.Status))
 	}
 	n, err := p.copy(resp.Body)
 	return n == p.lines && p.before > 1, err

@@ -81,7 +81,7 @@ func CheckRecipient(recipient string) error {
 func recipientOf(s string) (age.Recipient, error) {
 	r, err := age.ParseX25519Recipient(s)
 	if err != nil {
-		return nil, bulkhead.E(bulkhead.CodeInvalidRecipient, "recipient: want an age public key such as age1...").At("recipient") // not err: it repeats what may be a secret key
+		return nil, bulkhead.NewError(bulkhead.CodeInvalidRecipient, "recipient: want an age public key such as age1...").WithParam("recipient") // not err: it repeats what may be a secret key
 	}
 	return r, nil
 }
@@ -100,7 +100,7 @@ func (e *Exporter) Export(ctx context.Context, w io.Writer, tenant bulkhead.Tena
 	view := e.cfg.Cluster.State().View()
 	t, ok := view.Tenant(tenant)
 	if !ok {
-		return bulkhead.E(bulkhead.CodeTenantNotFound, "There is no tenant "+string(tenant)+".")
+		return bulkhead.NewError(bulkhead.CodeTenantNotFound, "There is no tenant "+string(tenant)+".")
 	}
 	pages := &logPages{tenant: tenant, lines: e.page}
 	if t.Epoch != 0 { // before anything is written: an error can still be answered in words

@@ -203,7 +203,7 @@ func TestBrokenExportIsNone(t *testing.T) {
 }
 
 func TestExportRefusesBeforeItWrites(t *testing.T) {
-	w := &fakeWorker{n: 1, down: bulkhead.E(bulkhead.CodeWorkerUnavailable, "no")}
+	w := &fakeWorker{n: 1, down: bulkhead.NewError(bulkhead.CodeWorkerUnavailable, "no")}
 	e, id := exportFixture(t, w)
 	for name, run := range map[string]func(io.Writer) error{
 		"worker down":  func(to io.Writer) error { return e.Export(t.Context(), to, tenantName, id.Recipient().String()) },

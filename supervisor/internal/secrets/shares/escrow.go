@@ -172,12 +172,12 @@ type Restored struct {
 func (r *Ring) Restore(ctx context.Context, sealed []byte) ([]Restored, error) {
 	plain, err := r.box.Open(RestoreContext, sealed)
 	if err != nil {
-		return nil, bulkhead.E(bulkhead.CodeSealedInvalid, "The key shares are not sealed to this cluster.").With(err)
+		return nil, bulkhead.NewError(bulkhead.CodeSealedInvalid, "The key shares are not sealed to this cluster.").WithCause(err)
 	}
 	defer clear(plain)
 	var batch []Entry
 	if err := json.Unmarshal(plain, &batch); err != nil {
-		return nil, bulkhead.E(bulkhead.CodeSealedInvalid, "What was sealed is no batch of key shares.")
+		return nil, bulkhead.NewError(bulkhead.CodeSealedInvalid, "What was sealed is no batch of key shares.")
 	}
 	out := make([]Restored, 0, len(batch))
 	for _, e := range batch {
@@ -200,7 +200,7 @@ func (x *Exchange) restore(ctx context.Context, e Entry) error {
 		err = k.matches(e.Share)
 	}
 	if err != nil {
-		return bulkhead.E(bulkhead.CodeShareInvalid, "This is not the share that its id names.").With(err)
+		return bulkhead.NewError(bulkhead.CodeShareInvalid, "The key share does not match its ID.").WithCause(err)
 	}
 	had := x.cfg.Store.Has(e.Tenant, e.ID)
 	if !had {

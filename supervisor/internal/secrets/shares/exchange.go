@@ -97,19 +97,19 @@ func (x *Exchange) background(f func(ctx context.Context)) bool {
 
 // Errors that a client or an operator may see.
 var (
-	errErased = bulkhead.E(bulkhead.CodeShareDestroyed,
-		"The tenant's key share was destroyed: its data is unreadable for ever.")
+	errErased = bulkhead.NewError(bulkhead.CodeShareDestroyed,
+		"The tenant's key share was destroyed, so its data can no longer be decrypted.")
 	errUnreachable = &bulkhead.Error{
 		Kind: bulkhead.Unavailable, Code: bulkhead.CodeShareUnreachable,
 		Message: "No member that has the tenant's key share can be reached. Try again.", RetryAfter: time.Second,
 	}
 	errTooFew = &bulkhead.Error{
-		Kind: bulkhead.Unavailable, Code: bulkhead.CodeShareNotSpread,
-		Message: "Too few members can take the tenant's key share. Try again.", RetryAfter: time.Second,
+		Kind: bulkhead.Unavailable, Code: bulkhead.CodeShareNotReplicated,
+		Message: "Too few members can store the tenant's key share. Try again.", RetryAfter: time.Second,
 	}
 )
 
-func erased(err error) error { return errErased.With(err) }
+func erased(err error) error { return errErased.WithCause(err) }
 
 // isErased reports whether an error, of this node or another one, means that the share
 // was destroyed.
@@ -185,7 +185,7 @@ func (x *Exchange) Get(ctx context.Context, tenant bulkhead.TenantID, id []byte)
 		if isErased(fetchErr) {
 			return nil, erased(fetchErr)
 		}
-		return nil, errUnreachable.With(errors.Join(err, fetchErr))
+		return nil, errUnreachable.WithCause(errors.Join(err, fetchErr))
 	}
 	if err := x.refuse(tenant, id); err != nil { // decided meanwhile
 		clear(share)

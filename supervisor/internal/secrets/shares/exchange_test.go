@@ -46,7 +46,7 @@ func TestKeyGoesIntoTheStateOnlyWithAMajority(t *testing.T) {
 		began := time.Now()
 		var first []byte
 		for range 5 { // a tenant's starts
-			if _, _, _, err := n1.ring.NewDataKey(t.Context(), "acme"); code(err) != "share_not_spread" || bulkhead.AsError(err).Kind != bulkhead.Unavailable {
+			if _, _, _, err := n1.ring.NewDataKey(t.Context(), "acme"); code(err) != "share_not_replicated" || bulkhead.AsError(err).Kind != bulkhead.Unavailable {
 				t.Fatalf("without a majority: %v", err)
 			}
 			held := n1.store.List()
@@ -76,7 +76,7 @@ func TestMajorityOfFive(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t, 5)
 		w.apart("n3", "n4", "n5")
-		if _, _, _, err := w.nodes["n1"].ring.NewDataKey(t.Context(), "acme"); code(err) != "share_not_spread" {
+		if _, _, _, err := w.nodes["n1"].ring.NewDataKey(t.Context(), "acme"); code(err) != "share_not_replicated" {
 			t.Fatalf("two of five: %v", err)
 		}
 		w.apart("n4", "n5")

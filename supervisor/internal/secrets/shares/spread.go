@@ -59,7 +59,7 @@ func (x *Exchange) serveGet(peer string, n shareName) (any, error) {
 	}
 	share, err := x.cfg.Store.Get(n.Tenant, n.ID)
 	if errors.Is(err, ErrNotFound) {
-		return nil, bulkhead.E(bulkhead.CodeShareNotFound, "This member does not have the key share.")
+		return nil, bulkhead.NewError(bulkhead.CodeShareNotFound, "This member does not have the key share.")
 	}
 	if err != nil {
 		x.cfg.Log.Error("a member asks for a key share that cannot be read", zap.String("peer", peer), zap.Error(err))
@@ -85,7 +85,7 @@ func (x *Exchange) keep(tenant bulkhead.TenantID, id, share []byte) error {
 // Replicate stores a share on this node and sends it to the other members. It returns nil
 // once a majority of all members has stored it durably, and goes on in the background.
 // It returns share_destroyed (Conflict) if a member has destroyed the share, and
-// share_not_spread (Unavailable) if no majority stores it.
+// share_not_replicated (Unavailable) if no majority stores it.
 func (x *Exchange) Replicate(ctx context.Context, tenant bulkhead.TenantID, id, share []byte) error {
 	if err := x.keep(tenant, id, share); err != nil {
 		return err
@@ -95,7 +95,7 @@ func (x *Exchange) Replicate(ctx context.Context, tenant bulkhead.TenantID, id, 
 		return nil
 	}
 	if x.cfg.Peers == nil {
-		return errTooFew.With(errors.New("this node reaches no other"))
+		return errTooFew.WithCause(errors.New("this node reaches no other"))
 	}
 	held := 1
 	message := shareMessage{tenant, id, append([]byte(nil), share...)}
@@ -118,12 +118,12 @@ func (x *Exchange) Replicate(ctx context.Context, tenant bulkhead.TenantID, id, 
 				errs = append(errs, fmt.Errorf("member %s: %w", a.node, a.err))
 			}
 		case <-ctx.Done():
-			return errTooFew.With(errors.Join(append(errs, ctx.Err())...))
+			return errTooFew.WithCause(errors.Join(append(errs, ctx.Err())...))
 		case <-x.ctx.Done():
-			return errTooFew.With(errors.New("this node ends"))
+			return errTooFew.WithCause(errors.New("this node ends"))
 		}
 	}
-	return errTooFew.With(fmt.Errorf("%d of the %d members that make a majority: %w", held, majority, errors.Join(errs...)))
+	return errTooFew.WithCause(fmt.Errorf("%d of the %d members that make a majority: %w", held, majority, errors.Join(errs...)))
 }
 
 // push sends a share to nodes, and each result to the channel to. Members that do not

@@ -23,7 +23,7 @@ func TestHostedModels(t *testing.T) {
 	defer l.Close()
 	hosted := func(_ context.Context, model string) (*os.File, error) {
 		if model != "tiny" {
-			return nil, bulkhead.E(bulkhead.CodeModelStarting, "It starts.").With(&control.BrokerError{Code: control.CodeFailed, Detail: "inside"})
+			return nil, bulkhead.NewError(bulkhead.CodeModelStarting, "It starts.").WithCause(&control.BrokerError{Code: control.CodeFailed, Detail: "inside"})
 		}
 		conn, err := net.Dial("unix", l.Addr().String())
 		if err != nil {

@@ -37,12 +37,12 @@ func (w *world) compare() {
 	view, want := w.cluster.st.View(), 0
 	for _, o := range view.Objects(manifest.KindSliceClaim) {
 		b := w.binding(view, claimID{o.Tenant, o.Name})
-		_, fits := gpu.Room(inv, view.GPUAllocations("n1"), state.ClaimRequest(o))
+		_, fits := gpu.TryFit(inv, view.GPUAllocations("n1"), state.ClaimRequest(o))
 		switch {
-		case b.State == "ready" && b.Placement.Card != "":
+		case b.State == "ready" && b.Placement.GPU != "":
 			want++
 			found := false
-			for _, in := range inv.Cards[0].Instances {
+			for _, in := range inv.GPUs[0].Instances {
 				found = found || in.ID == b.Placement.ID && in.Start == b.Placement.Start && in.UUID != ""
 			}
 			if !found {
@@ -53,7 +53,7 @@ func (w *world) compare() {
 			w.fault("%s is %q: %s", o.Name, b.State, b.Reason)
 		}
 	}
-	if got := inv.Cards[0].Instances; len(got) != want {
+	if got := inv.GPUs[0].Instances; len(got) != want {
 		w.fault("the card has %+v; want %d instances", got, want)
 	}
 }
@@ -68,10 +68,10 @@ func (w *world) audit() {
 		all = append(all, book...)
 	}
 	w.mu.Unlock()
-	at := func(b booked) (p gpu.Place) {
+	at := func(b booked) (p gpu.Placement) {
 		for _, bound := range places[b.Claim] {
 			if !bound.at.After(time.UnixMilli(b.From)) {
-				p = bound.Place
+				p = bound.Placement
 			}
 		}
 		return p
@@ -84,7 +84,7 @@ func (w *world) audit() {
 		}
 		for _, b := range all[:i] {
 			p, q := at(a), at(b)
-			same := p.Card != "" && p.Card == q.Card && p.Start < q.Start+q.Size && q.Start < p.Start+p.Size
+			same := p.GPU != "" && p.GPU == q.GPU && p.Start < q.Start+q.Size && q.Start < p.Start+p.Size
 			if same && a.From < b.From+b.Millis && b.From < a.From+a.Millis {
 				w.fault("%+v and %+v pay for one place", a, b)
 			}

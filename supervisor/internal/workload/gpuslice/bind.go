@@ -88,8 +88,8 @@ func (k *Manager) offer() *command.OfferSlices {
 		return nil // it holds until the driver was asked
 	}
 	now := &command.OfferSlices{Node: k.cfg.Node, Inventory: k.inventory()}
-	for i := range now.Inventory.Cards {
-		c := &now.Inventory.Cards[i]
+	for i := range now.Inventory.GPUs {
+		c := &now.Inventory.GPUs[i]
 		c.Instances = slices.DeleteFunc(slices.Clone(c.Instances), func(in gpu.Instance) bool { return k.owns(c.UUID, in) })
 	}
 	if ok && same(last, now.Inventory) {
@@ -112,9 +112,9 @@ func (k *Manager) offered() (gpu.Inventory, bool) {
 // k.mu is held.
 func (k *Manager) inventory() gpu.Inventory {
 	inv := k.seen
-	inv.Boot, inv.Host, inv.Cards = k.cfg.BootID, k.cfg.Host, slices.Clone(k.seen.Cards)
-	for i := range inv.Cards {
-		c := &inv.Cards[i]
+	inv.Boot, inv.Host, inv.GPUs = k.cfg.BootID, k.cfg.Host, slices.Clone(k.seen.GPUs)
+	for i := range inv.GPUs {
+		c := &inv.GPUs[i]
 		c.Fault = cmp.Or(k.failed[c.UUID], c.Fault, k.trouble)
 	}
 	return inv
@@ -124,7 +124,7 @@ func (k *Manager) inventory() gpu.Inventory {
 // vain to destroy counts as somebody else's, so that people see it. k.mu is held.
 func (k *Manager) owns(card string, in gpu.Instance) bool {
 	return slices.ContainsFunc(k.holdings, func(h *holding) bool {
-		return h.Place.Card == card && h.is(in) && !(h.Old && h.failures > 0)
+		return h.Place.GPU == card && h.is(in) && !(h.Old && h.failures > 0)
 	})
 }
 

@@ -54,7 +54,7 @@ func (k *Manager) hearCards(ctx context.Context) {
 			failures = 0
 			if e.Fatal {
 				k.mu.Lock()
-				k.fail(e.Card, fmt.Sprintf("XID %d, %s", e.XID, e.Detail))
+				k.fail(e.GPU, fmt.Sprintf("XID %d, %s", e.XID, e.Detail))
 				k.mu.Unlock()
 			}
 			wake(k.look)
@@ -71,7 +71,7 @@ func (k *Manager) hearCards(ctx context.Context) {
 func (k *Manager) see(inv gpu.Inventory, err error) error {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	if err == nil && len(inv.Cards) == 0 && len(k.seen.Cards) > 0 {
+	if err == nil && len(inv.GPUs) == 0 && len(k.seen.GPUs) > 0 {
 		err = errors.New("it lists no card any more")
 	}
 	was := k.trouble
@@ -96,12 +96,12 @@ func (k *Manager) see(inv gpu.Inventory, err error) error {
 // countFaults takes cards out of service whose fault does not pass. k.mu is held.
 func (k *Manager) countFaults() {
 	cards := map[string]bool{}
-	for _, c := range k.seen.Cards {
+	for _, c := range k.seen.GPUs {
 		cards[c.UUID] = true
 	}
 	for _, h := range k.holdings {
-		if h.Place.Card != "" && !h.Old {
-			cards[h.Place.Card] = true
+		if h.Place.GPU != "" && !h.Old {
+			cards[h.Place.GPU] = true
 		}
 	}
 	for uuid := range cards {
@@ -114,12 +114,12 @@ func (k *Manager) countFaults() {
 }
 
 // card returns a card as the driver described it last.
-func (k *Manager) card(uuid string) gpu.Card {
-	i := slices.IndexFunc(k.seen.Cards, func(c gpu.Card) bool { return c.UUID == uuid })
+func (k *Manager) card(uuid string) gpu.Device {
+	i := slices.IndexFunc(k.seen.GPUs, func(c gpu.Device) bool { return c.UUID == uuid })
 	if i < 0 {
-		return gpu.Card{UUID: uuid, Fault: "the driver does not list it any more"}
+		return gpu.Device{UUID: uuid, Fault: "the driver does not list it any more"}
 	}
-	return k.seen.Cards[i]
+	return k.seen.GPUs[i]
 }
 
 // fail takes a card and all its slices out of service. k.mu is held.
@@ -130,7 +130,7 @@ func (k *Manager) fail(card, why string) {
 	k.failed[card] = fmt.Sprintf("card %s is out of service (%s) until the node is stopped and started, or booted", card, why)
 	k.cfg.Log.Error("a GPU has failed", zap.String("card", card), zap.String("cause", why))
 	for _, h := range k.holdings { // now, for a step on another card may take a minute
-		if h.Place.Card == card && !h.Old {
+		if h.Place.GPU == card && !h.Old {
 			k.lose(h, k.failed[card])
 		}
 	}

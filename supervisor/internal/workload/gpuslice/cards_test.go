@@ -19,7 +19,7 @@ func (s *site) instances() []gpu.Instance {
 	if err != nil {
 		s.Fatal(err)
 	}
-	return inv.Cards[0].Instances
+	return inv.GPUs[0].Instances
 }
 
 // one checks that the card has the instance of a claim and no other.
@@ -43,7 +43,7 @@ func (s *site) card() string {
 	if err != nil {
 		s.Fatal(err)
 	}
-	return inv.Cards[0].UUID
+	return inv.GPUs[0].UUID
 }
 
 // TestReconcile leads a card through what can be observed there, against what is wanted.
@@ -61,7 +61,7 @@ func TestReconcile(t *testing.T) {
 		{"half an instance, bound: it is completed", func(s *site) {
 			s.release("a")
 			s.settle()
-			s.sim.Fail(gputest.CreateCI, gpu.ErrTimeout)
+			s.sim.FailNext(gputest.CreateCI, gpu.ErrTimeout)
 			s.apply(claim("acme", "a", manifest.SliceClaim{Profile: small}))
 			s.expect("a", "bound", "")
 			time.Sleep(2 * time.Second)
@@ -71,17 +71,17 @@ func TestReconcile(t *testing.T) {
 			s.release("a")
 			s.settle()
 			for range 2 {
-				s.sim.Fail(gputest.CreateCI, gpu.ErrNoRoom)
+				s.sim.FailNext(gputest.CreateCI, gpu.ErrNoCapacity)
 			}
 			s.apply(claim("acme", "a", manifest.SliceClaim{Profile: small}))
 			time.Sleep(1500 * time.Millisecond)
 			s.expect("a", "lost", "exhausted")
-			s.sim.Fail(gputest.DestroyGI, gpu.ErrInUse) // proves that it is destroyed
+			s.sim.FailNext(gputest.DestroyGI, gpu.ErrInUse) // proves that it is destroyed
 			time.Sleep(20 * time.Second)
 			s.one("a")
 		}},
 		{"half an instance, not bound: it is destroyed", func(s *site) {
-			s.sim.Fail(gputest.DestroyGI, gpu.ErrTimeout)
+			s.sim.FailNext(gputest.DestroyGI, gpu.ErrTimeout)
 			s.release("a")
 			s.settle()
 			if is := s.instances(); len(is) != 1 || is[0].UUID != "" {
@@ -100,8 +100,8 @@ func TestReconcile(t *testing.T) {
 		}},
 		{"as wanted, not ours: it is reported", func(s *site) {
 			got := s.mustAcquire("a", "tiny")
-			s.sim.Wipe(s.card())
-			foreign, err := s.sim.Foreign(got.Place)
+			s.sim.RemoveUnused(s.card())
+			foreign, err := s.sim.CreateForeign(got.Place)
 			if err != nil {
 				s.Fatal(err)
 			}
@@ -117,7 +117,7 @@ func TestReconcile(t *testing.T) {
 		}},
 		{"destroyed by others: it is made again when its server has ended", func(s *site) {
 			got := s.mustAcquire("a", "tiny")
-			s.sim.Wipe(s.card())
+			s.sim.RemoveUnused(s.card())
 			s.loses(got)
 			s.none()
 			got.Release(false)
@@ -127,14 +127,14 @@ func TestReconcile(t *testing.T) {
 			s.release("a")
 			s.settle()
 			inv, _ := s.sim.Inventory(s.Context())
-			p := inv.Cards[0].Profiles[4]
-			if _, err := s.sim.Foreign(gpu.Place{Card: s.card(), ID: p.ID, Size: p.Size}); err != nil {
+			p := inv.GPUs[0].Profiles[4]
+			if _, err := s.sim.CreateForeign(gpu.Placement{GPU: s.card(), ID: p.ID, Size: p.Size}); err != nil {
 				s.Fatal(err)
 			}
 			s.settle()
 			s.apply(claim("acme", "a", manifest.SliceClaim{Profile: small}))
 			s.expect("a", "pending", "no card has room")
-			s.sim.Wipe(s.card())
+			s.sim.RemoveUnused(s.card())
 			s.one("a")
 		}},
 		{"ours, another profile is wanted: the old one goes first", func(s *site) {
@@ -172,7 +172,7 @@ func TestReconcile(t *testing.T) {
 			b := s.expect("a", "ready", "")
 			s.halt()
 			s.release("a")
-			s.sim.Wipe(s.card())
+			s.sim.RemoveUnused(s.card())
 			h := &holding{claimID: claimID{"acme", "a"}, Place: *b.Placement, Old: true}
 			s.take(s.Context(), step{holding: h, fence: s.cluster.st.View().Index()})
 			s.none()
@@ -185,8 +185,8 @@ func TestReconcile(t *testing.T) {
 			s.expect("b", "pending", "no card has room")
 			time.Sleep(10 * time.Minute)
 			s.expect("b", "pending", "no card has room")
-			if o, _ := s.offered(); len(o.Cards[0].Instances) != 1 {
-				s.Errorf("nobody sees the instance that is stuck: %+v", o.Cards[0])
+			if o, _ := s.offered(); len(o.GPUs[0].Instances) != 1 {
+				s.Errorf("nobody sees the instance that is stuck: %+v", o.GPUs[0])
 			}
 			end()
 			time.Sleep(5 * time.Minute)
@@ -195,7 +195,7 @@ func TestReconcile(t *testing.T) {
 		{"the card fails: lost, until the node is stopped and started", func(s *site) {
 			got := s.mustAcquire("a", "tiny")
 			time.Sleep(lookEvery / 2)
-			s.sim.Report(gpu.Event{Card: s.card(), XID: 79, Fatal: true, Detail: "GPU has fallen off the bus"})
+			s.sim.ReportEvent(gpu.Event{GPU: s.card(), XID: 79, Fatal: true, Detail: "GPU has fallen off the bus"})
 			s.loses(got)
 			b := s.expect("a", "lost", "out of service (XID 79")
 			got.Release(false)
@@ -213,7 +213,7 @@ func TestReconcile(t *testing.T) {
 			}
 		}},
 		{"the card fails: a crash does not bring it back, a new boot does", func(s *site) {
-			s.sim.Report(gpu.Event{Card: s.card(), XID: 79, Fatal: true})
+			s.sim.ReportEvent(gpu.Event{GPU: s.card(), XID: 79, Fatal: true})
 			s.expect("a", "lost", "out of service")
 			s.crash(func() {})
 			s.expect("a", "lost", "out of service")
@@ -223,7 +223,7 @@ func TestReconcile(t *testing.T) {
 		{"the driver does not answer: servers go on, and nobody pays", func(s *site) {
 			got := s.mustAcquire("a", "tiny")
 			for range 10 { // pauses grow from 1 s to 5 min
-				s.sim.Fail(gputest.List, gpu.ErrTimeout)
+				s.sim.FailNext(gputest.List, gpu.ErrTimeout)
 			}
 			time.Sleep(15 * time.Minute)
 			if got.ended() {
@@ -265,7 +265,7 @@ func TestReconcile(t *testing.T) {
 		}},
 		{"the card fails without an event: looking finds it", func(s *site) {
 			got := s.mustAcquire("a", "tiny")
-			s.sim.Lose(s.card(), "no answer")
+			s.sim.FailGPU(s.card(), "no answer")
 			time.Sleep(lookEvery + maxFaults*time.Second)
 			s.loses(got)
 			s.expect("a", "lost", "no answer")

@@ -43,7 +43,7 @@ func (k *Manager) beat() (due []*meter) {
 		return nil
 	}
 	for _, h := range k.holdings {
-		if h.Place.Card == "" {
+		if h.Place.GPU == "" {
 			k.measure(h, k.now())
 		}
 	}

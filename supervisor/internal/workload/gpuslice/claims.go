@@ -82,11 +82,11 @@ func stands(b command.BindSlice) bool {
 }
 
 // hold begins to have a place for a claim. k.mu is held.
-func (k *Manager) hold(id claimID, p gpu.Place, exclusive bool) {
+func (k *Manager) hold(id claimID, p gpu.Placement, exclusive bool) {
 	h := &holding{claimID: id, Place: p, Exclusive: exclusive, profile: p.Profile}
 	k.holdings = append(k.holdings, h)
 	switch {
-	case p.Card == "":
+	case p.GPU == "":
 		h.ready = true
 		k.measure(h, k.now())
 	case k.cfg.Driver == nil:
@@ -157,15 +157,15 @@ func (k *Manager) lacks(view *state.View, labels map[string]string) string {
 
 // place finds a place for a claim, or says why there is none. The tenant reads that, so it
 // names nobody else's claims. k.mu is held.
-func (k *Manager) place(b *command.BindSlice, w gpu.Want) {
+func (k *Manager) place(b *command.BindSlice, w gpu.Request) {
 	p, err := gpu.Fit(k.inventory(), k.taken(), w)
-	var why *gpu.Misfit
+	var why *gpu.FitError
 	switch {
-	case errors.As(err, &why) && !why.Never:
+	case errors.As(err, &why) && !why.Permanent:
 		b.Reason = why.Reason + "; `bulkhead gpu plan` tells an operator what would have to move or end"
 	case err != nil:
 		b.Reason = err.Error()
-	case p.Card == "":
+	case p.GPU == "":
 		b.Placement, b.State = &p, "ready"
 	default:
 		b.Placement, b.State = &p, "bound"

@@ -86,7 +86,7 @@ type world struct {
 	*life
 	cluster *oneNode
 	sim     *gputest.Sim
-	foreign map[string]gpu.Place // instances of others, by UUID
+	foreign map[string]gpu.Placement // instances of others, by UUID
 
 	mu     sync.Mutex
 	wrong  error
@@ -103,7 +103,7 @@ type booked struct {
 
 type placed struct {
 	at time.Time
-	gpu.Place
+	gpu.Placement
 }
 
 func (w *world) fault(format string, args ...any) {
@@ -115,7 +115,7 @@ func (w *world) fault(format string, args ...any) {
 func newWorld(dir string) *world {
 	w := &world{
 		cluster: &oneNode{st: state.New()}, sim: gputest.New("n1", "H200"),
-		foreign: map[string]gpu.Place{}, books: map[string][]booked{}, places: map[string][]placed{},
+		foreign: map[string]gpu.Placement{}, books: map[string][]booked{}, places: map[string][]placed{},
 	}
 	w.propose(&command.Apply{Upsert: []manifest.Object{tenant("acme")}})
 	w.begin(dir)
@@ -136,7 +136,7 @@ func (w *world) begin(dir string) {
 	}
 	l := &life{world: w, dir: dir, ended: make(chan struct{}), dead: make(chan struct{})}
 	l.Manager, err = Open(Config{
-		Node: "n1", Cluster: mortalCluster{w.cluster, l}, Driver: mortalDriver{w.sim, l}, Host: gpu.Share{CPUMilli: 8000, MemoryBytes: 16 << 30},
+		Node: "n1", Cluster: mortalCluster{w.cluster, l}, Driver: mortalDriver{w.sim, l}, Host: gpu.Resources{CPUMilli: 8000, MemoryBytes: 16 << 30},
 		BootID: inv.Boot, Dir: dir, Charge: l.charge, Clock: bubbleClock{time.Date(2000, 1, 1, 0, 0, 0, 0, time.UTC)},
 	})
 	if err != nil {
@@ -161,13 +161,13 @@ func (w *world) perform(a act) {
 	case "serve":
 		l.servers.Go(func() { l.serve(a.Claim, a.Pause/2, a.Kill%2 == 0) })
 	case "foreign":
-		p := gputest.Cards("n1", "H200")[0].Profiles[2]
-		at := gpu.Place{Card: w.uuid(), ID: p.ID, Size: p.Size, Start: p.Starts[a.Kill%2]}
-		if in, err := w.sim.Foreign(at); err == nil { // else there is no room
+		p := gputest.Devices("n1", "H200")[0].Profiles[2]
+		at := gpu.Placement{GPU: w.uuid(), ID: p.ID, Size: p.Size, Start: p.Starts[a.Kill%2]}
+		if in, err := w.sim.CreateForeign(at); err == nil { // else there is no room
 			w.foreign[in.UUID] = at
 		}
 	case "wipe":
-		w.sim.Wipe(w.uuid())
+		w.sim.RemoveUnused(w.uuid())
 	case "refuse":
 		w.mu.Lock()
 		w.refuse = !w.refuse
@@ -186,7 +186,7 @@ func (w *world) perform(a act) {
 	}
 }
 
-func (w *world) uuid() string { return gputest.Cards("n1", "H200")[0].UUID }
+func (w *world) uuid() string { return gputest.Devices("n1", "H200")[0].UUID }
 
 // bury waits for the end of a dead supervisor's goroutines, and of its servers.
 func (w *world) bury(l *life) {
@@ -344,10 +344,10 @@ func (d mortalDriver) Inventory(ctx context.Context) (inv gpu.Inventory, err err
 	return inv, d.reach(func() error { inv, err = d.Sim.Inventory(ctx); return err })
 }
 
-func (d mortalDriver) Ensure(ctx context.Context, p gpu.Place, fence uint64) (in gpu.Instance, err error) {
+func (d mortalDriver) Ensure(ctx context.Context, p gpu.Placement, fence uint64) (in gpu.Instance, err error) {
 	return in, d.reach(func() error { in, err = d.Sim.Ensure(ctx, p, fence); return err })
 }
 
-func (d mortalDriver) Remove(ctx context.Context, p gpu.Place, uuid string, fence uint64) error {
+func (d mortalDriver) Remove(ctx context.Context, p gpu.Placement, uuid string, fence uint64) error {
 	return d.reach(func() error { return d.Sim.Remove(ctx, p, uuid, fence) })
 }

@@ -118,7 +118,7 @@ func (s *site) boot() string {
 func (s *site) start() {
 	s.Helper()
 	cfg := Config{
-		Node: "n1", Cluster: s.cluster, Host: gpu.Share{CPUMilli: 8000, MemoryBytes: 16 << 30}, Dir: s.dir, BootID: s.boot(),
+		Node: "n1", Cluster: s.cluster, Host: gpu.Resources{CPUMilli: 8000, MemoryBytes: 16 << 30}, Dir: s.dir, BootID: s.boot(),
 		Clock: bubbleClock{time.Date(2000, 1, 1, 0, 0, 0, 0, time.UTC)}, Charge: s.book, Log: zaptest.NewLogger(s, zaptest.Level(zap.ErrorLevel)),
 	}
 	if s.sim != nil {

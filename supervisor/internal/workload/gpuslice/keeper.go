@@ -33,10 +33,10 @@ type Cluster interface {
 type Config struct {
 	Node    string
 	Cluster Cluster
-	Driver  gpu.Driver // nil = the node has no GPU
-	Host    gpu.Share  // what the node offers to all model servers together
-	BootID  string     // the kernel's boot id
-	Dir     string     // for the node's own record; it is created
+	Driver  gpu.Driver    // nil = the node has no GPU
+	Host    gpu.Resources // what the node offers to all model servers together
+	BootID  string        // the kernel's boot id
+	Dir     string        // for the node's own record; it is created
 
 	// Charge hands held time to the tenant's worker. It returns nil once the worker has it
 	// on disk. The same interval may come twice, with the same ID.

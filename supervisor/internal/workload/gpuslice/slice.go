@@ -11,7 +11,7 @@ import (
 
 // Slice is a slice that is lent to a model server.
 type Slice struct {
-	Place   gpu.Place
+	Place   gpu.Placement
 	UUID    string   // of the MIG instance or whole card, for gpu.Driver.Sample; empty = no GPU
 	Devices []string // the nodes in /dev that the server needs, and may have
 
@@ -39,7 +39,7 @@ func (k *Manager) Acquire(ctx context.Context, tenant bulkhead.TenantID, claim, 
 				err = ctx.Err()
 			}
 		}
-		return nil, bulkhead.E(bulkhead.CodeSliceUnavailable, bulkhead.CodeSliceUnavailable.Sentence()).With(fmt.Errorf("slice of %s: %w", id, err))
+		return nil, bulkhead.NewError(bulkhead.CodeSliceUnavailable, bulkhead.CodeSliceUnavailable.Message()).WithCause(fmt.Errorf("slice of %s: %w", id, err))
 	}
 }
 
@@ -63,7 +63,7 @@ func (k *Manager) lend(id claimID, model string) (*Slice, <-chan struct{}, error
 	case h.server != nil:
 		return nil, nil, fmt.Errorf("the server of model %s runs on it", h.server.model)
 	}
-	if h.Place.Card == "" { // else the next look measures it
+	if h.Place.GPU == "" { // else the next look measures it
 		k.measure(h, k.now())
 	}
 	h.server = &Slice{

@@ -40,7 +40,7 @@ func (k *Manager) plan() (steps []step, wait time.Duration) {
 	busy := map[string]bool{}
 	fence := k.cfg.Cluster.State().View().Index()
 	for _, h := range k.holdings {
-		if h.Place.Card == "" || busy[h.Place.Card] {
+		if h.Place.GPU == "" || busy[h.Place.GPU] {
 			continue
 		}
 		if left := time.Until(h.retry); left > 0 {
@@ -50,7 +50,7 @@ func (k *Manager) plan() (steps []step, wait time.Duration) {
 		if s := k.next(h); s != nil {
 			s.fence = fence
 			steps = append(steps, *s)
-			busy[h.Place.Card] = true
+			busy[h.Place.GPU] = true
 		}
 	}
 	return steps, wait
@@ -59,7 +59,7 @@ func (k *Manager) plan() (steps []step, wait time.Duration) {
 // next returns the next step of a holding with a card, nil if it has what it wants or can
 // only wait. k.mu is held.
 func (k *Manager) next(h *holding) *step {
-	c := k.card(h.Place.Card)
+	c := k.card(h.Place.GPU)
 	switch {
 	case k.failed[c.UUID] != "" && !h.Old:
 		k.lose(h, k.failed[c.UUID])
@@ -73,7 +73,7 @@ func (k *Manager) next(h *holding) *step {
 		k.lose(h, "card "+c.UUID+" has left MIG mode; `bulkhead gpu prepare`, run as root, brings it back")
 	case h.Place.Size == 0:
 		h.profile = c.Model
-		k.good(h, c.UUID, devices.Card(c.Minor))
+		k.good(h, c.UUID, devices.GPUFiles(c.Minor))
 	default:
 		return k.build(c, h)
 	}
@@ -82,7 +82,7 @@ func (k *Manager) next(h *holding) *step {
 
 // dismantle leads an old holding to its end. Instances of others at its place are left
 // alone. k.mu is held.
-func (k *Manager) dismantle(c gpu.Card, h *holding) *step {
+func (k *Manager) dismantle(c gpu.Device, h *holding) *step {
 	if h.server != nil {
 		return nil // it is ending
 	}
@@ -96,7 +96,7 @@ func (k *Manager) dismantle(c gpu.Card, h *holding) *step {
 }
 
 // build leads a holding to its MIG instance. k.mu is held.
-func (k *Manager) build(c gpu.Card, h *holding) *step {
+func (k *Manager) build(c gpu.Device, h *holding) *step {
 	i := slices.IndexFunc(c.Instances, h.at)
 	switch {
 	case h.ready && (i < 0 || c.Instances[i].UUID != h.UUID):
@@ -152,11 +152,11 @@ func (k *Manager) take(ctx context.Context, s step) {
 	s.failures++
 	s.retry = time.Now().Add(pause(s.failures))
 	why := explain(err, s.remove)
-	k.cfg.Log.Warn("change a MIG instance", zap.Stringer("claim", s), zap.String("card", s.Place.Card),
+	k.cfg.Log.Warn("change a MIG instance", zap.Stringer("claim", s), zap.String("card", s.Place.GPU),
 		zap.Int("start", s.Place.Start), zap.Int("failures", s.failures), zap.String("cause", why))
 	switch {
 	case errors.Is(err, gpu.ErrLost):
-		k.fail(s.Place.Card, err.Error())
+		k.fail(s.Place.GPU, err.Error())
 	case s.failures > 1 && !s.Old: // one may pass
 		k.lose(s.holding, why)
 	}
@@ -180,7 +180,7 @@ func explain(err error, in *gpu.Instance) string {
 	switch {
 	case errors.Is(err, gpu.ErrDenied):
 		return err.Error() + "; `bulkhead gpu prepare`, run as root, gives it"
-	case errors.Is(err, gpu.ErrNoRoom):
+	case errors.Is(err, gpu.ErrNoCapacity):
 		return err.Error() + "; remove the MIG instances of others, or delete the claim and create it again"
 	case errors.Is(err, gpu.ErrInUse) && in != nil:
 		return err.Error() + ": " + holders(in.Devices)

@@ -26,7 +26,7 @@ type job struct {
 	name    string // of the model
 	spec    *manifest.Model
 	weights *manifest.Weights
-	place   gpu.Place
+	place   gpu.Placement
 }
 
 // threads returns the number of cores of the slice. Engines must know it: with more threads
@@ -54,7 +54,7 @@ func (j *job) command(folders []string) (argv, env, read []string, err error) {
 	switch j.spec.Engine {
 	case "llama.cpp":
 		argv = []string{"llama-server", "-m", j.gguf(), "--host", control.ModelSocket, "--alias", j.name, "-t", j.threads(), "-c", length}
-		if j.place.Card != "" {
+		if j.place.GPU != "" {
 			argv = append(argv, "-ngl", "999")
 		}
 		env = []string{

@@ -247,7 +247,7 @@ func (s *server) over(ran time.Duration, err error) {
 	now, pause := time.Now(), lackPause
 	s.refusal = bulkhead.AsError(err)
 	if s.lacks = s.refusal.Kind == bulkhead.Unavailable; !s.lacks {
-		s.refusal = bulkhead.E(bulkhead.CodeModelFailed, bulkhead.CodeModelFailed.Sentence()).With(err)
+		s.refusal = bulkhead.NewError(bulkhead.CodeModelFailed, bulkhead.CodeModelFailed.Message()).WithCause(err)
 		pause, s.final = s.restarts.failed(now, ran)
 	}
 	s.pause = now.Add(pause)

@@ -132,7 +132,7 @@ func (m *Manager) Connect(ctx context.Context, tenant bulkhead.TenantID, model s
 	m.Sync() // the worker may have heard of a change first
 	s := m.server(tenant, model)
 	if s == nil {
-		return nil, bulkhead.E(bulkhead.CodeModelFailed, "The hosted model is not on this node.")
+		return nil, bulkhead.NewError(bulkhead.CodeModelFailed, "The hosted model is not on this node.")
 	}
 	return s.connect(ctx)
 }

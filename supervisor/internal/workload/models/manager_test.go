@@ -96,7 +96,7 @@ func newNode(t testing.TB, cfg models.Config) *node {
 		}
 	}
 	keeper, err := gpuslice.Open(gpuslice.Config{
-		Node: "n1", Cluster: n, Host: gpu.Share{CPUMilli: 4000, MemoryBytes: 4 << 30}, BootID: "b", Dir: filepath.Join(dir, "slices"),
+		Node: "n1", Cluster: n, Host: gpu.Resources{CPUMilli: 4000, MemoryBytes: 4 << 30}, BootID: "b", Dir: filepath.Join(dir, "slices"),
 		Charge: func(context.Context, bulkhead.TenantID, control.SliceUsage) error { return nil },
 	})
 	if err != nil {

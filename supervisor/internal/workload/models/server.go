@@ -149,7 +149,7 @@ func (s *server) connect(ctx context.Context) (*os.File, error) {
 		}
 		s.mu.Lock()
 		if err := ctx.Err(); err != nil {
-			return nil, bulkhead.E(bulkhead.CodeModelStarting, bulkhead.CodeModelStarting.Sentence()).With(err)
+			return nil, bulkhead.NewError(bulkhead.CodeModelStarting, bulkhead.CodeModelStarting.Message()).WithCause(err)
 		}
 	}
 }

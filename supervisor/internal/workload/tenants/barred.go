@@ -25,7 +25,7 @@ var (
 	}
 )
 
-var errErased = bulkhead.E(bulkhead.CodeTenantErased, "The tenant's data is being destroyed.")
+var errErased = bulkhead.NewError(bulkhead.CodeTenantErased, "The tenant's data is being destroyed.")
 
 // moveTime is how long requests are refused after Release. If the tenant is still
 // assigned to this node then, the move has failed and the tenant is served here again.

@@ -113,7 +113,7 @@ func (m *Manager) resident(id bulkhead.TenantID) (*resident, error) {
 	}
 	t, ok := m.env.cluster.State().View().Tenant(id)
 	if !ok {
-		return nil, bulkhead.E(bulkhead.CodeTenantNotFound, "The tenant does not exist.")
+		return nil, bulkhead.NewError(bulkhead.CodeTenantNotFound, "The tenant does not exist.")
 	}
 	out := m.cfg.Egress
 	if m.cfg.Hosted != nil {

@@ -42,7 +42,7 @@ var errWaiting = &bulkhead.Error{
 	Message: "The tenant is starting and too many requests wait for it. Try again.", RetryAfter: time.Second,
 }
 
-var errSuspended = bulkhead.E(bulkhead.CodeTenantSuspended, "The tenant is suspended.")
+var errSuspended = bulkhead.NewError(bulkhead.CodeTenantSuspended, "The tenant is suspended.")
 
 var errClosing = &bulkhead.Error{
 	Kind: bulkhead.Unavailable, Code: bulkhead.CodeShuttingDown, Message: "The gateway is shutting down. Try again.", RetryAfter: time.Second,

@@ -244,7 +244,7 @@ func fatal(payload []byte) error {
 	cut := func(s string) string { return s[:min(len(s), maxFatalText)] }
 	err = fmt.Errorf("worker cannot serve: %q: %q", cut(m.Reason), cut(m.Detail))
 	if m.Reason == string(bulkhead.CodeLogDamaged) {
-		return bulkhead.E(bulkhead.CodeLogDamaged, bulkhead.CodeLogDamaged.Sentence()).With(err)
+		return bulkhead.NewError(bulkhead.CodeLogDamaged, bulkhead.CodeLogDamaged.Message()).WithCause(err)
 	}
 	return err
 }

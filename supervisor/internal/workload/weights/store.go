@@ -104,14 +104,14 @@ func (s *Store) Open(ctx context.Context, tenant bulkhead.TenantID, name string,
 // are none, or the tenant ends.
 func find(view *state.View, tenant bulkhead.TenantID, name string) (bulkhead.TenantID, *manifest.Weights, error) {
 	if t, ok := view.Tenant(tenant); !ok || t.Erasing {
-		return "", nil, bulkhead.E(bulkhead.CodeTenantNotFound, "The tenant does not exist.")
+		return "", nil, bulkhead.NewError(bulkhead.CodeTenantNotFound, "The tenant does not exist.")
 	}
 	for _, owner := range []bulkhead.TenantID{tenant, ""} {
 		if o, _, ok := view.Object(manifest.Ref{Kind: manifest.KindWeights, Tenant: owner, Name: name}); ok {
 			return owner, o.Spec.(*manifest.Weights), nil
 		}
 	}
-	return "", nil, bulkhead.E(bulkhead.CodeObjectNotFound, fmt.Sprintf("There are no weights %.63q.", name))
+	return "", nil, bulkhead.NewError(bulkhead.CodeObjectNotFound, fmt.Sprintf("There are no weights %.63q.", name))
 }
 
 // digest names the content of weights: 32 hex digits.

@@ -1,4 +1,4 @@
-package bulkhead_test
+package sse_test
 
 import (
 	"encoding/json"
@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/bulkhead-ai/bulkhead"
+	"github.com/bulkhead-ai/bulkhead/plugins/sse"
 )
 
 func TestStartedStreamsEndInTheirOwnForm(t *testing.T) {
@@ -15,9 +16,9 @@ func TestStartedStreamsEndInTheirOwnForm(t *testing.T) {
 		bulkhead.OpenAI:    `data: {"error":{"message":"m","type":"server_error","param":null,"code":"upstream_interrupted","request_id":"req_1"}}` + "\n\n",
 		bulkhead.Anthropic: "event: error\n" + `data: {"type":"error","error":{"type":"api_error","message":"m","details":{"error_code":"upstream_interrupted"}},"request_id":"req_1"}` + "\n\n",
 	} {
-		s := bulkhead.Started{Format: shape, Request: "req_1"}
-		s.Sent([]byte("data: {}\n\n"))
-		if got := string(s.Fail(e)); got != want {
+		s := sse.ErrorWriter{Format: shape, Request: "req_1"}
+		s.Observe([]byte("data: {}\n\n"))
+		if got := string(s.ErrorEvents(e)); got != want {
 			t.Errorf("shape %d: %s", shape, got)
 		}
 	}
@@ -65,11 +66,11 @@ func TestFailedResponse(t *testing.T) {
 			`data: {` + trap + `, "item_id": "msg_1", "sequence_number": 2, "type": "response.output_text.delta"}` + "\n\n",
 		},
 	} {
-		s := bulkhead.Started{Format: bulkhead.OpenAIResponses, Request: "req_1"}
+		s := sse.ErrorWriter{Format: bulkhead.OpenAIResponses, Request: "req_1"}
 		for _, p := range sent {
-			s.Sent([]byte(p))
+			s.Observe([]byte(p))
 		}
-		got := parse(t, s.Fail(e))
+		got := parse(t, s.ErrorEvents(e))
 		if len(got) != 2 || got[0].Type != "response.failed" || got[0].Sequence != 3 || got[1].Type != "error" || got[1].Sequence != 4 {
 			t.Fatalf("%s: %+v", name, got)
 		}
@@ -85,9 +86,9 @@ func TestFailedResponse(t *testing.T) {
 
 // TestFailedBeforeAResponse: SDKs want a response to begin before it fails.
 func TestFailedBeforeAResponse(t *testing.T) {
-	s := bulkhead.Started{Format: bulkhead.OpenAIResponses, Request: "req_1"}
-	s.Sent([]byte(": keep-alive\n\n"))
-	got := parse(t, s.Fail(bulkhead.AsError(nil)))
+	s := sse.ErrorWriter{Format: bulkhead.OpenAIResponses, Request: "req_1"}
+	s.Observe([]byte(": keep-alive\n\n"))
+	got := parse(t, s.ErrorEvents(bulkhead.AsError(nil)))
 	if len(got) != 3 || got[0].Type != "response.created" || got[0].Response.ID != "resp_1" || got[0].Response.Error != nil || got[1].Response.ID != "resp_1" || got[2].Sequence != 2 {
 		t.Errorf("%+v", got)
 	}
@@ -108,10 +109,10 @@ func TestWordsOfFailedResponses(t *testing.T) {
 		bulkhead.CodeContextLengthExceeded:  "context_length_exceeded",
 		bulkhead.CodeWorkerDraining:         "server_error",
 	} {
-		s := bulkhead.Started{Format: bulkhead.OpenAIResponses, Request: "req_1"}
-		e := bulkhead.E(code, "m.")
+		s := sse.ErrorWriter{Format: bulkhead.OpenAIResponses, Request: "req_1"}
+		e := bulkhead.NewError(code, "m.")
 		e.RetryAfter = 1500 * time.Millisecond
-		got := parse(t, s.Fail(e))[1].Response.Error
+		got := parse(t, s.ErrorEvents(e))[1].Response.Error
 		if got.Code != want || strings.HasSuffix(got.Message, " Try again in 1.5s.") != (want == "rate_limit_exceeded") {
 			t.Errorf("%s: %+v, want %s", code, got, want)
 		}

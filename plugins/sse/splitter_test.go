@@ -1,4 +1,4 @@
-package provider
+package sse
 
 import (
 	"bytes"
@@ -38,7 +38,7 @@ func TestEvents(t *testing.T) {
 }
 
 func split(in []byte, size int) (out, flush string, err error) {
-	var e Events
+	var e Splitter
 	var b strings.Builder
 	for len(in) > 0 && err == nil {
 		n := min(size, len(in))
@@ -58,15 +58,15 @@ func split(in []byte, size int) (out, flush string, err error) {
 func TestEventTooLong(t *testing.T) {
 	t.Parallel()
 	good := "data: 1\n\n"
-	fits := "data: " + strings.Repeat("x", MaxEvent-len("data: \n\n")) + "\n\n"
+	fits := "data: " + strings.Repeat("x", MaxEventSize-len("data: \n\n")) + "\n\n"
 	for _, size := range []int{8 << 20} {
-		if out, _, err := split([]byte(good+fits+good), size); err != nil || len(out) != 2*len(good)+MaxEvent {
+		if out, _, err := split([]byte(good+fits+good), size); err != nil || len(out) != 2*len(good)+MaxEventSize {
 			t.Errorf("chunks of %d: an event of 32 MiB: %d bytes, %v", size, len(out), err)
 		}
 		if out, _, err := split([]byte(good+"x"+fits+good), size); !errors.Is(err, ErrEventTooLong) || out != good {
 			t.Errorf("chunks of %d: an event of 32 MiB + 1: %d bytes, %v", size, len(out), err)
 		}
-		if _, _, err := split([]byte(strings.Repeat("x", MaxEvent+1)), size); !errors.Is(err, ErrEventTooLong) {
+		if _, _, err := split([]byte(strings.Repeat("x", MaxEventSize+1)), size); !errors.Is(err, ErrEventTooLong) {
 			t.Errorf("chunks of %d: an endless line: %v", size, err)
 		}
 	}
@@ -97,18 +97,18 @@ func FuzzEvents(f *testing.F) {
 
 func TestParseEvent(t *testing.T) {
 	for in, want := range map[string]Event{
-		"data: {}\n\n":                  {Data: []byte("{}"), HasData: true, Fields: true},
-		"data:{}\r\n\r\n":               {Data: []byte("{}"), HasData: true, Fields: true},
-		"event: a\ndata:  x\n\n":        {Name: []byte("a"), Data: []byte(" x"), HasData: true, Fields: true},
-		"data: 1\ndata: 2\n\n":          {Data: []byte("1\n2"), HasData: true, Fields: true},
-		"data\n\n":                      {HasData: true, Fields: true},
+		"data: {}\n\n":                  {Data: []byte("{}"), HasData: true, HasFields: true},
+		"data:{}\r\n\r\n":               {Data: []byte("{}"), HasData: true, HasFields: true},
+		"event: a\ndata:  x\n\n":        {Name: []byte("a"), Data: []byte(" x"), HasData: true, HasFields: true},
+		"data: 1\ndata: 2\n\n":          {Data: []byte("1\n2"), HasData: true, HasFields: true},
+		"data\n\n":                      {HasData: true, HasFields: true},
 		": c\n\n":                       {},
 		"\n":                            {},
-		"event: ping\n\n":               {Name: []byte("ping"), Fields: true},
-		"id: 1\nretry: 2\ndatax: 3\n\n": {Fields: true},
+		"event: ping\n\n":               {Name: []byte("ping"), HasFields: true},
+		"id: 1\nretry: 2\ndatax: 3\n\n": {HasFields: true},
 	} {
 		got := ParseEvent([]byte(in))
-		if string(got.Name) != string(want.Name) || string(got.Data) != string(want.Data) || got.HasData != want.HasData || got.Fields != want.Fields {
+		if string(got.Name) != string(want.Name) || string(got.Data) != string(want.Data) || got.HasData != want.HasData || got.HasFields != want.HasFields {
 			t.Errorf("%q: %+v, want %+v", in, got, want)
 		}
 	}
@@ -119,7 +119,7 @@ func BenchmarkEvents(b *testing.B) {
 	batch := bytes.Repeat(event, 100)
 	b.SetBytes(int64(len(batch)))
 	b.ReportAllocs()
-	var e Events
+	var e Splitter
 	for b.Loop() {
 		if _, err := e.Feed(batch); err != nil {
 			b.Fatal(err)

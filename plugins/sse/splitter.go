@@ -1,20 +1,22 @@
-package provider
+package sse
 
 import (
 	"bytes"
 	"errors"
 	"strings"
+
+	"github.com/bulkhead-ai/bulkhead/plugins/rawjson"
 )
 
-// MaxEvent is the longest server-sent event that is carried, in bytes with its
+// MaxEventSize is the longest server-sent event that is carried, in bytes with its
 // blank line: pictures come in one. openai-go fails on longer lines, and a provider
 // that sends an endless line must not fill the worker's memory.
-const MaxEvent = 32 << 20
+const MaxEventSize = 32 << 20
 
 // usualEvent is the size in bytes up to which buffers are kept for the next event.
 const usualEvent = 256 << 10
 
-// ErrEventTooLong says that a provider sent an event of more than MaxEvent bytes.
+// ErrEventTooLong says that a provider sent an event of more than MaxEventSize bytes.
 var ErrEventTooLong = errors.New("server-sent event longer than 32 MiB")
 
 const (
@@ -22,12 +24,12 @@ const (
 	doneMarker    = "[DONE]"
 )
 
-// Events cuts a byte stream into complete server-sent events, whose lines end
+// Splitter cuts a byte stream into complete server-sent events, whose lines end
 // in LF or CRLF. The bytes stay as they are, but for a byte order mark at the
 // start, which some SDKs take for part of the first field. How the stream is
 // chunked never changes what comes out. The zero value is ready; an Events
 // belongs to one goroutine.
-type Events struct {
+type Splitter struct {
 	buf     []byte // the incomplete event, from off on
 	off     int    // bytes of buf that the last Feed handed out
 	line    int    // where the line that is being read starts, in buf[off:]
@@ -40,7 +42,7 @@ type Events struct {
 // complete now, one after the other; nil when none is. The slice may share
 // memory with p and is valid until the next call. After ErrEventTooLong, which
 // comes with the events before the long one, every call fails.
-func (e *Events) Feed(p []byte) ([]byte, error) {
+func (e *Splitter) Feed(p []byte) ([]byte, error) {
 	if e.err != nil {
 		return nil, e.err
 	}
@@ -77,7 +79,7 @@ func (e *Events) Feed(p []byte) ([]byte, error) {
 }
 
 // start strips a byte order mark; more says that too few bytes are known.
-func (e *Events) start(p []byte) (rest []byte, more bool) {
+func (e *Splitter) start(p []byte) (rest []byte, more bool) {
 	if len(e.buf) > 0 {
 		p = append(e.buf, p...)
 		e.buf = nil
@@ -92,7 +94,7 @@ func (e *Events) start(p []byte) (rest []byte, more bool) {
 
 // cut finds the end of the last complete event of src and where the unfinished
 // line after it starts, relative to that end.
-func (e *Events) cut(src []byte) (end, line int) {
+func (e *Splitter) cut(src []byte) (end, line int) {
 	line = e.line
 	for from := e.seen; ; from = line {
 		n := bytes.IndexByte(src[from:], '\n')
@@ -101,7 +103,7 @@ func (e *Events) cut(src []byte) (end, line int) {
 		}
 		next := from + n + 1
 		if blank(src[line:next]) {
-			if next-end > MaxEvent {
+			if next-end > MaxEventSize {
 				break
 			}
 			end = next
@@ -109,7 +111,7 @@ func (e *Events) cut(src []byte) (end, line int) {
 		line = next
 	}
 	e.seen = len(src) - end
-	if len(src)-end > MaxEvent {
+	if len(src)-end > MaxEventSize {
 		e.err = ErrEventTooLong
 	}
 	return end, line - end
@@ -120,17 +122,17 @@ func blank(line []byte) bool {
 	return len(line) == 1 || len(line) == 2 && line[0] == '\r'
 }
 
-// Unfinished returns the size in bytes of the event that is not complete yet.
-func (e *Events) Unfinished() int { return len(e.buf) - e.off }
+// Buffered returns the size in bytes of the event that is not complete yet.
+func (e *Splitter) Buffered() int { return len(e.buf) - e.off }
 
 // Flush is called when the provider has ended the stream properly. It returns the last
 // event, completed by its blank line, if only line ends are missing. An event whose
 // data is neither a whole JSON object nor the end marker was cut, and is dropped.
-func (e *Events) Flush() []byte {
+func (e *Splitter) Flush() []byte {
 	tail := bytes.TrimRight(e.buf[e.off:], "\r\n")
 	e.buf, e.off, e.line, e.seen = nil, 0, 0, 0
 	last := ParseEvent(tail)
-	if !last.IsDone() && EachMember(last.Data, func([]byte, int, int) bool { return true }) != nil {
+	if !last.IsDone() && rawjson.EachMember(last.Data, func([]byte, int, int) bool { return true }) != nil {
 		return nil
 	}
 	return append(tail, "\n\n"...)
@@ -154,10 +156,10 @@ func CutEvent(p []byte) (event, rest []byte) {
 // Event is a server-sent event taken apart. Its slices share memory with it,
 // but for data of several lines.
 type Event struct {
-	Name    []byte // of the last "event:" line
-	Data    []byte // of the "data:" lines, joined by LF
-	HasData bool   // there was a "data:" line
-	Fields  bool   // there was a line that is neither a comment nor blank
+	Name      []byte // of the last "event:" line
+	Data      []byte // of the "data:" lines, joined by LF
+	HasData   bool   // there was a "data:" line
+	HasFields bool   // there was a line that is neither a comment nor blank
 }
 
 // IsDone reports whether the event is OpenAI's end marker.
@@ -181,7 +183,7 @@ func ParseEvent(event []byte) (e Event) {
 }
 
 func (e *Event) field(line []byte) {
-	e.Fields = true
+	e.HasFields = true
 	name, value, _ := bytes.Cut(line, []byte(":"))
 	value = bytes.TrimPrefix(value, []byte(" "))
 	switch string(name) {

@@ -1,4 +1,4 @@
-package provider
+package rawjson
 
 import (
 	"bytes"
@@ -8,8 +8,8 @@ import (
 	"github.com/bulkhead-ai/bulkhead"
 )
 
-// ErrJSON says that bytes which should be JSON are not.
-var ErrJSON = errors.New("malformed json")
+// ErrMalformed says that bytes which should be JSON are not.
+var ErrMalformed = errors.New("malformed json")
 
 // maxDepth bounds the nesting that Strings follows.
 const maxDepth = 64
@@ -21,26 +21,26 @@ const maxDepth = 64
 func EachMember(b []byte, f func(key []byte, start, end int) bool) error {
 	i := space(b, 0)
 	if i >= len(b) || b[i] != '{' {
-		return ErrJSON
+		return ErrMalformed
 	}
 	if i = space(b, i+1); i < len(b) && b[i] == '}' {
 		return nil
 	}
 	for {
 		if i >= len(b) || b[i] != '"' {
-			return ErrJSON
+			return ErrMalformed
 		}
 		end := skipString(b, i)
 		if end < 0 {
-			return ErrJSON
+			return ErrMalformed
 		}
 		key := unescaped(b[i:end])
 		if i = space(b, end); i >= len(b) || b[i] != ':' {
-			return ErrJSON
+			return ErrMalformed
 		}
 		start := space(b, i+1)
 		if end = skipValue(b, start); end < 0 {
-			return ErrJSON
+			return ErrMalformed
 		}
 		if !f(key, start, end) {
 			return nil
@@ -56,7 +56,7 @@ func EachMember(b []byte, f func(key []byte, start, end int) bool) error {
 func EachElement(b []byte, f func(value []byte) bool) error {
 	i := space(b, 0)
 	if i >= len(b) || b[i] != '[' {
-		return ErrJSON
+		return ErrMalformed
 	}
 	if i = space(b, i+1); i < len(b) && b[i] == ']' {
 		return nil
@@ -64,7 +64,7 @@ func EachElement(b []byte, f func(value []byte) bool) error {
 	for {
 		end := skipValue(b, i)
 		if end < 0 {
-			return ErrJSON
+			return ErrMalformed
 		}
 		if !f(b[i:end]) {
 			return nil
@@ -156,9 +156,9 @@ func String(raw []byte) (string, bool) {
 	return s, true
 }
 
-// Tokens reads a raw token count strictly: an integer of decimal digits within
+// TokenCount reads a raw token count strictly: an integer of decimal digits within
 // 0..bulkhead.MaxTokens. Signs, fractions, exponents and strings are not one.
-func Tokens(raw []byte) (int64, bool) {
+func TokenCount(raw []byte) (int64, bool) {
 	if len(raw) == 0 || len(raw) > 13 || raw[0] == '0' && len(raw) > 1 {
 		return 0, false
 	}

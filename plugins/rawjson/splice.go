@@ -1,4 +1,4 @@
-package provider
+package rawjson
 
 import (
 	"encoding/json"
@@ -40,9 +40,9 @@ func InsertMember(body []byte, name, value string) Edit {
 	return Edit{Start: at, End: at, Text: text}
 }
 
-// Without returns a copy of the JSON object in body, which was read before, without the
+// RemoveMember returns a copy of the JSON object in body, which was read before, without the
 // member name.
-func Without(body []byte, name string) []byte {
+func RemoveMember(body []byte, name string) []byte {
 	out := []byte{'{'}
 	_ = EachMember(body, func(key []byte, start, end int) bool {
 		if string(key) == name {

@@ -1,4 +1,4 @@
-package provider
+package rawjson
 
 import (
 	"encoding/json"
@@ -13,7 +13,7 @@ func TestTokens(t *testing.T) {
 		"0": 0, "7": 7, "1099511627776": 1 << 40,
 		"": -1, "-1": -1, "+1": -1, "01": -1, "1.0": -1, "1e3": -1, `"5"`: -1, "1099511627777": -1, "99999999999999999999": -1, "null": -1, "NaN": -1,
 	} {
-		if n, ok := Tokens([]byte(in)); ok != (want >= 0) || ok && n != want {
+		if n, ok := TokenCount([]byte(in)); ok != (want >= 0) || ok && n != want {
 			t.Errorf("%q: %d, %v", in, n, ok)
 		}
 	}

@@ -1,0 +1,121 @@
+package bulkhead
+
+import (
+	"encoding/json"
+	"strings"
+)
+
+// APIFormat identifies the API that a client speaks, and so the JSON format of its errors.
+type APIFormat uint8
+
+// The API formats.
+const (
+	OpenAI          APIFormat = iota // {"error":{"message","type","param","code","request_id"}}
+	Anthropic                        // {"type":"error","error":{"type","message"},"request_id"}
+	OpenAIResponses                  // like OpenAI, except for errors inside a stream and for UpstreamRefused
+)
+
+// responsesOverloaded is the code of the Responses API that makes Codex stop retrying and
+// suggest another model.
+const responsesOverloaded Code = "server_is_overloaded"
+
+// OpenAIErrorDetail is the "error" object of an error response in OpenAI's API.
+type OpenAIErrorDetail struct {
+	Message   string       `json:"message"`
+	Type      string       `json:"type"`
+	Param     *string      `json:"param"`
+	Code      *Code        `json:"code"`
+	RequestID RequestID    `json:"request_id,omitempty"`
+	Details   *gatewayCode `json:"details,omitempty"`
+}
+
+// openAIErrorBody is an error response in OpenAI's API.
+type openAIErrorBody struct {
+	Error OpenAIErrorDetail `json:"error"`
+}
+
+// anthropicErrorBody is an error response in Anthropic's API.
+type anthropicErrorBody struct {
+	Type      string               `json:"type"`
+	Error     anthropicErrorDetail `json:"error"`
+	RequestID RequestID            `json:"request_id,omitempty"`
+}
+
+// anthropicErrorDetail is the "error" object of an anthropicErrorBody.
+type anthropicErrorDetail struct {
+	Type    string       `json:"type"`
+	Message string       `json:"message"`
+	Details *gatewayCode `json:"details,omitempty"`
+}
+
+// gatewayCode carries Bulkhead's error code where the API has no code field, or where that field
+// must hold a code that the API defines.
+type gatewayCode struct {
+	ErrorCode Code `json:"error_code"`
+}
+
+// Body returns the JSON response body for e in the given format, without a trailing newline.
+func (e *Error) Body(format APIFormat, id RequestID) []byte {
+	if format == Anthropic {
+		detail := anthropicErrorDetail{Type: e.Kind.spec().anthropicType, Message: e.Message, Details: &gatewayCode{e.Code}}
+		return mustMarshal(anthropicErrorBody{Type: "error", Error: detail, RequestID: id})
+	}
+
+	detail := e.OpenAIDetail(id)
+	if format == OpenAIResponses && e.Kind == UpstreamRefused {
+		// Codex retries 30 times after a 5xx response with any other code.
+		detail.Code = new(responsesOverloaded)
+		detail.Details = &gatewayCode{e.Code}
+	}
+	return mustMarshal(openAIErrorBody{detail})
+}
+
+// OpenAIDetail returns e as the error object of OpenAI's API.
+func (e *Error) OpenAIDetail(id RequestID) OpenAIErrorDetail {
+	detail := OpenAIErrorDetail{Message: e.Message, Type: e.Kind.spec().openAIType, RequestID: id}
+	if e.Param != "" {
+		detail.Param = &e.Param
+	}
+	if e.Code != "" {
+		detail.Code = &e.Code
+	}
+	return detail
+}
+
+// ResponsesCode returns the code that OpenAI's Responses API uses for e in a failed response.
+// Agents act on it: Codex retries after server_error and rate_limit_exceeded, and stops after the
+// others (codex-rs/codex-api/src/sse/responses_error.rs).
+func (e *Error) ResponsesCode() Code {
+	switch e.Kind {
+	case RateLimited:
+		return "rate_limit_exceeded"
+	case QuotaExhausted:
+		return "insufficient_quota"
+	case UpstreamRefused:
+		if e.Code == CodeUpstreamQuotaExhausted {
+			return "insufficient_quota"
+		}
+		return responsesOverloaded
+	case Internal, Upstream, Unavailable, UpstreamTimeout:
+		if e.Code == CodeUpstreamOverloaded {
+			return responsesOverloaded
+		}
+		return "server_error"
+	case InvalidRequest:
+		code := string(e.Code)
+		definedByAPI := e.Code == CodeContextLengthExceeded || strings.Contains(code, "image") || strings.HasSuffix(code, "_policy")
+		if definedByAPI {
+			return e.Code
+		}
+	}
+	return "invalid_prompt"
+}
+
+// mustMarshal returns the JSON encoding of an error body, which cannot fail for these types.
+func mustMarshal(body any) []byte {
+	encoded, err := json.Marshal(body)
+	if err != nil {
+		panic("internal error: encode error body: " + err.Error())
+	}
+	return encoded
+}
