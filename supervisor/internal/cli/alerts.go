@@ -7,6 +7,7 @@ import (
 
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/client"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/wire"
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/cli/output"
 	"github.com/spf13/cobra"
 )
 
@@ -21,9 +22,9 @@ func (a *app) alertsCommand() *cobra.Command {
 			if err := a.do(cmd.Context(), client.Call{Method: http.MethodGet, Path: "/alerts", Query: query("tenant", tenant)}, &list); err != nil {
 				return err
 			}
-			t := table{columns: []string{"at", "tenant", "id", "rule", "seen_by", "unsent", "text"}}
+			t := output.NewTable("at", "tenant", "id", "rule", "seen_by", "unsent", "text")
 			for _, x := range list {
-				t.add(stamp(x.At), string(x.Tenant), x.ID, x.Rule, x.SeenBy, strings.Join(x.Unsent, " "), x.Text)
+				t.Add(stamp(x.At), string(x.Tenant), x.ID, x.Rule, x.SeenBy, strings.Join(x.Unsent, " "), x.Text)
 			}
 			return a.print(t, list)
 		},
@@ -64,7 +65,7 @@ func (a *app) usageDigestCommand() *cobra.Command {
 				return err
 			}
 			for line := range strings.Lines(d.Text) {
-				fmt.Fprintln(a.streams.Out, printable(strings.TrimSuffix(line, "\n")))
+				fmt.Fprintln(a.streams.Out, output.Printable(strings.TrimSuffix(line, "\n")))
 			}
 			return nil
 		},

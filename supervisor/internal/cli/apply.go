@@ -14,6 +14,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead/configs/manifest"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/client"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/wire"
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/cli/output"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/cli/teams"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/secrets/seal"
 	"github.com/spf13/cobra"
@@ -197,7 +198,7 @@ func locate(err error, docs []documents.Document) error {
 	for _, e := range p.Errors {
 		for _, d := range docs {
 			if field, ok := strings.CutPrefix(e.Location, d.Ref.String()+": "); ok {
-				found = append(found, d.At(field, printable(e.Message)))
+				found = append(found, d.At(field, output.Printable(e.Message)))
 			}
 		}
 	}
@@ -208,36 +209,36 @@ func locate(err error, docs []documents.Document) error {
 }
 
 func (a *app) printApplied(done wire.Applied) error {
-	out, err := a.output.or(tableOut, tableOut, jsonOut, yamlOut, csvOut)
+	out, err := a.standardFormat()
 	if err != nil {
 		return err
 	}
 	for _, w := range done.Warnings {
-		fmt.Fprintln(a.streams.Err, "bulkhead: warning: "+printable(w))
+		fmt.Fprintln(a.streams.Err, "bulkhead: warning: "+output.Printable(w))
 	}
-	t := table{columns: []string{"action", "kind", "tenant", "project", "name"}}
+	t := output.NewTable("action", "kind", "tenant", "project", "name")
 	for _, part := range []struct {
 		action string
 		refs   []manifest.Ref
 	}{{"created", done.Created}, {"updated", done.Updated}, {"pruned", done.Pruned}, {"unchanged", done.Unchanged}} {
 		for _, r := range part.refs {
-			t.add(part.action, string(r.Kind), string(r.Tenant), r.Project, r.Name)
+			t.Add(part.action, string(r.Kind), string(r.Tenant), r.Project, r.Name)
 		}
 	}
-	if out != tableOut {
+	if out != output.FormatTable {
 		return a.print(t, done)
 	}
-	return write(a.streams.Out, []byte(planText(done)))
+	return output.Write(a.streams.Out, []byte(planText(done)))
 }
 
 // planText is a plan for people: what changes, what follows from it, and the sums.
 func planText(done wire.Applied) string {
 	var b strings.Builder
 	for line := range strings.Lines(done.Plan.String()) {
-		b.WriteString(printable(strings.TrimSuffix(line, "\n")) + "\n")
+		b.WriteString(output.Printable(strings.TrimSuffix(line, "\n")) + "\n")
 	}
 	for _, effect := range done.Effects {
-		b.WriteString("! " + printable(effect) + "\n")
+		b.WriteString("! " + output.Printable(effect) + "\n")
 	}
 	fmt.Fprintf(&b, "%d created, %d updated, %d pruned, %d unchanged", len(done.Created), len(done.Updated), len(done.Pruned), len(done.Unchanged))
 	if done.DryRun {

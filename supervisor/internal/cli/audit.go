@@ -35,7 +35,7 @@ type auditFilter struct {
 func (a *app) auditCommand() *cobra.Command {
 	var f auditFilter
 	l := &lines{app: a, what: "audit trail", cells: auditCells}
-	l.columns = []string{"at", "seq", "phase", "action", "actor", "role", "address", "object", "result", "reason", "request", "log"}
+	l.Columns = []string{"at", "seq", "phase", "action", "actor", "role", "address", "object", "result", "reason", "request", "log"}
 	l.short = []string{"at", "action", "actor", "object", "result", "reason"}
 	c := &cobra.Command{
 		Use: "audit", Short: "Who did what, newest first; -o json prints one object a line", Args: noArgs,

@@ -14,6 +14,7 @@ import (
 
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/client"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/wire"
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/cli/output"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/iam/auditlog"
 	"github.com/bulkhead-ai/bulkhead/worker/durable"
 	"github.com/spf13/cobra"
@@ -88,7 +89,7 @@ func verdict(reports []auditlog.LogReport, ok bool) error {
 	for _, r := range reports {
 		ok = ok && r.OK
 		for _, f := range r.Findings {
-			lines = append(lines, fmt.Sprintf("log %s, records %d to %d: %s", r.Log, f.From, f.To, printable(f.Reason)))
+			lines = append(lines, fmt.Sprintf("log %s, records %d to %d: %s", r.Log, f.From, f.To, output.Printable(f.Reason)))
 		}
 	}
 	if ok {
@@ -97,14 +98,14 @@ func verdict(reports []auditlog.LogReport, ok bool) error {
 	return errors.New(strings.Join(append([]string{"the audit trail does not hold"}, lines...), "\n  "))
 }
 
-func verifyTable(reports []auditlog.LogReport) table {
-	t := table{columns: []string{"log", "ok", "records", "signed", "checkpoints", "first_damaged", "why"}}
+func verifyTable(reports []auditlog.LogReport) output.Table {
+	t := output.NewTable("log", "ok", "records", "signed", "checkpoints", "first_damaged", "why")
 	for _, r := range reports {
 		first, why := "", ""
 		if len(r.Findings) > 0 {
 			first, why = strconv.FormatUint(r.Findings[0].From, 10), r.Findings[0].Reason
 		}
-		t.add(r.Log, strconv.FormatBool(r.OK), strconv.FormatUint(r.Records, 10), strconv.FormatUint(r.Signed, 10), strconv.Itoa(r.Checkpoints), first, why)
+		t.Add(r.Log, strconv.FormatBool(r.OK), strconv.FormatUint(r.Records, 10), strconv.FormatUint(r.Signed, 10), strconv.Itoa(r.Checkpoints), first, why)
 	}
 	return t
 }
@@ -143,9 +144,9 @@ func readVerifier(key string) (note.Verifier, error) {
 	return v, nil
 }
 
-func bundleTable(r auditlog.BundleReport) table {
-	t := table{columns: []string{"log", "records", "checkpoints", "first", "last", "signed_as"}}
-	t.add(r.Log, strconv.FormatUint(r.Records, 10), strconv.Itoa(r.Checkpoints), r.First.Format("2006-01-02T15:04:05.000Z"), r.Last.Format("2006-01-02T15:04:05.000Z"), r.Origin)
+func bundleTable(r auditlog.BundleReport) output.Table {
+	t := output.NewTable("log", "records", "checkpoints", "first", "last", "signed_as")
+	t.Add(r.Log, strconv.FormatUint(r.Records, 10), strconv.Itoa(r.Checkpoints), r.First.Format("2006-01-02T15:04:05.000Z"), r.Last.Format("2006-01-02T15:04:05.000Z"), r.Origin)
 	return t
 }
 
@@ -158,10 +159,10 @@ func (a *app) auditKeyCommand() *cobra.Command {
 				return err
 			}
 			if a.output == "" {
-				return write(a.streams.Out, []byte(k.Key+"\n"))
+				return output.Write(a.streams.Out, []byte(k.Key+"\n"))
 			}
-			t := table{columns: []string{"key"}}
-			t.add(k.Key)
+			t := output.NewTable("key")
+			t.Add(k.Key)
 			return a.print(t, k)
 		},
 	}
@@ -235,13 +236,13 @@ func (a *app) auditCoverageCommand() *cobra.Command {
 		Use: "coverage", Short: "Print which events meet which items of PCI DSS, ISO 27001 and NIST 800-53, and the tests that show it", Args: noArgs,
 		RunE: func(*cobra.Command, []string) error {
 			rows := auditlog.Coverage()
-			t := table{columns: []string{"standard", "item", "asks_for", "met_by", "events", "tests"}}
+			t := output.NewTable("standard", "item", "asks_for", "met_by", "events", "tests")
 			for _, r := range rows {
-				t.add(r.Standard, r.Item, r.Requirement, r.Implementation, strings.Join(r.Actions, " "), strings.Join(r.Tests, " "))
+				t.Add(r.Standard, r.Item, r.Requirement, r.Implementation, strings.Join(r.Actions, " "), strings.Join(r.Tests, " "))
 			}
 			if a.output == "" {
-				t = t.pick("standard", "item", "met_by", "events")
-				t = t.wrap()
+				t = t.Select("standard", "item", "met_by", "events")
+				t = t.Wrap()
 			}
 			return a.print(t, rows)
 		},

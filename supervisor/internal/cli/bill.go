@@ -11,6 +11,7 @@ import (
 
 	"github.com/bulkhead-ai/bulkhead"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/billing/ledger"
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/cli/output"
 	"github.com/spf13/cobra"
 )
 
@@ -32,31 +33,31 @@ func (v *view) flags(c *cobra.Command) {
 
 // printBill prints a report of which the first names columns are no figures: a table for
 // people, with sums, or all that the node told for programs.
-func (a *app) printBill(v *view, names int, t table, raw []json.RawMessage) error {
+func (a *app) printBill(v *view, names int, t output.Table, raw []json.RawMessage) error {
 	v.wide = a.wide
-	shown := len(t.rows)
+	shown := len(t.Rows)
 	if v.top > 0 {
 		shown = min(shown, v.top)
 	}
-	more := len(t.rows) - shown
-	if a.output != "" && a.output != tableOut {
+	more := len(t.Rows) - shown
+	if !a.isTableOutput() {
 		if more > 0 {
 			fmt.Fprintf(a.streams.Err, "bulkhead: lines left out: %d\n", more)
 		}
-		t.rows = t.rows[:shown]
+		t.Rows = t.Rows[:shown]
 		return a.print(t, raw[:shown])
 	}
 	if names > 0 { // else the one line is the total
-		sums := append(t.sums(fmt.Sprintf("others (%d)", more), names, t.rows[shown:]), t.sums("total", names, t.rows)...)
-		t.rows = append(t.rows[:shown:shown], sums...)
+		sums := append(sumRows(&t, fmt.Sprintf("others (%d)", more), names, t.Rows[shown:]), sumRows(&t, "total", names, t.Rows)...)
+		t.Rows = append(t.Rows[:shown:shown], sums...)
 	}
-	return a.print(t.readable(v, names, shown), nil)
+	return a.print(readableTable(&t, v, names, shown), nil)
 }
 
 // sums adds up rows by currency, in one line each with a label in place of the names. What
 // has no price counts into the first currency.
-func (t *table) sums(label string, names int, rows [][]string) (out [][]string) {
-	currency, owner := slices.Index(t.columns, "currency"), slices.Index(t.columns, "owner")
+func sumRows(t *output.Table, label string, names int, rows [][]string) (out [][]string) {
+	currency, owner := slices.Index(t.Columns, "currency"), slices.Index(t.Columns, "owner")
 	for _, row := range rows {
 		at := slices.IndexFunc(out, func(s []string) bool {
 			return s[currency] == row[currency] || s[currency] == "" || row[currency] == ""
@@ -94,11 +95,11 @@ func plus(a, b string) string {
 // readable returns the columns that say something, the wanted ones first, as long as a line
 // has room. Amounts have as many decimals as the largest cost needs. The rows after the first
 // lines are sums.
-func (t *table) readable(v *view, names, lines int) table {
-	t.compare(v, names, lines)
+func readableTable(t *output.Table, v *view, names, lines int) output.Table {
+	addComparison(t, v, names, lines)
 	var order []string
 	figures := []string{"cost", v.sort, "plot", "change", "%", "currency", "unpriced", "unknown", "unknown_cost", "owner", "requests", "input_tokens", "output_tokens"}
-	for _, name := range slices.Concat(t.columns[:names], figures, t.columns) {
+	for _, name := range slices.Concat(t.Columns[:names], figures, t.Columns) {
 		if !slices.Contains(order, name) {
 			order = append(order, name)
 		}
@@ -106,12 +107,12 @@ func (t *table) readable(v *view, names, lines int) table {
 	var kept []string
 	room := billWidth
 	for i, name := range order {
-		at := slices.Index(t.columns, name)
+		at := slices.Index(t.Columns, name)
 		if at < 0 {
 			continue
 		}
 		width, says := len(name), i <= names || v.wide
-		for _, row := range t.rows {
+		for _, row := range t.Rows {
 			width, says = max(width, len(row[at])), says || strings.Trim(row[at], "0. ") != ""
 		}
 		if !says {
@@ -122,28 +123,28 @@ func (t *table) readable(v *view, names, lines int) table {
 		}
 		room -= len("  ")
 		if i >= names && !slices.Contains([]string{"plot", "currency", "owner"}, name) { // figures stand to the right
-			t.columns[at] = fmt.Sprintf("%*s", width, name)
-			for _, row := range t.rows {
+			t.Columns[at] = fmt.Sprintf("%*s", width, name)
+			for _, row := range t.Rows {
 				row[at] = fmt.Sprintf("%*s", width, row[at])
 			}
 		}
-		kept = append(kept, t.columns[at])
+		kept = append(kept, t.Columns[at])
 	}
-	return t.pick(kept...)
+	return t.Select(kept...)
 }
 
 // compare rounds the amounts, and adds columns for the change since the time before and for bars.
-func (t *table) compare(v *view, names, lines int) {
-	cost, before, top := slices.Index(t.columns, "cost"), slices.Index(t.columns, "cost_before"), new(big.Rat)
-	for _, row := range t.rows[:lines] {
+func addComparison(t *output.Table, v *view, names, lines int) {
+	cost, before, top := slices.Index(t.Columns, "cost"), slices.Index(t.Columns, "cost_before"), new(big.Rat)
+	for _, row := range t.Rows[:lines] {
 		if n := number(row[cost]); n.Abs(n).Cmp(top) > 0 {
 			top = n
 		}
 	}
 	digits := decimals(top)
-	for i, row := range t.rows {
+	for i, row := range t.Rows {
 		change, share, bar := " ", " ", " "
-		if before >= 0 && (i < lines || !ledger.IsChronological(t.columns)) { // else each line has its own time before
+		if before >= 0 && (i < lines || !ledger.IsChronological(t.Columns)) { // else each line has its own time before
 			was := number(row[before])
 			more := new(big.Rat).Sub(number(row[cost]), was)
 			if change = signed(more, digits); was.Sign() > 0 {
@@ -155,16 +156,16 @@ func (t *table) compare(v *view, names, lines int) {
 			bar = strings.Repeat("#", int(math.Abs(n)*20+0.5)) + " "
 		}
 		for at := names; at < len(row); at++ {
-			if strings.Contains(t.columns[at], "cost") {
+			if strings.Contains(t.Columns[at], "cost") {
 				row[at] = number(row[at]).FloatString(digits)
 			}
 		}
-		if t.rows[i] = append(row, change, share); v.plot {
-			t.rows[i] = append(t.rows[i], bar)
+		if t.Rows[i] = append(row, change, share); v.plot {
+			t.Rows[i] = append(t.Rows[i], bar)
 		}
 	}
-	if t.columns = append(t.columns, "change", "%"); v.plot {
-		t.columns = append(t.columns, "plot")
+	if t.Columns = append(t.Columns, "change", "%"); v.plot {
+		t.Columns = append(t.Columns, "plot")
 	}
 }
 

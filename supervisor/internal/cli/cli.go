@@ -9,6 +9,7 @@ import (
 
 	"github.com/bulkhead-ai/bulkhead/configs"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/client"
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/cli/output"
 	"github.com/spf13/cobra"
 )
 
@@ -117,7 +118,7 @@ type app struct {
 	chosen                  string // the name of place; "" = no context counts
 	place                   place  // the context that counts, if any
 	reason                  string // why, for the audit trail
-	output                  format
+	output                  output.Format
 	wide                    bool // a table has every column
 	excel                   bool // csv begins with a byte order mark
 }
@@ -132,8 +133,8 @@ func (a *app) root() *cobra.Command {
 		RunE:          func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 		Version:       a.programs.Version,
 		PersistentPreRun: func(*cobra.Command, []string) {
-			if a.output == wideOut {
-				a.output, a.wide = tableOut, true
+			if a.output == output.FormatWide {
+				a.output, a.wide = output.FormatTable, true
 			}
 		},
 	}

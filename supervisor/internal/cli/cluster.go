@@ -10,6 +10,7 @@ import (
 
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/client"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/wire"
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/cli/output"
 	"github.com/spf13/cobra"
 )
 
@@ -29,7 +30,7 @@ func (a *app) clusterTokenCommand() *cobra.Command {
 				return usagef("--expires-in: want 1s to 168h")
 			}
 			// Before the token is made: it could not be shown again.
-			out, err := a.output.or(tableOut, tableOut, jsonOut, yamlOut)
+			out, err := a.outputFormat(output.FormatTable, output.FormatTable, output.FormatJSON, output.FormatYAML)
 			if err != nil {
 				return err
 			}
@@ -38,13 +39,13 @@ func (a *app) clusterTokenCommand() *cobra.Command {
 			if err := a.do(cmd.Context(), r, &t); err != nil {
 				return err
 			}
-			if out == tableOut { // the token alone, as $(bulkhead cluster token) wants it
+			if out == output.FormatTable { // the token alone, as $(bulkhead cluster token) wants it
 				if a.streams.Progress {
 					fmt.Fprintf(a.streams.Err, "For one node, until %s: bulkhead cluster join --config FILE --token TOKEN\n", t.ExpiresAt.Local().Format(time.DateTime))
 				}
-				return write(a.streams.Out, []byte(t.Token+"\n"))
+				return output.Write(a.streams.Out, []byte(t.Token+"\n"))
 			}
-			return a.print(table{}, t)
+			return a.print(output.Table{}, t)
 		},
 	}
 	durationVar(c.Flags(), &ttl, "expires-in", ttl, "how long the token lives")
@@ -59,19 +60,19 @@ func (a *app) clusterStatusCommand() *cobra.Command {
 			if err := a.do(cmd.Context(), client.Call{Method: http.MethodGet, Path: "/cluster"}, &st); err != nil {
 				return err
 			}
-			out, err := a.output.or(tableOut, tableOut, jsonOut, yamlOut, csvOut)
+			out, err := a.standardFormat()
 			if err != nil {
 				return err
 			}
 			t := statusTable(&st)
-			if out == tableOut {
-				t = t.pick(t.columns[:len(t.columns)-1]...)
+			if out == output.FormatTable {
+				t = t.Select(t.Columns[:len(t.Columns)-1]...)
 				a.clusterHead(&st)
 			}
 			if st.NoLeaderMessage() != "" {
 				a.status = ExitFailure
 			}
-			if err := a.print(t, st); err != nil || out != tableOut {
+			if err := a.print(t, st); err != nil || out != output.FormatTable {
 				return err
 			}
 			fmt.Fprintln(a.streams.Out)
@@ -87,33 +88,33 @@ func (a *app) clusterHead(st *wire.ClusterStatus) {
 		fmt.Fprintln(out, "this node is alone; `bulkhead cluster init` begins a cluster")
 	} else {
 		fmt.Fprintf(out, "cluster %s, leader %s, term %d, index %d, feature level %d, failure tolerance %d\n",
-			printable(st.ID), firstOf(printable(st.Leader), "none"), st.Term, st.Index, st.Level, st.FailureTolerance)
+			output.Printable(st.ID), firstOf(output.Printable(st.Leader), "none"), st.Term, st.Index, st.Level, st.FailureTolerance)
 	}
 	if why := st.NoLeaderMessage(); why != "" {
-		fmt.Fprintln(out, printable(why))
+		fmt.Fprintln(out, output.Printable(why))
 	}
 	if st.UnderReplicated > 0 {
 		fmt.Fprintf(out, "%d journals or other things lack good copies\n", st.UnderReplicated)
 	}
 	for _, n := range st.Nodes {
 		if len(n.Missing) > 0 {
-			fmt.Fprintf(out, "%s lacks %s\n", printable(n.ID), printable(strings.Replace(strings.Join(n.Missing, ", "), wire.MissingAll, "every copy, as far as anybody knows", 1)))
+			fmt.Fprintf(out, "%s lacks %s\n", output.Printable(n.ID), output.Printable(strings.Replace(strings.Join(n.Missing, ", "), wire.MissingAll, "every copy, as far as anybody knows", 1)))
 		}
 		if len(n.CircuitOpen) > 0 {
-			fmt.Fprintf(out, "%s tries last, because they failed: %s\n", printable(n.ID), printable(strings.Join(n.CircuitOpen, ", ")))
+			fmt.Fprintf(out, "%s tries last, because they failed: %s\n", output.Printable(n.ID), output.Printable(strings.Join(n.CircuitOpen, ", ")))
 		}
 	}
 	fmt.Fprintln(out)
 }
 
-func statusTable(st *wire.ClusterStatus) table {
-	t := table{columns: []string{"node", "addr", "role", "state", "tenants", "lease_left", "last_contact", "lag", "replica_lag", "fsync_p99", "version", "resting"}}
+func statusTable(st *wire.ClusterStatus) output.Table {
+	t := output.NewTable("node", "addr", "role", "state", "tenants", "lease_left", "last_contact", "lag", "replica_lag", "fsync_p99", "version", "resting")
 	for _, n := range st.Nodes {
 		contact := "never"
 		if n.LastContactMS >= 0 {
 			contact = milliseconds(float64(n.LastContactMS))
 		}
-		t.add(n.ID, n.Addr, role(n), nodeState(n, st.NoLeaderMessage() != ""), strconv.Itoa(n.Tenants), milliseconds(float64(n.LeaseLeftMS)), contact,
+		t.Add(n.ID, n.Addr, role(n), nodeState(n, st.NoLeaderMessage() != ""), strconv.Itoa(n.Tenants), milliseconds(float64(n.LeaseLeftMS)), contact,
 			strconv.FormatUint(n.Lag, 10), strconv.FormatInt(n.ReplicaLag, 10), milliseconds(n.FsyncP99MS), n.Version, strings.Join(n.CircuitOpen, " "))
 	}
 	return t
@@ -168,8 +169,8 @@ func (a *app) clusterTransferCommand() *cobra.Command {
 			if err := a.do(cmd.Context(), r, &done); err != nil {
 				return err
 			}
-			t := table{columns: []string{"leader"}}
-			t.add(done.Leader)
+			t := output.NewTable("leader")
+			t.Add(done.Leader)
 			return a.print(t, done)
 		},
 	}

@@ -12,6 +12,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead/configs"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/client"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/wire"
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/cli/output"
 	"github.com/spf13/cobra"
 )
 
@@ -43,7 +44,7 @@ func (a *app) offline(use, short string, run func(cmd *cobra.Command, path strin
 
 func (a *app) clusterInitCommand() *cobra.Command {
 	return a.offline("init --config FILE", "Make a stopped node the first one of a cluster", func(cmd *cobra.Command, path string, cfg configs.Server) error {
-		out, err := a.output.or(tableOut, tableOut, jsonOut, yamlOut)
+		out, err := a.outputFormat(output.FormatTable, output.FormatTable, output.FormatJSON, output.FormatYAML)
 		if err != nil {
 			return err
 		}
@@ -51,10 +52,10 @@ func (a *app) clusterInitCommand() *cobra.Command {
 		if err != nil {
 			return err
 		}
-		if out != tableOut {
-			return a.print(table{}, f)
+		if out != output.FormatTable {
+			return a.print(output.Table{}, f)
 		}
-		return write(a.streams.Out, fmt.Appendf(nil, `cluster %s begins with node %s at %s
+		return output.Write(a.streams.Out, fmt.Appendf(nil, `cluster %s begins with node %s at %s
 
 Start the node:            bulkhead server --config %s
 For each other node, here: bulkhead cluster token
@@ -63,7 +64,7 @@ and there:                 bulkhead cluster join --config FILE --token TOKEN
 
 The configurations must have the same cluster.name and the same cluster key, and each a
 node_id of its own and a cluster.listen address that the others reach.
-`, printable(f.ID), printable(f.Node), printable(f.Addr), path))
+`, output.Printable(f.ID), output.Printable(f.Node), output.Printable(f.Addr), path))
 	})
 }
 
@@ -78,7 +79,7 @@ func (a *app) clusterJoinCommand() *cobra.Command {
 		if err := a.programs.Cluster.Join(cmd.Context(), cfg, secret, peers); err != nil {
 			return err
 		}
-		return write(a.streams.Out, fmt.Appendf(nil, "node %s is a member; start it: bulkhead server --config %s\n", printable(cfg.NodeID), path))
+		return output.Write(a.streams.Out, fmt.Appendf(nil, "node %s is a member; start it: bulkhead server --config %s\n", output.Printable(cfg.NodeID), path))
 	})
 	f := c.Flags()
 	f.StringVar(&token, "token", "", "from bulkhead cluster token; - reads it from standard input")
@@ -125,7 +126,7 @@ func (a *app) clusterRecoverCommand() *cobra.Command {
 		if err := a.programs.Cluster.Recover(cmd.Context(), cfg, voters); err != nil {
 			return err
 		}
-		return write(a.streams.Out, fmt.Appendf(nil, "the voters are now %s; start this node first, and the others after the same command on each\n", printable(strings.Join(voters, ", "))))
+		return output.Write(a.streams.Out, fmt.Appendf(nil, "the voters are now %s; start this node first, and the others after the same command on each\n", output.Printable(strings.Join(voters, ", "))))
 	})
 	c.Flags().StringSliceVar(&voters, "voter", nil, "who votes from now on, as ID or ID=HOST:PORT; may be repeated (default: this node alone)")
 	return c
@@ -149,8 +150,8 @@ Nodes read a key file when the command runs; with systemd credentials restart th
 				if err := a.do(cmd.Context(), client.Call{Method: http.MethodPost, Path: "/cluster/rekey"}, &done); err != nil {
 					return err
 				}
-				t := table{columns: []string{"secrets"}}
-				t.add(strconv.Itoa(done.Secrets))
+				t := output.NewTable("secrets")
+				t.Add(strconv.Itoa(done.Secrets))
 				return a.print(t, done)
 			}
 			cfg, err := loadConfig(config)
@@ -161,7 +162,7 @@ Nodes read a key file when the command runs; with systemd credentials restart th
 			if err != nil {
 				return err
 			}
-			return write(a.streams.Out, next)
+			return output.Write(a.streams.Out, next)
 		},
 	}
 	c.Flags().StringVar(&config, "next", "", "configuration file of a node: print the next key file, and change nothing")

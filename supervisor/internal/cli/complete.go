@@ -9,6 +9,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead/configs/manifest"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/client"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/wire"
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/cli/output"
 	"github.com/spf13/cobra"
 )
 
@@ -44,7 +45,7 @@ func (a *app) completeTenant(cmd *cobra.Command, _ []string, _ string) (names []
 	var list wire.Objects
 	if a.do(ctx, client.Call{Method: http.MethodGet, Path: "/objects", Query: query("kind", string(manifest.KindTenant))}, &list) == nil {
 		for _, o := range list.Objects {
-			names = append(names, printable(o.Name))
+			names = append(names, output.Printable(o.Name))
 		}
 	}
 	return names, cobra.ShellCompDirectiveNoFileComp

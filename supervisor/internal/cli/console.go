@@ -9,6 +9,7 @@ import (
 
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/client"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/wire"
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/cli/output"
 	"github.com/spf13/cobra"
 )
 
@@ -25,10 +26,10 @@ func (a *app) consoleCommand() *cobra.Command {
 				return err
 			}
 			l.Link = cl.LastAddr() + l.Link
-			if a.output == "" || a.output == tableOut {
-				return write(a.streams.Out, []byte(printable(l.Link)+"\n"))
+			if a.isTableOutput() {
+				return output.Write(a.streams.Out, []byte(output.Printable(l.Link)+"\n"))
 			}
-			return a.print(table{columns: []string{"link"}, rows: [][]string{{l.Link}}}, l)
+			return a.print(output.Table{Columns: []string{"link"}, Rows: [][]string{{l.Link}}}, l)
 		},
 	}
 }
@@ -48,7 +49,7 @@ func (a *app) overviewCommand() *cobra.Command {
 			if err := a.do(cmd.Context(), client.Call{Method: http.MethodGet, Path: "/latency", Query: query("tenant", tenant)}, &o.Latency); err != nil {
 				return err
 			}
-			t := table{columns: []string{"tenant", "cost", "cost_before", "budget", "currency", "requests", "served", "p50_ms", "p99_ms"}}
+			t := output.NewTable("tenant", "cost", "cost_before", "budget", "currency", "requests", "served", "p50_ms", "p99_ms")
 			for _, s := range append(o.Top, o.Totals...) {
 				var budget, p50, p99 string
 				if s.Budget != nil {
@@ -57,7 +58,7 @@ func (a *app) overviewCommand() *cobra.Command {
 				if s.Tenant == "" && o.Latency.Requests > 0 {
 					p50, p99 = fmt.Sprint(o.Latency.P50MS), fmt.Sprint(o.Latency.P99MS)
 				}
-				t.add(firstOf(string(s.Tenant), "total"), s.Cost.String(), s.CostBefore.String(), budget, s.Currency, fmt.Sprint(s.Requests), fmt.Sprint(s.Served), p50, p99)
+				t.Add(firstOf(string(s.Tenant), "total"), s.Cost.String(), s.CostBefore.String(), budget, s.Currency, fmt.Sprint(s.Requests), fmt.Sprint(s.Served), p50, p99)
 			}
 			return a.print(t, o)
 		},
@@ -80,8 +81,8 @@ func (a *app) tenantWorkerCommand() *cobra.Command {
 					layers = append(layers, l.Name)
 				}
 			}
-			t := table{columns: []string{"node", "state", "memory_bytes", "starts", "crashes", "sandbox"}}
-			t.add(w.Node, w.State, fmt.Sprint(w.MemoryBytes), fmt.Sprint(w.Starts), fmt.Sprint(w.Crashes), strings.Join(layers, " "))
+			t := output.NewTable("node", "state", "memory_bytes", "starts", "crashes", "sandbox")
+			t.Add(w.Node, w.State, fmt.Sprint(w.MemoryBytes), fmt.Sprint(w.Starts), fmt.Sprint(w.Crashes), strings.Join(layers, " "))
 			return a.print(t, w)
 		},
 	}

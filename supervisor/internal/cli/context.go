@@ -12,6 +12,7 @@ import (
 	"slices"
 
 	"github.com/bulkhead-ai/bulkhead"
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/cli/output"
 	"github.com/bulkhead-ai/bulkhead/worker/durable"
 	"github.com/spf13/cobra"
 )
@@ -85,13 +86,13 @@ func (a *app) contextCommand() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			t := table{columns: []string{"current", "name", "addr", "token_file", "ca_file"}}
+			t := output.NewTable("current", "name", "addr", "token_file", "ca_file")
 			for _, name := range slices.Sorted(maps.Keys(c.Places)) {
 				star, p := "", c.Places[name]
 				if name == c.Current {
 					star = "*"
 				}
-				t.add(star, name, p.Addr, p.TokenFile, p.CAFile)
+				t.Add(star, name, p.Addr, p.TokenFile, p.CAFile)
 			}
 			return a.print(t, c)
 		}},
@@ -112,7 +113,7 @@ func (a *app) contextEdit(use, short string, edit func(c *contexts, name string)
 		if err := edit(&c, args[0]); err != nil {
 			return err
 		}
-		raw, err := encodeJSON(c)
+		raw, err := output.EncodeJSON(c)
 		if err != nil {
 			return err
 		}

@@ -45,7 +45,7 @@ func (a *app) clusterDrainCommand() *cobra.Command {
 			}
 			st := wire.ClusterStatus{Nodes: []wire.NodeStatus{n}}
 			t := statusTable(&st)
-			return a.print(t.pick("node", "state", "tenants"), n)
+			return a.print(t.Select("node", "state", "tenants"), n)
 		},
 	}
 	c.Flags().BoolVar(&off, "off", false, "end it: tenants may come again")

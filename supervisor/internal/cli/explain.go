@@ -7,6 +7,7 @@ import (
 
 	"github.com/bulkhead-ai/bulkhead"
 	"github.com/bulkhead-ai/bulkhead/configs/manifest"
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/cli/output"
 	"github.com/spf13/cobra"
 )
 
@@ -25,7 +26,7 @@ func (a *app) explainCommand() *cobra.Command {
 				for _, k := range manifest.Kinds() {
 					entry(&out, string(k), k.Doc())
 				}
-				return write(a.streams.Out, []byte(out.String()))
+				return output.Write(a.streams.Out, []byte(out.String()))
 			}
 			path := strings.Split(args[0], ".")
 			kind, err := parseKind(path[0])
@@ -46,7 +47,7 @@ func (a *app) explainCommand() *cobra.Command {
 				out.WriteByte('\n')
 				entry(&out, "  "+f.Name+typeText(f.Type)+mark(f), f.Doc)
 			}
-			return write(a.streams.Out, []byte(out.String()))
+			return output.Write(a.streams.Out, []byte(out.String()))
 		},
 	}
 }
@@ -55,7 +56,7 @@ func (a *app) explainCommand() *cobra.Command {
 func entry(out *strings.Builder, heading, text string) {
 	indent := strings.Repeat(" ", 4+len(heading)-len(strings.TrimLeft(heading, " ")))
 	out.WriteString(heading + "\n")
-	for _, line := range broken(text, 100-len(indent)) {
+	for _, line := range output.WrapText(text, 100-len(indent)) {
 		out.WriteString(indent + line + "\n")
 	}
 }
@@ -117,7 +118,7 @@ func (a *app) schemaCommand() *cobra.Command {
 				})
 			}
 			text := object{"type": "string"}
-			return writeJSON(a.streams.Out, object{
+			return output.WriteJSON(a.streams.Out, object{
 				"$schema": "http://json-schema.org/draft-07/schema#", "title": "Desired state of Bulkhead",
 				"type": "object", "required": []string{"kind", "metadata", "spec"}, "additionalProperties": false, "allOf": rules,
 				"properties": object{

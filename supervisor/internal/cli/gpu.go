@@ -10,6 +10,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead/gpu"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/client"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/wire"
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/cli/output"
 	"github.com/spf13/cobra"
 )
 
@@ -25,15 +26,15 @@ func (a *app) gpuListCommand() *cobra.Command {
 			if err := a.do(cmd.Context(), client.Call{Method: http.MethodGet, Path: "/gpus"}, &all); err != nil {
 				return err
 			}
-			t := table{columns: []string{"node", "card", "model", "driver", "mig", "health", "taken", "free"}}
+			t := output.NewTable("node", "card", "model", "driver", "mig", "health", "taken", "free")
 			for _, n := range all.Nodes {
 				health := "ok"
 				if !n.Alive {
 					health = "the node is down"
 				}
-				t.add(n.Node, "", "host", "", "", health, takers(n.Taken, ""), shareText(n.Free))
+				t.Add(n.Node, "", "host", "", "", health, takers(n.Taken, ""), shareText(n.Free))
 				for _, c := range n.GPUs {
-					t.add(n.Node, c.UUID, c.Model, n.Driver, strconv.FormatBool(c.MIG), cmp.Or(c.Fault, health), takers(n.Taken, c.UUID), freeText(c.Free))
+					t.Add(n.Node, c.UUID, c.Model, n.Driver, strconv.FormatBool(c.MIG), cmp.Or(c.Fault, health), takers(n.Taken, c.UUID), freeText(c.Free))
 				}
 			}
 			return a.print(t, all)
@@ -50,10 +51,10 @@ func (a *app) gpuSlicesCommand() *cobra.Command {
 			if err := a.do(cmd.Context(), client.Call{Method: http.MethodGet, Path: "/slices", Query: query("tenant", tenant)}, &list); err != nil {
 				return err
 			}
-			t := table{columns: []string{"tenant", "claim", "asks", "state", "node", "card", "place", "reason"}}
+			t := output.NewTable("tenant", "claim", "asks", "state", "node", "card", "place", "reason")
 			for _, s := range list.Slices {
 				card, place := placeText(s.Placement)
-				t.add(string(s.Tenant), s.Claim, s.Requested, s.State, s.Node, card, place, s.Reason)
+				t.Add(string(s.Tenant), s.Claim, s.Requested, s.State, s.Node, card, place, s.Reason)
 			}
 			return a.print(t, list)
 		},
@@ -89,19 +90,19 @@ func (a *app) gpuPlanCommand() *cobra.Command {
 	return c
 }
 
-func planTable(plan wire.SlicePlan) table {
-	t := table{columns: []string{"what", "tenant", "claim", "node", "card", "place", "reason"}}
+func planTable(plan wire.SlicePlan) output.Table {
+	t := output.NewTable("what", "tenant", "claim", "node", "card", "place", "reason")
 	for _, c := range plan.Claims {
 		what := "fits"
 		if c.Placement == nil {
 			what = "waits"
 		}
 		card, place := placeText(c.Placement)
-		t.add(what, c.Tenant, c.Claim, c.Node, card, place, c.Reason)
+		t.Add(what, c.Tenant, c.Claim, c.Node, card, place, c.Reason)
 	}
 	for _, m := range plan.Moves {
 		card, place := placeText(&m.To)
-		t.add("must move", m.Tenant, m.Claim, m.Node, card, place, "")
+		t.Add("must move", m.Tenant, m.Claim, m.Node, card, place, "")
 	}
 	return t
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/client"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/wire"
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/cli/output"
 	"github.com/spf13/cobra"
 )
 
@@ -35,13 +36,13 @@ func (a *app) gpuModelsCommand() *cobra.Command {
 			if log != "" {
 				var text strings.Builder
 				for line := range strings.Lines(list.Output) {
-					text.WriteString(printable(strings.TrimSuffix(line, "\n")) + "\n")
+					text.WriteString(output.Printable(strings.TrimSuffix(line, "\n")) + "\n")
 				}
-				return write(a.streams.Out, []byte(text.String()))
+				return output.Write(a.streams.Out, []byte(text.String()))
 			}
-			t := table{columns: []string{"model", "state", "since", "requests", "waiting", "node", "reason"}}
+			t := output.NewTable("model", "state", "since", "requests", "waiting", "node", "reason")
 			for _, m := range list.Models {
-				t.add(m.Model, m.State, m.Since.UTC().Format(time.RFC3339), strconv.Itoa(m.Requests), strconv.Itoa(m.Waiting), m.Node, m.Reason)
+				t.Add(m.Model, m.State, m.Since.UTC().Format(time.RFC3339), strconv.Itoa(m.Requests), strconv.Itoa(m.Waiting), m.Node, m.Reason)
 			}
 			return a.print(t, list)
 		},

@@ -9,6 +9,7 @@ import (
 
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/client"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/wire"
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/cli/output"
 	"github.com/spf13/cobra"
 )
 
@@ -90,10 +91,10 @@ func (a *app) grantRevokeCommand() *cobra.Command {
 
 func grantsPath(tenant string) string { return "/tenants/" + url.PathEscape(tenant) + "/grants" }
 
-func grantTable(grants ...wire.Grant) table {
-	t := table{columns: []string{"id", "tenant", "to", "scope", "envs", "by", "reason", "created_at", "expires_at", "live"}}
+func grantTable(grants ...wire.Grant) output.Table {
+	t := output.NewTable("id", "tenant", "to", "scope", "envs", "by", "reason", "created_at", "expires_at", "live")
 	for _, g := range grants {
-		t.add(g.ID, string(g.Tenant), g.To, g.Scope, firstOf(strings.Join(g.Envs, " "), "all"), g.By, g.Reason,
+		t.Add(g.ID, string(g.Tenant), g.To, g.Scope, firstOf(strings.Join(g.Envs, " "), "all"), g.By, g.Reason,
 			stamp(g.CreatedAt), stamp(g.ExpiresAt), strconv.FormatBool(g.Live))
 	}
 	return t

@@ -15,6 +15,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead/configs/documents"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/wire"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/cli/litellm"
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/cli/output"
 	"github.com/spf13/cobra"
 )
 
@@ -49,7 +50,7 @@ func (a *app) importCommand() *cobra.Command {
 			to.Tenant = bulkhead.TenantID(tenant)
 			done := litellm.Convert(from, to)
 			for _, note := range done.Notes {
-				fmt.Fprintln(a.streams.Err, printable(note))
+				fmt.Fprintln(a.streams.Err, output.Printable(note))
 				if strict && strings.HasPrefix(note, litellm.MissingPrefix) {
 					a.status = ExitFailure
 				}

@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 	"strings"
 
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/cli/output"
 	"github.com/spf13/cobra"
 )
 
@@ -32,13 +33,13 @@ func (a *app) instructionsCommand() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			t, secrets, all := table{columns: []string{"prompt"}}, make([]string, len(keys)), []map[string]string{}
+			t, secrets, all := output.NewTable("prompt"), make([]string, len(keys)), []map[string]string{}
 			for i, file := range keys {
 				secret, err := os.ReadFile(file)
 				if err != nil {
 					return err
 				}
-				secrets[i], t.columns = strings.TrimSpace(string(secret)), append(t.columns, filepath.Base(file))
+				secrets[i], t.Columns = strings.TrimSpace(string(secret)), append(t.Columns, filepath.Base(file))
 			}
 			lines := strings.Split(strings.TrimSpace(string(text)), "\n")
 			for n, prompt := range lines {
@@ -64,10 +65,10 @@ func (a *app) instructionsCommand() *cobra.Command {
 					if err := json.Unmarshal(raw, &answer); err == nil && len(answer.Choices) > 0 {
 						said = answer.Choices[0].Message.Content
 					}
-					answers[t.columns[i+1]] = said
-					row = append(row, printable(strings.Join(strings.Fields(said), " ")))
+					answers[t.Columns[i+1]] = said
+					row = append(row, output.Printable(strings.Join(strings.Fields(said), " ")))
 				}
-				t.add(row...)
+				t.Add(row...)
 				all = append(all, answers)
 			}
 			return a.print(t, all)

@@ -12,6 +12,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead/configs/manifest"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/client"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/wire"
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/cli/output"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/secrets/apikey"
 	"github.com/spf13/cobra"
 )
@@ -112,22 +113,22 @@ func keyID(cmd *cobra.Command, args []string) error {
 // mint prints a new key. The format is checked before the key is made: it could
 // not be shown again.
 func (a *app) mint(cmd *cobra.Command, r client.Call) error {
-	if _, err := a.output.or(tableOut, tableOut, jsonOut, yamlOut, csvOut); err != nil {
+	if _, err := a.standardFormat(); err != nil {
 		return err
 	}
 	var k wire.KeyCreated
 	if err := a.do(cmd.Context(), r, &k); err != nil {
 		return err
 	}
-	t, note := table{columns: []string{"id", "key"}}, "Keep the key now: only its hash is stored."
-	if t.add(string(k.ID), k.Key); k.LinkToken != "" {
+	t, note := output.NewTable("id", "key"), "Keep the key now: only its hash is stored."
+	if t.Add(string(k.ID), k.Key); k.LinkToken != "" {
 		addrs, err := a.addrs()
 		if err != nil {
 			return err
 		}
 		k.Link = addrs[0] + k.Link
-		t = table{columns: []string{"id", "link", "expires_at"}}
-		t.add(string(k.ID), k.Link, stamp(k.ExpiresAt))
+		t = output.NewTable("id", "link", "expires_at")
+		t.Add(string(k.ID), k.Link, stamp(k.ExpiresAt))
 		note = "Send the link: whoever first runs bulkhead key unwrap 'LINK' gets the key."
 	}
 	if a.streams.Progress {
@@ -171,14 +172,14 @@ func (a *app) keyListCommand() *cobra.Command {
 // printKeys leaves out on a terminal what is for programs.
 func (a *app) printKeys(keys []wire.Key, value any) error {
 	t := keyTable(keys...)
-	if (a.output == "" || a.output == tableOut) && !a.wide {
-		t = t.pick("id", "tenant", "project", "env", "service_account", "owner", "state")
+	if (a.isTableOutput()) && !a.wide {
+		t = t.Select("id", "tenant", "project", "env", "service_account", "owner", "state")
 	}
 	return a.print(t, value)
 }
 
-func keyTable(keys ...wire.Key) table {
-	t := table{columns: []string{
+func keyTable(keys ...wire.Key) output.Table {
+	t := output.Table{Columns: []string{
 		"id", "display", "tenant", "project", "env", "service_account", "owner", "created_at", "expires_at", "revoked_at",
 		"label", "service", "personal", "sources", "created_by", "last_used", "requests", "successor", "predecessor", "state",
 	}}
@@ -192,7 +193,7 @@ func keyTable(keys ...wire.Key) table {
 		case k.Suspended:
 			state = "suspended"
 		}
-		t.add(string(k.ID), k.Display, string(k.Tenant), k.Project, k.Env, k.ServiceAccount, k.Owner,
+		t.Add(string(k.ID), k.Display, string(k.Tenant), k.Project, k.Env, k.ServiceAccount, k.Owner,
 			stamp(k.CreatedAt), stamp(k.ExpiresAt), stamp(k.RevokedAt),
 			k.Label, k.Service, strconv.FormatBool(k.Personal), strings.Join(k.Sources, " "), k.CreatedBy,
 			stamp(k.LastUsed), strconv.FormatInt(k.Requests, 10), string(k.Successor), string(k.Predecessor), state)

@@ -12,6 +12,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/client"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/wire"
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/cli/output"
 	"github.com/spf13/cobra"
 )
 
@@ -71,8 +72,8 @@ func (a *app) revokeKeys(cmd *cobra.Command, of wire.RevokeKeys, tenant string, 
 	if ending := slices.DeleteFunc(slices.Clone(would), func(k wire.Key) bool { return k.RevokedAt.IsZero() }); len(ending) > 0 && !yes {
 		fmt.Fprintln(a.streams.Err, "These keys end for ever:")
 		t := keyTable(ending...)
-		t = t.pick("id", "display", "tenant", "project", "env", "service_account", "owner", "last_used")
-		if err := t.write(a.streams.Err); err != nil {
+		t = t.Select("id", "display", "tenant", "project", "env", "service_account", "owner", "last_used")
+		if err := t.WriteText(a.streams.Err); err != nil {
 			return err
 		}
 		if err := a.confirm(cmd.Context(), false); err != nil {
@@ -127,7 +128,7 @@ func (a *app) keyUnwrapCommand() *cobra.Command {
 	return &cobra.Command{
 		Use: "unwrap TOKEN", Short: "Spend a link's token and print its key, this once; TOKEN - reads it from standard input", Args: exactArgs("TOKEN"),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			if _, err := a.output.or(tableOut, tableOut, jsonOut, yamlOut, csvOut); err != nil {
+			if _, err := a.standardFormat(); err != nil {
 				return err
 			}
 			token, err := a.linkToken(args[0])
@@ -142,8 +143,8 @@ func (a *app) keyUnwrapCommand() *cobra.Command {
 			if err := cl.Do(cmd.Context(), client.Call{Method: http.MethodPost, Path: "/unwrap", Body: wire.Unwrap{Token: token}, Once: true}, &k); err != nil {
 				return err
 			}
-			t := table{columns: []string{"id", "key"}}
-			t.add(string(k.ID), k.Key)
+			t := output.NewTable("id", "key")
+			t.Add(string(k.ID), k.Key)
 			return a.print(t, k)
 		},
 	}
@@ -177,9 +178,9 @@ func (a *app) keyRotationsCommand() *cobra.Command {
 			if err := a.do(cmd.Context(), client.Call{Method: http.MethodGet, Path: "/keys/rotations", Query: query("tenant", tenant)}, &list); err != nil {
 				return err
 			}
-			t := table{columns: []string{"id", "successor", "tenant", "project", "env", "service_account", "owner", "rotated_at", "ends_at", "last_used", "in_use", "requests_since"}}
+			t := output.NewTable("id", "successor", "tenant", "project", "env", "service_account", "owner", "rotated_at", "ends_at", "last_used", "in_use", "requests_since")
 			for _, r := range list.Rotations {
-				t.add(string(r.ID), string(r.Successor), string(r.Tenant), r.Project, r.Env, r.ServiceAccount, r.Owner,
+				t.Add(string(r.ID), string(r.Successor), string(r.Tenant), r.Project, r.Env, r.ServiceAccount, r.Owner,
 					stamp(r.RotatedAt), stamp(r.EndsAt), stamp(r.LastUsed), strconv.FormatBool(r.InUse), strconv.FormatInt(r.RequestsSince, 10))
 			}
 			return a.print(t, list.Rotations)

@@ -12,6 +12,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/client"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/wire"
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/cli/output"
 	"github.com/spf13/cobra"
 )
 
@@ -44,14 +45,14 @@ func (a *app) keyImportCommand() *cobra.Command {
 				}
 				if errors.Is(err, io.EOF) {
 					a.line("")
-					return write(a.streams.Out, fmt.Appendf(nil, "%d keys imported, %d were there; bulkhead key rotations shows who still uses them\n", made, known))
+					return output.Write(a.streams.Out, fmt.Appendf(nil, "%d keys imported, %d were there; bulkhead key rotations shows who still uses them\n", made, known))
 				} else if err != nil {
 					return fmt.Errorf("read %s: object %d: %w; those before it are imported", args[0], made+known+1, err)
 				}
 				if end := time.Now().Add(life).UTC(); life > 0 && (k.ExpiresAt.IsZero() || k.ExpiresAt.After(end)) {
 					k.ExpiresAt = end
 				}
-				a.line(fmt.Sprintf("%s key %d", gauge(int(in.InputOffset()), int(info.Size()), 40), made+known+1))
+				a.line(fmt.Sprintf("%s key %d", output.ProgressBar(int(in.InputOffset()), int(info.Size()), 40), made+known+1))
 				err = cl.Do(cmd.Context(), client.Call{Method: http.MethodPost, Path: "/keys", Body: k}, nil)
 				var p *client.Problem
 				switch {

@@ -14,6 +14,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead/configs/manifest"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/client"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/wire"
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/cli/output"
 	"github.com/spf13/cobra"
 )
 
@@ -100,7 +101,7 @@ func (a *app) launch(cmd *cobra.Command, o launchOptions) error {
 	if err != nil {
 		return err
 	}
-	if _, err := a.output.or(tableOut, tableOut, jsonOut, yamlOut, csvOut); err != nil {
+	if _, err := a.standardFormat(); err != nil {
 		return err
 	}
 	data, err := a.dataPlane(firstOf(o.url, a.streams.Getenv("BULKHEAD_URL")))
@@ -144,9 +145,9 @@ func (a *app) announce(ctx context.Context, l *launcher, yes bool) error {
 }
 
 func (a *app) printFindings(found []finding) error {
-	t := table{columns: []string{"team", "env", "check", "result", "why"}}
+	t := output.NewTable("team", "env", "check", "result", "why")
 	for _, f := range found {
-		t.add(f.Team, f.Env, f.Check, string(f.Result), f.Why)
+		t.Add(f.Team, f.Env, f.Check, string(f.Result), f.Why)
 		if f.Result == failing {
 			a.status = ExitFailure
 		}
@@ -199,7 +200,7 @@ func (l *launcher) record(ctx context.Context) {
 		}
 		problem := ""
 		if err := l.admin.Do(ctx, client.Call{Method: http.MethodPost, Path: "/launches", Body: wire.Launch{Tenant: t.tenant, Project: t.project}}, nil); err != nil {
-			problem = printable(err.Error())
+			problem = output.Printable(err.Error())
 		}
 		l.judge(t, "", "on record", "the project has passed", problem)
 	}

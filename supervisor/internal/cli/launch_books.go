@@ -16,6 +16,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead/configs/manifest"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/client"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/wire"
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/cli/output"
 )
 
 // errNotYet says that a log or the ledger may only be behind.
@@ -65,7 +66,7 @@ func (l *launcher) logged(ctx context.Context, x *trial) {
 		return nil
 	})
 	if err != nil {
-		l.add(x.team, x.name, check, failing, "%s", printable(err.Error()))
+		l.add(x.team, x.name, check, failing, "%s", output.Printable(err.Error()))
 		return
 	}
 	key := ""
@@ -119,7 +120,7 @@ func differs(what, got, want string) string {
 	if got == want {
 		return ""
 	}
-	return printable(fmt.Sprintf("%s is %q, want %q", what, got, want))
+	return output.Printable(fmt.Sprintf("%s is %q, want %q", what, got, want))
 }
 
 // tags wants to know of the request who answers for it, who pays and what it was
@@ -173,7 +174,7 @@ func (l *launcher) booked(ctx context.Context, x *trial) {
 		return nil
 	})
 	if err != nil {
-		l.add(x.team, x.name, check, failing, "%s", printable(err.Error()))
+		l.add(x.team, x.name, check, failing, "%s", output.Printable(err.Error()))
 		return
 	}
 	l.judge(x.team, x.name, check, "on project "+x.team.project+", cost "+firstOf(x.served.cost, "not said"), l.bill(x, rows, int64(want-1))...)
@@ -208,7 +209,7 @@ func sameCost(booked, told string) string {
 	a, ok1 := new(big.Rat).SetString(firstOf(booked, "0"))
 	b, ok2 := new(big.Rat).SetString(firstOf(told, strings.TrimSpace(booked), "0"))
 	if !ok1 || !ok2 || a.Cmp(b) != 0 {
-		return printable(fmt.Sprintf("the client was told a cost of %q, booked is %q", told, booked))
+		return output.Printable(fmt.Sprintf("the client was told a cost of %q, booked is %q", told, booked))
 	}
 	return ""
 }

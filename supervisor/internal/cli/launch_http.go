@@ -13,6 +13,7 @@ import (
 
 	"github.com/bulkhead-ai/bulkhead"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/client"
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/cli/output"
 )
 
 // maxReply bounds an answer of the data plane in bytes.
@@ -69,7 +70,7 @@ func (r reply) String() string {
 	if r.message != "" {
 		s += " (" + r.message + ")"
 	}
-	return printable(s)
+	return output.Printable(s)
 }
 
 // ask sends a chat completion of a few tokens. Errors never hold the key.

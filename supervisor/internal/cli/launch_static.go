@@ -9,6 +9,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead"
 	"github.com/bulkhead-ai/bulkhead/configs/manifest"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/wire"
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/cli/output"
 )
 
 // environment is what is in force in an environment of a team.
@@ -175,7 +176,7 @@ func (l *launcher) owners() {
 	}
 	for _, who := range slices.Sorted(maps.Keys(answers)) {
 		if teams := answers[who]; len(teams) > 1 {
-			l.found = append(l.found, finding{strings.Join(teams, " "), "", "owners apart", failing, printable(who) + " answers for keys or service accounts of several teams"})
+			l.found = append(l.found, finding{strings.Join(teams, " "), "", "owners apart", failing, output.Printable(who) + " answers for keys or service accounts of several teams"})
 		}
 	}
 }

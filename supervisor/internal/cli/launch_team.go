@@ -13,6 +13,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead/configs/manifest"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/client"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/wire"
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/cli/output"
 )
 
 // trial is what the check makes and sees in one environment.
@@ -47,7 +48,7 @@ func (l *launcher) team(ctx context.Context, t team) {
 	}
 	defer l.remove(ctx, t, trials)
 	if err := l.make(ctx, t, trials); err != nil {
-		l.add(t, "", "prepare", failing, "%s", printable(err.Error()))
+		l.add(t, "", "prepare", failing, "%s", output.Printable(err.Error()))
 		return
 	}
 	l.requiredTags(ctx, t)
@@ -120,7 +121,7 @@ func (l *launcher) remove(ctx context.Context, t team, trials []*trial) {
 		}
 	}
 	for i := range problems {
-		problems[i] = printable(problems[i])
+		problems[i] = output.Printable(problems[i])
 	}
 	l.judge(t, "", "cleaned up", "its keys are revoked and its service accounts deleted", problems...)
 }
@@ -134,7 +135,7 @@ func isNotFound(err error) bool {
 func (l *launcher) send(ctx context.Context, x *trial, check, model string, tagged bool) (reply, bool) {
 	r, err := l.data.ask(ctx, x.key.Key, model, tagged)
 	if err != nil {
-		l.add(x.team, x.name, check, failing, "%s", printable(err.Error()))
+		l.add(x.team, x.name, check, failing, "%s", output.Printable(err.Error()))
 		return r, false
 	}
 	return r, true
@@ -153,7 +154,7 @@ func (l *launcher) requiredTags(ctx context.Context, t team) {
 	case err == nil:
 		problem = "a service account without an owner would be accepted"
 	case !errors.As(err, &p) || p.Status != http.StatusUnprocessableEntity:
-		problem = printable(err.Error())
+		problem = output.Printable(err.Error())
 	}
 	l.judge(t, "", "required tags", "a service account without an owner is refused", problem)
 }
@@ -230,7 +231,7 @@ func (l *launcher) limitTrips(ctx context.Context, x *trial) {
 func (l *launcher) revoked(ctx context.Context, x *trial) {
 	const check = "revoked at once"
 	if err := l.admin.Do(ctx, client.Call{Method: http.MethodPost, Path: "/keys/" + url.PathEscape(string(x.key.ID)) + "/revoke"}, nil); err != nil {
-		l.add(x.team, x.name, check, failing, "%s", printable(err.Error()))
+		l.add(x.team, x.name, check, failing, "%s", output.Printable(err.Error()))
 		return
 	}
 	r, ok := l.send(ctx, x, check, x.model, true)

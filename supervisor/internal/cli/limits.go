@@ -11,6 +11,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead/configs/manifest"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/client"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/wire"
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/cli/output"
 	"github.com/bulkhead-ai/bulkhead/worker/control"
 	"github.com/spf13/cobra"
 )
@@ -70,20 +71,20 @@ func (a *app) onlyTenant(cmd *cobra.Command) (string, error) {
 
 // printLimits prints on a terminal what fits into 100 columns.
 func (a *app) printLimits(list []control.LimitStatus) error {
-	if a.output != "" && a.output != tableOut {
-		t := table{columns: []string{"level", "name", "limit", "max", "used", "held", "left", "share", "resets_at"}}
+	if !a.isTableOutput() {
+		t := output.NewTable("level", "name", "limit", "max", "used", "held", "left", "share", "resets_at")
 		for _, c := range list {
-			t.add(c.Level, c.Name, c.Limit, c.Max, c.Used, c.Reserved, c.Remaining, strconv.FormatFloat(c.Utilization, 'f', 4, 64), stamp(c.ResetsAt))
+			t.Add(c.Level, c.Name, c.Limit, c.Max, c.Used, c.Reserved, c.Remaining, strconv.FormatFloat(c.Utilization, 'f', 4, 64), stamp(c.ResetsAt))
 		}
 		return a.print(t, list)
 	}
-	t := table{columns: []string{"whose", "limit", "of", "used", "held", "left", "full", "resets"}}
+	t := output.NewTable("whose", "limit", "of", "used", "held", "left", "full", "resets")
 	for _, c := range list {
 		whose := []rune(strings.TrimPrefix(strings.Replace(c.Level+" "+c.Name, "policy alert ", "alert ", 1), "key ")) // ids stay whole
 		if len(whose) > 26 {
 			whose = append(whose[:25], '…')
 		}
-		t.add(string(whose), c.Limit, short(c.Max), short(c.Used), short(c.Reserved), short(c.Remaining), fmt.Sprintf("%.0f%%", 100*c.Utilization), until(c.ResetsAt))
+		t.Add(string(whose), c.Limit, short(c.Max), short(c.Used), short(c.Reserved), short(c.Remaining), fmt.Sprintf("%.0f%%", 100*c.Utilization), until(c.ResetsAt))
 	}
 	return a.print(t, nil)
 }

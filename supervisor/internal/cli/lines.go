@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strconv"
 
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/cli/output"
 	"github.com/spf13/cobra"
 )
 
@@ -21,11 +22,11 @@ const (
 // csv row by row, the others once all is there.
 type lines struct {
 	*app
-	what  string   // such as "log"
-	limit int      // most lines to print; 0 = all
-	table          // its columns; of csv the rows are not kept
-	short []string // the columns of a table without -o wide; nil = all
-	cells func(line []byte) ([]string, error)
+	what         string   // such as "log"
+	limit        int      // most lines to print; 0 = all
+	output.Table          // its columns; of csv the rows are not kept
+	short        []string // the columns of a table without -o wide; nil = all
+	cells        func(line []byte) ([]string, error)
 }
 
 // limitFlag adds --limit to c.
@@ -39,7 +40,7 @@ func (l *lines) ask(cmd *cobra.Command, q url.Values) error {
 	switch {
 	case l.limit < 0 || l.limit == 0 && cmd.Flags().Changed("limit"):
 		return usagef("--limit: want a number from 1 on")
-	case l.limit == 0 && (l.output == "" || l.output == tableOut):
+	case l.limit == 0 && (l.output == "" || l.output == output.FormatTable):
 		l.limit = tableRows
 	}
 	if l.limit > 0 {
@@ -50,15 +51,15 @@ func (l *lines) ask(cmd *cobra.Command, q url.Values) error {
 
 // print reads the lines of r. It says on standard error if it leaves out some.
 func (l *lines) print(r io.Reader) error {
-	out, err := l.output.or(tableOut, tableOut, jsonOut, yamlOut, csvOut)
+	out, err := l.standardFormat()
 	if err != nil {
 		return err
 	}
 	in := bufio.NewScanner(r)
 	in.Buffer(make([]byte, 64<<10), maxLine)
-	var sheet sheet
-	if out == csvOut {
-		sheet = newSheet(l.streams.Out, l.excel, l.columns)
+	var sheet output.CSVWriter
+	if out == output.FormatCSV {
+		sheet = output.NewCSVWriter(l.streams.Out, l.excel, l.Columns)
 	}
 	var raw []json.RawMessage
 	for n := 0; in.Scan(); n++ {
@@ -66,8 +67,8 @@ func (l *lines) print(r io.Reader) error {
 			fmt.Fprintf(l.streams.Err, "bulkhead: only the newest %d are shown, there are more: see --limit; -o csv and -o json without it show all\n", n)
 			break
 		}
-		if out == jsonOut {
-			if err := write(l.streams.Out, append(slices.Clone(in.Bytes()), '\n')); err != nil {
+		if out == output.FormatJSON {
+			if err := output.Write(l.streams.Out, append(slices.Clone(in.Bytes()), '\n')); err != nil {
 				return err
 			}
 			continue
@@ -76,25 +77,25 @@ func (l *lines) print(r io.Reader) error {
 		if err != nil {
 			return err
 		}
-		if out == csvOut {
-			sheet.row(cells)
+		if out == output.FormatCSV {
+			sheet.WriteRow(cells)
 			continue
 		}
-		l.add(cells...)
+		l.Add(cells...)
 		raw = append(raw, slices.Clone(in.Bytes()))
 	}
 	if err := in.Err(); err != nil {
 		return fmt.Errorf("the %s was cut off: %w", l.what, err)
 	}
 	switch out {
-	case jsonOut:
+	case output.FormatJSON:
 		return nil
-	case csvOut:
-		return sheet.end()
+	case output.FormatCSV:
+		return sheet.Flush()
 	}
-	if l.short != nil && out == tableOut && !l.wide {
-		l.table = l.pick(l.short...)
-		l.table = l.wrap()
+	if l.short != nil && out == output.FormatTable && !l.wide {
+		l.Table = l.Select(l.short...)
+		l.Table = l.Wrap()
 	}
-	return l.app.print(l.table, raw)
+	return l.app.print(l.Table, raw)
 }

@@ -14,6 +14,7 @@ import (
 
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/client"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/wire"
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/cli/output"
 	"github.com/spf13/cobra"
 )
 
@@ -122,42 +123,42 @@ func (a *app) allRequests(cmd *cobra.Command, q url.Values, limit int) error {
 	}
 	var rows []json.RawMessage
 	for _, r := range all.Requests {
-		raw, err := encodeJSON(r)
+		raw, err := output.EncodeJSON(r)
 		if err != nil {
 			return err
 		}
 		rows = append(rows, raw)
 	}
-	t, err := tableOf(rows)
+	t, err := output.TableFromJSON(rows)
 	if err != nil {
 		return err
 	}
-	if a.output == "" || a.output == tableOut {
-		if q.Has("request") && len(t.rows) == 1 {
-			card := table{columns: []string{"name", "value"}}
-			for i, name := range t.columns {
-				card.add(name, t.rows[0][i])
+	if a.isTableOutput() {
+		if q.Has("request") && len(t.Rows) == 1 {
+			card := output.NewTable("name", "value")
+			for i, name := range t.Columns {
+				card.Add(name, t.Rows[0][i])
 			}
 			t = card
 		} else {
-			t = t.pick("started_at", "tenant", "project", "env", "service_account", "model", "provider", "status", "code", "latency_ms", "request_id")
+			t = t.Select("started_at", "tenant", "project", "env", "service_account", "model", "provider", "status", "code", "latency_ms", "request_id")
 		}
 	}
 	if all.More {
 		fmt.Fprintln(a.streams.Err, "bulkhead: there are older ones: see --limit and --at")
 	}
 	for _, id := range all.Unresponsive {
-		fmt.Fprintf(a.streams.Err, "bulkhead: the log of %s cannot be asked: see bulkhead tenant list\n", printable(string(id)))
+		fmt.Fprintf(a.streams.Err, "bulkhead: the log of %s cannot be asked: see bulkhead tenant list\n", output.Printable(string(id)))
 	}
-	if a.output == jsonOut { // an object a line, as of one tenant
-		return write(a.streams.Out, slices.Concat(rows...))
+	if a.output == output.FormatJSON { // an object a line, as of one tenant
+		return output.Write(a.streams.Out, slices.Concat(rows...))
 	}
 	return a.print(t, all.Requests)
 }
 
 // printNew prints the lines of a log as they come.
 func (a *app) printNew(r io.Reader) error {
-	out, err := a.output.or(tableOut, tableOut, jsonOut)
+	out, err := a.outputFormat(output.FormatTable, output.FormatTable, output.FormatJSON)
 	if err != nil {
 		return err
 	}
@@ -165,14 +166,14 @@ func (a *app) printNew(r io.Reader) error {
 	in.Buffer(make([]byte, 64<<10), maxLine)
 	for in.Scan() {
 		text := slices.Clone(in.Bytes())
-		if out == tableOut {
+		if out == output.FormatTable {
 			var line wire.LogLine
 			if err := json.Unmarshal(text, &line); err != nil {
 				return fmt.Errorf("read log: %w", err)
 			}
-			text = []byte(printable(strings.Join(shortLine(&line), "  ")))
+			text = []byte(output.Printable(strings.Join(shortLine(&line), "  ")))
 		}
-		if err := write(a.streams.Out, append(text, '\n')); err != nil {
+		if err := output.Write(a.streams.Out, append(text, '\n')); err != nil {
 			return err
 		}
 	}
@@ -182,14 +183,14 @@ func (a *app) printNew(r io.Reader) error {
 // logPrinter returns the function that prints the lines of a log. A table has what fits
 // a terminal or, if only one request is asked for, a row for each of its fields.
 func (a *app) logPrinter(l *lines, one bool) func(io.Reader) error {
-	full := a.output != "" && a.output != tableOut
+	full := !a.isTableOutput()
 	if one && !full {
 		return a.printRequest
 	}
 	marked := false
-	l.columns, l.short = shortColumns(), []string{"started_at", "request_id", "model", "status", "cost", "latency_ms", "code"}
+	l.Columns, l.short = shortColumns(), []string{"started_at", "request_id", "model", "status", "cost", "latency_ms", "code"}
 	if full {
-		l.columns, _ = logFields(new(wire.LogLine))
+		l.Columns, _ = logFields(new(wire.LogLine))
 	}
 	l.cells = func(raw []byte) ([]string, error) {
 		var line wire.LogLine
@@ -214,7 +215,7 @@ func (a *app) logPrinter(l *lines, one bool) func(io.Reader) error {
 
 // printRequest prints a row for each field and each attempt of a request.
 func (a *app) printRequest(r io.Reader) error {
-	t := table{columns: []string{"name", "value"}}
+	t := output.NewTable("name", "value")
 	for d := json.NewDecoder(r); d.More(); {
 		var line wire.LogLine
 		if err := d.Decode(&line); err != nil {
@@ -223,12 +224,12 @@ func (a *app) printRequest(r io.Reader) error {
 		names, cells := logFields(&line)
 		for i, name := range names {
 			if name != triedColumn {
-				t.add(name, cells[i])
+				t.Add(name, cells[i])
 			}
 		}
 		all := attempts(&line)
 		for i, text := range all {
-			t.add(fmt.Sprintf("attempt %d", line.Attempts-len(all)+i+1), text)
+			t.Add(fmt.Sprintf("attempt %d", line.Attempts-len(all)+i+1), text)
 		}
 	}
 	return a.print(t, nil)

@@ -16,6 +16,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/client"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/wire"
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/cli/output"
 	"github.com/spf13/cobra"
 )
 
@@ -99,9 +100,9 @@ func (a *app) logSums(cmd *cobra.Command, q url.Values, by []string) error {
 	slices.SortFunc(list, func(x, y *logSum) int {
 		return cmp.Or(y.cost.Cmp(x.cost), cmp.Compare(y.requests, x.requests), slices.Compare(x.values, y.values))
 	})
-	t := table{columns: append(slices.Clone(by), "requests", "served", "input_tokens", "output_tokens", "cost", "currency")}
+	t := output.Table{Columns: append(slices.Clone(by), "requests", "served", "input_tokens", "output_tokens", "cost", "currency")}
 	if slices.ContainsFunc(list, func(s *logSum) bool { return s.scored > 0 }) {
-		t.columns = append(t.columns, "scored", "mean_score")
+		t.Columns = append(t.Columns, "scored", "mean_score")
 	}
 	for _, s := range list {
 		mean := ""
@@ -109,9 +110,9 @@ func (a *app) logSums(cmd *cobra.Command, q url.Values, by []string) error {
 			mean = strconv.FormatFloat(s.scores/float64(s.scored), 'f', 2, 64)
 		}
 		n := func(i int64) string { return strconv.FormatInt(i, 10) }
-		t.add(append(s.values, n(s.requests), n(s.served), n(s.input), n(s.output), s.cost.String(), s.currency, n(s.scored), mean)[:len(t.columns)]...)
+		t.Add(append(s.values, n(s.requests), n(s.served), n(s.input), n(s.output), s.cost.String(), s.currency, n(s.scored), mean)[:len(t.Columns)]...)
 	}
-	return a.print(t, t.objects())
+	return a.print(t, t.Records())
 }
 
 func addLine(sums map[string]*logSum, line *wire.LogLine, by []string) {

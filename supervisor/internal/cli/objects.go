@@ -10,6 +10,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead/configs/manifest"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/client"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/wire"
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/cli/output"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/cli/teams"
 	"github.com/spf13/cobra"
 )
@@ -57,7 +58,7 @@ func (a *app) getCommand() *cobra.Command {
 			if err := a.printObjects(list.Objects, name != "" && len(list.Objects) == 1); err != nil {
 				return err
 			}
-			if kind == manifest.KindTenant && name != "" && (a.output == "" || a.output == tableOut) {
+			if kind == manifest.KindTenant && name != "" && (a.isTableOutput()) {
 				return a.nearestLimit(cmd, name)
 			}
 			return nil
@@ -78,8 +79,8 @@ func (a *app) teams(cmd *cobra.Command, tenant string) error {
 		return err
 	}
 	rows := teams.Rows(list.Objects)
-	t := table{columns: rows[0], rows: rows[1:]}
-	return a.print(t, t.objects())
+	t := output.Table{Columns: rows[0], Rows: rows[1:]}
+	return a.print(t, t.Records())
 }
 
 func (a *app) deleteCommand() *cobra.Command {
@@ -138,18 +139,18 @@ func query(pairs ...string) url.Values {
 }
 
 func (a *app) printObjects(objects []manifest.Object, single bool) error {
-	t := table{columns: []string{"kind", "tenant", "project", "name", "about"}}
+	t := output.NewTable("kind", "tenant", "project", "name", "about")
 	docs := make([]documents.Form, 0, len(objects))
 	for _, o := range objects {
 		about := ""
 		if o.Spec != nil { // else of a kind that only a newer build knows
 			about = o.Spec.Summary()
 		}
-		t.add(string(o.Kind), string(o.Tenant), o.Project, o.Name, about)
+		t.Add(string(o.Kind), string(o.Tenant), o.Project, o.Name, about)
 		docs = append(docs, documents.FormOf(o))
 	}
 	switch {
-	case a.output == yamlOut:
+	case a.output == output.FormatYAML:
 		return documents.Write(a.streams.Out, objects)
 	case single:
 		return a.print(t, docs[0])

@@ -7,6 +7,7 @@ import (
 
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/client"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/wire"
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/cli/output"
 	"github.com/spf13/cobra"
 )
 
@@ -24,21 +25,21 @@ func (a *app) orphans(cmd *cobra.Command, tenant, person string, unusedDays int)
 	if err := a.do(cmd.Context(), client.Call{Method: http.MethodGet, Path: "/orphans", Query: q}, &list); err != nil {
 		return err
 	}
-	t := table{columns: []string{"kind", "tenant", "project", "env", "name", "owner", "label", "reason", "why", "to_do", "created_at", "last_used"}}
+	t := output.NewTable("kind", "tenant", "project", "env", "name", "owner", "label", "reason", "why", "to_do", "created_at", "last_used")
 	for _, o := range list.Orphans {
-		t.add(o.Kind, string(o.Tenant), o.Project, o.Env, o.Name, o.Owner, o.Label, o.Reason, o.Explanation, o.Remedy, stamp(o.CreatedAt), stamp(o.LastUsed))
+		t.Add(o.Kind, string(o.Tenant), o.Project, o.Env, o.Name, o.Owner, o.Label, o.Reason, o.Explanation, o.Remedy, stamp(o.CreatedAt), stamp(o.LastUsed))
 	}
-	if a.output == "" || a.output == tableOut {
+	if a.isTableOutput() {
 		if person != "" {
 			list.NotChecked = nil
 		}
 		if !a.wide {
-			t = t.pick("kind", "tenant", "project", "why", "to_do")
-			t = t.wrap("to_do") // commands, which people copy
+			t = t.Select("kind", "tenant", "project", "why", "to_do")
+			t = t.Wrap("to_do") // commands, which people copy
 		}
 		defer func() {
 			for _, what := range list.NotChecked {
-				fmt.Fprintln(a.streams.Out, "not checked: "+printable(what))
+				fmt.Fprintln(a.streams.Out, "not checked: "+output.Printable(what))
 			}
 		}()
 	}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/client"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/wire"
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/cli/output"
 	"github.com/spf13/cobra"
 )
 
@@ -66,10 +67,10 @@ func (a *app) pluginRemoveCommand() *cobra.Command {
 	}
 }
 
-func pluginTable(plugins ...wire.RegisteredPlugin) table {
-	t := table{columns: []string{"name", "sha256", "size"}}
+func pluginTable(plugins ...wire.RegisteredPlugin) output.Table {
+	t := output.NewTable("name", "sha256", "size")
 	for _, p := range plugins {
-		t.add(p.Name, p.SHA256, strconv.FormatInt(p.Size, 10))
+		t.Add(p.Name, p.SHA256, strconv.FormatInt(p.Size, 10))
 	}
 	return t
 }

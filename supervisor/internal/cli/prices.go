@@ -16,6 +16,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead/configs/manifest"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/client"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/wire"
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/cli/output"
 	"github.com/spf13/cobra"
 )
 
@@ -35,13 +36,13 @@ func (a *app) pricesListCommand() *cobra.Command {
 			if err := a.do(cmd.Context(), client.Call{Method: http.MethodGet, Path: "/prices", Query: query("tenant", tenant)}, &books); err != nil {
 				return err
 			}
-			t := table{columns: []string{"version", "prices", "currency", "from", "until"}}
+			t := output.NewTable("version", "prices", "currency", "from", "until")
 			for _, b := range books {
 				until := "in force"
 				if b.Until != 0 {
 					until = time.UnixMilli(b.Until).UTC().Format(time.RFC3339)
 				}
-				t.add(b.Version, strconv.Itoa(b.Count), b.Currency, time.UnixMilli(b.From).UTC().Format(time.RFC3339), until)
+				t.Add(b.Version, strconv.Itoa(b.Count), b.Currency, time.UnixMilli(b.From).UTC().Format(time.RFC3339), until)
 			}
 			return a.print(t, books)
 		},
@@ -68,7 +69,7 @@ func (a *app) pricesShowCommand() *cobra.Command {
 			} else if one {
 				spec.Prices = spec.Prices[n-1 : n]
 			}
-			a.output = cmp.Or(a.output, yamlOut)
+			a.output = cmp.Or(a.output, output.FormatYAML)
 			return a.printObjects([]manifest.Object{book}, true)
 		},
 	}
@@ -147,9 +148,9 @@ func (a *app) pricesDiffCommand() *cobra.Command {
 }
 
 func (a *app) printPriceChanges(older, newer *manifest.PriceBook) error {
-	t := table{columns: []string{"provider", "model", "terms", "class", "old", "new", "change", "for"}}
+	t := output.NewTable("provider", "model", "terms", "class", "old", "new", "change", "for")
 	if older.Currency != newer.Currency {
-		t.add("", "", "", "currency", older.Currency, newer.Currency, "new", "all prices")
+		t.Add("", "", "", "currency", older.Currency, newer.Currency, "new", "all prices")
 	}
 	for _, c := range manifest.ComparePrices(older, newer) {
 		per, unit := int64(1), "1"
@@ -172,7 +173,7 @@ func (a *app) printPriceChanges(older, newer *manifest.PriceBook) error {
 		case c.Old > 0:
 			change = new(big.Rat).Mul(big.NewRat(int64(c.New-c.Old), int64(c.Old)), big.NewRat(100, 1)).FloatString(1) + " %"
 		}
-		t.add(c.Price.Provider, c.Price.Model, c.Price.Conditions(), c.Class.Name(), amounts[0], amounts[1], change, unit)
+		t.Add(c.Price.Provider, c.Price.Model, c.Price.Conditions(), c.Class.Name(), amounts[0], amounts[1], change, unit)
 	}
-	return a.print(t, t.objects())
+	return a.print(t, t.Records())
 }

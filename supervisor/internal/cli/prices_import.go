@@ -15,6 +15,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead/configs/documents"
 	"github.com/bulkhead-ai/bulkhead/configs/manifest"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/cli/litellm"
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/cli/output"
 	"github.com/spf13/cobra"
 )
 
@@ -51,7 +52,7 @@ func (a *app) pricesImportCommand() *cobra.Command {
 				prices, err := litellm.Prices(providers[from], name, list[key], func(field string) bool { return slices.Contains(ignored, field) })
 				if unknown := (*litellm.UnknownPriceError)(nil); errors.As(err, &unknown) {
 					a.status = ExitFailure
-					fmt.Fprintf(a.streams.Err, "%s:%d: %s is left out: %s\n", args[0], lineOf(raw, key, unknown.Field), printable(name), printable(err.Error()))
+					fmt.Fprintf(a.streams.Err, "%s:%d: %s is left out: %s\n", args[0], lineOf(raw, key, unknown.Field), output.Printable(name), output.Printable(err.Error()))
 				} else if err != nil {
 					return err
 				}
@@ -60,7 +61,7 @@ func (a *app) pricesImportCommand() *cobra.Command {
 			for from := range providers {
 				if there[from] == 0 {
 					names := slices.SortedFunc(maps.Keys(there), func(a, b string) int { return cmp.Or(there[b]-there[a], strings.Compare(a, b)) })
-					return fmt.Errorf("nothing in %s is of %s; it has: %s", args[0], from, printable(strings.Join(names[:min(len(names), 12)], ", ")))
+					return fmt.Errorf("nothing in %s is of %s; it has: %s", args[0], from, output.Printable(strings.Join(names[:min(len(names), 12)], ", ")))
 				}
 			}
 			if book.Prices == nil {

@@ -12,6 +12,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead/configs/manifest"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/billing/ledger"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/billing/markup"
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/cli/output"
 	"github.com/bulkhead-ai/bulkhead/worker/control"
 	"github.com/spf13/cobra"
 )
@@ -86,19 +87,19 @@ func (a *app) pricesSharedCommand() *cobra.Command {
 				return err
 			}
 			spec := book.Spec.(*manifest.PriceBook)
-			t := table{columns: []string{"shared", "tenant", "cost_center", "by", "used", "cost", "currency"}}
-			usage.rows = slices.DeleteFunc(usage.rows, func(row []string) bool { return row[0][0] == '(' }) // is gone, and gets no statement
+			t := output.NewTable("shared", "tenant", "cost_center", "by", "used", "cost", "currency")
+			usage.Rows = slices.DeleteFunc(usage.Rows, func(row []string) bool { return row[0][0] == '(' }) // is gone, and gets no statement
 			for _, s := range spec.Shared {
-				parts := markup.AllocateRows(&s, usage.columns, usage.rows)
+				parts := markup.AllocateRows(&s, usage.Columns, usage.Rows)
 				if parts == nil {
 					fmt.Fprintf(a.streams.Err, "bulkhead: nobody has %s in %s: %s is shared by nobody\n", s.By, month, s.Name)
 				}
 				for i, part := range parts {
-					row := usage.rows[i]
-					t.add(s.Name, row[0], row[1], s.By, row[slices.Index(usage.columns, s.By)], part.String(), spec.Currency)
+					row := usage.Rows[i]
+					t.Add(s.Name, row[0], row[1], s.By, row[slices.Index(usage.Columns, s.By)], part.String(), spec.Currency)
 				}
 			}
-			return a.print(t, t.objects())
+			return a.print(t, t.Records())
 		},
 	}
 	lastMonth(c, &month)
@@ -107,7 +108,7 @@ func (a *app) pricesSharedCommand() *cobra.Command {
 
 // printPreview prices the rows of a report. Those of providers that the book does not price are left out, unless
 // they have cost something.
-func (a *app) printPreview(usage table, book *manifest.PriceBook, on time.Time) error {
+func (a *app) printPreview(usage output.Table, book *manifest.PriceBook, on time.Time) error {
 	tariffs := map[[2]string]control.PriceSchedule{}
 	for i := range book.Prices {
 		p, err := control.NewPrice(&book.Prices[i])
@@ -116,9 +117,9 @@ func (a *app) printPreview(usage table, book *manifest.PriceBook, on time.Time) 
 		}
 		tariffs[[2]string{p.Provider, p.Model}] = append(tariffs[[2]string{p.Provider, p.Model}], p)
 	}
-	t := table{columns: []string{"provider", "upstream_model", "cost", "currency", "usual", "at_most", "new_currency"}}
-	for _, row := range usage.rows {
-		cell := func(name string) string { return row[slices.Index(usage.columns, name)] }
+	t := output.NewTable("provider", "upstream_model", "cost", "currency", "usual", "at_most", "new_currency")
+	for _, row := range usage.Rows {
+		cell := func(name string) string { return row[slices.Index(usage.Columns, name)] }
 		tariff := tariffs[[2]string{cell("provider"), cell("upstream_model")}].At(on)
 		usual, most := "", ""
 		if p := tariff.Lookup("", 0); p != nil {
@@ -127,13 +128,13 @@ func (a *app) printPreview(usage table, book *manifest.PriceBook, on time.Time) 
 		} else if cell("cost") == "0.00" {
 			continue
 		} else {
-			fmt.Fprintf(a.streams.Err, "bulkhead: the book has no price for %s/%s\n", cell("provider"), printable(cell("upstream_model")))
+			fmt.Fprintf(a.streams.Err, "bulkhead: the book has no price for %s/%s\n", cell("provider"), output.Printable(cell("upstream_model")))
 		}
-		t.add(cell("provider"), cell("upstream_model"), cell("cost"), cell("currency"), usual, most, book.Currency)
+		t.Add(cell("provider"), cell("upstream_model"), cell("cost"), cell("currency"), usual, most, book.Currency)
 	}
-	rows := t.objects()
-	if a.output == "" || a.output == tableOut {
-		t.rows = append(t.rows, t.sums("total", 2, t.rows)...)
+	rows := t.Records()
+	if a.isTableOutput() {
+		t.Rows = append(t.Rows, sumRows(&t, "total", 2, t.Rows)...)
 	}
 	return a.print(t, rows)
 }

@@ -6,6 +6,7 @@ import (
 	"runtime"
 
 	"github.com/bulkhead-ai/bulkhead/configs"
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/cli/output"
 	"github.com/spf13/cobra"
 )
 
@@ -75,7 +76,7 @@ func (a *app) doctorCommand() *cobra.Command {
 			if launch.on {
 				return a.launch(cmd, launch)
 			}
-			out, err := a.output.or(tableOut, tableOut, jsonOut)
+			out, err := a.outputFormat(output.FormatTable, output.FormatTable, output.FormatJSON)
 			if err != nil {
 				return err
 			}
@@ -102,8 +103,8 @@ func (a *app) versionCommand() *cobra.Command {
 				Go       string `json:"go"`
 				Platform string `json:"platform"`
 			}{a.programs.Version, runtime.Version(), runtime.GOOS + "/" + runtime.GOARCH}
-			t := table{columns: []string{"version", "go", "platform"}}
-			t.add(v.Version, v.Go, v.Platform)
+			t := output.NewTable("version", "go", "platform")
+			t.Add(v.Version, v.Go, v.Platform)
 			return a.print(t, v)
 		},
 	}

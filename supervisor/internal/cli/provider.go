@@ -16,6 +16,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead/configs/providers"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/client"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/wire"
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/cli/output"
 	"github.com/spf13/cobra"
 )
 
@@ -23,18 +24,18 @@ func (a *app) providerCommand() *cobra.Command {
 	presets := &cobra.Command{
 		Use: "presets [NAME]", Short: "List the catalogue of providers, or print what it knows of one", Args: cobra.MaximumNArgs(1),
 		RunE: func(_ *cobra.Command, args []string) error {
-			t, all := table{columns: []string{"name", "title", "adapter", "base_url", "models", "note"}}, providers.Presets()
+			t, all := output.NewTable("name", "title", "adapter", "base_url", "models", "note"), providers.Presets()
 			if len(args) > 0 {
 				all = slices.DeleteFunc(all, func(p providers.Preset) bool { return p.Name != args[0] })
 				if a.output == "" {
-					a.output = yamlOut
+					a.output = output.FormatYAML
 				}
 			}
 			if len(all) == 0 {
 				return fmt.Errorf("there is no preset %s; see bulkhead provider presets", args[0])
 			}
 			for _, p := range all {
-				t.add(p.Name, p.Title, p.Adapter, p.BaseURL, strconv.Itoa(len(p.Models)), p.Note)
+				t.Add(p.Name, p.Title, p.Adapter, p.BaseURL, strconv.Itoa(len(p.Models)), p.Note)
 			}
 			return a.print(t, all)
 		},
@@ -128,7 +129,7 @@ func (l *launcher) provider(ctx context.Context, tenant bulkhead.TenantID, name,
 		for _, o := range objects {
 			q := query("kind", string(o.Kind), "tenant", string(tenant), "name", o.Name)
 			if err := l.admin.Do(gone, client.Call{Method: http.MethodDelete, Path: "/objects", Query: q}, nil); err != nil {
-				l.add(t, "", "cleaned up", failing, "%s", printable(err.Error()))
+				l.add(t, "", "cleaned up", failing, "%s", output.Printable(err.Error()))
 			}
 		}
 	}()

@@ -10,6 +10,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/client"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/wire"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/billing/proof"
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/cli/output"
 	"github.com/spf13/cobra"
 )
 
@@ -37,7 +38,7 @@ func (a *app) receiptShowCommand() *cobra.Command {
 			if err != nil {
 				return fmt.Errorf("encode receipt: %w", err)
 			}
-			return write(a.streams.Out, append(text, '\n'))
+			return output.Write(a.streams.Out, append(text, '\n'))
 		},
 	}
 	c.Flags().StringVar(&tenant, "tenant", "", "whose request it is")
@@ -64,9 +65,9 @@ func (a *app) receiptVerifyCommand() *cobra.Command {
 			if err != nil {
 				return fmt.Errorf("%s does not hold: %w", args[0], err)
 			}
-			t := table{columns: []string{"holds", "what"}}
-			t.add("receipt", fmt.Sprintf("%s of %s, %s, %s: %s %s", r.Request, r.Tenant, r.Day, r.Outcome, r.Cost, r.Currency))
-			t.add("checkpoint", fmt.Sprintf("%s, %d receipts", checkpoint.Origin, checkpoint.Size))
+			t := output.NewTable("holds", "what")
+			t.Add("receipt", fmt.Sprintf("%s of %s, %s, %s: %s %s", r.Request, r.Tenant, r.Day, r.Outcome, r.Cost, r.Currency))
+			t.Add("checkpoint", fmt.Sprintf("%s, %d receipts", checkpoint.Origin, checkpoint.Size))
 			for _, part := range []struct {
 				what, path string
 				verify     func(content []byte) error
@@ -85,7 +86,7 @@ func (a *app) receiptVerifyCommand() *cobra.Command {
 				if err != nil {
 					return fmt.Errorf("%s %s does not hold: %w", part.what, part.path, err)
 				}
-				t.add(part.what, part.path)
+				t.Add(part.what, part.path)
 			}
 			return a.print(t, r)
 		},

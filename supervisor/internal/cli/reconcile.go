@@ -17,6 +17,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/client"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/wire"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/billing/invoice"
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/cli/output"
 	"github.com/spf13/cobra"
 )
 
@@ -142,7 +143,7 @@ func writeMetrics(name, provider string, r *invoice.Result) error {
 	text := fmt.Sprintf("bulkhead_invoice_compared_seconds{provider=%q} %d\n", provider, time.Now().Unix())
 	for _, f := range r.Findings {
 		if !f.Verdict.OK() {
-			text += fmt.Sprintf("bulkhead_invoice_off_percent{provider=%q,model=%q,verdict=%q,currency=%q} %s\n", provider, printable(f.Model), f.Verdict, f.Currency, f.DiffPercent)
+			text += fmt.Sprintf("bulkhead_invoice_off_percent{provider=%q,model=%q,verdict=%q,currency=%q} %s\n", provider, output.Printable(f.Model), f.Verdict, f.Currency, f.DiffPercent)
 		}
 	}
 	if err := os.WriteFile(name+".tmp", []byte(text), 0o644); err != nil {
@@ -152,10 +153,10 @@ func writeMetrics(name, provider string, r *invoice.Result) error {
 }
 
 func (a *app) printReconciled(r *invoice.Result) error {
-	t, differ := table{columns: []string{"model", "verdict", "first", "last", "tokens_there", "tokens_here", "charged", "booked", "currency", "off_%", "why"}}, 0
+	t, differ := output.NewTable("model", "verdict", "first", "last", "tokens_there", "tokens_here", "charged", "booked", "currency", "off_%", "why"), 0
 	for i := range r.Findings {
 		f := &r.Findings[i]
-		t.add(f.Model, string(f.Verdict), f.First, f.Last, strconv.FormatInt(f.InvoiceTokens.Total(), 10), strconv.FormatInt(f.LedgerTokens.Total(), 10),
+		t.Add(f.Model, string(f.Verdict), f.First, f.Last, strconv.FormatInt(f.InvoiceTokens.Total(), 10), strconv.FormatInt(f.LedgerTokens.Total(), 10),
 			amount(f.InvoiceCost), amount(f.LedgerCost), f.Currency, f.DiffPercent, f.Reason)
 		if !f.Verdict.OK() {
 			differ++
@@ -164,7 +165,7 @@ func (a *app) printReconciled(r *invoice.Result) error {
 	if err := a.print(t, r); err != nil {
 		return err
 	}
-	if a.output == "" || a.output == tableOut {
+	if a.isTableOutput() {
 		a.printSums(r)
 		for _, f := range r.Files {
 			for _, currency := range slices.Sorted(maps.Keys(f.SkippedCost)) {

@@ -15,6 +15,7 @@ import (
 	"filippo.io/age"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/client"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/wire"
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/cli/output"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/secrets/shares"
 	"github.com/bulkhead-ai/bulkhead/worker/durable"
 	"github.com/spf13/cobra"
@@ -61,8 +62,8 @@ func (a *app) sharesSaveCommand() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			t := table{columns: []string{"file", "size", "sha256"}}
-			t.add(saved.File, strconv.Itoa(saved.Size), saved.SHA256)
+			t := output.NewTable("file", "size", "sha256")
+			t.Add(saved.File, strconv.Itoa(saved.Size), saved.SHA256)
 			return a.print(t, saved)
 		},
 	}
@@ -161,12 +162,12 @@ func (a *app) restoreShares(ctx context.Context, cl *client.Client, all *shares.
 		done.Shares = append(done.Shares, part.Shares...)
 	}
 	refused := 0
-	t := table{columns: []string{"tenant", "share", "restored"}}
+	t := output.NewTable("tenant", "share", "restored")
 	for _, s := range done.Shares {
 		if s.Error != "" {
 			refused++
 		}
-		t.add(s.Tenant, s.ID, firstOf(s.Error, "yes"))
+		t.Add(s.Tenant, s.ID, firstOf(s.Error, "yes"))
 	}
 	if err := a.print(t, done); err != nil {
 		return err

@@ -15,6 +15,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/client"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/wire"
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/cli/output"
 	"github.com/bulkhead-ai/bulkhead/worker/durable"
 	"github.com/spf13/cobra"
 )
@@ -131,8 +132,8 @@ func (a *app) snapshotRestoreCommand() *cobra.Command {
 			if err := a.sendSnapshot(cmd.Context(), http.MethodPut, "/cluster/snapshot", args[0], &done); err != nil {
 				return err
 			}
-			t := table{columns: []string{"restored_to", "index"}}
-			t.add(stamp(d.TakenAt), strconv.FormatUint(done.Index, 10))
+			t := output.NewTable("restored_to", "index")
+			t.Add(stamp(d.TakenAt), strconv.FormatUint(done.Index, 10))
 			return a.print(t, done)
 		},
 	}
@@ -153,7 +154,7 @@ func (a *app) snapshotDrillCommand() *cobra.Command {
 			if d.KeyError != "" || len(d.MissingShares) > 0 {
 				a.status = ExitFailure
 			}
-			if a.output != "" && a.output != tableOut {
+			if !a.isTableOutput() {
 				return a.print(snapshotTable(d.SnapshotInfo), d)
 			}
 			if err := a.print(snapshotTable(d.SnapshotInfo), d); err != nil {
@@ -195,7 +196,7 @@ func (a *app) tellDrill(w io.Writer, d *wire.SnapshotDrill) {
 		if len(list) > most {
 			more = ", ..."
 		}
-		fmt.Fprintf(w, "%s: %s%s\n", what, printable(strings.Join(list[:min(len(list), most)], ", ")), more)
+		fmt.Fprintf(w, "%s: %s%s\n", what, output.Printable(strings.Join(list[:min(len(list), most)], ", ")), more)
 	}
 	text := func(ids []bulkhead.TenantID) (out []string) {
 		for _, id := range ids {
@@ -206,7 +207,7 @@ func (a *app) tellDrill(w io.Writer, d *wire.SnapshotDrill) {
 	fmt.Fprintf(w, "The backup is of %s.\n", d.TakenAt.Local().Format(time.DateTime))
 	switch {
 	case d.KeyError != "":
-		fmt.Fprintln(w, printable(d.KeyError))
+		fmt.Fprintln(w, output.Printable(d.KeyError))
 	case len(d.MissingShares) == 0:
 		fmt.Fprintln(w, "It can be restored here: the cluster key fits, and no key share is missing.")
 	}
@@ -232,9 +233,9 @@ func (a *app) checkSnapshot(path string) (size int64, err error) {
 	return st.Size(), nil
 }
 
-func snapshotTable(i wire.SnapshotInfo) table {
-	t := table{columns: []string{"taken_at", "version", "cluster", "index", "tenants", "keys", "size", "sha256"}}
-	t.add(i.TakenAt.Format(stampFormat), i.Version, i.Cluster, strconv.FormatUint(i.Index, 10), strconv.Itoa(i.Tenants), strconv.Itoa(i.Keys),
+func snapshotTable(i wire.SnapshotInfo) output.Table {
+	t := output.NewTable("taken_at", "version", "cluster", "index", "tenants", "keys", "size", "sha256")
+	t.Add(i.TakenAt.Format(stampFormat), i.Version, i.Cluster, strconv.FormatUint(i.Index, 10), strconv.Itoa(i.Tenants), strconv.Itoa(i.Keys),
 		strconv.FormatInt(i.Size, 10), i.SHA256)
 	return t
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/client"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/wire"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/billing/archive"
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/cli/output"
 	"github.com/spf13/cobra"
 	"golang.org/x/mod/sumdb/note"
 )
@@ -30,9 +31,9 @@ func (a *app) statementListCommand() *cobra.Command {
 			if err := a.do(cmd.Context(), client.Call{Method: http.MethodGet, Path: "/statements", Query: query("tenant", tenant)}, &months); err != nil {
 				return err
 			}
-			t := table{columns: []string{"tenant", "month", "bytes"}}
+			t := output.NewTable("tenant", "month", "bytes")
 			for _, m := range months {
-				t.add(string(m.Tenant), m.Month, strconv.FormatInt(m.Bytes, 10))
+				t.Add(string(m.Tenant), m.Month, strconv.FormatInt(m.Bytes, 10))
 			}
 			return a.print(t, months)
 		},
@@ -144,33 +145,29 @@ func (a *app) printStatement(signed []byte, key note.Verifier, tenant, month str
 		return fmt.Errorf("the node sent the statement of %s for %s", s.Tenant, s.Month)
 	}
 	switch a.output {
-	case htmlOut:
+	case output.FormatHTML:
 		return s.WriteHTML(a.streams.Out)
-	case focusOut:
-		t := table{}
-		if t.columns, t.rows, err = s.FOCUS(); err != nil {
+	case output.FormatFOCUS:
+		t := output.Table{}
+		if t.Columns, t.Rows, err = s.FOCUS(); err != nil {
 			return err
 		}
-		return t.writeCSV(a.streams.Out, a.excel)
+		return t.WriteCSV(a.streams.Out, a.excel)
 	}
-	t, err := tableOf(s.Lines)
+	t, err := output.TableFromJSON(s.Lines)
 	if err != nil {
 		return err
 	}
 	for _, c := range s.Corrections {
-		cells := map[string]string{
-			"month": c.Day[:len("2006-01")], "cost_center": c.CostCenter, "provider": c.Provider, "model": "correction of " + c.Model, "cost": c.Amount.String(), "currency": c.Currency,
-		}
-		row := make([]string, len(t.columns))
-		for i, name := range t.columns {
-			row[i] = cells[name]
-		}
-		t.add(row...)
+		t.AddNamed(
+			[]string{"month", "cost_center", "model", "provider", "cost", "currency"},
+			[]string{c.Day[:len("2006-01")], c.CostCenter, "correction of " + c.Model, c.Provider, c.Amount.String(), c.Currency},
+		)
 	}
-	if a.output != "" && a.output != tableOut {
+	if !a.isTableOutput() {
 		return a.print(t, s)
 	}
-	if err := a.print(t.pick("month", "cost_center", "project", "env", "model", "requests", "input_tokens", "output_tokens", "cost", "currency"), s); err != nil {
+	if err := a.print(t.Select("month", "cost_center", "project", "env", "model", "requests", "input_tokens", "output_tokens", "cost", "currency"), s); err != nil {
 		return err
 	}
 	if len(s.Totals) == 0 {

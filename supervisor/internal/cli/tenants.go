@@ -9,6 +9,7 @@ import (
 
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/client"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/wire"
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/cli/output"
 	"github.com/spf13/cobra"
 )
 
@@ -28,8 +29,8 @@ func (a *app) tenantAction(verb, short string) *cobra.Command {
 			if err := a.do(cmd.Context(), client.Call{Method: http.MethodPost, Path: "/tenants/" + url.PathEscape(args[0]) + "/" + verb}, &s); err != nil {
 				return err
 			}
-			t := table{columns: []string{"tenant", "suspended"}}
-			t.add(string(s.Tenant), strconv.FormatBool(s.Suspended))
+			t := output.NewTable("tenant", "suspended")
+			t.Add(string(s.Tenant), strconv.FormatBool(s.Suspended))
 			return a.print(t, s)
 		},
 	}
@@ -50,10 +51,10 @@ func (a *app) listTenants(ctx context.Context, all bool) error {
 	if err := a.do(ctx, client.Call{Method: http.MethodGet, Path: "/tenants"}, &list); err != nil {
 		return err
 	}
-	t := table{columns: []string{"tenant", "node", "state", "tier", "owner", "reason"}}
+	t := output.NewTable("tenant", "node", "state", "tier", "owner", "reason")
 	for _, r := range list.Tenants {
 		if all || len(list.Tenants) <= few || r.State != "ok" {
-			t.add(string(r.Tenant), r.Node, r.State, r.Tier, r.Owner, r.Reason)
+			t.Add(string(r.Tenant), r.Node, r.State, r.Tier, r.Owner, r.Reason)
 		}
 	}
 	return a.print(t, list.Tenants)
@@ -68,7 +69,7 @@ func (a *app) tenantRenewCommand() *cobra.Command {
 				return err
 			}
 			fmt.Fprintf(a.streams.Err, "The log of %s is given up, with its key: every node deletes its copy. What is booked stays on the bill;\n"+
-				"what is not is lost, and the tenant's limits count from zero.\n", printable(args[0]))
+				"what is not is lost, and the tenant's limits count from zero.\n", output.Printable(args[0]))
 			if err := a.confirm(cmd.Context(), yes); err != nil {
 				return err
 			}
@@ -93,8 +94,8 @@ func (a *app) tenantHoldCommand() *cobra.Command {
 			if err := a.do(cmd.Context(), r, &end); err != nil {
 				return err
 			}
-			t := table{columns: []string{"tenant", "hold"}}
-			t.add(string(end.Tenant), end.Hold)
+			t := output.NewTable("tenant", "hold")
+			t.Add(string(end.Tenant), end.Hold)
 			return a.print(t, end)
 		},
 	}
@@ -123,14 +124,14 @@ func (a *app) tenantErasuresCommand() *cobra.Command {
 	}
 }
 
-func erasureTable(list ...wire.Erasure) table {
-	t := table{columns: []string{"tenant", "id", "step", "waiting", "started_at", "finished_at", "by", "reason"}}
+func erasureTable(list ...wire.Erasure) output.Table {
+	t := output.NewTable("tenant", "id", "step", "waiting", "started_at", "finished_at", "by", "reason")
 	for _, e := range list {
 		finished := ""
 		if !e.FinishedAt.IsZero() {
 			finished = e.FinishedAt.Format(stampFormat)
 		}
-		t.add(string(e.Tenant), e.ID, e.Step, e.Waiting, e.StartedAt.Format(stampFormat), finished, e.By, e.Reason)
+		t.Add(string(e.Tenant), e.ID, e.Step, e.Waiting, e.StartedAt.Format(stampFormat), finished, e.By, e.Reason)
 	}
 	return t
 }

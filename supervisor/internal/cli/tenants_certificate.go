@@ -9,6 +9,7 @@ import (
 
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/client"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/wire"
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/cli/output"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/secrets/erasure"
 	"github.com/spf13/cobra"
 )
@@ -44,7 +45,7 @@ func (a *app) tenantCertificateCommand() *cobra.Command {
 }
 
 func (a *app) showCertificate(cmd *cobra.Command, name, file string) error {
-	out, err := a.output.or(tableOut, tableOut, jsonOut, yamlOut)
+	out, err := a.outputFormat(output.FormatTable, output.FormatTable, output.FormatJSON, output.FormatYAML)
 	if err != nil {
 		return err
 	}
@@ -56,17 +57,17 @@ func (a *app) showCertificate(cmd *cobra.Command, name, file string) error {
 		if err := os.WriteFile(file, []byte(c.Certificate), 0o644); err != nil {
 			return fmt.Errorf("write certificate: %w", err)
 		}
-		t := table{columns: []string{"tenant", "file", "key"}}
-		t.add(name, file, c.Key)
+		t := output.NewTable("tenant", "file", "key")
+		t.Add(name, file, c.Key)
 		return a.print(t, c)
 	}
 	switch out {
-	case jsonOut:
-		return writeJSON(a.streams.Out, c)
-	case yamlOut:
-		return writeYAML(a.streams.Out, c)
+	case output.FormatJSON:
+		return output.WriteJSON(a.streams.Out, c)
+	case output.FormatYAML:
+		return output.WriteYAML(a.streams.Out, c)
 	}
-	return write(a.streams.Out, []byte(c.Certificate))
+	return output.Write(a.streams.Out, []byte(c.Certificate))
 }
 
 func (a *app) verifyCertificate(file, key string) error {
@@ -83,11 +84,11 @@ func (a *app) verifyCertificate(file, key string) error {
 	if err != nil {
 		return err
 	}
-	t := table{columns: []string{"tenant", "cluster", "plan", "certified", "nodes", "keys_revoked", "share", "reason"}}
+	t := output.NewTable("tenant", "cluster", "plan", "certified", "nodes", "keys_revoked", "share", "reason")
 	nodes := map[string]bool{}
 	for _, n := range c.Nodes {
 		nodes[n.Node] = true
 	}
-	t.add(string(c.Tenant), c.Cluster, c.Plan, c.Certified.Format(stampFormat), strconv.Itoa(len(nodes)), strconv.Itoa(c.KeysRevoked), c.Share, c.Reason)
+	t.Add(string(c.Tenant), c.Cluster, c.Plan, c.Certified.Format(stampFormat), strconv.Itoa(len(nodes)), strconv.Itoa(c.KeysRevoked), c.Share, c.Reason)
 	return a.print(t, c)
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead/cluster/command"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/client"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/wire"
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/cli/output"
 	"github.com/spf13/cobra"
 )
 
@@ -55,7 +56,7 @@ func (a *app) tenantDeleteCommand() *cobra.Command {
 }
 
 func (d *deletion) run(cmd *cobra.Command) error {
-	if _, err := d.output.or(tableOut, tableOut, jsonOut, yamlOut); err != nil {
+	if _, err := d.outputFormat(output.FormatTable, output.FormatTable, output.FormatJSON, output.FormatYAML); err != nil {
 		return err
 	}
 	if d.file != "" && d.recipient == "" {
@@ -121,16 +122,16 @@ func (d *deletion) confirmed(ctx context.Context, end *wire.ErasureStatus, b *wi
 	}
 	x := end.Extent
 	w := d.streams.Err
-	fmt.Fprintf(w, "Tenant %s will be erased. There is no way back.\n\n", printable(d.name))
+	fmt.Fprintf(w, "Tenant %s will be erased. There is no way back.\n\n", output.Printable(d.name))
 	fmt.Fprintf(w, "  ends at once    %d API keys; every request is refused\n", x.Keys)
 	if b.Recipient != "" {
-		fmt.Fprintf(w, "  waits for       an archive encrypted to %s\n", printable(b.Recipient))
+		fmt.Fprintf(w, "  waits for       an archive encrypted to %s\n", output.Printable(b.Recipient))
 	}
 	if !b.NotBefore.IsZero() {
 		fmt.Fprintf(w, "  waits until     %s\n", b.NotBefore.UTC().Format(stampFormat))
 	}
 	if end.Hold != "" {
-		fmt.Fprintf(w, "  is refused      while there is a legal hold: %s\n", printable(end.Hold))
+		fmt.Fprintf(w, "  is refused      while there is a legal hold: %s\n", output.Printable(end.Hold))
 	}
 	fmt.Fprintf(w, "  is destroyed    the log of %d requests and the key to every copy of it, on %s; %d objects\n", x.Requests, strings.Join(x.Nodes, ", "), x.Objects)
 	fmt.Fprintf(w, "  stays           %d usage rows, %d audit events, the certificate\n", x.Rows, x.Events)
@@ -169,7 +170,7 @@ func (d *deletion) follow(ctx context.Context, end wire.ErasureStatus) error {
 		}
 		select {
 		case <-ctx.Done():
-			err := fmt.Errorf("wait for the erasure of %s: it is at the step %s: %s: %w", d.name, e.Step, firstOf(printable(e.Waiting), "in progress"), ctx.Err())
+			err := fmt.Errorf("wait for the erasure of %s: it is at the step %s: %s: %w", d.name, e.Step, firstOf(output.Printable(e.Waiting), "in progress"), ctx.Err())
 			return errors.Join(err, last)
 		case <-tick.C:
 		}

@@ -13,6 +13,7 @@ import (
 
 	"github.com/bulkhead-ai/bulkhead/cluster/command"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/client"
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/cli/output"
 	"github.com/bulkhead-ai/bulkhead/worker/durable"
 	"github.com/spf13/cobra"
 )
@@ -54,8 +55,8 @@ func (a *app) tenantExportCommand() *cobra.Command {
 					return err
 				}
 			}
-			t := table{columns: []string{"tenant", "file", "sha256", "confirmed"}}
-			t.add(name, file, sum, strconv.FormatBool(waits))
+			t := output.NewTable("tenant", "file", "sha256", "confirmed")
+			t.Add(name, file, sum, strconv.FormatBool(waits))
 			return a.print(t, exported{name, file, sum, waits})
 		},
 	}

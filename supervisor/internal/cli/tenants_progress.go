@@ -10,6 +10,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead/cluster/command"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/client"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/wire"
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/cli/output"
 )
 
 // stepNames are the steps of a plan in their order, for a bar.
@@ -24,7 +25,7 @@ func stepNames() []string {
 func (d *deletion) draw(e *wire.Erasure) {
 	at, last, text := max(0, slices.Index(stepNames(), e.Step)), len(stepNames())-1, e.Step
 	if e.Waiting != "" {
-		text += ": " + printable(e.Waiting)
+		text += ": " + output.Printable(e.Waiting)
 	}
 	d.step(at, last, fmt.Sprintf("%d/%d %.70s", at, last, text))
 }
@@ -60,10 +61,10 @@ func (d *deletion) certified(ctx context.Context, e *wire.Erasure) error {
 		return err
 	}
 	switch d.output {
-	case jsonOut:
-		return writeJSON(d.streams.Out, finished{e, c.Certificate, c.Key})
-	case yamlOut:
-		return writeYAML(d.streams.Out, finished{e, c.Certificate, c.Key})
+	case output.FormatJSON:
+		return output.WriteJSON(d.streams.Out, finished{e, c.Certificate, c.Key})
+	case output.FormatYAML:
+		return output.WriteYAML(d.streams.Out, finished{e, c.Certificate, c.Key})
 	}
 	_, err := io.WriteString(d.streams.Out, c.Certificate)
 	return err

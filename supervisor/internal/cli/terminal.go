@@ -2,12 +2,10 @@ package cli
 
 import (
 	"fmt"
-	"math"
-	"slices"
-	"strings"
 	"sync"
 	"time"
 
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/cli/output"
 	"golang.org/x/term"
 )
 
@@ -32,22 +30,6 @@ func (a *app) paint(s style, text string) string {
 	return "\x1b[" + string(s) + "m" + text + "\x1b[0m"
 }
 
-// sparkline returns a bar for each value, on a scale from 0 to the largest. Only a value of 0 or less has the lowest bar.
-func sparkline(values []float64) string {
-	bars, out := []rune("▁▂▃▄▅▆▇█"), make([]rune, len(values))
-	for i, v := range values {
-		if out[i] = bars[0]; v > 0 {
-			out[i] = bars[int(math.Ceil(v/slices.Max(values)*7))]
-		}
-	}
-	return string(out)
-}
-
-// gauge returns a bar of width cells that is filled to done of all.
-func gauge(done, all, width int) string {
-	return fmt.Sprintf("[%-*s]", width, strings.Repeat("=", max(0, min(width, done*width/max(1, all)))))
-}
-
 // line replaces the present line of standard error, if that is a terminal.
 func (a *app) line(text string) {
 	if a.streams.Progress && a.streams.Getenv("TERM") != "dumb" {
@@ -60,7 +42,7 @@ func (a *app) step(done, all int, text string) {
 	if done >= all {
 		text += "\n"
 	}
-	a.line(gauge(done, all, 40) + " " + text)
+	a.line(output.ProgressBar(done, all, 40) + " " + text)
 }
 
 // waiting counts the seconds of work of unknown length on a terminal. stop removes the count.

@@ -15,6 +15,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/client"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/wire"
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/cli/output"
 	"github.com/spf13/cobra"
 )
 
@@ -78,7 +79,7 @@ func (t *top) live(ctx context.Context) error {
 		case t.At.IsZero() || errors.As(err, &p) && p.Status < http.StatusInternalServerError:
 			return err
 		case err != nil:
-			t.draw("these figures are old: " + printable(err.Error()))
+			t.draw("these figures are old: " + output.Printable(err.Error()))
 			select {
 			case <-ctx.Done():
 			case <-time.After(2 * time.Second):
@@ -129,8 +130,8 @@ func (t *top) update(ctx context.Context, cl *client.Client, frame wire.Activity
 	t.Activity, t.Nodes, t.rates = frame, st.Nodes, rates
 }
 
-func (t *top) table() table {
-	out := table{columns: []string{"tenant", "req/s", "trend", "today", "failed", "refused", "cost", "nearest_limit"}}
+func (t *top) table() output.Table {
+	out := output.NewTable("tenant", "req/s", "trend", "today", "failed", "refused", "cost", "nearest_limit")
 	for _, r := range t.Tenants {
 		var cost []string
 		for currency, amount := range r.Cost {
@@ -138,7 +139,7 @@ func (t *top) table() table {
 		}
 		slices.Sort(cost)
 		limit, _ := limitCell(r)
-		out.add(string(r.Tenant), fmt.Sprintf("%5.1f", r.Rate), fmt.Sprintf("%*s", topHistory, sparkline(t.rates[r.Tenant])),
+		out.Add(string(r.Tenant), fmt.Sprintf("%5.1f", r.Rate), fmt.Sprintf("%*s", topHistory, output.Sparkline(t.rates[r.Tenant])),
 			fmt.Sprintf("%5d", r.Requests), fmt.Sprintf("%6d", r.Failed), fmt.Sprintf("%7d", r.Refused), strings.Join(cost, " + "), limit)
 	}
 	return out
@@ -159,7 +160,7 @@ func limitCell(r wire.TenantActivity) (text string, s style) {
 		s = yellow
 	}
 	percent := int(100*r.Limit.Utilization + 0.5)
-	return fmt.Sprintf("%3d%% %s %s", percent, gauge(percent, 100, 10), r.Limit.Limit), s
+	return fmt.Sprintf("%3d%% %s %s", percent, output.ProgressBar(percent, 100, 10), r.Limit.Limit), s
 }
 
 // draw replaces the screen, cut to its size, with a warning below the title.
@@ -176,7 +177,7 @@ func (t *top) draw(warning string) {
 	add(red, warning)
 	if len(t.Nodes) > 0 {
 		all := statusTable(&wire.ClusterStatus{Nodes: t.Nodes})
-		head, rows := tableLines(all.pick("node", "role", "state", "tenants", "lag", "version"))
+		head, rows := tableLines(all.Select("node", "role", "state", "tenants", "lag", "version"))
 		add(bold, head)
 		for i, n := range t.Nodes {
 			if n.Alive {
@@ -189,7 +190,7 @@ func (t *top) draw(warning string) {
 	}
 	tenants := t.table()
 	if width < topWidth {
-		tenants = tenants.pick("tenant", "req/s", "failed", "refused", "cost", "nearest_limit")
+		tenants = tenants.Select("tenant", "req/s", "failed", "refused", "cost", "nearest_limit")
 	}
 	head, rows := tableLines(tenants)
 	add(bold, head)
@@ -204,9 +205,9 @@ func (t *top) draw(warning string) {
 	fmt.Fprint(t.app.streams.Out, "\x1b[H"+strings.Join(lines[:min(len(lines), height)], "\x1b[K\n")+"\x1b[J")
 }
 
-func tableLines(t table) (head string, rows []string) {
+func tableLines(t output.Table) (head string, rows []string) {
 	var text strings.Builder
-	t.write(&text)
+	t.WriteText(&text)
 	lines := strings.Split(text.String(), "\n")
 	return lines[0], lines[1:]
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead/configs"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/client"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/wire"
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/cli/output"
 	"github.com/spf13/cobra"
 )
 
@@ -27,9 +28,9 @@ func (a *app) upgradeCommand() *cobra.Command {
 			if err := a.do(cmd.Context(), client.Call{Method: http.MethodGet, Path: "/cluster"}, &st); err != nil {
 				return err
 			}
-			t := table{columns: []string{"check", "result", "detail"}}
+			t := output.NewTable("check", "result", "detail")
 			add := func(name string, f upgradeFinding) {
-				if t.add(name, f.result, f.detail); f.result == "stop" {
+				if t.Add(name, f.result, f.detail); f.result == "stop" {
 					a.status = ExitFailure
 				}
 			}
@@ -37,7 +38,7 @@ func (a *app) upgradeCommand() *cobra.Command {
 			add("feature level", upgradeLevel(st.Level, state.Level()))
 			add("cluster", upgradeHealth(&st))
 			add("order", upgradeOrder(st.Nodes, a.programs.Version))
-			return a.print(t, t.objects())
+			return a.print(t, t.Records())
 		},
 	}
 	c.Flags().BoolVar(&check, "check", false, "only check (required)")

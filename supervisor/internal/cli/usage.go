@@ -14,6 +14,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/client"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/billing/archive"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/billing/ledger"
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/cli/output"
 	"github.com/spf13/cobra"
 )
 
@@ -103,8 +104,8 @@ func (a *app) usageCommand() *cobra.Command {
 	c.Flags().StringVar(&p.sort, "sort", "", "order by a column of figures, the largest first (default: cost, or by time if split by it)")
 	v.flags(c)
 	c.AddCommand(a.usageExplainCommand(), a.usageDigestCommand(),
-		a.usageReportCommand("report", "Sum the ledger for scripts: since ever, every column, in the order of the names", tableOut),
-		a.usageReportCommand("export", "Write the ledger split by every name, as CSV unless -o says else", csvOut))
+		a.usageReportCommand("report", "Sum the ledger for scripts: since ever, every column, in the order of the names", output.FormatTable),
+		a.usageReportCommand("export", "Write the ledger split by every name, as CSV unless -o says else", output.FormatCSV))
 	return c
 }
 
@@ -116,7 +117,7 @@ func (a *app) usageExplainCommand() *cobra.Command {
 		Long: "Why the bill grew or shrank: this month so far, compared with the same days of last month, the largest cause first.\n" +
 			"The causes add up to the difference exactly. A table has the first ten, --top 0 all. PERIOD is as of bulkhead usage.",
 	}, func(cmd *cobra.Command, q ledger.Query) error {
-		if a.output == "" || a.output == tableOut {
+		if a.isTableOutput() {
 			if err := a.bill(cmd, &view{}, "/usage", q, 0, q.Columns()); err != nil {
 				return err
 			}
@@ -132,7 +133,7 @@ func (a *app) usageExplainCommand() *cobra.Command {
 }
 
 // usageReportCommand makes a command for scripts. With csv as its format it is split by every name.
-func (a *app) usageReportCommand(name, short string, byDefault format) *cobra.Command {
+func (a *app) usageReportCommand(name, short string, byDefault output.Format) *cobra.Command {
 	p := period{by: ledger.Dimensions()}
 	var layout, out string
 	var utc bool
@@ -152,14 +153,14 @@ func (a *app) usageReportCommand(name, short string, byDefault format) *cobra.Co
 			}
 			q.UTC = utc
 			t, rows, err := a.usage(cmd, "/usage", q, q.Columns())
-			if err == nil && a.output == tableOut && len(rows) > 0 && !ledger.IsChronological(q.By) {
+			if err == nil && a.output == output.FormatTable && len(rows) > 0 && !ledger.IsChronological(q.By) {
 				err = a.addTrend(cmd, q, &t)
 			}
 			if err != nil {
 				return err
 			}
-			if a.output == tableOut && !a.wide && len(rows) > 0 {
-				t = t.withoutZeros(append([]string{"requests", "cost"}, q.By...))
+			if a.output == output.FormatTable && !a.wide && len(rows) > 0 {
+				t = t.WithoutZeroColumns(append([]string{"requests", "cost"}, q.By...))
 			}
 			var text bytes.Buffer
 			to := a.streams.Out
@@ -178,7 +179,7 @@ func (a *app) usageReportCommand(name, short string, byDefault format) *cobra.Co
 		},
 	}
 	c.Flags().BoolVar(&utc, "utc", false, "days and hours are those of UTC, not of each tenant's time zone")
-	if p.flags(c); byDefault != csvOut {
+	if p.flags(c); byDefault != output.FormatCSV {
 		p.byFlag(c)
 	} else {
 		c.Flags().StringVar(&layout, "format", "", "parquet: a file for DuckDB, ClickHouse, pandas and the like")
@@ -197,7 +198,7 @@ func (a *app) bill(cmd *cobra.Command, v *view, path string, q ledger.Query, nam
 }
 
 // usage asks the node for a report with these columns. The table has the same as the rows.
-func (a *app) usage(cmd *cobra.Command, path string, q ledger.Query, columns []string) (t table, rows []json.RawMessage, err error) {
+func (a *app) usage(cmd *cobra.Command, path string, q ledger.Query, columns []string) (t output.Table, rows []json.RawMessage, err error) {
 	ask := query("by", strings.Join(q.By, ","), "from", q.From, "to", q.To, "tenant", string(q.Tenant), "sort", q.Sort)
 	if q.UTC {
 		ask.Set("utc", "true")
@@ -208,8 +209,8 @@ func (a *app) usage(cmd *cobra.Command, path string, q ledger.Query, columns []s
 	if err := a.do(cmd.Context(), client.Call{Method: http.MethodGet, Path: path, Query: ask}, &rows); err != nil {
 		return t, nil, err
 	}
-	if t, err = tableOf(rows); len(rows) == 0 {
-		t.columns = columns
+	if t, err = output.TableFromJSON(rows); len(rows) == 0 {
+		t.Columns = columns
 	}
 	return t, rows, err
 }

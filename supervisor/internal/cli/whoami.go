@@ -6,6 +6,7 @@ import (
 
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/client"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/wire"
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/cli/output"
 	"github.com/spf13/cobra"
 )
 
@@ -17,22 +18,22 @@ func (a *app) whoamiCommand() *cobra.Command {
 			if err := a.do(cmd.Context(), client.Call{Method: http.MethodGet, Path: "/whoami"}, &w); err != nil {
 				return err
 			}
-			t := table{columns: []string{"who", "method", "tenant", "role"}}
+			t := output.NewTable("who", "method", "tenant", "role")
 			who := firstOf(w.Email, w.Subject)
 			for _, role := range w.Platform {
-				t.add(who, w.Method, "", role)
+				t.Add(who, w.Method, "", role)
 			}
 			for _, in := range w.Tenants {
-				t.add(who, w.Method, string(in.Tenant), in.Role)
+				t.Add(who, w.Method, string(in.Tenant), in.Role)
 			}
-			if len(t.rows) == 0 {
-				t.add(who, w.Method, "", "none: ask a platform administrator for a role")
+			if len(t.Rows) == 0 {
+				t.Add(who, w.Method, "", "none: ask a platform administrator for a role")
 			}
-			if a.output == tableOut || a.output == "" {
-				if err := t.write(a.streams.Out); err != nil {
+			if a.output == output.FormatTable || a.output == "" {
+				if err := t.WriteText(a.streams.Out); err != nil {
 					return err
 				}
-				return write(a.streams.Out, []byte(strings.TrimPrefix("\n"+printable(w.Note)+"\n", "\n\n")+"\nmay: "+printable(strings.Join(w.Actions, ", "))+"\n"))
+				return output.Write(a.streams.Out, []byte(strings.TrimPrefix("\n"+output.Printable(w.Note)+"\n", "\n\n")+"\nmay: "+output.Printable(strings.Join(w.Actions, ", "))+"\n"))
 			}
 			return a.print(t, w)
 		},

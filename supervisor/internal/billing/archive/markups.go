@@ -68,7 +68,10 @@ func (a *Archive) share(ctx context.Context, month string, now time.Time) (*comm
 func markups(v *state.View, tenant *state.Tenant, month string, usage []ledger.Row, shared *command.ShareCosts) (lines []ledger.Row, err error) {
 	add := func(name, center, currency string, cost bulkhead.Total) {
 		lines = append(lines, ledger.Row{
-			By: lineNames(), Values: []string{month, center, "", "", "(" + name + ")", "", ""}, Currency: currency, Totals: receipt.Totals{Cost: cost},
+			By:       lineNames(),
+			Values:   []string{month, center, string(tenant.ID), "", "", "(" + name + ")", "", ""},
+			Currency: currency,
+			Totals:   receipt.Totals{Cost: cost},
 		})
 	}
 	if shared != nil {

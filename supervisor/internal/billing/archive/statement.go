@@ -43,7 +43,7 @@ type Total struct {
 
 // lineNames are the names by which a statement's lines are split.
 func lineNames() []string {
-	return []string{"month", "cost_center", "project", "env", "model", "provider", "hosting"}
+	return []string{"month", "cost_center", "tenant", "project", "env", "model", "provider", "hosting"}
 }
 
 // maxLines is how many lines of a statement may tell models apart. Only a worker in foreign hands

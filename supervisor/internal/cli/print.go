@@ -1,0 +1,60 @@
+package cli
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/cli/output"
+)
+
+// outputFormat returns the format chosen with -o, or fallback if the flag is absent. It returns a
+// usage error if the chosen format is not in allowed.
+func (a *app) outputFormat(fallback output.Format, allowed ...output.Format) (output.Format, error) {
+	if a.output == "" {
+		return fallback, nil
+	}
+	if !slices.Contains(allowed, a.output) {
+		return "", usagef("-o %s is not supported by this command; use one of %v", a.output, allowed)
+	}
+	return a.output, nil
+}
+
+// standardFormat is outputFormat for the formats that most commands support.
+func (a *app) standardFormat() (output.Format, error) {
+	return a.outputFormat(output.FormatTable, output.FormatTable, output.FormatJSON, output.FormatYAML, output.FormatCSV)
+}
+
+// isTableOutput reports whether the result is printed as text for a human reader.
+func (a *app) isTableOutput() bool {
+	return a.output == "" || a.output == output.FormatTable
+}
+
+// print writes a result in the format chosen with -o. The table and CSV formats print t; JSON and
+// YAML print value.
+func (a *app) print(t output.Table, value any) error {
+	format, err := a.standardFormat()
+	if err != nil {
+		return err
+	}
+	switch format {
+	case output.FormatJSON:
+		return output.WriteJSON(a.streams.Out, value)
+	case output.FormatYAML:
+		return output.WriteYAML(a.streams.Out, value)
+	case output.FormatCSV:
+		return t.WriteCSV(a.streams.Out, a.excel)
+	}
+
+	if err := t.WriteText(a.streams.Out); err != nil {
+		return err
+	}
+	if len(t.Rows) == 0 {
+		fmt.Fprintln(a.streams.Err, "bulkhead: there is nothing to show")
+	}
+	return nil
+}
+
+// printf writes formatted text to standard output.
+func (a *app) printf(format string, args ...any) error {
+	return output.Write(a.streams.Out, fmt.Appendf(nil, format, args...))
+}
