@@ -91,7 +91,6 @@ func (t *tenant) extend(batch *receipt.Batch) error {
 func (t *tx) addUsage(batch *receipt.Batch, rec *tenant) error {
 	var fresh tree[*UsageRow] // rows of this batch, not yet published
 	var uses tree[*keyUse]    // likewise
-	bounded := !batch.Whole || t.cluster != nil && t.cluster.Level >= 3
 	for i := range batch.Sums {
 		s := &batch.Sums[i]
 		row := &UsageRow{Tenant: string(batch.Tenant), Dimensions: s.Dimensions}
@@ -104,14 +103,12 @@ func (t *tx) addUsage(batch *receipt.Batch, rec *tenant) error {
 		} else if _, ok := t.keys.get(row.Key); ok && row.Profile == "" {
 			uses = t.noteUse(uses, s)
 		}
-		if bounded {
-			t.place(row)
-			if err := rec.useCurrency(row.Currency); err != nil {
-				return badBatch(err)
-			}
+		t.place(row)
+		if err := rec.useCurrency(row.Currency); err != nil {
+			return badBatch(err)
 		}
 		sum := t.booked(fresh, row)
-		if sum == nil && bounded && !rec.beginRow(t.now) {
+		if sum == nil && !rec.beginRow(t.now) {
 			row.Dimensions = receipt.Dimensions{Model: OtherName, Day: max(row.Day, dateOf(t.now-maxAge)), Currency: row.Currency}
 			row.Hosting = ""
 			sum = t.booked(fresh, row)

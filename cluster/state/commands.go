@@ -6,7 +6,6 @@ import (
 
 	"github.com/bulkhead-ai/bulkhead/cluster/command"
 	"github.com/bulkhead-ai/bulkhead/configs/manifest"
-	"github.com/bulkhead-ai/bulkhead/worker/receipt"
 )
 
 // commandRow describes one type of command. Every later build applies old logs again,
@@ -143,8 +142,6 @@ func LevelOf(cmd command.Command) uint32 {
 		usesLevel3 = c.Key != ""
 	case *command.AdvanceErasure:
 		usesLevel3 = c.SumsOnly
-	case *command.CommitReceipts:
-		usesLevel3 = !receipt.IsWhole(c.Batch)
 	case *command.CreateKey:
 		usesLevel3 = c.Key.Imported || c.Key.Limits != nil
 	case *command.SetLegalHold:

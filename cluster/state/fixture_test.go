@@ -216,7 +216,6 @@ type worker struct {
 	sign   ed25519.PrivateKey
 	seq    uint64
 	tree   receipt.Frontier
-	whole  bool // its batches have the receipts themselves, as below feature level 3
 }
 
 // newWorker begins an epoch of a tenant and goes on where its ledger ends.
@@ -271,11 +270,7 @@ func (w *worker) batch(receipts []receipt.Receipt, edit ...func(*receipt.Batch))
 	for _, e := range edit {
 		e(b)
 	}
-	seal := receipt.SignBatch
-	if w.whole {
-		seal = receipt.SealWhole
-	}
-	raw, err := seal(b, w.sign)
+	raw, err := receipt.SignBatch(b, w.sign)
 	if err != nil {
 		w.m.t.Fatal(err)
 	}

@@ -84,9 +84,7 @@ func history(t testing.TB) *machine {
 	)
 	m.refused("receipts_invalid", w.batch([]receipt.Receipt{w.receipt(func(r *receipt.Receipt) { r.Project = "other" })}))
 	w.seq--
-	w.whole = true
 	w.book(w.receipt(), w.receipt(func(r *receipt.Receipt) { r.Key, r.Attempt = "person_2", 2 }), w.receipt(heldTime))
-	w.whole = false
 	closing, _ := closeMonth(m, "acme", "2023-11")
 	m.refused("usage_changed", moved(closing))
 	m.must(closing)
@@ -179,7 +177,6 @@ func history(t testing.TB) *machine {
 	}
 	odd := func(r *receipt.Receipt) { r.Provider, r.Day, r.Currency = "never", "9999-12-31", "EUR" }
 	w.book(w.receipt(), w.receipt(odd), w.receipt(func(r *receipt.Receipt) { r.Provider = "own" }))
-	w.whole = true
 	w.book(w.receipt(odd))
 
 	shared := &command.ShareCosts{Month: "2023-11", Currency: "USD", Costs: []string{"gpus"}, Parts: map[bulkhead.TenantID]map[string][]bulkhead.Money{"acme": {"CC-1": {7}}}}

@@ -51,7 +51,6 @@ func TestBookHeldTime(t *testing.T) {
 func TestRowsKeepTheirBytes(t *testing.T) {
 	const old = "0461636d6504636861740470726f6403626f74026b310474696e790a323032332d31312d31340355534401010000000000000f060a03020501000008302e30303030303100"
 	m, w := ledger(t)
-	w.whole = true
 	w.book(w.receipt())
 	row := rows(m.st)[0]
 	raw := appendRow(nil, &row)

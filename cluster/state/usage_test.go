@@ -94,13 +94,12 @@ func TestHostileWorkerIsBounded(t *testing.T) {
 	neighbour := newWorker(m, "globex", "g1")
 	neighbour.book(neighbour.receipt())
 	const batches, each = 18, 1000
-	attack := func(whole bool) {
-		w.whole = whole
+	attack := func() {
 		for b := range batches {
 			var batch []receipt.Receipt
 			for i := range each {
 				batch = append(batch, w.receipt(func(r *receipt.Receipt) {
-					r.Model, r.UpstreamModel, r.Provider = fmt.Sprintf("%v-%d-%d", whole, b, i), fmt.Sprint(i), []string{"main", fmt.Sprint("p", i)}[i%2]
+					r.Model, r.UpstreamModel, r.Provider = fmt.Sprintf("m-%d-%d", b, i), fmt.Sprint(i), []string{"main", fmt.Sprint("p", i)}[i%2]
 					r.Day, r.Currency = fmt.Sprintf("%04d-12-%02d", 9999-9*i, i%31+1), string([]byte{'A', 'A', byte('A' + i%maxCurrencies)})
 				}))
 			}
@@ -111,7 +110,7 @@ func TestHostileWorkerIsBounded(t *testing.T) {
 		m.st.View().UsageOf("acme", func(UsageRow) bool { rows++; return true })
 		return rows
 	}
-	attack(false)
+	attack()
 	others := maxCurrencies * int(maxAge/day+2)
 	if n := count(); n < maxRows || n > maxRows+others {
 		t.Errorf("%d rows, want %d and at most %d for the rest", n, maxRows, others)
@@ -126,16 +125,7 @@ func TestHostileWorkerIsBounded(t *testing.T) {
 		return !t.Failed()
 	})
 
-	// The old form does not lead around it once all nodes know the new one.
-	n := testNode("n1")
-	n.Level = 3
-	m.must(&command.InitCluster{ID: "c1", CACert: []byte("cert"), CAKey: []byte("sealed"), Node: n})
-	attack(true)
-	if n := count(); n > maxRows+others {
-		t.Errorf("%d rows after receipts in the old form", n)
-	}
-	wantRequests(t, m.st, func(r UsageRow) string { return r.Tenant }, map[string]int64{"acme": 2 * batches * each, "globex": 1})
-	w.whole = false
+	wantRequests(t, m.st, func(r UsageRow) string { return r.Tenant }, map[string]int64{"acme": batches * each, "globex": 1})
 	m.refused("receipts_invalid", w.batch([]receipt.Receipt{w.receipt(func(r *receipt.Receipt) { r.Currency = "ZZZ" })}))
 	w.seq--
 

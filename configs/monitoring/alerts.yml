@@ -66,7 +66,7 @@ groups:
         labels: {severity: info}
         annotations: {summary: "A provider charges more than was reserved."}
       - alert: BulkheadProviderResting
-        expr: max_over_time(bulkhead_provider_target_state{state="resting"}[5m]) > 0
+        expr: max_over_time(bulkhead_provider_target_state{state="cooldown"}[5m]) > 0
         for: 6m
         labels: {severity: warning}
         annotations: {summary: "A provider's model does not answer."}

@@ -148,14 +148,14 @@ tests:
             exp_annotations: {summary: "A provider charges more than was reserved."}
   - interval: 1m
     input_series:
-      - {series: 'bulkhead_provider_target_state{instance="wrong",tenant="acme",provider="main",model="big",state="resting"}', values: '1+0x20'}
+      - {series: 'bulkhead_provider_target_state{instance="wrong",tenant="acme",provider="main",model="big",state="cooldown"}', values: '1+0x20'}
       - {series: 'bulkhead_provider_target_state{instance="right",tenant="acme",provider="main",model="big",state="serving"}', values: '1+0x20'}
     alert_rule_test:
       - {alertname: BulkheadProviderResting, eval_time: 5m}
       - alertname: BulkheadProviderResting
         eval_time: 8m
         exp_alerts:
-          - exp_labels: {severity: warning, instance: wrong, tenant: acme, provider: main, model: big, state: resting}
+          - exp_labels: {severity: warning, instance: wrong, tenant: acme, provider: main, model: big, state: cooldown}
             exp_annotations: {summary: "A provider's model does not answer."}
   - interval: 1m
     input_series:

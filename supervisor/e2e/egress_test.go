@@ -165,7 +165,7 @@ spec: {targets: [{provider: broken, model: m}, {provider: up, model: upstream-mo
 	}
 	eventually(t, "the metrics say which targets rest", func() error {
 		for _, p := range []string{"broken", "dead"} {
-			metric := `bulkhead_provider_target_state{model="m",provider="` + p + `",state="resting",tenant="bank"} 1`
+			metric := `bulkhead_provider_target_state{model="m",provider="` + p + `",state="cooldown",tenant="bank"} 1`
 			if !strings.Contains(n.get("/metrics", "").body, metric) {
 				return fmt.Errorf("no %s", metric)
 			}

@@ -121,7 +121,7 @@ func TestHostedModels(t *testing.T) {
 		t.Errorf("the request that ends its server: %s", a)
 	}
 	n.chat(200, keys["bank"].Key, chatTo("story", "again"))
-	killProcess(t, n.one("bulkhead-worker portal tenant=bank model=story"))
+	killProcess(t, n.one("bulkhead-worker init tenant=bank model=story"))
 	n.chat(200, keys["bank"].Key, chatTo("story", "again"))
 	if a := <-slow; a.status != 200 {
 		t.Errorf("the neighbour's request: %s", a)

@@ -17,9 +17,9 @@ const (
 	OpPluginKill    = "plugin_kill"
 
 	// Asked by the supervisor, answered by a portal.
-	OpServerStart   = "portal_start"   // comes first and once
-	OpServerConnect = "portal_connect" // answers one socket, connected to the server
-	OpServerStop    = "portal_stop"
+	OpServerStart   = "server_start"   // comes first and once
+	OpServerConnect = "server_connect" // answers one socket, connected to the server
+	OpServerStop    = "server_stop"
 )
 
 // BrokerRequest is a worker's wish, or the supervisor's to a portal.
@@ -31,7 +31,7 @@ type BrokerRequest struct {
 	Path     string   `json:"path,omitempty"`     // OpPluginConnect: socket name inside the plugin's directory
 	Env      []string `json:"env,omitempty"`      // OpPluginStart: go-plugin's handshake variables
 
-	Server *ServerStart `json:"portal,omitempty"` // OpServerStart
+	Server *ServerStart `json:"server,omitempty"` // OpServerStart
 }
 
 // BrokerResponse answers one request. Code is empty on success.

@@ -11,7 +11,7 @@ import (
 // InitCommand is the first argument of a worker binary that is to become a
 // portal: the first process of a model server's sandbox, which builds it, starts
 // the server and connects to it on request.
-const InitCommand = "portal"
+const InitCommand = "init"
 
 // The descriptors of a portal. 0 is /dev/null, 1 and 2 are the server's log.
 const (

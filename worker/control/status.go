@@ -46,8 +46,8 @@ type TargetState string
 // The states of a target.
 const (
 	TargetServing  TargetState = "serving"
-	TargetCooldown TargetState = "resting" // it failed: requests try it after all others
-	TargetProbing  TargetState = "probing" // its rest is over, and one request tries it
+	TargetCooldown TargetState = "cooldown" // it failed: requests try it after all others
+	TargetProbing  TargetState = "probing"  // its rest is over, and one request tries it
 )
 
 // TargetStates returns all states of a target.

@@ -21,7 +21,6 @@ type TenantConfig struct {
 	Policies     []Policy                    `json:"rules,omitempty"`        // the policies above the tenant and of it, sorted
 	Instructions []Instructions              `json:"instructions,omitempty"` // sorted by project and name
 	LegalHold    bool                        `json:"legal_hold,omitempty"`   // nothing leaves the log because of its age
-	OldLedger    bool                        `json:"old_ledger,omitempty"`   // some node of the cluster reads only whole batches of receipts (see receipt.SealWhole) with bulkhead.Usage.Folded
 }
 
 // Policy is a policy that applies to the tenant: all rules must hold.

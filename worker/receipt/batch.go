@@ -10,134 +10,102 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"strconv"
 	"time"
 
 	"github.com/bulkhead-ai/bulkhead"
 	"golang.org/x/mod/sumdb/tlog"
 )
 
-// The bounds of a batch.
 const (
-	MaxBatch    = 1 << 20 // bytes
+	// MaxBatch is the maximum size of an encoded batch in bytes.
+	MaxBatch = 1 << 20
+	// MaxReceipts is the maximum number of receipts in a batch.
 	MaxReceipts = 4096
 )
 
-// ErrBatch says that bytes are not a batch signed by the key, or that a batch
-// cannot be sealed.
-var ErrBatch = errors.New("bad receipt batch")
+// ErrBatch is returned for a batch that is malformed, exceeds a size limit or has an invalid
+// signature.
+var ErrBatch = errors.New("invalid receipt batch")
 
-// Batch covers the records From..To of a tenant's journal, contiguous with the
-// batch before: Leaves are all receipts among them, in order, and TreeSize and
-// Root describe the tenant's receipt tree after they were appended.
+// Batch is the signed summary of the receipts in the journal records From to To. Consecutive
+// batches of a tenant cover adjacent ranges.
 //
-// Receipts of an older epoch may ride in it: they were written before a crash
-// and are sent by the process that found them.
+// A batch may contain receipts of an earlier epoch. A previous worker wrote them before it crashed,
+// and the current worker found them during recovery.
 type Batch struct {
 	Tenant   bulkhead.TenantID
-	Epoch    bulkhead.Epoch // of the sender, whose key signed
-	From, To uint64         // journal sequence numbers, 1 <= From <= To
-	Leaves   [][]byte       // canonical receipts; nil in an opened batch that is not Whole
-	TreeSize uint64
-	Root     Hash
-	Zone     *time.Location // whose hours SignBatch sums up; nil = UTC
+	Epoch    bulkhead.Epoch // epoch of the worker that signs the batch
+	From, To uint64         // inclusive range of journal sequence numbers, 1 <= From <= To
+	TreeSize uint64         // size of the tenant's receipt tree, including this batch
+	Root     Hash           // root hash of that tree
 
-	// Set by VerifyBatch.
-	Whole  bool   // the batch has the receipts themselves
+	// The following fields are inputs of SignBatch. They are not part of the encoded batch.
+	Leaves [][]byte       // canonical receipts in journal order
+	Zone   *time.Location // time zone of Dimensions.Hour; nil means UTC
+
+	// The following fields are set by VerifyBatch.
 	Hashes []Hash // LeafHash of each receipt
-	Sums   []Sum  // of the receipts
+	Sums   []Sum  // usage of the receipts, grouped by Dimensions
 }
 
-// A batch's binary form (integers big endian). The signature is over head():
-// tenant, range, tree and the hash of all leaf hashes and the sums.
+// batchMagic starts an encoded batch, which consists of a header and a body. Integers are
+// big-endian, and the signature covers the output of signedMessage.
 //
 //	+--------+---+--------+-------+------+----+-----------+------+-------+-----------+
 //	| "BHR2" | T | tenant | epoch | from | to | tree size | root | count | signature |
 //	| 4      | 1 | T      | 8     | 8    | 8  | 8         | 32   | 4     | 64        |
 //	+--------+---+--------+-------+------+----+-----------+------+-------+-----------+
-//	count x         once
-//	+-----------+   +------------------------+
-//	| leaf hash |   | JSON array of the Sums |
-//	| 32        |   |                        |
-//	+-----------+   +------------------------+
-//
-// A whole batch, for clusters below feature level 3, begins with "BHR1" and has instead
-//
-//	count x
-//	+------------+-----------------------+
-//	| length (4) | canonical receipt     |
-//	+------------+-----------------------+
-const (
-	batchMagic = "BHR2"
-	wholeMagic = "BHR1"
-)
+//	| leaf hashes (count x 32) | JSON array of the Sums, followed by a line feed     |
+//	+--------------------------+-----------------------------------------------------+
+const batchMagic = "BHR2"
 
-// batchFixed is the size of the form without tenant and receipts.
-const batchFixed = 4 + 1 + 4*8 + tlog.HashSize + 4 + ed25519.SignatureSize
+// batchHeaderSize is the size of the batch header in bytes, excluding the tenant name.
+const batchHeaderSize = 4 + 1 + 4*8 + tlog.HashSize + 4 + ed25519.SignatureSize
 
-// BatchOverhead is the most that a batch is longer than its receipts and 4
-// bytes for each.
-const BatchOverhead = batchFixed + 63
+// BatchOverhead is the maximum size of a batch header in bytes. An encoded batch is never longer
+// than BatchOverhead plus the size of its receipts plus 4 bytes per receipt.
+const BatchOverhead = batchHeaderSize + maxName
 
-// SignBatch encodes the hashes and sums of b.Leaves and signs them with key. The result is
-// never longer than that of SealWhole.
+// SignBatch encodes the hashes and usage sums of b.Leaves and signs them with key. It returns an
+// error that wraps ErrBatch if a receipt is invalid or does not belong to the batch.
 func SignBatch(b *Batch, key ed25519.PrivateKey) ([]byte, error) {
 	receipts, err := b.parseLeaves()
 	if err != nil {
 		return nil, err
 	}
+
 	var body bytes.Buffer
-	for _, line := range b.Leaves {
-		h := LeafHash(line)
-		body.Write(h[:])
+	for _, leaf := range b.Leaves {
+		hash := LeafHash(leaf)
+		body.Write(hash[:])
 	}
-	text := json.NewEncoder(&body)
-	text.SetEscapeHTML(false) // it would make names longer than in the receipts
-	if err := text.Encode(sums(receipts, cmp.Or(b.Zone, time.UTC))); err != nil {
+	enc := json.NewEncoder(&body)
+	enc.SetEscapeHTML(false) // escaping would make names longer than in the receipts
+	if err := enc.Encode(sums(receipts, cmp.Or(b.Zone, time.UTC))); err != nil {
 		return nil, fmt.Errorf("encode sums: %w", err)
 	}
-	digest := sha256.Sum256(body.Bytes())
-	return b.seal(batchMagic, digest[:], body.Bytes(), key)
-}
 
-// SealWhole encodes b.Leaves themselves and signs them with key.
-func SealWhole(b *Batch, key ed25519.PrivateKey) ([]byte, error) {
-	var body []byte
-	leaves := sha256.New()
-	for _, line := range b.Leaves {
-		h := LeafHash(line)
-		leaves.Write(h[:])
-		body = append(binary.BigEndian.AppendUint32(body, uint32(len(line))), line...)
-	}
-	return b.seal(wholeMagic, leaves.Sum(nil), body, key)
-}
-
-func (b *Batch) seal(magic string, digest, body []byte, key ed25519.PrivateKey) ([]byte, error) {
-	size := batchFixed + len(b.Tenant) + len(body)
+	size := batchHeaderSize + len(b.Tenant) + body.Len()
 	if err := b.checkBounds(len(b.Leaves), size); err != nil {
 		return nil, err
 	}
+
 	raw := make([]byte, 0, size)
-	raw = append(raw, magic...)
-	raw = append(append(raw, byte(len(b.Tenant))), b.Tenant...)
+	raw = append(raw, batchMagic...)
+	raw = append(raw, byte(len(b.Tenant)))
+	raw = append(raw, b.Tenant...)
 	for _, n := range [...]uint64{uint64(b.Epoch), b.From, b.To, b.TreeSize} {
 		raw = binary.BigEndian.AppendUint64(raw, n)
 	}
 	raw = append(raw, b.Root[:]...)
 	raw = binary.BigEndian.AppendUint32(raw, uint32(len(b.Leaves)))
-	raw = append(raw, ed25519.Sign(key, b.head(magic, digest))...)
-	return append(raw, body...), nil
+	raw = append(raw, ed25519.Sign(key, b.signedMessage(body.Bytes()))...)
+	return append(raw, body.Bytes()...), nil
 }
 
-// IsWhole reports whether an encoded batch has the receipts themselves, which every build
-// can read. Older builds than feature level 3 know no other.
-func IsWhole(raw []byte) bool { return !bytes.HasPrefix(raw, []byte(batchMagic)) }
-
-// VerifyBatch decodes and verifies a batch. Whatever it returns was signed by key. The
-// figures of the sums are within what that many receipts can have. Every receipt of a
-// whole batch is canonical, valid, of the batch's tenant, of its epoch or an older one,
-// and inside From..To in strictly increasing order. The result does not share memory
-// with raw.
+// VerifyBatch decodes a batch and verifies that key signed it. It also checks that every sum is
+// within the range that the batch's number of receipts can produce. All errors wrap ErrBatch. The
+// result does not share memory with raw.
 func VerifyBatch(raw []byte, key ed25519.PublicKey) (*Batch, error) {
 	if len(key) != ed25519.PublicKeySize {
 		return nil, fmt.Errorf("%w: public key of %d bytes", ErrBatch, len(key))
@@ -145,29 +113,19 @@ func VerifyBatch(raw []byte, key ed25519.PublicKey) (*Batch, error) {
 	if len(raw) > MaxBatch {
 		return nil, fmt.Errorf("%w: %d bytes", ErrBatch, len(raw))
 	}
-	b, count, signature, body, err := openHead(append([]byte(nil), raw...))
+
+	b := new(Batch)
+	count, signature, body, err := b.decodeHeader(raw)
 	if err != nil {
 		return nil, err
 	}
-	read, magic := b.readSums, batchMagic
-	if b.Whole {
-		read, magic = b.readLeaves, wholeMagic
-	}
-	digest, err := read(body, count)
-	if err != nil {
-		return nil, err
-	}
-	if !ed25519.Verify(key, b.head(magic, digest), signature) {
+	if !ed25519.Verify(key, b.signedMessage(body), signature) {
 		return nil, fmt.Errorf("%w: signature does not verify", ErrBatch)
 	}
-	if b.Whole {
-		receipts, err := b.parseLeaves()
-		if err != nil {
-			return nil, err
-		}
-		b.Sums = sums(receipts, nil)
-		return b, nil
+	if err := b.decodeBody(body, count); err != nil {
+		return nil, err
 	}
+
 	for i := range b.Sums {
 		if !b.Sums[i].valid(int64(count)) {
 			return nil, fmt.Errorf("%w: sum %d of %d receipts is out of range", ErrBatch, i, count)
@@ -176,86 +134,73 @@ func VerifyBatch(raw []byte, key ed25519.PublicKey) (*Batch, error) {
 	return b, nil
 }
 
-// readSums reads the body of a batch and returns the hash that is signed.
-func (b *Batch) readSums(body []byte, count int) ([]byte, error) {
-	if len(body) < count*tlog.HashSize {
-		return nil, fmt.Errorf("%w: truncated", ErrBatch)
-	}
-	digest := sha256.Sum256(body)
-	for range count {
-		b.Hashes, body = append(b.Hashes, Hash(body[:tlog.HashSize])), body[tlog.HashSize:]
-	}
-	text := json.NewDecoder(bytes.NewReader(body))
-	text.DisallowUnknownFields()
-	begin, err := text.Token()
-	if begin != nil { // null = no sums
-		for err == nil && text.More() && len(b.Sums) <= count { // a batch has room for 300,000 empty sums
-			b.Sums = append(b.Sums, Sum{})
-			err = text.Decode(&b.Sums[len(b.Sums)-1])
-		}
-		if err == nil && len(b.Sums) <= count {
-			_, err = text.Token()
-		}
-	}
-	if err != nil {
-		return nil, fmt.Errorf("%w: sums: %w", ErrBatch, err)
-	}
-	if begin != nil && begin != json.Delim('[') || text.InputOffset() != int64(len(body))-1 { // Encode ends with a line feed
-		return nil, fmt.Errorf("%w: not the sums of %d receipts, or trailing bytes", ErrBatch, count)
-	}
-	return digest[:], nil
-}
-
-// readLeaves reads the body of a whole batch and returns the hash that is signed.
-func (b *Batch) readLeaves(body []byte, count int) ([]byte, error) {
-	leaves := sha256.New()
-	for range count {
-		if len(body) < 4 {
-			return nil, fmt.Errorf("%w: truncated", ErrBatch)
-		}
-		n := uint64(binary.BigEndian.Uint32(body))
-		body = body[4:]
-		if n > uint64(len(body)) {
-			return nil, fmt.Errorf("%w: truncated receipt", ErrBatch)
-		}
-		h := LeafHash(body[:n])
-		leaves.Write(h[:])
-		b.Leaves, b.Hashes = append(b.Leaves, body[:n:n]), append(b.Hashes, h)
-		body = body[n:]
-	}
-	if len(body) != 0 {
-		return nil, fmt.Errorf("%w: trailing bytes", ErrBatch)
-	}
-	return leaves.Sum(nil), nil
-}
-
-// openHead decodes everything before the receipts and checks its bounds.
-func openHead(raw []byte) (b *Batch, count int, signature, rest []byte, err error) {
+// decodeHeader decodes and checks the header of the encoded batch raw. It returns the number of
+// receipts, the signature and the body.
+func (b *Batch) decodeHeader(raw []byte) (count int, signature, body []byte, err error) {
 	size := len(raw)
-	whole := IsWhole(raw)
-	if size < batchFixed || whole && string(raw[:4]) != wholeMagic || size < batchFixed+int(raw[4]) {
-		return nil, 0, nil, nil, fmt.Errorf("%w: no header", ErrBatch)
+	if size < batchHeaderSize || string(raw[:4]) != batchMagic || size < batchHeaderSize+int(raw[4]) {
+		return 0, nil, nil, fmt.Errorf("%w: no header", ErrBatch)
 	}
-	n := int(raw[4])
-	b = &Batch{Tenant: bulkhead.TenantID(raw[5 : 5+n]), Whole: whole}
-	raw = raw[5+n:]
+
+	tenantEnd := 5 + int(raw[4])
+	b.Tenant = bulkhead.TenantID(raw[5:tenantEnd])
+	raw = raw[tenantEnd:]
+
 	b.Epoch = bulkhead.Epoch(binary.BigEndian.Uint64(raw))
 	b.From = binary.BigEndian.Uint64(raw[8:])
 	b.To = binary.BigEndian.Uint64(raw[16:])
 	b.TreeSize = binary.BigEndian.Uint64(raw[24:])
-	raw = raw[32:]
-	b.Root = Hash(raw[:tlog.HashSize])
-	raw = raw[tlog.HashSize:]
+	b.Root = Hash(raw[32:])
+	raw = raw[32+tlog.HashSize:]
+
 	receipts := binary.BigEndian.Uint32(raw)
 	if receipts > MaxReceipts {
-		return nil, 0, nil, nil, fmt.Errorf("%w: %d receipts", ErrBatch, receipts)
+		return 0, nil, nil, fmt.Errorf("%w: %d receipts", ErrBatch, receipts)
 	}
 	if err := b.checkBounds(int(receipts), size); err != nil {
-		return nil, 0, nil, nil, err
+		return 0, nil, nil, err
 	}
-	return b, int(receipts), raw[4 : 4+ed25519.SignatureSize], raw[4+ed25519.SignatureSize:], nil
+	return int(receipts), raw[4 : 4+ed25519.SignatureSize], raw[4+ed25519.SignatureSize:], nil
 }
 
+// decodeBody decodes the body of a batch of count receipts into b.Hashes and b.Sums.
+func (b *Batch) decodeBody(body []byte, count int) error {
+	if len(body) < count*tlog.HashSize {
+		return fmt.Errorf("%w: truncated", ErrBatch)
+	}
+	for range count {
+		b.Hashes = append(b.Hashes, Hash(body))
+		body = body[tlog.HashSize:]
+	}
+
+	// Decode the array element by element and stop early. A malicious signer could otherwise
+	// force the allocation of 300,000 empty sums.
+	dec := json.NewDecoder(bytes.NewReader(body))
+	dec.DisallowUnknownFields()
+	first, err := dec.Token()
+	isNull := first == nil // a batch without receipts has null in place of the array
+	if !isNull {
+		for err == nil && dec.More() && len(b.Sums) <= count {
+			b.Sums = append(b.Sums, Sum{})
+			err = dec.Decode(&b.Sums[len(b.Sums)-1])
+		}
+		if err == nil && len(b.Sums) <= count {
+			_, err = dec.Token()
+		}
+	}
+	if err != nil {
+		return fmt.Errorf("%w: sums: %w", ErrBatch, err)
+	}
+
+	wrongType := !isNull && first != json.Delim('[')
+	consumedAll := dec.InputOffset() == int64(len(body))-1 // the last byte is a line feed
+	if wrongType || !consumedAll {
+		return fmt.Errorf("%w: not the sums of %d receipts, or trailing bytes", ErrBatch, count)
+	}
+	return nil
+}
+
+// checkBounds checks the header fields of a batch with count receipts and size bytes.
 func (b *Batch) checkBounds(count, size int) error {
 	switch {
 	case !bulkhead.ValidName(string(b.Tenant)):
@@ -270,35 +215,38 @@ func (b *Batch) checkBounds(count, size int) error {
 	return nil
 }
 
+// parseLeaves parses b.Leaves. Every receipt must be valid, belong to the batch's tenant and to its
+// epoch or an earlier one, and have an increasing sequence number within From to To.
 func (b *Batch) parseLeaves() ([]Receipt, error) {
-	last := b.From - 1
+	prevSeq := b.From - 1
 	receipts := make([]Receipt, 0, len(b.Leaves))
-	for _, line := range b.Leaves {
-		r, err := Parse(line)
+	for _, leaf := range b.Leaves {
+		r, err := Parse(leaf)
 		if err == nil {
 			err = r.Validate()
 		}
 		if err != nil {
 			return nil, fmt.Errorf("%w: %w", ErrBatch, err)
 		}
-		if r.Tenant != b.Tenant || r.Epoch > b.Epoch || r.Seq <= last || r.Seq > b.To {
-			return nil, fmt.Errorf("%w: receipt of tenant %s, epoch %d, record %d does not belong", ErrBatch, r.Tenant, r.Epoch, r.Seq)
+		if r.Tenant != b.Tenant || r.Epoch > b.Epoch || r.Seq <= prevSeq || r.Seq > b.To {
+			return nil, fmt.Errorf("%w: receipt of tenant %s, epoch %d, record %d does not belong to the batch",
+				ErrBatch, r.Tenant, r.Epoch, r.Seq)
 		}
-		last = r.Seq
+		prevSeq = r.Seq
 		receipts = append(receipts, r)
 	}
 	return receipts, nil
 }
 
-// Extends appends the leaves of the opened batch b to f and reports whether size and root are then
-// what b says. f is changed only if they are.
+// Extends reports whether appending the hashes of the verified batch b to the tree f yields
+// b.TreeSize and b.Root. If so, it appends them to f. Otherwise f is unchanged.
 func (b *Batch) Extends(f *Frontier) bool {
 	next := f.Clone()
 	if next.size > maxLeaves-uint64(len(b.Hashes)) {
 		return false
 	}
-	for _, h := range b.Hashes {
-		next.Append(h)
+	for _, hash := range b.Hashes {
+		next.Append(hash)
 	}
 	if next.Size() != b.TreeSize || next.Root() != b.Root {
 		return false
@@ -307,16 +255,11 @@ func (b *Batch) Extends(f *Frontier) bool {
 	return true
 }
 
-// head is the signed text. Its first line keeps a signature from meaning
-// anything elsewhere, and that of one form from meaning anything in the other.
-func (b *Batch) head(magic string, digest []byte) []byte {
-	t := make([]byte, 0, 256)
-	t = append(append(append(t, "bulkhead receipts v"...), magic[3:]...), '\n')
-	t = append(append(t, b.Tenant...), '\n')
-	t = append(strconv.AppendUint(t, uint64(b.Epoch), 10), ' ')
-	t = append(strconv.AppendUint(t, b.From, 10), ' ')
-	t = append(strconv.AppendUint(t, b.To, 10), ' ')
-	t = append(strconv.AppendUint(t, b.TreeSize, 10), '\n')
-	t = append(base64.StdEncoding.AppendEncode(t, b.Root[:]), '\n')
-	return append(base64.StdEncoding.AppendEncode(t, digest), '\n')
+// signedMessage returns the text that the signature covers: the header fields and the SHA-256 of
+// body. The first line is a domain separator, so the signature is invalid in any other context.
+func (b *Batch) signedMessage(body []byte) []byte {
+	digest := sha256.Sum256(body)
+	return fmt.Appendf(nil, "bulkhead receipts v2\n%s\n%d %d %d %d\n%s\n%s\n",
+		string(b.Tenant), uint64(b.Epoch), b.From, b.To, b.TreeSize,
+		base64.StdEncoding.EncodeToString(b.Root[:]), base64.StdEncoding.EncodeToString(digest[:]))
 }

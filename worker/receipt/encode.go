@@ -71,7 +71,7 @@ func (r *Receipt) AppendJSON(dst []byte) []byte {
 	w.option("found", r.Masked)
 	w.option("instructions", r.Instructions)
 	w.option("request_hash", r.RequestHash)
-	w.option("answer_hash", r.ResponseHash)
+	w.option("response_hash", r.ResponseHash)
 	w.text("salt", r.Salt)
 	return append(w.b, '}')
 }

@@ -13,7 +13,7 @@ import (
 
 // MaxReceipt is the longest canonical receipt in bytes. A receipt that passes
 // Validate is never longer.
-const MaxReceipt = 5408
+const MaxReceipt = 5410
 
 // ErrNotCanonical says that bytes are not what AppendJSON writes: other order,
 // spaces, unknown or repeated members, other escapes or number forms.
@@ -104,7 +104,7 @@ func (p *parser) receipt() (r Receipt) {
 	r.Masked = p.option(`,"found":`)
 	r.Instructions = p.option(`,"instructions":`)
 	r.RequestHash = p.option(`,"request_hash":`)
-	r.ResponseHash = p.option(`,"answer_hash":`)
+	r.ResponseHash = p.option(`,"response_hash":`)
 	r.Salt = p.text(`,"salt":`)
 	p.lit("}")
 	return r

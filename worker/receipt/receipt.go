@@ -63,7 +63,7 @@ type Receipt struct {
 	Masked       string `json:"found,omitempty"`        // values that a masking found, as DETECTOR:NUMBER separated by spaces
 	Instructions string `json:"instructions,omitempty"` // that the model got, as NAME@VERSION separated by spaces
 
-	RequestHash  string `json:"request_hash,omitempty"` // BodyHash of the request's body, without its compression; empty = it has none, or did not come whole
-	ResponseHash string `json:"answer_hash,omitempty"`  // BodyHash of all that the client was sent as the answer's body; empty = the answer was cut off
-	Salt         string `json:"salt"`                   // 16 random bytes, hex: a witness cannot guess the leaf
+	RequestHash  string `json:"request_hash,omitempty"`  // BodyHash of the request's body, without its compression; empty = it has none, or did not come whole
+	ResponseHash string `json:"response_hash,omitempty"` // BodyHash of all that the client was sent as the answer's body; empty = the answer was cut off
+	Salt         string `json:"salt"`                    // 16 random bytes, hex: a witness cannot guess the leaf
 }

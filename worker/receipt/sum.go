@@ -153,13 +153,9 @@ func sums(receipts []Receipt, zone *time.Location) []Sum {
 			Project: r.Project, Env: r.Env, Account: r.Account, Key: string(r.Key), Model: r.Model, Day: r.Day,
 			Currency: r.Currency, Profile: r.Profile, Provider: r.Provider, UpstreamModel: r.UpstreamModel,
 		}
-		if zone == nil {
-			names.Provider, names.UpstreamModel, f.Retried, f.Estimated, f.Suspect = "", "", 0, 0, 0
-		} else {
-			names.Hour = r.hour(zone)
-			if strings.HasPrefix(names.Key, bulkhead.UserIDPrefix) {
-				names.Key = AnyUser
-			}
+		names.Hour = r.hour(zone)
+		if strings.HasPrefix(names.Key, bulkhead.UserIDPrefix) {
+			names.Key = AnyUser
 		}
 		n, ok := at[names]
 		if !ok {

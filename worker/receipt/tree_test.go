@@ -97,46 +97,41 @@ func testBatch(f *Frontier, from uint64, n int) *Batch {
 	return b
 }
 
-type sealing = func(*Batch, ed25519.PrivateKey) ([]byte, error)
-
-// forms are the two forms of a batch.
-var forms = map[string]sealing{"sums": SignBatch, "whole": SealWhole}
-
 func TestBatchRoundTrip(t *testing.T) {
 	key := testKey()
 	public := key.Public().(ed25519.PublicKey)
-	for name, seal := range forms {
-		var worker, ledger Frontier
-		from := uint64(1)
-		for _, n := range []int{0, 1, 7, 500, 0, 3} {
-			b := testBatch(&worker, from, n)
-			raw, err := seal(b, key)
-			if err != nil {
-				t.Fatal(err)
-			}
-			if len(raw) > BatchOverhead+n*4+len(bytes.Join(b.Leaves, nil)) {
-				t.Fatalf("%s: %d receipts: %d bytes", name, n, len(raw))
-			}
-			got, err := VerifyBatch(raw, public)
-			if err != nil {
-				t.Fatal(err)
-			}
-			if got.Tenant != b.Tenant || got.Epoch != b.Epoch || got.From != b.From || got.To != b.To || got.Root != b.Root || len(got.Hashes) != n ||
-				got.Whole != (name == "whole") || IsWhole(raw) != got.Whole || n > 0 && (len(got.Sums) != 1 || got.Sums[0].Requests != int64(n)) {
-				t.Fatalf("%s: got %+v", name, got)
-			}
-			if whole := bytes.Equal(bytes.Join(got.Leaves, nil), bytes.Join(b.Leaves, nil)); n > 0 && whole != got.Whole {
-				t.Fatalf("%s has receipts: %v", name, whole)
-			}
-			clear(raw) // the result must not share memory
-			if !got.Extends(&ledger) || ledger.Root() != b.Root {
-				t.Fatal("does not extend the ledger")
-			}
-			if n > 0 && got.Extends(&ledger) {
-				t.Fatal("extends the ledger twice")
-			}
-			from = b.To + 1
+	var worker, ledger Frontier
+	from := uint64(1)
+	for _, n := range []int{0, 1, 7, 500, 0, 3} {
+		b := testBatch(&worker, from, n)
+		raw, err := SignBatch(b, key)
+		if err != nil {
+			t.Fatal(err)
 		}
+		if len(raw) > BatchOverhead+n*4+len(bytes.Join(b.Leaves, nil)) {
+			t.Fatalf("%d receipts: %d bytes", n, len(raw))
+		}
+
+		got, err := VerifyBatch(raw, public)
+		if err != nil {
+			t.Fatal(err)
+		}
+		sameHeader := got.Tenant == b.Tenant && got.Epoch == b.Epoch && got.From == b.From && got.To == b.To && got.Root == b.Root
+		if !sameHeader || len(got.Hashes) != n || got.Leaves != nil {
+			t.Fatalf("got %+v", got)
+		}
+		if n > 0 && (len(got.Sums) != 1 || got.Sums[0].Requests != int64(n)) {
+			t.Fatalf("sums of %d receipts: %+v", n, got.Sums)
+		}
+
+		clear(raw) // the result must not share memory with raw
+		if !got.Extends(&ledger) || ledger.Root() != b.Root {
+			t.Fatal("does not extend the ledger")
+		}
+		if n > 0 && got.Extends(&ledger) {
+			t.Fatal("extends the ledger twice")
+		}
+		from = b.To + 1
 	}
 }
 
@@ -156,13 +151,10 @@ func TestSumsAreShorterThanReceipts(t *testing.T) {
 		f.Append(LeafHash(line))
 	}
 	b.TreeSize, b.Root = f.Size(), f.Root()
-	whole, err := SealWhole(b, testKey())
-	if err != nil {
-		t.Fatal(err)
-	}
+	receiptBytes := len(bytes.Join(b.Leaves, nil))
 	sums, err := SignBatch(b, testKey())
-	if err != nil || len(sums) >= len(whole) {
-		t.Fatalf("%d bytes of sums, %d of receipts, %v", len(sums), len(whole), err)
+	if err != nil || len(sums) >= receiptBytes {
+		t.Fatalf("%d bytes of sums, %d of receipts, %v", len(sums), receiptBytes, err)
 	}
 	if got, err := VerifyBatch(sums, testKey().Public().(ed25519.PublicKey)); err != nil || len(got.Sums) != 64 {
 		t.Error(err)
@@ -234,7 +226,7 @@ func TestSumsTakeLittleMemory(t *testing.T) {
 	body := append(make([]byte, 32), "["+strings.Repeat("{},", 300_000)+"{}]\n"...)
 	var before, after runtime.MemStats
 	runtime.ReadMemStats(&before)
-	_, err := new(Batch).readSums(body, 1)
+	err := new(Batch).decodeBody(body, 1)
 	runtime.ReadMemStats(&after)
 	if took := after.TotalAlloc - before.TotalAlloc; !errors.Is(err, ErrBatch) || took > 8<<20 {
 		t.Errorf("%d bytes, %v", took, err)
@@ -242,15 +234,9 @@ func TestSumsTakeLittleMemory(t *testing.T) {
 }
 
 func TestBatchIsWhatWasSigned(t *testing.T) {
-	for name, seal := range forms {
-		t.Run(name, func(t *testing.T) { isWhatWasSigned(t, seal) })
-	}
-}
-
-func isWhatWasSigned(t *testing.T, seal sealing) {
 	key := testKey()
 	var f Frontier
-	raw, err := seal(testBatch(&f, 1, 3), key)
+	raw, err := SignBatch(testBatch(&f, 1, 3), key)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -301,13 +287,6 @@ func TestOpenBatchChecksTheSigner(t *testing.T) {
 		var f Frontier
 		b := testBatch(&f, 1, 3)
 		change(b)
-		raw, err := SealWhole(b, key)
-		if err != nil {
-			t.Fatalf("%s: %v", name, err)
-		}
-		if _, err := VerifyBatch(raw, key.Public().(ed25519.PublicKey)); !errors.Is(err, ErrBatch) {
-			t.Errorf("%s: %v", name, err)
-		}
 		if _, err := SignBatch(b, key); !errors.Is(err, ErrBatch) {
 			t.Errorf("%s: summed, %v", name, err)
 		}
@@ -346,23 +325,17 @@ func FuzzOpenBatch(f *testing.F) {
 	key := testKey()
 	public := key.Public().(ed25519.PublicKey)
 	for _, n := range []int{0, 1, 3} {
-		for _, seal := range forms {
-			var tree Frontier
-			raw, err := seal(testBatch(&tree, 1, n), key)
-			if err != nil {
-				f.Fatal(err)
-			}
-			f.Add(raw)
+		var tree Frontier
+		raw, err := SignBatch(testBatch(&tree, 1, n), key)
+		if err != nil {
+			f.Fatal(err)
 		}
+		f.Add(raw)
 	}
 	f.Fuzz(func(t *testing.T, raw []byte) {
 		b, err := VerifyBatch(raw, public)
-		if err != nil || !b.Whole {
-			return
-		}
-		again, err := SealWhole(b, key)
-		if err != nil || !bytes.Equal(again, raw) {
-			t.Fatalf("opens, but seals to other bytes: %v", err)
+		if err == nil && b.Tenant != "acme" {
+			t.Fatalf("accepted a batch that the key never signed: %+v", b)
 		}
 	})
 }
@@ -377,7 +350,7 @@ func FuzzReadSums(f *testing.F) {
 	f.Add(append(make([]byte, 64), append(text, '\n')...))
 	f.Fuzz(func(t *testing.T, body []byte) {
 		b := new(Batch)
-		if _, err := b.readSums(body, 2); err != nil {
+		if err := b.decodeBody(body, 2); err != nil {
 			return
 		}
 		for _, s := range b.Sums {

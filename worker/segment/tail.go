@@ -6,4 +6,4 @@ package segment
 // from the one with the cut on:
 //
 //	| header sector | groups | header sector | groups | ...
-const TruncatedExt = ".tail"
+const TruncatedExt = ".truncated"

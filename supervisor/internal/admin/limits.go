@@ -60,7 +60,7 @@ func QueryLimits(ctx context.Context, workers Workers, tenant bulkhead.TenantID,
 
 // QueryKeyNetworks asks a tenant's worker from how many networks each key was used today, if from several.
 func QueryKeyNetworks(ctx context.Context, workers Workers, tenant bulkhead.TenantID) (networks map[bulkhead.KeyID]int, err error) {
-	err = told(ctx, workers, tenant, "places", nil, &networks)
+	err = told(ctx, workers, tenant, "client-networks", nil, &networks)
 	return networks, err
 }
 

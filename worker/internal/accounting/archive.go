@@ -36,16 +36,13 @@ var ErrDropped = errors.New("the journal no longer has these receipts")
 
 // covered returns the last record that recovery, the ledger and the archive do not need any more.
 func (a *archive) covered(b *Accountant) uint64 {
-	if b.oldLedger.Load() {
-		return b.saver.covered()
-	}
 	return min(b.saver.covered(), a.seq.Load())
 }
 
 // tell signals due if more than half of the journal's quota is full of records that are not archived,
 // or if some of these have expired.
 func (a *archive) tell(b *Accountant) {
-	if b.oldLedger.Load() || b.journal.BytesAfter(a.seq.Load()) <= b.journal.Quota()/2 && a.seq.Load() >= b.expired() {
+	if b.journal.BytesAfter(a.seq.Load()) <= b.journal.Quota()/2 && a.seq.Load() >= b.expired() {
 		return
 	}
 	select {

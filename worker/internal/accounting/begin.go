@@ -175,7 +175,7 @@ func (b *Accountant) recount(r journal.Record, count bool, found *unfinished) er
 		b.past.add(worst.Epoch, worst.Seq)
 		if count {
 			b.limits.Reapply(limits.Intent{
-				ID: in.id, Project: worst.Project, Env: worst.Env, Account: worst.Account, Key: worst.Key,
+				ID: in.id, Scope: ScopeOf(&worst),
 				Tokens: in.tokens, Cost: in.cost, At: time.UnixMilli(worst.StartedAt + worst.QueueMS), Retry: worst.Attempt > 1,
 			})
 		}
@@ -344,7 +344,7 @@ func (b *Accountant) checkpoint(level journal.Durability) error {
 	}
 	if b.copies != nil {
 		if err = b.saver.share(b.journal, at, file); err == nil {
-			_, err = b.journal.Append(journal.KindSnapshot, journal.Written, func(dst []byte, _ uint64) []byte { return b.past.append(dst) })
+			_, err = b.journal.Append(journal.KindEpochHistory, journal.Written, func(dst []byte, _ uint64) []byte { return b.past.append(dst) })
 		}
 	}
 	if err == nil {

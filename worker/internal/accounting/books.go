@@ -133,7 +133,6 @@ type Accountant struct {
 	begun   bool           // Begin succeeded
 
 	dedicated atomic.Bool // the tenant's tier is dedicated: every intent is Replicated
-	oldLedger atomic.Bool // see control.TenantConfig
 	zone      atomic.Pointer[time.Location]
 	retention atomic.Pointer[retention]
 	expiry    atomic.Pointer[expiry] // nil = no segment waits to be dropped for its age
@@ -219,7 +218,6 @@ func (b *Accountant) SetTenantConfig(p *control.TenantConfig) {
 // note remembers what p says about receipts.
 func (b *Accountant) note(p *control.TenantConfig) {
 	b.dedicated.Store(p.Tenant.Tier == "dedicated")
-	b.oldLedger.Store(p.OldLedger)
 	if old, next := b.retention.Load(), retentionOf(p); old == nil || !maps.Equal(*old, *next) {
 		b.retention.Store(next)
 	}
@@ -230,13 +228,13 @@ func (b *Accountant) note(p *control.TenantConfig) {
 
 // LimitSummary returns the nearest limits that apply to a request of the project, environment,
 // service account and key.
-func (b *Accountant) LimitSummary(project, env, account string, key bulkhead.KeyID) limits.Summary {
-	return b.limits.Summary(project, env, account, key, time.Now())
+func (b *Accountant) LimitSummary(rs limits.Scope) limits.Summary {
+	return b.limits.Summary(rs, time.Now())
 }
 
 // ListLimits lists the limits in force: see limits.Ceilings.
-func (b *Accountant) ListLimits(project, env, account string, key bulkhead.KeyID) []control.LimitStatus {
-	return b.limits.List(project, env, account, key, time.Now())
+func (b *Accountant) ListLimits(rs limits.Scope) []control.LimitStatus {
+	return b.limits.List(rs, time.Now())
 }
 
 // Query calls fn for every record in the logbook that matches f, newest first: see
@@ -337,13 +335,9 @@ func (b *Accountant) NextBatch(key ed25519.PrivateKey, pipelined bool) ([]byte, 
 		b.catchUp(ctx)
 		safe, _ = b.journal.ReplicatedView().Head()
 	}
-	seal := receipt.SignBatch
-	if b.oldLedger.Load() {
-		seal = receipt.SealWhole
-	}
 	return b.outbox.next(func(batch *receipt.Batch) ([]byte, error) {
 		batch.Zone = b.zone.Load()
-		return seal(batch, key)
+		return receipt.SignBatch(batch, key)
 	}, safe, pipelined)
 }
 

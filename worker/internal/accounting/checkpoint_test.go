@@ -23,7 +23,7 @@ import (
 // killed process does not either.
 func (b *Accountant) life(ctx context.Context, n int) {
 	id := newID()
-	e, err := b.Admit(ctx, queue.Ticket{Key: "key_bot", Resources: b.QueueResources("app", "prod", "bot", "key_bot")}, func() Plan { return planOf(id) })
+	e, err := b.Admit(ctx, queue.Ticket{Key: "key_bot", Resources: b.QueueResources(limits.Scope{Project: "app", Env: "prod", Account: "bot", Key: "key_bot"})}, func() Plan { return planOf(id) })
 	if err != nil {
 		return
 	}
@@ -256,7 +256,7 @@ func TestDamagedCheckpoint(t *testing.T) {
 			if err := b.Begin(Epoch{Number: serve.Epoch, AppliedSeq: serve.AppliedSeq, Frontier: serve.Frontier}); !errors.Is(err, ErrDamaged) {
 				t.Errorf("books without their counters: %v, want ErrDamaged", err)
 			}
-			cfg.Dir, cfg.RequestLogDir = filepath.Join(whole, "journal"), filepath.Join(whole, "logbook")
+			cfg.Dir, cfg.RequestLogDir = filepath.Join(whole, "journal"), filepath.Join(whole, "requestlog")
 			if again := openWith(t, cfg, ledger); counters(again.limits.Snapshot()) != counters(d.limits.Snapshot()) {
 				t.Error("the undamaged checkpoint gives other counters")
 			}

@@ -177,25 +177,16 @@ func (k *claims) hasRoom(size int, budget int64) bool {
 	return size <= smallAnswer || k.large+int64(size) <= budget
 }
 
-// The data of a snapshot record about claims begins with a position that no checkpoint
-// has, so builds that know no claims skip it:
+// partHead is the size of the fixed part of a journal.KindStoredResponse record:
 //
-//	| 2^64-2 (8) | 'c' | claims, one after the other                       |
-//	| 2^64-2 (8) | 'a' | key (16) | missing (4) | next bytes of an answer |
+//	| key (16) | bytes that follow in later records (4) | next bytes of the response |
 //
-// A claim is written before the intent of its request. All claims are written again with
-// each checkpoint, because recovery does not read what is before it.
-const (
-	claimsPosition = 1<<64 - 2
-	claimsHead     = 8 + 1
-	partHead       = 16 + 4
-)
+// A journal.KindIdempotency record is a sequence of encoded IdempotencyRecords. One is written
+// before the intent of its request. Every checkpoint writes all of them again, because recovery
+// does not read the records before the checkpoint.
+const partHead = 16 + 4
 
 var claimSize = binary.Size(IdempotencyRecord{})
-
-func appendClaimsHead(dst []byte, kind byte) []byte {
-	return append(binary.BigEndian.AppendUint64(dst, claimsPosition), kind)
-}
 
 // follow updates the index from the next record of a replay. Receipts go to end.
 func (k *claims) follow(r journal.Record) {
@@ -203,9 +194,12 @@ func (k *claims) follow(r journal.Record) {
 		k.part(key, r.Seq, len(part), missing)
 		return
 	}
+	if r.Kind != journal.KindIdempotency {
+		return
+	}
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	for b := range slices.Chunk(claimsData(r, 'c'), claimSize) {
+	for b := range slices.Chunk(r.Data, claimSize) {
 		c := new(IdempotencyRecord)
 		if _, err := binary.Decode(b, binary.BigEndian, c); err == nil { // fails only if b is short
 			k.putLocked(c)
@@ -213,23 +207,14 @@ func (k *claims) follow(r journal.Record) {
 	}
 }
 
-// claimsData returns what follows the head of a record about claims, or nil if r is not
-// one of this kind.
-func claimsData(r journal.Record, kind byte) []byte {
-	if r.Kind != journal.KindSnapshot || len(r.Data) <= claimsHead || binary.BigEndian.Uint64(r.Data) != claimsPosition || r.Data[8] != kind {
-		return nil
-	}
-	return r.Data[claimsHead:]
-}
-
 func appendPart(dst []byte, key [16]byte, missing int, part []byte) []byte {
-	dst = append(appendClaimsHead(dst, 'a'), key[:]...)
+	dst = append(dst, key[:]...)
 	return append(binary.BigEndian.AppendUint32(dst, uint32(missing)), part...)
 }
 
 func parsePart(r journal.Record) (key [16]byte, missing int, part []byte, ok bool) {
-	b := claimsData(r, 'a')
-	if len(b) < partHead {
+	b := r.Data
+	if r.Kind != journal.KindStoredResponse || len(b) < partHead {
 		return key, 0, nil, false
 	}
 	return [16]byte(b), int(binary.BigEndian.Uint32(b[16:])), b[partHead:], true
@@ -250,7 +235,6 @@ func (k *claims) all() []*IdempotencyRecord {
 func (k *claims) append(dst []byte, list []*IdempotencyRecord) []byte {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	dst = appendClaimsHead(dst, 'c')
 	for _, c := range list {
 		if k.keys[c.Key] == c {
 			dst, _ = binary.Append(dst, binary.BigEndian, c) // cannot fail: all sizes are fixed

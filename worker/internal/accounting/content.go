@@ -39,9 +39,9 @@ func (b *Accountant) log(request bulkhead.RequestID, c *Content) (first uint64) 
 		return 0
 	}
 	b.logged.Add(size)
-	p, err := b.journal.Append(journal.KindSnapshot, journal.Written, requestlog.Note{Kind: requestlog.Prompt, Request: request, Data: []byte(c.Prompt)}.Append)
+	p, err := (requestlog.Note{Kind: journal.KindPrompt, Request: request, Data: []byte(c.Prompt)}).AppendTo(b.journal, journal.Written)
 	if err == nil {
-		_, err = b.journal.Append(journal.KindSnapshot, journal.Written, requestlog.Note{Kind: requestlog.Reply, Request: request, Data: []byte(c.Response)}.Append)
+		_, err = (requestlog.Note{Kind: journal.KindResponse, Request: request, Data: []byte(c.Response)}).AppendTo(b.journal, journal.Written)
 	}
 	if err != nil {
 		b.cfg.Log.Warn("texts not logged", zap.String("request_id", string(request)), zap.Error(b.check(err)))
@@ -92,9 +92,9 @@ func (q *reader) read(r *receipt.Receipt, line []byte) (*Content, error) {
 		switch n := requestlog.ParseNote(rec); {
 		case rec.Seq >= r.Seq:
 			return errEnough
-		case n.Kind == requestlog.Prompt:
+		case n.Kind == journal.KindPrompt:
 			q.texts[n.Request] = &Content{Prompt: string(n.Data)}
-		case n.Kind == requestlog.Reply && q.texts[n.Request] != nil:
+		case n.Kind == journal.KindResponse && q.texts[n.Request] != nil:
 			q.texts[n.Request].Response = string(n.Data)
 		}
 		return nil

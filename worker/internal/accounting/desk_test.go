@@ -34,7 +34,7 @@ func configIn(dir string) Config {
 	key := make([]byte, 32)
 	key[0] = 1
 	return Config{
-		Tenant: accountingtest.Tenant, Dir: filepath.Join(dir, "journal"), RequestLogDir: filepath.Join(dir, "logbook"),
+		Tenant: accountingtest.Tenant, Dir: filepath.Join(dir, "journal"), RequestLogDir: filepath.Join(dir, "requestlog"),
 		DataKey: key, SegmentBytes: 1 << 20, MinFree: -1, TenantConfig: accountingtest.TenantConfig(generous()), Log: zap.NewNop(),
 	}
 }
@@ -102,8 +102,8 @@ func lineOf(id bulkhead.RequestID) Attempt {
 // ask is for 10 tokens in and 20 out, at most 10*2 + 20*4 pico-units.
 func planOf(id bulkhead.RequestID) Plan {
 	return Plan{Attempt: lineOf(id), Limits: limits.Request{
-		Project: "app", Env: "prod", Account: "bot", Now: time.Now(),
-		InputTokens: 10, OutputTokens: 20, MinOutput: 20, Choices: 1, PriceIn: 2, PriceOut: 4, Priced: true,
+		Scope: limits.Scope{Project: "app", Env: "prod", Account: "bot"},
+		Now:   time.Now(), InputTokens: 10, OutputTokens: 20, MinOutput: 20, Choices: 1, PriceIn: 2, PriceOut: 4, Priced: true,
 	}}
 }
 
@@ -117,7 +117,7 @@ func within(t testing.TB) context.Context {
 }
 
 func (d *desk) ticket() queue.Ticket {
-	return queue.Ticket{Key: "key_bot", Resources: d.QueueResources("app", "prod", "bot", "key_bot")}
+	return queue.Ticket{Key: "key_bot", Resources: d.QueueResources(limits.Scope{Project: "app", Env: "prod", Account: "bot", Key: "key_bot"})}
 }
 
 func (d *desk) admit(id bulkhead.RequestID) *Admission {

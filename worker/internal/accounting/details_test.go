@@ -63,23 +63,3 @@ func TestDetailsStayInTheLog(t *testing.T) {
 	}
 	d.bookAll()
 }
-
-// TestUsageIsFolded as soon as the policy says that some node reads five classes only.
-func TestUsageIsFolded(t *testing.T) {
-	t.Parallel()
-	ledger := accountingtest.NewLedger(t)
-	d := open(t, t.TempDir(), ledger)
-	usage := bulkhead.Usage{Input: 1, AudioInput: 2, ImageOutput: 4, Images: 8}
-	for _, folds := range []bool{false, true, false} {
-		p := accountingtest.TenantConfig(nil)
-		p.OldLedger = folds
-		d.SetTenantConfig(p)
-		want := usage
-		if folds {
-			want = bulkhead.Usage{Input: 3, Output: 4}
-		}
-		if r := d.admit(newID()).receipt(Result{Outcome: bulkhead.Served, Status: 200, Usage: &usage}); r.Usage != want {
-			t.Errorf("folds %v: %+v, want %+v", folds, r.Usage, want)
-		}
-	}
-}

@@ -237,7 +237,7 @@ func (e *Admission) EnsureOutput(ctx context.Context, output int64) bool {
 	more := output - e.held.Output
 	ticket := queue.Ticket{
 		Key: string(e.line.Request), Priority: math.MaxInt32, Deadline: time.Now().Add(extendTimeout),
-		Resources: e.b.QueueResources(e.line.Project, e.line.Env, e.line.Account, e.line.Key),
+		Resources: e.b.QueueResources(ScopeOf(&e.line.Receipt)),
 	}
 	return e.b.queue.Enter(ctx, ticket, func() queue.Decision {
 		if e.TryExtend(output) {
@@ -336,13 +336,18 @@ func (e *Admission) NextAttempt(ctx context.Context, p Plan, res Result) error {
 
 // QueueResources returns the scopes whose limits can block a request of the project,
 // environment, service account and key, for queue.Ticket.
-func (b *Accountant) QueueResources(project, env, account string, key bulkhead.KeyID) []queue.Resource {
-	scopes := b.limits.Buckets(project, env, account, key)
+func (b *Accountant) QueueResources(rs limits.Scope) []queue.Resource {
+	scopes := b.limits.Buckets(rs)
 	out := make([]queue.Resource, len(scopes))
 	for i, s := range scopes {
 		out[i] = queueScope(s)
 	}
 	return out
+}
+
+// ScopeOf returns the scope of the request that r belongs to.
+func ScopeOf(r *receipt.Receipt) limits.Scope {
+	return limits.Scope{Project: r.Project, Env: r.Env, Account: r.Account, Key: r.Key}
 }
 
 func queueScope(s limits.BucketID) queue.Resource {

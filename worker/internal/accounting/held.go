@@ -1,7 +1,6 @@
 package accounting
 
 import (
-	"bytes"
 	"context"
 	"encoding/binary"
 	"fmt"
@@ -12,19 +11,14 @@ import (
 	"github.com/bulkhead-ai/bulkhead"
 	"github.com/bulkhead-ai/bulkhead/worker/control"
 	"github.com/bulkhead-ai/bulkhead/worker/internal/journal"
+	"github.com/bulkhead-ai/bulkhead/worker/internal/limits"
 	"github.com/bulkhead-ai/bulkhead/worker/receipt"
 )
 
 // SliceShare is a part of the time for which the tenant held a slice.
 type SliceShare struct {
-	Payer
+	limits.Scope
 	Millis int64
-}
-
-// Payer is whose requests a hosted model served; the zero value stands for nobody's.
-type Payer struct {
-	Key                   bulkhead.KeyID
-	Project, Env, Account string
 }
 
 // RecordSliceUsage writes receipts for held time, one for each share that split returns; these must
@@ -75,7 +69,7 @@ func (b *Accountant) appendHeld(h control.SliceUsage, line receipt.Receipt, spli
 	for _, s := range split(left) {
 		r := line
 		r.Key, r.Project, r.Env, r.Account, r.HeldMS = s.Key, s.Project, s.Env, s.Account, s.Millis
-		if _, err := b.append(journal.KindRefuse, journal.Replicated, &r, nil); err != nil {
+		if _, err := b.append(journal.KindSliceUsage, journal.Replicated, &r, nil); err != nil {
 			return fmt.Errorf("append held time: %w", err)
 		}
 	}
@@ -113,31 +107,25 @@ func (k *held) add(r *receipt.Receipt) {
 	k.last[sequence] = last
 }
 
-// The data of a snapshot record about held time begins with a position that no checkpoint
-// has, so builds that do not know it skip it:
+// sliceProgressHeaderSize is the size of the fixed part of a journal.KindSliceProgress record:
 //
-//	| 2^64-3 (8) | n (8) | charged milliseconds of n (8) | sequence |
+//	| interval number (8) | charged milliseconds of that interval (8) | sequence name |
 //
-// All sequences are written again with each checkpoint, because recovery does not read
-// what is before it.
-const (
-	heldPosition = 1<<64 - 3
-	heldHead     = 3 * 8
-)
-
-var heldMember = []byte(`,"held_ms":`) // quotes in texts are escaped, so only held time has it
+// Every checkpoint writes one such record per sequence, because recovery does not read the
+// receipts before the checkpoint.
+const sliceProgressHeaderSize = 2 * 8
 
 // follow updates k from the next record of a replay.
 func (k *held) follow(r journal.Record) error {
-	if r.Kind == journal.KindRefuse && bytes.Contains(r.Data, heldMember) {
+	if r.Kind == journal.KindSliceUsage {
 		rec, err := receipt.Parse(r.Data)
 		if err != nil {
 			return fmt.Errorf("record %d: %w", r.Seq, err)
 		}
 		k.add(&rec)
 	}
-	if r.Kind == journal.KindSnapshot && len(r.Data) > heldHead && binary.BigEndian.Uint64(r.Data) == heldPosition {
-		k.last[string(r.Data[heldHead:])] = interval{binary.BigEndian.Uint64(r.Data[8:]), int64(binary.BigEndian.Uint64(r.Data[16:]))}
+	if r.Kind == journal.KindSliceProgress && len(r.Data) > sliceProgressHeaderSize {
+		k.last[string(r.Data[sliceProgressHeaderSize:])] = interval{binary.BigEndian.Uint64(r.Data), int64(binary.BigEndian.Uint64(r.Data[8:]))}
 	}
 	return nil
 }
@@ -147,8 +135,8 @@ func (b *Accountant) noteHeld() error {
 	b.held.Lock()
 	defer b.held.Unlock()
 	for s, last := range b.held.last {
-		_, err := b.journal.Append(journal.KindSnapshot, journal.Written, func(dst []byte, _ uint64) []byte {
-			for _, v := range [...]uint64{heldPosition, last.n, uint64(last.millis)} {
+		_, err := b.journal.Append(journal.KindSliceProgress, journal.Written, func(dst []byte, _ uint64) []byte {
+			for _, v := range [...]uint64{last.n, uint64(last.millis)} {
 				dst = binary.BigEndian.AppendUint64(dst, v)
 			}
 			return append(dst, s...)

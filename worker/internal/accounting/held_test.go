@@ -9,6 +9,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead/worker/control"
 	"github.com/bulkhead-ai/bulkhead/worker/internal/accounting/accountingtest"
 	"github.com/bulkhead-ai/bulkhead/worker/internal/journal"
+	"github.com/bulkhead-ai/bulkhead/worker/internal/limits"
 	"github.com/bulkhead-ai/bulkhead/worker/receipt"
 )
 
@@ -18,7 +19,7 @@ func heldFor(n int, millis int64) control.SliceUsage {
 
 // halves gives one half to key_bot and leaves the other idle.
 func halves(millis int64) []SliceShare {
-	return []SliceShare{{Payer{"key_bot", "app", "prod", "bot"}, millis / 2}, {Millis: millis - millis/2}}
+	return []SliceShare{{limits.Scope{Project: "app", Env: "prod", Account: "bot", Key: "key_bot"}, millis / 2}, {Millis: millis - millis/2}}
 }
 
 func (d *desk) charge(h control.SliceUsage) {

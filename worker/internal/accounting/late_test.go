@@ -198,7 +198,7 @@ func TestPast(t *testing.T) {
 		t.Errorf("%d bytes do not fit a record", len(b))
 	}
 	var q past
-	q.follow(journal.Record{Kind: journal.KindSnapshot, Data: b, Epoch: 2*maxSpans + 19})
+	q.follow(journal.Record{Kind: journal.KindEpochHistory, Data: b, Epoch: 2*maxSpans + 19})
 	for _, c := range []struct {
 		epoch bulkhead.Epoch
 		seq   uint64

@@ -15,8 +15,7 @@ import (
 
 // TestLedgerEqualsReceipts: the rows of the ledger are the sums of the receipts in the
 // journal, however they were cut into batches, with answers and batches lost, and with the
-// journal taken over by other processes. In every second run the cluster learns to read sums
-// on the way.
+// journal taken over by other processes.
 func TestLedgerEqualsReceipts(t *testing.T) {
 	t.Parallel()
 	for seed := range uint64(4) {
@@ -24,11 +23,9 @@ func TestLedgerEqualsReceipts(t *testing.T) {
 			t.Parallel()
 			random := rand.New(rand.NewPCG(seed, 14))
 			dir, ledger := t.TempDir(), accountingtest.NewLedger(t)
-			d, upgraded := open(t, dir, ledger), seed%2 == 1
-			for i := range 80 {
-				p := accountingtest.TenantConfig(generous())
-				p.OldLedger = upgraded && i < 40
-				d.SetTenantConfig(p)
+			d := open(t, dir, ledger)
+			for range 80 {
+				d.SetTenantConfig(accountingtest.TenantConfig(generous()))
 				switch random.IntN(12) {
 				case 0:
 					d.bookAll()
@@ -50,10 +47,10 @@ func TestLedgerEqualsReceipts(t *testing.T) {
 				}
 			}
 			d.bookAll()
-			want, got := d.tallies(upgraded), map[string]tally{}
+			want, got := d.tallies(), map[string]tally{}
 			for _, r := range ledger.Rows() {
 				row := tally{r.Requests, r.Served, r.Failed, r.Cancelled, r.Retried, r.InputTokens, r.OutputTokens, r.Usage.AudioInput, r.Unpriced, r.Unknown, pico(t, r.Cost), pico(t, r.UnknownCost)}
-				row.into(got, &r.Dimensions, upgraded)
+				row.into(got, &r.Dimensions)
 			}
 			if !maps.Equal(got, want) || len(got) < 2 {
 				t.Errorf("the ledger has\n%v\nthe journal\n%v", got, want)
@@ -68,14 +65,9 @@ type tally struct {
 	cost, unknownCost                                                               bulkhead.Money
 }
 
-// into adds y to the tally of its names. Those that a ledger learns only on the way do not count.
-func (y tally) into(all map[string]tally, n *receipt.Dimensions, upgraded bool) {
-	key := fmt.Sprint(n.Project, n.Env, n.Account, n.Key, n.Model, n.Day, n.Currency)
-	if upgraded {
-		y.retried = 0
-	} else {
-		key += n.Provider + n.UpstreamModel
-	}
+// into adds y to the tally of its names.
+func (y tally) into(all map[string]tally, n *receipt.Dimensions) {
+	key := fmt.Sprint(n.Project, n.Env, n.Account, n.Key, n.Model, n.Day, n.Currency, n.Provider, n.UpstreamModel)
 	x := all[key]
 	all[key] = tally{
 		x.requests + y.requests, x.served + y.served, x.failed + y.failed, x.cancelled + y.cancelled, x.retried + y.retried, x.in + y.in, x.out + y.out,
@@ -93,7 +85,7 @@ func pico(t *testing.T, sum bulkhead.Total) bulkhead.Money {
 }
 
 // tallies adds up the receipts in the journal.
-func (d *desk) tallies(upgraded bool) map[string]tally {
+func (d *desk) tallies() map[string]tally {
 	d.t.Helper()
 	one := map[bool]int64{true: 1}
 	out := map[string]tally{}
@@ -109,7 +101,7 @@ func (d *desk) tallies(upgraded bool) map[string]tally {
 		y.into(out, &receipt.Dimensions{
 			Project: r.Project, Env: r.Env, Account: r.Account, Key: string(r.Key), Model: r.Model, Day: r.Day, Currency: r.Currency,
 			Provider: r.Provider, UpstreamModel: r.UpstreamModel,
-		}, upgraded)
+		})
 		return err
 	})
 	if err != nil {

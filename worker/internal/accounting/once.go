@@ -117,7 +117,7 @@ func (b *Accountant) store(key [16]byte, data []byte, wrote func(seq uint64, siz
 	missing = len(data)
 	for part := range slices.Chunk(data, partSize) {
 		after := missing - len(part)
-		_, err := b.journal.Append(journal.KindSnapshot, journal.Written, func(dst []byte, seq uint64) []byte {
+		_, err := b.journal.Append(journal.KindStoredResponse, journal.Written, func(dst []byte, seq uint64) []byte {
 			wrote(seq, len(part), after)
 			return appendPart(dst, key, after, part)
 		})
@@ -132,7 +132,7 @@ func (b *Accountant) store(key [16]byte, data []byte, wrote func(seq uint64, siz
 // noteClaims writes claims to the journal, as they are now.
 func (b *Accountant) noteClaims(list ...*IdempotencyRecord) error {
 	for some := range slices.Chunk(list, partSize/claimSize) {
-		_, err := b.journal.Append(journal.KindSnapshot, journal.Written, func(dst []byte, _ uint64) []byte { return b.claims.append(dst, some) })
+		_, err := b.journal.Append(journal.KindIdempotency, journal.Written, func(dst []byte, _ uint64) []byte { return b.claims.append(dst, some) })
 		if err != nil {
 			return fmt.Errorf("note idempotency keys: %w", b.check(err))
 		}

@@ -1,6 +1,7 @@
 package accounting
 
 import (
+	"bytes"
 	"crypto/ed25519"
 	"testing"
 	"time"
@@ -143,9 +144,9 @@ func TestFullBatches(t *testing.T) {
 	for seq := range uint64(1000) {
 		o.add(seq+1, raw)
 	}
-	_, key, _ := ed25519.GenerateKey(nil)
+	concat := func(b *receipt.Batch) ([]byte, error) { return bytes.Join(b.Leaves, nil), nil }
 	for sent := uint64(0); sent < 1000; sent = o.sent {
-		batch, err := o.next(func(b *receipt.Batch) ([]byte, error) { return receipt.SealWhole(b, key) }, 1000, true)
+		batch, err := o.next(concat, 1000, true)
 		if err != nil || len(batch) > receipt.MaxBatch || o.sent == sent {
 			t.Fatalf("batch of %d bytes after record %d, %v", len(batch), sent, err)
 		}

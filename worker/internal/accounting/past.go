@@ -66,14 +66,13 @@ func (p past) add(e bulkhead.Epoch, seq uint64) {
 
 // follow updates p from the next record of a replay.
 func (p *past) follow(r journal.Record) {
-	if r.Kind == journal.KindSnapshot && len(r.Data) > 8 && binary.BigEndian.Uint64(r.Data) == 0 {
-		*p = decodePast(r.Data[8:])
+	if r.Kind == journal.KindEpochHistory {
+		*p = decodePast(r.Data)
 	}
 	p.begin(r.Epoch, r.Seq)
 }
 
 func (p past) append(dst []byte) []byte {
-	dst = binary.BigEndian.AppendUint64(dst, 0)
 	var before bulkhead.Epoch
 	for _, s := range p {
 		dst = binary.AppendUvarint(dst, uint64(s.epoch-before))

@@ -69,7 +69,7 @@ func (b *Accountant) expire(now time.Time) error {
 		return err
 	}
 	if _, room := b.journal.SegmentOf(last); room > 0 { // pad it: only a full segment can be deleted
-		if _, err := b.store([16]byte{}, make([]byte, room), func(uint64, int, int) {}); err != nil {
+		if err := b.appendPadding(room); err != nil {
 			return fmt.Errorf("fill up the segment: %w", err)
 		}
 	}
@@ -79,6 +79,20 @@ func (b *Accountant) expire(now time.Time) error {
 	}
 	b.expiry.Store(&expiry{first - 1, keep})
 	return b.checkpoint(journal.Replicated)
+}
+
+// appendPadding appends size bytes of padding records to the journal.
+func (b *Accountant) appendPadding(size int64) error {
+	zeros := make([]byte, min(size, partSize))
+	for ; size > 0; size -= partSize {
+		_, err := b.journal.Append(journal.KindPadding, journal.Written, func(dst []byte, _ uint64) []byte {
+			return append(dst, zeros[:min(size, partSize)]...)
+		})
+		if err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // expiry is the last record of the segments that have expired under a retention.

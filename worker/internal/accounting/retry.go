@@ -8,6 +8,7 @@ import (
 
 	"github.com/bulkhead-ai/bulkhead"
 	"github.com/bulkhead-ai/bulkhead/worker/internal/journal"
+	"github.com/bulkhead-ai/bulkhead/worker/internal/limits"
 
 	"go.uber.org/zap"
 )
@@ -79,8 +80,8 @@ func (b *Accountant) CheckResend(id bulkhead.RequestID, copied bool) error {
 
 // ReplicatesIntents reports whether the intents of a request of the project, environment, service
 // account and key wait for the copies of the journal.
-func (b *Accountant) ReplicatesIntents(project, env, account string, key bulkhead.KeyID) bool {
-	return b.dedicated.Load() || b.limits.HasUsageLimit(project, env, account, key)
+func (b *Accountant) ReplicatesIntents(rs limits.Scope) bool {
+	return b.dedicated.Load() || b.limits.HasUsageLimit(rs)
 }
 
 // follow adds the records since the last call to ids. If there are too many, it starts

@@ -158,7 +158,7 @@ const partSize = 64 << 10
 // note.
 func (s *saver) share(j *journal.Journal, at uint64, file []byte) error {
 	for part := range slices.Chunk(file, partSize) {
-		_, err := j.Append(journal.KindSnapshot, journal.Written, func(dst []byte, _ uint64) []byte {
+		_, err := j.Append(journal.KindCheckpointPart, journal.Written, func(dst []byte, _ uint64) []byte {
 			return append(binary.BigEndian.AppendUint64(dst, at), part...)
 		})
 		if err != nil {
@@ -176,7 +176,7 @@ func (s *saver) parts(j *journal.Journal, at, note uint64) (file []byte, err err
 		if r.Seq >= note {
 			return stop
 		}
-		if r.Kind == journal.KindSnapshot && len(r.Data) > 8 && binary.BigEndian.Uint64(r.Data) == at {
+		if r.Kind == journal.KindCheckpointPart && len(r.Data) > 8 && binary.BigEndian.Uint64(r.Data) == at {
 			file = append(file, r.Data[8:]...)
 		}
 		return nil

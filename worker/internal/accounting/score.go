@@ -31,10 +31,10 @@ func (b *Accountant) RecordScore(ctx context.Context, project, env string, id bu
 	case r.ScoreCount >= maxScores:
 		return bulkhead.NewError(bulkhead.CodeInvalidValue, "The score of this request was changed too often.").WithParam("score")
 	}
-	note := requestlog.Note{Kind: requestlog.Score, Request: id, Data: receipt.Details{Score: &score, ScoreCount: r.ScoreCount + 1}.Encode()}
+	note := requestlog.Note{Kind: journal.KindScore, Request: id, Data: receipt.Details{Score: &score, ScoreCount: r.ScoreCount + 1}.Encode()}
 	ctx, cancel := context.WithTimeout(ctx, recordTimeout)
 	defer cancel()
-	p, err := b.journal.Append(journal.KindSnapshot, journal.Replicated, note.Append)
+	p, err := note.AppendTo(b.journal, journal.Replicated)
 	if err == nil {
 		err = b.wait(ctx, p)
 	}

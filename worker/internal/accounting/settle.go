@@ -106,9 +106,6 @@ func (e *Admission) receipt(res Result) *receipt.Receipt {
 		var sound bool
 		r.Usage, sound = res.Usage.Sanitized() // the ledger takes no other
 		r.Suspect = r.Suspect || !sound
-		if e.b.oldLedger.Load() {
-			r.Usage = r.Usage.Collapsed()
-		}
 		price := e.line.Prices.Lookup(res.Tier, r.Usage.InputTokens())
 		r.Unpriced = price == nil && r.Usage != (bulkhead.Usage{})
 		if price != nil {

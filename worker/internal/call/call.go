@@ -35,6 +35,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead/plugins/provider"
 	"github.com/bulkhead-ai/bulkhead/worker/control"
 	"github.com/bulkhead-ai/bulkhead/worker/internal/accounting"
+	"github.com/bulkhead-ai/bulkhead/worker/internal/limits"
 	"github.com/bulkhead-ai/bulkhead/worker/internal/policy"
 	"github.com/bulkhead-ai/bulkhead/worker/internal/upstream"
 	"github.com/bulkhead-ai/bulkhead/worker/receipt"
@@ -108,7 +109,7 @@ func (c *Caller) SetTenantConfig(p *control.TenantConfig) {
 // Status returns what the Caller has measured.
 func (c *Caller) Status() control.Status {
 	s := control.Status{Targets: c.health.status()}
-	if all := c.cfg.Accountant.ListLimits("", "", "", ""); len(all) > 0 {
+	if all := c.cfg.Accountant.ListLimits(limits.Scope{}); len(all) > 0 {
 		s.MostUtilized = &all[0]
 	}
 	return s
@@ -170,7 +171,7 @@ func (c *Caller) Do(ctx context.Context, r Request, out ResponseWriter) (whole b
 		q.refuse(err)
 	}
 	if q.key != nil {
-		near := c.cfg.Accountant.LimitSummary(q.key.Project, q.key.Env, q.key.Account, q.key.ID).MostUtilized
+		near := c.cfg.Accountant.LimitSummary(limits.Scope{Project: q.key.Project, Env: q.key.Env, Account: q.key.Account, Key: q.key.ID}).MostUtilized
 		if percent := int64(100 * near.Utilization()); c.near.Swap(percent) != percent {
 			c.health.news()
 		}
@@ -220,10 +221,8 @@ func (c *Caller) request(ctx context.Context, r Request, out ResponseWriter) *re
 		},
 	}
 	q.header["X-Bulkhead-Receipt"] = []string{string(c.cfg.Tenant) + "/" + string(r.Meta.Request)}
-	if !c.current.View().Config.OldLedger {
-		q.hashed = &hashed{ResponseWriter: out, sum: sha256.New()}
-		q.out = q.hashed
-	}
+	q.hashed = &hashed{ResponseWriter: out, sum: sha256.New()}
+	q.out = q.hashed
 	q.responses = r.Endpoint.CoveredBy([]string{string(bulkhead.Responses)})
 	q.details.Retry = r.RetryCount
 	q.details.Trace = control.ParseTraceContext(r.TraceParent).Trace

@@ -15,6 +15,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead/plugins/openai"
 	"github.com/bulkhead-ai/bulkhead/plugins/provider"
 	"github.com/bulkhead-ai/bulkhead/worker/internal/call"
+	"github.com/bulkhead-ai/bulkhead/worker/internal/limits"
 )
 
 // gulp reads a part of a large request and closes the connection.
@@ -105,7 +106,7 @@ func TestChargeOfEveryEnd(t *testing.T) {
 				if got != want {
 					t.Errorf("charged: %s, want %s: %s", got, want, describe(r))
 				}
-				rate := s.books.LimitSummary("app", "prod", "bot", "key_bot")
+				rate := s.books.LimitSummary(limits.Scope{Project: "app", Env: "prod", Account: "bot", Key: "key_bot"})
 				counted := rate.Tokens.Used + rate.Tokens.Reserved
 				if whole := counted > r.Usage.Total(); whole != (want != nothing) || counted > 64<<10 {
 					t.Errorf("the limits count %d tokens, the receipt has %d", counted, r.Usage.Total())

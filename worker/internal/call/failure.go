@@ -13,6 +13,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead/worker/control"
 	"github.com/bulkhead-ai/bulkhead/worker/internal/accounting"
 	"github.com/bulkhead-ai/bulkhead/worker/internal/lease"
+	"github.com/bulkhead-ai/bulkhead/worker/internal/limits"
 	"github.com/bulkhead-ai/bulkhead/worker/internal/upstream"
 
 	"go.uber.org/zap"
@@ -109,7 +110,7 @@ func (a *attempts) classify(ctx context.Context, err error, s sink) *failure {
 		f.err, f.outcome = clientGone, bulkhead.Cancelled
 	case errors.Is(err, errLimitReached):
 		cut := *errLimitReached
-		if near := a.h.cfg.Accountant.LimitSummary(a.key.Project, a.key.Env, a.key.Account, a.key.ID).MostUtilized; near.Kind != 0 {
+		if near := a.h.cfg.Accountant.LimitSummary(limits.Scope{Project: a.key.Project, Env: a.key.Env, Account: a.key.Account, Key: a.key.ID}).MostUtilized; near.Kind != 0 {
 			cut.Message += " The nearest is " + near.Describe(a.h.cfg.Tenant) + "."
 		}
 		f.err, f.outcome = &cut, bulkhead.RefusedLimit

@@ -24,6 +24,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead/worker/control"
 	"github.com/bulkhead-ai/bulkhead/worker/internal/call"
 	"github.com/bulkhead-ai/bulkhead/worker/internal/lease"
+	"github.com/bulkhead-ai/bulkhead/worker/internal/limits"
 	"github.com/bulkhead-ai/bulkhead/worker/internal/upstream"
 	"github.com/bulkhead-ai/bulkhead/worker/receipt"
 )
@@ -341,7 +342,7 @@ func (x *trouble) compare(all []receipt.Receipt, start time.Time) {
 	if x.tokens > 0 && tokens > x.tokens || x.money > 0 && money > x.money {
 		x.t.Errorf("the providers charged %d tokens and %d, the limits are %d and %d", tokens, money, x.tokens, x.money)
 	}
-	rate := x.books.LimitSummary("app", "prod", "bot", "key_bot")
+	rate := x.books.LimitSummary(limits.Scope{Project: "app", Env: "prod", Account: "bot", Key: "key_bot"})
 	used := rate.Tokens.Used
 	if time.Since(start) < 50*time.Second && (used < tokens || certain && used != counted) {
 		x.t.Errorf("the limits count %d tokens, the receipts %d, the providers %d", used, counted, tokens)

@@ -16,6 +16,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead/plugins/gemini"
 	"github.com/bulkhead-ai/bulkhead/plugins/provider"
 	"github.com/bulkhead-ai/bulkhead/worker/control"
+	"github.com/bulkhead-ai/bulkhead/worker/internal/limits"
 	"github.com/bulkhead-ai/bulkhead/worker/internal/requestlog"
 	"github.com/bulkhead-ai/bulkhead/worker/receipt"
 )
@@ -80,7 +81,7 @@ func TestFallbackAfterACharge(t *testing.T) {
 					if describe(second) != "served//200 unknown=false estimated=false suspect=false usage=5+7 attempt=2" {
 						t.Errorf("second receipt %s", describe(second))
 					}
-					if r := s.books.LimitSummary("app", "prod", "bot", "key_bot"); r.Tokens.Reserved > 0 {
+					if r := s.books.LimitSummary(limits.Scope{Project: "app", Env: "prod", Account: "bot", Key: "key_bot"}); r.Tokens.Reserved > 0 {
 						t.Errorf("%+v", r)
 					}
 				})

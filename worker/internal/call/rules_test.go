@@ -9,6 +9,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead"
 	"github.com/bulkhead-ai/bulkhead/configs/manifest"
 	"github.com/bulkhead-ai/bulkhead/worker/control"
+	"github.com/bulkhead-ai/bulkhead/worker/internal/limits"
 	"github.com/bulkhead-ai/bulkhead/worker/internal/requestlog"
 	"github.com/bulkhead-ai/bulkhead/worker/receipt"
 )
@@ -89,7 +90,7 @@ func TestRulesRefuse(t *testing.T) {
 			var asked seen
 			limit := &manifest.Limits{RequestsPerMinute: new(int64(100))}
 			s := newShop(t, setup{main: asked.then(reply(200, completion(goodUsage))), limits: limit, policy: c.policy})
-			before := s.books.LimitSummary("app", "prod", "bot", "key_bot")
+			before := s.books.LimitSummary(limits.Scope{Project: "app", Env: "prod", Account: "bot", Key: "key_bot"})
 			c.ask.body = solo
 			a := s.do(c.ask)
 			r := s.last(1)
@@ -105,7 +106,7 @@ func TestRulesRefuse(t *testing.T) {
 			if r.Outcome != bulkhead.RefusedPolicy || r.Code != c.code || r.Usage.Total() != 0 || r.Attempt != 0 || r.Project != "app" {
 				t.Errorf("receipt %s", describe(r))
 			}
-			if asked.count() != 0 || s.books.LimitSummary("app", "prod", "bot", "key_bot") != before {
+			if asked.count() != 0 || s.books.LimitSummary(limits.Scope{Project: "app", Env: "prod", Account: "bot", Key: "key_bot"}) != before {
 				t.Error("something was sent or reserved")
 			}
 		})

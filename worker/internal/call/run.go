@@ -178,7 +178,7 @@ func (q *request) run(targets []target) error {
 	targets = targets[first:]
 	ticket := queue.Ticket{
 		Key: string(q.key.ID), Priority: q.view.Priority(q.key), Deadline: q.start.Add(q.h.cfg.QueueTimeout),
-		Resources: q.h.cfg.Accountant.QueueResources(q.key.Project, q.key.Env, q.key.Account, q.key.ID),
+		Resources: q.h.cfg.Accountant.QueueResources(limits.Scope{Project: q.key.Project, Env: q.key.Env, Account: q.key.Account, Key: q.key.ID}),
 	}
 	q.step("queue", nil)
 	var turn time.Duration
@@ -219,8 +219,8 @@ func (q *request) firstUsable(targets []target) (int, error) {
 // time the request's turn comes, because other answers teach more about its prompt.
 func (q *request) plan(targets []target) accounting.Plan {
 	ask := limits.Request{
-		Project: q.key.Project, Env: q.key.Env, Account: q.key.Account, Key: q.key.ID,
-		Now: time.Now(), Choices: q.doc.Outputs(), Priced: true,
+		Scope: limits.Scope{Project: q.key.Project, Env: q.key.Env, Account: q.key.Account, Key: q.key.ID},
+		Now:   time.Now(), Choices: q.doc.Outputs(), Priced: true,
 	}
 	if q.spec.Free {
 		return accounting.Plan{Attempt: q.lineFor(&targets[0]), Limits: ask}
@@ -314,7 +314,7 @@ func (q *request) rateHeaders() {
 	if q.key == nil {
 		return
 	}
-	r := q.h.cfg.Accountant.LimitSummary(q.key.Project, q.key.Env, q.key.Account, q.key.ID)
+	r := q.h.cfg.Accountant.LimitSummary(limits.Scope{Project: q.key.Project, Env: q.key.Env, Account: q.key.Account, Key: q.key.ID})
 	if r.Requests.Max > 0 {
 		q.setRate("Requests", &r.Requests)
 	}

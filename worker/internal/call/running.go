@@ -8,6 +8,7 @@ import (
 
 	"github.com/bulkhead-ai/bulkhead"
 	"github.com/bulkhead-ai/bulkhead/worker/internal/accounting"
+	"github.com/bulkhead-ai/bulkhead/worker/internal/limits"
 	"github.com/bulkhead-ai/bulkhead/worker/internal/policy"
 )
 
@@ -54,7 +55,7 @@ func (q *request) enter() (leave func(), err error) {
 	leave = func() { r.leave(q.head.Request) }
 	if q.head.Retried {
 		k := q.key
-		copied := q.view.Config.Rev == q.head.Rev && q.h.cfg.Accountant.ReplicatesIntents(k.Project, k.Env, k.Account, k.ID)
+		copied := q.view.Config.Rev == q.head.Rev && q.h.cfg.Accountant.ReplicatesIntents(limits.Scope{Project: k.Project, Env: k.Env, Account: k.Account, Key: k.ID})
 		if err := q.h.cfg.Accountant.CheckResend(q.head.Request, copied); err != nil {
 			leave()
 			return nil, err

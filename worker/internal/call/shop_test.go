@@ -87,7 +87,7 @@ func newShop(t testing.TB, o setup) *shop {
 	}
 	dir, dataKey := t.TempDir(), make([]byte, 32)
 	bc := accounting.Config{
-		Tenant: accountingtest.Tenant, Dir: filepath.Join(dir, "journal"), RequestLogDir: filepath.Join(dir, "logbook"),
+		Tenant: accountingtest.Tenant, Dir: filepath.Join(dir, "journal"), RequestLogDir: filepath.Join(dir, "requestlog"),
 		DataKey: dataKey, MinFree: -1, TenantConfig: s.policy, FS: s.disk, Log: zap.NewNop(),
 	}
 	if o.copied {

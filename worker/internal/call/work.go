@@ -8,6 +8,7 @@ import (
 
 	"github.com/bulkhead-ai/bulkhead/worker/control"
 	"github.com/bulkhead-ai/bulkhead/worker/internal/accounting"
+	"github.com/bulkhead-ai/bulkhead/worker/internal/limits"
 )
 
 // ChargeSliceTime puts the time for which the tenant held a slice on the books, split between the
@@ -32,12 +33,12 @@ type worked struct {
 	running map[*job]bool
 	at      time.Time     // when running changed last
 	each    time.Duration // up to at, what a request would have got that has been running for ever
-	done    map[accounting.Payer]time.Duration
+	done    map[limits.Scope]time.Duration
 }
 
 // job is a running request.
 type job struct {
-	payer accounting.Payer
+	payer limits.Scope
 	from  time.Duration // value of worked.each up to which it is in worked.done
 }
 
@@ -51,11 +52,11 @@ func (w *work) begin(p *control.Provider, key *control.Key) (end func(served boo
 	defer w.mu.Unlock()
 	m := w.models[p.Name]
 	if m == nil {
-		m = &worked{running: map[*job]bool{}, done: map[accounting.Payer]time.Duration{}}
+		m = &worked{running: map[*job]bool{}, done: map[limits.Scope]time.Duration{}}
 		w.models[p.Name] = m
 	}
 	m.advance()
-	j := &job{accounting.Payer{Key: key.ID, Project: key.Project, Env: key.Env, Account: key.Account}, m.each}
+	j := &job{limits.Scope{Key: key.ID, Project: key.Project, Env: key.Env, Account: key.Account}, m.each}
 	m.running[j] = true
 	return func(served bool) {
 		w.mu.Lock()
@@ -83,7 +84,7 @@ func (m *worked) advance() {
 func (w *work) split(model string, millis int64) []accounting.SliceShare {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	payers, weights, idle := []accounting.Payer{{}}, []uint64{0}, time.Duration(millis)*time.Millisecond
+	payers, weights, idle := []limits.Scope{{}}, []uint64{0}, time.Duration(millis)*time.Millisecond
 	m := w.models[model]
 	if m == nil {
 		return []accounting.SliceShare{{Millis: millis}}
@@ -100,7 +101,7 @@ func (w *work) split(model string, millis int64) []accounting.SliceShare {
 	var out []accounting.SliceShare
 	for i, part := range apportion(uint64(millis), weights) {
 		if part > 0 {
-			out = append(out, accounting.SliceShare{Payer: payers[i], Millis: int64(part)})
+			out = append(out, accounting.SliceShare{Scope: payers[i], Millis: int64(part)})
 		}
 		if m.done[payers[i]] -= time.Duration(part) * time.Millisecond; m.done[payers[i]] < time.Millisecond {
 			delete(m.done, payers[i])

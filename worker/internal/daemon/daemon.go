@@ -160,7 +160,7 @@ func (w *worker) openBooks(replicated bool) error {
 	dir := sandbox.DataPath(w.start.Sandbox, sandbox.Worker)
 	t := w.start.Tuning
 	b, err := accounting.Open(accounting.Config{
-		Tenant: w.start.Tenant, Dir: filepath.Join(dir, "journal"), RequestLogDir: filepath.Join(dir, "logbook"),
+		Tenant: w.start.Tenant, Dir: filepath.Join(dir, "journal"), RequestLogDir: filepath.Join(dir, "requestlog"),
 		DataKey: w.start.DataKey, SegmentBytes: t.SegmentBytes, MaxBytes: t.MaxJournalBytes, MinFree: t.MinFreeBytes,
 		ReplayBytes: t.MaxJournalBytes / 4, QueueLen: t.QueueLen, TenantConfig: &w.start.TenantConfig, ReplicaConn: copies, FS: w.disk, Log: w.log,
 	})
@@ -285,7 +285,7 @@ func (w *worker) serve(raw []byte) error {
 	case errors.Is(err, accounting.ErrDamaged):
 		return fatal("log_damaged", err)
 	case accounting.IsReplicationTimeout(err):
-		return fatal("copies_unavailable", err)
+		return fatal("replicas_unavailable", err)
 	case err != nil:
 		return fatal("recovery", err)
 	}

@@ -13,6 +13,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead"
 	"github.com/bulkhead-ai/bulkhead/worker/control"
 	"github.com/bulkhead-ai/bulkhead/worker/internal/accounting"
+	"github.com/bulkhead-ai/bulkhead/worker/internal/limits"
 	"github.com/bulkhead-ai/bulkhead/worker/internal/requestlog"
 	"github.com/bulkhead-ai/bulkhead/worker/receipt"
 
@@ -21,7 +22,7 @@ import (
 
 // newQueries serves the tenant's logbook and limits on the query socket, which only the
 // supervisor can reach. GET /limits answers a list of control.LimitStatus, the nearest first,
-// for any of project, env, account and key. GET /places answers Books.ClientNetworks. GET /logs with the filter as query parameters answers
+// for any of project, env, account and key. GET /client-networks answers Books.ClientNetworks. GET /logs with the filter as query parameters answers
 // receipts with their details (receipt.Record), newest first, one a line: all of
 // them, or limit=N. final=true leaves out attempts that others followed; before=SEQ
 // goes on after a page that ended with that receipt; content=true adds the texts that were logged, and grep=WORDS searches them; settled=TIME ends
@@ -54,7 +55,7 @@ func newQueries(b *accounting.Accountant, log *zap.Logger) http.Handler {
 		}
 	})
 	mux.HandleFunc("POST /flush", func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, b.FlushReceipts()) })
-	mux.HandleFunc("GET /places", func(w http.ResponseWriter, _ *http.Request) {
+	mux.HandleFunc("GET /client-networks", func(w http.ResponseWriter, _ *http.Request) {
 		if err := json.NewEncoder(w).Encode(b.ClientNetworks()); err != nil {
 			log.Warn("answer places", zap.Error(err))
 		}
@@ -62,7 +63,7 @@ func newQueries(b *accounting.Accountant, log *zap.Logger) http.Handler {
 	mux.HandleFunc("GET /limits", func(w http.ResponseWriter, r *http.Request) {
 		q := r.URL.Query()
 		w.Header().Set("Content-Type", "application/json")
-		if err := json.NewEncoder(w).Encode(b.ListLimits(q.Get("project"), q.Get("env"), q.Get("account"), bulkhead.KeyID(q.Get("key")))); err != nil {
+		if err := json.NewEncoder(w).Encode(b.ListLimits(limits.Scope{Project: q.Get("project"), Env: q.Get("env"), Account: q.Get("account"), Key: bulkhead.KeyID(q.Get("key"))})); err != nil {
 			log.Warn("answer limits", zap.Error(err))
 		}
 	})

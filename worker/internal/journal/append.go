@@ -153,7 +153,7 @@ func (j *Journal) Append(kind Kind, level Durability, build func(dst []byte, seq
 // callbacks get as Record.Details. Empty details are none; longer ones than MaxDetails
 // are ErrTooLarge.
 func (j *Journal) AppendWithDetails(details []byte, kind Kind, level Durability, build func(dst []byte, seq uint64) []byte) (Pending, error) {
-	if kind == KindEpoch || kind == KindRetention || !kind.valid() {
+	if kind.isInternal() || !kind.valid() {
 		return Pending{}, fmt.Errorf("append record: kind %q is not for callers", byte(kind))
 	}
 	j.mu.Lock()
@@ -210,7 +210,7 @@ func (j *Journal) addLocked(details []byte, kind Kind, level Durability, build f
 		return Pending{}, fmt.Errorf("%w: %d bytes of kind %c", ErrTooLarge, size, kind)
 	}
 	cost := bytesFor(len(plain) - start)
-	if kind == KindCheckpoint || kind == KindSnapshot {
+	if kind.isLarge() {
 		cost *= 2 // it may not fit into the rest of a segment
 		j.longest = max(j.longest, cost/2)
 		if j.availableLocked() < j.neededLocked(kind) {

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
+	"slices"
 	"testing"
 )
 
@@ -56,17 +57,43 @@ func TestDetails(t *testing.T) {
 	readAll(t, j, last+1)
 }
 
-// TestDetailsForOlderBuilds: a build without details splits the same group into records
-// of kinds that it knows, and takes none of the extra ones for a receipt, nor for a part
-// of a checkpoint or of the past (position 0).
-func TestDetailsForOlderBuilds(t *testing.T) {
+// TestEveryKindIsReadBackUnchanged uses data that starts with a run of 0xff bytes, to show that
+// the kind alone, and not a prefix of the data, identifies a record.
+func TestEveryKindIsReadBackUnchanged(t *testing.T) {
 	t.Parallel()
-	group := append(appendDetails(nil, []byte(`{"retry":1}`)), byte(KindSettle), 0, 0, 0, 1, 'r')
-	extra, rest, err := splitFrame(group)
-	if err != nil || extra.Kind != KindSnapshot || !bytes.HasPrefix(extra.Data, bytes.Repeat([]byte{0xff}, 8)) {
-		t.Fatalf("extra record %+v, %v", extra, err)
+	j := mustOpen(t, testConfig(t))
+	mustBegin(t, j)
+	data := bytes.Repeat([]byte{0xff}, 16)
+	build := func(dst []byte, _ uint64) []byte { return append(dst, data...) }
+
+	want := []Kind{
+		KindIntent, KindExtend, KindSettle, KindUnknown, KindRefuse, KindSliceUsage, KindCheckpoint,
+		KindCheckpointPart, KindEpochHistory, KindSliceProgress, KindIdempotency, KindStoredResponse,
+		KindPrompt, KindResponse, KindScore, KindPadding,
 	}
-	if r, rest, err := splitFrame(rest); err != nil || r.Kind != KindSettle || string(r.Data) != "r" || len(rest) != 0 {
-		t.Errorf("record %+v, then %d bytes, %v", r, len(rest), err)
+	for _, kind := range want {
+		if _, err := j.AppendWithDetails([]byte{byte(kind)}, kind, Written, build); err != nil {
+			t.Fatalf("append kind %c: %v", kind, err)
+		}
+	}
+	for _, kind := range []Kind{KindEpoch, KindRetention, kindDetails, 0} {
+		if _, err := j.Append(kind, Written, build); err == nil {
+			t.Errorf("a caller was allowed to append kind %q", byte(kind))
+		}
+	}
+	if err := j.Sync(within(t)); err != nil {
+		t.Fatal(err)
+	}
+
+	var got []Kind
+	err := j.Replay(2, func(r Record) error { // record 1 is the epoch record
+		got = append(got, r.Kind)
+		if !bytes.Equal(r.Data, data) || !bytes.Equal(r.Details, []byte{byte(r.Kind)}) {
+			t.Errorf("kind %c has data %x and details %q", r.Kind, r.Data, r.Details)
+		}
+		return nil
+	})
+	if err != nil || !slices.Equal(got, want) {
+		t.Errorf("read kinds %c, want %c; error: %v", got, want, err)
 	}
 }

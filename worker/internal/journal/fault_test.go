@@ -371,7 +371,7 @@ func TestLongRecordsFindRoom(t *testing.T) {
 		for n := range short + 1 {
 			kind, size := KindRefuse, MaxRequestData
 			if n == short {
-				kind, size = KindSnapshot, 64<<10
+				kind, size = KindCheckpointPart, 64<<10
 			}
 			p, err := j.Append(kind, Written, func(dst []byte, _ uint64) []byte { return append(dst, make([]byte, size)...) })
 			if err == nil {

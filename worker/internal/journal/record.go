@@ -1,7 +1,6 @@
 package journal
 
 import (
-	"bytes"
 	"encoding/binary"
 	"errors"
 
@@ -12,39 +11,86 @@ import (
 // Kind is the type of a record. The zero value is invalid on purpose.
 type Kind byte
 
-// The kinds of records.
+// The record kinds. The values are stored on disk.
 const (
-	KindEpoch      Kind = 'E' // a worker began an epoch; see Journal.Begin
-	KindIntent     Kind = 'I' // an attempt is about to be made; reserves disk space for its settlement
-	KindExtend     Kind = 'X' // the reservation of an open intent has grown; needs no settlement of its own
-	KindSettle     Kind = 'S' // the receipt of an attempt that had an intent, however it ended
-	KindRefuse     Kind = 'F' // the receipt of a request that ended without an open intent, e.g. because it was refused
-	KindUnknown    Kind = 'U' // the receipt of an attempt whose outcome is unknown
-	KindCheckpoint Kind = 'C' // the position of a checkpoint of the caller's state; recovery reads it first
-	KindSnapshot   Kind = 'K' // state of the caller that no other record holds; its data says which, and older builds skip what they do not know
-	KindRetention  Kind = 'R' // older segments are about to be deleted; written by the journal itself
+	// KindEpoch marks the start of a worker's epoch. Only Journal.Begin writes it.
+	KindEpoch Kind = 'E'
+	// KindRetention announces the deletion of old segments. Only Journal.Retain writes it.
+	KindRetention Kind = 'R'
+	// kindDetails holds the details of the next record in its group. Readers never see this kind;
+	// they get its data as Record.Details.
+	kindDetails Kind = 'D'
+
+	// KindIntent precedes an upstream attempt and reserves disk space for its settlement.
+	KindIntent Kind = 'I'
+	// KindExtend raises the reservation of an open intent. It needs no settlement of its own.
+	KindExtend Kind = 'X'
+	// KindSettle holds the receipt of an attempt that had an intent and whose outcome is known.
+	KindSettle Kind = 'S'
+	// KindUnknown holds the receipt of an attempt whose outcome is unknown.
+	KindUnknown Kind = 'U'
+	// KindRefuse holds the receipt of a request that ended without an open intent, for example
+	// because it was refused.
+	KindRefuse Kind = 'F'
+	// KindSliceUsage holds a receipt for the time during which the tenant held a GPU slice.
+	KindSliceUsage Kind = 'G'
+
+	// KindCheckpoint identifies a checkpoint of the limit counters. Recovery reads it first.
+	KindCheckpoint Kind = 'C'
+	// KindCheckpointPart holds a part of a checkpoint file, so that replicas have the file too.
+	KindCheckpointPart Kind = 'K'
+	// KindEpochHistory lists the last accounted record of each earlier epoch.
+	KindEpochHistory Kind = 'H'
+	// KindSliceProgress holds the position up to which a sequence of slice usage is charged.
+	KindSliceProgress Kind = 'L'
+	// KindIdempotency holds the state of one or more idempotency keys.
+	KindIdempotency Kind = 'Y'
+	// KindStoredResponse holds a part of a response that is stored for idempotent replay.
+	KindStoredResponse Kind = 'A'
+	// KindPrompt holds the logged text of a request.
+	KindPrompt Kind = 'P'
+	// KindResponse holds the logged text of a response.
+	KindResponse Kind = 'O'
+	// KindScore holds a feedback score for a finished request.
+	KindScore Kind = 'V'
+	// KindPadding fills up a segment so that it can be deleted. Its data has no meaning.
+	KindPadding Kind = 'Z'
 )
 
-func (k Kind) valid() bool {
+// IsReceipt reports whether records of kind k hold a canonical receipt.
+func (k Kind) IsReceipt() bool {
+	return k == KindSettle || k == KindRefuse || k == KindUnknown || k == KindSliceUsage
+}
+
+// isSmall reports whether records of kind k are intents or receipts, whose data is limited to
+// MaxRequestData.
+func (k Kind) isSmall() bool { return k == KindIntent || k == KindExtend || k.IsReceipt() }
+
+// isLarge reports whether records of kind k hold up to MaxData bytes of the caller's data.
+func (k Kind) isLarge() bool {
 	switch k {
-	case KindEpoch, KindIntent, KindExtend, KindSettle, KindRefuse, KindUnknown, KindCheckpoint, KindSnapshot, KindRetention:
+	case KindCheckpoint, KindCheckpointPart, KindEpochHistory, KindSliceProgress, KindIdempotency,
+		KindStoredResponse, KindPrompt, KindResponse, KindScore, KindPadding:
 		return true
 	}
 	return false
 }
 
-// IsReceipt reports whether records of this kind hold a canonical receipt.
-func (k Kind) IsReceipt() bool { return k == KindSettle || k == KindRefuse || k == KindUnknown }
+// isInternal reports whether only the journal itself may write records of kind k.
+func (k Kind) isInternal() bool { return k == KindEpoch || k == KindRetention || k == kindDetails }
 
-// The longest data of a record in bytes.
+func (k Kind) valid() bool { return k.isSmall() || k.isLarge() || k.isInternal() }
+
+// Size limits of a record, in bytes.
 const (
-	MaxData        = 96 << 10 // KindEpoch, KindCheckpoint, KindSnapshot and KindRetention
-	MaxRequestData = 5472     // all other kinds; the longest receipt fits
-	MaxDetails     = 2048     // details of a record, see Journal.AppendWithDetails
+	MaxRequestData = 5472     // data of an intent or receipt; the longest valid receipt fits
+	MaxData        = 96 << 10 // data of any other kind of record
+	MaxDetails     = 2048     // details passed to Journal.AppendWithDetails
 )
 
+// maxData returns the maximum size of the data of a record of kind k.
 func (k Kind) maxData() int {
-	if k == KindIntent || k == KindExtend || k.IsReceipt() {
+	if k.isSmall() {
 		return MaxRequestData
 	}
 	return MaxData
@@ -65,7 +111,7 @@ const frameHead = 1 + 4
 
 // settleRoom is the disk space that every open intent reserves for its settlement, in
 // bytes.
-const settleRoom = int64(segment.GroupHeaderSize+2*frameHead+len(detailsMark)+MaxDetails+MaxRequestData+sealOverhead+segment.SectorPayloadSize-1) / segment.SectorPayloadSize * segment.SectorSize
+const settleRoom = int64(segment.GroupHeaderSize+2*frameHead+MaxDetails+MaxRequestData+sealOverhead+segment.SectorPayloadSize-1) / segment.SectorPayloadSize * segment.SectorSize
 
 // stewardRoom is the disk space reserved for records that no request causes, in bytes:
 // epochs, retention, and a few unknown outcomes after a restart.
@@ -91,25 +137,9 @@ func splitFrame(b []byte) (r Record, rest []byte, err error) {
 	return Record{Kind: Kind(b[0]), Data: data[:size:size]}, data[size:], nil
 }
 
-// detailsMark begins the data of a record that holds the details of the next one in its
-// group. It is a KindSnapshot record, because builds that do not know details skip it:
-// where theirs have the position of a checkpoint, it has one that no checkpoint has.
-//
-//	+-----+------------+-------------+---------+
-//	| 'K' | length (4) | detailsMark | details |
-//	+-----+------------+-------------+---------+
-const detailsMark = "\xff\xff\xff\xff\xff\xff\xff\xff"
-
+// appendDetails appends a kindDetails record to dst.
 func appendDetails(dst, details []byte) []byte {
-	dst = binary.BigEndian.AppendUint32(append(dst, byte(KindSnapshot)), uint32(len(detailsMark)+len(details)))
-	return append(append(dst, detailsMark...), details...)
-}
-
-// details returns the details that r holds of the next record. ok is false if r is a
-// record of its own.
-func (r *Record) details() (details []byte, ok bool) {
-	if r.Kind != KindSnapshot {
-		return nil, false
-	}
-	return bytes.CutPrefix(r.Data, []byte(detailsMark))
+	dst = append(dst, byte(kindDetails))
+	dst = binary.BigEndian.AppendUint32(dst, uint32(len(details)))
+	return append(dst, details...)
 }

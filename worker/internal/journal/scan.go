@@ -56,8 +56,8 @@ func (s *scanner) records(from uint64, fn func(Record) error) error {
 			return fmt.Errorf("record %d: %w", seq, err)
 		}
 		rest = more
-		if d, ok := r.details(); ok {
-			details = d
+		if r.Kind == kindDetails {
+			details = r.Data
 			continue
 		}
 		r.Seq, r.Epoch, r.Details, details = seq, g.Epoch, details, nil

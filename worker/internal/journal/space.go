@@ -40,15 +40,15 @@ func (j *Journal) availableLocked() int64 {
 // kinds must leave that space free.
 func (j *Journal) neededLocked(kind Kind) int64 {
 	reserved := int64(j.open) * settleRoom
-	switch kind {
-	case KindIntent, KindExtend, KindRefuse:
+	switch {
+	case kind == KindSettle || kind == KindUnknown:
+		return settleRoom
+	case kind.isSmall():
 		return reserved + 2*settleRoom + stewardRoom // the record and its settlement
-	case KindCheckpoint, KindSnapshot:
+	case kind.isLarge():
 		return reserved + stewardRoom + 2*j.longest
-	case KindEpoch, KindRetention:
-		return reserved + settleRoom
 	}
-	return settleRoom
+	return reserved + settleRoom
 }
 
 // admitLocked waits until there is space for a record of this kind, at most
@@ -109,7 +109,7 @@ func (j *Journal) sizeLocked() (n int64) {
 func (j *Journal) wantLocked() bool {
 	half := j.segments[len(j.segments)-1].Size / 2
 	return len(j.spares) == 0 && j.room-j.queued < half ||
-		j.availableLocked() < max(j.neededLocked(KindIntent)*3/2, j.neededLocked(KindSnapshot))
+		j.availableLocked() < max(j.neededLocked(KindIntent)*3/2, j.neededLocked(KindCheckpoint))
 }
 
 // prepareLocked starts preparing a spare in the background, if one is wanted and none

@@ -1,7 +1,6 @@
 package journal
 
 import (
-	"bytes"
 	"errors"
 	"fmt"
 	"path/filepath"
@@ -192,7 +191,7 @@ func (b *batch) isDetails(i int) bool {
 	if i > 0 {
 		start = b.ends[i-1]
 	}
-	return b.plain[start] == byte(KindSnapshot) && bytes.HasPrefix(b.plain[start+frameHead:b.ends[i]], []byte(detailsMark))
+	return b.plain[start] == byte(kindDetails)
 }
 
 // frame encrypts n records of b, beginning with index from, as one group. It appends

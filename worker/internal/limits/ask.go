@@ -13,8 +13,7 @@ const maxTokens = 1 << 44
 
 // Request is what one attempt may use.
 type Request struct {
-	Project, Env, Account string
-	Key                   bulkhead.KeyID
+	Scope
 
 	InputTokens  int64 // upper bound of prompt tokens
 	LikelyInput  int64 // prompt tokens to reserve where InputTokens leave too little for the output; 0 = InputTokens

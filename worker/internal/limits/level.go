@@ -8,6 +8,15 @@ import (
 	"github.com/bulkhead-ai/bulkhead/configs/manifest"
 )
 
+// Scope identifies the origin of a request within a tenant. It determines which limits apply to the
+// request and to which account it is charged.
+type Scope struct {
+	Project string
+	Env     string
+	Account string // service account
+	Key     bulkhead.KeyID
+}
+
 // Level is one of the levels at which limits hold.
 type Level uint8
 
@@ -33,12 +42,12 @@ func keyScope(project string, id bulkhead.KeyID) BucketID {
 }
 
 // BaseBuckets are the four scopes that every request counts in; policies come on top.
-func BaseBuckets(project, env, account string) [4]BucketID {
+func BaseBuckets(rs Scope) [4]BucketID {
 	return [4]BucketID{
 		{Level: Tenant},
-		{Level: Project, Project: project},
-		{Level: Environment, Project: project, Name: env},
-		{Level: ServiceAccount, Project: project, Name: account},
+		{Level: Project, Project: rs.Project},
+		{Level: Environment, Project: rs.Project, Name: rs.Env},
+		{Level: ServiceAccount, Project: rs.Project, Name: rs.Account},
 	}
 }
 

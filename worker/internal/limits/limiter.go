@@ -116,17 +116,17 @@ func (l *Limiter) level(s BucketID) *level {
 // at returns the levels of a request, with their windows open: the four of
 // Scopes, then the policies, then the key if it has limits. Callers hold mu and
 // have advanced the clock; the answer is good until the next call.
-func (l *Limiter) at(project, env, account string, key bulkhead.KeyID) []*level {
+func (l *Limiter) at(rs Scope) []*level {
 	out := l.found[:0]
-	for _, s := range BaseBuckets(project, env, account) {
+	for _, s := range BaseBuckets(rs) {
 		out = append(out, l.level(s))
 	}
 	for _, lv := range l.rules {
-		if lv.scope.counts(env) && !l.over(lv.scope) {
+		if lv.scope.counts(rs.Env) && !l.over(lv.scope) {
 			out = append(out, lv)
 		}
 	}
-	if lv := l.levels[keyScope(project, key)]; lv != nil {
+	if lv := l.levels[keyScope(rs.Project, rs.Key)]; lv != nil {
 		out = append(out, lv)
 	}
 	for _, lv := range out {
@@ -139,10 +139,10 @@ func (l *Limiter) at(project, env, account string, key bulkhead.KeyID) []*level 
 
 // HasUsageLimit reports whether a limit of requests, tokens or money is in force for a
 // request of the project, environment, service account and key.
-func (l *Limiter) HasUsageLimit(project, env, account string, key bulkhead.KeyID) bool {
+func (l *Limiter) HasUsageLimit(rs Scope) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return slices.ContainsFunc(l.at(project, env, account, key), func(lv *level) bool { return lv.lim.counts() })
+	return slices.ContainsFunc(l.at(rs), func(lv *level) bool { return lv.lim.counts() })
 }
 
 // advance moves the clock by the time since the last call, and the calendar.
@@ -176,7 +176,7 @@ func (l *Limiter) Reserve(a Request) Decision {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.advance(a.Now)
-	levels := l.at(a.Project, a.Env, a.Account, a.Key)
+	levels := l.at(a.Scope)
 	f := l.weigh(a, levels)
 	if a.LikelyInput > 0 && f.settled < a.OutputTokens {
 		a.InputTokens = min(a.InputTokens, a.LikelyInput)

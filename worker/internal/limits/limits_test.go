@@ -31,7 +31,7 @@ func policyOf(zone string, l *manifest.Limits) *control.TenantConfig {
 }
 
 func ask(now time.Time, in, out int64) limits.Request {
-	return limits.Request{Project: "p", Env: "prod", Account: "a", InputTokens: in, OutputTokens: out, MinOutput: out, Choices: 1, PriceIn: 1, PriceOut: 2, Priced: true, Now: now}
+	return limits.Request{Scope: limits.Scope{Project: "p", Env: "prod", Account: "a"}, InputTokens: in, OutputTokens: out, MinOutput: out, Choices: 1, PriceIn: 1, PriceOut: 2, Priced: true, Now: now}
 }
 
 // pass reserves and settles for nothing; it returns the refusal.
@@ -374,11 +374,11 @@ func TestExtendAfterAMinute(t *testing.T) {
 	if !l.Extend(r, 50, t0) || !l.Extend(r, 60, later) {
 		t.Fatal("not extended")
 	}
-	if got := l.Summary("p", "prod", "a", "", later).Tokens.Remaining(); got != 40 {
+	if got := l.Summary(limits.Scope{Project: "p", Env: "prod", Account: "a"}, later).Tokens.Remaining(); got != 40 {
 		t.Errorf("%d tokens are left, want 40", got)
 	}
 	l.Settle(r, 120, 0)
-	if got := l.Summary("p", "prod", "a", "", later).Tokens.Remaining(); got != 40 {
+	if got := l.Summary(limits.Scope{Project: "p", Env: "prod", Account: "a"}, later).Tokens.Remaining(); got != 40 {
 		t.Errorf("%d tokens are left after the settlement, want 40", got)
 	}
 }
@@ -434,7 +434,7 @@ func TestStatus(t *testing.T) {
 	of := func(c limits.Status) figures { return figures{c.Max, c.Remaining(), c.Reset} }
 	check := func(when, account string, now time.Time, requests, tokens figures) {
 		t.Helper()
-		if got := l.Summary("p", "prod", account, "", now); of(got.Requests) != requests || of(got.Tokens) != tokens {
+		if got := l.Summary(limits.Scope{Project: "p", Env: "prod", Account: account}, now); of(got.Requests) != requests || of(got.Tokens) != tokens {
 			t.Errorf("%s: got %+v", when, got)
 		}
 	}
@@ -443,7 +443,7 @@ func TestStatus(t *testing.T) {
 	later := t0.Add(10 * time.Second)
 	check("after one", "a", later, figures{5, 4, 50 * time.Second}, figures{1000, 980, 50 * time.Second})
 	check("another account", "other", later, figures{10, 9, 50 * time.Second}, figures{1000, 980, 50 * time.Second})
-	if got := newLimiter(t, nil).Summary("p", "prod", "a", "", t0); got != (limits.Summary{}) {
+	if got := newLimiter(t, nil).Summary(limits.Scope{Project: "p", Env: "prod", Account: "a"}, t0); got != (limits.Summary{}) {
 		t.Errorf("no limits: got %+v", got)
 	}
 }

@@ -75,7 +75,7 @@ func TestExactUnderLoad(t *testing.T) {
 // enter is how a worker puts queue and limiter together.
 func enter(ctx context.Context, q *queue.Queue, l *limits.Limiter, account string) (r *limits.Reservation, err error) {
 	t := queue.Ticket{Key: account}
-	for _, s := range l.Buckets("p", "prod", account, "") {
+	for _, s := range l.Buckets(limits.Scope{Project: "p", Env: "prod", Account: account}) {
 		t.Resources = append(t.Resources, scopeOf(s))
 	}
 	err = q.Enter(ctx, t, func() queue.Decision {

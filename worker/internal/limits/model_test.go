@@ -203,13 +203,10 @@ func (m *model) concurrencyFull(scopes []limits.BucketID) bool {
 func (m *model) reserve() {
 	t := m.t
 	a := limits.Request{
-		Project: rapid.SampledFrom([]string{"p", "q"}).Draw(t, "project"), Env: rapid.SampledFrom([]string{"prod", "test"}).Draw(t, "env"),
-		Account: rapid.SampledFrom([]string{"x", "y"}).Draw(t, "account"), InputTokens: rapid.Int64Range(0, 30).Draw(t, "in"),
-		OutputTokens: rapid.Int64Range(0, 40).Draw(t, "out"), Choices: 1, MinOutput: rapid.Int64Range(0, 40).Draw(t, "least"),
-		PriceIn: 1, PriceOut: bulkhead.Money(rapid.Int64Range(0, 3).Draw(t, "price")), Priced: true,
-		Retry: rapid.IntRange(0, 9).Draw(t, "again") == 0, Now: m.now,
+		Scope:       limits.Scope{Project: rapid.SampledFrom([]string{"p", "q"}).Draw(t, "project"), Env: rapid.SampledFrom([]string{"prod", "test"}).Draw(t, "env"), Account: rapid.SampledFrom([]string{"x", "y"}).Draw(t, "account")},
+		InputTokens: rapid.Int64Range(0, 30).Draw(t, "in"), OutputTokens: rapid.Int64Range(0, 40).Draw(t, "out"), Choices: 1, MinOutput: rapid.Int64Range(0, 40).Draw(t, "least"), PriceIn: 1, PriceOut: bulkhead.Money(rapid.Int64Range(0, 3).Draw(t, "price")), Priced: true, Retry: rapid.IntRange(0, 9).Draw(t, "again") == 0, Now: m.now,
 	}
-	scopes := m.l.Buckets(a.Project, a.Env, a.Account, "")
+	scopes := m.l.Buckets(limits.Scope{Project: a.Project, Env: a.Env, Account: a.Account})
 	m.checkScopes(a.Env, scopes)
 	v := m.l.Reserve(a)
 	need := min(a.MinOutput, a.OutputTokens)
@@ -329,7 +326,7 @@ func (m *model) extend() {
 	// and the windows of today are checked here.
 	today := c.day == m.now.In(m.loc).Format(time.DateOnly)
 	mayPass, mustPass := true, true
-	for _, k := range m.checks(m.l.Buckets(c.scopes[1].Project, c.env, c.scopes[3].Name, ""), more, more*c.priced, true) {
+	for _, k := range m.checks(m.l.Buckets(limits.Scope{Project: c.scopes[1].Project, Env: c.env, Account: c.scopes[3].Name}), more, more*c.priced, true) {
 		mayPass = mayPass && k.use.lo+k.adds <= k.limit
 		mustPass = mustPass && k.use.hi+k.adds <= k.limit
 	}

@@ -10,13 +10,12 @@ import (
 
 // Intent is what an intent record of the journal says about its reservation.
 type Intent struct {
-	ID                    uint64 // Reservation.ID
-	Project, Env, Account string
-	Key                   bulkhead.KeyID
-	Tokens                int64 // upper bound, input and output
-	Cost                  bulkhead.Money
-	Retry                 bool
-	At                    time.Time
+	ID uint64 // Reservation.ID
+	Scope
+	Tokens int64 // upper bound, input and output
+	Cost   bulkhead.Money
+	Retry  bool
+	At     time.Time
 }
 
 // NewID returns an id for a reservation that no record knows yet, for Reapply.
@@ -46,9 +45,9 @@ func (l *Limiter) Reapply(in Intent) {
 	l.nextID = max(l.nextID, in.ID+1)
 	r := &Reservation{
 		ID: in.ID, Cost: in.Cost, tokens: in.Tokens, cost: in.Cost,
-		ask: Request{Project: in.Project, Env: in.Env, Account: in.Account, Key: in.Key, Retry: in.Retry},
+		ask: Request{Scope: in.Scope, Retry: in.Retry},
 	}
-	l.hold(r, l.at(in.Project, in.Env, in.Account, in.Key))
+	l.hold(r, l.at(in.Scope))
 }
 
 // raise lifts an open reservation to at least tokens and cost.

@@ -67,7 +67,8 @@ func TestReplay(t *testing.T) {
 					r := take(&reserved)
 					tokens, cost := live.Reserved(r)
 					journal = append(journal, journalRecord{intent: &limits.Intent{
-						ID: r.ID, Project: "p", Env: "prod", Account: "a", Tokens: tokens, Cost: cost, At: now,
+						Scope: limits.Scope{Project: "p", Env: "prod", Account: "a"},
+						ID:    r.ID, Tokens: tokens, Cost: cost, At: now,
 					}})
 					sent = append(sent, r)
 				}
@@ -157,7 +158,7 @@ func left(l *limits.Limiter, now time.Time) int64 {
 
 func TestReapplyRaises(t *testing.T) {
 	l := newLimiter(t, &manifest.Limits{Daily: &manifest.Window{Tokens: new(int64(100))}})
-	in := limits.Intent{ID: 7, Project: "p", Env: "prod", Account: "a", Tokens: 60, Cost: 60, At: t0}
+	in := limits.Intent{Scope: limits.Scope{Project: "p", Env: "prod", Account: "a"}, ID: 7, Tokens: 60, Cost: 60, At: t0}
 	l.Reapply(in)
 	l.Reapply(in)
 	in.Tokens = 90 // an extension

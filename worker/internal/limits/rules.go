@@ -6,7 +6,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/bulkhead-ai/bulkhead"
 	"github.com/bulkhead-ai/bulkhead/configs/manifest"
 	"github.com/bulkhead-ai/bulkhead/worker/control"
 )
@@ -170,10 +169,10 @@ func (l *Limiter) takeRules() map[BucketID]*manifest.Limits {
 
 // Buckets lists all that a request counts in: the four scopes, the policies in force
 // and the key if it has limits.
-func (l *Limiter) Buckets(project, env, account string, key bulkhead.KeyID) []BucketID {
+func (l *Limiter) Buckets(rs Scope) []BucketID {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	levels := l.at(project, env, account, key)
+	levels := l.at(rs)
 	out := make([]BucketID, len(levels))
 	for i, lv := range levels {
 		out[i] = lv.scope

@@ -104,7 +104,7 @@ func TestPolicyCeilingUnderLoad(t *testing.T) {
 	var wg sync.WaitGroup
 	for i := range 300 {
 		wg.Go(func() {
-			a := limits.Request{Project: "p", Env: []string{"prod", "test", "sandbox"}[i%3], Account: "a", InputTokens: 10, Choices: 1, PriceIn: 1, Priced: true, Now: now}
+			a := limits.Request{Scope: limits.Scope{Project: "p", Env: []string{"prod", "test", "sandbox"}[i%3], Account: "a"}, InputTokens: 10, Choices: 1, PriceIn: 1, Priced: true, Now: now}
 			v := l.Reserve(a)
 			if v.Reservation == nil {
 				return
@@ -125,7 +125,7 @@ func TestPolicyCeilingUnderLoad(t *testing.T) {
 	// Whoever waits is not tried again here, so what is held at the moment may
 	// keep somebody out: the rest is asked for one by one.
 	for {
-		v := l.Reserve(limits.Request{Project: "p", Env: "test", Account: "a", InputTokens: 10, Choices: 1, PriceIn: 1, Priced: true, Now: now})
+		v := l.Reserve(limits.Request{Scope: limits.Scope{Project: "p", Env: "test", Account: "a"}, InputTokens: 10, Choices: 1, PriceIn: 1, Priced: true, Now: now})
 		if v.Reservation == nil {
 			if v.Refusal == nil || v.Refusal.Code != "daily_cost_exceeded" || v.Refusal.Message != "The request does not fit into the limit of cost per day of policy spend, which is 0.0000000007: it may need 0.00000000001, and 0.00 is left. The limit starts anew at "+now.AddDate(0, 0, 1).Format(time.DateOnly)+"T00:00:00Z." {
 				t.Errorf("refused with %v", v.Refusal)
@@ -240,13 +240,13 @@ func TestLimitsThatEnd(t *testing.T) {
 		if e := pass(t, l, ask(end.Add(-time.Nanosecond), 1, 1)); e == nil {
 			t.Error("passes before the end")
 		}
-		if len(l.List("", "", "", "", end.Add(-time.Nanosecond))) != 1 {
+		if len(l.List(limits.Scope{}, end.Add(-time.Nanosecond))) != 1 {
 			t.Error("the limit is not listed")
 		}
 		if e := pass(t, l, ask(end, 1, 1)); e != nil {
 			t.Errorf("after the end: %v", e)
 		}
-		if list := l.List("", "", "", "", end); len(list) != 0 {
+		if list := l.List(limits.Scope{}, end); len(list) != 0 {
 			t.Errorf("listed after the end: %+v", list)
 		}
 	}

@@ -24,10 +24,7 @@ import (
 //
 // What reservations hold is not written: it follows from the open ones. The
 // bytes carry no checksum; the journal seals them.
-//
-// Version 2 knows no keys with limits. It is written as long as there are none, which
-// older builds can read.
-const snapshotVersion = 3
+const snapshotVersion = 1
 
 // Snapshot encodes all counters and open reservations.
 //
@@ -39,10 +36,6 @@ func (l *Limiter) Snapshot() []byte {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	b := []byte{snapshotVersion}
-	if !slices.ContainsFunc(slices.Collect(maps.Keys(l.levels)), func(s BucketID) bool { return s.Level == Key }) {
-		b[0]--
-	}
-	version := b[0]
 	for _, v := range [...]int64{l.clock, unixNano(l.last), l.cal.seen, l.cal.day, l.cal.month} {
 		b = binary.AppendVarint(b, v)
 	}
@@ -60,7 +53,7 @@ func (l *Limiter) Snapshot() []byte {
 	ids := slices.Sorted(maps.Keys(l.open))
 	b = binary.AppendUvarint(b, uint64(len(ids)))
 	for _, id := range ids {
-		b = l.appendReservation(b, l.open[id], version)
+		b = l.appendReservation(b, l.open[id])
 	}
 	return b
 }
@@ -103,7 +96,7 @@ func appendLevel(b []byte, lv *level) []byte {
 	return b
 }
 
-func (l *Limiter) appendReservation(b []byte, r *Reservation, version byte) []byte {
+func (l *Limiter) appendReservation(b []byte, r *Reservation) []byte {
 	b = binary.AppendUvarint(b, r.ID)
 	b = appendString(b, r.ask.Project)
 	b = appendString(b, r.ask.Env)
@@ -123,9 +116,7 @@ func (l *Limiter) appendReservation(b []byte, r *Reservation, version byte) []by
 	}
 	b = binary.AppendUvarint(b, uint64(len(rules)))
 	for _, s := range rules {
-		if version > 2 {
-			b = append(b, byte(s.level.scope.Level))
-		}
+		b = append(b, byte(s.level.scope.Level))
 		b = appendString(b, s.level.scope.Project)
 		b = appendString(b, s.level.scope.Name)
 		b = appendShare(b, s)
@@ -146,8 +137,8 @@ func (l *Limiter) Restore(snapshot []byte) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	d := decoder{b: snapshot}
-	if d.version = d.byte(); d.version != 2 && d.version != snapshotVersion {
-		return fmt.Errorf("restore limits: snapshot version %d: want 2 or %d", d.version, snapshotVersion)
+	if version := d.byte(); version != snapshotVersion {
+		return fmt.Errorf("restore limits: snapshot version is %d, want %d", version, snapshotVersion)
 	}
 	l.clock = d.count()
 	if last := d.varint(); last != 0 {
@@ -182,9 +173,8 @@ var errSnapshot = errors.New("malformed snapshot")
 
 // decoder reads a snapshot; after an error every read answers zero.
 type decoder struct {
-	b       []byte
-	version byte
-	err     error
+	b   []byte
+	err error
 }
 
 func (d *decoder) fail() {
@@ -277,17 +267,14 @@ func (d *decoder) window() *window {
 
 func (d *decoder) reservation(l *Limiter) {
 	r := &Reservation{ID: d.uvarint()}
-	r.ask = Request{Project: d.string(), Env: d.string(), Account: d.string(), Retry: d.varint() != 0}
+	r.ask = Request{Scope: Scope{Project: d.string(), Env: d.string(), Account: d.string()}, Retry: d.varint() != 0}
 	r.tokens, r.cost = d.count(), bulkhead.Money(d.count())
 	r.shares = r.few[:0]
-	for _, scope := range BaseBuckets(r.ask.Project, r.ask.Env, r.ask.Account) {
+	for _, scope := range BaseBuckets(r.ask.Scope) {
 		d.share(r, l.level(scope))
 	}
 	for n := d.uvarint(); n > 0 && d.err == nil; n-- {
-		scope := BucketID{Level: Policy}
-		if d.version > 2 {
-			scope.Level = Level(d.byte())
-		}
+		scope := BucketID{Level: Level(d.byte())}
 		scope.Project, scope.Name = d.string(), d.string()
 		d.share(r, l.levels[scope])
 	}

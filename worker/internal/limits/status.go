@@ -6,7 +6,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/bulkhead-ai/bulkhead"
 	"github.com/bulkhead-ai/bulkhead/worker/control"
 )
 
@@ -74,12 +73,12 @@ func (s sum) int64() int64 {
 type Summary struct{ Requests, Tokens, MostUtilized Status }
 
 // Summary tells the rate of a key's scopes.
-func (l *Limiter) Summary(project, env, account string, key bulkhead.KeyID, now time.Time) Summary {
+func (l *Limiter) Summary(rs Scope, now time.Time) Summary {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.advance(now)
 	var r Summary
-	for _, lv := range l.at(project, env, account, key) {
+	for _, lv := range l.at(rs) {
 		lv.ceilings(l.clock, &l.cal, func(c Status) {
 			if r.MostUtilized.Kind == 0 || c.Utilization() > r.MostUtilized.Utilization() {
 				r.MostUtilized = c
@@ -105,12 +104,12 @@ func (l *Limiter) Summary(project, env, account string, key bulkhead.KeyID, now 
 
 // List lists the limits that apply to requests of a project, environment, service
 // account and key, each "" = any. The one of which the largest share is used comes first.
-func (l *Limiter) List(project, env, account string, key bulkhead.KeyID, now time.Time) []control.LimitStatus {
+func (l *Limiter) List(rs Scope, now time.Time) []control.LimitStatus {
 	l.mu.Lock()
 	l.advance(now)
 	var found []Status
 	for scope, lv := range l.levels {
-		if l.within(scope, project, env, account, key) {
+		if l.within(scope, rs) {
 			lv.minute.expire(l.clock)
 			lv.roll(&l.cal)
 			lv.ceilings(l.clock, &l.cal, func(c Status) { found = append(found, c) })
@@ -136,18 +135,18 @@ func (l *Limiter) List(project, env, account string, key bulkhead.KeyID, now tim
 }
 
 // within reports whether a scope counts any of the requests that Ceilings describes.
-func (l *Limiter) within(s BucketID, project, env, account string, key bulkhead.KeyID) bool {
+func (l *Limiter) within(s BucketID, rs Scope) bool {
 	same := func(a, b string) bool { return a == "" || b == "" || a == b }
 	switch s.Level {
 	case Policy:
-		return (env == "" || s.counts(env)) && !l.over(s)
+		return (rs.Env == "" || s.counts(rs.Env)) && !l.over(s)
 	case Environment:
-		return same(s.Project, project) && same(s.Name, env)
+		return same(s.Project, rs.Project) && same(s.Name, rs.Env)
 	case ServiceAccount:
-		return same(s.Project, project) && same(s.Name, account)
+		return same(s.Project, rs.Project) && same(s.Name, rs.Account)
 	case Key:
 		k := l.keys[s]
-		return same(k.Project, project) && same(k.Env, env) && same(k.Account, account) && same(s.Name, string(key))
+		return same(k.Project, rs.Project) && same(k.Env, rs.Env) && same(k.Account, rs.Account) && same(s.Name, string(rs.Key))
 	}
-	return same(s.Project, project)
+	return same(s.Project, rs.Project)
 }

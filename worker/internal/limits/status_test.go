@@ -35,7 +35,7 @@ func TestCeilings(t *testing.T) {
 	open, done := l.Reserve(a).Reservation, l.Reserve(a).Reservation
 	l.Settle(done, 20, 25)
 	midnight := time.Date(2026, 5, 4, 22, 0, 0, 0, time.UTC)
-	got := l.List("p", "prod", "a", "key_a", t0)
+	got := l.List(limits.Scope{Project: "p", Env: "prod", Account: "a", Key: "key_a"}, t0)
 	want := []control.LimitStatus{
 		{Level: "key", Name: "key_a", Limit: "requests per day", Max: "2", Used: "2", Reserved: "0", Remaining: "0", Utilization: 1, ResetsAt: midnight},
 		{Level: "tenant", Name: "acme", Limit: "concurrent requests", Max: "4", Used: "0", Reserved: "1", Remaining: "3", Utilization: 0.25},
@@ -64,7 +64,7 @@ func TestCeilings(t *testing.T) {
 		{"p", "prod", "a", "key_c"}:    4,
 		{"p", "sandbox", "none", "no"}: 2,
 	} {
-		if got := l.List(filter[0], filter[1], filter[2], bulkhead.KeyID(filter[3]), t0); len(got) != want {
+		if got := l.List(limits.Scope{Project: filter[0], Env: filter[1], Account: filter[2], Key: bulkhead.KeyID(filter[3])}, t0); len(got) != want {
 			t.Errorf("%v: %d limits, want %d: %+v", filter, len(got), want, got)
 		}
 	}
@@ -104,27 +104,13 @@ func TestKeyLimits(t *testing.T) {
 	if e := pass(t, again, of("key_a")); e != nil {
 		t.Errorf("after a cancel: %v", e)
 	}
-	again.Reapply(limits.Intent{ID: 99, Project: "p", Env: "prod", Account: "a", Key: "key_a", Tokens: 1, At: t0})
+	again.Reapply(limits.Intent{Scope: limits.Scope{Project: "p", Env: "prod", Account: "a", Key: "key_a"}, ID: 99, Tokens: 1, At: t0})
 	wantCode(t, pass(t, again, of("key_a")), bulkhead.QuotaExhausted, "daily_requests_exceeded")
 	p.Keys[0].Revoked = true
 	if err := again.SetTenantConfig(p); err != nil {
 		t.Fatal(err)
 	}
-	if got := again.List("", "", "", "key_a", t0); len(got) != 6 {
+	if got := again.List(limits.Scope{Key: "key_a"}, t0); len(got) != 6 {
 		t.Errorf("limits of a revoked key: %+v", got)
-	}
-}
-
-// TestSnapshotForOlderBuilds: version 3 is written only where a key has limits.
-func TestSnapshotForOlderBuilds(t *testing.T) {
-	for want, p := range map[byte]*control.TenantConfig{2: policyOf("", perDay(3)), 3: keyed()} {
-		l, err := limits.New("acme", p)
-		if err != nil {
-			t.Fatal(err)
-		}
-		l.Reserve(ask(t0, 1, 1))
-		if got := l.Snapshot()[0]; got != want {
-			t.Errorf("version %d, want %d", got, want)
-		}
 	}
 }

@@ -25,8 +25,6 @@ import (
 //	| 'f' | request id  ->  seq (8), sealed: the data of its last Score
 //	+-----+
 //
-// A logbook of an earlier version is built anew.
-//
 // Receipts are counted from 1; ordinal is the number of a block's last one. The
 // blocks present hold base+1..count without gaps, which the keys alone show.
 // oldest and newest are the least and greatest of the leading six bytes of the
@@ -49,7 +47,7 @@ const (
 	maxBlock      = 64
 	maxBlockBytes = 48 << 10 // below maxValue even if nothing can be compressed
 
-	stateVersion = 3
+	stateVersion = 1
 	stateLen     = 1 + 16 + 4*8
 )
 

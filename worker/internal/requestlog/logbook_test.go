@@ -78,7 +78,7 @@ func fill(t testing.TB, j *journal.Journal, n int) {
 }
 
 func testConfig(t testing.TB, j *journal.Journal) Config {
-	return Config{Dir: filepath.Join(t.TempDir(), "logbook"), Tenant: "acme", DataKey: dataKey[:], Source: j, MinFree: -1}
+	return Config{Dir: filepath.Join(t.TempDir(), "requestlog"), Tenant: "acme", DataKey: dataKey[:], Source: j, MinFree: -1}
 }
 
 func mustOpen(t testing.TB, cfg Config) *Log {

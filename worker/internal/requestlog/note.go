@@ -11,49 +11,47 @@ import (
 	"github.com/dgraph-io/badger/v4"
 )
 
-// Note is what the journal holds of a request beside its receipt. It is a snapshot record at a
-// position that no checkpoint has:
+// Note is a journal record that adds a text or a score to a request. Its data is the request ID
+// (36 bytes) followed by Data.
 //
-//	| 2^64-2 (8) | kind (1) | request id (36) | data |
+// A journal.KindPrompt note precedes the journal.KindResponse note, and both precede the request's
+// final receipt. A journal.KindScore note follows the final receipt. It holds encoded
+// receipt.Details that replace those of an earlier score.
 type Note struct {
-	Kind    byte
+	Kind    journal.Kind
 	Request bulkhead.RequestID
 	Data    []byte // at most 64 KiB
 }
 
-// The kinds of notes. Package books uses other letters at the same position.
-const (
-	Prompt = 'p' // the text of the request; before Reply
-	Reply  = 'r' // the text of the answer; before the final receipt
-	Score  = 's' // encoded receipt.Details, which replace those of an earlier Score; after the final receipt
-)
+// requestIDSize is the length of a request ID in text form.
+const requestIDSize = len("req_") + 2*requestLen
 
-const (
-	noteMark = "\xff\xff\xff\xff\xff\xff\xff\xfe"
-	noteHead = len(noteMark) + 1 + len("req_") + 2*requestLen
-)
-
-// Append appends the data of the note's record to dst.
-func (n Note) Append(dst []byte, _ uint64) []byte {
-	return append(append(append(append(dst, noteMark...), n.Kind), n.Request...), n.Data...)
+// AppendTo appends n to the journal j with the given durability.
+func (n Note) AppendTo(j *journal.Journal, level journal.Durability) (journal.Pending, error) {
+	return j.Append(n.Kind, level, func(dst []byte, _ uint64) []byte {
+		dst = append(dst, n.Request...)
+		return append(dst, n.Data...)
+	})
 }
 
-// ParseNote returns the note in r, which shares its memory. If r is no note, Kind is none of the kinds above.
+// ParseNote returns the note in r, or the zero Note if r is not a note. The result shares memory
+// with r.
 func ParseNote(r journal.Record) Note {
-	if r.Kind != journal.KindSnapshot || len(r.Data) < noteHead || !bytes.HasPrefix(r.Data, []byte(noteMark)) {
+	isNote := r.Kind == journal.KindPrompt || r.Kind == journal.KindResponse || r.Kind == journal.KindScore
+	if !isNote || len(r.Data) < requestIDSize {
 		return Note{}
 	}
-	return Note{r.Data[len(noteMark)], bulkhead.RequestID(r.Data[len(noteMark)+1 : noteHead]), r.Data[noteHead:]}
+	return Note{Kind: r.Kind, Request: bulkhead.RequestID(r.Data[:requestIDSize]), Data: r.Data[requestIDSize:]}
 }
 
 // note stores a score of journal record seq, or keeps a text until its receipt comes.
 func (b *batch) note(seq uint64, n Note) error {
 	switch texts, begun := b.s.texts[n.Request]; {
-	case n.Kind == Prompt:
+	case n.Kind == journal.KindPrompt:
 		b.s.texts[n.Request] = bytes.Clone(n.Data)
-	case n.Kind == Reply && begun:
+	case n.Kind == journal.KindResponse && begun:
 		b.s.texts[n.Request] = append(append(texts, ' '), n.Data...)
-	case n.Kind == Score:
+	case n.Kind == journal.KindScore:
 		key := append([]byte{scorePrefix}, n.Request...)
 		if err := b.set(key, b.s.aead.Seal(binary.BigEndian.AppendUint64(nil, seq), nonce(key, seq), n.Data, key)); err != nil {
 			return err

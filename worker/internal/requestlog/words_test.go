@@ -36,7 +36,7 @@ func TestGrepReadsLittle(t *testing.T) {
 		for range 40 {
 			text = fmt.Appendf(text, " w%d", words.Uint64())
 		}
-		must(j.Append(journal.KindSnapshot, journal.Written, Note{Prompt, r.Request, text}.Append))
+		must((Note{journal.KindPrompt, r.Request, text}).AppendTo(j, journal.Written))
 		must(j.AppendWithDetails([]byte(`{"content":1}`), journal.KindRefuse, journal.Written, func(dst []byte, seq uint64) []byte { r.Seq = seq; return r.AppendJSON(dst) }))
 	}
 	must(nil, j.Sync(t.Context()))
@@ -62,9 +62,9 @@ func TestGrepReadsLittle(t *testing.T) {
 // TestNotesGoWithTheirRecords: what the journal has dropped no longer counts as text, and leaves no key behind.
 func TestNotesGoWithTheirRecords(t *testing.T) {
 	j, r := testJournal(t), testReceipt(4)
-	_, err1 := j.Append(journal.KindSnapshot, journal.Written, Note{Prompt, r.Request, []byte("falcon")}.Append)
+	_, err1 := (Note{journal.KindPrompt, r.Request, []byte("falcon")}).AppendTo(j, journal.Written)
 	_, err2 := j.AppendWithDetails([]byte(`{"content":2}`), journal.KindRefuse, journal.Written, func(dst []byte, _ uint64) []byte { return r.AppendJSON(dst) })
-	last, err3 := j.Append(journal.KindSnapshot, journal.Written, Note{Score, r.Request, []byte(`{"score":1}`)}.Append)
+	last, err3 := (Note{journal.KindScore, r.Request, []byte(`{"score":1}`)}).AppendTo(j, journal.Written)
 	l := mustOpen(t, testConfig(t, j))
 	if err := errors.Join(err1, err2, err3, j.Sync(within(t)), l.CatchUp(within(t))); err != nil {
 		t.Fatal(err)

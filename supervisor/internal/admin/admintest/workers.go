@@ -98,7 +98,7 @@ func (w *Workers) serve(out http.ResponseWriter, r *http.Request) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.Queries = append(w.Queries, r.URL.RawQuery)
-	if r.URL.Path == "/places" {
+	if r.URL.Path == "/client-networks" {
 		json.NewEncoder(out).Encode(w.KeyNetworks)
 		return
 	}

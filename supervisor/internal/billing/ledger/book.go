@@ -104,7 +104,6 @@ func (l *Ledger) open(tenant bulkhead.TenantID, raw []byte) (*receipt.Batch, err
 	if !ok {
 		return nil, fmt.Errorf("%w: no tenant %s", ErrRejected, tenant)
 	}
-	_, clustered := l.cluster.State().View().Cluster()
 	batch, err := receipt.VerifyBatch(raw, t.PublicKey)
 	switch {
 	case err != nil:
@@ -113,8 +112,6 @@ func (l *Ledger) open(tenant bulkhead.TenantID, raw []byte) (*receipt.Batch, err
 		return nil, fmt.Errorf("%w: batch of tenant %s came from %s", ErrRejected, batch.Tenant, tenant)
 	case batch.Epoch != t.Epoch:
 		return nil, fmt.Errorf("%w: batch of epoch %d in epoch %d", ErrRejected, batch.Epoch, t.Epoch)
-	case batch.Whole && !clustered:
-		return nil, fmt.Errorf("%w: a batch for an older cluster", ErrRejected)
 	case batch.From > t.AppliedSeq+1:
 		return nil, fmt.Errorf("%w: batch begins at record %d, the ledger ends at %d", ErrRejected, batch.From, t.AppliedSeq)
 	}

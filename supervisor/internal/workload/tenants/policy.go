@@ -43,8 +43,6 @@ func BuildTenantConfig(v *state.View, id bulkhead.TenantID, open OpenCredential)
 	p.Prices = b.prices(p.Providers)
 	p.Providers = append(p.Providers, b.checkers(p.Policies)...)
 	_, p.LegalHold = v.LegalHold(id)
-	cluster, ok := v.Cluster()
-	p.OldLedger = ok && cluster.Level < 3
 	return p, b.targets, errors.Join(b.problems...), nil
 }
 

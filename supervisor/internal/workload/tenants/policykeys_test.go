@@ -140,21 +140,6 @@ func TestTokenHosts(t *testing.T) {
 	}
 }
 
-// TestUsageIsFoldedForOldNodes: as long as one of them is in the cluster.
-func TestUsageIsFoldedForOldNodes(t *testing.T) {
-	for level, folds := range map[uint32]bool{0: false, 2: true, 3: false} {
-		n := newNode(t, Config{})
-		if level > 0 { // else there is no cluster
-			m := member("n1")
-			m.Level = level
-			n.propose(&command.InitCluster{ID: "c1", CACert: []byte("cert"), CAKey: []byte("sealed"), Node: m})
-		}
-		if got := n.policy().OldLedger; got != folds {
-			t.Errorf("level %d: folds %v", level, got)
-		}
-	}
-}
-
 // TestOwnPrices: a team prices its own providers, where its book counts before the platform's,
 // and nobody else's.
 func TestOwnPrices(t *testing.T) {
