@@ -133,7 +133,8 @@ var mayImport = []struct {
 	{"cluster/transport", "it carries bytes and knows no protocol above it", []string{"", "cluster/transport/ca"}},
 	{"cluster/streams", "tenants' bytes need connections and nothing else", []string{""}},
 	{"cluster/transport/ca", "who may be trusted depends on nothing", []string{}},
-	{"cluster/replica", "keepers see sealed bytes only", []string{"", "cluster/command", "worker/control", "worker/durable", "worker/segment"}},
+	{"cluster/replica", "replica stores see only encrypted bytes", []string{"", "cluster/command", "worker/control", "worker/durable", "worker/segment"}},
+	{"cluster/blob", "blob replication does not depend on what the blobs contain", []string{"cluster/transport", "worker/durable"}},
 	{"supervisor/internal/console", "it is a client of the admin API, so that guard and audit trail apply to all it does", []string{
 		"", "configs/documents", "configs/manifest", "supervisor/internal/admin/client", "supervisor/internal/admin/wire",
 		"supervisor/internal/billing/archive", "supervisor/internal/iam/access", "supervisor/internal/iam/signin",

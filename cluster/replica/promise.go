@@ -33,7 +33,7 @@ const (
 	promiseMagic  = "BHP1"
 	promiseSize   = 28
 	promiseSuffix = ".promise"
-	receiverName  = "receiver"
+	receiverName  = "disk-id"
 	receiverBytes = 16
 )
 

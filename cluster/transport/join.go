@@ -42,7 +42,7 @@ type JoinResponse struct {
 }
 
 type joinReply struct {
-	Answer *JoinResponse `json:"answer,omitempty"`
+	Answer *JoinResponse `json:"response,omitempty"`
 	Error  *WireError    `json:"error,omitempty"`
 }
 

@@ -55,7 +55,7 @@ func TestMonitoring(t *testing.T) {
 		before = n.get("/metrics", "").body // one scrape does not read all metrics at the same moment
 		return nil
 	})
-	for _, want := range []string{`bulkhead_gateway_requests_total{result="answered",tenant="acme"} 1`, `bulkhead_worker_state{state="serving",tenant="globex"} 1`, `bulkhead_worker_starts_total{tenant="acme"} 1`} {
+	for _, want := range []string{`bulkhead_gateway_requests_total{result="completed",tenant="acme"} 1`, `bulkhead_worker_state{state="serving",tenant="globex"} 1`, `bulkhead_worker_starts_total{tenant="acme"} 1`} {
 		if !strings.Contains(before, want) {
 			t.Errorf("metrics lack %s", want)
 		}

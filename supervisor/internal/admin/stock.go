@@ -11,7 +11,7 @@ import (
 )
 
 // BlobStore keeps uploaded files on this node, from which the others fetch those that the state
-// names; see relay.Stock. Methods may be called concurrently.
+// names; see blob.Store. Methods may be called concurrently.
 type BlobStore interface {
 	// Put stores the content of body as a file of owner, which may be empty. It returns the
 	// SHA-256 in hex and the size. If that is more than limit, the error is not nil either.

@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"github.com/bulkhead-ai/bulkhead"
+	"github.com/bulkhead-ai/bulkhead/cluster/blob"
 	"github.com/bulkhead-ai/bulkhead/cluster/command"
 	"github.com/bulkhead-ai/bulkhead/cluster/state"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin"
@@ -25,7 +26,6 @@ import (
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/billing/archive"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/billing/ledger"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/billing/proof"
-	"github.com/bulkhead-ai/bulkhead/supervisor/internal/dataplane/relay"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/secrets/seal"
 	"github.com/bulkhead-ai/bulkhead/worker/control"
 	"github.com/bulkhead-ai/bulkhead/worker/receipt"
@@ -157,8 +157,8 @@ func (asleep) Models(_ context.Context, _ bulkhead.TenantID, output string) (wir
 }
 
 // stock is a folder for uploads on a disk without end. Nothing is deleted there.
-func stock(dir string) *relay.Stock {
-	return relay.OpenStock(relay.StockConfig{Dir: dir, Mode: 0o500, CheckSpace: func(int64) error { return nil }})
+func stock(dir string) *blob.Store {
+	return blob.Open(blob.Config{Dir: dir, Mode: 0o500, CheckSpace: func(int64) error { return nil }})
 }
 
 // Cluster is a state machine without Raft.

@@ -23,7 +23,7 @@ type Cluster interface {
 }
 
 // BlobStore keeps the files on this node, from which the others fetch those that the state names; see
-// relay.Stock.
+// blob.Store.
 type BlobStore interface {
 	Put(owner string, limit int64, body io.Reader) (digest string, size int64, err error)
 	Open(path string) (*os.File, error)

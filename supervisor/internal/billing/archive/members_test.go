@@ -13,11 +13,11 @@ import (
 	"time"
 
 	"github.com/bulkhead-ai/bulkhead/cluster"
+	"github.com/bulkhead-ai/bulkhead/cluster/blob"
 	"github.com/bulkhead-ai/bulkhead/cluster/clustertest"
 	"github.com/bulkhead-ai/bulkhead/cluster/command"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/billing/archive"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/billing/ledger"
-	"github.com/bulkhead-ai/bulkhead/supervisor/internal/dataplane/relay"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/secrets/seal"
 )
 
@@ -26,7 +26,7 @@ import (
 type member struct {
 	*cluster.Node
 	clock   time.Duration // how much it is ahead
-	files   *relay.Stock
+	files   *blob.Store
 	archive *archive.Archive
 	calm    *bool
 }
@@ -107,7 +107,7 @@ func TestMembersCloseMonths(t *testing.T) {
 				t.Fatal(err)
 			}
 			m := &member{Node: c.Node(id), clock: time.Duration(i-1) * 150 * time.Minute, calm: &calm}
-			m.files = relay.OpenStock(relay.StockConfig{Dir: files, Mode: 0o500, CheckSpace: func(int64) error { return nil }})
+			m.files = blob.Open(blob.Config{Dir: files, Mode: 0o500, CheckSpace: func(int64) error { return nil }})
 			m.archive = archive.New(archive.Config{
 				Cluster: m, Files: m.files, Keys: box, ClusterName: "test", Signer: signer, IsLeader: func() bool { return true },
 				ReplicationCheck: func(context.Context) func(*command.ArchiveUsage) bool {

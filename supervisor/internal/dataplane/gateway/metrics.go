@@ -27,7 +27,7 @@ const (
 )
 
 func (r result) String() string {
-	return [results]string{"answered", "bad_request", "refused_auth", "refused_cap", "no_worker", "unknown", "cut",
+	return [results]string{"completed", "bad_request", "refused_auth", "refused_limit", "no_worker", "unknown", "truncated",
 		"cancelled", "slow_client"}[r]
 }
 
@@ -85,7 +85,7 @@ func (m *metrics) of(id bulkhead.TenantID) *tenantMetrics {
 // watch exports the current counts of t as gauges.
 func (m *metrics) watch(t *tenant) {
 	for name, count := range map[string]*atomic.Int64{
-		"in_flight": &t.inFlight, "connections": &t.connections, "parked": &t.parked, "buffered_bytes": &t.buffered,
+		"in_flight": &t.inFlight, "connections": &t.connections, "delayed_rejections": &t.parked, "buffered_bytes": &t.buffered,
 	} {
 		// A second registration of the same tenant cannot happen: LoadOrStore has one winner.
 		m.registry.NewGaugeFunc(prometheus.GaugeOpts{

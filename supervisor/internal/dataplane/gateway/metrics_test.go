@@ -32,7 +32,7 @@ func TestMetricsAndLog(t *testing.T) {
 		t.Fatal(err)
 	}
 	metrics := fmt.Sprint(families)
-	for _, want := range []string{"bulkhead_gateway_in_flight", "bulkhead_gateway_parked", "bulkhead_gateway_body_bytes_total"} {
+	for _, want := range []string{"bulkhead_gateway_in_flight", "bulkhead_gateway_delayed_rejections", "bulkhead_gateway_body_bytes_total"} {
 		if !strings.Contains(metrics, want) {
 			t.Errorf("metrics lack %s", want)
 		}

@@ -48,7 +48,7 @@ func (r *Router) WaitAppliedFor(ctx context.Context, index uint64, tenants ...bu
 		return r.appliedHere(ctx, &ask)
 	}
 	if r.cfg.Caller == nil || r.cfg.Members == nil || r.cfg.WaitLeaseExpired == nil {
-		return errors.New("edge: this node cannot ask the others")
+		return errors.New("relay: this node cannot ask the others")
 	}
 	members := r.cfg.Members()
 	failures := make([]error, len(members)+1)

@@ -18,7 +18,7 @@ type metrics struct {
 
 func newMetrics(reg prometheus.Registerer) *metrics {
 	counter := func(name, help string) prometheus.Counter {
-		return promauto.With(reg).NewCounter(prometheus.CounterOpts{Namespace: "bulkhead", Subsystem: "edge", Name: name, Help: help})
+		return promauto.With(reg).NewCounter(prometheus.CounterOpts{Namespace: "bulkhead", Subsystem: "relay", Name: name, Help: help})
 	}
 	m := &metrics{
 		local:   counter("local_total", "Requests handed to a worker of this node."),
@@ -30,7 +30,7 @@ func newMetrics(reg prometheus.Registerer) *metrics {
 		fenced:  counter("fenced_total", "Streams cut because their tenant had begun another epoch."),
 	}
 	gauge := func(name, help string, v *atomic.Int64) {
-		promauto.With(reg).NewGaugeFunc(prometheus.GaugeOpts{Namespace: "bulkhead", Subsystem: "edge", Name: name, Help: help}, func() float64 { return float64(v.Load()) })
+		promauto.With(reg).NewGaugeFunc(prometheus.GaugeOpts{Namespace: "bulkhead", Subsystem: "relay", Name: name, Help: help}, func() float64 { return float64(v.Load()) })
 	}
 	gauge("waiting", "Requests that wait because their tenant is moving.", &m.waiting)
 	gauge("hosting", "Streams of other nodes to workers of this node.", &m.hosting)

@@ -22,7 +22,7 @@
 // cluster key and access to every node's disk can forge the history. Only checkpoints
 // that were handed out before can prove that.
 //
-// The files are named by their SHA-256 (relay.Stock). Each has some 1,000 records of all
+// The files are named by their SHA-256 (blob.Store). Each has some 1,000 records of all
 // logs, one per line, as in cluster/audit, after the signed checkpoints that are about
 // them. As long as a cluster has nodes of a build that does not know them (feature level
 // 2), each node keeps files of its own and names them in own.json. The folders platform

@@ -16,10 +16,10 @@ import (
 	"time"
 
 	"github.com/bulkhead-ai/bulkhead/cluster/audit"
+	"github.com/bulkhead-ai/bulkhead/cluster/blob"
 	"github.com/bulkhead-ai/bulkhead/cluster/command"
 	"github.com/bulkhead-ai/bulkhead/cluster/state"
 	"github.com/bulkhead-ai/bulkhead/cluster/transport"
-	"github.com/bulkhead-ai/bulkhead/supervisor/internal/dataplane/relay"
 	"golang.org/x/mod/sumdb/note"
 )
 
@@ -114,7 +114,7 @@ type place struct {
 	signer  note.Signer
 	key     string
 	peer    *place // from which files are fetched
-	stock   *relay.Stock
+	stock   *blob.Store
 	leads   bool
 	held    bool
 }
@@ -135,7 +135,7 @@ func (p *place) beside(t testing.TB) *place {
 
 func (p *place) HandleFiles(string, string) {}
 
-// Fetch implements relay.Transport.
+// Fetch implements blob.Transport.
 func (p *place) Fetch(_ context.Context, _, digest string, _ int64, w io.Writer, _ ...string) error {
 	raw, err := os.ReadFile(filepath.Join(p.peer.dir, digest))
 	if err != nil {
@@ -152,13 +152,13 @@ func (p *place) open(t testing.TB) *Store {
 	t.Helper()
 	var s *Store
 	yes := func() bool { return true }
-	cfg := relay.StockConfig{
+	cfg := blob.Config{
 		Dir: p.dir, Mode: 0o400, ScrubInterval: time.Hour, KeepDamaged: true, IsCurrent: yes, CheckSpace: func(int64) error { return nil },
 		Members: func() []string { return []string{"n2"} },
-		Referenced: func() map[string]relay.Item {
-			out := map[string]relay.Item{}
+		Referenced: func() map[string]blob.Item {
+			out := map[string]blob.Item{}
 			for _, f := range s.ArchivedFiles() {
-				out[f.SHA256] = relay.Item{Size: f.Size, Object: f.SHA256}
+				out[f.SHA256] = blob.Item{Size: f.Size, Object: f.SHA256}
 			}
 			return out
 		},
@@ -166,7 +166,7 @@ func (p *place) open(t testing.TB) *Store {
 	if p.peer != nil {
 		cfg.Transport = p
 	}
-	p.stock = relay.OpenStock(cfg)
+	p.stock = blob.Open(cfg)
 	s, err := OpenStore(StoreConfig{
 		Dir: p.dir, Files: p.stock, View: p.cluster.View, Proposer: p.cluster, Node: "n1", Cluster: "test.example", Signer: p.signer, Key: p.key,
 		IsCurrent: yes, IsLeader: func() bool { return p.leads }, IsReplicated: func(context.Context, []command.AuditFile) bool { return p.held },

@@ -22,7 +22,7 @@ import (
 	"golang.org/x/mod/sumdb/note"
 )
 
-// BlobStore keeps files on all nodes; see relay.Stock.
+// BlobStore keeps files on all nodes; see blob.Store.
 type BlobStore interface {
 	Put(owner string, limit int64, body io.Reader) (digest string, size int64, err error)
 	Open(path string) (*os.File, error)

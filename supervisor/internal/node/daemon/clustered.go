@@ -116,7 +116,7 @@ func (n *Node) openMember() error {
 
 func (m *membership) openKeeper(n *Node) error {
 	cfg := member.ReplicaStoreConfig(n.cfg)
-	cfg.Log = n.log.Named("keeper")
+	cfg.Log = n.log.Named("replica")
 	cfg.Open = func(ctx context.Context, node string) (net.Conn, error) {
 		return m.streams.Open(ctx, node, serviceReplica)
 	}

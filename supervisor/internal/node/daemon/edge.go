@@ -13,7 +13,7 @@ import (
 func (n *Node) openEdge() error {
 	cfg := relay.Config{
 		Node: n.cfg.NodeID, Table: n.table, Workers: relay.Local{Manager: n.manager},
-		Metrics: n.metrics, Log: n.log.Named("edge"),
+		Metrics: n.metrics, Log: n.log.Named("relay"),
 	}
 	m := n.member
 	if m != nil {

@@ -49,7 +49,7 @@ func (n *Node) openSlices() error {
 	}
 	n.slices, err = gpuslice.Open(gpuslice.Config{
 		Node: n.cfg.NodeID, Cluster: n.cluster, Driver: n.gpu, Host: host, BootID: strings.TrimSpace(string(boot)),
-		Dir: filepath.Join(n.cfg.DataDir, "slices"), Charge: n.charge, Log: n.log.Named("slices"),
+		Dir: filepath.Join(n.cfg.DataDir, "slices"), Charge: n.charge, Log: n.log.Named("gpuslice"),
 	})
 	if err == nil && n.member != nil {
 		n.slices.SetServing(false) // until gained

@@ -10,9 +10,9 @@ import (
 	"time"
 
 	"github.com/bulkhead-ai/bulkhead"
+	"github.com/bulkhead-ai/bulkhead/cluster/blob"
 	"github.com/bulkhead-ai/bulkhead/configs/manifest"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/wire"
-	"github.com/bulkhead-ai/bulkhead/supervisor/internal/dataplane/relay"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/workload/tenants"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/workload/weights"
 	"go.uber.org/zap"
@@ -40,10 +40,10 @@ const tidyEvery = time.Minute
 
 // stocks are the files that every node has: any node may have to run any tenant.
 type stocks struct {
-	plugins *relay.Stock
-	weights *relay.Stock
-	usage   *relay.Stock   // of closed days, and receipts; see packages archive and proof
-	audit   *relay.Stock   // closed records of the audit trail; opened by openTrail
+	plugins *blob.Store
+	weights *blob.Store
+	usage   *blob.Store    // of closed days, and receipts; see packages archive and proof
+	audit   *blob.Store    // closed records of the audit trail; opened by openTrail
 	clones  *weights.Store // the tenants' own copies of weights, on this node only
 }
 
@@ -58,8 +58,8 @@ func (n *Node) openStocks() error {
 	return n.openArchive()
 }
 
-func (n *Node) stock(class string, mode fs.FileMode, reread time.Duration, wanted func() map[string]relay.Item, owned func(string) bool) *relay.Stock {
-	cfg := relay.StockConfig{
+func (n *Node) stock(class string, mode fs.FileMode, reread time.Duration, wanted func() map[string]blob.Item, owned func(string) bool) *blob.Store {
+	cfg := blob.Config{
 		Class: class, Node: n.cfg.NodeID, Dir: filepath.Join(n.cfg.DataDir, class), Mode: mode, ScrubInterval: reread,
 		Referenced: wanted, OwnerAllowed: owned, IsCurrent: func() bool { return n.ready() == nil }, Members: n.members, CheckSpace: n.spare, Log: n.log.Named("files"),
 		KeepDamaged: class == auditClass,
@@ -70,50 +70,50 @@ func (n *Node) stock(class string, mode fs.FileMode, reread time.Duration, wante
 	if n.member != nil {
 		cfg.Transport = n.member.transport
 	}
-	return relay.OpenStock(cfg)
+	return blob.Open(cfg)
 }
 
-func (n *Node) pluginFiles() map[string]relay.Item {
-	files := map[string]relay.Item{}
+func (n *Node) pluginFiles() map[string]blob.Item {
+	files := map[string]blob.Item{}
 	for _, o := range n.cluster.State().View().Objects(manifest.KindPlugin) {
 		p := o.Spec.(*manifest.Plugin)
-		files[p.SHA256] = relay.Item{Size: p.Size, Object: wire.PluginItem(p.SHA256)}
+		files[p.SHA256] = blob.Item{Size: p.Size, Object: wire.PluginItem(p.SHA256)}
 	}
 	return files
 }
 
-func (n *Node) weightFiles() map[string]relay.Item {
-	files := map[string]relay.Item{}
+func (n *Node) weightFiles() map[string]blob.Item {
+	files := map[string]blob.Item{}
 	for _, o := range n.cluster.State().View().Objects(manifest.KindWeights) {
 		owner := weights.OwnerDir(o.Tenant)
 		if !n.ownsWeights(owner) {
 			continue
 		}
 		for _, f := range o.Spec.(*manifest.Weights).Files {
-			files[path.Join(owner, f.SHA256)] = relay.Item{Size: f.Size, Object: wire.WeightsItem(o.Tenant, o.Name)}
+			files[path.Join(owner, f.SHA256)] = blob.Item{Size: f.Size, Object: wire.WeightsItem(o.Tenant, o.Name)}
 		}
 	}
 	return files
 }
 
-func (n *Node) auditFiles() map[string]relay.Item {
-	files := map[string]relay.Item{}
+func (n *Node) auditFiles() map[string]blob.Item {
+	files := map[string]blob.Item{}
 	for _, f := range n.trail.store.ArchivedFiles() {
-		files[f.SHA256] = relay.Item{Size: f.Size, Object: wire.AuditFileItem(f.SHA256)}
+		files[f.SHA256] = blob.Item{Size: f.Size, Object: wire.AuditFileItem(f.SHA256)}
 	}
 	return files
 }
 
-func (n *Node) usageFiles() map[string]relay.Item {
-	files := map[string]relay.Item{}
+func (n *Node) usageFiles() map[string]blob.Item {
+	files := map[string]blob.Item{}
 	for _, a := range n.cluster.State().View().ReceiptArchives("") {
 		if a.File != "" && n.ownsUsage(string(a.Tenant)) {
-			files[path.Join(string(a.Tenant), a.File)] = relay.Item{Size: a.Size, Object: wire.ReceiptsItem(a.Tenant, a.First)}
+			files[path.Join(string(a.Tenant), a.File)] = blob.Item{Size: a.Size, Object: wire.ReceiptsItem(a.Tenant, a.First)}
 		}
 	}
 	for _, c := range n.cluster.State().View().UsageArchives("") {
 		if n.ownsUsage(string(c.Tenant)) {
-			files[path.Join(string(c.Tenant), c.File)] = relay.Item{Size: c.Size, Object: wire.UsageItem(c.Tenant, c.Month)}
+			files[path.Join(string(c.Tenant), c.File)] = blob.Item{Size: c.Size, Object: wire.UsageItem(c.Tenant, c.Month)}
 		}
 	}
 	return files
@@ -136,7 +136,7 @@ func (n *Node) ownsWeights(folder string) bool {
 
 // run keeps the stocks as the state wants them, until ctx ends.
 func (s *stocks) run(ctx context.Context, g *errgroup.Group, watch func() (<-chan struct{}, func()), log *zap.Logger) {
-	for _, stock := range []*relay.Stock{s.plugins, s.weights, s.usage, s.audit} {
+	for _, stock := range []*blob.Store{s.plugins, s.weights, s.usage, s.audit} {
 		g.Go(func() error {
 			changed, stop := watch()
 			defer stop()

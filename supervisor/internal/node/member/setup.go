@@ -28,7 +28,7 @@ import (
 // RaftDir and ReplicaDir return the folders of the Raft log and of the node's copies of
 // journals.
 func RaftDir(data string) string    { return filepath.Join(data, "cluster") }
-func ReplicaDir(data string) string { return filepath.Join(data, "keeper") }
+func ReplicaDir(data string) string { return filepath.Join(data, "replica") }
 
 // CAContext returns the context with which the private key of the cluster's certificate
 // authority is sealed.

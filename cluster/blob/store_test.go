@@ -1,4 +1,4 @@
-package relay
+package blob
 
 import (
 	"bytes"
@@ -18,24 +18,25 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/bulkhead-ai/bulkhead/scripts/testbed"
 	"go.uber.org/zap"
 	"go.uber.org/zap/zapcore"
 )
 
-// exchange is three nodes' folders of files.
+// testCluster is three nodes with one Store each, connected by real transports.
 type exchange struct {
-	wires *realFabric
-	dirs  map[string]string
-	of    map[string]*Stock
-	state wants
-	full  error // what the disks say
+	network *testNetwork
+	dirs    map[string]string
+	of      map[string]*Store
+	state   wants
+	full    error // result of CheckSpace
 }
 
-// wants is what the state names.
+// fakeState stands in for the cluster state: it lists the referenced blobs.
 type wants struct {
 	mu   sync.Mutex
 	now  map[string]Item
-	gone string // an owner who may have no files
+	gone string // owner that OwnerAllowed rejects
 }
 
 func (w *wants) set(paths ...string) {
@@ -60,23 +61,23 @@ func (w *wants) owned(owner string) bool {
 }
 
 func newExchange(t *testing.T) *exchange {
-	x := &exchange{wires: newRealFabric(t), dirs: map[string]string{}, of: map[string]*Stock{}}
+	x := &exchange{network: newTestNetwork(t), dirs: map[string]string{}, of: map[string]*Store{}}
 	members := []string{"n1", "n2", "n3"}
 	for _, id := range members {
 		x.dirs[id] = t.TempDir()
-		x.of[id] = OpenStock(StockConfig{
+		x.of[id] = Open(Config{
 			Class: "plugins", Node: id, Dir: x.dirs[id], Mode: 0o500, ScrubInterval: time.Hour, Referenced: x.state.get, OwnerAllowed: x.state.owned,
-			Transport: x.wires.place(id).Transport, Members: func() []string { return members }, CheckSpace: func(int64) error { return x.full },
+			Transport: x.network.start(id), Members: func() []string { return members }, CheckSpace: func(int64) error { return x.full },
 		})
 		x.of[id].Register()
 	}
 	return x
 }
 
-// binary makes a file of some MiB and puts it on a node.
+// addBlob writes a blob of 300 KiB, which repeats text, into a node's directory.
 func (x *exchange) binary(t *testing.T, node, text string) (digest string, content []byte) {
 	t.Helper()
-	content = bytes.Repeat([]byte(text), 3<<20/len(text))
+	content = bytes.Repeat([]byte(text), 300<<10/len(text))
 	sum := sha256.Sum256(content)
 	digest = hex.EncodeToString(sum[:])
 	x.put(t, node, digest, content)
@@ -90,7 +91,7 @@ func (x *exchange) put(t *testing.T, node, digest string, content []byte) {
 	}
 }
 
-// holds checks what is in a node's folder.
+// checkFiles fails the test unless a node's directory holds exactly the files in want.
 func (x *exchange) holds(t *testing.T, node string, want map[string][]byte) {
 	t.Helper()
 	entries, err := os.ReadDir(x.dirs[node])
@@ -108,7 +109,6 @@ func (x *exchange) holds(t *testing.T, node string, want map[string][]byte) {
 	}
 }
 
-// TestFetch passes over peers that lack the binary, lie about it, or are gone.
 func TestFetch(t *testing.T) {
 	for name, first := range map[string]func(x *exchange, digest string, content []byte){
 		"missing": func(*exchange, string, []byte) {},
@@ -119,7 +119,7 @@ func TestFetch(t *testing.T) {
 		},
 		"short": func(x *exchange, digest string, content []byte) { x.put(t, "n2", digest, content[:len(content)-1]) },
 		"empty": func(x *exchange, digest string, content []byte) { x.put(t, "n2", digest, nil) },
-		"dead":  func(x *exchange, _ string, _ []byte) { x.wires.cut("n2") },
+		"dead":  func(x *exchange, _ string, _ []byte) { x.network.stop["n2"]() },
 	} {
 		t.Run(name, func(t *testing.T) {
 			x := newExchange(t)
@@ -145,7 +145,7 @@ func TestFetchFails(t *testing.T) {
 	}
 	x.put(t, "n2", digest, content)
 	if err := x.of["n1"].fetch(t.Context(), digest, 4<<20); err == nil {
-		t.Error("fetched what is corrupt everywhere")
+		t.Error("fetched a blob that is corrupt on every node")
 	}
 	x.holds(t, "n1", nil)
 	for _, evil := range []string{"", "../../etc/passwd", strings.Repeat("0", 63), strings.Repeat("A", 64), digest + "/x"} {
@@ -153,13 +153,13 @@ func TestFetchFails(t *testing.T) {
 			t.Errorf("%q: %v", evil, err)
 		}
 	}
-	alone := OpenStock(StockConfig{Node: "n1", Dir: x.dirs["n1"], Members: func() []string { return []string{"n1"} }})
+	alone := Open(Config{Node: "n1", Dir: x.dirs["n1"], Members: func() []string { return []string{"n1"} }})
 	if err := alone.fetch(t.Context(), digest, 4<<20); err == nil {
-		t.Error("a node that is alone has fetched something")
+		t.Error("fetch succeeded without other nodes")
 	}
 }
 
-// run starts a node's Run, which ends with the test. The returned function tells it of a change.
+// run runs a node's Store until the test ends. The returned function signals a state change.
 func (x *exchange) run(t *testing.T, node string) (changed func()) {
 	signal := make(chan struct{}, 1)
 	ctx, cancel := context.WithCancel(t.Context())
@@ -181,18 +181,16 @@ func (x *exchange) has(node, file string) bool {
 	return err == nil
 }
 
-// TestOpenIsSilent: whole files are no reason for a warning.
 func TestOpenIsSilent(t *testing.T) {
 	x := newExchange(t)
 	x.binary(t, "n2", "one ")
 	cfg, logged := x.of["n2"].cfg, new(bytes.Buffer)
 	cfg.Log = zap.New(zapcore.NewCore(zapcore.NewJSONEncoder(zap.NewProductionEncoderConfig()), zapcore.AddSync(logged), zap.WarnLevel))
-	if OpenStock(cfg); logged.Len() > 0 {
+	if Open(cfg); logged.Len() > 0 {
 		t.Error(logged)
 	}
 }
 
-// TestRunFollowsTheState: files come with their objects and go with them.
 func TestRunFollowsTheState(t *testing.T) {
 	x := newExchange(t)
 	one, first := x.binary(t, "n2", "one ")
@@ -200,23 +198,21 @@ func TestRunFollowsTheState(t *testing.T) {
 	if err := os.WriteFile(filepath.Join(x.dirs["n1"], ".new-fetch.1"), []byte("cut off"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	x.of["n1"] = OpenStock(x.of["n1"].cfg)
+	x.of["n1"] = Open(x.of["n1"].cfg)
 	x.state.set(one)
 	if got := x.of["n1"].Missing(); !slices.Equal(got, []string{"of " + one}) {
-		t.Errorf("before the first look it lacks %q", got)
+		t.Errorf("Missing before the first scan = %q", got)
 	}
 	changed := x.run(t, "n1")
-	eventually(t, "the first file is there", func() bool { return x.has("n1", one) && len(x.of["n1"].Missing()) == 0 })
+	testbed.Eventually(t, "the first file is there", func() bool { return x.has("n1", one) && len(x.of["n1"].Missing()) == 0 })
 	x.holds(t, "n1", map[string][]byte{one: first})
 	x.state.set(two)
 	changed()
-	eventually(t, "the second file is there", func() bool { return x.has("n1", two) })
-	eventually(t, "the first file is gone", func() bool { return !x.has("n1", one) })
+	testbed.Eventually(t, "the second file is there", func() bool { return x.has("n1", two) })
+	testbed.Eventually(t, "the first file is gone", func() bool { return !x.has("n1", one) })
 	x.holds(t, "n1", map[string][]byte{two: second})
 }
 
-// TestRunMends: a file that was not verified for long is read, and fetched again if it is
-// damaged.
 func TestRunMends(t *testing.T) {
 	x := newExchange(t)
 	digest, content := x.binary(t, "n2", "good ")
@@ -227,20 +223,19 @@ func TestRunMends(t *testing.T) {
 		t.Fatal(err)
 	}
 	x.run(t, "n1")
-	eventually(t, "the file is whole again", func() bool {
+	testbed.Eventually(t, "the file is repaired", func() bool {
 		got, err := os.ReadFile(filepath.Join(x.dirs["n1"], digest))
 		return err == nil && bytes.Equal(got, content)
 	})
 	x.holds(t, "n1", map[string][]byte{digest: content})
 }
 
-// TestRunDeletesTheForgotten: a file that nothing names goes after a day, but not while the node
-// may have an old state.
+// An orphaned blob is deleted after a day, but not while the node's state may be out of date.
 func TestRunDeletesTheForgotten(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		dir := t.TempDir()
 		var current atomic.Bool
-		s := OpenStock(StockConfig{
+		s := Open(Config{
 			Dir: dir, Mode: 0o400, ScrubInterval: time.Hour, Referenced: func() map[string]Item { return nil },
 			IsCurrent: current.Load, CheckSpace: func(int64) error { return nil },
 		})
@@ -251,7 +246,7 @@ func TestRunDeletesTheForgotten(t *testing.T) {
 			t.Fatal(err)
 		}
 		file := filepath.Join(dir, "acme", digest)
-		now := time.Now() // in the test's own time
+		now := time.Now() // virtual time
 		if err := os.Chtimes(file, now, now); err != nil {
 			t.Fatal(err)
 		}
@@ -260,7 +255,7 @@ func TestRunDeletesTheForgotten(t *testing.T) {
 			after   time.Duration
 			current bool
 			there   bool
-		}{{unnamedFor - time.Minute, true, true}, {2 * time.Hour, false, true}, {lookEvery, true, false}} {
+		}{{orphanGracePeriod - time.Minute, true, true}, {2 * time.Hour, false, true}, {scanInterval, true, false}} {
 			current.Store(c.current)
 			time.Sleep(c.after)
 			synctest.Wait()
@@ -271,7 +266,7 @@ func TestRunDeletesTheForgotten(t *testing.T) {
 	})
 }
 
-// TestOwners: each owner has files of its own, and one that is forgotten gets none again.
+// Owners do not share blobs, and a deleted owner's blobs are neither stored nor fetched again.
 func TestOwners(t *testing.T) {
 	x := newExchange(t)
 	content := strings.Repeat("secret ", 1000)
@@ -281,8 +276,8 @@ func TestOwners(t *testing.T) {
 	}
 	x.state.set("acme/"+digest, "bank/"+digest)
 	changed := x.run(t, "n1")
-	eventually(t, "the file is there", func() bool { return x.has("n1", "acme/"+digest) })
-	eventually(t, "the other owner's is missed", func() bool { return slices.Equal(x.of["n1"].Missing(), []string{"of bank/" + digest}) })
+	testbed.Eventually(t, "the file is there", func() bool { return x.has("n1", "acme/"+digest) })
+	testbed.Eventually(t, "the other owner's is missed", func() bool { return slices.Equal(x.of["n1"].Missing(), []string{"of bank/" + digest}) })
 	x.state.mu.Lock()
 	x.state.gone = "acme"
 	x.state.mu.Unlock()
@@ -293,14 +288,13 @@ func TestOwners(t *testing.T) {
 	}
 	changed()
 	if _, _, err := x.of["n1"].Put("acme", 7000, strings.NewReader(content)); err == nil {
-		t.Error("the forgotten owner has a file again")
+		t.Error("the deleted owner has a file again")
 	}
 	if err := x.of["n1"].fetch(t.Context(), "acme/"+digest, 7000); err == nil || x.has("n1", "acme/"+digest) {
-		t.Errorf("the forgotten owner's file is back: %v", err)
+		t.Errorf("the deleted owner's file is back: %v", err)
 	}
 }
 
-// TestPutFails: what is cut off or too long leaves nothing.
 func TestPutFails(t *testing.T) {
 	x := newExchange(t)
 	cut := io.MultiReader(strings.NewReader("half"), iotest.ErrReader(io.ErrUnexpectedEOF))

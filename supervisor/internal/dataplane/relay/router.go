@@ -18,8 +18,8 @@ import (
 
 // Names of the stream service and of the call between nodes.
 const (
-	ServiceTenant = "tenant"       // service that connects to a tenant's worker
-	MethodApplied = "edge/applied" // call that waits until a change is in force on the called node
+	ServiceTenant = "tenant"        // service that connects to a tenant's worker
+	MethodApplied = "relay/applied" // call that waits until a change is in force on the called node
 )
 
 // Dialer opens streams to other nodes; see cluster/streams.
@@ -134,7 +134,7 @@ var _ gateway.Workers = (*Router)(nil)
 // reach this one, and Run must run.
 func New(cfg Config) (*Router, error) {
 	if cfg.Table == nil || cfg.Workers == nil {
-		return nil, errors.New("edge: table and workers are required")
+		return nil, errors.New("relay: table and workers are required")
 	}
 	r := &Router{cfg: cfg.withDefaults(), metrics: newMetrics(cfg.Metrics), streams: map[bulkhead.TenantID]map[*stream]struct{}{}}
 	r.waiting.calls, r.waiting.bytes = r.cfg.MaxWaitingRequests, r.cfg.MaxWaitingBytes
