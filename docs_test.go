@@ -32,7 +32,7 @@ func TestExamplesOfMovesApply(t *testing.T) {
 		found := strings.HasSuffix(page, "litellm.md") // its commands are the story TestMove
 		kinds, base := "Provider|Route", tenants
 		if page == "OPERATIONS.md" || page == "docs/policies.md" { // its routes go on from objects of the reader's
-			kinds = "Watch|Policy"
+			kinds = "AlertRule|Policy"
 			base += "kind: Project\nmetadata: {name: app, tenant: acme}\nspec: {environments: {prod: {}}}\n---\n"
 		}
 		for _, block := range regexp.MustCompile("(?s)```yaml\n(kind: (?:"+kinds+")\n.*?)```").FindAllSubmatch(text, -1) {

@@ -14,11 +14,11 @@ import (
 type Member struct {
 	ID          string        `json:"id"`
 	Voter       bool          `json:"voter"`
-	Alive       bool          `json:"alive"`      // answered the leader within the last two heartbeat timeouts
-	LastContact time.Duration `json:"heard"`      // time since its last answer; 0 for the leader itself, negative: never
-	LastIndex   uint64        `json:"last_index"` // last index of its log at its last answer
-	Lag         uint64        `json:"lag"`        // entries of the leader's log that it lacks
-	Stable      bool          `json:"stable"`     // has been alive and kept up for Config.StableFor, so it may become a voter
+	Alive       bool          `json:"alive"`        // answered the leader within the last two heartbeat timeouts
+	LastContact time.Duration `json:"last_contact"` // time since its last answer; 0 for the leader itself, negative: never
+	LastIndex   uint64        `json:"last_index"`   // last index of its log at its last answer
+	Lag         uint64        `json:"lag"`          // entries of the leader's log that it lacks
+	Stable      bool          `json:"stable"`       // has been alive and kept up for Config.StableFor, so it may become a voter
 }
 
 // Members returns the members in the order of Raft's latest configuration, which may

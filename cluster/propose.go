@@ -84,7 +84,7 @@ func (n *Node) encode(id string, cmd command.Command) ([]byte, error) {
 // stop.
 func (n *Node) gate(cmd command.Command) error {
 	c, ok := n.State().View().Cluster()
-	if !ok || state.LevelOf(cmd) <= max(c.Level, 1) {
+	if !ok || state.LevelOf(cmd) <= c.Level {
 		return nil
 	}
 	return levelTooLow()

@@ -38,9 +38,9 @@ type Issuer struct {
 	Algorithms    []string    `yaml:"algorithms"` // of signatures; RS256 and ES256 when empty
 	CAFile        string      `yaml:"ca_file"`    // PEM: the only roots that are trusted for it; "" = the system's
 	Claims        Claims      `yaml:"claims"`
-	Scopes        []string    `yaml:"scopes"` // that the command line asks for; openid and email when empty
-	Roles         []RoleRule  `yaml:"roles"`  // of each tenant the first rule that holds counts
-	RequestScopes []ScopeRule `yaml:"places"` // the first rule that holds counts
+	Scopes        []string    `yaml:"scopes"`         // that the command line asks for; openid and email when empty
+	Roles         []RoleRule  `yaml:"roles"`          // of each tenant the first rule that holds counts
+	RequestScopes []ScopeRule `yaml:"request_scopes"` // the first rule that holds counts
 }
 
 // Audiences tell apart what tokens are for.
@@ -230,12 +230,12 @@ func (v *validation) whichTenant(at, tenant string, claim bool) {
 func (v *validation) places(at string, i *Issuer) {
 	switch data := len(i.Audiences.Data) > 0; {
 	case data && len(i.RequestScopes) == 0:
-		v.add(at+".places", "want a rule: requests of people are booked somewhere (or leave audiences.data out)")
+		v.add(at+".request_scopes", "want a rule: requests of people are booked somewhere (or leave audiences.data out)")
 	case !data && len(i.RequestScopes) > 0:
-		v.add(at+".places", "are of no use without audiences.data")
+		v.add(at+".request_scopes", "are of no use without audiences.data")
 	}
 	for n := range i.RequestScopes {
-		p, at := &i.RequestScopes[n], fmt.Sprintf("%s.places[%d]", at, n)
+		p, at := &i.RequestScopes[n], fmt.Sprintf("%s.request_scopes[%d]", at, n)
 		if p.Tenant == "" && !p.TenantClaim {
 			v.add(at+".tenant", "is missing (or set tenant_claim)")
 		}

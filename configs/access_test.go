@@ -15,7 +15,7 @@ access:
     client_id: cli
     audiences: {admin: [cli], data: [api]}
     roles: [{group: g, role: user, tenant: acme}]
-    places: [{tenant: acme, project: p, env: test, service_account: people}]
+    request_scopes: [{tenant: acme, project: p, env: test, service_account: people}]
 `
 
 func TestAccessIsCompleted(t *testing.T) {
@@ -71,14 +71,14 @@ func TestAccessRefuses(t *testing.T) {
 		{"role", "role: user", "role: root", at + `.roles[0].role: "root" is no role`},
 		{"role of nothing", "role: user, tenant: acme", "role: tenant-owner", at + ".roles[0].tenant: is missing"},
 		{"admin of a tenant", "role: user", "role: platform-admin", at + ".roles[0].role: platform-admin is a role of no tenant"},
-		{"both tenants", "tenant: acme}]\n    places", "tenant: acme, tenant_claim: true}]\n    places", at + ".roles[0].tenant: want either"},
-		{"tenant name", "tenant: acme}]\n    places", "tenant: ACME}]\n    places", at + `.roles[0].tenant: "ACME" is no name`},
-		{"no place", "places: [{tenant: acme, project: p, env: test, service_account: people}]", "places: []", at + ".places: want a rule"},
-		{"place of nothing", "{tenant: acme, project", "{project", at + ".places[0].tenant: is missing"},
-		{"no project", "project: p, env", "env", at + ".places[0].project: is missing"},
-		{"no account", ", service_account: people", "", at + ".places[0].service_account: is missing"},
-		{"env", "env: test", "env: staging", at + `.places[0].env: "staging" is no environment`},
-		{"places without data", ", data: [api]", "", at + ".places: are of no use without audiences.data"},
+		{"both tenants", "tenant: acme}]\n    request_scopes", "tenant: acme, tenant_claim: true}]\n    request_scopes", at + ".roles[0].tenant: want either"},
+		{"tenant name", "tenant: acme}]\n    request_scopes", "tenant: ACME}]\n    request_scopes", at + `.roles[0].tenant: "ACME" is no name`},
+		{"no place", "request_scopes: [{tenant: acme, project: p, env: test, service_account: people}]", "request_scopes: []", at + ".request_scopes: want a rule"},
+		{"place of nothing", "{tenant: acme, project", "{project", at + ".request_scopes[0].tenant: is missing"},
+		{"no project", "project: p, env", "env", at + ".request_scopes[0].project: is missing"},
+		{"no account", ", service_account: people", "", at + ".request_scopes[0].service_account: is missing"},
+		{"env", "env: test", "env: staging", at + `.request_scopes[0].env: "staging" is no environment`},
+		{"places without data", ", data: [api]", "", at + ".request_scopes: are of no use without audiences.data"},
 		{"reach", "access:\n", "access:\n  token: most\n", `access.token: "most" is no reach`},
 		{"field", "client_id", "clientid", "unknown field; did you mean client_id?"},
 	} {

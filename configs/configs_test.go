@@ -119,7 +119,7 @@ func TestDecodeRefuses(t *testing.T) {
 		{"small", good + "worker: {memory_max: 1KiB}\n", "s.yaml:3: worker.memory_max: want 64MiB to 1TiB"},
 		{"overflow", good + "worker: {memory_max: 99999999999TiB}\n", `s.yaml:3: worker.memory_max: "99999999999TiB" is no size such as 64KiB, 32MiB or 1GiB`},
 		{"duration", good + "worker: {idle_timeout: 5}\n", `s.yaml:3: worker.idle_timeout: want a duration such as "30s" or "5m", got "5"`},
-		{"negative", good + "gateway:\n  park: -1s\n  in_flight: 0\n", "s.yaml:4: gateway.park: want 0s to 1m0s\ns.yaml:5: gateway.in_flight: want 1 to 1048576"},
+		{"negative", good + "gateway:\n  rejection_delay: -1s\n  in_flight: 0\n", "s.yaml:4: gateway.rejection_delay: want 0s to 1m0s\ns.yaml:5: gateway.in_flight: want 1 to 1048576"},
 		{"journal", good + "journal: {segment: 1GiB}\n", "s.yaml:3: journal.quota: want room for two segments at least"},
 		{"advertise", good + "cluster: {advertise: here}\n", `s.yaml:3: cluster.advertise: "here" is no address such as node-1.bank.example:8082`},
 		{"advertise space", good + "cluster: {advertise: \"a b:1\"}\n", `s.yaml:3: cluster.advertise: "a b:1" is no address such as node-1.bank.example:8082`},

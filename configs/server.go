@@ -88,19 +88,19 @@ type Worker struct {
 // Gateway caps what one tenant may take of the shared door, so that a neighbour
 // keeps its own share.
 type Gateway struct {
-	Connections          int           `yaml:"connections"`    // client connections
-	InFlight             int           `yaml:"in_flight"`      // requests
-	BufferedBytes        Size          `yaml:"buffered_bytes"` // bytes held on the way
-	MaxBody              Size          `yaml:"max_body"`       // of one request
-	MinBodyRate          Size          `yaml:"min_body_rate"`  // bytes per second
-	HeaderTimeout        time.Duration `yaml:"header_timeout"` // for the whole head
-	WriteTimeout         time.Duration `yaml:"write_timeout"`  // for a client to take a chunk
-	ResponseTimeout      time.Duration `yaml:"answer_timeout"` // longest silence of an upstream
-	RejectionDelay       time.Duration `yaml:"park"`           // how long a refusal is held back
-	MaxDelayedRejections int           `yaml:"parked"`         // refusals held at a time
-	DrainNotice          time.Duration `yaml:"drain_notice"`   // from the end of readiness to the end of service, so that balancers notice
-	DrainTimeout         time.Duration `yaml:"drain_timeout"`  // for running requests on shutdown
-	Origins              []string      `yaml:"origins"`        // web pages that may call the API from a browser; none = no page
+	Connections          int           `yaml:"connections"`            // client connections
+	InFlight             int           `yaml:"in_flight"`              // requests
+	BufferedBytes        Size          `yaml:"buffered_bytes"`         // bytes held on the way
+	MaxBody              Size          `yaml:"max_body"`               // of one request
+	MinBodyRate          Size          `yaml:"min_body_rate"`          // bytes per second
+	HeaderTimeout        time.Duration `yaml:"header_timeout"`         // for the whole head
+	WriteTimeout         time.Duration `yaml:"write_timeout"`          // for a client to take a chunk
+	ResponseTimeout      time.Duration `yaml:"response_timeout"`       // longest silence of an upstream
+	RejectionDelay       time.Duration `yaml:"rejection_delay"`        // how long a refusal is held back
+	MaxDelayedRejections int           `yaml:"max_delayed_rejections"` // refusals held at a time
+	DrainNotice          time.Duration `yaml:"drain_notice"`           // from the end of readiness to the end of service, so that balancers notice
+	DrainTimeout         time.Duration `yaml:"drain_timeout"`          // for running requests on shutdown
+	Origins              []string      `yaml:"origins"`                // web pages that may call the API from a browser; none = no page
 }
 
 // Journal bounds each tenant's journal on disk.

@@ -49,9 +49,9 @@ gateway:                               # what one tenant may take of the shared 
   min_body_rate: 1KiB                  # per second; slower clients are cut
   header_timeout: 5s
   write_timeout: 30s                   # for a client to take a chunk
-  answer_timeout: 15m                  # longest silence of an upstream
-  park: 100ms                          # a refusal over these is held back so long
-  parked: 512
+  response_timeout: 15m                  # longest silence of an upstream
+  rejection_delay: 100ms                          # a refusal over these is held back so long
+  max_delayed_rejections: 512
   drain_notice: 0s                     # with a balancer 10s: from the end of readiness to the end of service
   drain_timeout: 30s
   origins: []                          # web pages that may call the API from a browser, e.g. [https://chat.bank.example]

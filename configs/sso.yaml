@@ -29,6 +29,6 @@ access:
         - {group: fraud-dev, role: power-user, tenant: fraud}
         - {claim: employee_type, value: contractor, role: user, tenant: fraud}
         - {group: ai-users, role: user, tenant_claim: true}   # where the signed tenant claim says
-      places:                          # where requests of people are booked; the first that holds counts
+      request_scopes:                          # where requests of people are booked; the first that holds counts
         - {tenant: fraud, group: fraud-leads, project: scoring, env: test, service_account: people}
         - {tenant_claim: true, project: scoring, env: sandbox, service_account: people}

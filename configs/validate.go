@@ -136,9 +136,9 @@ func (v *validation) gateway(g Gateway) {
 	v.size("gateway.min_body_rate", g.MinBodyRate, 1, 1<<30)
 	v.span("gateway.header_timeout", g.HeaderTimeout, time.Millisecond, time.Minute)
 	v.span("gateway.write_timeout", g.WriteTimeout, time.Millisecond, time.Hour)
-	v.span("gateway.answer_timeout", g.ResponseTimeout, time.Millisecond, 24*time.Hour)
-	v.span("gateway.park", g.RejectionDelay, 0, time.Minute)
-	v.number("gateway.parked", g.MaxDelayedRejections, 0, 1<<20)
+	v.span("gateway.response_timeout", g.ResponseTimeout, time.Millisecond, 24*time.Hour)
+	v.span("gateway.rejection_delay", g.RejectionDelay, 0, time.Minute)
+	v.number("gateway.max_delayed_rejections", g.MaxDelayedRejections, 0, 1<<20)
 	v.span("gateway.drain_notice", g.DrainNotice, 0, 10*time.Minute)
 	v.span("gateway.drain_timeout", g.DrainTimeout, 0, time.Hour)
 	for n, origin := range g.Origins {

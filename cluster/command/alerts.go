@@ -19,14 +19,14 @@ type Alert struct {
 	Tenant    bulkhead.TenantID `json:"tenant"`
 	ID        string            `json:"id"` // hash of what it is about: the same on every node
 	Rule      string            `json:"rule"`
-	Subject   string            `json:"subject"` // whose usage it is, such as "project scoring"
-	Text      string            `json:"text"`    // what was seen, with its numbers
-	At        int64             `json:"at"`      // Unix milliseconds; the state machine sets it
-	ExpiresAt int64             `json:"ends"`    // Unix milliseconds: the end of the tenant's day
+	Subject   string            `json:"subject"`    // whose usage it is, such as "project scoring"
+	Text      string            `json:"text"`       // what was seen, with its numbers
+	At        int64             `json:"at"`         // Unix milliseconds; the state machine sets it
+	ExpiresAt int64             `json:"expires_at"` // Unix milliseconds: the end of the tenant's day
 	Limits    *manifest.Limits  `json:"limits,omitempty"`
 	Sinks     []string          `json:"sinks,omitempty"` // ids of the Watches that must send it
 	Sent      []string          `json:"sent,omitempty"`  // those that have
-	Ack       *AlertAck         `json:"seen,omitempty"`
+	Ack       *AlertAck         `json:"ack,omitempty"`
 }
 
 // DigestRule is the rule of alerts that are no warning but the report of a day.

@@ -10,9 +10,6 @@ import (
 type Apply struct {
 	Upsert []manifest.Object `json:"upsert,omitempty"`
 	Delete []manifest.Ref    `json:"delete,omitempty"`
-	Names  bool              `json:"names,omitempty"`  // routes may have blanks and any letters in their names; feature level 3
-	Books  bool              `json:"books,omitempty"`  // former versions of price books are kept, and books may price providers that do not exist; feature level 3
-	Owners bool              `json:"owners,omitempty"` // the keys of a service account follow its new owner; feature level 3
 }
 
 // CreateKey stores a new API key. The result is the stored Key.
@@ -42,7 +39,7 @@ type Key struct {
 	CreatedBy   string            `json:"created_by,omitempty"`
 	Successor   bulkhead.KeyID    `json:"successor,omitempty"`   // key that replaced this one
 	Predecessor bulkhead.KeyID    `json:"predecessor,omitempty"` // key that this one replaced
-	Imported    bool              `json:"foreign,omitempty"`     // made by another gateway, known by its hash alone: expires within 90 days; feature level 3
+	Imported    bool              `json:"imported,omitempty"`    // made by another gateway, known by its hash alone: expires within 90 days; feature level 3
 	Limits      *manifest.Limits  `json:"limits,omitempty"`      // of the key's own, beside those of its tenant, project, environment and account; feature level 3
 	Suspended   bool              `json:"suspended,omitempty"`   // refused until it is resumed; feature level 3
 }
@@ -84,8 +81,8 @@ type Rekey struct {
 
 // ResealedSecret is a sealed secret before and after.
 type ResealedSecret struct {
-	Old []byte `json:"was"`
-	New []byte `json:"now"`
+	Old []byte `json:"old"`
+	New []byte `json:"new"`
 }
 
 // DataKey is a tenant's sealed data key and the id of the key share that is needed to
@@ -112,4 +109,13 @@ type BeginEpoch struct {
 type CommitReceipts struct {
 	Tenant bulkhead.TenantID // the key of this tenant's epoch must have signed the batch
 	Batch  []byte
+}
+
+// Since returns the highest feature level that any upserted object requires.
+func (c *Apply) Since() uint32 {
+	var level uint32
+	for _, o := range c.Upsert {
+		level = max(level, o.Since())
+	}
+	return level
 }

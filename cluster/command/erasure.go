@@ -83,7 +83,6 @@ type AdvanceErasure struct {
 	Certificate  []byte            `json:"certificate,omitempty"`   // signed note; only in StepCertify
 	ExportLost   bool              `json:"export_lost,omitempty"`   // only in StepExport: no export is possible, the key share is destroyed
 	Waiting      string            `json:"waiting,omitempty"`
-	SumsOnly     bool              `json:"sums_only,omitempty"` // only to enter StepSnapshots: sums by cost centre and provider are all that stays of the usage, and the platform's price books stay as they are; feature level 3
 }
 
 // CancelErasure cancels an erasure that has not reached StepShred yet (erasure_in_progress).
@@ -101,5 +100,4 @@ type SetLegalHold struct {
 	Hold   bool              `json:"hold"`
 	Reason string            `json:"reason"`
 	By     string            `json:"by"`
-	Tell   bool              `json:"tell,omitempty"` // give the tenant's worker a new policy at once; needs feature level 3
 }

@@ -9,7 +9,7 @@ type Node struct {
 	Addr        string            `json:"addr"`                  // host:port at which the other nodes reach its cluster port
 	Version     string            `json:"version,omitempty"`     // version of its build, for people
 	Level       uint32            `json:"level"`                 // newest feature level that its build knows
-	DiskID      string            `json:"receiver"`              // random id of the disk that keeps journal copies; a wiped disk gets a new one
+	DiskID      string            `json:"disk_id"`               // random id of the disk that keeps journal copies; a wiped disk gets a new one
 	Boot        string            `json:"boot,omitempty"`        // random id of the latest start
 	Starts      uint64            `json:"starts,omitempty"`      // number of starts
 	RaftIndex   uint64            `json:"raft_index,omitempty"`  // the node has stored the Raft log at least up to this index
@@ -64,7 +64,7 @@ type StartNode struct {
 	Addr      string            `json:"addr"`
 	Version   string            `json:"version"`
 	Level     uint32            `json:"level"`
-	DiskID    string            `json:"receiver"`
+	DiskID    string            `json:"disk_id"`
 	Boot      string            `json:"boot"`
 	RaftIndex uint64            `json:"raft_index"` // last log index on its disk at the start
 	Capacity  Capacity          `json:"capacity,omitzero"`
@@ -94,7 +94,7 @@ type RemoveNode struct {
 // Replica is one copy of a tenant's journal: its node and the id of the node's disk.
 type Replica struct {
 	Node   string `json:"node"`
-	DiskID string `json:"receiver"`
+	DiskID string `json:"disk_id"`
 }
 
 // Move assigns a tenant to the node To, or to no node if To is empty. It fails if the
@@ -126,7 +126,7 @@ type Assign struct {
 type SetReplicas struct {
 	Tenant    bulkhead.TenantID `json:"tenant"`
 	Epoch     bulkhead.Epoch    `json:"epoch"`
-	OldVoters []Replica         `json:"was,omitempty"` // current voters; needed only if Voters differs from them
+	OldVoters []Replica         `json:"old_voters,omitempty"` // current voters; needed only if Voters differs from them
 	Voters    []Replica         `json:"voters"`
 	Learners  []Replica         `json:"learners,omitempty"` // receive copies but do not count for a majority
 

@@ -14,5 +14,5 @@ type ArchiveReceipts struct {
 	File   string            `json:"file"`  // SHA-256 of the file in hex; "" = the journal dropped them before there were files
 	Size   int64             `json:"size"`  // of the file in bytes
 
-	RegisteredAt int64 `json:"named_at"` // when the file was named, Unix milliseconds
+	RegisteredAt int64 `json:"registered_at"` // when the file was named, Unix milliseconds
 }

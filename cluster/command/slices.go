@@ -21,9 +21,9 @@ type OfferSlices struct {
 type BindSlice struct {
 	Tenant          bulkhead.TenantID `json:"tenant"`
 	Claim           string            `json:"claim"`
-	ClaimGeneration uint64            `json:"asked"` // generation of the claim that this answers; another than the present one is refused
+	ClaimGeneration uint64            `json:"claim_generation"` // generation of the claim that this answers; another than the present one is refused
 	Node            string            `json:"node"`
-	Placement       *gpu.Placement    `json:"place,omitempty"`  // nil = it has none
-	State           string            `json:"state"`            // pending, bound, ready or lost
-	Reason          string            `json:"reason,omitempty"` // of pending and lost: why, and what would cure it
+	Placement       *gpu.Placement    `json:"placement,omitempty"` // nil = it has none
+	State           string            `json:"state"`               // pending, bound, ready or lost
+	Reason          string            `json:"reason,omitempty"`    // of pending and lost: why, and what would cure it
 }

@@ -18,7 +18,7 @@ type ArchiveUsage struct {
 	Last         string            `json:"last"`            // latest day with usage in the file, YYYY-MM-DD
 	First        string            `json:"first"`           // earliest day in the file, YYYY-MM-DD
 	Salt         []byte            `json:"salt"`            // 32 random bytes, without which nobody can open the file; they end with the tenant
-	RegisteredAt int64             `json:"named_at"`        // when the file was named, Unix milliseconds
+	RegisteredAt int64             `json:"registered_at"`   // when the file was named, Unix milliseconds
 	Moved        bool              `json:"moved,omitempty"`
 }
 

@@ -13,10 +13,8 @@ import (
 )
 
 const (
-	trailLen   = 4096     // lines that the state keeps until the first are in a file
-	trailBytes = 16 << 20 // total bytes of these lines
-	maxNote    = 2 << 10  // bytes of a signed checkpoint
-	maxClosed  = 1 << 16  // files that one command names
+	maxNote   = 2 << 10 // bytes of a signed checkpoint
+	maxClosed = 1 << 16 // files that one command names
 )
 
 // AuditLine is one record of the audit trail, as it was written.
@@ -39,9 +37,6 @@ func (r trail) add(l *AuditLine) trail {
 	r.count = l.N
 	r.lines = r.lines.put(indexKey(l.N), l)
 	r.bytes += len(l.Line)
-	for r.closed.len() == 0 && (r.lines.len() > trailLen || r.bytes > trailBytes && r.lines.len() > 1) {
-		r = r.drop()
-	}
 	return r
 }
 
@@ -230,8 +225,8 @@ func (v *View) Anchor(log string) (command.Anchor, bool) {
 func (v *View) AuditCount() uint64 { return v.trail.count }
 
 // AuditSince calls fn for each stored line after the n-th, in order, until fn returns
-// false. The state stores the lines that are in no file yet, those of the newest files, and, as
-// long as there are no files, the last 4096 lines, up to 16 MiB. AuditSince returns false
+// false. The state stores the lines that are not archived yet and those of the newest archive.
+// AuditSince returns false
 // if lines after the n-th are no longer stored, or if there is no n-th line because an
 // older state was restored.
 func (v *View) AuditSince(n uint64, fn func(AuditLine) bool) (whole bool) {

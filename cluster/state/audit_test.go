@@ -28,6 +28,9 @@ func appendAudit(logs ...string) *command.AppendAudit {
 }
 
 // since collects the lines after the n-th.
+// manyLines is a number of audit records that fills several archive files.
+const manyLines = 4096
+
 func since(st *State, n uint64) (lines []AuditLine, whole bool) {
 	whole = st.View().AuditSince(n, func(l AuditLine) bool { lines = append(lines, l); return true })
 	return lines, whole
@@ -138,35 +141,6 @@ func TestAuditRefusesWhatIsNoEvent(t *testing.T) {
 // quoted is a JSON text of n letters.
 func quoted(n int) json.RawMessage { return json.RawMessage(`"` + strings.Repeat("x", n) + `"`) }
 
-func TestAuditTailIsBounded(t *testing.T) {
-	m := newMachine(t)
-	m.must(appendAudit(audit.Platform))
-	v := *m.st.View()
-	put := func(n int, line string) {
-		for range n {
-			v.trail = v.trail.add(&AuditLine{N: v.trail.count + 1, Log: audit.Platform, Seq: v.trail.count + 1, Line: []byte(line)})
-		}
-	}
-	put(trailLen+99, "x")
-	m.st.view.Store(&v)
-	lines, whole := since(m.st, 0)
-	if whole || len(lines) != trailLen || lines[0].N != 101 {
-		t.Errorf("%d lines from %d, whole %v", len(lines), lines[0].N, whole)
-	}
-	if _, whole := since(m.st, 100); !whole {
-		t.Error("none of what was asked for is forgotten")
-	}
-	if _, whole := since(m.st, 99); whole {
-		t.Error("one of what was asked for is forgotten")
-	}
-	put(200, strings.Repeat("x", audit.MaxLine))
-	bytes := 0
-	v.AuditSince(0, func(l AuditLine) bool { bytes += len(l.Line); return true })
-	if bytes > trailBytes || bytes != v.trail.bytes || bytes < trailBytes/2 {
-		t.Errorf("%d bytes are kept, %d are counted", bytes, v.trail.bytes)
-	}
-}
-
 func TestAnchors(t *testing.T) {
 	m := newMachine(t)
 	acme := audit.TenantLog("acme")
@@ -221,19 +195,18 @@ func TestAuditIsClosed(t *testing.T) {
 			t.Errorf("the state has %d records, want %d", got, want)
 		}
 	}
-	for range trailLen/command.MaxAuditEntries + 1 {
+	for range manyLines/command.MaxAuditEntries + 1 {
 		m.must(appendAudit(slices.Repeat([]string{audit.Platform}, command.MaxAuditEntries)...))
 	}
-	kept(trailLen)
-	m.refused("invalid_command", closing(1, 255)) // the next one is in no file, and not here
+	kept(4352) // no record leaves the state before it is archived
 	m.refused("invalid_command", closing(2, 300))
 	m.refused("invalid_command", closing(1, 4353))
 	m.refused("invalid_command", &command.ArchiveAudit{First: 1, Last: 300})
 	m.must(closing(1, 300))
 	m.must(closing(1, 400)) // written again
-	kept(trailLen)
+	kept(4352)
 	m.must(appendAudit(audit.Platform))
-	kept(trailLen + 1)
+	kept(4353)
 	m.refused("invalid_command", closing(402, 500))
 	m.must(closing(401, 4353))
 	kept(4353 - 400)

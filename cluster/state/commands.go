@@ -49,17 +49,17 @@ var commands = [...]commandRow{
 	{26, 1, on((*tx).advanceErasure)},
 	{27, 1, do((*tx).cancelErasure)},
 	{28, 1, do((*tx).setHold)},
-	{29, 2, do((*tx).offerSlices)},
-	{30, 2, on((*tx).bindSlice)},
-	{31, 3, do((*tx).closeUsage)},
-	{32, 3, do((*tx).archiveReceipts)},
-	{33, 3, do((*tx).setAlerts)},
-	{34, 3, do((*tx).correct)},
-	{35, 3, do((*tx).closeAudit)},
-	{36, 3, do((*tx).renewLog)},
-	{37, 3, do((*tx).rekey).repeatable()},
-	{46, 3, do((*tx).shareCosts)},
-	{52, 3, do((*tx).passLaunch)},
+	{29, 1, do((*tx).offerSlices)},
+	{30, 1, on((*tx).bindSlice)},
+	{31, 1, do((*tx).closeUsage)},
+	{32, 1, do((*tx).archiveReceipts)},
+	{33, 1, do((*tx).setAlerts)},
+	{34, 1, do((*tx).correct)},
+	{35, 1, do((*tx).closeAudit)},
+	{36, 1, do((*tx).renewLog)},
+	{37, 1, do((*tx).rekey).repeatable()},
+	{38, 1, do((*tx).shareCosts)},
+	{39, 1, do((*tx).passLaunch)},
 }
 
 // handler holds the functions for one type of command.
@@ -131,26 +131,10 @@ func LevelOf(cmd command.Command) uint32 {
 	if row == nil {
 		return Level() + 1
 	}
-	needed, usesLevel3 := row.since, false
-	switch c := cmd.(type) {
-	case *command.Apply:
-		usesLevel3 = c.Names || c.Books || c.Owners
-		for _, o := range c.Upsert {
-			needed = max(needed, o.Since())
-		}
-	case *command.SetSuspended:
-		usesLevel3 = c.Key != ""
-	case *command.AdvanceErasure:
-		usesLevel3 = c.SumsOnly
-	case *command.CreateKey:
-		usesLevel3 = c.Key.Imported || c.Key.Limits != nil
-	case *command.SetLegalHold:
-		usesLevel3 = c.Tell
+	if c, ok := cmd.(interface{ Since() uint32 }); ok {
+		return max(row.since, c.Since()) // the level also depends on the command's content
 	}
-	if usesLevel3 {
-		return max(needed, 3)
-	}
-	return needed
+	return row.since
 }
 
 // DecodeResult decodes the JSON of a result that Apply returned for cmd. Nodes forward

@@ -124,7 +124,7 @@ func accountObject(tenant, project, name string) manifest.Object {
 func providerObject(tenant, name string) manifest.Object {
 	return manifest.Object{
 		Ref:  manifest.Ref{Kind: manifest.KindProvider, Tenant: bulkhead.TenantID(tenant), Name: name},
-		Spec: &manifest.Provider{Adapter: "echo"},
+		Spec: &manifest.Provider{Adapter: "openai", BaseURL: "https://api.example/v1"},
 	}
 }
 
@@ -182,7 +182,6 @@ func (m *machine) finish(e command.Erasure) command.Erasure {
 			cmd.Certificate = []byte("certificate of " + e.Tenant)
 		}
 		cmd.Next = steps[i+1]
-		cmd.SumsOnly = cmd.Next == command.StepSnapshots
 		e = m.must(cmd).(command.Erasure)
 	}
 	return e

@@ -192,7 +192,7 @@ func jsonOf(t testing.TB, v any) []byte {
 // A result of another node is read or refused.
 func FuzzDecodeResult(f *testing.F) {
 	f.Add(byte(15), []byte(`["acme"]`))
-	f.Add(byte(16), []byte(`{"voters":[{"node":"n1","receiver":"r"}]}`))
+	f.Add(byte(16), []byte(`{"voters":[{"node":"n1","disk_id":"r"}]}`))
 	f.Add(byte(10), []byte(`{"id":"n1","labels":{"a":"b"}}`))
 	f.Fuzz(func(t *testing.T, number byte, raw []byte) {
 		row := rowOfNumber(number)

@@ -97,11 +97,8 @@ func history(t testing.TB) *machine {
 	}
 	m.must(upsert(providerObject("", "main"), bookObject("0.25"), route))
 	route.Name = "Größe 3"
-	m.refused("invalid_manifest", upsert(route))
-	named := upsert(route)
-	named.Names = true
-	m.must(named)
-	m.must(&command.Apply{Delete: refs(route), Names: true})
+	m.must(upsert(route))
+	m.must(remove1(route))
 	m.must(upsert(bookObject("0.50")))
 	m.refused("still_referenced", remove1(providerObject("", "main")))
 	m.refused("invalid_manifest", upsert(accountObject("acme", "nothing", "bot")))
@@ -127,9 +124,7 @@ func history(t testing.TB) *machine {
 	heir.Spec.(*manifest.ServiceAccount).Owner, heir.Revision = "heir@bank.example", 7
 	m.refused("object_changed", upsert(heir))
 	heir.Revision = 1
-	given := upsert(heir)
-	given.Owners = true
-	m.must(given)
+	m.must(upsert(heir))
 	m.must(&command.SetSuspended{Tenant: "acme", Suspended: true})
 	m.must(dataKey("acme", "w"))
 	m.must(wrap(m, "w1"))
@@ -160,10 +155,10 @@ func history(t testing.TB) *machine {
 	m.refused("level_unsupported", &command.SetLevel{Level: 99})
 	for _, id := range []string{"n1", "n2"} {
 		n := m.node(id)
-		n.Level = 3
-		m.must(startOf(n, "boot-level-3-"+id))
+		n.Level = 2
+		m.must(startOf(n, "boot-upgraded-"+id))
 	}
-	m.must(&command.SetLevel{Level: 3})
+	m.must(&command.SetLevel{Level: 2})
 	correction := command.CorrectUsage{
 		Tenant: "acme", Day: "2023-11-14", Provider: "main", Model: "tiny", Kind: "unknown", Amount: bulkhead.TotalOf(7), Currency: "USD",
 		Evidence: strings.Repeat("0f", 32), Reason: "invoice of November", By: "admin", Bound: bulkhead.TotalOf(10),
@@ -172,7 +167,6 @@ func history(t testing.TB) *machine {
 	m.refused("correction_exists", &correction)
 	m.must(remove1(providerObject("acme", "main")))
 	for _, cmd := range []*command.Apply{upsert(bookObject("0.25")), upsert(bookObject("0.50")), remove1(bookObject(""))} {
-		cmd.Books = true
 		m.must(cmd)
 	}
 	odd := func(r *receipt.Receipt) { r.Provider, r.Day, r.Currency = "never", "9999-12-31", "EUR" }
@@ -227,6 +221,9 @@ func TestGolden(t *testing.T) {
 			fmt.Fprintln(&out, strconv.QuoteToASCII(string(raw)))
 		}
 		fmt.Fprintf(&out, "%x\n", sumOf(t, m.st.View()))
+		if err := os.MkdirAll("testdata", 0o755); err != nil {
+			t.Fatal(err)
+		}
 		if err := os.WriteFile(golden(newest), out.Bytes(), 0o644); err != nil {
 			t.Fatal(err)
 		}

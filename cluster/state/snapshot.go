@@ -28,7 +28,7 @@ import (
 // appendLine), because they are many; the rest is JSON.
 const (
 	snapshotMagic   = "BHST"
-	snapshotVersion = 3
+	snapshotVersion = 1
 	snapshotHead    = 36
 	sectionHead     = 9
 	sectionEnd      = 0xff

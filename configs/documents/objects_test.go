@@ -98,8 +98,8 @@ func TestDecodeCore(t *testing.T) {
 
 func TestDecodeRefusesWithLineAndReason(t *testing.T) {
 	tests := []struct{ name, in, want string }{
-		{"no kind", "metadata: {name: a}\n", "x.yaml:1: kind: is missing; one of Tenant, Plugin, Provider, Weights, SliceClaim, Model, Route, Project, ServiceAccount, PriceBook, Policy, Instructions, Watch"},
-		{"later kind", "kind: Webhook\nmetadata: {name: a}\n", `x.yaml:1: kind: "Webhook" is not a kind of this build; one of Tenant, Plugin, Provider, Weights, SliceClaim, Model, Route, Project, ServiceAccount, PriceBook, Policy, Instructions, Watch`},
+		{"no kind", "metadata: {name: a}\n", "x.yaml:1: kind: is missing; one of Tenant, Plugin, Provider, Weights, SliceClaim, Model, Route, Project, ServiceAccount, PriceBook, Policy, Instructions, AlertRule"},
+		{"later kind", "kind: Webhook\nmetadata: {name: a}\n", `x.yaml:1: kind: "Webhook" is not a kind of this build; one of Tenant, Plugin, Provider, Weights, SliceClaim, Model, Route, Project, ServiceAccount, PriceBook, Policy, Instructions, AlertRule`},
 		{"unknown top field", "kind: Tenant\nmetadata: {name: a}\nspecs: {}\nspec: {owner: a@b}\n", "x.yaml:3: specs: unknown field; did you mean spec?"},
 		{"no owner", "kind: Tenant\nmetadata: {name: a}\n", "x.yaml:1: spec.owner: is missing; want the e-mail address of who answers for it\nx.yaml:1: spec.cost_center: is missing; want the cost centre that pays"},
 		{"bad owner", "kind: Tenant\nmetadata: {name: a}\nspec:\n  owner: nobody\n  cost_center: CC-1\n", `x.yaml:4: spec.owner: "nobody" is no e-mail address`},

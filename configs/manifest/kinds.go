@@ -25,7 +25,7 @@ const (
 	KindWeights        Kind = "Weights"
 	KindModel          Kind = "Model"
 	KindInstructions   Kind = "Instructions"
-	KindAlertRule      Kind = "Watch"
+	KindAlertRule      Kind = "AlertRule"
 )
 
 // Scope says to whom the objects of a kind belong.
@@ -67,16 +67,16 @@ var table = []struct {
 	{KindTenant, PlatformScope, 1, (*Tenant)(nil), "A team: the unit of isolation, access and accounting. One that has data is not deleted with its document but by `bulkhead tenant delete`, which says who wanted it and proves that it was done."},
 	{KindPlugin, PlatformScope, 1, (*Plugin)(nil), "An adapter, registered by `bulkhead plugin add`."},
 	{KindProvider, PlatformOrTenantScope, 1, (*Provider)(nil), "An upstream service; without `tenant` it is offered to all."},
-	{KindWeights, PlatformOrTenantScope, 2, (*Weights)(nil), "Files of a language model, registered by `bulkhead weights add`; without `tenant` for all."},
-	{KindSliceClaim, TenantScope, 2, (*SliceClaim)(nil), "A claim to a share of a node, with or without a GPU, for one model server of the tenant."},
-	{KindModel, TenantScope, 2, (*Model)(nil), "A hosted model: a server of the tenant's own on its slice. It is a provider to routes and prices."},
+	{KindWeights, PlatformOrTenantScope, 1, (*Weights)(nil), "Files of a language model, registered by `bulkhead weights add`; without `tenant` for all."},
+	{KindSliceClaim, TenantScope, 1, (*SliceClaim)(nil), "A claim to a share of a node, with or without a GPU, for one model server of the tenant."},
+	{KindModel, TenantScope, 1, (*Model)(nil), "A hosted model: a server of the tenant's own on its slice. It is a provider to routes and prices."},
 	{KindRoute, PlatformOrTenantScope, 1, (*Route)(nil), "Maps what clients name as the model to providers; without `tenant` for all."},
 	{KindProject, TenantScope, 1, (*Project)(nil), "A product of a tenant, with its environments."},
 	{KindServiceAccount, ProjectScope, 1, (*ServiceAccount)(nil), "A bot, pipeline or integration; keys belong to it."},
 	{KindPriceBook, PlatformOrTenantScope, 1, (*PriceBook)(nil), "Prices of models. The books named `default` are in force: that of the platform, and that of a `tenant` for its own providers."},
 	{KindPolicy, PlatformOrTenantScope, 1, (*Policy)(nil), "Narrows what a tenant may do, or, without `tenant`, every tenant. All that apply must hold."},
-	{KindInstructions, ProjectScope, 3, (*Instructions)(nil), "What models are told above everything that clients of a project send. A Policy has `instructions` for a tenant, or for all."},
-	{KindAlertRule, PlatformOrTenantScope, 3, (*AlertRule)(nil), "Sends alerts about unusual usage and near limits; without `tenant` those of every tenant."},
+	{KindInstructions, ProjectScope, 1, (*Instructions)(nil), "What models are told above everything that clients of a project send. A Policy has `instructions` for a tenant, or for all."},
+	{KindAlertRule, PlatformOrTenantScope, 1, (*AlertRule)(nil), "Sends alerts about unusual usage and near limits; without `tenant` those of every tenant."},
 }
 
 // Kinds returns the kinds of this build in the order of their dependence.

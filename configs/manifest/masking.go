@@ -35,7 +35,7 @@ type Masking struct {
 	Words     []string          `json:"words,omitempty" doc:"Words and names, in any case."`
 	Action    string            `json:"action,omitempty" doc:"flag counts the values; mask replaces them before anything leaves the worker, and puts them back into the answer; route sends the request only to providers with hosting: own; block refuses it. Default: mask."`
 	Message   string            `json:"message,omitempty" doc:"What the error says about a request or answer that this blocks, instead of the kind of the value."`
-	Responses string            `json:"answers,omitempty" doc:"flag, mask or block, for values in answers that the request did not have. Default: answers are not looked at."`
+	Responses string            `json:"responses,omitempty" doc:"flag, mask or block, for values in answers that the request did not have. Default: answers are not looked at."`
 }
 
 // profiles are the detectors of each Profile.
@@ -94,7 +94,7 @@ func (m *Masking) check(c *object, field string) {
 		c.add(field+".action", "want flag, mask, route or block")
 	}
 	if !slices.Contains([]string{"", FlagValues, MaskValues, BlockValues}, m.Responses) {
-		c.add(field+".answers", "want flag, mask or block")
+		c.add(field+".responses", "want flag, mask or block")
 	}
 }
 

@@ -24,7 +24,7 @@ func TestMaskingRefusals(t *testing.T) {
 		{manifest.Masking{Patterns: map[string]string{"card": "a"}}, "want a name of its own"},
 		{manifest.Masking{Words: []string{" x"}}, "spec.masking.words[0]"},
 		{manifest.Masking{Profile: "pci", Action: "hide"}, "spec.masking.action"},
-		{manifest.Masking{Profile: "pci", Responses: "route"}, "spec.masking.answers"},
+		{manifest.Masking{Profile: "pci", Responses: "route"}, "spec.masking.responses"},
 		{manifest.Masking{Detectors: []string{"injection"}, Action: "flag"}, ""},
 		{manifest.Masking{Profile: "pci", Message: strings.Repeat("x", 301)}, "spec.masking.message"},
 	} {

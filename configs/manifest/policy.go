@@ -30,20 +30,20 @@ type Policy struct {
 	Limits       *Limits  `json:"limits,omitempty" doc:"Ceilings. Those of tenant, project, environment and service account must all hold; what is not written is not limited."`
 	MaxKeyLife   string   `json:"max_key_life,omitempty" doc:"Duration such as 720h from a key's creation to its end."`
 	PersonalKeys *bool    `json:"personal_keys,omitempty" doc:"false forbids them; true allows nothing."`
-	MaxLatency   string   `json:"max_latency,omitempty" since:"3" doc:"Duration such as 2s from a request's arrival to the end of its answer, as in a Route. The shortest of all holds."`
-	MaxTTFT      string   `json:"max_ttft,omitempty" since:"3" doc:"As max_latency, up to the first event of a stream."`
-	MaxPrompt    *int64   `json:"max_prompt,omitempty" since:"3" doc:"Tokens of one prompt, as the gateway estimates them before a provider counts. A longer one is refused."`
-	Masking      *Masking `json:"masking,omitempty" since:"3" doc:"Personal data and secrets in requests and answers."`
-	Instructions string   `json:"instructions,omitempty" since:"3" doc:"What models are told first. Those of the platform come before those of a tenant, and these before the Instructions of a project."`
-	LogContent   string   `json:"log_content,omitempty" since:"3" doc:"The most that environments may log of texts: none, masked or full."`
-	Labels       *Labels  `json:"labels,omitempty" since:"3" doc:"Say that answers are generated."`
+	MaxLatency   string   `json:"max_latency,omitempty" doc:"Duration such as 2s from a request's arrival to the end of its answer, as in a Route. The shortest of all holds."`
+	MaxTTFT      string   `json:"max_ttft,omitempty" doc:"As max_latency, up to the first event of a stream."`
+	MaxPrompt    *int64   `json:"max_prompt,omitempty" doc:"Tokens of one prompt, as the gateway estimates them before a provider counts. A longer one is refused."`
+	Masking      *Masking `json:"masking,omitempty" doc:"Personal data and secrets in requests and answers."`
+	Instructions string   `json:"instructions,omitempty" doc:"What models are told first. Those of the platform come before those of a tenant, and these before the Instructions of a project."`
+	LogContent   string   `json:"log_content,omitempty" doc:"The most that environments may log of texts: none, masked or full."`
+	Labels       *Labels  `json:"labels,omitempty" doc:"Say that answers are generated."`
 
-	ServiceAccounts  []string       `json:"service_accounts,omitempty" since:"3" doc:"To whose requests it applies; default: all. People have the account that the node's configuration gives their group. Not with fields about keys, limits, tags or the log."`
-	Profile          string         `json:"profile,omitempty" since:"3" doc:"pci, gdpr or kz-data-law: a bundle of masking, logging and labels that holds beside the other fields; see docs/policies.md."`
-	Languages        []string       `json:"languages,omitempty" since:"3" doc:"Codes such as en, ru, kk. A prompt that a heuristic finds to be in another language is refused."`
-	Check            *ExternalCheck `json:"check,omitempty" since:"3" doc:"A service that judges each prompt before a model gets it."`
-	LogRetention     string         `json:"log_retention,omitempty" since:"3" doc:"The longest log_retention of environments, such as 90d."`
-	ContentRetention string         `json:"content_retention,omitempty" since:"3" doc:"The longest content_retention of environments, such as 7d."`
+	ServiceAccounts  []string       `json:"service_accounts,omitempty" doc:"To whose requests it applies; default: all. People have the account that the node's configuration gives their group. Not with fields about keys, limits, tags or the log."`
+	Profile          string         `json:"profile,omitempty" doc:"pci, gdpr or kz-data-law: a bundle of masking, logging and labels that holds beside the other fields; see docs/policies.md."`
+	Languages        []string       `json:"languages,omitempty" doc:"Codes such as en, ru, kk. A prompt that a heuristic finds to be in another language is refused."`
+	Check            *ExternalCheck `json:"check,omitempty" doc:"A service that judges each prompt before a model gets it."`
+	LogRetention     string         `json:"log_retention,omitempty" doc:"The longest log_retention of environments, such as 90d."`
+	ContentRetention string         `json:"content_retention,omitempty" doc:"The longest content_retention of environments, such as 7d."`
 }
 
 // Summary implements Spec.

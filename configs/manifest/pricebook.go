@@ -20,8 +20,8 @@ type PriceBook struct {
 	Currency string  `json:"currency" doc:"ISO 4217 code."`
 	Prices   []Price `json:"prices" doc:"One for each model of each provider; several with different terms."`
 
-	Markups []Markup     `json:"markups,omitempty" since:"3" doc:"What statements add to the cost of usage. Only in the platform's book."`
-	Shared  []SharedCost `json:"shared,omitempty" since:"3" doc:"Costs of the platform's own that tenants share; see bulkhead prices shared. Only in the platform's book."`
+	Markups []Markup     `json:"markups,omitempty" doc:"What statements add to the cost of usage. Only in the platform's book."`
+	Shared  []SharedCost `json:"shared,omitempty" doc:"Costs of the platform's own that tenants share; see bulkhead prices shared. Only in the platform's book."`
 }
 
 // Markup is an amount that a tenant's statement has beside the usage of a month.
@@ -53,21 +53,21 @@ type Price struct {
 	CacheWrite *string `json:"cache_write,omitempty" doc:"Default: input. Decimal, for per tokens."`
 	Reasoning  *string `json:"reasoning,omitempty" doc:"Default: output. Decimal, for per tokens."`
 
-	CacheWriteHour *string `json:"cache_write_hour,omitempty" since:"3" doc:"Prompt tokens cached for an hour. Default: cache_write. Decimal, for per tokens."`
-	AudioInput     *string `json:"audio_input,omitempty" since:"3" doc:"Prompt tokens of sound. Default: input. Decimal, for per tokens."`
-	ImageInput     *string `json:"image_input,omitempty" since:"3" doc:"Prompt tokens of pictures. Default: input. Decimal, for per tokens."`
-	AudioOutput    *string `json:"audio_output,omitempty" since:"3" doc:"Generated tokens of sound. Default: output. Decimal, for per tokens."`
-	ImageOutput    *string `json:"image_output,omitempty" since:"3" doc:"Generated tokens of pictures. Default: output. Decimal, for per tokens."`
-	Images         *string `json:"images,omitempty" since:"3" doc:"Decimal, for one generated picture."`
-	AudioSeconds   *string `json:"audio_seconds,omitempty" since:"3" doc:"Decimal, for one second of sound."`
-	Characters     *string `json:"characters,omitempty" since:"3" doc:"Decimal, for one character that is spoken."`
-	SearchUnits    *string `json:"search_units,omitempty" since:"3" doc:"Decimal, for one search unit of reranking."`
-	WebSearches    *string `json:"web_searches,omitempty" since:"3" doc:"Decimal, for one search in the web that the provider runs."`
+	CacheWriteHour *string `json:"cache_write_hour,omitempty" doc:"Prompt tokens cached for an hour. Default: cache_write. Decimal, for per tokens."`
+	AudioInput     *string `json:"audio_input,omitempty" doc:"Prompt tokens of sound. Default: input. Decimal, for per tokens."`
+	ImageInput     *string `json:"image_input,omitempty" doc:"Prompt tokens of pictures. Default: input. Decimal, for per tokens."`
+	AudioOutput    *string `json:"audio_output,omitempty" doc:"Generated tokens of sound. Default: output. Decimal, for per tokens."`
+	ImageOutput    *string `json:"image_output,omitempty" doc:"Generated tokens of pictures. Default: output. Decimal, for per tokens."`
+	Images         *string `json:"images,omitempty" doc:"Decimal, for one generated picture."`
+	AudioSeconds   *string `json:"audio_seconds,omitempty" doc:"Decimal, for one second of sound."`
+	Characters     *string `json:"characters,omitempty" doc:"Decimal, for one character that is spoken."`
+	SearchUnits    *string `json:"search_units,omitempty" doc:"Decimal, for one search unit of reranking."`
+	WebSearches    *string `json:"web_searches,omitempty" doc:"Decimal, for one search in the web that the provider runs."`
 
-	From  string `json:"from,omitempty" since:"3" doc:"Day such as 2026-03-01, or time such as 2026-03-01T12:00:00Z, from which the price holds, in UTC. Requests that began before have another."`
-	Until string `json:"until,omitempty" since:"3" doc:"As from: the price holds no longer then."`
-	Above int64  `json:"above,omitempty" since:"3" doc:"The price is that of the whole request if its prompt has more tokens than this, cached ones included."`
-	Tier  string `json:"tier,omitempty" since:"3" doc:"The price if the provider says that it served the request in this service tier: batch, fast, flex, priority, scale, or us (Anthropic's inference_geo). One without prices costs as usual."`
+	From  string `json:"from,omitempty" doc:"Day such as 2026-03-01, or time such as 2026-03-01T12:00:00Z, from which the price holds, in UTC. Requests that began before have another."`
+	Until string `json:"until,omitempty" doc:"As from: the price holds no longer then."`
+	Above int64  `json:"above,omitempty" doc:"The price is that of the whole request if its prompt has more tokens than this, cached ones included."`
+	Tier  string `json:"tier,omitempty" doc:"The price if the provider says that it served the request in this service tier: batch, fast, flex, priority, scale, or us (Anthropic's inference_geo). One without prices costs as usual."`
 }
 
 // Summary implements Spec.

@@ -23,11 +23,11 @@ type Environment struct {
 	PersonalKeys     *bool    `json:"personal_keys,omitempty" doc:"Whether people may have keys of their own."`
 	MaxKeyLife       string   `json:"max_key_life,omitempty" doc:"Duration such as 720h from a key's creation to its end."`
 	RequiredTags     []string `json:"required_tags,omitempty" doc:"In addition to the default ones: owner, cost_center, service, feature, user."`
-	LogContent       string   `json:"log_content,omitempty" since:"3" doc:"Texts of requests and answers in the tenant's log: none, masked (without personal data) or full. Default: none."`
-	TraceContent     bool     `json:"trace_content,omitempty" since:"3" doc:"Traces have the texts, too, where the log has them masked. Whoever reads the operator's traces can read them."`
-	LogRetention     string   `json:"log_retention,omitempty" since:"3" doc:"Days such as 90d after which a request leaves the tenant's log. Default: when the journal is full."`
-	ContentRetention string   `json:"content_retention,omitempty" since:"3" doc:"Days such as 7d after which the texts of a request leave the tenant's log. Default: with the request."`
-	Launch           string   `json:"launch,omitempty" since:"3" doc:"required: until the project has passed bulkhead doctor --launch, only keys that end within ten minutes can be made."`
+	LogContent       string   `json:"log_content,omitempty" doc:"Texts of requests and answers in the tenant's log: none, masked (without personal data) or full. Default: none."`
+	TraceContent     bool     `json:"trace_content,omitempty" doc:"Traces have the texts, too, where the log has them masked. Whoever reads the operator's traces can read them."`
+	LogRetention     string   `json:"log_retention,omitempty" doc:"Days such as 90d after which a request leaves the tenant's log. Default: when the journal is full."`
+	ContentRetention string   `json:"content_retention,omitempty" doc:"Days such as 7d after which the texts of a request leave the tenant's log. Default: with the request."`
+	Launch           string   `json:"launch,omitempty" doc:"required: until the project has passed bulkhead doctor --launch, only keys that end within ten minutes can be made."`
 }
 
 // LaunchRequired is the value of Environment.Launch.

@@ -21,24 +21,34 @@ const (
 
 // Provider is an upstream service.
 type Provider struct {
-	Preset       string            `json:"preset,omitempty" since:"3" doc:"A provider of the catalogue, see bulkhead provider presets. What it says is the default of adapter, base_url and options."`
+	Preset       string            `json:"preset,omitempty" doc:"A provider of the catalogue, see bulkhead provider presets. What it says is the default of adapter, base_url and options."`
 	Adapter      string            `json:"adapter,omitempty" doc:"anthropic, bedrock, echo, gemini, openai or the name of a plugin."`
 	Plugin       bool              `json:"plugin,omitempty" doc:"Run the adapter as a plugin process though it is linked in."`
 	BaseURL      string            `json:"base_url,omitempty" doc:"http or https; the adapter echo needs none."`
 	AllowPrivate bool              `json:"allow_private,omitempty" doc:"Allow loopback and private addresses."`
 	Credential   *Credential       `json:"credential,omitempty" doc:"What the provider wants as a credential. The command line reads it and seals it to the cluster."`
-	Auth         string            `json:"auth,omitempty" since:"3" doc:"Kind of credential. aws: ID:SECRET[:TOKEN] or the JSON of aws configure export-credentials, signs requests. google: the JSON of a service account. entra: JSON with tenant_id, client_id and client_secret. certificate: PEM of a client certificate and its key, with a key for the header on a line before if the provider wants one, too. Default: a key. Several keys of one account stand on lines of their own."`
-	Proxy        string            `json:"proxy,omitempty" since:"3" doc:"Forward proxy on the way, by its name in the nodes' configuration, or direct. Default: what that configuration says."`
-	CA           string            `json:"ca,omitempty" since:"3" doc:"PEM certificates that the provider's certificate must come from, in place of the system's."`
-	ServerName   string            `json:"server_name,omitempty" since:"3" doc:"Name in the provider's certificate. Default: the host of base_url."`
+	Auth         string            `json:"auth,omitempty" doc:"Kind of credential. aws: ID:SECRET[:TOKEN] or the JSON of aws configure export-credentials, signs requests. google: the JSON of a service account. entra: JSON with tenant_id, client_id and client_secret. certificate: PEM of a client certificate and its key, with a key for the header on a line before if the provider wants one, too. Default: a key. Several keys of one account stand on lines of their own."`
+	Proxy        string            `json:"proxy,omitempty" doc:"Forward proxy on the way, by its name in the nodes' configuration, or direct. Default: what that configuration says."`
+	CA           string            `json:"ca,omitempty" doc:"PEM certificates that the provider's certificate must come from, in place of the system's."`
+	ServerName   string            `json:"server_name,omitempty" doc:"Name in the provider's certificate. Default: the host of base_url."`
 	Timeout      string            `json:"timeout,omitempty" doc:"Longest time that the provider may send nothing; default 10m for an answer in one piece, 2m for a stream."`
 	Options      map[string]string `json:"options,omitempty" doc:"Options of the adapter."`
-	Models       []string          `json:"models,omitempty" since:"3" doc:"Models of the provider that clients may name without a route."`
-	Hosting      string            `json:"hosting,omitempty" since:"3" doc:"own says that the service is under your own roof: requests that a masking sends to own providers only may go there. Hosted models and the adapter echo always are."`
+	Models       []string          `json:"models,omitempty" doc:"Models of the provider that clients may name without a route."`
+	Hosting      string            `json:"hosting,omitempty" doc:"own says that the service is under your own roof: requests that a masking sends to own providers only may go there. Hosted models and the adapter echo always are."`
 }
 
 // HostingOwn is the Hosting of a provider that belongs to those who run the gateway.
 const HostingOwn = "own"
+
+// SelfHosted reports whether requests to the provider stay within the operator's infrastructure.
+// That is the case if the manifest says "hosting: own", and for the echo adapter, which makes no
+// network call. AllowPrivate has no effect, because vendors offer private endpoints too.
+//
+// Masking and usage reports both use this definition. The state machine records the result in
+// usage rows, so changing it requires a new feature level.
+func (p *Provider) SelfHosted() bool {
+	return p.Hosting == HostingOwn || p.Adapter == "echo"
+}
 
 // The kinds of credentials that are no plain keys, for Provider.Auth.
 const (

@@ -29,11 +29,11 @@ const (
 // stands for every model that begins so and that no longer name fits.
 type Route struct {
 	Targets     []Target          `json:"targets" doc:"Tried in order."`
-	Order       string            `json:"order,omitempty" since:"3" doc:"ordered, as written; weighted, where each target gets its share of the conversations; or fastest, where the one comes first that began to answer soonest of late. Default ordered."`
-	MaxLatency  string            `json:"max_latency,omitempty" since:"3" doc:"Duration such as 2s from a request's arrival to the end of its answer. A request that takes longer is cut with 504. A target not marked fast gets half of the time if one that is comes after it."`
-	MaxTTFT     string            `json:"max_ttft,omitempty" since:"3" doc:"As max_latency, up to the first event of a stream."`
-	Parameters  map[string]string `json:"parameters,omitempty" since:"3" doc:"Fields for requests that lack them, such as reasoning_effort. What is JSON is sent as such, anything else as text."`
-	Permissions map[string]string `json:"permissions,omitempty" since:"3" doc:"allow, strip or refuse, for the tools that the provider would run, by their type (web_search, mcp), for a service_tier that costs more than usual, which prices must then say, for unknown_fields, which no published API has, and for media_urls, which cannot be stripped. Default: web_search, web_fetch, image_generation and those unknown_fields are stripped that hold an address or speak of models, tools or tiers; other unknown_fields pass, other tools are refused; media_urls are allowed unless the provider has allow_private."`
+	Order       string            `json:"order,omitempty" doc:"ordered, as written; weighted, where each target gets its share of the conversations; or fastest, where the one comes first that began to answer soonest of late. Default ordered."`
+	MaxLatency  string            `json:"max_latency,omitempty" doc:"Duration such as 2s from a request's arrival to the end of its answer. A request that takes longer is cut with 504. A target not marked fast gets half of the time if one that is comes after it."`
+	MaxTTFT     string            `json:"max_ttft,omitempty" doc:"As max_latency, up to the first event of a stream."`
+	Parameters  map[string]string `json:"parameters,omitempty" doc:"Fields for requests that lack them, such as reasoning_effort. What is JSON is sent as such, anything else as text."`
+	Permissions map[string]string `json:"permissions,omitempty" doc:"allow, strip or refuse, for the tools that the provider would run, by their type (web_search, mcp), for a service_tier that costs more than usual, which prices must then say, for unknown_fields, which no published API has, and for media_urls, which cannot be stripped. Default: web_search, web_fetch, image_generation and those unknown_fields are stripped that hold an address or speak of models, tools or tiers; other unknown_fields pass, other tools are refused; media_urls are allowed unless the provider has allow_private."`
 }
 
 // Target is one provider's model.
@@ -42,9 +42,9 @@ type Target struct {
 	Model       string   `json:"model" doc:"The provider's model. In a route whose name ends in a star, a star here is what that one stands for."`
 	MaxOutput   int64    `json:"max_output,omitempty" doc:"The most output tokens that the model generates for one answer; default 16384. Under a limit of tokens or money, a request is told to stay below what is left only if that is less."`
 	Context     int64    `json:"context,omitempty" doc:"The model's context window in tokens. If the provider reports more, the report is not believed. A longer prompt goes to a target with a larger one; default unknown."`
-	Weight      int64    `json:"weight,omitempty" since:"3" doc:"Share of the conversations if the order is weighted; default 1."`
-	Fast        bool     `json:"fast,omitempty" since:"3" doc:"Answers soon: takes over what another target did not answer within max_latency or max_ttft."`
-	Unsupported []string `json:"lacks,omitempty" since:"3" doc:"What the model cannot do: tools, vision. Requests that need it go to other targets."`
+	Weight      int64    `json:"weight,omitempty" doc:"Share of the conversations if the order is weighted; default 1."`
+	Fast        bool     `json:"fast,omitempty" doc:"Answers soon: takes over what another target did not answer within max_latency or max_ttft."`
+	Unsupported []string `json:"unsupported,omitempty" doc:"What the model cannot do: tools, vision. Requests that need it go to other targets."`
 }
 
 // MatchesModel reports whether a route, or an entry of a list of models, with the given name is
@@ -80,7 +80,7 @@ func (r *Route) check(c *object) {
 		c.name(field+".model", t.Model, bulkhead.ValidUpstreamModel, "want the provider's model name")
 		c.tokens(field+".max_output", t.MaxOutput)
 		c.tokens(field+".context", t.Context)
-		c.oneOf(field+".lacks", t.Unsupported, []string{"tools", "vision"}, "is nothing that a model may lack")
+		c.oneOf(field+".unsupported", t.Unsupported, []string{"tools", "vision"}, "is nothing that a model may lack")
 		if t.Weight < 0 || t.Weight > maxWeight {
 			c.add(field+".weight", fmt.Sprintf("want 0 to %d", maxWeight))
 		}

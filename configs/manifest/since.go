@@ -10,9 +10,6 @@ import (
 // kind says so in its `since` tag.
 func (o Object) Since() uint32 {
 	newest := o.Kind.Since()
-	if o.Kind == KindPriceBook && o.Tenant != "" || o.Revision != 0 {
-		newest = 3
-	}
 	if o.Spec != nil {
 		newest = max(newest, sinceOf(reflect.ValueOf(o.Spec)))
 	}

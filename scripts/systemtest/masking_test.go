@@ -17,7 +17,7 @@ func (b *bench) masking(n *node) error {
 	tenants := []struct {
 		name, masking, key string
 		runs               []result
-	}{{name: "unmasked"}, {name: "prompts", masking: "action: mask"}, {name: "answers-too", masking: "answers: mask"}}
+	}{{name: "unmasked"}, {name: "prompts", masking: "action: mask"}, {name: "answers-too", masking: "responses: mask"}}
 	for i, t := range tenants {
 		var err error
 		if tenants[i].key, err = n.tenant(t.name, b.mockURL+"/v1", everything); err != nil {

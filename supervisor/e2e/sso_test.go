@@ -23,7 +23,7 @@ func accessOf(issuer, rules string) string {
       audiences: {admin: [%[2]s], data: [%s]}
       roles:
 %s
-      places:
+      request_scopes:
         - {tenant: fraud, project: app, env: test, service_account: bot}
 `, issuer, AdminClient, DataClient, rules)
 }

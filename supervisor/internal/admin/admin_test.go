@@ -305,7 +305,7 @@ func TestApplyRefusesAsAWhole(t *testing.T) {
 		{"credential of another tenant", moved, "Provider acme/main: spec.credential"},
 		{"open credential", open, "is not sealed to this cluster"},
 		{"negative", negative, "must not be negative"},
-		{"private watch", f.objects(desired + "---\nkind: Watch\nmetadata: {name: w}\nspec: {format: alertmanager, url: \"http://10.0.0.1:9093\"}\n"), "Watch w: spec.url"},
+		{"private watch", f.objects(desired + "---\nkind: AlertRule\nmetadata: {name: w}\nspec: {format: alertmanager, url: \"http://10.0.0.1:9093\"}\n"), "AlertRule w: spec.url"},
 		{"twice", append(f.objects(desired), f.objects(desired)[0]), "stands twice in the set"},
 	}
 	for _, tt := range tests {

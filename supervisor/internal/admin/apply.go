@@ -9,7 +9,6 @@ import (
 	"maps"
 	"net/http"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/bulkhead-ai/bulkhead"
@@ -235,14 +234,13 @@ func (a *API) apply(ctx context.Context, in *applyInput) (*reply[wire.Applied], 
 	if in.plan.Empty() {
 		return out, nil
 	}
-	cmd := &command.Apply{Delete: in.plan.Pruned, Books: a.atLevel3(), Owners: a.atLevel3()}
+	cmd := &command.Apply{Delete: in.plan.Pruned}
 	for _, o := range in.desired {
 		if !slices.Contains(in.plan.Unchanged, o.Ref) {
 			cmd.Upsert = append(cmd.Upsert, o)
 		}
 	}
 	touched := slices.Concat(in.plan.Created, in.plan.Updated, in.plan.Pruned)
-	cmd.Names = slices.ContainsFunc(touched, freelyNamed)
 	now := a.cfg.Cluster.State().View()
 	after, err := now.DryRun(cmd)
 	if err != nil {
@@ -290,19 +288,8 @@ func (a *API) deleteObject(ctx context.Context, in *deleteInput) (*struct{}, err
 	if err != nil {
 		return nil, err
 	}
-	_, err = a.propose(ctx, "delete "+string(ref.Kind), in.op(), &command.Apply{Delete: []manifest.Ref{ref}, Names: freelyNamed(ref), Books: a.atLevel3()}, a.tenantsOf([]manifest.Ref{ref})...)
+	_, err = a.propose(ctx, "delete "+string(ref.Kind), in.op(), &command.Apply{Delete: []manifest.Ref{ref}}, a.tenantsOf([]manifest.Ref{ref})...)
 	return nil, err
-}
-
-// atLevel3 reports whether commands may use feature level 3. On a node without a cluster they always may.
-func (a *API) atLevel3() bool {
-	c, clustered := a.cfg.Cluster.State().View().Cluster()
-	return !clustered || c.Level >= 3
-}
-
-// freelyNamed reports whether ref has a name that only nodes of feature level 3 take.
-func freelyNamed(ref manifest.Ref) bool {
-	return strings.ContainsFunc(ref.Name, func(r rune) bool { return r <= ' ' || r >= 0x7f })
 }
 
 // placesOf returns the tenants to which refs belong, sorted and without duplicates.

@@ -132,7 +132,7 @@ func (a *API) aboutHold(_ context.Context, in *tenantBodyInput[wire.HoldTenant])
 
 func (a *API) holdTenant(ctx context.Context, in *tenantBodyInput[wire.HoldTenant]) (*reply[wire.ErasureStatus], error) {
 	id := bulkhead.TenantID(in.Tenant)
-	cmd := &command.SetLegalHold{Tenant: id, Tell: a.atLevel3(), Hold: in.Body.Hold, Reason: callerOf(ctx).reason, By: byline(principalOf(ctx))}
+	cmd := &command.SetLegalHold{Tenant: id, Hold: in.Body.Hold, Reason: callerOf(ctx).reason, By: byline(principalOf(ctx))}
 	if _, err := a.cfg.Cluster.ProposeID(ctx, in.op(), cmd); err != nil {
 		return nil, a.fail("hold tenant", err)
 	}

@@ -86,8 +86,8 @@ var matrix = []cell{
 	{"test-watch", "POST", "/watches/none/test?tenant=acme", "", 404, "write", "tenant/acme", "XXDXXDDHH"},
 	{"test-watch", "POST", "/watches/none/test", "", 404, "write", "platform", "XXDDDDDDD"},
 	{"ack-alert", "POST", "/tenants/acme/alerts/none/ack", "", 404, "write", "tenant/acme", "XXDXXDDHH"},
-	{"apply", "POST", "/apply", object("Watch", "new", `"format":"slack","url":"https://hooks.example/x"`), 200, "write", "tenant/acme", "AADADDDHH"},
-	{"apply", "POST", "/apply", object("Watch", "new", `"format":"slack","url":"https://hooks.example/x","allow_private":true`), 200, "write", "tenant/acme", "AADDDDDHH"},
+	{"apply", "POST", "/apply", object("AlertRule", "new", `"format":"slack","url":"https://hooks.example/x"`), 200, "write", "tenant/acme", "AADADDDHH"},
+	{"apply", "POST", "/apply", object("AlertRule", "new", `"format":"slack","url":"https://hooks.example/x","allow_private":true`), 200, "write", "tenant/acme", "AADDDDDHH"},
 	{"logs", "GET", "/logs?tenant=acme", "", 200, "read", "tenant/acme", "ADDADDDHH"},
 	{"logs", "GET", "/logs?tenant=acme&grep=falcon", "", 200, "read", "tenant/acme", "ADDADDDHH"},
 	{"logs", "GET", "/logs?tenant=acme&env=prod", "", 200, "read", "tenant/acme", "ADDADDDHH"},
@@ -150,7 +150,7 @@ const recipient = "age1ql3z7hjy54pw3hyww5ayyfg7zqgvc7w3j2elw8zmrj2kg5sfn9aqmcac8
 
 func object(kind, name, spec string) string {
 	field := map[string]string{"Project": "project_spec", "ServiceAccount": "service_account_spec", "Route": "route_spec", "Provider": "provider_spec",
-		"SliceClaim": "slice_claim_spec", "Model": "model_spec", "Watch": "watch_spec"}[kind]
+		"SliceClaim": "slice_claim_spec", "Model": "model_spec", "AlertRule": "alert_rule_spec"}[kind]
 	project := ""
 	if kind == "ServiceAccount" {
 		project = `"project":"web",`

@@ -48,5 +48,5 @@ func TestMoneyIsOfWhatOneMaySee(t *testing.T) {
 	const ack = "/tenants/acme/alerts/abababababababab/ack"
 	o.must(403, nil, "owner", "POST", ack, nil, wire.HeaderReason, "seen")
 	o.must(204, nil, "padmin", "POST", ack, nil, wire.HeaderReason, "seen")
-	o.must(403, nil, "owner", "POST", "/apply", wire.Apply{Objects: o.objects("kind: Watch\nmetadata: {name: w, tenant: acme}\nspec: {format: slack, url: \"http://10.0.0.1\", allow_private: true}\n")})
+	o.must(403, nil, "owner", "POST", "/apply", wire.Apply{Objects: o.objects("kind: AlertRule\nmetadata: {name: w, tenant: acme}\nspec: {format: slack, url: \"http://10.0.0.1\", allow_private: true}\n")})
 }

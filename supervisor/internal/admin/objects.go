@@ -49,10 +49,8 @@ func (a *API) listObjects(ctx context.Context, in *selectInput) (*reply[wire.Obj
 		}
 		ofTenant := in.Tenant == "" || string(o.Tenant) == in.Tenant || o.Kind == manifest.KindTenant && o.Name == in.Tenant
 		if ofTenant && (kind == "" || o.Kind == kind) && (in.Project == "" || o.Project == in.Project) && (in.Name == "" || o.Name == in.Name) {
-			if a.atLevel3() {
-				_, meta, _ := v.Object(o.Ref)
-				o.Revision = meta.Generation
-			}
+			_, meta, _ := v.Object(o.Ref)
+			o.Revision = meta.Generation
 			out.Body.Objects = append(out.Body.Objects, withoutSecrets(o))
 		}
 	}

@@ -103,7 +103,7 @@ func (a *API) storePlugin(body io.Reader) (p manifest.Plugin, err error) {
 
 func (a *API) removePlugin(ctx context.Context, in *pluginInput) (*struct{}, error) {
 	ref := manifest.Ref{Kind: manifest.KindPlugin, Name: in.Name}
-	_, err := a.propose(ctx, "remove plugin", in.op(), &command.Apply{Delete: []manifest.Ref{ref}, Books: a.atLevel3()}, a.cfg.Cluster.State().View().Tenants()...)
+	_, err := a.propose(ctx, "remove plugin", in.op(), &command.Apply{Delete: []manifest.Ref{ref}}, a.cfg.Cluster.State().View().Tenants()...)
 	return nil, err
 }
 

@@ -165,7 +165,7 @@ func TestApplyRefusesWithFileAndLine(t *testing.T) {
 		{"unrouted", "models: [fast]", "models: [slow]", `acme.yaml:7: spec.environments.prod.models[0]: no route "slow" for tenant "acme" or for all`},
 		{"unset", "env: UPSTREAM_KEY", "env: UNSET_KEY", "acme.yaml:18: spec.credential: environment variable UNSET_KEY is empty or not set"},
 		{"no file", "env: UPSTREAM_KEY", "file: /nonexistent/key", "acme.yaml:18: spec.credential: open /nonexistent/key: no such file or directory"},
-		{"weak secret", "---\n", "---\nkind: Watch\nmetadata: {name: w}\nspec: {format: webhook, url: \"https://a.example\", credential: {env: UPSTREAM_KEY}}\n---\n", "spec.credential: is no secret of Standard Webhooks: want whsec_"},
+		{"weak secret", "---\n", "---\nkind: AlertRule\nmetadata: {name: w}\nspec: {format: webhook, url: \"https://a.example\", credential: {env: UPSTREAM_KEY}}\n---\n", "spec.credential: is no secret of Standard Webhooks: want whsec_"},
 	}
 	for _, tt := range tests {
 		path := s.file("acme.yaml", strings.Replace(desired, tt.from, tt.to, 1))

@@ -180,4 +180,4 @@ var providerChecks = [...]struct{ name, more, wants, otherwise, refused string }
 		"without a call of the tool." + noTools, noTools},
 }
 
-const noTools = " If its server cannot be told to allow tools, write lacks: [tools] at the targets of its routes."
+const noTools = " If its server cannot be told to allow tools, write unsupported: [tools] at the targets of its routes."

@@ -117,9 +117,6 @@ func (w *Monitor) Run(ctx context.Context) {
 // error names the tenants whose alerts could not be stored.
 func (w *Monitor) Evaluate(ctx context.Context, now time.Time) error {
 	view := w.cfg.Cluster.State().View()
-	if c, clustered := view.Cluster(); clustered && c.Level < 3 {
-		return nil // an older build could not follow
-	}
 	var mu sync.Mutex
 	var all []error
 	next := map[bulkhead.TenantID]look{}

@@ -126,9 +126,6 @@ func (a *Archive) Run(ctx context.Context) {
 // then, once enough nodes have it, the rows leave the state.
 func (a *Archive) ClosePeriods(ctx context.Context, now time.Time) error {
 	view := a.cfg.Cluster.State().View()
-	if c, clustered := view.Cluster(); clustered && c.Level < 3 {
-		return nil // an older build could not follow
-	}
 	held := a.cfg.ReplicationCheck(ctx)
 	var errs []error
 	for _, id := range view.Tenants() {

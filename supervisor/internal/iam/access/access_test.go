@@ -134,7 +134,7 @@ func TestDecide(t *testing.T) {
 
 func TestWrites(t *testing.T) {
 	for _, kind := range manifest.Kinds() {
-		own := slices.Contains([]manifest.Kind{"Project", "ServiceAccount", "Provider", "Route", "Policy", "Model", "PriceBook", "Watch", "Instructions"}, kind)
+		own := slices.Contains([]manifest.Kind{"Project", "ServiceAccount", "Provider", "Route", "Policy", "Model", "PriceBook", "AlertRule", "Instructions"}, kind)
 		for role, want := range map[access.Role]bool{
 			access.PlatformAdmin: true, access.Owner: own, access.PowerUser: kind == "ServiceAccount", access.User: false, access.Auditor: false, "": false,
 		} {

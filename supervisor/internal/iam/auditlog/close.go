@@ -21,7 +21,6 @@ const (
 	closeEvery  = 250 * time.Millisecond
 	fileRecords = 1024
 	fileBytes   = 4 << 20
-	mostOwn     = 3 * fileRecords  // records behind this node's files; the state forgets all but 4096 then
 	reported    = 10 * time.Second // after which the nodes have said which files they lack
 )
 
@@ -41,26 +40,22 @@ func (s *Store) runClosing(ctx context.Context) {
 	}
 }
 
-// close closes the records that are in no file yet, if they are enough for one. In a cluster whose
-// state cannot name files yet, each node keeps its own.
+// close moves the records that are not archived yet into a file, if there are enough of them.
 func (s *Store) close(ctx context.Context) error {
 	view := s.cfg.View()
-	closed := view.AuditArchives()
-	if len(closed) == 0 {
-		return s.closeOwn(ctx, view)
-	}
-	if len(closed) > 1 {
-		s.dropOwn()
-	}
-	last := &closed[len(closed)-1]
 	if !s.cfg.IsLeader() {
 		s.named = time.Now() // by another node, maybe
+	}
+	last := &command.ArchiveAudit{First: 1}
+	closed := view.AuditArchives()
+	if len(closed) > 0 {
+		last = &closed[len(closed)-1]
 	}
 	if !full(view, last.Last) || time.Since(s.named) < reported {
 		return nil
 	}
 	next, here := s.again(view, last), s.has(last)
-	if here || next == nil {
+	if len(closed) > 0 && (here || next == nil) {
 		records, _ := view.AuditRetained()
 		if (here || records < mostKept/2) && !s.cfg.IsReplicated(ctx, last.Files) {
 			return nil // their records must stay in the state, unless only that can be the end of it
@@ -78,9 +73,6 @@ func (s *Store) close(ctx context.Context) error {
 // may be lost with the node that wrote them. It returns nil if this node lacks some of the records.
 func (s *Store) again(view *state.View, last *command.ArchiveAudit) *command.ArchiveAudit {
 	next := &command.ArchiveAudit{First: last.First, Last: last.First - 1}
-	if own := s.keptOwn(); last.First == 1 && own != nil && s.whole() && s.has(own) {
-		next = own
-	}
 	if whole := view.AuditSince(next.Last, func(state.AuditLine) bool { return false }); !whole {
 		return nil
 	}
@@ -89,6 +81,9 @@ func (s *Store) again(view *state.View, last *command.ArchiveAudit) *command.Arc
 
 // full reports whether the records after the one with number last are enough for a file.
 func full(view *state.View, last uint64) bool {
+	if overRetentionLimit(view) {
+		return view.AuditCount() > last
+	}
 	_, size := view.AuditRetained()
 	return view.AuditCount() >= last+fileRecords || size > 2*fileBytes && view.AuditCount() >= last+fileRecords/16
 }
@@ -147,47 +142,8 @@ func (s *Store) put(files []command.AuditFile, buf *bytes.Buffer) ([]command.Aud
 	return append(slices.Clip(files), command.AuditFile{SHA256: digest, Size: size}), nil
 }
 
-// closeOwn adds a file to those of this node. Once every node can read them in the state, the leader
-// has them named there, or another node if the leader's are damaged.
-func (s *Store) closeOwn(ctx context.Context, view *state.View) error {
-	own, whole := s.keptOwn(), s.whole()
-	if s.cfg.IsCurrent() && (own == nil || own.Last > view.AuditCount()) { // the state was put back
-		var err error
-		if own, err = s.adopt(view); err == nil {
-			own, err = s.extend(view, own) // before the state forgets the next one
-		}
-		if err != nil {
-			return err
-		}
-		return s.keepOwn(own)
-	}
-	if own == nil {
-		return nil
-	}
-	c, clustered := view.Cluster()
-	shared, behind := !clustered || c.Level >= 3, own.Last
-	if shared && !s.cfg.IsLeader() {
-		behind += fileRecords // the leader is about to name its own
-	}
-	if full(view, behind) {
-		next, err := s.extend(view, own)
-		if err != nil {
-			return err
-		}
-		return s.keepOwn(next)
-	}
-	if own.Last == 0 || !shared {
-		s.since = time.Now()
-		return nil
-	}
-	turn := 10*time.Minute + s.jitter
-	if whole && s.cfg.IsLeader() {
-		turn = 0
-	} else if !whole {
-		turn = 2 * time.Hour
-	}
-	if time.Since(s.since) < turn {
-		return nil
-	}
-	return s.propose(ctx, own)
+// overRetentionLimit reports whether the cluster state holds too many audit records to accept more.
+func overRetentionLimit(view *state.View) bool {
+	records, size := view.AuditRetained()
+	return records > mostKept || size > mostKeptBytes
 }

@@ -15,7 +15,7 @@
 // Retention: nothing is ever deleted. That meets the requirement of twelve months,
 // three of them at hand.
 //
-// Restoring a backup keeps the current trail (state.KeepTrail).
+// Restoring a backup keeps the current audit log (see state.State.PreserveOnRestore).
 //
 // Not guaranteed: that the trail is complete if a new cluster is created from a backup
 // without the folder of the files. Verify fails until they are back. Whoever has the
@@ -24,7 +24,5 @@
 //
 // The files are named by their SHA-256 (blob.Store). Each has some 1,000 records of all
 // logs, one per line, as in cluster/audit, after the signed checkpoints that are about
-// them. As long as a cluster has nodes of a build that does not know them (feature level
-// 2), each node keeps files of its own and names them in own.json. The folders platform
-// and tenant-NAME have what that build has written; see adopt.
+// them.
 package auditlog

@@ -10,9 +10,7 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
-	"math/rand/v2"
 	"os"
-	"sync"
 	"sync/atomic"
 	"time"
 
@@ -32,7 +30,7 @@ type BlobStore interface {
 
 // StoreConfig configures a Store. All fields but Log are required.
 type StoreConfig struct {
-	Dir          string    // of Files; older builds have left their segments there
+	Dir          string    // of Files
 	Files        BlobStore // that Closed returns
 	Proposer     Proposer
 	View         func() *state.View                                        // of the applied state
@@ -59,17 +57,11 @@ type Store struct {
 	key  note.Verifier
 	wake chan struct{} // has a value when the trail must be checked
 
-	named  time.Time     // when this node last had files named
-	since  time.Time     // when the state could name files
-	jitter time.Duration // so that two nodes do not do the leader's work at once
+	named time.Time // when this node last had files named
 
 	told    map[string]uint64 // by log: the first damaged record that an event names
 	damaged atomic.Int64      // logs that did not hold at the last check
 	checked atomic.Bool       // all logs, since the start
-
-	mu   sync.Mutex
-	own  *command.ArchiveAudit // this node's files, until the state names files; nil: see adopt
-	tidy bool                  // see dropOwn
 }
 
 // OpenStore returns a Store. It becomes active with Run.
@@ -84,8 +76,7 @@ func OpenStore(cfg StoreConfig) (*Store, error) {
 	if cfg.Log == nil {
 		cfg.Log = zap.NewNop()
 	}
-	s := &Store{cfg: cfg, key: key, wake: make(chan struct{}, 1), told: map[string]uint64{}, since: time.Now(), jitter: rand.N(10 * time.Minute)}
-	return s, s.loadOwn()
+	return &Store{cfg: cfg, key: key, wake: make(chan struct{}, 1), told: map[string]uint64{}}, nil
 }
 
 // Key returns the public key that verifies checkpoints and exports.
@@ -108,17 +99,15 @@ func (s *Store) rouse() {
 // Ready implements Keeper.
 func (s *Store) Ready() error {
 	now := s.now()
-	records, size := now.AuditRetained()
-	named := len(now.AuditArchives()) > 0
 	info, err := os.Stat(s.cfg.Dir)
 	switch {
 	case err != nil:
 		return fmt.Errorf("folder of the audit trail: %w", err)
 	case !info.IsDir():
 		return fmt.Errorf("folder of the audit trail: %s is none", s.cfg.Dir)
-	case !named && s.keptOwn() == nil:
-		return errors.New("the audit trail of an older build is still being read")
-	case records > mostKept || size > mostKeptBytes || !named && now.AuditCount() > now.last+mostOwn:
+	case overRetentionLimit(now.View) && now.AuditCount() > now.last:
+		// If every record is archived, one more is accepted: only the next archive removes the
+		// records of the previous one from the state.
 		return errors.New("the latest records of the audit trail are in no file yet")
 	}
 	return nil
@@ -135,12 +124,8 @@ type moment struct {
 }
 
 func (s *Store) now() moment {
-	own := s.keptOwn()
 	m := moment{View: s.cfg.View()}
 	closed := m.AuditArchives()
-	if len(closed) == 0 && own != nil {
-		closed = append(closed, *own)
-	}
 	for i := range closed {
 		m.files, m.last = append(m.files, closed[i].Files...), closed[i].Last
 	}

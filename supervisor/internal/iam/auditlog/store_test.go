@@ -3,9 +3,7 @@ package auditlog
 import (
 	"bytes"
 	"context"
-	"encoding/json"
 	"errors"
-	"fmt"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -15,8 +13,6 @@ import (
 	"time"
 
 	"github.com/bulkhead-ai/bulkhead/cluster/audit"
-	"github.com/bulkhead-ai/bulkhead/cluster/command"
-	"github.com/bulkhead-ai/bulkhead/cluster/state"
 )
 
 const acme = "tenant/acme"
@@ -212,144 +208,26 @@ func TestAStoreThatCannotWriteRefuses(t *testing.T) {
 func TestAStoreThatIsBehindRefuses(t *testing.T) {
 	c := newCluster()
 	s := newPlace(t, c).open(t)
-	c.put(t, audit.Platform, mostOwn)
+	c.put(t, audit.Platform, mostKept)
 	if err := s.Ready(); err != nil {
 		t.Fatal(err)
 	}
 	c.put(t, audit.Platform, 1)
 	if err := s.Ready(); err == nil {
-		t.Fatal("the state may forget what no file has")
+		t.Fatal("the state may grow without end")
 	}
 	s.checked.Store(true)
 	steps(t, s, 2)
 	if err := s.Ready(); err != nil {
 		t.Fatal(err)
 	}
+	c.put(t, audit.Platform, 1)
+	steps(t, s, 2)
+	if n, _ := c.View().AuditRetained(); n != 1 {
+		t.Fatalf("the state has %d records after the second archive, want 1", n)
+	}
 	c.put(t, audit.Platform, mostKept)
 	if err := s.Ready(); err == nil {
 		t.Fatal("the state may grow without end")
-	}
-}
-
-// older writes a log as older builds did: in segments, with the checkpoints beside them.
-func older(t *testing.T, p *place, log string) {
-	t.Helper()
-	dir := filepath.Join(p.dir, strings.Replace(log, "/", "-", 1))
-	if err := os.MkdirAll(dir, 0o700); err != nil {
-		t.Fatal(err)
-	}
-	var all []byte
-	p.cluster.View().AuditSince(0, func(l state.AuditLine) bool {
-		if l.Log == log {
-			all = append(append(all, l.Line...), '\n')
-		}
-		return true
-	})
-	half := bytes.LastIndexByte(all[:len(all)/2], '\n') + 1
-	first, err := audit.ReadRecord(all[half : half+bytes.IndexByte(all[half:], '\n')])
-	if err != nil {
-		t.Fatal(err)
-	}
-	a, _ := p.cluster.View().Anchor(log)
-	note, err := json.Marshal(map[string]any{"size": a.Size, "note": string(a.Note)})
-	if err != nil {
-		t.Fatal(err)
-	}
-	for name, content := range map[string][]byte{
-		"00000000000000000001.ndjson": all[:half], fmt.Sprintf("%020d.ndjson", first.Seq): all[half:],
-		"checkpoints.ndjson": append(note, '\n'),
-	} {
-		if err := os.WriteFile(filepath.Join(dir, name), content, 0o600); err != nil {
-			t.Fatal(err)
-		}
-	}
-}
-
-// TestRecordsOfOlderBuildsStay: what the state has forgotten comes from the segments of the build
-// before; each node keeps files of its own until the state can name them.
-func TestRecordsOfOlderBuildsStay(t *testing.T) {
-	c := newCluster()
-	p := newPlace(t, c)
-	n := command.Node{ID: "n1", Addr: "n1.example:8082", Version: "v1", Level: 2, DiskID: "disk-1", Boot: "boot-1"}
-	c.must(t, &command.InitCluster{ID: "c1", CACert: []byte("cert"), CAKey: []byte("sealed"), Node: n})
-	c.put(t, acme, 1500)
-	c.put(t, audit.Platform, 1500)
-	p.anchor(t)
-	older(t, p, acme)
-	older(t, p, audit.Platform)
-	c.put(t, acme, 2000)
-	s := p.open(t)
-	if s.Ready() == nil {
-		t.Error("ready before the old records were read")
-	}
-	steps(t, s, 1)
-	c.put(t, acme, 1) // and the state forgets one
-	for range 5 {
-		c.put(t, acme, 1000)
-		steps(t, s, 1)
-	}
-	if n := len(c.View().AuditArchives()); n != 0 {
-		t.Fatal("files were named that an older node does not know")
-	}
-	mustHold(t, s, audit.Platform, 1500)
-	s = p.open(t) // and after a restart
-	if r := mustHold(t, s, acme, 8501); r.Checkpoints < 2 {
-		t.Errorf("the old checkpoints are gone: %+v", r)
-	}
-	c.must(t, &command.StartNode{ID: n.ID, Addr: n.Addr, Version: "v2", Level: 3, DiskID: n.DiskID, Boot: "boot-2", RaftIndex: 1})
-	c.must(t, &command.SetLevel{Level: 3})
-	if err := s.check(t.Context(), new(told)); err != nil {
-		t.Fatal(err)
-	}
-	steps(t, s, 1)
-	c.put(t, acme, 2000)
-	steps(t, s, 2)
-	if n := len(c.View().AuditArchives()); n != 2 {
-		t.Fatalf("files were named %d times", n)
-	}
-	mustHold(t, s, acme, 10501)
-	if old := s.segments("*"); len(old) != 0 {
-		t.Errorf("twice on the disk: %v", old)
-	}
-	mustHold(t, p.open(t), audit.Platform, 1500)
-}
-
-// TestNobodyReplacesWhatItCannotWrite: a node that came later leads, and lacks the files that have
-// what the state has forgotten. It must not name others in their place.
-func TestNobodyReplacesWhatItCannotWrite(t *testing.T) {
-	c := newCluster()
-	p := newPlace(t, c)
-	s := p.open(t)
-	for range 6 {
-		c.put(t, acme, 1000)
-		s.keepUp(t)
-	}
-	s.checked.Store(true)
-	steps(t, s, 1)
-	next := p.beside(t)
-	next.leads, next.held = true, false
-	n := next.open(t)
-	n.checked.Store(true)
-	c.put(t, acme, 2000)
-	steps(t, n, 2)
-	if all := c.View().AuditArchives(); len(all) != 1 || all[0].Last != 6000 {
-		t.Fatalf("closed: %+v", all)
-	}
-	next.held = true
-	steps(t, n, 1)
-	if all := c.View().AuditArchives(); len(all) != 2 || all[1].First != 6001 {
-		t.Fatalf("closed: %+v", all)
-	}
-}
-
-// keepUp adds the state's records to the node's own files.
-func (s *Store) keepUp(t *testing.T) {
-	t.Helper()
-	own, err := s.extend(s.cfg.View(), s.keptOwn())
-	if err == nil {
-		err = s.keepOwn(own)
-	}
-	if err != nil {
-		t.Fatal(err)
 	}
 }

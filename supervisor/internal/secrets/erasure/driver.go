@@ -95,8 +95,6 @@ func (d *Driver) move(ctx context.Context, p *command.Erasure) (moved bool, err 
 		cmd.Next = command.StepDeleteState
 	case command.StepDeleteState:
 		cmd.Next = command.StepSnapshots
-		c, clustered := view.Cluster()
-		cmd.SumsOnly = !clustered || c.Level >= 3
 	case command.StepSnapshots:
 		cmd.Next = command.StepCertify
 	case command.StepCertify:

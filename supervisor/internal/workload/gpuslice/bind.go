@@ -50,9 +50,6 @@ func (k *Manager) bind(ctx context.Context) (failure error) {
 	if k.lease.Load() == 0 {
 		return nil // the state may be old
 	}
-	if c, clustered := k.cfg.Cluster.State().View().Cluster(); clustered && c.Level < manifest.KindSliceClaim.Since() {
-		return nil // not every node knows slices yet
-	}
 	if o := k.offer(); o != nil {
 		if _, err := k.cfg.Cluster.Propose(ctx, o); err != nil {
 			return fmt.Errorf("offer slices: %w", err)

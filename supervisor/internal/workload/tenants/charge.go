@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/bulkhead-ai/bulkhead"
-	"github.com/bulkhead-ai/bulkhead/configs/manifest"
 	"github.com/bulkhead-ai/bulkhead/worker/control"
 )
 
@@ -15,10 +14,7 @@ import (
 const wakeToCharge = time.Hour
 
 // The errors of Charge that pass by themselves.
-var (
-	errAsleep    = errors.New("the tenant's worker hibernates, and held time alone does not wake it yet")
-	errOldBuilds = errors.New("not every node of the cluster can read receipts of held time yet")
-)
+var errAsleep = errors.New("the tenant's worker hibernates, and held time alone does not wake it yet")
 
 // Charge puts the time for which the tenant held a slice on its bill. It returns nil once
 // the tenant's journal has it, and so has a quorum of copies, if any are kept. After any
@@ -30,9 +26,6 @@ var (
 // interval by the requests since the charge before, as long as it runs: so charge every
 // minute or so, and not only when the slice is given back.
 func (m *Manager) Charge(ctx context.Context, id bulkhead.TenantID, h control.SliceUsage) error {
-	if c, ok := m.env.cluster.State().View().Cluster(); ok && c.Level < manifest.KindSliceClaim.Since() {
-		return errOldBuilds
-	}
 	r, err := m.resident(id)
 	if err != nil {
 		return err

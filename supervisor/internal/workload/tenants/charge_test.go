@@ -80,13 +80,3 @@ func TestChargeWakesAfterAnHour(t *testing.T) {
 		t.Errorf("the charge holds %d leases", s.Leases)
 	}
 }
-
-// TestChargeNeedsTheLevel: nodes of older builds could not read the receipts, and would
-// hold another ledger.
-func TestChargeNeedsTheLevel(t *testing.T) {
-	n := clustered(t, newCopies())
-	n.acquire().Release()
-	if err := n.charge(1); !errors.Is(err, errOldBuilds) {
-		t.Errorf("charged in a cluster of level 1: %v", err)
-	}
-}

@@ -186,7 +186,7 @@ func (b *builder) provider(o manifest.Object) (control.Provider, egress.Target, 
 	}
 	p := control.Provider{
 		Name: o.Name, Tenant: o.Tenant, Adapter: spec.Adapter, Plugin: spec.Plugin, BaseURL: spec.BaseURL,
-		Private: spec.AllowPrivate, SelfHosted: spec.Hosting == manifest.HostingOwn || spec.Adapter == "echo", Options: spec.Options, CA: spec.CA, ServerName: spec.ServerName,
+		Private: spec.AllowPrivate, SelfHosted: spec.SelfHosted(), Options: spec.Options, CA: spec.CA, ServerName: spec.ServerName,
 	}
 	if spec.Timeout != "" {
 		if p.Timeout, err = time.ParseDuration(spec.Timeout); err != nil {

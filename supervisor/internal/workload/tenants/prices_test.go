@@ -56,7 +56,7 @@ func TestRepricing(t *testing.T) {
 		}
 		var charges []charge
 		for range rapid.IntRange(1, 5).Draw(rt, "books") {
-			n.propose(&command.Apply{Upsert: []manifest.Object{book("own"), book("all")}, Books: true})
+			n.propose(&command.Apply{Upsert: []manifest.Object{book("own"), book("all")}})
 			prices := map[string]control.PriceSchedule{}
 			for _, e := range n.policy().Prices.Entries {
 				prices[e.Provider] = append(prices[e.Provider], e)

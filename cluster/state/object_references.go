@@ -75,16 +75,6 @@ func (t *tx) missing(o *manifest.Object, cmd *command.Apply) string {
 				return "provider " + quote(target.Provider)
 			}
 		}
-	case *manifest.PriceBook:
-		if cmd.Books {
-			return ""
-		}
-		known := t.providers()
-		for _, price := range s.Prices {
-			if _, ok := known.get(price.Provider); !ok {
-				return "provider " + quote(price.Provider)
-			}
-		}
 	}
 	return ""
 }
@@ -98,16 +88,4 @@ func (t *tx) unrouted(tenant bulkhead.TenantID, model string) (found bool) {
 		return !found
 	})
 	return found
-}
-
-// providers returns the names of all providers and hosted models, those of the platform and
-// of every tenant.
-func (t *tx) providers() (names tree[bool]) {
-	for _, kind := range [...]manifest.Kind{manifest.KindProvider, manifest.KindModel} {
-		t.objects.prefix(string(kind)+"\x00", func(_ string, o *object) bool {
-			names = names.put(o.Object.Name, true)
-			return true
-		})
-	}
-	return names
 }

@@ -27,7 +27,6 @@ type tx struct {
 	View
 	now     int64 // time of this command in Unix milliseconds, never before that of an earlier one
 	touched change
-	books   bool                     // keep former versions of price books
 	secret  bulkhead.TenantID        // tenant whose secrets are in the command's result, "" for none
 	answer  func(*done) (any, error) // (*done).decode; a field, because a direct call from a command's function would be an initialization cycle with the table of commands
 }

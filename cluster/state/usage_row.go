@@ -12,9 +12,6 @@ import (
 
 // UsageRow is the sum of all receipts that agree in the names, from Tenant to Hosting.
 // Amounts of different currencies are in different rows and never added.
-//
-// The rows of clusters below feature level 3 have neither CostCenter, Provider,
-// UpstreamModel, Hosting, Hour nor Tier.
 type UsageRow struct {
 	Tenant string // in parentheses if another tenant has the name now
 	receipt.Dimensions
@@ -25,9 +22,9 @@ type UsageRow struct {
 	receipt.Totals
 }
 
-// The values of Hosting.
+// The values of UsageRow.Hosting.
 const (
-	HostingOwn      = "own" // a hosted model, or a provider that may be at a private address
+	HostingOwn      = manifest.HostingOwn // a hosted model, or a provider for which SelfHosted is true
 	HostingExternal = "external"
 )
 
@@ -35,7 +32,7 @@ const (
 // takes the usage beyond maxRows.
 const OtherName = "(other)"
 
-// names returns the names of the row. The first eight are in every row.
+// names returns pointers to the row's dimensions, in sort order.
 func (r *UsageRow) names() [16]*string {
 	return [...]*string{
 		&r.Tenant, &r.Project, &r.Env, &r.Account, &r.Key, &r.Model, &r.Day, &r.Currency,
@@ -47,15 +44,11 @@ func (r *UsageRow) names() [16]*string {
 // NUL, because receipts with control characters are refused.
 func (r *UsageRow) key() string {
 	names := r.names()
-	n := len(names)
-	for n > 8 && *names[n-1] == "" { // as before there were such names
-		n--
-	}
-	parts := make([]string, n)
+	var parts [len(names)]string
 	for i := range parts {
 		parts[i] = *names[i]
 	}
-	return strings.Join(parts, "\x00")
+	return strings.Join(parts[:], "\x00")
 }
 
 // packed holds the figures of a usage row, whose names are its key in the tree. There are
@@ -64,13 +57,13 @@ type packed []byte
 
 func (r *UsageRow) pack() packed {
 	var room [256]byte
-	return slices.Clone(appendRow(room[:0], &UsageRow{Totals: r.Totals})) // without spare capacity
+	return slices.Clone(appendTotals(room[:0], &r.Totals)) // without spare capacity
 }
 
 // unpack sets r to the row that is packed under key, and returns r.
 func (r *UsageRow) unpack(key string, p packed) *UsageRow {
 	*r = UsageRow{}
-	if err := r.parse(p); err != nil {
+	if err := parseTotals(p, &r.Totals); err != nil {
 		panic("internal error: packed usage row: " + err.Error())
 	}
 	for _, name := range r.names() {
@@ -99,7 +92,7 @@ func (t *tx) place(r *UsageRow) {
 	} {
 		if o, ok := t.objects.get(refKey(ref)); ok {
 			r.Hosting = HostingOwn
-			if p, ok := o.Object.Spec.(*manifest.Provider); ok && !p.AllowPrivate {
+			if p, ok := o.Object.Spec.(*manifest.Provider); ok && !p.SelfHosted() {
 				r.Hosting = HostingExternal
 			}
 			return

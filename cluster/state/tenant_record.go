@@ -57,10 +57,8 @@ func (t *tx) createTenant(id bulkhead.TenantID) error {
 	rec := tenant{Slot: t.slots, Frontier: frontier}
 	if old, ok := t.tenants.get(string(id)); ok {
 		rec.Epoch = old.Epoch
-		if t.cluster == nil || t.cluster.Level >= 3 {
-			t.partUsage(id)
-			t.partCorrections(id, "("+string(id)+")")
-		}
+		t.partUsage(id)
+		t.partCorrections(id, "("+string(id)+")")
 	}
 	t.slots++
 	t.putTenant(id, &rec)

@@ -23,7 +23,6 @@ func (t *tx) apply(cmd *command.Apply) (res ApplyResult, err error) {
 	if err := checkRefs(cmd); err != nil {
 		return res, err
 	}
-	t.books = cmd.Books
 	for _, ref := range cmd.Delete {
 		if err := t.deleteObject(ref); err != nil {
 			return res, err
@@ -31,9 +30,7 @@ func (t *tx) apply(cmd *command.Apply) (res ApplyResult, err error) {
 		res.Deleted = append(res.Deleted, ref)
 	}
 	for _, o := range cmd.Upsert {
-		if cmd.Owners {
-			t.handOver(&o)
-		}
+		t.handOver(&o)
 		if err := t.upsertObject(o, &res); err != nil {
 			return res, err
 		}
@@ -52,12 +49,12 @@ func (t *tx) apply(cmd *command.Apply) (res ApplyResult, err error) {
 func checkRefs(cmd *command.Apply) error {
 	var seen tree[bool]
 	for _, ref := range cmd.Delete {
-		if err := note(&seen, ref, cmd.Names); err != nil {
+		if err := note(&seen, ref); err != nil {
 			return err
 		}
 	}
 	for _, o := range cmd.Upsert {
-		if err := note(&seen, o.Ref, cmd.Names); err != nil {
+		if err := note(&seen, o.Ref); err != nil {
 			return err
 		}
 		if o.Spec == nil {
@@ -68,9 +65,9 @@ func checkRefs(cmd *command.Apply) error {
 	return nil
 }
 
-func note(seen *tree[bool], ref manifest.Ref, anyName bool) error {
+func note(seen *tree[bool], ref manifest.Ref) error {
 	for _, part := range [...]string{string(ref.Kind), string(ref.Tenant), ref.Project, ref.Name} {
-		if free := anyName && ref.Kind == manifest.KindRoute && bulkhead.ValidModel(part); !free && !printable(part, maxNamePart) {
+		if free := ref.Kind == manifest.KindRoute && bulkhead.ValidModel(part); !free && !printable(part, maxNamePart) {
 			return bulkhead.NewError(bulkhead.CodeInvalidManifest, "A name holds characters that no name may hold.")
 		}
 	}
@@ -96,7 +93,7 @@ func (t *tx) deleteObject(ref manifest.Ref) error {
 	}
 	t.objects = t.objects.del(key)
 	named := ref.Kind == manifest.KindProvider || ref.Kind == manifest.KindModel // in usage that is not booked yet
-	if ref.Kind == manifest.KindPriceBook || named && t.cluster != nil && t.cluster.Level >= 3 {
+	if ref.Kind == manifest.KindPriceBook || named {
 		t.retired = t.retired.put(key, o.Meta.Generation)
 	}
 	if ref.Kind == manifest.KindTenant {

@@ -74,7 +74,7 @@ const maxKept = 64 << 20
 // refer to it for ever.
 func (t *tx) keepBook(o *object, next *manifest.PriceBook) error {
 	book, ok := o.Object.Spec.(*manifest.PriceBook)
-	if !ok || !t.books {
+	if !ok {
 		return nil
 	}
 	var places tree[int] // in next, from 1, by price

@@ -17,7 +17,7 @@ type AlertRule struct {
 	Rules        []string    `json:"rules,omitempty" doc:"Of which rules it sends alerts, as bulkhead alerts names them; digest is the daily report. Default: all."`
 	Percent      int         `json:"percent,omitempty" doc:"Used part of a budget from which on it sends: 50, 80, 95 or 100. Default: 50."`
 	Quiet        string      `json:"quiet,omitempty" doc:"Part of the tenant's day after which it sends what was seen in it, such as 20:00-07:00."`
-	Action       string      `json:"action,omitempty" doc:"tell sends only. throttle puts limits on the tenant until the end of its day. suspend lets no request pass until then. bulkhead alerts ack ends both. Default: tell."`
+	Action       string      `json:"action,omitempty" doc:"notify sends only. throttle puts limits on the tenant until the end of its day. suspend lets no request pass until then. bulkhead alerts ack ends both. Default: notify."`
 	Limits       *Limits     `json:"limits,omitempty" doc:"Those of throttle."`
 	Format       string      `json:"format,omitempty" doc:"webhook (Standard Webhooks), slack, alertmanager or mail. Default: nothing is sent."`
 	URL          string      `json:"url,omitempty" doc:"http or https; smtp for mail."`
@@ -37,7 +37,7 @@ const (
 
 // The actions of a Watch.
 const (
-	ActionNotify   = "tell"
+	ActionNotify   = "notify"
 	ActionThrottle = "throttle"
 	ActionSuspend  = "suspend"
 )
@@ -68,7 +68,7 @@ func (w *AlertRule) check(c *object) {
 		c.add("spec.quiet", fmt.Sprintf("%.40q is no part of a day such as 20:00-07:00", w.Quiet))
 	}
 	if !slices.Contains([]string{"", ActionNotify, ActionThrottle, ActionSuspend}, w.Action) {
-		c.add("spec.action", "want tell, throttle or suspend")
+		c.add("spec.action", "want notify, throttle or suspend")
 	}
 	if (w.Limits != nil) != (w.Action == ActionThrottle) {
 		c.add("spec.limits", "belong to the action throttle, which needs them")

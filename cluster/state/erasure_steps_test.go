@@ -305,10 +305,7 @@ func TestCancelledErasure(t *testing.T) {
 func TestHold(t *testing.T) {
 	m := newMachine(t)
 	m.must(team("acme"))
-	hold := &command.SetLegalHold{Tenant: "acme", Hold: true, Reason: "case 7", By: "admin", Tell: true}
-	if got := LevelOf(hold); got != 3 {
-		t.Errorf("needs feature level %d, but builds below 3 stop at Tell", got)
-	}
+	hold := &command.SetLegalHold{Tenant: "acme", Hold: true, Reason: "case 7", By: "admin"}
 	before, _ := m.st.View().Tenant("acme")
 	m.must(hold)
 	if after, _ := m.st.View().Tenant("acme"); after.Rev <= before.Rev {

@@ -32,7 +32,6 @@ func TestBooksAreKept(t *testing.T) {
 			if ok && rapid.IntRange(0, 3).Draw(rt, "delete") == 0 {
 				cmd = remove1(book)
 			}
-			cmd.Books = true
 			m.must(cmd)
 			if _, now, ok := m.st.View().Object(book.Ref); ok && now != meta {
 				generation++
@@ -65,7 +64,6 @@ func TestFormerPricesAreBounded(t *testing.T) {
 			spec.Prices = append(spec.Prices, manifest.Price{Provider: "main", Model: fmt.Sprint(i), Per: 1, Input: fmt.Sprint(n), Output: "0"})
 		}
 		cmd := upsert(manifest.Object{Ref: manifest.Ref{Kind: manifest.KindPriceBook, Tenant: tenant, Name: "big"}, Spec: spec})
-		cmd.Books = true
 		_, err := m.try(cmd)
 		return err
 	}

@@ -21,7 +21,7 @@ const (
 type removedNode struct {
 	ID          string `json:"id"`
 	Incarnation uint64 `json:"incarnation"`
-	Receiver    string `json:"receiver"`
+	Receiver    string `json:"disk_id"`
 	RemovedAt   int64  `json:"removed_at"` // Unix milliseconds
 }
 
@@ -222,7 +222,7 @@ func checkNode(n *command.Node) error {
 	case !validAddr(n.Addr):
 		return invalid("addr", "The address of a node is host:port, as the others reach it.")
 	case !validRandom(n.DiskID):
-		return invalid("receiver", "The identity of a disk has 1 to 64 printable ASCII characters.")
+		return invalid("disk_id", "The identity of a disk has 1 to 64 printable ASCII characters.")
 	case !printable(n.Boot, maxRandom):
 		return invalid("boot", "The id of a start has at most 64 printable ASCII characters.")
 	case !printable(n.Version, maxVersion):

@@ -130,12 +130,6 @@ func (t *tx) advanceErasure(cmd *command.AdvanceErasure) (e command.Erasure, err
 			if err := t.forgetTenant(cmd.Tenant); err != nil {
 				return e, err
 			}
-			if cmd.SumsOnly {
-				t.forgetUsage(cmd.Tenant)
-				t.partCorrections(cmd.Tenant, string(cmd.Tenant))
-			} else {
-				t.dropPrices()
-			}
 		}
 		if cmd.Next == command.StepDone {
 			plan.FinishedAt = t.now
@@ -282,9 +276,7 @@ func (t *tx) setHold(cmd *command.SetLegalHold) error {
 	if _, err := t.liveTenant(cmd.Tenant); err != nil {
 		return err
 	}
-	if cmd.Tell {
-		t.bumpTenant(cmd.Tenant) // a hold suspends the retention of its log
-	}
+	t.bumpTenant(cmd.Tenant) // a hold suspends the retention of its log
 	if !cmd.Hold {
 		t.holds = t.holds.del(string(cmd.Tenant))
 		return nil

@@ -3,7 +3,6 @@ package state
 import (
 	"encoding/json"
 	"fmt"
-	"slices"
 
 	"github.com/bulkhead-ai/bulkhead"
 	"github.com/bulkhead-ai/bulkhead/cluster/command"
@@ -21,7 +20,8 @@ func (t *tx) forgetTenant(id bulkhead.TenantID) error {
 		return true
 	})
 	t.dropTenant(id)
-	t.forgetUsers(id)
+	t.forgetUsage(id)
+	t.partCorrections(id, string(id))
 	t.rangeTenantKeys(id, func(old *command.Key) bool {
 		if len(old.Hash) > 0 {
 			t.hashes = t.hashes.del(string(old.Hash))
@@ -43,49 +43,6 @@ func (t *tx) forgetTenant(id bulkhead.TenantID) error {
 	})
 	t.prices.prefix(string(manifest.KindPriceBook)+"\x00"+string(id)+"\x00", func(key string, _ *oldBook) bool { t.prices = t.prices.del(key); return true })
 	return t.forgetAnswers(id)
-}
-
-// forgetUsers adds up the tenant's usage by cost centre, provider and model: of its
-// projects and keys no row tells any more. Usage from below feature level 3 stays as it is.
-func (t *tx) forgetUsers(id bulkhead.TenantID) {
-	t.usage.prefix(string(id)+"\x00", func(key string, _ packed) bool {
-		now, _ := t.usage.get(key) // an earlier row may have been added to this one
-		row := new(UsageRow).unpack(key, now)
-		if row.CostCenter == "" {
-			return true
-		}
-		t.usage = t.usage.del(key)
-		row.Project, row.Env, row.Account, row.Key, row.Model, row.Hour, row.ArchiveMark = "", "", "", "", "", "", ""
-		if sum := t.booked(tree[*UsageRow]{}, row); sum != nil {
-			row.Add(&sum.Totals)
-		}
-		t.usage = t.usage.put(row.key(), row.pack())
-		return true
-	})
-}
-
-// dropPrices deletes the prices of providers that no longer exist from the price books.
-// So a price book cannot prevent the deletion of a tenant and its providers. From feature
-// level 3 on it may price providers that do not exist, and stays as it is.
-func (t *tx) dropPrices() {
-	providers := t.providers()
-	t.objects.prefix(string(manifest.KindPriceBook)+"\x00", func(key string, old *object) bool {
-		spec := *old.Object.Spec.(*manifest.PriceBook)
-		spec.Prices = slices.DeleteFunc(slices.Clone(spec.Prices), func(p manifest.Price) bool {
-			_, ok := providers.get(p.Provider)
-			return !ok
-		})
-		if len(spec.Prices) == len(old.Object.Spec.(*manifest.PriceBook).Prices) {
-			return true
-		}
-		o := *old
-		o.Object.Spec = &spec
-		o.Meta.Generation++
-		o.Meta.UpdatedAt = t.now
-		t.objects = t.objects.put(key, &o)
-		t.touchObject(o.Object.Ref)
-		return true
-	})
 }
 
 // forgetAnswers deletes key hashes, sealed secrets and the sealed data key of a tenant

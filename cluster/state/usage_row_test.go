@@ -7,7 +7,6 @@ import (
 	"testing"
 
 	"github.com/bulkhead-ai/bulkhead"
-	"github.com/bulkhead-ai/bulkhead/cluster/command"
 	"github.com/bulkhead-ai/bulkhead/configs/manifest"
 	"github.com/bulkhead-ai/bulkhead/worker/receipt"
 )
@@ -61,28 +60,33 @@ func TestErasedUsageNamesNobody(t *testing.T) {
 	wantRequests(t, m.st, func(r UsageRow) string { return r.Provider + "/" + r.UpstreamModel }, map[string]int64{"main/tiny": 3, "main/big": 1, "(other)/": 0})
 }
 
-func TestHosting(t *testing.T) {
+// TestUsageIsAttributedToHosting checks that only hosted models and self-hosted providers count as
+// "own". A private address alone does not, because vendors offer private endpoints too.
+func TestUsageIsAttributedToHosting(t *testing.T) {
 	m := shared(t)
 	m.must(testKey("acme", "k1"))
-	near := providerObject("", "near")
-	near.Spec.(*manifest.Provider).AllowPrivate = true
-	m.must(upsert(near, providerObject("", "far"), providerObject("acme", "gone"), weightsObject(), modelObject("acme", "own", "c1")))
+	private := providerObject("", "private")
+	private.Spec.(*manifest.Provider).AllowPrivate = true
+	onPremises := providerObject("", "on-premises")
+	onPremises.Spec.(*manifest.Provider).Hosting = manifest.HostingOwn
+	m.must(upsert(private, onPremises, providerObject("acme", "deleted"), weightsObject(), modelObject("acme", "hosted", "c1")))
+
 	w := newWorker(m, "acme", "k1")
 	by := func(provider string) receipt.Receipt {
 		return w.receipt(func(r *receipt.Receipt) { r.Provider = provider })
 	}
-	place := func(r UsageRow) string { return r.Provider + " " + r.Hosting }
-	w.book(by("near"), by("far"), by("gone"), by("own"), by(""), by("never"))
-	want := map[string]int64{"near own": 1, "far external": 1, "gone external": 1, "own own": 1, " ": 1, "(other) ": 1}
-	wantRequests(t, m.st, place, want)
+	hosting := func(r UsageRow) string { return r.Provider + " " + r.Hosting }
+	w.book(by("private"), by("on-premises"), by("deleted"), by("hosted"), by(""), by("unknown"))
+	want := map[string]int64{
+		"private external": 1, "on-premises own": 1, "deleted external": 1, "hosted own": 1, " ": 1, "(other) ": 1,
+	}
+	wantRequests(t, m.st, hosting, want)
 
-	n := testNode("n1")
-	n.Level = 3
-	m.must(&command.InitCluster{ID: "c1", CACert: []byte("cert"), CAKey: []byte("sealed"), Node: n})
-	m.must(remove1(providerObject("acme", "gone")))
-	w.book(by("gone"), by("gone too"))
-	want["gone "], want["(other) "] = 1, 2 // it was there when it was asked
-	wantRequests(t, m.st, place, want)
+	// Usage that is committed after its provider was deleted keeps the provider's name.
+	m.must(remove1(providerObject("acme", "deleted")))
+	w.book(by("deleted"), by("also unknown"))
+	want["deleted "], want["(other) "] = 1, 2
+	wantRequests(t, m.st, hosting, want)
 }
 
 // TestHostileWorkerIsBounded is the attack of a worker in foreign hands on the memory of all
@@ -94,23 +98,22 @@ func TestHostileWorkerIsBounded(t *testing.T) {
 	neighbour := newWorker(m, "globex", "g1")
 	neighbour.book(neighbour.receipt())
 	const batches, each = 18, 1000
-	attack := func() {
-		for b := range batches {
-			var batch []receipt.Receipt
-			for i := range each {
-				batch = append(batch, w.receipt(func(r *receipt.Receipt) {
-					r.Model, r.UpstreamModel, r.Provider = fmt.Sprintf("m-%d-%d", b, i), fmt.Sprint(i), []string{"main", fmt.Sprint("p", i)}[i%2]
-					r.Day, r.Currency = fmt.Sprintf("%04d-12-%02d", 9999-9*i, i%31+1), string([]byte{'A', 'A', byte('A' + i%maxCurrencies)})
-				}))
-			}
-			w.book(batch...)
+	for b := range batches {
+		var batch []receipt.Receipt
+		for i := range each {
+			batch = append(batch, w.receipt(func(r *receipt.Receipt) {
+				r.Model, r.UpstreamModel = fmt.Sprintf("%d-%d", b, i), fmt.Sprint(i)
+				r.Provider = []string{"main", fmt.Sprint("p", i)}[i%2]
+				r.Day = fmt.Sprintf("%04d-12-%02d", 9999-9*i, i%31+1)
+				r.Currency = string([]byte{'A', 'A', byte('A' + i%maxCurrencies)})
+			}))
 		}
+		w.book(batch...)
 	}
 	count := func() (rows int) {
 		m.st.View().UsageOf("acme", func(UsageRow) bool { rows++; return true })
 		return rows
 	}
-	attack()
 	others := maxCurrencies * int(maxAge/day+2)
 	if n := count(); n < maxRows || n > maxRows+others {
 		t.Errorf("%d rows, want %d and at most %d for the rest", n, maxRows, others)

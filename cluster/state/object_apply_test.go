@@ -223,9 +223,7 @@ func TestKeysFollowTheirAccount(t *testing.T) {
 	m.must(named)
 	heir := accountObject("acme", "chat", "bot")
 	heir.Spec.(*manifest.ServiceAccount).Owner = "heir@acme.example"
-	cmd := upsert(heir)
-	cmd.Owners = true
-	m.must(cmd)
+	m.must(upsert(heir))
 	for id, want := range map[bulkhead.KeyID]string{"service": "heir@acme.example", "personal": "dev@acme.example", "named": "third@acme.example"} {
 		if k, _ := m.st.View().Key(id); k.Owner != want {
 			t.Errorf("key %s belongs to %s, want %s", id, k.Owner, want)

@@ -2,7 +2,6 @@ package state
 
 import (
 	"bytes"
-	"encoding/hex"
 	"testing"
 
 	"github.com/bulkhead-ai/bulkhead"
@@ -46,26 +45,21 @@ func TestBookHeldTime(t *testing.T) {
 	m.refused("receipts_invalid", w.batch([]receipt.Receipt{w.receipt(heldTime, func(r *receipt.Receipt) { r.Project = "other" })}))
 }
 
-// TestRowsKeepTheirBytes: rows of requests are those of builds without slices, in both
-// directions.
-func TestRowsKeepTheirBytes(t *testing.T) {
-	const old = "0461636d6504636861740470726f6403626f74026b310474696e790a323032332d31312d31340355534401010000000000000f060a03020501000008302e30303030303100"
+func TestUsageRowEncodingRoundTrips(t *testing.T) {
 	m, w := ledger(t)
 	w.book(w.receipt())
 	row := rows(m.st)[0]
-	raw := appendRow(nil, &row)
-	if got := hex.EncodeToString(raw); got != old {
-		t.Errorf("%s\nwas\n%s", got, old)
-	}
 	row.Profile, row.HeldMS = "cpu", 300
-	held := appendRow(nil, &row)
+	*row.Usage.Counter(bulkhead.NumClasses - 1) = 7
+	raw := appendRow(nil, &row)
+
 	var got UsageRow
-	if err := got.parse(held); err != nil || got.HeldMS != 300 || !bytes.Equal(appendRow(nil, &got), held) || !bytes.HasPrefix(held, raw) {
+	if err := got.parse(raw); err != nil || got.Usage != row.Usage || got.HeldMS != 300 || !bytes.Equal(appendRow(nil, &got), raw) {
 		t.Errorf("%+v, %v", got, err)
 	}
-	for name, bad := range map[string][]byte{"nothing held": append(bytes.Clone(raw), 0, 0), "cut": held[:len(held)-1], "longer": append(bytes.Clone(held), 0)} {
+	for name, bad := range map[string][]byte{"truncated": raw[:len(raw)-1], "trailing byte": append(bytes.Clone(raw), 0)} {
 		if new(UsageRow).parse(bad) == nil {
-			t.Errorf("%s: read", name)
+			t.Errorf("%s: the row was accepted", name)
 		}
 	}
 }

@@ -1,0 +1,168 @@
+package state
+
+import (
+	"encoding/binary"
+	"errors"
+	"math"
+	"slices"
+
+	"github.com/bulkhead-ai/bulkhead"
+	"github.com/bulkhead-ai/bulkhead/cluster/audit"
+	"github.com/bulkhead-ai/bulkhead/worker/receipt"
+)
+
+// An encoded usage row consists of its dimensions (see UsageRow.names) followed by its totals.
+// The totals are the counters, the two amounts as decimal strings, the number of usage classes,
+// and the count of each class. Trailing classes with a count of zero are omitted, so adding a
+// class does not change the encoding of existing rows. Numbers are uvarints, and a string is
+// stored as its length followed by its bytes.
+
+// maxNameBytes is the maximum length of a string in an encoded row. Names in receipts are shorter.
+const maxNameBytes = 1 << 10
+
+var errRow = errors.New("malformed usage row")
+
+// counters returns pointers to the counters of f, in encoding order.
+func counters(f *receipt.Totals) [16]*int64 {
+	return [...]*int64{
+		&f.Requests, &f.Served, &f.Failed, &f.TimedOut, &f.Cancelled,
+		&f.RefusedLimit, &f.RefusedPolicy, &f.RefusedAuth, &f.InputTokens, &f.OutputTokens,
+		&f.Unpriced, &f.Unknown, &f.HeldMS, &f.Retried, &f.Estimated, &f.Suspect,
+	}
+}
+
+// amounts returns pointers to the monetary amounts of f, in encoding order.
+func amounts(f *receipt.Totals) [2]*bulkhead.Total {
+	return [...]*bulkhead.Total{&f.Cost, &f.UnknownCost}
+}
+
+// appendRow appends the encoding of r to b.
+func appendRow(b []byte, r *UsageRow) []byte {
+	for _, name := range r.names() {
+		b = appendName(b, *name)
+	}
+	return appendTotals(b, &r.Totals)
+}
+
+// appendTotals appends the encoding of f to b.
+func appendTotals(b []byte, f *receipt.Totals) []byte {
+	for _, n := range counters(f) {
+		b = binary.AppendUvarint(b, uint64(*n))
+	}
+	for _, amount := range amounts(f) {
+		if amount.IsZero() {
+			b = appendName(b, "")
+		} else {
+			b = appendName(b, amount.String())
+		}
+	}
+
+	classes := bulkhead.Class(bulkhead.NumClasses)
+	for classes > 0 && *f.Usage.Counter(classes - 1) == 0 {
+		classes--
+	}
+	b = binary.AppendUvarint(b, uint64(classes))
+	for c := range classes {
+		b = binary.AppendUvarint(b, uint64(*f.Usage.Counter(c)))
+	}
+	return b
+}
+
+func appendName(b []byte, s string) []byte {
+	return append(binary.AppendUvarint(b, uint64(len(s))), s...)
+}
+
+// parse decodes the encoded row b into r, which must be the zero value.
+func (r *UsageRow) parse(b []byte) error {
+	for _, name := range r.names() {
+		if !takeName(&b, name) {
+			return errRow
+		}
+	}
+	return parseTotals(b, &r.Totals)
+}
+
+// parseTotals decodes the output of appendTotals into f, which must be the zero value.
+func parseTotals(b []byte, f *receipt.Totals) error {
+	for _, n := range counters(f) {
+		if !takeCount(&b, n) {
+			return errRow
+		}
+	}
+	for _, amount := range amounts(f) {
+		var decimal string
+		if !takeName(&b, &decimal) {
+			return errRow
+		}
+		if decimal == "" {
+			continue
+		}
+		total, err := bulkhead.ParseTotal(decimal)
+		if err != nil {
+			return err
+		}
+		*amount = total
+	}
+
+	var classes int64
+	if !takeCount(&b, &classes) || classes > int64(bulkhead.NumClasses) {
+		return errRow
+	}
+	for c := range bulkhead.Class(classes) {
+		if !takeCount(&b, f.Usage.Counter(c)) {
+			return errRow
+		}
+	}
+	if len(b) != 0 {
+		return errRow
+	}
+	return nil
+}
+
+func takeCount(b *[]byte, to *int64) bool {
+	n, size := binary.Uvarint(*b)
+	if size <= 0 || n > math.MaxInt64 {
+		return false
+	}
+	*to, *b = int64(n), (*b)[size:]
+	return true
+}
+
+func takeName(b *[]byte, to *string) bool {
+	n, size := binary.Uvarint(*b)
+	if size <= 0 || n > maxNameBytes || n > uint64(len(*b)-size) {
+		return false
+	}
+	*to = string((*b)[size : size+int(n)])
+	*b = (*b)[size+int(n):]
+	return true
+}
+
+// An encoded line of the audit trail consists of N, Seq, the name of its log and the
+// line itself.
+
+var errLine = errors.New("malformed line of the audit trail")
+
+func appendLine(b []byte, l *AuditLine) []byte {
+	b = binary.AppendUvarint(b, l.N)
+	b = binary.AppendUvarint(b, l.Seq)
+	b = appendName(b, l.Log)
+	return append(b, l.Line...)
+}
+
+// parseLine decodes a line of the audit trail. It does not check the text of the line.
+func parseLine(b []byte) (*AuditLine, error) {
+	l := new(AuditLine)
+	for _, to := range [...]*uint64{&l.N, &l.Seq} {
+		n, size := binary.Uvarint(b)
+		if size <= 0 || n == 0 {
+			return nil, errLine
+		}
+		*to, b = n, b[size:]
+	}
+	if !takeName(&b, &l.Log) || len(b) == 0 || len(b) > audit.MaxLine {
+		return nil, errLine
+	}
+	l.Line = slices.Clone(b)
+	return l, nil
+}
