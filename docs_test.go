@@ -72,7 +72,7 @@ func TestTheNightPageIsComplete(t *testing.T) {
 		}
 	}
 	for _, m := range regexp.MustCompile("`([a-z]+_[a-z_]+)`").FindAllStringSubmatch(page, -1) {
-		if bulkhead.Code(m[1]).Kind() == bulkhead.Internal && m[1] != "internal_error" && !strings.Contains("upstream_ replica_lag lack_copies", m[1]) {
+		if bulkhead.Code(m[1]).Kind() == bulkhead.Internal && m[1] != "internal_error" && !strings.Contains("upstream_ replica_lag under_replicated", m[1]) {
 			t.Errorf("%s is no code", m[1])
 		}
 	}

@@ -7,7 +7,7 @@ type ClusterStatus struct {
 	Leader           string
 	Level            uint32
 	FailureTolerance int `json:"failure_tolerance"`
-	LackCopies       int `json:"lack_copies"`
+	LackCopies       int `json:"under_replicated"`
 	Unassigned       []json.RawMessage
 	Nodes            []struct {
 		ID                     string

@@ -37,9 +37,9 @@ func TestConfiguration(t *testing.T) {
 		{"two tokens", fmt.Sprintf(`{"token": "x", "token_file": %q}`, file), nil, "token_file"},
 		{"no file", `{"token_file": "/nowhere"}`, nil, "open token file"},
 		{"no address", `{"addrs": ["ftp://here"], "token": "x"}`, nil, "want http://HOST:PORT"},
-		{"no certificates", fmt.Sprintf(`{"token": "x", "ca_file": %q}`, file), nil, "holds none"},
+		{"no certificates", fmt.Sprintf(`{"token": "x", "ca_file": %q}`, file), nil, "contains none"},
 		{"wrong token", fmt.Sprintf(`{"addrs": [%q], "token": "bha_wrong"}`, f.URL), nil, "refused the admin token"},
-		{"nobody there", `{"addrs": ["127.0.0.1:1"], "token": "x"}`, nil, "nothing answers at http://127.0.0.1:1"},
+		{"nobody there", `{"addrs": ["127.0.0.1:1"], "token": "x"}`, nil, "nothing is listening at http://127.0.0.1:1"},
 	}
 	for i, tt := range tests {
 		c := bareCore(t, func(name string) string { return tt.env[name] })
@@ -139,8 +139,8 @@ func TestForeignAnswers(t *testing.T) {
 		"another server": {func(w http.ResponseWriter, _ *http.Request) { http.Error(w, "<html>\x1b[2J", http.StatusNotFound) }, "is this the admin port?"},
 		"a redirect": {func(w http.ResponseWriter, r *http.Request) {
 			http.Redirect(w, r, thief.URL, http.StatusTemporaryRedirect)
-		}, "unexpected answer 307"},
-		"half an answer": {func(w http.ResponseWriter, _ *http.Request) { io.WriteString(w, `{"objects": [`) }, "read answer of"},
+		}, "unexpected response 307"},
+		"half an answer": {func(w http.ResponseWriter, _ *http.Request) { io.WriteString(w, `{"objects": [`) }, "read response from"},
 	} {
 		server := httptest.NewServer(tt.handler)
 		c := bareCore(t, func(string) string { return "" })

@@ -41,12 +41,12 @@ const expected = {
   keys: async ({ cli, scope }) => [pick((await cli(`key list ${scope}`)).filter((k) => !k.revoked_at), 'requests'), pick(await cli(`key rotations ${scope}`), 'requests_since')],
   routes: async ({ cli, scope }) => pick((await cli(`usage report ${scope} --by provider,upstream_model --from today`)).filter((r) => r.provider), 'served failed timed_out'),
   async gpus({ cli, role, tenant, scope }) {
-    const cards = ['admin', 'auditor', 'token'].includes(role) ? (await cli('gpu list')).nodes.flatMap((n) => n.cards ?? []) : [];
+    const cards = ['admin', 'auditor', 'token'].includes(role) ? (await cli('gpu list')).nodes.flatMap((n) => n.gpus ?? []) : [];
     return [cards.map((c) => [c.memory_bytes, pick(c.free, 'count')]), tenant ? pick((await cli(`gpu models ${scope}`)).models, 'requests waiting') : []];
   },
   async cluster({ cli }) {
     const c = await cli('cluster status');
-    return [c.id ? c.term : [], c.failure_tolerance, c.lack_copies, pick(c.nodes, 'tenants lease_left_ms lag replica_lag fsync_p99_ms'), pick(c.nodes.filter((n) => n.draining), 'tenants')];
+    return [c.id ? c.term : [], c.failure_tolerance, c.under_replicated, pick(c.nodes, 'tenants lease_left_ms lag replica_lag fsync_p99_ms'), pick(c.nodes.filter((n) => n.draining), 'tenants')];
   },
   audit: async ({ cli, scope }) => pick(await cli(`audit ${scope} --changes`), 'seq'),
   async statement({ cli, scope, query }) {

@@ -38,7 +38,7 @@ func (a *API) alertRoutes() {
 			return a.aboutList(ctx, "list-alerts", in.Tenant, "alerts")
 		}, a.listAlerts)
 	guarded(a, operation("ack-alert", http.MethodPost, "/tenants/{tenant}/alerts/{id}/ack", "Mark an alert as seen, which ends its limits"), a.aboutSeen, a.ackAlert)
-	guarded(a, operation("test-watch", http.MethodPost, "/watches/{name}/test", "Send a test message by a Watch; 502 says why it was not accepted"), a.aboutWatch, a.testWatch)
+	guarded(a, operation("test-alert-rule", http.MethodPost, "/alert-rules/{name}/test", "Send a test message by a Watch; 502 says why it was not accepted"), a.aboutWatch, a.testWatch)
 	guarded(a, operation("usage-digest", http.MethodGet, "/tenants/{tenant}/digest", "The daily report to the tenant's owner"),
 		func(_ context.Context, in *ofTenantInput) (subject, error) { return a.ofTenant(in.Tenant) },
 		func(ctx context.Context, in *ofTenantInput) (*reply[wire.Digest], error) {

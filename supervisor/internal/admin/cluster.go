@@ -97,7 +97,7 @@ func (a *API) alone() wire.ClusterStatus {
 	view := a.cfg.Cluster.State().View()
 	n := wire.NodeStatus{ID: a.cfg.Node, Version: a.cfg.Version, Voter: true, Leader: true, Alive: true, Tenants: len(view.Tenants())}
 	if a.cfg.Resting != nil {
-		n.CircuitOpen = a.cfg.Resting()
+		n.Cooldown = a.cfg.Resting()
 	}
 	st := wire.ClusterStatus{Node: a.cfg.Node, Leader: a.cfg.Node, Index: view.Index(), Nodes: []wire.NodeStatus{n}}
 	if a.cfg.Failing != nil {

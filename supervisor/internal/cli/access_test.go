@@ -60,7 +60,7 @@ func TestReason(t *testing.T) {
 
 func TestCommandsThatWantAReason(t *testing.T) {
 	s, _, fleet, _ := startMember(t)
-	s.fails(cli.ExitFailure, "say why with --reason TEXT", "cluster", "remove", "n3")
+	s.fails(cli.ExitFailure, "give a reason with --reason TEXT", "cluster", "remove", "n3")
 	if calls := fleet.Calls(); len(calls) != 0 {
 		t.Errorf("asked for %q", calls)
 	}

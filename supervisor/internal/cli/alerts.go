@@ -42,7 +42,7 @@ func (a *app) alertsCommand() *cobra.Command {
 	c.AddCommand(&cobra.Command{
 		Use: "test WATCH", Short: "Send a test message by a Watch, with --tenant by the tenant's own", Args: exactArgs("WATCH"),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			if err := a.do(cmd.Context(), client.Call{Method: http.MethodPost, Path: "/watches/" + args[0] + "/test", Query: query("tenant", tenant)}, nil); err != nil {
+			if err := a.do(cmd.Context(), client.Call{Method: http.MethodPost, Path: "/alert-rules/" + args[0] + "/test", Query: query("tenant", tenant)}, nil); err != nil {
 				return err
 			}
 			fmt.Fprintln(a.streams.Out, "The message was accepted.")

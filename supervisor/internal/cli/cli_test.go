@@ -304,7 +304,7 @@ func TestAddressAndToken(t *testing.T) {
 	l.Close()
 	s.env["BULKHEAD_ADDR"] = dead + " , " + strings.TrimPrefix(f.URL, "http://") + "/"
 	s.ok("get", "all")
-	s.fails(cli.ExitFailure, "nothing answers at "+dead+"; is the node running? Set BULKHEAD_ADDR or --addr", "get", "all", "--addr", dead)
+	s.fails(cli.ExitFailure, "nothing is listening at "+dead+"; is the node running? Set BULKHEAD_ADDR or --addr", "get", "all", "--addr", dead)
 	f.Cluster.SetDown(&bulkhead.Error{Kind: bulkhead.Unavailable, Code: "x", Message: "The cluster cannot take changes now."})
 	s.fails(cli.ExitFailure, "The cluster cannot take changes now.", "plugin", "remove", "x", "--addr", f.URL+","+f.URL)
 	f.Cluster.SetDown(nil)

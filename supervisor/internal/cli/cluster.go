@@ -100,8 +100,8 @@ func (a *app) clusterHead(st *wire.ClusterStatus) {
 		if len(n.Missing) > 0 {
 			fmt.Fprintf(out, "%s lacks %s\n", output.Printable(n.ID), output.Printable(strings.Replace(strings.Join(n.Missing, ", "), wire.MissingAll, "every copy, as far as anybody knows", 1)))
 		}
-		if len(n.CircuitOpen) > 0 {
-			fmt.Fprintf(out, "%s tries last, because they failed: %s\n", output.Printable(n.ID), output.Printable(strings.Join(n.CircuitOpen, ", ")))
+		if len(n.Cooldown) > 0 {
+			fmt.Fprintf(out, "%s tries last, because they failed: %s\n", output.Printable(n.ID), output.Printable(strings.Join(n.Cooldown, ", ")))
 		}
 	}
 	fmt.Fprintln(out)
@@ -115,7 +115,7 @@ func statusTable(st *wire.ClusterStatus) output.Table {
 			contact = milliseconds(float64(n.LastContactMS))
 		}
 		t.Add(n.ID, n.Addr, role(n), nodeState(n, st.NoLeaderMessage() != ""), strconv.Itoa(n.Tenants), milliseconds(float64(n.LeaseLeftMS)), contact,
-			strconv.FormatUint(n.Lag, 10), strconv.FormatInt(n.ReplicaLag, 10), milliseconds(n.FsyncP99MS), n.Version, strings.Join(n.CircuitOpen, " "))
+			strconv.FormatUint(n.Lag, 10), strconv.FormatInt(n.ReplicaLag, 10), milliseconds(n.FsyncP99MS), n.Version, strings.Join(n.Cooldown, " "))
 	}
 	return t
 }

@@ -115,7 +115,7 @@ func TestClusterVerbs(t *testing.T) {
 	fleet.UpdateStatus(func(st *wire.ClusterStatus) {
 		st.Nodes[1].Draining, st.Nodes[2].Alive, st.Nodes[2].LastContactMS = true, false, -1
 		st.Unassigned = []wire.Unassigned{{Tenant: "acme", Reason: "no node has the label gpu"}}
-		st.Nodes[0].CircuitOpen = []string{"acme/main/tiny"}
+		st.Nodes[0].Cooldown = []string{"acme/main/tiny"}
 	})
 	out := s.ok("cluster", "status")
 	for _, want := range []string{"leader n1, term 3, index 40", "failure tolerance 1", "n1.example:8082  leader", "alive, draining", "dead", "never", "2500ms", "TENANT"} {

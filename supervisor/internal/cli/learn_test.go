@@ -24,7 +24,7 @@ func TestContexts(t *testing.T) {
 	s.ok("context", "add", "prod", "--addr", f.URL, "--token-file", token)
 	s.ok("get", "all")
 	s.ok("context", "add", "gone", "--addr", "http://127.0.0.1:1", "--token-file", token)
-	s.fails(cli.ExitFailure, "nothing answers at http://127.0.0.1:1", "get", "all")
+	s.fails(cli.ExitFailure, "nothing is listening at http://127.0.0.1:1", "get", "all")
 	s.ok("context", "use", "prod")
 	s.ok("get", "all")
 	if out := s.ok("context", "list"); !strings.Contains(out, "*        prod") || !strings.Contains(out, "-        gone") {

@@ -1,17 +1,17 @@
-// Package client is a Go client of the admin API, used by the command line, the console and the
-// Terraform provider. It tries the nodes' addresses in turn. Each write has an
-// idempotency key, so that it takes effect once, whichever nodes receive it.
+// Package client is the Go client of the admin API. The CLI, the console and the Terraform provider
+// use it. It has one method for each operation, and returns error responses as [*Problem].
+//
+// Any node of a cluster can serve any operation, so the client tries its addresses in turn, starting
+// with the nodes that report to be ready. It moves on if a node is unreachable, responds with 503, or
+// leaves the outcome of a write unknown. In the last case it tries all addresses a second time. All
+// attempts carry the same idempotency key, so a write takes effect once, whichever nodes receive it.
 package client
 
 import (
-	"bytes"
-	"cmp"
-	"context"
 	"crypto/tls"
 	"crypto/x509"
-	"encoding/json"
+	"errors"
 	"fmt"
-	"io"
 	"net"
 	"net/http"
 	"net/url"
@@ -19,70 +19,87 @@ import (
 	"strings"
 	"sync/atomic"
 	"time"
-
-	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/wire"
 )
 
 const (
-	connectIn = 5 * time.Second
-	answerIn  = 2 * time.Minute
-	maxAnswer = 256 << 20 // bytes of an answer that is not streamed
+	connectTimeout        = 5 * time.Second
+	responseHeaderTimeout = 2 * time.Minute
 )
 
 // DefaultAddr is the default address of the admin API on the local machine.
 const DefaultAddr = "http://127.0.0.1:8081"
 
+// ErrInvalidName is returned for a name or ID that cannot be part of a URL path, such as "" or "..".
+var ErrInvalidName = errors.New("invalid name or ID")
+
 // Config configures a Client.
 type Config struct {
-	Addrs  []string // required; base URLs as returned by ParseAddr
-	Token  string   // bearer token; "" = only open operations can be called
-	Reason string   // recorded in the audit trail
-	CAFile string   // PEM file with trusted CA certificates; "" = those of the system
+	// Addrs lists the base URLs of the nodes, as returned by ParseAddr. It is required.
+	Addrs []string
+	// Token is the bearer token. Without one, only public operations can be called.
+	Token string
+	// Reason is recorded in the audit log with every call.
+	Reason string
+	// CAFile is a PEM file with the trusted CA certificates. If empty, the system's are used.
+	CAFile string
 	Hints  Hints
-	// Transport sends the requests. nil = over the network.
+	// Transport sends the requests. If nil, they are sent over the network.
 	Transport http.RoundTripper
 }
 
-// Hints contains phrases for error messages that tell people how to configure the
-// program.
+// Hints names the settings of the calling program, so that error messages can tell the user which
+// flag or variable to change.
 type Hints struct {
-	Addr   string // as in "Set BULKHEAD_ADDR or --addr"
-	Token  string // as in "see BULKHEAD_TOKEN and --token-file"
-	Reason string // as in "say why with --reason TEXT"
-	CA     string // as in "see BULKHEAD_CA_FILE or --ca-file"
+	Addr   string // such as "BULKHEAD_ADDR or --addr"
+	Token  string // such as "BULKHEAD_TOKEN and --token-file"
+	Reason string // such as "--reason TEXT"
+	CA     string // such as "BULKHEAD_CA_FILE or --ca-file"
 }
 
-// Client calls the admin API. Its methods may be called concurrently.
+// Client calls the admin API. It is safe for concurrent use.
 type Client struct {
-	cfg    Config
-	http   *http.Client
-	served atomic.Pointer[string] // address that served the last call
+	cfg      Config
+	http     *http.Client
+	lastAddr atomic.Pointer[string] // address of the node that served the last call
 }
 
-// New returns a client. It does not connect yet.
+// New returns a client without connecting. It fails if cfg.CAFile cannot be loaded.
 func New(cfg Config) (*Client, error) {
-	transport := &http.Transport{
-		DialContext:           (&net.Dialer{Timeout: connectIn}).DialContext,
-		TLSHandshakeTimeout:   connectIn,
-		ResponseHeaderTimeout: answerIn,
-		ExpectContinueTimeout: 2 * connectIn,
-		DisableKeepAlives:     true, // nothing would close idle connections
+	network := &http.Transport{
+		DialContext:           (&net.Dialer{Timeout: connectTimeout}).DialContext,
+		TLSHandshakeTimeout:   connectTimeout,
+		ResponseHeaderTimeout: responseHeaderTimeout,
+		ExpectContinueTimeout: 2 * connectTimeout,
+		DisableKeepAlives:     true, // Client has no Close method that could close idle connections.
 	}
 	if cfg.CAFile != "" {
-		var err error
-		if transport.TLSClientConfig, err = LoadTLSConfig(cfg.CAFile); err != nil {
+		tlsConfig, err := LoadTLSConfig(cfg.CAFile)
+		if err != nil {
 			return nil, err
 		}
+		network.TLSClientConfig = tlsConfig
 	}
-	// A redirect would send the token to an address that nobody configured.
-	stay := func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }
-	return &Client{cfg: cfg, http: &http.Client{Transport: cmp.Or[http.RoundTripper](cfg.Transport, transport), CheckRedirect: stay}}, nil
+
+	httpClient := &http.Client{
+		Transport: network,
+		// Following a redirect would send the token to an address that the user did not configure.
+		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
+	}
+	if cfg.Transport != nil {
+		httpClient.Transport = cfg.Transport
+	}
+	return &Client{cfg: cfg, http: httpClient}, nil
 }
 
-// LastAddr returns the address that served the last call, or "" if none has succeeded.
-func (c *Client) LastAddr() string { return *cmp.Or(c.served.Load(), new(string)) }
+// LastAddr returns the address that served the last successful call, or "" if there was none.
+func (c *Client) LastAddr() string {
+	if addr := c.lastAddr.Load(); addr != nil {
+		return *addr
+	}
+	return ""
+}
 
-// LoadTLSConfig returns a TLS configuration that trusts only the PEM certificates in the file.
+// LoadTLSConfig returns a TLS configuration that trusts only the PEM certificates in file.
 func LoadTLSConfig(file string) (*tls.Config, error) {
 	pem, err := os.ReadFile(file)
 	if err != nil {
@@ -90,104 +107,26 @@ func LoadTLSConfig(file string) (*tls.Config, error) {
 	}
 	pool := x509.NewCertPool()
 	if !pool.AppendCertsFromPEM(pem) {
-		return nil, fmt.Errorf("read certificates: %s holds none", file)
+		return nil, fmt.Errorf("read certificates: %s contains none", file)
 	}
 	return &tls.Config{RootCAs: pool}, nil
 }
 
-// ParseAddr returns addr as a base URL for Config.Addrs. It adds http:// if the scheme
-// is missing.
+// ParseAddr returns addr as a base URL for Config.Addrs. It adds http:// if the scheme is missing.
 func ParseAddr(addr string) (string, error) {
 	full := strings.TrimSpace(addr)
 	if !strings.Contains(full, "://") {
 		full = "http://" + full
 	}
 	u, err := url.Parse(full)
-	if err != nil || u.Host == "" || u.Scheme != "http" && u.Scheme != "https" || u.User != nil || strings.Trim(u.Path, "/") != "" || u.RawQuery != "" {
+	if err != nil || !isBaseURL(u) {
 		return "", fmt.Errorf("address %q: want http://HOST:PORT or https://HOST:PORT", addr)
 	}
 	return u.Scheme + "://" + u.Host, nil
 }
 
-// Call is one request to the API.
-type Call struct {
-	Method string
-	Path   string // below /admin/v1
-	Query  url.Values
-	Body   any                           // sent as JSON, unless Upload is set
-	Upload func() (io.ReadCloser, error) // opens the raw request body; called once per attempt
-	Size   int64                         // size of the upload in bytes
-	Stream func(r io.Reader) error       // reads the response body; nil = Do decodes it as JSON
-	Seen   func(h http.Header)           // called with the response header before Stream
-	Once   bool                          // do not repeat the write if its outcome is unknown
-}
-
-func (c *Client) send(ctx context.Context, addr, op string, r Call, body []byte) (*http.Response, error) {
-	target := addr + "/admin/v1" + r.Path
-	if len(r.Query) > 0 {
-		target += "?" + r.Query.Encode()
-	}
-	var payload io.Reader
-	contentType := "application/json"
-	switch {
-	case r.Upload != nil:
-		file, err := r.Upload()
-		if err != nil {
-			return nil, err
-		}
-		payload, contentType = file, "application/octet-stream"
-	case body != nil:
-		payload = bytes.NewReader(body)
-	}
-	req, err := http.NewRequestWithContext(ctx, r.Method, target, payload)
-	if err != nil {
-		return nil, err
-	}
-	if r.Upload != nil {
-		req.ContentLength = r.Size
-		// A refusal comes before the body: sent at once, the body would meet a
-		// closed connection, and that would be what the operator reads.
-		req.Header.Set("Expect", "100-continue")
-	}
-	if c.cfg.Token != "" {
-		req.Header.Set("Authorization", "Bearer "+c.cfg.Token)
-	}
-	if c.cfg.Reason != "" {
-		req.Header.Set(wire.HeaderReason, c.cfg.Reason)
-	}
-	if payload != nil {
-		req.Header.Set("Content-Type", contentType)
-	}
-	if r.Method != http.MethodGet {
-		req.Header.Set(wire.HeaderIdempotencyKey, op)
-	}
-	return c.http.Do(req)
-}
-
-func (c *Client) take(resp *http.Response, addr string, r Call, out any) error {
-	defer resp.Body.Close()
-	if resp.StatusCode < 200 || resp.StatusCode > 299 {
-		return c.problem(resp, addr)
-	}
-	if r.Stream != nil {
-		if r.Seen != nil {
-			r.Seen(resp.Header)
-		}
-		return r.Stream(resp.Body)
-	}
-	if out == nil {
-		return nil
-	}
-	raw, err := io.ReadAll(io.LimitReader(resp.Body, maxAnswer))
-	if err != nil {
-		err = fmt.Errorf("read answer of %s: %w", addr, err)
-		if r.Once {
-			return err
-		}
-		return &turnError{err, true} // repeating the write with the same idempotency key is safe
-	}
-	if err := json.Unmarshal(raw, out); err != nil {
-		return fmt.Errorf("read answer of %s: %w", addr, err)
-	}
-	return nil
+// isBaseURL reports whether u is an HTTP or HTTPS URL without user, path and query.
+func isBaseURL(u *url.URL) bool {
+	isHTTP := u.Scheme == "http" || u.Scheme == "https"
+	return isHTTP && u.Host != "" && u.User == nil && strings.Trim(u.Path, "/") == "" && u.RawQuery == ""
 }

@@ -22,7 +22,7 @@ type ClusterStatus struct {
 	Level  uint32 `json:"level" doc:"feature level in force: what every member's build knows"`
 	// FailureTolerance is the number of live voters that may still fail.
 	FailureTolerance int          `json:"failure_tolerance"`
-	UnderReplicated  int          `json:"lack_copies" doc:"tenants whose journals have fewer copies that count than they should, and what else some node lacks: until it is 0 the next loss of a node may cost more than the node"`
+	UnderReplicated  int          `json:"under_replicated" doc:"tenants whose journals have fewer copies that count than they should, and what else some node lacks: until it is 0 the next loss of a node may cost more than the node"`
 	Nodes            []NodeStatus `json:"nodes" doc:"by id"`
 	Unassigned       []Unassigned `json:"unassigned,omitempty"`
 }
@@ -57,7 +57,7 @@ type NodeStatus struct {
 	Voter         bool    `json:"voter"`
 	Leader        bool    `json:"leader"`
 	Alive         bool    `json:"alive" doc:"holds a lease; nobody does while there is no leader"`
-	Responding    bool    `json:"answers,omitempty" doc:"without a leader: the node answers the one that was asked"`
+	Responding    bool    `json:"responding,omitempty" doc:"without a leader: the node answers the one that was asked"`
 	Draining      bool    `json:"draining"`
 	Lag           uint64  `json:"lag" doc:"committed commands that it has not applied"`
 	LastContactMS int64   `json:"last_contact_ms" doc:"since the leader heard of it; -1: never"`
@@ -69,8 +69,8 @@ type NodeStatus struct {
 
 	// Missing names data that the node should hold but has lost, damaged or not yet
 	// received.
-	Missing      []string `json:"lacks,omitempty" doc:"journal/TENANT, share/TENANT (a key share), plugin/SHA256, usage/TENANT/MONTH, receipts/TENANT/FIRST, audit/SHA256; * alone: too much to be listed, or the leader has not heard of it yet"`
-	CircuitOpen  []string `json:"resting,omitempty" doc:"targets that failed, so that requests try them last: TENANT/PROVIDER/MODEL"`
+	Missing      []string `json:"missing,omitempty" doc:"journal/TENANT, share/TENANT (a key share), plugin/SHA256, usage/TENANT/MONTH, receipts/TENANT/FIRST, audit/SHA256; * alone: too much to be listed, or the leader has not heard of it yet"`
+	Cooldown     []string `json:"cooldown,omitempty" doc:"targets that failed, so that requests try them last: TENANT/PROVIDER/MODEL"`
 	StateDiffers []string `json:"state_differs,omitempty" doc:"sections of the replicated state in which it differs from the leader, which must never be"`
 }
 
@@ -166,7 +166,7 @@ type SnapshotDrill struct {
 	SnapshotInfo
 	KeyError      string              `json:"key,omitempty" doc:"why the cluster key of this node does not open the snapshot's secrets; empty: it does"`
 	NewLogs       []bulkhead.TenantID `json:"new_logs,omitempty" doc:"tenants whose logs are not on these machines: they begin new ones, their limits count from zero, and what they used after the snapshot is on no bill"`
-	MissingShares []bulkhead.TenantID `json:"lack_shares,omitempty" doc:"tenants that cannot start, since no node that answers has the key share of their log"`
+	MissingShares []bulkhead.TenantID `json:"missing_shares,omitempty" doc:"tenants that cannot start, since no node that answers has the key share of their log"`
 	Changed       []string            `json:"changed,omitempty" doc:"objects and keys that were made, changed or ended since: they go back"`
 }
 
@@ -185,4 +185,9 @@ type Worker struct {
 	Crashes     uint64                 `json:"crashes"`
 	Layers      []control.Layer        `json:"layers,omitempty" doc:"of the sandbox"`
 	Targets     []control.TargetStatus `json:"targets,omitempty" doc:"of routes, as far as it has used them"`
+}
+
+// SnapshotRestored is the response to a successful restore of a snapshot.
+type SnapshotRestored struct {
+	Index uint64 `json:"index" doc:"Raft index of the last applied command."`
 }

@@ -156,3 +156,9 @@ type Orphans struct {
 	UnusedDays int      `json:"unused_days"`
 	NotChecked []string `json:"not_checked" doc:"what this report cannot know"`
 }
+
+// RevokedKeys is the response to RevokeKeys.
+type RevokedKeys struct {
+	Keys       []Key  `json:"keys"`
+	PlanDigest string `json:"plan_digest,omitempty"`
+}

@@ -18,7 +18,7 @@ type NodeHardware struct {
 	Host   gpu.Resources    `json:"host" doc:"for all model servers together"`
 	Free   gpu.Resources    `json:"free" doc:"what is left of it"`
 	Taken  []gpu.Allocation `json:"taken" doc:"slices that claims have, with and without a share of a card"`
-	GPUs   []GPUHardware    `json:"cards"`
+	GPUs   []GPUHardware    `json:"gpus"`
 }
 
 // GPUHardware is a card with what can still be had of it.
@@ -46,7 +46,7 @@ type Slice struct {
 	State     string            `json:"state" enum:"pending,bound,ready,lost" doc:"bound: it has its place, which is not ready yet"`
 	Reason    string            `json:"reason,omitempty" doc:"why it is pending or lost, and what would cure it"`
 	Node      string            `json:"node,omitempty" doc:"that runs its tenant"`
-	Placement *gpu.Placement    `json:"place,omitempty"`
+	Placement *gpu.Placement    `json:"placement,omitempty"`
 }
 
 // SlicePlan says where claims would fit and what would have to move for them. All claims of
@@ -61,7 +61,7 @@ type PlannedSlice struct {
 	Tenant    string         `json:"tenant"`
 	Claim     string         `json:"claim"`
 	Node      string         `json:"node,omitempty"`
-	Placement *gpu.Placement `json:"place,omitempty"`
+	Placement *gpu.Placement `json:"placement,omitempty"`
 	Reason    string         `json:"reason,omitempty" doc:"why no node has room"`
 }
 

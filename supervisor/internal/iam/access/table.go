@@ -72,7 +72,7 @@ func keyRules() []Rule {
 		{Action: "watch-activity", Platform: readers, Tenant: members, Filtered: true},
 		{Action: "usage-digest", Platform: readers, Tenant: members},
 		{Action: "list-alerts", Platform: readers, Tenant: members, Filtered: true},
-		{Action: "test-watch", Platform: admin, Tenant: []Role{Owner, PowerUser}},
+		{Action: "test-alert-rule", Platform: admin, Tenant: []Role{Owner, PowerUser}},
 		{Action: "ack-alert", Platform: admin, Tenant: []Role{Owner, PowerUser}, RequiresReason: true},
 	}
 }

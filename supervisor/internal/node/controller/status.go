@@ -88,7 +88,7 @@ func (l *leadership) status() wire.ClusterStatus {
 			}
 		}
 		if r, ok := l.reports.node(n.ID); ok {
-			n.DiskFull, n.StateDiffers, n.CircuitOpen = r.DiskFull, l.reports.differs(n.ID), l.reports.resting(n.ID)
+			n.DiskFull, n.StateDiffers, n.Cooldown = r.DiskFull, l.reports.differs(n.ID), l.reports.resting(n.ID)
 			n.FsyncP99MS = float64(r.FsyncP99.Microseconds()) / 1000
 			n.Lag = raft.CommitIndex - min(raft.CommitIndex, r.Applied)
 		}
