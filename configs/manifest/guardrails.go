@@ -11,7 +11,7 @@ import (
 // ExternalCheck names a service that judges prompts. It speaks OpenAI's moderations API.
 type ExternalCheck struct {
 	Provider  string `json:"provider" doc:"Provider that gets POST /moderations with the masked text as input. If one of its results is flagged, the request is refused."`
-	Model     string `json:"model,omitempty" doc:"Sent to it as model."`
+	Model     string `json:"model,omitempty" doc:"Model that is sent to the provider and priced. Default: omni-moderation-latest."`
 	Timeout   string `json:"timeout,omitempty" doc:"Duration of the whole check. Default: 2s."`
 	OnFailure string `json:"on_failure,omitempty" doc:"Without a verdict in time, closed refuses the request with 503, and open lets it pass. Default: closed."`
 }
@@ -24,6 +24,9 @@ func (e *ExternalCheck) Deadline() time.Duration {
 	d, _ := time.ParseDuration(e.Timeout)
 	return cmp.Or(d, 2*time.Second)
 }
+
+// ModelName returns the model that performs the check. The default is that of OpenAI's API.
+func (e *ExternalCheck) ModelName() string { return cmp.Or(e.Model, "omni-moderation-latest") }
 
 // Languages returns the ISO 639-1 codes that Policy.Languages may hold.
 func Languages() []string {

@@ -15,6 +15,7 @@ type Details struct {
 	Trace          string             `json:"trace,omitempty" doc:"trace id of the client's traceparent (W3C Trace Context)"`
 	Retry          int                `json:"retry,omitempty" doc:"number of the client's retry, as the client says; 1 = its second try"`
 	ReplayOf       bulkhead.RequestID `json:"replay_of,omitempty" doc:"the request that was charged for the same answer"`
+	CheckOf        bulkhead.RequestID `json:"check_of,omitempty" doc:"the request for which this external check was made"`
 	RequestedModel string             `json:"asked,omitempty" doc:"model that a refused request named"`
 	Limit          string             `json:"limit,omitempty" doc:"which limit refused the request, in the words that the client got"`
 	Reason         string             `json:"reason,omitempty" doc:"why the request failed, in the words of the node's log"`

@@ -109,7 +109,7 @@ func (b *Accountant) replay(applied uint64) (*unfinished, error) {
 	from := min(oldest, applied+1)
 	err = b.journal.Replay(from, func(r journal.Record) error {
 		b.past.follow(r)
-		b.claims.follow(r)
+		b.idempotencyKeys.Replay(r)
 		if err := b.held.follow(r); err != nil {
 			return err
 		}
@@ -128,7 +128,7 @@ func (b *Accountant) replay(applied uint64) (*unfinished, error) {
 	for request, o := range found.between {
 		held[o.reservation], sent[request] = true, true
 	}
-	b.claims.keepOpen(sent)
+	b.idempotencyKeys.ReleaseUnsent(sent)
 	for _, id := range b.limits.OpenIDs() {
 		if !held[id] {
 			b.limits.CancelID(id) // reserved, but without an intent: nothing was sent
@@ -184,7 +184,7 @@ func (b *Accountant) recount(r journal.Record, count bool, found *unfinished) er
 		if err != nil {
 			return fmt.Errorf("record %d: %w", r.Seq, err)
 		}
-		b.claims.end(&rec)
+		b.idempotencyKeys.Finish(&rec)
 		id := attemptID{string(rec.Request), rec.Attempt}
 		o := found.intents[id]
 		delete(found.intents, id)
@@ -226,7 +226,7 @@ func (b *Accountant) recountEnd(r journal.Record, count bool, found *unfinished)
 		return nil
 	}
 	delete(found.between, string(rec.Request))
-	b.claims.end(&rec)
+	b.idempotencyKeys.Finish(&rec)
 	if count {
 		b.limits.SettleID(o.reservation, 0, 0)
 	}
@@ -348,7 +348,7 @@ func (b *Accountant) checkpoint(level journal.Durability) error {
 		}
 	}
 	if err == nil {
-		err = b.noteClaims(b.claims.all()...)
+		err = b.writeIdempotencyRecords(b.idempotencyKeys.Records()...)
 	}
 	if err == nil {
 		err = b.noteHeld()

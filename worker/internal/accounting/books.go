@@ -36,6 +36,7 @@ import (
 
 	"github.com/bulkhead-ai/bulkhead"
 	"github.com/bulkhead-ai/bulkhead/worker/control"
+	"github.com/bulkhead-ai/bulkhead/worker/internal/idempotency"
 	"github.com/bulkhead-ai/bulkhead/worker/internal/journal"
 	"github.com/bulkhead-ai/bulkhead/worker/internal/limits"
 	"github.com/bulkhead-ai/bulkhead/worker/internal/queue"
@@ -113,24 +114,24 @@ type Epoch struct {
 // Accountant accounts for the requests of one tenant. Its methods may be called concurrently
 // once Begin has returned.
 type Accountant struct {
-	cfg     Config
-	journal *journal.Journal
-	limits  *limits.Limiter
-	queue   *queue.Queue
-	outbox  *outbox
-	view    *view
-	saver   *saver
-	copies  *replication.Shipper // nil = no copies are kept
-	archive archive
-	intents openIntents
-	claims  claims
-	held    held
-	past    past                   // used by Begin, then only by checkpointLoop
-	late    map[string]*unfinished // by tail: the unfinished requests of a tail that is booked in part; used only by checkpointLoop
-	known   known                  // for Retry
-	places  places
-	epoch   bulkhead.Epoch // set by Begin
-	begun   bool           // Begin succeeded
+	cfg             Config
+	journal         *journal.Journal
+	limits          *limits.Limiter
+	queue           *queue.Queue
+	outbox          *outbox
+	view            *view
+	saver           *saver
+	copies          *replication.Shipper // nil = no copies are kept
+	archive         archive
+	intents         openIntents
+	idempotencyKeys *idempotency.Index
+	held            held
+	past            past                   // used by Begin, then only by checkpointLoop
+	late            map[string]*unfinished // by tail: the unfinished requests of a tail that is booked in part; used only by checkpointLoop
+	known           known                  // for Retry
+	places          places
+	epoch           bulkhead.Epoch // set by Begin
+	begun           bool           // Begin succeeded
 
 	dedicated atomic.Bool // the tenant's tier is dedicated: every intent is Replicated
 	zone      atomic.Pointer[time.Location]
@@ -192,7 +193,7 @@ func Open(cfg Config) (*Accountant, error) {
 		queue:   queue.New(queue.Config{Len: cfg.QueueLen}),
 		view:    newView(requestlog.Config{Dir: cfg.RequestLogDir, Tenant: cfg.Tenant, DataKey: append([]byte(nil), cfg.DataKey...), Source: j.ReplicatedView(), MinFree: cfg.MinFree, Log: cfg.Log}),
 		archive: archive{aead: sealer, due: make(chan struct{}, 1)},
-		intents: openIntents{seq: map[uint64]uint64{}}, claims: newClaims(), held: held{last: map[string]interval{}},
+		intents: openIntents{seq: map[uint64]uint64{}}, idempotencyKeys: idempotency.NewIndex(), held: held{last: map[string]interval{}},
 		broken: make(chan struct{}), closing: make(chan struct{}),
 	}
 	b.cfg.DataKey = nil
@@ -259,7 +260,7 @@ func (b *Accountant) RecordRefusal(line receipt.Receipt, d receipt.Details, outc
 	line.Final, line.Outcome, line.Attempt = true, outcome, 0
 	p, err := b.append(journal.KindRefuse, journal.Written, &line, d.Encode())
 	if err != nil {
-		b.claims.forget(line.Request) // nothing was sent
+		b.idempotencyKeys.Release(line.Request) // nothing was sent
 		return err
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), recordTimeout)
@@ -284,7 +285,7 @@ func (b *Accountant) append(kind journal.Kind, level journal.Durability, line *r
 		line.Seq = seq
 		out := line.AppendJSON(dst)
 		b.outbox.add(seq, out[len(dst):])
-		b.claims.end(line)
+		b.idempotencyKeys.Finish(line)
 		b.held.add(line)
 		return out
 	})

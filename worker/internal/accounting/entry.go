@@ -10,6 +10,7 @@ import (
 
 	"github.com/bulkhead-ai/bulkhead"
 	"github.com/bulkhead-ai/bulkhead/worker/control"
+	"github.com/bulkhead-ai/bulkhead/worker/internal/idempotency"
 	"github.com/bulkhead-ai/bulkhead/worker/internal/journal"
 	"github.com/bulkhead-ai/bulkhead/worker/internal/limits"
 	"github.com/bulkhead-ai/bulkhead/worker/internal/queue"
@@ -23,8 +24,8 @@ type Attempt struct {
 	Prices      control.PriceSchedule // for the time at which the request began; empty = unpriced
 	Currency    string
 	PriceBook   string
-	Started     time.Time          // with its monotonic reading
-	Idempotency *IdempotencyRecord // of the request's idempotency key; nil = it has none
+	Started     time.Time           // with its monotonic reading
+	Idempotency *idempotency.Record // of the request's idempotency key; nil = it has none
 }
 
 // Plan is the first attempt of a request, and what to reserve for it.
@@ -47,21 +48,21 @@ type Admission struct {
 // Result says how an attempt ended.
 type Result struct {
 	Outcome      bulkhead.Outcome
-	Code         bulkhead.Code   // error code when not served
-	Status       int             // HTTP status the client got
-	Reason       string          // for receipt.Details
-	Usage        *bulkhead.Usage // booked in full, also if it exceeds the reservation
-	Tier         string          // service tier in which the provider served; "" = the usual one
-	Estimated    bool            // a part of Usage is the gateway's estimate, not the provider's report
-	Suspect      bool            // a part of the provider's report was not believable
-	Unknown      bool            // it is unknown what the provider charged: the whole reservation counts as used
-	FirstByte    time.Duration   // from the start of the request to the first byte of the answer
-	Clamped      int64           // ceiling of output tokens that the gateway set; 0 = none
-	Changed      string          // for receipt.Details; "" = as the Plan had it
-	Masked       string          // as Changed
-	ResponseHash string          // receipt.Receipt.AnswerHash
-	Content      *Content        // for the log; nil = none
-	Response     *StoredResponse // to keep for the client's retry; nil = none, or the request has no idempotency key
+	Code         bulkhead.Code         // error code when not served
+	Status       int                   // HTTP status the client got
+	Reason       string                // for receipt.Details
+	Usage        *bulkhead.Usage       // booked in full, also if it exceeds the reservation
+	Tier         string                // service tier in which the provider served; "" = the usual one
+	Estimated    bool                  // a part of Usage is the gateway's estimate, not the provider's report
+	Suspect      bool                  // a part of the provider's report was not believable
+	Unknown      bool                  // it is unknown what the provider charged: the whole reservation counts as used
+	FirstByte    time.Duration         // from the start of the request to the first byte of the answer
+	Clamped      int64                 // ceiling of output tokens that the gateway set; 0 = none
+	Changed      string                // for receipt.Details; "" = as the Plan had it
+	Masked       string                // as Changed
+	ResponseHash string                // receipt.Receipt.AnswerHash
+	Content      *Content              // for the log; nil = none
+	Response     *idempotency.Response // to keep for the client's retry; nil = none, or the request has no idempotency key
 }
 
 // Settlement is what a request cost.
@@ -124,7 +125,7 @@ func (e *Admission) open(line Attempt, held *limits.Reservation) error {
 	e.line.QueueMS = time.Since(line.Started).Milliseconds()
 	err := error(nil)
 	if line.Idempotency != nil {
-		err = e.b.noteClaims(line.Idempotency)
+		err = e.b.writeIdempotencyRecords(line.Idempotency)
 	}
 	if err == nil {
 		err = e.intend(journal.KindIntent)

@@ -32,7 +32,7 @@ func (e *Admission) Settle(ctx context.Context, res Result) (*Settlement, error)
 		e.line.Details.ContentDropped = e.line.Details.ContentSeq == 0
 	}
 	if res.Response != nil {
-		e.b.keep(e.line.Idempotency, res.Response)
+		e.b.storeResponse(e.line.Idempotency, res.Response)
 	}
 	p, err := e.close(r)
 	e.b.queue.Notify()

@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"github.com/bulkhead-ai/bulkhead"
-	"github.com/bulkhead-ai/bulkhead/worker/internal/accounting"
+	"github.com/bulkhead-ai/bulkhead/worker/internal/idempotency"
 )
 
 const (
@@ -38,8 +38,8 @@ func (q *request) once() (answered bool, err error) {
 	if q.key.Personal { // people share a service account
 		person = q.key.ID
 	}
-	claim, answer, err := q.h.cfg.Accountant.ClaimIdempotencyKey(q.ctx, accounting.IdempotencyKey{
-		Key:  digest([]byte(key), q.key.Project, q.key.Env, q.key.Account, string(person)),
+	claim, answer, err := q.h.cfg.Accountant.ClaimIdempotencyKey(q.ctx, idempotency.Key{
+		ID:   digest([]byte(key), q.key.Project, q.key.Env, q.key.Account, string(person)),
 		Body: digest(q.body, string(q.endpoint)),
 	}, q.head.Request)
 	if err == nil {
@@ -80,7 +80,7 @@ func digest(last []byte, names ...string) [16]byte {
 }
 
 // repeat sends the answer that an earlier request was charged for.
-func (q *request) repeat(a *accounting.StoredResponse) error {
+func (q *request) repeat(a *idempotency.Response) error {
 	if r, err := q.view.Route(q.key, q.doc.Model); err == nil {
 		q.line.Model = r.Name
 	}
@@ -91,7 +91,7 @@ func (q *request) repeat(a *accounting.StoredResponse) error {
 	}
 	q.rateHeaders()
 	h := q.header
-	h["Content-Type"] = []string{a.Type}
+	h["Content-Type"] = []string{a.ContentType}
 	h["Content-Length"] = []string{strconv.Itoa(len(a.Body))}
 	h["Cache-Control"] = []string{"no-cache"}
 	h["Idempotent-Replayed"] = []string{"true"} // as others of the field call it
@@ -155,7 +155,7 @@ func (r *recorder) add(b []byte) {
 		return
 	}
 	r.size += len(b)
-	if total := r.total.Add(int64(len(b))); r.size > accounting.MaxStoredResponse || r.size > little && total > r.most {
+	if total := r.total.Add(int64(len(b))); r.size > idempotency.MaxResponseBytes || r.size > little && total > r.most {
 		r.forget()
 		return
 	}
@@ -170,7 +170,7 @@ func (r *recorder) forget() {
 
 // answerToKeep returns what the client has got and last, which completes its answer. It
 // returns nil if the answer is not to be kept. Afterwards nothing more is collected.
-func (a *attempts) answerToKeep(last []byte) *accounting.StoredResponse {
+func (a *attempts) answerToKeep(last []byte) *idempotency.Response {
 	contentType := "application/json"
 	if a.reply != nil {
 		contentType = eventStream
@@ -182,7 +182,7 @@ func (a *attempts) answerToKeep(last []byte) *accounting.StoredResponse {
 	}
 	r.full = true
 	if a.masks.HasMaskedValues() {
-		return &accounting.StoredResponse{Type: contentType, Body: a.keep.Seal(nil, nil, r.body, nil)}
+		return &idempotency.Response{ContentType: contentType, Body: a.keep.Seal(nil, nil, r.body, nil)}
 	}
-	return &accounting.StoredResponse{Type: contentType, Body: r.body}
+	return &idempotency.Response{ContentType: contentType, Body: r.body}
 }

@@ -12,8 +12,8 @@ import (
 	"github.com/bulkhead-ai/bulkhead"
 	"github.com/bulkhead-ai/bulkhead/configs/manifest"
 	"github.com/bulkhead-ai/bulkhead/worker/control"
-	"github.com/bulkhead-ai/bulkhead/worker/internal/accounting"
 	"github.com/bulkhead-ai/bulkhead/worker/internal/call"
+	"github.com/bulkhead-ai/bulkhead/worker/internal/idempotency"
 	"github.com/bulkhead-ai/bulkhead/worker/internal/requestlog"
 	"github.com/bulkhead-ai/bulkhead/worker/receipt"
 )
@@ -267,8 +267,8 @@ func TestRetryWithMaskedValues(t *testing.T) {
 			t.Errorf("stream %s: %d %s\nthen %d %s after %d calls", stream, first.status, first.body, again.status, again.body, asked.count())
 		}
 		key := s.policy.Keys[0]
-		_, kept, err := s.books.ClaimIdempotencyKey(t.Context(), accounting.IdempotencyKey{
-			Key: call.Digest([]byte("k"), key.Project, key.Env, key.Account, ""), Body: call.Digest([]byte(body), "chat/completions"),
+		_, kept, err := s.books.ClaimIdempotencyKey(t.Context(), idempotency.Key{
+			ID: call.Digest([]byte("k"), key.Project, key.Env, key.Account, ""), Body: call.Digest([]byte(body), "chat/completions"),
 		}, "req_x")
 		if err != nil || kept == nil || len(kept.Body) < len(first.body) || strings.Contains(string(kept.Body), card) {
 			t.Errorf("stream %s: kept is %+v, %v", stream, kept, err)

@@ -16,6 +16,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead"
 	"github.com/bulkhead-ai/bulkhead/worker/control"
 	"github.com/bulkhead-ai/bulkhead/worker/internal/accounting"
+	"github.com/bulkhead-ai/bulkhead/worker/internal/idempotency"
 	"github.com/bulkhead-ai/bulkhead/worker/internal/pii"
 	"github.com/bulkhead-ai/bulkhead/worker/internal/policy"
 	"github.com/bulkhead-ai/bulkhead/worker/internal/scan"
@@ -68,15 +69,15 @@ type request struct {
 	line   receipt.Receipt // the receipt as far as it is known
 	masks  *pii.Session    // of the values in the body; nil = nothing is looked for
 
-	content  string                        // what the log has of the texts, as policy.View.Content says
-	asked    string                        // for the log
-	said     []byte                        // for the log: the answer so far
-	hashed   *hashed                       // what out passes on; nil = receipts have no hashes of bodies
-	details  receipt.Details               // of the receipt
-	claim    *accounting.IdempotencyRecord // of the idempotency key; nil = none
-	kept     *recorder                     // of the answer, for the client's retry; nil = none
-	keep     cipher.AEAD                   // for an answer with masked values; set with claim
-	admitted atomic.Bool                   // see detach
+	content  string              // what the log has of the texts, as policy.View.Content says
+	asked    string              // for the log
+	said     []byte              // for the log: the answer so far
+	hashed   *hashed             // what out passes on; nil = receipts have no hashes of bodies
+	details  receipt.Details     // of the receipt
+	claim    *idempotency.Record // of the idempotency key; nil = none
+	kept     *recorder           // of the answer, for the client's retry; nil = none
+	keep     cipher.AEAD         // for an answer with masked values; set with claim
+	admitted atomic.Bool         // see detach
 }
 
 // serve runs the request. It returns an error only if the books have not admitted the

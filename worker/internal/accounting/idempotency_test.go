@@ -5,23 +5,24 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
-	"slices"
 	"testing"
 	"testing/synctest"
-	"time"
 
 	"github.com/bulkhead-ai/bulkhead"
 	"github.com/bulkhead-ai/bulkhead/worker/internal/accounting/accountingtest"
+	"github.com/bulkhead-ai/bulkhead/worker/internal/idempotency"
 	"github.com/bulkhead-ai/bulkhead/worker/internal/journal"
 	"github.com/bulkhead-ai/bulkhead/worker/internal/queue"
 	"github.com/bulkhead-ai/bulkhead/worker/receipt"
 	"github.com/bulkhead-ai/bulkhead/worker/segment"
 )
 
-func keyOf(n int) IdempotencyKey { return IdempotencyKey{Key: [16]byte{byte(n)}, Body: [16]byte{1}} }
+func keyOf(n int) idempotency.Key {
+	return idempotency.Key{ID: idempotency.Digest{byte(n)}, Body: idempotency.Digest{1}}
+}
 
 // claim claims key n for a new request, which must get it.
-func (d *desk) claim(n int) *IdempotencyRecord {
+func (d *desk) claim(n int) *idempotency.Record {
 	d.t.Helper()
 	c, a, err := d.ClaimIdempotencyKey(within(d.t), keyOf(n), newID())
 	if c == nil {
@@ -30,10 +31,10 @@ func (d *desk) claim(n int) *IdempotencyRecord {
 	return c
 }
 
-func (d *desk) admitClaim(c *IdempotencyRecord) *Admission {
+func (d *desk) admitClaim(c *idempotency.Record) *Admission {
 	d.t.Helper()
 	e, err := d.Admit(within(d.t), queue.Ticket{Key: "key_bot"}, func() Plan {
-		p := planOf(c.request())
+		p := planOf(c.RequestID())
 		p.Attempt.Idempotency = c
 		return p
 	})
@@ -45,7 +46,7 @@ func (d *desk) admitClaim(c *IdempotencyRecord) *Admission {
 
 // retry says what a retry of the request with key n comes to: an error code, "repeated"
 // for the answer want, or "carried out".
-func (d *desk) retry(n int, want *StoredResponse) string {
+func (d *desk) retry(n int, want *idempotency.Response) string {
 	d.t.Helper()
 	c, a, err := d.ClaimIdempotencyKey(within(d.t), keyOf(n), newID())
 	var told *bulkhead.Error
@@ -54,14 +55,14 @@ func (d *desk) retry(n int, want *StoredResponse) string {
 		return string(told.Code)
 	case c != nil:
 		return "carried out"
-	case a.Type != want.Type || !bytes.Equal(a.Body, want.Body):
-		d.t.Errorf("another answer than was given: %s, %d bytes", a.Type, len(a.Body))
+	case a.ContentType != want.ContentType || !bytes.Equal(a.Body, want.Body):
+		d.t.Errorf("another answer than was given: %s, %d bytes", a.ContentType, len(a.Body))
 	}
 	return "repeated"
 }
 
-func answerOf(size int) *StoredResponse {
-	return &StoredResponse{Type: "text/x", Body: bytes.Repeat([]byte("0123456789abcdef"), size/16)}
+func answerOf(size int) *idempotency.Response {
+	return &idempotency.Response{ContentType: "text/x", Body: bytes.Repeat([]byte("0123456789abcdef"), size/16)}
 }
 
 // TestCrashPointsOfKeys kills the process when it has requests with idempotency keys at
@@ -82,45 +83,45 @@ func TestCrashPointsOfKeys(t *testing.T) {
 	}
 	lives := []struct {
 		name string
-		life func(d *desk, c *IdempotencyRecord)
+		life func(d *desk, c *idempotency.Record)
 		want string
 	}{
-		{"claimed", func(*desk, *IdempotencyRecord) {}, free},
-		{"claim written, no intent", func(d *desk, c *IdempotencyRecord) { d.noteClaims(c) }, free},
-		{"intent", func(d *desk, c *IdempotencyRecord) { d.admitClaim(c) }, spent},
-		{"half an answer", func(d *desk, c *IdempotencyRecord) {
+		{"claimed", func(*desk, *idempotency.Record) {}, free},
+		{"claim written, no intent", func(d *desk, c *idempotency.Record) { d.writeIdempotencyRecords(c) }, free},
+		{"intent", func(d *desk, c *idempotency.Record) { d.admitClaim(c) }, spent},
+		{"half an answer", func(d *desk, c *idempotency.Record) {
 			d.admitClaim(c)
-			d.claims.part(c.Key, 1, 10, 10)
-			d.noteClaims(c)
+			d.idempotencyKeys.AddChunk(1, idempotency.Chunk{Key: c.Key.ID, Remaining: 10, Data: make([]byte, 10)})
+			d.writeIdempotencyRecords(c)
 		}, spent},
-		{"answer, no receipt", func(d *desk, c *IdempotencyRecord) { d.admitClaim(c); d.keep(c, answer) }, spent},
-		{"served", func(d *desk, c *IdempotencyRecord) { d.settle(d.admitClaim(c), withAnswer) }, repeated},
-		{"served, nothing kept", func(d *desk, c *IdempotencyRecord) { d.settle(d.admitClaim(c), served(3, 4)) }, spent},
-		{"served by the second attempt", func(d *desk, c *IdempotencyRecord) {
+		{"answer, no receipt", func(d *desk, c *idempotency.Record) { d.admitClaim(c); d.storeResponse(c, answer) }, spent},
+		{"served", func(d *desk, c *idempotency.Record) { d.settle(d.admitClaim(c), withAnswer) }, repeated},
+		{"served, nothing kept", func(d *desk, c *idempotency.Record) { d.settle(d.admitClaim(c), served(3, 4)) }, spent},
+		{"served by the second attempt", func(d *desk, c *idempotency.Record) {
 			e := d.admitClaim(c)
 			next(d, e)
 			d.settle(e, withAnswer)
 		}, repeated},
-		{"failed without a charge", func(d *desk, c *IdempotencyRecord) { d.settle(d.admitClaim(c), failed) }, free},
-		{"failed, perhaps charged", func(d *desk, c *IdempotencyRecord) {
+		{"failed without a charge", func(d *desk, c *idempotency.Record) { d.settle(d.admitClaim(c), failed) }, free},
+		{"failed, perhaps charged", func(d *desk, c *idempotency.Record) {
 			r := failed
 			r.Unknown = true
 			d.settle(d.admitClaim(c), r)
 		}, spent},
-		{"failed and charged", func(d *desk, c *IdempotencyRecord) {
+		{"failed and charged", func(d *desk, c *idempotency.Record) {
 			r := failed
 			r.Usage = served(1, 1).Usage
 			d.settle(d.admitClaim(c), r)
 		}, spent},
-		{"between two attempts", func(d *desk, c *IdempotencyRecord) {
+		{"between two attempts", func(d *desk, c *idempotency.Record) {
 			r := d.admitClaim(c).receipt(failed)
 			if _, err := d.append(journal.KindSettle, journal.Written, r, nil); err != nil {
 				d.t.Fatal(err)
 			}
 		}, free},
-		{"second attempt", func(d *desk, c *IdempotencyRecord) { next(d, d.admitClaim(c)) }, spent},
-		{"refused", func(d *desk, c *IdempotencyRecord) {
-			if err := d.RecordRefusal(lineOf(c.request()).Receipt, receipt.Details{}, bulkhead.RefusedLimit); err != nil {
+		{"second attempt", func(d *desk, c *idempotency.Record) { next(d, d.admitClaim(c)) }, spent},
+		{"refused", func(d *desk, c *idempotency.Record) {
+			if err := d.RecordRefusal(lineOf(c.RequestID()).Receipt, receipt.Details{}, bulkhead.RefusedLimit); err != nil {
 				d.t.Fatal(err)
 			}
 		}, free},
@@ -130,7 +131,7 @@ func TestCrashPointsOfKeys(t *testing.T) {
 			t.Parallel()
 			dir, ledger := t.TempDir(), accountingtest.NewLedger(t)
 			d := open(t, dir, ledger)
-			claims := make([]*IdempotencyRecord, len(lives))
+			claims := make([]*idempotency.Record, len(lives))
 			for n := range lives {
 				claims[n] = d.claim(n)
 			}
@@ -237,7 +238,7 @@ func TestKeysSurviveTheNode(t *testing.T) {
 		c := d.claim(1)
 		copies.PauseAcks()
 		_, err := d.Admit(t.Context(), queue.Ticket{Key: "key_bot"}, func() Plan {
-			p := planOf(c.request())
+			p := planOf(c.RequestID())
 			p.Attempt.Idempotency = c
 			return p
 		})
@@ -271,48 +272,6 @@ func TestKeysSurviveTheNode(t *testing.T) {
 			t.Errorf("after the take-over the retry is %s", got)
 		}
 	})
-}
-
-// TestKeysAreForgotten: after a day, and the oldest first when there are too many. Large
-// answers have a budget.
-func TestKeysAreForgotten(t *testing.T) {
-	t.Parallel()
-	k, now := newClaims(), time.Now().Truncate(time.Second)
-	end := func(n int, size uint32, at time.Time) {
-		id := IdempotencyKey{Key: [16]byte{byte(n), byte(n >> 8), byte(n >> 16)}}
-		c, _ := k.take(id, newID(), at)
-		if c == nil {
-			t.Fatalf("key %d is in use", n)
-		}
-		c.First, c.Size = 1, size
-		line := lineOf(c.request()).Receipt
-		line.Final, line.Outcome, line.SettledAt = true, bulkhead.Served, at.UnixMilli()
-		k.end(&line)
-	}
-	known := func(n int, at time.Time) bool {
-		c, _ := k.take(IdempotencyKey{Key: [16]byte{byte(n), byte(n >> 8), byte(n >> 16)}}, newID(), at)
-		if c != nil {
-			k.forget(c.request())
-		}
-		return c == nil
-	}
-	end(0, 60<<10, now)
-	if !k.hasRoom(40<<10, 100<<10) || k.hasRoom(41<<10, 100<<10) || !k.hasRoom(smallAnswer, 0) {
-		t.Error("large answers must fit into the budget, small ones need not")
-	}
-	if !known(0, now.Add(claimTime)) || known(0, now.Add(claimTime+time.Second)) {
-		t.Error("a key is known for a day")
-	}
-	if !k.hasRoom(100<<10, 100<<10) {
-		t.Error("a forgotten answer still counts")
-	}
-	for n := range 3 {
-		end(n, 1, now)
-	}
-	k.ended = append(k.ended, slices.Repeat([]*IdempotencyRecord{{Ended: true, At: now.UnixMilli()}}, maxClaims-1)...)
-	if known(0, now) || known(1, now) || !known(2, now) {
-		t.Error("the oldest keys must go first, and no others")
-	}
 }
 
 // TestAnswersWithoutSpace: an answer that the journal cannot take does not keep its

@@ -1,0 +1,88 @@
+package guardrail
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/bulkhead-ai/bulkhead"
+	"github.com/bulkhead-ai/bulkhead/configs/manifest"
+	"github.com/bulkhead-ai/bulkhead/plugins/rawjson"
+	"github.com/bulkhead-ai/bulkhead/worker/control"
+	"github.com/bulkhead-ai/bulkhead/worker/internal/pii"
+)
+
+// conversationFields lists the JSON members whose text is subject to language restrictions.
+var conversationFields = []string{"content", "text", "input", "prompt", "query", "system", "instructions"}
+
+// Report describes the external checks of a request, for the request log.
+type Report struct {
+	Unchecked bool   // a check gave no verdict, and its policy let the request pass
+	Reason    string // why the check that blocked the request gave no verdict
+}
+
+// CheckContent returns an error if a policy blocks the masked body: because of its language, the
+// verdict of an external check, or a prompt in token IDs that no policy could inspect. session is
+// the result of Mask. The Report is valid even if there is an error.
+func CheckContent(req Request, session *pii.Session, send SendCheck) (Report, error) {
+	var report Report
+	policies := req.View.Policies(req.Key)
+	if evadesPolicies(req, policies) {
+		return report, blocked("The policies of this environment require the prompt as text. Do not send token IDs.")
+	}
+
+	for _, p := range policies {
+		if allowed := p.Spec.Languages; len(allowed) > 0 && hasDisallowedLanguage(req, allowed) {
+			return report, blocked("The policy " + p.ID() + " allows only these languages: " + strings.Join(allowed, ", ") + ".")
+		}
+		if p.Spec.Check == nil {
+			continue
+		}
+		if err := runExternalCheck(req, p, session, send, &report); err != nil {
+			return report, err
+		}
+	}
+	return report, nil
+}
+
+func blocked(message string) error { return bulkhead.NewError(bulkhead.CodeContentBlocked, message) }
+
+// evadesPolicies reports whether the prompt consists of token IDs although a policy must read its
+// text or instructions must be added to it.
+func evadesPolicies(req Request, policies []*control.Policy) bool {
+	switch req.Endpoint {
+	case bulkhead.Completions:
+		instructions, _ := req.View.Instructions(req.Tenant, req.Key)
+		needsText := instructions != "" || slices.ContainsFunc(policies, inspectsText)
+		return needsText && hasTokenIDs(req.Body, "prompt")
+	case bulkhead.Embeddings:
+		return slices.ContainsFunc(policies, inspectsText) && hasTokenIDs(req.Body, "input")
+	}
+	return false
+}
+
+// inspectsText reports whether p changes or blocks requests depending on their text.
+func inspectsText(p *control.Policy) bool {
+	masks := p.Spec.Masking != nil && p.Spec.Masking.Action != manifest.FlagValues
+	return masks || p.Spec.Check != nil || len(p.Spec.Languages) > 0
+}
+
+// hasTokenIDs reports whether a field of body is an array, possibly nested, that contains a number.
+func hasTokenIDs(body []byte, field string) (found bool) {
+	value := rawjson.Find(body, field)
+	rawjson.EachText(value, func(member []byte, start, _, _ int) {
+		if member == nil && value[start] != '"' {
+			found = true
+		}
+	})
+	return found
+}
+
+// hasDisallowedLanguage reports whether a text of the conversation is in none of the allowed languages.
+func hasDisallowedLanguage(req Request, allowed []string) (found bool) {
+	pii.EachText(req.Body, req.FormType, func(text, field string) {
+		if !found && slices.Contains(conversationFields, field) {
+			found = pii.IsDisallowedLanguage(text, allowed)
+		}
+	})
+	return found
+}

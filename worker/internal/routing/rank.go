@@ -1,0 +1,196 @@
+package routing
+
+import (
+	"bytes"
+	"cmp"
+	"hash/maphash"
+	"time"
+
+	"github.com/bulkhead-ai/bulkhead"
+	"github.com/bulkhead-ai/bulkhead/configs/manifest"
+	"github.com/bulkhead-ai/bulkhead/plugins/rawjson"
+	"github.com/bulkhead-ai/bulkhead/worker/internal/scan"
+)
+
+const (
+	// preferredRank is lower than every rank that is derived from a latency.
+	preferredRank = -1
+
+	// overtakeRatio is the fraction of the fastest target's latency that another target must
+	// stay below to replace it. It keeps traffic from flapping between similar targets.
+	overtakeRatio = 0.8
+
+	// measureInterval is the number of requests after which every target of a "fastest" route
+	// gets one request, so that its latency stays up to date.
+	measureInterval = 100
+
+	// latencySmoothing is the divisor by which a latency average approaches a new sample.
+	latencySmoothing = 8
+
+	// maxConversations is the number of conversations at which the affinity table is cleared.
+	maxConversations = 4096
+)
+
+// Request holds the properties of a request that Rank uses.
+type Request struct {
+	Route  string         // name of the route
+	Order  string         // the route's strategy, see manifest.Route.Order
+	Key    bulkhead.KeyID // conversations of different API keys are distinct
+	Stream bool
+	Body   []byte
+	Fields []scan.Field // top-level fields of Body
+}
+
+// routePosition identifies a target by its position in a route.
+type routePosition struct {
+	route    string
+	position int
+}
+
+// raceID identifies a race. Streams and unary responses have different latencies and race apart.
+type raceID struct {
+	route  string
+	stream bool
+}
+
+// race is the state of a route that prefers its fastest target.
+type race struct {
+	requests int // number of requests so far
+	leader   int // position of the fastest target
+}
+
+// Rank applies the route's load balancing strategy to the available candidates; Sort then orders
+// them accordingly. It must be called once per request, because it advances the round robin.
+func Rank[C Candidate](s *Selection, req Request, candidates []C) {
+	if req.Order != manifest.Weighted && req.Order != manifest.Fastest {
+		return
+	}
+	r := s.router
+	conversation, continued := r.conversationID(req)
+
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	now := time.Now()
+	var available []*Target
+	for _, c := range candidates {
+		if t := c.RoutingTarget(); s.unavailableUntilLocked(t, now).IsZero() {
+			available = append(available, t)
+		}
+	}
+	if len(available) < 2 {
+		return
+	}
+
+	if req.Order == manifest.Fastest {
+		r.pickFastestLocked(req, available).rank = preferredRank
+	} else {
+		r.pickWeightedLocked(req.Route, available, conversation, continued).rank = preferredRank
+	}
+}
+
+// pickWeightedLocked keeps a continued conversation on its target, where the provider has cached
+// the prompt. It distributes new conversations by smooth weighted round robin, which gives every
+// target its exact share.
+func (r *Router) pickWeightedLocked(route string, targets []*Target, conversation uint64, continued bool) *Target {
+	if position, ok := r.affinity[conversation]; ok && continued {
+		for _, t := range targets {
+			if t.Position == position {
+				return t
+			}
+		}
+	}
+
+	var picked *Target
+	var totalWeight, highestCredit int
+	for _, t := range targets {
+		id := routePosition{route, t.Position}
+		weight := int(max(t.Weight, 1))
+		totalWeight += weight
+		r.credits[id] += weight
+		if picked == nil || r.credits[id] > highestCredit {
+			picked, highestCredit = t, r.credits[id]
+		}
+	}
+	r.credits[routePosition{route, picked.Position}] -= totalWeight
+
+	if len(r.affinity) >= maxConversations {
+		clear(r.affinity)
+	}
+	r.affinity[conversation] = picked.Position
+	return picked
+}
+
+// conversationID returns a hash that is equal for all requests of a conversation. It is derived
+// from the client's session ID or, without that, from the first user message. continued reports
+// whether the conversation may have had earlier requests.
+func (r *Router) conversationID(req Request) (id uint64, continued bool) {
+	var sessionID, firstMessage []byte
+	for _, f := range req.Fields {
+		value := req.Body[f.Start:f.End]
+		switch string(f.Key) {
+		case "prompt_cache_key":
+			sessionID = append(sessionID, value...)
+		case "metadata": // Anthropic's clients put the ID of the session or the user here
+			sessionID = append(sessionID, rawjson.Find(value, "user_id")...)
+		case "messages", "input":
+			continued = bytes.Contains(value, []byte(`"assistant"`))
+			_ = rawjson.EachElement(value, func(message []byte) bool { // fails for a plain string, which has no messages
+				firstMessage = message
+				return string(rawjson.Find(message, "role")) != `"user"`
+			})
+		}
+	}
+
+	identity := firstMessage
+	if sessionID != nil {
+		identity, continued = sessionID, true
+	}
+	return maphash.Bytes(r.seed, append([]byte(req.Key), identity...)), continued
+}
+
+// pickFastestLocked ranks the targets by their average latency and returns the fastest. At the
+// start of every measureInterval it returns each target once instead, to measure it.
+func (r *Router) pickFastestLocked(req Request, targets []*Target) *Target {
+	id := raceID{req.Route, req.Stream}
+	state := r.races[id]
+	if state == nil {
+		state = &race{}
+		r.races[id] = state
+	}
+	turn := state.requests % measureInterval
+	state.requests++
+
+	fastest := targets[0]
+	for _, t := range targets {
+		t.rank = float64(*r.breakerLocked(t.modelID()).latency(req.Stream))
+		if t.Position == state.leader {
+			t.rank *= overtakeRatio
+		}
+		if t.rank < fastest.rank {
+			fastest = t
+		}
+	}
+
+	if turn < len(targets) {
+		return targets[turn]
+	}
+	state.leader = fastest.Position
+	return fastest
+}
+
+// RecordLatency records how long t took to send a unary response, or the first event of a stream.
+func (r *Router) RecordLatency(t *Target, stream bool, latency time.Duration) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	average := r.breakerLocked(t.modelID()).latency(stream)
+	previous := cmp.Or(*average, latency)
+	*average = previous + (latency-previous)/latencySmoothing
+}
+
+// latency returns a pointer to the average latency of streams or of unary responses.
+func (b *breaker) latency(stream bool) *time.Duration {
+	if stream {
+		return &b.streamLatency
+	}
+	return &b.unaryLatency
+}

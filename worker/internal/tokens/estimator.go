@@ -1,0 +1,208 @@
+// Package tokens estimates token counts without a tokenizer.
+//
+// The worker must reserve a prompt's tokens before the provider has counted them, and it cannot
+// have the tokenizer of every model. It therefore starts with a generous bound that is derived from
+// the size of the body, and tightens the bound with the counts that providers report. Estimates
+// are used for reservations, and for billing only if a provider reports no usage.
+package tokens
+
+import (
+	"hash/maphash"
+	"math"
+	"math/bits"
+	"sync"
+	"time"
+
+	"github.com/bulkhead-ai/bulkhead/worker/internal/scan"
+)
+
+const (
+	// maxEntries is the maximum number of entries in each map of an Estimator.
+	maxEntries = 4096
+
+	// ratioTTL is how long a ratio stays valid after the last response. It keeps a single wrong
+	// report from making all later requests exceed their limits.
+	ratioTTL = 10 * time.Minute
+
+	// ratioDecay is the divisor by which a ratio approaches a lower observation.
+	ratioDecay = 64
+
+	// A prompt may have marginFactor times the expected tokens, plus marginTokens.
+	marginFactor = 1.25
+	marginTokens = 64
+
+	// Before the first response, a prompt is bounded by initialRatio times its size-based estimate,
+	// plus templateTokens. Text has at most one token per two bytes, except for rare scripts and
+	// long numbers, and the provider's chat template adds some tokens.
+	initialRatio   = 2
+	templateTokens = 512
+
+	// externalTokens is how many tokens a prompt may gain from objects that the provider stores
+	// and from tools that it runs.
+	externalTokens = 32 << 10
+)
+
+// Estimator learns from the prompt token counts that providers report, so that later reservations
+// are only slightly larger than the actual charge. It is safe for concurrent use.
+//
+// It remembers the exact count of recent bodies, which applies to an identical body. For other
+// bodies it remembers, per provider, model and size class, the highest ratio of reported tokens to
+// the size-based estimate (scan.Summary.EstimateTokens).
+type Estimator struct {
+	seed maphash.Seed
+
+	mu sync.Mutex
+	// recent and older map the hash of a body or response ID to its token count. When recent is
+	// full, it replaces older, so the newest entries are never evicted.
+	recent map[uint64]int64
+	older  map[uint64]int64
+	ratios map[promptClass]ratio
+}
+
+// ratio is the number of reported tokens per estimated token. It rises at once and falls slowly.
+type ratio struct {
+	value     float64
+	updatedAt time.Time
+}
+
+// promptClass groups prompts that are expected to have a similar ratio.
+type promptClass struct {
+	provider, model string
+	tokenBits       int  // bit length of the estimated tokens
+	mediaBits       int  // bit length of the estimated media tokens
+	expandable      bool // the provider may add stored objects or tool results to the prompt
+}
+
+// Prompt identifies a request's prompt at one provider and model.
+type Prompt struct {
+	hash       uint64 // hash of provider, model and request body
+	class      promptClass
+	estimate   int64 // size-based estimate in tokens
+	repeatable bool  // an identical body has the same count, because it includes no external content
+}
+
+// NewEstimator returns an Estimator without any observations.
+func NewEstimator() *Estimator {
+	return &Estimator{seed: maphash.MakeSeed(), recent: map[uint64]int64{}, ratios: map[promptClass]ratio{}}
+}
+
+// HashBody returns the hash of a request body for use with Prompt.
+func (e *Estimator) HashBody(body []byte) uint64 { return maphash.Bytes(e.seed, body) }
+
+// Prompt returns the Prompt of a request to a provider's model. bodyHash is the result of
+// HashBody, and summary describes the same body.
+func (e *Estimator) Prompt(provider, model string, bodyHash uint64, summary *scan.Summary) Prompt {
+	var h maphash.Hash
+	h.SetSeed(e.seed)
+	h.WriteString(provider)
+	h.WriteByte(0)
+	h.WriteString(model)
+	h.WriteByte(0)
+	maphash.WriteComparable(&h, bodyHash)
+
+	estimate := summary.EstimateTokens()
+	expandable := summary.StoredObjectField != "" || summary.HasHostedTools
+	return Prompt{
+		hash: h.Sum64(),
+		class: promptClass{
+			provider:   provider,
+			model:      model,
+			tokenBits:  bits.Len64(uint64(estimate)),
+			mediaBits:  bits.Len64(uint64(summary.MediaTokens)),
+			expandable: expandable,
+		},
+		estimate:   estimate,
+		repeatable: !expandable && !summary.HasMediaURLs,
+	}
+}
+
+// Bound returns the upper bound and the likely number of tokens that the provider counts for p.
+// A provider may exceed both; Observe then widens the bounds of later prompts immediately.
+func (e *Estimator) Bound(p Prompt, now time.Time) (upper, likely int64) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+
+	upper, likely = p.estimate*initialRatio+templateTokens, p.estimate
+	if p.class.expandable {
+		upper += externalTokens
+	}
+
+	if r, ok := e.ratios[p.class]; ok && now.Sub(r.updatedAt) <= ratioTTL {
+		likely = int64(math.Ceil(float64(p.estimate) * r.value))
+
+		// The margin allows for text with shorter tokens than the observed prompts had.
+		learned := int64(float64(max(likely, p.estimate))*marginFactor) + marginTokens
+		if !p.class.expandable || learned > upper {
+			upper = learned
+		}
+		if count, ok := e.lookupLocked(p.hash); ok && p.repeatable {
+			upper, likely = min(upper, count), min(likely, count)
+		}
+	}
+
+	if p.class.expandable { // the provider may add more to this prompt than to earlier ones
+		likely = upper
+	}
+	return upper, likely
+}
+
+// Estimate returns the most likely token count of p: the count of an identical prompt if one was
+// observed, and otherwise the size-based estimate.
+func (e *Estimator) Estimate(p Prompt) int64 {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	if count, ok := e.lookupLocked(p.hash); ok && p.repeatable {
+		return count
+	}
+	return p.estimate
+}
+
+// Observe records the number of tokens that the provider reported for p.
+func (e *Estimator) Observe(p Prompt, tokens int64, now time.Time) {
+	if tokens <= 0 || p.estimate <= 0 {
+		return
+	}
+	e.mu.Lock()
+	defer e.mu.Unlock()
+
+	value := float64(tokens) / float64(p.estimate)
+	if old, ok := e.ratios[p.class]; ok && old.value > value {
+		value = old.value - (old.value-value)/ratioDecay
+	}
+	if len(e.ratios) >= maxEntries {
+		clear(e.ratios)
+	}
+	e.ratios[p.class] = ratio{value: value, updatedAt: now}
+	e.storeLocked(p.hash, tokens)
+}
+
+// ObserveConversation records the total tokens of a conversation up to and including the response
+// that has the given ID at its provider.
+func (e *Estimator) ObserveConversation(responseID string, tokens int64) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	e.storeLocked(maphash.String(e.seed, responseID), tokens)
+}
+
+// Conversation returns the count that ObserveConversation recorded for a response ID, if it has
+// not been evicted.
+func (e *Estimator) Conversation(responseID string) (tokens int64, ok bool) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	return e.lookupLocked(maphash.String(e.seed, responseID))
+}
+
+func (e *Estimator) lookupLocked(hash uint64) (tokens int64, ok bool) {
+	tokens, ok = e.recent[hash]
+	if !ok {
+		tokens, ok = e.older[hash]
+	}
+	return tokens, ok
+}
+
+func (e *Estimator) storeLocked(hash uint64, tokens int64) {
+	if len(e.recent) >= maxEntries {
+		e.older, e.recent = e.recent, make(map[uint64]int64, maxEntries)
+	}
+	e.recent[hash] = tokens
+}
