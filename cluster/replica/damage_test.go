@@ -303,7 +303,7 @@ func TestTornTails(t *testing.T) {
 		}
 		dir, err := d.view().OpenDir("journal", false)
 		must(t, err)
-		j, err := openJournal(dir, &spares{dir: dir}, 0, false)
+		j, err := openJournal(dir, &preallocator{dir: dir}, 0, false)
 		must(t, err)
 		want := after
 		if torn {

@@ -2,7 +2,6 @@ package replica
 
 import (
 	"errors"
-	"fmt"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -11,26 +10,27 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// disk is the FS of the operating system. A tenant's worker, which is not trusted, may
-// write to the last two folders of a journal's path (data/journal), and keepers may run
-// as root. So disk follows no links in these folders and opens only regular files with
-// a single name.
-type disk struct{}
+// osFS is the FS of the operating system. A tenant's worker, which is not trusted, can write to
+// the last two directories of a journal's path (data/journal), and the store may run as root. So
+// osFS follows no symbolic links in these directories and opens only regular files with a single
+// hard link.
+type osFS struct{}
 
 // Disk returns the FS of the operating system.
-func Disk() FS { return disk{} }
+func Disk() FS { return osFS{} }
 
 const (
-	beneath  = unix.RESOLVE_BENEATH | unix.RESOLVE_NO_SYMLINKS | unix.RESOLVE_NO_MAGICLINKS
-	openBits = unix.O_CLOEXEC | unix.O_NOFOLLOW | unix.O_NONBLOCK
+	resolveBeneath = unix.RESOLVE_BENEATH | unix.RESOLVE_NO_SYMLINKS | unix.RESOLVE_NO_MAGICLINKS
+	openFlags      = unix.O_CLOEXEC | unix.O_NOFOLLOW | unix.O_NONBLOCK
 )
 
-type diskDir struct {
+// osDir implements Dir. New files are given to uid and gid, the directory's owner.
+type osDir struct {
 	f        *os.File
 	uid, gid int
 }
 
-func (disk) OpenDir(path string, create bool) (Dir, error) {
+func (osFS) OpenDir(path string, create bool) (Dir, error) {
 	inner, leaf := filepath.Split(filepath.Clean(path))
 	inner = filepath.Clean(inner)
 	base, mid := filepath.Dir(inner), filepath.Base(inner)
@@ -44,7 +44,7 @@ func (disk) OpenDir(path string, create bool) (Dir, error) {
 		return nil, err
 	}
 	for _, name := range []string{mid, leaf} {
-		next, err := descend(d, name, create)
+		next, err := openSubdir(d, name, create)
 		d.Close()
 		if err != nil {
 			return nil, err
@@ -56,19 +56,19 @@ func (disk) OpenDir(path string, create bool) (Dir, error) {
 		d.Close()
 		return nil, &fs.PathError{Op: "stat", Path: path, Err: err}
 	}
-	return &diskDir{f: d, uid: int(st.Uid), gid: int(st.Gid)}, nil
+	return &osDir{f: d, uid: int(st.Uid), gid: int(st.Gid)}, nil
 }
 
-// descend opens the folder name in d. With create it makes a missing folder, owned by
-// the owner of d.
-func descend(d *os.File, name string, create bool) (*os.File, error) {
+// openSubdir opens the directory name in d. If create is set, it creates a missing directory
+// with the same owner as d.
+func openSubdir(d *os.File, name string, create bool) (*os.File, error) {
 	path := filepath.Join(d.Name(), name)
 	if create {
 		err := unix.Mkdirat(int(d.Fd()), name, 0o700)
 		if err == nil {
-			err = giveAway(d, name)
+			err = chownAndSync(d, name)
 		}
-		if err != nil && err != unix.EEXIST {
+		if err != nil && !errors.Is(err, unix.EEXIST) {
 			return nil, &fs.PathError{Op: "mkdir", Path: path, Err: err}
 		}
 	}
@@ -79,8 +79,8 @@ func descend(d *os.File, name string, create bool) (*os.File, error) {
 	return os.NewFile(uintptr(fd), path), nil
 }
 
-// giveAway makes the new folder name durable and hands it to the owner of d.
-func giveAway(d *os.File, name string) error {
+// chownAndSync gives the new directory name to the owner of d and makes its creation durable.
+func chownAndSync(d *os.File, name string) error {
 	var st unix.Stat_t
 	if err := unix.Fstat(int(d.Fd()), &st); err != nil {
 		return err
@@ -93,32 +93,33 @@ func giveAway(d *os.File, name string) error {
 	return unix.Fsync(int(d.Fd()))
 }
 
+// openBeneath opens name in d without following symbolic links or leaving d.
 func openBeneath(d *os.File, name string, flags int, mode uint64) (int, error) {
 	for {
 		fd, err := unix.Openat2(int(d.Fd()), name, &unix.OpenHow{
-			Flags: uint64(flags | openBits), Mode: mode, Resolve: beneath})
-		if err != unix.EINTR && err != unix.EAGAIN {
+			Flags: uint64(flags | openFlags), Mode: mode, Resolve: resolveBeneath})
+		if !errors.Is(err, unix.EINTR) && !errors.Is(err, unix.EAGAIN) {
 			return fd, err
 		}
 	}
 }
 
-func (d *diskDir) Lock() error {
+func (d *osDir) Lock() error {
 	err := unix.Flock(int(d.f.Fd()), unix.LOCK_EX|unix.LOCK_NB)
-	if err == unix.EWOULDBLOCK {
+	if errors.Is(err, unix.EWOULDBLOCK) {
 		return ErrBusy
 	}
 	return d.wrap("flock", "", err)
 }
 
-func (d *diskDir) wrap(op, name string, err error) error {
+func (d *osDir) wrap(op, name string, err error) error {
 	if err == nil {
 		return nil
 	}
 	return &fs.PathError{Op: op, Path: filepath.Join(d.f.Name(), name), Err: err}
 }
 
-func (d *diskDir) List() ([]string, error) {
+func (d *osDir) List() ([]string, error) {
 	fd, err := openBeneath(d.f, ".", unix.O_DIRECTORY|unix.O_RDONLY, 0)
 	if err != nil {
 		return nil, d.wrap("open", "", err)
@@ -128,7 +129,7 @@ func (d *diskDir) List() ([]string, error) {
 	return f.Readdirnames(-1)
 }
 
-func (d *diskDir) Open(name string, write bool) (File, error) {
+func (d *osDir) Open(name string, write bool) (File, error) {
 	mode := unix.O_RDONLY
 	if write {
 		mode = unix.O_RDWR
@@ -136,7 +137,7 @@ func (d *diskDir) Open(name string, write bool) (File, error) {
 	return d.open(name, mode, 0)
 }
 
-func (d *diskDir) Create(name string) (File, error) {
+func (d *osDir) Create(name string) (File, error) {
 	f, err := d.open(name, unix.O_RDWR|unix.O_CREAT, 0o600)
 	if err != nil {
 		return nil, err
@@ -151,7 +152,7 @@ func (d *diskDir) Create(name string) (File, error) {
 	return f, nil
 }
 
-func (d *diskDir) open(name string, flags int, mode uint64) (durable.SegmentFile, error) {
+func (d *osDir) open(name string, flags int, mode uint64) (durable.SegmentFile, error) {
 	fd, err := openBeneath(d.f, name, flags, mode)
 	if err != nil {
 		return durable.SegmentFile{}, d.wrap("open", name, err)
@@ -160,7 +161,7 @@ func (d *diskDir) open(name string, flags int, mode uint64) (durable.SegmentFile
 	var st unix.Stat_t
 	err = unix.Fstat(fd, &st)
 	if err == nil && (st.Mode&unix.S_IFMT != unix.S_IFREG || st.Nlink != 1) {
-		err = fmt.Errorf("not a plain file with one name")
+		err = errors.New("not a regular file with a single hard link")
 	}
 	if err != nil {
 		return durable.SegmentFile{}, errors.Join(d.wrap("open", name, err), f.Close())
@@ -168,18 +169,18 @@ func (d *diskDir) open(name string, flags int, mode uint64) (durable.SegmentFile
 	return f, nil
 }
 
-func (d *diskDir) Rename(from, to string) error {
+func (d *osDir) Rename(from, to string) error {
 	fd := int(d.f.Fd())
 	return d.wrap("rename", from, unix.Renameat(fd, from, fd, to))
 }
 
-func (d *diskDir) Remove(name string) error {
+func (d *osDir) Remove(name string) error {
 	return d.wrap("remove", name, unix.Unlinkat(int(d.f.Fd()), name, 0))
 }
 
-func (d *diskDir) Sync() error { return d.f.Sync() }
+func (d *osDir) Sync() error { return d.f.Sync() }
 
-func (d *diskDir) Free() (int64, error) {
+func (d *osDir) Free() (int64, error) {
 	var st unix.Statfs_t
 	if err := unix.Fstatfs(int(d.f.Fd()), &st); err != nil {
 		return 0, d.wrap("statfs", "", err)
@@ -187,4 +188,4 @@ func (d *diskDir) Free() (int64, error) {
 	return int64(st.Bavail) * st.Bsize, nil
 }
 
-func (d *diskDir) Close() error { return d.f.Close() }
+func (d *osDir) Close() error { return d.f.Close() }

@@ -1,34 +1,42 @@
-// Package replica keeps copies of the tenants' journals on several nodes, so that no
-// acknowledged record is lost when a node is lost.
+// Package replica replicates the tenants' journals to several nodes, so that no acknowledged
+// record is lost when a node fails.
 //
-// Only the tenant's worker writes its journal. The supervisor (Keeper.Replicate) sends the
-// written data to the keepers of the other nodes (Keeper.HandleStream). They write
-// identical files and acknowledge. Before a worker starts, its node seals the copies
-// with the new epoch and makes its own copy equal to the best one (Keeper.Failover).
-// Keepers know only the outer format of worker/segment; they cannot decrypt the records.
+// A journal has a single writer, the tenant's worker, which Raft fences with an epoch. That makes
+// a simple quorum log sufficient and keeps tenants' records out of Raft. The node that runs the
+// worker, the owner, streams the written bytes to the other nodes ([Store.Replicate]). They write
+// identical files and acknowledge them ([Store.HandleStream]). Before a worker starts, its node
+// seals a quorum of the replicas with the new epoch and makes its own replica equal to the most
+// advanced one ([Store.Failover]). Stores understand only the outer format of worker/segment and
+// cannot decrypt the records.
 //
-// # Guaranteed
+// # Terms
 //
-//   - A record that Own acknowledged in an epoch is in the journal of every later
-//     epoch, as long as fewer than a quorum of the voters lose their disks.
-//   - After FailoverRequest of an epoch no record of an older epoch is acknowledged. A keeper
-//     makes its promise durable before it answers, and first ends a worker of an older
-//     epoch on its node (KeeperConfig.Fence).
-//   - A keeper acknowledges only records that it has written and synced. It never
-//     retries a failed write or sync: the tenant's copy on this node is then
-//     unavailable until the process is restarted.
-//   - A wiped disk has a new identity (Keeper.DiskID) and does not count until the
-//     replicated state lists it. A copy that is damaged or was emptied does not count
-//     until its owner confirms that it is complete. Both facts survive restarts.
-//   - A full disk is noticed when the next segment is prepared, never while a record is
-//     written.
-//   - The write rate and the memory are limited per tenant and node. A slow or lost
-//     peer does not slow the owner down, as long as a quorum remains.
+// Voters are the replicas that count toward a quorum. Learners receive the journal and become
+// voters once they have caught up. A promise is a store's durable commitment to reject older
+// epochs, and sealing a replica means obtaining that promise. A group is a batch of records that
+// the worker wrote together; it is the unit of replication and truncation.
 //
-// # Not guaranteed
+// # Guarantees
 //
-// Peers are trusted to be members (the transport checks certificates) and to tell the
-// truth. This package does not notice a disk that was restored from an older image; the
-// node's Raft log and TakeOver.MinSeq do. Damage in older segments is found only when
-// they are read: by Scrub, by a take-over that copies them, or by the worker.
+//   - A record that Replicate acknowledged in one epoch is in the journal of every later epoch,
+//     as long as fewer than a quorum of the voters lose their disks.
+//   - After the failover to an epoch, no record of an older epoch is acknowledged. Before a store
+//     responds to a seal request, it makes its promise durable and ends any worker of an older
+//     epoch on its node (StoreConfig.Fence).
+//   - A store acknowledges only records that it has written and synced. It never retries a failed
+//     write or sync: the tenant's replica on that node is unavailable until the process restarts.
+//   - A wiped disk has a new ID ([Store.DiskID]) and does not count until the cluster state lists
+//     it. A damaged or emptied replica does not count until the owner confirms that it is
+//     complete. Both facts survive restarts.
+//   - A full disk is detected when the next segment is preallocated, never while a record is
+//     being written.
+//   - The write rate and memory are limited per tenant and node. A slow or failed peer does not
+//     slow the owner down as long as a quorum remains.
+//
+// # Limitations
+//
+// Peers are trusted to be cluster members (the transport checks certificates) and to follow the
+// protocol. This package does not detect a disk that was restored from an older image; the node's
+// Raft log and FailoverRequest.MinSeq do. Damage in older segments is found only when they are
+// read: by Scrub, by a failover that copies them, or by the worker.
 package replica

@@ -11,110 +11,111 @@ import (
 	"github.com/bulkhead-ai/bulkhead/worker/segment"
 )
 
-// The streams between nodes carry frames (integers big endian):
+// frameType identifies a message of the replication protocol. Frames have this layout, with
+// big-endian integers:
 //
 //	+------------+------+------+
 //	| length (4) | type | body |
 //	+------------+------+------+
 //
-// length counts type and body. A stream is opened by who owns a tenant or wants
-// to (the asker), for one tenant and one epoch:
+// length covers the type and the body. A stream is for one tenant and one epoch, and is opened by
+// the node that owns the tenant or is failing it over:
 //
-//	asker -> keeper                  keeper -> asker
-//	Hello(version, tenant, epoch,
-//	      receiver)                  -
-//	Seal(epoch)                      Position
-//	Ask(seq)                         Point: the last group end at or before it
-//	Fetch(point)                     Run: what follows the point, empty at the end
-//	Truncate(from, to, reset)        Position
-//	Append(run)                      Acked(seq), once synced; one may answer several
-//	Whole(seq)                       Position
+//	owner -> store                         store -> owner
+//	Hello(version, tenant, epoch, diskID)  -
+//	Seal(epoch)                            Position
+//	FindPoint(seq)                         Point: the last group end at or before seq
+//	Fetch(point)                           Chunk: the groups after point; empty at the end
+//	Truncate(from, to, reset)              Position
+//	Append(chunk)                          Acked(seq), after a sync; may cover several appends
+//	MarkComplete(seq)                      Position
 //
-// Everything may be answered by Error, which ends the stream. A keeper does what
-// was asked in order, and answers in order.
+// The response to any request can be Error, which ends the stream. A store executes requests and
+// responds to them in order.
 type frameType byte
 
 const (
-	typeHello    frameType = 1
-	typeSeal     frameType = 2
-	typePosition frameType = 3
-	typeAsk      frameType = 4
-	typePoint    frameType = 5
-	typeFetch    frameType = 6
-	typeRun      frameType = 7
-	typeAppend   frameType = 8
-	typeAcked    frameType = 9
-	typeTruncate frameType = 10
-	typeWhole    frameType = 11
-	typeError    frameType = 15
+	typeHello        frameType = 1
+	typeSeal         frameType = 2
+	typePosition     frameType = 3
+	typeFindPoint    frameType = 4
+	typePoint        frameType = 5
+	typeFetch        frameType = 6
+	typeChunk        frameType = 7
+	typeAppend       frameType = 8
+	typeAcked        frameType = 9
+	typeTruncate     frameType = 10
+	typeMarkComplete frameType = 11
+	typeError        frameType = 15
 )
 
-// protocolVersion is sent in every Hello; a keeper refuses any other version.
+// protocolVersion is sent in every Hello frame. A store rejects any other version.
 const protocolVersion = 1
 
 const (
-	maxRun   = control.MaxChunkSize // bytes of groups in a frame
-	maxName  = 256                  // of a tenant, of a receiver
-	maxText  = 1024                 // of an error
-	maxFrame = maxRun + 2048
+	maxChunkBytes = control.MaxChunkSize // maximum bytes of groups in a frame
+	maxNameLen    = 256                  // maximum length of a tenant ID or disk ID
+	maxErrorLen   = 1024                 // maximum length of an error message
+	maxFrame      = maxChunkBytes + 2048
 )
 
-// Point is a place between two groups of records in a journal: the number of the record
-// before it and the chain hash there. The zero Point is the beginning.
+// Point is a boundary between two groups of records in a journal: the sequence number of the
+// record before it and the hash chain's value there. The zero Point is the beginning.
 type Point struct {
 	Seq  uint64
 	Hash [32]byte
 }
 
-// Position describes the end of a copy and whether the copy counts.
+// Position describes the extent and the health of a replica. The embedded Point is its end.
 type Position struct {
-	Epoch bulkhead.Epoch // epoch of the last group; 0 = the copy is empty
+	Epoch bulkhead.Epoch // epoch of the last group; 0 if the replica is empty
 	Point
-	DiskID     string // identity of the disk
-	Base       Point  // where the copy begins: retention removed the records before
+	DiskID     string // ID of the disk that holds the replica
+	Base       Point  // start of the replica; retention has removed earlier records
 	Damaged    bool   // the data after Point is unreadable
-	Incomplete bool   // the copy lost acknowledged records and does not count until repaired
+	Incomplete bool   // the replica lost acknowledged records and is not counted until it is repaired
 }
 
-// counts reports whether the copy counts towards a quorum.
-func (p *Position) counts() bool { return !p.Damaged && !p.Incomplete }
+// countsTowardQuorum reports whether the replica is neither damaged nor incomplete.
+func (p *Position) countsTowardQuorum() bool { return !p.Damaged && !p.Incomplete }
 
-// run holds consecutive groups of one segment, as in its file. At offset 0 the sector
-// with the segment's header comes first.
-type run struct {
-	prev    Point // before the first group
-	segment uint64
-	offset  int64
+// chunk holds consecutive groups of one segment, byte for byte as in its file. A chunk at offset
+// 0 starts with the sector that contains the segment's header.
+type chunk struct {
+	prev    Point  // point before the first group
+	segment uint64 // sequence number of the segment's first record, which names the file
+	offset  int64  // offset of data in the segment file
 	data    []byte
-	// committed is the last record that a quorum holds, as far as the owner knows.
-	// Segments that retention no longer keeps are removed only when the record that
-	// ended their retention is committed.
+	// committed is the last record that the owner knows to be on a quorum. An expired segment is
+	// removed only after the record that expired it is committed.
 	committed uint64
 }
 
+// hello is the body of the first frame of a stream.
 type hello struct {
-	tenant   bulkhead.TenantID
-	epoch    bulkhead.Epoch
-	receiver string
+	tenant bulkhead.TenantID
+	epoch  bulkhead.Epoch
+	diskID string
 }
 
+// truncation is a request to shorten a replica that ends at from, so that it ends at to.
 type truncation struct {
 	from, to Point
-	reset    bool // remove everything and begin at to
+	reset    bool // remove all records, so that the replica begins at to
 }
 
-// frame is a decoded frame; its type tells which fields are set. The data of a run
-// points into the reader's buffer.
+// frame is a decoded frame. Its type determines which fields are set. The data of a chunk points
+// into the reader's buffer.
 type frame struct {
 	typ      frameType
 	hello    hello
-	epoch    bulkhead.Epoch // Seal
+	epoch    bulkhead.Epoch // set in Seal frames
 	position Position
-	seq      uint64 // Ask, Acked, Whole; Point: what was asked
-	point    Point  // Point, Fetch
-	run      run
+	seq      uint64 // set in FindPoint, Acked and MarkComplete frames; a Point frame echoes the request's value
+	point    Point  // set in Point and Fetch frames
+	chunk    chunk
 	truncate truncation
-	refusal  *refusal
+	err      *peerError
 }
 
 // appendTo appends the frame in its wire form.
@@ -126,30 +127,30 @@ func (f *frame) appendTo(dst []byte) []byte {
 		dst = append(dst, protocolVersion)
 		dst = appendText(dst, string(f.hello.tenant))
 		dst = binary.BigEndian.AppendUint64(dst, uint64(f.hello.epoch))
-		dst = appendText(dst, f.hello.receiver)
+		dst = appendText(dst, f.hello.diskID)
 	case typeSeal:
 		dst = binary.BigEndian.AppendUint64(dst, uint64(f.epoch))
 	case typePosition:
 		dst = appendPosition(dst, &f.position)
-	case typeAsk, typeAcked, typeWhole:
+	case typeFindPoint, typeAcked, typeMarkComplete:
 		dst = binary.BigEndian.AppendUint64(dst, f.seq)
 	case typeFetch:
 		dst = appendPoint(dst, f.point)
 	case typePoint:
 		dst = appendPoint(binary.BigEndian.AppendUint64(dst, f.seq), f.point)
-	case typeRun, typeAppend:
-		dst = appendPoint(dst, f.run.prev)
-		dst = binary.BigEndian.AppendUint64(dst, f.run.segment)
-		dst = binary.BigEndian.AppendUint64(dst, uint64(f.run.offset))
-		dst = binary.BigEndian.AppendUint64(dst, f.run.committed)
-		dst = append(dst, f.run.data...)
+	case typeChunk, typeAppend:
+		dst = appendPoint(dst, f.chunk.prev)
+		dst = binary.BigEndian.AppendUint64(dst, f.chunk.segment)
+		dst = binary.BigEndian.AppendUint64(dst, uint64(f.chunk.offset))
+		dst = binary.BigEndian.AppendUint64(dst, f.chunk.committed)
+		dst = append(dst, f.chunk.data...)
 	case typeTruncate:
 		dst = appendPoint(appendPoint(dst, f.truncate.from), f.truncate.to)
-		dst = append(dst, flags(f.truncate.reset))
+		dst = append(dst, packFlags(f.truncate.reset))
 	case typeError:
-		dst = append(dst, f.refusal.code)
-		dst = binary.BigEndian.AppendUint64(dst, uint64(f.refusal.promised))
-		dst = appendText(dst, f.refusal.text)
+		dst = append(dst, f.err.code)
+		dst = binary.BigEndian.AppendUint64(dst, uint64(f.err.promised))
+		dst = appendText(dst, f.err.text)
 	}
 	binary.BigEndian.PutUint32(dst[start:], uint32(len(dst)-start-4))
 	return dst
@@ -166,11 +167,12 @@ func appendPoint(dst []byte, p Point) []byte {
 func appendPosition(dst []byte, p *Position) []byte {
 	dst = binary.BigEndian.AppendUint64(dst, uint64(p.Epoch))
 	dst = appendPoint(appendPoint(dst, p.Point), p.Base)
-	dst = append(dst, flags(p.Damaged, p.Incomplete))
+	dst = append(dst, packFlags(p.Damaged, p.Incomplete))
 	return appendText(dst, p.DiskID)
 }
 
-func flags(set ...bool) (b byte) {
+// packFlags returns a byte whose bit i is set[i].
+func packFlags(set ...bool) (b byte) {
 	for i, is := range set {
 		if is {
 			b |= 1 << i
@@ -209,25 +211,25 @@ func parseFrame(b []byte) (frame, error) {
 	switch f.typ {
 	case typeHello:
 		if v := p.byte(); v != protocolVersion && !p.bad {
-			return frame{}, fmt.Errorf("%w: version %d, this node speaks %d", ErrProtocol, v, protocolVersion)
+			return frame{}, fmt.Errorf("%w: version %d, but this node supports %d", ErrProtocol, v, protocolVersion)
 		}
-		f.hello = hello{bulkhead.TenantID(p.text(maxName)), bulkhead.Epoch(p.uint64()), p.text(maxName)}
+		f.hello = hello{bulkhead.TenantID(p.text(maxNameLen)), bulkhead.Epoch(p.uint64()), p.text(maxNameLen)}
 	case typeSeal:
 		f.epoch = bulkhead.Epoch(p.uint64())
 	case typePosition:
 		f.position = p.position()
-	case typeAsk, typeAcked, typeWhole:
+	case typeFindPoint, typeAcked, typeMarkComplete:
 		f.seq = p.uint64()
 	case typeFetch:
 		f.point = p.point()
 	case typePoint:
 		f.seq, f.point = p.uint64(), p.point()
-	case typeRun, typeAppend:
-		f.run = p.run()
+	case typeChunk, typeAppend:
+		f.chunk = p.chunk()
 	case typeTruncate:
 		f.truncate = truncation{p.point(), p.point(), p.flags(1)&1 != 0}
 	case typeError:
-		f.refusal = &refusal{p.byte(), bulkhead.Epoch(p.uint64()), p.text(maxText)}
+		f.err = &peerError{p.byte(), bulkhead.Epoch(p.uint64()), p.text(maxErrorLen)}
 	default:
 		return frame{}, fmt.Errorf("%w: frame of type %d", ErrProtocol, f.typ)
 	}
@@ -256,9 +258,9 @@ func (p *parser) take(n int) []byte {
 func (p *parser) byte() byte     { return p.take(1)[0] }
 func (p *parser) uint64() uint64 { return binary.BigEndian.Uint64(p.take(8)) }
 
-func (p *parser) text(most int) string {
+func (p *parser) text(maxLen int) string {
 	n := int(binary.BigEndian.Uint16(p.take(2)))
-	if n > most {
+	if n > maxLen {
 		p.bad = true
 		return ""
 	}
@@ -274,7 +276,9 @@ func (p *parser) flags(n int) byte {
 
 func (p *parser) point() Point {
 	pt := Point{Seq: p.uint64(), Hash: [32]byte(p.take(32))}
-	p.bad = p.bad || pt.Seq == 0 && pt.Hash != [32]byte{}
+	if pt.Seq == 0 && pt.Hash != [32]byte{} {
+		p.bad = true
+	}
 	return pt
 }
 
@@ -282,14 +286,17 @@ func (p *parser) position() Position {
 	pos := Position{Epoch: bulkhead.Epoch(p.uint64()), Point: p.point(), Base: p.point()}
 	b := p.flags(2)
 	pos.Damaged, pos.Incomplete = b&1 != 0, b&2 != 0
-	pos.DiskID = p.text(maxName)
+	pos.DiskID = p.text(maxNameLen)
 	return pos
 }
 
-func (p *parser) run() run {
-	r := run{prev: p.point(), segment: p.uint64(), offset: int64(p.uint64()), committed: p.uint64()}
+func (p *parser) chunk() chunk {
+	r := chunk{prev: p.point(), segment: p.uint64(), offset: int64(p.uint64()), committed: p.uint64()}
 	r.data, p.rest = p.rest, nil
-	p.bad = p.bad || r.offset < 0 || r.offset > segment.MaxSegment || r.offset%segment.SectorSize != 0 ||
-		len(r.data) > maxRun || len(r.data)%segment.SectorSize != 0
+	validOffset := r.offset >= 0 && r.offset <= segment.MaxSegment && r.offset%segment.SectorSize == 0
+	validSize := len(r.data) <= maxChunkBytes && len(r.data)%segment.SectorSize == 0
+	if !validOffset || !validSize {
+		p.bad = true
+	}
 	return r
 }

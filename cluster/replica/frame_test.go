@@ -17,15 +17,15 @@ func frames() []frame {
 		{typ: typeSeal, epoch: 3},
 		{typ: typePosition, position: Position{Epoch: 2, Point: p, Base: Point{}, DiskID: "abc", Damaged: true}},
 		{typ: typePosition, position: Position{DiskID: "abc", Incomplete: true}},
-		{typ: typeAsk, seq: 5},
+		{typ: typeFindPoint, seq: 5},
 		{typ: typePoint, seq: 5, point: p},
 		{typ: typeFetch, point: p},
-		{typ: typeRun, run: run{prev: p, segment: 3, offset: 512, data: []byte{}}},
-		{typ: typeAppend, run: run{prev: p, segment: 3, offset: 1024, committed: 6, data: make([]byte, 1024)}},
+		{typ: typeChunk, chunk: chunk{prev: p, segment: 3, offset: 512, data: []byte{}}},
+		{typ: typeAppend, chunk: chunk{prev: p, segment: 3, offset: 1024, committed: 6, data: make([]byte, 1024)}},
 		{typ: typeAcked, seq: 8},
 		{typ: typeTruncate, truncate: truncation{from: p, to: Point{}, reset: true}},
-		{typ: typeWhole, seq: 8},
-		{typ: typeError, refusal: &refusal{code: 1, promised: 4, text: "no"}},
+		{typ: typeMarkComplete, seq: 8},
+		{typ: typeError, err: &peerError{code: 1, promised: 4, text: "no"}},
 	}
 }
 
@@ -57,8 +57,8 @@ func TestFramesRefused(t *testing.T) {
 		"short body":       {0, 0, 0, 2, byte(typeSeal), 1},
 		"more than a body": append(binary.BigEndian.AppendUint32(nil, uint32(len(good)-4+1)), append(good[4:len(good):len(good)], 0)...),
 		"another version":  version,
-		"part of a sector": (&frame{typ: typeRun, run: run{data: make([]byte, 100)}}).appendTo(nil),
-		"odd offset":       (&frame{typ: typeRun, run: run{offset: 5}}).appendTo(nil),
+		"part of a sector": (&frame{typ: typeChunk, chunk: chunk{data: make([]byte, 100)}}).appendTo(nil),
+		"odd offset":       (&frame{typ: typeChunk, chunk: chunk{offset: 5}}).appendTo(nil),
 		"hash of nothing":  (&frame{typ: typeFetch, point: Point{0, [32]byte{1}}}).appendTo(nil),
 	} {
 		if _, _, err := readFrame(bufio.NewReader(bytes.NewReader(b)), nil); !errors.Is(err, ErrProtocol) {
@@ -68,19 +68,19 @@ func TestFramesRefused(t *testing.T) {
 }
 
 func TestRefusalsCrossTheWire(t *testing.T) {
-	for code, want := range refusalCodes {
-		r := refuse(want, 5)
+	for code, want := range wireErrors {
+		r := newPeerError(want, 5)
 		if r.code != code {
 			t.Errorf("%v has code %d, want %d", want, r.code, code)
 		}
-		f := frame{typ: typeError, refusal: r}
+		f := frame{typ: typeError, err: r}
 		got, _, err := readFrame(bufio.NewReader(bytes.NewReader(f.appendTo(nil))), nil)
-		if err != nil || !errors.Is(got.refusal, want) {
-			t.Errorf("%v became %v, %v", want, got.refusal, err)
+		if err != nil || !errors.Is(got.err, want) {
+			t.Errorf("%v became %v, %v", want, got.err, err)
 		}
 	}
-	long := refuse(errors.New(string(make([]byte, 5000))), 0)
-	if len(long.text) > maxText || long.code != codeOther {
+	long := newPeerError(errors.New(string(make([]byte, 5000))), 0)
+	if len(long.text) > maxErrorLen || long.code != codeOther {
 		t.Errorf("text of %d bytes, code %d", len(long.text), long.code)
 	}
 }

@@ -17,149 +17,160 @@ import (
 	"go.uber.org/zap"
 )
 
-// OwnerConfig configures a call of Own.
+// OwnerConfig configures a call of Store.Replicate.
 type OwnerConfig struct {
 	Tenant     bulkhead.TenantID
-	Epoch      bulkhead.Epoch // epoch of the preceding FailoverRequest
+	Epoch      bulkhead.Epoch // epoch of the preceding Store.Failover
 	Voters     []command.Replica
 	Learners   []command.Replica
-	WorkerConn net.Conn // socket on which the worker sends what it writes; Own closes it
-	// Promote asks Raft to replace the voters was by want, in which a learner has
-	// become a voter. It returns the copies in force afterwards, whether or not they
-	// are want. It must fail if the present voters are not was, so that an answer also
-	// settles earlier calls. After an error it is called again; until it succeeds,
-	// records are acknowledged only when a quorum of both sets holds them. nil =
-	// learners are never promoted.
-	Promote func(ctx context.Context, was []command.Replica, want Replicas) (Replicas, error)
-	// IsRemoved reports whether a voter's node was removed for good; the next learner then
-	// replaces that voter. nil = no node is ever removed.
+	WorkerConn net.Conn // socket on which the worker sends its journal writes; Replicate closes it
+	// Promote proposes to Raft that the voters previous be replaced by want, in which a learner
+	// has become a voter. It returns the replica set that is in effect afterwards, whether or not
+	// that is want. The proposal must not be applied unless the current voters equal previous, so
+	// that a result also settles earlier calls. After an error Promote is called again, and until
+	// it succeeds, records are acknowledged only when a quorum of both sets holds them. If Promote
+	// is nil, learners are never promoted.
+	Promote func(ctx context.Context, previous []command.Replica, want Replicas) (Replicas, error)
+	// IsRemoved reports whether a voter's node has been removed from the cluster, in which case
+	// the next promoted learner replaces that voter. It may be nil.
 	IsRemoved func(voter command.Replica) bool
-	// Updates delivers the voters and learners whenever they change in the replicated
-	// state. nil = only Promote changes them.
+	// Updates delivers the voters and learners whenever they change in the cluster state. If it is
+	// nil, only Promote changes them.
 	Updates <-chan Replicas
 }
 
 const (
-	ringBytes    = 256 << 10 // size of the latest data kept in memory; slower peers are sent data from the files
-	promoteRetry = time.Second
+	// recentBufferBytes is how much of the newest journal data is kept in memory. Peers that are
+	// further behind are served from the files.
+	recentBufferBytes = 256 << 10
+	promoteRetryDelay = time.Second // pause after a failed promotion
 )
 
-// Replicate sends the worker's journal to the other nodes, and tells the worker up to which
-// record a quorum holds it. The epoch must have been taken over on this node. Own
-// returns nil when the worker closes the socket, ErrFenced when a newer epoch begins,
-// or the error of ctx.
+// Replicate sends the worker's journal to the other nodes, and reports to the worker up to which
+// record a quorum holds it. Failover must have succeeded for the epoch on this node. Replicate
+// returns nil when the worker closes the socket, ErrFenced when a newer epoch begins, or ctx's
+// error.
 //
-// If this node is a voter, Own counts it as a holder of every record: the worker must
-// also wait for its own sync. Own reports nothing before a quorum holds the first
-// record of the epoch, because older records are safe only from then on.
-func (k *Store) Replicate(ctx context.Context, cfg OwnerConfig) error {
+// If this node is a voter, Replicate assumes that it holds every record, so the worker must also
+// wait for its own sync. Nothing is acknowledged until a quorum holds the first record of the
+// epoch, because records of older epochs are safe only from then on.
+func (st *Store) Replicate(ctx context.Context, cfg OwnerConfig) error {
 	defer cfg.WorkerConn.Close()
-	b, err := k.book(cfg.Tenant)
+	tr, err := st.replicaFor(cfg.Tenant)
 	if err != nil {
 		return err
 	}
 	ctx, stop := context.WithCancelCause(ctx)
 	defer stop(nil)
-	o := &owner{k: k, b: b, cfg: cfg, stop: stop, self: command.Replica{Node: k.cfg.Node, DiskID: k.receiver},
-		set: Replicas{cfg.Voters, cfg.Learners}, peers: map[command.Replica]*peer{},
+	o := &owner{store: st, replica: tr, cfg: cfg, stop: stop, self: command.Replica{Node: st.cfg.Node, DiskID: st.diskID},
+		replicas: Replicas{cfg.Voters, cfg.Learners}, peers: map[command.Replica]*peer{},
 		changed: make(chan struct{}), wakeAck: make(chan struct{}, 1)}
-	if err := b.beginOwn(o); err != nil {
+	if err := tr.registerOwner(o); err != nil {
 		return err
 	}
-	defer b.endOwn(o)
+	defer tr.unregisterOwner(o)
 	defer context.AfterFunc(ctx, func() { cfg.WorkerConn.Close() })()
+
 	o.reconcile(ctx)
-	o.tasks.Go(func() { o.tellWorker(ctx) })
-	o.tasks.Go(func() { o.promote(ctx) })
-	o.tasks.Go(func() { o.follow(ctx) })
-	err = o.readPieces()
+	o.tasks.Go(func() { o.sendAcks(ctx) })
+	o.tasks.Go(func() { o.promoteLoop(ctx) })
+	o.tasks.Go(func() { o.watchUpdates(ctx) })
+
+	err = o.readChunks()
 	if cause := context.Cause(ctx); cause != nil {
 		err = cause
 	}
 	stop(err)
 	o.tasks.Wait()
 	if err != nil {
-		return fmt.Errorf("own journal of %s in epoch %d: %w", cfg.Tenant, cfg.Epoch, err)
+		return fmt.Errorf("replicate journal of %s in epoch %d: %w", cfg.Tenant, cfg.Epoch, err)
 	}
 	return nil
 }
 
-// owner is the state of one call of Own.
+// owner is the state of one call of Replicate: the sending side of a journal's replication.
 type owner struct {
-	k     *Store
-	b     *book
-	cfg   OwnerConfig
-	stop  context.CancelCauseFunc
-	self  command.Replica
-	tasks sync.WaitGroup
+	store   *Store
+	replica *tenantReplica
+	cfg     OwnerConfig
+	stop    context.CancelCauseFunc
+	self    command.Replica
+	tasks   sync.WaitGroup
 
-	mu        sync.Mutex
-	head      Point  // end of the worker's journal
-	first     uint64 // first record of the epoch; 0 = not written yet
-	newest    uint64 // segment that contains head
-	set       Replicas
-	pending   []command.Replica // proposed voters that may already be in force; nil = none
-	was       []command.Replica // voters that the pending proposal replaces
-	want      Replicas          // copies that the pending proposal asks for
-	peers     map[command.Replica]*peer
-	recent    []run // latest data of the worker, without gaps
-	bytes     int   // size of the data in recent
-	committed uint64
-	damage    error         // damage of this node's own copy; nil = none known
-	changed   chan struct{} // closed and replaced when a field above changes
+	mu            sync.Mutex
+	head          Point             // end of the worker's journal
+	epochStart    uint64            // first record of this epoch; 0 until it is written
+	newestSegment uint64            // first record of the segment that contains head
+	replicas      Replicas          // current voters and learners
+	pending       []command.Replica // proposed voters, which may already be in effect; nil if there is no proposal
+	previous      []command.Replica // voters that the pending proposal replaces
+	want          Replicas          // replica set that the pending proposal requests
+	peers         map[command.Replica]*peer
+	recent        []chunk       // the newest contiguous chunks of the journal
+	recentBytes   int           // size of the data in recent
+	committed     uint64        // last record that is on a quorum
+	damage        error         // damage found in this node's own replica, if any
+	changed       chan struct{} // closed and replaced when a field above changes
 
-	wakeAck chan struct{}
+	wakeAck chan struct{} // wakes sendAcks when committed advances
 }
 
-func (b *book) beginOwn(o *owner) error {
-	b.ownMu.Lock()
-	defer b.ownMu.Unlock()
-	if b.free != o.cfg.Epoch || b.free == 0 {
-		return fmt.Errorf("%w: epoch %d is not taken over here", ErrFenced, o.cfg.Epoch)
+// registerOwner makes o the tenant's owner. It fails unless the failover to o's epoch has completed.
+func (tr *tenantReplica) registerOwner(o *owner) error {
+	tr.ownerMu.Lock()
+	defer tr.ownerMu.Unlock()
+	if tr.readyEpoch != o.cfg.Epoch || tr.readyEpoch == 0 {
+		return fmt.Errorf("%w: no failover to epoch %d has completed on this node", ErrFenced, o.cfg.Epoch)
 	}
-	if b.own != nil {
-		return fmt.Errorf("%w: epoch %d has an owner", ErrBusy, o.cfg.Epoch)
+	if tr.owner != nil {
+		return fmt.Errorf("%w: epoch %d is already being replicated", ErrBusy, o.cfg.Epoch)
 	}
-	b.own, o.head = o, b.taken.Point
+	tr.owner, o.head = o, tr.failoverPos.Point
 	return nil
 }
 
-func (b *book) endOwn(o *owner) {
-	b.ownMu.Lock()
-	defer b.ownMu.Unlock()
-	if b.own == o {
-		b.own = nil
+func (tr *tenantReplica) unregisterOwner(o *owner) {
+	tr.ownerMu.Lock()
+	defer tr.ownerMu.Unlock()
+	if tr.owner == o {
+		tr.owner = nil
 	}
 }
 
-// changedLocked wakes every goroutine that waits on o.changed. o.mu must be held.
-func (o *owner) changedLocked() {
+// notifyLocked wakes every goroutine that waits on o.changed. o.mu must be held.
+func (o *owner) notifyLocked() {
 	close(o.changed)
 	o.changed = make(chan struct{})
 }
 
-// readPieces reads the worker's journal data from the socket until the socket is
-// closed. The worker is not trusted: data that does not continue its journal is an
-// error, which ends Own.
-func (o *owner) readPieces() error {
+// readChunks reads the worker's journal writes from the socket until it is closed. The worker is
+// not trusted: data that does not continue its journal is an error, which ends Replicate.
+func (o *owner) readChunks() error {
 	var h segment.Header
 	var buf []byte
 	for {
-		p, again, err := control.ReadChunk(o.cfg.WorkerConn, buf)
-		buf = again
-		if errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) || errors.Is(err, net.ErrClosed) || errors.Is(err, io.ErrClosedPipe) {
+		p, nextBuf, err := control.ReadChunk(o.cfg.WorkerConn, buf)
+		buf = nextBuf
+		if isConnClosed(err) || errors.Is(err, io.ErrUnexpectedEOF) {
 			return nil
 		}
 		if err != nil {
 			return err
 		}
-		if err := o.takePiece(&h, p); err != nil {
-			return fmt.Errorf("piece at offset %d of segment %d: %w", p.Offset, p.Segment, err)
+		if err := o.acceptChunk(&h, p); err != nil {
+			return fmt.Errorf("chunk at offset %d of segment %d: %w", p.Offset, p.Segment, err)
 		}
 	}
 }
 
-func (o *owner) takePiece(h *segment.Header, p control.JournalChunk) (err error) {
+// isConnClosed reports whether err means that either side has closed the connection.
+func isConnClosed(err error) bool {
+	return errors.Is(err, io.EOF) || errors.Is(err, net.ErrClosed) || errors.Is(err, io.ErrClosedPipe)
+}
+
+// acceptChunk validates a chunk from the worker, buffers it and wakes the peers. h caches the
+// header of the current segment between calls.
+func (o *owner) acceptChunk(h *segment.Header, p control.JournalChunk) (err error) {
 	groups := p.Data
 	if p.Offset == 0 {
 		if *h, err = segment.ParseHeader(p.Data); err != nil {
@@ -167,65 +178,72 @@ func (o *owner) takePiece(h *segment.Header, p control.JournalChunk) (err error)
 		}
 		groups = groups[segment.SectorSize:]
 	} else if h.First != p.Segment {
-		if *h, err = o.ownHeader(p.Segment); err != nil {
+		if *h, err = o.readLocalHeader(p.Segment); err != nil {
 			return err
 		}
 	}
+
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	if h.First != p.Segment || p.Offset == 0 && (h.First != o.head.Seq+1 || h.Chain != o.head.Hash) {
-		return fmt.Errorf("%w: header of record %d behind %d", ErrProtocol, h.First, o.head.Seq)
+	continuesJournal := h.First == o.head.Seq+1 && h.Chain == o.head.Hash
+	badNewSegment := p.Offset == 0 && !continuesJournal
+	if h.First != p.Segment || badNewSegment {
+		return fmt.Errorf("%w: segment header for record %d follows record %d", ErrProtocol, h.First, o.head.Seq)
 	}
 	parsed, err := parseGroups(h, o.head, groups, o.cfg.Epoch, o.cfg.Epoch)
 	if err != nil || len(parsed) == 0 {
 		return err
 	}
-	if o.first == 0 {
-		o.first = parsed[0].First
+	if o.epochStart == 0 {
+		o.epochStart = parsed[0].First
 	}
-	r := run{prev: o.head, segment: p.Segment, offset: p.Offset, data: slices.Clone(p.Data)}
+
+	r := chunk{prev: o.head, segment: p.Segment, offset: p.Offset, data: slices.Clone(p.Data)}
 	last := parsed[len(parsed)-1]
-	o.head, o.newest = Point{last.Last, last.Chain}, p.Segment
-	o.recent, o.bytes = append(o.recent, r), o.bytes+len(r.data)
-	for o.bytes > ringBytes && len(o.recent) > 1 {
-		o.bytes -= len(o.recent[0].data)
+	o.head, o.newestSegment = Point{last.Last, last.Chain}, p.Segment
+	o.recent = append(o.recent, r)
+	o.recentBytes += len(r.data)
+	for o.recentBytes > recentBufferBytes && len(o.recent) > 1 {
+		o.recentBytes -= len(o.recent[0].data)
 		o.recent[0].data = nil
 		o.recent = o.recent[1:]
 	}
+
 	for _, p := range o.peers {
-		p.nudge()
+		p.wakeUp()
 	}
-	o.commitLocked()
-	o.changedLocked()
+	o.advanceCommitLocked()
+	o.notifyLocked()
 	return nil
 }
 
-func (o *owner) ownHeader(first uint64) (segment.Header, error) {
+// readLocalHeader reads the header of the local segment that starts with record first.
+func (o *owner) readLocalHeader(first uint64) (segment.Header, error) {
 	dir, err := o.openDir()
 	if err != nil {
 		return segment.Header{}, err
 	}
 	defer dir.Close()
-	w := walker{dir: dir}
+	w := cursor{dir: dir}
 	defer w.Close()
 	if err := w.open(first); err != nil {
 		return segment.Header{}, err
 	}
-	return w.h, nil
+	return w.header, nil
 }
 
 func (o *owner) openDir() (Dir, error) {
-	dir, err := o.k.fs.OpenDir(o.k.cfg.Dir(o.cfg.Tenant), false)
+	dir, err := o.store.fs.OpenDir(o.store.cfg.Dir(o.cfg.Tenant), false)
 	if err != nil {
-		return nil, fmt.Errorf("open the journal's folder: %w", err)
+		return nil, fmt.Errorf("open journal directory: %w", err)
 	}
 	return dir, nil
 }
 
-// heldLocked returns the last record up to which a quorum of the voters holds the
+// quorumSeqLocked returns the last record up to which a quorum of the voters holds the
 // journal. o.mu must be held.
-func (o *owner) heldLocked(voters []command.Replica) uint64 {
-	return held(voters, o.self, o.head.Seq, func(r command.Replica) uint64 {
+func (o *owner) quorumSeqLocked(voters []command.Replica) uint64 {
+	return quorumSeq(voters, o.self, o.head.Seq, func(r command.Replica) uint64 {
 		if p := o.peers[r]; p != nil && p.counted {
 			return p.acked
 		}
@@ -233,28 +251,28 @@ func (o *owner) heldLocked(voters []command.Replica) uint64 {
 	})
 }
 
-// commitLocked updates o.committed: the last record held by a quorum of every set of
-// voters that may be in force. o.mu must be held.
-func (o *owner) commitLocked() {
-	o.yieldLocked()
-	seq := o.heldLocked(o.set.Voters)
+// advanceCommitLocked advances o.committed to the last record that is on a quorum of every voter
+// set that may be in effect. o.mu must be held.
+func (o *owner) advanceCommitLocked() {
+	o.maybeStepDownLocked()
+	seq := o.quorumSeqLocked(o.replicas.Voters)
 	if o.pending != nil {
-		seq = min(seq, o.heldLocked(o.pending))
+		seq = min(seq, o.quorumSeqLocked(o.pending))
 	}
-	if o.first == 0 || seq < o.first || seq <= o.committed {
+	if o.epochStart == 0 || seq < o.epochStart || seq <= o.committed {
 		return
 	}
 	o.committed = seq
-	o.changedLocked()
+	o.notifyLocked()
 	select {
 	case o.wakeAck <- struct{}{}:
 	default:
 	}
 }
 
-// tellWorker sends o.committed to the worker whenever it has grown.
-func (o *owner) tellWorker(ctx context.Context) {
-	for told := uint64(0); ; {
+// sendAcks sends o.committed to the worker whenever it has grown.
+func (o *owner) sendAcks(ctx context.Context) {
+	for acked := uint64(0); ; {
 		select {
 		case <-o.wakeAck:
 		case <-ctx.Done():
@@ -263,21 +281,21 @@ func (o *owner) tellWorker(ctx context.Context) {
 		o.mu.Lock()
 		seq := o.committed
 		o.mu.Unlock()
-		if seq == told {
+		if seq == acked {
 			continue
 		}
 		if err := control.WriteAck(o.cfg.WorkerConn, seq); err != nil {
 			if ctx.Err() == nil {
-				o.k.log.Info("replication socket", zap.String("tenant", string(o.cfg.Tenant)), zap.Error(err))
+				o.store.log.Info("failed to acknowledge records to the worker", zap.String("tenant", string(o.cfg.Tenant)), zap.Error(err))
 			}
-			return // readPieces notices the end of the socket
+			return // readChunks detects the closed socket.
 		}
-		told = seq
+		acked = seq
 	}
 }
 
-// follow adopts the changes of voters and learners from OwnerConfig.Updates.
-func (o *owner) follow(ctx context.Context) {
+// watchUpdates applies the changes of voters and learners from OwnerConfig.Updates.
+func (o *owner) watchUpdates(ctx context.Context) {
 	for {
 		select {
 		case set, ok := <-o.cfg.Updates:
@@ -285,40 +303,40 @@ func (o *owner) follow(ctx context.Context) {
 				<-ctx.Done()
 				return
 			}
-			o.adopt(ctx, set, false)
+			o.setReplicas(ctx, set, false)
 		case <-ctx.Done():
 			return
 		}
 	}
 }
 
-// adopt makes set the current voters and learners. answered means that no pending
-// proposal can be in force any more.
-func (o *owner) adopt(ctx context.Context, set Replicas, answered bool) {
+// setReplicas makes set the current voters and learners. settled means that set is the result of
+// the pending proposal, which therefore cannot take effect later.
+func (o *owner) setReplicas(ctx context.Context, set Replicas, settled bool) {
 	o.mu.Lock()
-	if answered || sameSet(set.Voters, o.pending) {
+	if settled || sameSet(set.Voters, o.pending) {
 		o.pending = nil
 	}
-	o.set = set
-	o.commitLocked()
-	o.changedLocked()
+	o.replicas = set
+	o.advanceCommitLocked()
+	o.notifyLocked()
 	o.mu.Unlock()
 	o.reconcile(ctx)
 }
 
-// reconcile starts feeding new copies in the set and stops feeding removed ones.
+// reconcile starts replicating to new members of the replica set and stops for removed members.
 func (o *owner) reconcile(ctx context.Context) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	want := slices.Concat(o.set.Voters, o.set.Learners, o.pending)
+	want := slices.Concat(o.replicas.Voters, o.replicas.Learners, o.pending)
 	for _, r := range want {
 		if r.Node == o.self.Node || o.peers[r] != nil {
 			continue
 		}
 		ctx, cancel := context.WithCancel(ctx)
-		p := &peer{o: o, to: r, cancel: cancel, wake: make(chan struct{}, 1)}
+		p := &peer{owner: o, to: r, cancel: cancel, wake: make(chan struct{}, 1)}
 		o.peers[r] = p
-		o.tasks.Go(func() { p.feed(ctx) })
+		o.tasks.Go(func() { p.run(ctx) })
 	}
 	for r, p := range o.peers {
 		if !slices.Contains(want, r) {

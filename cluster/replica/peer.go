@@ -12,80 +12,76 @@ import (
 )
 
 const (
-	retryFirst    = 50 * time.Millisecond
-	retryMost     = time.Second
-	retryReceiver = 5 * time.Second // a disk that is gone does not come back soon
-	windowBytes   = 2 << 20         // sent to a peer and not yet acknowledged
-	stallTimeout  = 20 * time.Second
-	rereadAfter   = 20 * time.Millisecond
+	minReconnectDelay   = 50 * time.Millisecond
+	maxReconnectDelay   = time.Second
+	wrongDiskRetryDelay = 5 * time.Second       // reconnect delay after ErrWrongDisk; a replaced disk rarely comes back
+	windowBytes         = 2 << 20               // maximum unacknowledged bytes per peer
+	stallTimeout        = 20 * time.Second      // time without an acknowledgment after which a stream is closed
+	rereadDelay         = 20 * time.Millisecond // pause when the worker has announced a group but not yet written it
 )
 
-// peer is the copy on one other node, as the owner of the journal sees it.
+// peer is the owner's view of the replica on one other node.
 type peer struct {
-	o      *owner
+	owner  *owner
 	to     command.Replica
 	cancel context.CancelFunc
-	wake   chan struct{} // receives a token when there is data to send or an acknowledgement arrived
+	wake   chan struct{} // signaled when there is data to send or an acknowledgment has arrived
 
 	// Guarded by o.mu.
-	connected bool
-	counted   bool   // the copy is not in repair, so acked counts towards a quorum
-	acked     uint64 // last record up to which the copy is complete
-	sent      []sent // runs that are not acknowledged yet
-	sentSeq   uint64
-	inFlight  int
-	asked     bool // a Whole frame was sent
-	heard     time.Time
-	err       error // why the copy is not connected
+	connected    bool
+	counted      bool        // the replica is complete, so acked counts toward a quorum
+	acked        uint64      // last record that the replica has synced
+	unacked      []sentChunk // chunks that have not been acknowledged yet
+	sentSeq      uint64      // last record sent
+	inFlight     int         // total bytes of the unacknowledged chunks
+	completeSent bool        // a MarkComplete frame has been sent
+	lastProgress time.Time   // time of the last acknowledgment, or of the first send after an idle period
+	err          error       // why the peer is disconnected
 }
 
-type sent struct {
+// sentChunk records the last sequence number and the size of an unacknowledged chunk.
+type sentChunk struct {
 	last  uint64
 	bytes int
 }
 
-func (p *peer) nudge() {
+func (p *peer) wakeUp() {
 	select {
 	case p.wake <- struct{}{}:
 	default:
 	}
 }
 
-// feed keeps the copy up to date until ctx ends, and reconnects after errors.
-func (p *peer) feed(ctx context.Context) {
-	wait := retryFirst
+// run keeps the peer's replica up to date until ctx ends, and reconnects after errors.
+func (p *peer) run(ctx context.Context) {
+	wait := minReconnectDelay
 	for ctx.Err() == nil {
 		began := time.Now()
-		err := p.session(ctx)
-		p.o.mu.Lock()
+		err := p.runSession(ctx)
+		p.owner.mu.Lock()
 		p.connected, p.err = false, err
-		p.o.mu.Unlock()
+		p.owner.mu.Unlock()
 		if errors.Is(err, ErrFenced) && ctx.Err() == nil {
-			p.o.stop(err)
+			p.owner.stop(err)
 			return
 		}
 		switch {
 		case errors.Is(err, ErrWrongDisk):
-			wait = retryReceiver
-		case time.Since(began) > retryMost:
-			wait = retryFirst
+			wait = wrongDiskRetryDelay
+		case time.Since(began) > maxReconnectDelay:
+			wait = minReconnectDelay
 		default:
-			wait = min(wait*2, retryMost)
+			wait = min(wait*2, maxReconnectDelay)
 		}
-		timer := time.NewTimer(wait)
-		select {
-		case <-timer.C:
-		case <-ctx.Done():
-			timer.Stop()
-		}
+		sleep(ctx, wait)
 	}
 }
 
-// session keeps the copy up to date over one stream, until the stream breaks or ctx
+// runSession keeps the peer's replica up to date over one stream, until the stream breaks or ctx
 // ends.
-func (p *peer) session(ctx context.Context) error {
-	o := p.o
-	l, pos, err := o.k.dial(ctx, p.to, o.cfg.Tenant, o.cfg.Epoch)
+func (p *peer) runSession(ctx context.Context) error {
+	o := p.owner
+	l, pos, err := o.store.dial(ctx, p.to, o.cfg.Tenant, o.cfg.Epoch)
 	if err != nil {
 		return err
 	}
@@ -96,92 +92,98 @@ func (p *peer) session(ctx context.Context) error {
 		return err
 	}
 	defer dir.Close()
-	w := &walker{dir: dir}
+	w := &cursor{dir: dir}
 	defer w.Close()
 	pos, err = p.align(ctx, l, pos, w)
 	if err != nil {
 		return err
 	}
-	p.begin(pos)
+	p.markConnected(pos)
 	if err := l.conn.SetReadDeadline(time.Time{}); err != nil {
 		return err
 	}
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	o.tasks.Go(func() {
-		err := p.listen(l)
+		err := p.receiveLoop(l)
 		cancel(err)
 		l.Close()
 	})
-	err = p.push(ctx, l, w, pos.Point)
+	err = p.sendLoop(ctx, l, w, pos.Point)
 	if cause := context.Cause(ctx); cause != nil {
-		err = cause // the peer's own reason, if it sent one
+		err = cause // Prefer the error that the peer sent, if any.
 	}
 	return err
 }
 
-// begin records that the copy is connected and agrees with this journal up to pos.
-func (p *peer) begin(pos Position) {
-	p.o.mu.Lock()
-	defer p.o.mu.Unlock()
+// markConnected records that the peer is connected and that its replica matches this journal up to pos.
+func (p *peer) markConnected(pos Position) {
+	p.owner.mu.Lock()
+	defer p.owner.mu.Unlock()
 	p.connected, p.err = true, nil
-	p.counted, p.asked = pos.counts(), false
+	p.counted, p.completeSent = pos.countsTowardQuorum(), false
 	p.acked, p.sentSeq = pos.Seq, pos.Seq
-	p.sent, p.inFlight = nil, 0
-	p.o.commitLocked()
-	p.o.changedLocked()
+	p.unacked, p.inFlight = nil, 0
+	p.owner.advanceCommitLocked()
+	p.owner.notifyLocked()
 }
 
-// align truncates the copy so that it ends at a point of this journal. It waits until
-// the epoch's first record is written: only then is it certain that the copy's other
-// records are not part of the journal.
-func (p *peer) align(ctx context.Context, l *link, pos Position, w *walker) (Position, error) {
+// align truncates the peer's replica so that it is a prefix of this journal. Before truncating, it
+// waits until the first record of the epoch is written: only then is it certain that the replica's
+// extra records are not part of the journal.
+func (p *peer) align(ctx context.Context, l *peerConn, pos Position, w *cursor) (Position, error) {
 	base, err := w.lastPoint(0)
 	if err != nil {
-		return pos, p.ownFault(err)
+		return pos, p.checkLocalDamage(err)
 	}
-	p.o.mu.Lock()
-	head := p.o.head
-	p.o.mu.Unlock()
-	at, found, err := common(w, extent{base, head}, l, pos.extent())
-	if err != nil || found && at == pos.Point && !pos.Damaged {
+	p.owner.mu.Lock()
+	head := p.owner.head
+	p.owner.mu.Unlock()
+	at, found, err := findCommonPoint(w, extent{base, head}, l, pos.extent())
+	if err != nil {
 		return pos, err
 	}
-	if err := p.waitEpoch(ctx); err != nil {
+	if found && at == pos.Point && !pos.Damaged {
+		return pos, nil
+	}
+
+	if err := p.waitForFirstRecord(ctx); err != nil {
 		return pos, err
 	}
 	t := truncation{from: pos.Point, to: at}
-	if !found || pos.Damaged && at.Seq == 0 {
+	nothingSalvageable := pos.Damaged && at.Seq == 0
+	if !found || nothingSalvageable {
 		t.to, t.reset = base, true
 	}
-	tail, err := keepTail(w.dir, p.to.Node, t, l.ask, l.fetch)
-	if err == nil && tail != "" {
-		err = waitBooked(ctx, w.dir, tail)
+	suffixFile, err := saveTruncatedSuffix(w.dir, p.to.Node, t, l.findPoint, l.fetch)
+	if err == nil && suffixFile != "" {
+		err = waitSuffixRecorded(ctx, w.dir, suffixFile)
 	}
 	if err != nil {
 		return pos, err
 	}
-	pos, err = l.cut(t)
+	pos, err = l.truncate(t)
 	if err == nil && (pos.Point != t.to || pos.Damaged) {
-		err = fmt.Errorf("node %s: %w: its copy ends at record %d after it was cut to %d", p.to.Node, ErrPosition, pos.Seq, t.to.Seq)
+		err = fmt.Errorf("node %s: %w: replica ends at record %d after truncation to %d", p.to.Node, ErrPosition, pos.Seq, t.to.Seq)
 	}
 	return pos, err
 }
 
-// ownFault returns err. If err is ErrDamaged, it first marks this node's own copy as
-// damaged.
-func (p *peer) ownFault(err error) error {
+// checkLocalDamage returns err, an error from reading this node's own replica. If err is
+// ErrDamaged, it first marks that replica as damaged.
+func (p *peer) checkLocalDamage(err error) error {
 	if errors.Is(err, ErrDamaged) {
-		p.o.b.doubt(p.o, err)
+		p.owner.replica.tryHandleDamage(p.owner, err)
 	}
 	return err
 }
 
-func (p *peer) waitEpoch(ctx context.Context) error {
+// waitForFirstRecord blocks until the worker has written the first record of its epoch.
+func (p *peer) waitForFirstRecord(ctx context.Context) error {
 	for {
-		p.o.mu.Lock()
-		began, changed := p.o.first > 0, p.o.changed
-		p.o.mu.Unlock()
+		p.owner.mu.Lock()
+		began, changed := p.owner.epochStart > 0, p.owner.changed
+		p.owner.mu.Unlock()
 		if began {
 			return nil
 		}
@@ -193,19 +195,18 @@ func (p *peer) waitEpoch(ctx context.Context) error {
 	}
 }
 
-// push sends the records after at that the copy lacks, and then new ones as they are
-// written.
-func (p *peer) push(ctx context.Context, l *link, w *walker, at Point) error {
+// sendLoop sends the records after the point at, and then new records as they are written.
+func (p *peer) sendLoop(ctx context.Context, l *peerConn, w *cursor, at Point) error {
 	for {
-		f, next, more := p.fromMemory(at)
-		if f == nil && more {
+		f, next, needFiles := p.nextFromMemory(at)
+		if f == nil && needFiles {
 			var err error
-			if f, next, err = p.fromFiles(w, at); err != nil {
-				return p.ownFault(fmt.Errorf("read own journal behind record %d: %w", at.Seq, err))
+			if f, next, err = p.nextFromFiles(w, at); err != nil {
+				return p.checkLocalDamage(fmt.Errorf("read local journal after record %d: %w", at.Seq, err))
 			}
 		}
 		if f == nil {
-			if err := p.wait(ctx, more); err != nil {
+			if err := p.wait(ctx, needFiles); err != nil {
 				return err
 			}
 			continue
@@ -217,20 +218,22 @@ func (p *peer) push(ctx context.Context, l *link, w *walker, at Point) error {
 	}
 }
 
-// fromMemory returns the next frame for a copy that ends at at, and where the copy ends
-// after it. more means that the next records are only in the files.
-func (p *peer) fromMemory(at Point) (f *frame, next Point, more bool) {
-	o := p.o
+// nextFromMemory returns the next frame for a replica that ends at the point at, and the replica's
+// end after that frame. The frame is nil if there is nothing to send from memory; needFiles is
+// then true if the next records must be read from the files.
+func (p *peer) nextFromMemory(at Point) (f *frame, next Point, needFiles bool) {
+	o := p.owner
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	if !p.counted && !p.asked && o.first > 0 && p.acked >= max(o.first, o.committed) {
-		p.asked = true
-		return &frame{typ: typeWhole, seq: p.acked}, at, false
+	caughtUp := o.epochStart > 0 && p.acked >= max(o.epochStart, o.committed)
+	if !p.counted && !p.completeSent && caughtUp {
+		p.completeSent = true
+		return &frame{typ: typeMarkComplete, seq: p.acked}, at, false
 	}
 	if at == o.head || p.inFlight >= windowBytes {
 		return nil, at, false
 	}
-	i, found := slices.BinarySearchFunc(o.recent, at.Seq, func(r run, seq uint64) int { return cmp.Compare(r.prev.Seq, seq) })
+	i, found := slices.BinarySearchFunc(o.recent, at.Seq, func(r chunk, seq uint64) int { return cmp.Compare(r.prev.Seq, seq) })
 	if !found || o.recent[i].prev != at {
 		return nil, at, true
 	}
@@ -238,62 +241,63 @@ func (p *peer) fromMemory(at Point) (f *frame, next Point, more bool) {
 	if i+1 < len(o.recent) {
 		next = o.recent[i+1].prev
 	}
-	p.sendingLocked(next.Seq, len(o.recent[i].data))
-	f = &frame{typ: typeAppend, run: o.recent[i]}
-	f.run.committed = o.committed
+	p.recordSentLocked(next.Seq, len(o.recent[i].data))
+	f = &frame{typ: typeAppend, chunk: o.recent[i]}
+	f.chunk.committed = o.committed
 	return f, next, false
 }
 
-func (p *peer) sendingLocked(last uint64, bytes int) {
+// recordSentLocked adds a chunk that ends with record last to the send window. o.mu must be held.
+func (p *peer) recordSentLocked(last uint64, bytes int) {
 	if p.inFlight == 0 {
-		p.heard = time.Now()
+		p.lastProgress = time.Now()
 	}
-	p.sent = append(p.sent, sent{last, bytes})
+	p.unacked = append(p.unacked, sentChunk{last, bytes})
 	p.sentSeq = last
 	p.inFlight += bytes
 }
 
-// fromFiles reads the next frame from this node's own files. The frame is nil if the
+// nextFromFiles reads the next frame from this node's own files. The frame is nil if the
 // worker has announced a group but not written it yet.
-func (p *peer) fromFiles(w *walker, at Point) (*frame, Point, error) {
-	p.o.mu.Lock()
-	limit, newest := p.o.head.Seq, p.o.newest
-	p.o.mu.Unlock()
-	r, err := w.behind(at, limit)
-	if err == nil && len(r.data) == 0 && w.h.First < newest {
-		err = fmt.Errorf("%w: segment of record %d does not reach the next one", ErrDamaged, w.h.First)
+func (p *peer) nextFromFiles(w *cursor, at Point) (*frame, Point, error) {
+	p.owner.mu.Lock()
+	limit, newest := p.owner.head.Seq, p.owner.newestSegment
+	p.owner.mu.Unlock()
+	r, err := w.readAfter(at, limit)
+	if err == nil && len(r.data) == 0 && w.header.First < newest {
+		err = fmt.Errorf("%w: segment of record %d does not reach the next one", ErrDamaged, w.header.First)
 	}
 	if err != nil || len(r.data) == 0 {
 		return nil, at, err
 	}
-	p.o.mu.Lock()
-	defer p.o.mu.Unlock()
-	p.sendingLocked(w.at.Seq, len(r.data))
-	r.committed = p.o.committed
-	return &frame{typ: typeAppend, run: r}, w.at, nil
+	p.owner.mu.Lock()
+	defer p.owner.mu.Unlock()
+	p.recordSentLocked(w.at.Seq, len(r.data))
+	r.committed = p.owner.committed
+	return &frame{typ: typeAppend, chunk: r}, w.at, nil
 }
 
-// wait waits until there may be something to send. With soon it waits only briefly. It
-// returns an error if the peer acknowledges nothing for stallTimeout.
-func (p *peer) wait(ctx context.Context, soon bool) error {
-	p.o.mu.Lock()
-	waiting, heard := p.inFlight > 0, p.heard
-	p.o.mu.Unlock()
-	var late <-chan time.Time
-	if soon || waiting {
+// wait blocks until there may be something to send, or at most for rereadDelay if poll is set. It
+// returns an error if the peer has acknowledged nothing for stallTimeout.
+func (p *peer) wait(ctx context.Context, poll bool) error {
+	p.owner.mu.Lock()
+	waiting, lastProgress := p.inFlight > 0, p.lastProgress
+	p.owner.mu.Unlock()
+	var timeout <-chan time.Time
+	if poll || waiting {
 		d := stallTimeout
-		if soon {
-			d = rereadAfter
+		if poll {
+			d = rereadDelay
 		}
 		timer := time.NewTimer(d)
 		defer timer.Stop()
-		late = timer.C
+		timeout = timer.C
 	}
 	select {
 	case <-p.wake:
-	case <-late:
-		if waiting && time.Since(heard) >= stallTimeout {
-			return fmt.Errorf("node %s does not acknowledge", p.to.Node)
+	case <-timeout:
+		if waiting && time.Since(lastProgress) >= stallTimeout {
+			return fmt.Errorf("timed out waiting for an acknowledgment from node %s", p.to.Node)
 		}
 	case <-ctx.Done():
 		return context.Cause(ctx)
@@ -301,22 +305,23 @@ func (p *peer) wait(ctx context.Context, soon bool) error {
 	return nil
 }
 
-// listen processes the peer's answers until the stream ends.
-func (p *peer) listen(l *link) error {
+// receiveLoop processes the peer's responses until the stream ends.
+func (p *peer) receiveLoop(l *peerConn) error {
 	for {
 		f, err := l.receive()
 		if err == nil {
-			err = p.heed(&f)
+			err = p.handleResponse(&f)
 		}
 		if err != nil {
 			return err
 		}
-		p.nudge()
+		p.wakeUp()
 	}
 }
 
-func (p *peer) heed(f *frame) error {
-	o := p.o
+// handleResponse applies an Acked frame, or the Position frame that confirms MarkComplete.
+func (p *peer) handleResponse(f *frame) error {
+	o := p.owner
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	switch f.typ {
@@ -325,20 +330,20 @@ func (p *peer) heed(f *frame) error {
 			return fmt.Errorf("node %s: %w: acknowledges record %d, %d was sent", p.to.Node, ErrProtocol, f.seq, p.sentSeq)
 		}
 		n := 0
-		for ; n < len(p.sent) && p.sent[n].last <= f.seq; n++ {
-			p.inFlight -= p.sent[n].bytes
+		for ; n < len(p.unacked) && p.unacked[n].last <= f.seq; n++ {
+			p.inFlight -= p.unacked[n].bytes
 		}
-		p.sent = p.sent[n:]
-		p.acked, p.heard = max(p.acked, f.seq), time.Now()
+		p.unacked = p.unacked[n:]
+		p.acked, p.lastProgress = max(p.acked, f.seq), time.Now()
 	case typePosition:
-		if !p.asked || !f.position.counts() {
-			return fmt.Errorf("node %s: %w: a position that nobody asked for", p.to.Node, ErrProtocol)
+		if !p.completeSent || !f.position.countsTowardQuorum() {
+			return fmt.Errorf("node %s: %w: unexpected Position frame", p.to.Node, ErrProtocol)
 		}
 		p.counted = true
 	default:
 		return fmt.Errorf("node %s: %w: frame of type %d", p.to.Node, ErrProtocol, f.typ)
 	}
-	o.commitLocked()
-	o.changedLocked()
+	o.advanceCommitLocked()
+	o.notifyLocked()
 	return nil
 }

@@ -12,29 +12,29 @@ import (
 	"github.com/bulkhead-ai/bulkhead"
 )
 
-// promise holds the durable facts of a keeper about a tenant. Each tenant has one file,
-// next to the file with the disk's identity (integers are big endian):
+// promise is a store's durable metadata about one tenant's replica. Each tenant has one promise
+// file, next to the file with the disk ID. Integers are big-endian:
 //
-//	 0        4           12      13    16          24    28
-//	+--------+-----------+-------+------+-----------+-----+
-//	| "BHP1" | epoch (8) | flags | zero | begin (8) | CRC |
-//	+--------+-----------+-------+------+-----------+-----+
+//	 0        4           12      13    16            24    28
+//	+--------+-----------+-------+------+-------------+-----+
+//	| "BHP1" | epoch (8) | flags | zero | resetAt (8) | CRC |
+//	+--------+-----------+-------+------+-------------+-----+
 type promise struct {
-	epoch bulkhead.Epoch // nothing of an older epoch is accepted
-	// incomplete means that the copy lost acknowledged records. It does not count until
-	// an owner confirms that it is complete.
+	epoch bulkhead.Epoch // requests of older epochs are rejected
+	// incomplete means that the replica has lost acknowledged records. It does not count toward a
+	// quorum until an owner confirms that it is complete.
 	incomplete bool
-	// begin is the record with which the copy was begun anew, 0 = never. Its first
-	// groups may refer to older segments that retention has removed since.
-	begin uint64
+	// resetAt is the first record after the replica was last reset, or 0 if it never was. The
+	// replica's first groups may refer to older segments that it does not have.
+	resetAt uint64
 }
 
 const (
 	promiseMagic  = "BHP1"
 	promiseSize   = 28
 	promiseSuffix = ".promise"
-	receiverName  = "disk-id"
-	receiverBytes = 16
+	diskIDFile    = "disk-id"
+	diskIDBytes   = 16
 )
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
@@ -42,8 +42,8 @@ var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 func (p promise) encode() []byte {
 	b := append(make([]byte, 0, promiseSize), promiseMagic...)
 	b = binary.BigEndian.AppendUint64(b, uint64(p.epoch))
-	b = append(b, flags(p.incomplete), 0, 0, 0)
-	b = binary.BigEndian.AppendUint64(b, p.begin)
+	b = append(b, packFlags(p.incomplete), 0, 0, 0)
+	b = binary.BigEndian.AppendUint64(b, p.resetAt)
 	return binary.BigEndian.AppendUint32(b, crc32.Checksum(b, castagnoli))
 }
 
@@ -58,7 +58,7 @@ func parsePromise(b []byte) (promise, error) {
 // loadPromise reads a tenant's promise. It returns the zero promise if there is no
 // file.
 func loadPromise(dir Dir, tenant bulkhead.TenantID) (promise, error) {
-	b, err := readSmall(dir, string(tenant)+promiseSuffix)
+	b, err := readSmallFile(dir, string(tenant)+promiseSuffix)
 	if errors.Is(err, fs.ErrNotExist) {
 		return promise{}, nil
 	}
@@ -70,36 +70,36 @@ func loadPromise(dir Dir, tenant bulkhead.TenantID) (promise, error) {
 
 // save makes the promise durable.
 func (p promise) save(dir Dir, tenant bulkhead.TenantID) error {
-	if err := writeSmall(dir, string(tenant)+promiseSuffix, p.encode()); err != nil {
+	if err := writeFileAtomic(dir, string(tenant)+promiseSuffix, p.encode()); err != nil {
 		return fmt.Errorf("save promise: %w", err)
 	}
 	return nil
 }
 
-// loadReceiver reads the identity of the disk. A disk without one gets a random one.
-func loadReceiver(dir Dir, random io.Reader) (string, error) {
-	b, err := readSmall(dir, receiverName)
+// loadDiskID reads the disk ID. If there is none yet, it generates and saves a random one.
+func loadDiskID(dir Dir, random io.Reader) (string, error) {
+	b, err := readSmallFile(dir, diskIDFile)
 	if errors.Is(err, fs.ErrNotExist) {
-		id := make([]byte, receiverBytes)
+		id := make([]byte, diskIDBytes)
 		if _, err := io.ReadFull(random, id); err != nil {
-			return "", fmt.Errorf("draw receiver identity: %w", err)
+			return "", fmt.Errorf("generate disk ID: %w", err)
 		}
 		text := hex.EncodeToString(id)
-		if err := writeSmall(dir, receiverName, []byte(text)); err != nil {
-			return "", fmt.Errorf("save receiver identity: %w", err)
+		if err := writeFileAtomic(dir, diskIDFile, []byte(text)); err != nil {
+			return "", fmt.Errorf("save disk ID: %w", err)
 		}
 		return text, nil
 	}
 	if err != nil {
-		return "", fmt.Errorf("read receiver identity: %w", err)
+		return "", fmt.Errorf("read disk ID: %w", err)
 	}
-	if _, err := hex.DecodeString(string(b)); err != nil || len(b) != 2*receiverBytes {
-		return "", fmt.Errorf("%w: receiver identity is malformed; without the file this disk gets a new one", ErrDamaged)
+	if _, err := hex.DecodeString(string(b)); err != nil || len(b) != 2*diskIDBytes {
+		return "", fmt.Errorf("%w: file %s is malformed; remove it to give this disk a new ID", ErrDamaged, diskIDFile)
 	}
 	return string(b), nil
 }
 
-func readSmall(dir Dir, name string) ([]byte, error) {
+func readSmallFile(dir Dir, name string) ([]byte, error) {
 	f, err := dir.Open(name, false)
 	if err != nil {
 		return nil, err
@@ -107,15 +107,15 @@ func readSmall(dir Dir, name string) ([]byte, error) {
 	defer f.Close()
 	b := make([]byte, 256)
 	n, err := f.ReadAt(b, 0)
-	if err != nil && err != io.EOF {
+	if err != nil && !errors.Is(err, io.EOF) {
 		return nil, err
 	}
 	return b[:n], nil
 }
 
-// writeSmall replaces a file durably. After a crash the file has either the old or the
+// writeFileAtomic replaces a file durably. After a crash the file has either the old or the
 // new content.
-func writeSmall(dir Dir, name string, b []byte) error {
+func writeFileAtomic(dir Dir, name string, b []byte) error {
 	f, err := dir.Create(name + ".new")
 	if err != nil {
 		return err

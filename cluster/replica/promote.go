@@ -17,20 +17,20 @@ import (
 // receives the rest while both sets of voters must acknowledge.
 const promoteLag = 1024
 
-// promote makes learners voters, one at a time, when they have nearly caught up.
+// promoteLoop promotes learners to voters, one at a time, when they have nearly caught up.
 //
-// While a promotion is proposed or its result is unknown, a record is committed only if
-// a quorum of the old and of the new voters holds it. The promotion is proposed only
-// when the new voters hold every committed record. So a later take-over finds all
-// committed records, whichever set it asks.
-func (o *owner) promote(ctx context.Context) {
+// While a promotion is in progress or its result is unknown, a record is committed only if it is
+// on a quorum of both the old and the new voters. The promotion is proposed only when a quorum of
+// the new voters holds every committed record. A later failover therefore finds all committed
+// records, whichever set it contacts.
+func (o *owner) promoteLoop(ctx context.Context) {
 	if o.cfg.Promote == nil {
 		return
 	}
 	for ctx.Err() == nil {
 		o.mu.Lock()
 		changed := o.changed
-		learner, ready := o.readyLocked()
+		learner, ready := o.nextLearnerLocked()
 		o.mu.Unlock()
 		if !ready {
 			select {
@@ -40,14 +40,15 @@ func (o *owner) promote(ctx context.Context) {
 			continue
 		}
 		if err := o.promoteOne(ctx, learner); err != nil && ctx.Err() == nil {
-			o.k.log.Info("a new copy is not counted yet", zap.String("tenant", string(o.cfg.Tenant)),
+			o.store.log.Info("failed to promote a learner; retrying", zap.String("tenant", string(o.cfg.Tenant)),
 				zap.String("node", learner.Node), zap.Error(err))
-			pause(ctx, promoteRetry)
+			sleep(ctx, promoteRetryDelay)
 		}
 	}
 }
 
-func pause(ctx context.Context, d time.Duration) {
+// sleep waits for the duration d or until ctx ends.
+func sleep(ctx context.Context, d time.Duration) {
 	timer := time.NewTimer(d)
 	defer timer.Stop()
 	select {
@@ -56,17 +57,17 @@ func pause(ctx context.Context, d time.Duration) {
 	}
 }
 
-// readyLocked returns the next learner to promote: one at most promoteLag records
-// behind. A promotion whose result is unknown is retried first; the replica is then
-// empty.
-func (o *owner) readyLocked() (command.Replica, bool) {
+// nextLearnerLocked returns a learner that is at most promoteLag records behind, and whether there
+// is a promotion to run. If an earlier promotion's result is unknown, it returns the zero Replica
+// and true, so that this promotion is retried first.
+func (o *owner) nextLearnerLocked() (command.Replica, bool) {
 	if o.committed == 0 {
 		return command.Replica{}, false
 	}
 	if o.pending != nil {
 		return command.Replica{}, true
 	}
-	for _, l := range o.set.Learners {
+	for _, l := range o.replicas.Learners {
 		if l == o.self {
 			return l, true
 		}
@@ -77,54 +78,55 @@ func (o *owner) readyLocked() (command.Replica, bool) {
 	return command.Replica{}, false
 }
 
-// votersWith returns the voters after the promotion of learner. The learner replaces
-// the earlier disk of its node, or else a voter whose node is gone for good, if there
-// is one. o.mu must be held.
+// votersWith returns the voters after the promotion of learner. The learner replaces the previous
+// disk of its node, or else a voter whose node has been removed, if there is one. o.mu must be
+// held.
 func (o *owner) votersWith(learner command.Replica) []command.Replica {
-	voters := o.set.Voters
+	voters := o.replicas.Voters
 	sameNode := slices.ContainsFunc(voters, func(v command.Replica) bool { return v.Node == learner.Node })
 	if o.cfg.IsRemoved != nil && !sameNode {
 		if i := slices.IndexFunc(voters, o.cfg.IsRemoved); i >= 0 {
-			voters = without(voters, voters[i])
+			voters = withoutReplica(voters, voters[i])
 		}
 	}
-	return with(voters, learner)
+	return withVoter(voters, learner)
 }
 
+// promoteOne promotes learner, or retries the pending promotion if there is one.
 func (o *owner) promoteOne(ctx context.Context, learner command.Replica) error {
 	if learner == o.self {
-		if err := o.syncOwn(); err != nil {
+		if err := o.syncLocal(); err != nil {
 			return err
 		}
 	}
 	o.mu.Lock()
 	if o.pending == nil && learner == (command.Replica{}) {
 		o.mu.Unlock()
-		return nil // what was in doubt is known by now
+		return nil // The pending promotion has been settled in the meantime.
 	}
 	if o.pending == nil {
-		o.was = o.set.Voters
-		o.want = Replicas{o.votersWith(learner), without(o.set.Learners, learner)}
+		o.previous = o.replicas.Voters
+		o.want = Replicas{o.votersWith(learner), withoutReplica(o.replicas.Learners, learner)}
 		o.pending = o.want.Voters
 	}
-	was, want := o.was, o.want
+	previous, want := o.previous, o.want
 	o.mu.Unlock()
-	if err := o.waitHeld(ctx, want.Voters); err != nil {
+	if err := o.waitForQuorum(ctx, want.Voters); err != nil {
 		return err
 	}
-	set, err := o.cfg.Promote(ctx, was, want)
+	set, err := o.cfg.Promote(ctx, previous, want)
 	if err != nil {
 		return fmt.Errorf("change the set of voters: %w", err)
 	}
-	o.adopt(ctx, set, true)
+	o.setReplicas(ctx, set, true)
 	return nil
 }
 
-// waitHeld waits until a quorum of the voters holds every committed record.
-func (o *owner) waitHeld(ctx context.Context, voters []command.Replica) error {
+// waitForQuorum waits until a quorum of the voters holds every committed record.
+func (o *owner) waitForQuorum(ctx context.Context, voters []command.Replica) error {
 	for {
 		o.mu.Lock()
-		held, changed := o.heldLocked(voters) >= o.committed, o.changed
+		held, changed := o.quorumSeqLocked(voters) >= o.committed, o.changed
 		o.mu.Unlock()
 		if held {
 			return nil
@@ -137,11 +139,11 @@ func (o *owner) waitHeld(ctx context.Context, voters []command.Replica) error {
 	}
 }
 
-// syncOwn syncs the newest segment on this node. The worker syncs it too, but does not
+// syncLocal syncs the newest segment on this node. The worker syncs it too, but does not
 // report how far.
-func (o *owner) syncOwn() error {
+func (o *owner) syncLocal() error {
 	o.mu.Lock()
-	newest := o.newest
+	newest := o.newestSegment
 	o.mu.Unlock()
 	dir, err := o.openDir()
 	if err != nil {
@@ -160,39 +162,39 @@ func (o *owner) syncOwn() error {
 	return nil
 }
 
-// Status is the state of replication of a tenant's journal that this node owns.
+// Status is the replication state of a tenant's journal whose owner is this node.
 type Status struct {
 	Tenant        bulkhead.TenantID
 	Epoch         bulkhead.Epoch
 	Head          uint64 // last record written
-	Committed     uint64 // last record that a quorum holds; 0 = none of this epoch yet
+	Committed     uint64 // last record that is on a quorum; 0 until a record of this epoch is
 	Reconfiguring bool   // a change of the voters is in progress
 	Peers         []PeerStatus
 }
 
-// PeerStatus is the state of the copy on one other node.
+// PeerStatus is the state of the replica on one other node.
 type PeerStatus struct {
 	Replica   command.Replica
 	Voter     bool
 	Connected bool
-	Counted   bool   // the copy counts towards a quorum
-	Acked     uint64 // last record up to which the copy is complete
+	Counted   bool   // the replica is complete, so it can count toward a quorum
+	Acked     uint64 // last record that the replica has synced
 	Lag       uint64 // records behind Head
 	Err       error  // why it is not connected
 }
 
 // Status returns the state of a tenant's journal, and false if this node does not own
 // it.
-func (k *Store) Status(tenant bulkhead.TenantID) (Status, bool) {
-	k.mu.Lock()
-	b := k.books[tenant]
-	k.mu.Unlock()
-	if b == nil {
+func (st *Store) Status(tenant bulkhead.TenantID) (Status, bool) {
+	st.mu.Lock()
+	tr := st.replicas[tenant]
+	st.mu.Unlock()
+	if tr == nil {
 		return Status{}, false
 	}
-	b.ownMu.Lock()
-	o := b.own
-	b.ownMu.Unlock()
+	tr.ownerMu.Lock()
+	o := tr.owner
+	tr.ownerMu.Unlock()
 	if o == nil {
 		return Status{}, false
 	}
@@ -200,17 +202,17 @@ func (k *Store) Status(tenant bulkhead.TenantID) (Status, bool) {
 }
 
 // Statuses returns the state of all journals that this node owns, sorted by tenant.
-func (k *Store) Statuses() []Status {
-	k.mu.Lock()
+func (st *Store) Statuses() []Status {
+	st.mu.Lock()
 	var tenants []bulkhead.TenantID
-	for t := range k.books {
+	for t := range st.replicas {
 		tenants = append(tenants, t)
 	}
-	k.mu.Unlock()
+	st.mu.Unlock()
 	slices.Sort(tenants)
 	var all []Status
 	for _, t := range tenants {
-		if s, ok := k.Status(t); ok {
+		if s, ok := st.Status(t); ok {
 			all = append(all, s)
 		}
 	}
@@ -222,7 +224,7 @@ func (o *owner) status() Status {
 	defer o.mu.Unlock()
 	s := Status{Tenant: o.cfg.Tenant, Epoch: o.cfg.Epoch, Head: o.head.Seq, Committed: o.committed, Reconfiguring: o.pending != nil}
 	for r, p := range o.peers {
-		s.Peers = append(s.Peers, PeerStatus{Replica: r, Voter: slices.Contains(o.set.Voters, r), Connected: p.connected,
+		s.Peers = append(s.Peers, PeerStatus{Replica: r, Voter: slices.Contains(o.replicas.Voters, r), Connected: p.connected,
 			Counted: p.counted, Acked: p.acked, Lag: o.head.Seq - min(p.acked, o.head.Seq), Err: p.err})
 	}
 	slices.SortFunc(s.Peers, func(a, b PeerStatus) int {

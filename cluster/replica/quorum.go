@@ -6,13 +6,13 @@ import (
 	"github.com/bulkhead-ai/bulkhead/cluster/command"
 )
 
-// Replicas lists the copies of a tenant's journal.
+// Replicas lists the replicas of a tenant's journal.
 type Replicas struct {
 	Voters   []command.Replica
 	Learners []command.Replica // receive the journal but do not count towards a quorum
 }
 
-// Equal reports whether r and o list the same copies, in any order.
+// Equal reports whether r and o list the same replicas, in any order.
 func (r Replicas) Equal(o Replicas) bool {
 	return sameSet(r.Voters, o.Voters) && sameSet(r.Learners, o.Learners)
 }
@@ -32,9 +32,8 @@ func sameSet(a, b []command.Replica) bool {
 // quorum returns the size of a majority of n voters.
 func quorum(n int) int { return n/2 + 1 }
 
-// with returns the voters after the promotion of learner, which replaces an earlier
-// disk of its node or is added.
-func with(voters []command.Replica, learner command.Replica) []command.Replica {
+// withVoter returns voters with learner added, or substituted for the previous disk of its node.
+func withVoter(voters []command.Replica, learner command.Replica) []command.Replica {
 	set := slices.Clone(voters)
 	for i, v := range set {
 		if v.Node == learner.Node {
@@ -45,19 +44,19 @@ func with(voters []command.Replica, learner command.Replica) []command.Replica {
 	return append(set, learner)
 }
 
-func without(set []command.Replica, r command.Replica) []command.Replica {
-	return slices.DeleteFunc(slices.Clone(set), func(is command.Replica) bool { return is == r })
+func withoutReplica(set []command.Replica, r command.Replica) []command.Replica {
+	return slices.DeleteFunc(slices.Clone(set), func(other command.Replica) bool { return other == r })
 }
 
-// held returns the last record up to which a quorum of the voters holds the journal.
-// self holds everything up to head; of returns how far another voter holds it.
-func held(voters []command.Replica, self command.Replica, head uint64, of func(command.Replica) uint64) uint64 {
+// quorumSeq returns the last record that is on a quorum of the voters. The voter self holds every
+// record up to head, and acked returns the last record that another voter holds.
+func quorumSeq(voters []command.Replica, self command.Replica, head uint64, acked func(command.Replica) uint64) uint64 {
 	var seqs []uint64
 	for _, v := range voters {
 		if v == self {
 			seqs = append(seqs, head)
 		} else {
-			seqs = append(seqs, of(v))
+			seqs = append(seqs, acked(v))
 		}
 	}
 	if len(seqs) == 0 {
@@ -67,10 +66,10 @@ func held(voters []command.Replica, self command.Replica, head uint64, of func(c
 	return seqs[len(seqs)-quorum(len(seqs))]
 }
 
-// better reports whether a take-over prefers copy a to copy b: the later epoch wins,
-// then the longer copy. Length alone is not enough, because the end of a long copy may
-// come from an earlier owner and never have been acknowledged.
-func better(a, b Position) bool {
+// moreAdvanced reports whether a failover prefers replica a to replica b: the later epoch wins,
+// then the greater length. Length alone is not enough, because the end of a long replica may come
+// from an earlier owner and may never have been acknowledged.
+func moreAdvanced(a, b Position) bool {
 	if a.Epoch != b.Epoch {
 		return a.Epoch > b.Epoch
 	}

@@ -23,7 +23,7 @@ func TestHeld(t *testing.T) {
 	}{
 		{"a", 10}, {"ab", 7}, {"abc", 7}, {"abcde", 7}, {"bc", 5}, {"bcd", 5}, {"", 0}, {"acd", 5}, {"abcd", 5}, {"x", 0}, {"axy", 0},
 	} {
-		got := held(replicas(c.voters), replicas("a")[0], 10, func(r command.Replica) uint64 { return acked[r.Node] })
+		got := quorumSeq(replicas(c.voters), replicas("a")[0], 10, func(r command.Replica) uint64 { return acked[r.Node] })
 		if got != c.want {
 			t.Errorf("a quorum of %q holds %d, want %d", c.voters, got, c.want)
 		}
@@ -34,12 +34,12 @@ func TestWith(t *testing.T) {
 	for _, c := range []struct{ voters, learner, want string }{
 		{"ab", "c", "abc"}, {"abc", "b", "abc"},
 	} {
-		if got := with(replicas(c.voters), replicas(c.learner)[0]); !sameSet(got, replicas(c.want)) {
+		if got := withVoter(replicas(c.voters), replicas(c.learner)[0]); !sameSet(got, replicas(c.want)) {
 			t.Errorf("%s with %s: %v", c.voters, c.learner, got)
 		}
 	}
 	wiped := command.Replica{Node: "b", DiskID: "new"}
-	got := with(replicas("abc"), wiped)
+	got := withVoter(replicas("abc"), wiped)
 	if len(got) != 3 || got[1] != wiped {
 		t.Errorf("a wiped disk takes its node's place: %v", got)
 	}
@@ -47,20 +47,20 @@ func TestWith(t *testing.T) {
 
 func TestBetter(t *testing.T) {
 	long, late := Position{Epoch: 2, Point: Point{Seq: 90}}, Position{Epoch: 3, Point: Point{Seq: 10}}
-	if better(long, late) || !better(late, long) {
+	if moreAdvanced(long, late) || !moreAdvanced(late, long) {
 		t.Error("the later epoch wins over the longer copy")
 	}
-	if longer := (Position{Epoch: 2, Point: Point{Seq: 91}}); !better(longer, long) || better(long, long) {
+	if longer := (Position{Epoch: 2, Point: Point{Seq: 91}}); !moreAdvanced(longer, long) || moreAdvanced(long, long) {
 		t.Error("in one epoch the longer copy wins")
 	}
 }
 
 func TestBudget(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b := newBucket(RateLimit{Rate: 1000, Burst: 4000})
+		b := newByteLimiter(RateLimit{Rate: 1000, Burst: 4000})
 		began := time.Now()
 		for range 14 {
-			if err := b.take(t.Context(), 1000); err != nil {
+			if err := b.wait(t.Context(), 1000); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -69,7 +69,7 @@ func TestBudget(t *testing.T) {
 		}
 		time.Sleep(time.Hour)
 		began = time.Now()
-		if err := b.take(t.Context(), 5000); err != nil {
+		if err := b.wait(t.Context(), 5000); err != nil {
 			t.Fatal(err)
 		}
 		if took := time.Since(began); took < 900*time.Millisecond {

@@ -21,7 +21,7 @@ func TestWorkerWithoutQuota(t *testing.T) {
 	must(t, err)
 	for range 100 {
 		p := o.p
-		p.held, p.oldest = o.acked, p.j.segs[max(0, len(p.j.segs)-4)].First
+		p.held, p.oldest = o.acked, p.j.segments[max(0, len(p.j.segments)-4)].First
 		must(t, o.write(1, 20<<10))
 	}
 	must(t, o.catchUp("n1"))

@@ -11,18 +11,18 @@ import (
 	"go.uber.org/zap"
 )
 
-// RunScrubber scrubs the copies of all tenants that list returns, one after the other, until
-// ctx ends. It starts at once and pauses for the duration every after each round.
-// Otherwise a flipped bit in an old segment would be noticed only when that segment is
-// needed, and the other copies may be gone by then.
-func (k *Store) RunScrubber(ctx context.Context, every time.Duration, list func() []bulkhead.TenantID) {
+// RunScrubber scrubs the replicas of the tenants that list returns, one after the other, until
+// ctx ends. It starts immediately and waits for interval after each round. Without scrubbing, a
+// flipped bit in an old segment would be noticed only when the segment is needed, and the other
+// replicas might be gone by then.
+func (st *Store) RunScrubber(ctx context.Context, interval time.Duration, list func() []bulkhead.TenantID) {
 	for {
 		for _, tenant := range list() {
-			if err := k.Scrub(ctx, tenant); err != nil && ctx.Err() == nil && !errors.Is(err, ErrDamaged) {
-				k.log.Warn("scrub a tenant's copy", zap.String("tenant", string(tenant)), zap.Error(err))
+			if err := st.Scrub(ctx, tenant); err != nil && ctx.Err() == nil && !errors.Is(err, ErrDamaged) {
+				st.log.Warn("failed to scrub journal replica", zap.String("tenant", string(tenant)), zap.Error(err))
 			}
 		}
-		timer := time.NewTimer(every)
+		timer := time.NewTimer(interval)
 		select {
 		case <-timer.C:
 		case <-ctx.Done():
@@ -32,125 +32,128 @@ func (k *Store) RunScrubber(ctx context.Context, every time.Duration, list func(
 	}
 }
 
-// Scrub reads this node's whole copy of a tenant's journal, no faster than Budget
-// allows. If it finds damage, it records durably that the copy does not count, ends the
-// streams to the copy and returns ErrDamaged. The owner repairs the copy when it
-// connects again. If this node is the owner, Own ends once enough other copies are
-// complete to repair this one. Until then the worker goes on, because new records are
-// not affected.
-func (k *Store) Scrub(ctx context.Context, tenant bulkhead.TenantID) error {
-	b, err := k.book(tenant)
+// Scrub verifies this node's replica of a tenant's journal, reading no faster than
+// StoreConfig.RateLimit allows. If it finds damage, it durably marks the replica as incomplete,
+// closes the replica's streams and returns ErrDamaged. The owner repairs the replica when it
+// reconnects. If this node is the owner, Replicate returns once enough other replicas are
+// complete to repair this one. The worker keeps running until then, because new records are not
+// affected.
+func (st *Store) Scrub(ctx context.Context, tenant bulkhead.TenantID) error {
+	tr, err := st.replicaFor(tenant)
 	if err != nil {
 		return err
 	}
-	err = scrubDir(ctx, k.fs, k.cfg.Dir(tenant), k.cfg.RateLimit)
+	err = scrubDir(ctx, st.fs, st.cfg.Dir(tenant), st.cfg.RateLimit)
 	if !errors.Is(err, ErrDamaged) {
 		return err
 	}
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	if loadErr := b.load(); loadErr != nil {
+	tr.mu.Lock()
+	defer tr.mu.Unlock()
+	if loadErr := tr.load(); loadErr != nil {
 		return loadErr
 	}
-	if b.promise.incomplete {
-		return err // known, and perhaps being repaired
+	if tr.promise.incomplete {
+		return err // The damage is already recorded, and a repair may be in progress.
 	}
-	return b.suspected(err)
+	return tr.handleDamage(err)
 }
 
-// ScrubDir reads the whole journal in the folder dir, which has no copies, no faster than
-// the default Budget allows. It returns ErrDamaged if it finds damage, and changes nothing.
+// ScrubDir verifies the journal in the directory dir without a Store, reading no faster than the
+// default RateLimit allows. It returns ErrDamaged if it finds damage, and modifies nothing.
 func ScrubDir(ctx context.Context, dir string) error { return scrubDir(ctx, Disk(), dir, RateLimit{}) }
 
-func scrubDir(ctx context.Context, fsys FS, path string, budget RateLimit) error {
+func scrubDir(ctx context.Context, fsys FS, path string, limit RateLimit) error {
 	dir, err := fsys.OpenDir(path, false)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
 	if err != nil {
-		return fmt.Errorf("open the journal's folder: %w", err)
+		return fmt.Errorf("open journal directory: %w", err)
 	}
 	defer dir.Close()
-	firsts, err := segmentNames(dir)
+	firsts, err := listSegments(dir)
 	if err != nil || len(firsts) == 0 {
 		return err
 	}
-	pace := newBucket(budget)
-	err = scrubSegments(ctx, dir, firsts, pace)
+	limiter := newByteLimiter(limit)
+	err = scrubSegments(ctx, dir, firsts, limiter)
 	if errors.Is(err, ErrDamaged) {
-		// Perhaps the copy was cut meanwhile: damage is what stays.
-		if firsts, err = segmentNames(dir); err == nil {
-			err = scrubSegments(ctx, dir, firsts, pace)
+		// A concurrent truncation looks like damage, so only damage that persists is reported.
+		if firsts, err = listSegments(dir); err == nil {
+			err = scrubSegments(ctx, dir, firsts, limiter)
 		}
 	}
 	return err
 }
 
-// suspected calls distrust for a copy in use, and ends its streams or its ownership.
-func (b *book) suspected(damage error) error {
-	err := b.distrust(damage)
-	b.suspicions++
-	b.ownMu.Lock()
-	o := b.own
-	b.ownMu.Unlock()
+// handleDamage marks a replica that may be in use as incomplete, and triggers its repair by closing
+// its streams or by making its owner step down. tr.mu must be held.
+func (tr *tenantReplica) handleDamage(damage error) error {
+	err := tr.markIncomplete(damage)
+	tr.damageCount++
+	tr.ownerMu.Lock()
+	o := tr.owner
+	tr.ownerMu.Unlock()
 	if o != nil {
-		o.yield(damage)
+		o.stepDown(damage)
 		return err
 	}
-	for c := range b.streams { // the owner comes back at once, though it has nothing to write
+	for c := range tr.streams { // The owner reconnects immediately, even if it has nothing to send.
 		c.Close()
 	}
-	if b.j != nil { // opened again, it is read whole
-		return errors.Join(err, b.j.sync(), b.shut())
+	if tr.journal != nil { // The next open verifies every segment.
+		return errors.Join(err, tr.journal.sync(), tr.close())
 	}
 	return err
 }
 
-// doubt calls suspected for an owner that found the damage itself. It does nothing if
-// b.mu is locked, because the goroutine that holds it may wait for this owner to end.
-func (b *book) doubt(o *owner, damage error) {
+// tryHandleDamage calls handleDamage for an owner that found the damage itself. It does nothing if
+// tr.mu is locked, because the goroutine that holds it may be waiting for this owner to stop.
+func (tr *tenantReplica) tryHandleDamage(o *owner, damage error) {
 	o.mu.Lock()
 	known := o.damage != nil
 	o.mu.Unlock()
-	if known || !b.mu.TryLock() {
+	if known || !tr.mu.TryLock() {
 		return
 	}
-	defer b.mu.Unlock()
-	b.suspected(damage)
+	defer tr.mu.Unlock()
+	tr.handleDamage(damage)
 }
 
-// yield ends the ownership of a damaged copy when a quorum of other voters is complete:
-// the next take-over needs them to repair this copy.
-func (o *owner) yield(damage error) {
+// stepDown records damage in the owner's own replica. Replicate then returns as soon as a quorum
+// of the other voters is up to date, because the next failover needs them to repair this replica.
+func (o *owner) stepDown(damage error) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	if o.damage == nil {
 		o.damage = damage
-		o.changedLocked()
+		o.notifyLocked()
 	}
-	o.yieldLocked()
+	o.maybeStepDownLocked()
 }
 
-func (o *owner) yieldLocked() {
-	if o.damage == nil || o.first == 0 {
+// maybeStepDownLocked stops the owner if its replica is damaged and a quorum of the other voters
+// holds every committed record. o.mu must be held.
+func (o *owner) maybeStepDownLocked() {
+	if o.damage == nil || o.epochStart == 0 {
 		return
 	}
-	whole := 0
-	for _, v := range o.set.Voters {
+	upToDate := 0
+	for _, v := range o.replicas.Voters {
 		if p := o.peers[v]; v != o.self && p != nil && p.connected && p.counted && p.acked >= o.committed {
-			whole++
+			upToDate++
 		}
 	}
-	if whole >= quorum(len(o.set.Voters)) {
-		o.stop(fmt.Errorf("this node's copy: %w", o.damage))
+	if upToDate >= quorum(len(o.replicas.Voters)) {
+		o.stop(fmt.Errorf("local replica: %w", o.damage))
 	}
 }
 
 // scrubSegments reads the segments from the oldest to the newest. Segments that
 // retention removes meanwhile are skipped. The end of the newest segment is not
 // checked, because only its writer knows it.
-func scrubSegments(ctx context.Context, dir Dir, firsts []uint64, pace bucket) error {
-	w := walker{dir: dir}
+func scrubSegments(ctx context.Context, dir Dir, firsts []uint64, limiter byteLimiter) error {
+	w := cursor{dir: dir}
 	defer w.Close()
 	for i, first := range firsts {
 		err := w.open(first)
@@ -161,10 +164,10 @@ func scrubSegments(ctx context.Context, dir Dir, firsts []uint64, pace bucket) e
 			return err
 		}
 		for {
-			if err := pace.take(ctx, sectorsAhead); err != nil {
+			if err := limiter.wait(ctx, scrubStepBytes); err != nil {
 				return err
 			}
-			n, err := w.groups(^uint64(0), maxRun-maxRun/4, 0)
+			n, err := w.advance(^uint64(0), scrubStepBytes, 0)
 			if err != nil {
 				return err
 			}
@@ -173,11 +176,12 @@ func scrubSegments(ctx context.Context, dir Dir, firsts []uint64, pace bucket) e
 			}
 		}
 		if i+1 < len(firsts) && w.at.Seq+1 != firsts[i+1] {
-			return fmt.Errorf("%w: segment of record %d ends with %d, the next one begins with %d", ErrDamaged, first, w.at.Seq, firsts[i+1])
+			return fmt.Errorf("%w: segment %d ends with record %d, but the next segment begins with %d",
+				ErrDamaged, first, w.at.Seq, firsts[i+1])
 		}
 	}
 	return nil
 }
 
-// sectorsAhead is how many bytes one step of a scrub takes from the budget.
-const sectorsAhead = maxRun - maxRun/4
+// scrubStepBytes is the maximum number of bytes that a scrub reads in one step.
+const scrubStepBytes = maxChunkBytes - maxChunkBytes/4

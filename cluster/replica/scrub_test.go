@@ -109,7 +109,7 @@ func TestOwnerThatMeetsDamageYields(t *testing.T) {
 func TestPatrolGoesRound(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		none := t.TempDir() + "/none"
-		k := &Store{fs: Disk(), cfg: StoreConfig{Dir: func(bulkhead.TenantID) string { return none }}, books: map[bulkhead.TenantID]*book{}}
+		k := &Store{fs: Disk(), cfg: StoreConfig{Dir: func(bulkhead.TenantID) string { return none }}, replicas: map[bulkhead.TenantID]*tenantReplica{}}
 		rounds := 0
 		ctx, stop := context.WithTimeout(t.Context(), 150*time.Minute)
 		defer stop()

@@ -8,14 +8,14 @@ import (
 	"github.com/bulkhead-ai/bulkhead/worker/segment"
 )
 
-// appendSegment starts the next segment with a run. It writes and syncs the file under
-// another name first, so that after a crash the segment is complete or missing.
-func (j *journal) appendSegment(r run, most bulkhead.Epoch) error {
-	h, err := j.checkSegment(r)
+// appendSegment starts the next segment with a chunk. It writes and syncs the file under another
+// name first, so that after a crash the segment is either complete or missing.
+func (j *journal) appendSegment(c chunk, maxEpoch bulkhead.Epoch) error {
+	h, err := j.checkSegment(c)
 	if err != nil {
 		return err
 	}
-	groups, err := parseGroups(&h, r.prev, r.data[segment.SectorSize:], j.epoch, most)
+	groups, err := parseGroups(&h, c.prev, c.data[segment.SectorSize:], j.epoch, maxEpoch)
 	if err != nil {
 		return err
 	}
@@ -25,56 +25,59 @@ func (j *journal) appendSegment(r run, most bulkhead.Epoch) error {
 	if err := j.sync(); err != nil {
 		return err
 	}
-	if err := j.retain(); err != nil { // what the worker has given up does not count
+	if err := j.removeExpired(); err != nil { // Expired segments must not count against the size limit.
 		return err
 	}
 	total := h.Size
-	for _, s := range j.segs {
+	for _, s := range j.segments {
 		total += s.Size
 	}
-	if most := j.spares.most; most > 0 && total > most {
-		return fmt.Errorf("%w: %w: the journal would have %d bytes, at most %d are allowed", errNotReady, ErrLowSpace, total, most)
+	if maxEpoch := j.prealloc.maxBytes; maxEpoch > 0 && total > maxEpoch {
+		return fmt.Errorf("%w: %w: the journal would have %d bytes, at most %d are allowed", errNotReady, ErrLowSpace, total, maxEpoch)
 	}
-	s, err := j.spares.take(h.Size)
+	s, err := j.prealloc.take(h.Size)
 	if err != nil {
 		return err
 	}
-	if err := j.install(s, h.First, r.data); err != nil {
+	if err := j.install(s, h.First, c.data); err != nil {
 		return errors.Join(fmt.Errorf("%w: begin segment %s: %w", errDisk, segment.SegmentName(h.First), err), s.f.Close())
 	}
 	if j.f != nil {
-		j.f.Close() // synced: nothing can be lost
+		j.f.Close() // The file is synced, so an error cannot lose data.
 	}
-	if len(j.segs) == 1 && j.segs[0].First == h.First {
-		j.segs = nil // it was the header of an empty journal
+	if len(j.segments) == 1 && j.segments[0].First == h.First {
+		j.segments = nil // The new segment replaces the header-only segment of an empty journal.
 	}
-	j.segs = append(j.segs, h)
-	j.f, j.off = s.f, int64(len(r.data))
-	j.pass(groups[len(groups)-1])
+	j.segments = append(j.segments, h)
+	j.f, j.off = s.f, int64(len(c.data))
+	j.advance(groups[len(groups)-1])
 	j.synced = j.head.Seq
 	if j.off > h.Size/2 {
-		j.spares.prepare(nextSize(j.segs))
+		j.prealloc.prepare(nextSegmentSize(j.segments))
 	}
-	return j.retain()
+	return j.removeExpired()
 }
 
-func (j *journal) checkSegment(r run) (segment.Header, error) {
-	h, err := segment.ParseHeader(r.data)
+// checkSegment parses the segment header at the start of c and checks that it continues the replica.
+func (j *journal) checkSegment(c chunk) (segment.Header, error) {
+	h, err := segment.ParseHeader(c.data)
 	if err != nil {
 		return h, fmt.Errorf("%w: %w", ErrProtocol, err)
 	}
-	if h.First != r.segment || h.First != r.prev.Seq+1 || h.Chain != r.prev.Hash || int64(len(r.data)) > h.Size {
-		return h, fmt.Errorf("%w: header of record %d behind %d", ErrProtocol, h.First, r.prev.Seq)
+	if h.First != c.segment || h.First != c.prev.Seq+1 || h.Chain != c.prev.Hash || int64(len(c.data)) > h.Size {
+		return h, fmt.Errorf("%w: segment header for record %d follows record %d", ErrProtocol, h.First, c.prev.Seq)
 	}
-	if len(j.segs) == 0 || h.First == 1 {
+	if len(j.segments) == 0 || h.First == 1 {
 		return h, nil
 	}
-	if last := j.segs[len(j.segs)-1]; h.PrevFirst != last.First || h.PrevEnd != j.off {
-		return h, fmt.Errorf("%w: segment %d follows offset %d of %d, not %d of %d", ErrPosition, h.First, h.PrevEnd, h.PrevFirst, j.off, last.First)
+	if last := j.segments[len(j.segments)-1]; h.PrevFirst != last.First || h.PrevEnd != j.off {
+		return h, fmt.Errorf("%w: segment %d follows offset %d of %d, not %d of %d",
+			ErrPosition, h.First, h.PrevEnd, h.PrevFirst, j.off, last.First)
 	}
 	return h, nil
 }
 
+// install writes data to the spare file s and durably renames it to the segment that starts at first.
 func (j *journal) install(s *spare, first uint64, data []byte) error {
 	if _, err := s.f.WriteAt(data, 0); err != nil {
 		return err
@@ -88,19 +91,21 @@ func (j *journal) install(s *spare, first uint64, data []byte) error {
 	return j.dir.Sync()
 }
 
-// parseGroups splits data into groups. It returns ErrProtocol unless they are complete,
-// continue prev and have epochs from least to most.
-func parseGroups(h *segment.Header, prev Point, data []byte, least, most bulkhead.Epoch) (groups []segment.Group, err error) {
+// parseGroups splits data into groups. It returns ErrProtocol unless they are complete, continue
+// from prev, and have nondecreasing epochs between minEpoch and maxEpoch.
+func parseGroups(h *segment.Header, prev Point, data []byte, minEpoch, maxEpoch bulkhead.Epoch) (groups []segment.Group, err error) {
 	for len(data) > 0 {
 		g, err := segment.ParseGroup(h, prev.Hash, prev.Seq+1, data)
 		if err != nil {
 			return nil, fmt.Errorf("%w: %w", ErrProtocol, err)
 		}
-		if g.Epoch < least || g.Epoch > most {
-			return nil, fmt.Errorf("%w: record %d of epoch %d, not of %d to %d", ErrProtocol, g.First, g.Epoch, least, most)
+		if g.Epoch < minEpoch || g.Epoch > maxEpoch {
+			return nil, fmt.Errorf("%w: record %d of epoch %d, not of %d to %d", ErrProtocol, g.First, g.Epoch, minEpoch, maxEpoch)
 		}
 		groups = append(groups, g)
-		least, prev, data = g.Epoch, Point{g.Last, g.Chain}, data[g.Bytes:]
+		minEpoch = g.Epoch
+		prev = Point{g.Last, g.Chain}
+		data = data[g.Bytes:]
 	}
 	return groups, nil
 }

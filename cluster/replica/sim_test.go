@@ -294,8 +294,8 @@ func (s *sim) settle() error {
 // forget makes the keepers forget what they promised.
 func (s *sim) forget() {
 	for _, n := range s.nodes {
-		if n.up && n.taking == 0 && n.k.books[tenant] != nil {
-			if b := n.k.books[tenant]; b.owned == 0 {
+		if n.up && n.taking == 0 && n.k.replicas[tenant] != nil {
+			if b := n.k.replicas[tenant]; b.ownedEpoch == 0 {
 				b.promise.epoch = 0
 			}
 		}

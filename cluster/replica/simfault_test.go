@@ -76,7 +76,7 @@ func (s *sim) replaceDisk(n *simNode) {
 		if !m.up || !slices.Contains(s.set.Voters, m.replica()) || len(s.set.Learners) > 0 {
 			return
 		}
-		if b := m.k.books[tenant]; b != nil && b.promise.incomplete {
+		if b := m.k.replicas[tenant]; b != nil && b.promise.incomplete {
 			return
 		}
 	}
@@ -96,7 +96,7 @@ func (s *sim) replaceDisk(n *simNode) {
 	n.disk.noSync = noSync
 	if s.mutant == ignoresIdentity {
 		dir, _ := n.disk.view().OpenDir("meta", true)
-		writeSmall(dir, receiverName, []byte(old))
+		writeFileAtomic(dir, diskIDFile, []byte(old))
 	}
 	n.start()
 	if s.mutant == ignoresIdentity {

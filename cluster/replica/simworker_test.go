@@ -55,7 +55,7 @@ func (s *sim) write(w *simWorker, n int) error {
 		w.mine[first+uint64(i)] = record{w.epoch, s.id}
 	}
 	if s.rng.IntN(16) == 0 && s.ackedMax > 0 { // retention: only what was acknowledged, whole segments
-		for _, h := range w.pen.j.segs[1:] {
+		for _, h := range w.pen.j.segments[1:] {
 			if h.First > w.pen.oldest && h.First <= s.ackedMax && s.rng.IntN(2) == 0 {
 				w.pen.oldest = h.First
 			}

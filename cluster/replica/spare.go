@@ -11,8 +11,8 @@ import (
 	"github.com/bulkhead-ai/bulkhead/worker/durable"
 )
 
-// sparePrefix begins the names of zeroed files that will become segments. The worker's
-// journal uses the same prefix, so worker and keeper can use each other's files.
+// sparePrefix starts the names of zeroed files that will become segments. The worker's journal
+// uses the same prefix, so the worker and the store can use each other's spare files.
 const sparePrefix = "spare-"
 
 // spare is a zero-filled, synced file.
@@ -22,21 +22,21 @@ type spare struct {
 	size int64
 }
 
-// spares prepares the next segment of one copy in the background. Writing into zeroed
-// space cannot fail for lack of space, and makes syncs cheaper.
-type spares struct {
-	dir     Dir
-	minFree int64
-	most    int64 // bytes of all segments; 0 = no limit
+// preallocator prepares the next segment file of one replica in the background. Writing into
+// zeroed space cannot fail for lack of space, and makes syncs cheaper.
+type preallocator struct {
+	dir      Dir
+	minFree  int64
+	maxBytes int64 // limit on the total size of the replica's segments; 0 is unlimited
 
 	mu      sync.Mutex
 	ready   *spare
-	busy    chan struct{} // closed when the preparation that runs has ended; nil = none runs
+	busy    chan struct{} // closed when the running preparation ends; nil if none is running
 	closing bool
 }
 
 // prepare starts to make a spare file of this size, unless one is ready or being made.
-func (s *spares) prepare(size int64) {
+func (s *preallocator) prepare(size int64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.closing || s.busy != nil || s.ready != nil {
@@ -45,7 +45,7 @@ func (s *spares) prepare(size int64) {
 	done := make(chan struct{})
 	s.busy = done
 	go func() {
-		made, _ := s.make(size) // whoever takes it tries again and gets the reason
+		made, _ := s.reuseOrCreate(size) // After a failure, take tries again and reports the error.
 		s.mu.Lock()
 		s.ready, s.busy = made, nil
 		s.mu.Unlock()
@@ -54,7 +54,7 @@ func (s *spares) prepare(size int64) {
 }
 
 // take returns a spare file of this size, and makes one if none is ready.
-func (s *spares) take(size int64) (*spare, error) {
+func (s *preallocator) take(size int64) (*spare, error) {
 	s.wait()
 	s.mu.Lock()
 	ready := s.ready
@@ -68,17 +68,17 @@ func (s *spares) take(size int64) (*spare, error) {
 			return nil, fmt.Errorf("%w: remove %s: %w", errNotReady, ready.name, err)
 		}
 	}
-	made, err := s.make(size)
+	made, err := s.reuseOrCreate(size)
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", errNotReady, err)
 	}
 	return made, nil
 }
 
-// errNotReady: the next segment could not be prepared; the copy is as it was.
+// errNotReady means that the next segment could not be preallocated. The replica is unchanged.
 var errNotReady = errors.New("the next segment is not ready")
 
-func (s *spares) wait() {
+func (s *preallocator) wait() {
 	s.mu.Lock()
 	busy := s.busy
 	s.mu.Unlock()
@@ -88,7 +88,7 @@ func (s *spares) wait() {
 }
 
 // Close waits for a running preparation. The prepared file stays on disk for later use.
-func (s *spares) Close() error {
+func (s *preallocator) Close() error {
 	s.mu.Lock()
 	s.closing = true
 	s.mu.Unlock()
@@ -101,11 +101,11 @@ func (s *spares) Close() error {
 	return f.Close()
 }
 
-var errClosing = errors.New("the copy is being closed")
+var errClosing = errors.New("replica is being closed")
 
-// make reuses a spare file of this size or creates one. If the disk is full, it first
+// reuseOrCreate reuses a spare file of this size or creates one. If the disk is full, it first
 // removes spare files of other sizes.
-func (s *spares) make(size int64) (*spare, error) {
+func (s *preallocator) reuseOrCreate(size int64) (*spare, error) {
 	names, err := s.dir.List()
 	if err != nil {
 		return nil, fmt.Errorf("list journal: %w", err)
@@ -120,7 +120,7 @@ func (s *spares) make(size int64) (*spare, error) {
 		if n, err := strconv.Atoi(digits); err == nil {
 			last = max(last, n)
 		}
-		if f := s.adopt(name, size); f != nil {
+		if f := s.reuse(name, size); f != nil {
 			return &spare{name, f, size}, nil
 		}
 		others = append(others, name)
@@ -141,22 +141,22 @@ func (s *spares) make(size int64) (*spare, error) {
 	return &spare{name, f, size}, nil
 }
 
-// adopt opens the spare file name if it has this size, and makes sure that it is
+// reuse opens the spare file name if it has this size, and makes sure that it is
 // zeroed. Otherwise it returns nil.
-func (s *spares) adopt(name string, size int64) File {
+func (s *preallocator) reuse(name string, size int64) File {
 	f, err := s.dir.Open(name, true)
 	if err != nil {
 		return nil
 	}
 	has, err := f.Size()
-	if err != nil || has != size || durable.Zero(f, 0, size, true, s.goOn) != nil {
+	if err != nil || has != size || durable.Zero(f, 0, size, true, s.checkOpen) != nil {
 		f.Close()
 		return nil
 	}
 	return f
 }
 
-func (s *spares) create(name string, size int64) (File, error) {
+func (s *preallocator) create(name string, size int64) (File, error) {
 	free, err := s.dir.Free()
 	if err != nil {
 		return nil, err
@@ -166,19 +166,20 @@ func (s *spares) create(name string, size int64) (File, error) {
 	}
 	f, err := s.dir.Create(name)
 	if err != nil {
-		return nil, roomError(err)
+		return nil, wrapLowSpace(err)
 	}
 	err = f.Allocate(size)
 	if err == nil {
-		err = durable.Zero(f, 0, size, false, s.goOn)
+		err = durable.Zero(f, 0, size, false, s.checkOpen)
 	}
 	if err != nil {
-		return nil, errors.Join(roomError(err), f.Close(), s.dir.Remove(name))
+		return nil, errors.Join(wrapLowSpace(err), f.Close(), s.dir.Remove(name))
 	}
 	return f, nil
 }
 
-func roomError(err error) error {
+// wrapLowSpace wraps err in ErrLowSpace if it means that a disk, quota or file size limit is reached.
+func wrapLowSpace(err error) error {
 	for _, full := range []error{syscall.ENOSPC, syscall.EDQUOT, syscall.EFBIG} {
 		if errors.Is(err, full) {
 			return fmt.Errorf("%w: %w", ErrLowSpace, err)
@@ -187,8 +188,8 @@ func roomError(err error) error {
 	return err
 }
 
-// goOn returns an error once Close was called, to stop a running preparation.
-func (s *spares) goOn() error {
+// checkOpen returns an error once Close was called, to stop a running preparation.
+func (s *preallocator) checkOpen() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.closing {

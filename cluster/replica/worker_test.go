@@ -35,7 +35,7 @@ func openPenman(dir Dir, epoch bulkhead.Epoch, size int64, pieces func(control.J
 	if err := dir.Lock(); err != nil {
 		return nil, err
 	}
-	j, err := openJournal(dir, &spares{dir: dir, minFree: -1}, 0, false)
+	j, err := openJournal(dir, &preallocator{dir: dir, minFree: -1}, 0, false)
 	if err != nil {
 		return nil, err
 	}
@@ -57,11 +57,11 @@ func (p *penman) write(ids []uint64, padding int) error {
 	body := append(g.AppendHeader(nil, len(text), &j.head.Hash), text...)
 	var h segment.Header
 	fits := false
-	if len(j.segs) > 0 {
-		h = j.segs[len(j.segs)-1]
+	if len(j.segments) > 0 {
+		h = j.segments[len(j.segments)-1]
 		fits = j.off+int64(segment.SectorsFor(len(text)))*segment.SectorSize <= h.Size
 	}
-	r := run{prev: j.head, segment: h.First, offset: j.off, committed: p.held}
+	r := chunk{prev: j.head, segment: h.First, offset: j.off, committed: p.held}
 	if fits {
 		r.data = segment.AppendSectors(nil, h.Seed(), g.First, p.synced, body)
 		if r.offset == segment.SectorSize { // the header of an empty journal
@@ -73,13 +73,13 @@ func (p *penman) write(ids []uint64, padding int) error {
 			return err
 		}
 		next := segment.Header{Size: p.size, First: g.First, Chain: j.head.Hash}
-		if len(j.segs) > 0 && g.First > 1 {
+		if len(j.segments) > 0 && g.First > 1 {
 			next.PrevFirst, next.PrevEnd = h.First, j.off
 		}
 		p.salt++
 		next.Salt = sha256.Sum256(fmt.Appendf(nil, "%d %d %d", p.epoch, p.salt, ids[0]))
 		data := next.Append(nil, func(body []byte) []byte { s := sha256.Sum256(body); return s[:] })
-		r = run{prev: j.head, segment: next.First, committed: p.held, data: segment.AppendSectors(data, next.Seed(), g.First, g.First-1, body)}
+		r = chunk{prev: j.head, segment: next.First, committed: p.held, data: segment.AppendSectors(data, next.Seed(), g.First, g.First-1, body)}
 	}
 	if err := j.append(r, p.epoch); err != nil {
 		return err
@@ -108,23 +108,23 @@ func (p *penman) Close() {
 
 // readRecords reads the records of a journal from its files.
 func readRecords(dir Dir) (all map[uint64]record, base, head Point, err error) {
-	firsts, err := segmentNames(dir)
+	firsts, err := listSegments(dir)
 	all = map[uint64]record{}
 	if err != nil || len(firsts) == 0 {
 		return all, Point{}, Point{}, err
 	}
-	w := walker{dir: dir}
+	w := cursor{dir: dir}
 	defer w.Close()
 	if err := w.open(firsts[0]); err != nil {
 		return nil, Point{}, Point{}, err
 	}
 	base = w.at
 	for {
-		f, err := dir.Open(segment.SegmentName(w.h.First), false)
+		f, err := dir.Open(segment.SegmentName(w.header.First), false)
 		if err != nil {
 			return nil, base, head, err
 		}
-		r := segment.NewReader(f, w.h)
+		r := segment.NewReader(f, w.header)
 		for r.Next() {
 			g, text := r.Group(), r.Ciphertext()
 			for i := uint64(0); i <= g.Last-g.First; i++ {

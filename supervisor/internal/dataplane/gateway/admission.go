@@ -8,99 +8,101 @@ import (
 	"time"
 )
 
-// admission limits how many requests of a tenant enter its worker at a time; further
-// requests wait in a queue. So a tenant with many requests does not delay the other
-// tenants' requests. A request stops counting when the worker's response headers
-// arrive, or after Caps.AdmissionSlotTimeout, so that a slow provider does not block the queue.
+// admission is a FIFO semaphore that limits how many requests of one tenant are being handed to
+// its worker at a time, so that a burst from one tenant does not delay the others. A request
+// frees its slot when the worker's response headers arrive, or after
+// TenantLimits.AdmissionSlotTimeout, so that a slow provider does not block the queue.
 type admission struct {
-	limit func() int
+	limit func() int // returns the current number of slots
 
 	mu      sync.Mutex
-	inside  int
-	waiting list.List // of chan struct{}, closed when its request may enter
+	inUse   int       // slots in use
+	waiting list.List // queue of chan struct{}; a channel is closed when its request gets a slot
 }
 
-// enter waits until the request may enter the worker. It returns a function that ends
-// the entering and may be called more than once; after longest, the entering ends by
-// itself. If ctx ends while the request waits, enter returns ctx's error.
-func (e *admission) enter(ctx context.Context, longest time.Duration) (entered func(), err error) {
-	if turn, place := e.join(); turn != nil {
+// acquire waits for a free slot and returns a function that releases it. The function may be
+// called more than once, and the slot is released automatically after timeout. If ctx ends
+// first, acquire returns ctx's error.
+func (a *admission) acquire(ctx context.Context, timeout time.Duration) (release func(), err error) {
+	if granted, elem := a.acquireOrEnqueue(); granted != nil {
 		select {
-		case <-turn:
+		case <-granted:
 		case <-ctx.Done():
-			e.giveUp(turn, place)
+			a.cancelWait(granted, elem)
 			return nil, ctx.Err()
 		}
 	}
-	timer := time.AfterFunc(longest, e.leave)
+	timer := time.AfterFunc(timeout, a.release)
 	return func() {
 		if timer.Stop() {
-			e.leave()
+			a.release()
 		}
 	}, nil
 }
 
-// join counts the request as entering and returns nil, or appends it to the queue and
-// returns its turn and place.
-func (e *admission) join() (turn chan struct{}, place *list.Element) {
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	if e.waiting.Len() == 0 && e.inside < e.limit() {
-		e.inside++
+// acquireOrEnqueue takes a free slot and returns nil. If there is none, it queues the request
+// and returns a channel that is closed when the request gets a slot, and its queue element.
+func (a *admission) acquireOrEnqueue() (granted chan struct{}, elem *list.Element) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if a.waiting.Len() == 0 && a.inUse < a.limit() {
+		a.inUse++
 		return nil, nil
 	}
-	turn = make(chan struct{})
-	return turn, e.waiting.PushBack(turn)
+	granted = make(chan struct{})
+	return granted, a.waiting.PushBack(granted)
 }
 
-func (e *admission) giveUp(turn chan struct{}, place *list.Element) {
-	e.mu.Lock()
+// cancelWait removes a request from the queue, or releases its slot if it has just received one.
+func (a *admission) cancelWait(granted chan struct{}, elem *list.Element) {
+	a.mu.Lock()
 	select {
-	case <-turn: // the request was admitted meanwhile
-		e.mu.Unlock()
-		e.leave()
+	case <-granted: // the request was admitted meanwhile
+		a.mu.Unlock()
+		a.release()
 		return
 	default:
 	}
-	e.waiting.Remove(place)
-	e.mu.Unlock()
+	a.waiting.Remove(elem)
+	a.mu.Unlock()
 }
 
-func (e *admission) leave() {
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	e.inside--
-	for limit := e.limit(); e.inside < limit; e.inside++ {
-		first := e.waiting.Front()
+// release frees one slot and hands all free slots to the requests at the front of the queue.
+func (a *admission) release() {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.inUse--
+	for limit := a.limit(); a.inUse < limit; a.inUse++ {
+		first := a.waiting.Front()
 		if first == nil {
 			return
 		}
-		close(e.waiting.Remove(first).(chan struct{}))
+		close(a.waiting.Remove(first).(chan struct{}))
 	}
 }
 
 // contention tracks whether more than one tenant is sending requests.
 type contention struct {
-	latest atomic.Pointer[tenant]
-	shared atomic.Int64 // Unix nanoseconds of the last change of latest
+	latest    atomic.Pointer[tenant] // tenant of the most recent request
+	changedAt atomic.Int64           // when latest last changed, in Unix nanoseconds
 }
 
-// crowded is how long the lower limit Caps.AdmissionSlots applies after a request of one
-// tenant was followed by a request of another tenant.
-const crowded = time.Second
+// contentionWindow is how long the lower limit, TenantLimits.AdmissionSlots, applies after
+// consecutive requests came from different tenants.
+const contentionWindow = time.Second
 
-// seen records that t sent a request at now.
-func (c *contention) seen(t *tenant, now time.Time) {
+// recordRequest records that t sent a request at now.
+func (c *contention) recordRequest(t *tenant, now time.Time) {
 	if old := c.latest.Swap(t); old != t && old != nil {
-		c.shared.Store(now.UnixNano())
+		c.changedAt.Store(now.UnixNano())
 	}
 }
 
-// limit returns how many requests of each tenant may enter its worker at a time:
-// caps.Entering while several tenants send requests, else caps.EnteringAlone.
-func (c *contention) limit(caps *TenantLimits) int {
-	if time.Now().UnixNano()-c.shared.Load() < int64(crowded) {
-		return caps.AdmissionSlots
+// limit returns the number of admission slots per tenant: AdmissionSlots while several tenants
+// are sending requests, and UncontendedAdmissionSlots otherwise.
+func (c *contention) limit(limits *TenantLimits) int {
+	if time.Now().UnixNano()-c.changedAt.Load() < int64(contentionWindow) {
+		return limits.AdmissionSlots
 	}
-	return caps.UncontendedAdmissionSlots
+	return limits.UncontendedAdmissionSlots
 }

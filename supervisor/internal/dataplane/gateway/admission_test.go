@@ -16,13 +16,13 @@ func TestEntranceIsALine(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		limit := 2
 		e := newEntrance(&limit)
-		first, _ := e.enter(t.Context(), time.Hour)
-		second, _ := e.enter(t.Context(), time.Hour)
+		first, _ := e.acquire(t.Context(), time.Hour)
+		second, _ := e.acquire(t.Context(), time.Hour)
 		gone, cancel := context.WithCancel(t.Context())
 		order := make(chan int, 3)
 		for i, ctx := range []context.Context{gone, t.Context(), t.Context()} {
 			go func() {
-				done, err := e.enter(ctx, time.Hour)
+				done, err := e.acquire(ctx, time.Hour)
 				if err != nil {
 					if !errors.Is(err, context.Canceled) {
 						t.Errorf("waiter %d: %v", i, err)
@@ -59,8 +59,8 @@ func TestEntranceIsALine(t *testing.T) {
 		}
 		time.Sleep(2 * time.Second)
 		synctest.Wait()
-		if e.inside != 0 || e.waiting.Len() != 0 {
-			t.Errorf("%d inside, %d waiting at the end", e.inside, e.waiting.Len())
+		if e.inUse != 0 || e.waiting.Len() != 0 {
+			t.Errorf("%d inside, %d waiting at the end", e.inUse, e.waiting.Len())
 		}
 	})
 }
@@ -71,16 +71,16 @@ func TestEnteringEndsByItself(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		limit := 1
 		e := newEntrance(&limit)
-		slow, _ := e.enter(t.Context(), 20*time.Millisecond)
+		slow, _ := e.acquire(t.Context(), 20*time.Millisecond)
 		start := time.Now()
-		next, err := e.enter(t.Context(), 20*time.Millisecond)
+		next, err := e.acquire(t.Context(), 20*time.Millisecond)
 		if err != nil || time.Since(start) != 20*time.Millisecond {
 			t.Fatalf("entered after %v, %v; want 20ms", time.Since(start), err)
 		}
 		slow() // late: its place is gone already
 		synctest.Wait()
-		if e.inside != 1 {
-			t.Errorf("%d inside, want 1", e.inside)
+		if e.inUse != 1 {
+			t.Errorf("%d inside, want 1", e.inUse)
 		}
 		next()
 	})
@@ -94,18 +94,18 @@ func TestCrowd(t *testing.T) {
 		var c contention
 		a, b := &tenant{}, &tenant{}
 		for range 3 {
-			c.seen(a, time.Now())
+			c.recordRequest(a, time.Now())
 		}
 		if got := c.limit(&caps); got != caps.UncontendedAdmissionSlots {
 			t.Errorf("alone: %d, want %d", got, caps.UncontendedAdmissionSlots)
 		}
-		c.seen(b, time.Now())
+		c.recordRequest(b, time.Now())
 		if got := c.limit(&caps); got != caps.AdmissionSlots {
 			t.Errorf("two tenants: %d, want %d", got, caps.AdmissionSlots)
 		}
-		c.seen(a, time.Now())
-		time.Sleep(crowded)
-		c.seen(a, time.Now())
+		c.recordRequest(a, time.Now())
+		time.Sleep(contentionWindow)
+		c.recordRequest(a, time.Now())
 		if got := c.limit(&caps); got != caps.UncontendedAdmissionSlots {
 			t.Errorf("alone again: %d, want %d", got, caps.UncontendedAdmissionSlots)
 		}

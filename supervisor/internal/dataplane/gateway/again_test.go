@@ -22,13 +22,13 @@ func TestWorkerDiesBeforeItAnswers(t *testing.T) {
 		kept    bool
 	}{
 		"small":           {100, false, true},
-		"whole":           {wholeBody, false, true},
-		"streamed":        {wholeBody + 1, false, true},
-		"large":           {maxKept, false, true},
-		"too large":       {maxKept + 1, false, false},
+		"whole":           {maxBufferedBody, false, true},
+		"streamed":        {maxBufferedBody + 1, false, true},
+		"large":           {maxResendBytes, false, true},
+		"too large":       {maxResendBytes + 1, false, false},
 		"chunked small":   {100, true, true},
-		"chunked":         {3 * wholeBody, true, true},
-		"chunked, larger": {2 * maxKept, true, false},
+		"chunked":         {3 * maxBufferedBody, true, true},
+		"chunked, larger": {2 * maxResendBytes, true, false},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

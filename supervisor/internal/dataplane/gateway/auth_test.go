@@ -148,7 +148,7 @@ func TestBadKeysAreDamped(t *testing.T) {
 			t.Fatalf("valid key after attempt %d: %d %s", i, res.StatusCode, body)
 		}
 	}
-	if n := r.count("", refusedAuth); n != 10 {
+	if n := r.count("", resultRefusedAuth); n != 10 {
 		t.Errorf("%v refusals counted", n)
 	}
 }

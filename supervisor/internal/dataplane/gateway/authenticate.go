@@ -10,121 +10,125 @@ import (
 	"github.com/bulkhead-ai/bulkhead"
 )
 
-// authenticate finds the request's tenant from the credentials alone. Clients often send
-// a placeholder beside their key, so a credential that grants nothing does not count; two
-// that do are an error. All are looked up in any case, and every invalid one costs the
-// same work and gets the same response: clients cannot learn why a key is refused, and a
-// guess tells no more beside a valid key than alone.
+// authenticate determines the request's tenant from its credentials alone. Clients often send a
+// placeholder next to their real key, so invalid credentials are ignored if exactly one is
+// valid. Two valid credentials are an error. Every credential is looked up, and every invalid
+// one costs the same work and gets the same response, so a client cannot learn why a key was
+// rejected, nor test guesses by sending them next to a valid key.
 func (x *exchange) authenticate() *bulkhead.Error {
-	var room [4]string
-	creds, err := findCredentials(room[:0], x.r.Header)
+	var buf [4]string
+	creds, err := findCredentials(buf[:0], x.r.Header)
 	if err != nil {
 		return err
 	}
-	var grant Identity
-	granted, refusal := 0, errKey
+	var identity Identity
+	valid, rejection := 0, errInvalidKey
 	for _, cred := range creds {
-		g, err := x.lookup(cred)
+		candidate, err := x.lookupCredential(cred)
 		if err == nil {
-			granted++
-			grant = g
-		} else if refusal == errKey || err.Kind == bulkhead.Unavailable {
-			refusal = err
+			valid++
+			identity = candidate
+		} else if rejection == errInvalidKey || err.Kind == bulkhead.Unavailable {
+			rejection = err
 		}
 	}
 	switch {
-	case granted == 1:
-		return x.enter(&grant)
-	case granted > 1:
-		return errCredentials
-	case refusal.Kind == bulkhead.Unauthenticated:
-		return x.refused(refusal)
-	case refusal.Kind == bulkhead.PermissionDenied:
+	case valid == 1:
+		return x.setIdentity(&identity)
+	case valid > 1:
+		return errAmbiguousCredentials
+	case rejection.Kind == bulkhead.Unauthenticated:
+		return x.recordAuthFailure(rejection)
+	case rejection.Kind == bulkhead.PermissionDenied:
 		x.g.cfg.OnAuthFailure(x.client)
 	}
-	return refusal
+	return rejection
 }
 
-// lookup returns what a credential grants: a key, or the token of a person from the
-// identity provider. A suspended tenant's credential grants something, too.
-func (x *exchange) lookup(cred string) (grant Identity, err *bulkhead.Error) {
-	ready, found, refusal := x.g.cfg.Keys.Ready(), true, errKey
+// lookupCredential returns the identity behind an API key or a user's token. It also succeeds
+// for a suspended key or tenant; setIdentity rejects these.
+func (x *exchange) lookupCredential(cred string) (identity Identity, err *bulkhead.Error) {
+	ready := x.g.cfg.Keys.Ready()
+	var found bool
+	rejection := errInvalidKey
 	if x.g.cfg.Tokens != nil && isToken(cred) {
-		if grant, err = x.person(x.r.Context(), cred); err != nil {
+		if identity, err = x.authenticateToken(x.r.Context(), cred); err != nil {
 			return Identity{}, err
 		}
-		found, refusal = grant.User != nil, errToken
+		found, rejection = identity.User != nil, errInvalidToken
 	} else {
 		sum, ok := hashKey(cred)
-		grant, found = x.g.cfg.Keys.Lookup(&sum)
+		identity, found = x.g.cfg.Keys.Lookup(&sum)
 		if !ok {
-			return Identity{}, errKey
+			return Identity{}, errInvalidKey
 		}
 	}
+
+	// An outdated key table may lack a new key, or still show a suspension that has been lifted.
+	mayBeStale := !found || identity.TenantSuspended || identity.KeySuspended
 	switch {
-	case !ready && !grant.Revoked && (!found || grant.TenantSuspended || grant.KeySuspended):
-		return Identity{}, errCluster // this node's table may be outdated
-	case !found || grant.Revoked || x.expired(&grant) || grant.Tenant == "":
-		return Identity{}, refusal
+	case !ready && !identity.Revoked && mayBeStale:
+		return Identity{}, errClusterUnavailable
+	case !found || identity.Revoked || x.expired(&identity) || identity.Tenant == "":
+		return Identity{}, rejection
 	}
-	return grant, nil
+	return identity, nil
 }
 
-// person returns the grant of the person whom token names. Errors of unexpected kinds
-// become errIdentity (503), so that a failing identity provider never looks like an
-// invalid token.
-func (x *exchange) person(ctx context.Context, token string) (Identity, *bulkhead.Error) {
-	grant, err := x.g.cfg.Tokens.Authenticate(ctx, token)
+// authenticateToken returns the identity of the user to whom token was issued. Errors of
+// unexpected kinds become errIdentityProvider (503), so that a failing identity provider never
+// looks like an invalid token.
+func (x *exchange) authenticateToken(ctx context.Context, token string) (Identity, *bulkhead.Error) {
+	identity, err := x.g.cfg.Tokens.Authenticate(ctx, token)
 	if err == nil {
-		return grant, nil
+		return identity, nil
 	}
 	e := bulkhead.AsError(err)
 	if e.Kind != bulkhead.Unauthenticated && e.Kind != bulkhead.PermissionDenied && e.Kind != bulkhead.Unavailable {
-		e = errIdentity.WithCause(err)
+		e = errIdentityProvider.WithCause(err)
 	}
 	if e.Kind == bulkhead.Unavailable {
-		x.g.cfg.Log.Warn("identity provider", zap.String("request", string(x.id)), zap.Error(err))
+		x.g.cfg.Log.Warn("identity provider is unavailable", zap.String("request", string(x.id)), zap.Error(err))
 	}
 	return Identity{}, e
 }
 
-func (x *exchange) expired(g *Identity) bool {
-	return g.ExpiresAt != 0 && x.started.UnixMilli() >= g.ExpiresAt
+func (x *exchange) expired(identity *Identity) bool {
+	return identity.ExpiresAt != 0 && x.started.UnixMilli() >= identity.ExpiresAt
 }
 
-// refused counts a wrong credential for the client's address. It returns err, or
-// errAuthRate if the address has sent too many wrong credentials.
-func (x *exchange) refused(err *bulkhead.Error) *bulkhead.Error {
+// recordAuthFailure counts a wrong credential for the client's address. It returns err, or
+// errAuthRateLimited if the address has sent too many wrong credentials.
+func (x *exchange) recordAuthFailure(err *bulkhead.Error) *bulkhead.Error {
 	x.g.cfg.OnAuthFailure(x.client)
-	if x.g.guard.failed(x.client, time.Now()) {
+	if x.g.ipLimiter.recordFailure(x.client, time.Now()) {
 		x.g.metrics.authLimited.Inc()
-		return errAuthRate
+		return errAuthRateLimited
 	}
 	return err
 }
 
-// enter assigns the request to the tenant of g. It fails if the tenant or the key is suspended, or
-// the key does not allow the client's address.
-func (x *exchange) enter(g *Identity) *bulkhead.Error {
-	x.grant = *g
-	x.tenant = x.g.tenantOf(g.Tenant)
-	if g.TenantSuspended {
-		return errSuspended
+// setIdentity assigns the request to the tenant of identity. It fails if the tenant or the key
+// is suspended, or if the key may not be used from the client's address.
+func (x *exchange) setIdentity(identity *Identity) *bulkhead.Error {
+	x.identity = *identity
+	x.tenant = x.g.tenantOf(identity.Tenant)
+	if identity.TenantSuspended {
+		return errTenantSuspended
 	}
-	if g.KeySuspended {
-		return errPaused
+	if identity.KeySuspended {
+		return errKeySuspended
 	}
-	if len(g.Sources) > 0 && !from(g.Sources, x.client) {
+	if len(identity.Sources) > 0 && !containsAddr(identity.Sources, x.client) {
 		x.g.cfg.OnAuthFailure(x.client)
-		return errSource
+		return errSourceNotAllowed
 	}
 	return nil
 }
 
-// from reports whether addr is in one of the sources. addr must be that of
-// exchange.client, because clients can forge the addresses in headers.
-func from(sources []netip.Prefix, addr netip.Addr) bool {
-	for _, s := range sources {
+// containsAddr reports whether addr is in one of the prefixes.
+func containsAddr(prefixes []netip.Prefix, addr netip.Addr) bool {
+	for _, s := range prefixes {
 		if s.Contains(addr) {
 			return true
 		}

@@ -31,10 +31,10 @@ func TestForwardedFor(t *testing.T) {
 		"10.1.2.3":                        "10.1.2.3",
 	} {
 		g := &Gateway{cfg: Config{TrustedProxies: hops, UseForwardedFor: true}}
-		if got := g.clientOf(netip.MustParseAddr("127.0.0.1"), strings.Split(lines, "|")); got.String() != want {
+		if got := g.clientAddr(netip.MustParseAddr("127.0.0.1"), strings.Split(lines, "|")); got.String() != want {
 			t.Errorf("%q: %s, want %s", lines, got, want)
 		}
-		if got := g.clientOf(netip.MustParseAddr("192.0.2.1"), strings.Split(lines, "|")); got.String() != "192.0.2.1" {
+		if got := g.clientAddr(netip.MustParseAddr("192.0.2.1"), strings.Split(lines, "|")); got.String() != "192.0.2.1" {
 			t.Errorf("%q from a stranger: %s", lines, got)
 		}
 	}

@@ -127,7 +127,7 @@ func BenchmarkInspect(b *testing.B) {
 		"X-Stainless-Os: Linux\r\nX-Stainless-Package-Version: 3.52.0\r\nX-Stainless-Retry-Count: 0\r\nX-Stainless-Runtime: go\r\n" +
 		"X-Stainless-Runtime-Version: go1.26.8\r\nAccept-Encoding: gzip\r\nContent-Length: 0\r\n\r\n")
 	src := &repeatConn{text: head}
-	c := &inspector{Conn: src, pool: new(buffers)}
+	c := &strictConn{Conn: src, pool: new(bufferPool)}
 	p := make([]byte, 4096)
 	b.SetBytes(int64(len(head)))
 	b.ReportAllocs()

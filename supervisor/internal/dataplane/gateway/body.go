@@ -9,34 +9,37 @@ import (
 )
 
 const (
-	smallBody = 4 << 10  // bytes; such a body fits a small buffer together with a usual head
-	wholeBody = 64 << 10 // bytes; longer bodies are streamed, others are read before the worker is acquired
+	// smallBody is the largest body, in bytes, that fits a small buffer next to typical headers.
+	smallBody = 4 << 10
+	// maxBufferedBody is the largest body, in bytes, that is read completely before the worker
+	// is acquired. Longer bodies are streamed.
+	maxBufferedBody = 64 << 10
 )
 
 // bodyState is the progress of reading a request body.
 type bodyState struct {
 	since time.Time // time of the first read that could block
 	timed bool      // a read deadline is set
-	ended bool
+	ended bool      // the body has been read to its end
 }
 
 // readBody reads the next bytes of the request body into p, which must not be empty.
-// The error is io.EOF at the end, errLeft if the client has disconnected, or a
+// The error is io.EOF at the end, errClientGone if the client has disconnected, or a
 // *bulkhead.Error. As with io.Reader, n may be positive when there is an error.
 func (x *exchange) readBody(p []byte) (int, error) {
 	if x.body.ended || x.r.Body == http.NoBody {
 		return 0, io.EOF
 	}
-	if x.h1 == nil || !x.h1.received() {
-		x.armBody()
+	if x.h1 == nil || !x.h1.messageComplete() {
+		x.extendBodyDeadline()
 	}
 	n, err := x.r.Body.Read(p)
-	x.in += int64(n)
-	if err == nil && x.in == x.r.ContentLength {
+	x.bytesIn += int64(n)
+	if err == nil && x.bytesIn == x.r.ContentLength {
 		err = io.EOF // HTTP/2 returns io.EOF only from the next read
 	}
 	switch {
-	case x.in > x.g.cfg.TenantLimits.MaxBody:
+	case x.bytesIn > x.g.cfg.TenantLimits.MaxBody:
 		return n, errTooLarge
 	case err == io.EOF:
 		x.body.ended = true
@@ -47,13 +50,14 @@ func (x *exchange) readBody(p []byte) (int, error) {
 		}
 	case err != nil:
 		return n, x.bodyError(err)
-	case x.tooSlow():
-		return n, errBodySlow
+	case x.bodyTooSlow():
+		return n, errBodyTooSlow
 	}
 	return n, err
 }
 
-func (x *exchange) armBody() {
+// extendBodyDeadline gives the client TenantLimits.BodyGrace to send more of the body.
+func (x *exchange) extendBodyDeadline() {
 	now := time.Now()
 	if x.body.since.IsZero() {
 		x.body.since = now
@@ -62,30 +66,32 @@ func (x *exchange) armBody() {
 	x.setReadDeadline(now.Add(x.g.cfg.TenantLimits.BodyGrace))
 }
 
-func (x *exchange) tooSlow() bool {
+// bodyTooSlow reports whether the body's average rate has fallen below TenantLimits.MinBodyRate.
+func (x *exchange) bodyTooSlow() bool {
 	if !x.body.timed {
 		return false
 	}
 	late := time.Since(x.body.since) - x.g.cfg.TenantLimits.BodyGrace
-	return late > 0 && float64(x.in) < late.Seconds()*float64(x.g.cfg.TenantLimits.MinBodyRate)
+	return late > 0 && float64(x.bytesIn) < late.Seconds()*float64(x.g.cfg.TenantLimits.MinBodyRate)
 }
 
-// errLeft is returned when the client has disconnected.
-var errLeft = errors.New("client left")
+// errClientGone is returned when the client has disconnected.
+var errClientGone = errors.New("client disconnected")
 
+// bodyError translates an error from reading the request body into one of readBody's errors.
 func (x *exchange) bodyError(err error) error {
 	switch {
-	case x.h1 != nil && x.h1.refusal != nil:
-		return x.h1.refusal // net/http wraps this error or replaces it by io.EOF
+	case x.h1 != nil && x.h1.rejection != nil:
+		return x.h1.rejection // net/http wraps this error or replaces it by io.EOF
 	case errors.Is(err, os.ErrDeadlineExceeded):
-		return errBodySlow
+		return errBodyTooSlow
 	}
-	return errLeft
+	return errClientGone
 }
 
-// readWhole reads the request body into b[at:cap(b)] until the body ends or b is full.
+// readBodyInto reads the request body into b[at:cap(b)] until the body ends or b is full.
 // out is b up to the last byte read; whole reports whether the body has ended.
-func (x *exchange) readWhole(b []byte, at int) (out []byte, whole bool, err error) {
+func (x *exchange) readBodyInto(b []byte, at int) (out []byte, complete bool, err error) {
 	for at < cap(b) {
 		n, err := x.readBody(b[at:cap(b)])
 		at += n

@@ -7,14 +7,14 @@ import "sync"
 const (
 	smallBuffer = 8 << 10
 	copyBuffer  = 32 << 10
-	largeBuffer = 80 << 10 // fits a head and a body of wholeBody bytes
+	largeBuffer = 80 << 10 // fits the request headers plus maxBufferedBody bytes
 )
 
-// buffers is a pool of byte buffers in the sizes above. It is safe for concurrent use.
-type buffers struct{ small, copy, large sync.Pool }
+// bufferPool pools byte buffers of the three standard sizes. It is safe for concurrent use.
+type bufferPool struct{ small, copy, large sync.Pool }
 
 // get returns a buffer of size bytes. Only the sizes above are pooled.
-func (p *buffers) get(size int) []byte {
+func (p *bufferPool) get(size int) []byte {
 	switch size {
 	case smallBuffer:
 		if b, ok := p.small.Get().(*[smallBuffer]byte); ok {
@@ -34,7 +34,7 @@ func (p *buffers) get(size int) []byte {
 
 // put returns a buffer to the pool. b must begin where the buffer from get began, but
 // may have any length. Buffers of other sizes are left to the garbage collector.
-func (p *buffers) put(b []byte) {
+func (p *bufferPool) put(b []byte) {
 	switch cap(b) {
 	case smallBuffer:
 		p.small.Put((*[smallBuffer]byte)(b[:smallBuffer]))

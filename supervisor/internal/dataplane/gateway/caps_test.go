@@ -82,7 +82,7 @@ func TestParkingLot(t *testing.T) {
 		w.send(get("/v1/models", "x-api-key: "+acmeKey)) // net/http sees a client leave only once the body is read
 	}
 	tenant := r.g.tenantOf("acme")
-	eventually(t, "two are parked", func() bool { return tenant.parked.Load() == 2 })
+	eventually(t, "two are parked", func() bool { return tenant.delayedRejections.Load() == 2 })
 	w := r.dial(t)
 	w.send(post("/v1/completions", "{}"))
 	if res, body := w.answer(); res.StatusCode != 429 || !res.Close {
@@ -92,7 +92,7 @@ func TestParkingLot(t *testing.T) {
 	for _, p := range parked { // leaving frees the place
 		p.Close()
 	}
-	eventually(t, "the lot is empty", func() bool { return tenant.parked.Load() == 0 })
+	eventually(t, "the lot is empty", func() bool { return tenant.delayedRejections.Load() == 0 })
 }
 
 func TestConnectionCap(t *testing.T) {
@@ -138,9 +138,9 @@ func TestUnauthenticatedConnectionCap(t *testing.T) {
 		r.dial(t)
 	}
 	eventually(t, "three wait", func() bool {
-		r.g.guard.mu.Lock()
-		defer r.g.guard.mu.Unlock()
-		return r.g.guard.total == 4
+		r.g.ipLimiter.mu.Lock()
+		defer r.g.ipLimiter.mu.Unlock()
+		return r.g.ipLimiter.total == 4
 	})
 	over := r.dial(t)
 	if n, err := over.Read(make([]byte, 1)); n > 0 || err == nil {
@@ -273,7 +273,7 @@ func TestSlowReader(t *testing.T) {
 	case <-time.After(20 * time.Second):
 		t.Fatal("the worker still writes")
 	}
-	eventually(t, "it is counted", func() bool { return r.count("acme", slowClient) == 1 })
+	eventually(t, "it is counted", func() bool { return r.count("acme", resultSlowClient) == 1 })
 	if n := r.g.tenantOf("acme").inFlight.Load(); n != 0 {
 		t.Errorf("%d in flight", n)
 	}
@@ -282,10 +282,10 @@ func TestSlowReader(t *testing.T) {
 // TestCapsWithoutAWorker: requests that wait for a worker fill the cap, and that
 // is no fault of the tenant: it is told 503, and never 429.
 func TestCapsWithoutAWorker(t *testing.T) {
-	waits, release := make(chan struct{}, 2*workerless), make(chan struct{})
+	waits, release := make(chan struct{}, 2*unavailableThreshold), make(chan struct{})
 	gone := bulkhead.NewError(bulkhead.CodeTenantUnavailable, "Try again.")
 	r := newRig(t, func(c *Config) {
-		c.TenantLimits.InFlight = workerless
+		c.TenantLimits.InFlight = unavailableThreshold
 		c.Workers = workersFunc(func(AcquireRequest) (Worker, error) {
 			waits <- struct{}{}
 			<-release
@@ -293,7 +293,7 @@ func TestCapsWithoutAWorker(t *testing.T) {
 		})
 	})
 	var held []*wire
-	for range workerless {
+	for range unavailableThreshold {
 		w := r.dial(t)
 		w.send(post("/v1/completions", "{}"))
 		held = append(held, w)
@@ -317,14 +317,14 @@ func TestBacklog(t *testing.T) {
 	now := time.Now()
 	told := func(waiting int64, after time.Duration) *bulkhead.Error {
 		acme.waiting.Store(waiting)
-		return acme.full(errInFlight, now.Add(after))
+		return acme.limitError(errTooManyInFlight, now.Add(after))
 	}
 	for _, c := range []struct {
 		waiting int64
 		after   time.Duration
 		want    *bulkhead.Error
 	}{
-		{workerless - 1, 0, errInFlight}, {workerless, 0, errStarting}, {0, backlog - 1, errStarting}, {0, backlog, errInFlight},
+		{unavailableThreshold - 1, 0, errTooManyInFlight}, {unavailableThreshold, 0, errStarting}, {0, backlogWindow - 1, errStarting}, {0, backlogWindow, errTooManyInFlight},
 	} {
 		if got := told(c.waiting, c.after); got != c.want {
 			t.Errorf("%d wait, %v later: %v, want %v", c.waiting, c.after, got, c.want)

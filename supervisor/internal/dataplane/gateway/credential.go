@@ -13,15 +13,15 @@ const (
 	// maxCredential is the longest credential that is looked up as a key, in bytes. All
 	// valid keys are shorter.
 	maxCredential = 256
-	// maxToken is the longest token of a person, in bytes: sso.MaxTokenBytes.
+	// maxToken is the maximum length of a user's token in bytes. It equals sso.MaxTokenBytes.
 	maxToken = 24 << 10
 )
 
 // hash is the SHA-256 of a whole credential.
 type hash = [sha256.Size]byte
 
-// hashKey returns the SHA-256 of cred and true. If cred is empty or too long, it returns
-// the hash of nothing and false, so that a request without a usable key costs a hash too.
+// hashKey returns the SHA-256 of cred and true. If cred is empty or too long, it returns the hash
+// of the empty string and false, so that a request without a usable key takes the same time.
 func hashKey(cred string) (sum hash, ok bool) {
 	if len(cred) > maxCredential {
 		cred = ""
@@ -33,7 +33,7 @@ func hashKey(cred string) (sum hash, ok bool) {
 
 // isToken reports whether cred has the form of a signed JWT (RFC 7519): three base64url
 // parts separated by dots. The last part may be empty, so that a token without a
-// signature is refused as a token. Keys contain no dots.
+// signature is rejected as a token. Keys contain no dots.
 func isToken(cred string) bool {
 	if len(cred) > maxToken {
 		return false
@@ -42,11 +42,12 @@ func isToken(cred string) bool {
 	for i := range len(cred) {
 		switch {
 		case cred[i] == '.':
-			if dots++; part == 0 || dots > 2 {
+			dots++
+			if part == 0 || dots > 2 {
 				return false
 			}
 			part = 0
-		case is(cred[i], classBase64):
+		case inClass(cred[i], classBase64):
 			part++
 		default:
 			return false
@@ -55,24 +56,24 @@ func isToken(cred string) bool {
 	return dots == 2
 }
 
-// findCredentials appends the different credentials of Authorization: Bearer, X-Api-Key,
-// Api-Key and X-Goog-Api-Key to creds, which must be empty. Headers without a value say nothing. A value that can be no
-// credential, or none at all, counts as an empty one, so that it costs the same. A
-// repeated header is an error, because servers disagree on which line counts.
+// findCredentials appends the distinct credentials in the headers Authorization, X-Api-Key,
+// Api-Key and X-Goog-Api-Key to creds, which must be empty. Empty headers are ignored. A
+// malformed or missing credential is returned as "", so that rejecting it takes the same time.
+// A repeated header is an error, because servers disagree on which line counts.
 func findCredentials(creds []string, h http.Header) ([]string, *bulkhead.Error) {
 	for _, name := range [...]string{"Authorization", "X-Api-Key", "Api-Key", "X-Goog-Api-Key"} {
 		lines := h[name]
 		if len(lines) > 1 {
-			return nil, errCredentials
+			return nil, errAmbiguousCredentials
 		}
 		v := strings.Join(lines, "")
 		if name == "Authorization" {
-			v = bearer(v)
+			v = bearerToken(v)
 		}
 		if v == "" {
 			continue
 		}
-		if len(v) > maxToken || !allIn(v, classTag) {
+		if len(v) > maxToken || !allInClass(v, classTag) {
 			v = ""
 		}
 		if !slices.Contains(creds, v) {
@@ -85,9 +86,9 @@ func findCredentials(creds []string, h http.Header) ([]string, *bulkhead.Error) 
 	return creds, nil
 }
 
-// bearer returns the token of "Bearer TOKEN", which any number of blanks may precede. It
+// bearerToken returns the token of "Bearer TOKEN", which any number of blanks may precede. It
 // returns "" without a token and for other schemes.
-func bearer(v string) string {
+func bearerToken(v string) string {
 	const scheme = "bearer"
 	if len(v) < len(scheme) || !strings.EqualFold(v[:len(scheme)], scheme) || !strings.HasPrefix(v[len(scheme):], " ") {
 		return ""

@@ -6,49 +6,49 @@ import "github.com/bulkhead-ai/bulkhead"
 type phase uint8
 
 const (
-	inHead phase = iota // also between requests
-	inFixed
-	inChunkSize
-	inChunkSizeLF
-	inChunkData
-	inChunkDataCR
-	inChunkDataLF
-	inLastCR
-	inLastLF
+	inHeaders     phase = iota // in the headers, or between messages
+	inFixedBody                // in a body with a Content-Length
+	inChunkSize                // in the hex digits of a chunk size
+	inChunkSizeLF              // before the LF that ends a chunk size line
+	inChunkData                // in the data of a chunk
+	inChunkDataCR              // before the CR that follows chunk data
+	inChunkDataLF              // before the LF that follows chunk data
+	inLastCR                   // before the CR that ends a chunked body
+	inLastLF                   // before the LF that ends a chunked body
 )
 
 // maxChunkDigits is the maximum number of digits of a chunk size, so that the size fits
 // an int64.
 const maxChunkDigits = 15
 
-// framing tracks the HTTP messages on one connection, so that the start of the next
-// head is always known.
+// framing tracks the boundaries of the HTTP messages on one connection, so that the start of the
+// next message is always known.
 type framing struct {
-	phase  phase
-	head   headScan
-	left   int64 // remaining bytes of the body with a Content-Length, or of the chunk
-	digits int   // digits read of the chunk size
+	phase     phase
+	headers   headerScanner
+	remaining int64 // remaining bytes of the body with a Content-Length, or of the chunk
+	digits    int   // digits read of the chunk size
 }
 
-// advance checks b and returns how many of its bytes may be passed on. A head is passed
-// on only when it is complete, and nothing after the end of the message is. With an
-// error, the count covers the bytes before the invalid byte.
+// advance validates b and returns how many of its bytes may be passed on. Headers are passed on
+// only when they are complete, and bytes after the end of the message are never included. With
+// an error, the count covers the bytes before the invalid byte.
 func (f *framing) advance(b []byte) (int, *bulkhead.Error) {
 	n := 0
-	if f.phase == inHead {
-		end, err := f.head.scan(b)
+	if f.phase == inHeaders {
+		end, err := f.headers.scan(b)
 		if err != nil || end < 0 {
 			return 0, err
 		}
 		n = end
-		f.begin()
+		f.beginBody()
 	}
-	for n < len(b) && f.phase != inHead {
-		if f.phase == inFixed || f.phase == inChunkData {
+	for n < len(b) && f.phase != inHeaders {
+		if f.phase == inFixedBody || f.phase == inChunkData {
 			n += f.skip(len(b) - n)
 			continue
 		}
-		if err := f.chunkByte(b[n]); err != nil {
+		if err := f.scanChunkByte(b[n]); err != nil {
 			return n, err
 		}
 		n++
@@ -56,24 +56,26 @@ func (f *framing) advance(b []byte) (int, *bulkhead.Error) {
 	return n, nil
 }
 
-// begin sets the phase for the body that follows the head just read.
-func (f *framing) begin() {
-	h := f.head
-	f.head = headScan{}
+// beginBody sets the phase for the body that follows the headers that were just scanned.
+func (f *framing) beginBody() {
+	h := f.headers
+	f.headers = headerScanner{}
 	switch {
 	case h.chunked:
-		f.phase, f.left, f.digits = inChunkSize, 0, 0
+		f.phase = inChunkSize
+		f.remaining, f.digits = 0, 0
 	case h.length > 0:
-		f.phase, f.left = inFixed, h.length
+		f.phase, f.remaining = inFixedBody, h.length
 	}
 }
 
-func (f *framing) skip(have int) int {
-	n := int(min(int64(have), f.left))
-	f.left -= int64(n)
-	if f.left == 0 {
-		if f.phase == inFixed {
-			f.phase = inHead
+// skip consumes up to available bytes of body or chunk data and returns how many it consumed.
+func (f *framing) skip(available int) int {
+	n := int(min(int64(available), f.remaining))
+	f.remaining -= int64(n)
+	if f.remaining == 0 {
+		if f.phase == inFixedBody {
+			f.phase = inHeaders
 		} else {
 			f.phase = inChunkDataCR
 		}
@@ -81,14 +83,14 @@ func (f *framing) skip(have int) int {
 	return n
 }
 
-// chunkByte checks one byte of the framing of a chunked body. It refuses chunk
+// scanChunkByte checks one byte of the framing of a chunked body. It rejects chunk
 // extensions and trailers: clients do not send them, and HTTP parsers disagree on them.
-func (f *framing) chunkByte(c byte) *bulkhead.Error {
+func (f *framing) scanChunkByte(c byte) *bulkhead.Error {
 	switch f.phase {
 	case inChunkSize:
-		if is(c, classHex) && f.digits < maxChunkDigits {
+		if inClass(c, classHex) && f.digits < maxChunkDigits {
 			f.digits++
-			f.left = f.left<<4 | int64(hexValue(c))
+			f.remaining = f.remaining<<4 | int64(hexValue(c))
 			return nil
 		}
 		if c != '\r' || f.digits == 0 {
@@ -100,7 +102,7 @@ func (f *framing) chunkByte(c byte) *bulkhead.Error {
 			return errAmbiguous
 		}
 		f.phase = inChunkData
-		if f.left == 0 {
+		if f.remaining == 0 {
 			f.phase = inLastCR
 		}
 	case inChunkDataCR:
@@ -122,7 +124,7 @@ func (f *framing) chunkByte(c byte) *bulkhead.Error {
 		if c != '\n' {
 			return errAmbiguous
 		}
-		f.phase = inHead
+		f.phase = inHeaders
 	default:
 		panic("internal error: chunk framing outside of a chunked body")
 	}

@@ -32,8 +32,8 @@ func (c *piecesConn) Read(p []byte) (int, error) {
 
 func (c *piecesConn) SetReadDeadline(time.Time) error { return nil }
 
-func inspectBytes(b []byte, size int) *inspector {
-	return &inspector{Conn: &piecesConn{text: b, size: size}, pool: new(buffers)}
+func inspectBytes(b []byte, size int) *strictConn {
+	return &strictConn{Conn: &piecesConn{text: b, size: size}, pool: new(bufferPool)}
 }
 
 // FuzzHead holds the inspector to its word: what it hands on is a prefix of what
@@ -55,15 +55,15 @@ func FuzzHead(f *testing.F) {
 		size = max(1, size%5000)
 		c := inspectBytes(in, size)
 		out, _ := io.ReadAll(c) // an error is a body that is refused
-		if c.refusal != nil {
-			out = bytes.TrimSuffix(out, []byte(refusedRequest))
+		if c.rejection != nil {
+			out = bytes.TrimSuffix(out, []byte(rejectedRequest))
 		}
 		if !bytes.HasPrefix(in, out) {
 			t.Fatalf("handed on %q, which is not what came", out)
 		}
 		whole := inspectBytes(in, len(in)+1)
-		if again, _ := io.ReadAll(whole); !bytes.Equal(bytes.TrimSuffix(again, []byte(refusedRequest)), out) || whole.refusal != c.refusal {
-			t.Fatalf("pieces of %d: %q %v; whole: %q %v", size, out, c.refusal, again, whole.refusal)
+		if again, _ := io.ReadAll(whole); !bytes.Equal(bytes.TrimSuffix(again, []byte(rejectedRequest)), out) || whole.rejection != c.rejection {
+			t.Fatalf("pieces of %d: %q %v; whole: %q %v", size, out, c.rejection, again, whole.rejection)
 		}
 		sameReading(t, out)
 	})
@@ -74,17 +74,17 @@ func sameReading(t *testing.T, out []byte) {
 	r := bufio.NewReader(bytes.NewReader(out))
 	for len(out) > 0 {
 		var f framing
-		var h headScan
-		end, refusal := h.scan(out)
-		if refusal != nil {
-			t.Fatalf("accepted head %q is refused now: %v", out, refusal)
+		var h headerScanner
+		end, rejection := h.scan(out)
+		if rejection != nil {
+			t.Fatalf("accepted head %q is refused now: %v", out, rejection)
 		}
 		if end < 0 {
 			t.Fatalf("part of a head was handed on: %q", out)
 		}
-		n, refusal := f.advance(out)
-		if refusal != nil {
-			t.Fatalf("accepted bytes are refused now: %v", refusal)
+		n, rejection := f.advance(out)
+		if rejection != nil {
+			t.Fatalf("accepted bytes are refused now: %v", rejection)
 		}
 		q, err := http.ReadRequest(r)
 		if err != nil {
@@ -92,7 +92,7 @@ func sameReading(t *testing.T, out []byte) {
 		}
 		sameHead(t, q, &h, string(out[:end]))
 		body, err := io.ReadAll(q.Body)
-		if f.phase != inHead { // the body breaks off: net/http must not find its end
+		if f.phase != inHeaders { // the body breaks off: net/http must not find its end
 			if err == nil {
 				t.Fatalf("net/http sees an end in %q", out)
 			}
@@ -111,7 +111,7 @@ func sameReading(t *testing.T, out []byte) {
 	}
 }
 
-func sameHead(t *testing.T, q *http.Request, h *headScan, head string) {
+func sameHead(t *testing.T, q *http.Request, h *headerScanner, head string) {
 	line, fields, _ := strings.Cut(head, "\r\n")
 	if line != q.Method+" "+q.RequestURI+" "+q.Proto || q.Host == "" && !h.http10 || q.URL.Host != "" {
 		t.Fatalf("net/http reads %s %s %s of host %q from %q", q.Method, q.RequestURI, q.Proto, q.Host, line)
@@ -165,7 +165,7 @@ func FuzzCredential(f *testing.F) {
 			delete(sent, cred)
 		}
 		for v := range sent {
-			if len(v) <= maxToken && allIn(v, classTag) {
+			if len(v) <= maxToken && allInClass(v, classTag) {
 				t.Fatalf("%q is missing", v)
 			}
 		}

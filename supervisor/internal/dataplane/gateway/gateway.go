@@ -18,42 +18,42 @@ import (
 	"github.com/bulkhead-ai/bulkhead/worker/control"
 )
 
-// Identity says to which tenant a credential belongs and how it may be used.
+// Identity describes an authenticated credential: its tenant and the restrictions on its use.
 type Identity struct {
 	Tenant          bulkhead.TenantID
-	Key             bulkhead.KeyID // id of the key, or of the person
-	Rev             uint64         // revision of the policy that the worker must have applied before it decides
+	Key             bulkhead.KeyID // ID of the API key or of the user
+	Rev             uint64         // configuration revision that the worker must apply before it serves the request
 	ExpiresAt       int64          // Unix milliseconds, 0 = never
 	Revoked         bool
 	KeySuspended    bool           // the key itself is suspended
 	TenantSuspended bool           // the tenant is suspended or being erased
 	Sources         []netip.Prefix // client addresses that may use the credential; empty = all
-	User            *control.User  // the person, if the credential is a token; nil = a key
+	User            *control.User  // the user if the credential is a token; nil for an API key
 }
 
 // Keys looks up API keys.
 type Keys interface {
-	// Lookup returns the grant of a key, or false if the key is unknown. hash is the
+	// Lookup returns the identity of a key, or false if the key is unknown. hash is the
 	// SHA-256 of the whole key. Lookup must not block or allocate, and must be safe for
 	// concurrent use.
 	Lookup(hash *[32]byte) (Identity, bool)
-	// Ready reports whether this node's table of keys is as new as the cluster's. While
-	// it is false, a key that Lookup does not find gets 503, and so does a suspended
-	// key or one of a suspended tenant. Other valid keys go on to the worker, which checks them again.
-	// A revoked key is refused in any case, because it never becomes valid again.
+	// Ready reports whether this node's key table is up to date with the cluster. While it is
+	// not, unknown keys, suspended keys and keys of suspended tenants get 503. Valid keys go on
+	// to the worker, which checks them again. A revoked key is always rejected, because it never
+	// becomes valid again.
 	Ready() bool
 }
 
-// Tokens identifies persons by the tokens of an identity provider.
+// Tokens authenticates users by the tokens of an identity provider.
 type Tokens interface {
-	// Authenticate returns the grant of the person whom token names. The gateway has only
-	// checked that token has three base64url parts and at most 24 KiB. Person must set
-	// Grant.User. If this node does not know the tenant, Person returns a suspended
-	// grant without Rev instead of an error.
+	// Authenticate returns the identity of the user to whom token was issued, with Identity.User
+	// set. The gateway has only checked that token has three base64url parts and at most 24 KiB.
+	// If the user's tenant is unknown on this node, Authenticate returns an identity with
+	// TenantSuspended set and no Rev instead of an error.
 	//
 	// A *bulkhead.Error is sent to the client unchanged and must be of kind
 	// Unauthenticated, PermissionDenied or Unavailable; any other error becomes 503.
-	// Person may wait for the identity provider, and must be safe for concurrent use.
+	// Authenticate may wait for the identity provider, and must be safe for concurrent use.
 	Authenticate(ctx context.Context, token string) (Identity, error)
 }
 
@@ -61,7 +61,7 @@ type Tokens interface {
 type AcquireRequest struct {
 	Tenant  bulkhead.TenantID
 	Request bulkhead.RequestID
-	Rev     uint64 // Grant.Rev: the node that runs the worker must have at least this revision
+	Rev     uint64 // Identity.Rev: the worker's node must have applied at least this revision
 	Bytes   int64  // bytes held in memory while the request waits for the worker
 }
 
@@ -72,7 +72,7 @@ type Workers interface {
 	// ctx is done.
 	//
 	// A *bulkhead.Error is sent to the client unchanged. It must be of kind
-	// Unavailable, PermissionDenied or, for a cap of the worker's node, RateLimited.
+	// Unavailable, PermissionDenied or, for a limit on the worker's node, RateLimited.
 	// Any other error becomes 503 worker_unavailable. After an error, nothing of the
 	// request was sent. Acquire must be safe for concurrent use.
 	Acquire(ctx context.Context, call AcquireRequest) (Worker, error)
@@ -94,46 +94,54 @@ type Worker interface {
 
 // Config holds the settings of a Gateway.
 type Config struct {
-	Listener        net.Listener          // required; the gateway closes it
-	TLS             *tls.Config           // certificates; nil = plain HTTP, on loopback only; New replaces NextProtos
-	AllowPlain      bool                  // allow plain HTTP on other addresses too
-	Keys            Keys                  // required
-	Tokens          Tokens                // nil = persons cannot sign in; a token is treated as an unknown key
-	Workers         Workers               // required
-	TrustedProxies  []netip.Prefix        // that may say who the client is; nil = none
-	UseForwardedFor bool                  // they say so in the header X-Forwarded-For of each request, else by the PROXY protocol
-	Available       func() bool           // whether balancers should send requests here; nil = Keys.Ready
-	Origins         []string              // of web pages that may call the API, as browsers send them: https://chat.example; nil = none
-	TenantLimits    TenantLimits          // limits of each tenant
-	ListenerLimits  ListenerLimits        // limits of clients before their tenant is known
-	Metrics         prometheus.Registerer // nil = none
-	Observer        Observer              // nil = none
-	Log             *zap.Logger           // nil = none; the log never holds a key, a body or a query
+	Listener       net.Listener          // required; the gateway closes it
+	TLS            *tls.Config           // certificates; nil = plain HTTP, on loopback only; New replaces NextProtos
+	AllowPlain     bool                  // allow plain HTTP on other addresses too
+	Keys           Keys                  // required
+	Tokens         Tokens                // nil disables user sign-in; a token is then treated as an unknown key
+	Workers        Workers               // required
+	TenantLimits   TenantLimits          // limits of each tenant
+	ListenerLimits ListenerLimits        // limits that apply before a client is authenticated
+	Metrics        prometheus.Registerer // nil disables metrics
+	Observer       Observer              // nil disables tracing and latency measurement
+	Log            *zap.Logger           // nil disables logging; keys, bodies and queries are never logged
 
-	// OnAuthFailure is called with the client's address for every refused credential. It must
-	// not block and must be safe for concurrent use. nil = not called.
+	// TrustedProxies lists the load balancers that may report the client's address.
+	TrustedProxies []netip.Prefix
+	// UseForwardedFor selects how they report it: in the X-Forwarded-For header of each request
+	// if true, and with the PROXY protocol otherwise.
+	UseForwardedFor bool
+	// Available reports whether load balancers should send requests to this node. The default is
+	// Keys.Ready.
+	Available func() bool
+	// Origins lists the web origins that may call the API from a browser, for example
+	// "https://chat.example".
+	Origins []string
+
+	// OnAuthFailure, if set, is called with the client's address for every rejected credential.
+	// It must not block and must be safe for concurrent use.
 	OnAuthFailure func(netip.Addr)
 }
 
-// Gateway serves the requests of clients. New makes a Gateway, Run serves, Shutdown
-// drains. Its methods are safe for concurrent use.
+// Gateway is the HTTP server for clients. Create it with New, start it with Run and drain it
+// with Shutdown. Its methods are safe for concurrent use.
 type Gateway struct {
 	cfg        Config
 	tls        *tls.Config
-	guard      *guard
+	ipLimiter  *ipLimiter
 	metrics    *metrics
-	buffers    buffers
+	buffers    bufferPool
 	tenants    sync.Map // bulkhead.TenantID -> *tenant
 	contention contention
 
-	h1, h2           *connQueue
-	server1, server2 *http.Server
-	handshakes       sync.WaitGroup
-	closing          chan struct{}
-	closeOnce        sync.Once
+	h1, h2                   *connQueue // accepted HTTP/1 and HTTP/2 connections
+	http1Server, http2Server *http.Server
+	handshakes               sync.WaitGroup
+	closing                  chan struct{}
+	closeOnce                sync.Once
 }
 
-// connKey is the context key of a request's connection: *inspector or *countedConn.
+// connKey is the context key of a request's connection: *strictConn or *countedConn.
 type connKey struct{}
 
 // New checks cfg and returns a Gateway that owns cfg.Listener. Run starts serving; if
@@ -142,7 +150,7 @@ func New(cfg Config) (*Gateway, error) {
 	if cfg.Listener == nil || cfg.Keys == nil || cfg.Workers == nil {
 		return nil, errors.New("gateway: listener, keys and workers are required")
 	}
-	if err := checkPlain(&cfg); err != nil {
+	if err := checkPlainHTTP(&cfg); err != nil {
 		return nil, err
 	}
 	cfg.TenantLimits, cfg.ListenerLimits = cfg.TenantLimits.withDefaults(), cfg.ListenerLimits.withDefaults()
@@ -155,28 +163,28 @@ func New(cfg Config) (*Gateway, error) {
 	if cfg.OnAuthFailure == nil {
 		cfg.OnAuthFailure = func(netip.Addr) {}
 	}
-	g := &Gateway{cfg: cfg, guard: newGuard(cfg.ListenerLimits), metrics: newMetrics(cfg.Metrics), closing: make(chan struct{})}
+	g := &Gateway{cfg: cfg, ipLimiter: newIPLimiter(cfg.ListenerLimits), metrics: newMetrics(cfg.Metrics), closing: make(chan struct{})}
 	if cfg.TLS != nil {
 		g.tls = tlsConfig(cfg.TLS)
 	}
 	addr := cfg.Listener.Addr()
 	g.h1, g.h2 = newConnQueue(addr), newConnQueue(addr)
-	g.server1 = g.server(func(ctx context.Context, c net.Conn) context.Context {
-		return context.WithValue(ctx, connKey{}, c.(*inspector))
+	g.http1Server = g.newServer(func(ctx context.Context, c net.Conn) context.Context {
+		return context.WithValue(ctx, connKey{}, c.(*strictConn))
 	})
-	g.server2 = g.server(func(ctx context.Context, c net.Conn) context.Context {
+	g.http2Server = g.newServer(func(ctx context.Context, c net.Conn) context.Context {
 		return context.WithValue(ctx, connKey{}, c.(*tls.Conn).NetConn().(*countedConn))
 	})
 	g.configureHTTP2()
 	return g, nil
 }
 
-func (g *Gateway) server(connContext func(context.Context, net.Conn) context.Context) *http.Server {
+func (g *Gateway) newServer(connContext func(context.Context, net.Conn) context.Context) *http.Server {
 	return &http.Server{
 		Handler:           g,
 		ReadHeaderTimeout: g.cfg.ListenerLimits.HeaderTimeout,
 		IdleTimeout:       g.cfg.ListenerLimits.IdleTimeout,
-		MaxHeaderBytes:    2 * maxHead, // the inspector refuses shorter heads already, with a JSON error
+		MaxHeaderBytes:    2 * maxHeaderBytes, // strictConn enforces a lower limit, with a JSON error.
 		ErrorLog:          zap.NewStdLog(g.cfg.Log.Named("http")),
 		ConnContext:       connContext,
 
@@ -185,11 +193,11 @@ func (g *Gateway) server(connContext func(context.Context, net.Conn) context.Con
 }
 
 func (g *Gateway) configureHTTP2() {
-	g.server1.Protocols, g.server2.Protocols = new(http.Protocols), new(http.Protocols)
-	g.server1.Protocols.SetHTTP1(true)
-	g.server2.Protocols.SetHTTP2(true)
-	g.server2.MaxHeaderBytes = 4 * maxHead // scanRequest refuses shorter heads already, with a JSON error
-	g.server2.HTTP2 = &http.HTTP2Config{
+	g.http1Server.Protocols, g.http2Server.Protocols = new(http.Protocols), new(http.Protocols)
+	g.http1Server.Protocols.SetHTTP1(true)
+	g.http2Server.Protocols.SetHTTP2(true)
+	g.http2Server.MaxHeaderBytes = 4 * maxHeaderBytes // validateHTTP2Request enforces a lower limit, with a JSON error.
+	g.http2Server.HTTP2 = &http.HTTP2Config{
 		MaxConcurrentStreams:          g.cfg.ListenerLimits.Streams,
 		MaxReceiveBufferPerConnection: 1 << 20,
 		MaxReceiveBufferPerStream:     256 << 10,
@@ -214,9 +222,9 @@ func (g *Gateway) Run(ctx context.Context) error {
 			g.Close()
 		}
 	})
-	wg.Go(func() { g.server1.Serve(g.h1) })
-	wg.Go(func() { g.server2.Serve(g.h2) })
-	wg.Go(g.janitor)
+	wg.Go(func() { g.http1Server.Serve(g.h1) })
+	wg.Go(func() { g.http2Server.Serve(g.h2) })
+	wg.Go(g.runCleanup)
 	wg.Wait()
 	g.handshakes.Wait()
 	return acceptErr
@@ -229,8 +237,8 @@ func (g *Gateway) Shutdown(ctx context.Context) error {
 	g.stopAccepting()
 	var err1, err2 error
 	var wg sync.WaitGroup
-	wg.Go(func() { err1 = g.server1.Shutdown(ctx) })
-	wg.Go(func() { err2 = g.server2.Shutdown(ctx) })
+	wg.Go(func() { err1 = g.http1Server.Shutdown(ctx) })
+	wg.Go(func() { err2 = g.http2Server.Shutdown(ctx) })
 	wg.Wait()
 	g.Close()
 	if err := errors.Join(err1, err2); err != nil {
@@ -243,7 +251,7 @@ func (g *Gateway) Shutdown(ctx context.Context) error {
 // requests.
 func (g *Gateway) Close() error {
 	g.stopAccepting()
-	err := errors.Join(g.server1.Close(), g.server2.Close())
+	err := errors.Join(g.http1Server.Close(), g.http2Server.Close())
 	g.h1.Close() // the servers close the queues only if Run was called
 	g.h2.Close()
 	g.tenants.Range(func(_, t any) bool { t.(*tenant).pool.close(); return true })
@@ -261,24 +269,24 @@ func (g *Gateway) stopAccepting() {
 // worker's process has ended, so that no connection stays open until the next epoch.
 func (g *Gateway) Disconnect(id bulkhead.TenantID) {
 	if t, ok := g.tenants.Load(id); ok {
-		t.(*tenant).pool.sweep(time.Time{})
+		t.(*tenant).pool.closeIdle(time.Time{})
 	}
 }
 
-// idleLink is how long an unused connection to a worker is kept.
-const idleLink = time.Minute
+// workerConnIdleTimeout is how long an unused connection to a worker is kept.
+const workerConnIdleTimeout = time.Minute
 
-// janitor periodically forgets unused client addresses and closes idle connections to
+// runCleanup periodically forgets unused client addresses and closes idle connections to
 // workers. It returns when the gateway closes.
-func (g *Gateway) janitor() {
+func (g *Gateway) runCleanup() {
 	tick := time.NewTicker(10 * time.Second)
 	defer tick.Stop()
 	for {
 		select {
 		case now := <-tick.C:
-			g.guard.sweep(now)
+			g.ipLimiter.sweep(now)
 			g.tenants.Range(func(_, t any) bool {
-				t.(*tenant).pool.sweep(now.Add(-idleLink))
+				t.(*tenant).pool.closeIdle(now.Add(-workerConnIdleTimeout))
 				return true
 			})
 		case <-g.closing:

@@ -1,6 +1,7 @@
 package gateway
 
 import (
+	"errors"
 	"net/http"
 	"net/netip"
 	"slices"
@@ -18,49 +19,49 @@ type exchange struct {
 	g      *Gateway
 	w      http.ResponseWriter
 	r      *http.Request
-	h1     *inspector   // nil on HTTP/2
+	h1     *strictConn  // nil on HTTP/2
 	h2     *countedConn // nil on HTTP/1
-	peer   *peer
-	client netip.Addr // address of the client; see clientOf. Zero = it has no IP address
+	peer   *connTracker
+	client netip.Addr // result of Gateway.clientAddr; zero if the client has no IP address
 	id     bulkhead.RequestID
-	shape  bulkhead.APIFormat
+	format bulkhead.APIFormat // API format in which errors are sent
 
 	// Set by admit.
-	tenant   *tenant // nil until authenticated
-	grant    Identity
-	endpoint *bulkhead.EndpointSpec
-	path     string // path of the request to the worker
-	charged  int64  // bytes counted in tenant.buffered
+	tenant        *tenant // nil until authenticated
+	identity      Identity
+	endpoint      *bulkhead.EndpointSpec
+	path          string // path of the request to the worker
+	reservedBytes int64  // bytes counted in tenant.buffered
 
-	started time.Time
-	body    bodyState
-	armed   time.Time // when the write deadline was set last
-	status  int       // that was sent to the client; 0 = none yet
-	trace   string    // traceparent of the request's span; "" = none
-	result  result
-	in, out int64 // body bytes
+	started           time.Time
+	body              bodyState
+	deadlineSetAt     time.Time // when the write deadline was last extended
+	status            int       // HTTP status sent to the client; 0 before the response begins
+	trace             string    // traceparent of the request's span; "" = none
+	result            result
+	bytesIn, bytesOut int64 // bytes of the request body and of the response body
 }
 
 // ServeHTTP implements http.Handler.
 func (g *Gateway) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	x := exchange{g: g, w: w, r: r, started: time.Now()}
 	switch c := r.Context().Value(connKey{}).(type) {
-	case *inspector:
+	case *strictConn:
 		x.h1, x.peer = c, c.peer
-		c.unread.Store(false)
+		c.bodyUnread.Store(false)
 	case *countedConn:
 		x.h2, x.peer = c, c.peer
 	default:
 		panic("internal error: request without a connection")
 	}
-	if x.healthCheck() {
+	if x.serveHealthCheck() {
 		return
 	}
-	x.client = x.g.clientOf(x.peer.addr, r.Header["X-Forwarded-For"])
+	x.client = x.g.clientAddr(x.peer.addr, r.Header["X-Forwarded-For"])
 	x.id = bulkhead.NewRequestID(x.started)
 	x.initHeader()
-	defer x.done() // also when the connection is cut by a panic
-	if x.preflight() {
+	defer x.recordResult() // This also runs when abort panics.
+	if x.servePreflight() {
 		return
 	}
 	err := x.admit()
@@ -68,10 +69,10 @@ func (g *Gateway) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		defer x.observe(o)()
 	}
 	if err != nil {
-		x.refuse(err)
+		x.reject(err)
 		return
 	}
-	defer x.leave()
+	defer x.releaseCapacity()
 	x.forward()
 }
 
@@ -83,54 +84,56 @@ func (x *exchange) initHeader() {
 	if !x.g.cfg.Available() {
 		h["Connection"] = []string{"close"} // the next connection goes to another node
 	}
-	x.share()
+	x.setCORSHeaders()
 }
 
-// done counts the request in the metrics and writes one debug line. The line holds no
-// secret, query or body, and a path only if it belongs to a known endpoint. done also
+// recordResult counts the request in the metrics and writes one debug line. The line holds no
+// secret, query or body, and a path only if it belongs to a known endpoint. It also
 // closes an HTTP/2 connection whose client resets too many streams.
-func (x *exchange) done() {
+func (x *exchange) recordResult() {
 	if e := x.g.cfg.Log.Check(zap.DebugLevel, "request"); e != nil {
 		tenant := ""
 		if x.tenant != nil {
 			tenant = string(x.tenant.id)
 		}
-		e.Write(zap.String("request", string(x.id)), zap.String("tenant", tenant), zap.String("key", string(x.grant.Key)),
-			zap.String("path", x.path), zap.Stringer("result", x.result), zap.Int64("in", x.in), zap.Int64("out", x.out),
+		e.Write(zap.String("request", string(x.id)), zap.String("tenant", tenant), zap.String("key", string(x.identity.Key)),
+			zap.String("path", x.path), zap.Stringer("result", x.result), zap.Int64("in", x.bytesIn), zap.Int64("out", x.bytesOut),
 			zap.Duration("took", time.Since(x.started)))
 	}
-	if x.h2 != nil && x.result == cancelled && x.status == 0 && x.peer.reset(x.g.cfg.ListenerLimits.Streams) {
+	if x.h2 != nil && x.result == resultCanceled && x.status == 0 && x.peer.recordReset(x.g.cfg.ListenerLimits.Streams) {
 		x.h2.Close()
 	}
 	counters := &x.g.metrics.unauthenticated
 	if x.tenant != nil {
-		counters = &x.tenant.m.requests
-		x.tenant.m.in.Add(float64(x.in))
-		x.tenant.m.out.Add(float64(x.out))
+		counters = &x.tenant.metrics.requests
+		x.tenant.metrics.in.Add(float64(x.bytesIn))
+		x.tenant.metrics.out.Add(float64(x.bytesOut))
 	}
 	counters[x.result].Inc()
 }
 
-// refuse sends err to the client, in the error format of the client's SDK. The request
-// must not have a response yet. A refusal over a cap is delayed (tenant.park).
-func (x *exchange) refuse(err *bulkhead.Error) {
+// reject sends err to the client, in the error format of the client's SDK. The response must not
+// have begun. A rejection for an exceeded limit is delayed; see tenant.delayRejection.
+func (x *exchange) reject(err *bulkhead.Error) {
 	x.classify(err)
-	if (x.result == refusedCap || err == errStarting) && !x.tenant.park(x.r.Context()) {
+	delay := x.result == resultRefusedLimit || errors.Is(err, errStarting)
+	if delay && !x.tenant.delayRejection(x.r.Context()) {
 		x.w.Header().Set("Connection", "close")
 	}
-	if err == errCredentials {
-		x.w.Header().Set("Connection", "close") // as after every request that others may read in another way
+	if errors.Is(err, errAmbiguousCredentials) {
+		x.w.Header().Set("Connection", "close") // Every ambiguous request closes its connection.
 	}
 	x.limitDiscard()
-	x.armWrite()
-	if x.h1 != nil && (x.r.Method == refusedMethod || !x.body.ended && x.r.Body != http.NoBody) {
-		x.h1.unread.Store(true)
-		x.h1.known.Store(x.tenant != nil && x.result == badRequest)
+	x.extendWriteDeadline()
+	bodyUnread := !x.body.ended && x.r.Body != http.NoBody
+	if x.h1 != nil && (x.r.Method == rejectedMethod || bodyUnread) {
+		x.h1.bodyUnread.Store(true)
+		x.h1.drainBody.Store(x.tenant != nil && x.result == resultBadRequest)
 	}
 	h := x.w.Header()
 	err.SetHeader(h)
 	h["X-Content-Type-Options"] = []string{"nosniff"}
-	body := append(err.Body(x.shape, x.id), '\n')
+	body := append(err.Body(x.format, x.id), '\n')
 	h["Content-Length"] = []string{strconv.Itoa(len(body))}
 	x.w.WriteHeader(err.Status())
 	x.status = err.Status()
@@ -138,36 +141,37 @@ func (x *exchange) refuse(err *bulkhead.Error) {
 	x.linger()
 }
 
+// classify sets the request's result for the metrics from the kind of err.
 func (x *exchange) classify(err *bulkhead.Error) {
-	if x.result != answered {
+	if x.result != resultCompleted {
 		return // the result was set earlier
 	}
 	switch err.Kind {
 	case bulkhead.Unauthenticated:
-		x.result = refusedAuth
+		x.result = resultRefusedAuth
 	case bulkhead.RateLimited:
-		x.result = refusedCap
+		x.result = resultRefusedLimit
 		if x.tenant == nil {
-			x.result = refusedAuth
+			x.result = resultRefusedAuth
 		}
 	case bulkhead.Unavailable:
-		x.result = noWorker
+		x.result = resultNoWorker
 	case bulkhead.Upstream:
-		x.result = unknown
+		x.result = resultUnknown
 	case bulkhead.RequestTimeout:
-		x.result = slowClient
+		x.result = resultSlowClient
 	case bulkhead.PermissionDenied:
-		x.result = refusedAuth
+		x.result = resultRefusedAuth
 	default:
-		x.result = badRequest
+		x.result = resultBadRequest
 	}
 }
 
-// limitDiscard limits how long net/http reads the unread rest of a request body.
-// net/http reads the rest to reuse the connection, and a client may send one byte a
-// day.
+// limitDiscard bounds the time that net/http spends reading the unread rest of a request body.
+// net/http reads it in order to reuse the connection, and a client could send it arbitrarily
+// slowly.
 func (x *exchange) limitDiscard() {
-	if x.h1 == nil || x.r.Body == http.NoBody || x.body.ended || x.h1.received() {
+	if x.h1 == nil || x.r.Body == http.NoBody || x.body.ended || x.h1.messageComplete() {
 		return // HTTP/2 resets the stream instead
 	}
 	x.setReadDeadline(time.Now().Add(discardTime))
@@ -177,46 +181,46 @@ func (x *exchange) limitDiscard() {
 }
 
 const (
-	discardTime  = time.Second
-	discardBytes = 64 << 10 // the connection is closed if an unread body is longer
+	discardTime  = time.Second // time limit for discarding an unread body
+	discardBytes = 64 << 10    // the connection is closed if an unread body is longer
 )
 
-// admit decides from the head alone whether the request is accepted. On success it has
-// counted one request in flight and x.charged buffered bytes for the tenant; leave
-// releases both.
+// admit decides from the headers alone whether the request is accepted. On success, it has
+// reserved one in-flight request and x.reservedBytes of buffer for the tenant. The caller must
+// return both with releaseCapacity.
 func (x *exchange) admit() *bulkhead.Error {
-	if x.h1 != nil && x.r.Method == refusedMethod {
-		return x.h1.refusal
+	if x.h1 != nil && x.r.Method == rejectedMethod {
+		return x.h1.rejection
 	}
 	if x.h1 == nil {
-		if err := scanRequest(x.r); err != nil {
+		if err := validateHTTP2Request(x.r); err != nil {
 			return err
 		}
 	}
 	raw, _, _ := strings.Cut(x.r.RequestURI, "?")
-	path, plain, err := cleanPath(raw)
-	x.shape = shapeOf(x.r.Header, path)
+	path, firstEscape, err := cleanPath(raw)
+	x.format = errorFormat(x.r.Header, path)
 	if err != nil {
 		return err
 	}
 	if err := x.authenticate(); err != nil {
 		return err
 	}
-	if err := x.route(path, plain); err != nil {
+	if err := x.route(path, firstEscape); err != nil {
 		return err
 	}
-	if err := x.checkHead(); err != nil {
+	if err := x.checkBodyHeaders(); err != nil {
 		return err
 	}
-	return x.takeShare()
+	return x.reserveCapacity()
 }
 
-// route finds the endpoint. Offers of other protocols are
-// ignored, as RFC 9110, section 7.8, permits, unless the request makes sense in no other
-// way: OpenAI's clients open WebSockets at endpoints that take POST, and use POST after
-// status 426.
-func (x *exchange) route(path string, plain int) *bulkhead.Error {
-	if x.endpoint, x.path = route(path, plain); x.endpoint == nil {
+// route sets the request's endpoint and checks its method. Upgrade headers are ignored, as RFC
+// 9110, section 7.8, permits, with one exception: OpenAI's clients try a WebSocket on endpoints
+// that take POST, and fall back to POST only after status 426.
+func (x *exchange) route(path string, firstEscape int) *bulkhead.Error {
+	x.endpoint, x.path = findEndpoint(path, firstEscape)
+	if x.endpoint == nil {
 		return errNotFound
 	}
 	method, h := x.r.Method, x.w.Header()
@@ -231,9 +235,9 @@ func (x *exchange) route(path string, plain int) *bulkhead.Error {
 	return errMethod
 }
 
-// checkHead refuses bodies over Caps.MaxBody and compressed ones, but for gzip, which the
-// worker decompresses.
-func (x *exchange) checkHead() *bulkhead.Error {
+// checkBodyHeaders rejects a Content-Length above TenantLimits.MaxBody, and every
+// Content-Encoding except gzip, which the worker decompresses.
+func (x *exchange) checkBodyHeaders() *bulkhead.Error {
 	const name = "Content-Encoding"
 	switch strings.ToLower(strings.Join(x.r.Header[name], ",")) {
 	case "gzip", "x-gzip":
@@ -249,42 +253,42 @@ func (x *exchange) checkHead() *bulkhead.Error {
 	return nil
 }
 
-// takeShare counts the request against the tenant's caps. It fails if a cap is reached.
-func (x *exchange) takeShare() *bulkhead.Error {
+// reserveCapacity counts the request against the tenant's limits. It fails if a limit is reached.
+func (x *exchange) reserveCapacity() *bulkhead.Error {
 	t := x.tenant
-	if !x.peer.charge(t) {
+	if !x.peer.assignTenant(t) {
 		x.w.Header().Set("Connection", "close")
-		return errConnections
+		return errTooManyConnections
 	}
-	if !take(&t.inFlight, 1, int64(t.caps.InFlight)) {
-		return t.full(errInFlight, time.Now())
+	if !tryAdd(&t.inFlight, 1, int64(t.limits.InFlight)) {
+		return t.limitError(errTooManyInFlight, time.Now())
 	}
 	need := int64(smallBuffer)
 	if n := x.r.ContentLength; n < 0 || n > smallBody {
 		need += largeBuffer
 	}
-	if !take(&t.buffered, need, t.caps.BufferedBytes) {
+	if !tryAdd(&t.buffered, need, t.limits.BufferedBytes) {
 		t.inFlight.Add(-1)
-		return t.full(errBytes, time.Now())
+		return t.limitError(errTooManyBytes, time.Now())
 	}
-	x.charged = need
+	x.reservedBytes = need
 	return nil
 }
 
-func (x *exchange) leave() {
-	x.tenant.buffered.Add(-x.charged)
+func (x *exchange) releaseCapacity() {
+	x.tenant.buffered.Add(-x.reservedBytes)
 	x.tenant.inFlight.Add(-1)
 }
 
-// armWrite sets the client's write deadline to Caps.WriteTimeout from now. It does so
-// only after a quarter of that time, because a new timer for every chunk is expensive.
-func (x *exchange) armWrite() {
+// extendWriteDeadline sets the client's write deadline to TenantLimits.WriteTimeout from now. It
+// does so at most four times per timeout, because resetting the timer for every chunk is expensive.
+func (x *exchange) extendWriteDeadline() {
 	now := time.Now()
 	limit := x.g.cfg.TenantLimits.WriteTimeout
-	if now.Sub(x.armed) < limit/4 {
+	if now.Sub(x.deadlineSetAt) < limit/4 {
 		return
 	}
-	x.armed = now
+	x.deadlineSetAt = now
 	if x.h1 != nil {
 		x.h1.SetWriteDeadline(now.Add(limit))
 		return
@@ -304,5 +308,5 @@ func (x *exchange) setReadDeadline(t time.Time) {
 // response does not look complete. It does not return.
 func (x *exchange) abort() { panic(http.ErrAbortHandler) }
 
-// clientLeft reports whether the client has disconnected.
-func (x *exchange) clientLeft() bool { return x.r.Context().Err() != nil }
+// clientGone reports whether the client has disconnected.
+func (x *exchange) clientGone() bool { return x.r.Context().Err() != nil }

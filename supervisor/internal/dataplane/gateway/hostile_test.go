@@ -54,11 +54,11 @@ func TestHostileHeads(t *testing.T) {
 		{"version", "GET / HTTP/1.2\r\nHost: h\r\n\r\n", "malformed_request"},
 		{"two spaces", "GET  / HTTP/1.1\r\nHost: h\r\n\r\n", "malformed_request"},
 		{"bad escape", "GET /%zz HTTP/1.1\r\nHost: h\r\n\r\n", "malformed_request"},
-		{"our own marker", refusedMethod + " / HTTP/1.1\r\nHost: h\r\n\r\n", "malformed_request"},
+		{"our own marker", rejectedMethod + " / HTTP/1.1\r\nHost: h\r\n\r\n", "malformed_request"},
 		{"unknown expectation", start + "Expect: tea\r\n\r\n", "malformed_request"},
 		{"empty line first", "\r\nGET / HTTP/1.1\r\nHost: h\r\n\r\n", "malformed_request"},
-		{"431 long value", start + "X-A: " + strings.Repeat("a", maxHead) + "\r\n\r\n", "headers_too_large"},
-		{"431 many fields", start + strings.Repeat("X-A: b\r\n", maxFields) + "\r\n", "headers_too_large"},
+		{"431 long value", start + "X-A: " + strings.Repeat("a", maxHeaderBytes) + "\r\n\r\n", "headers_too_large"},
+		{"431 many fields", start + strings.Repeat("X-A: b\r\n", maxHeaderLines) + "\r\n", "headers_too_large"},
 	}
 	next := post("/v1/chat/completions", "next")
 	for _, row := range rows {
@@ -143,7 +143,7 @@ func TestChunkedBodies(t *testing.T) {
 	r := newRig(t, nil)
 	r.fleet.start("acme", echo)
 	w := r.dial(t)
-	for _, size := range []int{0, 1, 5000, wholeBody, wholeBody + 1, 300_000} {
+	for _, size := range []int{0, 1, 5000, maxBufferedBody, maxBufferedBody + 1, 300_000} {
 		want := strings.Repeat("x", size)
 		var b strings.Builder
 		for rest := want; rest != ""; {

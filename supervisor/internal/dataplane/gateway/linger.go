@@ -6,29 +6,30 @@ import (
 	"time"
 )
 
-// lingerTime is how long a connection stays open after a refusal, so that the client
-// can read the refusal.
+// lingerTime is how long a connection stays open after a rejection, so that the client
+// can read the rejection.
 const lingerTime = 500 * time.Millisecond
 
-// lingerBytes is how much of a refused body is read at most while the connection lingers.
+// lingerBytes is how much of a rejected body is read at most while the connection lingers.
 const lingerBytes = 128 << 20
 
-// Close implements net.Conn. If the last request was refused before its body was read,
+// Close implements net.Conn. If the last request was rejected before its body was read,
 // Close first ends the sending direction and lingers. Otherwise the unread bytes would
-// reset the connection, and a client that is still sending would lose the refusal.
+// reset the connection, and a client that is still sending would lose the rejection.
 // net/http does the same, but not after a request with "Connection: close".
-func (c *inspector) Close() error {
-	if half, ok := c.Conn.(interface{ CloseWrite() error }); ok && c.unread.Load() && half.CloseWrite() == nil {
+func (c *strictConn) Close() error {
+	if half, ok := c.Conn.(interface{ CloseWrite() error }); ok && c.bodyUnread.Load() && half.CloseWrite() == nil {
 		c.linger()
 	}
 	return c.Conn.Close()
 }
 
-// linger waits for lingerTime. Nothing is read meanwhile, so that refused clients cost no
-// work, unless the client is known and will hardly come again with the same request: many
-// clients read no response before they have sent their whole body.
-func (c *inspector) linger() {
-	if !c.known.Load() {
+// linger keeps the connection open so that the client can read its rejection. Normally it waits
+// for lingerTime without reading, so that rejected clients cost no work. For an authenticated
+// client's invalid request, which is unlikely to be repeated, it discards the body instead:
+// many clients do not read the response until they have sent the whole body.
+func (c *strictConn) linger() {
+	if !c.drainBody.Load() {
 		timer := time.NewTimer(lingerTime)
 		defer timer.Stop()
 		select {
@@ -51,7 +52,7 @@ func (c *inspector) linger() {
 }
 
 // linger gives an HTTP/2 client that still sends its body up to lingerTime to read the
-// refusal. net/http resets the stream when the handler returns, and a client that has not
+// rejection. net/http resets the stream when the handler returns, and a client that has not
 // read the response by then may lose it. Only discardBytes of the body are read.
 func (x *exchange) linger() {
 	if x.h1 != nil || x.body.ended || x.r.ContentLength == 0 {
@@ -64,7 +65,7 @@ func (x *exchange) linger() {
 		return // the client has left
 	}
 	if _, err := io.CopyN(io.Discard, x.r.Body, discardBytes); err != nil {
-		return // the body has ended, or its time
+		return // The body has ended or the deadline has passed.
 	}
 	select {
 	case <-time.After(time.Until(end)):

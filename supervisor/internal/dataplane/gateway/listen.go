@@ -63,7 +63,7 @@ func (g *Gateway) accept() error {
 			return nil
 		}
 		if err != nil {
-			if !passing(err) {
+			if !isTemporaryAcceptError(err) {
 				return fmt.Errorf("accept on %s: %w", g.cfg.Listener.Addr(), err)
 			}
 			pause = min(max(2*pause, 5*time.Millisecond), time.Second)
@@ -79,35 +79,36 @@ func (g *Gateway) accept() error {
 	}
 }
 
-// admitConn counts a connection and serves it. One of a balancer that speaks the PROXY protocol is
-// counted for the client that the balancer names.
+// admitConn determines the client address of a new connection and serves it. A trusted proxy's
+// PROXY protocol connection is counted for the client that the PROXY header names.
 func (g *Gateway) admitConn(raw net.Conn) {
 	addr := addrOf(raw.RemoteAddr())
-	if !from(g.cfg.TrustedProxies, addr) {
-		g.count(raw, addr, false)
+	if !containsAddr(g.cfg.TrustedProxies, addr) {
+		g.serveConn(raw, addr, false)
 		return
 	}
 	if g.cfg.UseForwardedFor {
-		g.count(raw, addr, true)
+		g.serveConn(raw, addr, true)
 		return
 	}
 	g.handshakes.Go(func() {
-		c := proxyproto.NewConn(raw, proxyproto.WithPolicy(proxyproto.REQUIRE), proxyproto.SetReadHeaderTimeout(g.cfg.ListenerLimits.HeaderTimeout))
-		h := c.ProxyHeader() // waits for it
+		timeout := proxyproto.SetReadHeaderTimeout(g.cfg.ListenerLimits.HeaderTimeout)
+		c := proxyproto.NewConn(raw, proxyproto.WithPolicy(proxyproto.REQUIRE), timeout)
+		h := c.ProxyHeader() // This blocks until the header has arrived.
 		if h == nil {
 			g.metrics.handshakesFailed.Inc()
 			raw.Close()
 			return
 		}
-		if h.Command.IsLocal() { // the balancer's own check
-			g.count(c, addr, true)
+		if h.Command.IsLocal() { // the proxy's own health check
+			g.serveConn(c, addr, true)
 			return
 		}
-		g.count(c, addrOf(h.SourceAddr), false)
+		g.serveConn(c, addrOf(h.SourceAddr), false)
 	})
 }
 
-// addrOf returns the IP address of a, the zero address if it has none, as Unix sockets.
+// addrOf returns the IP address of a, or the zero address if it has none, as with unix sockets.
 func addrOf(a net.Addr) netip.Addr {
 	if a == nil {
 		return netip.Addr{}
@@ -116,30 +117,30 @@ func addrOf(a net.Addr) netip.Addr {
 	return ap.Addr().Unmap().WithZone("")
 }
 
-// count counts a connection of addr, and closes it if there are too many. shared means that
-// several clients use it, so that the limits of a single one do not hold.
-func (g *Gateway) count(raw net.Conn, addr netip.Addr, shared bool) {
-	source := g.guard.enter(addr, shared)
+// serveConn counts a connection from addr and serves it, or closes it if a listener limit is
+// reached. shared means that a proxy uses it for many clients, so the per-address limit is waived.
+func (g *Gateway) serveConn(raw net.Conn, addr netip.Addr, shared bool) {
+	source := g.ipLimiter.addConn(addr, shared)
 	if source == nil {
 		g.metrics.connectionsRefused.Inc()
 		raw.Close()
 		return
 	}
-	c := &countedConn{Conn: raw, peer: &peer{guard: g.guard, source: source, addr: addr}}
+	c := &countedConn{Conn: raw, peer: &connTracker{ipLimiter: g.ipLimiter, source: source, addr: addr}}
 	if g.cfg.TLS == nil {
-		g.h1.push(g.inspect(c, c.peer))
+		g.h1.push(g.newStrictConn(c, c.peer))
 		return
 	}
 	g.handshakes.Go(func() { g.handshake(c) })
 }
 
-func (g *Gateway) inspect(c net.Conn, p *peer) *inspector {
-	return &inspector{Conn: c, peer: p, pool: &g.buffers, headerTimeout: g.cfg.ListenerLimits.HeaderTimeout, closing: g.closing}
+func (g *Gateway) newStrictConn(c net.Conn, p *connTracker) *strictConn {
+	return &strictConn{Conn: c, peer: p, pool: &g.buffers, headerTimeout: g.cfg.ListenerLimits.HeaderTimeout, closing: g.closing}
 }
 
 // handshake performs the TLS handshake and passes the connection to the HTTP server of
 // the negotiated protocol. net/http cannot do the handshake, because only HTTP/1
-// connections need an inspector.
+// connections are wrapped in a strictConn.
 func (g *Gateway) handshake(c *countedConn) {
 	conn := tls.Server(c, g.tls)
 	ctx, cancel := context.WithTimeout(context.Background(), g.cfg.ListenerLimits.HeaderTimeout)
@@ -153,7 +154,7 @@ func (g *Gateway) handshake(c *countedConn) {
 		g.h2.push(conn)
 		return
 	}
-	g.h1.push(g.inspect(conn, c.peer))
+	g.h1.push(g.newStrictConn(conn, c.peer))
 }
 
 // tlsConfig returns a copy of c with TLS 1.2 as the minimum and with the protocols h2
@@ -165,23 +166,27 @@ func tlsConfig(c *tls.Config) *tls.Config {
 	return c
 }
 
-// checkPlain returns an error if clients on other machines would send their keys
+// checkPlainHTTP returns an error if clients on other machines would send their keys
 // unencrypted and AllowPlain is not set.
-func checkPlain(cfg *Config) error {
+func checkPlainHTTP(cfg *Config) error {
 	if cfg.TLS != nil || cfg.AllowPlain {
 		return nil
 	}
 	addr := cfg.Listener.Addr()
-	if ap, err := netip.ParseAddrPort(addr.String()); err == nil && ap.Addr().Unmap().IsLoopback() || addr.Network() == "unix" {
+	ap, err := netip.ParseAddrPort(addr.String())
+	loopback := err == nil && ap.Addr().Unmap().IsLoopback()
+	if loopback || addr.Network() == "unix" {
 		return nil
 	}
-	return fmt.Errorf("listen on %s: plain HTTP is for loopback only; configure a certificate (tls), or allow it: allow_plain, or `bulkhead dev --allow-plain`", addr)
+	return fmt.Errorf("listen on %s: plain HTTP is for loopback only; configure a certificate (tls), "+
+		"set allow_plain, or run `bulkhead dev --allow-plain`", addr)
 }
 
-// passing reports whether an error of Accept is temporary: the client closed the
+// isTemporaryAcceptError reports whether an error of Accept is temporary: the client closed the
 // connection before it was accepted, or descriptors or memory are short.
-func passing(err error) bool {
-	for _, e := range []syscall.Errno{syscall.ECONNABORTED, syscall.EMFILE, syscall.ENFILE, syscall.ENOBUFS, syscall.ENOMEM, syscall.EPROTO} {
+func isTemporaryAcceptError(err error) bool {
+	temporary := []syscall.Errno{syscall.ECONNABORTED, syscall.EMFILE, syscall.ENFILE, syscall.ENOBUFS, syscall.ENOMEM, syscall.EPROTO}
+	for _, e := range temporary {
 		if errors.Is(err, e) {
 			return true
 		}

@@ -9,25 +9,25 @@ import (
 	"github.com/bulkhead-ai/bulkhead"
 )
 
-// result is how a request ended at the gateway. The worker's log says how the worker
-// handled it.
+// result describes how a request ended at the gateway. It is the "result" label of
+// bulkhead_gateway_requests_total.
 type result uint8
 
 const (
-	answered    result = iota // the client got the worker's complete response
-	badRequest                // the request was refused for its form, before or after authentication
-	refusedAuth               // no valid credential
-	refusedCap                // over a cap of the tenant
-	noWorker                  // the worker could not be reached; nothing was carried out
-	unknown                   // the connection to the worker failed before its response
-	cut                       // the connection to the worker failed within its response
-	cancelled                 // the client left
-	slowClient                // the client did not send or accept bytes in time
-	results
+	resultCompleted    result = iota // the client got the worker's complete response
+	resultBadRequest                 // the request was malformed or unsupported
+	resultRefusedAuth                // no valid credential
+	resultRefusedLimit               // a limit of the tenant was exceeded
+	resultNoWorker                   // the worker was unreachable, so the request was not executed
+	resultUnknown                    // the connection to the worker failed before its response
+	resultTruncated                  // the connection to the worker failed within its response
+	resultCanceled                   // the client disconnected
+	resultSlowClient                 // the client did not send or accept bytes in time
+	numResults
 )
 
 func (r result) String() string {
-	return [results]string{"completed", "bad_request", "refused_auth", "refused_limit", "no_worker", "unknown", "truncated",
+	return [numResults]string{"completed", "bad_request", "refused_auth", "refused_limit", "no_worker", "unknown", "truncated",
 		"cancelled", "slow_client"}[r]
 }
 
@@ -36,17 +36,17 @@ func (r result) String() string {
 type metrics struct {
 	requests           *prometheus.CounterVec
 	bytes              *prometheus.CounterVec
-	unauthenticated    [results]prometheus.Counter
+	unauthenticated    [numResults]prometheus.Counter
 	authLimited        prometheus.Counter
 	connectionsRefused prometheus.Counter
 	handshakesFailed   prometheus.Counter
-	links              *atomic.Int64
+	workerConns        *atomic.Int64
 	registry           promauto.Factory
 }
 
 // tenantMetrics holds the counters of one tenant, so that they are looked up only once.
 type tenantMetrics struct {
-	requests [results]prometheus.Counter
+	requests [numResults]prometheus.Counter
 	in, out  prometheus.Counter
 }
 
@@ -57,40 +57,41 @@ func newMetrics(to prometheus.Registerer) *metrics {
 	}
 	m := &metrics{
 		requests: reg.NewCounterVec(prometheus.CounterOpts{Namespace: "bulkhead", Subsystem: "gateway", Name: "requests_total",
-			Help: "Requests by tenant and how they ended at the front door; the tenant is empty when no key was valid."}, []string{"tenant", "result"}),
+			Help: "Requests by tenant and result at the gateway. The tenant is empty if no credential was valid.",
+		}, []string{"tenant", "result"}),
 		bytes: reg.NewCounterVec(prometheus.CounterOpts{Namespace: "bulkhead", Subsystem: "gateway", Name: "body_bytes_total",
 			Help: "Body bytes by tenant and direction."}, []string{"tenant", "direction"}),
-		authLimited:        counter("auth_rate_limited_total", "Wrong credentials that were answered 429."),
-		connectionsRefused: counter("connections_refused_total", "Connections closed because of the caps before authentication."),
+		authLimited:        counter("auth_rate_limited_total", "Requests with an invalid credential that got status 429."),
+		connectionsRefused: counter("connections_refused_total", "Connections closed by a listener limit before authentication."),
 		handshakesFailed:   counter("tls_handshakes_failed_total", "TLS handshakes that did not complete."),
-		links:              new(atomic.Int64),
+		workerConns:        new(atomic.Int64),
 		registry:           reg,
 	}
-	for r := range results {
+	for r := range numResults {
 		m.unauthenticated[r] = m.requests.WithLabelValues("", r.String())
 	}
 	reg.NewGaugeFunc(prometheus.GaugeOpts{Namespace: "bulkhead", Subsystem: "gateway", Name: "worker_connections",
-		Help: "Open connections to workers."}, func() float64 { return float64(m.links.Load()) })
+		Help: "Open connections to workers."}, func() float64 { return float64(m.workerConns.Load()) })
 	return m
 }
 
-func (m *metrics) of(id bulkhead.TenantID) *tenantMetrics {
+func (m *metrics) forTenant(id bulkhead.TenantID) *tenantMetrics {
 	t := &tenantMetrics{in: m.bytes.WithLabelValues(string(id), "in"), out: m.bytes.WithLabelValues(string(id), "out")}
-	for r := range results {
+	for r := range numResults {
 		t.requests[r] = m.requests.WithLabelValues(string(id), r.String())
 	}
 	return t
 }
 
-// watch exports the current counts of t as gauges.
-func (m *metrics) watch(t *tenant) {
+// registerGauges exports the current counts of t as gauges.
+func (m *metrics) registerGauges(t *tenant) {
 	for name, count := range map[string]*atomic.Int64{
-		"in_flight": &t.inFlight, "connections": &t.connections, "delayed_rejections": &t.parked, "buffered_bytes": &t.buffered,
+		"in_flight": &t.inFlight, "connections": &t.connections, "delayed_rejections": &t.delayedRejections, "buffered_bytes": &t.buffered,
 	} {
 		// A second registration of the same tenant cannot happen: LoadOrStore has one winner.
 		m.registry.NewGaugeFunc(prometheus.GaugeOpts{
 			Namespace: "bulkhead", Subsystem: "gateway", Name: name,
-			Help:        "Present count of a tenant at the front door.",
+			Help:        "Current use of a per-tenant gateway limit.",
 			ConstLabels: prometheus.Labels{"tenant": string(t.id)},
 		}, func() float64 { return float64(count.Load()) })
 	}

@@ -25,7 +25,7 @@ func TestMetricsAndLog(t *testing.T) {
 	r.ask(t, get("/v1/models", "x-api-key: secret-wrong-key"))
 	r.ask(t, strings.Replace(post("/v1/completions", "secret prompt"), acmeKey, globexKey, 1)) // no worker
 	eventually(t, "three are counted", func() bool {
-		return r.count("acme", answered) == 1 && r.count("", refusedAuth) == 1 && r.count("globex", noWorker) == 1
+		return r.count("acme", resultCompleted) == 1 && r.count("", resultRefusedAuth) == 1 && r.count("globex", resultNoWorker) == 1
 	})
 	families, err := r.registry.Gather()
 	if err != nil {

@@ -12,10 +12,12 @@ import (
 // Observer measures and traces requests. The tenant is "" if no credential was valid. Its methods
 // must not block, and must be safe for concurrent use.
 type Observer interface {
-	// Begin returns the context of the request's span, zero if nothing is traced, and the id of the client's span or 0.
+	// Begin starts the request's span. It returns the span's trace context, which is zero if the
+	// request is not traced, and the ID of the client's span, or 0.
 	Begin(tenant bulkhead.TenantID, traceparent string) (c control.TraceContext, parent uint64)
-	// End records a request that has ended. Its status is 499 if the client broke it off, and 502 if the
-	// worker did; retried says that an attempt at a provider failed. End calls span only if it keeps that.
+	// End records a finished request. status is 499 if the client aborted it and 502 if the
+	// worker's response was truncated. retried is true if it took more than one provider attempt.
+	// End calls span only if the span is sampled.
 	End(tenant bulkhead.TenantID, c control.TraceContext, took time.Duration, status int, retried bool, span func() control.Span)
 }
 
@@ -31,25 +33,33 @@ func (x *exchange) observe(o Observer) (end func()) {
 		x.w.Header()["Traceresponse"] = []string{x.trace}
 	}
 	return func() {
-		status, took, attempts := x.status, time.Since(x.started), x.w.Header().Get("X-Bulkhead-Attempts")
+		status := x.status
+		took := time.Since(x.started)
+		attempts := x.w.Header().Get("X-Bulkhead-Attempts")
 		switch x.result {
-		case cancelled, slowClient:
+		case resultCanceled, resultSlowClient:
 			status = 499
-		case cut:
+		case resultTruncated:
 			status = http.StatusBadGateway
 		}
 		o.End(tenant, c, took, status, attempts != "" && attempts != "1", func() control.Span { return x.span(c.Span, parent, status) })
 	}
 }
 
-// span describes the request by OpenTelemetry's conventions for HTTP servers, without any text that the client chose.
+// span describes the request using OpenTelemetry's conventions for HTTP servers. It includes no
+// text that the client chose.
 func (x *exchange) span(id, parent uint64, status int) control.Span {
 	name, m := "HTTP", map[string]any{
-		"http.request.method": "_OTHER", "http.response.status_code": float64(x.status), "bulkhead.request.id": string(x.id), "bulkhead.result": x.result.String(),
+		"http.request.method":       "_OTHER",
+		"http.response.status_code": float64(x.status),
+		"bulkhead.request.id":       string(x.id),
+		"bulkhead.result":           x.result.String(),
 	}
 	if x.endpoint != nil && x.status != http.StatusMethodNotAllowed {
 		route := "/v1/" + string(x.endpoint.Endpoint)
-		name, m["http.request.method"], m["http.route"] = x.r.Method+" "+route, x.r.Method, route
+		name = x.r.Method + " " + route
+		m["http.request.method"] = x.r.Method
+		m["http.route"] = route
 	}
 	if status >= 500 {
 		m["error.type"] = strconv.Itoa(status)

@@ -7,13 +7,13 @@ import (
 	"time"
 )
 
-// peer tracks where one client connection is counted: at its source address until a
+// connTracker tracks where one client connection is counted: at its source address until a
 // request is authenticated, then at the tenant of its latest authenticated request. It
 // is safe for concurrent use, because an HTTP/2 connection has many requests at once.
-type peer struct {
-	guard  *guard
-	source *source
-	addr   netip.Addr // of the client, unmapped and without a zone; zero = no IP address
+type connTracker struct {
+	ipLimiter *ipLimiter
+	source    *source
+	addr      netip.Addr // client's address, unmapped and without a zone; zero if it has none
 
 	mu     sync.Mutex
 	tenant *tenant // nil until a request is authenticated
@@ -31,9 +31,9 @@ const (
 	resetsPerStream = 4
 )
 
-// reset counts a stream that the client reset. It reports whether the connection must
+// recordReset counts a stream that the client reset. It reports whether the connection must
 // be closed for too many resets. streams is the maximum of concurrent streams.
-func (p *peer) reset(streams int) bool {
+func (p *connTracker) recordReset(streams int) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if now := time.Now(); now.Sub(p.since) >= resetWindow {
@@ -43,19 +43,19 @@ func (p *peer) reset(streams int) bool {
 	return p.resets > resetsPerStream*streams
 }
 
-// charge counts the connection for t instead of its former tenant. It returns false if
-// t has reached Caps.Connections.
-func (p *peer) charge(t *tenant) bool {
+// assignTenant counts the connection for t instead of its previous tenant. It returns false if t
+// has reached TenantLimits.Connections.
+func (p *connTracker) assignTenant(t *tenant) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.tenant == t || p.closed {
 		return true
 	}
-	if !take(&t.connections, 1, int64(t.caps.Connections)) {
+	if !tryAdd(&t.connections, 1, int64(t.limits.Connections)) {
 		return false
 	}
 	if p.tenant == nil {
-		p.guard.known(p.source)
+		p.ipLimiter.markAuthenticated(p.source)
 	} else {
 		p.tenant.connections.Add(-1)
 	}
@@ -63,28 +63,28 @@ func (p *peer) charge(t *tenant) bool {
 	return true
 }
 
-// leave removes the connection from all counts; calls after the first do nothing.
-func (p *peer) leave() {
+// release removes the connection from all counts; calls after the first do nothing.
+func (p *connTracker) release() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.closed {
 		return
 	}
 	p.closed = true
-	p.guard.leave(p.source, p.tenant != nil)
+	p.ipLimiter.removeConn(p.source, p.tenant != nil)
 	if p.tenant != nil {
 		p.tenant.connections.Add(-1)
 	}
 }
 
-// countedConn is the raw client connection below TLS and the inspector. Close removes
-// it from all counts.
+// countedConn is the raw client connection below TLS and strictConn. Close removes it from the
+// connection counters.
 type countedConn struct {
 	net.Conn
-	peer *peer
+	peer *connTracker
 }
 
 func (c *countedConn) Close() error {
-	c.peer.leave()
+	c.peer.release()
 	return c.Conn.Close()
 }

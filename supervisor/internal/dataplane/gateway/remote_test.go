@@ -56,7 +56,7 @@ func TestRemoteConnectionsAreNotReused(t *testing.T) {
 	if calls.Load() != 3 || w.dials.Load() != 3 {
 		t.Errorf("%d calls, %d connections, want 3", calls.Load(), w.dials.Load())
 	}
-	eventually(t, "the connections are closed", func() bool { return r.g.metrics.links.Load() == 0 })
+	eventually(t, "the connections are closed", func() bool { return r.g.metrics.workerConns.Load() == 0 })
 }
 
 // deafConn takes no byte and says so.
@@ -126,10 +126,10 @@ func TestVisits(t *testing.T) {
 // TestCapOfTheOwner: another node's refusal for a cap is told as one, and counted.
 func TestCapOfTheOwner(t *testing.T) {
 	r := newRig(t, func(c *Config) {
-		c.Workers = workersFunc(func(AcquireRequest) (Worker, error) { return nil, errInFlight })
+		c.Workers = workersFunc(func(AcquireRequest) (Worker, error) { return nil, errTooManyInFlight })
 	})
 	res, body := r.ask(t, post("/v1/completions", "{}"))
-	if res.StatusCode != http.StatusTooManyRequests || !strings.Contains(body, "too_many_requests_in_flight") || r.count("acme", refusedCap) != 1 {
+	if res.StatusCode != http.StatusTooManyRequests || !strings.Contains(body, "too_many_requests_in_flight") || r.count("acme", resultRefusedLimit) != 1 {
 		t.Errorf("%d %s", res.StatusCode, body)
 	}
 }

@@ -13,21 +13,21 @@ import (
 )
 
 const (
-	maxForwardedHead = 16 << 10 // bytes of the request head that is sent to a worker
-	maxTag           = 128      // characters
+	maxForwardedHeaderBytes = 16 << 10 // maximum size of the request line and headers sent to a worker
+	maxTag                  = 128      // maximum length of a tag header's value in characters
 )
 
-// forwarded lists the client's headers that are sent to the worker, in the form of
+// forwardedHeaders lists the client's headers that are sent to the worker, in the form of
 // http.CanonicalHeaderKey. Of the other headers only the tags (HeaderFeature,
 // HeaderUser) are sent; the credential is not.
-var forwarded = [...]string{
+var forwardedHeaders = [...]string{
 	"Content-Type", "Content-Encoding", "Accept", "Anthropic-Version", "Anthropic-Beta", "Openai-Beta", "Idempotency-Key",
 	"X-Stainless-Retry-Count", "Traceparent", "Tracestate",
 }
 
-// appendHead appends the request head for the worker to b, without the framing header
-// and the final empty line.
-func (x *exchange) appendHead(b []byte) ([]byte, *bulkhead.Error) {
+// appendHeaders appends the request line and headers for the worker to b, without the framing
+// header and the final empty line.
+func (x *exchange) appendHeaders(b []byte) ([]byte, *bulkhead.Error) {
 	method := x.r.Method
 	if method == http.MethodHead {
 		method = http.MethodGet // the response is the same; net/http drops its body
@@ -40,7 +40,7 @@ func (x *exchange) appendHead(b []byte) ([]byte, *bulkhead.Error) {
 		b = append(b, q...)
 	}
 	b = append(b, " HTTP/1.1\r\nHost: worker\r\n"...)
-	h := x.head()
+	h := x.requestMeta()
 	b = appendField(b, control.HeaderRequest, h.HeaderValue())
 	if h.Client.IsValid() {
 		b = appendField(b, control.HeaderClient, h.Client.String())
@@ -48,7 +48,7 @@ func (x *exchange) appendHead(b []byte) ([]byte, *bulkhead.Error) {
 	if x.trace != "" {
 		b = appendField(b, control.HeaderTrace, x.trace)
 	}
-	for _, name := range forwarded {
+	for _, name := range forwardedHeaders {
 		for _, v := range x.r.Header[name] {
 			b = appendField(b, name, v)
 		}
@@ -58,22 +58,22 @@ func (x *exchange) appendHead(b []byte) ([]byte, *bulkhead.Error) {
 		if len(lines) == 0 {
 			continue
 		}
-		tag, ok := readTag(lines[0])
+		tag, ok := decodeTag(lines[0])
 		if len(lines) > 1 || !ok {
-			return nil, errTag
+			return nil, errInvalidTag
 		}
 		b = appendField(b, name, tag)
 	}
-	if len(b) > maxForwardedHead {
-		return nil, errHeadLarge
+	if len(b) > maxForwardedHeaderBytes {
+		return nil, errHeadersTooLarge
 	}
 	return b, nil
 }
 
-// readTag returns the text of a tag in UTF-8. A value in another encoding is read as
+// decodeTag returns the text of a tag in UTF-8. A value in another encoding is read as
 // Latin-1, as browsers and Node.js send names; invisible characters beyond ASCII are left
 // out. ok is false for control characters and for more than maxTag characters.
-func readTag(v string) (tag string, ok bool) {
+func decodeTag(v string) (tag string, ok bool) {
 	if !utf8.ValidString(v) {
 		latin := make([]rune, len(v))
 		for i := range latin {
@@ -90,9 +90,9 @@ func readTag(v string) (tag string, ok bool) {
 	return v, utf8.RuneCountInString(v) <= maxTag && !strings.ContainsFunc(v, unicode.IsControl)
 }
 
-// head returns what the gateway knows of the sender, which the worker trusts.
-func (x *exchange) head() control.RequestMeta {
-	return control.RequestMeta{Request: x.id, Key: x.grant.Key, Rev: x.grant.Rev, User: x.grant.User, Client: x.client}
+// requestMeta returns the authenticated facts about the request that the worker relies on.
+func (x *exchange) requestMeta() control.RequestMeta {
+	return control.RequestMeta{Request: x.id, Key: x.identity.Key, Rev: x.identity.Rev, User: x.identity.User, Client: x.client}
 }
 
 func appendField(b []byte, name, value string) []byte {
@@ -102,7 +102,7 @@ func appendField(b []byte, name, value string) []byte {
 	return append(b, "\r\n"...)
 }
 
-// appendFraming appends the framing header and the empty line that ends the head.
+// appendFraming appends the framing header and the empty line that ends the headers.
 // length is the body's length in bytes; a negative length means a chunked body.
 func appendFraming(b []byte, length int64) []byte {
 	if length < 0 {

@@ -16,37 +16,38 @@ const (
 	rerankV2        = "/v2/rerank" // Cohere's clients
 )
 
-// cleanPath returns the path that raw means: escapes are resolved, once, and empty
-// segments are left out, because base URLs that end in a slash cause them. raw is the
-// path of RequestURI as the client sent it; its first plain bytes without empty segments
-// have no escape. A path that other parsers could take for a different one is an error.
-func cleanPath(raw string) (path string, plain int, err *bulkhead.Error) {
+// cleanPath normalizes raw, the path of RequestURI as the client sent it. It removes empty
+// segments, which base URLs with a trailing slash cause, and decodes percent escapes once.
+// firstEscape is the offset of the first escape in the result, or its length if there is none.
+// A path that other parsers could interpret differently is an error.
+func cleanPath(raw string) (path string, firstEscape int, err *bulkhead.Error) {
 	if strings.Contains(raw, "//") || strings.HasSuffix(raw, "/") {
 		raw = "/" + strings.Join(strings.FieldsFunc(raw, func(r rune) bool { return r == '/' }), "/")
 	}
-	if plain = strings.IndexByte(raw, '%'); plain < 0 {
-		plain = len(raw)
+	firstEscape = strings.IndexByte(raw, '%')
+	if firstEscape < 0 {
+		firstEscape = len(raw)
 	}
-	path, bad := url.PathUnescape(raw)
-	if bad != nil || strings.ContainsFunc(path, func(r rune) bool { return r == '\\' || r == utf8.RuneError || !unicode.IsPrint(r) }) {
-		return raw, plain, errInvalidID
+	path, unescapeErr := url.PathUnescape(raw)
+	if unescapeErr != nil || strings.ContainsFunc(path, func(r rune) bool { return r == '\\' || r == utf8.RuneError || !unicode.IsPrint(r) }) {
+		return raw, firstEscape, errInvalidID
 	}
 	for rest := path[1:]; rest != ""; {
 		var segment string
 		segment, rest, _ = strings.Cut(rest, "/")
-		segment, _, _ = strings.Cut(segment, ";") // some servers take the rest for parameters
+		segment, _, _ = strings.Cut(segment, ";") // Some servers treat the rest as path parameters.
 		if segment == "" || segment == "." || segment == ".." {
-			return raw, plain, errInvalidID
+			return raw, firstEscape, errInvalidID
 		}
 	}
-	return path, plain, nil
+	return path, firstEscape, nil
 }
 
-// route returns the endpoint of a clean path, and the path for the request to the
-// worker, which is the same under every prefix. The endpoint is nil if none matches.
-// A path may have escapes from its id on only; see cleanPath for plain.
-func route(path string, plain int) (*bulkhead.EndpointSpec, string) {
-	prefix, whole := "", len(path)
+// findEndpoint returns the endpoint for a path from cleanPath, or nil if none matches. It also
+// returns the path to send to the worker, which is the same under every prefix. Percent escapes
+// are allowed only in the resource ID, so firstEscape must not lie before it.
+func findEndpoint(path string, firstEscape int) (*bulkhead.EndpointSpec, string) {
+	prefix, fullLen := "", len(path)
 	for _, p := range [...]string{openAIPrefix, anthropicPrefix} {
 		if strings.HasPrefix(path, p+"/") {
 			prefix, path = p, path[len(p):]
@@ -61,8 +62,10 @@ func route(path string, plain int) (*bulkhead.EndpointSpec, string) {
 		return nil, ""
 	}
 	_, id := e.MatchPath(name)
+	wrongPrefix := prefix != "" && e.Prefix != "" && e.Prefix != prefix
+	escapeBeforeID := fullLen-len(name)+id > firstEscape
 	switch {
-	case prefix != "" && e.Prefix != "" && e.Prefix != prefix || whole-len(name)+id > plain:
+	case wrongPrefix || escapeBeforeID:
 		return nil, ""
 	case versioned && prefix == "":
 		return e, path
@@ -70,9 +73,9 @@ func route(path string, plain int) (*bulkhead.EndpointSpec, string) {
 	return e, "/v1/" + name
 }
 
-// shapeOf returns the error format that the client expects. It works even for paths
-// that are refused later.
-func shapeOf(h http.Header, path string) bulkhead.APIFormat {
+// errorFormat returns the error format that the client expects. It works even for paths
+// that are rejected later.
+func errorFormat(h http.Header, path string) bulkhead.APIFormat {
 	if len(h["Anthropic-Version"]) > 0 || strings.HasPrefix(path, anthropicPrefix+"/") || strings.Contains(path, "/messages") {
 		return bulkhead.Anthropic
 	}

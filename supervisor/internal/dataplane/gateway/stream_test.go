@@ -119,7 +119,7 @@ func TestBrokenStream(t *testing.T) {
 			if res.StatusCode != 200 || !strings.HasPrefix(body, row.passed+row.event) || !strings.HasSuffix(body, "}\n\n") || strings.Contains(body, "[DONE]") {
 				t.Errorf("%d %q", res.StatusCode, body)
 			}
-			eventually(t, "it is counted", func() bool { return r.count("acme", cut) == 1 })
+			eventually(t, "it is counted", func() bool { return r.count("acme", resultTruncated) == 1 })
 		})
 	}
 }
@@ -195,15 +195,15 @@ func FuzzAnswer(f *testing.F) {
 	f.Add([]byte(sseHead+chunkOf("data: 1\n\n")+"0\r\n\r\n"), 100)
 	f.Add([]byte("HTTP/1.1 103 Early\r\nLink: x\r\n\r\nHTTP/1.1 204 No\r\n\r\n"), 5)
 	f.Fuzz(func(t *testing.T, in []byte, size int) {
-		pool := new(buffers)
-		a := answer{link: &link{Conn: &piecesConn{text: in, size: max(1, size%5000)}}, pool: pool, buf: pool.get(smallBuffer)}
+		pool := new(bufferPool)
+		a := workerResponse{conn: &workerConn{Conn: &piecesConn{text: in, size: max(1, size%5000)}}, pool: pool, buf: pool.get(smallBuffer)}
 		h := http.Header{}
-		if a.readHead(h) != nil {
+		if a.readHeaders(h) != nil {
 			return
 		}
 		for name, values := range h {
 			for _, v := range values {
-				if !allIn(name, classToken) || !allIn(v, classValue) {
+				if !allInClass(name, classToken) || !allInClass(v, classValue) {
 					t.Fatalf("header %q: %q", name, v)
 				}
 			}

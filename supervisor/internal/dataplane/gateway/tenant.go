@@ -8,48 +8,47 @@ import (
 	"github.com/bulkhead-ai/bulkhead"
 )
 
-// tenant holds the gateway's state for one tenant: the counts for its caps and the idle
-// connections to its worker. Tenants share no counts and no connections.
+// tenant holds the gateway's state for one tenant: the counters for its limits and the idle
+// connections to its worker. Tenants share no counters and no connections.
 type tenant struct {
-	id   bulkhead.TenantID
-	caps *TenantLimits
-	m    *tenantMetrics
-	pool linkPool
+	id      bulkhead.TenantID
+	limits  *TenantLimits
+	metrics *tenantMetrics
+	pool    workerConnPool
 
-	admission   admission
-	connections atomic.Int64
-	inFlight    atomic.Int64
-	buffered    atomic.Int64
-	parked      atomic.Int64
-	waiting     atomic.Int64 // requests that wait for a worker
-	lacked      atomic.Int64 // when full last found at least workerless requests waiting, Unix nanoseconds
+	admission         admission
+	connections       atomic.Int64
+	inFlight          atomic.Int64
+	buffered          atomic.Int64
+	delayedRejections atomic.Int64
+	waiting           atomic.Int64 // requests that wait for a worker
+	unavailableAt     atomic.Int64 // when limitError last saw unavailableThreshold waiting requests, in Unix nanoseconds
 }
 
-// workerless is the number of waiting requests that shows that a tenant's worker is
-// missing. Finding a serving worker takes microseconds, so that fewer requests wait
-// then.
-const workerless = 8
+// unavailableThreshold is the number of waiting requests above which a tenant's worker is assumed
+// to be unavailable. Acquiring a running worker takes microseconds, so fewer requests wait then.
+const unavailableThreshold = 8
 
-// backlog is how long the requests that waited for a missing worker may still fill the
-// tenant's caps afterwards.
-const backlog = 3 * time.Second
+// backlogWindow is how long after a worker outage the requests that queued up during it may
+// still be the reason that the tenant is at its limits.
+const backlogWindow = 3 * time.Second
 
-// full returns the error for a request that finds a cap reached. That is limit, unless
-// the cap was reached because the tenant's worker is moving or starting. Then it is
-// errStarting, since the tenant did not send too much.
-func (t *tenant) full(limit *bulkhead.Error, now time.Time) *bulkhead.Error {
-	if t.waiting.Load() >= workerless {
-		t.lacked.Store(now.UnixNano())
+// limitError returns the error for a request that exceeds a limit. That is normally limit. If
+// requests have piled up because the worker is moving or starting, it is errStarting (503),
+// because the tenant is not at fault.
+func (t *tenant) limitError(limit *bulkhead.Error, now time.Time) *bulkhead.Error {
+	if t.waiting.Load() >= unavailableThreshold {
+		t.unavailableAt.Store(now.UnixNano())
 		return errStarting
 	}
-	if now.UnixNano()-t.lacked.Load() < int64(backlog) {
+	if now.UnixNano()-t.unavailableAt.Load() < int64(backlogWindow) {
 		return errStarting
 	}
 	return limit
 }
 
-// take adds n to count and returns true, unless count would exceed limit.
-func take(count *atomic.Int64, n, limit int64) bool {
+// tryAdd adds n to count and returns true, unless count would exceed limit.
+func tryAdd(count *atomic.Int64, n, limit int64) bool {
 	if count.Add(n) > limit {
 		count.Add(-n)
 		return false
@@ -57,15 +56,15 @@ func take(count *atomic.Int64, n, limit int64) bool {
 	return true
 }
 
-// park delays a refusal by Caps.RejectionDelay, to slow down clients that retry at once. If
-// Caps.MaxDelayedRejections refusals are delayed already, it returns false at once, and the
-// caller must close the connection.
-func (t *tenant) park(ctx context.Context) bool {
-	if !take(&t.parked, 1, int64(t.caps.MaxDelayedRejections)) {
+// delayRejection waits for TenantLimits.RejectionDelay, to slow down clients that retry
+// immediately. If MaxDelayedRejections rejections are already waiting, it returns false without
+// waiting, and the caller must close the connection.
+func (t *tenant) delayRejection(ctx context.Context) bool {
+	if !tryAdd(&t.delayedRejections, 1, int64(t.limits.MaxDelayedRejections)) {
 		return false
 	}
-	defer t.parked.Add(-1)
-	timer := time.NewTimer(t.caps.RejectionDelay)
+	defer t.delayedRejections.Add(-1)
+	timer := time.NewTimer(t.limits.RejectionDelay)
 	defer timer.Stop()
 	select {
 	case <-timer.C:
@@ -74,15 +73,14 @@ func (t *tenant) park(ctx context.Context) bool {
 	return true
 }
 
-// AdmitRemote counts a request that a client sent to another node against this node's
-// Caps.InFlight. The caller must call leave once, when the request has ended. So the
-// tenant's worker has at most Caps.InFlight requests at a time, however many nodes the
-// clients use. The error is a *bulkhead.Error of kind RateLimited or Unavailable. Visit
-// is safe for concurrent use.
-func (g *Gateway) AdmitRemote(id bulkhead.TenantID) (leave func(), err error) {
+// AdmitRemote counts a request that was relayed from another node against this node's
+// TenantLimits.InFlight, so that the limit holds however many nodes the clients use. The caller
+// must call release once, when the request has ended. The error is a *bulkhead.Error of kind
+// RateLimited or Unavailable. AdmitRemote is safe for concurrent use.
+func (g *Gateway) AdmitRemote(id bulkhead.TenantID) (release func(), err error) {
 	t := g.tenantOf(id)
-	if !take(&t.inFlight, 1, int64(t.caps.InFlight)) {
-		return nil, t.full(errInFlight, time.Now())
+	if !tryAdd(&t.inFlight, 1, int64(t.limits.InFlight)) {
+		return nil, t.limitError(errTooManyInFlight, time.Now())
 	}
 	return func() { t.inFlight.Add(-1) }, nil
 }
@@ -93,12 +91,12 @@ func (g *Gateway) tenantOf(id bulkhead.TenantID) *tenant {
 	if t, ok := g.tenants.Load(id); ok {
 		return t.(*tenant)
 	}
-	t := &tenant{id: id, caps: &g.cfg.TenantLimits, m: g.metrics.of(id)}
+	t := &tenant{id: id, limits: &g.cfg.TenantLimits, metrics: g.metrics.forTenant(id)}
 	t.admission.limit = func() int { return g.contention.limit(&g.cfg.TenantLimits) }
-	t.pool.links = g.metrics.links
+	t.pool.openConns = g.metrics.workerConns
 	got, loaded := g.tenants.LoadOrStore(id, t)
 	if !loaded {
-		g.metrics.watch(t)
+		g.metrics.registerGauges(t)
 	}
 	return got.(*tenant)
 }

@@ -43,7 +43,7 @@ func TestProtocols(t *testing.T) {
 	r.fleet.start("globex", echo)
 	for _, proto := range []int{1, 2} {
 		tr := &http.Transport{TLSClientConfig: client.Clone(), ForceAttemptHTTP2: proto == 2}
-		for _, size := range []int{0, 10, wholeBody, wholeBody + 1, 1_000_000} {
+		for _, size := range []int{0, 10, maxBufferedBody, maxBufferedBody + 1, 1_000_000} {
 			for _, key := range []string{acmeKey, globexKey} {
 				want := strings.Repeat("x", size)
 				for _, body := range []io.Reader{strings.NewReader(want), io.MultiReader(strings.NewReader(want))} { // known length, unknown

@@ -32,7 +32,7 @@ func TestWorkerUnavailable(t *testing.T) {
 	check("crashed", 503, "worker_unavailable")
 	r.fleet.start("acme", echo)
 	check("next epoch", 200, "")
-	if n := r.count("acme", noWorker); n != 2 {
+	if n := r.count("acme", resultNoWorker); n != 2 {
 		t.Errorf("%v counted as no worker, want 2", n)
 	}
 }
@@ -119,7 +119,7 @@ func TestClientLeaves(t *testing.T) {
 		"within body": post("/v1/completions", strings.Repeat("x", 100_000))[:90_000],
 	} {
 		t.Run(name, func(t *testing.T) {
-			before := r.count("acme", cancelled)
+			before := r.count("acme", resultCanceled)
 			w := r.dial(t)
 			w.send(text)
 			<-entered
@@ -129,11 +129,11 @@ func TestClientLeaves(t *testing.T) {
 			case <-time.After(20 * time.Second):
 				t.Fatal("the worker was not told")
 			}
-			eventually(t, "it is counted", func() bool { return r.count("acme", cancelled) == before+1 })
+			eventually(t, "it is counted", func() bool { return r.count("acme", resultCanceled) == before+1 })
 		})
 	}
 	eventually(t, "every hold is released", func() bool { return r.fleet.acquired.Load() == r.fleet.released.Load() })
-	if n := r.g.metrics.links.Load(); n != 0 {
+	if n := r.g.metrics.workerConns.Load(); n != 0 {
 		t.Errorf("%d connections to the worker are still open", n)
 	}
 }
@@ -148,7 +148,7 @@ func TestLargeBodies(t *testing.T) {
 		}
 		w.Write(body)
 	})
-	for _, size := range []int{smallBody, smallBody + 1, wholeBody, wholeBody + 1, 5 << 20} {
+	for _, size := range []int{smallBody, smallBody + 1, maxBufferedBody, maxBufferedBody + 1, 5 << 20} {
 		want := strings.Repeat("0123456789abcdef", size/16+1)[:size]
 		w := r.dial(t)
 		go io.WriteString(w.Conn, post("/v1/responses", want)) // ends with the test's connection
@@ -222,7 +222,7 @@ func TestDrain(t *testing.T) {
 	if err := <-drained; err != nil {
 		t.Error(err)
 	}
-	if n := r.g.metrics.links.Load(); n != 0 {
+	if n := r.g.metrics.workerConns.Load(); n != 0 {
 		t.Errorf("%d connections to workers are left", n)
 	}
 }

@@ -1,14 +1,14 @@
-// Package keytable is the table that authenticates and routes a request with one
-// look-up: the SHA-256 of an API key leads to the key's entry, and that to its
-// tenant.
+// Package keytable is the in-memory index that authenticates and routes a request with one
+// lookup: the SHA-256 of an API key leads to the key's entry, and the entry to its tenant's
+// placement.
 //
-// Lookup takes no lock and allocates nothing; at a million keys it costs little
-// more than the cache misses. It compares all 32 bytes of the hash. Revoked and
-// expired keys stay findable: the gateway says "revoked" and not "unknown", and
-// counts the attempt.
+// Every request uses the table, so Lookup takes no lock and does not allocate. With a million
+// keys it costs little more than the cache misses. It compares all 32 bytes of the hash. Revoked
+// and expired keys stay in the table, so that the gateway can tell them from keys that this node
+// has not replicated yet.
 //
-// The table mirrors the replicated state. Whoever applies a command calls Sync
-// before the command is acknowledged; from then on no Lookup answers what the
-// command ended. A request that looked its key up before goes on: the worker
-// decides again with the policy of Rev.
+// The table mirrors the replicated state. The node calls Sync after it applies a command and
+// before it acknowledges the command, so every later Lookup reflects it. A request that was
+// authenticated earlier continues, and the worker checks it again against the configuration of
+// revision Rev or newer.
 package keytable

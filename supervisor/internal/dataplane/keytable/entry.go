@@ -9,9 +9,8 @@ import (
 	"github.com/bulkhead-ai/bulkhead/cluster/command"
 )
 
-// Entry is what the gateway knows of a key. It is immutable: a change of the
-// key makes a new Entry. What belongs to the tenant is asked of its TenantRoute
-// and may change at any time.
+// Entry holds the data that the gateway needs about one API key. It is immutable: a change to
+// the key creates a new Entry. The tenant's state is in Route and can change at any time.
 type Entry struct {
 	KeyID        bulkhead.KeyID
 	Tenant       bulkhead.TenantID
@@ -20,18 +19,18 @@ type Entry struct {
 	Account      string
 	ExpiresAt    int64 // Unix milliseconds, 0 = never
 	Revoked      bool
-	KeySuspended bool           // the key itself is suspended, whatever its tenant is
-	Sources      []netip.Prefix // the only addresses that it may be used from; empty = all
-	Route        *TenantRoute   // never nil, the same for all keys of the tenant
+	KeySuspended bool           // the key is suspended, independently of its tenant
+	Sources      []netip.Prefix // client addresses that may use the key; empty allows all
+	Route        *TenantRoute   // never nil; shared by all keys of the tenant
 
 	hash [32]byte
 }
 
-// TenantSuspended reports whether the tenant is suspended, being erased, or gone.
+// TenantSuspended reports whether the tenant is suspended, being erased or deleted.
 func (e *Entry) TenantSuspended() bool { return e.Route.Suspended() }
 
-// Rev is the policy that the tenant's worker must have applied before it
-// decides about a request of this key.
+// Rev returns the configuration revision that the tenant's worker must have applied before it
+// serves a request with this key.
 func (e *Entry) Rev() uint64 { return e.Route.Rev() }
 
 // Expired reports whether the key has expired at now.
@@ -42,14 +41,15 @@ func (e *Entry) Expired(now time.Time) bool {
 func newEntry(k *command.Key, route *TenantRoute) *Entry {
 	return &Entry{
 		KeyID: k.ID, Tenant: k.Tenant, Project: k.Project, Env: k.Env, Account: k.Account,
-		ExpiresAt: k.ExpiresAt, Revoked: k.RevokedAt != 0, KeySuspended: k.Suspended, Sources: prefixes(k.Sources), Route: route, hash: [32]byte(k.Hash),
+		ExpiresAt: k.ExpiresAt, Revoked: k.RevokedAt != 0, KeySuspended: k.Suspended,
+		Sources: parsePrefixes(k.Sources), Route: route, hash: [32]byte(k.Hash),
 	}
 }
 
-// prefixes parses what the state has checked. One that cannot be read stays as
-// the zero Prefix, which holds no address: to leave it out could open the key to
-// all.
-func prefixes(cidrs []string) []netip.Prefix {
+// parsePrefixes parses CIDR ranges that were validated when the key was created. An invalid range
+// becomes the zero Prefix, which matches no address. Omitting it could leave the list empty,
+// which would allow every address.
+func parsePrefixes(cidrs []string) []netip.Prefix {
 	if len(cidrs) == 0 {
 		return nil
 	}
@@ -62,59 +62,62 @@ func prefixes(cidrs []string) []netip.Prefix {
 	return out
 }
 
-// TenantRoute is the tenant of an Entry. There is one per tenant for the life of
-// the Table.
+// TenantRoute holds the current status and placement of a tenant. The Table keeps one per tenant
+// for its whole lifetime.
 type TenantRoute struct {
 	ID bulkhead.TenantID
 
-	standing atomic.Pointer[standing]
-	changed  chan struct{} // Place.Changed of the standing; guarded by Table.mu
+	status  atomic.Pointer[tenantStatus]
+	changed chan struct{} // closed when the placement changes; protected by Table.mu
 }
 
-// standing is what the state says of a tenant.
-type standing struct {
+// tenantStatus is an immutable snapshot of a tenant's record in the cluster state.
+type tenantStatus struct {
 	rev       uint64
-	suspended bool // for clients; a tenant that is being erased may still be queried
-	place     Placement
+	suspended bool // client requests are rejected; a tenant that is being erased can still be queried
+	placement Placement
 }
 
-// Placement says where a tenant is served.
+// Placement describes on which node a tenant is served.
 type Placement struct {
-	Suspended bool           // or gone: nowhere. Not while it is being erased: its export reads it
-	Assigned  string         // the node that may serve it; "" = none, or no cluster
-	Node      string         // the node where the present epoch began
-	Epoch     bulkhead.Epoch // 0: no worker was ever started
+	// Suspended is true if the tenant is suspended or deleted, so no worker may run. It is false
+	// during an erasure, because the export needs the worker.
+	Suspended bool
 
-	// Changed is closed when any of the above has changed.
+	Assigned string         // node that may serve the tenant; empty if there is none
+	Node     string         // node on which the current epoch began
+	Epoch    bulkhead.Epoch // current epoch; 0 if no worker was ever started
+
+	// Changed is closed when any of the other fields changes.
 	Changed <-chan struct{}
 }
 
-func (p *Placement) same(o *Placement) bool {
+func (p *Placement) equal(o *Placement) bool {
 	return p.Suspended == o.Suspended && p.Assigned == o.Assigned && p.Node == o.Node && p.Epoch == o.Epoch
 }
 
-// Suspended reports whether the tenant is suspended, being erased, or gone: it
-// serves no client.
-func (r *TenantRoute) Suspended() bool { return r.standing.Load().suspended }
+// Suspended reports whether client requests must be rejected because the tenant is suspended,
+// being erased or deleted.
+func (r *TenantRoute) Suspended() bool { return r.status.Load().suspended }
 
-// Rev is the index of the last change of the tenant's policy.
-func (r *TenantRoute) Rev() uint64 { return r.standing.Load().rev }
+// Rev returns the Raft index of the last change to the tenant's configuration.
+func (r *TenantRoute) Rev() uint64 { return r.status.Load().rev }
 
-// Placement returns where the tenant is served, as of one moment.
-func (r *TenantRoute) Placement() Placement { return r.standing.Load().place }
+// Placement returns a consistent snapshot of the tenant's placement.
+func (r *TenantRoute) Placement() Placement { return r.status.Load().placement }
 
-// set takes over a newer standing. Table.mu is held.
-func (r *TenantRoute) set(now *standing) {
-	old := r.standing.Load()
-	if old != nil && old.place.same(&now.place) {
-		now.place.Changed = old.place.Changed
-		r.standing.Store(now)
+// setStatus replaces the tenant's status and signals a changed placement. The caller holds Table.mu.
+func (r *TenantRoute) setStatus(next *tenantStatus) {
+	old := r.status.Load()
+	if old != nil && old.placement.equal(&next.placement) {
+		next.placement.Changed = old.placement.Changed
+		r.status.Store(next)
 		return
 	}
 	ended := r.changed
 	r.changed = make(chan struct{})
-	now.place.Changed = r.changed
-	r.standing.Store(now)
+	next.placement.Changed = r.changed
+	r.status.Store(next)
 	if ended != nil {
 		close(ended)
 	}

@@ -50,7 +50,7 @@ func TestPlaceFollowsTheState(t *testing.T) {
 		m.must(s.cmd)
 		table.Sync(m.st)
 		p := table.Tenant("acme").Placement()
-		if !isClosed(before.Changed) || isClosed(p.Changed) || !p.same(&s.want) {
+		if !isClosed(before.Changed) || isClosed(p.Changed) || !p.equal(&s.want) {
 			t.Errorf("%s: %+v, was told %v", s.name, p, isClosed(before.Changed))
 		}
 		if s.name != "cluster" && isClosed(elsewhere.Changed) {

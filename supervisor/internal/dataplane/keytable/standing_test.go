@@ -59,7 +59,7 @@ func TestSources(t *testing.T) {
 // TestBadSourceOpensNothing: what cannot be read is a range without addresses,
 // never no range.
 func TestBadSourceOpensNothing(t *testing.T) {
-	got := prefixes([]string{"10.0.0.1", "", "all"})
+	got := parsePrefixes([]string{"10.0.0.1", "", "all"})
 	if len(got) != 3 {
 		t.Fatalf("sources %v", got)
 	}

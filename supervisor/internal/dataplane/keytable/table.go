@@ -10,28 +10,26 @@ import (
 	"github.com/bulkhead-ai/bulkhead/cluster/state"
 )
 
-// Table maps key hashes to entries. Lookup and Tenant may be called from
-// anywhere at any time, Sync from anywhere.
+// Table maps the hashes of API keys to entries. It is safe for concurrent use.
 type Table struct {
 	slots atomic.Pointer[slots]
 
 	mu      sync.Mutex                                         // held by Sync; readers never take it
-	seen    *state.View                                        // what the table mirrors, nil before the first Sync
+	view    *state.View                                        // state that the table mirrors; nil before the first Sync
 	used    int                                                // occupied slots
 	tenants atomic.Pointer[map[bulkhead.TenantID]*TenantRoute] // copied on write
 
-	index     atomic.Uint64 // of what the table mirrors
+	index     atomic.Uint64 // Raft index of the mirrored state
 	clustered atomic.Bool
-	news      news
+	changes   broadcaster
 }
 
-// slots is an open-addressing table, at most half full: an entry stands at the
-// first free place from the first 8 bytes of its hash on. Hashes of random keys
-// are as random as any hash function could make them. Entries are replaced, but
-// never removed, so a reader that walks along sees no hole.
+// slots is an open-addressing hash table with linear probing that is at most half full. Probing
+// starts at the first 8 bytes of the key's SHA-256, which need no further hashing. Entries are
+// replaced but never removed, so a concurrent reader never finds a gap in a probe sequence.
 type slots struct {
-	mask uint64
-	at   []atomic.Pointer[Entry]
+	mask    uint64
+	entries []atomic.Pointer[Entry]
 }
 
 const minSlots = 1 << 10
@@ -44,7 +42,7 @@ func NewTable() *Table {
 	return t
 }
 
-// newSlots makes room for n entries and as many again.
+// newSlots returns a table that is at most half full with 2*n entries.
 func newSlots(n int) *slots {
 	size := minSlots
 	for size < 4*n {
@@ -57,32 +55,31 @@ func newSlots(n int) *slots {
 // It does not allocate and never waits.
 func (t *Table) Lookup(hash *[32]byte) *Entry {
 	s := t.slots.Load()
-	for i := home(hash); ; i++ {
-		e := s.at[i&s.mask].Load()
+	for i := probeStart(hash); ; i++ {
+		e := s.entries[i&s.mask].Load()
 		if e == nil || e.hash == *hash {
 			return e
 		}
 	}
 }
 
-// Tenant returns the route of a tenant that the state has or had, nil if it
-// never did.
+// Tenant returns the route of an existing or deleted tenant, or nil if the tenant is unknown.
 func (t *Table) Tenant(id bulkhead.TenantID) *TenantRoute { return (*t.tenants.Load())[id] }
 
-// Len is the number of keys, revoked ones included.
+// Len returns the number of keys, including revoked keys.
 func (t *Table) Len() int {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return t.used
 }
 
-func home(hash *[32]byte) uint64 { return binary.LittleEndian.Uint64(hash[:8]) }
+func probeStart(hash *[32]byte) uint64 { return binary.LittleEndian.Uint64(hash[:8]) }
 
 // put stores or replaces an entry and reports whether it is new. There must be
 // a free slot.
 func (s *slots) put(e *Entry) bool {
-	for i := home(&e.hash); ; i++ {
-		at := &s.at[i&s.mask]
+	for i := probeStart(&e.hash); ; i++ {
+		at := &s.entries[i&s.mask]
 		old := at.Load()
 		if old == nil || old.hash == e.hash {
 			at.Store(e)
@@ -91,60 +88,70 @@ func (s *slots) put(e *Entry) bool {
 	}
 }
 
-// Sync makes the table mirror the newest state: what changed since the last
-// call, or everything when the state does not know any more. When it returns,
-// every Lookup sees at least that state. Concurrent calls wait for each other.
+// Sync updates the table to the latest state. It applies the changes since the previous call, or
+// rebuilds the table if the state's change history does not reach back that far. When Sync
+// returns, every Lookup reflects at least that state. Concurrent calls are serialized.
 func (t *Table) Sync(st *state.State) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	v := st.View()
-	if v == t.seen {
+	if v == t.view {
 		return
 	}
-	whole := true
-	if t.seen == nil || !v.Changes(t.seen.Index(), func(keys []bulkhead.KeyID, tenants []bulkhead.TenantID, platform bool) {
-		whole = t.follow(v, keys, tenants, platform) && whole
-	}) || !whole {
+	if !t.applyChanges(v) {
 		t.rebuild(v)
 	}
-	t.seen = v
+	t.view = v
 	_, clustered := v.Cluster()
 	t.clustered.Store(clustered)
 	t.index.Store(v.Index())
-	t.news.tell()
+	t.changes.notifyAll()
 }
 
-// follow applies one change. It reads the entries' present values from v, which
-// may be newer than the change: the last word is the same. It answers false when
-// an erasure took the hash of a key away, by which the table would find what it
-// still has of it.
-func (t *Table) follow(v *state.View, keys []bulkhead.KeyID, tenants []bulkhead.TenantID, platform bool) (whole bool) {
+// applyChanges updates the table incrementally from the last mirrored state to v. It returns
+// false if that is not possible and the table must be rebuilt.
+func (t *Table) applyChanges(v *state.View) bool {
+	if t.view == nil {
+		return false
+	}
+	complete := true
+	hasHistory := v.Changes(t.view.Index(), func(keys []bulkhead.KeyID, tenants []bulkhead.TenantID, platform bool) {
+		if !t.applyChange(v, keys, tenants, platform) {
+			complete = false
+		}
+	})
+	return hasHistory && complete
+}
+
+// applyChange updates the keys and tenants that one command changed. It reads their values from
+// v, which may be newer than the command; the final result is the same. It returns false if an
+// erasure has removed a key's hash, because the key's entry cannot be found without it.
+func (t *Table) applyChange(v *state.View, keys []bulkhead.KeyID, tenants []bulkhead.TenantID, platform bool) (complete bool) {
 	if platform {
 		tenants = v.Tenants()
 	}
 	t.setTenants(v, tenants)
-	whole = true
+	complete = true
 	for _, id := range keys {
 		k, ok := v.Key(id)
 		switch {
 		case !ok:
 		case len(k.Hash) == 0:
-			whole = false
+			complete = false
 		default:
 			t.add(newEntry(&k, t.route(v, k.Tenant)))
 		}
 	}
-	return whole
+	return complete
 }
 
-// add puts an entry into the table in use, after moving to a larger one when it
-// would be more than half full.
+// add inserts or replaces an entry. It first grows the table if it would become more than half full.
 func (t *Table) add(e *Entry) {
 	s := t.slots.Load()
-	if 2*(t.used+1) > len(s.at) {
+	if 2*(t.used+1) > len(s.entries) {
 		grown := newSlots(t.used + 1)
-		for i := range s.at {
-			if old := s.at[i].Load(); old != nil {
+		for i := range s.entries {
+			if old := s.entries[i].Load(); old != nil {
 				grown.put(old)
 			}
 		}
@@ -156,13 +163,13 @@ func (t *Table) add(e *Entry) {
 	}
 }
 
-// rebuild fills a new table beside the one in use, and puts it in its place.
+// rebuild builds a new table from v and then swaps it in atomically.
 func (t *Table) rebuild(v *state.View) {
-	gone := make([]bulkhead.TenantID, 0)
+	known := make([]bulkhead.TenantID, 0)
 	for id := range *t.tenants.Load() {
-		gone = append(gone, id)
+		known = append(known, id)
 	}
-	t.setTenants(v, append(gone, v.Tenants()...))
+	t.setTenants(v, append(known, v.Tenants()...))
 	s, used := newSlots(v.KeyCount()), 0
 	v.RangeKeys(func(k *command.Key) bool {
 		if len(k.Hash) > 0 && s.put(newEntry(k, t.route(v, k.Tenant))) {
@@ -174,8 +181,8 @@ func (t *Table) rebuild(v *state.View) {
 	t.slots.Store(s)
 }
 
-// route returns the route of a tenant, also of a deleted one whose revoked keys
-// stay.
+// route returns the route of a tenant and creates it if necessary. Deleted tenants have routes
+// too, because their revoked keys stay in the table.
 func (t *Table) route(v *state.View, id bulkhead.TenantID) *TenantRoute {
 	if r := t.Tenant(id); r != nil {
 		return r
@@ -184,16 +191,16 @@ func (t *Table) route(v *state.View, id bulkhead.TenantID) *TenantRoute {
 	return t.Tenant(id)
 }
 
-// setTenants updates the standing of tenants and makes routes for new ones. A
-// tenant that is gone counts as suspended, and one that is being erased as well,
-// but it keeps its place: its worker is still asked for what the export needs.
+// setTenants updates the status of the tenants in ids and creates missing routes. A tenant that
+// is deleted or being erased counts as suspended. During an erasure it keeps its placement,
+// because the export queries its worker.
 func (t *Table) setTenants(v *state.View, ids []bulkhead.TenantID) {
 	present := *t.tenants.Load()
 	grown := present
 	for _, id := range ids {
-		now := &standing{suspended: true, place: Placement{Suspended: true}}
+		status := &tenantStatus{suspended: true, placement: Placement{Suspended: true}}
 		if tenant, ok := v.Tenant(id); ok {
-			now = &standing{rev: tenant.Rev, suspended: tenant.Suspended || tenant.Erasing, place: Placement{
+			status = &tenantStatus{rev: tenant.Rev, suspended: tenant.Suspended || tenant.Erasing, placement: Placement{
 				Suspended: tenant.Suspended && !tenant.Erasing, Assigned: tenant.Assigned, Node: tenant.Node, Epoch: tenant.Epoch,
 			}}
 		}
@@ -208,7 +215,7 @@ func (t *Table) setTenants(v *state.View, ids []bulkhead.TenantID) {
 			r = &TenantRoute{ID: id}
 			grown[id] = r
 		}
-		r.set(now)
+		r.setStatus(status)
 	}
 	if len(grown) != len(present) {
 		t.tenants.Store(&grown)

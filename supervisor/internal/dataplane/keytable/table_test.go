@@ -261,7 +261,7 @@ func fill(n int) (*Table, map[[32]byte]*Entry, [][32]byte) {
 	table, reference := NewTable(), make(map[[32]byte]*Entry, n)
 	hashes := make([][32]byte, n)
 	route := &TenantRoute{ID: "acme"}
-	route.standing.Store(&standing{rev: 1})
+	route.status.Store(&tenantStatus{rev: 1})
 	table.slots.Store(newSlots(n))
 	var buf [8]byte
 	for i := range n {
@@ -351,9 +351,9 @@ func BenchmarkLookup1M(b *testing.B) {
 			b.StopTimer()
 			s := table.slots.Load()
 			b.StartTimer()
-			grown := newSlots(len(s.at) / 2)
-			for i := range s.at {
-				if e := s.at[i].Load(); e != nil {
+			grown := newSlots(len(s.entries) / 2)
+			for i := range s.entries {
+				if e := s.entries[i].Load(); e != nil {
 					grown.put(e)
 				}
 			}

@@ -5,9 +5,9 @@ import (
 	"slices"
 )
 
-// share lets pages of the configured origins read the response (CORS, section 3.2 of the
-// Fetch standard). It never allows cookies, with which a page could act for its visitor.
-func (x *exchange) share() {
+// setCORSHeaders lets web pages of the configured origins read the response (Fetch standard,
+// section 3.2). It never allows cookies, which would let a page act on behalf of its visitor.
+func (x *exchange) setCORSHeaders() {
 	if len(x.g.cfg.Origins) == 0 {
 		return
 	}
@@ -18,10 +18,9 @@ func (x *exchange) share() {
 	}
 }
 
-// preflight answers the request by which a browser asks whether a page may send another
-// one. It has no key. preflight returns false if the request is none, or if the page's
-// origin is not configured.
-func (x *exchange) preflight() bool {
+// servePreflight responds to a CORS preflight request, which carries no credential. It returns
+// false if the request is not a preflight request or its origin is not allowed.
+func (x *exchange) servePreflight() bool {
 	h := x.w.Header()
 	if x.r.Method != http.MethodOptions || x.r.Header["Access-Control-Request-Method"] == nil || h["Access-Control-Allow-Origin"] == nil {
 		return false
@@ -30,7 +29,7 @@ func (x *exchange) preflight() bool {
 	if names := x.r.Header["Access-Control-Request-Headers"]; len(names) > 0 {
 		h["Access-Control-Allow-Headers"] = names
 	}
-	h["Access-Control-Max-Age"] = []string{"7200"} // seconds; browsers use no longer time
+	h["Access-Control-Max-Age"] = []string{"7200"} // In seconds; browsers cap it at two hours.
 	x.w.WriteHeader(http.StatusNoContent)
 	return true
 }

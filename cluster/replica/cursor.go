@@ -10,8 +10,8 @@ import (
 	"github.com/bulkhead-ai/bulkhead/worker/segment"
 )
 
-// segmentNames returns the first record of each segment in the folder, oldest first.
-func segmentNames(dir Dir) ([]uint64, error) {
+// listSegments returns the first record of each segment in dir, oldest first.
+func listSegments(dir Dir) ([]uint64, error) {
 	names, err := dir.List()
 	if err != nil {
 		return nil, fmt.Errorf("list journal: %w", err)
@@ -42,20 +42,20 @@ func readHeader(f File, first uint64) (segment.Header, []byte, error) {
 	return h, b, nil
 }
 
-// walker reads the groups of a journal in order from its files, even while they are
+// cursor reads the groups of a journal in order from its files, even while they are
 // being written. It is not safe for concurrent use.
-type walker struct {
-	dir  Dir
-	f    File
-	h    segment.Header
-	head []byte // sector with the segment's header
-	at   Point  // end of the previous group
-	last segment.Group
-	off  int64 // offset of the next group
-	buf  []byte
+type cursor struct {
+	dir          Dir
+	f            File
+	header       segment.Header
+	headerSector []byte        // sector that contains the segment's header
+	at           Point         // end of the previous group
+	last         segment.Group // the previous group
+	off          int64         // offset of the next group
+	buf          []byte
 }
 
-func (w *walker) Close() {
+func (w *cursor) Close() {
 	if w.f != nil {
 		w.f.Close()
 		w.f = nil
@@ -63,7 +63,7 @@ func (w *walker) Close() {
 }
 
 // open moves to the beginning of the segment whose first record is first.
-func (w *walker) open(first uint64) error {
+func (w *cursor) open(first uint64) error {
 	name := segment.SegmentName(first)
 	f, err := w.dir.Open(name, false)
 	if err != nil {
@@ -75,15 +75,17 @@ func (w *walker) open(first uint64) error {
 		return fmt.Errorf("segment %s: %w", name, err)
 	}
 	w.Close()
-	w.f, w.h, w.head, w.off = f, h, head, segment.SectorSize
+	w.f = f
+	w.header, w.headerSector = h, head
+	w.off = segment.SectorSize
 	w.at = Point{first - 1, h.Chain}
 	return nil
 }
 
-// segmentOf opens the newest segment that begins at or before record seq, or else the
+// openSegmentOf opens the newest segment that begins at or before record seq, or else the
 // oldest segment. found is false if there is no segment.
-func (w *walker) segmentOf(seq uint64) (found bool, err error) {
-	firsts, err := segmentNames(w.dir)
+func (w *cursor) openSegmentOf(seq uint64) (found bool, err error) {
+	firsts, err := listSegments(w.dir)
 	if err != nil || len(firsts) == 0 {
 		return false, err
 	}
@@ -96,8 +98,8 @@ func (w *walker) segmentOf(seq uint64) (found bool, err error) {
 
 // seek moves to the group after p. It returns ErrPosition if p is not a point of the
 // journal, and ErrExpired if the journal begins after p.
-func (w *walker) seek(p Point) error {
-	found, err := w.segmentOf(p.Seq + 1)
+func (w *cursor) seek(p Point) error {
+	found, err := w.openSegmentOf(p.Seq + 1)
 	if err != nil {
 		return err
 	}
@@ -118,15 +120,15 @@ func (w *walker) seek(p Point) error {
 		}
 	}
 	if w.at != p {
-		return fmt.Errorf("%w: another history at record %d", ErrPosition, p.Seq)
+		return fmt.Errorf("%w: hash chain differs at record %d", ErrPosition, p.Seq)
 	}
 	return nil
 }
 
 // lastPoint returns the last group end at or before record seq, or the beginning of the
 // journal if that is later.
-func (w *walker) lastPoint(seq uint64) (Point, error) {
-	found, err := w.segmentOf(seq)
+func (w *cursor) lastPoint(seq uint64) (Point, error) {
+	found, err := w.openSegmentOf(seq)
 	if err != nil || !found {
 		return Point{}, err
 	}
@@ -139,31 +141,30 @@ func (w *walker) lastPoint(seq uint64) (Point, error) {
 
 // skip moves past one group of the current segment. It returns false if there is none
 // that ends at or before limit.
-func (w *walker) skip(limit uint64) (bool, error) {
-	groups, err := w.groups(limit, segment.MaxGroup, 1)
+func (w *cursor) skip(limit uint64) (bool, error) {
+	groups, err := w.advance(limit, segment.MaxGroup, 1)
 	return groups > 0, err
 }
 
-// behind returns the groups after p up to record limit; see next.
-func (w *walker) behind(p Point, limit uint64) (run, error) {
+// readAfter returns the groups after p up to record limit; see next.
+func (w *cursor) readAfter(p Point, limit uint64) (chunk, error) {
 	if w.f == nil || w.at != p {
 		if err := w.seek(p); err != nil {
-			return run{}, err
+			return chunk{}, err
 		}
 	}
-	return w.next(limit, maxRun-maxRun/4)
+	return w.next(limit, maxChunkBytes-maxChunkBytes/4)
 }
 
-// next returns the following groups of records from one segment: at most maxBytes bytes,
-// and only records with sequence numbers up to limit. If there are none yet, the run is
-// empty. Its data is valid until the next call.
-func (w *walker) next(limit uint64, maxBytes int) (run, error) {
+// next returns the following groups from one segment: at most maxBytes bytes, and only records up
+// to limit. If there are none yet, the chunk is empty. Its data is valid until the next call.
+func (w *cursor) next(limit uint64, maxBytes int) (chunk, error) {
 	for {
-		r := run{prev: w.at, segment: w.h.First, offset: w.off}
+		r := chunk{prev: w.at, segment: w.header.First, offset: w.off}
 		if w.f != nil {
 			n, err := w.read(limit, maxBytes)
 			if err != nil {
-				return run{}, err
+				return chunk{}, err
 			}
 			if n > 0 {
 				r.data = w.buf[segment.SectorSize:][:n]
@@ -173,26 +174,26 @@ func (w *walker) next(limit uint64, maxBytes int) (run, error) {
 				return r, nil
 			}
 		}
-		if w.f != nil && w.at.Seq+1 == w.h.First {
-			return run{prev: w.at}, nil // a segment without groups is the newest
+		if w.f != nil && w.at.Seq+1 == w.header.First {
+			return chunk{prev: w.at}, nil // Only the newest segment can be empty.
 		}
 		err := w.open(w.at.Seq + 1)
 		if errors.Is(err, fs.ErrNotExist) {
-			return run{prev: w.at}, nil
+			return chunk{prev: w.at}, nil
 		}
 		if err == nil && w.at != r.prev {
-			err = fmt.Errorf("%w: segment of record %d continues another history", ErrDamaged, w.h.First)
+			err = fmt.Errorf("%w: segment %d does not continue the hash chain", ErrDamaged, w.header.First)
 		}
 		if err != nil {
-			return run{}, err
+			return chunk{}, err
 		}
 	}
 }
 
 // drain moves past all readable groups and returns the end of the last one.
-func (w *walker) drain() (Point, error) {
+func (w *cursor) drain() (Point, error) {
 	for {
-		r, err := w.next(^uint64(0), maxRun)
+		r, err := w.next(^uint64(0), maxChunkBytes)
 		if err != nil || len(r.data) == 0 {
 			return w.at, err
 		}
@@ -201,37 +202,37 @@ func (w *walker) drain() (Point, error) {
 
 // read moves past the next groups of this segment. It leaves them in buf, after the
 // sector with the header, and returns their size in bytes.
-func (w *walker) read(limit uint64, maxBytes int) (int, error) {
+func (w *cursor) read(limit uint64, maxBytes int) (int, error) {
 	from := w.off
-	if _, err := w.groups(limit, maxBytes, 0); err != nil {
+	if _, err := w.advance(limit, maxBytes, 0); err != nil {
 		return 0, err
 	}
-	copy(w.buf, w.head)
+	copy(w.buf, w.headerSector)
 	return int(w.off - from), nil
 }
 
-// groups moves past the next groups of this segment and returns their number. most
-// limits the number (0 = no limit). It passes only groups that end at or before record
-// limit, and at most maxBytes in all.
-func (w *walker) groups(limit uint64, maxBytes, most int) (n int, err error) {
-	size := min(int64(maxBytes)/segment.SectorSize*segment.SectorSize, w.h.Size-w.off)
+// advance moves past the next groups of the current segment and returns their number. It passes
+// at most maxGroups groups (0 is unlimited) and maxBytes bytes, and only groups that end at or
+// before record limit.
+func (w *cursor) advance(limit uint64, maxBytes, maxGroups int) (n int, err error) {
+	size := min(int64(maxBytes)/segment.SectorSize*segment.SectorSize, w.header.Size-w.off)
 	if size <= 0 || w.at.Seq >= limit {
 		return 0, nil
 	}
-	if most == 1 {
+	if maxGroups == 1 {
 		size = min(size, skipWindow)
 	}
 	have, err := w.fill(size)
 	if err != nil {
 		return 0, err
 	}
-	for most == 0 || n < most {
-		g, err := segment.ParseGroup(&w.h, w.at.Hash, w.at.Seq+1, have)
+	for maxGroups == 0 || n < maxGroups {
+		g, err := segment.ParseGroup(&w.header, w.at.Hash, w.at.Seq+1, have)
 		if errors.Is(err, segment.ErrForged) {
 			return n, fmt.Errorf("%w: %w", ErrDamaged, err)
 		}
-		if err != nil && most == 1 && size == skipWindow { // longer than the window
-			if have, err = w.fill(min(int64(maxBytes), w.h.Size-w.off)); err != nil {
+		if err != nil && maxGroups == 1 && size == skipWindow { // The group may be longer than the window.
+			if have, err = w.fill(min(int64(maxBytes), w.header.Size-w.off)); err != nil {
 				return n, err
 			}
 			size = 0
@@ -252,7 +253,7 @@ func (w *walker) groups(limit uint64, maxBytes, most int) (n int, err error) {
 const skipWindow = 8 << 10
 
 // fill reads up to size bytes at w.off into buf, after the space for a header.
-func (w *walker) fill(size int64) ([]byte, error) {
+func (w *cursor) fill(size int64) ([]byte, error) {
 	need := segment.SectorSize + int(size)
 	if cap(w.buf) < need {
 		w.buf = make([]byte, need)
@@ -260,8 +261,8 @@ func (w *walker) fill(size int64) ([]byte, error) {
 	w.buf = w.buf[:need]
 	have := w.buf[segment.SectorSize:]
 	n, err := w.f.ReadAt(have, w.off)
-	if err != nil && err != io.EOF {
-		return nil, fmt.Errorf("%w: read segment of record %d: %w", ErrDamaged, w.h.First, err)
+	if err != nil && !errors.Is(err, io.EOF) {
+		return nil, fmt.Errorf("%w: read segment of record %d: %w", ErrDamaged, w.header.First, err)
 	}
 	return have[:n], nil
 }

@@ -8,13 +8,13 @@ import (
 	"github.com/bulkhead-ai/bulkhead"
 )
 
-// news wakes those who wait for the table to change.
-type news struct {
+// broadcaster wakes all goroutines that wait for the table to change.
+type broadcaster struct {
 	mu   sync.Mutex
-	next chan struct{} // nil while nobody waits
+	next chan struct{} // closed at the next change; nil while there are no waiters
 }
 
-func (n *news) wait() <-chan struct{} {
+func (n *broadcaster) wait() <-chan struct{} {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if n.next == nil {
@@ -23,7 +23,7 @@ func (n *news) wait() <-chan struct{} {
 	return n.next
 }
 
-func (n *news) tell() {
+func (n *broadcaster) notifyAll() {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if n.next != nil {
@@ -32,18 +32,18 @@ func (n *news) tell() {
 	}
 }
 
-// Index is the index of the last command that every Lookup sees.
+// Index returns the Raft index of the last command that the table reflects.
 func (t *Table) Index() uint64 { return t.index.Load() }
 
 // Clustered reports whether the state is one of a cluster.
 func (t *Table) Clustered() bool { return t.clustered.Load() }
 
-// Changed returns what is closed when the table changes next. Whoever waits for
-// a condition asks for it before looking.
-func (t *Table) Changed() <-chan struct{} { return t.news.wait() }
+// Changed returns a channel that is closed at the next change of the table. To wait for a
+// condition without missing a change, call Changed before checking the condition.
+func (t *Table) Changed() <-chan struct{} { return t.changes.wait() }
 
-// Wait returns once the table mirrors the state of at least index; its error is
-// ctx's.
+// Wait blocks until the table reflects the Raft log up to index. If ctx ends first, the error
+// wraps ctx's error.
 func (t *Table) Wait(ctx context.Context, index uint64) error {
 	for t.Index() < index {
 		changed := t.Changed()
@@ -59,7 +59,7 @@ func (t *Table) Wait(ctx context.Context, index uint64) error {
 	return nil
 }
 
-// Tenants lists the tenants that the state has or had, in no order.
+// Tenants returns the IDs of all tenants, including deleted ones, in no particular order.
 func (t *Table) Tenants() []bulkhead.TenantID {
 	routes := *t.tenants.Load()
 	out := make([]bulkhead.TenantID, 0, len(routes))

@@ -1,0 +1,385 @@
+package replica
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/bulkhead-ai/bulkhead"
+	"github.com/bulkhead-ai/bulkhead/cluster/command"
+	"go.uber.org/zap"
+)
+
+// FailoverRequest holds the arguments of Store.Failover.
+type FailoverRequest struct {
+	Tenant bulkhead.TenantID
+	Epoch  bulkhead.Epoch    // the new epoch that Raft assigned to this node
+	Voters []command.Replica // voters of the journal at that epoch
+	MinSeq uint64            // last record that the ledger has committed; the journal must contain it
+}
+
+const (
+	sealTimeout    = 5 * time.Second        // time limit for a quorum to respond to Seal
+	sealRetryDelay = 200 * time.Millisecond // pause between attempts to reach a node
+)
+
+// Failover seals a quorum of the voters' replicas with the new epoch, chooses the most advanced
+// replica and makes this node's replica equal to it. When it succeeds, no record of an older epoch
+// can be acknowledged anymore, and this node's journal contains every acknowledged record. The
+// worker of the new epoch may then start and write to the journal.
+//
+// The error is a *bulkhead.Error of kind Unavailable; see ErrNoQuorum and the errors after it for
+// most of the codes. Failover may be retried with the same epoch, except after ErrFenced, when it
+// needs an epoch above PromisedEpoch(err).
+func (st *Store) Failover(ctx context.Context, req FailoverRequest) (Position, error) {
+	pos, err := st.failover(ctx, req)
+	if err == nil {
+		return pos, nil
+	}
+	err = fmt.Errorf("fail over journal of %s in epoch %d: %w", req.Tenant, req.Epoch, err)
+	for _, c := range []struct {
+		is      error
+		code    bulkhead.Code
+		message string
+	}{
+		{ErrFenced, bulkhead.CodeFenced, "The tenant has been reassigned with a newer epoch."},
+		{ErrBehindLedger, bulkhead.CodeBehindLedger, "The tenant's journal ends before the last receipt that the ledger has committed."},
+		{ErrDamaged, bulkhead.CodeLogDamaged, "Too many replicas of the tenant's journal are damaged."},
+		{ErrNoQuorum, bulkhead.CodeNoQuorum, "Too few replicas of the tenant's journal can be reached."},
+		{ErrLowSpace, bulkhead.CodeLowSpace, "There is no disk space for the tenant's journal."},
+		{ErrPoisoned, bulkhead.CodeLogPoisoned, "The disk of this node has failed."},
+		{ErrBusy, bulkhead.CodeLogBusy, "The tenant's journal is still in use on this node."},
+	} {
+		if errors.Is(err, c.is) {
+			return Position{}, unavailable(c.code, c.message, err)
+		}
+	}
+	return Position{}, unavailable(bulkhead.CodeFailoverFailed, "The failover of the tenant's journal failed.", err)
+}
+
+func (st *Store) failover(ctx context.Context, req FailoverRequest) (Position, error) {
+	tr, err := st.replicaFor(req.Tenant)
+	if err != nil {
+		return Position{}, err
+	}
+	local, err := tr.sealLocal(ctx, req.Epoch)
+	if err != nil {
+		return Position{}, err
+	}
+	defer tr.release()
+
+	self := sealResult{to: command.Replica{Node: st.cfg.Node, DiskID: st.diskID}, pos: local}
+	results, err := st.sealQuorum(ctx, req, self)
+	defer func() {
+		for _, a := range results {
+			if a.conn != nil {
+				a.conn.Close()
+			}
+		}
+	}()
+	if err != nil {
+		return Position{}, err
+	}
+
+	slices.SortStableFunc(results, func(a, tr sealResult) int {
+		switch {
+		case st.prefer(a.pos, tr.pos):
+			return -1
+		case st.prefer(tr.pos, a.pos):
+			return 1
+		}
+		return 0
+	})
+	best := results[0].pos
+	if best.Seq < req.MinSeq {
+		return Position{}, fmt.Errorf("%w: it ends at record %d, but the ledger has record %d", ErrBehindLedger, best.Seq, req.MinSeq)
+	}
+	if local.Point != best.Point || !local.countsTowardQuorum() {
+		if err := tr.catchUp(ctx, req.Epoch, local, best, results); err != nil {
+			return Position{}, err
+		}
+	}
+	return tr.handOver(req.Epoch, best)
+}
+
+// sealLocal promises epoch on this node and returns the local replica's position. After success,
+// the caller must call release.
+func (tr *tenantReplica) sealLocal(ctx context.Context, epoch bulkhead.Epoch) (Position, error) {
+	tr.mu.Lock()
+	defer tr.mu.Unlock()
+	if err := tr.promiseEpoch(ctx, epoch); err != nil {
+		return Position{}, err
+	}
+	if tr.ownedEpoch == epoch {
+		return Position{}, fmt.Errorf("failover to epoch %d has already completed: %w", epoch, &fencedError{epoch})
+	}
+	pos, err := tr.position()
+	if err == nil {
+		tr.users++
+	}
+	return pos, err
+}
+
+// release ends the use of the replica that sealLocal began. The last user closes the replica.
+func (tr *tenantReplica) release() {
+	tr.mu.Lock()
+	defer tr.mu.Unlock()
+	tr.users--
+	if tr.users == 0 && tr.poisonErr == nil {
+		if err := tr.close(); err != nil {
+			tr.store.log.Warn("failed to close journal replica", zap.String("tenant", string(tr.tenant)), zap.Error(err))
+		}
+	}
+}
+
+// sealResult is a voter's response to Seal.
+type sealResult struct {
+	to   command.Replica
+	conn *peerConn // nil for this node's own replica
+	pos  Position
+	err  error
+}
+
+// sealQuorum sends Seal to all voters concurrently and returns as soon as a quorum of healthy
+// replicas has promised the epoch. It returns their results; the caller must close the connections.
+func (st *Store) sealQuorum(ctx context.Context, req FailoverRequest, self sealResult) (counted []sealResult, err error) {
+	ctx, cancel := context.WithTimeout(ctx, sealTimeout)
+	results := make(chan sealResult)
+	var requests sync.WaitGroup
+	defer func() {
+		cancel()
+		go func() { requests.Wait(); close(results) }()
+		for a := range results { // Close the connections of voters that responded too late.
+			if a.conn != nil {
+				a.conn.Close()
+			}
+		}
+	}()
+	need := quorum(len(req.Voters))
+	asked := 0
+	for _, v := range req.Voters {
+		switch {
+		case v == self.to:
+			requests.Go(func() { results <- self })
+		case v.Node == st.cfg.Node: // This voter is a previous disk of this node.
+			continue
+		default:
+			requests.Go(func() { results <- st.sealPeer(ctx, v, req) })
+		}
+		asked++
+	}
+
+	damaged := 0
+	var reasons []error
+	for range asked {
+		var a sealResult
+		select {
+		case a = <-results:
+		case <-ctx.Done():
+			a.err = context.Cause(ctx)
+			reasons = append(reasons, a.err)
+			return counted, st.quorumError(need, len(counted), damaged, reasons)
+		}
+		switch {
+		case a.err != nil:
+			reasons = append(reasons, a.err)
+			if errors.Is(a.err, ErrFenced) {
+				return counted, a.err
+			}
+		case !a.pos.countsTowardQuorum():
+			damaged++
+			reasons = append(reasons, fmt.Errorf("node %s: %w up to record %d", a.to.Node, ErrDamaged, a.pos.Seq))
+			if a.conn != nil {
+				a.conn.Close()
+			}
+		default:
+			counted = append(counted, a)
+		}
+		if len(counted) >= need {
+			return counted, nil
+		}
+	}
+	return counted, st.quorumError(need, len(counted), damaged, reasons)
+}
+
+// quorumError returns the error for a failover that sealed too few healthy replicas. It wraps
+// ErrDamaged if the damaged replicas would have completed the quorum, and ErrNoQuorum otherwise.
+func (st *Store) quorumError(need, have, damaged int, reasons []error) error {
+	cause := ErrNoQuorum
+	if have+damaged >= need {
+		cause = ErrDamaged
+	}
+	text := ""
+	for _, r := range reasons {
+		text += "; " + r.Error()
+	}
+	return fmt.Errorf("%w: %d of the %d needed%s", cause, have, need, text)
+}
+
+// sealPeer seals the replica on another node. It retries until it succeeds, fails permanently, or
+// ctx ends.
+func (st *Store) sealPeer(ctx context.Context, to command.Replica, req FailoverRequest) sealResult {
+	for {
+		l, pos, err := st.dial(ctx, to, req.Tenant, req.Epoch)
+		if err == nil {
+			return sealResult{to: to, conn: l, pos: pos}
+		}
+		if errors.Is(err, ErrFenced) || errors.Is(err, ErrWrongDisk) || errors.Is(err, ErrProtocol) || errors.Is(err, ErrPoisoned) {
+			return sealResult{to: to, err: err}
+		}
+		timer := time.NewTimer(sealRetryDelay)
+		select {
+		case <-timer.C:
+		case <-ctx.Done():
+			timer.Stop()
+			return sealResult{to: to, err: err}
+		}
+	}
+}
+
+// catchUp makes this node's replica equal to best. It tries the sealed replicas in turn, and the
+// hash chain verifies that their records are the right ones.
+func (tr *tenantReplica) catchUp(ctx context.Context, epoch bulkhead.Epoch, local, best Position, results []sealResult) error {
+	var errs []error
+	// Make two passes, because a truncation in the first may have emptied the local replica.
+	for i, a := range slices.Concat(results, results) {
+		if a.conn == nil {
+			continue
+		}
+		var err error
+		if i >= len(results) {
+			if a.conn, a.pos, err = tr.store.dial(ctx, a.to, tr.tenant, epoch); err != nil {
+				errs = append(errs, err)
+				continue
+			}
+		}
+		stop := context.AfterFunc(ctx, func() { a.conn.Close() })
+		err = tr.pull(epoch, local, best, a)
+		stop()
+		a.conn.Close() // After an error, the stream may be out of step.
+		if err == nil {
+			return nil
+		}
+		errs = append(errs, err)
+		if errors.Is(err, ErrFenced) || ctx.Err() != nil {
+			break
+		}
+		var posErr error
+		if local, posErr = tr.positionInEpoch(epoch); posErr != nil {
+			return errors.Join(append(errs, posErr)...)
+		}
+	}
+	return errors.Join(errs...)
+}
+
+// positionInEpoch returns the local replica's position, or ErrFenced if another epoch is promised.
+func (tr *tenantReplica) positionInEpoch(epoch bulkhead.Epoch) (Position, error) {
+	tr.mu.Lock()
+	defer tr.mu.Unlock()
+	if tr.promise.epoch != epoch {
+		return Position{}, &fencedError{tr.promise.epoch}
+	}
+	return tr.position()
+}
+
+// pull truncates the local replica where it diverges from the peer's replica and fetches the
+// missing records, up to best.
+func (tr *tenantReplica) pull(epoch bulkhead.Epoch, local, best Position, from sealResult) error {
+	dir, err := tr.store.fs.OpenDir(tr.store.cfg.Dir(tr.tenant), false)
+	if err != nil {
+		return fmt.Errorf("open journal directory: %w", err)
+	}
+	defer dir.Close()
+	w := &cursor{dir: dir}
+	defer w.Close()
+	at, found, err := findCommonPoint(w, local.extent(), from.conn, from.pos.extent())
+	if err != nil {
+		return err
+	}
+	t := truncation{from: local.Point, to: at}
+	nothingSalvageable := local.Damaged && at.Seq == 0
+	if !found || nothingSalvageable {
+		t.to, t.reset = from.pos.Base, true
+	}
+	tr.store.log.Info("fetching journal from another replica", zap.String("tenant", string(tr.tenant)), zap.String("node", from.to.Node),
+		zap.Uint64("from", t.to.Seq), zap.Uint64("to", best.Seq))
+	if t.reset || local.Damaged || local.Point != at {
+		fetchLocal := func(p Point) (chunk, error) { return w.readAfter(p, local.Seq) }
+		if _, err := saveTruncatedSuffix(dir, tr.store.cfg.Node, t, w.lastPoint, fetchLocal); err != nil {
+			return err
+		}
+		if err := tr.truncateLocal(epoch, t); err != nil {
+			return err
+		}
+	}
+
+	pos, err := tr.positionInEpoch(epoch)
+	for head := pos.Point; err == nil && head != best.Point; {
+		r, err := from.conn.fetch(head)
+		if err != nil {
+			return err
+		}
+		if len(r.data) == 0 {
+			return fmt.Errorf("node %s: replica ends at record %d, not %d: %w", from.to.Node, head.Seq, best.Seq, ErrPosition)
+		}
+		if head, err = tr.appendLocal(epoch, r); err != nil {
+			return err
+		}
+	}
+	return err
+}
+
+func (tr *tenantReplica) truncateLocal(epoch bulkhead.Epoch, t truncation) error {
+	tr.mu.Lock()
+	defer tr.mu.Unlock()
+	if tr.promise.epoch != epoch {
+		return &fencedError{tr.promise.epoch}
+	}
+	return tr.truncate(t)
+}
+
+func (tr *tenantReplica) appendLocal(epoch bulkhead.Epoch, r chunk) (Point, error) {
+	tr.mu.Lock()
+	defer tr.mu.Unlock()
+	if tr.promise.epoch != epoch {
+		return Point{}, &fencedError{tr.promise.epoch}
+	}
+	if err := tr.open(); err != nil {
+		return Point{}, tr.recordError(err)
+	}
+	if err := tr.recordError(tr.journal.append(r, epoch)); err != nil {
+		return Point{}, err
+	}
+	return tr.journal.head, nil
+}
+
+// handOver passes the replica to the worker of the new epoch. The store does not modify it again
+// until a newer epoch is promised.
+func (tr *tenantReplica) handOver(epoch bulkhead.Epoch, best Position) (Position, error) {
+	tr.mu.Lock()
+	defer tr.mu.Unlock()
+	if tr.promise.epoch != epoch {
+		return Position{}, &fencedError{tr.promise.epoch}
+	}
+	if err := tr.markComplete(best.Seq); err != nil {
+		return Position{}, err
+	}
+	pos, err := tr.position()
+	if err != nil {
+		return Position{}, err
+	}
+	if pos.Point != best.Point {
+		return Position{}, fmt.Errorf("%w: the local replica diverged during the failover", ErrDamaged)
+	}
+	if err := tr.close(); err != nil {
+		return Position{}, tr.poison(err)
+	}
+	tr.ownedEpoch = epoch
+	tr.ownerMu.Lock()
+	defer tr.ownerMu.Unlock()
+	tr.readyEpoch, tr.failoverPos = epoch, pos
+	return pos, nil
+}

@@ -1,0 +1,123 @@
+package replica
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"time"
+
+	"github.com/bulkhead-ai/bulkhead"
+	"github.com/bulkhead-ai/bulkhead/worker/segment"
+)
+
+const (
+	// maxSuffixRecords is the number of records that are saved from a replica if it is unknown
+	// where its history diverged.
+	maxSuffixRecords = 1 << 16
+	// suffixRecordTimeout is how long a truncation waits for the worker to record a saved suffix.
+	// The wait is bounded because the worker may need the waiting replica for its quorum.
+	suffixRecordTimeout = 5 * time.Second
+)
+
+// saveTruncatedSuffix copies the encrypted records that t will remove from node's replica to a
+// file in dir. It returns the file's name, or "" if there are no such records. The records may be
+// the only evidence of provider calls that an earlier owner made, so the worker records their
+// usage and then removes the file. Damaged records are omitted. findPoint returns the replica's
+// last group end at or before a record, and fetch returns the groups after a point.
+func saveTruncatedSuffix(
+	dir Dir, node string, t truncation, findPoint func(uint64) (Point, error), fetch func(Point) (chunk, error),
+) (name string, err error) {
+	from := t.to
+	if t.reset {
+		from, err = findPoint(t.from.Seq - min(t.from.Seq, maxSuffixRecords))
+		if errors.Is(err, ErrDamaged) {
+			return "", nil // The replica is damaged from its start.
+		}
+		if err != nil {
+			return "", err
+		}
+	}
+	if from == t.from {
+		return "", nil
+	}
+	r, err := fetch(from)
+	if err == nil && r.offset > 0 { // Start at the segment's beginning, because its header is needed for reading.
+		from, err = findPoint(r.segment - 1)
+	}
+	if errors.Is(err, ErrDamaged) {
+		return "", nil
+	}
+	if err != nil {
+		return "", err
+	}
+
+	draft := fmt.Sprintf("draft-%s-%x", node, t.from.Hash[:8])
+	f, err := dir.Create(draft)
+	if err != nil {
+		return "", fmt.Errorf("save truncated suffix: %w", wrapLowSpace(err))
+	}
+	end, err := copySuffix(f, from, t.from, fetch)
+	if err == nil {
+		err = f.Datasync()
+	}
+	name = fmt.Sprintf("%016x-%x%s", end.Seq, end.Hash[:8], segment.TruncatedExt)
+	err = errors.Join(err, f.Close())
+	if err == nil {
+		err = errors.Join(dir.Rename(draft, name), dir.Sync())
+	}
+	if err != nil {
+		return "", errors.Join(fmt.Errorf("save truncated suffix: %w", wrapLowSpace(err)), dir.Remove(draft))
+	}
+	return name, nil
+}
+
+// copySuffix writes the groups between two points to f and returns the point that it
+// reached.
+func copySuffix(f File, from, to Point, fetch func(Point) (chunk, error)) (Point, error) {
+	var h segment.Header
+	for off := int64(0); from != to; {
+		r, err := fetch(from)
+		if errors.Is(err, ErrDamaged) {
+			return from, nil
+		}
+		data := r.data
+		if err == nil && r.offset == 0 && len(data) > 0 {
+			h, err = segment.ParseHeader(data)
+			data = data[segment.SectorSize:]
+		}
+		if err != nil {
+			return from, err
+		}
+		groups, err := parseGroups(&h, from, data, 0, ^bulkhead.Epoch(0))
+		if err != nil || len(groups) == 0 {
+			return from, errors.Join(fmt.Errorf("%w: replica ends at record %d, not %d", ErrPosition, from.Seq, to.Seq), err)
+		}
+		if _, err := f.WriteAt(r.data, off); err != nil {
+			return from, err
+		}
+		off += int64(len(r.data))
+		last := groups[len(groups)-1]
+		from = Point{last.Last, last.Chain}
+	}
+	return from, nil
+}
+
+// waitSuffixRecorded waits, at most for suffixRecordTimeout, until the worker has removed the
+// suffix file name from dir. After a timeout, the file is the only evidence of its records.
+func waitSuffixRecorded(ctx context.Context, dir Dir, name string) error {
+	for end := time.Now().Add(suffixRecordTimeout); time.Now().Before(end); sleep(ctx, suffixRecordTimeout/50) {
+		f, err := dir.Open(name, false)
+		if errors.Is(err, fs.ErrNotExist) {
+			return nil
+		}
+		if err != nil {
+			return fmt.Errorf("check for truncated suffix: %w", err)
+		}
+		f.Close()
+		if ctx.Err() != nil {
+			return context.Cause(ctx)
+		}
+	}
+	return nil
+}

@@ -1,0 +1,217 @@
+package gateway
+
+import (
+	"errors"
+	"io"
+	"net"
+	"os"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/bulkhead-ai/bulkhead"
+)
+
+// rejectedMethod is the method of the placeholder request that strictConn passes to net/http in
+// place of a rejected request. The client therefore gets the error in order, after the responses
+// to its earlier requests. Clients cannot send this method, because scanRequestLine rejects it.
+const rejectedMethod = "BULKHEAD.REFUSED"
+
+const rejectedRequest = rejectedMethod + " / HTTP/1.1\r\nHost: refused\r\nConnection: close\r\n\r\n"
+
+// minDirectRead is the smallest buffer, in bytes, into which strictConn.Read reads headers
+// directly instead of through its own buffer.
+const minDirectRead = 512
+
+// strictConn is a client's HTTP/1.x connection that prevents request smuggling. Its Read returns
+// only bytes of messages that framing has validated. After the first invalid message, it returns
+// no more of the client's data.
+//
+// Read must not be called concurrently (net/http does not); the deadlines may be set
+// from other goroutines.
+type strictConn struct {
+	net.Conn
+	peer          *connTracker
+	pool          *bufferPool
+	headerTimeout time.Duration
+
+	// Owned by the caller of Read.
+	framing
+	buf             []byte          // pooled; nil while it would be empty
+	r, v            int             // buf[r:v] is validated and not yet returned by Read; buf[v:] is not validated yet
+	oneByte         [1]byte         // read buffer of an idle connection
+	rejection       *bulkhead.Error // first validation error, if any
+	placeholderRead int             // bytes of rejectedRequest that Read has returned
+
+	bodyUnread atomic.Bool     // the last request was rejected before its body was read
+	drainBody  atomic.Bool     // Close discards the unread body instead of only waiting; see linger
+	closing    <-chan struct{} // closed when the gateway ends
+
+	mu             sync.Mutex
+	callerDeadline time.Time // read deadline set by net/http or the handler
+	headerDeadline time.Time // deadline for the headers that are arriving; zero if there are none
+}
+
+// Read implements net.Conn.
+func (c *strictConn) Read(p []byte) (int, error) {
+	for {
+		if c.r < c.v {
+			n := copy(p, c.buf[c.r:c.v])
+			c.r += n
+			c.releaseBuffer()
+			return n, nil
+		}
+		if c.rejection != nil {
+			return c.readRejection(p)
+		}
+		if c.v < len(c.buf) {
+			n, err := c.advance(c.buf[c.v:])
+			c.v += n
+			c.rejection = err
+			if n > 0 || err != nil {
+				continue
+			}
+		}
+		n, err := c.fill(p)
+		readFailed := err != nil && c.rejection == nil
+		if n > 0 || readFailed {
+			return n, err
+		}
+	}
+}
+
+// messageComplete reports whether the current message has arrived completely, so that reading
+// the rest of its body cannot block. Only a handler that has not read its request body
+// to the end may call it.
+func (c *strictConn) messageComplete() bool { return c.phase == inHeaders }
+
+// fill reads once from the client. It returns n > 0 if it has checked n bytes in p
+// directly; other bytes are stored in buf.
+func (c *strictConn) fill(p []byte) (int, error) {
+	switch {
+	case len(c.buf) > c.v:
+		return 0, c.fillPartial(len(p) > 1)
+	case c.phase == inHeaders && len(p) < minDirectRead:
+		// net/http detects a disconnect by a read with a buffer of one byte;
+		// an idle connection must not hold a larger buffer.
+		n, err := c.Conn.Read(c.oneByte[:])
+		c.appendToBuffer(c.oneByte[:n])
+		return 0, err
+	case c.phase == inFixedBody:
+		p = p[:min(int64(len(p)), c.remaining)]
+	}
+	n, err := c.Conn.Read(p)
+	if n == 0 {
+		return 0, err
+	}
+	ok, rejection := c.advance(p[:n])
+	c.rejection = rejection
+	if rejection == nil {
+		c.appendToBuffer(p[ok:n])
+	}
+	return ok, err
+}
+
+// fillPartial reads more of a header block whose beginning is in buf. idle is false while a
+// request is running and net/http reads only to detect a disconnect. The header deadline is not
+// set in that case, because it would end the running request.
+func (c *strictConn) fillPartial(idle bool) error {
+	if idle {
+		c.startHeaderDeadline()
+	}
+	c.grow()
+	n, err := c.Conn.Read(c.buf[len(c.buf):cap(c.buf)])
+	c.buf = c.buf[:len(c.buf)+n]
+	if n == 0 && idle && errors.Is(err, os.ErrDeadlineExceeded) {
+		c.rejection = errHeaderTimeout
+	}
+	if n > 0 {
+		return nil // the next read returns a permanent error again
+	}
+	return err
+}
+
+// appendToBuffer saves b, which has not been validated yet, for a later Read.
+func (c *strictConn) appendToBuffer(b []byte) {
+	if len(b) == 0 {
+		return
+	}
+	c.releaseBuffer()
+	if c.buf == nil {
+		c.buf = c.pool.get(smallBuffer)[:0]
+		c.r, c.v = 0, 0
+	}
+	c.buf = append(c.buf, b...)
+}
+
+// grow makes room in buf for at least one read.
+func (c *strictConn) grow() {
+	if c.r > 0 {
+		n := copy(c.buf, c.buf[c.r:])
+		c.buf = c.buf[:n]
+		c.v -= c.r
+		c.r = 0
+	}
+	if len(c.buf) < cap(c.buf) {
+		return
+	}
+	big := append(c.pool.get(largeBuffer)[:0], c.buf...)
+	c.pool.put(c.buf)
+	c.buf = big
+}
+
+// releaseBuffer returns buf to the pool once Read has returned all its bytes.
+func (c *strictConn) releaseBuffer() {
+	if c.buf != nil && c.r == len(c.buf) {
+		c.pool.put(c.buf)
+		c.buf = nil
+		c.r, c.v = 0, 0
+	}
+}
+
+// readRejection reports the rejection to the caller of Read: between messages as rejectedRequest,
+// within a body as an error.
+func (c *strictConn) readRejection(p []byte) (int, error) {
+	if c.phase != inHeaders {
+		return 0, c.rejection
+	}
+	if c.placeholderRead == len(rejectedRequest) {
+		return 0, io.EOF
+	}
+	n := copy(p, rejectedRequest[c.placeholderRead:])
+	c.placeholderRead += n
+	return n, nil
+}
+
+// startHeaderDeadline sets the read deadline for headers that have begun to arrive, once per
+// request. net/http's own header timeout starts too late: it starts when Read returns the first
+// bytes, and Read returns none until the headers are complete.
+func (c *strictConn) startHeaderDeadline() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.headerDeadline.IsZero() {
+		c.headerDeadline = time.Now().Add(c.headerTimeout)
+		c.Conn.SetReadDeadline(c.deadlineLocked())
+	}
+}
+
+// deadlineLocked returns the earlier of the two read deadlines, or zero if neither is set.
+func (c *strictConn) deadlineLocked() time.Time {
+	outerIsEarlier := !c.callerDeadline.IsZero() && c.callerDeadline.Before(c.headerDeadline)
+	if c.headerDeadline.IsZero() || outerIsEarlier {
+		return c.callerDeadline
+	}
+	return c.headerDeadline
+}
+
+// SetReadDeadline implements net.Conn. A later t does not extend the deadline for headers that
+// are arriving. A zero t removes both deadlines.
+func (c *strictConn) SetReadDeadline(t time.Time) error {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if t.IsZero() {
+		c.headerDeadline = t // net/http clears the deadline when the headers are complete.
+	}
+	c.callerDeadline = t
+	return c.Conn.SetReadDeadline(c.deadlineLocked())
+}
