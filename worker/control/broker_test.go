@@ -15,7 +15,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// brokers makes a worker's client and the supervisor's end of its socket.
+// newBrokerPair returns a broker client and the server's end of its socket.
 func brokers(t *testing.T) (*Broker, *BrokerConn) {
 	t.Helper()
 	a, b := socketPair(t, unix.SOCK_SEQPACKET)
@@ -32,7 +32,7 @@ func brokers(t *testing.T) (*Broker, *BrokerConn) {
 	return client, theirs
 }
 
-// tcpPair makes a connected TCP connection over loopback.
+// tcpPair returns both ends of a loopback TCP connection.
 func tcpPair(t *testing.T) (near, far *net.TCPConn) {
 	t.Helper()
 	l, err := net.Listen("tcp4", "127.0.0.1:0")
@@ -59,7 +59,7 @@ func TestBrokerDialPassesConnection(t *testing.T) {
 		q, _ := server.ReadRequest()
 		f, _ := near.File()
 		server.SendResponse(BrokerResponse{ID: q.ID}, f)
-		f.Close() // near stays open: it is the duplicate that the supervisor keeps
+		f.Close() // near stays open, like the duplicate descriptor that the supervisor keeps
 	}()
 	conn, err := client.Dial(t.Context(), "main")
 	if err != nil {
@@ -71,12 +71,12 @@ func TestBrokerDialPassesConnection(t *testing.T) {
 	}
 	conn.SetReadDeadline(time.Now().Add(time.Millisecond))
 	if _, err := conn.Read(make([]byte, 1)); !errors.Is(err, os.ErrDeadlineExceeded) {
-		t.Fatalf("deadlines do not work on it: %v", err)
+		t.Fatalf("the read deadline has no effect: %v", err)
 	}
 	conn.Close()
 	far.SetReadDeadline(time.Now().Add(10 * time.Second))
 	if _, err := far.Read(make([]byte, 1)); err != io.EOF {
-		t.Fatalf("the provider does not see the close behind the duplicate: %v", err)
+		t.Fatalf("the provider did not see the close while a duplicate descriptor was open: %v", err)
 	}
 }
 
@@ -92,7 +92,7 @@ func TestBrokerDemultiplexes(t *testing.T) {
 			}
 			asked = append(asked, q)
 		}
-		for i := range asked { // in the opposite order
+		for i := range asked { // respond in reverse order
 			q := asked[calls-1-i]
 			server.SendResponse(BrokerResponse{ID: q.ID, Code: CodeDenied, Detail: q.Provider})
 		}
@@ -164,7 +164,7 @@ func TestBrokerCancelledCallLeaksNothing(t *testing.T) {
 	server.SendResponse(BrokerResponse{ID: q.ID}, f)
 	f.Close()
 	near.Close()
-	// The late descriptor was the last: the far end sees the end.
+	// The late response carried the last open descriptor, so the far end must see EOF.
 	far.SetReadDeadline(time.Now().Add(10 * time.Second))
 	if _, err := far.Read(make([]byte, 1)); err != io.EOF {
 		t.Fatalf("the connection is still held: %v", err)

@@ -14,11 +14,11 @@ import (
 	"github.com/bulkhead-ai/bulkhead"
 )
 
-// BrokerError is the supervisor's refusal of a broker request.
+// BrokerError is the error for a broker request that the peer refused or could not carry out.
 type BrokerError struct {
 	Op     string
-	Code   string // as in BrokerResponse
-	Detail string // for the operator's log, not for a client; but see ClientError
+	Code   string // see BrokerResponse.Code
+	Detail string // meant for the operator's log; only ClientError may expose it to a client
 }
 
 func (e *BrokerError) Error() string {
@@ -28,57 +28,60 @@ func (e *BrokerError) Error() string {
 	return "broker " + e.Op + ": " + e.Code + ": " + e.Detail
 }
 
-// When clients should ask again for a hosted model.
+// Retry-After values for a hosted model that is starting or has failed.
 const (
 	retryStarting = 5 * time.Second
 	retryFailed   = 30 * time.Second
 )
 
-// ClientError returns what clients may read of a hosted model that cannot be reached. It
-// returns nil for every other refusal.
+// ClientError converts e to an error for the client if e reports an unavailable hosted model. It
+// returns nil for all other failures, whose details clients must not see.
 func (e *BrokerError) ClientError() *bulkhead.Error {
 	code := bulkhead.Code(e.Code)
 	if code.Kind() != bulkhead.Unavailable {
 		return nil
 	}
-	said := bulkhead.NewError(code, e.Detail)
-	if said.RetryAfter = retryFailed; code == bulkhead.CodeModelStarting {
-		said.RetryAfter = retryStarting
+	clientErr := bulkhead.NewError(code, e.Detail)
+	clientErr.RetryAfter = retryFailed
+	if code == bulkhead.CodeModelStarting {
+		clientErr.RetryAfter = retryStarting
 	}
-	return said.WithCause(e)
+	return clientErr.With(e)
 }
 
-// Timeout makes the error a net.Error where a deadline passed.
+// Timeout implements net.Error. It reports whether a deadline passed.
 func (e *BrokerError) Timeout() bool { return e.Code == CodeTimeout }
 
-// Temporary is part of net.Error.
+// Temporary implements net.Error. It reports whether a later attempt may succeed.
 func (e *BrokerError) Temporary() bool { return e.Code == CodeBusy || e.Code == CodeTimeout }
 
-// Broker is the worker's side of the broker socket, or the supervisor's of a portal's. Its methods may be called
-// concurrently; a call whose context ends leaves no descriptor behind.
+// Broker is the client side of a broker socket. A worker uses it to call the supervisor, and the
+// supervisor uses it to call the init process of a model server's sandbox. It is safe for concurrent
+// use, and a canceled call leaks no descriptor.
 type Broker struct {
 	conn *BrokerConn
-	done chan struct{} // closed when the reader has ended
+	done chan struct{} // closed when readLoop has returned
 
 	mu      sync.Mutex
-	next    uint64
-	pending map[uint64]chan brokerAnswer // each has room for its one answer
-	err     error                        // why the reader ended
+	next    uint64                       // ID of the most recent request
+	pending map[uint64]chan brokerAnswer // calls that await a response, by request ID; each channel has capacity 1
+	err     error                        // the error that ended readLoop
 }
 
+// brokerResult is a response together with the descriptors that were attached to it.
 type brokerAnswer struct {
 	reply BrokerResponse
 	files []*os.File
 }
 
-// NewBroker starts the reader on conn, which it owns from now on.
+// NewBroker returns a client that takes ownership of conn, and starts reading responses from it.
 func NewBroker(conn *BrokerConn) *Broker {
 	b := &Broker{conn: conn, done: make(chan struct{}), pending: make(map[uint64]chan brokerAnswer)}
 	go b.read()
 	return b
 }
 
-// Close ends the broker socket and waits for the reader; calls that wait fail.
+// Close closes the broker socket and waits for the reader goroutine. Pending calls fail.
 func (b *Broker) Close() error {
 	err := b.conn.Close()
 	<-b.done
@@ -88,9 +91,8 @@ func (b *Broker) Close() error {
 	return err
 }
 
-// Dial asks for a connected socket to the host of a provider of the policy, or to
-// the server of a hosted model. A refusal is a *BrokerError. Closing the connection
-// shuts it down first, see upstreamConn.
+// Dial returns a connection to the named provider of the tenant configuration, which may be a hosted
+// model. If the supervisor refuses or fails to connect, the error is a *BrokerError.
 func (b *Broker) Dial(ctx context.Context, provider string) (net.Conn, error) {
 	a, err := b.call(ctx, BrokerRequest{Op: OpDial, Provider: provider}, 1)
 	if err != nil {
@@ -108,27 +110,27 @@ func (b *Broker) Dial(ctx context.Context, provider string) (net.Conn, error) {
 	return &upstreamConn{stream}, nil
 }
 
-// streamConn is a connection over TCP or a unix socket.
+// streamConn is a connection that supports half-close, such as a TCP or Unix stream socket.
 type streamConn interface {
 	net.Conn
 	CloseRead() error
 	CloseWrite() error
 }
 
-// upstreamConn is a connection of which the supervisor holds a duplicate, so
-// that it can revoke it. Closing this descriptor alone would tell the provider
-// nothing: a cancelled stream would run on and be charged.
+// upstreamConn is a connection whose descriptor the supervisor also holds, so that it can revoke the
+// connection. Closing only the worker's descriptor would not end the connection, and the provider
+// would keep generating and charging for a canceled stream.
 type upstreamConn struct{ streamConn }
 
-// Close ends the connection in both directions, then gives up the descriptor.
+// Close shuts the connection down in both directions and then closes the descriptor.
 func (c *upstreamConn) Close() error {
-	_ = c.CloseWrite() // ENOTCONN: the provider was first
+	_ = c.CloseWrite() // fails with ENOTCONN if the provider has already closed the connection
 	_ = c.CloseRead()
 	return c.streamConn.Close()
 }
 
-// StartPlugin asks for a plugin process of the provider's adapter. env carries
-// go-plugin's handshake variables. The pipes end when the process does.
+// StartPlugin starts a plugin process for the provider's adapter. env holds go-plugin's handshake
+// variables. The returned pipes reach EOF when the process exits.
 func (b *Broker) StartPlugin(ctx context.Context, provider string, env []string) (id uint64, stdout, stderr *os.File, err error) {
 	a, err := b.call(ctx, BrokerRequest{Op: OpPluginStart, Provider: provider, Env: env}, 2)
 	if err != nil {
@@ -137,8 +139,8 @@ func (b *Broker) StartPlugin(ctx context.Context, provider string, env []string)
 	return a.reply.Plugin, a.files[0], a.files[1], nil
 }
 
-// ConnectPlugin asks for a connection to a unix socket in the plugin's own
-// directory; path is the socket's name in it.
+// ConnectPlugin connects to a Unix socket of the plugin with the given ID. path is relative to the
+// plugin's socket directory.
 func (b *Broker) ConnectPlugin(ctx context.Context, id uint64, path string) (net.Conn, error) {
 	a, err := b.call(ctx, BrokerRequest{Op: OpPluginConnect, Plugin: id, Path: path}, 1)
 	if err != nil {
@@ -147,13 +149,13 @@ func (b *Broker) ConnectPlugin(ctx context.Context, id uint64, path string) (net
 	return fileConn(OpPluginConnect, a.files[0])
 }
 
-// KillPlugin ends a plugin process. Killing one that has ended is no error.
+// KillPlugin terminates a plugin process. It is not an error if the process has already exited.
 func (b *Broker) KillPlugin(ctx context.Context, id uint64) error {
 	_, err := b.call(ctx, BrokerRequest{Op: OpPluginKill, Plugin: id}, 0)
 	return err
 }
 
-// call sends q and waits for its answer with exactly want descriptors.
+// call sends req and waits for a successful response that carries exactly wantFiles descriptors.
 func (b *Broker) call(ctx context.Context, q BrokerRequest, want int) (brokerAnswer, error) {
 	answer, err := b.register(&q)
 	if err != nil {
@@ -172,6 +174,7 @@ func (b *Broker) call(ctx context.Context, q BrokerRequest, want int) (brokerAns
 	}
 }
 
+// register assigns an ID to req and returns the channel that will receive its response.
 func (b *Broker) register(q *BrokerRequest) (chan brokerAnswer, error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -185,7 +188,7 @@ func (b *Broker) register(q *BrokerRequest) (chan brokerAnswer, error) {
 	return answer, nil
 }
 
-// forget gives up on an answer, or closes what it brought when it came anyway.
+// abandon stops waiting for a response. If the response has already arrived, it closes its files.
 func (b *Broker) forget(id uint64, answer chan brokerAnswer) {
 	b.mu.Lock()
 	delete(b.pending, id)
@@ -197,6 +200,7 @@ func (b *Broker) forget(id uint64, answer chan brokerAnswer) {
 	}
 }
 
+// readLoop delivers responses to their callers until the socket fails or is closed.
 func (b *Broker) read() {
 	defer close(b.done)
 	for {
@@ -209,8 +213,8 @@ func (b *Broker) read() {
 	}
 }
 
-// deliver holds the lock while it hands over, so that forget sees the answer
-// either in the map or in the channel and never in between.
+// deliver passes a response to the call that is waiting for it. It sends while holding the lock, so
+// that abandon finds either the map entry or the response in the channel.
 func (b *Broker) deliver(a brokerAnswer) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -223,17 +227,20 @@ func (b *Broker) deliver(a brokerAnswer) {
 	answer <- a
 }
 
+// failPending closes the socket and makes all pending and future calls fail with err.
 func (b *Broker) fail(err error) {
 	b.conn.Close()
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	b.err = fmt.Errorf("broker is gone: %w", err)
+	b.err = fmt.Errorf("broker connection is closed: %w", err)
 	for id, answer := range b.pending {
 		delete(b.pending, id)
 		close(answer)
 	}
 }
 
+// checkResult converts a failed or malformed response to an error and closes its files. ok is false
+// if the socket was closed before a response arrived.
 func checkAnswer(op string, a brokerAnswer, ok bool, want int) (brokerAnswer, error) {
 	if !ok {
 		return brokerAnswer{}, fmt.Errorf("broker %s: %w", op, net.ErrClosed)
@@ -249,14 +256,13 @@ func checkAnswer(op string, a brokerAnswer, ok bool, want int) (brokerAnswer, er
 	return a, nil
 }
 
-// fileConn turns a connected socket into a net.Conn without socket or connect:
-// net.FileConn needs fcntl, getsockopt, setsockopt, getsockname, getpeername
-// and epoll_ctl only.
+// fileConn converts a connected socket to a net.Conn and closes f. It works in the sandbox, because
+// net.FileConn calls neither socket nor connect.
 func fileConn(op string, f *os.File) (net.Conn, error) {
 	defer f.Close()
 	conn, err := net.FileConn(f)
 	if err != nil {
-		return nil, fmt.Errorf("broker %s: take over descriptor: %w", op, err)
+		return nil, fmt.Errorf("broker %s: convert descriptor to a connection: %w", op, err)
 	}
 	return conn, nil
 }

@@ -10,23 +10,21 @@ import (
 	"syscall"
 )
 
-// maxFiles is the most descriptors that ride on one answer: a plugin's stdout
-// and stderr.
+// maxFiles is the maximum number of descriptors in a response: a plugin's stdout and stderr.
 const maxFiles = 2
 
-// BrokerConn is one end of the broker socket: JSON packets, descriptors on the
-// answers. Each method may be called from several goroutines but for the two
-// Read methods, of which one call at a time may run.
+// BrokerConn is one end of a broker socket. It exchanges JSON packets, and responses can carry
+// descriptors. Its methods are safe for concurrent use, except that only one read may run at a time.
 //
-// A descriptor that comes with a request is never received: the kernel drops
-// it and the packet is an error. So a worker cannot hand anything upwards.
+// Requests cannot carry descriptors: the kernel discards them and ReadRequest fails. A worker
+// therefore cannot pass a descriptor to the supervisor.
 type BrokerConn struct{ conn *net.UnixConn }
 
-// NewBrokerConn takes over a seqpacket socket.
+// NewBrokerConn takes ownership of the seqpacket socket conn.
 func NewBrokerConn(conn *net.UnixConn) *BrokerConn { return &BrokerConn{conn: conn} }
 
-// FileBrokerConn makes a BrokerConn of a seqpacket socket's descriptor and
-// closes file. It needs no system call that makes or connects sockets.
+// FileBrokerConn creates a BrokerConn from the descriptor of a seqpacket socket and closes file. It
+// works in the sandbox, because it neither creates nor connects a socket.
 func FileBrokerConn(file *os.File) (*BrokerConn, error) {
 	defer file.Close()
 	conn, err := net.FileConn(file)
@@ -41,16 +39,15 @@ func FileBrokerConn(file *os.File) (*BrokerConn, error) {
 	return NewBrokerConn(unix), nil
 }
 
-// Close closes this end; a read that waits fails.
+// Close closes the socket. A blocked read returns an error.
 func (b *BrokerConn) Close() error { return b.conn.Close() }
 
-// SendRequest sends a request; the worker's side.
+// SendRequest sends a request to the server side.
 func (b *BrokerConn) SendRequest(q BrokerRequest) error {
 	return b.send(q, nil)
 }
 
-// ReadRequest reads a request; the supervisor's side. ErrFrame means that the
-// peer does not keep to the protocol.
+// ReadRequest reads the next request. It returns ErrFrame if the peer violates the protocol.
 func (b *BrokerConn) ReadRequest() (BrokerRequest, error) {
 	raw, _, err := b.receive(nil)
 	if err != nil {
@@ -59,17 +56,17 @@ func (b *BrokerConn) ReadRequest() (BrokerRequest, error) {
 	return Decode[BrokerRequest](raw)
 }
 
-// SendResponse answers a request. The files are duplicated into the packet and
-// remain the caller's to close.
+// SendResponse sends a response with duplicates of files attached. The caller must still close files.
 func (b *BrokerConn) SendResponse(r BrokerResponse, files ...*os.File) error {
 	if len(files) > maxFiles {
-		return fmt.Errorf("send broker reply: internal error: %d descriptors", len(files))
+		return fmt.Errorf("send broker response: internal error: %d descriptors", len(files))
 	}
 	return b.sendFiles(r, files, nil)
 }
 
-// sendFiles collects the descriptors one in another's Control: File.Fd would
-// put the shared description into blocking mode, under the receiver's feet.
+// sendFiles sends a response with the descriptors fds and those of files. It recurses through
+// RawConn.Control for each file, because File.Fd would switch the open file description, which the
+// receiver shares, to blocking mode.
 func (b *BrokerConn) sendFiles(r BrokerResponse, files []*os.File, fds []int) error {
 	if len(files) == 0 {
 		var oob []byte
@@ -80,17 +77,18 @@ func (b *BrokerConn) sendFiles(r BrokerResponse, files []*os.File, fds []int) er
 	}
 	raw, err := files[0].SyscallConn()
 	if err != nil {
-		return fmt.Errorf("send broker reply: %w", err)
+		return fmt.Errorf("send broker response: %w", err)
 	}
 	var sendErr error
-	if err := raw.Control(func(fd uintptr) { sendErr = b.sendFiles(r, files[1:], append(fds, int(fd))) }); err != nil {
-		return fmt.Errorf("send broker reply: %w", err)
+	err = raw.Control(func(fd uintptr) { sendErr = b.sendFiles(r, files[1:], append(fds, int(fd))) })
+	if err != nil {
+		return fmt.Errorf("send broker response: %w", err)
 	}
 	return sendErr
 }
 
-// ReadResponse reads an answer and its descriptors, which are the caller's to
-// close. They are in non-blocking mode and not inherited by children.
+// ReadResponse reads the next response and its descriptors, which the caller must close. The
+// descriptors are non-blocking and close-on-exec.
 func (b *BrokerConn) ReadResponse() (BrokerResponse, []*os.File, error) {
 	raw, oob, err := b.receive(make([]byte, syscall.CmsgSpace(4*maxFiles)))
 	if err != nil {
@@ -122,6 +120,8 @@ func (b *BrokerConn) send(v any, oob []byte) error {
 	return nil
 }
 
+// receive reads one packet. oob is the buffer for control messages; if it is nil, a packet with
+// descriptors is an error.
 func (b *BrokerConn) receive(oob []byte) (packet, rights []byte, err error) {
 	packet = make([]byte, MaxPacket)
 	n, oobn, flags, _, err := b.conn.ReadMsgUnix(packet, oob)
@@ -136,6 +136,7 @@ func (b *BrokerConn) receive(oob []byte) (packet, rights []byte, err error) {
 	return packet[:n], oob[:oobn], nil
 }
 
+// parseFiles returns the descriptors in the socket control messages oob.
 func parseFiles(oob []byte) ([]*os.File, error) {
 	if len(oob) == 0 {
 		return nil, nil
@@ -148,7 +149,7 @@ func parseFiles(oob []byte) ([]*os.File, error) {
 	for i := range messages {
 		fds, err := syscall.ParseUnixRights(&messages[i])
 		if err != nil {
-			continue // credentials or the like: no descriptor in it
+			continue // a control message without descriptors, such as credentials
 		}
 		for _, fd := range fds {
 			// Without O_NONBLOCK the runtime would give each blocked read a

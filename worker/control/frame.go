@@ -11,53 +11,52 @@ import (
 	"time"
 )
 
-// The bounds of a frame's payload in bytes. A policy carries every key of a
-// tenant, so the way down is wide; the way up comes from a process that may be
-// in an attacker's hands, so it is narrow.
+// Maximum payload sizes of a frame, in bytes. The limit towards the worker is large, because a
+// TenantConfig lists every API key. The limit towards the supervisor is small, because the worker may
+// be compromised.
 const (
 	MaxToWorker   = 16 << 20
 	MaxFromWorker = 1 << 20
 )
 
-// frameHead is a big endian uint32, the length of the payload, and the type.
+// frameHeaderSize is the size of a frame header: a big-endian uint32 payload length, then the Type.
 const frameHead = 5
 
-// ErrFrame says that the peer broke the framing: a length over the bound, a
-// type that is none, raw bytes that are not the JSON expected. The stream
-// cannot be resynchronised after it; close it.
+// ErrFrame reports a protocol violation: an oversized payload, an invalid type or unexpected JSON.
+// The stream cannot be resynchronized afterwards and must be closed.
 var ErrFrame = errors.New("malformed frame")
 
-// Conn frames messages over a stream socket. Send may be called from several
-// goroutines; Receive from one at a time, at the same time as Send.
+// Conn exchanges length-prefixed messages over a stream socket. Send is safe for concurrent use.
+// Only one Receive may run at a time, but it may run concurrently with Send.
 type Conn struct {
-	// MaxReceive bounds the payload of a received frame in bytes. NewConn sets
-	// MaxToWorker; the supervisor's side sets MaxFromWorker before it receives.
+	// MaxReceive is the maximum payload size of a received frame, in bytes. NewConn sets it to
+	// MaxToWorker. The supervisor lowers it to MaxFromWorker before the first Receive.
 	MaxReceive int
-	// SendTimeout bounds one Send where the stream has deadlines; 0 = none. A
-	// peer that does not read must not hold the sender for ever.
+	// SendTimeout limits each Send if the stream supports deadlines, so that a peer that stops
+	// reading cannot block the sender forever. Zero means no limit.
 	SendTimeout time.Duration
 
 	rw io.ReadWriteCloser
 
-	sendMu  sync.Mutex // held for one whole frame
-	sendErr error      // set by the first failed write: a part of a frame may be out
+	sendMu  sync.Mutex // held while a frame is written
+	sendErr error      // first write error, after which the stream may end in a partial frame
 }
 
-// NewConn frames messages over rw, which it owns from now on.
+// NewConn returns a Conn that takes ownership of rw.
 func NewConn(rw io.ReadWriteCloser) *Conn { return &Conn{MaxReceive: MaxToWorker, rw: rw} }
 
-// Close closes the stream; a Receive or Send that waits fails.
+// Close closes the stream. A blocked Receive or Send returns an error.
 func (c *Conn) Close() error { return c.rw.Close() }
 
-// Send writes one message: v as JSON, or for TypeReceipts the bytes of v, which
-// must be a []byte. After an error that concerned the stream every later Send
-// fails too.
+// Send writes v as a JSON message of type t. For TypeReceipts, v must be a []byte and is sent as is.
+// After a write error, all later calls fail too.
 func (c *Conn) Send(t Type, v any) error {
 	frame, err := encodeFrame(t, v)
 	if err != nil {
 		return err
 	}
 	defer clear(frame) // it may hold a data key or a credential
+
 	c.sendMu.Lock()
 	defer c.sendMu.Unlock()
 	if c.sendErr != nil {
@@ -74,27 +73,29 @@ func (c *Conn) Send(t Type, v any) error {
 	return c.sendErr
 }
 
-// Receive reads one message. The payload is the caller's. A stream that ends
-// between two frames gives io.EOF, one that ends inside gives
-// io.ErrUnexpectedEOF, a frame beyond MaxReceive ErrFrame.
+// Receive reads one message and returns its type and a newly allocated payload. It returns io.EOF if
+// the stream ends between frames, io.ErrUnexpectedEOF if it ends within a frame, and ErrFrame if the
+// payload exceeds MaxReceive.
 func (c *Conn) Receive() (Type, []byte, error) {
 	var head [frameHead]byte
 	if _, err := io.ReadFull(c.rw, head[:]); err != nil {
-		if err == io.EOF {
+		if errors.Is(err, io.EOF) {
 			return 0, nil, io.EOF
 		}
 		return 0, nil, fmt.Errorf("receive frame: %w", err)
 	}
-	n, t := binary.BigEndian.Uint32(head[:4]), Type(head[4])
+	n := binary.BigEndian.Uint32(head[:4])
+	t := Type(head[4])
 	if t == 0 {
 		return 0, nil, fmt.Errorf("receive frame: %w: type 0", ErrFrame)
 	}
 	if uint64(n) > uint64(c.MaxReceive) {
 		return 0, nil, fmt.Errorf("receive frame type %d: %w: %d bytes, at most %d", t, ErrFrame, n, c.MaxReceive)
 	}
+
 	payload := make([]byte, n)
 	if _, err := io.ReadFull(c.rw, payload); err != nil {
-		if err == io.EOF {
+		if errors.Is(err, io.EOF) {
 			err = io.ErrUnexpectedEOF
 		}
 		return 0, nil, fmt.Errorf("receive frame type %d: %w", t, err)
@@ -102,8 +103,8 @@ func (c *Conn) Receive() (Type, []byte, error) {
 	return t, payload, nil
 }
 
-// Decode reads a payload as exactly one JSON value of type T: unknown fields
-// and trailing data are ErrFrame.
+// Decode parses a payload as exactly one JSON value of type T. It returns ErrFrame for unknown fields
+// and for trailing data.
 func Decode[T any](raw []byte) (T, error) {
 	var v, zero T
 	d := json.NewDecoder(bytes.NewReader(raw))
@@ -111,7 +112,7 @@ func Decode[T any](raw []byte) (T, error) {
 	if err := d.Decode(&v); err != nil {
 		return zero, fmt.Errorf("decode %T: %w: %w", v, ErrFrame, err)
 	}
-	if _, err := d.Token(); err != io.EOF {
+	if _, err := d.Token(); !errors.Is(err, io.EOF) {
 		return zero, fmt.Errorf("decode %T: %w: trailing data", v, ErrFrame)
 	}
 	return v, nil
@@ -130,7 +131,7 @@ func encodeFrame(t Type, v any) ([]byte, error) {
 	frame[4] = byte(t)
 	frame = append(frame, payload...)
 	if t != TypeReceipts {
-		clear(payload)
+		clear(payload) // the JSON may hold secrets; a receipts payload belongs to the caller
 	}
 	return frame, nil
 }

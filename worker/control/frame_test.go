@@ -15,7 +15,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// socketPair makes a real socketpair of the kind that workers get.
+// socketPair returns both ends of a Unix socket pair of the given socket type.
 func socketPair(t *testing.T, kind int) (a, b *os.File) {
 	t.Helper()
 	fds, err := unix.Socketpair(unix.AF_UNIX, kind|unix.SOCK_CLOEXEC|unix.SOCK_NONBLOCK, 0)
@@ -130,7 +130,7 @@ func TestConnSendTimeout(t *testing.T) {
 		t.Fatalf("got %v, want a deadline", err)
 	}
 	if err := down.Send(TypeDrain, Drain{}); err == nil {
-		t.Fatal("a stream that may hold half a frame was used again")
+		t.Fatal("Send succeeded on a stream that may end in a partial frame")
 	}
 }
 
@@ -175,7 +175,7 @@ func FuzzReceive(f *testing.F) {
 				t.Fatalf("let through type %d with %d bytes", kind, len(raw))
 			}
 			if left -= frameHead + len(raw); left < 0 {
-				t.Fatal("gave more than it got")
+				t.Fatal("returned more bytes than the stream has")
 			}
 			Decode[Hello](raw)
 			Decode[TenantConfig](raw)

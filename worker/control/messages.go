@@ -7,7 +7,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead"
 )
 
-// The descriptors of a worker.
+// File descriptors that a worker inherits. The package comment describes them.
 const (
 	FDControl  = 3
 	FDRequests = 4
@@ -17,18 +17,22 @@ const (
 	FDLease    = 8
 )
 
-// Type is the first byte of a frame.
+// Type identifies the message in a frame. The zero value is invalid.
 type Type byte
 
-// The message types. 0 is invalid on purpose.
+// Messages from the supervisor to the worker.
 const (
-	TypeStart               Type = 1
-	TypeServe               Type = 2
-	TypeTenantConfig        Type = 3
-	TypeAck                 Type = 4
-	TypeDrain               Type = 5
-	TypeSliceUsage          Type = 6
-	TypeRootCAs             Type = 7
+	TypeStart        Type = 1
+	TypeServe        Type = 2
+	TypeTenantConfig Type = 3
+	TypeAck          Type = 4
+	TypeDrain        Type = 5
+	TypeSliceUsage   Type = 6
+	TypeRootCAs      Type = 7
+)
+
+// Messages from the worker to the supervisor.
+const (
 	TypeHello               Type = 16
 	TypeReady               Type = 17
 	TypeTenantConfigApplied Type = 18
@@ -41,118 +45,132 @@ const (
 	TypeReport              Type = 25
 )
 
-// Start is the first message: everything the worker needs before it locks
-// itself down. It is sent once.
+// Start is the supervisor's first message. It holds everything that the worker needs before it
+// enters its sandbox.
 type Start struct {
 	Tenant       bulkhead.TenantID `json:"tenant"`
 	Node         string            `json:"node"`
-	DataKey      []byte            `json:"data_key"` // 32 bytes; the worker keeps it in memory only
-	RootDir      string            `json:"root_dir"` // see Sandbox
-	Sandbox      Sandbox           `json:"sandbox"`  // layers to apply
-	TenantConfig TenantConfig      `json:"policy"`
-	CABundle     []byte            `json:"ca_bundle"` // PEM roots for upstream TLS; empty when no provider uses https
+	DataKey      []byte            `json:"data_key"` // the tenant's 32-byte key; the worker never writes it to disk
+	RootDir      string            `json:"root_dir"` // empty directory that becomes the root of the sandbox
+	Sandbox      Sandbox           `json:"sandbox"`
+	TenantConfig TenantConfig      `json:"tenant_config"`
+	CABundle     []byte            `json:"ca_bundle"` // PEM root certificates for upstream TLS; empty if no provider uses HTTPS
 	Tuning       Tuning            `json:"tuning"`
 }
 
-// RootCAs replaces Start.CABundle in a worker that serves.
+// RootCAs replaces Start.CABundle in a running worker.
 type RootCAs struct {
 	CABundle []byte `json:"ca_bundle"`
 }
 
-// Tuning is what the node's configuration says about every worker.
+// Tuning holds the settings of the node configuration that apply to every worker. A zero field
+// selects the default given in its comment.
 type Tuning struct {
-	SegmentBytes    int64         `json:"segment_bytes"`     // journal segment size; 0 = 4 MiB
-	MaxJournalBytes int64         `json:"max_journal_bytes"` // the tenant's disk quota for its journal; 0 = 1 GiB
-	MinFreeBytes    int64         `json:"min_free_bytes"`    // refuse new requests below this much free disk; 0 = 256 MiB
-	MemoryBytes     int64         `json:"memory_bytes"`      // what the worker may take; 0 = 192 MiB
-	MaxBodyBytes    int64         `json:"max_body_bytes"`    // 0 = 32 MiB
-	QueueLen        int           `json:"queue_len"`         // waiting requests; 0 = 1024
-	QueueTimeout    time.Duration `json:"queue_timeout"`     // longest wait; 0 = 30 s
-	KeepAlive       time.Duration `json:"keep_alive"`        // SSE comment interval; 0 = 15 s
-	ReceiptInterval time.Duration `json:"receipt_interval"`  // longest age of an unsent receipt; 0 = 1 s
-	LogLevel        string        `json:"log_level"`
-	ReportMetrics   bool          `json:"report,omitempty"` // send Reports
+	SegmentBytes    int64         `json:"segment_bytes"`     // size of a journal segment; default 4 MiB
+	MaxJournalBytes int64         `json:"max_journal_bytes"` // disk quota of the tenant's journal; default 1 GiB
+	MinFreeBytes    int64         `json:"min_free_bytes"`    // free disk space below which requests are refused; default 256 MiB
+	MemoryBytes     int64         `json:"memory_bytes"`      // memory limit of the worker; default 192 MiB
+	MaxBodyBytes    int64         `json:"max_body_bytes"`    // maximum size of a request body; default 32 MiB
+	QueueLen        int           `json:"queue_len"`         // maximum number of waiting requests; default 1024
+	QueueTimeout    time.Duration `json:"queue_timeout"`     // maximum wait in the queue; default 30 s
+	KeepAlive       time.Duration `json:"keep_alive"`        // interval of SSE comments on an idle stream; default 15 s
+	ReceiptInterval time.Duration `json:"receipt_interval"`  // maximum delay before a receipt is sent; default 1 s
+	LogLevel        string        `json:"log_level"`         // zap level name; default "info"
+	ReportMetrics   bool          `json:"report,omitempty"`  // whether the worker sends Report messages
 }
 
-// Sandbox says which layers the worker applies to itself after Start, and which
-// of them must hold.
+// Sandbox selects the isolation layers that a process applies to itself, and which of them are
+// mandatory.
 type Sandbox struct {
-	Namespaces bool     `json:"namespaces"` // born in own namespaces: pivot into the empty root, drop capabilities
+	// Namespaces is set if the process was started in its own namespaces. It then pivots into an
+	// empty root directory.
+	Namespaces bool     `json:"namespaces"`
 	Landlock   bool     `json:"landlock"`
 	Seccomp    bool     `json:"seccomp"`
-	Require    []string `json:"require"`  // layer names (see Layer) without which the worker refuses to start
-	DataDir    string   `json:"data_dir"` // path of the tenant's data before the pivot; afterwards it is /data
+	Require    []string `json:"require"`  // names of the layers without which the process refuses to start
+	DataDir    string   `json:"data_dir"` // the tenant's data directory, which is mounted at /data after the pivot
 
-	MemoryBytes int64 `json:"memory_bytes,omitempty"` // RLIMIT_DATA; 0 = 1 GiB
-	FileBytes   int64 `json:"file_bytes,omitempty"`   // RLIMIT_FSIZE; 0 = 256 MiB
+	MemoryBytes int64 `json:"memory_bytes,omitempty"` // RLIMIT_DATA; default 1 GiB
+	FileBytes   int64 `json:"file_bytes,omitempty"`   // RLIMIT_FSIZE; default 256 MiB
+	OpenFiles   int64 `json:"open_files,omitempty"`   // RLIMIT_NOFILE; default 4096
 }
 
-// Layer is one layer of the sandbox and whether it holds.
+// Layer reports whether one isolation mechanism of the sandbox is active.
 type Layer struct {
-	Name   string `json:"name"` // uid, userns, mount, pid, net, ipc, uts, capabilities, no_new_privs, landlock, seccomp, rlimits, cgroup
+	// Name is uid, userns, mount, pid, net, ipc, uts, capabilities, no_new_privs, landlock, seccomp,
+	// rlimits or cgroup.
+	Name   string `json:"name"`
 	On     bool   `json:"on"`
-	Detail string `json:"detail,omitempty"` // e.g. "ABI 6", or why it is off
+	Detail string `json:"detail,omitempty"` // extra information such as "ABI 6", or the reason why the layer is off
 }
 
-// IsNamespace reports whether the layer of this name is a namespace; a host gives
-// all of them or none.
+// IsNamespace reports whether the named layer is a Linux namespace. A host provides either all
+// namespaces or none.
 func IsNamespace(layer string) bool {
 	return slices.Contains([]string{"userns", "mount", "pid", "net", "ipc", "uts"}, layer)
 }
 
-// Hello says that the worker is locked down. It has read nothing of the tenant:
-// until Serve another node may own the journal.
+// Hello reports that the worker has entered its sandbox. The worker has not read any tenant data
+// yet, because another node may own the journal until Serve arrives.
 type Hello struct {
-	PublicKey []byte  `json:"public_key"` // Ed25519, new in every process
+	PublicKey []byte  `json:"public_key"` // Ed25519 key that verifies this process's receipt batches
 	Layers    []Layer `json:"layers"`
 }
 
-// Serve carries the epoch that Raft has committed for this process, and how far
-// the ledger has already applied the tenant's receipts.
+// Serve tells the worker to open its journal and start serving. It carries the epoch that Raft has
+// committed for this process, and the ledger's position in the tenant's journal.
 type Serve struct {
-	Epoch          bulkhead.Epoch `json:"epoch"`
-	AppliedSeq     uint64         `json:"applied_seq"` // journal records up to here are booked; the worker resends the rest
-	Frontier       []byte         `json:"frontier"`    // receipt.Frontier of the tenant's receipt tree at AppliedSeq
-	ExclusiveSince int64          `json:"since"`       // Unix ms; no other node has served the tenant since then; 0 = none ever has
-	Replicated     bool           `json:"replicated"`  // other copies of the journal are kept: FDReplica carries it, and what must survive the node waits for them
+	Epoch bulkhead.Epoch `json:"epoch"`
+	// AppliedSeq is the last journal record that the ledger has committed. The worker resends all
+	// later receipts.
+	AppliedSeq uint64 `json:"applied_seq"`
+	// Frontier is the encoded receipt.Frontier of the tenant's receipt tree at AppliedSeq.
+	Frontier []byte `json:"frontier"`
+	// ExclusiveSince is the time, in Unix milliseconds, since which no other node has served the
+	// tenant. It is 0 if no other node ever has.
+	ExclusiveSince int64 `json:"exclusive_since"`
+	// Replicated is set if the journal has replicas. The worker then sends its writes to FDReplica
+	// and waits for a quorum before it relies on a record surviving the loss of this node.
+	Replicated bool `json:"replicated"`
 }
 
-// Ready says that the worker accepts requests.
+// Ready reports that the worker accepts requests.
 type Ready struct {
 	Epoch bulkhead.Epoch `json:"epoch"`
 }
 
-// TenantConfigApplied acknowledges a TenantConfig.
+// TenantConfigApplied acknowledges the TenantConfig with revision Rev.
 type TenantConfigApplied struct {
 	Rev uint64 `json:"rev"`
 }
 
-// Ack tells the worker that receipts up to Seq are in the ledger.
+// Ack tells the worker that the ledger has committed all receipts up to journal record Seq.
 type Ack struct {
 	Seq uint64 `json:"seq"`
 }
 
-// Drain asks the worker to refuse new requests, finish the running ones until
-// the deadline, close its stores and exit.
+// Drain tells the worker to refuse new requests, give running requests up to Timeout to finish,
+// close its stores and exit.
 type Drain struct {
 	Timeout time.Duration `json:"timeout"`
 }
 
-// Drained is the worker's last message.
+// Drained is the worker's last message after Drain.
 type Drained struct {
-	HeadSeq uint64 `json:"head_seq"`
+	HeadSeq uint64 `json:"head_seq"` // last durable record of the journal
 }
 
-// Fatal says why the worker cannot serve; it exits after sending it.
+// Fatal reports why the worker cannot serve. The worker exits after sending it.
 type Fatal struct {
-	Reason string `json:"reason"` // e.g. "log_damaged", "low_disk", "missing_layer"
+	Reason string `json:"reason"` // a code such as "log_damaged", "low_disk" or "missing_layer"
 	Detail string `json:"detail"`
 }
 
-// ArchiveDue says that the journal fills with booked receipts. It drops them once they are in the
-// archive, so the supervisor fetches them from the query socket.
+// ArchiveDue asks the supervisor to fetch committed receipts from the query socket and archive
+// them. The journal can delete receipts only after they have been archived.
 type ArchiveDue struct{}
 
-// HeaderBundle is the header of such a file: the journal's record of the last receipt, the Unix
-// milliseconds when that was settled, and the root of the receipts' tree in hex.
+// HeaderBundle is the response header that describes a bundle of receipts for the archive. Its
+// value has three fields: the journal record of the last receipt, that receipt's settlement time in
+// Unix milliseconds, and the root hash of the bundle's receipts in hex.
 const HeaderBundle = "X-Bundle"

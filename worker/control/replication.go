@@ -7,34 +7,33 @@ import (
 	"io"
 )
 
-// The replication socket of a worker (stream socketpair, FDReplica) carries what
-// its journal writes, in the order of writing, and how much of it the other
-// copies have. Frames, integers big endian:
+// The replication socket (FDReplica) carries the journal's writes to the supervisor, in order, and
+// acknowledgments of the replicas back to the worker. Integers are big-endian.
 //
 //	worker -> supervisor   | length (4) | segment (8) | offset (8) | data |
 //	supervisor -> worker   | seq (8) |
 //
-// data is whole sectors of one segment file as they were written there: one
-// group; at offset 0 the file's header sector and the first group.
+// data consists of whole sectors of one segment file and holds one group of records. At offset 0, the
+// segment's header sector precedes the group.
 const (
-	pieceHead = 16
-	// MaxChunkSize bounds the data of a piece in bytes: the longest group with a
-	// header before it.
+	pieceHead = 16 // size of the segment and offset fields
+	// MaxChunkSize is the maximum size of JournalChunk.Data in bytes. The largest group fits together
+	// with a segment header.
 	MaxChunkSize = 512 << 10
 )
 
-// JournalChunk is one write of a journal.
+// JournalChunk is a single write to a segment file of the journal.
 type JournalChunk struct {
-	Segment uint64 // first record of the segment file
-	Offset  int64  // in that file
+	Segment uint64 // sequence number of the segment's first record, which identifies the file
+	Offset  int64  // offset of Data in the file
 	Data    []byte
 }
 
-// ErrInvalidChunk says that a piece has no possible length.
-var ErrInvalidChunk = errors.New("piece of a journal has an impossible length")
+// ErrInvalidChunk is returned for a JournalChunk whose length or offset is out of range.
+var ErrInvalidChunk = errors.New("journal chunk has an invalid length or offset")
 
-// WriteChunk writes a piece with one call of w.Write. buf is memory to work in;
-// it is returned, maybe grown.
+// WriteChunk writes chunk with a single call of w.Write. It uses buf as scratch space and returns it,
+// possibly grown, for the next call.
 func WriteChunk(w io.Writer, p JournalChunk, buf []byte) ([]byte, error) {
 	if len(p.Data) == 0 || len(p.Data) > MaxChunkSize {
 		return buf, fmt.Errorf("%w: %d bytes", ErrInvalidChunk, len(p.Data))
@@ -44,13 +43,13 @@ func WriteChunk(w io.Writer, p JournalChunk, buf []byte) ([]byte, error) {
 	buf = binary.BigEndian.AppendUint64(buf, uint64(p.Offset))
 	buf = append(buf, p.Data...)
 	if _, err := w.Write(buf); err != nil {
-		return buf, fmt.Errorf("write piece: %w", err)
+		return buf, fmt.Errorf("write journal chunk: %w", err)
 	}
 	return buf, nil
 }
 
-// ReadChunk reads a piece; its data is in buf, which is returned, maybe grown,
-// for the next call. io.EOF says that there is none.
+// ReadChunk reads the next chunk into buf and returns buf, possibly grown, for the next call. It
+// returns io.EOF at the end of the stream.
 func ReadChunk(r io.Reader, buf []byte) (JournalChunk, []byte, error) {
 	var head [4 + pieceHead]byte
 	if _, err := io.ReadFull(r, head[:]); err != nil {
@@ -65,7 +64,7 @@ func ReadChunk(r io.Reader, buf []byte) (JournalChunk, []byte, error) {
 	}
 	buf = buf[:n]
 	if _, err := io.ReadFull(r, buf); err != nil {
-		return JournalChunk{}, buf, fmt.Errorf("read piece: %w", err)
+		return JournalChunk{}, buf, fmt.Errorf("read journal chunk: %w", err)
 	}
 	p := JournalChunk{Segment: binary.BigEndian.Uint64(head[4:]), Offset: int64(binary.BigEndian.Uint64(head[12:])), Data: buf}
 	if p.Offset < 0 {
@@ -74,18 +73,17 @@ func ReadChunk(r io.Reader, buf []byte) (JournalChunk, []byte, error) {
 	return p, buf, nil
 }
 
-// WriteAck tells the worker that enough other copies hold every record up to
-// seq.
+// WriteAck tells the worker that a quorum of replicas holds every record up to seq.
 func WriteAck(w io.Writer, seq uint64) error {
 	var b [8]byte
 	binary.BigEndian.PutUint64(b[:], seq)
 	if _, err := w.Write(b[:]); err != nil {
-		return fmt.Errorf("write acknowledgement: %w", err)
+		return fmt.Errorf("write acknowledgment: %w", err)
 	}
 	return nil
 }
 
-// ReadAck reads what WriteAck wrote.
+// ReadAck reads an acknowledgment written by WriteAck.
 func ReadAck(r io.Reader) (seq uint64, err error) {
 	var b [8]byte
 	if _, err := io.ReadFull(r, b[:]); err != nil {

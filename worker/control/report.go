@@ -7,27 +7,44 @@ import (
 	"strings"
 )
 
-// HeaderTrace carries the TraceContext of the gateway's span to the worker. Without it the worker traces nothing.
+// HeaderTrace carries the TraceContext of the gateway's span to the worker. The worker traces only
+// requests that have this header.
 const HeaderTrace = "X-Bulkhead-Trace"
 
-// TraceContext names a span, as the header traceparent does (W3C Trace Context, section 3.2).
+// TraceContext identifies a span, like the traceparent header of W3C Trace Context, section 3.2.
 type TraceContext struct {
-	Trace   string // 32 lower-case hex digits; "" = there is no span
+	Trace   string // trace ID as 32 lowercase hex digits; empty if there is no span
 	Span    uint64
 	Sampled bool
 }
 
-// ParseTraceContext reads a value of traceparent. It returns the zero value if s is invalid.
+// traceparentSize is the length of a version 00 traceparent: "VERSION-TRACE-SPAN-FLAGS".
+const traceparentSize = 55
+
+// ParseTraceContext parses a traceparent header value. It returns the zero value if s is invalid.
 func ParseTraceContext(s string) TraceContext {
-	if len(s) < 55 || len(s) > 55 && (s[:2] == "00" || s[55] != '-') || s[:2] == "ff" || s[2] != '-' || s[35] != '-' || s[52] != '-' ||
-		strings.Count(s[:55], "-") != 3 || strings.Trim(s[:55], "0123456789abcdef-") != "" || strings.Trim(s[3:35], "0") == "" || strings.Trim(s[36:52], "0") == "" {
+	if len(s) < traceparentSize {
 		return TraceContext{}
 	}
-	span, _ := strconv.ParseUint(s[36:52], 16, 64)
-	return TraceContext{Trace: s[3:35], Span: span, Sampled: strings.Contains("13579bdf", s[54:55])}
+	version := s[:2]
+	trace := s[3:35]
+	spanHex := s[36:52]
+
+	// Only versions after 00 may have further fields, and version ff is forbidden.
+	validEnd := len(s) == traceparentSize || (version != "00" && s[traceparentSize] == '-')
+	validDashes := s[2] == '-' && s[35] == '-' && s[52] == '-' && strings.Count(s[:traceparentSize], "-") == 3
+	validDigits := strings.Trim(s[:traceparentSize], "0123456789abcdef-") == ""
+	hasZeroID := strings.Trim(trace, "0") == "" || strings.Trim(spanHex, "0") == ""
+	if version == "ff" || !validEnd || !validDashes || !validDigits || hasZeroID {
+		return TraceContext{}
+	}
+
+	span, _ := strconv.ParseUint(spanHex, 16, 64)     // the digits were checked above
+	sampled := strings.Contains("13579bdf", s[54:55]) // lowest bit of the flags
+	return TraceContext{Trace: trace, Span: span, Sampled: sampled}
 }
 
-// String returns c as a value of traceparent.
+// String formats c as a traceparent header value.
 func (c TraceContext) String() string {
 	if c.Sampled {
 		return fmt.Sprintf("00-%s-%016x-01", c.Trace, c.Span)
@@ -35,42 +52,46 @@ func (c TraceContext) String() string {
 	return fmt.Sprintf("00-%s-%016x-00", c.Trace, c.Span)
 }
 
-// Span is a step of a request.
+// Span is a timed step in the handling of a request.
 type Span struct {
 	Name       string
-	ID, Parent uint64         // Parent 0 = none
-	Start, End int64          // Unix nanoseconds
-	Attributes map[string]any `json:",omitempty"` // by the names of OpenTelemetry's conventions; strings and numbers, of which zero values say nothing
+	ID, Parent uint64 // Parent is 0 for a root span
+	Start, End int64  // Unix nanoseconds
+	// Attributes use OpenTelemetry's names. Values are strings or numbers, and zero values are ignored.
+	Attributes map[string]any `json:",omitempty"`
 }
 
-// Trace is the spans of one request in one process.
+// Trace holds the spans that one process recorded for one request.
 type Trace struct {
-	ID    string // as TraceContext.Trace
+	ID    string // same format as TraceContext.Trace
 	Spans []Span
 }
 
-// The bounds of a Report in bytes.
+// Size limits of a Report, in bytes.
 const (
-	MaxReport    = 768 << 10 // of its JSON
-	MaxAttribute = 16 << 10  // of a string in Span.Attributes
+	MaxReport    = 768 << 10 // the report's JSON encoding
+	MaxAttribute = 16 << 10  // a string value in Span.Attributes
 )
 
-// Report is what a worker has measured since its last one. It is sent with a Status, if Tuning.ReportMetrics is set.
+// Report carries the traces and metric samples that a worker has collected since its last Report. It
+// is sent along with a Status if Tuning.ReportMetrics is set.
 type Report struct {
-	Traces  []json.RawMessage // each a Trace
-	Dropped uint16            // traces that did not fit
-	Samples map[string][]byte // pairs of uvarints, a Measure and its value; the key is operation, API, provider, model and type of error, separated by newlines
+	Traces  []json.RawMessage // JSON-encoded Trace values
+	Dropped uint16            // number of traces that exceeded MaxReport
+	// Samples maps a series to pairs of uvarints, each a Measure and its value. The key joins the
+	// operation, API format, provider, model and error type with newlines.
+	Samples map[string][]byte
 }
 
-// Measure is a quantity in Report.Samples. Times are microseconds.
+// Measure identifies a quantity in Report.Samples. Durations are in microseconds.
 type Measure uint64
 
-// The measures.
+// The quantities that a worker measures.
 const (
 	AttemptTime Measure = iota
 	RequestTime
 	FirstTokenTime
 	InputTokens
 	OutputTokens
-	NumMeasures // their number
+	NumMeasures // number of measures
 )

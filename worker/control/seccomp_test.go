@@ -13,8 +13,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// jailVar makes the test binary a worker that may neither make nor connect nor
-// bind a socket, and uses the broker.
+// sandboxedEnv is the environment variable that makes the test binary act as a worker that uses the
+// broker while seccomp forbids it to create, connect or bind sockets.
 const jailVar = "BULKHEAD_TEST_JAIL"
 
 func TestMain(m *testing.M) {
@@ -49,7 +49,7 @@ func jailed() error {
 	return nil
 }
 
-// forbid kills the process that makes one of the system calls.
+// killOnSyscalls installs a seccomp filter that kills the process if it makes one of the calls.
 func forbid(calls ...uint32) error {
 	filter := []unix.SockFilter{{Code: unix.BPF_LD | unix.BPF_W | unix.BPF_ABS}}
 	for i, nr := range calls {

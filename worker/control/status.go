@@ -2,52 +2,51 @@ package control
 
 import "time"
 
-// The bounds of a Status.
+// Size limits of a Status.
 const (
-	MaxStatus  = 256 << 10 // bytes of its JSON
-	MaxTargets = 128
+	MaxStatus  = 256 << 10 // maximum size of its JSON encoding in bytes
+	MaxTargets = 128       // maximum length of Status.Targets
 )
 
-// Status is what a worker measures of itself, always the whole. The worker sends it
-// when something has changed, at most once a second, and never while it is idle. It
-// serves operators only: the supervisor decides nothing by it.
+// Status is a complete snapshot of a worker's target health and limit usage. The worker sends it
+// after a change, at most once a second, and never while idle. It is only displayed to operators: the
+// supervisor bases no decision on it.
 type Status struct {
-	Targets      []TargetStatus `json:"targets"`           // at most MaxTargets, those that do not serve first
-	MostUtilized *LimitStatus   `json:"nearest,omitempty"` // of all limits in force; nil = there is none
+	Targets      []TargetStatus `json:"targets"`           // at most MaxTargets, unhealthy targets first
+	MostUtilized *LimitStatus   `json:"nearest,omitempty"` // the limit with the highest utilization; nil if no limit applies
 }
 
-// LimitStatus is a limit in force, and how much of it is used. Amounts are decimals: of
-// requests, of tokens or, if Limit begins with "cost", of money.
+// LimitStatus describes a limit and its current usage. Amounts are decimal strings. They count money
+// if Limit starts with "cost", and otherwise requests or tokens.
 type LimitStatus struct {
-	Level       string    `json:"level" doc:"who has it: tenant, project, environment, service account, key or policy"`
-	Name        string    `json:"name" doc:"of whoever has it"`
-	Limit       string    `json:"limit" doc:"what it bounds, such as cost per day"`
-	Max         string    `json:"max" doc:"decimal, as the next three"`
-	Used        string    `json:"used"`
-	Reserved    string    `json:"held" doc:"reserved by requests that are not over; what they do not use comes back"`
-	Remaining   string    `json:"left"`
-	Utilization float64   `json:"share" doc:"used and held part of the limit, 0 to 1"`
-	ResetsAt    time.Time `json:"resets_at,omitzero" doc:"when nothing will be used; none for requests in flight"`
+	Level       string    `json:"level" doc:"kind of object that has the limit: tenant, project, environment, service account, key or policy"`
+	Name        string    `json:"name" doc:"name of that object"`
+	Limit       string    `json:"limit" doc:"limited quantity, such as cost per day"`
+	Max         string    `json:"max" doc:"value of the limit, as a decimal string"`
+	Used        string    `json:"used" doc:"amount used by finished requests"`
+	Reserved    string    `json:"held" doc:"amount reserved by running requests; the unused part is released when they finish"`
+	Remaining   string    `json:"left" doc:"amount that is neither used nor reserved"`
+	Utilization float64   `json:"share" doc:"fraction of the limit that is used or reserved, from 0 to 1"`
+	ResetsAt    time.Time `json:"resets_at,omitzero" doc:"when the usage returns to zero; absent for concurrency limits"`
 }
 
-// TargetStatus is how a target, a model of a provider, has answered a worker since the
-// worker started.
+// TargetStatus is the health of a route target (a provider's model) since the worker started.
 type TargetStatus struct {
 	Provider string      `json:"provider"`
-	Model    string      `json:"model"` // the provider's name for it
+	Model    string      `json:"model"` // model name at the provider
 	State    TargetState `json:"state"`
-	Failures uint64      `json:"failures"` // attempts without an answer, or with one that says that the server failed
-	Overruns uint64      `json:"overruns"` // answers charged with more than was reserved for a limit
+	Failures uint64      `json:"failures"` // attempts that got no response or a server error
+	Overruns uint64      `json:"overruns"` // responses whose usage exceeded the amount reserved against a limit
 }
 
-// TargetState says whether requests are sent to a target.
+// TargetState is the state of a target's circuit breaker.
 type TargetState string
 
 // The states of a target.
 const (
 	TargetServing  TargetState = "serving"
-	TargetCooldown TargetState = "cooldown" // it failed: requests try it after all others
-	TargetProbing  TargetState = "probing"  // its rest is over, and one request tries it
+	TargetCooldown TargetState = "cooldown" // the target failed, so requests try it only after all other targets
+	TargetProbing  TargetState = "probing"  // the cooldown has ended, and a single request is testing the target
 )
 
 // TargetStates returns all states of a target.

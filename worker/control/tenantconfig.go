@@ -7,8 +7,8 @@ import (
 	"github.com/bulkhead-ai/bulkhead/configs/manifest"
 )
 
-// TenantConfig is all that a worker knows of the desired state: its own tenant's. It
-// is sent whole; Rev grows with every change.
+// TenantConfig is the part of the cluster's desired state that applies to one tenant. It is all that
+// a worker learns of that state. Every change is sent as a complete TenantConfig with a higher Rev.
 type TenantConfig struct {
 	Rev          uint64                      `json:"rev"`
 	Tenant       manifest.Tenant             `json:"tenant"`
@@ -18,22 +18,22 @@ type TenantConfig struct {
 	Providers    []Provider                  `json:"providers"`
 	Routes       map[string]manifest.Route   `json:"routes"` // by name; tenant routes shadow platform routes
 	Prices       Prices                      `json:"prices"`
-	Policies     []Policy                    `json:"rules,omitempty"`        // the policies above the tenant and of it, sorted
+	Policies     []Policy                    `json:"rules,omitempty"`        // the platform's and the tenant's policies, sorted
 	Instructions []Instructions              `json:"instructions,omitempty"` // sorted by project and name
-	LegalHold    bool                        `json:"legal_hold,omitempty"`   // nothing leaves the log because of its age
+	LegalHold    bool                        `json:"legal_hold,omitempty"`   // if set, log retention deletes nothing
 }
 
-// Policy is a policy that applies to the tenant: all rules must hold.
+// Policy is a platform or tenant policy that applies to the tenant. A request must satisfy all of them.
 type Policy struct {
 	Name   string            `json:"name"`
-	Tenant bulkhead.TenantID `json:"tenant,omitempty"` // whose it is; empty = the platform's
+	Tenant bulkhead.TenantID `json:"tenant,omitempty"` // owner of the policy; empty for the platform
 	Spec   manifest.Policy   `json:"spec"`
-	Until  time.Time         `json:"until,omitzero"` // end of its limits; zero = none
-	Reason string            `json:"why,omitempty"`  // a sentence: what an alert has seen that put the limits on the tenant
+	Until  time.Time         `json:"until,omitzero"` // when the policy's limits expire; zero means never
+	Reason string            `json:"why,omitempty"`  // if an alert created the policy, a sentence that describes its finding
 }
 
-// ID names the rule among all that apply to a tenant: NAME for one of the
-// platform, TENANT/NAME for one of the tenant.
+// ID returns a name that is unique among the tenant's policies: NAME for a platform policy and
+// TENANT/NAME for a tenant policy.
 func (r Policy) ID() string {
 	if r.Tenant == "" {
 		return r.Name
@@ -41,11 +41,11 @@ func (r Policy) ID() string {
 	return string(r.Tenant) + "/" + r.Name
 }
 
-// CheckProviderName returns the name of the provider of the rule's external check in TenantConfig.Providers. No
-// document can have that name, so a tenant's provider cannot stand in for one of the platform.
+// CheckProviderName returns the name, in TenantConfig.Providers, of the provider that runs the
+// policy's external check. The name is not valid in a manifest, so a tenant cannot shadow it.
 func (r Policy) CheckProviderName() string { return "check:" + r.ID() }
 
-// Instructions are those of a project.
+// Instructions is a named system prompt that the gateway adds to the requests of a project.
 type Instructions struct {
 	Project string                `json:"project"`
 	Name    string                `json:"name"`
@@ -59,59 +59,63 @@ type Account struct {
 	Spec    manifest.ServiceAccount `json:"spec"`
 }
 
-// Key is what the worker knows of an API key: everything but the key.
+// Key holds the metadata and restrictions of an API key, but not its secret.
 type Key struct {
 	ID        bulkhead.KeyID   `json:"id"`
 	Project   string           `json:"project"`
 	Env       string           `json:"env"`
 	Account   string           `json:"account"`
 	Owner     string           `json:"owner"`
-	Service   string           `json:"service,omitempty"`   // what it is for; empty = what its account is for
-	Personal  bool             `json:"personal,omitempty"`  // of a person, not of a service
-	Models    []string         `json:"models,omitempty"`    // empty = what the environment allows
-	Endpoints []string         `json:"endpoints,omitempty"` // e.g. "chat/completions"; empty = all
-	ExpiresAt time.Time        `json:"expires_at,omitzero"` // the environment's and the rules' bounds included
+	Service   string           `json:"service,omitempty"`   // service that uses the key; empty means that of the service account
+	Personal  bool             `json:"personal,omitempty"`  // the key belongs to a user, not to a service
+	Models    []string         `json:"models,omitempty"`    // allowed models; empty means all that the environment allows
+	Endpoints []string         `json:"endpoints,omitempty"` // allowed endpoints, such as "chat/completions"; empty means all
+	ExpiresAt time.Time        `json:"expires_at,omitzero"` // effective expiry, after applying the environment and policies
 	Revoked   bool             `json:"revoked,omitempty"`
-	Suspended bool             `json:"suspended,omitempty"` // refused until it is resumed
-	Limits    *manifest.Limits `json:"limits,omitempty"`    // of the key's own, beside those of its project, environment and account
+	Suspended bool             `json:"suspended,omitempty"` // requests are refused until the key is resumed
+	Limits    *manifest.Limits `json:"limits,omitempty"`    // apply in addition to the limits of the project, environment and account
 }
 
-// Provider is an upstream with its credentials in clear: this message is the
-// only place where it travels so.
+// Provider is an upstream service with its decrypted credentials. No other message carries
+// credentials in plain text.
 type Provider struct {
 	Name        string            `json:"name"`
-	Tenant      bulkhead.TenantID `json:"tenant,omitempty"` // whose it is; empty = the platform's, which tenants share
+	Tenant      bulkhead.TenantID `json:"tenant,omitempty"` // owner of the provider; empty for the platform's shared providers
 	Adapter     string            `json:"adapter"`
-	Plugin      bool              `json:"plugin,omitempty"` // run as a plugin process
+	Plugin      bool              `json:"plugin,omitempty"` // the adapter runs as a plugin process
 	Digest      string            `json:"digest,omitempty"` // SHA-256 (hex) of the plugin binary
 	BaseURL     string            `json:"base_url,omitempty"`
-	Credentials []Credential      `json:"credentials,omitempty"` // of one account: requests use them in turn
-	CA          string            `json:"ca,omitempty"`          // PEM; empty = the system's
-	ServerName  string            `json:"server_name,omitempty"` // in its certificate; empty = the host of BaseURL
-	Private     bool              `json:"private,omitempty"`     // may be at a private address, and so reach others
-	SelfHosted  bool              `json:"own,omitempty"`         // belongs to those who run the gateway
-	Timeout     time.Duration     `json:"timeout,omitempty"`
-	Hosted      bool              `json:"hosted,omitempty"`     // a model server of this node, which starts when it is dialled
-	ColdStart   time.Duration     `json:"cold_start,omitempty"` // of a hosted one: longest wait for that
-	Options     map[string]string `json:"options,omitempty"`
+	Credentials []Credential      `json:"credentials,omitempty"` // keys of a single account, used in round-robin order
+	CA          string            `json:"ca,omitempty"`          // PEM root certificates; empty means the system roots
+	// expected name in the TLS certificate; empty means the host of BaseURL
+	ServerName string `json:"server_name,omitempty"`
+	// the provider may have a private IP address, so it could reach internal services
+	Private    bool              `json:"private,omitempty"`
+	SelfHosted bool              `json:"own,omitempty"` // the organization that operates the gateway also operates the provider
+	Timeout    time.Duration     `json:"timeout,omitempty"`
+	Hosted     bool              `json:"hosted,omitempty"`     // the provider is a model server that Bulkhead starts on the first dial
+	ColdStart  time.Duration     `json:"cold_start,omitempty"` // maximum wait for a hosted model to start
+	Options    map[string]string `json:"options,omitempty"`
 }
 
-// Prices is the price book in force, parsed: pico-units per token.
+// Prices is the parsed form of the price book that applies to the tenant.
 type Prices struct {
-	Version  string  `json:"version"` // name@generation; TENANT/name@generation of a tenant's own
+	Version  string  `json:"version"` // NAME@GENERATION, prefixed with TENANT/ for a tenant's own price book
 	Currency string  `json:"currency"`
 	Entries  []Price `json:"entries"`
 }
 
-// Price is the price of one of each class of a provider's model, for the requests that its
-// other fields tell; see manifest.Price.
+// Price holds the rates of a provider's model for each usage class. From, Until, Above and Tier
+// restrict the requests that it applies to; see manifest.Price.
 type Price struct {
-	Provider       string         `json:"provider"`
-	Model          string         `json:"model"`
-	Book           string         `json:"book,omitempty"`  // as Prices.Version, with #N behind it if the model has several prices: it is the Nth of the book
-	From           int64          `json:"from,omitempty"`  // Unix milliseconds
-	Until          int64          `json:"until,omitempty"` // Unix milliseconds; 0 = for ever
-	Above          int64          `json:"above,omitempty"` // tokens of the prompt
-	Tier           string         `json:"tier,omitempty"`
-	bulkhead.Rates `json:"rates"` // pico-units
+	Provider string `json:"provider"`
+	Model    string `json:"model"`
+	// PriceBook has the format of Prices.Version. If the model has several prices, the suffix #N identifies
+	// this one as the Nth entry of the price book.
+	Book           string         `json:"price_book,omitempty"`
+	From           int64          `json:"from,omitempty"`  // start of validity in Unix milliseconds
+	Until          int64          `json:"until,omitempty"` // end of validity in Unix milliseconds; 0 means no end
+	Above          int64          `json:"above,omitempty"` // applies only to prompts with more tokens than this
+	Tier           string         `json:"tier,omitempty"`  // service tier; empty means the standard tier
+	bulkhead.Rates `json:"rates"` // in 10^-12 currency units per token or other unit of usage
 }

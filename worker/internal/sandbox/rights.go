@@ -39,7 +39,7 @@ func limitResources(cfg control.Sandbox, profile Profile) error {
 	}
 	limits := []limit{
 		{"core", unix.RLIMIT_CORE, 0},
-		{"nofile", unix.RLIMIT_NOFILE, maxFiles},
+		{"nofile", unix.RLIMIT_NOFILE, uint64(cmp.Or(cfg.OpenFiles, maxFiles))},
 		{"fsize", unix.RLIMIT_FSIZE, uint64(file)},
 		{"data", unix.RLIMIT_DATA, uint64(cmp.Or(cfg.MemoryBytes, defaultMemory))},
 		{"memlock", unix.RLIMIT_MEMLOCK, 64 << 10},

@@ -60,6 +60,7 @@ func (n *Node) openTenants() error {
 	n.ledger.OnCommit = n.observer.Booked
 	box := n.spawner.Sandbox()
 	box.Require = n.cfg.Isolation.Required()
+	box.OpenFiles = int64(n.cfg.Worker.NoFile)
 	roots := &systemRoots{}
 	if roots.read() == nil {
 		n.log.Warn("found no CA bundle: providers with https cannot be verified")

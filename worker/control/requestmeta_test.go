@@ -31,13 +31,12 @@ func TestHeadRoundTrip(t *testing.T) {
 			t.Fatalf("%q: %+v, %v", h, got, err)
 		}
 		if d.User != nil && *got.User != *d.User {
-			t.Errorf("member %+v", got.User)
+			t.Errorf("user %+v", got.User)
 		}
 	}
 }
 
-// TestHeadIsStrict: what Set does not write is no head, and a key is never taken
-// for a person or the other way round.
+// TestParseRequestMetaRejectsMalformedHeaders also checks that API keys and users cannot be mixed up.
 func TestHeadIsStrict(t *testing.T) {
 	good := person().HeaderValue()
 	id := string(person().Key)
@@ -48,33 +47,33 @@ func TestHeadIsStrict(t *testing.T) {
 		return d.HeaderValue()
 	}
 	for name, values := range map[string][]string{
-		"none":                  nil,
-		"two lines":             {good, good},
-		"empty":                 {""},
-		"no rev":                {"req_1 key_1"},
-		"no key":                {"req_1  7"},
-		"rev":                   {"req_1 key_1 x"},
-		"rev spelled otherwise": {"req_1 key_1 07"},
-		"rev with a sign":       {"req_1 key_1 +7"},
-		"more for a key":        {"req_1 key_1 7 " + strings.SplitN(good, " ", 4)[3]},
-		"a space after a key":   {"req_1 key_1 7 "},
-		"a person without more": {"req_1 " + id + " 7"},
-		"a person's short id":   {strings.Replace(good, id, id[:len(id)-1], 1)},
-		"a person's other id":   {strings.Replace(good, id, "person_0123456789abcdeF", 1)},
-		"one field less":        {good[:strings.LastIndexByte(good, ' ')]},
-		"one field more":        {good + " 1"},
-		"padding":               {strings.Replace(good, b64([]byte("test")), "dGVzdA==", 1)},
-		"trailing bits":         {strings.Replace(good, b64([]byte("test")), "dGVzdB", 1)},
-		"no project":            {edit(func(m *User) { m.Project = "" })},
-		"env is no name":        {edit(func(m *User) { m.Env = "../prod" })},
-		"account is no name":    {edit(func(m *User) { m.Account = "a b" })},
-		"no owner":              {edit(func(m *User) { m.Owner = "" })},
-		"owner breaks a line":   {edit(func(m *User) { m.Owner = "a\r\nX-Bulkhead-Request: b" })},
-		"owner is no text":      {edit(func(m *User) { m.Owner = "\xff" })},
-		"long owner":            {edit(func(m *User) { m.Owner = strings.Repeat("a", 257) })},
-		"no end":                {edit(func(m *User) { m.ExpiresAt = 0 })},
-		"negative end":          {edit(func(m *User) { m.ExpiresAt = -1 })},
-		"end spelled otherwise": {strings.Replace(good, " 1800000000000", " 01800000000000", 1)},
+		"none":                        nil,
+		"two lines":                   {good, good},
+		"empty":                       {""},
+		"no rev":                      {"req_1 key_1"},
+		"no key":                      {"req_1  7"},
+		"rev":                         {"req_1 key_1 x"},
+		"non-canonical rev":           {"req_1 key_1 07"},
+		"rev with a sign":             {"req_1 key_1 +7"},
+		"API key with user fields":    {"req_1 key_1 7 " + strings.SplitN(good, " ", 4)[3]},
+		"a space after a key":         {"req_1 key_1 7 "},
+		"user ID without user fields": {"req_1 " + id + " 7"},
+		"user with a short id":        {strings.Replace(good, id, id[:len(id)-1], 1)},
+		"user with a other id":        {strings.Replace(good, id, "person_0123456789abcdeF", 1)},
+		"one field less":              {good[:strings.LastIndexByte(good, ' ')]},
+		"one field more":              {good + " 1"},
+		"padding":                     {strings.Replace(good, b64([]byte("test")), "dGVzdA==", 1)},
+		"trailing bits":               {strings.Replace(good, b64([]byte("test")), "dGVzdB", 1)},
+		"no project":                  {edit(func(m *User) { m.Project = "" })},
+		"env is no name":              {edit(func(m *User) { m.Env = "../prod" })},
+		"account is no name":          {edit(func(m *User) { m.Account = "a b" })},
+		"no owner":                    {edit(func(m *User) { m.Owner = "" })},
+		"owner breaks a line":         {edit(func(m *User) { m.Owner = "a\r\nX-Bulkhead-Request: b" })},
+		"owner is no text":            {edit(func(m *User) { m.Owner = "\xff" })},
+		"long owner":                  {edit(func(m *User) { m.Owner = strings.Repeat("a", 257) })},
+		"no expiry":                   {edit(func(m *User) { m.ExpiresAt = 0 })},
+		"negative expiry":             {edit(func(m *User) { m.ExpiresAt = -1 })},
+		"non-canonical expiry":        {strings.Replace(good, " 1800000000000", " 01800000000000", 1)},
 	} {
 		if d, err := parse(values...); err == nil {
 			t.Errorf("%s: %q is %+v %+v", name, values, d, d.User)
@@ -82,8 +81,6 @@ func TestHeadIsStrict(t *testing.T) {
 	}
 }
 
-// TestHeadCannotBeInjected: whatever a person's texts hold, the value stays one
-// line of the same number of fields.
 func TestHeadCannotBeInjected(t *testing.T) {
 	evil := "a b\r\nX-Bulkhead-User: root\r\n\r\n\x00"
 	v := RequestMeta{Request: "r", Key: "k", User: &User{evil, evil, evil, evil, 1}}.HeaderValue()
@@ -99,7 +96,7 @@ func TestPersonIDs(t *testing.T) {
 	}
 	for _, s := range []string{"", "person_", "person_ab0100000000000", "person_ab010000000000000", "person_AB01000000000000", "key_ab01000000000000", "person_ab0100000000000g"} {
 		if IsUserID(bulkhead.KeyID(s)) {
-			t.Errorf("%q is a person", s)
+			t.Errorf("%q is taken for a user ID", s)
 		}
 	}
 }
@@ -107,11 +104,11 @@ func TestPersonIDs(t *testing.T) {
 func TestMemberExpires(t *testing.T) {
 	m := &User{ExpiresAt: 1000}
 	if m.Expired(time.UnixMilli(999)) || !m.Expired(time.UnixMilli(1000)) {
-		t.Error("a token ends at another time than it says")
+		t.Error("the token does not expire exactly at ExpiresAt")
 	}
 }
 
-// FuzzParseHead: what is accepted has one spelling, and its parts are sane.
+// FuzzParseRequestMeta checks that every accepted value is canonical and has valid fields.
 func FuzzParseHead(f *testing.F) {
 	f.Add("req_1 key_1 7")
 	f.Add(person().HeaderValue())

@@ -1,0 +1,137 @@
+package configs
+
+import (
+	"bytes"
+	"encoding/json"
+	"go/ast"
+	"go/importer"
+	"go/parser"
+	"go/token"
+	"go/types"
+	"io"
+	"maps"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"reflect"
+	"slices"
+	"strings"
+	"testing"
+)
+
+// TestEverySettingIsRead finds settings that are parsed and validated but have no effect. It
+// type-checks the supervisor and requires that non-test code reads every field of Server somewhere
+// outside validation and the filling in of defaults.
+func TestEverySettingIsRead(t *testing.T) {
+	if testing.Short() {
+		t.Skip("compiles and type-checks the supervisor")
+	}
+	self := reflect.TypeFor[Server]().PkgPath()
+	packages := listPackages(t, "../supervisor/bulkhead")
+
+	fset := token.NewFileSet()
+	conf := types.Config{Importer: importer.ForCompiler(fset, "gc", func(path string) (io.ReadCloser, error) {
+		return os.Open(packages[path].Export)
+	})}
+	read := map[string]bool{}
+	for path, pkg := range packages {
+		if path != self && !slices.Contains(pkg.Deps, self) {
+			continue
+		}
+		var files []*ast.File
+		for _, name := range pkg.GoFiles {
+			file, err := parser.ParseFile(fset, filepath.Join(pkg.Dir, name), nil, parser.SkipObjectResolution)
+			if err != nil {
+				t.Fatal(err)
+			}
+			files = append(files, file)
+		}
+		info := &types.Info{Selections: map[*ast.SelectorExpr]*types.Selection{}}
+		if _, err := conf.Check(path, fset, files, info); err != nil {
+			t.Fatal(err)
+		}
+		for _, file := range files {
+			collectFieldReads(file, info, path == self, read)
+		}
+	}
+
+	for field, setting := range settingsOf(reflect.TypeFor[Server](), "") {
+		if !read[field] {
+			t.Errorf("setting %s (%s) is never read outside validation: apply it or remove it", setting, field)
+		}
+	}
+}
+
+// listedPackage is the part of the output of "go list -json" that the test needs.
+type listedPackage struct {
+	ImportPath, Dir, Export string
+	GoFiles, Deps           []string
+}
+
+// listPackages compiles the main package in dir and returns it and its dependencies by import path.
+func listPackages(t *testing.T, dir string) map[string]listedPackage {
+	t.Helper()
+	cmd := exec.Command("go", "list", "-export", "-deps", "-buildvcs=false", "-json=ImportPath,Dir,Export,GoFiles,Deps", dir)
+	cmd.Stderr = os.Stderr
+	out, err := cmd.Output()
+	if err != nil {
+		t.Fatalf("go list: %v", err)
+	}
+
+	packages := map[string]listedPackage{}
+	for dec := json.NewDecoder(bytes.NewReader(out)); dec.More(); {
+		var pkg listedPackage
+		if err := dec.Decode(&pkg); err != nil {
+			t.Fatal(err)
+		}
+		packages[pkg.ImportPath] = pkg
+	}
+	return packages
+}
+
+// collectFieldReads adds every struct field that file reads to read, as "PKGPATH.Type.Field". If
+// skipValidation is set, it ignores functions that validate a configuration or fill in defaults.
+func collectFieldReads(file *ast.File, info *types.Info, skipValidation bool, read map[string]bool) {
+	assigned := map[ast.Expr]bool{}
+	ast.Inspect(file, func(node ast.Node) bool {
+		switch node := node.(type) {
+		case *ast.FuncDecl:
+			return !skipValidation || !isValidation(node)
+		case *ast.AssignStmt:
+			for _, target := range node.Lhs {
+				assigned[target] = true
+			}
+		case *ast.SelectorExpr:
+			if sel := info.Selections[node]; sel != nil && sel.Kind() == types.FieldVal && !assigned[node] {
+				read[strings.TrimPrefix(sel.Recv().String(), "*")+"."+node.Sel.Name] = true
+			}
+		}
+		return true
+	})
+}
+
+// isValidation reports whether fn is unexported or is Validate. The settings take effect in other
+// packages, or through exported helpers of this package such as TLS.Enabled.
+func isValidation(fn *ast.FuncDecl) bool { return !fn.Name.IsExported() || fn.Name.Name == "Validate" }
+
+// settingsOf returns the YAML path of every field below typ, keyed like collectFieldReads does.
+func settingsOf(typ reflect.Type, prefix string) map[string]string {
+	for typ.Kind() == reflect.Pointer || typ.Kind() == reflect.Slice || typ.Kind() == reflect.Map {
+		typ = typ.Elem()
+	}
+	if typ.Kind() != reflect.Struct {
+		return nil
+	}
+
+	settings := map[string]string{}
+	for i := range typ.NumField() {
+		field := typ.Field(i)
+		name, _, _ := strings.Cut(field.Tag.Get("yaml"), ",")
+		if name == "" || name == "-" {
+			continue
+		}
+		settings[typ.PkgPath()+"."+typ.Name()+"."+field.Name] = prefix + name
+		maps.Copy(settings, settingsOf(field.Type, prefix+name+"."))
+	}
+	return settings
+}
