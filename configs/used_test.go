@@ -103,11 +103,24 @@ func collectFieldReads(file *ast.File, info *types.Info, skipValidation bool, re
 			}
 		case *ast.SelectorExpr:
 			if sel := info.Selections[node]; sel != nil && sel.Kind() == types.FieldVal && !assigned[node] {
-				read[strings.TrimPrefix(sel.Recv().String(), "*")+"."+node.Sel.Name] = true
+				markFieldPath(sel, read)
 			}
 		}
 		return true
 	})
+}
+
+// markFieldPath adds the field that sel selects to read, along with the embedded fields that lead to it.
+func markFieldPath(sel *types.Selection, read map[string]bool) {
+	typ := sel.Recv()
+	for _, index := range sel.Index() {
+		if pointer, ok := typ.Underlying().(*types.Pointer); ok {
+			typ = pointer.Elem()
+		}
+		field := typ.Underlying().(*types.Struct).Field(index)
+		read[typ.String()+"."+field.Name()] = true
+		typ = field.Type()
+	}
 }
 
 // isValidation reports whether fn is unexported or is Validate. The settings take effect in other

@@ -16,7 +16,7 @@ import (
 )
 
 // newBrokerPair returns a broker client and the server's end of its socket.
-func brokers(t *testing.T) (*Broker, *BrokerConn) {
+func newBrokerPair(t *testing.T) (*Broker, *BrokerConn) {
 	t.Helper()
 	a, b := socketPair(t, unix.SOCK_SEQPACKET)
 	mine, err := FileBrokerConn(a)
@@ -53,12 +53,12 @@ func tcpPair(t *testing.T) (near, far *net.TCPConn) {
 }
 
 func TestBrokerDialPassesConnection(t *testing.T) {
-	client, server := brokers(t)
+	client, server := newBrokerPair(t)
 	near, far := tcpPair(t)
 	go func() {
-		q, _ := server.ReadRequest()
+		req, _ := server.ReadRequest()
 		f, _ := near.File()
-		server.SendResponse(BrokerResponse{ID: q.ID}, f)
+		server.SendResponse(BrokerResponse{ID: req.ID}, f)
 		f.Close() // near stays open, like the duplicate descriptor that the supervisor keeps
 	}()
 	conn, err := client.Dial(t.Context(), "main")
@@ -80,21 +80,21 @@ func TestBrokerDialPassesConnection(t *testing.T) {
 	}
 }
 
-func TestBrokerDemultiplexes(t *testing.T) {
-	client, server := brokers(t)
+func TestBrokerMatchesOutOfOrderResponses(t *testing.T) {
+	client, server := newBrokerPair(t)
 	const calls = 20
 	go func() {
-		var asked []BrokerRequest
+		var requests []BrokerRequest
 		for range calls {
-			q, err := server.ReadRequest()
+			req, err := server.ReadRequest()
 			if err != nil {
 				return
 			}
-			asked = append(asked, q)
+			requests = append(requests, req)
 		}
-		for i := range asked { // respond in reverse order
-			q := asked[calls-1-i]
-			server.SendResponse(BrokerResponse{ID: q.ID, Code: CodeDenied, Detail: q.Provider})
+		for i := range requests { // respond in reverse order
+			req := requests[calls-1-i]
+			server.SendResponse(BrokerResponse{ID: req.ID, Code: CodeDenied, Detail: req.Provider})
 		}
 	}()
 	var calling sync.WaitGroup
@@ -111,14 +111,14 @@ func TestBrokerDemultiplexes(t *testing.T) {
 	calling.Wait()
 }
 
-func TestBrokerPlugin(t *testing.T) {
-	client, server := brokers(t)
+func TestBrokerStartsAndKillsPlugin(t *testing.T) {
+	client, server := newBrokerPair(t)
 	outR, outW, _ := os.Pipe()
 	errR, errW, _ := os.Pipe()
 	go func() {
-		q, _ := server.ReadRequest()
-		if q.Op == OpPluginStart && len(q.Env) == 1 && q.Env[0] == "A=b" {
-			server.SendResponse(BrokerResponse{ID: q.ID, Plugin: 9}, outR, errR)
+		req, _ := server.ReadRequest()
+		if req.Op == OpPluginStart && len(req.Env) == 1 && req.Env[0] == "A=b" {
+			server.SendResponse(BrokerResponse{ID: req.ID, Plugin: 9}, outR, errR)
 		}
 		outR.Close()
 		errR.Close()
@@ -126,8 +126,8 @@ func TestBrokerPlugin(t *testing.T) {
 		io.WriteString(errW, "err")
 		outW.Close()
 		errW.Close()
-		if q, _ = server.ReadRequest(); q.Op == OpPluginKill && q.Plugin == 9 {
-			server.SendResponse(BrokerResponse{ID: q.ID})
+		if req, _ = server.ReadRequest(); req.Op == OpPluginKill && req.Plugin == 9 {
+			server.SendResponse(BrokerResponse{ID: req.ID})
 		}
 	}()
 	id, stdout, stderr, err := client.StartPlugin(t.Context(), "main", []string{"A=b"})
@@ -146,13 +146,13 @@ func TestBrokerPlugin(t *testing.T) {
 	}
 }
 
-func TestBrokerCancelledCallLeaksNothing(t *testing.T) {
-	client, server := brokers(t)
+func TestCanceledBrokerCallLeaksNoDescriptor(t *testing.T) {
+	client, server := newBrokerPair(t)
 	near, far := tcpPair(t)
 	ctx, cancel := context.WithCancel(t.Context())
 	result := make(chan error, 1)
 	go func() { _, err := client.Dial(ctx, "main"); result <- err }()
-	q, err := server.ReadRequest()
+	req, err := server.ReadRequest()
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -161,7 +161,7 @@ func TestBrokerCancelledCallLeaksNothing(t *testing.T) {
 		t.Fatalf("got %v", err)
 	}
 	f, _ := near.File()
-	server.SendResponse(BrokerResponse{ID: q.ID}, f)
+	server.SendResponse(BrokerResponse{ID: req.ID}, f)
 	f.Close()
 	near.Close()
 	// The late response carried the last open descriptor, so the far end must see EOF.
@@ -171,8 +171,8 @@ func TestBrokerCancelledCallLeaksNothing(t *testing.T) {
 	}
 }
 
-func TestBrokerGone(t *testing.T) {
-	client, server := brokers(t)
+func TestBrokerCallsFailAfterServerCloses(t *testing.T) {
+	client, server := newBrokerPair(t)
 	result := make(chan error, 1)
 	go func() { _, err := client.Dial(t.Context(), "main"); result <- err }()
 	server.ReadRequest()
@@ -185,7 +185,7 @@ func TestBrokerGone(t *testing.T) {
 	}
 }
 
-func TestBrokerConnTakesNoDescriptors(t *testing.T) {
+func TestBrokerRequestWithDescriptorIsRejected(t *testing.T) {
 	a, b := socketPair(t, unix.SOCK_SEQPACKET)
 	server, err := FileBrokerConn(b)
 	if err != nil {
@@ -207,8 +207,8 @@ func TestBrokerConnTakesNoDescriptors(t *testing.T) {
 	}
 }
 
-func TestBrokerConnBounds(t *testing.T) {
-	_, server := brokers(t)
+func TestBrokerConnRejectsOversizedPacketAndStreamSocket(t *testing.T) {
+	_, server := newBrokerPair(t)
 	if err := server.SendResponse(BrokerResponse{Detail: string(make([]byte, MaxPacket))}); !errors.Is(err, ErrFrame) {
 		t.Fatalf("got %v, want ErrFrame", err)
 	}

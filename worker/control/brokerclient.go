@@ -46,7 +46,7 @@ func (e *BrokerError) ClientError() *bulkhead.Error {
 	if code == bulkhead.CodeModelStarting {
 		clientErr.RetryAfter = retryStarting
 	}
-	return clientErr.With(e)
+	return clientErr.WithCause(e)
 }
 
 // Timeout implements net.Error. It reports whether a deadline passed.
@@ -63,21 +63,21 @@ type Broker struct {
 	done chan struct{} // closed when readLoop has returned
 
 	mu      sync.Mutex
-	next    uint64                       // ID of the most recent request
-	pending map[uint64]chan brokerAnswer // calls that await a response, by request ID; each channel has capacity 1
+	lastID  uint64                       // ID of the most recent request
+	pending map[uint64]chan brokerResult // calls that await a response, by request ID; each channel has capacity 1
 	err     error                        // the error that ended readLoop
 }
 
 // brokerResult is a response together with the descriptors that were attached to it.
-type brokerAnswer struct {
-	reply BrokerResponse
-	files []*os.File
+type brokerResult struct {
+	response BrokerResponse
+	files    []*os.File
 }
 
 // NewBroker returns a client that takes ownership of conn, and starts reading responses from it.
 func NewBroker(conn *BrokerConn) *Broker {
-	b := &Broker{conn: conn, done: make(chan struct{}), pending: make(map[uint64]chan brokerAnswer)}
-	go b.read()
+	b := &Broker{conn: conn, done: make(chan struct{}), pending: make(map[uint64]chan brokerResult)}
+	go b.readLoop()
 	return b
 }
 
@@ -94,11 +94,11 @@ func (b *Broker) Close() error {
 // Dial returns a connection to the named provider of the tenant configuration, which may be a hosted
 // model. If the supervisor refuses or fails to connect, the error is a *BrokerError.
 func (b *Broker) Dial(ctx context.Context, provider string) (net.Conn, error) {
-	a, err := b.call(ctx, BrokerRequest{Op: OpDial, Provider: provider}, 1)
+	result, err := b.call(ctx, BrokerRequest{Op: OpDial, Provider: provider}, 1)
 	if err != nil {
 		return nil, err
 	}
-	conn, err := fileConn(OpDial, a.files[0])
+	conn, err := fileConn(OpDial, result.files[0])
 	if err != nil {
 		return nil, err
 	}
@@ -132,21 +132,21 @@ func (c *upstreamConn) Close() error {
 // StartPlugin starts a plugin process for the provider's adapter. env holds go-plugin's handshake
 // variables. The returned pipes reach EOF when the process exits.
 func (b *Broker) StartPlugin(ctx context.Context, provider string, env []string) (id uint64, stdout, stderr *os.File, err error) {
-	a, err := b.call(ctx, BrokerRequest{Op: OpPluginStart, Provider: provider, Env: env}, 2)
+	result, err := b.call(ctx, BrokerRequest{Op: OpPluginStart, Provider: provider, Env: env}, 2)
 	if err != nil {
 		return 0, nil, nil, err
 	}
-	return a.reply.Plugin, a.files[0], a.files[1], nil
+	return result.response.Plugin, result.files[0], result.files[1], nil
 }
 
 // ConnectPlugin connects to a Unix socket of the plugin with the given ID. path is relative to the
 // plugin's socket directory.
 func (b *Broker) ConnectPlugin(ctx context.Context, id uint64, path string) (net.Conn, error) {
-	a, err := b.call(ctx, BrokerRequest{Op: OpPluginConnect, Plugin: id, Path: path}, 1)
+	result, err := b.call(ctx, BrokerRequest{Op: OpPluginConnect, Plugin: id, Path: path}, 1)
 	if err != nil {
 		return nil, err
 	}
-	return fileConn(OpPluginConnect, a.files[0])
+	return fileConn(OpPluginConnect, result.files[0])
 }
 
 // KillPlugin terminates a plugin process. It is not an error if the process has already exited.
@@ -156,104 +156,104 @@ func (b *Broker) KillPlugin(ctx context.Context, id uint64) error {
 }
 
 // call sends req and waits for a successful response that carries exactly wantFiles descriptors.
-func (b *Broker) call(ctx context.Context, q BrokerRequest, want int) (brokerAnswer, error) {
-	answer, err := b.register(&q)
+func (b *Broker) call(ctx context.Context, req BrokerRequest, wantFiles int) (brokerResult, error) {
+	results, err := b.register(&req)
 	if err != nil {
-		return brokerAnswer{}, fmt.Errorf("broker %s: %w", q.Op, err)
+		return brokerResult{}, fmt.Errorf("broker %s: %w", req.Op, err)
 	}
-	if err := b.conn.SendRequest(q); err != nil {
-		b.forget(q.ID, answer)
-		return brokerAnswer{}, fmt.Errorf("broker %s: %w", q.Op, err)
+	if err := b.conn.SendRequest(req); err != nil {
+		b.abandon(req.ID, results)
+		return brokerResult{}, fmt.Errorf("broker %s: %w", req.Op, err)
 	}
 	select {
-	case a, ok := <-answer:
-		return checkAnswer(q.Op, a, ok, want)
+	case result, ok := <-results:
+		return checkResult(req.Op, result, ok, wantFiles)
 	case <-ctx.Done():
-		b.forget(q.ID, answer)
-		return brokerAnswer{}, fmt.Errorf("broker %s: %w", q.Op, ctx.Err())
+		b.abandon(req.ID, results)
+		return brokerResult{}, fmt.Errorf("broker %s: %w", req.Op, ctx.Err())
 	}
 }
 
 // register assigns an ID to req and returns the channel that will receive its response.
-func (b *Broker) register(q *BrokerRequest) (chan brokerAnswer, error) {
+func (b *Broker) register(req *BrokerRequest) (chan brokerResult, error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if b.err != nil {
 		return nil, b.err
 	}
-	b.next++
-	q.ID = b.next
-	answer := make(chan brokerAnswer, 1)
-	b.pending[q.ID] = answer
-	return answer, nil
+	b.lastID++
+	req.ID = b.lastID
+	results := make(chan brokerResult, 1)
+	b.pending[req.ID] = results
+	return results, nil
 }
 
 // abandon stops waiting for a response. If the response has already arrived, it closes its files.
-func (b *Broker) forget(id uint64, answer chan brokerAnswer) {
+func (b *Broker) abandon(id uint64, results chan brokerResult) {
 	b.mu.Lock()
 	delete(b.pending, id)
 	b.mu.Unlock()
 	select {
-	case a := <-answer:
-		closeFiles(a.files)
+	case result := <-results:
+		closeFiles(result.files)
 	default:
 	}
 }
 
 // readLoop delivers responses to their callers until the socket fails or is closed.
-func (b *Broker) read() {
+func (b *Broker) readLoop() {
 	defer close(b.done)
 	for {
-		reply, files, err := b.conn.ReadResponse()
+		response, files, err := b.conn.ReadResponse()
 		if err != nil {
-			b.fail(err)
+			b.failPending(err)
 			return
 		}
-		b.deliver(brokerAnswer{reply, files})
+		b.deliver(brokerResult{response, files})
 	}
 }
 
 // deliver passes a response to the call that is waiting for it. It sends while holding the lock, so
 // that abandon finds either the map entry or the response in the channel.
-func (b *Broker) deliver(a brokerAnswer) {
+func (b *Broker) deliver(result brokerResult) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	answer, ok := b.pending[a.reply.ID]
+	results, ok := b.pending[result.response.ID]
 	if !ok {
-		closeFiles(a.files)
+		closeFiles(result.files)
 		return
 	}
-	delete(b.pending, a.reply.ID)
-	answer <- a
+	delete(b.pending, result.response.ID)
+	results <- result
 }
 
 // failPending closes the socket and makes all pending and future calls fail with err.
-func (b *Broker) fail(err error) {
+func (b *Broker) failPending(err error) {
 	b.conn.Close()
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.err = fmt.Errorf("broker connection is closed: %w", err)
-	for id, answer := range b.pending {
+	for id, results := range b.pending {
 		delete(b.pending, id)
-		close(answer)
+		close(results)
 	}
 }
 
 // checkResult converts a failed or malformed response to an error and closes its files. ok is false
 // if the socket was closed before a response arrived.
-func checkAnswer(op string, a brokerAnswer, ok bool, want int) (brokerAnswer, error) {
+func checkResult(op string, result brokerResult, ok bool, wantFiles int) (brokerResult, error) {
 	if !ok {
-		return brokerAnswer{}, fmt.Errorf("broker %s: %w", op, net.ErrClosed)
+		return brokerResult{}, fmt.Errorf("broker %s: %w", op, net.ErrClosed)
 	}
-	if a.reply.Code != "" {
-		closeFiles(a.files)
-		return brokerAnswer{}, &BrokerError{Op: op, Code: a.reply.Code, Detail: a.reply.Detail}
+	if result.response.Code != "" {
+		closeFiles(result.files)
+		return brokerResult{}, &BrokerError{Op: op, Code: result.response.Code, Detail: result.response.Detail}
 	}
-	if len(a.files) != want {
-		closeFiles(a.files)
-		return brokerAnswer{}, fmt.Errorf("broker %s: %w: %d descriptors, want %d", op, ErrFrame, len(a.files), want)
+	if len(result.files) != wantFiles {
+		closeFiles(result.files)
+		return brokerResult{}, fmt.Errorf("broker %s: %w: %d descriptors, want %d", op, ErrFrame, len(result.files), wantFiles)
 	}
-	return a, nil
+	return result, nil
 }
 
 // fileConn converts a connected socket to a net.Conn and closes f. It works in the sandbox, because

@@ -43,8 +43,8 @@ func FileBrokerConn(file *os.File) (*BrokerConn, error) {
 func (b *BrokerConn) Close() error { return b.conn.Close() }
 
 // SendRequest sends a request to the server side.
-func (b *BrokerConn) SendRequest(q BrokerRequest) error {
-	return b.send(q, nil)
+func (b *BrokerConn) SendRequest(req BrokerRequest) error {
+	return b.send(req, nil)
 }
 
 // ReadRequest reads the next request. It returns ErrFrame if the peer violates the protocol.
@@ -57,30 +57,30 @@ func (b *BrokerConn) ReadRequest() (BrokerRequest, error) {
 }
 
 // SendResponse sends a response with duplicates of files attached. The caller must still close files.
-func (b *BrokerConn) SendResponse(r BrokerResponse, files ...*os.File) error {
+func (b *BrokerConn) SendResponse(response BrokerResponse, files ...*os.File) error {
 	if len(files) > maxFiles {
 		return fmt.Errorf("send broker response: internal error: %d descriptors", len(files))
 	}
-	return b.sendFiles(r, files, nil)
+	return b.sendFiles(response, files, nil)
 }
 
 // sendFiles sends a response with the descriptors fds and those of files. It recurses through
 // RawConn.Control for each file, because File.Fd would switch the open file description, which the
 // receiver shares, to blocking mode.
-func (b *BrokerConn) sendFiles(r BrokerResponse, files []*os.File, fds []int) error {
+func (b *BrokerConn) sendFiles(response BrokerResponse, files []*os.File, fds []int) error {
 	if len(files) == 0 {
 		var oob []byte
 		if len(fds) > 0 {
 			oob = syscall.UnixRights(fds...)
 		}
-		return b.send(r, oob)
+		return b.send(response, oob)
 	}
 	raw, err := files[0].SyscallConn()
 	if err != nil {
 		return fmt.Errorf("send broker response: %w", err)
 	}
 	var sendErr error
-	err = raw.Control(func(fd uintptr) { sendErr = b.sendFiles(r, files[1:], append(fds, int(fd))) })
+	err = raw.Control(func(fd uintptr) { sendErr = b.sendFiles(response, files[1:], append(fds, int(fd))) })
 	if err != nil {
 		return fmt.Errorf("send broker response: %w", err)
 	}
@@ -98,12 +98,12 @@ func (b *BrokerConn) ReadResponse() (BrokerResponse, []*os.File, error) {
 	if err != nil {
 		return BrokerResponse{}, nil, err
 	}
-	reply, err := Decode[BrokerResponse](raw)
+	response, err := Decode[BrokerResponse](raw)
 	if err != nil {
 		closeFiles(files)
 		return BrokerResponse{}, nil, err
 	}
-	return reply, files, nil
+	return response, files, nil
 }
 
 func (b *BrokerConn) send(v any, oob []byte) error {

@@ -6,11 +6,11 @@ import (
 	"testing"
 )
 
-func TestParseCredentials(t *testing.T) {
+func TestParseCredentialsForEachAuthMethod(t *testing.T) {
 	entra := Credential{TenantID: "t/1", ClientID: "c", ClientSecret: "s",
 		TokenURL: "https://login.microsoftonline.com/t%2F1/oauth2/v2.0/token", Scope: "https://cognitiveservices.azure.com/.default"}
-	own := entra
-	own.TokenURL, own.Scope = "https://login.example/t", "x"
+	customEndpoint := entra
+	customEndpoint.TokenURL, customEndpoint.Scope = "https://login.example/t", "x"
 	for _, c := range []struct {
 		name, auth, text string
 		want             []Credential // nil = refused
@@ -33,7 +33,7 @@ func TestParseCredentials(t *testing.T) {
 			[]Credential{{ClientEmail: "a@b", PrivateKeyID: "1", PrivateKey: "-----BEGIN", TokenURL: "https://t.example/token", Scope: "https://www.googleapis.com/auth/cloud-platform"}}},
 		{"google with a plain key", "google", "AIza", nil},
 		{"entra", "entra", `{"tenant_id":"t/1","client_id":"c","client_secret":"s"}`, []Credential{entra}},
-		{"entra elsewhere", "entra", `{"tenant_id":"t/1","client_id":"c","client_secret":"s","token_uri":"https://login.example/t","scope":"x"}`, []Credential{own}},
+		{"entra elsewhere", "entra", `{"tenant_id":"t/1","client_id":"c","client_secret":"s","token_uri":"https://login.example/t","scope":"x"}`, []Credential{customEndpoint}},
 		{"cut JSON", "entra", `{"tenant_id":"secret`, nil},
 	} {
 		got, err := ParseCredentials(c.auth, c.text)

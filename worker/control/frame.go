@@ -20,7 +20,7 @@ const (
 )
 
 // frameHeaderSize is the size of a frame header: a big-endian uint32 payload length, then the Type.
-const frameHead = 5
+const frameHeaderSize = 5
 
 // ErrFrame reports a protocol violation: an oversized payload, an invalid type or unexpected JSON.
 // The stream cannot be resynchronized afterwards and must be closed.
@@ -77,15 +77,15 @@ func (c *Conn) Send(t Type, v any) error {
 // the stream ends between frames, io.ErrUnexpectedEOF if it ends within a frame, and ErrFrame if the
 // payload exceeds MaxReceive.
 func (c *Conn) Receive() (Type, []byte, error) {
-	var head [frameHead]byte
-	if _, err := io.ReadFull(c.rw, head[:]); err != nil {
+	var header [frameHeaderSize]byte
+	if _, err := io.ReadFull(c.rw, header[:]); err != nil {
 		if errors.Is(err, io.EOF) {
 			return 0, nil, io.EOF
 		}
 		return 0, nil, fmt.Errorf("receive frame: %w", err)
 	}
-	n := binary.BigEndian.Uint32(head[:4])
-	t := Type(head[4])
+	n := binary.BigEndian.Uint32(header[:4])
+	t := Type(header[4])
 	if t == 0 {
 		return 0, nil, fmt.Errorf("receive frame: %w: type 0", ErrFrame)
 	}
@@ -126,7 +126,7 @@ func encodeFrame(t Type, v any) ([]byte, error) {
 	if len(payload) > MaxToWorker {
 		return nil, fmt.Errorf("encode frame type %d: %w: %d bytes, at most %d", t, ErrFrame, len(payload), MaxToWorker)
 	}
-	frame := make([]byte, frameHead, frameHead+len(payload))
+	frame := make([]byte, frameHeaderSize, frameHeaderSize+len(payload))
 	binary.BigEndian.PutUint32(frame, uint32(len(payload)))
 	frame[4] = byte(t)
 	frame = append(frame, payload...)

@@ -58,7 +58,7 @@ func TestConnRoundTrip(t *testing.T) {
 	}
 }
 
-func TestConnRefuses(t *testing.T) {
+func TestReceiveRejectsMalformedFrames(t *testing.T) {
 	frame := func(n uint32, kind byte, payload string) string {
 		return string(binary.BigEndian.AppendUint32(nil, n)) + string(kind) + payload
 	}
@@ -89,7 +89,7 @@ type readOnly struct{ io.Reader }
 func (readOnly) Write([]byte) (int, error) { return 0, io.ErrClosedPipe }
 func (readOnly) Close() error              { return nil }
 
-func TestConnSendIsConcurrent(t *testing.T) {
+func TestConcurrentSendsDoNotInterleave(t *testing.T) {
 	a, b := socketPair(t, unix.SOCK_STREAM)
 	down, up := NewConn(a), NewConn(b)
 	const senders, each = 8, 50
@@ -121,7 +121,7 @@ func TestConnSendIsConcurrent(t *testing.T) {
 	}
 }
 
-func TestConnSendTimeout(t *testing.T) {
+func TestSendTimesOutWhenPeerDoesNotRead(t *testing.T) {
 	a, _ := socketPair(t, unix.SOCK_STREAM)
 	down := NewConn(a)
 	down.SendTimeout = 20 * time.Millisecond
@@ -134,7 +134,7 @@ func TestConnSendTimeout(t *testing.T) {
 	}
 }
 
-func TestSendRefuses(t *testing.T) {
+func TestSendRejectsInvalidMessages(t *testing.T) {
 	conn := NewConn(readOnly{strings.NewReader("")})
 	for name, err := range map[string]error{
 		"type 0":         conn.Send(0, Ready{}),
@@ -147,7 +147,7 @@ func TestSendRefuses(t *testing.T) {
 	}
 }
 
-func TestDecodeIsStrict(t *testing.T) {
+func TestDecodeRejectsUnknownFieldsAndTrailingData(t *testing.T) {
 	for _, raw := range []string{``, `{`, `{"epoch":1} {}`, `{"epoch":1}x`, `{"epoch":1,"other":2}`, `[]`, `{"epoch":-1}`, `{"epoch":1.5}`} {
 		if v, err := Decode[Ready]([]byte(raw)); !errors.Is(err, ErrFrame) || v.Epoch != 0 {
 			t.Errorf("%s: got %+v, %v", raw, v, err)
@@ -174,7 +174,7 @@ func FuzzReceive(f *testing.F) {
 			if kind == 0 || len(raw) > conn.MaxReceive {
 				t.Fatalf("let through type %d with %d bytes", kind, len(raw))
 			}
-			if left -= frameHead + len(raw); left < 0 {
+			if left -= frameHeaderSize + len(raw); left < 0 {
 				t.Fatal("returned more bytes than the stream has")
 			}
 			Decode[Hello](raw)
@@ -191,9 +191,9 @@ func FuzzBrokerRequest(f *testing.F) {
 		if len(packet) == 0 || len(packet) > MaxPacket {
 			return
 		}
-		q, err := Decode[BrokerRequest](packet)
-		if err != nil && (q.ID != 0 || q.Op != "") {
-			t.Fatalf("error with a value: %+v", q)
+		req, err := Decode[BrokerRequest](packet)
+		if err != nil && (req.ID != 0 || req.Op != "") {
+			t.Fatalf("error with a value: %+v", req)
 		}
 	})
 }

@@ -51,7 +51,6 @@ type Start struct {
 	Tenant       bulkhead.TenantID `json:"tenant"`
 	Node         string            `json:"node"`
 	DataKey      []byte            `json:"data_key"` // the tenant's 32-byte key; the worker never writes it to disk
-	RootDir      string            `json:"root_dir"` // empty directory that becomes the root of the sandbox
 	Sandbox      Sandbox           `json:"sandbox"`
 	TenantConfig TenantConfig      `json:"tenant_config"`
 	CABundle     []byte            `json:"ca_bundle"` // PEM root certificates for upstream TLS; empty if no provider uses HTTPS

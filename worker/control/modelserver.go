@@ -68,7 +68,7 @@ func (b *Broker) StopServer(ctx context.Context) error {
 }
 
 // callInit is like call, but reduces a *BrokerError to its Detail text.
-func (b *Broker) callInit(ctx context.Context, req BrokerRequest, wantFiles int) (brokerAnswer, error) {
+func (b *Broker) callInit(ctx context.Context, req BrokerRequest, wantFiles int) (brokerResult, error) {
 	result, err := b.call(ctx, req, wantFiles)
 	var refused *BrokerError
 	if errors.As(err, &refused) {

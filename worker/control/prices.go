@@ -21,7 +21,7 @@ func NewPrice(spec *manifest.Price) (Price, error) {
 		return price, err
 	}
 
-	from, until, err := spec.Term()
+	from, until, err := spec.Validity()
 	if spec.From != "" {
 		price.From = from
 	}

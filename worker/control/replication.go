@@ -16,7 +16,7 @@ import (
 // data consists of whole sectors of one segment file and holds one group of records. At offset 0, the
 // segment's header sector precedes the group.
 const (
-	pieceHead = 16 // size of the segment and offset fields
+	chunkHeaderSize = 16 // size of the segment and offset fields
 	// MaxChunkSize is the maximum size of JournalChunk.Data in bytes. The largest group fits together
 	// with a segment header.
 	MaxChunkSize = 512 << 10
@@ -34,14 +34,14 @@ var ErrInvalidChunk = errors.New("journal chunk has an invalid length or offset"
 
 // WriteChunk writes chunk with a single call of w.Write. It uses buf as scratch space and returns it,
 // possibly grown, for the next call.
-func WriteChunk(w io.Writer, p JournalChunk, buf []byte) ([]byte, error) {
-	if len(p.Data) == 0 || len(p.Data) > MaxChunkSize {
-		return buf, fmt.Errorf("%w: %d bytes", ErrInvalidChunk, len(p.Data))
+func WriteChunk(w io.Writer, chunk JournalChunk, buf []byte) ([]byte, error) {
+	if len(chunk.Data) == 0 || len(chunk.Data) > MaxChunkSize {
+		return buf, fmt.Errorf("%w: %d bytes", ErrInvalidChunk, len(chunk.Data))
 	}
-	buf = binary.BigEndian.AppendUint32(buf[:0], uint32(pieceHead+len(p.Data)))
-	buf = binary.BigEndian.AppendUint64(buf, p.Segment)
-	buf = binary.BigEndian.AppendUint64(buf, uint64(p.Offset))
-	buf = append(buf, p.Data...)
+	buf = binary.BigEndian.AppendUint32(buf[:0], uint32(chunkHeaderSize+len(chunk.Data)))
+	buf = binary.BigEndian.AppendUint64(buf, chunk.Segment)
+	buf = binary.BigEndian.AppendUint64(buf, uint64(chunk.Offset))
+	buf = append(buf, chunk.Data...)
 	if _, err := w.Write(buf); err != nil {
 		return buf, fmt.Errorf("write journal chunk: %w", err)
 	}
@@ -51,11 +51,11 @@ func WriteChunk(w io.Writer, p JournalChunk, buf []byte) ([]byte, error) {
 // ReadChunk reads the next chunk into buf and returns buf, possibly grown, for the next call. It
 // returns io.EOF at the end of the stream.
 func ReadChunk(r io.Reader, buf []byte) (JournalChunk, []byte, error) {
-	var head [4 + pieceHead]byte
-	if _, err := io.ReadFull(r, head[:]); err != nil {
+	var header [4 + chunkHeaderSize]byte
+	if _, err := io.ReadFull(r, header[:]); err != nil {
 		return JournalChunk{}, buf, err
 	}
-	n := int(binary.BigEndian.Uint32(head[:])) - pieceHead
+	n := int(binary.BigEndian.Uint32(header[:])) - chunkHeaderSize
 	if n <= 0 || n > MaxChunkSize {
 		return JournalChunk{}, buf, fmt.Errorf("%w: %d bytes", ErrInvalidChunk, n)
 	}
@@ -66,11 +66,11 @@ func ReadChunk(r io.Reader, buf []byte) (JournalChunk, []byte, error) {
 	if _, err := io.ReadFull(r, buf); err != nil {
 		return JournalChunk{}, buf, fmt.Errorf("read journal chunk: %w", err)
 	}
-	p := JournalChunk{Segment: binary.BigEndian.Uint64(head[4:]), Offset: int64(binary.BigEndian.Uint64(head[12:])), Data: buf}
-	if p.Offset < 0 {
-		return JournalChunk{}, buf, fmt.Errorf("%w: offset %d", ErrInvalidChunk, p.Offset)
+	chunk := JournalChunk{Segment: binary.BigEndian.Uint64(header[4:]), Offset: int64(binary.BigEndian.Uint64(header[12:])), Data: buf}
+	if chunk.Offset < 0 {
+		return JournalChunk{}, buf, fmt.Errorf("%w: offset %d", ErrInvalidChunk, chunk.Offset)
 	}
-	return p, buf, nil
+	return chunk, buf, nil
 }
 
 // WriteAck tells the worker that a quorum of replicas holds every record up to seq.

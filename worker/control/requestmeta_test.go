@@ -12,19 +12,19 @@ import (
 	"github.com/bulkhead-ai/bulkhead"
 )
 
-func person() RequestMeta {
+func userRequestMeta() RequestMeta {
 	return RequestMeta{Request: "req_1", Key: UserID(sha256.Sum256([]byte("iss\x00sub"))), Rev: 7, User: &User{
 		Project: "scoring", Env: "test", Account: "people", Owner: "ann@bank.example", ExpiresAt: 1_800_000_000_000,
 	}}
 }
 
-func parse(values ...string) (RequestMeta, error) {
+func parseHeaderValues(values ...string) (RequestMeta, error) {
 	return ParseRequestMeta(http.Header{HeaderRequest: values})
 }
 
-func TestHeadRoundTrip(t *testing.T) {
+func TestRequestMetaRoundTrip(t *testing.T) {
 	h := http.Header{}
-	for _, d := range []RequestMeta{{Request: "req_1", Key: "key_1", Rev: 0}, {Request: "req_1", Key: "key_1", Client: netip.MustParseAddr("2001:db8::1")}, {Request: "req_1", Key: "key_1", Rev: 1<<64 - 1}, person()} {
+	for _, d := range []RequestMeta{{Request: "req_1", Key: "key_1", Rev: 0}, {Request: "req_1", Key: "key_1", Client: netip.MustParseAddr("2001:db8::1")}, {Request: "req_1", Key: "key_1", Rev: 1<<64 - 1}, userRequestMeta()} {
 		d.SetHeaders(h)
 		got, err := ParseRequestMeta(h)
 		if err != nil || got.Request != d.Request || got.Key != d.Key || got.Rev != d.Rev || (got.User == nil) != (d.User == nil) || got.Client != d.Client {
@@ -37,12 +37,12 @@ func TestHeadRoundTrip(t *testing.T) {
 }
 
 // TestParseRequestMetaRejectsMalformedHeaders also checks that API keys and users cannot be mixed up.
-func TestHeadIsStrict(t *testing.T) {
-	good := person().HeaderValue()
-	id := string(person().Key)
+func TestParseRequestMetaRejectsMalformedHeaders(t *testing.T) {
+	good := userRequestMeta().HeaderValue()
+	id := string(userRequestMeta().Key)
 	b64 := base64.RawURLEncoding.EncodeToString
 	edit := func(change func(*User)) string {
-		d := person()
+		d := userRequestMeta()
 		change(d.User)
 		return d.HeaderValue()
 	}
@@ -75,13 +75,13 @@ func TestHeadIsStrict(t *testing.T) {
 		"negative expiry":             {edit(func(m *User) { m.ExpiresAt = -1 })},
 		"non-canonical expiry":        {strings.Replace(good, " 1800000000000", " 01800000000000", 1)},
 	} {
-		if d, err := parse(values...); err == nil {
+		if d, err := parseHeaderValues(values...); err == nil {
 			t.Errorf("%s: %q is %+v %+v", name, values, d, d.User)
 		}
 	}
 }
 
-func TestHeadCannotBeInjected(t *testing.T) {
+func TestUserFieldsCannotInjectHeaders(t *testing.T) {
 	evil := "a b\r\nX-Bulkhead-User: root\r\n\r\n\x00"
 	v := RequestMeta{Request: "r", Key: "k", User: &User{evil, evil, evil, evil, 1}}.HeaderValue()
 	if strings.ContainsAny(v, "\r\n\x00") || strings.Count(v, " ") != 7 {
@@ -89,7 +89,7 @@ func TestHeadCannotBeInjected(t *testing.T) {
 	}
 }
 
-func TestPersonIDs(t *testing.T) {
+func TestIsUserIDAcceptsOnlyCanonicalIDs(t *testing.T) {
 	id := UserID([32]byte{0xab, 1})
 	if id != "person_ab01000000000000" || !IsUserID(id) {
 		t.Errorf("id %s", id)
@@ -101,7 +101,7 @@ func TestPersonIDs(t *testing.T) {
 	}
 }
 
-func TestMemberExpires(t *testing.T) {
+func TestUserTokenExpiresAtExpiryTime(t *testing.T) {
 	m := &User{ExpiresAt: 1000}
 	if m.Expired(time.UnixMilli(999)) || !m.Expired(time.UnixMilli(1000)) {
 		t.Error("the token does not expire exactly at ExpiresAt")
@@ -109,12 +109,12 @@ func TestMemberExpires(t *testing.T) {
 }
 
 // FuzzParseRequestMeta checks that every accepted value is canonical and has valid fields.
-func FuzzParseHead(f *testing.F) {
+func FuzzParseRequestMeta(f *testing.F) {
 	f.Add("req_1 key_1 7")
-	f.Add(person().HeaderValue())
+	f.Add(userRequestMeta().HeaderValue())
 	f.Add("req_1 person_0123456789abcdef 7 YQ YQ YQ YQ 1")
 	f.Fuzz(func(t *testing.T, value string) {
-		d, err := parse(value)
+		d, err := parseHeaderValues(value)
 		if err != nil {
 			return
 		}

@@ -15,11 +15,11 @@ import (
 
 // sandboxedEnv is the environment variable that makes the test binary act as a worker that uses the
 // broker while seccomp forbids it to create, connect or bind sockets.
-const jailVar = "BULKHEAD_TEST_JAIL"
+const sandboxedEnv = "BULKHEAD_TEST_JAIL"
 
 func TestMain(m *testing.M) {
-	if os.Getenv(jailVar) != "" {
-		if err := jailed(); err != nil {
+	if os.Getenv(sandboxedEnv) != "" {
+		if err := runSandboxedWorker(); err != nil {
 			fmt.Fprintln(os.Stderr, err)
 			os.Exit(1)
 		}
@@ -28,8 +28,8 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-func jailed() error {
-	if err := forbid(unix.SYS_SOCKET, unix.SYS_CONNECT, unix.SYS_BIND, unix.SYS_LISTEN, unix.SYS_SOCKETPAIR); err != nil {
+func runSandboxedWorker() error {
+	if err := killOnSyscalls(unix.SYS_SOCKET, unix.SYS_CONNECT, unix.SYS_BIND, unix.SYS_LISTEN, unix.SYS_SOCKETPAIR); err != nil {
 		return fmt.Errorf("seccomp: %w", err)
 	}
 	conn, err := FileBrokerConn(os.NewFile(3, "broker"))
@@ -50,7 +50,7 @@ func jailed() error {
 }
 
 // killOnSyscalls installs a seccomp filter that kills the process if it makes one of the calls.
-func forbid(calls ...uint32) error {
+func killOnSyscalls(calls ...uint32) error {
 	filter := []unix.SockFilter{{Code: unix.BPF_LD | unix.BPF_W | unix.BPF_ABS}}
 	for i, nr := range calls {
 		filter = append(filter, unix.SockFilter{Code: unix.BPF_JMP | unix.BPF_JEQ | unix.BPF_K, Jt: uint8(len(calls) - i), K: nr})
@@ -79,17 +79,17 @@ func TestBrokerNeedsNoSocketCalls(t *testing.T) {
 	}
 	defer server.Close()
 	cmd := exec.Command(os.Args[0])
-	cmd.Env = []string{jailVar + "=1", "GORACE=atexit_sleep_ms=0"}
+	cmd.Env = []string{sandboxedEnv + "=1", "GORACE=atexit_sleep_ms=0"}
 	cmd.ExtraFiles = []*os.File{a}
 	cmd.Stderr = os.Stderr
 	if err := cmd.Start(); err != nil {
 		t.Fatal(err)
 	}
 	a.Close()
-	q, err := server.ReadRequest()
+	req, err := server.ReadRequest()
 	if err == nil {
 		f, _ := near.File()
-		err = server.SendResponse(BrokerResponse{ID: q.ID}, f)
+		err = server.SendResponse(BrokerResponse{ID: req.ID}, f)
 		f.Close()
 	}
 	if exit := cmd.Wait(); exit != nil || err != nil {

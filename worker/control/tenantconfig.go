@@ -18,7 +18,7 @@ type TenantConfig struct {
 	Providers    []Provider                  `json:"providers"`
 	Routes       map[string]manifest.Route   `json:"routes"` // by name; tenant routes shadow platform routes
 	Prices       Prices                      `json:"prices"`
-	Policies     []Policy                    `json:"rules,omitempty"`        // the platform's and the tenant's policies, sorted
+	Policies     []Policy                    `json:"policies,omitempty"`     // the platform's and the tenant's policies, sorted
 	Instructions []Instructions              `json:"instructions,omitempty"` // sorted by project and name
 	LegalHold    bool                        `json:"legal_hold,omitempty"`   // if set, log retention deletes nothing
 }
@@ -28,22 +28,22 @@ type Policy struct {
 	Name   string            `json:"name"`
 	Tenant bulkhead.TenantID `json:"tenant,omitempty"` // owner of the policy; empty for the platform
 	Spec   manifest.Policy   `json:"spec"`
-	Until  time.Time         `json:"until,omitzero"` // when the policy's limits expire; zero means never
-	Reason string            `json:"why,omitempty"`  // if an alert created the policy, a sentence that describes its finding
+	Until  time.Time         `json:"until,omitzero"`   // when the policy's limits expire; zero means never
+	Reason string            `json:"reason,omitempty"` // if an alert created the policy, a sentence that describes its finding
 }
 
 // ID returns a name that is unique among the tenant's policies: NAME for a platform policy and
 // TENANT/NAME for a tenant policy.
-func (r Policy) ID() string {
-	if r.Tenant == "" {
-		return r.Name
+func (p Policy) ID() string {
+	if p.Tenant == "" {
+		return p.Name
 	}
-	return string(r.Tenant) + "/" + r.Name
+	return string(p.Tenant) + "/" + p.Name
 }
 
 // CheckProviderName returns the name, in TenantConfig.Providers, of the provider that runs the
 // policy's external check. The name is not valid in a manifest, so a tenant cannot shadow it.
-func (r Policy) CheckProviderName() string { return "check:" + r.ID() }
+func (p Policy) CheckProviderName() string { return "check:" + p.ID() }
 
 // Instructions is a named system prompt that the gateway adds to the requests of a project.
 type Instructions struct {
@@ -87,11 +87,11 @@ type Provider struct {
 	BaseURL     string            `json:"base_url,omitempty"`
 	Credentials []Credential      `json:"credentials,omitempty"` // keys of a single account, used in round-robin order
 	CA          string            `json:"ca,omitempty"`          // PEM root certificates; empty means the system roots
-	// expected name in the TLS certificate; empty means the host of BaseURL
+	// ServerName is the expected name in the TLS certificate; empty means the host of BaseURL
 	ServerName string `json:"server_name,omitempty"`
-	// the provider may have a private IP address, so it could reach internal services
+	// Private is set if the provider may have a private IP address, so it could reach internal services
 	Private    bool              `json:"private,omitempty"`
-	SelfHosted bool              `json:"own,omitempty"` // the organization that operates the gateway also operates the provider
+	SelfHosted bool              `json:"self_hosted,omitempty"` // the organization that operates the gateway also operates the provider
 	Timeout    time.Duration     `json:"timeout,omitempty"`
 	Hosted     bool              `json:"hosted,omitempty"`     // the provider is a model server that Bulkhead starts on the first dial
 	ColdStart  time.Duration     `json:"cold_start,omitempty"` // maximum wait for a hosted model to start
@@ -112,7 +112,7 @@ type Price struct {
 	Model    string `json:"model"`
 	// PriceBook has the format of Prices.Version. If the model has several prices, the suffix #N identifies
 	// this one as the Nth entry of the price book.
-	Book           string         `json:"price_book,omitempty"`
+	PriceBook      string         `json:"price_book,omitempty"`
 	From           int64          `json:"from,omitempty"`  // start of validity in Unix milliseconds
 	Until          int64          `json:"until,omitempty"` // end of validity in Unix milliseconds; 0 means no end
 	Above          int64          `json:"above,omitempty"` // applies only to prompts with more tokens than this

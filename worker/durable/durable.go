@@ -1,13 +1,14 @@
-// Package durable writes small files so that a crash or a power cut leaves the
-// old content or the new one, whole, and never a name without its content.
+// Package durable writes files atomically. After a crash or power failure, a file has either its
+// complete old content or its complete new content. To achieve this, the package writes and syncs a
+// temporary file, renames it, and syncs the directory.
 //
-// When a function returns nil, the change is on the disk, as far as the disk
-// keeps what it says. After an error either content may be there. Errors name
-// the path and wrap the system's.
+// If a function returns nil, the change is on stable storage. After an error, the file may have either
+// content. Errors include the path and wrap the underlying error.
 //
-// Temporary files start with ".new-" and are removed, but for those of a process
-// that was killed meanwhile: readers of a folder pass over such names, and Sweep
-// removes them.
+// The names of temporary files start with ".new-". A killed process can leave them behind, so code
+// that lists a directory must skip such names. Sweep removes them.
+//
+// The package also provides the preallocated [Segment] files that journals and their replicas use.
 package durable
 
 import (
@@ -20,8 +21,8 @@ import (
 	"strings"
 )
 
-// Replace gives the file path this content and mode 0600, whether or not it
-// existed. The folder must exist.
+// Replace atomically creates or overwrites the file path with content and mode 0600. The directory
+// must exist.
 func Replace(path string, content []byte) error {
 	f, err := New(path)
 	if err != nil {
@@ -34,8 +35,8 @@ func Replace(path string, content []byte) error {
 	return f.Commit()
 }
 
-// Create makes a file of mode 0600 that appears with all its content. It never
-// replaces one: fs.ErrExist.
+// Create atomically creates the file path with content and mode 0600. It returns an error that wraps
+// fs.ErrExist if the file already exists.
 func Create(path string, content []byte) error {
 	f, err := New(path)
 	if err != nil {
@@ -55,7 +56,7 @@ func Create(path string, content []byte) error {
 	return SyncDir(filepath.Dir(path))
 }
 
-// Remove removes a file; that there is none is no error.
+// Remove durably removes the file path. It is not an error if the file does not exist.
 func Remove(path string) error {
 	err := os.Remove(path)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -67,11 +68,11 @@ func Remove(path string) error {
 	return SyncDir(filepath.Dir(path))
 }
 
-// tempPrefix begins the temporary name of a file that has not got its own yet.
+// tempPrefix starts the name of every temporary file.
 const tempPrefix = ".new-"
 
-// Sweep removes the temporary files that killed processes left in a folder, where
-// nobody may be writing meanwhile. There may be no such folder.
+// Sweep removes the temporary files that killed processes left in dir. No process may be writing to
+// dir at the same time. It is not an error if dir does not exist.
 func Sweep(dir string) error {
 	entries, err := os.ReadDir(dir)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -88,30 +89,30 @@ func Sweep(dir string) error {
 	return err
 }
 
-// SyncDir makes what was created, renamed or removed in a folder durable. On Windows,
-// where only the command line runs, it does nothing.
+// SyncDir makes the creations, renames and removals in dir durable. It does nothing on Windows, where
+// only the CLI runs.
 func SyncDir(dir string) error {
 	if runtime.GOOS == "windows" {
 		return nil
 	}
 	d, err := os.Open(dir)
 	if err != nil {
-		return fmt.Errorf("sync folder: %w", err)
+		return fmt.Errorf("sync directory: %w", err)
 	}
 	if err := errors.Join(d.Sync(), d.Close()); err != nil {
-		return fmt.Errorf("sync folder: %w", err)
+		return fmt.Errorf("sync directory: %w", err)
 	}
 	return nil
 }
 
-// File is a file that gets its name when its content is complete. Until then it
-// has a temporary one in the same folder, with mode 0600.
+// File is a temporary file with mode 0600 that gets its final name, in the same directory, when it is
+// committed.
 type File struct {
 	*os.File
 	path string
 }
 
-// New starts the file that will be path.
+// New creates a temporary file that Commit will rename to path.
 func New(path string) (*File, error) {
 	f, err := os.CreateTemp(filepath.Dir(path), tempPrefix+filepath.Base(path)+".*")
 	if err != nil {
@@ -120,12 +121,12 @@ func New(path string) (*File, error) {
 	return &File{f, path}, nil
 }
 
-// Commit gives the file its name, in place of whatever has it. The file is
-// closed afterwards, in any case.
+// Commit syncs the file and renames it to its final name, replacing any existing file. It always
+// closes the file.
 func (f *File) Commit() error { return f.CommitAs(f.path) }
 
-// CommitAs is Commit under another name in the same folder, for those who learn
-// it from the content.
+// CommitAs is like Commit, but renames the file to path, which must be in the same directory. It is
+// for files whose name depends on their content.
 func (f *File) CommitAs(path string) error {
 	err := errors.Join(f.Sync(), f.Close())
 	if err == nil {
@@ -137,9 +138,9 @@ func (f *File) CommitAs(path string) error {
 	return SyncDir(filepath.Dir(path))
 }
 
-// Discard removes what was not committed. After Commit it does nothing, so that
-// it can be deferred.
+// Discard closes and removes the temporary file. It has no effect after a successful Commit, so it can
+// be deferred.
 func (f *File) Discard() {
-	f.Close()           // closed already after Commit
-	os.Remove(f.Name()) // has another name after Commit
+	f.Close()           // fails harmlessly after Commit
+	os.Remove(f.Name()) // fails harmlessly after Commit, which renamed the file
 }

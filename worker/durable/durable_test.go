@@ -10,7 +10,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead/worker/durable"
 )
 
-func content(t *testing.T, path string) string {
+func readFile(t *testing.T, path string) string {
 	t.Helper()
 	b, err := os.ReadFile(path)
 	if err != nil {
@@ -19,31 +19,31 @@ func content(t *testing.T, path string) string {
 	return string(b)
 }
 
-// only fails unless the folder has exactly these names: nothing temporary stays.
-func only(t *testing.T, dir string, names ...string) {
+// wantEntries fails the test unless dir contains exactly the given names.
+func wantEntries(t *testing.T, dir string, names ...string) {
 	t.Helper()
 	entries, err := os.ReadDir(dir)
 	if err != nil {
 		t.Fatal(err)
 	}
 	if len(entries) != len(names) {
-		t.Fatalf("folder has %v, want %v", entries, names)
+		t.Fatalf("directory has %v, want %v", entries, names)
 	}
 	for i, e := range entries {
 		if e.Name() != names[i] {
-			t.Fatalf("folder has %v, want %v", entries, names)
+			t.Fatalf("directory has %v, want %v", entries, names)
 		}
 	}
 }
 
-func TestReplace(t *testing.T) {
+func TestReplaceOverwritesFileWithPrivateMode(t *testing.T) {
 	dir := t.TempDir()
 	path := filepath.Join(dir, "a")
 	for _, want := range []string{"one", "", "three"} {
 		if err := durable.Replace(path, []byte(want)); err != nil {
 			t.Fatal(err)
 		}
-		if got := content(t, path); got != want {
+		if got := readFile(t, path); got != want {
 			t.Fatalf("file has %q, want %q", got, want)
 		}
 	}
@@ -51,11 +51,10 @@ func TestReplace(t *testing.T) {
 	if err != nil || st.Mode() != 0o600 {
 		t.Errorf("mode %v, %v; want 0600", st.Mode(), err)
 	}
-	only(t, dir, "a")
+	wantEntries(t, dir, "a")
 }
 
-// A link that somebody put in the way is replaced, not followed.
-func TestReplaceFollowsNoLink(t *testing.T) {
+func TestReplaceDoesNotFollowSymlink(t *testing.T) {
 	dir, other := t.TempDir(), filepath.Join(t.TempDir(), "other")
 	if err := os.WriteFile(other, []byte("theirs"), 0o600); err != nil {
 		t.Fatal(err)
@@ -67,26 +66,26 @@ func TestReplaceFollowsNoLink(t *testing.T) {
 	if err := durable.Replace(path, []byte("ours")); err != nil {
 		t.Fatal(err)
 	}
-	if got := content(t, other); got != "theirs" {
+	if got := readFile(t, other); got != "theirs" {
 		t.Errorf("the link's target has %q", got)
 	}
 }
 
-func TestReplaceFails(t *testing.T) {
+func TestFailedReplaceLeavesNoTemporaryFile(t *testing.T) {
 	dir := t.TempDir()
 	if err := durable.Replace(filepath.Join(dir, "none", "a"), nil); !errors.Is(err, fs.ErrNotExist) {
-		t.Errorf("in a folder that does not exist: %v", err)
+		t.Errorf("in a directory that does not exist: %v", err)
 	}
 	if err := os.Mkdir(filepath.Join(dir, "a"), 0o700); err != nil {
 		t.Fatal(err)
 	}
 	if err := durable.Replace(filepath.Join(dir, "a"), nil); err == nil {
-		t.Error("a folder was replaced by a file")
+		t.Error("a directory was replaced by a file")
 	}
-	only(t, dir, "a")
+	wantEntries(t, dir, "a")
 }
 
-func TestCreateReplacesNothing(t *testing.T) {
+func TestCreateDoesNotOverwrite(t *testing.T) {
 	dir := t.TempDir()
 	path := filepath.Join(dir, "a")
 	if err := durable.Create(path, []byte("first")); err != nil {
@@ -95,13 +94,13 @@ func TestCreateReplacesNothing(t *testing.T) {
 	if err := durable.Create(path, []byte("second")); !errors.Is(err, fs.ErrExist) {
 		t.Errorf("second creation: %v, want fs.ErrExist", err)
 	}
-	if got := content(t, path); got != "first" {
+	if got := readFile(t, path); got != "first" {
 		t.Errorf("file has %q", got)
 	}
-	only(t, dir, "a")
+	wantEntries(t, dir, "a")
 }
 
-func TestFileHasNoNameUntilCommit(t *testing.T) {
+func TestFileIsInvisibleUntilCommit(t *testing.T) {
 	dir := t.TempDir()
 	path := filepath.Join(dir, "a")
 	for _, commit := range []bool{false, true} {
@@ -122,16 +121,16 @@ func TestFileHasNoNameUntilCommit(t *testing.T) {
 		}
 		f.Discard()
 		if !commit {
-			only(t, dir)
+			wantEntries(t, dir)
 		}
 	}
-	if got := content(t, path); got != "whole" {
+	if got := readFile(t, path); got != "whole" {
 		t.Errorf("file has %q", got)
 	}
-	only(t, dir, "a")
+	wantEntries(t, dir, "a")
 }
 
-func TestCommitAs(t *testing.T) {
+func TestCommitAsUsesGivenName(t *testing.T) {
 	dir := t.TempDir()
 	f, err := durable.New(filepath.Join(dir, "upload"))
 	if err != nil {
@@ -141,11 +140,10 @@ func TestCommitAs(t *testing.T) {
 	if err := f.CommitAs(filepath.Join(dir, "digest")); err != nil {
 		t.Fatal(err)
 	}
-	only(t, dir, "digest")
+	wantEntries(t, dir, "digest")
 }
 
-// What a killed process left goes; what only looks like it stays.
-func TestSweep(t *testing.T) {
+func TestSweepRemovesOnlyTemporaryFiles(t *testing.T) {
 	dir := t.TempDir()
 	path := filepath.Join(dir, "a")
 	for range 2 {
@@ -163,13 +161,13 @@ func TestSweep(t *testing.T) {
 	if err := durable.Sweep(dir); err != nil {
 		t.Fatal(err)
 	}
-	only(t, dir, ".new", "a", "new-b")
+	wantEntries(t, dir, ".new", "a", "new-b")
 	if err := durable.Sweep(filepath.Join(dir, "none")); err != nil {
-		t.Errorf("without a folder: %v", err)
+		t.Errorf("without a directory: %v", err)
 	}
 }
 
-func TestRemove(t *testing.T) {
+func TestRemoveIsIdempotent(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "a")
 	if err := durable.Replace(path, nil); err != nil {
 		t.Fatal(err)

@@ -4,6 +4,7 @@ package durable
 
 import (
 	"bytes"
+	"errors"
 	"io"
 	"io/fs"
 	"os"
@@ -11,8 +12,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Segment is a file of a journal: space that is allocated first and then written
-// at offsets. Tests put faults in its place. ReadAt may run beside WriteAt.
+// Segment is a journal file, which is allocated first and then written at explicit offsets. It is an
+// interface so that tests can inject faults. ReadAt may run concurrently with WriteAt.
 type Segment interface {
 	io.ReaderAt
 	io.WriterAt
@@ -20,16 +21,16 @@ type Segment interface {
 	Size() (int64, error)
 	// Allocate reserves space for the first size bytes.
 	Allocate(size int64) error
-	// Datasync makes everything written durable.
+	// Datasync makes all previous writes durable.
 	Datasync() error
 }
 
-// SegmentFile is the real Segment.
+// SegmentFile implements Segment with an operating system file.
 type SegmentFile struct{ *os.File }
 
 var _ Segment = SegmentFile{}
 
-// Size is the file's length in bytes.
+// Size returns the size of the file in bytes.
 func (f SegmentFile) Size() (int64, error) {
 	st, err := f.Stat()
 	if err != nil {
@@ -38,57 +39,55 @@ func (f SegmentFile) Size() (int64, error) {
 	return st.Size(), nil
 }
 
-// Allocate reserves space where the file system can; elsewhere the zeros that
-// are written next do it.
+// Allocate reserves disk space with fallocate(2). If the file system does not support that, it does
+// nothing, and the space is allocated when the caller fills the file with zeros.
 func (f SegmentFile) Allocate(size int64) error {
-	err := again(func() error { return unix.Fallocate(int(f.Fd()), 0, 0, size) })
-	switch err {
-	case nil, unix.EOPNOTSUPP, unix.ENOSYS:
+	err := retryOnEINTR(func() error { return unix.Fallocate(int(f.Fd()), 0, 0, size) })
+	if err == nil || errors.Is(err, unix.EOPNOTSUPP) || errors.Is(err, unix.ENOSYS) {
 		return nil
 	}
 	return &fs.PathError{Op: "fallocate", Path: f.Name(), Err: err}
 }
 
-// Datasync is fdatasync(2).
+// Datasync calls fdatasync(2).
 func (f SegmentFile) Datasync() error {
-	if err := again(func() error { return unix.Fdatasync(int(f.Fd())) }); err != nil {
+	if err := retryOnEINTR(func() error { return unix.Fdatasync(int(f.Fd())) }); err != nil {
 		return &fs.PathError{Op: "fdatasync", Path: f.Name(), Err: err}
 	}
 	return nil
 }
 
-// again repeats what a signal interrupted.
-func again(call func() error) error {
+// retryOnEINTR repeats call for as long as a signal interrupts it.
+func retryOnEINTR(call func() error) error {
 	for {
-		if err := call(); err != unix.EINTR {
+		if err := call(); !errors.Is(err, unix.EINTR) {
 			return err
 		}
 	}
 }
 
-// zeroChunk is how much Zero writes between two syncs, in bytes, so that a
-// preparation in the background does not queue megabytes before somebody else's
-// sync.
+// zeroChunk is the number of bytes that Zero writes between two syncs. It keeps a background
+// preallocation from queuing megabytes of writes ahead of a request's sync.
 const zeroChunk = 256 << 10
 
-// Zero makes [from, to) of f zero and durable. With check set it only writes
-// where something else is. Before each piece it asks next whether to go on, whose
-// error it returns; nil = it goes on.
-func Zero(f Segment, from, to int64, check bool, next func() error) error {
+// Zero durably fills the range [from, to) of f with zeros. If skipZeroed is set, it reads each chunk
+// first and skips chunks that are already zero. If beforeChunk is not nil, Zero calls it before each
+// chunk, and stops and returns its error if it fails.
+func Zero(f Segment, from, to int64, skipZeroed bool, beforeChunk func() error) error {
 	zeros := make([]byte, max(0, min(zeroChunk, to-from)))
-	var have []byte
-	if check {
-		have = make([]byte, len(zeros))
+	var existing []byte
+	if skipZeroed {
+		existing = make([]byte, len(zeros))
 	}
 	for at := from; at < to; at += zeroChunk {
-		if next != nil {
-			if err := next(); err != nil {
+		if beforeChunk != nil {
+			if err := beforeChunk(); err != nil {
 				return err
 			}
 		}
 		n := min(zeroChunk, to-at)
-		if check {
-			if _, err := f.ReadAt(have[:n], at); err == nil && bytes.Equal(have[:n], zeros[:n]) {
+		if skipZeroed {
+			if _, err := f.ReadAt(existing[:n], at); err == nil && bytes.Equal(existing[:n], zeros[:n]) {
 				continue
 			}
 		}

@@ -10,18 +10,18 @@ import (
 	"github.com/bulkhead-ai/bulkhead/worker/durable"
 )
 
-// counted is a segment that counts what is written.
-type counted struct {
+// countingSegment counts the bytes that are written to a Segment.
+type countingSegment struct {
 	durable.Segment
 	written int
 }
 
-func (c *counted) WriteAt(b []byte, at int64) (int, error) {
+func (c *countingSegment) WriteAt(b []byte, at int64) (int, error) {
 	c.written += len(b)
 	return c.Segment.WriteAt(b, at)
 }
 
-func TestZero(t *testing.T) {
+func TestZeroClearsRangeAndSkipsZeroedChunks(t *testing.T) {
 	const size, chunk = 700_000, 256 << 10
 	path := filepath.Join(t.TempDir(), "seg")
 	full := bytes.Repeat([]byte{7}, size)
@@ -33,7 +33,7 @@ func TestZero(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer file.Close()
-	f := &counted{Segment: durable.SegmentFile{File: file}}
+	f := &countingSegment{Segment: durable.SegmentFile{File: file}}
 	zero := func(from, to int64, check bool, written int) {
 		t.Helper()
 		f.written = 0
@@ -50,7 +50,7 @@ func TestZero(t *testing.T) {
 	}
 	zero(0, chunk, false, chunk)
 	zero(chunk+3, chunk+9, true, 6)
-	zero(0, size, true, size-chunk) // the first piece is zero already
+	zero(0, size, true, size-chunk) // the first chunk is already zero
 	zero(0, size, true, 0)
 	zero(5, 5, false, 0)
 
@@ -58,7 +58,8 @@ func TestZero(t *testing.T) {
 	f.written = 0
 	pieces := 0
 	err = durable.Zero(f, 0, size, false, func() error {
-		if pieces++; pieces > 1 {
+		pieces++
+		if pieces > 1 {
 			return stop
 		}
 		return nil
@@ -68,7 +69,7 @@ func TestZero(t *testing.T) {
 	}
 }
 
-func TestSegmentFile(t *testing.T) {
+func TestSegmentFileAllocatesAndSyncs(t *testing.T) {
 	file, err := os.Create(filepath.Join(t.TempDir(), "seg"))
 	if err != nil {
 		t.Fatal(err)
@@ -80,7 +81,7 @@ func TestSegmentFile(t *testing.T) {
 	if err := f.Datasync(); err != nil {
 		t.Fatal(err)
 	}
-	if n, err := f.Size(); err != nil || n != 8<<10 && n != 0 { // 0: the file system allocates on writing
+	if n, err := f.Size(); err != nil || (n != 8<<10 && n != 0) { // 0 if fallocate is not supported
 		t.Errorf("size %d, %v", n, err)
 	}
 	if err := f.Close(); err != nil {

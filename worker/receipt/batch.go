@@ -64,7 +64,7 @@ const batchHeaderSize = 4 + 1 + 4*8 + tlog.HashSize + 4 + ed25519.SignatureSize
 
 // BatchOverhead is the maximum size of a batch header in bytes. An encoded batch is never longer
 // than BatchOverhead plus the size of its receipts plus 4 bytes per receipt.
-const BatchOverhead = batchHeaderSize + maxName
+const BatchOverhead = batchHeaderSize + maxNameLen
 
 // SignBatch encodes the hashes and usage sums of b.Leaves and signs them with key. It returns an
 // error that wraps ErrBatch if a receipt is invalid or does not belong to the batch.
@@ -81,7 +81,7 @@ func SignBatch(b *Batch, key ed25519.PrivateKey) ([]byte, error) {
 	}
 	enc := json.NewEncoder(&body)
 	enc.SetEscapeHTML(false) // escaping would make names longer than in the receipts
-	if err := enc.Encode(sums(receipts, cmp.Or(b.Zone, time.UTC))); err != nil {
+	if err := enc.Encode(sumReceipts(receipts, cmp.Or(b.Zone, time.UTC))); err != nil {
 		return nil, fmt.Errorf("encode sums: %w", err)
 	}
 

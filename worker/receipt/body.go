@@ -6,20 +6,20 @@ import (
 	"encoding/hex"
 )
 
-// NewSalt returns a salt for a receipt.
+// NewSalt returns a random value for Receipt.Salt.
 func NewSalt() string {
 	var raw [16]byte
 	rand.Read(raw[:])
 	return hex.EncodeToString(raw[:])
 }
 
-// BodyHash returns how a receipt with the given salt names a body by its SHA-256: as the SHA-256,
-// in hex, of the salt and the body's SHA-256 in hex. So a shell can check it:
+// BodyHash returns the salted hash that identifies a body in a receipt. sum is the body's SHA-256.
+// The result is the hex SHA-256 of salt followed by sum in hex, so it can be checked in a shell:
 //
 //	printf %s%s SALT "$(sha256sum <BODY | cut -c1-64)" | sha256sum
 //
-// Who has the receipt can check a guess of a body, and who has only the leaf's hash cannot.
+// Because of the salt, testing a guess of the body requires the receipt, not just its leaf hash.
 func BodyHash(salt string, sum []byte) string {
-	whole := sha256.Sum256(hex.AppendEncode([]byte(salt), sum))
-	return hex.EncodeToString(whole[:])
+	salted := sha256.Sum256(hex.AppendEncode([]byte(salt), sum))
+	return hex.EncodeToString(salted[:])
 }

@@ -3,58 +3,64 @@ package receipt
 import (
 	"bytes"
 	"encoding/json"
+	"slices"
 
 	"github.com/bulkhead-ai/bulkhead"
 )
 
-// Details are facts about a request that stay within its tenant's walls. They are in
-// the tenant's journal and logbook beside the request's receipt, but neither signed nor
-// sent to the ledger. A zero field says nothing.
+// Details holds diagnostic information about a request that never leaves the tenant's worker, except
+// through queries of its request log. Details are stored next to the receipt in the journal, but they
+// are neither signed nor sent to the ledger. Zero fields are omitted.
 type Details struct {
-	Client         string             `json:"client,omitempty" doc:"IP address that the request came from"`
-	Trace          string             `json:"trace,omitempty" doc:"trace id of the client's traceparent (W3C Trace Context)"`
-	Retry          int                `json:"retry,omitempty" doc:"number of the client's retry, as the client says; 1 = its second try"`
-	ReplayOf       bulkhead.RequestID `json:"replay_of,omitempty" doc:"the request that was charged for the same answer"`
+	Client         string             `json:"client,omitempty" doc:"IP address of the client"`
+	Trace          string             `json:"trace,omitempty" doc:"trace ID from the client's traceparent header (W3C Trace Context)"`
+	Retry          int                `json:"retry,omitempty" doc:"retry count that the client reported; 1 is its second try"`
+	ReplayOf       bulkhead.RequestID `json:"replay_of,omitempty" doc:"ID of the request whose stored response was replayed; that request was charged"`
 	CheckOf        bulkhead.RequestID `json:"check_of,omitempty" doc:"the request for which this external check was made"`
-	RequestedModel string             `json:"asked,omitempty" doc:"model that a refused request named"`
-	Limit          string             `json:"limit,omitempty" doc:"which limit refused the request, in the words that the client got"`
-	Reason         string             `json:"reason,omitempty" doc:"why the request failed, in the words of the node's log"`
-	Changed        string             `json:"changed,omitempty" doc:"fields of the request that the provider got otherwise or not at all, and prompt if it has cut that off; separated by spaces"`
-	Unchecked      bool               `json:"unchecked,omitempty" doc:"an external check gave no verdict, and its policy let the request pass"`
-	Score          *float64           `json:"score,omitempty" doc:"from -1 to 1: the last that POST /v1/feedback gave the request"`
-	ScoreCount     int                `json:"scored,omitempty" doc:"how many scores the request was given"`
-	ContentDropped bool               `json:"unlogged,omitempty" doc:"the environment logs texts, but the journal had no room for these"`
-	ContentSeq     uint64             `json:"content,omitempty" doc:"record of the journal where the text of the request begins, if the environment logs it"`
-	Prompt         string             `json:"prompt,omitempty" doc:"the request as it was logged, if it was asked for"`
-	Response       string             `json:"reply,omitempty" doc:"the answer as it was logged, if it was asked for"`
+	RequestedModel string             `json:"asked,omitempty" doc:"model named in a refused request"`
+	Limit          string             `json:"limit,omitempty" doc:"limit that refused the request, as described to the client"`
+	Reason         string             `json:"reason,omitempty" doc:"why the request failed, as written to the node's log"`
+	Changed        string             `json:"changed,omitempty" doc:"space-separated request fields that were changed or removed for the provider; includes prompt if the provider truncated it"`
+	Unchecked      bool               `json:"unchecked,omitempty" doc:"an external check returned no verdict, and its policy allowed the request"`
+	Score          *float64           `json:"score,omitempty" doc:"latest score from POST /v1/feedback, from -1 to 1"`
+	ScoreCount     int                `json:"scored,omitempty" doc:"number of scores that the request has received"`
+	ContentDropped bool               `json:"unlogged,omitempty" doc:"the environment logs content, but the journal had no space for this request's"`
+	ContentSeq     uint64             `json:"content,omitempty" doc:"journal record of the logged prompt, if the environment logs content"`
+	Prompt         string             `json:"prompt,omitempty" doc:"logged request text, if the query asked for content"`
+	Response       string             `json:"reply,omitempty" doc:"logged response text, if the query asked for content"`
 	Overrun        bool               `json:"overrun,omitempty" doc:"the provider reported more usage than was reserved"`
-	FailedAttempts []FailedAttempt    `json:"tried,omitempty" doc:"attempts before the last one, the first first"`
-	SkippedTargets string             `json:"passed_over,omitempty" doc:"PROVIDER/MODEL of targets that the route has before the first that was tried, and that had failed; separated by spaces"`
+	FailedAttempts []FailedAttempt    `json:"tried,omitempty" doc:"attempts before the last one, oldest first"`
+	SkippedTargets string             `json:"passed_over,omitempty" doc:"space-separated PROVIDER/MODEL of preferred targets that were skipped because of earlier failures"`
 }
 
-// FailedAttempt is an attempt that failed, and after which the request went on to another target.
+// FailedAttempt is an attempt after which the request failed over to another target.
 type FailedAttempt struct {
 	Provider      string `json:"provider"`
 	UpstreamModel string `json:"upstream_model"`
-	Code          string `json:"code" doc:"why it failed"`
-	StartMS       int64  `json:"start_ms" doc:"arrival of the request to the start of the attempt"`
-	LatencyMS     int64  `json:"latency_ms" doc:"start to failure"`
+	Code          string `json:"code" doc:"error code of the failure"`
+	StartMS       int64  `json:"start_ms" doc:"milliseconds from the arrival of the request to the start of the attempt"`
+	LatencyMS     int64  `json:"latency_ms" doc:"milliseconds from the start of the attempt to its failure"`
 }
 
-// AddFailedAttempt adds the attempt whose receipt is r to d.Tried.
+// AddFailedAttempt appends the attempt with the receipt r to d.FailedAttempts.
 func (d *Details) AddFailedAttempt(r *Receipt) {
-	start, n := r.QueueMS, len(d.FailedAttempts)
-	if n > 0 {
-		start = d.FailedAttempts[n-1].StartMS + d.FailedAttempts[n-1].LatencyMS
+	start := r.QueueMS
+	if n := len(d.FailedAttempts); n > 0 {
+		previous := d.FailedAttempts[n-1]
+		start = previous.StartMS + previous.LatencyMS
 	}
-	d.FailedAttempts = append(d.FailedAttempts[:n:n], FailedAttempt{r.Provider, r.UpstreamModel, r.Code, start, max(r.LatencyMS-start, 0)})
+	attempt := FailedAttempt{
+		Provider: r.Provider, UpstreamModel: r.UpstreamModel, Code: r.Code,
+		StartMS: start, LatencyMS: max(r.LatencyMS-start, 0),
+	}
+	d.FailedAttempts = append(slices.Clip(d.FailedAttempts), attempt) // copies of d may share the array
 }
 
-// MaxDetails is the longest result of Details.Encode in bytes.
+// MaxDetails is the size in bytes to which Details.Encode shortens its result.
 const MaxDetails = 2048
 
-// Encode returns d as a JSON object without spaces, or nil if all fields are zero. If
-// that is longer than MaxDetails, the first of d.Tried are left out.
+// Encode returns d as a compact JSON object, or nil if all fields are zero. If the result would
+// exceed MaxDetails, Encode omits the oldest entries of d.FailedAttempts.
 func (d Details) Encode() []byte {
 	for {
 		b, err := json.Marshal(d)
@@ -70,14 +76,14 @@ func (d Details) Encode() []byte {
 	}
 }
 
-// Record is a receipt with its details: what the tenant's log holds of an attempt.
+// Record is an entry of the tenant's request log: a receipt and its details.
 type Record struct {
 	Receipt
 	Details
 }
 
-// Join returns the JSON object of a Record: the members of receipt, then those of
-// details. Both are JSON objects without spaces; details may be empty.
+// Join merges an encoded receipt and encoded details into the JSON object of a Record. Both must be
+// compact JSON objects, except that details may be empty.
 func Join(receipt, details []byte) []byte {
 	if len(details) == 0 {
 		return receipt

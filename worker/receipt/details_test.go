@@ -7,10 +7,10 @@ import (
 	"testing"
 )
 
-// TestTries: each failed attempt begins where the one before it ended, and receipt and
-// details read back from one object.
-func TestTries(t *testing.T) {
-	r := sample()
+// TestFailedAttemptsAreConsecutive checks that each failed attempt starts when the previous one
+// ends, and that the result of Join decodes into the original receipt and details.
+func TestFailedAttemptsAreConsecutive(t *testing.T) {
+	r := sampleReceipt()
 	r.Code, r.QueueMS = "upstream_timeout", 20
 	d := Details{Client: "192.0.2.7"}
 	for _, ms := range []int64{50, 90} {
@@ -29,9 +29,8 @@ func TestTries(t *testing.T) {
 	}
 }
 
-// TestManyTries: details of any number of attempts fit, and the last attempts are kept.
-func TestManyTries(t *testing.T) {
-	r := largest()
+func TestEncodeDropsOldestAttemptsToFit(t *testing.T) {
+	r := largestReceipt()
 	d := Details{Client: strings.Repeat("f", 39)}
 	for i := range 50 {
 		r.LatencyMS = int64(i)

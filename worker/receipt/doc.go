@@ -1,23 +1,26 @@
-// Package receipt is the signed usage record that a worker hands to its
-// supervisor: one Receipt per attempt, its canonical bytes, the RFC 6962 tree
-// over them and the signed Batch that carries their hashes and sums into the
-// ledger. It is imported on both sides of the process boundary and by whoever
-// checks a bill.
+// Package receipt defines the usage records on which bills are based, and the signed batches that
+// carry them from a worker to the ledger. The worker, the supervisor and the tools that verify a bill
+// all import it.
 //
-// Guaranteed:
-//   - A valid Receipt has exactly one encoding (AppendJSON), and Parse accepts
-//     nothing else; so hashing the bytes is the same as hashing the record.
-//   - The tree is that of RFC 6962 and of golang.org/x/mod/sumdb/tlog: anybody
-//     can check an inclusion proof with public code.
-//   - VerifyBatch returns only what the key signed, within fixed bounds, whatever
-//     bytes it is given.
-//   - A batch of SignBatch tells of no single request: no request id, person,
-//     feature, owner, time or endpoint of one is in it.
+// A worker writes one [Receipt] per upstream attempt. The receipts of a tenant are the leaves of an
+// RFC 6962 Merkle tree. The worker keeps the receipts themselves, and sends only their hashes and
+// their summed usage to the cluster, in a signed [Batch]. The cluster can thus bill a tenant without
+// learning about its individual requests, and the tenant can later prove that a receipt was billed.
 //
-// Not guaranteed: that the sums of a batch are those of its receipts. Whoever has
-// the receipts can tell, by their hashes and the signature.
+// # Guarantees
 //
-// Not guaranteed: that a batch continues the tenant's tree. VerifyBatch does not
-// know what was booked before; its caller keeps a Frontier, appends the leaves
-// and compares size and root (see Batch.Extends).
+//   - A valid Receipt has exactly one encoding ([Receipt.AppendJSON]), and [Parse] accepts no other.
+//     The hash of the bytes therefore identifies the record.
+//   - The tree is compatible with golang.org/x/mod/sumdb/tlog, so third-party code can check an
+//     inclusion proof.
+//   - [VerifyBatch] accepts arbitrary input, uses bounded memory and returns only signed data.
+//   - A batch reveals no request ID, user, feature, key owner or endpoint.
+//
+// # Limitations
+//
+// VerifyBatch cannot check that the sums match the receipts. That takes the receipts, which the signed
+// hashes identify.
+//
+// VerifyBatch does not check that a batch continues the tenant's tree. For that, the caller keeps a
+// [Frontier] and calls [Batch.Extends].
 package receipt

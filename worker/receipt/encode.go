@@ -7,133 +7,149 @@ import (
 	"github.com/bulkhead-ai/bulkhead"
 )
 
-// AppendJSON appends the canonical encoding of r to dst: a JSON object without
-// spaces, members in the order of the struct, empty optional members left out,
-// money as decimal strings. It equals what encoding/json writes for r without
-// HTML escaping, but for bytes that are not UTF-8 (no valid receipt has any):
-// they become the character U+FFFD, not its escape.
+// AppendJSON appends the canonical encoding of r to dst. It is a compact JSON object with members in
+// struct order, empty optional members omitted, and money as decimal strings.
+//
+// The output equals that of encoding/json without HTML escaping. The only difference is invalid
+// UTF-8, which no valid receipt contains: it becomes a literal U+FFFD instead of an escape sequence.
 func (r *Receipt) AppendJSON(dst []byte) []byte {
-	w := writer{append(dst, '{'), true}
-	w.text("tenant", string(r.Tenant))
+	w := jsonWriter{append(dst, '{'), true}
+	w.string("tenant", string(r.Tenant))
 	w.uint("seq", r.Seq)
 	w.uint("epoch", uint64(r.Epoch))
-	w.text("request_id", string(r.Request))
+	w.string("request_id", string(r.Request))
 	w.int("attempt", int64(r.Attempt))
 	w.bool("final", r.Final)
-	w.text("outcome", string(r.Outcome))
-	w.flag("unknown", r.Unknown)
-	w.option("code", r.Code)
+	w.string("outcome", string(r.Outcome))
+	w.optionalBool("unknown", r.Unknown)
+	w.optionalString("code", r.Code)
 	w.int("status", int64(r.Status))
 
 	w.int("started_at", r.StartedAt)
 	w.int("settled_at", r.SettledAt)
-	w.text("day", r.Day)
+	w.string("day", r.Day)
 
-	w.text("project", r.Project)
-	w.text("env", r.Env)
-	w.text("service_account", r.Account)
-	w.text("key_id", string(r.Key))
-	w.text("key_owner", r.KeyOwner)
-	w.option("user", r.User)
-	w.option("feature", r.Feature)
+	w.string("project", r.Project)
+	w.string("env", r.Env)
+	w.string("service_account", r.Account)
+	w.string("key_id", string(r.Key))
+	w.string("key_owner", r.KeyOwner)
+	w.optionalString("user", r.User)
+	w.optionalString("feature", r.Feature)
 
-	w.text("endpoint", r.Endpoint)
-	w.text("model", r.Model)
-	w.option("provider", r.Provider)
-	w.option("upstream_model", r.UpstreamModel)
+	w.string("endpoint", r.Endpoint)
+	w.string("model", r.Model)
+	w.optionalString("provider", r.Provider)
+	w.optionalString("upstream_model", r.UpstreamModel)
 
 	w.usage("usage", r.Usage)
-	w.flag("estimated", r.Estimated)
-	w.flag("suspect", r.Suspect)
+	w.optionalBool("estimated", r.Estimated)
+	w.optionalBool("suspect", r.Suspect)
 	w.money("cost", r.Cost)
-	w.flag("unpriced", r.Unpriced)
+	w.optionalBool("unpriced", r.Unpriced)
 	if r.UpperBound != 0 {
 		w.money("upper_bound", r.UpperBound)
 	}
-	w.option("currency", r.Currency)
-	w.option("price_book", r.PriceBook)
+	w.optionalString("currency", r.Currency)
+	w.optionalString("price_book", r.PriceBook)
 
 	w.int("latency_ms", r.LatencyMS)
 	w.int("queue_ms", r.QueueMS)
 	if r.FirstMS != 0 {
 		w.int("first_ms", r.FirstMS)
 	}
-	w.flag("stream", r.Stream)
+	w.optionalBool("stream", r.Stream)
 	if r.Clamped != 0 {
 		w.int("clamped", r.Clamped)
 	}
-	w.option("claim", r.Claim)
-	w.option("interval", r.Interval)
+	w.optionalString("claim", r.Claim)
+	w.optionalString("interval", r.Interval)
 	if r.HeldMS != 0 {
 		w.int("held_ms", r.HeldMS)
 	}
-	w.option("profile", r.Profile)
-	w.option("found", r.Masked)
-	w.option("instructions", r.Instructions)
-	w.option("request_hash", r.RequestHash)
-	w.option("response_hash", r.ResponseHash)
-	w.text("salt", r.Salt)
-	return append(w.b, '}')
+	w.optionalString("profile", r.Profile)
+	w.optionalString("found", r.Masked)
+	w.optionalString("instructions", r.Instructions)
+	w.optionalString("request_hash", r.RequestHash)
+	w.optionalString("response_hash", r.ResponseHash)
+	w.string("salt", r.Salt)
+	return append(w.buf, '}')
 }
 
-// writer appends the members of a JSON object.
-type writer struct {
-	b     []byte
-	first bool // no member was written yet
+// jsonWriter appends the members of a JSON object to a buffer.
+type jsonWriter struct {
+	buf   []byte
+	first bool // no member has been written yet
 }
 
-func (w *writer) name(n string) {
+func (w *jsonWriter) name(name string) {
 	if !w.first {
-		w.b = append(w.b, ',')
+		w.buf = append(w.buf, ',')
 	}
 	w.first = false
-	w.b = append(w.b, '"')
-	w.b = append(w.b, n...)
-	w.b = append(w.b, '"', ':')
+	w.buf = append(w.buf, '"')
+	w.buf = append(w.buf, name...)
+	w.buf = append(w.buf, '"', ':')
 }
 
-func (w *writer) text(n, v string) { w.name(n); w.b = appendText(w.b, v) }
+func (w *jsonWriter) string(name, value string) {
+	w.name(name)
+	w.buf = appendJSONString(w.buf, value)
+}
 
-func (w *writer) uint(n string, v uint64) { w.name(n); w.b = strconv.AppendUint(w.b, v, 10) }
+func (w *jsonWriter) uint(name string, value uint64) {
+	w.name(name)
+	w.buf = strconv.AppendUint(w.buf, value, 10)
+}
 
-func (w *writer) int(n string, v int64) { w.name(n); w.b = strconv.AppendInt(w.b, v, 10) }
+func (w *jsonWriter) int(name string, value int64) {
+	w.name(name)
+	w.buf = strconv.AppendInt(w.buf, value, 10)
+}
 
-func (w *writer) bool(n string, v bool) { w.name(n); w.b = strconv.AppendBool(w.b, v) }
+func (w *jsonWriter) bool(name string, value bool) {
+	w.name(name)
+	w.buf = strconv.AppendBool(w.buf, value)
+}
 
-func (w *writer) option(n, v string) {
-	if v != "" {
-		w.text(n, v)
+// optionalString writes a string member unless it is empty.
+func (w *jsonWriter) optionalString(name, value string) {
+	if value != "" {
+		w.string(name, value)
 	}
 }
 
-func (w *writer) flag(n string, v bool) {
-	if v {
-		w.bool(n, v)
+// optionalBool writes a boolean member only if it is true.
+func (w *jsonWriter) optionalBool(name string, value bool) {
+	if value {
+		w.bool(name, value)
 	}
 }
 
-func (w *writer) money(n string, v bulkhead.Money) {
-	w.name(n)
-	w.b = append(w.b, '"')
-	w.b = v.Append(w.b)
-	w.b = append(w.b, '"')
+func (w *jsonWriter) money(name string, value bulkhead.Money) {
+	w.name(name)
+	w.buf = append(w.buf, '"')
+	w.buf = value.Append(w.buf)
+	w.buf = append(w.buf, '"')
 }
 
-func (w *writer) usage(n string, u bulkhead.Usage) {
-	w.name(n)
-	in := writer{append(w.b, '{'), true}
+// usage writes the token counts. The classes up to ClassReasoning are always present; the others are
+// omitted if they are zero.
+func (w *jsonWriter) usage(name string, u bulkhead.Usage) {
+	w.name(name)
+	in := jsonWriter{append(w.buf, '{'), true}
 	for c := range bulkhead.Class(bulkhead.NumClasses) {
-		if n := *u.Counter(c); c <= bulkhead.ClassReasoning || n != 0 {
-			in.int(c.Name(), n)
+		if name := *u.Counter(c); c <= bulkhead.ClassReasoning || name != 0 {
+			in.int(c.Name(), name)
 		}
 	}
-	w.b = append(in.b, '}')
+	w.buf = append(in.buf, '}')
 }
 
 const hexDigits = "0123456789abcdef"
 
-// appendText appends s as a JSON string.
-func appendText(b []byte, s string) []byte {
+// appendJSONString appends s as a quoted JSON string.
+func appendJSONString(b []byte, s string) []byte {
 	b = append(b, '"')
 	start := 0
 	for i := 0; i < len(s); {
@@ -157,7 +173,7 @@ func appendText(b []byte, s string) []byte {
 			start = i
 			continue
 		}
-		if r == '\u2028' || r == '\u2029' { // line ends in JavaScript, not in JSON
+		if r == '\u2028' || r == '\u2029' { // encoding/json escapes these JavaScript line terminators
 			b = append(b, s[start:i]...)
 			b = append(b, '\\', 'u', '2', '0', '2', hexDigits[r&0xf])
 			i += n

@@ -10,19 +10,20 @@ import (
 	"github.com/bulkhead-ai/bulkhead"
 )
 
-// AppendLeaf appends what a worker tells of a canonical receipt to whoever proves the one of a
-// request: the receipt itself if it is of that request, else its LeafHash, behind the length as a
-// uvarint.
+// AppendLeaf appends one leaf of the tree for a caller that builds the inclusion proof of request. It
+// appends the canonical receipt if it belongs to that request, and otherwise only its LeafHash, so
+// that other requests stay private. The length precedes the data as a uvarint.
 func AppendLeaf(dst, canonical []byte, request bulkhead.RequestID) []byte {
-	if !bytes.Contains(canonical, []byte(`"request_id":"`+string(request)+`"`)) { // quotes in texts are escaped
+	// cannot match inside a string, where quotes are escaped
+	if !bytes.Contains(canonical, []byte(`"request_id":"`+string(request)+`"`)) {
 		h := LeafHash(canonical)
 		canonical = h[:]
 	}
 	return append(binary.AppendUvarint(dst, uint64(len(canonical))), canonical...)
 }
 
-// ReadLeaf reads what AppendLeaf wrote: a hash, or a receipt that nobody has checked. At the end it
-// returns io.EOF.
+// ReadLeaf reads a leaf written by AppendLeaf and returns its hash. If the leaf is a receipt, it also
+// returns the receipt's bytes, which it does not validate. It returns io.EOF at the end of the input.
 func ReadLeaf(in *bufio.Reader) (h Hash, canonical []byte, err error) {
 	n, err := binary.ReadUvarint(in)
 	switch {

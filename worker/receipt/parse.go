@@ -11,178 +11,184 @@ import (
 	"github.com/bulkhead-ai/bulkhead"
 )
 
-// MaxReceipt is the longest canonical receipt in bytes. A receipt that passes
-// Validate is never longer.
+// MaxReceipt is the maximum size in bytes of the canonical encoding of a valid receipt.
 const MaxReceipt = 5410
 
-// ErrNotCanonical says that bytes are not what AppendJSON writes: other order,
-// spaces, unknown or repeated members, other escapes or number forms.
+// ErrNotCanonical is returned for input that differs from the output of AppendJSON, for example in
+// member order, white space, unknown or repeated members, escapes or number formats.
 var ErrNotCanonical = errors.New("receipt is not canonical")
 
-// Parse reads a canonical receipt. It checks the form only, not the values: see
-// Validate. On success AppendJSON of the result gives raw again, byte for byte.
+// Parse decodes a canonical receipt. It checks only the encoding; use Receipt.Validate to check the
+// values. If it succeeds, AppendJSON of the result reproduces raw exactly.
 func Parse(raw []byte) (Receipt, error) {
 	if len(raw) > MaxReceipt {
 		return Receipt{}, fmt.Errorf("%w: %d bytes", ErrNotCanonical, len(raw))
 	}
-	p := parser{s: string(raw)}
+	p := parser{input: string(raw)}
 	r := p.receipt()
-	if p.failed || p.at != len(raw) {
-		return Receipt{}, fmt.Errorf("%w: at byte %d", ErrNotCanonical, p.at)
+	if p.failed || p.pos != len(raw) {
+		return Receipt{}, fmt.Errorf("%w: at byte %d", ErrNotCanonical, p.pos)
 	}
-	var room [1024]byte
-	if !bytes.Equal(r.AppendJSON(room[:0]), raw) {
-		return Receipt{}, fmt.Errorf("%w: another spelling of it", ErrNotCanonical)
+	var scratch [1024]byte
+	if !bytes.Equal(r.AppendJSON(scratch[:0]), raw) {
+		return Receipt{}, fmt.Errorf("%w: it differs from its re-encoding", ErrNotCanonical)
 	}
 	return r, nil
 }
 
-// parser reads s from at on. After a failure it reads nothing more. It may
-// accept other spellings: Parse compares with the one that is right.
+// parser decodes the members of a receipt in their canonical order. After a failure it consumes no
+// more input. It accepts some non-canonical input, which Parse detects by re-encoding the result.
+// Methods with a prefix parameter first consume that literal, which is usually the member's name.
 type parser struct {
-	s      string
-	at     int
+	input  string
+	pos    int
 	failed bool
 }
 
 func (p *parser) receipt() (r Receipt) {
-	p.lit("{")
-	r.Tenant = bulkhead.TenantID(p.text(`"tenant":`))
+	p.expect("{")
+	r.Tenant = bulkhead.TenantID(p.string(`"tenant":`))
 	r.Seq = p.uint(`,"seq":`)
 	r.Epoch = bulkhead.Epoch(p.uint(`,"epoch":`))
-	r.Request = bulkhead.RequestID(p.text(`,"request_id":`))
+	r.Request = bulkhead.RequestID(p.string(`,"request_id":`))
 	r.Attempt = int(p.int(`,"attempt":`))
 	r.Final = p.bool(`,"final":`)
-	r.Outcome = bulkhead.Outcome(p.text(`,"outcome":`))
-	r.Unknown = p.flag(`,"unknown":`)
-	r.Code = p.option(`,"code":`)
+	r.Outcome = bulkhead.Outcome(p.string(`,"outcome":`))
+	r.Unknown = p.optionalBool(`,"unknown":`)
+	r.Code = p.optionalString(`,"code":`)
 	r.Status = int(p.int(`,"status":`))
 
 	r.StartedAt = p.int(`,"started_at":`)
 	r.SettledAt = p.int(`,"settled_at":`)
-	r.Day = p.text(`,"day":`)
+	r.Day = p.string(`,"day":`)
 
-	r.Project = p.text(`,"project":`)
-	r.Env = p.text(`,"env":`)
-	r.Account = p.text(`,"service_account":`)
-	r.Key = bulkhead.KeyID(p.text(`,"key_id":`))
-	r.KeyOwner = p.text(`,"key_owner":`)
-	r.User = p.option(`,"user":`)
-	r.Feature = p.option(`,"feature":`)
+	r.Project = p.string(`,"project":`)
+	r.Env = p.string(`,"env":`)
+	r.Account = p.string(`,"service_account":`)
+	r.Key = bulkhead.KeyID(p.string(`,"key_id":`))
+	r.KeyOwner = p.string(`,"key_owner":`)
+	r.User = p.optionalString(`,"user":`)
+	r.Feature = p.optionalString(`,"feature":`)
 
-	r.Endpoint = p.text(`,"endpoint":`)
-	r.Model = p.text(`,"model":`)
-	r.Provider = p.option(`,"provider":`)
-	r.UpstreamModel = p.option(`,"upstream_model":`)
+	r.Endpoint = p.string(`,"endpoint":`)
+	r.Model = p.string(`,"model":`)
+	r.Provider = p.optionalString(`,"provider":`)
+	r.UpstreamModel = p.optionalString(`,"upstream_model":`)
 
 	r.Usage = p.usage(`,"usage":{`)
-	r.Estimated = p.flag(`,"estimated":`)
-	r.Suspect = p.flag(`,"suspect":`)
+	r.Estimated = p.optionalBool(`,"estimated":`)
+	r.Suspect = p.optionalBool(`,"suspect":`)
 	r.Cost = p.money(`,"cost":`)
-	r.Unpriced = p.flag(`,"unpriced":`)
-	if p.has(`,"upper_bound":`) {
+	r.Unpriced = p.optionalBool(`,"unpriced":`)
+	if p.accept(`,"upper_bound":`) {
 		r.UpperBound = p.money("")
 	}
-	r.Currency = p.option(`,"currency":`)
-	r.PriceBook = p.option(`,"price_book":`)
+	r.Currency = p.optionalString(`,"currency":`)
+	r.PriceBook = p.optionalString(`,"price_book":`)
 
 	r.LatencyMS = p.int(`,"latency_ms":`)
 	r.QueueMS = p.int(`,"queue_ms":`)
-	if p.has(`,"first_ms":`) {
+	if p.accept(`,"first_ms":`) {
 		r.FirstMS = p.int("")
 	}
-	r.Stream = p.flag(`,"stream":`)
-	if p.has(`,"clamped":`) {
+	r.Stream = p.optionalBool(`,"stream":`)
+	if p.accept(`,"clamped":`) {
 		r.Clamped = p.int("")
 	}
-	r.Claim = p.option(`,"claim":`)
-	r.Interval = p.option(`,"interval":`)
-	if p.has(`,"held_ms":`) {
+	r.Claim = p.optionalString(`,"claim":`)
+	r.Interval = p.optionalString(`,"interval":`)
+	if p.accept(`,"held_ms":`) {
 		r.HeldMS = p.int("")
 	}
-	r.Profile = p.option(`,"profile":`)
-	r.Masked = p.option(`,"found":`)
-	r.Instructions = p.option(`,"instructions":`)
-	r.RequestHash = p.option(`,"request_hash":`)
-	r.ResponseHash = p.option(`,"response_hash":`)
-	r.Salt = p.text(`,"salt":`)
-	p.lit("}")
+	r.Profile = p.optionalString(`,"profile":`)
+	r.Masked = p.optionalString(`,"found":`)
+	r.Instructions = p.optionalString(`,"instructions":`)
+	r.RequestHash = p.optionalString(`,"request_hash":`)
+	r.ResponseHash = p.optionalString(`,"response_hash":`)
+	r.Salt = p.string(`,"salt":`)
+	p.expect("}")
 	return r
 }
 
-func (p *parser) usage(name string) (u bulkhead.Usage) {
-	p.lit(name)
-	before := `"`
+// usage parses the token counts. Only the classes up to ClassReasoning are mandatory.
+func (p *parser) usage(prefix string) (u bulkhead.Usage) {
+	p.expect(prefix)
+	separator := `"`
 	for c := range bulkhead.Class(bulkhead.NumClasses) {
-		if field := before + c.Name() + `":`; c <= bulkhead.ClassReasoning {
+		if field := separator + c.Name() + `":`; c <= bulkhead.ClassReasoning {
 			*u.Counter(c) = p.int(field)
-		} else if p.has(field) {
+		} else if p.accept(field) {
 			*u.Counter(c) = p.int("")
 		}
-		before = `,"`
+		separator = `,"`
 	}
-	p.lit("}")
+	p.expect("}")
 	return u
 }
 
 func (p *parser) fail() { p.failed = true }
 
-// has consumes lit if it is next.
-func (p *parser) has(lit string) bool {
-	if p.failed || !strings.HasPrefix(p.s[p.at:], lit) {
+// accept consumes the literal lit if the input continues with it, and reports whether it did.
+func (p *parser) accept(lit string) bool {
+	if p.failed || !strings.HasPrefix(p.input[p.pos:], lit) {
 		return false
 	}
-	p.at += len(lit)
+	p.pos += len(lit)
 	return true
 }
 
-func (p *parser) lit(lit string) {
-	if !p.has(lit) {
+// expect consumes the literal lit, or fails.
+func (p *parser) expect(lit string) {
+	if !p.accept(lit) {
 		p.fail()
 	}
 }
 
-func (p *parser) bool(name string) bool {
-	p.lit(name)
-	if p.has("true") {
+func (p *parser) bool(prefix string) bool {
+	p.expect(prefix)
+	if p.accept("true") {
 		return true
 	}
-	p.lit("false")
+	p.expect("false")
 	return false
 }
 
-func (p *parser) flag(name string) bool {
-	if !p.has(name) {
+// optionalBool parses a boolean member that is omitted if it is false.
+func (p *parser) optionalBool(prefix string) bool {
+	if !p.accept(prefix) {
 		return false
 	}
-	p.lit("true")
+	p.expect("true")
 	return !p.failed
 }
 
-func (p *parser) option(name string) string {
-	if !p.has(name) {
+// optionalString parses a string member that is omitted if it is empty.
+func (p *parser) optionalString(prefix string) string {
+	if !p.accept(prefix) {
 		return ""
 	}
-	return p.text("")
+	return p.string("")
 }
 
-// number consumes digits and an optional sign.
+// number consumes and returns a run of digits and minus signs.
 func (p *parser) number() string {
-	end := p.at
-	for end < len(p.s) && (p.s[end] == '-' || p.s[end] >= '0' && p.s[end] <= '9') {
+	end := p.pos
+	for end < len(p.input) && (p.input[end] == '-' || isDigit(p.input[end])) {
 		end++
 	}
-	if p.failed || end == p.at {
+	if p.failed || end == p.pos {
 		p.fail()
 		return ""
 	}
-	digits := p.s[p.at:end]
-	p.at = end
+	digits := p.input[p.pos:end]
+	p.pos = end
 	return digits
 }
 
-func (p *parser) uint(name string) uint64 {
-	p.lit(name)
+func isDigit(c byte) bool { return c >= '0' && c <= '9' }
+
+func (p *parser) uint(prefix string) uint64 {
+	p.expect(prefix)
 	v, err := strconv.ParseUint(p.number(), 10, 64)
 	if err != nil {
 		p.fail()
@@ -190,8 +196,8 @@ func (p *parser) uint(name string) uint64 {
 	return v
 }
 
-func (p *parser) int(name string) int64 {
-	p.lit(name)
+func (p *parser) int(prefix string) int64 {
+	p.expect(prefix)
 	v, err := strconv.ParseInt(p.number(), 10, 64)
 	if err != nil {
 		p.fail()
@@ -199,14 +205,14 @@ func (p *parser) int(name string) int64 {
 	return v
 }
 
-// money reads the string of an amount: digits, a point, 2 to 12 digits.
-func (p *parser) money(name string) bulkhead.Money {
-	p.lit(name)
-	p.lit(`"`)
+// money parses a quoted amount: digits, a decimal point and up to 12 fractional digits.
+func (p *parser) money(prefix string) bulkhead.Money {
+	p.expect(prefix)
+	p.expect(`"`)
 	whole := p.number()
-	p.lit(".")
+	p.expect(".")
 	frac := p.number()
-	p.lit(`"`)
+	p.expect(`"`)
 	negative := strings.HasPrefix(whole, "-")
 	if p.failed || len(frac) > 12 {
 		p.fail()
@@ -220,36 +226,37 @@ func (p *parser) money(name string) bulkhead.Money {
 	return bulkhead.Money(v)
 }
 
-// text reads a JSON string.
-func (p *parser) text(name string) string {
-	p.lit(name)
-	p.lit(`"`)
+// string parses a JSON string.
+func (p *parser) string(prefix string) string {
+	p.expect(prefix)
+	p.expect(`"`)
 	if p.failed {
 		return ""
 	}
-	for end := p.at; end < len(p.s); end++ {
-		switch p.s[end] {
-		case '"': // nothing escaped: the usual case
-			v := p.s[p.at:end]
-			p.at = end + 1
+	for end := p.pos; end < len(p.input); end++ {
+		switch p.input[end] {
+		case '"': // fast path: the string has no escapes
+			v := p.input[p.pos:end]
+			p.pos = end + 1
 			return v
 		case '\\':
-			return p.escaped()
+			return p.escapedString()
 		}
 	}
 	p.fail()
 	return ""
 }
 
-func (p *parser) escaped() string {
+// escapedString parses the rest of a JSON string that contains escape sequences.
+func (p *parser) escapedString() string {
 	var b []byte
-	for i := p.at; i < len(p.s); {
-		switch c := p.s[i]; c {
+	for i := p.pos; i < len(p.input); {
+		switch c := p.input[i]; c {
 		case '"':
-			p.at = i + 1
+			p.pos = i + 1
 			return string(b)
 		case '\\':
-			r, n := unescape(p.s[i+1:])
+			r, n := unescape(p.input[i+1:])
 			if n == 0 {
 				p.fail()
 				return ""
@@ -265,7 +272,8 @@ func (p *parser) escaped() string {
 	return ""
 }
 
-// unescape reads what follows a backslash; n is 0 if it is not an escape.
+// unescape decodes the escape sequence at the start of s, which follows a backslash. It returns the
+// character and the number of bytes consumed, or 0 bytes if the sequence is invalid.
 func unescape(s string) (r rune, n int) {
 	if s == "" {
 		return 0, 0

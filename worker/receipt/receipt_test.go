@@ -12,7 +12,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead"
 )
 
-func sample() Receipt {
+func sampleReceipt() Receipt {
 	return Receipt{
 		Tenant: "acme", Seq: 41, Epoch: 3, Request: "req_0123456789abcdef0123456789abcdef", Attempt: 1, Final: true,
 		Outcome: bulkhead.Served, Status: 200, StartedAt: 1_700_000_000_000, SettledAt: 1_700_000_000_700, Day: "2023-11-14",
@@ -23,51 +23,50 @@ func sample() Receipt {
 	}
 }
 
-// heldTime is the largest receipt of held time.
-func heldTime() Receipt {
-	r := largest()
+// largestSliceUsage returns the slice usage receipt with the longest encoding.
+func largestSliceUsage() Receipt {
+	r := largestReceipt()
 	r.Code, r.KeyOwner, r.User, r.Feature, r.RequestHash, r.ResponseHash = "", "", "", "", "", ""
-	r.Claim, r.Interval, r.Profile = strings.Repeat(`"`, maxName), strings.Repeat(`"`, maxHeld), strings.Repeat(`"`, maxName)
+	r.Claim, r.Interval, r.Profile = strings.Repeat(`"`, maxNameLen), strings.Repeat(`"`, maxIntervalLen), strings.Repeat(`"`, maxNameLen)
 	r.HeldMS = math.MaxInt64
 	return r
 }
 
-// TestOldReceiptsKeepTheirBytes: what is in journals and bills hashes as it did before
-// there was held time.
-func TestOldReceiptsKeepTheirBytes(t *testing.T) {
-	const old = `{"tenant":"acme","seq":41,"epoch":3,"request_id":"req_0123456789abcdef0123456789abcdef","attempt":1,"final":true,"outcome":"served","status":200,` +
+// TestCanonicalEncodingIsStable pins the encoding, on which the hashes in existing bills depend.
+func TestCanonicalEncodingIsStable(t *testing.T) {
+	const want = `{"tenant":"acme","seq":41,"epoch":3,"request_id":"req_0123456789abcdef0123456789abcdef","attempt":1,"final":true,"outcome":"served","status":200,` +
 		`"started_at":1700000000000,"settled_at":1700000000700,"day":"2023-11-14","project":"scoring","env":"prod","service_account":"scorer","key_id":"key-7",` +
 		`"key_owner":"dev@bank.example","user":"ann","feature":"triage","endpoint":"chat/completions","model":"fast","provider":"main","upstream_model":"tiny",` +
 		`"usage":{"input":100,"cache_read":5,"cache_write":0,"output":20,"reasoning":0},"cost":"0.000000546875","currency":"USD","price_book":"default@3",` +
 		`"latency_ms":700,"queue_ms":2,"first_ms":80,"stream":true,"clamped":256,"salt":"00112233445566778899aabbccddeeff"}`
-	r := sample()
-	if got := string(r.AppendJSON(nil)); got != old {
-		t.Errorf("%s\nwas\n%s", got, old)
+	r := sampleReceipt()
+	if got := string(r.AppendJSON(nil)); got != want {
+		t.Errorf("got\n%s\nwant\n%s", got, want)
 	}
-	if got, err := Parse([]byte(old)); err != nil || got != r {
+	if got, err := Parse([]byte(want)); err != nil || got != r {
 		t.Errorf("%+v, %v", got, err)
 	}
 }
 
-// largest has every text at its longest, made of what takes most room.
-func largest() Receipt {
+// largestReceipt returns a receipt whose strings have maximum length and consist of escaped characters.
+func largestReceipt() Receipt {
 	long := strings.Repeat
 	return Receipt{
 		Tenant: bulkhead.TenantID(long("a", 63)), Seq: math.MaxUint64, Epoch: math.MaxUint64, Request: "req_0123456789abcdef0123456789abcdef",
-		Attempt: maxAttempt, Outcome: bulkhead.RefusedPolicy, Unknown: true, Code: long(`"`, maxCode), Status: 599,
+		Attempt: maxAttempt, Outcome: bulkhead.RefusedPolicy, Unknown: true, Code: long(`"`, maxCodeLen), Status: 599,
 		StartedAt: maxTime, SettledAt: maxTime, Day: "9999-12-31",
-		Project: long(`"`, maxName), Env: long(`"`, maxName), Account: long(`"`, maxName), Key: bulkhead.KeyID(long(`"`, maxName)),
-		KeyOwner: long(`"`, maxText), User: long(`\`, maxText), Feature: long(`\`, maxText),
-		Endpoint: long(`"`, maxName), Model: long(`"`, maxModel), Provider: long(`"`, maxName), UpstreamModel: long(`"`, maxModel),
+		Project: long(`"`, maxNameLen), Env: long(`"`, maxNameLen), Account: long(`"`, maxNameLen), Key: bulkhead.KeyID(long(`"`, maxNameLen)),
+		KeyOwner: long(`"`, maxTextLen), User: long(`\`, maxTextLen), Feature: long(`\`, maxTextLen),
+		Endpoint: long(`"`, maxNameLen), Model: long(`"`, maxModelLen), Provider: long(`"`, maxNameLen), UpstreamModel: long(`"`, maxModelLen),
 		Usage:     bulkhead.Usage{Input: bulkhead.MaxTokens, CacheRead: bulkhead.MaxTokens, CacheWrite: bulkhead.MaxTokens, Output: bulkhead.MaxTokens, Reasoning: bulkhead.MaxTokens},
-		Estimated: true, Suspect: true, Unpriced: true, UpperBound: math.MaxInt64, Currency: long(`"`, maxCoin), PriceBook: long(`"`, maxBook),
+		Estimated: true, Suspect: true, Unpriced: true, UpperBound: math.MaxInt64, Currency: long(`"`, maxCurrencyLen), PriceBook: long(`"`, maxPriceBookLen),
 		LatencyMS: math.MaxInt64, QueueMS: math.MaxInt64, FirstMS: math.MaxInt64, Stream: true, Clamped: math.MaxInt64,
 		RequestHash: long("f", 64), ResponseHash: long("f", 64), Salt: "00112233445566778899aabbccddeeff",
 	}
 }
 
-// standard is what encoding/json writes without HTML escaping.
-func standard(t testing.TB, r Receipt) []byte {
+// marshalWithStdlib encodes r with encoding/json, without HTML escaping.
+func marshalWithStdlib(t testing.TB, r Receipt) []byte {
 	var b bytes.Buffer
 	e := json.NewEncoder(&b)
 	e.SetEscapeHTML(false)
@@ -77,33 +76,33 @@ func standard(t testing.TB, r Receipt) []byte {
 	return bytes.TrimSuffix(b.Bytes(), []byte("\n"))
 }
 
-func TestEncodingIsThatOfTheStandardLibrary(t *testing.T) {
+func TestAppendJSONMatchesEncodingJSON(t *testing.T) {
 	texts := []string{"", "plain", `"\/`, "\x00\x01\b\f\n\r\t\x1f\x7f", "é€😀", "\u2028\u2029\u202a", "\xff", "a\xc3", "\xed\xa0\x80", "<&>", "\ufffd"}
 	moneys := []bulkhead.Money{0, 1, 10, 1_000_000_000_000, 1_000_000_000_000 / 10, 12_345_678_901_234, math.MaxInt64, -1, math.MinInt64}
 	for _, text := range texts {
 		for _, money := range moneys {
-			r := sample()
+			r := sampleReceipt()
 			r.User, r.Feature, r.Model, r.Cost, r.UpperBound = text, text, text, money, money
 			got := r.AppendJSON(nil)
 			valid := string([]rune(text)) // U+FFFD for each byte that is not UTF-8
 			r.User, r.Feature, r.Model = valid, valid, valid
-			if want := standard(t, r); !bytes.Equal(got, want) {
+			if want := marshalWithStdlib(t, r); !bytes.Equal(got, want) {
 				t.Errorf("%q, %d:\n%s, want\n%s", text, money, got, want)
 			}
 		}
 	}
-	for _, r := range []Receipt{{}, sample(), largest(), heldTime()} {
-		if got, want := r.AppendJSON(nil), standard(t, r); !bytes.Equal(got, want) {
+	for _, r := range []Receipt{{}, sampleReceipt(), largestReceipt(), largestSliceUsage()} {
+		if got, want := r.AppendJSON(nil), marshalWithStdlib(t, r); !bytes.Equal(got, want) {
 			t.Errorf("%s, want\n%s", got, want)
 		}
 	}
 }
 
-func TestParseReturnsWhatWasEncoded(t *testing.T) {
+func TestParseRoundTrip(t *testing.T) {
 	texts := []string{"", `a"b\c`, "\n\x01", "é€😀\u2028", "\ufffd"}
 	rnd := rand.New(rand.NewPCG(1, 2))
 	for range 500 {
-		r := sample()
+		r := sampleReceipt()
 		r.User, r.Code = texts[rnd.IntN(len(texts))], texts[rnd.IntN(len(texts))]
 		r.Unknown, r.Final, r.Estimated, r.Unpriced = rnd.IntN(2) == 0, rnd.IntN(2) == 0, rnd.IntN(2) == 0, rnd.IntN(2) == 0
 		r.UpperBound = bulkhead.Money(rnd.Int64N(3)) * bulkhead.Money(rnd.Int64N(math.MaxInt32))
@@ -115,8 +114,8 @@ func TestParseReturnsWhatWasEncoded(t *testing.T) {
 	}
 }
 
-func TestParseRefusesOtherSpellings(t *testing.T) {
-	r := sample()
+func TestParseRejectsNonCanonicalInput(t *testing.T) {
+	r := sampleReceipt()
 	good := string(r.AppendJSON(nil))
 	for name, bad := range map[string]string{
 		"empty":           "",
@@ -159,8 +158,8 @@ func TestParseRefusesOtherSpellings(t *testing.T) {
 	}
 }
 
-func TestValidate(t *testing.T) {
-	for _, r := range []Receipt{sample(), largest(), heldTime()} {
+func TestValidateRejectsOutOfRangeFields(t *testing.T) {
+	for _, r := range []Receipt{sampleReceipt(), largestReceipt(), largestSliceUsage()} {
 		if err := r.Validate(); err != nil {
 			t.Fatal(err)
 		}
@@ -184,13 +183,13 @@ func TestValidate(t *testing.T) {
 		"settled":          func(r *Receipt) { r.SettledAt = maxTime + 1 },
 		"day":              func(r *Receipt) { r.Day = "2023-13-01" },
 		"day form":         func(r *Receipt) { r.Day = "2023-1-001" },
-		"project length":   func(r *Receipt) { r.Project = strings.Repeat("a", maxName+1) },
-		"code length":      func(r *Receipt) { r.Code = strings.Repeat("a", maxCode+1) },
+		"project length":   func(r *Receipt) { r.Project = strings.Repeat("a", maxNameLen+1) },
+		"code length":      func(r *Receipt) { r.Code = strings.Repeat("a", maxCodeLen+1) },
 		"env control":      func(r *Receipt) { r.Env = "a\nb" },
 		"user control":     func(r *Receipt) { r.User = "a\x1b[2J" },
 		"user C1":          func(r *Receipt) { r.User = "a\u009b" },
 		"user UTF-8":       func(r *Receipt) { r.User = "\xff" },
-		"user length":      func(r *Receipt) { r.User = strings.Repeat("a", maxText+1) },
+		"user length":      func(r *Receipt) { r.User = strings.Repeat("a", maxTextLen+1) },
 		"usage":            func(r *Receipt) { r.Usage.Output = -1 },
 		"usage range":      func(r *Receipt) { r.Usage.Input = bulkhead.MaxTokens + 1 },
 		"cost":             func(r *Receipt) { r.Cost = -1 },
@@ -206,7 +205,7 @@ func TestValidate(t *testing.T) {
 		"held request":     func(r *Receipt) { r.Claim, r.Interval, r.HeldMS, r.Profile = "c", "i/1", 1, "cpu" },
 		"profile":          func(r *Receipt) { r.Profile = "cpu" },
 	} {
-		r := sample()
+		r := sampleReceipt()
 		change(&r)
 		if err := r.Validate(); !errors.Is(err, ErrInvalid) {
 			t.Errorf("%s: %v", name, err)
@@ -221,7 +220,7 @@ func TestValidate(t *testing.T) {
 		"final":    func(r *Receipt) { r.Final = true },
 		"user":     func(r *Receipt) { r.User = "ann" },
 	} {
-		r := heldTime()
+		r := largestSliceUsage()
 		change(&r)
 		if err := r.Validate(); !errors.Is(err, ErrInvalid) {
 			t.Errorf("held time, %s: %v", name, err)
@@ -229,27 +228,27 @@ func TestValidate(t *testing.T) {
 	}
 }
 
-func TestClip(t *testing.T) {
+func TestSanitizeMakesAnyStringValid(t *testing.T) {
 	for _, text := range []string{"", "fine", "a\nb", "\xff\xfe", strings.Repeat("é", 300), strings.Repeat("\xff", 300), strings.Repeat("a", 255) + "😀", "x\u2028", "a\u202egnp.exe", "\ufeffx"} {
-		r := sample()
+		r := sampleReceipt()
 		r.User, r.Feature, r.Model, r.UpstreamModel, r.KeyOwner, r.Code, r.Endpoint = text, text, text, text, text, text, text
 		r.Sanitize()
 		if strings.ContainsAny(r.User+r.Model, "\u202e\ufeff") {
-			t.Errorf("%q keeps what is not seen", text)
+			t.Errorf("%q still contains invisible characters", text)
 		}
 		if err := r.Validate(); err != nil {
 			t.Errorf("%.20q: %v", text, err)
 		}
 	}
-	r := sample()
+	r := sampleReceipt()
 	r.Sanitize()
-	if r != sample() {
+	if r != sampleReceipt() {
 		t.Error("a valid receipt was changed")
 	}
 }
 
 func FuzzParse(f *testing.F) {
-	for _, r := range []Receipt{{}, sample(), largest(), heldTime()} {
+	for _, r := range []Receipt{{}, sampleReceipt(), largestReceipt(), largestSliceUsage()} {
 		f.Add(r.AppendJSON(nil))
 	}
 	f.Fuzz(func(t *testing.T, raw []byte) {
@@ -260,16 +259,16 @@ func FuzzParse(f *testing.F) {
 		if again := r.AppendJSON(nil); !bytes.Equal(again, raw) {
 			t.Fatalf("%q becomes %q", raw, again)
 		}
-		if r.Validate() == nil && !bytes.Equal(standard(t, r), raw) {
+		if r.Validate() == nil && !bytes.Equal(marshalWithStdlib(t, r), raw) {
 			t.Fatalf("%q differs from the standard encoding", raw)
 		}
 	})
 }
 
-func FuzzClip(f *testing.F) {
+func FuzzSanitize(f *testing.F) {
 	f.Add("a\xff\n")
 	f.Fuzz(func(t *testing.T, text string) {
-		r := sample()
+		r := sampleReceipt()
 		r.User, r.Model = text, text
 		r.Sanitize()
 		if err := r.Validate(); err != nil {
@@ -279,7 +278,7 @@ func FuzzClip(f *testing.F) {
 }
 
 func BenchmarkAppendJSON(b *testing.B) {
-	r := sample()
+	r := sampleReceipt()
 	var buf []byte
 	b.ReportAllocs()
 	for b.Loop() {
@@ -288,7 +287,7 @@ func BenchmarkAppendJSON(b *testing.B) {
 }
 
 func BenchmarkParse(b *testing.B) {
-	r := sample()
+	r := sampleReceipt()
 	raw := r.AppendJSON(nil)
 	b.ReportAllocs()
 	for b.Loop() {

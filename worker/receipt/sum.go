@@ -2,22 +2,23 @@ package receipt
 
 import (
 	"math"
+	"slices"
 	"strings"
 	"time"
 
 	"github.com/bulkhead-ai/bulkhead"
 )
 
-// Sum is the sum of those receipts of a batch that agree in all Names. It is all that the
-// cluster learns of them beside their hashes.
+// Sum is the total usage of the receipts in a batch that have the same Dimensions. Apart from their
+// hashes, the cluster learns nothing else about the receipts.
 type Sum struct {
 	Dimensions
 	Totals
-	Last int64 `json:"last"` // arrival of the latest of their requests, Unix milliseconds
+	Last int64 `json:"last"` // arrival time of the latest request, in Unix milliseconds
 }
 
-// Dimensions are the names of a receipt by which usage is summed. They have the receipt's
-// meaning, but Key is AnyUser for everybody who used a token of their own.
+// Dimensions are the receipt fields by which usage is grouped. They have the same meaning as in
+// Receipt, except that Key is AnyUser for requests that were authenticated with a user's token.
 type Dimensions struct {
 	Project       string `json:"project,omitempty"`
 	Env           string `json:"env,omitempty"`
@@ -29,16 +30,16 @@ type Dimensions struct {
 	Profile       string `json:"profile,omitempty"`
 	Provider      string `json:"provider,omitempty"`
 	UpstreamModel string `json:"upstream_model,omitempty"`
-	Hour          string `json:"hour,omitempty"` // of Day on the tenant's clock, 00 to 23; "" = not known
+	Hour          string `json:"hour,omitempty"` // hour of Day in the tenant's time zone, "00" to "23"; empty if unknown
 }
 
-// AnyUser stands for the people of a service account, who are told apart only in the
-// tenant's own log.
+// AnyUser replaces the ID of every user in Dimensions.Key. Only the tenant's own request log
+// distinguishes between users.
 const AnyUser = bulkhead.UserIDPrefix + "*"
 
-// Totals are what is summed. Requests is the sum of the seven outcomes: a request counts
-// once, with its final receipt. Tokens and cost count for every receipt, so those of
-// attempts that were retried are included. No figure but Corrected is negative.
+// Totals holds the summed usage of a set of receipts. A request counts once, under the outcome of its
+// final receipt, so Requests equals the sum of the seven outcome counts. Tokens and cost include
+// failed attempts. Only Corrected can be negative.
 type Totals struct {
 	Requests      int64 `json:"requests,omitempty"`
 	Served        int64 `json:"served,omitempty"`
@@ -48,93 +49,95 @@ type Totals struct {
 	RefusedLimit  int64 `json:"refused_limit,omitempty"`
 	RefusedPolicy int64 `json:"refused_policy,omitempty"`
 	RefusedAuth   int64 `json:"refused_auth,omitempty"`
-	Retried       int64 `json:"retried,omitempty"` // attempts beyond the first of their request
+	Retried       int64 `json:"retried,omitempty"` // attempts other than the first of a request
 
-	InputTokens  int64          `json:"input_tokens,omitempty"` // sums of the classes of Usage
+	InputTokens  int64          `json:"input_tokens,omitempty"` // InputTokens and OutputTokens are sums over the classes of Usage
 	OutputTokens int64          `json:"output_tokens,omitempty"`
-	Usage        bulkhead.Usage `json:"usage"` // by class
+	Usage        bulkhead.Usage `json:"usage"` // usage by class
 
 	Cost        bulkhead.Total `json:"cost,omitzero"`
-	Unpriced    int64          `json:"unpriced,omitempty"`    // receipts without a price; their cost is not in Cost
-	Unknown     int64          `json:"unknown,omitempty"`     // receipts of attempts whose charge is not known; their cost is not in Cost
-	UnknownCost bulkhead.Total `json:"unknown_cost,omitzero"` // upper bound of the cost of these attempts
-	HeldMS      int64          `json:"held_ms,omitempty"`     // milliseconds for which a slice was held
-	Estimated   int64          `json:"estimated,omitempty"`   // tokens of receipts that have an estimate in them
-	Suspect     int64          `json:"suspect,omitempty"`     // receipts without a part of the usage that the provider claimed
-	Corrected   bulkhead.Total `json:"corrected,omitzero"`    // what was booked beside receipts, below 0 if it was given back; not in Cost
+	Unpriced    int64          `json:"unpriced,omitempty"`    // number of receipts without a price; not included in Cost
+	Unknown     int64          `json:"unknown,omitempty"`     // number of attempts with an unknown outcome; not included in Cost
+	UnknownCost bulkhead.Total `json:"unknown_cost,omitzero"` // upper bound of the cost of the Unknown attempts
+	HeldMS      int64          `json:"held_ms,omitempty"`     // milliseconds during which a slice was held
+	Estimated   int64          `json:"estimated,omitempty"`   // tokens in receipts whose usage is partly estimated
+	Suspect     int64          `json:"suspect,omitempty"`     // number of receipts that omit implausible usage
+	Corrected   bulkhead.Total `json:"corrected,omitzero"`    // manual corrections, negative for a refund; not included in Cost
 }
 
-// counts returns all figures but Usage and the amounts.
-func (f *Totals) counts() [16]*int64 {
+// counters returns pointers to all integer fields of t.
+func (t *Totals) counters() [16]*int64 {
 	return [...]*int64{
-		&f.Requests, &f.Served, &f.Failed, &f.TimedOut, &f.Cancelled, &f.RefusedLimit, &f.RefusedPolicy, &f.RefusedAuth,
-		&f.Retried, &f.Unpriced, &f.Unknown, &f.InputTokens, &f.OutputTokens, &f.HeldMS,
-		&f.Estimated, &f.Suspect,
+		&t.Requests, &t.Served, &t.Failed, &t.TimedOut, &t.Cancelled, &t.RefusedLimit, &t.RefusedPolicy, &t.RefusedAuth,
+		&t.Retried, &t.Unpriced, &t.Unknown, &t.InputTokens, &t.OutputTokens, &t.HeldMS,
+		&t.Estimated, &t.Suspect,
 	}
 }
 
-// Add adds o to f. Counts stop at their maximum: an overflow would look like a plausible
-// number.
-func (f *Totals) Add(o *Totals) {
-	to := f.counts()
-	for i, n := range o.counts() {
+// Add adds other to t. Counters saturate at their maximum, because an overflowed value could look
+// plausible.
+func (t *Totals) Add(other *Totals) {
+	to := t.counters()
+	for i, n := range other.counters() {
 		*to[i] += min(*n, math.MaxInt64-*to[i])
 	}
-	f.Usage.Add(o.Usage)
-	f.Cost, f.UnknownCost = f.Cost.Plus(o.Cost), f.UnknownCost.Plus(o.UnknownCost)
-	if !o.Corrected.IsZero() {
-		f.Corrected = f.Corrected.Plus(o.Corrected)
+	t.Usage.Add(other.Usage)
+	t.Cost = t.Cost.Plus(other.Cost)
+	t.UnknownCost = t.UnknownCost.Plus(other.UnknownCost)
+	if !other.Corrected.IsZero() {
+		t.Corrected = t.Corrected.Plus(other.Corrected)
 	}
 }
 
-// figures returns what one receipt adds to the sums.
-func (r *Receipt) figures() *Totals {
-	f := &Totals{
+// totals returns the contribution of r to a Sum.
+func (r *Receipt) totals() *Totals {
+	t := &Totals{
 		InputTokens: r.Usage.InputTokens(), OutputTokens: r.Usage.OutputTokens(), Usage: r.Usage,
 		Cost: bulkhead.TotalOf(r.Cost), HeldMS: r.HeldMS,
 	}
 	if r.Final {
-		f.Requests = 1
-		*f.outcome(r.Outcome) = 1
+		t.Requests = 1
+		*t.outcomeCounter(r.Outcome) = 1
 	}
 	if r.Attempt > 1 {
-		f.Retried = 1
+		t.Retried = 1
 	}
 	if r.Estimated {
-		f.Estimated = f.InputTokens + f.OutputTokens
+		t.Estimated = t.InputTokens + t.OutputTokens
 	}
 	if r.Suspect {
-		f.Suspect = 1
+		t.Suspect = 1
 	}
 	if r.Unpriced {
-		f.Unpriced = 1
+		t.Unpriced = 1
 	}
 	if r.Unknown {
-		f.Unknown, f.UnknownCost = 1, bulkhead.TotalOf(r.UpperBound)
+		t.Unknown, t.UnknownCost = 1, bulkhead.TotalOf(r.UpperBound)
 	}
-	return f
+	return t
 }
 
-func (f *Totals) outcome(o bulkhead.Outcome) *int64 {
-	switch o {
+// outcomeCounter returns the field of t that counts requests with the given outcome.
+func (t *Totals) outcomeCounter(outcome bulkhead.Outcome) *int64 {
+	switch outcome {
 	case bulkhead.Served:
-		return &f.Served
+		return &t.Served
 	case bulkhead.TimedOut:
-		return &f.TimedOut
+		return &t.TimedOut
 	case bulkhead.Cancelled:
-		return &f.Cancelled
+		return &t.Cancelled
 	case bulkhead.RefusedLimit:
-		return &f.RefusedLimit
+		return &t.RefusedLimit
 	case bulkhead.RefusedPolicy:
-		return &f.RefusedPolicy
+		return &t.RefusedPolicy
 	case bulkhead.RefusedAuth:
-		return &f.RefusedAuth
+		return &t.RefusedAuth
 	}
-	return &f.Failed
+	return &t.Failed
 }
 
-// hour returns the hour of r in a time zone. It is "" if r.Day is another day there: the tenant
-// has changed its zone since.
+// hour returns the hour at which the request started, in the given time zone. It returns "" if the
+// date in that zone is not r.Day, which means that the tenant has since changed its time zone.
 func (r *Receipt) hour(zone *time.Location) string {
 	if day, hour, _ := strings.Cut(time.UnixMilli(r.StartedAt).In(zone).Format("2006-01-02T15"), "T"); day == r.Day {
 		return hour
@@ -142,67 +145,93 @@ func (r *Receipt) hour(zone *time.Location) string {
 	return ""
 }
 
-// sums adds up receipts, in the order in which their names appear first. Those of a whole
-// batch, for which zone is nil, have the names and figures that every node knows.
-func sums(receipts []Receipt, zone *time.Location) []Sum {
+// sumReceipts groups receipts by their Dimensions and sums each group. The groups are in order of
+// first appearance. zone is the time zone of Dimensions.Hour.
+func sumReceipts(receipts []Receipt, zone *time.Location) []Sum {
 	var out []Sum
-	at := map[Dimensions]int{}
+	index := map[Dimensions]int{}
 	for i := range receipts {
-		r, f := &receipts[i], receipts[i].figures()
-		names := Dimensions{
+		r := &receipts[i]
+		dims := Dimensions{
 			Project: r.Project, Env: r.Env, Account: r.Account, Key: string(r.Key), Model: r.Model, Day: r.Day,
 			Currency: r.Currency, Profile: r.Profile, Provider: r.Provider, UpstreamModel: r.UpstreamModel,
+			Hour: r.hour(zone),
 		}
-		names.Hour = r.hour(zone)
-		if strings.HasPrefix(names.Key, bulkhead.UserIDPrefix) {
-			names.Key = AnyUser
+		if strings.HasPrefix(dims.Key, bulkhead.UserIDPrefix) {
+			dims.Key = AnyUser
 		}
-		n, ok := at[names]
+
+		n, ok := index[dims]
 		if !ok {
-			n, at[names] = len(out), len(out)
-			out = append(out, Sum{Dimensions: names})
+			n = len(out)
+			index[dims] = n
+			out = append(out, Sum{Dimensions: dims})
 		}
-		out[n].Add(f)
+		out[n].Add(r.totals())
 		out[n].Last = max(out[n].Last, r.StartedAt)
 	}
 	return out
 }
 
-// valid reports whether s can be a sum of n receipts, n <= MaxReceipts.
+// valid reports whether s can be the sum of n valid receipts. n must not exceed MaxReceipts.
 func (s *Sum) valid(n int64) bool {
-	for _, name := range [...]string{s.Project, s.Env, s.Account, s.Key, s.Model, s.Currency, s.Profile, s.Provider, s.UpstreamModel} {
-		if len(name) > maxModel || !plainText(name) || strings.ContainsFunc(name, hidden) {
+	validTime := s.Last >= 0 && s.Last <= maxTime
+	profileMatches := (s.HeldMS > 0) == (s.Profile != "")
+	return validTime && profileMatches && s.isWellFormed() && s.isWithinRange(n) && s.isConsistent()
+}
+
+// isWellFormed reports whether the strings in d can come from a valid receipt.
+func (d *Dimensions) isWellFormed() bool {
+	for _, name := range [...]string{d.Project, d.Env, d.Account, d.Key, d.Model, d.Currency, d.Profile, d.Provider, d.UpstreamModel} {
+		if len(name) > maxModelLen || !isPlainText(name) || strings.ContainsFunc(name, isInvisible) {
 			return false
 		}
 	}
-	for _, count := range s.counts() {
+	if d.Hour != "" {
+		if _, err := time.Parse("15", d.Hour); err != nil || len(d.Hour) != 2 {
+			return false
+		}
+	}
+	return validDay(d.Day)
+}
+
+// isWithinRange reports whether every value in t is within the range that n receipts can produce.
+func (t *Totals) isWithinRange(n int64) bool {
+	for _, count := range t.counters() {
 		if *count < 0 {
 			return false
 		}
 	}
-	for _, count := range [...]int64{s.Requests, s.Served, s.Failed, s.TimedOut, s.Cancelled, s.RefusedLimit, s.RefusedPolicy, s.RefusedAuth, s.Retried, s.Unpriced, s.Unknown, s.Suspect} {
-		if count > n {
-			return false
-		}
+	receiptCounts := [...]int64{
+		t.Requests, t.Served, t.Failed, t.TimedOut, t.Cancelled, t.RefusedLimit, t.RefusedPolicy, t.RefusedAuth,
+		t.Retried, t.Unpriced, t.Unknown, t.Suspect,
 	}
-	for c := range bulkhead.Class(bulkhead.NumClasses) {
-		if count := *s.Usage.Counter(c); count < 0 || count > n*bulkhead.MaxTokens {
-			return false
-		}
-	}
-	most := bulkhead.TotalOf(math.MaxInt64)
-	for range 12 { // times MaxReceipts
-		most = most.Plus(most)
-	}
-	for _, amount := range [...]bulkhead.Total{s.Cost, s.UnknownCost} {
-		if amount.Cmp(bulkhead.Total{}) < 0 || amount.Cmp(most) > 0 {
-			return false
-		}
-	}
-	if _, err := time.Parse("15", s.Hour); s.Hour != "" && (err != nil || len(s.Hour) != 2) {
+	if slices.Max(receiptCounts[:]) > n {
 		return false
 	}
-	return validDay(s.Day) && s.Last >= 0 && s.Last <= maxTime && (s.HeldMS > 0) == (s.Profile != "") &&
-		s.Requests == s.Served+s.Failed+s.TimedOut+s.Cancelled+s.RefusedLimit+s.RefusedPolicy+s.RefusedAuth &&
-		s.InputTokens == s.Usage.InputTokens() && s.OutputTokens == s.Usage.OutputTokens() && s.Estimated <= s.InputTokens+s.OutputTokens && s.Corrected.IsZero()
+	for class := range bulkhead.Class(bulkhead.NumClasses) {
+		if count := *t.Usage.Counter(class); count < 0 || count > n*bulkhead.MaxTokens {
+			return false
+		}
+	}
+
+	maxCost := bulkhead.TotalOf(math.MaxInt64)
+	for range 12 { // multiply by MaxReceipts, which is 2^12
+		maxCost = maxCost.Plus(maxCost)
+	}
+	for _, cost := range [...]bulkhead.Total{t.Cost, t.UnknownCost} {
+		if cost.Cmp(bulkhead.Total{}) < 0 || cost.Cmp(maxCost) > 0 {
+			return false
+		}
+	}
+	return t.Corrected.IsZero() // receipts contain no corrections
+}
+
+// isConsistent reports whether the fields of t that are derived from other fields agree with them.
+func (t *Totals) isConsistent() bool {
+	outcomes := t.Served + t.Failed + t.TimedOut + t.Cancelled + t.RefusedLimit + t.RefusedPolicy + t.RefusedAuth
+	return t.Requests == outcomes &&
+		t.InputTokens == t.Usage.InputTokens() &&
+		t.OutputTokens == t.Usage.OutputTokens() &&
+		t.Estimated <= t.InputTokens+t.OutputTokens
 }

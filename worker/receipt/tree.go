@@ -11,38 +11,37 @@ import (
 	"golang.org/x/mod/sumdb/tlog"
 )
 
-// Hash is a node of the tree: SHA-256.
+// Hash is the SHA-256 hash of a node of the Merkle tree.
 type Hash = tlog.Hash
 
-// LeafHash is the RFC 6962 hash of one canonical receipt.
+// LeafHash returns the RFC 6962 leaf hash of a canonical receipt.
 func LeafHash(canonical []byte) Hash { return tlog.RecordHash(canonical) }
 
-// maxLeaves bounds a tree, so that sizes fit tlog's int64.
+// maxLeaves is the maximum size of a tree. It ensures that sizes fit into tlog's int64.
 const maxLeaves = 1 << 62
 
-// ErrFrontier says that bytes are not what Frontier.MarshalBinary writes.
+// ErrFrontier is returned by Frontier.UnmarshalBinary for malformed input.
 var ErrFrontier = errors.New("malformed tree frontier")
 
-// Frontier is the right edge of an RFC 6962 tree: enough to append leaves and
-// to compute the root, at most 62 hashes for any size. The zero value is the
-// empty tree. It is not safe for concurrent use; copies share memory, Clone
-// does not.
+// Frontier is the right edge of an RFC 6962 Merkle tree. It suffices to append leaves and compute
+// the root, and holds at most 62 hashes. The zero value is the empty tree. A Frontier is not safe for
+// concurrent use, and must be copied with Clone.
 type Frontier struct {
 	size uint64
-	edge []Hash // roots of the complete subtrees, largest first: one for each bit of size
+	edge []Hash // roots of the complete subtrees, largest first, one per set bit of size
 }
 
-// Size is the number of leaves.
+// Size returns the number of leaves.
 func (f *Frontier) Size() uint64 { return f.size }
 
 // Clone returns an independent copy.
 func (f *Frontier) Clone() Frontier { return Frontier{f.size, slices.Clone(f.edge)} }
 
-// Append adds one leaf by its LeafHash.
+// Append adds a leaf, given its LeafHash.
 func (f *Frontier) Append(leaf Hash) { f.AppendSubtree(leaf, 1) }
 
-// AppendSubtree adds a number of leaves by the root of their tree. The number is a power of two, and
-// f.Size() a multiple of it.
+// AppendSubtree adds a complete subtree, given its root and its number of leaves. leaves must be a
+// power of two that divides f.Size().
 func (f *Frontier) AppendSubtree(root Hash, leaves uint64) {
 	if f.size > maxLeaves-leaves {
 		panic("internal error: receipt tree is full")
@@ -55,11 +54,11 @@ func (f *Frontier) AppendSubtree(root Hash, leaves uint64) {
 	f.size += leaves
 }
 
-// Subtrees returns the roots of the complete subtrees of which the tree consists, the largest first:
-// one for each bit of Size.
+// Subtrees returns the roots of the complete subtrees that make up the tree, largest first. There is
+// one for each set bit of Size.
 func (f *Frontier) Subtrees() []Hash { return slices.Clone(f.edge) }
 
-// Root is the root hash of the tree, for size 0 the hash of nothing.
+// Root returns the root hash of the tree. The root of the empty tree is the hash of no bytes.
 func (f *Frontier) Root() Hash {
 	if len(f.edge) == 0 {
 		return sha256.Sum256(nil)
@@ -71,20 +70,20 @@ func (f *Frontier) Root() Hash {
 	return root
 }
 
-// A frontier's binary form (integers big endian):
+// An encoded Frontier has this layout, with a big-endian size:
 //
 //	 0       1                 9
 //	+-------+-----------------+----------------------------------+
 //	| 1     | size (8)        | one hash (32) per bit of size    |
 //	+-------+-----------------+----------------------------------+
 const (
-	frontierVersion = 1
-	frontierHead    = 9
+	frontierVersion    = 1
+	frontierHeaderSize = 9
 )
 
 // MarshalBinary encodes f; it never fails.
 func (f *Frontier) MarshalBinary() ([]byte, error) {
-	b := make([]byte, 0, frontierHead+len(f.edge)*tlog.HashSize)
+	b := make([]byte, 0, frontierHeaderSize+len(f.edge)*tlog.HashSize)
 	b = binary.BigEndian.AppendUint64(append(b, frontierVersion), f.size)
 	for _, h := range f.edge {
 		b = append(b, h[:]...)
@@ -92,14 +91,13 @@ func (f *Frontier) MarshalBinary() ([]byte, error) {
 	return b, nil
 }
 
-// UnmarshalBinary replaces f by what MarshalBinary wrote; on an error f is
-// unchanged.
+// UnmarshalBinary decodes the output of MarshalBinary into f. If it fails, f is unchanged.
 func (f *Frontier) UnmarshalBinary(b []byte) error {
-	if len(b) < frontierHead || b[0] != frontierVersion {
+	if len(b) < frontierHeaderSize || b[0] != frontierVersion {
 		return fmt.Errorf("%w: no header", ErrFrontier)
 	}
 	size := binary.BigEndian.Uint64(b[1:])
-	b = b[frontierHead:]
+	b = b[frontierHeaderSize:]
 	if n := bits.OnesCount64(size); size > maxLeaves || len(b) != n*tlog.HashSize {
 		return fmt.Errorf("%w: %d bytes of hashes for %d leaves", ErrFrontier, len(b), size)
 	}

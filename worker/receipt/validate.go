@@ -5,207 +5,205 @@ import (
 	"errors"
 	"fmt"
 	"strings"
+	"unicode"
 	"unicode/utf8"
 
 	"github.com/bulkhead-ai/bulkhead"
 )
 
-// The bounds of a receipt's texts in bytes.
+// Maximum lengths of a receipt's strings, in bytes.
 const (
-	maxName  = 63  // project, environment, service account, provider, endpoint, key id
-	maxCode  = 48  // error code
-	maxCoin  = 16  // currency
-	maxModel = 128 // model, upstream model
-	maxText  = 256 // owner, user, feature, found, instructions
-	maxBook  = 84  // price book and generation
-	maxHeld  = 200 // interval of held time
+	maxNameLen      = 63  // project, environment, service account, provider, endpoint, key ID
+	maxCodeLen      = 48  // error code
+	maxCurrencyLen  = 16  // currency
+	maxModelLen     = 128 // model, upstream model
+	maxTextLen      = 256 // key owner, user, feature, masked values, instructions
+	maxPriceBookLen = 84  // price book name with its generation
+	maxIntervalLen  = 200 // ID of a slice usage interval
 )
 
-// maxTime is the last millisecond of the year 9999.
+// maxTime is the last millisecond of the year 9999, in Unix milliseconds.
 const maxTime = 253402300799999
 
-// maxAttempt bounds the attempts of one request.
+// maxAttempt is the highest valid attempt number.
 const maxAttempt = 1000
 
-// ErrInvalid says that a receipt's values cannot be those of a real request.
+// ErrInvalid is returned for a receipt with a value that is out of range or inconsistent.
 var ErrInvalid = errors.New("invalid receipt")
 
-// Validate checks the values of r. A receipt that passes fits MaxReceipt, and
-// none of its texts holds a control character or bytes that are not UTF-8.
+// Validate checks the values of r and returns an error that wraps ErrInvalid. The encoding of a valid
+// receipt fits into MaxReceipt, and its strings are valid UTF-8 without control characters.
 func (r *Receipt) Validate() error {
 	if err := r.validateIdentity(); err != nil {
 		return err
 	}
-	if err := r.validateTexts(); err != nil {
+	if err := r.validateStrings(); err != nil {
 		return err
 	}
-	if err := r.validateHeld(); err != nil {
+	if err := r.validateSliceUsage(); err != nil {
 		return err
 	}
-	return r.validateMoney()
+	return r.validateAmounts()
 }
 
 func (r *Receipt) validateIdentity() error {
 	switch {
 	case !bulkhead.ValidName(string(r.Tenant)):
-		return invalid("tenant", r.Tenant)
+		return invalidFieldError("tenant", r.Tenant)
 	case r.Seq == 0:
-		return invalid("seq", r.Seq)
+		return invalidFieldError("seq", r.Seq)
 	case r.Epoch == 0:
-		return invalid("epoch", r.Epoch)
-	case len(r.Request) != 36 || r.Request[:4] != "req_" || !lowerHex(string(r.Request[4:])):
-		return invalid("request_id", r.Request)
+		return invalidFieldError("epoch", r.Epoch)
+	case len(r.Request) != 36 || r.Request[:4] != "req_" || !isLowerHex(string(r.Request[4:])):
+		return invalidFieldError("request_id", r.Request)
 	case r.Attempt < 0 || r.Attempt > maxAttempt:
-		return invalid("attempt", r.Attempt)
+		return invalidFieldError("attempt", r.Attempt)
 	case !r.Outcome.Valid():
-		return invalid("outcome", r.Outcome)
+		return invalidFieldError("outcome", r.Outcome)
 	case r.Status < 100 || r.Status > 599:
-		return invalid("status", r.Status)
+		return invalidFieldError("status", r.Status)
 	case r.StartedAt < 0 || r.StartedAt > maxTime:
-		return invalid("started_at", r.StartedAt)
+		return invalidFieldError("started_at", r.StartedAt)
 	case r.SettledAt < 0 || r.SettledAt > maxTime:
-		return invalid("settled_at", r.SettledAt)
+		return invalidFieldError("settled_at", r.SettledAt)
 	case !validDay(r.Day):
-		return invalid("day", r.Day)
-	case len(r.Salt) != 32 || !lowerHex(r.Salt):
-		return invalid("salt", r.Salt)
+		return invalidFieldError("day", r.Day)
+	case len(r.Salt) != 32 || !isLowerHex(r.Salt):
+		return invalidFieldError("salt", r.Salt)
 	}
 	for _, hash := range [...]string{r.RequestHash, r.ResponseHash} {
-		if hash != "" && (len(hash) != 2*sha256.Size || !lowerHex(hash)) {
-			return invalid("hash of a body", hash)
+		if hash != "" && (len(hash) != 2*sha256.Size || !isLowerHex(hash)) {
+			return invalidFieldError("hash of a body", hash)
 		}
 	}
 	return nil
 }
 
-func (r *Receipt) validateTexts() error {
+func (r *Receipt) validateStrings() error {
 	for _, t := range [...]struct {
 		name, value string
 		max         int
 	}{
-		{"code", r.Code, maxCode}, {"project", r.Project, maxName}, {"env", r.Env, maxName},
-		{"service_account", r.Account, maxName}, {"key_id", string(r.Key), maxName},
-		{"endpoint", r.Endpoint, maxName}, {"provider", r.Provider, maxName}, {"currency", r.Currency, maxCoin},
-		{"price_book", r.PriceBook, maxBook}, {"model", r.Model, maxModel}, {"upstream_model", r.UpstreamModel, maxModel},
-		{"key_owner", r.KeyOwner, maxText}, {"user", r.User, maxText}, {"feature", r.Feature, maxText},
-		{"found", r.Masked, maxText}, {"instructions", r.Instructions, maxText},
-		{"claim", r.Claim, maxName}, {"interval", r.Interval, maxHeld}, {"profile", r.Profile, maxName},
+		{"code", r.Code, maxCodeLen}, {"project", r.Project, maxNameLen}, {"env", r.Env, maxNameLen},
+		{"service_account", r.Account, maxNameLen}, {"key_id", string(r.Key), maxNameLen},
+		{"endpoint", r.Endpoint, maxNameLen}, {"provider", r.Provider, maxNameLen}, {"currency", r.Currency, maxCurrencyLen},
+		{"price_book", r.PriceBook, maxPriceBookLen}, {"model", r.Model, maxModelLen}, {"upstream_model", r.UpstreamModel, maxModelLen},
+		{"key_owner", r.KeyOwner, maxTextLen}, {"user", r.User, maxTextLen}, {"feature", r.Feature, maxTextLen},
+		{"found", r.Masked, maxTextLen}, {"instructions", r.Instructions, maxTextLen},
+		{"claim", r.Claim, maxNameLen}, {"interval", r.Interval, maxIntervalLen}, {"profile", r.Profile, maxNameLen},
 	} {
-		if len(t.value) > t.max || !plainText(t.value) {
-			return invalid(t.name, t.value)
+		if len(t.value) > t.max || !isPlainText(t.value) {
+			return invalidFieldError(t.name, t.value)
 		}
 	}
 	return nil
 }
 
-// validateHeld checks that r is either of a request or of held time. That also keeps the
-// longest receipt within MaxReceipt.
-func (r *Receipt) validateHeld() error {
-	held := r.HeldMS > 0
+// validateSliceUsage checks that r has either the fields of a request or those of slice usage, but
+// not both. MaxReceipt relies on this.
+func (r *Receipt) validateSliceUsage() error {
+	isSliceUsage := r.HeldMS > 0
 	switch {
-	case r.HeldMS < 0 || held != (r.Claim != "") || held != (r.Interval != "") || held != (r.Profile != ""):
-		return invalid("held_ms", r.HeldMS)
-	case held && (r.Final || r.Code+r.KeyOwner+r.User+r.Feature+r.RequestHash+r.ResponseHash != ""):
-		return invalid("held time of a request", r.HeldMS)
+	case r.HeldMS < 0 || isSliceUsage != (r.Claim != "") || isSliceUsage != (r.Interval != "") || isSliceUsage != (r.Profile != ""):
+		return invalidFieldError("held_ms", r.HeldMS)
+	case isSliceUsage && (r.Final || r.Code+r.KeyOwner+r.User+r.Feature+r.RequestHash+r.ResponseHash != ""):
+		return invalidFieldError("request fields in a slice usage receipt", r.HeldMS)
 	}
 	return nil
 }
 
-func (r *Receipt) validateMoney() error {
+func (r *Receipt) validateAmounts() error {
 	switch {
 	case !r.Usage.Valid():
-		return invalid("usage", r.Usage)
+		return invalidFieldError("usage", r.Usage)
 	case r.Cost < 0:
-		return invalid("cost", r.Cost)
+		return invalidFieldError("cost", r.Cost)
 	case r.Cost != 0 && (r.Unknown || r.Unpriced):
-		return invalid("cost of an unknown or unpriced attempt", r.Cost)
-	case r.UpperBound < 0 || r.UpperBound != 0 && !r.Unknown:
-		return invalid("upper_bound", r.UpperBound)
+		return invalidFieldError("cost of an unknown or unpriced attempt", r.Cost)
+	case r.UpperBound < 0, r.UpperBound != 0 && !r.Unknown:
+		return invalidFieldError("upper_bound", r.UpperBound)
 	case r.LatencyMS < 0:
-		return invalid("latency_ms", r.LatencyMS)
+		return invalidFieldError("latency_ms", r.LatencyMS)
 	case r.QueueMS < 0:
-		return invalid("queue_ms", r.QueueMS)
+		return invalidFieldError("queue_ms", r.QueueMS)
 	case r.FirstMS < 0:
-		return invalid("first_ms", r.FirstMS)
+		return invalidFieldError("first_ms", r.FirstMS)
 	case r.Clamped < 0:
-		return invalid("clamped", r.Clamped)
+		return invalidFieldError("clamped", r.Clamped)
 	}
 	return nil
 }
 
-// Sanitize makes the texts that clients and providers control fit for a receipt:
-// what is not UTF-8, a control character or hidden becomes U+FFFD, and what is too
-// long is cut between characters. Settling cannot fail because of them.
+// Sanitize repairs the strings that clients and providers control, so that they cannot make a receipt
+// invalid and its settlement fail. It replaces invalid UTF-8, control characters and invisible
+// characters with U+FFFD, and truncates long strings at a character boundary.
 func (r *Receipt) Sanitize() {
-	clip(&r.Model, maxModel)
-	clip(&r.UpstreamModel, maxModel)
-	clip(&r.KeyOwner, maxText)
-	clip(&r.User, maxText)
-	clip(&r.Feature, maxText)
-	clip(&r.Masked, maxText)
-	clip(&r.Instructions, maxText)
-	clip(&r.Code, maxCode)
-	clip(&r.Endpoint, maxName)
+	sanitizeString(&r.Model, maxModelLen)
+	sanitizeString(&r.UpstreamModel, maxModelLen)
+	sanitizeString(&r.KeyOwner, maxTextLen)
+	sanitizeString(&r.User, maxTextLen)
+	sanitizeString(&r.Feature, maxTextLen)
+	sanitizeString(&r.Masked, maxTextLen)
+	sanitizeString(&r.Instructions, maxTextLen)
+	sanitizeString(&r.Code, maxCodeLen)
+	sanitizeString(&r.Endpoint, maxNameLen)
 }
 
-func clip(s *string, max int) {
-	if len(*s) <= max && plainText(*s) && !strings.ContainsFunc(*s, hidden) {
+// sanitizeString applies Receipt.Sanitize to *s, which may be at most maxLen bytes long.
+func sanitizeString(s *string, maxLen int) {
+	if len(*s) <= maxLen && isPlainText(*s) && !strings.ContainsFunc(*s, isInvisible) {
 		return
 	}
-	v := strings.Map(func(c rune) rune { // an invalid byte arrives as U+FFFD
-		if control(c) || hidden(c) {
+	v := strings.Map(func(c rune) rune { // strings.Map passes each invalid byte as U+FFFD
+		if isControl(c) || isInvisible(c) {
 			return utf8.RuneError
 		}
 		return c
 	}, *s)
-	if len(v) > max {
-		v = v[:max]
-		for r, n := utf8.DecodeLastRuneInString(v); r == utf8.RuneError && n == 1; r, n = utf8.DecodeLastRuneInString(v) {
+	if len(v) > maxLen {
+		v = v[:maxLen]
+		for !utf8.ValidString(v) { // remove the partial character at the end
 			v = v[:len(v)-1]
 		}
 	}
 	*s = v
 }
 
-// control reports characters that move a terminal or end a line somewhere. The state of a cluster
-// depends on it: whole receipts in old logs were judged by it.
-func control(c rune) bool {
-	return c < ' ' || c >= 0x7f && c < 0xa0 || c == '\u2028' || c == '\u2029'
+// isControl reports whether c is a control character or a line or paragraph separator. Such
+// characters could manipulate a terminal or split a log line.
+func isControl(c rune) bool {
+	return unicode.IsControl(c) || c == '\u2028' || c == '\u2029'
 }
 
-// hidden reports characters that are not seen, or turn the direction of what follows.
-func hidden(c rune) bool {
-	return c >= 0x200b && c <= 0x200f || c >= 0x202a && c <= 0x202e || c >= 0x2060 && c <= 0x206f || c == 0xfeff
+// isInvisible reports whether c has no width or changes the direction of the text.
+func isInvisible(c rune) bool {
+	zeroWidth := c >= 0x200b && c <= 0x200f
+	bidiOverride := c >= 0x202a && c <= 0x202e
+	formatting := c >= 0x2060 && c <= 0x206f
+	return zeroWidth || bidiOverride || formatting || c == 0xfeff
 }
 
-func plainText(s string) bool {
-	for i := 0; i < len(s); i++ {
-		if c := s[i]; c < ' ' || c >= 0x7f {
-			return plainUnicode(s[i:])
+// isPlainText reports whether s is valid UTF-8 without control characters.
+func isPlainText(s string) bool {
+	for i := range len(s) {
+		if c := s[i]; c < ' ' || c >= 0x7f { // leave the fast path for printable ASCII
+			return utf8.ValidString(s[i:]) && !strings.ContainsFunc(s[i:], isControl)
 		}
 	}
 	return true
 }
 
-func plainUnicode(s string) bool {
-	for _, c := range s {
-		if control(c) {
-			return false
-		}
-	}
-	return utf8.ValidString(s)
-}
-
-func lowerHex(s string) bool {
-	for i := 0; i < len(s); i++ {
-		if c := s[i]; !(c >= '0' && c <= '9' || c >= 'a' && c <= 'f') {
+func isLowerHex(s string) bool {
+	for i := range len(s) {
+		isHexLetter := s[i] >= 'a' && s[i] <= 'f'
+		if !isDigit(s[i]) && !isHexLetter {
 			return false
 		}
 	}
 	return true
 }
 
-// validDay accepts YYYY-MM-DD with a month and day that exist in some year.
+// validDay reports whether s has the form YYYY-MM-DD with a month up to 12 and a day up to 31.
 func validDay(s string) bool {
 	if len(s) != 10 || s[4] != '-' || s[7] != '-' {
 		return false
@@ -223,6 +221,6 @@ func validDay(s string) bool {
 	return number(0, 4) >= 0 && month >= 1 && month <= 12 && day >= 1 && day <= 31
 }
 
-func invalid(field string, value any) error {
+func invalidFieldError(field string, value any) error {
 	return fmt.Errorf("%w: %s %.80q", ErrInvalid, field, fmt.Sprint(value))
 }

@@ -1,30 +1,26 @@
-// Package segment is the outer form of a tenant's journal: what can be read,
-// checked and copied without the tenant's key. It is the contract between the
-// worker that writes segments and the supervisors that keep copies of them.
+// Package segment defines the unencrypted outer format of a tenant's journal files. A worker writes
+// the segments, and the supervisors of other nodes store replicas of them. With this package, a
+// supervisor can parse, check and copy a segment without the tenant's key.
 //
-// # Guaranteed
+// # Format
 //
-//   - The parsers take any input: they refuse it or answer what it says, in
-//     memory bounded by one group (MaxGroup).
-//   - A group that is answered is whole, belongs to its segment and place, and
-//     continues the chain it is said to continue; its records are of one epoch,
-//     and epochs never fall.
-//   - Tail tells a power cut from damage, provided whoever wrote the file synced
-//     every group before it wrote one that claims it (Group.Floor).
+// A segment is a file of fixed size (Header.Size) that is named after its first record. It consists
+// of a header sector, a sequence of groups, and zeros. A group holds the encrypted records of one
+// write and starts at a sector boundary. Each of its sectors carries a checksum, its index in the
+// group, and the last record that was synced before the group was written (Group.Floor). The layouts
+// are in header.go and group.go.
 //
-// # Not guaranteed
+// # Guarantees
 //
-// Nothing here is proof against a forger: sums and chain hash can be made by
-// anybody. Authenticity needs the tenant's key, and the owner of the key checks
-// all of it when it opens the journal. What a group says is nevertheless bound
-// into its encryption, so a keeper can be lied to by its disk only, or by the
-// supervisor that sends.
+//   - The parsers accept arbitrary input and use memory for at most one group (MaxGroup).
+//   - A returned group is complete, belongs to its segment and position, and continues the hash chain.
+//     All its records have the same epoch, and epochs never decrease.
+//   - Reader.CheckTornWrite distinguishes a power failure from corruption, provided that the writer
+//     synced each group before a later group's Floor covered it.
 //
-// # Files
+// # Limitations
 //
-// A segment is a file of fixed size (Header.Size): one header sector, groups one
-// after the other, zeros. It is named by its first record. What one write of the
-// journal puts down is a group; it starts at a sector, and every sector carries
-// its own checksum, its place in the group and the floor. header.go and group.go
-// draw both.
+// Checksums and chain hashes need no key, so they do not prevent forgery. The worker verifies
+// authenticity when it opens the journal: the unencrypted fields of a group are part of the associated
+// data of its encryption. A replica store has to trust its own disk and the sending supervisor.
 package segment

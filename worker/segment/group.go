@@ -11,64 +11,61 @@ import (
 	"github.com/bulkhead-ai/bulkhead"
 )
 
-// A sector of a group (integers big endian):
+// sectorHeaderSize is the size of the header of each sector of a group. Integers are big-endian.
 //
 //	 0     4       6       8            16        24                  512
 //	+-----+-------+-------+------------+---------+---------------------+
 //	| CRC | index | count | first seq  | floor   | payload (488)       |
 //	+-----+-------+-------+------------+---------+---------------------+
 //
-// CRC is CRC-32C over the rest of the sector, started from the segment's salt.
-// index of count sectors of the group that starts with record first seq. Every
-// record up to floor was synced before this was written.
+// CRC is the CRC-32C of the rest of the sector, seeded with Header.Seed. The sector is number index of
+// the count sectors of the group that starts with record first seq. floor is Group.Floor.
 //
-// The payloads of a group's sectors, put together, are:
+// The concatenated payloads of a group's sectors have this layout:
 //
 //	 0       4        8             16           24       32      40       48
 //	+-------+--------+-------------+------------+--------+-------+--------+-----------------+------+
-//	| count | length | incarnation | checkpoint | oldest | epoch | before | sealed (length) | zero |
+//	| count | length | incarnation | checkpoint | oldest | epoch | before | ciphertext      | zero |
 //	+-------+--------+-------------+------------+--------+-------+--------+-----------------+------+
 //
-// count records of one epoch. incarnation is random, of the opening of the
-// journal that wrote this. checkpoint is the newest checkpoint record, this group
-// included; oldest is the first record that retention keeps. before is the
-// beginning of the chain hash before the group, so that a group of another history
-// is not taken for a continuation. The chain hash after the group is
-// SHA-256(chain hash before, first seq, header, sealed).
-const sectorHead = 24
+// count is the number of records and length the size of the ciphertext. before is the first 8 bytes
+// of the preceding chain hash, so that a group from a diverged journal is not taken for a
+// continuation. Group describes the other fields, and ChainHash computes the next chain hash.
+const sectorHeaderSize = 24
 
 const (
-	// SectorPayloadSize is what a sector holds of a group, in bytes.
-	SectorPayloadSize = SectorSize - sectorHead
-	// GroupHeaderSize is the length of a group's header in bytes.
+	// SectorPayloadSize is the number of bytes of a group that fit into one sector.
+	SectorPayloadSize = SectorSize - sectorHeaderSize
+	// GroupHeaderSize is the size of a group's header in bytes.
 	GroupHeaderSize = 48
-	// MaxGroup bounds header and sealed text of a group in bytes.
+	// MaxGroup is the maximum size of a group's header and ciphertext together, in bytes.
 	MaxGroup = 256<<10 + 1<<10
 )
 
-// Group is what a group says in clear.
+// Group is the unencrypted metadata of the records that the journal wrote in one write.
 type Group struct {
-	First, Last uint64 // records
+	First, Last uint64 // sequence numbers of the first and last record
 	Epoch       bulkhead.Epoch
-	Floor       uint64   // every record up to here was synced before this was written
-	Checkpoint  uint64   // newest checkpoint record, this group included; 0 = none
+	Floor       uint64   // all records up to Floor were synced before this group was written
+	Checkpoint  uint64   // newest checkpoint record up to and including this group; 0 if none
 	Oldest      uint64   // first record that retention keeps
-	Incarnation uint64   // random, of the opening of the journal that wrote it
-	Bytes       int64    // on disk
-	Chain       [32]byte // after it
+	Incarnation uint64   // random number chosen when the writing process opened the journal
+	Bytes       int64    // size on disk
+	Chain       [32]byte // chain hash after this group
 }
 
-// The reasons why there is no group to answer.
+// Errors returned when a group cannot be parsed.
 var (
-	// ErrNoGroup: zeros, a torn write or damage; Reader.CheckTornWrite judges which.
-	ErrNoGroup = errors.New("no whole group")
-	// ErrForged: all checksums are right and the contents are impossible, so the
-	// disk holds what somebody wrote.
+	// ErrNoGroup means that the data is zeros, a torn write or corrupt. Reader.CheckTornWrite
+	// distinguishes these cases.
+	ErrNoGroup = errors.New("no complete group")
+	// ErrForged means that all checksums match but the contents are impossible, so the cause is not
+	// accidental corruption.
 	ErrForged = errors.New("group is not authentic")
 )
 
-// AppendHeader appends the header of a group whose sealed text has length bytes.
-// before is the chain hash before it.
+// AppendHeader appends the header of g to dst. length is the size of the group's ciphertext, and
+// before is the chain hash that precedes the group.
 func (g *Group) AppendHeader(dst []byte, length int, before *[32]byte) []byte {
 	dst = binary.BigEndian.AppendUint32(dst, uint32(g.Last-g.First+1))
 	dst = binary.BigEndian.AppendUint32(dst, uint32(length))
@@ -79,79 +76,83 @@ func (g *Group) AppendHeader(dst []byte, length int, before *[32]byte) []byte {
 	return append(dst, before[:8]...)
 }
 
-// ChainHash is the chain hash after the group that starts with record first; body is
-// its header and sealed text.
+// ChainHash returns the chain hash after a group: the SHA-256 of the preceding chain hash, the number
+// of the group's first record, and body, which is the group's header and ciphertext.
 func ChainHash(before *[32]byte, first uint64, body []byte) (after [32]byte) {
-	var head [40]byte
-	copy(head[:], before[:])
-	binary.BigEndian.PutUint64(head[32:], first)
+	var header [40]byte
+	copy(header[:], before[:])
+	binary.BigEndian.PutUint64(header[32:], first)
 	h := sha256.New()
-	h.Write(head[:])
+	h.Write(header[:])
 	h.Write(body)
 	h.Sum(after[:0])
 	return after
 }
 
-// SectorsFor is the number of sectors of a group with a sealed text of n bytes.
+// SectorsFor returns the number of sectors that a group with n bytes of ciphertext occupies.
 func SectorsFor(n int) int { return (GroupHeaderSize + n + SectorPayloadSize - 1) / SectorPayloadSize }
 
-// AppendSectors appends the sectors of a group to dst. seed is Header.Seed; body
-// is the group's header and sealed text.
+// AppendSectors splits a group into sectors and appends them to dst. seed is Header.Seed, and body is
+// the group's header and ciphertext.
 func AppendSectors(dst []byte, seed uint32, first, floor uint64, body []byte) []byte {
 	n := SectorsFor(len(body) - GroupHeaderSize)
-	s := sector{count: uint16(n), first: first, floor: floor}
+	s := sectorHeader{count: uint16(n), first: first, floor: floor}
 	for rest := body; int(s.index) < n; s.index++ {
 		at := len(dst)
 		dst = slices.Grow(dst, SectorSize)[:at+SectorSize]
-		taken := copy(dst[at+sectorHead:], rest)
-		clear(dst[at+sectorHead+taken:])
+		taken := copy(dst[at+sectorHeaderSize:], rest)
+		clear(dst[at+sectorHeaderSize+taken:])
 		rest = rest[taken:]
-		s.put(dst[at:], seed)
+		s.encode(dst[at:], seed)
 	}
 	return dst
 }
 
-// ParseGroup reads the group at the beginning of data, which continues the
-// records up to seq-1 and the chain hash prev. Bytes behind the group are not
-// looked at. The error wraps ErrNoGroup or ErrForged.
+// ParseGroup parses the group at the start of data and ignores any bytes after it. The group must
+// start with record seq and continue the chain hash prev. The error wraps ErrNoGroup or ErrForged.
 func ParseGroup(h *Header, prev [32]byte, seq uint64, data []byte) (Group, error) {
 	seed := h.Seed()
 	var payload []byte
-	var head sector
-	for i := 0; i == 0 || i < int(head.count); i++ {
+	var header sectorHeader
+	for i := 0; i == 0 || i < int(header.count); i++ {
 		at := i * SectorSize
 		if at+SectorSize > len(data) {
 			return Group{}, fmt.Errorf("%w: ends after %d sectors", ErrNoGroup, i)
 		}
 		b := data[at : at+SectorSize]
-		if !head.accept(i, seq, b, seed) {
-			return Group{}, fmt.Errorf("%w: sector %d is not of record %d", ErrNoGroup, i, seq)
+		if !header.accept(i, seq, b, seed) {
+			return Group{}, fmt.Errorf("%w: sector %d does not belong to record %d", ErrNoGroup, i, seq)
 		}
-		payload = append(payload, b[sectorHead:]...)
+		payload = append(payload, b[sectorHeaderSize:]...)
 	}
-	g, _, err := parsePayload(head, payload, &prev)
+	g, _, err := parsePayload(header, payload, &prev)
 	return g, err
 }
 
-// parsePayload reads what the sectors of a group hold, and gives the sealed text.
-func parsePayload(head sector, payload []byte, before *[32]byte) (g Group, text []byte, err error) {
-	count, length := binary.BigEndian.Uint32(payload), int64(binary.BigEndian.Uint32(payload[4:]))
+// parsePayload parses the concatenated sector payloads of a group and returns it with its ciphertext.
+func parsePayload(header sectorHeader, payload []byte, before *[32]byte) (g Group, ciphertext []byte, err error) {
+	count := binary.BigEndian.Uint32(payload)
+	length := int64(binary.BigEndian.Uint32(payload[4:]))
 	end := GroupHeaderSize + length
 	g = Group{
-		First: head.first, Last: head.first + uint64(count) - 1, Floor: head.floor,
+		First:       header.first,
+		Last:        header.first + uint64(count) - 1,
+		Floor:       header.floor,
 		Incarnation: binary.BigEndian.Uint64(payload[8:]),
-		Checkpoint:  binary.BigEndian.Uint64(payload[16:]), Oldest: binary.BigEndian.Uint64(payload[24:]),
-		Epoch: bulkhead.Epoch(binary.BigEndian.Uint64(payload[32:])), Bytes: int64(head.count) * SectorSize,
+		Checkpoint:  binary.BigEndian.Uint64(payload[16:]),
+		Oldest:      binary.BigEndian.Uint64(payload[24:]),
+		Epoch:       bulkhead.Epoch(binary.BigEndian.Uint64(payload[32:])),
+		Bytes:       int64(header.count) * SectorSize,
 	}
 	switch {
 	case count == 0 || g.Last < g.First:
 		err = fmt.Errorf("%w: %d records", ErrForged, count)
-	case length == 0 || end > min(MaxGroup, int64(len(payload))) || SectorsFor(int(length)) != int(head.count) || !AllZero(payload[end:]):
-		err = fmt.Errorf("%w: %d bytes in %d sectors", ErrForged, length, head.count)
+	case length == 0 || end > min(MaxGroup, int64(len(payload))) || SectorsFor(int(length)) != int(header.count) || !AllZero(payload[end:]):
+		err = fmt.Errorf("%w: %d bytes in %d sectors", ErrForged, length, header.count)
 	case g.Epoch == 0 || g.Checkpoint > g.Last || g.Oldest == 0 || g.Oldest > g.Last:
 		err = fmt.Errorf("%w: epoch %d, checkpoint %d, oldest record %d", ErrForged, g.Epoch, g.Checkpoint, g.Oldest)
 	case [8]byte(payload[40:]) != [8]byte(before[:8]):
-		err = fmt.Errorf("%w: another history before record %d", ErrForged, g.First)
+		err = fmt.Errorf("%w: the chain hash before record %d does not match", ErrForged, g.First)
 	}
 	if err != nil {
 		return Group{}, nil, err
@@ -160,13 +161,14 @@ func parsePayload(head sector, payload []byte, before *[32]byte) (g Group, text 
 	return g, payload[GroupHeaderSize:end], nil
 }
 
-// sector is the head of one sector.
-type sector struct {
+// sectorHeader is the decoded header of one sector of a group.
+type sectorHeader struct {
 	index, count uint16
 	first, floor uint64
 }
 
-func (s sector) put(b []byte, seed uint32) {
+// encode writes s and the sector's checksum into the sector b, whose payload must be in place.
+func (s sectorHeader) encode(b []byte, seed uint32) {
 	binary.BigEndian.PutUint16(b[4:], s.index)
 	binary.BigEndian.PutUint16(b[6:], s.count)
 	binary.BigEndian.PutUint64(b[8:], s.first)
@@ -174,25 +176,25 @@ func (s sector) put(b []byte, seed uint32) {
 	binary.BigEndian.PutUint32(b, crc32.Update(seed, castagnoli, b[4:SectorSize]))
 }
 
-// getSector reads a sector's head; ok is false if the checksum is wrong.
-func getSector(b []byte, seed uint32) (s sector, ok bool) {
+// parseSectorHeader decodes the header of the sector b. ok is false if its checksum or fields are invalid.
+func parseSectorHeader(b []byte, seed uint32) (s sectorHeader, ok bool) {
 	if binary.BigEndian.Uint32(b) != crc32.Update(seed, castagnoli, b[4:SectorSize]) {
-		return sector{}, false
+		return sectorHeader{}, false
 	}
-	s = sector{binary.BigEndian.Uint16(b[4:]), binary.BigEndian.Uint16(b[6:]),
+	s = sectorHeader{binary.BigEndian.Uint16(b[4:]), binary.BigEndian.Uint16(b[6:]),
 		binary.BigEndian.Uint64(b[8:]), binary.BigEndian.Uint64(b[16:])}
 	return s, s.index < s.count && s.floor < s.first && int(s.count) <= maxSectors
 }
 
 const maxSectors = (MaxGroup + SectorPayloadSize - 1) / SectorPayloadSize
 
-// accept takes b as sector number i of the group of record seq; the first one
-// sets s.
-func (s *sector) accept(i int, seq uint64, b []byte, seed uint32) bool {
-	is, ok := getSector(b, seed)
+// accept reports whether b is sector number i of the group that starts with record seq. For the first
+// sector it stores the header in s, and later sectors must agree with it.
+func (s *sectorHeader) accept(i int, seq uint64, b []byte, seed uint32) bool {
+	header, ok := parseSectorHeader(b, seed)
 	if i == 0 {
-		*s = is
-		ok = ok && is.first == seq
+		*s = header
+		ok = ok && header.first == seq
 	}
-	return ok && is == sector{uint16(i), s.count, s.first, s.floor}
+	return ok && header == sectorHeader{uint16(i), s.count, s.first, s.floor}
 }

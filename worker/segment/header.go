@@ -9,10 +9,10 @@ import (
 	"strings"
 )
 
-// SectorSize is the unit of the disk in bytes: written whole or not at all.
+// SectorSize is the number of bytes that the disk is assumed to write atomically.
 const SectorSize = 512
 
-// A segment begins with one sector of its own (integers big endian):
+// The first sector of a segment is its header. Integers are big-endian.
 //
 //	 0        4             8      16         24          32          40
 //	+--------+-------------+------+----------+-----------+-----------+
@@ -24,42 +24,39 @@ const SectorSize = 512
 //	| chain hash (32) | salt (32) | zero | HMAC-SHA-256 | zero | CRC  |
 //	+-----------------+-----------+------+--------------+------+------+
 //
-// size is that of the file; previous first seq and end name the segment before
-// and where its groups end (0, 0 in the very first); chain hash is the one
-// before first seq. The HMAC, over all before it, is for the owner of the key;
-// CRC is CRC-32C over all before it, for everybody.
+// Header describes the fields. The HMAC and the CRC-32C each cover all preceding bytes. Only a holder
+// of the tenant's key can check the HMAC.
 const (
-	headerMagic = "BHJ2"
-	headerUsed  = 104
-	headerMAC   = 472
-	headerPad   = headerMAC + MACSize
-	headerCRC   = SectorSize - 4
+	headerMagic     = "BHJ2"
+	headerFieldsEnd = 104
+	headerMACOffset = 472
+	headerMACEnd    = headerMACOffset + MACSize
+	headerCRCOffset = SectorSize - 4
 )
 
 const (
-	// MACSize is the length of a header's authenticator in bytes.
+	// MACSize is the size of a header's HMAC in bytes.
 	MACSize = 32
-	// MaxSegment bounds Header.Size.
+	// MaxSegment is the maximum size of a segment file in bytes.
 	MaxSegment = 1 << 30
 )
 
-// Header is what the first sector of a segment says.
+// Header is the content of the first sector of a segment.
 type Header struct {
-	Size      int64  // of the file, in bytes
-	First     uint64 // record of the segment
-	PrevFirst uint64 // first record of the segment before; 0 = there was none
-	PrevEnd   int64  // file offset where the groups of that one end
-	Chain     [32]byte
-	Salt      [32]byte
+	Size      int64    // size of the file in bytes
+	First     uint64   // sequence number of the segment's first record
+	PrevFirst uint64   // first record of the previous segment; 0 for the journal's first segment
+	PrevEnd   int64    // file offset at which the groups of the previous segment end
+	Chain     [32]byte // chain hash before the record First
+	Salt      [32]byte // random input to the segment's encryption key and checksums
 }
 
-// ErrHeader says that a sector is no segment header, or a damaged one.
+// ErrHeader is returned for a sector that is not a valid segment header.
 var ErrHeader = errors.New("segment header is malformed")
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// Append appends the header's sector to dst. sign authenticates its argument and
-// answers MACSize bytes.
+// Append appends the header's sector to dst. sign must return a MAC of MACSize bytes for body.
 func (h *Header) Append(dst []byte, sign func(body []byte) []byte) []byte {
 	at := len(dst)
 	dst = append(dst, make([]byte, SectorSize)...)
@@ -72,24 +69,22 @@ func (h *Header) Append(dst []byte, sign func(body []byte) []byte) []byte {
 	binary.BigEndian.PutUint64(b[32:], uint64(h.PrevEnd))
 	copy(b[40:], h.Chain[:])
 	copy(b[72:], h.Salt[:])
-	copy(b[headerMAC:headerPad], sign(b[:headerMAC]))
-	binary.BigEndian.PutUint32(b[headerCRC:], crc32.Checksum(b[:headerCRC], castagnoli))
+	copy(b[headerMACOffset:headerMACEnd], sign(b[:headerMACOffset]))
+	binary.BigEndian.PutUint32(b[headerCRCOffset:], crc32.Checksum(b[:headerCRCOffset], castagnoli))
 	return dst
 }
 
-// SplitHeader gives the part of a header sector that its authenticator is over,
-// and the authenticator.
+// SplitHeader returns the authenticated part of a header sector and its MAC.
 func SplitHeader(sector []byte) (body, mac []byte) {
-	return sector[:headerMAC], sector[headerMAC:headerPad]
+	return sector[:headerMACOffset], sector[headerMACOffset:headerMACEnd]
 }
 
-// ParseHeader reads the header at the beginning of b. Whether its author held
-// the tenant's key it cannot tell.
+// ParseHeader parses the header at the start of b. It checks the CRC but not the MAC.
 func ParseHeader(b []byte) (Header, error) {
 	if len(b) < SectorSize || string(b[:4]) != headerMagic || binary.BigEndian.Uint32(b[4:]) != SectorSize {
-		return Header{}, fmt.Errorf("%w: not of this format", ErrHeader)
+		return Header{}, fmt.Errorf("%w: unknown format", ErrHeader)
 	}
-	if binary.BigEndian.Uint32(b[headerCRC:]) != crc32.Checksum(b[:headerCRC], castagnoli) {
+	if binary.BigEndian.Uint32(b[headerCRCOffset:]) != crc32.Checksum(b[:headerCRCOffset], castagnoli) {
 		return Header{}, fmt.Errorf("%w: wrong checksum", ErrHeader)
 	}
 	h := Header{
@@ -97,7 +92,7 @@ func ParseHeader(b []byte) (Header, error) {
 		PrevFirst: binary.BigEndian.Uint64(b[24:]), PrevEnd: int64(binary.BigEndian.Uint64(b[32:])),
 		Chain: [32]byte(b[40:]), Salt: [32]byte(b[72:]),
 	}
-	if !h.valid() || !AllZero(b[headerUsed:headerMAC]) || !AllZero(b[headerPad:headerCRC]) {
+	if !h.valid() || !AllZero(b[headerFieldsEnd:headerMACOffset]) || !AllZero(b[headerMACEnd:headerCRCOffset]) {
 		return Header{}, fmt.Errorf("%w: impossible values", ErrHeader)
 	}
 	return h, nil
@@ -113,16 +108,16 @@ func (h *Header) valid() bool {
 	return h.PrevFirst > 0 && h.PrevFirst < h.First && h.PrevEnd > SectorSize && h.PrevEnd <= MaxSegment && h.PrevEnd%SectorSize == 0
 }
 
-// Seed is what the checksums of the segment's sectors start from, so that a
-// sector of another segment is not valid here.
+// Seed returns the initial value for the checksums of the segment's sectors. It differs between
+// segments, so a sector of another segment fails its checksum.
 func (h *Header) Seed() uint32 { return crc32.Checksum(h.Salt[:], castagnoli) }
 
 const segmentSuffix = ".seg"
 
-// SegmentName is the file name of the segment that begins with record first.
+// SegmentName returns the file name of the segment that starts with record first.
 func SegmentName(first uint64) string { return fmt.Sprintf("%016x%s", first, segmentSuffix) }
 
-// ParseSegmentName reads what SegmentName wrote.
+// ParseSegmentName is the inverse of SegmentName. ok is false if name is not a segment's name.
 func ParseSegmentName(name string) (first uint64, ok bool) {
 	hex, ok := strings.CutSuffix(name, segmentSuffix)
 	if !ok || len(hex) != 16 {
@@ -132,7 +127,7 @@ func ParseSegmentName(name string) (first uint64, ok bool) {
 	return first, err == nil && first > 0 && SegmentName(first) == name
 }
 
-// AllZero reports whether b holds zeros only.
+// AllZero reports whether b contains only zero bytes.
 func AllZero(b []byte) bool {
 	for len(b) >= 8 {
 		if binary.NativeEndian.Uint64(b) != 0 {

@@ -109,7 +109,7 @@ func (e *Admission) receipt(res Result) *receipt.Receipt {
 		price := e.line.Prices.Lookup(res.Tier, r.Usage.InputTokens())
 		r.Unpriced = price == nil && r.Usage != (bulkhead.Usage{})
 		if price != nil {
-			r.Cost, r.PriceBook = price.Cost(r.Usage), cmp.Or(price.Book, r.PriceBook)
+			r.Cost, r.PriceBook = price.Cost(r.Usage), cmp.Or(price.PriceBook, r.PriceBook)
 		}
 	}
 	return &r

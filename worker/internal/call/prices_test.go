@@ -16,7 +16,7 @@ func TestTierServed(t *testing.T) {
 	const coin = bulkhead.Money(1_000_000)
 	price := func(line, tier string, above int64, factor bulkhead.Money) control.Price {
 		return control.Price{
-			Provider: "main", Model: "tiny", Book: "default@7#" + line, Tier: tier, Above: above,
+			Provider: "main", Model: "tiny", PriceBook: "default@7#" + line, Tier: tier, Above: above,
 			Rates: bulkhead.Rates{factor * coin, factor * coin, factor * coin, factor * coin, factor * coin},
 		}
 	}

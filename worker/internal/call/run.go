@@ -300,8 +300,8 @@ func (q *request) lineFor(t *target) accounting.Attempt {
 	if q.spec.Free {
 		tariff = control.PriceSchedule{{}}
 	}
-	if len(tariff) > 0 && tariff[0].Book != "" {
-		book, _, _ = strings.Cut(tariff[0].Book, "#")
+	if len(tariff) > 0 && tariff[0].PriceBook != "" {
+		book, _, _ = strings.Cut(tariff[0].PriceBook, "#")
 	}
 	d := q.details
 	d.Changed = t.changed

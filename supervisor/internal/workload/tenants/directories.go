@@ -35,7 +35,6 @@ const (
 	slotName     = "slot"
 	epochName    = "epoch"
 	dataName     = "data"
-	rootName     = "root"
 )
 
 func openDirectories(dir string) (*directories, error) {

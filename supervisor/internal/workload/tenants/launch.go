@@ -209,7 +209,7 @@ func (w *worker) handshake(ctx context.Context, key []byte) error {
 
 func (e *launchEnv) startMessage(id bulkhead.TenantID, key []byte, p control.TenantConfig) control.Start {
 	return control.Start{
-		Tenant: id, Node: e.cfg.Node, DataKey: key, RootDir: rootName, Sandbox: e.cfg.Sandbox,
+		Tenant: id, Node: e.cfg.Node, DataKey: key, Sandbox: e.cfg.Sandbox,
 		TenantConfig: p, CABundle: e.cfg.CABundle(), Tuning: e.cfg.Tuning,
 	}
 }

@@ -263,8 +263,8 @@ func (b *builder) prices(visible []control.Provider) (out control.Prices) {
 				b.problem("price book %s: %w", o.Ref, err)
 				continue
 			}
-			if entry.Book = out.Version; lines[model] > 1 {
-				entry.Book += "#" + strconv.Itoa(i+1)
+			if entry.PriceBook = out.Version; lines[model] > 1 {
+				entry.PriceBook += "#" + strconv.Itoa(i+1)
 			}
 			out.Entries = append(out.Entries, entry)
 		}

@@ -166,10 +166,10 @@ func TestOwnPrices(t *testing.T) {
 		last[e.Provider] = e
 	}
 	const unit = 1_000_000_000_000
-	if e := last["own"]; e.Book != "acme/default@1" || e.Rates[bulkhead.ClassInput] != unit {
+	if e := last["own"]; e.PriceBook != "acme/default@1" || e.Rates[bulkhead.ClassInput] != unit {
 		t.Errorf("own: %+v", e)
 	}
-	if e := last["all"]; e.Book != "default@1" || e.Rates[bulkhead.ClassInput] != 3*unit || p.Prices.Version != "default@1" {
+	if e := last["all"]; e.PriceBook != "default@1" || e.Rates[bulkhead.ClassInput] != 3*unit || p.Prices.Version != "default@1" {
 		t.Errorf("the platform's: %+v of %s", e, p.Prices.Version)
 	}
 	n.apply(manifest.Object{Ref: ref(manifest.KindProvider, "", "own"), Spec: &manifest.Provider{Adapter: "echo"}})

@@ -69,7 +69,7 @@ func TestRepricing(t *testing.T) {
 				}
 				tariff := prices[c.provider].At(c.began)
 				p := tariff.Lookup(c.tier, c.usage.InputTokens())
-				c.version, c.cost = p.Book, p.Cost(c.usage)
+				c.version, c.cost = p.PriceBook, p.Cost(c.usage)
 				charges = append(charges, c)
 				if most := tariff.MaxRates(c.usage.InputTokens(), c.tier != "priority"); most.Cost(c.usage) < c.cost {
 					rt.Errorf("%+v costs more than is reserved: %s", c, most.Cost(c.usage))

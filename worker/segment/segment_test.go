@@ -12,33 +12,33 @@ import (
 	"github.com/bulkhead-ai/bulkhead"
 )
 
-func sign(body []byte) []byte {
+func fakeMAC(body []byte) []byte {
 	sum := sha256.Sum256(body)
 	return sum[:]
 }
 
-// segment is a file in the making.
-type segment struct {
-	h     Header
-	bytes []byte // what was written
-	chain [32]byte
-	ends  []int64 // of the groups
-	all   []Group
+// segmentBuilder builds a segment file in memory.
+type segmentBuilder struct {
+	h      Header
+	bytes  []byte // the header and groups written so far
+	chain  [32]byte
+	ends   []int64 // end offset of each group
+	groups []Group
 }
 
-func newSegment(size int64, first uint64) *segment {
+func newSegmentBuilder(size int64, first uint64) *segmentBuilder {
 	h := Header{Size: size, First: first, Salt: [32]byte{1, 2, 3}}
 	if first > 1 {
 		h.PrevFirst, h.PrevEnd, h.Chain = 1, 4096, [32]byte{9}
 	}
-	return &segment{h: h, bytes: h.Append(nil, sign), chain: h.Chain}
+	return &segmentBuilder{h: h, bytes: h.Append(nil, fakeMAC), chain: h.Chain}
 }
 
-// add writes a group of n records with a text of the given length.
-func (s *segment) add(epoch bulkhead.Epoch, n uint64, text int, floor uint64) {
+// add appends a group of n records with a ciphertext of the given length.
+func (s *segmentBuilder) add(epoch bulkhead.Epoch, n uint64, text int, floor uint64) {
 	first := s.h.First
-	if len(s.all) > 0 {
-		first = s.all[len(s.all)-1].Last + 1
+	if len(s.groups) > 0 {
+		first = s.groups[len(s.groups)-1].Last + 1
 	}
 	g := Group{First: first, Last: first + n - 1, Epoch: epoch, Floor: floor, Oldest: 1, Incarnation: 7}
 	body := g.AppendHeader(nil, text, &s.chain)
@@ -46,38 +46,38 @@ func (s *segment) add(epoch bulkhead.Epoch, n uint64, text int, floor uint64) {
 	s.chain = ChainHash(&s.chain, first, body)
 	s.bytes = AppendSectors(s.bytes, s.h.Seed(), first, floor, body)
 	g.Chain, g.Bytes = s.chain, int64(SectorsFor(text))*SectorSize
-	s.all = append(s.all, g)
+	s.groups = append(s.groups, g)
 	s.ends = append(s.ends, int64(len(s.bytes)))
 }
 
-// file is the segment as it lies on the disk.
-func (s *segment) file() []byte {
+// file returns the segment as it is stored on disk, padded with zeros.
+func (s *segmentBuilder) file() []byte {
 	return append(slices.Clone(s.bytes), make([]byte, s.h.Size-int64(len(s.bytes)))...)
 }
 
-func example() *segment {
-	s := newSegment(32<<10, 5)
+func sampleSegment() *segmentBuilder {
+	s := newSegmentBuilder(32<<10, 5)
 	for i, text := range []int{17, SectorPayloadSize - GroupHeaderSize, SectorPayloadSize - GroupHeaderSize + 1, 3000, 20} {
 		floor := s.h.First - 1
 		if i > 0 {
-			floor = s.all[i-1].Last
+			floor = s.groups[i-1].Last
 		}
 		s.add(bulkhead.Epoch(2+i/3), uint64(i+1), text, floor)
 	}
 	return s
 }
 
-func TestHeader(t *testing.T) {
-	s := example()
+func TestParseHeaderDetectsCorruptionAndInvalidFields(t *testing.T) {
+	s := sampleSegment()
 	h, err := ParseHeader(s.bytes)
 	if err != nil || h != s.h {
 		t.Fatalf("%+v, %v, want %+v", h, err, s.h)
 	}
 	body, mac := SplitHeader(s.bytes[:SectorSize])
-	if !bytes.Equal(mac, sign(body)) {
-		t.Error("the authenticator is another one")
+	if !bytes.Equal(mac, fakeMAC(body)) {
+		t.Error("SplitHeader returned the wrong MAC")
 	}
-	for i := range SectorSize { // every byte counts, for those without the key too
+	for i := range SectorSize { // a change of any byte must be detectable without the key
 		bad := slices.Clone(s.bytes[:SectorSize])
 		bad[i] ^= 1
 		if _, err := ParseHeader(bad); !errors.Is(err, ErrHeader) {
@@ -97,13 +97,13 @@ func TestHeader(t *testing.T) {
 	} {
 		h := s.h
 		change(&h)
-		if _, err := ParseHeader(h.Append(nil, sign)); !errors.Is(err, ErrHeader) {
+		if _, err := ParseHeader(h.Append(nil, fakeMAC)); !errors.Is(err, ErrHeader) {
 			t.Errorf("%s: %v", name, err)
 		}
 	}
 }
 
-func TestNames(t *testing.T) {
+func TestSegmentNameRoundTrip(t *testing.T) {
 	for _, first := range []uint64{1, 0xabcdef, 1<<64 - 1} {
 		if got, ok := ParseSegmentName(SegmentName(first)); !ok || got != first {
 			t.Errorf("%d: %d, %v", first, got, ok)
@@ -116,12 +116,12 @@ func TestNames(t *testing.T) {
 	}
 }
 
-func TestReader(t *testing.T) {
-	s := example()
+func TestReaderReturnsGroupsInOrder(t *testing.T) {
+	s := sampleSegment()
 	r := NewReader(bytes.NewReader(s.file()), s.h)
 	at := int64(SectorSize)
 	prev := s.h.Chain
-	for i, want := range s.all {
+	for i, want := range s.groups {
 		if !r.Next() || r.Group() != want || r.Offset() != s.ends[i] || r.Seq() != want.Last+1 || r.Chain() != want.Chain {
 			t.Fatalf("group %d: %+v at %d, %v, want %+v", i, r.Group(), r.Offset(), r.Err(), want)
 		}
@@ -141,10 +141,10 @@ func TestReader(t *testing.T) {
 	limited.Limit(s.ends[1])
 	for limited.Next() {
 	}
-	if limited.Seq() != s.all[1].Last+1 || limited.Err() != nil {
+	if limited.Seq() != s.groups[1].Last+1 || limited.Err() != nil {
 		t.Errorf("limited to record %d, %v", limited.Seq()-1, limited.Err())
 	}
-	short := NewReader(bytes.NewReader(s.bytes), s.h) // not allocated yet
+	short := NewReader(bytes.NewReader(s.bytes), s.h) // a file whose space is not allocated yet
 	for short.Next() {
 	}
 	if end, err := short.CheckTornWrite(); err != nil || end != at || short.Seq() != r.Seq() {
@@ -152,12 +152,11 @@ func TestReader(t *testing.T) {
 	}
 }
 
-// TestParseGroupRefuses: what is torn, of another place or history, or impossible.
-func TestParseGroupRefuses(t *testing.T) {
-	s := newSegment(8<<10, 1)
+func TestParseGroupRejectsTornMisplacedAndForgedGroups(t *testing.T) {
+	s := newSegmentBuilder(8<<10, 1)
 	s.add(3, 2, 900, 0)
-	data, want := s.bytes[SectorSize:], s.all[0]
-	other := newSegment(8<<10, 1)
+	data, want := s.bytes[SectorSize:], s.groups[0]
+	other := newSegmentBuilder(8<<10, 1)
 	other.h.Salt[0]++
 	for name, c := range map[string]struct {
 		h    *Header
@@ -198,9 +197,8 @@ func TestParseGroupRefuses(t *testing.T) {
 	}
 }
 
-// TestEpochsDoNotFall: a group of an older epoch behind a newer one is a forgery.
-func TestEpochsDoNotFall(t *testing.T) {
-	s := newSegment(8<<10, 1)
+func TestDecreasingEpochIsForged(t *testing.T) {
+	s := newSegmentBuilder(8<<10, 1)
 	s.add(3, 1, 10, 0)
 	s.add(2, 1, 10, 0)
 	r := NewReader(bytes.NewReader(s.file()), s.h)
@@ -209,14 +207,12 @@ func TestEpochsDoNotFall(t *testing.T) {
 	}
 }
 
-// TestTail: what a power cut leaves is cut, what was claimed and is missing is
-// damage.
-func TestTail(t *testing.T) {
-	s := example()
-	last := s.ends[len(s.ends)-2] // of the group before the last one
+func TestCheckTornWriteDistinguishesPowerFailureFromCorruption(t *testing.T) {
+	s := sampleSegment()
+	last := s.ends[len(s.ends)-2] // end of the second to last group
 	for name, c := range map[string]struct {
-		hurt func(b []byte)
-		ok   bool
+		corrupt func(b []byte)
+		ok      bool
 	}{
 		"whole":                    {func([]byte) {}, true},
 		"last group missing":       {func(b []byte) { clear(b[last:]) }, true},
@@ -226,7 +222,7 @@ func TestTail(t *testing.T) {
 		"first sector of an older": {func(b []byte) { copy(b[s.h.Size-SectorSize:], b[SectorSize:2*SectorSize]) }, false},
 	} {
 		b := s.file()
-		c.hurt(b)
+		c.corrupt(b)
 		r := NewReader(bytes.NewReader(b), s.h)
 		for r.Next() {
 		}
@@ -240,8 +236,8 @@ type brokenFile struct{ err error }
 
 func (f brokenFile) ReadAt([]byte, int64) (int, error) { return 0, f.err }
 
-func TestReadErrors(t *testing.T) {
-	r := NewReader(brokenFile{io.ErrUnexpectedEOF}, example().h)
+func TestReaderReportsIOErrors(t *testing.T) {
+	r := NewReader(brokenFile{io.ErrUnexpectedEOF}, sampleSegment().h)
 	if r.Next() || !errors.Is(r.Err(), io.ErrUnexpectedEOF) {
 		t.Errorf("%v", r.Err())
 	}
@@ -251,7 +247,7 @@ func TestReadErrors(t *testing.T) {
 }
 
 func FuzzParseHeader(f *testing.F) {
-	s := example()
+	s := sampleSegment()
 	f.Add(s.bytes[:SectorSize])
 	f.Fuzz(func(t *testing.T, b []byte) {
 		h, err := ParseHeader(b)
@@ -265,20 +261,19 @@ func FuzzParseHeader(f *testing.F) {
 	})
 }
 
-// FuzzParseGroup gives the parser sectors whose checksums are right, with any
-// contents.
+// FuzzParseGroup also generates sectors with valid checksums and arbitrary contents.
 func FuzzParseGroup(f *testing.F) {
-	s := example()
+	s := sampleSegment()
 	f.Add(s.bytes[SectorSize:], uint64(5), false)
-	f.Add(s.bytes[SectorSize+sectorHead:], uint64(1), true)
+	f.Add(s.bytes[SectorSize+sectorHeaderSize:], uint64(1), true)
 	f.Fuzz(func(t *testing.T, data []byte, seq uint64, seal bool) {
 		if seal {
 			n := min((len(data)+SectorPayloadSize-1)/SectorPayloadSize, maxSectors)
 			var raw []byte
 			for i := range n {
 				b := make([]byte, SectorSize)
-				copy(b[sectorHead:], data[i*SectorPayloadSize:])
-				sector{uint16(i), uint16(n), seq, 0}.put(b, s.h.Seed())
+				copy(b[sectorHeaderSize:], data[i*SectorPayloadSize:])
+				sectorHeader{uint16(i), uint16(n), seq, 0}.encode(b, s.h.Seed())
 				raw = append(raw, b...)
 			}
 			data = raw
@@ -296,10 +291,9 @@ func FuzzParseGroup(f *testing.F) {
 	})
 }
 
-// FuzzReader gives the reader changes of a valid segment: it must not read more
-// than was written, and what it reads must have been written.
+// FuzzReader corrupts a valid segment. The reader must return only groups that were written.
 func FuzzReader(f *testing.F) {
-	s := example()
+	s := sampleSegment()
 	f.Add(uint32(600), []byte{1})
 	f.Add(uint32(0), []byte{})
 	f.Fuzz(func(t *testing.T, at uint32, b []byte) {
@@ -307,7 +301,7 @@ func FuzzReader(f *testing.F) {
 		copy(bad[int(at)%len(bad):], b)
 		r := NewReader(bytes.NewReader(bad), s.h)
 		for i := 0; r.Next(); i++ {
-			if i >= len(s.all) || r.Group() != s.all[i] {
+			if i >= len(s.groups) || r.Group() != s.groups[i] {
 				t.Fatalf("group %d: %+v", i, r.Group())
 			}
 		}
@@ -318,7 +312,7 @@ func FuzzReader(f *testing.F) {
 }
 
 func BenchmarkReader(b *testing.B) {
-	s := newSegment(4<<20, 1)
+	s := newSegmentBuilder(4<<20, 1)
 	rng := rand.New(rand.NewPCG(1, 2))
 	for len(s.bytes) < 3<<20 {
 		s.add(1, 1, 200+rng.IntN(2000), 0)

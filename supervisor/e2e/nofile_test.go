@@ -1,0 +1,23 @@
+package e2e_test
+
+import (
+	"fmt"
+	"os"
+	"regexp"
+	"testing"
+)
+
+func TestWorkerGetsConfiguredOpenFileLimit(t *testing.T) {
+	t.Parallel()
+	n := startServer(t, "worker: {nofile: 777}")
+	key := n.tenant("acme", "{}", startUpstream(t))
+	n.chat(200, key.Key, chat("x"))
+
+	limits, err := os.ReadFile(fmt.Sprintf("/proc/%d/limits", n.one("bulkhead-worker tenant=acme")))
+	if err != nil {
+		t.Skipf("cannot read the worker's limits: %v", err)
+	}
+	if !regexp.MustCompile(`Max open files +777 +777 `).Match(limits) {
+		t.Errorf("worker.nofile is 777, but the worker has these limits:\n%s", limits)
+	}
+}
