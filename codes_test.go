@@ -1,11 +1,11 @@
 package bulkhead_test
 
 import (
-	"go/ast"
-	"go/parser"
-	"go/token"
-	"io/fs"
-	"path/filepath"
+	"bytes"
+	"flag"
+	"fmt"
+	"go/format"
+	"os"
 	"regexp"
 	"strings"
 	"testing"
@@ -13,70 +13,69 @@ import (
 	"github.com/bulkhead-ai/bulkhead"
 )
 
-// TestCodes: the table is in order, so that Kind finds a row, and says something of
-// each code.
-func TestCodes(t *testing.T) {
-	last := bulkhead.Code("")
-	for _, c := range bulkhead.Codes() {
-		if c.Code <= last || !regexp.MustCompile(`^[a-z][a-z0-9_]+$`).MatchString(string(c.Code)) {
-			t.Errorf("%s after %s", c.Code, last)
+var update = flag.Bool("update", false, "rewrite codes_gen.go")
+
+// Code.Kind and Code.Message use binary search, so the table must be sorted.
+func TestCodeTableIsSortedAndComplete(t *testing.T) {
+	snakeCase := regexp.MustCompile(`^[a-z][a-z0-9_]+$`)
+	var previous bulkhead.Code
+	for _, spec := range bulkhead.Codes() {
+		if spec.Code <= previous || !snakeCase.MatchString(string(spec.Code)) {
+			t.Errorf("code %q is not in snake_case or does not sort after %q", spec.Code, previous)
 		}
-		if c.Code.Kind() != c.Kind || !strings.HasSuffix(c.Message, ".") {
-			t.Errorf("%+v: kind %d", c, c.Code.Kind())
+		if spec.Code.Kind() != spec.Kind {
+			t.Errorf("%s: Kind() = %d, want %d", spec.Code, spec.Code.Kind(), spec.Kind)
 		}
-		last = c.Code
-	}
-	if bulkhead.Code("made_up").Kind() != bulkhead.Internal {
-		t.Error("an unknown code has a kind")
+		if !strings.HasSuffix(spec.Message, ".") {
+			t.Errorf("%s: message %q is not a sentence", spec.Code, spec.Message)
+		}
+		previous = spec.Code
 	}
 }
 
-// TestCodesAreNamed: no program text makes or compares an error's code as a string:
-// it would have no row, and a misspelt one would be found by nobody.
-func TestCodesAreNamed(t *testing.T) {
-	known := map[string]bool{}
-	for _, c := range bulkhead.Codes() {
-		known[string(c.Code)] = true
+func TestUnknownCodeIsInternal(t *testing.T) {
+	if kind := bulkhead.Code("made_up").Kind(); kind != bulkhead.Internal {
+		t.Errorf("Kind() = %d, want Internal", kind)
 	}
-	text := func(e ast.Expr) string {
-		if l, ok := e.(*ast.BasicLit); ok && l.Kind == token.STRING {
-			return strings.Trim(l.Value, `"`)
-		}
-		return ""
+}
+
+func TestCodeConstantsMatchTable(t *testing.T) {
+	var source bytes.Buffer
+	source.WriteString("// Code generated from the table in codes.go by \"go generate\"; DO NOT EDIT.\n\npackage bulkhead\n\n")
+	source.WriteString("// The error codes. Code.Message describes each of them.\nconst (\n")
+	for _, spec := range bulkhead.Codes() {
+		fmt.Fprintf(&source, "%s Code = %q\n", constantName(spec.Code), spec.Code)
 	}
-	err := filepath.WalkDir(".", func(path string, d fs.DirEntry, err error) error {
-		if err != nil || !strings.HasSuffix(path, ".go") || strings.HasSuffix(path, "_test.go") || path == "codes.go" || strings.HasPrefix(path, "scripts/") {
-			return err
-		}
-		set := token.NewFileSet()
-		file, err := parser.ParseFile(set, path, nil, parser.SkipObjectResolution)
-		if err != nil {
-			return err
-		}
-		ast.Inspect(file, func(n ast.Node) bool {
-			found := ""
-			switch n := n.(type) {
-			case *ast.CallExpr:
-				if f, ok := n.Fun.(*ast.SelectorExpr); ok && f.Sel.Name == "E" && len(n.Args) > 0 {
-					found = text(n.Args[0])
-				}
-			case *ast.KeyValueExpr:
-				if k, ok := n.Key.(*ast.Ident); ok && k.Name == "Code" && known[text(n.Value)] {
-					found = text(n.Value)
-				}
-			case *ast.BinaryExpr:
-				if s, ok := n.X.(*ast.SelectorExpr); ok && s.Sel.Name == "Code" && known[text(n.Y)] {
-					found = text(n.Y)
-				}
-			}
-			if found != "" {
-				t.Errorf("%s: the code %q is a string", set.Position(n.Pos()), found)
-			}
-			return true
-		})
-		return nil
-	})
+	source.WriteString(")\n")
+	want, err := format.Source(source.Bytes())
 	if err != nil {
 		t.Fatal(err)
 	}
+
+	if *update {
+		if err := os.WriteFile("codes_gen.go", want, 0o644); err != nil {
+			t.Fatal(err)
+		}
+	}
+	got, err := os.ReadFile("codes_gen.go")
+	if err != nil {
+		t.Fatal(err)
+	}
+	if !bytes.Equal(got, want) {
+		t.Error("codes_gen.go is out of date; run `go generate .`")
+	}
+}
+
+// constantName returns the name of the Go constant for code, such as CodeInvalidAPIKey.
+func constantName(code bulkhead.Code) string {
+	name := "Code"
+	for word := range strings.SplitSeq(string(code), "_") {
+		switch word {
+		case "api", "csr", "id", "json", "url", "utf8":
+			name += strings.ToUpper(word)
+		default:
+			name += strings.ToUpper(word[:1]) + word[1:]
+		}
+	}
+	return name
 }

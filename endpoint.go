@@ -5,28 +5,28 @@ import (
 	"strings"
 )
 
-// Endpoint is a path of the client's API below /v1, e.g. "chat/completions". One that
-// names a resource has "{id}" where the resource's id stands.
+// Endpoint is a path of the inference API below /v1, such as "chat/completions". The path of a
+// resource contains "{id}" in place of the resource's ID.
 type Endpoint string
 
-// The endpoints that code names; the table has all.
+// The endpoints that Go code refers to by name. Endpoints returns the complete list.
 const (
 	ChatCompletions Endpoint = "chat/completions"
 	Completions     Endpoint = "completions"
 	Embeddings      Endpoint = "embeddings"
 	Responses       Endpoint = "responses"
 	Response        Endpoint = "responses/{id}"
-	Messages        Endpoint = "messages"              // Anthropic
-	CountTokens     Endpoint = "messages/count_tokens" // Anthropic
-	Rerank          Endpoint = "rerank"                // Cohere
-	Feedback        Endpoint = "feedback"              // the gateway's own
+	Messages        Endpoint = "messages"              // Anthropic's API
+	CountTokens     Endpoint = "messages/count_tokens" // Anthropic's API
+	Rerank          Endpoint = "rerank"                // Cohere's API
+	Feedback        Endpoint = "feedback"              // Bulkhead's own API
 	Models          Endpoint = "models"
 	Model           Endpoint = "models/{id}"
 )
 
-// endpoints is a read-only table of all endpoints. A row is all that gateway and
-// worker need to accept, meter and refuse requests of a new one; an adapter serves
-// it once its provider.Info names it. Of two rows that fit a path, the first counts.
+// endpoints is the read-only table of all endpoints. Adding a row is enough for the gateway and
+// the worker to accept and meter a new endpoint; an adapter serves it once its provider.Info
+// lists it. If two rows match a path, the first is used.
 var endpoints = [...]EndpointSpec{
 	{Endpoint: ChatCompletions, Allow: "POST", Prefix: "/openai", MaxOutputFields: []string{"max_completion_tokens", "max_tokens"}},
 	{Endpoint: Completions, Allow: "POST", Prefix: "/openai", MaxOutputFields: []string{"max_tokens"}},
@@ -50,25 +50,39 @@ var endpoints = [...]EndpointSpec{
 	{Endpoint: Model, Allow: "GET, HEAD"},
 }
 
-// EndpointSpec describes an endpoint. All but feedback and the lists of models are metered calls.
+// EndpointSpec describes an endpoint. Every endpoint is metered, except feedback and the model
+// lists.
 type EndpointSpec struct {
 	Endpoint
-	Allow           string    // methods, as in the header of that name
-	Format          APIFormat // of errors
-	Prefix          string    // where it exists besides /v1; "" = under every prefix
-	MaxOutputFields []string  // body fields that bound the output tokens of one answer; none = no text is generated
-	Free            bool      // providers charge nothing: no usage is reserved or booked
-	Unit            Class     // what providers charge for, if the model's price has it; 0 = tokens
+	Allow  string    // HTTP methods, formatted as in the Allow header
+	Format APIFormat // format of error responses
+
+	// Prefix is the vendor prefix, such as "/openai", under which the endpoint is served in
+	// addition to /v1. If it is empty, the endpoint is served under every prefix.
+	Prefix string
+
+	// MaxOutputFields lists the body fields that limit the output tokens of one choice. It is
+	// empty if the endpoint generates no text.
+	MaxOutputFields []string
+
+	// Free is true if providers do not charge for the endpoint, so no usage is reserved or
+	// recorded.
+	Free bool
+
+	// Unit is the usage class that providers charge for if the model has a price for it. The
+	// zero value means tokens.
+	Unit Class
 }
 
-// maxID bounds an id in a path, in bytes.
-const maxID = 512
+// maxPathIDLength is the maximum length in bytes of a resource ID in a path.
+const maxPathIDLength = 512
 
-// deployments begins the paths of Azure's clients: deployments/MODEL/chat/completions.
-const deployments = "deployments/"
+// azureDeploymentsPrefix starts the paths that Azure clients use, such as
+// deployments/MODEL/chat/completions.
+const azureDeploymentsPrefix = "deployments/"
 
-// FindEndpoint returns the endpoint of a path below /v1, nil if there is none. The
-// result is shared and must not be changed.
+// FindEndpoint returns the endpoint that matches a path below /v1, or nil if there is none. The
+// result is shared and must not be modified.
 func FindEndpoint(path string) *EndpointSpec {
 	for i := range endpoints {
 		if _, at := endpoints[i].MatchPath(path); at >= 0 {
@@ -78,30 +92,32 @@ func FindEndpoint(path string) *EndpointSpec {
 	return nil
 }
 
-// HasID reports whether the endpoint names a resource.
+// HasID reports whether the endpoint's path contains a resource ID.
 func (e Endpoint) HasID() bool { return strings.Contains(string(e), "{id}") }
 
-// MatchPath returns the id in a path of the endpoint and where it begins. If HasID is false, it is
-// the model that an Azure client names there; others have none, which "begins" at the end
-// of the path. at is -1 if the path is not one of the endpoint.
+// MatchPath matches a path below /v1 against the endpoint. It returns the resource ID in the path
+// and its offset, or an offset of -1 if the path does not match. For an Azure deployment path, id
+// is the deployment name. For any other path without an ID, id is empty and at is len(path).
 func (e *EndpointSpec) MatchPath(path string) (id string, at int) {
 	before, after, hasID := strings.Cut(string(e.Endpoint), "{id}")
-	if !hasID && strings.HasPrefix(path, deployments) {
-		before, after, hasID = deployments, "/"+before, true
+	if !hasID && strings.HasPrefix(path, azureDeploymentsPrefix) {
+		before, after = azureDeploymentsPrefix, "/"+before
+		hasID = true
 	}
 	if !hasID && path == before {
 		return "", len(path)
 	}
-	rest, begins := strings.CutPrefix(path, before)
-	id, ends := strings.CutSuffix(rest, after)
-	if !hasID || !begins || !ends || id == "" || len(id) > maxID {
+
+	rest, hasPrefix := strings.CutPrefix(path, before)
+	id, hasSuffix := strings.CutSuffix(rest, after)
+	if !hasID || !hasPrefix || !hasSuffix || id == "" || len(id) > maxPathIDLength {
 		return "", -1
 	}
 	return id, len(before)
 }
 
-// CoveredBy reports whether list has the endpoint or one above it: who may use "responses" may
-// also read them.
+// CoveredBy reports whether list contains e or a parent path of e. For example, permission for
+// "responses" also covers "responses/{id}".
 func (e Endpoint) CoveredBy(list []string) bool {
 	return slices.ContainsFunc(list, func(name string) bool {
 		rest, ok := strings.CutPrefix(string(e), name)

@@ -11,9 +11,8 @@ import (
 	"github.com/bulkhead-ai/bulkhead"
 )
 
-// TestErrorNeverShowsDetail: what is for the operator stays with the operator,
-// in both shapes.
-func TestErrorNeverShowsDetail(t *testing.T) {
+// The underlying cause is for the operator's log and must not appear in either API format.
+func TestErrorBodyNeverContainsCause(t *testing.T) {
 	e := (&bulkhead.Error{Kind: bulkhead.Upstream, Code: "upstream_failed", Message: "The provider failed."}).WithCause(errors.New("secret 10.0.0.7"))
 	for _, shape := range []bulkhead.APIFormat{bulkhead.OpenAI, bulkhead.Anthropic} {
 		if body := string(e.Body(shape, "req_1")); strings.Contains(body, "secret") {
@@ -25,8 +24,8 @@ func TestErrorNeverShowsDetail(t *testing.T) {
 	}
 }
 
-// TestOpenAIShapeHasAllKeys: SDKs fail on a missing key.
-func TestOpenAIShapeHasAllKeys(t *testing.T) {
+// The SDKs fail if a key is missing.
+func TestOpenAIErrorBodyHasAllKeys(t *testing.T) {
 	var got struct{ Error map[string]any }
 	if err := json.Unmarshal((&bulkhead.Error{Kind: bulkhead.InvalidRequest, Message: "x"}).Body(bulkhead.OpenAI, "req_1"), &got); err != nil {
 		t.Fatal(err)
@@ -38,8 +37,8 @@ func TestOpenAIShapeHasAllKeys(t *testing.T) {
 	}
 }
 
-// TestCodexStops: after any other answer with 5xx Codex 0.177 asks 30 times.
-func TestCodexStops(t *testing.T) {
+// Codex 0.177 retries 30 times after a 5xx response with any other code.
+func TestRefusedUpstreamUsesCodeThatStopsCodexRetries(t *testing.T) {
 	e := bulkhead.NewError(bulkhead.CodeUpstreamAuthFailed, "No.")
 	const want = `{"error":{"message":"No.","type":"server_error","param":null,"code":"server_is_overloaded","request_id":"req_1","details":{"error_code":"upstream_auth_failed"}}}`
 	if got := string(e.Body(bulkhead.OpenAIResponses, "req_1")); got != want || e.Status() != http.StatusServiceUnavailable {
@@ -50,7 +49,7 @@ func TestCodexStops(t *testing.T) {
 	}
 }
 
-func TestInfrastructureIsNeverTheClientsFault(t *testing.T) {
+func TestInfrastructureErrorsHaveStatus5xx(t *testing.T) {
 	for _, k := range []bulkhead.Kind{bulkhead.Internal, bulkhead.Upstream, bulkhead.UpstreamRefused, bulkhead.Unavailable, bulkhead.UpstreamTimeout} {
 		if s := (&bulkhead.Error{Kind: k}).Status(); s < 500 {
 			t.Errorf("kind %d answers %d", k, s)
@@ -58,7 +57,7 @@ func TestInfrastructureIsNeverTheClientsFault(t *testing.T) {
 	}
 }
 
-func TestRetryHeaders(t *testing.T) {
+func TestRetryHeadersDependOnErrorKind(t *testing.T) {
 	h := http.Header{}
 	(&bulkhead.Error{Kind: bulkhead.RateLimited, RetryAfter: 1500 * time.Millisecond}).SetHeader(h)
 	if h.Get("Retry-After") != "2" || h.Get("Retry-After-Ms") != "1500" {

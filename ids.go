@@ -11,55 +11,55 @@ import (
 	"unicode/utf8"
 )
 
-// TenantID names a tenant: the unit of isolation, access and accounting.
+// TenantID identifies a tenant, which is the unit of isolation, access and accounting.
 type TenantID string
 
-// KeyID names an API key; it is not the key and may be logged.
+// KeyID identifies an API key. It is not secret and may be logged.
 type KeyID string
 
-// UserIDPrefix begins the ids of people who use a token of their own instead of a key, and
-// no key's id.
-const UserIDPrefix = "person_"
+// UserIDPrefix starts the KeyID under which a user's requests are recorded when the user
+// authenticates with an SSO token instead of an API key. No API key's ID has this prefix.
+const UserIDPrefix = "user_"
 
-// RequestID names one client request. It is minted by the gateway, never taken
-// from a client.
+// RequestID identifies one client request. The gateway generates it and never accepts it from a
+// client.
 type RequestID string
 
-// Epoch is the generation of a tenant's assignment to a node. It grows by at
-// least one with every start of the tenant's worker; 0 is no epoch.
+// Epoch is the generation of a tenant's assignment to a node. It increases with every start of
+// the tenant's worker. Zero is not a valid epoch.
 type Epoch uint64
 
-// maxNameLen is the longest name of a tenant, project, key or other object:
-// one DNS label.
+// maxNameLen is the maximum length in bytes of an object name, which is that of a DNS label.
 const maxNameLen = 63
 
-// ValidName reports whether s may name an object: one DNS label of lower case
-// ASCII letters, digits and inner hyphens, 1 to 63 bytes. Nothing else is
-// allowed so that two names never look alike and a name is safe as a file name.
+// ValidName reports whether s is a valid object name: a DNS label of 1 to 63 lowercase ASCII
+// letters, digits and inner hyphens. The set is narrow so that two names never look alike and
+// every name is safe as a file name.
 func ValidName(s string) bool {
 	if len(s) == 0 || len(s) > maxNameLen || s[0] == '-' || s[len(s)-1] == '-' {
 		return false
 	}
 	for i := 0; i < len(s); i++ {
 		c := s[i]
-		if !(c >= 'a' && c <= 'z' || c >= '0' && c <= '9' || c == '-') {
+		isLetter := c >= 'a' && c <= 'z'
+		isDigit := c >= '0' && c <= '9'
+		if !isLetter && !isDigit && c != '-' {
 			return false
 		}
 	}
 	return true
 }
 
-// ValidModel reports whether s may name a model: 1 to 128 bytes that are printable
-// characters of any script, without quotes, backslashes and angle brackets, and
-// without a blank at either end. Models carry the names that clients already use
-// ("gpt-4o-mini", "meta-llama/Llama-3.1-8B:free", "Local LLM"), so the set is wider
-// than ValidName's. Names are compared byte by byte.
+// ValidModel reports whether s is a valid model name: 1 to 128 bytes of printable characters of
+// any script, without double quotes, backslashes, angle brackets, or a space at either end. The
+// set is wider than that of ValidName because clients already use names such as
+// "meta-llama/Llama-3.1-8B:free" and "Local LLM". Names are compared byte by byte.
 func ValidModel(s string) bool {
 	return len(s) <= 128 && ValidUpstreamModel(s) && !strings.ContainsAny(s, `"\<>`)
 }
 
-// ValidUpstreamModel reports whether s may be a provider's name of a model, which
-// can be a path: as ValidModel, but up to 256 bytes and with any printable character.
+// ValidUpstreamModel reports whether s is a valid model name at a provider, where it can be a file
+// path. It is like ValidModel, but allows 256 bytes and every printable character.
 func ValidUpstreamModel(s string) bool {
 	if len(s) == 0 || len(s) > 256 || s[0] == ' ' || s[len(s)-1] == ' ' {
 		return false
@@ -72,8 +72,8 @@ func ValidUpstreamModel(s string) bool {
 	return true
 }
 
-// NewRequestID mints a request id: "req_", 12 hex digits of the time in
-// milliseconds (so that ids sort by time) and 20 random hex digits.
+// NewRequestID returns a new request ID. It consists of "req_", the Unix time in milliseconds as
+// 12 hex digits, so that IDs sort by time, and 20 random hex digits.
 func NewRequestID(now time.Time) RequestID {
 	var raw [16]byte
 	ms := uint64(now.UnixMilli())
@@ -87,8 +87,8 @@ func NewRequestID(now time.Time) RequestID {
 	return RequestID(out[:])
 }
 
-// Time returns the time at which NewRequestID minted the id, to the millisecond. It
-// returns the zero time for an id of another form.
+// Time returns the time at which NewRequestID created id, with millisecond precision. It returns
+// the zero time if id is malformed.
 func (id RequestID) Time() time.Time {
 	if len(id) != 36 {
 		return time.Time{}
@@ -100,7 +100,7 @@ func (id RequestID) Time() time.Time {
 	return time.UnixMilli(ms)
 }
 
-// ParseRequestID checks the form of a request id that came from outside.
+// ParseRequestID validates a request ID from an untrusted source.
 func ParseRequestID(s string) (RequestID, error) {
 	if len(s) != 36 || s[:4] != "req_" {
 		return "", fmt.Errorf("request id %q: want req_ and 32 hex digits", s)

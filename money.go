@@ -12,21 +12,21 @@ import (
 	"strings"
 )
 
-// Money is an amount of one line item in pico-units: 1e-12 of the currency.
-// Prices of real providers need twelve decimals (5.46875e-07 per token). Its
-// range ends at about 9.2 million units; sums over many lines use Total.
+// Money is the amount of one line item in pico-units (1e-12 of the currency unit), because real
+// token prices need twelve decimals (5.46875e-07). Its range ends at about 9.2 million currency
+// units; use Total for sums.
 type Money int64
 
 const (
-	picoDigits = 12                // decimals that Money keeps
-	picoUnit   = 1_000_000_000_000 // Money of one unit of the currency
+	picoDigits = 12                // number of decimal places of Money
+	picoUnit   = 1_000_000_000_000 // pico-units per currency unit
 )
 
-// ErrMoneyRange says that an amount does not fit its type.
+// ErrMoneyRange is returned when an amount does not fit in its type.
 var ErrMoneyRange = errors.New("amount out of range")
 
-// ParseMoney reads a decimal such as "25.00", "0.000000546875" or "1e-6",
-// exactly: digits that pico-units cannot hold are an error, never rounded.
+// ParseMoney parses a decimal such as "25.00", "0.000000546875" or "1e-6". It never rounds: more
+// than twelve decimal places are an error. It returns ErrMoneyRange if the amount is too large.
 func ParseMoney(s string) (Money, error) {
 	t, err := ParseTotal(s)
 	if err != nil {
@@ -39,11 +39,11 @@ func ParseMoney(s string) (Money, error) {
 	return m, nil
 }
 
-// String prints the amount as a plain decimal with the fewest digits that say
-// it exactly, at least two after the point: "0.50", "0.000000546875".
+// String formats m exactly as a decimal with at least two decimal places and no further trailing
+// zeros, such as "0.50" or "0.000000546875".
 func (m Money) String() string { return string(m.Append(nil)) }
 
-// Append appends what String prints.
+// Append appends the result of String to dst.
 func (m Money) Append(dst []byte) []byte {
 	n := uint64(m)
 	if m < 0 {
@@ -59,10 +59,10 @@ func (m Money) Append(dst []byte) []byte {
 	return append(dst, frac[1:end]...)
 }
 
-// MarshalText makes Money a decimal string in JSON and YAML.
+// MarshalText encodes m as a decimal string, so that JSON and YAML never treat it as a float.
 func (m Money) MarshalText() ([]byte, error) { return []byte(m.String()), nil }
 
-// UnmarshalText reads what MarshalText writes.
+// UnmarshalText parses a decimal string as ParseMoney does.
 func (m *Money) UnmarshalText(b []byte) error {
 	v, err := ParseMoney(string(b))
 	if err == nil {
@@ -71,8 +71,8 @@ func (m *Money) UnmarshalText(b []byte) error {
 	return err
 }
 
-// Times multiplies a price per unit by a count, saturating at the largest
-// amount so that an absurd count is refused by every limit instead of wrapping.
+// Times returns the price m multiplied by the count n, or 0 if either is not positive. It
+// saturates instead of overflowing, so that an absurd count exceeds every budget.
 func (m Money) Times(n int64) Money {
 	if m <= 0 || n <= 0 {
 		return 0
@@ -83,7 +83,7 @@ func (m Money) Times(n int64) Money {
 	return m * Money(n)
 }
 
-// Plus adds, saturating at the largest amount.
+// Plus returns m + n, saturating at the largest Money.
 func (m Money) Plus(n Money) Money {
 	if n > 0 && m > math.MaxInt64-n {
 		return math.MaxInt64
@@ -91,28 +91,29 @@ func (m Money) Plus(n Money) Money {
 	return m + n
 }
 
-// Total is a sum of Money: a number of 128 bits, whose range ends at about 1.7e26 units.
-// Sums beyond stop there. The zero value is 0.
+// Total is a sum of Money, stored as a signed 128-bit integer. Arithmetic saturates at about
+// 1.7e26 currency units. The zero value is 0.
 type Total struct {
 	hi int64
 	lo uint64
 }
 
-// TotalOf makes a Total of one amount.
+// TotalOf converts m to a Total.
 func TotalOf(m Money) Total { return Total{int64(m) >> 63, uint64(m)} }
 
-// totalOf returns the Total that is nearest to v.
-func totalOf(v *big.Int) Total {
+// totalFromBigInt converts a number of pico-units to a Total, saturating if it is out of range.
+func totalFromBigInt(v *big.Int) Total {
 	if v.BitLen() > 127 {
-		return most(int64(v.Sign()) >> 63)
+		return saturatedTotal(int64(v.Sign()) >> 63)
 	}
 	return Total{new(big.Int).Rsh(v, 64).Int64(), new(big.Int).And(v, new(big.Int).SetUint64(math.MaxUint64)).Uint64()}
 }
 
-// most returns the largest Total for 0, and the smallest for -1.
-func most(sign int64) Total { return Total{math.MaxInt64 ^ sign, ^uint64(sign)} }
+// saturatedTotal returns the largest Total if sign is 0, and the smallest if sign is -1.
+func saturatedTotal(sign int64) Total { return Total{math.MaxInt64 ^ sign, ^uint64(sign)} }
 
-func (t Total) int() *big.Int {
+// bigInt returns t in pico-units.
+func (t Total) bigInt() *big.Int {
 	v := new(big.Int).Lsh(big.NewInt(t.hi), 64)
 	return v.Add(v, new(big.Int).SetUint64(t.lo))
 }
@@ -124,8 +125,8 @@ func (t Total) Add(m Money) Total { return t.Plus(TotalOf(m)) }
 func (t Total) Plus(u Total) Total {
 	lo, carry := bits.Add64(t.lo, u.lo, 0)
 	hi := t.hi + u.hi + int64(carry)
-	if (t.hi^hi)&(u.hi^hi) < 0 { // the sign of both is not that of the sum
-		return most(t.hi >> 63)
+	if (t.hi^hi)&(u.hi^hi) < 0 { // overflow: both operands have the same sign and the sum has the other
+		return saturatedTotal(t.hi >> 63)
 	}
 	return Total{hi, lo}
 }
@@ -133,7 +134,7 @@ func (t Total) Plus(u Total) Total {
 // Minus returns t - u.
 func (t Total) Minus(u Total) Total { return t.Plus(Total{^u.hi, ^u.lo}).Plus(Total{lo: 1}) }
 
-// Abs returns t without its sign.
+// Abs returns the absolute value of t.
 func (t Total) Abs() Total {
 	if t.hi < 0 {
 		return Total{}.Minus(t)
@@ -141,32 +142,32 @@ func (t Total) Abs() Total {
 	return t
 }
 
-// MulRat returns t * part, rounded down to a whole pico-unit.
+// MulRat returns t * part, rounded down to a pico-unit.
 func (t Total) MulRat(part *big.Rat) Total {
-	n := new(big.Int).Mul(t.int(), part.Num())
-	return totalOf(n.Div(n, part.Denom()))
+	n := new(big.Int).Mul(t.bigInt(), part.Num())
+	return totalFromBigInt(n.Div(n, part.Denom()))
 }
 
 // IsZero reports whether t is 0.
 func (t Total) IsZero() bool { return t == Total{} }
 
-// Cmp returns -1, 0 or 1 as t is less than, equal to or more than u.
+// Cmp returns -1, 0 or 1 if t is less than, equal to or greater than u.
 func (t Total) Cmp(u Total) int { return cmp.Or(cmp.Compare(t.hi, u.hi), cmp.Compare(t.lo, u.lo)) }
 
-// Decimal128 returns t in pico-units as a big-endian two's complement, the form of DECIMAL(38,12) in
-// Parquet.
+// Decimal128 returns t in pico-units as a big-endian two's complement integer, which is Parquet's
+// encoding of DECIMAL(38,12).
 func (t Total) Decimal128() (b [16]byte) {
 	binary.BigEndian.PutUint64(b[:8], uint64(t.hi))
 	binary.BigEndian.PutUint64(b[8:], t.lo)
 	return b
 }
 
-// TotalFromDecimal128 returns the amount of which Fixed returned b.
+// TotalFromDecimal128 is the inverse of Total.Decimal128.
 func TotalFromDecimal128(b [16]byte) Total {
 	return Total{int64(binary.BigEndian.Uint64(b[:8])), binary.BigEndian.Uint64(b[8:])}
 }
 
-// ParseTotal reads a decimal without rounding, see ParseMoney.
+// ParseTotal is like ParseMoney, but returns a Total.
 func ParseTotal(s string) (Total, error) {
 	if m, ok := parsePlain(s); ok {
 		return TotalOf(m), nil
@@ -178,7 +179,7 @@ func ParseTotal(s string) (Total, error) {
 		return bad()
 	}
 	if i := strings.IndexAny(s, "eE"); i >= 0 && len(s)-i > 4 {
-		return bad() // bounds the exponent, and so the work
+		return bad() // a huge exponent would make the computation expensive
 	}
 	r, ok := new(big.Rat).SetString(s)
 	if !ok {
@@ -188,18 +189,19 @@ func ParseTotal(s string) (Total, error) {
 	if !r.IsInt() {
 		return bad()
 	}
-	t := totalOf(r.Num())
-	if t.int().Cmp(r.Num()) != 0 {
+	t := totalFromBigInt(r.Num())
+	if t.bigInt().Cmp(r.Num()) != 0 {
 		return t, fmt.Errorf("amount %q: %w", s, ErrMoneyRange)
 	}
 	return t, nil
 }
 
-// parsePlain reads the usual form, below a million units and without an exponent, 30 times
-// as fast. It reports false for any other.
+// parsePlain is the fast path of ParseTotal (30 times faster) for amounts below one million that
+// have no sign or exponent. It returns false for any other input.
 func parsePlain(s string) (Money, bool) {
 	whole, frac, _ := strings.Cut(s, ".")
-	if len(whole) == 0 || len(whole) > 6 || len(frac) > picoDigits || len(frac) == 0 && len(s) > len(whole) {
+	endsWithPoint := len(frac) == 0 && len(s) > len(whole)
+	if len(whole) == 0 || len(whole) > 6 || len(frac) > picoDigits || endsWithPoint {
 		return 0, false
 	}
 	n := int64(0)
@@ -217,12 +219,12 @@ func parsePlain(s string) (Money, bool) {
 	return Money(n), true
 }
 
-// String prints like Money.String.
+// String formats t as Money.String does.
 func (t Total) String() string {
 	if m := Money(t.lo); TotalOf(m) == t {
 		return m.String()
 	}
-	q, r := new(big.Int).QuoRem(new(big.Int).Abs(t.int()), pow10(picoDigits), new(big.Int))
+	q, r := new(big.Int).QuoRem(new(big.Int).Abs(t.bigInt()), pow10(picoDigits), new(big.Int))
 	frac := fmt.Sprintf("%012d", r)
 	frac = frac[:2] + strings.TrimRight(frac[2:], "0")
 	sign := ""
@@ -232,10 +234,10 @@ func (t Total) String() string {
 	return sign + q.String() + "." + frac
 }
 
-// MarshalText makes Total a decimal string in JSON and YAML.
+// MarshalText encodes t as a decimal string, so that JSON and YAML never treat it as a float.
 func (t Total) MarshalText() ([]byte, error) { return []byte(t.String()), nil }
 
-// UnmarshalText reads what MarshalText writes.
+// UnmarshalText parses a decimal string as ParseTotal does.
 func (t *Total) UnmarshalText(b []byte) error {
 	v, err := ParseTotal(string(b))
 	if err == nil {

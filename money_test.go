@@ -11,7 +11,7 @@ import (
 	"pgregory.net/rapid"
 )
 
-func TestMoneyText(t *testing.T) {
+func TestMoneyParsesAndFormatsExactly(t *testing.T) {
 	for _, c := range []struct {
 		text  string
 		value bulkhead.Money
@@ -40,8 +40,7 @@ func TestMoneyText(t *testing.T) {
 	}
 }
 
-// TestMoneyAgreesWithTotal: the fast form and the exact one print and read the
-// same.
+// Money has fast paths for parsing and formatting, which must agree with those of Total.
 func TestMoneyAgreesWithTotal(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		m := bulkhead.Money(rapid.Int64().Draw(t, "pico"))
@@ -71,8 +70,7 @@ func TestMoneySaturates(t *testing.T) {
 	}
 }
 
-// TestTotal: sums of 128 bits are those of big integers, and stop at the ends of their range.
-func TestTotal(t *testing.T) {
+func TestTotalMatchesBigIntAndSaturates(t *testing.T) {
 	most := new(big.Int).Sub(new(big.Int).Lsh(big.NewInt(1), 127), big.NewInt(1))
 	least := new(big.Int).Not(most)
 	draw := func(t *rapid.T, name string) (bulkhead.Total, *big.Int) {
@@ -119,7 +117,7 @@ func TestTotal(t *testing.T) {
 	}
 }
 
-func TestNames(t *testing.T) {
+func TestInvalidNamesAreRejected(t *testing.T) {
 	for name, want := range map[string]bool{
 		"acme": true, "a": true, "a-1": true, "": false, "-a": false, "a-": false, "A": false, "a_b": false,
 		"..": false, "аcme": false, "a\u200b": false, "a/b": false,

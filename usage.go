@@ -2,36 +2,36 @@ package bulkhead
 
 import "math"
 
-// Usage counts what a provider charges for one attempt, in disjoint classes: every token
-// is in exactly one of them, so the classes can be priced one by one and summed.
+// Usage counts the billable quantities of one upstream attempt. Its classes are disjoint: every
+// token is in exactly one class, so each class can be priced separately.
 //
-// Providers report overlapping numbers (OpenAI's prompt_tokens include the
-// cached ones, Anthropic's input_tokens do not); adapters normalise to this.
-// All values are >= 0. The table of classes has a row for each field.
+// Providers report overlapping numbers. For example, OpenAI's prompt_tokens includes cached
+// tokens and Anthropic's input_tokens does not. Adapters normalize such reports to a Usage.
+// No field is negative, and each field has a row in the classes table.
 type Usage struct {
-	Input      int64 `json:"input"`       // fresh prompt tokens of text, neither read from nor written to a cache
+	Input      int64 `json:"input"`       // text prompt tokens that were neither read from nor written to a cache
 	CacheRead  int64 `json:"cache_read"`  // prompt tokens served from the provider's cache
-	CacheWrite int64 `json:"cache_write"` // prompt tokens written to the provider's cache for minutes
-	Output     int64 `json:"output"`      // generated tokens of text, without reasoning
-	Reasoning  int64 `json:"reasoning"`   // generated tokens of hidden reasoning
+	CacheWrite int64 `json:"cache_write"` // prompt tokens written to the provider's short-lived cache
+	Output     int64 `json:"output"`      // generated text tokens, excluding reasoning
+	Reasoning  int64 `json:"reasoning"`   // generated reasoning tokens
 
-	CacheWriteHour int64 `json:"cache_write_hour,omitempty"` // prompt tokens written to the provider's cache for an hour
-	AudioInput     int64 `json:"audio_input,omitempty"`      // prompt tokens of sound
-	ImageInput     int64 `json:"image_input,omitempty"`      // prompt tokens of pictures and video, where they have a price of their own
-	AudioOutput    int64 `json:"audio_output,omitempty"`     // generated tokens of sound
-	ImageOutput    int64 `json:"image_output,omitempty"`     // generated tokens of pictures
+	CacheWriteHour int64 `json:"cache_write_hour,omitempty"` // prompt tokens written to the provider's one-hour cache
+	AudioInput     int64 `json:"audio_input,omitempty"`      // audio prompt tokens
+	ImageInput     int64 `json:"image_input,omitempty"`      // image and video prompt tokens, if priced separately
+	AudioOutput    int64 `json:"audio_output,omitempty"`     // generated audio tokens
+	ImageOutput    int64 `json:"image_output,omitempty"`     // generated image tokens
 
-	Images       int64 `json:"images,omitempty"`        // generated pictures that are charged by the piece
-	AudioSeconds int64 `json:"audio_seconds,omitempty"` // seconds of sound that are charged by time, rounded up
-	Characters   int64 `json:"characters,omitempty"`    // characters that are charged as such: speech
-	SearchUnits  int64 `json:"search_units,omitempty"`  // Cohere's measure of reranking
-	WebSearches  int64 `json:"web_searches,omitempty"`  // searches that the provider ran for the answer
+	Images       int64 `json:"images,omitempty"`        // generated images, if priced per image
+	AudioSeconds int64 `json:"audio_seconds,omitempty"` // seconds of audio, rounded up, if priced by duration
+	Characters   int64 `json:"characters,omitempty"`    // characters of input text, if speech is priced per character
+	SearchUnits  int64 `json:"search_units,omitempty"`  // Cohere's billing unit for reranking
+	WebSearches  int64 `json:"web_searches,omitempty"`  // web searches that the provider ran for the response
 }
 
-// Class is an index in the table of usage classes.
+// Class identifies a usage class, which is one field of Usage.
 type Class int
 
-// The classes that code names; the table has all.
+// The usage classes that Go code refers to by name, and the total number of classes.
 const (
 	ClassInput Class = iota
 	ClassCacheRead
@@ -44,25 +44,25 @@ const (
 	ClassCharacters   Class = 12
 	ClassSearchUnits  Class = 13
 
-	NumClasses = 15 // number of classes
+	NumClasses = 15
 )
 
-// ClassKind says what a class counts.
+// ClassKind groups usage classes into prompt tokens, generated tokens and other units.
 type ClassKind uint8
 
-// The sides.
+// The kinds of usage classes.
 const (
-	PromptTokens    ClassKind = iota // tokens of the prompt
-	GeneratedTokens                  // tokens of the answer
-	NonTokenUnits                    // no tokens
+	PromptTokens    ClassKind = iota // tokens sent to the model
+	GeneratedTokens                  // tokens produced by the model
+	NonTokenUnits                    // images, seconds, characters or searches
 )
 
-// classes is a read-only table; the order is that of Usage's fields.
+// classes is the read-only table of usage classes, in the order of the fields of Usage.
 var classes = [NumClasses]struct {
-	name string
-	side ClassKind
-	like Class // the class whose price it has where it has none of its own, and that older sums count it in; of a Unit itself
-	of   func(*Usage) *int64
+	name     string
+	kind     ClassKind
+	fallback Class               // see Class.PriceFallback
+	counter  func(*Usage) *int64 // returns the field that counts the class
 }{
 	{"input", PromptTokens, ClassInput, func(u *Usage) *int64 { return &u.Input }},
 	{"cache_read", PromptTokens, ClassInput, func(u *Usage) *int64 { return &u.CacheRead }},
@@ -81,49 +81,51 @@ var classes = [NumClasses]struct {
 	{"web_searches", NonTokenUnits, 14, func(u *Usage) *int64 { return &u.WebSearches }},
 }
 
-// Name is the class's name in receipts and price books.
+// Name returns the name of the class in receipts and price books.
 func (c Class) Name() string { return classes[c].name }
 
-// Kind says what the class counts.
-func (c Class) Kind() ClassKind { return classes[c].side }
+// Kind reports whether the class counts prompt tokens, generated tokens or other units.
+func (c Class) Kind() ClassKind { return classes[c].kind }
 
-// PriceFallback is the class whose price this one has if it has none of its own; a Unit's is the
-// class itself.
-func (c Class) PriceFallback() Class { return classes[c].like }
+// PriceFallback returns the class whose price applies if c has no price of its own. A class
+// without a fallback returns itself.
+func (c Class) PriceFallback() Class { return classes[c].fallback }
 
-// Counter returns the field of u that counts the class.
-func (u *Usage) Counter(c Class) *int64 { return classes[c].of(u) }
+// Counter returns a pointer to the field of u that counts class c.
+func (u *Usage) Counter(c Class) *int64 { return classes[c].counter(u) }
 
-func (u *Usage) sum(s ClassKind) (sum int64) {
+// sum returns the total count of all classes of the given kind.
+func (u *Usage) sum(kind ClassKind) (sum int64) {
 	for c, n := range u.counts() {
-		if classes[c].side == s {
+		if classes[c].kind == kind {
 			sum += n
 		}
 	}
 	return sum
 }
 
-// counts returns the count of each class. Of does the same for one, but what it is given goes
-// to the heap.
+// counts returns the count of each class. Unlike Counter, it does not make u escape to the heap.
 func (u *Usage) counts() [NumClasses]int64 {
 	return [...]int64{
-		u.Input, u.CacheRead, u.CacheWrite, u.Output, u.Reasoning, u.CacheWriteHour, u.AudioInput, u.ImageInput, u.AudioOutput, u.ImageOutput,
+		u.Input, u.CacheRead, u.CacheWrite, u.Output, u.Reasoning,
+		u.CacheWriteHour, u.AudioInput, u.ImageInput, u.AudioOutput, u.ImageOutput,
 		u.Images, u.AudioSeconds, u.Characters, u.SearchUnits, u.WebSearches,
 	}
 }
 
-// Add adds v to u, class by class. Sums stop at the largest int64.
+// Add adds v to u, class by class, saturating at the largest int64.
 func (u *Usage) Add(v Usage) {
-	for c, more := range v.counts() {
-		n := classes[c].of(u)
-		if *n += more; *n < 0 {
+	for c, count := range v.counts() {
+		n := classes[c].counter(u)
+		*n += count
+		if *n < 0 {
 			*n = math.MaxInt64
 		}
 	}
 }
 
-// Collapsed returns u with the tokens of every class beyond the first five counted in the one
-// of these that it is Like, and without units.
+// Collapsed returns u reduced to the five basic token classes. The tokens of every other class
+// are added to its PriceFallback, and non-token units are dropped.
 func (u Usage) Collapsed() Usage {
 	for c := Class(NumClasses - 1); c > ClassReasoning; c-- {
 		n := u.Counter(c)
@@ -135,41 +137,42 @@ func (u Usage) Collapsed() Usage {
 	return u
 }
 
-// InputTokens is the whole prompt.
+// InputTokens returns the number of prompt tokens of all classes.
 func (u Usage) InputTokens() int64 { return u.sum(PromptTokens) }
 
-// OutputTokens is everything generated: visible output and reasoning.
+// OutputTokens returns the number of generated tokens, including reasoning.
 func (u Usage) OutputTokens() int64 { return u.sum(GeneratedTokens) }
 
-// Total is every token of the attempt; token limits count it.
+// Total returns the number of prompt and generated tokens. Token limits apply to this number.
 func (u Usage) Total() int64 { return u.InputTokens() + u.OutputTokens() }
 
-// MaxTokens bounds each class of a believable usage report (2^40). A provider
-// that reports more, or less than zero, is not believed.
+// MaxTokens is the largest plausible count of one class in a provider's usage report. A larger or
+// negative count is treated as invalid.
 const MaxTokens = 1 << 40
 
 // Valid reports whether every class is within 0..MaxTokens.
 func (u Usage) Valid() bool {
-	_, all := u.Sanitized()
-	return all
+	_, valid := u.Sanitized()
+	return valid
 }
 
-// Sanitized returns u without the classes that are not valid, which become 0, and
-// reports whether all were.
-func (u Usage) Sanitized() (sound Usage, all bool) {
-	all = true
+// Sanitized returns a copy of u in which every count outside 0..MaxTokens is set to 0. It also
+// reports whether all counts were valid.
+func (u Usage) Sanitized() (sanitized Usage, valid bool) {
+	valid = true
 	for c := range classes {
-		if n := classes[c].of(&u); *n < 0 || *n > MaxTokens {
-			*n, all = 0, false
+		if n := classes[c].counter(&u); *n < 0 || *n > MaxTokens {
+			*n = 0
+			valid = false
 		}
 	}
-	return u, all
+	return u, valid
 }
 
-// Rates are the prices of one of each class, in pico-units.
+// Rates holds the price of one token or unit of each usage class.
 type Rates [NumClasses]Money
 
-// Cost prices a usage, saturating.
+// Cost returns the cost of u at these rates, saturating at the largest Money.
 func (r *Rates) Cost(u Usage) (cost Money) {
 	for c, n := range u.counts() {
 		cost = cost.Plus(r[c].Times(n))
@@ -177,28 +180,29 @@ func (r *Rates) Cost(u Usage) (cost Money) {
 	return cost
 }
 
-// MaxRate is the highest price of a token of one side: reservations use it.
-func (r *Rates) MaxRate(s ClassKind) (worst Money) {
+// MaxRate returns the highest rate among the classes of the given kind. Reservations use it,
+// because the class of a token is not known before the response.
+func (r *Rates) MaxRate(kind ClassKind) (highest Money) {
 	for c, rate := range r {
-		if classes[c].side == s {
-			worst = max(worst, rate)
+		if classes[c].kind == kind {
+			highest = max(highest, rate)
 		}
 	}
-	return worst
+	return highest
 }
 
-// Outcome is how a request ended; every request ends in exactly one.
+// Outcome says how a request ended. Every request has exactly one outcome.
 type Outcome string
 
-// The outcomes. Their texts are the column names of the usage report.
+// The outcomes. Their values are also column names of the usage report.
 const (
-	Served        Outcome = "served"         // the client was given the whole answer
+	Served        Outcome = "served"         // the client received the complete response
 	Failed        Outcome = "failed"         // the upstream failed, or the outcome is unknown after a crash
 	TimedOut      Outcome = "timed_out"      // a deadline passed
-	Cancelled     Outcome = "cancelled"      // the client went away
-	RefusedLimit  Outcome = "refused_limit"  // a limit or a full queue refused it
-	RefusedPolicy Outcome = "refused_policy" // bad input, or not allowed by scope, route or policy
-	RefusedAuth   Outcome = "refused_auth"   // no valid credential
+	Cancelled     Outcome = "cancelled"      // the client disconnected
+	RefusedLimit  Outcome = "refused_limit"  // rejected by a limit or a full queue
+	RefusedPolicy Outcome = "refused_policy" // rejected as invalid, or forbidden by scope, route or policy
+	RefusedAuth   Outcome = "refused_auth"   // rejected for lack of a valid credential
 )
 
 // Valid reports whether o is one of the seven outcomes.

@@ -6,8 +6,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead"
 )
 
-// TestClasses: each class counts on one side, and costs its own price.
-func TestClasses(t *testing.T) {
+func TestEachUsageClassHasOneKindAndItsOwnPrice(t *testing.T) {
 	for c := range bulkhead.Class(bulkhead.NumClasses) {
 		var u bulkhead.Usage
 		*u.Counter(c) = 7

@@ -52,7 +52,7 @@ func TestKeyTags(t *testing.T) {
 	many := testKey("acme", "k4")
 	many.Key.Sources = slices.Repeat([]string{"192.0.2.0/24"}, 65)
 	m.refused("invalid_command", many)
-	person := testKey("acme", "person_1")
+	person := testKey("acme", "user_1")
 	m.refused("invalid_command", person)
 }
 
@@ -158,13 +158,13 @@ func TestPeopleHaveNoKey(t *testing.T) {
 			r.Key, r.Project, r.Account = bulkhead.KeyID(key), project, account
 		})
 	}
-	w.book(as("person_1", "chat", "bot"), as("person_1", "chat", "nobody"), as("person_2", "secret", "bot"), as("person"+strings.Repeat("x", 5), "chat", "bot"))
+	w.book(as("user_1", "chat", "bot"), as("user_1", "chat", "nobody"), as("user_2", "secret", "bot"), as("person"+strings.Repeat("x", 5), "chat", "bot"))
 	rows := map[string]int64{}
 	m.st.View().Usage(func(r UsageRow) bool { rows[r.Key+" "+r.Project+" "+r.Account] = r.Requests; return true })
-	if len(rows) != 2 || rows["person_* chat bot"] != 1 || rows["  "] != 3 {
+	if len(rows) != 2 || rows["user_* chat bot"] != 1 || rows["  "] != 3 {
 		t.Errorf("rows %v", rows)
 	}
-	if _, n := m.st.View().LastUsed("person_1"); n != 0 {
+	if _, n := m.st.View().LastUsed("user_1"); n != 0 {
 		t.Error("a person is no key")
 	}
 }

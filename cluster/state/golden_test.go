@@ -78,13 +78,13 @@ func history(t testing.TB) *machine {
 		w.receipt(func(r *receipt.Receipt) { r.Unknown, r.Cost, r.UpperBound = true, 0, 9 }),
 		w.receipt(func(r *receipt.Receipt) { r.Unpriced, r.Cost, r.Currency, r.PriceBook = true, 0, "", "" }),
 		w.receipt(func(r *receipt.Receipt) { r.Final, r.User, r.Feature = false, "Zoë \U0001F9FE", "\u2067rtl" }),
-		w.receipt(func(r *receipt.Receipt) { r.Key = "person_1" }),
+		w.receipt(func(r *receipt.Receipt) { r.Key = "user_1" }),
 		w.receipt(func(r *receipt.Receipt) { r.Key = "made-after-the-backup" }),
 		w.receipt(heldTime),
 	)
 	m.refused("receipts_invalid", w.batch([]receipt.Receipt{w.receipt(func(r *receipt.Receipt) { r.Project = "other" })}))
 	w.seq--
-	w.book(w.receipt(), w.receipt(func(r *receipt.Receipt) { r.Key, r.Attempt = "person_2", 2 }), w.receipt(heldTime))
+	w.book(w.receipt(), w.receipt(func(r *receipt.Receipt) { r.Key, r.Attempt = "user_2", 2 }), w.receipt(heldTime))
 	closing, _ := closeMonth(m, "acme", "2023-11")
 	m.refused("usage_changed", moved(closing))
 	m.must(closing)

@@ -149,7 +149,7 @@ func checkKey(k *command.Key) error {
 	case !printable(string(k.ID), maxIDLen) || k.ID == "":
 		return invalid("id", "A key id has 1 to 64 printable ASCII characters.")
 	case strings.HasPrefix(string(k.ID), bulkhead.UserIDPrefix):
-		return invalid("id", "No key id begins with person_: so the ids of people begin who have a token of their own.")
+		return invalid("id", "No key id begins with user_: so the ids of people begin who have a token of their own.")
 	case len(k.Hash) != sha256.Size && (len(k.Hash) != 0 || k.RevokedAt == 0): // an erasure deletes the hash
 		return invalid("hash", "A key is stored as a SHA-256 hash of 32 bytes.")
 	case len(k.Display) > maxText || len(k.Owner) > maxText || len(k.Service) > maxText || len(k.Label) > maxText || len(k.CreatedBy) > maxText:

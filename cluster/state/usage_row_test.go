@@ -49,7 +49,7 @@ func TestCostCentreStays(t *testing.T) {
 // model, and all figures are there.
 func TestErasedUsageNamesNobody(t *testing.T) {
 	m, w := ledger(t)
-	w.book(w.receipt(), w.receipt(func(r *receipt.Receipt) { r.Model = "other" }), w.receipt(func(r *receipt.Receipt) { r.Key = "person_1" }),
+	w.book(w.receipt(), w.receipt(func(r *receipt.Receipt) { r.Model = "other" }), w.receipt(func(r *receipt.Receipt) { r.Key = "user_1" }),
 		w.receipt(func(r *receipt.Receipt) { r.UpstreamModel = "big" }), w.receipt(heldTime))
 	m.erase("acme")
 	for _, r := range rows(m.st) {

@@ -125,7 +125,7 @@ func TestTokensThatAreNone(t *testing.T) {
 	admin, data := dex.Token(AdminClient, people[0]), dex.Token(DataClient, people[0])
 
 	line := n.logged("fraud", n.chat(200, data, hello).id())
-	if line.KeyOwner != people[0] || line.Env != "test" || line.Account != "bot" || !strings.HasPrefix(line.KeyID, "person_") {
+	if line.KeyOwner != people[0] || line.Env != "test" || line.Account != "bot" || !strings.HasPrefix(line.KeyID, "user_") {
 		t.Errorf("a person's request is logged as %+v", line)
 	}
 	if a := n.get("/admin/v1/whoami", admin); a.status != 200 || !strings.Contains(a.body, people[0]) {

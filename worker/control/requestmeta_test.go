@@ -59,7 +59,7 @@ func TestParseRequestMetaRejectsMalformedHeaders(t *testing.T) {
 		"a space after a key":         {"req_1 key_1 7 "},
 		"user ID without user fields": {"req_1 " + id + " 7"},
 		"user with a short id":        {strings.Replace(good, id, id[:len(id)-1], 1)},
-		"user with a other id":        {strings.Replace(good, id, "person_0123456789abcdeF", 1)},
+		"user with a other id":        {strings.Replace(good, id, "user_0123456789abcdeF", 1)},
 		"one field less":              {good[:strings.LastIndexByte(good, ' ')]},
 		"one field more":              {good + " 1"},
 		"padding":                     {strings.Replace(good, b64([]byte("test")), "dGVzdA==", 1)},
@@ -91,10 +91,10 @@ func TestUserFieldsCannotInjectHeaders(t *testing.T) {
 
 func TestIsUserIDAcceptsOnlyCanonicalIDs(t *testing.T) {
 	id := UserID([32]byte{0xab, 1})
-	if id != "person_ab01000000000000" || !IsUserID(id) {
+	if id != "user_ab01000000000000" || !IsUserID(id) {
 		t.Errorf("id %s", id)
 	}
-	for _, s := range []string{"", "person_", "person_ab0100000000000", "person_ab010000000000000", "person_AB01000000000000", "key_ab01000000000000", "person_ab0100000000000g"} {
+	for _, s := range []string{"", "user_", "user_ab0100000000000", "user_ab010000000000000", "person_AB01000000000000", "key_ab01000000000000", "user_ab0100000000000g"} {
 		if IsUserID(bulkhead.KeyID(s)) {
 			t.Errorf("%q is taken for a user ID", s)
 		}
@@ -112,7 +112,7 @@ func TestUserTokenExpiresAtExpiryTime(t *testing.T) {
 func FuzzParseRequestMeta(f *testing.F) {
 	f.Add("req_1 key_1 7")
 	f.Add(userRequestMeta().HeaderValue())
-	f.Add("req_1 person_0123456789abcdef 7 YQ YQ YQ YQ 1")
+	f.Add("req_1 user_0123456789abcdef 7 YQ YQ YQ YQ 1")
 	f.Fuzz(func(t *testing.T, value string) {
 		d, err := parseHeaderValues(value)
 		if err != nil {

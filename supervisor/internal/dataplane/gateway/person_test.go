@@ -39,7 +39,7 @@ var (
 	token       = "eyJhbGciOiJSUzI1NiJ9." + strings.Repeat("eyJ_-", 800) + ".c2lnbmF0dXJl" // 4 KiB: no key is as long
 )
 
-const personKey = "person_0123456789abcdef"
+const personKey = "user_0123456789abcdef"
 
 func member() *control.User {
 	return &control.User{Project: "scoring", Env: "test", Account: "people", Owner: "ann@bank.example", ExpiresAt: time.Now().Add(time.Hour).UnixMilli()}

@@ -22,7 +22,7 @@ const personToken = "e30.e30.c2ln"
 func (p persons) Authenticate(context.Context, string) (gateway.Identity, error) {
 	m := &control.User{Project: "chat", Env: "prod", Account: "bot", Owner: "ann@x.example", ExpiresAt: time.Now().Add(time.Hour).UnixMilli()}
 	route := p.node.table.Tenant("acme")
-	return gateway.Identity{Tenant: "acme", Key: "person_0123456789abcdef", Rev: route.Rev(), TenantSuspended: route.Suspended(), ExpiresAt: m.ExpiresAt, User: m}, nil
+	return gateway.Identity{Tenant: "acme", Key: "user_0123456789abcdef", Rev: route.Rev(), TenantSuspended: route.Suspended(), ExpiresAt: m.ExpiresAt, User: m}, nil
 }
 
 // TestPersonAnywhere: who a person is reaches the worker, on whatever node the
@@ -40,7 +40,7 @@ func personAnywhere(t *testing.T, wires fabric) {
 		io.WriteString(w, string(d.Key)+" "+d.User.Owner+" "+d.User.Project)
 	})
 	for _, id := range []string{"n1", "n2", "n3"} {
-		c.nodes[id].ask(t, postWith(personToken, "{}"), 200, "person_0123456789abcdef ann@x.example chat")
+		c.nodes[id].ask(t, postWith(personToken, "{}"), 200, "user_0123456789abcdef ann@x.example chat")
 	}
 }
 

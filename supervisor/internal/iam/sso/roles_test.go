@@ -181,8 +181,8 @@ func TestEmail(t *testing.T) {
 		"line break":        {object{"email": "ann@bank.example\r\nx-bulkhead-user: bob"}, "", "u-1"},
 		"space":             {object{"email": "ann @bank.example"}, "", "u-1"},
 		"looks alike":       {object{"email": "аnn@bank.example"}, "", "u-1"}, // Cyrillic
-		"strange subject":   {object{"email": nil, "sub": "u\r\n1"}, "", "person_"},
-		"subject for a log": {object{"email": nil, "sub": "ünser"}, "", "person_"},
+		"strange subject":   {object{"email": nil, "sub": "u\r\n1"}, "", "user_"},
+		"subject for a log": {object{"email": nil, "sub": "ünser"}, "", "user_"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			who, err := people.Identify(t.Context(), p.Token("cli", row.claims))
@@ -191,7 +191,7 @@ func TestEmail(t *testing.T) {
 			}
 			row.claims["groups"] = []string{"acme-dev"}
 			m, err := people.IdentifyUser(t.Context(), p.Token("api", row.claims))
-			if err != nil || !strings.HasPrefix(m.Owner, row.owner) || row.owner == "person_" && m.Owner != string(m.ID) {
+			if err != nil || !strings.HasPrefix(m.Owner, row.owner) || row.owner == "user_" && m.Owner != string(m.ID) {
 				t.Errorf("owner %q, %v", m.Owner, err)
 			}
 		})
