@@ -122,7 +122,7 @@ func (*Adapter) Response(_ context.Context, c *provider.Call, reply *provider.Up
 	if translated(c) {
 		return translate.BuildResponse(c, func(w *translate.Writer) error { return read(reply.Body, w) })
 	}
-	return normalize.NewMessagesRelay(c).Answer(reply.Body), nil
+	return normalize.NewPassthrough(c).Response(reply.Body), nil
 }
 
 // Stream implements provider.Adapter.
@@ -130,5 +130,5 @@ func (*Adapter) Stream(ctx context.Context, c *provider.Call) (provider.Stream, 
 	if translated(c) {
 		return translate.NewStream(ctx, c, func(e *sse.Event, w *translate.Writer) error { return read(e.Data, w) }), nil
 	}
-	return normalize.NewMessagesRelay(c), nil
+	return normalize.NewPassthrough(c), nil
 }

@@ -30,8 +30,8 @@ func TestClasses(t *testing.T) {
 		for _, report := range c.reports {
 			r.Add([]byte("usage"), []byte(report))
 		}
-		if got, suspect := r.Usage(); got == nil || *got != c.want || suspect {
-			t.Errorf("%s: %+v, suspect %v; want %+v", name, got, suspect, c.want)
+		if got, invalid := r.Usage(); got == nil || *got != c.want || invalid {
+			t.Errorf("%s: %+v, suspect %v; want %+v", name, got, invalid, c.want)
 		}
 	}
 }

@@ -7,303 +7,373 @@ import (
 	"github.com/bulkhead-ai/bulkhead/plugins/rawjson"
 )
 
-// meaning is what a member of a usage object counts.
-type meaning uint8
+// fieldKind says which quantity a field of a provider's usage object holds. An "included" count is
+// part of the prompt or output count, and an "extra" count is in addition to it.
+type fieldKind uint8
 
+// The kinds before numCountKinds hold a number. The others need special parsing.
 const (
-	prompt       meaning = iota // prompt tokens, usually with those of the cache
-	promptBeside                // prompt tokens; those of the cache are beside them if they have names of their own
-	toolPrompt                  // prompt tokens of tools that the provider ran, beside prompt
-	sound                       // tokens of sound, among prompt
-	pictures                    // tokens of pictures, among prompt
-	soundOut                    // the same two, among output
-	picturesOut
-	cached          // tokens read from the cache, among prompt
-	readBeside      // the same, beside prompt
-	written         // tokens written to the cache, among prompt
-	writtenBeside   // the same, beside prompt
-	writtenHour     // tokens written to the cache for an hour, among written
-	writtenShort    // tokens written to the cache for minutes, among written
-	output          // generated tokens
-	reasoning       // hidden generated tokens, among output
-	reasoningBeside // the same, beside output
-	total           // all tokens
-	searches        // searches in the web
-	seconds         // of sound
-	searchUnits     // Cohere's, for reranking
-	meanings        // number of those above
+	promptCount         fieldKind = iota // prompt tokens, usually including cached tokens
+	uncachedPromptCount                  // prompt tokens, excluding cache counts of the "extra" kinds
+	toolPromptCount                      // extra prompt tokens of tools that the provider ran
+	audioInput                           // audio tokens included in the prompt
+	imageInput                           // image tokens included in the prompt
+	audioOutput                          // audio tokens included in the output
+	imageOutput                          // image tokens included in the output
+	cacheReadIncluded                    // tokens read from the cache, included in the prompt
+	cacheReadExtra                       // tokens read from the cache, in addition to the prompt
+	cacheWriteIncluded                   // tokens written to the cache, included in the prompt
+	cacheWriteExtra                      // tokens written to the cache, in addition to the prompt
+	cacheWriteHour                       // cache writes with a time to live of one hour
+	cacheWriteShort                      // cache writes with a time to live of five minutes
+	outputCount                          // generated tokens
+	reasoningIncluded                    // reasoning tokens included in the output
+	reasoningExtra                       // reasoning tokens in addition to the output
+	totalCount                           // all prompt and output tokens
+	webSearches                          // web searches
+	audioSeconds                         // seconds of audio
+	searchUnits                          // Cohere's billing unit for reranking
+	numCountKinds
 
-	details       // an object with further counts
-	promptDetails // the same, of the prompt
-	outputDetails // the same, of the output
-	promptParts   // a list of the prompt's parts: see counts.parts
-	cachedParts   // the same, of the tokens read from the cache
-	outputParts   // the same, of the output
-	writtenParts  // the same, of the tokens written to the cache
-	rounds        // a list of usage objects: what the models were asked for one answer
-	semantics     // says where the tokens of the cache are
-	tier          // the service tier in which the request was served
+	details             // an object with further counts
+	promptDetails       // an object that breaks down the prompt tokens
+	outputDetails       // an object that breaks down the output tokens
+	promptBreakdown     // an array that breaks down the prompt tokens; see counts.parseBreakdown
+	cacheReadBreakdown  // an array that breaks down the cache reads
+	outputBreakdown     // an array that breaks down the output tokens
+	cacheWriteBreakdown // an array that breaks down the cache writes
+	iterations          // an array of usage objects, one for each model call that the provider made
+	cacheSemantics      // a string that says whether the prompt count includes cached tokens
+	serviceTier         // the service tier in which the request was served
 )
 
-// dialect is what the members of usage objects mean, in the words of all servers. If two
-// names for one count stand in one object, the larger number counts. Not every server keeps
-// to what is said here of "among" and "beside": see counts.usage.
-var dialect = [...]struct {
+// usageFields is a read-only table of the fields that providers use in usage objects. If an object
+// has two fields of the same kind, the larger count is used. Some servers deviate in whether a
+// count is included or extra; counts.normalize detects that from the total.
+var usageFields = [...]struct {
 	name string
-	is   meaning
+	kind fieldKind
 }{
 	// OpenAI chat and most others: platform.openai.com/docs/api-reference/chat/object
-	{"prompt_tokens", prompt},
-	{"completion_tokens", output},
-	{"total_tokens", total},
+	{"prompt_tokens", promptCount},
+	{"completion_tokens", outputCount},
+	{"total_tokens", totalCount},
 	{"prompt_tokens_details", promptDetails},
 	{"completion_tokens_details", outputDetails},
-	{"cached_tokens", cached}, // beside prompt_tokens at Moonshot: promptfoo/promptfoo PR 10132
-	{"cache_write_tokens", written},
-	{"reasoning_tokens", reasoning}, // beside completion_tokens at SGLang: sgl-project/sglang PR 15562
-	{"audio_tokens", sound},
-	{"image_tokens", pictures},
+	{"cached_tokens", cacheReadIncluded}, // at the top level at Moonshot: promptfoo/promptfoo PR 10132
+	{"cache_write_tokens", cacheWriteIncluded},
+	{"reasoning_tokens", reasoningIncluded}, // at the top level at SGLang: sgl-project/sglang PR 15562
+	{"audio_tokens", audioInput},
+	{"image_tokens", imageInput},
 
 	// OpenAI responses: openai/openai-python, types/responses/response_usage.py
-	{"input_tokens", promptBeside},
-	{"output_tokens", output},
+	{"input_tokens", uncachedPromptCount},
+	{"output_tokens", outputCount},
 	{"input_tokens_details", promptDetails},
 	{"output_tokens_details", outputDetails},
 
 	// DeepSeek: api-docs.deepseek.com/guides/kv_cache
-	{"prompt_cache_hit_tokens", cached},
+	{"prompt_cache_hit_tokens", cacheReadIncluded},
 
 	// Mistral: vercel/ai PR 14889
-	{"num_cached_tokens", cached},
+	{"num_cached_tokens", cacheReadIncluded},
 	{"prompt_token_details", promptDetails},
 
 	// Perplexity: docs.perplexity.ai/guides/pricing
-	{"citation_tokens", toolPrompt},
+	{"citation_tokens", toolPromptCount},
 
 	// LiteLLM and new-api: docs.litellm.ai/docs/completion/prompt_caching; QuantumNous/new-api, dto/openai_response.go
-	{"cache_creation_tokens", written},
-	{"cached_creation_tokens", written},
-	{"usage_semantic", semantics},
+	{"cache_creation_tokens", cacheWriteIncluded},
+	{"cached_creation_tokens", cacheWriteIncluded},
+	{"usage_semantic", cacheSemantics},
 
-	// Anthropic: platform.claude.com/docs/en/build-with-claude/prompt-caching; LiteLLM and Qwen have them among prompt_tokens
-	{"cache_read_input_tokens", readBeside},
-	{"cache_creation_input_tokens", writtenBeside},
+	// Anthropic: platform.claude.com/docs/en/build-with-claude/prompt-caching.
+	// LiteLLM and Qwen use these names, but include the counts in prompt_tokens.
+	{"cache_read_input_tokens", cacheReadExtra},
+	{"cache_creation_input_tokens", cacheWriteExtra},
 	{"cache_creation", details},
-	{"ephemeral_1h_input_tokens", writtenHour},
-	{"ephemeral_5m_input_tokens", writtenShort},
-	{"thinking_tokens", reasoning},
+	{"ephemeral_1h_input_tokens", cacheWriteHour},
+	{"ephemeral_5m_input_tokens", cacheWriteShort},
+	{"thinking_tokens", reasoningIncluded},
 	{"server_tool_use", details},
-	{"web_search_requests", searches},
-	{"iterations", rounds}, // compaction and advisors count here only: platform.claude.com/docs/en/build-with-claude/compaction
+	{"web_search_requests", webSearches},
+	// compaction and advisors are counted only here: platform.claude.com/docs/en/build-with-claude/compaction
+	{"iterations", iterations},
 
 	// Gemini: ai.google.dev/api/generate-content#UsageMetadata
-	{"promptTokenCount", prompt},
-	{"toolUsePromptTokenCount", toolPrompt},
-	{"cachedContentTokenCount", cached},
-	{"candidatesTokenCount", output},
-	{"thoughtsTokenCount", reasoningBeside},
-	{"totalTokenCount", total},
-	{"promptTokensDetails", promptParts},
-	{"cacheTokensDetails", cachedParts},
-	{"candidatesTokensDetails", outputParts},
+	{"promptTokenCount", promptCount},
+	{"toolUsePromptTokenCount", toolPromptCount},
+	{"cachedContentTokenCount", cacheReadIncluded},
+	{"candidatesTokenCount", outputCount},
+	{"thoughtsTokenCount", reasoningExtra},
+	{"totalTokenCount", totalCount},
+	{"promptTokensDetails", promptBreakdown},
+	{"cacheTokensDetails", cacheReadBreakdown},
+	{"candidatesTokensDetails", outputBreakdown},
 
 	// Bedrock: docs.aws.amazon.com/bedrock/latest/APIReference/API_runtime_TokenUsage.html
-	{"inputTokens", promptBeside},
-	{"outputTokens", output},
-	{"totalTokens", total},
-	{"cacheReadInputTokens", readBeside},
-	{"cacheWriteInputTokens", writtenBeside},
-	{"cacheDetails", writtenParts},
+	{"inputTokens", uncachedPromptCount},
+	{"outputTokens", outputCount},
+	{"totalTokens", totalCount},
+	{"cacheReadInputTokens", cacheReadExtra},
+	{"cacheWriteInputTokens", cacheWriteExtra},
+	{"cacheDetails", cacheWriteBreakdown},
 
 	// Ollama, also behind Open WebUI: ollama/ollama, docs/api.md
-	{"prompt_eval_count", prompt},
-	{"eval_count", output},
+	{"prompt_eval_count", promptCount},
+	{"eval_count", outputCount},
 
 	// llama.cpp's timings: ggml-org/llama.cpp, tools/server/README.md
-	{"prompt_n", promptBeside},
-	{"cache_n", readBeside},
-	{"predicted_n", output},
+	{"prompt_n", uncachedPromptCount},
+	{"cache_n", cacheReadExtra},
+	{"predicted_n", outputCount},
 
 	{"usage", details}, // inside Groq's x_groq
 
-	// Anthropic, with speed for its fast mode, and where it ran; Vertex
-	{"service_tier", tier},
-	{"speed", tier},
-	{"inference_geo", tier},
-	{"trafficType", tier},
+	// Anthropic's tier, fast mode and inference region, and Vertex AI's traffic type
+	{"service_tier", serviceTier},
+	{"speed", serviceTier},
+	{"inference_geo", serviceTier},
+	{"trafficType", serviceTier},
 
-	{"seconds", seconds}, // whisper-1: openai/openai-python, types/audio/transcription.py
+	{"seconds", audioSeconds}, // whisper-1: openai/openai-python, types/audio/transcription.py
 
 	// Cohere: docs.cohere.com/reference/rerank
 	{"billed_units", details},
 	{"search_units", searchUnits},
 }
 
-// counts are the numbers of one usage object, by meaning; 0 = not given.
+// counts holds the numbers of one usage object as the provider reported them.
 type counts struct {
-	n      [meanings]int64
-	beside bool // the object says that the tokens of the cache are beside the prompt
-	any    bool // there was a count, perhaps 0
-	odd    bool // a member was not what it should be
-	tier   string
-	rounds bulkhead.Usage
+	n            [numCountKinds]int64 // count of each fieldKind; 0 if it was not reported
+	cacheIsExtra bool                 // the object declares that the prompt count excludes cached tokens
+	reported     bool                 // at least one count was reported, possibly 0
+	invalid      bool                 // a field had an invalid value and was ignored
+	tier         string               // service tier; empty if none was reported
+	iterations   bulkhead.Usage       // sum of the "iterations" array
 }
 
-// read adds the members of the object in raw, which is of a kind of details.
-// A member that is odd is left out.
-func (c *counts) read(raw []byte, kind meaning, depth int) {
-	if rawjson.IsNull(raw) || depth > maxDetails {
+// maxDetailsDepth is the nesting depth up to which objects inside a usage object are parsed.
+const maxDetailsDepth = 3
+
+// parseObject adds the fields of the JSON object raw to c. kind is the kind of the field that holds
+// the object.
+func (c *counts) parseObject(raw []byte, kind fieldKind, depth int) {
+	if rawjson.IsNull(raw) || depth > maxDetailsDepth {
 		return
 	}
-	if rawjson.EachMember(raw, func(name []byte, start, end int) bool {
-		for i := range dialect {
-			if dialect[i].name == string(name) {
-				c.member(dialect[i].is, raw[start:end], kind, depth)
+	err := rawjson.EachMember(raw, func(name []byte, start, end int) bool {
+		for i := range usageFields {
+			if usageFields[i].name == string(name) {
+				c.parseField(usageFields[i].kind, raw[start:end], kind, depth)
 				break
 			}
 		}
 		return true
-	}) != nil {
-		c.odd = true
+	})
+	if err != nil {
+		c.invalid = true
 	}
 }
 
-// maxDetails is how deep objects of details lie inside each other at most.
-const maxDetails = 3
-
-func (c *counts) member(is meaning, value []byte, in meaning, depth int) {
-	switch {
-	case is == semantics:
-		c.beside = string(value) == `"anthropic"`
-	case is == tier:
-		if t := tierOf(value); c.tier == "" || t != usual && (c.tier == usual || c.tier == "us") {
-			c.tier = t
+// parseField adds one field of the given kind to c. parent is the kind of the enclosing object.
+func (c *counts) parseField(kind fieldKind, value []byte, parent fieldKind, depth int) {
+	switch kind {
+	case cacheSemantics:
+		c.cacheIsExtra = string(value) == `"anthropic"`
+	case serviceTier:
+		c.setTier(parseTier(value))
+	case details, promptDetails, outputDetails:
+		c.parseObject(value, kind, depth+1)
+	case promptBreakdown, cacheReadBreakdown, outputBreakdown, cacheWriteBreakdown:
+		if !rawjson.IsNull(value) {
+			c.parseBreakdown(value, kind)
 		}
-	case is == details || is == promptDetails || is == outputDetails:
-		c.read(value, is, depth+1)
-	case is >= promptParts && is <= writtenParts && !rawjson.IsNull(value):
-		c.parts(value, is)
-	case is == rounds:
-		var sum bulkhead.Usage
-		c.odd = rawjson.EachElement(value, func(round []byte) bool {
-			var n counts
-			n.read(round, details, depth+1)
-			u, sound := n.usage(bulkhead.Messages)
-			sum.Add(u)
-			c.odd = c.odd || !sound
-			return true
-		}) != nil || c.odd
-		c.rounds = sum
-	case (is == sound || is == pictures) && in == outputDetails:
-		c.member(is+soundOut-sound, value, details, depth)
-	case (is == sound || is == pictures) && in != promptDetails || rawjson.IsNull(value):
+	case iterations:
+		c.parseIterations(value, depth)
+	case audioInput, imageInput:
+		// These names have a defined meaning only inside a breakdown.
+		switch parent {
+		case promptDetails:
+			c.parseCount(kind, value)
+		case outputDetails:
+			c.parseCount(outputKindOf(kind), value)
+		}
 	default:
-		n, ok := rawjson.TokenCount(bytes.TrimSuffix(value, []byte(".0"))) // some write every number as a float
-		c.n[is], c.any, c.odd = max(c.n[is], n), c.any || ok, c.odd || !ok
+		c.parseCount(kind, value)
 	}
 }
 
-// partNames is a read-only table of the parts that counts are split into. Text is the rest.
-var partNames = map[string]meaning{"AUDIO": sound, "IMAGE": pictures, "VIDEO": pictures, "1h": writtenHour, "5m": writtenShort}
+// outputKindOf maps audioInput to audioOutput and imageInput to imageOutput.
+func outputKindOf(input fieldKind) fieldKind { return input - audioInput + audioOutput }
 
-// parts adds a list of objects, each with the name of a part and its tokens.
-func (c *counts) parts(list []byte, of meaning) {
-	c.odd = rawjson.EachElement(list, func(part []byte) bool {
-		var is meaning
+// parseCount parses value as the count of the given kind, unless it is null.
+func (c *counts) parseCount(kind fieldKind, value []byte) {
+	if rawjson.IsNull(value) {
+		return
+	}
+	n, ok := rawjson.TokenCount(bytes.TrimSuffix(value, []byte(".0"))) // some servers write every number as a float
+	if !ok {
+		c.invalid = true
+		return
+	}
+	c.n[kind] = max(c.n[kind], n)
+	c.reported = true
+}
+
+// setTier records a service tier. Anthropic reports several fields at once; a special tier or speed
+// takes precedence over the default tier and over the region "us".
+func (c *counts) setTier(name string) {
+	replaceable := c.tier == defaultTier || c.tier == "us"
+	takesPrecedence := replaceable && name != defaultTier
+	if c.tier == "" || takesPrecedence {
+		c.tier = name
+	}
+}
+
+// parseIterations sets c.iterations to the sum of a JSON array of usage objects.
+func (c *counts) parseIterations(list []byte, depth int) {
+	var sum bulkhead.Usage
+	err := rawjson.EachElement(list, func(raw []byte) bool {
+		var iteration counts
+		iteration.parseObject(raw, details, depth+1)
+		u, valid := iteration.normalize(bulkhead.Messages)
+		sum.Add(u)
+		c.invalid = c.invalid || !valid
+		return true
+	})
+	if err != nil {
+		c.invalid = true
+	}
+	c.iterations = sum
+}
+
+// breakdownLabels is a read-only table of the labels in a breakdown array. Tokens with any other
+// label are text.
+var breakdownLabels = map[string]fieldKind{"AUDIO": audioInput, "IMAGE": imageInput, "VIDEO": imageInput, "1h": cacheWriteHour, "5m": cacheWriteShort}
+
+// parseBreakdown adds a JSON array of objects that each hold a label and a token count, as Gemini
+// and Bedrock report them. listKind says which count the array breaks down.
+func (c *counts) parseBreakdown(list []byte, listKind fieldKind) {
+	err := rawjson.EachElement(list, func(entry []byte) bool {
+		var kind fieldKind
 		var n int64
-		bad := rawjson.EachMember(part, func(_ []byte, start, end int) bool {
-			if name, ok := rawjson.String(part[start:end]); ok {
-				is = partNames[name]
-			} else if n, ok = rawjson.TokenCount(part[start:end]); !ok {
-				c.odd = true
+		err := rawjson.EachMember(entry, func(_ []byte, start, end int) bool {
+			if label, ok := rawjson.String(entry[start:end]); ok {
+				kind = breakdownLabels[label]
+			} else if n, ok = rawjson.TokenCount(entry[start:end]); !ok {
+				c.invalid = true
 			}
 			return true
 		})
+
 		switch {
-		case bad != nil:
-			c.odd = true
-		case is == prompt:
-		case of == outputParts && is <= pictures:
-			c.n[is+soundOut-sound] += n
-		case of == cachedParts: // they have a price of their own
-			c.n[is] -= n
+		case err != nil:
+			c.invalid = true
+		case kind == promptCount: // text, or an unknown label
+		case listKind == outputBreakdown && kind <= imageInput:
+			c.n[outputKindOf(kind)] += n
+		case listKind == cacheReadBreakdown: // cached media is priced as a cache read
+			c.n[kind] -= n
 		default:
-			c.n[is] += n
+			c.n[kind] += n
 		}
 		return true
-	}) != nil || c.odd
-}
-
-// usage returns the counts in disjoint classes. Where servers differ in what is among what,
-// the total decides; what still contradicts is read as the larger number. whole is false if
-// something was odd or contradicts.
-func (c *counts) usage(e bulkhead.Endpoint) (u bulkhead.Usage, whole bool) {
-	hit, write := max(c.n[cached], c.n[readBeside]), max(c.n[written], c.n[writtenBeside], c.n[writtenHour]+c.n[writtenShort])
-	if e == bulkhead.Embeddings {
-		return divide(max(c.n[prompt], c.n[promptBeside], c.n[total]), hit, write, 0, 0), !c.odd
+	})
+	if err != nil {
+		c.invalid = true
 	}
-	in := c.input(hit + write)
-	out, hidden, fits := c.generated(in)
-	u = divide(in, hit, write, out, hidden)
-	move(&u.CacheWriteHour, &u.CacheWrite, c.n[writtenHour])
-	move(&u.AudioInput, &u.Input, c.n[sound])
-	move(&u.ImageInput, &u.Input, c.n[pictures])
-	move(&u.AudioOutput, &u.Output, c.n[soundOut])
-	move(&u.ImageOutput, &u.Output, c.n[picturesOut])
-	if c.rounds != (bulkhead.Usage{}) && c.rounds.Total() > u.Total() {
-		u = c.rounds
+}
+
+// normalize converts the counts to disjoint usage classes. Where servers differ in whether one
+// count includes another, the total decides; if the counts still contradict each other, the larger
+// is used. valid is false if a field was invalid or there was a contradiction.
+func (c *counts) normalize(endpoint bulkhead.Endpoint) (u bulkhead.Usage, valid bool) {
+	cacheReads := max(c.n[cacheReadIncluded], c.n[cacheReadExtra])
+	cacheWrites := max(c.n[cacheWriteIncluded], c.n[cacheWriteExtra], c.n[cacheWriteHour]+c.n[cacheWriteShort])
+	if endpoint == bulkhead.Embeddings {
+		return splitIntoClasses(max(c.n[promptCount], c.n[uncachedPromptCount], c.n[totalCount]), cacheReads, cacheWrites, 0, 0), !c.invalid
 	}
-	u.WebSearches, u.AudioSeconds, u.SearchUnits = c.n[searches], c.n[seconds], c.n[searchUnits]
-	return u, fits && !c.odd
+
+	in := c.totalPromptTokens(cacheReads + cacheWrites)
+	out, hidden, consistent := c.totalOutputTokens(in)
+	u = splitIntoClasses(in, cacheReads, cacheWrites, out, hidden)
+	moveTokens(&u.CacheWriteHour, &u.CacheWrite, c.n[cacheWriteHour])
+	moveTokens(&u.AudioInput, &u.Input, c.n[audioInput])
+	moveTokens(&u.ImageInput, &u.Input, c.n[imageInput])
+	moveTokens(&u.AudioOutput, &u.Output, c.n[audioOutput])
+	moveTokens(&u.ImageOutput, &u.Output, c.n[imageOutput])
+	if c.iterations != (bulkhead.Usage{}) && c.iterations.Total() > u.Total() {
+		u = c.iterations
+	}
+
+	u.WebSearches = c.n[webSearches]
+	u.AudioSeconds = c.n[audioSeconds]
+	u.SearchUnits = c.n[searchUnits]
+	return u, consistent && !c.invalid
 }
 
-// move takes up to n tokens out of a class into one of its parts.
-func move(part, class *int64, n int64) {
-	n = max(min(n, *class), 0)
-	*part += n
-	*class -= n
+// moveTokens moves up to n tokens from the count *from to the count *to.
+func moveTokens(to, from *int64, n int64) {
+	n = max(min(n, *from), 0)
+	*to += n
+	*from -= n
 }
 
-// input returns the tokens of the whole prompt, of which cache were read from the cache or
-// written to it.
-func (c *counts) input(cache int64) int64 {
-	in, out, think := max(c.n[prompt], c.n[promptBeside]), c.n[output], max(c.n[reasoning], c.n[reasoningBeside])
-	rest := max(c.n[total]-in-c.n[toolPrompt]-out, 0) // what only the total has
-	beside := c.beside || c.n[cached]+c.n[written] == 0 && (c.n[prompt] == 0 || c.n[total] == 0 || rest >= cache)
+// totalPromptTokens returns the size of the whole prompt, including the cacheTokens that were read
+// from or written to the cache.
+func (c *counts) totalPromptTokens(cacheTokens int64) int64 {
+	in := max(c.n[promptCount], c.n[uncachedPromptCount])
+	out := c.n[outputCount]
+	thinking := max(c.n[reasoningIncluded], c.n[reasoningExtra])
+	unexplained := max(c.n[totalCount]-in-c.n[toolPromptCount]-out, 0) // tokens that appear only in the total
+
+	onlyExtraCacheFields := c.n[cacheReadIncluded]+c.n[cacheWriteIncluded] == 0
+	totalAllowsExtra := c.n[promptCount] == 0 || c.n[totalCount] == 0 || unexplained >= cacheTokens
+	namesImplyExtra := onlyExtraCacheFields && totalAllowsExtra
+	cacheIsExtra := c.cacheIsExtra || namesImplyExtra
+
 	switch {
-	case in == 0 && rest > 0: // the prompt was left out
-		if in = rest; think > out {
-			in = max(in-think, 0)
+	case in == 0 && unexplained > 0: // the prompt count is missing
+		in = unexplained
+		if thinking > out {
+			in = max(in-thinking, 0)
 		}
-		beside = false
-	case out == 0 && think == 0: // the output was left out
-	case rest > 0 && rest == c.n[sound]: // Mistral: a live answer had 6 prompt_tokens, 375 audio_tokens, 2 completion_tokens, 383 total_tokens
-		in += rest
-	case rest > 0:
-		beside = beside || rest == cache && rest != think || rest == cache+think
+		cacheIsExtra = false
+	case out == 0 && thinking == 0: // the output count is missing, and explains the difference
+	case unexplained > 0 && unexplained == c.n[audioInput]:
+		// Mistral excludes audio from the prompt count. A recorded response had 6 prompt_tokens,
+		// 375 audio_tokens, 2 completion_tokens and 383 total_tokens.
+		in += unexplained
+	case unexplained > 0:
+		explainedByCache := unexplained == cacheTokens && unexplained != thinking
+		explainedByBoth := unexplained == cacheTokens+thinking
+		cacheIsExtra = cacheIsExtra || explainedByCache || explainedByBoth
 	}
-	if beside || cache > in {
-		in += cache
+
+	if cacheIsExtra || cacheTokens > in {
+		in += cacheTokens
 	}
-	return in + c.n[toolPrompt]
+	return in + c.n[toolPromptCount]
 }
 
-// generated returns the generated tokens, and how many of them are hidden, for a prompt of
-// in tokens. sound is false if the counts contradict.
-func (c *counts) generated(in int64) (out, hidden int64, sound bool) {
-	out, hidden = c.n[output], max(c.n[reasoning], c.n[reasoningBeside])
-	rest := max(c.n[total]-in-out, 0)
+// totalOutputTokens returns the number of generated tokens and how many of them are hidden
+// reasoning, given a prompt of in tokens. consistent is false if the counts contradict each other.
+func (c *counts) totalOutputTokens(in int64) (out, hidden int64, consistent bool) {
+	out = c.n[outputCount]
+	hidden = max(c.n[reasoningIncluded], c.n[reasoningExtra])
+	unexplained := max(c.n[totalCount]-in-out, 0) // tokens that appear only in the total
 	switch {
-	case out == 0 && hidden == 0: // the output was left out
-		return rest, 0, true
-	case hidden == 0: // Gemini behind OpenAI's names: mozilla-ai/any-llm issue 1290
-		return out + rest, rest, true
-	case rest >= hidden: // beside the output: xAI, docs.x.ai
-		return out + rest, rest, rest == hidden
-	case c.n[reasoningBeside] > 0 && c.n[total] == 0,
-		hidden/2 > out: // Perplexity's deep research counts it nowhere else
+	case out == 0 && hidden == 0: // the output count is missing
+		return unexplained, 0, true
+	case hidden == 0: // Gemini's OpenAI-compatible API omits reasoning: mozilla-ai/any-llm issue 1290
+		return out + unexplained, unexplained, true
+	case unexplained >= hidden: // xAI excludes reasoning from the output count: docs.x.ai
+		return out + unexplained, unexplained, unexplained == hidden
+	case c.n[reasoningExtra] > 0 && c.n[totalCount] == 0,
+		hidden/2 > out: // Perplexity's deep research excludes reasoning from both the output count and the total
 		return out + hidden, hidden, true
 	}
-	all := max(out, hidden, out+rest)
-	return all, hidden + all - max(out, hidden), hidden <= out && rest == 0
+	all := max(out, hidden, out+unexplained)
+	return all, hidden + all - max(out, hidden), hidden <= out && unexplained == 0
 }

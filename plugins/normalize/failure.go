@@ -12,36 +12,45 @@ import (
 	"github.com/bulkhead-ai/bulkhead/plugins/rawjson"
 )
 
-// ParseFailure maps the body of an error that a provider answered to a request. Providers of
-// this family do not charge for answers other than 2xx. What they say in words is never
-// passed on, because it may quote the credential or an address; numbers are, where signs
-// expects them, and names of fields that the request has.
+// ParseFailure classifies a provider's error response. request is the body that caused it. The
+// failure is marked as not charged, because providers charge only for 2xx responses.
+//
+// The provider's text is not passed on, because it may quote a credential or an address. The
+// message contains only the numbers that errorPatterns extracts and field names that occur in
+// request.
 func ParseFailure(status int, body, request []byte) *provider.Failure {
 	var lines strings.Builder
 	lines.WriteByte('\n')
-	flatten(&lines, "error", body, 0)
+	flattenJSON(&lines, "error", body, 0)
 	text := lines.String()
-	code, said := read(text)
+	code, captures := matchErrorPatterns(text)
 	if code == "" || status == 402 {
-		code = byStatus(status)
+		code = codeForStatus(status)
 	}
-	field := said["field"]
-	if !named(field, request) {
+
+	field := captures["field"]
+	if !fieldOccursIn(field, request) {
 		field = ""
 	}
-	if code == bulkhead.CodeUpstreamNotFound && (field != "" && field != "model" || strings.Contains(text, " with id '")) {
-		code = bulkhead.CodeUpstreamReferenceUnknown // not the route is wrong, but what the client named
+	blamesOtherField := field != "" && field != "model"
+	if code == bulkhead.CodeUpstreamNotFound && (blamesOtherField || strings.Contains(text, " with id '")) {
+		// The route is fine; the client referred to an object that does not exist.
+		code = bulkhead.CodeUpstreamReferenceUnknown
 	}
+
 	f := provider.NewFailure(code)
-	f.NotCharged, f.RetryAfter = true, wait(said["wait"]).Milliseconds()
+	f.NotCharged = true
+	f.RetryAfter = parseRetryDelay(captures["wait"]).Milliseconds()
 	if f.RetryAfter == 0 && (code == bulkhead.CodeUpstreamConflict || strings.Contains(text, "=Loading model\n")) {
-		f.RetryAfter = soon.Milliseconds()
+		f.RetryAfter = defaultRetryAfter.Milliseconds()
 	}
+
 	switch f.Kind {
 	case bulkhead.InvalidRequest, bulkhead.NotFound, bulkhead.Conflict, bulkhead.TooLarge, bulkhead.UnsupportedMedia:
-		f.Param, f.Message = field, explain(f, field, said)
-		if own := said["code"]; own != "" && code != bulkhead.CodeContextLengthExceeded {
-			f.Code = bulkhead.Code(own)
+		f.Param = field
+		f.Message = clientMessage(f, field, captures)
+		if openAICode := captures["code"]; openAICode != "" && code != bulkhead.CodeContextLengthExceeded {
+			f.Code = bulkhead.Code(openAICode)
 		}
 	default:
 		f.Retryable = true
@@ -49,30 +58,30 @@ func ParseFailure(status int, body, request []byte) *provider.Failure {
 	return f
 }
 
-// soon is how long clients are told to wait for what passes in seconds, though the
-// provider names no time: a conversation in use, a model that llama.cpp is loading.
-const soon = 5 * time.Second
+// defaultRetryAfter is the delay suggested for short-lived conditions for which the provider gives
+// none, such as a locked conversation or a model that llama.cpp is still loading.
+const defaultRetryAfter = 5 * time.Second
 
-// ParseInlineFailure maps an error that came with status 200, whole or inside a stream. Its
-// code is often the status that it would have had. Tokens may have been generated
-// before it: see uncharged.
-func ParseInlineFailure(fault []byte) *provider.Failure {
-	status, _ := rawjson.TokenCount(bytes.Trim(rawjson.Find(fault, "code"), `"`))
+// ParseInlineFailure classifies an error object that arrived in a response or stream with status
+// 200. Its "code" field often holds the HTTP status that it stands for. The provider may have
+// generated tokens before the error, so pass the result to MarkUncharged.
+func ParseInlineFailure(errorObject []byte) *provider.Failure {
+	status, _ := rawjson.TokenCount(bytes.Trim(rawjson.Find(errorObject, "code"), `"`))
 	if status < 400 || status > 599 {
 		status = 500
 	}
-	return ParseFailure(int(status), fault, nil)
+	return ParseFailure(int(status), errorObject, nil)
 }
 
-// InvalidResponse is the failure of a provider whose answer cannot be understood.
+// InvalidResponse returns the retryable failure for a provider response that cannot be parsed.
 func InvalidResponse() *provider.Failure {
 	f := provider.NewFailure(bulkhead.CodeUpstreamInvalidResponse)
 	f.Retryable = true
 	return f
 }
 
-// byStatus returns what a status means without any words.
-func byStatus(status int) bulkhead.Code {
+// codeForStatus returns the error code for an HTTP status, for use when the body matches no pattern.
+func codeForStatus(status int) bulkhead.Code {
 	switch status {
 	case 400, 422:
 		return bulkhead.CodeUpstreamInvalidRequest
@@ -101,28 +110,30 @@ func byStatus(status int) bulkhead.Code {
 	return bulkhead.CodeUpstreamUnexpectedStatus
 }
 
-// explain returns f's message with what a client needs to mend its request. Agents shorten
-// their conversation when they find certain words, and read the two numbers from them:
-// Claude Code "prompt is too long: N tokens > M", opencode and Cline "maximum context
-// length is M tokens", qwen-code either, Codex the code.
-func explain(f *provider.Failure, field string, said map[string]string) string {
-	limit, given := said["limit"], said["given"]
+// clientMessage returns the message of f, extended by the field and limits that the client needs
+// to fix its request.
+//
+// Coding agents compact their conversation when they find certain phrases, and parse the numbers
+// in them. Claude Code matches "prompt is too long: N tokens > M", opencode and Cline match
+// "maximum context length is M tokens", qwen-code matches either, and Codex matches the code.
+func clientMessage(f *provider.Failure, field string, captures map[string]string) string {
+	limit, given := captures["limit"], captures["given"]
 	if f.Code == bulkhead.CodeContextLengthExceeded {
 		if limit == "" {
 			return f.Message
 		}
-		most, _ := strconv.Atoi(limit)
-		if n, _ := strconv.Atoi(given); n <= most { // without the tokens of the answer, for example
+		maximum, _ := strconv.Atoi(limit)
+		if n, _ := strconv.Atoi(given); n <= maximum { // missing, or the provider's count excludes the requested output
 			return "Prompt is too long. This model's maximum context length is " + limit + " tokens. Please reduce the length of the messages."
 		}
 		return "Prompt is too long: " + given + " tokens > " + limit + " maximum. This model's maximum context length is " + limit +
 			" tokens. However, you requested " + given + " tokens. Please reduce the length of the messages."
 	}
-	if say := said["say"]; say != "" {
+	if say := captures["say"]; say != "" {
 		return strings.TrimPrefix(field+": ", ": ") + say + "."
 	}
 	var parts []string
-	for _, p := range [...][2]string{{"field ", field}, {"limit ", limit}, {"given ", given}, {"better use ", said["use"]}} {
+	for _, p := range [...][2]string{{"field ", field}, {"limit ", limit}, {"given ", given}, {"better use ", captures["use"]}} {
 		if p[1] != "" {
 			parts = append(parts, p[0]+p[1])
 		}
@@ -133,23 +144,30 @@ func explain(f *provider.Failure, field string, said map[string]string) string {
 	return strings.TrimSuffix(f.Message, ".") + ": " + strings.Join(parts, ", ") + "."
 }
 
-// named reports whether every name in the path of a field, such as "tools[0].function",
-// stands in the request or is one that requests must have. Anthropic's paths have the kind
-// "custom" behind a tool.
-func named(field string, request []byte) bool {
+// fieldOccursIn reports whether each name in a field path such as "tools[0].function" occurs in
+// request or is a well-known field. This keeps arbitrary provider text out of the message.
+// Anthropic inserts "custom" into the path of a tool.
+func fieldOccursIn(field string, request []byte) bool {
+	wellKnown := []string{"model", "messages", "input", "prompt", "max_tokens", "max_completion_tokens", "max_output_tokens", "custom"}
 	for name := range strings.FieldsFuncSeq(field, func(r rune) bool { return strings.ContainsRune(".[]", r) }) {
-		if _, err := strconv.ParseUint(name, 10, 10); err != nil && !bytes.Contains(request, []byte(`"`+name+`"`)) &&
-			!slices.Contains([]string{"model", "messages", "input", "prompt", "max_tokens", "max_completion_tokens", "max_output_tokens", "custom"}, name) {
+		_, err := strconv.ParseUint(name, 10, 10)
+		isIndex := err == nil
+		if !isIndex && !bytes.Contains(request, []byte(`"`+name+`"`)) && !slices.Contains(wellKnown, name) {
 			return false
 		}
 	}
 	return len(field) <= 64
 }
 
-// wait reads how long a provider asks to wait: "1.5s", "1m23.4s", "26 seconds", or a
-// number of seconds. What is none of these is 0.
-func wait(text string) time.Duration {
-	text = strings.NewReplacer(" ", "", "milliseconds", "ms", "seconds", "s", "second", "s", "minutes", "m", "minute", "m", "hours", "h", "hour", "h").Replace(text)
+// parseRetryDelay parses a delay such as "1.5s", "1m23.4s", "26 seconds", or a bare number of
+// seconds. It returns 0 for any other text.
+func parseRetryDelay(text string) time.Duration {
+	text = strings.NewReplacer(
+		" ", "", "milliseconds", "ms",
+		"seconds", "s", "second", "s",
+		"minutes", "m", "minute", "m",
+		"hours", "h", "hour", "h",
+	).Replace(text)
 	d, err := time.ParseDuration(text)
 	if err != nil {
 		d, _ = time.ParseDuration(text + "s")
@@ -157,9 +175,9 @@ func wait(text string) time.Duration {
 	return d
 }
 
-// MarkUncharged marks f as not charged if the provider delivered no text before it, in
-// bytes, and reported no usage.
-func MarkUncharged(f *provider.Failure, text int64, r *UsageReports) *provider.Failure {
-	f.NotCharged = text == 0 && r.sum.Total() == 0
+// MarkUncharged sets f.NotCharged according to whether the provider delivered no text and reported
+// no usage before the failure. It returns f.
+func MarkUncharged(f *provider.Failure, textBytes int64, r *UsageReports) *provider.Failure {
+	f.NotCharged = textBytes == 0 && r.sum.Total() == 0
 	return f
 }

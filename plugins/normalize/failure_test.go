@@ -132,12 +132,12 @@ func TestEverySignWasSeen(t *testing.T) {
 	for _, r := range recorded {
 		all.WriteByte('\n')
 		text := strings.Builder{}
-		flatten(&text, "error", []byte(r.body), 0)
+		flattenJSON(&text, "error", []byte(r.body), 0)
 		all.WriteString(text.String())
 	}
-	for i, p := range patterns() {
+	for i, p := range compiledPatterns() {
 		if !p.MatchString(all.String()) {
-			t.Errorf("no recorded error has %s", signs[i].words)
+			t.Errorf("no recorded error has %s", errorPatterns[i].expression)
 		}
 	}
 }
@@ -198,7 +198,7 @@ func TestNamed(t *testing.T) {
 		"messages": true, "tools[0].function.name": true, "messages.0.content": true, "max_completion_tokens": true, "temperature": true,
 		"top_k": false, "sk-abc": false, "tools[0].secret": false, "messages[12345]": false, strings.Repeat("model.", 11): false,
 	} {
-		if named(field, []byte(asked)) != want {
+		if fieldOccursIn(field, []byte(asked)) != want {
 			t.Errorf("%q: %v", field, !want)
 		}
 	}
@@ -208,7 +208,7 @@ func TestWait(t *testing.T) {
 	for text, want := range map[string]time.Duration{
 		"": 0, "soon": 0, "32": 32 * time.Second, "0.5": 500 * time.Millisecond, "2 minutes": 2 * time.Minute, "1h2m3s": 3723 * time.Second, "7 milliseconds": 7 * time.Millisecond,
 	} {
-		if got := wait(text); got != want {
+		if got := parseRetryDelay(text); got != want {
 			t.Errorf("%q: %v, want %v", text, got, want)
 		}
 	}

@@ -14,16 +14,16 @@ func TestMerge(t *testing.T) {
 	for range 5000 {
 		a := bulkhead.Usage{Input: some(), CacheRead: some(), CacheWrite: some(), Output: some(), Reasoning: some()}
 		b := bulkhead.Usage{Input: some(), CacheRead: some(), CacheWrite: some(), Output: some(), Reasoning: some()}
-		got := merge(a, b, true, false)
-		whole := b.InputTokens() > 0 && b.OutputTokens() > 0
+		got := mergeUsage(a, b, true, false)
+		complete := b.InputTokens() > 0 && b.OutputTokens() > 0
 		switch {
 		case !got.Valid():
 			t.Fatalf("%+v, then %+v: %+v", a, b, got)
-		case whole && (got.InputTokens() != b.InputTokens() || got.OutputTokens() != b.OutputTokens()):
+		case complete && (got.InputTokens() != b.InputTokens() || got.OutputTokens() != b.OutputTokens()):
 			t.Fatalf("%+v, then %+v: %+v is not the later report", a, b, got)
-		case !whole && (got.InputTokens() < max(a.InputTokens(), b.InputTokens()) || got.OutputTokens() < max(a.OutputTokens(), b.OutputTokens())):
+		case !complete && (got.InputTokens() < max(a.InputTokens(), b.InputTokens()) || got.OutputTokens() < max(a.OutputTokens(), b.OutputTokens())):
 			t.Fatalf("%+v, then %+v: %+v has lost something", a, b, got)
-		case merge(a, bulkhead.Usage{}, true, false) != a || merge(a, a, true, false) != a || merge(got, b, true, false) != got:
+		case mergeUsage(a, bulkhead.Usage{}, true, false) != a || mergeUsage(a, a, true, false) != a || mergeUsage(got, b, true, false) != got:
 			t.Fatalf("%+v, then %+v: nothing new changes %+v", a, b, got)
 		}
 	}

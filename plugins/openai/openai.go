@@ -120,7 +120,7 @@ func (*Adapter) Stream(ctx context.Context, c *provider.Call) (provider.Stream, 
 	case bulkhead.ChatCompletions, bulkhead.Completions:
 		return newChunks(c), nil
 	case bulkhead.Responses:
-		return normalize.NewMessagesRelay(c), nil
+		return normalize.NewPassthrough(c), nil
 	}
 	return nil, fmt.Errorf("endpoint %s has no streams", c.Endpoint)
 }

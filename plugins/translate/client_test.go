@@ -241,14 +241,14 @@ func (m *chatMessage) said(reason string, u *chatUsage) (*said, error) {
 // Messages: platform.claude.com/docs/en/build-with-claude/streaming
 
 type messagesClient struct {
-	got    *message
+	got    *messageObject
 	open   bool
 	input  string // JSON of the open tool_use so far
 	ending bool
 	ended  bool
 }
 
-type message struct {
+type messageObject struct {
 	ID, Type, Role, Model string
 	Content               []content
 	StopReason            *string `json:"stop_reason"`
@@ -271,7 +271,7 @@ type messagesUsage struct {
 
 type messagesEvent struct {
 	Type    string
-	Message *message
+	Message *messageObject
 	Index   *int
 	Block   *content `json:"content_block"`
 	Delta   *struct {
@@ -360,14 +360,14 @@ func (c *messagesClient) end() (*said, error) {
 }
 
 func (*messagesClient) plain(body []byte) (*said, error) {
-	var m message
+	var m messageObject
 	if err := read(body, &m); err != nil {
 		return nil, err
 	}
 	return m.said()
 }
 
-func (m *message) said() (*said, error) {
+func (m *messageObject) said() (*said, error) {
 	s := &said{Why: *m.StopReason, Usage: bulkhead.Usage{Input: *m.Usage.Input, CacheRead: *m.Usage.Read, CacheWrite: *m.Usage.Written, Output: *m.Usage.Output}}
 	if m.StopSequence != nil {
 		s.Sequence = *m.StopSequence
@@ -389,13 +389,13 @@ func (m *message) said() (*said, error) {
 
 type responsesClient struct {
 	next  int
-	got   *response
+	got   *responseObject
 	open  bool // the last item
 	text  string
-	final *response
+	final *responseObject
 }
 
-type response struct {
+type responseObject struct {
 	ID, Object, Status, Model string
 	CreatedAt                 int64 `json:"created_at"`
 	Error                     *struct{}
@@ -442,7 +442,7 @@ type textPart struct {
 type responsesEvent struct {
 	Type      string
 	Number    int `json:"sequence_number"`
-	Response  *response
+	Response  *responseObject
 	Output    *int   `json:"output_index"`
 	Content   *int   `json:"content_index"`
 	Summary   *int   `json:"summary_index"`
@@ -489,7 +489,7 @@ func (c *responsesClient) event(name string, data []byte) error {
 	return c.inner(last, &e)
 }
 
-func (c *responsesClient) state(name string, r *response) error {
+func (c *responsesClient) state(name string, r *responseObject) error {
 	switch name {
 	case "response.created", "response.in_progress":
 		c.got = r
@@ -533,7 +533,7 @@ func (c *responsesClient) end() (*said, error) {
 }
 
 func (*responsesClient) plain(body []byte) (*said, error) {
-	var r response
+	var r responseObject
 	if err := read(body, &r); err != nil {
 		return nil, err
 	}
@@ -550,7 +550,7 @@ func (i *item) text() (s string) {
 	return s
 }
 
-func (r *response) said() (*said, error) {
+func (r *responseObject) said() (*said, error) {
 	s, u := &said{Why: r.Status}, r.Usage
 	if r.Incomplete != nil {
 		s.Why = r.Incomplete.Reason

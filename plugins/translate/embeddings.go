@@ -10,53 +10,73 @@ import (
 	"github.com/bulkhead-ai/bulkhead/plugins/rawjson"
 )
 
-// Embeddings is a client's request for embeddings: platform.openai.com/docs/api-reference/embeddings.
+// Embeddings is a parsed request of OpenAI's Embeddings API (platform.openai.com/docs/api-reference/embeddings).
 type Embeddings struct {
 	Texts      []string
-	Dimensions int64    // 0 = as many as the model has
-	Dropped    []string // see Turn.CheckRemaining
+	Dimensions int64    // length of each vector; 0 selects the model's default
+	Dropped    []string // fields that are not forwarded; see Request.CheckRemaining
 }
 
-// ParseEmbeddings returns the request in c. An error is a *bulkhead.Error that names the field
-// at fault: texts in tokens are one.
+// ParseEmbeddings parses the embeddings request in c. An error is a *bulkhead.Error that names the
+// invalid field. Input in the form of token IDs is not supported.
 func ParseEmbeddings(c *provider.Call) (e Embeddings, err error) {
-	o := begin(c)
-	o.take("encoding_format")
-	e.Texts, e.Dimensions = o.texts("input"), o.tokens("dimensions")
+	o := openRequest(c)
+	o.takeRaw("encoding_format")
+	e.Texts = o.takeStrings("input")
+	e.Dimensions = o.takePositiveInt("dimensions")
 	if o.err != nil {
 		return e, o.err
 	}
-	e.Dropped, err = o.turn.CheckRemaining()
+	e.Dropped, err = o.request.CheckRemaining()
 	return e, err
 }
 
-// EmbeddingsResponse returns the answer to c with the vectors: JSON lists of numbers, one for each text,
-// in their order. usage is what the provider reports, in its words.
+// EmbeddingsResponse builds the response to the embeddings request c. vectors holds a JSON array of
+// numbers for each input text, in order. usage is the provider's raw usage object. The response is
+// a failure if a vector is missing or malformed.
 func EmbeddingsResponse(c *provider.Call, vectors []json.RawMessage, usage []byte) *provider.Response {
-	r := normalize.UsageReports{Endpoint: c.Endpoint}
-	r.Add([]byte("usage"), usage)
-	a := &provider.Response{}
-	a.Usage, a.UsageInvalid = r.Usage()
-	packed := string(rawjson.Find(c.Body, "encoding_format")) == `"base64"`
-	var data []Object
-	for i, v := range vectors {
-		var numbers []float32
-		if len(v) == 0 || packed && json.Unmarshal(v, &numbers) != nil {
-			vectors = nil
-			break
-		}
-		data = append(data, Object{"object": "embedding", "index": i, "embedding": v})
-		if packed {
-			data[i]["embedding"], _ = binary.Append(nil, binary.LittleEndian, numbers) // bytes are base64 in JSON
-		}
-	}
-	tokens := cmp.Or(r.Sum().InputTokens(), rawjson.TextBytes(c.Body)/4+1) // what nobody has counted is estimated
-	e, _ := ParseEmbeddings(c)
+	reports := normalize.UsageReports{Endpoint: c.Endpoint}
+	reports.Add([]byte("usage"), usage)
+	response := &provider.Response{}
+	response.Usage, response.UsageInvalid = reports.Usage()
+
+	// The client always gets a token count, so estimate it if the provider reported none.
+	tokens := cmp.Or(reports.Sum().InputTokens(), rawjson.TextBytes(c.Body)/4+1)
+	asBase64 := string(rawjson.Find(c.Body, "encoding_format")) == `"base64"`
+	data, valid := embeddingObjects(vectors, asBase64)
 	body, err := json.Marshal(Object{
-		"object": "list", "data": data, "model": json.RawMessage(clientModel(c)), "usage": Object{"prompt_tokens": tokens, "total_tokens": tokens},
+		"object": "list",
+		"data":   data,
+		"model":  json.RawMessage(clientModel(c)),
+		"usage":  Object{"prompt_tokens": tokens, "total_tokens": tokens},
 	})
-	if a.Body = body; err != nil || len(vectors) != len(e.Texts) {
-		a.Body, a.Err = nil, normalize.InvalidResponse()
+
+	request, _ := ParseEmbeddings(c) // it was validated before the upstream call
+	if err != nil || !valid || len(vectors) != len(request.Texts) {
+		response.Err = normalize.InvalidResponse()
+		return response
 	}
-	return a
+	response.Body = body
+	return response
+}
+
+// embeddingObjects returns the "data" array of an embeddings response, and whether all vectors
+// were valid. With asBase64, each vector is encoded as little-endian float32 values.
+func embeddingObjects(vectors []json.RawMessage, asBase64 bool) (data []Object, valid bool) {
+	for i, vector := range vectors {
+		if len(vector) == 0 {
+			return nil, false
+		}
+		var embedding any = vector
+		if asBase64 {
+			var numbers []float32
+			if json.Unmarshal(vector, &numbers) != nil {
+				return nil, false
+			}
+			// encoding/json writes a byte slice in base64.
+			embedding, _ = binary.Append(nil, binary.LittleEndian, numbers)
+		}
+		data = append(data, Object{"object": "embedding", "index": i, "embedding": embedding})
+	}
+	return data, true
 }

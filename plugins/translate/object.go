@@ -10,40 +10,49 @@ import (
 	"github.com/bulkhead-ai/bulkhead/plugins/provider"
 )
 
-// Object is a JSON object of a provider's API.
+// Object is a JSON object that an adapter builds for its provider.
 type Object map[string]any
 
-// OmitEmpty removes the fields that have no value, such as "", 0 and an empty list, and returns o:
-// what a client has not set does not go to the provider.
+// OmitEmpty deletes the fields with a zero value or an empty list or map, and returns o. Adapters
+// use it so that options which the client did not set are not sent to the provider.
 func (o Object) OmitEmpty() Object {
 	maps.DeleteFunc(o, func(_ string, value any) bool {
 		v := reflect.ValueOf(value)
-		return !v.IsValid() || v.IsZero() || (v.Kind() == reflect.Slice || v.Kind() == reflect.Map) && v.Len() == 0
+		isCollection := v.Kind() == reflect.Slice || v.Kind() == reflect.Map
+		isEmptyCollection := isCollection && v.Len() == 0
+		return !v.IsValid() || v.IsZero() || isEmptyCollection
 	})
 	return o
 }
 
-// BuildRequest returns the request in c for the path, with the body that write makes of its Turn.
+// BuildRequest parses the client's request in c, calls write to convert it to the provider's body,
+// and returns the upstream request for path. It fails if the client set a significant field that
+// write did not take. The result's Changed lists the fields that were dropped or adapted.
 func BuildRequest(c *provider.Call, path string, write func(*Request) (Object, error)) (*provider.Request, error) {
-	t, err := ParseRequest(c)
+	request, err := ParseRequest(c)
 	if err != nil {
 		return nil, err
 	}
-	body, err := write(t)
+	body, err := write(request)
 	if err != nil {
 		return nil, err
 	}
-	dropped, err := t.CheckRemaining()
+	dropped, err := request.CheckRemaining()
 	if err != nil {
 		return nil, err
 	}
 	raw, err := json.Marshal(body)
-	changed := append(t.Changed, dropped...)
-	if mark := []byte(`"cache`); bytes.Contains(c.Body, []byte(`"cache_control"`)) && !bytes.Contains(raw, mark) { // or cachePoint
+
+	changed := slices.Concat(request.Changed, dropped)
+	// The prefix matches both Anthropic's cache_control and Bedrock's cachePoint.
+	keptCacheControl := bytes.Contains(raw, []byte(`"cache`))
+	if !keptCacheControl && bytes.Contains(c.Body, []byte(`"cache_control"`)) {
 		changed = append(changed, "cache_control")
 	}
-	for _, m := range t.Messages {
-		if m.Role == System { // many models know none there, so all adapters let the user say it
+	for _, m := range request.Messages {
+		// Many models reject a system message inside a conversation, so all adapters send it
+		// as a user message.
+		if m.Role == System {
 			changed = append(changed, m.Parts[0].Field)
 		}
 	}
@@ -52,6 +61,9 @@ func BuildRequest(c *provider.Call, path string, write func(*Request) (Object, e
 }
 
 // AllowedTools returns the tools that the model may call.
-func (t *Request) AllowedTools() []Tool {
-	return slices.DeleteFunc(slices.Clone(t.Tools), func(f Tool) bool { return t.ToolChoice.Only != nil && !slices.Contains(t.ToolChoice.Only, f.Name) })
+func (r *Request) AllowedTools() []Tool {
+	only := r.ToolChoice.Only
+	return slices.DeleteFunc(slices.Clone(r.Tools), func(tool Tool) bool {
+		return only != nil && !slices.Contains(only, tool.Name)
+	})
 }

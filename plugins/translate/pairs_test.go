@@ -176,7 +176,7 @@ func TestGoldenRequests(t *testing.T) {
 	}
 	for _, to := range sides {
 		var got strings.Builder
-		for _, e := range apis {
+		for _, e := range templatesByEndpoint {
 			result := func(id, text string) translate.Part {
 				return translate.Part{Kind: translate.ToolResult, ID: id, Name: "weather", Parts: []translate.Part{{Text: text}}, Failed: text == "no such city"}
 			}

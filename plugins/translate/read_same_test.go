@@ -69,24 +69,24 @@ func RandomTurn(r *rand.Rand) *Request {
 			{Kind: Image, Media: &Media{URL: "https://example.com/a"}},
 		}[r.IntN(3)]
 	}
-	t.add(User, said())
+	t.appendParts(User, said())
 	for range r.IntN(5) {
 		if r.IntN(4) == 0 {
-			t.add(System, Part{Text: word()})
+			t.appendParts(System, Part{Text: word()})
 		}
 		if r.IntN(2) == 0 {
-			t.add(Assistant, Part{Kind: Thinking, Text: mark("k"), Signature: mark("g")})
+			t.appendParts(Assistant, Part{Kind: Thinking, Text: mark("k"), Signature: mark("g")})
 		}
-		t.add(Assistant, Part{Text: word()})
+		t.appendParts(Assistant, Part{Text: word()})
 		for i := range r.IntN(3) {
-			t.add(Assistant, Part{Kind: ToolCall, ID: fmt.Sprint(i), Name: "f", Arguments: [...]string{"{}", `{"x":"\"é` + mark(" w") + `"}`}[r.IntN(2)]})
+			t.appendParts(Assistant, Part{Kind: ToolCall, ID: fmt.Sprint(i), Name: "f", Arguments: [...]string{"{}", `{"x":"\"é` + mark(" w") + `"}`}[r.IntN(2)]})
 		}
 		for _, p := range t.Messages[len(t.Messages)-1].Parts {
 			if p.Kind == ToolCall {
-				t.add(User, Part{Kind: ToolResult, ID: p.ID, Name: "f", Parts: []Part{{Text: word()}, said()}, Cache: cached(), Failed: r.IntN(4) == 0})
+				t.appendParts(User, Part{Kind: ToolResult, ID: p.ID, Name: "f", Parts: []Part{{Text: word()}, said()}, Cache: cached(), Failed: r.IntN(4) == 0})
 			}
 		}
-		t.add(User, said())
+		t.appendParts(User, said())
 	}
 	return t
 }

@@ -15,33 +15,37 @@ import (
 	"github.com/bulkhead-ai/bulkhead/plugins/sse"
 )
 
-// ProviderError is the error of a provider that reports a failure.
+// ProviderError wraps a failure that the provider reported, so that a callback can return it as an error.
 type ProviderError struct{ *provider.Failure }
 
+// Error returns the failure's code.
 func (f *ProviderError) Error() string { return "provider: " + string(f.Code) }
 
-// BuildResponse returns the plain answer that write tells a Writer for the client's API of c. If
-// write returns a *Failed, that is the answer's error; any other error says that the
-// provider's answer cannot be understood.
+// BuildResponse calls write with a Writer and returns the non-streaming response that it wrote, in
+// the client's API. If write returns a *ProviderError, the response carries that failure. Any other
+// error marks the provider's response as invalid.
 func BuildResponse(c *provider.Call, write func(*Writer) error) (*provider.Response, error) {
 	w := newWriter(c)
-	w.plain = true
+	w.nonStreaming = true
 	if err := write(w); err != nil {
-		w.refuse(err)
+		w.abort(err)
 	}
 	w.Done()
-	if w.fail != nil {
-		return &provider.Response{Usage: w.usage, UsageInvalid: w.suspect, Tier: w.reports.Tier(), Err: w.fail}, nil
+
+	response := &provider.Response{Usage: w.usage, UsageInvalid: w.usageInvalid, Tier: w.reports.Tier(), Err: w.failure}
+	if w.failure == nil {
+		response.Body = []byte(w.expand(w.templates.response, new(block), ""))
 	}
-	return &provider.Response{Usage: w.usage, UsageInvalid: w.suspect, Tier: w.reports.Tier(), Body: []byte(w.fill(w.api.answer, new(block), ""))}, nil
+	return response, nil
 }
 
-// NewStream returns the translation of an event stream: read tells the Writer what an event that
-// has data says. Its errors mean what those of Answer's write do.
+// NewStream returns a Stream that translates the provider's events to the client's API. It calls
+// read for each event that has data. Errors of read are handled as in BuildResponse.
 func NewStream(_ context.Context, c *provider.Call, read func(*sse.Event, *Writer) error) provider.Stream {
 	return &stream{newWriter(c), read}
 }
 
+// stream implements provider.Stream by passing each upstream event to an adapter's callback.
 type stream struct {
 	*Writer
 	read func(*sse.Event, *Writer) error
@@ -53,60 +57,73 @@ func (*stream) Close() {}
 // Translate implements provider.Stream.
 func (s *stream) Translate(events []byte) (provider.Delta, error) {
 	s.data.Reset()
-	s.tail.Reset()
+	s.terminal.Reset()
 	if len(events) == 0 && s.finished {
 		s.Done()
 	}
-	for len(events) > 0 && !s.done && s.fail == nil {
+	for len(events) > 0 && !s.done && s.failure == nil {
 		var one []byte
 		one, events = sse.CutEvent(events)
 		if e := sse.ParseEvent(one); e.HasData {
 			if err := s.read(&e, s.Writer); err != nil {
-				s.refuse(err)
+				s.abort(err)
 			}
 		}
 	}
 	return provider.Delta{
-		Data: s.data.Bytes(), Terminal: s.tail.Bytes(), Usage: s.usage, UsageInvalid: s.suspect, Tier: s.reports.Tier(),
-		Output: s.meter.Output(), Done: s.done, Err: s.fail,
+		Data:         s.data.Bytes(),
+		Terminal:     s.terminal.Bytes(),
+		Usage:        s.usage,
+		UsageInvalid: s.usageInvalid,
+		Tier:         s.reports.Tier(),
+		Output:       s.estimator.Output(),
+		Done:         s.done,
+		Err:          s.failure,
 	}, nil
 }
 
+// newWriter returns a Writer for the API of c's endpoint.
 func newWriter(c *provider.Call) *Writer {
 	w := &Writer{
-		ID: strings.ToLower(rand.Text()), Created: time.Now().Unix(), call: c, api: apis[c.Endpoint], values: map[string]string{"model": clientModel(c)},
-		single: takesOneCall(c.Body), reports: normalize.UsageReports{Endpoint: c.Endpoint}, meter: provider.NewOutputEstimator(c),
+		ID:             strings.ToLower(rand.Text()),
+		Created:        time.Now().Unix(),
+		call:           c,
+		templates:      templatesByEndpoint[c.Endpoint],
+		values:         map[string]string{"model": clientModel(c)},
+		singleToolCall: disablesParallelCalls(c.Body),
+		reports:        normalize.UsageReports{Endpoint: c.Endpoint},
+		estimator:      provider.NewOutputEstimator(c),
 	}
 	if c.IncludeUsage {
-		w.values["later"] = `,"usage":null`
+		w.values["nullUsage"] = `,"usage":null`
 	}
 	return w
 }
 
-// clientModel returns the client's name of the model, as JSON.
+// clientModel returns the model name that the client requested, as a JSON string.
 func clientModel(c *provider.Call) string {
 	return cmp.Or(string(rawjson.Find(c.Body, "model")), rawjson.Quote(c.Model))
 }
 
-// takesOneCall reports whether a client wants to be asked for one call of a tool at a time.
-func takesOneCall(body []byte) bool {
+// disablesParallelCalls reports whether the request body allows at most one tool call per response.
+func disablesParallelCalls(body []byte) bool {
 	return string(rawjson.Find(body, "parallel_tool_calls")) == "false" ||
 		string(rawjson.Find(rawjson.Find(body, "tool_choice"), "disable_parallel_tool_use")) == "true"
 }
 
-// refuse ends the answer with the failure in err. Without one the provider's answer cannot be
-// understood. What came before it is charged.
-func (w *Writer) refuse(err error) {
+// abort ends the response with the failure in err, or as an invalid response if err is nil or not
+// a *ProviderError. Output that the provider has already generated is charged.
+func (w *Writer) abort(err error) {
 	f := &ProviderError{normalize.InvalidResponse()}
 	errors.As(err, &f)
-	if w.fail == nil {
-		w.fail = f.Failure
-		w.fail.NotCharged = w.meter.Bytes() == 0 && (w.usage == nil || w.usage.Total() == 0)
+	if w.failure == nil {
+		w.failure = f.Failure
+		w.failure.NotCharged = w.estimator.Bytes() == 0 && (w.usage == nil || w.usage.Total() == 0)
 	}
 }
 
-// wholeRunes returns the length of text without a character at its end that is cut.
-func wholeRunes(text []byte) int {
+// completeRunesLength returns the length of text without an incomplete UTF-8 sequence at its end.
+func completeRunesLength(text []byte) int {
 	for n := max(len(text)-utf8.UTFMax, 0); n < len(text); n++ {
 		if !utf8.FullRune(text[n:]) {
 			return n

@@ -17,326 +17,353 @@ import (
 // FinishReason says why a model stopped.
 type FinishReason uint8
 
-// The reasons.
+// The finish reasons.
 const (
-	Stopped   FinishReason = iota // it was done, or came to a stop sequence
-	Length                        // the ceiling of output tokens, or the end of the context
-	ToolCalls                     // it waits for results
-	Filtered                      // the provider's filter, or the model's refusal
-	Paused                        // the client must send the turn back to go on
+	Stopped   FinishReason = iota // the model finished or produced a stop sequence
+	Length                        // the output limit or the context window was reached
+	ToolCalls                     // the model is waiting for tool results
+	Filtered                      // a content filter intervened, or the model refused
+	Paused                        // the client must send the response back to continue
 
-	atSequence // Stopped, with the sequence known
+	stoppedAtSequence // like Stopped, and the provider reported which stop sequence matched
 )
 
-// state returns completed, or incomplete if the answer is not whole.
-func (f FinishReason) state() string {
+// status returns the status of a response that finished for this reason: "completed" or "incomplete".
+func (f FinishReason) status() string {
 	if f == Length || f == Filtered || f == Paused {
 		return "incomplete"
 	}
 	return "completed"
 }
 
-// Writer writes an answer in the client's API. Its methods are called in the order of the
-// provider's answer. What was begun is ended by the next call of another kind: Anthropic's
-// clients want one block at a time, so calls of tools that come side by side follow each
-// other. A Writer belongs to one goroutine.
+// Writer renders a response in the client's API. An adapter calls its methods in the order of the
+// provider's response. A content block stays open until content of another kind arrives.
+// Anthropic's SDKs accept only one open block, so interleaved tool calls are buffered and sent one
+// after the other. A Writer is not safe for concurrent use.
 type Writer struct {
-	ID      string // of the answer, without the API's prefix; random unless it is set before all else
-	Created int64  // Unix time in seconds that the answer names; likewise
+	// ID is the response's ID without the API's prefix, and Created is its time in Unix seconds.
+	// They default to a random ID and the current time, and may be set before the first method call.
+	ID      string
+	Created int64
 
-	call   *provider.Call
-	api    *api
-	plain  bool              // no events are written
-	single bool              // calls after the first one are left out: few providers know how to make one only
-	values map[string]string // of names in templates
+	call           *provider.Call
+	templates      *apiTemplates
+	nonStreaming   bool              // the response is one JSON document, so no events are written
+	singleToolCall bool              // drop tool calls after the first, because few providers can disable parallel calls
+	values         map[string]string // template variables of the response
 
-	blocks []*block
-	open   int // place of the open block; those behind it are calls that wait for its end
-	calls  int
-	blank  string // that has come behind the last block
+	blocks       []*block
+	openIndex    int    // index of the open block; later blocks are buffered tool calls
+	toolCalls    int    // number of tool calls so far
+	pendingSpace string // whitespace that has arrived after the last block and has not been sent
 
-	why      FinishReason
-	finished bool // the provider has said why, and nothing came after it
-	done     bool
-	fail     *provider.Failure
-	usage    *bulkhead.Usage // nil = none reported
-	suspect  bool
-	reports  normalize.UsageReports
-	meter    provider.OutputEstimator
-	number   int // of the next event
+	reason       FinishReason
+	finished     bool // a finish reason has arrived and no content has followed it
+	done         bool // the response has ended successfully
+	failure      *provider.Failure
+	usage        *bulkhead.Usage // nil until the provider reports usage
+	usageInvalid bool            // part of a usage report was implausible
+	reports      normalize.UsageReports
+	estimator    provider.OutputEstimator
+	nextSequence int // sequence number of the next event
 
-	data, tail bytes.Buffer // events of this batch: see provider.Delta
+	data, terminal bytes.Buffer // Data and Terminal of the provider.Delta that is being built
 }
 
 const (
-	maxBlank  = 1 << 10 // bytes
-	maxBlocks = 1 << 12 // of an answer
+	maxPendingSpace = 1 << 10 // bytes of leading whitespace that are held back before a text block opens
+	maxBlocks       = 1 << 12 // content blocks in one response
 )
 
-// kind says what a block is.
-type kind uint8
+// blockKind identifies the type of a content block. The kinds of tool calls sort last.
+type blockKind uint8
 
 const (
-	text kind = iota
-	thinking
-	call
-	textCall // a call of a tool that takes a text: see isCustom
-	kinds
+	textBlock blockKind = iota
+	thinkingBlock
+	toolCallBlock
+	customToolCallBlock // a call of a custom tool, whose input is free-form text
+	numBlockKinds
 )
 
-// block is a part of an answer.
+// block is a content block of a response: text, thinking or a tool call.
 type block struct {
-	kind   kind
-	index  int // among all blocks
-	key    string
-	id     string
-	text   []byte            // arguments of a call
-	sent   int               // bytes of text that the client has
-	values map[string]string // of names in templates
+	kind   blockKind
+	index  int               // position in Writer.blocks
+	key    string            // the adapter's key of the tool call
+	id     string            // the tool call's ID as the client sees it
+	text   []byte            // the text, or the arguments of the tool call
+	sent   int               // number of bytes of text that have been sent to the client
+	values map[string]string // template variables of the block
 }
 
-// Text adds a piece of text. A few blanks alone, which some models write before a call, are
-// none: Anthropic would refuse them in the next turn.
+// Text appends a piece of text. Whitespace alone, which some models produce before a tool call,
+// does not open a block, because Anthropic would reject that block in the next request.
 func (w *Writer) Text(piece string) {
-	if w.fail != nil {
+	if w.failure != nil {
 		return
 	}
-	if w.open == len(w.blocks) || w.blocks[w.open].kind != text {
-		if w.blank += piece; len(w.blank) < maxBlank && strings.TrimSpace(w.blank) == "" {
+	if w.openIndex == len(w.blocks) || w.blocks[w.openIndex].kind != textBlock {
+		w.pendingSpace += piece
+		if len(w.pendingSpace) < maxPendingSpace && strings.TrimSpace(w.pendingSpace) == "" {
 			return
 		}
-		piece = w.blank
+		piece = w.pendingSpace
 	}
-	w.add(w.at(text), piece)
+	w.appendText(w.blockOfKind(textBlock), piece)
 }
 
-// Thinking adds a piece of what the model thinks, as far as the provider shows it.
+// Thinking appends a piece of the model's visible reasoning.
 func (w *Writer) Thinking(piece string) {
-	if piece != "" && w.fail == nil {
-		w.add(w.at(thinking), piece)
+	if piece != "" && w.failure == nil {
+		w.appendText(w.blockOfKind(thinkingBlock), piece)
 	}
 }
 
-// Signature ends the thinking with the provider's signature. Without any thinking before, the
-// signature stands for thinking that the provider hides.
+// Signature closes the thinking block with the provider's signature. If no thinking block is open,
+// it writes one without text, which represents redacted thinking.
 func (w *Writer) Signature(signature string) {
-	if w.fail != nil {
+	if w.failure != nil {
 		return
 	}
-	b := w.at(thinking)
+	b := w.blockOfKind(thinkingBlock)
 	b.values["signature"] = rawjson.Quote(signature)
-	b.values["sealed"] = b.values["signature"]
-	w.next()
+	b.values["encrypted"] = b.values["signature"]
+	w.closeBlock()
 }
 
-// ToolCall begins a call of a tool. key tells it from calls that are under way at the same time;
-// id may be "", then the Writer makes one.
+// ToolCall begins a tool call. key distinguishes it from other calls that are in progress, and is
+// passed to Arguments. If id is empty or was already used, the Writer generates an ID.
 func (w *Writer) ToolCall(key, id, name string) {
-	if w.fail != nil || w.single && w.calls > 0 {
+	exceedsCallLimit := w.singleToolCall && w.toolCalls > 0
+	if w.failure != nil || exceedsCallLimit {
 		return
 	}
-	if w.open == len(w.blocks)-1 && (w.blocks[w.open].kind < call || isObject(w.blocks[w.open].text)) {
-		w.next()
+	if w.openIndex == len(w.blocks)-1 && (w.blocks[w.openIndex].kind < toolCallBlock || isJSONObject(w.blocks[w.openIndex].text)) {
+		w.closeBlock()
 	}
 	if id == "" || slices.ContainsFunc(w.blocks, func(b *block) bool { return b.id == id }) {
-		id = w.api.call + w.ID + strconv.Itoa(w.calls)
+		id = w.templates.callIDPrefix + w.ID + strconv.Itoa(w.toolCalls)
 	}
-	b := &block{kind: call, key: key, id: id, values: map[string]string{"n": strconv.Itoa(w.calls), "call": rawjson.Quote(id), "name": rawjson.Quote(name)}}
-	if w.isCustom(name) {
-		b.kind = textCall
+
+	values := map[string]string{"n": strconv.Itoa(w.toolCalls), "call": rawjson.Quote(id), "name": rawjson.Quote(name)}
+	b := &block{kind: toolCallBlock, key: key, id: id, values: values}
+	if w.isCustomTool(name) {
+		b.kind = customToolCallBlock
 	}
-	if space, inner, ok := strings.Cut(name, inNamespace); ok && w.call.Endpoint == bulkhead.Responses {
+	if space, inner, ok := strings.Cut(name, namespaceSeparator); ok && w.call.Endpoint == bulkhead.Responses {
 		b.values["name"] = rawjson.Quote(inner) + `,"namespace":` + rawjson.Quote(space)
 	}
-	w.begin(b)
-	w.calls++
+	w.appendBlock(b)
+	w.toolCalls++
 }
 
-// Arguments adds a piece of the JSON text of a call's arguments.
+// Arguments appends a piece of JSON text to the arguments of the tool call with the given key.
 func (w *Writer) Arguments(key, piece string) {
-	for _, b := range slices.Backward(w.blocks[w.open:]) {
-		if b.kind >= call && b.key == key {
+	for _, b := range slices.Backward(w.blocks[w.openIndex:]) {
+		if b.kind >= toolCallBlock && b.key == key {
 			if len(b.text) > 0 || piece != "null" {
-				w.add(b, piece)
+				w.appendText(b, piece)
 			}
 			return
 		}
 	}
-	if !w.single && strings.TrimSpace(piece) != "" {
-		w.refuse(nil)
+	if !w.singleToolCall && strings.TrimSpace(piece) != "" {
+		w.abort(nil)
 	}
 }
 
-// Finish says why the model stopped. sequence is the stop sequence that it came to, if the
-// provider tells.
-func (w *Writer) Finish(why FinishReason, sequence string) {
-	w.start()
+// Finish records why the model stopped and closes all blocks. sequence is the stop sequence that
+// matched, or empty if the provider did not report one.
+func (w *Writer) Finish(reason FinishReason, sequence string) {
+	w.ensureStarted()
 	w.values["sequence"] = "null"
 	switch {
-	case why == Stopped && w.calls > 0:
-		why = ToolCalls // else agents do not run them
-	case why == ToolCalls && w.calls == 0:
-		why = Stopped
-	case why == Stopped && sequence != "":
-		why, w.values["sequence"] = atSequence, rawjson.Quote(sequence)
+	case reason == Stopped && w.toolCalls > 0:
+		reason = ToolCalls // agents run tool calls only with this reason
+	case reason == ToolCalls && w.toolCalls == 0:
+		reason = Stopped
+	case reason == Stopped && sequence != "":
+		reason, w.values["sequence"] = stoppedAtSequence, rawjson.Quote(sequence)
 	}
-	w.why, w.values["why"], w.values["state"] = why, w.api.why[why], why.state()
+
+	w.reason = reason
+	w.values["reason"] = w.templates.finishReasons[reason]
+	w.values["state"] = reason.status()
 	w.finished = true
-	for w.open < len(w.blocks) {
-		w.next()
+	for w.openIndex < len(w.blocks) {
+		w.closeBlock()
 	}
-	w.put(w.api.stop, new(block), "")
+	w.emit(w.templates.stop, new(block), "")
 }
 
-// Usage says what the provider has counted so far, in whole: the last call rules.
+// Usage sets the total usage so far, replacing any earlier value.
 func (w *Writer) Usage(u bulkhead.Usage) { w.usage = &u }
 
-// AddUsageReport takes a member of the provider's answer that may report usage, in the provider's words.
+// AddUsageReport passes a field of the provider's response to normalize.UsageReports.Add, which
+// ignores fields that do not report usage.
 func (w *Writer) AddUsageReport(name string, value []byte) {
 	w.reports.Add([]byte(name), value)
 	u, suspect := w.reports.Usage()
 	if u != nil {
 		w.usage = u
 	}
-	w.suspect = w.suspect || suspect
+	w.usageInvalid = w.usageInvalid || suspect
 }
 
-// MarkUsageInvalid says that a part of the provider's usage was not believable.
-func (w *Writer) MarkUsageInvalid() { w.suspect = true }
+// MarkUsageInvalid records that part of the provider's usage report was implausible.
+func (w *Writer) MarkUsageInvalid() { w.usageInvalid = true }
 
-// Done says that the provider has ended the answer properly: nothing that counts follows.
+// Done ends the response after the provider has completed it. Later events are ignored.
 func (w *Writer) Done() {
 	switch {
-	case w.done || w.fail != nil:
+	case w.done || w.failure != nil:
 		return
 	case !w.finished && len(w.blocks) == 0 && (w.usage == nil || w.usage.OutputTokens() == 0):
-		w.refuse(nil) // an empty answer
+		w.abort(nil) // the response is empty
 	case !w.finished:
 		w.Finish(Stopped, "")
 	}
-	if w.done = w.fail == nil; w.call.IncludeUsage {
-		w.put(w.api.shown, new(block), "")
+	w.done = w.failure == nil
+	if w.call.IncludeUsage {
+		w.emit(w.templates.usageEvent, new(block), "")
 	}
-	w.put(w.api.done, new(block), "")
+	w.emit(w.templates.done, new(block), "")
 }
 
-// start begins the answer, once.
-func (w *Writer) start() {
+// ensureStarted writes the events that begin the response, unless that has been done.
+func (w *Writer) ensureStarted() {
 	if w.values["id"] == "" {
 		id := rawjson.Quote(w.ID)
 		w.values["id"], w.values["created"] = id[1:len(id)-1], strconv.FormatInt(w.Created, 10)
-		w.put(w.api.start, new(block), "")
+		w.emit(w.templates.start, new(block), "")
 	}
 }
 
-// at returns the open block if it is of the kind, else a new one.
-func (w *Writer) at(k kind) *block {
-	if w.open == len(w.blocks) || w.blocks[w.open].kind != k {
-		for w.open < len(w.blocks) {
-			w.next()
+// blockOfKind returns the open block if it has kind k. Otherwise it closes all blocks and opens a
+// new one.
+func (w *Writer) blockOfKind(k blockKind) *block {
+	if w.openIndex == len(w.blocks) || w.blocks[w.openIndex].kind != k {
+		for w.openIndex < len(w.blocks) {
+			w.closeBlock()
 		}
-		// OpenAI looks up thinking that comes back to it without a content, so other providers' has one.
-		w.begin(&block{kind: k, values: map[string]string{"signature": `""`, "sealed": `"unsigned"`}})
+		// OpenAI tries to look up a reasoning item that has no encrypted_content, so thinking
+		// from other providers gets a placeholder.
+		w.appendBlock(&block{kind: k, values: map[string]string{"signature": `""`, "encrypted": `"unsigned"`}})
 	}
-	return w.blocks[w.open]
+	return w.blocks[w.openIndex]
 }
 
-func (w *Writer) begin(b *block) {
-	w.start()
-	w.finished, w.why, w.blank = false, Stopped, ""
-	if b.index = len(w.blocks); b.index >= maxBlocks {
-		w.refuse(nil)
+// appendBlock adds b to the response, and opens it unless an earlier block is still open.
+func (w *Writer) appendBlock(b *block) {
+	w.ensureStarted()
+	w.finished = false
+	w.reason = Stopped
+	w.pendingSpace = ""
+
+	b.index = len(w.blocks)
+	if b.index >= maxBlocks {
+		w.abort(nil)
 	}
-	b.values["i"], b.values["status"] = strconv.Itoa(b.index), "in_progress"
-	if w.blocks = append(w.blocks, b); w.open == b.index {
-		w.put(w.api.blocks[b.kind].begin, b, "")
+	b.values["i"] = strconv.Itoa(b.index)
+	b.values["status"] = "in_progress"
+	w.blocks = append(w.blocks, b)
+	if w.openIndex == b.index {
+		w.emit(w.templates.blocks[b.kind].begin, b, "")
 	}
 }
 
-func (w *Writer) add(b *block, piece string) {
-	if w.meter.Add(int64(len(piece))); w.meter.Bytes() > sse.MaxEventSize {
-		w.refuse(nil)
+// appendText appends piece to the text of b and sends it if b is the open block.
+func (w *Writer) appendText(b *block, piece string) {
+	w.estimator.Add(int64(len(piece)))
+	if w.estimator.Bytes() > sse.MaxEventSize {
+		w.abort(nil)
 		return
 	}
 	b.text = append(b.text, piece...)
-	if b.index == w.open && b.kind != textCall {
-		w.flush(b, wholeRunes(b.text))
+	if b.index == w.openIndex && b.kind != customToolCallBlock {
+		w.flushText(b, completeRunesLength(b.text))
 	}
 }
 
-// flush sends the text of the open block up to the given length.
-func (w *Writer) flush(b *block, end int) {
+// flushText sends the unsent text of the open block b up to the offset end.
+func (w *Writer) flushText(b *block, end int) {
 	if end <= b.sent {
 		return
 	}
 	if b.sent == 0 {
-		w.put(w.api.blocks[b.kind].first, b, "")
+		w.emit(w.templates.blocks[b.kind].beforeText, b, "")
 	}
-	w.put(w.api.blocks[b.kind].piece, b, string(b.text[b.sent:end]))
+	w.emit(w.templates.blocks[b.kind].delta, b, string(b.text[b.sent:end]))
 	b.sent = end
 }
 
-// next ends the open block and begins the one that waits for it.
-func (w *Writer) next() {
-	b := w.blocks[w.open]
-	b.values["status"] = w.why.state()
-	if b.kind >= call {
-		w.check(b)
+// closeBlock closes the open block and opens the next buffered one, if any.
+func (w *Writer) closeBlock() {
+	b := w.blocks[w.openIndex]
+	b.values["status"] = w.reason.status()
+	if b.kind >= toolCallBlock {
+		w.finishArguments(b)
 	}
-	w.flush(b, len(b.text))
+	w.flushText(b, len(b.text))
 	if b.sent > 0 {
-		w.put(w.api.blocks[b.kind].last, b, string(b.text))
+		w.emit(w.templates.blocks[b.kind].afterText, b, string(b.text))
 	}
-	w.put(w.api.blocks[b.kind].end, b, string(b.text))
-	if w.open++; w.open < len(w.blocks) {
-		b = w.blocks[w.open]
-		w.put(w.api.blocks[b.kind].begin, b, "")
-		w.add(b, "")
+	w.emit(w.templates.blocks[b.kind].end, b, string(b.text))
+
+	w.openIndex++
+	if w.openIndex < len(w.blocks) {
+		b = w.blocks[w.openIndex]
+		w.emit(w.templates.blocks[b.kind].begin, b, "")
+		w.appendText(b, "")
 	}
 }
 
-// check takes the arguments of a call that has ended. They may be cut if the answer is.
-func (w *Writer) check(b *block) {
+// finishArguments validates the arguments of a tool call that has ended, and unwraps the input of
+// a custom tool. Incomplete JSON is accepted only in a truncated response.
+func (w *Writer) finishArguments(b *block) {
 	if len(bytes.TrimSpace(b.text)) == 0 {
 		b.text = append(b.text, "{}"...)
 	}
-	if !isObject(b.text) && w.why.state() == "completed" {
-		w.refuse(nil)
+	if !isJSONObject(b.text) && w.reason.status() == "completed" {
+		w.abort(nil)
 	}
-	if b.kind == textCall {
+	if b.kind == customToolCallBlock {
 		var in struct{ Input string }
-		_ = json.Unmarshal(b.text, &in) // without a whole text it is empty
+		_ = json.Unmarshal(b.text, &in) // truncated arguments result in empty input
 		b.text = []byte(in.Input)
 	}
 }
 
-// put writes the events of a template: see fill.
-func (w *Writer) put(template string, b *block, s string) {
+// emit appends the events of a template to the current Delta. Events after the finish reason are
+// terminal, so the worker holds them back until the usage is recorded.
+func (w *Writer) emit(template string, b *block, s string) {
 	switch {
-	case w.plain || w.fail != nil || template == "":
+	case w.nonStreaming || w.failure != nil || template == "":
 	case w.finished:
-		w.tail.WriteString(w.fill(template, b, s))
+		w.terminal.WriteString(w.expand(template, b, s))
 	default:
-		w.data.WriteString(w.fill(template, b, s))
+		w.data.WriteString(w.expand(template, b, s))
 	}
 }
 
-func isObject(text []byte) bool {
+// isJSONObject reports whether text is a complete JSON object.
+func isJSONObject(text []byte) bool {
 	text = bytes.TrimSpace(text)
 	return len(text) > 0 && text[0] == '{' && json.Valid(text)
 }
 
-// isCustom reports whether the client's tool takes a text instead of arguments. Read gives such
-// a tool one argument, input.
-func (w *Writer) isCustom(name string) bool {
+// isCustomTool reports whether the client defined the named tool with free-form text input.
+// ParseRequest presents such a tool to the provider as a function with the argument "input".
+func (w *Writer) isCustomTool(name string) bool {
 	var tools []struct {
 		Type, Name string
-		Custom     struct{ Name string } // Chat Completions have the name here
+		Custom     struct{ Name string } // Chat Completions nests the name here
 	}
-	_ = json.Unmarshal(rawjson.Find(w.call.Body, "tools"), &tools) // what is no list has none
+	_ = json.Unmarshal(rawjson.Find(w.call.Body, "tools"), &tools) // a missing or malformed list defines no custom tool
 	for _, t := range tools {
 		if t.Type == "custom" && t.Name+t.Custom.Name == name {
-			return w.call.Endpoint != bulkhead.Messages // where custom means the client's own
+			return w.call.Endpoint != bulkhead.Messages // in the Messages API, "custom" means an ordinary function
 		}
 	}
 	return false

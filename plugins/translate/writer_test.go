@@ -22,7 +22,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead/plugins/translate"
 )
 
-var apis = []bulkhead.Endpoint{bulkhead.ChatCompletions, bulkhead.Messages, bulkhead.Responses}
+var templatesByEndpoint = []bulkhead.Endpoint{bulkhead.ChatCompletions, bulkhead.Messages, bulkhead.Responses}
 
 // step is a call of a Writer's method.
 type step func(*translate.Writer)
@@ -174,7 +174,7 @@ func (s *script) think(r *rand.Rand) string {
 	return "thinking"
 }
 
-func object(members map[string]any) string {
+func jsonObject(members map[string]any) string {
 	raw, err := json.Marshal(members)
 	if err != nil {
 		panic(err)
@@ -188,14 +188,14 @@ func (s *script) calls(r *rand.Rand, before int) int {
 	n := 1 + r.IntN(3)
 	for i := range n {
 		key, id, kind := strconv.Itoa(i), fmt.Sprintf("id-%d", before+i), "function"
-		name, arguments := []string{"f", "files__-__f"}[r.IntN(2)], object(map[string]any{write(r): write(r), "n": r.IntN(9)})
+		name, arguments := []string{"f", "files__-__f"}[r.IntN(2)], jsonObject(map[string]any{write(r): write(r), "n": r.IntN(9)})
 		if r.IntN(3) == 0 {
 			id = ""
 		}
 		want := arguments
 		if r.IntN(4) == 0 {
 			kind, name, want = "custom", []string{"patch", "edit"}[r.IntN(2)], write(r)
-			arguments = object(map[string]any{"input": want})
+			arguments = jsonObject(map[string]any{"input": want})
 		} else if r.IntN(4) == 0 {
 			want, arguments = "{}", []string{"", " ", "null", "{}"}[r.IntN(4)]
 		}
@@ -245,7 +245,7 @@ func (s *script) understood(e bulkhead.Endpoint) *said {
 		out.Parts = slices.Clone(out.Parts)
 		for i, p := range out.Parts {
 			if p.Kind == "custom" { // it has no such tools
-				out.Parts[i].Kind, out.Parts[i].Text = "function", object(map[string]any{"input": p.Text})
+				out.Parts[i].Kind, out.Parts[i].Text = "function", jsonObject(map[string]any{"input": p.Text})
 			}
 		}
 	}
@@ -307,7 +307,7 @@ func TestClients(t *testing.T) {
 	for seed := range uint64(500) {
 		r := rand.New(rand.NewPCG(seed, 1))
 		s := newScript(r)
-		for _, e := range apis {
+		for _, e := range templatesByEndpoint {
 			shown := e != bulkhead.ChatCompletions || r.IntN(2) == 0
 			want := s.understood(e)
 			a, err := translate.BuildResponse(request(e, true), func(w *translate.Writer) error {
@@ -369,7 +369,7 @@ func TestGolden(t *testing.T) {
 			w.Done()
 			return nil
 		}
-		for _, e := range apis {
+		for _, e := range templatesByEndpoint {
 			a, err := translate.BuildResponse(request(e, true), tell)
 			if err != nil || a.Err != nil {
 				t.Fatal(a, err)
@@ -432,7 +432,7 @@ func TestFailures(t *testing.T) {
 			return nil
 		}, normalize.InvalidResponse().Code, false},
 	} {
-		for _, e := range apis {
+		for _, e := range templatesByEndpoint {
 			a, err := translate.BuildResponse(request(e, true), c.say)
 			if err != nil || a.Err == nil || a.Err.Code != c.code || a.Err.NotCharged != c.free || a.Body != nil {
 				t.Errorf("%s, %s: %+v, %v", name, e, a.Err, err)
@@ -448,7 +448,7 @@ func TestFailures(t *testing.T) {
 
 // TestCut: a stream that ends is whole only if the provider has said why the model stopped.
 func TestCut(t *testing.T) {
-	for _, e := range apis {
+	for _, e := range templatesByEndpoint {
 		steps := []step{func(w *translate.Writer) { w.Text("a") }, func(w *translate.Writer) { w.Usage(bulkhead.Usage{Input: 1, Output: 1}) }}
 		if data, d := stream(t, request(e, true), steps, 1); d.Done || d.Err != nil || len(data) == 0 {
 			t.Errorf("%s: %+v", e, d)
@@ -469,7 +469,7 @@ func TestPrompt(t *testing.T) {
 		func(w *translate.Writer) { w.ToolCall("a", "", "f"); w.Arguments("a", "{}"); w.ToolCall("b", "", "g") },
 		func(w *translate.Writer) { w.Arguments("b", `{"x":`) },
 	}
-	for _, e := range apis {
+	for _, e := range templatesByEndpoint {
 		s := translate.NewStream(context.Background(), request(e, true), play(steps))
 		for i, want := range []string{`"name":"g"`, `{\"x\":`} {
 			if d, err := s.Translate(fmt.Appendf(nil, "data: %d\n\n", i)); err != nil || !bytes.Contains(d.Data, []byte(want)) {
@@ -547,7 +547,7 @@ func TestEndless(t *testing.T) {
 		blanks = append(blanks, func(w *translate.Writer) { w.Text("\n") })
 		calls = append(calls, func(w *translate.Writer) { w.ToolCall("", "", "f"); w.Arguments("", "{}") })
 	}
-	for _, e := range apis {
+	for _, e := range templatesByEndpoint {
 		if _, d := stream(t, request(e, true), blanks, rounds); d.Output < rounds/2 {
 			t.Errorf("%s: %d tokens for blanks", e, d.Output)
 		}

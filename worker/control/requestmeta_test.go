@@ -94,7 +94,7 @@ func TestIsUserIDAcceptsOnlyCanonicalIDs(t *testing.T) {
 	if id != "user_ab01000000000000" || !IsUserID(id) {
 		t.Errorf("id %s", id)
 	}
-	for _, s := range []string{"", "user_", "user_ab0100000000000", "user_ab010000000000000", "person_AB01000000000000", "key_ab01000000000000", "user_ab0100000000000g"} {
+	for _, s := range []string{"", "user_", "user_ab0100000000000", "user_ab010000000000000", "user_AB01000000000000", "key_ab01000000000000", "user_ab0100000000000g"} {
 		if IsUserID(bulkhead.KeyID(s)) {
 			t.Errorf("%q is taken for a user ID", s)
 		}

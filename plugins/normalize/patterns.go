@@ -9,42 +9,46 @@ import (
 	"github.com/bulkhead-ai/bulkhead/plugins/rawjson"
 )
 
-// sign is what a kind of server writes into its errors: a regular expression for the
-// lines that flatten makes. It begins with plain letters, by which it is found fast. Only
-// what is named in braces is taken out of an error:
+// errorPattern recognizes an error of one kind of server. It is a regular expression over the
+// lines that flattenJSON produces, and starts with literal text so that matching is fast. Only these
+// captures are extracted from an error:
 //
-//	{limit} {given}  numbers: what is allowed, and what the request has
-//	{field} {use}    names of fields: the one at fault, and the one to use instead
-//	{wait}           when to ask again
-//	{code}           a word of OpenAI's own for a mistake in the request
-//	(?P<say>...)     words of the sign itself: clients look for them, and mend their next request
-type sign struct {
-	code  bulkhead.Code // what the words say about the error; "" = nothing, they only explain it
-	words string
+//	{limit} {given}  the allowed and the actual value of a number
+//	{field} {use}    the invalid field, and the field to use instead
+//	{wait}           the delay before a retry
+//	{code}           one of OpenAI's codes for an invalid request
+//	(?P<say>...)     literal text that clients match to fix their next request
+type errorPattern struct {
+	code       bulkhead.Code // error code that a match implies; empty if the pattern only extracts details
+	expression string        // regular expression with the placeholders above
 }
 
+// Short names for the most frequent codes in errorPatterns.
 const (
-	tooLong = bulkhead.CodeContextLengthExceeded
-	noMoney = bulkhead.CodeUpstreamQuotaExhausted
+	tooLong  = bulkhead.CodeContextLengthExceeded
+	noCredit = bulkhead.CodeUpstreamQuotaExhausted
 )
 
-// signs is a read-only table of all signs; of those with a code the first one found
-// decides. Behind each stands who writes so. Where no file is named, the words are those
-// that agents look for: badlogic/pi-mono packages/ai/src/utils/overflow.ts.
-var signs = [...]sign{
-	// Money and keys: some come with the status of a client's mistake or of a short limit.
-	{noMoney, `\n(?:code|type)=(?:insufficient_quota|credit_balance_exhausted|exceeded_current_quota_error)\n`}, // OpenAI, Moonshot
-	{noMoney, `\n(?:code|type|error_code)=(?:billing_\w+|(?:\w+_)?spend_limit_(?:exceeded|reached))\n`},         // OpenAI, Anthropic
-	{noMoney, `credit balance is too low`},                          // Anthropic, with 400
-	{noMoney, `\nquotaId=\w*PerDay`},                                // Gemini: google.rpc.QuotaFailure
+// errorPatterns is the read-only table of all error patterns. The first matching pattern that has a
+// code determines the code. Each comment names the servers that send the text. Patterns without a
+// cited source are those that agents match: badlogic/pi-mono packages/ai/src/utils/overflow.ts.
+var errorPatterns = [...]errorPattern{
+	// Billing and credentials. Some of these arrive with status 400 or 429.
+	{noCredit, `\n(?:code|type)=(?:insufficient_quota|credit_balance_exhausted|exceeded_current_quota_error)\n`}, // OpenAI, Moonshot
+	{noCredit, `\n(?:code|type|error_code)=(?:billing_\w+|(?:\w+_)?spend_limit_(?:exceeded|reached))\n`},         // OpenAI, Anthropic
+	{noCredit, `credit balance is too low`},                         // Anthropic, with 400
+	{noCredit, `\nquotaId=\w*PerDay`},                               // Gemini: google.rpc.QuotaFailure
 	{bulkhead.CodeUpstreamAuthFailed, `\nreason=API_KEY_INVALID\n`}, // Gemini, with 400
 
-	// Limits of a minute. A request above the whole limit never passes, whoever waits.
+	// Per-minute limits. A request that alone exceeds the limit cannot succeed after a delay.
 	{bulkhead.CodeUpstreamTooLarge, `Request too large for .*: Limit {limit}, Requested {given}`}, // OpenAI, Groq
 	{bulkhead.CodeUpstreamRateLimited, `\n(?:code|type|status)=(?:rate_limit_\w+|too_many_requests|slow_down|RESOURCE_EXHAUSTED)\n`},
-	{bulkhead.CodeUpstreamOverloaded, `\n(?:code|type|status)=(?:(?:engine_)?overloaded_error|server_is_overloaded|unavailable_error|UNAVAILABLE)\n`},
+	{
+		bulkhead.CodeUpstreamOverloaded,
+		`\n(?:code|type|status)=(?:(?:engine_)?overloaded_error|server_is_overloaded|unavailable_error|UNAVAILABLE)\n`,
+	},
 
-	// The prompt does not fit into the model.
+	// The prompt exceeds the context window.
 	{tooLong, `maximum context length (?:is|of) {limit}`},                                                 // OpenAI, Azure, vLLM, SGLang, DeepSeek, OpenRouter, LiteLLM
 	{tooLong, `t \(length {given}\) is longer than the maximum model length of {limit}`},                  // vLLM: vllm/v1/engine/input_processor.py
 	{tooLong, `The input \({given} tokens\) is longer than the model's context length \({limit}`},         // SGLang: srt/managers/tokenizer_manager.py; Together
@@ -76,12 +80,15 @@ var signs = [...]sign{
 	{"", `\nn_prompt_tokens={given}\n`},                                             // llama.cpp
 	{"", `Input tokens exceed the configured limit of {limit}`},                     // OpenAI
 
-	// Other mistakes in a request.
-	{bulkhead.CodeContentFilter, `\n(?:code=(?:content_filter|content_policy_violation|data_inspection_failed)\n|flagged_input=)`}, // OpenAI, Azure, Qwen, OpenRouter
+	// Other invalid requests.
+	{ // OpenAI, Azure, Qwen, OpenRouter
+		bulkhead.CodeContentFilter,
+		`\n(?:code=(?:content_filter|content_policy_violation|data_inspection_failed)\n|flagged_input=)`,
+	},
 	{"", `\ncode={code}\n`},
 	{"", `\nparam={field}\n`},                                                            // OpenAI
 	{"", `\nloc=(?:body\nloc=)?{field}\n`},                                               // FastAPI: vLLM, SGLang, Mistral
-	{"", `'loc': \('body', '{field}'`},                                                   // the same as text: vLLM
+	{"", `'loc': \('body', '{field}'`},                                                   // FastAPI's location as text: vLLM
 	{"", `is too large: {given}\. ?This model supports at most {limit}`},                 // OpenAI
 	{"", `(?P<field>max_tokens): {given} > {limit}, which`},                              // Anthropic
 	{"", `valid range of {field} is \[\d+, {limit}\]`},                                   // DeepSeek
@@ -89,46 +96,58 @@ var signs = [...]sign{
 	{"", `xpected a value [<>]=? {limit}(?:, but got {given})?`},                         // OpenAI, Volcano
 	{"", `\n(?:le|lt|ge|gt|max_length|min_length)={limit}\n`},                            // FastAPI
 	{"", `batch size {given} > maximum allowed batch size {limit}`},                      // TEI: core/src/infer.rs
-	{"", `maximum: {given} bytes > {limit} bytes`},                                       // Anthropic: pictures
+	{"", `maximum: {given} bytes > {limit} bytes`},                                       // Anthropic: images
 	{"", `Use '{use}' instead`},                                                          // OpenAI
 	{"", `message={field}: (?P<say>Extra inputs are not permitted)`},                     // Anthropic: anthropics/claude-code issue 21612
 	{"", "message={field}: (?P<say>Invalid `signature` in `thinking` block)"},
-	{"", `message=messages: (?P<say>Unexpected role "system"\. The Messages API accepts a top-level .system. parameter, not "system" as an input message role)`}, // anthropics/claude-code issue 63469
-	{"", "message=(?P<say>Unexpected value\\(s\\) (?:`[a-z0-9-]+-20\\d\\d-\\d\\d-\\d\\d`(?:, )?)+ for the `anthropic-beta` header)"},                             // anthropics/claude-code issue 13770
+	// anthropics/claude-code issue 63469
+	{"", `message=messages: (?P<say>Unexpected role "system"\. The Messages API accepts a top-level .system. parameter, ` +
+		`not "system" as an input message role)`},
+	// anthropics/claude-code issue 13770
+	{"", "message=(?P<say>Unexpected value\\(s\\) (?:`[a-z0-9-]+-20\\d\\d-\\d\\d-\\d\\d`(?:, )?)+ for the `anthropic-beta` header)"},
 
-	// When to ask again.
+	// Retry delays.
 	{"", `\n(?:retryDelay|retry_after|estimated_time)={wait}\n`}, // Gemini: google.rpc.RetryInfo; LiteLLM; Hugging Face
 	{"", `ry(?: again)? (?:in|after) {wait}`},                    // OpenAI "1.5s", Groq "1m23.4s", Azure "26 seconds"
 }
 
-// ownCodes are the words of OpenAI's API that tell a client its mistake.
-const ownCodes = `(?:invalid|unsupported|missing_required|unknown)_(?:value|type|parameter|json_schema|function_parameters|prompt)|` +
+// openAICodes matches the error codes of OpenAI's API that describe an invalid request.
+const openAICodes = `(?:invalid|unsupported|missing_required|unknown)_(?:value|type|parameter|json_schema|function_parameters|prompt)|` +
 	`(?:string|array|integer|decimal)_(?:above|below)_(?:max|min)_(?:length|value)|` +
-	`invalid_(?:base64_)?image(?:_url|_format|_mode)?|image_(?:too_large|too_small|parse_error|file_too_large|file_not_found|content_policy_violation)|` +
-	`unsupported_image_media_type|empty_image_file|failed_to_download_image|content_policy_violation|previous_response_not_found|(?:cyber|bio)_policy`
+	`invalid_(?:base64_)?image(?:_url|_format|_mode)?|` +
+	`image_(?:too_large|too_small|parse_error|file_too_large|file_not_found|content_policy_violation)|` +
+	`unsupported_image_media_type|empty_image_file|failed_to_download_image|` +
+	`content_policy_violation|previous_response_not_found|(?:cyber|bio)_policy`
 
-// patterns returns the compiled words of signs, in their order.
-var patterns = sync.OnceValue(func() (p [len(signs)]*regexp.Regexp) {
+// compiledPatterns returns the regular expressions of errorPatterns, in the same order. They are
+// compiled on first use to keep the start of a worker fast.
+var compiledPatterns = sync.OnceValue(func() (p [len(errorPatterns)]*regexp.Regexp) {
 	const number = `-?\d+(?:\.\d+)?`
-	groups := strings.NewReplacer("{limit}", "(?P<limit>"+number+")", "{given}", "(?P<given>"+number+")", "{code}", "(?P<code>"+ownCodes+")",
-		"{field}", `(?P<field>[\w.\[\]]+)`, "{use}", `(?P<use>max_\w+_tokens)`, "{wait}", "(?P<wait>(?:"+number+" ?[a-z]*)+)")
-	for i := range signs {
-		p[i] = regexp.MustCompile(groups.Replace(signs[i].words))
+	groups := strings.NewReplacer(
+		"{limit}", "(?P<limit>"+number+")",
+		"{given}", "(?P<given>"+number+")",
+		"{code}", "(?P<code>"+openAICodes+")",
+		"{field}", `(?P<field>[\w.\[\]]+)`,
+		"{use}", `(?P<use>max_\w+_tokens)`,
+		"{wait}", "(?P<wait>(?:"+number+" ?[a-z]*)+)",
+	)
+	for i := range errorPatterns {
+		p[i] = regexp.MustCompile(groups.Replace(errorPatterns[i].expression))
 	}
 	return p
 })
 
-// read returns what the first sign with a code says, and the groups of all signs that
-// were found; of two with the same group the first one counts.
-func read(text string) (code bulkhead.Code, groups map[string]string) {
+// matchErrorPatterns returns the code of the first matching pattern that has one, and the captures
+// of all matching patterns by name. If two patterns capture the same name, the first is used.
+func matchErrorPatterns(text string) (code bulkhead.Code, groups map[string]string) {
 	groups = map[string]string{}
-	for i, p := range patterns() {
+	for i, p := range compiledPatterns() {
 		m := p.FindStringSubmatch(text)
 		if m == nil {
 			continue
 		}
 		if code == "" {
-			code = signs[i].code
+			code = errorPatterns[i].code
 		}
 		for g, name := range p.SubexpNames() {
 			if name != "" && m[g] != "" && groups[name] == "" {
@@ -140,34 +159,41 @@ func read(text string) (code bulkhead.Code, groups map[string]string) {
 }
 
 const (
-	maxText  = 8 << 10 // bytes of an error that signs are searched in
-	maxValue = 1 << 10 // bytes of one of its texts
-	maxNest  = 8
+	maxFlattenedSize = 8 << 10 // bytes of a flattened error that are searched
+	maxValueSize     = 1 << 10 // bytes of a single value in it
+	maxErrorDepth    = 8       // nesting depth of its JSON
 )
 
-// flatten writes the JSON of an error as lines "name=value", whatever its form:
-// an object, a list of them, a text, JSON within a text. Elements have the name of their
-// list. Left out is what a server repeats of the request.
-func flatten(out *strings.Builder, name string, raw []byte, depth int) {
-	if name == "input" || rawjson.IsNull(raw) || depth > maxNest || out.Len() > maxText {
+// flattenJSON writes an error body as lines of the form "name=value". The body may be an object, an
+// array, plain text, or JSON inside a string. Array elements get the name of their array. Fields
+// named "input" are skipped, because servers echo the request in them.
+func flattenJSON(out *strings.Builder, name string, raw []byte, depth int) {
+	if name == "input" || rawjson.IsNull(raw) || depth > maxErrorDepth || out.Len() > maxFlattenedSize {
 		return
 	}
-	text, ok := rawjson.String(raw)
-	if ok && strings.HasPrefix(text, "{") {
-		raw, ok = []byte(text), false
+	text, isString := rawjson.String(raw)
+	if isString && strings.HasPrefix(text, "{") {
+		raw, isString = []byte(text), false
 	}
-	switch {
-	case ok:
-	case rawjson.EachMember(raw, func(key []byte, start, end int) bool {
-		flatten(out, string(key), raw[start:end], depth+1)
-		return true
-	}) == nil:
-		return
-	case rawjson.EachElement(raw, func(value []byte) bool { flatten(out, name, value, depth+1); return true }) == nil:
-		return
-	default:
-		text = string(raw[:min(len(raw), maxValue)])
+
+	if !isString {
+		notObject := rawjson.EachMember(raw, func(key []byte, start, end int) bool {
+			flattenJSON(out, string(key), raw[start:end], depth+1)
+			return true
+		})
+		if notObject == nil {
+			return
+		}
+		notArray := rawjson.EachElement(raw, func(value []byte) bool {
+			flattenJSON(out, name, value, depth+1)
+			return true
+		})
+		if notArray == nil {
+			return
+		}
+		text = string(raw[:min(len(raw), maxValueSize)])
 	}
-	text = strings.ReplaceAll(text[:min(len(text), maxValue)], "\n", " ")
+
+	text = strings.ReplaceAll(text[:min(len(text), maxValueSize)], "\n", " ")
 	out.WriteString(name + "=" + text + "\n")
 }
