@@ -157,8 +157,8 @@ func (f *fleet) settle(few int64) error {
 		if s.Leader == "" || len(s.Unassigned) > 0 {
 			return fmt.Errorf("no leader, or tenants without a node: %+v", s)
 		}
-		if s.LackCopies > 0 {
-			return fmt.Errorf("%d journals lack copies: %+v", s.LackCopies, s)
+		if s.UnderReplicated > 0 {
+			return fmt.Errorf("%d journals lack copies: %+v", s.UnderReplicated, s)
 		}
 		return nil
 	})

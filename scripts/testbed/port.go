@@ -1,14 +1,15 @@
 package testbed
 
 import (
+	"errors"
 	"fmt"
 	"math/rand/v2"
 	"net"
 )
 
-// FreePort returns a port of 127.0.0.1 that nobody listens on, for programs whose address others
-// must know before they start. It is below those that Linux gives to connections and to listeners
-// without a port of their own (32768 and up), so that none of them takes it in the meantime.
+// FreePort returns an unused TCP port of 127.0.0.1, for programs whose address must be known
+// before they start. The port is below Linux's ephemeral range (32768 and up), so the kernel does
+// not assign it to another socket in the meantime.
 func FreePort() (int, error) {
 	for range 100 {
 		port := 20_000 + rand.IntN(12_000)
@@ -17,5 +18,5 @@ func FreePort() (int, error) {
 			return port, l.Close()
 		}
 	}
-	return 0, fmt.Errorf("none of 100 ports is free")
+	return 0, errors.New("found no free port in 100 attempts")
 }

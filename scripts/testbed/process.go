@@ -13,49 +13,55 @@ import (
 	"time"
 )
 
-// ProcessInfo is a process as it was seen once; the start time tells it from a later one
-// of the same number.
+// ProcessInfo is a snapshot of one process, read from /proc.
 type ProcessInfo struct {
 	PID, Parent int
-	State       string        // a letter, as ps prints it
-	Start       string        // clock ticks since boot
-	CPU         time.Duration // user and system, of it and of children that it waited for
-	RSS         int64         // KiB
+	State       string        // state letter, as ps prints it
+	StartTime   string        // clock ticks since boot; distinguishes processes that reuse a PID
+	CPU         time.Duration // user and system time, including that of reaped children
+	RSS         int64         // resident memory in KiB
 }
 
 // clockTick is the unit of CPU times in /proc on Linux (USER_HZ).
 const clockTick = 10 * time.Millisecond
 
-// ReadProcess returns the process with the number pid.
-func ReadProcess(pid int) (s ProcessInfo, err error) {
-	b, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
+// ReadProcess returns a snapshot of the process with the given PID.
+func ReadProcess(pid int) (ProcessInfo, error) {
+	stat, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
 	if err != nil {
-		return s, err
+		return ProcessInfo{}, err
 	}
-	f := strings.Fields(string(b[bytes.LastIndexByte(b, ')')+1:]))
+
+	// The command name may contain spaces, so indexes count from the field after it (proc(5)).
+	fields := strings.Fields(string(stat[bytes.LastIndexByte(stat, ')')+1:]))
 	number := func(i int) int64 {
-		n, _ := strconv.ParseInt(f[i], 10, 64)
+		n, _ := strconv.ParseInt(fields[i], 10, 64)
 		return n
 	}
-	return ProcessInfo{PID: pid, Parent: int(number(1)), State: f[0], Start: f[19],
-		CPU: time.Duration(number(11)+number(12)+number(13)+number(14)) * clockTick,
-		RSS: number(21) * int64(os.Getpagesize()) / 1024}, nil
+	return ProcessInfo{
+		PID:       pid,
+		Parent:    int(number(1)),
+		State:     fields[0],
+		StartTime: fields[19],
+		CPU:       time.Duration(number(11)+number(12)+number(13)+number(14)) * clockTick,
+		RSS:       number(21) * int64(os.Getpagesize()) / 1024,
+	}, nil
 }
 
-// Alive reports whether the process still runs.
+// Alive reports whether the process still exists and is not a zombie.
 func (s ProcessInfo) Alive() bool {
 	now, err := ReadProcess(s.PID)
-	return err == nil && now.Start == s.Start && now.State != "Z"
+	return err == nil && now.StartTime == s.StartTime && now.State != "Z"
 }
 
-// ProcessTitle returns what ps prints of a process.
+// ProcessTitle returns the command line of a process, as ps prints it.
 func ProcessTitle(pid int) string {
 	b, _ := os.ReadFile(fmt.Sprintf("/proc/%d/cmdline", pid))
 	return strings.TrimSpace(string(bytes.ReplaceAll(b, []byte{0}, []byte(" "))))
 }
 
-// ProcessTree returns a process, if there is one of that number, and all its descendants,
-// parents before their children.
+// ProcessTree returns a process and all its descendants, parents before their children. It returns
+// nil if the process does not exist.
 func ProcessTree(pid int) []ProcessInfo {
 	self, err := ReadProcess(pid)
 	if err != nil {
@@ -76,13 +82,13 @@ func ProcessTree(pid int) []ProcessInfo {
 	return out
 }
 
-// Child is a program that was started. It dies with the process that started it.
+// Child is a started program. The kernel kills it when the process that started it exits.
 type Child struct {
 	*exec.Cmd
-	Exited chan struct{} // closed when the program was waited for
+	Exited chan struct{} // closed once the program has exited and been reaped
 }
 
-// Start starts a program.
+// Start starts cmd and reaps it in the background.
 func Start(cmd *exec.Cmd) (*Child, error) {
 	if cmd.SysProcAttr == nil {
 		cmd.SysProcAttr = &syscall.SysProcAttr{}
@@ -96,7 +102,7 @@ func Start(cmd *exec.Cmd) (*Child, error) {
 	return c, nil
 }
 
-// Running reports whether the program runs; a nil Child never does.
+// Running reports whether the program is still running. It returns false for a nil Child.
 func (c *Child) Running() bool {
 	if c == nil {
 		return false
@@ -109,25 +115,28 @@ func (c *Child) Running() bool {
 	}
 }
 
-// WaitUntilReady repeats step until it returns nil. It fails when the program ends before that,
-// and after patience.
-func (c *Child) WaitUntilReady(patience time.Duration, step func() error) error {
-	for deadline := time.Now().Add(patience); ; time.Sleep(20 * time.Millisecond) {
-		err := step()
-		switch {
-		case err == nil:
-			return nil
-		case !c.Running():
-			return fmt.Errorf("%s ended: %s", filepath.Base(c.Path), c.ProcessState)
-		case time.Now().After(deadline):
-			return fmt.Errorf("%s is not ready after %s: %w", filepath.Base(c.Path), patience, err)
-		}
+// WaitUntilReady polls probe until it returns nil. It returns an error if the program exits first
+// or if timeout passes.
+func (c *Child) WaitUntilReady(timeout time.Duration, probe func() error) error {
+	var err error
+	poll(timeout, 5*minPollInterval, maxPollInterval, func() bool {
+		err = probe()
+		return err == nil || !c.Running()
+	})
+
+	switch {
+	case err == nil:
+		return nil
+	case !c.Running():
+		return fmt.Errorf("%s exited: %s", filepath.Base(c.Path), c.ProcessState)
+	default:
+		return fmt.Errorf("%s is not ready after %s: %w", filepath.Base(c.Path), timeout, err)
 	}
 }
 
-// Stop sends a signal to the program and waits for it. After patience it is killed,
-// which is an error.
-func (c *Child) Stop(s syscall.Signal, patience time.Duration) error {
+// Stop sends a signal to the program and waits for it to exit. After timeout it kills the program
+// and returns an error.
+func (c *Child) Stop(s syscall.Signal, timeout time.Duration) error {
 	if !c.Running() {
 		return nil
 	}
@@ -135,36 +144,44 @@ func (c *Child) Stop(s syscall.Signal, patience time.Duration) error {
 	select {
 	case <-c.Exited:
 		return nil
-	case <-time.After(patience):
-		return errors.Join(fmt.Errorf("%s did not end within %s of %s", filepath.Base(c.Path), patience, s), c.Kill())
+	case <-time.After(timeout):
+		return errors.Join(fmt.Errorf("%s did not exit within %s of signal %q", filepath.Base(c.Path), timeout, s), c.Kill())
 	}
 }
 
-// Freeze stops the program and all its descendants, those included that were started
-// while it did, and returns their numbers.
+// Freeze sends SIGSTOP to the program and all its descendants, including any that start
+// meanwhile, and returns their PIDs for Resume.
 func (c *Child) Freeze() (stopped []int, err error) {
 	seen := map[int]bool{}
 	for range 100 {
-		fresh := false
+		foundNew := false
 		for _, s := range ProcessTree(c.Process.Pid) {
 			if seen[s.PID] {
 				continue
 			}
-			if err := syscall.Kill(s.PID, syscall.SIGSTOP); err != nil && err != syscall.ESRCH {
+			if err := syscall.Kill(s.PID, syscall.SIGSTOP); err != nil && !errors.Is(err, syscall.ESRCH) {
 				return stopped, fmt.Errorf("stop process %d: %w", s.PID, err)
 			}
-			seen[s.PID], fresh = true, true
+			seen[s.PID] = true
+			foundNew = true
 			stopped = append(stopped, s.PID)
 		}
-		if !fresh {
+		if !foundNew {
 			return stopped, nil
 		}
 	}
 	return stopped, errors.New("processes are started faster than they can be stopped")
 }
 
-// Kill ends the program and all its descendants at once, as a power cut does, and
-// waits for the program.
+// Resume sends SIGCONT to the processes that Freeze stopped.
+func Resume(pids []int) {
+	for _, pid := range pids {
+		syscall.Kill(pid, syscall.SIGCONT)
+	}
+}
+
+// Kill ends the program and all its descendants simultaneously, like a power cut, and waits for
+// the program to exit.
 func (c *Child) Kill() error {
 	if !c.Running() {
 		return nil

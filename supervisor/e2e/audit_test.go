@@ -11,6 +11,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+
+	"github.com/bulkhead-ai/bulkhead/scripts/testbed"
 )
 
 // record is a line of `audit -o json`.
@@ -26,7 +28,7 @@ type record struct {
 // trail reads a log of the audit trail, oldest first.
 func (n *node) trail(filter ...string) (out []record) {
 	n.t.Helper()
-	for line := range strings.Lines(n.must("", append([]string{"audit", "-o", "json"}, filter...)...)) {
+	for line := range strings.Lines(n.mustRun("", append([]string{"audit", "-o", "json"}, filter...)...)) {
 		out = append(out, decode[record](n.t, line))
 	}
 	slices.Reverse(out)
@@ -40,17 +42,17 @@ func (n *node) trail(filter ...string) (out []record) {
 func TestAuditTrail(t *testing.T) {
 	t.Parallel()
 	n, up := startServer(t, ""), startUpstream(t)
-	fraud := n.tenant("fraud", "{daily: {requests: 41}}", up)
-	n.tenant("risk", "{}", nil)
-	n.must("kind: Tenant\nmetadata: {name: fraud}\nspec: {owner: owner@fraud.example, cost_center: CC-1, limits: {daily: {requests: 17}}}\n",
+	fraud := n.createTenant("fraud", "{daily: {requests: 41}}", up)
+	n.createTenant("risk", "{}", nil)
+	n.mustRun("kind: Tenant\nmetadata: {name: fraud}\nspec: {owner: owner@fraud.example, cost_center: CC-1, limits: {daily: {requests: 17}}}\n",
 		"apply", "-f", "-", "--reason", "case 5: they asked for less")
-	asked := n.chat(200, fraud.Key, chat("x"))
-	n.logged("fraud", asked.id())
-	if r := n.run("", "key", "create", "--tenant", "fraud", "--project", "nowhere", "--env", "prod", "--service-account", "bot"); r.code != 1 {
-		t.Errorf("a key of no project: exit %d %s", r.code, r.out)
+	asked := n.chat(200, fraud.Key, chatBody("x"))
+	n.waitForLogRecord("fraud", asked.RequestID())
+	if r := n.run("", "key", "create", "--tenant", "fraud", "--project", "nowhere", "--env", "prod", "--service-account", "bot"); r.ExitCode != 1 {
+		t.Errorf("a key of no project: exit %d %s", r.ExitCode, r.Stdout)
 	}
-	if r := n.run("", "tenant", "suspend", "absent"); r.code != 1 {
-		t.Errorf("suspended nobody: exit %d %s", r.code, r.out)
+	if r := n.run("", "tenant", "suspend", "absent"); r.ExitCode != 1 {
+		t.Errorf("suspended nobody: exit %d %s", r.ExitCode, r.Stdout)
 	}
 
 	all := n.trail("--tenant", "fraud")
@@ -82,13 +84,13 @@ func TestAuditTrail(t *testing.T) {
 			t.Errorf("record %d of the log is %s %d", i+1, r.Log, r.Seq)
 		}
 	}
-	if raw := n.must("", "audit", "--tenant", "fraud", "-o", "json"); strings.Contains(raw, fraud.Key) || !strings.Contains(raw, fraud.ID) {
+	if raw := n.mustRun("", "audit", "--tenant", "fraud", "-o", "json"); strings.Contains(raw, fraud.Key) || !strings.Contains(raw, fraud.ID) {
 		t.Error("the key is in the log, or its id is not")
 	}
 	if len(n.trail("--tenant", "fraud", "--action", "create-key", "--result", "failed")) != 1 || len(n.trail("--tenant", "risk", "--action", "logs")) != 0 {
 		t.Error("filters do not filter")
 	}
-	n.must("", "audit", "verify")
+	n.mustRun("", "audit", "verify")
 	n.exportVerifies("tenant/fraud")
 	n.exportVerifies("platform")
 	n.trailUnwritable(fraud)
@@ -99,12 +101,12 @@ func TestAuditTrail(t *testing.T) {
 func (n *node) exportVerifies(log string) {
 	t := n.t
 	t.Helper()
-	file, key := filepath.Join(n.dir, "export.ndjson"), strings.TrimSpace(n.must("", "audit", "key"))
-	n.must("", "audit", "export", "--log", log, "-f", file)
-	offline := &node{t: t, dir: n.dir}
-	offline.must("", "audit", "verify", "--file", file, "--key", key)
+	file, key := filepath.Join(n.Dir, "export.ndjson"), strings.TrimSpace(n.mustRun("", "audit", "key"))
+	n.mustRun("", "audit", "export", "--log", log, "-f", file)
+	offline := n.withoutCredentials("")
+	offline.mustRun("", "audit", "verify", "--file", file, "--key", key)
 	whole, err := os.ReadFile(file)
-	check(t, err)
+	requireNoError(t, err)
 	lines := bytes.SplitAfter(whole, []byte("\n"))
 	at := slices.IndexFunc(lines, func(l []byte) bool { return bytes.Contains(l, []byte(`"seq":3`)) })
 	if at < 0 {
@@ -116,53 +118,53 @@ func (n *node) exportVerifies(log string) {
 		"two swapped records": slices.Concat(lines[:at], [][]byte{lines[at+1], lines[at]}, lines[at+2:]),
 		"no end":              lines[:len(lines)-2],
 	} {
-		write(t, file, string(bytes.Join(changed, nil)))
-		if r := offline.run("", "audit", "verify", "--file", file, "--key", key); r.code != 1 {
-			t.Errorf("an export of %s with %s: exit %d %s", log, what, r.code, r.out)
+		writeFile(t, file, string(bytes.Join(changed, nil)))
+		if r := offline.run("", "audit", "verify", "--file", file, "--key", key); r.ExitCode != 1 {
+			t.Errorf("an export of %s with %s: exit %d %s", log, what, r.ExitCode, r.Stdout)
 		}
 	}
-	write(t, file, string(whole))
-	offline.must("", "audit", "verify", "--file", file, "--key", key)
-	check(t, os.Remove(file))
+	writeFile(t, file, string(whole))
+	offline.mustRun("", "audit", "verify", "--file", file, "--key", key)
+	requireNoError(t, os.Remove(file))
 }
 
 // trailUnwritable: without a place to keep the trail nothing is done, but clients
 // are served; when the place is back, so is everything, and the trail is whole.
-func (n *node) trailUnwritable(k key) {
+func (n *node) trailUnwritable(k testbed.APIKey) {
 	t := n.t
 	t.Helper()
-	place, away := filepath.Join(n.data(), "audit"), filepath.Join(n.data(), "audit.away")
-	check(t, os.Rename(place, away))
-	write(t, place, "no folder")
+	place, away := filepath.Join(n.DataDir, "audit"), filepath.Join(n.DataDir, "audit.away")
+	requireNoError(t, os.Rename(place, away))
+	writeFile(t, place, "no folder")
 	eventually(t, "nothing can be done without a trail", func() error {
-		if a := n.get("/admin/v1/keys", n.env["BULKHEAD_TOKEN"]); a.status != 503 || !strings.Contains(a.body, "audit_unavailable") {
+		if a := n.get("/admin/v1/keys", n.Token); a.Status != 503 || !strings.Contains(a.Body, "audit_unavailable") {
 			return errors.New(a.String())
 		}
 		return nil
 	})
-	if r := n.run("kind: Tenant\nmetadata: {name: late}\nspec: {owner: owner@late.example, cost_center: CC-1}\n", "apply", "-f", "-"); r.code != 1 || !strings.Contains(r.err, "audit") {
-		t.Errorf("apply without a trail: exit %d %s%s", r.code, r.out, r.err)
+	if r := n.run("kind: Tenant\nmetadata: {name: late}\nspec: {owner: owner@late.example, cost_center: CC-1}\n", "apply", "-f", "-"); r.ExitCode != 1 || !strings.Contains(r.Stderr, "audit") {
+		t.Errorf("apply without a trail: exit %d %s%s", r.ExitCode, r.Stdout, r.Stderr)
 	}
-	if r := n.run("", "key", "revoke", k.ID); r.code != 1 {
-		t.Errorf("revoke without a trail: exit %d %s", r.code, r.out)
+	if r := n.run("", "key", "revoke", k.ID); r.ExitCode != 1 {
+		t.Errorf("revoke without a trail: exit %d %s", r.ExitCode, r.Stdout)
 	}
-	n.chat(200, k.Key, chat("x"))
-	if m := n.get("/metrics", "").body; !strings.Contains(m, "\nbulkhead_audit_unwritable 1\n") {
+	n.chat(200, k.Key, chatBody("x"))
+	if m := n.get("/metrics", "").Body; !strings.Contains(m, "\nbulkhead_audit_unwritable 1\n") {
 		t.Error("no alarm tells that the trail cannot be written")
 	}
-	check(t, os.Remove(place))
-	check(t, os.Rename(away, place))
+	requireNoError(t, os.Remove(place))
+	requireNoError(t, os.Rename(away, place))
 	eventually(t, "the trail is written again", func() error {
-		if r := n.run("", "key", "list"); r.code != 0 {
-			return errors.New(r.err)
+		if r := n.run("", "key", "list"); r.ExitCode != 0 {
+			return errors.New(r.Stderr)
 		}
 		return nil
 	})
-	if got := n.must("", "get", "tenant", "-o", "csv"); strings.Contains(got, "late") {
+	if got := n.mustRun("", "get", "tenant", "-o", "csv"); strings.Contains(got, "late") {
 		t.Errorf("what was refused was done: %s", got)
 	}
-	n.chat(200, k.Key, chat("x"))
-	n.must("", "audit", "verify")
+	n.chat(200, k.Key, chatBody("x"))
+	n.mustRun("", "audit", "verify")
 }
 
 // guessesAreCounted: credentials that nobody knows are on record, by address and
@@ -170,18 +172,18 @@ func (n *node) trailUnwritable(k key) {
 func (n *node) guessesAreCounted() {
 	t := n.t
 	t.Helper()
-	if r := n.run("", "cluster", "shares", "save", "--recipient", "age1ql3z7hjy54pw3hyww5ayyfg7zqgvc7w3j2elw8zmrj2kg5sfn9aqmcac8p", "-f", filepath.Join(n.dir, "shares.age")); r.code != 1 || !strings.Contains(r.err, "reason") {
-		t.Errorf("key shares for no reason: exit %d %s", r.code, r.err)
+	if r := n.run("", "cluster", "shares", "save", "--recipient", "age1ql3z7hjy54pw3hyww5ayyfg7zqgvc7w3j2elw8zmrj2kg5sfn9aqmcac8p", "-f", filepath.Join(n.Dir, "shares.age")); r.ExitCode != 1 || !strings.Contains(r.Stderr, "reason") {
+		t.Errorf("key shares for no reason: exit %d %s", r.ExitCode, r.Stderr)
 	}
 	if denied := n.trail("--action", "save-shares"); len(denied) != 1 || denied[0].Result != "failed" || denied[0].Status != 422 || denied[0].Code != "reason_required" {
 		t.Errorf("what was asked for without a reason: %+v", denied)
 	}
 	for range 3 {
-		if a := n.get("/admin/v1/keys", "guess"); a.status != 401 {
+		if a := n.get("/admin/v1/keys", "guess"); a.Status != 401 {
 			t.Errorf("a guess at the admin port: %s", a)
 		}
 	}
-	n.chat(401, "bh_guess", chat("x"))
+	n.chat(401, "bh_guess", chatBody("x"))
 	n.stop()
 	n.start()
 	counts := map[string]int{}
@@ -197,7 +199,7 @@ func (n *node) guessesAreCounted() {
 	if stops, starts := n.trail("--action", "node.stop"), n.trail("--action", "node.start"); len(stops) != 1 || len(starts) != 2 {
 		t.Errorf("the record ended %d times and began %d times, want 1 and 2", len(stops), len(starts))
 	}
-	n.must("", "audit", "verify")
+	n.mustRun("", "audit", "verify")
 }
 
 // flood writes so many records that the first ones are closed. It returns the file that has them.
@@ -209,7 +211,7 @@ func (n *node) flood() string {
 	for range 64 {
 		wg.Go(func() {
 			for left.Add(-1) >= 0 {
-				if a := n.get("/admin/v1/audit/key", n.env["BULKHEAD_TOKEN"]); a.status != 200 {
+				if a := n.get("/admin/v1/audit/key", n.Token); a.Status != 200 {
 					n.t.Errorf("read %s", a)
 					return
 				}
@@ -224,7 +226,7 @@ func (n *node) flood() string {
 func (n *node) closed() (file string) {
 	n.t.Helper()
 	eventually(n.t, "the first records are closed", func() error {
-		all, err := filepath.Glob(filepath.Join(n.data(), "audit", strings.Repeat("[0-9a-f]", 64)))
+		all, err := filepath.Glob(filepath.Join(n.DataDir, "audit", strings.Repeat("[0-9a-f]", 64)))
 		for _, file = range all {
 			if raw, err := os.ReadFile(file); err == nil && bytes.Contains(raw, []byte(`{"log":"tenant/fraud","seq":1,`)) {
 				return nil
@@ -255,23 +257,23 @@ var damages = []struct {
 func TestAuditTrailEdited(t *testing.T) {
 	t.Parallel()
 	n, up := startServer(t, ""), startUpstream(t)
-	fraud := n.tenant("fraud", "{}", up)
-	n.tenant("risk", "{}", nil)
+	fraud := n.createTenant("fraud", "{}", up)
+	n.createTenant("risk", "{}", nil)
 	file := n.flood()
 	n.stop()
 	pristine, err := os.ReadFile(file)
-	check(t, err)
+	requireNoError(t, err)
 	for _, d := range damages {
 		lines := bytes.SplitAfter(bytes.Clone(pristine), []byte("\n"))
 		at := slices.IndexFunc(lines, func(l []byte) bool { return bytes.HasPrefix(l, []byte(`{"log":"tenant/fraud","seq":3,`)) })
 		if at < 0 {
 			t.Fatal("record 3 is not in the file")
 		}
-		check(t, os.Remove(file)) // it cannot be written
-		write(t, file, string(bytes.Join(d.edit(lines, at), nil)))
+		requireNoError(t, os.Remove(file)) // it cannot be written
+		writeFile(t, file, string(bytes.Join(d.edit(lines, at), nil)))
 		n.start()
-		if r, want := n.run("", "audit", "verify"), fmt.Sprintf("log tenant/fraud, records %d to ", d.first); r.code != 1 || !strings.Contains(r.err, want) {
-			t.Errorf("%s: exit %d, want 1 and %q: %s%s", d.name, r.code, want, r.out, r.err)
+		if r, want := n.run("", "audit", "verify"), fmt.Sprintf("log tenant/fraud, records %d to ", d.first); r.ExitCode != 1 || !strings.Contains(r.Stderr, want) {
+			t.Errorf("%s: exit %d, want 1 and %q: %s%s", d.name, r.ExitCode, want, r.Stdout, r.Stderr)
 		}
 		eventually(t, "the trail tells of "+d.name, func() error {
 			told := n.trail("--action", "audit.damaged", "--object", "log tenant/fraud")
@@ -280,37 +282,37 @@ func TestAuditTrailEdited(t *testing.T) {
 			}
 			return nil
 		})
-		if m := n.get("/metrics", "").body; strings.Contains(m, "\nbulkhead_audit_damaged_logs 0\n") {
+		if m := n.get("/metrics", "").Body; strings.Contains(m, "\nbulkhead_audit_damaged_logs 0\n") {
 			t.Errorf("%s: no alarm", d.name)
 		}
-		n.chat(200, fraud.Key, chat("x"))
+		n.chat(200, fraud.Key, chatBody("x"))
 		n.stop()
-		check(t, os.Remove(file+".damaged")) // what was edited is kept
-		write(t, file, string(pristine))
+		requireNoError(t, os.Remove(file+".damaged")) // what was edited is kept
+		writeFile(t, file, string(pristine))
 	}
 	n.start()
-	n.must("", "audit", "verify") // the right file holds again
+	n.mustRun("", "audit", "verify") // the right file holds again
 }
 
 // TestAuditTrailRepaired (V50): what was done to the files of one node is
 // repaired from the others, and told.
 func TestAuditTrailRepaired(t *testing.T) {
-	long(t)
-	f, up := startFleet(t, 3, ""), startUpstream(t)
-	k := f.nodes[0].tenant("fraud", "{}", up)
+	longParallelTest(t)
+	f, up := startCluster(t, 3, ""), startUpstream(t)
+	k := f.nodes[0].createTenant("fraud", "{}", up)
 	f.nodes[0].flood()
 	victim := f.nodes[1]
 	file := victim.closed()
-	victim.must("", "audit", "verify")
+	victim.mustRun("", "audit", "verify")
 	victim.stop()
 	pristine, err := os.ReadFile(file)
-	check(t, err)
+	requireNoError(t, err)
 	edited := bytes.Replace(pristine, []byte("owner@fraud"), []byte("0wner@fraud"), 1)
 	if bytes.Equal(edited, pristine) {
 		t.Fatal("the log does not name the owner")
 	}
-	check(t, os.Remove(file)) // it cannot be written
-	write(t, file, string(edited))
+	requireNoError(t, os.Remove(file)) // it cannot be written
+	writeFile(t, file, string(edited))
 	victim.start()
 	eventually(t, "the trail tells of the repair", func() error {
 		for _, r := range f.nodes[2].trail("--action", "audit.repaired") {
@@ -320,12 +322,12 @@ func TestAuditTrailRepaired(t *testing.T) {
 		}
 		return errors.New("it does not")
 	})
-	victim.must("", "audit", "verify")
+	victim.mustRun("", "audit", "verify")
 	if now, err := os.ReadFile(file); err != nil || !bytes.Equal(now, pristine) {
 		t.Errorf("the file is not what it was: %v", err)
 	}
 	if kept, err := os.ReadFile(file + ".damaged"); err != nil || !bytes.Equal(kept, edited) {
 		t.Errorf("what was edited was not kept: %v", err)
 	}
-	victim.chat(200, k.Key, chat("x"))
+	victim.chat(200, k.Key, chatBody("x"))
 }

@@ -12,6 +12,8 @@ import (
 	"sync/atomic"
 	"testing"
 	"time"
+
+	"github.com/bulkhead-ai/bulkhead/scripts/testbed"
 )
 
 // balancerAddress is where balancers connect from: a client of its own loopback address stands for
@@ -24,14 +26,14 @@ func from(t testing.TB, address string) *http.Client {
 	d := net.Dialer{LocalAddr: &net.TCPAddr{IP: net.ParseIP(address)}}
 	transport := &http.Transport{DialContext: d.DialContext}
 	t.Cleanup(transport.CloseIdleConnections)
-	return &http.Client{Transport: transport, Timeout: hanging}
+	return &http.Client{Transport: transport, Timeout: testbed.Timeout}
 }
 
 // ask sends a chat request with a client of its own and returns the status and the head of the answer.
 func ask(t testing.TB, c *http.Client, port int, key, prompt string) (int, string) {
 	t.Helper()
-	r, err := http.NewRequest("POST", fmt.Sprintf("http://127.0.0.1:%d/v1/chat/completions", port), strings.NewReader(chat(prompt)))
-	check(t, err)
+	r, err := http.NewRequest("POST", fmt.Sprintf("http://127.0.0.1:%d/v1/chat/completions", port), strings.NewReader(chatBody(prompt)))
+	requireNoError(t, err)
 	r.Header.Set("Authorization", "Bearer "+key)
 	r.Header.Set("Content-Type", "application/json")
 	resp, err := c.Do(r)
@@ -67,9 +69,9 @@ func TestBalancers(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			n := startServer(t, fmt.Sprintf("balancer: {addresses: [%s/32], client: %s}", balancerAddress, mode.client))
 			port, up := freePort(t), startUpstream(t)
-			mode.start(t, portOf(n.url()), port)
-			blue, red := n.tenant("blue", "{}", up), n.tenant("red", "{}", up)
-			bound := n.key("blue", "prod", "--source", "127.0.0.7/32")
+			mode.start(t, portOf(n.URL), port)
+			blue, red := n.createTenant("blue", "{}", up), n.createTenant("red", "{}", up)
+			bound := n.createKey("blue", "prod", "--source", "127.0.0.7/32")
 			calm := from(t, "127.0.0.7")
 			eventually(t, "the balancer's checks let requests through", func() error {
 				if status, body := ask(t, calm, port, blue.Key, "x"); status != 200 {
@@ -82,17 +84,17 @@ func TestBalancers(t *testing.T) {
 					t.Errorf("key bound to 127.0.0.7, from %s: %d %s", address, status, body)
 				}
 			}
-			if log := n.must("", "logs", "--tenant", "blue", "-o", "json"); !strings.Contains(log, `"client":"127.0.0.7"`) || strings.Contains(log, balancerAddress) {
+			if log := n.mustRun("", "logs", "--tenant", "blue", "-o", "json"); !strings.Contains(log, `"client":"127.0.0.7"`) || strings.Contains(log, balancerAddress) {
 				t.Errorf("the log does not have the client's address: %s", log)
 			}
 
-			via := &node{t: t, env: map[string]string{"BULKHEAD_URL": fmt.Sprint("http://127.0.0.1:", port)}}
-			s := via.stream(blue.Key, strings.Replace(chat("[[up gate=events]]"), "{", `{"stream":true,`, 1))
+			via := clientAt(t, fmt.Sprint("http://127.0.0.1:", port))
+			s := via.openStream(blue.Key, strings.Replace(chatBody("[[up gate=events]]"), "{", `{"stream":true,`, 1))
 			if _, ok := s.next(); !ok {
 				t.Error("the first event is held back until the second")
 			}
-			up.gate("events").release()
-			s.whole()
+			up.Gate("events").Release()
+			s.requireComplete()
 
 			flood, stop := context.WithCancel(t.Context())
 			var clients sync.WaitGroup
@@ -101,7 +103,7 @@ func TestBalancers(t *testing.T) {
 			angry := from(t, "127.0.0.66")
 			for range 1200 {
 				c, err := (&net.Dialer{LocalAddr: &net.TCPAddr{IP: net.IPv4(127, 0, 0, 66)}}).Dial("tcp", fmt.Sprint("127.0.0.1:", port))
-				check(t, err)
+				requireNoError(t, err)
 				defer c.Close()
 			}
 			var refused, sent atomic.Int64
@@ -137,29 +139,29 @@ func TestBalancers(t *testing.T) {
 // the other, as OPERATIONS says, while clients send requests on old and new connections. None fails,
 // though the balancer tries nothing twice.
 func TestRestartsBehindBalancer(t *testing.T) {
-	long(t)
-	f := newFleet(t, 3, "gateway: {drain_notice: 3s}")
+	longParallelTest(t)
+	f := newCluster(t, 3, "gateway: {drain_notice: 3s}")
 	backend := ""
 	for i, n := range f.nodes {
-		file := n.args[2]
+		file := n.ConfigPath
 		config, err := os.ReadFile(file)
-		check(t, err)
+		requireNoError(t, err)
 		door := fmt.Sprint("127.0.0.1:", freePort(t)) // the balancer knows it for ever
-		write(t, file, strings.Replace(string(config), "\nlisten: 127.0.0.1:0", "\nlisten: "+door, 1))
+		writeFile(t, file, strings.Replace(string(config), "\nlisten: 127.0.0.1:0", "\nlisten: "+door, 1))
 		backend += fmt.Sprintf("  server n%d %s check inter 500ms fall 2 rise 1\n", i+1, door)
 	}
 	f.start()
 	port, up := freePort(t), startUpstream(t)
 	startHAProxy(t, fmt.Sprintf("listen l\n  mode tcp\n  balance roundrobin\n  option httpchk GET /readyz\n  retries 0\n  bind 127.0.0.1:%d\n%s", port, backend), port)
-	via := &node{t: t, env: map[string]string{"BULKHEAD_URL": fmt.Sprint("http://127.0.0.1:", port)}}
+	via := clientAt(t, fmt.Sprint("http://127.0.0.1:", port))
 
 	stop := make(chan struct{})
 	var clients sync.WaitGroup
 	var served atomic.Int64
 	defer clients.Wait()
 	for i := range 3 {
-		k := f.nodes[0].tenant(fmt.Sprint("team-", i), "{}", up)
-		for kind, body := range map[string]string{"plain": chat("x"), "stream": strings.Replace(chat("x"), "{", `{"stream":true,`, 1)} {
+		k := f.nodes[0].createTenant(fmt.Sprint("team-", i), "{}", up)
+		for kind, body := range map[string]string{"plain": chatBody("x"), "stream": strings.Replace(chatBody("x"), "{", `{"stream":true,`, 1)} {
 			for _, connection := range []string{"keep-alive", "close"} {
 				clients.Go(func() {
 					for {
@@ -168,8 +170,8 @@ func TestRestartsBehindBalancer(t *testing.T) {
 							return
 						case <-time.After(20 * time.Millisecond):
 						}
-						a, err := via.try(context.Background(), k.Key, "chat/completions", body, "Connection", connection)
-						if err != nil || a.status != 200 || kind == "stream" && !strings.HasSuffix(strings.TrimSpace(a.body), "data: [DONE]") {
+						a, err := via.Send(context.Background(), k.Key, "chat/completions", body, "Connection", connection)
+						if err != nil || a.Status != 200 || kind == "stream" && !strings.HasSuffix(strings.TrimSpace(a.Body), "data: [DONE]") {
 							t.Errorf("%s, %s, %s: %v %s", time.Now().UTC().Format("15:04:05.000"), kind, connection, err, a)
 						} else {
 							served.Add(1)
@@ -182,12 +184,12 @@ func TestRestartsBehindBalancer(t *testing.T) {
 	for _, n := range f.nodes {
 		id, others := n.memberID(), f.others(n)
 		before := served.Load()
-		others[0].must("", "cluster", "drain", id, "--wait")
+		others[0].mustRun("", "cluster", "drain", id, "--wait")
 		n.stop()
 		t.Logf("%s was drained and has ended, %s", id, time.Now().UTC().Format("15:04:05.000"))
 		n.start()
-		others[0].must("", "cluster", "drain", id, "--off")
-		f.whole()
+		others[0].mustRun("", "cluster", "drain", id, "--off")
+		f.waitUntilHealthy()
 		t.Logf("%s is back, %s; %d requests were served meanwhile", id, time.Now().UTC().Format("15:04:05.000"), served.Load()-before)
 	}
 	close(stop)

@@ -30,7 +30,7 @@ var notScraped = map[string]string{
 func fileText(t testing.TB, file string) string {
 	t.Helper()
 	b, err := os.ReadFile(file)
-	check(t, err)
+	requireNoError(t, err)
 	return string(b)
 }
 
@@ -69,13 +69,13 @@ func lacks(t testing.TB, scrape, query string) error {
 func TestBoardAndAlertsFitANode(t *testing.T) {
 	t.Parallel()
 	nobody := accessOf("http://127.0.0.1:1", rulesByEmail)
-	n := startFleet(t, 1, startCollector(t).config(1)+"\n"+nobody).running()
-	k := n.tenant("bank", "{}", startUpstream(t))
+	n := startCluster(t, 1, startCollector(t).config(1)+"\n"+nobody).runningNode()
+	k := n.createTenant("bank", "{}", startUpstream(t))
 	n.apply(`kind: PriceBook
 metadata: {name: default}
 spec: {currency: USD, prices: [{provider: up, model: upstream-model, per: 1000000, input: "1", output: "2"}]}`)
-	n.chat(200, k.Key, chat("x", streamed(true)))
-	n.chat(502, k.Key, chat("[[up status=500]]"))
+	n.chat(200, k.Key, chatBody("x", streamed(true)))
+	n.chat(502, k.Key, chatBody("[[up status=500]]"))
 
 	board := fileText(t, monitoringDir+"board.json")
 	panels, rules := captures(`"expr": (".*")`, board), captures(`expr: (.*)`, fileText(t, monitoringDir+"alerts.yml"))
@@ -86,9 +86,9 @@ spec: {currency: USD, prices: [{provider: up, model: upstream-model, per: 100000
 		t.Fatalf("only %d panels and %d rules were found", len(panels), len(rules))
 	}
 	for _, query := range append(append(rules, captures(`"(label_values.*)"`, board)...), panels...) {
-		eventually(t, "the node has what is asked for", func() error { return lacks(t, n.get("/metrics", "").body, query) })
+		eventually(t, "the node has what is asked for", func() error { return lacks(t, n.get("/metrics", "").Body, query) })
 	}
-	scrape := n.get("/metrics", "").body
+	scrape := n.get("/metrics", "").Body
 	for _, wrong := range []string{"rate(bulkhead_gateway_request_total[5m])", "sum by (key) (bulkhead_worker_state)", `bulkhead_worker_state{status="x"}`} {
 		if lacks(t, scrape, wrong) == nil {
 			t.Errorf("%s passes, so the check proves nothing", wrong)
@@ -116,13 +116,13 @@ func startPrometheus(t *testing.T, n *node) (ask func(api, query, want string)) 
 		}
 	}
 	dir, addr := t.TempDir(), freeAddr(t)
-	write(t, filepath.Join(dir, "alerts.yml"), fileText(t, monitoringDir+"alerts.yml"))
-	write(t, filepath.Join(dir, "prometheus.yml"), strings.NewReplacer("15s", "1s", "127.0.0.1:8081", strings.TrimPrefix(n.env["BULKHEAD_ADDR"], "http://")).
+	writeFile(t, filepath.Join(dir, "alerts.yml"), fileText(t, monitoringDir+"alerts.yml"))
+	writeFile(t, filepath.Join(dir, "prometheus.yml"), strings.NewReplacer("15s", "1s", "127.0.0.1:8081", strings.TrimPrefix(n.AdminURL, "http://")).
 		Replace(fileText(t, monitoringDir+"prometheus.yml")))
 	cmd := exec.Command("prometheus", "--config.file=prometheus.yml", "--storage.tsdb.path=data", "--enable-feature=exemplar-storage", "--web.listen-address="+addr)
 	cmd.Dir = dir
 	server, err := testbed.Start(cmd)
-	check(t, err)
+	requireNoError(t, err)
 	t.Cleanup(func() { server.Kill() })
 	return func(api, query, want string) {
 		eventually(t, query, func() error {
@@ -143,14 +143,14 @@ func startPrometheus(t *testing.T, n *node) (ask func(api, query, want string)) 
 func TestMetricsWantTheirToken(t *testing.T) {
 	t.Parallel()
 	file, token := filepath.Join(t.TempDir(), "token"), strings.Repeat("t", 32)
-	write(t, file, token)
+	writeFile(t, file, token)
 	n := startServer(t, "telemetry: {token_file: "+file+"}")
 	for _, c := range []struct {
 		path, token string
 		status      int
 	}{{"/metrics", token, 200}, {"/metrics", "", 401}, {"/metrics", token + "x", 401}, {"/admin/v1/keys", token, 401}} {
-		if a := n.get(c.path, c.token); a.status != c.status {
-			t.Errorf("%+v: %d", c, a.status)
+		if a := n.get(c.path, c.token); a.Status != c.status {
+			t.Errorf("%+v: %d", c, a.Status)
 		}
 	}
 }

@@ -11,6 +11,7 @@ import (
 	"sync"
 	"testing"
 
+	"github.com/bulkhead-ai/bulkhead/scripts/testbed"
 	collectmetrics "go.opentelemetry.io/proto/slim/otlp/collector/metrics/v1"
 	collecttraces "go.opentelemetry.io/proto/slim/otlp/collector/trace/v1"
 	commonpb "go.opentelemetry.io/proto/slim/otlp/common/v1"
@@ -95,14 +96,14 @@ func (c *collector) has(text string) error {
 }
 
 // trace waits until the trace of an answer has exactly the spans of these names, and returns them by name.
-func (c *collector) trace(t testing.TB, a answer, names ...string) map[string]span {
+func (c *collector) trace(t testing.TB, a testbed.Response, names ...string) map[string]span {
 	t.Helper()
 	named := map[string]span{}
 	eventually(t, "the trace is whole", func() error {
 		c.mu.Lock()
 		defer c.mu.Unlock()
 		var have []string
-		for _, s := range c.spans[a.header.Get("Traceresponse")[3:35]] {
+		for _, s := range c.spans[a.Header.Get("Traceresponse")[3:35]] {
 			have, named[s.Name] = append(have, s.Name), s
 		}
 		if slices.Sort(have); !slices.Equal(have, slices.Sorted(slices.Values(names))) {

@@ -13,12 +13,12 @@ import (
 func (n *node) shareFile(tenant string) string {
 	n.t.Helper()
 	file, err := n.findShare(tenant)
-	check(n.t, err)
+	requireNoError(n.t, err)
 	return file
 }
 
 func (n *node) findShare(tenant string) (string, error) {
-	found, err := filepath.Glob(filepath.Join(n.data(), "shares", tenant+".*.share"))
+	found, err := filepath.Glob(filepath.Join(n.DataDir, "shares", tenant+".*.share"))
 	if err == nil && len(found) != 1 {
 		err = fmt.Errorf("%s has the shares %v of %s", n.memberID(), found, tenant)
 	}
@@ -45,22 +45,22 @@ func sharesAgree(t testing.TB, tenant string, good []byte, nodes ...*node) {
 // TestDamagedKeyShares: the key share of a tenant is damaged on two of three nodes.
 // They repair it before anybody needs it, and the third one may be lost.
 func TestDamagedKeyShares(t *testing.T) {
-	long(t)
-	f, up := startFleet(t, 3, ""), startUpstream(t)
-	k := f.nodes[0].tenant("bank", "{}", up)
+	longParallelTest(t)
+	f, up := startCluster(t, 3, ""), startUpstream(t)
+	k := f.nodes[0].createTenant("bank", "{}", up)
 	eventually(t, "the tenant is served", func() error { return f.nodes[0].serves(k) })
-	owner := f.owner("bank")
+	owner := f.workerNode("bank")
 	good, err := os.ReadFile(owner.shareFile("bank"))
-	check(t, err)
+	requireNoError(t, err)
 	others := f.others(owner)
 	sharesAgree(t, "bank", good, others...)
 	for _, n := range others {
 		n.stop()
 		bad := []byte(string(good))
 		bad[40] ^= 3
-		check(t, os.WriteFile(n.shareFile("bank"), bad, 0o600))
+		requireNoError(t, os.WriteFile(n.shareFile("bank"), bad, 0o600))
 		n.start()
-		f.whole()
+		f.waitUntilHealthy()
 	}
 	sharesAgree(t, "bank", good, others...)
 	f.copied()
@@ -71,14 +71,14 @@ func TestDamagedKeyShares(t *testing.T) {
 // TestLastKeyShare: nodes are replaced one after the other, and the new ones cannot
 // take a tenant's key share. The cluster says so, and keeps the last node that has it.
 func TestLastKeyShare(t *testing.T) {
-	long(t)
-	f, up := startFleet(t, 3, ""), startUpstream(t)
-	k := f.nodes[0].tenant("bank", "{}", up)
+	longParallelTest(t)
+	f, up := startCluster(t, 3, ""), startUpstream(t)
+	k := f.nodes[0].createTenant("bank", "{}", up)
 	eventually(t, "the tenant is served", func() error { return f.nodes[0].serves(k) })
 	last := f.nodes[0]
 	file := last.shareFile("bank")
 	good, err := os.ReadFile(file)
-	check(t, err)
+	requireNoError(t, err)
 	sharesAgree(t, "bank", good, f.nodes...)
 	var blocked []string
 	for i, old := range f.nodes[1:] {
@@ -86,15 +86,15 @@ func TestLastKeyShare(t *testing.T) {
 		eventually(t, "the node is removed", func() error { return last.remove(old.memberID()) })
 		fresh := newNode(t)
 		fresh.configureMember(4+i, "")
-		block := filepath.Join(fresh.data(), "shares", filepath.Base(file))
+		block := filepath.Join(fresh.DataDir, "shares", filepath.Base(file))
 		f.nodes[1+i] = fresh
 		f.admit(fresh)
-		check(t, os.MkdirAll(block, 0o700)) // a folder: nothing can be stored in its place
+		requireNoError(t, os.MkdirAll(block, 0o700)) // a folder: nothing can be stored in its place
 		fresh.start()
 		blocked = append(blocked, block)
 		eventually(t, "the new node has all but the share", func() error {
-			s, err := last.status()
-			if err != nil || len(s.Nodes) != 3 || s.LackCopies != 1 || s.FailureTolerance != 1-i {
+			s, err := last.CLI().ClusterStatus()
+			if err != nil || len(s.Nodes) != 3 || s.UnderReplicated != 1 || s.FailureTolerance != 1-i {
 				return fmt.Errorf("%+v, %v", s, err)
 			}
 			for _, n := range s.Nodes {
@@ -109,10 +109,10 @@ func TestLastKeyShare(t *testing.T) {
 		t.Fatalf("the last node with the key share was removed: %v", err)
 	}
 	for _, dir := range blocked {
-		check(t, os.Remove(dir))
+		requireNoError(t, os.Remove(dir))
 	}
 	sharesAgree(t, "bank", good, f.nodes[1:]...)
-	f.whole()
+	f.waitUntilHealthy()
 	f.copied()
 	last.kill()
 	eventually(t, "the last of the old ones is removed", func() error { return f.nodes[1].remove(last.memberID()) })

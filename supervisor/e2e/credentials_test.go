@@ -32,7 +32,7 @@ func TestProviderWantsTokens(t *testing.T) {
 	}))
 	defer provider.Close()
 	key := fmt.Sprintf(`{"tenant_id": "t", "client_id": "c", "client_secret": "s-1", "token_uri": "%s/token"}`, provider.URL)
-	n.more = []string{"ENTRA=" + key + "\n" + strings.Replace(key, "s-1", "s-2", 1)}
+	n.CLIEnv = []string{"ENTRA=" + key + "\n" + strings.Replace(key, "s-1", "s-2", 1)}
 	n.apply(`kind: Provider
 metadata: {name: azure, tenant: globex}
 spec: {adapter: openai, base_url: "%s/v1", allow_private: true, auth: entra, credential: {env: ENTRA}}
@@ -42,7 +42,7 @@ metadata: {name: azure, tenant: globex}
 spec: {targets: [{provider: azure, model: m}]}
 `, provider.URL)
 	for range 4 {
-		n.chat(200, n.env["GLOBEX_PROD_KEY"], chatTo("azure", "x"))
+		n.chat(200, n.DevEnv["GLOBEX_PROD_KEY"], chatBodyFor("azure", "x"))
 	}
 	if refused.Load() != 1 {
 		t.Errorf("the second key was tried %d times", refused.Load())

@@ -13,17 +13,18 @@ import (
 	"time"
 	"unicode/utf8"
 
+	"github.com/bulkhead-ai/bulkhead/scripts/testbed"
 	"golang.org/x/sys/unix"
 )
 
 // TestDemo: what `dev --demo` tells has happened, and `top` shows it, in a pipe and on a terminal.
 func TestDemo(t *testing.T) {
 	t.Parallel()
-	if now := time.Now().UTC(); now.Add(5*hanging).Day() != now.Day() {
+	if now := time.Now().UTC(); now.Add(5*testbed.Timeout).Day() != now.Day() {
 		t.Skip("midnight is near, when the demo's budget and top's counts start again")
 	}
 	n := newNode(t)
-	n.args = []string{"dev", "--demo", "--data", n.data(), "--listen", "127.0.0.1:0", "--admin-listen", "127.0.0.1:0"}
+	n.ConfigureDev("--demo")
 	n.start()
 	shows := func(pattern string, text func() string) (found []string) {
 		t.Helper()
@@ -36,12 +37,12 @@ func TestDemo(t *testing.T) {
 		})
 		return found
 	}
-	piped := func() string { return n.must("", "top") }
+	piped := func() string { return n.mustRun("", "top") }
 	for _, requests := range []string{`\d+`, `[7-9]|\d\d+`, `1[4-9]|[2-9]\d|\d{3,}`} { // in steps, so that a slow machine is not taken for a hanging one
 		shows(`\ninitech +\S+ +\S+ +(`+requests+`) `, piped)
 	}
 	told := shows(`run out after [1-9].*\n.*kill -9 (\d+).*\n.*by process (\d+) .* acme had \d+ answers and (\d+) errors`, func() string {
-		out, _ := os.ReadFile(filepath.Join(n.dir, "stdout"))
+		out, _ := os.ReadFile(filepath.Join(n.Dir, "stdout"))
 		return string(out)
 	})
 	if told[1] == told[2] || told[3] != "0" {
@@ -67,10 +68,10 @@ func TestDemo(t *testing.T) {
 func (n *node) topScreen(width, height uint16, env string) string {
 	n.t.Helper()
 	screen, terminal := openTerminal(n.t, width, height)
-	cmd := exec.CommandContext(n.t.Context(), program("bulkhead"), "top", "--addr", n.env["BULKHEAD_ADDR"])
-	cmd.Env, cmd.Stdout, cmd.Stderr = []string{"BULKHEAD_TOKEN=" + n.env["BULKHEAD_TOKEN"], env}, terminal, terminal
-	check(n.t, cmd.Start())
-	defer time.AfterFunc(hanging, func() { cmd.Process.Kill() }).Stop()
+	cmd := exec.CommandContext(n.t.Context(), program("bulkhead"), "top", "--addr", n.AdminURL)
+	cmd.Env, cmd.Stdout, cmd.Stderr = []string{"BULKHEAD_TOKEN=" + n.Token, env}, terminal, terminal
+	requireNoError(n.t, cmd.Start())
+	defer time.AfterFunc(testbed.Timeout, func() { cmd.Process.Kill() }).Stop()
 	terminal.Close()
 	in, text := bufio.NewReader(screen), ""
 	for !strings.HasSuffix(text, "\x1b[J") {
@@ -79,7 +80,7 @@ func (n *node) topScreen(width, height uint16, env string) string {
 			n.t.Fatalf("%v after %q", err, text)
 		}
 	}
-	check(n.t, cmd.Process.Signal(os.Interrupt))
+	requireNoError(n.t, cmd.Process.Signal(os.Interrupt))
 	rest, _ := io.ReadAll(in) // a terminal ends with EIO
 	if err := cmd.Wait(); err != nil || !strings.HasSuffix(string(rest), "\x1b[?1049l") {
 		n.t.Errorf("top ends with %v and %q", err, rest)
@@ -96,11 +97,11 @@ func openTerminal(t testing.TB, width, height uint16) (screen, terminal *os.File
 	}
 	t.Cleanup(func() { screen.Close() })
 	fd := int(screen.Fd())
-	check(t, unix.IoctlSetPointerInt(fd, unix.TIOCSPTLCK, 0))
-	check(t, unix.IoctlSetWinsize(fd, unix.TIOCSWINSZ, &unix.Winsize{Col: width, Row: height}))
+	requireNoError(t, unix.IoctlSetPointerInt(fd, unix.TIOCSPTLCK, 0))
+	requireNoError(t, unix.IoctlSetWinsize(fd, unix.TIOCSWINSZ, &unix.Winsize{Col: width, Row: height}))
 	number, err := unix.IoctlGetUint32(fd, unix.TIOCGPTN)
-	check(t, err)
+	requireNoError(t, err)
 	terminal, err = os.OpenFile(fmt.Sprint("/dev/pts/", number), os.O_RDWR|unix.O_NOCTTY, 0)
-	check(t, err)
+	requireNoError(t, err)
 	return screen, terminal
 }

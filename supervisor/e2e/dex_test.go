@@ -62,7 +62,7 @@ func (p Programs) StartDex(t testing.TB, cfg DexConfig) *Dex {
 		d.saml = p.startSAML(t, d.Issuer, cfg.SAML)
 		text += d.saml.connector(d.Issuer)
 	}
-	check(t, os.WriteFile(file, []byte(text), 0o600))
+	requireNoError(t, os.WriteFile(file, []byte(text), 0o600))
 	d.p = idpProcess{t: t, name: program, args: []string{"serve", file}, log: filepath.Join(dir, "dex.log")}
 	t.Cleanup(func() { d.Stop(); d.p.tell() })
 	d.Start()

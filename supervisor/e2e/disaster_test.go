@@ -11,14 +11,16 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/bulkhead-ai/bulkhead/scripts/testbed"
 )
 
 // follower is a node that does not lead.
-func (f *fleet) follower() *node {
+func (f *cluster) follower() *node {
 	f.t.Helper()
 	var found *node
 	eventually(f.t, "somebody leads", func() error {
-		s, err := f.running().status()
+		s, err := f.runningNode().CLI().ClusterStatus()
 		if err != nil || s.Leader == "" {
 			return fmt.Errorf("%+v, %v", s, err)
 		}
@@ -36,18 +38,18 @@ func (f *fleet) follower() *node {
 func (tr *traffic) also(more ...*traffic) *traffic {
 	sum := &traffic{}
 	for _, t := range append(more, tr) {
-		sum.ok, sum.unknown, sum.other = append(sum.ok, t.ok...), append(sum.unknown, t.unknown...), append(sum.other, t.other...)
+		sum.served, sum.unknown, sum.other = append(sum.served, t.served...), append(sum.unknown, t.unknown...), append(sum.other, t.other...)
 	}
 	return sum
 }
 
 // restarts kills the tenant's worker several times under load.
-func (f *fleet) restarts(tenant string, times int, tr *traffic) {
+func (f *cluster) restarts(tenant string, times int, tr *traffic) {
 	f.t.Helper()
 	for range times {
-		owner := f.owner(tenant)
-		pids := owner.find("bulkhead-worker tenant=" + tenant)
-		before := tr.answered()
+		owner := f.workerNode(tenant)
+		pids := owner.findProcesses("bulkhead-worker tenant=" + tenant)
+		before := tr.servedCount()
 		killProcess(f.t, pids[0])
 		eventually(f.t, "requests flow", func() error { return atLeast(tr, before+5) })
 	}
@@ -59,66 +61,66 @@ func (f *fleet) restarts(tenant string, times int, tr *traffic) {
 // is lost, and the ledger books again, once, what it has forgotten: also what a key
 // used that the backup does not know.
 func TestRestoredSnapshot(t *testing.T) {
-	long(t)
-	f, up := startFleet(t, 3, ""), startUpstream(t)
-	k := f.nodes[0].tenant("bank", "{}", up)
-	sleeper := f.nodes[0].tenant("shop", "{}", up)
-	old := flow(f.nodes, 1, k.Key, chat("[[up in=3 out=5]]"))
+	longParallelTest(t)
+	f, up := startCluster(t, 3, ""), startUpstream(t)
+	k := f.nodes[0].createTenant("bank", "{}", up)
+	sleeper := f.nodes[0].createTenant("shop", "{}", up)
+	old := startTraffic(f.nodes, 1, k.Key, chatBody("[[up in=3 out=5]]"))
 	eventually(t, "requests flow", func() error { return atLeast(old, 20) })
-	old.end()
-	f.nodes[1].chat(200, sleeper.Key, chat("x"))
+	old.stop()
+	f.nodes[1].chat(200, sleeper.Key, chatBody("x"))
 	f.reconcile("bank", old)
-	file := filepath.Join(f.nodes[1].dir, "state.bhsnap")
-	f.nodes[1].must("", "cluster", "snapshot", "save", file)
+	file := filepath.Join(f.nodes[1].Dir, "state.bhsnap")
+	f.nodes[1].mustRun("", "cluster", "snapshot", "save", file)
 
-	late := f.nodes[2].key("bank", "prod")
-	tr, lt := flow(f.nodes, 1, k.Key, chat("[[up in=3 out=5]]")), flow(f.nodes[:1], 1, late.Key, chat("[[up in=3 out=5]]"))
+	late := f.nodes[2].createKey("bank", "prod")
+	tr, lt := startTraffic(f.nodes, 1, k.Key, chatBody("[[up in=3 out=5]]")), startTraffic(f.nodes[:1], 1, late.Key, chatBody("[[up in=3 out=5]]"))
 	f.restarts("bank", 2, tr)
-	home := f.owner("bank").memberID() // the backup says so, too
-	f.running().must("", "cluster", "drain", home, "--wait")
+	home := f.workerNode("bank").memberID() // the backup says so, too
+	f.runningNode().mustRun("", "cluster", "drain", home, "--wait")
 	f.restarts("bank", 2, tr) // where it was knows nothing of these
 	for range 15 {
-		f.running().must("", "tenant", "suspend", "bank")
-		f.running().must("", "tenant", "resume", "bank")
-		before := tr.answered()
+		f.runningNode().mustRun("", "tenant", "suspend", "bank")
+		f.runningNode().mustRun("", "tenant", "resume", "bank")
+		before := tr.servedCount()
 		eventually(t, "requests flow", func() error { return atLeast(tr, before+1) })
 	}
-	f.running().must("", "cluster", "drain", home, "--off")
-	tr.end()
-	lt.end()
-	f.nodes[1].chat(200, sleeper.Key, chat("x"))
-	f.nodes[1].booked("shop", 2)
+	f.runningNode().mustRun("", "cluster", "drain", home, "--off")
+	tr.stop()
+	lt.stop()
+	f.nodes[1].chat(200, sleeper.Key, chatBody("x"))
+	f.nodes[1].waitForUsage("shop", 2)
 	f.reconcile("bank", tr.also(old, lt))
-	before := f.nodes[0].requests("bank")
-	row := f.nodes[0].booked("bank", int64(len(before)))
+	before := f.nodes[0].requestLog("bank")
+	row := f.nodes[0].waitForUsage("bank", int64(len(before)))
 
-	f.follower().must("", "cluster", "snapshot", "restore", file, "--yes", "--reason", "drill")
+	f.follower().mustRun("", "cluster", "snapshot", "restore", file, "--yes", "--reason", "drill")
 	eventually(t, "the late key is forgotten", func() error {
 		for _, n := range f.nodes {
-			if a, err := n.try(t.Context(), late.Key, "chat/completions", chat("x")); err != nil || a.status != 401 {
+			if a, err := n.Send(t.Context(), late.Key, "chat/completions", chatBody("x")); err != nil || a.Status != 401 {
 				return fmt.Errorf("%v, %v", a, err)
 			}
 		}
 		return nil
 	})
 	// Nobody asks: the ledger follows by itself.
-	after := f.nodes[2].booked("bank", row.Requests)
+	after := f.nodes[2].waitForUsage("bank", row.Requests)
 	if after != row {
 		t.Errorf("booked again: %+v, before: %+v", after, row)
 	}
-	f.nodes[2].booked("shop", 2)
-	again := flow(f.nodes, 1, k.Key, chat("[[up in=3 out=5]]"))
+	f.nodes[2].waitForUsage("shop", 2)
+	again := startTraffic(f.nodes, 1, k.Key, chatBody("[[up in=3 out=5]]"))
 	eventually(t, "the tenant is served", func() error { return atLeast(again, 20) })
-	again.end()
+	again.stop()
 	f.reconcile("bank", again.also(old, tr, lt))
 	now := map[string]bool{}
-	for _, l := range f.nodes[0].requests("bank") {
+	for _, l := range f.nodes[0].requestLog("bank") {
 		now[l.RequestID] = true
 	}
-	if slices.ContainsFunc(before, func(l logLine) bool { return !now[l.RequestID] }) {
+	if slices.ContainsFunc(before, func(l testbed.LogRecord) bool { return !now[l.RequestID] }) {
 		t.Error("a request is not in the log any more")
 	}
-	if len(lt.ok) == 0 || len(old.ok) == 0 {
+	if len(lt.served) == 0 || len(old.served) == 0 {
 		t.Error("the story told nothing")
 	}
 }
@@ -127,21 +129,21 @@ func TestRestoredSnapshot(t *testing.T) {
 // on alone, by the operator's word; then two empty machines come, all is whole
 // again, and any node may die.
 func TestLostQuorum(t *testing.T) {
-	long(t)
-	f, up := startFleet(t, 3, ""), startUpstream(t)
-	k := f.nodes[0].tenant("bank", "{}", up)
-	tr := flow(f.nodes, 1, k.Key, chat("x"))
+	longParallelTest(t)
+	f, up := startCluster(t, 3, ""), startUpstream(t)
+	k := f.nodes[0].createTenant("bank", "{}", up)
+	tr := startTraffic(f.nodes, 1, k.Key, chatBody("x"))
 	eventually(t, "requests flow", func() error { return atLeast(tr, 20) })
-	tr.end()
+	tr.stop()
 	f.reconcile("bank", tr)
 	left := f.nodes[0]
 	lost := f.nodes[1:]
 	for _, n := range lost {
 		n.kill()
-		check(t, os.RemoveAll(n.data()))
+		requireNoError(t, os.RemoveAll(n.DataDir))
 	}
 	left.stop()
-	left.offline("cluster", "recover", "--config", left.args[2], "--voter", left.memberID())
+	left.mustRun("", "cluster", "recover", "--config", left.ConfigPath, "--voter", left.memberID())
 	left.start()
 	f.nodes = []*node{left}
 
@@ -150,16 +152,16 @@ func TestLostQuorum(t *testing.T) {
 	if err == nil || !strings.Contains(err.Error(), "bank") || !strings.Contains(err.Error(), "no majority") {
 		t.Errorf("the loss of journals was accepted by nobody: %v", err)
 	}
-	check(t, left.remove(lost[1].memberID(), "--accept-loss"))
-	check(t, left.remove(lost[1].memberID(), "--accept-loss")) // may be repeated
-	log, err := os.ReadFile(left.logs())
-	check(t, err)
+	requireNoError(t, left.remove(lost[1].memberID(), "--accept-loss"))
+	requireNoError(t, left.remove(lost[1].memberID(), "--accept-loss")) // may be repeated
+	log, err := os.ReadFile(left.LogPath)
+	requireNoError(t, err)
 	if !bytes.Contains(log, []byte("gave up copies")) {
 		t.Error("the log says nothing of what was given up")
 	}
 	eventually(t, "the tenant is served", func() error { return left.serves(k) })
 	f.reconcile("bank", tr)
-	if s, err := left.status(); err != nil || len(s.Nodes) != 1 {
+	if s, err := left.CLI().ClusterStatus(); err != nil || len(s.Nodes) != 1 {
 		t.Errorf("%+v, %v", s, err)
 	}
 
@@ -172,11 +174,11 @@ func TestLostQuorum(t *testing.T) {
 		f.nodes = append(f.nodes, fresh)
 		f.join(fresh)
 	}
-	f.whole()
+	f.waitUntilHealthy()
 	f.copied()
-	more := flow(f.nodes, 1, k.Key, chat("x"))
+	more := startTraffic(f.nodes, 1, k.Key, chatBody("x"))
 	eventually(t, "requests flow", func() error { return atLeast(more, 20) })
-	more.end()
+	more.stop()
 	left.kill() // the only one that has seen it all
 	f.nodes = f.nodes[1:]
 	eventually(t, "the tenant is served without the survivor", func() error { return f.nodes[0].serves(k) })
@@ -184,15 +186,15 @@ func TestLostQuorum(t *testing.T) {
 }
 
 func (n *node) remove(id string, more ...string) error {
-	if r := n.run("", append([]string{"cluster", "remove", id, "--reason", "it is lost"}, more...)...); r.code != 0 {
-		return fmt.Errorf("exit %d: %s", r.code, r.err)
+	if r := n.run("", append([]string{"cluster", "remove", id, "--reason", "it is lost"}, more...)...); r.ExitCode != 0 {
+		return fmt.Errorf("exit %d: %s", r.ExitCode, r.Stderr)
 	}
 	return nil
 }
 
-func (n *node) serves(k key) error {
-	a, err := n.try(n.t.Context(), k.Key, "chat/completions", chat("x"))
-	if err != nil || a.status != 200 {
+func (n *node) serves(k testbed.APIKey) error {
+	a, err := n.Send(n.t.Context(), k.Key, "chat/completions", chatBody("x"))
+	if err != nil || a.Status != 200 {
 		return fmt.Errorf("%v, %v", a, err)
 	}
 	return nil
@@ -201,17 +203,17 @@ func (n *node) serves(k key) error {
 // rename changes the id of a node that has not joined yet.
 func (n *node) rename(id string) {
 	n.t.Helper()
-	config, err := os.ReadFile(n.args[2])
-	check(n.t, err)
-	write(n.t, n.args[2], strings.Replace(string(config), "node_id: "+n.memberID(), "node_id: "+id, 1))
+	config, err := os.ReadFile(n.ConfigPath)
+	requireNoError(n.t, err)
+	writeFile(n.t, n.ConfigPath, strings.Replace(string(config), "node_id: "+n.memberID(), "node_id: "+id, 1))
 }
 
 // copied waits until every journal has all its copies, and each node one.
-func (f *fleet) copied() {
+func (f *cluster) copied() {
 	f.t.Helper()
 	eventually(f.t, "the journals have their copies", func() error {
-		s, err := f.running().status()
-		if err != nil || s.LackCopies > 0 {
+		s, err := f.runningNode().CLI().ClusterStatus()
+		if err != nil || s.UnderReplicated > 0 {
 			return fmt.Errorf("%+v, %v", s, err)
 		}
 		for _, n := range f.nodes {
@@ -227,31 +229,31 @@ func (f *fleet) copied() {
 // acknowledged on another; one that is damaged or of another cluster is refused on
 // any node and changes nothing.
 func TestSnapshotThroughAnyNode(t *testing.T) {
-	long(t)
-	f := startFleet(t, 3, "")
-	foreign := startFleet(t, 1, "")
-	k := f.nodes[0].tenant("bank", "{}", nil)
-	file := filepath.Join(f.nodes[0].dir, "state.bhsnap")
+	longParallelTest(t)
+	f := startCluster(t, 3, "")
+	foreign := startCluster(t, 1, "")
+	k := f.nodes[0].createTenant("bank", "{}", nil)
+	file := filepath.Join(f.nodes[0].Dir, "state.bhsnap")
 	for i := range 9 { // each time a key more
-		f.nodes[i%3].key("bank", "prod")
+		f.nodes[i%3].createKey("bank", "prod")
 		var info struct{ Keys, Tenants int }
-		check(t, json.Unmarshal([]byte(f.nodes[(i+1)%3].must("", "cluster", "snapshot", "save", file, "-o", "json")), &info))
+		requireNoError(t, json.Unmarshal([]byte(f.nodes[(i+1)%3].mustRun("", "cluster", "snapshot", "save", file, "-o", "json")), &info))
 		if info.Keys != i+2 || info.Tenants != 1 {
 			t.Errorf("the backup holds %+v after %d keys", info, i+2)
 		}
-		check(t, os.Remove(file))
+		requireNoError(t, os.Remove(file))
 	}
 	save := func(n *node) []byte {
-		n.must("", "cluster", "snapshot", "save", file)
+		n.mustRun("", "cluster", "snapshot", "save", file)
 		raw, err := os.ReadFile(file)
-		check(t, err)
-		check(t, os.Remove(file))
+		requireNoError(t, err)
+		requireNoError(t, os.Remove(file))
 		return raw
 	}
 	good, other := save(f.nodes[0]), save(foreign.nodes[0])
 	flipped := bytes.Clone(good)
 	flipped[len(flipped)-9] ^= 1
-	after := f.nodes[0].key("bank", "prod")
+	after := f.nodes[0].createKey("bank", "prod")
 	for _, n := range f.nodes {
 		for _, c := range []struct {
 			name string
@@ -261,43 +263,43 @@ func TestSnapshotThroughAnyNode(t *testing.T) {
 			{"flipped", flipped, "damaged"}, {"cut", good[:len(good)/2], "damaged"}, {"empty", nil, "damaged"},
 			{"junk", make([]byte, 16<<20), "damaged"}, {"longer", append(bytes.Clone(good), 0), "damaged"}, {"foreign", other, "another cluster"},
 		} {
-			if a := n.restore(c.file); a.status < 400 || a.status >= 500 || !strings.Contains(a.body, c.want) {
+			if a := n.restore(c.file); a.Status < 400 || a.Status >= 500 || !strings.Contains(a.Body, c.want) {
 				t.Errorf("%s through %s: %s", c.name, n.memberID(), a)
 			}
 		}
 	}
 	for _, n := range f.nodes {
-		for _, k := range []key{k, after} { // no provider: but the key is known
-			if a := n.post(k.Key, "models", ""); a.status != 200 {
+		for _, k := range []testbed.APIKey{k, after} { // no provider: but the key is known
+			if a := n.post(k.Key, "models", ""); a.Status != 200 {
 				t.Errorf("after what was refused: %s", a)
 			}
 		}
 	}
-	if a := f.follower().restore(good); a.status != 200 {
+	if a := f.follower().restore(good); a.Status != 200 {
 		t.Errorf("the good one: %s", a)
 	}
 	for _, n := range f.nodes { // at once
-		if a := n.post(after.Key, "models", ""); a.status != 401 {
+		if a := n.post(after.Key, "models", ""); a.Status != 401 {
 			t.Errorf("%s has not the older state: %s", n.memberID(), a)
 		}
 	}
-	f.nodes[1].key("bank", "prod") // and goes on from it
+	f.nodes[1].createKey("bank", "prod") // and goes on from it
 }
 
 // restore sends a file as the command line does not: unseen.
-func (n *node) restore(file []byte) answer {
+func (n *node) restore(file []byte) testbed.Response {
 	n.t.Helper()
-	r, err := http.NewRequest(http.MethodPut, n.env["BULKHEAD_ADDR"]+"/admin/v1/cluster/snapshot", bytes.NewReader(file))
-	check(n.t, err)
-	r.Header.Set("Authorization", "Bearer "+n.env["BULKHEAD_TOKEN"])
+	r, err := http.NewRequest(http.MethodPut, n.AdminURL+"/admin/v1/cluster/snapshot", bytes.NewReader(file))
+	requireNoError(n.t, err)
+	r.Header.Set("Authorization", "Bearer "+n.Token)
 	r.Header.Set("Content-Type", "application/octet-stream")
 	r.Header.Set("X-Bulkhead-Reason", "drill")
-	resp, err := client.Do(r)
-	check(n.t, err)
+	resp, err := testbed.HTTPClient.Do(r)
+	requireNoError(n.t, err)
 	defer resp.Body.Close()
 	body, err := io.ReadAll(resp.Body)
-	check(n.t, err)
-	return answer{resp.StatusCode, resp.Header, string(body)}
+	requireNoError(n.t, err)
+	return testbed.Response{resp.StatusCode, resp.Header, string(body)}
 }
 
 // TestTenantsYoungerThanTheBackup: a tenant that was first used after the backup, and
@@ -307,24 +309,24 @@ func TestTenantsYoungerThanTheBackup(t *testing.T) {
 	t.Parallel()
 	n := startServer(t, "worker: {idle_timeout: 0s}")
 	up := startUpstream(t)
-	quiet := n.tenant("quiet", "{}", up)
-	file := filepath.Join(n.dir, "state.bhsnap")
-	n.must("", "cluster", "snapshot", "save", file)
-	n.chat(200, quiet.Key, chat("x"))
-	young := n.tenant("young", "{}", up)
-	n.chat(200, young.Key, chat("x"))
-	n.booked("quiet", 1)
-	n.booked("young", 1)
+	quiet := n.createTenant("quiet", "{}", up)
+	file := filepath.Join(n.Dir, "state.bhsnap")
+	n.mustRun("", "cluster", "snapshot", "save", file)
+	n.chat(200, quiet.Key, chatBody("x"))
+	young := n.createTenant("young", "{}", up)
+	n.chat(200, young.Key, chatBody("x"))
+	n.waitForUsage("quiet", 1)
+	n.waitForUsage("young", 1)
 
-	n.must("", "cluster", "snapshot", "restore", file, "--yes", "--reason", "nonsense was applied")
-	n.chat(200, quiet.Key, chat("x"))
-	n.booked("quiet", 2)
-	n.chat(401, young.Key, chat("x"))
-	n.booked("young", 1)
-	young = n.tenant("young", "{}", up)
-	n.chat(200, young.Key, chat("x"))
-	n.booked("young", 2)
-	if lines := n.requests("young"); len(lines) != 2 {
+	n.mustRun("", "cluster", "snapshot", "restore", file, "--yes", "--reason", "nonsense was applied")
+	n.chat(200, quiet.Key, chatBody("x"))
+	n.waitForUsage("quiet", 2)
+	n.chat(401, young.Key, chatBody("x"))
+	n.waitForUsage("young", 1)
+	young = n.createTenant("young", "{}", up)
+	n.chat(200, young.Key, chatBody("x"))
+	n.waitForUsage("young", 2)
+	if lines := n.requestLog("young"); len(lines) != 2 {
 		t.Errorf("%d lines in the log, want 2", len(lines))
 	}
 }

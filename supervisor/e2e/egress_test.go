@@ -10,6 +10,8 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+
+	"github.com/bulkhead-ai/bulkhead/scripts/testbed"
 )
 
 // canary is a listener that nobody may connect to.
@@ -23,7 +25,7 @@ func (c *canary) hits() int64 { return c.count.Load() }
 func listenCanary(t *testing.T) *canary {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
-	check(t, err)
+	requireNoError(t, err)
 	c := &canary{url: "http://" + l.Addr().String()}
 	done := make(chan struct{})
 	go func() {
@@ -47,7 +49,7 @@ func listenCanary(t *testing.T) *canary {
 func TestPrivateAddresses(t *testing.T) {
 	t.Parallel()
 	n, canary := startDev(t), listenCanary(t)
-	k := n.tenant("bank", "{}", nil)
+	k := n.createTenant("bank", "{}", nil)
 	port := canary.url[strings.LastIndexByte(canary.url, ':')+1:]
 	dialled := 0
 	for i, host := range []string{"127.0.0.1", "localhost", "[::1]", "[::ffff:127.0.0.1]", "0x7f.1", "2130706433", "0.0.0.0", "10.0.0.1", "169.254.169.254", "[::ffff:10.0.0.1]", "[64:ff9b::7f00:1]"} {
@@ -64,15 +66,15 @@ kind: Route
 metadata: {name: %[1]s, tenant: bank}
 spec: {targets: [{provider: %[1]s, model: m}]}
 `, name, host, port, private), "apply", "-f", "-")
-			if r.code != 0 { // refused already when it is saved
-				if !strings.Contains(r.err, "base_url") {
-					t.Errorf("%s: %s", host, r.err)
+			if r.ExitCode != 0 { // refused already when it is saved
+				if !strings.Contains(r.Stderr, "base_url") {
+					t.Errorf("%s: %s", host, r.Stderr)
 				}
 				continue
 			}
 			dialled++
-			a := n.chat(502, k.Key, chatTo(name, "x"))
-			if strings.Contains(a.body, port) || strings.Contains(a.body, strings.Trim(host, "[]")) {
+			a := n.chat(502, k.Key, chatBodyFor(name, "x"))
+			if strings.Contains(a.Body, port) || strings.Contains(a.Body, strings.Trim(host, "[]")) {
 				t.Errorf("%s: the answer tells where the provider is: %s", host, a)
 			}
 		}
@@ -83,12 +85,12 @@ spec: {targets: [{provider: %[1]s, model: m}]}
 	if canary.hits() != 0 {
 		t.Errorf("%d connections to a private address", canary.hits())
 	}
-	if r := n.booked("bank", int64(dialled)); r.Failed != int64(dialled) || r.InputTokens != 0 || r.Unknown != 0 {
+	if r := n.waitForUsage("bank", int64(dialled)); r.Failed != int64(dialled) || r.InputTokens != 0 || r.Unknown != 0 {
 		t.Errorf("booked %+v", r)
 	}
 
-	n.provider("bank", "allowed", &upstream{url: canary.url}, "")
-	n.chat(502, k.Key, chatTo("allowed", "x"))
+	n.addProvider("bank", "allowed", &testbed.Upstream{URL: canary.url}, "")
+	n.chat(502, k.Key, chatBodyFor("allowed", "x"))
 	if canary.hits() == 0 {
 		t.Error("the canary hears nothing even where it may: the story proves nothing")
 	}
@@ -99,15 +101,15 @@ spec: {targets: [{provider: %[1]s, model: m}]}
 func TestRedirects(t *testing.T) {
 	t.Parallel()
 	n, up, canary := startDev(t), startUpstream(t), listenCanary(t)
-	n.more = []string{"UPSTREAM_KEY=sk-secret"}
-	k := n.tenant("bank", "{}", nil)
-	n.provider("bank", "up", up, ", credential: {env: UPSTREAM_KEY}")
-	a := n.chat(502, k.Key, chat("[[up to="+canary.url+"]]"))
-	if canary.hits() != 0 || strings.Contains(a.body, canary.url) || a.header.Get("Location") != "" {
-		t.Errorf("%d connections, answer %s %v", canary.hits(), a, a.header)
+	n.CLIEnv = []string{"UPSTREAM_KEY=sk-secret"}
+	k := n.createTenant("bank", "{}", nil)
+	n.addProvider("bank", "up", up, ", credential: {env: UPSTREAM_KEY}")
+	a := n.chat(502, k.Key, chatBody("[[up to="+canary.url+"]]"))
+	if canary.hits() != 0 || strings.Contains(a.Body, canary.url) || a.Header.Get("Location") != "" {
+		t.Errorf("%d connections, answer %s %v", canary.hits(), a, a.Header)
 	}
-	if len(up.record()) != 1 {
-		t.Errorf("the upstream was called %d times", len(up.record()))
+	if len(up.Calls()) != 1 {
+		t.Errorf("the upstream was called %d times", len(up.Calls()))
 	}
 }
 
@@ -116,19 +118,19 @@ func TestRedirects(t *testing.T) {
 func TestUntrustedUpstream(t *testing.T) {
 	t.Parallel()
 	n := startDev(t)
-	n.more = []string{"UPSTREAM_KEY=sk-secret"}
+	n.CLIEnv = []string{"UPSTREAM_KEY=sk-secret"}
 	var calls atomic.Int64
 	s := httptest.NewUnstartedServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { calls.Add(1) }))
 	s.Config.ErrorLog = log.New(io.Discard, "", 0) // it complains about the broken handshake
 	s.StartTLS()
 	t.Cleanup(s.Close)
-	k := n.tenant("bank", "{}", nil)
-	n.provider("bank", "up", &upstream{url: s.URL}, ", credential: {env: UPSTREAM_KEY}")
-	n.chat(502, k.Key, chat("x"))
+	k := n.createTenant("bank", "{}", nil)
+	n.addProvider("bank", "up", &testbed.Upstream{URL: s.URL}, ", credential: {env: UPSTREAM_KEY}")
+	n.chat(502, k.Key, chatBody("x"))
 	if calls.Load() != 0 {
 		t.Error("a request was sent to a host that cannot prove who it is")
 	}
-	if r := n.booked("bank", 1); r.Failed != 1 || r.InputTokens != 0 {
+	if r := n.waitForUsage("bank", 1); r.Failed != 1 || r.InputTokens != 0 {
 		t.Errorf("booked %+v", r)
 	}
 }
@@ -138,12 +140,12 @@ func TestUntrustedUpstream(t *testing.T) {
 func TestFallback(t *testing.T) {
 	t.Parallel()
 	n, up := startDev(t), startUpstream(t)
-	k := n.tenant("bank", "{}", up)
+	k := n.createTenant("bank", "{}", up)
 	dead, err := net.Listen("tcp", "127.0.0.1:0")
-	check(t, err)
-	check(t, dead.Close())
-	n.provider("bank", "dead", &upstream{url: "http://" + dead.Addr().String()}, "")
-	n.provider("bank", "broken", up, "")
+	requireNoError(t, err)
+	requireNoError(t, dead.Close())
+	n.addProvider("bank", "dead", &testbed.Upstream{URL: "http://" + dead.Addr().String()}, "")
+	n.addProvider("bank", "broken", up, "")
 	n.apply(`kind: Route
 metadata: {name: safe, tenant: bank}
 spec: {targets: [{provider: dead, model: m}, {provider: up, model: upstream-model}]}
@@ -152,30 +154,30 @@ kind: Route
 metadata: {name: twice, tenant: bank}
 spec: {targets: [{provider: broken, model: m}, {provider: up, model: upstream-model}]}
 `)
-	a := n.chat(200, k.Key, chatTo("safe", "x"))
-	if a.header.Get("X-Bulkhead-Route") != "up/upstream-model" || a.header.Get("X-Bulkhead-Attempts") != "2" {
-		t.Errorf("headers %v", a.header)
+	a := n.chat(200, k.Key, chatBodyFor("safe", "x"))
+	if a.Header.Get("X-Bulkhead-Route") != "up/upstream-model" || a.Header.Get("X-Bulkhead-Attempts") != "2" {
+		t.Errorf("headers %v", a.Header)
 	}
-	if a := n.chat(200, k.Key, chatTo("safe", "x")); a.header.Get("X-Bulkhead-Attempts") != "1" {
-		t.Errorf("the unreachable target is tried again at once: %v", a.header)
+	if a := n.chat(200, k.Key, chatBodyFor("safe", "x")); a.Header.Get("X-Bulkhead-Attempts") != "1" {
+		t.Errorf("the unreachable target is tried again at once: %v", a.Header)
 	}
-	n.chat(502, k.Key, chatTo("twice", "[[up cut=1]]"))
-	if calls := len(up.record()); calls != 4 {
+	n.chat(502, k.Key, chatBodyFor("twice", "[[up cut=1]]"))
+	if calls := len(up.Calls()); calls != 4 {
 		t.Errorf("the upstream was called %d times, want 4: twice for the last request", calls)
 	}
 	eventually(t, "the metrics say which targets rest", func() error {
 		for _, p := range []string{"broken", "dead"} {
 			metric := `bulkhead_provider_target_state{model="m",provider="` + p + `",state="cooldown",tenant="bank"} 1`
-			if !strings.Contains(n.get("/metrics", "").body, metric) {
+			if !strings.Contains(n.get("/metrics", "").Body, metric) {
 				return fmt.Errorf("no %s", metric)
 			}
 		}
 		return nil
 	})
-	if out := n.must("", "cluster", "status"); !strings.Contains(out, "bank/broken/m, bank/dead/m") {
+	if out := n.mustRun("", "cluster", "status"); !strings.Contains(out, "bank/broken/m, bank/dead/m") {
 		t.Errorf("cluster status does not say which targets rest: %s", out)
 	}
-	if r := n.booked("bank", 3); r.Served != 2 || r.Failed != 1 || r.Unknown != 2 {
+	if r := n.waitForUsage("bank", 3); r.Served != 2 || r.Failed != 1 || r.Unknown != 2 {
 		t.Errorf("booked %+v", r)
 	}
 }

@@ -14,49 +14,50 @@ import (
 	"time"
 
 	"filippo.io/age"
+	"github.com/bulkhead-ai/bulkhead/scripts/testbed"
 )
 
 // TestErasureSurvivesCrashes: a plan goes on wherever kill -9 stopped it. It
 // destroys nothing before the owner has the archive, nor under a legal hold, and
 // ends with one certificate.
 func TestErasureSurvivesCrashes(t *testing.T) {
-	long(t)
+	longParallelTest(t)
 	n, up := startServer(t, ""), startUpstream(t)
-	n.more = []string{"UPSTREAM_KEY=" + erasedCredential}
-	k := n.tenant("fraud", "{}", nil)
-	n.provider("fraud", "up", up, ", credential: {env: UPSTREAM_KEY}")
-	asked := n.chat(200, k.Key, chat(erasedPrompt), "X-Bulkhead-User", erasedPerson)
-	n.booked("fraud", 1)
+	n.CLIEnv = []string{"UPSTREAM_KEY=" + erasedCredential}
+	k := n.createTenant("fraud", "{}", nil)
+	n.addProvider("fraud", "up", up, ", credential: {env: UPSTREAM_KEY}")
+	asked := n.chat(200, k.Key, chatBody(erasedPrompt), "X-Bulkhead-User", erasedPerson)
+	n.waitForUsage("fraud", 1)
 	owner, err := age.GenerateX25519Identity()
-	check(t, err)
+	requireNoError(t, err)
 	recipient := owner.Recipient().String()
 
 	// A hold refuses the plan.
-	n.must("", "tenant", "hold", "fraud", "--reason", "case 9: a court asks")
-	if r := n.run("", "tenant", "delete", "fraud", "--reason", "x", "--yes"); r.code != 1 || !strings.Contains(r.err, "hold") {
-		t.Errorf("deleted under a legal hold: exit %d %s%s", r.code, r.out, r.err)
+	n.mustRun("", "tenant", "hold", "fraud", "--reason", "case 9: a court asks")
+	if r := n.run("", "tenant", "delete", "fraud", "--reason", "x", "--yes"); r.ExitCode != 1 || !strings.Contains(r.Stderr, "hold") {
+		t.Errorf("deleted under a legal hold: exit %d %s%s", r.ExitCode, r.Stdout, r.Stderr)
 	}
-	n.chat(200, k.Key, chat("x"))
-	n.must("", "tenant", "hold", "fraud", "--reason", "case 9: the court has it", "--release")
-	if r := n.run("", "tenant", "delete", "fraud", "--yes"); r.code != 2 || !strings.Contains(r.err, "--reason") {
-		t.Errorf("deleted without a reason: exit %d %s%s", r.code, r.out, r.err)
+	n.chat(200, k.Key, chatBody("x"))
+	n.mustRun("", "tenant", "hold", "fraud", "--reason", "case 9: the court has it", "--release")
+	if r := n.run("", "tenant", "delete", "fraud", "--yes"); r.ExitCode != 2 || !strings.Contains(r.Stderr, "--reason") {
+		t.Errorf("deleted without a reason: exit %d %s%s", r.ExitCode, r.Stdout, r.Stderr)
 	}
 
 	// The plan waits for the archive. Access has ended already.
-	n.must("", "tenant", "delete", "fraud", "--reason", "case 12: the team has left", "--recipient", recipient, "--yes")
+	n.mustRun("", "tenant", "delete", "fraud", "--reason", "case 12: the team has left", "--recipient", recipient, "--yes")
 	id := n.at("fraud", "export").ID
-	n.chat(401, k.Key, chat("x"))
+	n.chat(401, k.Key, chatBody("x"))
 	n.crash()
 	if e := n.at("fraud", "export"); e.ID != id {
 		t.Errorf("another plan after the crash: %+v", e)
 	}
-	n.chat(401, k.Key, chat("x"))
+	n.chat(401, k.Key, chatBody("x"))
 
 	// A hold that comes now is honoured at the next step, also after a crash.
-	n.must("", "tenant", "hold", "fraud", "--reason", "case 10: another court")
-	file := filepath.Join(n.dir, "fraud.tar.age")
-	n.must("", "tenant", "export", "fraud", "--recipient", recipient, "-f", file)
-	n.readArchive(file, owner, asked.id(), k.Key)
+	n.mustRun("", "tenant", "hold", "fraud", "--reason", "case 10: another court")
+	file := filepath.Join(n.Dir, "fraud.tar.age")
+	n.mustRun("", "tenant", "export", "fraud", "--recipient", recipient, "-f", file)
+	n.readArchive(file, owner, asked.RequestID(), k.Key)
 	eventually(t, "the plan waits for the end of the hold", func() error {
 		if e := n.at("fraud", "retain"); !strings.Contains(e.Waiting, "another court") {
 			return fmt.Errorf("%+v", e)
@@ -67,11 +68,11 @@ func TestErasureSurvivesCrashes(t *testing.T) {
 	if e := n.at("fraud", "retain"); e.ID != id {
 		t.Errorf("another plan after the crash: %+v", e)
 	}
-	shares, _ := filepath.Glob(filepath.Join(n.data(), "shares", "fraud.*.share"))
+	shares, _ := filepath.Glob(filepath.Join(n.DataDir, "shares", "fraud.*.share"))
 	if len(shares) != 1 {
 		t.Errorf("the key share under a legal hold: %v", shares)
 	}
-	n.must("", "tenant", "hold", "fraud", "--reason", "case 10: done", "--release")
+	n.mustRun("", "tenant", "hold", "fraud", "--reason", "case 10: done", "--release")
 
 	// From here on every step is the last one of a node that dies.
 	seen := n.crashAtEveryStep("fraud", id)
@@ -79,20 +80,20 @@ func TestErasureSurvivesCrashes(t *testing.T) {
 	if len(seen) < 2 {
 		t.Errorf("killed at %v only: the story tells too little", seen)
 	}
-	certificate := n.must("", "tenant", "certificate", "fraud")
+	certificate := n.mustRun("", "tenant", "certificate", "fraud")
 	n.crash()
-	if again := n.must("", "tenant", "certificate", "fraud"); again != certificate || !strings.Contains(certificate, id) {
+	if again := n.mustRun("", "tenant", "certificate", "fraud"); again != certificate || !strings.Contains(certificate, id) {
 		t.Errorf("the certificate has changed from\n%s to\n%s", certificate, again)
 	}
-	list := decode[[]erasure](t, n.must("", "tenant", "erasures", "-o", "json"))
+	list := decode[[]erasure](t, n.mustRun("", "tenant", "erasures", "-o", "json"))
 	if len(list) != 1 || list[0].ID != id || list[0].Step != "done" {
 		t.Errorf("plans: %+v", list)
 	}
-	if row := n.booked("fraud", 2); row.Served != 2 {
+	if row := n.waitForUsage("fraud", 2); row.Served != 2 {
 		t.Errorf("the bill after the erasure: %+v", row)
 	}
-	n.must("", "audit", "verify")
-	if shares, _ := filepath.Glob(filepath.Join(n.data(), "shares", "fraud.*.share")); len(shares) > 0 {
+	n.mustRun("", "audit", "verify")
+	if shares, _ := filepath.Glob(filepath.Join(n.DataDir, "shares", "fraud.*.share")); len(shares) > 0 {
 		t.Errorf("key shares are left: %v", shares)
 	}
 }
@@ -101,24 +102,24 @@ func TestErasureSurvivesCrashes(t *testing.T) {
 // its disk still has the key share, whoever leads meanwhile. When it comes back it
 // does its part, and the plan ends.
 func TestErasureNeedsEveryNode(t *testing.T) {
-	long(t)
-	f, up := startFleet(t, 3, ""), startUpstream(t)
-	k := f.nodes[0].tenant("fraud", "{}", up)
-	f.nodes[0].chat(200, k.Key, chat(erasedPrompt))
-	f.nodes[0].booked("fraud", 1)
-	absent := f.others(f.owner("fraud"))[0]
+	longParallelTest(t)
+	f, up := startCluster(t, 3, ""), startUpstream(t)
+	k := f.nodes[0].createTenant("fraud", "{}", up)
+	f.nodes[0].chat(200, k.Key, chatBody(erasedPrompt))
+	f.nodes[0].waitForUsage("fraud", 1)
+	absent := f.others(f.workerNode("fraud"))[0]
 	absent.kill()
-	r := f.running().run("", "tenant", "delete", "fraud", "--reason", "case 12", "--yes", "--timeout", "15s")
-	if want := "not confirmed by " + absent.memberID(); r.code != 1 || !strings.Contains(r.err, want) {
-		t.Errorf("deleted without %s: exit %d, want 1 and %q: %s%s", absent.memberID(), r.code, want, r.out, r.err)
+	r := f.runningNode().run("", "tenant", "delete", "fraud", "--reason", "case 12", "--yes", "--timeout", "15s")
+	if want := "not confirmed by " + absent.memberID(); r.ExitCode != 1 || !strings.Contains(r.Stderr, want) {
+		t.Errorf("deleted without %s: exit %d, want 1 and %q: %s%s", absent.memberID(), r.ExitCode, want, r.Stdout, r.Stderr)
 	}
 	for _, n := range f.others(absent) {
-		n.chat(401, k.Key, chat("x"))
+		n.chat(401, k.Key, chatBody("x"))
 	}
-	if r := f.running().run("", "tenant", "certificate", "fraud"); r.code != 1 {
-		t.Errorf("a certificate of what is not over: exit %d %s", r.code, r.out)
+	if r := f.runningNode().run("", "tenant", "certificate", "fraud"); r.ExitCode != 1 {
+		t.Errorf("a certificate of what is not over: exit %d %s", r.ExitCode, r.Stdout)
 	}
-	shares := filepath.Join(absent.data(), "shares", "fraud.*.share")
+	shares := filepath.Join(absent.DataDir, "shares", "fraud.*.share")
 	if left, _ := filepath.Glob(shares); len(left) != 1 {
 		t.Fatalf("the node that is down has %d key shares: the story proves nothing", len(left))
 	}
@@ -130,11 +131,11 @@ func TestErasureNeedsEveryNode(t *testing.T) {
 	if left, _ := filepath.Glob(shares); len(left) != 0 {
 		t.Errorf("the key share is on the node that came back: %v", left)
 	}
-	if certificate := absent.must("", "tenant", "certificate", "fraud"); !strings.Contains(certificate, e.ID) || !strings.Contains(certificate, absent.memberID()) {
+	if certificate := absent.mustRun("", "tenant", "certificate", "fraud"); !strings.Contains(certificate, e.ID) || !strings.Contains(certificate, absent.memberID()) {
 		t.Errorf("the certificate: %s", certificate)
 	}
 	for _, n := range f.nodes {
-		n.chat(401, k.Key, chat("x"))
+		n.chat(401, k.Key, chatBody("x"))
 	}
 }
 
@@ -142,7 +143,7 @@ func TestErasureNeedsEveryNode(t *testing.T) {
 func (n *node) crash() {
 	n.t.Helper()
 	n.kill()
-	n.nothingLeft()
+	n.checkNoLeaks()
 	n.start()
 }
 
@@ -163,11 +164,11 @@ func (n *node) at(tenant, step string) (e erasure) {
 // seen.
 func (n *node) crashAtEveryStep(tenant, id string) (seen []string) {
 	n.t.Helper()
-	deadline := time.Now().Add(2 * hanging)
+	deadline := time.Now().Add(2 * testbed.Timeout)
 	for time.Now().Before(deadline) {
-		a := n.get("/admin/v1/erasures", n.env["BULKHEAD_TOKEN"])
+		a := n.get("/admin/v1/erasures", n.Token)
 		step := ""
-		for _, e := range decode[struct{ Erasures []erasure }](n.t, a.body).Erasures {
+		for _, e := range decode[struct{ Erasures []erasure }](n.t, a.Body).Erasures {
 			if e.Tenant == tenant {
 				step = e.Step
 				if e.ID != id {
@@ -192,19 +193,19 @@ func (n *node) readArchive(file string, owner age.Identity, request, key string)
 	t := n.t
 	t.Helper()
 	f, err := os.Open(file)
-	check(t, err)
+	requireNoError(t, err)
 	defer f.Close()
 	plain, err := age.Decrypt(f, owner)
-	check(t, err)
+	requireNoError(t, err)
 	content := map[string]string{}
 	for files := tar.NewReader(plain); ; {
 		h, err := files.Next()
 		if errors.Is(err, io.EOF) {
 			break
 		}
-		check(t, err)
+		requireNoError(t, err)
 		b, err := io.ReadAll(files)
-		check(t, err)
+		requireNoError(t, err)
 		content[h.Name] = string(b)
 	}
 	for name, want := range map[string]string{

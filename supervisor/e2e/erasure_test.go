@@ -42,22 +42,22 @@ const (
 // backup from before does not bring it back: it is erased again, its key never
 // works, and its journal, put back from an image of the disk, is unreadable.
 func TestErasureOnRawDisks(t *testing.T) {
-	long(t)
-	f, up := startFleet(t, 3, ""), startUpstream(t)
+	longParallelTest(t)
+	f, up := startCluster(t, 3, ""), startUpstream(t)
 	first := f.nodes[0]
-	first.more = []string{"UPSTREAM_KEY=" + erasedCredential}
-	fraud, risk := first.tenant("fraud", "{}", nil), first.tenant("risk", "{}", up)
-	first.provider("fraud", "up", up, ", credential: {env: UPSTREAM_KEY}")
+	first.CLIEnv = []string{"UPSTREAM_KEY=" + erasedCredential}
+	fraud, risk := first.createTenant("fraud", "{}", nil), first.createTenant("risk", "{}", up)
+	first.addProvider("fraud", "up", up, ", credential: {env: UPSTREAM_KEY}")
 	for _, n := range f.nodes {
-		n.chat(200, fraud.Key, chat(erasedPrompt), "X-Bulkhead-User", erasedPerson, "X-Bulkhead-Feature", erasedFeature)
-		n.chat(200, risk.Key, chat("x"))
+		n.chat(200, fraud.Key, chatBody(erasedPrompt), "X-Bulkhead-User", erasedPerson, "X-Bulkhead-Feature", erasedFeature)
+		n.chat(200, risk.Key, chatBody("x"))
 	}
-	bill := first.booked("fraud", 3)
+	bill := first.waitForUsage("fraud", 3)
 	if bill.Served != 3 {
 		t.Fatalf("booked %+v", bill)
 	}
-	backup := filepath.Join(first.dir, "before.bhsnap")
-	first.must("", "cluster", "snapshot", "save", backup)
+	backup := filepath.Join(first.Dir, "before.bhsnap")
+	first.mustRun("", "cluster", "snapshot", "save", backup)
 	needles := f.needles(fraud.Key, backup)
 	f.keepDisks("fraud")
 	for _, name := range []string{"SHA-256 of the key (base64)", "key share", "wrapped data key (base64)"} {
@@ -71,35 +71,35 @@ func TestErasureOnRawDisks(t *testing.T) {
 		t.Errorf("while the tenant lives, in clear: %s", trace)
 	}
 
-	neighbour := f.nodes[1].stream(risk.Key, chat("[[up gate=neighbour]]", `"stream":true`))
+	neighbour := f.nodes[1].openStream(risk.Key, chatBody("[[up gate=neighbour]]", `"stream":true`))
 	neighbour.next()
-	leaving := f.nodes[2].stream(fraud.Key, chat("[[up gate=never]]", `"stream":true`))
+	leaving := f.nodes[2].openStream(fraud.Key, chatBody("[[up gate=never]]", `"stream":true`))
 	leaving.next()
-	end := decode[ending](t, first.must("", "tenant", "delete", "fraud", "--reason", "case 12: the team has left", "--yes", "-o", "json"))
+	end := decode[ending](t, first.mustRun("", "tenant", "delete", "fraud", "--reason", "case 12: the team has left", "--yes", "-o", "json"))
 	if end.Erasure.Step != "done" || end.Erasure.KeysRevoked != 1 {
 		t.Errorf("the plan ended as %+v", end.Erasure)
 	}
 	for _, n := range f.nodes {
-		if a := n.post(fraud.Key, "chat/completions", chat("x")); a.status != 401 {
+		if a := n.post(fraud.Key, "chat/completions", chatBody("x")); a.Status != 401 {
 			t.Errorf("the key on %s: %s", n.memberID(), a)
 		}
 	}
-	if rest := leaving.rest(); len(rest) > 0 && rest[len(rest)-1] == "[DONE]" {
+	if rest := leaving.readRemaining(); len(rest) > 0 && rest[len(rest)-1] == "[DONE]" {
 		t.Errorf("a stream of the erased tenant ended as a whole one: %q", rest)
 	}
-	up.gate("neighbour").release()
-	neighbour.whole()
+	up.Gate("neighbour").Release()
+	neighbour.requireComplete()
 	first.certified(end)
-	if row := f.nodes[1].usage("tenant", "--tenant", "fraud"); len(row) != 1 || row[0].Requests < 3 || row[0].Served != 3 {
+	if row := f.nodes[1].usageReport("tenant", "--tenant", "fraud"); len(row) != 1 || row[0].Requests < 3 || row[0].Served != 3 {
 		t.Errorf("the bill after the erasure: %+v", row)
 	}
-	trail := f.nodes[2].must("", "audit", "--tenant", "fraud", "-o", "json")
+	trail := f.nodes[2].mustRun("", "audit", "--tenant", "fraud", "-o", "json")
 	if !strings.Contains(trail, "case 12: the team has left") || !strings.Contains(trail, `"tenant.erased"`) || !strings.Contains(trail, `"create-key"`) {
 		t.Errorf("the audit log after the erasure: %s", trail)
 	}
-	f.nodes[2].must("", "audit", "verify", "--tenant", "fraud")
-	if r := first.run("", "logs", "--tenant", "fraud"); r.code != 1 {
-		t.Errorf("the log of an erased tenant: exit %d %s", r.code, r.out)
+	f.nodes[2].mustRun("", "audit", "verify", "--tenant", "fraud")
+	if r := first.run("", "logs", "--tenant", "fraud"); r.ExitCode != 1 {
+		t.Errorf("the log of an erased tenant: exit %d %s", r.ExitCode, r.Stdout)
 	}
 	for _, trace := range f.search(needles) {
 		t.Errorf("after the erasure: %s", trace)
@@ -109,19 +109,19 @@ func TestErasureOnRawDisks(t *testing.T) {
 	// the journal back, too.
 	f.putDisksBack("fraud")
 	follower := f.follower()
-	if r := follower.run("", "cluster", "snapshot", "restore", backup, "--yes"); r.code != 1 || !strings.Contains(r.err, "reason") {
-		t.Errorf("a restore without a reason: exit %d %s", r.code, r.err)
+	if r := follower.run("", "cluster", "snapshot", "restore", backup, "--yes"); r.ExitCode != 1 || !strings.Contains(r.Stderr, "reason") {
+		t.Errorf("a restore without a reason: exit %d %s", r.ExitCode, r.Stderr)
 	}
-	follower.must("", "cluster", "snapshot", "restore", backup, "--yes", "--reason", "drill")
+	follower.mustRun("", "cluster", "snapshot", "restore", backup, "--yes", "--reason", "drill")
 	again := 0
 	eventually(t, "the tenant is erased again", func() error {
 		for _, n := range f.nodes {
-			if a, err := n.try(t.Context(), fraud.Key, "chat/completions", chat("x")); err == nil && a.status == 200 {
+			if a, err := n.Send(t.Context(), fraud.Key, "chat/completions", chatBody("x")); err == nil && a.Status == 200 {
 				again++
 			}
 		}
-		if r := first.run("", "logs", "--tenant", "fraud", "-o", "json"); r.code == 0 && strings.Contains(r.out, "req_") {
-			t.Errorf("the log is readable again: %.300s", r.out)
+		if r := first.run("", "logs", "--tenant", "fraud", "-o", "json"); r.ExitCode == 0 && strings.Contains(r.Stdout, "req_") {
+			t.Errorf("the log is readable again: %.300s", r.Stdout)
 		}
 		e, err := first.plan("fraud")
 		if err != nil || e.Step != "done" || e.ID == end.Erasure.ID {
@@ -132,13 +132,13 @@ func TestErasureOnRawDisks(t *testing.T) {
 	if again > 0 {
 		t.Errorf("the key of the erased tenant worked %d times after the restore", again)
 	}
-	f.nodes[1].chat(200, risk.Key, chat("x"))
-	if trail := first.must("", "audit", "--tenant", "fraud", "--action", "tenant.restored", "-o", "json"); !strings.Contains(trail, "fraud") {
+	f.nodes[1].chat(200, risk.Key, chatBody("x"))
+	if trail := first.mustRun("", "audit", "--tenant", "fraud", "--action", "tenant.restored", "-o", "json"); !strings.Contains(trail, "fraud") {
 		t.Errorf("nothing tells that the tenant was back: %s", trail)
 	}
-	check(t, os.Remove(backup))
+	requireNoError(t, os.Remove(backup))
 	for _, n := range f.nodes {
-		check(t, os.RemoveAll(n.image()))
+		requireNoError(t, os.RemoveAll(n.image()))
 		n.stop()
 	}
 	for _, trace := range f.search(needles) {
@@ -150,10 +150,10 @@ func TestErasureOnRawDisks(t *testing.T) {
 func (n *node) certified(end ending) {
 	t := n.t
 	t.Helper()
-	offline := &node{t: t, dir: n.dir} // no address, no token
-	file := filepath.Join(n.dir, "certificate")
-	write(t, file, end.Certificate)
-	if out := offline.must("", "tenant", "certificate", "--verify", file, "--key", end.Key); !strings.Contains(out, end.Erasure.ID) {
+	offline := n.withoutCredentials("") // no address, no token
+	file := filepath.Join(n.Dir, "certificate")
+	writeFile(t, file, end.Certificate)
+	if out := offline.mustRun("", "tenant", "certificate", "--verify", file, "--key", end.Key); !strings.Contains(out, end.Erasure.ID) {
 		t.Errorf("the certificate says %s", out)
 	}
 	at := map[string]int{
@@ -169,21 +169,21 @@ func (n *node) certified(end ending) {
 		}
 		changed := []byte(end.Certificate)
 		changed[i] ^= 1
-		write(t, file, string(changed))
-		if r := offline.run("", "tenant", "certificate", "--verify", file, "--key", end.Key); r.code != 1 {
-			t.Errorf("a certificate with %s changed: exit %d %s", what, r.code, r.out)
+		writeFile(t, file, string(changed))
+		if r := offline.run("", "tenant", "certificate", "--verify", file, "--key", end.Key); r.ExitCode != 1 {
+			t.Errorf("a certificate with %s changed: exit %d %s", what, r.ExitCode, r.Stdout)
 		}
 	}
-	check(t, os.Remove(file))
+	requireNoError(t, os.Remove(file))
 }
 
 // plan is the newest plan for a tenant.
 func (n *node) plan(tenant string) (found erasure, err error) {
 	r := n.run("", "tenant", "erasures", "-o", "json")
-	if r.code != 0 {
-		return found, fmt.Errorf("tenant erasures: exit %d %s", r.code, r.err)
+	if r.ExitCode != 0 {
+		return found, fmt.Errorf("tenant erasures: exit %d %s", r.ExitCode, r.Stderr)
 	}
-	for _, e := range decode[[]erasure](n.t, r.out) {
+	for _, e := range decode[[]erasure](n.t, r.Stdout) {
 		if e.Tenant == tenant {
 			found = e
 		}
@@ -192,7 +192,7 @@ func (n *node) plan(tenant string) (found erasure, err error) {
 }
 
 // needles is what must be nowhere after the erasure of tenant fraud, by name.
-func (f *fleet) needles(key, backup string) map[string][]byte {
+func (f *cluster) needles(key, backup string) map[string][]byte {
 	t := f.t
 	t.Helper()
 	sum := sha256.Sum256([]byte(key))
@@ -202,19 +202,19 @@ func (f *fleet) needles(key, backup string) map[string][]byte {
 		"SHA-256 of the key (base64)": []byte(base64.StdEncoding.EncodeToString(sum[:])),
 	}
 	for _, n := range f.nodes {
-		files, err := filepath.Glob(filepath.Join(n.data(), "shares", "fraud.*.share"))
-		check(t, err)
+		files, err := filepath.Glob(filepath.Join(n.DataDir, "shares", "fraud.*.share"))
+		requireNoError(t, err)
 		if len(files) != 1 {
 			t.Fatalf("%s has %d key shares of fraud", n.memberID(), len(files))
 		}
 		b, err := os.ReadFile(files[0])
-		check(t, err)
+		requireNoError(t, err)
 		share := b[36:68] // see package shares
 		out["key share"], out["key share (base64)"], out["key share (hex)"] = share, []byte(base64.StdEncoding.EncodeToString(share)), []byte(hex.EncodeToString(share))
 	}
 	// The wrapped data key is in the backup, in the record of the tenant.
 	raw, err := os.ReadFile(backup)
-	check(t, err)
+	requireNoError(t, err)
 	at := bytes.Index(raw, out["SHA-256 of the key (base64)"])
 	if at < 0 {
 		t.Fatal("the backup does not know the key")
@@ -225,16 +225,16 @@ func (f *fleet) needles(key, backup string) map[string][]byte {
 		t.Fatal("the backup has no data key that the share belongs to")
 	}
 	wrapped, err := base64.StdEncoding.DecodeString(string(m[1]))
-	check(t, err)
+	requireNoError(t, err)
 	out["wrapped data key (base64)"], out["wrapped data key (raw)"] = m[1], wrapped
 	return out
 }
 
 // search looks for traces in all files below the nodes' data folders.
-func (f *fleet) search(needles map[string][]byte) (traces []string) {
+func (f *cluster) search(needles map[string][]byte) (traces []string) {
 	f.t.Helper()
 	for _, n := range f.nodes {
-		check(f.t, filepath.WalkDir(n.data(), func(path string, d fs.DirEntry, err error) error {
+		requireNoError(f.t, filepath.WalkDir(n.DataDir, func(path string, d fs.DirEntry, err error) error {
 			if errors.Is(err, fs.ErrNotExist) {
 				return nil // the node works on
 			}
@@ -258,11 +258,11 @@ func (f *fleet) search(needles map[string][]byte) (traces []string) {
 
 // keepDisks keeps an image of what the nodes have of a tenant's log: the owner its
 // journal and logbook, the others copies of the journal.
-func (f *fleet) keepDisks(tenant string) {
+func (f *cluster) keepDisks(tenant string) {
 	f.t.Helper()
 	for _, n := range f.nodes {
-		check(f.t, os.MkdirAll(n.image(), 0o700))
-		copyTree(f.t, filepath.Join(n.data(), "tenants", tenant), filepath.Join(n.image(), tenant))
+		requireNoError(f.t, os.MkdirAll(n.image(), 0o700))
+		copyTree(f.t, filepath.Join(n.DataDir, "tenants", tenant), filepath.Join(n.image(), tenant))
 		if files, _ := filepath.Glob(filepath.Join(n.image(), tenant, "data", "*")); len(files) == 0 {
 			f.t.Fatalf("%s has nothing of %s", n.memberID(), tenant)
 		}
@@ -270,11 +270,11 @@ func (f *fleet) keepDisks(tenant string) {
 }
 
 // putDisksBack puts the image back under running nodes.
-func (f *fleet) putDisksBack(tenant string) {
+func (f *cluster) putDisksBack(tenant string) {
 	f.t.Helper()
 	for _, n := range f.nodes {
-		copyTree(f.t, filepath.Join(n.image(), tenant), filepath.Join(n.data(), "tenants", tenant))
+		copyTree(f.t, filepath.Join(n.image(), tenant), filepath.Join(n.DataDir, "tenants", tenant))
 	}
 }
 
-func (n *node) image() string { return filepath.Join(n.dir, "image") }
+func (n *node) image() string { return filepath.Join(n.Dir, "image") }

@@ -5,6 +5,8 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"testing"
+
+	"github.com/bulkhead-ai/bulkhead/scripts/testbed"
 )
 
 // TestFaultsAddUp: where the first provider of a route fails, the client gets the second one's
@@ -29,24 +31,24 @@ func TestFaultsAddUp(t *testing.T) {
 		"silent":  {func(_ http.ResponseWriter, r *http.Request) { read(r); <-r.Context().Done() }, 1},
 	}
 	for name, f := range faults {
-		bad := &upstream{url: "http://127.0.0.1:1"}
+		bad := &testbed.Upstream{URL: "http://127.0.0.1:1"}
 		if f.serve != nil {
 			s := httptest.NewServer(f.serve)
 			t.Cleanup(func() { s.CloseClientConnections(); s.Close() })
-			bad.url = s.URL
+			bad.URL = s.URL
 		}
 		for budget, pays := range map[string]bool{"{}": true, "{daily: {tokens: 900}}": f.unknown == 0} { // the first request of a tenant reserves some 600
 			tenant := name + map[string]string{"{}": "-rich"}[budget]
-			k := n.tenant(tenant, budget, up)
-			n.provider(tenant, "bad", bad, `, timeout: "500ms"`)
+			k := n.createTenant(tenant, budget, up)
+			n.addProvider(tenant, "bad", bad, `, timeout: "500ms"`)
 			n.apply("kind: Route\nmetadata: {name: both, tenant: %s}\nspec: {targets: [{provider: bad, model: m}, {provider: up, model: upstream-model}]}\n", tenant)
-			before := len(up.record())
-			a := n.post(k.Key, "chat/completions", chatTo("both", "[[up in=30 out=5]]", `"max_tokens":50`))
-			asked := len(up.record()) - before
-			if pays != (a.status == 200) || pays != (asked == 1) {
+			before := len(up.Calls())
+			a := n.post(k.Key, "chat/completions", chatBodyFor("both", "[[up in=30 out=5]]", `"max_tokens":50`))
+			asked := len(up.Calls()) - before
+			if pays != (a.Status == 200) || pays != (asked == 1) {
 				t.Errorf("%s: the second provider was asked %d times: %s", tenant, asked, a)
 			}
-			if r := n.booked(tenant, 1); r.InputTokens != int64(30*asked) || r.OutputTokens != int64(5*asked) || r.Unknown != f.unknown {
+			if r := n.waitForUsage(tenant, 1); r.InputTokens != int64(30*asked) || r.OutputTokens != int64(5*asked) || r.Unknown != f.unknown {
 				t.Errorf("%s: booked %+v", tenant, r)
 			}
 		}

@@ -45,10 +45,10 @@ func vendors(w http.ResponseWriter, r *http.Request) {
 // credentials are those that the providers of a moved team may want, by their kind.
 func credentials(t *testing.T, url string) map[string]string {
 	key, err := rsa.GenerateKey(rand.Reader, 2048)
-	check(t, err)
+	requireNoError(t, err)
 	private := pem.EncodeToMemory(&pem.Block{Type: "RSA PRIVATE KEY", Bytes: x509.MarshalPKCS1PrivateKey(key)})
 	google, err := json.Marshal(map[string]string{"client_email": "a@b.example", "private_key": string(private), "token_uri": url + "/token"})
-	check(t, err)
+	requireNoError(t, err)
 	return map[string]string{"": "sk-new", manifest.AuthAWS: "ID:SECRET", manifest.AuthGoogle: string(google),
 		manifest.AuthEntra: `{"tenant_id":"t","client_id":"c","client_secret":"s","token_uri":"` + url + `/token"}`}
 }
@@ -70,7 +70,7 @@ func TestFieldConfigurations(t *testing.T) {
 		from = strings.TrimSuffix(from, ".golden")
 		name := strings.NewReplacer(".", "-").Replace(filepath.Base(from))
 		t.Run(name, func(t *testing.T) {
-			n, old := n.in(t), "sk-old-key-of-"+name
+			n, old := n.forSubtest(t), "sk-old-key-of-"+name
 			sum := sha256.Sum256([]byte(old))
 			var team, keys string
 			if strings.HasSuffix(from, ".md") {
@@ -90,8 +90,8 @@ func (n *node) imported(from, tenant, hash string) (team, keys string) {
 	var server struct{ Models, Teams, Keys []any }
 	args := []string{"import", "litellm"}
 	if raw, err := os.ReadFile(from); strings.HasSuffix(from, ".json") {
-		check(n.t, err)
-		check(n.t, json.Unmarshal(raw, &server))
+		requireNoError(n.t, err)
+		requireNoError(n.t, json.Unmarshal(raw, &server))
 	} else {
 		args = append(args, from)
 	}
@@ -100,15 +100,15 @@ func (n *node) imported(from, tenant, hash string) (team, keys string) {
 		_ = json.NewEncoder(w).Encode(map[string]any{"/model/info": map[string]any{"data": server.Models}, "/team/list": server.Teams, "/key/list": map[string]any{"keys": server.Keys}}[r.URL.Path])
 	}))
 	defer proxy.Close()
-	n.more = []string{"LITELLM_MASTER_KEY=sk-1", "LAB_MODEL=hosted_vllm/qwen3"}
-	keys = filepath.Join(n.dir, tenant+".json")
-	return n.must("", append(args, "--url", proxy.URL, "--tenant", tenant, "--owner", "o@bank.example", "--cost-center", "CC-1", "--keys", keys)...), keys
+	n.CLIEnv = []string{"LITELLM_MASTER_KEY=sk-1", "LAB_MODEL=hosted_vllm/qwen3"}
+	keys = filepath.Join(n.Dir, tenant+".json")
+	return n.mustRun("", append(args, "--url", proxy.URL, "--tenant", tenant, "--owner", "o@bank.example", "--cost-center", "CC-1", "--keys", keys)...), keys
 }
 
 // written returns what a page says to apply; "" if it shows commands instead.
 func written(t *testing.T, page, tenant, hash string) (team, keys string) {
 	text, err := os.ReadFile(page)
-	check(t, err)
+	requireNoError(t, err)
 	for _, found := range regexp.MustCompile("(?s)```yaml\n(kind: Provider\n.*?)```").FindAllSubmatch(text, -1) {
 		team = strings.ReplaceAll(string(found[1]), "tenant: support", "tenant: "+tenant) + fmt.Sprintf(`---
 kind: Tenant
@@ -125,7 +125,7 @@ spec: {owner: o@bank.example}
 `, tenant)
 	}
 	keys = filepath.Join(t.TempDir(), "keys")
-	write(t, keys, fmt.Sprintf(`{"tenant":%q,"project":"main","env":"prod","service_account":"old","hash":%q}`, tenant, hash))
+	writeFile(t, keys, fmt.Sprintf(`{"tenant":%q,"project":"main","env":"prod","service_account":"old","hash":%q}`, tenant, hash))
 	return team, keys
 }
 
@@ -133,7 +133,7 @@ spec: {owner: o@bank.example}
 func (n *node) moves(team, keys, old, up string, secrets map[string]string) {
 	n.t.Helper()
 	objects, err := documents.Objects("team", strings.NewReader(team))
-	check(n.t, err)
+	requireNoError(n.t, err)
 	models := map[string]bool{}
 	for _, o := range objects {
 		switch s := o.Spec.(type) {
@@ -147,7 +147,7 @@ func (n *node) moves(team, keys, old, up string, secrets map[string]string) {
 				auth = manifest.AuthGoogle
 			}
 			if s.BaseURL, s.AllowPrivate = up+path[s.Preset], true; s.Credential != nil {
-				n.more = append(n.more, s.Credential.Env+"="+secrets[auth])
+				n.CLIEnv = append(n.CLIEnv, s.Credential.Env+"="+secrets[auth])
 			}
 			for _, m := range s.Models {
 				models[m] = true
@@ -157,12 +157,12 @@ func (n *node) moves(team, keys, old, up string, secrets map[string]string) {
 		}
 	}
 	var out bytes.Buffer
-	check(n.t, documents.Write(&out, objects))
-	n.must(out.String(), "apply", "-f", "-")
-	if again := n.must(out.String(), "apply", "-f", "-"); !strings.HasPrefix(again, "0 created, 0 updated") {
+	requireNoError(n.t, documents.Write(&out, objects))
+	n.mustRun(out.String(), "apply", "-f", "-")
+	if again := n.mustRun(out.String(), "apply", "-f", "-"); !strings.HasPrefix(again, "0 created, 0 updated") {
 		n.t.Errorf("applied twice: %s", again)
 	}
-	n.must("", "key", "import", keys)
+	n.mustRun("", "key", "import", keys)
 	for model := range models {
 		endpoint, body := string(bulkhead.ChatCompletions), fmt.Sprintf(`{"model":%q,"messages":[{"role":"user","content":"hi"}]}`, model)
 		switch model {
@@ -171,7 +171,7 @@ func (n *node) moves(team, keys, old, up string, secrets map[string]string) {
 		case "voice":
 			endpoint, body = "audio/speech", `{"model":"voice","input":"hi","voice":"alloy"}`
 		}
-		if a := n.post(old, endpoint, body); a.status != http.StatusOK || endpoint == string(bulkhead.ChatCompletions) && !strings.Contains(a.body, "moved") {
+		if a := n.post(old, endpoint, body); a.Status != http.StatusOK || endpoint == string(bulkhead.ChatCompletions) && !strings.Contains(a.Body, "moved") {
 			n.t.Errorf("%s: %s", model, a)
 		}
 	}

@@ -46,16 +46,16 @@ func (l *line) carry(to, from net.Conn) {
 // not started yet and those that dial it.
 func (n *node) behindLine(rate int) {
 	n.t.Helper()
-	file := n.args[2]
+	file := n.ConfigPath
 	config, err := os.ReadFile(file)
-	check(n.t, err)
+	requireNoError(n.t, err)
 	port := regexp.MustCompile(`name: e2e, listen: ("[^"]+")`).FindSubmatch(config)
 	l, err := net.Listen("tcp", "127.0.0.1:0")
-	check(n.t, err)
+	requireNoError(n.t, err)
 	n.t.Cleanup(func() { l.Close() })
 	// The line is in this process, which stalls while others have the processor.
 	cluster := fmt.Sprintf("%s, advertise: %q, raft_multiplier: 5", port[0], l.Addr())
-	write(n.t, file, strings.Replace(string(config), string(port[0]), cluster, 1))
+	writeFile(n.t, file, strings.Replace(string(config), string(port[0]), cluster, 1))
 	in, out := &line{rate: rate}, &line{rate: rate}
 	go func() {
 		for {
@@ -82,50 +82,50 @@ func (n *node) behindLine(rate int) {
 // It is not parallel: a machine that has no time for the calm tenants' nodes either
 // would say nothing about the line.
 func TestFloodOfUploadsEndsNoLease(t *testing.T) {
-	longAlone(t)
-	f := newFleet(t, 3, "")
+	longTest(t)
+	f := newCluster(t, 3, "")
 	for _, n := range f.nodes {
 		n.behindLine(100_000_000 / 8)
 	}
 	f.start()
 	first := f.nodes[0]
-	red := first.tenant("red", "{}", startUpstream(t))
-	first.chat(200, red.Key, chat("x"))
+	red := first.createTenant("red", "{}", startUpstream(t))
+	first.chat(200, red.Key, chatBody("x"))
 
 	// Leases are renewed with the leader: it is at one end of the flood.
-	s, err := first.status()
-	check(t, err)
+	s, err := first.CLI().ClusterStatus()
+	requireNoError(t, err)
 	door := f.nodes[0]
 	for _, n := range f.nodes {
 		if n.memberID() == s.Leader {
 			door = n
 		}
 	}
-	if owner := f.owner("red"); owner == door {
+	if owner := f.workerNode("red"); owner == door {
 		door = f.others(owner)[0]
 	}
 	workers := map[string]int{}
 	calm := map[string]*traffic{}
 	for _, name := range []string{"blue", "green", "white"} {
-		k := first.tenant(name, "{}", startUpstream(t))
-		first.chat(200, k.Key, chat("x"))
-		workers[name] = f.owner(name).one("bulkhead-worker tenant=" + name)
-		calm[name] = flow([]*node{door}, 1, k.Key, chat("x"))
+		k := first.createTenant(name, "{}", startUpstream(t))
+		first.chat(200, k.Key, chatBody("x"))
+		workers[name] = f.workerNode(name).onlyProcess("bulkhead-worker tenant=" + name)
+		calm[name] = startTraffic([]*node{door}, 1, k.Key, chatBody("x"))
 	}
-	flood := flow([]*node{door}, 128, red.Key, chat(strings.Repeat("x", 1<<20)))
+	flood := startTraffic([]*node{door}, 128, red.Key, chatBody(strings.Repeat("x", 1<<20)))
 	eventually(t, "64 MiB are through, more than the line takes while a lease runs", func() error { return atLeast(flood, 64) })
 	for name, tr := range calm {
-		tr.end()
+		tr.stop()
 		if bad := append(tr.unknown, tr.other...); len(bad) > 0 {
-			t.Errorf("%s: %d of %d requests failed: %v", name, len(bad), len(bad)+len(tr.ok), bad[0])
+			t.Errorf("%s: %d of %d requests failed: %v", name, len(bad), len(bad)+len(tr.served), bad[0])
 		}
-		if pid := f.owner(name).one("bulkhead-worker tenant=" + name); pid != workers[name] {
+		if pid := f.workerNode(name).onlyProcess("bulkhead-worker tenant=" + name); pid != workers[name] {
 			t.Errorf("%s: its worker was ended", name)
 		}
 	}
-	flood.end()
+	flood.stop()
 	for _, n := range f.nodes {
-		if log, err := os.ReadFile(n.logs()); err != nil || strings.Contains(string(log), "this node has no lease any more") {
+		if log, err := os.ReadFile(n.LogPath); err != nil || strings.Contains(string(log), "this node has no lease any more") {
 			t.Errorf("%s has lost its lease: %v", n.memberID(), err)
 		}
 	}

@@ -9,6 +9,8 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+
+	"github.com/bulkhead-ai/bulkhead/scripts/testbed"
 )
 
 // TestCheckedScoredAndSearched: the platform's check judges a tenant's prompts through the egress broker,
@@ -27,7 +29,7 @@ func TestCheckedScoredAndSearched(t *testing.T) {
 	model := httptest.NewServer(&parrot{})
 	t.Cleanup(model.Close)
 	n := startServer(t, "worker: {idle_timeout: 0s}")
-	k := n.tenant("bank", "{}", &upstream{url: model.URL})
+	k := n.createTenant("bank", "{}", &testbed.Upstream{URL: model.URL})
 	n.apply(`kind: Provider
 metadata: {name: up}
 spec: {adapter: openai, base_url: "%s/v1", allow_private: true}
@@ -44,19 +46,19 @@ kind: Instructions
 metadata: {name: style, tenant: bank, project: app}
 spec: {version: 3, text: Cite.}
 `, judge.URL)
-	say := func(text string) answer {
+	say := func(text string) testbed.Response {
 		return n.post(k.Key, "chat/completions", `{"model":"model","messages":[{"role":"user","content":"`+text+`"}]}`)
 	}
-	if a := say("poison"); a.status != 403 {
+	if a := say("poison"); a.Status != 403 {
 		t.Fatalf("a flagged prompt: %s", a)
 	}
 	for text, score := range map[string]string{"Project Falcon pays with " + card: "1", "hello": "0.5"} {
-		if a := n.post(k.Key, "feedback", `{"request_id":"`+say(text).id()+`","score":`+score+`}`); a.status != 200 {
+		if a := n.post(k.Key, "feedback", `{"request_id":"`+say(text).RequestID()+`","score":`+score+`}`); a.Status != 200 {
 			t.Fatalf("feedback: %s", a)
 		}
 	}
-	hit := n.must("", "logs", "--tenant", "bank", "--grep", "project falcon", "--content", "-o", "json")
-	if one := n.must("", "logs", "--request", regexp.MustCompile(`req_\w+`).FindString(hit), "--content", "-o", "json"); one != hit {
+	hit := n.mustRun("", "logs", "--tenant", "bank", "--grep", "project falcon", "--content", "-o", "json")
+	if one := n.mustRun("", "logs", "--request", regexp.MustCompile(`req_\w+`).FindString(hit), "--content", "-o", "json"); one != hit {
 		t.Errorf("by its id alone: %s, want %s", one, hit)
 	}
 	for _, want := range []string{`"request_id"`, `"score":1`, `"found":"card:1"`, "pays with [CARD_1]"} {
@@ -64,10 +66,10 @@ spec: {version: 3, text: Cite.}
 			t.Errorf("want %s once in %s", want, hit)
 		}
 	}
-	if sums := n.must("", "logs", "--tenant", "bank", "--by", "instructions", "-o", "csv"); !strings.Contains(sums, "style@3,2,2,") || !strings.Contains(sums, ",2,0.75") {
+	if sums := n.mustRun("", "logs", "--tenant", "bank", "--by", "instructions", "-o", "csv"); !strings.Contains(sums, "style@3,2,2,") || !strings.Contains(sums, ",2,0.75") {
 		t.Errorf("sums: %s", sums)
 	}
-	if trail := n.must("", "audit", "--tenant", "bank", "-o", "json"); !strings.Contains(trail, "grep") || strings.Contains(trail, "falcon") {
+	if trail := n.mustRun("", "audit", "--tenant", "bank", "-o", "json"); !strings.Contains(trail, "grep") || strings.Contains(trail, "falcon") {
 		t.Errorf("the audit trail must have the search, and not its words: %s", trail)
 	}
 }

@@ -14,7 +14,7 @@ import (
 // TestPluginGuide follows docs/plugins.md word by word, in a checkout that is this one but for
 // what the guide adds.
 func TestPluginGuide(t *testing.T) {
-	long(t)
+	longParallelTest(t)
 	n := startDev(t)
 	provider := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if body, _ := io.ReadAll(r.Body); r.URL.Path != "/generate" || !strings.Contains(string(body), `"text":"Hi"`) {
@@ -25,25 +25,25 @@ func TestPluginGuide(t *testing.T) {
 	defer provider.Close()
 
 	root, err := filepath.Abs("../..")
-	check(t, err)
-	checkout := filepath.Join(n.dir, "checkout")
+	requireNoError(t, err)
+	checkout := filepath.Join(n.Dir, "checkout")
 	link := func(from, to string) {
 		t.Helper()
-		check(t, os.MkdirAll(filepath.Dir(filepath.Join(checkout, to)), 0o700))
-		check(t, os.Symlink(from, filepath.Join(checkout, to)))
+		requireNoError(t, os.MkdirAll(filepath.Dir(filepath.Join(checkout, to)), 0o700))
+		requireNoError(t, os.Symlink(from, filepath.Join(checkout, to)))
 	}
 	for _, dir := range []string{"", "plugins"} {
 		entries, err := os.ReadDir(filepath.Join(root, dir))
-		check(t, err)
+		requireNoError(t, err)
 		for _, e := range entries {
 			if path := filepath.Join(dir, e.Name()); path != "plugins" && path != "bin" && path != "plugins/template" && e.Name()[0] != '.' {
 				link(filepath.Join(root, path), path)
 			}
 		}
 	}
-	check(t, os.CopyFS(filepath.Join(checkout, "plugins/template"), os.DirFS(filepath.Join(root, "plugins/template"))))
+	requireNoError(t, os.CopyFS(filepath.Join(checkout, "plugins/template"), os.DirFS(filepath.Join(root, "plugins/template"))))
 	link(program("bulkhead"), "bin/bulkhead")
-	link(filepath.Join(n.data(), "dev.env"), ".bulkhead/dev.env")
+	link(filepath.Join(n.DataDir, "dev.env"), ".bulkhead/dev.env")
 
 	cmd := exec.Command("sh", "-c", commands(t, "docs/plugins.md"))
 	cmd.Dir, cmd.Env = checkout, append(os.Environ(), "PROVIDER_URL="+provider.URL, "PWD="+checkout, "GOFLAGS=-buildvcs=false")

@@ -23,16 +23,16 @@ func TestHeldTimeIsOnTheBill(t *testing.T) {
 	began := time.Now()
 	n.apply(`{kind: SliceClaim, metadata: {name: scoring, tenant: acme}, spec: {cpu: 1, memory: 64MiB}}`)
 	eventually(t, "the slice is ready", func() error {
-		if out := n.must("", "gpu", "slices", "--tenant", "acme"); !strings.Contains(out, "ready") {
+		if out := n.mustRun("", "gpu", "slices", "--tenant", "acme"); !strings.Contains(out, "ready") {
 			return fmt.Errorf("%s", out)
 		}
 		return nil
 	})
-	n.must("", "delete", "sliceclaim", "scoring", "--tenant", "acme") // what is held so far is due
+	n.mustRun("", "delete", "sliceclaim", "scoring", "--tenant", "acme") // what is held so far is due
 	longest := time.Since(began).Milliseconds()
-	n.chat(200, n.env["ACME_PROD_KEY"], echo("x"))
+	n.chat(200, n.DevEnv["ACME_PROD_KEY"], echoBody("x"))
 	held := func() (held int64, err error) {
-		for _, r := range decode[[]heldRow](t, n.must("", "usage", "report", "--by", "project,profile", "--tenant", "acme", "-o", "json")) {
+		for _, r := range decode[[]heldRow](t, n.mustRun("", "usage", "report", "--by", "project,profile", "--tenant", "acme", "-o", "json")) {
 			if r.Profile == "" {
 				continue
 			}
@@ -48,16 +48,16 @@ func TestHeldTimeIsOnTheBill(t *testing.T) {
 	}
 	var first int64
 	eventually(t, "held time is in the report", func() (err error) { first, err = held(); return err })
-	if lines := n.requests("acme"); len(lines) != 1 {
+	if lines := n.requestLog("acme"); len(lines) != 1 {
 		t.Errorf("the log shows %d requests, want 1", len(lines))
 	}
-	if m := n.get("/metrics", "").body; !strings.Contains(m, `bulkhead_slice_held_seconds_total{profile="cpu",tenant="acme"}`) {
+	if m := n.get("/metrics", "").Body; !strings.Contains(m, `bulkhead_slice_held_seconds_total{profile="cpu",tenant="acme"}`) {
 		t.Error("the metrics lack the held time")
 	}
 	n.kill()
 	n.start()
-	n.chat(200, n.env["ACME_PROD_KEY"], echo("y"))
-	n.booked("acme", 2)
+	n.chat(200, n.DevEnv["ACME_PROD_KEY"], echoBody("y"))
+	n.waitForUsage("acme", 2)
 	if again, _ := held(); again < first || again > longest {
 		t.Errorf("%d ms became %d; the claim was there for %d", first, again, longest)
 	}
@@ -69,9 +69,9 @@ func TestHeldTimeByProject(t *testing.T) {
 	t.Parallel()
 	n := startHosting(t)
 	k := n.host("bank", "", ", idle: {release_after: 1s}") // then what is held is due
-	n.chat(200, k.Key, chatTo("story", "slow"))
+	n.chat(200, k.Key, chatBodyFor("story", "slow"))
 	eventually(t, "the project pays for a part of the time", func() error {
-		rows := decode[[]heldRow](t, n.must("", "usage", "report", "--by", "project,model,profile", "--tenant", "bank", "-o", "json"))
+		rows := decode[[]heldRow](t, n.mustRun("", "usage", "report", "--by", "project,model,profile", "--tenant", "bank", "-o", "json"))
 		held := map[string]int64{}
 		for _, r := range rows {
 			held[r.Project+"/"+r.Model] += r.HeldMS

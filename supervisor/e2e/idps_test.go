@@ -38,12 +38,12 @@ type idpProcess struct {
 func (p *idpProcess) start(ready string) {
 	p.t.Helper()
 	cmd := exec.Command(p.name, p.args...)
-	cmd.Dir, cmd.Stdout = p.dir, appendTo(p.t, p.log)
+	cmd.Dir, cmd.Stdout = p.dir, openForAppend(p.t, p.log)
 	cmd.Stderr = cmd.Stdout
 	var err error
 	p.Child, err = testbed.Start(cmd)
-	check(p.t, err)
-	check(p.t, p.WaitUntilReady(hanging, func() error {
+	requireNoError(p.t, err)
+	requireNoError(p.t, p.WaitUntilReady(testbed.Timeout, func() error {
 		resp, err := http.Get(ready)
 		if err != nil {
 			return err

@@ -4,6 +4,8 @@ import (
 	"net/http"
 	"strings"
 	"testing"
+
+	"github.com/bulkhead-ai/bulkhead/scripts/testbed"
 )
 
 // TestForeignIDs (V10): the ids of one tenant's things at a provider mean nothing
@@ -12,15 +14,15 @@ import (
 func TestForeignIDs(t *testing.T) {
 	t.Parallel()
 	n, up := startDev(t), startUpstream(t)
-	a, b := n.tenant("bank", "{}", up), n.tenant("shop", "{}", up)
-	mine := n.chat(200, a.Key, hello).id()
-	calls, _, _ := up.charged()
+	a, b := n.createTenant("bank", "{}", up), n.createTenant("shop", "{}", up)
+	mine := n.chat(200, a.Key, hello).RequestID()
+	calls, _, _ := up.Charged()
 	ask := func(k, method, path string) string {
-		r, err := http.NewRequest(method, n.url()+"/v1/"+path, http.NoBody)
-		check(t, err)
+		r, err := http.NewRequest(method, n.URL+"/v1/"+path, http.NoBody)
+		requireNoError(t, err)
 		r.Header.Set("Authorization", "Bearer "+k)
-		resp, err := client.Do(r)
-		check(t, err)
+		resp, err := testbed.HTTPClient.Do(r)
+		requireNoError(t, err)
 		defer resp.Body.Close()
 		text := make([]byte, 4096)
 		got, _ := resp.Body.Read(text)
@@ -48,7 +50,7 @@ func TestForeignIDs(t *testing.T) {
 			}
 		}
 	}
-	if after, _, _ := up.charged(); after != calls {
+	if after, _, _ := up.Charged(); after != calls {
 		t.Errorf("the provider heard of %d requests", after-calls)
 	}
 }
@@ -62,15 +64,15 @@ func TestForeignText(t *testing.T) {
 metadata: {name: odd}
 spec: {owner: o@odd.example, cost_center: CC-1, display_name: "<script>alert(1)</script> javascript:alert(2)"}
 `)
-	a := n.get("/admin/v1/objects?kind=Tenant&name=odd", n.env["BULKHEAD_TOKEN"])
+	a := n.get("/admin/v1/objects?kind=Tenant&name=odd", n.Token)
 	for name, want := range map[string]string{
 		"Content-Type": "application/json", "X-Content-Type-Options": "nosniff", "Content-Security-Policy": "default-src 'none'; frame-ancestors 'none'",
 	} {
-		if got := a.header.Get(name); got != want {
+		if got := a.Header.Get(name); got != want {
 			t.Errorf("%s: %q, want %q", name, got, want)
 		}
 	}
-	if a.status != 200 || !strings.Contains(a.body, "script") {
+	if a.Status != 200 || !strings.Contains(a.Body, "script") {
 		t.Errorf("the tenant: %s", a)
 	}
 }

@@ -7,6 +7,8 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"github.com/bulkhead-ai/bulkhead/scripts/testbed"
 )
 
 // kills is how often TestKillsCostNobodyWhoWaited kills a worker. To kill 200:
@@ -22,22 +24,22 @@ const apart = 150 * time.Millisecond
 func TestKillsCostNobodyWhoWaited(t *testing.T) {
 	t.Parallel()
 	n, up := startDev(t), startUpstream(t)
-	k := n.tenant("bank", "{}", up)
-	n.chat(200, k.Key, chat("first"))
+	k := n.createTenant("bank", "{}", up)
+	n.chat(200, k.Key, chatBody("first"))
 	large := strings.Repeat("a long prompt ", 10_000)
 	var wg sync.WaitGroup
 	var mu sync.Mutex
-	status := map[string]answer{}
+	status := map[string]testbed.Response{}
 	send := func(name, text string) {
 		wg.Go(func() {
-			a := n.post(k.Key, "chat/completions", chat("<"+name+">"+text))
+			a := n.post(k.Key, "chat/completions", chatBody("<"+name+">"+text))
 			mu.Lock()
 			defer mu.Unlock()
 			status["<"+name+">"] = a
 		})
 	}
 	for i := range kills {
-		pid := n.one("bulkhead-worker tenant=bank")
+		pid := n.onlyProcess("bulkhead-worker tenant=bank")
 		send(fmt.Sprint(i, " before"), "")
 		time.Sleep(time.Duration(i) * 100 * time.Microsecond) // the kill meets each step of the request
 		killProcess(t, pid)
@@ -47,10 +49,10 @@ func TestKillsCostNobodyWhoWaited(t *testing.T) {
 		time.Sleep(apart)
 	}
 	sent := map[string]int{}
-	for _, c := range up.record() {
-		from := bytes.IndexByte(c.body, '<')
-		if to := bytes.IndexByte(c.body, '>'); from >= 0 && to > from {
-			sent[string(c.body[from:to+1])]++
+	for _, c := range up.Calls() {
+		from := bytes.IndexByte(c.Body, '<')
+		if to := bytes.IndexByte(c.Body, '>'); from >= 0 && to > from {
+			sent[string(c.Body[from:to+1])]++
 		}
 	}
 	unknown := 0
@@ -58,9 +60,9 @@ func TestKillsCostNobodyWhoWaited(t *testing.T) {
 		switch {
 		case sent[name] > 1:
 			t.Errorf("request %s reached the provider %d times", name, sent[name])
-		case a.status == 502 && a.code() == "upstream_outcome_unknown" && strings.Contains(name, "before"):
+		case a.Status == 502 && a.ErrorCode() == "upstream_outcome_unknown" && strings.Contains(name, "before"):
 			unknown++ // it had an intent
-		case a.status != 200 || sent[name] != 1:
+		case a.Status != 200 || sent[name] != 1:
 			t.Errorf("request %s reached the provider %d times: %s", name, sent[name], a)
 		}
 	}

@@ -67,59 +67,59 @@ type finding struct{ Team, Env, Check, Result, Why string }
 // All is well; then one thing after the other is broken, and the check names
 // exactly that. It leaves nothing behind but its requests, in log and bill.
 func TestLaunchCheck(t *testing.T) {
-	long(t)
+	longParallelTest(t)
 	n, up := startServer(t, ""), startUpstream(t)
-	n.more = []string{"BULKHEAD_URL=" + n.url()}
+	n.CLIEnv = []string{"BULKHEAD_URL=" + n.URL}
 	const limits, models, owner = ", limits: {daily: {requests: 100}}", "model", "dev@risk.example"
-	n.apply(launchTeams, limits, models, owner, up.url)
+	n.apply(launchTeams, limits, models, owner, up.URL)
 	create := []string{"key", "create", "--tenant", "fraud", "--project", "app"}
 	n.minted(append(create, "--env", "prod", "--service-account", "bot")...)
 	n.minted(append(create, "--env", "test", "--service-account", "bot-test", "--expires-in", "24h")...)
-	before := n.must("", "get", "all", "-o", "yaml")
+	before := n.mustRun("", "get", "all", "-o", "yaml")
 
 	for _, f := range n.launch(0) {
 		if f.Result != "ok" && f.Result != "-" {
 			t.Errorf("a team that is ready: %+v", f)
 		}
 	}
-	if after := n.must("", "get", "all", "-o", "yaml"); after != before {
+	if after := n.mustRun("", "get", "all", "-o", "yaml"); after != before {
 		t.Errorf("the check left something behind: before\n%s\nafter\n%s", before, after)
 	}
 	for _, k := range decode[[]struct {
 		ID, Label string
 		RevokedAt string `json:"revoked_at"`
-	}](t, n.must("", "key", "list", "-o", "json")) {
+	}](t, n.mustRun("", "key", "list", "-o", "json")) {
 		if strings.Contains(k.Label, "launch") && k.RevokedAt == "" {
 			t.Errorf("a key of the check lives on: %+v", k)
 		}
 	}
-	if calls, _, _ := up.charged(); calls != 4 {
+	if calls, _, _ := up.Charged(); calls != 4 {
 		t.Errorf("the check of two teams cost %d requests, want 4", calls)
 	}
 
-	n.broken("fraud/app", "test", "limits present", "limits", func() { n.apply(launchTeams, "", models, owner, up.url) },
-		func() { n.apply(launchTeams, limits, models, owner, up.url) })
+	n.broken("fraud/app", "test", "limits present", "limits", func() { n.apply(launchTeams, "", models, owner, up.URL) },
+		func() { n.apply(launchTeams, limits, models, owner, up.URL) })
 	var made minted
-	revoke := func() { n.must("", "key", "revoke", made.ID) }
+	revoke := func() { n.mustRun("", "key", "revoke", made.ID) }
 	n.broken("fraud/app", "", "keys end", "never expire", func() {
 		made = n.minted(append(create, "--env", "test", "--service-account", "bot-test")...)
 	}, revoke)
 	n.broken("fraud/app", "", "keys apart", "bot", func() {
 		made = n.minted(append(create, "--env", "test", "--service-account", "bot", "--expires-in", "24h")...)
 	}, revoke)
-	n.broken("fraud/app risk/shop", "", "owners apart", "dev@fraud.example", func() { n.apply(launchTeams, limits, models, "dev@fraud.example", up.url) },
-		func() { n.apply(launchTeams, limits, models, owner, up.url) })
-	n.broken("risk/shop", "", "owners apart", "owner@risk.example", func() { n.apply(launchTeams, limits, models, "owner@risk.example", up.url) },
-		func() { n.apply(launchTeams, limits, models, owner, up.url) })
+	n.broken("fraud/app risk/shop", "", "owners apart", "dev@fraud.example", func() { n.apply(launchTeams, limits, models, "dev@fraud.example", up.URL) },
+		func() { n.apply(launchTeams, limits, models, owner, up.URL) })
+	n.broken("risk/shop", "", "owners apart", "owner@risk.example", func() { n.apply(launchTeams, limits, models, "owner@risk.example", up.URL) },
+		func() { n.apply(launchTeams, limits, models, owner, up.URL) })
 	n.broken("fraud/app", "prod", "request", "403", func() {
 		n.apply("kind: Policy\nmetadata: {name: shut, tenant: fraud}\nspec: {environments: [prod], endpoints: [embeddings]}\n")
-	}, func() { n.must("", "delete", "policy", "shut", "--tenant", "fraud") })
+	}, func() { n.mustRun("", "delete", "policy", "shut", "--tenant", "fraud") })
 	n.broken("risk/shop", "", "environments", "prod", func() {
 		n.apply("kind: Project\nmetadata: {name: shop, tenant: risk}\nspec: {environments: {prod: {}}}\n")
-	}, func() { n.apply(launchTeams, limits, models, owner, up.url) })
+	}, func() { n.apply(launchTeams, limits, models, owner, up.URL) })
 	n.launch(0)
-	if r := n.run("", "doctor", "--launch", "--team", "fraud/app"); r.code != 2 || !strings.Contains(r.err, "--yes") {
-		t.Errorf("in a pipe, without --yes: exit %d %s", r.code, r.err)
+	if r := n.run("", "doctor", "--launch", "--team", "fraud/app"); r.ExitCode != 2 || !strings.Contains(r.Stderr, "--yes") {
+		t.Errorf("in a pipe, without --yes: exit %d %s", r.ExitCode, r.Stderr)
 	}
 }
 
@@ -127,10 +127,10 @@ func TestLaunchCheck(t *testing.T) {
 func (n *node) launch(code int) []finding {
 	n.t.Helper()
 	r := n.run("", "doctor", "--launch", "--team", "fraud/app", "--team", "risk/shop", "--yes", "-o", "json")
-	if r.code != code {
-		n.t.Fatalf("exit %d, want %d: %s%s", r.code, code, r.out, r.err)
+	if r.ExitCode != code {
+		n.t.Fatalf("exit %d, want %d: %s%s", r.ExitCode, code, r.Stdout, r.Stderr)
 	}
-	return decode[[]finding](n.t, r.out)
+	return decode[[]finding](n.t, r.Stdout)
 }
 
 // broken breaks one thing, wants the check to name it, and mends it.

@@ -17,25 +17,25 @@ func TestIdleWorker(t *testing.T) {
 	t.Parallel()
 	n := startServer(t, "worker: {idle_timeout: 200ms}")
 	up := startUpstream(t)
-	n.tenant("bank", "{daily: {requests: 3}}", up)
+	n.createTenant("bank", "{daily: {requests: 3}}", up)
 	n.apply("kind: Tenant\nmetadata: {name: bank}\nspec: {owner: owner@bank.example, cost_center: CC-1, limits: {daily: {requests: 3}}}\n")
-	k := n.key("bank", "prod")
+	k := n.createKey("bank", "prod")
 	for i := range 3 {
-		n.chat(200, k.Key, chat("x"))
+		n.chat(200, k.Key, chatBody("x"))
 		eventually(t, "the idle worker has ended", func() error {
-			if pids := n.find("bulkhead-worker tenant=bank"); len(pids) > 0 {
+			if pids := n.findProcesses("bulkhead-worker tenant=bank"); len(pids) > 0 {
 				return fmt.Errorf("after request %d: %v", i+1, pids)
 			}
 			return nil
 		})
 	}
-	if a := n.chat(429, k.Key, chat("x")); a.code() != "daily_requests_exceeded" {
+	if a := n.chat(429, k.Key, chatBody("x")); a.ErrorCode() != "daily_requests_exceeded" {
 		t.Errorf("the limit was forgotten in sleep: %s", a)
 	}
-	if row := n.booked("bank", 4); row.Served != 3 || row.RefusedLimit != 1 {
+	if row := n.waitForUsage("bank", 4); row.Served != 3 || row.RefusedLimit != 1 {
 		t.Errorf("booked %+v", row)
 	}
-	if lines := n.requests("bank"); len(lines) != 4 {
+	if lines := n.requestLog("bank"); len(lines) != 4 {
 		t.Errorf("%d lines in the log", len(lines))
 	}
 }
@@ -44,26 +44,26 @@ func TestIdleWorker(t *testing.T) {
 // workers and plugins; the next start sweeps the cgroups, books the request that
 // was running, and everything acknowledged is still there.
 func TestNothingOutlivesItsSupervisor(t *testing.T) {
-	long(t)
+	longParallelTest(t)
 	n, up := startDev(t), startUpstream(t)
-	n.must("", "plugin", "add", "openai", program("bulkhead-provider-openai"))
-	k := n.tenant("bank", "{}", nil)
-	n.provider("bank", "up", up, ", plugin: true")
-	n.chat(200, k.Key, chat("acknowledged"))
-	s := n.stream(k.Key, chat("[[up gate=slow]]", `"stream":true`))
+	n.mustRun("", "plugin", "add", "openai", program("bulkhead-provider-openai"))
+	k := n.createTenant("bank", "{}", nil)
+	n.addProvider("bank", "up", up, ", plugin: true")
+	n.chat(200, k.Key, chatBody("acknowledged"))
+	s := n.openStream(k.Key, chatBody("[[up gate=slow]]", `"stream":true`))
 	s.next()
-	n.one("bulkhead-provider-openai tenant=bank")
+	n.onlyProcess("bulkhead-provider-openai tenant=bank")
 	before := cgroupsOf(testbed.ProcessTree(n.Process.Pid)[1:])
 
 	n.kill()
-	n.nothingLeft()
+	n.checkNoLeaks()
 	n.start()
 	// The worker may see its client's connection break before it dies itself: then
 	// the request is cancelled, and charged by estimate.
-	if row := n.booked("bank", 2); row.Served != 1 || row.Failed+row.Cancelled != 1 || row.Failed != row.Unknown {
+	if row := n.waitForUsage("bank", 2); row.Served != 1 || row.Failed+row.Cancelled != 1 || row.Failed != row.Unknown {
 		t.Errorf("booked %+v", row)
 	}
-	n.chat(200, k.Key, chat("again"))
+	n.chat(200, k.Key, chatBody("again"))
 	n.stop()
 	eventually(t, "the cgroups are gone", func() error {
 		for dir := range before {

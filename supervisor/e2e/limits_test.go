@@ -11,6 +11,8 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"github.com/bulkhead-ai/bulkhead/scripts/testbed"
 )
 
 // wide is a server whose door lets a whole storm in: the stories of this file
@@ -26,10 +28,10 @@ type storm struct {
 	codes    map[string]int
 }
 
-func (n *node) storm(k key, requests int, cancel bool, body func(i int, stream bool) string) storm {
+func (n *node) storm(k testbed.APIKey, requests int, cancel bool, body func(i int, stream bool) string) storm {
 	n.t.Helper()
 	s := storm{map[int]int{}, map[string]int{}}
-	if a := n.post(k.Key, "models", ""); a.status != http.StatusOK { // the worker is up: it is not what is stormed
+	if a := n.post(k.Key, "models", ""); a.Status != http.StatusOK { // the worker is up: it is not what is stormed
 		n.t.Fatalf("list models: %s", a)
 	}
 	var mu sync.Mutex
@@ -55,15 +57,15 @@ func (n *node) storm(k key, requests int, cancel bool, body func(i int, stream b
 }
 
 // drop is one drop of the storm. A cancelled one has status 0.
-func (n *node) drop(k key, body string, cancel bool, i int) (int, string, error) {
-	ctx, stop := context.WithTimeout(context.Background(), 2*hanging)
+func (n *node) drop(k testbed.APIKey, body string, cancel bool, i int) (int, string, error) {
+	ctx, stop := context.WithTimeout(context.Background(), 2*testbed.Timeout)
 	defer stop()
 	if cancel && i%2 == 0 {
 		// Before the answer, at no particular moment.
 		timer := time.AfterFunc(time.Duration(i)*time.Millisecond, stop)
 		defer timer.Stop()
 	}
-	resp, err := n.open(ctx, k.Key, "chat/completions", body)
+	resp, err := n.Open(ctx, k.Key, "chat/completions", body)
 	if cancel && err != nil {
 		return 0, "", nil
 	}
@@ -76,7 +78,7 @@ func (n *node) drop(k key, body string, cancel bool, i int) (int, string, error)
 		return 0, "", nil
 	}
 	b, err := io.ReadAll(resp.Body)
-	return resp.StatusCode, answer{body: string(b)}.code(), err
+	return resp.StatusCode, testbed.Response{Body: string(b)}.ErrorCode(), err
 }
 
 // streamed is the member that makes a stream.
@@ -110,17 +112,17 @@ const upPrice = `    - {provider: up, model: upstream-model, per: 1000, input: "
 func TestLimitOfRequestsIsExact(t *testing.T) {
 	t.Parallel()
 	n, up := startServer(t, wide), startUpstream(t)
-	k := n.tenant("bank", "{daily: {requests: 100}}", up)
-	s := n.storm(k, 1000, true, func(_ int, stream bool) string { return chat("x", `"max_tokens":5`, streamed(stream)) })
+	k := n.createTenant("bank", "{daily: {requests: 100}}", up)
+	s := n.storm(k, 1000, true, func(_ int, stream bool) string { return chatBody("x", `"max_tokens":5`, streamed(stream)) })
 	if s.codes["daily_requests_exceeded"] != s.statuses[429] || s.statuses[200]+s.statuses[429] != 800 {
 		t.Errorf("answers: %v, codes: %v", s.statuses, s.codes)
 	}
-	n.chat(429, k.Key, chat("x"))
+	n.chat(429, k.Key, chatBody("x"))
 	passed := 0
 	eventually(t, "the log is complete", func() error {
 		passed = 0
 		counts := map[string]int{}
-		for _, l := range n.requests("bank") {
+		for _, l := range n.requestLog("bank") {
 			counts[l.Outcome]++
 			if l.Attempts > 0 {
 				passed++
@@ -131,7 +133,7 @@ func TestLimitOfRequestsIsExact(t *testing.T) {
 		}
 		return nil
 	})
-	calls := len(up.record())
+	calls := len(up.Calls())
 	if passed != 100 || calls > 100 {
 		t.Errorf("%d requests passed a limit of 100; the upstream has %d", passed, calls)
 	}
@@ -143,7 +145,7 @@ func TestLimitOfRequestsIsExact(t *testing.T) {
 // TestLimitOfTokensIsExact: tokens for exactly 40 requests serve exactly 40, of
 // an adapter that counts exactly and of one that learns what a prompt costs.
 func TestLimitOfTokensIsExact(t *testing.T) {
-	long(t)
+	longParallelTest(t)
 	n, up := startServer(t, wide), startUpstream(t)
 	n.apply(echoRoute)
 	for _, c := range []struct {
@@ -152,29 +154,29 @@ func TestLimitOfTokensIsExact(t *testing.T) {
 		kept  int64 // at most, of its reservation: the prompt's bytes, what a template may add, its ceiling and its extensions
 		body  func(i int, stream bool) string
 	}{
-		{"echo", 6, 6, func(_ int, stream bool) string { return echo("one two three", `"max_tokens":3`, streamed(stream)) }},
+		{"echo", 6, 6, func(_ int, stream bool) string { return echoBody("one two three", `"max_tokens":3`, streamed(stream)) }},
 		// Its bound of an unknown prompt is far above the 400 tokens it turns out to be.
 		{"model", 402, 700, func(_ int, stream bool) string {
-			return chat("[[up in=400 out=2 chunks=1]]", `"max_tokens":2`, streamed(stream))
+			return chatBody("[[up in=400 out=2 chunks=1]]", `"max_tokens":2`, streamed(stream))
 		}},
 	} {
 		limit := fmt.Sprintf("{daily: {tokens: %d}}", 40*c.one)
 		t.Run(c.model, func(t *testing.T) {
-			n := n.in(t)
+			n := n.forSubtest(t)
 			name := "exact-" + c.model
-			k := n.tenant(name, limit, up)
+			k := n.createTenant(name, limit, up)
 			s := n.storm(k, 1000, false, c.body)
 			if s.statuses[200] != 40 || s.statuses[429] != 960 {
 				t.Errorf("answers %v, codes %v", s.statuses, s.codes)
 			}
-			if r := n.booked(name, 1000); r.Served != 40 || r.InputTokens+r.OutputTokens != 40*c.one || r.RefusedLimit != 960 {
+			if r := n.waitForUsage(name, 1000); r.Served != 40 || r.InputTokens+r.OutputTokens != 40*c.one || r.RefusedLimit != 960 {
 				t.Errorf("booked %+v", r)
 			}
 		})
 		t.Run(c.model+" cancelled", func(t *testing.T) {
-			n := n.in(t)
+			n := n.forSubtest(t)
 			name := "cancelled-" + c.model
-			k := n.tenant(name, limit, up)
+			k := n.createTenant(name, limit, up)
 			n.storm(k, 1000, true, c.body)
 			n.settled(k, c.body(0, false))
 			within(t, n, name, 40*c.one, c.one, c.kept)
@@ -184,10 +186,10 @@ func TestLimitOfTokensIsExact(t *testing.T) {
 
 // settled sends requests until one is refused for good: whatever the storm gave
 // back is used up then.
-func (n *node) settled(k key, body string) {
+func (n *node) settled(k testbed.APIKey, body string) {
 	n.t.Helper()
 	for range 1000 {
-		if a := n.post(k.Key, "chat/completions", body); a.status == 429 && a.header.Get("X-Should-Retry") == "false" {
+		if a := n.post(k.Key, "chat/completions", body); a.Status == 429 && a.Header.Get("X-Should-Retry") == "false" {
 			return
 		}
 	}
@@ -201,11 +203,11 @@ func (n *node) settled(k key, body string) {
 func within(t *testing.T, n *node, tenant string, limit, one, kept int64) {
 	t.Helper()
 	var served, broken int64
-	var row usageRow
+	var row testbed.UsageRow
 	eventually(t, "the ledger has caught up with the log", func() error {
-		lines := n.requests(tenant)
-		row = usageRow{}
-		for _, r := range n.usage("tenant", "--tenant", tenant) {
+		lines := n.requestLog(tenant)
+		row = testbed.UsageRow{}
+		for _, r := range n.usageReport("tenant", "--tenant", tenant) {
 			row = r
 		}
 		served, broken = 0, row.Unknown
@@ -241,48 +243,48 @@ spec: {targets: [{provider: echo, model: echo}]}
 
 // TestLimitOfMoneyIsExact: money for exactly 25 serves exactly 25.
 func TestLimitOfMoneyIsExact(t *testing.T) {
-	long(t)
+	longParallelTest(t)
 	n, up := startServer(t, wide), startUpstream(t)
 	n.apply("%s---\n%s", echoRoute, prices)
-	n.tenant("first", "{}", up)
+	n.createTenant("first", "{}", up)
 	n.apply("%s", prices+upPrice)
 	for _, c := range []struct {
 		model string
 		money string // for 25 requests
 		body  func(i int, stream bool) string
 	}{
-		{"echo", "0.15", func(_ int, stream bool) string { return echo("one two three", `"max_tokens":3`, streamed(stream)) }},
+		{"echo", "0.15", func(_ int, stream bool) string { return echoBody("one two three", `"max_tokens":3`, streamed(stream)) }},
 		{"model", "10.05", func(_ int, stream bool) string {
-			return chat("[[up in=400 out=2 chunks=1]]", `"max_tokens":2`, streamed(stream))
+			return chatBody("[[up in=400 out=2 chunks=1]]", `"max_tokens":2`, streamed(stream))
 		}},
 	} {
 		t.Run(c.model, func(t *testing.T) {
-			n := n.in(t)
-			k := n.tenant("exact-"+c.model, `{monthly: {cost: "`+c.money+`"}}`, up)
+			n := n.forSubtest(t)
+			k := n.createTenant("exact-"+c.model, `{monthly: {cost: "`+c.money+`"}}`, up)
 			s := n.storm(k, 1000, false, c.body)
 			if s.statuses[200] != 25 || s.statuses[429] != 975 || s.codes["monthly_cost_exceeded"] != 975 {
 				t.Errorf("answers %v, codes %v", s.statuses, s.codes)
 			}
-			if r := n.booked("exact-"+c.model, 1000); r.Served != 25 || r.Cost != c.money {
+			if r := n.waitForUsage("exact-"+c.model, 1000); r.Served != 25 || r.Cost != c.money {
 				t.Errorf("booked %+v", r)
 			}
 		})
 	}
 	t.Run("unpriced", func(t *testing.T) {
-		n := n.in(t)
-		k := n.tenant("free", `{monthly: {cost: "1"}}`, up)
-		n.provider("free", "unpriced", up, "")
-		before := len(up.record())
-		if a := n.chat(403, k.Key, chatTo("unpriced", "x")); a.code() != "model_unpriced" {
+		n := n.forSubtest(t)
+		k := n.createTenant("free", `{monthly: {cost: "1"}}`, up)
+		n.addProvider("free", "unpriced", up, "")
+		before := len(up.Calls())
+		if a := n.chat(403, k.Key, chatBodyFor("unpriced", "x")); a.ErrorCode() != "model_unpriced" {
 			t.Errorf("got %s", a)
 		}
-		if len(up.record()) != before {
+		if len(up.Calls()) != before {
 			t.Error("a model without a price was called under a limit of money")
 		}
-		k = n.tenant("open", `{}`, up)
-		n.provider("open", "unpriced", up, "")
-		n.chat(200, k.Key, chatTo("unpriced", "x"))
-		if r := n.booked("open", 1); r.Unpriced != 1 || r.Cost != "0.00" {
+		k = n.createTenant("open", `{}`, up)
+		n.addProvider("open", "unpriced", up, "")
+		n.chat(200, k.Key, chatBodyFor("unpriced", "x"))
+		if r := n.waitForUsage("open", 1); r.Unpriced != 1 || r.Cost != "0.00" {
 			t.Errorf("booked %+v", r)
 		}
 	})
@@ -292,10 +294,10 @@ func TestLimitOfMoneyIsExact(t *testing.T) {
 // or service account lets the same number through; a limit of one environment
 // does not bind another.
 func TestLimitsHoldAtEveryLevel(t *testing.T) {
-	long(t)
+	longParallelTest(t)
 	n, up := startServer(t, wide), startUpstream(t)
 	n.apply("%s---\n%s", echoRoute, prices)
-	body := func(_ int, stream bool) string { return echo("a b", `"max_tokens":2`, streamed(stream)) } // 4 tokens, 0.004
+	body := func(_ int, stream bool) string { return echoBody("a b", `"max_tokens":2`, streamed(stream)) } // 4 tokens, 0.004
 	kinds := map[string]string{
 		"day-requests": "{daily: {requests: 12}}", "day-tokens": "{daily: {tokens: 49}}", "day-money": `{daily: {cost: "0.05"}}`,
 		"month-requests": "{monthly: {requests: 12}}", "month-tokens": "{monthly: {tokens: 49}}", "month-money": `{monthly: {cost: "0.05"}}`,
@@ -305,18 +307,18 @@ func TestLimitsHoldAtEveryLevel(t *testing.T) {
 	for kind, limits := range kinds {
 		for level := range levels("x", limits) {
 			t.Run(kind+" of the "+level, func(t *testing.T) {
-				n := n.in(t)
+				n := n.forSubtest(t)
 				name := kind + "-" + level
-				k := n.tenant(name, "{}", up)
+				k := n.createTenant(name, "{}", up)
 				n.apply("%s", levels(name, limits)[level])
-				other, begun := n.key(name, "test"), time.Now()
+				other, begun := n.createKey(name, "test"), time.Now()
 				s := n.storm(k, 60, false, body)
 				if level == "env" {
-					n.chat(200, other.Key, echo("a b"))
+					n.chat(200, other.Key, echoBody("a b"))
 					other = k
 				}
 				stormed := s.statuses[200]
-				s.statuses[n.post(other.Key, "chat/completions", echo("a b")).status]++
+				s.statuses[n.post(other.Key, "chat/completions", echoBody("a b")).Status]++
 				most := 12
 				if kind == "burst" {
 					most += int(time.Since(begun) / (time.Minute / 24)) // the steady rate goes on meanwhile
@@ -334,8 +336,8 @@ func TestLimitsHoldAtEveryLevel(t *testing.T) {
 func TestFallbackIsWithinTheLimit(t *testing.T) {
 	t.Parallel()
 	n, up := startDev(t), startUpstream(t)
-	k := n.tenant("bank", `{daily: {cost: "0"}}`, up)
-	n.provider("bank", "free", &upstream{url: "http://127.0.0.1:1"}, "")
+	k := n.createTenant("bank", `{daily: {cost: "0"}}`, up)
+	n.addProvider("bank", "free", &testbed.Upstream{URL: "http://127.0.0.1:1"}, "")
 	n.apply(`kind: Route
 metadata: {name: cheap, tenant: bank}
 spec: {targets: [{provider: free, model: m}, {provider: up, model: upstream-model}]}
@@ -348,11 +350,11 @@ spec:
     - {provider: free, model: m, per: 1000, input: "0", output: "0"}
     - {provider: up, model: upstream-model, per: 1000, input: "1", output: "1"}
 `)
-	a := n.post(k.Key, "chat/completions", chatTo("cheap", "x"))
-	if a.status != 429 && a.status != 502 || len(up.record()) != 0 {
-		t.Errorf("the paid target was called %d times: %s", len(up.record()), a)
+	a := n.post(k.Key, "chat/completions", chatBodyFor("cheap", "x"))
+	if a.Status != 429 && a.Status != 502 || len(up.Calls()) != 0 {
+		t.Errorf("the paid target was called %d times: %s", len(up.Calls()), a)
 	}
-	if r := n.booked("bank", 1); r.Cost != "0.00" {
+	if r := n.waitForUsage("bank", 1); r.Cost != "0.00" {
 		t.Errorf("booked %+v", r)
 	}
 }
@@ -363,21 +365,21 @@ func TestConcurrency(t *testing.T) {
 	t.Parallel()
 	n, up := startServer(t, wide), startUpstream(t)
 	for level := range levels("x", "{}") {
-		k := n.tenant("c-"+level, "{}", up)
+		k := n.createTenant("c-"+level, "{}", up)
 		n.apply("%s", levels("c-"+level, "{concurrency: 2}")[level])
-		g := up.gate(level)
+		g := up.Gate(level)
 		done := make(chan storm)
 		go func() {
-			done <- n.storm(k, 10, false, func(_ int, stream bool) string { return chat("[[up gate="+level+"]]", streamed(stream)) })
+			done <- n.storm(k, 10, false, func(_ int, stream bool) string { return chatBody("[[up gate="+level+"]]", streamed(stream)) })
 		}()
-		<-g.entered
-		<-g.entered
+		<-g.Entered
+		<-g.Entered
 		select {
-		case <-g.entered:
+		case <-g.Entered:
 			t.Errorf("%s: a third request is upstream", level)
 		case <-time.After(300 * time.Millisecond):
 		}
-		g.release()
+		g.Release()
 		if s := <-done; s.statuses[200] != 10 {
 			t.Errorf("%s: answers %v, codes %v", level, s.statuses, s.codes)
 		}
@@ -389,10 +391,10 @@ func TestConcurrency(t *testing.T) {
 func TestRateHeaders(t *testing.T) {
 	t.Parallel()
 	n, up := startDev(t), startUpstream(t)
-	k := n.tenant("bank", "{requests_per_minute: 2, tokens_per_minute: 5000}", up)
+	k := n.createTenant("bank", "{requests_per_minute: 2, tokens_per_minute: 5000}", up)
 	for i, left := range []string{"1", "0"} {
-		a := n.chat(200, k.Key, chat("[[up in=10 out=5]]", `"max_tokens":5`, `"seed":`+fmt.Sprint(i)), "Anthropic-Beta", "x")
-		h := a.header
+		a := n.chat(200, k.Key, chatBody("[[up in=10 out=5]]", `"max_tokens":5`, `"seed":`+fmt.Sprint(i)), "Anthropic-Beta", "x")
+		h := a.Header
 		if h.Get("X-Ratelimit-Limit-Requests") != "2" || h.Get("X-Ratelimit-Remaining-Requests") != left || h.Get("X-Ratelimit-Limit-Tokens") != "5000" {
 			t.Errorf("headers %v", h)
 		}
@@ -402,16 +404,16 @@ func TestRateHeaders(t *testing.T) {
 			}
 		}
 	}
-	a := n.chat(429, k.Key, chat("x", `"max_tokens":5`))
-	seconds, err := strconv.Atoi(a.header.Get("Retry-After"))
-	if err != nil || seconds < 1 || seconds > 60 || a.header.Get("Retry-After-Ms") == "" || a.header.Get("X-Should-Retry") == "false" {
-		t.Errorf("headers %v", a.header)
+	a := n.chat(429, k.Key, chatBody("x", `"max_tokens":5`))
+	seconds, err := strconv.Atoi(a.Header.Get("Retry-After"))
+	if err != nil || seconds < 1 || seconds > 60 || a.Header.Get("Retry-After-Ms") == "" || a.Header.Get("X-Should-Retry") == "false" {
+		t.Errorf("headers %v", a.Header)
 	}
-	if a.code() != "requests_per_minute_exceeded" || a.header.Get("X-Ratelimit-Remaining-Requests") != "0" {
-		t.Errorf("got %s %v", a, a.header)
+	if a.ErrorCode() != "requests_per_minute_exceeded" || a.Header.Get("X-Ratelimit-Remaining-Requests") != "0" {
+		t.Errorf("got %s %v", a, a.Header)
 	}
 	eventually(t, "the metrics tell of the limit", func() error {
-		if m := n.get("/metrics", "").body; !strings.Contains(m, "\nbulkhead_limit_used_ratio{tenant=\"bank\"} 1\n") {
+		if m := n.get("/metrics", "").Body; !strings.Contains(m, "\nbulkhead_limit_used_ratio{tenant=\"bank\"} 1\n") {
 			return errors.New("they do not")
 		}
 		return nil
@@ -424,37 +426,37 @@ func TestRateHeaders(t *testing.T) {
 func TestClamp(t *testing.T) {
 	t.Parallel()
 	n, up := startDev(t), startUpstream(t)
-	k := n.tenant("bank", "{daily: {tokens: 20}}", nil)
-	a := n.chat(200, k.Key, echo("[[echo tokens=100]] w"))
-	if c := a.header.Get("X-Bulkhead-Clamped"); c != "max_tokens=17" || !strings.Contains(a.body, `"finish_reason":"length"`) {
+	k := n.createTenant("bank", "{daily: {tokens: 20}}", nil)
+	a := n.chat(200, k.Key, echoBody("[[echo tokens=100]] w"))
+	if c := a.Header.Get("X-Bulkhead-Clamped"); c != "max_tokens=17" || !strings.Contains(a.Body, `"finish_reason":"length"`) {
 		t.Errorf("clamped %q: %s", c, a)
 	}
-	if r := n.booked("bank", 1); r.InputTokens+r.OutputTokens != 20 {
+	if r := n.waitForUsage("bank", 1); r.InputTokens+r.OutputTokens != 20 {
 		t.Errorf("booked %+v", r)
 	}
-	k = n.tenant("strict", "{daily: {tokens: 20}}", nil)
-	if a := n.chat(200, k.Key, echo("w", `"max_tokens":30`)); a.header.Get("X-Bulkhead-Clamped") != "max_tokens=19" {
-		t.Errorf("got %s %v", a, a.header)
+	k = n.createTenant("strict", "{daily: {tokens: 20}}", nil)
+	if a := n.chat(200, k.Key, echoBody("w", `"max_tokens":30`)); a.Header.Get("X-Bulkhead-Clamped") != "max_tokens=19" {
+		t.Errorf("got %s %v", a, a.Header)
 	}
-	n.chat(200, k.Key, echo("w", `"max_tokens":17`)) // the first one took 2
-	if a := n.chat(429, k.Key, echo("w", `"max_tokens":17`)); a.code() != "daily_tokens_exceeded" {
+	n.chat(200, k.Key, echoBody("w", `"max_tokens":17`)) // the first one took 2
+	if a := n.chat(429, k.Key, echoBody("w", `"max_tokens":17`)); a.ErrorCode() != "daily_tokens_exceeded" {
 		t.Errorf("got %s", a)
 	}
 
-	k = n.tenant("greedy", "{daily: {tokens: 2000}}", up)
-	s := n.stream(k.Key, chat("[[up in=10 out=5000 chunks=5000]]", `"stream":true`))
+	k = n.createTenant("greedy", "{daily: {tokens: 2000}}", up)
+	s := n.openStream(k.Key, chatBody("[[up in=10 out=5000 chunks=5000]]", `"stream":true`))
 	clamped, err := strconv.Atoi(strings.TrimPrefix(s.resp.Header.Get("X-Bulkhead-Clamped"), "max_tokens="))
 	if err != nil || clamped >= 2000 {
 		t.Fatalf("clamped: %v", s.resp.Header)
 	}
-	if sent := string(up.record()[0].body); !strings.Contains(sent, `"max_tokens":`+strconv.Itoa(clamped)) {
+	if sent := string(up.Calls()[0].Body); !strings.Contains(sent, `"max_tokens":`+strconv.Itoa(clamped)) {
 		t.Errorf("upstream received %s", sent)
 	}
-	if events := s.rest(); len(events) > 2000 {
+	if events := s.readRemaining(); len(events) > 2000 {
 		t.Errorf("%d events passed a limit of 2000 tokens", len(events))
 	}
 	eventually(t, "it is booked", func() error {
-		for _, r := range n.usage("tenant", "--tenant", "greedy") {
+		for _, r := range n.usageReport("tenant", "--tenant", "greedy") {
 			if r.InputTokens+r.OutputTokens > 0 {
 				return nil
 			}

@@ -16,7 +16,7 @@ import (
 // applied, its clients go on with the keys that they have, until each has one of ours.
 func TestMove(t *testing.T) {
 	n, up := startServer(t, ""), startUpstream(t)
-	n.more = []string{"BULKHEAD_URL=" + n.url(), "PROXY_KEY=sk-master", "UP_KEY=sk-up"}
+	n.CLIEnv = []string{"BULKHEAD_URL=" + n.URL, "PROXY_KEY=sk-master", "UP_KEY=sk-up"}
 	const old = "sk-client-of-old-1234"
 	sum := sha256.Sum256([]byte(old))
 	proxy := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -25,44 +25,44 @@ func TestMove(t *testing.T) {
 			return
 		}
 		fmt.Fprint(w, map[string]string{
-			"/model/info": `{"data":[{"model_name":"Small one","litellm_params":{"model":"openai/tiny","api_base":"` + up.url + `/v1"},"model_info":{"db_model":true}}]}`,
+			"/model/info": `{"data":[{"model_name":"Small one","litellm_params":{"model":"openai/tiny","api_base":"` + up.URL + `/v1"},"model_info":{"db_model":true}}]}`,
 			"/team/list":  `[{"team_id":"t1","team_alias":"Scoring","models":["Local LLM"],"rpm_limit":100}]`,
 			"/key/list":   `{"keys":[{"token":"` + hex.EncodeToString(sum[:]) + `","key_name":"sk-...1234","key_alias":"scorer","team_id":"t1","models":["Local LLM"]}]}`,
 		}[r.URL.Path])
 	}))
 	defer proxy.Close()
-	config, keys := filepath.Join(n.dir, "config.yaml"), filepath.Join(n.dir, "keys.json")
-	write(t, config, fmt.Sprintf(`model_list:
+	config, keys := filepath.Join(n.Dir, "config.yaml"), filepath.Join(n.Dir, "keys.json")
+	writeFile(t, config, fmt.Sprintf(`model_list:
   - model_name: Local LLM
     litellm_params: {model: openai/big, api_base: "%s/v1", api_key: os.environ/UP_KEY, input_cost_per_token: 0.000001, output_cost_per_token: 0.000002}
 litellm_settings: {fallbacks: [{Local LLM: [Small one]}]}
-`, up.url))
-	team := n.must("", "import", "litellm", config, "--url", proxy.URL, "--key-env", "PROXY_KEY", "--tenant", "support",
+`, up.URL))
+	team := n.mustRun("", "import", "litellm", config, "--url", proxy.URL, "--key-env", "PROXY_KEY", "--tenant", "support",
 		"--owner", "o@bank.example", "--cost-center", "CC-1", "--keys", keys, "--strict")
-	n.must(team, "apply", "-f", "-")
-	if out := n.must(team, "apply", "-f", "-"); !strings.HasPrefix(out, "0 created, 0 updated") {
+	n.mustRun(team, "apply", "-f", "-")
+	if out := n.mustRun(team, "apply", "-f", "-"); !strings.HasPrefix(out, "0 created, 0 updated") {
 		t.Errorf("applied twice: %s", out)
 	}
 
-	body := strings.Replace(chat("hello"), `"model":"model"`, `"model":"Local LLM"`, 1)
+	body := strings.Replace(chatBody("hello"), `"model":"model"`, `"model":"Local LLM"`, 1)
 	n.chat(http.StatusUnauthorized, old, body)
-	n.must("", "key", "import", keys)
+	n.mustRun("", "key", "import", keys)
 	n.chat(http.StatusOK, old, body)
-	if calls := up.record(); calls[len(calls)-1].header.Get("Authorization") != "Bearer sk-up" {
+	if calls := up.Calls(); calls[len(calls)-1].Header.Get("Authorization") != "Bearer sk-up" {
 		t.Error("the provider did not get its own credential")
 	}
 	n.chat(http.StatusForbidden, old, strings.Replace(body, "Local LLM", "Small one", 1))
 	n.chat(http.StatusUnauthorized, old+"5", body)
-	n.booked("support", 2)
+	n.waitForUsage("support", 2)
 
-	left := decode[[]struct{ ID string }](t, n.must("", "key", "rotations", "-o", "json"))
+	left := decode[[]struct{ ID string }](t, n.mustRun("", "key", "rotations", "-o", "json"))
 	if len(left) != 1 {
 		t.Fatalf("keys of the old gateway: %v", left)
 	}
 	own := n.minted("key", "rotate", left[0].ID, "--overlap", "0")
 	n.chat(http.StatusOK, own.Key, body)
 	n.chat(http.StatusUnauthorized, old, body)
-	if out := n.must("", "key", "rotations", "-o", "json"); strings.TrimSpace(out) != "[]" {
+	if out := n.mustRun("", "key", "rotations", "-o", "json"); strings.TrimSpace(out) != "[]" {
 		t.Errorf("the last one is gone, but: %s", out)
 	}
 }
@@ -70,17 +70,17 @@ litellm_settings: {fallbacks: [{Local LLM: [Small one]}]}
 // TestProviderTest: a provider is tested with real requests, and what does not work is named.
 func TestProviderTest(t *testing.T) {
 	n, up := startServer(t, ""), startUpstream(t)
-	n.more = []string{"BULKHEAD_URL=" + n.url()}
-	n.tenant("fraud", "{}", up)
-	n.apply("kind: Provider\nmetadata: {name: house, tenant: fraud}\nspec: {preset: vllm, base_url: %q, allow_private: true, models: [qwen3]}\n", up.url+"/v1")
+	n.CLIEnv = []string{"BULKHEAD_URL=" + n.URL}
+	n.createTenant("fraud", "{}", up)
+	n.apply("kind: Provider\nmetadata: {name: house, tenant: fraud}\nspec: {preset: vllm, base_url: %q, allow_private: true, models: [qwen3]}\n", up.URL+"/v1")
 	n.apply("kind: Provider\nmetadata: {name: dead, tenant: fraud}\nspec: {preset: vllm, base_url: \"http://127.0.0.1:1/v1\", allow_private: true, models: [qwen4]}\n")
-	before := n.must("", "get", "all", "-o", "yaml")
+	before := n.mustRun("", "get", "all", "-o", "yaml")
 	test := func(name string, code int) (found string) {
 		r := n.run("", "provider", "test", name, "--tenant", "fraud", "-o", "json")
-		if r.code != code {
-			t.Errorf("%s: exit %d %s", name, r.code, r.err)
+		if r.ExitCode != code {
+			t.Errorf("%s: exit %d %s", name, r.ExitCode, r.Stderr)
 		}
-		for _, f := range decode[[]finding](t, r.out) {
+		for _, f := range decode[[]finding](t, r.Stdout) {
 			found += f.Check + " " + f.Result + "\n"
 			if f.Result == "FAIL" {
 				found += f.Why + "\n"
@@ -111,14 +111,14 @@ func TestProviderTest(t *testing.T) {
 		if got := test(name, 1); !strings.Contains(got, c.want) || strings.Contains(got, "sk-secret") {
 			t.Errorf("%s: %s", name, got)
 		}
-		n.must("", "delete", "Provider", name, "--tenant", "fraud")
+		n.mustRun("", "delete", "Provider", name, "--tenant", "fraud")
 	}
-	if after := n.must("", "get", "all", "-o", "yaml"); after != before {
+	if after := n.mustRun("", "get", "all", "-o", "yaml"); after != before {
 		t.Errorf("left behind: %s", after)
 	}
 	// Models of a provider need no route.
-	k := n.key("fraud", "prod")
-	n.chat(http.StatusOK, k.Key, strings.Replace(chat("hello"), `"model":"model"`, `"model":"qwen3"`, 1))
+	k := n.createKey("fraud", "prod")
+	n.chat(http.StatusOK, k.Key, strings.Replace(chatBody("hello"), `"model":"model"`, `"model":"qwen3"`, 1))
 }
 
 // answers is a provider that always says the same.

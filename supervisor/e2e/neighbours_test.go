@@ -13,16 +13,16 @@ import (
 // stream open that does not end before the story says so.
 type neighbours struct {
 	*node
-	red, blue     key
-	redUp, blueUp *upstream
+	red, blue     testbed.APIKey
+	redUp, blueUp *testbed.Upstream
 	slow          *stream // blue's
 }
 
 func startNeighbours(t *testing.T, n *node) *neighbours {
 	t.Helper()
 	x := &neighbours{node: n, redUp: startUpstream(t), blueUp: startUpstream(t)}
-	x.red, x.blue = n.tenant("red", "{}", x.redUp), n.tenant("blue", "{}", x.blueUp)
-	x.slow = n.stream(x.blue.Key, chat("[[up gate=slow chunks=20]]", `"stream":true`))
+	x.red, x.blue = n.createTenant("red", "{}", x.redUp), n.createTenant("blue", "{}", x.blueUp)
+	x.slow = n.openStream(x.blue.Key, chatBody("[[up gate=slow chunks=20]]", `"stream":true`))
 	if _, ok := x.slow.next(); !ok {
 		t.Fatal("no first event")
 	}
@@ -33,10 +33,10 @@ func startNeighbours(t *testing.T, n *node) *neighbours {
 // it was, and new requests of it are served.
 func (x *neighbours) unnoticed(pid int) {
 	x.t.Helper()
-	x.chat(200, x.blue.Key, chat("meanwhile"))
-	x.blueUp.gate("slow").release()
-	x.slow.whole()
-	if now := x.one("bulkhead-worker tenant=blue"); now != pid {
+	x.chat(200, x.blue.Key, chatBody("meanwhile"))
+	x.blueUp.Gate("slow").Release()
+	x.slow.requireComplete()
+	if now := x.onlyProcess("bulkhead-worker tenant=blue"); now != pid {
 		x.t.Errorf("blue's worker is process %d, was %d", now, pid)
 	}
 }
@@ -47,27 +47,27 @@ func (x *neighbours) unnoticed(pid int) {
 func TestKilledWorker(t *testing.T) {
 	t.Parallel()
 	x := startNeighbours(t, startDev(t))
-	pid := x.one("bulkhead-worker tenant=blue")
+	pid := x.onlyProcess("bulkhead-worker tenant=blue")
 
-	s := x.stream(x.red.Key, chat("[[up gate=slow]]", `"stream":true`))
+	s := x.openStream(x.red.Key, chatBody("[[up gate=slow]]", `"stream":true`))
 	s.next()
-	killProcess(t, x.one("bulkhead-worker tenant=red"))
-	for _, data := range s.rest() {
+	killProcess(t, x.onlyProcess("bulkhead-worker tenant=red"))
+	for _, data := range s.readRemaining() {
 		if data == "[DONE]" {
 			t.Error("a broken stream says [DONE]")
 		}
 	}
-	x.chat(200, x.red.Key, chat("again"))
+	x.chat(200, x.red.Key, chatBody("again"))
 	x.unnoticed(pid)
 
-	row := x.booked("red", 2)
+	row := x.waitForUsage("red", 2)
 	if row.Served != 1 || row.Failed != 1 || row.Unknown != 1 {
 		t.Errorf("booked %+v", row)
 	}
-	if l := x.logged("red", s.id()); l.Outcome != "failed" {
+	if l := x.waitForLogRecord("red", s.id()); l.Outcome != "failed" {
 		t.Errorf("logged %+v", l)
 	}
-	if row := x.booked("blue", 2); row.Served != 2 {
+	if row := x.waitForUsage("blue", 2); row.Served != 2 {
 		t.Errorf("booked %+v", row)
 	}
 }
@@ -77,34 +77,34 @@ func TestKilledWorker(t *testing.T) {
 func TestKilledPlugin(t *testing.T) {
 	t.Parallel()
 	n := startDev(t)
-	n.must("", "plugin", "add", "openai", program("bulkhead-provider-openai"))
+	n.mustRun("", "plugin", "add", "openai", program("bulkhead-provider-openai"))
 	x := startNeighbours(t, n)
-	pid := x.one("bulkhead-worker tenant=blue")
-	x.provider("red", "up", x.redUp, ", plugin: true")
-	x.chat(200, x.red.Key, chat("first"))
-	red := x.one("bulkhead-worker tenant=red")
+	pid := x.onlyProcess("bulkhead-worker tenant=blue")
+	x.addProvider("red", "up", x.redUp, ", plugin: true")
+	x.chat(200, x.red.Key, chatBody("first"))
+	red := x.onlyProcess("bulkhead-worker tenant=red")
 
-	s := x.stream(x.red.Key, chat("[[up gate=slow]]", `"stream":true`))
+	s := x.openStream(x.red.Key, chatBody("[[up gate=slow]]", `"stream":true`))
 	s.next()
-	killProcess(t, x.one("bulkhead-provider-openai tenant=red"))
-	x.redUp.gate("slow").release()
-	for _, data := range s.rest() {
+	killProcess(t, x.onlyProcess("bulkhead-provider-openai tenant=red"))
+	x.redUp.Gate("slow").Release()
+	for _, data := range s.readRemaining() {
 		if data == "[DONE]" {
 			t.Error("a broken stream says [DONE]")
 		}
 	}
 	eventually(t, "red is back", func() error {
-		a, err := x.try(context.Background(), x.red.Key, "chat/completions", chat("again"))
-		if err == nil && a.status != 200 {
+		a, err := x.Send(context.Background(), x.red.Key, "chat/completions", chatBody("again"))
+		if err == nil && a.Status != 200 {
 			err = errors.New(a.String())
 		}
 		return err
 	})
-	if now := x.one("bulkhead-worker tenant=red"); now != red {
+	if now := x.onlyProcess("bulkhead-worker tenant=red"); now != red {
 		t.Errorf("red's worker is process %d, was %d: a plugin's death must not end it", now, red)
 	}
 	x.unnoticed(pid)
-	if row := x.booked("blue", 2); row.Served != 2 {
+	if row := x.waitForUsage("blue", 2); row.Served != 2 {
 		t.Errorf("booked %+v", row)
 	}
 }
@@ -115,36 +115,36 @@ func TestFullQuota(t *testing.T) {
 	t.Parallel()
 	n := startServer(t, `journal: {segment: 64KiB, quota: 1MiB, min_free: 0}`)
 	x := startNeighbours(t, n)
-	pid := x.one("bulkhead-worker tenant=blue")
+	pid := x.onlyProcess("bulkhead-worker tenant=blue")
 
 	// The journal drops nothing that came after a request that still runs.
-	running := x.stream(x.red.Key, chat("[[up gate=slow]]", `"stream":true`, `"max_tokens":100`))
+	running := x.openStream(x.red.Key, chatBody("[[up gate=slow]]", `"stream":true`, `"max_tokens":100`))
 	running.next()
 	// Refusals are records too, and cost nothing else.
-	var full answer
+	var full testbed.Response
 	for i := range 20_000 {
 		full = x.post(x.red.Key, "chat/completions", fmt.Sprintf(`{"model":"nowhere-%d"}`, i%3))
-		if full.status != 404 {
+		if full.Status != 404 {
 			break
 		}
 	}
-	if full.status != 503 || full.code() != "log_unavailable" {
+	if full.Status != 503 || full.ErrorCode() != "log_unavailable" {
 		t.Fatalf("the quota does not show: %s", full)
 	}
-	before := len(x.redUp.record())
-	if a := x.chat(503, x.red.Key, chat("x")); a.code() != "log_unavailable" || a.header.Get("Retry-After") == "" {
-		t.Errorf("got %s %v", a, a.header)
+	before := len(x.redUp.Calls())
+	if a := x.chat(503, x.red.Key, chatBody("x")); a.ErrorCode() != "log_unavailable" || a.Header.Get("Retry-After") == "" {
+		t.Errorf("got %s %v", a, a.Header)
 	}
-	if len(x.redUp.record()) != before {
+	if len(x.redUp.Calls()) != before {
 		t.Error("a request that cannot be recorded went upstream")
 	}
 	x.unnoticed(pid)
 
-	x.redUp.gate("slow").release()
-	running.whole()
+	x.redUp.Gate("slow").Release()
+	running.requireComplete()
 	for range 50 { // more than the stream has given back
 		eventually(t, "the journal makes room by itself", func() error {
-			if a := x.post(x.red.Key, "chat/completions", chat("x")); a.status != 200 {
+			if a := x.post(x.red.Key, "chat/completions", chatBody("x")); a.Status != 200 {
 				return fmt.Errorf("%s", a)
 			}
 			return nil
@@ -157,11 +157,11 @@ func TestFullQuota(t *testing.T) {
 func TestDrain(t *testing.T) {
 	t.Parallel()
 	x := startNeighbours(t, startDev(t))
-	*x.family = append(*x.family, testbed.ProcessTree(x.Process.Pid)...)
+	x.trackProcesses(x.Process.Pid)
 	done := make(chan struct{})
 	go func() { defer close(done); x.stop() }()
 	eventually(t, "the node takes nothing new", func() error {
-		_, err := x.try(context.Background(), x.red.Key, "chat/completions", chat("late"))
+		_, err := x.Send(context.Background(), x.red.Key, "chat/completions", chatBody("late"))
 		if err == nil {
 			return errors.New("it does")
 		}
@@ -170,15 +170,15 @@ func TestDrain(t *testing.T) {
 	if !x.Running() {
 		t.Fatal("the node ended under a running stream")
 	}
-	x.blueUp.gate("slow").release()
-	x.slow.whole()
+	x.blueUp.Gate("slow").Release()
+	x.slow.requireComplete()
 	<-done
 	if code := x.ProcessState.ExitCode(); code != 0 {
 		t.Errorf("exit status %d", code)
 	}
-	x.nothingLeft()
+	x.checkNoLeaks()
 	x.start()
-	if row := x.booked("blue", 1); row.Served != 1 {
+	if row := x.waitForUsage("blue", 1); row.Served != 1 {
 		t.Errorf("booked %+v", row)
 	}
 }

@@ -8,15 +8,17 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/bulkhead-ai/bulkhead/scripts/testbed"
 )
 
 const oldKey = "8f1c0b6d2e7a4953c1d8e6f0a2b4c7d95e3f1a7b9c0d2e4f6a8b1c3d5e7f9012\n"
 
 // machines are size new nodes with the cluster key of others: one alone, or a cluster.
-func machines(t testing.TB, size int, key string) *fleet {
+func machines(t testing.TB, size int, key string) *cluster {
 	t.Helper()
-	f := newFleet(t, max(size, 1), "")
-	write(t, filepath.Join(f.nodes[0].dir, "cluster.key"), key)
+	f := newCluster(t, max(size, 1), "")
+	writeFile(t, filepath.Join(f.nodes[0].Dir, "cluster.key"), key)
 	if size == 0 {
 		f.nodes[0].start()
 		return f
@@ -29,20 +31,20 @@ func machines(t testing.TB, size int, key string) *fleet {
 // on from the backup, or from today where the journals still are; or it is refused before
 // anything has changed.
 func TestRestores(t *testing.T) {
-	long(t)
+	longParallelTest(t)
 	up := startUpstream(t)
 	for _, from := range []int{0, 1} { // a node alone, a cluster
 		home := machines(t, from, oldKey).nodes[0]
-		used, idle := home.tenant("used", "{}", up), home.tenant("idle", "{}", up)
-		home.chat(200, used.Key, chat("x"))
-		home.chat(200, used.Key, chat("x"))
-		home.booked("used", 2)
-		file := filepath.Join(home.dir, "state.bhsnap")
-		home.must("", "cluster", "snapshot", "save", file)
-		home.chat(200, used.Key, chat("x"))
-		home.chat(200, idle.Key, chat("x"))
-		home.booked("used", 3)
-		home.booked("idle", 1)
+		used, idle := home.createTenant("used", "{}", up), home.createTenant("idle", "{}", up)
+		home.chat(200, used.Key, chatBody("x"))
+		home.chat(200, used.Key, chatBody("x"))
+		home.waitForUsage("used", 2)
+		file := filepath.Join(home.Dir, "state.bhsnap")
+		home.mustRun("", "cluster", "snapshot", "save", file)
+		home.chat(200, used.Key, chatBody("x"))
+		home.chat(200, idle.Key, chatBody("x"))
+		home.waitForUsage("used", 3)
+		home.waitForUsage("idle", 1)
 		for _, to := range []struct {
 			name       string
 			node       *node
@@ -52,25 +54,25 @@ func TestRestores(t *testing.T) {
 			{"a new node", machines(t, 0, oldKey).nodes[0], 2, 0},
 			{"three new nodes", machines(t, 3, oldKey).nodes[1], 2, 0},
 		} {
-			drill := to.node.must("", "cluster", "snapshot", "drill", file)
+			drill := to.node.mustRun("", "cluster", "snapshot", "drill", file)
 			if lost := strings.Contains(drill, "begin new ones"); lost != (to.node != home) {
 				t.Errorf("%d to %s: the drill says\n%s", from, to.name, drill)
 			}
-			if r := to.node.run("", "cluster", "snapshot", "restore", file, "--reason", "drill"); r.code != 2 || !strings.Contains(r.err, "--yes") {
+			if r := to.node.run("", "cluster", "snapshot", "restore", file, "--reason", "drill"); r.ExitCode != 2 || !strings.Contains(r.Stderr, "--yes") {
 				t.Errorf("%d to %s: nobody was asked: %+v", from, to.name, r)
 			}
-			to.node.must("", "cluster", "snapshot", "restore", file, "--yes", "--reason", "drill")
-			for _, k := range []key{used, idle} {
+			to.node.mustRun("", "cluster", "snapshot", "restore", file, "--yes", "--reason", "drill")
+			for _, k := range []testbed.APIKey{used, idle} {
 				eventually(t, fmt.Sprintf("%d to %s: the tenants are served", from, to.name), func() error { return to.node.serves(k) })
 			}
-			to.node.booked("used", to.used+1)
-			to.node.booked("idle", to.idle+1)
+			to.node.waitForUsage("used", to.used+1)
+			to.node.waitForUsage("idle", to.idle+1)
 		}
 		other := machines(t, 0, strings.Replace(oldKey, "8f1c", "0000", 1)).nodes[0]
-		if r := other.run("", "cluster", "snapshot", "restore", file, "--yes", "--reason", "drill"); r.code != 1 || !strings.Contains(r.err, "nothing was restored") {
+		if r := other.run("", "cluster", "snapshot", "restore", file, "--yes", "--reason", "drill"); r.ExitCode != 1 || !strings.Contains(r.Stderr, "nothing was restored") {
 			t.Errorf("%d with another cluster key: %+v", from, r)
 		}
-		if list := other.must("", "get", "tenants"); strings.Contains(list, "used") {
+		if list := other.mustRun("", "get", "tenants"); strings.Contains(list, "used") {
 			t.Errorf("what was refused has changed the node:\n%s", list)
 		}
 	}
@@ -79,24 +81,24 @@ func TestRestores(t *testing.T) {
 // TestRekey: the cluster key is changed on three nodes under requests, none of which fails;
 // afterwards nothing needs the old one.
 func TestRekey(t *testing.T) {
-	long(t)
-	f, up := startFleet(t, 3, ""), startUpstream(t)
+	longParallelTest(t)
+	f, up := startCluster(t, 3, ""), startUpstream(t)
 	first := f.nodes[0]
-	k := first.tenant("bank", "{}", up)
-	tr := flow(f.nodes, 1, k.Key, chat("x"))
+	k := first.createTenant("bank", "{}", up)
+	tr := startTraffic(f.nodes, 1, k.Key, chatBody("x"))
 	eventually(t, "requests flow", func() error { return atLeast(tr, 10) })
 
-	next := first.offline("cluster", "rekey", "--next", first.args[2])
-	give := func(n *node, key string) { write(t, filepath.Join(n.dir, "cluster.key"), key) }
+	next := first.mustRun("", "cluster", "rekey", "--next", first.ConfigPath)
+	give := func(n *node, key string) { writeFile(t, filepath.Join(n.Dir, "cluster.key"), key) }
 	give(first, next)
-	if r := first.run("", "cluster", "rekey", "--reason", "yearly"); r.code != 1 || !strings.Contains(r.err, "first line") {
+	if r := first.run("", "cluster", "rekey", "--reason", "yearly"); r.ExitCode != 1 || !strings.Contains(r.Stderr, "first line") {
 		t.Errorf("while others have the old key alone: %+v", r)
 	}
 	for _, n := range f.nodes {
 		give(n, next)
 	}
 	var done struct{ Secrets int }
-	check(t, json.Unmarshal([]byte(f.nodes[1].must("", "cluster", "rekey", "--reason", "yearly", "-o", "json")), &done))
+	requireNoError(t, json.Unmarshal([]byte(f.nodes[1].mustRun("", "cluster", "rekey", "--reason", "yearly", "-o", "json")), &done))
 	if done.Secrets < 2 { // the authority's and the tenant's at least
 		t.Errorf("%d secrets were sealed anew", done.Secrets)
 	}
@@ -104,23 +106,23 @@ func TestRekey(t *testing.T) {
 	for _, n := range f.nodes {
 		give(n, alone+"\n")
 	}
-	check(t, json.Unmarshal([]byte(f.nodes[2].must("", "cluster", "rekey", "--reason", "yearly", "-o", "json")), &done))
+	requireNoError(t, json.Unmarshal([]byte(f.nodes[2].mustRun("", "cluster", "rekey", "--reason", "yearly", "-o", "json")), &done))
 	if done.Secrets != 0 {
 		t.Errorf("%d secrets still had the old key", done.Secrets)
 	}
-	first.must("", "audit", "verify")
-	before := tr.answered()
+	first.mustRun("", "audit", "verify")
+	before := tr.servedCount()
 	eventually(t, "requests flow", func() error { return atLeast(tr, before+5) })
-	tr.end()
+	tr.stop()
 	if len(tr.other)+len(tr.unknown) > 0 {
 		t.Errorf("requests failed meanwhile: %q %q", tr.other, tr.unknown)
 	}
-	owner := f.owner("bank")
+	owner := f.workerNode("bank")
 	owner.stop()
 	owner.start() // with the new key alone
-	f.whole()
-	f.others(owner)[0].must("", "cluster", "drain", f.others(owner)[0].memberID(), "--wait")
-	f.others(owner)[0].must("", "cluster", "drain", f.others(owner)[1].memberID(), "--wait")
+	f.waitUntilHealthy()
+	f.others(owner)[0].mustRun("", "cluster", "drain", f.others(owner)[0].memberID(), "--wait")
+	f.others(owner)[0].mustRun("", "cluster", "drain", f.others(owner)[1].memberID(), "--wait")
 	eventually(t, "the tenant is served with the new key alone", func() error { return owner.serves(k) })
 	f.reconcile("bank", tr)
 }
@@ -128,10 +130,10 @@ func TestRekey(t *testing.T) {
 // TestRemovedNodeLeaves with the status that tells systemd to leave it alone, though nobody
 // talks to it any more.
 func TestRemovedNodeLeaves(t *testing.T) {
-	long(t)
-	f := startFleet(t, 3, "")
+	longParallelTest(t)
+	f := startCluster(t, 3, "")
 	gone := f.follower()
-	f.others(gone)[0].must("", "cluster", "remove", gone.memberID(), "--reason", "test")
+	f.others(gone)[0].mustRun("", "cluster", "remove", gone.memberID(), "--reason", "test")
 	eventually(t, "the node ends", func() error {
 		if gone.Running() {
 			return errors.New("it runs")
@@ -141,8 +143,8 @@ func TestRemovedNodeLeaves(t *testing.T) {
 	if status := gone.ProcessState.ExitCode(); status != 4 {
 		t.Errorf("exit status %d, want 4", status)
 	}
-	if r := gone.run("", gone.args...); r.code != 4 {
-		t.Errorf("started again: exit status %d, want 4: %s", r.code, r.err)
+	if r := gone.run("", gone.Args...); r.ExitCode != 4 {
+		t.Errorf("started again: exit status %d, want 4: %s", r.ExitCode, r.Stderr)
 	}
 }
 
@@ -151,36 +153,36 @@ func TestRemovedNodeLeaves(t *testing.T) {
 func TestDamagedLog(t *testing.T) {
 	t.Parallel()
 	n, up := startServer(t, ""), startUpstream(t)
-	keys := map[string]key{}
+	keys := map[string]testbed.APIKey{}
 	for _, id := range []string{"stays", "leaves"} {
-		keys[id] = n.tenant(id, "{}", up)
-		n.chat(200, keys[id].Key, chat("x"))
-		n.booked(id, 1)
+		keys[id] = n.createTenant(id, "{}", up)
+		n.chat(200, keys[id].Key, chatBody("x"))
+		n.waitForUsage(id, 1)
 	}
 	n.stop()
 	for id := range keys {
-		files, err := filepath.Glob(filepath.Join(n.data(), "tenants", id, "data", "journal", "*.seg"))
-		check(t, err)
+		files, err := filepath.Glob(filepath.Join(n.DataDir, "tenants", id, "data", "journal", "*.seg"))
+		requireNoError(t, err)
 		if len(files) == 0 {
 			t.Fatal("no journal")
 		}
 		for _, f := range files {
-			check(t, os.WriteFile(f, make([]byte, 4096), 0o600))
+			requireNoError(t, os.WriteFile(f, make([]byte, 4096), 0o600))
 		}
 	}
 	n.start()
-	n.chat(503, keys["stays"].Key, chat("x"))
-	n.chat(503, keys["leaves"].Key, chat("x"))
+	n.chat(503, keys["stays"].Key, chatBody("x"))
+	n.chat(503, keys["leaves"].Key, chatBody("x"))
 	eventually(t, "the list says what is wrong", func() error {
-		if list := n.must("", "tenant", "list"); strings.Count(list, "failing") != 2 || !strings.Contains(list, "log_damaged") {
+		if list := n.mustRun("", "tenant", "list"); strings.Count(list, "failing") != 2 || !strings.Contains(list, "log_damaged") {
 			return errors.New(list)
 		}
 		return nil
 	})
-	n.must("", "tenant", "renew", "stays", "--reason", "the disk is broken", "--yes")
+	n.mustRun("", "tenant", "renew", "stays", "--reason", "the disk is broken", "--yes")
 	eventually(t, "the tenant is served", func() error { return n.serves(keys["stays"]) })
-	n.booked("stays", 2)
-	if out := n.must("", "tenant", "delete", "leaves", "--accept-loss", "--yes", "--reason", "CR-1"); !strings.Contains(out, "done") {
+	n.waitForUsage("stays", 2)
+	if out := n.mustRun("", "tenant", "delete", "leaves", "--accept-loss", "--yes", "--reason", "CR-1"); !strings.Contains(out, "done") {
 		t.Errorf("erased: %s", out)
 	}
 }
@@ -192,22 +194,22 @@ func TestNight(t *testing.T) {
 	n, up := startServer(t, ""), startUpstream(t)
 	var ids []string
 	for _, id := range []string{"bank", "shop"} {
-		k := n.tenant(id, "{}", up)
-		n.chat(200, k.Key, chat("x"))
-		ids = append(ids, n.chat(404, k.Key, chatTo("gtp-5", "x"), "X-Bulkhead-User", "canary").id())
-		n.booked(id, 2)
+		k := n.createTenant(id, "{}", up)
+		n.chat(200, k.Key, chatBody("x"))
+		ids = append(ids, n.chat(404, k.Key, chatBodyFor("gtp-5", "x"), "X-Bulkhead-User", "canary").RequestID())
+		n.waitForUsage(id, 2)
 	}
-	out := n.must("", "logs", "--failed", "--since", "10m")
+	out := n.mustRun("", "logs", "--failed", "--since", "10m")
 	if strings.Count(out, "gtp-5") != 2 || strings.Count(out, "model_not_found") != 2 || strings.Contains(out, " 200 ") || strings.Contains(out, "canary") {
 		t.Errorf("failures:\n%s", out)
 	}
-	if card := n.must("", "logs", "--request", ids[1][:20]); !strings.Contains(card, ids[1]) || !strings.Contains(card, "shop") || strings.Contains(card, ids[0]) {
+	if card := n.mustRun("", "logs", "--request", ids[1][:20]); !strings.Contains(card, ids[1]) || !strings.Contains(card, "shop") || strings.Contains(card, ids[0]) {
 		t.Errorf("card:\n%s", card)
 	}
-	if one := n.must("", "logs", "--tenant", "bank", "--request", ids[0][:20]); !strings.Contains(one, ids[0]) || !strings.Contains(one, "gtp-5") {
+	if one := n.mustRun("", "logs", "--tenant", "bank", "--request", ids[0][:20]); !strings.Contains(one, ids[0]) || !strings.Contains(one, "gtp-5") {
 		t.Errorf("of one tenant:\n%s", one)
 	}
-	if a := n.get("/admin/v1/logs?tenant=bank&request=foo", n.env["BULKHEAD_TOKEN"]); a.status != 400 {
+	if a := n.get("/admin/v1/logs?tenant=bank&request=foo", n.Token); a.Status != 400 {
 		t.Errorf("no id: %s", a)
 	}
 }

@@ -36,11 +36,11 @@ func StartOIDCProvider(t testing.TB, people []Person) *OIDCProvider {
 		}
 	}
 	list, err := json.Marshal(people)
-	check(t, err)
+	requireNoError(t, err)
 	addr := freeAddr(t)
 	o := &OIDCProvider{Issuer: "http://" + addr}
 	_, port, err := net.SplitHostPort(addr)
-	check(t, err)
+	requireNoError(t, err)
 	o.p = idpProcess{t: t, name: node, args: []string{"server.mjs", port, string(list)}, dir: source, log: filepath.Join(t.TempDir(), "oidc-provider.log")}
 	t.Cleanup(func() { o.Stop(); o.p.tell() })
 	o.Start()

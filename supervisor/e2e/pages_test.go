@@ -14,7 +14,7 @@ import (
 func commands(t *testing.T, page string) string {
 	t.Helper()
 	text, err := os.ReadFile(filepath.Join("../..", page))
-	check(t, err)
+	requireNoError(t, err)
 	script := "set -eu\n"
 	for _, block := range regexp.MustCompile("(?s)```sh\n(.*?)```").FindAllStringSubmatch(string(text), -1) {
 		script += block[1]
@@ -27,12 +27,12 @@ func commands(t *testing.T, page string) string {
 func TestPages(t *testing.T) {
 	t.Parallel()
 	n := startDev(t)
-	checkout := filepath.Join(n.dir, "checkout")
-	check(t, os.MkdirAll(filepath.Join(checkout, ".bulkhead"), 0o700))
-	check(t, os.Symlink(programs(), filepath.Join(checkout, "bin")))
-	check(t, os.Symlink(filepath.Join(n.data(), "dev.env"), filepath.Join(checkout, ".bulkhead/dev.env")))
+	checkout := filepath.Join(n.Dir, "checkout")
+	requireNoError(t, os.MkdirAll(filepath.Join(checkout, ".bulkhead"), 0o700))
+	requireNoError(t, os.Symlink(programDir(), filepath.Join(checkout, "bin")))
+	requireNoError(t, os.Symlink(filepath.Join(n.DataDir, "dev.env"), filepath.Join(checkout, ".bulkhead/dev.env")))
 	pages, err := filepath.Glob("../../docs/*.md")
-	check(t, err)
+	requireNoError(t, err)
 	ran := 0
 	for _, page := range append([]string{"../../README.md"}, pages...) {
 		page = strings.TrimPrefix(page, "../../")
@@ -45,7 +45,7 @@ func TestPages(t *testing.T) {
 			script += "for i in $(seq 60); do bin/bulkhead usage | grep -q ^acme && break; sleep 1; done; bin/bulkhead usage\n"
 		}
 		cmd := exec.Command("sh", "-c", script)
-		cmd.Dir, cmd.Env = checkout, append(os.Environ(), "PWD="+checkout, "HOME="+n.dir)
+		cmd.Dir, cmd.Env = checkout, append(os.Environ(), "PWD="+checkout, "HOME="+n.Dir)
 		if out, err := cmd.CombinedOutput(); err != nil {
 			t.Errorf("%s: %v\n%s", page, err, out)
 		} else if page == "README.md" {
@@ -62,7 +62,7 @@ func TestPages(t *testing.T) {
 func readmeShows(t *testing.T, out string) {
 	t.Helper()
 	text, err := os.ReadFile("../../README.md")
-	check(t, err)
+	requireNoError(t, err)
 	shown := regexp.MustCompile("(?s)```(json|text)\n(.*?)```").FindAllStringSubmatch(string(text), -1)
 	if len(shown) < 2 {
 		t.Errorf("the README shows %d outputs", len(shown))

@@ -33,11 +33,11 @@ func startPart(t testing.TB, name, config string, ports []int, args ...string) *
 		t.Skipf("%s is not installed: apt-get install %[1]s", name)
 	}
 	dir, err := os.MkdirTemp("", "e2e-part-")
-	check(t, err)
+	requireNoError(t, err)
 	t.Cleanup(func() { os.RemoveAll(dir) })
 	p := &part{dir: dir, log: filepath.Join(dir, "log")}
 	in := func(text string) string { return strings.ReplaceAll(text, "%[1]s", dir) }
-	check(t, os.WriteFile(filepath.Join(dir, "config"), []byte(in(config)), 0o644))
+	requireNoError(t, os.WriteFile(filepath.Join(dir, "config"), []byte(in(config)), 0o644))
 	cmd := exec.Command(path)
 	for _, a := range args {
 		cmd.Args = append(cmd.Args, in(a))
@@ -45,12 +45,12 @@ func startPart(t testing.TB, name, config string, ports []int, args ...string) *
 	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
 	if os.Getuid() == 0 { // squid refuses to be root
 		const nobody = 65534
-		check(t, os.Chown(dir, nobody, nobody))
+		requireNoError(t, os.Chown(dir, nobody, nobody))
 		cmd.SysProcAttr.Credential = &syscall.Credential{Uid: nobody, Gid: nobody}
 	}
-	cmd.Stdout = appendTo(t, p.log)
+	cmd.Stdout = openForAppend(t, p.log)
 	cmd.Stderr = cmd.Stdout
-	check(t, cmd.Start())
+	requireNoError(t, cmd.Start())
 	ended := make(chan struct{})
 	go func() { cmd.Wait(); close(ended) }()
 	t.Cleanup(func() { cmd.Process.Signal(syscall.SIGTERM); cmd.Process.Kill(); <-ended })

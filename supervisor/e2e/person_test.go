@@ -16,6 +16,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/bulkhead-ai/bulkhead/scripts/testbed"
 )
 
 // person is somebody with a command line of their own: no node's token, but a
@@ -28,8 +30,8 @@ type person struct {
 
 func (n *node) person(email string) *person {
 	n.t.Helper()
-	home, err := os.MkdirTemp(n.dir, "home-")
-	check(n.t, err)
+	home, err := os.MkdirTemp(n.Dir, "home-")
+	requireNoError(n.t, err)
 	return &person{n, email, home}
 }
 
@@ -40,35 +42,35 @@ func (p *person) command(args ...string) *exec.Cmd {
 			cmd.Env = append(cmd.Env, e)
 		}
 	}
-	cmd.Env = append(cmd.Env, "HOME="+p.home, "BULKHEAD_ADDR="+p.n.env["BULKHEAD_ADDR"])
+	cmd.Env = append(cmd.Env, "HOME="+p.home, "BULKHEAD_ADDR="+p.n.AdminURL)
 	return cmd
 }
 
 // run runs a command as the person.
-func (p *person) run(args ...string) ran {
+func (p *person) run(args ...string) testbed.CommandResult {
 	p.n.t.Helper()
 	cmd := p.command(args...)
 	var out, errs bytes.Buffer
 	cmd.Stdout, cmd.Stderr = &out, &errs
 	cmd.Run()
-	return ran{out.String(), errs.String(), cmd.ProcessState.ExitCode()}
+	return testbed.CommandResult{out.String(), errs.String(), cmd.ProcessState.ExitCode()}
 }
 
 func (p *person) must(args ...string) string {
 	p.n.t.Helper()
 	r := p.run(args...)
-	if r.code != 0 {
-		p.n.t.Fatalf("%s: bulkhead %s: exit %d\n%s%s", p.email, strings.Join(args, " "), r.code, r.out, r.err)
+	if r.ExitCode != 0 {
+		p.n.t.Fatalf("%s: bulkhead %s: exit %d\n%s%s", p.email, strings.Join(args, " "), r.ExitCode, r.Stdout, r.Stderr)
 	}
-	return r.out
+	return r.Stdout
 }
 
 // refused runs what must fail and answers what was said.
 func (p *person) refused(want string, args ...string) {
 	p.n.t.Helper()
 	r := p.run(args...)
-	if r.code != 1 || !strings.Contains(r.err, want) || r.out != "" {
-		p.n.t.Errorf("%s: bulkhead %s: exit %d, want 1 and %q\n%s%s", p.email, strings.Join(args, " "), r.code, want, r.out, r.err)
+	if r.ExitCode != 1 || !strings.Contains(r.Stderr, want) || r.Stdout != "" {
+		p.n.t.Errorf("%s: bulkhead %s: exit %d, want 1 and %q\n%s%s", p.email, strings.Join(args, " "), r.ExitCode, want, r.Stdout, r.Stderr)
 	}
 }
 
@@ -83,8 +85,8 @@ func (p *person) signIn(more ...string) {
 	t.Helper()
 	cmd := p.command(append([]string{"login", "--no-browser"}, more...)...)
 	errs, err := cmd.StderrPipe()
-	check(t, err)
-	check(t, cmd.Start())
+	requireNoError(t, err)
+	requireNoError(t, cmd.Start())
 	var said strings.Builder
 	seen := make(chan string, 1)
 	lines := bufio.NewScanner(errs)
@@ -107,7 +109,7 @@ func (p *person) signIn(more ...string) {
 		}()
 		break
 	}
-	hang := time.AfterFunc(hanging, func() { cmd.Process.Kill() })
+	hang := time.AfterFunc(testbed.Timeout, func() { cmd.Process.Kill() })
 	defer hang.Stop()
 	rest, _ := io.ReadAll(errs)
 	if err := cmd.Wait(); err != nil {
@@ -119,7 +121,7 @@ func (p *person) signIn(more ...string) {
 func (p *person) bearer() string {
 	p.n.t.Helper()
 	raw, err := os.ReadFile(filepath.Join(p.home, ".config", "bulkhead", "session.json"))
-	check(p.n.t, err)
+	requireNoError(p.n.t, err)
 	return decode[struct{ Token struct{ Bearer string } }](p.n.t, string(raw)).Token.Bearer
 }
 
@@ -140,15 +142,15 @@ func take(t testing.TB, token string) *forge {
 	f := &forge{t: t, encoded: [3]string(parts)}
 	for i, into := range []*map[string]any{&f.head, &f.claims} {
 		raw, err := base64.RawURLEncoding.DecodeString(parts[i])
-		check(t, err)
-		check(t, json.Unmarshal(raw, into))
+		requireNoError(t, err)
+		requireNoError(t, json.Unmarshal(raw, into))
 	}
 	return f
 }
 
 func (f *forge) part(m map[string]any) string {
 	raw, err := json.Marshal(m)
-	check(f.t, err)
+	requireNoError(f.t, err)
 	return base64.RawURLEncoding.EncodeToString(raw)
 }
 

@@ -18,6 +18,7 @@ import (
 	"testing"
 
 	"filippo.io/age"
+	"github.com/bulkhead-ai/bulkhead/scripts/testbed"
 )
 
 // planters write a random value of each detector, by the published rules.
@@ -110,18 +111,18 @@ func (p *parrot) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	p.mu.Unlock()
 	_, text, _ := strings.Cut(string(body), "«")
 	text, _, _ = strings.Cut(text, "»")
-	o := orders{in: 3, out: 5}
+	o := testbed.Directive{InputTokens: 3, OutputTokens: 5}
 	if !bytes.Contains(body, []byte(`"stream":true`)) {
 		w.Header().Set("Content-Type", "application/json")
-		io.WriteString(w, strings.ReplaceAll(plainAnswer(r.URL.Path, "", o), "answer", text))
+		io.WriteString(w, strings.ReplaceAll(testbed.ResponseBody(r.URL.Path, "", o), "answer", text))
 		return
 	}
-	before, piece, after := []string(nil), `data: {"choices":[{"index":0,"delta":{"content":"%s"},"finish_reason":null}]}`, chatEvents(o)
+	before, piece, after := []string(nil), `data: {"choices":[{"index":0,"delta":{"content":"%s"},"finish_reason":null}]}`, testbed.ChatEvents(o)
 	switch r.URL.Path {
 	case "/v1/completions":
-		piece, after = `data: {"choices":[{"index":0,"text":"%s","finish_reason":null}]}`, completionEvents(o)[2:]
+		piece, after = `data: {"choices":[{"index":0,"text":"%s","finish_reason":null}]}`, testbed.CompletionEvents(o)[2:]
 	case "/v1/responses":
-		all := responseEvents(o)
+		all := testbed.ResponseEvents(o)
 		before, piece, after = all[:1], strings.Replace(all[1], "answer", "%s", 1), all[2:]
 	}
 	w.Header().Set("Content-Type", "text/event-stream")
@@ -171,7 +172,7 @@ func TestPlantedValues(t *testing.T) {
 		p := &parrot{}
 		up := httptest.NewServer(p)
 		t.Cleanup(up.Close)
-		k := n.tenant(tenant, "{}", &upstream{url: up.URL})
+		k := n.createTenant(tenant, "{}", &testbed.Upstream{URL: up.URL})
 		n.apply("kind: Project\nmetadata: {name: app, tenant: %s}\nspec: {environments: {prod: {log_content: %s, trace_content: true}}}\n", tenant, content)
 		if tenant == "bank" {
 			n.apply("kind: Policy\nmetadata: {name: pii, tenant: bank}\nspec: {masking: {detectors: [card, iban, email, phone, ip, iin, national_id, passport, secret]}}\n")
@@ -192,10 +193,10 @@ func TestPlantedValues(t *testing.T) {
 			c := plantedBodies[i%len(plantedBodies)]
 			stream := i/len(plantedBodies)%2 == 0
 			a := n.post(k.Key, c.endpoint, strings.NewReplacer("TEXT", "«"+strings.Join(text, "; ")+"»", "STREAM", fmt.Sprint(stream)).Replace(c.body), "X-Bulkhead-User", text[0])
-			if a.status != 200 {
+			if a.Status != 200 {
 				t.Fatalf("%s: %s", c.endpoint, a)
 			}
-			if back := mine.in([]byte(a.body)); tenant == "bank" && strings.Contains(c.body, "STREAM") && len(back) != each {
+			if back := mine.in([]byte(a.Body)); tenant == "bank" && strings.Contains(c.body, "STREAM") && len(back) != each {
 				t.Errorf("%s, stream %v: the client got %d of its %d values back: %s", c.endpoint, stream, len(back), each, a)
 			}
 		}
@@ -203,24 +204,24 @@ func TestPlantedValues(t *testing.T) {
 	places := map[string]func(tenant string) []byte{
 		"the provider's log": func(tenant string) []byte { return providers[tenant].got },
 		"the tenant's log": func(tenant string) []byte {
-			return []byte(n.must("", "logs", "--tenant", tenant, "--limit", "100000", "--content", "-o", "json"))
+			return []byte(n.mustRun("", "logs", "--tenant", tenant, "--limit", "100000", "--content", "-o", "json"))
 		},
 		"the tenant's export with its log": func(tenant string) []byte {
 			owner, err := age.GenerateX25519Identity()
-			check(t, err)
+			requireNoError(t, err)
 			file := filepath.Join(t.TempDir(), "export.age")
-			n.must("", "tenant", "export", tenant, "--recipient", owner.Recipient().String(), "-f", file)
+			n.mustRun("", "tenant", "export", tenant, "--recipient", owner.Recipient().String(), "-f", file)
 			sealed, err := os.ReadFile(file)
-			check(t, err)
+			requireNoError(t, err)
 			plain, err := age.Decrypt(bytes.NewReader(sealed), owner)
-			check(t, err)
+			requireNoError(t, err)
 			all, err := io.ReadAll(plain) // tar, not compressed
-			check(t, err)
+			requireNoError(t, err)
 			return all
 		},
-		"metrics":             func(string) []byte { return []byte(n.get("/metrics", "").body) },
-		"the export of usage": func(string) []byte { return []byte(n.must("", "usage", "export")) },
-		"the audit trail":     func(string) []byte { return []byte(n.must("", "audit", "-o", "json")) },
+		"metrics":             func(string) []byte { return []byte(n.get("/metrics", "").Body) },
+		"the export of usage": func(string) []byte { return []byte(n.mustRun("", "usage", "export")) },
+		"the audit trail":     func(string) []byte { return []byte(n.mustRun("", "audit", "-o", "json")) },
 	}
 	for place, read := range places {
 		if found := sent["bank"].in(read("bank")); len(found) > 0 {
@@ -231,7 +232,7 @@ func TestPlantedValues(t *testing.T) {
 		}
 	}
 	var line struct{ Prompt, Reply string }
-	newest := n.must("", "logs", "--tenant", "bank", "--limit", "1", "--content", "-o", "json")
+	newest := n.mustRun("", "logs", "--tenant", "bank", "--limit", "1", "--content", "-o", "json")
 	if json.Unmarshal([]byte(newest), &line) != nil || !strings.Contains(line.Prompt, "[CARD_1]") {
 		t.Errorf("the log has no masked text: %s", newest)
 	}
@@ -243,7 +244,7 @@ func TestPlantedValues(t *testing.T) {
 		}
 	}
 	files := 0
-	check(t, filepath.WalkDir(n.dir, func(path string, d fs.DirEntry, err error) error {
+	requireNoError(t, filepath.WalkDir(n.Dir, func(path string, d fs.DirEntry, err error) error {
 		if err != nil || !d.Type().IsRegular() {
 			return err
 		}

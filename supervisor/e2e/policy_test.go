@@ -31,16 +31,16 @@ spec:
 // does not reach the model of prod, nor does whoever has one reach the log of
 // prod. What is refused costs nothing.
 func TestPolicies(t *testing.T) {
-	long(t)
+	longParallelTest(t)
 	const rules = `        - {claim: email, value: admin@bank.example, role: platform-admin}
         - {claim: email, value: olga@fraud.example, role: tenant-owner, tenant: fraud}
         - {claim: email, value: pia@fraud.example, role: power-user, tenant: fraud}
         - {claim: email, value: dan@fraud.example, role: user, tenant: fraud}`
 	dex := idps.StartDex(t, DexConfig{People: []string{"olga@fraud.example", "pia@fraud.example", "dan@fraud.example"}})
 	n, up := startServer(t, accessOf(dex.Issuer, rules)), startUpstream(t)
-	prod := n.tenant("fraud", "{}", up)
-	n.provider("fraud", "expensive", up, "")
-	n.provider("fraud", "forbidden", up, "")
+	prod := n.createTenant("fraud", "{}", up)
+	n.addProvider("fraud", "expensive", up, "")
+	n.addProvider("fraud", "forbidden", up, "")
 	n.apply(housePolicy)
 	olga, pia, dan := n.person("olga@fraud.example"), n.person("pia@fraud.example"), n.person("dan@fraud.example")
 	for _, p := range []*person{olga, pia, dan} {
@@ -54,21 +54,21 @@ func TestPolicies(t *testing.T) {
 			olga.must("apply", "-f", n.file("loosened.yaml", loosened))
 		}
 		for _, some := range [][]string{nil, tags[:2], tags[2:], {"X-Bulkhead-Feature", " ", "X-Bulkhead-User", "ann"}} {
-			if a := n.chat(403, prod.Key, chat("x"), some...); a.code() != "missing_tag" {
+			if a := n.chat(403, prod.Key, chatBody("x"), some...); a.ErrorCode() != "missing_tag" {
 				t.Errorf("%s, with %q only: %s", round, some, a)
 			}
 		}
-		if a := n.chat(403, prod.Key, chatTo("forbidden", "x"), tags...); a.code() != "model_not_allowed" {
+		if a := n.chat(403, prod.Key, chatBodyFor("forbidden", "x"), tags...); a.ErrorCode() != "model_not_allowed" {
 			t.Errorf("%s: %s", round, a)
 		}
-		if a := n.post(prod.Key, "embeddings", `{"model":"model","input":"x"}`, tags...); a.status != 403 || a.code() != "endpoint_not_allowed" {
+		if a := n.post(prod.Key, "embeddings", `{"model":"model","input":"x"}`, tags...); a.Status != 403 || a.ErrorCode() != "endpoint_not_allowed" {
 			t.Errorf("%s: %s", round, a)
 		}
 	}
-	if calls := up.record(); len(calls) > 0 {
+	if calls := up.Calls(); len(calls) > 0 {
 		t.Errorf("%d refused requests reached the provider", len(calls))
 	}
-	if row := n.booked("fraud", 12); row.RefusedPol != 12 || row.Served != 0 || row.InputTokens+row.OutputTokens != 0 {
+	if row := n.waitForUsage("fraud", 12); row.RefusedPolicy != 12 || row.Served != 0 || row.InputTokens+row.OutputTokens != 0 {
 		t.Errorf("what was refused is charged: %+v", row)
 	}
 
@@ -77,21 +77,21 @@ func TestPolicies(t *testing.T) {
 	olga.refused("", "delete", "policy", "house")
 
 	// The test key, and the people who may have one.
-	test := n.key("fraud", "test")
-	if a := n.chat(403, test.Key, chatTo("expensive", "x"), tags...); a.code() != "model_not_allowed" {
+	test := n.createKey("fraud", "test")
+	if a := n.chat(403, test.Key, chatBodyFor("expensive", "x"), tags...); a.ErrorCode() != "model_not_allowed" {
 		t.Errorf("the test key at the model of prod: %s", a)
 	}
-	tried := n.chat(200, test.Key, chat("x"), tags...)
-	served := n.chat(200, prod.Key, chatTo("expensive", "x"), tags...)
+	tried := n.chat(200, test.Key, chatBody("x"), tags...)
+	served := n.chat(200, prod.Key, chatBodyFor("expensive", "x"), tags...)
 	eventually(t, "both are in the log that the owner reads", func() error {
-		if log := olga.must("logs", "--tenant", "fraud", "-o", "json"); !strings.Contains(log, tried.id()) || !strings.Contains(log, served.id()) {
+		if log := olga.must("logs", "--tenant", "fraud", "-o", "json"); !strings.Contains(log, tried.RequestID()) || !strings.Contains(log, served.RequestID()) {
 			return errors.New(log)
 		}
 		return nil
 	})
 	pia.refused("", "logs", "--tenant", "fraud")
 	pia.refused("", "logs", "--tenant", "fraud", "--env", "prod")
-	if log := pia.must("logs", "--tenant", "fraud", "--env", "test", "-o", "json"); !strings.Contains(log, tried.id()) || strings.Contains(log, served.id()) {
+	if log := pia.must("logs", "--tenant", "fraud", "--env", "test", "-o", "json"); !strings.Contains(log, tried.RequestID()) || strings.Contains(log, served.RequestID()) {
 		t.Errorf("a power user reads %s", log)
 	}
 	dan.refused("", "logs", "--tenant", "fraud", "--env", "test")
@@ -100,22 +100,22 @@ func TestPolicies(t *testing.T) {
 
 	// The ceiling, and an owner who may well be stricter than the house.
 	olga.must("apply", "-f", n.file("stricter.yaml", strings.Replace(loosened, "models: [model, expensive, forbidden], endpoints", "models: [model], endpoints", 1)))
-	if a := n.chat(403, prod.Key, chatTo("expensive", "x"), tags...); a.code() != "model_not_allowed" {
+	if a := n.chat(403, prod.Key, chatBodyFor("expensive", "x"), tags...); a.ErrorCode() != "model_not_allowed" {
 		t.Errorf("the owner's own policy: %s", a)
 	}
 	passed := 2
 	for range 10 {
-		switch a := n.post(prod.Key, "chat/completions", chat("x"), tags...); {
-		case a.status == 200:
+		switch a := n.post(prod.Key, "chat/completions", chatBody("x"), tags...); {
+		case a.Status == 200:
 			passed++
-		case a.status != 429 || a.code() != "daily_requests_exceeded":
+		case a.Status != 429 || a.ErrorCode() != "daily_requests_exceeded":
 			t.Errorf("at the ceiling: %s", a)
 		}
 	}
 	if passed != 6 {
 		t.Errorf("%d requests passed a ceiling of 6", passed)
 	}
-	if calls, _, _ := up.charged(); calls != 6 {
+	if calls, _, _ := up.Charged(); calls != 6 {
 		t.Errorf("the provider served %d", calls)
 	}
 }
@@ -123,7 +123,7 @@ func TestPolicies(t *testing.T) {
 // file writes a file for a command line.
 func (n *node) file(name, text string) string {
 	n.t.Helper()
-	path := filepath.Join(n.dir, name)
-	write(n.t, path, text)
+	path := filepath.Join(n.Dir, name)
+	writeFile(n.t, path, text)
 	return path
 }

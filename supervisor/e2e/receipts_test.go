@@ -13,16 +13,16 @@ import (
 func TestReceiptsOutliveTheJournal(t *testing.T) {
 	t.Parallel()
 	n := startServer(t, `journal: {segment: 64KiB, quota: 1MiB, min_free: 0}`)
-	red := n.tenant("red", "{}", startUpstream(t))
-	first := n.chat(200, red.Key, chat("who remembers?"))
+	red := n.createTenant("red", "{}", startUpstream(t))
+	first := n.chat(200, red.Key, chatBody("who remembers?"))
 	some := func() { // refusals are receipts too, and cost nothing else
 		for i := range 100 {
 			n.post(red.Key, "chat/completions", fmt.Sprintf(`{"model":"nowhere-%d"}`, i))
 		}
 	}
 	files := func(pattern string) []string {
-		found, err := filepath.Glob(filepath.Join(n.data(), pattern))
-		check(t, err)
+		found, err := filepath.Glob(filepath.Join(n.DataDir, pattern))
+		requireNoError(t, err)
 		return found
 	}
 	eventually(t, "receipts are in the archive", func() error {
@@ -43,13 +43,13 @@ func TestReceiptsOutliveTheJournal(t *testing.T) {
 		}
 		return nil
 	})
-	shown := n.must("", "receipt", "show", first.header.Get("X-Bulkhead-Receipt"))
-	write(t, filepath.Join(n.dir, "receipt"), shown)
-	write(t, filepath.Join(n.dir, "answer"), first.body)
-	key := strings.TrimSpace(n.must("", "audit", "key"))
-	n.must("", "receipt", "verify", filepath.Join(n.dir, "receipt"), "--key", key, "--answer", filepath.Join(n.dir, "answer"))
+	shown := n.mustRun("", "receipt", "show", first.Header.Get("X-Bulkhead-Receipt"))
+	writeFile(t, filepath.Join(n.Dir, "receipt"), shown)
+	writeFile(t, filepath.Join(n.Dir, "answer"), first.Body)
+	key := strings.TrimSpace(n.mustRun("", "audit", "key"))
+	n.mustRun("", "receipt", "verify", filepath.Join(n.Dir, "receipt"), "--key", key, "--answer", filepath.Join(n.Dir, "answer"))
 
-	n.must("", "tenant", "delete", "red", "--reason", "the team has left", "--yes")
+	n.mustRun("", "tenant", "delete", "red", "--reason", "the team has left", "--yes")
 	if left := files("usage/red*"); len(left) > 0 {
 		t.Errorf("after the end of the tenant: %q", left)
 	}

@@ -120,8 +120,8 @@ func TestHostsThatRefuse(t *testing.T) {
 				t.Errorf("layers that hold: %v, want %v", got, want)
 			}
 			n := newNode(t)
-			n.program = program
-			n.args = []string{"dev", "--data", n.data(), "--listen", "127.0.0.1:0", "--admin-listen", "127.0.0.1:0"}
+			n.Program = program
+			n.ConfigureDev()
 			n.start()
 			doesEverything(n)
 		})
@@ -145,25 +145,25 @@ func owed() []string {
 func doesEverything(n *node) {
 	n.t.Helper()
 	up := startUpstream(n.t)
-	n.must("", "plugin", "add", "openai", program("bulkhead-provider-openai"))
-	k := n.tenant("bank", "{}", nil)
-	n.provider("bank", "up", up, ", plugin: true")
-	n.chat(200, k.Key, chat("by a plugin"))
-	n.stream(k.Key, chat("x", `"stream":true`)).whole()
-	if row := n.booked("bank", 2); row.Served != 2 {
+	n.mustRun("", "plugin", "add", "openai", program("bulkhead-provider-openai"))
+	k := n.createTenant("bank", "{}", nil)
+	n.addProvider("bank", "up", up, ", plugin: true")
+	n.chat(200, k.Key, chatBody("by a plugin"))
+	n.openStream(k.Key, chatBody("x", `"stream":true`)).requireComplete()
+	if row := n.waitForUsage("bank", 2); row.Served != 2 {
 		n.t.Errorf("booked %+v", row)
 	}
-	if lines := n.requests("bank"); len(lines) != 2 {
+	if lines := n.requestLog("bank"); len(lines) != 2 {
 		n.t.Errorf("%d lines in the log, want 2", len(lines))
 	}
-	n.must("", "tenant", "delete", "bank", "--reason", "over", "--yes")
+	n.mustRun("", "tenant", "delete", "bank", "--reason", "over", "--yes")
 }
 
 // link makes the program of a refusal and returns its path.
 func link(t *testing.T, name string) string {
 	t.Helper()
 	self, err := os.Executable()
-	check(t, err)
+	requireNoError(t, err)
 	if err := os.Symlink(self, program(name)); err != nil && !os.IsExist(err) {
 		t.Fatal(err)
 	}

@@ -4,47 +4,49 @@ import (
 	"context"
 	"errors"
 	"testing"
+
+	"github.com/bulkhead-ai/bulkhead/scripts/testbed"
 )
 
 // TestRetryAfterNodeDied: between the answers and the clients' retries the node that gave
 // them dies. Another one gives the same answers, and the provider is not asked again, nor
 // for a request that was running: nobody knows what that one cost.
 func TestRetryAfterNodeDied(t *testing.T) {
-	long(t)
-	f, up := startFleet(t, 3, ""), startUpstream(t)
-	k := f.nodes[0].tenant("bank", "{}", up)
+	longParallelTest(t)
+	f, up := startCluster(t, 3, ""), startUpstream(t)
+	k := f.nodes[0].createTenant("bank", "{}", up)
 	requests := map[string]string{
-		"plain": chat("[[up in=3 out=5]]"), "streamed": chat("[[up chunks=9]]", `"stream":true`), "running": chat("[[up gate=kill]]"),
+		"plain": chatBody("[[up in=3 out=5]]"), "streamed": chatBody("[[up chunks=9]]", `"stream":true`), "running": chatBody("[[up gate=kill]]"),
 	}
-	first := map[string]answer{}
+	first := map[string]testbed.Response{}
 	for _, name := range []string{"plain", "streamed"} {
 		first[name] = f.nodes[0].chat(200, k.Key, requests[name], "Idempotency-Key", name)
 	}
-	victim := f.owner("bank")
+	victim := f.workerNode("bank")
 	next := f.others(victim)[0]
 	go func() {
-		_, _ = next.try(context.Background(), k.Key, "chat/completions", requests["running"], "Idempotency-Key", "running")
+		_, _ = next.Send(context.Background(), k.Key, "chat/completions", requests["running"], "Idempotency-Key", "running")
 	}()
-	<-up.gate("kill").entered
+	<-up.Gate("kill").Entered
 	victim.kill()
 	for name, body := range requests {
-		var again answer
+		var again testbed.Response
 		eventually(t, "the tenant is served by another node", func() (err error) {
-			if again, err = next.try(t.Context(), k.Key, "chat/completions", body, "Idempotency-Key", name); err == nil && again.status >= 500 {
+			if again, err = next.Send(t.Context(), k.Key, "chat/completions", body, "Idempotency-Key", name); err == nil && again.Status >= 500 {
 				err = errors.New(again.String())
 			}
 			return err
 		})
 		switch {
 		case name == "running":
-			if again.status != 409 || again.code() != "idempotency_key_consumed" {
+			if again.Status != 409 || again.ErrorCode() != "idempotency_key_consumed" {
 				t.Errorf("a request that was running: %s", again)
 			}
-		case again.status != 200 || again.body != first[name].body || again.header.Get("Idempotent-Replayed") != "true":
+		case again.Status != 200 || again.Body != first[name].Body || again.Header.Get("Idempotent-Replayed") != "true":
 			t.Errorf("%s: %s\nwant %s", name, again, first[name])
 		}
 	}
-	if calls := up.record(); len(calls) != len(requests) {
+	if calls := up.Calls(); len(calls) != len(requests) {
 		t.Errorf("%d calls of the provider, want %d", len(calls), len(requests))
 	}
 }

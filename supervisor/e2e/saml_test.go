@@ -22,7 +22,7 @@ func (p Programs) startSAML(t testing.TB, dexIssuer string, people []Person) *sa
 	addr, dir := freeAddr(t), t.TempDir()
 	s := &samlProvider{url: "http://" + addr}
 	list, err := json.Marshal(people)
-	check(t, err)
+	requireNoError(t, err)
 	cert := filepath.Join(dir, "cert.pem")
 	s.p = idpProcess{
 		t: t, name: p.program(t, "saml"), log: filepath.Join(dir, "saml.log"),
@@ -31,7 +31,7 @@ func (p Programs) startSAML(t testing.TB, dexIssuer string, people []Person) *sa
 	t.Cleanup(func() { s.p.stop(); s.p.tell() })
 	s.p.start(s.url + "/metadata")
 	pem, err := os.ReadFile(cert)
-	check(t, err)
+	requireNoError(t, err)
 	s.ca = base64.StdEncoding.EncodeToString(pem)
 	return s
 }

@@ -20,7 +20,7 @@ type layer struct {
 func (n *node) doctor() map[string]layer {
 	n.t.Helper()
 	out := map[string]layer{}
-	for _, l := range decode[[]layer](n.t, n.run("", "doctor", "-o", "json").out) {
+	for _, l := range decode[[]layer](n.t, n.run("", "doctor", "-o", "json").Stdout) {
 		out[l.Layer] = l
 	}
 	return out
@@ -32,9 +32,9 @@ func (n *node) doctor() map[string]layer {
 func TestSandboxFromOutside(t *testing.T) {
 	t.Parallel()
 	n := startDev(t)
-	n.chat(200, n.env["ACME_PROD_KEY"], echo("x"))
-	n.chat(200, n.env["GLOBEX_PROD_KEY"], echo("x"))
-	workers := []int{n.one("bulkhead-worker tenant=acme"), n.one("bulkhead-worker tenant=globex")}
+	n.chat(200, n.DevEnv["ACME_PROD_KEY"], echoBody("x"))
+	n.chat(200, n.DevEnv["GLOBEX_PROD_KEY"], echoBody("x"))
+	workers := []int{n.onlyProcess("bulkhead-worker tenant=acme"), n.onlyProcess("bulkhead-worker tenant=globex")}
 	layers := n.doctor()
 	if len(layers) < 13 {
 		t.Fatalf("doctor knows %d layers", len(layers))
@@ -71,7 +71,7 @@ func TestSandboxFromOutside(t *testing.T) {
 func readStatus(t *testing.T, pid int) map[string]string {
 	t.Helper()
 	b, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", pid))
-	check(t, err)
+	requireNoError(t, err)
 	out := map[string]string{}
 	for line := range strings.Lines(string(b)) {
 		k, v, _ := strings.Cut(line, ":")
@@ -86,10 +86,10 @@ func TestRequiredLayers(t *testing.T) {
 	t.Parallel()
 	n := startServer(t, "")
 	n.stop()
-	file := n.args[2]
+	file := n.ConfigPath
 	b, err := os.ReadFile(file)
-	check(t, err)
-	write(t, file, strings.Replace(string(b), "mode: best-effort", "mode: strict", 1))
+	requireNoError(t, err)
+	writeFile(t, file, strings.Replace(string(b), "mode: best-effort", "mode: strict", 1))
 	var missing []string
 	for _, l := range n.doctor() {
 		if !l.On && l.Layer != "fips140" && !strings.HasPrefix(l.Layer, "gpu") { // these are no layers of the sandbox
@@ -101,16 +101,16 @@ func TestRequiredLayers(t *testing.T) {
 		n.start()
 		return
 	}
-	r := n.run("", n.args...)
-	if r.code != 1 {
-		t.Errorf("exit %d where %v are missing: %s", r.code, missing, r.err)
+	r := n.run("", n.Args...)
+	if r.ExitCode != 1 {
+		t.Errorf("exit %d where %v are missing: %s", r.ExitCode, missing, r.Stderr)
 	}
 	for _, name := range missing {
-		if !strings.Contains(r.err, name) {
-			t.Errorf("%s is missing and not named: %s", name, r.err)
+		if !strings.Contains(r.Stderr, name) {
+			t.Errorf("%s is missing and not named: %s", name, r.Stderr)
 		}
 	}
-	if d := n.run("", "doctor", "--config", file, "-o", "json"); d.code != 1 || !json.Valid([]byte(d.out)) {
-		t.Errorf("doctor: exit %d: %s", d.code, d.out)
+	if d := n.run("", "doctor", "--config", file, "-o", "json"); d.ExitCode != 1 || !json.Valid([]byte(d.Stdout)) {
+		t.Errorf("doctor: exit %d: %s", d.ExitCode, d.Stdout)
 	}
 }

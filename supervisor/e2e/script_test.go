@@ -4,8 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net/http"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"regexp"
 	"slices"
@@ -18,24 +18,24 @@ import (
 	"github.com/rogpeppe/go-internal/testscript"
 )
 
-// TestScripts tells the stories of the command line; each is a file of testdata
-// with its story on top. A script starts its own node, so it also shows that the
-// printed instructions work.
+// TestScripts runs the CLI scenarios in testdata. Each script starts its own node, so the scripts
+// also verify the instructions that the node prints.
 func TestScripts(t *testing.T) {
 	t.Parallel()
 	testscript.Run(t, testscript.Params{
 		Dir:         "testdata",
-		WorkdirRoot: t.TempDir(), // by default scripts that -run leaves out keep the folder alive
+		WorkdirRoot: t.TempDir(), // By default, scripts that -run skips prevent the directory's removal.
 		Setup:       setUpScript,
 		Cmds: map[string]func(*testscript.TestScript, bool, []string){
-			"exits": scriptExits, "ready": scriptReady, "mode": scriptMode, "ask": scriptAsk, "asked": scriptAsked, "booked": scriptBooked,
+			"exits": scriptExits, "ready": scriptReady, "mode": scriptMode,
+			"request": scriptRequest, "requestuntil": scriptRequestUntil, "waitusage": scriptWaitUsage,
 			"setline": scriptSetLine, "lines": scriptLines, "match": scriptMatch, "pgrep": scriptPgrep, "stop": scriptStop,
 		},
 	})
 }
 
 func setUpScript(e *testscript.Env) error {
-	// The scratch folder is short: sockets have no room for a test's name.
+	// The script's work directory includes its name, which would make Unix socket paths too long.
 	temp, err := os.MkdirTemp("", "e2e-")
 	if err != nil {
 		return err
@@ -43,13 +43,13 @@ func setUpScript(e *testscript.Env) error {
 	e.Defer(func() { os.RemoveAll(temp) })
 	e.Setenv("TMPDIR", temp)
 	e.Setenv("HOME", e.WorkDir)
-	e.Setenv("PATH", programs()+string(filepath.ListSeparator)+e.Getenv("PATH"))
-	e.Setenv("PROGRAMS", programs())
+	e.Setenv("PATH", programDir()+string(filepath.ListSeparator)+e.Getenv("PATH"))
+	e.Setenv("ECHO_PLUGIN", program("bulkhead-provider-echo"))
 	return nil
 }
 
-// scriptExits: exits STATUS PROGRAM ARGS... runs a program that has to end with
-// that status, or with one of several: 0|1.
+// scriptExits implements `exits STATUS PROGRAM ARGS...`, which runs a program and requires the
+// exit status. STATUS may list alternatives, as in 0|1.
 func scriptExits(ts *testscript.TestScript, neg bool, args []string) {
 	if neg || len(args) < 2 {
 		ts.Fatalf("usage: exits STATUS PROGRAM ARGS...")
@@ -67,25 +67,20 @@ func scriptExits(ts *testscript.TestScript, neg bool, args []string) {
 	}
 }
 
-// scriptReady: ready DATA waits until the node with that data folder serves and
-// takes its dev.env into the environment.
+// scriptReady implements `ready DATA`, which waits until the node with that data directory is
+// ready and exports the variables of its dev.env.
 func scriptReady(ts *testscript.TestScript, neg bool, args []string) {
 	if neg || len(args) != 1 {
 		ts.Fatalf("usage: ready DATA")
 	}
-	poll(ts, "the node is ready", func() error {
+	eventually(scriptTB{ts}, "the node is ready", func() error {
 		b, err := os.ReadFile(ts.MkAbs(filepath.Join(args[0], "dev.env")))
 		if err != nil {
 			return err
 		}
-		env := parseEnv(b)
-		resp, err := http.Get(env["BULKHEAD_ADDR"] + "/readyz")
-		if err != nil {
+		env := testbed.ParseEnv(b)
+		if err := testbed.CheckReady(env["BULKHEAD_ADDR"], nil); err != nil {
 			return err
-		}
-		resp.Body.Close()
-		if resp.StatusCode != http.StatusOK {
-			return errors.New(resp.Status)
 		}
 		for k, v := range env {
 			ts.Setenv(k, v)
@@ -94,21 +89,12 @@ func scriptReady(ts *testscript.TestScript, neg bool, args []string) {
 	})
 }
 
-// poll is eventually for scripts.
-func poll(ts *testscript.TestScript, what string, f func() error) {
-	eventually(failer{ts: ts}, what, f)
-}
+// scriptTB adapts a script to testbed.TB.
+type scriptTB struct{ *testscript.TestScript }
 
-// failer is the part of testing.TB that eventually uses.
-type failer struct {
-	testing.TB
-	ts *testscript.TestScript
-}
+func (scriptTB) Helper() {}
 
-func (f failer) Helper()                           {}
-func (f failer) Fatalf(format string, args ...any) { f.ts.Fatalf(format, args...) }
-
-// scriptMode: mode 0600 FILE checks a file's mode.
+// scriptMode implements `mode MODE FILE`, which checks a file's octal permissions.
 func scriptMode(ts *testscript.TestScript, neg bool, args []string) {
 	if neg || len(args) != 2 {
 		ts.Fatalf("usage: mode MODE FILE")
@@ -120,52 +106,53 @@ func scriptMode(ts *testscript.TestScript, neg bool, args []string) {
 	}
 }
 
-// scriptAsk: ask STATUS KEY MODEL [ENDPOINT] sends one request and puts the
-// answer on standard output.
-func scriptAsk(ts *testscript.TestScript, neg bool, args []string) {
+// scriptRequest implements `request STATUS KEY MODEL [ENDPOINT]`, which sends one inference
+// request, requires the HTTP status and prints the response body.
+func scriptRequest(ts *testscript.TestScript, neg bool, args []string) {
 	if neg || len(args) < 3 || len(args) > 4 {
-		ts.Fatalf("usage: ask STATUS KEY MODEL [ENDPOINT]")
+		ts.Fatalf("usage: request STATUS KEY MODEL [ENDPOINT]")
 	}
-	a := askOnce(ts, args)
-	fmt.Fprintln(ts.Stdout(), a.body)
-	if strconv.Itoa(a.status) != args[0] {
+	a := sendScriptRequest(ts, args)
+	fmt.Fprintln(ts.Stdout(), a.Body)
+	if strconv.Itoa(a.Status) != args[0] {
 		ts.Fatalf("status %s, want %s", a, args[0])
 	}
 }
 
-// scriptAsked is ask, again and again until the status is as wanted.
-func scriptAsked(ts *testscript.TestScript, neg bool, args []string) {
+// scriptRequestUntil implements `requestuntil`, which repeats a request until it gets the status.
+func scriptRequestUntil(ts *testscript.TestScript, neg bool, args []string) {
 	if neg || len(args) < 3 || len(args) > 4 {
-		ts.Fatalf("usage: asked STATUS KEY MODEL [ENDPOINT]")
+		ts.Fatalf("usage: requestuntil STATUS KEY MODEL [ENDPOINT]")
 	}
-	poll(ts, "the answer is "+args[0], func() error {
-		if a := askOnce(ts, args); strconv.Itoa(a.status) != args[0] {
+	eventually(scriptTB{ts}, "the status is "+args[0], func() error {
+		if a := sendScriptRequest(ts, args); strconv.Itoa(a.Status) != args[0] {
 			return fmt.Errorf("status %s", a)
 		}
 		return nil
 	})
 }
 
-func askOnce(ts *testscript.TestScript, args []string) answer {
-	n := &node{env: map[string]string{"BULKHEAD_URL": ts.Getenv("BULKHEAD_URL")}}
-	endpoint, body := "chat/completions", chatTo(args[2], "hello")
+func sendScriptRequest(ts *testscript.TestScript, args []string) testbed.Response {
+	n := &testbed.Node{URL: ts.Getenv("BULKHEAD_URL")}
+	endpoint, body := "chat/completions", chatBodyFor(args[2], "hello")
 	switch {
 	case len(args) == 4 && args[3] == "models":
 		endpoint, body = "models", ""
 	case len(args) == 4:
 		endpoint, body = args[3], fmt.Sprintf(`{"model":%q,"input":"hello","prompt":"hello"}`, args[2])
 	}
-	a, err := n.try(context.Background(), args[1], endpoint, body)
+	a, err := n.Send(context.Background(), args[1], endpoint, body)
 	ts.Check(err)
 	return a
 }
 
-// scriptBooked: booked TENANT REQUESTS waits until the ledger holds as many.
-func scriptBooked(ts *testscript.TestScript, neg bool, args []string) {
+// scriptWaitUsage implements `waitusage TENANT REQUESTS`, which waits until the ledger has that
+// number of requests for the tenant.
+func scriptWaitUsage(ts *testscript.TestScript, neg bool, args []string) {
 	if neg || len(args) != 2 {
-		ts.Fatalf("usage: booked TENANT REQUESTS")
+		ts.Fatalf("usage: waitusage TENANT REQUESTS")
 	}
-	poll(ts, "the requests are booked", func() error {
+	eventually(scriptTB{ts}, "the requests are in the ledger", func() error {
 		if err := ts.Exec("bulkhead", "usage", "report", "--by", "tenant", "--tenant", args[0], "-o", "json"); err != nil {
 			return err
 		}
@@ -176,8 +163,8 @@ func scriptBooked(ts *testscript.TestScript, neg bool, args []string) {
 	})
 }
 
-// scriptSetLine: setline NAME PATTERN FILE sets a variable to the first submatch
-// of a pattern in a file.
+// scriptSetLine implements `setline NAME PATTERN FILE`, which sets a variable to the first
+// submatch of the pattern in the file.
 func scriptSetLine(ts *testscript.TestScript, neg bool, args []string) {
 	if neg || len(args) != 3 {
 		ts.Fatalf("usage: setline NAME PATTERN FILE")
@@ -189,7 +176,7 @@ func scriptSetLine(ts *testscript.TestScript, neg bool, args []string) {
 	ts.Setenv(args[0], m[1])
 }
 
-// scriptLines: lines COUNT FILE counts lines.
+// scriptLines implements `lines COUNT FILE`, which checks the number of lines in a file.
 func scriptLines(ts *testscript.TestScript, neg bool, args []string) {
 	if neg || len(args) != 2 {
 		ts.Fatalf("usage: lines COUNT FILE")
@@ -199,8 +186,8 @@ func scriptLines(ts *testscript.TestScript, neg bool, args []string) {
 	}
 }
 
-// scriptMatch: match PATTERN FILE waits until the file has the pattern; with !
-// it has not.
+// scriptMatch implements `match PATTERN FILE`, which waits until the file matches the pattern.
+// `! match` requires that the file does not match now.
 func scriptMatch(ts *testscript.TestScript, neg bool, args []string) {
 	if len(args) != 2 {
 		ts.Fatalf("usage: match PATTERN FILE")
@@ -212,12 +199,7 @@ func scriptMatch(ts *testscript.TestScript, neg bool, args []string) {
 		}
 		return
 	}
-	poll(ts, args[0]+" is in "+args[1], func() error {
-		if !re.MatchString(ts.ReadFile(args[1])) {
-			return errors.New("it is not")
-		}
-		return nil
-	})
+	testbed.Eventually(scriptTB{ts}, args[0]+" in "+args[1], func() bool { return re.MatchString(ts.ReadFile(args[1])) })
 }
 
 func pattern(ts *testscript.TestScript, text string) *regexp.Regexp {
@@ -226,26 +208,22 @@ func pattern(ts *testscript.TestScript, text string) *regexp.Regexp {
 	return re
 }
 
-// scriptPgrep: pgrep NAME waits until a process below the script's node shows
-// itself under that name; with ! there is none.
+// scriptPgrep implements `pgrep TITLE`, which waits until one of the script's nodes has a process
+// with that command line. `! pgrep` waits until there is none.
 func scriptPgrep(ts *testscript.TestScript, neg bool, args []string) {
 	if len(args) != 1 {
 		ts.Fatalf("usage: pgrep NAME")
 	}
-	poll(ts, "ps shows "+args[0], func() error {
-		found := false
-		for _, c := range ts.BackgroundCmds() {
-			n := &node{Child: &testbed.Child{Cmd: c}, family: new([]testbed.ProcessInfo)}
-			found = found || len(n.find(args[0])) > 0
-		}
-		if found == neg {
-			return fmt.Errorf("found: %v", found)
-		}
-		return nil
+	hasTitle := func(p testbed.ProcessInfo) bool { return testbed.ProcessTitle(p.PID) == args[0] }
+	testbed.Eventually(scriptTB{ts}, fmt.Sprintf("process %q (present: %t)", args[0], !neg), func() bool {
+		found := slices.ContainsFunc(ts.BackgroundCmds(), func(cmd *exec.Cmd) bool {
+			return slices.ContainsFunc(testbed.ProcessTree(cmd.Process.Pid), hasTitle)
+		})
+		return found != neg
 	})
 }
 
-// scriptStop: stop ends the script's nodes as an operator does, and waits.
+// scriptStop implements `stop`, which sends SIGTERM to the script's nodes.
 func scriptStop(ts *testscript.TestScript, neg bool, args []string) {
 	if neg || len(args) != 0 {
 		ts.Fatalf("usage: stop")

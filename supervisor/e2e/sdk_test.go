@@ -9,6 +9,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/bulkhead-ai/bulkhead/scripts/testbed"
 	"github.com/openai/openai-go/v3"
 	"github.com/openai/openai-go/v3/option"
 	"github.com/openai/openai-go/v3/responses"
@@ -19,17 +20,17 @@ import (
 func TestOpenAIGo(t *testing.T) {
 	t.Parallel()
 	n, up := startDev(t), startUpstream(t)
-	k := n.tenant("bank", "{}", up)
-	c, ctx := n.sdk(k.Key), context.Background()
+	k := n.createTenant("bank", "{}", up)
+	c, ctx := n.openAIClient(k.Key), context.Background()
 	user := []openai.ChatCompletionMessageParamUnion{openai.UserMessage("[[up in=11 out=7]] hello")}
 
 	t.Run("chat", func(t *testing.T) {
 		got, err := c.Chat.Completions.New(ctx, openai.ChatCompletionNewParams{Model: "model", Messages: user})
-		check(t, err)
+		requireNoError(t, err)
 		if m := got.Choices[0].Message; m.Content != "answer" || got.Usage.PromptTokens != 11 || got.Usage.CompletionTokens != 7 {
 			t.Errorf("got %s", got.RawJSON())
 		}
-		if raw := got.Choices[0].Message.ToolCalls[0].RawJSON(); !strings.Contains(toolCalls, raw) {
+		if raw := got.Choices[0].Message.ToolCalls[0].RawJSON(); !strings.Contains(testbed.ToolCallsJSON, raw) {
 			t.Errorf("tool call came as %s", raw)
 		}
 	})
@@ -48,7 +49,7 @@ func TestOpenAIGo(t *testing.T) {
 					empty++
 				}
 			}
-			check(t, s.Err())
+			requireNoError(t, s.Err())
 			if text := acc.Choices[0].Message.Content; text != "piece0 piece1 piece2 piece3 " {
 				t.Errorf("text %q", text)
 			}
@@ -60,33 +61,33 @@ func TestOpenAIGo(t *testing.T) {
 	t.Run("completions", func(t *testing.T) {
 		p := openai.CompletionNewParams{Model: "model", Prompt: openai.CompletionNewParamsPromptUnion{OfString: openai.String("say")}}
 		got, err := c.Completions.New(ctx, p)
-		check(t, err)
+		requireNoError(t, err)
 		s := c.Completions.NewStreaming(ctx, p)
 		text := ""
 		for s.Next() {
 			text += s.Current().Choices[0].Text
 		}
-		if check(t, s.Err()); got.Choices[0].Text != "answer" || text != "answer" {
+		if requireNoError(t, s.Err()); got.Choices[0].Text != "answer" || text != "answer" {
 			t.Errorf("got %q and, streamed, %q", got.Choices[0].Text, text)
 		}
 	})
 	t.Run("embeddings", func(t *testing.T) {
-		n := n.in(t)
+		n := n.forSubtest(t)
 		p := openai.EmbeddingNewParams{Model: "model", Input: openai.EmbeddingNewParamsInputUnion{OfString: openai.String("text")}}
 		got, err := c.Embeddings.New(ctx, p)
-		check(t, err)
+		requireNoError(t, err)
 		if !slices.Equal(got.Data[0].Embedding, []float64{0.5, -0.25, 1}) {
 			t.Errorf("vector %v", got.Data[0].Embedding)
 		}
 		a := n.post(k.Key, "embeddings", `{"model":"model","input":"text","encoding_format":"base64"}`)
-		if a.status != 200 || !strings.Contains(a.body, `"embedding":"AAAAPwAAgL4AAIA/"`) {
+		if a.Status != 200 || !strings.Contains(a.Body, `"embedding":"AAAAPwAAgL4AAIA/"`) {
 			t.Errorf("base64: %s", a)
 		}
 	})
 	t.Run("responses", func(t *testing.T) {
 		p := responses.ResponseNewParams{Model: "model", Input: responses.ResponseNewParamsInputUnion{OfString: openai.String("[[up in=4 out=2]]")}}
 		got, err := c.Responses.New(ctx, p)
-		check(t, err)
+		requireNoError(t, err)
 		if got.OutputText() != "answer" || got.Usage.TotalTokens != 6 {
 			t.Errorf("got %s", got.RawJSON())
 		}
@@ -95,13 +96,13 @@ func TestOpenAIGo(t *testing.T) {
 		for s.Next() {
 			types = append(types, s.Current().Type)
 		}
-		if check(t, s.Err()); !slices.Equal(types, []string{"response.created", "response.output_text.delta", "response.completed"}) {
+		if requireNoError(t, s.Err()); !slices.Equal(types, []string{"response.created", "response.output_text.delta", "response.completed"}) {
 			t.Errorf("events %v", types)
 		}
 	})
 	t.Run("models", func(t *testing.T) {
 		page, err := c.Models.List(ctx)
-		check(t, err)
+		requireNoError(t, err)
 		var ids []string
 		for _, m := range page.Data {
 			ids = append(ids, m.ID)
@@ -120,11 +121,11 @@ func TestOpenAIGo(t *testing.T) {
 func TestErrorsParseInSDKs(t *testing.T) {
 	t.Parallel()
 	n, up := startDev(t), startUpstream(t)
-	k := n.tenant("bank", "{}", up)
-	minute := n.tenant("minute", "{requests_per_minute: 1}", up)
-	day := n.tenant("day", "{daily: {requests: 1}}", up)
-	n.chat(200, minute.Key, chat("x"))
-	n.chat(200, day.Key, chat("x"))
+	k := n.createTenant("bank", "{}", up)
+	minute := n.createTenant("minute", "{requests_per_minute: 1}", up)
+	day := n.createTenant("day", "{daily: {requests: 1}}", up)
+	n.chat(200, minute.Key, chatBody("x"))
+	n.chat(200, day.Key, chatBody("x"))
 	for _, c := range []struct {
 		name, key, model, prompt string
 		status                   int
@@ -138,8 +139,8 @@ func TestErrorsParseInSDKs(t *testing.T) {
 		{"upstream refuses the gateway", k.Key, "model", "[[up status=401]]", 503, "server_error", "upstream_auth_failed"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			n := n.in(t)
-			sdk := n.sdk(c.key)
+			n := n.forSubtest(t)
+			sdk := n.openAIClient(c.key)
 			_, err := sdk.Chat.Completions.New(context.Background(), openai.ChatCompletionNewParams{
 				Model: c.model, Messages: []openai.ChatCompletionMessageParamUnion{openai.UserMessage(c.prompt)},
 			})
@@ -160,19 +161,19 @@ func TestErrorsParseInSDKs(t *testing.T) {
 		})
 	}
 	t.Run("anthropic", func(t *testing.T) {
-		n := n.in(t)
+		n := n.forSubtest(t)
 		a := n.post(k.Key, "messages", `{"model":"nowhere","max_tokens":1,"messages":[{"role":"user","content":"x"}]}`, "Anthropic-Version", "2023-06-01")
 		var e struct {
 			Type      string
 			Error     struct{ Type, Message string }
 			RequestID string `json:"request_id"`
 		}
-		check(t, json.Unmarshal([]byte(a.body), &e))
-		if a.status != 404 || e.Type != "error" || e.Error.Type != "not_found_error" || e.Error.Message == "" || e.RequestID != a.header.Get("Request-Id") {
+		requireNoError(t, json.Unmarshal([]byte(a.Body), &e))
+		if a.Status != 404 || e.Type != "error" || e.Error.Type != "not_found_error" || e.Error.Message == "" || e.RequestID != a.Header.Get("Request-Id") {
 			t.Errorf("got %s", a)
 		}
 		a = n.post("wrong", "messages", `{}`)
-		if check(t, json.Unmarshal([]byte(a.body), &e)); a.status != 401 || e.Error.Type != "authentication_error" {
+		if requireNoError(t, json.Unmarshal([]byte(a.Body), &e)); a.Status != 401 || e.Error.Type != "authentication_error" {
 			t.Errorf("without a key: %s", a)
 		}
 	})
@@ -183,8 +184,8 @@ func TestErrorsParseInSDKs(t *testing.T) {
 func TestFullDayIsNotRetried(t *testing.T) {
 	t.Parallel()
 	n := startDev(t)
-	day := n.tenant("day", "{daily: {requests: 0}}", nil)
-	sdk := openai.NewClient(option.WithBaseURL(n.url()+"/v1"), option.WithAPIKey(day.Key), option.WithHTTPClient(client))
+	day := n.createTenant("day", "{daily: {requests: 0}}", nil)
+	sdk := openai.NewClient(option.WithBaseURL(n.URL+"/v1"), option.WithAPIKey(day.Key), option.WithHTTPClient(testbed.HTTPClient))
 	_, err := sdk.Chat.Completions.New(context.Background(), openai.ChatCompletionNewParams{
 		Model: "echo", Messages: []openai.ChatCompletionMessageParamUnion{openai.UserMessage("x")},
 	})
@@ -192,8 +193,8 @@ func TestFullDayIsNotRetried(t *testing.T) {
 	if !errors.As(err, &e) || e.StatusCode != 429 || e.Response.Header.Get("X-Should-Retry") != "false" || e.Response.Header.Get("Retry-After") != "" {
 		t.Fatalf("got %v", err)
 	}
-	n.chat(429, day.Key, echo("x")) // so that retries, if any, are booked before it
-	if row := n.booked("day", 2); row.RefusedLimit != 2 {
+	n.chat(429, day.Key, echoBody("x")) // so that retries, if any, are booked before it
+	if row := n.waitForUsage("day", 2); row.RefusedLimit != 2 {
 		t.Errorf("booked %+v", row)
 	}
 }
@@ -204,38 +205,38 @@ func TestFullDayIsNotRetried(t *testing.T) {
 func TestBodyReachesUpstreamUntouched(t *testing.T) {
 	t.Parallel()
 	n, up := startDev(t), startUpstream(t)
-	n.more = []string{"UPSTREAM_KEY=sk-upstream-credential"}
-	k := n.tenant("bank", "{}", up)
-	n.provider("bank", "up", up, ", credential: {env: UPSTREAM_KEY}")
+	n.CLIEnv = []string{"UPSTREAM_KEY=sk-upstream-credential"}
+	k := n.createTenant("bank", "{}", up)
+	n.addProvider("bank", "up", up, ", credential: {env: UPSTREAM_KEY}")
 
 	const body = `{ "zeta":1.0e0,"model" : "model","messages":[{"role":"user","content":"h\u00e9llo","name":"Ä"}],
  "tools":[{"type":"function","function":{"name":"weather","parameters":{"type":"object","x":[1.50,2E3]},"strict":true}}],
  "tool_choice":{"type":"function","function":{"name":"weather"}},"x_unknown":{"deep":[null,true,"  "]},"seed":18446744073709551615 }`
 	a := n.chat(200, k.Key, body, "X-Portkey-Custom-Host", "http://127.0.0.1:1", "Cookie", "a=b", "X-Forwarded-For", "1.2.3.4", "OpenAI-Organization", "org")
-	got := up.record()[0]
-	if want := strings.Replace(body, `"model" : "model"`, `"model" : "upstream-model"`, 1); string(got.body) != want {
-		t.Errorf("upstream received\n%s\nwant\n%s", got.body, want)
+	got := up.Calls()[0]
+	if want := strings.Replace(body, `"model" : "model"`, `"model" : "upstream-model"`, 1); string(got.Body) != want {
+		t.Errorf("upstream received\n%s\nwant\n%s", got.Body, want)
 	}
-	if want := plainAnswer("", "", orders{in: 3, out: 5}); a.body != want {
-		t.Errorf("client received\n%s\nwant\n%s", a.body, want)
+	if want := testbed.ResponseBody("", "", testbed.Directive{InputTokens: 3, OutputTokens: 5}); a.Body != want {
+		t.Errorf("client received\n%s\nwant\n%s", a.Body, want)
 	}
-	if got.header.Get("Authorization") != "Bearer sk-upstream-credential" {
-		t.Errorf("Authorization upstream: %q", got.header["Authorization"])
+	if got.Header.Get("Authorization") != "Bearer sk-upstream-credential" {
+		t.Errorf("Authorization upstream: %q", got.Header["Authorization"])
 	}
 	allowed := []string{"Authorization", "Content-Type", "Content-Length", "User-Agent", "X-Client-Request-Id", "Accept-Encoding"}
-	for name := range got.header {
+	for name := range got.Header {
 		if !slices.Contains(allowed, name) {
 			t.Errorf("header %s went upstream", name)
 		}
 	}
-	if id := got.header.Get("X-Client-Request-Id"); id != a.id()+"-1" {
-		t.Errorf("attempt is named %q upstream, request %q", id, a.id())
+	if id := got.Header.Get("X-Client-Request-Id"); id != a.RequestID()+"-1" {
+		t.Errorf("attempt is named %q upstream, request %q", id, a.RequestID())
 	}
 
-	s := n.stream(k.Key, chat("x", `"stream":true`, `"x_unknown":1e1`))
-	text := strings.Join(s.rest(), "\n")
+	s := n.openStream(k.Key, chatBody("x", `"stream":true`, `"x_unknown":1e1`))
+	text := strings.Join(s.readRemaining(), "\n")
 	var want []string
-	for _, e := range chatEvents(orders{in: 3, out: 5, chunks: 4}) {
+	for _, e := range testbed.ChatEvents(testbed.Directive{InputTokens: 3, OutputTokens: 5, Chunks: 4}) {
 		if !strings.Contains(e, `"usage"`) {
 			want = append(want, strings.TrimPrefix(e, "data: "))
 		}
@@ -243,7 +244,7 @@ func TestBodyReachesUpstreamUntouched(t *testing.T) {
 	if text != strings.Join(want, "\n") {
 		t.Errorf("client received the events\n%s\nwant\n%s", text, strings.Join(want, "\n"))
 	}
-	sent := up.record()[1].body
+	sent := up.Calls()[1].Body
 	if w := `{"stream_options":{"include_usage":true},"model":"upstream-model","messages":[{"role":"user","content":"x"}],"stream":true,"x_unknown":1e1}`; string(sent) != w {
 		t.Errorf("upstream received\n%s\nwant\n%s", sent, w)
 	}
@@ -256,22 +257,22 @@ func TestBodyReachesUpstreamUntouched(t *testing.T) {
 func TestEveryCredentialHeader(t *testing.T) {
 	t.Parallel()
 	n := startDev(t)
-	k := n.env["ACME_PROD_KEY"]
-	body := echo("hello")
+	k := n.DevEnv["ACME_PROD_KEY"]
+	body := echoBody("hello")
 	for _, h := range [][]string{{"Authorization", "Bearer " + k}, {"Authorization", "bearer " + k}, {"X-Api-Key", k}, {"Api-Key", k}, {"X-Goog-Api-Key", k}, {"X-Api-Key", k, "Authorization", "Bearer " + k}} {
-		if a := n.post("", "chat/completions", body, h...); a.status != http.StatusOK {
+		if a := n.post("", "chat/completions", body, h...); a.Status != http.StatusOK {
 			t.Errorf("%v: %s", h[0], a)
 		}
 	}
-	if a := n.post(k, "chat/completions", body, "X-Api-Key", n.env["GLOBEX_PROD_KEY"]); a.status != 400 || a.code() != "ambiguous_credentials" {
+	if a := n.post(k, "chat/completions", body, "X-Api-Key", n.DevEnv["GLOBEX_PROD_KEY"]); a.Status != 400 || a.ErrorCode() != "ambiguous_credentials" {
 		t.Errorf("two keys: %s", a)
 	}
 	for _, path := range []string{"/v1/chat/completions", "/chat/completions", "/openai/v1/chat/completions"} {
-		r, err := http.NewRequest("POST", n.url()+path, strings.NewReader(body))
-		check(t, err)
+		r, err := http.NewRequest("POST", n.URL+path, strings.NewReader(body))
+		requireNoError(t, err)
 		r.Header.Set("Authorization", "Bearer "+k)
-		resp, err := client.Do(r)
-		check(t, err)
+		resp, err := testbed.HTTPClient.Do(r)
+		requireNoError(t, err)
 		resp.Body.Close()
 		if resp.StatusCode != 200 {
 			t.Errorf("%s: %s", path, resp.Status)

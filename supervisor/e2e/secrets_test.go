@@ -31,20 +31,20 @@ func TestSecretsStayWhereTheyBelong(t *testing.T) {
 		reply      = "answer" // too common to look for; the upstream's words stand for it
 	)
 	n := startServer(t, "worker: {idle_timeout: 0s}") // it logs at debug level
-	n.more = []string{"UPSTREAM_KEY=" + credential}
+	n.CLIEnv = []string{"UPSTREAM_KEY=" + credential}
 	up := startUpstream(t)
-	k := n.tenant("bank", "{}", nil)
-	n.must("", "plugin", "add", "openai", program("bulkhead-provider-openai"))
-	n.provider("bank", "up", up, ", credential: {env: UPSTREAM_KEY}")
-	n.provider("bank", "plugged", up, ", plugin: true, credential: {env: UPSTREAM_KEY}")
-	n.provider("bank", "hurried", up, `, timeout: "100ms", credential: {env: UPSTREAM_KEY}`)
-	n.provider("bank", "nowhere", &upstream{url: "https://127.0.0.1:1"}, `, credential: {env: UPSTREAM_KEY}`)
-	revoked := n.key("bank", "prod")
-	n.must("", "key", "revoke", revoked.ID)
+	k := n.createTenant("bank", "{}", nil)
+	n.mustRun("", "plugin", "add", "openai", program("bulkhead-provider-openai"))
+	n.addProvider("bank", "up", up, ", credential: {env: UPSTREAM_KEY}")
+	n.addProvider("bank", "plugged", up, ", plugin: true, credential: {env: UPSTREAM_KEY}")
+	n.addProvider("bank", "hurried", up, `, timeout: "100ms", credential: {env: UPSTREAM_KEY}`)
+	n.addProvider("bank", "nowhere", &testbed.Upstream{URL: "https://127.0.0.1:1"}, `, credential: {env: UPSTREAM_KEY}`)
+	revoked := n.createKey("bank", "prod")
+	n.mustRun("", "key", "revoke", revoked.ID)
 	var answers strings.Builder
 	ask := func(k, body string, header ...string) {
-		a, err := n.try(context.Background(), k, "chat/completions", body, header...)
-		fmt.Fprintln(&answers, a.status, a.header, a.body, err)
+		a, err := n.Send(context.Background(), k, "chat/completions", body, header...)
+		fmt.Fprintln(&answers, a.Status, a.Header, a.Body, err)
 	}
 	for _, model := range []string{"model", "plugged", "hurried", "nowhere", "unknown"} {
 		for _, order := range []string{"", "[[up status=401]]", "[[up status=500]]", "[[up cut=1]]", "[[up status=429]]"} {
@@ -52,31 +52,31 @@ func TestSecretsStayWhereTheyBelong(t *testing.T) {
 				order = "[[up gate=never]]"
 			}
 			for _, stream := range []bool{false, true} {
-				ask(k.Key, chatTo(model, prompt+order, streamed(stream)))
+				ask(k.Key, chatBodyFor(model, prompt+order, streamed(stream)))
 			}
 		}
 	}
-	ask(revoked.Key, chat(prompt))
-	ask(k.Key+"x", chat(prompt))
-	ask(k.Key, chat(prompt)+"trailing")
-	ask(k.Key, chat(prompt, `"max_tokens":"`+prompt+`"`))
-	ask(k.Key, chatTo(strings.ReplaceAll(prompt, " ", "-"), prompt))
-	ask(k.Key, chat(prompt), "X-Api-Key", revoked.Key)
+	ask(revoked.Key, chatBody(prompt))
+	ask(k.Key+"x", chatBody(prompt))
+	ask(k.Key, chatBody(prompt)+"trailing")
+	ask(k.Key, chatBody(prompt, `"max_tokens":"`+prompt+`"`))
+	ask(k.Key, chatBodyFor(strings.ReplaceAll(prompt, " ", "-"), prompt))
+	ask(k.Key, chatBody(prompt), "X-Api-Key", revoked.Key)
 	n.raw("POST /v1/chat/completions?key=" + k.Key + " HTTP/1.1\r\nHost: h\r\nX-A: b\nAuthorization: Bearer " + k.Key + "\r\n\r\n" + prompt)
-	s := n.stream(k.Key, chat(prompt+"[[up gate=slow]]", `"stream":true`))
+	s := n.openStream(k.Key, chatBody(prompt+"[[up gate=slow]]", `"stream":true`))
 	s.next()
-	killProcess(t, n.one("bulkhead-worker tenant=bank"))
-	s.rest()
-	n.chat(200, k.Key, chat(prompt))
-	if len(up.record()) < 10 {
+	killProcess(t, n.onlyProcess("bulkhead-worker tenant=bank"))
+	s.readRemaining()
+	n.chat(200, k.Key, chatBody(prompt))
+	if len(up.Calls()) < 10 {
 		t.Fatal("hardly anything reached the upstream: the story proves nothing")
 	}
 
 	places := map[string]func() []byte{
 		"answers": func() []byte { return []byte(answers.String()) },
 		"metrics": func() []byte {
-			resp, err := http.Get(n.env["BULKHEAD_ADDR"] + "/metrics")
-			check(t, err)
+			resp, err := http.Get(n.AdminURL + "/metrics")
+			requireNoError(t, err)
 			defer resp.Body.Close()
 			b, _ := io.ReadAll(resp.Body)
 			return b
@@ -84,11 +84,11 @@ func TestSecretsStayWhereTheyBelong(t *testing.T) {
 		"command line": func() []byte {
 			var b strings.Builder
 			for _, args := range [][]string{{"logs", "--tenant", "bank", "-o", "json"}, {"key", "list", "-o", "json"}, {"get", "all", "-o", "yaml"}, {"get", "all", "-o", "json"}, {"usage", "export"}} {
-				b.WriteString(n.must("", args...))
+				b.WriteString(n.mustRun("", args...))
 			}
 			return []byte(b.String())
 		},
-		"log of the node": func() []byte { b, _ := os.ReadFile(n.logs()); return b },
+		"log of the node": func() []byte { b, _ := os.ReadFile(n.LogPath); return b },
 	}
 	for _, p := range testbed.ProcessTree(n.Process.Pid) {
 		for _, file := range []string{"environ", "cmdline"} {
@@ -100,9 +100,9 @@ func TestSecretsStayWhereTheyBelong(t *testing.T) {
 		canaries(t, place, content(), secrets)
 	}
 	n.stop() // so that everything is on disk
-	secrets["admin token"] = n.env["BULKHEAD_TOKEN"]
-	check(t, filepath.WalkDir(n.dir, func(path string, d fs.DirEntry, err error) error {
-		if err != nil || !d.Type().IsRegular() || strings.HasPrefix(path, filepath.Join(n.data(), "plugins")) {
+	secrets["admin token"] = n.Token
+	requireNoError(t, filepath.WalkDir(n.Dir, func(path string, d fs.DirEntry, err error) error {
+		if err != nil || !d.Type().IsRegular() || strings.HasPrefix(path, filepath.Join(n.DataDir, "plugins")) {
 			return err
 		}
 		if d.Name() == "admin.token" {
@@ -134,13 +134,13 @@ func canaries(t *testing.T, place string, content []byte, secrets map[string]str
 func TestPermissions(t *testing.T) {
 	t.Parallel()
 	n := startDev(t)
-	n.chat(200, n.env["ACME_PROD_KEY"], echo("x"))
-	st, err := os.Stat(n.data())
-	check(t, err)
+	n.chat(200, n.DevEnv["ACME_PROD_KEY"], echoBody("x"))
+	st, err := os.Stat(n.DataDir)
+	requireNoError(t, err)
 	if st.Mode().Perm() != 0o700 {
 		t.Errorf("the data folder has mode %04o", st.Mode().Perm())
 	}
-	check(t, filepath.WalkDir(n.data(), func(path string, d fs.DirEntry, err error) error {
+	requireNoError(t, filepath.WalkDir(n.DataDir, func(path string, d fs.DirEntry, err error) error {
 		if err != nil {
 			return err
 		}
@@ -148,13 +148,13 @@ func TestPermissions(t *testing.T) {
 		if os.IsNotExist(err) {
 			return nil // the node works on
 		}
-		check(t, err)
+		requireNoError(t, err)
 		if perm := info.Mode().Perm(); d.Type().IsRegular() && perm&0o077 != 0 || d.IsDir() && perm&0o022 != 0 {
 			t.Errorf("%s has mode %04o", path, perm)
 		}
 		return nil
 	}))
-	worker := n.one("bulkhead-worker tenant=acme")
+	worker := n.onlyProcess("bulkhead-worker tenant=acme")
 	limits, err := os.ReadFile(fmt.Sprintf("/proc/%d/limits", worker))
 	if err != nil {
 		t.Skipf("the worker's limits cannot be read here: %v", err) // undumpable, and not root
@@ -173,8 +173,8 @@ func TestMalformedAnswers(t *testing.T) {
 	const credential, prompt = "sk-canary-provider-credential-71b3", "canary-prompt-about-Halcyon-5d1e"
 	const canary = credential + " " + prompt
 	n := startServer(t, "worker: {idle_timeout: 0s}")
-	n.more = []string{"UPSTREAM_KEY=" + credential}
-	k := n.tenant("bank", "{}", nil)
+	n.CLIEnv = []string{"UPSTREAM_KEY=" + credential}
+	k := n.createTenant("bank", "{}", nil)
 	const ok, chunked = "HTTP/1.1 200 OK\r\n", "Transfer-Encoding: chunked\r\n"
 	answers := map[string]string{
 		"protocol": canary + "\r\n\r\n", "version": "HTTP/" + canary + " 200 OK\r\n\r\n", "status": "HTTP/1.1 " + canary + "\r\n\r\n",
@@ -195,7 +195,7 @@ func TestMalformedAnswers(t *testing.T) {
 	}
 	for name, raw := range answers {
 		l, err := net.Listen("tcp", "127.0.0.1:0")
-		check(t, err)
+		requireNoError(t, err)
 		defer l.Close()
 		go func() {
 			for {
@@ -210,19 +210,19 @@ func TestMalformedAnswers(t *testing.T) {
 				c.Close()
 			}
 		}()
-		n.provider("bank", name, &upstream{url: "http://" + l.Addr().String()}, ", credential: {env: UPSTREAM_KEY}")
+		n.addProvider("bank", name, &testbed.Upstream{URL: "http://" + l.Addr().String()}, ", credential: {env: UPSTREAM_KEY}")
 		for _, stream := range []bool{false, true} {
-			n.post(k.Key, "chat/completions", chatTo(name, prompt, streamed(stream)))
+			n.post(k.Key, "chat/completions", chatBodyFor(name, prompt, streamed(stream)))
 		}
 	}
-	if lines := n.requests("bank"); len(lines) != 2*len(answers) {
+	if lines := n.requestLog("bank"); len(lines) != 2*len(answers) {
 		t.Errorf("%d lines in the log, want %d", len(lines), 2*len(answers))
 	}
 	secrets := map[string]string{"credential": credential, "prompt": prompt}
-	canaries(t, "the tenant's log", []byte(n.must("", "logs", "--tenant", "bank", "-o", "json")), secrets)
-	canaries(t, "the audit trail", []byte(n.must("", "audit", "-o", "json")), secrets)
+	canaries(t, "the tenant's log", []byte(n.mustRun("", "logs", "--tenant", "bank", "-o", "json")), secrets)
+	canaries(t, "the audit trail", []byte(n.mustRun("", "audit", "-o", "json")), secrets)
 	n.stop()
-	check(t, filepath.WalkDir(n.dir, func(path string, d fs.DirEntry, err error) error {
+	requireNoError(t, filepath.WalkDir(n.Dir, func(path string, d fs.DirEntry, err error) error {
 		if err != nil || !d.Type().IsRegular() {
 			return err
 		}

@@ -10,29 +10,29 @@ import (
 // the tenant moves, the claim is bound anew there, and what it held before is on the bill,
 // too, once.
 func TestClaimsFollowTheirTenant(t *testing.T) {
-	long(t)
-	f, up := startFleet(t, 3, ""), startUpstream(t)
-	k := f.nodes[0].tenant("bank", "{}", up)
-	f.nodes[0].chat(200, k.Key, chat("x"))
+	longParallelTest(t)
+	f, up := startCluster(t, 3, ""), startUpstream(t)
+	k := f.nodes[0].createTenant("bank", "{}", up)
+	f.nodes[0].chat(200, k.Key, chatBody("x"))
 	began := time.Now()
 	f.nodes[0].apply(`{kind: SliceClaim, metadata: {name: scoring, tenant: bank}, spec: {cpu: 1, memory: 64MiB}}`)
 	var held time.Duration // at least
 	for range 2 {
-		home := f.owner("bank").memberID()
+		home := f.workerNode("bank").memberID()
 		f.sliceOn(home)
 		since := time.Now()
 		time.Sleep(time.Second) // to have something to pay for
 		held += time.Since(since)
-		f.running().must("", "cluster", "drain", home, "--wait")
-		f.nodes[0].chat(200, k.Key, chat("y"))
-		f.running().must("", "cluster", "drain", home, "--off")
+		f.runningNode().mustRun("", "cluster", "drain", home, "--wait")
+		f.nodes[0].chat(200, k.Key, chatBody("y"))
+		f.runningNode().mustRun("", "cluster", "drain", home, "--off")
 	}
-	f.sliceOn(f.owner("bank").memberID())
-	f.running().must("", "delete", "sliceclaim", "scoring", "--tenant", "bank")
+	f.sliceOn(f.workerNode("bank").memberID())
+	f.runningNode().mustRun("", "delete", "sliceclaim", "scoring", "--tenant", "bank")
 	longest := time.Since(began).Milliseconds()
 	eventually(t, "the time on all nodes is on the bill", func() error {
 		var total int64
-		for _, r := range decode[[]heldRow](t, f.running().must("", "usage", "report", "--by", "project,profile", "--tenant", "bank", "-o", "json")) {
+		for _, r := range decode[[]heldRow](t, f.runningNode().mustRun("", "usage", "report", "--by", "project,profile", "--tenant", "bank", "-o", "json")) {
 			total += r.HeldMS
 		}
 		if total > longest {
@@ -46,12 +46,12 @@ func TestClaimsFollowTheirTenant(t *testing.T) {
 }
 
 // sliceOn waits until the only claim has its slice on this node.
-func (f *fleet) sliceOn(node string) {
+func (f *cluster) sliceOn(node string) {
 	f.t.Helper()
 	eventually(f.t, "the slice is ready on "+node, func() error {
 		list := decode[struct {
 			Slices []struct{ State, Node string }
-		}](f.t, f.running().must("", "gpu", "slices", "-o", "json"))
+		}](f.t, f.runningNode().mustRun("", "gpu", "slices", "-o", "json"))
 		if len(list.Slices) != 1 || list.Slices[0].State != "ready" || list.Slices[0].Node != node {
 			return fmt.Errorf("%+v", list)
 		}

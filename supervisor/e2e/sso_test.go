@@ -8,6 +8,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/bulkhead-ai/bulkhead/scripts/testbed"
 )
 
 // hello is a request of people and services alike.
@@ -42,12 +44,12 @@ const rulesByGroup = `        - {group: platform, role: platform-admin}
 // TestPeopleOfABank: people sign in with Dex, each sees what is theirs, and what
 // somebody reads of a tenant is in that tenant's own trail.
 func TestPeopleOfABank(t *testing.T) {
-	long(t)
+	longParallelTest(t)
 	dex := idps.StartDex(t, DexConfig{People: []string{
 		"admin@bank.example", "revision@bank.example", "olga@fraud.example", "dan@fraud.example", "ruth@risk.example", "nobody@bank.example",
 	}})
 	n, up := startServer(t, accessOf(dex.Issuer, rulesByEmail)), startUpstream(t)
-	fraud, risk := n.tenant("fraud", "{}", up), n.tenant("risk", "{}", up)
+	fraud, risk := n.createTenant("fraud", "{}", up), n.createTenant("risk", "{}", up)
 	asked := n.chat(200, fraud.Key, hello)
 	n.chat(200, risk.Key, hello)
 
@@ -55,17 +57,17 @@ func TestPeopleOfABank(t *testing.T) {
 	admin.signIn()
 	olga.signIn("--device")
 	dev.signIn()
-	if r := n.person("nobody@bank.example").run("key", "list"); r.code != 2 || !strings.Contains(r.err, "bulkhead login") {
-		t.Errorf("without a sign-in: exit %d %s", r.code, r.err)
+	if r := n.person("nobody@bank.example").run("key", "list"); r.ExitCode != 2 || !strings.Contains(r.Stderr, "bulkhead login") {
+		t.Errorf("without a sign-in: exit %d %s", r.ExitCode, r.Stderr)
 	}
 
 	// An owner: own keys, own log, and nobody else's.
-	made := decode[key](t, olga.must("key", "create", "--tenant", "fraud", "--project", "app", "--env", "prod", "--service-account", "bot", "-o", "json"))
+	made := decode[testbed.APIKey](t, olga.must("key", "create", "--tenant", "fraud", "--project", "app", "--env", "prod", "--service-account", "bot", "-o", "json"))
 	n.chat(200, made.Key, hello)
 	if list := olga.must("key", "list", "-o", "json"); strings.Contains(list, risk.ID) || !strings.Contains(list, made.ID) {
 		t.Errorf("an owner lists %s", list)
 	}
-	if log := olga.must("logs", "--tenant", "fraud", "-o", "json"); !strings.Contains(log, asked.id()) {
+	if log := olga.must("logs", "--tenant", "fraud", "-o", "json"); !strings.Contains(log, asked.RequestID()) {
 		t.Errorf("an owner reads %s", log)
 	}
 	olga.refused(`there is no tenant "risk"`, "logs", "--tenant", "risk")
@@ -76,7 +78,7 @@ func TestPeopleOfABank(t *testing.T) {
 	admin.refused("", "logs", "--tenant", "fraud", "--reason", "curious")
 	olga.must("grant", "create", "--tenant", "fraud", "--to", admin.email, "--expires-in", "1h", "--reason", "case 7")
 	admin.refused("reason", "logs", "--tenant", "fraud")
-	if log := admin.must("logs", "--tenant", "fraud", "--reason", "case 7: slow answers", "-o", "json"); !strings.Contains(log, asked.id()) {
+	if log := admin.must("logs", "--tenant", "fraud", "--reason", "case 7: slow answers", "-o", "json"); !strings.Contains(log, asked.RequestID()) {
 		t.Errorf("with a grant: %s", log)
 	}
 	admin.refused("", "logs", "--tenant", "risk", "--reason", "case 7")
@@ -86,7 +88,7 @@ func TestPeopleOfABank(t *testing.T) {
 	}
 
 	// A user: a short-lived key of their own in test, nothing in prod.
-	own := decode[key](t, dev.must("key", "create", "--personal", "--tenant", "fraud", "--project", "app", "--env", "test", "--service-account", "bot", "-o", "json"))
+	own := decode[testbed.APIKey](t, dev.must("key", "create", "--personal", "--tenant", "fraud", "--project", "app", "--env", "test", "--service-account", "bot", "-o", "json"))
 	n.chat(200, own.Key, hello)
 	dev.refused("", "key", "create", "--personal", "--tenant", "fraud", "--project", "app", "--env", "prod", "--service-account", "bot")
 	dev.refused("", "logs", "--tenant", "fraud")
@@ -103,12 +105,12 @@ func TestPeopleOfABank(t *testing.T) {
 	n.chat(200, made.Key, hello)
 
 	// The token of the node runs the platform only, since there are people now.
-	if r := n.run("", "logs", "--tenant", "fraud"); r.code != 1 {
-		t.Errorf("the node's token reads a tenant's log: %d %s", r.code, r.out)
+	if r := n.run("", "logs", "--tenant", "fraud"); r.ExitCode != 1 {
+		t.Errorf("the node's token reads a tenant's log: %d %s", r.ExitCode, r.Stdout)
 	}
 	olga.must("logout")
-	if r := olga.run("key", "list"); r.code != 2 {
-		t.Errorf("after the logout: exit %d %s", r.code, r.err)
+	if r := olga.run("key", "list"); r.ExitCode != 2 {
+		t.Errorf("after the logout: exit %d %s", r.ExitCode, r.Stderr)
 	}
 }
 
@@ -116,26 +118,26 @@ func TestPeopleOfABank(t *testing.T) {
 // 401 on both ports, nothing is called and nothing is booked; what is right goes
 // through, booked on the person's place.
 func TestTokensThatAreNone(t *testing.T) {
-	long(t)
+	longParallelTest(t)
 	people := []string{"dan@fraud.example", "ruth@risk.example"}
 	dex := idps.StartDex(t, DexConfig{People: people})
 	brief := idps.StartDex(t, DexConfig{People: people, Life: "1s"})
 	n, up := startServer(t, accessOf(dex.Issuer, rulesByEmail)+"  token: all\n"), startUpstream(t)
-	n.tenant("fraud", "{}", up)
+	n.createTenant("fraud", "{}", up)
 	admin, data := dex.Token(AdminClient, people[0]), dex.Token(DataClient, people[0])
 
-	line := n.logged("fraud", n.chat(200, data, hello).id())
+	line := n.waitForLogRecord("fraud", n.chat(200, data, hello).RequestID())
 	if line.KeyOwner != people[0] || line.Env != "test" || line.Account != "bot" || !strings.HasPrefix(line.KeyID, "user_") {
 		t.Errorf("a person's request is logged as %+v", line)
 	}
-	if a := n.get("/admin/v1/whoami", admin); a.status != 200 || !strings.Contains(a.body, people[0]) {
+	if a := n.get("/admin/v1/whoami", admin); a.Status != 200 || !strings.Contains(a.Body, people[0]) {
 		t.Errorf("whoami: %s", a)
 	}
-	calls, _, _ := up.charged()
+	calls, _, _ := up.Charged()
 
 	pem := dex.PublicKey()
 	modulus, err := base64.RawURLEncoding.DecodeString(pem["n"])
-	check(t, err)
+	requireNoError(t, err)
 	for port, good := range map[string]string{"admin": admin, "data": data} {
 		f := take(t, good)
 		other := dex.Token(OtherClient, people[0])
@@ -156,18 +158,18 @@ func TestTokensThatAreNone(t *testing.T) {
 			"made up":                "eyJhbGciOiJSUzI1NiJ9.eyJzdWIiOiJ4In0.AAAA",
 		}
 		for what, token := range bad {
-			var a answer
+			var a testbed.Response
 			if port == "admin" {
 				a = n.get("/admin/v1/keys", token)
 			} else {
 				a = n.post(token, "chat/completions", hello)
 			}
-			if a.status != http.StatusUnauthorized {
+			if a.Status != http.StatusUnauthorized {
 				t.Errorf("%s port, %s: %s", port, what, a)
 			}
 		}
 	}
-	if after, _, _ := up.charged(); after != calls {
+	if after, _, _ := up.Charged(); after != calls {
 		t.Errorf("the upstream was called %d times for tokens that are none", after-calls)
 	}
 }
@@ -175,17 +177,17 @@ func TestTokensThatAreNone(t *testing.T) {
 // TestExpiredToken: a token is good until a minute after it expires, since clocks differ,
 // and not longer, though it was seen before.
 func TestExpiredToken(t *testing.T) {
-	long(t)
+	longParallelTest(t)
 	dex := idps.StartDex(t, DexConfig{People: []string{"dan@fraud.example"}, Life: "12s"})
 	n, up := startServer(t, accessOf(dex.Issuer, rulesByEmail)), startUpstream(t)
-	n.chat(200, n.tenant("fraud", "{}", up).Key, hello) // starts what takes time
+	n.chat(200, n.createTenant("fraud", "{}", up).Key, hello) // starts what takes time
 	token := dex.Token(DataClient, "dan@fraud.example")
 	n.chat(200, token, hello)
 	expires := time.Unix(int64(take(t, token).claims["exp"].(float64)), 0)
 	time.Sleep(time.Until(expires.Add(time.Second)))
 	n.chat(200, token, hello) // the clocks may be a minute apart
 	time.Sleep(time.Until(expires.Add(time.Minute + time.Second)))
-	if a := n.post(token, "chat/completions", hello); a.status != http.StatusUnauthorized {
+	if a := n.post(token, "chat/completions", hello); a.Status != http.StatusUnauthorized {
 		t.Errorf("an expired token: %s", a)
 	}
 }
@@ -194,10 +196,10 @@ func TestExpiredToken(t *testing.T) {
 // issuer is down, people whose key is known go on; the others get 503, never 401
 // and never in; services with keys notice nothing.
 func TestIssuerRotatesAndDies(t *testing.T) {
-	long(t)
+	longParallelTest(t)
 	dex := idps.StartDex(t, DexConfig{People: []string{"dan@fraud.example", "olga@fraud.example"}, Rotate: "4s"})
 	n, up := startServer(t, accessOf(dex.Issuer, rulesByEmail)), startUpstream(t)
-	k := n.tenant("fraud", "{}", up)
+	k := n.createTenant("fraud", "{}", up)
 	first := dex.Token(DataClient, "dan@fraud.example")
 	n.chat(200, first, hello)
 	kid := take(t, first).head["kid"]
@@ -209,8 +211,8 @@ func TestIssuerRotatesAndDies(t *testing.T) {
 		return nil
 	})
 	eventually(t, "the new key is known", func() error { // asked for at most so often
-		if a := n.post(second, "chat/completions", hello); a.status != 200 {
-			if a.status != http.StatusServiceUnavailable {
+		if a := n.post(second, "chat/completions", hello); a.Status != 200 {
+			if a.Status != http.StatusServiceUnavailable {
 				t.Fatalf("with a new key: %s", a)
 			}
 			return fmt.Errorf("%s", a)
@@ -226,19 +228,19 @@ func TestIssuerRotatesAndDies(t *testing.T) {
 	n.kill()
 	n.start() // knows no key of the issuer now
 	for _, token := range []string{first, second, take(t, first).with(map[string]any{"email": "x@y.example"})} {
-		if a := n.post(token, "chat/completions", hello); a.status != http.StatusServiceUnavailable {
+		if a := n.post(token, "chat/completions", hello); a.Status != http.StatusServiceUnavailable {
 			t.Errorf("with the issuer down: %s", a)
 		}
-		if a := n.get("/admin/v1/whoami", token); a.status != http.StatusServiceUnavailable {
+		if a := n.get("/admin/v1/whoami", token); a.Status != http.StatusServiceUnavailable {
 			t.Errorf("admin port with the issuer down: %s", a)
 		}
 	}
 	n.chat(200, k.Key, hello)
-	n.must("", "key", "list")
+	n.mustRun("", "key", "list")
 	dex.Start()
 	fresh := dex.Token(DataClient, "dan@fraud.example")
 	eventually(t, "people come in again", func() error {
-		if a := n.post(fresh, "chat/completions", hello); a.status != 200 {
+		if a := n.post(fresh, "chat/completions", hello); a.Status != 200 {
 			return fmt.Errorf("%s", a)
 		}
 		return nil
@@ -247,13 +249,13 @@ func TestIssuerRotatesAndDies(t *testing.T) {
 
 // TestSAML: a SAML provider comes in through Dex, and its groups are roles.
 func TestSAML(t *testing.T) {
-	long(t)
+	longParallelTest(t)
 	dex := idps.StartDex(t, DexConfig{SAML: []Person{
 		{Email: "olga@fraud.example", Groups: []string{"fraud-leads", "canteen"}},
 		{Email: "guest@bank.example", Groups: []string{"canteen"}},
 	}})
 	n := startServer(t, accessOf(dex.Issuer, rulesByGroup))
-	n.tenant("fraud", "{}", nil)
+	n.createTenant("fraud", "{}", nil)
 	olga, guest := n.person("olga@fraud.example"), n.person("guest@bank.example")
 	olga.signIn()
 	guest.signIn()
@@ -271,13 +273,13 @@ func TestSAML(t *testing.T) {
 // TestAnotherProvider: the npm package oidc-provider signs with ES256, has groups
 // and a tenant claim, and rotates refresh tokens.
 func TestAnotherProvider(t *testing.T) {
-	long(t)
+	longParallelTest(t)
 	op := StartOIDCProvider(t, []Person{
 		{Email: "olga@fraud.example", Groups: []string{"leads"}, Tenant: "fraud"},
 		{Email: "eve@other.example", Groups: []string{"leads"}, Tenant: "absent"},
 	})
 	n := startServer(t, accessOf(op.Issuer, "        - {group: leads, role: tenant-owner, tenant_claim: true}"))
-	n.tenant("fraud", "{}", nil)
+	n.createTenant("fraud", "{}", nil)
 	for i, how := range [][]string{nil, {"--device"}} {
 		olga := n.person("olga@fraud.example")
 		olga.signIn(how...)
@@ -285,7 +287,7 @@ func TestAnotherProvider(t *testing.T) {
 			t.Errorf("sign-in %d: %s", i, out)
 		}
 		token := take(t, olga.bearer())
-		if a := n.get("/admin/v1/keys", token.with(map[string]any{"tenant": "risk"})); a.status != http.StatusUnauthorized {
+		if a := n.get("/admin/v1/keys", token.with(map[string]any{"tenant": "risk"})); a.Status != http.StatusUnauthorized {
 			t.Errorf("with another tenant in the claim: %s", a)
 		}
 		if alg := token.head["alg"]; !slices.Contains([]any{"ES256"}, alg) {

@@ -11,6 +11,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/bulkhead-ai/bulkhead/scripts/testbed"
 	"github.com/openai/openai-go/v3"
 	"github.com/openai/openai-go/v3/responses"
 )
@@ -50,52 +51,52 @@ func TestSurface(t *testing.T) {
 	s := httptest.NewServer(http.HandlerFunc(surface))
 	t.Cleanup(s.Close)
 	n := startDev(t)
-	k := n.tenant("bank", "{}", &upstream{url: s.URL})
-	c, ctx := n.sdk(k.Key), context.Background()
+	k := n.createTenant("bank", "{}", &testbed.Upstream{URL: s.URL})
+	c, ctx := n.openAIClient(k.Key), context.Background()
 
 	p := responses.ResponseNewParams{Model: "model", Input: responses.ResponseNewParamsInputUnion{OfString: openai.String("hi")}}
 	first, err := c.Responses.New(ctx, p)
-	check(t, err)
+	requireNoError(t, err)
 	p.PreviousResponseID = openai.String(first.ID)
 	next, err := c.Responses.New(ctx, p)
-	check(t, err)
+	requireNoError(t, err)
 	if next.PreviousResponseID != first.ID || first.ID == "resp_1" {
 		t.Errorf("%s continues %s, want %s", next.ID, next.PreviousResponseID, first.ID)
 	}
 	got, err := c.Responses.Get(ctx, next.ID, responses.ResponseGetParams{})
-	if check(t, err); got.ID != next.ID {
+	if requireNoError(t, err); got.ID != next.ID {
 		t.Errorf("got %s, want %s", got.ID, next.ID)
 	}
 	_, err = c.Responses.Cancel(ctx, next.ID)
-	check(t, err)
+	requireNoError(t, err)
 	_, err = c.Responses.InputItems.List(ctx, next.ID, responses.InputItemListParams{})
-	check(t, err)
-	check(t, c.Responses.Delete(ctx, next.ID))
-	stranger := n.sdk(n.env["ACME_TEST_KEY"])
+	requireNoError(t, err)
+	requireNoError(t, c.Responses.Delete(ctx, next.ID))
+	stranger := n.openAIClient(n.DevEnv["ACME_TEST_KEY"])
 	var refused *openai.Error
 	if _, err := stranger.Responses.Get(ctx, next.ID, responses.ResponseGetParams{}); !errors.As(err, &refused) || refused.StatusCode != 404 {
 		t.Errorf("another tenant: %v", err)
 	}
 
 	picture, err := c.Images.Generate(ctx, openai.ImageGenerateParams{Model: "model", Prompt: "a cat"})
-	if check(t, err); picture.Data[0].B64JSON != "QQ==" {
+	if requireNoError(t, err); picture.Data[0].B64JSON != "QQ==" {
 		t.Errorf("picture %s", picture.RawJSON())
 	}
 	speech, err := c.Audio.Speech.New(ctx, openai.AudioSpeechNewParams{Model: "model", Input: "hello"})
-	check(t, err)
+	requireNoError(t, err)
 	sound, err := io.ReadAll(speech.Body)
-	if check(t, err); len(sound) != 300_000 || speech.Header.Get("Content-Type") != "audio/mpeg" {
+	if requireNoError(t, err); len(sound) != 300_000 || speech.Header.Get("Content-Type") != "audio/mpeg" {
 		t.Errorf("%d bytes of %s", len(sound), speech.Header.Get("Content-Type"))
 	}
 	text, err := c.Audio.Transcriptions.New(ctx, openai.AudioTranscriptionNewParams{Model: "model", File: bytes.NewReader(bytes.Repeat([]byte{0xfe}, 200_000))})
-	if check(t, err); text.Text != "200000 bytes" {
+	if requireNoError(t, err); text.Text != "200000 bytes" {
 		t.Errorf("transcript %s", text.RawJSON())
 	}
 	judged, err := c.Moderations.New(ctx, openai.ModerationNewParams{Model: "model", Input: openai.ModerationNewParamsInputUnion{OfString: openai.String("x")}})
-	if check(t, err); !judged.Results[0].Flagged {
+	if requireNoError(t, err); !judged.Results[0].Flagged {
 		t.Errorf("moderation %s", judged.RawJSON())
 	}
-	if a := n.post(k.Key, "deployments/model/moderations?api-version=1", `{"input":"x"}`); a.status != 200 {
+	if a := n.post(k.Key, "deployments/model/moderations?api-version=1", `{"input":"x"}`); a.Status != 200 {
 		t.Errorf("Azure's path: %s", a)
 	}
 }

@@ -48,9 +48,9 @@ func TestTraces(t *testing.T) {
 	const card = "4111111111111111"
 	c, up := startCollector(t), startUpstream(t)
 	n := startServer(t, c.config(0))
-	k := n.tenant("bank", "{}", up)
-	n.provider("bank", "dead", &upstream{url: "http://127.0.0.1:1"}, "")
-	n.provider("bank", "ours", up, ", hosting: own")
+	k := n.createTenant("bank", "{}", up)
+	n.addProvider("bank", "dead", &testbed.Upstream{URL: "http://127.0.0.1:1"}, "")
+	n.addProvider("bank", "ours", up, ", hosting: own")
 	n.apply(`kind: Route
 metadata: {name: spare, tenant: bank}
 spec: {targets: [{provider: dead, model: first}, {provider: up, model: upstream-model}]}
@@ -62,17 +62,17 @@ spec: {targets: [{provider: ours, model: "*"}]}
 kind: Project
 metadata: {name: app, tenant: bank}
 spec: {environments: {prod: {log_content: masked}}}`)
-	served := n.chat(200, k.Key, chat("confidential", streamed(true)), "Traceparent", traceparent(1, "01"), "Tracestate", "a=confidential", "X-Bulkhead-User", "confidential")
-	starred := n.chat(200, k.Key, chatTo("any/"+card, "x"), "Traceparent", traceparent(2, "01"), "Tracestate", "a=confidential")
-	unsampled := []answer{n.chat(200, k.Key, chat("x")), n.chat(200, k.Key, chat("x"), "Traceparent", traceparent(3, "00"))}
-	spare := n.chat(200, k.Key, chatTo("spare", "x"))
-	cut := n.chat(200, k.Key, chat("[[up cut=1]]", streamed(true)), "Traceparent", traceparent(4, "00"))
-	unknown, stranger := n.chat(404, k.Key, chatTo("confidential", "x")), n.chat(401, "confidential", chat("x"))
+	served := n.chat(200, k.Key, chatBody("confidential", streamed(true)), "Traceparent", traceparent(1, "01"), "Tracestate", "a=confidential", "X-Bulkhead-User", "confidential")
+	starred := n.chat(200, k.Key, chatBodyFor("any/"+card, "x"), "Traceparent", traceparent(2, "01"), "Tracestate", "a=confidential")
+	unsampled := []testbed.Response{n.chat(200, k.Key, chatBody("x")), n.chat(200, k.Key, chatBody("x"), "Traceparent", traceparent(3, "00"))}
+	spare := n.chat(200, k.Key, chatBodyFor("spare", "x"))
+	cut := n.chat(200, k.Key, chatBody("[[up cut=1]]", streamed(true)), "Traceparent", traceparent(4, "00"))
+	unknown, stranger := n.chat(404, k.Key, chatBodyFor("confidential", "x")), n.chat(401, "confidential", chatBody("x"))
 
 	spans := c.trace(t, served, admitted(serverSpan, modelSpan, "first token")...)
 	server, worker, model := spans[serverSpan], spans["worker"], spans[modelSpan]
 	server.says(t, semconv.HTTPRequestMethodPost, semconv.HTTPRoute("/v1/chat/completions"), semconv.HTTPResponseStatusCode(200),
-		semconv.ServiceName("bulkhead"), semconv.ServiceInstanceID("node-1"), otel.String("bulkhead.request.id", served.id()))
+		semconv.ServiceName("bulkhead"), semconv.ServiceInstanceID("node-1"), otel.String("bulkhead.request.id", served.RequestID()))
 	model.says(t, semconv.GenAIOperationNameChat, semconv.GenAIProviderNameOpenAI, semconv.GenAIRequestModel("upstream-model"),
 		semconv.GenAIUsageInputTokens(3), semconv.GenAIUsageOutputTokens(5), otel.String("bulkhead.tenant", "bank"))
 	if first, _ := model.has[string(semconv.GenAIResponseTimeToFirstChunkKey)].(float64); first <= 0 || model.Status != nil ||
@@ -86,7 +86,7 @@ spec: {environments: {prod: {log_content: masked}}}`)
 		model.EndTimeUnixNano, spans["journal"].EndTimeUnixNano, worker.EndTimeUnixNano}; !slices.IsSorted(times) {
 		t.Errorf("the steps are out of order: %v", times)
 	}
-	if foreign, own := up.record()[0].header, up.record()[1].header; foreign.Get("Traceparent") != fmt.Sprintf("00-%032x-%s-01", 1, model.id) ||
+	if foreign, own := up.Calls()[0].Header, up.Calls()[1].Header; foreign.Get("Traceparent") != fmt.Sprintf("00-%032x-%s-01", 1, model.id) ||
 		foreign.Get("Tracestate") != "" || own.Get("Tracestate") != "a=confidential" {
 		t.Errorf("a foreign provider got %v, an own one %v", foreign, own)
 	}
@@ -122,14 +122,14 @@ spec: {environments: {prod: {log_content: masked}}}`)
 
 // TestTraceAcrossNodes: the node that a client reaches and the one that runs the worker make one trace.
 func TestTraceAcrossNodes(t *testing.T) {
-	long(t)
+	longParallelTest(t)
 	c := startCollector(t)
-	f := startFleet(t, 3, c.config(1))
-	k := f.running().tenant("bank", "{}", startUpstream(t))
-	f.running().chat(200, k.Key, chat("starts the worker"))
-	owner := f.owner("bank")
+	f := startCluster(t, 3, c.config(1))
+	k := f.runningNode().createTenant("bank", "{}", startUpstream(t))
+	f.runningNode().chat(200, k.Key, chatBody("starts the worker"))
+	owner := f.workerNode("bank")
 	via := f.others(owner)[0]
-	spans := c.trace(t, via.chat(200, k.Key, chat("x")), admitted(serverSpan, modelSpan)...)
+	spans := c.trace(t, via.chat(200, k.Key, chatBody("x")), admitted(serverSpan, modelSpan)...)
 	spans[serverSpan].says(t, semconv.ServiceInstanceID(via.memberID()))
 	spans["worker"].says(t, semconv.ServiceInstanceID(owner.memberID()))
 	if spans["worker"].parent != spans[serverSpan].id {
@@ -149,11 +149,11 @@ func BenchmarkTelemetryCost(b *testing.B) {
 		for _, name := range names {
 			b.Setenv("OTEL_EXPORTER_OTLP_ENDPOINT", map[string]string{"on": c.url}[name])
 			n := newNode(b)
-			n.program = map[string]string{"other": os.Getenv("BULKHEAD_OTHER")}[name]
-			n.args = []string{"dev", "--data", n.data(), "--listen", "127.0.0.1:0", "--admin-listen", "127.0.0.1:0"}
+			n.Program = map[string]string{"other": os.Getenv("BULKHEAD_OTHER")}[name]
+			n.ConfigureDev()
 			n.start()
-			nodes[name], keys[name] = n, n.tenant("bank", "{}", up).Key
-			n.chat(200, keys[name], chat("starts the worker"))
+			nodes[name], keys[name] = n, n.createTenant("bank", "{}", up).Key
+			n.chat(200, keys[name], chatBody("starts the worker"))
 		}
 		var load sync.WaitGroup
 		for name, n := range nodes {
@@ -161,13 +161,13 @@ func BenchmarkTelemetryCost(b *testing.B) {
 			for range clients {
 				load.Go(func() {
 					for range each {
-						n.chat(200, keys[name], chat(strings.Repeat("word ", 200)))
+						n.chat(200, keys[name], chatBody(strings.Repeat("word ", 200)))
 					}
 				})
 			}
 		}
 		load.Wait()
-		last := nodes["on"].chat(200, keys["on"], chat("x"), "Traceparent", traceparent(1, "01"))
+		last := nodes["on"].chat(200, keys["on"], chatBody("x"), "Traceparent", traceparent(1, "01"))
 		c.trace(b, last, admitted(serverSpan, modelSpan)...)
 		for name, n := range nodes {
 			spent[name] += n.cpu()

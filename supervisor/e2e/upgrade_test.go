@@ -17,23 +17,23 @@ import (
 func nextBuild(t testing.TB) string {
 	t.Helper()
 	root, err := filepath.Abs(filepath.Join("..", ".."))
-	check(t, err)
+	requireNoError(t, err)
 	file := filepath.Join(root, "cluster", "state", "commands.go")
 	source, err := os.ReadFile(file)
-	check(t, err)
+	requireNoError(t, err)
 	const row = "{9, 1, do((*tx).createJoinToken)"
 	changed := fmt.Sprintf("{9, %d, do((*tx).createJoinToken)", state.Level()+1)
 	if strings.Count(string(source), row) != 1 {
 		t.Fatalf("%s does not say %q", file, row)
 	}
 	dir := t.TempDir()
-	write(t, filepath.Join(dir, "commands.go"), strings.Replace(string(source), row, changed, 1))
+	writeFile(t, filepath.Join(dir, "commands.go"), strings.Replace(string(source), row, changed, 1))
 	overlay, err := json.Marshal(map[string]map[string]string{"Replace": {file: filepath.Join(dir, "commands.go")}})
-	check(t, err)
-	write(t, filepath.Join(dir, "overlay.json"), string(overlay))
+	requireNoError(t, err)
+	writeFile(t, filepath.Join(dir, "overlay.json"), string(overlay))
 	// Beside the worker and the plugins, which are the same.
 	to := program("bulkhead-next")
-	check(t, testbed.Build(root, to, "./supervisor/bulkhead", "-overlay", filepath.Join(dir, "overlay.json")))
+	requireNoError(t, testbed.Build(root, to, "./supervisor/bulkhead", "-overlay", filepath.Join(dir, "overlay.json")))
 	return to
 }
 
@@ -41,10 +41,10 @@ func nextBuild(t testing.TB) string {
 // request fails; the way back is open until the last node has it; only then does
 // the cluster use what only the new build knows, and an old build is refused.
 func TestRollingUpgrade(t *testing.T) {
-	long(t)
-	f, up, next := startFleet(t, 3, ""), startUpstream(t), nextBuild(t)
-	k := f.nodes[0].tenant("bank", "{}", up)
-	f.nodes[0].chat(200, k.Key, chat("x"))
+	longParallelTest(t)
+	f, up, next := startCluster(t, 3, ""), startUpstream(t), nextBuild(t)
+	k := f.nodes[0].createTenant("bank", "{}", up)
+	f.nodes[0].chat(200, k.Key, chatBody("x"))
 	f.change(f.nodes[0], next, k.Key)
 	f.change(f.nodes[0], "", k.Key) // back
 	for i, n := range f.nodes {
@@ -52,8 +52,8 @@ func TestRollingUpgrade(t *testing.T) {
 			t.Errorf("feature level %d with %d of 3 nodes on the next release", level, i)
 		}
 		f.change(n, next, k.Key)
-		if r := n.run("", "cluster", "token"); i < 2 && (r.code == 0 || !strings.Contains(r.err, "Finish the upgrade first")) {
-			t.Errorf("what only the next release knows, with %d of 3 nodes on it: exit %d, %s%s", i+1, r.code, r.out, r.err)
+		if r := n.run("", "cluster", "token"); i < 2 && (r.ExitCode == 0 || !strings.Contains(r.Stderr, "Finish the upgrade first")) {
+			t.Errorf("what only the next release knows, with %d of 3 nodes on it: exit %d, %s%s", i+1, r.ExitCode, r.Stdout, r.Stderr)
 		}
 	}
 	eventually(t, "the feature level is raised", func() error {
@@ -62,40 +62,40 @@ func TestRollingUpgrade(t *testing.T) {
 		}
 		return nil
 	})
-	f.nodes[0].must("", "cluster", "token")
+	f.nodes[0].mustRun("", "cluster", "token")
 	last := f.nodes[2]
 	last.stop()
-	if r := last.run("", last.args...); r.code != 4 || !strings.Contains(r.err, "build_too_old") {
-		t.Errorf("the old build afterwards: exit %d, says %s", r.code, r.err)
+	if r := last.run("", last.Args...); r.ExitCode != 4 || !strings.Contains(r.Stderr, "build_too_old") {
+		t.Errorf("the old build afterwards: exit %d, says %s", r.ExitCode, r.Stderr)
 	}
 	last.start()
-	f.whole()
-	last.chat(200, k.Key, chat("x"))
+	f.waitUntilHealthy()
+	last.chat(200, k.Key, chatBody("x"))
 }
 
 // change drains a node, restarts it with another program ("" = that of this tree)
 // and lets it serve again, as an operator does; not one request fails.
-func (f *fleet) change(n *node, to, key string) {
+func (f *cluster) change(n *node, to, key string) {
 	f.t.Helper()
 	id := n.memberID()
-	tr := flow(f.others(n), 2, key, chat("x"))
-	f.others(n)[0].must("", "cluster", "drain", id, "--wait")
-	before := tr.answered()
+	tr := startTraffic(f.others(n), 2, key, chatBody("x"))
+	f.others(n)[0].mustRun("", "cluster", "drain", id, "--wait")
+	before := tr.servedCount()
 	eventually(f.t, "requests flow", func() error { return atLeast(tr, before+10) })
 	n.stop()
-	n.program = to
+	n.Program = to
 	n.start()
-	f.others(n)[0].must("", "cluster", "drain", id, "--off")
-	f.whole()
-	tr.end()
+	f.others(n)[0].mustRun("", "cluster", "drain", id, "--off")
+	f.waitUntilHealthy()
+	tr.stop()
 	if bad := append(tr.unknown, tr.other...); len(bad) > 0 {
-		f.t.Errorf("%d of %d requests failed while %s restarted: %v", len(bad), len(bad)+len(tr.ok), id, bad[:1])
+		f.t.Errorf("%d of %d requests failed while %s restarted: %v", len(bad), len(bad)+len(tr.served), id, bad[:1])
 	}
 }
 
-func (f *fleet) level() uint32 {
+func (f *cluster) level() uint32 {
 	f.t.Helper()
-	s, err := f.running().status()
-	check(f.t, err)
+	s, err := f.runningNode().CLI().ClusterStatus()
+	requireNoError(f.t, err)
 	return s.Level
 }

@@ -9,6 +9,8 @@ import (
 	"strings"
 	"sync"
 	"testing"
+
+	"github.com/bulkhead-ai/bulkhead/scripts/testbed"
 )
 
 // TestHostileUsage (V20, V23): usage that cannot be is answered to the client as
@@ -25,11 +27,11 @@ func TestHostileUsage(t *testing.T) {
 	} {
 		for _, stream := range []bool{false, true} {
 			t.Run(fmt.Sprintf("%s stream=%t", usage, stream), func(t *testing.T) {
-				n := n.in(t)
+				n := n.forSubtest(t)
 				name := fmt.Sprintf("u%d-%t", i, stream)
-				k := n.tenant(name, "{daily: {tokens: 2000}}", up)
-				a := n.chat(200, k.Key, chat("[[up usage="+usage+"]]", `"max_tokens":50`, streamed(stream)))
-				l := n.logged(name, a.id())
+				k := n.createTenant(name, "{daily: {tokens: 2000}}", up)
+				a := n.chat(200, k.Key, chatBody("[[up usage="+usage+"]]", `"max_tokens":50`, streamed(stream)))
+				l := n.waitForLogRecord(name, a.RequestID())
 				if l.Outcome != "served" || l.InputTokens < 0 || l.OutputTokens < 0 || l.InputTokens+l.OutputTokens > 2000 || l.OutputTokens > 50 {
 					t.Errorf("logged %+v", l)
 				}
@@ -39,13 +41,13 @@ func TestHostileUsage(t *testing.T) {
 			})
 		}
 	}
-	k := n.tenant("quiet", "{}", up)
+	k := n.createTenant("quiet", "{}", up)
 	for _, more := range []string{`"stream":true`, `"stream":true,"stream_options":{"include_usage":false}`, `"stream":true,"stream_options":null`} {
-		a := n.chat(200, k.Key, chat("[[up in=21 out=9]]", more))
-		if l := n.logged("quiet", a.id()); l.InputTokens != 21 || l.OutputTokens != 9 {
+		a := n.chat(200, k.Key, chatBody("[[up in=21 out=9]]", more))
+		if l := n.waitForLogRecord("quiet", a.RequestID()); l.InputTokens != 21 || l.OutputTokens != 9 {
 			t.Errorf("%s: logged %+v", more, l)
 		}
-		if strings.Contains(a.body, "prompt_tokens") {
+		if strings.Contains(a.Body, "prompt_tokens") {
 			t.Errorf("%s: usage that nobody asked for: %s", more, a)
 		}
 	}
@@ -56,7 +58,7 @@ func TestHostileUsage(t *testing.T) {
 func TestHostileAnswers(t *testing.T) {
 	t.Parallel()
 	n, good := startDev(t), startUpstream(t)
-	k := n.tenant("bank", "{}", good)
+	k := n.createTenant("bank", "{}", good)
 	big := strings.Repeat("y", 1<<20)
 	for name, serve := range map[string]http.HandlerFunc{
 		"endless error": func(w http.ResponseWriter, _ *http.Request) {
@@ -82,35 +84,37 @@ func TestHostileAnswers(t *testing.T) {
 				w.Header().Set(fmt.Sprintf("X-%d", i), strings.Repeat("v", 100))
 			}
 		},
-		"no json": func(w http.ResponseWriter, _ *http.Request) { io.WriteString(w, "<html>"+upstreamWords+"</html>") },
+		"no json": func(w http.ResponseWriter, _ *http.Request) {
+			io.WriteString(w, "<html>"+testbed.UpstreamErrorText+"</html>")
+		},
 		"nothing": func(http.ResponseWriter, *http.Request) { panic(http.ErrAbortHandler) },
 	} {
 		for _, stream := range []bool{false, true} {
 			t.Run(fmt.Sprintf("%s stream=%t", name, stream), func(t *testing.T) {
-				n := n.in(t)
+				n := n.forSubtest(t)
 				s := httptest.NewServer(serve)
 				defer s.Close()
 				defer s.CloseClientConnections()
 				model := strings.ReplaceAll(name, " ", "-") + fmt.Sprint(stream)
-				n.provider("bank", model, &upstream{url: s.URL}, "")
-				a := n.chat200or502(k, chatTo(model, "x", streamed(stream)))
-				if strings.Contains(a.body, "[DONE]") || strings.Contains(a.body, "upstream-secret") || len(a.body) > 8<<20 {
-					t.Errorf("%d bytes: %.300s", len(a.body), a)
+				n.addProvider("bank", model, &testbed.Upstream{URL: s.URL}, "")
+				a := n.chat200or502(k, chatBodyFor(model, "x", streamed(stream)))
+				if strings.Contains(a.Body, "[DONE]") || strings.Contains(a.Body, "upstream-secret") || len(a.Body) > 8<<20 {
+					t.Errorf("%d bytes: %.300s", len(a.Body), a)
 				}
-				if l := n.logged("bank", a.id()); l.Outcome != "failed" {
+				if l := n.waitForLogRecord("bank", a.RequestID()); l.Outcome != "failed" {
 					t.Errorf("logged %+v", l)
 				}
-				n.chat(200, k.Key, chat("x"))
+				n.chat(200, k.Key, chatBody("x"))
 			})
 		}
 	}
 }
 
 // chat200or502 wants an error, before the stream began or inside of it.
-func (n *node) chat200or502(k key, body string) answer {
+func (n *node) chat200or502(k testbed.APIKey, body string) testbed.Response {
 	n.t.Helper()
 	a := n.post(k.Key, "chat/completions", body)
-	if a.status != 502 && !(a.status == 200 && strings.Contains(a.body, `"error"`)) {
+	if a.Status != 502 && !(a.Status == 200 && strings.Contains(a.Body, `"error"`)) {
 		n.t.Errorf("got %.300s", a)
 	}
 	return a
@@ -121,21 +125,21 @@ func (n *node) chat200or502(k key, body string) answer {
 func TestAnswersAreNotMixed(t *testing.T) {
 	t.Parallel()
 	n, up := startDev(t), startUpstream(t)
-	red, blue := n.tenant("red", "{}", up), n.tenant("blue", "{}", up)
-	for _, k := range []key{red, blue, red} {
-		n.chat(200, k.Key, chat("the same question"))
+	red, blue := n.createTenant("red", "{}", up), n.createTenant("blue", "{}", up)
+	for _, k := range []testbed.APIKey{red, blue, red} {
+		n.chat(200, k.Key, chatBody("the same question"))
 	}
-	if calls := len(up.record()); calls != 3 {
+	if calls := len(up.Calls()); calls != 3 {
 		t.Errorf("the upstream was asked %d times, want 3", calls)
 	}
 	var wg sync.WaitGroup
 	for i := range 16 {
 		tenant := []string{"acme", "globex"}[i%2]
-		k := n.env[strings.ToUpper(tenant)+"_PROD_KEY"]
+		k := n.DevEnv[strings.ToUpper(tenant)+"_PROD_KEY"]
 		wg.Go(func() {
 			for j := range 25 {
 				nonce := fmt.Sprintf("%s-%d-%d", tenant, i, j)
-				resp, err := n.open(t.Context(), k, "chat/completions", echo(nonce))
+				resp, err := n.Open(t.Context(), k, "chat/completions", echoBody(nonce))
 				if err != nil {
 					t.Errorf("%s: %v", nonce, err)
 					return
@@ -159,22 +163,22 @@ func TestAnswersAreNotMixed(t *testing.T) {
 func TestCancelledStreams(t *testing.T) {
 	t.Parallel()
 	n, up := startDev(t), startUpstream(t)
-	k := n.tenant("bank", "{}", up)
+	k := n.createTenant("bank", "{}", up)
 	ids := []string{}
 	for events := range 3 {
 		name := fmt.Sprintf("k%d", events)
-		s := n.stream(k.Key, chat("[[up in=50 chunks=3 gate="+name+"]]", `"stream":true`))
+		s := n.openStream(k.Key, chatBody("[[up in=50 chunks=3 gate="+name+"]]", `"stream":true`))
 		ids = append(ids, s.id())
 		if events > 0 {
 			s.next()
 		}
-		<-up.gate(name).entered
+		<-up.Gate(name).Entered
 		s.cancel()
 	}
 	eventually(t, "the upstream is let go", func() error {
 		gone := 0
-		for _, c := range up.record() {
-			if c.gone {
+		for _, c := range up.Calls() {
+			if c.Disconnected {
 				gone++
 			}
 		}
@@ -184,11 +188,11 @@ func TestCancelledStreams(t *testing.T) {
 		return nil
 	})
 	for _, id := range ids {
-		if l := n.logged("bank", id); l.Outcome != "cancelled" || l.Status != 499 || l.InputTokens+l.OutputTokens == 0 {
+		if l := n.waitForLogRecord("bank", id); l.Outcome != "cancelled" || l.Status != 499 || l.InputTokens+l.OutputTokens == 0 {
 			t.Errorf("logged %+v", l)
 		}
 	}
-	if r := n.booked("bank", 3); r.Cancelled != 3 {
+	if r := n.waitForUsage("bank", 3); r.Cancelled != 3 {
 		t.Errorf("booked %+v", r)
 	}
 }

@@ -23,7 +23,7 @@ func model(t testing.TB, data int) (dir, digest string, content []byte) {
 	content = append(binary.LittleEndian.AppendUint64(nil, uint64(len(header))), header...)
 	content = append(content, strings.Repeat("w", data)...)
 	dir = t.TempDir()
-	check(t, os.WriteFile(filepath.Join(dir, "model.safetensors"), content, 0o600))
+	requireNoError(t, os.WriteFile(filepath.Join(dir, "model.safetensors"), content, 0o600))
 	sum := sha256.Sum256(content)
 	return dir, hex.EncodeToString(sum[:]), content
 }
@@ -31,27 +31,27 @@ func model(t testing.TB, data int) (dir, digest string, content []byte) {
 // TestWeightsOnEveryNode: each node gets a tenant's model, also one that was down. None has it
 // after the tenant's end.
 func TestWeightsOnEveryNode(t *testing.T) {
-	long(t)
-	f := startFleet(t, 3, "")
+	longParallelTest(t)
+	f := startCluster(t, 3, "")
 	first, late := f.nodes[0], f.nodes[2]
-	first.tenant("fraud", "{}", nil)
+	first.createTenant("fraud", "{}", nil)
 	dir, digest, content := model(t, 8<<20)
 	late.stop()
-	first.must("", "weights", "add", "tiny", dir, "--tenant", "fraud", "--reason", "a test")
+	first.mustRun("", "weights", "add", "tiny", dir, "--tenant", "fraud", "--reason", "a test")
 	late.start()
 	for _, n := range f.nodes {
 		eventually(t, n.memberID()+" has the model", func() error {
-			got, err := os.ReadFile(filepath.Join(n.data(), "weights", "fraud", digest))
+			got, err := os.ReadFile(filepath.Join(n.DataDir, "weights", "fraud", digest))
 			if err == nil && string(got) != string(content) {
 				err = fmt.Errorf("%d bytes are not those that were sent", len(got))
 			}
 			return err
 		})
 	}
-	f.whole()
-	first.must("", "tenant", "delete", "fraud", "--reason", "the team has left", "--yes")
+	f.waitUntilHealthy()
+	first.mustRun("", "tenant", "delete", "fraud", "--reason", "the team has left", "--yes")
 	for _, n := range f.nodes {
-		if exists(filepath.Join(n.data(), "weights", "fraud")) {
+		if exists(filepath.Join(n.DataDir, "weights", "fraud")) {
 			t.Errorf("%s has files of the erased tenant", n.memberID())
 		}
 	}
@@ -65,10 +65,10 @@ func TestKilledUpload(t *testing.T) {
 	dir, digest, content := model(t, 1<<20)
 	body, rest := io.Pipe()
 	req, err := http.NewRequestWithContext(t.Context(), http.MethodPut,
-		fmt.Sprintf("%s/admin/v1/weights/tiny/files/%s?size=%d", n.env["BULKHEAD_ADDR"], digest, len(content)), body)
-	check(t, err)
+		fmt.Sprintf("%s/admin/v1/weights/tiny/files/%s?size=%d", n.AdminURL, digest, len(content)), body)
+	requireNoError(t, err)
 	req.ContentLength = int64(len(content))
-	req.Header.Set("Authorization", "Bearer "+n.env["BULKHEAD_TOKEN"])
+	req.Header.Set("Authorization", "Bearer "+n.Token)
 	req.Header.Set("Content-Type", "application/octet-stream")
 	req.Header.Set(wire.HeaderReason, "a test")
 	ended := make(chan struct{})
@@ -80,14 +80,14 @@ func TestKilledUpload(t *testing.T) {
 		}
 	}()
 	_, err = rest.Write(content[:len(content)/2])
-	check(t, err)
+	requireNoError(t, err)
 	files := func() []string {
-		found, err := filepath.Glob(filepath.Join(n.data(), "weights", "*", "*")) // hidden ones, too
-		check(t, err)
+		found, err := filepath.Glob(filepath.Join(n.DataDir, "weights", "*", "*")) // hidden ones, too
+		requireNoError(t, err)
 		return found
 	}
 	eventually(t, "half of the file is there", func() error {
-		if found := files(); len(found) != 1 || size(found[0]) < int64(len(content)/4) {
+		if found := files(); len(found) != 1 || fileSize(found[0]) < int64(len(content)/4) {
 			return fmt.Errorf("files: %q", found)
 		}
 		return nil
@@ -99,7 +99,7 @@ func TestKilledUpload(t *testing.T) {
 	if left := files(); len(left) > 0 {
 		t.Errorf("left: %q", left)
 	}
-	n.must("", "weights", "add", "tiny", dir, "--reason", "a test")
+	n.mustRun("", "weights", "add", "tiny", dir, "--reason", "a test")
 	if found := files(); len(found) != 1 || filepath.Base(found[0]) != digest {
 		t.Errorf("stored: %q", found)
 	}

@@ -12,16 +12,18 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/bulkhead-ai/bulkhead/scripts/testbed"
 )
 
 // raw sends bytes over a connection of its own and reads what comes back until
 // the node closes it or the answers are complete.
 func (n *node) raw(send string) []*http.Response {
 	n.t.Helper()
-	c, err := net.Dial("tcp", strings.TrimPrefix(n.url(), "http://"))
-	check(n.t, err)
+	c, err := net.Dial("tcp", strings.TrimPrefix(n.URL, "http://"))
+	requireNoError(n.t, err)
 	defer c.Close()
-	c.SetDeadline(time.Now().Add(hanging))
+	c.SetDeadline(time.Now().Add(testbed.Timeout))
 	if _, err := io.WriteString(c, send); err != nil {
 		n.t.Logf("the node closed while it was being written to: %v", err)
 	}
@@ -33,7 +35,7 @@ func (n *node) raw(send string) []*http.Response {
 			return out
 		}
 		body, err := io.ReadAll(resp.Body)
-		check(n.t, err)
+		requireNoError(n.t, err)
 		resp.Body = io.NopCloser(bytes.NewReader(body))
 		out = append(out, resp)
 		if resp.Close {
@@ -43,18 +45,18 @@ func (n *node) raw(send string) []*http.Response {
 }
 
 // wired is a node whose upstream must see nothing of what a story sends.
-func wired(t *testing.T) (*node, *upstream, key) {
+func wired(t *testing.T) (*node, *testbed.Upstream, testbed.APIKey) {
 	n, up := startDev(t), startUpstream(t)
-	return n, up, n.tenant("bank", "{}", up)
+	return n, up, n.createTenant("bank", "{}", up)
 }
 
 // untouched fails when anything reached the upstream or was charged.
-func (n *node) untouched(up *upstream) {
+func (n *node) untouched(up *testbed.Upstream) {
 	n.t.Helper()
-	if calls := up.record(); len(calls) > 0 {
-		n.t.Errorf("%d calls reached the upstream, the first with %.200q", len(calls), calls[0].body)
+	if calls := up.Calls(); len(calls) > 0 {
+		n.t.Errorf("%d calls reached the upstream, the first with %.200q", len(calls), calls[0].Body)
 	}
-	for _, r := range n.usage("tenant") {
+	for _, r := range n.usageReport("tenant") {
 		if r.InputTokens != 0 || r.OutputTokens != 0 || r.Served != 0 || r.Cost != "0.00" {
 			n.t.Errorf("booked %+v", r)
 		}
@@ -68,7 +70,7 @@ func TestAmbiguousRequests(t *testing.T) {
 	t.Parallel()
 	n, up, k := wired(t)
 	auth := "Authorization: Bearer " + k.Key + "\r\n"
-	body := chat("smuggled")
+	body := chatBody("smuggled")
 	start := "POST /v1/chat/completions HTTP/1.1\r\nHost: h\r\nContent-Type: application/json\r\n"
 	length := fmt.Sprintf("Content-Length: %d\r\n", len(body))
 	hidden := start + auth + length + "\r\n" + body
@@ -87,7 +89,7 @@ func TestAmbiguousRequests(t *testing.T) {
 		{"V32 chunk extension", start + auth + "Transfer-Encoding: chunked\r\n\r\n2;a=b\r\n{}\r\n0\r\n\r\n", 400, "ambiguous_request"},
 		{"V33 two Authorization", start + auth + "Authorization: Bearer other\r\n" + length + "\r\n" + body, 400, "ambiguous_credentials"},
 		{"V33 the same twice", start + auth + auth + length + "\r\n" + body, 400, "ambiguous_credentials"},
-		{"V33 two kinds", start + auth + "X-Api-Key: " + n.env["ACME_PROD_KEY"] + "\r\n" + length + "\r\n" + body, 400, "ambiguous_credentials"},
+		{"V33 two kinds", start + auth + "X-Api-Key: " + n.DevEnv["ACME_PROD_KEY"] + "\r\n" + length + "\r\n" + body, 400, "ambiguous_credentials"},
 		{"V2 host with fragment", "POST /v1/chat/completions HTTP/1.1\r\nHost: x/#@e\r\n" + auth + length + "\r\n" + body, 400, "malformed_request"},
 		{"V2 absolute form", "GET http://e/admin/v1/keys HTTP/1.1\r\nHost: h\r\n" + auth + "\r\n", 400, "malformed_request"},
 		{"V34 NUL in a tag", start + auth + "X-Bulkhead-User: a\x00b\r\n" + length + "\r\n" + body, 400, "malformed_request"},
@@ -95,7 +97,7 @@ func TestAmbiguousRequests(t *testing.T) {
 		{"V4 upgrade", "GET /v1/responses HTTP/1.1\r\nHost: h\r\n" + auth + "Connection: Upgrade\r\nUpgrade: websocket\r\n\r\n", 426, "upgrade_not_supported"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			n := n.in(t)
+			n := n.forSubtest(t)
 			send := c.send
 			if !slices.Contains([]string{"upgrade_not_supported", "ambiguous_credentials", "invalid_tag"}, c.code) {
 				send += hidden // it must not be read as a request of its own
@@ -129,8 +131,8 @@ func TestAmbiguousRequests(t *testing.T) {
 func TestWrongCredentials(t *testing.T) {
 	t.Parallel()
 	n, up, k := wired(t)
-	plain := func(a answer) string { return strings.ReplaceAll(a.body, a.id(), "ID") }
-	want := plain(n.post("bh_0000000000000000000000000000000000000000000000000", "chat/completions", chat("x")))
+	plain := func(a testbed.Response) string { return strings.ReplaceAll(a.Body, a.RequestID(), "ID") }
+	want := plain(n.post("bh_0000000000000000000000000000000000000000000000000", "chat/completions", chatBody("x")))
 	if !strings.Contains(want, `"invalid_api_key"`) {
 		t.Fatalf("unknown key: %s", want)
 	}
@@ -139,28 +141,28 @@ func TestWrongCredentials(t *testing.T) {
 	for _, cred := range []string{
 		"' OR 1=1--", "%00", "null", "undefined", "\xc3\xa9\xe2\x82\xac", "Bearer", k.ID, strings.Repeat("x", 4000),
 		k.Key[:20], k.Key[:40], k.Key[:len(k.Key)-1], k.Key[:len(k.Key)-1] + flipped, k.Key + "a", strings.ToLower(k.Key), k.Key + " " + k.Key,
-		n.env["BULKHEAD_TOKEN"],
+		n.Token,
 	} {
-		if a := n.post(cred, "chat/completions", chat("x")); a.status != 401 || plain(a) != want {
+		if a := n.post(cred, "chat/completions", chatBody("x")); a.Status != 401 || plain(a) != want {
 			t.Errorf("%.60q: %s", cred, a)
 		}
 	}
 	// The node does not read a head of any length: the client may see the
 	// connection break instead of the answer.
-	if a, err := n.try(t.Context(), strings.Repeat("x", 64<<10), "chat/completions", chat("x")); err == nil && a.status != 431 && a.status != 401 {
+	if a, err := n.Send(t.Context(), strings.Repeat("x", 64<<10), "chat/completions", chatBody("x")); err == nil && a.Status != 431 && a.Status != 401 {
 		t.Errorf("64 KB: %s", a)
 	}
 	for _, scheme := range []string{"Basic " + k.Key, k.Key, "Bearer\t" + k.Key} {
-		if a := n.post("", "chat/completions", chat("x"), "Authorization", scheme); a.status != 401 {
+		if a := n.post("", "chat/completions", chatBody("x"), "Authorization", scheme); a.Status != 401 {
 			t.Errorf("scheme %.7q: %s", scheme, a)
 		}
 	}
 	for _, path := range []string{"chat/completions", "completions", "embeddings", "responses", "models", "models/model", "messages", "files", "nowhere", "../admin/v1/keys"} {
 		for _, method := range []string{"GET", "POST", "PUT", "DELETE", "PATCH", "OPTIONS", "HEAD"} {
-			r, err := http.NewRequest(method, n.url()+"/v1/"+path, nil)
-			check(t, err)
-			resp, err := client.Do(r)
-			check(t, err)
+			r, err := http.NewRequest(method, n.URL+"/v1/"+path, nil)
+			requireNoError(t, err)
+			resp, err := testbed.HTTPClient.Do(r)
+			requireNoError(t, err)
 			resp.Body.Close()
 			if resp.StatusCode != 401 && !(resp.StatusCode == 400 && strings.Contains(path, "..")) {
 				t.Errorf("%s %s without a key: %s", method, path, resp.Status)
@@ -168,7 +170,7 @@ func TestWrongCredentials(t *testing.T) {
 		}
 	}
 	n.untouched(up)
-	n.chat(200, k.Key, chat("x"))
+	n.chat(200, k.Key, chatBody("x"))
 }
 
 // TestBadBodies (V6, V22, V35, V56): a body that parsers disagree on, that tries
@@ -188,51 +190,51 @@ func TestBadBodies(t *testing.T) {
 		status     int
 		code       string
 	}{
-		{"V35 duplicate model", chat("x", `"model":"other"`), 400, "duplicate_key"},
-		{"V35 duplicate max_tokens", chat("x", `"max_tokens":1`, `"max_tokens":2`), 400, "duplicate_key"},
-		{"V35 duplicate stream", chat("x", `"stream":true`, `"stream":false`), 400, "duplicate_key"},
-		{"V35 duplicate deep", chat("x", `"metadata":{"a":1,"a":2}`), 400, "duplicate_key"},
-		{"V35 MODEL", chat("x", `"MODEL":"other"`), 400, "ambiguous_key"},
-		{"V35 escaped model", chat("x", `"\u006dodel":"other"`), 400, ""},
-		{"V35 long s", chat("x", `"ſtream":true`), 400, "ambiguous_key"},
-		{"V35 trailing object", chat("x") + `{"a":1}`, 400, "trailing_data"},
-		{"V35 depth", chat("x", `"a":`+deep), 400, "too_deep"},
+		{"V35 duplicate model", chatBody("x", `"model":"other"`), 400, "duplicate_key"},
+		{"V35 duplicate max_tokens", chatBody("x", `"max_tokens":1`, `"max_tokens":2`), 400, "duplicate_key"},
+		{"V35 duplicate stream", chatBody("x", `"stream":true`, `"stream":false`), 400, "duplicate_key"},
+		{"V35 duplicate deep", chatBody("x", `"metadata":{"a":1,"a":2}`), 400, "duplicate_key"},
+		{"V35 MODEL", chatBody("x", `"MODEL":"other"`), 400, "ambiguous_key"},
+		{"V35 escaped model", chatBody("x", `"\u006dodel":"other"`), 400, ""},
+		{"V35 long s", chatBody("x", `"ſtream":true`), 400, "ambiguous_key"},
+		{"V35 trailing object", chatBody("x") + `{"a":1}`, 400, "trailing_data"},
+		{"V35 depth", chatBody("x", `"a":`+deep), 400, "too_deep"},
 		{"V35 many keys", "{" + strings.Join(many, ",") + "}", 400, "too_many_keys"},
-		{"V35 invalid UTF-8", chat("x", "\"a\":\"\xff\""), 400, "invalid_utf8"},
-		{"V35 lone surrogate in a key", chat("x", `"\ud800":1`), 400, "invalid_utf8"},
-		{"V35 BOM", "\ufeff" + chat("x"), 400, "invalid_json"},
+		{"V35 invalid UTF-8", chatBody("x", "\"a\":\"\xff\""), 400, "invalid_utf8"},
+		{"V35 lone surrogate in a key", chatBody("x", `"\ud800":1`), 400, "invalid_utf8"},
+		{"V35 BOM", "\ufeff" + chatBody("x"), 400, "invalid_json"},
 		{"V35 not JSON", "hello", 400, "invalid_json"},
 		{"V35 array", "[]", 400, ""},
-		{"V35 NaN", chat("x", `"temperature":NaN`), 400, "invalid_json"},
-		{"V22 negative", chat("x", `"max_tokens":-1`), 400, "invalid_value"},
-		{"V22 zero", chat("x", `"max_tokens":0`), 400, "invalid_value"},
-		{"V22 float", chat("x", `"max_tokens":1.0`), 400, "invalid_value"},
-		{"V22 exponent", chat("x", `"max_tokens":1e3`), 400, "invalid_value"},
-		{"V22 2^31", chat("x", `"max_completion_tokens":2147483648`), 400, "invalid_value"},
-		{"V22 2^63", chat("x", `"max_tokens":9223372036854775808`), 400, "invalid_value"},
-		{"V22 string", chat("x", `"max_tokens":"10"`), 400, "invalid_value"},
-		{"V22 n", chat("x", `"n":1000000`), 400, "invalid_value"},
-		{"V22 best_of", chat("x", `"best_of":1000000`), 400, "invalid_value"},
-		{"V6 api_base", chat("x", `"api_base":"`+canary.url+`"`), 400, "unknown_parameter"},
-		{"V6 base_url", chat("x", `"base_url":"`+canary.url+`"`), 400, "unknown_parameter"},
-		{"V6 custom_host", chat("x", `"custom_host":"`+canary.url+`"`), 400, "unknown_parameter"},
-		{"V6 api_key", chat("x", `"api_key":"sk"`), 400, "unknown_parameter"},
-		{"V56 priority", chat("x", `"service_tier":"priority"`), 403, "parameter_not_allowed"},
-		{"V55 hostile model", chatTo("<script>alert(1)</script>", "x"), 404, "model_not_found"},
-		{"V55 long model", chatTo(strings.Repeat("m", 500), "x"), 404, "model_not_found"},
+		{"V35 NaN", chatBody("x", `"temperature":NaN`), 400, "invalid_json"},
+		{"V22 negative", chatBody("x", `"max_tokens":-1`), 400, "invalid_value"},
+		{"V22 zero", chatBody("x", `"max_tokens":0`), 400, "invalid_value"},
+		{"V22 float", chatBody("x", `"max_tokens":1.0`), 400, "invalid_value"},
+		{"V22 exponent", chatBody("x", `"max_tokens":1e3`), 400, "invalid_value"},
+		{"V22 2^31", chatBody("x", `"max_completion_tokens":2147483648`), 400, "invalid_value"},
+		{"V22 2^63", chatBody("x", `"max_tokens":9223372036854775808`), 400, "invalid_value"},
+		{"V22 string", chatBody("x", `"max_tokens":"10"`), 400, "invalid_value"},
+		{"V22 n", chatBody("x", `"n":1000000`), 400, "invalid_value"},
+		{"V22 best_of", chatBody("x", `"best_of":1000000`), 400, "invalid_value"},
+		{"V6 api_base", chatBody("x", `"api_base":"`+canary.url+`"`), 400, "unknown_parameter"},
+		{"V6 base_url", chatBody("x", `"base_url":"`+canary.url+`"`), 400, "unknown_parameter"},
+		{"V6 custom_host", chatBody("x", `"custom_host":"`+canary.url+`"`), 400, "unknown_parameter"},
+		{"V6 api_key", chatBody("x", `"api_key":"sk"`), 400, "unknown_parameter"},
+		{"V56 priority", chatBody("x", `"service_tier":"priority"`), 403, "parameter_not_allowed"},
+		{"V55 hostile model", chatBodyFor("<script>alert(1)</script>", "x"), 404, "model_not_found"},
+		{"V55 long model", chatBodyFor(strings.Repeat("m", 500), "x"), 404, "model_not_found"},
 		{"no model", `{"messages":[]}`, 400, "missing_required_parameter"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			a := n.in(t).post(k.Key, "chat/completions", c.body)
-			if a.status != c.status || c.code != "" && a.code() != c.code {
+			a := n.forSubtest(t).post(k.Key, "chat/completions", c.body)
+			if a.Status != c.status || c.code != "" && a.ErrorCode() != c.code {
 				t.Errorf("%.300s, want %d %s", a, c.status, c.code)
 			}
-			if strings.Contains(a.body, "<script>") || strings.Contains(a.body, canary.url) {
+			if strings.Contains(a.Body, "<script>") || strings.Contains(a.Body, canary.url) {
 				t.Errorf("the answer repeats the request: %.300s", a)
 			}
 		})
 	}
-	if a := n.post(k.Key, "responses", `{"model":"model","input":"x","background":true}`); a.status != 403 || a.code() != "parameter_not_allowed" {
+	if a := n.post(k.Key, "responses", `{"model":"model","input":"x","background":true}`); a.Status != 403 || a.ErrorCode() != "parameter_not_allowed" {
 		t.Errorf("V56 background: %s", a)
 	}
 	n.untouched(up)
@@ -247,32 +249,32 @@ func TestBodySize(t *testing.T) {
 	t.Parallel()
 	n := startServer(t, "gateway: {max_body: 1MiB}")
 	up := startUpstream(t)
-	k := n.tenant("bank", "{}", up)
+	k := n.createTenant("bank", "{}", up)
 	head := "POST /v1/chat/completions HTTP/1.1\r\nHost: h\r\nAuthorization: Bearer " + k.Key + "\r\n"
 	// The body never comes, so only the head can have been judged.
 	if a := n.raw(head + "Content-Length: 200000000\r\n\r\n"); len(a) != 1 || a[0].StatusCode != 413 {
 		t.Errorf("200 MB: %v", a)
 	}
-	if a := n.post(k.Key, "chat/completions", chat(strings.Repeat("x", 1<<20))); a.status != 413 || a.code() != "request_too_large" {
+	if a := n.post(k.Key, "chat/completions", chatBody(strings.Repeat("x", 1<<20))); a.Status != 413 || a.ErrorCode() != "request_too_large" {
 		t.Errorf("over the cap: %.300s", a)
 	}
 	var bomb bytes.Buffer
 	z := gzip.NewWriter(&bomb)
 	z.Write(bytes.Repeat([]byte(" "), 64<<20))
-	check(t, z.Close())
-	if a := n.post(k.Key, "chat/completions", bomb.String(), "Content-Encoding", "gzip"); a.status != 413 || a.code() != "request_too_large" {
+	requireNoError(t, z.Close())
+	if a := n.post(k.Key, "chat/completions", bomb.String(), "Content-Encoding", "gzip"); a.Status != 413 || a.ErrorCode() != "request_too_large" {
 		t.Errorf("a bomb: %.300s", a)
 	}
 	for _, coding := range []string{"zstd", "br", "deflate", "gzip, gzip"} {
-		if a := n.post(k.Key, "chat/completions", bomb.String(), "Content-Encoding", coding); a.status != 415 || a.code() != "unsupported_content_encoding" {
+		if a := n.post(k.Key, "chat/completions", bomb.String(), "Content-Encoding", coding); a.Status != 415 || a.ErrorCode() != "unsupported_content_encoding" {
 			t.Errorf("%s: %.300s", coding, a)
 		}
-		if a := n.post("wrong", "chat/completions", bomb.String(), "Content-Encoding", coding); a.status != 401 {
+		if a := n.post("wrong", "chat/completions", bomb.String(), "Content-Encoding", coding); a.Status != 401 {
 			t.Errorf("%s without a key: %.300s", coding, a)
 		}
 	}
 	n.untouched(up)
-	n.chat(200, k.Key, chat("x"))
+	n.chat(200, k.Key, chatBody("x"))
 }
 
 // TestForgedIdentity (V21): what a client says about itself is not believed: a
@@ -282,17 +284,17 @@ func TestForgedIdentity(t *testing.T) {
 	n, up, k := wired(t)
 	var ids []string
 	for i := range 5 {
-		a := n.chat(200, k.Key, chat(fmt.Sprint(i)), "X-Request-Id", "req_forged", "X-Bulkhead-Tenant", "acme", "X-Bulkhead-Request", "req_forged acme key 1")
-		ids = append(ids, a.id())
+		a := n.chat(200, k.Key, chatBody(fmt.Sprint(i)), "X-Request-Id", "req_forged", "X-Bulkhead-Tenant", "acme", "X-Bulkhead-Request", "req_forged acme key 1")
+		ids = append(ids, a.RequestID())
 	}
 	slices.Sort(ids)
 	if len(slices.Compact(ids)) != 5 || slices.Contains(ids, "req_forged") {
 		t.Errorf("ids %v", ids)
 	}
-	if r := n.booked("bank", 5); r.Served != 5 || len(up.record()) != 5 {
+	if r := n.waitForUsage("bank", 5); r.Served != 5 || len(up.Calls()) != 5 {
 		t.Errorf("booked %+v", r)
 	}
-	if r := n.usage("tenant", "--tenant", "acme"); len(r) != 0 {
+	if r := n.usageReport("tenant", "--tenant", "acme"); len(r) != 0 {
 		t.Errorf("a tenant that asked nothing is charged: %+v", r)
 	}
 }
@@ -301,11 +303,11 @@ func TestForgedIdentity(t *testing.T) {
 func TestSlowClient(t *testing.T) {
 	t.Parallel()
 	n := startServer(t, "gateway: {header_timeout: 200ms}")
-	k := n.tenant("bank", "{}", nil)
+	k := n.createTenant("bank", "{}", nil)
 	if a := n.raw("POST /v1/chat/completions HTTP/1.1\r\nHost: h\r\n"); len(a) > 1 || len(a) == 1 && a[0].StatusCode != 408 {
 		t.Errorf("half a head: %v", a)
 	}
-	if a := n.post(k.Key, "models", ""); a.status != 200 {
+	if a := n.post(k.Key, "models", ""); a.Status != 200 {
 		t.Errorf("another client: %s", a)
 	}
 }

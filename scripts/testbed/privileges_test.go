@@ -8,15 +8,14 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// TestMayBecome: what the kernel allows is what it says.
-func TestMayBecome(t *testing.T) {
+func TestCanSwitchUserAgreesWithKernel(t *testing.T) {
 	for _, id := range []int{0, 1234, 65534, 700_007} {
 		cmd := exec.Command("/proc/self/exe", "-test.run=^$")
 		cmd.SysProcAttr = &syscall.SysProcAttr{Credential: &syscall.Credential{Uid: uint32(id), Gid: uint32(id)}}
 		if err := cmd.Start(); (err == nil) != CanSwitchUser(id) {
-			t.Errorf("MayBecome(%d) is %v, but starting a process: %v", id, CanSwitchUser(id), err)
+			t.Errorf("CanSwitchUser(%d) is %v, but starting a process: %v", id, CanSwitchUser(id), err)
 		} else if err == nil {
-			cmd.Wait() // it may be unable to read the program: that is not asked here
+			cmd.Wait() // The exit status is irrelevant; the user may be unable to read the program.
 		}
 	}
 	if unix.Geteuid() != 0 && HasCapability(unix.CAP_SYS_MODULE) {

@@ -8,23 +8,23 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// HasCapability reports whether a capability, such as unix.CAP_SYS_ADMIN, is in effect: root
-// of a container may lack any.
+// HasCapability reports whether this process has a capability such as unix.CAP_SYS_ADMIN. In a
+// container, even root may lack it.
 func HasCapability(capability int) bool {
 	h := unix.CapUserHeader{Version: unix.LINUX_CAPABILITY_VERSION_3}
 	var sets [2]unix.CapUserData
 	return unix.Capget(&h, &sets[0]) == nil && sets[capability/32].Effective&(1<<(capability%32)) != 0
 }
 
-// CanSwitchUser reports whether this process can start others with that uid and gid:
-// root of a container may lack the right, or have no such ids.
+// CanSwitchUser reports whether this process can start a child with id as its user and group ID.
+// In a container, root may lack the capabilities, or the ID may not be mapped.
 func CanSwitchUser(id int) bool {
 	groups, err := os.ReadFile("/proc/self/setgroups")
 	return err == nil && string(groups) != "deny\n" &&
 		HasCapability(unix.CAP_SETUID) && HasCapability(unix.CAP_SETGID) && isIDMapped("uid_map", id) && isIDMapped("gid_map", id)
 }
 
-// isIDMapped reports whether an id exists in this user namespace.
+// isIDMapped reports whether id is covered by a mapping file in /proc/self, such as "uid_map".
 func isIDMapped(file string, id int) bool {
 	b, err := os.ReadFile("/proc/self/" + file)
 	if err != nil {
