@@ -194,3 +194,19 @@ func (c *Child) Kill() error {
 	<-c.Exited
 	return err
 }
+
+// ResourceUsage returns the total CPU time and resident memory (in KiB) of the given processes and
+// all their descendants.
+func ResourceUsage(pids ...int) (cpu time.Duration, rssKiB int64, err error) {
+	for _, pid := range pids {
+		tree := ProcessTree(pid)
+		if len(tree) == 0 {
+			return 0, 0, fmt.Errorf("process %d does not exist", pid)
+		}
+		for _, p := range tree {
+			cpu += p.CPU
+			rssKiB += p.RSS
+		}
+	}
+	return cpu, rssKiB, nil
+}

@@ -10,10 +10,10 @@ import (
 func TestWorkerGetsConfiguredOpenFileLimit(t *testing.T) {
 	t.Parallel()
 	n := startServer(t, "worker: {nofile: 777}")
-	key := n.tenant("acme", "{}", startUpstream(t))
-	n.chat(200, key.Key, chat("x"))
+	key := n.createTenant("acme", "{}", startUpstream(t))
+	n.chat(200, key.Key, chatBody("x"))
 
-	limits, err := os.ReadFile(fmt.Sprintf("/proc/%d/limits", n.one("bulkhead-worker tenant=acme")))
+	limits, err := os.ReadFile(fmt.Sprintf("/proc/%d/limits", n.onlyProcess("bulkhead-worker tenant=acme")))
 	if err != nil {
 		t.Skipf("cannot read the worker's limits: %v", err)
 	}

@@ -1,0 +1,146 @@
+package invariant
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+)
+
+// inFlightMicros is how long after the first call of a new epoch a call of the previous epoch may
+// still arrive, because it was sent earlier and delayed in the network or in a queue.
+const inFlightMicros = 250_000
+
+// CheckFencing verifies that a tenant had one active worker at a time: each epoch calls the
+// provider from one node, no call of an epoch arrives after the first call of a later epoch, and
+// calls without a log record come from the node that owned the tenant at that time.
+func CheckFencing(calls []Call, log Log) []error {
+	calls = slices.Clone(calls)
+	slices.SortStableFunc(calls, func(a, b Call) int { return cmp.Compare(a.ArrivalMicros, b.ArrivalMicros) })
+
+	timeline, violations := buildTimeline(calls, log)
+	for _, call := range calls {
+		if err := timeline.checkArrival(call, log); err != nil {
+			violations = append(violations, err)
+		}
+	}
+	return violations
+}
+
+// epochSpan is the period in which the node that owned an epoch called the provider.
+type epochSpan struct {
+	epoch       uint64
+	first, last Call
+}
+
+// isWellAfterStart reports whether call arrived too late to have been sent before the span began.
+func (s epochSpan) isWellAfterStart(call Call) bool {
+	return call.ArrivalMicros > s.first.ArrivalMicros+inFlightMicros
+}
+
+// millisAfterStart returns the time from the first call of the span to call.
+func (s epochSpan) millisAfterStart(call Call) int64 {
+	return (call.ArrivalMicros - s.first.ArrivalMicros) / 1000
+}
+
+// epochTimeline holds the spans of a tenant's epochs in ascending order.
+type epochTimeline []epochSpan
+
+// settlingEpoch returns the epoch that logged a known outcome for call, if there is one.
+func settlingEpoch(call Call, log Log) (epoch uint64, ok bool) {
+	for _, r := range log[call.RequestID] {
+		if r.Attempts == call.Attempt && r.Code != CodeOutcomeUnknown {
+			return r.Epoch, true
+		}
+	}
+	return 0, false
+}
+
+// buildTimeline derives the epochs' spans from calls, which are sorted by arrival. It also returns
+// a violation for each call that a second node made during an epoch.
+func buildTimeline(calls []Call, log Log) (epochTimeline, []error) {
+	callsByEpoch := map[uint64][]Call{}
+	for _, call := range calls {
+		if epoch, ok := settlingEpoch(call, log); ok {
+			callsByEpoch[epoch] = append(callsByEpoch[epoch], call)
+		}
+	}
+
+	var timeline epochTimeline
+	var violations []error
+	for _, epoch := range slices.Sorted(maps.Keys(callsByEpoch)) {
+		epochCalls := callsByEpoch[epoch]
+		owner := busiestNode(epochCalls)
+		first := slices.IndexFunc(epochCalls, func(call Call) bool { return call.Node == owner })
+		span := epochSpan{epoch: epoch, first: epochCalls[first]}
+
+		// An epoch also settles calls that the previous owner sent, but those arrive early.
+		for _, call := range epochCalls {
+			if call.Node == owner {
+				span.last = call
+			} else if span.isWellAfterStart(call) {
+				violations = append(violations, fmt.Errorf("%s: epoch %d called the provider from %s (%s) and from %s (%s)",
+					call.Tenant, epoch, owner, span.first.RequestID, call.Node, call.RequestID))
+			}
+		}
+		timeline = append(timeline, span)
+	}
+	return timeline, violations
+}
+
+// busiestNode returns the node that sent most of the calls, which must not be empty.
+func busiestNode(calls []Call) string {
+	counts := map[string]int{}
+	for _, call := range calls {
+		counts[call.Node]++
+	}
+	return slices.MaxFunc(slices.Sorted(maps.Keys(counts)), func(a, b string) int { return counts[a] - counts[b] })
+}
+
+// checkArrival returns an error if call arrived after its sender should have been fenced.
+func (t epochTimeline) checkArrival(call Call, log Log) error {
+	if epoch, ok := settlingEpoch(call, log); ok {
+		next := slices.IndexFunc(t, func(s epochSpan) bool { return s.epoch > epoch })
+		if next >= 0 && t[next].isWellAfterStart(call) {
+			return fmt.Errorf("%s: %s of epoch %d reached the provider %d ms after the first call of epoch %d",
+				call.Tenant, call, epoch, t[next].millisAfterStart(call), t[next].epoch)
+		}
+		return nil
+	}
+
+	// The call's own epoch did not settle it: a later epoch resolved it, or it was lost with a node.
+	for _, r := range log[call.RequestID] {
+		i := slices.IndexFunc(t, func(s epochSpan) bool { return s.epoch == r.Epoch })
+		if i >= 0 && r.Attempts == call.Attempt && t[i].isWellAfterStart(call) && t[i].first.Node != call.Node {
+			return fmt.Errorf("%s: %s, resolved by epoch %d, reached the provider %d ms after that epoch's first call",
+				call.Tenant, call, r.Epoch, t[i].millisAfterStart(call))
+		}
+	}
+	return t.checkUnsettledCall(call)
+}
+
+// checkUnsettledCall verifies that the sender of a call that no epoch settled could have owned the
+// tenant: in the current epoch, in the next one, or in an epoch between them that left no trace.
+func (t epochTimeline) checkUnsettledCall(call Call) error {
+	var current, next *epochSpan
+	for i := range t {
+		if t[i].isWellAfterStart(call) {
+			current = &t[i]
+		} else if next == nil {
+			next = &t[i]
+		}
+	}
+	if current == nil || current.first.Node == call.Node {
+		return nil
+	}
+
+	// If there is no next epoch, a final epoch without a trace cannot be ruled out. Chaos tests
+	// avoid that case by ending with a served request for each tenant.
+	currentHadEnded := current.last.ArrivalMicros <= call.ArrivalMicros
+	couldBeSuccessor := next == nil || next.first.Node == call.Node || next.epoch > current.epoch+1
+	if currentHadEnded && couldBeSuccessor {
+		return nil
+	}
+	return fmt.Errorf("%s: %s reached the provider from %s while %s owned the tenant (epoch %d), and no epoch settled it",
+		call.Tenant, call, call.Node, current.first.Node, current.epoch)
+}
