@@ -1,11 +1,11 @@
-// Package lease tells a worker until when its node may serve. The supervisor
-// writes the time into a page of shared memory, so a look costs no message, and a
-// supervisor that hangs cannot keep a worker from seeing that the time is up.
+// Package lease lets a worker check whether its node still holds the lease that allows it to serve.
 //
-// It guarantees that a look never errs to the long side: the page holds the clock
-// that goes on while the machine sleeps (CLOCK_BOOTTIME), the value is read whole,
-// and a clock that cannot be read counts as a lease that has run out. What happens
-// between a look and what follows it is the caller's: margin is for that.
+// The supervisor writes the lease's expiry time to a page of shared memory. A check therefore needs no
+// message, and a worker notices the expiry even if its supervisor hangs.
+//
+// A check never overestimates the lease. The page uses CLOCK_BOOTTIME, which keeps running while the
+// machine is suspended; the value is read atomically; and a clock error counts as an expired lease. A
+// safety margin covers the time between a check and the action that depends on it.
 package lease
 
 import (
@@ -20,23 +20,24 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// margin is how much of the lease must be left to begin something.
-const margin = 250 * time.Millisecond
+// safetyMargin is the lease time that must remain for Check to succeed.
+const safetyMargin = 250 * time.Millisecond
 
-// ErrLost is what clients are told when the node may not serve now.
+// ErrLost is the error for clients when the node's lease has expired or is about to.
 var ErrLost = &bulkhead.Error{
 	Kind: bulkhead.Unavailable, Code: bulkhead.CodeLeaseLost,
-	Message: "This node is cut off from its cluster, so nothing is sent to a provider. Try again.", RetryAfter: time.Second,
+	Message:    "This node has lost contact with its cluster, so the request was not sent to a provider. Try again.",
+	RetryAfter: time.Second,
 }
 
-// Page is the lease page. A nil Page never runs out. Its methods may be called
-// concurrently.
+// Page is a read-only mapping of the lease page. A nil Page never expires. Check is safe for concurrent
+// use.
 type Page struct {
 	mem   []byte
-	until *int64 // CLOCK_BOOTTIME, nanoseconds
+	until *int64 // expiry time as CLOCK_BOOTTIME in nanoseconds
 }
 
-// Map maps the page of f, which may be closed afterwards.
+// Map maps the lease page in f. The caller may close f afterwards.
 func Map(f *os.File) (*Page, error) {
 	mem, err := unix.Mmap(int(f.Fd()), 0, os.Getpagesize(), unix.PROT_READ, unix.MAP_SHARED)
 	if err != nil {
@@ -45,7 +46,7 @@ func Map(f *os.File) (*Page, error) {
 	return &Page{mem: mem, until: (*int64)(unsafe.Pointer(&mem[0]))}, nil
 }
 
-// Close unmaps the page. Nothing may look at it any more.
+// Close unmaps the page. Check must not be called afterwards.
 func (p *Page) Close() error {
 	if p == nil || p.mem == nil {
 		return nil
@@ -58,8 +59,8 @@ func (p *Page) Close() error {
 	return nil
 }
 
-// Check is nil while the lease has margin left, else ErrLost. On a node that is
-// alone it costs a load; in a cluster a system call, well below a microsecond.
+// Check returns nil if the lease is valid for more than safetyMargin, and ErrLost otherwise. It costs
+// one system call, or none if the lease never expires.
 func (p *Page) Check() error {
 	if p == nil {
 		return nil
@@ -69,7 +70,7 @@ func (p *Page) Check() error {
 		return nil
 	}
 	var now unix.Timespec
-	if unix.ClockGettime(unix.CLOCK_BOOTTIME, &now) != nil || now.Nano()+int64(margin) >= until {
+	if unix.ClockGettime(unix.CLOCK_BOOTTIME, &now) != nil || now.Nano()+int64(safetyMargin) >= until {
 		return ErrLost
 	}
 	return nil

@@ -11,7 +11,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-func now(t testing.TB) time.Duration {
+func bootTime(t testing.TB) time.Duration {
 	t.Helper()
 	var ts unix.Timespec
 	if err := unix.ClockGettime(unix.CLOCK_BOOTTIME, &ts); err != nil {
@@ -20,51 +20,51 @@ func now(t testing.TB) time.Duration {
 	return time.Duration(ts.Nano())
 }
 
-// mapped is the supervisor's page and a worker's look at it.
-func mapped(t testing.TB) (*cluster.Page, *Page) {
+// mapPage returns the supervisor's lease page and a worker's mapping of it.
+func mapPage(t testing.TB) (*cluster.Page, *Page) {
 	t.Helper()
-	theirs, err := cluster.NewPage()
+	supervisor, err := cluster.NewPage()
 	if err != nil {
 		t.Fatal(err)
 	}
-	f, err := theirs.File()
+	f, err := supervisor.File()
 	if err != nil {
 		t.Fatal(err)
 	}
-	ours, err := Map(f)
+	worker, err := Map(f)
 	f.Close()
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { ours.Close(); theirs.Close() })
-	return theirs, ours
+	t.Cleanup(func() { worker.Close(); supervisor.Close() })
+	return supervisor, worker
 }
 
-func TestCheck(t *testing.T) {
-	theirs, ours := mapped(t)
+func TestCheckFailsWithinSafetyMarginOfExpiry(t *testing.T) {
+	supervisor, worker := mapPage(t)
 	for _, c := range []struct {
 		until int64
 		held  bool
 	}{
-		{0, false}, {math.MinInt64, false}, {math.MaxInt64, true}, {int64(now(t) + margin), false},
-		{int64(now(t) + time.Hour), true}, {int64(now(t) - 1), false},
+		{0, false}, {math.MinInt64, false}, {math.MaxInt64, true}, {int64(bootTime(t) + safetyMargin), false},
+		{int64(bootTime(t) + time.Hour), true}, {int64(bootTime(t) - 1), false},
 	} {
-		theirs.SetDeadline(c.until)
-		if err := ours.Check(); (err == nil) != c.held || err != nil && !errors.Is(err, ErrLost) {
+		supervisor.SetDeadline(c.until)
+		if err := worker.Check(); (err == nil) != c.held || (err != nil && !errors.Is(err, ErrLost)) {
 			t.Errorf("until %d: %v", c.until, err)
 		}
 	}
-	theirs.Close() // the supervisor ends
-	if err := ours.Check(); !errors.Is(err, ErrLost) {
+	supervisor.Close() // the supervisor exits
+	if err := worker.Check(); !errors.Is(err, ErrLost) {
 		t.Errorf("without a supervisor: %v", err)
 	}
-	var alone *Page
-	if alone.Check() != nil || alone.Close() != nil {
-		t.Error("no page is no lease")
+	var nilPage *Page
+	if nilPage.Check() != nil || nilPage.Close() != nil {
+		t.Error("a nil Page must never expire")
 	}
 }
 
-func TestMapRefuses(t *testing.T) {
+func TestMapRejectsPipe(t *testing.T) {
 	r, w, err := os.Pipe()
 	if err != nil {
 		t.Fatal(err)
@@ -77,12 +77,12 @@ func TestMapRefuses(t *testing.T) {
 }
 
 func BenchmarkCheck(b *testing.B) {
-	theirs, ours := mapped(b)
-	for name, until := range map[string]int64{"alone": math.MaxInt64, "cluster": int64(now(b) + time.Hour)} {
+	supervisor, worker := mapPage(b)
+	for name, until := range map[string]int64{"unlimited": math.MaxInt64, "limited": int64(bootTime(b) + time.Hour)} {
 		b.Run(name, func(b *testing.B) {
-			theirs.SetDeadline(until)
+			supervisor.SetDeadline(until)
 			for b.Loop() {
-				if ours.Check() != nil {
+				if worker.Check() != nil {
 					b.Fatal("lost")
 				}
 			}

@@ -2,69 +2,69 @@ package limits
 
 import "time"
 
-// calendar tells day and month of a tenant. Both only ever grow.
+// calendar tracks the current day and month in a tenant's time zone. They never move backwards.
 type calendar struct {
 	loc     *time.Location
-	seen    int64 // latest wall clock, Unix nanoseconds
-	day     int64 // yyyymmdd
-	month   int64 // yyyymm
-	dayEnd  int64 // Unix nanoseconds; the day is looked up again from here on
+	wall    int64 // latest wall clock time seen, in Unix nanoseconds
+	day     int64 // current day as the number YYYYMMDD
+	month   int64 // current month as the number YYYYMM
+	dayEnd  int64 // Unix nanoseconds at which day must be recomputed
 	started bool
 }
 
-// advance moves the calendar to a wall clock, never back.
+// advance moves the calendar forward to wall, in Unix nanoseconds. It ignores earlier times.
 func (c *calendar) advance(wall int64) {
-	if wall > c.seen {
-		c.seen = wall
+	if wall > c.wall {
+		c.wall = wall
 	}
-	if c.started && c.seen < c.dayEnd {
+	if c.started && c.wall < c.dayEnd {
 		return
 	}
-	t := time.Unix(0, c.seen).In(c.loc)
+	t := time.Unix(0, c.wall).In(c.loc)
 	y, m, d := t.Date()
 	c.day = max(c.day, int64(y)*10000+int64(m)*100+int64(d))
 	c.month = max(c.month, int64(y)*100+int64(m))
-	// Where midnight does not exist, Date may answer an hour before the new day:
-	// then the day is looked up anew at each call for that hour, and stays.
+	// If a daylight saving change skips midnight, Date may return a time one hour before the new
+	// day. During that hour every call recomputes the day, with the same result.
 	c.dayEnd = time.Date(y, m, d+1, 0, 0, 0, 0, c.loc).UnixNano()
 	c.started = true
 }
 
-// move changes the time zone. A day that has begun is not taken back.
-func (c *calendar) move(loc *time.Location) {
+// setLocation changes the time zone. The current day and month do not move backwards.
+func (c *calendar) setLocation(loc *time.Location) {
 	c.loc = loc
 	if c.started {
 		c.dayEnd = 0
-		c.advance(c.seen)
+		c.advance(c.wall)
 	}
 }
 
-// lasts is how long the window of a ceiling of days or months still lasts.
-func (c *calendar) lasts(w Kind) time.Duration {
+// untilReset returns the time until the window of a daily or monthly limit ends, at least one second.
+func (c *calendar) untilReset(kind Kind) time.Duration {
 	month, day := c.day/100, c.day%100+1
-	if w >= monthlyRequests {
+	if kind >= monthlyRequests {
 		month, day = c.month+1, 1
 	}
 	end := time.Date(int(month/100), time.Month(month%100), int(day), 0, 0, 0, 0, c.loc)
-	return max(time.Second, end.Sub(time.Unix(0, c.seen)))
+	return max(time.Second, end.Sub(time.Unix(0, c.wall)))
 }
 
-// nextDayIn is how long until the day ends.
-func (c *calendar) nextDayIn() time.Duration {
-	return time.Duration(max(int64(time.Second), c.dayEnd-c.seen))
+// untilNextDay returns the time until the current day ends, at least one second.
+func (c *calendar) untilNextDay() time.Duration {
+	return time.Duration(max(int64(time.Second), c.dayEnd-c.wall))
 }
 
-// window is the use in one calendar window. Reservations keep a pointer to the
-// window they were made in.
-type window struct {
-	key      int64 // day or month
+// calendarWindow holds a bucket's usage in one day or month. A reservation keeps pointers to the
+// windows in which it was made.
+type calendarWindow struct {
+	key      int64 // the day (YYYYMMDD) or month (YYYYMM)
 	requests int64
-	tokens   count
-	cost     count
+	tokens   usage
+	cost     usage
 }
 
-func (w *window) reserve(requests, tokens, cost int64) {
+func (w *calendarWindow) reserve(requests, tokens, cost int64) {
 	w.requests += requests
-	w.tokens.held.add(tokens)
-	w.cost.held.add(cost)
+	w.tokens.reserved.add(tokens)
+	w.cost.reserved.add(cost)
 }

@@ -7,7 +7,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead/configs/manifest"
 )
 
-func TestCalendar(t *testing.T) {
+func TestWindowsResetAtLocalCalendarBoundaries(t *testing.T) {
 	berlin, err := time.LoadLocation("Europe/Berlin")
 	if err != nil {
 		t.Fatal(err)
@@ -32,7 +32,7 @@ func TestCalendar(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			l := newLimiterIn(t, "Europe/Berlin", c.l)
 			for i, now := range c.times {
-				if e := pass(t, l, ask(now, 1, 1)); (e == nil) != c.pass[i] {
+				if e := reserveAndSettle(t, l, newRequest(now, 1, 1)); (e == nil) != c.pass[i] {
 					t.Errorf("at %v: got %v, want pass %v", now, e, c.pass[i])
 				}
 			}
@@ -40,8 +40,8 @@ func TestCalendar(t *testing.T) {
 	}
 }
 
-// Santiago's midnight of 2022-09-11 does not exist.
-func TestDayWithoutMidnight(t *testing.T) {
+// In Santiago, a daylight saving change skipped midnight on 2022-09-11.
+func TestDailyLimitResetsWhenMidnightIsSkipped(t *testing.T) {
 	santiago, err := time.LoadLocation("America/Santiago")
 	if err != nil {
 		t.Fatal(err)
@@ -50,7 +50,7 @@ func TestDayWithoutMidnight(t *testing.T) {
 	day, passed := "", 0
 	for now := time.Date(2022, 9, 10, 12, 0, 0, 0, santiago); now.Before(time.Date(2022, 9, 12, 12, 0, 0, 0, santiago)); now = now.Add(5 * time.Minute) {
 		fresh := now.In(santiago).Format(time.DateOnly) != day
-		if e := pass(t, l, ask(now, 1, 1)); (e == nil) != fresh {
+		if e := reserveAndSettle(t, l, newRequest(now, 1, 1)); (e == nil) != fresh {
 			t.Fatalf("at %v: got %v", now, e)
 		}
 		if fresh {

@@ -1,26 +1,30 @@
-// Package limits counts what a tenant uses and refuses what does not fit:
-// requests, tokens and money per minute, day and month, and concurrency, at the
-// levels tenant, project, environment, service account, policy and key, all at once.
+// Package limits enforces a tenant's rate limits and budgets: requests, tokens and cost per minute,
+// day and month, and the number of concurrent requests. Limits can be set on the tenant, a project,
+// an environment, a service account, a policy or an API key. Each of these has a bucket of counters,
+// and a request must fit into all of its buckets.
 //
-// It is the only writer of these counters, under one mutex, so it is exact: for
-// every ceiling and at every moment, settled + reserved <= ceiling, and nothing
-// that fits is refused. A request reserves what it may use before it is sent.
-// What fits next to the settled use but not next to the open reservations of
-// others waits, because they will give something back; what does not even fit
-// next to the settled use is refused.
+// # Reservations
 //
-// Windows. The minute is any span of 60 seconds, kept in slots of 100 ms whose
-// content leaves when the youngest of it is 60 s old; it follows elapsed
-// (monotonic) time. Day and month are calendar windows in the tenant's time
-// zone. Their calendar never goes back: a wall clock that jumps forward opens
-// the next window early, and jumping back then neither reopens the old one nor
-// resets the new one, which lasts until the clock has passed it. Use belongs to
-// the window in which it was reserved, even when it is settled later.
+// A tenant has a single worker, and its [Limiter] updates all counters under one mutex, so limits are
+// exact. A request reserves the most that it may use before it is sent upstream, and settles the
+// actual usage afterwards. The limiter admits a request only if settled plus reserved usage stays
+// within every limit. It refuses a request that exceeds a limit together with the settled usage alone.
+// If only other requests' reservations are in the way, the request should wait, because those requests
+// may release part of them. Package queue implements the waiting.
 //
-// Settling cannot fail. More use than was reserved is booked in full and
-// reported; keeping that from happening (cutting the stream) is the caller's
-// part. Counters survive a restart by Snapshot, Restore and the replay of the
-// journal's records by reservation id.
+// Settling never fails. Usage above the reservation is counted in full and reported. The caller
+// prevents it by ending a stream that outgrows its reservation.
 //
-// Not here: waiting (package queue), prices, and what a provider reports.
+// # Windows
+//
+// Per-minute limits use a sliding window of 60 seconds of monotonic time, in slots of 100 ms. Daily
+// and monthly limits use calendar windows in the tenant's time zone. The calendar never moves
+// backwards: if the wall clock jumps forward, the next window opens early, and a jump back neither
+// reopens the old window nor resets the new one. Usage belongs to the window in which it was reserved,
+// even if it is settled later.
+//
+// # Recovery
+//
+// After a restart, the caller restores the last [Limiter.Snapshot] and replays the later journal
+// records by reservation ID.
 package limits

@@ -6,239 +6,243 @@ import (
 	"sync"
 	"time"
 
-	_ "time/tzdata" // a worker's root has no zone files
+	_ "time/tzdata" // the sandbox has no time zone files
 
 	"github.com/bulkhead-ai/bulkhead"
 	"github.com/bulkhead-ai/bulkhead/configs/manifest"
 	"github.com/bulkhead-ai/bulkhead/worker/control"
 )
 
-// Limiter counts for one tenant. Its methods may be called concurrently; none
-// blocks but for the mutex.
+// Limiter enforces the limits of one tenant. It is safe for concurrent use, and its methods never wait
+// for capacity.
 type Limiter struct {
-	mu     sync.Mutex
-	tenant bulkhead.TenantID            // for messages
-	keys   map[BucketID]control.Key     // with limits of their own
-	ending map[BucketID]*control.Policy // policies whose limits end
+	mu       sync.Mutex
+	tenant   bulkhead.TenantID            // used in error messages
+	currency string                       // used in error messages
+	keys     map[BucketID]control.Key     // API keys that have limits of their own
+	expiring map[BucketID]*control.Policy // policies whose limits have an expiry time
 
-	// The clock only grows, by elapsed time; the minute windows live on it.
-	clock int64     // nanoseconds
-	last  time.Time // when clock was last moved
+	clock       int64     // monotonic time of the minute windows, in nanoseconds
+	lastAdvance time.Time // time at which clock was last advanced
+	cal         calendar
 
-	cal    calendar
-	levels map[BucketID]*level
-	want   map[BucketID]*manifest.Limits // of the policies in force
-	rules  []*level                      // their levels, sorted by scope
-	found  []*level                      // buffer of at
-	open   map[uint64]*Reservation
-	nextID uint64
-	known  uint64 // reservations below it are in the restored snapshot, open or closed
+	buckets       map[BucketID]*bucket
+	policyLimits  map[BucketID]*manifest.Limits // limits of the current policies
+	policyBuckets []*bucket                     // buckets of the current policies, sorted by ID
+	scratch       []*bucket                     // reusable result buffer of bucketsFor
+
+	open              map[uint64]*Reservation // reservations that are not settled, by ID
+	nextID            uint64
+	firstUnrestoredID uint64 // the restored snapshot already counts all reservations with a lower ID
 }
 
-// New allocates a limiter of a tenant with the limits of a policy and nothing used. An
-// unknown time zone is an error.
-func New(tenant bulkhead.TenantID, p *control.TenantConfig) (*Limiter, error) {
+// New returns a limiter with the limits in cfg and no usage. It fails if the time zone is unknown.
+func New(tenant bulkhead.TenantID, cfg *control.TenantConfig) (*Limiter, error) {
 	l := &Limiter{
-		tenant: tenant,
-		levels: make(map[BucketID]*level),
-		open:   make(map[uint64]*Reservation),
-		nextID: 1,
-		cal:    calendar{loc: time.UTC},
+		tenant:  tenant,
+		buckets: make(map[BucketID]*bucket),
+		open:    make(map[uint64]*Reservation),
+		nextID:  1,
+		cal:     calendar{loc: time.UTC},
 	}
-	if err := l.SetTenantConfig(p); err != nil {
+	if err := l.SetTenantConfig(cfg); err != nil {
 		return nil, err
 	}
 	return l, nil
 }
 
-// SetTenantConfig puts new limits in force at once. Counters of scopes that remain
-// are kept; a scope that is gone is forgotten when nothing of it is open. On an
-// error the old limits stay. A policy that is new, or counts other environments
-// than before, begins with what has been used in them in the present windows.
-func (l *Limiter) SetTenantConfig(p *control.TenantConfig) error {
-	loc, err := time.LoadLocation(p.Tenant.TimeZone)
+// SetTenantConfig applies the limits in cfg immediately. Existing buckets keep their counters, and
+// the bucket of a deleted object is dropped once it has no running requests. The bucket of a new or
+// changed policy starts with the current usage of its environments. On error, the old limits remain.
+func (l *Limiter) SetTenantConfig(cfg *control.TenantConfig) error {
+	loc, err := time.LoadLocation(cfg.Tenant.TimeZone)
 	if err != nil {
 		return fmt.Errorf("time zone of tenant: %w", err)
 	}
-	want := limitsOf(p)
+	configured := baseLimits(cfg)
+
 	l.mu.Lock()
 	defer l.mu.Unlock()
+	l.currency = cfg.Prices.Currency
 	l.keys = map[BucketID]control.Key{}
-	for _, k := range p.Keys {
+	for _, k := range cfg.Keys {
 		if k.Limits != nil && !k.Revoked {
-			l.keys[keyScope(k.Project, k.ID)] = k
-			want[keyScope(k.Project, k.ID)] = k.Limits
+			l.keys[keyBucketID(k.Project, k.ID)] = k
+			configured[keyBucketID(k.Project, k.ID)] = k.Limits
 		}
 	}
-	l.cal.move(loc)
-	for scope, lv := range l.levels {
-		if _, ok := want[scope]; !ok && scope.Level != Policy {
-			lv.lim = compile(nil)
+	l.cal.setLocation(loc)
+
+	for id, lv := range l.buckets {
+		if _, ok := configured[id]; !ok && id.Level != Policy {
+			lv.limits = newLimitValues(nil)
 			if lv.inFlight == 0 {
-				delete(l.levels, scope)
+				delete(l.buckets, id)
 			}
 		}
 	}
-	for scope, m := range want {
-		l.level(scope).lim = compile(m)
+	for id, m := range configured {
+		l.bucket(id).limits = newLimitValues(m)
 	}
-	l.ending = endingOf(p)
-	l.setRules(rulesOf(p))
+	l.expiring = expiringPolicies(cfg)
+	l.setPolicyLimits(policyLimits(cfg))
 	return nil
 }
 
-// limitsOf lists every scope of a policy with its limits, nil for none.
-func limitsOf(p *control.TenantConfig) map[BucketID]*manifest.Limits {
-	m := map[BucketID]*manifest.Limits{{Level: Tenant}: p.Tenant.Limits}
-	for project, spec := range p.Projects {
+// baseLimits returns the limits of every base bucket in cfg. The value is nil if no limits are set.
+func baseLimits(cfg *control.TenantConfig) map[BucketID]*manifest.Limits {
+	m := map[BucketID]*manifest.Limits{{Level: Tenant}: cfg.Tenant.Limits}
+	for project, spec := range cfg.Projects {
 		m[BucketID{Level: Project, Project: project}] = spec.Limits
 		for env, e := range spec.Environments {
 			m[BucketID{Level: Environment, Project: project, Name: env}] = e.Limits
 		}
 	}
-	for _, a := range p.Accounts {
+	for _, a := range cfg.Accounts {
 		m[BucketID{Level: ServiceAccount, Project: a.Project, Name: a.Name}] = a.Spec.Limits
 	}
 	return m
 }
 
-// level returns the counters of a scope, new ones when it has none. Callers
-// hold mu.
-func (l *Limiter) level(s BucketID) *level {
-	lv := l.levels[s]
+// bucket returns the bucket with the given ID, creating it if necessary. The caller must hold l.mu.
+func (l *Limiter) bucket(id BucketID) *bucket {
+	lv := l.buckets[id]
 	if lv == nil {
-		lv = &level{scope: s, lim: compile(nil)}
-		l.levels[s] = lv
+		lv = &bucket{id: id, limits: newLimitValues(nil)}
+		l.buckets[id] = lv
 	}
 	return lv
 }
 
-// at returns the levels of a request, with their windows open: the four of
-// Scopes, then the policies, then the key if it has limits. Callers hold mu and
-// have advanced the clock; the answer is good until the next call.
-func (l *Limiter) at(rs Scope) []*level {
-	out := l.found[:0]
-	for _, s := range BaseBuckets(rs) {
-		out = append(out, l.level(s))
+// bucketsFor returns the buckets that a request with the given scope counts in, with up-to-date
+// windows: the base buckets, then those of policies, then that of the key if it has limits. The
+// caller must hold l.mu. The result is valid until the next call.
+func (l *Limiter) bucketsFor(scope Scope) []*bucket {
+	out := l.scratch[:0]
+	for _, id := range BaseBuckets(scope) {
+		out = append(out, l.bucket(id))
 	}
-	for _, lv := range l.rules {
-		if lv.scope.counts(rs.Env) && !l.over(lv.scope) {
+	for _, lv := range l.policyBuckets {
+		if lv.id.coversEnv(scope.Env) && !l.hasExpired(lv.id) {
 			out = append(out, lv)
 		}
 	}
-	if lv := l.levels[keyScope(rs.Project, rs.Key)]; lv != nil {
+	if lv := l.buckets[keyBucketID(scope.Project, scope.Key)]; lv != nil {
 		out = append(out, lv)
 	}
 	for _, lv := range out {
 		lv.minute.expire(l.clock)
-		lv.roll(&l.cal)
+		lv.rollWindows(&l.cal)
 	}
-	l.found = out
+	l.scratch = out
 	return out
 }
 
-// HasUsageLimit reports whether a limit of requests, tokens or money is in force for a
-// request of the project, environment, service account and key.
-func (l *Limiter) HasUsageLimit(rs Scope) bool {
+// HasUsageLimit reports whether a request, token or cost limit applies to requests with the given scope.
+func (l *Limiter) HasUsageLimit(scope Scope) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return slices.ContainsFunc(l.at(rs), func(lv *level) bool { return lv.lim.counts() })
+	return slices.ContainsFunc(l.bucketsFor(scope), func(lv *bucket) bool { return lv.limits.limitsUsage() })
 }
 
-// advance moves the clock by the time since the last call, and the calendar.
-// Callers arrive in any order, so a time before the last one changes nothing,
-// unless the last one came from the journal and had no monotonic reading.
+// advance moves the monotonic clock and the calendar forward to now. Concurrent callers may arrive
+// out of order, so an earlier time is ignored. The exception is the first live time after a replay:
+// it replaces the journal's timestamp, which may be ahead of the wall clock.
 func (l *Limiter) advance(now time.Time) {
-	d := now.Sub(l.last)
+	d := now.Sub(l.lastAdvance)
 	switch {
-	case l.last.IsZero():
-		l.last = now
+	case l.lastAdvance.IsZero():
+		l.lastAdvance = now
 	case d > 0:
 		l.clock += int64(d)
-		l.last = now
-	case !monotonic(l.last) && monotonic(now):
-		l.last = now
+		l.lastAdvance = now
+	case !hasMonotonicReading(l.lastAdvance) && hasMonotonicReading(now):
+		l.lastAdvance = now
 	}
 	l.cal.advance(now.UnixNano())
 }
 
-// monotonic reports whether t has a monotonic reading.
-func monotonic(t time.Time) bool { return t != t.Round(0) }
+// hasMonotonicReading reports whether t carries a monotonic clock reading.
+func hasMonotonicReading(t time.Time) bool { return t != t.Round(0) }
 
-// Reserve decides about an ask and, when it fits, holds what it may use.
+// Reserve checks req against all applicable limits and, if it fits, reserves its usage.
 //
-// It is refused only when it does not fit next to what is settled. It waits when
-// it would fit but for the reservations of others, or when a concurrency limit
-// is reached. An ask gets what is left of the output that it wants, at least
-// MinOutput; what others hold may come back, so it waits for that.
-func (l *Limiter) Reserve(a Request) Decision {
-	a.clean()
+// The request is refused if it exceeds a limit together with the settled usage. It must wait if only
+// open reservations or a concurrency limit are in the way. If the settled usage leaves less than
+// req.OutputTokens, the request is granted the remainder, provided that is at least req.MinOutput.
+func (l *Limiter) Reserve(req Request) Decision {
+	req.normalize()
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.advance(a.Now)
-	levels := l.at(a.Scope)
-	f := l.weigh(a, levels)
-	if a.LikelyInput > 0 && f.settled < a.OutputTokens {
-		a.InputTokens = min(a.InputTokens, a.LikelyInput)
-		f = l.weigh(a, levels)
+
+	l.advance(req.Now)
+	buckets := l.bucketsFor(req.Scope)
+	eval := l.evaluate(req, buckets)
+	if req.LikelyInput > 0 && eval.possibleOutput < req.OutputTokens {
+		req.InputTokens = min(req.InputTokens, req.LikelyInput)
+		eval = l.evaluate(req, buckets)
 	}
+
 	switch {
-	case f.unpriced:
+	case eval.unpriced:
 		return Decision{Refusal: errUnpriced()}
-	case f.refused:
-		return Decision{Refusal: f.refusal.error(&l.cal, l.tenant)}
-	case f.waits:
-		return Decision{Wait: f.waiting}
+	case eval.refused:
+		return Decision{Refusal: eval.refusal.clientError(&l.cal, l.tenant, l.currency)}
+	case eval.mustWait:
+		return Decision{Wait: eval.wait}
 	}
-	output := f.grant()
-	if f.now < output {
-		return Decision{Wait: f.tight}
+
+	output := eval.outputToGrant()
+	if eval.availableOutput < output {
+		return Decision{Wait: eval.tightest}
 	}
-	r := l.admit(&f.ask, output, levels)
-	r.MaxOutput = f.settled
+	r := l.admit(&eval.request, output, buckets)
+	r.MaxOutput = eval.possibleOutput
 	return Decision{Reservation: r}
 }
 
-// weigh asks all levels.
-func (l *Limiter) weigh(a Request, levels []*level) fit {
-	f := fit{ask: a, cal: &l.cal, ending: l.ending, settled: none, now: none}
-	for _, lv := range levels {
-		f.unpriced = f.unpriced || !a.Priced && lv.lim.priced()
-		lv.weigh(&f, l.clock)
+// evaluate checks the request against the limits of every bucket.
+func (l *Limiter) evaluate(req Request, buckets []*bucket) evaluation {
+	eval := evaluation{request: req, cal: &l.cal, expiring: l.expiring, possibleOutput: unlimited, availableOutput: unlimited}
+	for _, lv := range buckets {
+		if !req.Priced && lv.limits.hasBudget() {
+			eval.unpriced = true
+		}
+		lv.evaluate(&eval, l.clock)
 	}
-	return f
+	return eval
 }
 
-// admit holds what was granted.
-func (l *Limiter) admit(a *Request, output int64, levels []*level) *Reservation {
-	cost := a.PriceIn.Times(a.InputTokens).Plus(a.PriceOut.Times(output)).Plus(a.FixedCost)
+// admit creates the reservation for req with the granted number of output tokens.
+func (l *Limiter) admit(req *Request, output int64, buckets []*bucket) *Reservation {
+	cost := req.PriceIn.Times(req.InputTokens).Plus(req.PriceOut.Times(output)).Plus(req.FixedCost)
 	r := &Reservation{
-		ID: l.nextID, Input: a.InputTokens, Output: output, Cost: cost,
-		ask: *a, tokens: a.InputTokens + output, cost: cost,
+		ID: l.nextID, Input: req.InputTokens, Output: output, Cost: cost,
+		request: *req, tokens: req.InputTokens + output, cost: cost,
 	}
-	for _, lv := range levels {
-		r.Bounded = r.Bounded || lv.lim.bounds()
-		r.Counted = r.Counted || lv.lim.counts()
+	for _, lv := range buckets {
+		r.Bounded = r.Bounded || lv.limits.limitsOutput()
+		r.Counted = r.Counted || lv.limits.limitsUsage()
 	}
 	l.nextID++
-	l.hold(r, levels)
+	l.addReservation(r, buckets)
 	return r
 }
 
-// hold counts a reservation at its levels.
-func (l *Limiter) hold(r *Reservation, levels []*level) {
-	r.shares = r.few[:]
-	if len(levels) != len(r.few) {
-		r.shares = make([]share, len(levels))
+// addReservation counts r in the given buckets and registers it as open.
+func (l *Limiter) addReservation(r *Reservation, buckets []*bucket) {
+	r.shares = r.baseShares[:]
+	if len(buckets) != len(r.baseShares) {
+		r.shares = make([]bucketShare, len(buckets))
 	}
-	for i, lv := range levels {
-		lv.commit(r, &r.shares[i], l.clock)
+	for i, lv := range buckets {
+		lv.reserve(r, &r.shares[i], l.clock)
 	}
 	l.open[r.ID] = r
 }
 
-// Extend adds output tokens to an open reservation while its stream flows. It
-// reports false, and changes nothing, when they do not fit now; nobody waits.
+// Extend adds moreOutput output tokens to the open reservation of a running stream. If they do not fit
+// now, it changes nothing and returns false.
 func (l *Limiter) Extend(r *Reservation, moreOutput int64, now time.Time) bool {
 	if moreOutput <= 0 {
 		return true
@@ -249,102 +253,101 @@ func (l *Limiter) Extend(r *Reservation, moreOutput int64, now time.Time) bool {
 		return false
 	}
 	l.advance(now)
-	more := r.ask.PriceOut.Times(moreOutput)
-	if more > none-r.cost {
+	moreCost := r.request.PriceOut.Times(moreOutput)
+	if moreCost > unlimited-r.cost {
 		return false
 	}
 	for i := range r.shares {
-		if !r.shares[i].fits(l.clock, moreOutput, int64(more), true) {
+		if !r.shares[i].fits(l.clock, moreOutput, int64(moreCost), true) {
 			return false
 		}
 	}
 	for i := range r.shares {
-		r.shares[i].extend(l.clock, moreOutput, int64(more))
+		r.shares[i].extend(l.clock, moreOutput, int64(moreCost))
 	}
 	r.tokens += moreOutput
-	r.cost = r.cost.Plus(more)
+	r.cost = r.cost.Plus(moreCost)
 	return true
 }
 
-// BlockedByOthers reports whether an open reservation cannot hold more output tokens now only
-// because of the reservations of others, and returns the scope in which they are.
-func (l *Limiter) BlockedByOthers(r *Reservation, moreOutput int64) (in BucketID, blocked bool) {
+// BlockedByOthers reports whether r could be extended by moreOutput tokens if there were no other open
+// reservations. If so, it also returns the bucket in which those reservations are in the way.
+func (l *Limiter) BlockedByOthers(r *Reservation, moreOutput int64) (blocker BucketID, blocked bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	more := r.ask.PriceOut.Times(moreOutput)
+	moreCost := r.request.PriceOut.Times(moreOutput)
 	for i := range r.shares {
 		s := &r.shares[i]
-		if !s.fits(l.clock, r.tokens+moreOutput, int64(r.cost.Plus(more)), false) {
+		if !s.fits(l.clock, r.tokens+moreOutput, int64(r.cost.Plus(moreCost)), false) {
 			return BucketID{}, false
 		}
-		if !s.fits(l.clock, moreOutput, int64(more), true) {
-			in = s.level.scope
+		if !s.fits(l.clock, moreOutput, int64(moreCost), true) {
+			blocker = s.bucket.id
 		}
 	}
-	return in, true
+	return blocker, true
 }
 
-// fits looks at the minute of now and at the calendar windows in which the
-// reservation was made, which is where its use belongs. held says whether open
+// fits reports whether the bucket of s has room for the given tokens and cost. It checks the current
+// minute and the calendar windows in which the reservation was made. If countReserved is set, open
 // reservations count as used.
-func (s *share) fits(clock, tokens, cost int64, held bool) bool {
-	lv := s.level
-	lv.minute.expire(clock)
-	ok := func(c count, limit, n int64) bool {
-		if held {
-			c.used = c.used.plus(c.held)
+func (s *bucketShare) fits(clock, tokens, cost int64, countReserved bool) bool {
+	b := s.bucket
+	b.minute.expire(clock)
+	hasRoom := func(c usage, limit, n int64) bool {
+		if countReserved {
+			c.used = c.used.plus(c.reserved)
 		}
-		return limit == none || c.used.room(limit) >= n
+		return limit == unlimited || c.used.remaining(limit) >= n
 	}
-	c := &lv.lim
-	return ok(lv.minute.tokens, c.tokensPerMinute, tokens) &&
-		ok(s.day.tokens, c.day.tokens, tokens) && ok(s.month.tokens, c.month.tokens, tokens) &&
-		ok(s.day.cost, c.day.cost, cost) && ok(s.month.cost, c.month.cost, cost)
+	c := &b.limits
+	return hasRoom(b.minute.tokens, c.tokensPerMinute, tokens) &&
+		hasRoom(s.day.tokens, c.day.tokens, tokens) && hasRoom(s.month.tokens, c.month.tokens, tokens) &&
+		hasRoom(s.day.cost, c.day.cost, cost) && hasRoom(s.month.cost, c.month.cost, cost)
 }
 
-// extend moves all extensions of the last minute into the current slot: they
-// count as late as the latest of them. Older ones have left the window, and so
-// has the slot of the reservation itself.
-func (s *share) extend(clock, tokens, cost int64) {
-	m := &s.level.minute
-	if s.extra > 0 && m.find(s.extraSlot) != nil {
-		m.settle(s.extraSlot, s.extra, 0)
+// extend adds tokens and cost to the share. In the minute window, it moves earlier extensions that have
+// not expired into the current slot, so that a share needs to track only one extension slot.
+func (s *bucketShare) extend(clock, tokens, cost int64) {
+	m := &s.bucket.minute
+	if s.extensionTokens > 0 && m.find(s.extensionSlot) != nil {
+		m.settle(s.extensionSlot, s.extensionTokens, 0)
 	} else {
-		s.extra = 0
+		s.extensionTokens = 0
 	}
-	s.extra += tokens
-	s.extraSlot = m.reserve(clock, 0, s.extra)
-	for _, w := range [...]*window{s.day, s.month} {
+	s.extensionTokens += tokens
+	s.extensionSlot = m.reserve(clock, 0, s.extensionTokens)
+	for _, w := range [...]*calendarWindow{s.day, s.month} {
 		w.reserve(0, tokens, cost)
 	}
 }
 
-// Settle books what a reservation really used and gives the rest back, to the
-// windows it was made in. It cannot fail: use above the reservation is booked in
-// full, and over says so. A reservation settles once; later calls do nothing.
-func (l *Limiter) Settle(r *Reservation, tokens int64, cost bulkhead.Money) (over bool) {
+// Settle replaces the reservation r by the tokens and cost that were used, in the windows in which r
+// was made. Usage above the reservation is counted in full and reported as overrun. Calls after the
+// first have no effect.
+func (l *Limiter) Settle(r *Reservation, tokens int64, cost bulkhead.Money) (overrun bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.settle(r, tokens, cost)
 }
 
-func (l *Limiter) settle(r *Reservation, tokens int64, cost bulkhead.Money) (over bool) {
+func (l *Limiter) settle(r *Reservation, tokens int64, cost bulkhead.Money) (overrun bool) {
 	if r.settled {
 		return false
 	}
 	tokens, cost = max(0, tokens), max(0, cost)
-	over = tokens > r.tokens || cost > r.cost
+	overrun = tokens > r.tokens || cost > r.cost
 	for i := range r.shares {
 		s := &r.shares[i]
-		s.level.release(r, s, tokens, cost)
+		s.bucket.settle(r, s, tokens, cost)
 	}
 	r.settled = true
 	delete(l.open, r.ID)
-	return over
+	return overrun
 }
 
-// Cancel gives everything back, the request itself included: it is for a
-// request that was admitted and then never sent. After Settle it does nothing.
+// Cancel releases the reservation of a request that was never sent, and removes the request from the
+// request counters too. It has no effect after Settle.
 func (l *Limiter) Cancel(r *Reservation) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -358,12 +361,11 @@ func (l *Limiter) cancel(r *Reservation) {
 	l.settle(r, 0, 0)
 	for i := range r.shares {
 		s := &r.shares[i]
-		s.level.forget(r, s)
+		s.bucket.uncountRequest(r, s)
 	}
 }
 
-// Reserved is what an open reservation holds now, extensions included: tokens and
-// their cost. It is the upper bound of what the request can be charged.
+// Reserved returns the tokens and cost that r currently holds, including extensions.
 func (l *Limiter) Reserved(r *Reservation) (tokens int64, cost bulkhead.Money) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -19,23 +19,27 @@ func newLimiter(t testing.TB, l *manifest.Limits) *limits.Limiter {
 
 func newLimiterIn(t testing.TB, zone string, l *manifest.Limits) *limits.Limiter {
 	t.Helper()
-	lim, err := limits.New("acme", policyOf(zone, l))
+	lim, err := limits.New("acme", tenantConfig(zone, l))
 	if err != nil {
 		t.Fatal(err)
 	}
 	return lim
 }
 
-func policyOf(zone string, l *manifest.Limits) *control.TenantConfig {
-	return &control.TenantConfig{Tenant: manifest.Tenant{TimeZone: zone, Limits: l}}
+func tenantConfig(zone string, l *manifest.Limits) *control.TenantConfig {
+	return &control.TenantConfig{Tenant: manifest.Tenant{TimeZone: zone, Limits: l}, Prices: control.Prices{Currency: "USD"}}
 }
 
-func ask(now time.Time, in, out int64) limits.Request {
-	return limits.Request{Scope: limits.Scope{Project: "p", Env: "prod", Account: "a"}, InputTokens: in, OutputTokens: out, MinOutput: out, Choices: 1, PriceIn: 1, PriceOut: 2, Priced: true, Now: now}
+func newRequest(now time.Time, in, out int64) limits.Request {
+	return limits.Request{
+		Scope:       limits.Scope{Project: "p", Env: "prod", Account: "a"},
+		InputTokens: in, OutputTokens: out, MinOutput: out, Choices: 1,
+		PriceIn: 1, PriceOut: 2, Priced: true, Now: now,
+	}
 }
 
-// pass reserves and settles for nothing; it returns the refusal.
-func pass(t testing.TB, l *limits.Limiter, a limits.Request) *bulkhead.Error {
+// reserveAndSettle uses everything that it reserves. It returns the refusal, or nil if req was admitted.
+func reserveAndSettle(t testing.TB, l *limits.Limiter, a limits.Request) *bulkhead.Error {
 	t.Helper()
 	v := l.Reserve(a)
 	if v.Reservation != nil {
@@ -58,11 +62,11 @@ func wantCode(t *testing.T, e *bulkhead.Error, kind bulkhead.Kind, code string) 
 
 var t0 = time.Date(2026, 5, 4, 12, 0, 0, 0, time.UTC)
 
-func TestRefusals(t *testing.T) {
+func TestEachLimitRefusesWithItsErrorCode(t *testing.T) {
 	money := func(n int64) *bulkhead.Money { return new(bulkhead.Money(n)) }
 	for name, c := range map[string]struct {
 		l      *manifest.Limits
-		passes int // of 10 input and 10 output tokens, cost 30
+		passes int // admitted requests; each has 10 input and 10 output tokens and costs 30
 		kind   bulkhead.Kind
 		code   string
 	}{
@@ -85,22 +89,22 @@ func TestRefusals(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			l := newLimiter(t, c.l)
 			for i := range c.passes {
-				if e := pass(t, l, ask(t0, 10, 10)); e != nil {
+				if e := reserveAndSettle(t, l, newRequest(t0, 10, 10)); e != nil {
 					t.Fatalf("refused number %d: %v", i+1, e)
 				}
 			}
-			for range 3 { // a refusal counts nothing
-				wantCode(t, pass(t, l, ask(t0, 10, 10)), c.kind, c.code)
+			for range 3 { // a refusal does not change the counters
+				wantCode(t, reserveAndSettle(t, l, newRequest(t0, 10, 10)), c.kind, c.code)
 			}
 		})
 	}
 }
 
-func TestHugeAskOverflowsNothing(t *testing.T) {
+func TestHugeRequestDoesNotOverflow(t *testing.T) {
 	l := newLimiter(t, &manifest.Limits{TokensPerMinute: new(int64(math.MaxInt64 - 1)), Daily: &manifest.Window{Cost: new(bulkhead.Money(math.MaxInt64 - 1))}})
-	a := ask(t0, math.MaxInt64, math.MaxInt64)
+	a := newRequest(t0, math.MaxInt64, math.MaxInt64)
 	a.PriceIn, a.PriceOut, a.Choices = math.MaxInt64, math.MaxInt64, math.MaxInt64
-	wantCode(t, pass(t, l, a), bulkhead.QuotaExhausted, "daily_cost_exceeded")
+	wantCode(t, reserveAndSettle(t, l, a), bulkhead.QuotaExhausted, "daily_cost_exceeded")
 	free := newLimiter(t, nil)
 	for range 5 { // the sums exceed 64 bits
 		v := free.Reserve(a)
@@ -113,31 +117,31 @@ func TestHugeAskOverflowsNothing(t *testing.T) {
 	}
 }
 
-func TestUnpriced(t *testing.T) {
+func TestBudgetRefusesUnpricedModel(t *testing.T) {
 	l := newLimiter(t, &manifest.Limits{Daily: &manifest.Window{Cost: new(bulkhead.Money(1 << 40))}})
-	a := ask(t0, 1, 1)
+	a := newRequest(t0, 1, 1)
 	a.Priced = false
 	wantCode(t, l.Reserve(a).Refusal, bulkhead.PermissionDenied, "model_unpriced")
-	if e := pass(t, newLimiter(t, nil), a); e != nil {
-		t.Errorf("refused where no limit of cost is in force: %v", e)
+	if e := reserveAndSettle(t, newLimiter(t, nil), a); e != nil {
+		t.Errorf("refused although no budget applies: %v", e)
 	}
 }
 
-func TestClampAndWait(t *testing.T) {
+func TestOutputIsClampedToSettledUsageAndWaitsForReservations(t *testing.T) {
 	l := newLimiter(t, &manifest.Limits{Daily: &manifest.Window{Tokens: new(int64(1000))}})
 	clampable := func(in, out, outputs int64) limits.Request {
-		a := ask(t0, in, out)
+		a := newRequest(t0, in, out)
 		a.MinOutput, a.Choices = outputs, outputs
 		return a
 	}
-	first := l.Reserve(ask(t0, 100, 500)).Reservation // 400 left next to it, 1000 next to what is settled
+	first := l.Reserve(newRequest(t0, 100, 500)).Reservation // leaves 400 tokens, or 1000 if it is released
 	if first == nil {
 		t.Fatal("refused")
 	}
-	if v := l.Reserve(ask(t0, 100, 301)); v.Reservation != nil || v.Refusal != nil {
-		t.Fatalf("not clampable, fits next to the settled use: got %+v, want a wait", v)
+	if v := l.Reserve(newRequest(t0, 100, 301)); v.Reservation != nil || v.Refusal != nil {
+		t.Fatalf("a request that fits into the settled usage: got %+v, want a wait", v)
 	}
-	if v := l.Reserve(ask(t0, 100, 901)); v.Refusal == nil {
+	if v := l.Reserve(newRequest(t0, 100, 901)); v.Refusal == nil {
 		t.Fatalf("not clampable, never fits: got %+v", v)
 	}
 	if v := l.Reserve(clampable(100, 4096, 1)); v.Reservation != nil || v.Refusal != nil {
@@ -146,12 +150,12 @@ func TestClampAndWait(t *testing.T) {
 	l.Settle(first, 600, 600)
 	second := l.Reserve(clampable(100, 4096, 1)).Reservation
 	if second == nil || second.Output != 300 || second.MaxOutput != 300 {
-		t.Fatalf("300 tokens are left for good: got %+v", second)
+		t.Fatalf("300 tokens remain after the settlement: got %+v", second)
 	}
 	l.Settle(second, 100, 100) // 300 left, nothing reserved
 	r := l.Reserve(clampable(293, 4096, 3)).Reservation
 	if r == nil || r.Output != 6 {
-		t.Fatalf("7 tokens for 3 answers: got %+v, want 2 each", r)
+		t.Fatalf("7 tokens for 3 choices: got %+v, want 2 each", r)
 	}
 	l.Cancel(r)
 	wantCode(t, l.Reserve(clampable(298, 4096, 3)).Refusal, bulkhead.QuotaExhausted, "daily_tokens_exceeded")
@@ -166,12 +170,12 @@ func TestClampAndWait(t *testing.T) {
 	}
 }
 
-// A prompt whose upper bound does not fit passes if it probably fits, but waits for
-// others as long as the bound may fit.
-func TestLikelyInput(t *testing.T) {
+// If the upper bound of a prompt does not fit, the likely size is reserved instead. As long as the
+// bound could fit once other reservations are released, the request waits.
+func TestLikelyInputIsReservedWhenUpperBoundDoesNotFit(t *testing.T) {
 	l := newLimiter(t, &manifest.Limits{Daily: &manifest.Window{Tokens: new(int64(100))}})
 	of := func(in, likely int64) limits.Request {
-		a := ask(t0, in, 10)
+		a := newRequest(t0, in, 10)
 		a.LikelyInput = likely
 		return a
 	}
@@ -184,28 +188,38 @@ func TestLikelyInput(t *testing.T) {
 	}
 	l.Settle(first, 70, 70)
 	if r := l.Reserve(of(80, 20)).Reservation; r == nil || r.Input != 20 {
-		t.Errorf("30 tokens are left for good: got %+v", r)
+		t.Errorf("30 tokens remain after the settlement: got %+v", r)
 	}
 	wantCode(t, l.Reserve(of(200, 91)).Refusal, bulkhead.QuotaExhausted, "daily_tokens_exceeded")
 }
 
-// A refusal names what was asked for, what is left and the limit.
-func TestRefusalHasNumbers(t *testing.T) {
-	for want, l := range map[string]*manifest.Limits{
-		"The request does not fit into the limit of tokens per minute of tenant acme, which is 19: it may need 20, and 19 is left.": {TokensPerMinute: new(int64(19))},
-		"The request does not fit into the limit of cost per day of tenant acme, which is 0.00000000002: it may need 0.00000000003, and 0.00000000002 is left.": {
-			Daily: &manifest.Window{Cost: new(bulkhead.Money(20))}},
-		"The request does not fit into the limit of requests per month of tenant acme, which is 0.": {Monthly: &manifest.Window{Requests: new(int64(0))}},
+func TestRefusalMessageStatesLimitAndRemainingAmount(t *testing.T) {
+	for _, c := range []struct {
+		limits manifest.Limits
+		want   string
+	}{
+		{
+			manifest.Limits{TokensPerMinute: new(int64(19))},
+			`Tokens-per-minute limit of 19 exceeded for tenant "acme". The request needs up to 20, with 19 remaining.`,
+		},
+		{
+			manifest.Limits{Daily: &manifest.Window{Cost: new(bulkhead.Money(20))}},
+			`Daily budget of 0.00000000002 USD exceeded for tenant "acme". The request needs up to 0.00000000003, with 0.00000000002 remaining.`,
+		},
+		{
+			manifest.Limits{Monthly: &manifest.Window{Requests: new(int64(0))}},
+			`Monthly request limit of 0 exceeded for tenant "acme".`,
+		},
 	} {
-		if e := pass(t, newLimiter(t, l), ask(t0, 10, 10)); e == nil || e.Message != want {
-			t.Errorf("got %v, want %s", e, want)
+		if e := reserveAndSettle(t, newLimiter(t, &c.limits), newRequest(t0, 10, 10)); e == nil || e.Message != c.want {
+			t.Errorf("got %v, want %s", e, c.want)
 		}
 	}
 }
 
-func TestClampByMoney(t *testing.T) {
+func TestBudgetClampsOutputTokens(t *testing.T) {
 	l := newLimiter(t, &manifest.Limits{Monthly: &manifest.Window{Cost: new(bulkhead.Money(100))}})
-	a := ask(t0, 11, 4096) // 11 for the input, 2 for each output token
+	a := newRequest(t0, 11, 4096) // the input costs 11, and each output token 2
 	a.MinOutput = 1
 	r := l.Reserve(a).Reservation
 	if r == nil || r.Output != 44 || r.Cost != 99 {
@@ -214,36 +228,36 @@ func TestClampByMoney(t *testing.T) {
 	if over := l.Settle(r, 55, 99); over {
 		t.Error("settling exactly what was reserved was reported as too much")
 	}
-	wantCode(t, l.Reserve(ask(t0, 2, 0)).Refusal, bulkhead.QuotaExhausted, "monthly_cost_exceeded")
+	wantCode(t, l.Reserve(newRequest(t0, 2, 0)).Refusal, bulkhead.QuotaExhausted, "monthly_cost_exceeded")
 }
 
-func TestCancelGivesAllBack(t *testing.T) {
+func TestCancelReleasesEveryCounter(t *testing.T) {
 	l := newLimiter(t, &manifest.Limits{
 		RequestsPerMinute: new(int64(1)), TokensPerMinute: new(int64(20)), Burst: new(int64(0)), Concurrency: new(int64(1)),
 		Daily: &manifest.Window{Requests: new(int64(1)), Tokens: new(int64(20)), Cost: new(bulkhead.Money(30))},
 	})
 	for range 100 {
-		v := l.Reserve(ask(t0, 10, 10))
+		v := l.Reserve(newRequest(t0, 10, 10))
 		if v.Reservation == nil {
 			t.Fatalf("got %+v after a cancel", v)
 		}
 		l.Cancel(v.Reservation)
 		l.Cancel(v.Reservation)
 	}
-	if e := pass(t, l, ask(t0, 10, 10)); e != nil {
+	if e := reserveAndSettle(t, l, newRequest(t0, 10, 10)); e != nil {
 		t.Fatal(e)
 	}
-	if e := pass(t, l, ask(t0, 10, 10)); e == nil {
+	if e := reserveAndSettle(t, l, newRequest(t0, 10, 10)); e == nil {
 		t.Fatal("passed twice")
 	}
 }
 
-func TestAnotherAttemptIsNoRequest(t *testing.T) {
+func TestRetryDoesNotCountAsRequest(t *testing.T) {
 	l := newLimiter(t, &manifest.Limits{RequestsPerMinute: new(int64(1)), Concurrency: new(int64(1)), TokensPerMinute: new(int64(50))})
-	if l.Reserve(ask(t0, 10, 10)).Reservation == nil {
+	if l.Reserve(newRequest(t0, 10, 10)).Reservation == nil {
 		t.Fatal("refused")
 	}
-	again := ask(t0, 10, 10)
+	again := newRequest(t0, 10, 10)
 	again.Retry = true
 	if v := l.Reserve(again); v.Reservation == nil {
 		t.Fatalf("a second attempt was held back: %+v", v)
@@ -253,16 +267,16 @@ func TestAnotherAttemptIsNoRequest(t *testing.T) {
 	}
 }
 
-func TestConcurrencyWaits(t *testing.T) {
+func TestConcurrencyLimitMakesRequestWait(t *testing.T) {
 	l := newLimiter(t, &manifest.Limits{Concurrency: new(int64(2))})
-	a, b := l.Reserve(ask(t0, 1, 1)).Reservation, l.Reserve(ask(t0, 1, 1)).Reservation
-	v := l.Reserve(ask(t0, 1, 1))
+	a, b := l.Reserve(newRequest(t0, 1, 1)).Reservation, l.Reserve(newRequest(t0, 1, 1)).Reservation
+	v := l.Reserve(newRequest(t0, 1, 1))
 	if a == nil || b == nil || v.Reservation != nil || v.Refusal != nil || !v.Wait.BlocksAll || v.Wait.Bucket != (limits.BucketID{Level: limits.Tenant}) {
 		t.Fatalf("got %+v, want a wait for the tenant", v)
 	}
 	l.Settle(a, 2, 3)
-	if l.Reserve(ask(t0, 1, 1)).Reservation == nil {
-		t.Fatal("a free place was not given")
+	if l.Reserve(newRequest(t0, 1, 1)).Reservation == nil {
+		t.Fatal("a request was not admitted after another one finished")
 	}
 }
 
@@ -276,7 +290,7 @@ func TestRetryAfterIsExact(t *testing.T) {
 		} {
 			l := newLimiter(t, c)
 			for range 100 {
-				e := pass(t, l, ask(time.Now(), 10, 10))
+				e := reserveAndSettle(t, l, newRequest(time.Now(), 10, 10))
 				if e == nil {
 					time.Sleep(777 * time.Millisecond)
 					continue
@@ -285,11 +299,11 @@ func TestRetryAfterIsExact(t *testing.T) {
 					t.Fatalf("%s: retry after %v", name, e.RetryAfter)
 				}
 				time.Sleep(e.RetryAfter - 1)
-				if pass(t, l, ask(time.Now(), 10, 10)) == nil {
+				if reserveAndSettle(t, l, newRequest(time.Now(), 10, 10)) == nil {
 					t.Fatalf("%s: passed 1 ns before Retry-After", name)
 				}
 				time.Sleep(time.Nanosecond)
-				if e := pass(t, l, ask(time.Now(), 10, 10)); e != nil {
+				if e := reserveAndSettle(t, l, newRequest(time.Now(), 10, 10)); e != nil {
 					t.Fatalf("%s: refused at Retry-After: %v", name, e)
 				}
 			}
@@ -303,7 +317,7 @@ func TestBurstPacesAndNeverExceedsMinute(t *testing.T) {
 		l := newLimiter(t, &manifest.Limits{RequestsPerMinute: new(int64(perMinute)), Burst: new(int64(burst))})
 		var passed []time.Time
 		for range 3 * 60 * 20 {
-			if pass(t, l, ask(time.Now(), 0, 0)) != nil {
+			if reserveAndSettle(t, l, newRequest(time.Now(), 0, 0)) != nil {
 				time.Sleep(50 * time.Millisecond)
 				continue
 			}
@@ -331,23 +345,23 @@ func TestBurstPacesAndNeverExceedsMinute(t *testing.T) {
 
 func TestSettleAfterMidnightBelongsToTheDayBefore(t *testing.T) {
 	l := newLimiter(t, &manifest.Limits{Daily: &manifest.Window{Tokens: new(int64(100))}})
-	old := l.Reserve(ask(t0, 50, 50)).Reservation
+	old := l.Reserve(newRequest(t0, 50, 50)).Reservation
 	next := t0.Add(24 * time.Hour)
-	if old == nil || l.Reserve(ask(next, 50, 50)).Reservation == nil {
-		t.Fatal("yesterday's reservation lies on today")
+	if old == nil || l.Reserve(newRequest(next, 50, 50)).Reservation == nil {
+		t.Fatal("yesterday's reservation counts against today's limit")
 	}
 	if l.Extend(old, 1, next) {
 		t.Error("yesterday was full, but was extended")
 	}
 	l.Settle(old, 500, 500)
-	if v := l.Reserve(ask(next.Add(time.Second), 0, 1)); v.Reservation != nil || v.Refusal != nil {
+	if v := l.Reserve(newRequest(next.Add(time.Second), 0, 1)); v.Reservation != nil || v.Refusal != nil {
 		t.Errorf("got %+v, want a wait for today's reservation", v)
 	}
 }
 
-func TestExtend(t *testing.T) {
+func TestExtendStopsAtTokenLimitAndBudget(t *testing.T) {
 	l := newLimiter(t, &manifest.Limits{TokensPerMinute: new(int64(100)), Daily: &manifest.Window{Cost: new(bulkhead.Money(300))}})
-	r := l.Reserve(ask(t0, 10, 10)).Reservation
+	r := l.Reserve(newRequest(t0, 10, 10)).Reservation
 	if l.Extend(r, 81, t0) || !l.Extend(r, 80, t0) || l.Extend(r, 1, t0) {
 		t.Fatal("the minute has room for exactly 80 more")
 	}
@@ -356,7 +370,7 @@ func TestExtend(t *testing.T) {
 	}
 	later := t0.Add(time.Minute)
 	if l.Extend(r, 56, later) || !l.Extend(r, 55, later) {
-		t.Fatal("the money reaches for exactly 55 more")
+		t.Fatal("the budget has room for exactly 55 more")
 	}
 	if over := l.Settle(r, 155, 300); over {
 		t.Error("settling exactly what was held was reported as too much")
@@ -366,10 +380,10 @@ func TestExtend(t *testing.T) {
 	}
 }
 
-// An extension that has left the minute does not come back with the next one.
-func TestExtendAfterAMinute(t *testing.T) {
+// An extension that has expired from the minute window must not count again with the next extension.
+func TestExpiredExtensionIsNotCountedAgain(t *testing.T) {
 	l := newLimiter(t, &manifest.Limits{TokensPerMinute: new(int64(100))})
-	r := l.Reserve(ask(t0, 10, 0)).Reservation
+	r := l.Reserve(newRequest(t0, 10, 0)).Reservation
 	later := t0.Add(61 * time.Second)
 	if !l.Extend(r, 50, t0) || !l.Extend(r, 60, later) {
 		t.Fatal("not extended")
@@ -383,45 +397,45 @@ func TestExtendAfterAMinute(t *testing.T) {
 	}
 }
 
-// A cancel gives no burst back that the clock has given back already.
+// Canceling a request must not refund burst capacity that elapsed time has already restored.
 func TestLateCancelRefundsNoBurst(t *testing.T) {
 	l := newLimiter(t, &manifest.Limits{RequestsPerMinute: new(int64(60)), Burst: new(int64(0))})
-	first := l.Reserve(ask(t0, 1, 1)).Reservation
+	first := l.Reserve(newRequest(t0, 1, 1)).Reservation
 	later := t0.Add(10 * time.Second)
-	if e := pass(t, l, ask(later, 1, 1)); e != nil {
+	if e := reserveAndSettle(t, l, newRequest(later, 1, 1)); e != nil {
 		t.Fatal(e)
 	}
 	l.Cancel(first)
-	wantCode(t, pass(t, l, ask(later, 1, 1)), bulkhead.RateLimited, "burst_exceeded")
+	wantCode(t, reserveAndSettle(t, l, newRequest(later, 1, 1)), bulkhead.RateLimited, "burst_exceeded")
 }
 
-func TestPolicyChangeKeepsCounters(t *testing.T) {
+func TestConfigChangeKeepsCounters(t *testing.T) {
 	l := newLimiter(t, nil)
 	for range 3 {
-		if e := pass(t, l, ask(t0, 10, 10)); e != nil {
+		if e := reserveAndSettle(t, l, newRequest(t0, 10, 10)); e != nil {
 			t.Fatal(e)
 		}
 	}
-	if err := l.SetTenantConfig(policyOf("", &manifest.Limits{Daily: &manifest.Window{Requests: new(int64(4))}})); err != nil {
+	if err := l.SetTenantConfig(tenantConfig("", &manifest.Limits{Daily: &manifest.Window{Requests: new(int64(4))}})); err != nil {
 		t.Fatal(err)
 	}
-	if e := pass(t, l, ask(t0, 10, 10)); e != nil {
+	if e := reserveAndSettle(t, l, newRequest(t0, 10, 10)); e != nil {
 		t.Fatal(e)
 	}
-	wantCode(t, pass(t, l, ask(t0, 10, 10)), bulkhead.QuotaExhausted, "daily_requests_exceeded")
-	if err := l.SetTenantConfig(policyOf("Mars/Olympus", nil)); err == nil {
+	wantCode(t, reserveAndSettle(t, l, newRequest(t0, 10, 10)), bulkhead.QuotaExhausted, "daily_requests_exceeded")
+	if err := l.SetTenantConfig(tenantConfig("Mars/Olympus", nil)); err == nil {
 		t.Error("an unknown time zone was accepted")
 	}
-	wantCode(t, pass(t, l, ask(t0, 10, 10)), bulkhead.QuotaExhausted, "daily_requests_exceeded")
-	// A zone where it is still yesterday does not open a new day.
-	if err := l.SetTenantConfig(policyOf("Pacific/Pago_Pago", &manifest.Limits{Daily: &manifest.Window{Requests: new(int64(4))}})); err != nil {
+	wantCode(t, reserveAndSettle(t, l, newRequest(t0, 10, 10)), bulkhead.QuotaExhausted, "daily_requests_exceeded")
+	// Switching to a zone in which it is still yesterday must not reset the daily counters.
+	if err := l.SetTenantConfig(tenantConfig("Pacific/Pago_Pago", &manifest.Limits{Daily: &manifest.Window{Requests: new(int64(4))}})); err != nil {
 		t.Fatal(err)
 	}
-	wantCode(t, pass(t, l, ask(t0, 10, 10)), bulkhead.QuotaExhausted, "daily_requests_exceeded")
+	wantCode(t, reserveAndSettle(t, l, newRequest(t0, 10, 10)), bulkhead.QuotaExhausted, "daily_requests_exceeded")
 }
 
-func TestStatus(t *testing.T) {
-	p := policyOf("", &manifest.Limits{RequestsPerMinute: new(int64(10)), TokensPerMinute: new(int64(1000))})
+func TestSummaryReportsTightestLimits(t *testing.T) {
+	p := tenantConfig("", &manifest.Limits{RequestsPerMinute: new(int64(10)), TokensPerMinute: new(int64(1000))})
 	p.Accounts = []control.Account{accountOf(&manifest.Limits{RequestsPerMinute: new(int64(5))})}
 	l, err := limits.New("acme", p)
 	if err != nil {
@@ -439,7 +453,7 @@ func TestStatus(t *testing.T) {
 		}
 	}
 	check("fresh", "a", t0, figures{5, 5, 0}, figures{1000, 1000, 0})
-	l.Reserve(ask(t0, 10, 10))
+	l.Reserve(newRequest(t0, 10, 10))
 	later := t0.Add(10 * time.Second)
 	check("after one", "a", later, figures{5, 4, 50 * time.Second}, figures{1000, 980, 50 * time.Second})
 	check("another account", "other", later, figures{10, 9, 50 * time.Second}, figures{1000, 980, 50 * time.Second})

@@ -18,13 +18,12 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// TestExactUnderLoad sends 1,000 requests at once through queue and limiter:
-// exactly as many pass as fit, to the last.
-func TestExactUnderLoad(t *testing.T) {
+// TestLimitsAreExactUnderConcurrentLoad sends 1,000 concurrent requests through a queue and a limiter.
+func TestLimitsAreExactUnderConcurrentLoad(t *testing.T) {
 	for name, c := range map[string]struct {
 		l      *manifest.Limits
 		want   int64
-		cancel bool // some requests are taken back and sent again
+		cancel bool // some requests are canceled and sent again
 	}{
 		"100 requests": {&manifest.Limits{RequestsPerMinute: new(int64(100))}, 100, false},
 		// 100 tokens reserved, 50 used: the 40th fits with 1,950 used, the 41st does not with 2,000.
@@ -42,11 +41,11 @@ func TestExactUnderLoad(t *testing.T) {
 				wg.Go(func() {
 					<-start
 					account := []string{"a", "b", "c"}[i%3]
-					r, err := enter(t.Context(), q, l, account)
+					r, err := admitThroughQueue(t.Context(), q, l, account)
 					if err == nil && c.cancel && i%3 == 0 {
 						l.Cancel(r)
 						q.Notify()
-						r, err = enter(t.Context(), q, l, account)
+						r, err = admitThroughQueue(t.Context(), q, l, account)
 					}
 					if err != nil {
 						var e *bulkhead.Error
@@ -72,14 +71,14 @@ func TestExactUnderLoad(t *testing.T) {
 	}
 }
 
-// enter is how a worker puts queue and limiter together.
-func enter(ctx context.Context, q *queue.Queue, l *limits.Limiter, account string) (r *limits.Reservation, err error) {
+// admitThroughQueue combines a queue and a limiter in the same way as package accounting.
+func admitThroughQueue(ctx context.Context, q *queue.Queue, l *limits.Limiter, account string) (r *limits.Reservation, err error) {
 	t := queue.Ticket{Key: account}
 	for _, s := range l.Buckets(limits.Scope{Project: "p", Env: "prod", Account: account}) {
-		t.Resources = append(t.Resources, scopeOf(s))
+		t.Resources = append(t.Resources, queueResource(s))
 	}
 	err = q.Enter(ctx, t, func() queue.Decision {
-		a := ask(time.Now(), 10, 90)
+		a := newRequest(time.Now(), 10, 90)
 		a.Account = account
 		v := l.Reserve(a)
 		switch {
@@ -89,11 +88,11 @@ func enter(ctx context.Context, q *queue.Queue, l *limits.Limiter, account strin
 			r = v.Reservation
 			return queue.Decision{Outcome: queue.Admit}
 		}
-		return queue.Decision{Resource: scopeOf(v.Wait.Bucket), BlocksAll: v.Wait.BlocksAll, After: v.Wait.After}
+		return queue.Decision{Resource: queueResource(v.Wait.Bucket), BlocksAll: v.Wait.BlocksAll, After: v.Wait.After}
 	})
 	return r, err
 }
 
-func scopeOf(s limits.BucketID) queue.Resource {
+func queueResource(s limits.BucketID) queue.Resource {
 	return queue.Resource{Level: uint8(s.Level), Project: s.Project, Name: s.Name}
 }

@@ -7,47 +7,48 @@ const (
 	slotSpan   = int64(100 * time.Millisecond)
 )
 
-// minute is the use in the last 60 seconds of the limiter's clock. Its slots are
-// ordered by time; at most 601 are alive at once.
-type minute struct {
-	slots    []slot // a ring
-	head, n  int
-	requests int64
-	tokens   count
+// slidingMinute holds a bucket's usage in the last 60 seconds of the limiter's clock, as a queue of at
+// most 601 slots ordered by time.
+type slidingMinute struct {
+	slots    []minuteSlot // ring buffer
+	head, n  int          // position of the oldest slot, and number of slots in use
+	requests int64        // total over all slots
+	tokens   usage        // total over all slots
 }
 
-// slot is what was reserved within 100 ms. It leaves as a whole when the last of
-// it is 60 s old, so the window errs by at most one slot, to the safe side.
-type slot struct {
-	at       int64 // clock / slotSpan
-	last     int64 // clock of its last addition
-	requests int64
-	tokens   count
+// minuteSlot holds the usage that was reserved within 100 ms. It expires 60 seconds after its latest
+// addition, so the window may count usage for up to 100 ms too long, but never too briefly.
+type minuteSlot struct {
+	index     int64 // clock divided by slotSpan
+	lastAdded int64 // clock at the latest addition
+	requests  int64
+	tokens    usage
 }
 
-func (m *minute) slot(i int) *slot { return &m.slots[(m.head+i)%len(m.slots)] }
+// slot returns the ith oldest slot.
+func (m *slidingMinute) slot(i int) *minuteSlot { return &m.slots[(m.head+i)%len(m.slots)] }
 
 // expire drops the slots that have left the window.
-func (m *minute) expire(clock int64) {
+func (m *slidingMinute) expire(clock int64) {
 	for m.n > 0 {
 		s := m.slot(0)
-		if clock-s.last < minuteSpan {
+		if clock-s.lastAdded < minuteSpan {
 			return
 		}
 		m.requests -= s.requests
-		m.tokens.used.minus(s.tokens.used)
-		m.tokens.held.minus(s.tokens.held)
+		m.tokens.used.subCounter(s.tokens.used)
+		m.tokens.reserved.subCounter(s.tokens.reserved)
 		m.head = (m.head + 1) % len(m.slots)
 		m.n--
 	}
 }
 
-// now returns the slot of the clock, which never goes back.
-func (m *minute) now(clock int64) *slot {
-	at := clock / slotSpan
+// currentSlot returns the slot for clock, creating it if necessary. clock must never decrease.
+func (m *slidingMinute) currentSlot(clock int64) *minuteSlot {
+	index := clock / slotSpan
 	if m.n > 0 {
-		if s := m.slot(m.n - 1); s.at == at {
-			s.last = clock
+		if s := m.slot(m.n - 1); s.index == index {
+			s.lastAdded = clock
 			return s
 		}
 	}
@@ -56,101 +57,101 @@ func (m *minute) now(clock int64) *slot {
 	}
 	m.n++
 	s := m.slot(m.n - 1)
-	*s = slot{at: at, last: clock}
+	*s = minuteSlot{index: index, lastAdded: clock}
 	return s
 }
 
-func (m *minute) grow() {
-	bigger := make([]slot, max(16, 2*len(m.slots)))
+func (m *slidingMinute) grow() {
+	bigger := make([]minuteSlot, max(16, 2*len(m.slots)))
 	for i := range m.n {
 		bigger[i] = *m.slot(i)
 	}
 	m.slots, m.head = bigger, 0
 }
 
-// find returns the slot of a time, or nil when it has left the window.
-func (m *minute) find(at int64) *slot {
+// find returns the slot with the given index, or nil if it has expired.
+func (m *slidingMinute) find(index int64) *minuteSlot {
 	lo, hi := 0, m.n
 	for lo < hi {
 		mid := (lo + hi) / 2
-		if m.slot(mid).at < at {
+		if m.slot(mid).index < index {
 			lo = mid + 1
 		} else {
 			hi = mid
 		}
 	}
 	if lo < m.n {
-		if s := m.slot(lo); s.at == at {
+		if s := m.slot(lo); s.index == index {
 			return s
 		}
 	}
 	return nil
 }
 
-// reserve adds to the current slot and returns its time.
-func (m *minute) reserve(clock, requests, held int64) int64 {
-	s := m.now(clock)
+// reserve adds requests and reserved tokens to the current slot and returns that slot's index.
+func (m *slidingMinute) reserve(clock, requests, reserved int64) int64 {
+	s := m.currentSlot(clock)
 	s.requests += requests
-	s.tokens.held.add(held)
+	s.tokens.reserved.add(reserved)
 	m.requests += requests
-	m.tokens.held.add(held)
-	return s.at
+	m.tokens.reserved.add(reserved)
+	return s.index
 }
 
-// settle turns what was held in a slot into what was used there. A slot that has
-// left takes it along.
-func (m *minute) settle(at, held, used int64) {
-	if s := m.find(at); s != nil {
-		s.tokens.settle(held, used)
-		m.tokens.settle(held, used)
+// settle replaces reserved tokens by used tokens in the slot with the given index. It has no effect if
+// the slot has expired.
+func (m *slidingMinute) settle(index, reserved, used int64) {
+	if s := m.find(index); s != nil {
+		s.tokens.settle(reserved, used)
+		m.tokens.settle(reserved, used)
 	}
 }
 
-// forget takes a request out of its slot, as if it had never been.
-func (m *minute) forget(at, requests int64) {
-	if s := m.find(at); s != nil {
+// uncountRequests removes requests from the slot with the given index, unless it has expired.
+func (m *slidingMinute) uncountRequests(index, requests int64) {
+	if s := m.find(index); s != nil {
 		s.requests -= requests
 		m.requests -= requests
 	}
 }
 
-// requestsFreeIn is how long until n requests have left the window; 0 when n is
-// not above 0, never more than a minute.
-func (m *minute) requestsFreeIn(clock, n int64) time.Duration {
+// requestsFreeIn returns the time until n requests have left the window, or 0 if n is not positive.
+func (m *slidingMinute) requestsFreeIn(clock, n int64) time.Duration {
 	for i := 0; i < m.n && n > 0; i++ {
 		s := m.slot(i)
-		if n -= s.requests; n <= 0 {
-			return time.Duration(s.last + minuteSpan - clock)
+		n -= s.requests
+		if n <= 0 {
+			return time.Duration(s.lastAdded + minuteSpan - clock)
 		}
 	}
 	return 0
 }
 
-// tokensFreeIn is how long until the settled tokens have fallen to at most left.
-func (m *minute) tokensFreeIn(clock, left int64) time.Duration {
+// tokensFreeIn returns the time until the settled tokens in the window are at most target.
+func (m *slidingMinute) tokensFreeIn(clock, target int64) time.Duration {
 	used := m.tokens.used
-	for i := 0; i < m.n && used.room(left) < 0; i++ {
+	for i := 0; i < m.n && used.remaining(target) < 0; i++ {
 		s := m.slot(i)
-		used.minus(s.tokens.used)
-		if used.room(left) >= 0 {
-			return time.Duration(s.last + minuteSpan - clock)
+		used.subCounter(s.tokens.used)
+		if used.remaining(target) >= 0 {
+			return time.Duration(s.lastAdded + minuteSpan - clock)
 		}
 	}
 	return 0
 }
 
-// nextExpiry is how long until the next slot leaves; 0 when there is none.
-func (m *minute) nextExpiry(clock int64) time.Duration {
+// nextExpiry returns the time until the oldest slot expires, or 0 if the window is empty.
+func (m *slidingMinute) nextExpiry(clock int64) time.Duration {
 	if m.n == 0 {
 		return 0
 	}
-	return time.Duration(m.slot(0).last + minuteSpan - clock)
+	return time.Duration(m.slot(0).lastAdded + minuteSpan - clock)
 }
 
-// emptyIn is how long until the window is empty.
-func (m *minute) emptyIn(clock int64) time.Duration {
+// emptyIn returns the time until all slots have expired.
+func (m *slidingMinute) emptyIn(clock int64) time.Duration {
 	if m.n == 0 {
 		return 0
 	}
-	return time.Duration(m.slot(m.n-1).last + minuteSpan - clock)
+	return time.Duration(m.slot(m.n-1).lastAdded + minuteSpan - clock)
 }

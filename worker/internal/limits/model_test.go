@@ -12,36 +12,36 @@ import (
 	"github.com/bulkhead-ai/bulkhead/worker/internal/limits"
 )
 
-// record is what the model remembers of an admitted request: everything, for ever.
-type record struct {
-	r      *limits.Reservation // nil once the limiter was restored
-	id     uint64
-	scopes []limits.BucketID // but policies
-	env    string
-	again  bool
-	at     time.Time
-	day    string
-	tokens []part // in time order: the reservation and its extensions
-	cost   int64
-	priced int64 // per output token
-	open   bool
-	gone   bool // cancelled
+// modelRequest is the model's record of an admitted request. The model never deletes one.
+type modelRequest struct {
+	r           *limits.Reservation // nil once the limiter was restored
+	id          uint64
+	buckets     []limits.BucketID // the four base buckets
+	env         string
+	retry       bool
+	at          time.Time
+	day         string
+	tokens      []tokenPart // the initial reservation and its extensions, in time order
+	cost        int64
+	outputPrice int64 // price per output token
+	open        bool
+	canceled    bool // cancelled
 }
 
-type part struct {
+type tokenPart struct {
 	at time.Time
 	n  int64
 }
 
-func (c *record) sum() (n int64) {
+func (c *modelRequest) sum() (n int64) {
 	for _, p := range c.tokens {
 		n += p.n
 	}
 	return n
 }
 
-// settle books use into the parts in order; what is beyond them belongs to the last.
-func (c *record) settle(used, cost int64) {
+// settle distributes the used tokens over the parts in order. Any excess goes to the last part.
+func (c *modelRequest) settle(used, cost int64) {
 	for i := range c.tokens {
 		p := &c.tokens[i]
 		if i == len(c.tokens)-1 {
@@ -54,11 +54,11 @@ func (c *record) settle(used, cost int64) {
 	c.cost, c.open = cost, false
 }
 
-// use is the model's sum for one scope and window: lo when everything leaves the
-// minute as early as it may, hi when as late (100 ms later, extensions moved on).
-type use struct{ lo, hi, settledLo, settledHi int64 }
+// usageRange bounds the usage of one bucket and window. The low values assume that usage leaves the
+// minute window as early as allowed, and the high values as late: 100 ms after the latest extension.
+type usageRange struct{ lo, hi, settledLo, settledHi int64 }
 
-func (u *use) add(open bool, lo, hi int64) {
+func (u *usageRange) add(open bool, lo, hi int64) {
 	u.lo += lo
 	u.hi += hi
 	if !open {
@@ -70,10 +70,10 @@ func (u *use) add(open bool, lo, hi int64) {
 type model struct {
 	t       *rapid.T
 	l       *limits.Limiter
-	policy  *control.TenantConfig
+	config  *control.TenantConfig
 	now     time.Time
 	loc     *time.Location
-	records []*record
+	records []*modelRequest
 }
 
 func limitsFor(p *control.TenantConfig, s limits.BucketID) *manifest.Limits {
@@ -86,7 +86,7 @@ func limitsFor(p *control.TenantConfig, s limits.BucketID) *manifest.Limits {
 		return p.Projects[s.Project].Environments[s.Name].Limits
 	}
 	if s.Level == limits.Policy {
-		return p.Policies[ruleOf(p, s)].Spec.Limits
+		return p.Policies[policyIndex(p, s)].Spec.Limits
 	}
 	for _, a := range p.Accounts {
 		if a.Project == s.Project && a.Name == s.Name {
@@ -96,11 +96,11 @@ func limitsFor(p *control.TenantConfig, s limits.BucketID) *manifest.Limits {
 	return nil
 }
 
-// sum folds all records of a scope in a window.
-func (m *model) sum(s limits.BucketID, window string, value func(*record) []part) use {
-	var u use
+// usage sums the values of all requests that count in the given bucket and window.
+func (m *model) usage(s limits.BucketID, window string, value func(*modelRequest) []tokenPart) usageRange {
+	var u usageRange
 	for _, c := range m.records {
-		if c.gone || !c.in(m.policy, s) {
+		if c.canceled || !c.countsIn(m.config, s) {
 			continue
 		}
 		parts := value(c)
@@ -133,32 +133,32 @@ func (m *model) sum(s limits.BucketID, window string, value func(*record) []part
 	return u
 }
 
-func tokensOf(c *record) []part { return c.tokens }
-func costOf(c *record) []part   { return []part{{c.at, c.cost}} }
-func requestsOf(c *record) []part {
-	if c.again {
+func tokensOf(c *modelRequest) []tokenPart { return c.tokens }
+func costOf(c *modelRequest) []tokenPart   { return []tokenPart{{c.at, c.cost}} }
+func requestsOf(c *modelRequest) []tokenPart {
+	if c.retry {
 		return nil
 	}
-	return []part{{c.at, 1}}
+	return []tokenPart{{c.at, 1}}
 }
 
-// check is one ceiling against what an ask adds to it.
-type check struct {
-	use    use
-	limit  int64
-	adds   int64
-	counts bool // requests: what is reserved counts as settled
+// limitCheck compares a limit with the current usage plus the amount that a request adds.
+type limitCheck struct {
+	use            usageRange
+	limit          int64
+	adds           int64
+	countsRequests bool // a request limit, for which open requests count as settled
 }
 
-// checks lists every ceiling that an ask must hold.
-func (m *model) checks(scopes []limits.BucketID, tokens, cost int64, again bool) (out []check) {
-	add := func(limit *int64, s limits.BucketID, window string, value func(*record) []part, n int64, counts bool) {
+// checks returns a limitCheck for every limit that applies to a request.
+func (m *model) checks(scopes []limits.BucketID, tokens, cost int64, again bool) (out []limitCheck) {
+	add := func(limit *int64, s limits.BucketID, window string, value func(*modelRequest) []tokenPart, n int64, counts bool) {
 		if limit != nil {
-			out = append(out, check{m.sum(s, window, value), *limit, n, counts})
+			out = append(out, limitCheck{m.usage(s, window, value), *limit, n, counts})
 		}
 	}
 	for _, s := range scopes {
-		l := limitsFor(m.policy, s)
+		l := limitsFor(m.config, s)
 		if l == nil {
 			continue
 		}
@@ -182,13 +182,13 @@ func (m *model) checks(scopes []limits.BucketID, tokens, cost int64, again bool)
 
 func (m *model) concurrencyFull(scopes []limits.BucketID) bool {
 	for _, s := range scopes {
-		l := limitsFor(m.policy, s)
+		l := limitsFor(m.config, s)
 		if l == nil || l.Concurrency == nil {
 			continue
 		}
 		var n int64
 		for _, c := range m.records {
-			if c.open && !c.again && c.in(m.policy, s) {
+			if c.open && !c.retry && c.countsIn(m.config, s) {
 				n++
 			}
 		}
@@ -199,23 +199,36 @@ func (m *model) concurrencyFull(scopes []limits.BucketID) bool {
 	return false
 }
 
-// reserve asks for something and compares the verdict with the model's.
+// reserve makes a random reservation and compares the limiter's decision with the model.
 func (m *model) reserve() {
 	t := m.t
 	a := limits.Request{
-		Scope:       limits.Scope{Project: rapid.SampledFrom([]string{"p", "q"}).Draw(t, "project"), Env: rapid.SampledFrom([]string{"prod", "test"}).Draw(t, "env"), Account: rapid.SampledFrom([]string{"x", "y"}).Draw(t, "account")},
-		InputTokens: rapid.Int64Range(0, 30).Draw(t, "in"), OutputTokens: rapid.Int64Range(0, 40).Draw(t, "out"), Choices: 1, MinOutput: rapid.Int64Range(0, 40).Draw(t, "least"), PriceIn: 1, PriceOut: bulkhead.Money(rapid.Int64Range(0, 3).Draw(t, "price")), Priced: true, Retry: rapid.IntRange(0, 9).Draw(t, "again") == 0, Now: m.now,
+		Scope: limits.Scope{
+			Project: rapid.SampledFrom([]string{"p", "q"}).Draw(t, "project"),
+			Env:     rapid.SampledFrom([]string{"prod", "test"}).Draw(t, "env"),
+			Account: rapid.SampledFrom([]string{"x", "y"}).Draw(t, "account"),
+		},
+		InputTokens:  rapid.Int64Range(0, 30).Draw(t, "in"),
+		OutputTokens: rapid.Int64Range(0, 40).Draw(t, "out"),
+		MinOutput:    rapid.Int64Range(0, 40).Draw(t, "min output"),
+		Choices:      1,
+		PriceIn:      1,
+		PriceOut:     bulkhead.Money(rapid.Int64Range(0, 3).Draw(t, "price")),
+		Priced:       true,
+		Retry:        rapid.IntRange(0, 9).Draw(t, "retry") == 0,
+		Now:          m.now,
 	}
-	scopes := m.l.Buckets(limits.Scope{Project: a.Project, Env: a.Env, Account: a.Account})
-	m.checkScopes(a.Env, scopes)
+	scopes := m.l.Buckets(a.Scope)
+	m.checkBuckets(a.Env, scopes)
 	v := m.l.Reserve(a)
 	need := min(a.MinOutput, a.OutputTokens)
 	cost := func(out int64) int64 { return a.InputTokens + out*int64(a.PriceOut) }
 
-	mustRefuse, mayRefuse, mayPass, mustPass := false, false, true, true
+	var mustRefuse, mayRefuse bool
+	mayPass, mustPass := true, true
 	for _, c := range m.checks(scopes, a.InputTokens+need, cost(need), a.Retry) {
 		lo, hi := c.use.settledLo, c.use.settledHi
-		if c.counts {
+		if c.countsRequests {
 			lo, hi = c.use.lo, c.use.hi
 		}
 		mustRefuse = mustRefuse || lo+c.adds > c.limit
@@ -233,13 +246,13 @@ func (m *model) reserve() {
 	case v.Refusal != nil && v.Reservation != nil:
 		t.Fatalf("both refused and reserved")
 	case v.Refusal != nil && !mayRefuse:
-		t.Fatalf("refused (%v) what fits next to the settled use: %+v", v.Refusal, a)
+		t.Fatalf("refused (%v) a request that fits into the settled usage: %+v", v.Refusal, a)
 	case v.Refusal == nil && mustRefuse:
-		t.Fatalf("not refused, but does not fit next to the settled use: %+v", a)
+		t.Fatalf("did not refuse a request that exceeds a limit with the settled usage: %+v", a)
 	case v.Reservation != nil && !mayPass:
-		t.Fatalf("passed what does not fit: %+v", a)
+		t.Fatalf("admitted a request that does not fit: %+v", a)
 	case v.Reservation == nil && mustPass:
-		t.Fatalf("did not pass what fits (refusal %v, wait %+v): %+v", v.Refusal, v.Wait, a)
+		t.Fatalf("did not admit a request that fits (refusal %v, wait %+v): %+v", v.Refusal, v.Wait, a)
 	}
 	if r := v.Reservation; r != nil {
 		if r.Output > a.OutputTokens || r.Output < need || r.MaxOutput < r.Output {
@@ -247,19 +260,19 @@ func (m *model) reserve() {
 		}
 		for _, c := range m.checks(scopes, a.InputTokens+r.Output, cost(r.Output), a.Retry) {
 			if c.use.lo+c.adds > c.limit {
-				t.Fatalf("granted beyond a ceiling of %d: %d used and held, %d more", c.limit, c.use.lo, c.adds)
+				t.Fatalf("exceeded a limit of %d: %d used and reserved, %d more", c.limit, c.use.lo, c.adds)
 			}
 		}
-		m.records = append(m.records, &record{
-			r: r, id: r.ID, scopes: scopes[:4], env: a.Env, again: a.Retry, at: m.now, day: m.now.In(m.loc).Format(time.DateOnly),
-			tokens: []part{{m.now, a.InputTokens + r.Output}}, cost: cost(r.Output), priced: int64(a.PriceOut), open: true,
+		m.records = append(m.records, &modelRequest{
+			r: r, id: r.ID, buckets: scopes[:4], env: a.Env, retry: a.Retry, at: m.now, day: m.now.In(m.loc).Format(time.DateOnly),
+			tokens: []tokenPart{{m.now, a.InputTokens + r.Output}}, cost: cost(r.Output), outputPrice: int64(a.PriceOut), open: true,
 		})
 	}
 }
 
-// pick draws an open record, nil when there is none.
-func (m *model) pick() *record {
-	var open []*record
+// pickOpen draws an open request, or returns nil if there is none.
+func (m *model) pickOpen() *modelRequest {
+	var open []*modelRequest
 	for _, c := range m.records {
 		if c.open {
 			open = append(open, c)
@@ -272,7 +285,7 @@ func (m *model) pick() *record {
 }
 
 func (m *model) settle() {
-	c := m.pick()
+	c := m.pickOpen()
 	if c == nil {
 		return
 	}
@@ -297,8 +310,8 @@ func (m *model) settle() {
 	c.settle(tokens, cost)
 }
 
-func (m *model) end() {
-	c := m.pick()
+func (m *model) cancelOrSettleUncertain() {
+	c := m.pickOpen()
 	if c == nil {
 		return
 	}
@@ -312,36 +325,35 @@ func (m *model) end() {
 	if !m.l.CancelID(c.id) {
 		m.t.Fatalf("reservation %d is not open", c.id)
 	}
-	c.open, c.gone = false, true
+	c.open, c.canceled = false, true
 }
 
 func (m *model) extend() {
-	c := m.pick()
+	c := m.pickOpen()
 	if c == nil || c.r == nil {
 		return
 	}
 	more := rapid.Int64Range(1, 20).Draw(m.t, "more")
 	ok := m.l.Extend(c.r, more, m.now)
-	// A passed calendar window is the reservation's own affair: only the minute
-	// and the windows of today are checked here.
+	// The model tracks only the current calendar windows, so it checks only today's reservations.
 	today := c.day == m.now.In(m.loc).Format(time.DateOnly)
 	mayPass, mustPass := true, true
-	for _, k := range m.checks(m.l.Buckets(limits.Scope{Project: c.scopes[1].Project, Env: c.env, Account: c.scopes[3].Name}), more, more*c.priced, true) {
+	for _, k := range m.checks(m.l.Buckets(limits.Scope{Project: c.buckets[1].Project, Env: c.env, Account: c.buckets[3].Name}), more, more*c.outputPrice, true) {
 		mayPass = mayPass && k.use.lo+k.adds <= k.limit
 		mustPass = mustPass && k.use.hi+k.adds <= k.limit
 	}
-	if today && (ok && !mayPass || !ok && mustPass) {
+	if today && ((ok && !mayPass) || (!ok && mustPass)) {
 		m.t.Fatalf("extend by %d: got %v", more, ok)
 	}
 	if ok {
-		c.tokens = append(c.tokens, part{m.now, more})
-		c.cost += more * c.priced
+		c.tokens = append(c.tokens, tokenPart{m.now, more})
+		c.cost += more * c.outputPrice
 	}
 }
 
-// restore goes through a snapshot, as a restart does.
+// restore replaces the limiter by one restored from its snapshot, as a restart does.
 func (m *model) restore() {
-	l, err := limits.New("acme", m.policy)
+	l, err := limits.New("acme", m.config)
 	if err != nil {
 		m.t.Fatal(err)
 	}
@@ -358,8 +370,8 @@ func (m *model) restore() {
 	}
 }
 
-func (m *model) pass() {
-	// Mostly to the borders of windows: a minute after what is there, and days.
+func (m *model) advanceTime() {
+	// Prefer times close to the moment when earlier usage leaves the minute window.
 	if n := len(m.records); n > 0 && rapid.Bool().Draw(m.t, "to a border") {
 		parts := m.records[rapid.IntRange(0, n-1).Draw(m.t, "of")].tokens
 		border := parts[rapid.IntRange(0, len(parts)-1).Draw(m.t, "part")].at.Add(time.Minute)
@@ -392,17 +404,17 @@ func drawLimits(t *rapid.T) *manifest.Limits {
 	}
 }
 
-// TestModel compares the limiter with a model that keeps every request and adds
-// it all up again for each question, in any order of events.
-func TestModel(t *testing.T) {
+// TestLimiterMatchesModel runs random operations on the limiter and on a simple model that keeps every
+// request and recomputes all sums for each decision.
+func TestLimiterMatchesModel(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		zone := rapid.SampledFrom([]string{"UTC", "Europe/Berlin", "America/St_Johns", "Pacific/Apia"}).Draw(t, "zone")
 		loc, err := time.LoadLocation(zone)
 		if err != nil {
 			t.Fatal(err)
 		}
-		m := &model{t: t, loc: loc, policy: drawPolicy(t, zone), now: time.Date(2026, 3, 28, 20, 0, 0, 0, time.UTC)}
-		if m.l, err = limits.New("acme", m.policy); err != nil {
+		m := &model{t: t, loc: loc, config: drawTenantConfig(t, zone), now: time.Date(2026, 3, 28, 20, 0, 0, 0, time.UTC)}
+		if m.l, err = limits.New("acme", m.config); err != nil {
 			t.Fatal(err)
 		}
 		for range rapid.IntRange(1, 80).Draw(t, "steps") {
@@ -412,24 +424,24 @@ func TestModel(t *testing.T) {
 			case 5, 6:
 				m.settle()
 			case 7:
-				m.end()
+				m.cancelOrSettleUncertain()
 			case 8:
 				m.extend()
 			case 9:
 				m.restore()
 			case 10, 11:
-				m.pass()
+				m.advanceTime()
 			case 12:
-				m.newRules()
+				m.replacePolicies()
 			}
 		}
-		for c := m.pick(); c != nil; c = m.pick() {
+		for c := m.pickOpen(); c != nil; c = m.pickOpen() {
 			m.l.CancelID(c.id)
-			c.open, c.gone = false, true
+			c.open, c.canceled = false, true
 		}
 		if open := m.l.OpenIDs(); len(open) != 0 {
 			t.Fatalf("open in the end: %v", open)
 		}
-		m.reserve() // the books must still be right
+		m.reserve() // the counters must still be correct
 	})
 }

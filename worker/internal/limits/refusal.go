@@ -4,13 +4,14 @@ import (
 	"fmt"
 	"math"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/bulkhead-ai/bulkhead"
 	"github.com/bulkhead-ai/bulkhead/worker/control"
 )
 
-// Kind a limit bounds, and over which time.
+// Kind identifies the quantity that a limit restricts and its time window. Zero means no limit.
 type Kind uint8
 
 const (
@@ -18,7 +19,7 @@ const (
 	burst
 	tokensPerMinute
 	concurrency
-	dailyRequests // from here on the windows are the calendar's
+	dailyRequests // this and all later kinds use calendar windows
 	dailyTokens
 	dailyCost
 	monthlyRequests
@@ -26,143 +27,152 @@ const (
 	monthlyCost
 )
 
-// words of a limit: for a sentence, and the error code.
-func (w Kind) words() (text string, code bulkhead.Code) {
-	switch w {
-	case requestsPerMinute:
-		return "requests per minute", bulkhead.CodeRequestsPerMinuteExceeded
-	case burst:
-		return "requests at once", bulkhead.CodeBurstExceeded
-	case tokensPerMinute:
-		return "tokens per minute", bulkhead.CodeTokensPerMinuteExceeded
-	case concurrency:
-		return "concurrent requests", bulkhead.CodeConcurrencyExceeded
-	case dailyRequests:
-		return "requests per day", bulkhead.CodeDailyRequestsExceeded
-	case dailyTokens:
-		return "tokens per day", bulkhead.CodeDailyTokensExceeded
-	case dailyCost:
-		return "cost per day", bulkhead.CodeDailyCostExceeded
-	case monthlyRequests:
-		return "requests per month", bulkhead.CodeMonthlyRequestsExceeded
-	case monthlyTokens:
-		return "tokens per month", bulkhead.CodeMonthlyTokensExceeded
-	case monthlyCost:
-		return "cost per month", bulkhead.CodeMonthlyCostExceeded
-	}
-	panic("internal error: unknown limit")
+// kinds holds the names and the error code of each Kind.
+var kinds = [...]struct {
+	quantity string // name in status listings and headers
+	title    string // name at the start of an error message
+	code     bulkhead.Code
+}{
+	requestsPerMinute: {"requests per minute", "Requests-per-minute limit", bulkhead.CodeRequestsPerMinuteExceeded},
+	burst:             {"requests at once", "Burst limit", bulkhead.CodeBurstExceeded},
+	tokensPerMinute:   {"tokens per minute", "Tokens-per-minute limit", bulkhead.CodeTokensPerMinuteExceeded},
+	concurrency:       {"concurrent requests", "Concurrency limit", bulkhead.CodeConcurrencyExceeded},
+	dailyRequests:     {"requests per day", "Daily request limit", bulkhead.CodeDailyRequestsExceeded},
+	dailyTokens:       {"tokens per day", "Daily token limit", bulkhead.CodeDailyTokensExceeded},
+	dailyCost:         {"cost per day", "Daily budget", bulkhead.CodeDailyCostExceeded},
+	monthlyRequests:   {"requests per month", "Monthly request limit", bulkhead.CodeMonthlyRequestsExceeded},
+	monthlyTokens:     {"tokens per month", "Monthly token limit", bulkhead.CodeMonthlyTokensExceeded},
+	monthlyCost:       {"cost per month", "Monthly budget", bulkhead.CodeMonthlyCostExceeded},
 }
 
-// isCost reports whether a limit is one of money.
-func (w Kind) isCost() bool { return w == dailyCost || w == monthlyCost }
+// isCost reports whether k is a budget.
+func (k Kind) isCost() bool { return k == dailyCost || k == monthlyCost }
 
-// amount prints a count of requests or tokens, or a decimal of money.
-func (w Kind) amount(n int64) string {
-	if w.isCost() {
+// format formats n as money if k is a budget, and otherwise as an integer.
+func (k Kind) format(n int64) string {
+	if k.isCost() {
 		return bulkhead.Money(n).String()
 	}
 	return strconv.FormatInt(n, 10)
 }
 
-// Limit is one ceiling of one scope.
+// Limit is a single limit of a bucket.
 type Limit struct {
 	Bucket BucketID
 	Kind   Kind
-	Max    int64 // requests, tokens or pico-units of money
+	Max    int64 // requests, tokens, or money in the unit of bulkhead.Money
 }
 
-// Describe names a limit and whose it is: "cost per day of project web, which is 5.00".
+// Describe returns a description such as "cost per day of project web (limit 5.00)".
 func (l Limit) Describe(tenant bulkhead.TenantID) string {
-	text, _ := l.Kind.words()
-	level, name := l.Bucket.holder(tenant)
-	return text + " of " + level + " " + name + ", which is " + l.Kind.amount(l.Max)
+	level, name := l.Bucket.displayName(tenant)
+	return kinds[l.Kind].quantity + " of " + level + " " + name + " (limit " + l.Kind.format(l.Max) + ")"
 }
 
-// HeaderValue names a limit and says what is left of it, and until when, for x-bulkhead-limit.
-func (l Limit) HeaderValue(tenant bulkhead.TenantID, left int64, now time.Time, reset time.Duration) string {
-	text := l.Describe(tenant) + "; " + l.Kind.amount(left) + " is left"
+// HeaderValue returns the value of the x-bulkhead-limit header: the description of l, the remaining
+// amount and, if reset is positive, the time at which the limit resets.
+func (l Limit) HeaderValue(tenant bulkhead.TenantID, remaining int64, now time.Time, reset time.Duration) string {
+	text := l.Describe(tenant) + "; " + l.Kind.format(remaining) + " remaining"
 	if reset > 0 && reset < forever {
 		text += " until " + now.Add(reset).UTC().Format(time.RFC3339)
 	}
 	return text
 }
 
-// holder is who has the limits of a scope, as people know it.
-func (s BucketID) holder(tenant bulkhead.TenantID) (level, name string) {
-	switch s.Level {
+// displayName returns the kind and name of the object that the bucket belongs to, as users see them.
+func (id BucketID) displayName(tenant bulkhead.TenantID) (level, name string) {
+	switch id.Level {
 	case Tenant:
 		return "tenant", string(tenant)
 	case Project:
-		return "project", s.Project
+		return "project", id.Project
 	case Environment:
-		return "environment", s.Project + "/" + s.Name
+		return "environment", id.Project + "/" + id.Name
 	case ServiceAccount:
-		return "service account", s.Project + "/" + s.Name
+		return "service account", id.Project + "/" + id.Name
 	case Key:
-		return "key", s.Name
+		return "key", id.Name
 	}
-	return "policy", s.Name
+	return "policy", id.Name
 }
 
-// refusal is the limit that refuses an ask. Of several, the one that lasts
-// longest is told, so that a client does not come back for nothing.
+// refusal describes a limit that a request exceeds.
 type refusal struct {
 	Limit
-	lasts time.Duration   // until the ask may fit
-	rule  *control.Policy // whose limit it is, if that ends
+	retryAfter time.Duration   // time until the request may fit
+	policy     *control.Policy // the policy that sets the limit, if that policy expires
 
-	// Of tokens or money; needs is 0 where requests are counted.
-	needs bulkhead.Money // at least, for the prompt and MinOutput
-	left  int64          // next to the settled use
+	// The following fields are set only for token limits and budgets.
+	needed    bulkhead.Money // tokens or money for the prompt and Request.MinOutput
+	remaining int64          // the limit minus the settled usage
 }
 
-// forever is how long a limit refuses what is larger than the whole of it.
+// forever is the retryAfter of a request that exceeds a limit even when nothing has been used.
 const forever time.Duration = math.MaxInt64
 
-func (f *fit) refuse(r refusal) {
+// refuse records that the request exceeds a limit. If it exceeds several, the one with the longest
+// wait is reported, so that the client does not retry in vain.
+func (eval *evaluation) refuse(r refusal) {
 	switch {
-	case r.Max == 0 || int64(r.needs) > r.Max:
-		r.lasts = forever
+	case r.Max == 0 || int64(r.needed) > r.Max:
+		r.retryAfter = forever
 	case r.Kind >= dailyRequests:
-		r.lasts = f.cal.lasts(r.Kind)
+		r.retryAfter = eval.cal.untilReset(r.Kind)
 	}
-	if r.rule = f.ending[r.Bucket]; r.rule != nil {
-		r.lasts = min(r.lasts, time.Duration(r.rule.Until.UnixNano()-f.cal.seen))
+
+	r.policy = eval.expiring[r.Bucket]
+	if r.policy != nil {
+		r.retryAfter = min(r.retryAfter, time.Duration(r.policy.Until.UnixNano()-eval.cal.wall))
 	}
-	if !f.refused || r.lasts > f.refusal.lasts {
-		f.refusal, f.refused = r, true
+
+	if !eval.refused || r.retryAfter > eval.refusal.retryAfter {
+		eval.refusal, eval.refused = r, true
 	}
 }
 
-func (r refusal) error(cal *calendar, tenant bulkhead.TenantID) *bulkhead.Error {
-	text, code := r.Kind.words()
-	e := &bulkhead.Error{Kind: bulkhead.QuotaExhausted, Code: code, Message: "The request does not fit into the limit of " + r.Describe(tenant)}
-	if r.rule != nil && r.rule.Reason != "" {
-		slowed := "slowed down"
+// clientError returns the error that tells the client which limit was exceeded and when to retry.
+func (r refusal) clientError(cal *calendar, tenant bulkhead.TenantID, currency string) *bulkhead.Error {
+	now := time.Unix(0, cal.wall)
+	err := &bulkhead.Error{
+		Kind:  bulkhead.QuotaExhausted,
+		Code:  kinds[r.Kind].code,
+		Limit: r.HeaderValue(tenant, r.remaining, now, r.retryAfter),
+	}
+
+	var msg strings.Builder
+	if r.policy != nil && r.policy.Reason != "" {
+		state := "throttled"
 		if r.Max == 0 {
-			slowed = "stopped"
+			state = "blocked"
 		}
-		e.Message = fmt.Sprintf("The tenant is %s until %s (%s) because %s The request does not fit into its limit of %s, which is %s",
-			slowed, r.rule.Until.In(cal.loc).Format("15:04"), cal.loc, r.rule.Reason, text, r.Kind.amount(r.Max))
+		until := r.policy.Until.In(cal.loc).Format("15:04")
+		fmt.Fprintf(&msg, "The tenant is %s until %s (%s) because %s ", state, until, cal.loc, r.policy.Reason)
 	}
-	if r.needs > 0 {
-		e.Message += ": it may need " + r.Kind.amount(int64(r.needs)) + ", and " + r.Kind.amount(r.left) + " is left"
+
+	value := r.Kind.format(r.Max)
+	if r.Kind.isCost() && currency != "" {
+		value += " " + currency
 	}
-	now := time.Unix(0, cal.seen)
-	e.Limit = r.HeaderValue(tenant, r.left, now, r.lasts)
+	level, name := r.Bucket.displayName(tenant)
+	fmt.Fprintf(&msg, "%s of %s exceeded for %s %q.", kinds[r.Kind].title, value, level, name)
+	if r.needed > 0 {
+		fmt.Fprintf(&msg, " The request needs up to %s, with %s remaining.", r.Kind.format(int64(r.needed)), r.Kind.format(r.remaining))
+	}
+
 	switch {
-	case r.lasts == forever:
+	case r.retryAfter == forever: // retrying cannot help
 	case r.Kind < dailyRequests:
-		e.Kind, e.RetryAfter = bulkhead.RateLimited, r.lasts
-		e.Message += ". Try again in " + (r.lasts + time.Second - 1).Truncate(time.Second).String()
+		err.Kind = bulkhead.RateLimited
+		err.RetryAfter = r.retryAfter
+		fmt.Fprintf(&msg, " Try again in %s.", (r.retryAfter + time.Second - 1).Truncate(time.Second))
 	default:
-		e.Message += ". The limit starts anew at " + now.Add(r.lasts).In(cal.loc).Format(time.RFC3339)
+		fmt.Fprintf(&msg, " The limit resets at %s.", now.Add(r.retryAfter).In(cal.loc).Format(time.RFC3339))
 	}
-	e.Message += "."
-	return e
+	err.Message = msg.String()
+	return err
 }
 
 func errUnpriced() *bulkhead.Error {
 	return bulkhead.NewError(bulkhead.CodeModelUnpriced,
-		"The model has no price, and a budget applies to the request.")
+		"The model has no price, but a budget applies to this request. Ask an administrator to add the model to the price book.")
 }

@@ -8,17 +8,17 @@ import (
 	"github.com/bulkhead-ai/bulkhead"
 )
 
-// Intent is what an intent record of the journal says about its reservation.
+// Intent is a reservation as recorded in an intent record of the journal.
 type Intent struct {
 	ID uint64 // Reservation.ID
 	Scope
-	Tokens int64 // upper bound, input and output
+	Tokens int64 // reserved input and output tokens
 	Cost   bulkhead.Money
 	Retry  bool
 	At     time.Time
 }
 
-// NewID returns an id for a reservation that no record knows yet, for Reapply.
+// NewID returns an unused reservation ID, for use with Reapply.
 func (l *Limiter) NewID() uint64 {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -26,47 +26,45 @@ func (l *Limiter) NewID() uint64 {
 	return l.nextID - 1
 }
 
-// Reapply reserves what an intent record says, whatever the limits are now, in
-// the windows of in.At, or in the present ones when they are later already. A
-// reservation that the restored snapshot knows is not counted twice; one that is
-// open and now holds more (a record of an extension) is raised.
+// Reapply recreates the reservation of an intent record without checking any limit. It uses the
+// windows at in.At, or the current windows if they are later. A reservation that the restored snapshot
+// already counts is not counted again. If it is open and in holds more, it is extended to match.
 func (l *Limiter) Reapply(in Intent) {
 	in.Tokens, in.Cost = min(max(0, in.Tokens), 2*maxTokens), max(0, in.Cost)
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.advance(in.At)
 	if r := l.open[in.ID]; r != nil {
-		l.raise(r, in.Tokens, in.Cost)
+		l.extendTo(r, in.Tokens, in.Cost)
 		return
 	}
-	if in.ID < l.known {
+	if in.ID < l.firstUnrestoredID {
 		return
 	}
 	l.nextID = max(l.nextID, in.ID+1)
 	r := &Reservation{
 		ID: in.ID, Cost: in.Cost, tokens: in.Tokens, cost: in.Cost,
-		ask: Request{Scope: in.Scope, Retry: in.Retry},
+		request: Request{Scope: in.Scope, Retry: in.Retry},
 	}
-	l.hold(r, l.at(in.Scope))
+	l.addReservation(r, l.bucketsFor(in.Scope))
 }
 
-// raise lifts an open reservation to at least tokens and cost.
-func (l *Limiter) raise(r *Reservation, tokens int64, cost bulkhead.Money) {
+// extendTo extends the open reservation r to at least tokens and cost, without checking any limit.
+func (l *Limiter) extendTo(r *Reservation, tokens int64, cost bulkhead.Money) {
 	moreTokens, moreCost := max(0, tokens-r.tokens), max(0, cost-r.cost)
 	if moreTokens == 0 && moreCost == 0 {
 		return
 	}
 	for i := range r.shares {
 		s := &r.shares[i]
-		s.level.minute.expire(l.clock)
+		s.bucket.minute.expire(l.clock)
 		s.extend(l.clock, moreTokens, int64(moreCost))
 	}
 	r.tokens += moreTokens
 	r.cost = r.cost.Plus(moreCost)
 }
 
-// SettleID settles an open reservation by its id, as Settle does. It reports
-// false when none is open under the id.
+// SettleID is like Settle for the reservation with the given ID. It reports whether that was open.
 func (l *Limiter) SettleID(id uint64, tokens int64, cost bulkhead.Money) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -77,8 +75,8 @@ func (l *Limiter) SettleID(id uint64, tokens int64, cost bulkhead.Money) bool {
 	return r != nil
 }
 
-// SettleUncertainID settles an open reservation whose outcome is not certain: all that it holds
-// counts as used, or tokens and cost where they are more.
+// SettleUncertainID is like SettleID for an attempt whose real usage is not known. It counts the whole
+// reservation as used, or tokens and cost if they are higher.
 func (l *Limiter) SettleUncertainID(id uint64, tokens int64, cost bulkhead.Money) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -89,7 +87,7 @@ func (l *Limiter) SettleUncertainID(id uint64, tokens int64, cost bulkhead.Money
 	return r != nil
 }
 
-// CancelID cancels an open reservation that was never sent, as Cancel does.
+// CancelID is like Cancel for the reservation with the given ID. It reports whether that was open.
 func (l *Limiter) CancelID(id uint64) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -100,8 +98,8 @@ func (l *Limiter) CancelID(id uint64) bool {
 	return r != nil
 }
 
-// OpenIDs lists the open reservations by id. After a replay, those without an open
-// intent in the journal were never sent: cancel them.
+// OpenIDs returns the IDs of all open reservations in ascending order. After a replay, the caller must
+// cancel those that have no intent in the journal, because their requests were never sent.
 func (l *Limiter) OpenIDs() []uint64 {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -12,13 +12,13 @@ import (
 	"github.com/bulkhead-ai/bulkhead/worker/internal/limits"
 )
 
-// journalRecord is what a journal would hold: an intent, or the end of one.
+// journalRecord is a simplified journal record: an intent, or the settlement of one.
 type journalRecord struct {
-	intent *limits.Intent
-	id     uint64
-	tokens int64
-	cost   bulkhead.Money
-	keep   bool
+	intent    *limits.Intent
+	id        uint64
+	tokens    int64
+	cost      bulkhead.Money
+	uncertain bool
 }
 
 func replay(t *rapid.T, l *limits.Limiter, records []journalRecord) {
@@ -26,7 +26,7 @@ func replay(t *rapid.T, l *limits.Limiter, records []journalRecord) {
 		switch {
 		case r.intent != nil:
 			l.Reapply(*r.intent)
-		case r.keep:
+		case r.uncertain:
 			l.SettleUncertainID(r.id, 0, 0)
 		default:
 			l.SettleID(r.id, r.tokens, r.cost)
@@ -34,12 +34,11 @@ func replay(t *rapid.T, l *limits.Limiter, records []journalRecord) {
 	}
 }
 
-// TestReplay writes a journal while requests run, with intents in another order
-// than their reservations, takes a checkpoint at some moment, and compares the
-// state rebuilt from checkpoint and tail, and the one rebuilt from the whole
-// journal, with the live one.
-func TestReplay(t *testing.T) {
-	policy := policyOf("Europe/Berlin", &manifest.Limits{Daily: &manifest.Window{Tokens: new(int64(5000))}})
+// TestReplayRebuildsLiveState writes a journal while requests run, with intents in a different order
+// than their reservations, and takes a checkpoint at a random moment. The states rebuilt from the
+// checkpoint and from the whole journal must both match the live state.
+func TestReplayRebuildsLiveState(t *testing.T) {
+	policy := tenantConfig("Europe/Berlin", &manifest.Limits{Daily: &manifest.Window{Tokens: new(int64(5000))}})
 	rapid.Check(t, func(t *rapid.T) {
 		live, err := limits.New("acme", policy)
 		if err != nil {
@@ -59,7 +58,7 @@ func TestReplay(t *testing.T) {
 		for range rapid.IntRange(1, 60).Draw(t, "steps") {
 			switch rapid.IntRange(0, 5).Draw(t, "step") {
 			case 0, 1:
-				if v := live.Reserve(ask(now, rapid.Int64Range(0, 50).Draw(t, "in"), 20)); v.Reservation != nil {
+				if v := live.Reserve(newRequest(now, rapid.Int64Range(0, 50).Draw(t, "in"), 20)); v.Reservation != nil {
 					reserved = append(reserved, v.Reservation)
 				}
 			case 2:
@@ -76,8 +75,8 @@ func TestReplay(t *testing.T) {
 				if len(sent) > 0 {
 					r := take(&sent)
 					tokens, cost := live.Reserved(r)
-					rec := journalRecord{id: r.ID, tokens: tokens, cost: cost, keep: rapid.Bool().Draw(t, "unknown")}
-					if !rec.keep {
+					rec := journalRecord{id: r.ID, tokens: tokens, cost: cost, uncertain: rapid.Bool().Draw(t, "unknown")}
+					if !rec.uncertain {
 						rec.tokens, rec.cost = tokens/2, cost/3
 					}
 					live.Settle(r, rec.tokens, rec.cost)
@@ -87,7 +86,7 @@ func TestReplay(t *testing.T) {
 					journal = append(journal, rec)
 				}
 			case 4:
-				// Head first, snapshot later: much may happen in between.
+				// Read the journal position first and take the snapshot in a later step.
 				if !headRead {
 					head, headRead = len(journal), true
 				} else if snapshot == nil {
@@ -95,7 +94,7 @@ func TestReplay(t *testing.T) {
 				}
 			case 5:
 				if len(reserved) > 0 {
-					break // an intent follows its reservation at once
+					break // in the worker, no time passes between a reservation and its intent
 				}
 				now = now.Add(time.Duration(rapid.Int64Range(0, int64(3*time.Hour)).Draw(t, "pass")))
 			}
@@ -134,7 +133,7 @@ func TestReplay(t *testing.T) {
 			if got := l.OpenIDs(); !slices.Equal(got, open) {
 				t.Fatalf("%s: open %v, live %v", name, got, open)
 			}
-			if got, want := left(l, now), left(live, now); got != want {
+			if got, want := remainingTokens(l, now), remainingTokens(live, now); got != want {
 				t.Fatalf("%s: %d tokens are left today, live %d", name, got, want)
 			}
 			for _, id := range open {
@@ -144,9 +143,9 @@ func TestReplay(t *testing.T) {
 	})
 }
 
-// left is how many tokens of the day pass at once.
-func left(l *limits.Limiter, now time.Time) int64 {
-	a := ask(now, 0, 1<<40)
+// remainingTokens returns how many output tokens a request would be granted now.
+func remainingTokens(l *limits.Limiter, now time.Time) int64 {
+	a := newRequest(now, 0, 1<<40)
 	a.MinOutput = 1
 	v := l.Reserve(a)
 	if v.Reservation == nil {
@@ -156,7 +155,7 @@ func left(l *limits.Limiter, now time.Time) int64 {
 	return v.Reservation.Output
 }
 
-func TestReapplyRaises(t *testing.T) {
+func TestReapplyExtendsOpenReservation(t *testing.T) {
 	l := newLimiter(t, &manifest.Limits{Daily: &manifest.Window{Tokens: new(int64(100))}})
 	in := limits.Intent{Scope: limits.Scope{Project: "p", Env: "prod", Account: "a"}, ID: 7, Tokens: 60, Cost: 60, At: t0}
 	l.Reapply(in)
@@ -166,11 +165,11 @@ func TestReapplyRaises(t *testing.T) {
 	if got := l.OpenIDs(); !slices.Equal(got, []uint64{7}) {
 		t.Fatalf("open: %v", got)
 	}
-	if l.Reserve(ask(t0, 0, 11)).Reservation != nil || l.Reserve(ask(t0, 0, 10)).Reservation == nil {
+	if l.Reserve(newRequest(t0, 0, 11)).Reservation != nil || l.Reserve(newRequest(t0, 0, 10)).Reservation == nil {
 		t.Error("the reservation does not hold 90")
 	}
 	l.SettleUncertainID(7, 0, 0)
-	if v := l.Reserve(ask(t0, 0, 11)); v.Refusal == nil {
+	if v := l.Reserve(newRequest(t0, 0, 11)); v.Refusal == nil {
 		t.Errorf("an unknown outcome does not count as used: %+v", v)
 	}
 	if l.SettleID(7, 0, 0) || l.SettleUncertainID(7, 0, 0) || l.CancelID(7) {
@@ -178,13 +177,13 @@ func TestReapplyRaises(t *testing.T) {
 	}
 }
 
-// After a restart the wall clock takes over where the journal ended, even when
-// it is behind it.
-func TestRestoreBehindTheJournal(t *testing.T) {
+// After a restart, the minute window must continue from the journal's last timestamp, even if the wall
+// clock is behind it.
+func TestRestoreToleratesWallClockBehindJournal(t *testing.T) {
 	lim := &manifest.Limits{RequestsPerMinute: new(int64(1))}
 	old := newLimiter(t, lim)
 	ahead := time.Now().Add(time.Hour).Round(0)
-	if e := pass(t, old, ask(ahead, 1, 1)); e != nil {
+	if e := reserveAndSettle(t, old, newRequest(ahead, 1, 1)); e != nil {
 		t.Fatal(e)
 	}
 	l := newLimiter(t, lim)
@@ -192,9 +191,9 @@ func TestRestoreBehindTheJournal(t *testing.T) {
 		t.Fatal(err)
 	}
 	now := time.Now()
-	e := pass(t, l, ask(now, 1, 1))
+	e := reserveAndSettle(t, l, newRequest(now, 1, 1))
 	wantCode(t, e, bulkhead.RateLimited, "requests_per_minute_exceeded")
-	if e := pass(t, l, ask(now.Add(e.RetryAfter), 1, 1)); e != nil {
+	if e := reserveAndSettle(t, l, newRequest(now.Add(e.RetryAfter), 1, 1)); e != nil {
 		t.Errorf("refused an hour for a clock that was set back: %v", e)
 	}
 }
@@ -202,10 +201,10 @@ func TestRestoreBehindTheJournal(t *testing.T) {
 func FuzzRestore(f *testing.F) {
 	l := newLimiter(f, nil)
 	f.Add(l.Snapshot())
-	l.Reserve(ask(t0, 10, 10))
-	r := l.Reserve(ask(t0.Add(time.Second), 10, 10)).Reservation
+	l.Reserve(newRequest(t0, 10, 10))
+	r := l.Reserve(newRequest(t0.Add(time.Second), 10, 10)).Reservation
 	l.Extend(r, 5, t0.Add(3*time.Second))
-	pass(f, l, ask(t0.Add(5*time.Second), 10, 10))
+	reserveAndSettle(f, l, newRequest(t0.Add(5*time.Second), 10, 10))
 	f.Add(l.Snapshot())
 	f.Add([]byte{1})
 	f.Fuzz(func(t *testing.T, b []byte) {
@@ -225,7 +224,7 @@ func BenchmarkReserveSettle(b *testing.B) {
 		}
 		return &manifest.Limits{RequestsPerMinute: n(), TokensPerMinute: n(), Burst: n(), Concurrency: n(), Daily: w(), Monthly: w()}
 	}
-	p := policyOf("Europe/Berlin", big())
+	p := tenantConfig("Europe/Berlin", big())
 	p.Projects = map[string]manifest.Project{"p": {Limits: big(), Environments: map[string]manifest.Environment{"prod": {Limits: big()}}}}
 	p.Accounts = append(p.Accounts, accountOf(big()))
 	l, err := limits.New("acme", p)
@@ -234,7 +233,7 @@ func BenchmarkReserveSettle(b *testing.B) {
 	}
 	b.ReportAllocs()
 	for b.Loop() {
-		v := l.Reserve(ask(time.Now(), 100, 100))
+		v := l.Reserve(newRequest(time.Now(), 100, 100))
 		l.Settle(v.Reservation, 150, 200)
 	}
 }
@@ -243,6 +242,6 @@ func BenchmarkRefuse(b *testing.B) {
 	l := newLimiter(b, &manifest.Limits{Daily: &manifest.Window{Requests: new(int64(0))}})
 	b.ReportAllocs()
 	for b.Loop() {
-		l.Reserve(ask(time.Now(), 100, 100))
+		l.Reserve(newRequest(time.Now(), 100, 100))
 	}
 }

@@ -1,7 +1,6 @@
 package limits
 
 import (
-	"cmp"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -12,44 +11,46 @@ import (
 	"github.com/bulkhead-ai/bulkhead"
 )
 
-// The snapshot, all integers varints:
+// snapshotVersion is the first byte of a snapshot. All other integers are varints.
 //
-//	version | clock | last | seen | day | month | nextID
-//	| levels:  count, then each: level byte | project | name | due | base | day window | month window | slots
-//	| open:    count, then each: id | project | env | account | again | tokens | cost | 4 shares
-//	           | shares of policies, and of a key from version 3 on: count, then each: [level] | project | name | share
-//	window:    key | requests | used tokens (hi, lo) | used cost (hi, lo)
-//	slots:     count, then each: at | last | requests | used tokens (hi, lo)
-//	share:     day key | month key | slot | extra slot | extra | pace base
+//	snapshot:     version | clock | last advance | wall clock | day | month | next ID
+//	              | count | buckets | count | open reservations
+//	bucket:       bucket ID | GCRA due | GCRA base | day window | month window | count | slots
+//	bucket ID:    level (1 byte) | project | name
+//	window:       key | requests | used tokens (hi, lo) | used cost (hi, lo)
+//	slot:         index | last addition | requests | used tokens (hi, lo)
+//	reservation:  ID | project | env | account | retry | tokens | cost | 4 base shares
+//	              | count | (bucket ID | share) for each policy and key
+//	share:        day key | month key | slot | extension slot | extension tokens | GCRA base
 //
-// What reservations hold is not written: it follows from the open ones. The
-// bytes carry no checksum; the journal seals them.
+// Reserved amounts are not stored in the buckets, because they follow from the open reservations.
+// The snapshot has no checksum, because the caller encrypts and authenticates it.
 const snapshotVersion = 1
 
 // Snapshot encodes all counters and open reservations.
 //
-// For a checkpoint, read the journal's head position first, then take the
-// snapshot, and replay from that position on: Reserve comes before the intent
-// record and Settle before the settle record, so the snapshot knows everything
-// up to that position, and what it knows beyond is skipped by id.
+// To make a checkpoint, first read the journal's position, then take the snapshot, and on recovery
+// replay from that position. Reserve precedes the intent record and Settle precedes the receipt, so
+// the snapshot includes every earlier record. Later records that it also includes are skipped by ID.
 func (l *Limiter) Snapshot() []byte {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	b := []byte{snapshotVersion}
-	for _, v := range [...]int64{l.clock, unixNano(l.last), l.cal.seen, l.cal.day, l.cal.month} {
+	for _, v := range [...]int64{l.clock, unixNano(l.lastAdvance), l.cal.wall, l.cal.day, l.cal.month} {
 		b = binary.AppendVarint(b, v)
 	}
 	b = binary.AppendUvarint(b, l.nextID)
 
-	levels := slices.SortedFunc(maps.Values(l.levels), func(a, b *level) int {
-		return cmp.Or(cmp.Compare(a.scope.Level, b.scope.Level), cmp.Compare(a.scope.Project, b.scope.Project), cmp.Compare(a.scope.Name, b.scope.Name))
+	buckets := slices.SortedFunc(maps.Values(l.buckets), func(a, b *bucket) int {
+		return compareBucketIDs(a.id, b.id)
 	})
-	levels = slices.DeleteFunc(levels, func(lv *level) bool { return lv.day == nil })
-	b = binary.AppendUvarint(b, uint64(len(levels)))
-	for _, lv := range levels {
-		lv.minute.expire(l.clock)
-		b = appendLevel(b, lv)
+	buckets = slices.DeleteFunc(buckets, func(bkt *bucket) bool { return bkt.day == nil })
+	b = binary.AppendUvarint(b, uint64(len(buckets)))
+	for _, bkt := range buckets {
+		bkt.minute.expire(l.clock)
+		b = appendBucket(b, bkt)
 	}
+
 	ids := slices.Sorted(maps.Keys(l.open))
 	b = binary.AppendUvarint(b, uint64(len(ids)))
 	for _, id := range ids {
@@ -69,96 +70,99 @@ func appendString(b []byte, s string) []byte {
 	return append(binary.AppendUvarint(b, uint64(len(s))), s...)
 }
 
-func appendSum(b []byte, s sum) []byte {
+func appendCounter(b []byte, s counter128) []byte {
 	return binary.AppendUvarint(binary.AppendUvarint(b, s.hi), s.lo)
 }
 
-func appendLevel(b []byte, lv *level) []byte {
-	b = append(b, byte(lv.scope.Level))
-	b = appendString(b, lv.scope.Project)
-	b = appendString(b, lv.scope.Name)
-	b = binary.AppendVarint(b, lv.pace.due)
-	b = binary.AppendVarint(b, lv.pace.base)
-	for _, w := range [...]*window{lv.day, lv.month} {
+func appendBucket(b []byte, bkt *bucket) []byte {
+	b = append(b, byte(bkt.id.Level))
+	b = appendString(b, bkt.id.Project)
+	b = appendString(b, bkt.id.Name)
+	b = binary.AppendVarint(b, bkt.gcra.due)
+	b = binary.AppendVarint(b, bkt.gcra.base)
+	for _, w := range [...]*calendarWindow{bkt.day, bkt.month} {
 		b = binary.AppendVarint(b, w.key)
 		b = binary.AppendVarint(b, w.requests)
-		b = appendSum(b, w.tokens.used)
-		b = appendSum(b, w.cost.used)
+		b = appendCounter(b, w.tokens.used)
+		b = appendCounter(b, w.cost.used)
 	}
-	b = binary.AppendUvarint(b, uint64(lv.minute.n))
-	for i := range lv.minute.n {
-		s := lv.minute.slot(i)
-		b = binary.AppendVarint(b, s.at)
-		b = binary.AppendVarint(b, s.last)
+	b = binary.AppendUvarint(b, uint64(bkt.minute.n))
+	for i := range bkt.minute.n {
+		s := bkt.minute.slot(i)
+		b = binary.AppendVarint(b, s.index)
+		b = binary.AppendVarint(b, s.lastAdded)
 		b = binary.AppendVarint(b, s.requests)
-		b = appendSum(b, s.tokens.used)
+		b = appendCounter(b, s.tokens.used)
 	}
 	return b
 }
 
 func (l *Limiter) appendReservation(b []byte, r *Reservation) []byte {
 	b = binary.AppendUvarint(b, r.ID)
-	b = appendString(b, r.ask.Project)
-	b = appendString(b, r.ask.Env)
-	b = appendString(b, r.ask.Account)
-	b = binary.AppendVarint(b, 1-r.requests())
+	b = appendString(b, r.request.Project)
+	b = appendString(b, r.request.Env)
+	b = appendString(b, r.request.Account)
+	b = binary.AppendVarint(b, 1-r.requestCount())
 	b = binary.AppendVarint(b, r.tokens)
 	b = binary.AppendVarint(b, int64(r.cost))
-	base := len(r.few)
+	base := len(r.baseShares)
 	for i := range r.shares[:base] {
 		b = appendShare(b, &r.shares[i])
 	}
-	var rules []*share
+	var optional []*bucketShare
 	for i := base; i < len(r.shares); i++ {
-		if s := &r.shares[i]; l.levels[s.level.scope] == s.level { // else it is gone
-			rules = append(rules, s)
+		if s := &r.shares[i]; l.buckets[s.bucket.id] == s.bucket { // skip buckets that have been dropped
+			optional = append(optional, s)
 		}
 	}
-	b = binary.AppendUvarint(b, uint64(len(rules)))
-	for _, s := range rules {
-		b = append(b, byte(s.level.scope.Level))
-		b = appendString(b, s.level.scope.Project)
-		b = appendString(b, s.level.scope.Name)
+	b = binary.AppendUvarint(b, uint64(len(optional)))
+	for _, s := range optional {
+		b = append(b, byte(s.bucket.id.Level))
+		b = appendString(b, s.bucket.id.Project)
+		b = appendString(b, s.bucket.id.Name)
 		b = appendShare(b, s)
 	}
 	return b
 }
 
-func appendShare(b []byte, s *share) []byte {
-	for _, v := range [...]int64{s.day.key, s.month.key, s.slot, s.extraSlot, s.extra, s.paceBase} {
+func appendShare(b []byte, s *bucketShare) []byte {
+	for _, v := range [...]int64{s.day.key, s.month.key, s.slot, s.extensionSlot, s.extensionTokens, s.gcraBase} {
 		b = binary.AppendVarint(b, v)
 	}
 	return b
 }
 
-// Restore puts a snapshot into a limiter that New has just made; the limits
-// stay those of the policy. On an error the limiter must not be used.
+// Restore loads the counters of a snapshot into a limiter that was just created by New. The limits
+// remain those of the tenant configuration. After an error, the limiter must not be used.
 func (l *Limiter) Restore(snapshot []byte) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	d := decoder{b: snapshot}
+	d := snapshotDecoder{b: snapshot}
 	if version := d.byte(); version != snapshotVersion {
 		return fmt.Errorf("restore limits: snapshot version is %d, want %d", version, snapshotVersion)
 	}
-	l.clock = d.count()
+	l.clock = d.nonNegative()
 	if last := d.varint(); last != 0 {
-		l.last = time.Unix(0, last)
+		l.lastAdvance = time.Unix(0, last)
 	}
-	l.cal.seen, l.cal.day, l.cal.month = d.varint(), d.varint(), d.varint()
-	l.cal.started = l.cal.seen != 0
-	l.cal.dayEnd = 0 // look the day up again, in the policy's time zone
+	l.cal.wall = d.varint()
+	l.cal.day = d.varint()
+	l.cal.month = d.varint()
+	l.cal.started = l.cal.wall != 0
+	l.cal.dayEnd = 0 // recompute the day in the currently configured time zone
 	l.nextID = d.uvarint()
-	l.known = l.nextID
-	rules := l.takeRules()
+	l.firstUnrestoredID = l.nextID
+
+	policyLimits := l.detachPolicies()
 	for n := d.uvarint(); n > 0 && d.err == nil; n-- {
-		d.level(l)
+		d.bucket(l)
 	}
-	l.keepRules(rules)
+	l.dropPoliciesExcept(policyLimits)
 	for n := d.uvarint(); n > 0 && d.err == nil; n-- {
 		d.reservation(l)
 	}
 	if d.err == nil {
-		l.setRules(rules) // those that the snapshot does not know begin with what it does
+		l.setPolicyLimits(policyLimits) // also creates the buckets of policies that are not in the snapshot
 	}
 	if d.err == nil && len(d.b) > 0 {
 		d.err = errSnapshot
@@ -171,18 +175,18 @@ func (l *Limiter) Restore(snapshot []byte) error {
 
 var errSnapshot = errors.New("malformed snapshot")
 
-// decoder reads a snapshot; after an error every read answers zero.
-type decoder struct {
+// snapshotDecoder reads a snapshot. After an error, every read returns zero.
+type snapshotDecoder struct {
 	b   []byte
 	err error
 }
 
-func (d *decoder) fail() {
+func (d *snapshotDecoder) fail() {
 	d.err = errSnapshot
 	d.b = nil
 }
 
-func (d *decoder) byte() byte {
+func (d *snapshotDecoder) byte() byte {
 	if len(d.b) == 0 {
 		d.fail()
 		return 0
@@ -192,7 +196,7 @@ func (d *decoder) byte() byte {
 	return c
 }
 
-func (d *decoder) varint() int64 {
+func (d *snapshotDecoder) varint() int64 {
 	v, n := binary.Varint(d.b)
 	if n <= 0 {
 		d.fail()
@@ -202,8 +206,8 @@ func (d *decoder) varint() int64 {
 	return v
 }
 
-// count reads a varint that cannot be negative.
-func (d *decoder) count() int64 {
+// nonNegative reads a varint that must not be negative.
+func (d *snapshotDecoder) nonNegative() int64 {
 	v := d.varint()
 	if v < 0 {
 		d.fail()
@@ -212,7 +216,7 @@ func (d *decoder) count() int64 {
 	return v
 }
 
-func (d *decoder) uvarint() uint64 {
+func (d *snapshotDecoder) uvarint() uint64 {
 	v, n := binary.Uvarint(d.b)
 	if n <= 0 {
 		d.fail()
@@ -222,7 +226,7 @@ func (d *decoder) uvarint() uint64 {
 	return v
 }
 
-func (d *decoder) string() string {
+func (d *snapshotDecoder) string() string {
 	n := d.uvarint()
 	if n > uint64(len(d.b)) {
 		d.fail()
@@ -233,50 +237,55 @@ func (d *decoder) string() string {
 	return s
 }
 
-func (d *decoder) sum() sum { return sum{d.uvarint(), d.uvarint()} }
+func (d *snapshotDecoder) counter() counter128 { return counter128{d.uvarint(), d.uvarint()} }
 
-func (d *decoder) level(l *Limiter) {
-	scope := BucketID{Level(d.byte()), d.string(), d.string()}
-	if scope.Level > Key {
+// bucket reads a bucket's counters into l.
+func (d *snapshotDecoder) bucket(l *Limiter) {
+	id := BucketID{Level(d.byte()), d.string(), d.string()}
+	if id.Level > Key {
 		d.fail()
 		return
 	}
-	lv := l.level(scope)
-	lv.pace = pace{due: d.varint(), base: d.varint()}
-	lv.day, lv.month = d.window(), d.window()
-	var before int64 = -1
+	b := l.bucket(id)
+	b.gcra = gcra{due: d.varint(), base: d.varint()}
+	b.day, b.month = d.window(), d.window()
+	var previous int64 = -1
 	for n := d.uvarint(); n > 0 && d.err == nil; n-- {
-		at, last, requests, used := d.count(), d.count(), d.count(), d.sum()
-		if at <= before || last/slotSpan != at || last > l.clock {
+		index := d.nonNegative()
+		last := d.nonNegative()
+		requests := d.nonNegative()
+		used := d.counter()
+		if index <= previous || last/slotSpan != index || last > l.clock {
 			d.fail()
 			return
 		}
-		before = at
-		s := lv.minute.now(last)
+		previous = index
+		s := b.minute.currentSlot(last)
 		s.requests, s.tokens.used = requests, used
-		lv.minute.requests += requests
-		lv.minute.tokens.used = lv.minute.tokens.used.plus(used)
+		b.minute.requests += requests
+		b.minute.tokens.used = b.minute.tokens.used.plus(used)
 	}
 }
 
-func (d *decoder) window() *window {
-	w := &window{key: d.varint(), requests: d.count()}
-	w.tokens.used, w.cost.used = d.sum(), d.sum()
+func (d *snapshotDecoder) window() *calendarWindow {
+	w := &calendarWindow{key: d.varint(), requests: d.nonNegative()}
+	w.tokens.used, w.cost.used = d.counter(), d.counter()
 	return w
 }
 
-func (d *decoder) reservation(l *Limiter) {
+// reservation reads an open reservation and adds it to l.
+func (d *snapshotDecoder) reservation(l *Limiter) {
 	r := &Reservation{ID: d.uvarint()}
-	r.ask = Request{Scope: Scope{Project: d.string(), Env: d.string(), Account: d.string()}, Retry: d.varint() != 0}
-	r.tokens, r.cost = d.count(), bulkhead.Money(d.count())
-	r.shares = r.few[:0]
-	for _, scope := range BaseBuckets(r.ask.Scope) {
-		d.share(r, l.level(scope))
+	r.request = Request{Scope: Scope{Project: d.string(), Env: d.string(), Account: d.string()}, Retry: d.varint() != 0}
+	r.tokens, r.cost = d.nonNegative(), bulkhead.Money(d.nonNegative())
+	r.shares = r.baseShares[:0]
+	for _, id := range BaseBuckets(r.request.Scope) {
+		d.share(r, l.bucket(id))
 	}
 	for n := d.uvarint(); n > 0 && d.err == nil; n-- {
-		scope := BucketID{Level: Level(d.byte())}
-		scope.Project, scope.Name = d.string(), d.string()
-		d.share(r, l.levels[scope])
+		id := BucketID{Level: Level(d.byte())}
+		id.Project, id.Name = d.string(), d.string()
+		d.share(r, l.buckets[id])
 	}
 	if d.err != nil {
 		return
@@ -288,48 +297,50 @@ func (d *decoder) reservation(l *Limiter) {
 	l.open[r.ID] = r
 }
 
-// share reads what a reservation holds at a level; nil where the level is gone.
-func (d *decoder) share(r *Reservation, lv *level) {
+// share reads the share of r in the bucket b and restores it. b is nil if the bucket no longer exists.
+func (d *snapshotDecoder) share(r *Reservation, b *bucket) {
 	day, month := d.varint(), d.varint()
-	s := share{slot: d.varint(), extraSlot: d.varint(), extra: d.count(), paceBase: d.varint()}
-	if d.err != nil || s.extra > r.tokens {
+	s := bucketShare{slot: d.varint(), extensionSlot: d.varint(), extensionTokens: d.nonNegative(), gcraBase: d.varint()}
+	if d.err != nil || s.extensionTokens > r.tokens {
 		d.fail()
 		return
 	}
-	if lv != nil {
-		s.restore(r, lv, day, month)
+	if b != nil {
+		s.restore(r, b, day, month)
 		r.shares = append(r.shares, s)
 	}
 }
 
-// restore puts a share to its level, into the windows in which it was made.
-func (s *share) restore(r *Reservation, lv *level, day, month int64) {
-	s.level, s.day, s.month = lv, lv.day, lv.month
+// restore attaches s to the bucket b and to the windows with the keys day and month. If such a window
+// has already ended, s gets a private one.
+func (s *bucketShare) restore(r *Reservation, b *bucket, day, month int64) {
+	s.bucket = b
+	s.day, s.month = b.day, b.month
 	if s.day == nil || s.day.key != day {
-		s.day = &window{key: day, requests: r.requests()}
+		s.day = &calendarWindow{key: day, requests: r.requestCount()}
 	}
 	if s.month == nil || s.month.key != month {
-		s.month = &window{key: month, requests: r.requests()}
+		s.month = &calendarWindow{key: month, requests: r.requestCount()}
 	}
-	s.holdAgain(r)
+	s.restoreReserved(r)
 }
 
-// holdAgain counts what a restored reservation holds, where it held it. Its
-// request is in the counters already.
-func (s *share) holdAgain(r *Reservation) {
-	lv := s.level
-	lv.inFlight += r.requests()
-	for _, w := range [...]*window{s.day, s.month} {
+// restoreReserved adds the reserved amounts of r to the windows of s. The request counters already
+// include r.
+func (s *bucketShare) restoreReserved(r *Reservation) {
+	b := s.bucket
+	b.inFlight += r.requestCount()
+	for _, w := range [...]*calendarWindow{s.day, s.month} {
 		w.reserve(0, r.tokens, int64(r.cost))
 	}
 	hold := func(at, tokens int64) {
-		if slot := lv.minute.find(at); slot != nil {
-			slot.tokens.held.add(tokens)
-			lv.minute.tokens.held.add(tokens)
+		if slot := b.minute.find(at); slot != nil {
+			slot.tokens.reserved.add(tokens)
+			b.minute.tokens.reserved.add(tokens)
 		}
 	}
-	hold(s.slot, r.tokens-s.extra)
-	if s.extra > 0 {
-		hold(s.extraSlot, s.extra)
+	hold(s.slot, r.tokens-s.extensionTokens)
+	if s.extensionTokens > 0 {
+		hold(s.extensionSlot, s.extensionTokens)
 	}
 }

@@ -9,144 +9,150 @@ import (
 	"github.com/bulkhead-ai/bulkhead/worker/control"
 )
 
-// Status is a limit in force, and what is used of it.
+// Status is a limit together with its current usage.
 type Status struct {
 	Limit
-	Used, Reserved int64         // settled; reserved by open requests. In the unit of Max
-	Reset          time.Duration // until the window is empty or over; 0 = it is empty, or there is none
+	Used, Reserved int64         // settled and reserved usage, in the unit of Max
+	Reset          time.Duration // time until the window is empty or ends; 0 if it is empty or there is no window
 }
 
-// Remaining is what is neither used nor reserved.
-func (c Status) Remaining() int64 { return max(0, max(0, c.Max-c.Used)-c.Reserved) }
+// Remaining returns the amount that is neither used nor reserved.
+func (s Status) Remaining() int64 { return max(0, max(0, s.Max-s.Used)-s.Reserved) }
 
-// Utilization is the used and reserved part of the limit, 0 to 1; 0 if there is no limit.
-func (c Status) Utilization() float64 {
+// Utilization returns the fraction of the limit that is used or reserved, or 0 for the zero Status.
+func (s Status) Utilization() float64 {
 	switch {
-	case c.Kind == 0:
+	case s.Kind == 0:
 		return 0
-	case c.Max == 0:
+	case s.Max == 0:
 		return 1
 	}
-	return float64(c.Max-c.Remaining()) / float64(c.Max)
+	return float64(s.Max-s.Remaining()) / float64(s.Max)
 }
 
-// ceilings calls yield for every limit in force at the level.
-func (lv *level) ceilings(clock int64, cal *calendar, yield func(Status)) {
-	add := func(w Kind, limit, used, held int64, reset time.Duration) {
-		if limit == none {
+// forEachStatus calls yield for every limit that is set on b.
+func (b *bucket) forEachStatus(clock int64, cal *calendar, yield func(Status)) {
+	add := func(kind Kind, limit, used, held int64, reset time.Duration) {
+		if limit == unlimited {
 			return
 		}
-		if w >= dailyRequests {
-			reset = cal.lasts(w)
+		if kind >= dailyRequests {
+			reset = cal.untilReset(kind)
 		}
-		yield(Status{lv.limit(w, limit), used, held, reset})
+		yield(Status{b.limit(kind, limit), used, held, reset})
 	}
-	c, empty := &lv.lim, lv.minute.emptyIn(clock)
-	add(requestsPerMinute, c.perMinute, lv.minute.requests, 0, empty)
-	if c.paced() {
-		add(burst, c.burst+1, c.burst+1-lv.pace.left(clock, c), 0, time.Duration(max(0, lv.pace.due-clock)))
+	limits, empty := &b.limits, b.minute.emptyIn(clock)
+	add(requestsPerMinute, limits.requestsPerMinute, b.minute.requests, 0, empty)
+	if limits.hasBurst() {
+		add(burst, limits.burst+1, limits.burst+1-b.gcra.remaining(clock, limits), 0, time.Duration(max(0, b.gcra.due-clock)))
 	}
-	add(tokensPerMinute, c.tokensPerMinute, lv.minute.tokens.used.int64(), lv.minute.tokens.held.int64(), empty)
-	add(concurrency, c.concurrency, 0, lv.inFlight, 0)
-	for i, w := range [...]*window{lv.day, lv.month} {
-		most, first := c.day, dailyRequests
-		if i > 0 {
-			most, first = c.month, monthlyRequests
-		}
-		add(first, most.requests, w.requests, 0, 0)
-		add(first+1, most.tokens, w.tokens.used.int64(), w.tokens.held.int64(), 0)
-		add(first+2, most.cost, w.cost.used.int64(), w.cost.held.int64(), 0)
+	add(tokensPerMinute, limits.tokensPerMinute, b.minute.tokens.used.int64(), b.minute.tokens.reserved.int64(), empty)
+	add(concurrency, limits.concurrency, 0, b.inFlight, 0)
+	addWindow := func(kind *calendarWindow, values windowLimits, requests, tokens, cost Kind) {
+		add(requests, values.requests, kind.requests, 0, 0)
+		add(tokens, values.tokens, kind.tokens.used.int64(), kind.tokens.reserved.int64(), 0)
+		add(cost, values.cost, kind.cost.used.int64(), kind.cost.reserved.int64(), 0)
 	}
+	addWindow(b.day, limits.day, dailyRequests, dailyTokens, dailyCost)
+	addWindow(b.month, limits.month, monthlyRequests, monthlyTokens, monthlyCost)
 }
 
-// int64 returns the sum, or the largest number if it is larger.
-func (s sum) int64() int64 {
-	if s.hi > 0 {
+// int64 returns c, or math.MaxInt64 if c is larger.
+func (c counter128) int64() int64 {
+	if c.hi > 0 {
 		return math.MaxInt64
 	}
-	return int64(min(s.lo, math.MaxInt64))
+	return int64(min(c.lo, math.MaxInt64))
 }
 
-// Summary is what the headers of an answer say: of the limits that apply to a request,
-// those with the fewest requests and tokens left, and the one of which the largest
-// share is used. What is 0 where there is none.
-type Summary struct{ Requests, Tokens, MostUtilized Status }
+// Summary holds the limits that are reported in a response's headers. A field is zero if no such limit
+// applies to the request.
+type Summary struct {
+	Requests     Status // the request limit with the fewest requests remaining
+	Tokens       Status // the token limit with the fewest tokens remaining
+	MostUtilized Status // the limit of any kind with the highest utilization
+}
 
-// Summary tells the rate of a key's scopes.
-func (l *Limiter) Summary(rs Scope, now time.Time) Summary {
+// Summary returns the tightest limits that apply to a request with the given scope.
+func (l *Limiter) Summary(scope Scope, now time.Time) Summary {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.advance(now)
-	var r Summary
-	for _, lv := range l.at(rs) {
-		lv.ceilings(l.clock, &l.cal, func(c Status) {
-			if r.MostUtilized.Kind == 0 || c.Utilization() > r.MostUtilized.Utilization() {
-				r.MostUtilized = c
+	var summary Summary
+	for _, lv := range l.bucketsFor(scope) {
+		lv.forEachStatus(l.clock, &l.cal, func(status Status) {
+			if summary.MostUtilized.Kind == 0 || status.Utilization() > summary.MostUtilized.Utilization() {
+				summary.MostUtilized = status
 			}
-			least := &r.Tokens
-			switch c.Kind {
-			case burst: // what is left of it bounds the requests of this minute
-				c.Used += lv.lim.perMinute - c.Max
-				c.Max = lv.lim.perMinute
+			tightest := &summary.Tokens
+			switch status.Kind {
+			case burst: // report the remaining burst as the remaining requests per minute
+				status.Used += lv.limits.requestsPerMinute - status.Max
+				status.Max = lv.limits.requestsPerMinute
 				fallthrough
 			case requestsPerMinute, dailyRequests, monthlyRequests:
-				least = &r.Requests
+				tightest = &summary.Requests
 			case concurrency, dailyCost, monthlyCost:
 				return
 			}
-			if least.Kind == 0 || c.Remaining() < least.Remaining() {
-				*least = c
+			if tightest.Kind == 0 || status.Remaining() < tightest.Remaining() {
+				*tightest = status
 			}
 		})
 	}
-	return r
+	return summary
 }
 
-// List lists the limits that apply to requests of a project, environment, service
-// account and key, each "" = any. The one of which the largest share is used comes first.
-func (l *Limiter) List(rs Scope, now time.Time) []control.LimitStatus {
+// List returns the limits that apply to any request that matches filter, highest utilization first.
+// An empty field of filter matches every value.
+func (l *Limiter) List(filter Scope, now time.Time) []control.LimitStatus {
 	l.mu.Lock()
 	l.advance(now)
 	var found []Status
-	for scope, lv := range l.levels {
-		if l.within(scope, rs) {
+	for id, lv := range l.buckets {
+		if l.matchesFilter(id, filter) {
 			lv.minute.expire(l.clock)
-			lv.roll(&l.cal)
-			lv.ceilings(l.clock, &l.cal, func(c Status) { found = append(found, c) })
+			lv.rollWindows(&l.cal)
+			lv.forEachStatus(l.clock, &l.cal, func(status Status) { found = append(found, status) })
 		}
 	}
 	loc := l.cal.loc
 	l.mu.Unlock()
+
 	slices.SortFunc(found, func(a, b Status) int {
-		return cmp.Or(cmp.Compare(b.Utilization(), a.Utilization()), compareScopes(a.Bucket, b.Bucket), cmp.Compare(a.Kind, b.Kind))
+		return cmp.Or(cmp.Compare(b.Utilization(), a.Utilization()), compareBucketIDs(a.Bucket, b.Bucket), cmp.Compare(a.Kind, b.Kind))
 	})
 	out := make([]control.LimitStatus, len(found))
-	for i, c := range found {
+	for i, status := range found {
 		out[i] = control.LimitStatus{
-			Max: c.Kind.amount(c.Max), Used: c.Kind.amount(c.Used), Reserved: c.Kind.amount(c.Reserved), Remaining: c.Kind.amount(c.Remaining()), Utilization: c.Utilization(),
+			Limit:       kinds[status.Kind].quantity,
+			Max:         status.Kind.format(status.Max),
+			Used:        status.Kind.format(status.Used),
+			Reserved:    status.Kind.format(status.Reserved),
+			Remaining:   status.Kind.format(status.Remaining()),
+			Utilization: status.Utilization(),
 		}
-		out[i].Limit, _ = c.Kind.words()
-		out[i].Level, out[i].Name = c.Bucket.holder(l.tenant)
-		if c.Reset > 0 {
-			out[i].ResetsAt = now.Add(c.Reset).In(loc).Truncate(time.Second)
+		out[i].Level, out[i].Name = status.Bucket.displayName(l.tenant)
+		if status.Reset > 0 {
+			out[i].ResetsAt = now.Add(status.Reset).In(loc).Truncate(time.Second)
 		}
 	}
 	return out
 }
 
-// within reports whether a scope counts any of the requests that Ceilings describes.
-func (l *Limiter) within(s BucketID, rs Scope) bool {
+// matchesFilter reports whether the bucket id counts any request that matches the filter of List.
+func (l *Limiter) matchesFilter(id BucketID, filter Scope) bool {
 	same := func(a, b string) bool { return a == "" || b == "" || a == b }
-	switch s.Level {
+	switch id.Level {
 	case Policy:
-		return (rs.Env == "" || s.counts(rs.Env)) && !l.over(s)
+		return (filter.Env == "" || id.coversEnv(filter.Env)) && !l.hasExpired(id)
 	case Environment:
-		return same(s.Project, rs.Project) && same(s.Name, rs.Env)
+		return same(id.Project, filter.Project) && same(id.Name, filter.Env)
 	case ServiceAccount:
-		return same(s.Project, rs.Project) && same(s.Name, rs.Account)
+		return same(id.Project, filter.Project) && same(id.Name, filter.Account)
 	case Key:
-		k := l.keys[s]
-		return same(k.Project, rs.Project) && same(k.Env, rs.Env) && same(k.Account, rs.Account) && same(s.Name, string(rs.Key))
+		k := l.keys[id]
+		return same(k.Project, filter.Project) && same(k.Env, filter.Env) && same(k.Account, filter.Account) && same(id.Name, string(filter.Key))
 	}
-	return same(s.Project, rs.Project)
+	return same(id.Project, filter.Project)
 }

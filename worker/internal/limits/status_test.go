@@ -10,9 +10,9 @@ import (
 	"github.com/bulkhead-ai/bulkhead/worker/internal/limits"
 )
 
-// keyed is a policy with limits at every level; key_a may make two requests a day.
-func keyed() *control.TenantConfig {
-	p := policyOf("Europe/Berlin", &manifest.Limits{Daily: &manifest.Window{Cost: new(bulkhead.Money(1000))}, Concurrency: new(int64(4))})
+// configWithAllLevels returns a configuration with limits at every level. key_a may make two requests a day.
+func configWithAllLevels() *control.TenantConfig {
+	p := tenantConfig("Europe/Berlin", &manifest.Limits{Daily: &manifest.Window{Cost: new(bulkhead.Money(1000))}, Concurrency: new(int64(4))})
 	p.Projects = map[string]manifest.Project{"p": {Environments: map[string]manifest.Environment{"prod": {Limits: perDay(100)}, "test": {Limits: perDay(1000)}}}}
 	p.Accounts = []control.Account{accountOf(perDay(50))}
 	p.Policies = []control.Policy{{Name: "floor", Spec: manifest.Policy{Environments: []string{"test"}, Limits: perDay(7)}}}
@@ -24,13 +24,12 @@ func keyed() *control.TenantConfig {
 	return p
 }
 
-// TestCeilings: the list has what applies, the nearest first, with what open requests hold.
-func TestCeilings(t *testing.T) {
-	l, err := limits.New("acme", keyed())
+func TestListFiltersLimitsAndSortsByUtilization(t *testing.T) {
+	l, err := limits.New("acme", configWithAllLevels())
 	if err != nil {
 		t.Fatal(err)
 	}
-	a := ask(t0, 10, 10)
+	a := newRequest(t0, 10, 10)
 	a.Key = "key_a"
 	open, done := l.Reserve(a).Reservation, l.Reserve(a).Reservation
 	l.Settle(done, 20, 25)
@@ -50,7 +49,8 @@ func TestCeilings(t *testing.T) {
 		if d := c.Utilization - want[i].Utilization; d < -1e-9 || d > 1e-9 || !c.ResetsAt.Equal(want[i].ResetsAt) {
 			t.Errorf("got %+v, want %+v", c, want[i])
 		}
-		if c.Utilization, c.ResetsAt = want[i].Utilization, want[i].ResetsAt; c != want[i] {
+		c.Utilization, c.ResetsAt = want[i].Utilization, want[i].ResetsAt
+		if c != want[i] {
 			t.Errorf("got %+v, want %+v", c, want[i])
 		}
 	}
@@ -70,16 +70,15 @@ func TestCeilings(t *testing.T) {
 	}
 }
 
-// TestKeyLimits: a key's limits hold beside the others for that key alone, over a restart,
-// and until the policy does not name it any more.
-func TestKeyLimits(t *testing.T) {
-	p := keyed()
+// A key's limits apply to that key only. They survive a restart and end when the key is revoked.
+func TestKeyLimitsApplyToThatKeyOnly(t *testing.T) {
+	p := configWithAllLevels()
 	l, err := limits.New("acme", p)
 	if err != nil {
 		t.Fatal(err)
 	}
 	of := func(key bulkhead.KeyID) limits.Request {
-		a := ask(t0, 1, 1)
+		a := newRequest(t0, 1, 1)
 		a.Key = key
 		return a
 	}
@@ -91,21 +90,21 @@ func TestKeyLimits(t *testing.T) {
 	if err := again.Restore(l.Snapshot()); err != nil {
 		t.Fatal(err)
 	}
-	if e := pass(t, again, of("key_a")); e != nil {
+	if e := reserveAndSettle(t, again, of("key_a")); e != nil {
 		t.Fatalf("the second of two: %v", e)
 	}
-	wantCode(t, pass(t, again, of("key_a")), bulkhead.QuotaExhausted, "daily_requests_exceeded")
-	if e := pass(t, again, of("key_c")); e != nil {
+	wantCode(t, reserveAndSettle(t, again, of("key_a")), bulkhead.QuotaExhausted, "daily_requests_exceeded")
+	if e := reserveAndSettle(t, again, of("key_c")); e != nil {
 		t.Errorf("another key of the account: %v", e)
 	}
 	if !again.CancelID(open.ID) {
 		t.Fatal("the open reservation was lost")
 	}
-	if e := pass(t, again, of("key_a")); e != nil {
+	if e := reserveAndSettle(t, again, of("key_a")); e != nil {
 		t.Errorf("after a cancel: %v", e)
 	}
 	again.Reapply(limits.Intent{Scope: limits.Scope{Project: "p", Env: "prod", Account: "a", Key: "key_a"}, ID: 99, Tokens: 1, At: t0})
-	wantCode(t, pass(t, again, of("key_a")), bulkhead.QuotaExhausted, "daily_requests_exceeded")
+	wantCode(t, reserveAndSettle(t, again, of("key_a")), bulkhead.QuotaExhausted, "daily_requests_exceeded")
 	p.Keys[0].Revoked = true
 	if err := again.SetTenantConfig(p); err != nil {
 		t.Fatal(err)

@@ -1,20 +1,20 @@
-// Package queue lets requests wait in a fair order for what a limit holds back.
+// Package queue is the fair queue in which a tenant's requests wait while a limit has no capacity.
 //
-// Enter runs the caller's attempt at once when nobody with the same right waits
-// in its way, else when its turn comes: a pass over the waiting, best first,
-// after every Kick. Attempts never run at the same time.
+// The queue knows nothing about limits. A caller passes [Queue.Enter] a function that tries to admit
+// its request. The function runs immediately unless another waiter has precedence. Otherwise it runs
+// when the queue dispatches its waiters, which it does after every [Queue.Notify]. Two such functions
+// never run at the same time. Waiters block in their own goroutines; the queue only uses a timer.
 //
-// Guaranteed: between keys the order is fair (each key's turn comes once before
-// another's comes twice), within a key it is the order of arrival; a higher
-// priority goes first, but waiting raises it by one level per Config.AgeStep, so
-// nobody starves; a waiter that its own scope holds back does not hold back
-// others; one that is overtaken for longer than Config.MaxOvertake is not overtaken
-// any more by those who need the same scope. The queue is bounded; when it is
-// full, the key with the most waiters gives way. An attempt that was admitted is
-// always reported as such, even when the context ended in the same moment.
+// # Ordering
 //
-// The queue has no goroutines but a timer; a waiter waits in its caller's.
+//   - Keys are served round-robin, and the waiters of one key in order of arrival.
+//   - A higher priority goes first. Waiting raises the priority by one per Config.AgeStep, so no waiter
+//     starves.
+//   - A waiter that is blocked on a resource does not delay waiters that do not need that resource.
+//   - Smaller requests may overtake a blocked waiter, but only for Config.MaxOvertake.
+//   - If the queue is full, the key with the most waiters loses its newest waiter.
+//   - An admission is always reported, even if the caller's context ends at the same moment.
 //
-// Not guaranteed: an order between a Kick that has not run yet and an arrival at
-// a scope that nobody waits for.
+// There is no guaranteed order between a pending Notify and a new request for a resource that has no
+// waiters.
 package queue

@@ -2,65 +2,60 @@ package queue
 
 import (
 	"container/heap"
+	"slices"
 	"time"
 )
 
-// flowID is one key at one priority.
+// flowID identifies the waiters with the same key and priority.
 type flowID struct {
 	key      string
 	priority int
 }
 
-// flow is the waiters of a flowID, in order of arrival. Flows without waiters
-// do not exist.
+// flow is a linked list of the waiters with the same flowID, in order of arrival. It is deleted when
+// it becomes empty.
 type flow struct {
 	id         flowID
 	head, tail *waiter
 	n          int
-	turn       uint64 // lower is served first; one more with every service
-	rank       int    // priority with age, for one pass
+	turn       uint64 // round-robin position, incremented on each admission; lower goes first
+	rank       int    // priority including aging, computed for the current dispatch
 }
 
-// waiter is one caller inside Enter.
+// waiter is a caller that is blocked in Enter.
 type waiter struct {
-	ticket Ticket
-	try    func() Decision
-	gone   <-chan struct{} // closed when the caller's context has ended
-	since  time.Time
-	done   chan error // receives exactly one value, when flow becomes nil
+	ticket   Ticket
+	try      func() Decision
+	canceled <-chan struct{} // closed when the caller's context ends
+	since    time.Time
+	done     chan error // receives the result, exactly once, when the waiter is removed
 
 	// Guarded by Queue.mu.
-	flow       *flow // nil when decided
+	flow       *flow // nil once the waiter has been removed
 	prev, next *waiter
-	seq        uint64 // arrival
-	blocked    bool   // scope and whole are those of the last attempt
-	scope      Resource
-	whole      bool
-	retry      time.Time // when passing time may unblock it; zero = not
+	seq        uint64 // arrival number
+	blocked    bool   // an attempt was made; resource and blocksAll hold its result
+	resource   Resource
+	blocksAll  bool
+	retryAt    time.Time // when elapsed time alone may unblock the waiter; zero means never
 }
 
-// block notes what an attempt said that came to Wait.
-func (w *waiter) block(d Decision, now time.Time) {
-	w.scope, w.whole, w.blocked = d.Resource, d.BlocksAll, true
-	w.retry = time.Time{}
+// markBlocked records the decision of an attempt whose outcome was Wait.
+func (w *waiter) markBlocked(d Decision, now time.Time) {
+	w.blocked = true
+	w.resource = d.Resource
+	w.blocksAll = d.BlocksAll
+	w.retryAt = time.Time{}
 	if d.After > 0 {
-		w.retry = now.Add(d.After)
+		w.retryAt = now.Add(d.After)
 	}
 }
 
-func (t *Ticket) needs(s Resource) bool {
-	for _, own := range t.Resources {
-		if own == s {
-			return true
-		}
-	}
-	return false
-}
+func (t *Ticket) needs(r Resource) bool { return slices.Contains(t.Resources, r) }
 
-// push appends a waiter to its flow. A flow that begins is put behind the present
-// turn, as if it had just been served: perhaps it has, and a key that comes back
-// after each service must not go before those who stayed.
-func (q *Queue) push(w *waiter) {
+// enqueue appends w to its flow. A new flow starts in the next round, as if it had just been served.
+// Otherwise a key that returns after each admission would overtake the keys that kept waiting.
+func (q *Queue) enqueue(w *waiter) {
 	id := flowID{w.ticket.Key, w.ticket.Priority}
 	f := q.flows[id]
 	if f == nil {
@@ -68,7 +63,9 @@ func (q *Queue) push(w *waiter) {
 		q.flows[id] = f
 	}
 	q.arrival++
-	w.seq, w.flow, w.prev = q.arrival, f, f.tail
+	w.seq = q.arrival
+	w.flow = f
+	w.prev = f.tail
 	if f.tail == nil {
 		f.head = w
 	} else {
@@ -79,8 +76,8 @@ func (q *Queue) push(w *waiter) {
 	q.waiting++
 }
 
-// drop takes a waiter out and tells it how it ended.
-func (q *Queue) drop(w *waiter, result error) {
+// remove takes w out of the queue and makes its Enter call return result.
+func (q *Queue) remove(w *waiter, result error) {
 	f := w.flow
 	if w.prev == nil {
 		f.head = w.next
@@ -92,39 +89,42 @@ func (q *Queue) drop(w *waiter, result error) {
 	} else {
 		w.next.prev = w.prev
 	}
-	if f.n--; f.n == 0 {
+	f.n--
+	if f.n == 0 {
 		delete(q.flows, f.id)
 	}
-	w.flow, w.prev, w.next = nil, nil, nil
+	w.flow = nil
+	w.prev, w.next = nil, nil
 	q.waiting--
 	q.present.Add(-1)
 	w.done <- result
 }
 
-// rankOf is a flow's priority, raised by the age of its oldest waiter.
+// rankOf returns the priority of f, raised according to the age of its oldest waiter.
 func (q *Queue) rankOf(f *flow, now time.Time) int {
 	return f.id.priority + int(now.Sub(f.head.since)/q.cfg.AgeStep)
 }
 
-// mustQueue reports whether an arrival has to wait for its turn without trying:
-// others of its key wait, or somebody of the same right waits for a scope that
-// nobody can pass now, or has been overtaken for long enough.
+// mustQueue reports whether a new request has to queue without an attempt. That is the case if its
+// flow already has waiters, or if a waiter of at least its priority is blocked on one of its resources
+// and may not be overtaken.
 func (q *Queue) mustQueue(t *Ticket, now time.Time) bool {
 	if q.flows[flowID{t.Key, t.Priority}] != nil {
 		return true
 	}
 	for _, f := range q.flows {
 		w := f.head
-		if w.blocked && t.needs(w.scope) && (w.whole || now.Sub(w.since) >= q.cfg.MaxOvertake) && q.rankOf(f, now) >= t.Priority {
+		exclusive := w.blocksAll || now.Sub(w.since) >= q.cfg.MaxOvertake
+		if w.blocked && exclusive && t.needs(w.resource) && q.rankOf(f, now) >= t.Priority {
 			return true
 		}
 	}
 	return false
 }
 
-// makeRoom pushes the last waiter of the longest flow out for an arrival whose
-// own flow is shorter, so that one key cannot fill the queue. Flows of a higher
-// priority are left alone.
+// makeRoom evicts the newest waiter of the longest flow in favor of a request with a shorter flow, so
+// that one key cannot fill the queue. It never evicts a waiter of higher priority. It reports whether
+// it evicted a waiter.
 func (q *Queue) makeRoom(t *Ticket) bool {
 	own := 0
 	if f := q.flows[flowID{t.Key, t.Priority}]; f != nil {
@@ -132,49 +132,59 @@ func (q *Queue) makeRoom(t *Ticket) bool {
 	}
 	var longest *flow
 	for _, f := range q.flows {
-		if f.id.priority <= t.Priority && (longest == nil || f.n > longest.n || f.n == longest.n && f.tail.seq > longest.tail.seq) {
+		if f.id.priority <= t.Priority && (longest == nil || f.evictsBefore(longest)) {
 			longest = f
 		}
 	}
 	if longest == nil || longest.n <= own+1 {
 		return false
 	}
-	q.drop(longest.tail, errFull())
+	q.remove(longest.tail, errFull())
 	return true
 }
 
-// pass tries the waiting, best first, until everybody left is blocked. Callers
-// hold mu.
-func (q *Queue) pass() {
+// evictsBefore reports whether f should lose a waiter rather than other: the longer flow does, or else
+// the flow with the newest waiter.
+func (f *flow) evictsBefore(other *flow) bool {
+	if f.n != other.n {
+		return f.n > other.n
+	}
+	return f.tail.seq > other.tail.seq
+}
+
+// dispatch runs the attempts of the waiters in order of precedence, until all remaining waiters are
+// blocked. The caller must hold q.mu.
+func (q *Queue) dispatch() {
 	if q.waiting == 0 {
 		return
 	}
 	now := time.Now()
-	order := byTurn(q.order[:0])
+	order := flowHeap(q.order[:0])
 	for _, f := range q.flows {
 		f.rank = q.rankOf(f, now)
 		order = append(order, f)
 	}
 	q.order = order
 	heap.Init(&order)
+
 	for len(order) > 0 {
 		f := order[0]
 		w := f.head
-		if w.isGone(now) {
-			w.retry = time.Time{} // its leaving brings the next pass
+		if w.isLeaving(now) {
+			w.retryAt = time.Time{} // its removal triggers the next dispatch
 			heap.Pop(&order)
 			continue
 		}
 		d := w.try()
 		if d.Outcome == Wait {
-			w.block(d, now)
+			w.markBlocked(d, now)
 			heap.Pop(&order)
 			if d.BlocksAll || now.Sub(w.since) >= q.cfg.MaxOvertake {
-				order.bar(d.Resource)
+				order.skipFlowsNeeding(d.Resource)
 			}
 			continue
 		}
-		q.drop(w, d.Err)
+		q.remove(w, d.Err)
 		if d.Outcome == Admit {
 			q.turn = max(q.turn, f.turn)
 			f.turn++
@@ -187,51 +197,51 @@ func (q *Queue) pass() {
 		heap.Fix(&order, 0)
 	}
 	clear(q.order)
-	q.armNext()
+	q.scheduleNextDispatch()
 }
 
-// isGone reports whether the waiter is about to leave by itself.
-func (w *waiter) isGone(now time.Time) bool {
+// isLeaving reports whether the context or deadline of w has ended, so that it will remove itself.
+func (w *waiter) isLeaving(now time.Time) bool {
 	select {
-	case <-w.gone:
+	case <-w.canceled:
 		return true
 	default:
 		return !w.ticket.Deadline.IsZero() && !now.Before(w.ticket.Deadline)
 	}
 }
 
-// bar takes everybody out of a pass who needs a scope.
-func (o *byTurn) bar(s Resource) {
-	rest := (*o)[:0]
-	for _, f := range *o {
-		if f.head.ticket.needs(s) {
-			f.head.retry = time.Time{} // whoever is in the way brings the next pass
+// skipFlowsNeeding removes the flows that need the given resource from the current dispatch.
+func (h *flowHeap) skipFlowsNeeding(resource Resource) {
+	rest := (*h)[:0]
+	for _, f := range *h {
+		if f.head.ticket.needs(resource) {
+			f.head.retryAt = time.Time{} // the waiter that blocks it triggers the next dispatch
 		} else {
 			rest = append(rest, f)
 		}
 	}
-	*o = rest
-	heap.Init(o)
+	*h = rest
+	heap.Init(h)
 }
 
-// armNext sets the timer for the waiter that time unblocks first.
-func (q *Queue) armNext() {
+// scheduleNextDispatch sets the timer to the earliest time at which a waiter may become unblocked.
+func (q *Queue) scheduleNextDispatch() {
 	var next time.Time
 	for _, f := range q.flows {
-		if t := f.head.retry; !t.IsZero() && (next.IsZero() || t.Before(next)) {
+		if t := f.head.retryAt; !t.IsZero() && (next.IsZero() || t.Before(next)) {
 			next = t
 		}
 	}
-	q.arm(next)
+	q.scheduleDispatch(next)
 }
 
-// byTurn orders flows: by rank, then by turn, then by arrival.
-type byTurn []*flow
+// flowHeap orders flows by rank, then by round-robin turn, then by arrival.
+type flowHeap []*flow
 
-func (o byTurn) Len() int      { return len(o) }
-func (o byTurn) Swap(i, j int) { o[i], o[j] = o[j], o[i] }
-func (o byTurn) Less(i, j int) bool {
-	a, b := o[i], o[j]
+func (h flowHeap) Len() int      { return len(h) }
+func (h flowHeap) Swap(i, j int) { h[i], h[j] = h[j], h[i] }
+func (h flowHeap) Less(i, j int) bool {
+	a, b := h[i], h[j]
 	if a.rank != b.rank {
 		return a.rank > b.rank
 	}
@@ -241,11 +251,11 @@ func (o byTurn) Less(i, j int) bool {
 	return a.head.seq < b.head.seq
 }
 
-func (o *byTurn) Push(x any) { *o = append(*o, x.(*flow)) }
+func (h *flowHeap) Push(x any) { *h = append(*h, x.(*flow)) }
 
-func (o *byTurn) Pop() any {
-	old := *o
+func (h *flowHeap) Pop() any {
+	old := *h
 	f := old[len(old)-1]
-	*o = old[:len(old)-1]
+	*h = old[:len(old)-1]
 	return f
 }

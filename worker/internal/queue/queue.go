@@ -9,72 +9,71 @@ import (
 	"github.com/bulkhead-ai/bulkhead"
 )
 
-// retryAfter is what a refused client is told.
+// retryAfter is the Retry-After value of the queue's errors.
 const retryAfter = time.Second
 
-// Config says how a queue behaves.
+// Config configures a Queue.
 type Config struct {
-	Len         int           // most waiters; 0 = 1024
-	AgeStep     time.Duration // waiting so long raises the priority by one; 0 = 1 s
-	MaxOvertake time.Duration // a waiter may be overtaken for so long; 0 = 1 s
+	Len         int           // maximum number of waiters; default 1024
+	AgeStep     time.Duration // waiting time that raises the priority by one; default 1 s
+	MaxOvertake time.Duration // how long other requests may overtake a blocked waiter; default 1 s
 }
 
-// Resource names what an attempt needs and may be blocked by, such as one level of
-// limits. The zero Scope is a scope like any other.
+// Resource identifies something that a request needs and can be blocked on, such as a bucket of limits.
+// The zero value is a valid resource.
 type Resource struct {
 	Level   uint8
 	Project string
 	Name    string
 }
 
-// Ticket says who waits. Tickets of one key have the same scopes.
+// Ticket describes a request to the queue. Tickets with the same Key must have the same Resources.
 type Ticket struct {
-	Key       string     // waiters of one key are served in order, keys are served in turn
+	Key       string     // unit of fairness, such as an API key
 	Priority  int        // higher goes first
-	Deadline  time.Time  // zero = only the context ends the wait
-	Resources []Resource // what the attempt may be blocked by
+	Deadline  time.Time  // latest time to stop waiting; zero means only the context limits the wait
+	Resources []Resource // resources that the request can be blocked on
 }
 
-// Outcome is what an attempt came to.
+// Outcome tells whether an attempt admitted the request, refused it or has to be repeated later.
 type Outcome uint8
 
-// The outcomes.
+// The outcomes of an attempt.
 const (
 	Wait Outcome = iota
 	Admit
 	Refuse
 )
 
-// Decision is the answer of an attempt.
+// Decision is the result of an attempt to admit a request.
 type Decision struct {
 	Outcome   Outcome
-	Err       error         // of Refuse; Enter returns it
-	Resource  Resource      // of Wait: which of the ticket's scopes blocks
-	BlocksAll bool          // of Wait: no other attempt that needs Scope can pass either
-	After     time.Duration // of Wait: > 0 when passing time alone may unblock it then
+	Err       error         // Refuse: the error that Enter returns
+	Resource  Resource      // Wait: the resource that blocks the request
+	BlocksAll bool          // Wait: no other request that needs Resource can be admitted either
+	After     time.Duration // Wait: if positive, retry after this time even without Notify
 }
 
-// Queue is one tenant's queue. Its methods may be called concurrently.
+// Queue is the fair queue of one tenant. It is safe for concurrent use.
 type Queue struct {
 	cfg Config
 
-	// present counts callers inside Enter before their first attempt has been
-	// decided, and waiters. Enter adds itself before it tries, so a Kick that
-	// reads zero cannot be one that somebody has just missed.
+	// present counts the waiters and the callers that are making their first attempt. Enter
+	// increments it before that attempt, so Notify can safely return at once if it reads zero.
 	present atomic.Int64
 
-	mu      sync.Mutex // held while attempts run
-	closed  bool
-	waiting int
-	flows   map[flowID]*flow
-	turn    uint64 // turn of the flow that was served last
-	arrival uint64
-	order   []*flow // buffer of pass
-	timer   *time.Timer
-	wake    time.Time // when timer fires; zero = not armed
+	mu            sync.Mutex // held while attempts run
+	closed        bool
+	waiting       int
+	flows         map[flowID]*flow
+	turn          uint64  // round-robin turn of the most recently served flow
+	arrival       uint64  // number of the most recent waiter
+	order         []*flow // reusable buffer of dispatch
+	timer         *time.Timer
+	timerDeadline time.Time // when timer fires; zero if it is not set
 }
 
-// New allocates a queue.
+// New returns an empty queue.
 func New(c Config) *Queue {
 	if c.Len <= 0 {
 		c.Len = 1024
@@ -88,16 +87,15 @@ func New(c Config) *Queue {
 	return &Queue{cfg: c, flows: make(map[flowID]*flow)}
 }
 
-// Enter runs try until it admits or refuses, waiting in between, and returns nil
-// or the refusal. It returns ctx's error when that ends first, and RateLimited
-// with code queue_full or queue_timeout when there is no room or the deadline
-// passes; after Close, Unavailable. In these cases no attempt was admitted.
+// Enter calls try until it admits or refuses the request, and waits in between. It returns nil if the
+// request was admitted, and otherwise one of these errors: the refusal from try, the error of ctx, or a
+// *bulkhead.Error with the code queue_full, queue_timeout or (after Close) draining.
 //
-// try must be quick and must not call the queue: it runs under its lock, and
-// after the first time perhaps in another caller's goroutine.
+// try runs under the queue's lock, possibly in another caller's goroutine. It must be fast and must
+// not call the queue.
 func (q *Queue) Enter(ctx context.Context, t Ticket, try func() Decision) error {
 	q.present.Add(1)
-	w, err := q.arrive(ctx, &t, try)
+	w, err := q.tryOrEnqueue(ctx, &t, try)
 	if w == nil {
 		q.present.Add(-1)
 		return err
@@ -118,8 +116,8 @@ func (q *Queue) Enter(ctx context.Context, t Ticket, try func() Decision) error 
 	}
 }
 
-// arrive makes the first attempt, or puts the caller into the queue.
-func (q *Queue) arrive(ctx context.Context, t *Ticket, try func() Decision) (*waiter, error) {
+// tryOrEnqueue returns a new waiter if the request has to wait, and otherwise the result of Enter.
+func (q *Queue) tryOrEnqueue(ctx context.Context, t *Ticket, try func() Decision) (*waiter, error) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	if q.closed {
@@ -128,6 +126,7 @@ func (q *Queue) arrive(ctx context.Context, t *Ticket, try func() Decision) (*wa
 	if err := ctx.Err(); err != nil {
 		return nil, err
 	}
+
 	var d Decision
 	tried := q.waiting == 0 || !q.mustQueue(t, time.Now())
 	if tried {
@@ -135,6 +134,7 @@ func (q *Queue) arrive(ctx context.Context, t *Ticket, try func() Decision) (*wa
 			return nil, d.Err
 		}
 	}
+
 	now := time.Now()
 	if !t.Deadline.IsZero() && !now.Before(t.Deadline) {
 		return nil, errTimeout()
@@ -142,57 +142,58 @@ func (q *Queue) arrive(ctx context.Context, t *Ticket, try func() Decision) (*wa
 	if q.waiting >= q.cfg.Len && !q.makeRoom(t) {
 		return nil, errFull()
 	}
-	w := &waiter{ticket: *t, try: try, gone: ctx.Done(), since: now, done: make(chan error, 1)}
+	w := &waiter{ticket: *t, try: try, canceled: ctx.Done(), since: now, done: make(chan error, 1)}
 	if tried {
-		w.block(d, now)
+		w.markBlocked(d, now)
 	}
-	q.push(w)
-	q.arm(w.retry)
+	q.enqueue(w)
+	q.scheduleDispatch(w.retryAt)
 	return w, nil
 }
 
-// leave takes a waiter out that does not want to wait any more, unless its
-// attempt was decided in the meantime.
+// leave removes a waiter that stops waiting and returns cause. If the waiter was admitted or refused in
+// the meantime, it returns that result instead.
 func (q *Queue) leave(w *waiter, cause error) error {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	if w.flow == nil {
 		return <-w.done
 	}
-	heldBack := time.Since(w.since) >= q.cfg.MaxOvertake || w.prev == nil && w.next != nil
-	q.drop(w, cause)
-	if heldBack { // others, or the rest of its flow
-		q.pass()
+	blocksOtherFlows := time.Since(w.since) >= q.cfg.MaxOvertake
+	blocksOwnFlow := w.prev == nil && w.next != nil
+	q.remove(w, cause)
+	if blocksOtherFlows || blocksOwnFlow {
+		q.dispatch()
 	}
 	return <-w.done
 }
 
-// Notify tells the queue that something was given back: call it after every
-// settle, cancel and change of limits. Without waiters it costs one atomic load.
+// Notify retries the waiters. Call it whenever capacity may have become available: after a settlement,
+// a cancellation or a change of limits. Without waiters it costs one atomic load.
 func (q *Queue) Notify() {
 	if q.present.Load() == 0 {
 		return
 	}
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	q.pass()
+	q.dispatch()
 }
 
-// Len is the number of waiters.
+// Len returns the number of waiters.
 func (q *Queue) Len() int {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	return q.waiting
 }
 
-// Close refuses all waiters and everybody who comes.
+// Close refuses all current waiters and all later requests.
 func (q *Queue) Close() {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	q.closed = true
 	for _, f := range q.flows {
 		for f.head != nil {
-			q.drop(f.head, errClosed())
+			q.remove(f.head, errClosed())
 		}
 	}
 	if q.timer != nil {
@@ -200,35 +201,36 @@ func (q *Queue) Close() {
 	}
 }
 
-// arm makes sure that a pass runs at t; zero is never. Callers hold mu.
-func (q *Queue) arm(t time.Time) {
-	if t.IsZero() || q.closed || !q.wake.IsZero() && !t.Before(q.wake) {
+// scheduleDispatch ensures that a dispatch runs no later than t, unless t is zero. The caller must hold q.mu.
+func (q *Queue) scheduleDispatch(t time.Time) {
+	alreadyScheduled := !q.timerDeadline.IsZero() && !t.Before(q.timerDeadline)
+	if t.IsZero() || q.closed || alreadyScheduled {
 		return
 	}
-	q.wake = t
+	q.timerDeadline = t
 	d := max(time.Millisecond, time.Until(t))
 	if q.timer == nil {
-		q.timer = time.AfterFunc(d, q.alarm)
+		q.timer = time.AfterFunc(d, q.onTimer)
 		return
 	}
 	q.timer.Reset(d)
 }
 
-func (q *Queue) alarm() {
+func (q *Queue) onTimer() {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	q.wake = time.Time{}
-	q.pass()
+	q.timerDeadline = time.Time{}
+	q.dispatch()
 }
 
 func errFull() *bulkhead.Error {
-	e := bulkhead.NewError(bulkhead.CodeQueueFull, "Too many requests are waiting.")
+	e := bulkhead.NewError(bulkhead.CodeQueueFull, "The tenant's request queue is full. Try again later.")
 	e.RetryAfter = retryAfter
 	return e
 }
 
 func errTimeout() *bulkhead.Error {
-	e := bulkhead.NewError(bulkhead.CodeQueueTimeout, "The request waited too long in the queue.")
+	e := bulkhead.NewError(bulkhead.CodeQueueTimeout, "The request timed out in the tenant's queue. Try again later.")
 	e.RetryAfter = retryAfter
 	return e
 }

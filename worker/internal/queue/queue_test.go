@@ -23,34 +23,34 @@ var tenant = queue.Resource{}
 
 func account(name string) queue.Resource { return queue.Resource{Level: 3, Name: name} }
 
-// slots is a resource of n units in one scope, as concurrency is.
-type slots struct {
-	mu   sync.Mutex
-	n    int
-	most int
-	used int
-	log  []string
+// semaphore is a resource of n units that logs the order of admissions.
+type semaphore struct {
+	mu      sync.Mutex
+	n       int
+	maxUsed int
+	used    int
+	log     []string
 }
 
-func (s *slots) take(name string, scope queue.Resource) func() queue.Decision {
-	return s.takeN(name, scope, 1, true)
+func (s *semaphore) acquire(name string, resource queue.Resource) func() queue.Decision {
+	return s.acquireN(name, resource, 1, true)
 }
 
-func (s *slots) takeN(name string, scope queue.Resource, n int, whole bool) func() queue.Decision {
+func (s *semaphore) acquireN(name string, resource queue.Resource, n int, blocksAll bool) func() queue.Decision {
 	return func() queue.Decision {
 		s.mu.Lock()
 		defer s.mu.Unlock()
 		if s.used+n > s.n {
-			return queue.Decision{Resource: scope, BlocksAll: whole}
+			return queue.Decision{Resource: resource, BlocksAll: blocksAll}
 		}
 		s.used += n
-		s.most = max(s.most, s.used)
+		s.maxUsed = max(s.maxUsed, s.used)
 		s.log = append(s.log, name)
 		return queue.Decision{Outcome: queue.Admit}
 	}
 }
 
-func (s *slots) give(n int) {
+func (s *semaphore) release(n int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.used -= n
@@ -60,7 +60,7 @@ func ticket(key string) queue.Ticket {
 	return queue.Ticket{Key: key, Resources: []queue.Resource{tenant, account(key)}}
 }
 
-func code(err error) string {
+func errorCode(err error) string {
 	var e *bulkhead.Error
 	if errors.As(err, &e) {
 		return string(e.Code)
@@ -68,7 +68,7 @@ func code(err error) string {
 	return fmt.Sprint(err)
 }
 
-// waiters starts callers one after the other, each waiting before the next comes.
+// waiters starts concurrent callers of Enter in a deterministic order.
 type waiters struct {
 	t  *testing.T
 	q  *queue.Queue
@@ -84,28 +84,28 @@ func (w *waiters) enter(t queue.Ticket, try func() queue.Decision) {
 	synctest.Wait()
 }
 
-// drain gives one unit back at a time until nobody waits.
-func (w *waiters) drain(s *slots) {
+// drain releases one unit at a time until the queue is empty.
+func (w *waiters) drain(s *semaphore) {
 	for w.q.Len() > 0 {
-		s.give(1)
+		s.release(1)
 		w.q.Notify()
 		synctest.Wait()
 	}
 	w.wg.Wait()
 }
 
-func TestFairBetweenKeys(t *testing.T) {
+func TestKeysAreServedRoundRobin(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := waiters{t: t, q: queue.New(queue.Config{})}
-		s := &slots{n: 1}
-		w.enter(ticket("first"), s.take("first", tenant))
+		s := &semaphore{n: 1}
+		w.enter(ticket("first"), s.acquire("first", tenant))
 		for range 4 {
-			w.enter(ticket("a"), s.take("a", tenant))
+			w.enter(ticket("a"), s.acquire("a", tenant))
 		}
 		for range 2 {
-			w.enter(ticket("b"), s.take("b", tenant))
+			w.enter(ticket("b"), s.acquire("b", tenant))
 		}
-		w.enter(ticket("c"), s.take("c", tenant))
+		w.enter(ticket("c"), s.acquire("c", tenant))
 		w.drain(s)
 		if want := []string{"first", "a", "b", "c", "a", "b", "a", "a"}; !slices.Equal(s.log, want) {
 			t.Errorf("order: got %v, want %v", s.log, want)
@@ -113,22 +113,22 @@ func TestFairBetweenKeys(t *testing.T) {
 	})
 }
 
-// A key that comes back after each service must not overtake one that waits.
+// A key that returns after each admission must not overtake a key that keeps waiting.
 func TestReturningKeyDoesNotStarveOthers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := waiters{t: t, q: queue.New(queue.Config{})}
-		s := &slots{n: 1}
-		w.enter(ticket("first"), s.take("first", tenant))
+		s := &semaphore{n: 1}
+		w.enter(ticket("first"), s.acquire("first", tenant))
 		for range 4 {
-			w.enter(ticket("many"), s.take("many", tenant))
+			w.enter(ticket("many"), s.acquire("many", tenant))
 		}
-		w.enter(ticket("one"), s.take("one", tenant))
-		for range 8 { // whenever one is served it comes back at once
-			s.give(1)
+		w.enter(ticket("one"), s.acquire("one", tenant))
+		for range 8 { // the key "one" returns as soon as it has been served
+			s.release(1)
 			w.q.Notify()
 			synctest.Wait()
 			if s.log[len(s.log)-1] == "one" {
-				w.enter(ticket("one"), s.take("one", tenant))
+				w.enter(ticket("one"), s.acquire("one", tenant))
 			}
 		}
 		w.drain(s)
@@ -143,23 +143,23 @@ func TestReturningKeyDoesNotStarveOthers(t *testing.T) {
 	})
 }
 
-func TestPriorityAndAge(t *testing.T) {
+func TestWaitingRaisesPriority(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := waiters{t: t, q: queue.New(queue.Config{AgeStep: time.Second})}
-		s := &slots{n: 1}
-		w.enter(ticket("first"), s.take("first", tenant))
+		s := &semaphore{n: 1}
+		w.enter(ticket("first"), s.acquire("first", tenant))
 		at := func(key string, priority int) {
 			tk := ticket(key)
 			tk.Priority = priority
-			w.enter(tk, s.take(key, tenant))
+			w.enter(tk, s.acquire(key, tenant))
 		}
 		at("low", -5)
 		at("high", 5)
 		at("mid", 0)
-		s.give(1)
+		s.release(1)
 		w.q.Notify()
 		synctest.Wait()
-		time.Sleep(20 * time.Second) // low is now at 15
+		time.Sleep(20 * time.Second) // aging raises the priority of "low" to 15
 		at("late", 10)
 		w.drain(s)
 		if want := []string{"first", "high", "mid", "low", "late"}; !slices.Equal(s.log, want) {
@@ -168,20 +168,20 @@ func TestPriorityAndAge(t *testing.T) {
 	})
 }
 
-func TestNobodyStarves(t *testing.T) {
+func TestLowPriorityWaiterDoesNotStarve(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := waiters{t: t, q: queue.New(queue.Config{})}
-		s := &slots{n: 1}
-		w.enter(ticket("first"), s.take("first", tenant))
+		s := &semaphore{n: 1}
+		w.enter(ticket("first"), s.acquire("first", tenant))
 		low := ticket("low")
 		low.Priority = -10
-		w.enter(low, s.take("low", tenant))
-		for i := range 60 { // a high one is always waiting
+		w.enter(low, s.acquire("low", tenant))
+		for i := range 60 { // there is always a high-priority waiter
 			high := ticket(fmt.Sprint("high", i))
 			high.Priority = 10
-			w.enter(high, s.take("high", tenant))
+			w.enter(high, s.acquire("high", tenant))
 			time.Sleep(time.Second)
-			s.give(1)
+			s.release(1)
 			w.q.Notify()
 			synctest.Wait()
 		}
@@ -192,14 +192,14 @@ func TestNobodyStarves(t *testing.T) {
 	})
 }
 
-func TestOwnScopeBlocksNobodyElse(t *testing.T) {
+func TestBlockedWaiterDoesNotDelayOtherResources(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := waiters{t: t, q: queue.New(queue.Config{})}
-		mine, all := &slots{n: 1}, &slots{n: 100}
-		w.enter(ticket("a"), mine.take("a", account("a")))
-		w.enter(ticket("a"), mine.take("a", account("a")))
-		time.Sleep(time.Minute) // far beyond patience
-		w.enter(ticket("b"), all.take("b", tenant))
+		mine, all := &semaphore{n: 1}, &semaphore{n: 100}
+		w.enter(ticket("a"), mine.acquire("a", account("a")))
+		w.enter(ticket("a"), mine.acquire("a", account("a")))
+		time.Sleep(time.Minute) // much longer than MaxOvertake
+		w.enter(ticket("b"), all.acquire("b", tenant))
 		if w.q.Len() != 1 || !slices.Equal(all.log, []string{"b"}) {
 			t.Errorf("b waits behind a's own limit: %d wait, %v", w.q.Len(), all.log)
 		}
@@ -207,32 +207,31 @@ func TestOwnScopeBlocksNobodyElse(t *testing.T) {
 	})
 }
 
-// Small ones may pass a big one that is blocked, but not for ever.
-func TestPatience(t *testing.T) {
+func TestSmallRequestsOvertakeOnlyUntilMaxOvertake(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := waiters{t: t, q: queue.New(queue.Config{MaxOvertake: time.Second, AgeStep: time.Hour})}
-		s := &slots{n: 10}
-		w.enter(ticket("first"), s.takeN("first", tenant, 5, false))
-		w.enter(ticket("big"), s.takeN("big", tenant, 10, false))
-		w.enter(ticket("small"), s.takeN("small", tenant, 1, false))
+		s := &semaphore{n: 10}
+		w.enter(ticket("first"), s.acquireN("first", tenant, 5, false))
+		w.enter(ticket("big"), s.acquireN("big", tenant, 10, false))
+		w.enter(ticket("small"), s.acquireN("small", tenant, 1, false))
 		if w.q.Len() != 1 {
-			t.Fatalf("small waits behind a young big one")
+			t.Fatal("a small request could not overtake a large one that has just arrived")
 		}
 		time.Sleep(time.Second)
-		w.enter(ticket("late"), s.takeN("late", tenant, 1, false))
+		w.enter(ticket("late"), s.acquireN("late", tenant, 1, false))
 		if w.q.Len() != 2 {
 			t.Fatalf("late overtook a big one that has waited long enough")
 		}
-		s.give(1)
+		s.release(1)
 		w.q.Notify()
 		synctest.Wait()
 		if w.q.Len() != 2 {
-			t.Fatalf("late overtook a big one in a pass")
+			t.Fatal("a small request overtook the large one during a dispatch")
 		}
-		s.give(5)
+		s.release(5)
 		w.q.Notify()
 		synctest.Wait()
-		s.give(10)
+		s.release(10)
 		w.q.Notify()
 		w.wg.Wait()
 		if want := []string{"first", "small", "big", "late"}; !slices.Equal(s.log, want) {
@@ -241,19 +240,18 @@ func TestPatience(t *testing.T) {
 	})
 }
 
-// When the one that held others back leaves, they get their turn.
-func TestLeavingUnblocks(t *testing.T) {
+func TestCanceledWaiterUnblocksOthers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := waiters{t: t, q: queue.New(queue.Config{})}
-		s := &slots{n: 10}
-		w.enter(ticket("first"), s.takeN("first", tenant, 5, false))
+		s := &semaphore{n: 10}
+		w.enter(ticket("first"), s.acquireN("first", tenant, 5, false))
 		ctx, cancel := context.WithCancel(t.Context())
 		var err error
-		w.wg.Go(func() { err = w.q.Enter(ctx, ticket("big"), s.takeN("big", tenant, 10, false)) })
+		w.wg.Go(func() { err = w.q.Enter(ctx, ticket("big"), s.acquireN("big", tenant, 10, false)) })
 		synctest.Wait()
-		w.enter(ticket("big"), s.takeN("behind", tenant, 1, false))
+		w.enter(ticket("big"), s.acquireN("behind", tenant, 1, false))
 		time.Sleep(time.Minute)
-		w.enter(ticket("late"), s.takeN("late", tenant, 1, false))
+		w.enter(ticket("late"), s.acquireN("late", tenant, 1, false))
 		if w.q.Len() != 3 {
 			t.Fatalf("%d wait, want 3", w.q.Len())
 		}
@@ -265,25 +263,25 @@ func TestLeavingUnblocks(t *testing.T) {
 	})
 }
 
-func TestDeadlineCancelFullClose(t *testing.T) {
+func TestEnterFailsOnDeadlineCancelFullQueueAndClose(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		q := queue.New(queue.Config{Len: 2})
-		s := &slots{n: 0}
+		s := &semaphore{n: 0}
 		enter := func(ctx context.Context, key string, d time.Duration) <-chan error {
 			tk := ticket(key)
 			if d != 0 {
 				tk.Deadline = time.Now().Add(d)
 			}
 			out := make(chan error, 1)
-			go func() { out <- q.Enter(ctx, tk, s.take(key, tenant)) }()
+			go func() { out <- q.Enter(ctx, tk, s.acquire(key, tenant)) }()
 			synctest.Wait()
 			return out
 		}
-		if err := <-enter(t.Context(), "a", -1); code(err) != "queue_timeout" {
+		if err := <-enter(t.Context(), "a", -1); errorCode(err) != "queue_timeout" {
 			t.Errorf("deadline in the past: got %v", err)
 		}
 		start := time.Now()
-		if err := <-enter(t.Context(), "a", 3*time.Second); code(err) != "queue_timeout" || time.Since(start) != 3*time.Second {
+		if err := <-enter(t.Context(), "a", 3*time.Second); errorCode(err) != "queue_timeout" || time.Since(start) != 3*time.Second {
 			t.Errorf("deadline: got %v after %v", err, time.Since(start))
 		}
 		dead, cancel := context.WithCancel(t.Context())
@@ -292,20 +290,20 @@ func TestDeadlineCancelFullClose(t *testing.T) {
 			t.Errorf("cancelled: got %v", err)
 		}
 		a1, a2 := enter(t.Context(), "a", 0), enter(t.Context(), "a", 0)
-		if err := <-enter(t.Context(), "a", 0); code(err) != "queue_full" {
+		if err := <-enter(t.Context(), "a", 0); errorCode(err) != "queue_full" {
 			t.Errorf("full: got %v", err)
 		}
-		b := enter(t.Context(), "b", 0) // takes the place of a's last
-		if err := <-a2; code(err) != "queue_full" {
-			t.Errorf("the longest key did not give way: got %v", err)
+		b := enter(t.Context(), "b", 0) // evicts the newest waiter of key a
+		if err := <-a2; errorCode(err) != "queue_full" {
+			t.Errorf("the key with the most waiters did not lose one: got %v", err)
 		}
-		if err := <-enter(t.Context(), "c", 0); code(err) != "queue_full" {
+		if err := <-enter(t.Context(), "c", 0); errorCode(err) != "queue_full" {
 			t.Errorf("full of keys with one waiter each: got %v", err)
 		}
 		q.Close()
 		q.Close()
 		for _, out := range []<-chan error{a1, b, enter(t.Context(), "d", 0)} {
-			if err := <-out; code(err) != "draining" {
+			if err := <-out; errorCode(err) != "draining" {
 				t.Errorf("closed: got %v", err)
 			}
 		}
@@ -315,7 +313,7 @@ func TestDeadlineCancelFullClose(t *testing.T) {
 	})
 }
 
-func TestRefusalWhileWaiting(t *testing.T) {
+func TestWaiterReceivesLaterRefusal(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		q := queue.New(queue.Config{})
 		refuse := errors.New("no")
@@ -325,14 +323,13 @@ func TestRefusalWhileWaiting(t *testing.T) {
 		synctest.Wait()
 		d = queue.Decision{Outcome: queue.Refuse, Err: refuse}
 		q.Notify()
-		if err := <-out; err != refuse {
+		if err := <-out; !errors.Is(err, refuse) {
 			t.Errorf("got %v, want the refusal", err)
 		}
 	})
 }
 
-// Time alone may make room: nobody kicks.
-func TestAfter(t *testing.T) {
+func TestWaiterIsRetriedAfterDelayWithoutNotify(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		q := queue.New(queue.Config{})
 		start := time.Now()
@@ -351,10 +348,10 @@ func TestAfter(t *testing.T) {
 	})
 }
 
-func TestThousandWaiters(t *testing.T) {
+func TestThousandConcurrentWaitersRespectCapacity(t *testing.T) {
 	before := runtime.NumGoroutine()
 	q := queue.New(queue.Config{})
-	s := &slots{n: 7}
+	s := &semaphore{n: 7}
 	var wg sync.WaitGroup
 	var mu sync.Mutex
 	var served, cancelled int
@@ -366,7 +363,7 @@ func TestThousandWaiters(t *testing.T) {
 			if i%5 == 0 {
 				go cancel()
 			}
-			err := q.Enter(ctx, ticket(key), s.take(key, tenant))
+			err := q.Enter(ctx, ticket(key), s.acquire(key, tenant))
 			mu.Lock()
 			if err == nil {
 				served++
@@ -378,18 +375,18 @@ func TestThousandWaiters(t *testing.T) {
 				return
 			}
 			runtime.Gosched()
-			s.give(1)
+			s.release(1)
 			q.Notify()
 		})
 	}
 	wg.Wait()
-	if served < 800 || served+cancelled != 1000 || s.used != 0 || s.most > 7 || len(s.log) != served {
-		t.Errorf("served %d, cancelled %d, in use %d, most %d, admitted %d", served, cancelled, s.used, s.most, len(s.log))
+	if served < 800 || served+cancelled != 1000 || s.used != 0 || s.maxUsed > 7 || len(s.log) != served {
+		t.Errorf("served %d, cancelled %d, in use %d, most %d, admitted %d", served, cancelled, s.used, s.maxUsed, len(s.log))
 	}
 	if q.Len() != 0 {
 		t.Errorf("%d waiters are left", q.Len())
 	}
-	if n := runtime.NumGoroutine(); n > before+210 { // the cancelling ones may still be ending
+	if n := runtime.NumGoroutine(); n > before+210 { // the goroutines that call cancel may still be running
 		t.Errorf("%d goroutines, %d before", n, before)
 	}
 }
@@ -409,11 +406,11 @@ func BenchmarkEnterEmpty(b *testing.B) {
 
 func BenchmarkPass1000Keys(b *testing.B) {
 	q := queue.New(queue.Config{})
-	s := &slots{}
+	s := &semaphore{}
 	ctx, cancel := context.WithCancel(b.Context())
 	var wg sync.WaitGroup
 	for i := range 1000 {
-		wg.Go(func() { _ = q.Enter(ctx, ticket(fmt.Sprint(i)), s.take("", tenant)) })
+		wg.Go(func() { _ = q.Enter(ctx, ticket(fmt.Sprint(i)), s.acquire("", tenant)) })
 	}
 	for q.Len() < 1000 {
 		runtime.Gosched()

@@ -16,24 +16,24 @@ import (
 	"github.com/bulkhead-ai/bulkhead/worker/internal/limits"
 )
 
-// ruleOf finds the policy of a scope by its name.
-func ruleOf(p *control.TenantConfig, s limits.BucketID) int {
+// policyIndex returns the index in p.Policies of the policy that the bucket belongs to.
+func policyIndex(p *control.TenantConfig, s limits.BucketID) int {
 	return slices.IndexFunc(p.Policies, func(r control.Policy) bool { return r.ID() == s.Name })
 }
 
-// in reports whether a request counts in a scope: of a policy by its
-// environment alone, whenever the policy came.
-func (c *record) in(p *control.TenantConfig, s limits.BucketID) bool {
+// countsIn reports whether the request counts in a bucket. For a policy, that depends only on the
+// request's environment, not on when the policy was added.
+func (c *modelRequest) countsIn(p *control.TenantConfig, s limits.BucketID) bool {
 	if s.Level == limits.Policy {
-		return p.Policies[ruleOf(p, s)].Spec.Applies(c.env)
+		return p.Policies[policyIndex(p, s)].Spec.Applies(c.env)
 	}
-	return c.scopes[s.Level] == s
+	return c.buckets[s.Level] == s
 }
 
-// checkScopes: a request counts in every policy with limits that applies.
-func (m *model) checkScopes(env string, scopes []limits.BucketID) {
+// checkBuckets verifies that a request counts in the bucket of every applicable policy with limits.
+func (m *model) checkBuckets(env string, scopes []limits.BucketID) {
 	want := 4
-	for _, r := range m.policy.Policies {
+	for _, r := range m.config.Policies {
 		if r.Spec.Limits != nil && r.Spec.Applies(env) {
 			want++
 		}
@@ -43,7 +43,7 @@ func (m *model) checkScopes(env string, scopes []limits.BucketID) {
 	}
 }
 
-func drawPolicy(t *rapid.T, zone string) *control.TenantConfig {
+func drawTenantConfig(t *rapid.T, zone string) *control.TenantConfig {
 	p := &control.TenantConfig{Tenant: manifest.Tenant{TimeZone: zone, Limits: drawLimits(t)}, Projects: map[string]manifest.Project{}}
 	for _, name := range []string{"p", "q"} {
 		p.Projects[name] = manifest.Project{Limits: drawLimits(t), Environments: map[string]manifest.Environment{
@@ -53,13 +53,12 @@ func drawPolicy(t *rapid.T, zone string) *control.TenantConfig {
 			p.Accounts = append(p.Accounts, control.Account{Project: name, Name: account, Spec: manifest.ServiceAccount{Limits: drawLimits(t)}})
 		}
 	}
-	drawRules(t, p)
+	drawPolicies(t, p)
 	return p
 }
 
-// drawRules gives a policy some of two policies of the platform and two of the
-// tenant.
-func drawRules(t *rapid.T, p *control.TenantConfig) {
+// drawPolicies sets a random subset of two platform policies and two tenant policies.
+func drawPolicies(t *rapid.T, p *control.TenantConfig) {
 	p.Policies = nil
 	for _, r := range []control.Policy{{Name: "a"}, {Name: "b"}, {Name: "a", Tenant: "acme"}, {Name: "b", Tenant: "acme"}} {
 		if rapid.Bool().Draw(t, "rule") {
@@ -73,12 +72,12 @@ func drawRules(t *rapid.T, p *control.TenantConfig) {
 	}
 }
 
-// newRules puts other policies in force: they hold for what was used before.
-func (m *model) newRules() {
-	p := *m.policy
-	drawRules(m.t, &p)
-	m.policy = &p
-	if err := m.l.SetTenantConfig(m.policy); err != nil {
+// replacePolicies applies new random policies, which must take earlier usage into account.
+func (m *model) replacePolicies() {
+	p := *m.config
+	drawPolicies(m.t, &p)
+	m.config = &p
+	if err := m.l.SetTenantConfig(m.config); err != nil {
 		m.t.Fatal(err)
 	}
 }
@@ -87,10 +86,10 @@ func perDay(n int64) *manifest.Limits {
 	return &manifest.Limits{Daily: &manifest.Window{Requests: &n}}
 }
 
-// TestPolicyCeilingUnderLoad: of many requests at once over two environments
-// exactly as many pass as the policy's ceiling has left, whoever asks.
-func TestPolicyCeilingUnderLoad(t *testing.T) {
-	p := policyOf("UTC", nil)
+// TestPolicyLimitIsExactAcrossEnvironments sends concurrent requests from environments that share the
+// budget of a policy.
+func TestPolicyLimitIsExactAcrossEnvironments(t *testing.T) {
+	p := tenantConfig("UTC", nil)
 	p.Policies = []control.Policy{
 		{Name: "spend", Spec: manifest.Policy{Limits: &manifest.Limits{Daily: &manifest.Window{Cost: new(bulkhead.Money(700))}}, Environments: []string{"prod", "test"}}},
 		{Name: "prod-only", Tenant: "acme", Spec: manifest.Policy{Limits: perDay(40), Environments: []string{"prod"}}},
@@ -122,12 +121,14 @@ func TestPolicyCeilingUnderLoad(t *testing.T) {
 		})
 	}
 	wg.Wait()
-	// Whoever waits is not tried again here, so what is held at the moment may
-	// keep somebody out: the rest is asked for one by one.
+	// Requests that had to wait were not retried above, so use up the remaining budget sequentially.
 	for {
 		v := l.Reserve(limits.Request{Scope: limits.Scope{Project: "p", Env: "test", Account: "a"}, InputTokens: 10, Choices: 1, PriceIn: 1, Priced: true, Now: now})
 		if v.Reservation == nil {
-			if v.Refusal == nil || v.Refusal.Code != "daily_cost_exceeded" || v.Refusal.Message != "The request does not fit into the limit of cost per day of policy spend, which is 0.0000000007: it may need 0.00000000001, and 0.00 is left. The limit starts anew at "+now.AddDate(0, 0, 1).Format(time.DateOnly)+"T00:00:00Z." {
+			want := `Daily budget of 0.0000000007 USD exceeded for policy "spend". ` +
+				"The request needs up to 0.00000000001, with 0.00 remaining. " +
+				"The limit resets at " + now.UTC().AddDate(0, 0, 1).Format(time.DateOnly) + "T00:00:00Z."
+			if v.Refusal == nil || v.Refusal.Code != "daily_cost_exceeded" || v.Refusal.Message != want {
 				t.Errorf("refused with %v", v.Refusal)
 			}
 			break
@@ -140,19 +141,18 @@ func TestPolicyCeilingUnderLoad(t *testing.T) {
 	}
 }
 
-// TestPolicyBeginsWithWhatWasUsed: a ceiling that comes in the middle of the day
-// holds for the whole day, open reservations included, and so does one that is
-// taken away and put back.
-func TestPolicyBeginsWithWhatWasUsed(t *testing.T) {
+// A policy that is added during the day, or removed and added again, counts the whole day's usage,
+// including open reservations.
+func TestNewPolicyCountsEarlierUsage(t *testing.T) {
 	for name, envs := range map[string][]string{"all": nil, "one": {"prod"}} {
 		t.Run(name, func(t *testing.T) {
-			p := policyOf("UTC", nil)
+			p := tenantConfig("UTC", nil)
 			l, err := limits.New("acme", p)
 			if err != nil {
 				t.Fatal(err)
 			}
 			now := time.Date(2026, 5, 5, 12, 0, 0, 0, time.UTC)
-			one := func() limits.Decision { return l.Reserve(ask(now, 10, 0)) }
+			one := func() limits.Decision { return l.Reserve(newRequest(now, 10, 0)) }
 			settled, held := one().Reservation, one().Reservation
 			l.Settle(settled, 10, 10)
 			with := *p
@@ -174,23 +174,22 @@ func TestPolicyBeginsWithWhatWasUsed(t *testing.T) {
 			}
 			l.Cancel(held)
 			if v := one(); v.Reservation == nil {
-				t.Errorf("what was cancelled was not given back: %+v", v)
+				t.Errorf("the canceled request was not released: %+v", v)
 			}
 		})
 	}
 }
 
-// TestPolicySnapshot: a restart under another policy loses and invents nothing.
-func TestPolicySnapshot(t *testing.T) {
-	p := policyOf("UTC", nil)
+func TestRestoreWithDifferentPoliciesKeepsUsage(t *testing.T) {
+	p := tenantConfig("UTC", nil)
 	p.Policies = []control.Policy{{Name: "old", Spec: manifest.Policy{Limits: perDay(100)}}, {Name: "kept", Spec: manifest.Policy{Limits: perDay(2)}}}
 	l, err := limits.New("acme", p)
 	if err != nil {
 		t.Fatal(err)
 	}
 	now := time.Date(2026, 5, 5, 12, 0, 0, 0, time.UTC)
-	open := l.Reserve(ask(now, 10, 0)).Reservation
-	q := policyOf("UTC", nil)
+	open := l.Reserve(newRequest(now, 10, 0)).Reservation
+	q := tenantConfig("UTC", nil)
 	q.Policies = []control.Policy{{Name: "kept", Spec: manifest.Policy{Limits: perDay(2)}}, {Name: "new", Spec: manifest.Policy{Limits: perDay(3), Environments: []string{"prod"}}}}
 	again, err := limits.New("acme", q)
 	if err != nil {
@@ -199,51 +198,51 @@ func TestPolicySnapshot(t *testing.T) {
 	if err := again.Restore(l.Snapshot()); err != nil {
 		t.Fatal(err)
 	}
-	if v := again.Reserve(ask(now, 10, 0)); v.Reservation == nil {
+	if v := again.Reserve(newRequest(now, 10, 0)); v.Reservation == nil {
 		t.Fatalf("the second of two: %+v", v)
 	}
-	if v := again.Reserve(ask(now, 10, 0)); v.Refusal == nil {
+	if v := again.Reserve(newRequest(now, 10, 0)); v.Refusal == nil {
 		t.Errorf("the third of two: %+v", v)
 	}
 	if !again.CancelID(open.ID) {
 		t.Fatal("the open reservation was lost")
 	}
-	if v := again.Reserve(ask(now, 10, 0)); v.Reservation == nil {
+	if v := again.Reserve(newRequest(now, 10, 0)); v.Reservation == nil {
 		t.Errorf("after a cancel: %+v", v)
 	}
 }
 
-// TestLimitsThatEnd: a policy with an end refuses until then, says when that is, and not a moment longer.
-func TestLimitsThatEnd(t *testing.T) {
+func TestExpiringPolicyRefusesUntilItsExpiry(t *testing.T) {
 	noon := time.Date(2026, 5, 4, 12, 0, 0, 0, time.UTC)
 	end := noon.Add(7 * time.Hour)
 	for code, most := range map[string]manifest.Limits{
 		"daily_requests_exceeded":      {Daily: &manifest.Window{Requests: new(int64)}},
 		"requests_per_minute_exceeded": {RequestsPerMinute: new(int64)},
 	} {
-		p := policyOf("UTC", nil)
+		p := tenantConfig("UTC", nil)
 		p.Policies = []control.Policy{{Name: "alert 7", Spec: manifest.Policy{Limits: &most}, Until: end, Reason: "project web has used 95 % of its cost per day."}}
 		l, err := limits.New("acme", p)
 		if err != nil {
 			t.Fatal(err)
 		}
-		e := pass(t, l, ask(noon, 1, 1))
+		e := reserveAndSettle(t, l, newRequest(noon, 1, 1))
 		if e == nil || string(e.Code) != code || !strings.Contains(e.Limit, "until 2026-05-04T19:00:00Z") {
 			t.Errorf("got %+v, want %s until the end", e, code)
 		}
-		if !strings.HasPrefix(e.Message, "The tenant is stopped until 19:00 (UTC) because project web has used 95 % of its cost per day. The request does not fit into its limit of requests per ") {
+		const wantPrefix = "The tenant is blocked until 19:00 (UTC) because project web has used 95 % of its cost per day. "
+		if !strings.HasPrefix(e.Message, wantPrefix) || !strings.Contains(e.Message, "limit of 0 exceeded") {
 			t.Errorf("the client reads %s", e.Message)
 		}
 		if code == "requests_per_minute_exceeded" && e.RetryAfter != 7*time.Hour {
 			t.Errorf("try again in %s, want 7h", e.RetryAfter)
 		}
-		if e := pass(t, l, ask(end.Add(-time.Nanosecond), 1, 1)); e == nil {
+		if e := reserveAndSettle(t, l, newRequest(end.Add(-time.Nanosecond), 1, 1)); e == nil {
 			t.Error("passes before the end")
 		}
 		if len(l.List(limits.Scope{}, end.Add(-time.Nanosecond))) != 1 {
 			t.Error("the limit is not listed")
 		}
-		if e := pass(t, l, ask(end, 1, 1)); e != nil {
+		if e := reserveAndSettle(t, l, newRequest(end, 1, 1)); e != nil {
 			t.Errorf("after the end: %v", e)
 		}
 		if list := l.List(limits.Scope{}, end); len(list) != 0 {

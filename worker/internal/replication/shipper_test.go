@@ -13,30 +13,30 @@ import (
 	"go.uber.org/zap"
 )
 
-func piece(n uint64) control.JournalChunk {
+func testChunk(n uint64) control.JournalChunk {
 	return control.JournalChunk{Segment: n, Offset: int64(n) * 512, Data: []byte{byte(n), 1, 2, 3}}
 }
 
-func TestOrderAndAcknowledgements(t *testing.T) {
+func TestChunksAreSentInOrderAndAcksAreDelivered(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ours, theirs := net.Pipe()
 		s := New(ours, zap.NewNop())
-		s.Ship(piece(1)) // before it is started
+		s.Ship(testChunk(1)) // chunks are queued before Start
 		var acked atomic.Uint64
 		s.Start(acked.Store)
 		shared := []byte{2, 1, 2, 3}
 		s.Ship(control.JournalChunk{Segment: 2, Offset: 1024, Data: shared})
-		clear(shared) // the journal uses it again
+		clear(shared) // the journal reuses its buffer
 		const n = 100
 		for i := uint64(3); i <= n; i++ {
-			s.Ship(piece(i))
+			s.Ship(testChunk(i))
 		}
 		var buf []byte
 		for i := uint64(1); i <= n; i++ {
-			var p control.JournalChunk
+			var chunk control.JournalChunk
 			var err error
-			if p, buf, err = control.ReadChunk(theirs, buf); err != nil || p.Segment != i || p.Data[0] != byte(i) {
-				t.Fatalf("piece %d: %+v, %v", i, p, err)
+			if chunk, buf, err = control.ReadChunk(theirs, buf); err != nil || chunk.Segment != i || chunk.Data[0] != byte(i) {
+				t.Fatalf("chunk %d: %+v, %v", i, chunk, err)
 			}
 		}
 		if err := control.WriteAck(theirs, 77); err != nil {
@@ -52,18 +52,17 @@ func TestOrderAndAcknowledgements(t *testing.T) {
 		if _, _, err := control.ReadChunk(theirs, buf); !errors.Is(err, io.EOF) {
 			t.Errorf("after the end: %v", err)
 		}
-		s.Ship(piece(1)) // goes nowhere
+		s.Ship(testChunk(1)) // ignored after Close
 	})
 }
 
-// TestCloseSendsWhatIsQueued, but waits for nobody for ever.
-func TestCloseSendsWhatIsQueued(t *testing.T) {
+func TestCloseFlushesQueueWithTimeout(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ours, theirs := net.Pipe()
 		s := New(ours, zap.NewNop())
 		s.Start(func(uint64) {})
 		for i := range uint64(5) {
-			s.Ship(piece(i + 1))
+			s.Ship(testChunk(i + 1))
 		}
 		closed := make(chan struct{})
 		go func() { s.Close(); close(closed) }()
@@ -71,7 +70,7 @@ func TestCloseSendsWhatIsQueued(t *testing.T) {
 		for i := range 5 {
 			var err error
 			if _, buf, err = control.ReadChunk(theirs, buf); err != nil {
-				t.Fatalf("piece %d: %v", i, err)
+				t.Fatalf("chunk %d: %v", i, err)
 			}
 		}
 		<-closed
@@ -79,33 +78,32 @@ func TestCloseSendsWhatIsQueued(t *testing.T) {
 		ours, _ = net.Pipe()
 		s = New(ours, zap.NewNop())
 		s.Start(func(uint64) {})
-		s.Ship(piece(1))
+		s.Ship(testChunk(1))
 		start := time.Now()
 		s.Close()
-		if took := time.Since(start); took != farewell {
+		if took := time.Since(start); took != closeTimeout {
 			t.Errorf("closed after %v", took)
 		}
 	})
 }
 
-// TestNobodyReads: the writer is never held up, memory is bounded, and the end of
-// the stream says that pieces are missing.
-func TestNobodyReads(t *testing.T) {
+// If the supervisor does not read, Ship must not block, memory must stay bounded, and the stream must end.
+func TestQueueOverflowClosesConnection(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ours, theirs := net.Pipe()
 		s := New(ours, zap.NewNop())
 		s.Start(func(uint64) {})
 		start := time.Now()
 		big := control.JournalChunk{Segment: 1, Data: make([]byte, control.MaxChunkSize)}
-		for range 3 * maxQueued / control.MaxChunkSize {
+		for range 3 * maxQueuedBytes / control.MaxChunkSize {
 			s.Ship(big)
 		}
 		if time.Since(start) != 0 {
-			t.Error("the writer was held up")
+			t.Error("Ship blocked")
 		}
 		s.mu.Lock()
-		if s.queued > maxQueued || len(s.queue) != 0 {
-			t.Errorf("%d bytes in %d pieces are held", s.queued, len(s.queue))
+		if s.queuedBytes > maxQueuedBytes || len(s.queue) != 0 {
+			t.Errorf("%d bytes in %d chunks are held", s.queuedBytes, len(s.queue))
 		}
 		s.mu.Unlock()
 		if n, err := io.Copy(io.Discard, theirs); n > control.MaxChunkSize+20 || err != nil {
@@ -115,18 +113,17 @@ func TestNobodyReads(t *testing.T) {
 	})
 }
 
-// TestSupervisorGone: the shipper ends by itself.
-func TestSupervisorGone(t *testing.T) {
+func TestShipperStopsWhenSupervisorDisconnects(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ours, theirs := net.Pipe()
 		s := New(ours, zap.NewNop())
 		s.Start(func(uint64) {})
 		theirs.Close()
 		synctest.Wait()
-		s.Ship(piece(1))
+		s.Ship(testChunk(1))
 		s.mu.Lock()
-		if !s.ended || s.queued != 0 {
-			t.Error("it goes on")
+		if !s.closed || s.queuedBytes != 0 {
+			t.Error("the shipper still accepts chunks")
 		}
 		s.mu.Unlock()
 		s.Close()

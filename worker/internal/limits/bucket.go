@@ -1,0 +1,249 @@
+package limits
+
+import (
+	"math"
+	"time"
+
+	"github.com/bulkhead-ai/bulkhead"
+	"github.com/bulkhead-ai/bulkhead/configs/manifest"
+)
+
+// Scope identifies the origin of a request within a tenant. It determines which limits apply to the
+// request and to which account it is charged.
+type Scope struct {
+	Project string
+	Env     string
+	Account string // service account
+	Key     bulkhead.KeyID
+}
+
+// Level is the kind of object on which a limit is set.
+type Level uint8
+
+// The levels. Every request counts in exactly one bucket of each of the first four.
+const (
+	Tenant Level = iota
+	Project
+	Environment
+	ServiceAccount
+	Policy // any number of policies may apply to a request
+	Key    // a key has a bucket only if it has limits of its own
+)
+
+// BucketID identifies an object that can have limits, and thus its bucket of counters.
+type BucketID struct {
+	Level Level
+	// Project is empty for the tenant. For a policy, it instead holds the comma-separated environments
+	// that the policy applies to, and is empty if it applies to all.
+	Project string
+	Name    string // name of the environment, service account, policy or key; otherwise empty
+}
+
+func keyBucketID(project string, id bulkhead.KeyID) BucketID {
+	return BucketID{Level: Key, Project: project, Name: string(id)}
+}
+
+// BaseBuckets returns the buckets of the tenant, project, environment and service account of scope.
+func BaseBuckets(scope Scope) [4]BucketID {
+	return [4]BucketID{
+		{Level: Tenant},
+		{Level: Project, Project: scope.Project},
+		{Level: Environment, Project: scope.Project, Name: scope.Env},
+		{Level: ServiceAccount, Project: scope.Project, Name: scope.Account},
+	}
+}
+
+// unlimited is the value of a limit that is not set.
+const unlimited = math.MaxInt64
+
+// limitValues is a manifest.Limits without pointers. Limits that are not set are unlimited.
+type limitValues struct {
+	requestsPerMinute, tokensPerMinute, burst, concurrency int64
+	day, month                                             windowLimits
+}
+
+// windowLimits holds the limits of a day or a month.
+type windowLimits struct{ requests, tokens, cost int64 }
+
+// newLimitValues converts l, which may be nil.
+func newLimitValues(l *manifest.Limits) limitValues {
+	if l == nil {
+		l = &manifest.Limits{}
+	}
+	return limitValues{
+		requestsPerMinute: valueOrUnlimited(l.RequestsPerMinute),
+		tokensPerMinute:   valueOrUnlimited(l.TokensPerMinute),
+		burst:             valueOrUnlimited(l.Burst),
+		concurrency:       valueOrUnlimited(l.Concurrency),
+		day:               newWindowLimits(l.Daily),
+		month:             newWindowLimits(l.Monthly),
+	}
+}
+
+func newWindowLimits(w *manifest.Window) windowLimits {
+	if w == nil {
+		return windowLimits{unlimited, unlimited, unlimited}
+	}
+	c := windowLimits{valueOrUnlimited(w.Requests), valueOrUnlimited(w.Tokens), unlimited}
+	if w.Cost != nil {
+		c.cost = max(0, int64(*w.Cost))
+	}
+	return c
+}
+
+func valueOrUnlimited(v *int64) int64 {
+	if v == nil {
+		return unlimited
+	}
+	return max(0, *v)
+}
+
+// hasBurst reports whether a burst limit smooths the requests per minute.
+func (c *limitValues) hasBurst() bool {
+	return c.burst != unlimited && c.requestsPerMinute != unlimited && c.requestsPerMinute > 0
+}
+
+// hasBudget reports whether a daily or monthly cost limit is set.
+func (c *limitValues) hasBudget() bool { return c.day.cost != unlimited || c.month.cost != unlimited }
+
+// limitsOutput reports whether a token limit or a budget is set.
+func (c *limitValues) limitsOutput() bool {
+	return c.hasBudget() || c.tokensPerMinute != unlimited || c.day.tokens != unlimited || c.month.tokens != unlimited
+}
+
+// limitsUsage reports whether any limit other than the concurrency limit is set.
+func (c *limitValues) limitsUsage() bool {
+	return c.limitsOutput() || c.requestsPerMinute != unlimited || c.day.requests != unlimited || c.month.requests != unlimited
+}
+
+// bucket holds the limits and counters of one BucketID. It counts usage even if no limit is set, so
+// that a limit that is added later takes earlier usage into account.
+type bucket struct {
+	id       BucketID
+	limits   limitValues
+	inFlight int64
+	minute   slidingMinute
+	gcra     gcra
+	day      *calendarWindow
+	month    *calendarWindow
+}
+
+// rollWindows starts a new day or month window if the calendar has advanced. Open reservations keep
+// their old windows.
+func (b *bucket) rollWindows(limits *calendar) {
+	if b.day == nil || b.day.key < limits.day {
+		b.day = &calendarWindow{key: limits.day}
+	}
+	if b.month == nil || b.month.key < limits.month {
+		b.month = &calendarWindow{key: limits.month}
+	}
+}
+
+// evaluate checks the request of eval against the limits of b and records the result in eval.
+func (b *bucket) evaluate(eval *evaluation, clock int64) {
+	if !eval.request.Retry {
+		b.evaluateRequests(eval, clock)
+	}
+	b.evaluateTokens(eval, clock)
+	b.evaluateCost(eval)
+}
+
+// evaluateRequests checks the request and concurrency limits. A request is counted at admission and
+// never released, so only the concurrency limit can make it wait.
+func (b *bucket) evaluateRequests(eval *evaluation, clock int64) {
+	limits := &b.limits
+	if b.minute.requests >= limits.requestsPerMinute {
+		retryAfter := b.minute.requestsFreeIn(clock, b.minute.requests-limits.requestsPerMinute+1)
+		eval.refuse(refusal{Limit: b.limit(requestsPerMinute, limits.requestsPerMinute), retryAfter: retryAfter})
+	}
+	if d := b.gcra.freeIn(clock, limits); d > 0 {
+		eval.refuse(refusal{Limit: b.limit(burst, limits.burst+1), retryAfter: d})
+	}
+	if b.day.requests >= limits.day.requests {
+		eval.refuse(refusal{Limit: b.limit(dailyRequests, limits.day.requests)})
+	}
+	if b.month.requests >= limits.month.requests {
+		eval.refuse(refusal{Limit: b.limit(monthlyRequests, limits.month.requests)})
+	}
+	if limits.concurrency == 0 {
+		eval.refuse(refusal{Limit: b.limit(concurrency, 0)})
+	} else if b.inFlight >= limits.concurrency {
+		eval.waitFor(Wait{Limit: b.limit(concurrency, limits.concurrency), BlocksAll: true})
+	}
+}
+
+func (b *bucket) limit(kind Kind, value int64) Limit {
+	return Limit{Bucket: b.id, Kind: kind, Max: value}
+}
+
+func (b *bucket) evaluateTokens(eval *evaluation, clock int64) {
+	limits := &b.limits
+	if limits.tokensPerMinute != unlimited {
+		var retryAfter time.Duration
+		if target := limits.tokensPerMinute - eval.request.InputTokens - eval.request.MinOutput; target >= 0 {
+			retryAfter = b.minute.tokensFreeIn(clock, target)
+		}
+		eval.limitOutput(b, tokensPerMinute, b.minute.tokens, limits.tokensPerMinute, retryAfter, b.minute.nextExpiry(clock))
+	}
+	if limits.day.tokens != unlimited {
+		eval.limitOutput(b, dailyTokens, b.day.tokens, limits.day.tokens, 0, eval.cal.untilNextDay())
+	}
+	if limits.month.tokens != unlimited {
+		eval.limitOutput(b, monthlyTokens, b.month.tokens, limits.month.tokens, 0, eval.cal.untilNextDay())
+	}
+}
+
+func (b *bucket) evaluateCost(eval *evaluation) {
+	limits := &b.limits
+	if limits.day.cost != unlimited {
+		eval.limitOutput(b, dailyCost, b.day.cost, limits.day.cost, 0, eval.cal.untilNextDay())
+	}
+	if limits.month.cost != unlimited {
+		eval.limitOutput(b, monthlyCost, b.month.cost, limits.month.cost, 0, eval.cal.untilNextDay())
+	}
+}
+
+// reserve adds the reservation r to the counters of b and records its windows in s.
+func (b *bucket) reserve(r *Reservation, s *bucketShare, clock int64) {
+	requests := r.requestCount()
+	s.bucket = b
+	s.day, s.month = b.day, b.month
+	s.slot = b.minute.reserve(clock, requests, r.tokens)
+	if requests > 0 {
+		s.gcraBase = b.gcra.take(clock, &b.limits)
+	}
+	b.inFlight += requests
+	b.day.reserve(requests, r.tokens, int64(r.cost))
+	b.month.reserve(requests, r.tokens, int64(r.cost))
+}
+
+// settle replaces the reserved amounts of r in b by the tokens and cost that were used.
+func (b *bucket) settle(r *Reservation, s *bucketShare, tokens int64, cost bulkhead.Money) {
+	// Extensions are in a later slot. Usage fills the slot of the initial reservation first.
+	initial := r.tokens - s.extensionTokens
+	usedOfInitial := min(tokens, initial)
+	if s.extensionTokens == 0 {
+		usedOfInitial = tokens
+	}
+	b.minute.settle(s.slot, initial, usedOfInitial)
+	if s.extensionTokens > 0 {
+		b.minute.settle(s.extensionSlot, s.extensionTokens, tokens-usedOfInitial)
+	}
+	b.inFlight -= r.requestCount()
+	for _, w := range [...]*calendarWindow{s.day, s.month} {
+		w.tokens.settle(r.tokens, tokens)
+		w.cost.settle(int64(r.cost), int64(cost))
+	}
+}
+
+// uncountRequest removes the request of r from the request counters. It is called after settle.
+func (b *bucket) uncountRequest(r *Reservation, s *bucketShare) {
+	requests := r.requestCount()
+	if requests == 0 {
+		return
+	}
+	b.minute.uncountRequests(s.slot, requests)
+	b.gcra.refund(s.gcraBase, &b.limits)
+	s.day.requests -= requests
+	s.month.requests -= requests
+}

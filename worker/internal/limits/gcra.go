@@ -1,0 +1,61 @@
+package limits
+
+import "time"
+
+// gcra enforces a burst limit with the generic cell rate algorithm. It spaces requests evenly at the
+// per-minute rate, and lets at most burst requests run ahead of that schedule.
+type gcra struct {
+	due  int64 // theoretical arrival time of the next request, on the limiter's clock
+	base int64 // clock at which due was last reset after an idle period
+}
+
+// emissionInterval returns the nanoseconds between two requests at the given rate, rounded up.
+func emissionInterval(perMinute int64) int64 {
+	return max(1, (minuteSpan+perMinute-1)/perMinute)
+}
+
+// burstTolerance returns how many nanoseconds gcra.due may be ahead of the clock. It does not overflow.
+func burstTolerance(c *limitValues) int64 {
+	step := emissionInterval(c.requestsPerMinute)
+	if c.burst > (1<<62)/step {
+		return 1 << 62
+	}
+	return c.burst * step
+}
+
+// freeIn returns the time until the next request is allowed, or 0 if it is allowed now.
+func (g *gcra) freeIn(clock int64, c *limitValues) time.Duration {
+	if !c.hasBurst() {
+		return 0
+	}
+	return time.Duration(max(0, g.due-burstTolerance(c)-clock))
+}
+
+// take counts a request and returns the value to pass to refund.
+func (g *gcra) take(clock int64, c *limitValues) int64 {
+	if !c.hasBurst() {
+		return -1
+	}
+	if g.due <= clock {
+		g.due, g.base = clock, clock
+	}
+	g.due += emissionInterval(c.requestsPerMinute)
+	return g.base
+}
+
+// refund reverses a take that returned base. It has no effect if there was an idle period since,
+// because the elapsed time has already restored the capacity.
+func (g *gcra) refund(base int64, c *limitValues) {
+	if c.hasBurst() && base == g.base && g.due > base {
+		g.due = max(base, g.due-emissionInterval(c.requestsPerMinute))
+	}
+}
+
+// remaining returns how many requests are allowed immediately.
+func (g *gcra) remaining(clock int64, c *limitValues) int64 {
+	ahead := max(0, g.due-clock)
+	if ahead > burstTolerance(c) {
+		return 0
+	}
+	return (burstTolerance(c)-ahead)/emissionInterval(c.requestsPerMinute) + 1
+}

@@ -1,0 +1,179 @@
+package limits
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/bulkhead-ai/bulkhead/configs/manifest"
+	"github.com/bulkhead-ai/bulkhead/worker/control"
+)
+
+// policyLimits returns the limits of the policies in cfg that have any. A policy's BucketID includes
+// its environments, so changing them starts a new bucket.
+func policyLimits(cfg *control.TenantConfig) map[BucketID]*manifest.Limits {
+	m := map[BucketID]*manifest.Limits{}
+	for i := range cfg.Policies {
+		if policy := &cfg.Policies[i]; policy.Spec.Limits != nil {
+			m[policyBucketID(policy)] = policy.Spec.Limits
+		}
+	}
+	return m
+}
+
+func policyBucketID(policy *control.Policy) BucketID {
+	envs := slices.Sorted(slices.Values(policy.Spec.Environments))
+	return BucketID{Level: Policy, Project: strings.Join(envs, ","), Name: policy.ID()}
+}
+
+// expiringPolicies returns the policies in cfg whose limits have an expiry time.
+func expiringPolicies(cfg *control.TenantConfig) map[BucketID]*control.Policy {
+	m := map[BucketID]*control.Policy{}
+	for i := range cfg.Policies {
+		if policy := &cfg.Policies[i]; !policy.Until.IsZero() {
+			m[policyBucketID(policy)] = policy
+		}
+	}
+	return m
+}
+
+// hasExpired reports whether the limits of a policy have expired. The caller must hold l.mu.
+func (l *Limiter) hasExpired(id BucketID) bool {
+	r := l.expiring[id]
+	return r != nil && l.cal.wall >= r.Until.UnixNano()
+}
+
+// coversEnv reports whether the policy bucket id counts the requests of the environment env.
+func (id BucketID) coversEnv(env string) bool {
+	if id.Project == "" {
+		return true
+	}
+	for e := range strings.SplitSeq(id.Project, ",") {
+		if e == env {
+			return true
+		}
+	}
+	return false
+}
+
+// setPolicyLimits replaces the limits of all policies. The bucket of a removed policy is dropped at
+// once, because it can be rebuilt from the environment buckets. The caller must hold l.mu.
+func (l *Limiter) setPolicyLimits(configured map[BucketID]*manifest.Limits) {
+	l.dropPoliciesExcept(configured)
+	l.policyLimits, l.policyBuckets = configured, l.policyBuckets[:0]
+	for _, id := range slices.SortedFunc(maps.Keys(configured), compareBucketIDs) {
+		lv := l.buckets[id]
+		if lv == nil {
+			lv = l.newPolicyBucket(id)
+		}
+		lv.limits = newLimitValues(configured[id])
+		l.policyBuckets = append(l.policyBuckets, lv)
+	}
+}
+
+func compareBucketIDs(a, b BucketID) int {
+	return cmp.Or(cmp.Compare(a.Level, b.Level), cmp.Compare(a.Project, b.Project), cmp.Compare(a.Name, b.Name))
+}
+
+// dropPoliciesExcept deletes the buckets of all policies that are not in keep.
+func (l *Limiter) dropPoliciesExcept(keep map[BucketID]*manifest.Limits) {
+	for id, lv := range l.buckets {
+		if _, ok := keep[id]; !ok && id.Level == Policy {
+			lv.limits = newLimitValues(nil) // open reservations may still be extended and settled in this bucket
+			delete(l.buckets, id)
+		}
+	}
+}
+
+// newPolicyBucket creates the bucket of a policy. It starts with the settled usage and the open
+// reservations of the environments that the policy covers.
+//
+// The usage of a deleted project counts only for a policy that covers all environments, because only
+// the tenant's bucket retains it.
+func (l *Limiter) newPolicyBucket(id BucketID) *bucket {
+	lv := &bucket{id: id}
+	var slots []minuteSlot
+	for from, base := range l.buckets {
+		if !id.aggregates(from) || base.day == nil {
+			continue // not covered by the policy, or never used
+		}
+		lv.rollWindows(&l.cal)
+		base.minute.expire(l.clock)
+		for i := range base.minute.n {
+			slots = append(slots, *base.minute.slot(i))
+		}
+		lv.day.addSettled(base.day)
+		lv.month.addSettled(base.month)
+	}
+	slices.SortFunc(slots, func(a, b minuteSlot) int { return cmp.Compare(a.lastAdded, b.lastAdded) })
+	for _, s := range slots {
+		lv.minute.addSettled(&s)
+	}
+	for _, r := range l.open {
+		if id.coversEnv(r.request.Env) {
+			l.addPolicyShare(r, lv)
+		}
+	}
+	l.buckets[id] = lv
+	return lv
+}
+
+// aggregates reports whether the usage of the policy bucket id includes that of the bucket source.
+func (id BucketID) aggregates(source BucketID) bool {
+	if id.Project == "" {
+		return source.Level == Tenant
+	}
+	return source.Level == Environment && id.coversEnv(source.Name)
+}
+
+// addPolicyShare counts the open reservation r in the new policy bucket b, in the same windows as in
+// the bucket from which b took its usage.
+func (l *Limiter) addPolicyShare(r *Reservation, lv *bucket) {
+	from := &r.shares[Tenant]
+	if lv.id.Project != "" {
+		from = &r.shares[Environment]
+	}
+	s := bucketShare{slot: from.slot, extensionSlot: from.extensionSlot, extensionTokens: from.extensionTokens, gcraBase: -1}
+	s.restore(r, lv, from.day.key, from.month.key)
+	r.shares = append(r.shares, s)
+}
+
+// addSettled adds the settled usage of other to w if both are the same day or month.
+func (w *calendarWindow) addSettled(other *calendarWindow) {
+	if other == nil || other.key != w.key {
+		return
+	}
+	w.requests += other.requests
+	w.tokens.used = w.tokens.used.plus(other.tokens.used)
+	w.cost.used = w.cost.used.plus(other.cost.used)
+}
+
+// addSettled adds the settled usage of the slot other, which must not be older than any slot in m.
+func (m *slidingMinute) addSettled(other *minuteSlot) {
+	s := m.currentSlot(other.lastAdded)
+	s.requests += other.requests
+	s.tokens.used = s.tokens.used.plus(other.tokens.used)
+	m.requests += other.requests
+	m.tokens.used = m.tokens.used.plus(other.tokens.used)
+}
+
+// detachPolicies drops all policy buckets so that a snapshot can supply them, and returns their limits.
+func (l *Limiter) detachPolicies() map[BucketID]*manifest.Limits {
+	m := l.policyLimits
+	l.dropPoliciesExcept(nil)
+	return m
+}
+
+// Buckets returns the IDs of all buckets that a request with the given scope counts in: the base
+// buckets, the applicable policies, and the key if it has limits.
+func (l *Limiter) Buckets(scope Scope) []BucketID {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	buckets := l.bucketsFor(scope)
+	out := make([]BucketID, len(buckets))
+	for i, lv := range buckets {
+		out[i] = lv.id
+	}
+	return out
+}
