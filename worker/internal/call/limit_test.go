@@ -97,7 +97,7 @@ func TestClamp(t *testing.T) {
 	}
 	// What the answer cannot do without is not clamped.
 	a = s.do(ask{body: strings.Replace(body, `{"model"`, `{"max_tokens":9000,"thinking":{"type":"enabled","budget_tokens":8000},"model"`, 1)})
-	if a.status != 429 || a.header.Get("X-Should-Retry") != "false" || a.header.Get("Retry-After") != "" || !strings.Contains(a.body, "which is 2000: it may need 8") {
+	if a.status != 429 || a.header.Get("X-Should-Retry") != "false" || a.header.Get("Retry-After") != "" || !strings.Contains(a.body, "The request may need 8") {
 		t.Errorf("a thinking budget beyond the limit: %d %s, header %v", a.status, a.body, a.header)
 	}
 	s.ended(4)
@@ -186,14 +186,14 @@ func TestEveryLimitIsNamed(t *testing.T) {
 			}
 			for _, endpoint := range []string{"chat/completions", "messages"} {
 				a := s.do(ask{endpoint: endpoint, body: solo})
-				named := what + " of " + whose + ", which is "
-				if a.status != 429 || !strings.Contains(a.body, "limit of "+named) || !strings.HasPrefix(a.header.Get("X-Bulkhead-Limit"), named) {
+				named := what + " of " + whose + " (limit "
+				if a.status != 429 || !strings.Contains(a.body, " exceeded for ") || !strings.HasPrefix(a.header.Get("X-Bulkhead-Limit"), named) {
 					t.Errorf("%s, %s: %d %s, limit %q", named, endpoint, a.status, a.body, a.header.Get("X-Bulkhead-Limit"))
 				}
 				if c.header != "" {
 					checkRate(t, named, a.header, endpoint == "messages", c.header)
 				}
-				soon, until := a.header.Get("Retry-After") != "" && a.header.Get("X-Should-Retry") == "", strings.Contains(a.body, "starts anew at 2")
+				soon, until := a.header.Get("Retry-After") != "" && a.header.Get("X-Should-Retry") == "", strings.Contains(a.body, "resets at 2")
 				if soon != (c.again == "soon") || until != (c.again == "window") || strings.Contains(a.header.Get("X-Bulkhead-Limit"), " until 2") != (c.again != "") {
 					t.Errorf("%s, %s: %s, header %v", named, endpoint, a.body, a.header)
 				}
@@ -334,7 +334,7 @@ func TestQueueDeadline(t *testing.T) {
 	first := make(chan answer, 1)
 	go func() { first <- s.do(ask{body: solo}) }()
 	<-in
-	const said = "concurrent requests of tenant acme, which is 1"
+	const said = "concurrent requests of tenant acme (limit 1)"
 	if a := s.do(ask{body: solo}); a.status != 429 || a.code() != "queue_timeout" || a.header.Get("X-Bulkhead-Limit") != said || !strings.Contains(a.body, said) {
 		t.Errorf("%d %s", a.status, a.body)
 	}

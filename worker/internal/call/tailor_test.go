@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"net/http"
 	"reflect"
+	"strconv"
 	"strings"
 	"testing"
 
@@ -158,7 +159,7 @@ func TestParameters(t *testing.T) {
 func TestLimitIsLogged(t *testing.T) {
 	s := newShop(t, setup{main: reply(200, completion(goodUsage)), limits: tokensADay(10)})
 	a := s.do(ask{body: solo})
-	if said := s.logged().Limit; a.status != 429 || !strings.Contains(said, "the limit of tokens per day of tenant acme") || !strings.Contains(a.body, said) {
+	if said := s.logged().Limit; a.status != 429 || !strings.Contains(said, `Daily token limit of 10 exceeded for tenant "acme"`) || !strings.Contains(a.body, strconv.Quote(said)) {
 		t.Errorf("%d %s, the log says %q", a.status, a.body, said)
 	}
 }

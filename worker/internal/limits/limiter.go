@@ -73,10 +73,10 @@ func (l *Limiter) SetTenantConfig(cfg *control.TenantConfig) error {
 	}
 	l.cal.setLocation(loc)
 
-	for id, lv := range l.buckets {
+	for id, b := range l.buckets {
 		if _, ok := configured[id]; !ok && id.Level != Policy {
-			lv.limits = newLimitValues(nil)
-			if lv.inFlight == 0 {
+			b.limits = newLimitValues(nil)
+			if b.inFlight == 0 {
 				delete(l.buckets, id)
 			}
 		}
@@ -106,12 +106,12 @@ func baseLimits(cfg *control.TenantConfig) map[BucketID]*manifest.Limits {
 
 // bucket returns the bucket with the given ID, creating it if necessary. The caller must hold l.mu.
 func (l *Limiter) bucket(id BucketID) *bucket {
-	lv := l.buckets[id]
-	if lv == nil {
-		lv = &bucket{id: id, limits: newLimitValues(nil)}
-		l.buckets[id] = lv
+	b := l.buckets[id]
+	if b == nil {
+		b = &bucket{id: id, limits: newLimitValues(nil)}
+		l.buckets[id] = b
 	}
-	return lv
+	return b
 }
 
 // bucketsFor returns the buckets that a request with the given scope counts in, with up-to-date
@@ -122,17 +122,17 @@ func (l *Limiter) bucketsFor(scope Scope) []*bucket {
 	for _, id := range BaseBuckets(scope) {
 		out = append(out, l.bucket(id))
 	}
-	for _, lv := range l.policyBuckets {
-		if lv.id.coversEnv(scope.Env) && !l.hasExpired(lv.id) {
-			out = append(out, lv)
+	for _, b := range l.policyBuckets {
+		if b.id.coversEnv(scope.Env) && !l.hasExpired(b.id) {
+			out = append(out, b)
 		}
 	}
-	if lv := l.buckets[keyBucketID(scope.Project, scope.Key)]; lv != nil {
-		out = append(out, lv)
+	if b := l.buckets[keyBucketID(scope.Project, scope.Key)]; b != nil {
+		out = append(out, b)
 	}
-	for _, lv := range out {
-		lv.minute.expire(l.clock)
-		lv.rollWindows(&l.cal)
+	for _, b := range out {
+		b.minute.expire(l.clock)
+		b.rollWindows(&l.cal)
 	}
 	l.scratch = out
 	return out
@@ -142,7 +142,7 @@ func (l *Limiter) bucketsFor(scope Scope) []*bucket {
 func (l *Limiter) HasUsageLimit(scope Scope) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return slices.ContainsFunc(l.bucketsFor(scope), func(lv *bucket) bool { return lv.limits.limitsUsage() })
+	return slices.ContainsFunc(l.bucketsFor(scope), func(b *bucket) bool { return b.limits.limitsUsage() })
 }
 
 // advance moves the monotonic clock and the calendar forward to now. Concurrent callers may arrive
@@ -204,11 +204,11 @@ func (l *Limiter) Reserve(req Request) Decision {
 // evaluate checks the request against the limits of every bucket.
 func (l *Limiter) evaluate(req Request, buckets []*bucket) evaluation {
 	eval := evaluation{request: req, cal: &l.cal, expiring: l.expiring, possibleOutput: unlimited, availableOutput: unlimited}
-	for _, lv := range buckets {
-		if !req.Priced && lv.limits.hasBudget() {
+	for _, b := range buckets {
+		if !req.Priced && b.limits.hasBudget() {
 			eval.unpriced = true
 		}
-		lv.evaluate(&eval, l.clock)
+		b.evaluate(&eval, l.clock)
 	}
 	return eval
 }
@@ -220,9 +220,9 @@ func (l *Limiter) admit(req *Request, output int64, buckets []*bucket) *Reservat
 		ID: l.nextID, Input: req.InputTokens, Output: output, Cost: cost,
 		request: *req, tokens: req.InputTokens + output, cost: cost,
 	}
-	for _, lv := range buckets {
-		r.Bounded = r.Bounded || lv.limits.limitsOutput()
-		r.Counted = r.Counted || lv.limits.limitsUsage()
+	for _, b := range buckets {
+		r.Bounded = r.Bounded || b.limits.limitsOutput()
+		r.Counted = r.Counted || b.limits.limitsUsage()
 	}
 	l.nextID++
 	l.addReservation(r, buckets)
@@ -235,8 +235,8 @@ func (l *Limiter) addReservation(r *Reservation, buckets []*bucket) {
 	if len(buckets) != len(r.baseShares) {
 		r.shares = make([]bucketShare, len(buckets))
 	}
-	for i, lv := range buckets {
-		lv.reserve(r, &r.shares[i], l.clock)
+	for i, b := range buckets {
+		b.reserve(r, &r.shares[i], l.clock)
 	}
 	l.open[r.ID] = r
 }

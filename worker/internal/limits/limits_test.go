@@ -200,11 +200,11 @@ func TestRefusalMessageStatesLimitAndRemainingAmount(t *testing.T) {
 	}{
 		{
 			manifest.Limits{TokensPerMinute: new(int64(19))},
-			`Tokens-per-minute limit of 19 exceeded for tenant "acme". The request needs up to 20, with 19 remaining.`,
+			`Tokens-per-minute limit of 19 exceeded for tenant "acme". The request may need 20, with 19 remaining.`,
 		},
 		{
 			manifest.Limits{Daily: &manifest.Window{Cost: new(bulkhead.Money(20))}},
-			`Daily budget of 0.00000000002 USD exceeded for tenant "acme". The request needs up to 0.00000000003, with 0.00000000002 remaining.`,
+			`Daily budget of 0.00000000002 USD exceeded for tenant "acme". The request may need 0.00000000003, with 0.00000000002 remaining.`,
 		},
 		{
 			manifest.Limits{Monthly: &manifest.Window{Requests: new(int64(0))}},

@@ -63,12 +63,12 @@ func (l *Limiter) setPolicyLimits(configured map[BucketID]*manifest.Limits) {
 	l.dropPoliciesExcept(configured)
 	l.policyLimits, l.policyBuckets = configured, l.policyBuckets[:0]
 	for _, id := range slices.SortedFunc(maps.Keys(configured), compareBucketIDs) {
-		lv := l.buckets[id]
-		if lv == nil {
-			lv = l.newPolicyBucket(id)
+		b := l.buckets[id]
+		if b == nil {
+			b = l.newPolicyBucket(id)
 		}
-		lv.limits = newLimitValues(configured[id])
-		l.policyBuckets = append(l.policyBuckets, lv)
+		b.limits = newLimitValues(configured[id])
+		l.policyBuckets = append(l.policyBuckets, b)
 	}
 }
 
@@ -78,9 +78,9 @@ func compareBucketIDs(a, b BucketID) int {
 
 // dropPoliciesExcept deletes the buckets of all policies that are not in keep.
 func (l *Limiter) dropPoliciesExcept(keep map[BucketID]*manifest.Limits) {
-	for id, lv := range l.buckets {
+	for id, b := range l.buckets {
 		if _, ok := keep[id]; !ok && id.Level == Policy {
-			lv.limits = newLimitValues(nil) // open reservations may still be extended and settled in this bucket
+			b.limits = newLimitValues(nil) // open reservations may still be extended and settled in this bucket
 			delete(l.buckets, id)
 		}
 	}
@@ -92,31 +92,31 @@ func (l *Limiter) dropPoliciesExcept(keep map[BucketID]*manifest.Limits) {
 // The usage of a deleted project counts only for a policy that covers all environments, because only
 // the tenant's bucket retains it.
 func (l *Limiter) newPolicyBucket(id BucketID) *bucket {
-	lv := &bucket{id: id}
+	b := &bucket{id: id}
 	var slots []minuteSlot
 	for from, base := range l.buckets {
 		if !id.aggregates(from) || base.day == nil {
 			continue // not covered by the policy, or never used
 		}
-		lv.rollWindows(&l.cal)
+		b.rollWindows(&l.cal)
 		base.minute.expire(l.clock)
 		for i := range base.minute.n {
 			slots = append(slots, *base.minute.slot(i))
 		}
-		lv.day.addSettled(base.day)
-		lv.month.addSettled(base.month)
+		b.day.addSettled(base.day)
+		b.month.addSettled(base.month)
 	}
 	slices.SortFunc(slots, func(a, b minuteSlot) int { return cmp.Compare(a.lastAdded, b.lastAdded) })
 	for _, s := range slots {
-		lv.minute.addSettled(&s)
+		b.minute.addSettled(&s)
 	}
 	for _, r := range l.open {
 		if id.coversEnv(r.request.Env) {
-			l.addPolicyShare(r, lv)
+			l.addPolicyShare(r, b)
 		}
 	}
-	l.buckets[id] = lv
-	return lv
+	l.buckets[id] = b
+	return b
 }
 
 // aggregates reports whether the usage of the policy bucket id includes that of the bucket source.
@@ -129,13 +129,13 @@ func (id BucketID) aggregates(source BucketID) bool {
 
 // addPolicyShare counts the open reservation r in the new policy bucket b, in the same windows as in
 // the bucket from which b took its usage.
-func (l *Limiter) addPolicyShare(r *Reservation, lv *bucket) {
+func (l *Limiter) addPolicyShare(r *Reservation, b *bucket) {
 	from := &r.shares[Tenant]
-	if lv.id.Project != "" {
+	if b.id.Project != "" {
 		from = &r.shares[Environment]
 	}
 	s := bucketShare{slot: from.slot, extensionSlot: from.extensionSlot, extensionTokens: from.extensionTokens, gcraBase: -1}
-	s.restore(r, lv, from.day.key, from.month.key)
+	s.restore(r, b, from.day.key, from.month.key)
 	r.shares = append(r.shares, s)
 }
 
@@ -172,8 +172,8 @@ func (l *Limiter) Buckets(scope Scope) []BucketID {
 	defer l.mu.Unlock()
 	buckets := l.bucketsFor(scope)
 	out := make([]BucketID, len(buckets))
-	for i, lv := range buckets {
-		out[i] = lv.id
+	for i, b := range buckets {
+		out[i] = b.id
 	}
 	return out
 }

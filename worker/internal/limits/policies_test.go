@@ -126,7 +126,7 @@ func TestPolicyLimitIsExactAcrossEnvironments(t *testing.T) {
 		v := l.Reserve(limits.Request{Scope: limits.Scope{Project: "p", Env: "test", Account: "a"}, InputTokens: 10, Choices: 1, PriceIn: 1, Priced: true, Now: now})
 		if v.Reservation == nil {
 			want := `Daily budget of 0.0000000007 USD exceeded for policy "spend". ` +
-				"The request needs up to 0.00000000001, with 0.00 remaining. " +
+				"The request may need 0.00000000001, with 0.00 remaining. " +
 				"The limit resets at " + now.UTC().AddDate(0, 0, 1).Format(time.DateOnly) + "T00:00:00Z."
 			if v.Refusal == nil || v.Refusal.Code != "daily_cost_exceeded" || v.Refusal.Message != want {
 				t.Errorf("refused with %v", v.Refusal)

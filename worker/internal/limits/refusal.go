@@ -156,7 +156,7 @@ func (r refusal) clientError(cal *calendar, tenant bulkhead.TenantID, currency s
 	level, name := r.Bucket.displayName(tenant)
 	fmt.Fprintf(&msg, "%s of %s exceeded for %s %q.", kinds[r.Kind].title, value, level, name)
 	if r.needed > 0 {
-		fmt.Fprintf(&msg, " The request needs up to %s, with %s remaining.", r.Kind.format(int64(r.needed)), r.Kind.format(r.remaining))
+		fmt.Fprintf(&msg, " The request may need %s, with %s remaining.", r.Kind.format(int64(r.needed)), r.Kind.format(r.remaining))
 	}
 
 	switch {

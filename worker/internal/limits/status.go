@@ -79,16 +79,16 @@ func (l *Limiter) Summary(scope Scope, now time.Time) Summary {
 	defer l.mu.Unlock()
 	l.advance(now)
 	var summary Summary
-	for _, lv := range l.bucketsFor(scope) {
-		lv.forEachStatus(l.clock, &l.cal, func(status Status) {
+	for _, b := range l.bucketsFor(scope) {
+		b.forEachStatus(l.clock, &l.cal, func(status Status) {
 			if summary.MostUtilized.Kind == 0 || status.Utilization() > summary.MostUtilized.Utilization() {
 				summary.MostUtilized = status
 			}
 			tightest := &summary.Tokens
 			switch status.Kind {
 			case burst: // report the remaining burst as the remaining requests per minute
-				status.Used += lv.limits.requestsPerMinute - status.Max
-				status.Max = lv.limits.requestsPerMinute
+				status.Used += b.limits.requestsPerMinute - status.Max
+				status.Max = b.limits.requestsPerMinute
 				fallthrough
 			case requestsPerMinute, dailyRequests, monthlyRequests:
 				tightest = &summary.Requests
@@ -109,11 +109,11 @@ func (l *Limiter) List(filter Scope, now time.Time) []control.LimitStatus {
 	l.mu.Lock()
 	l.advance(now)
 	var found []Status
-	for id, lv := range l.buckets {
+	for id, b := range l.buckets {
 		if l.matchesFilter(id, filter) {
-			lv.minute.expire(l.clock)
-			lv.rollWindows(&l.cal)
-			lv.forEachStatus(l.clock, &l.cal, func(status Status) { found = append(found, status) })
+			b.minute.expire(l.clock)
+			b.rollWindows(&l.cal)
+			b.forEachStatus(l.clock, &l.cal, func(status Status) { found = append(found, status) })
 		}
 	}
 	loc := l.cal.loc
