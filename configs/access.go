@@ -1,62 +1,65 @@
 package configs
 
 import (
+	"cmp"
 	"fmt"
 	"net/url"
 	"slices"
 	"strings"
 )
 
-// Access says who may use the node beside its own token and the keys: people
-// whom an identity provider (OIDC) vouches for. Every node of a cluster should
-// say the same.
+// Access configures single sign-on through OpenID Connect and the permissions of the node's admin
+// token. It should be the same on every node of a cluster.
 type Access struct {
-	Issuers []Issuer   `yaml:"issuers"`
-	Token   TokenScope `yaml:"token"` // what the node's own token may do; "" = all while there is no issuer, else platform
+	Issuers []Issuer   `yaml:"issuers"` // trusted identity providers
+	Token   TokenScope `yaml:"token"`   // scope of the admin token: all or platform; default: all without issuers, otherwise platform
 }
 
-// TokenScope is what the node's own token may do.
+// TokenScope is the set of permissions that the node's admin token has.
 type TokenScope string
 
-// The reaches.
+// The token scopes.
 const (
-	TokenAll      TokenScope = "all"      // also read what tenants sent and got
-	TokenPlatform TokenScope = "platform" // run the platform; content needs a grant of its tenant's owner
+	TokenAll      TokenScope = "all"      // everything, including reading tenants' request logs
+	TokenPlatform TokenScope = "platform" // platform administration; reading a request log needs a grant from the tenant's owner
 )
 
-// TokenReadsContent reports whether the node's own token may read what tenants
-// sent and got, without a grant.
+// TokenReadsContent reports whether the admin token may read tenants' request logs without a grant.
 func (a Access) TokenReadsContent() bool {
-	return a.Token == TokenAll || a.Token == "" && len(a.Issuers) == 0
+	if a.Token == "" {
+		return len(a.Issuers) == 0
+	}
+	return a.Token == TokenAll
 }
 
-// Issuer is an identity provider whose tokens are believed, and how far.
+// Issuer is a trusted OpenID Connect provider, with the rules that map its users to roles.
 type Issuer struct {
-	Issuer        string      `yaml:"issuer"`     // URL, byte for byte the iss of its tokens; https, or http on loopback
-	ClientID      string      `yaml:"client_id"`  // of the command line, a public client; required with audiences.admin
-	Audiences     Audiences   `yaml:"audiences"`  // one of them must be in a token's aud
-	Algorithms    []string    `yaml:"algorithms"` // of signatures; RS256 and ES256 when empty
-	CAFile        string      `yaml:"ca_file"`    // PEM: the only roots that are trusted for it; "" = the system's
-	Claims        Claims      `yaml:"claims"`
-	Scopes        []string    `yaml:"scopes"`         // that the command line asks for; openid and email when empty
-	Roles         []RoleRule  `yaml:"roles"`          // of each tenant the first rule that holds counts
-	RequestScopes []ScopeRule `yaml:"request_scopes"` // the first rule that holds counts
+	Issuer     string     `yaml:"issuer"`     // issuer URL, exactly as in the iss claim; must be https except on loopback
+	ClientID   string     `yaml:"client_id"`  // ID of the public client that the CLI uses; required with audiences.admin
+	Audiences  Audiences  `yaml:"audiences"`  // accepted values of the aud claim
+	Algorithms []string   `yaml:"algorithms"` // accepted signature algorithms; default: RS256 and ES256
+	CAFile     string     `yaml:"ca_file"`    // PEM file with the root certificates for the issuer; default: the system's roots
+	Claims     Claims     `yaml:"claims"`
+	Scopes     []string   `yaml:"scopes"` // OAuth scopes that the CLI requests; default: openid and email
+	Roles      []RoleRule `yaml:"roles"`  // rules that assign roles; for each tenant, the first matching rule applies
+	// rules that attribute users' inference requests; the first matching rule applies
+	RequestScopes []ScopeRule `yaml:"request_scopes"`
 }
 
-// Audiences tell apart what tokens are for.
+// Audiences lists the accepted token audiences for each API.
 type Audiences struct {
-	Admin []string `yaml:"admin"` // the admin API
-	Data  []string `yaml:"data"`  // the data plane
+	Admin []string `yaml:"admin"` // audiences for the admin API
+	Data  []string `yaml:"data"`  // audiences for the inference API
 }
 
-// Claims names the claims of a token that are looked at.
+// Claims sets the names of the token claims that Bulkhead reads.
 type Claims struct {
-	Email  string `yaml:"email"`  // "email" when empty
-	Groups string `yaml:"groups"` // "groups" when empty
-	Tenant string `yaml:"tenant"` // "tenant" when empty
+	Email  string `yaml:"email"`  // claim with the user's email address; default: email
+	Groups string `yaml:"groups"` // claim with the user's groups; default: groups
+	Tenant string `yaml:"tenant"` // claim with the user's tenant; default: tenant
 }
 
-// The roles a rule can give.
+// The roles that a RoleRule can assign.
 const (
 	RolePlatformAdmin = "platform-admin"
 	RoleTenantOwner   = "tenant-owner"
@@ -65,34 +68,33 @@ const (
 	RoleAuditor       = "auditor"
 )
 
-// RoleRule gives a role to the people of a group, or with a claim of a value.
+// RoleRule assigns a role to the users who are in a group or whose token has a given claim value.
 type RoleRule struct {
-	Group       string `yaml:"group"`        // this, or
-	Claim       string `yaml:"claim"`        // both of these
-	Value       string `yaml:"value"`        // value of the claim, or of one of its entries
+	Group       string `yaml:"group"`        // group to match; an alternative to claim and value
+	Claim       string `yaml:"claim"`        // name of the claim to match; requires value
+	Value       string `yaml:"value"`        // value that the claim, or one of its elements, must have
 	Role        string `yaml:"role"`         // platform-admin, tenant-owner, power-user, user or auditor
-	Tenant      string `yaml:"tenant"`       // where; an auditor without one is the platform's
-	TenantClaim bool   `yaml:"tenant_claim"` // or: where the token's tenant claim says
+	Tenant      string `yaml:"tenant"`       // tenant in which the role applies; an auditor without a tenant audits the platform
+	TenantClaim bool   `yaml:"tenant_claim"` // instead of tenant: apply the role in the tenant that the token's tenant claim names
 }
 
-// ScopeRule says where requests of people on the data plane are booked.
+// ScopeRule selects the project, environment and service account to which the inference requests
+// of a signed-in user are attributed.
 type ScopeRule struct {
-	Tenant         string `yaml:"tenant"`          // of people with a role there that may send requests
-	TenantClaim    bool   `yaml:"tenant_claim"`    // or: any tenant that the token's claim names
-	Group          string `yaml:"group"`           // "" = all of them
-	Project        string `yaml:"project"`         // to which requests are booked
-	Env            string `yaml:"env"`             // test or sandbox; prod only where it has personal_keys
-	ServiceAccount string `yaml:"service_account"` // must exist
+	Tenant         string `yaml:"tenant"`          // matches users whose role in this tenant allows requests
+	TenantClaim    bool   `yaml:"tenant_claim"`    // instead of tenant: matches the tenant that the token's tenant claim names
+	Group          string `yaml:"group"`           // limits the rule to this group; default: all users
+	Project        string `yaml:"project"`         // project to which the requests are attributed
+	Env            string `yaml:"env"`             // test or sandbox; prod only if that environment allows personal_keys
+	ServiceAccount string `yaml:"service_account"` // existing service account of the project
 }
 
-// algorithms are all that may be pinned: public-key signatures. With a shared
-// secret whoever can check a token can make one, and the published key of an
-// issuer would do as the secret.
-var algorithms = []string{"RS256", "RS384", "RS512", "PS256", "PS384", "PS512", "ES256", "ES384", "ES512", "EdDSA"}
+// signatureAlgorithms lists the signature algorithms that can be configured. All are asymmetric. With an
+// HMAC algorithm, anyone could forge tokens by using the issuer's published key as the secret.
+var signatureAlgorithms = []string{"RS256", "RS384", "RS512", "PS256", "PS384", "PS512", "ES256", "ES384", "ES512", "EdDSA"}
 
-// completed fills in what follows from other fields. It changes nothing in
-// place: the slices belong to whoever made the configuration.
-func (a Access) completed() Access {
+// withDefaults returns a copy of a with defaults for the omitted fields. It does not modify a's slices.
+func (a Access) withDefaults() Access {
 	if a.Token == "" {
 		a.Token = TokenAll
 		if len(a.Issuers) > 0 {
@@ -108,81 +110,78 @@ func (a Access) completed() Access {
 		if len(i.Scopes) == 0 {
 			i.Scopes = []string{"openid", "email"}
 		}
-		for _, c := range []struct {
-			name *string
-			std  string
-		}{{&i.Claims.Email, "email"}, {&i.Claims.Groups, "groups"}, {&i.Claims.Tenant, "tenant"}} {
-			if *c.name == "" {
-				*c.name = c.std
-			}
-		}
+		i.Claims.Email = cmp.Or(i.Claims.Email, "email")
+		i.Claims.Groups = cmp.Or(i.Claims.Groups, "groups")
+		i.Claims.Tenant = cmp.Or(i.Claims.Tenant, "tenant")
 	}
 	return a
 }
 
-func (v *validation) access(a Access) {
+func (v *validator) checkAccess(a Access) {
 	if !slices.Contains([]TokenScope{"", TokenAll, TokenPlatform}, a.Token) {
-		v.add("access.token", fmt.Sprintf("%.40q is no reach of the token; one of all, platform", a.Token))
+		v.add("access.token", fmt.Sprintf("%.40q is not a token scope; use all or platform", a.Token))
 	}
 	if len(a.Issuers) > 16 {
-		v.add("access.issuers", "want at most 16")
+		v.add("access.issuers", "must have at most 16 entries")
 	}
 	for n := range a.Issuers {
-		at, i := fmt.Sprintf("access.issuers[%d]", n), &a.Issuers[n]
-		v.issuer(at, i)
+		path, i := fmt.Sprintf("access.issuers[%d]", n), &a.Issuers[n]
+		v.checkIssuer(path, i)
 		if slices.ContainsFunc(a.Issuers[:n], func(o Issuer) bool { return o.Issuer == i.Issuer }) {
-			v.add(at+".issuer", "is the same as of an issuer before")
+			v.add(path+".issuer", "duplicates an earlier issuer")
 		}
 	}
 }
 
-func (v *validation) issuer(at string, i *Issuer) {
-	v.issuerURL(at, i)
+func (v *validator) checkIssuer(path string, i *Issuer) {
+	v.checkIssuerURL(path, i)
 	if i.ClientID == "" && len(i.Audiences.Admin) > 0 {
-		v.add(at+".client_id", "is missing: the command line signs people in with it")
+		v.add(path+".client_id", "is missing: the CLI needs it to sign users in")
 	}
-	v.texts(at+".audiences.admin", i.Audiences.Admin)
-	v.texts(at+".audiences.data", i.Audiences.Data)
+	v.checkStringList(path+".audiences.admin", i.Audiences.Admin)
+	v.checkStringList(path+".audiences.data", i.Audiences.Data)
 	if len(i.Audiences.Admin)+len(i.Audiences.Data) == 0 {
-		v.add(at+".audiences", "want an audience under admin or data: without one the tokens of every other application would do")
+		v.add(path+".audiences", "must have an audience under admin or data; otherwise tokens for any other application would be accepted")
 	}
 	for n, alg := range i.Algorithms {
-		if !slices.Contains(algorithms, alg) {
-			v.add(fmt.Sprintf("%s.algorithms[%d]", at, n), fmt.Sprintf("%.40q cannot be trusted; one of %s", alg, strings.Join(algorithms, ", ")))
+		if !slices.Contains(signatureAlgorithms, alg) {
+			v.add(fmt.Sprintf("%s.algorithms[%d]", path, n),
+				fmt.Sprintf("%.40q cannot be trusted; use one of %s", alg, strings.Join(signatureAlgorithms, ", ")))
 		}
 	}
-	v.texts(at+".scopes", i.Scopes)
+	v.checkStringList(path+".scopes", i.Scopes)
 	if len(i.Scopes) > 0 && !slices.Contains(i.Scopes, "openid") {
-		v.add(at+".scopes", "want openid among them")
+		v.add(path+".scopes", "must include openid")
 	}
 	if len(i.Roles) == 0 {
-		v.add(at+".roles", "want a rule: without a role a person may do nothing")
+		v.add(path+".roles", "must have a rule: users without a role have no access")
 	}
 	for n := range i.Roles {
-		v.roleRule(fmt.Sprintf("%s.roles[%d]", at, n), &i.Roles[n])
+		v.checkRoleRule(fmt.Sprintf("%s.roles[%d]", path, n), &i.Roles[n])
 	}
-	v.places(at, i)
+	v.checkRequestScopes(path, i)
 }
 
-func (v *validation) issuerURL(at string, i *Issuer) {
-	field := at + ".issuer"
+func (v *validator) checkIssuerURL(path string, i *Issuer) {
+	field := path + ".issuer"
 	if i.Issuer == "" {
 		v.add(field, "is missing")
 		return
 	}
 	u, err := url.Parse(i.Issuer)
 	switch {
-	case err != nil || u.Host == "" || u.User != nil || u.RawQuery != "" || u.Fragment != "" || strings.ContainsAny(i.Issuer, "?# \t"):
-		v.add(field, fmt.Sprintf("%.120q is no issuer such as https://login.bank.example/realms/staff", i.Issuer))
-	case u.Scheme != "https" && (u.Scheme != "http" || !loopback(u.Hostname())):
-		v.add(field, "want https: whoever is on the way could answer with other keys (http is for loopback only)")
+	case err != nil || u.Host == "" || u.User != nil || strings.ContainsAny(i.Issuer, "?# \t"):
+		v.add(field, fmt.Sprintf("%.120q is not an issuer URL such as https://login.bank.example/realms/staff", i.Issuer))
+	case u.Scheme != "https" && (u.Scheme != "http" || !isLoopback(u.Hostname())):
+		v.add(field, "must use https, or an attacker on the network could substitute the signing keys (http is for loopback only)")
 	case u.Scheme == "http" && i.CAFile != "":
-		v.add(at+".ca_file", "is of no use without https")
+		v.add(path+".ca_file", "has no effect without https")
 	}
 }
 
-// texts refuses an empty or padded entry: it would match what nobody meant.
-func (v *validation) texts(field string, list []string) {
+// checkStringList rejects entries that are empty or have surrounding spaces, because they could match
+// unintended values.
+func (v *validator) checkStringList(field string, list []string) {
 	for n, s := range list {
 		if s == "" || s != strings.TrimSpace(s) {
 			v.add(fmt.Sprintf("%s[%d]", field, n), "is empty or begins or ends with a space")
@@ -190,60 +189,61 @@ func (v *validation) texts(field string, list []string) {
 	}
 }
 
-func (v *validation) roleRule(at string, r *RoleRule) {
+func (v *validator) checkRoleRule(path string, r *RoleRule) {
 	switch {
 	case r.Group == "" && r.Claim == "" && r.Value == "":
-		v.add(at, "want a group, or a claim and its value: a rule for everybody must not be made by leaving them out")
+		v.add(path, "must have a group, or a claim and a value; a rule that matches all users is not allowed")
 	case r.Group != "" && (r.Claim != "" || r.Value != ""):
-		v.add(at, "want either a group, or a claim and its value")
+		v.add(path, "must have either a group, or a claim and a value")
 	case r.Group == "" && (r.Claim == "" || r.Value == ""):
-		v.add(at, "want both a claim and its value")
+		v.add(path, "must have both a claim and a value")
 	}
 	switch r.Role {
 	case RolePlatformAdmin:
 		if r.Tenant != "" || r.TenantClaim {
-			v.add(at+".role", "platform-admin is a role of no tenant: leave tenant and tenant_claim out")
+			v.add(path+".role", "platform-admin is not a tenant role: remove tenant and tenant_claim")
 		}
 		return
 	case RoleTenantOwner, RolePowerUser, RoleUser:
 		if r.Tenant == "" && !r.TenantClaim {
-			v.add(at+".tenant", "is missing: "+r.Role+" is a role of a tenant (or set tenant_claim)")
+			v.add(path+".tenant", "is missing: "+r.Role+" is a tenant role (or set tenant_claim)")
 		}
 	case RoleAuditor:
 	case "":
-		v.add(at+".role", "is missing")
+		v.add(path+".role", "is missing")
 	default:
-		v.add(at+".role", fmt.Sprintf("%.40q is no role; one of platform-admin, tenant-owner, power-user, user, auditor", r.Role))
+		v.add(path+".role", fmt.Sprintf("%.40q is not a role; use platform-admin, tenant-owner, power-user, user or auditor", r.Role))
 	}
-	v.whichTenant(at, r.Tenant, r.TenantClaim)
+	v.checkTenantSelector(path, r.Tenant, r.TenantClaim)
 }
 
-func (v *validation) whichTenant(at, tenant string, claim bool) {
+// checkTenantSelector validates the mutually exclusive fields tenant and tenant_claim of a rule.
+func (v *validator) checkTenantSelector(path, tenant string, claim bool) {
 	switch {
 	case tenant != "" && claim:
-		v.add(at+".tenant", "want either tenant or tenant_claim")
+		v.add(path+".tenant", "cannot be combined with tenant_claim")
 	case tenant != "":
-		v.name(at+".tenant", tenant)
+		v.checkName(path+".tenant", tenant)
 	}
 }
 
-func (v *validation) places(at string, i *Issuer) {
+func (v *validator) checkRequestScopes(path string, i *Issuer) {
 	switch data := len(i.Audiences.Data) > 0; {
 	case data && len(i.RequestScopes) == 0:
-		v.add(at+".request_scopes", "want a rule: requests of people are booked somewhere (or leave audiences.data out)")
+		v.add(path+".request_scopes", "must have a rule that attributes users' requests (or remove audiences.data)")
 	case !data && len(i.RequestScopes) > 0:
-		v.add(at+".request_scopes", "are of no use without audiences.data")
+		v.add(path+".request_scopes", "has no effect without audiences.data")
 	}
 	for n := range i.RequestScopes {
-		p, at := &i.RequestScopes[n], fmt.Sprintf("%s.request_scopes[%d]", at, n)
+		p, path := &i.RequestScopes[n], fmt.Sprintf("%s.request_scopes[%d]", path, n)
 		if p.Tenant == "" && !p.TenantClaim {
-			v.add(at+".tenant", "is missing (or set tenant_claim)")
+			v.add(path+".tenant", "is missing (or set tenant_claim)")
 		}
-		v.whichTenant(at, p.Tenant, p.TenantClaim)
-		v.name(at+".project", p.Project)
-		v.name(at+".service_account", p.ServiceAccount)
+		v.checkTenantSelector(path, p.Tenant, p.TenantClaim)
+		v.checkName(path+".project", p.Project)
+		v.checkName(path+".service_account", p.ServiceAccount)
 		if !slices.Contains([]string{"prod", "test", "sandbox"}, p.Env) {
-			v.add(at+".env", fmt.Sprintf("%.40q is no environment; one of prod, test, sandbox", p.Env))
+			v.add(path+".env", fmt.Sprintf("%.40q is not an environment; use prod, test or sandbox", p.Env))
 		}
 	}
 }

@@ -10,55 +10,52 @@ import (
 	"github.com/bulkhead-ai/bulkhead/configs/manifest"
 )
 
-// maxAddr bounds an address that is told to other nodes, in bytes.
+// maxAddr is the maximum length of an advertised address in bytes.
 const maxAddr = 300
 
-// CheckAdvertise returns why other nodes could not dial this one, nil when nothing
-// speaks against it. A node needs it only to begin or join a cluster.
+// CheckAdvertise returns an error if c has no address that other nodes could dial.
 func (c Cluster) CheckAdvertise() error {
 	if c.Advertise == "" {
-		return fmt.Errorf("cluster.advertise: is missing, and cluster.listen (%s) names no address that other nodes could dial", c.Listen)
+		return fmt.Errorf("cluster.advertise: is missing, and cluster.listen (%s) is not an address that other nodes can dial", c.Listen)
 	}
-	if err := dialable(c.Advertise); err != nil {
+	if err := checkDialable(c.Advertise); err != nil {
 		return fmt.Errorf("cluster.advertise: %w", err)
 	}
 	return nil
 }
 
-func (v *validation) cluster(c Cluster) {
+func (v *validator) checkCluster(c Cluster) {
 	if c.Advertise != "" {
-		if err := dialable(c.Advertise); err != nil {
+		if err := checkDialable(c.Advertise); err != nil {
 			v.add("cluster.advertise", err.Error())
 		}
 	}
-	v.number("cluster.raft_multiplier", c.RaftMultiplier, 1, 10)
+	v.checkInt("cluster.raft_multiplier", c.RaftMultiplier, 1, 10)
 }
 
-func (v *validation) machine(n Node) {
+func (v *validator) checkLabelsAndCapacity(n Node) {
 	if err := manifest.CheckLabels(n.Labels); err != nil {
 		v.add("node.labels", err.Error())
 	}
-	v.size("node.capacity.memory", n.Capacity.Memory, 0, 1<<50)
+	v.checkSize("node.capacity.memory", n.Capacity.Memory, 0, 1<<50)
 	if n.Capacity.CPU < 0 || n.Capacity.CPU > maxCores {
-		v.add("node.capacity.cpu", fmt.Sprintf("want 0 to %s cores", maxCores))
+		v.add("node.capacity.cpu", fmt.Sprintf("must be between 0 and %s cores", maxCores))
 	}
 }
 
-// dialable accepts host:port as others can use it: with a host, which is not
-// "every address", and a port, which is not "any".
-func dialable(addr string) error {
-	host, port, err := net.SplitHostPort(addr)
-	n, bad := strconv.ParseUint(port, 10, 16)
-	ip := net.ParseIP(host)
+// checkDialable returns an error unless addr is a host:port with a specific host and a nonzero port.
+func checkDialable(addr string) error {
+	host, port, addrErr := net.SplitHostPort(addr)
+	n, portErr := strconv.ParseUint(port, 10, 16)
 	switch {
-	case err != nil || bad != nil || len(addr) > maxAddr || strings.ContainsFunc(addr, unprintable):
-		return fmt.Errorf("%.80q is no address such as node-1.bank.example:8082", addr)
-	case host == "" || ip != nil && ip.IsUnspecified():
-		return errors.New("names no host: want an address at which the other nodes reach this one")
+	case addrErr != nil || portErr != nil || len(addr) > maxAddr || strings.ContainsFunc(addr, isUnprintable):
+		return fmt.Errorf("%.80q is not an address such as node-1.bank.example:8082", addr)
+	case host == "" || net.ParseIP(host).IsUnspecified():
+		return errors.New("has no specific host: use an address at which the other nodes can reach this node")
 	case n == 0:
-		return errors.New("has port 0: want the port that cluster.listen opens")
+		return errors.New("has port 0: use the port of cluster.listen")
 	}
 	return nil
 }
 
-func unprintable(r rune) bool { return r <= ' ' || r >= 0x7f }
+func isUnprintable(r rune) bool { return r <= ' ' || r >= 0x7f }

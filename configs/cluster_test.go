@@ -8,9 +8,8 @@ import (
 	"time"
 )
 
-// The three samples make one cluster: what must agree agrees, what must differ
-// differs.
-func TestSamplesOfThreeNodes(t *testing.T) {
+// The three sample files must agree on the cluster's settings and differ in the node's identity.
+func TestThreeNodeSamplesFormOneCluster(t *testing.T) {
 	var nodes []Server
 	for _, name := range []string{"n1", "n2", "n3"} {
 		s, err := Load("cluster/" + name + ".yaml")
@@ -42,7 +41,7 @@ func TestSamplesOfThreeNodes(t *testing.T) {
 	}
 }
 
-func TestAdvertiseFollowsListen(t *testing.T) {
+func TestAdvertiseDefaultsToSpecificListenAddress(t *testing.T) {
 	for _, tt := range []struct {
 		cluster, want string
 		reachable     bool
@@ -71,7 +70,7 @@ func TestAdvertiseFollowsListen(t *testing.T) {
 	}
 }
 
-func TestNodeSaysWhatTheMachineHas(t *testing.T) {
+func TestNodeLabelsAndCapacityAreDecoded(t *testing.T) {
 	s, err := Decode("s.yaml", strings.NewReader(
 		"node_id: n1\nallow_plain: true\nnode:\n  labels: {bank.example/zone: a, spare: \"\"}\n  capacity: {memory: 48GiB, cpu: 7.5}\n"))
 	if err != nil {
@@ -85,10 +84,9 @@ func TestNodeSaysWhatTheMachineHas(t *testing.T) {
 	}
 }
 
-// TestUnitFitsACluster reads the unit as systemd does: a restart in turn lets
-// requests finish, a stalled disk starts again, and a node that must stay away
-// does.
-func TestUnitFitsACluster(t *testing.T) {
+// The systemd unit must give running requests time to finish, restart a node whose disk stalled,
+// and not restart a node that was excluded from the cluster.
+func TestSystemdUnitRestartPolicy(t *testing.T) {
 	raw, err := os.ReadFile("systemd/bulkhead.service")
 	if err != nil {
 		t.Fatal(err)
@@ -111,8 +109,8 @@ func TestUnitFitsACluster(t *testing.T) {
 	}
 }
 
-// TestUnitLetsWorkersLockThemselvesIn: @system-service lacks these calls, and without them no node starts.
-func TestUnitLetsWorkersLockThemselvesIn(t *testing.T) {
+// The filter @system-service lacks the sandboxing system calls, without which no node starts.
+func TestSystemdUnitAllowsSandboxSyscalls(t *testing.T) {
 	raw, err := os.ReadFile("systemd/bulkhead.service")
 	if want := "\nSystemCallFilter=seccomp landlock_create_ruleset landlock_add_rule landlock_restrict_self\n"; err != nil || !strings.Contains(string(raw), want) {
 		t.Errorf("the unit lacks %q: %v", want, err)

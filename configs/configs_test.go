@@ -15,11 +15,13 @@ import (
 	"github.com/bulkhead-ai/bulkhead/configs/manifest"
 )
 
-// TestSamples loads every sample file: they are the documentation.
-func TestSamples(t *testing.T) {
+// The sample files serve as documentation, so they must stay valid.
+func TestSampleFilesAreValid(t *testing.T) {
 	var names []string
 	err := fs.WalkDir(os.DirFS("."), ".", func(path string, d fs.DirEntry, err error) error {
-		if strings.HasSuffix(path, ".yaml") && !strings.HasPrefix(path, "secret-scanning/") && !strings.HasPrefix(path, "providers/") { // for other programs; tested in their package
+		// The files in these directories are not manifests or node configurations.
+		otherFormat := strings.HasPrefix(path, "secret-scanning/") || strings.HasPrefix(path, "providers/")
+		if strings.HasSuffix(path, ".yaml") && !otherFormat {
 			names = append(names, path)
 		}
 		return err
@@ -45,12 +47,13 @@ func TestSamples(t *testing.T) {
 		}
 		for _, o := range objects {
 			if o.Kind == manifest.KindPriceBook && name == "hosted.yaml" {
-				t.Errorf("%s replaces the prices of the node on which somebody tries it", name)
+				t.Errorf("%s would replace the prices of the cluster to which it is applied", name)
 			}
 			if p, ok := o.Spec.(*manifest.Provider); ok && p.Credential != nil {
-				p.Credential.Sealed = []byte{1} // as the command line does before it sends
+				p.Credential.Sealed = []byte{1} // the CLI seals credentials before it sends them
 			}
-			if m, ok := o.Spec.(*manifest.Model); ok && !strings.Contains(string(raw), "kind: Weights") { // its weights are uploaded before
+			// the weights are uploaded separately
+			if m, ok := o.Spec.(*manifest.Model); ok && !strings.Contains(string(raw), "kind: Weights") {
 				objects = append(objects, manifest.Object{Ref: manifest.Ref{Kind: manifest.KindWeights, Name: m.Weights},
 					Spec: &manifest.Weights{Files: []manifest.WeightFile{{Name: "a.gguf", SHA256: strings.Repeat("0", 64)}}}})
 			}
@@ -64,7 +67,7 @@ func TestSamples(t *testing.T) {
 	}
 }
 
-func TestDecode(t *testing.T) {
+func TestDecodeAppliesDefaults(t *testing.T) {
 	s, err := Decode("s.yaml", strings.NewReader(`
 node_id: n1
 data_dir: /srv/bulkhead
@@ -94,47 +97,47 @@ worker: {idle_timeout: 0s, memory_max: 1 GiB}
 	}
 }
 
-func TestDecodeRefuses(t *testing.T) {
+func TestDecodeRejectsInvalidSettings(t *testing.T) {
 	const good = "node_id: n1\nallow_plain: true\n"
-	const noEngine = "want an absolute path that data_dir is not below: model servers can read all that is in it"
+	const noEngine = "must be an absolute path that does not contain data_dir, because model servers can read it"
 	tests := []struct{ name, in, want string }{
-		{"empty", "# nothing\n", "s.yaml: want one YAML document, got 0"},
-		{"two documents", good + "---\n" + good, "s.yaml: want one YAML document, got 2"},
+		{"empty", "# nothing\n", "s.yaml: must contain one YAML document, found 0"},
+		{"two documents", good + "---\n" + good, "s.yaml: must contain one YAML document, found 2"},
 		{"no node", "allow_plain: true\n", "s.yaml:1: node_id: is missing"},
-		{"node", "node_id: N_1\nallow_plain: true\n", `s.yaml:1: node_id: "N_1" is no name: want 1 to 63 of a-z, 0-9 and inner hyphens`},
+		{"node", "node_id: N_1\nallow_plain: true\n", `s.yaml:1: node_id: "N_1" is not a valid name: use 1 to 63 characters of a-z, 0-9 and inner hyphens`},
 		{"unknown", good + "gateway: {inflight: 1}\n", "s.yaml:3: gateway.inflight: unknown field; did you mean in_flight?"},
-		{"plain", "node_id: n1\n", "s.yaml:1: listen: :8080 would carry keys in clear: configure tls, listen on 127.0.0.1, or allow it: allow_plain: true, or `bulkhead dev --allow-plain`\n" +
-			"s.yaml:1: admin.listen: :8081 would carry keys in clear: configure tls, listen on 127.0.0.1, or allow it: allow_plain: true, or `bulkhead dev --allow-plain`"},
-		{"clients' authorities without tls", good + "tls: {client_ca_file: /a}\n", "s.yaml:3: tls.client_ca_file: want cert_file and key_file, too: only TLS carries clients' certificates"},
-		{"half tls", good + "tls: {cert_file: /a}\n", "s.yaml:3: tls: want both cert_file and key_file, or none"},
-		{"address", good + "cluster: {listen: here}\n", `s.yaml:3: cluster.listen: "here" is no address such as 127.0.0.1:8080 or :8080`},
-		{"port", good + "listen: \":99999\"\n", `s.yaml:3: listen: ":99999" is no address such as 127.0.0.1:8080 or :8080`},
-		{"data dir", good + "data_dir: bulkhead\n", "s.yaml:3: data_dir: want an absolute path other than /"},
+		{"plain", "node_id: n1\n", "s.yaml:1: listen: :8080 would send keys unencrypted: configure tls, listen on 127.0.0.1, or set allow_plain: true (`bulkhead dev --allow-plain`)\n" +
+			"s.yaml:1: admin.listen: :8081 would send keys unencrypted: configure tls, listen on 127.0.0.1, or set allow_plain: true (`bulkhead dev --allow-plain`)"},
+		{"clients' authorities without tls", good + "tls: {client_ca_file: /a}\n", "s.yaml:3: tls.client_ca_file: requires cert_file and key_file, because client certificates need TLS"},
+		{"half tls", good + "tls: {cert_file: /a}\n", "s.yaml:3: tls: must have both cert_file and key_file, or neither"},
+		{"address", good + "cluster: {listen: here}\n", `s.yaml:3: cluster.listen: "here" is not an address such as 127.0.0.1:8080 or :8080`},
+		{"port", good + "listen: \":99999\"\n", `s.yaml:3: listen: ":99999" is not an address such as 127.0.0.1:8080 or :8080`},
+		{"data dir", good + "data_dir: bulkhead\n", "s.yaml:3: data_dir: must be an absolute path other than /"},
 		{"engines", good + "engines: [/opt/llama, bin, /, /var/lib]\n", "s.yaml:3: engines[1]: " + noEngine + "\ns.yaml:3: engines[2]: " + noEngine + "\ns.yaml:3: engines[3]: " + noEngine},
-		{"two keys", good + "cluster: {key_file: /a, key_credential: b}\n", "s.yaml:3: cluster: want one of key_file and key_credential"},
-		{"credential path", good + "cluster: {key_credential: ../b}\n", "s.yaml:3: cluster.key_credential: want the name of a credential, not a path"},
-		{"mode", good + "isolation: {mode: lax}\n", `s.yaml:3: isolation.mode: "lax" is no mode; one of strict, standard, best-effort`},
-		{"layer", good + "isolation:\n  require: [net, selinux]\n", `s.yaml:4: isolation.require[1]: "selinux" is no layer; one of uid, userns, mount, pid, net, ipc, uts, capabilities, no_new_privs, landlock, seccomp, rlimits, cgroup`},
-		{"size", good + "worker: {memory_max: 1GB}\n", `s.yaml:3: worker.memory_max: "1GB" is no size such as 64KiB, 32MiB or 1GiB`},
-		{"small", good + "worker: {memory_max: 1KiB}\n", "s.yaml:3: worker.memory_max: want 64MiB to 1TiB"},
-		{"overflow", good + "worker: {memory_max: 99999999999TiB}\n", `s.yaml:3: worker.memory_max: "99999999999TiB" is no size such as 64KiB, 32MiB or 1GiB`},
-		{"duration", good + "worker: {idle_timeout: 5}\n", `s.yaml:3: worker.idle_timeout: want a duration such as "30s" or "5m", got "5"`},
-		{"negative", good + "gateway:\n  rejection_delay: -1s\n  in_flight: 0\n", "s.yaml:4: gateway.rejection_delay: want 0s to 1m0s\ns.yaml:5: gateway.in_flight: want 1 to 1048576"},
-		{"journal", good + "journal: {segment: 1GiB}\n", "s.yaml:3: journal.quota: want room for two segments at least"},
-		{"advertise", good + "cluster: {advertise: here}\n", `s.yaml:3: cluster.advertise: "here" is no address such as node-1.bank.example:8082`},
-		{"advertise space", good + "cluster: {advertise: \"a b:1\"}\n", `s.yaml:3: cluster.advertise: "a b:1" is no address such as node-1.bank.example:8082`},
-		{"advertise all", good + "cluster: {advertise: \"0.0.0.0:8082\"}\n", `s.yaml:3: cluster.advertise: names no host: want an address at which the other nodes reach this one`},
-		{"advertise any", good + "cluster: {advertise: \":8082\"}\n", `s.yaml:3: cluster.advertise: names no host: want an address at which the other nodes reach this one`},
-		{"advertise port", good + "cluster: {advertise: \"n1:0\"}\n", `s.yaml:3: cluster.advertise: has port 0: want the port that cluster.listen opens`},
-		{"multiplier", good + "cluster: {raft_multiplier: 11}\n", `s.yaml:3: cluster.raft_multiplier: want 1 to 10`},
+		{"two keys", good + "cluster: {key_file: /a, key_credential: b}\n", "s.yaml:3: cluster: must have only one of key_file and key_credential"},
+		{"credential path", good + "cluster: {key_credential: ../b}\n", "s.yaml:3: cluster.key_credential: must be the name of a credential, not a path"},
+		{"mode", good + "isolation: {mode: lax}\n", `s.yaml:3: isolation.mode: "lax" is not a mode; use strict, standard or best-effort`},
+		{"layer", good + "isolation:\n  require: [net, selinux]\n", `s.yaml:4: isolation.require[1]: "selinux" is not a sandbox layer; use one of uid, userns, mount, pid, net, ipc, uts, capabilities, no_new_privs, landlock, seccomp, rlimits, cgroup`},
+		{"size", good + "worker: {memory_max: 1GB}\n", `s.yaml:3: worker.memory_max: "1GB" is not a size such as 64KiB, 32MiB or 1GiB`},
+		{"small", good + "worker: {memory_max: 1KiB}\n", "s.yaml:3: worker.memory_max: must be between 64MiB and 1TiB"},
+		{"overflow", good + "worker: {memory_max: 99999999999TiB}\n", `s.yaml:3: worker.memory_max: "99999999999TiB" is not a size such as 64KiB, 32MiB or 1GiB`},
+		{"duration", good + "worker: {idle_timeout: 5}\n", `s.yaml:3: worker.idle_timeout: must be a duration such as "30s" or "5m", got "5"`},
+		{"negative", good + "gateway:\n  rejection_delay: -1s\n  in_flight: 0\n", "s.yaml:4: gateway.rejection_delay: must be between 0s and 1m0s\ns.yaml:5: gateway.in_flight: must be between 1 and 1048576"},
+		{"journal", good + "journal: {segment: 1GiB}\n", "s.yaml:3: journal.quota: must be at least twice journal.segment"},
+		{"advertise", good + "cluster: {advertise: here}\n", `s.yaml:3: cluster.advertise: "here" is not an address such as node-1.bank.example:8082`},
+		{"advertise space", good + "cluster: {advertise: \"a b:1\"}\n", `s.yaml:3: cluster.advertise: "a b:1" is not an address such as node-1.bank.example:8082`},
+		{"advertise all", good + "cluster: {advertise: \"0.0.0.0:8082\"}\n", `s.yaml:3: cluster.advertise: has no specific host: use an address at which the other nodes can reach this node`},
+		{"advertise any", good + "cluster: {advertise: \":8082\"}\n", `s.yaml:3: cluster.advertise: has no specific host: use an address at which the other nodes can reach this node`},
+		{"advertise port", good + "cluster: {advertise: \"n1:0\"}\n", `s.yaml:3: cluster.advertise: has port 0: use the port of cluster.listen`},
+		{"multiplier", good + "cluster: {raft_multiplier: 11}\n", `s.yaml:3: cluster.raft_multiplier: must be between 1 and 10`},
 		{"lease", good + "cluster: {lease_ttl: 3s}\n", `s.yaml:3: cluster.lease_ttl: unknown field`},
-		{"label", good + "node:\n  labels: {a: \"b c\"}\n", `s.yaml:4: node.labels: label a: "b c" is no value: want at most 63 letters, digits and . _ - /`},
-		{"label name", good + "node: {labels: {a=b: c}}\n", `s.yaml:3: node.labels: "a=b" is no label: want 1 to 63 letters, digits and . _ - /`},
-		{"cpu", good + "node: {capacity: {cpu: 1.2345}}\n", `s.yaml:3: node.capacity.cpu: "1.2345" is no number of cores such as 8 or 7.5`},
-		{"cpus", good + "node: {capacity: {cpu: 999999}}\n", `s.yaml:3: node.capacity.cpu: want 0 to 100000 cores`},
-		{"memory", good + "node: {capacity: {memory: -1}}\n", `s.yaml:3: node.capacity.memory: "-1" is no size such as 64KiB, 32MiB or 1GiB`},
-		{"level", good + "log: {level: loud}\n", `s.yaml:3: log.level: "loud" is no level; one of debug, info, warn, error`},
-		{"no expansion", good + "data_dir: ${HOME}/x\n", "s.yaml:3: data_dir: want an absolute path other than /"},
+		{"label", good + "node:\n  labels: {a: \"b c\"}\n", `s.yaml:4: node.labels: label a: "b c" is not a valid value: use at most 63 letters, digits and . _ - /`},
+		{"label name", good + "node: {labels: {a=b: c}}\n", `s.yaml:3: node.labels: "a=b" is not a valid label: use 1 to 63 letters, digits and . _ - /`},
+		{"cpu", good + "node: {capacity: {cpu: 1.2345}}\n", `s.yaml:3: node.capacity.cpu: "1.2345" is not a number of cores such as 8 or 7.5`},
+		{"cpus", good + "node: {capacity: {cpu: 999999}}\n", `s.yaml:3: node.capacity.cpu: must be between 0 and 100000 cores`},
+		{"memory", good + "node: {capacity: {memory: -1}}\n", `s.yaml:3: node.capacity.memory: "-1" is not a size such as 64KiB, 32MiB or 1GiB`},
+		{"level", good + "log: {level: loud}\n", `s.yaml:3: log.level: "loud" is not a log level; use debug, info, warn or error`},
+		{"no expansion", good + "data_dir: ${HOME}/x\n", "s.yaml:3: data_dir: must be an absolute path other than /"},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
@@ -147,16 +150,16 @@ func TestDecodeRefuses(t *testing.T) {
 	}
 }
 
-func TestLoadSaysWhichFileIsMissing(t *testing.T) {
+func TestLoadErrorNamesMissingFile(t *testing.T) {
 	if _, err := Load("/nonexistent/x.yaml"); !errors.Is(err, os.ErrNotExist) || !strings.Contains(err.Error(), "/nonexistent/x.yaml") {
 		t.Errorf("got %v", err)
 	}
 }
 
-func TestDefaultsNeedOnlyANodeAndTLS(t *testing.T) {
+func TestDefaultsNeedOnlyNodeIDAndTLS(t *testing.T) {
 	s := Defaults()
 	if s.Validate() == nil {
-		t.Error("defaults alone are valid: keys would travel in clear")
+		t.Error("the defaults are valid although keys would be sent unencrypted")
 	}
 	s.NodeID, s.TLS = "n1", TLS{CertFile: "/a", KeyFile: "/b"}
 	if err := s.Validate(); err != nil {
@@ -164,7 +167,7 @@ func TestDefaultsNeedOnlyANodeAndTLS(t *testing.T) {
 	}
 }
 
-func TestSizeText(t *testing.T) {
+func TestSizeTextRoundTrips(t *testing.T) {
 	for text, want := range map[string]Size{"0": 0, "1": 1, "64KiB": 64 << 10, "1536MiB": 1536 << 20, "2TiB": 2 << 40} {
 		var s Size
 		if err := s.UnmarshalText([]byte(text)); err != nil || s != want || s.String() != text {
@@ -179,7 +182,7 @@ func TestSizeText(t *testing.T) {
 	}
 }
 
-func TestCoresText(t *testing.T) {
+func TestCoresTextRoundTrips(t *testing.T) {
 	for text, want := range map[string]Cores{"0": 0, "8": 8000, "7.5": 7500, "0.25": 250, "0.001": 1, "999999.999": 999999999} {
 		var c Cores
 		if err := c.UnmarshalText([]byte(text)); err != nil || c != want || c.String() != text {
@@ -194,9 +197,8 @@ func TestCoresText(t *testing.T) {
 	}
 }
 
-// TestUnitIsHardened fails when the unit's exposure, as systemd judges it,
-// exceeds 3.0 of 10.
-func TestUnitIsHardened(t *testing.T) {
+// The unit's exposure score in systemd-analyze must not exceed 3.0 out of 10.
+func TestSystemdUnitIsHardened(t *testing.T) {
 	path, err := exec.LookPath("systemd-analyze")
 	if err != nil {
 		t.Skip("no systemd-analyze on this machine")
@@ -217,7 +219,7 @@ func FuzzDecode(f *testing.F) {
 	})
 }
 
-func TestOrigins(t *testing.T) {
+func TestOriginsMustBeInCanonicalForm(t *testing.T) {
 	for origin, want := range map[string]bool{
 		"https://chat.bank.example": true, "http://localhost:3000": true, "https://10.0.0.7:8443": true, "http://[::1]:443": true,
 		"": false, "*": false, "null": false, "https://*.bank.example": false, "chat.bank.example": false, "https://": false,

@@ -6,31 +6,33 @@ import (
 	"strings"
 )
 
-// Cores is an amount of processor in thousandths of a core, written as a number
-// of cores: "8", "7.5", "0.25".
+// Cores is an amount of CPU in thousandths of a core. Its text form is a number of cores, such as
+// "8", "7.5" or "0.25".
 type Cores int64
 
 const maxCores Cores = 100_000_000
 
-// UnmarshalText reads a number of cores with at most three decimals.
+// UnmarshalText parses a number of cores with at most three decimal places.
 func (c *Cores) UnmarshalText(b []byte) error {
-	whole, part, point := strings.Cut(string(b), ".")
-	digits := func(s string, most int) bool { return s != "" && len(s) <= most && strings.Trim(s, "0123456789") == "" }
-	if !digits(whole, 6) || point && !digits(part, 3) {
-		return fmt.Errorf("%.40q is no number of cores such as 8 or 7.5", b)
+	whole, fraction, hasPoint := strings.Cut(string(b), ".")
+	isNumber := func(s string, maxDigits int) bool {
+		return s != "" && len(s) <= maxDigits && strings.Trim(s, "0123456789") == ""
 	}
-	n, err := strconv.ParseInt(whole+(part + "000")[:3], 10, 64)
+	if !isNumber(whole, 6) || (hasPoint && !isNumber(fraction, 3)) {
+		return fmt.Errorf("%.40q is not a number of cores such as 8 or 7.5", b)
+	}
+	n, err := strconv.ParseInt(whole+(fraction + "000")[:3], 10, 64)
 	if err != nil {
-		return fmt.Errorf("%.40q is no number of cores such as 8 or 7.5", b)
+		return fmt.Errorf("parse number of cores: %w", err)
 	}
 	*c = Cores(n)
 	return nil
 }
 
-// MarshalText writes the shortest form that says it exactly.
+// MarshalText implements encoding.TextMarshaler using String.
 func (c Cores) MarshalText() ([]byte, error) { return []byte(c.String()), nil }
 
-// String is the text form, e.g. "7.5".
+// String returns the shortest exact text form, such as "7.5".
 func (c Cores) String() string {
 	s := fmt.Sprintf("%d.%03d", int64(c)/1000, int64(c)%1000)
 	return strings.TrimSuffix(strings.TrimRight(s, "0"), ".")

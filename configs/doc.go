@@ -1,9 +1,12 @@
-// Package configs is the configuration of a node: what the operator decides
-// before the cluster knows anything. What tenants may do is desired state and
-// lives in configs/manifest.
+// Package configs loads and validates the configuration file of a node. The file holds the settings
+// that a node needs before it can read the cluster state, such as addresses, certificates and
+// resource limits. Tenants and their permissions are desired state; see package manifest.
 //
-// A file is read strictly: an unknown field, a wrong type or a value out of
-// range is an error with file, line and reason, and all of them are reported at
-// once. A field that is left out has the value of Defaults. Values are taken as
-// they are written: nothing is expanded, and nothing comes from the environment.
+// Decoding is strict, so that a typo cannot silently disable a setting. Unknown fields, wrong types
+// and values out of range are all reported together, each with its file, line and reason. Omitted
+// fields keep their value from [Defaults]. Values are used literally: environment variables are
+// not expanded.
+//
+// The comments on the fields of [Server] and its sections are also the text of
+// docs/configuration.md, which a test generates.
 package configs

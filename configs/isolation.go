@@ -5,27 +5,27 @@ import (
 	"slices"
 )
 
-// Mode says which layers of the sandbox a node insists on.
+// Mode selects the sandbox layers that a node requires in order to start.
 type Mode string
 
-// The modes.
+// The isolation modes.
 const (
-	Strict     Mode = "strict"      // every layer; needs root
-	Standard   Mode = "standard"    // every layer that a node without root can have
-	BestEffort Mode = "best-effort" // what there is; the log lists what is missing
+	Strict     Mode = "strict"      // all layers; requires root
+	Standard   Mode = "standard"    // all layers that are available without root
+	BestEffort Mode = "best-effort" // no layer is required; missing layers are logged
 )
 
-// UnmarshalText reads a mode.
+// UnmarshalText parses an isolation mode.
 func (m *Mode) UnmarshalText(b []byte) error {
 	switch v := Mode(b); v {
 	case Strict, Standard, BestEffort:
 		*m = v
 		return nil
 	}
-	return fmt.Errorf("%.40q is no mode; one of strict, standard, best-effort", b)
+	return fmt.Errorf("%.40q is not a mode; use strict, standard or best-effort", b)
 }
 
-// Layers are the names of all layers of the sandbox, as doctor prints them.
+// Layers returns the names of all sandbox layers, as printed by `bulkhead doctor`.
 func Layers() []string {
 	return []string{
 		"uid", "userns", "mount", "pid", "net", "ipc", "uts",
@@ -33,18 +33,18 @@ func Layers() []string {
 	}
 }
 
-// Required are the layers without which the node refuses to start, in the order
-// of Layers.
+// Required returns the layers without which the node refuses to start, in the order of Layers.
 func (i Isolation) Required() []string {
 	var out []string
 	for _, layer := range Layers() {
-		if i.Mode == Strict || i.Mode == Standard && !needsRoot(layer) || slices.Contains(i.Require, layer) {
+		requiredByMode := i.Mode == Strict || (i.Mode == Standard && !needsRoot(layer))
+		if requiredByMode || slices.Contains(i.Require, layer) {
 			out = append(out, layer)
 		}
 	}
 	return out
 }
 
-// needsRoot reports which layers only root can have: a uid per tenant, and a
-// cgroup unless somebody delegated one.
+// needsRoot reports whether a layer generally requires root: a separate UID for each tenant, and a
+// cgroup (unless one has been delegated).
 func needsRoot(layer string) bool { return layer == "uid" || layer == "cgroup" }

@@ -11,11 +11,11 @@ import (
 	"github.com/bulkhead-ai/bulkhead/configs/documents"
 )
 
-// MaxBytes bounds a configuration file.
+// MaxBytes is the maximum size of a configuration file.
 const MaxBytes = 1 << 20
 
-// Errors is everything wrong with a file: one FILE:LINE: FIELD: REASON a line.
-// Its Explain method adds the source lines.
+// Errors lists the problems in a file, one "FILE:LINE: FIELD: REASON" per line. Its Explain method
+// adds the source lines.
 type Errors = documents.Errors
 
 // Load reads and validates a configuration file. An error about its content is
@@ -29,7 +29,7 @@ func Load(path string) (Server, error) {
 	return Decode(path, f)
 }
 
-// Decode is Load from a reader; name stands for the file in errors.
+// Decode is like Load but reads from r. name is the file name used in errors.
 func Decode(name string, r io.Reader) (Server, error) {
 	s := Defaults()
 	file, err := documents.Parse(name, r, MaxBytes)
@@ -38,7 +38,7 @@ func Decode(name string, r io.Reader) (Server, error) {
 	}
 	docs := file.Docs()
 	if len(docs) != 1 {
-		reason := fmt.Sprintf("want one YAML document, got %d", len(docs))
+		reason := fmt.Sprintf("must contain one YAML document, found %d", len(docs))
 		return Server{}, Errors{{File: name, Reason: reason}}
 	}
 	if errs := docs[0].Decode(&s); errs != nil {
@@ -52,26 +52,26 @@ func Decode(name string, r io.Reader) (Server, error) {
 		slices.SortStableFunc(errs, func(a, b *documents.Error) int { return a.Line - b.Line })
 		return Server{}, errs
 	}
-	return s.completed(), nil
+	return s.withDefaults(), nil
 }
 
-// completed fills in what follows from other fields.
-func (s Server) completed() Server {
+// withDefaults returns s with the defaults that depend on other fields.
+func (s Server) withDefaults() Server {
 	if s.Admin.TokenFile == "" {
 		s.Admin.TokenFile = filepath.Join(s.DataDir, "admin.token")
 	}
-	s.Access = s.Access.completed()
+	s.Access = s.Access.withDefaults()
 	if s.Cluster.KeyFile == "" && s.Cluster.KeyCredential == "" {
 		s.Cluster.KeyCredential = "cluster-key"
 	}
-	if s.Cluster.Advertise == "" && dialable(s.Cluster.Listen) == nil {
+	if s.Cluster.Advertise == "" && checkDialable(s.Cluster.Listen) == nil {
 		s.Cluster.Advertise = s.Cluster.Listen
 	}
 	return s
 }
 
-// Validate returns everything that is wrong with a configuration that was not
-// read from a file, joined; nil means that it can be started.
+// Validate checks a configuration that was built in code. It returns all problems as a joined
+// error, or nil if the configuration is valid.
 func (s Server) Validate() error {
 	var errs []error
 	for _, p := range s.problems() {

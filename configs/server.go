@@ -2,13 +2,13 @@ package configs
 
 import "time"
 
-// Server is the configuration of one node. Sizes are bytes.
+// Server is the configuration of one node.
 type Server struct {
-	NodeID     string    `yaml:"node_id"`     // names the node in the cluster, for ever; required
-	DataDir    string    `yaml:"data_dir"`    // absolute path; holds everything the node must not lose
-	Listen     string    `yaml:"listen"`      // data plane, host:port
-	AllowPlain bool      `yaml:"allow_plain"` // serve without TLS on addresses other than loopback, e.g. behind a balancer
-	TLS        TLS       `yaml:"tls"`         // of the data plane and the admin port
+	NodeID     string    `yaml:"node_id"`     // permanent name of the node in the cluster; required
+	DataDir    string    `yaml:"data_dir"`    // absolute path of the directory with the node's persistent data
+	Listen     string    `yaml:"listen"`      // host:port of the inference API
+	AllowPlain bool      `yaml:"allow_plain"` // allow plain HTTP on addresses other than loopback, such as behind a load balancer
+	TLS        TLS       `yaml:"tls"`         // certificate for the inference and admin ports
 	Admin      Admin     `yaml:"admin"`
 	Access     Access    `yaml:"access"`
 	Cluster    Cluster   `yaml:"cluster"`
@@ -16,117 +16,129 @@ type Server struct {
 	Slices     Slices    `yaml:"slices"`
 	Isolation  Isolation `yaml:"isolation"`
 	Worker     Worker    `yaml:"worker"`
-	Engines    []string  `yaml:"engines"` // folders of programs that serve models, beside /usr and the PATH: absolute; model servers can read all that is in them
-	Gateway    Gateway   `yaml:"gateway"`
-	Balancer   Balancer  `yaml:"balancer"`
-	Egress     Egress    `yaml:"egress"`
-	Journal    Journal   `yaml:"journal"`
-	Telemetry  Telemetry `yaml:"telemetry"`
-	Log        Log       `yaml:"log"`
+	// absolute directories of model server programs, in addition to /usr and PATH; model servers can read everything in them
+	Engines   []string  `yaml:"engines"`
+	Gateway   Gateway   `yaml:"gateway"`
+	Balancer  Balancer  `yaml:"balancer"`
+	Egress    Egress    `yaml:"egress"`
+	Journal   Journal   `yaml:"journal"`
+	Telemetry Telemetry `yaml:"telemetry"`
+	Log       Log       `yaml:"log"`
 }
 
-// TLS names the certificate; cert_file and key_file, or none.
+// TLS configures the server certificate. Set both cert_file and key_file, or neither.
 type TLS struct {
-	CertFile     string `yaml:"cert_file"`      // PEM, with the chain
-	KeyFile      string `yaml:"key_file"`       // PEM
-	ClientCAFile string `yaml:"client_ca_file"` // PEM; clients of the data plane must show a certificate of these authorities; "" = they need none
+	CertFile string `yaml:"cert_file"` // PEM file with the certificate and its chain
+	KeyFile  string `yaml:"key_file"`  // PEM file with the private key
+	// PEM file with the CAs that must have signed the certificates of inference clients; default: no client certificates
+	ClientCAFile string `yaml:"client_ca_file"`
 }
 
 // Enabled reports whether a certificate is configured.
 func (t TLS) Enabled() bool { return t.CertFile != "" }
 
-// Admin is the admin port.
+// Admin configures the admin port.
 type Admin struct {
-	Listen    string `yaml:"listen"`     // host:port
-	TokenFile string `yaml:"token_file"` // bearer token; "" = DATA_DIR/admin.token, made on first start
+	Listen    string `yaml:"listen"`     // host:port of the admin API, console and metrics
+	TokenFile string `yaml:"token_file"` // file with the admin bearer token; default: DATA_DIR/admin.token, created on first start
 }
 
-// Cluster is the cluster port and the cluster key, which is never in Raft.
+// Cluster configures the cluster port and the cluster key. The key is never stored in Raft.
 type Cluster struct {
-	Name          string `yaml:"name"`           // what secrets are bound to; the same on every node, for ever
-	Listen        string `yaml:"listen"`         // host:port
-	Advertise     string `yaml:"advertise"`      // host:port at which the other nodes reach it; "" = listen, when that names a host
-	KeyFile       string `yaml:"key_file"`       // 32 bytes, hex or base64, mode 0600; or
-	KeyCredential string `yaml:"key_credential"` // name of a systemd credential; the default, "cluster-key", holds when key_file is not given
+	// cluster name to which sealed secrets are bound; must be the same on every node and never change
+	Name   string `yaml:"name"`
+	Listen string `yaml:"listen"` // host:port for traffic between nodes
+	// host:port at which other nodes reach this node; default: listen, if that has a specific host
+	Advertise string `yaml:"advertise"`
+	KeyFile   string `yaml:"key_file"` // file with the 32-byte cluster key in hex or base64, mode 0600
+	// instead of key_file: name of a systemd credential with the key; default: cluster-key
+	KeyCredential string `yaml:"key_credential"`
 
-	RaftMultiplier int `yaml:"raft_multiplier"` // stretches the timeouts of elections, 1..10; more than 1 only where machines stall
+	// factor from 1 to 10 for Raft's election timeouts; increase it only if machines stall
+	RaftMultiplier int `yaml:"raft_multiplier"`
 }
 
-// Node is what a cluster's placement knows about this machine. A node that
-// stands alone does not look at it.
+// Node describes this machine to the placement of tenants.
 type Node struct {
-	Labels   map[string]string `yaml:"labels"`   // a tenant may want them; see manifest.Placement
-	Capacity Capacity          `yaml:"capacity"` // of its workers together; 0 = unlimited
+	Labels   map[string]string `yaml:"labels"`   // labels that a tenant's placement can require
+	Capacity Capacity          `yaml:"capacity"` // total resources for the node's workers; 0 means unlimited
 }
 
-// Capacity is a share of a node.
+// Capacity is an amount of memory and CPU.
 type Capacity struct {
-	Memory Size  `yaml:"memory"` // such as 64GiB
-	CPU    Cores `yaml:"cpu"`    // such as 16
+	Memory Size  `yaml:"memory"` // memory, such as 64GiB
+	CPU    Cores `yaml:"cpu"`    // number of cores, such as 16
 }
 
-// Isolation says how much of the sandbox must hold.
+// Isolation configures which sandbox layers are required.
 type Isolation struct {
-	Mode    Mode     `yaml:"mode"`    // strict, every layer, needs root; standard, what a node without root can have; best-effort
-	Require []string `yaml:"require"` // layers that must hold whatever the mode
+	// strict (all layers; requires root), standard (all layers available without root) or best-effort
+	Mode    Mode     `yaml:"mode"`
+	Require []string `yaml:"require"` // layers that are required regardless of the mode
 }
 
-// Worker bounds every tenant's process.
+// Worker sets the resource limits and timeouts of each tenant's worker process.
 type Worker struct {
-	IdleTimeout     time.Duration `yaml:"idle_timeout"`     // hibernate after; 0 = never
-	MemoryMax       Size          `yaml:"memory_max"`       // hard limit
-	CPUWeight       int           `yaml:"cpu_weight"`       // share against other workers, 1..10000
-	CPUQuota        int           `yaml:"cpu_quota"`        // ceiling in percent of one core; 0 = none
-	PidsMax         int           `yaml:"pids_max"`         // threads and plugin processes
-	NoFile          int           `yaml:"nofile"`           // open files
-	QueueLen        int           `yaml:"queue_len"`        // requests that may wait
-	QueueTimeout    time.Duration `yaml:"queue_timeout"`    // longest wait
-	KeepAlive       time.Duration `yaml:"keep_alive"`       // comment interval of silent streams
-	ReceiptInterval time.Duration `yaml:"receipt_interval"` // longest time until usage is booked
+	IdleTimeout     time.Duration `yaml:"idle_timeout"`     // idle time after which a worker is stopped; 0 means never
+	MemoryMax       Size          `yaml:"memory_max"`       // hard memory limit
+	CPUWeight       int           `yaml:"cpu_weight"`       // CPU share relative to other workers, from 1 to 10000
+	CPUQuota        int           `yaml:"cpu_quota"`        // CPU limit in percent of one core; 0 means unlimited
+	PidsMax         int           `yaml:"pids_max"`         // maximum number of threads and plugin processes
+	NoFile          int           `yaml:"nofile"`           // maximum number of open files
+	QueueLen        int           `yaml:"queue_len"`        // maximum number of queued requests
+	QueueTimeout    time.Duration `yaml:"queue_timeout"`    // maximum time that a request waits in the queue
+	KeepAlive       time.Duration `yaml:"keep_alive"`       // interval of keep-alive comments on idle streams
+	ReceiptInterval time.Duration `yaml:"receipt_interval"` // maximum delay before usage is committed to the ledger
 }
 
-// Gateway caps what one tenant may take of the shared door, so that a neighbour
-// keeps its own share.
+// Gateway limits each tenant's use of the shared inference port, so that one tenant cannot starve
+// the others.
 type Gateway struct {
-	Connections          int           `yaml:"connections"`            // client connections
-	InFlight             int           `yaml:"in_flight"`              // requests
-	BufferedBytes        Size          `yaml:"buffered_bytes"`         // bytes held on the way
-	MaxBody              Size          `yaml:"max_body"`               // of one request
-	MinBodyRate          Size          `yaml:"min_body_rate"`          // bytes per second
-	HeaderTimeout        time.Duration `yaml:"header_timeout"`         // for the whole head
-	WriteTimeout         time.Duration `yaml:"write_timeout"`          // for a client to take a chunk
-	ResponseTimeout      time.Duration `yaml:"response_timeout"`       // longest silence of an upstream
-	RejectionDelay       time.Duration `yaml:"rejection_delay"`        // how long a refusal is held back
-	MaxDelayedRejections int           `yaml:"max_delayed_rejections"` // refusals held at a time
-	DrainNotice          time.Duration `yaml:"drain_notice"`           // from the end of readiness to the end of service, so that balancers notice
-	DrainTimeout         time.Duration `yaml:"drain_timeout"`          // for running requests on shutdown
-	Origins              []string      `yaml:"origins"`                // web pages that may call the API from a browser; none = no page
+	Connections     int           `yaml:"connections"`      // maximum number of client connections per tenant
+	InFlight        int           `yaml:"in_flight"`        // maximum number of concurrent requests per tenant
+	BufferedBytes   Size          `yaml:"buffered_bytes"`   // maximum amount of buffered data per tenant
+	MaxBody         Size          `yaml:"max_body"`         // maximum size of a request body
+	MinBodyRate     Size          `yaml:"min_body_rate"`    // minimum upload rate of a request body, in bytes per second
+	HeaderTimeout   time.Duration `yaml:"header_timeout"`   // time limit for reading all request headers
+	WriteTimeout    time.Duration `yaml:"write_timeout"`    // time limit for a client to accept one chunk of a response
+	ResponseTimeout time.Duration `yaml:"response_timeout"` // maximum time without data from the upstream
+	RejectionDelay  time.Duration `yaml:"rejection_delay"`  // delay before a rejection is sent, to slow down retries
+	// maximum number of rejections that are delayed at the same time
+	MaxDelayedRejections int `yaml:"max_delayed_rejections"`
+	// on shutdown, time between failing the readiness check and refusing requests, so that load balancers can react
+	DrainNotice  time.Duration `yaml:"drain_notice"`
+	DrainTimeout time.Duration `yaml:"drain_timeout"` // on shutdown, time limit for running requests to finish
+	Origins      []string      `yaml:"origins"`       // CORS origins that may call the API from a browser; default: none
 }
 
-// Journal bounds each tenant's journal on disk.
+// Journal limits the disk usage of each tenant's journal.
 type Journal struct {
-	Segment Size `yaml:"segment"`  // of one file
-	Quota   Size `yaml:"quota"`    // of all files of a tenant
-	MinFree Size `yaml:"min_free"` // refuse requests when the disk has less
+	Segment Size `yaml:"segment"`  // size of one segment file
+	Quota   Size `yaml:"quota"`    // total size of a tenant's segment files
+	MinFree Size `yaml:"min_free"` // free disk space below which requests are rejected
 }
 
-// Telemetry is the node's traces and metrics. OpenTelemetry's environment variables take precedence.
+// Telemetry configures the export of traces and metrics. The OpenTelemetry environment variables
+// take precedence.
 type Telemetry struct {
-	Endpoint   string        `yaml:"endpoint"`     // of a collector for OTLP over HTTP, such as http://collector:4318; "" = nothing is exported
-	CAFile     string        `yaml:"ca_file"`      // PEM authorities of its certificate; "" = the system's
-	TraceOneIn int           `yaml:"trace_one_in"` // one of so many requests without a traceparent is traced, and every error; 0 = errors only
-	Interval   time.Duration `yaml:"interval"`     // between two exports of metrics
-	Tenants    int           `yaml:"tenants"`      // that metrics name; later ones are merged as (other)
-	TokenFile  string        `yaml:"token_file"`   // bearer token that /metrics wants, made where it is missing; "" = it wants none
+	Endpoint string `yaml:"endpoint"` // URL of an OTLP/HTTP collector, such as http://collector:4318; default: no export
+	CAFile   string `yaml:"ca_file"`  // PEM file with the root certificates for the collector; default: the system's roots
+	// trace one in this many requests that have no traceparent; errors are always traced; 0 traces errors only
+	TraceOneIn int           `yaml:"trace_one_in"`
+	Interval   time.Duration `yaml:"interval"` // interval between metric exports
+	// maximum number of tenants with their own metric labels; further tenants are merged as (other)
+	Tenants int `yaml:"tenants"`
+	// file with the bearer token for /metrics, created if missing; default: no authentication
+	TokenFile string `yaml:"token_file"`
 }
 
-// Log is the node's own log, JSON lines on standard error.
+// Log configures the node's log, which is written to standard error as JSON lines.
 type Log struct {
-	Level string `yaml:"level"` // debug, info, warn, error
+	Level string `yaml:"level"` // debug, info, warn or error
 }
 
-// Defaults is the configuration of a file that says nothing. It has no node id,
-// and it serves every address, for which Validate wants a certificate.
+// Defaults returns the values of omitted fields. The result is not valid by itself: it has no node
+// ID, and it listens on all addresses without a certificate.
 func Defaults() Server {
 	return Server{
 		DataDir:   "/var/lib/bulkhead",

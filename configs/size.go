@@ -9,7 +9,7 @@ import (
 // Size is a number of bytes, written as "64KiB", "32MiB", "1GiB" or plain bytes.
 type Size int64
 
-// UnmarshalText reads a size.
+// UnmarshalText parses a size; see manifest.ParseSize.
 func (s *Size) UnmarshalText(b []byte) error {
 	n, err := manifest.ParseSize(string(b))
 	if err != nil {
@@ -19,10 +19,10 @@ func (s *Size) UnmarshalText(b []byte) error {
 	return nil
 }
 
-// MarshalText writes the size in the largest unit that says it exactly.
+// MarshalText implements encoding.TextMarshaler using String.
 func (s Size) MarshalText() ([]byte, error) { return []byte(s.String()), nil }
 
-// String is the text form, e.g. "32MiB".
+// String formats the size in the largest unit that represents it exactly, such as "32MiB".
 func (s Size) String() string {
 	for _, u := range []struct {
 		bits int

@@ -6,22 +6,22 @@ import (
 	"strings"
 )
 
-// Slices is what the model servers of all tenants together may have of a node.
+// Slices limits the resources of a node that the model servers of all tenants can use in total.
 type Slices struct {
-	CPU    Cores    `yaml:"cpu"`    // 0 = all
-	Memory Size     `yaml:"memory"` // 0 = half of it
-	MIG    []string `yaml:"mig"`    // UUIDs of the cards to cut into MIG instances, or all; the others are given whole
+	CPU    Cores    `yaml:"cpu"`    // number of cores; 0 means all
+	Memory Size     `yaml:"memory"` // host memory; 0 means half of the machine's memory
+	MIG    []string `yaml:"mig"`    // UUIDs of the GPUs to partition with MIG, or all; other GPUs are allocated whole
 }
 
-// UsesMIG reports whether the card with this UUID is to be cut into MIG instances.
+// UsesMIG reports whether the GPU with this UUID should be partitioned into MIG instances.
 func (s Slices) UsesMIG(uuid string) bool {
 	return slices.Contains(s.MIG, uuid) || slices.Contains(s.MIG, "all")
 }
 
-func (v *validation) slices(s Slices) {
-	for n, card := range s.MIG {
-		if card != "all" && !strings.HasPrefix(card, "GPU-") {
-			v.add(fmt.Sprintf("slices.mig[%d]", n), fmt.Sprintf("%.80q is no card: want its UUID, GPU-..., or all", card))
+func (v *validator) checkSlices(s Slices) {
+	for n, uuid := range s.MIG {
+		if uuid != "all" && !strings.HasPrefix(uuid, "GPU-") {
+			v.add(fmt.Sprintf("slices.mig[%d]", n), fmt.Sprintf("%.80q is not a GPU: use its UUID (GPU-...) or all", uuid))
 		}
 	}
 }

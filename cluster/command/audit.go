@@ -2,9 +2,9 @@ package command
 
 import "github.com/bulkhead-ai/bulkhead/cluster/audit"
 
-// AppendAudit appends events to the logs of the audit trail, all or none. The tenant of
-// a log need not exist, because attempts on unknown or deleted tenants are recorded
-// too. The result is nil; state.View.AuditSince returns the records.
+// AppendAudit atomically appends events to audit logs. A log's tenant does not have to exist,
+// because attempts to access unknown or deleted tenants are recorded too. The result is nil; use
+// state.View.AuditSince to read the records.
 type AppendAudit struct {
 	Entries []AuditEntry `json:"entries"`
 }
@@ -19,31 +19,30 @@ type AuditEntry struct {
 	Event audit.Event `json:"event"`
 }
 
-// AnchorAudit stores the newest signed checkpoint of each log. A checkpoint is ignored
-// if its log is shorter than Size, or if one of the same or a larger size is stored
-// already.
+// AnchorAudit stores the latest signed checkpoints of audit logs. A checkpoint is ignored if its log
+// has fewer than Size records, or if a checkpoint of at least that size is already stored.
 type AnchorAudit struct {
 	Anchors []Anchor `json:"anchors"`
 }
 
-// Anchor is a signed checkpoint of one log.
+// Anchor is a signed checkpoint of one audit log.
 type Anchor struct {
 	Log  string `json:"log"`
 	Size uint64 `json:"size"`
 	Note []byte `json:"note"` // C2SP signed note, at most 2 KiB
 }
 
-// ArchiveAudit names the files that have the records First to Last of the audit trail, counted over
-// all logs. It goes on after the newest ArchiveAudit, or replaces it if First is the same. Records
-// before First, which are in files named before, leave the state. Feature level 3.
+// ArchiveAudit registers the files that contain the audit records First to Last, numbered across
+// all logs. It must either continue the latest archive or replace it by having the same First. The
+// records before First are in earlier archives and are removed from the state.
 type ArchiveAudit struct {
 	First uint64      `json:"first"`
 	Last  uint64      `json:"last"`
-	Files []AuditFile `json:"files"` // each log's records in their order
+	Files []AuditFile `json:"files"` // ordered so that each log's records appear in sequence
 }
 
-// AuditFile is a file with lines of the audit trail, which every node has.
+// AuditFile identifies a file of archived audit records. Every node keeps a copy.
 type AuditFile struct {
-	SHA256 string `json:"sha256"` // in hex, its name
+	SHA256 string `json:"sha256"` // hex digest of the content, which is also the file's name
 	Size   int64  `json:"size"`   // in bytes
 }

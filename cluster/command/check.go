@@ -11,14 +11,14 @@ import (
 )
 
 const (
-	maxShown    = 20  // problems listed in one refusal
-	maxScope    = 256 // models or endpoints of a key
-	maxEndpoint = 64  // bytes
-	maxSources  = 64  // networks of a key
+	maxListedProblems = 20  // maximum number of problems listed in one error
+	maxKeyListLength  = 256 // maximum number of models, and of endpoints, per key
+	maxEndpoint       = 64  // maximum length of an endpoint name in bytes
+	maxSources        = 64  // maximum number of source networks per key
 )
 
-// Check returns an invalid_manifest error if an object by itself breaks a rule. The
-// state machine checks references between objects.
+// Check returns an invalid_manifest error if any object is invalid by itself. The state machine
+// checks the references between objects.
 func (c *Apply) Check() error {
 	var problems []string
 	for _, o := range c.Upsert {
@@ -26,8 +26,8 @@ func (c *Apply) Check() error {
 			problems = append(problems, p.String())
 		}
 	}
-	if more := len(problems) - maxShown; more > 0 {
-		problems = append(problems[:maxShown], fmt.Sprintf("and %d more", more))
+	if more := len(problems) - maxListedProblems; more > 0 {
+		problems = append(problems[:maxListedProblems], fmt.Sprintf("and %d more", more))
 	}
 	if len(problems) > 0 {
 		return bulkhead.NewError(bulkhead.CodeInvalidManifest, strings.Join(problems, "; "))
@@ -40,13 +40,13 @@ func (c *Apply) Check() error {
 func (c *CreateKey) Check() error {
 	switch k := &c.Key; {
 	case len(k.Sources) > maxSources || slices.ContainsFunc(k.Sources, func(s string) bool { return !validSource(s) }):
-		return invalid("sources", "A key names at most 64 networks that it may be used from, as 192.0.2.0/24 or 2001:db8::/32.")
-	case len(k.Models) > maxScope || len(k.Endpoints) > maxScope:
-		return invalid("models", "A key names at most 256 models and 256 endpoints.")
+		return invalidCommand("sources", "A key can have at most 64 source networks, each in a form such as 192.0.2.0/24 or 2001:db8::/32.")
+	case len(k.Models) > maxKeyListLength || len(k.Endpoints) > maxKeyListLength:
+		return invalidCommand("models", "A key can list at most 256 models and 256 endpoints.")
 	case slices.ContainsFunc(k.Models, func(m string) bool { return !bulkhead.ValidModel(m) }):
-		return invalid("models", "A scope names something that cannot be a model.")
+		return invalidCommand("models", "The key's list of models contains an invalid model name.")
 	case slices.ContainsFunc(k.Endpoints, func(e string) bool { return !validEndpoint(e) }):
-		return invalid("endpoints", "A scope names something that cannot be an endpoint.")
+		return invalidCommand("endpoints", "The key's list of endpoints contains an invalid endpoint name.")
 	}
 	return nil
 }
@@ -72,11 +72,11 @@ func (c *StartNode) Check() error { return checkLabels(c.Labels) }
 
 func checkLabels(labels map[string]string) error {
 	if err := manifest.CheckLabels(labels); err != nil {
-		return invalid("labels", "Labels: "+err.Error()+".")
+		return invalidCommand("labels", "Labels: "+err.Error()+".")
 	}
 	return nil
 }
 
-func invalid(param, message string) error {
+func invalidCommand(param, message string) error {
 	return bulkhead.NewError(bulkhead.CodeInvalidCommand, message).WithParam(param)
 }

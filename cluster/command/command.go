@@ -5,8 +5,8 @@ import (
 	"github.com/bulkhead-ai/bulkhead/configs/manifest"
 )
 
-// Apply creates, replaces and deletes objects of the desired state, all or none. The
-// result is a state.ApplyResult.
+// Apply atomically creates, replaces and deletes manifest objects. The result is a
+// state.ApplyResult.
 type Apply struct {
 	Upsert []manifest.Object `json:"upsert,omitempty"`
 	Delete []manifest.Ref    `json:"delete,omitempty"`
@@ -19,91 +19,92 @@ type CreateKey struct {
 
 // Key is a stored API key. It holds a hash of the key, never the key itself.
 type Key struct {
-	ID          bulkhead.KeyID    `json:"id"`
-	Hash        []byte            `json:"hash"`    // SHA-256 of the whole key
-	Display     string            `json:"display"` // prefix and last four characters
-	Tenant      bulkhead.TenantID `json:"tenant"`
-	Project     string            `json:"project"`
-	Env         string            `json:"env"`
-	Account     string            `json:"account"`
-	Owner       string            `json:"owner"`
-	Models      []string          `json:"models,omitempty"`
-	Endpoints   []string          `json:"endpoints,omitempty"`
-	CreatedAt   int64             `json:"created_at"`           // Unix milliseconds
-	ExpiresAt   int64             `json:"expires_at,omitempty"` // Unix milliseconds, 0 = never
-	RevokedAt   int64             `json:"revoked_at,omitempty"`
-	Sources     []string          `json:"sources,omitempty"`  // CIDR networks that requests may come from; empty = all
-	Personal    bool              `json:"personal,omitempty"` // belongs to a person, not a service: expires within 30 days, not for prod
-	Service     string            `json:"service,omitempty"`  // service that uses the key; default: that of the service account
-	Label       string            `json:"label,omitempty"`    // free text for people
-	CreatedBy   string            `json:"created_by,omitempty"`
-	Successor   bulkhead.KeyID    `json:"successor,omitempty"`   // key that replaced this one
-	Predecessor bulkhead.KeyID    `json:"predecessor,omitempty"` // key that this one replaced
-	Imported    bool              `json:"imported,omitempty"`    // made by another gateway, known by its hash alone: expires within 90 days; feature level 3
-	Limits      *manifest.Limits  `json:"limits,omitempty"`      // of the key's own, beside those of its tenant, project, environment and account; feature level 3
-	Suspended   bool              `json:"suspended,omitempty"`   // refused until it is resumed; feature level 3
+	ID        bulkhead.KeyID    `json:"id"`
+	Hash      []byte            `json:"hash"`    // SHA-256 of the full key
+	Display   string            `json:"display"` // the key's prefix and last four characters
+	Tenant    bulkhead.TenantID `json:"tenant"`
+	Project   string            `json:"project"`
+	Env       string            `json:"env"`
+	Account   string            `json:"account"`
+	Owner     string            `json:"owner"`
+	Models    []string          `json:"models,omitempty"`
+	Endpoints []string          `json:"endpoints,omitempty"`
+	CreatedAt int64             `json:"created_at"`           // Unix milliseconds
+	ExpiresAt int64             `json:"expires_at,omitempty"` // Unix milliseconds; 0 means never
+	RevokedAt int64             `json:"revoked_at,omitempty"` // Unix milliseconds; 0 if the key is not revoked
+	Sources   []string          `json:"sources,omitempty"`    // CIDR networks from which requests are allowed; empty means all
+	// the key belongs to a user: it expires within 30 days and cannot be used in prod
+	Personal    bool           `json:"personal,omitempty"`
+	Service     string         `json:"service,omitempty"` // service that uses the key; defaults to the service account's
+	Label       string         `json:"label,omitempty"`   // free-form description
+	CreatedBy   string         `json:"created_by,omitempty"`
+	Successor   bulkhead.KeyID `json:"successor,omitempty"`   // key that replaced this one
+	Predecessor bulkhead.KeyID `json:"predecessor,omitempty"` // key that this one replaced
+	// the key was issued by another gateway and must expire within 90 days
+	Imported bool `json:"imported,omitempty"`
+	// limits for this key, in addition to those of its tenant, project, environment and account
+	Limits    *manifest.Limits `json:"limits,omitempty"`
+	Suspended bool             `json:"suspended,omitempty"` // requests are rejected until the key is resumed
 }
 
-// RevokeKey revokes a key for ever. Repeating it changes nothing. The result is the
-// Key.
+// RevokeKey permanently revokes a key. It is idempotent. The result is the revoked Key.
 type RevokeKey struct {
 	ID bulkhead.KeyID `json:"id"`
 }
 
-// SetSuspended suspends or resumes a tenant.
+// SetSuspended suspends or resumes a tenant or one of its keys.
 type SetSuspended struct {
 	Tenant    bulkhead.TenantID `json:"tenant"`
-	Key       bulkhead.KeyID    `json:"key,omitempty"` // only this key of it; feature level 3
+	Key       bulkhead.KeyID    `json:"key,omitempty"` // if set, only this key is affected
 	Suspended bool              `json:"suspended"`
 }
 
-// SetDataKey stores the first data key of a tenant. If the tenant has one already, that
-// one stays. The result is the DataKey in force. Wrapped is sealed with the cluster key
-// and a key share, which is stored outside Raft.
+// SetDataKey stores a tenant's data key unless the tenant already has one. The result is the DataKey
+// in effect. Wrapped is sealed with the cluster key and a key share, which is stored outside Raft.
 type SetDataKey struct {
 	Tenant  bulkhead.TenantID `json:"tenant"`
 	Wrapped []byte            `json:"wrapped"`
 	ShareID []byte            `json:"share_id"` // SHA-256 of the key share that is needed to open Wrapped
 }
 
-// ResetLog gives up the log of a suspended tenant, with its data key: it is lost, damaged or
-// cannot be opened. The tenant goes on with a new one, and keeps what the ledger has booked.
-// Feature level 3.
+// ResetLog abandons the journal and data key of a suspended tenant after they were lost or damaged.
+// The tenant's next worker starts a new journal. Usage that is already in the ledger is kept.
 type ResetLog struct {
 	Tenant bulkhead.TenantID `json:"tenant"`
 }
 
-// Rekey replaces sealed secrets by the same ones, sealed with another cluster key: data keys,
-// credentials and the key of the certificate authority. Feature level 3.
+// Rekey replaces sealed secrets with versions that are sealed with a new cluster key. It covers data
+// keys, credentials and the private key of the certificate authority.
 type Rekey struct {
 	Secrets []ResealedSecret `json:"secrets"`
 }
 
-// ResealedSecret is a sealed secret before and after.
+// ResealedSecret is one secret, sealed with the old and with the new cluster key.
 type ResealedSecret struct {
 	Old []byte `json:"old"`
 	New []byte `json:"new"`
 }
 
-// DataKey is a tenant's sealed data key and the id of the key share that is needed to
+// DataKey is a tenant's sealed data key and the ID of the key share that is needed to
 // open it.
 type DataKey struct {
 	Wrapped []byte `json:"wrapped"`
 	ShareID []byte `json:"share_id"`
 }
 
-// BeginEpoch starts a new epoch of a tenant on a node. The result is the new epoch. In
-// a cluster the tenant must be assigned to the node (not_assigned).
+// BeginEpoch starts a new epoch of a tenant on a node, which fences all earlier workers. It fails
+// with not_assigned unless the tenant is assigned to the node. The result is the new epoch.
 type BeginEpoch struct {
 	Tenant    bulkhead.TenantID `json:"tenant"`
 	Node      string            `json:"node"`
-	PublicKey []byte            `json:"public_key"`      // Ed25519 key that signs the epoch's receipts
-	After     bulkhead.Epoch    `json:"after,omitempty"` // newest epoch that a copy of the journal knows; the new one is above it, even if the state is an older, restored one
+	PublicKey []byte            `json:"public_key"` // Ed25519 key that signs the epoch's receipts
+	// Highest epoch found in any journal replica. The new epoch is above it even if the state was restored from an older backup.
+	After bulkhead.Epoch `json:"after,omitempty"`
 }
 
-// CommitReceipts adds one signed batch (encoding: worker/receipt) of sums and hashes of
-// receipts to the ledger. The state machine verifies the signature with the key of the tenant's epoch
-// and applies each batch exactly once.
+// CommitReceipts adds one signed batch of usage totals and receipt hashes (see package receipt) to
+// the ledger. The state machine verifies the signature with the public key of the tenant's current
+// epoch and applies each batch exactly once.
 //
 // This command is frequent, so its batch is stored as raw bytes, not as JSON.
 type CommitReceipts struct {

@@ -2,25 +2,27 @@ package command
 
 import "github.com/bulkhead-ai/bulkhead"
 
-// BeginErasure revokes all keys of a tenant, refuses its requests from then on and
-// starts the erasure of its data. Errors: tenant_not_found; legal_hold if the tenant is
-// under legal hold. The result is the Erasure. If one is running already, the result is
-// that one, and only AcceptLoss is taken from the command.
+// BeginErasure revokes all keys of a tenant, rejects its further requests and starts erasing its
+// data. The result is the Erasure. If an erasure is already running, the command only updates its
+// AcceptLoss flag and returns it.
+//
+// Errors: tenant_not_found; legal_hold if the tenant is under legal hold.
 type BeginErasure struct {
-	ID        string            `json:"id"`
-	Tenant    bulkhead.TenantID `json:"tenant"`
-	Reason    string            `json:"reason"`
-	By        string            `json:"by"`
-	Recipient string            `json:"recipient,omitempty"`  // age public key; if set, the erasure waits for an export that is encrypted to it
-	NotBefore int64             `json:"not_before,omitempty"` // Unix milliseconds; the data is kept until then
+	ID     string            `json:"id"`
+	Tenant bulkhead.TenantID `json:"tenant"`
+	Reason string            `json:"reason"`
+	By     string            `json:"by"`
+	// age public key; if set, the erasure waits for an export encrypted to this key
+	Recipient string `json:"recipient,omitempty"`
+	NotBefore int64  `json:"not_before,omitempty"` // Unix milliseconds; the data is kept until then
 
-	// AcceptLoss lets the erasure continue when the last receipts cannot be booked.
+	// AcceptLoss lets the erasure continue even if the last receipts cannot be committed.
 	AcceptLoss bool `json:"accept_loss,omitempty"`
 }
 
 // The steps of an erasure, in order. AdvanceErasure moves from one to the next.
 const (
-	StepDrain       = "drain"     // the worker ends and its last receipts are booked
+	StepDrain       = "drain"     // the worker stops and its last receipts are committed
 	StepExport      = "export"    // the owner downloads the archive, if one was requested
 	StepRetain      = "retain"    // the data is kept until NotBefore, and during a legal hold
 	StepShred       = "shred"     // every node destroys its key share and the tenant's files
@@ -30,7 +32,7 @@ const (
 	StepDone        = "done"
 )
 
-// Erasure is the erasure of one tenant's data: its options, progress and certificate.
+// Erasure holds the options, progress and certificate of the erasure of one tenant's data.
 type Erasure struct {
 	ID           string            `json:"id"`
 	Tenant       bulkhead.TenantID `json:"tenant"`
@@ -41,20 +43,22 @@ type Erasure struct {
 	AcceptLoss   bool              `json:"accept_loss,omitempty"`
 	Step         string            `json:"step"`
 	StartedAt    int64             `json:"started_at"` // Unix milliseconds
-	StepAt       int64             `json:"step_at"`
+	StepAt       int64             `json:"step_at"`    // start of the current step, in Unix milliseconds
 	KeysRevoked  int               `json:"keys_revoked"`
 	ShareID      []byte            `json:"share_id,omitempty"`      // SHA-256 of the key share that is destroyed; final when StepShred begins
 	ExportSHA256 []byte            `json:"export_sha256,omitempty"` // SHA-256 of the exported archive
-	ExportLost   bool              `json:"export_lost,omitempty"`   // no export was possible: a backup brought the tenant back after its key share was destroyed
-	DataKeySHA   []byte            `json:"data_key_sha,omitempty"`  // SHA-256 of the sealed data key that is deleted; set when StepShred begins
-	Confirmed    []Confirmation    `json:"confirmed,omitempty"`     // nodes that did their part of StepDrain, StepShred and StepSnapshots
-	Passed       []Confirmation    `json:"passed,omitempty"`        // completed steps with their time; Node is empty
-	Waiting      string            `json:"waiting,omitempty"`       // why the current step has not ended yet, for people
-	FinishedAt   int64             `json:"finished_at,omitempty"`
-	Certificate  []byte            `json:"certificate,omitempty"` // signed note
+	// no export was possible, because a backup restored the tenant after its key share was destroyed
+	ExportLost bool   `json:"export_lost,omitempty"`
+	DataKeySHA []byte `json:"data_key_sha,omitempty"` // SHA-256 of the sealed data key that is deleted; set when StepShred begins
+	// nodes that have completed their part of StepDrain, StepShred or StepSnapshots
+	Confirmed   []Confirmation `json:"confirmed,omitempty"`
+	Passed      []Confirmation `json:"passed,omitempty"`  // completed steps with their end time; Node is empty
+	Waiting     string         `json:"waiting,omitempty"` // human-readable reason why the current step has not finished
+	FinishedAt  int64          `json:"finished_at,omitempty"`
+	Certificate []byte         `json:"certificate,omitempty"` // signed note
 }
 
-// Confirmation records that a node did its part of a step.
+// Confirmation records that a node has completed its part of an erasure step.
 type Confirmation struct {
 	Step string `json:"step"`
 	Node string `json:"node"`
@@ -71,30 +75,30 @@ type Confirmation struct {
 // cluster must have confirmed it (erasure_unconfirmed). To leave StepCertify, there
 // must be a certificate (erasure_uncertified).
 //
-// Entering StepSnapshots deletes the tenant from the state. Its usage, its audit log
-// and its keys without their hashes stay.
+// Entering StepSnapshots deletes the tenant from the state. Only its usage totals, its audit log and
+// its keys without their hashes remain.
 type AdvanceErasure struct {
 	Tenant       bulkhead.TenantID `json:"tenant"`
 	ID           string            `json:"id"`
 	Step         string            `json:"step"`
 	Next         string            `json:"next,omitempty"`
-	Node         string            `json:"node,omitempty"`          // node that has done its part of Step
+	Node         string            `json:"node,omitempty"`          // node that has completed its part of Step
 	ExportSHA256 []byte            `json:"export_sha256,omitempty"` // SHA-256 of the archive; only in StepExport
 	Certificate  []byte            `json:"certificate,omitempty"`   // signed note; only in StepCertify
-	ExportLost   bool              `json:"export_lost,omitempty"`   // only in StepExport: no export is possible, the key share is destroyed
-	Waiting      string            `json:"waiting,omitempty"`
+	// no export is possible because the key share is destroyed; only in StepExport
+	ExportLost bool   `json:"export_lost,omitempty"`
+	Waiting    string `json:"waiting,omitempty"`
 }
 
-// CancelErasure cancels an erasure that has not reached StepShred yet (erasure_in_progress).
+// CancelErasure cancels an erasure. It fails with erasure_in_progress once StepShred has begun.
 // Revoked keys stay revoked. The result is nil.
 type CancelErasure struct {
 	Tenant bulkhead.TenantID `json:"tenant"`
 	ID     string            `json:"id"`
 }
 
-// SetLegalHold puts a tenant under legal hold or ends the hold. During a hold no data of the
-// tenant is destroyed. A hold comes too late once StepShred has begun (erasure_in_progress).
-// The result is nil.
+// SetLegalHold places or lifts a legal hold, which prevents the destruction of a tenant's data.
+// Placing a hold fails with erasure_in_progress once StepShred has begun. The result is nil.
 type SetLegalHold struct {
 	Tenant bulkhead.TenantID `json:"tenant"`
 	Hold   bool              `json:"hold"`

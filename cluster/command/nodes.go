@@ -5,22 +5,24 @@ import "github.com/bulkhead-ai/bulkhead"
 // Node is a member of the cluster. The state machine sets Starts, RaftIndex, Draining,
 // JoinedAt and Incarnation; their values in a command are ignored.
 type Node struct {
-	ID          string            `json:"id"`                    // never changes; also the node's address in Raft
-	Addr        string            `json:"addr"`                  // host:port at which the other nodes reach its cluster port
-	Version     string            `json:"version,omitempty"`     // version of its build, for people
-	Level       uint32            `json:"level"`                 // newest feature level that its build knows
-	DiskID      string            `json:"disk_id"`               // random id of the disk that keeps journal copies; a wiped disk gets a new one
-	Boot        string            `json:"boot,omitempty"`        // random id of the latest start
-	Starts      uint64            `json:"starts,omitempty"`      // number of starts
-	RaftIndex   uint64            `json:"raft_index,omitempty"`  // the node has stored the Raft log at least up to this index
-	Capacity    Capacity          `json:"capacity,omitzero"`     // memory and CPU for its workers
-	Labels      map[string]string `json:"labels,omitempty"`      // for placement
-	Draining    bool              `json:"draining,omitempty"`    // its tenants are moved away and it gets no new ones
-	JoinedAt    int64             `json:"joined_at,omitempty"`   // Unix milliseconds
-	Incarnation uint64            `json:"incarnation,omitempty"` // how often this id has joined, from 1; certificates of earlier incarnations are invalid
+	ID      string `json:"id"`                // permanent name, also used as the node's Raft address
+	Addr    string `json:"addr"`              // host:port of its cluster port, as the other nodes dial it
+	Version string `json:"version,omitempty"` // version of its build, for display only
+	Level   uint32 `json:"level"`             // highest feature level that its build supports
+	// random ID of the disk that stores its journal replicas; changes when the disk is wiped
+	DiskID    string            `json:"disk_id"`
+	Boot      string            `json:"boot,omitempty"`       // random ID of the node's latest start
+	Starts    uint64            `json:"starts,omitempty"`     // number of times the node has started
+	RaftIndex uint64            `json:"raft_index,omitempty"` // the node has stored the Raft log at least up to this index
+	Capacity  Capacity          `json:"capacity,omitzero"`    // memory and CPU available to its workers
+	Labels    map[string]string `json:"labels,omitempty"`     // matched against tenants' placement rules
+	Draining  bool              `json:"draining,omitempty"`   // its tenants are being moved away, and it receives no new ones
+	JoinedAt  int64             `json:"joined_at,omitempty"`  // Unix milliseconds
+	// number of times this ID has joined; certificates of earlier incarnations are invalid
+	Incarnation uint64 `json:"incarnation,omitempty"`
 }
 
-// Capacity is the memory and CPU that a node has for workers. 0 = unlimited.
+// Capacity is the memory and CPU that a node provides for workers. Zero means unlimited.
 type Capacity struct {
 	MemoryBytes int64 `json:"memory_bytes,omitempty"`
 	CPUMilli    int64 `json:"cpu_milli,omitempty"` // thousandths of a core
@@ -36,29 +38,28 @@ type InitCluster struct {
 	Node   Node   `json:"node"`
 }
 
-// CreateJoinToken stores a token with which one node can join until it expires.
+// CreateJoinToken stores a single-use token that allows a node to join until the token expires.
 type CreateJoinToken struct {
 	ID        string `json:"id"`
 	Key       []byte `json:"key"`        // SHA-256 of the token's secret
 	ExpiresAt int64  `json:"expires_at"` // Unix milliseconds, at most 30 days away
 }
 
-// JoinNode adds a node to the cluster and marks its join token as used, both or
-// neither. An id that was removed may join again, as its next incarnation. The result
-// is the Node.
+// JoinNode atomically adds a node to the cluster and marks its join token as used. A removed node
+// can join again under the same ID as its next incarnation. The result is the Node.
 //
-// Errors: token_unknown, token_used, token_expired; node_exists if the id is a member;
-// disk_id_in_use if the disk was in the cluster before, because it may lack records
-// that it once acknowledged.
+// Errors: token_unknown, token_used, token_expired; node_exists if the ID belongs to a member;
+// disk_id_in_use if the disk has been in the cluster before, because it may have lost records that
+// it once acknowledged.
 type JoinNode struct {
 	Token string `json:"token"`
 	Node  Node   `json:"node"`
 }
 
-// StartNode records a start of a member. A disk that holds less of the Raft log than
-// before was rolled back, and the start is refused (disk_rolled_back). Receiver may
-// change after the disk was wiped; the new one does not count as a copy of any journal.
-// A command with the same Boot repeats the same start. The result is the Node.
+// StartNode records that a member has started. It fails with disk_rolled_back if the node's Raft log
+// is shorter than previously recorded. DiskID changes if the disk was wiped, and the new disk does
+// not count as a replica of any journal. A command with the same Boot is a retry of the same start.
+// The result is the Node.
 type StartNode struct {
 	ID        string            `json:"id"`
 	Addr      string            `json:"addr"`
@@ -66,16 +67,16 @@ type StartNode struct {
 	Level     uint32            `json:"level"`
 	DiskID    string            `json:"disk_id"`
 	Boot      string            `json:"boot"`
-	RaftIndex uint64            `json:"raft_index"` // last log index on its disk at the start
+	RaftIndex uint64            `json:"raft_index"` // last index of the Raft log on the node's disk at startup
 	Capacity  Capacity          `json:"capacity,omitzero"`
 	Labels    map[string]string `json:"labels,omitempty"`
 }
 
-// RecordRaftIndexes records up to which index each member has stored the Raft log. Indexes must
-// be of committed entries, because others may be truncated. They never decrease.
-// Unknown nodes are ignored.
+// RecordRaftIndexes records how much of the Raft log each member has stored, so that StartNode can
+// detect a rolled-back disk. The indexes must be committed, because uncommitted entries can be
+// truncated. Recorded indexes never decrease, and unknown nodes are ignored.
 type RecordRaftIndexes struct {
-	RaftIndex map[string]uint64 `json:"raft_index"` // by node id
+	RaftIndex map[string]uint64 `json:"raft_index"` // keyed by node ID
 }
 
 // SetDraining starts or stops moving a node's tenants to other nodes.
@@ -91,7 +92,7 @@ type RemoveNode struct {
 	ID string `json:"id"`
 }
 
-// Replica is one copy of a tenant's journal: its node and the id of the node's disk.
+// Replica identifies a replica of a tenant's journal by its node and that node's disk.
 type Replica struct {
 	Node   string `json:"node"`
 	DiskID string `json:"disk_id"`
@@ -104,37 +105,38 @@ type Move struct {
 	Tenant bulkhead.TenantID `json:"tenant"`
 	From   string            `json:"from,omitempty"`
 	To     string            `json:"to,omitempty"`
-	Voters []Replica         `json:"voters,omitempty"` // first voters of a tenant that has none; ignored otherwise
+	Voters []Replica         `json:"voters,omitempty"` // initial voters; ignored if the tenant already has voters
 }
 
-// Assign makes 1 to 4096 moves. A move that fails does not stop the others. The result
-// lists the tenants that moved. If none did, it is the error of the first move.
+// Assign performs 1 to 4096 moves. A failed move does not prevent the others. The result lists the
+// tenants that moved. If all moves fail, the command fails with the error of the first.
 type Assign struct {
 	Moves []Move `json:"moves"`
 }
 
-// SetReplicas changes which nodes keep copies of a tenant's journal. Epoch must be the
-// tenant's current epoch (stale_epoch), because only its owner knows whether a new
-// voter has every record. At most one voter can be replaced at a time. Was must list
-// the current voters if Voters differs from them, so that a late command cannot bring
-// back a voter that has missed records. Otherwise the error is replicas_conflict. The
-// result is the state.Replicas in force.
+// SetReplicas changes the set of nodes that replicate a tenant's journal. The result is the new
+// state.Replicas.
 //
-// AcceptLoss is the operator's decision after most copies are lost for good. Then no
-// voter may be added, but any number may be removed, except those whose disk is still
-// that of a member. Records that only the lost copies had are lost.
+// Epoch must be the tenant's current epoch (stale_epoch), because only the current worker's node can
+// tell whether a new voter has every record. At most one voter can be replaced at a time, and
+// OldVoters must match the current voters, so that a delayed command cannot reinstate a voter that
+// has missed records (replicas_conflict).
+//
+// An operator sets AcceptLoss after a majority of the replicas is permanently lost. The command can
+// then remove any number of voters whose disks no longer belong to a member, but cannot add any.
+// Records that existed only on the removed replicas are lost.
 type SetReplicas struct {
 	Tenant    bulkhead.TenantID `json:"tenant"`
 	Epoch     bulkhead.Epoch    `json:"epoch"`
 	OldVoters []Replica         `json:"old_voters,omitempty"` // current voters; needed only if Voters differs from them
 	Voters    []Replica         `json:"voters"`
-	Learners  []Replica         `json:"learners,omitempty"` // receive copies but do not count for a majority
+	Learners  []Replica         `json:"learners,omitempty"` // receive records but do not count toward a majority
 
 	AcceptLoss bool `json:"accept_loss,omitempty"`
 }
 
-// SetLevel raises the feature level of the cluster. Every member's build must know the
-// new level (level_unsupported). Commands of a higher level are not proposed before.
+// SetLevel raises the cluster's feature level, which enables the commands and manifest fields of that
+// level. It fails with level_unsupported unless every member's build supports the level.
 type SetLevel struct {
 	Level uint32 `json:"level"`
 }

@@ -2,17 +2,17 @@ package command
 
 import "github.com/bulkhead-ai/bulkhead"
 
-// ArchiveReceipts names a file of the archive with booked receipts, which the tenant's journal may
-// then drop. The files of a tenant follow each other without a gap. Feature level 3.
+// ArchiveReceipts registers an archive file of committed receipts, after which the tenant's journal
+// may drop them. A tenant's files must cover consecutive receipts without gaps.
 type ArchiveReceipts struct {
 	Tenant bulkhead.TenantID `json:"tenant"`
-	First  uint64            `json:"first"` // index of the first receipt in the tenant's tree, a multiple of Count
-	Count  uint64            `json:"count"` // of receipts: a power of two
-	Root   []byte            `json:"root"`  // RFC 6962 hash of their subtree, as the worker says
-	Seq    uint64            `json:"seq"`   // journal record of the last receipt
-	Until  int64             `json:"until"` // when it was settled, Unix milliseconds
-	File   string            `json:"file"`  // SHA-256 of the file in hex; "" = the journal dropped them before there were files
-	Size   int64             `json:"size"`  // of the file in bytes
+	First  uint64            `json:"first"` // index of the first receipt in the tenant's Merkle tree; a multiple of Count
+	Count  uint64            `json:"count"` // number of receipts; a power of two
+	Root   []byte            `json:"root"`  // RFC 6962 hash of the receipts' subtree, as reported by the worker
+	Seq    uint64            `json:"seq"`   // journal sequence number of the last receipt
+	Until  int64             `json:"until"` // settlement time of the last receipt, in Unix milliseconds
+	File   string            `json:"file"`  // hex SHA-256 of the file; empty if the receipts were lost before they were archived
+	Size   int64             `json:"size"`  // file size in bytes
 
-	RegisteredAt int64 `json:"registered_at"` // when the file was named, Unix milliseconds
+	RegisteredAt int64 `json:"registered_at"` // Unix milliseconds
 }

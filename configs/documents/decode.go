@@ -17,93 +17,93 @@ import (
 	"go.yaml.in/yaml/v4"
 )
 
-// maxErrors bounds what is said about one document.
+// maxErrors is the maximum number of errors reported for one document.
 const maxErrors = 100
 
-// Decode fills the struct that into points to and returns everything that does
-// not fit it; nil means all of it fits. Fields are named by their yaml tag, else by
-// their json tag; one without a name cannot be set. Fields that the document leaves
-// out keep their value.
+// Decode decodes the document into the struct that into points to and returns all errors, or nil.
+// A field's name comes from its yaml tag, or else its json tag; untagged fields cannot be set.
+// Fields that the document omits keep their value.
 func (d *Doc) Decode(into any) Errors {
-	c := decoding{doc: d}
-	c.value(d.body, reflect.ValueOf(into).Elem(), "")
-	return c.sorted()
+	c := decoder{doc: d}
+	c.decodeValue(d.body, reflect.ValueOf(into).Elem(), "")
+	return c.sortedErrors()
 }
 
-// Part decodes one top-level field of the document, for documents whose other
-// fields decide its type. It reports nothing when the field is missing.
+// Part decodes only the named top-level field. It is for fields whose type depends on the rest of
+// the document. A missing field is not an error.
 func (d *Doc) Part(field string, into any) Errors {
-	c := decoding{doc: d}
+	c := decoder{doc: d}
 	for _, e := range entries(d.body) {
 		if key, ok := keyText(e.key); ok && key == field {
-			c.doc.place[field] = positionOf(e.key)
-			c.value(e.value, reflect.ValueOf(into).Elem(), field)
+			c.doc.positions[field] = positionOf(e.key)
+			c.decodeValue(e.value, reflect.ValueOf(into).Elem(), field)
 			break
 		}
 	}
-	return c.sorted()
+	return c.sortedErrors()
 }
 
-// Raw is a field whose content Decode leaves for Part.
+// Raw marks a field that Decode skips, so that Part can decode it later.
 type Raw struct{ Present bool }
 
-type decoding struct {
+// decoder holds the state of one call of Decode or Part.
+type decoder struct {
 	doc  *Doc
 	errs Errors
 }
 
-func (c *decoding) sorted() Errors {
+func (c *decoder) sortedErrors() Errors {
 	sort.SliceStable(c.errs, func(i, j int) bool { return c.errs[i].Line < c.errs[j].Line })
 	return c.errs
 }
 
-func (c *decoding) fail(n *yaml.Node, path, reason string) {
+// fail records an error at the position of n. After maxErrors errors it records one final notice.
+func (c *decoder) fail(n *yaml.Node, path, reason string) {
 	switch len(c.errs) {
 	case maxErrors + 1:
 		return
 	case maxErrors:
-		path, reason = "", "more is wrong than these lines say"
+		path, reason = "", "further errors are not shown"
 	}
 	c.errs = append(c.errs, c.doc.file.errorAt(positionOf(n), path, reason))
 }
 
-// value decodes n into v. The recursion is bounded by the Go type, not by the
-// document.
-func (c *decoding) value(n *yaml.Node, v reflect.Value, path string) {
+// decodeValue decodes n into v. The depth of the recursion is limited by the Go type, not by the document.
+func (c *decoder) decodeValue(n *yaml.Node, v reflect.Value, path string) {
 	if raw, ok := v.Addr().Interface().(*Raw); ok {
 		raw.Present = n.Tag != nullTag
 		return
 	}
 	if n.Tag == nullTag {
-		c.null(n, v, path)
+		c.decodeNull(n, v, path)
 		return
 	}
 	if v.Kind() == reflect.Pointer {
 		if v.IsNil() {
 			v.Set(reflect.New(v.Type().Elem()))
 		}
-		c.value(n, v.Elem(), path)
+		c.decodeValue(n, v.Elem(), path)
 		return
 	}
 	if u, ok := v.Addr().Interface().(encoding.TextUnmarshaler); ok {
-		c.text(n, u, path)
+		c.decodeText(n, u, path)
 		return
 	}
 	switch v.Kind() {
 	case reflect.Struct:
-		c.structure(n, v, path)
+		c.decodeStruct(n, v, path)
 	case reflect.Map:
-		c.mapping(n, v, path)
+		c.decodeMap(n, v, path)
 	case reflect.Slice:
-		c.sequence(n, v, path)
+		c.decodeSlice(n, v, path)
 	default:
-		c.scalar(n, v, path)
+		c.decodeScalar(n, v, path)
 	}
 }
 
-// null accepts "limits:" with nothing after it as an empty block. An empty
-// scalar is refused: "cost:" must not silently mean "no limit".
-func (c *decoding) null(n *yaml.Node, v reflect.Value, path string) {
+// decodeNull handles a field without a value. It accepts an empty block or list, such as "limits:". It
+// rejects an empty scalar, so that "cost:" cannot silently mean "no limit".
+func (c *decoder) decodeNull(n *yaml.Node, v reflect.Value, path string) {
 	t := v.Type()
 	if t.Kind() == reflect.Pointer {
 		t = t.Elem()
@@ -115,17 +115,17 @@ func (c *decoding) null(n *yaml.Node, v reflect.Value, path string) {
 			return
 		}
 	}
-	c.fail(n, path, "has no value; leave the field out or give it one")
+	c.fail(n, path, "has no value; give it a value or remove the field")
 }
 
-func (c *decoding) structure(n *yaml.Node, v reflect.Value, path string) {
+func (c *decoder) decodeStruct(n *yaml.Node, v reflect.Value, path string) {
 	switch {
 	case n.Kind == yaml.MappingNode:
 	case v.Type() == reflect.TypeFor[manifest.Credential]():
-		c.fail(n, path, "want {env: NAME} or {file: PATH}: the secret itself does not belong in a document")
+		c.fail(n, path, "must be {env: NAME} or {file: PATH}; do not put the secret itself in a manifest")
 		return
 	default:
-		c.fail(n, path, "want a block of fields, got "+describe(n))
+		c.fail(n, path, "must be a block of fields, got "+describeNode(n))
 		return
 	}
 	fields := fieldsOf(v.Type())
@@ -135,114 +135,115 @@ func (c *decoding) structure(n *yaml.Node, v reflect.Value, path string) {
 			c.fail(e.key, at, "unknown field"+Suggest(key, slices.Collect(maps.Keys(fields))))
 			return
 		}
-		c.value(e.value, v.Field(index), at)
+		c.decodeValue(e.value, v.Field(index), at)
 	})
 }
 
-func (c *decoding) mapping(n *yaml.Node, v reflect.Value, path string) {
+func (c *decoder) decodeMap(n *yaml.Node, v reflect.Value, path string) {
 	if n.Kind != yaml.MappingNode {
-		c.fail(n, path, "want a block of names, got "+describe(n))
+		c.fail(n, path, "must be a block of names and values, got "+describeNode(n))
 		return
 	}
 	v.Set(reflect.MakeMap(v.Type()))
 	c.eachEntry(n, path, func(e entry, key, at string) {
 		elem := reflect.New(v.Type().Elem()).Elem()
-		c.value(e.value, elem, at)
+		c.decodeValue(e.value, elem, at)
 		v.SetMapIndex(reflect.ValueOf(key).Convert(v.Type().Key()), elem)
 	})
 }
 
-// eachEntry visits the entries of a mapping, refusing keys that are no plain
-// text or stand twice.
-func (c *decoding) eachEntry(n *yaml.Node, path string, visit func(e entry, key, at string)) {
+// eachEntry calls visit for each entry of a mapping. It reports duplicate keys and keys that are not
+// plain text as errors.
+func (c *decoder) eachEntry(n *yaml.Node, path string, visit func(e entry, key, at string)) {
 	seen := map[string]bool{}
 	for _, e := range entries(n) {
 		key, ok := keyText(e.key)
 		if !ok {
-			c.fail(e.key, path, "want a name as key")
+			c.fail(e.key, path, "keys must be plain names")
 			continue
 		}
-		at := join(path, key)
+		at := joinPath(path, key)
 		if seen[key] {
 			c.fail(e.key, at, "given twice")
 			continue
 		}
 		seen[key] = true
-		c.doc.place[at] = positionOf(e.key)
+		c.doc.positions[at] = positionOf(e.key)
 		visit(e, key, at)
 	}
 }
 
-func (c *decoding) sequence(n *yaml.Node, v reflect.Value, path string) {
+func (c *decoder) decodeSlice(n *yaml.Node, v reflect.Value, path string) {
 	if n.Kind != yaml.SequenceNode {
-		c.fail(n, path, "want a list, got "+describe(n))
+		c.fail(n, path, "must be a list, got "+describeNode(n))
 		return
 	}
 	out := reflect.MakeSlice(v.Type(), len(n.Content), len(n.Content))
 	for i, item := range n.Content {
 		at := fmt.Sprintf("%s[%d]", path, i)
-		c.doc.place[at] = positionOf(item)
-		c.value(item, out.Index(i), at)
+		c.doc.positions[at] = positionOf(item)
+		c.decodeValue(item, out.Index(i), at)
 	}
 	v.Set(out)
 }
 
-func (c *decoding) text(n *yaml.Node, u encoding.TextUnmarshaler, path string) {
+func (c *decoder) decodeText(n *yaml.Node, u encoding.TextUnmarshaler, path string) {
 	s, ok := textOf(n)
 	if !ok {
-		c.fail(n, path, "want a value, got "+describe(n))
+		c.fail(n, path, "must be a single value, got "+describeNode(n))
 		return
 	}
 	if err := u.UnmarshalText([]byte(s)); err != nil {
-		c.fail(n, path, printable(err.Error(), 200))
+		c.fail(n, path, sanitize(err.Error(), 200))
 	}
 }
 
-func (c *decoding) scalar(n *yaml.Node, v reflect.Value, path string) {
+func (c *decoder) decodeScalar(n *yaml.Node, v reflect.Value, path string) {
 	switch {
 	case v.Type() == reflect.TypeFor[time.Duration]():
 		s, ok := textOf(n)
 		d, err := time.ParseDuration(s)
 		if !ok || err != nil {
-			c.fail(n, path, `want a duration such as "30s" or "5m", got `+describe(n))
+			c.fail(n, path, `must be a duration such as "30s" or "5m", got `+describeNode(n))
 			return
 		}
 		v.SetInt(int64(d))
 	case v.Kind() == reflect.String:
 		s, ok := textOf(n)
 		if !ok {
-			c.fail(n, path, "want text, got "+describe(n)+" (quote it if it is text)")
+			c.fail(n, path, "must be text, got "+describeNode(n)+" (quote it if it is text)")
 			return
 		}
 		v.SetString(s)
 	case v.Kind() == reflect.Bool:
 		if n.Tag != "!!bool" {
-			c.fail(n, path, "want true or false, got "+describe(n))
+			c.fail(n, path, "must be true or false, got "+describeNode(n))
 			return
 		}
 		v.SetBool(strings.EqualFold(n.Value, "true"))
 	case v.CanInt():
-		c.integer(n, v, path)
+		c.decodeInt(n, v, path)
 	default:
 		panic("internal error: documents cannot decode " + v.Type().String())
 	}
 }
 
-// integer takes plain decimals only: 0x10, 010 and 1e3 mean different numbers to
-// different readers.
-func (c *decoding) integer(n *yaml.Node, v reflect.Value, path string) {
+// decodeInt decodes a plain decimal integer. It rejects forms such as 0x10, 010 and 1e3, which YAML
+// parsers interpret differently.
+func (c *decoder) decodeInt(n *yaml.Node, v reflect.Value, path string) {
 	if n.Tag != "!!int" {
-		c.fail(n, path, "want a whole number, got "+describe(n))
+		c.fail(n, path, "must be a whole number, got "+describeNode(n))
 		return
 	}
 	i, err := strconv.ParseInt(n.Value, 10, v.Type().Bits())
 	if err != nil || strconv.FormatInt(i, 10) != n.Value {
-		c.fail(n, path, "want a plain decimal number in range, got "+describe(n))
+		c.fail(n, path, "must be a plain decimal number in range, got "+describeNode(n))
 		return
 	}
 	v.SetInt(i)
 }
 
+// fieldsOf maps the YAML names of the fields of the struct type t to their indexes.
 func fieldsOf(t reflect.Type) map[string]int {
 	out := map[string]int{}
 	for i := range t.NumField() {
@@ -254,8 +255,9 @@ func fieldsOf(t reflect.Type) map[string]int {
 	return out
 }
 
-func join(path, key string) string {
-	key = printable(key, 80)
+// joinPath appends key to a dotted field path, sanitized for use in error messages.
+func joinPath(path, key string) string {
+	key = sanitize(key, 80)
 	if path == "" {
 		return key
 	}

@@ -1,14 +1,14 @@
-// Package documents reads and writes YAML: the configuration of a node, and the
-// desired state of package manifest. It is the only package that knows a YAML
-// parser, so that the replicated state machine and the workers link none.
+// Package documents reads and writes the YAML of node configurations and manifests. It is the only
+// package that imports a YAML parser, so the state machine and the workers do not link one.
 //
-// Guaranteed: every unknown field, double key, wrong type and lossy number is an
-// error with file, line and reason, and all of them are reported at once, up to
-// a hundred a document. The size is bounded before parsing and the nesting while
-// parsing; anchors, aliases, merge keys, tags and directives are refused, so a
-// document is never larger in memory than on paper. Numbers reach their fields as
-// the text that was written, never through a float.
+// It parses YAML into a node tree and decodes that with its own strict decoder. Every unknown field,
+// duplicate key, wrong type and lossy number is an error with a file, line and reason, and up to a
+// hundred errors per document are reported together. Numbers reach their fields as the text that
+// was written, never through a float, so prices stay exact.
 //
-// Not done here: what values mean. Callers check that, and ask Doc.At for the
-// line of a field to say it about.
+// The size and nesting of a file are limited. Anchors, aliases, merge keys, tags and directives are
+// rejected, so a small file cannot expand into a large value.
+//
+// [Doc.Decode] checks types only. Callers validate the values and use [Doc.At] to attach a line
+// number to their errors.
 package documents

@@ -8,18 +8,18 @@ import (
 	"unicode/utf8"
 )
 
-// Error is one thing wrong at one place of a file.
+// Error is a problem at one position in a file.
 type Error struct {
 	File   string
-	Line   int    // 1-based; 0 = the file as a whole
-	Column int    // 1-based, in characters; 0 = the whole line
-	Field  string // path such as "spec.prices[0].input"; "" = the document
+	Line   int    // starts at 1; 0 if the error concerns the whole file
+	Column int    // starts at 1 and counts characters; 0 if the error concerns the whole line
+	Field  string // path such as "spec.prices[0].input"; empty if the error concerns the whole document
 	Reason string
-	// Excerpt shows the line with its neighbours and a mark below the column.
+	// Excerpt shows the line, the line before it and a caret below the column.
 	Excerpt string
 }
 
-// Error prints FILE:LINE: FIELD: REASON on one line.
+// Error formats e as "FILE:LINE: FIELD: REASON".
 func (e *Error) Error() string {
 	var b strings.Builder
 	b.WriteString(e.File)
@@ -35,10 +35,10 @@ func (e *Error) Error() string {
 	return b.String()
 }
 
-// Errors is everything wrong with a file, in the order of its lines.
+// Errors lists all problems in a file, ordered by line.
 type Errors []*Error
 
-// Error prints one line per error.
+// Error formats the errors, one per line.
 func (es Errors) Error() string {
 	lines := make([]string, len(es))
 	for i, e := range es {
@@ -54,7 +54,7 @@ func AsErrors(err error) (Errors, bool) {
 	return es, ok
 }
 
-// Explain prints like Error, each line followed by its source excerpt.
+// Explain formats the errors like Error and adds the source excerpt after each.
 func (es Errors) Explain() string {
 	var b strings.Builder
 	for _, e := range es {
@@ -65,8 +65,8 @@ func (es Errors) Explain() string {
 	return b.String()
 }
 
-// excerpt shows the line before, the line itself and a caret. Long lines are cut
-// so that a hostile file cannot fill a log.
+// excerpt formats the given line, the line before it and a caret. It truncates long lines so that a
+// malicious file cannot flood a log.
 func excerpt(lines []string, line, column int) string {
 	const width = 120
 	var b strings.Builder
@@ -78,7 +78,7 @@ func excerpt(lines []string, line, column int) string {
 		if n == line {
 			mark = '>'
 		}
-		fmt.Fprintf(&b, "%c %4d | %s\n", mark, n, printable(masked(lines[n-1]), width))
+		fmt.Fprintf(&b, "%c %4d | %s\n", mark, n, sanitize(redactSecrets(lines[n-1]), width))
 	}
 	if column > 0 && column <= width && line <= len(lines) {
 		b.WriteString(strings.Repeat(" ", 9+column-1) + "^\n")
@@ -86,29 +86,31 @@ func excerpt(lines []string, line, column int) string {
 	return b.String()
 }
 
-// secrets finds what may be a secret: the value of a field with such a name, and what begins
-// as keys of this gateway and of well-known providers do.
-var secrets = regexp.MustCompile(`(?i)((?:credential|secret|password|token|api_?key)["']?\s*:\s*["']?)([^\s"'{}\[\],]+)|()\b((?:sk|gsk|bha?|bhl|xox[a-z])[-_][-_a-z0-9]{6,}|(?:akia|aiza)[-_a-z0-9]{12,})`)
+// secretPattern matches likely secrets: the value of a field with a name such as "password", or a word
+// with the prefix of a Bulkhead API key or a well-known provider's key.
+var secretPattern = regexp.MustCompile(`(?i)((?:credential|secret|password|token|api_?key)["']?\s*:\s*["']?)([^\s"'{}\[\],]+)` +
+	`|()\b((?:sk|gsk|bha?|bhl|xox[a-z])[-_][-_a-z0-9]{6,}|(?:akia|aiza)[-_a-z0-9]{12,})`)
 
-// masked replaces what may be a secret by as many stars: errors end up in logs of CI.
-func masked(line string) string {
-	return secrets.ReplaceAllStringFunc(line, func(found string) string {
-		part := secrets.FindStringSubmatch(found)
+// redactSecrets replaces each character of a likely secret with an asterisk, because errors often end up
+// in CI logs.
+func redactSecrets(line string) string {
+	return secretPattern.ReplaceAllStringFunc(line, func(found string) string {
+		part := secretPattern.FindStringSubmatch(found)
 		return part[1] + strings.Repeat("*", utf8.RuneCountInString(part[2]+part[4]))
 	})
 }
 
-// printable replaces control characters, which could rewrite a terminal, and
-// cuts after max characters.
-func printable(s string, max int) string {
+// sanitize replaces control characters, which could manipulate a terminal, with spaces. It
+// truncates s after limit characters.
+func sanitize(s string, limit int) string {
 	out := []rune(strings.Map(func(r rune) rune {
 		if r < ' ' || r == 0x7f {
 			return ' '
 		}
 		return r
 	}, s))
-	if len(out) > max {
-		return string(out[:max]) + "..."
+	if len(out) > limit {
+		return string(out[:limit]) + "..."
 	}
 	return string(out)
 }

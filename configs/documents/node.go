@@ -10,10 +10,10 @@ import (
 
 const nullTag = "!!null"
 
-// entry is a key of a mapping with its value.
+// entry is a key-value pair of a YAML mapping.
 type entry struct{ key, value *yaml.Node }
 
-// entries returns the entries of a mapping, and none of anything else.
+// entries returns the entries of n, or nil if n is not a mapping.
 func entries(n *yaml.Node) []entry {
 	if n.Kind != yaml.MappingNode {
 		return nil
@@ -25,20 +25,22 @@ func entries(n *yaml.Node) []entry {
 	return out
 }
 
-// keyText returns the name that a key is; false for lists, blocks, true and null.
+// keyText returns the text of a mapping key. It reports false for collections, booleans, null and
+// multi-line text.
 func keyText(n *yaml.Node) (string, bool) {
 	return n.Value, n.Kind == yaml.ScalarNode && n.Tag != "!!bool" && n.Tag != nullTag && !strings.ContainsAny(n.Value, "\n")
 }
 
-// textOf returns a scalar as it was written. Numbers keep their digits, so "0.10"
-// stays "0.10"; true, null, .inf and .nan are no text.
+// textOf returns a scalar exactly as it was written, so the number 0.10 yields "0.10". It reports
+// false for collections, booleans, null, .inf and .nan.
 func textOf(n *yaml.Node) (string, bool) {
-	odd := n.Tag == "!!bool" || n.Tag == nullTag || n.Tag == "!!float" && strings.ContainsAny(n.Value, "nN")
-	return n.Value, n.Kind == yaml.ScalarNode && !odd
+	infOrNaN := n.Tag == "!!float" && strings.ContainsAny(n.Value, "nN")
+	isText := n.Kind == yaml.ScalarNode && n.Tag != "!!bool" && n.Tag != nullTag && !infOrNaN
+	return n.Value, isText
 }
 
-// Value returns the document without a type: maps, lists and scalars. It is for files of other
-// programs, whose fields nobody here knows.
+// Value decodes the document into generic maps, slices and scalars. It is for the configuration
+// files of other programs, which have no Go type here.
 func (d *Doc) Value() (any, error) {
 	var v any
 	if err := d.body.Decode(&v); err != nil {
@@ -47,8 +49,8 @@ func (d *Doc) Value() (any, error) {
 	return v, nil
 }
 
-// describe says for an error what stands in the file.
-func describe(n *yaml.Node) string {
+// describeNode returns a short description of n for use in error messages.
+func describeNode(n *yaml.Node) string {
 	switch {
 	case n.Kind == yaml.MappingNode:
 		return "a block of fields"
@@ -59,23 +61,23 @@ func describe(n *yaml.Node) string {
 	case n.Tag == nullTag:
 		return "nothing"
 	}
-	return `"` + printable(n.Value, 40) + `"`
+	return `"` + sanitize(n.Value, 40) + `"`
 }
 
-// Suggest ends an error about an unknown word with the known one that was probably meant;
-// it returns "" if none is near.
+// Suggest returns a suffix such as "; did you mean owner?" for an error about the unknown word. It
+// returns "" if no known word is within two edits.
 func Suggest(word string, known []string) string {
 	known = slices.Sorted(slices.Values(known))
 	for _, name := range known {
-		if len(word) <= 40 && distance(strings.ToLower(word), name) <= 2 {
+		if len(word) <= 40 && editDistance(strings.ToLower(word), name) <= 2 {
 			return "; did you mean " + name + "?"
 		}
 	}
 	return ""
 }
 
-// distance is the number of single-letter edits between two short words.
-func distance(a, b string) int {
+// editDistance returns the Levenshtein distance between a and b.
+func editDistance(a, b string) int {
 	row := make([]int, len(b)+1)
 	for j := range row {
 		row[j] = j

@@ -12,32 +12,31 @@ import (
 	"go.yaml.in/yaml/v4"
 )
 
-// MaxBytes bounds one file of desired state.
+// MaxBytes is the maximum size of a manifest file.
 const MaxBytes = 16 << 20
 
-// Document is an object and where it was written.
+// Document is a manifest object together with its position in a file.
 type Document struct {
 	manifest.Object
 	doc *Doc
 }
 
-// At returns an error at the line of a field, e.g. for a Problem that was found
-// later. Field is a path as in Problem.
+// At returns an error that points to the line of a field. field is a path as in manifest.Problem.
 func (d Document) At(field, reason string) *Error { return d.doc.At(field, reason) }
 
-// Row returns a function that makes documents of objects that stand together in one line of a
-// file that is not YAML.
+// Row returns a function that turns objects into Documents located at one line of a file that is
+// not YAML, such as a row of a CSV file.
 func Row(name string, lines []string, line int) func(manifest.Object) Document {
 	doc := &Doc{file: &File{name: name, lines: lines}, body: &yaml.Node{Line: line}}
 	return func(o manifest.Object) Document { return Document{Object: o, doc: doc} }
 }
 
-// Line is where the document starts.
+// Line returns the line on which the document starts.
 func (d Document) Line() int { return d.doc.Line() }
 
-// Objects reads the desired state of one file. All of it is accepted or none: the
-// error, of type Errors unless reading failed, lists everything wrong with each
-// document on its own. What only a complete set can tell is left to manifest.Check.
+// Objects reads all objects of a manifest file. If any document is invalid, it returns no objects
+// and an error of type Errors that lists every problem. It validates each object individually; use
+// manifest.Check to validate references.
 func Objects(name string, r io.Reader) ([]manifest.Object, error) {
 	docs, err := Read(name, r)
 	if err != nil {
@@ -50,7 +49,7 @@ func Objects(name string, r io.Reader) ([]manifest.Object, error) {
 	return objects, nil
 }
 
-// Read is Objects that remembers the lines.
+// Read is like Objects but also returns the position of each object.
 func Read(name string, r io.Reader) ([]Document, error) {
 	file, err := Parse(name, r, MaxBytes)
 	if err != nil {
@@ -66,7 +65,7 @@ func Read(name string, r io.Reader) ([]Document, error) {
 			continue
 		}
 		if line, ok := first[o.Ref]; ok {
-			errs = append(errs, d.At("metadata.name", fmt.Sprintf("%s stands already at line %d", o.Ref, line)))
+			errs = append(errs, d.At("metadata.name", fmt.Sprintf("%s is already defined at line %d", o.Ref, line)))
 			continue
 		}
 		first[o.Ref] = d.Line()
@@ -78,6 +77,7 @@ func Read(name string, r io.Reader) ([]Document, error) {
 	return docs, nil
 }
 
+// envelope holds the top-level fields of a manifest. Spec is decoded once the kind is known.
 type envelope struct {
 	Kind     string   `json:"kind"`
 	Metadata metadata `json:"metadata"`
@@ -88,10 +88,11 @@ type metadata struct {
 	Name    string `json:"name"`
 	Tenant  string `json:"tenant,omitempty"`
 	Project string `json:"project,omitempty"`
-	// Revision is that of manifest.Object as a number in text.
+	// Revision is manifest.Object.Revision as a decimal string.
 	Revision string `json:"revision,omitempty"`
 }
 
+// decodeDocument decodes and validates the object in one YAML document.
 func decodeDocument(d *Doc) (manifest.Object, Errors) {
 	var env envelope
 	errs := d.Decode(&env)
@@ -105,7 +106,7 @@ func decodeDocument(d *Doc) (manifest.Object, Errors) {
 	if r := env.Metadata.Revision; r != "" {
 		var err error
 		if o.Revision, err = strconv.ParseUint(r, 10, 64); err != nil {
-			errs = append(errs, d.At("metadata.revision", "want the number that get printed, or leave it out"))
+			errs = append(errs, d.At("metadata.revision", "must be the number that bulkhead get printed, or be omitted"))
 		}
 	}
 	if o.Spec == nil {
@@ -114,7 +115,7 @@ func decodeDocument(d *Doc) (manifest.Object, Errors) {
 	errs = append(errs, d.Part("spec", o.Spec)...)
 	manifest.NormalizeEnvironments(o.Spec)
 	if b, ok := o.Spec.(*manifest.PriceBook); ok && b.Prices == nil {
-		b.Prices = []manifest.Price{} // one form for "no prices": null and [] would differ once stored
+		b.Prices = []manifest.Price{} // null and [] would be stored as different specs
 	}
 	if len(errs) > 0 {
 		return o, errs
@@ -123,24 +124,24 @@ func decodeDocument(d *Doc) (manifest.Object, Errors) {
 		errs = append(errs, d.At(p.Field, p.Reason))
 	}
 	if p, ok := o.Spec.(*manifest.Provider); ok && p.Credential != nil {
-		errs = append(errs, checkSource(d, p.Credential)...)
+		errs = append(errs, checkCredentialSource(d, p.Credential)...)
 	}
 	return o, errs
 }
 
-// checkSource looks at what only the file has: where the credential is read.
-func checkSource(d *Doc, c *manifest.Credential) Errors {
+// checkCredentialSource validates the env and file fields of a credential, which exist only in manifest files.
+func checkCredentialSource(d *Doc, c *manifest.Credential) Errors {
 	if (c.Env == "") == (c.File == "") {
-		return Errors{d.At("spec.credential", "want exactly one of env and file")}
+		return Errors{d.At("spec.credential", "must have exactly one of env and file")}
 	}
 	return nil
 }
 
 func unknownKind(kind string) string {
 	if kind == "" {
-		return "is missing; one of " + kindList()
+		return "is missing; use one of " + kindList()
 	}
-	return fmt.Sprintf("%.40q is not a kind of this build; one of %s", kind, kindList())
+	return fmt.Sprintf("%.40q is not a known kind; use one of %s", kind, kindList())
 }
 
 func kindList() string {

@@ -21,8 +21,8 @@ func decode(t *testing.T, text string) []manifest.Object {
 	return objects
 }
 
-// sealed stands for what the command line does before it sends a credential.
-func sealed(objects []manifest.Object) []manifest.Object {
+// withSealedCredentials gives every provider credential a sealed value, as the CLI does before it sends objects.
+func withSealedCredentials(objects []manifest.Object) []manifest.Object {
 	for _, o := range objects {
 		if p, ok := o.Spec.(*manifest.Provider); ok && p.Credential != nil {
 			p.Credential.Sealed = []byte("sealed")
@@ -31,7 +31,7 @@ func sealed(objects []manifest.Object) []manifest.Object {
 	return objects
 }
 
-const core = `
+const coreManifest = `
 kind: Tenant
 metadata: {name: fraud}
 spec:
@@ -74,8 +74,8 @@ spec:
     - {provider: main, model: tiny, per: 1000000, input: "0.25", output: 2.00, cache_read: "0.025"}
 `
 
-func TestDecodeCore(t *testing.T) {
-	objects := decode(t, core)
+func TestCoreKindsAreDecoded(t *testing.T) {
+	objects := decode(t, coreManifest)
 	if len(objects) != 6 {
 		t.Fatalf("got %d objects, want 6", len(objects))
 	}
@@ -91,70 +91,70 @@ func TestDecodeCore(t *testing.T) {
 	if err != nil || price != want {
 		t.Errorf("price: got %+v, %v; want %+v", price, err, want)
 	}
-	if problems := manifest.Check(sealed(objects)); problems != nil {
+	if problems := manifest.Check(withSealedCredentials(objects)); problems != nil {
 		t.Errorf("check: %v", problems)
 	}
 }
 
-func TestDecodeRefusesWithLineAndReason(t *testing.T) {
+func TestInvalidManifestErrorsHaveLineAndReason(t *testing.T) {
 	tests := []struct{ name, in, want string }{
-		{"no kind", "metadata: {name: a}\n", "x.yaml:1: kind: is missing; one of Tenant, Plugin, Provider, Weights, SliceClaim, Model, Route, Project, ServiceAccount, PriceBook, Policy, Instructions, AlertRule"},
-		{"later kind", "kind: Webhook\nmetadata: {name: a}\n", `x.yaml:1: kind: "Webhook" is not a kind of this build; one of Tenant, Plugin, Provider, Weights, SliceClaim, Model, Route, Project, ServiceAccount, PriceBook, Policy, Instructions, AlertRule`},
+		{"no kind", "metadata: {name: a}\n", "x.yaml:1: kind: is missing; use one of Tenant, Plugin, Provider, Weights, SliceClaim, Model, Route, Project, ServiceAccount, PriceBook, Policy, Instructions, AlertRule"},
+		{"later kind", "kind: Webhook\nmetadata: {name: a}\n", `x.yaml:1: kind: "Webhook" is not a known kind; use one of Tenant, Plugin, Provider, Weights, SliceClaim, Model, Route, Project, ServiceAccount, PriceBook, Policy, Instructions, AlertRule`},
 		{"unknown top field", "kind: Tenant\nmetadata: {name: a}\nspecs: {}\nspec: {owner: a@b}\n", "x.yaml:3: specs: unknown field; did you mean spec?"},
-		{"no owner", "kind: Tenant\nmetadata: {name: a}\n", "x.yaml:1: spec.owner: is missing; want the e-mail address of who answers for it\nx.yaml:1: spec.cost_center: is missing; want the cost centre that pays"},
-		{"bad owner", "kind: Tenant\nmetadata: {name: a}\nspec:\n  owner: nobody\n  cost_center: CC-1\n", `x.yaml:4: spec.owner: "nobody" is no e-mail address`},
+		{"no owner", "kind: Tenant\nmetadata: {name: a}\n", "x.yaml:1: spec.owner: is missing; specify the email address of the responsible person\nx.yaml:1: spec.cost_center: is missing; specify the cost center that pays"},
+		{"bad owner", "kind: Tenant\nmetadata: {name: a}\nspec:\n  owner: nobody\n  cost_center: CC-1\n", `x.yaml:4: spec.owner: "nobody" is not a valid email address`},
 		{"misspelt limit", "kind: Tenant\nmetadata: {name: a}\nspec:\n  owner: a@b\n  limits: {request_per_minute: 1}\n",
 			"x.yaml:5: spec.limits.request_per_minute: unknown field; did you mean requests_per_minute?"},
 		{"negative", "kind: Tenant\nmetadata: {name: a}\nspec:\n  owner: a@b\n  limits:\n    daily:\n      requests: -1\n      cost: \"-0.01\"\n  cost_center: CC-1\n",
-			"x.yaml:7: spec.limits.daily.requests: want 0 to 1125899906842624\nx.yaml:8: spec.limits.daily.cost: must not be negative"},
-		{"burst alone", "kind: Tenant\nmetadata: {name: a}\nspec: {owner: a@b, cost_center: CC-1, limits: {burst: 5}}\n",
-			"x.yaml:3: spec.limits.burst: needs requests_per_minute, the steady rate that it goes beyond"},
+			"x.yaml:7: spec.limits.daily.requests: must be between 0 and 1125899906842624\nx.yaml:8: spec.limits.daily.cost: must not be negative"},
+		{"burst without a rate", "kind: Tenant\nmetadata: {name: a}\nspec: {owner: a@b, cost_center: CC-1, limits: {burst: 5}}\n",
+			"x.yaml:3: spec.limits.burst: requires requests_per_minute, which sets the steady rate"},
 		{"cyrillic name", "kind: Tenant\nmetadata: {name: аdmin}\nspec: {owner: a@b, cost_center: CC-1}\n",
-			`x.yaml:2: metadata.name: "аdmin" is no name: want a DNS label: 1 to 63 of a-z, 0-9 and inner hyphens`},
+			`x.yaml:2: metadata.name: "аdmin" is not a valid name: use a DNS label: 1 to 63 characters of a-z, 0-9 and inner hyphens`},
 		{"dots", "kind: Tenant\nmetadata: {name: ..}\nspec: {owner: a@b, cost_center: CC-1}\n",
-			`x.yaml:2: metadata.name: ".." is no name: want a DNS label: 1 to 63 of a-z, 0-9 and inner hyphens`},
+			`x.yaml:2: metadata.name: ".." is not a valid name: use a DNS label: 1 to 63 characters of a-z, 0-9 and inner hyphens`},
 		{"zero width", "kind: Tenant\nmetadata: {name: a}\nspec: {owner: a@b, cost_center: CC-1, display_name: \"a\\u200bb\"}\n",
 			"x.yaml:3: spec.display_name: character U+200B is not printable"},
-		{"tier", "kind: Tenant\nmetadata: {name: a}\nspec: {owner: a@b, cost_center: CC-1, tier: gold}\n", `x.yaml:3: spec.tier: "gold" is no tier; one of standard, dedicated`},
+		{"tier", "kind: Tenant\nmetadata: {name: a}\nspec: {owner: a@b, cost_center: CC-1, tier: gold}\n", `x.yaml:3: spec.tier: "gold" is not a tier; use standard or dedicated`},
 		{"pin of a standard tenant", "kind: Tenant\nmetadata: {name: a}\nspec:\n  owner: a@b\n  placement: {node: n1}\n  cost_center: CC-1\n",
-			"x.yaml:5: spec.placement.node: only a tenant of tier dedicated can be pinned to a node; set tier: dedicated, or want labels instead"},
+			"x.yaml:5: spec.placement.node: only a dedicated tenant can be pinned to a node; set tier: dedicated, or use labels instead"},
 		{"pin to nothing", "kind: Tenant\nmetadata: {name: a}\nspec:\n  owner: a@b\n  tier: dedicated\n  placement:\n    node: N/1\n  cost_center: CC-1\n",
-			`x.yaml:7: spec.placement.node: "N/1" is no name: want the node_id of a node`},
+			`x.yaml:7: spec.placement.node: "N/1" is not a valid name: use the node_id of a node`},
 		{"placement", "kind: Tenant\nmetadata: {name: a}\nspec:\n  owner: a@b\n  placement: {nodes: [n1]}\n", "x.yaml:5: spec.placement.nodes: unknown field; did you mean node?"},
 		{"label", "kind: Tenant\nmetadata: {name: a}\nspec:\n  owner: a@b\n  placement:\n    labels: {zone: \"a b\"}\n  cost_center: CC-1\n",
-			`x.yaml:6: spec.placement.labels: label zone: "a b" is no value: want at most 63 letters, digits and . _ - /`},
+			`x.yaml:6: spec.placement.labels: label zone: "a b" is not a valid value: use at most 63 letters, digits and . _ - /`},
 		{"zone", "kind: Tenant\nmetadata: {name: a}\nspec: {owner: a@b, cost_center: CC-1, time_zone: ../etc/passwd}\n",
-			`x.yaml:3: spec.time_zone: "../etc/passwd" is no IANA time zone such as Europe/Berlin`},
-		{"log content", "kind: Tenant\nmetadata: {name: a}\nspec: {owner: a@b, cost_center: CC-1, log_content: all}\n", `x.yaml:3: spec.log_content: "all" is for an environment of a Project; a Tenant takes only none`},
-		{"idle", "kind: Tenant\nmetadata: {name: a}\nspec: {owner: a@b, cost_center: CC-1, idle_timeout: 5}\n", `x.yaml:3: spec.idle_timeout: "5" is no duration such as "30s" or "5m"`},
-		{"tenant in tenant", "kind: Tenant\nmetadata: {name: a, tenant: b}\nspec: {owner: a@b, cost_center: CC-1}\n", "x.yaml:2: metadata.tenant: a Tenant has none"},
+			`x.yaml:3: spec.time_zone: "../etc/passwd" is not an IANA time zone such as Europe/Berlin`},
+		{"log content", "kind: Tenant\nmetadata: {name: a}\nspec: {owner: a@b, cost_center: CC-1, log_content: all}\n", `x.yaml:3: spec.log_content: "all" belongs in an environment of a Project; a Tenant accepts only none`},
+		{"idle", "kind: Tenant\nmetadata: {name: a}\nspec: {owner: a@b, cost_center: CC-1, idle_timeout: 5}\n", `x.yaml:3: spec.idle_timeout: "5" is not a duration such as "30s" or "5m"`},
+		{"tenant in tenant", "kind: Tenant\nmetadata: {name: a, tenant: b}\nspec: {owner: a@b, cost_center: CC-1}\n", "x.yaml:2: metadata.tenant: is not allowed for kind Tenant"},
 		{"project without tenant", "kind: Project\nmetadata: {name: a}\nspec: {environments: {prod: {}}}\n", "x.yaml:2: metadata.tenant: is missing"},
-		{"no environment", "kind: Project\nmetadata: {name: a, tenant: b}\nspec: {environments: {}}\n", "x.yaml:3: spec.environments: is missing; at least one of prod, test, sandbox"},
-		{"environment", "kind: Project\nmetadata: {name: a, tenant: b}\nspec:\n  environments:\n    live: {}\n", "x.yaml:5: spec.environments.live: is no environment; one of prod, test, sandbox"},
-		{"model twice", "kind: Project\nmetadata: {name: a, tenant: b}\nspec: {environments: {prod: {models: [m, m]}}}\n", `x.yaml:3: spec.environments.prod.models[1]: model "m" stands twice`},
-		{"priority", "kind: ServiceAccount\nmetadata: {name: a, tenant: b, project: c}\nspec: {owner: a@b, priority: 11}\n", "x.yaml:3: spec.priority: want -10 to 10"},
-		{"no targets", "kind: Route\nmetadata: {name: a}\nspec: {targets: []}\n", "x.yaml:3: spec.targets: want 1 to 16 targets"},
-		{"no base url", "kind: Provider\nmetadata: {name: a}\nspec: {adapter: openai}\n", "x.yaml:3: spec.base_url: is missing; only the adapter echo and presets need none"},
-		{"file url", "kind: Provider\nmetadata: {name: a}\nspec: {adapter: openai, base_url: \"file:///etc\"}\n", "x.yaml:3: spec.base_url: want http:// or https://"},
-		{"port 0", "kind: Provider\nmetadata: {name: a}\nspec: {adapter: openai, base_url: \"http://x:0/\"}\n", "x.yaml:3: spec.base_url: want a port from 1 to 65535"},
-		{"port 99999", "kind: Provider\nmetadata: {name: a}\nspec: {adapter: openai, base_url: \"http://x:99999/\"}\n", "x.yaml:3: spec.base_url: want a port from 1 to 65535"},
+		{"no environment", "kind: Project\nmetadata: {name: a, tenant: b}\nspec: {environments: {}}\n", "x.yaml:3: spec.environments: is missing; specify at least one of prod, test, sandbox"},
+		{"environment", "kind: Project\nmetadata: {name: a, tenant: b}\nspec:\n  environments:\n    live: {}\n", "x.yaml:5: spec.environments.live: is not an environment; use one of prod, test, sandbox"},
+		{"model twice", "kind: Project\nmetadata: {name: a, tenant: b}\nspec: {environments: {prod: {models: [m, m]}}}\n", `x.yaml:3: spec.environments.prod.models[1]: model "m" is listed twice`},
+		{"priority", "kind: ServiceAccount\nmetadata: {name: a, tenant: b, project: c}\nspec: {owner: a@b, priority: 11}\n", "x.yaml:3: spec.priority: must be between -10 and 10"},
+		{"no targets", "kind: Route\nmetadata: {name: a}\nspec: {targets: []}\n", "x.yaml:3: spec.targets: must have 1 to 16 targets"},
+		{"no base url", "kind: Provider\nmetadata: {name: a}\nspec: {adapter: openai}\n", "x.yaml:3: spec.base_url: is missing; it can be omitted only for presets and the echo adapter"},
+		{"file url", "kind: Provider\nmetadata: {name: a}\nspec: {adapter: openai, base_url: \"file:///etc\"}\n", "x.yaml:3: spec.base_url: must start with http:// or https://"},
+		{"port 0", "kind: Provider\nmetadata: {name: a}\nspec: {adapter: openai, base_url: \"http://x:0/\"}\n", "x.yaml:3: spec.base_url: must have a port between 1 and 65535"},
+		{"port 99999", "kind: Provider\nmetadata: {name: a}\nspec: {adapter: openai, base_url: \"http://x:99999/\"}\n", "x.yaml:3: spec.base_url: must have a port between 1 and 65535"},
 		{"no host", "kind: Provider\nmetadata: {name: a}\nspec: {adapter: openai, base_url: \"http://:80/\"}\n", "x.yaml:3: spec.base_url: has no host"},
-		{"userinfo", "kind: Provider\nmetadata: {name: a}\nspec: {adapter: openai, base_url: \"http://u:p@h\"}\n", "x.yaml:3: spec.base_url: must not carry a user or password; use credential"},
-		{"query", "kind: Provider\nmetadata: {name: a}\nspec: {adapter: openai, base_url: \"http://h/?key=1\"}\n", "x.yaml:3: spec.base_url: must not carry a query or fragment"},
-		{"two sources", "kind: Provider\nmetadata: {name: a}\nspec:\n  adapter: echo\n  credential: {env: A, file: B}\n", "x.yaml:5: spec.credential: want exactly one of env and file"},
-		{"plain credential", "kind: Provider\nmetadata: {name: a}\nspec:\n  adapter: echo\n  credential: sk-1\n", `x.yaml:5: spec.credential: want {env: NAME} or {file: PATH}: the secret itself does not belong in a document`},
-		{"currency", "kind: PriceBook\nmetadata: {name: default}\nspec: {currency: usd}\n", `x.yaml:3: spec.currency: "usd" is no ISO 4217 code such as USD`},
-		{"huge price", price(`input: 1e30, output: 0`), `x.yaml:6: spec.prices[0].input: amount "1e30": amount out of range`},
-		{"dear price", price(`input: "101000000", output: 0`), `x.yaml:6: spec.prices[0].input: amount "101000000": amount out of range`},
-		{"nan price", price(`input: .nan, output: "NaN"`), `x.yaml:6: spec.prices[0].input: want text, got ".nan" (quote it if it is text)`},
-		{"nan text", price(`input: "NaN", output: "Inf"`), `x.yaml:6: spec.prices[0].input: amount "NaN": want a decimal with at most 12 digits after the point` + "\n" +
+		{"userinfo", "kind: Provider\nmetadata: {name: a}\nspec: {adapter: openai, base_url: \"http://u:p@h\"}\n", "x.yaml:3: spec.base_url: must not contain a user or password; use credential"},
+		{"query", "kind: Provider\nmetadata: {name: a}\nspec: {adapter: openai, base_url: \"http://h/?key=1\"}\n", "x.yaml:3: spec.base_url: must not contain a query or fragment"},
+		{"two sources", "kind: Provider\nmetadata: {name: a}\nspec:\n  adapter: echo\n  credential: {env: A, file: B}\n", "x.yaml:5: spec.credential: must have exactly one of env and file"},
+		{"plain credential", "kind: Provider\nmetadata: {name: a}\nspec:\n  adapter: echo\n  credential: sk-1\n", `x.yaml:5: spec.credential: must be {env: NAME} or {file: PATH}; do not put the secret itself in a manifest`},
+		{"currency", "kind: PriceBook\nmetadata: {name: default}\nspec: {currency: usd}\n", `x.yaml:3: spec.currency: "usd" is not an ISO 4217 code such as USD`},
+		{"huge price", priceBookYAML(`input: 1e30, output: 0`), `x.yaml:6: spec.prices[0].input: amount "1e30": amount out of range`},
+		{"excessive price", priceBookYAML(`input: "101000000", output: 0`), `x.yaml:6: spec.prices[0].input: amount "101000000": amount out of range`},
+		{"nan price", priceBookYAML(`input: .nan, output: "NaN"`), `x.yaml:6: spec.prices[0].input: must be text, got ".nan" (quote it if it is text)`},
+		{"nan text", priceBookYAML(`input: "NaN", output: "Inf"`), `x.yaml:6: spec.prices[0].input: amount "NaN": want a decimal with at most 12 digits after the point` + "\n" +
 			`x.yaml:6: spec.prices[0].output: amount "Inf": want a decimal with at most 12 digits after the point`},
-		{"negative price", price(`input: -1, output: 0`), "x.yaml:6: spec.prices[0].input: must not be negative"},
-		{"inexact price", price(`input: "0.0000001", output: 0`), "x.yaml:6: spec.prices[0].input: 0.0000001 per 1000000 is not a whole number of pico-units (1e-12) a token"},
-		{"missing output", price(`input: 1`), "x.yaml:6: spec.prices[0].output: is missing; a price of 0 must be written"},
+		{"negative price", priceBookYAML(`input: -1, output: 0`), "x.yaml:6: spec.prices[0].input: must not be negative"},
+		{"inexact price", priceBookYAML(`input: "0.0000001", output: 0`), "x.yaml:6: spec.prices[0].input: 0.0000001 per 1000000 is not a whole number of pico-units (1e-12) per token"},
+		{"missing output", priceBookYAML(`input: 1`), "x.yaml:6: spec.prices[0].output: is missing; a price of 0 must be stated explicitly"},
 		{"double", "kind: Plugin\nmetadata: {name: a}\nspec: {sha256: \"" + strings.Repeat("a", 64) + "\", size: 1}\n---\nkind: Plugin\nmetadata: {name: a}\nspec: {sha256: \"" + strings.Repeat("b", 64) + "\", size: 1}\n",
-			"x.yaml:6: metadata.name: Plugin a stands already at line 1"},
-		{"digest", "kind: Plugin\nmetadata: {name: a}\nspec: {sha256: \"../../etc/passwd\", size: 0}\n", "x.yaml:3: spec.sha256: want 64 lower case hex digits\nx.yaml:3: spec.size: want 1 to 1073741824 bytes"},
+			"x.yaml:6: metadata.name: Plugin a is already defined at line 1"},
+		{"digest", "kind: Plugin\nmetadata: {name: a}\nspec: {sha256: \"../../etc/passwd\", size: 0}\n", "x.yaml:3: spec.sha256: must be 64 lowercase hex digits\nx.yaml:3: spec.size: must be between 1 and 1073741824 bytes"},
 		{"several documents", "kind: Tenant\nmetadata: {name: a}\n---\nkind: Nope\n---\nkind: Tenant\nmetadata: {name: [}\n", "x.yaml:7: syntax"},
 	}
 	for _, tt := range tests {
@@ -176,12 +176,13 @@ func TestDecodeRefusesWithLineAndReason(t *testing.T) {
 	}
 }
 
-func price(fields string) string {
+// priceBookYAML returns a price book whose only price has the given YAML fields.
+func priceBookYAML(fields string) string {
 	return "kind: PriceBook\nmetadata: {name: default}\nspec:\n  currency: USD\n  prices:\n    - {provider: a, model: m, per: 1000000, " + fields + "}\n"
 }
 
-func TestDocumentsKnowTheirLines(t *testing.T) {
-	docs, err := Read("x.yaml", strings.NewReader(core))
+func TestDocumentErrorsPointToFieldLine(t *testing.T) {
+	docs, err := Read("x.yaml", strings.NewReader(coreManifest))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -191,12 +192,12 @@ func TestDocumentsKnowTheirLines(t *testing.T) {
 }
 
 func TestEncodeRoundTrip(t *testing.T) {
-	objects := decode(t, core)
+	objects := decode(t, coreManifest)
 	objects[0].Spec.(*manifest.Tenant).DisplayName = `yes: "no" # ~ é`
 	objects[0].Spec.(*manifest.Tenant).CostCenter = "007"
 	objects[1].Spec.(*manifest.Provider).Options = map[string]string{"b": "1e3", "a": "true", "c": "", "d": "- x", "e": "null", "f": "*a", "g": "two\nlines\n"}
 	var out bytes.Buffer
-	if err := Write(&out, sealed(objects)); err != nil {
+	if err := Write(&out, withSealedCredentials(objects)); err != nil {
 		t.Fatal(err)
 	}
 	if strings.Contains(out.String(), "UPSTREAM_KEY") || !strings.Contains(out.String(), "# credential: sealed") {
@@ -211,15 +212,15 @@ func TestEncodeRoundTrip(t *testing.T) {
 	}
 }
 
-func TestDecodeReadError(t *testing.T) {
-	if _, err := Objects("x.yaml", failing{}); !errors.Is(err, os.ErrPermission) {
+func TestReadErrorIsWrapped(t *testing.T) {
+	if _, err := Objects("x.yaml", failingReader{}); !errors.Is(err, os.ErrPermission) {
 		t.Errorf("got %v", err)
 	}
 }
 
 func FuzzDecode(f *testing.F) {
-	f.Add(core)
-	f.Add(price("input: 1e-6, output: 0"))
+	f.Add(coreManifest)
+	f.Add(priceBookYAML("input: 1e-6, output: 0"))
 	f.Add("kind: Tenant\nmetadata: {name: a}\nspec: {owner: a@b, cost_center: CC-1, display_name: 'x', limits: {daily: {cost: 1}}}\n")
 	f.Add("kind: Plugin\n---\n---\nkind: Route\nmetadata: {name: a/b:c}\nspec: {targets: [{provider: a, model: b}]}\n")
 	f.Fuzz(func(t *testing.T, in string) {
@@ -236,7 +237,7 @@ func FuzzDecode(f *testing.F) {
 		}
 		back, err := Objects("y.yaml", &out)
 		if err != nil || len(back) != len(objects) {
-			t.Fatalf("decode what was encoded: %v", err)
+			t.Fatalf("decode the encoded objects: %v", err)
 		}
 		for i := range back {
 			if !manifest.Equal(back[i], objects[i]) {
@@ -249,6 +250,7 @@ func FuzzDecode(f *testing.F) {
 	})
 }
 
-type failing struct{}
+// failingReader is a reader that always returns os.ErrPermission.
+type failingReader struct{}
 
-func (failing) Read([]byte) (int, error) { return 0, os.ErrPermission }
+func (failingReader) Read([]byte) (int, error) { return 0, os.ErrPermission }

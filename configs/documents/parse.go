@@ -12,7 +12,7 @@ import (
 	"go.yaml.in/yaml/v4/plugin/loaderlimits"
 )
 
-// maxDepth bounds the nesting of a document. Real ones need ten.
+// maxDepth is the maximum nesting depth of a document. Real documents need about ten levels.
 const maxDepth = 32
 
 // File is a parsed file of one or more documents.
@@ -22,20 +22,20 @@ type File struct {
 	docs  []*Doc
 }
 
-// Docs are the documents that have content, in order.
+// Docs returns the file's non-empty documents in order.
 func (f *File) Docs() []*Doc { return f.docs }
 
 // Doc is one document of a file.
 type Doc struct {
-	file  *File
-	body  *yaml.Node
-	place map[string]position // field path -> where it stands; filled by Decode
+	file      *File
+	body      *yaml.Node
+	positions map[string]position // position of each field path; filled by Decode
 }
 
 type position struct{ line, column int }
 
-// Parse reads at most limit bytes and parses them. The error is of type Errors,
-// but for a read that failed.
+// Parse parses the YAML in r, which may have at most limit bytes. The error has type Errors unless
+// reading failed.
 func Parse(name string, r io.Reader, limit int64) (*File, error) {
 	text, err := io.ReadAll(io.LimitReader(r, limit+1))
 	if err != nil {
@@ -52,7 +52,7 @@ func Parse(name string, r io.Reader, limit int64) (*File, error) {
 	f.lines = strings.Split(source, "\n")
 	if i := strings.IndexFunc(source, func(r rune) bool { return unicode.IsControl(r) && r != '\n' && r != '\t' }); i >= 0 {
 		at := position{line: 1 + strings.Count(source[:i], "\n")}
-		return nil, Errors{f.errorAt(at, "", "holds a control character; write it as an escape in double quotes")}
+		return nil, Errors{f.errorAt(at, "", "contains a control character; write it as an escape in double quotes")}
 	}
 	if e := f.parse(source); e != nil {
 		return nil, Errors{e}
@@ -68,11 +68,11 @@ func (f *File) parse(source string) *Error {
 		if err = in.Load(&n); err != nil {
 			break
 		}
-		if e := f.refuse(&n); e != nil {
+		if e := f.checkFeatures(&n); e != nil {
 			return e
 		}
 		if n.Kind == yaml.DocumentNode && len(n.Content) > 0 && n.Content[0].Tag != nullTag {
-			f.docs = append(f.docs, &Doc{file: f, body: n.Content[0], place: map[string]position{}})
+			f.docs = append(f.docs, &Doc{file: f, body: n.Content[0], positions: map[string]position{}})
 		}
 	}
 	if errors.Is(err, io.EOF) {
@@ -83,44 +83,43 @@ func (f *File) parse(source string) *Error {
 
 const noAliases = "anchors and aliases are"
 
-// refuse finds what makes a document mean more than it shows.
-func (f *File) refuse(n *yaml.Node) *Error {
-	what := ""
+// checkFeatures returns an error for the first anchor, alias, merge key, tag or directive in n. These
+// features make a document's value differ from its visible text.
+func (f *File) checkFeatures(n *yaml.Node) *Error {
 	switch {
 	case n.Anchor != "" || n.Kind == yaml.AliasNode:
-		what = noAliases
+		return f.notAllowed(positionOf(n), noAliases)
 	case n.Tag == "!!merge":
-		what = "merge keys are"
+		return f.notAllowed(positionOf(n), "merge keys are")
 	case n.Style&yaml.TaggedStyle != 0 || n.Tag == "!":
-		what = "tags are"
+		return f.notAllowed(positionOf(n), "tags are")
 	case n.Stream != nil && (n.Stream.Version != nil || len(n.Stream.TagDirectives) > 0):
-		what = "directives are"
-	}
-	if what != "" {
-		return f.notAllowed(positionOf(n), what)
+		return f.notAllowed(positionOf(n), "directives are")
 	}
 	for _, child := range n.Content {
-		if e := f.refuse(child); e != nil {
+		if e := f.checkFeatures(child); e != nil {
 			return e
 		}
 	}
 	return nil
 }
 
-func (f *File) notAllowed(at position, what string) *Error {
-	return f.errorAt(at, "", what+" not allowed (quote the value if it is text)")
+func (f *File) notAllowed(at position, subject string) *Error {
+	return f.errorAt(at, "", subject+" not allowed (quote the value if it is text)")
 }
 
-// syntaxError says where the parser stopped, or, when that is the end of the file,
-// where the thing begins that has no end.
+// syntaxError converts a parser error to an Error at the position where the parser stopped. If that
+// is the end of the file, it uses the start of the unterminated construct instead.
 func (f *File) syntaxError(err error) *Error {
 	var le *yaml.LoadError
 	if !errors.As(err, &le) {
-		return f.errorAt(position{}, "", "not understood as YAML")
+		return f.errorAt(position{}, "", "is not valid YAML")
 	}
-	at, began := position{le.Mark.Line, le.Mark.Column}, position{le.ContextMark.Line, le.ContextMark.Column}
-	if began.line > 0 && (at.line == 0 || at.line >= len(f.lines) && f.lines[len(f.lines)-1] == "" || at.line > len(f.lines)) {
-		at = began
+	at := position{le.Mark.Line, le.Mark.Column}
+	onEmptyLastLine := at.line == len(f.lines) && f.lines[len(f.lines)-1] == ""
+	atEnd := at.line == 0 || at.line > len(f.lines) || onEmptyLastLine
+	if atEnd && le.ContextMark.Line > 0 {
+		at = position{le.ContextMark.Line, le.ContextMark.Column}
 	}
 	if text := le.ContextMsg + le.Message; strings.Contains(text, "anchor") || strings.Contains(text, "alias") {
 		return f.notAllowed(at, noAliases)
@@ -131,11 +130,11 @@ func (f *File) syntaxError(err error) *Error {
 	if strings.Contains(le.Message, "max depth") {
 		return f.errorAt(at, "", fmt.Sprintf("nested deeper than %d", maxDepth))
 	}
-	return f.errorAt(at, "", "syntax: "+printable(strings.TrimSpace(le.Message+" "+le.ContextMsg), 200))
+	return f.errorAt(at, "", "syntax: "+sanitize(strings.TrimSpace(le.Message+" "+le.ContextMsg), 200))
 }
 
 func (f *File) errorAt(at position, field, reason string) *Error {
-	e := &Error{File: f.name, Line: at.line, Column: at.column, Field: field, Reason: masked(reason)}
+	e := &Error{File: f.name, Line: at.line, Column: at.column, Field: field, Reason: redactSecrets(reason)}
 	if at.line > 0 {
 		e.Excerpt = excerpt(f.lines, at.line, at.column)
 	}
@@ -144,14 +143,14 @@ func (f *File) errorAt(at position, field, reason string) *Error {
 
 func positionOf(n *yaml.Node) position { return position{n.Line, n.Column} }
 
-// Line is where the document starts.
+// Line returns the line on which the document starts.
 func (d *Doc) Line() int { return d.body.Line }
 
-// At returns an error about a field of the document. A field that is not in the
-// file is placed at its nearest ancestor that is.
+// At returns an error about a field of the document. If the file does not contain the field, the
+// error points to the field's nearest ancestor.
 func (d *Doc) At(field, reason string) *Error {
 	for path := field; ; {
-		if at, ok := d.place[path]; ok {
+		if at, ok := d.positions[path]; ok {
 			return d.file.errorAt(at, field, reason)
 		}
 		cut := strings.LastIndexAny(path, ".[")

@@ -39,32 +39,32 @@ func TestDecodeKeepsNumbersAsWritten(t *testing.T) {
 	}
 }
 
-func TestDecodeRefuses(t *testing.T) {
+func TestDecodeRejectsWrongTypesAndUnknownFields(t *testing.T) {
 	tests := []struct{ name, in, want string }{
 		{"unknown field", "name: a\nnamed: b\n", "x.yaml:2: named: unknown field; did you mean name?"},
 		{"unknown far field", "zebra: 1\n", "x.yaml:1: zebra: unknown field"},
 		{"hidden field", "Skip: 1\n", "x.yaml:1: Skip: unknown field"},
 		{"double key", "name: a\nname: b\n", "x.yaml:2: name: given twice"},
 		{"double map key", "opts:\n  a: b\n  a: c\n", "x.yaml:3: opts.a: given twice"},
-		{"octal", "count: 010\n", `x.yaml:1: count: want a plain decimal number in range, got "010"`},
-		{"hex", "count: 0x10\n", `x.yaml:1: count: want a plain decimal number in range, got "0x10"`},
-		{"float", "count: 1.0\n", `x.yaml:1: count: want a whole number, got "1.0"`},
-		{"exponent", "count: 1e3\n", `x.yaml:1: count: want a whole number, got "1e3"`},
-		{"quoted number", "count: \"7\"\n", `x.yaml:1: count: want a whole number, got "7"`},
-		{"huge", "count: 99999999999999999999\n", `x.yaml:1: count: want a whole number, got "99999999999999999999"`},
-		{"too wide", "small: 300\n", `x.yaml:1: small: want a plain decimal number in range, got "300"`},
-		{"bool as text", "name: true\n", "x.yaml:1: name: want text, got true (quote it if it is text)"},
-		{"nan as text", "name: .nan\n", `x.yaml:1: name: want text, got ".nan" (quote it if it is text)`},
-		{"text as bool", "on: yes\n", `x.yaml:1: on: want true or false, got "yes"`},
-		{"duration", "wait: 5\n", `x.yaml:1: wait: want a duration such as "30s" or "5m", got "5"`},
+		{"octal", "count: 010\n", `x.yaml:1: count: must be a plain decimal number in range, got "010"`},
+		{"hex", "count: 0x10\n", `x.yaml:1: count: must be a plain decimal number in range, got "0x10"`},
+		{"float", "count: 1.0\n", `x.yaml:1: count: must be a whole number, got "1.0"`},
+		{"exponent", "count: 1e3\n", `x.yaml:1: count: must be a whole number, got "1e3"`},
+		{"quoted number", "count: \"7\"\n", `x.yaml:1: count: must be a whole number, got "7"`},
+		{"huge", "count: 99999999999999999999\n", `x.yaml:1: count: must be a whole number, got "99999999999999999999"`},
+		{"too wide", "small: 300\n", `x.yaml:1: small: must be a plain decimal number in range, got "300"`},
+		{"bool as text", "name: true\n", "x.yaml:1: name: must be text, got true (quote it if it is text)"},
+		{"nan as text", "name: .nan\n", `x.yaml:1: name: must be text, got ".nan" (quote it if it is text)`},
+		{"text as bool", "on: yes\n", `x.yaml:1: on: must be true or false, got "yes"`},
+		{"duration", "wait: 5\n", `x.yaml:1: wait: must be a duration such as "30s" or "5m", got "5"`},
 		{"money", "cost: lots\n", `x.yaml:1: cost: amount "lots": want a decimal with at most 12 digits after the point`},
-		{"empty scalar", "name:\n", "x.yaml:1: name: has no value; leave the field out or give it one"},
-		{"empty money", "cost:\n", "x.yaml:1: cost: has no value; leave the field out or give it one"},
-		{"scalar for block", "sub: 1\n", `x.yaml:1: sub: want a block of fields, got "1"`},
-		{"block for list", "tags: {a: b}\n", "x.yaml:1: tags: want a list, got a block of fields"},
-		{"list for text", "name: [a]\n", "x.yaml:1: name: want text, got a list (quote it if it is text)"},
+		{"empty scalar", "name:\n", "x.yaml:1: name: has no value; give it a value or remove the field"},
+		{"empty money", "cost:\n", "x.yaml:1: cost: has no value; give it a value or remove the field"},
+		{"scalar for block", "sub: 1\n", `x.yaml:1: sub: must be a block of fields, got "1"`},
+		{"block for list", "tags: {a: b}\n", "x.yaml:1: tags: must be a list, got a block of fields"},
+		{"list for text", "name: [a]\n", "x.yaml:1: name: must be text, got a list (quote it if it is text)"},
 		{"several", "name: [a]\ntags:\n  - true\n  - b\nzebra: 1\n",
-			"x.yaml:1: name: want text, got a list (quote it if it is text)\nx.yaml:3: tags[0]: want text, got true (quote it if it is text)\nx.yaml:5: zebra: unknown field"},
+			"x.yaml:1: name: must be text, got a list (quote it if it is text)\nx.yaml:3: tags[0]: must be text, got true (quote it if it is text)\nx.yaml:5: zebra: unknown field"},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
@@ -80,9 +80,8 @@ func TestDecodeRefuses(t *testing.T) {
 	}
 }
 
-// TestNoDocumentIsLost holds for what the YAML parser alone gets wrong: it drops
-// everything after an empty document.
-func TestNoDocumentIsLost(t *testing.T) {
+// This guards against a YAML parser that drops everything after an empty document.
+func TestDocumentsAfterEmptyDocumentAreParsed(t *testing.T) {
 	for _, in := range []string{
 		"name: a\n---\nname: b\n",
 		"---\n---\nname: a\n---\n\n---\nname: b\n---\n",
@@ -109,7 +108,7 @@ func TestNoDocumentIsLost(t *testing.T) {
 	}
 }
 
-func TestParseRefuses(t *testing.T) {
+func TestParseRejectsUnsafeYAML(t *testing.T) {
 	bomb := "a: &a [x,x]\nb: &b [*a,*a]\nc: [*b,*b]\n"
 	tests := []struct{ name, in, want string }{
 		{"anchor bomb", bomb, "x.yaml:1: anchors and aliases are not allowed"},
@@ -137,8 +136,8 @@ func TestParseRefuses(t *testing.T) {
 	}
 }
 
-// TestLongFilesAreFine is the control of the bounds: length alone is no reason.
-func TestLongFilesAreFine(t *testing.T) {
+// The limits on size and depth must not reject a file merely because it has many entries.
+func TestLongFilesAreAccepted(t *testing.T) {
 	in := "tags:\n" + strings.Repeat("  - a\n", 5000) + "sub:\n  tags:\n" + strings.Repeat("  - b\n", 5000)
 	in = strings.Repeat("name: a\n---\n", 2000) + in
 	f, err := Parse("x.yaml", strings.NewReader(in), 1<<20)
@@ -205,8 +204,8 @@ func FuzzParse(f *testing.F) {
 	})
 }
 
-// TestErrorsHoldNoSecret: whatever is wrong, and wherever it stands beside the secret.
-func TestErrorsHoldNoSecret(t *testing.T) {
+// A secret must not appear in an error or its excerpt, wherever the fault is relative to the secret.
+func TestErrorsDoNotRevealSecrets(t *testing.T) {
 	const head = "kind: Provider\nmetadata: {name: up}\n"
 	for _, text := range []string{
 		"spec: {adapter: openai, credential: canary77}\n",
@@ -226,8 +225,8 @@ func TestErrorsHoldNoSecret(t *testing.T) {
 	}
 }
 
-// TestOtherNamesOfEnvironments: dev is sandbox and staging is test.
-func TestOtherNamesOfEnvironments(t *testing.T) {
+// dev is an alias of sandbox, and staging is an alias of test.
+func TestEnvironmentAliasesAreNormalized(t *testing.T) {
 	const project = "kind: Project\nmetadata: {name: web, tenant: acme}\nspec: {environments: {%s}}\n"
 	objects, err := Objects("x.yaml", strings.NewReader(strings.Replace(project, "%s", "prod: {}, staging: {log: usage}, dev: {}", 1)+
 		"---\nkind: Policy\nmetadata: {name: p}\nspec: {personal_keys: false, environments: [staging, prod]}\n"))

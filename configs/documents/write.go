@@ -13,7 +13,7 @@ import (
 	"go.yaml.in/yaml/v4"
 )
 
-// Marshal returns the JSON of a value as YAML, with its fields in the same order.
+// Marshal encodes value as YAML. The names and order of the fields are those of its JSON encoding.
 func Marshal(value any) ([]byte, error) {
 	raw, err := json.Marshal(value)
 	if err != nil {
@@ -21,7 +21,7 @@ func Marshal(value any) ([]byte, error) {
 	}
 	dec := json.NewDecoder(bytes.NewReader(raw))
 	dec.UseNumber()
-	n, err := next(dec)
+	n, err := jsonToNode(dec)
 	if err != nil {
 		return nil, fmt.Errorf("encode yaml: %w", err)
 	}
@@ -32,8 +32,8 @@ func Marshal(value any) ([]byte, error) {
 	return out, nil
 }
 
-// next reads one JSON value as a node.
-func next(dec *json.Decoder) (*yaml.Node, error) {
+// jsonToNode reads one JSON value from dec and converts it to a YAML node.
+func jsonToNode(dec *json.Decoder) (*yaml.Node, error) {
 	token, err := dec.Token()
 	if err != nil {
 		return nil, err
@@ -49,23 +49,25 @@ func next(dec *json.Decoder) (*yaml.Node, error) {
 	case nil:
 		n.Value = "null"
 	case json.Delim:
-		if n.Kind = yaml.SequenceNode; v == '{' {
+		n.Kind = yaml.SequenceNode
+		if v == '{' {
 			n.Kind = yaml.MappingNode
 		}
 		for dec.More() {
-			child, err := next(dec)
+			child, err := jsonToNode(dec)
 			if err != nil {
 				return nil, err
 			}
 			n.Content = append(n.Content, child)
 		}
-		_, err = dec.Token() // the closing one
+		_, err = dec.Token() // consume the closing delimiter
 	}
 	return n, err
 }
 
-// Write writes objects as YAML documents that Read reads back. A credential is the name of
-// its source; where one is sealed, a comment says so, and applying the document keeps it.
+// Write writes objects as YAML documents that Read accepts. An unsealed credential is written as its
+// env or file source. A sealed credential is replaced with a comment, and applying such a document
+// keeps the stored credential.
 func Write(w io.Writer, objects []manifest.Object) error {
 	for i, o := range objects {
 		text, err := encodeObject(o)
@@ -82,14 +84,14 @@ func Write(w io.Writer, objects []manifest.Object) error {
 	return nil
 }
 
-// Form is an object as a document has it.
+// Form is an object in the layout of a manifest document.
 type Form struct {
 	Kind     manifest.Kind `json:"kind"`
 	Metadata metadata      `json:"metadata"`
 	Spec     manifest.Spec `json:"spec"`
 }
 
-// FormOf returns the document of an object.
+// FormOf converts an object to the layout of a manifest document.
 func FormOf(o manifest.Object) Form {
 	m := metadata{Name: o.Name, Tenant: string(o.Tenant), Project: o.Project}
 	if o.Revision != 0 {
@@ -102,7 +104,8 @@ func encodeObject(o manifest.Object) ([]byte, error) {
 	credential := ""
 	if s, ok := o.Spec.(manifest.CredentialHolder); ok && s.Secret() != nil {
 		o.Spec = s.WithSecret(nil)
-		credential = "  # credential: sealed in the cluster, not shown; kept while the address stays, replaced by {env: NAME} or {file: PATH}\n"
+		credential = "  # credential: sealed in the cluster, not shown; kept while the address is unchanged; " +
+			"to replace it, set {env: NAME} or {file: PATH}\n"
 		if c := s.Secret(); c.Sealed == nil && c.Env+c.File != "" {
 			credential = strings.ReplaceAll(fmt.Sprintf("  credential: {env: %q, file: %q}\n", c.Env, c.File), `, file: ""`, "")
 		}

@@ -4,28 +4,31 @@ import (
 	"fmt"
 )
 
-// ServiceAccount is a bot, pipeline or integration; keys belong to it.
+// ServiceAccount is a bot, pipeline or integration. API keys belong to service accounts.
 type ServiceAccount struct {
-	Owner    string  `json:"owner" doc:"E-mail address of who answers for it."`
-	Service  string  `json:"service,omitempty" doc:"What it is for; default: its name."`
-	Priority int     `json:"priority,omitempty" doc:"-10 to 10, default 0; higher leaves the queue first."`
-	Limits   *Limits `json:"limits,omitempty" doc:"Ceilings. Those of tenant, project, environment and service account must all hold; what is not written is not limited."`
+	Owner    string  `json:"owner" doc:"Email address of the responsible person."`
+	Service  string  `json:"service,omitempty" doc:"Service tag of the account's requests. Default: the account's name."`
+	Priority int     `json:"priority,omitempty" doc:"Queue priority from -10 to 10. Requests with a higher priority leave the queue first. Default: 0."`
+	Limits   *Limits `json:"limits,omitempty" doc:"Rate limits and budgets. A request must satisfy those of its tenant, project, environment and service account. Omitted values are unlimited."`
 }
 
 // Summary implements Spec.
 func (a *ServiceAccount) Summary() string { return a.Owner }
 
-func (a *ServiceAccount) check(c *object) {
-	c.email("spec.owner", a.Owner)
-	c.text("spec.service", a.Service, maxTag)
+func (a *ServiceAccount) check(c *objectChecker) {
+	c.checkEmail("spec.owner", a.Owner)
+	c.checkText("spec.service", a.Service, maxTagLength)
 	if a.Priority < -10 || a.Priority > 10 {
-		c.add("spec.priority", "want -10 to 10")
+		c.add("spec.priority", "must be between -10 and 10")
 	}
-	c.limits("spec.limits", a.Limits)
+	c.checkLimits("spec.limits", a.Limits)
 }
 
-func (a *ServiceAccount) refer(c *set, from Ref) {
-	if !c.seen[Ref{Kind: KindProject, Tenant: from.Tenant, Name: from.Project}] {
+func (a *ServiceAccount) checkReferences(c *setChecker, from Ref) { c.checkProjectExists(from) }
+
+// checkProjectExists reports a problem if the project that the object belongs to is not in the set.
+func (c *setChecker) checkProjectExists(from Ref) {
+	if !c.exists[Ref{Kind: KindProject, Tenant: from.Tenant, Name: from.Project}] {
 		c.add(from, "metadata.project", fmt.Sprintf("project %q of tenant %q does not exist", from.Project, from.Tenant))
 	}
 }

@@ -11,23 +11,23 @@ import (
 	"time"
 )
 
-// AlertRule sends alerts about tenants' usage to people and programs, and can slow a tenant down: one of
-// the platform (without a tenant) is about every tenant, one of a tenant about that tenant.
+// AlertRule sends alerts about usage and can throttle or suspend the tenant concerned. A tenant's
+// rule covers that tenant, and a platform rule covers all tenants.
 type AlertRule struct {
-	Rules        []string    `json:"rules,omitempty" doc:"Of which rules it sends alerts, as bulkhead alerts names them; digest is the daily report. Default: all."`
-	Percent      int         `json:"percent,omitempty" doc:"Used part of a budget from which on it sends: 50, 80, 95 or 100. Default: 50."`
-	Quiet        string      `json:"quiet,omitempty" doc:"Part of the tenant's day after which it sends what was seen in it, such as 20:00-07:00."`
-	Action       string      `json:"action,omitempty" doc:"notify sends only. throttle puts limits on the tenant until the end of its day. suspend lets no request pass until then. bulkhead alerts ack ends both. Default: notify."`
-	Limits       *Limits     `json:"limits,omitempty" doc:"Those of throttle."`
+	Rules        []string    `json:"rules,omitempty" doc:"Names of the rules whose alerts are sent, as listed by bulkhead alerts. digest is the daily report. Default: all."`
+	Percent      int         `json:"percent,omitempty" doc:"Percentage of a budget from which alerts are sent: 50, 80, 95 or 100. Default: 50."`
+	Quiet        string      `json:"quiet,omitempty" doc:"Quiet hours in the tenant's time zone, such as 20:00-07:00. Alerts raised during them are sent afterwards."`
+	Action       string      `json:"action,omitempty" doc:"notify only sends the alert. throttle applies limits to the tenant until the end of its day. suspend rejects all requests until then. bulkhead alerts ack ends both. Default: notify."`
+	Limits       *Limits     `json:"limits,omitempty" doc:"Limits that the action throttle applies."`
 	Format       string      `json:"format,omitempty" doc:"webhook (Standard Webhooks), slack, alertmanager or mail. Default: nothing is sent."`
-	URL          string      `json:"url,omitempty" doc:"http or https; smtp for mail."`
-	From         string      `json:"from,omitempty" doc:"Sender of mail."`
-	To           []string    `json:"to,omitempty" doc:"Who gets the mail. Default: the tenant's owner."`
+	URL          string      `json:"url,omitempty" doc:"An http or https URL, or an smtp URL for mail."`
+	From         string      `json:"from,omitempty" doc:"Sender address for mail."`
+	To           []string    `json:"to,omitempty" doc:"Recipients for mail. Default: the tenant's owner."`
 	AllowPrivate bool        `json:"allow_private,omitempty" doc:"Allow loopback and private addresses."`
-	Credential   *Credential `json:"credential,omitempty" doc:"What the address wants as a credential."`
+	Credential   *Credential `json:"credential,omitempty" doc:"Credential for the destination."`
 }
 
-// The formats in which a Watch sends.
+// The values of AlertRule.Format.
 const (
 	FormatWebhook      = "webhook"
 	FormatSlack        = "slack"
@@ -35,7 +35,7 @@ const (
 	FormatMail         = "mail"
 )
 
-// The actions of a Watch.
+// The values of AlertRule.Action.
 const (
 	ActionNotify   = "notify"
 	ActionThrottle = "throttle"
@@ -43,92 +43,93 @@ const (
 )
 
 // Summary implements Spec.
-func (w *AlertRule) Summary() string {
-	return strings.Join(strings.Fields(cmp.Or(w.Action, ActionNotify)+" "+w.Format+" "+w.URL), " ")
+func (rule *AlertRule) Summary() string {
+	return strings.Join(strings.Fields(cmp.Or(rule.Action, ActionNotify)+" "+rule.Format+" "+rule.URL), " ")
 }
 
-// Secret implements Secured.
-func (w *AlertRule) Secret() *Credential { return w.Credential }
+// Secret implements CredentialHolder.
+func (rule *AlertRule) Secret() *Credential { return rule.Credential }
 
-// WithSecret implements Secured.
-func (w *AlertRule) WithSecret(c *Credential) Spec {
-	next := *w
+// WithSecret implements CredentialHolder.
+func (rule *AlertRule) WithSecret(c *Credential) Spec {
+	next := *rule
 	next.Credential = c
 	return &next
 }
 
-func (w *AlertRule) check(c *object) {
-	if len(w.Rules) > maxNamed || len(w.To) > maxNamed {
-		c.add("spec.rules", fmt.Sprintf("more than %d names", maxNamed))
+func (rule *AlertRule) check(c *objectChecker) {
+	if len(rule.Rules) > maxListLength || len(rule.To) > maxListLength {
+		c.add("spec.rules", fmt.Sprintf("more than %d names", maxListLength))
 	}
-	if !slices.Contains([]int{0, 50, 80, 95, 100}, w.Percent) {
-		c.add("spec.percent", "want 50, 80, 95 or 100")
+	if !slices.Contains([]int{0, 50, 80, 95, 100}, rule.Percent) {
+		c.add("spec.percent", "must be 50, 80, 95 or 100")
 	}
-	if _, _, ok := w.QuietHours(); !ok {
-		c.add("spec.quiet", fmt.Sprintf("%.40q is no part of a day such as 20:00-07:00", w.Quiet))
+	if _, _, ok := rule.QuietHours(); !ok {
+		c.add("spec.quiet", fmt.Sprintf("%.40q is not a time range such as 20:00-07:00", rule.Quiet))
 	}
-	if !slices.Contains([]string{"", ActionNotify, ActionThrottle, ActionSuspend}, w.Action) {
-		c.add("spec.action", "want notify, throttle or suspend")
+	if !slices.Contains([]string{"", ActionNotify, ActionThrottle, ActionSuspend}, rule.Action) {
+		c.add("spec.action", "must be notify, throttle or suspend")
 	}
-	if (w.Limits != nil) != (w.Action == ActionThrottle) {
-		c.add("spec.limits", "belong to the action throttle, which needs them")
+	if (rule.Limits != nil) != (rule.Action == ActionThrottle) {
+		c.add("spec.limits", "must be set if and only if the action is throttle")
 	}
-	if w.Action != "" && w.Action != ActionNotify && len(w.Rules) == 0 {
-		c.add("spec.rules", "are missing: say which of them "+w.Action+" a tenant")
+	if rule.Action != "" && rule.Action != ActionNotify && len(rule.Rules) == 0 {
+		c.add("spec.rules", "is missing; list the rules that should "+rule.Action+" a tenant")
 	}
-	c.limits("spec.limits", w.Limits)
-	w.checkSink(c)
-	c.secret(w.Credential)
+	c.checkLimits("spec.limits", rule.Limits)
+	rule.checkSink(c)
+	c.checkCredential(rule.Credential)
 }
 
-func (w *AlertRule) checkSink(c *object) {
-	u, err := url.Parse(w.URL)
+// checkSink validates the destination of the alerts.
+func (rule *AlertRule) checkSink(c *objectChecker) {
+	u, err := url.Parse(rule.URL)
 	switch {
-	case w.Format == "" && w.URL == "" && w.From == "" && w.To == nil && w.Credential == nil:
-		if w.Action == "" || w.Action == ActionNotify {
-			c.add("spec.format", "is missing: it would tell nobody")
+	case rule.Format == "" && rule.URL == "" && rule.From == "" && rule.To == nil && rule.Credential == nil:
+		if rule.Action == "" || rule.Action == ActionNotify {
+			c.add("spec.format", "is missing; without it the rule has no effect")
 		}
-	case w.Format == FormatMail:
+	case rule.Format == FormatMail:
 		if err != nil || u.Scheme != "smtp" || u.Hostname() == "" || u.User != nil {
-			c.add("spec.url", "want smtp://HOST:PORT, and the user in credential")
+			c.add("spec.url", "must be smtp://HOST:PORT; put the user in credential")
 		}
-		c.email("spec.from", w.From)
-		for i, to := range w.To {
-			c.email(fmt.Sprintf("spec.to[%d]", i), to)
+		c.checkEmail("spec.from", rule.From)
+		for i, to := range rule.To {
+			c.checkEmail(fmt.Sprintf("spec.to[%d]", i), to)
 		}
-	case !slices.Contains([]string{FormatWebhook, FormatSlack, FormatAlertmanager}, w.Format):
-		c.add("spec.format", "want webhook, slack, alertmanager or mail")
+	case !slices.Contains([]string{FormatWebhook, FormatSlack, FormatAlertmanager}, rule.Format):
+		c.add("spec.format", "must be webhook, slack, alertmanager or mail")
 	default:
-		c.baseURL("spec.url", w.URL)
-		if w.Format == FormatWebhook && w.Credential == nil {
-			c.add("spec.credential", "is missing: it signs what is sent")
+		c.checkBaseURL("spec.url", rule.URL)
+		if rule.Format == FormatWebhook && rule.Credential == nil {
+			c.add("spec.credential", "is missing; it is needed to sign webhooks")
 		}
 	}
 }
 
-func (w *AlertRule) refer(c *set, from Ref) {
-	if w.Credential != nil && len(w.Credential.Sealed) == 0 {
+func (rule *AlertRule) checkReferences(c *setChecker, from Ref) {
+	if rule.Credential != nil && len(rule.Credential.Sealed) == 0 {
 		c.add(from, "spec.credential", "is not sealed to this cluster")
 	}
 }
 
-// SigningKey returns the key in a secret of Standard Webhooks: whsec_ and base64 of 24 to 64 bytes.
+// SigningKey decodes a Standard Webhooks secret: "whsec_" followed by 24 to 64 bytes in base64.
 func SigningKey(secret string) ([]byte, error) {
 	text, ok := strings.CutPrefix(secret, "whsec_")
 	key, err := base64.StdEncoding.DecodeString(text)
 	if !ok || err != nil || len(key) < 24 || len(key) > 64 {
-		return nil, errors.New("is no secret of Standard Webhooks: want whsec_ and base64 of 24 to 64 bytes")
+		return nil, errors.New("is not a Standard Webhooks secret: use whsec_ followed by 24 to 64 bytes in base64")
 	}
 	return key, nil
 }
 
-// QuietHours returns begin and end of Quiet as times since midnight; both are 0 if there is none. It
-// reports false if Quiet is malformed.
-func (w *AlertRule) QuietHours() (from, to time.Duration, ok bool) {
-	if w.Quiet == "" {
+// QuietHours returns the start and end of the quiet hours as offsets from midnight. Both are 0 if
+// Quiet is empty. ok is false if Quiet is malformed.
+func (rule *AlertRule) QuietHours() (from, to time.Duration, ok bool) {
+	if rule.Quiet == "" {
 		return 0, 0, true
 	}
-	first, last, _ := strings.Cut(w.Quiet, "-")
+	first, last, _ := strings.Cut(rule.Quiet, "-")
 	begin, err1 := time.Parse("15:04", first)
 	end, err2 := time.Parse("15:04", last)
 	midnight := time.Date(0, 1, 1, 0, 0, 0, 0, time.UTC)

@@ -8,41 +8,41 @@ import (
 	"github.com/bulkhead-ai/bulkhead"
 )
 
-// Problem is one thing wrong with a set of objects.
+// Problem is a validation error or warning about one field of an object.
 type Problem struct {
 	Ref    Ref    `json:"ref"`
-	Field  string `json:"field"`  // path below the document, e.g. "spec.limits.burst"
-	Reason string `json:"reason"` // what is wrong and what is wanted
+	Field  string `json:"field"`  // path within the document, such as "spec.limits.burst"
+	Reason string `json:"reason"` // describes the fault and the accepted values
 }
 
-// String prints REF: FIELD: REASON.
+// String formats the problem as "REF: FIELD: REASON".
 func (p Problem) String() string { return p.Ref.String() + ": " + p.Field + ": " + p.Reason }
 
-// Check looks at a COMPLETE set of objects and answers everything that is wrong
-// with it, sorted; nil means that the set may be put in force as a whole. It is
-// pure: same set, same answer, whatever the order, machine or time.
+// Check validates a complete set of objects, including the references between them, and returns
+// all problems in sorted order. A nil result means that the set can be applied. The result does
+// not depend on the order of the objects, the machine or the time.
 //
-// Time zones are checked for their form only, because the list of zones is a
-// file of the machine; the admin API refuses those that it cannot load.
+// Time zones are checked for their syntax only, because the zone database differs between
+// machines. The admin API rejects zones that it cannot load.
 func Check(objects []Object) []Problem {
-	c := set{seen: map[Ref]bool{}}
+	c := setChecker{exists: map[Ref]bool{}}
 	for _, o := range objects {
 		c.problems = append(c.problems, o.Check()...)
-		if c.seen[o.Ref] {
-			c.add(o.Ref, "metadata.name", "stands twice in the set")
+		if c.exists[o.Ref] {
+			c.add(o.Ref, "metadata.name", "appears twice in the set")
 		}
-		c.seen[o.Ref] = true
+		c.exists[o.Ref] = true
 	}
-	c.index(objects)
+	c.buildIndex(objects)
 	for _, o := range objects {
-		if !o.fits() {
+		if !o.hasValidSpec() {
 			continue
 		}
-		if o.Tenant != "" && !c.seen[Ref{Kind: KindTenant, Name: string(o.Tenant)}] {
+		if o.Tenant != "" && !c.exists[Ref{Kind: KindTenant, Name: string(o.Tenant)}] {
 			c.add(o.Ref, "metadata.tenant", fmt.Sprintf("tenant %q does not exist", o.Tenant))
 		}
-		if s, ok := o.Spec.(refers); ok {
-			s.refer(&c, o.Ref)
+		if s, ok := o.Spec.(referrer); ok {
+			s.checkReferences(&c, o.Ref)
 		}
 	}
 	slices.SortFunc(c.problems, func(a, b Problem) int {
@@ -51,19 +51,20 @@ func Check(objects []Object) []Problem {
 	return c.problems
 }
 
-// set is a complete set under inspection.
-type set struct {
-	seen      map[Ref]bool
-	providers map[string]bool // names in use by any tenant or the platform
-	currency  string          // of the platform's price book in force; "" = there is none
+// setChecker collects the problems found while the references within a set of objects are checked.
+type setChecker struct {
+	exists    map[Ref]bool    // objects in the set, plus a Route for each model that a provider lists
+	providers map[string]bool // names of the providers and hosted models of all tenants and the platform
+	currency  string          // currency of the platform's default price book; empty if there is none
 	problems  []Problem
 }
 
-func (c *set) add(ref Ref, field, reason string) {
+func (c *setChecker) add(ref Ref, field, reason string) {
 	c.problems = append(c.problems, Problem{Ref: ref, Field: field, Reason: reason})
 }
 
-func (c *set) index(objects []Object) {
+// buildIndex records the provider names, the platform's currency and the models that need no route.
+func (c *setChecker) buildIndex(objects []Object) {
 	c.providers = map[string]bool{}
 	for _, o := range objects {
 		if o.Kind == KindProvider || o.Kind == KindModel {
@@ -74,71 +75,76 @@ func (c *set) index(objects []Object) {
 		}
 		if p, ok := o.Spec.(*Provider); ok {
 			for _, m := range p.Models {
-				c.seen[Ref{Kind: KindRoute, Tenant: o.Tenant, Name: m}] = true // clients name it without a route
+				c.exists[Ref{Kind: KindRoute, Tenant: o.Tenant, Name: m}] = true // clients can use this model without a route
 			}
 		}
 	}
 }
 
-// visible reports whether an object of the tenant, or of the platform, exists.
-func (c *set) visible(kind Kind, tenant bulkhead.TenantID, name string) bool {
-	return c.seen[Ref{Kind: kind, Name: name}] || tenant != "" && c.seen[Ref{Kind: kind, Tenant: tenant, Name: name}]
+// isVisible reports whether the tenant can use an object of this kind and name, because either the
+// tenant or the platform has one.
+func (c *setChecker) isVisible(kind Kind, tenant bulkhead.TenantID, name string) bool {
+	return c.exists[Ref{Kind: kind, Name: name}] || c.exists[Ref{Kind: kind, Tenant: tenant, Name: name}]
 }
 
-// Check returns what is wrong with the object whatever else exists.
+// Check validates the object's own fields. It does not check references to other objects.
 func (o Object) Check() []Problem {
-	c := object{ref: o.Ref}
+	c := objectChecker{ref: o.Ref}
 	c.checkRef()
-	if !o.fits() {
-		c.add("spec", "want exactly one spec, the one of kind "+string(o.Kind))
+	if !o.hasValidSpec() {
+		c.add("spec", "must be exactly one spec of kind "+string(o.Kind))
 		return c.problems
 	}
 	o.Spec.check(&c)
 	return c.problems
 }
 
-// object is one object under inspection.
-type object struct {
+// objectChecker collects the problems found while the fields of one object are validated.
+type objectChecker struct {
 	ref      Ref
 	problems []Problem
 }
 
-func (c *object) add(field, reason string) {
+func (c *objectChecker) add(field, reason string) {
 	c.problems = append(c.problems, Problem{Ref: c.ref, Field: field, Reason: reason})
 }
 
-// checkRef holds names to their alphabet, and each kind to the metadata that
-// identifies it: an object must not have two identities.
-func (c *object) checkRef() {
-	valid, rule := bulkhead.ValidName, "want a DNS label: 1 to 63 of a-z, 0-9 and inner hyphens"
-	if c.ref.Kind == KindRoute {
-		valid, rule = bulkhead.ValidModel, "want a model name: 1 to 128 bytes of printable characters, without quotes, backslashes, angle brackets and blanks at its ends"
+// checkRef validates the object's name and verifies that it has exactly the metadata that its
+// kind requires, so that no object can be addressed in two ways.
+func (c *objectChecker) checkRef() {
+	switch c.ref.Kind {
+	case KindRoute:
+		c.checkName("metadata.name", c.ref.Name, bulkhead.ValidModel,
+			"use 1 to 128 bytes of printable characters, without quotes, backslashes, angle brackets or surrounding spaces")
+	case KindWeights:
+		c.checkName("metadata.name", c.ref.Name, ValidWeights, weightsNameHint)
+	default:
+		c.checkName("metadata.name", c.ref.Name, bulkhead.ValidName, "use a DNS label: 1 to 63 characters of a-z, 0-9 and inner hyphens")
 	}
-	if c.ref.Kind == KindWeights {
-		valid, rule = ValidWeights, weightsRule
-	}
-	c.name("metadata.name", c.ref.Name, valid, rule)
+
 	scope := c.ref.Kind.Scope()
-	c.owner("metadata.tenant", string(c.ref.Tenant), scope >= TenantScope, scope != PlatformScope)
-	c.owner("metadata.project", c.ref.Project, scope == ProjectScope, scope == ProjectScope)
+	c.checkParent("metadata.tenant", string(c.ref.Tenant), scope >= TenantScope, scope != PlatformScope)
+	c.checkParent("metadata.project", c.ref.Project, scope == ProjectScope, scope == ProjectScope)
 }
 
-func (c *object) name(field, s string, valid func(string) bool, rule string) {
+// checkName validates a required name. hint tells the user which names are accepted.
+func (c *objectChecker) checkName(field, s string, valid func(string) bool, hint string) {
 	switch {
 	case s == "":
 		c.add(field, "is missing")
 	case !valid(s):
-		c.add(field, fmt.Sprintf("%.80q is no name: %s", s, rule))
+		c.add(field, fmt.Sprintf("%.80q is not a valid name: %s", s, hint))
 	}
 }
 
-func (c *object) owner(field, s string, need, may bool) {
+// checkParent validates the tenant or project in an object's metadata.
+func (c *objectChecker) checkParent(field, s string, required, allowed bool) {
 	switch {
-	case s == "" && need:
+	case s == "" && required:
 		c.add(field, "is missing")
-	case s != "" && !may:
-		c.add(field, fmt.Sprintf("a %s has none", c.ref.Kind))
+	case s != "" && !allowed:
+		c.add(field, fmt.Sprintf("is not allowed for kind %s", c.ref.Kind))
 	case s != "" && !bulkhead.ValidName(s):
-		c.add(field, fmt.Sprintf("%.80q is no name", s))
+		c.add(field, fmt.Sprintf("%.80q is not a valid name", s))
 	}
 }

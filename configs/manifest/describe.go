@@ -5,15 +5,16 @@ import (
 	"strings"
 )
 
-// Field is a field of a spec, or of a block in one, as documents have it.
+// Field describes a manifest field, for generating documentation and the Terraform schema.
 type Field struct {
 	Name     string
-	Type     reflect.Type // that of the value, if a pointer says that the field may be left out
+	Type     reflect.Type // the field's type, or its element type if the field is a pointer
 	Required bool
 	Doc      string // Markdown
 }
 
-// FieldsOf returns the fields of t, a struct of this package, in their order.
+// FieldsOf returns the manifest fields of t in declaration order. t must be a struct type of this
+// package.
 func FieldsOf(t reflect.Type) (out []Field) {
 	for f := range t.Fields() {
 		name, optional := strings.CutSuffix(f.Tag.Get("json"), ",omitempty")
@@ -21,13 +22,13 @@ func FieldsOf(t reflect.Type) (out []Field) {
 			name, optional = f.Tag.Get("yaml"), true
 		}
 		if f.Tag.Get("yaml") == "-" {
-			continue // what the command line makes
+			continue // computed by the CLI, never written in a manifest
 		}
-		of := f.Type
-		if of.Kind() == reflect.Pointer {
-			of = of.Elem()
+		fieldType := f.Type
+		if fieldType.Kind() == reflect.Pointer {
+			fieldType = fieldType.Elem()
 		}
-		out = append(out, Field{name, of, !optional, f.Tag.Get("doc")})
+		out = append(out, Field{name, fieldType, !optional, f.Tag.Get("doc")})
 	}
 	return out
 }

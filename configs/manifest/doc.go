@@ -1,8 +1,13 @@
-// Package manifest is the desired state that operators write: YAML documents of
-// a kind, metadata and a spec, decoded strictly and checked as a whole.
+// Package manifest defines the desired state that operators apply: tenants, projects, providers,
+// routes, policies and the other kinds. An [Object] consists of a kind, metadata and a spec.
+// Package documents converts objects from and to YAML.
 //
-// Decode returns errors with file, line and reason. Check looks at a complete
-// set of objects for references that lead nowhere and limits that match
-// nothing; it is pure, so the command line, the admin API and the replicated
-// state machine all run the same one and cannot disagree.
+// One table in kinds.go lists the kinds. The admin API, the CLI, the Terraform provider and the
+// manifest reference are derived from that table and from the struct tags of the specs, so adding
+// a kind or a field needs no change there.
+//
+// [Object.Check] validates a single object, and [Check] also validates the references within a
+// complete set. Both are pure functions, so the CLI and the admin API reach the same verdict.
+// [Warnings] finds valid settings that are probably mistakes, and [Diff] computes the plan that
+// is shown before a set is applied.
 package manifest

@@ -12,15 +12,14 @@ import (
 	"golang.org/x/text/unicode/norm"
 )
 
-// maxTag bounds a cost centre or service, in characters.
-const maxTag = 64
+// maxTagLength is the maximum length of a cost center or service name, in characters.
+const maxTagLength = 64
 
-// text holds human-readable words to what every terminal shows alike: control,
-// zero width and direction characters could make one name look like another, and
-// so could the same word in two compositions.
-func (c *object) text(field, s string, runes int) {
+// checkText validates human-readable text. It rejects control, zero-width and direction characters
+// and unnormalized Unicode, all of which could make one name look like another.
+func (c *objectChecker) checkText(field, s string, runes int) {
 	if !utf8.ValidString(s) || utf8.RuneCountInString(s) > runes {
-		c.add(field, fmt.Sprintf("want at most %d characters", runes))
+		c.add(field, fmt.Sprintf("must have at most %d characters", runes))
 		return
 	}
 	for _, r := range s {
@@ -30,78 +29,82 @@ func (c *object) text(field, s string, runes int) {
 		}
 	}
 	if !norm.NFC.IsNormalString(s) {
-		c.add(field, "is not in Unicode's normal form C")
+		c.add(field, "is not in Unicode normalization form C")
 	}
 }
 
-func (c *object) costCenter(field, s string) {
+func (c *objectChecker) checkCostCenter(field, s string) {
 	if s == "" {
-		c.add(field, "is missing; want the cost centre that pays")
+		c.add(field, "is missing; specify the cost center that pays")
 	}
-	c.text(field, s, maxTag)
+	c.checkText(field, s, maxTagLength)
 }
 
-func (c *object) email(field, s string) {
+func (c *objectChecker) checkEmail(field, s string) {
 	switch {
 	case s == "":
-		c.add(field, "is missing; want the e-mail address of who answers for it")
+		c.add(field, "is missing; specify the email address of the responsible person")
 	case !ValidOwner(s):
-		c.add(field, fmt.Sprintf("%.80q is no e-mail address", s))
+		c.add(field, fmt.Sprintf("%.80q is not a valid email address", s))
 	}
 }
 
-// ValidOwner reports whether s looks like an e-mail address: somebody can be
-// reached there, whatever RFC 5321 says.
+// Character sets for validating names.
+const (
+	letters       = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ"
+	alphanumerics = letters + "0123456789"
+)
+
+// ValidOwner reports whether s looks like an email address. It accepts the common syntax only,
+// which is narrower than RFC 5321.
 func ValidOwner(s string) bool {
 	local, domain, ok := strings.Cut(s, "@")
-	plain := func(s, extra string) bool {
-		return !allIn(s, "-._+%'") && allIn(s, "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789.-"+extra)
+	validPart := func(part, punctuation string) bool {
+		return containsOnly(part, alphanumerics+punctuation) && !containsOnly(part, punctuation)
 	}
-	return ok && len(s) <= 254 && plain(local, "_+%'") && plain(domain, "")
+	return ok && len(s) <= 254 && validPart(local, ".-_+%'") && validPart(domain, ".-")
 }
 
-func allIn(s, chars string) bool { return strings.Trim(s, chars) == "" }
+// containsOnly reports whether every character of s is in chars.
+func containsOnly(s, chars string) bool { return strings.Trim(s, chars) == "" }
 
-// zoneForm accepts the form of IANA names: parts of letters, digits, _ + and -,
-// each starting with a letter, joined by slashes. It never looks at a machine.
-func zoneForm(s string) bool {
+// validSHA256 reports whether s is a SHA-256 digest in lowercase hex.
+func validSHA256(s string) bool { return len(s) == 64 && containsOnly(s, "0123456789abcdef") }
+
+// validTimeZoneName reports whether s has the syntax of an IANA time zone name: parts that start with a
+// letter, joined by slashes. It does not consult the machine's zone database.
+func validTimeZoneName(s string) bool {
 	if len(s) > 64 || s == "Local" {
 		return false
 	}
 	for part := range strings.SplitSeq(s, "/") {
-		if part == "" || !unicode.IsLetter(rune(part[0])) {
+		if part == "" || !containsOnly(part[:1], letters) || !containsOnly(part, alphanumerics+"_+-") {
 			return false
-		}
-		for i := range len(part) {
-			b := part[i]
-			if b >= 0x80 || !unicode.IsLetter(rune(b)) && !unicode.IsDigit(rune(b)) && !strings.ContainsRune("_+-", rune(b)) {
-				return false
-			}
 		}
 	}
 	return true
 }
 
-// optional looks at a duration that may be left out.
-func (c *object) optional(field, s string, least, most time.Duration) {
+// checkOptionalDuration validates a duration unless it is empty.
+func (c *objectChecker) checkOptionalDuration(field, s string, minValue, maxValue time.Duration) {
 	if s != "" {
-		c.duration(field, s, least, most)
+		c.checkDuration(field, s, minValue, maxValue)
 	}
 }
 
-func (c *object) duration(field, s string, least, most time.Duration) {
+func (c *objectChecker) checkDuration(field, s string, minValue, maxValue time.Duration) {
 	d, err := time.ParseDuration(s)
 	if err != nil {
-		c.add(field, fmt.Sprintf(`%.40q is no duration such as "30s" or "5m"`, s))
+		c.add(field, fmt.Sprintf(`%.40q is not a duration such as "30s" or "5m"`, s))
 		return
 	}
-	if d < least || d > most {
-		c.add(field, fmt.Sprintf("want %s to %s", least, most))
+	if d < minValue || d > maxValue {
+		c.add(field, fmt.Sprintf("must be between %s and %s", minValue, maxValue))
 	}
 }
 
-// ParseSize reads a number of bytes such as 64KiB, 32MiB, 1GiB, 2TiB or 512. Only powers of
-// 1024 are known: "MB" means two things.
+// ParseSize parses a number of bytes such as 512, 64KiB, 32MiB, 1GiB or 2TiB. Units such as "MB"
+// are rejected, because they are ambiguous.
 func ParseSize(s string) (int64, error) {
 	text, shift := s, 0
 	for unit, bits := range map[string]int{"KiB": 10, "MiB": 20, "GiB": 30, "TiB": 40} {
@@ -112,18 +115,18 @@ func ParseSize(s string) (int64, error) {
 	}
 	n, err := strconv.ParseInt(text, 10, 64)
 	if err != nil || n < 0 || n > math.MaxInt64>>shift || text[0] == '+' {
-		return 0, fmt.Errorf("%.40q is no size such as 64KiB, 32MiB or 1GiB", s)
+		return 0, fmt.Errorf("%.40q is not a size such as 64KiB, 32MiB or 1GiB", s)
 	}
 	return n << shift, nil
 }
 
-func (c *object) size(field, s string, least, most int64) {
+func (c *objectChecker) checkSize(field, s string, minValue, maxValue int64) {
 	n, err := ParseSize(s)
 	if err != nil {
 		c.add(field, err.Error())
 		return
 	}
-	if n < least || n > most {
-		c.add(field, fmt.Sprintf("want %d to %d bytes", least, most))
+	if n < minValue || n > maxValue {
+		c.add(field, fmt.Sprintf("must be between %d and %d bytes", minValue, maxValue))
 	}
 }

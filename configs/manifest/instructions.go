@@ -11,40 +11,40 @@ import (
 	"unicode/utf8"
 )
 
-// maxInstructions bounds a text of instructions, in bytes.
-const maxInstructions = 16 << 10
+// maxInstructionsBytes is the maximum size of an instructions text in bytes.
+const maxInstructionsBytes = 16 << 10
 
-// Instructions is the voice of a project: what models are told above everything that clients send.
+// Instructions is a system prompt that the gateway puts before the messages of a project's requests.
 type Instructions struct {
-	Version      int               `json:"version" doc:"Stands in the log of every request that had the text. Raise it when the text changes."`
-	Environments []string          `json:"environments,omitempty" doc:"Whose requests get it; default: all."`
-	Text         string            `json:"text" doc:"What models are told. {{tenant}}, {{project}}, {{environment}}, {{service}} and {{owner}} stand for those of the request's key."`
-	Terms        map[string]string `json:"terms,omitempty" doc:"Words to use, by the usual word for the same."`
+	Version      int               `json:"version" doc:"Version number that is logged with every request that received the text. Increase it when the text changes."`
+	Environments []string          `json:"environments,omitempty" doc:"Environments whose requests receive the text. Default: all."`
+	Text         string            `json:"text" doc:"The system prompt. {{tenant}}, {{project}}, {{environment}}, {{service}} and {{owner}} are replaced with the values of the request's API key."`
+	Terms        map[string]string `json:"terms,omitempty" doc:"Preferred terminology: maps a common word to the word that the model should use instead."`
 }
 
-// Labels say that an answer was generated.
+// Labels configures how responses are marked as AI-generated.
 type Labels struct {
-	Header bool   `json:"header,omitempty" doc:"Answers have the header x-bulkhead-ai-generated: true."`
-	Text   string `json:"text,omitempty" doc:"Line at the end of answers in text; never in JSON or calls of tools."`
+	Header bool   `json:"header,omitempty" doc:"Adds the header x-bulkhead-ai-generated: true to responses."`
+	Text   string `json:"text,omitempty" doc:"Line that is appended to text responses. It is never added to JSON output or tool calls."`
 }
 
 // Summary implements Spec.
 func (i *Instructions) Summary() string { return "version " + strconv.Itoa(i.Version) }
 
-func (i *Instructions) check(c *object) {
+func (i *Instructions) check(c *objectChecker) {
 	if i.Version < 1 {
-		c.add("spec.version", "want 1 or more")
+		c.add("spec.version", "must be 1 or more")
 	}
-	c.oneOf("spec.environments", i.Environments, environments(), "is no environment")
+	c.checkEnumList("spec.environments", i.Environments, environments(), "is not an environment")
 	if i.Text == "" && len(i.Terms) == 0 {
 		c.add("spec.text", "is missing")
 	}
-	c.instructions("spec.text", i.FullText())
+	c.checkInstructions("spec.text", i.FullText())
 }
 
-func (i *Instructions) refer(c *set, from Ref) { (*ServiceAccount)(nil).refer(c, from) }
+func (i *Instructions) checkReferences(c *setChecker, from Ref) { c.checkProjectExists(from) }
 
-// FullText returns the text with the terms behind it.
+// FullText returns Text followed by the list of Terms.
 func (i *Instructions) FullText() string {
 	text := i.Text
 	for n, usual := range slices.Sorted(maps.Keys(i.Terms)) {
@@ -56,21 +56,29 @@ func (i *Instructions) FullText() string {
 	return text
 }
 
-// variable is how instructions name a fact of the request's key.
-var variable = regexp.MustCompile(`\{\{[^{}]*\}\}`)
+// variablePattern matches a placeholder such as {{tenant}} in an instructions text.
+var variablePattern = regexp.MustCompile(`\{\{[^{}]*\}\}`)
 
-// ExpandVariables returns a text of instructions with the facts in place of {{NAME}}.
-func ExpandVariables(text string, facts map[string]string) string {
-	return variable.ReplaceAllStringFunc(text, func(v string) string { return cmp.Or(facts[strings.TrimSpace(v[2:len(v)-2])], v) })
+// variableName returns NAME for the placeholder {{NAME}}.
+func variableName(placeholder string) string {
+	return strings.TrimSpace(placeholder[2 : len(placeholder)-2])
 }
 
-func (c *object) instructions(field, text string) {
-	if len(text) > maxInstructions || !utf8.ValidString(text) {
-		c.add(field, fmt.Sprintf("want at most %d bytes of UTF-8", maxInstructions))
+// ExpandVariables replaces each {{NAME}} in text with values[NAME]. A placeholder without a value
+// is left unchanged.
+func ExpandVariables(text string, values map[string]string) string {
+	return variablePattern.ReplaceAllStringFunc(text, func(placeholder string) string {
+		return cmp.Or(values[variableName(placeholder)], placeholder)
+	})
+}
+
+func (c *objectChecker) checkInstructions(field, text string) {
+	if len(text) > maxInstructionsBytes || !utf8.ValidString(text) {
+		c.add(field, fmt.Sprintf("must be valid UTF-8 of at most %d bytes", maxInstructionsBytes))
 	}
-	for _, v := range variable.FindAllString(text, -1) {
-		if !slices.Contains([]string{"tenant", "project", "environment", "service", "owner"}, strings.TrimSpace(v[2:len(v)-2])) {
-			c.add(field, fmt.Sprintf("%.40q is none of tenant, project, environment, service, owner", v))
+	for _, v := range variablePattern.FindAllString(text, -1) {
+		if !slices.Contains([]string{"tenant", "project", "environment", "service", "owner"}, variableName(v)) {
+			c.add(field, fmt.Sprintf("%.40q is not a variable; use tenant, project, environment, service or owner", v))
 		}
 	}
 }

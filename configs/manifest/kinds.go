@@ -8,10 +8,10 @@ import (
 	"unicode"
 )
 
-// Kind names a kind of document.
+// Kind is the type of a manifest object, such as Tenant or Route.
 type Kind string
 
-// The kinds that this build knows.
+// The kinds that this build supports.
 const (
 	KindTenant         Kind = "Tenant"
 	KindPlugin         Kind = "Plugin"
@@ -28,113 +28,123 @@ const (
 	KindAlertRule      Kind = "AlertRule"
 )
 
-// Scope says to whom the objects of a kind belong.
+// Scope describes who can own the objects of a kind.
 type Scope int
 
+// The scopes, from the widest to the narrowest.
 const (
-	PlatformScope         Scope = iota // to the platform
-	PlatformOrTenantScope              // to a tenant, or to the platform, whose objects every tenant has
-	TenantScope                        // to a tenant
-	ProjectScope                       // to a project of a tenant
+	PlatformScope         Scope = iota // owned by the platform
+	PlatformOrTenantScope              // owned by a tenant, or by the platform for use by all tenants
+	TenantScope                        // owned by a tenant
+	ProjectScope                       // owned by a project of a tenant
 )
 
-// Spec is what the objects of a kind hold: a pointer to a struct whose fields have
-// the names of documents in their json tags and say in their doc tags what they
-// mean. A Spec that refers to other objects also has the method of refers.
+// Spec is the kind-specific content of an object. It is a pointer to a struct whose json tags
+// give the manifest's field names and whose doc tags give their documentation. A Spec that refers
+// to other objects also implements referrer.
 type Spec interface {
-	// Summary tells the object from others of its kind in a few words.
+	// Summary describes the object in a few words, for listings.
 	Summary() string
-	// check adds what is wrong with the fields whatever else exists.
-	check(c *object)
+	// check validates the fields without looking at other objects.
+	check(c *objectChecker)
 }
 
-// refers is a Spec that adds its references that lead nowhere.
-type refers interface {
-	refer(c *set, from Ref)
+// referrer is implemented by specs that refer to other objects.
+type referrer interface {
+	// checkReferences reports each reference of the object from whose target is not in the set.
+	checkReferences(c *setChecker, from Ref)
 }
 
-// table has one row for each kind, in the order in which they depend on each
-// other: nothing refers to a kind after its own. A row is all that documents, the
-// admin API, the command line, Terraform and the state machine need. It is never
-// written.
-var table = []struct {
+// kindTable lists the kinds in dependency order: a kind refers only to kinds above it. The YAML
+// decoder, the admin API, the CLI, Terraform and the state machine all derive their support for a
+// kind from its row. The table is read-only.
+var kindTable = []struct {
 	kind  Kind
 	scope Scope
-	since uint32 // feature level: every member's build must know it before there is an object
-	spec  Spec   // its type only
-	doc   string
+	since uint32 // feature level that the cluster needs before an object of this kind is applied
+	spec  Spec   // a nil pointer of the spec's type
+	doc   string // description for the manifest reference, in Markdown
 }{
-	{KindTenant, PlatformScope, 1, (*Tenant)(nil), "A team: the unit of isolation, access and accounting. One that has data is not deleted with its document but by `bulkhead tenant delete`, which says who wanted it and proves that it was done."},
-	{KindPlugin, PlatformScope, 1, (*Plugin)(nil), "An adapter, registered by `bulkhead plugin add`."},
-	{KindProvider, PlatformOrTenantScope, 1, (*Provider)(nil), "An upstream service; without `tenant` it is offered to all."},
-	{KindWeights, PlatformOrTenantScope, 1, (*Weights)(nil), "Files of a language model, registered by `bulkhead weights add`; without `tenant` for all."},
-	{KindSliceClaim, TenantScope, 1, (*SliceClaim)(nil), "A claim to a share of a node, with or without a GPU, for one model server of the tenant."},
-	{KindModel, TenantScope, 1, (*Model)(nil), "A hosted model: a server of the tenant's own on its slice. It is a provider to routes and prices."},
-	{KindRoute, PlatformOrTenantScope, 1, (*Route)(nil), "Maps what clients name as the model to providers; without `tenant` for all."},
+	{KindTenant, PlatformScope, 1, (*Tenant)(nil), "A team: the unit of isolation, access and accounting. " +
+		"A tenant that has data can only be deleted with `bulkhead tenant delete`, which records the requester and certifies the erasure."},
+	{KindPlugin, PlatformScope, 1, (*Plugin)(nil), "A provider adapter that runs as a plugin, registered with `bulkhead plugin add`."},
+	{KindProvider, PlatformOrTenantScope, 1, (*Provider)(nil), "An upstream service. Without `tenant`, it is available to all tenants."},
+	{KindWeights, PlatformOrTenantScope, 1, (*Weights)(nil), "The files of a language model, registered with `bulkhead weights add`. " +
+		"Without `tenant`, they are available to all tenants."},
+	{KindSliceClaim, TenantScope, 1, (*SliceClaim)(nil), "A request for a share of a node, with or without a GPU, " +
+		"for one of the tenant's model servers."},
+	{KindModel, TenantScope, 1, (*Model)(nil), "A hosted model: a model server that runs on one of the tenant's slices. " +
+		"Routes and prices refer to it like a provider."},
+	{KindRoute, PlatformOrTenantScope, 1, (*Route)(nil), "Maps a model name that clients use to provider models. " +
+		"Without `tenant`, it is available to all tenants."},
 	{KindProject, TenantScope, 1, (*Project)(nil), "A product of a tenant, with its environments."},
-	{KindServiceAccount, ProjectScope, 1, (*ServiceAccount)(nil), "A bot, pipeline or integration; keys belong to it."},
-	{KindPriceBook, PlatformOrTenantScope, 1, (*PriceBook)(nil), "Prices of models. The books named `default` are in force: that of the platform, and that of a `tenant` for its own providers."},
-	{KindPolicy, PlatformOrTenantScope, 1, (*Policy)(nil), "Narrows what a tenant may do, or, without `tenant`, every tenant. All that apply must hold."},
-	{KindInstructions, ProjectScope, 1, (*Instructions)(nil), "What models are told above everything that clients of a project send. A Policy has `instructions` for a tenant, or for all."},
-	{KindAlertRule, PlatformOrTenantScope, 1, (*AlertRule)(nil), "Sends alerts about unusual usage and near limits; without `tenant` those of every tenant."},
+	{KindServiceAccount, ProjectScope, 1, (*ServiceAccount)(nil), "A bot, pipeline or integration. API keys belong to service accounts."},
+	{KindPriceBook, PlatformOrTenantScope, 1, (*PriceBook)(nil), "Prices of models. Only price books named `default` take effect: " +
+		"the platform's, and a tenant's for that tenant's own providers."},
+	{KindPolicy, PlatformOrTenantScope, 1, (*Policy)(nil), "Restricts the requests and keys of a tenant or, without `tenant`, " +
+		"of all tenants. A request must satisfy every policy that applies to it."},
+	{KindInstructions, ProjectScope, 1, (*Instructions)(nil), "A system prompt that is put before the messages of a project's requests. " +
+		"For a whole tenant or the platform, use `instructions` in a Policy."},
+	{KindAlertRule, PlatformOrTenantScope, 1, (*AlertRule)(nil), "Sends alerts about unusual usage and nearly exhausted limits. " +
+		"Without `tenant`, it covers all tenants."},
 }
 
-// Kinds returns the kinds of this build in the order of their dependence.
+// Kinds returns all kinds in dependency order: a kind refers only to kinds before it.
 func Kinds() []Kind {
-	out := make([]Kind, len(table))
-	for i, row := range table {
+	out := make([]Kind, len(kindTable))
+	for i, row := range kindTable {
 		out[i] = row.kind
 	}
 	return out
 }
 
-// index is the place of the kind in the table; that of an unknown one is behind it.
+// index returns the position of k in kindTable, or len(kindTable) if k is unknown.
 func (k Kind) index() int {
-	for i := range table {
-		if table[i].kind == k {
+	for i := range kindTable {
+		if kindTable[i].kind == k {
 			return i
 		}
 	}
-	return len(table)
+	return len(kindTable)
 }
 
-// Known reports whether this build has the kind.
-func (k Kind) Known() bool { return k.index() < len(table) }
+// Known reports whether this build supports the kind.
+func (k Kind) Known() bool { return k.index() < len(kindTable) }
 
-// Scope says to whom objects of the kind belong; PlatformScope for an unknown kind.
+// Scope returns the scope of the kind. It returns PlatformScope for an unknown kind.
 func (k Kind) Scope() Scope {
 	if !k.Known() {
 		return PlatformScope
 	}
-	return table[k.index()].scope
+	return kindTable[k.index()].scope
 }
 
-// Since is the feature level of the cluster that objects of the kind need; see package
-// state. An unknown kind needs one that no build of this age has.
+// Since returns the feature level that the cluster needs for objects of the kind (see package
+// state). For an unknown kind it returns a level that no build supports.
 func (k Kind) Since() uint32 {
 	if !k.Known() {
 		return math.MaxUint32
 	}
-	return table[k.index()].since
+	return kindTable[k.index()].since
 }
 
-// Doc describes the kind in Markdown; "" for an unknown one.
+// Doc returns a description of the kind in Markdown, or "" if the kind is unknown.
 func (k Kind) Doc() string {
 	if !k.Known() {
 		return ""
 	}
-	return table[k.index()].doc
+	return kindTable[k.index()].doc
 }
 
-// NewSpec returns an empty spec of the kind, nil for an unknown one.
+// NewSpec returns an empty spec of the kind, or nil if the kind is unknown.
 func (k Kind) NewSpec() Spec {
 	if !k.Known() {
 		return nil
 	}
-	return reflect.New(reflect.TypeOf(table[k.index()].spec).Elem()).Interface().(Spec)
+	return reflect.New(reflect.TypeOf(kindTable[k.index()].spec).Elem()).Interface().(Spec)
 }
 
-// SnakeCase is the kind as JSON and Terraform name it, such as price_book.
+// SnakeCase returns the name of the kind as used in JSON and Terraform, such as price_book.
 func (k Kind) SnakeCase() string {
 	var b strings.Builder
 	for i, r := range k {
@@ -146,25 +156,28 @@ func (k Kind) SnakeCase() string {
 	return b.String()
 }
 
-// ParseKind reads a kind as people type it: any case, singular or plural.
+// ParseKind parses the name of a kind. It ignores case and accepts the plural.
 func ParseKind(s string) (Kind, bool) {
 	s = strings.ToLower(s)
 	for _, k := range Kinds() {
 		name := strings.ToLower(string(k))
-		stem, y := strings.CutSuffix(name, "y")
-		if s == name || s == name+"s" || y && s == stem+"ies" {
+		plural := name + "s"
+		if stem, ok := strings.CutSuffix(name, "y"); ok {
+			plural = stem + "ies"
+		}
+		if s == name || s == plural {
 			return k, true
 		}
 	}
 	return "", false
 }
 
-// jsonForm is a struct type with a field for each field of a Ref, then the revision, then one
-// for the spec of each kind.
+// jsonForm is the struct type through which an Object is encoded as JSON. Its fields are those of
+// Ref, then the revision, then one spec field for each kind.
 var jsonForm = func() reflect.Type {
 	revision, _ := reflect.TypeFor[Object]().FieldByName("Revision")
 	fields := append(slices.Collect(reflect.TypeFor[Ref]().Fields()), revision)
-	for _, row := range table {
+	for _, row := range kindTable {
 		fields = append(fields, reflect.StructField{
 			Name: string(row.kind) + "Spec", Type: reflect.TypeOf(row.spec), Tag: reflect.StructTag(`json:"` + row.kind.SnakeCase() + `_spec,omitempty"`),
 		})
@@ -172,6 +185,5 @@ var jsonForm = func() reflect.Type {
 	return reflect.StructOf(fields)
 }()
 
-// JSONForm returns a struct type that has the JSON of Object, for those who derive
-// a schema from a type.
+// JSONForm returns a struct type with the same JSON encoding as Object, for generating schemas.
 func JSONForm() reflect.Type { return jsonForm }

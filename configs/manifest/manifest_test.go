@@ -21,8 +21,8 @@ func decode(t *testing.T, text string) []manifest.Object {
 	return objects
 }
 
-// sealed stands for what the command line does before it sends a credential.
-func sealed(objects []manifest.Object) []manifest.Object {
+// withSealedCredentials gives every provider credential a sealed value, as the CLI does before it sends objects.
+func withSealedCredentials(objects []manifest.Object) []manifest.Object {
 	for _, o := range objects {
 		if p, ok := o.Spec.(*manifest.Provider); ok && p.Credential != nil {
 			p.Credential.Sealed = []byte("sealed")
@@ -31,7 +31,7 @@ func sealed(objects []manifest.Object) []manifest.Object {
 	return objects
 }
 
-const core = `
+const coreManifest = `
 kind: Tenant
 metadata: {name: fraud}
 spec:
@@ -74,7 +74,7 @@ spec:
     - {provider: main, model: tiny, per: 1000000, input: "0.25", output: 2.00, cache_read: "0.025"}
 `
 
-func TestCheckReferences(t *testing.T) {
+func TestCheckReportsDanglingReferences(t *testing.T) {
 	const dangling = `
 kind: Project
 metadata: {name: p, tenant: ghost}
@@ -116,11 +116,11 @@ spec: {currency: EUR, prices: [{provider: own, model: m, per: 1, input: 0, outpu
 		`Provider custom: spec.adapter: no plugin "special" is registered (see bulkhead plugin add)`,
 		`Provider forced: spec.adapter: no plugin "openai" is registered (see bulkhead plugin add)`,
 		`Provider forced: spec.credential: is not sealed to this cluster`,
-		`Route fast: spec.targets[0].provider: no provider "own" that is offered to all`,
+		`Route fast: spec.targets[0].provider: the platform has no provider "own"`,
 		`Project ghost/p: metadata.tenant: tenant "ghost" does not exist`,
-		`Project ghost/p: spec.environments.prod.models[1]: no route "nope" for tenant "ghost" or for all`,
+		`Project ghost/p: spec.environments.prod.models[1]: no route "nope" belongs to tenant "ghost" or to the platform`,
 		`ServiceAccount acme/ghost/s: metadata.project: project "ghost" of tenant "acme" does not exist`,
-		`PriceBook acme/default: spec.currency: want USD, as in the platform's book`,
+		`PriceBook acme/default: spec.currency: must be USD, as in the platform's price book`,
 		`PriceBook acme/default: spec.prices[1].provider: provider "custom" is not the tenant's own`,
 	}
 	objects := decode(t, dangling)
@@ -136,7 +136,7 @@ spec: {currency: EUR, prices: [{provider: own, model: m, per: 1, input: 0, outpu
 	}
 }
 
-func TestCheckRefusesCraftedObjects(t *testing.T) {
+func TestCheckRejectsMalformedObjects(t *testing.T) {
 	tenant := manifest.Object{Ref: manifest.Ref{Kind: manifest.KindTenant, Name: "a"}, Spec: &manifest.Tenant{Owner: "a@b", CostCenter: "CC-1"}}
 	var both manifest.Object
 	if err := json.Unmarshal([]byte(`{"kind":"Tenant","name":"a","tenant_spec":{"owner":"a@b","cost_center":"CC-1"},"route_spec":{"targets":[]}}`), &both); err != nil {
@@ -157,14 +157,14 @@ func TestCheckRefusesCraftedObjects(t *testing.T) {
 	}
 }
 
-func TestDiff(t *testing.T) {
-	current := sealed(decode(t, core))
+func TestDiffListsCreatedUpdatedAndPrunedObjects(t *testing.T) {
+	current := withSealedCredentials(decode(t, coreManifest))
 	plugin := manifest.Object{Ref: manifest.Ref{Kind: manifest.KindPlugin, Name: "x"}, Spec: &manifest.Plugin{SHA256: strings.Repeat("a", 64), Size: 1}}
 	current = append(current, plugin)
-	if p := manifest.Diff(current, sealed(decode(t, core)), true); !p.Empty() || len(p.Unchanged) != 6 {
+	if p := manifest.Diff(current, withSealedCredentials(decode(t, coreManifest)), true); !p.Empty() || len(p.Unchanged) != 6 {
 		t.Fatalf("the same again: %+v", p)
 	}
-	changed := sealed(decode(t, strings.Replace(core, "burst: 50", "burst: 51", 1)))[:5]
+	changed := withSealedCredentials(decode(t, strings.Replace(coreManifest, "burst: 50", "burst: 51", 1)))[:5]
 	changed = append(changed, manifest.Object{Ref: manifest.Ref{Kind: manifest.KindTenant, Name: "new"}, Spec: &manifest.Tenant{Owner: "a@b", CostCenter: "CC-1"}})
 	p := manifest.Diff(current, changed, false)
 	if len(p.Created) != 1 || len(p.Updated) != 1 || len(p.Unchanged) != 4 || len(p.Pruned) != 0 {
@@ -180,7 +180,7 @@ func TestDiff(t *testing.T) {
 	}
 }
 
-func TestCredentialSourceNeverLeaves(t *testing.T) {
+func TestCredentialSourceIsNotSerialized(t *testing.T) {
 	c := manifest.Credential{Env: "SECRET", File: "/path", Sealed: []byte("x")}
 	o := manifest.Object{Ref: manifest.Ref{Kind: manifest.KindProvider, Name: "a"}, Spec: &manifest.Provider{Adapter: "echo", Credential: &c}}
 	d := c
@@ -191,11 +191,11 @@ func TestCredentialSourceNeverLeaves(t *testing.T) {
 	}
 }
 
-// TestKindsAreRows: what the rest of the product derives from a row is there, and
-// the example holds every kind, so that TestReplicatedFormStays sees it.
-func TestKindsAreRows(t *testing.T) {
+// Every kind must have a spec type and documentation. It must also appear in testdata/every.yaml,
+// so that TestJSONEncodingIsStable covers it.
+func TestEveryKindHasSpecDocAndExample(t *testing.T) {
 	example := map[manifest.Kind]bool{}
-	for _, o := range every(t) {
+	for _, o := range objectsOfEveryKind(t) {
 		example[o.Kind] = true
 	}
 	for _, k := range manifest.Kinds() {
@@ -210,25 +210,24 @@ func TestKindsAreRows(t *testing.T) {
 	}
 }
 
-func every(t *testing.T) []manifest.Object {
+func objectsOfEveryKind(t *testing.T) []manifest.Object {
 	t.Helper()
 	text, err := os.ReadFile("testdata/every.yaml")
 	if err != nil {
 		t.Fatal(err)
 	}
-	return sealed(decode(t, string(text)))
+	return withSealedCredentials(decode(t, string(text)))
 }
 
-// TestReplicatedFormStays: logs, snapshots, the API and Terraform hold objects in
-// these bytes.
-func TestReplicatedFormStays(t *testing.T) {
+// The Raft log, snapshots, the admin API and Terraform all depend on this encoding.
+func TestJSONEncodingIsStable(t *testing.T) {
 	f, err := os.Open("testdata/every.jsonl")
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer f.Close()
 	golden := bufio.NewScanner(f)
-	for _, o := range every(t) {
+	for _, o := range objectsOfEveryKind(t) {
 		got, err := json.Marshal(o)
 		if !golden.Scan() || err != nil || string(got) != golden.Text() {
 			t.Fatalf("%s is written as\n%s, %v\nwant\n%s", o.Ref, got, err, golden.Text())
@@ -243,9 +242,8 @@ func TestReplicatedFormStays(t *testing.T) {
 	}
 }
 
-// TestUnknownFields: an object of a newer build can be shown, and says that it is
-// not whole.
-func TestUnknownFields(t *testing.T) {
+// An object from a newer build can be decoded for display, but reports that fields were dropped.
+func TestUnknownJSONFieldsAreReported(t *testing.T) {
 	for text, good := range map[string]bool{
 		`{"kind":"Route","name":"a","route_spec":{"targets":[]}}`:                       true,
 		`{"kind":"Route","name":"a","route_spec":{"targets":[],"later":1}}`:             false,

@@ -7,21 +7,21 @@ import (
 	"github.com/bulkhead-ai/bulkhead/configs/manifest"
 )
 
-// TestMaskingRefusals: a masking that could find nothing, or cost too much, is refused with its field.
-func TestMaskingRefusals(t *testing.T) {
+// A masking that detects nothing or is too expensive is rejected with the name of the field.
+func TestInvalidMaskingIsRejected(t *testing.T) {
 	for _, c := range []struct {
 		m    manifest.Masking
 		want string
 	}{
 		{manifest.Masking{Profile: "pci"}, ""},
 		{manifest.Masking{Words: []string{"Falcon"}, Action: "block", Responses: "flag"}, ""},
-		{manifest.Masking{}, "spec.masking: looks for nothing"},
-		{manifest.Masking{Profile: "hipaa"}, "spec.masking.profile: want gdpr"},
+		{manifest.Masking{}, "spec.masking: detects nothing"},
+		{manifest.Masking{Profile: "hipaa"}, "spec.masking.profile: must be one of gdpr"},
 		{manifest.Masking{Detectors: []string{"cards"}}, "spec.masking.detectors[0]"},
-		{manifest.Masking{Patterns: map[string]string{"x": "("}}, "is no regular expression"},
-		{manifest.Masking{Patterns: map[string]string{"x": "a*"}}, "fits an empty text"},
+		{manifest.Masking{Patterns: map[string]string{"x": "("}}, "is not a valid regular expression"},
+		{manifest.Masking{Patterns: map[string]string{"x": "a*"}}, "must not match the empty string"},
 		{manifest.Masking{Patterns: map[string]string{"x": "(abcdefgh){900}"}}, "too large"},
-		{manifest.Masking{Patterns: map[string]string{"card": "a"}}, "want a name of its own"},
+		{manifest.Masking{Patterns: map[string]string{"card": "a"}}, "must have a lowercase name"},
 		{manifest.Masking{Words: []string{" x"}}, "spec.masking.words[0]"},
 		{manifest.Masking{Profile: "pci", Action: "hide"}, "spec.masking.action"},
 		{manifest.Masking{Profile: "pci", Responses: "route"}, "spec.masking.responses"},
@@ -33,7 +33,7 @@ func TestMaskingRefusals(t *testing.T) {
 		for _, p := range o.Check() {
 			text += p.Field + ": " + p.Reason + "\n"
 		}
-		if !strings.Contains(text, c.want) || c.want == "" && text != "" {
+		if !strings.Contains(text, c.want) || (c.want == "" && text != "") {
 			t.Errorf("%+v: %q, want %q", c.m, text, c.want)
 		}
 	}

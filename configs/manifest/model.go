@@ -10,50 +10,50 @@ import (
 )
 
 const (
-	maxArguments = 64
-	maxArgument  = 1024 // bytes
-	maxReady     = 30 * 24 * time.Hour
+	maxArguments     = 64
+	maxArgumentBytes = 1024 // bytes
+	maxIdleTime      = 30 * 24 * time.Hour
 )
 
-// Model is a hosted model: a model server of the tenant's own, on its slice, inside its
-// walls. Routes, prices and reports see a provider with the name of the object.
+// Model is a hosted model: a sandboxed model server that runs on one of the tenant's slices.
+// Routes, prices and reports treat it as a provider with the object's name.
 type Model struct {
 	Claim         string `json:"claim" doc:"Name of the tenant's SliceClaim that the server runs on."`
 	Engine        string `json:"engine" doc:"llama.cpp, vllm or command."`
-	Command       Argv   `json:"command,omitempty" doc:"Engine command: any server with OpenAI's API, as its absolute path and arguments. {weights} stands for the folder of the weights, {socket} for the unix socket to listen on, {threads} for the cores of the slice."`
-	Port          int    `json:"port,omitempty" doc:"Engine command: TCP port that the server listens on, on its own loopback, instead of {socket}."`
-	Weights       string `json:"weights,omitempty" doc:"Name of the Weights; see bulkhead weights add."`
-	Context       int64  `json:"context,omitempty" doc:"Context window in tokens; default: the engine's."`
-	Idle          *Idle  `json:"idle,omitempty" doc:"What happens to an unused server; default: nothing."`
-	MinReady      int    `json:"min_ready,omitempty" doc:"1: the server runs before the first request, and never sleeps."`
-	ColdStartWait string `json:"cold_start_wait,omitempty" doc:"Longest time that a request waits for the server to start, default 2m; then it gets 503."`
+	Command       Argv   `json:"command,omitempty" doc:"For engine command: the absolute path and arguments of any server that implements OpenAI's API. {weights} is replaced with the weights directory, {socket} with the Unix socket to listen on, and {threads} with the slice's number of cores."`
+	Port          int    `json:"port,omitempty" doc:"For engine command: the TCP port on which the server listens in its own network namespace, if it does not use {socket}."`
+	Weights       string `json:"weights,omitempty" doc:"Name of the Weights object; see bulkhead weights add."`
+	Context       int64  `json:"context,omitempty" doc:"Context window in tokens. Default: the engine's default."`
+	Idle          *Idle  `json:"idle,omitempty" doc:"When to stop a server that receives no requests. Default: never."`
+	MinReady      int    `json:"min_ready,omitempty" doc:"If 1, the server starts before the first request and is never stopped for being idle."`
+	ColdStartWait string `json:"cold_start_wait,omitempty" doc:"Maximum time that a request waits for the server to start before it fails with 503. Default: 2m."`
 }
 
-// Argv is a program with its arguments: unlike the other lists of texts, in their order.
+// Argv is a program and its arguments. Unlike other string lists in a spec, its order matters.
 type Argv []string
 
-// Idle says what happens to a model server that gets no requests.
+// Idle configures when a model server that receives no requests is stopped.
 type Idle struct {
-	SleepAfter   string `json:"sleep_after,omitempty" doc:"The server ends; it holds its slice."`
-	ReleaseAfter string `json:"release_after,omitempty" doc:"The slice is given back, too: nobody pays for it, and others may take it."`
+	SleepAfter   string `json:"sleep_after,omitempty" doc:"Idle time after which the server is stopped. It keeps its slice."`
+	ReleaseAfter string `json:"release_after,omitempty" doc:"Idle time after which the slice is released too. It is then no longer billed, and other claims can use it."`
 }
 
 // ColdStart returns how long a request waits for the server to start.
 func (m *Model) ColdStart() time.Duration {
 	d, err := time.ParseDuration(cmp.Or(m.ColdStartWait, "2m"))
 	if err != nil {
-		return 0 // Check has refused it
+		return 0 // unreachable: Check rejects invalid durations
 	}
 	return d
 }
 
-// IdleTimes returns how long a server without requests runs, and how long it holds its
-// slice. 0 = for ever.
+// IdleTimes returns the idle time after which the server is stopped and the idle time after which
+// its slice is released. Zero means never.
 func (m *Model) IdleTimes() (sleep, release time.Duration) {
 	if m.Idle == nil || m.MinReady > 0 {
 		return 0, 0
 	}
-	sleep, _ = time.ParseDuration(m.Idle.SleepAfter) // Check has refused what does not parse
+	sleep, _ = time.ParseDuration(m.Idle.SleepAfter) // Check rejects invalid durations
 	release, _ = time.ParseDuration(m.Idle.ReleaseAfter)
 	if release > 0 && (sleep == 0 || sleep > release) {
 		sleep = release
@@ -64,53 +64,53 @@ func (m *Model) IdleTimes() (sleep, release time.Duration) {
 // Summary implements Spec.
 func (m *Model) Summary() string { return m.Engine + " " + m.Weights + " on " + m.Claim }
 
-func (m *Model) check(c *object) {
-	c.name("spec.claim", m.Claim, bulkhead.ValidName, "want the name of a SliceClaim")
+func (m *Model) check(c *objectChecker) {
+	c.checkName("spec.claim", m.Claim, bulkhead.ValidName, "use the name of a SliceClaim")
 	switch m.Engine {
 	case "llama.cpp", "vllm":
-		c.name("spec.weights", m.Weights, ValidWeights, weightsRule)
+		c.checkName("spec.weights", m.Weights, ValidWeights, weightsNameHint)
 		if len(m.Command) > 0 || m.Port != 0 {
-			c.add("spec.command", "only the engine command has a command and a port")
+			c.add("spec.command", `command and port require "engine: command"`)
 		}
 	case "command":
 		m.checkCommand(c)
 	default:
-		c.add("spec.engine", fmt.Sprintf("%.40q is no engine; one of llama.cpp, vllm, command", m.Engine))
+		c.add("spec.engine", fmt.Sprintf("%.40q is not an engine; use llama.cpp, vllm or command", m.Engine))
 	}
-	c.tokens("spec.context", m.Context)
+	c.checkTokenCount("spec.context", m.Context)
 	if m.MinReady < 0 || m.MinReady > 1 {
-		c.add("spec.min_ready", "want 0 or 1")
+		c.add("spec.min_ready", "must be 0 or 1")
 	}
-	c.optional("spec.cold_start_wait", m.ColdStartWait, 0, maxTimeout)
+	c.checkOptionalDuration("spec.cold_start_wait", m.ColdStartWait, 0, maxTimeout)
 	if i := m.Idle; i != nil {
 		for field, d := range map[string]string{"sleep_after": i.SleepAfter, "release_after": i.ReleaseAfter} {
-			c.optional("spec.idle."+field, d, time.Second, maxReady)
+			c.checkOptionalDuration("spec.idle."+field, d, time.Second, maxIdleTime)
 		}
 	}
 }
 
-func (m *Model) checkCommand(c *object) {
-	if len(m.Command) == 0 || len(m.Command) > maxArguments || m.Command[0] == "" || m.Command[0][0] != '/' {
-		c.add("spec.command", fmt.Sprintf("want an absolute path and at most %d arguments", maxArguments-1))
+func (m *Model) checkCommand(c *objectChecker) {
+	if len(m.Command) == 0 || len(m.Command) > maxArguments || !strings.HasPrefix(m.Command[0], "/") {
+		c.add("spec.command", fmt.Sprintf("must be an absolute path followed by at most %d arguments", maxArguments-1))
 	}
 	for i, a := range m.Command {
-		if len(a) > maxArgument || strings.Contains(a, "\x00") {
-			c.add(fmt.Sprintf("spec.command[%d]", i), fmt.Sprintf("want at most %d bytes, none of them zero", maxArgument))
+		if len(a) > maxArgumentBytes || strings.Contains(a, "\x00") {
+			c.add(fmt.Sprintf("spec.command[%d]", i), fmt.Sprintf("must have at most %d bytes and no NUL byte", maxArgumentBytes))
 		}
 	}
 	if m.Port < 0 || m.Port > 65535 {
-		c.add("spec.port", "want 1 to 65535")
+		c.add("spec.port", "must be between 1 and 65535")
 	}
 }
 
-func (m *Model) refer(c *set, from Ref) {
-	if !c.seen[Ref{Kind: KindSliceClaim, Tenant: from.Tenant, Name: m.Claim}] {
+func (m *Model) checkReferences(c *setChecker, from Ref) {
+	if !c.exists[Ref{Kind: KindSliceClaim, Tenant: from.Tenant, Name: m.Claim}] {
 		c.add(from, "spec.claim", fmt.Sprintf("tenant %q has no SliceClaim %q", from.Tenant, m.Claim))
 	}
-	if m.Weights != "" && !c.visible(KindWeights, from.Tenant, m.Weights) {
-		c.add(from, "spec.weights", fmt.Sprintf("no Weights %q of tenant %q or for all; see bulkhead weights add", m.Weights, from.Tenant))
+	if m.Weights != "" && !c.isVisible(KindWeights, from.Tenant, m.Weights) {
+		c.add(from, "spec.weights", notVisible("Weights", from.Tenant, m.Weights)+"; see bulkhead weights add")
 	}
-	if c.visible(KindProvider, from.Tenant, from.Name) {
-		c.add(from, "metadata.name", "a provider that the tenant sees has this name; a Model is a provider, too")
+	if c.isVisible(KindProvider, from.Tenant, from.Name) {
+		c.add(from, "metadata.name", "is already the name of a provider of the tenant; hosted models and providers share one namespace")
 	}
 }

@@ -11,8 +11,8 @@ import (
 	"github.com/bulkhead-ai/bulkhead"
 )
 
-// Ref identifies an object. Tenant is empty for objects of the whole platform;
-// Project is set for service accounts only.
+// Ref identifies an object. Tenant is empty for platform objects, and Project is set only for
+// kinds with ProjectScope.
 type Ref struct {
 	Kind    Kind              `json:"kind"`
 	Tenant  bulkhead.TenantID `json:"tenant,omitempty"`
@@ -20,7 +20,7 @@ type Ref struct {
 	Name    string            `json:"name"`
 }
 
-// String prints KIND tenant/project/name, leaving out what is empty.
+// String formats r as "KIND tenant/project/name", omitting empty parts.
 func (r Ref) String() string {
 	s := r.Name
 	if r.Project != "" {
@@ -32,8 +32,9 @@ func (r Ref) String() string {
 	return fmt.Sprintf("%s %s", r.Kind, s)
 }
 
-// SecretName names the object among those of its tenant that can have a credential. No other kind
-// can open what was sealed for a Provider.
+// SecretName returns the name to which the object's sealed credential is bound within its tenant.
+// The names of different kinds never collide, so a credential that was sealed for a Provider cannot
+// be opened for an AlertRule.
 func (r Ref) SecretName() string {
 	if r.Kind == KindProvider {
 		return r.Name
@@ -41,7 +42,7 @@ func (r Ref) SecretName() string {
 	return string(r.Kind) + "/" + r.Name
 }
 
-// CompareRefs orders by kind (as Kinds does), tenant, project and name.
+// CompareRefs orders references by kind (in the order of Kinds), tenant, project and name.
 func CompareRefs(a, b Ref) int {
 	return cmp.Or(
 		cmp.Compare(a.Kind.index(), b.Kind.index()),
@@ -52,29 +53,28 @@ func CompareRefs(a, b Ref) int {
 	)
 }
 
-// Object is one document of desired state. Its JSON is that of the Ref with one
-// field more, named for the kind: {"kind":"Route","name":"fast","route_spec":{...}}.
+// Object is one document of desired state. Its JSON encoding has the fields of Ref plus a spec
+// field named after the kind: {"kind":"Route","name":"fast","route_spec":{...}}.
 type Object struct {
 	Ref
-	// Revision is how often the object in force had changed when it was read. An object that
-	// is put in force with one is refused if others have changed it since; 0 = it may replace
-	// any. It is no part of what is stored.
+	// Revision is the generation that the stored object had when it was read. If it is not 0,
+	// applying the object fails if the stored object has changed since. It is not stored.
 	Revision uint64 `json:"revision,omitempty"`
-	// Spec has the type that the table of kinds gives to the kind. It is nil where
-	// JSON did not hold exactly one spec, the one of the kind; Check refuses that.
+	// Spec has the type that belongs to Kind. It is nil if the JSON did not contain exactly one
+	// spec of that kind, which Check reports as a problem.
 	Spec Spec
 
-	unknown error // of UnmarshalJSON
+	unknownFieldErr error // set by UnmarshalJSON if it found an unknown field
 }
 
-// UnknownFieldError returns an error where the object was decoded from JSON with a field that
-// this build does not know. Who shows objects may ignore it; who puts them in force
-// would drop what was meant.
-func (o Object) UnknownFieldError() error { return o.unknown }
+// UnknownFieldError returns an error if the object was decoded from JSON that has a field unknown
+// to this build. Code that only displays objects can ignore it. Code that applies objects must
+// not, because the field would be dropped silently.
+func (o Object) UnknownFieldError() error { return o.unknownFieldErr }
 
-// fits reports whether the spec is there and of the object's kind.
-func (o Object) fits() bool {
-	return o.Spec != nil && o.Kind.Known() && reflect.TypeOf(o.Spec) == reflect.TypeOf(table[o.Kind.index()].spec)
+// hasValidSpec reports whether the object has a spec of the type that belongs to its kind.
+func (o Object) hasValidSpec() bool {
+	return o.Spec != nil && o.Kind.Known() && reflect.TypeOf(o.Spec) == reflect.TypeOf(kindTable[o.Kind.index()].spec)
 }
 
 // MarshalJSON implements json.Marshaler.
@@ -83,27 +83,28 @@ func (o Object) MarshalJSON() ([]byte, error) {
 	for i := range ref.NumField() {
 		form.Field(i).Set(ref.Field(i))
 	}
-	if o.fits() {
+	if o.hasValidSpec() {
 		form.Field(ref.NumField() + 1 + o.Kind.index()).Set(reflect.ValueOf(o.Spec))
 	}
 	form.Field(ref.NumField()).SetUint(o.Revision)
 	return json.Marshal(form.Interface())
 }
 
-// UnmarshalJSON implements json.Unmarshaler. Fields that this build does not know
-// are left out; see Unknown.
+// UnmarshalJSON implements json.Unmarshaler. It skips unknown fields; see UnknownFieldError.
 func (o *Object) UnmarshalJSON(text []byte) error {
 	*o = Object{}
 	form := reflect.New(jsonForm)
 	strict := json.NewDecoder(bytes.NewReader(text))
 	strict.DisallowUnknownFields()
-	if o.unknown = strict.Decode(form.Interface()); o.unknown != nil {
+	o.unknownFieldErr = strict.Decode(form.Interface())
+	if o.unknownFieldErr != nil {
 		form.Elem().SetZero()
 		if err := json.Unmarshal(text, form.Interface()); err != nil {
 			return err
 		}
 	}
-	ref, specs := reflect.ValueOf(&o.Ref).Elem(), 0
+	ref := reflect.ValueOf(&o.Ref).Elem()
+	specs := 0
 	for i := range form.Elem().NumField() {
 		field := form.Elem().Field(i)
 		switch {
@@ -116,7 +117,7 @@ func (o *Object) UnmarshalJSON(text []byte) error {
 			specs++
 		}
 	}
-	if specs != 1 || !o.fits() {
+	if specs != 1 || !o.hasValidSpec() {
 		o.Spec = nil
 	}
 	return nil

@@ -8,11 +8,10 @@ import (
 	"github.com/bulkhead-ai/bulkhead"
 )
 
-// Placement says where in a cluster a tenant may run. A node that stands alone
-// does not look at it.
+// Placement restricts the nodes on which a tenant's worker may run.
 type Placement struct {
-	Node   string            `json:"node,omitempty" doc:"This node only (tier dedicated); while it is away nobody serves the tenant."`
-	Labels map[string]string `json:"labels,omitempty" doc:"The node must have all of them."`
+	Node   string            `json:"node,omitempty" doc:"Pins a dedicated tenant to this node. The tenant is unavailable while the node is down."`
+	Labels map[string]string `json:"labels,omitempty" doc:"Labels that the node must have."`
 }
 
 const (
@@ -20,38 +19,39 @@ const (
 	maxLabelBytes = 63
 )
 
-// CheckLabels returns what is wrong with the labels of a node, or with those
-// that a tenant wants; nil means nothing. Same labels, same answer.
+// CheckLabels validates the labels of a node or the labels that a tenant requires. The error is
+// deterministic: it describes the first invalid label in sorted order.
 func CheckLabels(labels map[string]string) error {
 	if len(labels) > maxLabels {
 		return fmt.Errorf("more than %d labels", maxLabels)
 	}
 	for _, name := range slices.Sorted(maps.Keys(labels)) {
-		if name == "" || !labelText(name) {
-			return fmt.Errorf("%.80q is no label: want 1 to %d letters, digits and . _ - /", name, maxLabelBytes)
+		if name == "" || !validLabelText(name) {
+			return fmt.Errorf("%.80q is not a valid label: use 1 to %d letters, digits and . _ - /", name, maxLabelBytes)
 		}
-		if !labelText(labels[name]) {
-			return fmt.Errorf("label %s: %.80q is no value: want at most %d letters, digits and . _ - /", name, labels[name], maxLabelBytes)
+		if !validLabelText(labels[name]) {
+			return fmt.Errorf("label %s: %.80q is not a valid value: use at most %d letters, digits and . _ - /",
+				name, labels[name], maxLabelBytes)
 		}
 	}
 	return nil
 }
 
-func labelText(s string) bool {
-	return len(s) <= maxLabelBytes && allIn(s, "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789._-/")
+func validLabelText(s string) bool {
+	return len(s) <= maxLabelBytes && containsOnly(s, alphanumerics+"._-/")
 }
 
-// placement refuses a pin for a tenant of the standard tier: whoever shares a
-// node's room must be movable, or one tenant decides where the others fit.
-func (c *object) placement(t *Tenant) {
+// checkPlacement validates a tenant's placement. Only dedicated tenants can be pinned to a node. Tenants
+// that share a node's capacity must be movable, or one tenant could crowd out the others.
+func (c *objectChecker) checkPlacement(t *Tenant) {
 	p := t.Placement
 	if p == nil {
 		return
 	}
 	if p.Node != "" {
-		c.name("spec.placement.node", p.Node, bulkhead.ValidName, "want the node_id of a node")
+		c.checkName("spec.placement.node", p.Node, bulkhead.ValidName, "use the node_id of a node")
 		if t.Tier != "dedicated" {
-			c.add("spec.placement.node", "only a tenant of tier dedicated can be pinned to a node; set tier: dedicated, or want labels instead")
+			c.add("spec.placement.node", "only a dedicated tenant can be pinned to a node; set tier: dedicated, or use labels instead")
 		}
 	}
 	if err := CheckLabels(p.Labels); err != nil {

@@ -10,7 +10,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead/configs/manifest"
 )
 
-func TestPlacement(t *testing.T) {
+func TestOnlyDedicatedTenantsCanBePinned(t *testing.T) {
 	const text = "kind: Tenant\nmetadata: {name: a}\nspec:\n  owner: a@b\n  tier: dedicated\n  placement: {node: n1, labels: {zone: a, bank.example/gpu: \"\"}}\n  cost_center: CC-1\n"
 	objects := decode(t, text)
 	p := objects[0].Spec.(*manifest.Tenant).Placement
@@ -31,14 +31,14 @@ func TestPlacement(t *testing.T) {
 	if problems := manifest.Check(shared); problems != nil {
 		t.Errorf("labels of a standard tenant: %v", problems)
 	}
-	// What is in force already can lose its tier only together with its pin.
+	// A pinned tenant cannot be changed to the standard tier while it keeps its pin.
 	objects[0].Spec.(*manifest.Tenant).Tier = "standard"
 	if problems := manifest.Check(objects); len(problems) != 1 || problems[0].Field != "spec.placement.node" {
 		t.Errorf("a pinned standard tenant: %v", problems)
 	}
 }
 
-func TestCheckLabels(t *testing.T) {
+func TestCheckLabelsEnforcesLimits(t *testing.T) {
 	many := map[string]string{}
 	for i := range 32 {
 		many[fmt.Sprint("l", i)] = strings.Repeat("v", 63)
@@ -55,7 +55,7 @@ func TestCheckLabels(t *testing.T) {
 			t.Errorf("%s: accepted", name)
 		}
 	}
-	// Nodes apply the same refusal, so it must not follow the order of the map.
+	// All nodes must report the same error, so it must not depend on map order.
 	two := map[string]string{"b b": "", "a a": ""}
 	for range 20 {
 		if err := manifest.CheckLabels(two); !strings.Contains(err.Error(), `"a a"`) {

@@ -11,35 +11,36 @@ import (
 	"strings"
 )
 
-// Plan says what applying a set would do. All lists are sorted by CompareRefs.
+// Plan describes the effect of applying a set of objects. Its lists of references are sorted by
+// CompareRefs.
 type Plan struct {
 	Created   []Ref    `json:"created"`
 	Updated   []Ref    `json:"updated"`
 	Unchanged []Ref    `json:"unchanged"`
 	Pruned    []Ref    `json:"pruned"`
-	Changes   []Change `json:"changes,omitempty"` // of the updated objects
+	Changes   []Change `json:"changes,omitempty"` // changed fields of the objects in Updated
 }
 
-// Change is a field of an object that is updated.
+// Change describes one changed field of an updated object.
 type Change struct {
 	Ref   Ref    `json:"ref"`
-	Field string `json:"field"`         // path below the document, as in Problem
-	Old   string `json:"was,omitempty"` // JSON; empty = there was none
-	New   string `json:"is,omitempty"`  // JSON; empty = there is none any more
+	Field string `json:"field"`         // path within the document, as in Problem
+	Old   string `json:"old,omitempty"` // previous value as JSON; empty if the field is added
+	New   string `json:"new,omitempty"` // new value as JSON; empty if the field is removed
 }
 
-// maxChanges bounds the fields that are told of one object. Books of prices have thousands.
+// maxChanges is the maximum number of changes listed per object. A price book can have thousands.
 const maxChanges = 50
 
 // Empty reports whether applying would change nothing.
 func (p Plan) Empty() bool { return len(p.Created)+len(p.Updated)+len(p.Pruned) == 0 }
 
-// Diff compares the desired objects with those in force. With prune, every
-// object in force that is not desired is to go, except plugins and
-// weights: they are registered by bulkhead plugin add and weights add, not by a file.
+// Diff compares the desired objects with the current ones. With prune, current objects that are
+// not desired are listed for deletion. Plugins and weights are never pruned, because they are
+// registered by commands and not by manifests.
 func Diff(current, desired []Object, prune bool) Plan {
 	p := Plan{Created: []Ref{}, Updated: []Ref{}, Unchanged: []Ref{}, Pruned: []Ref{}}
-	have, want := byRef(current), map[Ref]bool{}
+	have, want := indexByRef(current), map[Ref]bool{}
 	for _, o := range desired {
 		want[o.Ref] = true
 		old, ok := have[o.Ref]
@@ -50,7 +51,7 @@ func Diff(current, desired []Object, prune bool) Plan {
 			p.Unchanged = append(p.Unchanged, o.Ref)
 		default:
 			p.Updated = append(p.Updated, o.Ref)
-			p.Changes = append(p.Changes, differences(old, o)...)
+			p.Changes = append(p.Changes, diffObjects(old, o)...)
 		}
 	}
 	for _, o := range current {
@@ -64,9 +65,9 @@ func Diff(current, desired []Object, prune bool) Plan {
 	return p
 }
 
-// Overlay returns the complete set after the upserts and deletions, sorted.
+// Overlay returns the sorted set of objects that results from applying upsert and remove to current.
 func Overlay(current, upsert []Object, remove []Ref) []Object {
-	all := byRef(current)
+	all := indexByRef(current)
 	for _, ref := range remove {
 		delete(all, ref)
 	}
@@ -81,7 +82,8 @@ func Overlay(current, upsert []Object, remove []Ref) []Object {
 	return out
 }
 
-// Equal compares two objects by their JSON form, the one that is replicated, whatever their revisions.
+// Equal reports whether a and b have the same JSON encoding, ignoring their revisions. JSON is the
+// form in which objects are replicated.
 func Equal(a, b Object) bool {
 	a.Revision, b.Revision = 0, 0
 	x, errX := json.Marshal(a)
@@ -89,7 +91,7 @@ func Equal(a, b Object) bool {
 	return errX == nil && errY == nil && string(x) == string(y)
 }
 
-func byRef(objects []Object) map[Ref]Object {
+func indexByRef(objects []Object) map[Ref]Object {
 	m := make(map[Ref]Object, len(objects))
 	for _, o := range objects {
 		m[o.Ref] = o
@@ -97,46 +99,50 @@ func byRef(objects []Object) map[Ref]Object {
 	return m
 }
 
-// differences returns the fields in which two versions of an object differ. Of a credential it
-// tells only that it is another one.
-func differences(was, is Object) []Change {
+// diffObjects returns the fields in which two versions of an object differ. It reports that a
+// credential changed without revealing its value.
+func diffObjects(before, after Object) []Change {
 	var out []Change
 	add := func(field string, x, y any) {
-		c := Change{Ref: is.Ref, Field: field, Old: jsonText(x), New: jsonText(y)}
+		c := Change{Ref: after.Ref, Field: field, Old: jsonText(x), New: jsonText(y)}
 		if strings.HasPrefix(field, "spec.credential") {
-			c = Change{Ref: is.Ref, Field: "spec.credential", Old: "sealed", New: "another"}
+			c = Change{Ref: after.Ref, Field: "spec.credential", Old: "sealed", New: "replaced"}
 		}
 		out = append(out, c)
 	}
-	compare("spec", plain(was.Spec), plain(is.Spec), add)
+	diffJSON("spec", toJSONValue(before.Spec), toJSONValue(after.Spec), add)
 	if more := len(out) - maxChanges; more > 0 {
-		out = append(out[:maxChanges], Change{Ref: is.Ref, Field: fmt.Sprintf("and %d more", more)})
+		out = append(out[:maxChanges], Change{Ref: after.Ref, Field: fmt.Sprintf("and %d more", more)})
 	}
 	return out
 }
 
-// compare tells add where two JSON values differ, as deep as it can.
-func compare(path string, was, is any, add func(field string, was, is any)) {
-	if reflect.DeepEqual(was, is) {
+// diffJSON calls add for each of the innermost fields in which two decoded JSON values differ.
+func diffJSON(path string, before, after any, add func(field string, before, after any)) {
+	if reflect.DeepEqual(before, after) {
 		return
 	}
-	x, fields := was.(map[string]any)
-	y, too := is.(map[string]any)
-	if fields && too {
-		names := maps.Clone(x)
-		maps.Copy(names, y)
+
+	oldFields, wasObject := before.(map[string]any)
+	newFields, isObject := after.(map[string]any)
+	if wasObject && isObject {
+		names := maps.Clone(oldFields)
+		maps.Copy(names, newFields)
 		for _, name := range slices.Sorted(maps.Keys(names)) {
-			compare(path+"."+name, x[name], y[name], add)
+			diffJSON(path+"."+name, oldFields[name], newFields[name], add)
 		}
 		return
 	}
-	a, list := was.([]any)
-	b, too := is.([]any)
-	if !list || !too {
-		add(path, was, is)
+
+	a, wasList := before.([]any)
+	b, isList := after.([]any)
+	if !wasList || !isList {
+		add(path, before, after)
 		return
 	}
-	first := 0 // what the lists begin and end with alike has only moved
+
+	// Skip the common prefix and suffix, so that an insertion does not mark later elements as changed.
+	first := 0
 	for first < min(len(a), len(b)) && reflect.DeepEqual(a[first], b[first]) {
 		first++
 	}
@@ -151,19 +157,21 @@ func compare(path string, was, is any, add func(field string, was, is any)) {
 		if i < len(b) {
 			y = b[i]
 		}
-		compare(fmt.Sprintf("%s[%d]", path, i), x, y, add)
+		diffJSON(fmt.Sprintf("%s[%d]", path, i), x, y, add)
 	}
 }
 
-// plain is the JSON of a spec as maps, lists and scalars.
-func plain(s Spec) (v any) {
+// toJSONValue converts a spec to the maps, slices and scalars of its JSON encoding.
+func toJSONValue(s Spec) (v any) {
 	raw, err := json.Marshal(s)
 	if err != nil {
 		return nil
 	}
 	d := json.NewDecoder(bytes.NewReader(raw))
 	d.UseNumber()
-	d.Decode(&v) // what was just encoded decodes
+	if err := d.Decode(&v); err != nil {
+		return nil
+	}
 	return v
 }
 
@@ -178,8 +186,8 @@ func jsonText(v any) string {
 	return string(raw)
 }
 
-// String lists what would change, a line each: "+ Tenant acme". Unchanged
-// objects are left out. Below an updated object stand its fields.
+// String formats the plan with one line per created, updated or pruned object, such as
+// "+ Tenant acme". The changed fields are listed below each updated object.
 func (p Plan) String() string {
 	var b strings.Builder
 	fields := map[Ref]string{}

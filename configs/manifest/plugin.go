@@ -1,26 +1,23 @@
 package manifest
 
-import (
-	"fmt"
-	"strings"
-)
+import "fmt"
 
 const maxPluginBytes = 1 << 30
 
-// Plugin is an adapter registered by the digest of its binary.
+// Plugin is a provider adapter that runs in its own process, identified by the digest of its binary.
 type Plugin struct {
-	SHA256 string `json:"sha256" doc:"64 lower case hex digits."`
-	Size   int64  `json:"size" doc:"Bytes."`
+	SHA256 string `json:"sha256" doc:"SHA-256 digest as 64 lowercase hex digits."`
+	Size   int64  `json:"size" doc:"Size in bytes."`
 }
 
 // Summary implements Spec.
 func (p *Plugin) Summary() string { return fmt.Sprintf("sha256:%.12s", p.SHA256) }
 
-func (p *Plugin) check(c *object) {
-	if len(p.SHA256) != 64 || strings.Trim(p.SHA256, "0123456789abcdef") != "" {
-		c.add("spec.sha256", "want 64 lower case hex digits")
+func (p *Plugin) check(c *objectChecker) {
+	if !validSHA256(p.SHA256) {
+		c.add("spec.sha256", "must be 64 lowercase hex digits")
 	}
 	if p.Size < 1 || p.Size > maxPluginBytes {
-		c.add("spec.size", fmt.Sprintf("want 1 to %d bytes", maxPluginBytes))
+		c.add("spec.size", fmt.Sprintf("must be between 1 and %d bytes", maxPluginBytes))
 	}
 }

@@ -13,37 +13,36 @@ import (
 const (
 	maxEndpoints = 64
 	maxModels    = 1000
-	// leastKeyLife keeps a bound from being shorter than the clocks of a cluster
-	// may differ.
-	leastKeyLife = time.Minute
-	maxKeyLife   = 10 * 365 * 24 * time.Hour
+	// minKeyLife is the smallest allowed max_key_life. It must exceed the clock skew between nodes.
+	minKeyLife = time.Minute
+	maxKeyLife = 10 * 365 * 24 * time.Hour
 )
 
-// Policy narrows what a tenant may do: one of the platform (without a tenant)
-// every tenant, one of a tenant that tenant. All policies that apply must hold,
-// so another policy never allows more. A list that is empty narrows nothing.
+// Policy restricts the requests and keys of one tenant or, if it belongs to the platform, of all
+// tenants. Every applicable policy must be satisfied, so adding a policy never allows more. An
+// empty list imposes no restriction.
 type Policy struct {
-	Environments []string `json:"environments,omitempty" doc:"To whose requests and keys it applies; default: all."`
-	RequiredTags []string `json:"required_tags,omitempty" doc:"Without which no request passes: owner, cost_center, service, feature, user."`
-	Models       []string `json:"models,omitempty" doc:"No others may be named; they need not be routed."`
-	Endpoints    []string `json:"endpoints,omitempty" doc:"No others may be used, such as chat/completions."`
-	Limits       *Limits  `json:"limits,omitempty" doc:"Ceilings. Those of tenant, project, environment and service account must all hold; what is not written is not limited."`
-	MaxKeyLife   string   `json:"max_key_life,omitempty" doc:"Duration such as 720h from a key's creation to its end."`
-	PersonalKeys *bool    `json:"personal_keys,omitempty" doc:"false forbids them; true allows nothing."`
-	MaxLatency   string   `json:"max_latency,omitempty" doc:"Duration such as 2s from a request's arrival to the end of its answer, as in a Route. The shortest of all holds."`
-	MaxTTFT      string   `json:"max_ttft,omitempty" doc:"As max_latency, up to the first event of a stream."`
-	MaxPrompt    *int64   `json:"max_prompt,omitempty" doc:"Tokens of one prompt, as the gateway estimates them before a provider counts. A longer one is refused."`
-	Masking      *Masking `json:"masking,omitempty" doc:"Personal data and secrets in requests and answers."`
-	Instructions string   `json:"instructions,omitempty" doc:"What models are told first. Those of the platform come before those of a tenant, and these before the Instructions of a project."`
-	LogContent   string   `json:"log_content,omitempty" doc:"The most that environments may log of texts: none, masked or full."`
-	Labels       *Labels  `json:"labels,omitempty" doc:"Say that answers are generated."`
+	Environments []string `json:"environments,omitempty" doc:"Environments to whose requests and keys the policy applies. Default: all."`
+	RequiredTags []string `json:"required_tags,omitempty" doc:"Tags that every request must have: owner, cost_center, service, feature or user."`
+	Models       []string `json:"models,omitempty" doc:"Allowed models. They do not need to have a route."`
+	Endpoints    []string `json:"endpoints,omitempty" doc:"Allowed endpoints, such as chat/completions."`
+	Limits       *Limits  `json:"limits,omitempty" doc:"Rate limits and budgets. A request must satisfy those of its tenant, project, environment and service account. Omitted values are unlimited."`
+	MaxKeyLife   string   `json:"max_key_life,omitempty" doc:"Maximum lifetime of an API key, such as 720h."`
+	PersonalKeys *bool    `json:"personal_keys,omitempty" doc:"false forbids personal keys. true has no effect, because a policy cannot allow anything."`
+	MaxLatency   string   `json:"max_latency,omitempty" doc:"Maximum time from the arrival of a request to the end of its response, such as 2s. The shortest value of all policies and the route applies."`
+	MaxTTFT      string   `json:"max_ttft,omitempty" doc:"Like max_latency, but measured to the first event of a stream."`
+	MaxPrompt    *int64   `json:"max_prompt,omitempty" doc:"Maximum prompt length in tokens, as estimated by the gateway. Longer prompts are rejected."`
+	Masking      *Masking `json:"masking,omitempty" doc:"Detection and masking of personal data and secrets in requests and responses."`
+	Instructions string   `json:"instructions,omitempty" doc:"System prompt that is put before the client's messages. The platform's instructions come first, then the tenant's, then the project's Instructions."`
+	LogContent   string   `json:"log_content,omitempty" doc:"Upper bound for the log_content of environments: none, masked or full."`
+	Labels       *Labels  `json:"labels,omitempty" doc:"Marks responses as AI-generated."`
 
-	ServiceAccounts  []string       `json:"service_accounts,omitempty" doc:"To whose requests it applies; default: all. People have the account that the node's configuration gives their group. Not with fields about keys, limits, tags or the log."`
-	Profile          string         `json:"profile,omitempty" doc:"pci, gdpr or kz-data-law: a bundle of masking, logging and labels that holds beside the other fields; see docs/policies.md."`
-	Languages        []string       `json:"languages,omitempty" doc:"Codes such as en, ru, kk. A prompt that a heuristic finds to be in another language is refused."`
-	Check            *ExternalCheck `json:"check,omitempty" doc:"A service that judges each prompt before a model gets it."`
-	LogRetention     string         `json:"log_retention,omitempty" doc:"The longest log_retention of environments, such as 90d."`
-	ContentRetention string         `json:"content_retention,omitempty" doc:"The longest content_retention of environments, such as 7d."`
+	ServiceAccounts  []string       `json:"service_accounts,omitempty" doc:"Service accounts to whose requests the policy applies. Default: all. Users have the service account that the node configuration assigns to their group. Cannot be combined with fields about keys, limits, tags or the log."`
+	Profile          string         `json:"profile,omitempty" doc:"pci, gdpr or kz-data-law: predefined masking, logging and label settings that apply in addition to the other fields; see docs/policies.md."`
+	Languages        []string       `json:"languages,omitempty" doc:"Allowed languages, such as en, ru or kk. A prompt is rejected if a heuristic detects another language."`
+	Check            *ExternalCheck `json:"check,omitempty" doc:"External guardrail service that checks each prompt before it is sent to a model."`
+	LogRetention     string         `json:"log_retention,omitempty" doc:"Upper bound for the log_retention of environments, such as 90d."`
+	ContentRetention string         `json:"content_retention,omitempty" doc:"Upper bound for the content_retention of environments, such as 7d."`
 }
 
 // Summary implements Spec.
@@ -51,53 +50,61 @@ func (p *Policy) Summary() string {
 	return "for " + cmp.Or(strings.Join(p.Environments, " "), "all environments")
 }
 
-func (p *Policy) check(c *object) {
-	if len(p.RequiredTags)+len(p.Models)+len(p.Endpoints)+len(p.Languages) == 0 && p.Limits == nil && p.MaxKeyLife+p.MaxLatency+p.MaxTTFT == "" && p.PersonalKeys == nil && p.MaxPrompt == nil &&
-		p.Masking == nil && p.Check == nil && p.Instructions+p.LogContent+p.LogRetention+p.ContentRetention+p.Profile == "" && p.Labels == nil {
-		c.add("spec", "narrows nothing; want required_tags, models, endpoints, limits, max_key_life, personal_keys, max_latency, max_ttft, max_prompt, masking, instructions, log_content, labels, profile, languages, check or a retention")
+// restrictsAnything reports whether p sets at least one restriction.
+func (p *Policy) restrictsAnything() bool {
+	restrictsAccess := len(p.Models) > 0 || len(p.Endpoints) > 0
+	restrictsCalls := p.MaxLatency != "" || p.MaxTTFT != "" || p.MaxPrompt != nil
+	hasGuardrails := p.Masking != nil || p.Check != nil || len(p.Languages) > 0 || p.Instructions != "" || p.Labels != nil
+	return restrictsAccess || restrictsCalls || hasGuardrails || p.hasEnvironmentRules()
+}
+
+func (p *Policy) check(c *objectChecker) {
+	if !p.restrictsAnything() {
+		c.add("spec", "restricts nothing; set required_tags, models, endpoints, limits, max_key_life, personal_keys, max_latency, "+
+			"max_ttft, max_prompt, masking, instructions, log_content, labels, profile, languages, check or a retention")
 	}
-	c.oneOf("spec.environments", p.Environments, environments(), "is no environment")
-	c.tags("spec.required_tags", p.RequiredTags)
-	c.models("spec.models", p.Models)
-	c.endpoints("spec.endpoints", p.Endpoints)
-	c.limits("spec.limits", p.Limits)
-	c.count("spec.max_prompt", p.MaxPrompt)
+	c.checkEnumList("spec.environments", p.Environments, environments(), "is not an environment")
+	c.checkTags("spec.required_tags", p.RequiredTags)
+	c.checkModels("spec.models", p.Models)
+	c.checkEndpoints("spec.endpoints", p.Endpoints)
+	c.checkLimits("spec.limits", p.Limits)
+	c.checkCount("spec.max_prompt", p.MaxPrompt)
 	p.Masking.check(c, "spec.masking")
-	c.instructions("spec.instructions", p.Instructions)
-	c.content("spec.log_content", p.LogContent)
-	c.retention("spec", p.LogRetention, p.ContentRetention)
+	c.checkInstructions("spec.instructions", p.Instructions)
+	c.checkLogContent("spec.log_content", p.LogContent)
+	c.checkRetention("spec", p.LogRetention, p.ContentRetention)
 	p.checkGuardrails(c)
 	if p.Labels != nil {
-		c.text("spec.labels.text", p.Labels.Text, 200)
+		c.checkText("spec.labels.text", p.Labels.Text, 200)
 	}
-	c.optional("spec.max_latency", p.MaxLatency, time.Millisecond, maxTimeout)
-	c.optional("spec.max_ttft", p.MaxTTFT, time.Millisecond, maxTimeout)
-	c.optional("spec.max_key_life", p.MaxKeyLife, leastKeyLife, maxKeyLife)
+	c.checkOptionalDuration("spec.max_latency", p.MaxLatency, time.Millisecond, maxTimeout)
+	c.checkOptionalDuration("spec.max_ttft", p.MaxTTFT, time.Millisecond, maxTimeout)
+	c.checkOptionalDuration("spec.max_key_life", p.MaxKeyLife, minKeyLife, maxKeyLife)
 }
 
-// environment looks at what narrows the requests and keys of an environment.
-func (c *object) environment(field string, e Environment) {
-	c.models(field+".models", e.Models)
-	c.limits(field+".limits", e.Limits)
-	c.tags(field+".required_tags", e.RequiredTags)
+// checkEnvironment validates the settings of one environment of a project.
+func (c *objectChecker) checkEnvironment(field string, e Environment) {
+	c.checkModels(field+".models", e.Models)
+	c.checkLimits(field+".limits", e.Limits)
+	c.checkTags(field+".required_tags", e.RequiredTags)
 	if e.Log != "" && e.Log != LogFull && e.Log != LogUsage {
-		c.add(field+".log", fmt.Sprintf("%.40q is no way to log; one of %s, %s", e.Log, LogFull, LogUsage))
+		c.add(field+".log", fmt.Sprintf("%.40q is not a log mode; use %s or %s", e.Log, LogFull, LogUsage))
 	}
-	c.content(field+".log_content", e.LogContent)
-	c.retention(field, e.LogRetention, e.ContentRetention)
+	c.checkLogContent(field+".log_content", e.LogContent)
+	c.checkRetention(field, e.LogRetention, e.ContentRetention)
 	if e.Launch != "" && e.Launch != LaunchRequired {
-		c.add(field+".launch", "want "+LaunchRequired)
+		c.add(field+".launch", `must be "`+LaunchRequired+`" or omitted`)
 	}
-	c.optional(field+".max_key_life", e.MaxKeyLife, leastKeyLife, maxKeyLife)
+	c.checkOptionalDuration(field+".max_key_life", e.MaxKeyLife, minKeyLife, maxKeyLife)
 }
 
-func (c *object) content(field, s string) {
-	if s != "" && !slices.Contains(contents(), s) {
-		c.add(field, "want "+strings.Join(contents(), ", "))
+func (c *objectChecker) checkLogContent(field, s string) {
+	if s != "" && !slices.Contains(logContentLevels(), s) {
+		c.add(field, "must be one of "+strings.Join(logContentLevels(), ", "))
 	}
 }
 
-func (c *object) models(field string, models []string) {
+func (c *objectChecker) checkModels(field string, models []string) {
 	if len(models) > maxModels {
 		c.add(field, fmt.Sprintf("more than %d models", maxModels))
 		return
@@ -105,34 +112,35 @@ func (c *object) models(field string, models []string) {
 	for i, m := range models {
 		at := fmt.Sprintf("%s[%d]", field, i)
 		if !bulkhead.ValidModel(m) {
-			c.add(at, fmt.Sprintf("%.80q is no model name", m))
+			c.add(at, fmt.Sprintf("%.80q is not a valid model name", m))
 		} else if slices.Contains(models[:i], m) {
-			c.add(at, fmt.Sprintf("model %q stands twice", m))
+			c.add(at, fmt.Sprintf("model %q is listed twice", m))
 		}
 	}
 }
 
-// environments are the names that an environment may have.
+// environments returns the valid environment names.
 func environments() []string { return []string{"prod", "test", "sandbox"} }
 
-// aliases are other names of environments, as people write them.
-var aliases = map[string]string{"dev": "sandbox", "staging": "test"}
+// environmentAliases maps alternative environment names to the canonical ones.
+var environmentAliases = map[string]string{"dev": "sandbox", "staging": "test"}
 
-// ParseEnvironment returns the environment that people call s.
+// ParseEnvironment returns the canonical name of the environment s, which may be an alias.
 func ParseEnvironment(s string) (string, error) {
-	s = cmp.Or(aliases[s], s)
+	s = cmp.Or(environmentAliases[s], s)
 	if !slices.Contains(environments(), s) {
-		return "", fmt.Errorf("%.40q is no environment; one of prod, test (or staging), sandbox (or dev)", s)
+		return "", fmt.Errorf("%.40q is not an environment; use prod, test (or staging) or sandbox (or dev)", s)
 	}
 	return s, nil
 }
 
-// NormalizeEnvironments gives the environments in a document that was just read their own names. One that
-// stands there under both stays, for Check to refuse.
+// NormalizeEnvironments replaces environment aliases in a newly decoded spec with their canonical
+// names. If a project has both an alias and its canonical name, the alias is kept so that Check
+// rejects it.
 func NormalizeEnvironments(s Spec) {
 	switch s := s.(type) {
 	case *Project:
-		for alias, name := range aliases {
+		for alias, name := range environmentAliases {
 			e, ok := s.Environments[alias]
 			if _, twice := s.Environments[name]; ok && !twice {
 				s.Environments[name] = e
@@ -141,17 +149,18 @@ func NormalizeEnvironments(s Spec) {
 		}
 	case *Policy:
 		for i, name := range s.Environments {
-			s.Environments[i] = cmp.Or(aliases[name], name)
+			s.Environments[i] = cmp.Or(environmentAliases[name], name)
 		}
 	}
 }
 
-func (c *object) tags(field string, tags []string) {
-	c.oneOf(field, tags, Tags(), "is no tag")
+func (c *objectChecker) checkTags(field string, tags []string) {
+	c.checkEnumList(field, tags, Tags(), "is not a tag")
 }
 
-// oneOf refuses what is not among the names, and what stands twice.
-func (c *object) oneOf(field string, list, names []string, what string) {
+// checkEnumList validates that every element of list is one of names and occurs only once. complaint
+// completes the message about an unknown element.
+func (c *objectChecker) checkEnumList(field string, list, names []string, complaint string) {
 	if len(list) > maxModels {
 		c.add(field, fmt.Sprintf("more than %d entries", maxModels))
 		return
@@ -159,16 +168,16 @@ func (c *object) oneOf(field string, list, names []string, what string) {
 	for i, s := range list {
 		at := fmt.Sprintf("%s[%d]", field, i)
 		if !slices.Contains(names, s) {
-			c.add(at, fmt.Sprintf("%.80q %s; one of %s", s, what, strings.Join(names, ", ")))
+			c.add(at, fmt.Sprintf("%.80q %s; use one of %s", s, complaint, strings.Join(names, ", ")))
 		} else if slices.Contains(list[:i], s) {
-			c.add(at, fmt.Sprintf("%q stands twice", s))
+			c.add(at, fmt.Sprintf("%q is listed twice", s))
 		}
 	}
 }
 
-// endpoints looks at the form only: which ones there are is the business of the
-// adapters.
-func (c *object) endpoints(field string, list []string) {
+// checkEndpoints validates only the syntax of endpoint names, because the adapters determine which
+// endpoints exist.
+func (c *objectChecker) checkEndpoints(field string, list []string) {
 	if len(list) > maxEndpoints {
 		c.add(field, fmt.Sprintf("more than %d endpoints", maxEndpoints))
 		return
@@ -176,16 +185,16 @@ func (c *object) endpoints(field string, list []string) {
 	for i, e := range list {
 		at := fmt.Sprintf("%s[%d]", field, i)
 		switch {
-		case !endpointForm(e):
-			c.add(at, fmt.Sprintf("%.80q is no endpoint such as chat/completions", e))
+		case !validEndpointName(e):
+			c.add(at, fmt.Sprintf("%.80q is not an endpoint such as chat/completions", e))
 		case slices.Contains(list[:i], e):
-			c.add(at, fmt.Sprintf("endpoint %q stands twice", e))
+			c.add(at, fmt.Sprintf("endpoint %q is listed twice", e))
 		}
 	}
 }
 
-// endpointForm accepts names joined by slashes, without the leading /v1/.
-func endpointForm(s string) bool {
+// validEndpointName reports whether s consists of names joined by slashes, without a leading /v1/.
+func validEndpointName(s string) bool {
 	if len(s) > 64 || s == "v1" || strings.HasPrefix(s, "v1/") {
 		return false
 	}

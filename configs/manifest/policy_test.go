@@ -13,8 +13,8 @@ import (
 	"pgregory.net/rapid"
 )
 
-// TestNames: V37, and what else could be taken for another name.
-func TestNames(t *testing.T) {
+// Names that could be confused with another name, such as homoglyphs, must be rejected.
+func TestConfusableNamesAreRejected(t *testing.T) {
 	longest := strings.Repeat("a", 63)
 	for name, want := range map[string]bool{
 		"admin": true, "a": true, "0": true, "a-b": true, "con": true, longest: true,
@@ -36,7 +36,7 @@ func TestNames(t *testing.T) {
 	}
 }
 
-func TestTexts(t *testing.T) {
+func TestUnprintableDisplayNamesAreRejected(t *testing.T) {
 	for name, want := range map[string]bool{
 		"Müller & Söhne": true, "": true, strings.Repeat("é", 128): true,
 		"Mu\u0308ller": false, strings.Repeat("é", 129): false, "a\u200bb": false, "\u202eabc": false, "a\nb": false, "\xff": false,
@@ -48,7 +48,7 @@ func TestTexts(t *testing.T) {
 	}
 }
 
-func TestDecodePolicy(t *testing.T) {
+func TestPolicyRoundTripsThroughYAML(t *testing.T) {
 	const text = `
 kind: Policy
 metadata: {name: floor}
@@ -102,37 +102,37 @@ spec: {owner: a@b, service: Fraud scoring}
 		}
 	}
 	if p := manifest.Check(objects[1:]); len(p) == 0 || !strings.Contains(p[len(p)-1].String(), `tenant "acme" does not exist`) {
-		t.Errorf("a policy of nobody: %v", p)
+		t.Errorf("a policy of a missing tenant: %v", p)
 	}
 }
 
-func TestDecodeRefusesPolicies(t *testing.T) {
+func TestInvalidPoliciesAreRejected(t *testing.T) {
 	policy := func(spec string) string { return "kind: Policy\nmetadata: {name: a}\nspec: {" + spec + "}\n" }
 	env := func(spec string) string {
 		return "kind: Project\nmetadata: {name: a, tenant: b}\nspec: {environments: {prod: {" + spec + "}}}\n"
 	}
-	const nothing = "x.yaml:3: spec: narrows nothing; want required_tags, models, endpoints, limits, max_key_life, personal_keys, max_latency, max_ttft, max_prompt, masking, instructions, log_content, labels, profile, languages, check or a retention"
+	const nothing = "x.yaml:3: spec: restricts nothing; set required_tags, models, endpoints, limits, max_key_life, personal_keys, max_latency, max_ttft, max_prompt, masking, instructions, log_content, labels, profile, languages, check or a retention"
 	for in, want := range map[string]string{
 		policy(``):                                    nothing,
 		policy(`environments: [prod]`):                nothing,
-		policy(`environments: [live], models: [m]`):   `x.yaml:3: spec.environments[0]: "live" is no environment; one of prod, test, sandbox`,
-		policy(`required_tags: [team]`):               `x.yaml:3: spec.required_tags[0]: "team" is no tag; one of owner, cost_center, service, feature, user`,
-		policy(`required_tags: [user, user]`):         `x.yaml:3: spec.required_tags[1]: "user" stands twice`,
-		policy(`models: ["a<b"]`):                     `x.yaml:3: spec.models[0]: "a<b" is no model name`,
-		policy(`endpoints: [/v1/messages]`):           `x.yaml:3: spec.endpoints[0]: "/v1/messages" is no endpoint such as chat/completions`,
-		policy(`endpoints: [v1/messages]`):            `x.yaml:3: spec.endpoints[0]: "v1/messages" is no endpoint such as chat/completions`,
-		policy(`endpoints: [messages, messages]`):     `x.yaml:3: spec.endpoints[1]: endpoint "messages" stands twice`,
-		policy(`limits: {burst: 1}`):                  `x.yaml:3: spec.limits.burst: needs requests_per_minute, the steady rate that it goes beyond`,
-		policy(`max_key_life: 30d`):                   `x.yaml:3: spec.max_key_life: "30d" is no duration such as "30s" or "5m"`,
-		policy(`max_key_life: 1s`):                    `x.yaml:3: spec.max_key_life: want 1m0s to 87600h0m0s`,
-		policy(`log_retention: 24h`):                  `x.yaml:3: spec.log_retention: want days from 1d to 36499d, such as 90d`,
-		policy(`profile: hipaa`):                      `x.yaml:3: spec.profile: want gdpr, kz-data-law, pci`,
-		policy(`check: {provider: a, on_failure: x}`): `x.yaml:3: spec.check.on_failure: want open or closed`,
+		policy(`environments: [live], models: [m]`):   `x.yaml:3: spec.environments[0]: "live" is not an environment; use one of prod, test, sandbox`,
+		policy(`required_tags: [team]`):               `x.yaml:3: spec.required_tags[0]: "team" is not a tag; use one of owner, cost_center, service, feature, user`,
+		policy(`required_tags: [user, user]`):         `x.yaml:3: spec.required_tags[1]: "user" is listed twice`,
+		policy(`models: ["a<b"]`):                     `x.yaml:3: spec.models[0]: "a<b" is not a valid model name`,
+		policy(`endpoints: [/v1/messages]`):           `x.yaml:3: spec.endpoints[0]: "/v1/messages" is not an endpoint such as chat/completions`,
+		policy(`endpoints: [v1/messages]`):            `x.yaml:3: spec.endpoints[0]: "v1/messages" is not an endpoint such as chat/completions`,
+		policy(`endpoints: [messages, messages]`):     `x.yaml:3: spec.endpoints[1]: endpoint "messages" is listed twice`,
+		policy(`limits: {burst: 1}`):                  `x.yaml:3: spec.limits.burst: requires requests_per_minute, which sets the steady rate`,
+		policy(`max_key_life: 30d`):                   `x.yaml:3: spec.max_key_life: "30d" is not a duration such as "30s" or "5m"`,
+		policy(`max_key_life: 1s`):                    `x.yaml:3: spec.max_key_life: must be between 1m0s and 87600h0m0s`,
+		policy(`log_retention: 24h`):                  `x.yaml:3: spec.log_retention: must be a number of days from 1d to 36499d, such as 90d`,
+		policy(`profile: hipaa`):                      `x.yaml:3: spec.profile: must be gdpr, kz-data-law or pci`,
+		policy(`check: {provider: a, on_failure: x}`): `x.yaml:3: spec.check.on_failure: must be open or closed`,
 		policy(`deny: true`):                          "x.yaml:3: spec.deny: unknown field",
-		env(`log: none`):                              `x.yaml:3: spec.environments.prod.log: "none" is no way to log; one of full, usage`,
-		env(`max_key_life: -1h`):                      `x.yaml:3: spec.environments.prod.max_key_life: want 1m0s to 87600h0m0s`,
-		env(`required_tags: [cost-center]`):           `x.yaml:3: spec.environments.prod.required_tags[0]: "cost-center" is no tag; one of owner, cost_center, service, feature, user`,
-		"kind: Policy\nmetadata: {name: a, tenant: b, project: c}\nspec: {models: [m]}\n": "x.yaml:2: metadata.project: a Policy has none",
+		env(`log: none`):                              `x.yaml:3: spec.environments.prod.log: "none" is not a log mode; use full or usage`,
+		env(`max_key_life: -1h`):                      `x.yaml:3: spec.environments.prod.max_key_life: must be between 1m0s and 87600h0m0s`,
+		env(`required_tags: [cost-center]`):           `x.yaml:3: spec.environments.prod.required_tags[0]: "cost-center" is not a tag; use one of owner, cost_center, service, feature, user`,
+		"kind: Policy\nmetadata: {name: a, tenant: b, project: c}\nspec: {models: [m]}\n": "x.yaml:2: metadata.project: is not allowed for kind Policy",
 	} {
 		_, err := documents.Objects("x.yaml", strings.NewReader(in))
 		if err == nil || err.Error() != want {
@@ -141,7 +141,7 @@ func TestDecodeRefusesPolicies(t *testing.T) {
 	}
 }
 
-func TestEffective(t *testing.T) {
+func TestEffectiveSettingsCombineDefaultsAndPolicies(t *testing.T) {
 	month := manifest.DefaultPersonalLife
 	for _, c := range []struct {
 		name     string
@@ -191,7 +191,6 @@ func drawPolicy(t *rapid.T) *manifest.Policy {
 	return p
 }
 
-// TestAnotherPolicyNeverAllowsMore, whatever it says and whatever stands there.
 func TestAnotherPolicyNeverAllowsMore(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		var policies []*manifest.Policy
@@ -215,7 +214,7 @@ func TestAnotherPolicyNeverAllowsMore(t *testing.T) {
 		if more := []string{"none", "masked", "full"}; slices.Index(more, after.Content) > slices.Index(more, before.Content) {
 			t.Fatalf("texts are logged: %s, then %s", before.Content, after.Content)
 		}
-		if after.PersonalKeys && !before.PersonalKeys || after.Log != before.Log {
+		if (after.PersonalKeys && !before.PersonalKeys) || after.Log != before.Log {
 			t.Fatalf("before %+v, after %+v", before, after)
 		}
 	})

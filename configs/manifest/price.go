@@ -6,27 +6,29 @@ import (
 	"github.com/bulkhead-ai/bulkhead"
 )
 
-// maxPerToken bounds the price of one token: 100 units of the currency. Beyond
-// it a bill would leave the range of Money within a hundred thousand tokens.
+// maxPerToken is the highest price of one token: 100 currency units. At a higher price, a hundred
+// thousand tokens would overflow bulkhead.Money.
 const maxPerToken = bulkhead.Money(100_000_000_000_000)
 
-// maxPer bounds Price.Per.
+// maxPer is the largest allowed value of Price.Per.
 const maxPer = 1_000_000_000_000
 
-// Rates parses the price exactly, and applies the fallbacks. A price that is no whole
-// number of pico-units per token is an error, never rounded.
+// Rates returns the price of one token or unit of each class. Classes without a price get that of
+// their fallback class. A price that is not a whole number of pico-units per token is an error and
+// is never rounded.
 func (p *Price) Rates() (bulkhead.Rates, error) {
-	t, bad := p.rates()
+	t, bad := p.parseRates()
 	if bad != nil {
 		return t, fmt.Errorf("price of %s/%s: %s: %s", p.Provider, p.Model, bad[0].class, bad[0].reason)
 	}
 	return t, nil
 }
 
+// priceError describes an invalid field of a Price.
 type priceError struct{ class, reason string }
 
-// texts are the prices as they are written, in the order of the classes; nil = none.
-func (p *Price) texts() [bulkhead.NumClasses]*string {
+// classPrices returns the prices as written, indexed by bulkhead.Class. Omitted prices are nil.
+func (p *Price) classPrices() [bulkhead.NumClasses]*string {
 	return [...]*string{
 		&p.Input, p.CacheRead, p.CacheWrite, &p.Output, p.Reasoning,
 		p.CacheWriteHour, p.AudioInput, p.ImageInput, p.AudioOutput, p.ImageOutput,
@@ -34,31 +36,34 @@ func (p *Price) texts() [bulkhead.NumClasses]*string {
 	}
 }
 
-func (p *Price) rates() (t bulkhead.Rates, bad []priceError) {
+// parseRates implements Rates and returns an error for each invalid field.
+func (p *Price) parseRates() (t bulkhead.Rates, bad []priceError) {
 	if p.Per < 1 || p.Per > maxPer {
-		return t, []priceError{{"per", fmt.Sprintf("want 1 to %d tokens", int64(maxPer))}}
+		return t, []priceError{{"per", fmt.Sprintf("must be between 1 and %d tokens", int64(maxPer))}}
 	}
-	for i, text := range p.texts() {
+	for i, text := range p.classPrices() {
 		c, per := bulkhead.Class(i), p.Per
 		if c.Kind() == bulkhead.NonTokenUnits {
 			per = 1
 		}
 		if text == nil {
-			t[c] = t[c.PriceFallback()] // its row comes first
+			t[c] = t[c.PriceFallback()] // the fallback class has a lower index, so it is already set
 			continue
 		}
-		m, err := perToken(*text, per)
-		if err != "" {
-			bad = append(bad, priceError{c.Name(), err})
+		m, problem := parsePerToken(*text, per)
+		if problem != "" {
+			bad = append(bad, priceError{c.Name(), problem})
 		}
 		t[c] = m
 	}
 	return t, bad
 }
 
-func perToken(s string, per int64) (bulkhead.Money, string) {
+// parsePerToken converts the decimal price s of per tokens to the price of one token. If s is invalid,
+// problem gives the reason.
+func parsePerToken(s string, per int64) (price bulkhead.Money, problem string) {
 	if s == "" {
-		return 0, "is missing; a price of 0 must be written"
+		return 0, "is missing; a price of 0 must be stated explicitly"
 	}
 	m, err := bulkhead.ParseMoney(s)
 	switch {
@@ -67,9 +72,9 @@ func perToken(s string, per int64) (bulkhead.Money, string) {
 	case m < 0:
 		return 0, "must not be negative"
 	case int64(m)%per != 0:
-		return 0, fmt.Sprintf("%s per %d is not a whole number of pico-units (1e-12) a token", s, per)
+		return 0, fmt.Sprintf("%s per %d is not a whole number of pico-units (1e-12) per token", s, per)
 	case m/bulkhead.Money(per) > maxPerToken:
-		return 0, fmt.Sprintf("more than %s a token", maxPerToken)
+		return 0, fmt.Sprintf("exceeds %s per token", maxPerToken)
 	}
 	return m / bulkhead.Money(per), ""
 }

@@ -1,85 +1,103 @@
 package manifest
 
 import (
+	"cmp"
 	"strconv"
 	"strings"
 
 	"github.com/bulkhead-ai/bulkhead"
 )
 
-// NoPrice stands for the amount that a book does not have.
+// NoPrice is the value of PriceChange.Old or PriceChange.New if that price book lacks the price.
 const NoPrice bulkhead.Money = -1
 
-// PriceChange is the price of one class that differs between two books.
+// PriceChange is a difference between two price books in the price of one usage class.
 type PriceChange struct {
-	Price    *Price // as in the newer book; as in the older one if it is gone
+	Price    *Price // the entry in the newer price book, or in the older one if it was removed
 	Class    bulkhead.Class
-	Old, New bulkhead.Money // of one token or unit, or NoPrice
+	Old, New bulkhead.Money // price of one token or unit, or NoPrice
 }
 
-// IsTenfold reports whether the price is more than ten times what it was, or less than a tenth.
+// IsTenfold reports whether the price rose or fell by more than a factor of ten, which suggests a typo.
 func (c *PriceChange) IsTenfold() bool {
 	return c.Old > 0 && c.New > 0 && (c.New > c.Old.Times(10) || c.Old > c.New.Times(10))
 }
 
-// Conditions says in words for which requests the price holds; "" = for all.
+// Conditions describes the requests to which the price applies, such as "tier flex, above 200000".
+// It returns "" for an unconditional price.
 func (p *Price) Conditions() string {
 	var out []string
-	for _, t := range [...][2]string{{"tier", p.Tier}, {"above", strconv.FormatInt(p.Above, 10)}, {"from", p.From}, {"until", p.Until}} {
-		if t[1] != "" && t[1] != "0" {
-			out = append(out, t[0]+" "+t[1])
-		}
+	if p.Tier != "" {
+		out = append(out, "tier "+p.Tier)
+	}
+	if p.Above != 0 {
+		out = append(out, "above "+strconv.FormatInt(p.Above, 10))
+	}
+	if p.From != "" {
+		out = append(out, "from "+p.From)
+	}
+	if p.Until != "" {
+		out = append(out, "until "+p.Until)
 	}
 	return strings.Join(out, ", ")
 }
 
-// ComparePrices returns what differs between two books, in the order of the newer one, then what is gone. A price
-// is compared with the last one for the same requests that held at the same time. Classes that follow another
-// in both books have no row of their own.
+// ComparePrices returns the differences between two valid price books: first the changed and added
+// prices in the order of newer, then the removed ones. Each price is compared with the last price
+// in older that has the same conditions and an overlapping validity period. A class that has the
+// price of its fallback class in both price books is not listed separately.
 func ComparePrices(older, newer *PriceBook) (out []PriceChange) {
-	was, stays := map[[2]string][]line{}, map[int]bool{}
+	oldLines := map[modelKey][]priceEntry{}
 	for i, p := range older.Prices {
-		l, _ := older.line(i) // both books were checked
-		was[[2]string{p.Provider, p.Model}] = append(was[[2]string{p.Provider, p.Model}], l)
+		l, _ := older.entryAt(i) // cannot fail for a valid price book
+		key := modelKey{p.Provider, p.Model}
+		oldLines[key] = append(oldLines[key], l)
 	}
+
+	matched := map[int]bool{} // indexes in older.Prices
 	for i, p := range newer.Prices {
 		var before *Price
-		l, _ := newer.line(i)
-		for _, old := range was[[2]string{p.Provider, p.Model}] {
+		l, _ := newer.entryAt(i)
+		for _, old := range oldLines[modelKey{p.Provider, p.Model}] {
 			if l.overlaps(old) {
-				before, stays[old.index] = old.Price, true
+				before = old.Price
+				matched[old.index] = true
 			}
 		}
-		out = append(out, changes(before, l.Price)...)
+		out = append(out, diffPrices(before, l.Price)...)
 	}
+
 	for i := range older.Prices {
-		if !stays[i] {
-			out = append(out, changes(&older.Prices[i], nil)...)
+		if !matched[i] {
+			out = append(out, diffPrices(&older.Prices[i], nil)...)
 		}
 	}
 	return out
 }
 
-func changes(before, now *Price) (out []PriceChange) {
-	var about *Price
-	var rates [2]bulkhead.Rates
-	for i, p := range [...]*Price{before, now} {
-		if p == nil {
-			for c := range rates[i] {
-				rates[i][c] = NoPrice
-			}
-			continue
-		}
-		about = p
-		rates[i], _ = p.Rates()
-	}
+// diffPrices returns the classes whose price differs between before and after. One of them may be nil.
+func diffPrices(before, after *Price) (out []PriceChange) {
+	oldRates, newRates := ratesOrNoPrice(before), ratesOrNoPrice(after)
 	for c := range bulkhead.Class(bulkhead.NumClasses) {
-		was, is := rates[0][c], rates[1][c]
-		follows := c.PriceFallback() != c && was == rates[0][c.PriceFallback()] && is == rates[1][c.PriceFallback()]
-		free := c.Kind() == bulkhead.NonTokenUnits && max(was, is) <= 0
-		if was != is && !follows && !free {
-			out = append(out, PriceChange{about, c, was, is})
+		oldRate, newRate := oldRates[c], newRates[c]
+		fallback := c.PriceFallback()
+		inherited := fallback != c && oldRate == oldRates[fallback] && newRate == newRates[fallback]
+		free := c.Kind() == bulkhead.NonTokenUnits && max(oldRate, newRate) <= 0
+		if oldRate != newRate && !inherited && !free {
+			out = append(out, PriceChange{cmp.Or(after, before), c, oldRate, newRate})
 		}
 	}
 	return out
+}
+
+// ratesOrNoPrice returns the rates of a valid price, or NoPrice for every class if p is nil.
+func ratesOrNoPrice(p *Price) (rates bulkhead.Rates) {
+	if p != nil {
+		rates, _ = p.Rates()
+		return rates
+	}
+	for c := range rates {
+		rates[c] = NoPrice
+	}
+	return rates
 }

@@ -8,28 +8,20 @@ import (
 	"time"
 )
 
-// tiers are the service tiers that a price may name. What providers call standard, default or
-// on demand has no name here. "us" is a place: that Anthropic's inference stays in the United States.
-var tiers = [...]string{"batch", "fast", "flex", "priority", "scale", "us"}
+// serviceTiers lists the service tiers that a price can name. The standard tier is represented by the
+// empty string. "us" stands for Anthropic's surcharge for inference within the United States.
+var serviceTiers = [...]string{"batch", "fast", "flex", "priority", "scale", "us"}
 
-// Validity returns the time for which the price holds, from its first millisecond to before its
-// last, in Unix milliseconds.
+// Validity returns the half-open interval [from, until) in which the price applies, in Unix
+// milliseconds. An omitted bound is returned as the smallest or largest int64.
 func (p *Price) Validity() (from, until int64, err error) {
-	from, until = math.MinInt64, math.MaxInt64
-	for _, end := range [...]struct {
-		text string
-		at   *int64
-	}{{p.From, &from}, {p.Until, &until}} {
-		if end.text == "" {
-			continue
-		}
-		t, err := time.Parse(time.DateOnly, end.text)
-		if err != nil {
-			if t, err = time.Parse(time.RFC3339, end.text); err != nil {
-				return 0, 0, fmt.Errorf("%.40q is neither a day such as 2026-03-01 nor a time such as 2026-03-01T12:00:00Z", end.text)
-			}
-		}
-		*end.at = t.UnixMilli()
+	from, err = parseBound(p.From, math.MinInt64)
+	if err != nil {
+		return 0, 0, err
+	}
+	until, err = parseBound(p.Until, math.MaxInt64)
+	if err != nil {
+		return 0, 0, err
 	}
 	if from >= until {
 		return 0, 0, fmt.Errorf("the price ends at %s, before it begins at %s", p.Until, p.From)
@@ -37,43 +29,63 @@ func (p *Price) Validity() (from, until int64, err error) {
 	return from, until, nil
 }
 
-// maxTerms bounds the prices of one model in a book.
-const maxTerms = 256
+// parseBound converts a date or an RFC 3339 time to Unix milliseconds. It returns fallback for "".
+func parseBound(text string, fallback int64) (int64, error) {
+	if text == "" {
+		return fallback, nil
+	}
+	for _, layout := range [...]string{time.DateOnly, time.RFC3339} {
+		if t, err := time.Parse(layout, text); err == nil {
+			return t.UnixMilli(), nil
+		}
+	}
+	return 0, fmt.Errorf("%.40q is neither a day such as 2026-03-01 nor a time such as 2026-03-01T12:00:00Z", text)
+}
 
-// line is a price of a book with the time for which it holds.
-type line struct {
+// modelKey identifies a provider's model in a price book.
+type modelKey struct{ provider, model string }
+
+// maxPricesPerModel is the maximum number of prices that one model can have in a price book.
+const maxPricesPerModel = 256
+
+// priceEntry is an entry of a price book together with its index and its parsed validity period.
+type priceEntry struct {
 	*Price
 	index       int
 	from, until int64
 }
 
-func (b *PriceBook) line(i int) (line, error) {
+// entryAt returns the price at index i with its parsed validity period.
+func (b *PriceBook) entryAt(i int) (priceEntry, error) {
 	from, until, err := b.Prices[i].Validity()
-	return line{&b.Prices[i], i, from, until}, err
+	return priceEntry{&b.Prices[i], i, from, until}, err
 }
 
-func (l line) overlaps(o line) bool {
+// overlaps reports whether two prices of the same model could apply to the same request.
+func (l priceEntry) overlaps(o priceEntry) bool {
 	return l.Tier == o.Tier && l.Above == o.Above && l.from < o.until && o.from < l.until
 }
 
-// terms refuses prices of one model that hold for the same request, and those between which a
-// request could have none: at any time, each service tier needs a price for each length.
-func (b *PriceBook) terms(c *object) {
-	models := map[[2]string][]line{}
+// checkConditions verifies that exactly one price applies to each request for a priced model. Prices must not
+// overlap, and at any time every service tier must have a price for every prompt length threshold.
+func (b *PriceBook) checkConditions(c *objectChecker) {
+	models := map[modelKey][]priceEntry{}
 	for i, p := range b.Prices {
-		field, key := fmt.Sprintf("spec.prices[%d]", i), [2]string{p.Provider, p.Model}
-		l, err := b.line(i)
-		switch j := slices.IndexFunc(models[key], l.overlaps); {
+		field := fmt.Sprintf("spec.prices[%d]", i)
+		key := modelKey{p.Provider, p.Model}
+		l, err := b.entryAt(i)
+		j := slices.IndexFunc(models[key], l.overlaps)
+		switch {
 		case err != nil:
 			c.add(field, err.Error())
 		case p.Above < 0:
 			c.add(field+".above", "must not be negative")
-		case p.Tier != "" && !slices.Contains(tiers[:], p.Tier):
-			c.add(field+".tier", fmt.Sprintf("%.40q is none of %s", p.Tier, strings.Join(tiers[:], ", ")))
+		case p.Tier != "" && !slices.Contains(serviceTiers[:], p.Tier):
+			c.add(field+".tier", fmt.Sprintf("%.40q is not a service tier; use one of %s", p.Tier, strings.Join(serviceTiers[:], ", ")))
 		case j >= 0:
-			c.add(field, fmt.Sprintf("%s/%s is priced already by spec.prices[%d]", p.Provider, p.Model, models[key][j].index))
-		case len(models[key]) == maxTerms:
-			c.add(field, fmt.Sprintf("%s/%s has more than %d prices", p.Provider, p.Model, maxTerms))
+			c.add(field, fmt.Sprintf("%s/%s is already priced by spec.prices[%d]", p.Provider, p.Model, models[key][j].index))
+		case len(models[key]) == maxPricesPerModel:
+			c.add(field, fmt.Sprintf("%s/%s has more than %d prices", p.Provider, p.Model, maxPricesPerModel))
 			return
 		default:
 			models[key] = append(models[key], l)
@@ -81,19 +93,22 @@ func (b *PriceBook) terms(c *object) {
 	}
 	for _, lines := range models {
 		for _, l := range lines {
-			if !complete(lines, l.from) || !complete(lines, l.until) {
+			if !coversAllRequests(lines, l.from) || !coversAllRequests(lines, l.until) {
 				c.add(fmt.Sprintf("spec.prices[%d]", l.index), fmt.Sprintf("%s/%s would have requests without a price: "+
-					"want one without tier and above, and each tier with each length, at any time", l.Provider, l.Model))
+					"at any time, it needs a price without tier and above, and one for each combination of the two",
+					l.Provider, l.Model))
 				break
 			}
 		}
 	}
 }
 
-// complete reports whether the lines that hold at a time have a price for every request, or none
-// for any. They do not overlap.
-func complete(lines []line, at int64) bool {
-	tiers, lengths, n := map[string]bool{"": true}, map[int64]bool{0: true}, 0
+// coversAllRequests reports whether the prices that are valid at the given time cover either every request
+// or none. The prices must not overlap.
+func coversAllRequests(lines []priceEntry, at int64) bool {
+	tiers := map[string]bool{"": true}
+	lengths := map[int64]bool{0: true}
+	n := 0
 	for _, l := range lines {
 		if l.from <= at && at < l.until {
 			tiers[l.Tier], lengths[l.Above] = true, true

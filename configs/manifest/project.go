@@ -2,35 +2,35 @@ package manifest
 
 import (
 	"fmt"
+	"maps"
 	"slices"
-	"sort"
 	"strings"
 )
 
 // Project is a product of a tenant.
 type Project struct {
-	CostCenter   string                 `json:"cost_center,omitempty" doc:"Who pays; default: the tenant's."`
-	Environments map[string]Environment `json:"environments" doc:"prod, test and sandbox; at least one. What is not written has the default of the environment's name."`
-	Limits       *Limits                `json:"limits,omitempty" doc:"Ceilings. Those of tenant, project, environment and service account must all hold; what is not written is not limited."`
+	CostCenter   string                 `json:"cost_center,omitempty" doc:"Cost center that pays for the project. Default: the tenant's."`
+	Environments map[string]Environment `json:"environments" doc:"At least one of prod, test and sandbox. The defaults of an environment depend on its name."`
+	Limits       *Limits                `json:"limits,omitempty" doc:"Rate limits and budgets. A request must satisfy those of its tenant, project, environment and service account. Omitted values are unlimited."`
 }
 
-// Environment narrows what keys of it may do. What is not written has the
-// default of the environment's name, see Effective.
+// Environment holds the settings for the keys and requests of one environment of a project.
+// Omitted fields have defaults that depend on the environment's name; see Effective.
 type Environment struct {
-	Models           []string `json:"models,omitempty" doc:"Default: every model routed for the tenant."`
-	Limits           *Limits  `json:"limits,omitempty" doc:"Ceilings. Those of tenant, project, environment and service account must all hold; what is not written is not limited."`
-	Log              string   `json:"log,omitempty" doc:"full, or usage: the log leaves out user, feature and the client's address."`
-	PersonalKeys     *bool    `json:"personal_keys,omitempty" doc:"Whether people may have keys of their own."`
-	MaxKeyLife       string   `json:"max_key_life,omitempty" doc:"Duration such as 720h from a key's creation to its end."`
-	RequiredTags     []string `json:"required_tags,omitempty" doc:"In addition to the default ones: owner, cost_center, service, feature, user."`
-	LogContent       string   `json:"log_content,omitempty" doc:"Texts of requests and answers in the tenant's log: none, masked (without personal data) or full. Default: none."`
-	TraceContent     bool     `json:"trace_content,omitempty" doc:"Traces have the texts, too, where the log has them masked. Whoever reads the operator's traces can read them."`
-	LogRetention     string   `json:"log_retention,omitempty" doc:"Days such as 90d after which a request leaves the tenant's log. Default: when the journal is full."`
-	ContentRetention string   `json:"content_retention,omitempty" doc:"Days such as 7d after which the texts of a request leave the tenant's log. Default: with the request."`
-	Launch           string   `json:"launch,omitempty" doc:"required: until the project has passed bulkhead doctor --launch, only keys that end within ten minutes can be made."`
+	Models           []string `json:"models,omitempty" doc:"Allowed models. Default: every model that has a route for the tenant."`
+	Limits           *Limits  `json:"limits,omitempty" doc:"Rate limits and budgets. A request must satisfy those of its tenant, project, environment and service account. Omitted values are unlimited."`
+	Log              string   `json:"log,omitempty" doc:"full or usage. With usage, the request log omits the user, the feature and the client's address."`
+	PersonalKeys     *bool    `json:"personal_keys,omitempty" doc:"Whether users may create personal keys."`
+	MaxKeyLife       string   `json:"max_key_life,omitempty" doc:"Maximum lifetime of an API key, such as 720h."`
+	RequiredTags     []string `json:"required_tags,omitempty" doc:"Tags that every request must have in addition to the default ones: owner, cost_center, service, feature or user."`
+	LogContent       string   `json:"log_content,omitempty" doc:"Whether the request log stores prompts and responses: none, masked (without personal data) or full. Default: none."`
+	TraceContent     bool     `json:"trace_content,omitempty" doc:"Adds prompts and responses to traces if the request log stores them masked. Everyone with access to the operator's traces can read them."`
+	LogRetention     string   `json:"log_retention,omitempty" doc:"Number of days, such as 90d, after which a request is deleted from the request log. Default: when the journal is full."`
+	ContentRetention string   `json:"content_retention,omitempty" doc:"Number of days, such as 7d, after which prompts and responses are deleted from the request log. Default: together with the request."`
+	Launch           string   `json:"launch,omitempty" doc:"If set to required, new keys must expire within ten minutes until the project has passed bulkhead doctor --launch."`
 }
 
-// LaunchRequired is the value of Environment.Launch.
+// LaunchRequired is the value of Environment.Launch that makes the launch check mandatory.
 const LaunchRequired = "required"
 
 // Summary implements Spec.
@@ -44,32 +44,27 @@ func (p *Project) Summary() string {
 	return strings.Join(envs, " ")
 }
 
-func (p *Project) check(c *object) {
+func (p *Project) check(c *objectChecker) {
 	if len(p.Environments) == 0 {
-		c.add("spec.environments", "is missing; at least one of prod, test, sandbox")
+		c.add("spec.environments", "is missing; specify at least one of prod, test, sandbox")
 	}
-	names := make([]string, 0, len(p.Environments))
-	for name := range p.Environments {
-		names = append(names, name)
-	}
-	sort.Strings(names)
-	for _, name := range names {
+	for _, name := range slices.Sorted(maps.Keys(p.Environments)) {
 		field, e := "spec.environments."+name, p.Environments[name]
 		if !slices.Contains(environments(), name) {
-			c.add(field, "is no environment; one of "+strings.Join(environments(), ", "))
+			c.add(field, "is not an environment; use one of "+strings.Join(environments(), ", "))
 		}
-		c.environment(field, e)
+		c.checkEnvironment(field, e)
 	}
-	c.text("spec.cost_center", p.CostCenter, maxTag)
-	c.limits("spec.limits", p.Limits)
+	c.checkText("spec.cost_center", p.CostCenter, maxTagLength)
+	c.checkLimits("spec.limits", p.Limits)
 }
 
-func (p *Project) refer(c *set, from Ref) {
+func (p *Project) checkReferences(c *setChecker, from Ref) {
 	for env, e := range p.Environments {
 		for i, m := range e.Models {
-			if !c.visible(KindRoute, from.Tenant, m) {
+			if !c.isVisible(KindRoute, from.Tenant, m) {
 				field := fmt.Sprintf("spec.environments.%s.models[%d]", env, i)
-				c.add(from, field, fmt.Sprintf("no route %q for tenant %q or for all", m, from.Tenant))
+				c.add(from, field, notVisible("route", from.Tenant, m))
 			}
 		}
 	}

@@ -13,31 +13,31 @@ import (
 )
 
 const (
-	maxOptions = 32
-	maxNamed   = 256
-	MaxSealed  = 64 << 10 // bytes of a sealed credential
-	maxTimeout = time.Hour
+	maxOptions    = 32
+	maxListLength = 256
+	MaxSealed     = 64 << 10 // maximum size of a sealed credential in bytes
+	maxTimeout    = time.Hour
 )
 
 // Provider is an upstream service.
 type Provider struct {
-	Preset       string            `json:"preset,omitempty" doc:"A provider of the catalogue, see bulkhead provider presets. What it says is the default of adapter, base_url and options."`
+	Preset       string            `json:"preset,omitempty" doc:"Name of a provider preset, which supplies defaults for adapter, base_url and options; see bulkhead provider presets."`
 	Adapter      string            `json:"adapter,omitempty" doc:"anthropic, bedrock, echo, gemini, openai or the name of a plugin."`
-	Plugin       bool              `json:"plugin,omitempty" doc:"Run the adapter as a plugin process though it is linked in."`
-	BaseURL      string            `json:"base_url,omitempty" doc:"http or https; the adapter echo needs none."`
+	Plugin       bool              `json:"plugin,omitempty" doc:"Runs the adapter as a plugin process even if it is built in."`
+	BaseURL      string            `json:"base_url,omitempty" doc:"An http or https URL. The echo adapter does not need one."`
 	AllowPrivate bool              `json:"allow_private,omitempty" doc:"Allow loopback and private addresses."`
-	Credential   *Credential       `json:"credential,omitempty" doc:"What the provider wants as a credential. The command line reads it and seals it to the cluster."`
-	Auth         string            `json:"auth,omitempty" doc:"Kind of credential. aws: ID:SECRET[:TOKEN] or the JSON of aws configure export-credentials, signs requests. google: the JSON of a service account. entra: JSON with tenant_id, client_id and client_secret. certificate: PEM of a client certificate and its key, with a key for the header on a line before if the provider wants one, too. Default: a key. Several keys of one account stand on lines of their own."`
-	Proxy        string            `json:"proxy,omitempty" doc:"Forward proxy on the way, by its name in the nodes' configuration, or direct. Default: what that configuration says."`
-	CA           string            `json:"ca,omitempty" doc:"PEM certificates that the provider's certificate must come from, in place of the system's."`
-	ServerName   string            `json:"server_name,omitempty" doc:"Name in the provider's certificate. Default: the host of base_url."`
-	Timeout      string            `json:"timeout,omitempty" doc:"Longest time that the provider may send nothing; default 10m for an answer in one piece, 2m for a stream."`
+	Credential   *Credential       `json:"credential,omitempty" doc:"The provider's credential. The CLI reads it and seals it to the cluster."`
+	Auth         string            `json:"auth,omitempty" doc:"Type of the credential. aws: ID:SECRET[:TOKEN] or the JSON output of aws configure export-credentials, used to sign requests. google: the JSON key of a service account. entra: JSON with tenant_id, client_id and client_secret. certificate: a PEM client certificate and its key, optionally preceded by a line with an API key. Default: an API key. To use several keys of one account, put each on its own line."`
+	Proxy        string            `json:"proxy,omitempty" doc:"Name of a forward proxy in the node configuration, or direct. Default: the node's egress.proxy."`
+	CA           string            `json:"ca,omitempty" doc:"PEM root certificates for verifying the provider's certificate, instead of the system's roots."`
+	ServerName   string            `json:"server_name,omitempty" doc:"Expected name in the provider's certificate. Default: the host of base_url."`
+	Timeout      string            `json:"timeout,omitempty" doc:"Maximum time without data from the provider. Default: 10m for non-streaming responses and 2m for streams."`
 	Options      map[string]string `json:"options,omitempty" doc:"Options of the adapter."`
-	Models       []string          `json:"models,omitempty" doc:"Models of the provider that clients may name without a route."`
-	Hosting      string            `json:"hosting,omitempty" doc:"own says that the service is under your own roof: requests that a masking sends to own providers only may go there. Hosted models and the adapter echo always are."`
+	Models       []string          `json:"models,omitempty" doc:"Models of the provider that clients can use without a route."`
+	Hosting      string            `json:"hosting,omitempty" doc:"Set to own if the service runs on your own infrastructure. Usage reports then count it as own, and the masking action route may send requests to it. Hosted models and the echo adapter always count as own. allow_private does not imply it."`
 }
 
-// HostingOwn is the Hosting of a provider that belongs to those who run the gateway.
+// HostingOwn is the value of Provider.Hosting for a service that the gateway's operator runs.
 const HostingOwn = "own"
 
 // SelfHosted reports whether requests to the provider stay within the operator's infrastructure.
@@ -50,30 +50,29 @@ func (p *Provider) SelfHosted() bool {
 	return p.Hosting == HostingOwn || p.Adapter == "echo"
 }
 
-// The kinds of credentials that are no plain keys, for Provider.Auth.
+// The values of Provider.Auth. The default, an empty string, stands for a plain API key.
 const (
 	AuthAWS    = "aws"
 	AuthGoogle = "google"
 	AuthEntra  = "entra"
 
-	// AuthCertificate is PEM of a certificate and its private key, shown in the TLS handshake; a key
-	// for the header may stand on a line before.
+	// AuthCertificate is a PEM client certificate and private key for mutual TLS. An API key for
+	// the request header may precede them on a line of its own.
 	AuthCertificate = "certificate"
 )
 
-// CredentialHolder is the Spec of an object that can have a credential.
+// CredentialHolder is a Spec that can have a credential.
 type CredentialHolder interface {
 	Spec
-	Secret() *Credential           // nil = none
-	WithSecret(c *Credential) Spec // a copy with another one
+	Secret() *Credential           // returns nil if there is no credential
+	WithSecret(c *Credential) Spec // returns a copy of the spec with the credential c
 }
 
-// Credential names where the command line reads a provider credential (Env or
-// File), or holds it sealed to the cluster. Only Sealed ever leaves the command
-// line.
+// Credential is a secret of a provider or an alert rule. In a manifest, Env or File tells the CLI
+// where to read it. The CLI seals the secret to the cluster's key and sends only Sealed.
 type Credential struct {
-	Env    string `json:"-" yaml:"env" doc:"Environment variable of \x60bulkhead apply\x60 that has it."`
-	File   string `json:"-" yaml:"file" doc:"Or a file with it."`
+	Env    string `json:"-" yaml:"env" doc:"Name of an environment variable of \x60bulkhead apply\x60 that contains the secret."`
+	File   string `json:"-" yaml:"file" doc:"Path of a file that contains the secret, instead of env."`
 	Sealed []byte `json:"sealed,omitempty" yaml:"-"`
 }
 
@@ -82,82 +81,88 @@ func (p *Provider) Summary() string {
 	return strings.Join(strings.Fields(p.Preset+" "+p.Adapter+" "+p.BaseURL), " ")
 }
 
-func (p *Provider) check(c *object) {
+func (p *Provider) check(c *objectChecker) {
 	if p.Preset == "" || p.Plugin || p.Adapter != "" {
-		c.name("spec.adapter", p.Adapter, bulkhead.ValidName, "want "+strings.Join(linked[:], ", ")+" or the name of a plugin")
+		c.checkName("spec.adapter", p.Adapter, bulkhead.ValidName, "use "+strings.Join(builtinAdapters[:], ", ")+" or the name of a plugin")
 	}
 	if p.BaseURL != "" {
-		c.baseURL("spec.base_url", p.BaseURL)
+		c.checkBaseURL("spec.base_url", p.BaseURL)
 	} else if p.Adapter != "echo" && p.Preset == "" {
-		c.add("spec.base_url", "is missing; only the adapter echo and presets need none")
+		c.add("spec.base_url", "is missing; it can be omitted only for presets and the echo adapter")
 	}
-	if len(p.Models) > maxNamed {
-		c.add("spec.models", fmt.Sprintf("more than %d models", maxNamed))
+	if len(p.Models) > maxListLength {
+		c.add("spec.models", fmt.Sprintf("more than %d models", maxListLength))
 	}
 	for i, m := range p.Models {
 		field := fmt.Sprintf("spec.models[%d]", i)
-		c.name(field, m, bulkhead.ValidUpstreamModel, "want the provider's model name")
-		c.name(field, m, bulkhead.ValidModel, "clients cannot name it; make a route to it")
-	}
-	if !slices.Contains([]string{"", AuthAWS, AuthGoogle, AuthEntra, AuthCertificate}, p.Auth) {
-		c.add("spec.auth", "want aws, google, entra or certificate")
+		c.checkName(field, m, bulkhead.ValidUpstreamModel, "use the provider's model name")
+		c.checkName(field, m, bulkhead.ValidModel, "clients cannot use this name; create a route to the model")
 	}
 	if p.Hosting != "" && p.Hosting != HostingOwn {
-		c.add("spec.hosting", "want own, or nothing")
+		c.add("spec.hosting", `must be "own" or omitted`)
 	}
-	if p.Proxy != "" && !bulkhead.ValidName(p.Proxy) {
-		c.add("spec.proxy", "want a name of the nodes' configuration, or direct")
-	}
-	if p.CA != "" && (len(p.CA) > MaxSealed || !x509.NewCertPool().AppendCertsFromPEM([]byte(p.CA))) {
-		c.add("spec.ca", "want PEM certificates")
-	}
-	if len(p.ServerName) > 253 || strings.ContainsAny(p.ServerName, "/: ") {
-		c.add("spec.server_name", "want a host name")
-	}
-	c.optional("spec.timeout", p.Timeout, time.Millisecond, maxTimeout)
-	c.secret(p.Credential)
+	p.checkConnection(c)
+
 	if len(p.Options) > maxOptions {
 		c.add("spec.options", fmt.Sprintf("more than %d options", maxOptions))
 	}
 	for k, v := range p.Options {
 		if len(k) == 0 || len(k) > 64 || len(v) > 1024 {
-			c.add("spec.options", "want names of 1 to 64 and values of at most 1024 bytes")
+			c.add("spec.options", "names must have 1 to 64 bytes and values at most 1024 bytes")
 			break
 		}
 	}
 }
 
-// Secret implements Secured.
+// checkConnection validates the authentication, proxy, TLS and timeout settings.
+func (p *Provider) checkConnection(c *objectChecker) {
+	if !slices.Contains([]string{"", AuthAWS, AuthGoogle, AuthEntra, AuthCertificate}, p.Auth) {
+		c.add("spec.auth", "must be aws, google, entra or certificate")
+	}
+	if p.Proxy != "" && !bulkhead.ValidName(p.Proxy) {
+		c.add("spec.proxy", `must be "direct" or the name of a proxy in the node configuration`)
+	}
+	if p.CA != "" && (len(p.CA) > MaxSealed || !x509.NewCertPool().AppendCertsFromPEM([]byte(p.CA))) {
+		c.add("spec.ca", "must contain PEM certificates")
+	}
+	if len(p.ServerName) > 253 || strings.ContainsAny(p.ServerName, "/: ") {
+		c.add("spec.server_name", "must be a host name")
+	}
+	c.checkOptionalDuration("spec.timeout", p.Timeout, time.Millisecond, maxTimeout)
+	c.checkCredential(p.Credential)
+}
+
+// Secret implements CredentialHolder.
 func (p *Provider) Secret() *Credential { return p.Credential }
 
-// WithSecret implements Secured.
+// WithSecret implements CredentialHolder.
 func (p *Provider) WithSecret(c *Credential) Spec {
 	next := *p
 	next.Credential = c
 	return &next
 }
 
-func (c *object) secret(s *Credential) {
+func (c *objectChecker) checkCredential(s *Credential) {
 	if s != nil && len(s.Sealed) > MaxSealed {
 		c.add("spec.credential", fmt.Sprintf("larger than %d bytes", MaxSealed))
 	}
 }
 
-func (c *object) baseURL(field, s string) {
+func (c *objectChecker) checkBaseURL(field, s string) {
 	u, err := url.Parse(s)
 	switch {
 	case len(s) > 2048 || err != nil:
-		c.add(field, "is no URL")
+		c.add(field, "is not a valid URL")
 	case u.Scheme != "http" && u.Scheme != "https":
-		c.add(field, "want http:// or https://")
+		c.add(field, "must start with http:// or https://")
 	case u.Hostname() == "":
 		c.add(field, "has no host")
 	case u.Port() != "" && !validPort(u.Port()):
-		c.add(field, "want a port from 1 to 65535")
+		c.add(field, "must have a port between 1 and 65535")
 	case u.User != nil:
-		c.add(field, "must not carry a user or password; use credential")
+		c.add(field, "must not contain a user or password; use credential")
 	case u.RawQuery != "" || u.ForceQuery || strings.Contains(s, "#"):
-		c.add(field, "must not carry a query or fragment")
+		c.add(field, "must not contain a query or fragment")
 	}
 }
 
@@ -166,9 +171,10 @@ func validPort(s string) bool {
 	return err == nil && n > 0
 }
 
-func (p *Provider) refer(c *set, from Ref) {
-	ofPreset := p.Adapter == "" && !p.Plugin // presets have adapters that are linked in
-	if !ofPreset && (p.Plugin || !LinkedIn(p.Adapter)) && !c.seen[Ref{Kind: KindPlugin, Name: p.Adapter}] {
+func (p *Provider) checkReferences(c *setChecker, from Ref) {
+	// An empty adapter comes from the preset, and presets use only built-in adapters.
+	needsPlugin := p.Plugin || (p.Adapter != "" && !LinkedIn(p.Adapter))
+	if needsPlugin && !c.exists[Ref{Kind: KindPlugin, Name: p.Adapter}] {
 		c.add(from, "spec.adapter", fmt.Sprintf("no plugin %q is registered (see bulkhead plugin add)", p.Adapter))
 	}
 	if p.Credential != nil && len(p.Credential.Sealed) == 0 {
@@ -176,8 +182,8 @@ func (p *Provider) refer(c *set, from Ref) {
 	}
 }
 
-// linked is a read-only table of the adapters that every worker has linked in.
-var linked = [...]string{"anthropic", "bedrock", "echo", "gemini", "openai"}
+// builtinAdapters lists the adapters that are built into the worker. It is read-only.
+var builtinAdapters = [...]string{"anthropic", "bedrock", "echo", "gemini", "openai"}
 
-// LinkedIn reports whether every worker has the adapter linked in. Any other is a plugin.
-func LinkedIn(adapter string) bool { return slices.Contains(linked[:], adapter) }
+// LinkedIn reports whether the adapter is built into the worker. Any other adapter is a plugin.
+func LinkedIn(adapter string) bool { return slices.Contains(builtinAdapters[:], adapter) }

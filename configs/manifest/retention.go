@@ -6,22 +6,23 @@ import (
 	"time"
 )
 
-// Forever is the retention of what has none.
+// Forever is the retention period that applies if none is configured.
 const Forever = 36500 * 24 * time.Hour
 
-// Retention says how long a tenant's log keeps a request after its end.
+// Retention is how long a tenant's request log keeps a request after it has completed.
 type Retention struct {
-	Log     time.Duration // at most Forever
-	Content time.Duration // of its texts; at most Log
+	Log     time.Duration // for the log entry; at most Forever
+	Content time.Duration // for the prompt and response text; at most Log
 }
 
-// Within returns r shortened to the retentions that are written, such as 90d.
+// Within returns r capped at the log and content retentions of a manifest, such as "90d". An empty
+// string imposes no cap.
 func (r Retention) Within(log, content string) Retention {
-	return Retention{min(r.Log, days(log)), min(r.Content, days(log), days(content))}
+	return Retention{min(r.Log, parseRetention(log)), min(r.Content, parseRetention(log), parseRetention(content))}
 }
 
-// days returns the duration of a text from 1d to 36499d, and Forever for any other.
-func days(text string) time.Duration {
+// parseRetention parses a retention from "1d" to "36499d". It returns Forever for any other text.
+func parseRetention(text string) time.Duration {
 	number, ok := strings.CutSuffix(text, "d")
 	n, err := strconv.ParseUint(number, 10, 16)
 	if !ok || err != nil || n == 0 {
@@ -30,10 +31,12 @@ func days(text string) time.Duration {
 	return min(time.Duration(n)*24*time.Hour, Forever)
 }
 
-func (c *object) retention(field, log, content string) {
-	for _, f := range [...][2]string{{".log_retention", log}, {".content_retention", content}} {
-		if f[1] != "" && days(f[1]) == Forever {
-			c.add(field+f[0], "want days from 1d to 36499d, such as 90d")
+func (c *objectChecker) checkRetention(field, log, content string) {
+	check := func(name, text string) {
+		if text != "" && parseRetention(text) == Forever {
+			c.add(field+name, "must be a number of days from 1d to 36499d, such as 90d")
 		}
 	}
+	check(".log_retention", log)
+	check(".content_retention", content)
 }

@@ -10,48 +10,62 @@ import (
 )
 
 const (
-	maxTargets   = 16
-	maxWeight    = 1_000_000
-	maxSettings  = 32
-	maxParameter = 16 << 10 // bytes
+	maxTargets        = 16
+	maxWeight         = 1_000_000
+	maxSettings       = 32
+	maxParameterBytes = 16 << 10 // bytes
 )
 
-// The words of Route.Order and Route.Permissions.
+// The values of Route.Order.
 const (
-	Ordered, Weighted, Fastest = "ordered", "weighted", "fastest"
-	Allow, Strip, Refuse       = "allow", "strip", "refuse"
-	MediaURLs                  = "media_urls"     // pictures and other media that providers fetch from an address
-	ServiceTier                = "service_tier"   // an answer that costs more because it comes sooner
-	UnknownFields              = "unknown_fields" // fields of requests that no published API has
+	Ordered  = "ordered"
+	Weighted = "weighted"
+	Fastest  = "fastest"
 )
 
-// Route maps what clients name as the model to provider targets. A name that ends in a star
-// stands for every model that begins so and that no longer name fits.
+// The values of Route.Permissions.
+const (
+	Allow  = "allow"
+	Strip  = "strip"
+	Refuse = "refuse"
+)
+
+// The keys of Route.Permissions other than tool types.
+const (
+	MediaURLs     = "media_urls"     // images and other media that the provider fetches from a URL
+	ServiceTier   = "service_tier"   // faster service at a higher price
+	UnknownFields = "unknown_fields" // request fields that are not part of any published API
+)
+
+// Route maps a model name that clients use to provider models. A route whose name ends in "*"
+// matches every model name with that prefix, unless a route with a longer name matches.
 type Route struct {
-	Targets     []Target          `json:"targets" doc:"Tried in order."`
-	Order       string            `json:"order,omitempty" doc:"ordered, as written; weighted, where each target gets its share of the conversations; or fastest, where the one comes first that began to answer soonest of late. Default ordered."`
-	MaxLatency  string            `json:"max_latency,omitempty" doc:"Duration such as 2s from a request's arrival to the end of its answer. A request that takes longer is cut with 504. A target not marked fast gets half of the time if one that is comes after it."`
-	MaxTTFT     string            `json:"max_ttft,omitempty" doc:"As max_latency, up to the first event of a stream."`
-	Parameters  map[string]string `json:"parameters,omitempty" doc:"Fields for requests that lack them, such as reasoning_effort. What is JSON is sent as such, anything else as text."`
-	Permissions map[string]string `json:"permissions,omitempty" doc:"allow, strip or refuse, for the tools that the provider would run, by their type (web_search, mcp), for a service_tier that costs more than usual, which prices must then say, for unknown_fields, which no published API has, and for media_urls, which cannot be stripped. Default: web_search, web_fetch, image_generation and those unknown_fields are stripped that hold an address or speak of models, tools or tiers; other unknown_fields pass, other tools are refused; media_urls are allowed unless the provider has allow_private."`
+	Targets     []Target          `json:"targets" doc:"Provider models to which requests are sent. If one fails, the next is tried."`
+	Order       string            `json:"order,omitempty" doc:"ordered tries the targets as listed. weighted distributes conversations by weight. fastest prefers the target with the lowest recent time to first byte. Default: ordered."`
+	MaxLatency  string            `json:"max_latency,omitempty" doc:"Maximum time from the arrival of a request to the end of its response, such as 2s. Slower requests fail with 504. A target gets only half of the time if it is not marked fast and a later target is."`
+	MaxTTFT     string            `json:"max_ttft,omitempty" doc:"Like max_latency, but measured to the first event of a stream."`
+	Parameters  map[string]string `json:"parameters,omitempty" doc:"Default values for request fields, such as reasoning_effort. Valid JSON is sent as JSON, and anything else as a string."`
+	Permissions map[string]string `json:"permissions,omitempty" doc:"Maps a feature to allow, strip or refuse. Features are provider-hosted tools by type (such as web_search or mcp), service_tier for tiers with a surcharge (which the price book must list), unknown_fields for fields that no published API has, and media_urls, which cannot be stripped. Defaults: web_search, web_fetch and image_generation are stripped, and other hosted tools are refused. Unknown fields are stripped if they contain a URL or refer to models, tools or tiers, and passed otherwise. media_urls are allowed unless the provider has allow_private."`
 }
 
-// Target is one provider's model.
+// Target is a provider's model to which a route sends requests.
 type Target struct {
 	Provider    string   `json:"provider" doc:"Name of a provider of the tenant or of the platform."`
-	Model       string   `json:"model" doc:"The provider's model. In a route whose name ends in a star, a star here is what that one stands for."`
-	MaxOutput   int64    `json:"max_output,omitempty" doc:"The most output tokens that the model generates for one answer; default 16384. Under a limit of tokens or money, a request is told to stay below what is left only if that is less."`
-	Context     int64    `json:"context,omitempty" doc:"The model's context window in tokens. If the provider reports more, the report is not believed. A longer prompt goes to a target with a larger one; default unknown."`
-	Weight      int64    `json:"weight,omitempty" doc:"Share of the conversations if the order is weighted; default 1."`
-	Fast        bool     `json:"fast,omitempty" doc:"Answers soon: takes over what another target did not answer within max_latency or max_ttft."`
-	Unsupported []string `json:"unsupported,omitempty" doc:"What the model cannot do: tools, vision. Requests that need it go to other targets."`
+	Model       string   `json:"model" doc:"The provider's name for the model. If the route's name ends in *, a * here is replaced with the part that the wildcard matched."`
+	MaxOutput   int64    `json:"max_output,omitempty" doc:"Maximum number of output tokens that the model generates per response. A token limit or budget lowers a request's max output tokens only if less than this remains. Default: 16384."`
+	Context     int64    `json:"context,omitempty" doc:"The model's context window in tokens. Reported usage above it is treated as implausible, and longer prompts go to a target with a larger window. Default: unknown."`
+	Weight      int64    `json:"weight,omitempty" doc:"Relative share of the conversations if the order is weighted. Default: 1."`
+	Fast        bool     `json:"fast,omitempty" doc:"Marks a low-latency target, which takes over if another target does not respond in time for max_latency or max_ttft."`
+	Unsupported []string `json:"unsupported,omitempty" doc:"Capabilities that the model does not have: tools or vision. Requests that need them go to other targets."`
 }
 
-// MatchesModel reports whether a route, or an entry of a list of models, with the given name is
-// meant for model.
+// MatchesModel reports whether name matches model. name is a route name or an entry of a model list
+// and may end in the wildcard "*".
 func MatchesModel(name, model string) bool {
-	prefix, pattern := strings.CutSuffix(name, "*")
-	return name == model || pattern && strings.HasPrefix(model, prefix)
+	if prefix, wildcard := strings.CutSuffix(name, "*"); wildcard {
+		return strings.HasPrefix(model, prefix)
+	}
+	return name == model
 }
 
 // Summary implements Spec.
@@ -63,59 +77,71 @@ func (r *Route) Summary() string {
 	return strings.Join(targets, " ")
 }
 
-func (r *Route) check(c *object) {
+func (r *Route) check(c *objectChecker) {
 	if len(r.Targets) == 0 || len(r.Targets) > maxTargets {
-		c.add("spec.targets", fmt.Sprintf("want 1 to %d targets", maxTargets))
+		c.add("spec.targets", fmt.Sprintf("must have 1 to %d targets", maxTargets))
 	}
 	if !slices.Contains([]string{"", Ordered, Weighted, Fastest}, r.Order) {
-		c.add("spec.order", fmt.Sprintf("%.40q is no order; one of %s, %s, %s", r.Order, Ordered, Weighted, Fastest))
+		c.add("spec.order", fmt.Sprintf("%.40q is not an order; use %s, %s or %s", r.Order, Ordered, Weighted, Fastest))
 	}
-	c.optional("spec.max_latency", r.MaxLatency, time.Millisecond, maxTimeout)
-	c.optional("spec.max_ttft", r.MaxTTFT, time.Millisecond, maxTimeout)
-	c.settings("spec.parameters", r.Parameters, func(_, v string) bool { return len(v) <= maxParameter }, "want values of at most 16 KiB")
-	c.settings("spec.permissions", r.Permissions, func(k, v string) bool { return v == Allow || v == Refuse || v == Strip && k != MediaURLs }, "want allow, strip or refuse; media_urls cannot be stripped")
+	c.checkOptionalDuration("spec.max_latency", r.MaxLatency, time.Millisecond, maxTimeout)
+	c.checkOptionalDuration("spec.max_ttft", r.MaxTTFT, time.Millisecond, maxTimeout)
+	c.checkSettings("spec.parameters", r.Parameters, validParameter, "values must have at most 16 KiB")
+	c.checkSettings("spec.permissions", r.Permissions, validPermission, "values must be allow, strip or refuse (media_urls cannot be stripped)")
 	for i, t := range r.Targets {
 		field := fmt.Sprintf("spec.targets[%d]", i)
-		c.name(field+".provider", t.Provider, bulkhead.ValidName, "want the name of a provider")
-		c.name(field+".model", t.Model, bulkhead.ValidUpstreamModel, "want the provider's model name")
-		c.tokens(field+".max_output", t.MaxOutput)
-		c.tokens(field+".context", t.Context)
-		c.oneOf(field+".unsupported", t.Unsupported, []string{"tools", "vision"}, "is nothing that a model may lack")
+		c.checkName(field+".provider", t.Provider, bulkhead.ValidName, "use the name of a provider")
+		c.checkName(field+".model", t.Model, bulkhead.ValidUpstreamModel, "use the provider's model name")
+		c.checkTokenCount(field+".max_output", t.MaxOutput)
+		c.checkTokenCount(field+".context", t.Context)
+		c.checkEnumList(field+".unsupported", t.Unsupported, []string{"tools", "vision"}, "is not a capability")
 		if t.Weight < 0 || t.Weight > maxWeight {
-			c.add(field+".weight", fmt.Sprintf("want 0 to %d", maxWeight))
+			c.add(field+".weight", fmt.Sprintf("must be between 0 and %d", maxWeight))
 		}
 	}
 }
 
-func (c *object) settings(field string, m map[string]string, valid func(k, v string) bool, want string) {
+func validParameter(_, value string) bool { return len(value) <= maxParameterBytes }
+
+func validPermission(name, value string) bool {
+	if value == Strip {
+		return name != MediaURLs
+	}
+	return value == Allow || value == Refuse
+}
+
+// checkSettings validates a map of a route. requirement describes the entries that valid accepts.
+func (c *objectChecker) checkSettings(field string, m map[string]string, valid func(k, v string) bool, requirement string) {
 	if len(m) > maxSettings {
 		c.add(field, fmt.Sprintf("more than %d entries", maxSettings))
 	}
 	for k, v := range m {
 		if k == "" || len(k) > 64 || !valid(k, v) {
-			c.add(field, want+", and names of 1 to 64 bytes")
+			c.add(field, requirement+", and names must have 1 to 64 bytes")
 			return
 		}
 	}
 }
 
-func (c *object) tokens(field string, n int64) {
+func (c *objectChecker) checkTokenCount(field string, n int64) {
 	if n < 0 || n > bulkhead.MaxTokens {
-		c.add(field, fmt.Sprintf("want 0 to %d tokens", int64(bulkhead.MaxTokens)))
+		c.add(field, fmt.Sprintf("must be between 0 and %d tokens", int64(bulkhead.MaxTokens)))
 	}
 }
 
-func (r *Route) refer(c *set, from Ref) {
+func (r *Route) checkReferences(c *setChecker, from Ref) {
 	for i, t := range r.Targets {
-		if !c.visible(KindProvider, from.Tenant, t.Provider) && !c.visible(KindModel, from.Tenant, t.Provider) {
-			c.add(from, fmt.Sprintf("spec.targets[%d].provider", i), noProvider(from.Tenant, t.Provider))
+		if !c.isVisible(KindProvider, from.Tenant, t.Provider) && !c.isVisible(KindModel, from.Tenant, t.Provider) {
+			c.add(from, fmt.Sprintf("spec.targets[%d].provider", i), notVisible("provider", from.Tenant, t.Provider))
 		}
 	}
 }
 
-func noProvider(tenant bulkhead.TenantID, name string) string {
+// notVisible returns the message for a reference to an object that neither the tenant nor the
+// platform has.
+func notVisible(kind string, tenant bulkhead.TenantID, name string) string {
 	if tenant == "" {
-		return fmt.Sprintf("no provider %q that is offered to all", name)
+		return fmt.Sprintf("the platform has no %s %q", kind, name)
 	}
-	return fmt.Sprintf("no provider %q of tenant %q or for all", name, tenant)
+	return fmt.Sprintf("no %s %q belongs to tenant %q or to the platform", kind, name, tenant)
 }

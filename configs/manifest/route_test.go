@@ -7,8 +7,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead/configs/manifest"
 )
 
-// TestRouteRefuses: settings that would do nothing or harm are refused by the name of the field.
-func TestRouteRefuses(t *testing.T) {
+func TestInvalidRouteSettingsAreRejected(t *testing.T) {
 	for want, change := range map[string]func(r *manifest.Route){
 		"":                               func(r *manifest.Route) { r.Order, r.MaxTTFT, r.Targets[0].Weight = "fastest", "300ms", 3 },
 		"spec.order":                     func(r *manifest.Route) { r.Order = "cheapest" },
@@ -23,7 +22,11 @@ func TestRouteRefuses(t *testing.T) {
 		change(&r)
 		o := manifest.Object{Ref: manifest.Ref{Kind: manifest.KindRoute, Name: "vendor/*"}, Spec: &r}
 		problems := o.Check()
-		if (len(problems) == 0) != (want == "") || want != "" && problems[0].Field != want {
+		field := ""
+		if len(problems) > 0 {
+			field = problems[0].Field
+		}
+		if field != want {
 			t.Errorf("%s: %v", want, problems)
 		}
 	}

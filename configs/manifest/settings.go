@@ -9,9 +9,8 @@ import (
 	"github.com/bulkhead-ai/bulkhead"
 )
 
-// The tags that a request may be required to carry. Owner, cost centre and
-// service come with its key; feature and user from the headers X-Bulkhead-Feature
-// and X-Bulkhead-User.
+// The tags that a request can be required to have. The owner, cost center and service come from
+// the API key. The feature and user come from the headers X-Bulkhead-Feature and X-Bulkhead-User.
 const (
 	TagOwner      = "owner"
 	TagCostCenter = "cost_center"
@@ -20,45 +19,45 @@ const (
 	TagUser       = "user"
 )
 
-// Tags lists the tags in the order in which they are asked for.
+// Tags returns all tags in the order in which they are checked.
 func Tags() []string { return []string{TagOwner, TagCostCenter, TagService, TagFeature, TagUser} }
 
-// What an environment logs of a request.
+// The values of Environment.Log.
 const (
 	LogFull  = "full"
-	LogUsage = "usage" // without user, feature and the client's address
+	LogUsage = "usage" // omits the user, the feature and the client's address
 )
 
-// What an environment logs of the texts of requests and answers, from the least.
+// The values of Environment.LogContent, from the least to the most revealing.
 const (
 	ContentNone   = "none"
 	ContentMasked = "masked"
 	ContentFull   = "full"
 )
 
-func contents() []string { return []string{ContentNone, ContentMasked, ContentFull} }
+// logContentLevels returns the values of Environment.LogContent, from the least to the most revealing.
+func logContentLevels() []string { return []string{ContentNone, ContentMasked, ContentFull} }
 
-// DefaultPersonalLife bounds a personal key where nothing shorter is written.
+// DefaultPersonalLife is the maximum lifetime of a personal key unless a shorter one is configured.
 const DefaultPersonalLife = 30 * 24 * time.Hour
 
-// Settings are what is in force in an environment.
+// Settings holds the effective settings of an environment, with defaults applied.
 type Settings struct {
 	Env             string
 	Log             string        // LogFull or LogUsage
-	PersonalKeys    bool          // people may have keys of their own
-	MaxKeyLife      time.Duration // of any key, from its creation; 0 = no bound
-	MaxPersonalLife time.Duration // of a personal key, from its creation; > 0
+	PersonalKeys    bool          // whether users may create personal keys
+	MaxKeyLife      time.Duration // maximum lifetime of any key; 0 means unlimited
+	MaxPersonalLife time.Duration // maximum lifetime of a personal key; always positive
 	RequiredTags    []string      // in the order of Tags
 	Content         string        // ContentNone, ContentMasked or ContentFull
 }
 
-// Effective returns what is in force in the environment of that name: what is
-// written, and the default of the name for the rest. prod is strict (everything
-// logged, no personal keys), test takes personal keys, sandbox logs less and
-// requires only an owner. Tags that are written add to the default ones.
+// Effective returns the settings of the environment with the given name, using that name's defaults
+// for omitted fields. prod logs everything and forbids personal keys. test allows personal keys.
+// sandbox also logs less and requires only the owner tag. Configured tags add to the default tags.
 //
-// A name that is none is treated as prod. A duration that does not parse, which
-// Check refuses, counts as the shortest.
+// Invalid input, which Check rejects, gets the strictest treatment: an unknown name is treated as
+// prod, and an invalid duration as the shortest possible one.
 func (e Environment) Effective(name string) Settings {
 	s := Settings{
 		Env: name, Log: LogFull, Content: cmp.Or(e.LogContent, ContentNone), PersonalKeys: name == "test" || name == "sandbox",
@@ -73,13 +72,12 @@ func (e Environment) Effective(name string) Settings {
 	if e.PersonalKeys != nil {
 		s.PersonalKeys = *e.PersonalKeys
 	}
-	s.shorten(e.MaxKeyLife)
-	s.require(e.RequiredTags)
+	s.capKeyLife(e.MaxKeyLife)
+	s.requireTags(e.RequiredTags)
 	return s
 }
 
-// WithPolicies returns the settings as the policies that apply to the environment
-// narrow them; others change nothing.
+// WithPolicies returns s restricted by those of the policies that apply to its environment.
 func (s Settings) WithPolicies(policies ...*Policy) Settings {
 	s.RequiredTags = slices.Clone(s.RequiredTags)
 	for _, p := range policies {
@@ -87,16 +85,16 @@ func (s Settings) WithPolicies(policies ...*Policy) Settings {
 			continue
 		}
 		s.PersonalKeys = s.PersonalKeys && (p.PersonalKeys == nil || *p.PersonalKeys)
-		if p.LogContent != "" && slices.Index(contents(), p.LogContent) < slices.Index(contents(), s.Content) {
+		if p.LogContent != "" && slices.Index(logContentLevels(), p.LogContent) < slices.Index(logContentLevels(), s.Content) {
 			s.Content = p.LogContent
 		}
-		s.shorten(p.MaxKeyLife)
-		s.require(p.RequiredTags)
+		s.capKeyLife(p.MaxKeyLife)
+		s.requireTags(p.RequiredTags)
 	}
 	return s
 }
 
-// KeyLife is how long a key may live from its creation; 0 = no bound.
+// KeyLife returns the maximum lifetime of a key. Zero means unlimited.
 func (s Settings) KeyLife(personal bool) time.Duration {
 	if personal {
 		return s.MaxPersonalLife
@@ -104,17 +102,23 @@ func (s Settings) KeyLife(personal bool) time.Duration {
 	return s.MaxKeyLife
 }
 
-// KeyExpiry is when a key ends that was made at created and was to end at expires, all in Unix
-// milliseconds; 0 = never. A bound that came later holds for it, too.
+// KeyExpiry returns the effective expiry of a key with the given creation and expiry times. The
+// current maximum lifetime also applies to keys that were created before it was configured. All
+// times are Unix milliseconds, and an expiry of 0 means never.
 func (s Settings) KeyExpiry(created, expires int64, personal bool) int64 {
-	life := s.KeyLife(personal).Milliseconds()
-	if s.KeyLife(personal) == 0 || created >= math.MaxInt64-life || expires != 0 && expires <= created+life {
+	life := s.KeyLife(personal)
+	if life == 0 || created >= math.MaxInt64-life.Milliseconds() {
 		return expires
 	}
-	return created + life
+	latest := created + life.Milliseconds()
+	if expires != 0 && expires <= latest {
+		return expires
+	}
+	return latest
 }
 
-func (s *Settings) shorten(life string) {
+// capKeyLife lowers the maximum key lifetimes to the duration life, unless life is empty.
+func (s *Settings) capKeyLife(life string) {
 	if life == "" {
 		return
 	}
@@ -128,7 +132,8 @@ func (s *Settings) shorten(life string) {
 	s.MaxPersonalLife = min(s.MaxPersonalLife, d)
 }
 
-func (s *Settings) require(tags []string) {
+// requireTags adds tags to RequiredTags and keeps the list in the order of Tags.
+func (s *Settings) requireTags(tags []string) {
 	if len(tags) == 0 {
 		return
 	}
@@ -141,24 +146,26 @@ func (s *Settings) require(tags []string) {
 	}
 }
 
-// Applies reports whether the policy counts for the requests and keys of an
-// environment, whatever their service account.
+// Applies reports whether the policy applies to all requests and keys of an environment. It returns
+// false for a policy that is limited to service accounts.
 func (p *Policy) Applies(env string) bool { return p.AppliesTo(env, "") }
 
-// AppliesTo reports whether the policy counts for the requests of a service account in an environment.
+// AppliesTo reports whether the policy applies to a service account's requests in an environment.
 func (p *Policy) AppliesTo(env, account string) bool {
-	return (len(p.Environments) == 0 || slices.Contains(p.Environments, env)) && (len(p.ServiceAccounts) == 0 || slices.Contains(p.ServiceAccounts, account))
+	matchesEnv := len(p.Environments) == 0 || slices.Contains(p.Environments, env)
+	matchesAccount := len(p.ServiceAccounts) == 0 || slices.Contains(p.ServiceAccounts, account)
+	return matchesEnv && matchesAccount
 }
 
-// AllowsModel reports whether the policy lets requests name the model.
+// AllowsModel reports whether the policy allows requests for the model.
 func (p *Policy) AllowsModel(model string) bool {
 	return len(p.Models) == 0 || slices.ContainsFunc(p.Models, func(name string) bool { return MatchesModel(name, model) })
 }
 
-// AllowsEndpoint reports whether the policy lets requests use the endpoint.
+// AllowsEndpoint reports whether the policy allows requests to the endpoint.
 func (p *Policy) AllowsEndpoint(endpoint string) bool {
 	return len(p.Endpoints) == 0 || bulkhead.Endpoint(endpoint).CoveredBy(p.Endpoints)
 }
 
-// ServiceName is what an account of that name is for.
+// ServiceName returns the account's service tag, which defaults to name, the account's own name.
 func (a ServiceAccount) ServiceName(name string) string { return cmp.Or(a.Service, name) }

@@ -25,11 +25,11 @@ func TestFieldRaisesFeatureLevelOnlyWhenSet(t *testing.T) {
 		{spec{Second: "x", List: []block{{Later: 1}}}, 3},
 		{spec{ByName: map[string]*block{"a": {Later: 1}}}, 3},
 	} {
-		if got := sinceOf(reflect.ValueOf(&tt.spec)); got != tt.want {
+		if got := levelOfValue(reflect.ValueOf(&tt.spec)); got != tt.want {
 			t.Errorf("%+v needs feature level %d, want %d", tt.spec, got, tt.want)
 		}
 	}
-	if got := newestIn(reflect.TypeFor[*spec]()); got != 3 {
+	if got := levelOfType(reflect.TypeFor[*spec]()); got != 3 {
 		t.Errorf("the highest tag is %d, want 3", got)
 	}
 }

@@ -7,30 +7,30 @@ import (
 )
 
 const (
-	maxCPU        = 1024    // cores of a slice
-	maxSliceBytes = 1 << 44 // main memory of a slice
+	maxCPU        = 1024    // cores per slice
+	maxSliceBytes = 1 << 44 // host memory per slice
 	minSliceBytes = 64 << 20
 )
 
-// SliceClaim is a tenant's claim to a share of a node for one model server.
+// SliceClaim is a tenant's request for a share of a node on which one model server runs.
 type SliceClaim struct {
 	Profile      string            `json:"profile,omitempty" doc:"MIG profile of the GPU slice, such as 1g.18gb. Without profile, vram and gpu the slice has no GPU."`
-	VRAM         string            `json:"vram,omitempty" doc:"Instead of a profile: the smallest one with this much GPU memory, such as 16GiB."`
-	GPU          string            `json:"gpu,omitempty" doc:"whole: a card that is not cut into slices."`
-	CPU          int64             `json:"cpu,omitempty" doc:"Cores of the host; default 2."`
-	Memory       string            `json:"memory,omitempty" doc:"Main memory of the host; default 4GiB."`
-	ExclusiveGPU bool              `json:"exclusive_gpu,omitempty" doc:"No other tenant has a slice of the same card (tier dedicated)."`
-	Labels       map[string]string `json:"labels,omitempty" doc:"The node must have all of them."`
+	VRAM         string            `json:"vram,omitempty" doc:"Instead of profile: selects the smallest profile with this much GPU memory, such as 16GiB."`
+	GPU          string            `json:"gpu,omitempty" doc:"Set to whole to claim an entire GPU that is not partitioned."`
+	CPU          int64             `json:"cpu,omitempty" doc:"Number of host CPU cores. Default: 2."`
+	Memory       string            `json:"memory,omitempty" doc:"Amount of host memory. Default: 4GiB."`
+	ExclusiveGPU bool              `json:"exclusive_gpu,omitempty" doc:"Prevents other tenants from having a slice of the same GPU (for the dedicated tier)."`
+	Labels       map[string]string `json:"labels,omitempty" doc:"Labels that the node must have."`
 }
 
 // HasGPU reports whether the slice has a share of a GPU.
 func (s *SliceClaim) HasGPU() bool { return s.Profile != "" || s.VRAM != "" || s.GPU != "" }
 
-// HostResources returns the slice's share of the host: thousandths of a core, and bytes.
+// HostResources returns the slice's CPU in thousandths of a core and its host memory in bytes.
 func (s *SliceClaim) HostResources() (cpuMilli, memory int64) {
 	memory, err := ParseSize(cmp.Or(s.Memory, "4GiB"))
 	if err != nil {
-		memory = 0 // Check has refused it
+		memory = 0 // unreachable: Check rejects invalid sizes
 	}
 	return cmp.Or(s.CPU, 2) * 1000, memory
 }
@@ -48,30 +48,30 @@ func (s *SliceClaim) Summary() string {
 	return strings.TrimPrefix(s.Profile+", "+host, ", ")
 }
 
-func (s *SliceClaim) check(c *object) {
-	asked := 0
+func (s *SliceClaim) check(c *objectChecker) {
+	selectors := 0
 	for _, v := range []string{s.Profile, s.VRAM, s.GPU} {
 		if v != "" {
-			asked++
+			selectors++
 		}
 	}
-	if asked > 1 {
-		c.add("spec", "want at most one of profile, vram and gpu")
+	if selectors > 1 {
+		c.add("spec", "must have at most one of profile, vram and gpu")
 	}
-	if len(s.Profile) > maxTag || !allIn(s.Profile, "abcdefghijklmnopqrstuvwxyz0123456789.+-") {
-		c.add("spec.profile", "want the name of a MIG profile, such as 1g.18gb; see bulkhead gpu list")
+	if len(s.Profile) > maxTagLength || !containsOnly(s.Profile, "abcdefghijklmnopqrstuvwxyz0123456789.+-") {
+		c.add("spec.profile", "must be the name of a MIG profile, such as 1g.18gb; see bulkhead gpu list")
 	}
 	if s.VRAM != "" {
-		c.size("spec.vram", s.VRAM, 1, maxSliceBytes)
+		c.checkSize("spec.vram", s.VRAM, 1, maxSliceBytes)
 	}
 	if s.GPU != "" && s.GPU != "whole" {
-		c.add("spec.gpu", fmt.Sprintf("%.40q is no share of a GPU; want whole, or profile or vram instead", s.GPU))
+		c.add("spec.gpu", fmt.Sprintf(`%.40q is not valid; use "whole", or set profile or vram instead`, s.GPU))
 	}
 	if s.CPU < 0 || s.CPU > maxCPU {
-		c.add("spec.cpu", fmt.Sprintf("want 1 to %d cores", maxCPU))
+		c.add("spec.cpu", fmt.Sprintf("must be between 1 and %d cores", maxCPU))
 	}
 	if s.Memory != "" {
-		c.size("spec.memory", s.Memory, minSliceBytes, maxSliceBytes)
+		c.checkSize("spec.memory", s.Memory, minSliceBytes, maxSliceBytes)
 	}
 	if s.ExclusiveGPU && !s.HasGPU() {
 		c.add("spec.exclusive_gpu", "the slice has no GPU")

@@ -10,7 +10,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead"
 )
 
-// Values returns the limits that are set, by their fields, such as daily.cost. Money is in
+// Values returns the limits that are set, keyed by field path such as "daily.cost". Costs are in
 // pico-units. l may be nil.
 func (l *Limits) Values() map[string]int64 {
 	out := map[string]int64{}
@@ -35,104 +35,157 @@ func (l *Limits) Values() map[string]int64 {
 	return out
 }
 
-// Warnings returns what is allowed in a complete set of objects and yet likely a mistake: a
-// limit above that of the project or tenant, which refuses first, a prod without any, and a
-// model without a price in a tenant with a limit of cost, which refuses it; and prices of
-// providers that do not exist, or of which the output is strangely cheap. It looks at the objects
-// for which about is true.
-func Warnings(objects []Object, about func(Ref) bool) []Problem {
-	h := hints{of: map[Ref]*Limits{}, priced: map[[3]string]bool{}}
-	providers := map[string]bool{}
-	ruled := map[bulkhead.TenantID]bool{} // a policy limits prod
+// Warnings returns the settings in a complete set of objects that are valid but probably mistakes:
+//
+//   - a limit that has no effect, because the project or tenant has a lower one;
+//   - a prod environment without any limit;
+//   - a model without a price in a tenant with a budget, whose requests would be rejected;
+//   - a price for a provider that does not exist, or with an implausibly low output price.
+//
+// It examines only the objects for which selected returns true.
+func Warnings(objects []Object, selected func(Ref) bool) []Problem {
+	l := newLinter(objects)
 	for _, o := range objects {
-		providers[o.Name] = providers[o.Name] || o.Kind == KindProvider || o.Kind == KindModel
+		if selected(o.Ref) {
+			l.lint(o)
+		}
+	}
+	slices.SortFunc(l.warnings, func(a, b Problem) int {
+		return cmp.Or(CompareRefs(a.Ref, b.Ref), cmp.Compare(a.Field, b.Field))
+	})
+	return l.warnings
+}
+
+// maxInputOutputRatio is the largest ratio of input price to output price that causes no warning.
+const maxInputOutputRatio = 20
+
+// linter holds an index of a set of objects and the warnings found so far.
+type linter struct {
+	limits      map[Ref]*Limits            // limits of tenants and projects
+	priced      map[pricedModel]bool       // models in the default price books
+	providers   map[string]bool            // names of all providers and hosted models
+	prodLimited map[bulkhead.TenantID]bool // tenants ("" for the platform) with a policy that limits prod
+	warnings    []Problem
+}
+
+// pricedModel identifies a model in the price book of a tenant, or of the platform if tenant is empty.
+type pricedModel struct {
+	tenant          bulkhead.TenantID
+	provider, model string
+}
+
+func newLinter(objects []Object) *linter {
+	l := &linter{
+		limits:      map[Ref]*Limits{},
+		priced:      map[pricedModel]bool{},
+		providers:   map[string]bool{},
+		prodLimited: map[bulkhead.TenantID]bool{},
+	}
+	for _, o := range objects {
 		switch s := o.Spec.(type) {
+		case *Provider, *Model:
+			l.providers[o.Name] = true
 		case *Tenant:
-			h.of[o.Ref] = s.Limits
+			l.limits[o.Ref] = s.Limits
 		case *Project:
-			h.of[o.Ref] = s.Limits
+			l.limits[o.Ref] = s.Limits
 		case *PriceBook:
 			if o.Name != DefaultPriceBook {
 				continue
 			}
 			for _, p := range s.Prices {
-				h.priced[[...]string{string(o.Tenant), p.Provider, p.Model}] = true
+				l.priced[pricedModel{o.Tenant, p.Provider, p.Model}] = true
 			}
 		case *Policy:
-			ruled[o.Tenant] = ruled[o.Tenant] || s.Applies("prod") && len(s.Limits.Values()) > 0
-		}
-	}
-	for _, o := range objects {
-		if !about(o.Ref) {
-			continue
-		}
-		tenant := Ref{Kind: KindTenant, Name: string(o.Tenant)}
-		switch s := o.Spec.(type) {
-		case *PriceBook:
-			for i := range s.Prices {
-				p := &s.Prices[i]
-				field := fmt.Sprintf("spec.prices[%d]", i)
-				if !providers[p.Provider] {
-					h.found = append(h.found, Problem{o.Ref, field, fmt.Sprintf("provider %q does not exist", p.Provider)})
-				}
-				if r, _ := p.Rates(); r[bulkhead.ClassOutput] > 0 && r[bulkhead.ClassOutput] < r[bulkhead.ClassInput]/cheapOutput {
-					h.found = append(h.found, Problem{o.Ref, field, fmt.Sprintf("output costs less than a %dth of input: is it for as many tokens?", cheapOutput)})
-				}
-			}
-		case *Provider:
-			for _, m := range s.Models {
-				h.price(o.Ref, "spec.models", o.Name, m)
-			}
-		case *Route:
-			for _, t := range s.Targets {
-				h.price(o.Ref, "spec.targets", t.Provider, t.Model)
-			}
-		case *ServiceAccount:
-			h.compare(o.Ref, "spec.limits.", s.Limits, tenant, Ref{Kind: KindProject, Tenant: o.Tenant, Name: o.Project})
-		case *Project:
-			h.compare(o.Ref, "spec.limits.", s.Limits, tenant)
-			for name, e := range s.Environments {
-				h.compare(o.Ref, "spec.environments."+name+".limits.", e.Limits, tenant, o.Ref)
-			}
-			prod, ok := s.Environments["prod"]
-			if ok && !ruled[""] && !ruled[o.Tenant] && len(prod.Limits.Values())+len(s.Limits.Values())+len(h.of[tenant].Values()) == 0 {
-				h.found = append(h.found, Problem{o.Ref, "spec.environments.prod", "has no limit, nor has its project or tenant"})
+			if s.Applies("prod") && len(s.Limits.Values()) > 0 {
+				l.prodLimited[o.Tenant] = true
 			}
 		}
 	}
-	slices.SortFunc(h.found, func(a, b Problem) int { return cmp.Or(CompareRefs(a.Ref, b.Ref), cmp.Compare(a.Field, b.Field)) })
-	return h.found
+	return l
 }
 
-// cheapOutput is how many times dearer than output input may be without a hint.
-const cheapOutput = 20
-
-type hints struct {
-	of     map[Ref]*Limits
-	priced map[[3]string]bool // by tenant ("" = the platform), provider and model
-	found  []Problem
+func (l *linter) warn(ref Ref, field, reason string) {
+	l.warnings = append(l.warnings, Problem{ref, field, reason})
 }
 
-// price finds a model that the tenant's limits of cost refuse.
-func (h *hints) price(ref Ref, field, provider, model string) {
-	most := h.of[Ref{Kind: KindTenant, Name: string(ref.Tenant)}].Values()
-	if most["daily.cost"]+most["monthly.cost"] > 0 && model != "*" && !h.priced[[...]string{string(ref.Tenant), provider, model}] && !h.priced[[...]string{"", provider, model}] {
-		h.found = append(h.found, Problem{ref, field, provider + "/" + model + " is refused until it has a price: the tenant has a limit of cost"})
+// lint adds the warnings about one object.
+func (l *linter) lint(o Object) {
+	tenant := Ref{Kind: KindTenant, Name: string(o.Tenant)}
+	switch s := o.Spec.(type) {
+	case *PriceBook:
+		l.lintPrices(o.Ref, s.Prices)
+	case *Provider:
+		for _, model := range s.Models {
+			l.warnIfUnpriced(o.Ref, "spec.models", o.Name, model)
+		}
+	case *Route:
+		for _, t := range s.Targets {
+			l.warnIfUnpriced(o.Ref, "spec.targets", t.Provider, t.Model)
+		}
+	case *ServiceAccount:
+		project := Ref{Kind: KindProject, Tenant: o.Tenant, Name: o.Project}
+		l.warnIfAboveParents(o.Ref, "spec.limits.", s.Limits, tenant, project)
+	case *Project:
+		l.warnIfAboveParents(o.Ref, "spec.limits.", s.Limits, tenant)
+		for name, e := range s.Environments {
+			l.warnIfAboveParents(o.Ref, "spec.environments."+name+".limits.", e.Limits, tenant, o.Ref)
+		}
+
+		prod, hasProd := s.Environments["prod"]
+		limitedByPolicy := l.prodLimited[""] || l.prodLimited[o.Tenant]
+		limitCount := len(prod.Limits.Values()) + len(s.Limits.Values()) + len(l.limits[tenant].Values())
+		if hasProd && !limitedByPolicy && limitCount == 0 {
+			l.warn(o.Ref, "spec.environments.prod", "has no limit, and neither has its project or tenant")
+		}
 	}
 }
 
-// compare finds the limits in l that are above those of one of the holders.
-func (h *hints) compare(ref Ref, field string, l *Limits, holders ...Ref) {
-	for name, n := range l.Values() {
-		amount := func(n int64) string { return strconv.FormatInt(n, 10) }
-		if strings.HasSuffix(name, ".cost") {
-			amount = func(n int64) string { return bulkhead.Money(n).String() }
+func (l *linter) lintPrices(ref Ref, prices []Price) {
+	for i := range prices {
+		p := &prices[i]
+		field := fmt.Sprintf("spec.prices[%d]", i)
+		if !l.providers[p.Provider] {
+			l.warn(ref, field, fmt.Sprintf("provider %q does not exist", p.Provider))
 		}
-		for _, holder := range holders {
-			if most, ok := h.of[holder].Values()[name]; ok && n > most {
-				h.found = append(h.found, Problem{ref, field + name, amount(n) + " cannot count: " + holder.String() + " has " + amount(most)})
+
+		rates, _ := p.Rates() // Check reports invalid prices
+		input, output := rates[bulkhead.ClassInput], rates[bulkhead.ClassOutput]
+		if output > 0 && output < input/maxInputOutputRatio {
+			l.warn(ref, field, fmt.Sprintf("output costs less than 1/%d of input; are both prices for the same number of tokens?",
+				maxInputOutputRatio))
+		}
+	}
+}
+
+// warnIfUnpriced warns if the model has no price although the tenant of ref has a budget.
+func (l *linter) warnIfUnpriced(ref Ref, field, provider, model string) {
+	limits := l.limits[Ref{Kind: KindTenant, Name: string(ref.Tenant)}].Values()
+	hasBudget := limits["daily.cost"] > 0 || limits["monthly.cost"] > 0
+	hasPrice := l.priced[pricedModel{ref.Tenant, provider, model}] || l.priced[pricedModel{"", provider, model}]
+	if hasBudget && !hasPrice && model != "*" {
+		l.warn(ref, field, provider+"/"+model+" is rejected until it has a price, because the tenant has a budget")
+	}
+}
+
+// warnIfAboveParents warns about each limit that exceeds the same limit of one of the parents.
+func (l *linter) warnIfAboveParents(ref Ref, fieldPrefix string, limits *Limits, parents ...Ref) {
+	for name, value := range limits.Values() {
+		for _, parent := range parents {
+			parentValue, ok := l.limits[parent].Values()[name]
+			if ok && value > parentValue {
+				l.warn(ref, fieldPrefix+name, fmt.Sprintf("%s has no effect: the limit of %s is %s",
+					formatLimit(name, value), parent, formatLimit(name, parentValue)))
 				break
 			}
 		}
 	}
+}
+
+// formatLimit formats an entry of the map that Limits.Values returns.
+func formatLimit(name string, value int64) string {
+	if strings.HasSuffix(name, ".cost") {
+		return bulkhead.Money(value).String()
+	}
+	return strconv.FormatInt(value, 10)
 }

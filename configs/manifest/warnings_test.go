@@ -8,9 +8,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead/configs/manifest"
 )
 
-// TestHints: every kind of limit that is above that of its holder is named, and a prod
-// without any; what is in order is not.
-func TestHints(t *testing.T) {
+func TestWarningsReportLikelyMistakes(t *testing.T) {
 	n := func(v int64) *int64 { return &v }
 	all := func(v int64) *manifest.Limits {
 		w := func() *manifest.Window {
@@ -36,32 +34,33 @@ func TestHints(t *testing.T) {
 	for name, c := range map[string]struct {
 		objects []manifest.Object
 		want    int
-		one     string // among them
+		one     string // one warning that must be among the results
 	}{
-		"project above tenant":  {[]manifest.Object{tenant(all(5)), project(all(99), empty)}, 9, "Project fraud/scoring: spec.limits.daily.cost: 99.00 cannot count: Tenant fraud has 5.00"},
-		"environment above it":  {[]manifest.Object{tenant(nil), project(all(5), manifest.Environment{Limits: all(6)})}, 9, ""},
-		"account above project": {[]manifest.Object{tenant(all(9)), project(all(5), empty), account}, 9, ""},
-		"equal":                 {[]manifest.Object{tenant(all(5)), project(all(5), empty)}, 0, ""},
-		"below":                 {[]manifest.Object{tenant(all(5)), project(all(4), manifest.Environment{Limits: all(3)})}, 0, ""},
-		"prod without a limit":  {[]manifest.Object{tenant(nil), project(nil, empty)}, 1, ""},
-		"prod under a policy":   {[]manifest.Object{tenant(nil), project(nil, empty), floor}, 0, ""},
-		"no price":              {[]manifest.Object{tenant(all(5)), house, route, book("other")}, 2, "Route fraud/fast: spec.targets: house/m is refused until it has a price: the tenant has a limit of cost"},
-		"no price, no limit":    {[]manifest.Object{tenant(nil), house, route}, 0, ""},
-		"its own price":         {[]manifest.Object{tenant(all(5)), house, route, book("fraud")}, 0, ""},
-		"the platform's price":  {[]manifest.Object{tenant(all(5)), house, route, book("")}, 0, ""},
-		"a price for nobody":    {[]manifest.Object{book("")}, 1, `PriceBook default: spec.prices[0]: provider "house" does not exist`},
+		"project above tenant":        {[]manifest.Object{tenant(all(5)), project(all(99), empty)}, 9, "Project fraud/scoring: spec.limits.daily.cost: 99.00 has no effect: the limit of Tenant fraud is 5.00"},
+		"environment above it":        {[]manifest.Object{tenant(nil), project(all(5), manifest.Environment{Limits: all(6)})}, 9, ""},
+		"account above project":       {[]manifest.Object{tenant(all(9)), project(all(5), empty), account}, 9, ""},
+		"equal":                       {[]manifest.Object{tenant(all(5)), project(all(5), empty)}, 0, ""},
+		"below":                       {[]manifest.Object{tenant(all(5)), project(all(4), manifest.Environment{Limits: all(3)})}, 0, ""},
+		"prod without a limit":        {[]manifest.Object{tenant(nil), project(nil, empty)}, 1, ""},
+		"prod under a policy":         {[]manifest.Object{tenant(nil), project(nil, empty), floor}, 0, ""},
+		"no price":                    {[]manifest.Object{tenant(all(5)), house, route, book("other")}, 2, "Route fraud/fast: spec.targets: house/m is rejected until it has a price, because the tenant has a budget"},
+		"no price, no limit":          {[]manifest.Object{tenant(nil), house, route}, 0, ""},
+		"its own price":               {[]manifest.Object{tenant(all(5)), house, route, book("fraud")}, 0, ""},
+		"the platform's price":        {[]manifest.Object{tenant(all(5)), house, route, book("")}, 0, ""},
+		"price of a missing provider": {[]manifest.Object{book("")}, 1, `PriceBook default: spec.prices[0]: provider "house" does not exist`},
 		"cheap output": {[]manifest.Object{house, {Ref: book("").Ref, Spec: &manifest.PriceBook{Prices: []manifest.Price{
 			{Provider: "house", Model: "m", Per: 1, Input: "21", Output: "1"}, {Provider: "house", Model: "n", Per: 1, Input: "20", Output: "1"},
 			{Provider: "house", Model: "vectors", Per: 1, Input: "21", Output: "0"},
-		}}}}, 1, "PriceBook default: spec.prices[0]: output costs less than a 20th of input: is it for as many tokens?"},
+		}}}}, 1, "PriceBook default: spec.prices[0]: output costs less than 1/20 of input; are both prices for the same number of tokens?"},
 		"prod with its own limit": {[]manifest.Object{tenant(nil), project(nil, manifest.Environment{Limits: all(1)})}, 0, ""},
 	} {
 		got := manifest.Warnings(c.objects, func(manifest.Ref) bool { return true })
-		if len(got) != c.want || c.one != "" && !slices.ContainsFunc(got, func(p manifest.Problem) bool { return p.String() == c.one }) {
+		found := c.one == "" || slices.ContainsFunc(got, func(p manifest.Problem) bool { return p.String() == c.one })
+		if len(got) != c.want || !found {
 			t.Errorf("%s: %v", name, got)
 		}
 		if got := manifest.Warnings(c.objects, func(manifest.Ref) bool { return false }); got != nil {
-			t.Errorf("%s: hints about nothing: %v", name, got)
+			t.Errorf("%s: warnings about objects that were not selected: %v", name, got)
 		}
 	}
 }

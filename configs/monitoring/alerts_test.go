@@ -8,24 +8,24 @@ import (
 	"testing"
 )
 
-func check(t *testing.T, err error) {
+func mustSucceed(t *testing.T, err error) {
 	t.Helper()
 	if err != nil {
 		t.Fatal(err)
 	}
 }
 
-func read(t *testing.T, file string) string {
+func readFile(t *testing.T, file string) string {
 	t.Helper()
 	b, err := os.ReadFile(file)
-	check(t, err)
+	mustSucceed(t, err)
 	return string(b)
 }
 
-// TestAlertsHaveRunbookAndTest: rules, runbook and the tests that fire an alert name the same alerts.
+// The alert rules, the runbook and the promtool tests must list the same alerts.
 func TestAlertsHaveRunbookAndTest(t *testing.T) {
 	names := func(file, pattern string) (found []string) {
-		for _, m := range regexp.MustCompile(pattern).FindAllStringSubmatch(read(t, file), -1) {
+		for _, m := range regexp.MustCompile(pattern).FindAllStringSubmatch(readFile(t, file), -1) {
 			found = append(found, m[1])
 		}
 		slices.Sort(found)

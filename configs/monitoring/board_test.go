@@ -1,6 +1,6 @@
 package monitoring
 
-//lint:file-ignore SA1019 The board has the classic schema, which older versions of Grafana import too.
+//lint:file-ignore SA1019 The dashboard uses the classic schema, so that older versions of Grafana can import it.
 
 import (
 	"encoding/json"
@@ -17,9 +17,10 @@ import (
 	"github.com/grafana/grafana-foundation-sdk/go/timeseries"
 )
 
-var update = flag.Bool("update", false, "write board.json anew")
+var update = flag.Bool("update", false, "regenerate board.json")
 
-const chosen = `{tenant=~"$tenant"}`
+// tenantSelector is the label selector for the tenants that are selected in the dashboard.
+const tenantSelector = `{tenant=~"$tenant"}`
 
 func rate(series, by string) string {
 	return fmt.Sprintf("sum by (%s) (rate(%s[$__rate_interval]))", by, series)
@@ -31,25 +32,25 @@ func quantile(q float64, buckets, by string) string {
 
 func top(expr string) string { return "topk(10, " + expr + ")" }
 
-// panels are the board, three in a line. One without a query begins a row.
+// panels lists the dashboard's panels, three per line. An entry without a query starts a new row.
 var panels = []struct{ title, unit, legend, query string }{
 	{title: "Requests"},
-	{"Requests by outcome", "reqps", "{{outcome}}", rate("bulkhead_usage_requests_total"+chosen, "outcome")},
-	{"Requests by tenant", "reqps", "{{tenant}}", top(rate("bulkhead_gateway_requests_total"+chosen, "tenant"))},
-	{"Errors", "percentunit", "{{tenant}}", top(rate("bulkhead_gateway_errors_total"+chosen, "tenant") + " / " + rate("bulkhead_gateway_requests_total"+chosen, "tenant"))},
-	{"Duration, median", "s", "{{tenant}}", top(quantile(0.5, "bulkhead_gateway_request_duration_seconds_bucket"+chosen, "tenant"))},
-	{withExemplars, "s", "{{tenant}}", top(quantile(0.99, "bulkhead_gateway_request_duration_seconds_bucket"+chosen, "tenant"))},
-	{"In flight", "short", "{{tenant}}", top("sum by (tenant) (bulkhead_gateway_in_flight" + chosen + ")")},
+	{"Requests by outcome", "reqps", "{{outcome}}", rate("bulkhead_usage_requests_total"+tenantSelector, "outcome")},
+	{"Requests by tenant", "reqps", "{{tenant}}", top(rate("bulkhead_gateway_requests_total"+tenantSelector, "tenant"))},
+	{"Errors", "percentunit", "{{tenant}}", top(rate("bulkhead_gateway_errors_total"+tenantSelector, "tenant") + " / " + rate("bulkhead_gateway_requests_total"+tenantSelector, "tenant"))},
+	{"Duration, median", "s", "{{tenant}}", top(quantile(0.5, "bulkhead_gateway_request_duration_seconds_bucket"+tenantSelector, "tenant"))},
+	{exemplarPanelTitle, "s", "{{tenant}}", top(quantile(0.99, "bulkhead_gateway_request_duration_seconds_bucket"+tenantSelector, "tenant"))},
+	{"In flight", "short", "{{tenant}}", top("sum by (tenant) (bulkhead_gateway_in_flight" + tenantSelector + ")")},
 	{title: "Money"},
-	{"Cost per hour (not the bill)", "short", "{{tenant}}, {{currency}}", top("3600 * " + rate("bulkhead_usage_cost_units_total"+chosen, "tenant, currency"))},
-	{"Tokens per second", "short", "{{meter}}", rate("bulkhead_usage_tokens_total"+chosen, "meter")},
-	{"Nearest limit, used", "percentunit", "{{tenant}}", top("max by (tenant) (bulkhead_limit_used_ratio" + chosen + ")")},
+	{"Cost per hour (not the bill)", "short", "{{tenant}}, {{currency}}", top("3600 * " + rate("bulkhead_usage_cost_units_total"+tenantSelector, "tenant, currency"))},
+	{"Tokens per second", "short", "{{meter}}", rate("bulkhead_usage_tokens_total"+tenantSelector, "meter")},
+	{"Nearest limit, used", "percentunit", "{{tenant}}", top("max by (tenant) (bulkhead_limit_used_ratio" + tenantSelector + ")")},
 	{title: "Providers, of all tenants"},
 	{"First token, p95", "s", "{{provider}}/{{gen_ai_request_model}}", quantile(0.95, "gen_ai_server_time_to_first_token_seconds_bucket", "provider, gen_ai_request_model")},
 	{"Attempt, p95", "s", "{{provider}}/{{gen_ai_request_model}}", quantile(0.95, "gen_ai_client_operation_duration_seconds_bucket", "provider, gen_ai_request_model")},
 	{"Failed attempts", "reqps", "{{provider}}: {{error_type}}", rate(`gen_ai_client_operation_duration_seconds_count{error_type!=""}`, "provider, error_type")},
 	{title: "Nodes"},
-	{"Workers", "short", "{{state}}", "sum by (state) (bulkhead_worker_state" + chosen + ")"},
+	{"Workers", "short", "{{state}}", "sum by (state) (bulkhead_worker_state" + tenantSelector + ")"},
 	{"Supervisor's CPU", "percentunit", "{{instance}}", rate(`process_cpu_seconds_total{job="bulkhead"}`, "instance")},
 	{"Supervisor's memory", "bytes", "{{instance}}", `process_resident_memory_bytes{job="bulkhead"}`},
 	{title: "Cluster"},
@@ -58,9 +59,9 @@ var panels = []struct{ title, unit, legend, query string }{
 	{"Free disk", "percentunit", "{{instance}}", "bulkhead_cluster_disk_free_ratio"},
 }
 
-const withExemplars = "Duration, p99, with traces"
+const exemplarPanelTitle = "Duration, p99, with traces"
 
-func board() (dashboard.Dashboard, error) {
+func buildDashboard() (dashboard.Dashboard, error) {
 	source := common.DataSourceRef{Type: cog.ToPtr("prometheus"), Uid: cog.ToPtr("${source}")}
 	b := dashboard.NewDashboardBuilder("Bulkhead").Uid("bulkhead").Refresh("30s").Time("now-6h", "now").Tooltip(dashboard.DashboardCursorSyncCrosshair).
 		WithVariable(dashboard.NewDatasourceVariableBuilder("source").Label("Data source").Type("prometheus")).
@@ -74,26 +75,27 @@ func board() (dashboard.Dashboard, error) {
 		b.WithPanel(timeseries.NewPanelBuilder().Id(uint32(i + 1)).Title(p.title).Datasource(source).Unit(p.unit).Min(0).Span(8).Height(8).
 			Legend(common.NewVizLegendOptionsBuilder().ShowLegend(true).DisplayMode(common.LegendDisplayModeList).Placement(common.LegendPlacementBottom)).
 			Tooltip(common.NewVizTooltipOptionsBuilder().Mode(common.TooltipDisplayModeMulti).Sort(common.SortOrderDescending)).
-			WithTarget(prometheus.NewDataqueryBuilder().RefId("A").Expr(p.query).LegendFormat(p.legend).Exemplar(p.title == withExemplars)))
+			WithTarget(prometheus.NewDataqueryBuilder().RefId("A").Expr(p.query).LegendFormat(p.legend).Exemplar(p.title == exemplarPanelTitle)))
 	}
 	return b.Build()
 }
 
-// TestBoard: board.json is what the code above makes, and Grafana's schema, as its SDK has it, takes the file.
-func TestBoard(t *testing.T) {
-	made, err := board()
-	check(t, err)
+// board.json must match the generated dashboard and conform to the schema of Grafana's SDK.
+func TestDashboardIsCurrentAndValid(t *testing.T) {
+	made, err := buildDashboard()
+	mustSucceed(t, err)
 	want, err := json.MarshalIndent(made, "", "  ")
-	check(t, err)
-	if want = append(want, '\n'); *update {
-		check(t, os.WriteFile("board.json", want, 0o644))
+	mustSucceed(t, err)
+	want = append(want, '\n')
+	if *update {
+		mustSucceed(t, os.WriteFile("board.json", want, 0o644))
 	}
-	have := read(t, "board.json")
+	have := readFile(t, "board.json")
 	if have != string(want) {
-		t.Error("board.json is not what -update writes")
+		t.Error("board.json is out of date; run this test with -update")
 	}
 	cog.NewRuntime().RegisterPanelcfgVariant(timeseries.VariantConfig())
-	faults := func(text string) cog.BuildErrors { // the SDK returns an empty list in place of nil
+	faults := func(text string) cog.BuildErrors { // the SDK returns an empty list instead of nil
 		list, _ := new(dashboard.Dashboard).UnmarshalJSONStrict([]byte(text)).(cog.BuildErrors)
 		return list
 	}
@@ -106,6 +108,6 @@ func TestBoard(t *testing.T) {
 		}
 	}
 	var loaded dashboard.Dashboard
-	check(t, json.Unmarshal([]byte(have), &loaded))
-	check(t, loaded.Validate())
+	mustSucceed(t, json.Unmarshal([]byte(have), &loaded))
+	mustSucceed(t, loaded.Validate())
 }

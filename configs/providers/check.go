@@ -10,9 +10,9 @@ import (
 	"github.com/bulkhead-ai/bulkhead/configs/manifest"
 )
 
-// options has a row for each adapter that workers have linked in: its options with the
-// values that each takes; nil = any text. A test compares it with what the adapters say.
-var options = map[string]map[string][]string{
+// adapterOptions maps each built-in adapter to its options and their allowed values. A nil list allows any
+// value. A test compares this table with the options that the adapters declare.
+var adapterOptions = map[string]map[string][]string{
 	"anthropic": {"betas": nil, "without": nil},
 	"bedrock":   {"betas": nil, "without": nil, "region": nil},
 	"echo": {
@@ -21,17 +21,17 @@ var options = map[string]map[string][]string{
 	},
 	"gemini": {"vertex": nil},
 	"openai": {
-		"ceiling_field": {"max_tokens", "max_completion_tokens"},
-		"effort":        {"on", "off"},
-		"organization":  nil, "project": nil,
+		"max_tokens_field": {"max_tokens", "max_completion_tokens"},
+		"effort":           {"on", "off"},
+		"organization":     nil, "project": nil,
 		"responses":    {"on", "off"},
 		"stream_usage": {"on", "off"}, "thinking_field": nil,
 	},
 }
 
-// Check returns what is wrong with the providers among objects as the catalogue and the
-// adapters know them. It is for objects that are about to be applied: a later build may
-// refuse what an earlier one took.
+// Check validates the presets and adapter options of the providers among objects. Use it only for
+// objects that are about to be applied, because a later build may reject stored objects that an
+// earlier build accepted.
 func Check(objects []manifest.Object) []manifest.Problem {
 	var problems []manifest.Problem
 	for _, o := range objects {
@@ -39,28 +39,29 @@ func Check(objects []manifest.Object) []manifest.Problem {
 		if !ok {
 			continue
 		}
-		for _, wrong := range checkProvider(p) {
-			wrong.Ref = o.Ref
-			problems = append(problems, wrong)
+		for _, problem := range checkProvider(p) {
+			problem.Ref = o.Ref
+			problems = append(problems, problem)
 		}
 	}
 	return problems
 }
 
 func checkProvider(p *manifest.Provider) []manifest.Problem {
-	preset, ok := catalogue()[p.Preset]
+	preset, ok := catalog()[p.Preset]
 	if p.Preset != "" && !ok {
-		known := slices.Collect(maps.Keys(catalogue()))
-		return []manifest.Problem{{Field: "spec.preset", Reason: fmt.Sprintf("there is no preset %.64q", p.Preset) + documents.Suggest(p.Preset, known)}}
+		known := slices.Collect(maps.Keys(catalog()))
+		reason := fmt.Sprintf("there is no preset %.64q", p.Preset) + documents.Suggest(p.Preset, known)
+		return []manifest.Problem{{Field: "spec.preset", Reason: reason}}
 	}
 	e := Effective(p)
 	var problems []manifest.Problem
 	if p.Preset != "" && e.BaseURL == "" && e.Adapter != "echo" {
-		problems = append(problems, manifest.Problem{Field: "spec.base_url", Reason: "is missing; want " + preset.BaseURL})
+		problems = append(problems, manifest.Problem{Field: "spec.base_url", Reason: "is missing; use the form " + preset.BaseURL})
 	}
-	known, linked := options[e.Adapter]
+	known, linked := adapterOptions[e.Adapter]
 	if p.Plugin || !linked {
-		return problems // a plugin knows its own
+		return problems // plugins validate their own options
 	}
 	for _, name := range slices.Sorted(maps.Keys(p.Options)) {
 		values, ok := known[name]
@@ -69,7 +70,7 @@ func checkProvider(p *manifest.Provider) []manifest.Problem {
 			problems = append(problems, manifest.Problem{Field: "spec.options." + name,
 				Reason: "the adapter " + e.Adapter + " has no such option" + documents.Suggest(name, slices.Collect(maps.Keys(known)))})
 		case values != nil && !slices.Contains(values, p.Options[name]):
-			problems = append(problems, manifest.Problem{Field: "spec.options." + name, Reason: "want " + strings.Join(values, " or ")})
+			problems = append(problems, manifest.Problem{Field: "spec.options." + name, Reason: "must be " + strings.Join(values, " or ")})
 		}
 	}
 	return problems

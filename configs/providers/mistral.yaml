@@ -2,6 +2,6 @@
 title: Mistral
 adapter: openai
 base_url: https://api.mistral.ai/v1
-options: {responses: "off", ceiling_field: max_tokens}
+options: {responses: "off", max_tokens_field: max_tokens}
 models:
   - {name: mistral-large-latest, context: 262144, max_output: 262144, capabilities: [tools, images, pdf]}

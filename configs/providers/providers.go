@@ -1,9 +1,9 @@
-// Package providers is the catalogue of providers: one file for each, with the
-// address, the adapter and its options, and the known models. A Provider of the
-// desired state takes from its preset what it does not say itself.
+// Package providers is the catalog of provider presets. Each preset is an embedded YAML file with a
+// provider's base URL, adapter, adapter options and known models. A manifest.Provider that names a
+// preset inherits the fields that it omits, so operators do not have to look them up.
 //
-// A file states only what the provider's own documents say; they are named in its
-// first line. What is not in the file is not known, and nothing depends on it.
+// A preset contains only facts from the provider's own documentation, which its first line cites.
+// Anything that a preset omits is treated as unknown and is never guessed.
 package providers
 
 import (
@@ -19,39 +19,41 @@ import (
 	"github.com/bulkhead-ai/bulkhead/configs/manifest"
 )
 
-// Preset is what the catalogue knows of a provider.
+// Preset holds the default settings and known models of a provider.
 type Preset struct {
 	Name    string            `json:"name"`
 	Title   string            `json:"title"`
 	Adapter string            `json:"adapter"`
-	BaseURL string            `json:"base_url"`          // {name} is a part that only the Provider can say
-	Auth    string            `json:"auth,omitempty"`    // as in a Provider
-	Options map[string]string `json:"options,omitempty"` // of the adapter
-	Cancel  string            `json:"cancel,omitempty"`  // what is charged when a client leaves: nothing, generated (so far) or all; "" = not known
-	Note    string            `json:"note,omitempty"`    // a sentence for people
-	Models  []Model           `json:"models,omitempty"`
+	BaseURL string            `json:"base_url"`          // may contain placeholders such as {name}; the Provider must then set base_url
+	Auth    string            `json:"auth,omitempty"`    // default for manifest.Provider.Auth
+	Options map[string]string `json:"options,omitempty"` // default adapter options
+	// billing when a client disconnects: nothing, generated (tokens so far) or all; empty if unknown
+	Cancel string  `json:"cancel,omitempty"`
+	Note   string  `json:"note,omitempty"` // remark shown to users
+	Models []Model `json:"models,omitempty"`
 }
 
-// Model is a model of a provider.
+// Model describes a model in a preset.
 type Model struct {
 	Name         string   `json:"name"`
-	Context      int64    `json:"context"`    // tokens
-	MaxOutput    int64    `json:"max_output"` // tokens
+	Context      int64    `json:"context"`    // context window in tokens
+	MaxOutput    int64    `json:"max_output"` // maximum output tokens per response
 	Capabilities []string `json:"capabilities"`
 }
 
 //go:embed *.yaml
-var files embed.FS
+var presetFiles embed.FS
 
-// catalogue is read once; the tests read every file, so that none can be wrong.
-var catalogue = sync.OnceValue(func() map[string]Preset {
-	entries, err := files.ReadDir(".")
+// catalog returns the presets by name, parsing the embedded files on first use. It panics on an
+// invalid file, which the tests rule out.
+var catalog = sync.OnceValue(func() map[string]Preset {
+	entries, err := presetFiles.ReadDir(".")
 	if err != nil {
 		panic("internal error: " + err.Error())
 	}
 	out := make(map[string]Preset, len(entries))
 	for _, e := range entries {
-		p, err := read(e.Name())
+		p, err := readPreset(e.Name())
 		if err != nil {
 			panic("internal error: " + err.Error())
 		}
@@ -60,9 +62,10 @@ var catalogue = sync.OnceValue(func() map[string]Preset {
 	return out
 })
 
-func read(file string) (Preset, error) {
+// readPreset parses one embedded preset file.
+func readPreset(file string) (Preset, error) {
 	p := Preset{Name: strings.TrimSuffix(file, ".yaml")}
-	f, err := files.Open(file)
+	f, err := presetFiles.Open(file)
 	if err != nil {
 		return p, err
 	}
@@ -72,7 +75,7 @@ func read(file string) (Preset, error) {
 		return p, err
 	}
 	if len(parsed.Docs()) != 1 {
-		return p, fmt.Errorf("%s: want one document", file)
+		return p, fmt.Errorf("%s: must contain one YAML document", file)
 	}
 	if errs := parsed.Docs()[0].Decode(&p); errs != nil {
 		return p, errs
@@ -80,16 +83,16 @@ func read(file string) (Preset, error) {
 	return p, nil
 }
 
-// Presets returns the catalogue, sorted by name.
+// Presets returns all presets, sorted by name.
 func Presets() []Preset {
-	return slices.SortedFunc(maps.Values(catalogue()), func(a, b Preset) int { return cmp.Compare(a.Name, b.Name) })
+	return slices.SortedFunc(maps.Values(catalog()), func(a, b Preset) int { return cmp.Compare(a.Name, b.Name) })
 }
 
-// Effective returns p with what its preset says of the fields that p leaves out. Options are
-// taken one by one, unless p names another adapter. The base URL stays empty where the preset
-// has only a pattern of one.
+// Effective returns a copy of p whose omitted fields are filled in from its preset. The preset's
+// options are merged individually, unless p selects a different adapter. A base URL with
+// placeholders is not inherited.
 func Effective(p *manifest.Provider) manifest.Provider {
-	out, preset := *p, catalogue()[p.Preset]
+	out, preset := *p, catalog()[p.Preset]
 	out.Adapter, out.Auth = cmp.Or(p.Adapter, preset.Adapter), cmp.Or(p.Auth, preset.Auth)
 	if !strings.Contains(preset.BaseURL, "{") {
 		out.BaseURL = cmp.Or(p.BaseURL, preset.BaseURL)
@@ -101,26 +104,26 @@ func Effective(p *manifest.Provider) manifest.Provider {
 	return out
 }
 
-// WithModelDefaults returns t with what the catalogue knows of its model and t does not say. A ceiling of
-// the output is only taken if it is below the default of targets, since whatever a target may
-// generate is reserved.
+// WithModelDefaults returns t with its omitted fields filled in from the model's entry in p's preset.
+// The model's output limit is used only if it is below defaultMaxOutput, because each request
+// reserves the cost of the target's maximum output.
 func WithModelDefaults(p *manifest.Provider, t manifest.Target) manifest.Target {
-	for _, m := range catalogue()[p.Preset].Models {
+	for _, m := range catalog()[p.Preset].Models {
 		if m.Name != t.Model {
 			continue
 		}
 		t.Context = cmp.Or(t.Context, m.Context)
-		if m.MaxOutput < defaultOutput {
+		if m.MaxOutput < defaultMaxOutput {
 			t.MaxOutput = cmp.Or(t.MaxOutput, m.MaxOutput)
 		}
-		for capability, lack := range map[string]string{"tools": "tools", "images": "vision"} {
-			if !slices.Contains(m.Capabilities, capability) && !slices.Contains(t.Unsupported, lack) {
-				t.Unsupported = append(slices.Clip(t.Unsupported), lack)
+		for capability, feature := range map[string]string{"tools": "tools", "images": "vision"} {
+			if !slices.Contains(m.Capabilities, capability) && !slices.Contains(t.Unsupported, feature) {
+				t.Unsupported = append(slices.Clip(t.Unsupported), feature)
 			}
 		}
 	}
 	return t
 }
 
-// defaultOutput is what a target without a ceiling may generate, in tokens; see manifest.Target.
-const defaultOutput = 16384
+// defaultMaxOutput is the default of manifest.Target.MaxOutput, in tokens.
+const defaultMaxOutput = 16384

@@ -19,35 +19,35 @@ import (
 	"github.com/bulkhead-ai/bulkhead/plugins/provider"
 )
 
-// example fills the pattern of an address as a person would.
-var example = strings.NewReplacer("{resource}", "bank", "{region}", "eu-west-1", "{project}", "p-1", "{host}", "gpu1", "{workspace}", "dbc-1.cloud.databricks.com")
+// placeholderValues fills in the placeholders of a preset's base URL.
+var placeholderValues = strings.NewReplacer("{resource}", "bank", "{region}", "eu-west-1", "{project}", "p-1", "{host}", "gpu1", "{workspace}", "dbc-1.cloud.databricks.com")
 
-// TestPresets holds each file to what the rest of the gateway asks of a Provider.
-func TestPresets(t *testing.T) {
+// Every preset must cite its source and expand to a valid Provider.
+func TestEveryPresetIsValid(t *testing.T) {
 	for _, p := range Presets() {
 		t.Run(p.Name, func(t *testing.T) {
 			text, err := os.ReadFile(filepath.Join(p.Name + ".yaml"))
 			if err != nil || !strings.HasPrefix(string(text), "# Source: https://") {
 				t.Errorf("its first line must name the source: %v", err)
 			}
-			address := example.Replace(p.BaseURL)
+			address := placeholderValues.Replace(p.BaseURL)
 			if u, err := url.Parse(address); err != nil || u.Host == "" || strings.ContainsAny(address, "{}") {
 				t.Errorf("base_url %q is none, even as %q", p.BaseURL, address)
 			}
 			spec := &manifest.Provider{Preset: p.Name}
 			if address != p.BaseURL {
-				if wrong := Check(one(spec)); len(wrong) != 1 || wrong[0].Reason != "is missing; want "+p.BaseURL {
-					t.Errorf("without its address: %v", wrong)
+				if problems := Check(asObjects(spec)); len(problems) != 1 || problems[0].Reason != "is missing; use the form "+p.BaseURL {
+					t.Errorf("without its address: %v", problems)
 				}
 				spec.BaseURL = address
 			}
-			if wrong := append(one(spec)[0].Check(), Check(one(spec))...); len(wrong) > 0 {
-				t.Errorf("a provider of it is refused: %v", wrong)
+			if problems := append(asObjects(spec)[0].Check(), Check(asObjects(spec))...); len(problems) > 0 {
+				t.Errorf("a provider of it is refused: %v", problems)
 			}
 			full := Effective(spec)
 			full.Preset = ""
-			if wrong := append(one(&full)[0].Check(), Check(one(&full))...); len(wrong) > 0 {
-				t.Errorf("written out it is refused: %v", wrong)
+			if problems := append(asObjects(&full)[0].Check(), Check(asObjects(&full))...); len(problems) > 0 {
+				t.Errorf("written out it is refused: %v", problems)
 			}
 			if !manifest.LinkedIn(p.Adapter) {
 				t.Errorf("workers have no adapter %q", p.Adapter)
@@ -69,32 +69,33 @@ func TestPresets(t *testing.T) {
 	}
 }
 
-func one(p *manifest.Provider) []manifest.Object {
+// asObjects wraps a provider spec in a list with one object.
+func asObjects(p *manifest.Provider) []manifest.Object {
 	return []manifest.Object{{Ref: manifest.Ref{Kind: manifest.KindProvider, Name: "p"}, Spec: p}}
 }
 
-// TestOptionsAreTheAdapters: the supervisor links no adapter, so its table must say what they say.
-func TestOptionsAreTheAdapters(t *testing.T) {
+// The supervisor does not link the adapters, so adapterOptions duplicates their declarations.
+func TestOptionTableMatchesAdapters(t *testing.T) {
 	for _, a := range []provider.Adapter{anthropic.New(), bedrock.New(), echo.New(), gemini.New(), openai.New()} {
 		info := a.Info()
-		said := map[string][]string{}
+		declared := map[string][]string{}
 		for _, o := range info.Options {
-			said[o.Name] = o.Values
+			declared[o.Name] = o.Values
 		}
-		if !maps.EqualFunc(said, options[info.Name], slices.Equal) {
-			t.Errorf("%s says %v, the table %v", info.Name, said, options[info.Name])
+		if !maps.EqualFunc(declared, adapterOptions[info.Name], slices.Equal) {
+			t.Errorf("%s says %v, the table %v", info.Name, declared, adapterOptions[info.Name])
 		}
 	}
 }
 
-func TestEffective(t *testing.T) {
+func TestEffectiveInheritsFromPreset(t *testing.T) {
 	p := &manifest.Provider{Preset: "cohere", Options: map[string]string{"stream_usage": "on", "project": "x"}}
 	e := Effective(p)
 	if e.Adapter != "openai" || e.BaseURL != "https://api.cohere.ai/compatibility/v1" ||
 		!maps.Equal(e.Options, map[string]string{"responses": "off", "stream_usage": "on", "project": "x"}) {
 		t.Errorf("%+v", e)
 	}
-	if len(p.Options) != 2 || catalogue()["cohere"].Options["stream_usage"] != "off" {
+	if len(p.Options) != 2 || catalog()["cohere"].Options["stream_usage"] != "off" {
 		t.Error("Effective changed its sources")
 	}
 	other := Effective(&manifest.Provider{Preset: "cohere", Adapter: "own", BaseURL: "http://x"})
@@ -107,7 +108,7 @@ func TestEffective(t *testing.T) {
 	}
 }
 
-func TestKnown(t *testing.T) {
+func TestTargetInheritsModelDefaults(t *testing.T) {
 	cohere, openai := &manifest.Provider{Preset: "cohere"}, &manifest.Provider{Preset: "openai"}
 	for _, tt := range []struct {
 		p        *manifest.Provider
@@ -124,15 +125,15 @@ func TestKnown(t *testing.T) {
 	}
 }
 
-func TestCheckSuggests(t *testing.T) {
+func TestCheckSuggestsSimilarNames(t *testing.T) {
 	for want, p := range map[string]*manifest.Provider{
-		`spec.preset: there is no preset "antropic"; did you mean anthropic?`:                            {Preset: "antropic"},
-		"spec.options.cieling_field: the adapter openai has no such option; did you mean ceiling_field?": {Adapter: "openai", BaseURL: "http://x", Options: map[string]string{"cieling_field": "x"}},
-		"spec.options.stream_usage: want on or off":                                                      {Preset: "openai", Options: map[string]string{"stream_usage": "false"}},
+		`spec.preset: there is no preset "antropic"; did you mean anthropic?`:                                 {Preset: "antropic"},
+		"spec.options.max_tokns_field: the adapter openai has no such option; did you mean max_tokens_field?": {Adapter: "openai", BaseURL: "http://x", Options: map[string]string{"max_tokns_field": "x"}},
+		"spec.options.stream_usage: must be on or off":                                                        {Preset: "openai", Options: map[string]string{"stream_usage": "false"}},
 		"": {Adapter: "special", BaseURL: "http://x", Options: map[string]string{"any": "x"}},
 	} {
 		got := ""
-		for _, problem := range Check(one(p)) {
+		for _, problem := range Check(asObjects(p)) {
 			got += problem.Field + ": " + problem.Reason
 		}
 		if got != want {

@@ -43,7 +43,7 @@ func (*Adapter) Info() provider.Info {
 		Endpoints:  endpoints[:],
 		AuthHeader: "Authorization", AuthPrefix: "Bearer ",
 		Options: []provider.Option{
-			{Name: "ceiling_field", Doc: "The ceiling that is added to chats without one; by default the one that fits the model and the request.", Values: []string{"max_tokens", "max_completion_tokens"}},
+			{Name: "max_tokens_field", Doc: "The ceiling that is added to chats without one; by default the one that fits the model and the request.", Values: []string{"max_tokens", "max_completion_tokens"}},
 			{Name: "stream_usage", Doc: "off: old servers refuse stream_options, so such streams are charged by estimate.", Values: []string{"on", "off"}},
 			{Name: "responses", Doc: "off: the provider does not serve the Responses API; it gets chats instead.", Values: []string{"on", "off"}},
 			{Name: "effort", Doc: "on: every model takes reasoning_effort, not only those of OpenAI that reason.", Values: []string{"on", "off"}},

@@ -187,7 +187,7 @@ func official(c *provider.Call) []string {
 // max_tokens, which every server knows, but for OpenAI's models that reason: they refuse it.
 func newCeiling(c *provider.Call, f *fields) string {
 	names := official(c)
-	if name := c.Options["ceiling_field"]; slices.Contains(names, name) {
+	if name := c.Options["max_tokens_field"]; slices.Contains(names, name) {
 		return name
 	}
 	if f.ceilings[0].end != 0 || f.reasons || reasons(c.Model) {

@@ -10,7 +10,7 @@ import (
 )
 
 func TestRequest(t *testing.T) {
-	big := map[string]string{"ceiling_field": "max_completion_tokens"}
+	big := map[string]string{"max_tokens_field": "max_completion_tokens"}
 	for _, c := range []struct {
 		name     string
 		endpoint bulkhead.Endpoint
@@ -43,7 +43,7 @@ func TestRequest(t *testing.T) {
 		{"Ollama's own", "chat/completions", false, 7, nil, `{"options":{"num_predict": 500,"x":[1]},"model":"f"}`, `{"max_tokens":7,"options":{"num_predict": 7,"x":[1]},"model":"m"}`},
 		{"another API's bounds nothing", "responses", false, 7, nil, `{"model":"f","max_tokens":3}`, `{"max_output_tokens":7,"model":"m","max_tokens":3}`},
 		{"reasoning", "chat/completions", false, 7, nil, `{"model":"f","reasoning_effort":"low"}`, `{"max_completion_tokens":7,"model":"m","reasoning_effort":"low"}`},
-		{"reasoning, but the provider differs", "chat/completions", false, 7, map[string]string{"ceiling_field": "max_tokens"},
+		{"reasoning, but the provider differs", "chat/completions", false, 7, map[string]string{"max_tokens_field": "max_tokens"},
 			`{"model":"f","reasoning_effort":"low"}`, `{"max_tokens":7,"model":"m","reasoning_effort":"low"}`},
 		{"the client's field", "chat/completions", false, 7, nil, `{"model":"f","max_completion_tokens":null}`, `{"model":"m","max_completion_tokens":7}`},
 		{"only ids are shortened", "chat/completions", false, 0, nil, `{"model":"f","tools":[{"function":{"name":"gemini_search"}}],"messages":[{"tool_call_id": "gemini_x"}]}`,

@@ -127,7 +127,7 @@ func TestAccTeam(t *testing.T) {
 			{Config: changed, ConfigPlanChecks: resource.ConfigPlanChecks{PreApply: []plancheck.PlanCheck{
 				plancheck.ExpectResourceAction("bulkhead_key.k", plancheck.ResourceActionUpdate),
 			}}, Check: remember},
-			{Config: strings.Replace(changed, `owner       = "owner@bank.example"`, `owner       = "nobody"`, 1), ExpectError: regexp.MustCompile(`(?s)owner\s+= "nobody".*no e-mail address`)},
+			{Config: strings.Replace(changed, `owner       = "owner@bank.example"`, `owner       = "nobody"`, 1), ExpectError: regexp.MustCompile(`(?s)owner\s+= "nobody".*not a valid email address`)},
 		},
 		CheckDestroy: func(*state.State) error {
 			if left := f.Cluster.State().View().AllObjects(); len(left) > 0 {

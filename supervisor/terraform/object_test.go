@@ -173,8 +173,8 @@ func TestProblemsStandAtTheirAttributes(t *testing.T) {
 	c := newCore(t, f)
 	c.create("bulkhead_tenant", `{"name": "acme", "owner": "owner@acme.example", "cost_center": "CC-1"}`)
 	for _, tt := range []struct{ name, config, at, text string }{
-		{"bulkhead_tenant", `{"name": "No Name", "owner": "owner@acme.example", "cost_center": "CC-1"}`, `AttributeName("name")`, "is no name"},
-		{"bulkhead_tenant", `{"name": "a", "owner": "nobody", "cost_center": "CC-1"}`, `AttributeName("owner")`, "no e-mail address"},
+		{"bulkhead_tenant", `{"name": "No Name", "owner": "owner@acme.example", "cost_center": "CC-1"}`, `AttributeName("name")`, "is not a valid name"},
+		{"bulkhead_tenant", `{"name": "a", "owner": "nobody", "cost_center": "CC-1"}`, `AttributeName("owner")`, "not a valid email address"},
 		{"bulkhead_tenant", `{"name": "a", "owner": "o@a.example", "cost_center": "CC-1", "limits": {"daily": {"cost": "-1"}}}`,
 			`AttributeName("limits").AttributeName("daily").AttributeName("cost")`, "must not be negative"},
 		{"bulkhead_tenant", `{"name": "a", "owner": "o@a.example", "cost_center": "CC-1", "time_zone": "Europe/Nowhere"}`, `AttributeName("time_zone")`, "there is no time zone"},

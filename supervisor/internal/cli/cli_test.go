@@ -161,11 +161,11 @@ func TestApplyRefusesWithFileAndLine(t *testing.T) {
 		want           string
 	}{
 		{"unknown field", "cost_center: CC-1,", "cost_center: CC-1, onwer: x,", "acme.yaml:3: spec.onwer: unknown field; did you mean owner?\n     2 | metadata: {name: acme}\n>    3 | spec:"},
-		{"dangling", "provider: main", "provider: other", `acme.yaml:22: spec.targets[0].provider: no provider "other" of tenant "acme" or for all`},
-		{"unrouted", "models: [fast]", "models: [slow]", `acme.yaml:7: spec.environments.prod.models[0]: no route "slow" for tenant "acme" or for all`},
+		{"dangling", "provider: main", "provider: other", `acme.yaml:22: spec.targets[0].provider: no provider "other" belongs to tenant "acme" or to the platform`},
+		{"unrouted", "models: [fast]", "models: [slow]", `acme.yaml:7: spec.environments.prod.models[0]: no route "slow" belongs to tenant "acme" or to the platform`},
 		{"unset", "env: UPSTREAM_KEY", "env: UNSET_KEY", "acme.yaml:18: spec.credential: environment variable UNSET_KEY is empty or not set"},
 		{"no file", "env: UPSTREAM_KEY", "file: /nonexistent/key", "acme.yaml:18: spec.credential: open /nonexistent/key: no such file or directory"},
-		{"weak secret", "---\n", "---\nkind: AlertRule\nmetadata: {name: w}\nspec: {format: webhook, url: \"https://a.example\", credential: {env: UPSTREAM_KEY}}\n---\n", "spec.credential: is no secret of Standard Webhooks: want whsec_"},
+		{"weak secret", "---\n", "---\nkind: AlertRule\nmetadata: {name: w}\nspec: {format: webhook, url: \"https://a.example\", credential: {env: UPSTREAM_KEY}}\n---\n", "spec.credential: is not a Standard Webhooks secret: use whsec_"},
 	}
 	for _, tt := range tests {
 		path := s.file("acme.yaml", strings.Replace(desired, tt.from, tt.to, 1))

@@ -121,5 +121,5 @@ func TestGPUPlan(t *testing.T) {
 	}
 	s.fails(cli.ExitUsage, "-f is missing", "gpu", "plan")
 	s.fails(cli.ExitFailure, "has no SliceClaim", "gpu", "plan", "-f", s.file("none.yaml", desired))
-	s.fails(cli.ExitFailure, "want 1 to 1024 cores", "gpu", "plan", "-f", s.file("wrong.yaml", "kind: SliceClaim\nmetadata: {name: x, tenant: acme}\nspec: {cpu: 9999}\n"))
+	s.fails(cli.ExitFailure, "must be between 1 and 1024 cores", "gpu", "plan", "-f", s.file("wrong.yaml", "kind: SliceClaim\nmetadata: {name: x, tenant: acme}\nspec: {cpu: 9999}\n"))
 }

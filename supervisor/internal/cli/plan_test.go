@@ -94,6 +94,6 @@ func (w writer) Write(b []byte) (int, error) { w(b); return len(b), nil }
 func TestFiltersThatMeanNothing(t *testing.T) {
 	s, _ := start(t)
 	s.ok("apply", "-f", s.file("acme.yaml", owned))
-	s.fails(cli.ExitUsage, "is no environment", "logs", "--tenant", "acme", "--env", "nope")
+	s.fails(cli.ExitUsage, "is not an environment", "logs", "--tenant", "acme", "--env", "nope")
 	s.fails(cli.ExitFailure, "did you mean revoke-key?", "audit", "--action", "revoke-kay")
 }
