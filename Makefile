@@ -152,7 +152,7 @@ agents: build ## Coding agents (AGENTS) mend a script on models of every provide
 .PHONY: monitoring
 monitoring: build ## Metrics, alerts and the board against promtool and a real Prometheus
 	@{ command -v promtool && command -v prometheus; } >/dev/null || { echo "Prometheus with promtool is needed: apt-get install prometheus"; exit 1; }
-	BULKHEAD_BIN=$(CURDIR)/bin go test -count=1 -run 'TestAlerts|TestBoard' ./configs/monitoring ./supervisor/e2e
+	BULKHEAD_BIN=$(CURDIR)/bin go test -count=1 -run 'TestAlerts|TestBoard|TestDashboard' ./configs/monitoring ./supervisor/e2e
 
 .PHONY: collector
 collector: build ## Traces and metrics against the receiver of the OpenTelemetry Collector, and the CPU time that they cost

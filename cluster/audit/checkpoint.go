@@ -11,27 +11,27 @@ import (
 	"golang.org/x/mod/sumdb/note"
 )
 
-// ErrCheckpoint says that a note is not a checkpoint that the key signed.
+// ErrCheckpoint means that a note is not a valid checkpoint signed with the expected key.
 var ErrCheckpoint = errors.New("not a checkpoint of this signer")
 
-const maxSize = 1 << 62 // records of a log
+const maxSize = 1 << 62 // maximum number of records in a log
 
-// Checkpoint says what a log was at one size.
+// Checkpoint commits to the first Size records of a log through their Merkle tree root.
 type Checkpoint struct {
-	Origin string // which log, see Origin
+	Origin string // identifies the log; see Origin
 	Size   uint64
 	Root   receipt.Hash
 }
 
-// Origin names a log in its checkpoints. Of two clusters no two logs have one
-// name, as long as the clusters have not.
+// Origin returns the name that identifies a log in its checkpoints. It includes the cluster's name,
+// so logs of differently named clusters cannot be confused.
 func Origin(cluster, log string) string { return cluster + "/audit/" + log }
 
-// SignCheckpoint writes a checkpoint as a C2SP tlog-checkpoint: a signed note of
-// the origin, the size in decimal and the root in base64, a line each.
+// SignCheckpoint returns a checkpoint in the C2SP tlog-checkpoint format: a signed note whose three
+// lines are the origin, the decimal size and the base64 root.
 func SignCheckpoint(signer note.Signer, origin string, size uint64, root receipt.Hash) ([]byte, error) {
 	if origin == "" || strings.ContainsAny(origin, "\n\r") || size > maxSize {
-		return nil, fmt.Errorf("sign checkpoint of %q: no such log", origin)
+		return nil, fmt.Errorf("sign checkpoint of %q: invalid origin or size", origin)
 	}
 	text := origin + "\n" + strconv.FormatUint(size, 10) + "\n" + base64.StdEncoding.EncodeToString(root[:]) + "\n"
 	raw, err := note.Sign(&note.Note{Text: text}, signer)
@@ -41,8 +41,8 @@ func SignCheckpoint(signer note.Signer, origin string, size uint64, root receipt
 	return raw, nil
 }
 
-// OpenCheckpoint checks the signature and reads the checkpoint. Whoever calls it
-// must compare Origin with the log that is meant. Errors wrap ErrCheckpoint.
+// OpenCheckpoint verifies the signature of a checkpoint and parses it. The caller must check that
+// its Origin names the expected log. Errors wrap ErrCheckpoint.
 func OpenCheckpoint(raw []byte, verifier note.Verifier) (Checkpoint, error) {
 	n, err := note.Open(raw, note.VerifierList(verifier))
 	if err != nil {
@@ -50,15 +50,15 @@ func OpenCheckpoint(raw []byte, verifier note.Verifier) (Checkpoint, error) {
 	}
 	lines := strings.Split(n.Text, "\n")
 	if len(lines) != 4 || lines[0] == "" || lines[3] != "" {
-		return Checkpoint{}, fmt.Errorf("%w: want origin, size and root", ErrCheckpoint)
+		return Checkpoint{}, fmt.Errorf("%w: expected lines for origin, size and root", ErrCheckpoint)
 	}
 	size, err := strconv.ParseUint(lines[1], 10, 64)
 	if err != nil || size > maxSize || strconv.FormatUint(size, 10) != lines[1] {
-		return Checkpoint{}, fmt.Errorf("%w: size", ErrCheckpoint)
+		return Checkpoint{}, fmt.Errorf("%w: invalid size", ErrCheckpoint)
 	}
 	root, err := base64.StdEncoding.Strict().DecodeString(lines[2])
 	if err != nil || len(root) != len(receipt.Hash{}) {
-		return Checkpoint{}, fmt.Errorf("%w: root", ErrCheckpoint)
+		return Checkpoint{}, fmt.Errorf("%w: invalid root", ErrCheckpoint)
 	}
 	return Checkpoint{Origin: lines[0], Size: size, Root: receipt.Hash(root)}, nil
 }

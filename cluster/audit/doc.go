@@ -1,17 +1,15 @@
-// Package audit is the form of the audit trail: what an event says, how events
-// become records of a log, and how a log is verified by somebody who has nothing
-// but the public key.
+// Package audit defines the format of the audit log and verifies it. An auditor needs only the
+// records and the cluster's public key.
 //
-// There is one log per tenant, named tenant/NAME, and one for the platform,
-// named platform. A record is one line of JSON. It names its log and sequence
-// number and the hash of the record before it, and it is a leaf of the log's
-// RFC 6962 tree; checkpoints of the tree are C2SP signed notes. So a record that
-// was changed, left out, moved or taken from another log is found by whoever has
-// a later checkpoint.
+// Each tenant has a log named tenant/NAME, and the platform has a log named platform. A record is
+// one line of JSON with its log's name, its sequence number and the hash of the previous record. It
+// is also a leaf of the log's RFC 6962 Merkle tree, whose checkpoints are C2SP signed notes. With a
+// later checkpoint, a [Verifier] therefore detects any record that was modified, removed, reordered
+// or copied from another log.
 //
-// The state machine calls Log.Append, so every node computes the same records;
-// this package has no clock and does no I/O.
+// The state machine calls [Log.Append] on every node, and all nodes must compute the same records.
+// For that reason this package reads no clock and performs no I/O.
 //
-// Not guaranteed: whoever holds the cluster key can sign another history. What
-// stands against that are the checkpoints that were handed out before.
+// A holder of the cluster key can sign a forged history. Only checkpoints that were handed out
+// earlier can expose such a forgery.
 package audit

@@ -6,42 +6,41 @@ import (
 	"github.com/bulkhead-ai/bulkhead"
 )
 
-// Platform is the name of the log of what concerns no single tenant.
+// Platform is the name of the log for events that do not concern a single tenant.
 const Platform = "platform"
 
-// TenantLog is the name of a tenant's log. A tenant's name holds no slash, so no
-// tenant can be named like the platform's log.
+// TenantLog returns the name of a tenant's log. The prefix keeps it distinct from Platform.
 func TenantLog(id bulkhead.TenantID) string { return "tenant/" + string(id) }
 
-// Phase says when an event was written.
+// Phase tells whether an event was recorded before or after its action.
 type Phase string
 
-// The phases. An intent without an outcome means that nobody knows whether the
-// action took effect: the node ended in between.
+// The phases. An intent without an outcome means that the node stopped in between, so it is unknown
+// whether the action took effect.
 const (
-	Intent  Phase = "intent"  // before the action takes effect
-	Outcome Phase = "outcome" // after it, or after it was refused
-	Single  Phase = "single"  // written once: what was refused, or happened by itself
+	Intent  Phase = "intent"  // recorded before the action takes effect
+	Outcome Phase = "outcome" // recorded after the action has completed or was rejected
+	Single  Phase = "single"  // the only record of a rejected or automatic action
 )
 
-// Event is what happened. Secrets are never in it. Texts are cut to MaxText,
-// Before and After to MaxDetail bytes by whoever makes the event.
+// Event describes an action for the audit log. It never contains secrets. The creator of an event
+// must truncate strings to MaxText bytes, and Before and After to MaxDetail bytes.
 type Event struct {
-	Op      string            `json:"op"`     // of one action: its intent and outcome share it
-	Phase   Phase             `json:"phase"`  //
-	Action  string            `json:"action"` // e.g. create-key; the admin API's operation ids, and those of trail.Actions
+	Op      string            `json:"op"` // operation ID, shared by the intent and the outcome of one action
+	Phase   Phase             `json:"phase"`
+	Action  string            `json:"action"` // an admin API operation such as create-key, or an action defined in package auditlog
 	Tenant  bulkhead.TenantID `json:"tenant,omitempty"`
 	Actor   Actor             `json:"actor"`
-	Object  string            `json:"object,omitempty"` // what it was done to, e.g. "Tenant acme"
+	Object  string            `json:"object,omitempty"` // target of the action, such as "Tenant acme"
 	Before  json.RawMessage   `json:"before,omitempty"`
 	After   json.RawMessage   `json:"after,omitempty"`
-	Reason  string            `json:"reason,omitempty"` // why, in the person's words
+	Reason  string            `json:"reason,omitempty"` // justification given by the actor
 	Result  Result            `json:"result"`
-	Status  int               `json:"status,omitempty"` // HTTP status of the answer
-	Code    string            `json:"code,omitempty"`   // of the error
+	Status  int               `json:"status,omitempty"` // HTTP status of the response
+	Code    string            `json:"code,omitempty"`   // error code, if the action failed
 	Request string            `json:"request,omitempty"`
-	Node    string            `json:"node"`            // where it happened
-	Count   int64             `json:"count,omitempty"` // of equal events that this one stands for; 0 = 1
+	Node    string            `json:"node"`            // node that recorded the event
+	Count   int64             `json:"count,omitempty"` // number of identical events that this event summarizes; 0 means 1
 }
 
 // Result is how an action ended.
@@ -49,35 +48,35 @@ type Result string
 
 // The results.
 const (
-	Pending Result = "pending" // an intent: not decided yet
+	Pending Result = "pending" // the result of an intent, before the outcome is known
 	Done    Result = "done"
-	Denied  Result = "denied" // not allowed
-	Failed  Result = "failed" // allowed, but refused or broken otherwise
+	Denied  Result = "denied" // the actor lacked permission
+	Failed  Result = "failed" // the action was permitted but did not succeed
 	Unknown Result = "unknown"
 )
 
-// Actor is who did it.
+// Actor identifies who performed an action.
 type Actor struct {
-	Subject string `json:"subject,omitempty"` // stable id: issuer's subject, or the name of the token
-	Name    string `json:"name,omitempty"`    // e-mail address
-	Method  string `json:"method"`            // token, oidc, key, node, none
+	Subject string `json:"subject,omitempty"` // stable ID: the OIDC subject, or the name of the token
+	Name    string `json:"name,omitempty"`    // email address
+	Method  string `json:"method"`            // authentication method: token, oidc, key, node or none
 	Issuer  string `json:"issuer,omitempty"`
-	Role    string `json:"role,omitempty"` // that allowed it
+	Role    string `json:"role,omitempty"` // role that permitted the action
 	Address string `json:"address,omitempty"`
 }
 
-// Bounds in bytes.
+// Size limits in bytes.
 const (
-	MaxText   = 512
-	MaxDetail = 32 << 10
-	MaxLine   = 128 << 10
+	MaxText   = 512       // for each string of an Event
+	MaxDetail = 32 << 10  // for Event.Before and Event.After
+	MaxLine   = 128 << 10 // for an encoded Record
 )
 
-// Record is an event with its place in a log.
+// Record is an event together with its position in a log.
 type Record struct {
 	Log  string `json:"log"`
-	Seq  uint64 `json:"seq"`  // 1, 2, ...
-	At   int64  `json:"at"`   // Unix milliseconds, never before the record before it
-	Prev string `json:"prev"` // hex of the leaf hash of the record before; empty for the first
+	Seq  uint64 `json:"seq"`  // starts at 1
+	At   int64  `json:"at"`   // Unix milliseconds; never earlier than the previous record
+	Prev string `json:"prev"` // hex leaf hash of the previous record; empty for the first record
 	Event
 }

@@ -8,18 +8,18 @@ import (
 	"github.com/bulkhead-ai/bulkhead/worker/receipt"
 )
 
-// Log is how far a log goes. The zero Log is an empty one. A Log is a value:
-// Append returns the next one.
+// Log is the position of an audit log: enough state to append the next record and to compute the
+// Merkle root. A Log with only a Name is empty. It is immutable; Append returns a new value.
 type Log struct {
 	Name     string `json:"name"`
-	Size     uint64 `json:"size"`           // records
-	At       int64  `json:"at,omitempty"`   // Unix milliseconds of the last record
-	Head     []byte `json:"head,omitempty"` // leaf hash of the last record
-	Frontier []byte `json:"frontier,omitempty"`
+	Size     uint64 `json:"size"`               // number of records
+	At       int64  `json:"at,omitempty"`       // time of the last record in Unix milliseconds
+	Head     []byte `json:"head,omitempty"`     // leaf hash of the last record
+	Frontier []byte `json:"frontier,omitempty"` // encoded receipt.Frontier of the log's Merkle tree
 }
 
-// Append makes the event the next record of the log and answers its line,
-// without a newline, and the log that ends with it.
+// Append adds e as the next record at the time atMS (Unix milliseconds). It returns the new position
+// and the encoded record, without a trailing newline.
 func (l Log) Append(atMS int64, e Event) (Log, []byte, error) {
 	r := Record{Log: l.Name, Seq: l.Size + 1, At: max(atMS, l.At), Prev: hex.EncodeToString(l.Head), Event: e}
 	line, err := json.Marshal(r)
@@ -29,20 +29,29 @@ func (l Log) Append(atMS int64, e Event) (Log, []byte, error) {
 	if len(line) > MaxLine {
 		return l, nil, fmt.Errorf("record %d of %s: %d bytes, at most %d", r.Seq, l.Name, len(line), MaxLine)
 	}
-	f, err := l.frontier()
+	next, err := l.advance(r, line)
 	if err != nil {
 		return l, nil, err
+	}
+	return next, line, nil
+}
+
+// advance returns the position after the record r, whose encoding is line.
+func (l Log) advance(r Record, line []byte) (Log, error) {
+	f, err := l.frontier()
+	if err != nil {
+		return l, err
 	}
 	leaf := receipt.LeafHash(line)
 	f.Append(leaf)
 	raw, err := f.MarshalBinary()
 	if err != nil {
-		return l, nil, fmt.Errorf("tree of %s: %w", l.Name, err)
+		return l, fmt.Errorf("encode Merkle tree of %s: %w", l.Name, err)
 	}
-	return Log{Name: l.Name, Size: r.Seq, At: r.At, Head: leaf[:], Frontier: raw}, line, nil
+	return Log{Name: l.Name, Size: r.Seq, At: r.At, Head: leaf[:], Frontier: raw}, nil
 }
 
-// Root is the root of the log's tree.
+// Root returns the root hash of the log's Merkle tree.
 func (l Log) Root() (receipt.Hash, error) {
 	f, err := l.frontier()
 	if err != nil {
@@ -57,7 +66,7 @@ func (l Log) frontier() (*receipt.Frontier, error) {
 		return f, nil
 	}
 	if err := f.UnmarshalBinary(l.Frontier); err != nil {
-		return nil, fmt.Errorf("tree of %s: %w", l.Name, err)
+		return nil, fmt.Errorf("decode Merkle tree of %s: %w", l.Name, err)
 	}
 	return f, nil
 }

@@ -10,12 +10,11 @@ import (
 	"github.com/bulkhead-ai/bulkhead/worker/receipt"
 )
 
-// ErrRecord says that bytes are not a line that Log.Append wrote.
-var ErrRecord = errors.New("not a record of the audit trail")
+// ErrRecord means that a line is not a record in the format that Log.Append writes.
+var ErrRecord = errors.New("not an audit record")
 
-// ReadRecord reads a line, without its newline. It takes exactly the form that
-// Append writes, so that a line says one thing to whoever reads it, with any
-// parser. Errors wrap ErrRecord.
+// ReadRecord parses a line without its newline. It accepts only the exact encoding that Append
+// produces, so that every JSON parser reads the same record from it. Errors wrap ErrRecord.
 func ReadRecord(line []byte) (Record, error) {
 	if len(line) > MaxLine {
 		return Record{}, fmt.Errorf("%w: %d bytes, at most %d", ErrRecord, len(line), MaxLine)
@@ -27,11 +26,16 @@ func ReadRecord(line []byte) (Record, error) {
 		return Record{}, fmt.Errorf("%w: %w", ErrRecord, err)
 	}
 	if again, err := json.Marshal(r); err != nil || !bytes.Equal(again, line) {
-		return Record{}, fmt.Errorf("%w: another form of its JSON", ErrRecord)
+		return Record{}, fmt.Errorf("%w: the JSON is not in canonical form", ErrRecord)
+	}
+
+	wantPrevLen := len(receipt.Hash{})
+	if r.Seq == 1 {
+		wantPrevLen = 0
 	}
 	prev, err := hex.DecodeString(r.Prev)
-	if r.Log == "" || r.Seq == 0 || err != nil || (len(prev) != 0) != (r.Seq > 1) || len(prev) > 0 && len(prev) != len(receipt.Hash{}) {
-		return Record{}, fmt.Errorf("%w: no place in a log", ErrRecord)
+	if r.Log == "" || r.Seq == 0 || err != nil || len(prev) != wantPrevLen {
+		return Record{}, fmt.Errorf("%w: invalid log name, sequence number or previous hash", ErrRecord)
 	}
 	return r, nil
 }

@@ -7,10 +7,10 @@ import (
 	"github.com/bulkhead-ai/bulkhead/worker/receipt"
 )
 
-// CorruptionError is the first thing that is wrong with a log.
+// CorruptionError describes the first corrupt record of a log.
 type CorruptionError struct {
 	Log    string `json:"log"`
-	Seq    uint64 `json:"seq"` // the record that is changed, missing or misplaced
+	Seq    uint64 `json:"seq"` // sequence number of the modified, missing or misplaced record
 	Reason string `json:"reason"`
 }
 
@@ -19,148 +19,146 @@ func (d *CorruptionError) Error() string {
 	return fmt.Sprintf("audit log %s: record %d: %s", d.Log, d.Seq, d.Reason)
 }
 
-// Verifier takes the lines of one log in order and finds the first damage. Give
-// it the checkpoints that are known, the lines, and then ask Finish: a log whose
-// end was changed or cut off looks whole without a checkpoint. Where neighbours
-// were changed and no checkpoint lies between, it may name the second of them.
+// Verifier checks the records of one log in order and reports the first corrupt one. Call Expect
+// for each known checkpoint, Add for each line, and then Finish. Without a checkpoint it cannot
+// detect that the end of a log was modified or truncated. If adjacent records were modified and no
+// checkpoint lies between them, it may report the second of them.
 //
-// A Verifier is for one goroutine. Its memory does not grow with the log.
+// A Verifier is not safe for concurrent use. Its memory use does not grow with the log.
 type Verifier struct {
-	log    Log
-	points map[uint64]receipt.Hash // roots that are still to come, by size
-	good   uint64                  // size of the last checkpoint that held
-	broken bool                    // the last line does not name the one before it: one of the two was changed
-	found  error
+	log          Log                     // position after the last added line
+	pendingRoots map[uint64]receipt.Hash // roots of the checkpoints not yet reached, by size
+	verifiedSize uint64                  // size of the last checkpoint that matched
+	err          error                   // first error; all later calls return it
+
+	// chainBroken is set if the last line's Prev is not the hash of the line before it. One of the
+	// two lines was modified, and the next line shows which.
+	chainBroken bool
 }
 
-// NewVerifier goes on after from, which is trusted. Log{Name: name} is the
-// beginning of a log.
+// NewVerifier returns a Verifier that continues after the trusted position from. Pass Log{Name: name}
+// to verify a log from its beginning.
 func NewVerifier(from Log) *Verifier {
-	return &Verifier{log: from, points: map[uint64]receipt.Hash{}, good: from.Size}
+	return &Verifier{log: from, pendingRoots: map[uint64]receipt.Hash{}, verifiedSize: from.Size}
 }
 
-// Expect says that the log of this size had this root. It must be told before
-// the line that makes the log that long; for one that is reached already the
-// answer comes at once. Errors: a *Damage.
+// Expect registers a checkpoint: the first size records must have the given root. It must be called
+// before any record beyond size is added. If the log already has that size, the root is compared
+// immediately. A mismatch is reported as a *CorruptionError.
 func (v *Verifier) Expect(size uint64, root receipt.Hash) error {
-	if v.found != nil {
-		return v.found
+	if v.err != nil {
+		return v.err
 	}
-	if known, ok := v.points[size]; ok && known != root {
-		return v.damaged(size, "two checkpoints say different things of the log: its history was forked")
+	if known, ok := v.pendingRoots[size]; ok && known != root {
+		return v.corrupt(size, "two checkpoints of this size have different roots: the history was forked")
 	}
 	switch {
 	case size > v.log.Size:
-		v.points[size] = root
+		v.pendingRoots[size] = root
 	case size == v.log.Size:
-		return v.compare(root)
+		return v.checkRoot(root)
 	case size != 0:
 		return fmt.Errorf("audit log %s: a checkpoint of %d records came after record %d", v.log.Name, size, v.log.Size)
 	}
 	return nil
 }
 
-// Add takes the next line, without its newline. The error is a *Damage, at the
-// latest with the line after the damage or with Finish, and the same one ever
-// after.
+// Add verifies the next line, given without its newline. Corruption is reported as a
+// *CorruptionError, possibly only with the following line or by Finish. After an error, every call
+// returns that error.
 func (v *Verifier) Add(line []byte) error {
-	if v.found != nil {
-		return v.found
+	if v.err != nil {
+		return v.err
 	}
 	seq := v.log.Size + 1
 	r, err := ReadRecord(line)
 	switch {
 	case err != nil:
-		return v.settle(seq, err.Error())
+		return v.firstCorruption(seq, err.Error())
 	case r.Log != v.log.Name:
-		return v.settle(seq, "it is of the log "+r.Log)
+		return v.firstCorruption(seq, "belongs to the log "+r.Log)
 	case r.Seq > seq:
-		return v.settle(seq, fmt.Sprintf("it is missing, record %d stands in its place", r.Seq))
+		return v.firstCorruption(seq, fmt.Sprintf("is missing; found record %d instead", r.Seq))
 	case r.Seq < seq:
-		return v.settle(seq, fmt.Sprintf("record %d stands in its place", r.Seq))
+		return v.firstCorruption(seq, fmt.Sprintf("found record %d instead", r.Seq))
 	}
-	named := r.Prev == hex.EncodeToString(v.log.Head)
-	if v.broken {
-		return v.resolve(named)
+
+	linked := r.Prev == hex.EncodeToString(v.log.Head)
+	if v.chainBroken {
+		return v.reportBrokenChain(linked)
 	}
-	if named && r.At < v.log.At {
-		return v.damaged(seq, "its time is before that of the record before it")
+	if linked && r.At < v.log.At {
+		return v.corrupt(seq, "its time is earlier than that of the previous record")
 	}
-	v.broken = !named
-	return v.take(r, line)
+	v.chainBroken = !linked
+	return v.advance(r, line)
 }
 
-// take moves on by a line and looks at the checkpoint of the new size.
-func (v *Verifier) take(r Record, line []byte) error {
-	f, err := v.log.frontier()
-	if err != nil {
-		v.found = err
-		return err
+// advance adds a record to the Merkle tree and checks the checkpoint of the new size, if any.
+func (v *Verifier) advance(r Record, line []byte) error {
+	v.log, v.err = v.log.advance(r, line)
+	if v.err != nil {
+		return v.err
 	}
-	leaf := receipt.LeafHash(line)
-	f.Append(leaf)
-	raw, err := f.MarshalBinary()
-	if err != nil {
-		v.found = fmt.Errorf("tree of %s: %w", v.log.Name, err)
-		return v.found
+	root, ok := v.pendingRoots[r.Seq]
+	if !ok || v.chainBroken {
+		return nil // a broken chain locates the corruption more precisely than a root mismatch
 	}
-	v.log = Log{Name: v.log.Name, Size: r.Seq, At: r.At, Head: leaf[:], Frontier: raw}
-	root, ok := v.points[r.Seq]
-	if !ok || v.broken {
-		return nil // a broken link is the better answer
-	}
-	delete(v.points, r.Seq)
-	return v.compare(root)
+	delete(v.pendingRoots, r.Seq)
+	return v.checkRoot(root)
 }
 
-func (v *Verifier) compare(root receipt.Hash) error {
+// checkRoot compares the root of the records added so far with a checkpoint's root.
+func (v *Verifier) checkRoot(root receipt.Hash) error {
 	have, err := v.log.Root()
 	if err != nil {
-		v.found = err
+		v.err = err
 		return err
 	}
 	if have != root {
-		return v.damaged(v.log.Size, fmt.Sprintf("the log that was signed is another one: it was changed after record %d", v.good))
+		return v.corrupt(v.log.Size, fmt.Sprintf("does not match the signed checkpoint: the log was changed after record %d", v.verifiedSize))
 	}
-	v.good = v.log.Size
+	v.verifiedSize = v.log.Size
 	return nil
 }
 
-// settle reports damage at seq, unless the lines before it are damaged.
-func (v *Verifier) settle(seq uint64, reason string) error {
-	if v.broken {
-		return v.resolve(true)
+// firstCorruption reports corruption at seq, unless the chain was already broken before seq.
+func (v *Verifier) firstCorruption(seq uint64, reason string) error {
+	if v.chainBroken {
+		return v.reportBrokenChain(true)
 	}
-	return v.damaged(seq, reason)
+	return v.corrupt(seq, reason)
 }
 
-// resolve says which of two lines was changed that do not fit together: the
-// first, unless a checkpoint vouches for it or the line after the second names
-// another one than the second.
-func (v *Verifier) resolve(second bool) error {
-	if second && v.good != v.log.Size-1 {
-		return v.damaged(v.log.Size-1, "it was changed: the record after it names another one")
+// reportBrokenChain decides which of the last two records was modified. lastIntact is false if the
+// following line does not link to the last record. The earlier record is blamed unless the last is
+// not intact or a checkpoint has verified the earlier one.
+func (v *Verifier) reportBrokenChain(lastIntact bool) error {
+	if lastIntact && v.verifiedSize != v.log.Size-1 {
+		return v.corrupt(v.log.Size-1, "was changed: the next record contains a different hash for it")
 	}
-	return v.damaged(v.log.Size, "it was changed: it does not name the record before it, or is not the one that the next names")
+	return v.corrupt(v.log.Size, "was changed: it does not link to the previous record, or the next record does not link to it")
 }
 
-// Finish says that this was the last line. The error is a *Damage.
+// Finish must be called after the last line. It returns a *CorruptionError if the chain is broken
+// or if a checkpoint shows that records are missing at the end.
 func (v *Verifier) Finish() error {
 	switch {
-	case v.found != nil:
-		return v.found
-	case v.broken:
-		return v.resolve(true)
-	case len(v.points) > 0:
-		return v.damaged(v.log.Size+1, "it is missing: a checkpoint says that the log was longer")
+	case v.err != nil:
+		return v.err
+	case v.chainBroken:
+		return v.reportBrokenChain(true)
+	case len(v.pendingRoots) > 0:
+		return v.corrupt(v.log.Size+1, "is missing: a checkpoint shows that the log was longer")
 	}
 	return nil
 }
 
-// Log is how far the lines went so far.
+// Log returns the position after the lines added so far.
 func (v *Verifier) Log() Log { return v.log }
 
-func (v *Verifier) damaged(seq uint64, reason string) error {
-	v.found = &CorruptionError{Log: v.log.Name, Seq: seq, Reason: reason}
-	return v.found
+// corrupt records and returns a *CorruptionError for the record seq.
+func (v *Verifier) corrupt(seq uint64, reason string) error {
+	v.err = &CorruptionError{Log: v.log.Name, Seq: seq, Reason: reason}
+	return v.err
 }

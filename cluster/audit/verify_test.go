@@ -23,8 +23,8 @@ func event(i int) Event {
 	}
 }
 
-// written is a log of n records with the root after each.
-func written(t testing.TB, name string, n int) (log Log, lines [][]byte, roots []receipt.Hash) {
+// buildLog appends n records and returns the final position, the lines and the root after each line.
+func buildLog(t testing.TB, name string, n int) (log Log, lines [][]byte, roots []receipt.Hash) {
 	t.Helper()
 	log = Log{Name: name}
 	for i := range n {
@@ -36,17 +36,20 @@ func written(t testing.TB, name string, n int) (log Log, lines [][]byte, roots [
 		if err != nil {
 			t.Fatal(err)
 		}
-		log, lines, roots = next, append(lines, line), append(roots, root)
+		log = next
+		lines = append(lines, line)
+		roots = append(roots, root)
 	}
 	return log, lines, roots
 }
 
-// damage feeds the lines to a verifier and answers what it found, 0 for nothing.
-func damage(t testing.TB, name string, lines [][]byte, points map[uint64]receipt.Hash) uint64 {
+// firstCorruptSeq verifies the lines against the checkpoints in points. It returns the sequence number
+// of the record reported as corrupt, or 0.
+func firstCorruptSeq(t testing.TB, name string, lines [][]byte, checkpoints map[uint64]receipt.Hash) uint64 {
 	t.Helper()
 	v := NewVerifier(Log{Name: name})
 	var err error
-	for size, root := range points {
+	for size, root := range checkpoints {
 		if err = v.Expect(size, root); err != nil {
 			t.Fatal(err)
 		}
@@ -57,7 +60,7 @@ func damage(t testing.TB, name string, lines [][]byte, points map[uint64]receipt
 		}
 	}
 	end := v.Finish()
-	if err != nil && end != err {
+	if err != nil && !errors.Is(end, err) {
 		t.Errorf("found %v, and at the end %v", err, end)
 	}
 	if end == nil {
@@ -65,21 +68,21 @@ func damage(t testing.TB, name string, lines [][]byte, points map[uint64]receipt
 	}
 	var d *CorruptionError
 	if !errors.As(end, &d) || d.Log != name {
-		t.Fatalf("%v, want a Damage of %s", end, name)
+		t.Fatalf("%v, want a CorruptionError for %s", end, name)
 	}
 	return d.Seq
 }
 
-func TestLogIsWhole(t *testing.T) {
-	log, lines, roots := written(t, "platform", 20)
-	points := map[uint64]receipt.Hash{}
+func TestIntactLogVerifies(t *testing.T) {
+	log, lines, roots := buildLog(t, "platform", 20)
+	checkpoints := map[uint64]receipt.Hash{}
 	for i, r := range roots {
-		points[uint64(i+1)] = r
+		checkpoints[uint64(i+1)] = r
 	}
-	if seq := damage(t, "platform", lines, points); seq != 0 {
+	if seq := firstCorruptSeq(t, "platform", lines, checkpoints); seq != 0 {
 		t.Fatalf("damage at record %d of a whole log", seq)
 	}
-	half, _, _ := written(t, "platform", 10)
+	half, _, _ := buildLog(t, "platform", 10)
 	v := NewVerifier(half)
 	if err := v.Expect(10, roots[9]); err != nil {
 		t.Error(err)
@@ -94,28 +97,29 @@ func TestLogIsWhole(t *testing.T) {
 	}
 }
 
-// Every byte of every line, one at a time: the line is named.
-func TestFlippedByteIsNamed(t *testing.T) {
-	_, lines, roots := written(t, "tenant/acme", 5)
-	points := map[uint64]receipt.Hash{5: roots[4]}
+// Flipping any single byte of any line must be attributed to that line.
+func TestFlippedByteIsAttributedToItsRecord(t *testing.T) {
+	_, lines, roots := buildLog(t, "tenant/acme", 5)
+	checkpoints := map[uint64]receipt.Hash{5: roots[4]}
 	for i := range lines {
 		for at := range lines[i] {
-			spoilt := slices.Clone(lines)
-			spoilt[i] = bytes.Clone(lines[i])
-			spoilt[i][at] ^= 1
-			got := damage(t, "tenant/acme", spoilt, points)
-			// Nothing comes after the last record's own link.
-			if want := uint64(i + 1); got != want && !(i == 4 && got == 4) {
-				t.Fatalf("byte %d of record %d: damage at %d\n%s", at, want, got, spoilt[i])
+			modified := slices.Clone(lines)
+			modified[i] = bytes.Clone(lines[i])
+			modified[i][at] ^= 1
+			got := firstCorruptSeq(t, "tenant/acme", modified, checkpoints)
+			// No later record can confirm the last record's link, so its predecessor may be blamed.
+			blamedPredecessor := i == 4 && got == 4
+			if want := uint64(i + 1); got != want && !blamedPredecessor {
+				t.Fatalf("byte %d of record %d: damage at %d\n%s", at, want, got, modified[i])
 			}
 		}
 	}
 }
 
-func TestDamageIsNamed(t *testing.T) {
+func TestVerifierReportsFirstCorruptRecord(t *testing.T) {
 	const n = 9
-	_, lines, roots := written(t, "tenant/acme", n)
-	_, other, _ := written(t, "tenant/globex", n)
+	_, lines, roots := buildLog(t, "tenant/acme", n)
+	_, other, _ := buildLog(t, "tenant/globex", n)
 	renamed := func(l []byte) []byte { return bytes.Replace(l, []byte("tenant/globex"), []byte("tenant/acme"), 1) }
 	rewritten := func(at int) (out [][]byte) {
 		log := Log{Name: "tenant/acme"}
@@ -147,7 +151,7 @@ func TestDamageIsNamed(t *testing.T) {
 		{"empty", nil, map[uint64]receipt.Hash{n: roots[n-1]}, 1},
 		{"segment of another log", slices.Concat(lines[:3], other[3:6], lines[6:]), nil, 4},
 		{"segment of another log, renamed", slices.Concat(lines[:3], [][]byte{renamed(other[3]), renamed(other[4]), renamed(other[5])}, lines[6:]), nil, 4},
-		// Without a checkpoint either of the first two may be the one that was changed.
+		// Without a checkpoint, either of the first two records could be the modified one.
 		{"all of another log, renamed", [][]byte{renamed(other[0]), renamed(other[1]), renamed(other[2])}, nil, 2},
 		{"rewritten to its end", rewritten(4), map[uint64]receipt.Hash{3: roots[2], n: roots[n-1]}, n},
 		{"rewritten between checkpoints", rewritten(4), map[uint64]receipt.Hash{3: roots[2], 4: roots[3], n: roots[n-1]}, 4},
@@ -156,14 +160,14 @@ func TestDamageIsNamed(t *testing.T) {
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
-			if got := damage(t, "tenant/acme", tt.lines, tt.points); got != tt.want {
+			if got := firstCorruptSeq(t, "tenant/acme", tt.lines, tt.points); got != tt.want {
 				t.Errorf("damage at %d, want %d", got, tt.want)
 			}
 		})
 	}
 }
 
-func TestTimeNeverGoesBack(t *testing.T) {
+func TestRecordTimeNeverDecreases(t *testing.T) {
 	log, line, err := Log{Name: "platform"}.Append(2000, event(0))
 	if err != nil {
 		t.Fatal(err)
@@ -172,7 +176,7 @@ func TestTimeNeverGoesBack(t *testing.T) {
 	if err != nil || second.At != 2000 {
 		t.Fatalf("%+v, %v", second, err)
 	}
-	if got := damage(t, "platform", [][]byte{line, whole}, nil); got != 0 {
+	if got := firstCorruptSeq(t, "platform", [][]byte{line, whole}, nil); got != 0 {
 		t.Errorf("damage at %d", got)
 	}
 	early := Record{Log: "platform", Seq: 2, At: 1, Prev: hex.EncodeToString(log.Head), Event: event(1)}
@@ -180,13 +184,13 @@ func TestTimeNeverGoesBack(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if got := damage(t, "platform", [][]byte{line, raw}, nil); got != 2 {
+	if got := firstCorruptSeq(t, "platform", [][]byte{line, raw}, nil); got != 2 {
 		t.Errorf("damage at %d, want 2", got)
 	}
 }
 
-func TestForkedCheckpoints(t *testing.T) {
-	_, lines, roots := written(t, "platform", 3)
+func TestConflictingCheckpointsAreDetected(t *testing.T) {
+	_, lines, roots := buildLog(t, "platform", 3)
 	v := NewVerifier(Log{Name: "platform"})
 	if err := v.Expect(2, roots[1]); err != nil {
 		t.Fatal(err)
@@ -210,7 +214,7 @@ func TestForkedCheckpoints(t *testing.T) {
 }
 
 func TestReadRecordIsStrict(t *testing.T) {
-	_, lines, _ := written(t, "tenant/acme", 2)
+	_, lines, _ := buildLog(t, "tenant/acme", 2)
 	r, err := ReadRecord(lines[1])
 	if err != nil || r.Seq != 2 || r.Tenant != bulkhead.TenantID("acme") || r.Log != "tenant/acme" || r.Op != "op-1" {
 		t.Fatalf("%+v, %v", r, err)
@@ -242,7 +246,7 @@ func TestReadRecordIsStrict(t *testing.T) {
 	}
 }
 
-func TestTooLongEventIsRefused(t *testing.T) {
+func TestOversizedEventIsRejected(t *testing.T) {
 	e := event(0)
 	e.After = json.RawMessage(`"` + strings.Repeat("x", MaxLine) + `"`)
 	log := Log{Name: "platform"}
@@ -251,7 +255,7 @@ func TestTooLongEventIsRefused(t *testing.T) {
 	}
 }
 
-func keys(t testing.TB, name string) (note.Signer, note.Verifier) {
+func newKeyPair(t testing.TB, name string) (note.Signer, note.Verifier) {
 	t.Helper()
 	skey, vkey, err := note.GenerateKey(rand.Reader, name)
 	if err != nil {
@@ -268,10 +272,10 @@ func keys(t testing.TB, name string) (note.Signer, note.Verifier) {
 	return s, v
 }
 
-func TestCheckpoint(t *testing.T) {
-	s, v := keys(t, "c1.example")
-	_, stranger := keys(t, "c1.example")
-	_, _, roots := written(t, "tenant/acme", 3)
+func TestCheckpointSignatureAndFormatAreVerified(t *testing.T) {
+	s, v := newKeyPair(t, "c1.example")
+	_, stranger := newKeyPair(t, "c1.example")
+	_, _, roots := buildLog(t, "tenant/acme", 3)
 	origin := Origin("c1", TenantLog("acme"))
 	raw, err := SignCheckpoint(s, origin, 3, roots[2])
 	if err != nil {
@@ -285,12 +289,12 @@ func TestCheckpoint(t *testing.T) {
 		t.Errorf("%+v, %v", got, err)
 	}
 	if _, err := OpenCheckpoint(raw, stranger); !errors.Is(err, ErrCheckpoint) {
-		t.Errorf("signed by somebody else: %v", err)
+		t.Errorf("signed with another key: %v", err)
 	}
 	for at := range raw {
-		spoilt := bytes.Clone(raw)
-		spoilt[at] ^= 1
-		if got, err := OpenCheckpoint(spoilt, v); err == nil && got != want {
+		modified := bytes.Clone(raw)
+		modified[at] ^= 1
+		if got, err := OpenCheckpoint(modified, v); err == nil && got != want {
 			t.Errorf("byte %d: %+v", at, got)
 		}
 	}
@@ -311,9 +315,9 @@ func TestCheckpoint(t *testing.T) {
 	}
 }
 
-// Whatever bytes come, a line is refused or says one thing.
+// ReadRecord must either reject a line or return a record that encodes to the same line.
 func FuzzReadRecord(f *testing.F) {
-	_, lines, _ := written(f, "platform", 2)
+	_, lines, _ := buildLog(f, "platform", 2)
 	f.Add(lines[0])
 	f.Add(lines[1])
 	f.Fuzz(func(t *testing.T, line []byte) {

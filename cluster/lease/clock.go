@@ -6,7 +6,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Clock returns the time since some fixed moment. It never goes back.
+// Clock is a monotonic clock. Now returns the time since an arbitrary fixed moment.
 type Clock interface {
 	Now() time.Duration
 }

@@ -1,28 +1,25 @@
-// Package lease decides which nodes may serve. Every node holds a lease of a few
-// seconds, which the cluster's leader renews. A node that loses its lease stops its
-// workers before any other node may start them.
+// Package lease decides which nodes may serve requests. Every node holds a lease of a few seconds,
+// which the leader renews. A node that loses its lease stops its workers before any other node can
+// start them, so a tenant has at most one active worker.
 //
-// The guarantee: when the leader's Table reports that a node's lease has expired, that
-// node's Holder has given it up, or its workers have, which read the same deadline from
-// the Page. The clocks must run at the right rate to within a few percent; the time of
-// day does not matter. The guarantee holds even if processes stop, messages are
-// delayed, lost or repeated, or the leader changes, because
+// The guarantee is this: once the leader's [Table] reports a node's lease as expired, the node's
+// [Holder] has given it up, or its workers have, because they read the same deadline from the [Page].
+// Clocks must run at the correct rate to within a few percent; the time of day is irrelevant. The
+// guarantee holds despite paused processes, leader changes and delayed, lost or duplicated messages:
 //
-//   - the node counts from before it sent the request. The leader counts from after it
-//     received the request, and adds a Margin;
-//   - a node whose lease ran out kills its workers before it publishes a new deadline,
-//     so no worker sees a lost lease come back;
-//   - a new leader knows no leases, so it assumes that every node has a full one
-//     (Reset);
-//   - a leader grants leases only for a short time after a majority confirmed its
-//     leadership (Confirm). So a leader that was paused while another was elected
-//     grants none.
+//   - The node measures the lease from before it sent the request. The leader measures it from after
+//     it received the request, and adds Margin.
+//   - A node whose lease has expired kills its workers before it publishes a new deadline, so no
+//     worker ever sees an expired lease become valid again.
+//   - A new leader has no record of earlier leases, so it assumes that every node has a full one (see
+//     [Table.Reset]).
+//   - A leader grants leases only shortly after a majority has confirmed its leadership (see
+//     [Table.Confirm]). A leader that was paused while another was elected therefore grants none.
 //
-// Not guaranteed: a worker may be paused between its check of the deadline and its next
-// step. The journals then reject the worker's writes by its epoch; the lease keeps such
-// moments rare and short.
+// A worker can still be paused between checking the deadline and acting on it. The journal replicas
+// then reject its writes because of its stale epoch. The lease keeps such cases rare and short.
 //
-// All times are CLOCK_BOOTTIME, which goes on during suspend and cannot be set.
+// All times are read from CLOCK_BOOTTIME, which keeps running during suspend and cannot be set.
 package lease
 
 import "time"
@@ -39,7 +36,7 @@ const (
 	// ConfirmationTTL is how long a leader may grant leases after a majority confirmed it.
 	ConfirmationTTL = 500 * time.Millisecond
 
-	renewTimeout = 500 * time.Millisecond // for one request; then the node asks again
-	retryEvery   = 100 * time.Millisecond // after a refusal or an error, because a new leader may be there soon
-	lookEvery    = 250 * time.Millisecond // longest sleep until the deadline is checked, because timers stop during suspend
+	renewTimeout        = 500 * time.Millisecond // timeout of one renewal request
+	retryInterval       = 100 * time.Millisecond // delay after a failed renewal; short, because a new leader may be elected soon
+	expiryCheckInterval = 250 * time.Millisecond // maximum time between deadline checks; needed because Go timers stop during suspend
 )

@@ -8,50 +8,50 @@ import (
 	"time"
 )
 
-// Deadline publishes until when the node may serve; *Page implements it.
+// Deadline publishes the time until which the node may serve. *Page implements it.
 type Deadline interface {
-	SetDeadline(ns int64) // nanoseconds of CLOCK_BOOTTIME; 0: no lease
+	SetDeadline(ns int64) // ns is in nanoseconds of CLOCK_BOOTTIME; 0 means no lease
 }
 
-// HolderConfig configures a Holder. Renew, Lost and Page are required.
+// HolderConfig configures a Holder. Renew, OnLost and Page are required.
 type HolderConfig struct {
-	Clock Clock    // nil = BootTime
-	Page  Deadline // shows the deadline to the workers
+	Clock Clock    // defaults to BootTime
+	Page  Deadline // publishes the deadline to the workers
 
 	// Renew asks the current leader to renew the lease, and returns nil if it was
 	// granted. One goroutine calls it repeatedly, each time with a timeout of half a
 	// second.
 	Renew func(ctx context.Context) error
 
-	// Ready reports whether the node may start to serve. While it returns false, a node
-	// without a lease does not accept a new one. nil: always ready.
+	// Ready reports whether the node may start to serve. While it returns false, a node without
+	// a lease does not accept a new one. If it is nil, the node is always ready.
 	Ready func() bool
 
 	// OnLost is called each time the lease is lost, before the node accepts a new one.
 	// When it returns, every worker that served under the lost lease must have ended.
 	OnLost func()
 
-	// OnAcquired is called each time the node gets a lease after having none, when Page
-	// already shows the deadline. Optional.
+	// OnAcquired, if set, is called each time the node acquires a lease after having none. Page
+	// already has the new deadline at that point.
 	OnAcquired func()
 }
 
-// Holder keeps a node's lease renewed. Its methods may be called from any goroutine.
+// Holder keeps a node's lease renewed. It is safe for concurrent use.
 type Holder struct {
-	cfg   HolderConfig
-	until func(sent, answered time.Duration) time.Duration // returns when a granted lease ends
+	cfg      HolderConfig
+	leaseEnd func(sent, answered time.Duration) time.Duration // computes the end of a granted lease; tests replace it
 
-	turn     chan struct{} // held through each loss and gain, callbacks included
-	held     atomic.Bool   // changes under turn
-	deadline atomic.Int64  // of the latest grant, nanoseconds of Clock; changes under turn
-	failure  atomic.Pointer[error]
-	poke     chan struct{}
+	transition chan struct{}         // a mutex, held while the lease is lost or acquired, including the callbacks
+	held       atomic.Bool           // written only while transition is held
+	deadline   atomic.Int64          // end of the latest lease in nanoseconds of Clock; written only while transition is held
+	lastErr    atomic.Pointer[error] // error of the latest renewal
+	renewNow   chan struct{}         // signaled by RenewNow
 }
 
 // NewHolder returns a Holder without a lease; Run acquires one.
 func NewHolder(cfg HolderConfig) (*Holder, error) {
 	if cfg.Renew == nil || cfg.OnLost == nil || cfg.Page == nil {
-		return nil, errors.New("lease holder: want Renew, Lost and Page")
+		return nil, errors.New("lease holder: Renew, OnLost and Page are required")
 	}
 	if cfg.Clock == nil {
 		cfg.Clock = BootTime{}
@@ -63,8 +63,8 @@ func NewHolder(cfg HolderConfig) (*Holder, error) {
 		cfg.OnAcquired = func() {}
 	}
 	return &Holder{
-		cfg: cfg, turn: make(chan struct{}, 1), poke: make(chan struct{}, 1),
-		until: func(sent, _ time.Duration) time.Duration { return sent + TTL },
+		cfg: cfg, transition: make(chan struct{}, 1), renewNow: make(chan struct{}, 1),
+		leaseEnd: func(sent, _ time.Duration) time.Duration { return sent + TTL },
 	}, nil
 }
 
@@ -82,9 +82,9 @@ func (h *Holder) Remaining() time.Duration {
 // Deadline returns the end of the latest lease on Clock, 0 before the first.
 func (h *Holder) Deadline() time.Duration { return time.Duration(h.deadline.Load()) }
 
-// Err returns why the latest renewal failed, nil if it was granted.
+// Err returns the error of the latest renewal, or nil if it was granted.
 func (h *Holder) Err() error {
-	if e := h.failure.Load(); e != nil {
+	if e := h.lastErr.Load(); e != nil {
 		return *e
 	}
 	return nil
@@ -93,33 +93,33 @@ func (h *Holder) Err() error {
 // RenewNow makes Run ask for a renewal now, for example because there is a new leader.
 func (h *Holder) RenewNow() {
 	select {
-	case h.poke <- struct{}{}:
+	case h.renewNow <- struct{}{}:
 	default:
 	}
 }
 
-// Run keeps renewing the lease until ctx ends. Then it gives the lease up, calls Lost
-// if there was a lease, and returns. Call it only once.
+// Run renews the lease until ctx is done. It then gives up the lease, calls OnLost if the lease was
+// held, and returns. It must be called only once.
 func (h *Holder) Run(ctx context.Context) {
 	watched := make(chan struct{})
 	go func() {
 		defer close(watched)
-		h.watch(ctx)
+		h.expiryLoop(ctx)
 	}()
-	h.renew(ctx)
+	h.renewLoop(ctx)
 	<-watched
-	h.drop()
+	h.release()
 }
 
-// watch calls expire in time, even while no renewal is running.
-func (h *Holder) watch(ctx context.Context) {
+// expiryLoop gives up the lease when it expires, even while a renewal request is blocked.
+func (h *Holder) expiryLoop(ctx context.Context) {
 	timer := time.NewTimer(0)
 	defer timer.Stop()
 	for {
 		select {
 		case <-timer.C:
-			h.inTurn(h.expire)
-			wait := lookEvery
+			h.withLock(h.expireIfDue)
+			wait := expiryCheckInterval
 			if left := h.Remaining(); left > 0 {
 				wait = min(wait, left)
 			}
@@ -130,72 +130,73 @@ func (h *Holder) watch(ctx context.Context) {
 	}
 }
 
-func (h *Holder) renew(ctx context.Context) {
+// renewLoop renews the lease periodically until ctx is done.
+func (h *Holder) renewLoop(ctx context.Context) {
 	timer := time.NewTimer(0)
 	defer timer.Stop()
 	for {
 		select {
 		case <-timer.C:
-		case <-h.poke:
+		case <-h.renewNow:
 		case <-ctx.Done():
 			return
 		}
 		wait := RenewInterval
-		if err := h.ask(ctx); err != nil {
-			wait = retryEvery
+		if err := h.renewOnce(ctx); err != nil {
+			wait = retryInterval
 		}
 		timer.Reset(wait)
 	}
 }
 
-// ask asks for one renewal. If the lease has expired, it calls Lost first, so that the
-// old workers end before the new request is sent. This matters after the process was
-// paused.
-func (h *Holder) ask(ctx context.Context) error {
-	h.inTurn(h.expire)
+// renewOnce requests one renewal. If the lease has already expired, for example because the process
+// was paused, it calls OnLost first, so that the old workers stop before the request is sent.
+func (h *Holder) renewOnce(ctx context.Context) error {
+	h.withLock(h.expireIfDue)
 	sent := h.cfg.Clock.Now()
 	call, cancel := context.WithTimeout(ctx, renewTimeout)
 	defer cancel()
 	err := h.cfg.Renew(call)
 	if err != nil {
 		err = fmt.Errorf("renew node lease: %w", err)
-		h.failure.Store(&err)
+		h.lastErr.Store(&err)
 		return err
 	}
-	h.failure.Store(nil)
-	h.inTurn(func() { h.granted(sent) })
+	h.lastErr.Store(nil)
+	h.withLock(func() { h.acceptGrant(sent) })
 	return nil
 }
 
-func (h *Holder) inTurn(f func()) {
-	h.turn <- struct{}{}
-	defer func() { <-h.turn }()
+// withLock runs f while holding h.transition.
+func (h *Holder) withLock(f func()) {
+	h.transition <- struct{}{}
+	defer func() { <-h.transition }()
 	f()
 }
 
-// expire gives the lease up if its deadline has passed.
-func (h *Holder) expire() {
+// expireIfDue gives the lease up if its deadline has passed.
+func (h *Holder) expireIfDue() {
 	if h.held.Load() && h.cfg.Clock.Now() >= h.Deadline() {
-		h.lose()
+		h.giveUp()
 	}
 }
 
-func (h *Holder) lose() {
+// giveUp publishes the loss of the lease and calls OnLost.
+func (h *Holder) giveUp() {
 	h.held.Store(false)
 	h.cfg.Page.SetDeadline(0)
 	h.cfg.OnLost()
 }
 
-// granted takes up a lease that was requested at sent. If the old lease expired while
-// the answer was on its way, granted gives it up first: other nodes may already run its
-// tenants.
-func (h *Holder) granted(sent time.Duration) {
-	h.expire()
+// acceptGrant installs a lease that was requested at the time sent. If the old lease expired while
+// the response was in transit, it is given up first, because other nodes may already run its tenants.
+func (h *Holder) acceptGrant(sent time.Duration) {
+	h.expireIfDue()
 	if !h.held.Load() && !h.cfg.Ready() {
 		return
 	}
 	now := h.cfg.Clock.Now()
-	until := h.until(sent, now)
+	until := h.leaseEnd(sent, now)
 	if until <= now || until <= h.Deadline() {
 		return
 	}
@@ -207,10 +208,11 @@ func (h *Holder) granted(sent time.Duration) {
 	}
 }
 
-func (h *Holder) drop() {
-	h.inTurn(func() {
+// release gives up the lease if it is held.
+func (h *Holder) release() {
+	h.withLock(func() {
 		if h.held.Load() {
-			h.lose()
+			h.giveUp()
 		}
 	})
 }

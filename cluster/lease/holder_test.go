@@ -10,43 +10,43 @@ import (
 	"time"
 )
 
-// script is a node that writes down what its holder does, on the bubble's clock.
-type script struct {
+// fakeNode is a Clock and a Deadline that records the Holder's calls. It uses synctest's virtual time.
+type fakeNode struct {
 	start time.Time
 	mu    sync.Mutex
 	lines []string
-	skew  time.Duration // added to the clock: suspend
-	fail  error
-	delay time.Duration // of the answer
+	skew  time.Duration // added to the clock to simulate a suspend
+	fail  error         // result of renewals
+	delay time.Duration // latency of renewals
 }
 
-func (s *script) Now() time.Duration {
+func (s *fakeNode) Now() time.Duration {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return time.Hour + time.Since(s.start) + s.skew
 }
 
-func (s *script) note(line string) {
+func (s *fakeNode) record(line string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.lines = append(s.lines, line)
 }
 
-func (s *script) SetDeadline(ns int64) {
+func (s *fakeNode) SetDeadline(ns int64) {
 	if ns == 0 {
-		s.note("page 0")
+		s.record("page 0")
 	} else {
-		s.note("page")
+		s.record("page")
 	}
 }
 
-func (s *script) set(fail error, delay time.Duration) {
+func (s *fakeNode) set(fail error, delay time.Duration) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.fail, s.delay = fail, delay
 }
 
-func (s *script) renew(ctx context.Context) error {
+func (s *fakeNode) renew(ctx context.Context) error {
 	s.mu.Lock()
 	fail, delay := s.fail, s.delay
 	s.lines = append(s.lines, "renew")
@@ -59,18 +59,18 @@ func (s *script) renew(ctx context.Context) error {
 	}
 }
 
-// story returns what happened, without the repetitions.
-func (s *script) story() []string {
+// transitions returns the recorded losses and acquisitions, without the routine renewals.
+func (s *fakeNode) transitions() []string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return slices.Compact(slices.DeleteFunc(slices.Clone(s.lines), func(l string) bool { return l == "renew" || l == "page" }))
 }
 
-func startHolder(t *testing.T) (*script, *Holder, func()) {
-	s := &script{start: time.Now()}
+func startHolder(t *testing.T) (*fakeNode, *Holder, func()) {
+	s := &fakeNode{start: time.Now()}
 	h, err := NewHolder(HolderConfig{
 		Clock: s, Page: s, Renew: s.renew,
-		OnLost: func() { s.note("lost") }, OnAcquired: func() { s.note("gained") },
+		OnLost: func() { s.record("lost") }, OnAcquired: func() { s.record("gained") },
 	})
 	if err != nil {
 		t.Fatal(err)
@@ -116,15 +116,15 @@ func TestLeaseIsLostOnceAndGainedAgain(t *testing.T) {
 			t.Error("held after Run")
 		}
 		want := []string{"gained", "page 0", "lost", "gained", "page 0", "lost"}
-		if got := s.story(); !slices.Equal(got, want) {
-			t.Errorf("story %q, want %q", got, want)
+		if got := s.transitions(); !slices.Equal(got, want) {
+			t.Errorf("transitions %q, want %q", got, want)
 		}
 	})
 }
 
-// A node that slept through its lease kills first and asks then, and no deadline
-// is shown between.
-func TestSleeperKillsBeforeItRenews(t *testing.T) {
+// After a suspend that outlasted the lease, the workers must be killed before the next renewal and
+// before any new deadline is published.
+func TestSuspendedNodeKillsWorkersBeforeRenewing(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, h, _ := startHolder(t)
 		time.Sleep(time.Minute)
@@ -145,14 +145,14 @@ func TestSleeperKillsBeforeItRenews(t *testing.T) {
 	})
 }
 
-// A grant is good from when it was asked for; one that comes too late is none.
-func TestLateAnswersGrantLittle(t *testing.T) {
+// A lease is measured from the time of the request, and a response after the timeout grants nothing.
+func TestLeaseIsMeasuredFromRequestTime(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, h, _ := startHolder(t)
 		s.set(nil, 400*time.Millisecond)
 		time.Sleep(time.Minute)
 		if !h.Held() || h.Remaining() > TTL-400*time.Millisecond+RenewInterval {
-			t.Errorf("with slow answers: held %v, left %v", h.Held(), h.Remaining())
+			t.Errorf("with slow responses: held %v, left %v", h.Held(), h.Remaining())
 		}
 		if got := h.Deadline() - s.Now(); got > TTL-400*time.Millisecond {
 			t.Errorf("the deadline is %v away, more than was asked for", got)
@@ -160,15 +160,15 @@ func TestLateAnswersGrantLittle(t *testing.T) {
 		s.set(nil, time.Second) // slower than the holder waits
 		time.Sleep(TTL + time.Second)
 		if h.Held() {
-			t.Error("held though no answer came in time")
+			t.Error("held though no response came in time")
 		}
 	})
 }
 
-// Nobody shows a deadline while Lost is at work, however long that takes.
-func TestNothingHappensWhileWorkersAreKilled(t *testing.T) {
+// No deadline may be published while OnLost runs, however long it takes.
+func TestNoDeadlineIsPublishedWhileWorkersAreKilled(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s := &script{start: time.Now()}
+		s := &fakeNode{start: time.Now()}
 		killing := false
 		h, err := NewHolder(HolderConfig{
 			Clock: s, Renew: s.renew,
@@ -202,13 +202,13 @@ type deadlineFunc func(ns int64)
 
 func (f deadlineFunc) SetDeadline(ns int64) { f(ns) }
 
-func TestHolderNeedsItsParts(t *testing.T) {
+func TestNewHolderRequiresOnLost(t *testing.T) {
 	if _, err := NewHolder(HolderConfig{Renew: func(context.Context) error { return nil }, Page: deadlineFunc(nil)}); err == nil {
 		t.Error("a holder that cannot kill was made")
 	}
 }
 
-func TestBootTimeGoesOn(t *testing.T) {
+func TestBootTimeIsMonotonic(t *testing.T) {
 	a := BootTime{}.Now()
 	if b := (BootTime{}).Now(); a <= 0 || b < a {
 		t.Errorf("boot time %v, then %v", a, b)

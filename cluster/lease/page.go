@@ -15,30 +15,31 @@ import (
 // each upstream call. Its first 8 bytes, in native byte order, are the deadline until
 // which this node may serve, in nanoseconds of CLOCK_BOOTTIME.
 //
-// Only this process can write it, not even another process of the same user that has
-// the file descriptor: the memory is sealed against new writable mappings.
+// Only this process can write to it. The memory is sealed against new writable mappings, so even a
+// process of the same user that has the file descriptor cannot.
 type Page struct {
 	file  *os.File
 	bytes []byte
 
-	mu     sync.Mutex // held by all methods, so that none uses the memory after Close
+	mu     sync.Mutex // held by all methods, so that the memory is not used after Close
 	closed bool
 }
 
-// NewPage returns a page that shows an expired lease.
+// NewPage returns a page whose lease is expired.
 func NewPage() (*Page, error) {
 	fd, err := unix.MemfdCreate("bulkhead-lease", unix.MFD_CLOEXEC|unix.MFD_ALLOW_SEALING)
 	if err != nil {
 		return nil, fmt.Errorf("make lease page: %w", err)
 	}
 	p := &Page{file: os.NewFile(uintptr(fd), "lease page")}
-	if err := p.open(fd); err != nil {
+	if err := p.mapAndSeal(fd); err != nil {
 		return nil, errors.Join(fmt.Errorf("make lease page: %w", err), p.file.Close())
 	}
 	return p, nil
 }
 
-func (p *Page) open(fd int) error {
+// mapAndSeal maps the memfd for writing and then seals it against further writable mappings.
+func (p *Page) mapAndSeal(fd int) error {
 	size := os.Getpagesize()
 	if err := unix.Fchmod(fd, 0o400); err != nil {
 		return fmt.Errorf("protect: %w", err)
@@ -58,8 +59,8 @@ func (p *Page) open(fd int) error {
 	return nil
 }
 
-// SetDeadline shows the workers a new deadline, in nanoseconds of CLOCK_BOOTTIME. It
-// may be called from any goroutine; after Close it does nothing.
+// SetDeadline publishes a new deadline in nanoseconds of CLOCK_BOOTTIME. It is safe for concurrent
+// use and does nothing after Close.
 func (p *Page) SetDeadline(ns int64) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -83,8 +84,8 @@ func (p *Page) File() (*os.File, error) {
 	return f, nil
 }
 
-// Close shows an expired lease and unmaps the page in this process; child processes
-// keep their mapping. Repeated calls do nothing.
+// Close publishes an expired lease and unmaps the page in this process. Child processes keep their
+// mappings. Close is idempotent.
 func (p *Page) Close() error {
 	p.mu.Lock()
 	defer p.mu.Unlock()

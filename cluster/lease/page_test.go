@@ -9,7 +9,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-func TestPageIsReadByChildrenAndWrittenByNobodyElse(t *testing.T) {
+func TestPageIsReadOnlyForChildProcesses(t *testing.T) {
 	p, err := NewPage()
 	if err != nil {
 		t.Fatal(err)
@@ -23,7 +23,7 @@ func TestPageIsReadByChildrenAndWrittenByNobodyElse(t *testing.T) {
 	defer f.Close()
 	m, err := unix.Mmap(int(f.Fd()), 0, os.Getpagesize(), unix.PROT_READ, unix.MAP_SHARED)
 	if err != nil {
-		t.Fatalf("map what a child gets: %v", err)
+		t.Fatalf("map the page as a child would: %v", err)
 	}
 	defer unix.Munmap(m)
 	if got := binary.NativeEndian.Uint64(m); got != 0x0102030405060708 {
@@ -36,11 +36,11 @@ func TestPageIsReadByChildrenAndWrittenByNobodyElse(t *testing.T) {
 	if _, err := f.WriteAt([]byte{1}, 0); err == nil {
 		t.Error("a child wrote the page")
 	}
-	// Even the owner's own descriptor, opened anew for writing, is of no use.
+	// Reopening the descriptor for writing does not help, even for the file's owner.
 	if w, err := os.OpenFile("/proc/self/fd/"+strconv.Itoa(int(f.Fd())), os.O_RDWR, 0); err == nil {
 		defer w.Close()
 		if _, err := w.WriteAt([]byte{1}, 0); err == nil {
-			t.Error("the page was written through a descriptor opened anew")
+			t.Error("the page was written through a reopened descriptor")
 		}
 		if _, err := unix.Mmap(int(w.Fd()), 0, 4096, unix.PROT_READ|unix.PROT_WRITE, unix.MAP_SHARED); err == nil {
 			t.Error("the page was mapped for writing a second time")

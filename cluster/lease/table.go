@@ -5,18 +5,18 @@ import (
 	"time"
 )
 
-// Table records, on the leader, the leases of all nodes. It is kept in memory only. Its
-// methods may be called from any goroutine. All times must come from the same Clock.
+// Table is the leader's in-memory record of all nodes' leases. It is safe for concurrent use. All
+// times must come from the same Clock.
 type Table struct {
-	term    time.Duration // how long the leader counts a granted lease
-	window  time.Duration // how long the table may grant after a confirmation
-	waiting time.Duration // how long after Reset an unknown node may still have a lease
+	leaseDuration   time.Duration // duration of a granted lease as the leader counts it
+	confirmationTTL time.Duration // how long leases may be granted after a confirmation
+	initialWait     time.Duration // how long after Reset a node without a renewal is assumed to hold a lease
 
-	mu        sync.Mutex
-	leads     bool
-	confirmed time.Duration // latest moment at which a majority confirmed the leadership
-	began     time.Duration
-	nodes     map[string]renewal
+	mu          sync.Mutex
+	isLeader    bool
+	confirmedAt time.Duration // latest moment at which a majority confirmed the leadership
+	resetAt     time.Duration // time of the last Reset
+	nodes       map[string]renewal
 }
 
 // renewal is a node's latest renewal.
@@ -28,15 +28,17 @@ type renewal struct {
 
 // NewTable returns a table that grants nothing until Reset.
 func NewTable() *Table {
-	return &Table{term: TTL + Margin, window: ConfirmationTTL, waiting: TTL + Margin, nodes: map[string]renewal{}}
+	return &Table{leaseDuration: TTL + Margin, confirmationTTL: ConfirmationTTL, initialWait: TTL + Margin, nodes: map[string]renewal{}}
 }
 
-// Reset starts a leadership. It forgets all leases and assumes that every node may hold
-// a full one from now on. Call it also when the leader notices that it was paused.
+// Reset starts a term of leadership. It discards all renewals and assumes that every node holds a full
+// lease from now. It must also be called when the leader detects that it was paused.
 func (t *Table) Reset(now time.Duration) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.leads, t.began, t.confirmed = true, now, 0
+	t.isLeader = true
+	t.resetAt = now
+	t.confirmedAt = 0
 	clear(t.nodes)
 }
 
@@ -44,25 +46,24 @@ func (t *Table) Reset(now time.Duration) {
 func (t *Table) Stop() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.leads = false
+	t.isLeader = false
 }
 
-// Confirm records that a majority confirmed the leadership. asked is the time before
-// the majority was asked.
+// Confirm records that a majority has confirmed this node's leadership. asked is a time before the
+// confirmation was requested.
 func (t *Table) Confirm(asked time.Duration) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.confirmed = max(t.confirmed, asked)
+	t.confirmedAt = max(t.confirmedAt, asked)
 }
 
-// RecordRenewal records a renewal that was received at the time at, and reports whether the
-// lease is granted. boot identifies the start of the node's process. A process that
-// released its lease gets no other one, because its request must have been sent before
-// the release.
+// RecordRenewal records a renewal request that was received at the time at, and reports whether the
+// lease is granted. boot identifies the node's current process. A process that has released its lease
+// is not granted another, because the request must be a delayed one from before the release.
 func (t *Table) RecordRenewal(node, boot string, at time.Duration) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if !t.leads || t.confirmed < t.began || at-t.confirmed >= t.window {
+	if !t.isLeader || t.confirmedAt < t.resetAt || at-t.confirmedAt >= t.confirmationTTL {
 		return false
 	}
 	old := t.nodes[node]
@@ -86,35 +87,35 @@ func (t *Table) Release(node, boot string) {
 	t.nodes[node] = r
 }
 
-// ExpiresAt returns the time from which the node certainly holds no lease, unless it
-// renews before. It returns false if this node is not the leader and so cannot know.
+// ExpiresAt returns the time at which the node's lease has certainly expired, unless it is renewed. It
+// reports false if this node is not the leader.
 func (t *Table) ExpiresAt(node string) (time.Duration, bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	return t.goneAt(node), t.leads
+	return t.expiresAt(node), t.isLeader
 }
 
-func (t *Table) goneAt(node string) time.Duration {
+func (t *Table) expiresAt(node string) time.Duration {
 	r, ok := t.nodes[node]
 	switch {
 	case !ok:
-		return t.began + t.waiting
+		return t.resetAt + t.initialWait
 	case r.released:
 		return r.at
 	}
-	return r.at + t.term
+	return r.at + t.leaseDuration
 }
 
-// Expired returns those of the nodes that certainly hold no lease at the time now, in
-// the given order. It returns nil if this node is not the leader.
+// Expired returns the subset of nodes whose leases have certainly expired at the time now, in the given
+// order. It returns nil if this node is not the leader.
 func (t *Table) Expired(now time.Duration, nodes []string) (gone []string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if !t.leads {
+	if !t.isLeader {
 		return nil
 	}
 	for _, n := range nodes {
-		if now >= t.goneAt(n) {
+		if now >= t.expiresAt(n) {
 			gone = append(gone, n)
 		}
 	}

@@ -6,43 +6,43 @@ import (
 	"time"
 )
 
-const s = time.Second
+const second = time.Second
 
-// term is when a node is gone that was not heard again.
+// term is the time after its last renewal at which the leader considers a lease expired.
 const term = TTL + Margin
 
-func TestNewLeaderGivesEverybodyAFullTerm(t *testing.T) {
+func TestNewLeaderAssumesEveryNodeHasFullLease(t *testing.T) {
 	tab := NewTable()
 	nodes := []string{"n1", "n2", "n3"}
 	if tab.RecordRenewal("n1", "b", 0) || tab.Expired(time.Hour, nodes) != nil {
 		t.Error("a table without leadership grants or judges")
 	}
-	tab.Reset(100 * s)
-	if tab.RecordRenewal("n1", "b", 100*s) {
+	tab.Reset(100 * second)
+	if tab.RecordRenewal("n1", "b", 100*second) {
 		t.Error("granted before a majority confirmed the leader")
 	}
-	tab.Confirm(100 * s)
-	if !tab.RecordRenewal("n1", "b", 100*s+ConfirmationTTL-1) {
+	tab.Confirm(100 * second)
+	if !tab.RecordRenewal("n1", "b", 100*second+ConfirmationTTL-1) {
 		t.Error("refused though confirmed")
 	}
-	if tab.RecordRenewal("n1", "b", 100*s+ConfirmationTTL) {
+	if tab.RecordRenewal("n1", "b", 100*second+ConfirmationTTL) {
 		t.Error("granted on an old confirmation")
 	}
 	for _, c := range []struct {
 		at   time.Duration
 		want []string
 	}{
-		{100*s + term - 1, nil},
-		{100*s + term, []string{"n2", "n3"}},
-		{100*s + term + ConfirmationTTL - 2, []string{"n2", "n3"}},
-		{100*s + term + ConfirmationTTL, nodes},
+		{100*second + term - 1, nil},
+		{100*second + term, []string{"n2", "n3"}},
+		{100*second + term + ConfirmationTTL - 2, []string{"n2", "n3"}},
+		{100*second + term + ConfirmationTTL, nodes},
 	} {
 		if got := tab.Expired(c.at, nodes); !slices.Equal(got, c.want) {
 			t.Errorf("gone at %v: %v, want %v", c.at, got, c.want)
 		}
 	}
-	tab.Reset(105 * s)
-	if got := tab.Expired(105*s+term-1, nodes); got != nil {
+	tab.Reset(105 * second)
+	if got := tab.Expired(105*second+term-1, nodes); got != nil {
 		t.Errorf("gone within the second term: %v", got)
 	}
 	tab.Stop()
@@ -54,16 +54,16 @@ func TestNewLeaderGivesEverybodyAFullTerm(t *testing.T) {
 	}
 }
 
-func TestConfirmationOfAnEarlierLeadershipCountsForNothing(t *testing.T) {
+func TestConfirmationFromBeforeResetIsIgnored(t *testing.T) {
 	tab := NewTable()
-	tab.Reset(100 * s)
-	tab.Confirm(100*s - ConfirmationTTL/2) // asked before this leadership, answered within
-	if tab.RecordRenewal("n1", "b", 100*s) {
+	tab.Reset(100 * second)
+	tab.Confirm(100*second - ConfirmationTTL/2) // requested before Reset, confirmed after it
+	if tab.RecordRenewal("n1", "b", 100*second) {
 		t.Error("granted")
 	}
 }
 
-func TestGoodbyeCountsAtOnceAndOnlyForItsProcess(t *testing.T) {
+func TestReleaseIsImmediateAndAppliesOnlyToItsProcess(t *testing.T) {
 	tab := NewTable()
 	tab.Reset(0)
 	renewed := func(boot string, at time.Duration) {
@@ -73,23 +73,23 @@ func TestGoodbyeCountsAtOnceAndOnlyForItsProcess(t *testing.T) {
 			t.Fatalf("refused at %v", at)
 		}
 	}
-	renewed("first", 10*s)
+	renewed("first", 10*second)
 	tab.Release("n1", "first")
-	if got := tab.Expired(10*s, []string{"n1"}); len(got) != 1 {
-		t.Error("not gone after its goodbye")
+	if got := tab.Expired(10*second, []string{"n1"}); len(got) != 1 {
+		t.Error("not gone after its release")
 	}
-	if _, ok := tab.SinceRenewal("n1", 10*s); ok {
-		t.Error("heard of after its goodbye")
+	if _, ok := tab.SinceRenewal("n1", 10*second); ok {
+		t.Error("heard of after its release")
 	}
-	if tab.RecordRenewal("n1", "first", 10*s) {
-		t.Error("a request that was on its way at the goodbye got a lease")
+	if tab.RecordRenewal("n1", "first", 10*second) {
+		t.Error("a request that was on its way at the release got a lease")
 	}
-	renewed("second", 11*s)
-	tab.Release("n1", "first") // on its way for a second
-	if got := tab.Expired(12*s, []string{"n1"}); got != nil {
-		t.Error("a late goodbye of the process before took the lease of the present one")
+	renewed("second", 11*second)
+	tab.Release("n1", "first") // a delayed message
+	if got := tab.Expired(12*second, []string{"n1"}); got != nil {
+		t.Error("a late release of the process before took the lease of the present one")
 	}
-	if ago, ok := tab.SinceRenewal("n1", 12*s); !ok || ago != s {
+	if ago, ok := tab.SinceRenewal("n1", 12*second); !ok || ago != second {
 		t.Errorf("heard %v ago, %v", ago, ok)
 	}
 	tab.Release("n2", "never renewed")
@@ -98,13 +98,13 @@ func TestGoodbyeCountsAtOnceAndOnlyForItsProcess(t *testing.T) {
 	}
 }
 
-func TestRenewalsOutOfOrderDoNotShorten(t *testing.T) {
+func TestReorderedRenewalsDoNotShortenLease(t *testing.T) {
 	tab := NewTable()
 	tab.Reset(0)
-	tab.Confirm(10 * s)
-	tab.RecordRenewal("n1", "b", 10*s+100*time.Millisecond)
-	tab.RecordRenewal("n1", "b", 10*s)
-	if at, _ := tab.ExpiresAt("n1"); at != 10*s+term+100*time.Millisecond {
+	tab.Confirm(10 * second)
+	tab.RecordRenewal("n1", "b", 10*second+100*time.Millisecond)
+	tab.RecordRenewal("n1", "b", 10*second)
+	if at, _ := tab.ExpiresAt("n1"); at != 10*second+term+100*time.Millisecond {
 		t.Errorf("gone at %v", at)
 	}
 }

@@ -1,6 +1,6 @@
-// Package memnet is a network in memory for tests, also under testing/synctest:
-// its writes never block. Connections can be cut and lost without notice, and
-// what is written over a cut arrives when it is healed, as with TCP.
+// Package memnet is an in-memory network for tests. It blocks only on channels and its writes never
+// block, so it works with testing/synctest. Tests can partition nodes and drop connections silently.
+// As with TCP, data that is written during a partition arrives after the partition has healed.
 package memnet
 
 import (
@@ -12,22 +12,22 @@ import (
 	"time"
 )
 
-// Net connects nodes, each of which has one listener. Its methods may be called
-// from any goroutine.
+// Net connects named nodes, each of which has one listener. It is safe for concurrent use.
 type Net struct {
-	mu        sync.Mutex
-	changed   chan struct{} // closed and replaced at every change
-	listeners map[string]chan net.Conn
-	cut       map[[2]string]bool // from, to
-	pipes     []*memPipe
+	mu          sync.Mutex
+	changed     chan struct{} // closed and replaced on every change, to wake blocked readers and dialers
+	listeners   map[string]chan net.Conn
+	partitioned map[[2]string]bool // partitioned links, keyed by {from, to}
+	pipes       []*memPipe
 }
 
 // New returns a network without nodes.
 func New() *Net {
-	return &Net{changed: make(chan struct{}), listeners: map[string]chan net.Conn{}, cut: map[[2]string]bool{}}
+	return &Net{changed: make(chan struct{}), listeners: map[string]chan net.Conn{}, partitioned: map[[2]string]bool{}}
 }
 
-func (n *Net) change(f func()) {
+// update runs f with the lock held and then wakes all blocked readers and dialers.
+func (n *Net) update(f func()) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	f()
@@ -35,15 +35,14 @@ func (n *Net) change(f func()) {
 	n.changed = make(chan struct{})
 }
 
-// Partition makes the connections of two nodes silent, or heals them.
+// Partition blocks all traffic between nodes a and b if cut is true, and restores it otherwise.
 func (n *Net) Partition(a, b string, cut bool) {
-	n.change(func() { n.cut[[2]string{a, b}], n.cut[[2]string{b, a}] = cut, cut })
+	n.update(func() { n.partitioned[[2]string{a, b}], n.partitioned[[2]string{b, a}] = cut, cut })
 }
 
-// Lose makes all connections silent for ever, as if the other host had lost its
-// power and come back.
+// Lose makes all existing connections permanently silent, as if the peers had lost power and rebooted.
 func (n *Net) Lose() {
-	n.change(func() {
+	n.update(func() {
 		for _, p := range n.pipes {
 			p.lost = true
 		}
@@ -58,10 +57,10 @@ type memListener struct {
 	once  sync.Once
 }
 
-// Listen returns the listener of a node, whose name is its address.
+// Listen returns a listener for the node. The node's name is its address.
 func (n *Net) Listen(node string) net.Listener {
 	l := &memListener{n: n, node: node, conns: make(chan net.Conn), done: make(chan struct{})}
-	n.change(func() { n.listeners[node] = l.conns })
+	n.update(func() { n.listeners[node] = l.conns })
 	return l
 }
 
@@ -77,7 +76,7 @@ func (l *memListener) Accept() (net.Conn, error) {
 func (l *memListener) Close() error {
 	l.once.Do(func() {
 		close(l.done)
-		l.n.change(func() {
+		l.n.update(func() {
 			if l.n.listeners[l.node] == l.conns {
 				delete(l.n.listeners, l.node)
 			}
@@ -88,13 +87,13 @@ func (l *memListener) Close() error {
 
 func (l *memListener) Addr() net.Addr { return Addr(l.node) }
 
-// Dialer returns how a node connects to others.
+// Dialer returns a function with which the node from dials other nodes by name.
 func (n *Net) Dialer(from string) func(context.Context, string) (net.Conn, error) {
 	return func(ctx context.Context, to string) (net.Conn, error) {
 		for {
 			n.mu.Lock()
 			changed, accept := n.changed, n.listeners[to]
-			if n.cut[[2]string{from, to}] || n.cut[[2]string{to, from}] {
+			if n.partitioned[[2]string{from, to}] || n.partitioned[[2]string{to, from}] {
 				accept = nil
 			} else if accept == nil {
 				n.mu.Unlock()
@@ -114,13 +113,13 @@ func (n *Net) Dialer(from string) func(context.Context, string) (net.Conn, error
 	}
 }
 
-// memPipe is one direction.
+// memPipe is one direction of a connection. Net.mu guards its fields.
 type memPipe struct {
 	n        *Net
 	from, to string
 	buf      []byte
 	closed   bool
-	lost     bool // nothing arrives, not even the end
+	lost     bool // neither data nor EOF is delivered any more
 }
 
 type memConn struct {
@@ -134,7 +133,7 @@ func (c *memConn) Read(b []byte) (int, error) {
 		p := c.in
 		p.n.mu.Lock()
 		changed, deadline := p.n.changed, c.deadline
-		cut := p.lost || p.n.cut[[2]string{p.from, p.to}]
+		cut := p.lost || p.n.partitioned[[2]string{p.from, p.to}]
 		switch {
 		case c.closed:
 			p.n.mu.Unlock()
@@ -162,7 +161,7 @@ func (c *memConn) Read(b []byte) (int, error) {
 }
 
 func (c *memConn) Write(b []byte) (n int, err error) {
-	c.out.n.change(func() {
+	c.out.n.update(func() {
 		if c.closed || c.out.closed {
 			err = net.ErrClosed
 			return
@@ -173,12 +172,12 @@ func (c *memConn) Write(b []byte) (n int, err error) {
 }
 
 func (c *memConn) Close() error {
-	c.out.n.change(func() { c.closed, c.out.closed = true, true })
+	c.out.n.update(func() { c.closed, c.out.closed = true, true })
 	return nil
 }
 
 func (c *memConn) SetDeadline(d time.Time) error {
-	c.out.n.change(func() { c.deadline = d })
+	c.out.n.update(func() { c.deadline = d })
 	return nil
 }
 
@@ -195,8 +194,7 @@ func (Addr) Network() string { return "memory" }
 
 func (a Addr) String() string { return string(a) }
 
-// Port is a node's listener together with its way to others, as Raft and package
-// streams want it.
+// Port combines a node's listener and dialer, as cluster.Stream and package streams require.
 type Port struct {
 	net.Listener
 	net  *Net
@@ -208,7 +206,7 @@ func (n *Net) Port(node string) *Port { return &Port{n.Listen(node), n, node} }
 
 // Close closes the listener and all connections of the node.
 func (p *Port) Close() error {
-	p.net.change(func() {
+	p.net.update(func() {
 		for _, pipe := range p.net.pipes {
 			if pipe.from == p.node || pipe.to == p.node {
 				pipe.closed = true

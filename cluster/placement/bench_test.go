@@ -5,9 +5,9 @@ import (
 	"testing"
 )
 
-// What a leader pays when a node with a third of 10,000 tenants is lost.
+// BenchmarkPlan measures replanning after the loss of one of three nodes with 10,000 tenants in total.
 func BenchmarkPlan(b *testing.B) {
-	f := fleet(rand.New(rand.NewPCG(1, 1)), 3, 10_000)
+	f := randomInput(rand.New(rand.NewPCG(1, 1)), 3, 10_000)
 	moves, _ := Plan(f)
 	for _, m := range moves {
 		for j := range f.Tenants {

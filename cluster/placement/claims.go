@@ -6,40 +6,42 @@ import (
 	"github.com/bulkhead-ai/bulkhead/gpu"
 )
 
-// Claim is a tenant's claim to a slice of the node that runs it.
+// Claim is a tenant's request for a slice of the node that runs the tenant.
 type Claim struct {
 	gpu.Request
-	Labels map[string]string // the node must have all of them
+	Labels map[string]string // labels that the node must have
 }
 
-// RejectionReason returns why a node cannot run a tenant, "" if it can. It does not look at claims.
-func RejectionReason(n Node, t Tenant) string { return (&place{Node: n}).refuses(&t) }
+// RejectionReason returns why the node cannot run the tenant, or "" if it can. It ignores claims.
+func RejectionReason(n Node, t Tenant) string { return (&nodeState{Node: n}).rejectionReason(&t) }
 
-// hosts reports whether all claims of the tenant have slices of the node, or would get them
-// beside those of others.
-func (p *place) hosts(t *Tenant) bool {
-	_, all := p.lodge(t)
+// fitsClaims reports whether each of the tenant's claims has a slice of the node or could get one.
+func (n *nodeState) fitsClaims(t *Tenant) bool {
+	_, all := n.allocateClaims(t)
 	return all
 }
 
-// lodge returns the slices of the node with those that the tenant's claims would get, and
-// whether all of them would get one.
-func (p *place) lodge(t *Tenant) (taken []gpu.Allocation, all bool) {
-	taken, all = slices.Clip(p.Allocations), true
+// allocateClaims returns the node's allocations plus those that the tenant's claims would get, and
+// reports whether every claim fits. It does not modify the node.
+func (n *nodeState) allocateClaims(t *Tenant) (allocations []gpu.Allocation, allFit bool) {
+	allocations = slices.Clip(n.Allocations)
+	allFit = true
 	for _, c := range t.Claims {
-		if slices.ContainsFunc(taken, func(s gpu.Allocation) bool { return s.Tenant == c.Tenant && s.Claim == c.Claim }) {
+		allocated := slices.ContainsFunc(allocations, func(a gpu.Allocation) bool { return a.Tenant == c.Tenant && a.Claim == c.Claim })
+		if allocated {
 			continue
 		}
-		at, ok := gpu.TryFit(p.Offer, taken, c.Request)
-		if ok = ok && p.lacks(c.Labels) == ""; ok {
-			taken = append(taken, gpu.Allocation{Tenant: c.Tenant, Claim: c.Claim, Exclusive: c.Exclusive, Placement: at})
+		placement, fits := gpu.TryFit(n.Offer, allocations, c.Request)
+		if !fits || n.missingLabelReason(c.Labels) != "" {
+			allFit = false
+			continue
 		}
-		all = all && ok
+		allocations = append(allocations, gpu.Allocation{Tenant: c.Tenant, Claim: c.Claim, Exclusive: c.Exclusive, Placement: placement})
 	}
-	return taken, all
+	return allocations, allFit
 }
 
-// serves reports whether the tenant has a slice of the node.
-func (p *place) serves(t *Tenant) bool {
-	return slices.ContainsFunc(p.Allocations, func(s gpu.Allocation) bool { return s.Tenant == string(t.ID) })
+// hasSliceOf reports whether the tenant has a slice of the node.
+func (n *nodeState) hasSliceOf(t *Tenant) bool {
+	return slices.ContainsFunc(n.Allocations, func(s gpu.Allocation) bool { return s.Tenant == string(t.ID) })
 }

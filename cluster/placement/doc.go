@@ -1,15 +1,15 @@
-// Package placement decides which node runs a tenant and which nodes keep copies of its
-// journal. It does no input or output: the same Facts always give the same decisions.
-// The leader carries the decisions out, one command at a time, and asks again.
+// Package placement decides which node runs each tenant and which nodes replicate its journal. Its
+// functions perform no I/O, and the same [Input] always gives the same decisions, which makes them
+// easy to simulate. The controller on the leader executes the decisions and then calls again.
 //
-// Assignments are part of the replicated state; they are not computed from the present
-// nodes. Running tenants stay where they are: the loss of a node moves only its own
-// tenants, and its return moves none. A tenant without a node goes to the node with the
-// most room, among those that may run it and hold a good copy of its journal.
+// Assignments are stored in the cluster state and are not recomputed from the set of nodes. The loss
+// of a node therefore moves only that node's tenants, and its return moves none. An unassigned tenant
+// goes to the node with the most free capacity among those that may run it and have an up-to-date
+// replica of its journal.
 //
-// A tenant's claims to slices are met on the node that runs it. So they choose among the
-// nodes, and move a tenant to one that has room for all of them. But they keep no tenant
-// from being served: where no node has room, its claims wait.
+// A tenant's slice claims must be satisfied on the node that runs the tenant, so placement prefers a
+// node that fits all of them. Claims never prevent a tenant from being served: if no node fits them,
+// they stay pending.
 package placement
 
 import (
@@ -22,10 +22,10 @@ import (
 // nodes.
 const ReplicationFactor = 3
 
-// nearEnough is how many records a copy may be behind the best one and still count as
-// equally good. A take-over fetches so few records in an instant, and the leader's
-// knowledge of positions is older than that anyway.
-const nearEnough = 4096
+// maxReplicaLag is the number of records by which a replica may trail the best replica and still
+// count as up to date. A failover fetches that many records almost instantly, and the positions
+// that the leader has are less precise than that anyway.
+const maxReplicaLag = 4096
 
 // Input is everything that a decision depends on. Nodes and Tenants may be in any
 // order.
@@ -37,39 +37,39 @@ type Input struct {
 // Node is a member of the cluster.
 type Node struct {
 	ID          string
-	DiskID      string // identity of the node's disk; see replica.Store
-	Alive       bool   // holds a lease, or may still hold one: its tenants stay
-	Silent      bool   // has not been heard of lately: gets no new tenants
-	Flapping    bool   // lost its lease lately: gets new tenants only if no other node can take them
-	Full        bool   // has almost no disk space left: gets new tenants only if no other node can take them, and its own move away
+	DiskID      string // ID of the node's disk; see replica.Store
+	Alive       bool   // the node holds or may still hold a lease, so its tenants stay
+	Silent      bool   // the node has not renewed its lease recently and gets no new tenants
+	Flapping    bool   // the node lost its lease recently and gets new tenants only as a last resort
+	Full        bool   // the disk is almost full: the node's tenants move away, and it gets new ones only as a last resort
 	Draining    bool
-	Outdated    bool // runs an older build than the cluster requires
+	Outdated    bool // the node's build does not support the cluster's feature level
 	Capacity    command.Capacity
 	Labels      map[string]string
-	Offer       gpu.Inventory    // what the node offers to slices
-	Allocations []gpu.Allocation // slices that claims have of it
+	Offer       gpu.Inventory    // resources that the node offers for slices
+	Allocations []gpu.Allocation // slices that are allocated on the node
 }
 
-// Tenant describes a tenant, its present node and the copies of its journal.
+// Tenant describes a tenant, its current node and the replicas of its journal.
 type Tenant struct {
 	ID       bulkhead.TenantID
-	Epoch    bulkhead.Epoch // 0: the tenant has no journal yet
-	Assigned string         // the node that runs the tenant; "": none
-	Hold     string         // why the tenant must not be placed yet; "": it may be
-	Pin      string         // the only node that may run the tenant; "": any
-	Labels   map[string]string
-	Reserve  command.Capacity // capacity reserved for the tenant on its node
-	Load     float64          // long-term share of work, >= 0, in any unit that is the same for all tenants
-	Busy     bool             // has requests in flight
-	Claims   []Claim          // to slices
+	Epoch    bulkhead.Epoch    // 0 if the tenant has no journal yet
+	Assigned string            // node that runs the tenant; empty if none
+	Hold     string            // if not empty, the reason why the tenant must not be placed yet
+	Pin      string            // if not empty, the only node that may run the tenant
+	Labels   map[string]string // labels that the node must have
+	Reserve  command.Capacity  // capacity reserved for the tenant on its node
+	Load     float64           // long-term load; nonnegative, in any unit that is the same for all tenants
+	Busy     bool              // the tenant has requests in flight
+	Claims   []Claim           // the tenant's slice claims
 
 	Voters    []command.Replica
 	Learners  []command.Replica
-	Positions map[string]Position // by node: last known end of its copy
-	Repairing []string            // nodes whose copy does not count until it is repaired
+	Positions map[string]Position // last reported position of each node's replica, by node ID
+	Repairing []string            // nodes whose replica does not count until it is repaired
 }
 
-// Position is the end of a copy of a journal.
+// Position is the end of a journal replica.
 type Position struct {
 	Epoch bulkhead.Epoch `json:"epoch"` // epoch of the last group of records
 	Seq   uint64         `json:"seq"`
@@ -81,7 +81,7 @@ type Unplaced struct {
 	Reason string            `json:"reason"`
 }
 
-// Repair is a change of the learners of a tenant's journal, to restore missing copies.
+// Repair is a change to the learners of a tenant's journal that restores missing replicas.
 type Repair struct {
 	Tenant   bulkhead.TenantID
 	Epoch    bulkhead.Epoch

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"hash/fnv"
+	"maps"
 	"math"
 	"slices"
 	"strings"
@@ -13,44 +14,44 @@ import (
 	"github.com/bulkhead-ai/bulkhead/gpu"
 )
 
-// board holds the facts, updated with each decision that is made.
-type board struct {
-	nodes   []*place // sorted by id
-	byID    map[string]*place
-	tenants []Tenant // sorted by id
-	total   float64  // weight of all tenants
+// planner is a working copy of an Input that is updated as decisions are made.
+type planner struct {
+	nodes       []*nodeState // sorted by ID
+	byID        map[string]*nodeState
+	tenants     []Tenant // sorted by ID
+	totalWeight float64  // sum of the weights of all tenants
 }
 
-// place is a node with the sums of what is assigned to it.
-type place struct {
+// nodeState is a node together with the totals of the tenants assigned to it.
+type nodeState struct {
 	Node
-	taken  command.Capacity
-	weight float64
-	copies int // copies of journals on the node
+	reserved     command.Capacity // sum of the tenants' reservations
+	weight       float64          // sum of the tenants' weights
+	replicaCount int              // number of journal replicas on the node
 }
 
-func newBoard(f Input) *board {
-	b := &board{byID: map[string]*place{}}
+func newPlanner(f Input) *planner {
+	pl := &planner{byID: map[string]*nodeState{}}
 	for _, n := range f.Nodes {
-		p := &place{Node: n}
-		b.nodes = append(b.nodes, p)
-		b.byID[n.ID] = p
+		p := &nodeState{Node: n}
+		pl.nodes = append(pl.nodes, p)
+		pl.byID[n.ID] = p
 	}
-	slices.SortFunc(b.nodes, func(x, y *place) int { return cmp.Compare(x.ID, y.ID) })
-	b.tenants = slices.SortedFunc(slices.Values(f.Tenants), func(x, y Tenant) int { return cmp.Compare(x.ID, y.ID) })
-	for i := range b.tenants {
-		t := &b.tenants[i]
-		b.total += weight(t)
-		if p := b.byID[t.Assigned]; p != nil {
-			p.add(t, 1)
+	slices.SortFunc(pl.nodes, func(x, y *nodeState) int { return cmp.Compare(x.ID, y.ID) })
+	pl.tenants = slices.SortedFunc(slices.Values(f.Tenants), func(x, y Tenant) int { return cmp.Compare(x.ID, y.ID) })
+	for i := range pl.tenants {
+		t := &pl.tenants[i]
+		pl.totalWeight += weight(t)
+		if p := pl.byID[t.Assigned]; p != nil {
+			p.account(t, 1)
 		}
 		for _, r := range slices.Concat(t.Voters, t.Learners) {
-			if p := b.byID[r.Node]; p != nil && p.DiskID == r.DiskID {
-				p.copies++
+			if p := pl.byID[r.Node]; p != nil && p.DiskID == r.DiskID {
+				p.replicaCount++
 			}
 		}
 	}
-	return b
+	return pl
 }
 
 // weight returns a tenant's load plus a small constant, so that idle tenants are spread
@@ -60,137 +61,139 @@ func weight(t *Tenant) float64 {
 	return idle + max(0, t.Load)
 }
 
-func (p *place) add(t *Tenant, sign int64) {
-	p.taken.MemoryBytes += sign * t.Reserve.MemoryBytes
-	p.taken.CPUMilli += sign * t.Reserve.CPUMilli
-	p.weight += float64(sign) * weight(t)
+// account adds the tenant to the node's totals if sign is 1, and removes it if sign is -1.
+func (n *nodeState) account(t *Tenant, sign int64) {
+	n.reserved.MemoryBytes += sign * t.Reserve.MemoryBytes
+	n.reserved.CPUMilli += sign * t.Reserve.CPUMilli
+	n.weight += float64(sign) * weight(t)
 	if sign > 0 {
-		p.Allocations, _ = p.lodge(t)
+		n.Allocations, _ = n.allocateClaims(t)
 	} else {
-		p.Allocations = slices.DeleteFunc(slices.Clone(p.Allocations), func(s gpu.Allocation) bool { return s.Tenant == string(t.ID) })
+		n.Allocations = slices.DeleteFunc(slices.Clone(n.Allocations), func(s gpu.Allocation) bool { return s.Tenant == string(t.ID) })
 	}
 }
 
-// takes returns why the node accepts no tenants now, "" if it does.
-func (p *place) takes() string {
+// unavailableReason returns why the node accepts no new tenants, or "" if it accepts them.
+func (n *nodeState) unavailableReason() string {
 	switch {
-	case !p.Alive:
+	case !n.Alive:
 		return "is down"
-	case p.Silent:
-		return "does not answer at the moment"
-	case p.Draining:
+	case n.Silent:
+		return "is not responding"
+	case n.Draining:
 		return "is draining"
-	case p.Outdated:
+	case n.Outdated:
 		return "runs an older version"
 	}
 	return ""
 }
 
-// suits returns why the tenant's pin or labels exclude the node, "" if they do not.
-func (p *place) suits(t *Tenant) string {
-	if t.Pin != "" && t.Pin != p.ID {
+// constraintReason returns why the tenant's pin or labels exclude the node, or "" if they do not.
+func (n *nodeState) constraintReason(t *Tenant) string {
+	if t.Pin != "" && t.Pin != n.ID {
 		return "the tenant is pinned to " + t.Pin
 	}
-	return p.lacks(t.Labels)
+	return n.missingLabelReason(t.Labels)
 }
 
-// lacks returns which of the labels the node does not have, "" if it has all.
-func (p *place) lacks(labels map[string]string) string {
-	for _, k := range sortedKeys(labels) {
-		if p.Labels[k] != labels[k] {
+// missingLabelReason describes the first of the labels that the node lacks, or returns "".
+func (n *nodeState) missingLabelReason(labels map[string]string) string {
+	for _, k := range slices.Sorted(maps.Keys(labels)) {
+		if n.Labels[k] != labels[k] {
 			return fmt.Sprintf("lacks the label %s=%s", k, labels[k])
 		}
 	}
 	return ""
 }
 
-// copyOf returns why the node cannot take over the tenant's journal, "" if it can: its
-// disk must be one of the voters.
-func (p *place) copyOf(t *Tenant) string {
-	if len(t.Voters) == 0 || slices.Contains(t.Voters, command.Replica{Node: p.ID, DiskID: p.DiskID}) {
+// replicaReason returns why the node cannot take over the tenant's journal, or "" if it can. The
+// node's current disk must be one of the journal's voters.
+func (n *nodeState) replicaReason(t *Tenant) string {
+	if len(t.Voters) == 0 || slices.Contains(t.Voters, command.Replica{Node: n.ID, DiskID: n.DiskID}) {
 		return ""
 	}
-	if slices.ContainsFunc(t.Voters, func(r command.Replica) bool { return r.Node == p.ID }) {
+	if slices.ContainsFunc(t.Voters, func(r command.Replica) bool { return r.Node == n.ID }) {
 		return "has a new disk without the tenant's journal"
 	}
-	return "keeps no copy of the tenant's journal"
+	return "has no replica of the tenant's journal"
 }
 
-// room returns why the node lacks capacity for the tenant, "" if it has enough.
-func (p *place) room(t *Tenant) string {
-	if m := p.Capacity.MemoryBytes; m > 0 && p.taken.MemoryBytes+t.Reserve.MemoryBytes > m {
-		return fmt.Sprintf("has %d MiB of memory left", max(0, m-p.taken.MemoryBytes)>>20)
+// capacityReason returns why the node lacks capacity for the tenant, or "" if it has enough.
+func (n *nodeState) capacityReason(t *Tenant) string {
+	if m := n.Capacity.MemoryBytes; m > 0 && n.reserved.MemoryBytes+t.Reserve.MemoryBytes > m {
+		return fmt.Sprintf("has %d MiB of memory left", max(0, m-n.reserved.MemoryBytes)>>20)
 	}
-	if c := p.Capacity.CPUMilli; c > 0 && p.taken.CPUMilli+t.Reserve.CPUMilli > c {
-		return fmt.Sprintf("has %d thousandths of a core left", max(0, c-p.taken.CPUMilli))
+	if c := n.Capacity.CPUMilli; c > 0 && n.reserved.CPUMilli+t.Reserve.CPUMilli > c {
+		return fmt.Sprintf("has %d thousandths of a core left", max(0, c-n.reserved.CPUMilli))
 	}
 	return ""
 }
 
-// refuses returns the first reason why the node cannot run the tenant, "" if it can.
-func (p *place) refuses(t *Tenant) string {
-	return cmp.Or(p.suits(t), p.takes(), p.copyOf(t), p.room(t))
+// rejectionReason returns the first reason why the node cannot run the tenant, or "" if it can.
+func (n *nodeState) rejectionReason(t *Tenant) string {
+	return cmp.Or(n.constraintReason(t), n.unavailableReason(), n.replicaReason(t), n.capacityReason(t))
 }
 
-// candidates returns the nodes that can run the tenant, and why the others cannot.
-func (b *board) candidates(t *Tenant) (able []*place, reason string) {
-	if len(b.nodes) == 0 {
+// candidates returns the nodes that can run the tenant and the reasons why the others cannot.
+func (pl *planner) candidates(t *Tenant) (eligible []*nodeState, reason string) {
+	if len(pl.nodes) == 0 {
 		return nil, "the cluster has no nodes"
 	}
-	if t.Pin != "" && b.byID[t.Pin] == nil {
-		return nil, "the tenant is pinned to " + t.Pin + ", which is no node of the cluster"
+	if t.Pin != "" && pl.byID[t.Pin] == nil {
+		return nil, "the tenant is pinned to " + t.Pin + ", which is not a member of the cluster"
 	}
 	var reasons []string
-	for _, p := range b.nodes {
+	for _, p := range pl.nodes {
 		if t.Pin != "" && t.Pin != p.ID {
 			continue
 		}
-		if r := p.refuses(t); r != "" {
+		if r := p.rejectionReason(t); r != "" {
 			reasons = append(reasons, p.ID+" "+r)
 			continue
 		}
-		able = append(able, p)
+		eligible = append(eligible, p)
 	}
-	if t.Pin != "" && len(able) == 0 {
+	if t.Pin != "" && len(eligible) == 0 {
 		return nil, "the tenant is pinned: " + strings.Join(reasons, "; ")
 	}
-	return able, strings.Join(reasons, "; ")
+	return eligible, strings.Join(reasons, "; ")
 }
 
-// choose returns the best of the nodes able, which can all run the tenant.
-func (b *board) choose(t *Tenant, able []*place) *place {
-	able = prefer(able, (*place).hasDisk)
-	able = prefer(able, func(p *place) bool { return p.hosts(t) })
-	able = near(t, prefer(able, (*place).steady))
-	return slices.MaxFunc(able, func(x, y *place) int {
-		return cmp.Or(cmp.Compare(b.score(x, t), b.score(y, t)), cmp.Compare(rendezvous(t.ID, x.ID), rendezvous(t.ID, y.ID)))
+// choose returns the best node for the tenant among the eligible nodes.
+func (pl *planner) choose(t *Tenant, eligible []*nodeState) *nodeState {
+	eligible = prefer(eligible, (*nodeState).hasDiskSpace)
+	eligible = prefer(eligible, func(p *nodeState) bool { return p.fitsClaims(t) })
+	eligible = withCurrentReplica(t, prefer(eligible, (*nodeState).isStable))
+	return slices.MaxFunc(eligible, func(x, y *nodeState) int {
+		return cmp.Or(cmp.Compare(pl.score(x, t), pl.score(y, t)), cmp.Compare(rendezvousHash(t.ID, x.ID), rendezvousHash(t.ID, y.ID)))
 	})
 }
 
-func (p *place) hasDisk() bool { return !p.Full }
-func (p *place) steady() bool  { return !p.Flapping } // has not lost its lease lately
+func (n *nodeState) hasDiskSpace() bool { return !n.Full }
+func (n *nodeState) isStable() bool     { return !n.Flapping }
 
-// prefer returns the nodes for which good is true, or all of able if there are none.
-func prefer(able []*place, good func(*place) bool) []*place {
-	list := slices.DeleteFunc(slices.Clone(able), func(p *place) bool { return !good(p) })
+// prefer returns the eligible nodes for which good is true, or all of them if there are none.
+func prefer(eligible []*nodeState, good func(*nodeState) bool) []*nodeState {
+	list := slices.DeleteFunc(slices.Clone(eligible), func(p *nodeState) bool { return !good(p) })
 	if len(list) == 0 {
-		return able
+		return eligible
 	}
 	return list
 }
 
-// near returns the nodes whose copy of the journal is at most nearEnough records behind
-// the best copy.
-func near(t *Tenant, able []*place) []*place {
+// withCurrentReplica returns the eligible nodes whose replica of the tenant's journal is at most
+// maxReplicaLag records behind the best one among them.
+func withCurrentReplica(t *Tenant, eligible []*nodeState) []*nodeState {
 	var best Position
-	for _, p := range able {
-		if at := t.Positions[p.ID]; at.Epoch > best.Epoch || at.Epoch == best.Epoch && at.Seq > best.Seq {
+	for _, p := range eligible {
+		at := t.Positions[p.ID]
+		if cmp.Or(cmp.Compare(at.Epoch, best.Epoch), cmp.Compare(at.Seq, best.Seq)) > 0 {
 			best = at
 		}
 	}
-	return slices.DeleteFunc(slices.Clone(able), func(p *place) bool {
+	return slices.DeleteFunc(slices.Clone(eligible), func(p *nodeState) bool {
 		at := t.Positions[p.ID]
-		return at.Epoch != best.Epoch || at.Seq+nearEnough < best.Seq
+		return at.Epoch != best.Epoch || at.Seq+maxReplicaLag < best.Seq
 	})
 }
 
@@ -198,41 +201,33 @@ func near(t *Tenant, able []*place) []*place {
 // More free capacity raises the score. A node that runs out of one resource loses more
 // than it can gain by another. The node's load is compared with the load of the whole
 // cluster, so without reservations the least loaded node wins.
-func (b *board) score(p *place, t *Tenant) float64 {
-	score := math.Pow(10, free(p.weight+weight(t), b.total+weight(t)))
-	score += math.Pow(10, free(float64(p.taken.MemoryBytes+t.Reserve.MemoryBytes), float64(p.Capacity.MemoryBytes)))
-	score += math.Pow(10, free(float64(p.taken.CPUMilli+t.Reserve.CPUMilli), float64(p.Capacity.CPUMilli)))
-	// Rounding: the last digits of a sum of floats depend on the order of its terms,
-	// but ties must not.
+func (pl *planner) score(p *nodeState, t *Tenant) float64 {
+	score := math.Pow(10, freeFraction(p.weight+weight(t), pl.totalWeight+weight(t)))
+	score += math.Pow(10, freeFraction(float64(p.reserved.MemoryBytes+t.Reserve.MemoryBytes), float64(p.Capacity.MemoryBytes)))
+	score += math.Pow(10, freeFraction(float64(p.reserved.CPUMilli+t.Reserve.CPUMilli), float64(p.Capacity.CPUMilli)))
+	// Round, so that ties do not depend on the order in which the weights were summed.
 	return math.Round(score * 1e9)
 }
 
-func free(used, of float64) float64 {
-	if of <= 0 {
+// freeFraction returns the unused fraction of total. A total of 0 means unlimited.
+func freeFraction(used, total float64) float64 {
+	if total <= 0 {
 		return 1
 	}
-	return 1 - used/of
+	return 1 - used/total
 }
 
-// rendezvous returns a hash of tenant and node that breaks ties. It spreads tenants
+// rendezvousHash returns a hash of tenant and node that breaks ties. It spreads tenants
 // evenly and is the same on every node.
-func rendezvous(tenant bulkhead.TenantID, node string) uint64 {
+func rendezvousHash(tenant bulkhead.TenantID, node string) uint64 {
 	h := fnv.New64a()
 	h.Write([]byte(tenant)) // never fails
 	h.Write([]byte{0})
 	h.Write([]byte(node))
-	x := h.Sum64() // FNV's last byte hardly reaches the high bits: mix
+	// In FNV the last byte barely affects the high bits, so mix the result.
+	x := h.Sum64()
 	x ^= x >> 33
 	x *= 0xff51afd7ed558ccd
 	x ^= x >> 33
 	return x
-}
-
-func sortedKeys(m map[string]string) []string {
-	keys := make([]string, 0, len(m))
-	for k := range m {
-		keys = append(keys, k)
-	}
-	slices.Sort(keys)
-	return keys
 }

@@ -7,33 +7,32 @@ import (
 	"github.com/bulkhead-ai/bulkhead/cluster/command"
 )
 
-// Plan assigns a node to every tenant that has none: tenants never assigned, and those
-// of nodes that are gone. Other tenants stay where they are. A tenant that no node can
-// take keeps its assignment, if any, and is returned in stuck.
+// Plan assigns a node to every tenant that is unassigned or whose node is down. Other tenants stay
+// where they are. A tenant that no node can take keeps its assignment and is returned in stuck.
 func Plan(f Input) (moves []command.Move, stuck []Unplaced) {
-	b := newBoard(f)
-	for _, t := range b.homeless() {
+	pl := newPlanner(f)
+	for _, t := range pl.tenantsWithoutNode() {
 		if t.Hold != "" {
 			stuck = append(stuck, Unplaced{Tenant: t.ID, Reason: t.Hold})
 			continue
 		}
-		able, reason := b.candidates(t)
-		if len(able) == 0 {
+		eligible, reason := pl.candidates(t)
+		if len(eligible) == 0 {
 			stuck = append(stuck, Unplaced{Tenant: t.ID, Reason: reason})
 			continue
 		}
-		moves = append(moves, b.move(t, b.choose(t, able)))
+		moves = append(moves, pl.move(t, pl.choose(t, eligible)))
 	}
 	slices.SortFunc(stuck, func(x, y Unplaced) int { return cmp.Compare(x.Tenant, y.Tenant) })
 	return moves, stuck
 }
 
-// homeless returns the tenants without a living node, the heaviest first, so that small
-// ones fill the gaps.
-func (b *board) homeless() (list []*Tenant) {
-	for i := range b.tenants {
-		t := &b.tenants[i]
-		if p := b.byID[t.Assigned]; p == nil || !p.Alive {
+// tenantsWithoutNode returns the tenants that have no live node. The heaviest come first, so that
+// light tenants fill the remaining gaps.
+func (pl *planner) tenantsWithoutNode() (list []*Tenant) {
+	for i := range pl.tenants {
+		t := &pl.tenants[i]
+		if p := pl.byID[t.Assigned]; p == nil || !p.Alive {
 			list = append(list, t)
 		}
 	}
@@ -41,57 +40,61 @@ func (b *board) homeless() (list []*Tenant) {
 	return list
 }
 
-// move assigns the tenant to the node on the board and returns the command for it.
-func (b *board) move(t *Tenant, to *place) command.Move {
+// move assigns the tenant to a node in the working copy and returns the corresponding Move.
+func (pl *planner) move(t *Tenant, to *nodeState) command.Move {
 	m := command.Move{Tenant: t.ID, From: t.Assigned, To: to.ID}
-	if from := b.byID[t.Assigned]; from != nil {
-		from.add(t, -1)
+	if from := pl.byID[t.Assigned]; from != nil {
+		from.account(t, -1)
 	}
-	to.add(t, 1)
+	to.account(t, 1)
 	if len(t.Voters) == 0 {
-		m.Voters = b.voters(t, to)
+		m.Voters = pl.chooseVoters(t, to)
 		t.Voters = m.Voters
 	}
 	t.Assigned = to.ID
 	return m
 }
 
-// Relocate returns the planned moves, to be made one after the other. It moves tenants
-// away from draining nodes, and from nodes that their pin or labels no longer allow. It
-// also moves tenants away from full disks, if another node has room, and tenants whose
-// claims lack room, if another node has room for all of them. Idle tenants go first. stuck
-// lists the tenants that must move and cannot.
+// Relocate returns moves of running tenants, to be executed in order, with idle tenants first. A
+// tenant must leave a node that is draining or that its pin or labels no longer allow; stuck lists
+// those that have nowhere to go. A tenant also leaves a node whose disk is full or that does not fit
+// its claims, provided that another node is better in that respect.
 func Relocate(f Input) (moves []command.Move, stuck []Unplaced) {
-	b := newBoard(f)
+	pl := newPlanner(f)
 	var list []*Tenant
-	for i := range b.tenants {
-		t := &b.tenants[i]
-		if p := b.byID[t.Assigned]; p != nil && p.Alive && (p.Full || p.mustLeave(t) || !p.hosts(t)) {
+	for i := range pl.tenants {
+		t := &pl.tenants[i]
+		if p := pl.byID[t.Assigned]; p != nil && p.Alive && (p.Full || p.mustEvict(t) || !p.fitsClaims(t)) {
 			list = append(list, t)
 		}
 	}
-	slices.SortStableFunc(list, sooner)
+	slices.SortStableFunc(list, compareMoveOrder)
 	for _, t := range list {
-		able, reason := b.candidates(t)
-		if from := b.byID[t.Assigned]; !from.mustLeave(t) { // the tenant stays if no other node is better
-			able = slices.DeleteFunc(able, func(p *place) bool { return p.Full || !from.Full && !p.hosts(t) })
-			if len(able) == 0 {
+		eligible, reason := pl.candidates(t)
+		if from := pl.byID[t.Assigned]; !from.mustEvict(t) {
+			// The move is optional, so consider only nodes that solve the tenant's problem.
+			eligible = slices.DeleteFunc(eligible, func(p *nodeState) bool {
+				improves := from.Full || p.fitsClaims(t)
+				return p.Full || !improves
+			})
+			if len(eligible) == 0 {
 				continue
 			}
 		}
-		if len(able) == 0 {
+		if len(eligible) == 0 {
 			stuck = append(stuck, Unplaced{Tenant: t.ID, Reason: reason})
 			continue
 		}
-		moves = append(moves, b.move(t, b.choose(t, able)))
+		moves = append(moves, pl.move(t, pl.choose(t, eligible)))
 	}
 	return moves, stuck
 }
 
-// mustLeave reports whether the tenant must not stay on this node.
-func (p *place) mustLeave(t *Tenant) bool { return p.Draining || p.suits(t) != "" }
+// mustEvict reports whether the tenant must not stay on this node.
+func (n *nodeState) mustEvict(t *Tenant) bool { return n.Draining || n.constraintReason(t) != "" }
 
-func sooner(x, y *Tenant) int {
+// compareMoveOrder orders tenants for relocation: idle before busy, then light before heavy.
+func compareMoveOrder(x, y *Tenant) int {
 	if x.Busy != y.Busy {
 		if y.Busy {
 			return -1

@@ -11,8 +11,8 @@ import (
 
 const gib = 1 << 30
 
-// three returns three living nodes.
-func three() []Node {
+// threeNodes returns three live nodes.
+func threeNodes() []Node {
 	return []Node{
 		{ID: "n1", DiskID: "d1", Alive: true},
 		{ID: "n2", DiskID: "d2", Alive: true},
@@ -27,29 +27,29 @@ func replicas(nodes ...string) (list []command.Replica) {
 	return list
 }
 
-func TestWhoMayTakeATenant(t *testing.T) {
+func TestPlanRespectsNodeHealthAndConstraints(t *testing.T) {
 	all := replicas("n1", "n2", "n3")
 	for _, c := range []struct {
 		name   string
 		nodes  func(n []Node)
 		tenant Tenant
-		want   string // node, or
-		reason string // a part of it
+		want   string // expected node; empty if the tenant cannot be placed
+		reason string // substring of the reason why it cannot be placed
 	}{
 		{"the only one with the label", func(n []Node) { n[1].Labels = map[string]string{"zone": "b"} },
 			Tenant{Labels: map[string]string{"zone": "b"}}, "n2", ""},
-		{"nobody with the label", func([]Node) {},
+		{"no node with the label", func([]Node) {},
 			Tenant{Labels: map[string]string{"zone": "b"}}, "", "n1 lacks the label zone=b"},
 		{"pinned", func([]Node) {}, Tenant{Pin: "n3"}, "n3", ""},
 		{"pinned to a node that is down", func(n []Node) { n[2].Alive = false }, Tenant{Pin: "n3"}, "", "pinned: n3 is down"},
 		{"pinned to a node that drains", func(n []Node) { n[2].Draining = true }, Tenant{Pin: "n3"}, "", "pinned: n3 is draining"},
-		{"pinned to nobody", func([]Node) {}, Tenant{Pin: "n9"}, "", "which is no node of the cluster"},
+		{"pinned to no node", func([]Node) {}, Tenant{Pin: "n9"}, "", "which is not a member of the cluster"},
 		{"only one is up to date", func(n []Node) { n[0].Outdated, n[2].Outdated = true, true }, Tenant{}, "n2", ""},
 		{"silent nodes get nothing", func(n []Node) { n[0].Silent, n[1].Silent = true, true }, Tenant{}, "n3", ""},
-		{"unsteady nodes get nothing if there is another", func(n []Node) { n[0].Flapping, n[1].Flapping = true, true }, Tenant{}, "n3", ""},
-		{"an unsteady node is better than none", func(n []Node) { n[0].Alive, n[1].Alive, n[2].Flapping = false, false, true }, Tenant{}, "n3", ""},
+		{"flapping nodes get nothing if there is another", func(n []Node) { n[0].Flapping, n[1].Flapping = true, true }, Tenant{}, "n3", ""},
+		{"a flapping node is better than none", func(n []Node) { n[0].Alive, n[1].Alive, n[2].Flapping = false, false, true }, Tenant{}, "n3", ""},
 		{"full disks get nothing if there is another", func(n []Node) { n[0].Full, n[1].Full = true, true }, Tenant{}, "n3", ""},
-		{"an unsteady node is better than a full disk", func(n []Node) { n[0].Full, n[1].Full, n[2].Flapping = true, true, true }, Tenant{}, "n3", ""},
+		{"a flapping node is better than a full disk", func(n []Node) { n[0].Full, n[1].Full, n[2].Flapping = true, true, true }, Tenant{}, "n3", ""},
 		{"a full disk is better than none", func(n []Node) { n[0].Alive, n[1].Alive, n[2].Full = false, false, true }, Tenant{}, "n3", ""},
 		{"memory", func(n []Node) {
 			n[0].Capacity.MemoryBytes, n[1].Capacity.MemoryBytes, n[2].Capacity.MemoryBytes = gib, 2*gib, gib
@@ -62,15 +62,15 @@ func TestWhoMayTakeATenant(t *testing.T) {
 		{"no cpu", func(n []Node) { n[0].Capacity.CPUMilli, n[1].Capacity.CPUMilli, n[2].Capacity.CPUMilli = 100, 100, 100 },
 			Tenant{Reserve: command.Capacity{CPUMilli: 200}}, "", "100 thousandths of a core left"},
 		{"the journal is elsewhere", func([]Node) {}, Tenant{Epoch: 1, Voters: replicas("n2")}, "n2", ""},
-		{"the journal's only node is down", func(n []Node) { n[1].Alive = false }, Tenant{Epoch: 1, Voters: replicas("n2")}, "", "n1 keeps no copy"},
+		{"the journal's only node is down", func(n []Node) { n[1].Alive = false }, Tenant{Epoch: 1, Voters: replicas("n2")}, "", "n1 has no replica"},
 		{"a wiped disk", func(n []Node) { n[0].DiskID, n[1].Alive, n[2].Alive = "new", false, false },
 			Tenant{Epoch: 1, Voters: all}, "", "n1 has a new disk"},
-		{"the longest copy", func([]Node) {}, Tenant{Epoch: 2, Voters: all,
+		{"the longest replica", func([]Node) {}, Tenant{Epoch: 2, Voters: all,
 			Positions: map[string]Position{"n1": {2, 10}, "n2": {2, 90_000}, "n3": {1, 200_000}}}, "n2", ""},
 		{"its last node may still serve it", func([]Node) {}, Tenant{Hold: "wait for n4"}, "", "wait for n4"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			f := Input{Nodes: three(), Tenants: []Tenant{c.tenant}}
+			f := Input{Nodes: threeNodes(), Tenants: []Tenant{c.tenant}}
 			f.Tenants[0].ID = "acme"
 			c.nodes(f.Nodes)
 			moves, stuck := Plan(f)
@@ -88,7 +88,7 @@ func TestWhoMayTakeATenant(t *testing.T) {
 }
 
 func TestCapacityIsCountedAsTenantsArePlaced(t *testing.T) {
-	f := Input{Nodes: three()}
+	f := Input{Nodes: threeNodes()}
 	for i := range f.Nodes {
 		f.Nodes[i].Capacity.MemoryBytes = gib
 	}
@@ -105,8 +105,8 @@ func TestCapacityIsCountedAsTenantsArePlaced(t *testing.T) {
 	}
 }
 
-func TestTenantsWithoutAPlaceKeepTheirAssignment(t *testing.T) {
-	f := Input{Nodes: three(), Tenants: []Tenant{{ID: "vault", Assigned: "n3", Pin: "n3"}}}
+func TestUnplaceableTenantKeepsItsAssignment(t *testing.T) {
+	f := Input{Nodes: threeNodes(), Tenants: []Tenant{{ID: "vault", Assigned: "n3", Pin: "n3"}}}
 	f.Nodes[2].Alive = false
 	if moves, stuck := Plan(f); len(moves) != 0 || len(stuck) != 1 {
 		t.Errorf("moves %v, stuck %v", moves, stuck)
@@ -117,8 +117,8 @@ func TestTenantsWithoutAPlaceKeepTheirAssignment(t *testing.T) {
 	}
 }
 
-func TestRelocate(t *testing.T) {
-	f := Input{Nodes: three(), Tenants: []Tenant{
+func TestRelocateMovesIdleTenantsFirst(t *testing.T) {
+	f := Input{Nodes: threeNodes(), Tenants: []Tenant{
 		{ID: "busy", Assigned: "n1", Busy: true, Load: 1},
 		{ID: "heavy", Assigned: "n1", Load: 9},
 		{ID: "idle", Assigned: "n1"},
@@ -131,7 +131,8 @@ func TestRelocate(t *testing.T) {
 	var order []bulkhead.TenantID
 	for _, m := range moves {
 		order = append(order, m.Tenant)
-		if m.To == "n1" || m.From == m.To || m.Tenant == "repinned" && m.To != "n3" {
+		wrongPin := m.Tenant == "repinned" && m.To != "n3"
+		if m.To == "n1" || m.From == m.To || wrongPin {
 			t.Errorf("move %+v", m)
 		}
 	}
@@ -143,9 +144,9 @@ func TestRelocate(t *testing.T) {
 	}
 }
 
-// Tenants leave a full disk for one that has room, and only for such a one.
-func TestRelocateFromAFullDisk(t *testing.T) {
-	f := Input{Nodes: three(), Tenants: []Tenant{
+// A tenant leaves a node with a full disk only for a node that has disk space.
+func TestRelocateLeavesFullDiskOnlyForFreeDisk(t *testing.T) {
+	f := Input{Nodes: threeNodes(), Tenants: []Tenant{
 		{ID: "any", Assigned: "n1"}, {ID: "stays", Assigned: "n2"},
 		{ID: "pinned", Assigned: "n1", Pin: "n1"},
 		{ID: "nocopy", Assigned: "n1", Epoch: 1, Voters: replicas("n1", "n3")},
@@ -159,14 +160,14 @@ func TestRelocateFromAFullDisk(t *testing.T) {
 	if moves, stuck := Relocate(f); len(moves) > 0 || len(stuck) > 0 {
 		t.Errorf("moves %v, stuck %v while all disks are full", moves, stuck)
 	}
-	f.Nodes[0].Draining = true // whoever must leave takes what there is
+	f.Nodes[0].Draining = true // a tenant that must leave accepts a full disk
 	if moves, stuck := Relocate(f); len(moves) != 2 || len(stuck) != 1 {
 		t.Errorf("moves %v, stuck %v when the full node drains", moves, stuck)
 	}
 }
 
-func TestInitialVoters(t *testing.T) {
-	five := append(three(), Node{ID: "n4", DiskID: "d4", Alive: true}, Node{ID: "n5", DiskID: "d5", Alive: true})
+func TestInitialVotersAreSpreadOverHealthyNodes(t *testing.T) {
+	five := append(threeNodes(), Node{ID: "n4", DiskID: "d4", Alive: true}, Node{ID: "n5", DiskID: "d5", Alive: true})
 	f := Input{Nodes: five}
 	for range 30 {
 		f.Tenants = append(f.Tenants, Tenant{ID: bulkhead.TenantID("t" + string(rune('a'+len(f.Tenants))))})
@@ -184,7 +185,7 @@ func TestInitialVoters(t *testing.T) {
 		}
 	}
 	if copies["n1"] != 30 || copies["n2"] != 30 || copies["n3"] != 30 {
-		t.Errorf("copies by node: %v: living nodes that stay are better", copies)
+		t.Errorf("replicas by node: %v: living nodes that stay are better", copies)
 	}
 	f.Nodes[4].Alive, f.Nodes[3].Draining = true, false
 	moves, _ = Plan(f)
@@ -196,21 +197,19 @@ func TestInitialVoters(t *testing.T) {
 	}
 	for n, c := range copies {
 		if c < 17 || c > 19 {
-			t.Errorf("%s keeps %d copies of 90 on five nodes", n, c)
+			t.Errorf("%s keeps %d replicas of 90 on five nodes", n, c)
 		}
 	}
-	// With a node down the third voter is the node that is down: it counts when it
-	// comes back, and two of three must agree either way.
-	f = Input{Nodes: three(), Tenants: []Tenant{{ID: "acme"}}}
+	// If one of three nodes is down, it still becomes the third voter: the quorum is two either way.
+	f = Input{Nodes: threeNodes(), Tenants: []Tenant{{ID: "acme"}}}
 	f.Nodes[0].Alive = false
 	if moves, _ := Plan(f); len(moves) != 1 || !slices.Equal(moves[0].Voters, replicas("n1", "n2", "n3")) {
 		t.Errorf("moves %v", moves)
 	}
 }
 
-// TestLacking counts voters that are missing, whether somebody can take their
-// place or not; a node that is down still has its copy.
-func TestLacking(t *testing.T) {
+// A voter counts as missing whether or not a replacement exists. A node that is down keeps its replica.
+func TestUnderReplicatedCountsMissingVoters(t *testing.T) {
 	all := replicas("n1", "n2", "n3")
 	for _, c := range []struct {
 		name   string
@@ -226,22 +225,22 @@ func TestLacking(t *testing.T) {
 		{"one that drains", func(n []Node) []Node { n[2].Draining = true; return n }, replicas("n1"), 1},
 		{"no journal yet", func(n []Node) []Node { return n }, nil, 0},
 	} {
-		f := Input{Nodes: c.nodes(three()), Tenants: []Tenant{{ID: "acme", Voters: c.voters}, {ID: "new"}}}
+		f := Input{Nodes: c.nodes(threeNodes()), Tenants: []Tenant{{ID: "acme", Voters: c.voters}, {ID: "new"}}}
 		if got := UnderReplicated(f); got != c.want {
 			t.Errorf("%s: %d, want %d", c.name, got, c.want)
 		}
 	}
-	f := Input{Nodes: three(), Tenants: []Tenant{{ID: "acme", Voters: all, Repairing: []string{"n2"}}, {ID: "other", Voters: replicas("n1", "n3", "n4"), Repairing: []string{"n2"}}}}
-	if got := UnderReplicated(f); got != 2 { // other: its third voter is no node
-		t.Errorf("a copy that is being mended: %d, want 2", got)
+	f := Input{Nodes: threeNodes(), Tenants: []Tenant{{ID: "acme", Voters: all, Repairing: []string{"n2"}}, {ID: "other", Voters: replicas("n1", "n3", "n4"), Repairing: []string{"n2"}}}}
+	if got := UnderReplicated(f); got != 2 { // the third voter of "other" is not a member
+		t.Errorf("a replica that is being repaired: %d, want 2", got)
 	}
 	f.Tenants[0].Repairing = []string{"n4"}
 	if got := UnderReplicated(f); got != 1 {
-		t.Errorf("a copy that no voter has: %d, want 1", got)
+		t.Errorf("a replica that no voter has: %d, want 1", got)
 	}
 }
 
-func TestRepairs(t *testing.T) {
+func TestRepairsAddLearnersForMissingVoters(t *testing.T) {
 	all := replicas("n1", "n2", "n3")
 	for _, c := range []struct {
 		name             string
@@ -256,7 +255,7 @@ func TestRepairs(t *testing.T) {
 		{"a wiped disk that learns already", func(n []Node) []Node { n[2].DiskID = "new"; return n }, all, []command.Replica{{Node: "n3", DiskID: "new"}}, nil, true},
 		{"wiped again", func(n []Node) []Node { n[2].DiskID = "newer"; return n }, all, []command.Replica{{Node: "n3", DiskID: "new"}},
 			[]command.Replica{{Node: "n3", DiskID: "newer"}}, false},
-		{"a removed node, nobody to replace it", func(n []Node) []Node { return n[:2] }, all, nil, nil, true},
+		{"a removed node, no node to replace it", func(n []Node) []Node { return n[:2] }, all, nil, nil, true},
 		{"a removed node and a spare", func(n []Node) []Node { return append(n[:2], Node{ID: "n4", DiskID: "d4", Alive: true}) }, all, nil, replicas("n4"), false},
 		{"the cluster has grown", func(n []Node) []Node { return n }, replicas("n1"), nil, replicas("n2", "n3"), false},
 		{"a spare that drains", func(n []Node) []Node {
@@ -269,7 +268,7 @@ func TestRepairs(t *testing.T) {
 		{"no journal yet", func(n []Node) []Node { return n }, nil, nil, nil, true},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			f := Input{Nodes: c.nodes(three()), Tenants: []Tenant{{ID: "acme", Epoch: 4, Assigned: "n1", Voters: c.voters, Learners: c.learners}}}
+			f := Input{Nodes: c.nodes(threeNodes()), Tenants: []Tenant{{ID: "acme", Epoch: 4, Assigned: "n1", Voters: c.voters, Learners: c.learners}}}
 			got := Repairs(f)
 			if c.none {
 				if len(got) > 0 {

@@ -1,6 +1,7 @@
 package placement
 
 import (
+	"cmp"
 	"slices"
 	"time"
 
@@ -8,40 +9,38 @@ import (
 )
 
 const (
-	// MaxImbalance is the Imbalance up to which no tenant is moved for balance alone.
+	// MaxImbalance is the highest Imbalance that does not cause rebalancing.
 	MaxImbalance = 1.25
-	// ImbalanceDelay is how long Imbalance must exceed MaxImbalance before the first such
-	// move.
+	// ImbalanceDelay is how long Imbalance must exceed MaxImbalance before rebalancing starts.
 	ImbalanceDelay = 10 * time.Minute
-	// MoveInterval is the least time between two such moves, so that a node that comes back is
-	// filled slowly.
+	// MoveInterval is the minimum time between two rebalancing moves. It makes a returning node
+	// fill up gradually.
 	MoveInterval = time.Minute
 )
 
 // Balancer decides when to move tenants for balance. It is not safe for concurrent use.
 // Its zero value is ready to use.
 type Balancer struct {
-	tilted bool
-	next   time.Duration // earliest time of the next move
+	imbalanced bool          // Imbalance exceeded MaxImbalance in the previous call
+	nextMoveAt time.Duration // earliest time of the next move
 }
 
-// Next returns the next move and true, or false if there is none at the time now. It
-// moves one idle tenant at a time, only after Patience and at most once per Pace. now
-// is the time on any clock that never goes back.
+// Next returns the next rebalancing move, if one is due. It moves one idle tenant at a time, after
+// ImbalanceDelay and at most once per MoveInterval. now can come from any monotonic clock.
 func (s *Balancer) Next(f Input, now time.Duration) (command.Move, bool) {
 	if Imbalance(f) <= MaxImbalance {
-		s.tilted = false
+		s.imbalanced = false
 		return command.Move{}, false
 	}
-	if !s.tilted {
-		s.tilted, s.next = true, now+ImbalanceDelay
+	if !s.imbalanced {
+		s.imbalanced, s.nextMoveAt = true, now+ImbalanceDelay
 	}
-	if now < s.next {
+	if now < s.nextMoveAt {
 		return command.Move{}, false
 	}
-	m, ok := relieve(f)
+	m, ok := rebalanceOnce(f)
 	if ok {
-		s.next = now + MoveInterval
+		s.nextMoveAt = now + MoveInterval
 	}
 	return m, ok
 }
@@ -49,41 +48,42 @@ func (s *Balancer) Next(f Input, now time.Duration) (command.Move, bool) {
 // Imbalance returns the load of the most loaded node divided by the mean load, 1 if
 // there is no load. It counts only nodes that accept tenants.
 func Imbalance(f Input) float64 {
-	nodes := newBoard(f).open()
-	var most, sum float64
+	nodes := newPlanner(f).healthyNodes()
+	var peak, sum float64
 	for _, p := range nodes {
-		most, sum = max(most, p.weight), sum+p.weight
+		peak = max(peak, p.weight)
+		sum += p.weight
 	}
 	if sum == 0 {
 		return 1
 	}
-	return most * float64(len(nodes)) / sum
+	return peak * float64(len(nodes)) / sum
 }
 
-func (b *board) open() []*place {
-	return slices.DeleteFunc(slices.Clone(b.nodes), func(p *place) bool { return p.takes() != "" || p.Flapping || p.Full })
+// healthyNodes returns the nodes that take part in rebalancing.
+func (pl *planner) healthyNodes() []*nodeState {
+	return slices.DeleteFunc(slices.Clone(pl.nodes), func(p *nodeState) bool { return p.unavailableReason() != "" || p.Flapping || p.Full })
 }
 
-// relieve moves one idle tenant away from the most loaded node, but none that has slices
-// there: its model servers would have to start again. It picks the move after which the
-// more loaded of the two nodes has the least load, and makes no move that does not lower
-// that peak.
-func relieve(f Input) (command.Move, bool) {
-	b := newBoard(f)
-	nodes := b.open()
+// rebalanceOnce moves one idle tenant away from the most loaded node. It picks the move that
+// minimizes the higher load of the two nodes, and makes no move unless that peak drops. Tenants with
+// slices stay, because their model servers would have to restart.
+func rebalanceOnce(f Input) (command.Move, bool) {
+	pl := newPlanner(f)
+	nodes := pl.healthyNodes()
 	if len(nodes) < 2 {
 		return command.Move{}, false
 	}
 	from := slices.MaxFunc(nodes, byWeight)
 	var best *Tenant
-	var target *place
+	var target *nodeState
 	var worst float64
-	for i := range b.tenants {
-		t := &b.tenants[i]
-		if t.Assigned != from.ID || t.Busy || from.serves(t) {
+	for i := range pl.tenants {
+		t := &pl.tenants[i]
+		if t.Assigned != from.ID || t.Busy || from.hasSliceOf(t) {
 			continue
 		}
-		to := b.lightest(t, from)
+		to := pl.leastLoadedTarget(t, from)
 		if to == nil {
 			continue
 		}
@@ -94,24 +94,18 @@ func relieve(f Input) (command.Move, bool) {
 	if best == nil {
 		return command.Move{}, false
 	}
-	return b.move(best, target), true
+	return pl.move(best, target), true
 }
 
-func (b *board) lightest(t *Tenant, from *place) *place {
-	able, _ := b.candidates(t)
-	able = slices.DeleteFunc(near(t, able), func(p *place) bool { return p == from || p.Flapping || p.Full })
-	if len(able) == 0 {
+// leastLoadedTarget returns the least loaded healthy node other than from that can run the tenant,
+// or nil.
+func (pl *planner) leastLoadedTarget(t *Tenant, from *nodeState) *nodeState {
+	eligible, _ := pl.candidates(t)
+	eligible = slices.DeleteFunc(withCurrentReplica(t, eligible), func(p *nodeState) bool { return p == from || p.Flapping || p.Full })
+	if len(eligible) == 0 {
 		return nil
 	}
-	return slices.MinFunc(able, byWeight)
+	return slices.MinFunc(eligible, byWeight)
 }
 
-func byWeight(x, y *place) int {
-	switch {
-	case x.weight < y.weight:
-		return -1
-	case x.weight > y.weight:
-		return 1
-	}
-	return 0
-}
+func byWeight(x, y *nodeState) int { return cmp.Compare(x.weight, y.weight) }

@@ -7,31 +7,30 @@ import (
 	"github.com/bulkhead-ai/bulkhead/cluster/command"
 )
 
-// voters chooses the voters for the journal of a new tenant: its owner and two other
-// nodes. It prefers living nodes, then those with fewer copies. A node that is down is
-// better than no third voter: a quorum needs two either way, and the node counts when
-// it comes back.
-func (b *board) voters(t *Tenant, owner *place) []command.Replica {
-	others := slices.DeleteFunc(slices.Clone(b.nodes), func(p *place) bool { return p == owner || p.DiskID == "" })
-	slices.SortFunc(others, func(x, y *place) int {
+// chooseVoters selects the voters for a new tenant's journal: the owner and two other nodes. It
+// prefers live nodes, then nodes with fewer replicas. A node that is down is still better than no
+// third voter: the quorum is two either way, and the node counts again when it returns.
+func (pl *planner) chooseVoters(t *Tenant, owner *nodeState) []command.Replica {
+	others := slices.DeleteFunc(slices.Clone(pl.nodes), func(p *nodeState) bool { return p == owner || p.DiskID == "" })
+	slices.SortFunc(others, func(x, y *nodeState) int {
 		return cmp.Or(
-			cmp.Compare(rank(x), rank(y)),
-			cmp.Compare(x.copies, y.copies),
-			cmp.Compare(rendezvous(t.ID, y.ID), rendezvous(t.ID, x.ID)),
+			cmp.Compare(replicaRank(x), replicaRank(y)),
+			cmp.Compare(x.replicaCount, y.replicaCount),
+			cmp.Compare(rendezvousHash(t.ID, y.ID), rendezvousHash(t.ID, x.ID)),
 		)
 	})
-	chosen := append([]*place{owner}, others[:min(len(others), ReplicationFactor-1)]...)
+	chosen := append([]*nodeState{owner}, others[:min(len(others), ReplicationFactor-1)]...)
 	voters := make([]command.Replica, 0, len(chosen))
 	for _, p := range chosen {
-		p.copies++
+		p.replicaCount++
 		voters = append(voters, command.Replica{Node: p.ID, DiskID: p.DiskID})
 	}
 	slices.SortFunc(voters, byNode)
 	return voters
 }
 
-// rank orders nodes by how well they suit a new copy; 0 is best.
-func rank(p *place) int {
+// replicaRank rates how suitable a node is for a new replica. Lower is better.
+func replicaRank(p *nodeState) int {
 	switch {
 	case p.Alive && !p.Silent && !p.Draining && !p.Full:
 		return 0
@@ -43,99 +42,100 @@ func rank(p *place) int {
 
 func byNode(x, y command.Replica) int { return cmp.Compare(x.Node, y.Node) }
 
-// Repairs returns the journals whose list of learners must change. Copies are missing
-// if a voter's disk was wiped, its node was removed, or the cluster had too few nodes
-// when the tenant was created. A node that is only down is not replaced, because its
-// copy is still good. Learners whose disk or node is gone are removed from the list.
+// Repairs returns the journals whose learners must change. A replica is missing if a voter's disk was
+// wiped, its node was removed, or the cluster had too few nodes when the tenant was created. A node
+// that is merely down is not replaced, because its replica is still valid. Learners whose disk or
+// node is gone are dropped.
 func Repairs(f Input) (list []Repair) {
-	b := newBoard(f)
-	for i := range b.tenants {
-		t := &b.tenants[i]
+	pl := newPlanner(f)
+	for i := range pl.tenants {
+		t := &pl.tenants[i]
 		if len(t.Voters) == 0 {
 			continue
 		}
-		if learners := b.learners(t); !slices.Equal(learners, t.Learners) {
+		if learners := pl.chooseLearners(t); !slices.Equal(learners, t.Learners) {
 			list = append(list, Repair{Tenant: t.ID, Epoch: t.Epoch, Voters: t.Voters, Learners: learners})
 		}
 	}
 	return list
 }
 
-// UnderReplicated returns the number of tenants whose journal has too few voters on present
-// disks, or a voter whose copy is still being repaired.
+// UnderReplicated returns the number of tenants whose journal has too few voters on current disks, or
+// a voter whose replica is being repaired.
 func UnderReplicated(f Input) (tenants int) {
-	b := newBoard(f)
-	for i := range b.tenants {
-		if t := &b.tenants[i]; len(t.Voters) > 0 && (b.missing(t) > 0 || b.mending(t)) {
+	pl := newPlanner(f)
+	for i := range pl.tenants {
+		if t := &pl.tenants[i]; len(t.Voters) > 0 && (pl.missingVoters(t) > 0 || pl.isRepairing(t)) {
 			tenants++
 		}
 	}
 	return tenants
 }
 
-// mending reports whether a voter's copy is being repaired.
-func (b *board) mending(t *Tenant) bool {
+// isRepairing reports whether the replica of one of the tenant's voters is being repaired.
+func (pl *planner) isRepairing(t *Tenant) bool {
 	return slices.ContainsFunc(t.Voters, func(v command.Replica) bool {
-		return b.present(v) && slices.Contains(t.Repairing, v.Node)
+		return pl.replicaExists(v) && slices.Contains(t.Repairing, v.Node)
 	})
 }
 
-// missing returns how many more voters the tenant's journal should have.
-func (b *board) missing(t *Tenant) int {
+// missingVoters returns how many more voters the tenant's journal needs.
+func (pl *planner) missingVoters(t *Tenant) int {
 	good := 0
 	for _, v := range t.Voters {
-		if b.present(v) {
+		if pl.replicaExists(v) {
 			good++
 		}
 	}
-	return max(0, min(ReplicationFactor, len(b.nodes))-good)
+	return max(0, min(ReplicationFactor, len(pl.nodes))-good)
 }
 
-// learners returns who should be a learner of the tenant's journal: one for each
-// missing voter.
-func (b *board) learners(t *Tenant) []command.Replica {
-	missing := b.missing(t)
+// chooseLearners returns the learners that the tenant's journal should have, one per missing voter.
+func (pl *planner) chooseLearners(t *Tenant) []command.Replica {
+	missing := pl.missingVoters(t)
 	keep := slices.DeleteFunc(slices.Clone(t.Learners), func(r command.Replica) bool {
-		return !b.present(r) || slices.Contains(t.Voters, r)
+		return !pl.replicaExists(r) || slices.Contains(t.Voters, r)
 	})
 	if len(keep) >= missing {
 		return keep[:missing:missing]
 	}
-	return slices.Concat(keep, b.newLearners(t, keep, missing-len(keep)))
+	return slices.Concat(keep, pl.newLearners(t, keep, missing-len(keep)))
 }
 
-func (b *board) present(r command.Replica) bool {
-	p := b.byID[r.Node]
+// replicaExists reports whether the replica's node is a member and still has the same disk.
+func (pl *planner) replicaExists(r command.Replica) bool {
+	p := pl.byID[r.Node]
 	return p != nil && p.DiskID == r.DiskID
 }
 
-func (b *board) newLearners(t *Tenant, keep []command.Replica, n int) []command.Replica {
+// newLearners selects up to n healthy nodes that are neither voters nor in keep.
+func (pl *planner) newLearners(t *Tenant, keep []command.Replica, n int) []command.Replica {
 	has := slices.Concat(t.Voters, keep)
-	free := slices.DeleteFunc(slices.Clone(b.nodes), func(p *place) bool {
+	free := slices.DeleteFunc(slices.Clone(pl.nodes), func(p *nodeState) bool {
 		return !p.Alive || p.Silent || p.Draining || p.Full || p.DiskID == "" ||
 			slices.Contains(has, command.Replica{Node: p.ID, DiskID: p.DiskID})
 	})
-	slices.SortFunc(free, func(x, y *place) int {
-		// The node of a wiped voter is its own best replacement.
+	slices.SortFunc(free, func(x, y *nodeState) int {
+		// Prefer to rebuild a wiped voter's replica on the same node.
 		return cmp.Or(
-			cmp.Compare(votes(t, y), votes(t, x)),
-			cmp.Compare(x.copies, y.copies),
-			cmp.Compare(rendezvous(t.ID, y.ID), rendezvous(t.ID, x.ID)),
+			cmp.Compare(voterRank(t, y), voterRank(t, x)),
+			cmp.Compare(x.replicaCount, y.replicaCount),
+			cmp.Compare(rendezvousHash(t.ID, y.ID), rendezvousHash(t.ID, x.ID)),
 		)
 	})
 	free = free[:min(n, len(free))]
 	list := make([]command.Replica, 0, len(free))
 	for _, p := range free {
-		p.copies++
+		p.replicaCount++
 		list = append(list, command.Replica{Node: p.ID, DiskID: p.DiskID})
 	}
 	slices.SortFunc(list, byNode)
 	return list
 }
 
-// votes returns 1 if the node is among the voters, perhaps with an earlier disk, and
-// otherwise 0.
-func votes(t *Tenant, p *place) int {
+// voterRank returns 1 if the node is one of the tenant's voters, even with an earlier disk, and 0
+// otherwise.
+func voterRank(t *Tenant, p *nodeState) int {
 	if slices.ContainsFunc(t.Voters, func(r command.Replica) bool { return r.Node == p.ID }) {
 		return 1
 	}

@@ -12,9 +12,9 @@ import (
 	"github.com/bulkhead-ai/bulkhead/cluster/command"
 )
 
-// fleet is a simulated cluster: three nodes and tenants with weights as real
-// ones have them, few heavy and many light.
-func fleet(rnd *rand.Rand, nodes, tenants int) Input {
+// randomInput returns a simulated cluster with a realistic load distribution: few heavy tenants and
+// many light ones.
+func randomInput(rnd *rand.Rand, nodes, tenants int) Input {
 	var f Input
 	for i := range nodes {
 		f.Nodes = append(f.Nodes, Node{ID: fmt.Sprintf("n%d", i+1), DiskID: fmt.Sprintf("disk%d", i+1), Alive: true})
@@ -27,14 +27,13 @@ func fleet(rnd *rand.Rand, nodes, tenants int) Input {
 	return f
 }
 
-// carry carries out moves and answers how many there were of tenants that were
-// somewhere, besides those from the given node.
-func carry(f *Input, moves []command.Move, from string) (others int) {
+// applyMoves applies the moves to f. It returns how many tenants left a node other than from.
+func applyMoves(f *Input, moves []command.Move, from string) (others int) {
 	for _, m := range moves {
 		i := slices.IndexFunc(f.Tenants, func(t Tenant) bool { return t.ID == m.Tenant })
 		t := &f.Tenants[i]
 		if t.Assigned != m.From {
-			panic("move from where the tenant is not")
+			panic("the tenant is not on the move's source node")
 		}
 		if m.From != "" && m.From != from {
 			others++
@@ -47,9 +46,9 @@ func carry(f *Input, moves []command.Move, from string) (others int) {
 	return others
 }
 
-// spread is the load of the most loaded node against the best that is possible:
-// the mean, or the heaviest tenant alone.
-func spread(f Input) float64 {
+// loadRatio returns the highest node load divided by its lower bound, which is the mean load or the
+// load of the heaviest tenant.
+func loadRatio(f Input) float64 {
 	load := map[string]float64{}
 	var most, sum, heaviest float64
 	n := 0.0
@@ -66,29 +65,28 @@ func spread(f Input) float64 {
 	return most / max(sum/n, heaviest)
 }
 
-// The figures of the simulation that the design rests on: nothing moves but what
-// must, and the load is even.
+// Only the tenants of the lost node move, and the load stays even before and after the loss.
 func TestLossAndReturnOfANodeMoveOnlyItsTenants(t *testing.T) {
 	for _, c := range []struct {
 		tenants        int
-		onThree, onTwo float64 // with few tenants, what stays on the two others decides
+		onThree, onTwo float64 // maximum loadRatio on three and two nodes; few tenants cannot be balanced as well
 	}{{200, 1.01, 1.01}, {20, 1.1, 1.5}} {
 		var three, two float64
 		for seed := range uint64(20) {
-			f := fleet(rand.New(rand.NewPCG(seed, 1)), 3, c.tenants)
+			f := randomInput(rand.New(rand.NewPCG(seed, 1)), 3, c.tenants)
 			moves, stuck := Plan(f)
 			if len(stuck) > 0 || len(moves) != c.tenants {
 				t.Fatalf("seed %d: %d placed, stuck %v", seed, len(moves), stuck)
 			}
-			carry(&f, moves, "")
-			three = max(three, spread(f))
+			applyMoves(&f, moves, "")
+			three = max(three, loadRatio(f))
 			lost := f.Nodes[seed%3].ID
 			f.Nodes[seed%3].Alive = false
 			moves, stuck = Plan(f)
-			if others := carry(&f, moves, lost); others != 0 || len(stuck) > 0 {
+			if others := applyMoves(&f, moves, lost); others != 0 || len(stuck) > 0 {
 				t.Fatalf("seed %d: %d tenants of living nodes moved, stuck %v", seed, others, stuck)
 			}
-			two = max(two, spread(f))
+			two = max(two, loadRatio(f))
 			f.Nodes[seed%3].Alive = true
 			if moves, _ := Plan(f); len(moves) > 0 {
 				t.Fatalf("seed %d: %d moved when the node came back", seed, len(moves))
@@ -101,8 +99,8 @@ func TestLossAndReturnOfANodeMoveOnlyItsTenants(t *testing.T) {
 	}
 }
 
-func TestIdleTenantsAreSpreadToo(t *testing.T) {
-	f := fleet(rand.New(rand.NewPCG(1, 1)), 3, 30)
+func TestIdleTenantsAreDistributedEvenly(t *testing.T) {
+	f := randomInput(rand.New(rand.NewPCG(1, 1)), 3, 30)
 	for i := range f.Tenants {
 		f.Tenants[i].Load = 0
 	}
@@ -116,9 +114,9 @@ func TestIdleTenantsAreSpreadToo(t *testing.T) {
 	}
 }
 
-func TestSameFactsSameDecision(t *testing.T) {
+func TestPlanDoesNotDependOnInputOrder(t *testing.T) {
 	rnd := rand.New(rand.NewPCG(3, 3))
-	f := fleet(rnd, 5, 100)
+	f := randomInput(rnd, 5, 100)
 	want, _ := Plan(f)
 	for range 5 {
 		rnd.Shuffle(len(f.Nodes), func(i, j int) { f.Nodes[i], f.Nodes[j] = f.Nodes[j], f.Nodes[i] })
@@ -132,16 +130,15 @@ func TestSameFactsSameDecision(t *testing.T) {
 	}
 }
 
-// A node that comes back empty is filled slowly: not before ten minutes, one
-// idle tenant a minute, and it comes to an end.
+// Rebalancing starts after ImbalanceDelay, moves one idle tenant per MoveInterval and terminates.
 func TestReturningNodeIsFilledSlowly(t *testing.T) {
-	f := fleet(rand.New(rand.NewPCG(5, 5)), 3, 60)
+	f := randomInput(rand.New(rand.NewPCG(5, 5)), 3, 60)
 	f.Nodes[2].Alive = false
 	moves, _ := Plan(f)
-	carry(&f, moves, "")
+	applyMoves(&f, moves, "")
 	f.Nodes[2].Alive = true
 	for i := range f.Tenants {
-		f.Tenants[i].Voters = nil // copies are another matter
+		f.Tenants[i].Voters = nil // ignore replicas in this test
 		f.Tenants[i].Busy = i%2 == 0
 	}
 	var b Balancer
@@ -155,7 +152,7 @@ func TestReturningNodeIsFilledSlowly(t *testing.T) {
 		if f.Tenants[i].Busy {
 			t.Errorf("%s has requests in flight and was moved", m.Tenant)
 		}
-		carry(&f, []command.Move{m}, "")
+		applyMoves(&f, []command.Move{m}, "")
 		at = append(at, now)
 	}
 	if len(at) == 0 || Imbalance(f) > MaxImbalance {
@@ -172,18 +169,18 @@ func TestReturningNodeIsFilledSlowly(t *testing.T) {
 }
 
 func TestShortImbalanceMovesNothing(t *testing.T) {
-	f := fleet(rand.New(rand.NewPCG(5, 5)), 3, 60)
+	f := randomInput(rand.New(rand.NewPCG(5, 5)), 3, 60)
 	for i := range f.Tenants {
 		f.Tenants[i].Assigned = "n1"
 	}
-	level := fleet(rand.New(rand.NewPCG(5, 5)), 3, 60)
+	level := randomInput(rand.New(rand.NewPCG(5, 5)), 3, 60)
 	moves, _ := Plan(level)
-	carry(&level, moves, "")
+	applyMoves(&level, moves, "")
 	var b Balancer
 	for now := time.Duration(0); now < 2*time.Hour; now += time.Minute {
 		facts := f
 		if now%(9*time.Minute) == 0 {
-			facts = level // for a moment, every nine minutes
+			facts = level // the load is balanced briefly every nine minutes
 		}
 		if m, ok := b.Next(facts, now); ok {
 			t.Fatalf("%s moved at %v", m.Tenant, now)

@@ -161,11 +161,9 @@ func ParseKind(s string) (Kind, bool) {
 	s = strings.ToLower(s)
 	for _, k := range Kinds() {
 		name := strings.ToLower(string(k))
-		plural := name + "s"
-		if stem, ok := strings.CutSuffix(name, "y"); ok {
-			plural = stem + "ies"
-		}
-		if s == name || s == plural {
+		stem, endsInY := strings.CutSuffix(name, "y")
+		isPlural := s == name+"s" || (endsInY && s == stem+"ies")
+		if s == name || isPlural {
 			return k, true
 		}
 	}
