@@ -23,6 +23,7 @@ const (
 	CodeClusterExists               Code = "cluster_exists"
 	CodeClusterFull                 Code = "cluster_full"
 	CodeClusterKeyDiffers           Code = "cluster_key_differs"
+	CodeClusterPortClosed           Code = "cluster_port_closed"
 	CodeClusterUnavailable          Code = "cluster_unavailable"
 	CodeCommandIDReused             Code = "command_id_reused"
 	CodeCommandTooLarge             Code = "command_too_large"

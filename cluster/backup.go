@@ -21,12 +21,12 @@ const (
 
 // SnapshotInfo describes a saved snapshot of the whole state.
 type SnapshotInfo struct {
-	ClusterID string    `json:"cluster_id,omitempty"` // "": the node was in no cluster
-	Version   string    `json:"version,omitempty"`    // of the build that saved it; "": an older one
-	Index     uint64    `json:"index"`                // log index of the last command in the snapshot
-	Time      time.Time `json:"time"`                 // when the snapshot was saved, UTC
-	Size      int64     `json:"size"`                 // size of the state in bytes
-	SHA256    [32]byte  `json:"-"`                    // checksum of the state
+	ClusterID string    `json:"cluster_id,omitempty"`
+	Version   string    `json:"version,omitempty"` // of the build that saved it
+	Index     uint64    `json:"index"`             // log index of the last command in the snapshot
+	Time      time.Time `json:"time"`              // when the snapshot was saved, UTC
+	Size      int64     `json:"size"`              // size of the state in bytes
+	SHA256    [32]byte  `json:"-"`                 // checksum of the state
 	Tenants   int       `json:"tenants"`
 	Keys      int       `json:"keys"` // including revoked keys
 }
@@ -95,7 +95,7 @@ func (n *Node) RestoreSnapshot(ctx context.Context, r io.Reader) error {
 	defer cancel()
 	info, saved, err := readBackup(r)
 	if err != nil {
-		return bulkhead.NewError(bulkhead.CodeSnapshotDamaged, "The file is damaged or is not a snapshot.").WithCause(err)
+		return SnapshotError(err)
 	}
 	if err := n.ownSnapshot(saved); err != nil {
 		return err

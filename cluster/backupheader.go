@@ -7,6 +7,8 @@ import (
 	"hash/crc32"
 	"io"
 	"strings"
+
+	"github.com/bulkhead-ai/bulkhead"
 )
 
 // A saved snapshot is this header and the state's snapshot. Integers are big
@@ -17,14 +19,27 @@ import (
 //	| 8        | 2       | 2              | ...        | 8     | 8       | 8    | 32      | 4   |
 //	+----------+---------+----------------+------------+-------+---------+------+---------+-----+
 //
-// From version 2 on a NUL and the version of the build follow the cluster's id.
+// The id field holds the cluster ID, a NUL byte and the version of the build.
 const (
 	backupMagic   = "BHBACKUP"
-	backupVersion = 2
+	backupVersion = 3
 	backupPrefix  = 12
 	backupFixed   = 8 + 8 + 8 + 32 + 4
 	maxClusterID  = 256
 )
+
+// ErrOldSnapshot is returned for a snapshot that an earlier build saved in another format.
+var ErrOldSnapshot = bulkhead.NewError(bulkhead.CodeSnapshotDamaged,
+	"The snapshot was saved by an earlier build of Bulkhead, whose format this build cannot read. Nothing was changed. "+
+		"Restore it with the build that saved it, or apply your manifests to a new cluster.")
+
+// SnapshotError converts an error of OpenSnapshot to an error for API clients.
+func SnapshotError(err error) error {
+	if errors.Is(err, ErrOldSnapshot) {
+		return ErrOldSnapshot
+	}
+	return bulkhead.NewError(bulkhead.CodeSnapshotDamaged, "The file is damaged or is not a snapshot.").WithCause(err)
+}
 
 type backupHeader struct {
 	cluster string
@@ -55,8 +70,11 @@ func readBackupHeader(r io.Reader) (h backupHeader, err error) {
 	if string(b[:8]) != backupMagic {
 		return h, errors.New("not a snapshot of this program")
 	}
-	if v := binary.BigEndian.Uint16(b[8:]); v < 1 || v > backupVersion {
-		return h, fmt.Errorf("version %d is not known to this build", v)
+	switch version := binary.BigEndian.Uint16(b[8:]); {
+	case version < backupVersion:
+		return h, ErrOldSnapshot
+	case version > backupVersion:
+		return h, fmt.Errorf("version %d is not known to this build", version)
 	}
 	id := int(binary.BigEndian.Uint16(b[10:]))
 	if id > maxClusterID {

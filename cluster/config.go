@@ -24,13 +24,9 @@ type Config struct {
 	// also if Open fails. nil: no connections, for a cluster of one node.
 	Stream Stream
 
-	// Clustered means that the cluster has or will have other voters: timeouts are long
-	// enough for a network, and Open does not wait for a leader. An existing directory
-	// of a single node continues as a cluster of one.
-	Clustered bool
 	// Join makes a node with an empty directory wait until a leader adds it with
 	// AddNonvoter, instead of starting a new cluster. It has no effect on a directory
-	// that already has a log. Join implies Clustered.
+	// that already has a log.
 	Join bool
 	// RaftMultiplier multiplies the cluster's timeouts, for slow machines: 1 to 10, 0
 	// means 1. At 1 a lost leader is replaced in about a second.
@@ -81,7 +77,6 @@ const (
 	maxNodeID        = 128
 	maxMultiplier    = 10
 
-	aloneTimeout     = 50 * time.Millisecond
 	heartbeatTimeout = 500 * time.Millisecond
 	leaseTimeout     = 250 * time.Millisecond
 )
@@ -100,7 +95,6 @@ func (c Config) withDefaults() (Config, error) {
 		return c, fmt.Errorf("raft multiplier %d: want 1 to %d", c.RaftMultiplier, maxMultiplier)
 	}
 	c.RaftMultiplier = max(c.RaftMultiplier, 1)
-	c.Clustered = c.Clustered || c.Join
 	if c.Log == nil {
 		c.Log = zap.NewNop()
 	}
@@ -125,16 +119,12 @@ func (c Config) withDefaults() (Config, error) {
 	return c, nil
 }
 
-// raftConfig returns raft's configuration. alone means that this node is the only
-// voter: it gets short timeouts, because long ones would only delay its start.
-func (c *Config) raftConfig(log *raftLog, alone bool) *raft.Config {
+// raftConfig returns the configuration of the Raft library.
+func (c *Config) raftConfig(log *raftLog) *raft.Config {
 	rc := raft.DefaultConfig()
 	rc.LocalID = raft.ServerID(c.NodeID)
 	rc.Logger = log
 	rc.HeartbeatTimeout, rc.LeaderLeaseTimeout = c.stretched(heartbeatTimeout), c.stretched(leaseTimeout)
-	if alone {
-		rc.HeartbeatTimeout, rc.LeaderLeaseTimeout = aloneTimeout, aloneTimeout
-	}
 	rc.ElectionTimeout = rc.HeartbeatTimeout
 	rc.CommitTimeout = 50 * time.Millisecond
 	rc.MaxAppendEntries = maxAppendEntries

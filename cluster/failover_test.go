@@ -29,7 +29,7 @@ func newTrio(t *testing.T) *trio {
 	for i, s := range listen(t, tr.ids...) {
 		tr.peers = s.peers
 		tr.cfgs[tr.ids[i]] = Config{
-			NodeID: tr.ids[i], Dir: filepath.Join(dir, tr.ids[i]), Clustered: true, FailStop: fatal(t), Forward: tr.forward,
+			NodeID: tr.ids[i], Dir: filepath.Join(dir, tr.ids[i]), FailStop: fatal(t), Forward: tr.forward,
 			StallTimeout: 20 * time.Second, // of a loaded machine
 		}
 		tr.start(t, tr.ids[i], s)

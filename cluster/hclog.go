@@ -17,19 +17,18 @@ type raftLog struct {
 	log     *zap.Logger
 	name    string
 	implied []any
-	alone   bool // the node is the only voter
 }
 
 var _ hclog.Logger = (*raftLog)(nil)
 
-func newRaftLog(l *zap.Logger, alone bool) *raftLog {
-	return &raftLog{log: l.WithOptions(zap.WithCaller(false)), alone: alone}
+func newRaftLog(l *zap.Logger) *raftLog {
+	return &raftLog{log: l.WithOptions(zap.WithCaller(false))}
 }
 
-// routine reports whether msg is a warning that raft logs at every start of a single
-// voter.
+// routine reports whether msg is a warning that Raft logs during a normal start. Changes of the
+// leader are logged by the controller.
 func (l *raftLog) routine(msg string) bool {
-	return l.alone && (msg == "heartbeat timeout reached, starting election" || msg == "skipping application of old log")
+	return msg == "heartbeat timeout reached, starting election" || msg == "skipping application of old log"
 }
 
 func (l *raftLog) Log(level hclog.Level, msg string, args ...any) {
@@ -56,7 +55,7 @@ func (l *raftLog) IsError() bool { return l.log.Core().Enabled(zapcore.ErrorLeve
 func (l *raftLog) ImpliedArgs() []any { return l.implied }
 
 func (l *raftLog) With(args ...any) hclog.Logger {
-	return &raftLog{l.log.With(fields(args)...), l.name, slices.Concat(l.implied, args), l.alone}
+	return &raftLog{l.log.With(fields(args)...), l.name, slices.Concat(l.implied, args)}
 }
 
 func (l *raftLog) Name() string { return l.name }
@@ -69,7 +68,7 @@ func (l *raftLog) Named(name string) hclog.Logger {
 }
 
 func (l *raftLog) ResetNamed(name string) hclog.Logger {
-	return &raftLog{l.log, name, l.implied, l.alone}
+	return &raftLog{l.log, name, l.implied}
 }
 
 func (l *raftLog) SetLevel(hclog.Level) {}

@@ -25,6 +25,9 @@ func (n *Node) beat() {
 		case <-n.done:
 			return
 		}
+		if n.IsSoleMember() {
+			continue // no other node could take over, so stopping would only prolong the outage
+		}
 		if now := n.disk.guard.writes.Load(); now != seen {
 			seen = now
 			continue

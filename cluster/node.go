@@ -53,17 +53,17 @@ type Node struct {
 // cluster with this node as its only voter; with Config.Join the node waits until a
 // leader adds it.
 //
-// Without Config.Clustered, Open returns when the node leads and has applied every
-// committed entry. With it, Open returns when the node has applied the entries that it
-// knows to be committed, even if there is no leader. ctx limits only Open itself.
+// If the node is the only member, Open returns when the node leads and has applied every
+// committed entry. Otherwise it returns when the node has applied the entries that it knows to be
+// committed, even if there is no leader. ctx limits only Open itself.
 func Open(ctx context.Context, cfg Config) (*Node, error) {
 	n, err := start(cfg, []string{cfg.NodeID})
 	if err != nil {
 		return nil, fmt.Errorf("open cluster node: %w", err)
 	}
-	ready := n.lead
-	if n.cfg.Clustered {
-		ready = n.restored
+	ready := n.restored
+	if n.IsSoleMember() {
+		ready = n.lead
 	}
 	if err := ready(ctx); err != nil {
 		return nil, fmt.Errorf("open cluster node: %w", errors.Join(err, n.Close()))
@@ -86,7 +86,7 @@ func start(cfg Config, voters []string) (n *Node, err error) {
 	n = &Node{cfg: cfg, reshaped: make(chan struct{}, 1), news: make(chan struct{}, 1), purging: make(chan struct{}, 1), dead: make(chan struct{}), done: make(chan struct{})}
 	n.change, _ = n.Watch()
 	n.fsm = &fsm{state: state.New(), applied: n.applied, trip: n.fail, reshaped: n.wantHousekeeping}
-	log := newRaftLog(cfg.Log.Named("raft"), cfg.Stream == nil)
+	log := newRaftLog(cfg.Log.Named("raft"))
 	if n.disk, err = openDisk(&cfg, log, n.fail); err != nil {
 		return nil, err
 	}
@@ -97,9 +97,7 @@ func start(cfg Config, voters []string) (n *Node, err error) {
 	n.running.Go(n.keepHouse)
 	n.running.Go(n.followLeader)
 	n.running.Go(n.spreadNews)
-	if n.cfg.Clustered {
-		n.running.Go(n.beat)
-	}
+	n.running.Go(n.beat)
 	n.wantHousekeeping()
 	return n, nil
 }
@@ -107,7 +105,7 @@ func start(cfg Config, voters []string) (n *Node, err error) {
 func (n *Node) startRaft(log *raftLog, voters []string) error {
 	trans, conns := n.cfg.transport(log, n.heard)
 	n.conns = conns
-	rc := n.cfg.raftConfig(log, !n.cfg.Clustered && len(voters) == 1)
+	rc := n.cfg.raftConfig(log)
 	if err := n.prepare(rc, trans, voters); err != nil {
 		return err
 	}
@@ -154,8 +152,24 @@ func configuration(voters []string) (c raft.Configuration) {
 	return c
 }
 
-// lead waits until this node leads and has applied every entry committed before.
+// IsSoleMember reports whether this node is the only member in Raft's latest configuration. No
+// other node can become the leader then.
+func (n *Node) IsSoleMember() bool {
+	servers := n.raft.GetConfiguration().Configuration().Servers
+	return len(servers) == 1 && string(servers[0].ID) == n.cfg.NodeID
+}
+
+// lead starts an election at once and waits until this node leads and has applied every entry
+// committed before.
 func (n *Node) lead(ctx context.Context) error {
+	// Raft has no call that starts an election, but a follower checks for a leader immediately
+	// when its heartbeat timeout is reduced.
+	timeouts := n.raft.ReloadableConfig()
+	timeouts.HeartbeatTimeout--
+	if err := n.raft.ReloadConfig(timeouts); err != nil {
+		return fmt.Errorf("start an election: %w", err)
+	}
+
 	for leads := false; !leads; {
 		select {
 		case leads = <-n.raft.LeaderCh():

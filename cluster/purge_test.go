@@ -176,7 +176,7 @@ func TestRotationSurvivesCrashes(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			d, err := openDisk(&cfg, newRaftLog(cfg.Log, true), func(error) {})
+			d, err := openDisk(&cfg, newRaftLog(cfg.Log), func(error) {})
 			if err != nil {
 				t.Fatal(err)
 			}

@@ -65,7 +65,7 @@ func Recover(dir, nodeID string, voters []string) error {
 func inspectDisk(cfg *Config) (*disk, error) {
 	c := *cfg
 	c.StallTimeout = longPatience
-	return openDisk(&c, newRaftLog(zap.NewNop(), true), func(error) {})
+	return openDisk(&c, newRaftLog(zap.NewNop()), func(error) {})
 }
 
 func checkVoters(nodeID string, voters []string) error {

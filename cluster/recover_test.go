@@ -14,7 +14,7 @@ import (
 )
 
 func clustered(t *testing.T, dir string) Config {
-	return Config{NodeID: "n1", Dir: dir, Clustered: true, Stream: listen(t, "n1")[0], ProposeTimeout: 20 * time.Second}
+	return Config{NodeID: "n1", Dir: dir, Stream: listen(t, "n1")[0], ProposeTimeout: 20 * time.Second}
 }
 
 // What a node on its own has is what it goes on with in a cluster.

@@ -19,7 +19,7 @@ func TestRefusedEntriesAreSentAgain(t *testing.T) {
 	for i, stream := range listen(t, "n1", "n2") {
 		cfg := Config{NodeID: []string{"n1", "n2"}[i], Stream: stream}
 		servers[i] = raft.Server{ID: raft.ServerID(cfg.NodeID), Address: raft.ServerAddress(cfg.NodeID)}
-		end, closer := cfg.transport(newRaftLog(zap.NewNop(), false), &contacts{})
+		end, closer := cfg.transport(newRaftLog(zap.NewNop()), &contacts{})
 		defer closer.Close()
 		ends[i] = end.(*peerTransport).NetworkTransport
 	}

@@ -6,5 +6,5 @@ node_id: node-1
 data_dir: /var/lib/bulkhead
 listen: 127.0.0.1:8080
 admin: {listen: "127.0.0.1:8081"}
-cluster: {listen: "127.0.0.1:8082", key_file: /var/lib/bulkhead/cluster.key}
+cluster: {key_file: /var/lib/bulkhead/cluster.key}
 isolation: {mode: standard}

@@ -15,7 +15,7 @@ admin:
 
 cluster:
   name: bank-prod                      # secrets are bound to it: never change it
-  listen: "127.0.0.1:8082"             # for peers; a single node opens nothing here. Three nodes: see cluster/n1.yaml
+  # advertise: n1.example:8082         # opens the cluster port so that other nodes can join; see cluster/n1.yaml
   key_credential: cluster-key          # from systemd; or key_file: PATH (mode 0600)
 
 slices:                                # what the model servers of all tenants together may have of this machine

@@ -7,7 +7,7 @@ data_dir: /var/lib/bulkhead
 listen: ":8080"
 tls: {cert_file: /etc/bulkhead/tls.crt, key_file: /etc/bulkhead/tls.key}
 admin: {listen: ":8081"}
-cluster: {name: bank-prod, listen: "127.0.0.1:8082"}
+cluster: {name: bank-prod}
 telemetry: {token_file: /var/lib/bulkhead/metrics.token}   # people reach the admin port, and metrics name all tenants
 
 access:

@@ -60,7 +60,7 @@ func (c *Cluster) Start(id string, join bool) error {
 	}
 	stream := c.Net.Listen(id)
 	p, err := cluster.Open(context.Background(), cluster.Config{
-		NodeID: id, Dir: n.dir, Stream: stream, Clustered: true, Join: join, StableFor: stableFor,
+		NodeID: id, Dir: n.dir, Stream: stream, Join: join, StableFor: stableFor,
 		Forward: func(ctx context.Context, leader string, raw []byte) (cluster.ForwardResult, error) {
 			return c.forward(ctx, id, leader, raw)
 		},

@@ -4,9 +4,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"sync/atomic"
 	"time"
 )
+
+// unlimited is the deadline of a lease that does not expire.
+const unlimited time.Duration = math.MaxInt64
 
 // Deadline publishes the time until which the node may serve. *Page implements it.
 type Deadline interface {
@@ -34,6 +38,12 @@ type HolderConfig struct {
 	// OnAcquired, if set, is called each time the node acquires a lease after having none. Page
 	// already has the new deadline at that point.
 	OnAcquired func()
+
+	// IsSoleMember reports whether the node is the only member of its cluster. No other node can
+	// take over its tenants then, so it holds a lease without a deadline and keeps serving after
+	// a stall. When another node joins, the latest granted deadline applies again; that is long
+	// before the new node gets a vote. nil means false.
+	IsSoleMember func() bool
 }
 
 // Holder keeps a node's lease renewed. It is safe for concurrent use.
@@ -46,6 +56,7 @@ type Holder struct {
 	deadline   atomic.Int64          // end of the latest lease in nanoseconds of Clock; written only while transition is held
 	lastErr    atomic.Pointer[error] // error of the latest renewal
 	renewNow   chan struct{}         // signaled by RenewNow
+	lastGrant  time.Duration         // end of the latest lease that the leader granted; guarded by transition
 }
 
 // NewHolder returns a Holder without a lease; Run acquires one.
@@ -61,6 +72,9 @@ func NewHolder(cfg HolderConfig) (*Holder, error) {
 	}
 	if cfg.OnAcquired == nil {
 		cfg.OnAcquired = func() {}
+	}
+	if cfg.IsSoleMember == nil {
+		cfg.IsSoleMember = func() bool { return false }
 	}
 	return &Holder{
 		cfg: cfg, transition: make(chan struct{}, 1), renewNow: make(chan struct{}, 1),
@@ -174,8 +188,17 @@ func (h *Holder) withLock(f func()) {
 	f()
 }
 
-// expireIfDue gives the lease up if its deadline has passed.
+// expireIfDue gives the lease up if its deadline has passed. It first removes or restores the
+// deadline if the node has become, or is no longer, the only member.
 func (h *Holder) expireIfDue() {
+	sole := h.cfg.IsSoleMember()
+	switch {
+	case sole && h.Deadline() != unlimited:
+		h.publish(unlimited)
+	case !sole && h.Deadline() == unlimited:
+		h.publish(h.lastGrant)
+	}
+
 	if h.held.Load() && h.cfg.Clock.Now() >= h.Deadline() {
 		h.giveUp()
 	}
@@ -197,9 +220,15 @@ func (h *Holder) acceptGrant(sent time.Duration) {
 	}
 	now := h.cfg.Clock.Now()
 	until := h.leaseEnd(sent, now)
+	h.lastGrant = max(h.lastGrant, until)
 	if until <= now || until <= h.Deadline() {
 		return
 	}
+	h.publish(until)
+}
+
+// publish holds the lease until the given time and shows that deadline to the workers.
+func (h *Holder) publish(until time.Duration) {
 	h.deadline.Store(int64(until))
 	gained := !h.held.Swap(true)
 	h.cfg.Page.SetDeadline(int64(until))

@@ -73,7 +73,7 @@ func checkCluster(c *Cluster) error {
 }
 
 func noCluster() error {
-	return bulkhead.NewError(bulkhead.CodeNoCluster, "This node is not part of a multi-node cluster. Run `bulkhead cluster init` first.")
+	return bulkhead.NewError(bulkhead.CodeNoCluster, "The cluster has not been initialized yet.")
 }
 
 // createJoinToken stores a join token and deletes the expired ones.

@@ -36,6 +36,9 @@ func (t *tx) joinNode(cmd *command.JoinNode) (n command.Node, err error) {
 	if err := checkNode(&n); err != nil {
 		return n, err
 	}
+	if n.Addr == "" {
+		return n, missingAddr()
+	}
 	if _, ok := t.nodes.get(n.ID); ok {
 		return n, bulkhead.NewError(bulkhead.CodeNodeExists,
 			"Node "+quote(n.ID)+" is in the cluster. Remove it before another machine takes its name.")
@@ -83,6 +86,9 @@ func (t *tx) startNode(cmd *command.StartNode) (n command.Node, err error) {
 	n.Capacity, n.Labels = cmd.Capacity, cmd.Labels
 	if err := checkNode(&n); err != nil {
 		return n, err
+	}
+	if n.Addr == "" && t.nodes.len() > 1 {
+		return n, missingAddr()
 	}
 	if cmd.Boot == "" {
 		return n, invalid("boot", "A start has an id of its own.")
@@ -219,7 +225,7 @@ func checkNode(n *command.Node) error {
 	switch {
 	case !bulkhead.ValidName(n.ID):
 		return invalid("id", "The id of a node is 1 to 63 of a-z, 0-9 and inner hyphens.")
-	case !validAddr(n.Addr):
+	case n.Addr != "" && !validAddr(n.Addr): // the only member of a cluster needs no address
 		return invalid("addr", "The address of a node is host:port, as the others reach it.")
 	case !validRandom(n.DiskID):
 		return invalid("disk_id", "The identity of a disk has 1 to 64 printable ASCII characters.")
@@ -231,6 +237,11 @@ func checkNode(n *command.Node) error {
 		return invalid("capacity", "A capacity is not negative, and believable.")
 	}
 	return nil
+}
+
+// missingAddr returns the error for a node without an address in a cluster of several nodes.
+func missingAddr() error {
+	return invalid("addr", "Every node of a cluster with several nodes needs an address (cluster.advertise).")
 }
 
 func within(n, most int64) bool { return n >= 0 && n <= most }

@@ -37,7 +37,7 @@ type Config struct {
 	Member   func(node string) error          // required; returns nil if the node is a member, otherwise why not
 	Resolve  func(node string) (string, bool) // required; returns a node's host:port, false if unknown
 
-	Listener net.Listener                                             // required; the Transport closes it
+	Listener net.Listener                                             // nil: no connections from other nodes are accepted; the Transport closes it
 	Dial     func(ctx context.Context, addr string) (net.Conn, error) // nil: TCP
 	Now      func() time.Time                                         // clock for checking certificates; nil: time.Now
 	Log      *zap.Logger                                              // nil: no log
@@ -51,8 +51,6 @@ func (c Config) withDefaults() (Config, error) {
 		return c, fmt.Errorf("node id %q is none", c.NodeID)
 	case c.Identity == nil || c.Roots == nil || c.Member == nil || c.Resolve == nil:
 		return c, errors.New("a callback is missing")
-	case c.Listener == nil:
-		return c, errors.New("no listener")
 	}
 	if c.Dial == nil {
 		c.Dial = dialTCP

@@ -65,6 +65,11 @@ func (t *Transport) Run(ctx context.Context) error {
 }
 
 func (t *Transport) accept() error {
+	if t.cfg.Listener == nil {
+		<-t.life.Done()
+		return nil
+	}
+
 	delay := time.Duration(0)
 	for {
 		conn, err := t.cfg.Listener.Accept()
@@ -136,7 +141,9 @@ func (t *Transport) close() {
 	t.mu.Lock()
 	t.end()
 	t.mu.Unlock()
-	_ = t.cfg.Listener.Close()
+	if t.cfg.Listener != nil {
+		_ = t.cfg.Listener.Close()
+	}
 	t.pending.closeAll()
 	t.disconnect(func(string) bool { return true })
 	t.client.CloseIdleConnections()

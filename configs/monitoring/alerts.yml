@@ -71,7 +71,7 @@ groups:
         labels: {severity: warning}
         annotations: {summary: "A provider's model does not answer."}
       - alert: BulkheadUsageCrowded
-        expr: bulkhead_usage_crowded > 0
+        expr: bulkhead_usage_cardinality_limit_reached > 0
         labels: {severity: critical}
         annotations: {summary: "A tenant's worker names more than its clients can."}
       - alert: BulkheadInvoiceDiffers

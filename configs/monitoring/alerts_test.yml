@@ -159,8 +159,8 @@ tests:
             exp_annotations: {summary: "A provider's model does not answer."}
   - interval: 1m
     input_series:
-      - {series: 'bulkhead_usage_crowded{instance="wrong",tenant="acme"}', values: '1+0x20'}
-      - {series: 'bulkhead_usage_crowded{instance="right",tenant="acme"}', values: '0+0x20'}
+      - {series: 'bulkhead_usage_cardinality_limit_reached{instance="wrong",tenant="acme"}', values: '1+0x20'}
+      - {series: 'bulkhead_usage_cardinality_limit_reached{instance="right",tenant="acme"}', values: '0+0x20'}
     alert_rule_test:
       - alertname: BulkheadUsageCrowded
         eval_time: 10m

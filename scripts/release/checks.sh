@@ -16,7 +16,7 @@ ready() { await get http://127.0.0.1:8081/readyz; }
 
 # first_key makes the demo's tenants and sets $key.
 first_key() {
-	node apply -f - <supervisor/internal/node/daemon/demo.yaml >/dev/null
+	node apply -f - <supervisor/internal/node/dev/demo.yaml >/dev/null
 	key=$(node key create --tenant acme --project chat --env prod --service-account web -o json | jq -r .key)
 }
 

@@ -116,7 +116,7 @@ echo "packages: the image answers with Docker's seccomp profile"
 profile=$(go mod download -json github.com/moby/profiles/seccomp@v0.3.0 | jq -r .Dir)/default.json
 podman load -q -i "$dist"/*.oci.tar
 start --security-opt "seccomp=$profile" --pull never localhost/bulkhead
-greeted() { podman logs node | grep 'kept apart here by'; }
+greeted() { podman logs node | grep 'are isolated by'; }
 await greeted
 greeted
 key=$(sed -n 's/^ACME_PROD_KEY=//p' "/proc/$pid/root/data/dev.env")

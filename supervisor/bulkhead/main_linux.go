@@ -14,6 +14,8 @@ import (
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/billing/alerting"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/cli"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/node/daemon"
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/node/dev"
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/node/doctor"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/workload/spawn"
 
 	"golang.org/x/term"
@@ -41,15 +43,15 @@ func run() int {
 			return daemon.Serve(ctx, cfg, version)
 		},
 		Dev: func(ctx context.Context, o cli.DevOptions) error {
-			if o.Nodes > 1 {
-				return daemon.DevNodes(ctx, daemon.DevNodesOptions{Data: o.Data, Listen: o.Listen, AdminListen: o.AdminListen, AllowPlain: o.AllowPlain, Nodes: o.Nodes, Out: o.Out})
-			}
-			return daemon.Dev(ctx, daemon.DevOptions{Data: o.Data, Listen: o.Listen, AdminListen: o.AdminListen, AllowPlain: o.AllowPlain, Demo: o.Demo, Version: version, Out: o.Out})
+			return dev.Run(ctx, dev.Options{
+				Data: o.Data, Listen: o.Listen, AdminListen: o.AdminListen, AllowPlain: o.AllowPlain,
+				Nodes: o.Nodes, Demo: o.Demo, Version: version, Out: o.Out,
+			})
 		},
 		Doctor: func(_ context.Context, o cli.DoctorOptions) error {
-			return daemon.Doctor(o.Config, o.Output == "json", o.Out)
+			return doctor.Run(o.Config, o.Output == "json", o.Out)
 		},
-		Cluster: daemon.Ops{Version: version},
+		Cluster: daemon.OfflineOps{Version: version},
 		PrepareGPUs: func(gid int, cfg configs.Server, out io.Writer) error {
 			return devices.Host{Root: "/", GID: gid, MIG: cfg.Slices.UsesMIG, Out: out}.Prepare()
 		},

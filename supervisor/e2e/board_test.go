@@ -20,11 +20,11 @@ const monitoringDir = "../../configs/monitoring/"
 
 // notScraped are the metrics of rules that this story's node does not have, with the file that makes each.
 var notScraped = map[string]string{
-	"usage_crowded":            "../internal/node/daemon/adminport.go",    // of a hostile worker
-	"tls_not_after_seconds":    "../internal/node/daemon/certificate.go",  // of a node with a certificate
-	"watch_failing_seconds":    "../internal/billing/alerting/watcher.go", // of an alert that is not delivered
-	"invoice_off_percent":      "../internal/cli/reconcile.go",            // in a file for the node exporter
-	"invoice_compared_seconds": "../internal/cli/reconcile.go",
+	"usage_cardinality_limit_reached": "../internal/node/daemon/metrics.go",      // of a hostile worker
+	"tls_not_after_seconds":           "../internal/node/daemon/certificate.go",  // of a node with a certificate
+	"watch_failing_seconds":           "../internal/billing/alerting/watcher.go", // of an alert that is not delivered
+	"invoice_off_percent":             "../internal/cli/reconcile.go",            // in a file for the node exporter
+	"invoice_compared_seconds":        "../internal/cli/reconcile.go",
 }
 
 func fileText(t testing.TB, file string) string {

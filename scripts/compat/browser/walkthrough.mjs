@@ -43,7 +43,7 @@ async function startNode(issuer) {
   }));
   const [, data, admin] = await start(/"data":"(.+?)","admin":"(.+?)"/, file('bin/bulkhead'), 'server', '--config', `${dir}/server.yaml`);
   const cli = commandLine(`http://${admin}`, readFileSync(`${dir}/n1/admin.token`, 'utf8'));
-  await until(() => cli(`apply -f ${file('supervisor/internal/node/daemon/demo.yaml')}`));
+  await until(() => cli(`apply -f ${file('supervisor/internal/node/dev/demo.yaml')}`));
   return { data: `http://${data}`, origin: `http://${admin}`, cli };
 }
 

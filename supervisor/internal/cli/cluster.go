@@ -84,12 +84,8 @@ func (a *app) clusterStatusCommand() *cobra.Command {
 // clusterHead prints what concerns the whole cluster, and what is wrong with its nodes.
 func (a *app) clusterHead(st *wire.ClusterStatus) {
 	out := a.streams.Out
-	if st.ID == "" {
-		fmt.Fprintln(out, "this node is alone; `bulkhead cluster init` begins a cluster")
-	} else {
-		fmt.Fprintf(out, "cluster %s, leader %s, term %d, index %d, feature level %d, failure tolerance %d\n",
-			output.Printable(st.ID), firstOf(output.Printable(st.Leader), "none"), st.Term, st.Index, st.Level, st.FailureTolerance)
-	}
+	fmt.Fprintf(out, "cluster %s, leader %s, term %d, index %d, feature level %d, failure tolerance %d\n",
+		output.Printable(st.ID), firstOf(output.Printable(st.Leader), "none"), st.Term, st.Index, st.Level, st.FailureTolerance)
 	if why := st.NoLeaderMessage(); why != "" {
 		fmt.Fprintln(out, output.Printable(why))
 	}

@@ -26,9 +26,6 @@ func TestPlaceFollowsTheState(t *testing.T) {
 	m.must(team("acme"))
 	m.must(team("globex"))
 	table.Sync(m.st)
-	if table.Clustered() {
-		t.Error("a node that is alone counts as a cluster")
-	}
 	if p := table.Tenant("acme").Placement(); p.Assigned != "" || p.Epoch != 0 || p.Suspended {
 		t.Errorf("place %+v", p)
 	}
@@ -56,9 +53,6 @@ func TestPlaceFollowsTheState(t *testing.T) {
 		if s.name != "cluster" && isClosed(elsewhere.Changed) {
 			t.Errorf("%s: another tenant's place changed", s.name)
 		}
-	}
-	if !table.Clustered() {
-		t.Error("the cluster is not seen")
 	}
 	before, rev := table.Tenant("acme").Placement(), table.Tenant("acme").Rev()
 	m.must(key("acme", "k1"))

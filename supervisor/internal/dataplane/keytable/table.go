@@ -19,9 +19,8 @@ type Table struct {
 	used    int                                                // occupied slots
 	tenants atomic.Pointer[map[bulkhead.TenantID]*TenantRoute] // copied on write
 
-	index     atomic.Uint64 // Raft index of the mirrored state
-	clustered atomic.Bool
-	changes   broadcaster
+	index   atomic.Uint64 // Raft index of the mirrored state
+	changes broadcaster
 }
 
 // slots is an open-addressing hash table with linear probing that is at most half full. Probing
@@ -102,8 +101,6 @@ func (t *Table) Sync(st *state.State) {
 		t.rebuild(v)
 	}
 	t.view = v
-	_, clustered := v.Cluster()
-	t.clustered.Store(clustered)
 	t.index.Store(v.Index())
 	t.changes.notifyAll()
 }

@@ -35,9 +35,6 @@ func (n *broadcaster) notifyAll() {
 // Index returns the Raft index of the last command that the table reflects.
 func (t *Table) Index() uint64 { return t.index.Load() }
 
-// Clustered reports whether the state is one of a cluster.
-func (t *Table) Clustered() bool { return t.clustered.Load() }
-
 // Changed returns a channel that is closed at the next change of the table. To wait for a
 // condition without missing a change, call Changed before checking the condition.
 func (t *Table) Changed() <-chan struct{} { return t.changes.wait() }

@@ -52,13 +52,6 @@ func (r *Router) Acquire(ctx context.Context, call gateway.AcquireRequest) (gate
 // find acquires the tenant's worker. It retries while the tenant moves, until the
 // worker is found, the request is refused or Config.MoveTimeout is over.
 func (r *Router) find(ctx context.Context, call gateway.AcquireRequest, query bool) (found, error) {
-	if !r.cfg.Table.Clustered() {
-		lease, err := r.cfg.Workers.Acquire(ctx, call.Tenant)
-		if err == nil {
-			r.metrics.local.Inc()
-		}
-		return found{lease: lease}, err
-	}
 	route := r.cfg.Table.Tenant(call.Tenant)
 	if route == nil {
 		return found{}, errGone
@@ -107,14 +100,9 @@ func (v *visit) try(ctx context.Context, place *keytable.Placement) (found, erro
 		return found{}, &moving{cause: errors.New("no node is assigned")}
 	case r.cfg.Node:
 		began := time.Now()
-		bounded, cancel := context.WithDeadline(ctx, v.last)
-		defer cancel()
-		lease, err := r.acquireHere(bounded, v.route)
-		switch {
-		case err == nil:
+		lease, err := r.acquireHere(ctx, v.route, v.last)
+		if err == nil {
 			r.metrics.local.Inc()
-		case bounded.Err() != nil && ctx.Err() == nil:
-			err = &moving{cause: err}
 		}
 		v.extend(v.until.Add(time.Since(began))) // time that this node spent on starting the worker does not count
 		return found{lease: lease}, err
@@ -135,13 +123,13 @@ func (v *visit) extend(t time.Time) {
 }
 
 // acquireHere acquires the tenant's worker on this node. It gives up when the tenant is
-// assigned to another node.
-func (r *Router) acquireHere(ctx context.Context, route *keytable.TenantRoute) (WorkerHandle, error) {
+// assigned to another node, or at the deadline unless that is zero.
+func (r *Router) acquireHere(ctx context.Context, route *keytable.TenantRoute, deadline time.Time) (WorkerHandle, error) {
 	if !r.cfg.HoldsLease() {
 		return nil, &moving{cause: fmt.Errorf("node %s does not hold its lease", r.cfg.Node)}
 	}
-	here, cancel := whileAssigned(ctx, route, r.cfg.Node)
-	defer cancel()
+	here := &localContext{Context: ctx, deadline: deadline, route: route, node: r.cfg.Node}
+	defer here.close()
 	lease, err := r.cfg.Workers.Acquire(here, route.ID)
 	switch {
 	case err == nil && (route.Placement().Assigned != r.cfg.Node || !r.cfg.HoldsLease()):

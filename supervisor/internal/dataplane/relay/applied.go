@@ -44,9 +44,6 @@ func (r *Router) WaitApplied(ctx context.Context, index uint64) error {
 // tenants. Without tenants it waits for all workers.
 func (r *Router) WaitAppliedFor(ctx context.Context, index uint64, tenants ...bulkhead.TenantID) error {
 	ask := appliedAsk{Index: index, Tenants: tenants}
-	if !r.cfg.Table.Clustered() {
-		return r.appliedHere(ctx, &ask)
-	}
 	if r.cfg.Caller == nil || r.cfg.Members == nil || r.cfg.WaitLeaseExpired == nil {
 		return errors.New("relay: this node cannot ask the others")
 	}

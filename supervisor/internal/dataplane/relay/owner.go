@@ -180,7 +180,7 @@ func (h *hosted) route(ctx context.Context) (*keytable.TenantRoute, error) {
 // worker that was just killed may still count as running.
 func (h *hosted) connect(ctx context.Context, route *keytable.TenantRoute) (WorkerHandle, net.Conn, error) {
 	for began := time.Now(); ; {
-		lease, err := h.router.acquireHere(ctx, route)
+		lease, err := h.router.acquireHere(ctx, route, time.Time{})
 		if err != nil {
 			return nil, nil, err
 		}

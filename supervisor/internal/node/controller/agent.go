@@ -26,6 +26,9 @@ type AgentConfig struct {
 	KillWorkers     func()         // ends all workers at once; when it returns, none is alive
 	OnLeaseAcquired func()         // the node may serve again
 
+	// IsSoleMember reports whether the node is the only member; see lease.HolderConfig.
+	IsSoleMember func() bool
+
 	// Reports returns a report for every tenant whose worker or copy this node has, and
 	// the names of data that the node lacks; see wire.NodeStatus. It is called every two
 	// seconds.
@@ -68,7 +71,7 @@ func (s *Controller) NewAgent(cfg AgentConfig) (*Agent, error) {
 	a := &Agent{Controller: s, agent: cfg, deltas: deltas{read: cfg.Reports}}
 	var err error
 	a.holder, err = lease.NewHolder(lease.HolderConfig{
-		Clock: s.cfg.Clock, Page: cfg.Page, Renew: a.renew, Ready: a.caughtUp, OnLost: a.lost, OnAcquired: cfg.OnLeaseAcquired,
+		Clock: s.cfg.Clock, Page: cfg.Page, Renew: a.renew, IsSoleMember: cfg.IsSoleMember, Ready: a.caughtUp, OnLost: a.lost, OnAcquired: cfg.OnLeaseAcquired,
 	})
 	if err != nil {
 		return nil, fmt.Errorf("agent: %w", err)

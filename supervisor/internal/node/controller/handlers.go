@@ -46,6 +46,9 @@ func (s *Controller) renew(_ context.Context, peer string, in renewal) (any, err
 		return nil, notLeading()
 	}
 	l.reports.take(peer, l.id, in)
+	if in.Leadership != l.id {
+		s.StateChanged() // first renewal in this term: the node can take tenants now
+	}
 	if differs := l.reports.compare(peer, in.Sums, s.raft.StateChecksums()); len(differs) > 0 {
 		s.cfg.Log.Error("a node's state differs from the leader's: one of the two has not done what the log says",
 			zap.String("peer", peer), zap.Strings("sections", differs))

@@ -60,6 +60,7 @@ type TenantReport struct {
 	Position    *placement.Position `json:"copy,omitempty"`      // of its journal on this node
 	Repairing   bool                `json:"mending,omitempty"`   // the copy does not count until it is repaired
 	StartError  string              `json:"failing,omitempty"`   // why the worker does not start
+	Damage      string              `json:"damage,omitempty"`    // damage found in a journal that has no other replica
 	CoolingDown []string            `json:"resting,omitempty"`   // PROVIDER/MODEL of targets that its worker tries last, a few
 }
 
@@ -67,7 +68,7 @@ func (r TenantReport) equal(o TenantReport) bool {
 	if (r.Position == nil) != (o.Position == nil) || r.Position != nil && *r.Position != *o.Position {
 		return false
 	}
-	return r.Tenant == o.Tenant && r.Running == o.Running && r.Repairing == o.Repairing && r.InFlight == o.InFlight && r.StartError == o.StartError &&
+	return r.Tenant == o.Tenant && r.Running == o.Running && r.Repairing == o.Repairing && r.InFlight == o.InFlight && r.StartError == o.StartError && r.Damage == o.Damage &&
 		slices.Equal(r.CoolingDown, o.CoolingDown)
 }
 

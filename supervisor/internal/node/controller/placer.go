@@ -29,10 +29,16 @@ func newPlacer(l *leadership) *placer {
 }
 
 func (p *placer) run(ctx context.Context) {
-	every(ctx, lookEvery, func() bool {
+	tick := time.NewTicker(lookEvery)
+	defer tick.Stop()
+	for ctx.Err() == nil {
 		p.look(ctx)
-		return true
-	})
+		select {
+		case <-tick.C:
+		case <-p.wake:
+		case <-ctx.Done():
+		}
+	}
 }
 
 func (p *placer) look(ctx context.Context) {

@@ -98,6 +98,9 @@ func (r *reports) failing(view *state.View) (list []wire.Unassigned) {
 	defer r.mu.Unlock()
 	for node, n := range r.nodes {
 		for id, t := range n.tenants {
+			if t.Damage != "" {
+				list = append(list, wire.Unassigned{Tenant: id, Reason: "log_damaged: " + t.Damage})
+			}
 			if is, _ := view.Tenant(id); t.StartError != "" && is.Assigned == node {
 				list = append(list, wire.Unassigned{Tenant: id, Reason: "its worker on " + node + " does not start: " + t.StartError})
 			}

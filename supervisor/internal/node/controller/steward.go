@@ -19,6 +19,7 @@ type Controller struct {
 	cfg     Config
 	raft    Raft
 	signing signer
+	wake    chan struct{} // makes the placer run before its next tick; one slot
 
 	present atomic.Pointer[leadership] // nil while this node does not lead
 }
@@ -29,10 +30,19 @@ func New(cfg Config) (*Controller, error) {
 	if err != nil {
 		return nil, fmt.Errorf("steward: %w", err)
 	}
-	s := &Controller{cfg: cfg, raft: cfg.Raft}
+	s := &Controller{cfg: cfg, raft: cfg.Raft, wake: make(chan struct{}, 1)}
 	s.signing.open = cfg.CA
 	s.register()
 	return s, nil
+}
+
+// StateChanged makes the leader place new tenants now instead of at its next periodic check.
+// It does not block.
+func (s *Controller) StateChanged() {
+	select {
+	case s.wake <- struct{}{}:
+	default:
+	}
 }
 
 // Run does the leader's tasks whenever this node leads, until ctx ends. It may be

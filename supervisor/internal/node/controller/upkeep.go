@@ -147,6 +147,9 @@ func (u *upkeep) mark(ctx context.Context, view *state.View, now time.Duration) 
 		return
 	}
 	u.marked = now
+	if len(view.Nodes()) == 1 {
+		return // the record would be rolled back together with the only disk
+	}
 	marks := map[string]uint64{}
 	for _, n := range view.Nodes() {
 		r, ok := u.reports.node(n.ID)

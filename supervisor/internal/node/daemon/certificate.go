@@ -10,145 +10,144 @@ import (
 	"time"
 
 	"github.com/bulkhead-ai/bulkhead/configs"
+
 	"github.com/prometheus/client_golang/prometheus"
 	"go.uber.org/zap"
 )
 
-// certificate is the TLS certificate of the data port and the admin port. It is taken up anew when
-// its files change, at the latest lookAtFiles later. Its methods may be called concurrently.
-type certificate struct {
+// certCheckInterval is the minimum time between two checks of the certificate files for changes.
+const certCheckInterval = 10 * time.Second
+
+// certReloader holds the TLS certificate of the data port and the admin port, and reloads it when
+// its files change. It is safe for concurrent use.
+type certReloader struct {
 	files configs.TLS
 	log   *zap.Logger
 
-	pair    atomic.Pointer[tls.Certificate]
-	clients atomic.Pointer[x509.CertPool] // authorities of the data port's clients; nil = they need no certificate
-	mu      sync.Mutex                    // held while the files are read
-	looked  time.Time
-	stamp   string // of the files that pair was read from
+	cert      atomic.Pointer[tls.Certificate]
+	clientCAs atomic.Pointer[x509.CertPool] // nil if the data port requires no client certificate
+
+	mu          sync.Mutex // held while the files are read
+	lastCheck   time.Time
+	fingerprint string // modification times and sizes of the files when they were last loaded
 }
 
-const lookAtFiles = 10 * time.Second
-
-// openCertificate returns nil if there is none.
-func openCertificate(files configs.TLS, log *zap.Logger) (*certificate, error) {
+// newCertReloader loads the certificate. It returns nil if TLS is not configured.
+func newCertReloader(files configs.TLS, log *zap.Logger) (*certReloader, error) {
 	if !files.Enabled() {
 		return nil, nil
 	}
-	c := &certificate{files: files, log: log}
-	return c, c.load()
+	r := &certReloader{files: files, log: log}
+	return r, r.reload()
 }
 
-// config returns nil if c is nil.
-func (c *certificate) config() *tls.Config {
-	if c == nil {
+// serverConfig returns a TLS configuration without client certificates, or nil if r is nil.
+func (r *certReloader) serverConfig() *tls.Config {
+	if r == nil {
 		return nil
 	}
-	return &tls.Config{MinVersion: tls.VersionTLS12, GetCertificate: func(*tls.ClientHelloInfo) (*tls.Certificate, error) { return c.current(), nil }}
+	return &tls.Config{
+		MinVersion:     tls.VersionTLS12,
+		GetCertificate: func(*tls.ClientHelloInfo) (*tls.Certificate, error) { return r.current(), nil },
+	}
 }
 
-// forClients returns the configuration of the data port, where clients may need a certificate. It
-// returns nil if c is nil.
-func (c *certificate) forClients() *tls.Config {
-	config := c.config()
-	if c != nil && c.files.ClientCAFile != "" {
+// dataPortConfig is like serverConfig, but requires client certificates if a client CA is configured.
+func (r *certReloader) dataPortConfig() *tls.Config {
+	config := r.serverConfig()
+	if r != nil && r.files.ClientCAFile != "" {
 		config.ClientAuth = tls.RequireAnyClientCert
-		config.VerifyConnection = c.verify // of resumed sessions, too
+		config.VerifyConnection = r.verifyClient // unlike ClientCAs, this also covers resumed sessions
 	}
 	return config
 }
 
-// verify returns an error unless one of the newest authorities has issued the client's certificate.
-func (c *certificate) verify(s tls.ConnectionState) error {
-	c.current() // a resumed session has not asked for it
-	between := x509.NewCertPool()
-	for _, issuer := range s.PeerCertificates[1:] {
-		between.AddCert(issuer)
+// verifyClient returns an error unless one of the current client CAs issued the client's certificate.
+func (r *certReloader) verifyClient(conn tls.ConnectionState) error {
+	r.current() // checks for new files; a resumed session does not call GetCertificate
+
+	intermediates := x509.NewCertPool()
+	for _, issuer := range conn.PeerCertificates[1:] {
+		intermediates.AddCert(issuer)
 	}
-	_, err := s.PeerCertificates[0].Verify(x509.VerifyOptions{Roots: c.clients.Load(), Intermediates: between, KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth}})
+	_, err := conn.PeerCertificates[0].Verify(x509.VerifyOptions{
+		Roots:         r.clientCAs.Load(),
+		Intermediates: intermediates,
+		KeyUsages:     []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth},
+	})
 	return err
 }
 
-// current returns the newest certificate whose files are whole.
-func (c *certificate) current() *tls.Certificate {
-	if c.mu.TryLock() { // else another connection looks, and a slow disk must not hold up this one
-		defer c.mu.Unlock()
-		if time.Since(c.looked) >= lookAtFiles {
-			if err := c.load(); err != nil {
-				c.log.Error("the new certificate cannot be used; the old one stays", zap.Error(err))
+// current returns the newest certificate that could be loaded. It does not wait while another
+// goroutine reads the files, so that a slow disk delays only one handshake.
+func (r *certReloader) current() *tls.Certificate {
+	if r.mu.TryLock() {
+		defer r.mu.Unlock()
+		if time.Since(r.lastCheck) >= certCheckInterval {
+			if err := r.reload(); err != nil {
+				r.log.Error("the new certificate is invalid; keeping the old one", zap.Error(err))
 			}
 		}
 	}
-	return c.pair.Load()
+	return r.cert.Load()
 }
 
-// load reads the files if they have changed since it last did.
-func (c *certificate) load() error {
-	c.looked = time.Now()
-	stamp := ""
-	for _, name := range [...]string{c.files.CertFile, c.files.KeyFile, c.files.ClientCAFile} {
-		if name == "" {
-			continue
-		}
-		info, err := os.Stat(name)
-		if err != nil {
-			return fmt.Errorf("load the certificate: %w", err)
-		}
-		stamp += fmt.Sprintln(info.ModTime().UnixNano(), info.Size())
-	}
-	if stamp == c.stamp {
-		return nil
-	}
-	pair, err := tls.LoadX509KeyPair(c.files.CertFile, c.files.KeyFile)
+// reload reads the files if they have changed since they were last loaded.
+func (r *certReloader) reload() error {
+	r.lastCheck = time.Now()
+	fingerprint, err := fingerprintFiles(r.files.CertFile, r.files.KeyFile, r.files.ClientCAFile)
 	if err != nil {
 		return fmt.Errorf("load the certificate: %w", err)
 	}
-	var clients *x509.CertPool
-	if c.files.ClientCAFile != "" {
-		text, err := os.ReadFile(c.files.ClientCAFile)
+	if fingerprint == r.fingerprint {
+		return nil
+	}
+
+	cert, err := tls.LoadX509KeyPair(r.files.CertFile, r.files.KeyFile)
+	if err != nil {
+		return fmt.Errorf("load the certificate: %w", err)
+	}
+	var clientCAs *x509.CertPool
+	if r.files.ClientCAFile != "" {
+		pem, err := os.ReadFile(r.files.ClientCAFile)
 		if err != nil {
-			return fmt.Errorf("load the authorities of clients: %w", err)
+			return fmt.Errorf("load the client CAs: %w", err)
 		}
-		if clients = x509.NewCertPool(); !clients.AppendCertsFromPEM(text) {
-			return fmt.Errorf("load the authorities of clients: %s holds no certificate", c.files.ClientCAFile)
+		clientCAs = x509.NewCertPool()
+		if !clientCAs.AppendCertsFromPEM(pem) {
+			return fmt.Errorf("load the client CAs: %s contains no certificate", r.files.ClientCAFile)
 		}
 	}
-	if c.pair.Load() != nil {
-		c.log.Info("took up a new certificate", zap.Time("ends", pair.Leaf.NotAfter))
+
+	if r.cert.Load() != nil {
+		r.log.Info("loaded a new certificate", zap.Time("not_after", cert.Leaf.NotAfter))
 	}
-	c.pair.Store(&pair)
-	c.clients.Store(clients)
-	c.stamp = stamp
+	r.cert.Store(&cert)
+	r.clientCAs.Store(clientCAs)
+	r.fingerprint = fingerprint
 	return nil
 }
 
-// metric exports when the certificate ends.
-func (c *certificate) metric() prometheus.Collector {
-	return prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: "bulkhead_tls_not_after_seconds", Help: "When the certificate of the data and admin port ends, in seconds since 1970."},
-		func() float64 { return float64(c.current().Leaf.NotAfter.Unix()) })
-}
-
-// systemRoots are the host's CA certificates. Workers need a copy, since they cannot read files. Its
-// methods may be called concurrently.
-type systemRoots struct {
-	mu      sync.Mutex
-	changed time.Time // of the file
-	pem     []byte
-}
-
-// read returns them as PEM, nil if there are none.
-func (r *systemRoots) read() []byte {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	for _, f := range []string{"/etc/ssl/certs/ca-certificates.crt", "/etc/pki/tls/certs/ca-bundle.crt", "/etc/ssl/cert.pem"} {
-		info, err := os.Stat(f)
-		if err == nil && info.ModTime() != r.changed {
-			if b, err := os.ReadFile(f); err == nil && len(b) > 0 { // else it is being replaced
-				r.pem, r.changed = b, info.ModTime()
-			}
+// fingerprintFiles returns a string that changes when one of the files does. It skips empty paths.
+func fingerprintFiles(paths ...string) (string, error) {
+	var fingerprint string
+	for _, path := range paths {
+		if path == "" {
+			continue
 		}
-		if err == nil {
-			break
+		info, err := os.Stat(path)
+		if err != nil {
+			return "", err
 		}
+		fingerprint += fmt.Sprintln(info.ModTime().UnixNano(), info.Size())
 	}
-	return r.pem
+	return fingerprint, nil
+}
+
+// expiryMetric returns a gauge for the expiry time of the current certificate.
+func (r *certReloader) expiryMetric() prometheus.Collector {
+	return prometheus.NewGaugeFunc(prometheus.GaugeOpts{
+		Name: "bulkhead_tls_not_after_seconds",
+		Help: "Expiry time of the certificate of the data port and the admin port, in Unix seconds.",
+	}, func() float64 { return float64(r.current().Leaf.NotAfter.Unix()) })
 }

@@ -18,43 +18,43 @@ import (
 	"go.uber.org/zap"
 )
 
-// TestACertificateIsTakenUpAnew: a new one counts at the next look, one that is cut off never, and who
-// connects while the files are read gets the old one at once.
-func TestACertificateIsTakenUpAnew(t *testing.T) {
+// Truncated files are ignored, and a handshake does not wait while the files are being read.
+func TestCertificateIsReloadedWhenItsFilesChange(t *testing.T) {
 	dir := t.TempDir()
 	files := configs.TLS{CertFile: filepath.Join(dir, "crt"), KeyFile: filepath.Join(dir, "key")}
-	write := func(serial int64, cut int) { writeCertificate(t, files, serial, cut) }
+	write := func(serial int64, truncateBy int) { writeCertificate(t, files, serial, truncateBy) }
 	write(1, 0)
-	c, err := openCertificate(files, zap.NewNop())
+	c, err := newCertReloader(files, zap.NewNop())
 	if err != nil {
 		t.Fatal(err)
 	}
-	want := func(when string, serial int64) {
+	check := func(when string, serial int64) {
 		t.Helper()
 		if got := c.current().Leaf.SerialNumber.Int64(); got != serial {
 			t.Errorf("%s: certificate %d, want %d", when, got, serial)
 		}
 	}
 	write(2, 40)
-	c.looked = time.Time{}
-	want("cut off", 1)
+	c.lastCheck = time.Time{}
+	check("with truncated files", 1)
 	write(3, 0)
-	c.looked = time.Time{}
+	c.lastCheck = time.Time{}
 	c.mu.Lock()
-	want("while somebody reads", 1)
+	check("while the files are being read", 1)
 	c.mu.Unlock()
-	want("whole", 3)
+	check("with complete files", 3)
 }
 
-// writeCertificate writes a certificate that signs itself, and its key. The last cut bytes of both are
-// missing.
-func writeCertificate(t *testing.T, files configs.TLS, serial int64, cut int) {
+// writeCertificate writes a self-signed certificate and its key, each without its last truncateBy bytes.
+func writeCertificate(t *testing.T, files configs.TLS, serial int64, truncateBy int) {
 	t.Helper()
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
 		t.Fatal(err)
 	}
-	template := &x509.Certificate{SerialNumber: big.NewInt(serial), NotAfter: time.Now().Add(time.Hour), IsCA: true, BasicConstraintsValid: true}
+	template := &x509.Certificate{
+		SerialNumber: big.NewInt(serial), NotAfter: time.Now().Add(time.Hour), IsCA: true, BasicConstraintsValid: true,
+	}
 	crt, err := x509.CreateCertificate(rand.Reader, template, template, &key.PublicKey, key)
 	if err != nil {
 		t.Fatal(err)
@@ -63,17 +63,19 @@ func writeCertificate(t *testing.T, files configs.TLS, serial int64, cut int) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for name, block := range map[string]*pem.Block{files.CertFile: {Type: "CERTIFICATE", Bytes: crt}, files.KeyFile: {Type: "PRIVATE KEY", Bytes: pkcs8}} {
+	for name, block := range map[string]*pem.Block{
+		files.CertFile: {Type: "CERTIFICATE", Bytes: crt},
+		files.KeyFile:  {Type: "PRIVATE KEY", Bytes: pkcs8},
+	} {
 		text := pem.EncodeToMemory(block)
-		if err := os.WriteFile(name, text[:len(text)-cut], 0o600); err != nil {
+		if err := os.WriteFile(name, text[:len(text)-truncateBy], 0o600); err != nil {
 			t.Fatal(err)
 		}
 	}
 }
 
-// TestClientsNeedACertificate of the authorities in force at that moment, a resumed session as well;
-// the admin port asks for none.
-func TestClientsNeedACertificate(t *testing.T) {
+// The current client CAs also apply to resumed sessions. The admin port needs no client certificate.
+func TestDataPortRequiresCertificateFromCurrentClientCA(t *testing.T) {
 	dir := t.TempDir()
 	pair := func(name string, serial int64) configs.TLS {
 		f := configs.TLS{CertFile: filepath.Join(dir, name+".crt"), KeyFile: filepath.Join(dir, name+".key")}
@@ -95,24 +97,26 @@ func TestClientsNeedACertificate(t *testing.T) {
 		return text
 	}
 	trust(nil)
-	if _, err := openCertificate(server, zap.NewNop()); err == nil {
-		t.Error("an empty file of authorities was taken")
+	if _, err := newCertReloader(server, zap.NewNop()); err == nil {
+		t.Error("an empty client CA file was accepted")
 	}
 	trust(read(old))
-	c, err := openCertificate(server, zap.NewNop())
+	c, err := newCertReloader(server, zap.NewNop())
 	if err != nil {
 		t.Fatal(err)
 	}
-	clients := map[string]*tls.Config{"nobody": {InsecureSkipVerify: true}}
+	clients := map[string]*tls.Config{"anonymous": {InsecureSkipVerify: true}}
 	for name, f := range map[string]configs.TLS{"old": old, "fresh": fresh} {
 		own, err := tls.LoadX509KeyPair(f.CertFile, f.KeyFile)
 		if err != nil {
 			t.Fatal(err)
 		}
-		clients[name] = &tls.Config{InsecureSkipVerify: true, Certificates: []tls.Certificate{own}, ClientSessionCache: tls.NewLRUClientSessionCache(1)}
+		clients[name] = &tls.Config{
+			InsecureSkipVerify: true, Certificates: []tls.Certificate{own}, ClientSessionCache: tls.NewLRUClientSessionCache(1),
+		}
 	}
-	data, admin := c.forClients(), c.config()
-	want := func(when, who string, port *tls.Config, ok bool) {
+	data, admin := c.dataPortConfig(), c.serverConfig()
+	check := func(when, client string, port *tls.Config, wantAccepted bool) {
 		t.Helper()
 		l, err := tls.Listen("tcp", "127.0.0.1:0", port)
 		if err != nil {
@@ -125,21 +129,21 @@ func TestClientsNeedACertificate(t *testing.T) {
 				conn.Close()
 			}
 		}()
-		conn, err := tls.DialWithDialer(&net.Dialer{Timeout: 10 * time.Second}, "tcp", l.Addr().String(), clients[who])
+		conn, err := tls.DialWithDialer(&net.Dialer{Timeout: 10 * time.Second}, "tcp", l.Addr().String(), clients[client])
 		if err == nil {
 			_, err = conn.Read(make([]byte, 1))
 			conn.Close()
 		}
-		if (err == nil) != ok {
-			t.Errorf("%s, client %s: %v", when, who, err)
+		if (err == nil) != wantAccepted {
+			t.Errorf("%s, client %s: %v", when, client, err)
 		}
 	}
-	want("at first", "old", data, true)
-	want("at first", "fresh", data, false)
-	want("at first", "nobody", data, false)
-	want("admin port", "nobody", admin, true)
+	check("at first", "old", data, true)
+	check("at first", "fresh", data, false)
+	check("at first", "anonymous", data, false)
+	check("admin port", "anonymous", admin, true)
 	trust(append(read(fresh), '\n'))
-	c.looked = time.Time{}
-	want("after a change", "old", data, false)
-	want("after a change", "fresh", data, true)
+	c.lastCheck = time.Time{}
+	check("after a change", "old", data, false)
+	check("after a change", "fresh", data, true)
 }

@@ -2,52 +2,88 @@ package daemon
 
 import (
 	"context"
+	"errors"
 
+	"github.com/bulkhead-ai/bulkhead"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/secrets/erasure"
-
-	"golang.org/x/sync/errgroup"
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/workload/tenants"
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/workload/weights"
 )
 
-// ending contains the node's parts of tenant erasure: the driver of the plan, the agent
-// that destroys this node's data, and the exporter.
-type ending struct {
-	driver   *erasure.Driver
-	agent    *erasure.Agent
-	exporter *erasure.Exporter
+// erasureTasks groups the node's components of tenant erasure.
+type erasureTasks struct {
+	driver   *erasure.Driver   // advances erasures while this node is the leader
+	agent    *erasure.Agent    // destroys the tenant's data on this node
+	exporter *erasure.Exporter // exports the tenant's data before it is destroyed
 }
 
-type leadership struct{ leading func() bool }
+// leaderFunc adapts a function to erasure.Leadership.
+type leaderFunc func() bool
 
-func (l leadership) Leading() bool { return l.leading() }
+// Leading implements erasure.Leadership.
+func (f leaderFunc) Leading() bool { return f() }
 
+// openErasure creates the components of tenant erasure.
 func (n *Node) openErasure() error {
+	signer, verifierKey, err := n.signingKey()
+	if err != nil {
+		return err
+	}
 	log := n.log.Named("erasure")
-	signer, err := n.box.AuditSigner(n.cfg.Cluster.Name)
-	if err != nil {
-		return err
-	}
-	key, err := n.box.AuditVerifier(n.cfg.Cluster.Name)
-	if err != nil {
-		return err
-	}
-	e := &ending{exporter: erasure.NewExporter(erasure.ExporterConfig{
-		Cluster: n.cluster, Workers: n.router, Usage: n.ledger, Audit: n.trail.store, VerifierKey: key,
-	})}
-	if e.driver, err = erasure.NewDriver(erasure.DriverConfig{
-		Node: n.cfg.NodeID, Name: n.cfg.Cluster.Name, Cluster: n.cluster, Watch: n.cluster, Leadership: leadership{n.leading},
-		Shares: n.shares.store, Signer: signer, Audit: n.trail.recorder, Log: log,
-	}); err != nil {
-		return err
-	}
-	e.agent, err = erasure.NewAgent(erasure.AgentConfig{
-		Node: n.cfg.NodeID, Cluster: n.cluster, Watch: n.cluster, Shares: n.shares.store, Tenants: tenantFiles{n.manager, &n.stocks},
-		Snapshots: n.cluster, Audit: n.trail.recorder, Log: log,
+
+	driver, err := erasure.NewDriver(erasure.DriverConfig{
+		Node:       n.cfg.NodeID,
+		Name:       n.cfg.Cluster.Name,
+		Cluster:    n.cluster,
+		Watch:      n.cluster,
+		Leadership: leaderFunc(n.isLeader),
+		Shares:     n.shares.store,
+		Signer:     signer,
+		Audit:      n.audit.recorder,
+		Log:        log,
 	})
-	n.ending = e
-	return err
+	if err != nil {
+		return err
+	}
+	agent, err := erasure.NewAgent(erasure.AgentConfig{
+		Node:      n.cfg.NodeID,
+		Cluster:   n.cluster,
+		Watch:     n.cluster,
+		Shares:    n.shares.store,
+		Tenants:   tenantEraser{n.tenants, &n.blobs},
+		Snapshots: n.cluster,
+		Audit:     n.audit.recorder,
+		Log:       log,
+	})
+	if err != nil {
+		return err
+	}
+	exporter := erasure.NewExporter(erasure.ExporterConfig{
+		Cluster:     n.cluster,
+		Workers:     n.router,
+		Usage:       n.ledger,
+		Audit:       n.audit.store,
+		VerifierKey: verifierKey,
+	})
+	n.erasure = &erasureTasks{driver: driver, agent: agent, exporter: exporter}
+	return nil
 }
 
-func (e *ending) run(ctx context.Context, g *errgroup.Group) {
-	g.Go(func() error { e.driver.Run(ctx); return nil })
-	g.Go(func() error { e.agent.Run(ctx); return nil })
+// tenantEraser implements erasure.Tenants. It deletes a tenant's blobs as well as its directory.
+type tenantEraser struct {
+	*tenants.Manager
+	blobs *blobStores
+}
+
+// EraseFiles implements erasure.Tenants.
+func (e tenantEraser) EraseFiles(ctx context.Context, id bulkhead.TenantID) error {
+	// The manager comes first, because it refuses a tenant that must not be erased.
+	if err := e.Manager.EraseFiles(ctx, id); err != nil {
+		return err
+	}
+	return errors.Join(
+		e.blobs.weights.DeleteOwner(weights.OwnerDir(id)),
+		e.blobs.usage.DeleteOwner(string(id)),
+		e.blobs.clones.DeleteTenant(id),
+	)
 }

@@ -2,70 +2,69 @@ package daemon
 
 import (
 	"context"
-	"encoding/json"
 	"fmt"
 
 	"github.com/bulkhead-ai/bulkhead"
-	"github.com/bulkhead-ai/bulkhead/cluster/state"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/wire"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/workload/models"
 )
 
-// callModels is the call that asks a node for the hosted models that it runs for a tenant.
-const callModels = "models/status"
-
-// openModels sets up the servers of hosted models. Node.follow makes them.
+// openModels creates the manager of hosted models. Node.followState makes it start their servers.
 func (n *Node) openModels() error {
 	n.models = models.New(models.Config{
-		Node: n.cfg.NodeID, State: func() *state.View { return n.cluster.State().View() },
-		Slices: n.slices, Spawner: n.spawner, Weights: n.stocks.clones, Driver: n.gpu, Engines: n.cfg.Engines,
-		DrainTimeout: n.cfg.Gateway.DrainTimeout, Log: n.log.Named("models"),
+		Node:         n.cfg.NodeID,
+		State:        n.view,
+		Slices:       n.slices,
+		Spawner:      n.spawner,
+		Weights:      n.blobs.clones,
+		Driver:       n.gpu,
+		Engines:      n.cfg.Engines,
+		DrainTimeout: n.cfg.Gateway.DrainTimeout,
+		Log:          n.log.Named("models"),
 	})
 	n.onClose(n.models.Close)
 	return nil
 }
 
-// modelsQuery asks for a tenant's models, and for the output of the one named Output, if any.
-type modelsQuery struct {
-	Tenant bulkhead.TenantID `json:"tenant"`
-	Output string            `json:"output"`
+// modelsRequest is the input of callModels.
+type modelsRequest struct {
+	Tenant   bulkhead.TenantID `json:"tenant"`
+	OutputOf string            `json:"output_of"` // model whose server output to include; may be empty
 }
 
-// hosting implements admin.Models: the node that runs a tenant's worker runs its models.
-type hosting struct{ n *Node }
+// hostedModels implements admin.Models. A tenant's models run on the node that runs its worker.
+type hostedModels struct{ node *Node }
 
 // Models implements admin.Models.
-func (h hosting) Models(ctx context.Context, tenant bulkhead.TenantID, output string) (wire.HostedModels, error) {
-	q, n := modelsQuery{tenant, output}, h.n
-	t, ok := n.cluster.State().View().Tenant(tenant)
-	if !ok || n.member == nil || t.Assigned == n.cfg.NodeID || t.Assigned == "" {
-		return n.modelsHere(q), nil
+func (h hostedModels) Models(ctx context.Context, tenant bulkhead.TenantID, outputOf string) (wire.HostedModels, error) {
+	req := modelsRequest{Tenant: tenant, OutputOf: outputOf}
+	node, remote := h.node.remoteNodeOf(tenant)
+	if !remote {
+		return h.node.localModels(ctx, req)
 	}
-	var out wire.HostedModels
-	if err := n.member.transport.Call(ctx, t.Assigned, callModels, q, &out); err != nil {
-		return out, fmt.Errorf("ask %s for the models of %s: %w", t.Assigned, tenant, err)
+	var result wire.HostedModels
+	if err := h.node.transport.Call(ctx, node, callModels, req, &result); err != nil {
+		return result, fmt.Errorf("query %s for the models of %s: %w", node, tenant, err)
 	}
-	return out, nil
+	return result, nil
 }
 
-// serveModels answers callModels.
-func (n *Node) serveModels(_ context.Context, _ string, in json.RawMessage) (any, error) {
-	var q modelsQuery
-	if err := json.Unmarshal(in, &q); err != nil {
-		return nil, fmt.Errorf("read the query for models: %w", err)
-	}
-	return n.modelsHere(q), nil
-}
-
-func (n *Node) modelsHere(q modelsQuery) wire.HostedModels {
-	out := wire.HostedModels{Models: []wire.HostedModel{}}
-	for _, s := range n.models.Status(q.Tenant) {
-		out.Models = append(out.Models, wire.HostedModel{
-			Model: s.Model, Node: n.cfg.NodeID, State: string(s.State), Reason: s.Reason, Since: s.Since, Requests: s.Requests, Waiting: s.Waiting,
+// localModels returns the status of a tenant's models on this node. It handles callModels.
+func (n *Node) localModels(_ context.Context, req modelsRequest) (wire.HostedModels, error) {
+	result := wire.HostedModels{Models: []wire.HostedModel{}}
+	for _, status := range n.models.Status(req.Tenant) {
+		result.Models = append(result.Models, wire.HostedModel{
+			Model:    status.Model,
+			Node:     n.cfg.NodeID,
+			State:    string(status.State),
+			Reason:   status.Reason,
+			Since:    status.Since,
+			Requests: status.Requests,
+			Waiting:  status.Waiting,
 		})
 	}
-	if q.Output != "" {
-		out.Output = n.models.Output(q.Tenant, q.Output)
+	if req.OutputOf != "" {
+		result.Output = n.models.Output(req.Tenant, req.OutputOf)
 	}
-	return out
+	return result, nil
 }

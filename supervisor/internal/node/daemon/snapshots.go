@@ -16,77 +16,79 @@ import (
 	"go.uber.org/zap"
 )
 
-// callRestore is the call that sends a snapshot to the leader, which alone can restore
-// it.
-const callRestore = "snapshot/restore"
+// snapshotAdmin implements admin.Snapshots.
+type snapshotAdmin struct{ node *Node }
 
-// backups implements admin.Snapshots. While a cluster has a leader, a snapshot contains
-// every change that any node has acknowledged.
-type backups struct{ n *Node }
-
-// SaveSnapshot implements admin.Snapshots.
-func (b *backups) SaveSnapshot(ctx context.Context, w io.Writer) error {
-	if b.n.member != nil {
-		st := b.n.member.steward.Status(ctx)
-		if !slices.ContainsFunc(st.Nodes, func(n wire.NodeStatus) bool { return n.Alive }) { // better than none
-			b.n.log.Warn("nobody leads the cluster: the backup holds what this node knows", zap.Uint64("index", st.Index))
-		}
-		if err := b.n.cluster.WaitApplied(ctx, st.Index); err != nil {
-			return err
-		}
+// SaveSnapshot implements admin.Snapshots. While the cluster has a leader, the snapshot contains
+// every change that any node has acknowledged. Otherwise it contains this node's state, which is
+// better than no backup.
+func (a snapshotAdmin) SaveSnapshot(ctx context.Context, w io.Writer) error {
+	n := a.node
+	status := n.controller.Status(ctx)
+	if !slices.ContainsFunc(status.Nodes, func(node wire.NodeStatus) bool { return node.Alive }) {
+		n.log.Warn("the cluster has no leader; the snapshot contains this node's state", zap.Uint64("index", status.Index))
 	}
-	return b.n.cluster.SaveSnapshot(ctx, w)
+	if err := n.cluster.WaitApplied(ctx, status.Index); err != nil {
+		return err
+	}
+	return n.cluster.SaveSnapshot(ctx, w)
 }
 
-// DrillSnapshot implements admin.Snapshots.
-func (b *backups) DrillSnapshot(ctx context.Context, r io.Reader) (d wire.SnapshotDrill, err error) {
-	info, st, err := cluster.OpenSnapshot(r)
+// DrillSnapshot implements admin.Snapshots. It reports what restoring the snapshot would do.
+func (a snapshotAdmin) DrillSnapshot(ctx context.Context, r io.Reader) (wire.SnapshotDrill, error) {
+	n := a.node
+	info, savedState, err := cluster.OpenSnapshot(r)
 	if err != nil {
-		return d, bulkhead.NewError(bulkhead.CodeSnapshotDamaged, "The file is damaged or is not a snapshot.").WithCause(err)
+		return wire.SnapshotDrill{}, cluster.SnapshotError(err)
 	}
-	d.SnapshotInfo = snapshotInfo(info)
-	saved, present := st.View(), b.n.view()
-	if _, err := b.n.oldSecrets(ctx, saved); err != nil {
-		d.KeyError = bulkhead.AsError(err).Message
+	saved, current := savedState.View(), n.view()
+	drill := wire.SnapshotDrill{SnapshotInfo: wireSnapshotInfo(info), Changed: changedSince(current, saved)}
+	if _, err := n.resealSecrets(ctx, saved); err != nil {
+		drill.KeyError = bulkhead.AsError(err).Message
 	}
-	here := present.Continues(saved)
+
+	sameHistory := current.Continues(saved)
 	for _, id := range saved.Tenants() {
-		is, _ := present.Tenant(id)
-		was, _ := saved.Tenant(id)
-		if !here && was.Epoch > 0 {
-			d.NewLogs = append(d.NewLogs, id)
-		} else if here && is.Slot == was.Slot && len(is.ShareID) > 0 {
-			share, err := b.n.shares.exchange.Get(ctx, id, is.ShareID)
+		currentTenant, _ := current.Tenant(id)
+		savedTenant, _ := saved.Tenant(id)
+		switch {
+		case !sameHistory && savedTenant.Epoch > 0:
+			drill.NewLogs = append(drill.NewLogs, id)
+		case sameHistory && currentTenant.Slot == savedTenant.Slot && len(currentTenant.ShareID) > 0:
+			share, err := n.shares.exchange.Get(ctx, id, currentTenant.ShareID)
 			clear(share)
 			if err != nil {
-				d.MissingShares = append(d.MissingShares, id)
+				drill.MissingShares = append(drill.MissingShares, id)
 			}
 		}
 	}
-	d.Changed = changedSince(present, saved)
-	return d, nil
+	return drill, nil
 }
 
-// changedSince names the objects and keys that are not the same in both states.
-func changedSince(present, saved *state.View) (names []string) {
-	for _, v := range []*state.View{saved, present} {
-		for _, o := range v.AllObjects() {
-			_, was, _ := saved.Object(o.Ref)
-			if _, is, _ := present.Object(o.Ref); was != is {
-				names = append(names, o.Ref.String())
+// changedSince returns the sorted names of the objects, tenants and API keys that differ between the
+// two states.
+func changedSince(current, saved *state.View) []string {
+	var names []string
+	for _, view := range []*state.View{saved, current} {
+		for _, object := range view.AllObjects() {
+			_, savedMeta, _ := saved.Object(object.Ref)
+			_, currentMeta, _ := current.Object(object.Ref)
+			if savedMeta != currentMeta {
+				names = append(names, object.Ref.String())
 			}
 		}
-		for _, id := range v.Tenants() {
-			was, _ := saved.Tenant(id)
-			if is, _ := present.Tenant(id); was.Suspended != is.Suspended {
+		for _, id := range view.Tenants() {
+			savedTenant, _ := saved.Tenant(id)
+			currentTenant, _ := current.Tenant(id)
+			if savedTenant.Suspended != currentTenant.Suspended {
 				names = append(names, "Tenant "+string(id))
 			}
 		}
-		v.RangeKeys(func(k *command.Key) bool {
-			was, _ := saved.Key(k.ID)
-			is, _ := present.Key(k.ID)
-			if was.CreatedAt != is.CreatedAt || was.RevokedAt != is.RevokedAt || was.ExpiresAt != is.ExpiresAt || was.Suspended != is.Suspended || was.Owner != is.Owner {
-				names = append(names, "key "+string(k.ID))
+		view.RangeKeys(func(key *command.Key) bool {
+			savedKey, _ := saved.Key(key.ID)
+			currentKey, _ := current.Key(key.ID)
+			if keyChanged(&savedKey, &currentKey) {
+				names = append(names, "key "+string(key.ID))
 			}
 			return true
 		})
@@ -95,49 +97,58 @@ func changedSince(present, saved *state.View) (names []string) {
 	return slices.Compact(names)
 }
 
-// RestoreSnapshot implements admin.Snapshots. When it returns nil, this node has the
-// restored state, and so has every node that has applied the state's index.
-func (b *backups) RestoreSnapshot(ctx context.Context, r io.Reader) error {
-	if err := b.restore(ctx, r); err != nil || b.n.member == nil {
+// keyChanged reports whether two versions of an API key differ in validity or owner.
+func keyChanged(a, b *command.Key) bool {
+	sameLifetime := a.CreatedAt == b.CreatedAt && a.RevokedAt == b.RevokedAt && a.ExpiresAt == b.ExpiresAt
+	return !sameLifetime || a.Suspended != b.Suspended || a.Owner != b.Owner
+}
+
+// RestoreSnapshot implements admin.Snapshots. When it returns nil, this node has the restored state,
+// and so has every node that has applied this node's current index.
+func (a snapshotAdmin) RestoreSnapshot(ctx context.Context, r io.Reader) error {
+	if err := a.restoreOnLeader(ctx, r); err != nil {
 		return err
 	}
-	// The restored state has an old index. Nodes reach the index of a new command
+	// The restored state has an old index. An empty command gives it a new one, which nodes reach
 	// only after they have restored the state.
-	if _, err := b.n.cluster.Propose(ctx, &command.RecordRaftIndexes{}); err != nil {
-		return bulkhead.NewError(bulkhead.CodeRestoreUnconfirmed, "The snapshot is restored, but this node has not seen it yet.").WithCause(err)
+	if _, err := a.node.cluster.Propose(ctx, &command.RecordRaftIndexes{}); err != nil {
+		unconfirmed := bulkhead.NewError(bulkhead.CodeRestoreUnconfirmed, "The snapshot was restored, but this node has not applied it yet.")
+		return unconfirmed.WithCause(err)
 	}
 	return nil
 }
 
-func (b *backups) restore(ctx context.Context, r io.Reader) error {
-	leader, self := b.n.cluster.Leader()
+// restoreOnLeader restores the snapshot, or sends it to the leader if that is another node.
+func (a snapshotAdmin) restoreOnLeader(ctx context.Context, r io.Reader) error {
+	leader, self := a.node.cluster.Leader()
 	switch {
 	case self:
-		return b.n.cluster.RestoreSnapshot(ctx, r)
+		return a.node.cluster.RestoreSnapshot(ctx, r)
 	case leader == "":
-		return bulkhead.NewError(bulkhead.CodeNoLeader, "The cluster has no leader now. Try again.")
+		return noLeaderError()
 	}
-	err := b.n.member.transport.Call(ctx, leader, callRestore, r, nil)
+	err := a.node.transport.Call(ctx, leader, callRestore, r, nil)
 	if errors.Is(err, transport.ErrNoResponse) {
-		return restoreUnknown(err)
+		return restoreUnknownError(err)
 	}
 	return err
 }
 
-// takeSnapshot handles callRestore.
-func (n *Node) takeSnapshot(ctx context.Context, peer string, file io.Reader) (any, error) {
-	n.log.Warn("a snapshot is restored", zap.String("through", peer))
-	err := n.cluster.RestoreSnapshot(ctx, file)
-	if err != nil {
-		n.log.Error("restore snapshot", zap.Error(err))
-		if _, refused := errors.AsType[*bulkhead.Error](err); !refused {
-			err = restoreUnknown(err)
-		}
+// handleRestore handles callRestore.
+func (n *Node) handleRestore(ctx context.Context, peer string, snapshot io.Reader) (any, error) {
+	n.log.Warn("restoring a snapshot", zap.String("from", peer))
+	err := n.cluster.RestoreSnapshot(ctx, snapshot)
+	if err == nil {
+		return nil, nil
 	}
-	return nil, err
+	n.log.Error("restoring the snapshot failed", zap.Error(err))
+	if _, refused := errors.AsType[*bulkhead.Error](err); refused {
+		return nil, err
+	}
+	return nil, restoreUnknownError(err)
 }
 
-func restoreUnknown(cause error) error {
+func restoreUnknownError(cause error) error {
 	return bulkhead.NewError(bulkhead.CodeRestoreUnknown,
 		"The outcome of the restore is unknown. Check the cluster status before trying again.").WithCause(cause)
 }

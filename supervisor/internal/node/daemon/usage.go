@@ -2,8 +2,7 @@ package daemon
 
 import (
 	"context"
-	"encoding/json"
-	"fmt"
+	"slices"
 	"sync"
 	"time"
 
@@ -11,77 +10,94 @@ import (
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/billing/ledger"
 )
 
-// callFlush is the call that runs tenants.Manager.Flush on another node.
-const callFlush = "usage/flush"
+// maxFlushTimeout is the upper bound of Node.flushTimeout.
+const maxFlushTimeout = 5 * time.Second
 
-// freshUsage implements admin.Usage so that a report includes the requests that were answered before it.
-type freshUsage struct{ n *Node }
+// flushingLedger implements admin.Usage. It flushes the workers' receipts before each query, so
+// that a report includes the requests that completed before it.
+type flushingLedger struct{ node *Node }
 
-func (u freshUsage) Report(q ledger.Query) ([]ledger.Row, error) {
-	u.n.awaitUsage(q)
-	return u.n.ledger.Report(q)
+// Report implements admin.Usage.
+func (l flushingLedger) Report(query ledger.Query) ([]ledger.Row, error) {
+	l.node.flushUsage(queriedTenants(query))
+	return l.node.ledger.Report(query)
 }
 
-func (u freshUsage) Explain(q ledger.Query) ([]ledger.CostDriver, error) {
-	u.n.awaitUsage(q)
-	return u.n.ledger.Explain(q)
+// Explain implements admin.Usage.
+func (l flushingLedger) Explain(query ledger.Query) ([]ledger.CostDriver, error) {
+	l.node.flushUsage(queriedTenants(query))
+	return l.node.ledger.Explain(query)
 }
 
-func (u freshUsage) flush() { u.n.awaitUsage(ledger.Query{}) }
-
-// flushTime returns how long a report waits for workers, and again for the ledger.
-func (n *Node) flushTime() time.Duration { return min(n.cfg.Worker.ReceiptInterval/2, 5*time.Second) }
-
-// awaitUsage flushes the workers of q's tenants on all nodes, and waits until this node's ledger has
-// their receipts. It gives up on a worker or node that is late.
-func (n *Node) awaitUsage(q ledger.Query) {
-	ids := q.AllowedTenants
-	if q.Tenant != "" {
-		ids = []bulkhead.TenantID{q.Tenant}
+// queriedTenants returns the tenants that a query covers, or nil if it covers all.
+func queriedTenants(query ledger.Query) []bulkhead.TenantID {
+	if query.Tenant != "" {
+		return []bulkhead.TenantID{query.Tenant}
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), 2*n.flushTime())
+	return query.AllowedTenants
+}
+
+// flushTimeout returns how long a report waits for workers, and then again for the ledger.
+func (n *Node) flushTimeout() time.Duration {
+	return min(n.cfg.Worker.ReceiptInterval/2, maxFlushTimeout)
+}
+
+// flushUsage flushes the workers of the given tenants (nil means all) on every node, and waits until
+// this node's ledger has their receipts. It does not wait for a worker or node that is late.
+func (n *Node) flushUsage(ids []bulkhead.TenantID) {
+	ctx, cancel := context.WithTimeout(context.Background(), 2*n.flushTimeout())
 	defer cancel()
-	var others sync.WaitGroup
-	defer others.Wait()
-	asked, view, all := map[string]bool{"": true, n.cfg.NodeID: true}, n.view(), ids
-	if all == nil && n.member != nil {
-		all = view.Tenants()
+
+	var remote sync.WaitGroup
+	defer remote.Wait()
+	for _, node := range n.otherNodesRunning(ids) {
+		remote.Go(func() {
+			var lastSeqs map[bulkhead.TenantID]uint64
+			if err := n.transport.Call(ctx, node, callFlush, ids, &lastSeqs); err == nil {
+				n.waitCommitted(ctx, lastSeqs)
+			}
+		})
 	}
-	for _, id := range all {
-		if t, ok := view.Tenant(id); ok && n.member != nil && !asked[t.Assigned] {
-			asked[t.Assigned] = true
-			others.Go(func() {
-				var last map[bulkhead.TenantID]uint64
-				if n.member.transport.Call(ctx, t.Assigned, callFlush, ids, &last) == nil {
-					n.awaitBooked(ctx, last)
-				}
-			})
+	n.waitCommitted(ctx, n.flushLocalWorkers(ids))
+}
+
+// otherNodesRunning returns the other nodes to which any of the tenants (nil means all) is assigned.
+func (n *Node) otherNodesRunning(ids []bulkhead.TenantID) []string {
+	if ids == nil {
+		ids = n.view().Tenants()
+	}
+	var nodes []string
+	for _, id := range ids {
+		if node, remote := n.remoteNodeOf(id); remote && !slices.Contains(nodes, node) {
+			nodes = append(nodes, node)
 		}
 	}
-	n.awaitBooked(ctx, n.flush(ids))
+	return nodes
 }
 
-func (n *Node) flush(ids []bulkhead.TenantID) map[bulkhead.TenantID]uint64 {
-	ctx, cancel := context.WithTimeout(context.Background(), n.flushTime())
+// flushLocalWorkers flushes the tenants' workers on this node and returns the sequence number of
+// each worker's last receipt.
+func (n *Node) flushLocalWorkers(ids []bulkhead.TenantID) map[bulkhead.TenantID]uint64 {
+	ctx, cancel := context.WithTimeout(context.Background(), n.flushTimeout())
 	defer cancel()
-	return n.manager.Flush(ctx, ids)
+	return n.tenants.Flush(ctx, ids)
 }
 
-// serveFlush answers callFlush.
-func (n *Node) serveFlush(_ context.Context, _ string, in json.RawMessage) (any, error) {
-	var ids []bulkhead.TenantID
-	if err := json.Unmarshal(in, &ids); err != nil {
-		return nil, fmt.Errorf("read the tenants to flush: %w", err)
-	}
-	return n.flush(ids), nil
+// handleFlush handles callFlush.
+func (n *Node) handleFlush(_ context.Context, ids []bulkhead.TenantID) (map[bulkhead.TenantID]uint64, error) {
+	return n.flushLocalWorkers(ids), nil
 }
 
-// awaitBooked waits until the ledger has booked each tenant's journal up to its record in last, or ctx ends.
-func (n *Node) awaitBooked(ctx context.Context, last map[bulkhead.TenantID]uint64) {
+// waitCommitted waits until the ledger includes each tenant's journal up to its sequence number in
+// lastSeqs, or until ctx ends.
+func (n *Node) waitCommitted(ctx context.Context, lastSeqs map[bulkhead.TenantID]uint64) {
 	changed, stop := n.cluster.Watch()
 	defer stop()
-	for id, seq := range last {
-		for t, ok := n.view().Tenant(id); ok && t.AppliedSeq < seq; t, ok = n.view().Tenant(id) {
+	for id, seq := range lastSeqs {
+		for {
+			if t, ok := n.view().Tenant(id); !ok || t.AppliedSeq >= seq {
+				break
+			}
 			select {
 			case <-changed:
 			case <-ctx.Done():

@@ -6,111 +6,190 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 
 	"github.com/bulkhead-ai/bulkhead"
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/wire"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/billing/ledger"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/workload/spawn"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/workload/tenants"
 	"github.com/bulkhead-ai/bulkhead/worker/control"
 )
 
+// spawnScratchDir is the subdirectory of the data directory in which the spawner tests sandboxes.
+const spawnScratchDir = "spawn"
+
 // openSpawner starts the spawner. It fails if a required sandbox layer is missing.
 func (n *Node) openSpawner() error {
-	worker, err := workerBinary()
+	workerBinary, err := tenants.WorkerBinary()
 	if err != nil {
 		return err
 	}
 	n.spawner, err = spawn.Start(spawn.Config{
-		WorkerBinary: worker, ScratchDir: filepath.Join(n.cfg.DataDir, "spawn"), Log: n.log.Named("spawner"),
+		WorkerBinary: workerBinary,
+		ScratchDir:   filepath.Join(n.cfg.DataDir, spawnScratchDir),
+		Log:          n.log.Named("spawner"),
 	})
 	if err != nil {
 		return err
 	}
 	n.onClose(func() { n.spawner.Close() })
-	missing := map[string]string{}
-	for _, l := range n.spawner.Layers() {
-		if !l.On {
-			missing[l.Name] = l.Detail
+
+	var missing []string
+	for _, layer := range n.spawner.Layers() {
+		if !layer.On && slices.Contains(n.cfg.Isolation.Required(), layer.Name) {
+			missing = append(missing, fmt.Sprintf("%s (%s)", layer.Name, layer.Detail))
 		}
 	}
-	var required []string
-	for _, name := range n.cfg.Isolation.Required() {
-		if why, off := missing[name]; off {
-			required = append(required, fmt.Sprintf("%s (%s)", name, why))
-		}
-	}
-	if len(required) > 0 {
-		return fmt.Errorf("isolation: the configuration requires layers that this host does not give: %s; see `bulkhead doctor`, or set isolation.mode: best-effort", strings.Join(required, ", "))
+	if len(missing) > 0 {
+		return fmt.Errorf("isolation: the configuration requires layers that this host does not provide: %s; "+
+			"see `bulkhead doctor`, or set isolation.mode: best-effort", strings.Join(missing, ", "))
 	}
 	return nil
 }
 
-// workerBinary returns the path of bulkhead-worker, which is next to this program.
-func workerBinary() (string, error) {
-	self, err := os.Executable()
-	if err != nil {
-		return "", fmt.Errorf("find this program: %w", err)
-	}
-	return filepath.Join(filepath.Dir(self), "bulkhead-worker"), nil
-}
+// SandboxLayers returns the sandbox layers and whether each is active on this host.
+func (n *Node) SandboxLayers() []control.Layer { return n.spawner.Layers() }
 
+// openTenants creates the ledger and the manager of the tenants' workers.
 func (n *Node) openTenants() error {
 	n.ledger = ledger.NewLedger(n.cluster)
-	n.ledger.OnCommit = n.observer.Booked
-	box := n.spawner.Sandbox()
-	box.Require = n.cfg.Isolation.Required()
-	box.OpenFiles = int64(n.cfg.Worker.NoFile)
+	n.ledger.OnCommit = n.telemetry.Booked
+
+	sandbox := n.spawner.Sandbox()
+	sandbox.Require = n.cfg.Isolation.Required()
 	roots := &systemRoots{}
 	if roots.read() == nil {
-		n.log.Warn("found no CA bundle: providers with https cannot be verified")
+		n.log.Warn("no CA bundle found; the certificates of HTTPS providers cannot be verified")
 	}
-	w, j := n.cfg.Worker, n.cfg.Journal
+
 	cfg := tenants.Config{
-		Node: n.cfg.NodeID, Dir: n.cfg.DataDir, SocketDir: n.runDir, Sandbox: box, CABundle: roots.read,
-		MaxWaiting:  n.cfg.Gateway.InFlight, // more cannot come
-		IdleTimeout: w.IdleTimeout, DrainTimeout: n.cfg.Gateway.DrainTimeout, Log: n.log.Named("tenants"),
-		Egress: wayOut(&n.cfg.Egress), Report: n.observer.Report,
+		Node:         n.cfg.NodeID,
+		Dir:          n.cfg.DataDir,
+		SocketDir:    n.socketDir,
+		Sandbox:      sandbox,
+		Tuning:       n.workerTuning(),
+		CABundle:     roots.read,
+		Egress:       egressConfig(&n.cfg.Egress),
+		Report:       n.telemetry.Report,
+		Replication:  &journalReplication{store: n.replicas, cluster: n.cluster},
+		Page:         n.leasePage,
+		MaxWaiting:   n.cfg.Gateway.InFlight, // the gateway admits no more than that
+		IdleTimeout:  n.cfg.Worker.IdleTimeout,
+		DrainTimeout: n.cfg.Gateway.DrainTimeout,
+		Log:          n.log.Named("tenants"),
+
+		// n.models and n.prover are created later.
 		Hosted: func(ctx context.Context, tenant bulkhead.TenantID, model string) (*os.File, error) {
 			return n.models.Connect(ctx, tenant, model)
 		},
-		Archive: func(ctx context.Context, id bulkhead.TenantID, worker *http.Client) error {
-			return n.prover.Archive(ctx, id, worker)
+		Archive: func(ctx context.Context, tenant bulkhead.TenantID, worker *http.Client) error {
+			return n.prover.Archive(ctx, tenant, worker)
 		},
-		Tuning: control.Tuning{
-			SegmentBytes: int64(j.Segment), MaxJournalBytes: int64(j.Quota), MinFreeBytes: int64(j.MinFree),
-			MemoryBytes: int64(w.MemoryMax), MaxBodyBytes: int64(n.cfg.Gateway.MaxBody), QueueLen: w.QueueLen, QueueTimeout: w.QueueTimeout,
-			KeepAlive: w.KeepAlive, ReceiptInterval: w.ReceiptInterval, LogLevel: n.cfg.Log.Level, ReportMetrics: true,
-		},
-	}
-	if m := n.member; m != nil {
-		cfg.Replication, cfg.Page = &copies{keeper: m.keeper, node: n.cluster}, m.page
 	}
 	var err error
-	n.manager, err = tenants.New(cfg, n.cluster, n.shares.ring, n.spawned(), n.ledger)
+	n.tenants, err = tenants.New(cfg, n.cluster, n.shares.ring, n.workerSpawner(), n.ledger)
 	if err != nil {
 		return fmt.Errorf("set up tenants: %w", err)
 	}
 	n.onClose(func() {
 		ctx, cancel := context.WithTimeout(context.Background(), n.cfg.Gateway.DrainTimeout)
 		defer cancel()
-		n.manager.Close(ctx)
+		n.tenants.Close(ctx)
 	})
 	return nil
 }
 
-// pluginDir returns the folder of the plugin binaries, which are named by their
-// SHA-256.
-func pluginDir(data string) string { return filepath.Join(data, "plugins") }
+// workerTuning returns the part of the configuration that is sent to workers.
+func (n *Node) workerTuning() control.Tuning {
+	worker, journal := n.cfg.Worker, n.cfg.Journal
+	return control.Tuning{
+		SegmentBytes:    int64(journal.Segment),
+		MaxJournalBytes: int64(journal.Quota),
+		MinFreeBytes:    int64(journal.MinFree),
+		MemoryBytes:     int64(worker.MemoryMax),
+		MaxBodyBytes:    int64(n.cfg.Gateway.MaxBody),
+		QueueLen:        worker.QueueLen,
+		QueueTimeout:    worker.QueueTimeout,
+		KeepAlive:       worker.KeepAlive,
+		ReceiptInterval: worker.ReceiptInterval,
+		LogLevel:        n.cfg.Log.Level,
+		ReportMetrics:   true,
+	}
+}
 
-// spawned returns the spawner with the configured resource limits for workers.
-func (n *Node) spawned() *tenants.SandboxSpawner {
-	w := n.cfg.Worker
-	limits := spawn.Limits{
-		MemoryBytes: int64(w.MemoryMax), Pids: int64(w.PidsMax), Weight: uint64(w.CPUWeight), CPUPercent: int64(w.CPUQuota),
-	}
+// workerSpawner returns the spawner with the configured resource limits for workers.
+func (n *Node) workerSpawner() *tenants.SandboxSpawner {
+	worker := n.cfg.Worker
 	return &tenants.SandboxSpawner{
-		Spawner: n.spawner, WorkerLimits: limits, OnDigestMismatch: n.trail.forged,
-		PluginPath: func(_, digest string) string { return filepath.Join(pluginDir(n.cfg.DataDir), digest) },
+		Spawner: n.spawner,
+		WorkerLimits: spawn.Limits{
+			MemoryBytes: int64(worker.MemoryMax),
+			Pids:        int64(worker.PidsMax),
+			Weight:      uint64(worker.CPUWeight),
+			CPUPercent:  int64(worker.CPUQuota),
+		},
+		OnDigestMismatch: n.audit.recordDigestMismatch,
+		PluginPath:       func(_, digest string) string { return filepath.Join(n.cfg.DataDir, pluginClass, digest) },
 	}
+}
+
+// remoteNodeOf returns the node to which the tenant is assigned. remote is false if that is this
+// node, or if the tenant is unassigned or unknown.
+func (n *Node) remoteNodeOf(id bulkhead.TenantID) (node string, remote bool) {
+	t, _ := n.view().Tenant(id)
+	return t.Assigned, t.Assigned != "" && t.Assigned != n.cfg.NodeID
+}
+
+// workerStatus returns the status of a tenant's worker, from the node that runs the tenant.
+func (n *Node) workerStatus(ctx context.Context, id bulkhead.TenantID) (wire.Worker, error) {
+	var worker wire.Worker
+	var err error
+	if node, remote := n.remoteNodeOf(id); remote {
+		err = n.transport.Call(ctx, node, callWorker, id, &worker)
+	} else {
+		worker, err = n.localWorker(ctx, id)
+	}
+	if err != nil {
+		return worker, bulkhead.NewError(bulkhead.CodeWorkerUnavailable, "The tenant's node does not respond.").WithCause(err)
+	}
+
+	if t, _ := n.view().Tenant(id); t.Suspended {
+		worker.State = string(tenants.Suspended)
+	}
+	return worker, nil
+}
+
+// localWorker returns the status of a tenant's worker on this node. It handles callWorker.
+func (n *Node) localWorker(_ context.Context, id bulkhead.TenantID) (wire.Worker, error) {
+	for _, status := range n.tenants.Statuses() {
+		if status.Tenant != id {
+			continue
+		}
+		return wire.Worker{
+			Node:        n.cfg.NodeID,
+			State:       string(status.State),
+			Since:       status.Since.UTC(),
+			MemoryBytes: residentBytes(status.PID),
+			Starts:      status.Counts.Starts,
+			Crashes:     status.Counts.Crashes,
+			Layers:      status.Layers,
+			Targets:     status.Targets,
+		}, nil
+	}
+	return wire.Worker{Node: n.cfg.NodeID, State: string(tenants.Hibernating)}, nil
+}
+
+// residentBytes returns the resident set size of a process, or 0 if there is no such process.
+func residentBytes(pid int) int64 {
+	statm, err := os.ReadFile(fmt.Sprintf("/proc/%d/statm", pid))
+	if err != nil {
+		return 0
+	}
+	var totalPages, residentPages int64
+	if _, err := fmt.Sscan(string(statm), &totalPages, &residentPages); err != nil {
+		return 0
+	}
+	return residentPages * int64(os.Getpagesize())
 }

@@ -123,7 +123,7 @@ func (f *founder) run(l net.Listener) {
 	}()
 	f.Cleanup(func() { tr.Close(); <-running })
 	f.raft, err = cluster.Open(f.Context(), cluster.Config{
-		NodeID: i.NodeID, Dir: RaftDir(f.Config.DataDir), Clustered: true, Stream: tr.Raft(), FailStop: func(err error) { f.Error(err) },
+		NodeID: i.NodeID, Dir: RaftDir(f.Config.DataDir), Stream: tr.Raft(), FailStop: func(err error) { f.Error(err) },
 	})
 	check(f, err)
 	f.Cleanup(func() { check(f, f.raft.Close()) })

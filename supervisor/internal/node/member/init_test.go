@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"github.com/bulkhead-ai/bulkhead/cluster"
-	"github.com/bulkhead-ai/bulkhead/cluster/command"
 	"github.com/bulkhead-ai/bulkhead/cluster/state"
 	"github.com/bulkhead-ai/bulkhead/cluster/transport/ca"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/secrets/seal"
@@ -30,7 +29,7 @@ func TestInit(t *testing.T) {
 	}
 	key, err := os.ReadFile(s.Config.Cluster.KeyFile)
 	check(t, err)
-	if _, err := s.Init(t.Context()); err == nil || !strings.Contains(err.Error(), id) {
+	if again, err := s.Init(t.Context()); err != nil || again != id {
 		t.Errorf("a second time: %v", err)
 	}
 	if again, err := os.ReadFile(s.Config.Cluster.KeyFile); err != nil || !bytes.Equal(again, key) {
@@ -53,17 +52,25 @@ func TestInit(t *testing.T) {
 	})
 }
 
-// TestInitKeepsTenants: who was alone keeps what it has, and owns it.
-func TestInitKeepsTenants(t *testing.T) {
+func TestInitAfterSingleNodeRunKeepsClusterAndTenants(t *testing.T) {
 	s := stopped(t, "n1")
-	check(t, os.Mkdir(s.Config.DataDir, 0o700))
+	singleNode := s
+	singleNode.Config.Cluster.Advertise = ""
+	key, err := s.clusterKey(true)
+	check(t, err)
+	box, err := seal.New(s.Config.Cluster.Name, key)
+	check(t, err)
+	check(t, PrepareDataDir(s.Config.DataDir))
+	id, err := singleNode.Bootstrap(t.Context(), box)
+	check(t, err)
 	s.offline(t, func(n *cluster.Node) { tenant(t, n) })
-	s.init(t)
+
+	if again := s.init(t); again != id {
+		t.Errorf("Init returned cluster %s, want %s", again, id)
+	}
 	s.offline(t, func(n *cluster.Node) {
-		node, _ := n.State().View().Node("n1")
-		got, ok := n.State().View().Tenant("bank")
-		if want := (command.Replica{Node: "n1", DiskID: node.DiskID}); !ok || got.Assigned != "n1" || len(got.Voters) != 1 || got.Voters[0] != want {
-			t.Errorf("%+v", got)
+		if _, ok := n.State().View().Tenant("bank"); !ok {
+			t.Error("the tenant is gone")
 		}
 	})
 }
@@ -137,7 +144,7 @@ func TestInitRefuses(t *testing.T) {
 		t.Errorf("a key that others can read: %v", err)
 	}
 	running := stopped(t, "n1")
-	check(t, os.Mkdir(running.Config.DataDir, 0o700))
+	check(t, PrepareDataDir(running.Config.DataDir))
 	running.offline(t, func(*cluster.Node) {
 		if _, err := running.Init(t.Context()); err == nil {
 			t.Error("the node runs")

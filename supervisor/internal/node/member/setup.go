@@ -2,6 +2,7 @@ package member
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/rand"
 	"encoding/json"
@@ -30,6 +31,11 @@ import (
 func RaftDir(data string) string    { return filepath.Join(data, "cluster") }
 func ReplicaDir(data string) string { return filepath.Join(data, "replica") }
 
+// AdminTokenFile returns the path of the file with the node's admin token.
+func AdminTokenFile(cfg configs.Server) string {
+	return cmp.Or(cfg.Admin.TokenFile, filepath.Join(cfg.DataDir, "admin.token"))
+}
+
 // CAContext returns the context with which the private key of the cluster's certificate
 // authority is sealed.
 func CAContext(clusterID string) string { return "cluster-ca/" + clusterID }
@@ -40,12 +46,24 @@ type Setup struct {
 	Version string // of the build
 }
 
-// Init makes the node the first member of a new cluster and returns the cluster's id.
-// Data of a standalone node is kept. After a crash, Init can be repeated.
+// Init prepares the node to be the first member of a cluster that other nodes will join, and
+// returns the cluster's ID. It creates the cluster key file if that is missing, and the cluster
+// unless the node has already run as a cluster of one. After a crash, Init can be repeated.
 func (s Setup) Init(ctx context.Context) (string, error) {
-	if err := s.free(); err != nil {
+	if err := s.Config.Cluster.CheckAdvertise(); err != nil {
 		return "", err
 	}
+	if err := PrepareDataDir(s.Config.DataDir); err != nil {
+		return "", err
+	}
+	identity, err := Open(s.Config.DataDir)
+	if err == nil {
+		return identity.ClusterID, s.checkSoleMember(ctx, identity)
+	}
+	if !errors.Is(err, ErrNotMember) {
+		return "", err
+	}
+
 	key, err := s.clusterKey(s.Config.Cluster.KeyFile != "")
 	if err != nil {
 		return "", err
@@ -54,20 +72,55 @@ func (s Setup) Init(ctx context.Context) (string, error) {
 	if err != nil {
 		return "", err
 	}
+	return s.Bootstrap(ctx, box)
+}
+
+// checkSoleMember returns an error if the node is running or its cluster has other members.
+func (s Setup) checkSoleMember(ctx context.Context, identity *Identity) error {
+	if len(identity.Peers) > 1 {
+		return s.alreadyMember(identity)
+	}
+	node, err := s.openRaft(ctx, true)
+	if err != nil {
+		return err
+	}
+	if !node.IsSoleMember() {
+		err = s.alreadyMember(identity)
+	}
+	return errors.Join(err, node.Close())
+}
+
+func (s Setup) alreadyMember(identity *Identity) error {
+	return fmt.Errorf("%s already belongs to node %s of cluster %s", s.Config.DataDir, identity.NodeID, identity.ClusterID)
+}
+
+// openRaft opens the node's Raft log without a network. If there is no log, it starts a cluster
+// unless join is set.
+func (s Setup) openRaft(ctx context.Context, join bool) (*cluster.Node, error) {
+	node, err := cluster.Open(ctx, cluster.Config{NodeID: s.Config.NodeID, Dir: RaftDir(s.Config.DataDir), Join: join, FailStop: func(error) {}})
+	if err != nil {
+		return nil, fmt.Errorf("open cluster state: %w", err)
+	}
+	return node, nil
+}
+
+// Bootstrap creates a cluster with this node as its only member and returns the cluster's ID. box
+// seals the key of the cluster's certificate authority. The data directory must have been prepared
+// by PrepareDataDir and must not contain a membership. After a crash, Bootstrap can be repeated.
+func (s Setup) Bootstrap(ctx context.Context, box *seal.Box) (string, error) {
 	self, err := s.self()
 	if err != nil {
 		return "", err
 	}
-	node, err := cluster.Open(ctx, cluster.Config{
-		NodeID: s.Config.NodeID, Dir: RaftDir(s.Config.DataDir), FailStop: func(error) {},
-	})
+	node, err := s.openRaft(ctx, false)
 	if err != nil {
-		return "", fmt.Errorf("open cluster state: %w", err)
+		return "", err
 	}
 	root, err := found(ctx, node, box, self)
 	if err = errors.Join(err, node.Close()); err != nil {
 		return "", err
 	}
+
 	nodeKey, err := ca.NewKey()
 	if err != nil {
 		return "", err
@@ -126,6 +179,9 @@ func OpenCA(box *seal.Box, c state.Cluster) (*ca.CA, error) {
 func (s Setup) Join(ctx context.Context, token string, addrs []string) error {
 	t, err := ca.ParseToken(token)
 	if err != nil {
+		return err
+	}
+	if err := s.Config.Cluster.CheckAdvertise(); err != nil {
 		return err
 	}
 	if err := s.empty(); err != nil {
@@ -189,6 +245,9 @@ func (s Setup) ask(ctx context.Context, c transport.JoinConfig, addrs []string) 
 // is for clusters whose majority is lost for good. It must be run on each of the
 // voters, with the same arguments.
 func (s Setup) Recover(voters []string) error {
+	if err := CheckFormat(s.Config.DataDir); err != nil {
+		return err
+	}
 	if _, err := Open(s.Config.DataDir); err != nil {
 		return err
 	}
@@ -202,9 +261,6 @@ func (s Setup) Recover(voters []string) error {
 // self returns the description of this node for the cluster. It creates the identity of
 // the node's disk if there is none.
 func (s Setup) self() (command.Node, error) {
-	if err := s.Config.Cluster.CheckAdvertise(); err != nil {
-		return command.Node{}, err
-	}
 	keeper, err := replica.OpenStore(ReplicaStoreConfig(s.Config))
 	if err != nil {
 		return command.Node{}, err
@@ -232,26 +288,21 @@ func Capacity(cfg configs.Server) command.Capacity {
 	return command.Capacity{MemoryBytes: int64(cfg.Node.Capacity.Memory), CPUMilli: int64(cfg.Node.Capacity.CPU)}
 }
 
-// free returns an error if the data directory contains a membership.
-func (s Setup) free() error {
-	m, err := Open(s.Config.DataDir)
-	switch {
-	case errors.Is(err, ErrNotMember):
-		return os.MkdirAll(s.Config.DataDir, 0o700)
-	case err != nil:
+// empty prepares the data directory for joining. It returns an error if the directory belongs to a
+// cluster, whose data would be lost.
+func (s Setup) empty() error {
+	if err := PrepareDataDir(s.Config.DataDir); err != nil {
 		return err
 	}
-	return fmt.Errorf("%s is node %s of cluster %s already", s.Config.DataDir, m.NodeID, m.ClusterID)
-}
-
-// empty returns an error if the data directory contains a membership or the state of a
-// standalone node, which joining would lose.
-func (s Setup) empty() error {
-	if err := s.free(); err != nil {
+	identity, err := Open(s.Config.DataDir)
+	if err == nil {
+		return fmt.Errorf("%w; a node that joins needs an empty data directory", s.alreadyMember(identity))
+	}
+	if !errors.Is(err, ErrNotMember) {
 		return err
 	}
 	if _, err := os.Stat(RaftDir(s.Config.DataDir)); err == nil {
-		return fmt.Errorf("%s holds the state of a node of its own; a node that joins starts empty", s.Config.DataDir)
+		return fmt.Errorf("%s holds cluster state; a node that joins needs an empty data directory", s.Config.DataDir)
 	}
 	return nil
 }
@@ -302,10 +353,7 @@ func (s Setup) keepKey(key []byte) error {
 
 // keepToken stores the cluster's admin token, unless the node has one already.
 func (s Setup) keepToken(token string) error {
-	path := s.Config.Admin.TokenFile
-	if path == "" {
-		path = filepath.Join(s.Config.DataDir, "admin.token")
-	}
+	path := AdminTokenFile(s.Config)
 	if _, err := os.Stat(path); err == nil || token == "" {
 		return nil
 	}

@@ -101,6 +101,17 @@ func (t *tenant) rewind() {
 	}
 }
 
+// restartReplicated replaces a process that does not replicate its journal, because it was started
+// while the cluster had a single member. Running requests may finish first.
+func (t *tenant) restartReplicated() {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.state == Serving && !t.run.process.info().replicated {
+		t.again = true
+		t.drain(t.owner.config().DrainTimeout)
+	}
+}
+
 // fence kills the tenant's process if its epoch is older than epoch.
 func (t *tenant) fence(epoch bulkhead.Epoch) {
 	t.mu.Lock()

@@ -201,6 +201,7 @@ func (w *worker) handshake(ctx context.Context, key []byte) error {
 	}
 	w.mu.Lock()
 	w.facts.epoch, w.facts.layers, w.facts.rev = serve.Epoch, boundLayers(hello.Layers), p.Rev
+	w.facts.replicated = serve.Replicated
 	w.mu.Unlock()
 	w.process.Ready()
 	w.sync() // the policy may have changed since

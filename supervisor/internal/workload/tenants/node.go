@@ -40,6 +40,9 @@ func (m *Manager) wakeArrived(view *state.View, ids []bulkhead.TenantID) {
 		}
 		if r, err := m.resident(id); err == nil {
 			r.life.wake()
+			if len(t.Learners) > 0 {
+				r.life.restartReplicated()
+			}
 		}
 	}
 }

@@ -3,7 +3,9 @@ package tenants
 import (
 	"context"
 	"errors"
+	"fmt"
 	"os"
+	"path/filepath"
 
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/workload/spawn"
 	"github.com/bulkhead-ai/bulkhead/worker/control"
@@ -18,6 +20,15 @@ type SandboxSpawner struct {
 	OnDigestMismatch func(adapter, digest string)
 	// WorkerLimits and PluginLimits limit the cgroup of a worker and that of a plugin.
 	WorkerLimits, PluginLimits spawn.Limits
+}
+
+// WorkerBinary returns the path of bulkhead-worker, which is installed next to this program.
+func WorkerBinary() (string, error) {
+	self, err := os.Executable()
+	if err != nil {
+		return "", fmt.Errorf("find this program: %w", err)
+	}
+	return filepath.Join(filepath.Dir(self), "bulkhead-worker"), nil
 }
 
 // Worker implements Spawner.

@@ -76,6 +76,7 @@ type processInfo struct {
 	epoch             bulkhead.Epoch
 	rev               uint64
 	layers            []control.Layer
+	replicated        bool   // the process sends its journal to replicas
 	requests, queries string // paths of the sockets
 	measured          []byte // the last control.Status, not decoded; nil = none
 }

@@ -1,0 +1,101 @@
+package daemon
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/bulkhead-ai/bulkhead"
+	"github.com/bulkhead-ai/bulkhead/cluster/command"
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin"
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/wire"
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/billing/alerting"
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/billing/archive"
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/billing/proof"
+	"github.com/bulkhead-ai/bulkhead/worker/control"
+
+	"golang.org/x/mod/sumdb/note"
+)
+
+// missingReportDelay is how long a node may take to report that it is missing a new file.
+const missingReportDelay = 10 * time.Second
+
+// openArchive sets up the archiving of past usage and receipts, and lets reports read the archive.
+func (n *Node) openArchive() error {
+	signer, verifierKey, err := n.signingKey()
+	if err != nil {
+		return err
+	}
+	verifier, err := note.NewVerifier(verifierKey)
+	if err != nil {
+		return fmt.Errorf("parse the cluster's verifier key: %w", err)
+	}
+
+	n.archive = archive.New(archive.Config{
+		Cluster:     n.cluster,
+		Files:       n.blobs.usage,
+		Keys:        n.box,
+		ClusterName: n.cfg.Cluster.Name,
+		Signer:      signer,
+		IsLeader:    n.isLeader,
+		Log:         n.log.Named("archive"),
+		ReplicationCheck: func(ctx context.Context) func(*command.ArchiveUsage) bool {
+			onMajority := n.replicationCheck(ctx)
+			return func(usage *command.ArchiveUsage) bool {
+				return onMajority(usage.RegisteredAt, wire.UsageItem(usage.Tenant, usage.Month))
+			}
+		},
+	})
+	n.ledger.Archive = n.archive
+	n.prover = &proof.Prover{
+		Cluster:          n.cluster,
+		Files:            n.blobs.usage,
+		ReplicationCheck: n.replicationCheck,
+		Statements:       n.archive,
+		Signer:           signer,
+		Key:              verifier,
+	}
+	return nil
+}
+
+// replicationCheck fetches the cluster status and returns a function that reports whether a
+// majority of the nodes holds all the items; see wire.NodeStatus for their names. registeredAt is
+// the time in Unix milliseconds at which the items were added to the state.
+func (n *Node) replicationCheck(ctx context.Context) func(registeredAt int64, items ...string) bool {
+	if n.isSoleMember() {
+		return func(int64, ...string) bool { return true } // the node that wrote a file is a majority
+	}
+
+	nodes := n.controller.Status(ctx).Nodes
+	return func(registeredAt int64, items ...string) bool {
+		holders := 0
+		for i := range nodes {
+			isMissing := func(item string) bool { return !nodes[i].Holds(item) }
+			if !slices.ContainsFunc(items, isMissing) {
+				holders++
+			}
+		}
+		return holders > len(nodes)/2 && time.Since(time.UnixMilli(registeredAt)) > missingReportDelay
+	}
+}
+
+// openAlerting sets up the alerts about usage.
+func (n *Node) openAlerting() error {
+	n.alerts = alerting.New(alerting.Config{
+		Cluster:        n.cluster,
+		Usage:          n.ledger,
+		RecordAudit:    n.audit.recorder.Record,
+		OpenCredential: n.box.OpenCredential,
+		IsLeader:       n.isLeader,
+		Log:            n.log.Named("alerting"),
+		Egress:         egressConfig(&n.cfg.Egress),
+		Limits: func(ctx context.Context, tenant bulkhead.TenantID) ([]control.LimitStatus, error) {
+			return admin.QueryLimits(ctx, n.router, tenant, nil)
+		},
+		KeyNetworks: func(ctx context.Context, tenant bulkhead.TenantID) (map[bulkhead.KeyID]int, error) {
+			return admin.QueryKeyNetworks(ctx, n.router, tenant)
+		},
+	})
+	return nil
+}

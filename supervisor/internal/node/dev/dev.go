@@ -1,0 +1,128 @@
+// Package dev implements `bulkhead dev`, which lets a newcomer try Bulkhead without writing a
+// configuration.
+//
+// It starts a node in this process, or several nodes as child processes, creates the demo tenants
+// acme and globex with API keys, and writes addresses and keys to DATA/dev.env for shells. The data
+// directory, keys included, is reused at the next start. The nodes are ordinary ones, and a cluster
+// is set up with the commands that operators use, so dev has no behavior of its own to maintain.
+package dev
+
+import (
+	"context"
+	_ "embed"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"strings"
+
+	"github.com/bulkhead-ai/bulkhead"
+	"github.com/bulkhead-ai/bulkhead/worker/durable"
+)
+
+// demoTenantsYAML is the manifest of the tenants acme and globex.
+//
+//go:embed demo.yaml
+var demoTenantsYAML string
+
+// Options holds the flags of `bulkhead dev`.
+type Options struct {
+	Data        string    // data directory; created if missing
+	Listen      string    // address of the inference API, on the first node
+	AdminListen string    // address of the admin port, on the first node
+	AllowPlain  bool      // allow plain HTTP on addresses other than loopback
+	Nodes       int       // number of nodes; 0 means 1
+	Demo        bool      // add a third tenant and send traffic; only for a single node
+	Version     string    // version of the build
+	Out         io.Writer // receives the startup banner and the demo's commentary
+}
+
+// Run runs the development nodes until ctx ends. When it returns, all its processes have exited.
+func Run(ctx context.Context, opts Options) error {
+	var err error
+	opts.Data, err = filepath.Abs(opts.Data)
+	if err != nil {
+		return fmt.Errorf("data directory: %w", err)
+	}
+	if opts.Nodes > 1 {
+		return runCluster(ctx, opts)
+	}
+	return runSingleNode(ctx, opts)
+}
+
+// The project and the service account of all demo keys.
+const (
+	demoProject = "chat"
+	demoAccount = "web"
+)
+
+// demoKey describes an API key in dev.env.
+type demoKey struct {
+	variable string
+	tenant   bulkhead.TenantID
+	env      string
+}
+
+var demoKeys = []demoKey{
+	{"ACME_PROD_KEY", "acme", "prod"},
+	{"ACME_TEST_KEY", "acme", "test"},
+	{"GLOBEX_PROD_KEY", "globex", "prod"},
+	{"INITECH_PROD_KEY", "initech", "prod"},
+}
+
+// envVar is one variable of dev.env.
+type envVar struct{ name, value string }
+
+// keyIssuer returns the secret for a demo key. It returns previous, the value from the last start,
+// if that is still valid, and otherwise creates a key. It returns "" if the key's tenant or project
+// does not exist.
+type keyIssuer func(key demoKey, previous string) (string, error)
+
+// writeEnvFile writes vars and the demo keys to dev.env in dataDir, and returns the keys by variable.
+func writeEnvFile(dataDir string, vars []envVar, issue keyIssuer) (map[string]string, error) {
+	path := filepath.Join(dataDir, "dev.env")
+	previous, err := readEnvFile(path)
+	if err != nil {
+		return nil, fmt.Errorf("read dev.env: %w", err)
+	}
+	secrets := map[string]string{}
+	for _, key := range demoKeys {
+		secret, err := issue(key, previous[key.variable])
+		if err != nil {
+			return nil, fmt.Errorf("create %s: %w", key.variable, err)
+		}
+		if secret != "" {
+			secrets[key.variable] = secret
+			vars = append(vars, envVar{key.variable, secret})
+		}
+	}
+
+	// Scripts parse the lines NAME=VALUE, so the export statement has a line of its own.
+	var text strings.Builder
+	var names []string
+	for _, v := range vars {
+		fmt.Fprintf(&text, "%s=%s\n", v.name, v.value)
+		names = append(names, v.name)
+	}
+	fmt.Fprintf(&text, "export %s # each NAME=VALUE above\n", strings.Join(names, " "))
+	if err := durable.Replace(path, []byte(text.String())); err != nil {
+		return nil, fmt.Errorf("write dev.env: %w", err)
+	}
+	return secrets, nil
+}
+
+// readEnvFile returns the variables in a file of NAME=VALUE lines. A missing file has none.
+func readEnvFile(path string) (map[string]string, error) {
+	text, err := os.ReadFile(path)
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return nil, err
+	}
+	vars := map[string]string{}
+	for line := range strings.Lines(string(text)) {
+		name, value, _ := strings.Cut(strings.TrimSpace(line), "=")
+		vars[name] = value
+	}
+	return vars, nil
+}
