@@ -141,3 +141,17 @@ func FuzzInspectSnapshot(f *testing.F) {
 		}
 	})
 }
+
+func TestSnapshotOfEarlierBuildIsRefused(t *testing.T) {
+	n := openNode(t, Config{Dir: t.TempDir()})
+	old := save(t, n)
+	old[len(backupMagic)+1] = backupVersion - 1
+	propose(t, n, acme())
+
+	if err := n.RestoreSnapshot(testContext(t), bytes.NewReader(old)); !errors.Is(err, ErrOldSnapshot) {
+		t.Errorf("got %v, want ErrOldSnapshot", err)
+	}
+	if len(n.State().View().Tenants()) != 1 {
+		t.Error("the refused restore changed the state")
+	}
+}

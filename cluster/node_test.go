@@ -137,7 +137,7 @@ func TestSnapshotTruncatesAndRestores(t *testing.T) {
 	propose(t, n, &command.RevokeKey{ID: "k1"})
 	if err := n.raft.ReloadConfig(raft.ReloadableConfig{
 		TrailingLogs: 0, SnapshotInterval: time.Minute, SnapshotThreshold: 16384,
-		HeartbeatTimeout: 50 * time.Millisecond, ElectionTimeout: 50 * time.Millisecond,
+		HeartbeatTimeout: heartbeatTimeout, ElectionTimeout: heartbeatTimeout,
 	}); err != nil {
 		t.Fatal(err)
 	}

@@ -7,9 +7,9 @@ import (
 	"time"
 
 	"github.com/bulkhead-ai/bulkhead"
+	"github.com/bulkhead-ai/bulkhead/cluster/blob"
 	"github.com/bulkhead-ai/bulkhead/configs/manifest"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/wire"
-	"github.com/bulkhead-ai/bulkhead/supervisor/internal/dataplane/relay"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/workload/tenants"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/workload/weights"
 
@@ -37,29 +37,29 @@ const (
 // blobStores holds the files that are replicated to every node, because any node may have to run
 // any tenant.
 type blobStores struct {
-	plugins *relay.Stock
-	weights *relay.Stock
-	usage   *relay.Stock
-	audit   *relay.Stock
+	plugins *blob.Store
+	weights *blob.Store
+	usage   *blob.Store
+	audit   *blob.Store
 	clones  *weights.Store // the tenants' private clones of weights; not replicated
 }
 
 // openBlobStores opens all stores except that of the audit log, which openAuditBlobs opens earlier.
 func (n *Node) openBlobStores() error {
-	n.blobs.plugins = n.openBlobStore(relay.StockConfig{
+	n.blobs.plugins = n.openBlobStore(blob.Config{
 		Class:         pluginClass,
 		Mode:          0o500,
 		ScrubInterval: time.Hour,
 		Referenced:    n.referencedPlugins,
 	})
-	n.blobs.weights = n.openBlobStore(relay.StockConfig{
+	n.blobs.weights = n.openBlobStore(blob.Config{
 		Class:         weights.Class,
 		Mode:          0o400,
 		ScrubInterval: 7 * day, // scrubbing reads many gigabytes
 		Referenced:    n.referencedWeights,
 		OwnerAllowed:  n.mayOwnWeights,
 	})
-	n.blobs.usage = n.openBlobStore(relay.StockConfig{
+	n.blobs.usage = n.openBlobStore(blob.Config{
 		Class:         usageClass,
 		Mode:          0o400,
 		ScrubInterval: day,
@@ -75,7 +75,7 @@ func (n *Node) openBlobStores() error {
 
 // openAuditBlobs opens the store of archived audit records. Damaged files are kept as evidence.
 func (n *Node) openAuditBlobs() {
-	n.blobs.audit = n.openBlobStore(relay.StockConfig{
+	n.blobs.audit = n.openBlobStore(blob.Config{
 		Class:         auditClass,
 		Mode:          0o400,
 		ScrubInterval: 7 * day,
@@ -85,7 +85,7 @@ func (n *Node) openAuditBlobs() {
 }
 
 // openBlobStore completes cfg with the settings that all classes share, and opens the store.
-func (n *Node) openBlobStore(cfg relay.StockConfig) *relay.Stock {
+func (n *Node) openBlobStore(cfg blob.Config) *blob.Store {
 	cfg.Node = n.cfg.NodeID
 	cfg.Dir = filepath.Join(n.cfg.DataDir, cfg.Class)
 	cfg.IsCurrent = n.canServe
@@ -93,57 +93,57 @@ func (n *Node) openBlobStore(cfg relay.StockConfig) *relay.Stock {
 	cfg.CheckSpace = n.checkSpace
 	cfg.Transport = n.transport
 	cfg.Log = n.log.Named("blobs")
-	return relay.OpenStock(cfg)
+	return blob.Open(cfg)
 }
 
 // referencedPlugins returns the plugin binaries that the state refers to, by file name.
-func (n *Node) referencedPlugins() map[string]relay.Item {
-	files := map[string]relay.Item{}
+func (n *Node) referencedPlugins() map[string]blob.Item {
+	files := map[string]blob.Item{}
 	for _, object := range n.view().Objects(manifest.KindPlugin) {
 		plugin := object.Spec.(*manifest.Plugin)
-		files[plugin.SHA256] = relay.Item{Size: plugin.Size, Object: wire.PluginItem(plugin.SHA256)}
+		files[plugin.SHA256] = blob.Item{Size: plugin.Size, Object: wire.PluginItem(plugin.SHA256)}
 	}
 	return files
 }
 
 // referencedWeights returns the files of model weights that the state refers to, by path.
-func (n *Node) referencedWeights() map[string]relay.Item {
-	files := map[string]relay.Item{}
+func (n *Node) referencedWeights() map[string]blob.Item {
+	files := map[string]blob.Item{}
 	for _, object := range n.view().Objects(manifest.KindWeights) {
 		owner := weights.OwnerDir(object.Tenant)
 		if !n.mayOwnWeights(owner) {
 			continue
 		}
 		for _, file := range object.Spec.(*manifest.Weights).Files {
-			files[path.Join(owner, file.SHA256)] = relay.Item{Size: file.Size, Object: wire.WeightsItem(object.Tenant, object.Name)}
+			files[path.Join(owner, file.SHA256)] = blob.Item{Size: file.Size, Object: wire.WeightsItem(object.Tenant, object.Name)}
 		}
 	}
 	return files
 }
 
 // referencedAuditFiles returns the archived files of the audit log, by file name.
-func (n *Node) referencedAuditFiles() map[string]relay.Item {
-	files := map[string]relay.Item{}
+func (n *Node) referencedAuditFiles() map[string]blob.Item {
+	files := map[string]blob.Item{}
 	for _, file := range n.audit.store.ArchivedFiles() {
-		files[file.SHA256] = relay.Item{Size: file.Size, Object: wire.AuditFileItem(file.SHA256)}
+		files[file.SHA256] = blob.Item{Size: file.Size, Object: wire.AuditFileItem(file.SHA256)}
 	}
 	return files
 }
 
 // referencedUsageFiles returns the archives of receipts and usage that the state refers to, by path.
-func (n *Node) referencedUsageFiles() map[string]relay.Item {
-	files := map[string]relay.Item{}
+func (n *Node) referencedUsageFiles() map[string]blob.Item {
+	files := map[string]blob.Item{}
 	view := n.view()
 	for _, receipts := range view.ReceiptArchives("") {
 		owner := string(receipts.Tenant)
 		if receipts.File != "" && n.tenantMayOwnFiles(owner) {
-			files[path.Join(owner, receipts.File)] = relay.Item{Size: receipts.Size, Object: wire.ReceiptsItem(receipts.Tenant, receipts.First)}
+			files[path.Join(owner, receipts.File)] = blob.Item{Size: receipts.Size, Object: wire.ReceiptsItem(receipts.Tenant, receipts.First)}
 		}
 	}
 	for _, usage := range view.UsageArchives("") {
 		owner := string(usage.Tenant)
 		if n.tenantMayOwnFiles(owner) {
-			files[path.Join(owner, usage.File)] = relay.Item{Size: usage.Size, Object: wire.UsageItem(usage.Tenant, usage.Month)}
+			files[path.Join(owner, usage.File)] = blob.Item{Size: usage.Size, Object: wire.UsageItem(usage.Tenant, usage.Month)}
 		}
 	}
 	return files
@@ -162,8 +162,8 @@ func (n *Node) mayOwnWeights(owner string) bool {
 }
 
 // replicated returns the stores that are replicated between nodes.
-func (s *blobStores) replicated() []*relay.Stock {
-	return []*relay.Stock{s.plugins, s.weights, s.usage, s.audit}
+func (s *blobStores) replicated() []*blob.Store {
+	return []*blob.Store{s.plugins, s.weights, s.usage, s.audit}
 }
 
 // register registers the handlers with which other nodes fetch blobs.

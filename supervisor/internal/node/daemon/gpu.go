@@ -42,7 +42,7 @@ func (n *Node) openSlices() error {
 		BootID:  strings.TrimSpace(string(bootID)),
 		Dir:     filepath.Join(n.cfg.DataDir, "slices"),
 		Charge:  n.chargeSliceUsage,
-		Log:     n.log.Named("slices"),
+		Log:     n.log.Named("gpuslice"),
 	})
 	if err != nil {
 		return err

@@ -27,7 +27,7 @@ const scrubInterval = time.Hour
 // openReplicaStore opens this node's replicas of journals, and the lease page for its workers.
 func (n *Node) openReplicaStore() error {
 	cfg := member.ReplicaStoreConfig(n.cfg)
-	cfg.Log = n.log.Named("replicas")
+	cfg.Log = n.log.Named("replica")
 	cfg.Fence = n.fenceWorker
 	cfg.Open = func(ctx context.Context, node string) (net.Conn, error) {
 		return n.streams.Open(ctx, node, serviceReplica)

@@ -59,6 +59,7 @@ func (n *Node) openTenants() error {
 
 	sandbox := n.spawner.Sandbox()
 	sandbox.Require = n.cfg.Isolation.Required()
+	sandbox.OpenFiles = int64(n.cfg.Worker.NoFile)
 	roots := &systemRoots{}
 	if roots.read() == nil {
 		n.log.Warn("no CA bundle found; the certificates of HTTPS providers cannot be verified")

@@ -174,13 +174,14 @@ func TestJoinNeedsAnEmptyNode(t *testing.T) {
 	f := found1(t)
 	token := f.token(f.addr)
 	own := stopped(t, "n2")
+	check(t, PrepareDataDir(own.Config.DataDir))
 	check(t, os.MkdirAll(RaftDir(own.Config.DataDir), 0o700))
-	if err := own.join(t, token); err == nil || !strings.Contains(err.Error(), "starts empty") {
+	if err := own.join(t, token); err == nil || !strings.Contains(err.Error(), "empty data directory") {
 		t.Errorf("with a state: %v", err)
 	}
 	member := stopped(t, "n2")
 	member.init(t)
-	if err := member.join(t, token); err == nil || !strings.Contains(err.Error(), "is node n2 of cluster") {
+	if err := member.join(t, token); err == nil || !strings.Contains(err.Error(), "belongs to node n2 of cluster") {
 		t.Errorf("as a member of another: %v", err)
 	}
 	unreachable := stopped(t, "n2")
