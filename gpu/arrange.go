@@ -28,7 +28,7 @@ type way struct {
 // spot is a place for a slice of a kind.
 type spot struct {
 	kind int
-	at   Placement
+	at   SlicePlacement
 }
 
 // arrange finds places for all wants together.
@@ -185,7 +185,7 @@ func (t *tallies) add(w *way) {
 
 // arrangement follows the steps back and gives each slice a place of its kind.
 func (s *search) arrangement(w *way, wants []Request) (a Arrangement) {
-	free := make([][]Placement, len(s.kinds))
+	free := make([][]SlicePlacement, len(s.kinds))
 	var leave []Allocation
 	for ; w != nil; w = w.before {
 		leave = append(leave, w.leave...)
@@ -193,7 +193,7 @@ func (s *search) arrangement(w *way, wants []Request) (a Arrangement) {
 			free[sp.kind] = append(free[sp.kind], sp.at)
 		}
 	}
-	next := func(w Request) (p Placement) {
+	next := func(w Request) (p SlicePlacement) {
 		if w.gpu() {
 			k := s.kind(w)
 			p, free[k] = free[k][0], free[k][1:]

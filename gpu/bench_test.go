@@ -15,7 +15,7 @@ func BenchmarkRoom(b *testing.B) {
 		if !ok {
 			b.Fatal("no room")
 		}
-		taken = append(taken, gpu.Allocation{Tenant: "t", Claim: "old", Placement: p})
+		taken = append(taken, gpu.Allocation{Tenant: "t", Claim: "old", SlicePlacement: p})
 	}
 	for b.Loop() {
 		gpu.TryFit(inv, taken, gpu.Request{Tenant: "t", Claim: "new", Profile: "1g.18gb"})

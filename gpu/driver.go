@@ -18,11 +18,11 @@ type Driver interface {
 	// If it exists, nothing changes. It never touches another instance. fence grows with
 	// each binding of the node: a call with an older one than the newest is refused
 	// (ErrStale).
-	Ensure(ctx context.Context, p Placement, fence uint64) (Instance, error)
+	Ensure(ctx context.Context, p SlicePlacement, fence uint64) (Instance, error)
 	// Remove destroys the instance of a place if it has this UUID; an empty UUID stands for
 	// one without a compute instance. Another one is left alone (ErrStale). If there is none,
 	// nothing changes.
-	Remove(ctx context.Context, p Placement, uuid string, fence uint64) error
+	Remove(ctx context.Context, p SlicePlacement, uuid string, fence uint64) error
 	// Sample returns the load of the instances or whole cards with these UUIDs, one for each.
 	Sample(ctx context.Context, uuids []string) ([]Sample, error)
 	// Watch calls report for each event until ctx ends or the driver does.

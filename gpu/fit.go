@@ -17,35 +17,35 @@ type Allocation struct {
 	Tenant    string `json:"tenant"`
 	Claim     string `json:"claim"`
 	Exclusive bool   `json:"exclusive,omitempty"`
-	Placement
+	SlicePlacement
 }
 
 // Fit returns the place for want on a node that has given away taken. What want's own claim
 // has does not count. MIG instances of the inventory that belong to no claim are in the way,
 // too. Among the free places it is the one after which most others remain possible.
 // The error is a *[Misfit].
-func Fit(inv Inventory, taken []Allocation, want Request) (Placement, error) {
+func Fit(inv Inventory, taken []Allocation, want Request) (SlicePlacement, error) {
 	n := newNode(inv, taken, want)
 	if p, ok := n.best(want); ok {
 		return p, nil
 	}
-	return Placement{}, n.misfit(want)
+	return SlicePlacement{}, n.misfit(want)
 }
 
 // TryFit returns what Fit does, without the reason, which takes thousands of times as long to
 // find as a place.
-func TryFit(inv Inventory, taken []Allocation, want Request) (Placement, bool) {
+func TryFit(inv Inventory, taken []Allocation, want Request) (SlicePlacement, bool) {
 	return newNode(inv, taken, want).best(want)
 }
 
 // best returns the smallest place that makes the fewest others impossible; among equals that on
 // the first card.
-func (n *node) best(w Request) (best Placement, ok bool) {
+func (n *node) best(w Request) (best SlicePlacement, ok bool) {
 	if !n.hasHost(w) {
-		return Placement{}, false
+		return SlicePlacement{}, false
 	}
 	if !w.gpu() {
-		return Placement{Resources: w.Resources}, true
+		return SlicePlacement{Resources: w.Resources}, true
 	}
 	var least int64
 	regret := 0
@@ -77,7 +77,7 @@ func (c *card) possible(w Request) (n int) {
 	for _, p := range c.Profiles {
 		for _, start := range p.Starts {
 			for i := range by {
-				if c.fits(&by[i], &Placement{ID: p.ID, Start: start, Size: p.Size}) {
+				if c.fits(&by[i], &SlicePlacement{ID: p.ID, Start: start, Size: p.Size}) {
 					n++
 				}
 			}

@@ -40,9 +40,9 @@ type Profile struct {
 	Max         int    `json:"max"`    // instances of this profile on one card
 }
 
-// Placement is where a slice is. In the life of a node it names at most one slice at a time,
+// SlicePlacement is where a slice is. In the life of a node it names at most one slice at a time,
 // and after a reboot the same one again.
-type Placement struct {
+type SlicePlacement struct {
 	Resources
 	GPU     string `json:"gpu,omitempty"`     // UUID; empty = the slice has no GPU
 	Profile string `json:"profile,omitempty"` // name; empty = the whole card

@@ -77,9 +77,9 @@ func TestAllLayouts(t *testing.T) {
 			t.Fatal(err)
 		}
 		card := inv.GPUs[0]
-		place := func(s spot) gpu.Placement {
+		place := func(s spot) gpu.SlicePlacement {
 			i := slices.IndexFunc(card.Profiles, func(p gpu.Profile) bool { return p.Name == s.profile })
-			return gpu.Placement{GPU: card.UUID, Profile: s.profile, ID: s.id, Start: s.start, Size: card.Profiles[i].Size}
+			return gpu.SlicePlacement{GPU: card.UUID, Profile: s.profile, ID: s.id, Start: s.start, Size: card.Profiles[i].Size}
 		}
 		for _, s := range l.spots {
 			if _, err := sim.CreateForeign(place(s)); err != nil {

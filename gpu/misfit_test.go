@@ -15,7 +15,7 @@ func TestReasons(t *testing.T) {
 	cut, whole := gputest.Devices("n1", "H200")[0], gputest.Devices("n2", "A30")[0]
 	whole.MIG, whole.Profiles = false, nil
 	slice := func(tenant, claim string, start int) gpu.Allocation {
-		return gpu.Allocation{Tenant: tenant, Claim: claim, Placement: gpu.Placement{GPU: cut.UUID, Profile: "1g.18gb", Start: start, Size: 1, Resources: gpu.Resources{CPUMilli: 2000}}}
+		return gpu.Allocation{Tenant: tenant, Claim: claim, SlicePlacement: gpu.SlicePlacement{GPU: cut.UUID, Profile: "1g.18gb", Start: start, Size: 1, Resources: gpu.Resources{CPUMilli: 2000}}}
 	}
 	two := []gpu.Allocation{slice("fraud", "scoring", 1), slice("hr", "search", 5)}
 	for name, test := range map[string]struct {

@@ -41,7 +41,7 @@ func foreign(c *Device, taken []Allocation) (on []Allocation) {
 			return t.GPU == c.UUID && t.ID == i.ID && t.Start == i.Start && t.Size == i.Size
 		})
 		if !claimed {
-			on = append(on, Allocation{Placement: Placement{GPU: c.UUID, ID: i.ID, Start: i.Start, Size: i.Size}})
+			on = append(on, Allocation{SlicePlacement: SlicePlacement{GPU: c.UUID, ID: i.ID, Start: i.Start, Size: i.Size}})
 		}
 	}
 	return on
@@ -77,16 +77,16 @@ func (n *node) hasHost(wants ...Request) bool {
 func (w *Request) gpu() bool { return w.Profile != "" || w.VRAM != 0 || w.Whole }
 
 // places returns where w could be if the card were empty.
-func (c *Device) places(w Request) (all []Placement) {
+func (c *Device) places(w Request) (all []SlicePlacement) {
 	if w.Whole {
 		if c.MIG {
 			return nil
 		}
-		return []Placement{{Resources: w.Resources, GPU: c.UUID}}
+		return []SlicePlacement{{Resources: w.Resources, GPU: c.UUID}}
 	}
 	if p := c.pick(w); p != nil {
 		for _, start := range p.Starts {
-			all = append(all, Placement{Resources: w.Resources, GPU: c.UUID, Profile: p.Name, ID: p.ID, Start: start, Size: p.Size})
+			all = append(all, SlicePlacement{Resources: w.Resources, GPU: c.UUID, Profile: p.Name, ID: p.ID, Start: start, Size: p.Size})
 		}
 	}
 	return all
@@ -110,19 +110,19 @@ func (c *Device) pick(w Request) (best *Profile) {
 }
 
 // free returns where w could be now.
-func (c *card) free(w Request) []Placement {
+func (c *card) free(w Request) []SlicePlacement {
 	if c.Fault != "" {
 		return nil
 	}
-	return slices.DeleteFunc(c.places(w), func(p Placement) bool { return !c.fits(&w, &p) })
+	return slices.DeleteFunc(c.places(w), func(p SlicePlacement) bool { return !c.fits(&w, &p) })
 }
 
 // fits reports whether the card has room for w at p, beside what is on it.
-func (c *card) fits(w *Request, p *Placement) bool {
+func (c *card) fits(w *Request, p *SlicePlacement) bool {
 	compute, same := c.profile(p.ID).Compute, 1
 	for i := range c.on {
 		t := &c.on[i]
-		if p.overlaps(&t.Placement) || (t.Exclusive || w.Exclusive) && t.Tenant != w.Tenant {
+		if p.overlaps(&t.SlicePlacement) || (t.Exclusive || w.Exclusive) && t.Tenant != w.Tenant {
 			return false
 		}
 		compute += c.profile(t.ID).Compute
@@ -134,7 +134,7 @@ func (c *card) fits(w *Request, p *Placement) bool {
 }
 
 // overlaps reports whether two places of one card share a memory slice.
-func (p *Placement) overlaps(q *Placement) bool {
+func (p *SlicePlacement) overlaps(q *SlicePlacement) bool {
 	return p.Size == 0 || q.Size == 0 || p.Start < q.Start+q.Size && q.Start < p.Start+p.Size
 }
 
@@ -149,7 +149,7 @@ func (c *Device) profile(id int) *Profile {
 }
 
 // bytes returns the GPU memory of a place.
-func (c *Device) bytes(p *Placement) int64 {
+func (c *Device) bytes(p *SlicePlacement) int64 {
 	if p.Size == 0 {
 		return c.MemoryBytes
 	}
@@ -171,8 +171,8 @@ func (c *card) claimed() (on []Allocation) {
 	return on
 }
 
-func (w *Request) taken(p Placement) Allocation {
-	return Allocation{Tenant: w.Tenant, Claim: w.Claim, Exclusive: w.Exclusive, Placement: p}
+func (w *Request) taken(p SlicePlacement) Allocation {
+	return Allocation{Tenant: w.Tenant, Claim: w.Claim, Exclusive: w.Exclusive, SlicePlacement: p}
 }
 
 func (t *Allocation) want() Request {

@@ -37,12 +37,12 @@ func (n *naive) room(w gpu.Request, card gpu.Device, p gpu.Profile, start int) b
 }
 
 // free returns all places that w could have.
-func (n *naive) free(w gpu.Request) (free []gpu.Placement) {
+func (n *naive) free(w gpu.Request) (free []gpu.SlicePlacement) {
 	for _, c := range n.cards {
 		for _, p := range c.Profiles {
 			for _, start := range p.Starts {
 				if p.Name == w.Profile && n.room(w, c, p, start) {
-					free = append(free, gpu.Placement{Resources: w.Resources, GPU: c.UUID, Profile: p.Name, ID: p.ID, Start: start, Size: p.Size})
+					free = append(free, gpu.SlicePlacement{Resources: w.Resources, GPU: c.UUID, Profile: p.Name, ID: p.ID, Start: start, Size: p.Size})
 				}
 			}
 		}
@@ -56,7 +56,7 @@ func (n *naive) fits(wants []gpu.Request) bool {
 		return true
 	}
 	for _, p := range n.free(wants[0]) {
-		with := naive{n.cards, append(slices.Clip(n.on), gpu.Allocation{Tenant: wants[0].Tenant, Exclusive: wants[0].Exclusive, Placement: p})}
+		with := naive{n.cards, append(slices.Clip(n.on), gpu.Allocation{Tenant: wants[0].Tenant, Exclusive: wants[0].Exclusive, SlicePlacement: p})}
 		if with.fits(wants[1:]) {
 			return true
 		}
@@ -104,7 +104,7 @@ func TestPlanIsExact(t *testing.T) {
 			w := next()
 			n := naive{cards: inv.GPUs, on: taken}
 			if free := n.free(w); len(free) > 0 && len(taken) < 6 {
-				taken = append(taken, gpu.Allocation{Tenant: w.Tenant, Claim: w.Claim, Exclusive: w.Exclusive, Placement: rapid.SampledFrom(free).Draw(t, "place")})
+				taken = append(taken, gpu.Allocation{Tenant: w.Tenant, Claim: w.Claim, Exclusive: w.Exclusive, SlicePlacement: rapid.SampledFrom(free).Draw(t, "place")})
 			}
 		}
 		wants := []gpu.Request{next(), next()}[:rapid.IntRange(1, 2).Draw(t, "wants")]
@@ -127,7 +127,7 @@ func TestPlanKnowsEachModel(t *testing.T) {
 	small, large := inv.GPUs[0].UUID, inv.GPUs[1].UUID
 	var taken []gpu.Allocation
 	add := func(card, profile string, id, start, size int) {
-		taken = append(taken, gpu.Allocation{Tenant: "t", Claim: profile, Placement: gpu.Placement{GPU: card, Profile: profile, ID: id, Start: start, Size: size}})
+		taken = append(taken, gpu.Allocation{Tenant: "t", Claim: profile, SlicePlacement: gpu.SlicePlacement{GPU: card, Profile: profile, ID: id, Start: start, Size: size}})
 	}
 	for _, start := range []int{0, 2, 4, 6} {
 		add(small, "1g.10gb", 9, start, 2)
@@ -150,7 +150,7 @@ func TestPlanMovesAtMostThree(t *testing.T) {
 		inv.GPUs[1-full].Instances = []gpu.Instance{{ID: 1, Start: 0, Size: 2}}
 		var taken []gpu.Allocation
 		for n := 1; n <= 4; n++ {
-			taken = append(taken, gpu.Allocation{Tenant: "t", Claim: "old", Placement: gpu.Placement{GPU: inv.GPUs[full].UUID, Profile: "1g.18gb", Start: n, Size: 1}})
+			taken = append(taken, gpu.Allocation{Tenant: "t", Claim: "old", SlicePlacement: gpu.SlicePlacement{GPU: inv.GPUs[full].UUID, Profile: "1g.18gb", Start: n, Size: 1}})
 			plan, err := gpu.Plan(inv, taken, []gpu.Request{{Tenant: "t", Claim: "new", Profile: "7g.141gb"}})
 			if (err == nil) != (n <= 3) || err == nil && len(plan.Moves) != n {
 				t.Errorf("card %d has %d slices: %+v, %v", full, n, plan, err)

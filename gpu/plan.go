@@ -7,14 +7,14 @@ const maxMoves = 3
 
 // Arrangement says how several claims would fit on a node together.
 type Arrangement struct {
-	Placements []Placement `json:"placements"`      // one for each want
-	Moves      []Move      `json:"moves,omitempty"` // slices in the way. All of them end before a new one begins.
+	Placements []SlicePlacement `json:"placements"`      // one for each want
+	Moves      []Move           `json:"moves,omitempty"` // slices in the way. All of them end before a new one begins.
 }
 
 // Move is a slice that would have to be elsewhere on the node.
 type Move struct {
 	Allocation
-	To Placement `json:"to"`
+	To SlicePlacement `json:"to"`
 }
 
 // Plan returns how all wants would fit on a node that has given away taken, with the fewest
@@ -40,7 +40,7 @@ func Plan(inv Inventory, taken []Allocation, wants []Request) (Arrangement, erro
 }
 
 // inTurn gives each want its place as Fit does, and takes it.
-func (n *node) inTurn(wants []Request) (places []Placement, ok bool) {
+func (n *node) inTurn(wants []Request) (places []SlicePlacement, ok bool) {
 	for _, w := range wants {
 		p, ok := n.best(w)
 		if !ok {

@@ -30,14 +30,14 @@ func (n *node) inventory(t *rapid.T) gpu.Inventory {
 }
 
 // start creates a slice on the card, as the node would.
-func (n *node) start(t *rapid.T, w gpu.Request, p gpu.Placement) {
+func (n *node) start(t *rapid.T, w gpu.Request, p gpu.SlicePlacement) {
 	n.fence++
 	if p.Size > 0 {
 		if _, err := n.sim.Ensure(t.Context(), p, n.fence); err != nil {
 			t.Fatalf("%+v was to fit at %+v: %v", w, p, err)
 		}
 	}
-	n.taken = append(n.taken, gpu.Allocation{Tenant: w.Tenant, Claim: w.Claim, Exclusive: w.Exclusive, Placement: p})
+	n.taken = append(n.taken, gpu.Allocation{Tenant: w.Tenant, Claim: w.Claim, Exclusive: w.Exclusive, SlicePlacement: p})
 }
 
 // stop destroys a slice.
@@ -50,7 +50,7 @@ func (n *node) stop(t *rapid.T, gone gpu.Allocation) {
 	for _, c := range n.inventory(t).GPUs {
 		for _, i := range c.Instances {
 			if c.UUID == gone.GPU && i.ID == gone.ID && i.Start == gone.Start {
-				if err := n.sim.Remove(t.Context(), gone.Placement, i.UUID, n.fence); err != nil {
+				if err := n.sim.Remove(t.Context(), gone.SlicePlacement, i.UUID, n.fence); err != nil {
 					t.Fatal(err)
 				}
 			}

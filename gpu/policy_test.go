@@ -13,7 +13,7 @@ import (
 // long or short, as telephone calls do.
 type crowd struct {
 	inv    gpu.Inventory
-	choose func(r *rand.Rand, taken []gpu.Allocation, w gpu.Request) (gpu.Placement, bool)
+	choose func(r *rand.Rand, taken []gpu.Allocation, w gpu.Request) (gpu.SlicePlacement, bool)
 	load   float64 // slices that would run at a time if none were refused
 }
 
@@ -43,7 +43,7 @@ func (c *crowd) refused(n int) (refused int) {
 			}
 		}
 		if p, ok := c.choose(dice, taken, w); ok {
-			on = append(on, slice{gpu.Allocation{Tenant: "t", Claim: "old", Placement: p}, now + life})
+			on = append(on, slice{gpu.Allocation{Tenant: "t", Claim: "old", SlicePlacement: p}, now + life})
 		} else {
 			refused++
 		}
@@ -59,15 +59,15 @@ func TestLeastRegret(t *testing.T) {
 		random float64 // at most so many times as many as a random choice refuses
 	}{{1, 2, 0.97}, {8, 20, 0.8}} {
 		inv := gpu.Inventory{GPUs: gputest.Devices("n1", slices.Repeat([]string{"H200"}, node.cards)...)}
-		least := crowd{inv, func(_ *rand.Rand, taken []gpu.Allocation, w gpu.Request) (gpu.Placement, bool) {
+		least := crowd{inv, func(_ *rand.Rand, taken []gpu.Allocation, w gpu.Request) (gpu.SlicePlacement, bool) {
 			return gpu.TryFit(inv, taken, w)
 		}, node.load}
-		pick := func(i func(r *rand.Rand, free int) int) func(*rand.Rand, []gpu.Allocation, gpu.Request) (gpu.Placement, bool) {
-			return func(r *rand.Rand, taken []gpu.Allocation, w gpu.Request) (gpu.Placement, bool) {
+		pick := func(i func(r *rand.Rand, free int) int) func(*rand.Rand, []gpu.Allocation, gpu.Request) (gpu.SlicePlacement, bool) {
+			return func(r *rand.Rand, taken []gpu.Allocation, w gpu.Request) (gpu.SlicePlacement, bool) {
 				n := naive{inv.GPUs, taken}
 				free := n.free(w)
 				if len(free) == 0 {
-					return gpu.Placement{}, false
+					return gpu.SlicePlacement{}, false
 				}
 				return free[i(r, len(free))], true
 			}

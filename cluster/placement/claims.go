@@ -36,7 +36,7 @@ func (n *nodeState) allocateClaims(t *Tenant) (allocations []gpu.Allocation, all
 			allFit = false
 			continue
 		}
-		allocations = append(allocations, gpu.Allocation{Tenant: c.Tenant, Claim: c.Claim, Exclusive: c.Exclusive, Placement: placement})
+		allocations = append(allocations, gpu.Allocation{Tenant: c.Tenant, Claim: c.Claim, Exclusive: c.Exclusive, SlicePlacement: placement})
 	}
 	return allocations, allFit
 }

@@ -22,7 +22,7 @@ func halfGPUClaim(tenant, claim string) Claim {
 
 // allocationOf returns the allocation of claim c on a GPU, beginning at the memory slice start.
 func allocationOf(c Claim, uuid string, start int) gpu.Allocation {
-	return gpu.Allocation{Tenant: c.Tenant, Claim: c.Claim, Placement: gpu.Placement{GPU: uuid, Profile: c.Profile, ID: 2, Start: start, Size: 4, Resources: c.Resources}}
+	return gpu.Allocation{Tenant: c.Tenant, Claim: c.Claim, SlicePlacement: gpu.SlicePlacement{GPU: uuid, Profile: c.Profile, ID: 2, Start: start, Size: 4, Resources: c.Resources}}
 }
 
 func TestPlanPrefersNodeThatFitsClaims(t *testing.T) {

@@ -112,7 +112,7 @@ func claimRef(id bulkhead.TenantID, name string) manifest.Ref {
 // bindingKey returns the tree key of a binding; bindings are sorted by tenant and claim.
 func bindingKey(id bulkhead.TenantID, claim string) string { return string(id) + "\x00" + claim }
 
-func samePlace(a, b *gpu.Placement) bool { return a == b || a != nil && b != nil && *a == *b }
+func samePlace(a, b *gpu.SlicePlacement) bool { return a == b || a != nil && b != nil && *a == *b }
 
 func checkBinding(b *command.BindSlice) error {
 	placed := b.Placement != nil

@@ -48,15 +48,15 @@ func weightsObject() manifest.Object {
 }
 
 // eighth is the place of a 1g slice on a card, half that of a 3g one.
-func eighth(uuid string, start int) *gpu.Placement {
-	return &gpu.Placement{Resources: gpu.Resources{CPUMilli: 2000, MemoryBytes: 4 * gib}, GPU: uuid, Profile: "1g.18gb", Start: start, Size: 1}
+func eighth(uuid string, start int) *gpu.SlicePlacement {
+	return &gpu.SlicePlacement{Resources: gpu.Resources{CPUMilli: 2000, MemoryBytes: 4 * gib}, GPU: uuid, Profile: "1g.18gb", Start: start, Size: 1}
 }
 
-func half(uuid string, start int) *gpu.Placement {
-	return &gpu.Placement{GPU: uuid, Profile: "3g.71gb", ID: 2, Start: start, Size: 4}
+func half(uuid string, start int) *gpu.SlicePlacement {
+	return &gpu.SlicePlacement{GPU: uuid, Profile: "3g.71gb", ID: 2, Start: start, Size: 4}
 }
 
-func bind(tenant, claim, node string, p *gpu.Placement) *command.BindSlice {
+func bind(tenant, claim, node string, p *gpu.SlicePlacement) *command.BindSlice {
 	cmd := &command.BindSlice{Tenant: bulkhead.TenantID(tenant), Claim: claim, ClaimGeneration: 1, Node: node, Placement: p, State: "bound"}
 	if p == nil {
 		cmd.State, cmd.Reason = "pending", "no card has room"
@@ -91,7 +91,7 @@ func shared(t testing.TB) *machine {
 }
 
 func TestBindSlice(t *testing.T) {
-	whole := &gpu.Placement{GPU: "GPU-a"}
+	whole := &gpu.SlicePlacement{GPU: "GPU-a"}
 	for _, c := range []struct {
 		name  string
 		offer func(*gpu.Inventory)
@@ -104,7 +104,7 @@ func TestBindSlice(t *testing.T) {
 		{"over another", nil, []*command.BindSlice{bind("acme", "c1", "n1", eighth("GPU-a", 3))}, bind("globex", "c1", "n1", half("GPU-a", 0)), "slice_taken"},
 		{"the same on another card", nil, []*command.BindSlice{bind("acme", "c1", "n1", eighth("GPU-a", 3))}, bind("globex", "c1", "n1", eighth("GPU-b", 3)), ""},
 		{"no start of the profile", nil, nil, bind("acme", "c1", "n1", half("GPU-a", 1)), "slice_taken"},
-		{"no profile of the card", nil, nil, bind("acme", "c1", "n1", &gpu.Placement{GPU: "GPU-a", Profile: "2g.35gb", ID: 1, Size: 2}), "slice_taken"},
+		{"no profile of the card", nil, nil, bind("acme", "c1", "n1", &gpu.SlicePlacement{GPU: "GPU-a", Profile: "2g.35gb", ID: 1, Size: 2}), "slice_taken"},
 		{"no card of the node", nil, nil, bind("acme", "c1", "n1", eighth("GPU-c", 0)), "slice_taken"},
 		{"a card with a fault", func(i *gpu.Inventory) { i.GPUs[0].Fault = "XID 79" }, nil, bind("acme", "c1", "n1", eighth("GPU-a", 0)), "slice_taken"},
 		{"over somebody else's instance", func(i *gpu.Inventory) { i.GPUs[0].Instances = []gpu.Instance{{ID: 2, Start: 0, Size: 4}} }, nil, bind("acme", "c1", "n1", eighth("GPU-a", 3)), "slice_taken"},
@@ -118,8 +118,8 @@ func TestBindSlice(t *testing.T) {
 		{"a slice of a whole card", func(i *gpu.Inventory) { i.GPUs[0].MIG = false }, nil, bind("acme", "c1", "n1", eighth("GPU-a", 0)), "slice_taken"},
 		{"more memory than the host has left", func(i *gpu.Inventory) { i.Host.MemoryBytes = 7 * gib }, []*command.BindSlice{bind("acme", "c1", "n1", eighth("GPU-a", 0))},
 			bind("acme", "c2", "n1", eighth("GPU-b", 0)), "slice_taken"},
-		{"no card, but a profile", nil, nil, bind("acme", "c1", "n1", &gpu.Placement{Profile: "1g.18gb"}), "slice_taken"},
-		{"the host only", nil, nil, bind("acme", "c1", "n1", &gpu.Placement{Resources: gpu.Resources{CPUMilli: 16_000}}), ""},
+		{"no card, but a profile", nil, nil, bind("acme", "c1", "n1", &gpu.SlicePlacement{Profile: "1g.18gb"}), "slice_taken"},
+		{"the host only", nil, nil, bind("acme", "c1", "n1", &gpu.SlicePlacement{Resources: gpu.Resources{CPUMilli: 16_000}}), ""},
 		{"an exclusive card that another tenant has", nil, []*command.BindSlice{bind("acme", "c1", "n1", eighth("GPU-a", 0))}, bind("globex", "only", "n1", eighth("GPU-a", 1)), "slice_taken"},
 		{"a card that is exclusive to another tenant", nil, []*command.BindSlice{bind("globex", "only", "n1", eighth("GPU-a", 0))}, bind("acme", "c1", "n1", eighth("GPU-a", 1)), "slice_taken"},
 		{"an exclusive card of the same tenant", nil, []*command.BindSlice{bind("globex", "only", "n1", eighth("GPU-a", 0))}, bind("globex", "c1", "n1", eighth("GPU-a", 1)), ""},
@@ -293,7 +293,7 @@ func drawSlice(rt *rapid.T) command.Command {
 	case 4:
 		return bind(tenant, claim, "n1", nil)
 	case 5:
-		return bind(tenant, claim, "n1", &gpu.Placement{GPU: uuid})
+		return bind(tenant, claim, "n1", &gpu.SlicePlacement{GPU: uuid})
 	case 6, 7:
 		return bind(tenant, claim, "n1", half(uuid, rapid.IntRange(0, 5).Draw(rt, "start")))
 	}

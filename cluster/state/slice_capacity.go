@@ -28,7 +28,7 @@ func (t *tx) checkRoom(b *Binding, claim *manifest.SliceClaim, inv *gpu.Inventor
 		return taken("Node " + quote(b.Node) + " has too little processor time or memory left for the slice.")
 	}
 	if p.GPU == "" {
-		if *p != (gpu.Placement{Resources: p.Resources}) {
+		if *p != (gpu.SlicePlacement{Resources: p.Resources}) {
 			return taken("A slice without a card has no profile.")
 		}
 		return nil
@@ -51,16 +51,16 @@ func (t *tx) checkRoom(b *Binding, claim *manifest.SliceClaim, inv *gpu.Inventor
 
 // cardHolds reports whether the card offers the place beside the other bindings on it and
 // the instances that are not the node's own.
-func cardHolds(c *gpu.Device, p *gpu.Placement, others []*Binding) bool {
-	places := make([]gpu.Placement, 0, len(others)+len(c.Instances))
+func cardHolds(c *gpu.Device, p *gpu.SlicePlacement, others []*Binding) bool {
+	places := make([]gpu.SlicePlacement, 0, len(others)+len(c.Instances))
 	for _, o := range others {
 		places = append(places, *o.Placement)
 	}
 	for _, i := range c.Instances {
-		places = append(places, gpu.Placement{GPU: c.UUID, ID: i.ID, Start: i.Start, Size: i.Size})
+		places = append(places, gpu.SlicePlacement{GPU: c.UUID, ID: i.ID, Start: i.Start, Size: i.Size})
 	}
 	if p.Size == 0 {
-		return !c.MIG && len(places) == 0 && *p == gpu.Placement{Resources: p.Resources, GPU: p.GPU}
+		return !c.MIG && len(places) == 0 && *p == gpu.SlicePlacement{Resources: p.Resources, GPU: p.GPU}
 	}
 	profile := profileOf(c, p.ID)
 	if !c.MIG || profile == nil || profile.Name != p.Profile || profile.Size != p.Size || !slices.Contains(profile.Starts, p.Start) {
@@ -102,7 +102,7 @@ func (v *View) neighbours(b *Binding) (list []*Binding) {
 
 // overlap reports whether two places are on one card and have a memory slice in common. A
 // whole card has one in common with every place on it.
-func overlap(a, b *gpu.Placement) bool {
+func overlap(a, b *gpu.SlicePlacement) bool {
 	return a.GPU != "" && a.GPU == b.GPU && (a.Size == 0 || b.Size == 0 || a.Start < b.Start+b.Size && b.Start < a.Start+a.Size)
 }
 

@@ -133,7 +133,7 @@ func (c *Client) Inventory(ctx context.Context) (gpu.Inventory, error) {
 }
 
 // Ensure implements gpu.Driver.
-func (c *Client) Ensure(ctx context.Context, p gpu.Placement, fence uint64) (gpu.Instance, error) {
+func (c *Client) Ensure(ctx context.Context, p gpu.SlicePlacement, fence uint64) (gpu.Instance, error) {
 	if err := c.pass(fence); err != nil {
 		return gpu.Instance{}, err
 	}
@@ -149,7 +149,7 @@ func (c *Client) Ensure(ctx context.Context, p gpu.Placement, fence uint64) (gpu
 }
 
 // Remove implements gpu.Driver.
-func (c *Client) Remove(ctx context.Context, p gpu.Placement, uuid string, fence uint64) error {
+func (c *Client) Remove(ctx context.Context, p gpu.SlicePlacement, uuid string, fence uint64) error {
 	if err := c.pass(fence); err != nil {
 		return err
 	}

@@ -103,7 +103,7 @@ func (b *bench) refused(err, kind error) {
 	}
 }
 
-func (b *bench) ensure(p gpu.Placement) gpu.Instance {
+func (b *bench) ensure(p gpu.SlicePlacement) gpu.Instance {
 	b.Helper()
 	i, err := b.d.Ensure(b.Context(), p, 1)
 	if err != nil {
@@ -122,15 +122,15 @@ func (b *bench) remove(i gpu.Instance) {
 	}
 }
 
-func (b *bench) place(i gpu.Instance) gpu.Placement {
-	return gpu.Placement{GPU: b.card.UUID, ID: i.ID, Start: i.Start, Size: i.Size}
+func (b *bench) place(i gpu.Instance) gpu.SlicePlacement {
+	return gpu.SlicePlacement{GPU: b.card.UUID, ID: i.ID, Start: i.Start, Size: i.Size}
 }
 
 // places returns all places of the card, those of one profile after the other.
-func (b *bench) places() (all []gpu.Placement) {
+func (b *bench) places() (all []gpu.SlicePlacement) {
 	for _, p := range b.card.Profiles {
 		for _, start := range p.Starts {
-			all = append(all, gpu.Placement{GPU: b.card.UUID, Profile: p.Name, ID: p.ID, Start: start, Size: p.Size})
+			all = append(all, gpu.SlicePlacement{GPU: b.card.UUID, Profile: p.Name, ID: p.ID, Start: start, Size: p.Size})
 		}
 	}
 	return all
@@ -178,12 +178,12 @@ func (b *bench) twice() {
 
 func (b *bench) unsupported() {
 	p := b.places()[0]
-	for _, change := range []func(*gpu.Placement){
-		func(p *gpu.Placement) { p.Start = b.card.Memory },
-		func(p *gpu.Placement) { p.Start = -1 },
-		func(p *gpu.Placement) { p.ID = 99 },
-		func(p *gpu.Placement) { p.Size += 2 },
-		func(p *gpu.Placement) { *p = gpu.Placement{GPU: p.GPU} },
+	for _, change := range []func(*gpu.SlicePlacement){
+		func(p *gpu.SlicePlacement) { p.Start = b.card.Memory },
+		func(p *gpu.SlicePlacement) { p.Start = -1 },
+		func(p *gpu.SlicePlacement) { p.ID = 99 },
+		func(p *gpu.SlicePlacement) { p.Size += 2 },
+		func(p *gpu.SlicePlacement) { *p = gpu.SlicePlacement{GPU: p.GPU} },
 	} {
 		q := p
 		change(&q)
@@ -216,7 +216,7 @@ func (b *bench) noRoom() {
 		if p.Max == 1 && len(p.Starts) > 1 {
 			b.remove(have[0])
 			b.remove(have[1])
-			at := gpu.Placement{GPU: b.card.UUID, ID: p.ID, Start: have[0].Start, Size: p.Size}
+			at := gpu.SlicePlacement{GPU: b.card.UUID, ID: p.ID, Start: have[0].Start, Size: p.Size}
 			b.ensure(at)
 			at.Start = have[1].Start
 			_, err := b.d.Ensure(b.Context(), at, 1)

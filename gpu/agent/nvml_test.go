@@ -109,7 +109,7 @@ func (n *node) refused(err, kind error) {
 
 const h200 = "GPU-00000000-0000-4000-8000-000000000000"
 
-var place = gpu.Placement{GPU: h200, ID: 0, Start: 3, Size: 1}
+var place = gpu.SlicePlacement{GPU: h200, ID: 0, Start: 3, Size: 1}
 
 func TestNVML(t *testing.T) {
 	r := newRig(t)
@@ -152,7 +152,7 @@ func TestNVML(t *testing.T) {
 			t.Fatal(err)
 		}
 		for _, card := range inv.GPUs {
-			if _, err := c.Ensure(t.Context(), gpu.Placement{GPU: card.UUID, Size: 1}, 1); !card.MIG && !errors.Is(err, gpu.ErrUnsupported) {
+			if _, err := c.Ensure(t.Context(), gpu.SlicePlacement{GPU: card.UUID, Size: 1}, 1); !card.MIG && !errors.Is(err, gpu.ErrUnsupported) {
 				t.Errorf("an instance on a card without MIG mode: %v", err)
 			}
 		}

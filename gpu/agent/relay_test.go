@@ -122,7 +122,7 @@ func TestKilledAtEveryStep(t *testing.T) {
 			}
 			s.OnNext(step, die)
 			card := inv.GPUs[0]
-			p := gpu.Placement{GPU: card.UUID, ID: card.Profiles[0].ID, Start: 3, Size: card.Profiles[0].Size}
+			p := gpu.SlicePlacement{GPU: card.UUID, ID: card.Profiles[0].ID, Start: 3, Size: card.Profiles[0].Size}
 			if _, err := c.Ensure(t.Context(), p, 1); !errors.Is(err, gpu.ErrTimeout) {
 				t.Fatalf("the agent died and Ensure said %v", err)
 			}
@@ -140,7 +140,7 @@ func TestKilledAtEveryStep(t *testing.T) {
 func TestNewAgentKnowsTheFence(t *testing.T) {
 	s := gputest.New("n1", "H200")
 	c, _ := overSim(t, s)
-	p := gpu.Placement{GPU: gputest.Devices("n1", "H200")[0].UUID, Start: 0, Size: 1}
+	p := gpu.SlicePlacement{GPU: gputest.Devices("n1", "H200")[0].UUID, Start: 0, Size: 1}
 	if _, err := c.Ensure(t.Context(), p, 9); err != nil {
 		t.Fatal(err)
 	}

@@ -21,11 +21,11 @@ const (
 
 // call is what the supervisor asks.
 type call struct {
-	Verb  string        `json:"verb"`
-	Place gpu.Placement `json:"place"`
-	UUID  string        `json:"uuid,omitempty"`
-	Fence uint64        `json:"fence,omitempty"`
-	UUIDs []string      `json:"uuids,omitempty"` // of sample
+	Verb  string             `json:"verb"`
+	Place gpu.SlicePlacement `json:"place"`
+	UUID  string             `json:"uuid,omitempty"`
+	Fence uint64             `json:"fence,omitempty"`
+	UUIDs []string           `json:"uuids,omitempty"` // of sample
 }
 
 // answer has the result of the call's verb, or an error.

@@ -101,7 +101,7 @@ func (c *simCard) instance(i *simInstance) gpu.Instance {
 }
 
 // Ensure implements gpu.Driver.
-func (s *Sim) Ensure(ctx context.Context, p gpu.Placement, fence uint64) (gpu.Instance, error) {
+func (s *Sim) Ensure(ctx context.Context, p gpu.SlicePlacement, fence uint64) (gpu.Instance, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	i, err := s.ensure(ctx, p, fence)
@@ -111,7 +111,7 @@ func (s *Sim) Ensure(ctx context.Context, p gpu.Placement, fence uint64) (gpu.In
 	return i, nil
 }
 
-func (s *Sim) ensure(ctx context.Context, p gpu.Placement, fence uint64) (none gpu.Instance, err error) {
+func (s *Sim) ensure(ctx context.Context, p gpu.SlicePlacement, fence uint64) (none gpu.Instance, err error) {
 	c, err := s.writable(p, fence)
 	if err != nil {
 		return none, err
@@ -135,7 +135,7 @@ func (s *Sim) ensure(ctx context.Context, p gpu.Placement, fence uint64) (none g
 }
 
 // writable returns the card of a place if its instances may be changed now.
-func (s *Sim) writable(p gpu.Placement, fence uint64) (*simCard, error) {
+func (s *Sim) writable(p gpu.SlicePlacement, fence uint64) (*simCard, error) {
 	i := slices.IndexFunc(s.cards, func(c *simCard) bool { return c.UUID == p.GPU })
 	switch {
 	case i < 0:
@@ -154,7 +154,7 @@ func (s *Sim) writable(p gpu.Placement, fence uint64) (*simCard, error) {
 }
 
 // at returns the instance at a place, or nil.
-func (c *simCard) at(p gpu.Placement) *simInstance {
+func (c *simCard) at(p gpu.SlicePlacement) *simInstance {
 	for _, i := range c.instances {
 		if i.profile.ID == p.ID && i.start == p.Start {
 			return i
@@ -164,7 +164,7 @@ func (c *simCard) at(p gpu.Placement) *simInstance {
 }
 
 // create makes a GPU instance if the hardware allows it.
-func (s *Sim) create(c *simCard, p gpu.Placement) (*simInstance, error) {
+func (s *Sim) create(c *simCard, p gpu.SlicePlacement) (*simInstance, error) {
 	k := slices.IndexFunc(c.Profiles, func(q gpu.Profile) bool { return q.ID == p.ID && q.Size == p.Size })
 	if k < 0 || !slices.Contains(c.Profiles[k].Starts, p.Start) {
 		return nil, gpu.ErrUnsupported
@@ -203,7 +203,7 @@ func (s *Sim) fill(c *simCard, i *simInstance) {
 }
 
 // Remove implements gpu.Driver.
-func (s *Sim) Remove(ctx context.Context, p gpu.Placement, uuid string, fence uint64) error {
+func (s *Sim) Remove(ctx context.Context, p gpu.SlicePlacement, uuid string, fence uint64) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	c, err := s.writable(p, fence)
@@ -216,7 +216,7 @@ func (s *Sim) Remove(ctx context.Context, p gpu.Placement, uuid string, fence ui
 	return nil
 }
 
-func (s *Sim) remove(ctx context.Context, c *simCard, p gpu.Placement, uuid string) error {
+func (s *Sim) remove(ctx context.Context, c *simCard, p gpu.SlicePlacement, uuid string) error {
 	i := c.at(p)
 	if i == nil {
 		return nil

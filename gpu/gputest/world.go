@@ -76,7 +76,7 @@ func (s *Sim) SetMIG(on bool) error {
 }
 
 // CreateForeign creates an instance as another program of the node would.
-func (s *Sim) CreateForeign(p gpu.Placement) (gpu.Instance, error) {
+func (s *Sim) CreateForeign(p gpu.SlicePlacement) (gpu.Instance, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	c, err := s.writable(p, s.fence)

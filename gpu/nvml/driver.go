@@ -49,7 +49,7 @@ func (d Driver) Inventory(context.Context) (inv gpu.Inventory, err error) {
 
 // find returns the card and the profile of a place whose instance may be changed, and the
 // instance if there is one.
-func (d Driver) find(p gpu.Placement) (c *card, k kind, i *instance, err error) {
+func (d Driver) find(p gpu.SlicePlacement) (c *card, k kind, i *instance, err error) {
 	l, err := open(d.Log)
 	if err != nil {
 		return nil, k, nil, err
@@ -79,7 +79,7 @@ func (d Driver) find(p gpu.Placement) (c *card, k kind, i *instance, err error) 
 }
 
 // Ensure implements gpu.Driver.
-func (d Driver) Ensure(_ context.Context, p gpu.Placement, _ uint64) (none gpu.Instance, err error) {
+func (d Driver) Ensure(_ context.Context, p gpu.SlicePlacement, _ uint64) (none gpu.Instance, err error) {
 	c, k, i, err := d.find(p)
 	if err != nil {
 		return none, err
@@ -109,7 +109,7 @@ func (d Driver) Ensure(_ context.Context, p gpu.Placement, _ uint64) (none gpu.I
 }
 
 // Remove implements gpu.Driver.
-func (d Driver) Remove(_ context.Context, p gpu.Placement, uuid string, _ uint64) error {
+func (d Driver) Remove(_ context.Context, p gpu.SlicePlacement, uuid string, _ uint64) error {
 	_, _, i, err := d.find(p)
 	if err != nil || i == nil {
 		return err

@@ -63,7 +63,7 @@ func freeOf(c gpu.Device, taken []gpu.Allocation) []wire.FreeSlices {
 		f, with := wire.FreeSlices{Profile: w.Profile}, slices.Clip(taken)
 		for at, ok := gpu.TryFit(alone, with, w); ok; at, ok = gpu.TryFit(alone, with, w) {
 			f.Count++
-			with = append(with, gpu.Allocation{Claim: "more", Placement: at})
+			with = append(with, gpu.Allocation{Claim: "more", SlicePlacement: at})
 		}
 		if w.Whole {
 			f.Profile = "whole"

@@ -192,7 +192,7 @@ func (p *planner) answer() wire.SlicePlan {
 	out := wire.SlicePlan{Claims: p.refused, Moves: []wire.PlannedMove{}}
 	for _, n := range p.nodes {
 		for _, k := range n.kept {
-			out.Claims = append(out.Claims, wire.PlannedSlice{Tenant: k.Tenant, Claim: k.Claim, Node: n.ID, Placement: &k.Placement})
+			out.Claims = append(out.Claims, wire.PlannedSlice{Tenant: k.Tenant, Claim: k.Claim, Node: n.ID, Placement: &k.SlicePlacement})
 		}
 		for i, w := range n.wants {
 			out.Claims = append(out.Claims, wire.PlannedSlice{Tenant: w.Tenant, Claim: w.Claim, Node: n.ID, Placement: &n.plan.Placements[i]})

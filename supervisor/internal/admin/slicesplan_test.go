@@ -53,7 +53,7 @@ func racked(t *testing.T) *office {
 	}}}})
 	propose(&command.OfferSlices{Node: "n2", Inventory: gpu.Inventory{Host: host}})
 	for _, b := range []command.BindSlice{{Tenant: "acme", Claim: "small"}, {Tenant: "globex", Claim: "other"}} {
-		b.Node, b.ClaimGeneration, b.State, b.Placement = "n1", 1, "ready", &gpu.Placement{Resources: gpu.Resources{CPUMilli: 1000}, GPU: "GPU-a", Profile: "1g.18gb", Start: 1, Size: 1}
+		b.Node, b.ClaimGeneration, b.State, b.Placement = "n1", 1, "ready", &gpu.SlicePlacement{Resources: gpu.Resources{CPUMilli: 1000}, GPU: "GPU-a", Profile: "1g.18gb", Start: 1, Size: 1}
 		if b.Tenant == "globex" {
 			b.Placement.Start = 5
 		}

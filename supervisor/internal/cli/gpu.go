@@ -112,7 +112,7 @@ func takers(taken []gpu.Allocation, card string) string {
 	var list []string
 	for _, t := range taken {
 		if t.GPU == card {
-			_, place := placeText(&t.Placement)
+			_, place := placeText(&t.SlicePlacement)
 			list = append(list, t.Tenant+"/"+t.Claim+" "+place)
 		}
 	}
@@ -120,7 +120,7 @@ func takers(taken []gpu.Allocation, card string) string {
 }
 
 // placeText returns the card of a place, and its slice: such as 1g.18gb at 3.
-func placeText(p *gpu.Placement) (card, place string) {
+func placeText(p *gpu.SlicePlacement) (card, place string) {
 	switch {
 	case p == nil:
 		return "", ""

@@ -45,7 +45,7 @@ func racked(t *testing.T) (*shell, *admintest.Fixture) {
 		}, {UUID: "GPU-b", Model: "NVIDIA H200", Fault: "XID 79"}},
 	}})
 	share := gpu.Resources{CPUMilli: 2000, MemoryBytes: 4 << 30}
-	propose(&command.BindSlice{Tenant: "acme", Claim: "scoring", ClaimGeneration: 1, Node: "n1", State: "ready", Placement: &gpu.Placement{Resources: share, GPU: "GPU-a", Profile: "1g.18gb", Start: 3, Size: 1}})
+	propose(&command.BindSlice{Tenant: "acme", Claim: "scoring", ClaimGeneration: 1, Node: "n1", State: "ready", Placement: &gpu.SlicePlacement{Resources: share, GPU: "GPU-a", Profile: "1g.18gb", Start: 3, Size: 1}})
 	propose(&command.BindSlice{Tenant: "acme", Claim: "large", ClaimGeneration: 1, Node: "n1", State: "pending", Reason: "no card has room for 3g.71gb"})
 	return s, f
 }

@@ -216,7 +216,7 @@ func (b *bank) furnish() *bank {
 		{UUID: "GPU-a", Model: "NVIDIA H200", MemoryBytes: 141 << 30, MIG: true, Compute: 7, Memory: 8, Profiles: profiles}, {UUID: "GPU-b", Model: "NVIDIA H200", MemoryBytes: 141 << 30},
 	}}})
 	for i, id := range []bulkhead.TenantID{"research", "fraud"} {
-		place := &gpu.Placement{Resources: gpu.Resources{CPUMilli: 2000, MemoryBytes: 4 << 30}, GPU: "GPU-a", Profile: profiles[i].Name, ID: profiles[i].ID, Start: 4 - 4*i, Size: profiles[i].Size}
+		place := &gpu.SlicePlacement{Resources: gpu.Resources{CPUMilli: 2000, MemoryBytes: 4 << 30}, GPU: "GPU-a", Profile: profiles[i].Name, ID: profiles[i].ID, Start: 4 - 4*i, Size: profiles[i].Size}
 		b.propose(&command.BindSlice{Tenant: id, Claim: "scoring", ClaimGeneration: 1, Node: "n1", State: "ready", Placement: place})
 	}
 	b.fleet.UpdateStatus(func(s *wire.ClusterStatus) { s.Nodes[2].Draining, s.Nodes[2].Tenants, s.Nodes[2].Lag = true, 1, 4 })

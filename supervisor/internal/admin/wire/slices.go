@@ -40,13 +40,13 @@ type Slices struct {
 
 // Slice says what has become of a claim.
 type Slice struct {
-	Tenant    bulkhead.TenantID `json:"tenant"`
-	Claim     string            `json:"claim"`
-	Requested string            `json:"asks" doc:"what it asks for"`
-	State     string            `json:"state" enum:"pending,bound,ready,lost" doc:"bound: it has its place, which is not ready yet"`
-	Reason    string            `json:"reason,omitempty" doc:"why it is pending or lost, and what would cure it"`
-	Node      string            `json:"node,omitempty" doc:"that runs its tenant"`
-	Placement *gpu.Placement    `json:"placement,omitempty"`
+	Tenant    bulkhead.TenantID   `json:"tenant"`
+	Claim     string              `json:"claim"`
+	Requested string              `json:"asks" doc:"what it asks for"`
+	State     string              `json:"state" enum:"pending,bound,ready,lost" doc:"bound: it has its place, which is not ready yet"`
+	Reason    string              `json:"reason,omitempty" doc:"why it is pending or lost, and what would cure it"`
+	Node      string              `json:"node,omitempty" doc:"that runs its tenant"`
+	Placement *gpu.SlicePlacement `json:"placement,omitempty"`
 }
 
 // SlicePlan says where claims would fit and what would have to move for them. All claims of
@@ -58,11 +58,11 @@ type SlicePlan struct {
 
 // PlannedSlice is a claim with its place, if there is one for all claims of its tenant.
 type PlannedSlice struct {
-	Tenant    string         `json:"tenant"`
-	Claim     string         `json:"claim"`
-	Node      string         `json:"node,omitempty"`
-	Placement *gpu.Placement `json:"placement,omitempty"`
-	Reason    string         `json:"reason,omitempty" doc:"why no node has room"`
+	Tenant    string              `json:"tenant"`
+	Claim     string              `json:"claim"`
+	Node      string              `json:"node,omitempty"`
+	Placement *gpu.SlicePlacement `json:"placement,omitempty"`
+	Reason    string              `json:"reason,omitempty" doc:"why no node has room"`
 }
 
 // PlannedMove is a slice that would have to be elsewhere on its node.

@@ -68,10 +68,10 @@ func (w *world) audit() {
 		all = append(all, book...)
 	}
 	w.mu.Unlock()
-	at := func(b booked) (p gpu.Placement) {
+	at := func(b booked) (p gpu.SlicePlacement) {
 		for _, bound := range places[b.Claim] {
 			if !bound.at.After(time.UnixMilli(b.From)) {
-				p = bound.Placement
+				p = bound.SlicePlacement
 			}
 		}
 		return p

@@ -128,7 +128,7 @@ func TestReconcile(t *testing.T) {
 			s.settle()
 			inv, _ := s.sim.Inventory(s.Context())
 			p := inv.GPUs[0].Profiles[4]
-			if _, err := s.sim.CreateForeign(gpu.Placement{GPU: s.card(), ID: p.ID, Size: p.Size}); err != nil {
+			if _, err := s.sim.CreateForeign(gpu.SlicePlacement{GPU: s.card(), ID: p.ID, Size: p.Size}); err != nil {
 				s.Fatal(err)
 			}
 			s.settle()

@@ -82,7 +82,7 @@ func stands(b command.BindSlice) bool {
 }
 
 // hold begins to have a place for a claim. k.mu is held.
-func (k *Manager) hold(id claimID, p gpu.Placement, exclusive bool) {
+func (k *Manager) hold(id claimID, p gpu.SlicePlacement, exclusive bool) {
 	h := &holding{claimID: id, Place: p, Exclusive: exclusive, profile: p.Profile}
 	k.holdings = append(k.holdings, h)
 	switch {

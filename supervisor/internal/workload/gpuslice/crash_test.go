@@ -86,7 +86,7 @@ type world struct {
 	*life
 	cluster *oneNode
 	sim     *gputest.Sim
-	foreign map[string]gpu.Placement // instances of others, by UUID
+	foreign map[string]gpu.SlicePlacement // instances of others, by UUID
 
 	mu     sync.Mutex
 	wrong  error
@@ -103,7 +103,7 @@ type booked struct {
 
 type placed struct {
 	at time.Time
-	gpu.Placement
+	gpu.SlicePlacement
 }
 
 func (w *world) fault(format string, args ...any) {
@@ -115,7 +115,7 @@ func (w *world) fault(format string, args ...any) {
 func newWorld(dir string) *world {
 	w := &world{
 		cluster: &oneNode{st: state.New()}, sim: gputest.New("n1", "H200"),
-		foreign: map[string]gpu.Placement{}, books: map[string][]booked{}, places: map[string][]placed{},
+		foreign: map[string]gpu.SlicePlacement{}, books: map[string][]booked{}, places: map[string][]placed{},
 	}
 	w.propose(&command.Apply{Upsert: []manifest.Object{tenant("acme")}})
 	w.begin(dir)
@@ -162,7 +162,7 @@ func (w *world) perform(a act) {
 		l.servers.Go(func() { l.serve(a.Claim, a.Pause/2, a.Kill%2 == 0) })
 	case "foreign":
 		p := gputest.Devices("n1", "H200")[0].Profiles[2]
-		at := gpu.Placement{GPU: w.uuid(), ID: p.ID, Size: p.Size, Start: p.Starts[a.Kill%2]}
+		at := gpu.SlicePlacement{GPU: w.uuid(), ID: p.ID, Size: p.Size, Start: p.Starts[a.Kill%2]}
 		if in, err := w.sim.CreateForeign(at); err == nil { // else there is no room
 			w.foreign[in.UUID] = at
 		}
@@ -344,10 +344,10 @@ func (d mortalDriver) Inventory(ctx context.Context) (inv gpu.Inventory, err err
 	return inv, d.reach(func() error { inv, err = d.Sim.Inventory(ctx); return err })
 }
 
-func (d mortalDriver) Ensure(ctx context.Context, p gpu.Placement, fence uint64) (in gpu.Instance, err error) {
+func (d mortalDriver) Ensure(ctx context.Context, p gpu.SlicePlacement, fence uint64) (in gpu.Instance, err error) {
 	return in, d.reach(func() error { in, err = d.Sim.Ensure(ctx, p, fence); return err })
 }
 
-func (d mortalDriver) Remove(ctx context.Context, p gpu.Placement, uuid string, fence uint64) error {
+func (d mortalDriver) Remove(ctx context.Context, p gpu.SlicePlacement, uuid string, fence uint64) error {
 	return d.reach(func() error { return d.Sim.Remove(ctx, p, uuid, fence) })
 }

@@ -32,10 +32,10 @@ func (c claimID) ref() manifest.Ref {
 // old one is not wanted any more, and waits for its server and its MIG instance to end.
 type holding struct {
 	claimID
-	Place     gpu.Placement `json:"place"`
-	Exclusive bool          `json:"exclusive,omitempty"`
-	UUID      string        `json:"uuid,omitempty"` // of the MIG instance or whole card; empty = not known
-	Old       bool          `json:"old,omitempty"`  // the claim does not want it any more
+	Place     gpu.SlicePlacement `json:"place"`
+	Exclusive bool               `json:"exclusive,omitempty"`
+	UUID      string             `json:"uuid,omitempty"` // of the MIG instance or whole card; empty = not known
+	Old       bool               `json:"old,omitempty"`  // the claim does not want it any more
 
 	noted    bool // in the record: its MIG instance may exist
 	ready    bool
@@ -121,7 +121,7 @@ func (k *Manager) drop(h *holding) {
 // taken returns all that is in use, also what is being taken apart. k.mu is held.
 func (k *Manager) taken() (taken []gpu.Allocation) {
 	for _, h := range k.holdings {
-		t := gpu.Allocation{Tenant: string(h.Tenant), Claim: h.Claim, Exclusive: h.Exclusive, Placement: h.Place}
+		t := gpu.Allocation{Tenant: string(h.Tenant), Claim: h.Claim, Exclusive: h.Exclusive, SlicePlacement: h.Place}
 		if h.Old {
 			t.Claim = "" // it is in the way of the claim's new slice, too
 		}

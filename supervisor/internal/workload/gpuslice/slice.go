@@ -11,7 +11,7 @@ import (
 
 // Slice is a slice that is lent to a model server.
 type Slice struct {
-	Place   gpu.Placement
+	Place   gpu.SlicePlacement
 	UUID    string   // of the MIG instance or whole card, for gpu.Driver.Sample; empty = no GPU
 	Devices []string // the nodes in /dev that the server needs, and may have
 

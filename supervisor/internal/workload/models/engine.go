@@ -26,7 +26,7 @@ type job struct {
 	name    string // of the model
 	spec    *manifest.Model
 	weights *manifest.Weights
-	place   gpu.Placement
+	place   gpu.SlicePlacement
 }
 
 // threads returns the number of cores of the slice. Engines must know it: with more threads
