@@ -1,11 +1,12 @@
-// Package anthropic is the adapter for Anthropic's Messages API and for servers that speak it.
+// Package anthropic is the adapter for Anthropic's Messages API and for servers that implement it.
 //
-// It guarantees: a request of Messages reaches the provider byte for byte but for the model
-// name, a lowered ceiling of output tokens, and what the provider's options take out; its
-// answer reaches the client byte for byte, with blocks and events that nobody knows yet.
-// Requests of OpenAI's APIs are translated, and what Anthropic cannot do is refused by the
-// name of the field. No text of the provider's errors reaches a client, but for words that
-// clients look for.
+// A Messages request is edited in place instead of being decoded, so that unknown fields pass
+// through. The adapter changes only the model name and the output token limit, and removes the
+// fields and beta features that the provider's options exclude. The response passes through
+// unchanged, including block and event types that this package does not know.
+//
+// Requests in OpenAI's APIs are translated, and a field that Anthropic does not support is rejected
+// by name.
 package anthropic
 
 import (
@@ -33,55 +34,75 @@ func New() *Adapter { return &Adapter{} }
 // Info implements provider.Adapter.
 func (*Adapter) Info() provider.Info {
 	return provider.Info{
-		Name: "anthropic", Version: "1.0.0",
-		Endpoints:  []bulkhead.Endpoint{bulkhead.Messages, bulkhead.CountTokens, bulkhead.ChatCompletions, bulkhead.Completions, bulkhead.Responses},
+		Name:    "anthropic",
+		Version: "1.0.0",
+		Endpoints: []bulkhead.Endpoint{
+			bulkhead.Messages, bulkhead.CountTokens, bulkhead.ChatCompletions, bulkhead.Completions, bulkhead.Responses,
+		},
 		AuthHeader: "X-Api-Key",
 		Options: []provider.Option{
-			{Name: "betas", Doc: "The values of anthropic-beta that the provider knows, with commas; others are taken out. By default all pass."},
-			{Name: "without", Doc: "Fields of requests that the provider does not know, with commas, such as context_management; they are taken out."},
+			{Name: "betas", Doc: "Comma-separated anthropic-beta values that the provider supports; others are removed. By default all pass."},
+			{Name: "without", Doc: "Comma-separated request fields to remove because the provider rejects them, such as context_management."},
 		},
 	}
 }
 
-// translated reports whether the client speaks another API than the provider.
-func translated(c *provider.Call) bool {
+// needsTranslation reports whether the client uses an API other than Anthropic's.
+func needsTranslation(c *provider.Call) bool {
 	return c.Endpoint != bulkhead.Messages && c.Endpoint != bulkhead.CountTokens
 }
 
 // Request implements provider.Adapter.
 func (*Adapter) Request(_ context.Context, c *provider.Call) (*provider.Request, error) {
-	if !translated(c) {
-		return pass(c, &provider.Request{Path: "/v1/" + string(c.Endpoint), Body: native(c.Body), Verbatim: true}), nil
+	if !needsTranslation(c) {
+		return finishRequest(c, &provider.Request{Path: "/v1/" + string(c.Endpoint), Body: removeForeignThinking(c.Body), Verbatim: true}), nil
 	}
-	r, err := translate.BuildRequest(c, "/v1/messages", writer(generation(c.Model)).request)
+	r, err := translate.BuildRequest(c, "/v1/messages", requestBuilder(modelVersion(c.Model)).build)
 	if err != nil {
 		return nil, err
 	}
-	return pass(c, r), nil
+	return finishRequest(c, r), nil
 }
 
-// pass completes a request whose body is in the provider's own API.
-func pass(c *provider.Call, r *provider.Request) *provider.Request {
-	limit, bounded := strconv.FormatInt(c.MaxOutput, 10), c.MaxOutput == 0
+// finishRequest completes r, whose body is in Anthropic's API, with the model, the output limit and
+// the headers, and removes the fields that the provider's options exclude. It returns r.
+func finishRequest(c *provider.Call, r *provider.Request) *provider.Request {
+	setModelAndLimit(c, r)
+	for _, name := range splitList(c.Options["without"]) {
+		if rawjson.Find(r.Body, name) != nil {
+			r.Body = rawjson.RemoveMember(r.Body, name)
+			r.Changed = append(r.Changed, name)
+		}
+	}
+	setHeader(c, r)
+	return r
+}
+
+// setModelAndLimit writes the upstream model into r.Body and limits its output to c.MaxOutput.
+func setModelAndLimit(c *provider.Call, r *provider.Request) {
+	limit := strconv.FormatInt(c.MaxOutput, 10)
+	bounded := c.MaxOutput == 0
 	var edits []rawjson.Edit
-	// The body was scanned before.
+	// The worker has validated the body, so there is no error.
 	_ = rawjson.EachMember(r.Body, func(key []byte, start, end int) bool {
-		value, text := r.Body[start:end], ""
+		value := r.Body[start:end]
+		replacement := ""
 		switch string(key) {
 		case "model":
-			text = rawjson.Quote(c.Model)
+			replacement = rawjson.Quote(c.Model)
 		case "max_tokens":
 			if n, ok := rawjson.TokenCount(value); !bounded && (!ok || n > c.MaxOutput) {
-				text = limit
+				replacement = limit
 			}
 			bounded = true
-		case "thinking": // its budget must be below the ceiling
+		case "thinking": // the API requires budget_tokens to be less than max_tokens
 			if n, _ := rawjson.TokenCount(rawjson.Find(value, "budget_tokens")); c.MaxOutput > 0 && n >= c.MaxOutput {
-				text, r.Changed = `{"type":"disabled"}`, append(r.Changed, "thinking")
+				replacement = `{"type":"disabled"}`
+				r.Changed = append(r.Changed, "thinking")
 			}
 		}
-		if text != "" {
-			edits = append(edits, rawjson.Edit{Start: start, End: end, Text: text})
+		if replacement != "" {
+			edits = append(edits, rawjson.Edit{Start: start, End: end, Text: replacement})
 		}
 		return true
 	})
@@ -89,46 +110,45 @@ func pass(c *provider.Call, r *provider.Request) *provider.Request {
 		edits = append(edits, rawjson.InsertMember(r.Body, "max_tokens", limit))
 	}
 	r.Body = rawjson.Splice(r.Body, edits)
-	for _, name := range list(c.Options["without"]) {
-		if rawjson.Find(r.Body, name) != nil {
-			r.Body, r.Changed = rawjson.RemoveMember(r.Body, name), append(r.Changed, name)
-		}
-	}
+}
+
+// setHeader sets the API version of r and the client's beta features that the provider supports.
+func setHeader(c *provider.Call, r *provider.Request) {
 	r.Header = map[string]string{"Anthropic-Version": cmp.Or(c.Header["Anthropic-Version"], "2023-06-01")}
+	supported := splitList(c.Options["betas"])
 	var betas []string
-	for _, beta := range list(c.Header["Anthropic-Beta"]) {
-		if known := list(c.Options["betas"]); len(known) == 0 || slices.Contains(known, beta) {
+	for _, beta := range splitList(c.Header["Anthropic-Beta"]) {
+		if len(supported) == 0 || slices.Contains(supported, beta) {
 			betas = append(betas, beta)
 		} else {
 			r.Changed = append(r.Changed, beta)
 		}
 	}
-	if text := strings.Join(betas, ","); text != "" {
-		r.Header["Anthropic-Beta"] = text
+	if len(betas) > 0 {
+		r.Header["Anthropic-Beta"] = strings.Join(betas, ",")
 	}
-	return r
 }
 
-// list returns the parts of a list with commas.
-func list(text string) []string {
+// splitList splits a comma-separated list and drops the spaces around its elements.
+func splitList(text string) []string {
 	return strings.FieldsFunc(text, func(r rune) bool { return r == ',' || r == ' ' })
 }
 
 // Response implements provider.Adapter.
-func (*Adapter) Response(_ context.Context, c *provider.Call, reply *provider.UpstreamResponse) (*provider.Response, error) {
-	if reply.Status < 200 || reply.Status > 299 {
-		return &provider.Response{Err: normalize.ParseFailure(reply.Status, reply.Body, c.Body)}, nil
+func (*Adapter) Response(_ context.Context, c *provider.Call, upstream *provider.UpstreamResponse) (*provider.Response, error) {
+	if upstream.Status < 200 || upstream.Status > 299 {
+		return &provider.Response{Err: normalize.ParseFailure(upstream.Status, upstream.Body, c.Body)}, nil
 	}
-	if translated(c) {
-		return translate.BuildResponse(c, func(w *translate.Writer) error { return read(reply.Body, w) })
+	if needsTranslation(c) {
+		return translate.BuildResponse(c, func(w *translate.Writer) error { return readResponse(upstream.Body, w) })
 	}
-	return normalize.NewPassthrough(c).Response(reply.Body), nil
+	return normalize.NewPassthrough(c).Response(upstream.Body), nil
 }
 
 // Stream implements provider.Adapter.
 func (*Adapter) Stream(ctx context.Context, c *provider.Call) (provider.Stream, error) {
-	if translated(c) {
-		return translate.NewStream(ctx, c, func(e *sse.Event, w *translate.Writer) error { return read(e.Data, w) }), nil
+	if needsTranslation(c) {
+		return translate.NewStream(ctx, c, func(e *sse.Event, w *translate.Writer) error { return readResponse(e.Data, w) }), nil
 	}
 	return normalize.NewPassthrough(c), nil
 }

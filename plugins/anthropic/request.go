@@ -11,58 +11,77 @@ import (
 	"github.com/bulkhead-ai/bulkhead/plugins/translate"
 )
 
-// object is one of the API's objects: platform.claude.com/docs/en/api/messages.
+// object is a JSON object of the Messages API: platform.claude.com/docs/en/api/messages.
 type object = translate.Object
 
-// Signatures of thinking go to clients with one of these in front. Those of other providers
-// have none and are left out: Anthropic refuses them.
+// A thinking signature that goes to a client of another API gets one of these prefixes. When the
+// client sends it back, thinking without such a prefix is dropped, because Anthropic would reject it.
 const (
-	signed = "anthropic_"
-	hidden = "anthropic-hidden_" // the whole of a redacted_thinking
+	signaturePrefix = "anthropic_"
+	redactedPrefix  = "anthropic-hidden_" // followed by the data of a redacted_thinking block
 )
 
-// usualMax is the ceiling of output tokens for requests that have none; the API wants one.
-const usualMax = 16 << 10
+// defaultMaxTokens is sent if the request has no output limit, because the API requires max_tokens.
+const defaultMaxTokens = 16 << 10
 
-// generation returns the version of a Claude model, such as 407 of claude-opus-4-7-20260416 and
-// 305 of claude-3-5-haiku; 0 = another model.
-func generation(model string) int {
+// The model versions, in the form of modelVersion, from which the API behaves differently.
+const (
+	firstWithAdaptiveThinking = 406
+	firstWithFixedSampling    = 407 // rejects a temperature, top_p or top_k other than the default
+)
+
+// modelVersion returns 100*major+minor of a Claude model, such as 407 for claude-opus-4-7-20260416
+// and 305 for claude-3-5-haiku. It returns 0 for any other model.
+func modelVersion(model string) int {
 	_, name, _ := strings.Cut(model, "claude")
 	numbers := append(strings.FieldsFunc(name, func(r rune) bool { return r < '0' || r > '9' }), "0", "0")
 	major, _ := strconv.Atoi(numbers[0])
 	minor, _ := strconv.Atoi(numbers[1])
-	if minor > 99 { // a date
+	if minor > 99 { // a date, not a minor version
 		minor = 0
 	}
 	return 100*major + minor
 }
 
-// writer writes requests to a model of its generation.
-type writer int
+// requestBuilder builds Messages requests for a model. Its value is the model's version.
+type requestBuilder int
 
-func (w writer) request(t *translate.Request) (object, error) {
+// build returns the Messages body for t.
+func (version requestBuilder) build(t *translate.Request) (object, error) {
 	o := object{
-		"model": "set by pass", "max_tokens": cmp.Or(t.MaxOutput, usualMax), "stream": t.Stream,
-		"stop_sequences": t.Stop, "metadata": object{"user_id": t.User}.OmitEmpty(),
+		"model":          "placeholder", // replaced by finishRequest
+		"max_tokens":     cmp.Or(t.MaxOutput, defaultMaxTokens),
+		"stream":         t.Stream,
+		"stop_sequences": t.Stop,
+		"metadata":       object{"user_id": t.User}.OmitEmpty(),
 	}
-	sampled := false // otherwise than by default, which is 1
+
+	customSampling := false
 	for name, value := range map[string]json.Number{"temperature": t.Temperature, "top_p": t.TopP, "top_k": t.TopK} {
 		o[name] = value
 		n, _ := value.Float64()
-		sampled = sampled || value != "" && n != 1
-		if n > 1 && name != "top_k" || sampled && w >= 407 { // newer models take only the default
+		if value != "" && n != 1 {
+			customSampling = true
+		}
+		outOfRange := n > 1 && name != "top_k"
+		rejectedByModel := customSampling && version >= firstWithFixedSampling
+		if outOfRange || rejectedByModel {
 			return nil, translate.UnsupportedField(name)
 		}
 	}
 	if slices.ContainsFunc(t.Stop, func(s string) bool { return strings.TrimSpace(s) == "" }) {
 		return nil, translate.UnsupportedField("stop")
 	}
+
 	output := object{}
 	if r := t.Reasoning; r != nil && !r.Off {
-		if w < 406 || t.ToolChoice.Required || sampled { // older models think by a budget, and none before a call that it must make, or when sampled so
+		// Older models need a token budget instead of an effort, and no model can combine thinking
+		// with a forced tool call or custom sampling.
+		if version < firstWithAdaptiveThinking || t.ToolChoice.Required || customSampling {
 			t.Changed = append(t.Changed, "reasoning")
 		} else {
-			output["effort"], o["thinking"] = strings.Replace(r.Effort, "minimal", "low", 1), object{"type": "adaptive", "display": "summarized"}
+			output["effort"] = strings.Replace(r.Effort, "minimal", "low", 1)
+			o["thinking"] = object{"type": "adaptive", "display": "summarized"}
 		}
 	}
 	if t.Format != nil {
@@ -72,88 +91,100 @@ func (w writer) request(t *translate.Request) (object, error) {
 		output["format"] = object{"type": "json_schema", "schema": t.Format.Schema}
 	}
 	o["output_config"] = output.OmitEmpty()
+
 	if t.TakeField("prompt_cache_key") != nil {
 		o["cache_control"] = object{"type": "ephemeral"}
 	}
-	tools(t, o)
+	setTools(t, o)
 	var err error
-	if o["system"], err = blocks(t.System); err != nil {
+	if o["system"], err = buildBlocks(t.System); err != nil {
 		return nil, err
 	}
-	o["messages"], err = messages(t)
+	o["messages"], err = buildMessages(t)
 	return o.OmitEmpty(), err
 }
 
-func messages(t *translate.Request) (out []object, err error) {
+// buildMessages returns the conversation of t, without the messages that end up empty.
+func buildMessages(t *translate.Request) (out []object, err error) {
 	for _, m := range t.Messages {
-		role := "user" // also of instructions in the middle of a conversation
+		role := "user" // also for a system message inside the conversation
 		if m.Role == translate.Assistant {
 			role = "assistant"
 		}
-		said, err := blocks(m.Parts)
+		blocks, err := buildBlocks(m.Parts)
 		if err != nil {
 			return nil, err
 		}
-		if len(said) > 0 {
-			out = append(out, object{"role": role, "content": said})
+		if len(blocks) > 0 {
+			out = append(out, object{"role": role, "content": blocks})
 		}
 	}
 	return out, nil
 }
 
-func blocks(parts []translate.Part) (out []object, err error) {
+// buildBlocks converts parts to content blocks.
+func buildBlocks(parts []translate.Part) (out []object, err error) {
 	for _, p := range parts {
 		var b object
 		switch p.Kind {
 		case translate.Text:
 			if strings.TrimSpace(p.Text) == "" {
-				continue // the API refuses it
+				continue // the API rejects blank text
 			}
 			b = object{"type": "text", "text": p.Text}
 		case translate.Thinking:
-			if data, ok := strings.CutPrefix(p.Signature, hidden); ok {
+			if data, ok := strings.CutPrefix(p.Signature, redactedPrefix); ok {
 				b = object{"type": "redacted_thinking", "data": data}
-			} else if signature, ok := strings.CutPrefix(p.Signature, signed); ok {
+			} else if signature, ok := strings.CutPrefix(p.Signature, signaturePrefix); ok {
 				b = object{"type": "thinking", "thinking": p.Text, "signature": signature}
 			} else {
 				continue
 			}
 		case translate.ToolCall:
-			b = object{"type": "tool_use", "id": safe(p.ID), "name": safe(p.Name), "input": json.RawMessage(p.Arguments)}
+			b = object{"type": "tool_use", "id": escapeName(p.ID), "name": escapeName(p.Name), "input": json.RawMessage(p.Arguments)}
 		case translate.ToolResult:
-			content, err := blocks(p.Parts)
+			content, err := buildBlocks(p.Parts)
 			if err != nil {
 				return nil, err
 			}
-			b = object{"type": "tool_result", "tool_use_id": safe(p.ID), "content": content}.OmitEmpty()
+			b = object{"type": "tool_result", "tool_use_id": escapeName(p.ID), "content": content}.OmitEmpty()
 		default:
-			kind, source := "document", object{"type": "base64", "media_type": cmp.Or(p.Media.Type, "application/pdf"), "data": p.Media.Data}
-			if p.Kind == translate.Image {
-				kind = "image"
-			}
-			if p.Media.URL != "" {
-				source = object{"type": "url", "url": p.Media.URL}
-			}
-			if p.Kind == translate.Audio || p.Media.ID != "" { // the file would be another provider's
+			if b = mediaBlock(p); b == nil {
 				return nil, translate.UnsupportedField(p.Field)
 			}
-			b = object{"type": kind, "source": source}
 		}
-		out = append(out, marked(b, p.Cache))
+		out = append(out, withCacheControl(b, p.Cache))
 	}
 	return out, nil
 }
 
-// marked asks to cache the prompt up to the block, if ttl is set.
-func marked(block object, ttl string) object {
+// mediaBlock returns the image or document block for p. It returns nil for audio, and for a file ID,
+// which would refer to a file at another provider.
+func mediaBlock(p translate.Part) object {
+	if p.Kind == translate.Audio || p.Media.ID != "" {
+		return nil
+	}
+	kind := "document"
+	if p.Kind == translate.Image {
+		kind = "image"
+	}
+	source := object{"type": "base64", "media_type": cmp.Or(p.Media.Type, "application/pdf"), "data": p.Media.Data}
+	if p.Media.URL != "" {
+		source = object{"type": "url", "url": p.Media.URL}
+	}
+	return object{"type": kind, "source": source}
+}
+
+// withCacheControl adds a cache breakpoint to block, unless ttl is empty, and returns block.
+func withCacheControl(block object, ttl string) object {
 	if ttl != "" {
 		block["cache_control"] = object{"type": "ephemeral", "ttl": ttl}
 	}
 	return block
 }
 
-// tools sets the tools, and whether the model may or must call them.
-func tools(t *translate.Request, o object) {
+// setTools sets the fields tools and tool_choice of the request body o.
+func setTools(t *translate.Request, o object) {
 	choice := object{"type": "auto", "disable_parallel_tool_use": t.NoParallelCalls}
 	switch {
 	case t.ToolChoice.None || len(t.Tools) == 0:
@@ -161,33 +192,38 @@ func tools(t *translate.Request, o object) {
 	case t.ToolChoice.Required:
 		choice["type"] = "any"
 	}
-	if len(t.Tools) == 0 && slices.ContainsFunc(t.Messages, func(m translate.Message) bool { return m.Parts[0].Kind == translate.ToolResult }) {
-		t.Tools = []translate.Tool{{Name: "none"}} // a conversation with calls needs one
+	hasToolResult := func(m translate.Message) bool { return m.Parts[0].Kind == translate.ToolResult }
+	if len(t.Tools) == 0 && slices.ContainsFunc(t.Messages, hasToolResult) {
+		t.Tools = []translate.Tool{{Name: "none"}} // the API requires a tool if the conversation has tool calls
 	}
 	var list []object
 	for _, f := range t.AllowedTools() {
-		tool := object{"name": safe(f.Name), "description": f.Description, "strict": f.Strict}.OmitEmpty()
-		if tool["input_schema"] = f.Schema; f.Schema == nil {
+		tool := object{"name": escapeName(f.Name), "description": f.Description, "strict": f.Strict}.OmitEmpty()
+		tool["input_schema"] = f.Schema
+		if f.Schema == nil {
 			tool["input_schema"] = object{"type": "object"}
 		}
-		list = append(list, marked(tool, f.Cache))
+		list = append(list, withCacheControl(tool, f.Cache))
 	}
 	if list != nil {
 		o["tools"], o["tool_choice"] = list, choice.OmitEmpty()
 	}
 }
 
-// The API takes letters, digits, "-" and "_" in names and ids. safe writes others, as in an
-// URL, with escape instead of a percent sign; original takes that back.
-const escape = "_0x"
+// escapePrefix takes the place of the percent sign in escapeName's URL encoding.
+const escapePrefix = "_0x"
 
-func safe(name string) string {
-	return strings.NewReplacer(escape, escape+"5F0x", "%", escape, ".", escape+"2E", "~", escape+"7E", "+", escape+"20").Replace(url.QueryEscape(name))
+// escapeName encodes a tool name or call ID with only letters, digits, "-" and "_", which are the
+// characters that the API accepts.
+func escapeName(name string) string {
+	replacer := strings.NewReplacer(escapePrefix, escapePrefix+"5F0x", "%", escapePrefix, ".", escapePrefix+"2E", "~", escapePrefix+"7E", "+", escapePrefix+"20")
+	return replacer.Replace(url.QueryEscape(name))
 }
 
-func original(name string) string {
-	if own, err := url.QueryUnescape(strings.ReplaceAll(name, escape, "%")); err == nil {
-		return own
+// unescapeName is the inverse of escapeName.
+func unescapeName(name string) string {
+	if decoded, err := url.QueryUnescape(strings.ReplaceAll(name, escapePrefix, "%")); err == nil {
+		return decoded
 	}
 	return name
 }

@@ -1,11 +1,11 @@
-// Package bedrock is the adapter for models at Amazon Bedrock. Claude gets the API of its maker
-// in the operation InvokeModel, as package anthropic speaks it; all others the API Converse.
+// Package bedrock is the adapter for models on Amazon Bedrock.
 //
-// It guarantees: what a client sends reaches the model, or is refused by the name of its
-// field; usage, which comes after the end of an answer, is waited for; an exception in a
-// started stream is an error in the client's shape.
+// Claude models are called with InvokeModel, whose body is Anthropic's Messages API, so package
+// anthropic does that translation and unknown fields pass through. All other models are called with
+// the Converse API through package translate, and a field that a model does not support is rejected
+// by name. A Converse stream is complete only after its metadata event, which carries the usage.
 //
-// The worker signs requests, and turns Amazon's binary frames into events.
+// The worker signs the requests and converts Amazon's binary event stream to server-sent events.
 package bedrock
 
 import (
@@ -35,21 +35,21 @@ func (*Adapter) Info() provider.Info {
 		Endpoints:  []bulkhead.Endpoint{bulkhead.ChatCompletions, bulkhead.Completions, bulkhead.Responses, bulkhead.Messages},
 		AuthHeader: "Authorization", AuthPrefix: "Bearer ",
 		Options: append(anthropic.New().Info().Options, // for Claude
-			provider.Option{Name: "region", Doc: "The region that requests are signed for, where the base_url does not have it."}),
+			provider.Option{Name: "region", Doc: "The region for which requests are signed, if base_url does not contain it."}),
 	}
 }
 
 // Request implements provider.Adapter.
 func (*Adapter) Request(ctx context.Context, c *provider.Call) (*provider.Request, error) {
 	if isClaude(c) {
-		return invoke(ctx, c)
+		return invokeModelRequest(ctx, c)
 	}
-	return translate.BuildRequest(c, path(c, "converse", "converse-stream"), (&writer{model: c.Model}).request)
+	return translate.BuildRequest(c, operationPath(c, "converse", "converse-stream"), (&requestBuilder{model: c.Model}).build)
 }
 
-// path returns the path of an operation. The id of a model may be an ARN, with colons and
-// slashes, which Amazon wants encoded.
-func path(c *provider.Call, plain, stream string) string {
+// operationPath returns the URL path of the operation plain, or of stream for a streaming call. The
+// model ID may be an ARN, whose colons and slashes must be percent-encoded.
+func operationPath(c *provider.Call, plain, stream string) string {
 	if c.Stream {
 		plain = stream
 	}
@@ -57,28 +57,29 @@ func path(c *provider.Call, plain, stream string) string {
 }
 
 // Response implements provider.Adapter.
-func (*Adapter) Response(ctx context.Context, c *provider.Call, reply *provider.UpstreamResponse) (*provider.Response, error) {
-	if reply.Status < 200 || reply.Status > 299 {
-		return &provider.Response{Err: normalize.ParseFailure(status(reply.Header["x-amzn-errortype"], reply.Status), reply.Body, c.Body)}, nil
+func (*Adapter) Response(ctx context.Context, c *provider.Call, upstream *provider.UpstreamResponse) (*provider.Response, error) {
+	if upstream.Status < 200 || upstream.Status > 299 {
+		code := exceptionStatus(upstream.Header["x-amzn-errortype"], upstream.Status)
+		return &provider.Response{Err: normalize.ParseFailure(code, upstream.Body, c.Body)}, nil
 	}
 	if isClaude(c) {
-		return anthropic.New().Response(ctx, c, reply)
+		return anthropic.New().Response(ctx, c, upstream)
 	}
-	return translate.BuildResponse(c, func(w *translate.Writer) error { return read(reply.Body, w) })
+	return translate.BuildResponse(c, func(w *translate.Writer) error { return readResponse(upstream.Body, w) })
 }
 
 // Stream implements provider.Adapter.
 func (*Adapter) Stream(ctx context.Context, c *provider.Call) (provider.Stream, error) {
 	if isClaude(c) {
 		s, err := anthropic.New().Stream(ctx, c)
-		return chunks{s}, err
+		return claudeStream{s}, err
 	}
 	return translate.NewStream(ctx, c, func(e *sse.Event, w *translate.Writer) error {
 		name := string(e.Name)
 		if strings.HasSuffix(name, "Exception") {
-			return &translate.ProviderError{Failure: normalize.ParseFailure(status(name, 500), e.Data, nil)}
+			return &translate.ProviderError{Failure: normalize.ParseFailure(exceptionStatus(name, 500), e.Data, nil)}
 		}
-		err := read(e.Data, w)
+		err := readResponse(e.Data, w)
 		if name == "metadata" && err == nil {
 			w.Done()
 		}
@@ -86,9 +87,9 @@ func (*Adapter) Stream(ctx context.Context, c *provider.Call) (provider.Stream, 
 	}), nil
 }
 
-// status returns the HTTP status that an exception means: in a stream it has none, and some
-// have one that says something else. otherwise is that of all others.
-func status(exception string, otherwise int) int {
+// exceptionStatus returns the HTTP status that corresponds to a Bedrock exception name, or otherwise
+// for an unknown name. An exception in a stream has no status, and some others have a misleading one.
+func exceptionStatus(exception string, otherwise int) int {
 	name, _, _ := strings.Cut(exception, "Exception")
 	return cmp.Or(map[string]int{
 		"validation": 400, "servicequotaexceeded": 402, "throttling": 429, "modelerror": 502, "modelstreamerror": 502,

@@ -13,38 +13,42 @@ import (
 	"github.com/bulkhead-ai/bulkhead/plugins/sse"
 )
 
-// isClaude reports whether the id of the call's model says that it is Claude.
+// isClaude reports whether the model ID of c names a Claude model.
 func isClaude(c *provider.Call) bool { return strings.Contains(c.Model, "anthropic.claude") }
 
-// betas are the values of anthropic-beta that Amazon takes; it refuses requests with others.
-const betas = "computer-use-2025-01-24,computer-use-2025-11-24,context-1m-2025-08-07,context-management-2025-06-27,effort-2025-11-24," +
+// supportedBetas lists the anthropic-beta values that Bedrock accepts. It rejects a request with any other.
+const supportedBetas = "computer-use-2025-01-24,computer-use-2025-11-24,context-1m-2025-08-07,context-management-2025-06-27,effort-2025-11-24," +
 	"fine-grained-tool-streaming-2025-05-14,interleaved-thinking-2025-05-14,tool-examples-2025-10-29,tool-search-tool-2025-10-19"
 
-// invoke writes a request of Anthropic's API as InvokeModel wants it, with version and betas in the body:
+// invokeModelRequest returns the InvokeModel request for a Claude model. It is a Messages request
+// with the API version and the beta features in the body instead of the headers:
 // docs.aws.amazon.com/bedrock/latest/userguide/model-parameters-anthropic-claude-messages-request-response.html.
-func invoke(ctx context.Context, c *provider.Call) (*provider.Request, error) {
-	own := *c
-	own.Options = map[string]string{"betas": betas}
-	maps.Copy(own.Options, c.Options)
-	r, err := anthropic.New().Request(ctx, &own)
+func invokeModelRequest(ctx context.Context, c *provider.Call) (*provider.Request, error) {
+	claudeCall := *c
+	claudeCall.Options = map[string]string{"betas": supportedBetas}
+	maps.Copy(claudeCall.Options, c.Options)
+	r, err := anthropic.New().Request(ctx, &claudeCall)
 	if err != nil {
 		return nil, err
 	}
 	body := rawjson.RemoveMember(rawjson.RemoveMember(r.Body, "model"), "stream")
 	edits := []rawjson.Edit{rawjson.InsertMember(body, "anthropic_version", `"bedrock-2023-05-31"`)}
 	if known := strings.FieldsFunc(r.Header["Anthropic-Beta"], func(r rune) bool { return r == ',' || r == ' ' }); known != nil {
-		list, _ := json.Marshal(known) // texts
+		list, _ := json.Marshal(known) // strings always encode
 		edits = append(edits, rawjson.InsertMember(body, "anthropic_beta", string(list)))
 	}
-	r.Path, r.Header, r.Body = path(c, "invoke", "invoke-with-response-stream"), nil, rawjson.Splice(body, edits)
+	r.Path = operationPath(c, "invoke", "invoke-with-response-stream")
+	r.Header = nil
+	r.Body = rawjson.Splice(body, edits)
 	return r, nil
 }
 
-// chunks hands the events of Claude on as Anthropic sends them itself.
-type chunks struct{ provider.Stream }
+// claudeStream unwraps the Messages events from Bedrock's "chunk" events and passes them to the
+// Anthropic adapter's stream.
+type claudeStream struct{ provider.Stream }
 
 // Translate implements provider.Stream.
-func (s chunks) Translate(frames []byte) (provider.Delta, error) {
+func (s claudeStream) Translate(frames []byte) (provider.Delta, error) {
 	var events []byte
 	for len(frames) > 0 {
 		var one []byte
@@ -52,7 +56,8 @@ func (s chunks) Translate(frames []byte) (provider.Delta, error) {
 		e := sse.ParseEvent(one)
 		var chunk struct{ Bytes []byte }
 		if string(e.Name) != "chunk" || json.Unmarshal(e.Data, &chunk) != nil { // an exception
-			chunk.Bytes = fmt.Appendf(nil, `{"type":"error","error":{"code":%d,"message":%s}}`, status(string(e.Name), 500), rawjson.Quote(string(e.Data)))
+			code := exceptionStatus(string(e.Name), 500)
+			chunk.Bytes = fmt.Appendf(nil, `{"type":"error","error":{"code":%d,"message":%s}}`, code, rawjson.Quote(string(e.Data)))
 		}
 		kind, _ := rawjson.String(rawjson.Find(chunk.Bytes, "type"))
 		events = fmt.Appendf(events, "event: %s\ndata: %s\n\n", kind, chunk.Bytes)

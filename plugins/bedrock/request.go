@@ -11,30 +11,31 @@ import (
 	"github.com/bulkhead-ai/bulkhead/plugins/translate"
 )
 
-// object is one of the API's objects:
+// object is a JSON object of the Converse API:
 // docs.aws.amazon.com/bedrock/latest/APIReference/API_runtime_Converse.html.
 type object = translate.Object
 
-// writer writes one request.
-type writer struct {
-	model string
-	calls bool // the conversation has calls of tools
-	files int  // so far
+// requestBuilder builds one Converse request.
+type requestBuilder struct {
+	model        string
+	hasToolCalls bool // the conversation contains a tool call
+	mediaBlocks  int  // number of media blocks so far
 }
 
-func (w *writer) request(t *translate.Request) (object, error) {
-	system, _ := w.blocks(t.System) // texts
+// build returns the Converse body for t.
+func (builder *requestBuilder) build(t *translate.Request) (object, error) {
+	system, _ := builder.buildBlocks(t.System) // text parts cannot fail
 	var messages []object
 	for _, m := range t.Messages {
 		role := "user"
 		if m.Role == translate.Assistant {
 			role = "assistant"
 		}
-		blocks, err := w.blocks(m.Parts)
+		blocks, err := builder.buildBlocks(m.Parts)
 		if err != nil {
 			return nil, err
 		}
-		if messages == nil && role != "user" { // who has to begin
+		if messages == nil && role != "user" { // the API requires the first message to be the user's
 			messages = []object{{"role": "user", "content": []object{{"text": "Please continue."}}}}
 		}
 		switch last := len(messages) - 1; {
@@ -44,6 +45,7 @@ func (w *writer) request(t *translate.Request) (object, error) {
 			messages = append(messages, object{"role": role, "content": blocks})
 		}
 	}
+
 	r := object{
 		"messages": messages, "system": system,
 		"inferenceConfig": object{"maxTokens": t.MaxOutput, "temperature": t.Temperature, "topP": t.TopP, "stopSequences": t.Stop}.OmitEmpty(),
@@ -54,11 +56,11 @@ func (w *writer) request(t *translate.Request) (object, error) {
 	if t.User != "" {
 		t.Changed = append(t.Changed, "user")
 	}
-	maker, err := w.maker(t)
+	specific, err := builder.modelSpecificFields(t)
 	if err != nil {
 		return nil, err
 	}
-	r["additionalModelRequestFields"] = maker
+	r["additionalModelRequestFields"] = specific
 	if t.Format != nil {
 		if t.Format.Schema == nil {
 			return nil, translate.UnsupportedField("response_format")
@@ -66,18 +68,19 @@ func (w *writer) request(t *translate.Request) (object, error) {
 		schema := object{"schema": string(t.Format.Schema), "name": t.Format.Name}.OmitEmpty()
 		r["outputConfig"] = object{"textFormat": object{"type": "json_schema", "structure": object{"jsonSchema": schema}}}
 	}
-	tools, err := w.tools(t)
+	tools, err := builder.buildToolConfig(t)
 	r["toolConfig"] = tools
 	return r.OmitEmpty(), err
 }
 
-// maker returns the fields that only the API of the model's maker has. Amazon refuses those that
-// a model does not know.
-func (w *writer) maker(t *translate.Request) (object, error) {
-	nova, fields := strings.Contains(w.model, "amazon.nova"), object{}
-	if t.TopK != "" && !nova {
-		return nil, translate.UnsupportedField("top_k")
-	} else if t.TopK != "" {
+// modelSpecificFields returns the additionalModelRequestFields, whose names depend on the model's
+// vendor. Bedrock rejects a field that the model does not support.
+func (builder *requestBuilder) modelSpecificFields(t *translate.Request) (object, error) {
+	fields := object{}
+	if t.TopK != "" {
+		if !strings.Contains(builder.model, "amazon.nova") {
+			return nil, translate.UnsupportedField("top_k")
+		}
 		fields["inferenceConfig"] = object{"topK": t.TopK}
 	}
 	if t.Reasoning == nil || t.Reasoning.Off {
@@ -85,14 +88,15 @@ func (w *writer) maker(t *translate.Request) (object, error) {
 	}
 	effort := strings.NewReplacer("minimal", "low", "xhigh", "high", "max", "high").Replace(cmp.Or(t.Reasoning.Effort, "medium"))
 	switch {
-	case strings.Contains(w.model, "amazon.nova-2"):
-		if bounded := t.MaxOutput > 0 || t.Temperature+t.TopP != ""; bounded && effort == "high" { // which takes no limits
+	case strings.Contains(builder.model, "amazon.nova-2"):
+		// Nova rejects these options at high effort
+		if bounded := t.MaxOutput > 0 || t.Temperature+t.TopP != ""; bounded && effort == "high" {
 			effort = "medium"
 		}
 		fields["reasoningConfig"] = object{"type": "enabled", "maxReasoningEffort": effort}
-	case strings.Contains(w.model, "openai.gpt-oss"), strings.Contains(w.model, "moonshot"):
+	case strings.Contains(builder.model, "openai.gpt-oss"), strings.Contains(builder.model, "moonshot"):
 		fields["reasoning_effort"] = effort
-	case strings.Contains(w.model, "openai."):
+	case strings.Contains(builder.model, "openai."):
 		fields["reasoning"] = object{"effort": effort}
 	default:
 		t.Changed = append(t.Changed, "reasoning")
@@ -100,87 +104,88 @@ func (w *writer) maker(t *translate.Request) (object, error) {
 	return fields, nil
 }
 
-// blocks returns the blocks of parts. What a model has thought goes to no other one, and these
-// do not want their own back.
-func (w *writer) blocks(parts []translate.Part) (blocks []object, err error) {
+// buildBlocks converts parts to content blocks. Thinking is dropped, because these models do not
+// need it back.
+func (builder *requestBuilder) buildBlocks(parts []translate.Part) (blocks []object, err error) {
 	for _, p := range parts {
 		var b object
 		switch p.Kind {
 		case translate.Thinking:
 			continue
 		case translate.Text:
-			if strings.TrimSpace(p.Text) == "" { // refused
+			if strings.TrimSpace(p.Text) == "" { // the API rejects blank text
 				continue
 			}
 			b = object{"text": p.Text}
 		case translate.ToolCall:
-			w.calls = true
-			b = object{"toolUse": object{"toolUseId": id(p.ID), "name": p.Name, "input": json.RawMessage(p.Arguments)}}
+			builder.hasToolCalls = true
+			b = object{"toolUse": object{"toolUseId": toolUseID(p.ID), "name": p.Name, "input": json.RawMessage(p.Arguments)}}
 		case translate.ToolResult:
-			content, err := w.blocks(p.Parts)
+			content, err := builder.buildBlocks(p.Parts)
 			if err != nil {
 				return nil, err
 			}
-			result := object{"toolUseId": id(p.ID), "content": append([]object{}, content...)}
+			result := object{"toolUseId": toolUseID(p.ID), "content": append([]object{}, content...)}
 			if p.Failed {
 				result["status"] = "error"
 			}
 			b = object{"toolResult": result}
 		default:
-			if b = w.file(p); b == nil {
+			if b = builder.mediaBlock(p); b == nil {
 				return nil, translate.UnsupportedField(p.Field)
 			}
 		}
 		blocks = append(blocks, b)
-		if p.Cache != "" && strings.Contains(w.model, "amazon.nova") {
+		if p.Cache != "" && strings.Contains(builder.model, "amazon.nova") {
 			blocks = append(blocks, object{"cachePoint": object{"type": "default"}})
 		}
 	}
 	return blocks, nil
 }
 
-// file returns a file that stands in the request, nil if it does not: Amazon fetches none.
-func (w *writer) file(p translate.Part) object {
+// mediaBlock returns the block for the media part p, or nil if its content is not inline.
+func (builder *requestBuilder) mediaBlock(p translate.Part) object {
 	_, format, _ := strings.Cut(p.Media.Type, "/")
 	if p.Media.Data == "" || format == "" {
 		return nil
 	}
-	w.files++
+	builder.mediaBlocks++
 	kind := [...]string{translate.Image: "image", translate.Document: "document", translate.Audio: "audio"}[p.Kind]
-	f := object{"format": formats.Replace(format), "source": object{"bytes": p.Media.Data}}
+	f := object{"format": formatNames.Replace(format), "source": object{"bytes": p.Media.Data}}
 	if p.Kind == translate.Document {
-		f["name"] = fmt.Sprint("document ", w.files) // must be unique, and models read it
+		f["name"] = fmt.Sprint("document ", builder.mediaBlocks) // must be unique, and models read it
 	}
 	return object{kind: f}
 }
 
-// formats has Amazon's names where they are not the second half of the media type.
-var formats = strings.NewReplacer("plain", "txt", "markdown", "md", "msword", "doc",
+// formatNames maps media subtypes to Bedrock's format names where they differ.
+var formatNames = strings.NewReplacer("plain", "txt", "markdown", "md", "msword", "doc",
 	"vnd.openxmlformats-officedocument.wordprocessingml.document", "docx", "vnd.openxmlformats-officedocument.spreadsheetml.sheet", "xlsx")
 
-// fits reports whether Amazon takes an id of a call, or a name of a tool.
-func fits(name string) bool {
+// isValidName reports whether Bedrock accepts name as a tool name or tool call ID.
+func isValidName(name string) bool {
 	return len(name) <= 64 && strings.Trim(name, "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789_-") == ""
 }
 
-// id returns the id of a call, a shorter one for what another provider has put into it.
-func id(id string) string {
-	if fits(id) {
+// toolUseID returns id if Bedrock accepts it, and its hash otherwise, as for the long IDs of Gemini.
+func toolUseID(id string) string {
+	if isValidName(id) {
 		return id
 	}
 	return fmt.Sprintf("%x", sha256.Sum256([]byte(id)))
 }
 
-// tools returns the tools that the model may call. Where there are none, a conversation with
-// calls needs one all the same.
-func (w *writer) tools(t *translate.Request) (object, error) {
+// buildToolConfig returns the toolConfig with the tools that the model may call. If there are none
+// but the conversation contains tool calls, it adds a dummy tool, because the API requires one.
+func (builder *requestBuilder) buildToolConfig(t *translate.Request) (object, error) {
 	var list []object
 	only := t.ToolChoice.Only
 	for i, f := range t.Tools {
-		if t.ToolChoice.None || len(only) > 0 && !slices.Contains(only, f.Name) {
+		excluded := len(only) > 0 && !slices.Contains(only, f.Name)
+		if t.ToolChoice.None || excluded {
 			continue
 		}
-		if !fits(f.Name) {
+		if !isValidName(f.Name) {
 			return nil, translate.UnsupportedField(fmt.Sprintf("tools[%d]", i))
 		}
 		if f.Schema == nil {
@@ -191,10 +196,11 @@ func (w *writer) tools(t *translate.Request) (object, error) {
 	}
 	var choice object
 	switch {
-	case len(list) == 0 && !w.calls:
+	case len(list) == 0 && !builder.hasToolCalls:
 		return nil, nil
 	case len(list) == 0:
-		list = []object{{"toolSpec": object{"name": "none", "description": "Never call this.", "inputSchema": object{"json": object{"type": "object"}}}}}
+		spec := object{"name": "none", "description": "Never call this.", "inputSchema": object{"json": object{"type": "object"}}}
+		list = []object{{"toolSpec": spec}}
 	case t.ToolChoice.Required && len(only) == 1:
 		choice = object{"tool": object{"name": only[0]}}
 	case t.ToolChoice.Required:

@@ -1,14 +1,13 @@
-// Package echo is the adapter that answers by itself: with the last user message
-// of the request. It is the fixture of tests and demonstrations.
+// Package echo is an adapter that needs no provider: it responds with the last user message of the
+// request. Tests and demonstrations use it.
 //
-// It guarantees: the same request gets the same bytes, without clock or chance;
-// usage is exact, a token being a word (CountTokens), and InputBound is exactly
-// what is charged; the ceiling of output tokens is kept. Answers have the format that the
-// request wants, with the message as its first string; fields it does not know are ignored.
+// It is deterministic, so the same request always gets the same bytes. Usage is exact, with one token
+// per word (see CountTokens), and the output limit is honored. If the request asks for JSON, the
+// response matches the schema and has the message as its first string. Unknown fields are ignored.
 //
-// How it answers can be switched, by options of the provider (see Info) and, where the
-// option directives is "true", by a directive inside the prompt, which wins over
-// the options, is not echoed, and counts as prompt tokens like any other words:
+// The provider's options (see Info) simulate latency and failures. If the option "directives" is
+// "true", a directive in the prompt overrides them. A directive is not echoed, but counts as prompt
+// tokens:
 //
 //	[[echo latency=50ms chunks=10 delay=5ms tokens=100]]
 package echo
@@ -26,13 +25,13 @@ import (
 	"github.com/bulkhead-ai/bulkhead/plugins/translate"
 )
 
-// Version is the adapter's version, bumped with its behaviour.
+// Version is the adapter's version. It is increased whenever the behavior changes.
 const Version = "2.0.0"
 
-// CountTokens is the tokenizer: the number of words separated by white space.
+// CountTokens returns the number of tokens in s, which is its number of whitespace-separated words.
 func CountTokens(s string) int64 { return int64(len(strings.Fields(s))) }
 
-// Adapter answers by itself. It has no state and is safe for concurrent use.
+// Adapter is the echo adapter. It has no state and is safe for concurrent use.
 type Adapter struct{}
 
 // New returns the adapter.
@@ -44,20 +43,20 @@ func (*Adapter) Info() provider.Info {
 		Name: "echo", Version: Version, Local: true,
 		Endpoints: []bulkhead.Endpoint{bulkhead.ChatCompletions, bulkhead.Completions, bulkhead.Embeddings, bulkhead.Responses, bulkhead.Messages},
 		Options: []provider.Option{
-			{Name: "directives", Doc: "Take directives out of prompts.", Values: []string{"true", "false"}},
-			{Name: "latency", Doc: "Wait before the first byte, at most 1h."},
-			{Name: "delay", Doc: "Wait before every chunk of text but the first, at most 1h."},
-			{Name: "chunks", Doc: "Pieces of text in a stream; default one a word."},
-			{Name: "tokens", Doc: "Answer with that many words instead of the message."},
-			{Name: "fail", Doc: "Answer with this HTTP status, 400 to 599."},
-			{Name: "cut", Doc: "Break off after so many pieces of a stream, or before a plain answer."},
-			{Name: "hang", Doc: "Like cut, but wait until the caller gives up."},
-			{Name: "tool", Doc: "Answer with a call of the first tool of the request, unless that ends with a result."},
+			{Name: "directives", Doc: "Apply [[echo ...]] directives in prompts.", Values: []string{"true", "false"}},
+			{Name: "latency", Doc: "Delay before the first byte, at most 1h."},
+			{Name: "delay", Doc: "Delay between chunks of text, at most 1h."},
+			{Name: "chunks", Doc: "Number of text chunks in a stream; by default one per word."},
+			{Name: "tokens", Doc: "Respond with this many words instead of the message."},
+			{Name: "fail", Doc: "Respond with this HTTP status, 400 to 599."},
+			{Name: "cut", Doc: "Abort a stream after this many chunks, or abort a non-streaming response."},
+			{Name: "hang", Doc: "Like cut, but wait until the request is canceled."},
+			{Name: "tool", Doc: "Respond with a call of the request's first tool, unless the last message is a tool result."},
 		},
 	}
 }
 
-// Request implements provider.Adapter. The body stays as it is: Respond reads it again.
+// Request implements provider.Adapter. It validates the body and leaves it unchanged for Respond.
 func (*Adapter) Request(_ context.Context, c *provider.Call) (*provider.Request, error) {
 	q, err := parse(c)
 	if err != nil {
@@ -66,22 +65,23 @@ func (*Adapter) Request(_ context.Context, c *provider.Call) (*provider.Request,
 	return &provider.Request{Path: "/" + string(c.Endpoint), Body: c.Body, InputBound: q.input}, nil
 }
 
-// event is what Respond says at once: a piece of a stream, or a plain answer.
+// event is the simulated provider's wire format: one chunk of a stream, or a complete response.
 type event struct {
 	ID, Text  string
-	Call      string // name of a tool, whose call begins
-	Arguments string // of the call
+	Call      string // name of the tool whose call starts in this event
+	Arguments string // fragment of the tool call's arguments
 	Usage     bulkhead.Usage
-	End       bool
+	End       bool // this is the last event
 	Finish    translate.FinishReason
 }
 
+// readEvent passes an encoded event to w.
 func tell(raw []byte, w *translate.Writer) error {
 	var e event
 	if err := json.Unmarshal(raw, &e); err != nil {
 		return err
 	}
-	w.ID, w.Created = e.ID, 1_700_000_000 // not the clock's
+	w.ID, w.Created = e.ID, 1_700_000_000 // a fixed time keeps responses deterministic
 	w.Usage(e.Usage)
 	w.Text(e.Text)
 	if e.Call != "" {

@@ -12,7 +12,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead/plugins/translate"
 )
 
-// embeddings is a request for vectors that depend on the texts alone.
+// embeddingsRequest is a parsed request for embeddings. Each vector depends only on its text.
 type embeddings struct {
 	Input      json.RawMessage `json:"input"`
 	Format     string          `json:"encoding_format"`
@@ -21,22 +21,24 @@ type embeddings struct {
 	texts []string
 }
 
-// read reads the request and returns the tokens of its texts.
+// parse fills e from a request body and returns the number of prompt tokens.
 func (e *embeddings) read(body []byte) (tokens int64, err error) {
 	e.Dimensions = 64
 	var list []json.RawMessage
 	if json.Unmarshal(body, e) != nil || e.Dimensions < 1 || e.Dimensions > 4096 {
 		return 0, translate.UnsupportedField("dimensions")
 	}
-	if json.Unmarshal(e.Input, &list) != nil || len(list) > 0 && list[0][0] >= '0' && list[0][0] <= '9' {
-		list = []json.RawMessage{e.Input} // one text, perhaps in tokens
+	isArray := json.Unmarshal(e.Input, &list) == nil
+	isTokenArray := isArray && len(list) > 0 && list[0][0] >= '0' && list[0][0] <= '9'
+	if !isArray || isTokenArray {
+		list = []json.RawMessage{e.Input} // a single input
 	}
 	if len(e.Input) == 0 || len(list) == 0 || len(list) > 2048 {
 		return 0, translate.UnsupportedField("input")
 	}
 	for _, raw := range list {
 		text, ok := rawjson.String(raw)
-		if !ok { // a word for each number
+		if !ok { // treat each token ID as a word
 			text = strings.NewReplacer("[", "", "]", "", ",", " ").Replace(string(raw))
 		}
 		e.texts = append(e.texts, text)
@@ -44,23 +46,24 @@ func (e *embeddings) read(body []byte) (tokens int64, err error) {
 	return CountTokens(strings.Join(e.texts, " ")), nil
 }
 
-// answer returns the vectors as numbers or, as SDKs ask by default, as base64 of
-// little-endian float32.
+// responseBody returns the embeddings response. The vectors are numbers, or little-endian float32
+// values in base64, which the SDKs request by default.
 func (e *embeddings) answer(model string, tokens int64) []byte {
 	var data []any
 	for i, text := range e.texts {
 		v := any(vector(text, e.Dimensions))
 		if e.Format == "base64" {
-			v, _ = binary.Append(nil, binary.LittleEndian, v) // its size is known
+			v, _ = binary.Append(nil, binary.LittleEndian, v) // cannot fail for []float32
 		}
 		data = append(data, map[string]any{"object": "embedding", "index": i, "embedding": v})
 	}
 	usage := map[string]int64{"prompt_tokens": tokens, "total_tokens": tokens}
-	raw, _ := json.Marshal(map[string]any{"object": "list", "data": data, "model": model, "usage": usage}) // no number is infinite
+	// cannot fail, because all numbers are finite
+	raw, _ := json.Marshal(map[string]any{"object": "list", "data": data, "model": model, "usage": usage})
 	return raw
 }
 
-// vector returns a unit vector of n numbers.
+// vector returns a pseudorandom unit vector of n dimensions that is seeded by text.
 func vector(text string, n int) []float32 {
 	h := fnv.New64a()
 	h.Write([]byte(text))

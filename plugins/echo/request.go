@@ -9,18 +9,18 @@ import (
 	"github.com/bulkhead-ai/bulkhead/plugins/translate"
 )
 
-// request is what echo understands of a client's request.
+// request holds the parts of a client's request that echo uses.
 type request struct {
-	text     string // what is echoed
-	tool     string // that is called with it; "" = none
-	input    int64  // tokens of the prompt
-	ceiling  int64  // of output tokens; 0 = none
+	text     string // text to echo
+	tool     string // name of the tool to call with the text, if any
+	input    int64  // prompt tokens
+	ceiling  int64  // output token limit; 0 if there is none
 	format   *translate.Format
 	switches Switches
 	vectors  embeddings
 }
 
-// parse reads a call. Its errors are the client's, but for a wrong option.
+// parseRequest parses c. An error is a *bulkhead.Error, unless a provider option is invalid.
 func parse(c *provider.Call) (*request, error) {
 	q := &request{}
 	for name, value := range c.Options {
@@ -61,7 +61,7 @@ func parse(c *provider.Call) (*request, error) {
 	return q, nil
 }
 
-// textOf joins the texts of parts, also inside the results of tools.
+// joinText returns the text of parts, including that of tool results, separated by spaces.
 func textOf(parts []translate.Part) string {
 	var texts []string
 	for _, p := range parts {

@@ -20,7 +20,7 @@ func (*Adapter) Respond(ctx context.Context, c *provider.Call, _ *provider.Reque
 		return err
 	}
 	if s.Fail != 0 {
-		return emit(s.Fail, []byte(`{"error":{"message":"failure asked for by a switch","type":"server_error","param":null,"code":"echo_fail"}}`))
+		return emit(s.Fail, []byte(`{"error":{"message":"simulated failure","type":"server_error","param":null,"code":"echo_fail"}}`))
 	}
 	if c.Endpoint == bulkhead.Embeddings {
 		return emit(200, q.vectors.answer(c.Model, q.input))
@@ -32,7 +32,7 @@ func (*Adapter) Respond(ctx context.Context, c *provider.Call, _ *provider.Reque
 		}
 		return emit(200, r.event(r.text, true))
 	}
-	for i, piece := range r.pieces() {
+	for i, piece := range r.pieces(s.Chunks) {
 		if i > 0 && sleep(ctx, s.Delay) != nil {
 			return ctx.Err()
 		}
@@ -46,7 +46,7 @@ func (*Adapter) Respond(ctx context.Context, c *provider.Call, _ *provider.Reque
 	return emit(200, fmt.Appendf(nil, "data: %s\n\n", r.event("", true)))
 }
 
-// broken ends an answer of which n pieces were given, where the switches say so.
+// injectFault hangs or returns ErrCut if the options ask for that after n chunks.
 func (s *Switches) broken(ctx context.Context, n int) error {
 	if s.Hang > 0 && n == s.Hang {
 		return sleep(ctx, 1<<62)
@@ -57,6 +57,7 @@ func (s *Switches) broken(ctx context.Context, n int) error {
 	return nil
 }
 
+// sleep waits for d, or returns ctx's error if ctx ends first.
 func sleep(ctx context.Context, d time.Duration) error {
 	select {
 	case <-ctx.Done():

@@ -10,7 +10,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead/plugins/translate"
 )
 
-// inFormat returns text in the format that the client wants.
+// applyFormat wraps text in JSON that matches f. It returns text unchanged if f is nil.
 func inFormat(f *translate.Format, text string) string {
 	switch {
 	case f == nil:
@@ -22,20 +22,20 @@ func inFormat(f *translate.Format, text string) string {
 	return e.value(f.Schema, 0)
 }
 
-// example builds a JSON value that fits a schema, as far as types, members and choices
-// say. Its first string is the text.
+// exampleBuilder builds a JSON value that satisfies the types, properties and alternatives of a
+// JSON Schema. The first string in the value is the echoed text.
 type example struct {
-	root json.RawMessage
-	text string // the next string, quoted
-	left int    // values that it may have yet
+	root json.RawMessage // the whole schema, for resolving $ref
+	text string          // the next string value, quoted
+	left int             // number of values that may still be generated
 }
 
 const (
-	maxExample = 1000 // values of an example
-	deepest    = 8    // level from which on the example leaves out what it can, because schemas may contain themselves
+	maxExample = 1000 // values in one example
+	deepest    = 8    // depth from which optional content is omitted, because schemas can be recursive
 )
 
-// schema is what example understands of one.
+// schema holds the JSON Schema keywords that exampleBuilder supports.
 type schema struct {
 	Ref        string            `json:"$ref"`
 	Const      json.RawMessage   `json:"const"`
@@ -49,18 +49,24 @@ type schema struct {
 	Minimum    json.RawMessage   `json:"minimum"`
 }
 
+// buildValue returns a JSON value for the schema raw, which is at the given nesting depth.
 func (e *example) value(raw json.RawMessage, depth int) string {
 	var s schema
-	if e.left--; e.left < 0 || json.Unmarshal(raw, &s) != nil {
+	e.left--
+	if e.left < 0 || json.Unmarshal(raw, &s) != nil {
 		return "null"
 	}
-	choices := append(s.AnyOf, s.OneOf...)
+	choices := slices.Concat(s.AnyOf, s.OneOf)
 	if len(choices) > 0 && depth >= deepest {
 		slices.Reverse(choices) // the last one is usually null
 	}
 	if several, ok := s.Type.([]any); ok && len(several) > 0 {
 		s.Type = several[0]
 	}
+	if s.Type == nil && s.Properties != nil {
+		s.Type = "object"
+	}
+
 	switch {
 	case s.Ref != "":
 		return e.value(e.find(s.Ref), depth+1)
@@ -70,9 +76,9 @@ func (e *example) value(raw json.RawMessage, depth int) string {
 		return string(s.Enum[0])
 	case len(choices) > 0:
 		return e.value(choices[0], depth+1)
-	case s.Type == "object" || s.Type == nil && s.Properties != nil:
+	case s.Type == "object":
 		var members []string
-		// The whole request was parsed before.
+		// A schema without properties gives an empty object.
 		_ = rawjson.EachMember(s.Properties, func(key []byte, start, end int) bool {
 			members = append(members, rawjson.Quote(string(key))+":"+e.value(s.Properties[start:end], depth+1))
 			return true
@@ -99,7 +105,7 @@ func (e *example) value(raw json.RawMessage, depth int) string {
 	return text
 }
 
-// find returns the part of the schema that a reference such as #/$defs/name names.
+// resolveRef returns the subschema that a reference such as #/$defs/name points to.
 func (e *example) find(ref string) json.RawMessage {
 	at := []byte(e.root)
 	for _, name := range strings.Split(ref, "/")[1:] {

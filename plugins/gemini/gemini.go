@@ -1,11 +1,12 @@
-// Package gemini is the adapter for Google's Gemini models, at AI Studio and at Vertex AI.
+// Package gemini is the adapter for Google's Gemini models on AI Studio and Vertex AI.
 //
-// It guarantees: what a client sends reaches the model, or is refused by the name of its
-// field; the signatures of the model's thoughts, without which it refuses to go on after a
-// call of a tool, survive clients that keep a call's id, name and arguments only; a prompt or
-// an answer that Google has blocked is a filtered answer, and what it has cost is reported.
+// Every request is translated with package translate, and a field that Gemini does not support is
+// rejected by name. Media must be inline, because neither Google nor the adapter fetches URLs. A
+// prompt or response that Google blocks is reported as a filtered response, with its usage.
 //
-// Google fetches no addresses and the adapter does not either: files come in the request.
+// Gemini refuses to continue after a tool call unless it gets the call's thought signature back.
+// Most clients keep only the ID, name and arguments of a call, so the adapter encodes the signature
+// in the ID.
 package gemini
 
 import (
@@ -30,56 +31,61 @@ func New() *Adapter { return &Adapter{} }
 // Info implements provider.Adapter.
 func (*Adapter) Info() provider.Info {
 	return provider.Info{
-		Name: "gemini", Version: "1.0.0",
-		Endpoints:  []bulkhead.Endpoint{bulkhead.ChatCompletions, bulkhead.Completions, bulkhead.Responses, bulkhead.Messages, bulkhead.Embeddings},
+		Name:    "gemini",
+		Version: "1.0.0",
+		Endpoints: []bulkhead.Endpoint{
+			bulkhead.ChatCompletions, bulkhead.Completions, bulkhead.Responses, bulkhead.Messages, bulkhead.Embeddings,
+		},
 		AuthHeader: "X-Goog-Api-Key",
-		Options:    []provider.Option{{Name: "vertex", Doc: "PROJECT/LOCATION at Vertex AI, whose base_url ends in /v1; without it the provider is AI Studio."}},
+		Options: []provider.Option{
+			{Name: "vertex", Doc: "PROJECT/LOCATION on Vertex AI, whose base_url ends in /v1. Without it the provider is AI Studio."},
+		},
 	}
 }
 
 // Request implements provider.Adapter.
 func (*Adapter) Request(_ context.Context, c *provider.Call) (*provider.Request, error) {
 	if c.Endpoint == bulkhead.Embeddings {
-		return embed(c)
+		return embeddingsRequest(c)
 	}
 	if !c.Stream {
-		return translate.BuildRequest(c, method(c, "generateContent"), newWriter(c).request)
+		return translate.BuildRequest(c, methodPath(c, "generateContent"), newRequestBuilder(c).build)
 	}
-	r, err := translate.BuildRequest(c, method(c, "streamGenerateContent"), newWriter(c).request)
+	r, err := translate.BuildRequest(c, methodPath(c, "streamGenerateContent"), newRequestBuilder(c).build)
 	if err == nil {
 		r.Query = "alt=sse"
 	}
 	return r, err
 }
 
-// method returns the path of a method of the call's model.
-func method(c *provider.Call, name string) string {
+// methodPath returns the URL path of the named API method for the model of c.
+func methodPath(c *provider.Call, name string) string {
 	path := "/models/" + url.PathEscape(c.Model) + ":" + name
-	if place := c.Options["vertex"]; place != "" {
-		path = "/projects/" + strings.Replace(place, "/", "/locations/", 1) + "/publishers/google" + path
+	if location := c.Options["vertex"]; location != "" {
+		path = "/projects/" + strings.Replace(location, "/", "/locations/", 1) + "/publishers/google" + path
 	}
 	return path
 }
 
 // Response implements provider.Adapter.
-func (*Adapter) Response(_ context.Context, c *provider.Call, reply *provider.UpstreamResponse) (*provider.Response, error) {
+func (*Adapter) Response(_ context.Context, c *provider.Call, upstream *provider.UpstreamResponse) (*provider.Response, error) {
 	switch {
-	case reply.Status < 200 || reply.Status > 299:
-		return &provider.Response{Err: normalize.ParseFailure(reply.Status, reply.Body, c.Body)}, nil
+	case upstream.Status < 200 || upstream.Status > 299:
+		return &provider.Response{Err: normalize.ParseFailure(upstream.Status, upstream.Body, c.Body)}, nil
 	case c.Endpoint == bulkhead.Embeddings:
-		return embedded(c, reply.Body), nil
+		return embeddingsResponse(c, upstream.Body), nil
 	}
-	return translate.BuildResponse(c, func(w *translate.Writer) error { return new(reader).read(reply.Body, w) })
+	return translate.BuildResponse(c, func(w *translate.Writer) error { return new(responseReader).read(upstream.Body, w) })
 }
 
 // Stream implements provider.Adapter. Google sends no end marker.
 func (*Adapter) Stream(ctx context.Context, c *provider.Call) (provider.Stream, error) {
-	r := new(reader)
+	r := new(responseReader)
 	return translate.NewStream(ctx, c, func(e *sse.Event, w *translate.Writer) error { return r.read(e.Data, w) }), nil
 }
 
-// embed writes a request for embeddings: ai.google.dev/api/embeddings.
-func embed(c *provider.Call) (*provider.Request, error) {
+// embeddingsRequest translates an embeddings request to batchEmbedContents: ai.google.dev/api/embeddings.
+func embeddingsRequest(c *provider.Call) (*provider.Request, error) {
 	e, err := translate.ParseEmbeddings(c)
 	if err != nil {
 		return nil, err
@@ -90,10 +96,11 @@ func embed(c *provider.Call) (*provider.Request, error) {
 		requests = append(requests, object{"model": "models/" + c.Model, "content": content, "outputDimensionality": e.Dimensions}.OmitEmpty())
 	}
 	body, err := json.Marshal(object{"requests": requests})
-	return &provider.Request{Path: method(c, "batchEmbedContents"), Body: body, Changed: e.Dropped}, err
+	return &provider.Request{Path: methodPath(c, "batchEmbedContents"), Body: body, Changed: e.Dropped}, err
 }
 
-func embedded(c *provider.Call, body []byte) *provider.Response {
+// embeddingsResponse translates the response body of batchEmbedContents.
+func embeddingsResponse(c *provider.Call, body []byte) *provider.Response {
 	var a struct {
 		Embeddings    []struct{ Values json.RawMessage }
 		UsageMetadata json.RawMessage

@@ -112,15 +112,15 @@ func TestAnswer(t *testing.T) {
 
 func TestEmbeddings(t *testing.T) {
 	c := provider.Call{Endpoint: bulkhead.Embeddings, Model: "m", Body: []byte(`{"model":"alias","input":"a","encoding_format":"base64"}`)}
-	for reply, want := range map[string]string{
+	for upstream, want := range map[string]string{
 		`{"embeddings":[{"values":[0.5,-1.25]}]}`: `{"embedding":"AAAAPwAAoL8=","index":0,"object":"embedding"}],"model":"alias"`, // 0x3f000000 and 0xbfa00000, the last byte first
 		`{"embeddings":[{"values":["x"]}]}`:       "",
 		`{"embeddings":[{}]}`:                     "",
 		`{"embeddings":[]}`:                       "",
 	} {
-		a, err := gemini.New().Response(t.Context(), &c, &provider.UpstreamResponse{Status: 200, Body: []byte(reply)})
+		a, err := gemini.New().Response(t.Context(), &c, &provider.UpstreamResponse{Status: 200, Body: []byte(upstream)})
 		if err != nil || !strings.Contains(string(a.Body), want) || (a.Err != nil) != (want == "") {
-			t.Errorf("%s: %s, %+v, %v", reply, a.Body, a.Err, err)
+			t.Errorf("%s: %s, %+v, %v", upstream, a.Body, a.Err, err)
 		}
 	}
 }

@@ -9,46 +9,75 @@ import (
 	"github.com/bulkhead-ai/bulkhead/plugins/translate"
 )
 
-// object is one of the API's objects: ai.google.dev/api/generate-content and ai.google.dev/api/caching.
+// object is a JSON object of the Gemini API: ai.google.dev/api/generate-content and /api/caching.
 type object = translate.Object
 
-// writer writes requests to one model.
-type writer struct {
-	vertex bool // Vertex AI refuses ids of calls, and has no log of its own
-	pro    bool // the model cannot but think
-	levels bool // Gemini 3 and later: it thinks in levels, insists on signatures of calls, and takes files in results
+// requestBuilder builds generateContent requests for one model.
+type requestBuilder struct {
+	vertex       bool // the provider is Vertex AI, which rejects call IDs and the field "store"
+	alwaysThinks bool // the model cannot turn thinking off
+
+	// gemini3 is true for Gemini 3 and later, which use thinking levels instead of budgets,
+	// require signatures on function calls, and accept media in function responses.
+	gemini3 bool
 }
 
-func newWriter(c *provider.Call) writer {
-	version, gemini := strings.CutPrefix(c.Model, "gemini-")
-	return writer{vertex: c.Options["vertex"] != "", pro: strings.Contains(version, "pro"), levels: gemini && version >= "3"} // or such as flash-latest
+// newRequestBuilder returns the builder for the provider and model of c.
+func newRequestBuilder(c *provider.Call) requestBuilder {
+	version, isGemini := strings.CutPrefix(c.Model, "gemini-")
+	return requestBuilder{
+		vertex:       c.Options["vertex"] != "",
+		alwaysThinks: strings.Contains(version, "pro"),
+		gemini3:      isGemini && version >= "3", // also true for aliases such as flash-latest
+	}
 }
 
-func (w writer) request(t *translate.Request) (object, error) {
+// build returns the generateContent body for t.
+func (b requestBuilder) build(t *translate.Request) (object, error) {
 	generation := object{
-		"maxOutputTokens": t.MaxOutput, "temperature": t.Temperature, "topP": t.TopP, "topK": t.TopK, "stopSequences": t.Stop,
-		"seed": t.TakeField("seed"), "presencePenalty": t.TakeField("presence_penalty"), "frequencyPenalty": t.TakeField("frequency_penalty"),
-		"thinkingConfig": w.think(t.Reasoning),
+		"maxOutputTokens":  t.MaxOutput,
+		"temperature":      t.Temperature,
+		"topP":             t.TopP,
+		"topK":             t.TopK,
+		"stopSequences":    t.Stop,
+		"seed":             t.TakeField("seed"),
+		"presencePenalty":  t.TakeField("presence_penalty"),
+		"frequencyPenalty": t.TakeField("frequency_penalty"),
+		"thinkingConfig":   b.thinkingConfig(t.Reasoning),
 	}
 	if t.Format != nil {
-		generation["responseMimeType"], generation["responseJsonSchema"] = "application/json", t.Format.Schema
+		generation["responseMimeType"] = "application/json"
+		generation["responseJsonSchema"] = t.Format.Schema
 	}
+
 	r := object{"generationConfig": generation.OmitEmpty()}
-	if !w.vertex {
+	if !b.vertex {
 		r["store"] = false
 	}
-	if system, _, _ := w.parts(t.System); system != nil { // texts
+	if system, _, _ := b.buildParts(t.System); system != nil { // text parts cannot fail
 		r["systemInstruction"] = object{"parts": system}
 	}
 	if t.User != "" {
 		t.Changed = append(t.Changed, "user")
 	}
 	if len(t.Tools) > 0 {
-		r["tools"], r["toolConfig"] = tools(t)
+		r["tools"], r["toolConfig"] = buildTools(t)
 	}
+
+	contents, err := b.buildContents(t.Messages)
+	if err != nil {
+		return nil, err
+	}
+	r["contents"] = contents
+	return r, nil
+}
+
+// buildContents converts a conversation to Gemini's contents. Function responses get a content of
+// their own. Other parts are merged into the previous content if it has the same role.
+func (b requestBuilder) buildContents(messages []translate.Message) ([]object, error) {
 	var contents []object
-	for _, m := range t.Messages {
-		parts, results, err := w.parts(m.Parts)
+	for _, m := range messages {
+		parts, results, err := b.buildParts(m.Parts)
 		if err != nil {
 			return nil, err
 		}
@@ -56,38 +85,47 @@ func (w writer) request(t *translate.Request) (object, error) {
 		if m.Role == translate.Assistant {
 			role = "model"
 		}
-		for i, parts := range [...][]object{parts[:results], parts[results:]} { // results stand alone
-			if last := len(contents) - 1; i > 0 && last >= 0 && contents[last]["role"] == role && contents[last]["parts"].([]object)[0]["functionResponse"] == nil {
-				contents[last]["parts"] = append(contents[last]["parts"].([]object), parts...)
-			} else if len(parts) > 0 {
-				contents = append(contents, object{"role": role, "parts": parts})
+		if results > 0 {
+			contents = append(contents, object{"role": role, "parts": parts[:results]})
+		}
+
+		others := parts[results:]
+		if last := len(contents) - 1; last >= 0 && contents[last]["role"] == role {
+			previous := contents[last]["parts"].([]object)
+			if previous[0]["functionResponse"] == nil {
+				contents[last]["parts"] = append(previous, others...)
+				continue
 			}
 		}
+		if len(others) > 0 {
+			contents = append(contents, object{"role": role, "parts": others})
+		}
 	}
-	r["contents"] = contents
-	return r, nil
+	return contents, nil
 }
 
-// parts returns the parts of a message, of which the first ones are results of calls.
-func (w writer) parts(list []translate.Part) (parts []object, results int, err error) {
-	unsigned := "" // what stands for a signature; of calls side by side only the first one has one
-	if w.levels {
-		unsigned = noSignature
+// buildParts converts the parts of a message. It also returns how many of the leading parts are
+// function responses.
+func (b requestBuilder) buildParts(list []translate.Part) (parts []object, results int, err error) {
+	// Only the first of several parallel calls needs a signature.
+	unsigned := ""
+	if b.gemini3 {
+		unsigned = placeholderSignature
 	}
 	for _, p := range list {
 		switch p.Kind {
 		case translate.Text:
 			if last := len(parts) - 1; last >= 0 && parts[last]["text"] == "" {
-				parts[last]["text"] = p.Text // the signature before it is its own
+				parts[last]["text"] = p.Text // the preceding signature belongs to this text
 			} else {
 				parts = append(parts, object{"text": p.Text})
 			}
 		case translate.Thinking:
-			if signature, own := strings.CutPrefix(p.Signature, mark); own { // else another provider's
+			if signature, own := strings.CutPrefix(p.Signature, signaturePrefix); own { // thinking of other providers is dropped
 				parts = append(parts, object{"text": "", "thoughtSignature": signature})
 			}
 		case translate.ToolCall:
-			id, signature, ok := w.opened(p)
+			id, signature, ok := b.decodeCallID(p)
 			if !ok {
 				return nil, 0, translate.UnsupportedField(p.Field)
 			}
@@ -95,7 +133,7 @@ func (w writer) parts(list []translate.Part) (parts []object, results int, err e
 			parts = append(parts, object{"functionCall": call, "thoughtSignature": cmp.Or(signature, unsigned)}.OmitEmpty())
 			unsigned = ""
 		case translate.ToolResult:
-			result, err := w.result(p)
+			result, err := b.buildFunctionResponse(p)
 			if err != nil {
 				return nil, 0, err
 			}
@@ -111,30 +149,32 @@ func (w writer) parts(list []translate.Part) (parts []object, results int, err e
 	return parts, results, nil
 }
 
-func (w writer) result(p translate.Part) (object, error) {
-	text, files := "", []translate.Part(nil)
+// buildFunctionResponse converts the tool result p.
+func (b requestBuilder) buildFunctionResponse(p translate.Part) (object, error) {
+	var text string
+	var files []translate.Part
 	for _, in := range p.Parts {
 		switch {
 		case in.Kind == translate.Text:
 			text += in.Text + "\n"
-		case !w.levels:
+		case !b.gemini3:
 			return nil, translate.UnsupportedField(in.Field)
 		default:
 			files = append(files, in)
 		}
 	}
-	parts, _, err := w.parts(files)
+	parts, _, err := b.buildParts(files)
 	key := "output"
 	if p.Failed {
 		key = "error"
 	}
-	id, _, _ := w.opened(p) // its call was read before
+	id, _, _ := b.decodeCallID(p) // the ID was checked with the call
 	return object{"id": id, "name": p.Name, "response": object{key: strings.TrimSuffix(text, "\n")}, "parts": parts}.OmitEmpty(), err
 }
 
-// tools returns the tools, and which of them the model may call. Mode VALIDATED leaves it the
-// choice and holds it to the schemas.
-func tools(t *translate.Request) (declared []object, config object) {
+// buildTools returns the fields tools and toolConfig. The mode VALIDATED lets the model choose
+// freely, but enforces the schemas.
+func buildTools(t *translate.Request) (declared []object, config object) {
 	mode := "AUTO"
 	var functions []object
 	for _, f := range t.Tools {
@@ -153,14 +193,15 @@ func tools(t *translate.Request) (declared []object, config object) {
 	return []object{{"functionDeclarations": functions}}, object{"functionCallingConfig": calling}
 }
 
-// think says how much the model shall think, by the equivalents of ai.google.dev/gemini-api/docs/openai.
-func (w writer) think(r *translate.Reasoning) object {
+// thinkingConfig converts r to Gemini's thinkingConfig, using the equivalents from
+// ai.google.dev/gemini-api/docs/openai.
+func (b requestBuilder) thinkingConfig(r *translate.Reasoning) object {
 	if r == nil {
 		return nil
 	}
-	level, budget := r.Effort, int64(24576) // tokens, the most that every model takes
+	level, budget := r.Effort, int64(24576) // the largest budget that every model accepts
 	switch {
-	case r.Off && w.pro:
+	case r.Off && b.alwaysThinks:
 		level, budget = "low", 128
 	case r.Off:
 		level, budget = "minimal", 0
@@ -175,7 +216,7 @@ func (w writer) think(r *translate.Reasoning) object {
 	default:
 		level = "high"
 	}
-	if w.levels && level != "" {
+	if b.gemini3 && level != "" {
 		return object{"includeThoughts": !r.Off, "thinkingLevel": level}
 	}
 	return object{"includeThoughts": !r.Off, "thinkingBudget": budget}

@@ -46,19 +46,20 @@ func (a *Adapter) Response(ctx context.Context, c *provider.Call, r *provider.Up
 	if err != nil {
 		return nil, a.failed(ctx, p, err)
 	}
-	ans := reply.Provider()
-	ans.Usage, ans.UsageInvalid = checkUsage(ans.Usage, ans.UsageInvalid)
-	if checkFailure(ans.Err); !printable(ans.ContentType, maxName) {
-		ans.ContentType = ""
+	response := reply.Provider()
+	response.Usage, response.UsageInvalid = checkUsage(response.Usage, response.UsageInvalid)
+	checkFailure(response.Err)
+	if !printable(response.ContentType, maxName) {
+		response.ContentType = ""
 	}
-	if ans.Err == nil && (r.Status < 200 || r.Status > 299) {
-		return nil, a.fail(bulkhead.CodePluginError, errors.New("the plugin takes an error for an answer"))
+	if response.Err == nil && (r.Status < 200 || r.Status > 299) {
+		return nil, a.fail(bulkhead.CodePluginError, errors.New("the plugin treated an error response as a success"))
 	}
-	return ans, nil
+	return response, nil
 }
 
-// Respond implements provider.Responder. It has no deadline but the context's:
-// answering takes as long as it takes.
+// Respond implements provider.Responder. CallTimeout does not apply, because generating a response
+// may take any time; only ctx limits it.
 func (a *Adapter) Respond(ctx context.Context, c *provider.Call, r *provider.Request, emit func(status int, data []byte) error) error {
 	p, err := a.process(ctx)
 	if err != nil {
@@ -82,7 +83,7 @@ func (a *Adapter) Respond(ctx context.Context, c *provider.Call, r *provider.Req
 			return checkError(e.Provider())
 		}
 		if s := chunk.GetStatus(); s < 200 || s > 599 {
-			return a.fail(bulkhead.CodePluginError, errors.New("the plugin answers with a status that does not exist"))
+			return a.fail(bulkhead.CodePluginError, errors.New("the plugin returned an invalid HTTP status"))
 		}
 		if err := emit(int(chunk.GetStatus()), chunk.GetData()); err != nil {
 			return err
@@ -90,15 +91,15 @@ func (a *Adapter) Respond(ctx context.Context, c *provider.Call, r *provider.Req
 	}
 }
 
-// failed maps the end of a call. A process that cannot be reached is retired, so
-// that the next call starts another. The plugin's own words are dropped: they may
-// quote a prompt or an answer.
+// handleRPCError converts the error of a gRPC call to p to an error for the client. It stops a process
+// that is unreachable, so that the next call starts a new one. The plugin's message is dropped,
+// because it may quote a prompt or a response.
 func (a *Adapter) failed(ctx context.Context, p *process, err error) error {
 	if status.Code(err) == codes.Unavailable {
 		p.retire()
 	}
 	if at, ok := ctx.Deadline(); ok && status.Code(err) == codes.DeadlineExceeded && time.Until(at) < time.Second {
-		<-ctx.Done() // the plugin has counted faster
+		<-ctx.Done() // the plugin's copy of the deadline expired slightly earlier
 	}
 	if ctx.Err() != nil {
 		return ctx.Err()

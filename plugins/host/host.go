@@ -1,16 +1,12 @@
-// Package host runs a provider adapter as a plugin process and makes it look like
-// one that is linked in.
+// Package host runs a provider adapter as a go-plugin process and presents it as a provider.Adapter.
 //
-// It guarantees: the process is started and connected to only through the
-// functions of Config, so the caller needs no right to do either; only unix
-// sockets inside the plugin's own directory are connected to, with mutual TLS
-// between certificates made for this process; no variable of the caller's
-// environment reaches the plugin; every call ends within a deadline; every field
-// that comes back is checked before it is believed; a crash, a hang or a lie
-// fails the calls in flight and nothing else, and the next call starts the
-// process again, within a budget of starts.
+// A worker may neither start processes nor open sockets, so the host does both through the functions
+// in Config, whose implementation also provides the sandbox. The host connects only to a Unix socket
+// in the plugin's own directory, with mutual TLS, and passes on none of its own environment.
 //
-// It does not confine the process: that is for who implements Launch.
+// Plugins are untrusted. Every call has a deadline, and every returned field is validated. A crash, a
+// hang or an invalid reply fails only the calls in flight; the next call restarts the process, up to
+// a limit on restarts.
 package host
 
 import (
@@ -31,63 +27,62 @@ import (
 )
 
 const (
-	defaultStartTimeout = 30 * time.Second // a busy machine is no broken plugin
+	defaultStartTimeout = 30 * time.Second // generous, so that a busy machine does not look like a broken plugin
 	defaultCallTimeout  = 10 * time.Second
 	startWindow         = time.Minute
 	maxStarts           = 5 // within startWindow
 )
 
-// ErrClosed is what calls get after Close.
+// ErrClosed is the cause of the error that calls return after Close.
 var ErrClosed = errors.New("plugin closed")
 
 // Config says how to run a plugin. Launch, Connect and TempDir are required.
 type Config struct {
 	Name string // for logs and errors
 
-	// Launch starts the process with exactly this environment. The socket
-	// directory that PLUGIN_UNIX_SOCKET_DIR names may be replaced by the path
-	// under which the process sees its own; Launched says so. The context bounds
-	// the start only.
+	// Launch starts the process with exactly the environment env. It may replace the directory in
+	// PLUGIN_UNIX_SOCKET_DIR by its path inside the sandbox, and reports that in Launched.SocketDir.
+	// ctx limits only the start.
 	Launch func(ctx context.Context, env []string) (*Launched, error)
 
-	// Connect connects to a unix socket of the process. The path is one the
-	// process told, directly inside its socket directory. It may still be a
-	// link to elsewhere: who implements Connect must not follow one out of the
-	// directory.
+	// Connect connects to a Unix socket of the process. path comes from the plugin and is directly
+	// inside its socket directory. It may be a symbolic link, which Connect must not follow out of
+	// that directory.
 	Connect func(ctx context.Context, path string) (net.Conn, error)
 
-	TempDir      string        // an existing directory where small ones are made for the time of a process
-	Log          *zap.Logger   // nil = no log
-	StartTimeout time.Duration // until the plugin described itself; default 30 s
-	CallTimeout  time.Duration // of one translation; default 10 s
+	TempDir      string        // existing directory in which socket directories are created
+	Log          *zap.Logger   // nil disables logging
+	StartTimeout time.Duration // time allowed for the start and the Describe call; default 30 s
+	CallTimeout  time.Duration // time allowed for one translation; default 10 s
 }
 
-// Launched is a process that was started.
+// Launched is a running plugin process.
 type Launched struct {
-	Stdout, Stderr io.ReadCloser // end when the process does; Close ends a Read
-	Kill           func()        // kills the process and all that it started; may be called again
-	ID             string        // for logs
-	SocketDir      string        // the socket directory as the process sees it; "" = as in the environment
+	Stdout, Stderr io.ReadCloser // reach EOF when the process exits; Close must interrupt a Read
+	Kill           func()        // kills the process and its children; may be called repeatedly
+	ID             string        // identifies the process in logs
+	SocketDir      string        // socket directory as the process sees it; empty if Launch did not change it
 }
 
-// Adapter is an adapter that runs as a plugin process. It implements
-// provider.Adapter and, for plugins that answer themselves, provider.Responder.
+// Adapter is an adapter that runs as a plugin process. It implements provider.Adapter, and
+// provider.Responder for plugins that set Info.Local.
 // It is safe for concurrent use.
 type Adapter struct {
 	cfg  Config
 	dir  string
 	info provider.Info
 
-	turn   chan struct{} // holds one token: whoever has it may touch the fields below
+	// lock holds one token and guards the next three fields. It is a channel so that waiting for
+	// it can be canceled.
+	turn   chan struct{}
 	proc   *process
-	starts []time.Time
+	starts []time.Time // times of the starts within startWindow
 	closed bool
 
-	wg sync.WaitGroup // the processes' owners
+	wg sync.WaitGroup // counts the goroutines that run superviseProcess
 }
 
-// Start starts the plugin and asks what it is. The context bounds the start; the
-// process lives until Close.
+// Start starts the plugin and fetches its Info. ctx limits only the start; the process runs until Close.
 func Start(ctx context.Context, cfg Config) (*Adapter, error) {
 	if cfg.Log == nil {
 		cfg.Log = zap.NewNop()
@@ -113,8 +108,7 @@ func Start(ctx context.Context, cfg Config) (*Adapter, error) {
 // Info implements provider.Adapter.
 func (a *Adapter) Info() provider.Info { return a.info }
 
-// Close kills the process, waits for its end and removes its directory. Calls in
-// flight fail.
+// Close kills the process, waits for it to exit and removes its directory. Calls in flight fail.
 func (a *Adapter) Close() error {
 	<-a.turn
 	a.closed = true
@@ -130,7 +124,7 @@ func (a *Adapter) Close() error {
 	return nil
 }
 
-// process returns the running process, started anew where the last one ended.
+// ensureProcess returns the running process, and starts a new one if the last has exited.
 func (a *Adapter) process(ctx context.Context) (*process, error) {
 	select {
 	case <-a.turn:
@@ -156,14 +150,14 @@ func (a *Adapter) process(ctx context.Context) (*process, error) {
 		p.retire()
 		return nil, a.fail(bulkhead.CodePluginError, errors.New("the plugin describes itself differently after a restart"))
 	}
-	if a.info.Name == "" { // afterwards it is read without the turn
+	if a.info.Name == "" { // written only once, because Info reads it without the lock
 		a.info = info
 	}
 	a.proc = p
 	return p, nil
 }
 
-// mayStart counts a start, unless there were too many lately.
+// allowStart records a start and returns true, unless there were maxStarts within startWindow.
 func (a *Adapter) mayStart(now time.Time) bool {
 	for len(a.starts) > 0 && now.Sub(a.starts[0]) >= startWindow {
 		a.starts = a.starts[1:]
@@ -175,7 +169,7 @@ func (a *Adapter) mayStart(now time.Time) bool {
 	return true
 }
 
-// fail is what a client is told about trouble of the plugin: 502, nothing more.
+// pluginError returns a generic 502 error for the client, with err as the cause for the log.
 func (a *Adapter) fail(code bulkhead.Code, err error) *bulkhead.Error {
 	return bulkhead.NewError(code, "The adapter of the provider failed.").
 		WithCause(fmt.Errorf("plugin %s: %w", a.cfg.Name, err))

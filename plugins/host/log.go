@@ -9,13 +9,13 @@ import (
 )
 
 const (
-	maxLine       = 1024 // bytes of a line that are logged
-	linesPerBurst = 20   // lines that are logged within logBurst
+	maxLine       = 1024 // longer lines are truncated to this many bytes
+	linesPerBurst = 20   // further lines within logInterval are dropped
 	logBurst      = time.Second
 )
 
-// logSink carries what a plugin writes into the log: escaped, each line capped,
-// so many lines a second and no more. It is safe for concurrent use.
+// logSink copies a plugin's output to the log. It escapes and truncates each line and limits the
+// number of lines per second. It is safe for concurrent use.
 type logSink struct {
 	log  *zap.Logger
 	name string
@@ -29,9 +29,10 @@ type logSink struct {
 
 func newLogSink(log *zap.Logger, name string) *logSink { return &logSink{log: log, name: name} }
 
-// stream is a writer for one of the plugin's streams.
+// newWriter returns a writer for the plugin's output stream with the given name.
 func (s *logSink) stream(name string) *logStream { return &logStream{sink: s, name: name} }
 
+// logLine logs one line of the named stream, unless the rate limit is exceeded.
 func (s *logSink) line(stream string, line []byte, cut bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -65,8 +66,8 @@ func (s *logSink) close() {
 	s.closed = true
 }
 
-// logStream cuts what is written into lines. go-plugin writes to one stream from
-// one goroutine.
+// lineWriter splits a plugin's output into lines for a logSink. go-plugin writes to each stream from
+// a single goroutine.
 type logStream struct {
 	sink *logSink
 	name string
@@ -91,7 +92,7 @@ func (w *logStream) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-// escape makes foreign text safe for a log: printable ASCII, one line, capped.
+// escapeForLog converts untrusted text to a single line of printable ASCII of limited length.
 func escape(s string) string {
 	if len(s) > maxLine {
 		s = s[:maxLine]

@@ -19,8 +19,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead/plugins/sdk/wire"
 )
 
-// process is one life of the plugin. Its owner is the goroutine that start
-// leaves behind, which ends with the process.
+// process is one run of the plugin program. The goroutine superviseProcess cleans up after it.
 type process struct {
 	rpc    wire.AdapterClient
 	runner *launchRunner
@@ -28,13 +27,13 @@ type process struct {
 	over   chan struct{} // closed by retire
 }
 
-// retire ends the process, without waiting; calls in flight fail.
+// stop kills the process without waiting for it. Calls in flight fail.
 func (p *process) retire() {
 	p.once.Do(func() { close(p.over) })
 	p.runner.end()
 }
 
-// gone reports whether the process ended or is about to.
+// isStopped reports whether the process has exited or is being stopped.
 func (p *process) gone() bool {
 	select {
 	case <-p.over:
@@ -46,8 +45,8 @@ func (p *process) gone() bool {
 	}
 }
 
-// start runs one process until it described itself. go-plugin takes its deadline
-// twice, for the launch and for the handshake; the timer here holds the sum.
+// startProcess launches the plugin and fetches its Info. go-plugin applies its timeout separately to
+// the launch and the handshake, so an additional timer limits the total.
 func (a *Adapter) start() (*process, provider.Info, error) {
 	var info provider.Info
 	log := newLogSink(a.cfg.Log, a.cfg.Name)
@@ -88,7 +87,7 @@ func (a *Adapter) start() (*process, provider.Info, error) {
 	return p, info, nil
 }
 
-// own waits for the end of a process and cleans up after it.
+// superviseProcess waits until p exits or is stopped, and then releases its resources.
 func (a *Adapter) own(p *process, client *plugin.Client, log *logSink) {
 	select {
 	case <-p.over:
@@ -100,6 +99,7 @@ func (a *Adapter) own(p *process, client *plugin.Client, log *logSink) {
 	log.close()
 }
 
+// dialOptions makes gRPC connect through Config.Connect to the socket that r has validated.
 func (a *Adapter) dialOptions(r *launchRunner) []grpc.DialOption {
 	return []grpc.DialOption{
 		grpc.WithContextDialer(func(ctx context.Context, _ string) (net.Conn, error) {
@@ -111,6 +111,7 @@ func (a *Adapter) dialOptions(r *launchRunner) []grpc.DialOption {
 	}
 }
 
+// dispense starts the plugin through go-plugin and returns its gRPC client.
 func dispense(client *plugin.Client) (wire.AdapterClient, error) {
 	protocol, err := client.Client()
 	if err != nil {
@@ -123,6 +124,7 @@ func dispense(client *plugin.Client) (wire.AdapterClient, error) {
 	return v.(wire.AdapterClient), nil
 }
 
+// describe fetches and validates the plugin's Info.
 func describe(ctx context.Context, rpc wire.AdapterClient) (provider.Info, error) {
 	reply, err := rpc.Describe(ctx, &wire.DescribeRequest{}, grpc.WaitForReady(false))
 	if err != nil {
@@ -135,7 +137,7 @@ func describe(ctx context.Context, rpc wire.AdapterClient) (provider.Info, error
 	return info, nil
 }
 
-// clientPlugin makes go-plugin dispense the protocol's client.
+// clientPlugin is the host's side of plugin.GRPCPlugin. It creates the gRPC client.
 type clientPlugin struct{ plugin.NetRPCUnsupportedPlugin }
 
 func (*clientPlugin) GRPCServer(*plugin.GRPCBroker, *grpc.Server) error {
@@ -146,8 +148,8 @@ func (*clientPlugin) GRPCClient(_ context.Context, _ *plugin.GRPCBroker, c *grpc
 	return wire.NewAdapterClient(c), nil
 }
 
-// watch retires a process that does not finish a call in time: it hangs, and the
-// calls to come would too. The caller stops the timer.
+// startWatchdog returns a timer that stops p after CallTimeout, because a process that hangs in one
+// call would also hang in the next. The caller stops the timer when its call returns.
 func (a *Adapter) watch(p *process) *time.Timer {
 	return time.AfterFunc(a.cfg.CallTimeout, func() {
 		a.cfg.Log.Warn("plugin hangs", zap.String("plugin", a.cfg.Name), zap.String("process", p.runner.ID()))

@@ -9,25 +9,25 @@ import (
 	"sync"
 )
 
-// maxSocketPath is what fits a unix address.
+// maxSocketPath is the maximum length in bytes of a Unix socket address.
 const maxSocketPath = 107
 
-// errAddress says that a plugin named an address that is not its own.
+// errForeignAddress is returned if a plugin announces an address outside its socket directory.
 var errAddress = errors.New("want a unix socket inside the plugin's own directory")
 
-// launchRunner is go-plugin's runner on top of Config.Launch.
+// launchRunner implements go-plugin's runner.Runner with Config.Launch.
 type launchRunner struct {
 	cfg *Config
 	env []string
 	dir string
 
-	exited chan struct{} // closed when stdout ends, and so the process
+	exited chan struct{} // closed when stdout reaches EOF, which means that the process has exited
 	once   sync.Once
 
 	mu       sync.Mutex
 	launched *Launched
-	ended    bool // end was called, maybe before the launch returned
-	path     string
+	ended    bool   // terminate was called, possibly before Launch returned
+	path     string // socket address that PluginToHost accepted
 }
 
 func newLaunchRunner(cfg *Config) *launchRunner {
@@ -41,7 +41,7 @@ func (r *launchRunner) Start(ctx context.Context) error {
 		return fmt.Errorf("launch: %w", err)
 	}
 	if l.ID == "" {
-		l.ID = r.cfg.Name // go-plugin skips its clean-up for a process without id
+		l.ID = r.cfg.Name // go-plugin skips its cleanup for a process without an ID
 	}
 	if l.SocketDir == "" {
 		l.SocketDir = r.dir
@@ -56,7 +56,7 @@ func (r *launchRunner) Start(ctx context.Context) error {
 	return nil
 }
 
-// end kills the process and ends the reading of its pipes. It does not wait.
+// terminate kills the process and interrupts the readers of its pipes. It does not wait.
 func (r *launchRunner) end() {
 	r.mu.Lock()
 	r.ended = true
@@ -66,7 +66,7 @@ func (r *launchRunner) end() {
 		return
 	}
 	l.Kill()
-	// Whoever inherited the pipes must not hold the readers back.
+	// A child process may have inherited the pipes, so EOF alone is not reliable.
 	_ = l.Stdout.Close()
 	_ = l.Stderr.Close()
 }
@@ -77,10 +77,10 @@ func (r *launchRunner) Kill(context.Context) error {
 	return nil
 }
 
-// Wait implements runner.AttachedRunner: go-plugin calls it once it stopped
-// reading the pipes, which can be before they end.
+// Wait implements runner.AttachedRunner. go-plugin calls it after it has stopped reading the pipes,
+// which can be before the process exits.
 func (r *launchRunner) Wait(context.Context) error {
-	// The bytes do not matter, their end does.
+	// EOF on stdout signals the exit.
 	_, _ = io.Copy(io.Discard, r.Stdout())
 	return nil
 }
@@ -96,7 +96,7 @@ func (r *launchRunner) Stderr() io.ReadCloser { return r.get().Stderr }
 // Name implements runner.Runner.
 func (r *launchRunner) Name() string { return r.cfg.Name }
 
-// ID implements runner.AttachedRunner; "" says that nothing runs.
+// ID implements runner.AttachedRunner. It returns "" if no process was launched.
 func (r *launchRunner) ID() string {
 	if l := r.get(); l != nil {
 		return l.ID
@@ -107,9 +107,8 @@ func (r *launchRunner) ID() string {
 // Diagnose implements runner.Runner.
 func (r *launchRunner) Diagnose(context.Context) string { return "" }
 
-// PluginToHost implements runner.AddrTranslator: it refuses every address that
-// is not a socket directly inside the plugin's directory. A plugin may say any
-// other, and go-plugin would connect to it.
+// PluginToHost implements runner.AddrTranslator. It accepts only a Unix socket directly inside the
+// plugin's directory, because go-plugin would connect to any address that a plugin announces.
 func (r *launchRunner) PluginToHost(network, addr string) (string, string, error) {
 	l := r.get()
 	if network != "unix" || len(addr) > maxSocketPath || filepath.Clean(addr) != addr ||
@@ -122,25 +121,26 @@ func (r *launchRunner) PluginToHost(network, addr string) (string, string, error
 	return network, addr, nil
 }
 
-// HostToPlugin implements runner.AddrTranslator. The host listens on nothing.
+// HostToPlugin implements runner.AddrTranslator. It always fails, because the host does not listen.
 func (r *launchRunner) HostToPlugin(string, string) (string, string, error) {
 	return "", "", errAddress
 }
 
-// socket is the address that was accepted.
+// socketPath returns the address that PluginToHost accepted.
 func (r *launchRunner) socket() string {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.path
 }
 
+// launchedProcess returns the result of Config.Launch, or nil if it has not returned yet.
 func (r *launchRunner) get() *Launched {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.launched
 }
 
-// endReader tells when its stream ends.
+// eofNotifier is a reader that calls onEOF whenever a Read fails, which includes EOF.
 type endReader struct {
 	io.ReadCloser
 	end func()

@@ -12,8 +12,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead/plugins/sdk/wire"
 )
 
-// maxGrowth bounds how much longer than its events a translation may be, in
-// bytes beyond the factor of growthFactor.
+// The translation of n bytes of events may be at most n*growthFactor+growthAllowance bytes long.
 const (
 	maxGrowth    = 1 << 20
 	growthFactor = 8
@@ -35,19 +34,18 @@ func (a *Adapter) Stream(ctx context.Context, c *provider.Call) (provider.Stream
 		cancel()
 		return nil, a.failed(ctx, p, err)
 	}
-	return &stream{adapter: a, proc: p, rpc: g, done: ctx.Done, cause: ctx.Err, cancel: cancel}, nil
+	return &stream{adapter: a, proc: p, rpc: g, cause: ctx.Err, cancel: cancel}, nil
 }
 
-// stream is a stream of the plugin. The call's context is kept as its two
-// methods only, to tell whose fault an end is.
+// stream implements provider.Stream with a gRPC stream to the plugin.
 type stream struct {
 	adapter *Adapter
 	proc    *process
 	rpc     grpc.BidiStreamingClient[wire.StreamPart, wire.Delta]
-	done    func() <-chan struct{}
-	cause   func() error
+	cause   func() error // Err of the call's context, to tell a canceled call from a failed plugin
 	cancel  context.CancelFunc
 
+	// The most recent values of the Delta fields that describe the whole response.
 	usage   *bulkhead.Usage
 	suspect bool
 	output  int64
@@ -60,7 +58,7 @@ func (s *stream) Close() { s.cancel() }
 func (s *stream) Translate(events []byte) (provider.Delta, error) {
 	watch := s.adapter.watch(s.proc)
 	defer watch.Stop()
-	// A failed Send says only that the stream is over; Recv says why.
+	// Send reports only that the stream has ended; Recv returns the reason.
 	_ = s.rpc.Send(&wire.StreamPart{Events: events})
 	reply, err := s.rpc.Recv()
 	if err != nil {
@@ -73,6 +71,7 @@ func (s *stream) Translate(events []byte) (provider.Delta, error) {
 	return d, nil
 }
 
+// handleRPCError returns the context's error if the call was canceled, and a plugin error otherwise.
 func (s *stream) failed(err error) error {
 	if cause := s.cause(); cause != nil {
 		return cause
@@ -80,17 +79,18 @@ func (s *stream) failed(err error) error {
 	return s.adapter.failed(context.Background(), s.proc, err)
 }
 
-func (s *stream) check(d *provider.Delta, in int) error {
-	if len(d.Data)+len(d.Terminal) > in*growthFactor+maxGrowth {
-		return errors.New("the plugin makes much more of the events than there is")
+// validateDelta checks and sanitizes the plugin's translation d of inputSize bytes of events.
+func (s *stream) check(d *provider.Delta, inputSize int) error {
+	if len(d.Data)+len(d.Terminal) > inputSize*growthFactor+maxGrowth {
+		return errors.New("the plugin's output is much larger than its input")
 	}
 	if !wholeEvents(d.Data) || !wholeEvents(d.Terminal) {
 		return errors.New("the plugin sends incomplete events")
 	}
 	if d.Output < 0 || d.Output > bulkhead.MaxTokens {
-		return errors.New("the plugin counts an impossible number of tokens")
+		return errors.New("the plugin's token estimate is out of range")
 	}
-	s.output = max(s.output, d.Output) // what was delivered stays delivered
+	s.output = max(s.output, d.Output) // the estimate must not decrease
 	d.Output = s.output
 	u, suspect := checkUsage(d.Usage, d.UsageInvalid)
 	if u != nil || suspect {
@@ -101,9 +101,9 @@ func (s *stream) check(d *provider.Delta, in int) error {
 	return nil
 }
 
-// wholeEvents reports whether b is empty or ends with a blank line.
+// endsWithCompleteEvent reports whether b is empty or ends with a blank line.
 func wholeEvents(b []byte) bool {
-	if len(b) == 0 || len(b) == 1 && b[0] == '\n' || string(b) == "\r\n" {
+	if len(b) == 0 || string(b) == "\n" || string(b) == "\r\n" {
 		return true
 	}
 	return bytes.HasSuffix(b, []byte("\n\n")) || bytes.HasSuffix(b, []byte("\n\r\n"))

@@ -185,10 +185,10 @@ func BenchmarkTranslated(b *testing.B) {
 		}
 	})
 	b.Run("answer", func(b *testing.B) {
-		reply := &provider.UpstreamResponse{Status: 200, Body: []byte(`{"choices":[{"index":0,"message":{"role":"assistant","content":"` + strings.Repeat("lorem ", 150) + `"},"finish_reason":"stop"}],"usage":{"prompt_tokens":100,"completion_tokens":30,"total_tokens":130}}`)}
+		upstream := &provider.UpstreamResponse{Status: 200, Body: []byte(`{"choices":[{"index":0,"message":{"role":"assistant","content":"` + strings.Repeat("lorem ", 150) + `"},"finish_reason":"stop"}],"usage":{"prompt_tokens":100,"completion_tokens":30,"total_tokens":130}}`)}
 		b.ReportAllocs()
 		for b.Loop() {
-			if a, err := New().Response(b.Context(), c, reply); err != nil || a.Err != nil {
+			if a, err := New().Response(b.Context(), c, upstream); err != nil || a.Err != nil {
 				b.Fatal(err, a.Err)
 			}
 		}

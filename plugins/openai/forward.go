@@ -10,17 +10,17 @@ import (
 	"github.com/bulkhead-ai/bulkhead/plugins/rawjson"
 )
 
-// endpoints is a read-only list of those that the adapter serves.
+// endpoints is the read-only list of the endpoints that the adapter serves.
 var endpoints = [...]bulkhead.Endpoint{
 	bulkhead.ChatCompletions, bulkhead.Completions, bulkhead.Embeddings, bulkhead.Responses, bulkhead.Messages,
 	"responses/input_tokens", bulkhead.Response, bulkhead.Response + "/cancel", bulkhead.Response + "/input_items",
 	"images/generations", "images/edits", "audio/speech", "audio/transcriptions", "audio/translations", "moderations", bulkhead.Rerank,
 }
 
-// forward returns the provider's request for one that is no JSON: a form, or one without a body
-// for a stored response.
-func forward(c *provider.Call) (*provider.Request, error) {
-	header, err := header(c)
+// forwardNonJSON returns the upstream request for a multipart form, or for a request without a
+// body that refers to a stored response.
+func forwardNonJSON(c *provider.Call) (*provider.Request, error) {
+	header, err := upstreamHeader(c)
 	if err != nil {
 		return nil, err
 	}
@@ -36,7 +36,7 @@ func forward(c *provider.Call) (*provider.Request, error) {
 		}
 		return nil
 	})
-	if model.End == 0 { // an Azure client names it in the path
+	if model.End == 0 { // an Azure client names the model in the path, so add the part
 		boundary, _, _ := bytes.Cut(c.Body, []byte("\r\n"))
 		model.Text = string(boundary) + "\r\nContent-Disposition: form-data; name=\"model\"\r\n\r\n" + c.Model + "\r\n"
 	}

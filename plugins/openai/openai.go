@@ -1,19 +1,17 @@
-// Package openai is the adapter for providers that speak OpenAI's API: OpenAI
-// itself, vLLM, llama.cpp, Ollama and others.
+// Package openai is the adapter for providers that implement OpenAI's API: OpenAI itself, vLLM,
+// llama.cpp, Ollama and many others.
 //
-// It guarantees: a request reaches the provider byte for byte but for the model
-// name, the request for usage in streams and the ceiling of output tokens; an
-// answer reaches the client byte for byte, but for the usage chunk that a client
-// did not ask for and for what SDKs choke on: in streams, lines without data and
-// blank `error` members are left out, and a missing role, delta, finish_reason or
-// [DONE] is added; usage is read strictly and into disjoint classes; no text of
-// the provider's errors reaches a client.
+// A request in OpenAI's API is edited in place instead of being decoded, so that unknown fields
+// pass through. The adapter changes only the model name and the output token limit, and asks for
+// usage in streams. A response passes through as well, except for a usage chunk that the client did
+// not ask for and for defects that make SDKs fail: events without data and blank "error" fields are
+// removed, and a missing role, delta, finish_reason or [DONE] is added.
 //
-// It does not guarantee that a provider honours the ceiling; Delta.Output tells
-// when one visibly does not.
+// Requests in Anthropic's Messages API, and in the Responses API if the provider does not serve it,
+// are translated to chat completions. A field that cannot be translated is rejected by name.
 //
-// Messages, and Responses where the provider does not serve it, are translated into chats;
-// what a chat cannot say is refused by the name of the field.
+// The adapter cannot force a provider to honor the output limit; the worker detects an overrun from
+// provider.Delta.Output.
 package openai
 
 import (
@@ -39,15 +37,33 @@ func New() *Adapter { return &Adapter{} }
 // Info implements provider.Adapter.
 func (*Adapter) Info() provider.Info {
 	return provider.Info{
-		Name: "openai", Version: "1.1.0",
+		Name:       "openai",
+		Version:    "1.1.0",
 		Endpoints:  endpoints[:],
-		AuthHeader: "Authorization", AuthPrefix: "Bearer ",
+		AuthHeader: "Authorization",
+		AuthPrefix: "Bearer ",
 		Options: []provider.Option{
-			{Name: "max_tokens_field", Doc: "The ceiling that is added to chats without one; by default the one that fits the model and the request.", Values: []string{"max_tokens", "max_completion_tokens"}},
-			{Name: "stream_usage", Doc: "off: old servers refuse stream_options, so such streams are charged by estimate.", Values: []string{"on", "off"}},
-			{Name: "responses", Doc: "off: the provider does not serve the Responses API; it gets chats instead.", Values: []string{"on", "off"}},
-			{Name: "effort", Doc: "on: every model takes reasoning_effort, not only those of OpenAI that reason.", Values: []string{"on", "off"}},
-			{Name: "thinking_field", Doc: "Where models want back what they thought before they called a tool, such as reasoning_content."},
+			{
+				Name:   "max_tokens_field",
+				Doc:    "The field that carries the output limit if a chat request has none; by default it is chosen to suit the model.",
+				Values: []string{"max_tokens", "max_completion_tokens"},
+			},
+			{
+				Name:   "stream_usage",
+				Doc:    "Set to off for old servers that reject stream_options; their streams are charged by estimate.",
+				Values: []string{"on", "off"},
+			},
+			{
+				Name:   "responses",
+				Doc:    "Set to off if the provider does not serve the Responses API; requests are then translated to chat completions.",
+				Values: []string{"on", "off"},
+			},
+			{
+				Name:   "effort",
+				Doc:    "Set to on to send reasoning_effort to every model, not only to OpenAI's reasoning models.",
+				Values: []string{"on", "off"},
+			},
+			{Name: "thinking_field", Doc: "The message field in which earlier reasoning is sent back, such as reasoning_content."},
 			{Name: "organization", Doc: "Sent as OpenAI-Organization."},
 			{Name: "project", Doc: "Sent as OpenAI-Project."},
 		},
@@ -55,23 +71,24 @@ func (*Adapter) Info() provider.Info {
 }
 
 // Response implements provider.Adapter.
-func (*Adapter) Response(_ context.Context, c *provider.Call, reply *provider.UpstreamResponse) (*provider.Response, error) {
-	status, body := reply.Status, reply.Body
+func (*Adapter) Response(_ context.Context, c *provider.Call, upstream *provider.UpstreamResponse) (*provider.Response, error) {
+	status, body := upstream.Status, upstream.Body
 	switch {
 	case status < 200 || status > 299:
 		return &provider.Response{Err: normalize.ParseFailure(status, body, c.Body)}, nil
 	case len(body) == 0:
-		return &provider.Response{Err: emptyAnswer(new(normalize.UsageReports))}, nil
-	case translated(c):
-		return translate.BuildResponse(c, func(w *translate.Writer) error { return calls{}.read(&sse.Event{Data: body}, w) })
+		return &provider.Response{Err: emptyResponseFailure(new(normalize.UsageReports))}, nil
+	case needsTranslation(c):
+		return translate.BuildResponse(c, func(w *translate.Writer) error { return chatReader{}.read(&sse.Event{Data: body}, w) })
 	}
-	var fault, content []byte
+
+	var errorValue, content []byte
 	r := normalize.UsageReports{Endpoint: c.Endpoint}
 	err := rawjson.EachMember(body, func(key []byte, start, end int) bool {
 		r.Add(key, body[start:end])
 		switch string(key) {
 		case "error":
-			fault = body[start:end]
+			errorValue = body[start:end]
 		case "choices":
 			content = body[start:end]
 		}
@@ -83,42 +100,46 @@ func (*Adapter) Response(_ context.Context, c *provider.Call, reply *provider.Up
 	if r.Sum().Total() == 0 {
 		r.AddChoices(content)
 	}
-	if isBlank(fault) && bytes.Contains(content, []byte(`"error"`)) {
-		// The choices are valid: they are part of a body that was scanned.
-		_ = rawjson.EachElement(content, func(choice []byte) bool { fault = rawjson.Find(choice, "error"); return isBlank(fault) })
+	if isBlank(errorValue) && bytes.Contains(content, []byte(`"error"`)) {
+		// The body has been parsed already, so there is no error.
+		_ = rawjson.EachElement(content, func(choice []byte) bool {
+			errorValue = rawjson.Find(choice, "error")
+			return isBlank(errorValue)
+		})
 	}
+
 	a := &provider.Response{}
 	a.Usage, a.UsageInvalid = r.Usage()
 	a.Tier = r.Tier()
 	switch {
-	case c.ID != "": // the error is that of a stored response
-	case !isBlank(fault):
-		a.Err = normalize.MarkUncharged(normalize.ParseInlineFailure(fault), int64(len(content)), &r)
+	case c.ID != "": // an error inside a retrieved response is content, not a failure of this call
+	case !isBlank(errorValue):
+		a.Err = normalize.MarkUncharged(normalize.ParseInlineFailure(errorValue), int64(len(content)), &r)
 	case isBlank(content) && (c.Endpoint == bulkhead.ChatCompletions || c.Endpoint == bulkhead.Completions):
-		a.Err = emptyAnswer(&r)
+		a.Err = emptyResponseFailure(&r)
 	}
 	return a, nil
 }
 
-// emptyAnswer is the failure of a provider that answers with status 200 and without a
-// choice; nil if it reports output all the same, which another one would charge again.
-func emptyAnswer(r *normalize.UsageReports) *provider.Failure {
+// emptyResponseFailure returns the failure for a successful response without choices. It returns
+// nil if the provider reports output tokens anyway, because a retry would be charged again.
+func emptyResponseFailure(r *normalize.UsageReports) *provider.Failure {
 	if r.Sum().OutputTokens() > 0 {
 		return nil
 	}
 	f := normalize.MarkUncharged(normalize.InvalidResponse(), 0, r)
-	f.Message = "The provider's answer is empty."
+	f.Message = "The provider's response is empty."
 	return f
 }
 
 // Stream implements provider.Adapter.
 func (*Adapter) Stream(ctx context.Context, c *provider.Call) (provider.Stream, error) {
-	if translated(c) {
-		return translate.NewStream(ctx, c, calls{}.read), nil
+	if needsTranslation(c) {
+		return translate.NewStream(ctx, c, chatReader{}.read), nil
 	}
 	switch c.Endpoint {
 	case bulkhead.ChatCompletions, bulkhead.Completions:
-		return newChunks(c), nil
+		return newChunkStream(c), nil
 	case bulkhead.Responses:
 		return normalize.NewPassthrough(c), nil
 	}

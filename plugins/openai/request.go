@@ -15,29 +15,31 @@ import (
 	"github.com/bulkhead-ai/bulkhead/plugins/rawjson"
 )
 
-// askUsage is what makes a provider report usage in a stream.
-const askUsage = `"include_usage":true`
+// includeUsageOptions is the stream_options value that makes a provider report usage in a stream.
+const includeUsageOptions = `{"include_usage":true}`
 
-// span is where a member's raw value stands in the body; the zero value is absent.
+// span is the position of a raw JSON value in a body. The zero value means that it is absent.
 type span struct{ start, end int }
 
-func (s span) in(body []byte) []byte { return body[s.start:s.end] }
+// slice returns the bytes of body that s covers.
+func (s span) slice(body []byte) []byte { return body[s.start:s.end] }
 
-// fields are the members of a request that the adapter looks at, from one pass.
-type fields struct {
+// requestFields holds the positions of the request fields that the adapter reads or edits.
+type requestFields struct {
 	model, streamOptions, n, prompt span
-	reasons                         bool // only models that reason know one of its fields
+	hasReasoningField               bool // the request has a field that only reasoning models accept
 
-	// ceilings are in the order of ceilingNames: those of the request, then those of its
-	// members options and extra_body.
-	ceilings [3 * len(ceilingNames)]span
+	// outputLimits has one group of spans in the order of outputLimitNames for each of three
+	// objects: the request itself, its "options" and its "extra_body".
+	outputLimits [3 * len(outputLimitNames)]span
 }
 
-// ceilingNames are the fields by which servers bound the output: the API's, llama.cpp's,
-// Ollama's, TGI's and SGLang's. A server may obey any of several.
-var ceilingNames = [...]string{"max_completion_tokens", "max_tokens", "max_output_tokens", "n_predict", "num_predict", "max_new_tokens"}
+// outputLimitNames lists the fields that limit the output in OpenAI's API, llama.cpp, Ollama, TGI
+// and SGLang. If a request has several, a server may obey any of them.
+var outputLimitNames = [...]string{"max_completion_tokens", "max_tokens", "max_output_tokens", "n_predict", "num_predict", "max_new_tokens"}
 
-func scan(body []byte) (f fields, err error) {
+// locateFields finds the fields of a request body in one pass.
+func locateFields(body []byte) (f requestFields, err error) {
 	err = rawjson.EachMember(body, func(key []byte, start, end int) bool {
 		s := span{start, end}
 		switch string(key) {
@@ -50,68 +52,78 @@ func scan(body []byte) (f fields, err error) {
 		case "prompt":
 			f.prompt = s
 		case "reasoning_effort", "verbosity":
-			f.reasons = true
+			f.hasReasoningField = true
 		case "options":
-			f.inner(1, body, s)
+			f.recordNestedLimits(1, body, s)
 		case "extra_body":
-			f.inner(2, body, s)
+			f.recordNestedLimits(2, body, s)
 		default:
-			f.ceiling(0, key, s)
+			f.recordOutputLimit(0, key, s)
 		}
 		return true
 	})
 	return f, err
 }
 
-func (f *fields) ceiling(place int, key []byte, s span) {
-	for i, name := range ceilingNames {
+// recordOutputLimit stores s in the given group of f.outputLimits if key names an output limit.
+func (f *requestFields) recordOutputLimit(group int, key []byte, s span) {
+	for i, name := range outputLimitNames {
 		if string(key) == name {
-			f.ceilings[place*len(ceilingNames)+i] = s
+			f.outputLimits[group*len(outputLimitNames)+i] = s
 		}
 	}
 }
 
-// inner looks for ceilings in an object within the body. What is no object has none.
-func (f *fields) inner(place int, body []byte, s span) {
-	_ = rawjson.EachMember(s.in(body), func(key []byte, start, end int) bool {
-		f.ceiling(place, key, span{s.start + start, s.start + end})
+// recordNestedLimits records the output limits in the object at s in the given group. It ignores a
+// value that is not an object.
+func (f *requestFields) recordNestedLimits(group int, body []byte, s span) {
+	_ = rawjson.EachMember(s.slice(body), func(key []byte, start, end int) bool {
+		f.recordOutputLimit(group, key, span{s.start + start, s.start + end})
 		return true
 	})
 }
 
 // Request implements provider.Adapter.
 func (*Adapter) Request(_ context.Context, c *provider.Call) (*provider.Request, error) {
-	if translated(c) {
-		return asChat(c)
+	if needsTranslation(c) {
+		return translateToChat(c)
 	}
-	return pass(c)
+	return passThrough(c)
 }
 
-// signed finds ids of calls that carry a signature of Gemini. OpenAI takes at most 40 characters.
-var signed = regexp.MustCompile(`id"\s*:\s*"gemini_[\w-]+"`)
+// geminiCallID matches a tool call ID in which the Gemini adapter has embedded a signature.
+var geminiCallID = regexp.MustCompile(`id"\s*:\s*"gemini_[\w-]+"`)
 
-// pass sends a request of the provider's own API on.
-func pass(c *provider.Call) (*provider.Request, error) {
+// shortenGeminiCallIDs replaces each tool call ID of the Gemini adapter by its hash, because OpenAI
+// accepts at most 40 characters.
+func shortenGeminiCallIDs(body []byte) []byte {
+	return geminiCallID.ReplaceAllFunc(body, func(member []byte) []byte {
+		at := bytes.LastIndex(member, []byte(`"gemini_`))
+		sum := sha256.Sum256(member[at:])
+		return fmt.Appendf(member[:at:at], `"call_%x"`, sum[:16])
+	})
+}
+
+// passThrough returns the upstream request for a call that is already in OpenAI's API.
+func passThrough(c *provider.Call) (*provider.Request, error) {
 	if c.ID != "" || c.ContentType != "" {
-		return forward(c)
+		return forwardNonJSON(c)
 	}
 	if bytes.Contains(c.Body, []byte(`"gemini_`)) {
-		own := *c
-		own.Body = signed.ReplaceAllFunc(c.Body, func(member []byte) []byte {
-			at := bytes.LastIndex(member, []byte(`"gemini_`))
-			sum := sha256.Sum256(member[at:])
-			return fmt.Appendf(member[:at:at], `"call_%x"`, sum[:16])
-		})
-		c = &own
+		shortened := *c
+		shortened.Body = shortenGeminiCallIDs(c.Body)
+		c = &shortened
 	}
-	f, err := scan(c.Body)
+
+	f, err := locateFields(c.Body)
 	if err != nil {
 		return nil, bulkhead.NewError(bulkhead.CodeInvalidJSON, "The request body is not a JSON object.").WithCause(err)
 	}
-	header, err := header(c)
+	header, err := upstreamHeader(c)
 	if err != nil {
 		return nil, err
 	}
+
 	edits := make([]rawjson.Edit, 0, 4)
 	if f.model.end == 0 {
 		edits = append(edits, rawjson.InsertMember(c.Body, "model", rawjson.Quote(c.Model)))
@@ -119,24 +131,25 @@ func pass(c *provider.Call) (*provider.Request, error) {
 		edits = append(edits, rawjson.Edit{Start: f.model.start, End: f.model.end, Text: rawjson.Quote(c.Model)})
 	}
 	if c.Stream && (c.Endpoint == bulkhead.ChatCompletions || c.Endpoint == bulkhead.Completions) && c.Options["stream_usage"] != "off" {
-		if edits, err = addUsage(edits, c.Body, f.streamOptions); err != nil {
+		if edits, err = requestStreamUsage(edits, c.Body, f.streamOptions); err != nil {
 			return nil, err
 		}
 	}
-	if c.MaxOutput > 0 && len(official(c)) > 0 {
-		if edits, err = clamp(edits, c, &f); err != nil {
+	if c.MaxOutput > 0 && len(standardLimitFields(c)) > 0 {
+		if edits, err = clampOutputLimits(edits, c, &f); err != nil {
 			return nil, err
 		}
 	}
 	return &provider.Request{Path: "/" + string(c.Endpoint), Header: header, Body: rawjson.Splice(c.Body, edits), Verbatim: true}, nil
 }
 
-func addUsage(edits []rawjson.Edit, body []byte, s span) ([]rawjson.Edit, error) {
-	raw := s.in(body)
+// requestStreamUsage appends an edit that sets include_usage in the stream_options at s.
+func requestStreamUsage(edits []rawjson.Edit, body []byte, s span) ([]rawjson.Edit, error) {
+	raw := s.slice(body)
 	if s.end == 0 {
-		return append(edits, rawjson.InsertMember(body, "stream_options", "{"+askUsage+"}")), nil
+		return append(edits, rawjson.InsertMember(body, "stream_options", includeUsageOptions)), nil
 	}
-	text := "{" + askUsage + "}"
+	text := includeUsageOptions
 	if !rawjson.IsNull(raw) {
 		if raw[0] != '{' {
 			return nil, invalidField("stream_options", "an object")
@@ -147,23 +160,26 @@ func addUsage(edits []rawjson.Edit, body []byte, s span) ([]rawjson.Edit, error)
 	return append(edits, rawjson.Edit{Start: s.start, End: s.end, Text: text}), nil
 }
 
-// clamp lowers every ceiling that the request names to c.MaxOutput, and adds one
-// where it names none that every server knows. A negative ceiling means "unlimited" to
-// llama.cpp and Ollama, so it is replaced too.
-func clamp(edits []rawjson.Edit, c *provider.Call, f *fields) ([]rawjson.Edit, error) {
+// clampOutputLimits appends edits that lower every output limit of the request to c.MaxOutput, and
+// that add a limit if the request has none of the endpoint's standard fields. A negative limit is
+// replaced too, because llama.cpp and Ollama treat it as unlimited.
+func clampOutputLimits(edits []rawjson.Edit, c *provider.Call, f *requestFields) ([]rawjson.Edit, error) {
 	limit := strconv.FormatInt(c.MaxOutput, 10)
 	bounded := false
-	for i, s := range f.ceilings {
-		raw := s.in(c.Body)
+	for i, s := range f.outputLimits {
+		raw := s.slice(c.Body)
 		if rawjson.IsNull(raw) {
 			continue
 		}
-		name := ceilingNames[i%len(ceilingNames)]
+		name := outputLimitNames[i%len(outputLimitNames)]
 		n, err := strconv.ParseInt(string(raw), 10, 64)
 		if err != nil {
 			return nil, invalidField(name, "an integer")
 		}
-		bounded = bounded || i < len(ceilingNames) && slices.Contains(official(c), name)
+		isTopLevel := i < len(outputLimitNames)
+		if isTopLevel && slices.Contains(standardLimitFields(c), name) {
+			bounded = true
+		}
 		if n < 0 || n > c.MaxOutput {
 			edits = append(edits, rawjson.Edit{Start: s.start, End: s.end, Text: limit})
 		}
@@ -171,80 +187,94 @@ func clamp(edits []rawjson.Edit, c *provider.Call, f *fields) ([]rawjson.Edit, e
 	if bounded {
 		return edits, nil
 	}
-	name := newCeiling(c, f)
-	if old := f.ceilings[slices.Index(ceilingNames[:], name)]; old.end != 0 { // it is there, as null
+	name := chooseLimitField(c, f)
+	if old := f.outputLimits[slices.Index(outputLimitNames[:], name)]; old.end != 0 { // present with the value null
 		return append(edits, rawjson.Edit{Start: old.start, End: old.end, Text: limit}), nil
 	}
 	return append(edits, rawjson.InsertMember(c.Body, name, limit)), nil
 }
 
-// official returns the ceilings that the API of the endpoint has.
-func official(c *provider.Call) []string {
+// standardLimitFields returns the output limit fields that OpenAI's API defines for c's endpoint.
+func standardLimitFields(c *provider.Call) []string {
 	return bulkhead.FindEndpoint(string(c.Endpoint)).MaxOutputFields
 }
 
-// newCeiling returns the field for a ceiling in a request that has none. In a chat it is
-// max_tokens, which every server knows, but for OpenAI's models that reason: they refuse it.
-func newCeiling(c *provider.Call, f *fields) string {
-	names := official(c)
+// chooseLimitField returns the field in which to add an output limit. For a chat that is max_tokens,
+// which every server supports, except that OpenAI's reasoning models require max_completion_tokens.
+func chooseLimitField(c *provider.Call, f *requestFields) string {
+	names := standardLimitFields(c)
 	if name := c.Options["max_tokens_field"]; slices.Contains(names, name) {
 		return name
 	}
-	if f.ceilings[0].end != 0 || f.reasons || reasons(c.Model) {
+	if f.outputLimits[0].end != 0 || f.hasReasoningField || isReasoningModel(c.Model) {
 		return names[0]
 	}
 	return names[len(names)-1]
 }
 
-// reasons reports whether a model's name is one of OpenAI's that reason: o1, o3-mini, gpt-5.
-func reasons(model string) bool {
+// isReasoningModel reports whether model is named like one of OpenAI's reasoning models, such as
+// o1, o3-mini or gpt-5.
+func isReasoningModel(model string) bool {
 	model = model[strings.LastIndexByte(model, '/')+1:]
-	digit := func(i int, low byte) bool { return i < len(model) && model[i] >= low && model[i] <= '9' }
-	return strings.HasPrefix(model, "o") && digit(1, '1') || strings.HasPrefix(model, "gpt-") && digit(4, '5')
+	hasVersion := func(prefix string, lowest byte) bool {
+		version, ok := strings.CutPrefix(model, prefix)
+		return ok && version != "" && version[0] >= lowest && version[0] <= '9'
+	}
+	return hasVersion("o", '1') || hasVersion("gpt-", '5')
 }
 
-func header(c *provider.Call) (map[string]string, error) {
+// upstreamHeader returns the OpenAI-specific request headers for c, or nil if there are none.
+func upstreamHeader(c *provider.Call) (map[string]string, error) {
+	candidates := [...]struct{ name, value string }{
+		{"OpenAI-Organization", c.Options["organization"]},
+		{"OpenAI-Project", c.Options["project"]},
+		{"OpenAI-Beta", c.Header["Openai-Beta"]},
+	}
 	var h map[string]string
-	for _, o := range [...][2]string{{"OpenAI-Organization", c.Options["organization"]}, {"OpenAI-Project", c.Options["project"]}, {"OpenAI-Beta", c.Header["Openai-Beta"]}} {
+	for _, field := range candidates {
 		switch {
-		case o[1] == "":
+		case field.value == "":
 			continue
-		case strings.ContainsFunc(o[1], func(r rune) bool { return r < ' ' || r >= 0x7f }):
-			return nil, fmt.Errorf("header %s: want printable ASCII", o[0])
+		case strings.ContainsFunc(field.value, func(r rune) bool { return r < ' ' || r >= 0x7f }):
+			return nil, fmt.Errorf("header %s: want printable ASCII", field.name)
 		case h == nil:
-			h = make(map[string]string, 3)
+			h = make(map[string]string, len(candidates))
 		}
-		h[o[0]] = o[1]
+		h[field.name] = field.value
 	}
 	return h, nil
 }
 
+// invalidField returns the error for a request field whose value is not of the type want.
 func invalidField(name, want string) error {
 	return bulkhead.NewError(bulkhead.CodeInvalidType, "The field "+name+" must be "+want+".").WithParam(name)
 }
 
-// choices is how many choices the request asks for: n for every prompt.
-func choices(c *provider.Call) int {
-	f, err := scan(c.Body)
+// countChoices returns the number of choices that the request asks for, which is n for each prompt.
+func countChoices(c *provider.Call) int {
+	f, err := locateFields(c.Body)
 	if err != nil {
 		return 1
 	}
 	n := 1
-	if v, ok := rawjson.TokenCount(f.n.in(c.Body)); ok && v > 1 {
+	if v, ok := rawjson.TokenCount(f.n.slice(c.Body)); ok && v > 1 {
 		n = int(min(v, 1024))
 	}
-	if c.Endpoint == bulkhead.Completions && isStrings(f.prompt.in(c.Body)) {
+	if c.Endpoint == bulkhead.Completions && isPromptList(f.prompt.slice(c.Body)) {
 		prompts := 0
-		// The prompt is valid: it is part of a body that was scanned.
-		_ = rawjson.EachElement(f.prompt.in(c.Body), func([]byte) bool { prompts++; return true })
+		// isPromptList has checked that the value is an array.
+		_ = rawjson.EachElement(f.prompt.slice(c.Body), func([]byte) bool {
+			prompts++
+			return true
+		})
 		n *= max(prompts, 1)
 	}
 	return n
 }
 
-// isStrings tells an array of prompts from an array of token numbers, which is
-// one prompt.
-func isStrings(raw []byte) bool {
+// isPromptList reports whether raw is an array of prompts, as opposed to a single prompt in the form
+// of a string or an array of token IDs.
+func isPromptList(raw []byte) bool {
 	several := false
 	err := rawjson.EachElement(raw, func(v []byte) bool {
 		several = v[0] == '"' || v[0] == '['

@@ -64,7 +64,7 @@ func TestReasons(t *testing.T) {
 		"o1": true, "o4-mini": true, "openai/o3": true, "gpt-5.1": true, "gpt-5-mini": true,
 		"gpt-4o": false, "gpt-35-turbo": false, "gpt-oss-20b": false, "olmo-2": false, "o": false, "gpt-": false, "": false, "qwen3": false,
 	} {
-		if reasons(name) != want {
+		if isReasoningModel(name) != want {
 			t.Errorf("%q: %v", name, !want)
 		}
 	}
@@ -80,8 +80,8 @@ func TestRequestRefused(t *testing.T) {
 			t.Errorf("%s: %v", body, err)
 		}
 	}
-	bad := &provider.Call{Endpoint: bulkhead.ChatCompletions, Body: []byte(`{}`), Options: map[string]string{"organization": "a\r\nHost: evil"}}
-	if r, err := New().Request(t.Context(), bad); err == nil {
+	parseErr := &provider.Call{Endpoint: bulkhead.ChatCompletions, Body: []byte(`{}`), Options: map[string]string{"organization": "a\r\nHost: evil"}}
+	if r, err := New().Request(t.Context(), parseErr); err == nil {
 		t.Errorf("a header with line ends: %v", r.Header)
 	}
 }

@@ -177,8 +177,8 @@ func TestDialects(t *testing.T) {
 		some := func() int64 { return max(0, r.Int64N(2000)-500) }
 		want := bulkhead.Usage{Input: 1 + some(), CacheRead: some(), CacheWrite: some(), Output: 1 + some(), Reasoning: some()}
 		for name, write := range dialects {
-			if got, suspect := usageIn(t, bulkhead.ChatCompletions, write(want)); got == nil || *got != want || suspect {
-				t.Fatalf("%s: %s is read as %+v, suspect %v; want %+v", name, write(want), got, suspect, want)
+			if got, usageInvalid := usageIn(t, bulkhead.ChatCompletions, write(want)); got == nil || *got != want || usageInvalid {
+				t.Fatalf("%s: %s is read as %+v, suspect %v; want %+v", name, write(want), got, usageInvalid, want)
 			}
 		}
 	}

@@ -45,7 +45,7 @@ func TestSurplusChoices(t *testing.T) {
 	for i := range 100 {
 		translate(t, s, strings.Replace(text, `"index":0`, fmt.Sprintf(`"index":%d`, i), 1))
 	}
-	if n := len(s.(*chunks).choices); n > 2 {
+	if n := len(s.(*chunkStream).choices); n > 2 {
 		t.Errorf("%d choices are kept, one was asked for", n)
 	}
 	if d := translate(t, s, finish+done); !d.Done {
@@ -351,13 +351,13 @@ func BenchmarkStreamChunk(b *testing.B) {
 }
 
 func BenchmarkAnswer(b *testing.B) {
-	reply := []byte(`{"id":"chatcmpl-1","object":"chat.completion","created":1,"model":"gpt-4o","choices":[{"index":0,"message":{"role":"assistant","content":"` +
+	upstream := []byte(`{"id":"chatcmpl-1","object":"chat.completion","created":1,"model":"gpt-4o","choices":[{"index":0,"message":{"role":"assistant","content":"` +
 		strings.Repeat("lorem ", 150) + `"},"finish_reason":"stop"}],"usage":{"prompt_tokens":100,"completion_tokens":30,"total_tokens":130,"prompt_tokens_details":{"cached_tokens":64}}}`)
 	c := &provider.Call{Endpoint: bulkhead.ChatCompletions}
-	b.SetBytes(int64(len(reply)))
+	b.SetBytes(int64(len(upstream)))
 	b.ReportAllocs()
 	for b.Loop() {
-		if _, err := New().Response(b.Context(), c, &provider.UpstreamResponse{Status: 200, Body: reply}); err != nil {
+		if _, err := New().Response(b.Context(), c, &provider.UpstreamResponse{Status: 200, Body: upstream}); err != nil {
 			b.Fatal(err)
 		}
 	}

@@ -67,14 +67,14 @@ func TestUsage(t *testing.T) {
 		{`{"prompt_tokens":50,"completion_tokens":20,"total_tokens":110,"prompt_tokens_details":{"cached_tokens":40}}`, &u{Input: 50, CacheRead: 40, Output: 20}, false},
 		{`{"prompt_tokens":9,"completion_tokens":2,"prompt_tokens_details":{"cached_tokens":3,"cache_write_tokens":4}}`, &u{Input: 2, CacheRead: 3, CacheWrite: 4, Output: 2}, false},
 	} {
-		got, suspect := usageIn(t, bulkhead.ChatCompletions, `"usage":`+c.in)
-		if (got == nil) != (c.want == nil) || got != nil && *got != *c.want || suspect != c.suspect {
-			t.Errorf("%s: %+v, suspect %v; want %+v, %v", c.in, got, suspect, c.want, c.suspect)
+		got, usageInvalid := usageIn(t, bulkhead.ChatCompletions, `"usage":`+c.in)
+		if (got == nil) != (c.want == nil) || got != nil && *got != *c.want || usageInvalid != c.suspect {
+			t.Errorf("%s: %+v, suspect %v; want %+v, %v", c.in, got, usageInvalid, c.want, c.suspect)
 		}
 	}
 	for _, in := range []string{`{"prompt_tokens":5,"total_tokens":5}`, `{"total_tokens":5}`, `{"prompt_tokens":5}`} {
-		if got, suspect := usageIn(t, bulkhead.Embeddings, `"usage":`+in); got == nil || *got != (u{Input: 5}) || suspect {
-			t.Errorf("embeddings, %s: %+v, %v", in, got, suspect)
+		if got, usageInvalid := usageIn(t, bulkhead.Embeddings, `"usage":`+in); got == nil || *got != (u{Input: 5}) || usageInvalid {
+			t.Errorf("embeddings, %s: %+v, %v", in, got, usageInvalid)
 		}
 	}
 }

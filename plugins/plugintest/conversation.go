@@ -13,8 +13,8 @@ import (
 	"github.com/bulkhead-ai/bulkhead/plugins/provider"
 )
 
-// conversations proves that nothing of a conversation is lost: whatever a client says with
-// Anthropic's API stands in the request to the provider, or is refused by the name of its field.
+// testConversations sends random conversations in Anthropic's API. Every word of a conversation must
+// appear in the upstream request, unless the adapter rejects a field by name.
 func conversations(t *testing.T, a provider.Adapter) {
 	if !slices.Contains(a.Info().Endpoints, bulkhead.Messages) {
 		t.Skip("the adapter does not serve the endpoint")
@@ -42,11 +42,11 @@ func conversations(t *testing.T, a provider.Adapter) {
 		}
 	}
 	if carried < 50 {
-		t.Errorf("%d of 300 conversations are carried", carried)
+		t.Errorf("only %d of 300 conversations were translated", carried)
 	}
 }
 
-// speaker makes conversations of words that are all different.
+// conversationGenerator generates random conversations in which every word is unique.
 type speaker struct {
 	*rand.Rand
 	said []string
@@ -54,6 +54,7 @@ type speaker struct {
 
 type object = map[string]any
 
+// newWord returns a word that has not been used yet, and records it.
 func (s *speaker) word() string {
 	s.said = append(s.said, fmt.Sprintf("word%04d", len(s.said))) // also valid base64
 	return s.said[len(s.said)-1]
@@ -66,7 +67,7 @@ func (s *speaker) request() object {
 	var messages []object
 	var results []object
 	for range 1 + s.IntN(4) {
-		said := append(results, s.text())
+		said := slices.Concat(results, []object{s.text()})
 		if s.IntN(4) == 0 {
 			said = append(said, s.file())
 		}
@@ -88,7 +89,7 @@ func (s *speaker) request() object {
 	return object{"model": "alias", "max_tokens": 100, "system": []object{s.text()}, "messages": messages, "tools": []object{tool}}
 }
 
-// file is a picture or a document, in the request or at an address, which few providers fetch.
+// mediaBlock returns an image or document block. Most are inline, because few providers fetch URLs.
 func (s *speaker) file() object {
 	kind := [...][2]string{{"image", "image/png"}, {"document", "application/pdf"}}[s.IntN(2)]
 	if s.IntN(8) == 0 {

@@ -14,7 +14,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead/plugins/sse"
 )
 
-// recorded lets an adapter that answers itself make its own exchanges.
+// generateExchanges returns exchanges that a local adapter generates itself, and nil for other adapters.
 func recorded(t *testing.T, a provider.Adapter) []Exchange {
 	if !a.Info().Local {
 		return nil
@@ -30,10 +30,11 @@ func recorded(t *testing.T, a provider.Adapter) []Exchange {
 			if err != nil {
 				t.Fatalf("%s: %v", e, err)
 			}
-			x := Exchange{Name: fmt.Sprintf("recorded %s stream=%v", strings.ReplaceAll(string(e), "/", " "), stream), Call: c, Upstream: string(body)}
+			name := fmt.Sprintf("generated %s stream=%v", strings.ReplaceAll(string(e), "/", " "), stream)
+			x := Exchange{Name: name, Call: c, Upstream: string(body)}
 			x.Usage = &bulkhead.Usage{Input: bound}
 			if streams(e) {
-				x.Usage.Output = bound // it echoes
+				x.Usage.Output = bound // the output echoes the prompt
 			}
 			out = append(out, x)
 		}
@@ -41,6 +42,7 @@ func recorded(t *testing.T, a provider.Adapter) []Exchange {
 	return out
 }
 
+// collectResponse returns the whole body that a local adapter generates for c, and its input bound.
 func respond(ctx context.Context, a provider.Adapter, c *provider.Call) (body []byte, bound int64, err error) {
 	r, err := a.Request(ctx, c)
 	if err != nil {
@@ -57,6 +59,7 @@ func respond(ctx context.Context, a provider.Adapter, c *provider.Call) (body []
 	return out.Bytes(), r.InputBound, err
 }
 
+// testExchange checks the translation of x, and for a stream that batching does not change it.
 func exchange(t *testing.T, a provider.Adapter, x Exchange, o Options) {
 	if !x.Call.Stream {
 		checkAnswer(t, a, x)
@@ -74,11 +77,12 @@ func exchange(t *testing.T, a provider.Adapter, x Exchange, o Options) {
 	}
 }
 
+// checkResponse checks that the adapter accepts the non-streaming exchange x and reads its usage.
 func checkAnswer(t *testing.T, a provider.Adapter, x Exchange) {
 	t.Helper()
 	ans, err := a.Response(ctx(t), &x.Call, &provider.UpstreamResponse{Status: 200, Body: []byte(x.Upstream)})
 	if err != nil || ans.Err != nil {
-		t.Errorf("%s: answer: %+v, %v", x.Name, ans, err)
+		t.Errorf("%s: response: %+v, %v", x.Name, ans, err)
 		return
 	}
 	if !reflect.DeepEqual(ans.Usage, x.Usage) || ans.UsageInvalid {
@@ -86,8 +90,8 @@ func checkAnswer(t *testing.T, a provider.Adapter, x Exchange) {
 	}
 }
 
-// checkStream translates the reply in batches of so many events and returns what
-// the client got, terminal events behind a mark.
+// checkStream translates the stream of x in batches of the given number of events. It returns the
+// client's events, with "|" before the terminal ones and without the generated values.
 func checkStream(t *testing.T, a provider.Adapter, x Exchange, batch int) string {
 	t.Helper()
 	s, err := a.Stream(ctx(t), &x.Call)
@@ -131,9 +135,10 @@ func checkStream(t *testing.T, a provider.Adapter, x Exchange, batch int) string
 	return madeUp.ReplaceAllString(data.String()+"|"+tail.String(), "")
 }
 
-// madeUp finds what answers have that no provider has said: random ids and the time.
+// generatedValues matches the parts of a response that differ between runs: random IDs and times.
 var madeUp = regexp.MustCompile(`[A-Za-z2-7]{26}|"created(_at)?":\d+`)
 
+// checkStreamEnd checks the last Delta of a stream, and the terminal and other events that the client got.
 func checkEnd(t *testing.T, x Exchange, last provider.Delta, tail, data string) {
 	t.Helper()
 	if !last.Done || tail == "" {
@@ -150,7 +155,7 @@ func checkEnd(t *testing.T, x Exchange, last provider.Delta, tail, data string) 
 	}
 }
 
-// cutShort ends a stream in its middle: nothing may be reported as done.
+// checkTruncatedStream checks that a stream is not reported as done after its first event.
 func cutShort(t *testing.T, a provider.Adapter, x Exchange) {
 	s, err := a.Stream(ctx(t), &x.Call)
 	if err != nil {
@@ -163,8 +168,8 @@ func cutShort(t *testing.T, a provider.Adapter, x Exchange) {
 	}
 }
 
-// hostileUsage replaces a token count by what cannot be one. The adapter may keep what else
-// the provider reported.
+// checkInvalidUsage replaces the token count in field by invalid values. The adapter must flag or
+// reject each of them, and may keep the other counts.
 func hostileUsage(t *testing.T, a provider.Adapter, x Exchange, field string) {
 	count := regexp.MustCompile(`("` + field + `":)\d+`)
 	if !count.MatchString(x.Upstream) {
@@ -175,14 +180,15 @@ func hostileUsage(t *testing.T, a provider.Adapter, x Exchange, field string) {
 		y.Upstream = count.ReplaceAllString(x.Upstream, "${1}"+v)
 		usage, suspect, failed := outcome(t, a, y)
 		if usage != nil && !failed && x.Usage != nil && (!usage.Valid() || usage.Total() > x.Usage.Total()) {
-			t.Errorf("%s %s: usage %+v is believed", field, v, *usage)
+			t.Errorf("%s %s: usage %+v was accepted", field, v, *usage)
 		}
 		if !suspect && !failed {
-			t.Errorf("%s %s: not suspect", field, v)
+			t.Errorf("%s %s: the usage is not marked invalid", field, v)
 		}
 	}
 }
 
+// translateUsage translates x and returns its usage, whether that is invalid, and whether the translation failed.
 func outcome(t *testing.T, a provider.Adapter, x Exchange) (u *bulkhead.Usage, suspect, failed bool) {
 	if !x.Call.Stream {
 		ans, err := a.Response(ctx(t), &x.Call, &provider.UpstreamResponse{Status: 200, Body: []byte(x.Upstream)})

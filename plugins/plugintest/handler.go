@@ -14,11 +14,11 @@ import (
 	"github.com/bulkhead-ai/bulkhead/plugins/sse"
 )
 
-// Gateway is the smallest thing that serves clients through an adapter: no keys,
-// no limits, no books. Tests point SDKs at it.
+// Gateway is a minimal HTTP server around an adapter, without keys, limits or accounting. Tests
+// point SDKs at it.
 type Gateway struct {
 	Adapter  provider.Adapter
-	Upstream string            // base URL; unused by adapters that answer themselves
+	Upstream string            // the provider's base URL; unused by local adapters
 	Options  map[string]string // the provider's options
 }
 
@@ -42,6 +42,7 @@ func (g *Gateway) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
+// serve handles one call. It returns an error only if nothing has been written to w.
 func (g *Gateway) serve(ctx context.Context, w http.ResponseWriter, c *provider.Call) error {
 	req, err := g.Adapter.Request(ctx, c)
 	if err != nil {
@@ -55,11 +56,12 @@ func (g *Gateway) serve(ctx context.Context, w http.ResponseWriter, c *provider.
 		err = g.forward(ctx, req, t)
 	}
 	if err != nil && t.stream != nil {
-		panic(http.ErrAbortHandler) // mid-stream: the client must see a cut
+		panic(http.ErrAbortHandler) // the stream has started, so the client must see a broken connection
 	}
 	return err
 }
 
+// forward sends req to the upstream server and passes the response to t.
 func (g *Gateway) forward(ctx context.Context, req *provider.Request, t *translation) error {
 	h, err := http.NewRequestWithContext(ctx, http.MethodPost, g.Upstream+req.Path, bytes.NewReader(req.Body))
 	if err != nil {
@@ -103,7 +105,7 @@ func (g *Gateway) forward(ctx context.Context, req *provider.Request, t *transla
 	}
 }
 
-// translation is one answer on its way to the client.
+// translation translates one upstream response and writes it to the client.
 type translation struct {
 	g      *Gateway
 	c      *provider.Call
@@ -119,6 +121,7 @@ func (t *translation) close() {
 	}
 }
 
+// write translates a complete upstream body, or a batch of events, and writes the result.
 func (t *translation) take(ctx context.Context, status int, data []byte) error {
 	if t.c.Stream && status == 200 {
 		return t.events(ctx, data)
@@ -138,6 +141,7 @@ func (t *translation) take(ctx context.Context, status int, data []byte) error {
 	return err
 }
 
+// writeEvents translates a batch of events and flushes the result.
 func (t *translation) events(ctx context.Context, events []byte) (err error) {
 	if t.stream == nil {
 		if t.stream, err = t.g.Adapter.Stream(ctx, t.c); err != nil {

@@ -1,11 +1,10 @@
-// Package plugintest is the conformance suite of provider adapters. The same
-// suite runs against an adapter linked in and against its plugin process.
+// Package plugintest is the conformance suite for provider adapters. It runs against both a linked
+// adapter and its plugin process.
 //
-// It proves the contract of package provider as far as an adapter alone can break
-// it: nothing a client sent is lost, how events are batched does not matter, usage
-// is what the provider said or suspect, no secret of the provider's answers comes
-// through, no input makes it panic or hang. Whether an adapter understands a
-// provider rightly is for the exchanges that its author supplies.
+// The suite checks the rules of package provider that apply to every adapter: no part of a request is
+// lost, the batching of events does not affect the result, usage is either correct or marked invalid,
+// secrets in a provider's errors do not reach the client, and no input causes a panic or a hang. The
+// adapter's author supplies recorded exchanges to check that it understands its provider.
 package plugintest
 
 import (
@@ -13,6 +12,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -23,22 +23,22 @@ import (
 	"github.com/bulkhead-ai/bulkhead/plugins/rawjson"
 )
 
-// Exchange is a request and what the provider answers to it.
+// Exchange is a call together with the provider's successful response to it.
 type Exchange struct {
 	Name     string
 	Call     provider.Call
-	Upstream string          // the provider's body, or its events
-	Usage    *bulkhead.Usage // what the adapter must read from it
-	Secret   string          // text of the reply that the client must not get
+	Upstream string          // the provider's response body or event stream
+	Usage    *bulkhead.Usage // usage that the adapter must extract
+	Secret   string          // text in Upstream that must not reach the client
 }
 
-// Options say what the suite needs to know of an adapter.
+// Options holds the adapter-specific input of the suite.
 type Options struct {
-	Exchanges  []Exchange // with status 200; adapters that answer themselves need none
+	Exchanges  []Exchange // local adapters need none
 	UsageField string     // name of a token count in the provider's usage, e.g. "prompt_tokens"
 }
 
-// Run runs the suite. make is called for every test and cleans up after itself.
+// Run runs the suite. Each subtest calls newAdapter, which must register its own cleanup.
 func Run(t *testing.T, make func(*testing.T) provider.Adapter, o Options) {
 	t.Run("info", func(t *testing.T) { info(t, make(t)) })
 	t.Run("request", func(t *testing.T) { requests(t, make(t)) })
@@ -60,21 +60,22 @@ func info(t *testing.T, a provider.Adapter) {
 		t.Errorf("info is incomplete: %+v", i)
 	}
 	if _, ok := a.(provider.Responder); i.Local && !ok {
-		t.Error("a local adapter must implement provider.Answerer")
+		t.Error("a local adapter must implement provider.Responder")
 	}
 	if j := a.Info(); fmt.Sprint(i) != fmt.Sprint(j) {
 		t.Errorf("info is not constant: %+v, %+v", i, j)
 	}
 }
 
+// unknownField is a request field that no API defines.
 const unknownField = "x_unknown"
 
-// streams reports whether an endpoint answers with the events that adapters translate.
+// supportsStreaming reports whether an endpoint can respond with an event stream that adapters translate.
 func streams(e bulkhead.Endpoint) bool {
 	return len(bulkhead.FindEndpoint(string(e)).MaxOutputFields) > 0
 }
 
-// Sample is a valid request of an endpoint, with a field that nobody knows.
+// Sample returns a valid call of the endpoint e whose body includes an unknown field.
 func Sample(e bulkhead.Endpoint, stream bool) provider.Call {
 	const unknown = `"` + unknownField + `":{"a":[1,2.50,"\u00e9"]}`
 	fields := map[bulkhead.Endpoint]string{
@@ -98,6 +99,8 @@ func Sample(e bulkhead.Endpoint, stream bool) provider.Call {
 	return provider.Call{Endpoint: e, Model: "target-1", Body: []byte(body), Stream: stream}
 }
 
+// testRequests checks the upstream request for each endpoint. An unknown field must be forwarded
+// unchanged or rejected by name.
 func requests(t *testing.T, a provider.Adapter) {
 	for _, e := range a.Info().Endpoints {
 		for _, limit := range []int64{0, 7} {
@@ -110,14 +113,15 @@ func requests(t *testing.T, a provider.Adapter) {
 			}
 			var refused *bulkhead.Error
 			known := errors.As(err, &refused) && refused.Param == unknownField
-			if known { // an adapter that translates refuses by name what it does not know
+			if known {
 				c.Body = rawjson.RemoveMember(c.Body, unknownField)
 				r, err = a.Request(ctx(t), &c)
 			}
 			if err != nil {
 				t.Fatalf("%s: %v", e, err)
 			}
-			if !e.HasID() && !json.Valid(r.Body) || !known && !e.HasID() && !strings.Contains(string(r.Body), `{"a":[1,2.50,"\u00e9"]}`) {
+			keepsUnknown := known || strings.Contains(string(r.Body), `{"a":[1,2.50,"\u00e9"]}`)
+			if !e.HasID() && (!json.Valid(r.Body) || !keepsUnknown) {
 				t.Errorf("%s: an unknown field is lost or changed: %s", e, r.Body)
 			}
 			if !strings.HasPrefix(r.Path, "/") || r.InputBound < 0 {
@@ -132,9 +136,11 @@ func requests(t *testing.T, a provider.Adapter) {
 	}
 }
 
-// secret stands for what a provider's error may quote.
+// secret is a credential that the simulated provider quotes in its errors.
 const secret = "sk-proj-0123456789abcdef"
 
+// testFailures checks that every error status gives a failure that hides the provider's text and does
+// not blame the client's key or limits.
 func failures(t *testing.T, a provider.Adapter) {
 	c := Sample(a.Info().Endpoints[0], false)
 	bodies := []string{
@@ -151,9 +157,10 @@ func failures(t *testing.T, a provider.Adapter) {
 			if all := fmt.Sprintf("%+v %s", *ans.Err, ans.Body); strings.Contains(all, secret) || strings.Contains(all, "10.0.0.7") {
 				t.Errorf("%d: text of the provider came through: %s", status, all)
 			}
-			switch k := ans.Err.Kind; {
-			case k == bulkhead.Unauthenticated, k == bulkhead.PermissionDenied, k == bulkhead.QuotaExhausted, (k == bulkhead.RateLimited) != (status == 429):
-				t.Errorf("%d: the provider's trouble looks like the client's: kind %d", status, ans.Err.Kind)
+			kind := ans.Err.Kind
+			blamesClient := kind == bulkhead.Unauthenticated || kind == bulkhead.PermissionDenied || kind == bulkhead.QuotaExhausted
+			if blamesClient || (kind == bulkhead.RateLimited) != (status == 429) {
+				t.Errorf("%d: a provider failure is reported with the wrong kind %d", status, kind)
 			}
 			if ans.Err.Code == "" || ans.Err.Message == "" {
 				t.Errorf("%d: empty code or message: %+v", status, *ans.Err)
@@ -162,6 +169,7 @@ func failures(t *testing.T, a provider.Adapter) {
 	}
 }
 
+// testMalformedResponses checks that malformed responses cause no panic, invalid usage or completed stream.
 func garbage(t *testing.T, a provider.Adapter) {
 	pieces := []string{
 		"", "{", "null", "[]", `{"choices":`, `{"choices":[1,"x",null]}`, `{"usage":[]}`, `{"usage":{"prompt_tokens":{}}}`,
@@ -170,7 +178,8 @@ func garbage(t *testing.T, a provider.Adapter) {
 	for _, e := range a.Info().Endpoints {
 		for _, p := range pieces {
 			c := Sample(e, streams(e))
-			if ans, err := a.Response(ctx(t), &c, &provider.UpstreamResponse{Status: 200, Body: []byte(p)}); err == nil && ans.Usage != nil && !ans.Usage.Valid() {
+			ans, err := a.Response(ctx(t), &c, &provider.UpstreamResponse{Status: 200, Body: []byte(p)})
+			if err == nil && ans.Usage != nil && !ans.Usage.Valid() {
 				t.Errorf("%s: usage %+v from %q", e, *ans.Usage, p)
 			}
 			if !streams(e) {
@@ -181,7 +190,8 @@ func garbage(t *testing.T, a provider.Adapter) {
 				t.Fatal(err)
 			}
 			d, err := s.Translate([]byte("data: " + p + "\n\n"))
-			if err == nil && (d.Usage != nil && !d.Usage.Valid() || d.Output < 0 || d.Done) {
+			invalidUsage := d.Usage != nil && !d.Usage.Valid()
+			if err == nil && (invalidUsage || d.Output < 0 || d.Done) {
 				t.Errorf("%s: %+v from %q", e, d, p)
 			}
 			s.Close()
@@ -189,8 +199,9 @@ func garbage(t *testing.T, a provider.Adapter) {
 	}
 }
 
+// testConcurrentUse translates all exchanges at the same time.
 func parallel(t *testing.T, a provider.Adapter, o Options) {
-	exchanges := append(o.Exchanges, recorded(t, a)...)
+	exchanges := slices.Concat(o.Exchanges, recorded(t, a))
 	var wg sync.WaitGroup
 	for i := range 4 * len(exchanges) {
 		x := exchanges[i%len(exchanges)]
@@ -205,7 +216,7 @@ func parallel(t *testing.T, a provider.Adapter, o Options) {
 	wg.Wait()
 }
 
-// ctx bounds a call that hangs; no assertion depends on it.
+// testContext returns a context whose deadline only keeps a hung call from blocking the test run.
 func ctx(t *testing.T) context.Context {
 	c, cancel := context.WithTimeout(context.Background(), time.Minute)
 	t.Cleanup(cancel)

@@ -28,11 +28,10 @@ func Build(t testing.TB, pkg string) string {
 	return bin
 }
 
-// Config runs a program as a plugin without any confinement, for tests. args
-// follow the program.
+// Config returns a host configuration that runs the program bin with args as a plugin, without a sandbox.
 func Config(t testing.TB, bin string, args ...string) host.Config {
 	t.Helper()
-	// A test's own directory can be too long for a unix address.
+	// The path of t.TempDir can be too long for a Unix socket address.
 	dir, err := os.MkdirTemp("", "bh")
 	if err != nil {
 		t.Fatal(err)
@@ -44,7 +43,7 @@ func Config(t testing.TB, bin string, args ...string) host.Config {
 	})
 	return host.Config{
 		Name: filepath.Base(bin), TempDir: dir, Log: zaptest.NewLogger(t, zaptest.Level(zapcore.WarnLevel)),
-		StartTimeout: 30 * time.Second, // the machine may be busy; what is tested is not how fast it is
+		StartTimeout: 30 * time.Second, // generous, because the machine may be busy
 		Launch:       func(_ context.Context, env []string) (*host.Launched, error) { return launch(bin, args, env) },
 		Connect: func(ctx context.Context, path string) (net.Conn, error) {
 			var d net.Dialer
@@ -53,7 +52,7 @@ func Config(t testing.TB, bin string, args ...string) host.Config {
 	}
 }
 
-// Start starts a program as a plugin and ends it with the test.
+// Start starts a plugin and closes it when the test ends.
 func Start(t testing.TB, cfg host.Config) *host.Adapter {
 	t.Helper()
 	a, err := host.Start(context.Background(), cfg)
@@ -68,6 +67,7 @@ func Start(t testing.TB, cfg host.Config) *host.Adapter {
 	return a
 }
 
+// launch implements host.Config.Launch with os/exec.
 func launch(bin string, args, env []string) (*host.Launched, error) {
 	cmd := exec.Command(bin, args...)
 	cmd.Env = env
@@ -94,7 +94,7 @@ func launch(bin string, args, env []string) (*host.Launched, error) {
 	kill := func() {
 		once.Do(func() {
 			_ = cmd.Process.Kill()
-			_ = cmd.Wait() // killed: its status says nothing
+			_ = cmd.Wait() // the exit status of a killed process is irrelevant
 		})
 	}
 	return &host.Launched{Stdout: outR, Stderr: errR, Kill: kill, ID: strconv.Itoa(cmd.Process.Pid)}, nil

@@ -4,28 +4,29 @@ import (
 	"github.com/bulkhead-ai/bulkhead/plugins/rawjson"
 )
 
-// longToken is more bytes than the tokens of real text have on average.
+// maxBytesPerToken is an upper bound of the average size of a token in real text.
 const longToken = 16
 
-// OutputEstimator estimates the output tokens of a stream while it flows, for Delta.Output: one for
-// each piece of text or for four bytes, whichever is more. An honest provider stays within
-// the ceiling it was told, so the ceiling bounds the estimate. A provider that passes its
-// ceiling is found by what every piece (one token at least) and every longToken bytes must
-// have cost.
+// OutputEstimator estimates the output tokens of a stream for Delta.Output. It counts one token for
+// every four bytes of text, but at least one for each piece.
+//
+// A provider normally stays within the request's output limit, so that limit caps the estimate. The
+// estimate exceeds it only when the number of pieces, or the size at maxBytesPerToken, proves that
+// the provider has ignored the limit.
 type OutputEstimator struct {
-	MaxTokens int64 // tokens of all choices together; 0 = none
+	MaxTokens int64 // output limit of all choices together; 0 if there is none
 	bytes     int64
 	pieces    int64
 }
 
-// NewOutputEstimator returns the meter of an answer with the ceiling that the request names, in any of
-// the words that servers obey: the highest counts.
+// NewOutputEstimator returns an estimator for the response to c. MaxTokens is the highest output
+// limit in the request, under any name that servers obey, but at most c.MaxOutput.
 func NewOutputEstimator(c *Call) (m OutputEstimator) {
-	// A body that is malformed has no ceiling behind its fault.
+	// For a malformed body, only the fields before the error are considered.
 	_ = rawjson.EachMember(c.Body, func(key []byte, start, end int) bool {
 		switch string(key) {
 		case "max_completion_tokens", "max_tokens", "max_output_tokens", "n_predict", "num_predict", "max_new_tokens":
-			n, _ := rawjson.TokenCount(c.Body[start:end]) // what is no number bounds nothing
+			n, _ := rawjson.TokenCount(c.Body[start:end]) // a value that is not a count gives 0
 			m.MaxTokens = max(m.MaxTokens, n)
 		}
 		return true
@@ -36,7 +37,7 @@ func NewOutputEstimator(c *Call) (m OutputEstimator) {
 	return m
 }
 
-// Add takes the length in bytes of the text that came at once.
+// Add counts one piece of generated text with the given length in bytes.
 func (m *OutputEstimator) Add(text int64) {
 	if text > 0 {
 		m.bytes += text
@@ -44,10 +45,10 @@ func (m *OutputEstimator) Add(text int64) {
 	}
 }
 
-// Bytes returns the length of all text so far.
+// Bytes returns the total length of the text so far.
 func (m *OutputEstimator) Bytes() int64 { return m.bytes }
 
-// Output returns the estimate.
+// Output returns the estimated number of tokens so far.
 func (m *OutputEstimator) Output() int64 {
 	likely := (m.bytes + 3) / 4
 	if m.MaxTokens > 0 {

@@ -11,47 +11,76 @@ import (
 	"github.com/bulkhead-ai/bulkhead"
 )
 
-// FormPart is a part of a multipart form and where its header and content lie in the body.
+// FormPart locates one part of a multipart form in a request body.
 type FormPart struct {
 	Name        string
-	IsFile      bool
-	HeaderStart int
-	Start, End  int
+	IsFile      bool // the part has a file name
+	HeaderStart int  // offset of the part's header
+	Start, End  int  // offsets of the part's content
 }
 
-// formName finds where a parser may see the name of a part.
+// nameParameter matches everything in a part's header that some parser could read as its name.
 var formName = regexp.MustCompile(`(?i)[;\s]name\s*([*=]"?[\w.\[\]-]+"?)`)
 
 var errForm = bulkhead.NewError(bulkhead.CodeInvalidRequest, "The request body is not a valid multipart form.")
 
-// EachFormPart calls f for every part of a multipart form, in order. mediaType is the body's,
-// with its boundary. It fails on what parsers read differently: text before the first
-// boundary or behind the last one, lines that do not end in CRLF, parts with no name or several.
+const (
+	crlf      = "\r\n"
+	headerEnd = crlf + crlf
+)
+
+// EachFormPart calls f for each part of a multipart form, in order, and returns the first error.
+// mediaType is the body's Content-Type, including the boundary.
+//
+// It rejects forms that the gateway and a provider could parse differently: text before the first
+// or after the last boundary, header lines that do not end in CRLF, and parts without exactly one name.
 func EachFormPart(body []byte, mediaType string, f func(FormPart) error) error {
 	kind, params, err := mime.ParseMediaType(mediaType)
 	if err != nil || kind != "multipart/form-data" || params["boundary"] == "" || strings.Contains(mediaType, "*") {
 		return errForm
 	}
-	boundary, headEnd := []byte("\r\n--"+params["boundary"]), []byte("\r\n\r\n")
-	r := multipart.NewReader(bytes.NewReader(body), params["boundary"])
-	for at, line := 0, boundary[2:]; ; line = boundary {
-		rest, whole := bytes.CutPrefix(body[at:], line)
-		part, err := r.NextRawPart()
+
+	// multipart.Reader does not report offsets, so they are tracked beside it.
+	reader := multipart.NewReader(bytes.NewReader(body), params["boundary"])
+	laterDelimiter := []byte(crlf + "--" + params["boundary"])
+	delimiter := laterDelimiter[len(crlf):]
+	for at := 0; ; delimiter = laterDelimiter {
+		rest, atDelimiter := bytes.CutPrefix(body[at:], delimiter)
+		part, err := reader.NextRawPart()
 		switch {
-		case err == io.EOF && whole && len(bytes.TrimSpace(rest)) == len("--"):
+		case err == io.EOF && atDelimiter && len(bytes.TrimSpace(rest)) == len("--"):
 			return nil
-		case err != nil || !whole || !bytes.HasPrefix(rest, headEnd[:2]):
+		case err != nil || !atDelimiter || !bytes.HasPrefix(rest, []byte(crlf)):
 			return errForm
 		}
+
 		size, err := io.Copy(io.Discard, part)
-		head, rest, _ := bytes.Cut(rest, headEnd)
-		start, names := len(body)-len(rest), formName.FindAllSubmatch(head, 2)
-		if at = start + int(size); err != nil || at > len(body) || bytes.Count(head, headEnd[1:2]) != bytes.Count(head, headEnd[:2]) ||
-			len(names) != 1 || string(bytes.ReplaceAll(names[0][1], []byte(`"`), nil)) != "="+part.FormName() {
+		header, rest, _ := bytes.Cut(rest, []byte(headerEnd))
+		start := len(body) - len(rest)
+		at = start + int(size)
+		if err != nil || at > len(body) || !isUnambiguousHeader(header, part.FormName()) {
 			return errForm
 		}
-		if err := f(FormPart{part.FormName(), part.FileName() != "", start - len(headEnd) - len(head), start, at}); err != nil {
+
+		err = f(FormPart{
+			Name:        part.FormName(),
+			IsFile:      part.FileName() != "",
+			HeaderStart: start - len(headerEnd) - len(header),
+			Start:       start,
+			End:         at,
+		})
+		if err != nil {
 			return err
 		}
 	}
+}
+
+// isUnambiguousHeader reports whether all lines of a part's header end in CRLF and name is the only
+// name in it.
+func isUnambiguousHeader(header []byte, name string) bool {
+	if bytes.Count(header, []byte("\n")) != bytes.Count(header, []byte(crlf)) {
+		return false
+	}
+	names := formName.FindAllSubmatch(header, 2)
+	return len(names) == 1 && string(bytes.ReplaceAll(names[0][1], []byte(`"`), nil)) == "="+name
 }

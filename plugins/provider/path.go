@@ -6,8 +6,9 @@ import (
 	"strings"
 )
 
-// IsSafePath reports whether an encoded path stays below the base URL at every server on the way.
-// What is still encoded after one decoding might be decoded again, and ";" ends a segment for some.
+// IsSafePath reports whether a percent-encoded path stays below the base URL, however the servers on
+// the way interpret it. It rejects double encoding, which a proxy might decode twice, and treats ";"
+// as the end of a segment, as some servers do.
 func IsSafePath(encoded string) bool {
 	path, err := url.PathUnescape(encoded)
 	outside := func(segment string) bool {

@@ -1,15 +1,13 @@
-// Package provider is the contract of a provider adapter.
+// Package provider defines the interface between the worker and a provider adapter.
 //
-// An adapter translates, and only translates: a client's request into the
-// provider's, the provider's answer, events and usage back. The worker owns the
-// connection, the credential and the clock, so an adapter needs neither network
-// nor secrets, and the same code runs linked into the worker or as a plugin
-// process in a sandbox of its own.
+// An adapter only translates: a client's request to the provider's API, and the provider's
+// response, events and usage back. The worker owns the connection, the credential and the timeouts.
+// An adapter therefore needs neither network nor secrets, and the same code can be linked into the
+// worker or run as a plugin process in its own sandbox (see package sdk).
 //
-// The worker guarantees to an adapter: the body passed its strict scanner (one
-// valid JSON object, no duplicate keys), and one Stream is used by one goroutine
-// at a time. It does not trust an adapter: usage is checked, sizes are bounded,
-// calls have deadlines.
+// The worker guarantees that a JSON body is one valid object without duplicate keys, and that a
+// Stream is used by one goroutine at a time. It does not trust an adapter: it validates usage,
+// limits sizes, and sets deadlines on calls.
 package provider
 
 import (
@@ -19,145 +17,181 @@ import (
 	"github.com/bulkhead-ai/bulkhead"
 )
 
+// Adapter translates between the clients' APIs and the API of one kind of provider. Its methods
+// must be safe for concurrent use.
+type Adapter interface {
+	// Info describes the adapter. It must always return the same value.
+	Info() Info
+
+	// Request translates c to an upstream request. An error of type *bulkhead.Error is shown to
+	// the client. Any other error is reported as an adapter failure with status 502.
+	Request(ctx context.Context, c *Call) (*Request, error)
+
+	// Response translates a complete upstream response with any HTTP status.
+	Response(ctx context.Context, c *Call, r *UpstreamResponse) (*Response, error)
+
+	// Stream starts translating an upstream event stream that has status 200. The worker
+	// converts each message of Amazon's binary event stream to a server-sent event whose name
+	// is the :event-type or :exception-type header and whose data is the payload.
+	Stream(ctx context.Context, c *Call) (Stream, error)
+}
+
+// Stream translates the events of one upstream response, in order.
+type Stream interface {
+	// Translate translates one or more complete server-sent events, each ending with a blank
+	// line. The slices in the Delta may share memory with events and are valid until the next
+	// call. An error means that the stream is invalid; Translate is not called again after it.
+	//
+	// The worker passes no events once the upstream body has ended, normally or not. If the
+	// response is complete, the Delta must then have Done set and hold the remaining events of
+	// the client's protocol in Terminal. Otherwise the response counts as truncated.
+	Translate(events []byte) (Delta, error)
+
+	// Close releases the stream's resources. It is called exactly once.
+	Close()
+}
+
+// Responder is implemented by an adapter that sets Info.Local and generates responses itself
+// instead of having the worker call a provider.
+type Responder interface {
+	// Respond generates the upstream response to r. It calls emit once with the whole body, or
+	// once for each event of a stream. emit fails if the client has disconnected.
+	Respond(ctx context.Context, c *Call, r *Request, emit func(status int, data []byte) error) error
+}
+
 // Info describes an adapter.
 type Info struct {
 	Name       string
 	Version    string
-	Endpoints  []bulkhead.Endpoint
-	AuthHeader string // header that carries the credential, e.g. "Authorization"; "" = none
-	AuthPrefix string // put before the credential, e.g. "Bearer "
-	Local      bool   // the adapter answers itself (echo): the worker calls Answerer instead of dialling
+	Endpoints  []bulkhead.Endpoint // client endpoints that the adapter serves
+	AuthHeader string              // header in which the worker sends the credential; empty if none is needed
+	AuthPrefix string              // text before the credential, such as "Bearer "
+	Local      bool                // the adapter implements Responder and needs no upstream connection
 	Options    []Option
 }
 
-// Option describes an option of the provider that the adapter knows. Others are refused when
-// the provider is applied.
+// Option describes a setting that the adapter accepts in a Provider manifest. A manifest with any
+// other option is rejected.
 type Option struct {
 	Name   string
-	Doc    string   // one sentence
-	Values []string // the only ones; nil = any text
+	Doc    string   // one-sentence description
+	Values []string // allowed values; nil allows any text
 }
 
-// ClientHeaders are the headers of a client's request that adapters get, in canonical form:
-// the versions and features of an API that the client has chosen.
+// ClientHeaders returns the canonical names of the client's request headers that adapters receive.
+// They select the version and the beta features of an API.
 func ClientHeaders() []string {
 	return []string{"Anthropic-Version", "Anthropic-Beta", "Openai-Beta"}
 }
 
-// Call is one attempt as an adapter sees it.
+// Call is a client's request, as routed to one provider and model.
 type Call struct {
 	Endpoint     bulkhead.Endpoint
-	Model        string            // the provider's model name
-	Body         []byte            // the client's body; not to be modified or kept
-	ContentType  string            // the body's media type with its parameters; "" = JSON
-	Header       map[string]string // the client's, as far as ClientHeaders names them
-	Method       string            // HTTP method; "" = POST
-	ID           string            // the provider's id of the resource that the path names; "" = none
+	Model        string            // the model's name at the provider
+	Body         []byte            // the client's body; the adapter must not modify or retain it
+	ContentType  string            // media type of Body with its parameters; empty for JSON
+	Header       map[string]string // the client's headers that ClientHeaders lists
+	Method       string            // HTTP method; empty for POST
+	ID           string            // the provider's ID of the resource in the path, if any
 	Stream       bool              // the client asked for a stream
-	IncludeUsage bool              // the client gets the usage: it asked for it in the stream, or for a plain answer
-	MaxOutput    int64             // > 0: clamp the request's ceiling of output tokens (of one choice) to this
-	Options      map[string]string // the provider's options of the desired state
+	IncludeUsage bool              // the client expects usage: it asked for it, or the response is not streamed
+	MaxOutput    int64             // if positive, the adapter must limit the output of each choice to this many tokens
+	Options      map[string]string // options from the Provider manifest
 }
 
-// Request is what to send to the provider.
+// Request is the HTTP request that the worker sends to the provider.
 type Request struct {
-	Method      string            // HTTP method; "" = POST
-	Path        string            // below the provider's base URL, percent-encoded as it is to be sent, e.g. "/chat/completions"
-	Query       string            // encoded, without the question mark
-	Header      map[string]string // provider-specific; never a credential
+	Method      string            // HTTP method; empty for POST
+	Path        string            // percent-encoded path below the provider's base URL, such as "/chat/completions"
+	Query       string            // encoded query, without the question mark
+	Header      map[string]string // provider-specific headers; never a credential
 	Body        []byte
-	ContentType string   // the body's media type; "" = JSON
-	InputBound  int64    // no more prompt tokens than this can be charged; 0 = unknown, the worker then bounds by bytes
-	Changed     []string // fields of the client's request that the provider gets otherwise or not at all, such as "seed"; the client is told
-	Verbatim    bool     // Answer.Body will be nil, so that a large answer can pass while it comes; unknown to plugins
+	ContentType string // media type of Body; empty for JSON
+
+	// InputBound is an upper bound of the prompt tokens that the provider can charge. If it is
+	// 0, the worker derives a bound from the size of the body.
+	InputBound int64
+
+	// Changed lists the fields of the client's request that were adapted or dropped, such as
+	// "seed". The client receives them in x-bulkhead-changed.
+	Changed []string
+
+	// Verbatim promises that Response.Body will be nil, which lets the worker forward a large
+	// response while it arrives. It is ignored for plugins.
+	Verbatim bool
 }
 
-// UpstreamResponse is a provider's complete answer.
+// UpstreamResponse is a complete HTTP response from a provider.
 type UpstreamResponse struct {
 	Status int
-	Header map[string]string // in lower case: the type of the content, and what names classes of errors or counts; see the worker's upstream package
-	Body   []byte
+
+	// Header holds the content type and the headers that report error types or token counts,
+	// by lowercase name.
+	Header map[string]string
+
+	Body []byte
 }
 
-// Response is a complete answer, translated.
+// Response is a complete response after translation.
 type Response struct {
-	Body         []byte          // what the client gets; nil = the provider's body unchanged
-	ContentType  string          // its media type; "" = JSON
-	Usage        *bulkhead.Usage // nil = the provider reported none; 0 for a prompt or an output that it did not count
-	UsageInvalid bool            // a part of the report was not believable (negative, fractional, contradictory); Usage is the rest
-	Tier         string          // service tier that the provider names in the answer, as price books do; "" = the usual one
-	Err          *Failure        // set when the provider answered with an error
+	Body        []byte // body for the client; nil forwards the upstream body unchanged
+	ContentType string // media type of Body; empty for JSON
+
+	// Usage is nil if the provider reported none. Its prompt or output count is 0 if the
+	// provider did not report that count.
+	Usage *bulkhead.Usage
+
+	// UsageInvalid is true if part of the usage report was negative, fractional or
+	// contradictory. Usage then holds the remaining counts.
+	UsageInvalid bool
+
+	Tier string   // service tier as price books name it; empty for the default tier
+	Err  *Failure // set if the provider returned an error
 }
 
-// Failure is an error of the provider in the gateway's words.
+// Failure is a provider's error, classified for the gateway.
 type Failure struct {
-	Kind       bulkhead.Kind // what the client may be told
+	Kind       bulkhead.Kind // determines the HTTP status for the client
 	Code       bulkhead.Code
-	Message    string // shown to the client: must not carry a secret or an address
-	Param      string // the field of the client's request that is at fault, or ""
-	Retryable  bool   // another target, or the same later, may work
-	NotCharged bool   // the provider certainly did not charge
-	RetryAfter int64  // milliseconds, 0 = unknown
+	Message    string // shown to the client; must not contain a secret or an address
+	Param      string // field of the client's request that caused the error, if any
+	Retryable  bool   // another target, or a later attempt, may succeed
+	NotCharged bool   // the provider certainly did not charge for the attempt
+	RetryAfter int64  // delay before a retry in milliseconds; 0 if unknown
 }
 
-// NewFailure returns a Failure with the kind and sentence of the code.
+// NewFailure returns a Failure with the given code and its kind and default message.
 func NewFailure(c bulkhead.Code) *Failure {
 	return &Failure{Kind: c.Kind(), Code: c, Message: c.Message()}
 }
 
-// ClientError returns f as the error that the client gets.
+// ClientError converts f to the error that the client receives.
 func (f *Failure) ClientError() *bulkhead.Error {
-	return &bulkhead.Error{Kind: f.Kind, Code: f.Code, Message: f.Message, Param: f.Param, RetryAfter: time.Duration(f.RetryAfter) * time.Millisecond}
+	return &bulkhead.Error{
+		Kind:       f.Kind,
+		Code:       f.Code,
+		Message:    f.Message,
+		Param:      f.Param,
+		RetryAfter: time.Duration(f.RetryAfter) * time.Millisecond,
+	}
 }
 
-// Delta is what one or more events of a stream became. Data and Terminal are
-// this call's events only; the other fields say what is known so far.
+// Delta is the translation of a batch of stream events. Data and Terminal belong to this batch
+// only. The other fields describe the whole response so far.
 type Delta struct {
-	Data         []byte          // whole events for the client
-	Terminal     []byte          // events that finish the answer (finish_reason, usage, [DONE]): held back until the books are closed, or until Data follows
-	Usage        *bulkhead.Usage // what all usage reports say together, as in Answer; nil = none yet
-	UsageInvalid bool            // a part of a usage report was not believable
-	Tier         string          // as in Answer
-	Output       int64           // estimate of output tokens delivered, at least one for each event with text; never above the request's ceiling unless the provider passed it
-	Done         bool            // the answer is complete: whatever follows is not read
-	Err          *Failure        // the provider reported an error inside the stream; Data and Terminal before it still hold
-}
+	Data []byte // complete events to send to the client
 
-// Adapter translates for one kind of provider. Methods may be called
-// concurrently.
-type Adapter interface {
-	// Info is constant.
-	Info() Info
-	// Request translates a call. An error of type *bulkhead.Error is shown to
-	// the client; any other is an adapter failure (502).
-	Request(ctx context.Context, c *Call) (*Request, error)
-	// Response translates a complete answer, whatever its status.
-	Response(ctx context.Context, c *Call, r *UpstreamResponse) (*Response, error)
-	// Stream starts the translation of an event stream that the provider
-	// answered with status 200. Of a stream in Amazon's binary frames each message comes
-	// as a server-sent event: its name is the :event-type or :exception-type, its data the
-	// payload.
-	Stream(ctx context.Context, c *Call) (Stream, error)
-}
+	// Terminal holds the events that end the response, such as finish_reason, usage and [DONE].
+	// The worker holds them back until the usage is recorded, or until more Data follows.
+	Terminal []byte
 
-// Stream translates the events of one answer, in order.
-type Stream interface {
-	// Translate takes one or more complete server-sent events, each ending with
-	// its blank line (see Events). The Delta's slices may share memory with
-	// events and are valid until the next call. An error means that the stream
-	// cannot be understood any more; it is not called again after one.
-	//
-	// Empty events say that the provider sends no more, properly or not. If what it
-	// sent is a complete answer, the Delta has Done set, and what a client still
-	// misses of the answer's protocol is in Terminal. Else the answer was cut.
-	Translate(events []byte) (Delta, error)
-	// Close releases the stream; it is called exactly once.
-	Close()
-}
+	Usage        *bulkhead.Usage // all usage reports so far, merged; nil if there were none
+	UsageInvalid bool            // see Response.UsageInvalid
+	Tier         string          // see Response.Tier
+	Output       int64           // estimate of the output tokens delivered so far; see OutputEstimator
+	Done         bool            // the response is complete, and further events are not read
 
-// Responder is implemented by adapters with Info.Local: they produce the
-// provider's answer themselves. Emit gets the provider's body (plain answers)
-// or its events one by one; it fails when the client is gone.
-type Responder interface {
-	Respond(ctx context.Context, c *Call, r *Request, emit func(status int, data []byte) error) error
+	// Err is set if the provider reported an error inside the stream. Data and Terminal still
+	// hold the events that preceded it.
+	Err *Failure
 }

@@ -1,3 +1,9 @@
+// Package rawjson locates and edits values in encoded JSON without decoding it.
+//
+// The gateway must forward unknown fields byte for byte, and request bodies can be megabytes long.
+// Decoding and encoding them again would reorder keys, change numbers and cost CPU time. These
+// functions instead return subslices and offsets of the original bytes, and Splice applies edits to
+// them. They do not validate: the worker's scan package does that once for each request.
 package rawjson
 
 import (
@@ -8,16 +14,15 @@ import (
 	"github.com/bulkhead-ai/bulkhead"
 )
 
-// ErrMalformed says that bytes which should be JSON are not.
+// ErrMalformed is returned for input whose JSON structure cannot be followed.
 var ErrMalformed = errors.New("malformed json")
 
-// maxDepth bounds the nesting that Strings follows.
+// maxDepth is the nesting depth up to which TextBytes descends into a value.
 const maxDepth = 64
 
-// EachMember calls f with every member of the JSON object in b: its key, decoded,
-// and the span of its raw value in b, until f says false. It touches every byte
-// once and copies nothing. It is a locator, not a validator: it fails on bytes
-// whose structure it cannot follow, and may accept others that are not JSON.
+// EachMember calls f with the decoded key of each member of the JSON object b and the offsets of its
+// raw value in b, until f returns false. It makes one pass and does not copy values. It returns
+// ErrMalformed if it cannot follow the structure, but may accept some invalid JSON.
 func EachMember(b []byte, f func(key []byte, start, end int) bool) error {
 	i := space(b, 0)
 	if i >= len(b) || b[i] != '{' {
@@ -52,7 +57,7 @@ func EachMember(b []byte, f func(key []byte, start, end int) bool) error {
 	}
 }
 
-// EachElement calls f with every raw element of the JSON array in b, like EachMember.
+// EachElement is like EachMember, but calls f with each raw element of the JSON array b.
 func EachElement(b []byte, f func(value []byte) bool) error {
 	i := space(b, 0)
 	if i >= len(b) || b[i] != '[' {
@@ -76,8 +81,8 @@ func EachElement(b []byte, f func(value []byte) bool) error {
 	}
 }
 
-// separator moves behind the comma at i; last says that the closing byte is
-// there instead. Anything else leads to an index at which no value starts.
+// skipSeparator returns the offset of the next value after the comma at or after offset i. last is
+// true if it finds the closing bracket instead. For any other byte it returns len(b).
 func separator(b []byte, i int, closing byte) (next int, last bool) {
 	i = space(b, i)
 	if i < len(b) && b[i] == closing {
@@ -89,9 +94,9 @@ func separator(b []byte, i int, closing byte) (next int, last bool) {
 	return len(b), false
 }
 
-// EachText calls f with every string and number of the valid JSON in b at any depth: its span, how
-// many objects and arrays it is in, and the raw name of the last member that began. Names come, too,
-// with nil as member.
+// EachText calls f for each string, number and object key at any depth of the valid JSON b. f gets
+// the most recent raw key, the offsets of the token, and the number of enclosing objects and arrays.
+// For an object key, member is nil.
 func EachText(b []byte, f func(member []byte, start, end, depth int)) {
 	var member []byte
 	for i, depth := 0, 0; i < len(b); i++ {
@@ -123,16 +128,16 @@ func EachText(b []byte, f func(member []byte, start, end, depth int)) {
 	}
 }
 
-// Find returns the raw value of a member of the JSON object in b, nil when there
-// is none.
+// Find returns the raw value of the named member of the JSON object b. It returns nil if there is no
+// such member or the object is malformed before it.
 func Find(b []byte, name string) (value []byte) {
-	// A malformed object holds no member that could be relied upon.
-	if EachMember(b, func(key []byte, start, end int) bool {
+	err := EachMember(b, func(key []byte, start, end int) bool {
 		if string(key) == name {
 			value = b[start:end]
 		}
 		return value == nil
-	}) != nil {
+	})
+	if err != nil {
 		return nil
 	}
 	return value
@@ -156,10 +161,11 @@ func String(raw []byte) (string, bool) {
 	return s, true
 }
 
-// TokenCount reads a raw token count strictly: an integer of decimal digits within
-// 0..bulkhead.MaxTokens. Signs, fractions, exponents and strings are not one.
+// TokenCount parses a raw token count and reports whether it is an integer in 0..bulkhead.MaxTokens.
+// Signs, leading zeros, fractions, exponents and strings are rejected.
 func TokenCount(raw []byte) (int64, bool) {
-	if len(raw) == 0 || len(raw) > 13 || raw[0] == '0' && len(raw) > 1 {
+	hasLeadingZero := len(raw) > 1 && raw[0] == '0'
+	if len(raw) == 0 || len(raw) > 13 || hasLeadingZero {
 		return 0, false
 	}
 	var n int64
@@ -175,11 +181,12 @@ func TokenCount(raw []byte) (int64, bool) {
 	return n, true
 }
 
-// TextBytes sums the raw lengths of the strings inside a JSON value, keys and
-// the members named in except left out: an upper bound of the generated text in
-// it, because escapes only make text longer. Pictures and sound in base64 count as a 256th
-// of their length, which is a token for each KiB where text has one for four bytes: Gemini
-// takes 1290 tokens for a picture of 1 to 2 MB, OpenAI 20 for a second of sound in 48 kB.
+// TextBytes returns an upper bound of the bytes of text in the JSON value raw. It sums the lengths of
+// all strings, except for object keys and the members named in except.
+//
+// Base64 images and audio count as 1/256 of their length, which gives one token per KiB where text
+// has one per four bytes. For comparison, Gemini charges 1290 tokens for an image of 1 to 2 MB, and
+// OpenAI 20 tokens for a second of audio in 48 kB.
 func TextBytes(raw []byte, except ...string) int64 { return textBytes(raw, except, 0) }
 
 func textBytes(raw []byte, except []string, depth int) (n int64) {
@@ -213,9 +220,9 @@ func textBytes(raw []byte, except []string, depth int) (n int64) {
 	return n
 }
 
-// UnescapedBytes returns the length of valid JSON in which an escape such as \u4f60 counts
-// as the three bytes that the character has otherwise: many clients and servers escape all
-// but ASCII.
+// UnescapedBytes returns the length of valid JSON with each escape such as \u4f60 counted as three
+// bytes, the usual UTF-8 length of such a character. Many clients and servers escape all non-ASCII
+// characters, which would otherwise inflate token estimates.
 func UnescapedBytes(raw []byte) int64 {
 	n := int64(len(raw))
 	for {
@@ -230,8 +237,8 @@ func UnescapedBytes(raw []byte) int64 {
 	}
 }
 
-// holdsFile reports whether a long string below key is a file in base64, in the answers of
-// all endpoints.
+// holdsBase64File reports whether a long string under key is a base64-encoded file in the responses
+// of any endpoint.
 func holdsFile(key []byte) bool {
 	switch string(key) {
 	case "data", "url", "image_url", "b64_json", "result":
@@ -240,6 +247,7 @@ func holdsFile(key []byte) bool {
 	return false
 }
 
+// skipSpace returns the offset of the first byte at or after i that is not whitespace.
 func space(b []byte, i int) int {
 	for i < len(b) && (b[i] == ' ' || b[i] == '\n' || b[i] == '\r' || b[i] == '\t') {
 		i++
@@ -247,7 +255,7 @@ func space(b []byte, i int) int {
 	return i
 }
 
-// skipString returns the index behind the string that starts at i, or -1.
+// skipString returns the offset after the string that starts at i, or -1 if it is not terminated.
 func skipString(b []byte, i int) int {
 	for j := i + 1; ; j++ {
 		j = quote(b, j)
@@ -264,11 +272,11 @@ func skipString(b []byte, i int) int {
 	}
 }
 
-// shortString is how far a loop beats the call of bytes.IndexByte; nearly all
+// shortStringLength is the length up to which a plain loop is faster than bytes.IndexByte. Nearly all
 // keys are shorter.
 const shortString = 16
 
-// quote returns the index of the next quote at or after i, or -1.
+// indexQuote returns the offset of the first double quote at or after i, or -1.
 func quote(b []byte, i int) int {
 	end := min(i+shortString, len(b))
 	for ; i < end; i++ {
@@ -283,7 +291,7 @@ func quote(b []byte, i int) int {
 	return i + n
 }
 
-// skipValue returns the index behind the value that starts at i, or -1.
+// skipValue returns the offset after the value that starts at i, or -1 if it is malformed.
 func skipValue(b []byte, i int) int {
 	if i >= len(b) {
 		return -1
@@ -308,6 +316,7 @@ func skipValue(b []byte, i int) int {
 	return i
 }
 
+// skipNested returns the offset after the object or array that starts at i, or -1 if it is not closed.
 func skipNested(b []byte, i int) int {
 	for depth := 0; i < len(b); i++ {
 		switch b[i] {
@@ -319,7 +328,8 @@ func skipNested(b []byte, i int) int {
 		case '{', '[':
 			depth++
 		case '}', ']':
-			if depth--; depth == 0 {
+			depth--
+			if depth == 0 {
 				return i + 1
 			}
 		}
@@ -327,7 +337,7 @@ func skipNested(b []byte, i int) int {
 	return -1
 }
 
-// unescaped decodes a quoted key; keys without escapes, nearly all, are not copied.
+// unquoteKey decodes a quoted object key. It does not copy a key without escapes.
 func unescaped(quoted []byte) []byte {
 	if bytes.IndexByte(quoted, '\\') < 0 {
 		return quoted[1 : len(quoted)-1]

@@ -5,14 +5,14 @@ import (
 	"slices"
 )
 
-// Edit replaces the bytes Start..End of a body by Text.
+// Edit replaces the bytes from offset Start up to End with Text.
 type Edit struct {
 	Start, End int
 	Text       string
 }
 
-// Splice returns a copy of body with the edits made, which must not overlap;
-// every byte outside of them stays. The edits are sorted in place.
+// Splice returns a copy of body with the edits applied and all other bytes unchanged. The edits must
+// not overlap; Splice sorts them in place.
 func Splice(body []byte, edits []Edit) []byte {
 	slices.SortStableFunc(edits, func(a, b Edit) int { return a.Start - b.Start })
 	n := len(body)
@@ -29,8 +29,7 @@ func Splice(body []byte, edits []Edit) []byte {
 	return append(out, body[at:]...)
 }
 
-// InsertMember is the edit that adds a member in front of the others of the
-// JSON object in body. value is raw JSON.
+// InsertMember returns the edit that adds a first member to the JSON object body. value is raw JSON.
 func InsertMember(body []byte, name, value string) Edit {
 	at := space(body, 0) + 1
 	text := Quote(name) + ":" + value
@@ -40,8 +39,7 @@ func InsertMember(body []byte, name, value string) Edit {
 	return Edit{Start: at, End: at, Text: text}
 }
 
-// RemoveMember returns a copy of the JSON object in body, which was read before, without the
-// member name.
+// RemoveMember returns a copy of the valid JSON object body without the named member.
 func RemoveMember(body []byte, name string) []byte {
 	out := []byte{'{'}
 	_ = EachMember(body, func(key []byte, start, end int) bool {
@@ -59,7 +57,7 @@ func RemoveMember(body []byte, name string) []byte {
 	return append(out, '}')
 }
 
-// Quote renders s as a JSON string.
+// Quote returns s encoded as a JSON string.
 func Quote(s string) string {
 	for i := 0; i < len(s); i++ {
 		if c := s[i]; c < ' ' || c >= 0x7f || c == '"' || c == '\\' {

@@ -1,14 +1,13 @@
-// Package sdk is what the author of a provider adapter imports to make a plugin
-// of it:
+// Package sdk turns a provider adapter into a plugin program:
 //
 //	func main() { sdk.Serve(myadapter.New()) }
 //
-// It guarantees: the plugin speaks the handshake and protocol that package host
-// expects, over a unix socket with mutual TLS; a panic of the adapter fails the
-// call and not the process; and the process ends when its worker is gone, even
-// where nobody kills it. A plugin has no network, no files and no secrets: it
-// translates (see package provider). What it writes to stderr ends up, capped,
-// in the worker's log; stdout is not for it to use.
+// Serve implements the go-plugin handshake and the gRPC protocol that package host expects, over a
+// Unix socket with mutual TLS. A panic in the adapter fails only the current call, and the process
+// exits when its worker does.
+//
+// A plugin runs in a sandbox without network, files or secrets; package provider describes its task.
+// Its stderr goes to the worker's log, with a rate limit. It must not write to stdout.
 package sdk
 
 import (
@@ -28,24 +27,23 @@ import (
 // PluginName is the name under which go-plugin dispenses the adapter.
 const PluginName = "adapter"
 
-// MaxMessage is the largest message in bytes between worker and plugin: a body
-// or a batch of events with what belongs to it.
+// MaxMessage is the maximum size in bytes of a gRPC message between the worker and a plugin.
 const MaxMessage = 64 << 20
 
-// Handshake is what both sides must agree upon; the cookie keeps a plugin that
-// somebody starts by hand from waiting for nothing.
+// Handshake returns the go-plugin handshake that the host and the plugin share. The cookie makes a
+// plugin that is started by hand exit with an explanation.
 func Handshake() plugin.HandshakeConfig {
 	return plugin.HandshakeConfig{
 		ProtocolVersion: 1, MagicCookieKey: "BULKHEAD_PROVIDER", MagicCookieValue: "a2d1f7b0-translate-only",
 	}
 }
 
-// Serve serves the adapter until the worker ends it or is gone, and does not
-// return. With the environment variable BULKHEAD_DESCRIBE it only writes a.Info() as JSON to
-// the standard output: so `bulkhead plugin add` tries a plugin.
+// Serve serves the adapter until the worker stops the plugin or exits. If the environment variable
+// BULKHEAD_DESCRIBE is set, Serve instead writes a.Info() to stdout as JSON and exits, which is how
+// `bulkhead plugin add` tests a plugin.
 func Serve(a provider.Adapter) {
 	if os.Getenv("BULKHEAD_DESCRIBE") != "" {
-		_ = json.NewEncoder(os.Stdout).Encode(a.Info()) // an error: nobody listens
+		_ = json.NewEncoder(os.Stdout).Encode(a.Info()) // if stdout is closed, there is nowhere to report that
 		os.Exit(0)
 	}
 	endWithWorker()
@@ -67,11 +65,13 @@ type servedPlugin struct {
 	adapter provider.Adapter
 }
 
+// GRPCServer implements plugin.GRPCPlugin.
 func (p *servedPlugin) GRPCServer(_ *plugin.GRPCBroker, s *grpc.Server) error {
 	wire.RegisterAdapterServer(s, NewServer(p.adapter))
 	return nil
 }
 
+// GRPCClient implements plugin.GRPCPlugin. It always fails, because a plugin is only a server.
 func (p *servedPlugin) GRPCClient(context.Context, *plugin.GRPCBroker, *grpc.ClientConn) (any, error) {
-	return nil, io.ErrUnexpectedEOF // a plugin is never a client
+	return nil, io.ErrUnexpectedEOF
 }

@@ -15,23 +15,22 @@ import (
 	"github.com/bulkhead-ai/bulkhead/plugins/sdk/wire"
 )
 
-// Server serves an adapter over gRPC. It is safe for concurrent use as far as
-// the adapter is.
+// Server serves an adapter over gRPC. It is safe for concurrent use.
 type Server struct {
 	wire.UnimplementedAdapterServer
 	adapter provider.Adapter
 }
 
-// NewServer returns a server for the adapter; Serve does all else that a plugin
-// process needs.
+// NewServer returns a gRPC service for the adapter. Plugins call Serve instead, which also sets up
+// the connection.
 func NewServer(a provider.Adapter) *Server { return &Server{adapter: a} }
 
-// Describe implements the protocol.
+// Describe implements wire.AdapterServer.
 func (s *Server) Describe(context.Context, *wire.DescribeRequest) (*wire.Info, error) {
 	return wire.FromInfo(s.adapter.Info()), nil
 }
 
-// Request implements the protocol.
+// Request implements wire.AdapterServer.
 func (s *Server) Request(ctx context.Context, c *wire.Call) (*wire.RequestReply, error) {
 	r, err := s.adapter.Request(ctx, c.Provider())
 	if err != nil {
@@ -43,16 +42,17 @@ func (s *Server) Request(ctx context.Context, c *wire.Call) (*wire.RequestReply,
 	return wire.FromRequest(r), nil
 }
 
-// Answer implements the protocol.
+// Response implements wire.AdapterServer.
 func (s *Server) Answer(ctx context.Context, r *wire.AnswerRequest) (*wire.AnswerReply, error) {
-	a, err := s.adapter.Response(ctx, r.GetCall().Provider(), &provider.UpstreamResponse{Status: int(r.GetStatus()), Header: r.GetHeader(), Body: r.GetBody()})
+	upstream := &provider.UpstreamResponse{Status: int(r.GetStatus()), Header: r.GetHeader(), Body: r.GetBody()}
+	response, err := s.adapter.Response(ctx, r.GetCall().Provider(), upstream)
 	if err != nil {
 		return nil, err
 	}
-	return wire.FromAnswer(a), nil
+	return wire.FromAnswer(response), nil
 }
 
-// Stream implements the protocol.
+// Stream implements wire.AdapterServer.
 func (s *Server) Stream(g grpc.BidiStreamingServer[wire.StreamPart, wire.Delta]) error {
 	first, err := g.Recv()
 	if err != nil {
@@ -84,11 +84,11 @@ func (s *Server) Stream(g grpc.BidiStreamingServer[wire.StreamPart, wire.Delta])
 	}
 }
 
-// Respond implements the protocol.
+// Respond implements wire.AdapterServer.
 func (s *Server) Respond(r *wire.RespondRequest, g grpc.ServerStreamingServer[wire.Chunk]) error {
 	a, ok := s.adapter.(provider.Responder)
 	if !ok {
-		return status.Error(codes.Unimplemented, "the adapter does not answer itself")
+		return status.Error(codes.Unimplemented, "the adapter does not implement provider.Responder")
 	}
 	err := a.Respond(g.Context(), r.GetCall().Provider(), r.GetRequest().Provider(), func(status int, data []byte) error {
 		return g.Send(&wire.Chunk{Status: int32(status), Data: data})
@@ -99,8 +99,8 @@ func (s *Server) Respond(r *wire.RespondRequest, g grpc.ServerStreamingServer[wi
 	return err
 }
 
-// recoverUnary and recoverStream turn a panic of the adapter into a failed call:
-// other calls of the tenant run in the same process.
+// recoverUnary and recoverStream turn a panic in the adapter into a failed call, so that the tenant's
+// other calls in the same process continue.
 func recoverUnary(ctx context.Context, req any, _ *grpc.UnaryServerInfo, next grpc.UnaryHandler) (reply any, err error) {
 	defer recovered(&err)
 	return next(ctx, req)
@@ -111,6 +111,7 @@ func recoverStream(srv any, g grpc.ServerStream, _ *grpc.StreamServerInfo, next 
 	return next(srv, g)
 }
 
+// recoverAsError stops a panic and stores it in *err. It must be deferred.
 func recovered(err *error) {
 	if r := recover(); r != nil {
 		*err = status.Error(codes.Internal, fmt.Sprintf("adapter panicked: %v", r))

@@ -1,3 +1,9 @@
+// Package sse splits and parses streams of server-sent events, and ends such a stream with an error
+// in the client's API format.
+//
+// The gateway forwards most events byte for byte, so this package works on slices of the original
+// stream and copies only an event that is split across reads. Common SSE libraries decode each event
+// into a new value and cannot reproduce its original bytes.
 package sse
 
 import (
@@ -8,15 +14,15 @@ import (
 	"github.com/bulkhead-ai/bulkhead/plugins/rawjson"
 )
 
-// MaxEventSize is the longest server-sent event that is carried, in bytes with its
-// blank line: pictures come in one. openai-go fails on longer lines, and a provider
-// that sends an endless line must not fill the worker's memory.
+// MaxEventSize is the maximum size in bytes of an event, including its blank line. It is large enough
+// for a base64 image and equals the limit of openai-go. It keeps a provider that sends an endless
+// line from exhausting the worker's memory.
 const MaxEventSize = 32 << 20
 
-// usualEvent is the size in bytes up to which buffers are kept for the next event.
+// maxRetainedBuffer is the largest buffer capacity in bytes that a Splitter keeps between events.
 const usualEvent = 256 << 10
 
-// ErrEventTooLong says that a provider sent an event of more than MaxEventSize bytes.
+// ErrEventTooLong is returned for an event of more than MaxEventSize bytes.
 var ErrEventTooLong = errors.New("server-sent event longer than 32 MiB")
 
 const (
@@ -24,24 +30,22 @@ const (
 	doneMarker    = "[DONE]"
 )
 
-// Splitter cuts a byte stream into complete server-sent events, whose lines end
-// in LF or CRLF. The bytes stay as they are, but for a byte order mark at the
-// start, which some SDKs take for part of the first field. How the stream is
-// chunked never changes what comes out. The zero value is ready; an Events
-// belongs to one goroutine.
+// Splitter splits a byte stream into complete server-sent events whose lines end in LF or CRLF. It
+// changes no bytes, except that it removes a leading byte order mark, which some SDKs would read as
+// part of the first field. The result does not depend on how the input is chunked. The zero value is
+// ready for use. A Splitter is not safe for concurrent use.
 type Splitter struct {
-	buf     []byte // the incomplete event, from off on
-	off     int    // bytes of buf that the last Feed handed out
-	line    int    // where the line that is being read starts, in buf[off:]
-	seen    int    // bytes of buf[off:] that were searched, so that a trickle costs no more than a flood
-	started bool   // the byte order mark was looked for
+	buf     []byte // buf[off:] is the incomplete event
+	off     int    // number of bytes of buf that the last Feed returned
+	line    int    // offset in buf[off:] of the current line
+	seen    int    // bytes of buf[off:] already searched, so that small reads do not take quadratic time
+	started bool   // the check for a byte order mark is done
 	err     error
 }
 
-// Feed takes the next bytes of the stream and returns the events that are
-// complete now, one after the other; nil when none is. The slice may share
-// memory with p and is valid until the next call. After ErrEventTooLong, which
-// comes with the events before the long one, every call fails.
+// Feed consumes the next bytes of the stream and returns the events that they complete, concatenated,
+// or nil if there are none. The result may share memory with p and is valid until the next call.
+// ErrEventTooLong is returned together with the preceding events, and again by every later call.
 func (e *Splitter) Feed(p []byte) ([]byte, error) {
 	if e.err != nil {
 		return nil, e.err
@@ -55,7 +59,7 @@ func (e *Splitter) Feed(p []byte) ([]byte, error) {
 	if e.off > 0 {
 		rest := e.buf[e.off:]
 		if cap(e.buf) > usualEvent && len(rest) < usualEvent {
-			e.buf = nil // a large event has passed
+			e.buf = nil // release the memory of a large event
 		}
 		e.buf = append(e.buf[:0], rest...)
 		e.off = 0
@@ -78,7 +82,8 @@ func (e *Splitter) Feed(p []byte) ([]byte, error) {
 	return src[:end:end], e.err
 }
 
-// start strips a byte order mark; more says that too few bytes are known.
+// stripByteOrderMark removes a byte order mark from the start of the stream. more is true if too few
+// bytes have arrived to decide.
 func (e *Splitter) start(p []byte) (rest []byte, more bool) {
 	if len(e.buf) > 0 {
 		p = append(e.buf, p...)
@@ -92,8 +97,8 @@ func (e *Splitter) start(p []byte) (rest []byte, more bool) {
 	return bytes.TrimPrefix(p, []byte(byteOrderMark)), false
 }
 
-// cut finds the end of the last complete event of src and where the unfinished
-// line after it starts, relative to that end.
+// findEventsEnd returns the offset in src after the last complete event, and the offset of the
+// unfinished line relative to that.
 func (e *Splitter) cut(src []byte) (end, line int) {
 	line = e.line
 	for from := e.seen; ; from = line {
@@ -117,20 +122,20 @@ func (e *Splitter) cut(src []byte) (end, line int) {
 	return end, line - end
 }
 
-// blank reports whether a line, with its line end, is empty.
+// isBlankLine reports whether line consists only of its terminator. line must end in LF.
 func blank(line []byte) bool {
-	return len(line) == 1 || len(line) == 2 && line[0] == '\r'
+	return len(line) == 1 || string(line) == "\r\n"
 }
 
-// Buffered returns the size in bytes of the event that is not complete yet.
+// Buffered returns the size in bytes of the incomplete event.
 func (e *Splitter) Buffered() int { return len(e.buf) - e.off }
 
-// Flush is called when the provider has ended the stream properly. It returns the last
-// event, completed by its blank line, if only line ends are missing. An event whose
-// data is neither a whole JSON object nor the end marker was cut, and is dropped.
+// Flush returns the last event of a stream that ended without a final blank line, with that line
+// added. It returns nil if the event was truncated, that is, if its data is neither a complete JSON
+// object nor [DONE]. Call it only after the provider has closed the stream normally.
 func (e *Splitter) Flush() []byte {
 	tail := bytes.TrimRight(e.buf[e.off:], "\r\n")
-	e.buf, e.off, e.line, e.seen = nil, 0, 0, 0
+	*e = Splitter{started: e.started, err: e.err}
 	last := ParseEvent(tail)
 	if !last.IsDone() && rawjson.EachMember(last.Data, func([]byte, int, int) bool { return true }) != nil {
 		return nil
@@ -138,7 +143,7 @@ func (e *Splitter) Flush() []byte {
 	return append(tail, "\n\n"...)
 }
 
-// CutEvent splits off the first event of p, which holds complete events only.
+// CutEvent returns the first event in p and the remaining events. p must hold only complete events.
 func CutEvent(p []byte) (event, rest []byte) {
 	for line := 0; ; {
 		n := bytes.IndexByte(p[line:], '\n')
@@ -153,11 +158,11 @@ func CutEvent(p []byte) (event, rest []byte) {
 	}
 }
 
-// Event is a server-sent event taken apart. Its slices share memory with it,
-// but for data of several lines.
+// Event is a parsed server-sent event. Its slices share memory with the raw event, except for Data
+// that spans several lines.
 type Event struct {
-	Name      []byte // of the last "event:" line
-	Data      []byte // of the "data:" lines, joined by LF
+	Name      []byte // value of the last "event:" line
+	Data      []byte // values of the "data:" lines, joined by LF
 	HasData   bool   // there was a "data:" line
 	HasFields bool   // there was a line that is neither a comment nor blank
 }
@@ -165,7 +170,7 @@ type Event struct {
 // IsDone reports whether the event is OpenAI's end marker.
 func (e *Event) IsDone() bool { return string(e.Data) == doneMarker }
 
-// ParseEvent takes one event apart.
+// ParseEvent parses one raw event.
 func ParseEvent(event []byte) (e Event) {
 	for len(event) > 0 {
 		line := event

@@ -80,8 +80,8 @@ func (r *Request) CheckRemaining() (dropped []string, err error) {
 }
 
 // parseOptions parses the output limit, sampling options, response format and reasoning settings.
-func (r *parser) parseOptions(o jsonObject, c *provider.Call) {
-	request := r.request
+func (p *parser) parseOptions(o jsonObject, c *provider.Call) {
+	request := p.request
 	for _, n := range [...]int64{c.MaxOutput, o.takePositiveInt("max_tokens"), o.takePositiveInt("max_completion_tokens"), o.takePositiveInt("max_output_tokens")} {
 		if n > 0 && (request.MaxOutput == 0 || n < request.MaxOutput) {
 			request.MaxOutput = n
@@ -94,9 +94,9 @@ func (r *parser) parseOptions(o jsonObject, c *provider.Call) {
 	request.User = cmp.Or(o.takeString("safety_identifier"), o.takeString("user"), o.takeObject("metadata").takeString("user_id"))
 
 	config := o.takeObject("output_config")
-	r.parseFormat(o.takeObject("response_format"))
-	r.parseFormat(o.takeObject("text").takeObject("format"))
-	r.parseFormat(config.takeObject("format"))
+	p.parseFormat(o.takeObject("response_format"))
+	p.parseFormat(o.takeObject("text").takeObject("format"))
+	p.parseFormat(config.takeObject("format"))
 
 	thinking := o.takeObject("thinking")
 	kind := thinking.takeString("type")
@@ -111,17 +111,17 @@ func (r *parser) parseOptions(o jsonObject, c *provider.Call) {
 }
 
 // parseFormat parses a response format, such as OpenAI's response_format.
-func (r *parser) parseFormat(o jsonObject) {
+func (p *parser) parseFormat(o jsonObject) {
 	switch o.takeString("type") {
 	case "", "text":
 	case "json_object":
-		r.request.Format = &Format{}
+		p.request.Format = &Format{}
 	case "json_schema":
 		in := o.nestedOrSelf("json_schema")
 		name := in.takeString("name") // a Messages format has no name and is always strict
-		r.request.Format = &Format{Name: name, Schema: in.takeRaw("schema"), Strict: in.takeBool("strict") || name == ""}
+		p.request.Format = &Format{Name: name, Schema: in.takeRaw("schema"), Strict: in.takeBool("strict") || name == ""}
 	default:
-		r.reject(o.fieldPath("type"), "text, json_object or json_schema")
+		p.reject(o.fieldPath("type"), "text, json_object or json_schema")
 	}
 }
 
@@ -147,36 +147,36 @@ func (r *Request) appendParts(role Role, parts ...Part) {
 // orderToolResults moves each tool result directly behind the message that contains its call, in
 // the order of the calls, as the strictest provider requires. A call without a result, or a result
 // without a call, is an error.
-func (r *parser) orderToolResults() {
-	original := r.request.Messages
-	r.request.Messages = nil
+func (p *parser) orderToolResults() {
+	original := p.request.Messages
+	p.request.Messages = nil
 	for _, m := range original {
 		var results []Part
-		for _, p := range m.Parts {
-			if p.Kind != ToolResult {
-				r.request.appendParts(m.Role, p)
+		for _, part := range m.Parts {
+			if part.Kind != ToolResult {
+				p.request.appendParts(m.Role, part)
 			}
-			if p.Kind != ToolCall {
+			if part.Kind != ToolCall {
 				continue
 			}
-			found := r.results[p.ID]
+			found := p.results[part.ID]
 			if len(found) == 0 {
-				r.reject(p.Field, "followed by its result, and there is none for the call "+p.ID)
+				p.reject(part.Field, "followed by its result, and there is none for the call "+part.ID)
 				continue
 			}
-			found[0].Name = p.Name
+			found[0].Name = part.Name
 			results = append(results, found[0])
-			r.results[p.ID] = found[1:]
+			p.results[part.ID] = found[1:]
 		}
-		r.request.appendParts(User, results...)
+		p.request.appendParts(User, results...)
 	}
 
-	for _, id := range slices.Sorted(maps.Keys(r.results)) {
-		for _, p := range r.results[id] {
-			r.reject(p.Field, "the result of a call, and there is no call "+id)
+	for _, id := range slices.Sorted(maps.Keys(p.results)) {
+		for _, part := range p.results[id] {
+			p.reject(part.Field, "the result of a call, and there is no call "+id)
 		}
 	}
-	if len(r.request.Messages) == 0 {
-		r.reject("messages", "a conversation with some content")
+	if len(p.request.Messages) == 0 {
+		p.reject("messages", "a conversation with some content")
 	}
 }

@@ -21,10 +21,10 @@ type parser struct {
 
 // reject records that field is invalid, unless there is an earlier error. want completes the
 // sentence "The field ... must be".
-func (r *parser) reject(field, want string) {
-	if r.err == nil {
+func (p *parser) reject(field, want string) {
+	if p.err == nil {
 		message := fmt.Sprintf("The field %.200s must be %.200s.", field, want)
-		r.err = bulkhead.NewError(bulkhead.CodeInvalidValue, message).WithParam(field)
+		p.err = bulkhead.NewError(bulkhead.CodeInvalidValue, message).WithParam(field)
 	}
 }
 
@@ -54,8 +54,8 @@ func openRequest(c *provider.Call) jsonObject {
 
 // openObject adds the non-null fields of the JSON object raw, located at path, to
 // Request.remaining. raw may be nil.
-func (r *parser) openObject(path string, raw []byte) jsonObject {
-	o := jsonObject{r, path}
+func (p *parser) openObject(path string, raw []byte) jsonObject {
+	o := jsonObject{p, path}
 	if raw == nil {
 		return o
 	}
@@ -65,12 +65,12 @@ func (r *parser) openObject(path string, raw []byte) jsonObject {
 			name = strconv.Quote(name)
 		}
 		if value := raw[start:end:end]; !rawjson.IsNull(value) {
-			r.request.remaining[o.fieldPath(name)] = value
+			p.request.remaining[o.fieldPath(name)] = value
 		}
 		return true
 	})
 	if err != nil {
-		r.reject(path, "an object")
+		p.reject(path, "an object")
 	}
 	return o
 }

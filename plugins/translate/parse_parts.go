@@ -9,13 +9,13 @@ import (
 )
 
 // parseMessage parses a message, or an input item of the Responses API that has no role.
-func (r *parser) parseMessage(o jsonObject) {
+func (p *parser) parseMessage(o jsonObject) {
 	role := o.takeString("role")
 	switch role {
 	case "":
-		r.addParts(role, o.parsePart(o.takeString("type")))
+		p.addParts(role, o.parsePart(o.takeString("type")))
 	case "tool":
-		r.addParts(role, o.parsePart("tool_result"))
+		p.addParts(role, o.parsePart("tool_result"))
 	case "user", "assistant", "system", "developer":
 		o.takeRaw("type")
 		thinking := Part{Kind: Thinking, Text: o.takeString("reasoning_content") + o.takeString("reasoning"), Field: o.path}
@@ -25,32 +25,32 @@ func (r *parser) parseMessage(o jsonObject) {
 		if mark := o.takeCacheTTL(); mark != "" { // opencode and OpenRouter put cache_control on the message
 			parts[len(parts)-1].Cache = mark
 		}
-		r.addParts(role, parts...)
+		p.addParts(role, parts...)
 	default:
-		r.reject(o.fieldPath("role"), "user, assistant, system, developer or tool")
+		p.reject(o.fieldPath("role"), "user, assistant, system, developer or tool")
 	}
 }
 
 // addParts appends the non-empty parts to the conversation under the given role. Thinking and tool
 // calls always belong to the assistant, and tool results to the user.
-func (r *parser) addParts(role string, parts ...Part) {
+func (p *parser) addParts(role string, parts ...Part) {
 	system := role == "system" || role == "developer"
-	for _, p := range parts {
+	for _, part := range parts {
 		switch {
-		case p.isEmpty():
-		case p.Kind == ToolResult:
-			r.results[p.ID] = append(r.results[p.ID], p)
-			r.request.appendParts(User, p) // ends the assistant's message; orderToolResults moves it later
-		case p.Kind == Thinking || p.Kind == ToolCall || role == "assistant":
-			r.request.appendParts(Assistant, p)
+		case part.isEmpty():
+		case part.Kind == ToolResult:
+			p.results[part.ID] = append(p.results[part.ID], part)
+			p.request.appendParts(User, part) // ends the assistant's message; orderToolResults moves it later
+		case part.Kind == Thinking || part.Kind == ToolCall || role == "assistant":
+			p.request.appendParts(Assistant, part)
 		case !system:
-			r.request.appendParts(User, p)
-		case p.Kind != Text:
-			r.reject(p.Field, "a text")
-		case len(r.request.Messages) == 0:
-			r.request.System = append(r.request.System, p)
+			p.request.appendParts(User, part)
+		case part.Kind != Text:
+			p.reject(part.Field, "a text")
+		case len(p.request.Messages) == 0:
+			p.request.System = append(p.request.System, part)
 		default:
-			r.request.appendParts(System, p)
+			p.request.appendParts(System, part)
 		}
 	}
 }
@@ -175,10 +175,10 @@ func (o jsonObject) parseMedia() *Media {
 }
 
 // parseTool parses a tool definition. For a namespace it parses each tool in it.
-func (r *parser) parseTool(o jsonObject, namespace string) {
+func (p *parser) parseTool(o jsonObject, namespace string) {
 	kind, in := o.takeString("type"), o.nestedOrSelf("function", "custom")
 	if !slices.Contains([]string{"", "function", "custom", "namespace"}, kind) {
-		r.reject(o.fieldPath("type"), "function for this provider, not "+kind)
+		p.reject(o.fieldPath("type"), "function for this provider, not "+kind)
 	}
 	t := Tool{
 		Name:        qualifyToolName(namespace, in.takeToolName()),
@@ -188,8 +188,8 @@ func (r *parser) parseTool(o jsonObject, namespace string) {
 		Schema:      in.takeRaw("parameters"),
 	}
 	if kind == "namespace" {
-		r.addParts("system", Part{Text: "The tools " + qualifyToolName(t.Name, "*") + ": " + t.Description, Field: o.path})
-		o.forEachObject("tools", func(o jsonObject) { r.parseTool(o, t.Name) })
+		p.addParts("system", Part{Text: "The tools " + qualifyToolName(t.Name, "*") + ": " + t.Description, Field: o.path})
+		o.forEachObject("tools", func(o jsonObject) { p.parseTool(o, t.Name) })
 		return
 	}
 	if t.Schema == nil {
@@ -198,7 +198,7 @@ func (r *parser) parseTool(o jsonObject, namespace string) {
 	if t.Schema == nil && kind == "custom" {
 		in.convertCustomTool(&t)
 	}
-	r.request.Tools = append(r.request.Tools, t)
+	p.request.Tools = append(p.request.Tools, t)
 }
 
 // convertCustomTool turns t, a custom tool with free-form text input, into a function with the
@@ -234,13 +234,13 @@ func qualifyToolName(namespace, name string) string {
 }
 
 // parseToolChoice parses tool_choice and parallel_tool_calls.
-func (r *parser) parseToolChoice(o jsonObject) {
-	c, choice := &r.request.ToolChoice, o.nestedOrSelf("tool_choice")
+func (p *parser) parseToolChoice(o jsonObject) {
+	c, choice := &p.request.ToolChoice, o.nestedOrSelf("tool_choice")
 	kind := o.takeString("tool_choice") + choice.takeString("type")
 
 	// Take parallel_tool_calls only if it is false. True is the default and is reported as dropped.
 	disabledByOpenAIField := o.peekFirstByte("parallel_tool_calls") == "f" && !o.takeBool("parallel_tool_calls")
-	r.request.NoParallelCalls = disabledByOpenAIField || choice.takeBool("disable_parallel_tool_use")
+	p.request.NoParallelCalls = disabledByOpenAIField || choice.takeBool("disable_parallel_tool_use")
 
 	if kind == "allowed_tools" {
 		allowed := choice.nestedOrSelf("allowed_tools")
@@ -255,6 +255,6 @@ func (r *parser) parseToolChoice(o jsonObject) {
 	case "", "auto", "none":
 		c.None = kind == "none"
 	default:
-		r.reject("tool_choice", "a choice of functions for this provider, not "+kind)
+		p.reject("tool_choice", "a choice of functions for this provider, not "+kind)
 	}
 }

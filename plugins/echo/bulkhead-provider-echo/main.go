@@ -1,6 +1,5 @@
-// Command bulkhead-provider-echo is the adapter echo as a plugin process: the
-// template of a plugin. It is started by a worker through the supervisor's
-// spawner, in a sandbox without network, and ends when its worker does.
+// Command bulkhead-provider-echo runs the echo adapter as a plugin process. A worker starts it
+// through the supervisor's spawner in a sandbox without network, and it exits when that worker does.
 package main
 
 import (

@@ -1,6 +1,5 @@
-// Command bulkhead-provider-gemini is the adapter gemini as a plugin process. It
-// is started by a worker through the supervisor's spawner, in a sandbox without
-// network, and ends when its worker does.
+// Command bulkhead-provider-gemini runs the gemini adapter as a plugin process. A worker starts it
+// through the supervisor's spawner in a sandbox without network, and it exits when that worker does.
 package main
 
 import (

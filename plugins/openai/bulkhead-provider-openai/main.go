@@ -1,6 +1,5 @@
-// Command bulkhead-provider-openai is the adapter openai as a plugin process. It
-// is started by a worker through the supervisor's spawner, in a sandbox without
-// network, and ends when its worker does.
+// Command bulkhead-provider-openai runs the openai adapter as a plugin process. A worker starts it
+// through the supervisor's spawner in a sandbox without network, and it exits when that worker does.
 package main
 
 import (

@@ -19,7 +19,13 @@ func FromInfo(i provider.Info) *Info {
 
 // Provider is the reverse of FromInfo.
 func (w *Info) Provider() provider.Info {
-	i := provider.Info{Name: w.GetName(), Version: w.GetVersion(), AuthHeader: w.GetAuthHeader(), AuthPrefix: w.GetAuthPrefix(), Local: w.GetLocal()}
+	i := provider.Info{
+		Name:       w.GetName(),
+		Version:    w.GetVersion(),
+		AuthHeader: w.GetAuthHeader(),
+		AuthPrefix: w.GetAuthPrefix(),
+		Local:      w.GetLocal(),
+	}
 	for _, e := range w.GetEndpoints() {
 		i.Endpoints = append(i.Endpoints, bulkhead.Endpoint(e))
 	}
@@ -63,16 +69,28 @@ func (w *RequestReply) Provider() *provider.Request {
 	}
 }
 
-// FromAnswer converts a translated answer; the body is shared.
+// FromResponse converts a translated response; the body is shared.
 func FromAnswer(a *provider.Response) *AnswerReply {
 	return &AnswerReply{
-		Body: a.Body, Type: a.ContentType, Replace: a.Body != nil, Usage: FromUsage(a.Usage), Suspect: a.UsageInvalid, Tier: a.Tier, Failure: FromFailure(a.Err),
+		Body:    a.Body,
+		Type:    a.ContentType,
+		Replace: a.Body != nil,
+		Usage:   FromUsage(a.Usage),
+		Suspect: a.UsageInvalid,
+		Tier:    a.Tier,
+		Failure: FromFailure(a.Err),
 	}
 }
 
 // Provider is the reverse of FromAnswer.
 func (w *AnswerReply) Provider() *provider.Response {
-	a := &provider.Response{ContentType: w.GetType(), Usage: w.GetUsage().Provider(), UsageInvalid: w.GetSuspect(), Tier: w.GetTier(), Err: w.GetFailure().Provider()}
+	a := &provider.Response{
+		ContentType:  w.GetType(),
+		Usage:        w.GetUsage().Provider(),
+		UsageInvalid: w.GetSuspect(),
+		Tier:         w.GetTier(),
+		Err:          w.GetFailure().Provider(),
+	}
 	if w.GetReplace() {
 		a.Body = append([]byte{}, w.GetBody()...)
 	}
@@ -135,8 +153,7 @@ func FromFailure(f *provider.Failure) *Failure {
 	}
 }
 
-// Provider is the reverse of FromFailure. A kind that does not fit becomes one
-// that does not exist.
+// Provider is the reverse of FromFailure. A kind above 255 becomes 255, which is not a defined kind.
 func (w *Failure) Provider() *provider.Failure {
 	if w == nil {
 		return nil
@@ -147,7 +164,7 @@ func (w *Failure) Provider() *provider.Failure {
 	}
 }
 
-// FromError converts an error that a client may be shown; its detail stays here.
+// FromError converts an error for the client. The underlying cause is not transmitted.
 func FromError(e *bulkhead.Error) *Error {
 	return &Error{Kind: uint32(e.Kind), Code: string(e.Code), Message: e.Message, Param: e.Param}
 }

@@ -1,8 +1,7 @@
-// Package wire is the protocol between the worker and a plugin process, generated
-// from adapter.proto, and the conversions to and from package provider.
+// Package wire holds the gRPC protocol between the worker and a plugin process, generated from
+// adapter.proto, and the conversions between its messages and the types of package provider.
 //
-// It guarantees that every field of the contract survives the way there and
-// back. It does not judge values: what a plugin says is checked by package host.
+// The conversions do not validate values. Package host validates everything that a plugin returns.
 package wire
 
 //go:generate sh generate.sh

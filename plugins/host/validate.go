@@ -10,6 +10,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead/plugins/provider"
 )
 
+// Limits on the values that a plugin returns.
 const (
 	maxText    = 512  // bytes of a message for the client
 	maxName    = 64   // bytes of a name or code
@@ -18,9 +19,10 @@ const (
 	maxRetryMs = 3600 * 1000
 )
 
+// validateInfo checks a plugin's description of itself.
 func checkInfo(i *provider.Info) error {
 	if !bulkhead.ValidName(i.Name) || !printable(i.Version, maxName) {
-		return errors.New("the name or version is not one")
+		return errors.New("the name or version is invalid")
 	}
 	if len(i.Endpoints) == 0 || len(i.Endpoints) > maxHeaders {
 		return errors.New("the adapter serves no endpoint, or too many")
@@ -30,24 +32,27 @@ func checkInfo(i *provider.Info) error {
 			return errors.New("the adapter serves an endpoint that does not exist")
 		}
 	}
-	if i.AuthHeader != "" && (!token(i.AuthHeader) || connectionHeader(i.AuthHeader)) || !printable(i.AuthPrefix, maxName) {
-		return errors.New("the credential's header is not one")
+	invalidAuthHeader := i.AuthHeader != "" && (!token(i.AuthHeader) || connectionHeader(i.AuthHeader))
+	if invalidAuthHeader || !printable(i.AuthPrefix, maxName) {
+		return errors.New("the credential header is invalid")
 	}
 	return nil
 }
 
-// checkRequest keeps a plugin from changing what is not its own: the host, the
-// framing and the credential of the request, and paths beside the base URL.
+// validateRequest checks an upstream request that a plugin built. A plugin must not control the host,
+// the framing or the credential of the request, or reach a path outside the base URL.
 func checkRequest(r *provider.Request, i *provider.Info) error {
-	if !slices.Contains([]string{"", http.MethodGet, http.MethodPost, http.MethodDelete}, r.Method) || !provider.IsSafePath(r.Path) || !printable(r.Path, maxValue) ||
-		!printable(r.Query, maxValue) || strings.ContainsAny(r.Query, "# ") || !printable(r.ContentType, maxValue) {
+	validMethod := slices.Contains([]string{"", http.MethodGet, http.MethodPost, http.MethodDelete}, r.Method)
+	validPath := provider.IsSafePath(r.Path) && printable(r.Path, maxValue)
+	validQuery := printable(r.Query, maxValue) && !strings.ContainsAny(r.Query, "# ")
+	if !validMethod || !validPath || !validQuery || !printable(r.ContentType, maxValue) {
 		return errors.New("the request's method, path, query or media type is not allowed")
 	}
 	if r.InputBound < 0 || r.InputBound > bulkhead.MaxTokens {
-		return errors.New("the request's input bound is impossible")
+		return errors.New("the request's input bound is out of range")
 	}
 	if slices.ContainsFunc(r.Changed, func(field string) bool { return !printable(field, maxText) }) {
-		return errors.New("the request names a changed field that is none")
+		return errors.New("the name of a changed field is invalid")
 	}
 	if len(r.Header) > maxHeaders {
 		return errors.New("the request has too many headers")
@@ -61,7 +66,8 @@ func checkRequest(r *provider.Request, i *provider.Info) error {
 	return nil
 }
 
-// checkUsage believes the classes of a report that are within bounds.
+// sanitizeUsage returns u without counts that are out of range, and whether u was already marked
+// invalid or had such a count.
 func checkUsage(u *bulkhead.Usage, suspect bool) (*bulkhead.Usage, bool) {
 	if u == nil {
 		return nil, suspect
@@ -70,12 +76,12 @@ func checkUsage(u *bulkhead.Usage, suspect bool) (*bulkhead.Usage, bool) {
 	return &sound, suspect || !all
 }
 
-// checkFailure makes a plugin's failure presentable.
+// sanitizeFailure replaces the fields of a plugin's failure that may not be shown to a client. f may be nil.
 func checkFailure(f *provider.Failure) {
 	if f == nil {
 		return
 	}
-	if f.Kind != bulkhead.RateLimited { // the provider's limit
+	if f.Kind != bulkhead.RateLimited { // a failure may report the provider's rate limit
 		f.Kind = allowedKind(f.Kind)
 	}
 	f.Code, f.Message = allowedCode(f.Code), allowedText(f.Message)
@@ -85,16 +91,19 @@ func checkFailure(f *provider.Failure) {
 	f.RetryAfter = min(max(f.RetryAfter, 0), maxRetryMs)
 }
 
+// sanitizeError replaces the fields of a plugin's error that may not be shown to a client, and returns e.
 func checkError(e *bulkhead.Error) *bulkhead.Error {
-	e.Kind, e.Code, e.Message = allowedKind(e.Kind), allowedCode(e.Code), allowedText(e.Message)
+	e.Kind = allowedKind(e.Kind)
+	e.Code = allowedCode(e.Code)
+	e.Message = allowedText(e.Message)
 	if !printable(e.Param, maxName) {
 		e.Param = ""
 	}
 	return e
 }
 
-// allowedKind lets a plugin say that the request is wrong or the provider in
-// trouble. Keys, limits and permissions are the gateway's to speak about.
+// allowedKind returns k if it blames the request or the provider, and Upstream otherwise. Only the
+// gateway may report problems with keys, limits and permissions.
 func allowedKind(k bulkhead.Kind) bulkhead.Kind {
 	switch k {
 	case bulkhead.InvalidRequest, bulkhead.NotFound, bulkhead.Conflict, bulkhead.TooLarge, bulkhead.UnsupportedMedia,
@@ -104,18 +113,15 @@ func allowedKind(k bulkhead.Kind) bulkhead.Kind {
 	return bulkhead.Upstream
 }
 
-func allowedCode(s bulkhead.Code) bulkhead.Code {
-	ok := len(s) > 0 && len(s) <= maxName
-	for i := 0; ok && i < len(s); i++ {
-		c := s[i]
-		ok = c >= 'a' && c <= 'z' || c >= '0' && c <= '9' || c == '_'
+// allowedCode returns code if it is a short snake_case word, and CodePluginError otherwise.
+func allowedCode(code bulkhead.Code) bulkhead.Code {
+	if code == "" || len(code) > maxName || strings.Trim(string(code), lowercase+digits+"_") != "" {
+		return bulkhead.CodePluginError
 	}
-	if !ok {
-		return "plugin_error"
-	}
-	return s
+	return code
 }
 
+// allowedText returns s if it is a short printable message, and a generic message otherwise.
 func allowedText(s string) string {
 	if s == "" || !printable(s, maxText) {
 		return "The provider failed."
@@ -136,22 +142,18 @@ func printable(s string, limit int) bool {
 	return true
 }
 
-// token reports whether s may be a header's name.
+const (
+	lowercase = "abcdefghijklmnopqrstuvwxyz"
+	uppercase = "ABCDEFGHIJKLMNOPQRSTUVWXYZ"
+	digits    = "0123456789"
+)
+
+// isHeaderName reports whether s is a short header name of letters, digits, "-" and "_".
 func token(s string) bool {
-	if s == "" || len(s) > maxName {
-		return false
-	}
-	for i := 0; i < len(s); i++ {
-		c := s[i]
-		if !(c >= 'a' && c <= 'z' || c >= 'A' && c <= 'Z' || c >= '0' && c <= '9' || c == '-' || c == '_') {
-			return false
-		}
-	}
-	return true
+	return s != "" && len(s) <= maxName && strings.Trim(s, lowercase+uppercase+digits+"-_") == ""
 }
 
-// connectionHeader names the headers that decide where a request goes and where
-// it ends.
+// isConnectionHeader reports whether the named header affects the routing or framing of a request.
 func connectionHeader(name string) bool {
 	switch http.CanonicalHeaderKey(name) {
 	case "Host", "Content-Length", "Transfer-Encoding", "Connection", "Keep-Alive", "Upgrade", "Te", "Trailer",
@@ -161,6 +163,7 @@ func connectionHeader(name string) bool {
 	return false
 }
 
+// isCredentialHeader reports whether the named header carries a credential or the client's identity.
 func credentialHeader(name string) bool {
 	switch http.CanonicalHeaderKey(name) {
 	case "Authorization", "X-Api-Key", "Api-Key", "X-Goog-Api-Key", "Cookie", "Forwarded":

@@ -8,18 +8,18 @@ import (
 	"time"
 )
 
-// ErrCut is what Respond returns where the switch cut ends an answer.
-var ErrCut = errors.New("answer cut by a switch")
+// ErrCut is returned by Respond when the option "cut" aborts a response.
+var ErrCut = errors.New("response aborted by the option cut")
 
-// Switches are how an answer is given. Info says what each option does, and a directive of the
-// same name; the zero value changes nothing.
+// Options control how echo responds. Adapter.Info documents each of them. The zero value responds
+// at once and without faults.
 type Switches struct {
 	Latency, Delay                  time.Duration
 	Chunks, Tokens, Fail, Cut, Hang int
 	Tool, Directives                bool
 }
 
-// directive takes the first [[echo ...]] out of text and applies it.
+// applyDirective applies the first [[echo ...]] directive in text and returns text without it.
 func (s *Switches) directive(text string) (string, error) {
 	before, after, _ := strings.Cut(text, "[[echo ")
 	body, after, ok := strings.Cut(after, "]]")
@@ -35,6 +35,7 @@ func (s *Switches) directive(text string) (string, error) {
 	return strings.TrimSpace(before + after), nil
 }
 
+// set parses value and assigns it to the named option.
 func (s *Switches) set(name, value string) error {
 	times := map[string]*time.Duration{"latency": &s.Latency, "delay": &s.Delay}
 	numbers := map[string]*int{"chunks": &s.Chunks, "tokens": &s.Tokens, "fail": &s.Fail, "cut": &s.Cut, "hang": &s.Hang}
@@ -44,16 +45,21 @@ func (s *Switches) set(name, value string) error {
 		*flags[name] = value == "1" || value == "true"
 	case times[name] != nil:
 		d, err := time.ParseDuration(value)
-		if *times[name] = d; err != nil || d < 0 || d > time.Hour {
-			return fmt.Errorf("%s: want a duration of at most 1h", name)
+		if err != nil || d < 0 || d > time.Hour {
+			return fmt.Errorf("%s: must be a duration of at most 1h", name)
 		}
+		*times[name] = d
 	case numbers[name] != nil:
 		n, err := strconv.Atoi(value)
-		if *numbers[name] = n; err != nil || n < 0 || n > 1<<20 || name == "fail" && n != 0 && (n < 400 || n > 599) {
-			return fmt.Errorf("%s: want a number of at most 1048576, and as fail a status of 400 to 599", name)
+		if err != nil || n < 0 || n > 1<<20 {
+			return fmt.Errorf("%s: must be a number of at most 1048576", name)
 		}
+		if name == "fail" && n != 0 && (n < 400 || n > 599) {
+			return fmt.Errorf("%s: must be an HTTP status from 400 to 599", name)
+		}
+		*numbers[name] = n
 	default:
-		return fmt.Errorf("%s: no such switch", name)
+		return fmt.Errorf("%s: no such option", name)
 	}
 	return nil
 }

@@ -1,0 +1,102 @@
+package echo
+
+import (
+	"cmp"
+	"encoding/hex"
+	"encoding/json"
+	"hash/fnv"
+	"strings"
+	"unicode"
+	"unicode/utf8"
+
+	"github.com/bulkhead-ai/bulkhead"
+	"github.com/bulkhead-ai/bulkhead/plugins/provider"
+	"github.com/bulkhead-ai/bulkhead/plugins/rawjson"
+	"github.com/bulkhead-ai/bulkhead/plugins/translate"
+)
+
+// response is a generated response and the progress of sending it.
+type reply struct {
+	id     string
+	text   string // generated text, or the arguments of the tool call
+	tool   string // name of the called tool, if any
+	finish translate.FinishReason
+	input  int64 // prompt tokens
+	output int64 // generated tokens
+	said   int64 // generated tokens in the events so far
+}
+
+// newResponse generates the response to req, which was parsed from c.
+func newReply(c *provider.Call, q *request) *reply {
+	hash := fnv.New128a()
+	hash.Write(c.Body)
+	r := &reply{id: hex.EncodeToString(hash.Sum(nil)), text: q.text, tool: q.tool, input: q.input}
+
+	if n := q.switches.Tokens; n > 0 {
+		words := strings.Fields(cmp.Or(strings.TrimSpace(r.text), "echo"))
+		for len(words) < n {
+			words = append(words, words...)
+		}
+		r.text = strings.Join(words[:n], " ")
+	}
+	r.text = inFormat(q.format, r.text)
+	if r.tool != "" {
+		r.text = `{"text":` + rawjson.Quote(r.text) + `}`
+		r.finish = translate.ToolCalls
+	}
+
+	r.output = CountTokens(r.text)
+	if q.ceiling > 0 && r.output > q.ceiling {
+		end := 0
+		for range q.ceiling {
+			end += wordEnd(r.text[end:])
+		}
+		r.text = r.text[:end]
+		r.output = q.ceiling
+		r.finish = translate.Length
+	}
+	return r
+}
+
+// wordEnd returns the offset after the first word of s, or len(s) if no whitespace follows it.
+func wordEnd(s string) int {
+	start := len(s) - len(strings.TrimLeftFunc(s, unicode.IsSpace))
+	if length := strings.IndexFunc(s[start:], unicode.IsSpace); length >= 0 {
+		return start + length
+	}
+	return len(s)
+}
+
+// splitText splits the text into n chunks of similar size, or into words if n is 0.
+func (r *reply) pieces(n int) (out []string) {
+	for rest := r.text; rest != ""; n-- {
+		end := wordEnd(rest)
+		if n > 0 {
+			end = max(1, len(rest)/n)
+			for end < len(rest) && !utf8.RuneStart(rest[end]) {
+				end++
+			}
+		}
+		out, rest = append(out, rest[:end]), rest[end:]
+	}
+	return out
+}
+
+// nextEvent returns the encoded event that carries text. If end is true, it is the last event.
+func (r *reply) event(text string, end bool) []byte {
+	e := event{ID: r.id, Text: text, End: end, Finish: r.finish}
+	if r.tool != "" {
+		e.Text, e.Arguments = "", text
+	}
+	if r.said == 0 {
+		e.Call = r.tool
+	}
+
+	r.said = min(r.said+CountTokens(text), r.output)
+	if end {
+		r.said = r.output
+	}
+	e.Usage = bulkhead.Usage{Input: r.input, Output: r.said}
+	raw, _ := json.Marshal(e) // cannot fail for strings and integers
+	return raw
+}

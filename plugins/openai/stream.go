@@ -1,0 +1,435 @@
+package openai
+
+import (
+	"bytes"
+	"strconv"
+
+	"github.com/bulkhead-ai/bulkhead"
+	"github.com/bulkhead-ai/bulkhead/plugins/normalize"
+	"github.com/bulkhead-ai/bulkhead/plugins/provider"
+	"github.com/bulkhead-ai/bulkhead/plugins/rawjson"
+	"github.com/bulkhead-ai/bulkhead/plugins/sse"
+)
+
+// chunkStream forwards a stream of the Chat Completions or Completions API, and repairs the defects
+// that make SDKs fail. It implements provider.Stream.
+//
+// The response is complete at [DONE], or if the stream ends after every choice had a
+// finish_reason. The event with the last finish_reason and all later events are terminal. If text
+// follows nevertheless, this provider's finish reasons do not mark the end, and only [DONE] is
+// terminal.
+type chunkStream struct {
+	call           *provider.Call
+	estimator      provider.OutputEstimator
+	wantChoices    int           // number of choices that the request asks for
+	choices        []choiceState // choices that have appeared so far
+	commonFields   []byte        // JSON fields of the first chunk that every chunk repeats, such as its ID
+	reports        normalize.UsageReports
+	finishedEarly  bool        // text followed the last finish_reason
+	inTerminalPart bool        // further events go to terminalEvents instead of dataEvents
+	done           bool        // the response is complete
+	dataEvents     eventBuffer // becomes Delta.Data
+	terminalEvents eventBuffer // becomes Delta.Terminal
+}
+
+// choiceState tracks one choice of a stream.
+type choiceState struct {
+	index         int64
+	finished      bool                  // a finish_reason has arrived and no text has followed it
+	hasToolCalls  bool                  // the choice contains a tool call
+	calls         map[int64]indexedCall // tool calls by the index that the provider gave them
+	nextCallIndex int64                 // lowest index above those of all tool calls so far
+}
+
+// indexedCall holds the ID of a tool call and the index under which the client receives it.
+type indexedCall struct {
+	id    string
+	index int64
+}
+
+// newChunkStream returns the stream for the response to c.
+func newChunkStream(c *provider.Call) *chunkStream {
+	n, meter := countChoices(c), provider.NewOutputEstimator(c)
+	meter.MaxTokens *= int64(n)
+	return &chunkStream{call: c, wantChoices: n, estimator: meter, reports: normalize.UsageReports{Endpoint: c.Endpoint}}
+}
+
+// Close implements provider.Stream.
+func (*chunkStream) Close() {}
+
+// Translate implements provider.Stream.
+func (s *chunkStream) Translate(events []byte) (provider.Delta, error) {
+	s.dataEvents.reset(events)
+	s.terminalEvents.reset(events)
+	var fail *provider.Failure
+	for at := 0; at < len(events) && !s.done && fail == nil; {
+		event, _ := sse.CutEvent(events[at:])
+		fail = s.handleEvent(event, at)
+		at += len(event)
+	}
+	if len(events) == 0 && !s.done && s.countFinished() >= s.wantChoices {
+		s.done = true
+		s.terminalEvents.appendCopy([]byte(doneEvent))
+	}
+	usage, usageInvalid := s.reports.Usage()
+	return provider.Delta{
+		Data:         s.dataEvents.bytes(),
+		Terminal:     s.terminalEvents.bytes(),
+		Usage:        usage,
+		UsageInvalid: usageInvalid,
+		Tier:         s.reports.Tier(),
+		Output:       s.estimator.Output(),
+		Done:         s.done,
+		Err:          fail,
+	}, nil
+}
+
+// doneEvent is the last event of a stream.
+const doneEvent = "data: [DONE]\n\n"
+
+// handleEvent forwards, repairs or drops the event raw, which starts at offset at of the current
+// batch. It returns the failure that the event reports, if any.
+func (s *chunkStream) handleEvent(raw []byte, at int) *provider.Failure {
+	e := sse.ParseEvent(raw)
+	switch {
+	case !e.HasData:
+		// Comments are harmless, but an event without data aborts the Node and Python SDKs.
+		if !e.HasFields {
+			s.forwardUnchanged(at, at+len(raw))
+		}
+		return nil
+	case e.IsDone():
+		return s.handleDone()
+	}
+
+	c, err := s.parseChunk(e.Data)
+	if err != nil {
+		return normalize.MarkUncharged(normalize.InvalidResponse(), s.estimator.Bytes(), &s.reports)
+	}
+	s.trackProgress(&c)
+
+	onlyBlankError := c.errorValue != nil && c.numChoices < 0 && rawjson.IsNull(c.usage)
+	if !isBlank(c.errorValue) || string(e.Name) == "error" || onlyBlankError {
+		if isBlank(c.errorValue) {
+			c.errorValue = e.Data
+		}
+		return normalize.MarkUncharged(normalize.ParseInlineFailure(c.errorValue), s.estimator.Bytes(), &s.reports)
+	}
+	if c.numChoices <= 0 && !rawjson.IsNull(c.usage) && !s.call.IncludeUsage {
+		return nil // the gateway asked for this usage chunk, but the client did not
+	}
+
+	isSingleDataLine := len(raw) == len("data: \n\n")+len(e.Data)
+	if len(c.edits) == 0 && c.errorValue == nil && isSingleDataLine {
+		s.forwardUnchanged(at, at+len(raw))
+		return nil
+	}
+	data := rawjson.Splice(e.Data, c.edits)
+	if c.errorValue != nil {
+		data = rawjson.RemoveMember(data, "error") // openai-go aborts even on a blank error
+	}
+	s.send("data: " + string(bytes.ReplaceAll(data, []byte("\n"), nil)) + "\n\n")
+	return nil
+}
+
+// handleDone completes the response at the [DONE] event. It returns a failure if the response is empty.
+func (s *chunkStream) handleDone() *provider.Failure {
+	if len(s.choices) == 0 {
+		if f := emptyResponseFailure(&s.reports); f != nil {
+			return f
+		}
+	}
+	s.inTerminalPart, s.done = true, true
+	s.addMissingFinishReasons()
+	s.send(doneEvent)
+	return nil
+}
+
+// trackProgress counts the text of c and decides whether c and the following events are terminal.
+// If text follows events that were held back as terminal, it releases them.
+func (s *chunkStream) trackProgress(c *chunk) {
+	s.estimator.Add(c.textBytes)
+	if s.inTerminalPart && c.textBytes > 0 {
+		s.finishedEarly, s.inTerminalPart = true, false
+		if held := s.terminalEvents.bytes(); held != nil {
+			s.dataEvents.appendCopy(held)
+			s.terminalEvents.reset(s.terminalEvents.src)
+		}
+	}
+	if !s.inTerminalPart && !s.finishedEarly {
+		s.inTerminalPart = s.countFinished() >= s.wantChoices
+	}
+}
+
+// countFinished returns the number of choices that have a finish_reason.
+func (s *chunkStream) countFinished() (n int) {
+	for i := range s.choices {
+		if s.choices[i].finished {
+			n++
+		}
+	}
+	return n
+}
+
+// addMissingFinishReasons sends a finish_reason for each choice that has none, because SDKs treat
+// such a response as truncated.
+func (s *chunkStream) addMissingFinishReasons() {
+	for _, c := range s.choices {
+		if c.finished {
+			continue
+		}
+		reason, content := "stop", `"delta":{}`
+		if c.hasToolCalls {
+			reason = "tool_calls"
+		}
+		if s.call.Endpoint == bulkhead.Completions {
+			content = `"text":""`
+		}
+		index := strconv.FormatInt(c.index, 10)
+		s.send("data: {" + string(s.commonFields) + `"choices":[{"index":` + index + `,` + content + `,"finish_reason":"` + reason + `"}]}` + "\n\n")
+	}
+}
+
+// forwardUnchanged sends the bytes start..end of the current batch to the client.
+func (s *chunkStream) forwardUnchanged(start, end int) {
+	if s.inTerminalPart {
+		s.terminalEvents.appendRange(start, end)
+	} else {
+		s.dataEvents.appendRange(start, end)
+	}
+}
+
+// send sends a new or repaired event to the client.
+func (s *chunkStream) send(event string) {
+	if s.inTerminalPart {
+		s.terminalEvents.appendCopy([]byte(event))
+	} else {
+		s.dataEvents.appendCopy([]byte(event))
+	}
+}
+
+// chunk holds the parts of one event's data that the adapter needs.
+type chunk struct {
+	numChoices int            // length of the "choices" array; -1 if it is missing or null
+	textBytes  int64          // bytes of generated text
+	usage      []byte         // raw "usage" value
+	errorValue []byte         // raw "error" value of the chunk or of a choice; nil if there is none
+	edits      []rawjson.Edit // repairs to apply to the data
+}
+
+// parseChunk parses the data of one event, records its usage and collects the repairs that it needs.
+func (s *chunkStream) parseChunk(data []byte) (c chunk, err error) {
+	c.numChoices = -1
+	var list span
+	var parseErr error
+	err = rawjson.EachMember(data, func(key []byte, start, end int) bool {
+		s.reports.Add(key, data[start:end])
+		switch string(key) {
+		case "choices":
+			list = span{start, end}
+			parseErr = s.parseChoices(&c, data, data[start:end])
+		case "usage":
+			c.usage = data[start:end]
+		case "error":
+			if isBlank(c.errorValue) {
+				c.errorValue = data[start:end]
+			}
+		}
+		return parseErr == nil
+	})
+	if err == nil {
+		err = parseErr
+	}
+	switch {
+	case err != nil:
+	case c.numChoices < 0 && list.end > 0:
+		c.edits = append(c.edits, rawjson.Edit{Start: list.start, End: list.end, Text: "[]"})
+	case c.numChoices < 0:
+		c.edits = append(c.edits, rawjson.InsertMember(data, "choices", "[]"))
+	case c.numChoices > 0 && s.commonFields == nil:
+		s.commonFields = commonChunkFields(data)
+	}
+	return c, err
+}
+
+// parseChoices parses the "choices" array raw, which is a subslice of the event's data.
+func (s *chunkStream) parseChoices(c *chunk, data, raw []byte) error {
+	if rawjson.IsNull(raw) {
+		return nil
+	}
+	c.numChoices = 0
+	var parseErr error
+	err := rawjson.EachElement(raw, func(choice []byte) bool {
+		c.numChoices++
+		parseErr = s.parseChoice(c, cap(data)-cap(choice), choice) // the difference of the capacities is the offset in data
+		return parseErr == nil
+	})
+	if err != nil {
+		return err
+	}
+	return parseErr
+}
+
+// parseChoice parses the choice raw, which starts at offset at of the event's data.
+func (s *chunkStream) parseChoice(c *chunk, at int, raw []byte) error {
+	var index, finish []byte
+	var delta, reason span
+	var text int64
+	var tools bool
+	err := rawjson.EachMember(raw, func(key []byte, start, end int) bool {
+		value := raw[start:end]
+		s.reports.Add(key, value)
+		switch string(key) {
+		case "index":
+			index = value
+		case "delta":
+			delta = span{start, end}
+			text += rawjson.TextBytes(value, "role", "id", "type")
+			tools = bytes.Contains(value, toolCallsKey) && !isBlank(rawjson.Find(value, "tool_calls"))
+		case "text":
+			text += rawjson.TextBytes(value)
+		case "finish_reason":
+			finish, reason = value, span{start, end}
+		case "error":
+			if !isBlank(value) {
+				c.errorValue = value
+			}
+		}
+		return true
+	})
+	if err != nil {
+		return err
+	}
+	c.textBytes += text
+	state, isFirst := s.lookupChoice(index)
+	switch {
+	case !isBlank(finish):
+		state.finished = true
+	case text > 0:
+		state.finished = false
+	}
+	if finish != nil && !rawjson.IsNull(finish) && isBlank(finish) {
+		c.edits = append(c.edits, rawjson.Edit{Start: at + reason.start, End: at + reason.end, Text: "null"})
+	}
+	if s.call.Endpoint == bulkhead.ChatCompletions {
+		if tools {
+			state.hasToolCalls = true
+			state.renumberToolCalls(c, at+delta.start, delta.slice(raw))
+		}
+		c.repairDelta(at, raw, delta, isFirst)
+	}
+	return nil
+}
+
+// lookupChoice returns the state of the choice with the given raw index, and whether this is its
+// first appearance. Choices beyond the requested number share one state, which bounds memory.
+func (s *chunkStream) lookupChoice(index []byte) (c *choiceState, isFirst bool) {
+	n, _ := rawjson.TokenCount(index) // a missing index means 0
+	for i := range s.choices {
+		if s.choices[i].index == n {
+			return &s.choices[i], false
+		}
+	}
+	if len(s.choices) > s.wantChoices {
+		return &s.choices[s.wantChoices], false
+	}
+	s.choices = append(s.choices, choiceState{index: n})
+	return &s.choices[len(s.choices)-1], true
+}
+
+// toolCallsKey allows a cheap search for tool calls before a delta is parsed.
+var toolCallsKey = []byte(`"tool_calls"`)
+
+// repairDelta adds a delta to the chat choice raw if it has none, and a role to the first delta of
+// a choice. SDKs fail without them.
+func (c *chunk) repairDelta(at int, raw []byte, delta span, isFirst bool) {
+	value := delta.slice(raw)
+	missing, role := rawjson.IsNull(value), `"role":"assistant"`
+	if !isFirst {
+		role = ""
+	}
+	switch {
+	case missing && delta.end > 0:
+		c.edits = append(c.edits, rawjson.Edit{Start: at + delta.start, End: at + delta.end, Text: "{" + role + "}"})
+	case missing:
+		e := rawjson.InsertMember(raw, "delta", "{"+role+"}")
+		c.edits = append(c.edits, rawjson.Edit{Start: at + e.Start, End: at + e.End, Text: e.Text})
+	case isFirst && value[0] == '{' && rawjson.Find(value, "role") == nil:
+		e := rawjson.InsertMember(value, "role", `"assistant"`)
+		c.edits = append(c.edits, rawjson.Edit{Start: at + delta.start + e.Start, End: at + delta.start + e.End, Text: e.Text})
+	}
+}
+
+// maxTrackedCalls bounds the number of tool calls of one choice whose indexes are remembered.
+const maxTrackedCalls = 1 << 10
+
+// renumberToolCalls adds edits to c that give each tool call in delta a unique index, because some
+// servers use the same index for all calls, or none. delta starts at offset at of the event's data.
+func (s *choiceState) renumberToolCalls(c *chunk, at int, delta []byte) {
+	// The chunk has been parsed already, so there is no error.
+	_ = rawjson.EachElement(rawjson.Find(delta, "tool_calls"), func(call []byte) bool {
+		raw := rawjson.Find(call, "index")
+		given, _ := rawjson.TokenCount(raw)
+		index := s.clientIndex(given, call)
+		if index == given && raw != nil {
+			return true
+		}
+
+		// The difference of two capacities is the offset of a subslice.
+		e := rawjson.InsertMember(call, "index", strconv.FormatInt(index, 10))
+		if raw != nil {
+			start := cap(call) - cap(raw)
+			e = rawjson.Edit{Start: start, End: start + len(raw), Text: strconv.FormatInt(index, 10)}
+		}
+		callOffset := at + cap(delta) - cap(call)
+		e.Start += callOffset
+		e.End += callOffset
+		c.edits = append(c.edits, e)
+		return true
+	})
+}
+
+// clientIndex returns the index under which the client receives the tool call delta call, to which
+// the provider gave the index given. A delta with a new ID and a name starts a new call.
+func (s *choiceState) clientIndex(given int64, call []byte) int64 {
+	id := rawjson.Find(call, "id")
+	current, known := s.calls[given]
+	hasNewID := !isBlank(id) && string(id) != current.id
+	startsNewCall := hasNewID && !isBlank(rawjson.Find(rawjson.Find(call, "function"), "name"))
+	if known && !startsNewCall {
+		return current.index
+	}
+
+	index := max(given, s.nextCallIndex)
+	s.nextCallIndex = index + 1
+	if s.calls == nil || len(s.calls) > maxTrackedCalls {
+		s.calls = map[int64]indexedCall{}
+	}
+	s.calls[given] = indexedCall{string(id), index}
+	return index
+}
+
+// commonChunkFields returns the fields of a chunk's data that every chunk of a stream repeats, each
+// followed by a comma.
+func commonChunkFields(data []byte) []byte {
+	out := []byte{}
+	// The chunk has been parsed already, so there is no error.
+	_ = rawjson.EachMember(data, func(key []byte, start, end int) bool {
+		switch string(key) {
+		case "id", "object", "created", "model":
+			out = append(append(out, rawjson.Quote(string(key))...), ':')
+			out = append(append(out, data[start:end]...), ',')
+		}
+		return true
+	})
+	return out
+}
+
+// isBlank reports whether a raw JSON value is absent, null, false, 0, "", {} or [].
+func isBlank(raw []byte) bool {
+	switch string(raw) {
+	case "", "null", "false", "0", `""`:
+		return true
+	}
+	return (raw[0] == '{' || raw[0] == '[') && len(bytes.TrimSpace(raw[1:])) == 1
+}
