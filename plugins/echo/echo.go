@@ -58,11 +58,11 @@ func (*Adapter) Info() provider.Info {
 
 // Request implements provider.Adapter. It validates the body and leaves it unchanged for Respond.
 func (*Adapter) Request(_ context.Context, c *provider.Call) (*provider.Request, error) {
-	q, err := parse(c)
+	req, err := parseRequest(c)
 	if err != nil {
 		return nil, err
 	}
-	return &provider.Request{Path: "/" + string(c.Endpoint), Body: c.Body, InputBound: q.input}, nil
+	return &provider.Request{Path: "/" + string(c.Endpoint), Body: c.Body, InputBound: req.inputTokens}, nil
 }
 
 // event is the simulated provider's wire format: one chunk of a stream, or a complete response.
@@ -76,7 +76,7 @@ type event struct {
 }
 
 // readEvent passes an encoded event to w.
-func tell(raw []byte, w *translate.Writer) error {
+func readEvent(raw []byte, w *translate.Writer) error {
 	var e event
 	if err := json.Unmarshal(raw, &e); err != nil {
 		return err
@@ -101,15 +101,15 @@ func (*Adapter) Response(_ context.Context, c *provider.Call, r *provider.Upstre
 	case r.Status != 200:
 		return &provider.Response{Err: normalize.ParseFailure(r.Status, r.Body, c.Body)}, nil
 	case c.Endpoint != bulkhead.Embeddings:
-		return translate.BuildResponse(c, func(w *translate.Writer) error { return tell(r.Body, w) })
+		return translate.BuildResponse(c, func(w *translate.Writer) error { return readEvent(r.Body, w) })
 	}
 	usage := normalize.UsageReports{Endpoint: c.Endpoint}
 	usage.Add([]byte("usage"), rawjson.Find(r.Body, "usage"))
-	u, suspect := usage.Usage()
-	return &provider.Response{Usage: u, UsageInvalid: suspect}, nil
+	u, invalid := usage.Usage()
+	return &provider.Response{Usage: u, UsageInvalid: invalid}, nil
 }
 
 // Stream implements provider.Adapter.
 func (*Adapter) Stream(ctx context.Context, c *provider.Call) (provider.Stream, error) {
-	return translate.NewStream(ctx, c, func(e *sse.Event, w *translate.Writer) error { return tell(e.Data, w) }), nil
+	return translate.NewStream(ctx, c, func(e *sse.Event, w *translate.Writer) error { return readEvent(e.Data, w) }), nil
 }

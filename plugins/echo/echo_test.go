@@ -195,11 +195,11 @@ func TestFormats(t *testing.T) {
 			bulkhead.ChatCompletions: `{"messages":[{"role":"user","content":"hi"}],"response_format":` + c.format + `}`,
 			bulkhead.Responses:       `{"input":"hi","text":{"format":` + c.format + `}}`,
 		} {
-			q, err := parse(&provider.Call{Endpoint: endpoint, Body: []byte(body)})
+			req, err := parseRequest(&provider.Call{Endpoint: endpoint, Body: []byte(body)})
 			if err != nil {
 				t.Fatal(err)
 			}
-			got := newReply(&provider.Call{Endpoint: endpoint}, q).text
+			got := newResponse(&provider.Call{Endpoint: endpoint}, req).text
 			if c.want != "" && got != c.want || c.want == "" && !json.Valid([]byte(got)) {
 				t.Errorf("%s, %s: %.500s", endpoint, c.format, got)
 			}
@@ -210,8 +210,8 @@ func TestFormats(t *testing.T) {
 func TestPieces(t *testing.T) {
 	for _, text := range []string{"", " ", "a", "  a  b\n", "é ö ü", "one two three four five"} {
 		for chunks := range 9 {
-			r := &reply{request: &request{text: text, switches: Switches{Chunks: chunks}}}
-			p := r.pieces()
+			r := &response{text: text}
+			p := r.splitText(chunks)
 			if strings.Join(p, "") != text || slices.Contains(p, "") || chunks > 0 && utf8.RuneCountInString(text) >= 2*chunks && len(p) != chunks {
 				t.Errorf("%q in %d: %q", text, chunks, p)
 			}

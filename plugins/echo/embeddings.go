@@ -13,7 +13,7 @@ import (
 )
 
 // embeddingsRequest is a parsed request for embeddings. Each vector depends only on its text.
-type embeddings struct {
+type embeddingsRequest struct {
 	Input      json.RawMessage `json:"input"`
 	Format     string          `json:"encoding_format"`
 	Dimensions int             `json:"dimensions"`
@@ -22,7 +22,7 @@ type embeddings struct {
 }
 
 // parse fills e from a request body and returns the number of prompt tokens.
-func (e *embeddings) read(body []byte) (tokens int64, err error) {
+func (e *embeddingsRequest) parse(body []byte) (tokens int64, err error) {
 	e.Dimensions = 64
 	var list []json.RawMessage
 	if json.Unmarshal(body, e) != nil || e.Dimensions < 1 || e.Dimensions > 4096 {
@@ -48,7 +48,7 @@ func (e *embeddings) read(body []byte) (tokens int64, err error) {
 
 // responseBody returns the embeddings response. The vectors are numbers, or little-endian float32
 // values in base64, which the SDKs request by default.
-func (e *embeddings) answer(model string, tokens int64) []byte {
+func (e *embeddingsRequest) responseBody(model string, tokens int64) []byte {
 	var data []any
 	for i, text := range e.texts {
 		v := any(vector(text, e.Dimensions))

@@ -13,14 +13,14 @@ var ErrCut = errors.New("response aborted by the option cut")
 
 // Options control how echo responds. Adapter.Info documents each of them. The zero value responds
 // at once and without faults.
-type Switches struct {
+type Options struct {
 	Latency, Delay                  time.Duration
 	Chunks, Tokens, Fail, Cut, Hang int
 	Tool, Directives                bool
 }
 
 // applyDirective applies the first [[echo ...]] directive in text and returns text without it.
-func (s *Switches) directive(text string) (string, error) {
+func (o *Options) applyDirective(text string) (string, error) {
 	before, after, _ := strings.Cut(text, "[[echo ")
 	body, after, ok := strings.Cut(after, "]]")
 	if !ok {
@@ -28,7 +28,7 @@ func (s *Switches) directive(text string) (string, error) {
 	}
 	for field := range strings.FieldsSeq(body) {
 		name, value, _ := strings.Cut(field, "=")
-		if err := s.set(name, value); err != nil {
+		if err := o.set(name, value); err != nil {
 			return "", err
 		}
 	}
@@ -36,10 +36,10 @@ func (s *Switches) directive(text string) (string, error) {
 }
 
 // set parses value and assigns it to the named option.
-func (s *Switches) set(name, value string) error {
-	times := map[string]*time.Duration{"latency": &s.Latency, "delay": &s.Delay}
-	numbers := map[string]*int{"chunks": &s.Chunks, "tokens": &s.Tokens, "fail": &s.Fail, "cut": &s.Cut, "hang": &s.Hang}
-	flags := map[string]*bool{"tool": &s.Tool, "directives": &s.Directives}
+func (o *Options) set(name, value string) error {
+	times := map[string]*time.Duration{"latency": &o.Latency, "delay": &o.Delay}
+	numbers := map[string]*int{"chunks": &o.Chunks, "tokens": &o.Tokens, "fail": &o.Fail, "cut": &o.Cut, "hang": &o.Hang}
+	flags := map[string]*bool{"tool": &o.Tool, "directives": &o.Directives}
 	switch {
 	case flags[name] != nil:
 		*flags[name] = value == "1" || value == "true"

@@ -11,47 +11,47 @@ import (
 
 // Respond implements provider.Responder.
 func (*Adapter) Respond(ctx context.Context, c *provider.Call, _ *provider.Request, emit func(status int, data []byte) error) error {
-	q, err := parse(c)
+	req, err := parseRequest(c)
 	if err != nil {
 		return err
 	}
-	s := &q.switches
-	if err := sleep(ctx, s.Latency); err != nil {
+	options := &req.options
+	if err := sleep(ctx, options.Latency); err != nil {
 		return err
 	}
-	if s.Fail != 0 {
-		return emit(s.Fail, []byte(`{"error":{"message":"simulated failure","type":"server_error","param":null,"code":"echo_fail"}}`))
+	if options.Fail != 0 {
+		return emit(options.Fail, []byte(`{"error":{"message":"simulated failure","type":"server_error","param":null,"code":"echo_fail"}}`))
 	}
 	if c.Endpoint == bulkhead.Embeddings {
-		return emit(200, q.vectors.answer(c.Model, q.input))
+		return emit(200, req.embeddings.responseBody(c.Model, req.inputTokens))
 	}
-	r := newReply(c, q)
+	r := newResponse(c, req)
 	if !c.Stream {
-		if err := s.broken(ctx, max(s.Cut, s.Hang)); err != nil {
+		if err := options.injectFault(ctx, max(options.Cut, options.Hang)); err != nil {
 			return err
 		}
-		return emit(200, r.event(r.text, true))
+		return emit(200, r.nextEvent(r.text, true))
 	}
-	for i, piece := range r.pieces(s.Chunks) {
-		if i > 0 && sleep(ctx, s.Delay) != nil {
+	for i, piece := range r.splitText(options.Chunks) {
+		if i > 0 && sleep(ctx, options.Delay) != nil {
 			return ctx.Err()
 		}
-		if err := emit(200, fmt.Appendf(nil, "data: %s\n\n", r.event(piece, false))); err != nil {
+		if err := emit(200, fmt.Appendf(nil, "data: %s\n\n", r.nextEvent(piece, false))); err != nil {
 			return err
 		}
-		if err := s.broken(ctx, i+1); err != nil {
+		if err := options.injectFault(ctx, i+1); err != nil {
 			return err
 		}
 	}
-	return emit(200, fmt.Appendf(nil, "data: %s\n\n", r.event("", true)))
+	return emit(200, fmt.Appendf(nil, "data: %s\n\n", r.nextEvent("", true)))
 }
 
 // injectFault hangs or returns ErrCut if the options ask for that after n chunks.
-func (s *Switches) broken(ctx context.Context, n int) error {
-	if s.Hang > 0 && n == s.Hang {
+func (o *Options) injectFault(ctx context.Context, n int) error {
+	if o.Hang > 0 && n == o.Hang {
 		return sleep(ctx, 1<<62)
 	}
-	if s.Cut > 0 && n == s.Cut {
+	if o.Cut > 0 && n == o.Cut {
 		return ErrCut
 	}
 	return nil

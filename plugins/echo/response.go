@@ -16,43 +16,43 @@ import (
 )
 
 // response is a generated response and the progress of sending it.
-type reply struct {
-	id     string
-	text   string // generated text, or the arguments of the tool call
-	tool   string // name of the called tool, if any
-	finish translate.FinishReason
-	input  int64 // prompt tokens
-	output int64 // generated tokens
-	said   int64 // generated tokens in the events so far
+type response struct {
+	id           string
+	text         string // generated text, or the arguments of the tool call
+	tool         string // name of the called tool, if any
+	finish       translate.FinishReason
+	inputTokens  int64 // prompt tokens
+	outputTokens int64 // generated tokens
+	sentTokens   int64 // generated tokens in the events so far
 }
 
 // newResponse generates the response to req, which was parsed from c.
-func newReply(c *provider.Call, q *request) *reply {
+func newResponse(c *provider.Call, req *request) *response {
 	hash := fnv.New128a()
 	hash.Write(c.Body)
-	r := &reply{id: hex.EncodeToString(hash.Sum(nil)), text: q.text, tool: q.tool, input: q.input}
+	r := &response{id: hex.EncodeToString(hash.Sum(nil)), text: req.text, tool: req.tool, inputTokens: req.inputTokens}
 
-	if n := q.switches.Tokens; n > 0 {
+	if n := req.options.Tokens; n > 0 {
 		words := strings.Fields(cmp.Or(strings.TrimSpace(r.text), "echo"))
 		for len(words) < n {
 			words = append(words, words...)
 		}
 		r.text = strings.Join(words[:n], " ")
 	}
-	r.text = inFormat(q.format, r.text)
+	r.text = applyFormat(req.format, r.text)
 	if r.tool != "" {
 		r.text = `{"text":` + rawjson.Quote(r.text) + `}`
 		r.finish = translate.ToolCalls
 	}
 
-	r.output = CountTokens(r.text)
-	if q.ceiling > 0 && r.output > q.ceiling {
+	r.outputTokens = CountTokens(r.text)
+	if req.maxOutput > 0 && r.outputTokens > req.maxOutput {
 		end := 0
-		for range q.ceiling {
+		for range req.maxOutput {
 			end += wordEnd(r.text[end:])
 		}
 		r.text = r.text[:end]
-		r.output = q.ceiling
+		r.outputTokens = req.maxOutput
 		r.finish = translate.Length
 	}
 	return r
@@ -68,7 +68,7 @@ func wordEnd(s string) int {
 }
 
 // splitText splits the text into n chunks of similar size, or into words if n is 0.
-func (r *reply) pieces(n int) (out []string) {
+func (r *response) splitText(n int) (out []string) {
 	for rest := r.text; rest != ""; n-- {
 		end := wordEnd(rest)
 		if n > 0 {
@@ -83,20 +83,20 @@ func (r *reply) pieces(n int) (out []string) {
 }
 
 // nextEvent returns the encoded event that carries text. If end is true, it is the last event.
-func (r *reply) event(text string, end bool) []byte {
+func (r *response) nextEvent(text string, end bool) []byte {
 	e := event{ID: r.id, Text: text, End: end, Finish: r.finish}
 	if r.tool != "" {
 		e.Text, e.Arguments = "", text
 	}
-	if r.said == 0 {
+	if r.sentTokens == 0 {
 		e.Call = r.tool
 	}
 
-	r.said = min(r.said+CountTokens(text), r.output)
+	r.sentTokens = min(r.sentTokens+CountTokens(text), r.outputTokens)
 	if end {
-		r.said = r.output
+		r.sentTokens = r.outputTokens
 	}
-	e.Usage = bulkhead.Usage{Input: r.input, Output: r.said}
+	e.Usage = bulkhead.Usage{Input: r.inputTokens, Output: r.sentTokens}
 	raw, _ := json.Marshal(e) // cannot fail for strings and integers
 	return raw
 }

@@ -11,28 +11,28 @@ import (
 )
 
 // applyFormat wraps text in JSON that matches f. It returns text unchanged if f is nil.
-func inFormat(f *translate.Format, text string) string {
+func applyFormat(f *translate.Format, text string) string {
 	switch {
 	case f == nil:
 		return text
 	case f.Schema == nil:
 		return `{"text":` + rawjson.Quote(text) + `}`
 	}
-	e := example{root: f.Schema, text: rawjson.Quote(text), left: maxExample}
-	return e.value(f.Schema, 0)
+	e := exampleBuilder{root: f.Schema, text: rawjson.Quote(text), remaining: maxExampleValues}
+	return e.buildValue(f.Schema, 0)
 }
 
 // exampleBuilder builds a JSON value that satisfies the types, properties and alternatives of a
 // JSON Schema. The first string in the value is the echoed text.
-type example struct {
-	root json.RawMessage // the whole schema, for resolving $ref
-	text string          // the next string value, quoted
-	left int             // number of values that may still be generated
+type exampleBuilder struct {
+	root      json.RawMessage // the whole schema, for resolving $ref
+	text      string          // the next string value, quoted
+	remaining int             // number of values that may still be generated
 }
 
 const (
-	maxExample = 1000 // values in one example
-	deepest    = 8    // depth from which optional content is omitted, because schemas can be recursive
+	maxExampleValues = 1000 // values in one example
+	maxOptionalDepth = 8    // depth from which optional content is omitted, because schemas can be recursive
 )
 
 // schema holds the JSON Schema keywords that exampleBuilder supports.
@@ -50,14 +50,14 @@ type schema struct {
 }
 
 // buildValue returns a JSON value for the schema raw, which is at the given nesting depth.
-func (e *example) value(raw json.RawMessage, depth int) string {
+func (e *exampleBuilder) buildValue(raw json.RawMessage, depth int) string {
 	var s schema
-	e.left--
-	if e.left < 0 || json.Unmarshal(raw, &s) != nil {
+	e.remaining--
+	if e.remaining < 0 || json.Unmarshal(raw, &s) != nil {
 		return "null"
 	}
 	choices := slices.Concat(s.AnyOf, s.OneOf)
-	if len(choices) > 0 && depth >= deepest {
+	if len(choices) > 0 && depth >= maxOptionalDepth {
 		slices.Reverse(choices) // the last one is usually null
 	}
 	if several, ok := s.Type.([]any); ok && len(several) > 0 {
@@ -69,28 +69,28 @@ func (e *example) value(raw json.RawMessage, depth int) string {
 
 	switch {
 	case s.Ref != "":
-		return e.value(e.find(s.Ref), depth+1)
+		return e.buildValue(e.resolveRef(s.Ref), depth+1)
 	case s.Const != nil:
 		return string(s.Const)
 	case len(s.Enum) > 0:
 		return string(s.Enum[0])
 	case len(choices) > 0:
-		return e.value(choices[0], depth+1)
+		return e.buildValue(choices[0], depth+1)
 	case s.Type == "object":
 		var members []string
 		// A schema without properties gives an empty object.
 		_ = rawjson.EachMember(s.Properties, func(key []byte, start, end int) bool {
-			members = append(members, rawjson.Quote(string(key))+":"+e.value(s.Properties[start:end], depth+1))
+			members = append(members, rawjson.Quote(string(key))+":"+e.buildValue(s.Properties[start:end], depth+1))
 			return true
 		})
 		return "{" + strings.Join(members, ",") + "}"
 	case s.Type == "array":
-		if s.MinItems == 0 && s.Items != nil && depth < deepest {
+		if s.MinItems == 0 && s.Items != nil && depth < maxOptionalDepth {
 			s.MinItems = 1
 		}
 		var items []string
-		for range min(s.MinItems, max(e.left, 0)) {
-			items = append(items, e.value(s.Items, depth+1))
+		for range min(s.MinItems, max(e.remaining, 0)) {
+			items = append(items, e.buildValue(s.Items, depth+1))
 		}
 		return "[" + strings.Join(items, ",") + "]"
 	case s.Type == "boolean":
@@ -106,7 +106,7 @@ func (e *example) value(raw json.RawMessage, depth int) string {
 }
 
 // resolveRef returns the subschema that a reference such as #/$defs/name points to.
-func (e *example) find(ref string) json.RawMessage {
+func (e *exampleBuilder) resolveRef(ref string) json.RawMessage {
 	at := []byte(e.root)
 	for _, name := range strings.Split(ref, "/")[1:] {
 		at = rawjson.Find(at, name)

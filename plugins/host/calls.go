@@ -16,44 +16,44 @@ import (
 
 // Request implements provider.Adapter.
 func (a *Adapter) Request(ctx context.Context, c *provider.Call) (*provider.Request, error) {
-	p, err := a.process(ctx)
+	p, err := a.ensureProcess(ctx)
 	if err != nil {
 		return nil, err
 	}
-	defer a.watch(p).Stop()
+	defer a.startWatchdog(p).Stop()
 	reply, err := p.rpc.Request(ctx, wire.FromCall(c))
 	if err != nil {
-		return nil, a.failed(ctx, p, err)
+		return nil, a.handleRPCError(ctx, p, err)
 	}
 	if e := reply.GetError(); e != nil {
-		return nil, checkError(e.Provider())
+		return nil, sanitizeError(e.Provider())
 	}
 	r := reply.Provider()
-	if err := checkRequest(r, &a.info); err != nil {
-		return nil, a.fail(bulkhead.CodePluginError, err)
+	if err := validateRequest(r, &a.info); err != nil {
+		return nil, a.pluginError(bulkhead.CodePluginError, err)
 	}
 	return r, nil
 }
 
 // Response implements provider.Adapter.
 func (a *Adapter) Response(ctx context.Context, c *provider.Call, r *provider.UpstreamResponse) (*provider.Response, error) {
-	p, err := a.process(ctx)
+	p, err := a.ensureProcess(ctx)
 	if err != nil {
 		return nil, err
 	}
-	defer a.watch(p).Stop()
-	reply, err := p.rpc.Answer(ctx, &wire.AnswerRequest{Call: wire.FromCall(c), Status: int32(r.Status), Header: r.Header, Body: r.Body})
+	defer a.startWatchdog(p).Stop()
+	reply, err := p.rpc.Response(ctx, &wire.ResponseRequest{Call: wire.FromCall(c), Status: int32(r.Status), Header: r.Header, Body: r.Body})
 	if err != nil {
-		return nil, a.failed(ctx, p, err)
+		return nil, a.handleRPCError(ctx, p, err)
 	}
 	response := reply.Provider()
-	response.Usage, response.UsageInvalid = checkUsage(response.Usage, response.UsageInvalid)
-	checkFailure(response.Err)
-	if !printable(response.ContentType, maxName) {
+	response.Usage, response.UsageInvalid = sanitizeUsage(response.Usage, response.UsageInvalid)
+	sanitizeFailure(response.Err)
+	if !isPrintable(response.ContentType, maxNameLength) {
 		response.ContentType = ""
 	}
 	if response.Err == nil && (r.Status < 200 || r.Status > 299) {
-		return nil, a.fail(bulkhead.CodePluginError, errors.New("the plugin treated an error response as a success"))
+		return nil, a.pluginError(bulkhead.CodePluginError, errors.New("the plugin treated an error response as a success"))
 	}
 	return response, nil
 }
@@ -61,7 +61,7 @@ func (a *Adapter) Response(ctx context.Context, c *provider.Call, r *provider.Up
 // Respond implements provider.Responder. CallTimeout does not apply, because generating a response
 // may take any time; only ctx limits it.
 func (a *Adapter) Respond(ctx context.Context, c *provider.Call, r *provider.Request, emit func(status int, data []byte) error) error {
-	p, err := a.process(ctx)
+	p, err := a.ensureProcess(ctx)
 	if err != nil {
 		return err
 	}
@@ -69,7 +69,7 @@ func (a *Adapter) Respond(ctx context.Context, c *provider.Call, r *provider.Req
 	defer cancel()
 	g, err := p.rpc.Respond(ctx, &wire.RespondRequest{Call: wire.FromCall(c), Request: wire.FromRequest(r)})
 	if err != nil {
-		return a.failed(ctx, p, err)
+		return a.handleRPCError(ctx, p, err)
 	}
 	for {
 		chunk, err := g.Recv()
@@ -77,13 +77,13 @@ func (a *Adapter) Respond(ctx context.Context, c *provider.Call, r *provider.Req
 			return nil
 		}
 		if err != nil {
-			return a.failed(ctx, p, err)
+			return a.handleRPCError(ctx, p, err)
 		}
 		if e := chunk.GetError(); e != nil {
-			return checkError(e.Provider())
+			return sanitizeError(e.Provider())
 		}
 		if s := chunk.GetStatus(); s < 200 || s > 599 {
-			return a.fail(bulkhead.CodePluginError, errors.New("the plugin returned an invalid HTTP status"))
+			return a.pluginError(bulkhead.CodePluginError, errors.New("the plugin returned an invalid HTTP status"))
 		}
 		if err := emit(int(chunk.GetStatus()), chunk.GetData()); err != nil {
 			return err
@@ -94,9 +94,9 @@ func (a *Adapter) Respond(ctx context.Context, c *provider.Call, r *provider.Req
 // handleRPCError converts the error of a gRPC call to p to an error for the client. It stops a process
 // that is unreachable, so that the next call starts a new one. The plugin's message is dropped,
 // because it may quote a prompt or a response.
-func (a *Adapter) failed(ctx context.Context, p *process, err error) error {
+func (a *Adapter) handleRPCError(ctx context.Context, p *process, err error) error {
 	if status.Code(err) == codes.Unavailable {
-		p.retire()
+		p.stop()
 	}
 	if at, ok := ctx.Deadline(); ok && status.Code(err) == codes.DeadlineExceeded && time.Until(at) < time.Second {
 		<-ctx.Done() // the plugin's copy of the deadline expired slightly earlier
@@ -104,5 +104,5 @@ func (a *Adapter) failed(ctx context.Context, p *process, err error) error {
 	if ctx.Err() != nil {
 		return ctx.Err()
 	}
-	return a.fail(bulkhead.CodePluginError, errors.New("the call failed: "+status.Code(err).String()))
+	return a.pluginError(bulkhead.CodePluginError, errors.New("the call failed: "+status.Code(err).String()))
 }

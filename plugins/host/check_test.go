@@ -15,7 +15,7 @@ func TestCheckRequest(t *testing.T) {
 		{Path: "/responses/r_1", Method: "DELETE"},
 		{Path: "/audio", ContentType: `multipart/form-data; boundary="x"`},
 	} {
-		if err := checkRequest(&r, &provider.Info{}); err != nil {
+		if err := validateRequest(&r, &provider.Info{}); err != nil {
 			t.Errorf("%+v: %v", r, err)
 		}
 	}
@@ -27,7 +27,7 @@ func TestCheckRequest(t *testing.T) {
 		{Path: "/x", Method: "PUT"}, {Path: "/x", Method: "get"}, {Path: "/x", Method: "CONNECT"}, {Path: "/x", ContentType: "a\nb"},
 		{Path: "/x", Changed: []string{"seed", "a\r\nX-Evil: 1"}},
 	} {
-		if checkRequest(&r, &provider.Info{}) == nil {
+		if validateRequest(&r, &provider.Info{}) == nil {
 			t.Errorf("%+v is accepted", r)
 		}
 	}

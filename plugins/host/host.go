@@ -74,7 +74,7 @@ type Adapter struct {
 
 	// lock holds one token and guards the next three fields. It is a channel so that waiting for
 	// it can be canceled.
-	turn   chan struct{}
+	lock   chan struct{}
 	proc   *process
 	starts []time.Time // times of the starts within startWindow
 	closed bool
@@ -97,9 +97,9 @@ func Start(ctx context.Context, cfg Config) (*Adapter, error) {
 	if err != nil {
 		return nil, fmt.Errorf("make directory for plugin %s: %w", cfg.Name, err)
 	}
-	a := &Adapter{cfg: cfg, dir: dir, turn: make(chan struct{}, 1)}
-	a.turn <- struct{}{}
-	if _, err := a.process(ctx); err != nil {
+	a := &Adapter{cfg: cfg, dir: dir, lock: make(chan struct{}, 1)}
+	a.lock <- struct{}{}
+	if _, err := a.ensureProcess(ctx); err != nil {
 		return nil, errors.Join(err, a.Close())
 	}
 	return a, nil
@@ -110,13 +110,13 @@ func (a *Adapter) Info() provider.Info { return a.info }
 
 // Close kills the process, waits for it to exit and removes its directory. Calls in flight fail.
 func (a *Adapter) Close() error {
-	<-a.turn
+	<-a.lock
 	a.closed = true
 	if a.proc != nil {
-		a.proc.retire()
+		a.proc.stop()
 		a.proc = nil
 	}
-	a.turn <- struct{}{}
+	a.lock <- struct{}{}
 	a.wg.Wait()
 	if err := os.RemoveAll(a.dir); err != nil {
 		return fmt.Errorf("remove directory of plugin %s: %w", a.cfg.Name, err)
@@ -125,30 +125,30 @@ func (a *Adapter) Close() error {
 }
 
 // ensureProcess returns the running process, and starts a new one if the last has exited.
-func (a *Adapter) process(ctx context.Context) (*process, error) {
+func (a *Adapter) ensureProcess(ctx context.Context) (*process, error) {
 	select {
-	case <-a.turn:
+	case <-a.lock:
 	case <-ctx.Done():
 		return nil, ctx.Err()
 	}
-	defer func() { a.turn <- struct{}{} }()
+	defer func() { a.lock <- struct{}{} }()
 	if a.closed {
-		return nil, a.fail(bulkhead.CodeAdapterFailed, ErrClosed)
+		return nil, a.pluginError(bulkhead.CodeAdapterFailed, ErrClosed)
 	}
-	if a.proc != nil && !a.proc.gone() {
+	if a.proc != nil && !a.proc.isStopped() {
 		return a.proc, nil
 	}
-	if !a.mayStart(time.Now()) {
-		return nil, a.fail(bulkhead.CodeAdapterFailed, fmt.Errorf("%d starts within %v", maxStarts, startWindow))
+	if !a.allowStart(time.Now()) {
+		return nil, a.pluginError(bulkhead.CodeAdapterFailed, fmt.Errorf("%d starts within %v", maxStarts, startWindow))
 	}
-	p, info, err := a.start()
+	p, info, err := a.startProcess()
 	if err != nil {
-		a.cfg.Log.Warn("plugin start", zap.String("plugin", a.cfg.Name), zap.String("error", escape(err.Error())))
-		return nil, a.fail(bulkhead.CodePluginError, err)
+		a.cfg.Log.Warn("plugin start", zap.String("plugin", a.cfg.Name), zap.String("error", escapeForLog(err.Error())))
+		return nil, a.pluginError(bulkhead.CodePluginError, err)
 	}
 	if a.info.Name != "" && !reflect.DeepEqual(info, a.info) {
-		p.retire()
-		return nil, a.fail(bulkhead.CodePluginError, errors.New("the plugin describes itself differently after a restart"))
+		p.stop()
+		return nil, a.pluginError(bulkhead.CodePluginError, errors.New("the plugin describes itself differently after a restart"))
 	}
 	if a.info.Name == "" { // written only once, because Info reads it without the lock
 		a.info = info
@@ -158,7 +158,7 @@ func (a *Adapter) process(ctx context.Context) (*process, error) {
 }
 
 // allowStart records a start and returns true, unless there were maxStarts within startWindow.
-func (a *Adapter) mayStart(now time.Time) bool {
+func (a *Adapter) allowStart(now time.Time) bool {
 	for len(a.starts) > 0 && now.Sub(a.starts[0]) >= startWindow {
 		a.starts = a.starts[1:]
 	}
@@ -170,7 +170,7 @@ func (a *Adapter) mayStart(now time.Time) bool {
 }
 
 // pluginError returns a generic 502 error for the client, with err as the cause for the log.
-func (a *Adapter) fail(code bulkhead.Code, err error) *bulkhead.Error {
+func (a *Adapter) pluginError(code bulkhead.Code, err error) *bulkhead.Error {
 	return bulkhead.NewError(code, "The adapter of the provider failed.").
 		WithCause(fmt.Errorf("plugin %s: %w", a.cfg.Name, err))
 }

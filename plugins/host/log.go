@@ -9,9 +9,9 @@ import (
 )
 
 const (
-	maxLine       = 1024 // longer lines are truncated to this many bytes
-	linesPerBurst = 20   // further lines within logInterval are dropped
-	logBurst      = time.Second
+	maxLineLength    = 1024 // longer lines are truncated to this many bytes
+	linesPerInterval = 20   // further lines within logInterval are dropped
+	logInterval      = time.Second
 )
 
 // logSink copies a plugin's output to the log. It escapes and truncates each line and limits the
@@ -20,36 +20,36 @@ type logSink struct {
 	log  *zap.Logger
 	name string
 
-	mu      sync.Mutex
-	since   time.Time
-	lines   int
-	dropped int
-	closed  bool
+	mu            sync.Mutex
+	intervalStart time.Time
+	lines         int
+	dropped       int
+	closed        bool
 }
 
 func newLogSink(log *zap.Logger, name string) *logSink { return &logSink{log: log, name: name} }
 
 // newWriter returns a writer for the plugin's output stream with the given name.
-func (s *logSink) stream(name string) *logStream { return &logStream{sink: s, name: name} }
+func (s *logSink) newWriter(name string) *lineWriter { return &lineWriter{sink: s, name: name} }
 
 // logLine logs one line of the named stream, unless the rate limit is exceeded.
-func (s *logSink) line(stream string, line []byte, cut bool) {
+func (s *logSink) logLine(stream string, line []byte, cut bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.closed {
 		return
 	}
-	if now := time.Now(); now.Sub(s.since) >= logBurst {
+	if now := time.Now(); now.Sub(s.intervalStart) >= logInterval {
 		s.reportDropped()
-		s.since, s.lines = now, 0
+		s.intervalStart, s.lines = now, 0
 	}
-	if s.lines >= linesPerBurst {
+	if s.lines >= linesPerInterval {
 		s.dropped++
 		return
 	}
 	s.lines++
 	s.log.Info("plugin output", zap.String("plugin", s.name), zap.String("stream", stream),
-		zap.String("line", escape(string(line))), zap.Bool("cut", cut))
+		zap.String("line", escapeForLog(string(line))), zap.Bool("cut", cut))
 }
 
 func (s *logSink) reportDropped() {
@@ -68,34 +68,34 @@ func (s *logSink) close() {
 
 // lineWriter splits a plugin's output into lines for a logSink. go-plugin writes to each stream from
 // a single goroutine.
-type logStream struct {
-	sink *logSink
-	name string
-	buf  []byte
-	cut  bool
+type lineWriter struct {
+	sink      *logSink
+	name      string
+	buf       []byte
+	truncated bool
 }
 
-func (w *logStream) Write(p []byte) (int, error) {
+func (w *lineWriter) Write(p []byte) (int, error) {
 	for _, c := range p {
 		switch {
 		case c == '\n':
 			if len(w.buf) > 0 {
-				w.sink.line(w.name, w.buf, w.cut)
+				w.sink.logLine(w.name, w.buf, w.truncated)
 			}
-			w.buf, w.cut = w.buf[:0], false
-		case len(w.buf) < maxLine:
+			w.buf, w.truncated = w.buf[:0], false
+		case len(w.buf) < maxLineLength:
 			w.buf = append(w.buf, c)
 		default:
-			w.cut = true
+			w.truncated = true
 		}
 	}
 	return len(p), nil
 }
 
 // escapeForLog converts untrusted text to a single line of printable ASCII of limited length.
-func escape(s string) string {
-	if len(s) > maxLine {
-		s = s[:maxLine]
+func escapeForLog(s string) string {
+	if len(s) > maxLineLength {
+		s = s[:maxLineLength]
 	}
 	q := strconv.QuoteToASCII(s)
 	return q[1 : len(q)-1]

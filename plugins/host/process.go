@@ -21,22 +21,22 @@ import (
 
 // process is one run of the plugin program. The goroutine superviseProcess cleans up after it.
 type process struct {
-	rpc    wire.AdapterClient
-	runner *launchRunner
-	once   sync.Once
-	over   chan struct{} // closed by retire
+	rpc     wire.AdapterClient
+	runner  *launchRunner
+	once    sync.Once
+	stopped chan struct{} // closed by retire
 }
 
 // stop kills the process without waiting for it. Calls in flight fail.
-func (p *process) retire() {
-	p.once.Do(func() { close(p.over) })
-	p.runner.end()
+func (p *process) stop() {
+	p.once.Do(func() { close(p.stopped) })
+	p.runner.terminate()
 }
 
 // isStopped reports whether the process has exited or is being stopped.
-func (p *process) gone() bool {
+func (p *process) isStopped() bool {
 	select {
-	case <-p.over:
+	case <-p.stopped:
 		return true
 	case <-p.runner.exited:
 		return true
@@ -47,7 +47,7 @@ func (p *process) gone() bool {
 
 // startProcess launches the plugin and fetches its Info. go-plugin applies its timeout separately to
 // the launch and the handshake, so an additional timer limits the total.
-func (a *Adapter) start() (*process, provider.Info, error) {
+func (a *Adapter) startProcess() (*process, provider.Info, error) {
 	var info provider.Info
 	log := newLogSink(a.cfg.Log, a.cfg.Name)
 	r := newLaunchRunner(&a.cfg)
@@ -59,9 +59,9 @@ func (a *Adapter) start() (*process, provider.Info, error) {
 		SkipHostEnv:      true,
 		StartTimeout:     a.cfg.StartTimeout,
 		Logger:           hclog.NewNullLogger(),
-		Stderr:           log.stream("stderr"),
-		SyncStdout:       log.stream("stdout"),
-		SyncStderr:       log.stream("stderr"),
+		Stderr:           log.newWriter("stderr"),
+		SyncStdout:       log.newWriter("stdout"),
+		SyncStderr:       log.newWriter("stderr"),
 		UnixSocketConfig: &plugin.UnixSocketConfig{TempDir: a.dir},
 		GRPCDialOptions:  a.dialOptions(r),
 		RunnerFunc: func(_ hclog.Logger, cmd *exec.Cmd, dir string) (runner.Runner, error) {
@@ -71,30 +71,30 @@ func (a *Adapter) start() (*process, provider.Info, error) {
 	})
 	ctx, cancel := context.WithTimeout(context.Background(), a.cfg.StartTimeout)
 	defer cancel()
-	stop := context.AfterFunc(ctx, r.end)
+	stop := context.AfterFunc(ctx, r.terminate)
 	rpc, err := dispense(client)
 	if err == nil {
 		info, err = describe(ctx, rpc)
 	}
 	stop()
 	if err != nil {
-		r.end()
+		r.terminate()
 		client.Kill()
 		return nil, info, err
 	}
-	p := &process{rpc: rpc, runner: r, over: make(chan struct{})}
-	a.wg.Go(func() { a.own(p, client, log) })
+	p := &process{rpc: rpc, runner: r, stopped: make(chan struct{})}
+	a.wg.Go(func() { a.superviseProcess(p, client, log) })
 	return p, info, nil
 }
 
 // superviseProcess waits until p exits or is stopped, and then releases its resources.
-func (a *Adapter) own(p *process, client *plugin.Client, log *logSink) {
+func (a *Adapter) superviseProcess(p *process, client *plugin.Client, log *logSink) {
 	select {
-	case <-p.over:
+	case <-p.stopped:
 	case <-p.runner.exited:
 		a.cfg.Log.Warn("plugin ended", zap.String("plugin", a.cfg.Name), zap.String("process", p.runner.ID()))
 	}
-	p.retire()
+	p.stop()
 	client.Kill() // the process is dead already: this closes connections and pipes and waits for their readers
 	log.close()
 }
@@ -103,7 +103,7 @@ func (a *Adapter) own(p *process, client *plugin.Client, log *logSink) {
 func (a *Adapter) dialOptions(r *launchRunner) []grpc.DialOption {
 	return []grpc.DialOption{
 		grpc.WithContextDialer(func(ctx context.Context, _ string) (net.Conn, error) {
-			return a.cfg.Connect(ctx, r.socket())
+			return a.cfg.Connect(ctx, r.socketPath())
 		}),
 		grpc.WithNoProxy(),
 		grpc.WithIdleTimeout(0),
@@ -131,7 +131,7 @@ func describe(ctx context.Context, rpc wire.AdapterClient) (provider.Info, error
 		return provider.Info{}, fmt.Errorf("describe plugin: %w", err)
 	}
 	info := reply.Provider()
-	if err := checkInfo(&info); err != nil {
+	if err := validateInfo(&info); err != nil {
 		return provider.Info{}, fmt.Errorf("describe plugin: %w", err)
 	}
 	return info, nil
@@ -150,9 +150,9 @@ func (*clientPlugin) GRPCClient(_ context.Context, _ *plugin.GRPCBroker, c *grpc
 
 // startWatchdog returns a timer that stops p after CallTimeout, because a process that hangs in one
 // call would also hang in the next. The caller stops the timer when its call returns.
-func (a *Adapter) watch(p *process) *time.Timer {
+func (a *Adapter) startWatchdog(p *process) *time.Timer {
 	return time.AfterFunc(a.cfg.CallTimeout, func() {
 		a.cfg.Log.Warn("plugin hangs", zap.String("plugin", a.cfg.Name), zap.String("process", p.runner.ID()))
-		p.retire()
+		p.stop()
 	})
 }

@@ -13,7 +13,7 @@ import (
 const maxSocketPath = 107
 
 // errForeignAddress is returned if a plugin announces an address outside its socket directory.
-var errAddress = errors.New("want a unix socket inside the plugin's own directory")
+var errForeignAddress = errors.New("want a unix socket inside the plugin's own directory")
 
 // launchRunner implements go-plugin's runner.Runner with Config.Launch.
 type launchRunner struct {
@@ -24,10 +24,10 @@ type launchRunner struct {
 	exited chan struct{} // closed when stdout reaches EOF, which means that the process has exited
 	once   sync.Once
 
-	mu       sync.Mutex
-	launched *Launched
-	ended    bool   // terminate was called, possibly before Launch returned
-	path     string // socket address that PluginToHost accepted
+	mu         sync.Mutex
+	launched   *Launched
+	terminated bool   // terminate was called, possibly before Launch returned
+	path       string // socket address that PluginToHost accepted
 }
 
 func newLaunchRunner(cfg *Config) *launchRunner {
@@ -48,18 +48,18 @@ func (r *launchRunner) Start(ctx context.Context) error {
 	}
 	r.mu.Lock()
 	r.launched = l
-	ended := r.ended
+	ended := r.terminated
 	r.mu.Unlock()
 	if ended {
-		r.end()
+		r.terminate()
 	}
 	return nil
 }
 
 // terminate kills the process and interrupts the readers of its pipes. It does not wait.
-func (r *launchRunner) end() {
+func (r *launchRunner) terminate() {
 	r.mu.Lock()
-	r.ended = true
+	r.terminated = true
 	l := r.launched
 	r.mu.Unlock()
 	if l == nil {
@@ -73,7 +73,7 @@ func (r *launchRunner) end() {
 
 // Kill implements runner.AttachedRunner.
 func (r *launchRunner) Kill(context.Context) error {
-	r.end()
+	r.terminate()
 	return nil
 }
 
@@ -87,18 +87,18 @@ func (r *launchRunner) Wait(context.Context) error {
 
 // Stdout implements runner.Runner.
 func (r *launchRunner) Stdout() io.ReadCloser {
-	return &endReader{ReadCloser: r.get().Stdout, end: func() { r.once.Do(func() { close(r.exited) }) }}
+	return &eofNotifier{ReadCloser: r.launchedProcess().Stdout, onEOF: func() { r.once.Do(func() { close(r.exited) }) }}
 }
 
 // Stderr implements runner.Runner.
-func (r *launchRunner) Stderr() io.ReadCloser { return r.get().Stderr }
+func (r *launchRunner) Stderr() io.ReadCloser { return r.launchedProcess().Stderr }
 
 // Name implements runner.Runner.
 func (r *launchRunner) Name() string { return r.cfg.Name }
 
 // ID implements runner.AttachedRunner. It returns "" if no process was launched.
 func (r *launchRunner) ID() string {
-	if l := r.get(); l != nil {
+	if l := r.launchedProcess(); l != nil {
 		return l.ID
 	}
 	return ""
@@ -110,10 +110,10 @@ func (r *launchRunner) Diagnose(context.Context) string { return "" }
 // PluginToHost implements runner.AddrTranslator. It accepts only a Unix socket directly inside the
 // plugin's directory, because go-plugin would connect to any address that a plugin announces.
 func (r *launchRunner) PluginToHost(network, addr string) (string, string, error) {
-	l := r.get()
+	l := r.launchedProcess()
 	if network != "unix" || len(addr) > maxSocketPath || filepath.Clean(addr) != addr ||
 		filepath.Dir(addr) != filepath.Clean(l.SocketDir) {
-		return "", "", errAddress
+		return "", "", errForeignAddress
 	}
 	r.mu.Lock()
 	r.path = addr
@@ -123,33 +123,33 @@ func (r *launchRunner) PluginToHost(network, addr string) (string, string, error
 
 // HostToPlugin implements runner.AddrTranslator. It always fails, because the host does not listen.
 func (r *launchRunner) HostToPlugin(string, string) (string, string, error) {
-	return "", "", errAddress
+	return "", "", errForeignAddress
 }
 
 // socketPath returns the address that PluginToHost accepted.
-func (r *launchRunner) socket() string {
+func (r *launchRunner) socketPath() string {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.path
 }
 
 // launchedProcess returns the result of Config.Launch, or nil if it has not returned yet.
-func (r *launchRunner) get() *Launched {
+func (r *launchRunner) launchedProcess() *Launched {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.launched
 }
 
 // eofNotifier is a reader that calls onEOF whenever a Read fails, which includes EOF.
-type endReader struct {
+type eofNotifier struct {
 	io.ReadCloser
-	end func()
+	onEOF func()
 }
 
-func (e *endReader) Read(p []byte) (int, error) {
+func (e *eofNotifier) Read(p []byte) (int, error) {
 	n, err := e.ReadCloser.Read(p)
 	if err != nil {
-		e.end()
+		e.onEOF()
 	}
 	return n, err
 }

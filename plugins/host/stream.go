@@ -14,41 +14,41 @@ import (
 
 // The translation of n bytes of events may be at most n*growthFactor+growthAllowance bytes long.
 const (
-	maxGrowth    = 1 << 20
-	growthFactor = 8
+	growthAllowance = 1 << 20
+	growthFactor    = 8
 )
 
 // Stream implements provider.Adapter.
 func (a *Adapter) Stream(ctx context.Context, c *provider.Call) (provider.Stream, error) {
-	p, err := a.process(ctx)
+	p, err := a.ensureProcess(ctx)
 	if err != nil {
 		return nil, err
 	}
 	inner, cancel := context.WithCancel(ctx)
-	defer a.watch(p).Stop()
+	defer a.startWatchdog(p).Stop()
 	g, err := p.rpc.Stream(inner)
 	if err == nil {
 		err = g.Send(&wire.StreamPart{Call: wire.FromCall(c)})
 	}
 	if err != nil {
 		cancel()
-		return nil, a.failed(ctx, p, err)
+		return nil, a.handleRPCError(ctx, p, err)
 	}
-	return &stream{adapter: a, proc: p, rpc: g, cause: ctx.Err, cancel: cancel}, nil
+	return &stream{adapter: a, proc: p, rpc: g, contextErr: ctx.Err, cancel: cancel}, nil
 }
 
 // stream implements provider.Stream with a gRPC stream to the plugin.
 type stream struct {
-	adapter *Adapter
-	proc    *process
-	rpc     grpc.BidiStreamingClient[wire.StreamPart, wire.Delta]
-	cause   func() error // Err of the call's context, to tell a canceled call from a failed plugin
-	cancel  context.CancelFunc
+	adapter    *Adapter
+	proc       *process
+	rpc        grpc.BidiStreamingClient[wire.StreamPart, wire.Delta]
+	contextErr func() error // Err of the call's context, to tell a canceled call from a failed plugin
+	cancel     context.CancelFunc
 
 	// The most recent values of the Delta fields that describe the whole response.
-	usage   *bulkhead.Usage
-	suspect bool
-	output  int64
+	usage        *bulkhead.Usage
+	usageInvalid bool
+	output       int64
 }
 
 // Close implements provider.Stream.
@@ -56,35 +56,35 @@ func (s *stream) Close() { s.cancel() }
 
 // Translate implements provider.Stream.
 func (s *stream) Translate(events []byte) (provider.Delta, error) {
-	watch := s.adapter.watch(s.proc)
+	watch := s.adapter.startWatchdog(s.proc)
 	defer watch.Stop()
 	// Send reports only that the stream has ended; Recv returns the reason.
 	_ = s.rpc.Send(&wire.StreamPart{Events: events})
 	reply, err := s.rpc.Recv()
 	if err != nil {
-		return provider.Delta{}, s.failed(err)
+		return provider.Delta{}, s.handleRPCError(err)
 	}
 	d := reply.Provider()
-	if err := s.check(&d, len(events)); err != nil {
-		return provider.Delta{}, s.adapter.fail(bulkhead.CodePluginError, err)
+	if err := s.validateDelta(&d, len(events)); err != nil {
+		return provider.Delta{}, s.adapter.pluginError(bulkhead.CodePluginError, err)
 	}
 	return d, nil
 }
 
 // handleRPCError returns the context's error if the call was canceled, and a plugin error otherwise.
-func (s *stream) failed(err error) error {
-	if cause := s.cause(); cause != nil {
+func (s *stream) handleRPCError(err error) error {
+	if cause := s.contextErr(); cause != nil {
 		return cause
 	}
-	return s.adapter.failed(context.Background(), s.proc, err)
+	return s.adapter.handleRPCError(context.Background(), s.proc, err)
 }
 
 // validateDelta checks and sanitizes the plugin's translation d of inputSize bytes of events.
-func (s *stream) check(d *provider.Delta, inputSize int) error {
-	if len(d.Data)+len(d.Terminal) > inputSize*growthFactor+maxGrowth {
+func (s *stream) validateDelta(d *provider.Delta, inputSize int) error {
+	if len(d.Data)+len(d.Terminal) > inputSize*growthFactor+growthAllowance {
 		return errors.New("the plugin's output is much larger than its input")
 	}
-	if !wholeEvents(d.Data) || !wholeEvents(d.Terminal) {
+	if !endsWithCompleteEvent(d.Data) || !endsWithCompleteEvent(d.Terminal) {
 		return errors.New("the plugin sends incomplete events")
 	}
 	if d.Output < 0 || d.Output > bulkhead.MaxTokens {
@@ -92,17 +92,17 @@ func (s *stream) check(d *provider.Delta, inputSize int) error {
 	}
 	s.output = max(s.output, d.Output) // the estimate must not decrease
 	d.Output = s.output
-	u, suspect := checkUsage(d.Usage, d.UsageInvalid)
-	if u != nil || suspect {
-		s.usage, s.suspect = u, suspect
+	u, invalid := sanitizeUsage(d.Usage, d.UsageInvalid)
+	if u != nil || invalid {
+		s.usage, s.usageInvalid = u, invalid
 	}
-	d.Usage, d.UsageInvalid = s.usage, s.suspect
-	checkFailure(d.Err)
+	d.Usage, d.UsageInvalid = s.usage, s.usageInvalid
+	sanitizeFailure(d.Err)
 	return nil
 }
 
 // endsWithCompleteEvent reports whether b is empty or ends with a blank line.
-func wholeEvents(b []byte) bool {
+func endsWithCompleteEvent(b []byte) bool {
 	if len(b) == 0 || string(b) == "\n" || string(b) == "\r\n" {
 		return true
 	}

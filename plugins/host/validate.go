@@ -12,16 +12,16 @@ import (
 
 // Limits on the values that a plugin returns.
 const (
-	maxText    = 512  // bytes of a message for the client
-	maxName    = 64   // bytes of a name or code
-	maxValue   = 4096 // bytes of a header value or path
-	maxHeaders = 32
-	maxRetryMs = 3600 * 1000
+	maxMessageLength = 512  // bytes of a message for the client
+	maxNameLength    = 64   // bytes of a name or code
+	maxValueLength   = 4096 // bytes of a header value or path
+	maxHeaders       = 32
+	maxRetryMs       = 3600 * 1000
 )
 
 // validateInfo checks a plugin's description of itself.
-func checkInfo(i *provider.Info) error {
-	if !bulkhead.ValidName(i.Name) || !printable(i.Version, maxName) {
+func validateInfo(i *provider.Info) error {
+	if !bulkhead.ValidName(i.Name) || !isPrintable(i.Version, maxNameLength) {
 		return errors.New("the name or version is invalid")
 	}
 	if len(i.Endpoints) == 0 || len(i.Endpoints) > maxHeaders {
@@ -32,8 +32,8 @@ func checkInfo(i *provider.Info) error {
 			return errors.New("the adapter serves an endpoint that does not exist")
 		}
 	}
-	invalidAuthHeader := i.AuthHeader != "" && (!token(i.AuthHeader) || connectionHeader(i.AuthHeader))
-	if invalidAuthHeader || !printable(i.AuthPrefix, maxName) {
+	invalidAuthHeader := i.AuthHeader != "" && (!isHeaderName(i.AuthHeader) || isConnectionHeader(i.AuthHeader))
+	if invalidAuthHeader || !isPrintable(i.AuthPrefix, maxNameLength) {
 		return errors.New("the credential header is invalid")
 	}
 	return nil
@@ -41,24 +41,24 @@ func checkInfo(i *provider.Info) error {
 
 // validateRequest checks an upstream request that a plugin built. A plugin must not control the host,
 // the framing or the credential of the request, or reach a path outside the base URL.
-func checkRequest(r *provider.Request, i *provider.Info) error {
+func validateRequest(r *provider.Request, i *provider.Info) error {
 	validMethod := slices.Contains([]string{"", http.MethodGet, http.MethodPost, http.MethodDelete}, r.Method)
-	validPath := provider.IsSafePath(r.Path) && printable(r.Path, maxValue)
-	validQuery := printable(r.Query, maxValue) && !strings.ContainsAny(r.Query, "# ")
-	if !validMethod || !validPath || !validQuery || !printable(r.ContentType, maxValue) {
+	validPath := provider.IsSafePath(r.Path) && isPrintable(r.Path, maxValueLength)
+	validQuery := isPrintable(r.Query, maxValueLength) && !strings.ContainsAny(r.Query, "# ")
+	if !validMethod || !validPath || !validQuery || !isPrintable(r.ContentType, maxValueLength) {
 		return errors.New("the request's method, path, query or media type is not allowed")
 	}
 	if r.InputBound < 0 || r.InputBound > bulkhead.MaxTokens {
 		return errors.New("the request's input bound is out of range")
 	}
-	if slices.ContainsFunc(r.Changed, func(field string) bool { return !printable(field, maxText) }) {
+	if slices.ContainsFunc(r.Changed, func(field string) bool { return !isPrintable(field, maxMessageLength) }) {
 		return errors.New("the name of a changed field is invalid")
 	}
 	if len(r.Header) > maxHeaders {
 		return errors.New("the request has too many headers")
 	}
 	for name, value := range r.Header {
-		if !token(name) || !printable(value, maxValue) || connectionHeader(name) || credentialHeader(name) ||
+		if !isHeaderName(name) || !isPrintable(value, maxValueLength) || isConnectionHeader(name) || isCredentialHeader(name) ||
 			strings.EqualFold(name, i.AuthHeader) {
 			return errors.New("a header of the request is not allowed")
 		}
@@ -68,16 +68,16 @@ func checkRequest(r *provider.Request, i *provider.Info) error {
 
 // sanitizeUsage returns u without counts that are out of range, and whether u was already marked
 // invalid or had such a count.
-func checkUsage(u *bulkhead.Usage, suspect bool) (*bulkhead.Usage, bool) {
+func sanitizeUsage(u *bulkhead.Usage, invalid bool) (*bulkhead.Usage, bool) {
 	if u == nil {
-		return nil, suspect
+		return nil, invalid
 	}
-	sound, all := u.Sanitized()
-	return &sound, suspect || !all
+	sanitized, allValid := u.Sanitized()
+	return &sanitized, invalid || !allValid
 }
 
 // sanitizeFailure replaces the fields of a plugin's failure that may not be shown to a client. f may be nil.
-func checkFailure(f *provider.Failure) {
+func sanitizeFailure(f *provider.Failure) {
 	if f == nil {
 		return
 	}
@@ -85,18 +85,18 @@ func checkFailure(f *provider.Failure) {
 		f.Kind = allowedKind(f.Kind)
 	}
 	f.Code, f.Message = allowedCode(f.Code), allowedText(f.Message)
-	if !printable(f.Param, maxName) {
+	if !isPrintable(f.Param, maxNameLength) {
 		f.Param = ""
 	}
 	f.RetryAfter = min(max(f.RetryAfter, 0), maxRetryMs)
 }
 
 // sanitizeError replaces the fields of a plugin's error that may not be shown to a client, and returns e.
-func checkError(e *bulkhead.Error) *bulkhead.Error {
+func sanitizeError(e *bulkhead.Error) *bulkhead.Error {
 	e.Kind = allowedKind(e.Kind)
 	e.Code = allowedCode(e.Code)
 	e.Message = allowedText(e.Message)
-	if !printable(e.Param, maxName) {
+	if !isPrintable(e.Param, maxNameLength) {
 		e.Param = ""
 	}
 	return e
@@ -115,7 +115,7 @@ func allowedKind(k bulkhead.Kind) bulkhead.Kind {
 
 // allowedCode returns code if it is a short snake_case word, and CodePluginError otherwise.
 func allowedCode(code bulkhead.Code) bulkhead.Code {
-	if code == "" || len(code) > maxName || strings.Trim(string(code), lowercase+digits+"_") != "" {
+	if code == "" || len(code) > maxNameLength || strings.Trim(string(code), lowercase+digits+"_") != "" {
 		return bulkhead.CodePluginError
 	}
 	return code
@@ -123,14 +123,14 @@ func allowedCode(code bulkhead.Code) bulkhead.Code {
 
 // allowedText returns s if it is a short printable message, and a generic message otherwise.
 func allowedText(s string) string {
-	if s == "" || !printable(s, maxText) {
+	if s == "" || !isPrintable(s, maxMessageLength) {
 		return "The provider failed."
 	}
 	return s
 }
 
-// printable reports whether s is at most limit bytes of printable ASCII.
-func printable(s string, limit int) bool {
+// isPrintable reports whether s is at most limit bytes of printable ASCII.
+func isPrintable(s string, limit int) bool {
 	if len(s) > limit {
 		return false
 	}
@@ -149,12 +149,12 @@ const (
 )
 
 // isHeaderName reports whether s is a short header name of letters, digits, "-" and "_".
-func token(s string) bool {
-	return s != "" && len(s) <= maxName && strings.Trim(s, lowercase+uppercase+digits+"-_") == ""
+func isHeaderName(s string) bool {
+	return s != "" && len(s) <= maxNameLength && strings.Trim(s, lowercase+uppercase+digits+"-_") == ""
 }
 
 // isConnectionHeader reports whether the named header affects the routing or framing of a request.
-func connectionHeader(name string) bool {
+func isConnectionHeader(name string) bool {
 	switch http.CanonicalHeaderKey(name) {
 	case "Host", "Content-Length", "Transfer-Encoding", "Connection", "Keep-Alive", "Upgrade", "Te", "Trailer",
 		"Expect", "Content-Encoding", "Proxy-Connection", "Proxy-Authorization", "Proxy-Authenticate":
@@ -164,7 +164,7 @@ func connectionHeader(name string) bool {
 }
 
 // isCredentialHeader reports whether the named header carries a credential or the client's identity.
-func credentialHeader(name string) bool {
+func isCredentialHeader(name string) bool {
 	switch http.CanonicalHeaderKey(name) {
 	case "Authorization", "X-Api-Key", "Api-Key", "X-Goog-Api-Key", "Cookie", "Forwarded":
 		return true

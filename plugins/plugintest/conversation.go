@@ -15,18 +15,18 @@ import (
 
 // testConversations sends random conversations in Anthropic's API. Every word of a conversation must
 // appear in the upstream request, unless the adapter rejects a field by name.
-func conversations(t *testing.T, a provider.Adapter) {
+func testConversations(t *testing.T, a provider.Adapter) {
 	if !slices.Contains(a.Info().Endpoints, bulkhead.Messages) {
 		t.Skip("the adapter does not serve the endpoint")
 	}
-	carried := 0
+	translated := 0
 	for seed := range uint64(300) {
-		s := &speaker{Rand: rand.New(rand.NewPCG(seed, 1))}
+		s := &conversationGenerator{Rand: rand.New(rand.NewPCG(seed, 1))}
 		body, err := json.Marshal(s.request())
 		if err != nil {
 			t.Fatal(err)
 		}
-		r, err := a.Request(ctx(t), &provider.Call{Endpoint: bulkhead.Messages, Model: "target-1", Body: body})
+		r, err := a.Request(testContext(t), &provider.Call{Endpoint: bulkhead.Messages, Model: "target-1", Body: body})
 		var refused *bulkhead.Error
 		if errors.As(err, &refused) && refused.Kind == bulkhead.InvalidRequest && refused.Param != "" {
 			continue
@@ -34,66 +34,68 @@ func conversations(t *testing.T, a provider.Adapter) {
 		if err != nil {
 			t.Fatalf("%s: %v", body, err)
 		}
-		carried++
-		for _, word := range s.said {
+		translated++
+		for _, word := range s.words {
 			if !strings.Contains(string(r.Body), word) {
 				t.Fatalf("%s is lost of %s in %s", word, body, r.Body)
 			}
 		}
 	}
-	if carried < 50 {
-		t.Errorf("only %d of 300 conversations were translated", carried)
+	if translated < 50 {
+		t.Errorf("only %d of 300 conversations were translated", translated)
 	}
 }
 
 // conversationGenerator generates random conversations in which every word is unique.
-type speaker struct {
+type conversationGenerator struct {
 	*rand.Rand
-	said []string
+	words []string
 }
 
 type object = map[string]any
 
 // newWord returns a word that has not been used yet, and records it.
-func (s *speaker) word() string {
-	s.said = append(s.said, fmt.Sprintf("word%04d", len(s.said))) // also valid base64
-	return s.said[len(s.said)-1]
+func (g *conversationGenerator) newWord() string {
+	g.words = append(g.words, fmt.Sprintf("word%04d", len(g.words))) // also valid base64
+	return g.words[len(g.words)-1]
 }
 
-func (s *speaker) text() object { return object{"type": "text", "text": s.word()} }
+func (g *conversationGenerator) textBlock() object {
+	return object{"type": "text", "text": g.newWord()}
+}
 
-func (s *speaker) request() object {
-	tool := object{"name": s.word(), "description": s.word(), "input_schema": object{"type": "object", "description": s.word()}}
+func (g *conversationGenerator) request() object {
+	tool := object{"name": g.newWord(), "description": g.newWord(), "input_schema": object{"type": "object", "description": g.newWord()}}
 	var messages []object
 	var results []object
-	for range 1 + s.IntN(4) {
-		said := slices.Concat(results, []object{s.text()})
-		if s.IntN(4) == 0 {
-			said = append(said, s.file())
+	for range 1 + g.IntN(4) {
+		userContent := slices.Concat(results, []object{g.textBlock()})
+		if g.IntN(4) == 0 {
+			userContent = append(userContent, g.mediaBlock())
 		}
-		messages = append(messages, object{"role": "user", "content": said})
-		answer := []object{s.text()}
+		messages = append(messages, object{"role": "user", "content": userContent})
+		assistantContent := []object{g.textBlock()}
 		results = nil
-		for range s.IntN(3) {
-			id := "call_" + fmt.Sprint(len(s.said))
-			answer = append(answer, object{"type": "tool_use", "id": id, "name": tool["name"], "input": object{"a": s.word()}})
-			content := []object{s.text()}
-			if s.IntN(16) == 0 {
-				content = append(content, s.file())
+		for range g.IntN(3) {
+			id := "call_" + fmt.Sprint(len(g.words))
+			assistantContent = append(assistantContent, object{"type": "tool_use", "id": id, "name": tool["name"], "input": object{"a": g.newWord()}})
+			content := []object{g.textBlock()}
+			if g.IntN(16) == 0 {
+				content = append(content, g.mediaBlock())
 			}
-			results = append(results, object{"type": "tool_result", "tool_use_id": id, "content": content, "is_error": s.IntN(2) == 0})
+			results = append(results, object{"type": "tool_result", "tool_use_id": id, "content": content, "is_error": g.IntN(2) == 0})
 		}
-		messages = append(messages, object{"role": "assistant", "content": answer})
+		messages = append(messages, object{"role": "assistant", "content": assistantContent})
 	}
-	messages = append(messages, object{"role": "user", "content": append(results, s.text())})
-	return object{"model": "alias", "max_tokens": 100, "system": []object{s.text()}, "messages": messages, "tools": []object{tool}}
+	messages = append(messages, object{"role": "user", "content": append(results, g.textBlock())})
+	return object{"model": "alias", "max_tokens": 100, "system": []object{g.textBlock()}, "messages": messages, "tools": []object{tool}}
 }
 
 // mediaBlock returns an image or document block. Most are inline, because few providers fetch URLs.
-func (s *speaker) file() object {
-	kind := [...][2]string{{"image", "image/png"}, {"document", "application/pdf"}}[s.IntN(2)]
-	if s.IntN(8) == 0 {
-		return object{"type": kind[0], "source": object{"type": "url", "url": "https://example.com/" + s.word()}}
+func (g *conversationGenerator) mediaBlock() object {
+	kind := [...][2]string{{"image", "image/png"}, {"document", "application/pdf"}}[g.IntN(2)]
+	if g.IntN(8) == 0 {
+		return object{"type": kind[0], "source": object{"type": "url", "url": "https://example.com/" + g.newWord()}}
 	}
-	return object{"type": kind[0], "source": object{"type": "base64", "media_type": kind[1], "data": s.word()}}
+	return object{"type": kind[0], "source": object{"type": "base64", "media_type": kind[1], "data": g.newWord()}}
 }

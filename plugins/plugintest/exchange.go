@@ -15,25 +15,25 @@ import (
 )
 
 // generateExchanges returns exchanges that a local adapter generates itself, and nil for other adapters.
-func recorded(t *testing.T, a provider.Adapter) []Exchange {
+func generateExchanges(t *testing.T, a provider.Adapter) []Exchange {
 	if !a.Info().Local {
 		return nil
 	}
 	var out []Exchange
 	for _, e := range a.Info().Endpoints {
 		for _, stream := range []bool{false, true} {
-			if stream && !streams(e) {
+			if stream && !supportsStreaming(e) {
 				continue
 			}
 			c := Sample(e, stream)
-			body, bound, err := respond(ctx(t), a, &c)
+			body, bound, err := collectResponse(testContext(t), a, &c)
 			if err != nil {
 				t.Fatalf("%s: %v", e, err)
 			}
 			name := fmt.Sprintf("generated %s stream=%v", strings.ReplaceAll(string(e), "/", " "), stream)
 			x := Exchange{Name: name, Call: c, Upstream: string(body)}
 			x.Usage = &bulkhead.Usage{Input: bound}
-			if streams(e) {
+			if supportsStreaming(e) {
 				x.Usage.Output = bound // the output echoes the prompt
 			}
 			out = append(out, x)
@@ -43,7 +43,7 @@ func recorded(t *testing.T, a provider.Adapter) []Exchange {
 }
 
 // collectResponse returns the whole body that a local adapter generates for c, and its input bound.
-func respond(ctx context.Context, a provider.Adapter, c *provider.Call) (body []byte, bound int64, err error) {
+func collectResponse(ctx context.Context, a provider.Adapter, c *provider.Call) (body []byte, bound int64, err error) {
 	r, err := a.Request(ctx, c)
 	if err != nil {
 		return nil, 0, err
@@ -60,9 +60,9 @@ func respond(ctx context.Context, a provider.Adapter, c *provider.Call) (body []
 }
 
 // testExchange checks the translation of x, and for a stream that batching does not change it.
-func exchange(t *testing.T, a provider.Adapter, x Exchange, o Options) {
+func testExchange(t *testing.T, a provider.Adapter, x Exchange, o Options) {
 	if !x.Call.Stream {
-		checkAnswer(t, a, x)
+		checkResponse(t, a, x)
 	} else {
 		whole := checkStream(t, a, x, 1<<20)
 		for _, batch := range []int{1, 2, 3} {
@@ -70,23 +70,23 @@ func exchange(t *testing.T, a provider.Adapter, x Exchange, o Options) {
 				t.Errorf("batches of %d events give another stream:\n%q\n%q", batch, got, whole)
 			}
 		}
-		cutShort(t, a, x)
+		checkTruncatedStream(t, a, x)
 	}
 	if o.UsageField != "" {
-		hostileUsage(t, a, x, o.UsageField)
+		checkInvalidUsage(t, a, x, o.UsageField)
 	}
 }
 
 // checkResponse checks that the adapter accepts the non-streaming exchange x and reads its usage.
-func checkAnswer(t *testing.T, a provider.Adapter, x Exchange) {
+func checkResponse(t *testing.T, a provider.Adapter, x Exchange) {
 	t.Helper()
-	ans, err := a.Response(ctx(t), &x.Call, &provider.UpstreamResponse{Status: 200, Body: []byte(x.Upstream)})
-	if err != nil || ans.Err != nil {
-		t.Errorf("%s: response: %+v, %v", x.Name, ans, err)
+	response, err := a.Response(testContext(t), &x.Call, &provider.UpstreamResponse{Status: 200, Body: []byte(x.Upstream)})
+	if err != nil || response.Err != nil {
+		t.Errorf("%s: response: %+v, %v", x.Name, response, err)
 		return
 	}
-	if !reflect.DeepEqual(ans.Usage, x.Usage) || ans.UsageInvalid {
-		t.Errorf("%s: usage %+v (suspect %v), want %+v", x.Name, ans.Usage, ans.UsageInvalid, x.Usage)
+	if !reflect.DeepEqual(response.Usage, x.Usage) || response.UsageInvalid {
+		t.Errorf("%s: usage %+v (suspect %v), want %+v", x.Name, response.Usage, response.UsageInvalid, x.Usage)
 	}
 }
 
@@ -94,13 +94,13 @@ func checkAnswer(t *testing.T, a provider.Adapter, x Exchange) {
 // client's events, with "|" before the terminal ones and without the generated values.
 func checkStream(t *testing.T, a provider.Adapter, x Exchange, batch int) string {
 	t.Helper()
-	s, err := a.Stream(ctx(t), &x.Call)
+	s, err := a.Stream(testContext(t), &x.Call)
 	if err != nil {
 		t.Errorf("%s: stream: %v", x.Name, err)
 		return ""
 	}
 	defer s.Close()
-	var data, tail strings.Builder
+	var data, terminal strings.Builder
 	var last provider.Delta
 	for rest := []byte(x.Upstream); len(rest) > 0; {
 		var events []byte
@@ -114,14 +114,14 @@ func checkStream(t *testing.T, a provider.Adapter, x Exchange, batch int) string
 			t.Errorf("%s: translate: %+v, %v", x.Name, d.Err, err)
 			return ""
 		}
-		if len(d.Data) > 0 && tail.Len() > 0 {
+		if len(d.Data) > 0 && terminal.Len() > 0 {
 			t.Errorf("%s: events for the client after terminal ones: %q", x.Name, d.Data)
 		}
 		if d.Output < last.Output {
 			t.Errorf("%s: output shrinks from %d to %d", x.Name, last.Output, d.Output)
 		}
 		data.Write(d.Data)
-		tail.Write(d.Terminal)
+		terminal.Write(d.Terminal)
 		last = d
 	}
 	if !last.Done { // some providers send no end marker
@@ -129,20 +129,20 @@ func checkStream(t *testing.T, a provider.Adapter, x Exchange, batch int) string
 		if last, err = s.Translate(nil); err != nil || len(last.Data) > 0 {
 			t.Errorf("%s: at the end: %q, %v", x.Name, last.Data, err)
 		}
-		tail.Write(last.Terminal)
+		terminal.Write(last.Terminal)
 	}
-	checkEnd(t, x, last, tail.String(), data.String())
-	return madeUp.ReplaceAllString(data.String()+"|"+tail.String(), "")
+	checkStreamEnd(t, x, last, terminal.String(), data.String())
+	return generatedValues.ReplaceAllString(data.String()+"|"+terminal.String(), "")
 }
 
 // generatedValues matches the parts of a response that differ between runs: random IDs and times.
-var madeUp = regexp.MustCompile(`[A-Za-z2-7]{26}|"created(_at)?":\d+`)
+var generatedValues = regexp.MustCompile(`[A-Za-z2-7]{26}|"created(_at)?":\d+`)
 
 // checkStreamEnd checks the last Delta of a stream, and the terminal and other events that the client got.
-func checkEnd(t *testing.T, x Exchange, last provider.Delta, tail, data string) {
+func checkStreamEnd(t *testing.T, x Exchange, last provider.Delta, terminal, data string) {
 	t.Helper()
-	if !last.Done || tail == "" {
-		t.Errorf("%s: done %v, terminal %q", x.Name, last.Done, tail)
+	if !last.Done || terminal == "" {
+		t.Errorf("%s: done %v, terminal %q", x.Name, last.Done, terminal)
 	}
 	if !reflect.DeepEqual(last.Usage, x.Usage) || last.UsageInvalid {
 		t.Errorf("%s: usage %+v (suspect %v), want %+v", x.Name, last.Usage, last.UsageInvalid, x.Usage)
@@ -150,14 +150,14 @@ func checkEnd(t *testing.T, x Exchange, last provider.Delta, tail, data string) 
 	if x.Usage != nil && last.Output < x.Usage.Output {
 		t.Errorf("%s: %d tokens estimated, %d delivered", x.Name, last.Output, x.Usage.Output)
 	}
-	if x.Secret != "" && strings.Contains(data+tail, x.Secret) {
+	if x.Secret != "" && strings.Contains(data+terminal, x.Secret) {
 		t.Errorf("%s: %q is not hidden", x.Name, x.Secret)
 	}
 }
 
 // checkTruncatedStream checks that a stream is not reported as done after its first event.
-func cutShort(t *testing.T, a provider.Adapter, x Exchange) {
-	s, err := a.Stream(ctx(t), &x.Call)
+func checkTruncatedStream(t *testing.T, a provider.Adapter, x Exchange) {
+	s, err := a.Stream(testContext(t), &x.Call)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -170,7 +170,7 @@ func cutShort(t *testing.T, a provider.Adapter, x Exchange) {
 
 // checkInvalidUsage replaces the token count in field by invalid values. The adapter must flag or
 // reject each of them, and may keep the other counts.
-func hostileUsage(t *testing.T, a provider.Adapter, x Exchange, field string) {
+func checkInvalidUsage(t *testing.T, a provider.Adapter, x Exchange, field string) {
 	count := regexp.MustCompile(`("` + field + `":)\d+`)
 	if !count.MatchString(x.Upstream) {
 		return
@@ -178,26 +178,26 @@ func hostileUsage(t *testing.T, a provider.Adapter, x Exchange, field string) {
 	for _, v := range []string{"-1", "1e18", "1.5", `"12"`, "1000000000000000000", "NaN", "{}", "true", "01"} {
 		y := x
 		y.Upstream = count.ReplaceAllString(x.Upstream, "${1}"+v)
-		usage, suspect, failed := outcome(t, a, y)
+		usage, invalid, failed := translateUsage(t, a, y)
 		if usage != nil && !failed && x.Usage != nil && (!usage.Valid() || usage.Total() > x.Usage.Total()) {
 			t.Errorf("%s %s: usage %+v was accepted", field, v, *usage)
 		}
-		if !suspect && !failed {
+		if !invalid && !failed {
 			t.Errorf("%s %s: the usage is not marked invalid", field, v)
 		}
 	}
 }
 
 // translateUsage translates x and returns its usage, whether that is invalid, and whether the translation failed.
-func outcome(t *testing.T, a provider.Adapter, x Exchange) (u *bulkhead.Usage, suspect, failed bool) {
+func translateUsage(t *testing.T, a provider.Adapter, x Exchange) (u *bulkhead.Usage, invalid, failed bool) {
 	if !x.Call.Stream {
-		ans, err := a.Response(ctx(t), &x.Call, &provider.UpstreamResponse{Status: 200, Body: []byte(x.Upstream)})
+		response, err := a.Response(testContext(t), &x.Call, &provider.UpstreamResponse{Status: 200, Body: []byte(x.Upstream)})
 		if err != nil {
 			return nil, false, true
 		}
-		return ans.Usage, ans.UsageInvalid, ans.Err != nil
+		return response.Usage, response.UsageInvalid, response.Err != nil
 	}
-	s, err := a.Stream(ctx(t), &x.Call)
+	s, err := a.Stream(testContext(t), &x.Call)
 	if err != nil {
 		t.Fatal(err)
 	}

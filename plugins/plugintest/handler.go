@@ -48,10 +48,10 @@ func (g *Gateway) serve(ctx context.Context, w http.ResponseWriter, c *provider.
 	if err != nil {
 		return err
 	}
-	t := &translation{g: g, c: c, w: w}
+	t := &translation{gateway: g, call: c, w: w}
 	defer t.close()
 	if g.Adapter.Info().Local {
-		err = g.Adapter.(provider.Responder).Respond(ctx, c, req, func(status int, data []byte) error { return t.take(ctx, status, data) })
+		err = g.Adapter.(provider.Responder).Respond(ctx, c, req, func(status int, data []byte) error { return t.write(ctx, status, data) })
 	} else {
 		err = g.forward(ctx, req, t)
 	}
@@ -76,12 +76,12 @@ func (g *Gateway) forward(ctx context.Context, req *provider.Request, t *transla
 		return err
 	}
 	defer resp.Body.Close()
-	if !t.c.Stream || resp.StatusCode != 200 {
+	if !t.call.Stream || resp.StatusCode != 200 {
 		body, err := io.ReadAll(resp.Body)
 		if err != nil {
 			return err
 		}
-		return t.take(ctx, resp.StatusCode, body)
+		return t.write(ctx, resp.StatusCode, body)
 	}
 	var events sse.Splitter
 	buf := make([]byte, 4096)
@@ -89,7 +89,7 @@ func (g *Gateway) forward(ctx context.Context, req *provider.Request, t *transla
 		n, err := resp.Body.Read(buf)
 		batch, tooLong := events.Feed(buf[:n])
 		if len(batch) > 0 {
-			if err := t.take(ctx, 200, batch); err != nil {
+			if err := t.write(ctx, 200, batch); err != nil {
 				return err
 			}
 		}
@@ -107,12 +107,12 @@ func (g *Gateway) forward(ctx context.Context, req *provider.Request, t *transla
 
 // translation translates one upstream response and writes it to the client.
 type translation struct {
-	g      *Gateway
-	c      *provider.Call
-	w      http.ResponseWriter
-	stream provider.Stream
+	gateway *Gateway
+	call    *provider.Call
+	w       http.ResponseWriter
+	stream  provider.Stream
 
-	started sse.ErrorWriter
+	errorWriter sse.ErrorWriter
 }
 
 func (t *translation) close() {
@@ -122,11 +122,11 @@ func (t *translation) close() {
 }
 
 // write translates a complete upstream body, or a batch of events, and writes the result.
-func (t *translation) take(ctx context.Context, status int, data []byte) error {
-	if t.c.Stream && status == 200 {
-		return t.events(ctx, data)
+func (t *translation) write(ctx context.Context, status int, data []byte) error {
+	if t.call.Stream && status == 200 {
+		return t.writeEvents(ctx, data)
 	}
-	a, err := t.g.Adapter.Response(ctx, t.c, &provider.UpstreamResponse{Status: status, Body: data})
+	a, err := t.gateway.Adapter.Response(ctx, t.call, &provider.UpstreamResponse{Status: status, Body: data})
 	if err != nil {
 		return err
 	}
@@ -142,12 +142,12 @@ func (t *translation) take(ctx context.Context, status int, data []byte) error {
 }
 
 // writeEvents translates a batch of events and flushes the result.
-func (t *translation) events(ctx context.Context, events []byte) (err error) {
+func (t *translation) writeEvents(ctx context.Context, events []byte) (err error) {
 	if t.stream == nil {
-		if t.stream, err = t.g.Adapter.Stream(ctx, t.c); err != nil {
+		if t.stream, err = t.gateway.Adapter.Stream(ctx, t.call); err != nil {
 			return err
 		}
-		t.started = sse.ErrorWriter{Format: bulkhead.FindEndpoint(string(t.c.Endpoint)).Format, Request: "req_test"}
+		t.errorWriter = sse.ErrorWriter{Format: bulkhead.FindEndpoint(string(t.call.Endpoint)).Format, Request: "req_test"}
 		t.w.Header().Set("Content-Type", "text/event-stream; charset=utf-8")
 	}
 	d, err := t.stream.Translate(events)
@@ -155,11 +155,11 @@ func (t *translation) events(ctx context.Context, events []byte) (err error) {
 		return err
 	}
 	for _, b := range [][]byte{d.Data, d.Terminal} {
-		t.started.Observe(b)
+		t.errorWriter.Observe(b)
 		t.w.Write(b)
 	}
 	if d.Err != nil {
-		t.w.Write(t.started.ErrorEvents(d.Err.ClientError()))
+		t.w.Write(t.errorWriter.ErrorEvents(d.Err.ClientError()))
 	}
 	http.NewResponseController(t.w).Flush()
 	return nil

@@ -39,22 +39,22 @@ type Options struct {
 }
 
 // Run runs the suite. Each subtest calls newAdapter, which must register its own cleanup.
-func Run(t *testing.T, make func(*testing.T) provider.Adapter, o Options) {
-	t.Run("info", func(t *testing.T) { info(t, make(t)) })
-	t.Run("request", func(t *testing.T) { requests(t, make(t)) })
-	t.Run("conversations", func(t *testing.T) { conversations(t, make(t)) })
-	t.Run("errors", func(t *testing.T) { failures(t, make(t)) })
-	t.Run("garbage", func(t *testing.T) { garbage(t, make(t)) })
+func Run(t *testing.T, newAdapter func(*testing.T) provider.Adapter, o Options) {
+	t.Run("info", func(t *testing.T) { testInfo(t, newAdapter(t)) })
+	t.Run("request", func(t *testing.T) { testRequests(t, newAdapter(t)) })
+	t.Run("conversations", func(t *testing.T) { testConversations(t, newAdapter(t)) })
+	t.Run("errors", func(t *testing.T) { testFailures(t, newAdapter(t)) })
+	t.Run("garbage", func(t *testing.T) { testMalformedResponses(t, newAdapter(t)) })
 	t.Run("exchanges", func(t *testing.T) {
-		a := make(t)
-		for _, x := range append(o.Exchanges, recorded(t, a)...) {
-			t.Run(x.Name, func(t *testing.T) { exchange(t, a, x, o) })
+		a := newAdapter(t)
+		for _, x := range append(o.Exchanges, generateExchanges(t, a)...) {
+			t.Run(x.Name, func(t *testing.T) { testExchange(t, a, x, o) })
 		}
 	})
-	t.Run("parallel", func(t *testing.T) { parallel(t, make(t), o) })
+	t.Run("parallel", func(t *testing.T) { testConcurrentUse(t, newAdapter(t), o) })
 }
 
-func info(t *testing.T, a provider.Adapter) {
+func testInfo(t *testing.T, a provider.Adapter) {
 	i := a.Info()
 	if !bulkhead.ValidName(i.Name) || i.Version == "" || len(i.Endpoints) == 0 {
 		t.Errorf("info is incomplete: %+v", i)
@@ -71,7 +71,7 @@ func info(t *testing.T, a provider.Adapter) {
 const unknownField = "x_unknown"
 
 // supportsStreaming reports whether an endpoint can respond with an event stream that adapters translate.
-func streams(e bulkhead.Endpoint) bool {
+func supportsStreaming(e bulkhead.Endpoint) bool {
 	return len(bulkhead.FindEndpoint(string(e)).MaxOutputFields) > 0
 }
 
@@ -101,26 +101,26 @@ func Sample(e bulkhead.Endpoint, stream bool) provider.Call {
 
 // testRequests checks the upstream request for each endpoint. An unknown field must be forwarded
 // unchanged or rejected by name.
-func requests(t *testing.T, a provider.Adapter) {
+func testRequests(t *testing.T, a provider.Adapter) {
 	for _, e := range a.Info().Endpoints {
 		for _, limit := range []int64{0, 7} {
-			c := Sample(e, streams(e))
+			c := Sample(e, supportsStreaming(e))
 			c.MaxOutput = limit
 			before := string(c.Body)
-			r, err := a.Request(ctx(t), &c)
+			r, err := a.Request(testContext(t), &c)
 			if string(c.Body) != before {
 				t.Errorf("%s: the client's body was modified", e)
 			}
 			var refused *bulkhead.Error
-			known := errors.As(err, &refused) && refused.Param == unknownField
-			if known {
+			rejectedByName := errors.As(err, &refused) && refused.Param == unknownField
+			if rejectedByName {
 				c.Body = rawjson.RemoveMember(c.Body, unknownField)
-				r, err = a.Request(ctx(t), &c)
+				r, err = a.Request(testContext(t), &c)
 			}
 			if err != nil {
 				t.Fatalf("%s: %v", e, err)
 			}
-			keepsUnknown := known || strings.Contains(string(r.Body), `{"a":[1,2.50,"\u00e9"]}`)
+			keepsUnknown := rejectedByName || strings.Contains(string(r.Body), `{"a":[1,2.50,"\u00e9"]}`)
 			if !e.HasID() && (!json.Valid(r.Body) || !keepsUnknown) {
 				t.Errorf("%s: an unknown field is lost or changed: %s", e, r.Body)
 			}
@@ -141,7 +141,7 @@ const secret = "sk-proj-0123456789abcdef"
 
 // testFailures checks that every error status gives a failure that hides the provider's text and does
 // not blame the client's key or limits.
-func failures(t *testing.T, a provider.Adapter) {
+func testFailures(t *testing.T, a provider.Adapter) {
 	c := Sample(a.Info().Endpoints[0], false)
 	bodies := []string{
 		"", "<html>" + secret + "</html>", `{"error":"` + secret + `"}`,
@@ -150,42 +150,42 @@ func failures(t *testing.T, a provider.Adapter) {
 	}
 	for _, status := range []int{301, 400, 401, 402, 403, 404, 408, 409, 413, 422, 429, 451, 500, 502, 503, 504, 529} {
 		for _, body := range bodies {
-			ans, err := a.Response(ctx(t), &c, &provider.UpstreamResponse{Status: status, Body: []byte(body)})
-			if err != nil || ans.Err == nil {
-				t.Fatalf("%d %q: %+v, %v; want a failure", status, body, ans, err)
+			response, err := a.Response(testContext(t), &c, &provider.UpstreamResponse{Status: status, Body: []byte(body)})
+			if err != nil || response.Err == nil {
+				t.Fatalf("%d %q: %+v, %v; want a failure", status, body, response, err)
 			}
-			if all := fmt.Sprintf("%+v %s", *ans.Err, ans.Body); strings.Contains(all, secret) || strings.Contains(all, "10.0.0.7") {
+			if all := fmt.Sprintf("%+v %s", *response.Err, response.Body); strings.Contains(all, secret) || strings.Contains(all, "10.0.0.7") {
 				t.Errorf("%d: text of the provider came through: %s", status, all)
 			}
-			kind := ans.Err.Kind
+			kind := response.Err.Kind
 			blamesClient := kind == bulkhead.Unauthenticated || kind == bulkhead.PermissionDenied || kind == bulkhead.QuotaExhausted
 			if blamesClient || (kind == bulkhead.RateLimited) != (status == 429) {
 				t.Errorf("%d: a provider failure is reported with the wrong kind %d", status, kind)
 			}
-			if ans.Err.Code == "" || ans.Err.Message == "" {
-				t.Errorf("%d: empty code or message: %+v", status, *ans.Err)
+			if response.Err.Code == "" || response.Err.Message == "" {
+				t.Errorf("%d: empty code or message: %+v", status, *response.Err)
 			}
 		}
 	}
 }
 
 // testMalformedResponses checks that malformed responses cause no panic, invalid usage or completed stream.
-func garbage(t *testing.T, a provider.Adapter) {
+func testMalformedResponses(t *testing.T, a provider.Adapter) {
 	pieces := []string{
 		"", "{", "null", "[]", `{"choices":`, `{"choices":[1,"x",null]}`, `{"usage":[]}`, `{"usage":{"prompt_tokens":{}}}`,
 		`{"choices":[{"delta":"x","finish_reason":7}]}`, "\x00\xff", strings.Repeat("[", 10_000), `{"type":"error"}`,
 	}
 	for _, e := range a.Info().Endpoints {
 		for _, p := range pieces {
-			c := Sample(e, streams(e))
-			ans, err := a.Response(ctx(t), &c, &provider.UpstreamResponse{Status: 200, Body: []byte(p)})
-			if err == nil && ans.Usage != nil && !ans.Usage.Valid() {
-				t.Errorf("%s: usage %+v from %q", e, *ans.Usage, p)
+			c := Sample(e, supportsStreaming(e))
+			response, err := a.Response(testContext(t), &c, &provider.UpstreamResponse{Status: 200, Body: []byte(p)})
+			if err == nil && response.Usage != nil && !response.Usage.Valid() {
+				t.Errorf("%s: usage %+v from %q", e, *response.Usage, p)
 			}
-			if !streams(e) {
+			if !supportsStreaming(e) {
 				continue
 			}
-			s, err := a.Stream(ctx(t), &c)
+			s, err := a.Stream(testContext(t), &c)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -200,8 +200,8 @@ func garbage(t *testing.T, a provider.Adapter) {
 }
 
 // testConcurrentUse translates all exchanges at the same time.
-func parallel(t *testing.T, a provider.Adapter, o Options) {
-	exchanges := slices.Concat(o.Exchanges, recorded(t, a))
+func testConcurrentUse(t *testing.T, a provider.Adapter, o Options) {
+	exchanges := slices.Concat(o.Exchanges, generateExchanges(t, a))
 	var wg sync.WaitGroup
 	for i := range 4 * len(exchanges) {
 		x := exchanges[i%len(exchanges)]
@@ -209,7 +209,7 @@ func parallel(t *testing.T, a provider.Adapter, o Options) {
 			if x.Call.Stream {
 				checkStream(t, a, x, 2)
 			} else {
-				checkAnswer(t, a, x)
+				checkResponse(t, a, x)
 			}
 		})
 	}
@@ -217,7 +217,7 @@ func parallel(t *testing.T, a provider.Adapter, o Options) {
 }
 
 // testContext returns a context whose deadline only keeps a hung call from blocking the test run.
-func ctx(t *testing.T) context.Context {
+func testContext(t *testing.T) context.Context {
 	c, cancel := context.WithTimeout(context.Background(), time.Minute)
 	t.Cleanup(cancel)
 	return c

@@ -5,7 +5,7 @@ import (
 )
 
 // maxBytesPerToken is an upper bound of the average size of a token in real text.
-const longToken = 16
+const maxBytesPerToken = 16
 
 // OutputEstimator estimates the output tokens of a stream for Delta.Output. It counts one token for
 // every four bytes of text, but at least one for each piece.
@@ -38,21 +38,21 @@ func NewOutputEstimator(c *Call) (m OutputEstimator) {
 }
 
 // Add counts one piece of generated text with the given length in bytes.
-func (m *OutputEstimator) Add(text int64) {
+func (e *OutputEstimator) Add(text int64) {
 	if text > 0 {
-		m.bytes += text
-		m.pieces++
+		e.bytes += text
+		e.pieces++
 	}
 }
 
 // Bytes returns the total length of the text so far.
-func (m *OutputEstimator) Bytes() int64 { return m.bytes }
+func (e *OutputEstimator) Bytes() int64 { return e.bytes }
 
 // Output returns the estimated number of tokens so far.
-func (m *OutputEstimator) Output() int64 {
-	likely := (m.bytes + 3) / 4
-	if m.MaxTokens > 0 {
-		likely = max(min(likely, m.MaxTokens), m.bytes/longToken)
+func (e *OutputEstimator) Output() int64 {
+	likely := (e.bytes + 3) / 4
+	if e.MaxTokens > 0 {
+		likely = max(min(likely, e.MaxTokens), e.bytes/maxBytesPerToken)
 	}
-	return max(likely, m.pieces)
+	return max(likely, e.pieces)
 }

@@ -20,9 +20,9 @@ type FormPart struct {
 }
 
 // nameParameter matches everything in a part's header that some parser could read as its name.
-var formName = regexp.MustCompile(`(?i)[;\s]name\s*([*=]"?[\w.\[\]-]+"?)`)
+var nameParameter = regexp.MustCompile(`(?i)[;\s]name\s*([*=]"?[\w.\[\]-]+"?)`)
 
-var errForm = bulkhead.NewError(bulkhead.CodeInvalidRequest, "The request body is not a valid multipart form.")
+var errInvalidForm = bulkhead.NewError(bulkhead.CodeInvalidRequest, "The request body is not a valid multipart form.")
 
 const (
 	crlf      = "\r\n"
@@ -37,7 +37,7 @@ const (
 func EachFormPart(body []byte, mediaType string, f func(FormPart) error) error {
 	kind, params, err := mime.ParseMediaType(mediaType)
 	if err != nil || kind != "multipart/form-data" || params["boundary"] == "" || strings.Contains(mediaType, "*") {
-		return errForm
+		return errInvalidForm
 	}
 
 	// multipart.Reader does not report offsets, so they are tracked beside it.
@@ -51,7 +51,7 @@ func EachFormPart(body []byte, mediaType string, f func(FormPart) error) error {
 		case err == io.EOF && atDelimiter && len(bytes.TrimSpace(rest)) == len("--"):
 			return nil
 		case err != nil || !atDelimiter || !bytes.HasPrefix(rest, []byte(crlf)):
-			return errForm
+			return errInvalidForm
 		}
 
 		size, err := io.Copy(io.Discard, part)
@@ -59,7 +59,7 @@ func EachFormPart(body []byte, mediaType string, f func(FormPart) error) error {
 		start := len(body) - len(rest)
 		at = start + int(size)
 		if err != nil || at > len(body) || !isUnambiguousHeader(header, part.FormName()) {
-			return errForm
+			return errInvalidForm
 		}
 
 		err = f(FormPart{
@@ -81,6 +81,6 @@ func isUnambiguousHeader(header []byte, name string) bool {
 	if bytes.Count(header, []byte("\n")) != bytes.Count(header, []byte(crlf)) {
 		return false
 	}
-	names := formName.FindAllSubmatch(header, 2)
+	names := nameParameter.FindAllSubmatch(header, 2)
 	return len(names) == 1 && string(bytes.ReplaceAll(names[0][1], []byte(`"`), nil)) == "="+name
 }

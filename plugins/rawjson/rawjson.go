@@ -24,11 +24,11 @@ const maxDepth = 64
 // raw value in b, until f returns false. It makes one pass and does not copy values. It returns
 // ErrMalformed if it cannot follow the structure, but may accept some invalid JSON.
 func EachMember(b []byte, f func(key []byte, start, end int) bool) error {
-	i := space(b, 0)
+	i := skipSpace(b, 0)
 	if i >= len(b) || b[i] != '{' {
 		return ErrMalformed
 	}
-	if i = space(b, i+1); i < len(b) && b[i] == '}' {
+	if i = skipSpace(b, i+1); i < len(b) && b[i] == '}' {
 		return nil
 	}
 	for {
@@ -39,11 +39,11 @@ func EachMember(b []byte, f func(key []byte, start, end int) bool) error {
 		if end < 0 {
 			return ErrMalformed
 		}
-		key := unescaped(b[i:end])
-		if i = space(b, end); i >= len(b) || b[i] != ':' {
+		key := unquoteKey(b[i:end])
+		if i = skipSpace(b, end); i >= len(b) || b[i] != ':' {
 			return ErrMalformed
 		}
-		start := space(b, i+1)
+		start := skipSpace(b, i+1)
 		if end = skipValue(b, start); end < 0 {
 			return ErrMalformed
 		}
@@ -51,7 +51,7 @@ func EachMember(b []byte, f func(key []byte, start, end int) bool) error {
 			return nil
 		}
 		var last bool
-		if i, last = separator(b, end, '}'); last {
+		if i, last = skipSeparator(b, end, '}'); last {
 			return nil
 		}
 	}
@@ -59,11 +59,11 @@ func EachMember(b []byte, f func(key []byte, start, end int) bool) error {
 
 // EachElement is like EachMember, but calls f with each raw element of the JSON array b.
 func EachElement(b []byte, f func(value []byte) bool) error {
-	i := space(b, 0)
+	i := skipSpace(b, 0)
 	if i >= len(b) || b[i] != '[' {
 		return ErrMalformed
 	}
-	if i = space(b, i+1); i < len(b) && b[i] == ']' {
+	if i = skipSpace(b, i+1); i < len(b) && b[i] == ']' {
 		return nil
 	}
 	for {
@@ -75,7 +75,7 @@ func EachElement(b []byte, f func(value []byte) bool) error {
 			return nil
 		}
 		var last bool
-		if i, last = separator(b, end, ']'); last {
+		if i, last = skipSeparator(b, end, ']'); last {
 			return nil
 		}
 	}
@@ -83,13 +83,13 @@ func EachElement(b []byte, f func(value []byte) bool) error {
 
 // skipSeparator returns the offset of the next value after the comma at or after offset i. last is
 // true if it finds the closing bracket instead. For any other byte it returns len(b).
-func separator(b []byte, i int, closing byte) (next int, last bool) {
-	i = space(b, i)
+func skipSeparator(b []byte, i int, closing byte) (next int, last bool) {
+	i = skipSpace(b, i)
 	if i < len(b) && b[i] == closing {
 		return i, true
 	}
 	if i < len(b) && b[i] == ',' {
-		return space(b, i+1), false
+		return skipSpace(b, i+1), false
 	}
 	return len(b), false
 }
@@ -110,7 +110,7 @@ func EachText(b []byte, f func(member []byte, start, end, depth int)) {
 			if end < 0 {
 				return
 			}
-			if next := space(b, end); next < len(b) && b[next] == ':' {
+			if next := skipSpace(b, end); next < len(b) && b[next] == ':' {
 				f(nil, i, end, depth)
 				member = b[i+1 : end-1]
 			} else {
@@ -205,7 +205,7 @@ func textBytes(raw []byte, except []string, depth int) (n int64) {
 				}
 			}
 			size := textBytes(raw[start:end], except, depth+1)
-			if raw[start] == '"' && size >= 1024 && holdsFile(key) {
+			if raw[start] == '"' && size >= 1024 && holdsBase64File(key) {
 				size /= 256
 			}
 			n += size
@@ -239,7 +239,7 @@ func UnescapedBytes(raw []byte) int64 {
 
 // holdsBase64File reports whether a long string under key is a base64-encoded file in the responses
 // of any endpoint.
-func holdsFile(key []byte) bool {
+func holdsBase64File(key []byte) bool {
 	switch string(key) {
 	case "data", "url", "image_url", "b64_json", "result":
 		return true
@@ -248,7 +248,7 @@ func holdsFile(key []byte) bool {
 }
 
 // skipSpace returns the offset of the first byte at or after i that is not whitespace.
-func space(b []byte, i int) int {
+func skipSpace(b []byte, i int) int {
 	for i < len(b) && (b[i] == ' ' || b[i] == '\n' || b[i] == '\r' || b[i] == '\t') {
 		i++
 	}
@@ -258,7 +258,7 @@ func space(b []byte, i int) int {
 // skipString returns the offset after the string that starts at i, or -1 if it is not terminated.
 func skipString(b []byte, i int) int {
 	for j := i + 1; ; j++ {
-		j = quote(b, j)
+		j = indexQuote(b, j)
 		if j < 0 {
 			return -1
 		}
@@ -274,11 +274,11 @@ func skipString(b []byte, i int) int {
 
 // shortStringLength is the length up to which a plain loop is faster than bytes.IndexByte. Nearly all
 // keys are shorter.
-const shortString = 16
+const shortStringLength = 16
 
 // indexQuote returns the offset of the first double quote at or after i, or -1.
-func quote(b []byte, i int) int {
-	end := min(i+shortString, len(b))
+func indexQuote(b []byte, i int) int {
+	end := min(i+shortStringLength, len(b))
 	for ; i < end; i++ {
 		if b[i] == '"' {
 			return i
@@ -338,7 +338,7 @@ func skipNested(b []byte, i int) int {
 }
 
 // unquoteKey decodes a quoted object key. It does not copy a key without escapes.
-func unescaped(quoted []byte) []byte {
+func unquoteKey(quoted []byte) []byte {
 	if bytes.IndexByte(quoted, '\\') < 0 {
 		return quoted[1 : len(quoted)-1]
 	}

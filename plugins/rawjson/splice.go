@@ -31,9 +31,9 @@ func Splice(body []byte, edits []Edit) []byte {
 
 // InsertMember returns the edit that adds a first member to the JSON object body. value is raw JSON.
 func InsertMember(body []byte, name, value string) Edit {
-	at := space(body, 0) + 1
+	at := skipSpace(body, 0) + 1
 	text := Quote(name) + ":" + value
-	if i := space(body, at); i < len(body) && body[i] != '}' {
+	if i := skipSpace(body, at); i < len(body) && body[i] != '}' {
 		text += ","
 	}
 	return Edit{Start: at, End: at, Text: text}

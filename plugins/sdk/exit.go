@@ -8,7 +8,7 @@ import (
 // exitWhenWorkerExits makes the process exit once the read end of its stdout pipe is closed, because
 // go-plugin would let a plugin outlive a killed host. It waits in the runtime's poller, so it needs no
 // thread and no system call that the sandbox denies. It has no effect if stdout is not a pipe.
-func endWithWorker() {
+func exitWhenWorkerExits() {
 	fd, err := syscall.Dup(int(os.Stdout.Fd()))
 	if err != nil {
 		return

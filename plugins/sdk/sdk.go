@@ -46,7 +46,7 @@ func Serve(a provider.Adapter) {
 		_ = json.NewEncoder(os.Stdout).Encode(a.Info()) // if stdout is closed, there is nowhere to report that
 		os.Exit(0)
 	}
-	endWithWorker()
+	exitWhenWorkerExits()
 	plugin.Serve(&plugin.ServeConfig{
 		HandshakeConfig: Handshake(),
 		Plugins:         plugin.PluginSet{PluginName: &servedPlugin{adapter: a}},

@@ -43,13 +43,13 @@ func (s *Server) Request(ctx context.Context, c *wire.Call) (*wire.RequestReply,
 }
 
 // Response implements wire.AdapterServer.
-func (s *Server) Answer(ctx context.Context, r *wire.AnswerRequest) (*wire.AnswerReply, error) {
+func (s *Server) Response(ctx context.Context, r *wire.ResponseRequest) (*wire.ResponseReply, error) {
 	upstream := &provider.UpstreamResponse{Status: int(r.GetStatus()), Header: r.GetHeader(), Body: r.GetBody()}
 	response, err := s.adapter.Response(ctx, r.GetCall().Provider(), upstream)
 	if err != nil {
 		return nil, err
 	}
-	return wire.FromAnswer(response), nil
+	return wire.FromResponse(response), nil
 }
 
 // Stream implements wire.AdapterServer.
@@ -102,17 +102,17 @@ func (s *Server) Respond(r *wire.RespondRequest, g grpc.ServerStreamingServer[wi
 // recoverUnary and recoverStream turn a panic in the adapter into a failed call, so that the tenant's
 // other calls in the same process continue.
 func recoverUnary(ctx context.Context, req any, _ *grpc.UnaryServerInfo, next grpc.UnaryHandler) (reply any, err error) {
-	defer recovered(&err)
+	defer recoverAsError(&err)
 	return next(ctx, req)
 }
 
 func recoverStream(srv any, g grpc.ServerStream, _ *grpc.StreamServerInfo, next grpc.StreamHandler) (err error) {
-	defer recovered(&err)
+	defer recoverAsError(&err)
 	return next(srv, g)
 }
 
 // recoverAsError stops a panic and stores it in *err. It must be deferred.
-func recovered(err *error) {
+func recoverAsError(err *error) {
 	if r := recover(); r != nil {
 		*err = status.Error(codes.Internal, fmt.Sprintf("adapter panicked: %v", r))
 	}

@@ -20,7 +20,7 @@ import (
 const MaxEventSize = 32 << 20
 
 // maxRetainedBuffer is the largest buffer capacity in bytes that a Splitter keeps between events.
-const usualEvent = 256 << 10
+const maxRetainedBuffer = 256 << 10
 
 // ErrEventTooLong is returned for an event of more than MaxEventSize bytes.
 var ErrEventTooLong = errors.New("server-sent event longer than 32 MiB")
@@ -35,79 +35,79 @@ const (
 // part of the first field. The result does not depend on how the input is chunked. The zero value is
 // ready for use. A Splitter is not safe for concurrent use.
 type Splitter struct {
-	buf     []byte // buf[off:] is the incomplete event
-	off     int    // number of bytes of buf that the last Feed returned
-	line    int    // offset in buf[off:] of the current line
-	seen    int    // bytes of buf[off:] already searched, so that small reads do not take quadratic time
-	started bool   // the check for a byte order mark is done
-	err     error
+	buf      []byte // buf[off:] is the incomplete event
+	off      int    // number of bytes of buf that the last Feed returned
+	line     int    // offset in buf[off:] of the current line
+	searched int    // bytes of buf[off:] already searched, so that small reads do not take quadratic time
+	started  bool   // the check for a byte order mark is done
+	err      error
 }
 
 // Feed consumes the next bytes of the stream and returns the events that they complete, concatenated,
 // or nil if there are none. The result may share memory with p and is valid until the next call.
 // ErrEventTooLong is returned together with the preceding events, and again by every later call.
-func (e *Splitter) Feed(p []byte) ([]byte, error) {
-	if e.err != nil {
-		return nil, e.err
+func (s *Splitter) Feed(p []byte) ([]byte, error) {
+	if s.err != nil {
+		return nil, s.err
 	}
-	if !e.started {
+	if !s.started {
 		var more bool
-		if p, more = e.start(p); more {
+		if p, more = s.stripByteOrderMark(p); more {
 			return nil, nil
 		}
 	}
-	if e.off > 0 {
-		rest := e.buf[e.off:]
-		if cap(e.buf) > usualEvent && len(rest) < usualEvent {
-			e.buf = nil // release the memory of a large event
+	if s.off > 0 {
+		rest := s.buf[s.off:]
+		if cap(s.buf) > maxRetainedBuffer && len(rest) < maxRetainedBuffer {
+			s.buf = nil // release the memory of a large event
 		}
-		e.buf = append(e.buf[:0], rest...)
-		e.off = 0
+		s.buf = append(s.buf[:0], rest...)
+		s.off = 0
 	}
 	src := p
-	if len(e.buf) > 0 {
-		e.buf = append(e.buf, p...)
-		src = e.buf
+	if len(s.buf) > 0 {
+		s.buf = append(s.buf, p...)
+		src = s.buf
 	}
-	end, line := e.cut(src)
-	e.line = line
-	if len(e.buf) > 0 {
-		e.off = end
+	end, line := s.findEventsEnd(src)
+	s.line = line
+	if len(s.buf) > 0 {
+		s.off = end
 	} else {
-		e.buf = append(e.buf[:0], src[end:]...)
+		s.buf = append(s.buf[:0], src[end:]...)
 	}
 	if end == 0 {
-		return nil, e.err
+		return nil, s.err
 	}
-	return src[:end:end], e.err
+	return src[:end:end], s.err
 }
 
 // stripByteOrderMark removes a byte order mark from the start of the stream. more is true if too few
 // bytes have arrived to decide.
-func (e *Splitter) start(p []byte) (rest []byte, more bool) {
-	if len(e.buf) > 0 {
-		p = append(e.buf, p...)
-		e.buf = nil
+func (s *Splitter) stripByteOrderMark(p []byte) (rest []byte, more bool) {
+	if len(s.buf) > 0 {
+		p = append(s.buf, p...)
+		s.buf = nil
 	}
 	if len(p) < len(byteOrderMark) && strings.HasPrefix(byteOrderMark, string(p)) {
-		e.buf = append(e.buf, p...)
+		s.buf = append(s.buf, p...)
 		return nil, true
 	}
-	e.started = true
+	s.started = true
 	return bytes.TrimPrefix(p, []byte(byteOrderMark)), false
 }
 
 // findEventsEnd returns the offset in src after the last complete event, and the offset of the
 // unfinished line relative to that.
-func (e *Splitter) cut(src []byte) (end, line int) {
-	line = e.line
-	for from := e.seen; ; from = line {
+func (s *Splitter) findEventsEnd(src []byte) (end, line int) {
+	line = s.line
+	for from := s.searched; ; from = line {
 		n := bytes.IndexByte(src[from:], '\n')
 		if n < 0 {
 			break
 		}
 		next := from + n + 1
-		if blank(src[line:next]) {
+		if isBlankLine(src[line:next]) {
 			if next-end > MaxEventSize {
 				break
 			}
@@ -115,27 +115,27 @@ func (e *Splitter) cut(src []byte) (end, line int) {
 		}
 		line = next
 	}
-	e.seen = len(src) - end
+	s.searched = len(src) - end
 	if len(src)-end > MaxEventSize {
-		e.err = ErrEventTooLong
+		s.err = ErrEventTooLong
 	}
 	return end, line - end
 }
 
 // isBlankLine reports whether line consists only of its terminator. line must end in LF.
-func blank(line []byte) bool {
+func isBlankLine(line []byte) bool {
 	return len(line) == 1 || string(line) == "\r\n"
 }
 
 // Buffered returns the size in bytes of the incomplete event.
-func (e *Splitter) Buffered() int { return len(e.buf) - e.off }
+func (s *Splitter) Buffered() int { return len(s.buf) - s.off }
 
 // Flush returns the last event of a stream that ended without a final blank line, with that line
 // added. It returns nil if the event was truncated, that is, if its data is neither a complete JSON
 // object nor [DONE]. Call it only after the provider has closed the stream normally.
-func (e *Splitter) Flush() []byte {
-	tail := bytes.TrimRight(e.buf[e.off:], "\r\n")
-	*e = Splitter{started: e.started, err: e.err}
+func (s *Splitter) Flush() []byte {
+	tail := bytes.TrimRight(s.buf[s.off:], "\r\n")
+	*s = Splitter{started: s.started, err: s.err}
 	last := ParseEvent(tail)
 	if !last.IsDone() && rawjson.EachMember(last.Data, func([]byte, int, int) bool { return true }) != nil {
 		return nil
@@ -151,7 +151,7 @@ func CutEvent(p []byte) (event, rest []byte) {
 			return p, nil
 		}
 		next := line + n + 1
-		if blank(p[line:next]) {
+		if isBlankLine(p[line:next]) {
 			return p[:next:next], p[next:]
 		}
 		line = next
@@ -181,13 +181,13 @@ func ParseEvent(event []byte) (e Event) {
 		}
 		line = bytes.TrimSuffix(line, []byte("\r"))
 		if len(line) > 0 && line[0] != ':' {
-			e.field(line)
+			e.addField(line)
 		}
 	}
 	return e
 }
 
-func (e *Event) field(line []byte) {
+func (e *Event) addField(line []byte) {
 	e.HasFields = true
 	name, value, _ := bytes.Cut(line, []byte(":"))
 	value = bytes.TrimPrefix(value, []byte(" "))

@@ -39,7 +39,7 @@ func (w *Info) Provider() provider.Info {
 func FromCall(c *provider.Call) *Call {
 	return &Call{
 		Endpoint: string(c.Endpoint), Model: c.Model, Body: c.Body, Stream: c.Stream,
-		ShowUsage: c.IncludeUsage, MaxOutput: c.MaxOutput, Options: c.Options,
+		IncludeUsage: c.IncludeUsage, MaxOutput: c.MaxOutput, Options: c.Options,
 		Type: c.ContentType, Header: c.Header, Method: c.Method, Id: c.ID,
 	}
 }
@@ -48,7 +48,7 @@ func FromCall(c *provider.Call) *Call {
 func (w *Call) Provider() *provider.Call {
 	return &provider.Call{
 		Endpoint: bulkhead.Endpoint(w.GetEndpoint()), Model: w.GetModel(), Body: w.GetBody(), Stream: w.GetStream(),
-		IncludeUsage: w.GetShowUsage(), MaxOutput: w.GetMaxOutput(), Options: w.GetOptions(),
+		IncludeUsage: w.GetIncludeUsage(), MaxOutput: w.GetMaxOutput(), Options: w.GetOptions(),
 		ContentType: w.GetType(), Header: w.GetHeader(), Method: w.GetMethod(), ID: w.GetId(),
 	}
 }
@@ -70,24 +70,24 @@ func (w *RequestReply) Provider() *provider.Request {
 }
 
 // FromResponse converts a translated response; the body is shared.
-func FromAnswer(a *provider.Response) *AnswerReply {
-	return &AnswerReply{
-		Body:    a.Body,
-		Type:    a.ContentType,
-		Replace: a.Body != nil,
-		Usage:   FromUsage(a.Usage),
-		Suspect: a.UsageInvalid,
-		Tier:    a.Tier,
-		Failure: FromFailure(a.Err),
+func FromResponse(a *provider.Response) *ResponseReply {
+	return &ResponseReply{
+		Body:         a.Body,
+		Type:         a.ContentType,
+		Replace:      a.Body != nil,
+		Usage:        FromUsage(a.Usage),
+		UsageInvalid: a.UsageInvalid,
+		Tier:         a.Tier,
+		Failure:      FromFailure(a.Err),
 	}
 }
 
-// Provider is the reverse of FromAnswer.
-func (w *AnswerReply) Provider() *provider.Response {
+// Provider is the reverse of FromResponse.
+func (w *ResponseReply) Provider() *provider.Response {
 	a := &provider.Response{
 		ContentType:  w.GetType(),
 		Usage:        w.GetUsage().Provider(),
-		UsageInvalid: w.GetSuspect(),
+		UsageInvalid: w.GetUsageInvalid(),
 		Tier:         w.GetTier(),
 		Err:          w.GetFailure().Provider(),
 	}
@@ -100,7 +100,7 @@ func (w *AnswerReply) Provider() *provider.Response {
 // FromDelta converts a translated batch; its bytes are shared.
 func FromDelta(d *provider.Delta) *Delta {
 	return &Delta{
-		Data: d.Data, Terminal: d.Terminal, Usage: FromUsage(d.Usage), Suspect: d.UsageInvalid, Tier: d.Tier,
+		Data: d.Data, Terminal: d.Terminal, Usage: FromUsage(d.Usage), UsageInvalid: d.UsageInvalid, Tier: d.Tier,
 		Output: d.Output, Done: d.Done, Failure: FromFailure(d.Err),
 	}
 }
@@ -108,7 +108,7 @@ func FromDelta(d *provider.Delta) *Delta {
 // Provider is the reverse of FromDelta.
 func (w *Delta) Provider() provider.Delta {
 	return provider.Delta{
-		Data: w.GetData(), Terminal: w.GetTerminal(), Usage: w.GetUsage().Provider(), UsageInvalid: w.GetSuspect(), Tier: w.GetTier(),
+		Data: w.GetData(), Terminal: w.GetTerminal(), Usage: w.GetUsage().Provider(), UsageInvalid: w.GetUsageInvalid(), Tier: w.GetTier(),
 		Output: w.GetOutput(), Done: w.GetDone(), Err: w.GetFailure().Provider(),
 	}
 }
