@@ -15,9 +15,9 @@ func (n *Node) VerifyLeader(ctx context.Context) error {
 	return n.await(ctx, "verify leadership", func() error { return n.raft.VerifyLeader().Error() })
 }
 
-// ProposeAsLeader proposes a command that only the leader may decide. It tries once and
-// never forwards. If this node was paused and another leader was elected meanwhile, the
-// command is not applied.
+// ProposeAsLeader proposes a command that is valid only if this node is still the leader. Unlike
+// Propose, it makes one attempt and never forwards the command. If this node was paused and another
+// leader was elected in the meantime, the command is not applied.
 func (n *Node) ProposeAsLeader(ctx context.Context, cmd command.Command) (any, error) {
 	id := "l" + rand.Text()
 	raw, err := n.encode(id, cmd)

@@ -19,21 +19,21 @@ const (
 	restorePattern = "restore-*.tmp"
 )
 
-// SnapshotInfo describes a saved snapshot of the whole state.
+// SnapshotInfo describes a saved snapshot (a backup) of the cluster state.
 type SnapshotInfo struct {
 	ClusterID string    `json:"cluster_id,omitempty"`
-	Version   string    `json:"version,omitempty"` // of the build that saved it
+	Version   string    `json:"version,omitempty"` // version of the build that saved it
 	Index     uint64    `json:"index"`             // log index of the last command in the snapshot
 	Time      time.Time `json:"time"`              // when the snapshot was saved, UTC
 	Size      int64     `json:"size"`              // size of the state in bytes
 	SHA256    [32]byte  `json:"-"`                 // checksum of the state
 	Tenants   int       `json:"tenants"`
-	Keys      int       `json:"keys"` // including revoked keys
+	Keys      int       `json:"keys"` // number of API keys, including revoked ones
 }
 
-// SaveSnapshot writes the whole state to w, in the format that RestoreSnapshot reads.
-// On the leader the snapshot contains every command acknowledged before the call; on
-// another node, every command applied there. Secrets in the snapshot are sealed.
+// SaveSnapshot writes the whole state to w in the format that RestoreSnapshot reads. On the leader, the
+// snapshot contains every command that was acknowledged before the call. On another node, it contains
+// the commands that this node has applied. Secrets in the snapshot stay sealed.
 func (n *Node) SaveSnapshot(ctx context.Context, w io.Writer) error {
 	if _, self := n.Leader(); self {
 		if err := n.Barrier(ctx); err != nil {
@@ -48,7 +48,8 @@ func (n *Node) SaveSnapshot(ctx context.Context, w io.Writer) error {
 	if c, ok := view.Cluster(); ok {
 		h.cluster = c.ID
 	}
-	sum := sha256.New() // the view does not change: it is written twice, not kept
+	// The header needs the size and checksum. Encoding the immutable view twice avoids buffering it.
+	sum := sha256.New()
 	size, err := view.WriteTo(sum)
 	if err != nil {
 		return fmt.Errorf("save snapshot: %w", err)
@@ -63,14 +64,14 @@ func (n *Node) SaveSnapshot(ctx context.Context, w io.Writer) error {
 	return nil
 }
 
-// InspectSnapshot reads a saved snapshot to its end and returns a description of it. An
-// error means that the snapshot is damaged or was written by a newer build.
+// InspectSnapshot reads and verifies a saved snapshot and returns its description. An error means that
+// the snapshot is corrupt or has an unsupported format.
 func InspectSnapshot(r io.Reader) (SnapshotInfo, error) {
 	info, _, err := OpenSnapshot(r)
 	return info, err
 }
 
-// OpenSnapshot reads a saved snapshot as InspectSnapshot does, and also returns its state.
+// OpenSnapshot is like InspectSnapshot but also returns the saved state.
 func OpenSnapshot(r io.Reader) (SnapshotInfo, *state.State, error) {
 	info, saved, err := readBackup(r)
 	if err != nil {
@@ -79,14 +80,13 @@ func OpenSnapshot(r io.Reader) (SnapshotInfo, *state.State, error) {
 	return info, saved, nil
 }
 
-// RestoreSnapshot replaces the state of the whole cluster with a saved snapshot. Only
-// the leader can do this. Commands proposed during the restore are not applied. All
-// commands after the snapshot are lost, including revocations of keys; state.Keep lists
-// the exceptions. A restore takes at most five minutes.
+// RestoreSnapshot replaces the state of the whole cluster with a saved snapshot. It works only on the
+// leader and takes at most five minutes. Commands proposed during the restore are not applied. All
+// changes since the snapshot are lost, including key revocations; see state.State.PreserveOnRestore
+// for the exceptions.
 //
-// After the errors invalid_request (snapshot_damaged) and conflict (foreign_snapshot:
-// the snapshot is from another cluster) nothing has changed. The other errors are
-// unavailable and ErrUnknownOutcome.
+// If it fails with snapshot_damaged or foreign_snapshot, nothing has changed. It can also return an
+// Unavailable error or ErrUnknownOutcome.
 func (n *Node) RestoreSnapshot(ctx context.Context, r io.Reader) error {
 	if leader, self := n.Leader(); !self {
 		return notLeading(leader)
@@ -102,7 +102,7 @@ func (n *Node) RestoreSnapshot(ctx context.Context, r io.Reader) error {
 	}
 	n.restoring.Lock()
 	defer n.restoring.Unlock()
-	if err := n.await(ctx, "wait for what was proposed", func() error { return n.raft.Barrier(left(ctx)).Error() }); err != nil {
+	if err := n.await(ctx, "wait for pending commands", func() error { return n.raft.Barrier(left(ctx)).Error() }); err != nil {
 		return err
 	}
 	f, err := os.CreateTemp(n.cfg.Dir, restorePattern)
@@ -118,32 +118,31 @@ func (n *Node) RestoreSnapshot(ctx context.Context, r io.Reader) error {
 		return errors.Join(err, f.Close())
 	}
 	meta := &raft.SnapshotMeta{Version: raft.SnapshotVersionMax, Index: info.Index, Size: size}
-	// raft may go on reading f after ctx has ended.
+	// raft may keep reading f after ctx is done, so the call itself closes the file.
 	return n.await(ctx, "restore snapshot", func() error {
 		defer f.Close()
 		return n.raft.Restore(meta, f, left(ctx))
 	})
 }
 
-// writeState writes a state to an empty file, reads it again and rewinds the file.
+// writeState writes v to the empty file f and rewinds it. It first reads the file back, because a state
+// that cannot be restored would stop every node.
 func writeState(f *os.File, v *state.View) (size int64, err error) {
-	if size, err = v.WriteTo(f); err == nil {
-		_, err = f.Seek(0, io.SeekStart)
-	}
-	if err == nil { // a state that no node can read would stop them all
-		err = state.New().Restore(f)
-	}
-	if err == nil {
-		_, err = f.Seek(0, io.SeekStart)
-	}
+	size, err = v.WriteTo(f)
 	if err != nil {
+		return 0, fmt.Errorf("restore snapshot: %w", err)
+	}
+	if err := state.New().Restore(io.NewSectionReader(f, 0, size)); err != nil {
+		return 0, fmt.Errorf("restore snapshot: %w", err)
+	}
+	if _, err := f.Seek(0, io.SeekStart); err != nil {
 		return 0, fmt.Errorf("restore snapshot: %w", err)
 	}
 	return size, nil
 }
 
-// ownSnapshot returns an error if the snapshot is from another cluster, and this one has
-// tenants. Without any it accepts each snapshot: that is how a lost cluster is rebuilt.
+// checkSnapshotOrigin rejects a snapshot of another cluster if this cluster has tenants. A cluster
+// without tenants accepts any snapshot, which is how a lost cluster is rebuilt.
 func (n *Node) ownSnapshot(saved *state.State) error {
 	view := n.State().View()
 	mine, ok := view.Cluster()
@@ -170,10 +169,10 @@ func readBackup(r io.Reader) (SnapshotInfo, *state.State, error) {
 		return SnapshotInfo{}, nil, fmt.Errorf("read state: %w", err)
 	}
 	if counted.n != h.size || [32]byte(sum.Sum(nil)) != h.sum {
-		return SnapshotInfo{}, nil, errors.New("the state is not the one that was saved")
+		return SnapshotInfo{}, nil, errors.New("the state does not match its checksum")
 	}
 	if n, err := io.ReadFull(r, make([]byte, 1)); n != 0 || !errors.Is(err, io.EOF) {
-		return SnapshotInfo{}, nil, errors.New("data after the end")
+		return SnapshotInfo{}, nil, errors.New("unexpected data after the state")
 	}
 	c, _ := st.View().Cluster()
 	if view := st.View(); c.ID != h.cluster || view.Index() != h.index {
@@ -196,7 +195,7 @@ func (c *countingReader) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// contextWriter fails every write after its context has ended.
+// contextWriter fails every write once its context is done.
 type contextWriter struct {
 	ctx context.Context
 	w   io.Writer

@@ -11,8 +11,8 @@ import (
 	"github.com/bulkhead-ai/bulkhead"
 )
 
-// A saved snapshot is this header and the state's snapshot. Integers are big
-// endian; the CRC-32C covers the header before it.
+// A saved snapshot consists of this header followed by the state's snapshot. Integers are big endian,
+// and the CRC-32C covers all preceding bytes of the header.
 //
 //	+----------+---------+----------------+------------+-------+---------+------+---------+-----+
 //	| BHBACKUP | version | length of id   | cluster id | index | time ms | size | SHA-256 | CRC |
@@ -23,8 +23,8 @@ import (
 const (
 	backupMagic   = "BHBACKUP"
 	backupVersion = 3
-	backupPrefix  = 12
-	backupFixed   = 8 + 8 + 8 + 32 + 4
+	backupPrefix  = 12                 // size of the fields before the cluster ID
+	backupFixed   = 8 + 8 + 8 + 32 + 4 // size of the fields after the cluster ID
 	maxClusterID  = 256
 )
 
@@ -43,11 +43,11 @@ func SnapshotError(err error) error {
 
 type backupHeader struct {
 	cluster string
-	version string // of the build that saved it
+	version string // version of the build that saved the snapshot
 	index   uint64
-	at      int64 // Unix milliseconds
-	size    int64 // bytes of the state
-	sum     [32]byte
+	at      int64    // Unix milliseconds
+	size    int64    // size of the state in bytes
+	sum     [32]byte // SHA-256 of the state
 }
 
 func (h *backupHeader) encode() []byte {
@@ -68,7 +68,7 @@ func readBackupHeader(r io.Reader) (h backupHeader, err error) {
 		return h, fmt.Errorf("read header: %w", err)
 	}
 	if string(b[:8]) != backupMagic {
-		return h, errors.New("not a snapshot of this program")
+		return h, errors.New("not a Bulkhead snapshot")
 	}
 	switch version := binary.BigEndian.Uint16(b[8:]); {
 	case version < backupVersion:
@@ -78,7 +78,7 @@ func readBackupHeader(r io.Reader) (h backupHeader, err error) {
 	}
 	id := int(binary.BigEndian.Uint16(b[10:]))
 	if id > maxClusterID {
-		return h, fmt.Errorf("cluster id of %d bytes", id)
+		return h, fmt.Errorf("cluster ID of %d bytes is too long", id)
 	}
 	b = b[:backupPrefix+id+backupFixed]
 	if _, err := io.ReadFull(r, b[backupPrefix:]); err != nil {

@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"cmp"
 	"slices"
 	"sync"
 
@@ -9,18 +10,19 @@ import (
 )
 
 const (
-	sumEvery = 4096 // distance between two sums, in log entries
+	sumEvery = 4096 // number of log entries between two state checksums
 	sumsKept = 4
 )
 
-// sums holds the checksums of this node's state at the last few multiples of sumEvery.
+// checksumHistory holds the checksums of this node's state at the last few multiples of
+// checksumInterval.
 type sums struct {
 	mu    sync.Mutex
 	taken []state.Checksums // oldest first
 }
 
-// sumUp computes the checksums of the current state in the background, if its index is
-// a multiple of sumEvery.
+// checksumIfDue computes the checksums of the current state in the background if its index is a
+// multiple of checksumInterval.
 func (n *Node) sumUp() {
 	view := n.fsm.state.View()
 	if at := view.Index(); at == 0 || at%sumEvery != 0 {
@@ -29,20 +31,20 @@ func (n *Node) sumUp() {
 	n.running.Go(func() {
 		s, err := view.Checksums()
 		if err != nil {
-			n.cfg.Log.Warn("sum up the state", zap.Error(err))
+			n.cfg.Log.Warn("compute state checksums", zap.Error(err))
 			return
 		}
 		n.sums.mu.Lock()
 		defer n.sums.mu.Unlock()
 		n.sums.taken = append(n.sums.taken, s)
-		slices.SortFunc(n.sums.taken, func(a, b state.Checksums) int { return int(int64(a.Index - b.Index)) })
+		slices.SortFunc(n.sums.taken, func(a, b state.Checksums) int { return cmp.Compare(a.Index, b.Index) })
 		n.sums.taken = n.sums.taken[max(0, len(n.sums.taken)-sumsKept):]
 	})
 }
 
-// StateChecksums returns checksums of this node's state, oldest first. They are taken at log
-// indexes that are multiples of 4096, if that entry is a command; the last four are
-// kept. Nodes with different sums at the same index have different states.
+// StateChecksums returns the last four checksums of this node's state, oldest first. They are computed
+// for commands whose log index is a multiple of 4096. Two nodes with different checksums at the same
+// index have diverged.
 func (n *Node) StateChecksums() []state.Checksums {
 	n.sums.mu.Lock()
 	defer n.sums.mu.Unlock()

@@ -12,9 +12,9 @@ import (
 
 var errClosed = errors.New("the node is closed")
 
-// How long halt waits for pending raft calls: callsBefore while raft still runs and can
-// answer them, callsAfter once raft has shut down. Raft drops some queued calls at
-// shutdown; their goroutines then wait forever, which does no harm.
+// These timeouts limit how long shutdown waits for pending raft calls, before and after raft itself
+// is shut down. Raft drops some queued calls at shutdown. Their goroutines then block forever, which
+// is harmless.
 const (
 	callsBefore = 100 * time.Millisecond
 	callsAfter  = 5 * time.Second
@@ -32,9 +32,9 @@ func (n *Node) spawn(fn func()) bool {
 	return true
 }
 
-// await runs a blocking raft call in a goroutine, so that the caller can give up when
-// ctx ends: raft cannot cancel a call. The error is a *bulkhead.Error of kind
-// Unavailable if the call had no effect, and ErrUnknownOutcome if it may have had one.
+// callRaft runs a blocking raft call in a goroutine, so that the caller can return when ctx is done;
+// raft calls cannot be canceled. op names the call in errors. The error has kind Unavailable if the
+// call had no effect, and wraps ErrUnknownOutcome if it may have had one.
 func (n *Node) await(ctx context.Context, what string, call func() error) error {
 	answer := make(chan error, 1)
 	if !n.spawn(func() { answer <- call() }) {
@@ -60,15 +60,14 @@ func (n *Node) await(ctx context.Context, what string, call func() error) error 
 	}
 }
 
-// certainlyNot reports whether err from raft means that the call had no effect.
+// hadNoEffect reports whether an error from raft guarantees that the call had no effect.
 func certainlyNot(err error) bool {
 	return errors.Is(err, raft.ErrNotLeader) || errors.Is(err, raft.ErrEnqueueTimeout) ||
 		errors.Is(err, raft.ErrLeadershipTransferInProgress) || errors.Is(err, raft.ErrAbortedByRestore)
 }
 
-// Close stops the node. A leader first hands the leadership over. Close takes a
-// snapshot, so that the next start, perhaps with a newer build, has little to replay.
-// Repeated calls return the first result.
+// Close stops the node gracefully. A leader first transfers its leadership. The node then takes a
+// snapshot, so that the next start has few entries to replay. Later calls return the first result.
 func (n *Node) Close() error {
 	n.closeOnce.Do(func() {
 		if n.raft != nil && n.stopped() == nil {
@@ -80,15 +79,14 @@ func (n *Node) Close() error {
 	return n.closeErr
 }
 
-// Abort stops the node at once, like a crash: it neither hands the leadership over nor
-// takes a snapshot. It is for a process that must not go on, and for tests of crashes.
+// Abort stops the node immediately, as in a crash, without a leadership transfer or a snapshot. It is
+// for processes that must not continue and for crash tests.
 func (n *Node) Abort() error {
 	n.closeOnce.Do(func() { n.closeErr = n.close() })
 	return n.closeErr
 }
 
-// handOver transfers the leadership to another voter, if this node leads and there is
-// one.
+// stepDown transfers the leadership to another voter if this node is the leader and there is one.
 func (n *Node) handOver() {
 	if _, self := n.Leader(); !self || n.otherVoters() == 0 {
 		return
@@ -96,14 +94,15 @@ func (n *Node) handOver() {
 	ctx, cancel := context.WithTimeout(context.Background(), 4*n.cfg.stretched(heartbeatTimeout))
 	defer cancel()
 	if err := n.TransferLeadership(ctx); err != nil {
-		n.cfg.Log.Warn("hand over the leadership before the end", zap.Error(err))
+		n.cfg.Log.Warn("transfer leadership", zap.Error(err))
 	}
 }
 
+// close implements Close and Abort. If the node has failed, it waits at most StallTimeout.
 func (n *Node) close() error {
 	n.mu.Lock()
 	n.closed = true
-	var patience <-chan time.Time // nil: wait without limit while the disk is healthy
+	var patience <-chan time.Time // stays nil, and so never fires, unless the node has failed
 	if n.failed != nil {
 		patience = time.After(n.cfg.StallTimeout)
 	}
@@ -117,15 +116,15 @@ func (n *Node) close() error {
 			return fmt.Errorf("close cluster node: %w", err)
 		}
 		return nil
-	case <-patience: // a write hangs in the kernel; only the end of the process ends it
-		return errors.New("close cluster node: the disk does not answer")
+	case <-patience: // a write is stuck in the kernel and ends only with the process
+		return errors.New("close cluster node: the disk is not responding")
 	}
 }
 
-// halt closes the connections, raft and the disk, in this order.
+// shutdown closes the connections, raft and the disk, in that order.
 func (n *Node) halt() error {
 	var err error
-	if n.conns != nil { // first, so that no other node relies on this one any more
+	if n.conns != nil { // first, so that other nodes stop relying on this node
 		err = n.conns.Close()
 	}
 	answered := make(chan struct{})
@@ -142,6 +141,7 @@ func (n *Node) halt() error {
 	return err
 }
 
+// waitAtMost waits until done is closed or the limit has passed.
 func within(done <-chan struct{}, limit time.Duration) {
 	timer := time.NewTimer(limit)
 	defer timer.Stop()

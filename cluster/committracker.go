@@ -9,19 +9,17 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// commitTracker stores the commit index in Raft's log itself: the Extensions of the
-// last entry of every write hold the commit index known at that time. So entries and
-// commit index become durable together, and a node that restarts without a quorum can
-// apply all entries that it knows to be committed.
+// commitTracker persists the commit index in the Raft log itself, in the Extensions of the last entry
+// of every write. Entries and commit index thus become durable together, and a node that restarts
+// without a quorum can apply every entry that is known to be committed.
 //
-// It must be the topmost layer of the log store, because raft's LogCache does not
-// forward its methods. Extensions stay on this node; GetLog clears them, so they are
-// not replicated.
+// It must be the top layer of the log store, because raft's LogCache does not forward its methods.
+// GetLog clears the Extensions so that they are not replicated.
 type commitTracker struct {
 	logStore
-	staged  atomic.Uint64
-	last    atomic.Uint64 // index of the last entry written; may be above a truncated tail
-	ceiling uint64        // upper limit of GetCommitIndex; set once before raft starts
+	staged  atomic.Uint64 // commit index to store with the next write
+	last    atomic.Uint64 // index of the last entry written; not lowered when the log is truncated
+	ceiling uint64        // upper bound for GetCommitIndex; set once before raft starts
 }
 
 var (
@@ -33,9 +31,8 @@ var (
 // commit index follows, 8 bytes big endian.
 const extensionTag = 'c'
 
-// maxScan is how many entries GetCommitIndex reads backwards to find a commit index.
-// The last entry lacks one only after the log's tail was truncated, and a write has at
-// most maxAppendEntries entries.
+// maxScan is how many entries GetCommitIndex reads backward to find a commit index. The last entry
+// lacks one only if the log's suffix was truncated, and a write has at most maxAppendEntries entries.
 const maxScan = 4 * maxAppendEntries
 
 func (t *commitTracker) StoreLog(l *raft.Log) error { return t.StoreLogs([]*raft.Log{l}) }
@@ -44,7 +41,7 @@ func (t *commitTracker) StoreLogs(logs []*raft.Log) error {
 	if len(logs) == 0 {
 		return nil
 	}
-	last := *logs[len(logs)-1] // raft keeps using its entries: change a copy
+	last := *logs[len(logs)-1] // modify a copy, because raft keeps using the entries
 	last.Extensions = binary.BigEndian.AppendUint64([]byte{extensionTag}, t.staged.Load())
 	logs = slices.Clone(logs)
 	logs[len(logs)-1] = &last
@@ -73,7 +70,7 @@ func (t *commitTracker) GetCommitIndex() (uint64, error) {
 	if err != nil || last == 0 {
 		return 0, err
 	}
-	for i, n := last, 0; i >= first && n < maxScan; i, n = i-1, n+1 {
+	for i := last; i >= first && last-i < maxScan; i-- {
 		var l raft.Log
 		if err := t.logStore.GetLog(i, &l); err != nil {
 			return 0, fmt.Errorf("read log entry %d: %w", i, err)
@@ -85,14 +82,14 @@ func (t *commitTracker) GetCommitIndex() (uint64, error) {
 	return 0, nil
 }
 
-// setCeiling limits how many committed entries raft restores at its start. It works
-// around two faults of raft v1.8.0. First, raft does not look for configurations in the
-// entries it restores, so the node would not know its voters. Second, raft queues these
-// entries before the state machine runs, so more than 128 batches would block the start
-// forever. Entries above the ceiling are applied after an election. The node takes a
-// snapshot after each change of the configuration, which raises the ceiling.
+// limitRestoredEntries caps the number of committed entries that raft restores at startup, to work
+// around two bugs in raft v1.8.0. First, raft ignores configuration changes among the restored
+// entries, so the node would have the wrong voters. Second, raft queues the entries before the state
+// machine runs, so more than 128 batches would block startup forever.
 //
-// snapshot is the index of the snapshot that raft will start from.
+// Entries above the cap are applied after an election. The node takes a snapshot after each
+// configuration change, which raises the cap. snapshot is the index of the snapshot that raft will
+// start from.
 func (t *commitTracker) setCeiling(snapshot uint64) error {
 	t.ceiling = snapshot + 120*maxAppendEntries
 	first, last, err := bounds(t.logStore)
@@ -112,6 +109,7 @@ func (t *commitTracker) setCeiling(snapshot uint64) error {
 	return nil
 }
 
+// logBounds returns the first and last index of s. For an empty log, first is 1 and last is 0.
 func bounds(s raft.LogStore) (first, last uint64, err error) {
 	if first, err = s.FirstIndex(); err != nil {
 		return 0, 0, fmt.Errorf("read first index of the log: %w", err)

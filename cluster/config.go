@@ -14,11 +14,11 @@ import (
 
 // Config configures a node; see Open.
 type Config struct {
-	NodeID string // NodeID names the node and is its Raft address. Required, 1 to 128 bytes, never changes.
-	Dir    string // Dir holds the node's files. Required; created if missing, with access for this user only.
-	// Version of the build, for saved snapshots.
+	NodeID string // name and Raft address of the node; required, 1 to 128 bytes, permanent
+	Dir    string // directory for the node's files; required, created with mode 0700 if missing
+	// Version is the build's version, which is recorded in saved snapshots.
 	Version string
-	Log     *zap.Logger // Log receives the node's log; nil: no log.
+	Log     *zap.Logger // nil disables logging
 
 	// Stream carries the connections between nodes. The node closes it when it stops,
 	// also if Open fails. nil: no connections, for a cluster of one node.
@@ -28,52 +28,50 @@ type Config struct {
 	// AddNonvoter, instead of starting a new cluster. It has no effect on a directory
 	// that already has a log.
 	Join bool
-	// RaftMultiplier multiplies the cluster's timeouts, for slow machines: 1 to 10, 0
-	// means 1. At 1 a lost leader is replaced in about a second.
+	// RaftMultiplier scales Raft's timeouts for slow machines. It ranges from 1 to 10, and 0 means 1.
+	// At 1, a lost leader is replaced in about a second.
 	RaftMultiplier int
-	// Forward sends an encoded command to the leader, where HandleForward processes it.
-	// It must return when ctx ends. A *bulkhead.Error with the code "node_unreachable"
-	// means that nothing was sent; after any other error the command may be applied.
-	// nil: only the leader accepts proposals.
+	// Forward sends an encoded command to the leader's HandleForward. It must return when ctx is
+	// done. A *bulkhead.Error with the code node_unreachable means that nothing was sent; after any
+	// other error, the command may have been applied. If Forward is nil, only the leader accepts
+	// proposals.
 	Forward func(ctx context.Context, leader string, raw []byte) (ForwardResult, error)
-	// StableFor is how long a member must keep up with the leader before Promote
-	// accepts it as a voter. 0 means 10 s.
+	// StableFor is how long a member must stay caught up with the leader before Promote accepts it.
+	// The default is 10 s.
 	StableFor time.Duration
 
-	// OnApply is called after each applied command, before its Propose returns, and
-	// after a restore. Commands that Open replays count too. It runs on the goroutine
-	// that applies commands, so it must be quick and must not call the node. A table
-	// that OnApply updates therefore includes every acknowledged command.
+	// OnApply is called after each applied command, including those replayed by Open, and after a
+	// restore. It returns before the command's Propose does, so a table that OnApply maintains
+	// reflects every acknowledged command. It runs on the goroutine that applies commands, so it must
+	// be fast and must not call methods of the Node.
 	OnApply func(*state.State)
 
-	// FailStop is called once, from any goroutine, when the node must stop: it cannot
-	// write its log, or cannot apply a command. FailStop should end the process (status
-	// 3). Even if it returns, the node accepts no more proposals and Healthy returns
-	// the reason.
+	// FailStop is called once, from any goroutine, when the node cannot write its log or apply a
+	// command. It should exit the process with status 3. If it returns, the node rejects all further
+	// proposals and Healthy returns the cause.
 	FailStop func(error)
 
-	ProposeTimeout    time.Duration // longest time for a Propose whose context has no earlier deadline; 0 = 5 s
-	StallTimeout      time.Duration // longest time for one write to the log; 0 = 2 s
-	SnapshotThreshold uint64        // number of commands between two snapshots; 0 = 16384
-	SnapshotInterval  time.Duration // how often SnapshotThreshold is checked; 0 = 2 min
+	ProposeTimeout    time.Duration // maximum duration of Propose; default 5 s
+	StallTimeout      time.Duration // maximum duration of one write to the log; default 2 s
+	SnapshotThreshold uint64        // number of commands between two snapshots; default 16384
+	SnapshotInterval  time.Duration // how often SnapshotThreshold is checked; default 2 min
 
-	// BeforeWrite is called before every write to the log and of a vote; its time
-	// counts towards StallTimeout. If it returns an error, the write fails. It is for
-	// tests that simulate a slow or broken disk; otherwise nil.
+	// BeforeWrite lets tests simulate a slow or failing disk. If set, it is called before every write
+	// of a log entry or vote. Its duration counts toward StallTimeout, and its error fails the write.
 	BeforeWrite func() error
 }
 
-// Stream listens for connections from other nodes and dials them. It must authenticate
-// the other nodes: whoever can connect can vote.
+// Stream accepts connections from other nodes and dials them. It must authenticate its peers, because
+// any peer that can connect can vote.
 type Stream interface {
 	net.Listener
-	// DialNode connects to the node with this id within the timeout.
+	// DialNode connects to the node with the given ID within the timeout.
 	DialNode(id string, timeout time.Duration) (net.Conn, error)
 }
 
 const (
 	maxAppendEntries = 256
-	trailingLogs     = 32768 // log entries kept after a snapshot, for members that lag behind
+	trailingLogs     = 32768 // entries that are kept after a snapshot, for lagging members
 	maxNodeID        = 128
 	maxMultiplier    = 10
 
@@ -83,7 +81,7 @@ const (
 
 func (c Config) withDefaults() (Config, error) {
 	if c.NodeID == "" || len(c.NodeID) > maxNodeID {
-		return c, errors.New("node id: want 1 to 128 bytes")
+		return c, errors.New("the node ID must have 1 to 128 bytes")
 	}
 	if c.Dir == "" {
 		return c, errors.New("no directory")
@@ -92,7 +90,7 @@ func (c Config) withDefaults() (Config, error) {
 		return c, errors.New("no FailStop")
 	}
 	if c.RaftMultiplier < 0 || c.RaftMultiplier > maxMultiplier {
-		return c, fmt.Errorf("raft multiplier %d: want 1 to %d", c.RaftMultiplier, maxMultiplier)
+		return c, fmt.Errorf("raft multiplier %d: must be between 1 and %d", c.RaftMultiplier, maxMultiplier)
 	}
 	c.RaftMultiplier = max(c.RaftMultiplier, 1)
 	if c.Log == nil {
@@ -128,15 +126,15 @@ func (c *Config) raftConfig(log *raftLog) *raft.Config {
 	rc.ElectionTimeout = rc.HeartbeatTimeout
 	rc.CommitTimeout = 50 * time.Millisecond
 	rc.MaxAppendEntries = maxAppendEntries
-	rc.BatchApplyCh = false // raft never answers calls that are still buffered when it ends, and Close would hang
+	rc.BatchApplyCh = false // at shutdown raft never completes buffered calls, so Close would hang
 	rc.SnapshotThreshold = c.SnapshotThreshold
 	rc.SnapshotInterval = c.SnapshotInterval
 	rc.TrailingLogs = trailingLogs
 	rc.NoLegacyTelemetry = true
-	rc.ShutdownOnRemove = false // a removed node reports that it was removed instead of stopping
+	rc.ShutdownOnRemove = false // a removed node keeps running and reports its removal
 	rc.RestoreCommittedLogs = true
 	return rc
 }
 
-// stretched returns d multiplied by RaftMultiplier.
+// scaled returns d multiplied by RaftMultiplier.
 func (c *Config) stretched(d time.Duration) time.Duration { return d * time.Duration(c.RaftMultiplier) }

@@ -5,30 +5,31 @@ import (
 	"time"
 )
 
-// maxLag is how many log entries a member may be behind and still count as keeping up.
+// maxLag is the number of log entries by which a member may trail the leader and still be caught up.
 const maxLag = 1000
 
-// contacts records the members' latest answers to this node as the leader. On a
-// follower the records are from an earlier leadership.
+// contactTracker records each member's latest response to this node as the leader. On a follower, its
+// contents are left over from an earlier term.
 type contacts struct {
 	last func() uint64 // returns the last index of this node's log
-	gap  time.Duration // a member silent for longer is not alive
+	gap  time.Duration // a member that is silent for longer than this is not alive
 
 	mu    sync.Mutex
 	peers map[string]contact
 }
 
-// contact is the latest answer of one member.
+// contact describes the latest response of one member.
 type contact struct {
-	at     time.Time // time of the answer
+	at     time.Time // time of the response
 	last   uint64    // last index of the member's log at that time
-	stable time.Time // since when the member has answered and kept up without a break
+	stable time.Time // start of the period in which the member has been continuously alive and caught up
 }
 
 func newContacts(last func() uint64, gap time.Duration) *contacts {
 	return &contacts{last: last, gap: gap, peers: map[string]contact{}}
 }
 
+// record notes a response from the member id, whose log ends at the index last.
 func (c *contacts) from(id string, last uint64) {
 	now, end := time.Now(), c.last()
 	c.mu.Lock()
@@ -41,7 +42,7 @@ func (c *contacts) from(id string, last uint64) {
 	c.peers[id] = p
 }
 
-// of returns the latest contact of a member, and whether the member is alive.
+// latest returns the member's latest contact and reports whether the member is alive.
 func (c *contacts) of(id string) (p contact, alive bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

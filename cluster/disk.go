@@ -18,25 +18,25 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// The layout of a node's directory, everything 0700 and 0600:
+// A node's directory has the following layout. Directories have mode 0700 and files 0600.
 //
 //	lock            locked while the node runs
-//	node-id         the node's id; written last, so it means that the directory is complete
-//	joining         the node waits until a cluster adds it and has no data yet
-//	wal/            raft-wal: log segments and wal-meta.db (term, vote)
-//	snapshots/      the newest two
-//	carry.json      log entries while Purge moves them; exists only after a crash
-//	peers.info      the members, for operators; renamed to peers.json it replaces the voters (see Recover)
+//	node-id         the node's ID; written last, so its presence means that the directory is complete
+//	joining         present while the node waits to be added to a cluster and has no data
+//	wal/            raft-wal's log segments and wal-meta.db (term and vote)
+//	snapshots/      the two newest snapshots
+//	carry.json      log entries that Purge is moving to a new segment; left behind only by a crash
+//	peers.info      the members, for operators; if renamed to peers.json, it replaces the voters (see Recover)
 const (
 	lockFile     = "lock"
 	idFile       = "node-id"
 	joiningFile  = "joining"
 	walDir       = "wal"
-	snapshotDir  = "snapshots" // raft's name
+	snapshotDir  = "snapshots" // fixed by raft's snapshot store
 	snapshotKeep = 2
-	segmentBytes = 16 << 20 // preallocated; a log of a few small commands a second fills it in hours
+	segmentBytes = 16 << 20 // preallocated; holds hours of a few small commands per second
 	cacheEntries = 512
-	longPatience = time.Hour // StallTimeout of commands that an operator runs on a stopped node
+	longPatience = time.Hour // StallTimeout for operator commands on a stopped node
 )
 
 // disk holds the open files and stores of a node.
@@ -52,8 +52,8 @@ type disk struct {
 	snaps    raft.SnapshotStore
 }
 
-// openDisk opens or creates the directory cfg.Dir. trip is called at most once, from
-// any goroutine, when the log can no longer be written.
+// openDisk opens or creates the directory cfg.Dir. onFailure is called at most once, from any
+// goroutine, when the log can no longer be written.
 func openDisk(cfg *Config, log *raftLog, trip func(error)) (*disk, error) {
 	d := &disk{dir: cfg.Dir}
 	if err := d.open(cfg, log, trip); err != nil {
@@ -98,7 +98,7 @@ func (d *disk) open(cfg *Config, log *raftLog, trip func(error)) (err error) {
 	return err
 }
 
-// prepareCeiling prepares the log for raft's start and returns the last index on disk.
+// prepareRestore configures the commit tracker before raft starts and returns the last index on disk.
 func (d *disk) prepareCeiling() (last uint64, err error) {
 	snap, err := d.usableSnapshot()
 	if err != nil {
@@ -119,21 +119,20 @@ func (d *disk) usableSnapshot() (uint64, error) {
 		return 0, fmt.Errorf("list snapshots: %w", err)
 	}
 	for _, m := range metas {
-		if _, r, err := d.snaps.Open(m.ID); err == nil { // reads it all, for its checksum
+		if _, r, err := d.snaps.Open(m.ID); err == nil { // Open verifies the checksum
 			return m.Index, r.Close()
 		}
 	}
 	return 0, nil
 }
 
-// identity checks that the directory belongs to the node, and reports whether the
-// directory is new. A directory that was complete and has lost its log is an error:
-// starting over would forget every revoked key. A directory that still waits to join
-// has no data to lose.
+// checkIdentity verifies that the directory belongs to the node and reports whether it has no Raft
+// state yet. A complete directory that has lost its log is an error, because starting over would undo
+// every key revocation. A directory that is still waiting to join has no data to lose.
 func (d *disk) identity(node string) (fresh bool, err error) {
 	raw, err := os.ReadFile(filepath.Join(d.dir, idFile))
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return false, fmt.Errorf("read node id: %w", err)
+		return false, fmt.Errorf("read node ID: %w", err)
 	}
 	known := err == nil
 	if id := strings.TrimSpace(string(raw)); known && id != node {
@@ -144,12 +143,12 @@ func (d *disk) identity(node string) (fresh bool, err error) {
 		return false, fmt.Errorf("look for a log in %s: %w", d.dir, err)
 	}
 	if known && !exists && !d.joining() {
-		return false, fmt.Errorf("directory %s has lost its log; restore it, or remove the directory to begin anew", d.dir)
+		return false, fmt.Errorf("directory %s has lost its log; restore it, or remove the directory to start from scratch", d.dir)
 	}
 	return !exists, nil
 }
 
-// claim writes the node id to the directory, durably.
+// writeNodeID durably writes the node's ID to the directory.
 func (d *disk) claim(node string) error {
 	path := filepath.Join(d.dir, idFile)
 	if raw, err := os.ReadFile(path); err == nil && strings.TrimSpace(string(raw)) == node {
@@ -158,18 +157,18 @@ func (d *disk) claim(node string) error {
 	return durable.Replace(path, []byte(node+"\n"))
 }
 
-// joining reports whether the directory waits to join a cluster. The mark remains if
-// the node restarts without Config.Join, because such a node must not start a new
-// cluster.
+// isJoining reports whether the directory is waiting to join a cluster. The marker file survives a
+// restart without Config.Join, because such a node must not bootstrap a new cluster.
 func (d *disk) joining() bool {
 	_, err := os.Stat(filepath.Join(d.dir, joiningFile))
 	return err == nil
 }
 
 func (d *disk) markJoining() error {
-	return durable.Replace(filepath.Join(d.dir, joiningFile), []byte("waits to be taken into a cluster\n"))
+	return durable.Replace(filepath.Join(d.dir, joiningFile), []byte("waiting to be added to a cluster\n"))
 }
 
+// clearJoining removes the marker file of markJoining, if it exists.
 func (d *disk) joined() error { return durable.Remove(filepath.Join(d.dir, joiningFile)) }
 
 func (d *disk) close() error {
@@ -184,8 +183,7 @@ func (d *disk) close() error {
 	return err
 }
 
-// lockDir locks the directory against other processes: two writers would destroy the
-// log.
+// lockDir locks the directory against other processes, because two writers would corrupt the log.
 func lockDir(dir string) (*os.File, error) {
 	f, err := os.OpenFile(filepath.Join(dir, lockFile), os.O_CREATE|os.O_RDWR, 0o600)
 	if err != nil {
@@ -193,7 +191,7 @@ func lockDir(dir string) (*os.File, error) {
 	}
 	if err := unix.Flock(int(f.Fd()), unix.LOCK_EX|unix.LOCK_NB); err != nil {
 		f.Close()
-		return nil, fmt.Errorf("lock %s: another process uses it; choose another data folder, or end that one: %w", dir, err)
+		return nil, fmt.Errorf("lock %s: another process uses it; stop that process or choose another data directory: %w", dir, err)
 	}
 	return f, nil
 }

@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 )
 
+// ensurePrivateDir creates dir if necessary and sets its mode to 0700.
 func privateDir(dir string) error {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return fmt.Errorf("create directory: %w", err)
@@ -18,7 +19,7 @@ func privateDir(dir string) error {
 	return nil
 }
 
-// privateTree sets dir and everything below it to mode 0700 (folders) and 0600 (files).
+// makeTreePrivate sets the mode of all directories under dir to 0700, and of all files to 0600.
 func privateTree(dir string) error {
 	err := filepath.WalkDir(dir, func(path string, e fs.DirEntry, err error) error {
 		if err == nil && e.IsDir() {
@@ -27,7 +28,7 @@ func privateTree(dir string) error {
 			err = os.Chmod(path, 0o600)
 		}
 		if errors.Is(err, fs.ErrNotExist) {
-			return nil // removed meanwhile
+			return nil // the file was removed during the walk
 		}
 		return err
 	})

@@ -12,24 +12,24 @@ import (
 	"github.com/bulkhead-ai/bulkhead/cluster/state"
 )
 
-// ForwardResult is a leader's answer to a forwarded command. Exactly one of Result (with
-// Index), Refusal, NotApplied and Unknown is set.
+// ForwardResult is the leader's response to a forwarded command. Exactly one of Result, Rejection,
+// NotApplied and Unknown is set.
 type ForwardResult struct {
-	Index      uint64          `json:"index,omitempty"`       // log index of the command, with Result and Refusal
+	Index      uint64          `json:"index,omitempty"`       // log index of the command, if it entered the log
 	Result     json.RawMessage `json:"result,omitempty"`      // result of the command; see state.DecodeResult
-	Rejection  *Rejection      `json:"refusal,omitempty"`     // why the state machine or the leader refused the command
+	Rejection  *Rejection      `json:"rejection,omitempty"`   // why the state machine or the leader rejected the command
 	NotApplied string          `json:"not_applied,omitempty"` // why the command was not and will not be applied
-	Unknown    string          `json:"unknown,omitempty"`     // why the leader does not know the outcome
+	Unknown    string          `json:"unknown,omitempty"`     // why the outcome is unknown
 }
 
-// Rejection is a *bulkhead.Error in the form in which nodes send it to each other.
+// Rejection is the wire form of a *bulkhead.Error between nodes.
 type Rejection struct {
 	Kind       bulkhead.Kind `json:"kind"`
 	Code       bulkhead.Code `json:"code"`
 	Message    string        `json:"message"`
 	Param      string        `json:"param,omitempty"`
 	RetryAfter time.Duration `json:"retry_after,omitempty"`
-	Detail     string        `json:"detail,omitempty"` // for the operator
+	Detail     string        `json:"detail,omitempty"` // text of the underlying error, for operators
 }
 
 func refusalOf(e *bulkhead.Error) *Rejection {
@@ -48,15 +48,15 @@ func (r *Rejection) err() *bulkhead.Error {
 	return e
 }
 
-// HandleForward proposes a command that another member forwarded to this node, the
-// leader. The caller must have authenticated that member. The answer holds the
-// command's outcome. An error means that raw is not a valid command; nothing has
-// happened then.
+// HandleForward proposes a command that another member has forwarded to this node as the leader. The
+// caller must have authenticated that member. The ForwardResult describes the command's outcome. An
+// error means that raw is not a valid command and that nothing was done.
 func (n *Node) HandleForward(ctx context.Context, raw []byte) (ForwardResult, error) {
 	env, err := state.Decode(raw)
+	fromNewerBuild := errors.Is(err, state.ErrUnknown) || (err == nil && env.Command == nil)
 	switch {
-	case errors.Is(err, state.ErrUnknown) || err == nil && env.Command == nil:
-		return ForwardResult{Rejection: refusalOf(levelTooLow())}, nil // a command of a newer build must not enter the log
+	case fromNewerBuild:
+		return ForwardResult{Rejection: refusalOf(levelTooLow())}, nil // it must not enter the log
 	case err != nil:
 		return ForwardResult{}, bulkhead.NewError(bulkhead.CodeInvalidCommand, "The change cannot be decoded.").WithCause(err)
 	}
@@ -68,7 +68,7 @@ func (n *Node) HandleForward(ctx context.Context, raw []byte) (ForwardResult, er
 	return n.order(ctx, env.Command, raw).answer(), nil
 }
 
-// answer converts the outcome to the form that is sent to the other node.
+// toForwardResult converts the outcome to the form that is sent to the forwarding node.
 func (o outcome) answer() ForwardResult {
 	switch o.fate {
 	case applied:
@@ -85,7 +85,7 @@ func (o outcome) answer() ForwardResult {
 	return ForwardResult{Unknown: o.err.Error()}
 }
 
-// outcome converts a leader's answer to cmd into an outcome.
+// toOutcome converts the leader's response to cmd into an outcome.
 func (f *ForwardResult) outcome(cmd command.Command) outcome {
 	switch {
 	case f.Rejection != nil:
@@ -102,8 +102,8 @@ func (f *ForwardResult) outcome(cmd command.Command) outcome {
 	return outcome{fate: applied, index: f.Index, result: result}
 }
 
-// forward sends the command to the leader and waits for the answer. It stops waiting
-// when another node becomes the leader, because the old leader may never answer.
+// forward sends the command to the leader and waits for the response. It stops waiting if another node
+// becomes the leader, because the old leader may never respond.
 func (n *Node) forward(ctx context.Context, leader string, p *proposal, changed <-chan struct{}) outcome {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -117,7 +117,7 @@ func (n *Node) forward(ctx context.Context, leader string, p *proposal, changed 
 			return o
 		case <-changed:
 			if id, _ := n.Leader(); id != "" && id != leader {
-				return outcome{fate: unknown, inFlight: true, err: fmt.Errorf("node %s led, now %s", leader, id)}
+				return outcome{fate: unknown, inFlight: true, err: fmt.Errorf("the leader changed from %s to %s", leader, id)}
 			}
 		case <-ctx.Done():
 			return outcome{fate: unknown, inFlight: true, err: ctx.Err()}
@@ -125,6 +125,7 @@ func (n *Node) forward(ctx context.Context, leader string, p *proposal, changed 
 	}
 }
 
+// sendToLeader calls Config.Forward once and classifies the result.
 func (n *Node) send(ctx context.Context, leader string, p *proposal) outcome {
 	f, err := n.cfg.Forward(ctx, leader, p.raw)
 	var e *bulkhead.Error

@@ -11,17 +11,16 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// fsm applies committed commands to the state machine, in order, on raft's goroutine
-// for this. After the first command that it cannot apply it applies no more and writes
-// no snapshot, so that a build that knows the command finds everything on the disk.
+// fsm adapts state.State to raft.FSM. After the first command that it cannot apply, it applies no more
+// commands and writes no snapshots, so that a newer build can later replay everything from disk.
 type fsm struct {
 	state    *state.State
-	applied  func()      // called after every applied command and restore
-	trip     func(error) // called when the node cannot apply a command
-	reshaped func()      // called when the configuration of the cluster changed
-	broken   atomic.Bool
-	unread   atomic.Pointer[error] // why a snapshot could not be restored
-	live     atomic.Bool           // raft has started
+	applied  func()                // called after every applied command and after a restore
+	trip     func(error)           // called when the node cannot apply a command
+	reshaped func()                // called when the Raft membership changes
+	broken   atomic.Bool           // a command or snapshot could not be applied
+	unread   atomic.Pointer[error] // error of a snapshot that could not be restored
+	live     atomic.Bool           // raft has finished starting
 }
 
 var (
@@ -29,10 +28,10 @@ var (
 	_ raft.ConfigurationStore = (*fsm)(nil)
 )
 
-// answered is the result of Apply, returned through raft's future.
+// applyResult is the value that Apply returns through raft's future.
 type answered struct {
 	result any
-	err    error // *bulkhead.Error of the state machine, or errStopped
+	err    error // a *bulkhead.Error from the state machine, or errStopped
 }
 
 func (f *fsm) Apply(l *raft.Log) any {
@@ -52,6 +51,7 @@ func (f *fsm) Apply(l *raft.Log) any {
 	return answered{result, err}
 }
 
+// fail marks the state machine as broken and stops the node.
 func (f *fsm) stop(err error) answered {
 	f.broken.Store(true)
 	f.trip(err)
@@ -82,7 +82,7 @@ func (f *fsm) Restore(r io.ReadCloser) error {
 	return nil
 }
 
-// snapshot is a View that raft writes to disk.
+// fsmSnapshot is an immutable View that raft writes to disk.
 type snapshot struct{ view *state.View }
 
 func (s snapshot) Persist(sink raft.SnapshotSink) error {

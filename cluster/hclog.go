@@ -11,12 +11,12 @@ import (
 	"go.uber.org/zap/zapcore"
 )
 
-// raftLog is an hclog.Logger that writes to a zap logger. The zap logger sets the
-// level; SetLevel does nothing.
+// raftLog adapts a zap logger to the hclog.Logger interface that raft uses. The zap logger determines
+// the level, and SetLevel does nothing.
 type raftLog struct {
 	log     *zap.Logger
 	name    string
-	implied []any
+	implied []any // arguments added by With
 }
 
 var _ hclog.Logger = (*raftLog)(nil)
@@ -25,8 +25,8 @@ func newRaftLog(l *zap.Logger) *raftLog {
 	return &raftLog{log: l.WithOptions(zap.WithCaller(false))}
 }
 
-// routine reports whether msg is a warning that Raft logs during a normal start. Changes of the
-// leader are logged by the controller.
+// isRoutine reports whether msg is a warning that Raft logs during a normal start. The controller logs
+// leader changes.
 func (l *raftLog) routine(msg string) bool {
 	return msg == "heartbeat timeout reached, starting election" || msg == "skipping application of old log"
 }
@@ -88,8 +88,7 @@ func (l *raftLog) StandardWriter(*hclog.StandardLoggerOptions) io.Writer {
 	return zap.NewStdLog(l.log).Writer()
 }
 
-// zapLevel converts a level. Raft's info messages become debug messages, because they
-// are too detailed for an operator of the gateway.
+// zapLevel converts an hclog level to the corresponding zap level.
 func zapLevel(level hclog.Level) zapcore.Level {
 	switch level {
 	case hclog.Error:
@@ -102,8 +101,8 @@ func zapLevel(level hclog.Level) zapcore.Level {
 	return zapcore.DebugLevel
 }
 
-// fields converts raft's alternating keys and values to zap fields. Most values become
-// text, because raft passes whole structures.
+// zapFields converts raft's alternating keys and values to zap fields. Most values are formatted as
+// strings, because raft passes entire structs.
 func fields(args []any) []zap.Field {
 	out := make([]zap.Field, 0, (len(args)+1)/2)
 	for i := 0; i < len(args); i += 2 {

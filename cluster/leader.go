@@ -10,23 +10,22 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// Leader returns the id of the leader that this node knows of ("" if none), and whether
-// this node is the leader. A leader that is cut off from the others notices this within
-// 250 ms (times RaftMultiplier).
+// Leader returns the ID of the current leader, or "" if none is known, and reports whether this node is
+// the leader. A leader that is partitioned from the others steps down within 250 ms times
+// RaftMultiplier.
 func (n *Node) Leader() (id string, self bool) {
 	_, leader := n.raft.LeaderWithID()
 	id = string(leader)
 	return id, id == n.cfg.NodeID && n.raft.State() == raft.Leader
 }
 
-// LeaderChanged returns a channel that receives a token when the leader may have
-// changed. The channel holds one token, and several changes may share it. stop ends the
-// watch; the channel is never closed.
+// LeaderChanged returns a channel that receives a value whenever the leader may have changed. Several
+// changes may be coalesced into one value. Call stop to unsubscribe; the channel is never closed.
 func (n *Node) LeaderChanged() (changed <-chan struct{}, stop func()) { return n.leaders.add() }
 
-// followLeader counts changes of the leader and notifies the channels of LeaderChanged.
+// observeLeaderLoop counts leader changes and notifies the subscribers of LeaderChanged.
 func (n *Node) followLeader() {
-	seen := make(chan raft.Observation, 64) // may overflow: the observations already in it wake every watcher
+	seen := make(chan raft.Observation, 64) // dropped observations are harmless: those in the buffer still wake all subscribers
 	o := raft.NewObserver(seen, false, func(o *raft.Observation) bool {
 		_, ok := o.Data.(raft.LeaderObservation)
 		return ok
@@ -52,22 +51,20 @@ func (n *Node) followLeader() {
 	}
 }
 
-// Barrier returns nil when this node, as the leader, has applied every entry committed
-// before the call. On other nodes it returns unavailable.
+// Barrier waits until this node has applied every entry that was committed before the call. It returns
+// an Unavailable error if this node is not the leader.
 func (n *Node) Barrier(ctx context.Context) error {
 	ctx, cancel := n.requested(ctx)
 	defer cancel()
 	return n.await(ctx, "barrier", func() error { return n.raft.Barrier(left(ctx)).Error() })
 }
 
-// TransferLeadership makes the voter with the longest log the leader; this takes a few
-// milliseconds. A leader calls it before a planned stop. It returns unavailable if this
-// node is not the leader or no other voter is alive. After any other error the
-// leadership may or may not have moved.
+// TransferLeadership hands the leadership to the live voter with the longest log, which takes a few
+// milliseconds. It returns an Unavailable error if this node is not the leader or no other voter is
+// alive. After any other error, the leadership may or may not have moved.
 func (n *Node) TransferLeadership(ctx context.Context) error { return n.transferTo(ctx, n.successors) }
 
-// TransferLeadershipTo makes the voter id the leader; see TransferLeadership. That
-// voter must be alive.
+// TransferLeadershipTo is like TransferLeadership but selects the voter id, which must be alive.
 func (n *Node) TransferLeadershipTo(ctx context.Context, id string) error {
 	return n.transferTo(ctx, func() []string {
 		if slices.Contains(n.successors(), id) {
@@ -77,6 +74,7 @@ func (n *Node) TransferLeadershipTo(ctx context.Context, id string) error {
 	})
 }
 
+// transferTo tries to transfer the leadership to the first three targets in turn.
 func (n *Node) transferTo(ctx context.Context, targets func() []string) error {
 	ctx, cancel := n.requested(ctx)
 	defer cancel()
@@ -85,7 +83,7 @@ func (n *Node) transferTo(ctx context.Context, targets func() []string) error {
 	}
 	ids := targets()
 	if len(ids) == 0 {
-		return unavailable(errors.New("no voter is alive that could lead"))
+		return unavailable(errors.New("no other voter is alive"))
 	}
 	var err error
 	for _, id := range ids[:min(len(ids), 3)] {
@@ -102,8 +100,7 @@ func (n *Node) transferTo(ctx context.Context, targets func() []string) error {
 	return err
 }
 
-// successors returns the ids of the other voters that are alive, those with the longest
-// log first.
+// successors returns the IDs of the other live voters, ordered by decreasing log length.
 func (n *Node) successors() []string {
 	type successor struct {
 		id   string
@@ -134,9 +131,10 @@ func (n *Node) otherVoters() (count int) {
 	return count
 }
 
+// notLeaderError returns the Unavailable error for a call that only the leader can serve.
 func notLeading(leader string) error {
 	if leader == "" {
 		return unavailable(errors.New("the cluster has no leader"))
 	}
-	return unavailable(fmt.Errorf("node %s leads", leader))
+	return unavailable(fmt.Errorf("the leader is node %s", leader))
 }

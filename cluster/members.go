@@ -9,16 +9,17 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// Member describes a member of the Raft group. Only the leader knows the fields after
-// Voter; on other nodes Heard is negative.
+// Member describes a member of the Raft group. The fields after Voter are available only on the leader;
+// on other nodes, LastContact is negative.
 type Member struct {
-	ID          string        `json:"id"`
-	Voter       bool          `json:"voter"`
-	Alive       bool          `json:"alive"`        // answered the leader within the last two heartbeat timeouts
-	LastContact time.Duration `json:"last_contact"` // time since its last answer; 0 for the leader itself, negative: never
-	LastIndex   uint64        `json:"last_index"`   // last index of its log at its last answer
-	Lag         uint64        `json:"lag"`          // entries of the leader's log that it lacks
-	Stable      bool          `json:"stable"`       // has been alive and kept up for Config.StableFor, so it may become a voter
+	ID    string `json:"id"`
+	Voter bool   `json:"voter"`
+	Alive bool   `json:"alive"` // it responded to the leader within the last two heartbeat timeouts
+	// time since its last response; 0 for the leader itself and negative if there was none
+	LastContact time.Duration `json:"last_contact"`
+	LastIndex   uint64        `json:"last_index"` // last index of its log as of its last response
+	Lag         uint64        `json:"lag"`        // number of entries by which its log trails the leader's
+	Stable      bool          `json:"stable"`     // it has been alive and caught up for Config.StableFor, so it can be promoted
 }
 
 // Members returns the members in the order of Raft's latest configuration, which may
@@ -39,33 +40,36 @@ func (n *Node) Members() ([]Member, error) {
 	return out, nil
 }
 
-// describe sets the fields of m that only the leader knows.
+// fillReplicationStatus sets the fields of m that are available only on the leader.
 func (n *Node) describe(m *Member) {
 	end := n.raft.LastIndex()
 	if m.ID == n.cfg.NodeID {
-		m.Alive, m.Stable, m.LastContact, m.LastIndex = true, true, 0, end
+		m.Alive, m.Stable = true, true
+		m.LastContact, m.LastIndex = 0, end
 		return
 	}
 	p, alive := n.heard.of(m.ID)
 	if p.at.IsZero() {
 		return
 	}
-	m.Alive, m.LastContact, m.LastIndex = alive, time.Since(p.at), p.last
+	m.Alive = alive
+	m.LastContact = time.Since(p.at)
+	m.LastIndex = p.last
 	if p.last < end {
 		m.Lag = end - p.last
 	}
 	m.Stable = alive && m.Lag < maxLag && time.Since(p.stable) >= n.cfg.StableFor
 }
 
-// AddNonvoter adds a node as a member that receives the log but does not vote. Adding a
-// member again changes nothing. AddNonvoter, Promote, Demote and RemoveMember return
-// unavailable if this node is not the leader, another *bulkhead.Error if the change is
-// refused, or ErrUnknownOutcome.
+// AddNonvoter adds a node as a member that receives the log but does not vote. It is idempotent.
+//
+// AddNonvoter, Promote, Demote and RemoveMember return an Unavailable error if this node is not the
+// leader, another *bulkhead.Error if the change is rejected, or ErrUnknownOutcome.
 func (n *Node) AddNonvoter(ctx context.Context, id string) error {
 	if id == "" || len(id) > maxNodeID {
 		return bulkhead.NewError(bulkhead.CodeInvalidNode, "A node ID must have 1 to 128 bytes.")
 	}
-	return n.reshape(ctx, id, func(m *Member, timeout time.Duration) raft.Future {
+	return n.reshapeWith(ctx, id, func([]Member, *Member) error { return nil }, func(m *Member, timeout time.Duration) raft.Future {
 		if m != nil {
 			return nil
 		}
@@ -73,9 +77,8 @@ func (n *Node) AddNonvoter(ctx context.Context, id string) error {
 	})
 }
 
-// Promote makes a member a voter. It returns conflict (node_not_stable) until the
-// member has kept up for Config.StableFor: a voter that lags behind does not help when
-// another one fails.
+// Promote makes a member a voter. It fails with node_not_stable until the member has been caught up for
+// Config.StableFor, because a lagging voter does not help when another voter fails.
 func (n *Node) Promote(ctx context.Context, id string) error {
 	return n.reshapeChecked(ctx, id, n.mayVote, func(m *Member, timeout time.Duration) raft.Future {
 		if m.Voter {
@@ -85,8 +88,7 @@ func (n *Node) Promote(ctx context.Context, id string) error {
 	})
 }
 
-// Demote makes a voter a member that receives the log but does not vote. It is refused
-// in the same cases as RemoveMember.
+// Demote turns a voter into a nonvoter. It is rejected in the same cases as RemoveMember.
 func (n *Node) Demote(ctx context.Context, id string) error {
 	return n.reshapeChecked(ctx, id, n.mayLose, func(m *Member, timeout time.Duration) raft.Future {
 		if !m.Voter {
@@ -96,10 +98,10 @@ func (n *Node) Demote(ctx context.Context, id string) error {
 	})
 }
 
-// RemoveMember removes a node from the cluster. It returns conflict (quorum_at_risk) if
-// fewer live voters than a quorum would remain. A leader asked to remove itself hands
-// the leadership over and returns unavailable; call RemoveMember on the new leader
-// then. Removing a node that is not a member changes nothing.
+// RemoveMember removes a node from the Raft group. It fails with quorum_at_risk if fewer live voters
+// than a quorum would remain. If the leader is asked to remove itself, it transfers the leadership and
+// returns an Unavailable error; repeat the call on the new leader. Removing a node that is not a member
+// does nothing.
 func (n *Node) RemoveMember(ctx context.Context, id string) error {
 	check := func(all []Member, m *Member) error {
 		if m == nil {
@@ -116,15 +118,13 @@ func (n *Node) RemoveMember(ctx context.Context, id string) error {
 }
 
 type (
-	memberCheck  = func(all []Member, m *Member) error
-	memberChange = func(m *Member, timeout time.Duration) raft.Future // nil: nothing to do
+	// memberCheck validates a change of the member m, which is nil if the node is not a member.
+	memberCheck = func(all []Member, m *Member) error
+	// memberChange starts a change of the member m. It returns nil if there is nothing to do.
+	memberChange = func(m *Member, timeout time.Duration) raft.Future
 )
 
-func (n *Node) reshape(ctx context.Context, id string, change memberChange) error {
-	return n.reshapeWith(ctx, id, func([]Member, *Member) error { return nil }, change)
-}
-
-// reshapeChecked calls reshapeWith, or returns node_not_found if id is not a member.
+// changeExistingMember is like changeMembership but fails with node_not_found if id is not a member.
 func (n *Node) reshapeChecked(ctx context.Context, id string, check memberCheck, change memberChange) error {
 	return n.reshapeWith(ctx, id, func(all []Member, m *Member) error {
 		if m == nil {
@@ -134,8 +134,8 @@ func (n *Node) reshapeChecked(ctx context.Context, id string, check memberCheck,
 	}, change)
 }
 
-// reshapeWith checks and makes one change of the membership, on the leader. Concurrent
-// calls run one after the other.
+// changeMembership validates and performs one membership change on the leader. Concurrent calls are
+// serialized.
 func (n *Node) reshapeWith(ctx context.Context, id string, check memberCheck, change memberChange) error {
 	ctx, cancel := n.requested(ctx)
 	defer cancel()
@@ -165,16 +165,17 @@ func (n *Node) reshapeWith(ctx context.Context, id string, check memberCheck, ch
 	})
 }
 
+// checkPromotable returns an error unless m is a voter already or has been stable for long enough.
 func (n *Node) mayVote(_ []Member, m *Member) error {
 	if m.Voter || m.Stable {
 		return nil
 	}
 	return bulkhead.NewError(bulkhead.CodeNodeNotStable,
-		fmt.Sprintf("The node has not kept up for %s yet; it lacks %d entries.", n.cfg.StableFor, m.Lag))
+		fmt.Sprintf("The node has not been caught up for %s yet; it is %d entries behind.", n.cfg.StableFor, m.Lag))
 }
 
-// mayLose returns an error if fewer live voters than a quorum would remain without m.
-// If m is this node, it hands the leadership over and returns unavailable.
+// checkRemovable returns an error if fewer live voters than a quorum would remain without m. If m is
+// this node, it transfers the leadership and returns an Unavailable error.
 func (n *Node) mayLose(all []Member, m *Member) error {
 	if !m.Voter {
 		return nil
@@ -190,11 +191,11 @@ func (n *Node) mayLose(all []Member, m *Member) error {
 	}
 	if alive < voters/2+1 {
 		return bulkhead.NewError(bulkhead.CodeQuorumAtRisk,
-			fmt.Sprintf("Without the node %d of %d voters would be alive, fewer than a quorum.", alive, voters))
+			fmt.Sprintf("Without this node, only %d of %d voters would be alive, which is not a quorum.", alive, voters))
 	}
 	if m.ID == n.cfg.NodeID {
 		n.handOver()
-		return unavailable(fmt.Errorf("node %s led; its successor can change its membership", m.ID))
+		return unavailable(fmt.Errorf("node %s was the leader; repeat the change on the new leader", m.ID))
 	}
 	return nil
 }

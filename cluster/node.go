@@ -14,39 +14,38 @@ import (
 	"go.uber.org/zap"
 )
 
-// Node is a running member of the cluster. All methods may be called from any
-// goroutine.
+// Node is a running member of the Raft cluster. It is safe for concurrent use.
 type Node struct {
 	cfg      Config
 	fsm      *fsm
 	disk     *disk
 	heard    *contacts
-	conns    io.Closer
+	conns    io.Closer  // closes the Raft connections
 	raft     *raft.Raft // nil until raft has started
-	openedAt uint64     // last index on disk at the start
+	openedAt uint64     // last log index on disk when the node was opened
 
-	restoring sync.RWMutex // write-locked while a snapshot is being restored: commands proposed then would be lost
+	restoring sync.RWMutex // write-locked during RestoreSnapshot, which would discard concurrent commands
 	sums      sums
 	watch     watchers        // notified when the state changes
 	change    <-chan struct{} // returned by Changed
 	leaders   watchers        // notified when the leader changes
-	terms     atomic.Uint64   // number of leaders seen
+	terms     atomic.Uint64   // number of leaders observed since the start
 
-	members sync.Mutex    // one change of the membership at a time
-	purging chan struct{} // one slot: one Purge at a time
+	members sync.Mutex    // serializes membership changes
+	purging chan struct{} // semaphore that serializes calls of Purge
 
-	reshaped  chan struct{} // the membership changed; one slot
-	news      chan struct{} // something was committed; one slot
-	dead      chan struct{} // closed when the node stops itself
+	reshaped  chan struct{} // signals persistMembershipLoop; capacity 1
+	news      chan struct{} // signals announceCommitLoop; capacity 1
+	dead      chan struct{} // closed when the node stops because of a failure
 	done      chan struct{} // closed by Close
 	closeOnce sync.Once
 	closeErr  error
-	running   sync.WaitGroup // the node's goroutines
+	running   sync.WaitGroup // the node's background goroutines
 	calls     sync.WaitGroup // goroutines that wait for raft on behalf of a caller
 
 	mu     sync.Mutex
 	closed bool  // Close or Abort was called
-	failed error // why the node stopped itself
+	failed error // the failure that stopped the node, if any
 }
 
 // Open starts the node on the directory cfg.Dir. An empty directory becomes a new
@@ -71,8 +70,8 @@ func Open(ctx context.Context, cfg Config) (*Node, error) {
 	return n, nil
 }
 
-// start starts a node without waiting for a leader. An empty directory becomes a new
-// cluster of these voters.
+// start starts a node without waiting for a leader. An empty directory is bootstrapped with the given
+// voters.
 func start(cfg Config, voters []string) (n *Node, err error) {
 	stream := cfg.Stream
 	defer func() {
@@ -83,7 +82,14 @@ func start(cfg Config, voters []string) (n *Node, err error) {
 	if cfg, err = cfg.withDefaults(); err != nil {
 		return nil, err
 	}
-	n = &Node{cfg: cfg, reshaped: make(chan struct{}, 1), news: make(chan struct{}, 1), purging: make(chan struct{}, 1), dead: make(chan struct{}), done: make(chan struct{})}
+	n = &Node{
+		cfg:      cfg,
+		reshaped: make(chan struct{}, 1),
+		news:     make(chan struct{}, 1),
+		purging:  make(chan struct{}, 1),
+		dead:     make(chan struct{}),
+		done:     make(chan struct{}),
+	}
 	n.change, _ = n.Watch()
 	n.fsm = &fsm{state: state.New(), applied: n.applied, trip: n.fail, reshaped: n.wantHousekeeping}
 	log := newRaftLog(cfg.Log.Named("raft"))
@@ -115,12 +121,12 @@ func (n *Node) startRaft(log *raftLog, voters []string) error {
 	}
 	n.fsm.live.Store(true)
 	if why := n.fsm.unread.Load(); why != nil {
-		return *why // raft used an older snapshot, but the log entries between the two may be gone
+		return *why // raft fell back to an older snapshot, but the entries between the two may be gone
 	}
 	return nil
 }
 
-// prepare checks the directory and makes it ready for raft to start from.
+// prepareDisk verifies the directory and bootstraps or recovers it so that raft can start.
 func (n *Node) prepare(rc *raft.Config, trans raft.Transport, voters []string) error {
 	fresh, err := n.disk.identity(n.cfg.NodeID)
 	if err != nil {
@@ -135,7 +141,7 @@ func (n *Node) prepare(rc *raft.Config, trans raft.Transport, voters []string) e
 		err = errors.Join(n.disk.joined(), n.disk.recover(rc, trans, n.cfg.NodeID))
 	}
 	if err != nil {
-		return fmt.Errorf("begin: %w", err)
+		return fmt.Errorf("prepare the Raft directory: %w", err)
 	}
 	if n.openedAt, err = n.disk.prepareCeiling(); err != nil {
 		return err
@@ -143,6 +149,7 @@ func (n *Node) prepare(rc *raft.Config, trans raft.Transport, voters []string) e
 	return n.disk.claim(n.cfg.NodeID)
 }
 
+// votersConfiguration returns a Raft configuration with the given voters.
 func configuration(voters []string) (c raft.Configuration) {
 	for _, id := range voters {
 		c.Servers = append(c.Servers, raft.Server{
@@ -159,8 +166,8 @@ func (n *Node) IsSoleMember() bool {
 	return len(servers) == 1 && string(servers[0].ID) == n.cfg.NodeID
 }
 
-// lead starts an election at once and waits until this node leads and has applied every entry
-// committed before.
+// waitUntilLeader starts an election immediately and waits until this node is the leader and has
+// applied all committed entries.
 func (n *Node) lead(ctx context.Context) error {
 	// Raft has no call that starts an election, but a follower checks for a leader immediately
 	// when its heartbeat timeout is reduced.
@@ -181,7 +188,7 @@ func (n *Node) lead(ctx context.Context) error {
 	return errors.Join(err, n.stopped())
 }
 
-// restored waits until every entry that the disk shows to be committed is applied.
+// waitUntilReplayed waits until every entry that the disk marks as committed has been applied.
 func (n *Node) restored(ctx context.Context) error {
 	if err := n.waitApplied(ctx, n.raft.AppliedIndex()); err != nil {
 		return fmt.Errorf("apply the committed log: %w", err)
@@ -197,8 +204,7 @@ func (n *Node) State() *state.State { return n.fsm.state }
 // unexpectedly low index shows that the disk was rolled back.
 func (n *Node) OpenedAt() uint64 { return n.openedAt }
 
-// Healthy returns nil if the node works and knows a leader, and otherwise the reason
-// why not.
+// Healthy returns nil if the node is running and a leader is known. Otherwise it returns the reason.
 func (n *Node) Healthy() error {
 	if err := n.stopped(); err != nil {
 		return err
@@ -209,7 +215,7 @@ func (n *Node) Healthy() error {
 	return nil
 }
 
-// stopped returns nil while the node works, and otherwise why it stopped.
+// stopReason returns nil while the node is running, and otherwise why it stopped.
 func (n *Node) stopped() error {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -222,9 +228,8 @@ func (n *Node) stopped() error {
 	return nil
 }
 
-// fail stops the node for good. Only the first call has an effect. It closes the
-// connections at once, so that the other nodes get no more heartbeats even if the
-// process takes long to end.
+// fail stops the node permanently. Only the first call has an effect. It closes the connections
+// immediately, so that other nodes stop receiving heartbeats even if the process is slow to exit.
 func (n *Node) fail(err error) {
 	n.mu.Lock()
 	first := n.failed == nil
@@ -240,19 +245,20 @@ func (n *Node) fail(err error) {
 	}
 }
 
+// afterApply runs after every applied command and after a restore.
 func (n *Node) applied() {
 	n.sumUp()
 	n.cfg.OnApply(n.fsm.state)
 	n.watch.notify()
 }
 
-// requested returns ctx with a deadline of at most Config.ProposeTimeout from now.
+// withProposeTimeout returns ctx with a deadline of at most Config.ProposeTimeout from now.
 func (n *Node) requested(ctx context.Context) (context.Context, context.CancelFunc) {
 	return context.WithTimeout(ctx, n.cfg.ProposeTimeout)
 }
 
-// left returns the time until the deadline of ctx, at least 1 ns, because raft takes 0
-// as no limit. It returns 0 if ctx has no deadline.
+// raftTimeout converts the deadline of ctx to a timeout for raft, to which 0 means no limit. It returns
+// 0 if ctx has no deadline, and otherwise at least 1 ns.
 func left(ctx context.Context) time.Duration {
 	deadline, ok := ctx.Deadline()
 	if !ok {

@@ -13,12 +13,11 @@ import (
 	"github.com/bulkhead-ai/bulkhead/cluster/state"
 )
 
-// ErrUnknownOutcome is command.ErrUnknownOutcome. It is safe to repeat such a command by
-// ProposeID with the id in the UnknownOutcomeError.
+// ErrUnknownOutcome is command.ErrUnknownOutcome. Such a command can safely be retried by calling
+// ProposeID with the ID in the UnknownOutcomeError.
 var ErrUnknownOutcome = command.ErrUnknownOutcome
 
-// UnknownOutcomeError holds the id under which the command can be repeated. It wraps
-// ErrUnknownOutcome.
+// UnknownOutcomeError wraps ErrUnknownOutcome and holds the ID under which the command can be retried.
 type UnknownOutcomeError struct {
 	ID  string
 	Err error // why the outcome is unknown
@@ -31,25 +30,21 @@ func (e *UnknownOutcomeError) Error() string {
 // Unwrap returns ErrUnknownOutcome and Err, for errors.Is and errors.As.
 func (e *UnknownOutcomeError) Unwrap() []error { return []error{ErrUnknownOutcome, e.Err} }
 
-// Propose applies a command under a new random id and returns its result; see
-// ProposeID.
+// Propose applies a command under a new random ID and returns its result. See ProposeID.
 func (n *Node) Propose(ctx context.Context, cmd command.Command) (any, error) {
 	return n.ProposeID(ctx, "c"+rand.Text(), cmd)
 }
 
-// ProposeID applies a command and returns its result (see state.Apply). id identifies
-// the intention, in 1 to 128 printable ASCII characters. If a command with the same id
-// was applied before, ProposeID does not apply it again.
+// ProposeID applies a command and returns its result (see state.State.Apply). id is an idempotency key
+// of 1 to 128 printable ASCII characters: a command whose ID was applied before is not applied again.
 //
-// A follower forwards the command to the leader. ProposeID waits while there is no
-// leader, and repeats the command under its id while the outcome is unknown. It stops
-// when ctx ends, at the latest after Config.ProposeTimeout.
+// A follower forwards the command to the leader. ProposeID waits while there is no leader and retries
+// while the outcome is unknown, until ctx is done or Config.ProposeTimeout has passed.
 //
-// When it returns a result, the command is committed, applied to this node's State and
-// seen by its OnApply. The error is a *UnknownOutcomeError or a *bulkhead.Error. The
-// latter is the refusal by the command's Check or by the state machine; of kind
-// TooLarge; the conflict level_too_low; or of kind Unavailable, and then the command
-// was not and will not be applied.
+// On success the command is committed, this node has applied it, and Config.OnApply has returned. The
+// error is either an *UnknownOutcomeError or a *bulkhead.Error. A *bulkhead.Error means that the command
+// was not and will not be applied: its Check or the state machine rejected it, it is too large, the
+// cluster's feature level is too low (level_too_low), or the cluster is unavailable.
 func (n *Node) ProposeID(ctx context.Context, id string, cmd command.Command) (any, error) {
 	raw, err := n.encode(id, cmd)
 	if err != nil {
@@ -64,8 +59,8 @@ func (n *Node) ProposeID(ctx context.Context, id string, cmd command.Command) (a
 	return n.insist(ctx, &p)
 }
 
-// encode checks the command by the rules of this build and by the cluster's feature
-// level, and encodes it. Every command proposed on this node passes here.
+// encode validates a command, checks it against the cluster's feature level and encodes it. Every
+// command that is proposed on this node passes through it.
 func (n *Node) encode(id string, cmd command.Command) ([]byte, error) {
 	raw, err := state.Encode(cmd, id, time.Now())
 	var refusal *bulkhead.Error
@@ -80,8 +75,8 @@ func (n *Node) encode(id string, cmd command.Command) ([]byte, error) {
 	return raw, n.gate(cmd)
 }
 
-// gate refuses a command that the build of some member may not know: that member would
-// stop.
+// checkFeatureLevel rejects a command that some member's build may not support, because that member
+// would have to stop.
 func (n *Node) gate(cmd command.Command) error {
 	c, ok := n.State().View().Cluster()
 	if !ok || state.LevelOf(cmd) <= c.Level {
@@ -95,17 +90,17 @@ func levelTooLow() *bulkhead.Error {
 		"Not every node of the cluster supports this change yet. Finish the upgrade first.")
 }
 
-// proposal is a command that is being proposed, with what is known of earlier attempts.
+// proposal is a command that is being proposed, together with the state of its earlier attempts.
 type proposal struct {
 	id  string
 	cmd command.Command
 	raw []byte
 
-	doubt    error // why an earlier attempt may have been applied; nil: no attempt may have been
+	doubt    error // why an earlier attempt may have been applied; nil if none can have been
 	inFlight bool  // an earlier attempt may still reach a leader
 }
 
-// insist repeats attempts until the command is applied or refused, or ctx ends.
+// proposeWithRetry repeats attempts until the command is applied or rejected, or ctx is done.
 func (n *Node) insist(ctx context.Context, p *proposal) (any, error) {
 	changed, stop := n.LeaderChanged()
 	defer stop()
@@ -127,8 +122,8 @@ func (n *Node) insist(ctx context.Context, p *proposal) (any, error) {
 	}
 }
 
-// pause waits before the next attempt: until the leader changes, or for a random time
-// of at most 250 ms. It returns false if ctx has ended.
+// backOff waits before the next attempt, until the leader changes or for a random time of at most
+// 250 ms. It returns false if ctx is done.
 func pause(ctx context.Context, changed <-chan struct{}, try int) bool {
 	if ctx.Err() != nil {
 		return false
@@ -145,11 +140,10 @@ func pause(ctx context.Context, changed <-chan struct{}, try int) bool {
 	return true
 }
 
-// conclude waits until this node has applied the command too, and returns the result
-// for the caller.
+// finishProposal waits until this node has applied the command too, and returns the caller's result.
 func (n *Node) conclude(ctx context.Context, p *proposal, o outcome) (any, error) {
 	if err := n.waitApplied(ctx, o.index); err != nil {
-		return nil, &UnknownOutcomeError{p.id, fmt.Errorf("applied by the leader, not yet here: %w", err)}
+		return nil, &UnknownOutcomeError{p.id, fmt.Errorf("applied by the leader but not yet by this node: %w", err)}
 	}
 	if o.fate == refused && p.inFlight { // an earlier attempt may still arrive and be accepted
 		return nil, &UnknownOutcomeError{p.id, o.err}
@@ -157,6 +151,7 @@ func (n *Node) conclude(ctx context.Context, p *proposal, o outcome) (any, error
 	return o.result, o.err
 }
 
+// finalError returns the error for a proposal that is abandoned because of cause.
 func (p *proposal) giveUp(why error) error {
 	if p.doubt != nil {
 		return &UnknownOutcomeError{p.id, p.doubt}
@@ -182,7 +177,7 @@ func (n *Node) attempt(ctx context.Context, p *proposal, changed <-chan struct{}
 	return n.forward(ctx, leader, p, changed)
 }
 
-var errNoForward = errors.New("another node leads, and this one cannot reach it")
+var errNoForward = errors.New("another node is the leader, and this node cannot forward commands")
 
 func unavailable(err error) error {
 	e := bulkhead.NewError(bulkhead.CodeClusterUnavailable, "The cluster cannot accept changes now. Try again.")

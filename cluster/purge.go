@@ -15,18 +15,16 @@ import (
 	"go.uber.org/zap"
 )
 
-// purgePause is the time between two checks of a condition that Purge waits for.
+// purgePollInterval is the delay between two checks of a condition that Purge waits for.
 const purgePause = 20 * time.Millisecond
 
-// Purge deletes old data from this node's disk. Afterwards Raft's log and snapshots
-// contain nothing that was no longer in the state when Purge was called. It takes two
-// snapshots, because the newest two are kept, deletes the log up to them and starts a
-// new segment file. The old files are unlinked; their blocks on the device are not
-// overwritten.
+// Purge removes deleted data from this node's Raft log and snapshots, so that they contain nothing that
+// had left the state before the call. It takes two snapshots to displace the two that are retained,
+// truncates the log up to them and starts a new segment file. The old files are unlinked, but their
+// blocks on the device are not overwritten.
 //
-// A member that lags behind then gets a snapshot instead of the log. Purge may be
-// repeated; concurrent calls run one after the other. After an error no current data is
-// lost, but some old data may remain.
+// A lagging member afterwards receives a snapshot instead of the log. Purge can be repeated, and
+// concurrent calls are serialized. After an error, no current data is lost but old data may remain.
 func (n *Node) Purge(ctx context.Context) error {
 	select {
 	case n.purging <- struct{}{}:
@@ -55,7 +53,7 @@ func (n *Node) purge(ctx context.Context) error {
 	}
 	defer func() {
 		if err := n.keepTrailing(trailingLogs); err != nil {
-			n.cfg.Log.Error("keep entries behind snapshots again", zap.Error(err))
+			n.cfg.Log.Error("restore the number of trailing log entries", zap.Error(err))
 		}
 	}()
 	for range snapshotKeep {
@@ -73,7 +71,7 @@ func (n *Node) purge(ctx context.Context) error {
 // to move, it takes another snapshot first.
 func (n *Node) rotate(ctx context.Context) error {
 	for {
-		var tooMuch error // not returned to the guard, which would stop the node
+		var tooMuch error // hidden from the stall guard, which would stop the node
 		err := n.disk.guard.write("rotate log", func() error {
 			err := n.disk.rotating.rotate()
 			if errors.Is(err, errCarry) {
@@ -93,18 +91,18 @@ func (n *Node) rotate(ctx context.Context) error {
 	}
 }
 
-// keepTrailing sets how many log entries raft keeps after a snapshot.
+// setTrailingLogs sets how many log entries raft keeps after a snapshot.
 func (n *Node) keepTrailing(entries uint64) error {
 	rc := n.raft.ReloadableConfig()
 	rc.TrailingLogs = entries
 	if err := n.raft.ReloadConfig(rc); err != nil {
-		return fmt.Errorf("keep %d entries behind a snapshot: %w", entries, err)
+		return fmt.Errorf("set trailing log entries to %d: %w", entries, err)
 	}
 	return nil
 }
 
-// purgeSnapshot takes a snapshot, and retries on an error: raft takes none while the
-// membership changes.
+// snapshotWithRetry takes a snapshot. It retries on errors, because raft does not take snapshots during
+// a membership change.
 func (n *Node) purgeSnapshot(ctx context.Context) error {
 	for {
 		err := n.await(ctx, "take a snapshot", func() error { return n.raft.Snapshot().Error() })
@@ -118,7 +116,7 @@ func (n *Node) purgeSnapshot(ctx context.Context) error {
 	}
 }
 
-// past returns the paths of the files that now hold the log and the snapshots.
+// dataFiles returns the paths of the current log segments and snapshots.
 func (d *disk) past() ([]string, error) {
 	segments, err := filepath.Glob(filepath.Join(d.dir, walDir, "*.wal"))
 	if err != nil {
@@ -131,7 +129,7 @@ func (d *disk) past() ([]string, error) {
 	return slices.Concat(segments, snapshots), nil
 }
 
-// awaitGone waits until the files are removed. The log removes a file when its last
+// waitUntilRemoved waits until none of the paths exists. raft-wal removes a segment only after its last
 // reader has finished.
 func (d *disk) awaitGone(ctx context.Context, paths []string) error {
 	for _, path := range paths {
@@ -141,10 +139,10 @@ func (d *disk) awaitGone(ctx context.Context, paths []string) error {
 				break
 			}
 			if err != nil {
-				return fmt.Errorf("look whether the past is gone: %w", err)
+				return fmt.Errorf("check for purged file: %w", err)
 			}
 			if rest(ctx) != nil {
-				return fmt.Errorf("%s is still there: %w", filepath.Base(path), ctx.Err())
+				return fmt.Errorf("%s has not been removed: %w", filepath.Base(path), ctx.Err())
 			}
 		}
 	}
@@ -177,6 +175,7 @@ func syncAll(dirs ...string) error {
 	return nil
 }
 
+// waitPollInterval sleeps for purgePollInterval. It returns an error if ctx is done first.
 func rest(ctx context.Context) error {
 	timer := time.NewTimer(purgePause)
 	defer timer.Stop()

@@ -17,7 +17,7 @@ import (
 
 const (
 	peersFile = "peers.json" // the new voters; applied once, at the next start
-	peersInfo = "peers.info" // the members as last known; becomes a peersFile if renamed
+	peersInfo = "peers.info" // the last known members; an operator can rename it to peersFile
 )
 
 // peer is a member in peersFile and peersInfo, in raft's format.
@@ -27,14 +27,12 @@ type peer struct {
 	NonVoter bool   `json:"non_voter"`
 }
 
-// Recover replaces the voters of a cluster that has lost its quorum for good. The new
-// voters take effect at the next start of the node. Run it on each new voter, with the
-// same list, while all members are stopped. The other members must never start again
-// with their old directories. Data that only the lost nodes had is lost. All log
-// entries in dir count as committed, even if they never were.
+// Recover replaces the voters of a cluster that has permanently lost its quorum. The new voters take
+// effect at the node's next start. Run it on each new voter with the same list, while all members are
+// stopped. The other members must never start again with their old directories. Data that existed only
+// on the lost nodes is lost, and all log entries in dir count as committed even if they were not.
 //
-// It returns an error if a node uses the directory, if the directory belongs to another
-// node, or if it has no data to recover.
+// It returns an error if the directory is in use, belongs to another node or has no data.
 func Recover(dir, nodeID string, voters []string) error {
 	if err := checkVoters(nodeID, voters); err != nil {
 		return fmt.Errorf("recover %s: %w", dir, err)
@@ -51,7 +49,7 @@ func Recover(dir, nodeID string, voters []string) error {
 	switch {
 	case err != nil:
 	case fresh:
-		err = errors.New("the node was never taken into a cluster")
+		err = errors.New("the node was never added to a cluster")
 	default:
 		err = writePeers(filepath.Join(dir, peersFile), configuration(voters))
 	}
@@ -74,13 +72,13 @@ func checkVoters(nodeID string, voters []string) error {
 	}
 	for i, id := range voters {
 		if id == "" || len(id) > maxNodeID || slices.Contains(voters[:i], id) {
-			return fmt.Errorf("voters %q: want different ids of 1 to %d bytes", voters, maxNodeID)
+			return fmt.Errorf("voters %q: IDs must be unique and have 1 to %d bytes", voters, maxNodeID)
 		}
 	}
 	return nil
 }
 
-// recover replaces the members by those in peers.json, if the file exists. If it is
+// applyPeersFile replaces the Raft membership with that in peers.json, if the file exists. If it is
 // interrupted, the next start repeats it.
 func (d *disk) recover(rc *raft.Config, trans raft.Transport, nodeID string) error {
 	path := filepath.Join(d.dir, peersFile)
@@ -105,7 +103,7 @@ func (d *disk) recover(rc *raft.Config, trans raft.Transport, nodeID string) err
 	return durable.Remove(path)
 }
 
-// notePeers writes the current members to peers.info, if they have changed.
+// writePeersInfo writes the current members to peers.info if they have changed.
 func (n *Node) notePeers() {
 	members := n.raft.GetConfiguration().Configuration()
 	if len(members.Servers) == 0 {
@@ -116,7 +114,7 @@ func (n *Node) notePeers() {
 		return
 	}
 	if err := writePeers(path, members); err != nil {
-		n.cfg.Log.Warn("note the members for a recovery", zap.Error(err))
+		n.cfg.Log.Warn("write peers.info", zap.Error(err))
 	}
 }
 

@@ -74,7 +74,7 @@ func TestJoinerBeginsNoCluster(t *testing.T) {
 		t.Errorf("last index %d, %v", last, err)
 	}
 	err := Recover(cfg.Dir, "n1", []string{"n1"})
-	if err == nil || !strings.Contains(err.Error(), "never taken into a cluster") {
+	if err == nil || !strings.Contains(err.Error(), "never added to a cluster") {
 		t.Errorf("recovered: %v", err)
 	}
 }
@@ -90,7 +90,7 @@ func TestRecoverRefuses(t *testing.T) {
 		{"a running node", dir, "n1", []string{"n1"}, "another process uses it"},
 		{"another node's", dir, "n2", []string{"n2"}, `belongs to node "n1"`},
 		{"voters without the node", dir, "n1", []string{"n2"}, "must be one of the voters"},
-		{"a voter twice", dir, "n1", []string{"n1", "n1"}, "want different ids"},
+		{"a voter twice", dir, "n1", []string{"n1", "n1"}, "IDs must be unique"},
 		{"no directory", filepath.Join(dir, "none"), "n1", []string{"n1"}, "not the directory of a node"},
 	} {
 		if c.node != "n1" || c.dir != dir {
@@ -182,7 +182,7 @@ func TestCloseBesideAHungDisk(t *testing.T) {
 	if _, err := n.Propose(testContext(t), acme()); !errors.Is(err, ErrUnknownOutcome) {
 		t.Errorf("a proposal on a hung disk: %v", err)
 	}
-	if err := <-failed; !strings.Contains(err.Error(), "the disk has not answered") {
+	if err := <-failed; !strings.Contains(err.Error(), "the disk has not responded") {
 		t.Errorf("stopped because of: %v", err)
 	}
 	if err := n.Close(); err == nil {

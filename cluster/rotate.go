@@ -16,11 +16,11 @@ import (
 // carryFile holds the log's entries while they move to a new segment.
 const carryFile = "carry.json"
 
-// maxCarry is the largest size of entries that rotate moves, in bytes.
+// maxCarry is the maximum total size of the entries that rotate moves, in bytes.
 const maxCarry = 32 << 20
 
-// errCarry means that the log holds more than maxCarry.
-var errCarry = errors.New("too many entries came meanwhile")
+// errCarry means that the log holds more than maxCarry bytes of entries.
+var errCarry = errors.New("too many log entries were appended since the snapshot")
 
 // rotatingLog is a log store that can move its entries to a new segment file. raft-wal
 // starts a new file only when the last one is full, so deleted entries would remain in
@@ -67,9 +67,9 @@ func (l *rotatingLog) LastIndex() (uint64, error) {
 	return l.logStore.LastIndex()
 }
 
-// rotate writes the entries to carryFile, deletes them from the log, which removes its
-// segments, and writes them to the log again. After a crash either the log or the file
-// is complete, and recoverCarry finishes the move.
+// rotate writes the entries to carryFile, deletes them from the log (which removes its segment files)
+// and appends them again. After a crash, either the log or the file is complete, and recoverCarry
+// finishes the move.
 func (l *rotatingLog) rotate() error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -94,7 +94,7 @@ func (l *rotatingLog) rotate() error {
 	return durable.Remove(path)
 }
 
-// all returns all entries of the log, or errCarry if they are larger than maxCarry.
+// readAll returns all entries of the log, or errCarry if they exceed maxCarry bytes.
 func (l *rotatingLog) all() ([]*raft.Log, error) {
 	first, last, err := bounds(l.logStore)
 	if err != nil || last == 0 {
@@ -107,7 +107,8 @@ func (l *rotatingLog) all() ([]*raft.Log, error) {
 		if err := l.logStore.GetLog(i, e); err != nil {
 			return nil, fmt.Errorf("read log entry %d: %w", i, err)
 		}
-		if size += len(e.Data); size > maxCarry {
+		size += len(e.Data)
+		if size > maxCarry {
 			return nil, errCarry
 		}
 		entries = append(entries, e)
@@ -115,11 +116,12 @@ func (l *rotatingLog) all() ([]*raft.Log, error) {
 	return entries, nil
 }
 
+// storeAll appends the entries to the store in batches of at most maxAppendEntries.
 func storeAll(store raft.LogStore, entries []*raft.Log) error {
 	for len(entries) > 0 {
 		n := min(len(entries), maxAppendEntries)
 		if err := store.StoreLogs(entries[:n]); err != nil {
-			return fmt.Errorf("put the log's entries back: %w", err)
+			return fmt.Errorf("restore the log's entries: %w", err)
 		}
 		entries = entries[n:]
 	}

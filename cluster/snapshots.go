@@ -7,9 +7,8 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// privateSnapshots stores raft's snapshots with modes 0600 (files) and 0700 (folders);
-// raft itself creates them readable by everybody. Until a snapshot is complete, the
-// mode of the folder above protects it.
+// privateSnapshots restricts raft's snapshots to modes 0600 (files) and 0700 (directories); raft creates
+// them world-readable. Until a snapshot is complete, the mode of its parent directory protects it.
 type privateSnapshots struct {
 	raft.SnapshotStore
 	dir string
@@ -33,6 +32,7 @@ func (s privateSnapshots) Create(version raft.SnapshotVersion, index, term uint6
 	return &privateSink{sink, s.dir}, nil
 }
 
+// privateSink restricts the modes of a snapshot's files once the snapshot is complete.
 type privateSink struct {
 	raft.SnapshotSink
 	dir string

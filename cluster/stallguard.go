@@ -9,7 +9,7 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// errStopped means that the node has stopped itself and writes nothing more.
+// errStopped means that the node has stopped because of a failure and performs no more writes.
 var errStopped = errors.New("the node has stopped itself")
 
 // logStore is the interface of every layer of the log store.
@@ -18,18 +18,17 @@ type logStore interface {
 	raft.MonotonicLogStore
 }
 
-// stallGuard stops the node when a write to the log fails or takes longer than limit.
-// Nobody else would notice, because raft's heartbeats do not use the disk. Afterwards
-// every write returns an error, even a slow one that succeeds in the end: the next
-// start finds out what is on the disk.
+// stallGuard stops the node when a write to the log fails or takes longer than limit. The other nodes
+// would not notice, because Raft's heartbeats do not touch the disk. Afterwards every write returns an
+// error, even a slow write that eventually succeeds; the next start determines the state of the disk.
 type stallGuard struct {
 	logStore
 	limit   time.Duration
-	before  func() error // see Config.BeforeWrite; nil: nothing
-	trip    func(error)  // called at most once
+	before  func() error // Config.BeforeWrite; may be nil
+	trip    func(error)  // stops the node; called at most once
 	tripped atomic.Bool
 	writes  atomic.Uint64 // number of finished writes
-	took    durations     // duration of each write of log entries
+	took    durations     // durations of the writes of log entries
 }
 
 func (g *stallGuard) StoreLog(l *raft.Log) error { return g.StoreLogs([]*raft.Log{l}) }
@@ -51,7 +50,7 @@ func (g *stallGuard) write(what string, do func() error) error {
 		return fmt.Errorf("%s: %w", what, errStopped)
 	}
 	timer := time.AfterFunc(g.limit, func() {
-		g.stop(fmt.Errorf("%s: the disk has not answered within %s", what, g.limit))
+		g.stop(fmt.Errorf("%s: the disk has not responded within %s", what, g.limit))
 	})
 	var err error
 	if g.before != nil {
@@ -78,7 +77,7 @@ func (g *stallGuard) stop(err error) {
 	}
 }
 
-// guardedStable stores Raft's term and vote; its writes pass the stallGuard too.
+// guardedStable routes the writes of Raft's term and vote through the stallGuard.
 type guardedStable struct {
 	raft.StableStore
 	guard *stallGuard
@@ -88,9 +87,8 @@ func (s guardedStable) Set(key, val []byte) error {
 	return s.guard.write("store vote", func() error { return s.StableStore.Set(key, val) })
 }
 
-// SetUint64 stores a term. It returns nil if the node is stopping, because raft would
-// panic on an error. A term missing on disk does no harm then, because neither a vote
-// nor an entry is written after it.
+// SetUint64 stores a term. It returns nil if the node is stopping, because raft would panic on an error.
+// The missing term is harmless then, because no vote or entry is written after it.
 func (s guardedStable) SetUint64(key []byte, val uint64) error {
 	err := s.guard.write("store term", func() error { return s.StableStore.SetUint64(key, val) })
 	if s.guard.tripped.Load() {

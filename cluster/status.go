@@ -11,21 +11,23 @@ import (
 
 // Status describes the node and, on the leader, the cluster.
 type Status struct {
-	NodeID           string        `json:"node_id"`
-	Role             string        `json:"role"`   // leader, follower, candidate, nonvoter, stopped
-	Leader           string        `json:"leader"` // "": none known
-	Term             uint64        `json:"term"`
-	LastIndex        uint64        `json:"last_index"`   // last log entry on this node's disk
-	CommitIndex      uint64        `json:"commit_index"` // last log entry known to be committed
-	AppliedIndex     uint64        `json:"applied_index"`
-	SnapshotIndex    uint64        `json:"snapshot_index"` // 0: none
-	LastContact      time.Duration `json:"last_contact"`   // time since the leader's last message; 0 on the leader, negative: never
-	LeaderChanges    uint64        `json:"leader_changes"` // leaders seen since the start, including the first
-	FsyncP50         time.Duration `json:"fsync_p50"`      // median of the last 1024 writes to the log
-	FsyncP99         time.Duration `json:"fsync_p99"`
-	Voters           int           `json:"voters"`
-	FailureTolerance int           `json:"failure_tolerance"` // how many more live voters may fail; -1 on nodes other than the leader
-	Members          []Member      `json:"members"`
+	NodeID        string `json:"node_id"`
+	Role          string `json:"role"`   // leader, follower, candidate, nonvoter or stopped
+	Leader        string `json:"leader"` // empty if no leader is known
+	Term          uint64 `json:"term"`
+	LastIndex     uint64 `json:"last_index"`   // last log entry on this node's disk
+	CommitIndex   uint64 `json:"commit_index"` // last log entry known to be committed
+	AppliedIndex  uint64 `json:"applied_index"`
+	SnapshotIndex uint64 `json:"snapshot_index"` // 0 if there is no snapshot
+	// time since the leader's last message; 0 on the leader and negative if there was none
+	LastContact   time.Duration `json:"last_contact"`
+	LeaderChanges uint64        `json:"leader_changes"` // number of leaders observed since the start, including the first
+	FsyncP50      time.Duration `json:"fsync_p50"`      // median duration of the last 1024 writes to the log
+	FsyncP99      time.Duration `json:"fsync_p99"`
+	Voters        int           `json:"voters"`
+	// number of additional voters that can fail; -1 if this node is not the leader
+	FailureTolerance int      `json:"failure_tolerance"`
+	Members          []Member `json:"members"`
 }
 
 // Status returns the current status without waiting for other nodes.
@@ -81,8 +83,8 @@ func (n *Node) role() string {
 	return "nonvoter"
 }
 
-// WaitApplied returns nil when this node's state contains every command up to the log
-// index. It waits until ctx ends, or for Config.ProposeTimeout if ctx has no deadline.
+// WaitApplied waits until this node has applied every command up to the log index. If ctx has no
+// deadline, it waits at most Config.ProposeTimeout.
 func (n *Node) WaitApplied(ctx context.Context, index uint64) error {
 	if _, ok := ctx.Deadline(); !ok {
 		var cancel context.CancelFunc
@@ -98,7 +100,7 @@ func (n *Node) waitApplied(ctx context.Context, index uint64) error {
 	}
 	changed, stop := n.Watch()
 	defer stop()
-	look := time.NewTicker(20 * time.Millisecond) // for log entries that are not commands: they notify nobody
+	look := time.NewTicker(20 * time.Millisecond) // entries that are not commands do not notify watchers
 	defer look.Stop()
 	for !n.hasApplied(index) {
 		if err := n.stopped(); err != nil {
@@ -114,9 +116,9 @@ func (n *Node) waitApplied(ctx context.Context, index uint64) error {
 	return nil
 }
 
-// hasApplied reports whether the state contains every command up to the index. It also
-// reads the log, because the state's index counts commands only, and raft's index
-// counts entries that may still be waiting to be applied.
+// hasApplied reports whether the state contains every command up to the index. It has to read the log,
+// because the state's index counts only commands, and raft's applied index includes entries that are
+// still queued for the state machine.
 func (n *Node) hasApplied(index uint64) bool {
 	at := n.State().Index()
 	if at >= index {
@@ -129,7 +131,7 @@ func (n *Node) hasApplied(index uint64) bool {
 		var l raft.Log
 		switch err := n.disk.logs.GetLog(i, &l); {
 		case errors.Is(err, raft.ErrLogNotFound):
-			return true // in a snapshot, which raft restores before it counts its entries as handed over
+			return true // the entry is in a snapshot, which raft restores before it advances its applied index
 		case err != nil:
 			return false
 		}
@@ -140,8 +142,8 @@ func (n *Node) hasApplied(index uint64) bool {
 	return true
 }
 
-// appliedIndex returns the log index up to which the state is complete. The state may
-// be one command ahead of raft's own count.
+// appliedIndex returns the log index up to which the state is complete. The state can be one command
+// ahead of raft's applied index.
 func (n *Node) appliedIndex() uint64 {
 	if handed := n.raft.AppliedIndex(); n.hasApplied(handed) {
 		return max(handed, n.State().Index())

@@ -11,8 +11,7 @@ import (
 
 const transportTimeout = 5 * time.Second
 
-// transport returns a raft transport that uses c.Stream. The closer closes its
-// connections.
+// newTransport returns a raft transport over c.Stream, and a Closer for its connections.
 func (c *Config) transport(log *raftLog, heard *contacts) (raft.Transport, io.Closer) {
 	if c.Stream == nil {
 		_, t := raft.NewInmemTransport(raft.ServerAddress(c.NodeID))
@@ -21,16 +20,16 @@ func (c *Config) transport(log *raftLog, heard *contacts) (raft.Transport, io.Cl
 	s := &nodeStream{Stream: c.Stream, id: c.NodeID, open: map[*trackedConn]struct{}{}}
 	t := raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
 		Stream: s, MaxPool: 3, Timeout: transportTimeout, Logger: log.Named("transport"), MsgpackUseNewTimeFormat: true,
-		// No pipeline: raft's sender can wait for ever in one whose follower has refused an
-		// entry, so that the follower gets no more of them and the leader cannot be stopped.
+		// Disable pipelining. If a follower rejects an entry, raft's pipeline sender can block
+		// forever; the follower then gets no more entries and the leader cannot be stopped.
 		MaxRPCsInFlight: 1,
 	})
 	p := &peerTransport{NetworkTransport: t, stream: s, heard: heard}
 	return p, p
 }
 
-// peerTransport records the members' answers to AppendEntries in heard, because raft
-// does not expose them. Heartbeats use AppendEntries too, many times a second.
+// peerTransport records the members' responses to AppendEntries, which raft does not expose. Heartbeats
+// use AppendEntries too, so the records are refreshed many times per second.
 type peerTransport struct {
 	*raft.NetworkTransport
 	stream *nodeStream
@@ -54,9 +53,8 @@ func (t *peerTransport) Close() error {
 	return err
 }
 
-// nodeStream uses node ids as raft's addresses, so that a new IP address needs no
-// change of Raft's configuration. It keeps a list of the open connections, to close
-// them.
+// nodeStream uses node IDs as Raft addresses, so that a node's IP address can change without a change of
+// Raft's configuration. It tracks the open connections so that it can close them.
 type nodeStream struct {
 	Stream
 	id string
@@ -100,6 +98,7 @@ func (s *nodeStream) closeConns() {
 	}
 }
 
+// trackedConn removes itself from its nodeStream when it is closed.
 type trackedConn struct {
 	net.Conn
 	of *nodeStream
@@ -112,6 +111,7 @@ func (c *trackedConn) Close() error {
 	return c.Conn.Close()
 }
 
+// nodeAddr is a node ID as a net.Addr.
 type nodeAddr string
 
 func (nodeAddr) Network() string  { return "node" }

@@ -5,13 +5,13 @@ import (
 	"sync"
 )
 
-// watchers is a list of channels that notify sends tokens to.
+// watchers is a set of subscribers that are notified through channels of capacity 1.
 type watchers struct {
 	mu    sync.Mutex
 	chans []chan struct{}
 }
 
-// notify puts a token into every channel that is empty.
+// notify signals every subscriber that has no pending signal. It never blocks.
 func (w *watchers) notify() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -35,11 +35,10 @@ func (w *watchers) add() (changed <-chan struct{}, stop func()) {
 	}
 }
 
-// Watch returns a channel that receives a token when the state may have changed. The
-// channel holds one token, and several changes may share it, but no change is missed.
-// stop ends the watch; the channel is never closed.
+// Watch returns a channel that receives a value whenever the state may have changed. Several changes may
+// be coalesced into one value, but none is missed. Call stop to unsubscribe; the channel is never closed.
 func (n *Node) Watch() (changed <-chan struct{}, stop func()) { return n.watch.add() }
 
-// Changed returns one Watch channel, the same at every call. Only one goroutine may use
-// it; others need a Watch of their own.
+// Changed returns a Watch channel that is the same on every call. Only one goroutine may receive from it;
+// others must call Watch.
 func (n *Node) Changed() <-chan struct{} { return n.change }

@@ -15,11 +15,11 @@ import (
 	"github.com/bulkhead-ai/bulkhead/cluster"
 )
 
-// stableFor is how long a new member keeps up before it may vote: shorter than in
-// life, because every story begins with it.
+// stableFor is the nodes' Config.StableFor. It is shorter than the default, because every scenario waits
+// for it while the cluster forms.
 const stableFor = 3 * time.Second
 
-// Cluster is a set of nodes on one Network. Its methods are for one goroutine.
+// Cluster is a set of nodes on one Network. Its methods must be called from one goroutine.
 type Cluster struct {
 	Net *Network
 	dir string
@@ -29,22 +29,22 @@ type Cluster struct {
 	calls sync.WaitGroup
 }
 
-// node is one machine: its disk outlives its process.
+// machine is a simulated machine. Its directory outlives its process.
 type node struct {
 	id      string
 	dir     string
-	process *cluster.Node // nil: down
-	failed  error         // why the process stopped itself
-	stalled chan struct{} // not nil: writes wait until it is closed, and then fail
+	process *cluster.Node // nil while the machine is down
+	failed  error         // the failure that stopped the process, if any
+	stalled chan struct{} // if not nil, writes block until it is closed and then fail
 }
 
-// New returns a cluster without nodes, whose disks are below dir.
+// New returns a cluster without nodes. The nodes' directories are created under dir.
 func New(dir string) *Cluster {
 	return &Cluster{Net: NewNetwork(200 * time.Microsecond), dir: dir, nodes: map[string]*node{}}
 }
 
-// Start starts a node. A node that was never started begins a cluster, or, with
-// join, waits to be taken in.
+// Start starts a node. A node with an empty directory bootstraps a new cluster or, if join is true, waits
+// to be added to one.
 func (c *Cluster) Start(id string, join bool) error {
 	c.mu.Lock()
 	n, ok := c.nodes[id]
@@ -93,7 +93,7 @@ func (c *Cluster) beforeWrite(n *node) error {
 	return errors.New("input/output error")
 }
 
-// failStop ends the process of a node that stopped itself.
+// failStop terminates the process of a node that has called Config.FailStop.
 func (c *Cluster) failStop(n *node, err error) {
 	c.mu.Lock()
 	n.failed = err
@@ -105,14 +105,14 @@ func (c *Cluster) failStop(n *node, err error) {
 	}
 	c.mu.Unlock()
 	if p != nil {
-		_ = p.Abort() // it has failed already
+		_ = p.Abort() // the node has already failed
 	}
 }
 
-// Kill ends a node as kill -9 does.
+// Kill stops a node abruptly, like kill -9.
 func (c *Cluster) Kill(id string) error { return c.end(id, (*cluster.Node).Abort) }
 
-// Stop ends a node in good order.
+// Stop stops a node gracefully.
 func (c *Cluster) Stop(id string) error { return c.end(id, (*cluster.Node).Close) }
 
 func (c *Cluster) end(id string, how func(*cluster.Node) error) error {
@@ -129,7 +129,7 @@ func (c *Cluster) end(id string, how func(*cluster.Node) error) error {
 	return how(p)
 }
 
-// Wipe gives a node that is down an empty disk.
+// Wipe deletes the directory of a stopped node.
 func (c *Cluster) Wipe(id string) error {
 	if c.Node(id) != nil {
 		return fmt.Errorf("%s is up", id)
@@ -149,7 +149,7 @@ func (c *Cluster) Stall(id string) error {
 	return nil
 }
 
-// Failed returns why a node stopped itself, nil if it did not.
+// Failed returns the failure that stopped a node, or nil.
 func (c *Cluster) Failed(id string) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -159,10 +159,10 @@ func (c *Cluster) Failed(id string) error {
 	return nil
 }
 
-// Dir is a node's disk.
+// Dir returns a node's directory.
 func (c *Cluster) Dir(id string) string { return filepath.Join(c.dir, id) }
 
-// Node returns a node's process, nil if it is down.
+// Node returns a running node, or nil if it is down.
 func (c *Cluster) Node(id string) *cluster.Node {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -172,7 +172,7 @@ func (c *Cluster) Node(id string) *cluster.Node {
 	return nil
 }
 
-// Running lists the nodes that run, sorted.
+// Running returns the sorted IDs of the running nodes.
 func (c *Cluster) Running() (ids []string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -185,7 +185,7 @@ func (c *Cluster) Running() (ids []string) {
 	return ids
 }
 
-// IDs lists all nodes, sorted.
+// IDs returns the sorted IDs of all nodes.
 func (c *Cluster) IDs() (ids []string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -196,19 +196,23 @@ func (c *Cluster) IDs() (ids []string) {
 	return ids
 }
 
-// Leader returns who calls itself the leader, "" if nobody does. Of several,
-// the one of the highest term.
+// Leader returns the ID of the node that considers itself the leader, or "" if there is none. If there
+// are several, it returns the leader with the highest term.
 func (c *Cluster) Leader() string {
 	leader, term := "", uint64(0)
 	for _, id := range c.Running() {
-		if s := c.Node(id).Status(); s.Role == "leader" && s.Term > term {
+		n := c.Node(id)
+		if _, self := n.Leader(); !self {
+			continue // skip Status, which reads the disk
+		}
+		if s := n.Status(); s.Role == "leader" && s.Term > term {
 			leader, term = id, s.Term
 		}
 	}
 	return leader
 }
 
-// Close ends every node.
+// Close kills all nodes.
 func (c *Cluster) Close() error {
 	c.Net.Heal()
 	c.mu.Lock()
@@ -227,8 +231,8 @@ func (c *Cluster) Close() error {
 	return err
 }
 
-// forward carries a proposal to the leader and the answer back. A handler goes
-// on when its caller has given up: the worst that a network may do.
+// forward carries a proposal to the leader and the response back. The leader's handler keeps running after
+// the caller has given up, which is the worst case on a real network.
 func (c *Cluster) forward(ctx context.Context, from, leader string, raw []byte) (cluster.ForwardResult, error) {
 	if err := c.Net.travel(ctx, from, leader); err != nil {
 		return cluster.ForwardResult{}, err

@@ -14,7 +14,7 @@ type conn struct {
 	local, remote addr
 }
 
-// pair connects two nodes.
+// newConnPair returns both ends of a new connection between nodes a and b.
 func pair(n *Network, a, b string) (*conn, *conn) {
 	ab, ba := newPipe(n, a, b), newPipe(n, b, a)
 	return &conn{in: ba, out: ab, local: addr(a), remote: addr(b)}, &conn{in: ab, out: ba, local: addr(b), remote: addr(a)}
@@ -25,7 +25,7 @@ func (c *conn) Write(p []byte) (int, error) { return c.out.write(p) }
 func (c *conn) LocalAddr() net.Addr         { return c.local }
 func (c *conn) RemoteAddr() net.Addr        { return c.remote }
 
-// Close ends both directions; the other end learns of it when the link lets it.
+// Close closes both directions. The peer sees EOF once the link is not cut.
 func (c *conn) Close() error {
 	c.out.update(func(p *pipe) { p.finished = true })
 	c.in.update(func(p *pipe) { p.abandoned = true })
@@ -48,7 +48,7 @@ func (c *conn) SetWriteDeadline(t time.Time) error {
 	return nil
 }
 
-// pipe is one direction. Writes never wait.
+// pipe is one direction of a connection. Writes never block.
 type pipe struct {
 	net      *Network
 	from, to string
@@ -56,12 +56,13 @@ type pipe struct {
 	mu        sync.Mutex
 	changed   chan struct{} // closed and replaced at every update
 	queue     []message
-	finished  bool // by the writer
-	abandoned bool // by the reader
+	finished  bool // the writer has closed its end
+	abandoned bool // the reader has closed its end
 	readBy    time.Time
 	writeBy   time.Time
 }
 
+// message is the data of one write, with the time at which it becomes readable.
 type message struct {
 	data    []byte
 	arrives time.Time
@@ -124,7 +125,8 @@ func (p *pipe) read(b []byte) (int, error) {
 	}
 }
 
-// take reads what has arrived, or answers until when to wait.
+// tryRead reads data that has arrived. If there is none, it returns the time until which to wait (zero
+// for no limit) and a channel that is closed when the pipe changes.
 func (p *pipe) take(b []byte, whole bool) (n int, until time.Time, changed <-chan struct{}, err error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -139,7 +141,8 @@ func (p *pipe) take(b []byte, whole bool) (n int, until time.Time, changed <-cha
 		m := &p.queue[0]
 		if !time.Now().Before(m.arrives) {
 			n = copy(b, m.data)
-			if m.data = m.data[n:]; len(m.data) == 0 {
+			m.data = m.data[n:]
+			if len(m.data) == 0 {
 				p.queue = p.queue[1:]
 			}
 			return n, until, nil, nil
@@ -154,4 +157,5 @@ func (p *pipe) take(b []byte, whole bool) (n int, until time.Time, changed <-cha
 	return 0, until, p.changed, nil
 }
 
+// deadlinePassed reports whether t is set and has been reached.
 func past(t time.Time) bool { return !t.IsZero() && !time.Now().Before(t) }

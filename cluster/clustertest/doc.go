@@ -1,12 +1,9 @@
-// Package clustertest runs several nodes of a cluster in one process, in its own
-// tests: real nodes on real disks, connected by a network in memory that can be
-// cut, in one direction too, and slowed down. Under testing/synctest a minute
-// of cluster life takes a moment.
+// Package clustertest tests package cluster by running several real nodes in one process. The nodes use
+// real directories and an in-memory network whose links can be delayed or cut, also in one direction only.
+// With testing/synctest, a minute of cluster time passes in a moment.
 //
-// Stories are text files, one step a line (see Story). A story that ends
-// without an error has also shown that every acknowledged proposal was applied
-// exactly once and that all nodes have the same state.
+// Scenarios are text files with one step per line; see [Cluster.RunScenario]. Every scenario also verifies
+// that each acknowledged proposal was applied exactly once and that all nodes end in the same state.
 //
-// A kill is kill -9: what was written stays, what was not is lost with the
-// process. Loss of power is not simulated here.
+// Killing a node is equivalent to kill -9: completed writes survive. Power loss is not simulated.
 package clustertest

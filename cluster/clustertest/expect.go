@@ -1,6 +1,7 @@
 package clustertest
 
 import (
+	"errors"
 	"fmt"
 	"slices"
 	"strconv"
@@ -9,6 +10,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead"
 )
 
+// expect runs the step "expect" with the arguments a.
 func (s *story) expect(a []string) error {
 	switch line := strings.Join(a, " "); {
 	case a[0] == "leader":
@@ -16,7 +18,7 @@ func (s *story) expect(a []string) error {
 	case strings.HasPrefix(line, "no leader ") && len(a) == 3:
 		return s.eventually(func() error {
 			if id, _ := s.Node(a[2]).Leader(); id != "" {
-				return fmt.Errorf("%s knows %s", a[2], id)
+				return fmt.Errorf("%s considers %s the leader", a[2], id)
 			}
 			return nil
 		})
@@ -41,7 +43,7 @@ func (s *story) expect(a []string) error {
 	case a[0] == "tolerance" && len(a) == 3:
 		return s.eventually(func() error { return s.expectTolerance(a[1], a[2]) })
 	}
-	return fmt.Errorf("nothing known to expect")
+	return errors.New("unknown expectation")
 }
 
 func (s *story) expectLeader(a []string) error {
@@ -88,8 +90,9 @@ func (s *story) expectVoters(want []string) error {
 					voters = append(voters, m.ID)
 				}
 			}
-			if slices.Sort(voters); slices.Contains(want, id) && !slices.Equal(voters, want) {
-				return fmt.Errorf("%s knows the voters %v", id, voters)
+			slices.Sort(voters)
+			if slices.Contains(want, id) && !slices.Equal(voters, want) {
+				return fmt.Errorf("%s has the voters %v", id, voters)
 			}
 		}
 		return nil
@@ -119,7 +122,7 @@ func (s *story) expectTolerance(id, want string) error {
 	return nil
 }
 
-// equal compares the states of the nodes that run.
+// expectEqualStates returns an error if the running nodes do not all have the same state.
 func (s *story) equal() error {
 	var first string
 	var sum [32]byte

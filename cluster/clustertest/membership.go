@@ -3,16 +3,17 @@ package clustertest
 import (
 	"bytes"
 	"context"
+	"errors"
 	"fmt"
 	"time"
 
 	"github.com/bulkhead-ai/bulkhead/cluster"
 )
 
-// patience bounds what is waited for, in the bubble's time.
+// waitTimeout is the maximum virtual time that a step waits for a condition.
 const patience = 20 * time.Second
 
-// eventually waits until check answers nil.
+// eventually polls check until it returns nil. After waitTimeout it returns the last error.
 func (s *story) eventually(check func() error) error {
 	for end := time.Now().Add(patience); ; time.Sleep(5 * time.Millisecond) {
 		err := check()
@@ -22,7 +23,7 @@ func (s *story) eventually(check func() error) error {
 	}
 }
 
-// form makes voters of all nodes.
+// formCluster starts the nodes and makes all of them voters.
 func (s *story) form(ids []string) error {
 	if err := s.Start(ids[0], false); err != nil {
 		return err
@@ -49,9 +50,11 @@ func (s *story) form(ids []string) error {
 	return s.expectVoters(ids)
 }
 
+var errNoLeader = errors.New("there is no leader")
+
 func (s *story) someLeader() error {
 	if s.Leader() == "" {
-		return fmt.Errorf("nobody leads")
+		return errNoLeader
 	}
 	return nil
 }
@@ -59,7 +62,7 @@ func (s *story) someLeader() error {
 func (s *story) onLeader(do func(context.Context, *cluster.Node) error) error {
 	leader := s.Node(s.Leader())
 	if leader == nil {
-		return fmt.Errorf("nobody leads")
+		return errNoLeader
 	}
 	ctx, cancel := context.WithTimeout(s.ctx, patience)
 	defer cancel()
@@ -117,6 +120,6 @@ func (s *story) restore(a []string) error {
 	if err := n.RestoreSnapshot(s.ctx, bytes.NewReader(s.files[a[1]])); err != nil {
 		return err
 	}
-	s.ledger.restored() // what was acknowledged since is gone, as it should be
+	s.ledger.restored() // commands acknowledged after the snapshot are lost by design
 	return nil
 }

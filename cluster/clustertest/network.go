@@ -11,30 +11,29 @@ import (
 	"time"
 )
 
-// Network connects nodes in memory. What cannot pass waits until the link is
-// whole again, as TCP would have it.
+// Network connects nodes in memory. As with TCP, data on a cut link is delivered once the link heals.
 type Network struct {
 	mu        sync.Mutex
-	changed   chan struct{} // closed and replaced whenever something below changes
+	changed   chan struct{} // closed and replaced on every change of the fields below
 	cut       map[link]bool
-	delay     time.Duration // one way
+	delay     time.Duration // one-way latency
 	listeners map[string]*listener
 }
 
 type link struct{ from, to string }
 
-// NewNetwork returns a network without nodes; a message takes delay one way.
+// NewNetwork returns a network without nodes and with the given one-way latency.
 func NewNetwork(delay time.Duration) *Network {
 	return &Network{changed: make(chan struct{}), cut: map[link]bool{}, delay: delay, listeners: map[string]*listener{}}
 }
 
-// Cut stops what goes from one node to another; the other way is untouched.
+// Cut blocks the traffic from one node to another. The opposite direction is unaffected.
 func (n *Network) Cut(from, to string) { n.set(func() { n.cut[link{from, to}] = true }) }
 
-// Heal makes every link whole.
+// Heal restores all links.
 func (n *Network) Heal() { n.set(func() { clear(n.cut) }) }
 
-// HealNode makes the links of one node whole.
+// HealNode restores all links to and from one node.
 func (n *Network) HealNode(id string) {
 	n.set(func() {
 		for l := range n.cut {
@@ -45,7 +44,7 @@ func (n *Network) HealNode(id string) {
 	})
 }
 
-// SetDelay sets how long a message takes, one way.
+// SetDelay sets the one-way latency.
 func (n *Network) SetDelay(d time.Duration) { n.set(func() { n.delay = d }) }
 
 func (n *Network) set(change func()) {
@@ -56,8 +55,7 @@ func (n *Network) set(change func()) {
 	n.changed = make(chan struct{})
 }
 
-// passes reports whether the link is whole, and a channel that is closed when
-// that may have changed.
+// linkUp reports whether the link is not cut. The channel is closed when that may have changed.
 func (n *Network) passes(from, to string) (bool, <-chan struct{}) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -70,7 +68,7 @@ func (n *Network) oneWay() time.Duration {
 	return n.delay
 }
 
-// travel waits until a message has got from one node to another.
+// deliver waits for as long as a message takes to get from one node to another.
 func (n *Network) travel(ctx context.Context, from, to string) error {
 	timer := time.NewTimer(n.oneWay())
 	defer timer.Stop()
@@ -92,15 +90,14 @@ func (n *Network) travel(ctx context.Context, from, to string) error {
 	}
 }
 
-// Listen makes a node reachable until the listener is closed. It is a
-// cluster.Stream.
+// Listen makes a node reachable until the listener is closed. The listener implements cluster.Stream.
 func (n *Network) Listen(id string) *listener {
 	l := &listener{net: n, id: id, accepted: make(chan net.Conn, 64), closed: make(chan struct{})}
 	n.set(func() { n.listeners[id] = l })
 	return l
 }
 
-// up returns the node's listener, nil if it is down.
+// listenerOf returns the node's listener, or nil if the node is down.
 func (n *Network) up(id string) *listener {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -146,8 +143,7 @@ func (l *listener) Close() error {
 
 func (l *listener) Addr() net.Addr { return addr(l.id) }
 
-// DialNode connects to another node: the request must get there and the answer
-// back within the timeout.
+// DialNode connects to another node. The handshake must complete a round trip within the timeout.
 func (l *listener) DialNode(id string, timeout time.Duration) (net.Conn, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), timeout)
 	defer cancel()

@@ -2,6 +2,7 @@ package clustertest
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -9,38 +10,42 @@ import (
 	"time"
 )
 
-// RunScenario runs a text, one step a line, on the cluster; the first step that fails
-// ends it. # begins a comment. "! STEP" must fail, "! STEP -- TEXT" with TEXT in
-// the error. "within DURATION STEP" must not take longer, in the bubble's time.
-// Nodes are named by id or by a name given with let.
+// RunScenario runs the steps in text, one per line, and returns the error of the first step that fails.
+// "#" starts a comment. "! STEP" must fail, and "! STEP -- TEXT" must fail with an error that contains
+// TEXT. "within DURATION STEP" must finish in that much virtual time. A node is named by its ID or by an
+// alias defined with let.
 //
-//	form A B C ...           start A, let B, C, ... join and become voters
-//	up A / join A            start a node: it goes on or begins a cluster / waits to be taken in
-//	kill A / stop A          kill -9 / an orderly end
-//	wipe A                   an empty disk for a node that is down
-//	stall A                  A's disk hangs at the next write
-//	let NAME leader          NAME is whoever leads now
-//	let F G followers        F and G are the other nodes that run
-//	isolate A                nothing to or from A; deaf A: nothing to A
-//	partition A B            nothing between the two; oneway A B: nothing from A to B
-//	heal [A]                 everything, or A's links
-//	delay DURATION           of a message, one way
+//	form A B C ...           start A, then add B, C, ... as voters
+//	up A                     start A; an empty directory bootstraps a cluster
+//	join A                   start A; an empty directory waits to be added
+//	kill A / stop A          stop A abruptly / gracefully
+//	wipe A                   delete the directory of the stopped node A
+//	stall A                  make A's next disk write hang
+//	let NAME leader          define NAME as the current leader
+//	let F G followers        define F and G as the other running nodes
+//	isolate A                cut all traffic to and from A
+//	cut-inbound A            cut all traffic to A
+//	partition A B            cut the traffic between A and B
+//	oneway A B               cut the traffic from A to B
+//	heal [A]                 restore all links, or those of A
+//	delay DURATION           set the one-way latency
 //	sleep DURATION
-//	propose A [N]            N commands through A, each acknowledged
-//	begin A / end            propose through A all the time, until end; unknown outcomes are repeated
+//	propose A [N]            propose N commands through A; each must be acknowledged
+//	begin A / end            start / stop proposing continuously through A, retrying unknown outcomes
 //	revoke A KEY             create a key and revoke it through A
-//	add/promote/demote/remove/transfer A    on the leader; transfer to whom raft picks, A is the old one
-//	save A FILE / restore A FILE / damage FILE
-//	recover A B ...          B ... are the voters that are left; run on A's disk
-//	mark                     remember terms and leader for "same"
-//	expect leader [A | same | not A]     within 20 s
-//	expect no leader A       A does not lead and knows nobody who does
-//	expect same term         nobody's term has grown since mark
-//	expect down A            A has stopped itself
-//	expect voters A B ...    on every node that runs
+//	add/promote/demote/remove A    change A's membership on the leader
+//	transfer A               transfer the leadership away from A
+//	save A FILE / restore A FILE / damage FILE    save, restore or corrupt a snapshot
+//	recover A B ...          make B ... the only voters in A's directory
+//	mark                     record the terms and the leader for "same"
+//	expect leader [A | same | not A]     a matching leader is elected within 20 s
+//	expect no leader A       A has no known leader
+//	expect same term         no node's term has changed since mark
+//	expect down A            A has stopped because of a failure
+//	expect voters A B ...    every running voter has this configuration
 //	expect revoked A KEY / expect key A KEY active
-//	expect equal             all nodes that run have the same state
-//	expect tolerance A N     as A, the leader, reports it
+//	expect equal             all running nodes have the same state
+//	expect tolerance A N     the leader A reports a failure tolerance of N
 func (c *Cluster) RunScenario(ctx context.Context, text string, logf func(string, ...any)) error {
 	s := &story{Cluster: c, ctx: ctx, logf: logf, names: map[string]string{}, ledger: newLedger(), files: map[string][]byte{}}
 	defer s.endLoad()
@@ -59,13 +64,14 @@ func (c *Cluster) RunScenario(ctx context.Context, text string, logf func(string
 	return s.conclude()
 }
 
+// scenario holds the state of one call of RunScenario.
 type story struct {
 	*Cluster
 	ctx    context.Context
 	logf   func(string, ...any)
-	names  map[string]string
+	names  map[string]string // node IDs by alias
 	ledger *ledger
-	files  map[string][]byte
+	files  map[string][]byte // saved snapshots by name
 	marked struct {
 		leader string
 		terms  map[string]uint64
@@ -73,6 +79,7 @@ type story struct {
 	stopLoad func()
 }
 
+// runStep runs one line and applies its "within" and "!" prefixes.
 func (s *story) step(line string) (failed error) {
 	line, text, _ := strings.Cut(line, " -- ")
 	words := strings.Fields(line)
@@ -95,16 +102,16 @@ func (s *story) step(line string) (failed error) {
 	err := s.do(words[0], words[1:])
 	switch {
 	case mustFail && err == nil:
-		return fmt.Errorf("it succeeded")
+		return errors.New("the step succeeded but should have failed")
 	case mustFail && !strings.Contains(err.Error(), strings.TrimSpace(text)):
-		return fmt.Errorf("it failed otherwise: %w", err)
+		return fmt.Errorf("the step failed with an unexpected error: %w", err)
 	case mustFail:
 		return nil
 	}
 	return err
 }
 
-// do runs a verb with its arguments, names replaced by ids.
+// runVerb replaces the aliases in args with node IDs and runs the verb.
 func (s *story) do(verb string, args []string) error {
 	if verb == "let" {
 		return s.let(args)
@@ -126,8 +133,9 @@ func (s *story) do(verb string, args []string) error {
 	return fn.run(args)
 }
 
+// verb is one kind of scenario step.
 type verb struct {
-	min int // arguments
+	min int // minimum number of arguments
 	run func(args []string) error
 }
 
@@ -167,7 +175,7 @@ func (s *story) networkVerbs() map[string]verb {
 			each(a[0], func(o string) { s.Net.Cut(a[0], o); s.Net.Cut(o, a[0]) })
 			return nil
 		}},
-		"deaf": {1, func(a []string) error { each(a[0], func(o string) { s.Net.Cut(o, a[0]) }); return nil }},
+		"cut-inbound": {1, func(a []string) error { each(a[0], func(o string) { s.Net.Cut(o, a[0]) }); return nil }},
 		"partition": {2, func(a []string) error {
 			s.Net.Cut(a[0], a[1])
 			s.Net.Cut(a[1], a[0])
@@ -185,7 +193,7 @@ func (s *story) networkVerbs() map[string]verb {
 	}
 }
 
-// let names nodes by their role.
+// let defines aliases for the current leader or followers.
 func (s *story) let(args []string) error {
 	leader := s.Leader()
 	if leader == "" || len(args) < 2 {

@@ -11,7 +11,7 @@ import (
 func TestStories(t *testing.T) {
 	files, err := filepath.Glob("testdata/*.txt")
 	if err != nil || len(files) < 8 {
-		t.Fatalf("%d stories, %v", len(files), err)
+		t.Fatalf("%d scenarios, %v", len(files), err)
 	}
 	for _, file := range files {
 		text, err := os.ReadFile(file)

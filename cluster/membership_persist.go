@@ -2,15 +2,16 @@ package cluster
 
 import (
 	"errors"
+	"slices"
 	"time"
 
 	"github.com/hashicorp/raft"
 	"go.uber.org/zap"
 )
 
-// keepHouse takes a snapshot and rewrites peers.info after every change of the
-// membership. A node that restarts without a quorum finds its configuration only in a
-// snapshot. An operator recovers a cluster from peers.info.
+// persistMembershipLoop takes a snapshot and rewrites peers.info after every membership change. A node
+// that restarts without a quorum reads its configuration only from a snapshot, and an operator needs
+// peers.info to recover a cluster.
 func (n *Node) keepHouse() {
 	var again <-chan time.Time
 	for {
@@ -28,7 +29,7 @@ func (n *Node) keepHouse() {
 	}
 }
 
-// wantHousekeeping wakes keepHouse.
+// notifyMembershipChanged wakes persistMembershipLoop.
 func (n *Node) wantHousekeeping() {
 	select {
 	case n.reshaped <- struct{}{}:
@@ -36,7 +37,7 @@ func (n *Node) wantHousekeeping() {
 	}
 }
 
-// unsaved reports whether the newest snapshot lacks the current membership.
+// snapshotLacksMembership reports whether the newest snapshot predates the current membership.
 func (n *Node) unsaved() bool {
 	metas, err := n.disk.snaps.List()
 	if err != nil || len(metas) == 0 {
@@ -45,8 +46,8 @@ func (n *Node) unsaved() bool {
 	return !sameServers(metas[0].Configuration, n.raft.GetConfiguration().Configuration())
 }
 
-// snapshot takes a snapshot and returns false if that failed. A failure loses no
-// acknowledged command, because the log still has them all, so the node goes on.
+// trySnapshot takes a snapshot and reports whether that succeeded. A failure does not stop the node,
+// because the log still has every acknowledged command.
 func (n *Node) snapshot() bool {
 	began := time.Now()
 	err := n.raft.Snapshot().Error()
@@ -62,13 +63,5 @@ func (n *Node) snapshot() bool {
 }
 
 func sameServers(a, b raft.Configuration) bool {
-	if len(a.Servers) != len(b.Servers) {
-		return false
-	}
-	for i := range a.Servers {
-		if a.Servers[i] != b.Servers[i] {
-			return false
-		}
-	}
-	return true
+	return slices.Equal(a.Servers, b.Servers)
 }

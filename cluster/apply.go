@@ -10,25 +10,26 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// fate is the result of one attempt to apply a command.
+// attemptStatus classifies the result of one attempt to apply a command.
 type fate int
 
 const (
-	unknown fate = iota // the command may have been applied, or may be later
+	unknown fate = iota // the command may have been applied, or may still be applied
 	not                 // the command was not and will not be applied
-	refused             // the state machine refused it
-	applied
+	refused             // the state machine rejected the command
+	applied             // the state machine applied the command
 )
 
+// outcome is the result of one attempt to apply a command.
 type outcome struct {
 	fate     fate
-	index    uint64 // log index of the command, if applied or refused
+	index    uint64 // log index of the command, if it was applied or rejected
 	result   any
-	err      error // nil only if applied
-	inFlight bool  // the command may still be on its way to a leader; only if unknown
+	err      error // nil only if the command was applied
+	inFlight bool  // with statusUnknown: the command may still be in transit to a leader
 }
 
-// order appends the command to the log, with this node as the leader, and waits until
+// applyAsLeader appends the command to the log of this node, which must be the leader, and waits until
 // the state machine has applied it.
 func (n *Node) order(ctx context.Context, cmd command.Command, raw []byte) outcome {
 	if err := n.stopped(); err != nil {
@@ -53,27 +54,26 @@ func (n *Node) order(ctx context.Context, cmd command.Command, raw []byte) outco
 			n.spread(ctx, cmd)
 		}
 		return o
-	case <-n.dead: // raft may never answer
+	case <-n.dead: // raft may never respond
 		return outcome{fate: unknown, err: errStopped}
 	case <-ctx.Done():
 		return outcome{fate: unknown, err: ctx.Err()}
 	}
 }
 
-// spread tells the other members that cmd is committed. Otherwise they would learn it
-// only from the next entry or after two commit timeouts, which is long for a node that
-// forwarded the command and waits for it. An extra log entry without effect tells them
-// at once.
+// announceCommit lets the other members learn promptly that cmd is committed, by appending a no-op
+// entry. Otherwise they would learn it only from the next entry or after two commit timeouts, which
+// would delay a follower that forwarded the command.
 //
-// After a revocation of a key, spread waits until that entry is committed. So the key
-// stays revoked even on a node that later restarts alone. An error does not undo the
-// command.
+// After a key revocation it waits until the no-op entry is committed, so that the key stays revoked
+// even on a node that later restarts without a quorum. A failure does not undo the command.
 func (n *Node) spread(ctx context.Context, cmd command.Command) {
-	if _, many := cmd.(*command.CommitReceipts); many || n.otherVoters() == 0 { // receipts are frequent, and nobody waits for them
+	_, isReceipts := cmd.(*command.CommitReceipts) // frequent, and not urgent for followers
+	if isReceipts || n.otherVoters() == 0 {
 		return
 	}
 	if _, revoked := cmd.(*command.RevokeKey); revoked {
-		_ = n.await(ctx, "spread", func() error { return n.raft.Barrier(left(ctx)).Error() })
+		_ = n.await(ctx, "announce commit", func() error { return n.raft.Barrier(left(ctx)).Error() })
 		return
 	}
 	select {
@@ -82,20 +82,19 @@ func (n *Node) spread(ctx context.Context, cmd command.Command) {
 	}
 }
 
-// spreadNews writes one entry without effect for all commands that spread announced
-// meanwhile.
+// announceCommitLoop appends one no-op entry for all calls of announceCommit since the previous one.
 func (n *Node) spreadNews() {
 	for {
 		select {
 		case <-n.news:
-			_ = n.await(context.Background(), "spread", func() error { return n.raft.Barrier(time.Second).Error() })
+			_ = n.await(context.Background(), "announce commit", func() error { return n.raft.Barrier(time.Second).Error() })
 		case <-n.done:
 			return
 		}
 	}
 }
 
-// ordered waits for raft's result and converts it to an outcome.
+// outcomeOf waits for raft's future and converts its result to an outcome.
 func (n *Node) ordered(f raft.ApplyFuture) outcome {
 	err := f.Error()
 	switch {
@@ -106,7 +105,7 @@ func (n *Node) ordered(f raft.ApplyFuture) outcome {
 	}
 	switch r, ok := f.Response().(answered); {
 	case !ok:
-		return outcome{fate: unknown, err: fmt.Errorf("answer of type %T", f.Response())}
+		return outcome{fate: unknown, err: fmt.Errorf("unexpected result of type %T", f.Response())}
 	case errors.Is(r.err, errStopped):
 		return outcome{fate: unknown, err: r.err}
 	case r.err != nil:

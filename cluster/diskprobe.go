@@ -8,12 +8,12 @@ import (
 	"github.com/bulkhead-ai/bulkhead/worker/durable"
 )
 
-// beatEvery is how often a cluster member checks that its disk still responds.
+// diskProbeInterval is how often a node checks that its disk still responds.
 const beatEvery = time.Second
 
-// beat writes to the disk every second in which the node wrote nothing else. So a
-// hanging disk is noticed even while Raft's log is idle: the tenants on this node may
-// need that disk.
+// probeDiskLoop writes to the disk in every interval in which the node wrote nothing else. This detects
+// a stalled disk even while the Raft log is idle, which matters because the node's tenants use the
+// same disk.
 func (n *Node) beat() {
 	tick := time.NewTicker(beatEvery)
 	defer tick.Stop()
@@ -32,12 +32,12 @@ func (n *Node) beat() {
 			seen = now
 			continue
 		}
-		_ = n.disk.guard.write("touch the disk", n.disk.touch) // the guard stops the node
+		_ = n.disk.guard.write("touch the disk", n.disk.touch) // on failure, the guard stops the node
 		seen = n.disk.guard.writes.Load()
 	}
 }
 
-// touch overwrites one byte of the lock file and syncs it. A full disk is not an error.
+// touch overwrites one byte of the lock file and syncs it. It ignores a full disk.
 func (d *disk) touch() error {
 	_, err := d.lock.WriteAt([]byte{'\n'}, 0)
 	if err == nil {

@@ -6,11 +6,11 @@ import (
 	"time"
 )
 
-// durations keeps the latest 1024 durations and computes quantiles of them.
+// latencyWindow keeps the latest 1024 durations and computes their quantiles.
 type durations struct {
 	mu   sync.Mutex
 	ring [1024]time.Duration
-	n    uint64 // number of calls of add
+	n    uint64 // total number of durations added
 }
 
 func (d *durations) add(took time.Duration) {

@@ -18,13 +18,13 @@ import (
 
 const tenant = bulkhead.TenantID("acme")
 
-// ledger knows what was proposed. The commands begin epochs of one tenant: the
-// state counts them, so that one applied twice or lost shows.
+// proposalLog records the outcomes of proposals. Each proposed command increments one tenant's epoch, so
+// the final epoch reveals a command that was lost or applied twice.
 type ledger struct {
 	mu      sync.Mutex
-	acked   []bulkhead.Epoch
-	base    bulkhead.Epoch // epochs of before a restore count no more
-	unknown int            // commands whose outcome nobody learned
+	acked   []bulkhead.Epoch // results of the acknowledged commands
+	base    bulkhead.Epoch   // 0 after a restore, when acked no longer lists all epochs; otherwise 1
+	unknown int              // number of commands whose outcome stayed unknown
 }
 
 func newLedger() *ledger { return &ledger{} }
@@ -35,28 +35,29 @@ func (l *ledger) ack(e bulkhead.Epoch) {
 	l.acked = append(l.acked, e)
 }
 
-// restored forgets: the state has gone back.
+// reset discards the recorded outcomes after a snapshot was restored.
 func (l *ledger) restored() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.acked, l.unknown, l.base = nil, 0, 0
+	l.acked = nil
+	l.unknown, l.base = 0, 0
 }
 
-// check compares with the epoch in a state.
+// check verifies the recorded outcomes against the tenant's final epoch.
 func (l *ledger) check(final bulkhead.Epoch) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	slices.Sort(l.acked)
 	for i, e := range l.acked {
 		if i > 0 && e == l.acked[i-1] {
-			return fmt.Errorf("two commands were both answered with epoch %d", e)
+			return fmt.Errorf("two commands both returned epoch %d", e)
 		}
 		if e > final {
 			return fmt.Errorf("epoch %d was acknowledged, the state is at %d", e, final)
 		}
 	}
 	if l.base == 0 {
-		return nil // restored: older epochs are not in the list
+		return nil // after a restore, older epochs are not in the list
 	}
 	if n := uint64(len(l.acked)); uint64(final) < n || uint64(final) > n+uint64(l.unknown) {
 		return fmt.Errorf("%d commands acknowledged, %d unknown, %d applied", n, l.unknown, final)
@@ -68,7 +69,7 @@ func beginEpoch() command.Command {
 	return &command.BeginEpoch{Tenant: tenant, Node: "n1", PublicKey: make([]byte, 32)}
 }
 
-// ready makes the tenant, once.
+// ensureTenant creates the test tenant unless it exists.
 func (s *story) ready(ctx context.Context, n *cluster.Node) error {
 	if _, ok := n.State().View().Tenant(tenant); ok {
 		return nil
@@ -86,8 +87,7 @@ func (s *story) ready(ctx context.Context, n *cluster.Node) error {
 	return err
 }
 
-// once proposes one command through a node and checks that the node has
-// followed.
+// proposeOnce proposes one command through n, records its outcome and verifies that n has applied it.
 func (s *story) once(ctx context.Context, n *cluster.Node) error {
 	if err := s.ready(ctx, n); err != nil {
 		return err
@@ -98,7 +98,7 @@ func (s *story) once(ctx context.Context, n *cluster.Node) error {
 		if !errors.As(err, &doubt) || ctx.Err() != nil {
 			break
 		}
-		r, err = n.ProposeID(ctx, doubt.ID, beginEpoch()) // answered if it was applied
+		r, err = n.ProposeID(ctx, doubt.ID, beginEpoch()) // returns the cached result if the command was applied
 	}
 	switch {
 	case errors.Is(err, cluster.ErrUnknownOutcome):
@@ -115,7 +115,7 @@ func (s *story) once(ctx context.Context, n *cluster.Node) error {
 	}
 	s.ledger.ack(epoch)
 	if t, _ := n.State().View().Tenant(tenant); t.Epoch < epoch {
-		return fmt.Errorf("epoch %d was answered, the node's state is at %d", epoch, t.Epoch)
+		return fmt.Errorf("epoch %d was returned, but the node's state is at %d", epoch, t.Epoch)
 	}
 	return nil
 }
@@ -142,7 +142,7 @@ func (s *story) propose(a []string) error {
 	return nil
 }
 
-// beginLoad proposes all the time; what is not acknowledged is in the ledger.
+// beginLoad proposes commands continuously in the background until endLoad is called.
 func (s *story) beginLoad(a []string) error {
 	n := s.Node(a[0])
 	if n == nil {
@@ -192,8 +192,8 @@ func (s *story) revoke(a []string) error {
 	return err
 }
 
-// conclude is the end of every story: one more command can be applied, all
-// states are equal, and they contain what was acknowledged, once.
+// checkFinalState ends every scenario. It verifies that the cluster accepts another command, that all
+// states are equal, and that each acknowledged command was applied exactly once.
 func (s *story) conclude() error {
 	s.Net.Heal()
 	if err := s.eventually(s.someLeader); err != nil {
