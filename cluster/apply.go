@@ -11,18 +11,18 @@ import (
 )
 
 // attemptStatus classifies the result of one attempt to apply a command.
-type fate int
+type attemptStatus int
 
 const (
-	unknown fate = iota // the command may have been applied, or may still be applied
-	not                 // the command was not and will not be applied
-	refused             // the state machine rejected the command
-	applied             // the state machine applied the command
+	statusUnknown    attemptStatus = iota // the command may have been applied, or may still be applied
+	statusNotApplied                      // the command was not and will not be applied
+	statusRejected                        // the state machine rejected the command
+	statusApplied                         // the state machine applied the command
 )
 
 // outcome is the result of one attempt to apply a command.
 type outcome struct {
-	fate     fate
+	status   attemptStatus
 	index    uint64 // log index of the command, if it was applied or rejected
 	result   any
 	err      error // nil only if the command was applied
@@ -31,33 +31,33 @@ type outcome struct {
 
 // applyAsLeader appends the command to the log of this node, which must be the leader, and waits until
 // the state machine has applied it.
-func (n *Node) order(ctx context.Context, cmd command.Command, raw []byte) outcome {
-	if err := n.stopped(); err != nil {
-		return outcome{fate: not, err: err}
+func (n *Node) applyAsLeader(ctx context.Context, cmd command.Command, raw []byte) outcome {
+	if err := n.stopReason(); err != nil {
+		return outcome{status: statusNotApplied, err: err}
 	}
 	if !n.restoring.TryRLock() {
-		return outcome{fate: not, err: errors.New("a snapshot is being restored")}
+		return outcome{status: statusNotApplied, err: errors.New("a snapshot is being restored")}
 	}
-	answer := make(chan outcome, 1)
+	result := make(chan outcome, 1)
 	begun := n.spawn(func() {
-		f := n.raft.Apply(raw, left(ctx))
+		f := n.raft.Apply(raw, raftTimeout(ctx))
 		n.restoring.RUnlock()
-		answer <- n.ordered(f)
+		result <- n.outcomeOf(f)
 	})
 	if !begun {
 		n.restoring.RUnlock()
-		return outcome{fate: not, err: errClosed}
+		return outcome{status: statusNotApplied, err: errClosed}
 	}
 	select {
-	case o := <-answer:
-		if o.fate == applied {
-			n.spread(ctx, cmd)
+	case o := <-result:
+		if o.status == statusApplied {
+			n.announceCommit(ctx, cmd)
 		}
 		return o
-	case <-n.dead: // raft may never respond
-		return outcome{fate: unknown, err: errStopped}
+	case <-n.failedCh: // raft may never respond
+		return outcome{status: statusUnknown, err: errStopped}
 	case <-ctx.Done():
-		return outcome{fate: unknown, err: ctx.Err()}
+		return outcome{status: statusUnknown, err: ctx.Err()}
 	}
 }
 
@@ -67,27 +67,27 @@ func (n *Node) order(ctx context.Context, cmd command.Command, raw []byte) outco
 //
 // After a key revocation it waits until the no-op entry is committed, so that the key stays revoked
 // even on a node that later restarts without a quorum. A failure does not undo the command.
-func (n *Node) spread(ctx context.Context, cmd command.Command) {
+func (n *Node) announceCommit(ctx context.Context, cmd command.Command) {
 	_, isReceipts := cmd.(*command.CommitReceipts) // frequent, and not urgent for followers
-	if isReceipts || n.otherVoters() == 0 {
+	if isReceipts || n.countOtherVoters() == 0 {
 		return
 	}
 	if _, revoked := cmd.(*command.RevokeKey); revoked {
-		_ = n.await(ctx, "announce commit", func() error { return n.raft.Barrier(left(ctx)).Error() })
+		_ = n.callRaft(ctx, "announce commit", func() error { return n.raft.Barrier(raftTimeout(ctx)).Error() })
 		return
 	}
 	select {
-	case n.news <- struct{}{}:
+	case n.committed <- struct{}{}:
 	default:
 	}
 }
 
 // announceCommitLoop appends one no-op entry for all calls of announceCommit since the previous one.
-func (n *Node) spreadNews() {
+func (n *Node) announceCommitLoop() {
 	for {
 		select {
-		case <-n.news:
-			_ = n.await(context.Background(), "announce commit", func() error { return n.raft.Barrier(time.Second).Error() })
+		case <-n.committed:
+			_ = n.callRaft(context.Background(), "announce commit", func() error { return n.raft.Barrier(time.Second).Error() })
 		case <-n.done:
 			return
 		}
@@ -95,22 +95,22 @@ func (n *Node) spreadNews() {
 }
 
 // outcomeOf waits for raft's future and converts its result to an outcome.
-func (n *Node) ordered(f raft.ApplyFuture) outcome {
+func (n *Node) outcomeOf(f raft.ApplyFuture) outcome {
 	err := f.Error()
 	switch {
-	case certainlyNot(err):
-		return outcome{fate: not, err: err}
+	case hadNoEffect(err):
+		return outcome{status: statusNotApplied, err: err}
 	case err != nil:
-		return outcome{fate: unknown, err: err}
+		return outcome{status: statusUnknown, err: err}
 	}
-	switch r, ok := f.Response().(answered); {
+	switch r, ok := f.Response().(applyResult); {
 	case !ok:
-		return outcome{fate: unknown, err: fmt.Errorf("unexpected result of type %T", f.Response())}
+		return outcome{status: statusUnknown, err: fmt.Errorf("unexpected result of type %T", f.Response())}
 	case errors.Is(r.err, errStopped):
-		return outcome{fate: unknown, err: r.err}
+		return outcome{status: statusUnknown, err: r.err}
 	case r.err != nil:
-		return outcome{fate: refused, index: f.Index(), err: r.err}
+		return outcome{status: statusRejected, index: f.Index(), err: r.err}
 	default:
-		return outcome{fate: applied, index: f.Index(), result: r.result}
+		return outcome{status: statusApplied, index: f.Index(), result: r.result}
 	}
 }

@@ -10,9 +10,9 @@ import (
 // VerifyLeader returns nil if a majority of the voters confirmed, after the call began,
 // that this node is the leader.
 func (n *Node) VerifyLeader(ctx context.Context) error {
-	ctx, cancel := n.requested(ctx)
+	ctx, cancel := n.withProposeTimeout(ctx)
 	defer cancel()
-	return n.await(ctx, "verify leadership", func() error { return n.raft.VerifyLeader().Error() })
+	return n.callRaft(ctx, "verify leadership", func() error { return n.raft.VerifyLeader().Error() })
 }
 
 // ProposeAsLeader proposes a command that is valid only if this node is still the leader. Unlike
@@ -24,14 +24,14 @@ func (n *Node) ProposeAsLeader(ctx context.Context, cmd command.Command) (any, e
 	if err != nil {
 		return nil, err
 	}
-	ctx, cancel := n.requested(ctx)
+	ctx, cancel := n.withProposeTimeout(ctx)
 	defer cancel()
-	switch o := n.order(ctx, cmd, raw); o.fate {
-	case applied:
+	switch o := n.applyAsLeader(ctx, cmd, raw); o.status {
+	case statusApplied:
 		return o.result, nil
-	case refused:
+	case statusRejected:
 		return nil, o.err
-	case not:
+	case statusNotApplied:
 		return nil, unavailable(o.err)
 	default:
 		return nil, &UnknownOutcomeError{id, o.err}

@@ -40,13 +40,13 @@ func (n *Node) SaveSnapshot(ctx context.Context, w io.Writer) error {
 			return fmt.Errorf("save snapshot: %w", err)
 		}
 	}
-	if err := n.stopped(); err != nil {
+	if err := n.stopReason(); err != nil {
 		return fmt.Errorf("save snapshot: %w", err)
 	}
 	view := n.State().View()
 	h := backupHeader{version: n.cfg.Version, index: view.Index(), at: time.Now().UnixMilli()}
 	if c, ok := view.Cluster(); ok {
-		h.cluster = c.ID
+		h.clusterID = c.ID
 	}
 	// The header needs the size and checksum. Encoding the immutable view twice avoids buffering it.
 	sum := sha256.New()
@@ -89,7 +89,7 @@ func OpenSnapshot(r io.Reader) (SnapshotInfo, *state.State, error) {
 // Unavailable error or ErrUnknownOutcome.
 func (n *Node) RestoreSnapshot(ctx context.Context, r io.Reader) error {
 	if leader, self := n.Leader(); !self {
-		return notLeading(leader)
+		return notLeaderError(leader)
 	}
 	ctx, cancel := context.WithTimeout(ctx, restoreTimeout)
 	defer cancel()
@@ -97,12 +97,12 @@ func (n *Node) RestoreSnapshot(ctx context.Context, r io.Reader) error {
 	if err != nil {
 		return SnapshotError(err)
 	}
-	if err := n.ownSnapshot(saved); err != nil {
+	if err := n.checkSnapshotOrigin(saved); err != nil {
 		return err
 	}
 	n.restoring.Lock()
 	defer n.restoring.Unlock()
-	if err := n.await(ctx, "wait for pending commands", func() error { return n.raft.Barrier(left(ctx)).Error() }); err != nil {
+	if err := n.callRaft(ctx, "wait for pending commands", func() error { return n.raft.Barrier(raftTimeout(ctx)).Error() }); err != nil {
 		return err
 	}
 	f, err := os.CreateTemp(n.cfg.Dir, restorePattern)
@@ -119,9 +119,9 @@ func (n *Node) RestoreSnapshot(ctx context.Context, r io.Reader) error {
 	}
 	meta := &raft.SnapshotMeta{Version: raft.SnapshotVersionMax, Index: info.Index, Size: size}
 	// raft may keep reading f after ctx is done, so the call itself closes the file.
-	return n.await(ctx, "restore snapshot", func() error {
+	return n.callRaft(ctx, "restore snapshot", func() error {
 		defer f.Close()
-		return n.raft.Restore(meta, f, left(ctx))
+		return n.raft.Restore(meta, f, raftTimeout(ctx))
 	})
 }
 
@@ -143,7 +143,7 @@ func writeState(f *os.File, v *state.View) (size int64, err error) {
 
 // checkSnapshotOrigin rejects a snapshot of another cluster if this cluster has tenants. A cluster
 // without tenants accepts any snapshot, which is how a lost cluster is rebuilt.
-func (n *Node) ownSnapshot(saved *state.State) error {
+func (n *Node) checkSnapshotOrigin(saved *state.State) error {
 	view := n.State().View()
 	mine, ok := view.Cluster()
 	c, _ := saved.View().Cluster()
@@ -175,11 +175,11 @@ func readBackup(r io.Reader) (SnapshotInfo, *state.State, error) {
 		return SnapshotInfo{}, nil, errors.New("unexpected data after the state")
 	}
 	c, _ := st.View().Cluster()
-	if view := st.View(); c.ID != h.cluster || view.Index() != h.index {
+	if view := st.View(); c.ID != h.clusterID || view.Index() != h.index {
 		return SnapshotInfo{}, nil, errors.New("the header does not belong to the state")
 	}
 	return SnapshotInfo{
-		ClusterID: h.cluster, Version: h.version, Index: h.index, Time: time.UnixMilli(h.at).UTC(), Size: h.size, SHA256: h.sum,
+		ClusterID: h.clusterID, Version: h.version, Index: h.index, Time: time.UnixMilli(h.at).UTC(), Size: h.size, SHA256: h.sum,
 		Tenants: len(st.View().Tenants()), Keys: st.View().KeyCount(),
 	}, st, nil
 }

@@ -131,7 +131,7 @@ func TestForeignSnapshotIsRefused(t *testing.T) {
 }
 
 func FuzzInspectSnapshot(f *testing.F) {
-	h := backupHeader{cluster: "c-one", index: 7, at: 1, size: 3}
+	h := backupHeader{clusterID: "c-one", index: 7, at: 1, size: 3}
 	f.Add(h.encode())
 	f.Add(append(h.encode(), "BHST"...))
 	f.Fuzz(func(t *testing.T, raw []byte) {

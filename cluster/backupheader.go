@@ -42,16 +42,16 @@ func SnapshotError(err error) error {
 }
 
 type backupHeader struct {
-	cluster string
-	version string // version of the build that saved the snapshot
-	index   uint64
-	at      int64    // Unix milliseconds
-	size    int64    // size of the state in bytes
-	sum     [32]byte // SHA-256 of the state
+	clusterID string
+	version   string // version of the build that saved the snapshot
+	index     uint64
+	at        int64    // Unix milliseconds
+	size      int64    // size of the state in bytes
+	sum       [32]byte // SHA-256 of the state
 }
 
 func (h *backupHeader) encode() []byte {
-	b, id := []byte(backupMagic), h.cluster+"\x00"+h.version
+	b, id := []byte(backupMagic), h.clusterID+"\x00"+h.version
 	b = binary.BigEndian.AppendUint16(b, backupVersion)
 	b = binary.BigEndian.AppendUint16(b, uint16(len(id)))
 	b = append(b, id...)
@@ -89,7 +89,7 @@ func readBackupHeader(r io.Reader) (h backupHeader, err error) {
 		return h, errors.New("the header is damaged")
 	}
 	f := b[backupPrefix+id:]
-	h.cluster, h.version, _ = strings.Cut(string(b[backupPrefix:backupPrefix+id]), "\x00")
+	h.clusterID, h.version, _ = strings.Cut(string(b[backupPrefix:backupPrefix+id]), "\x00")
 	h.index = binary.BigEndian.Uint64(f)
 	h.at = int64(binary.BigEndian.Uint64(f[8:]))
 	h.size = int64(binary.BigEndian.Uint64(f[16:]))

@@ -10,22 +10,22 @@ import (
 )
 
 const (
-	sumEvery = 4096 // number of log entries between two state checksums
-	sumsKept = 4
+	checksumInterval = 4096 // number of log entries between two state checksums
+	checksumsKept    = 4
 )
 
 // checksumHistory holds the checksums of this node's state at the last few multiples of
 // checksumInterval.
-type sums struct {
-	mu    sync.Mutex
-	taken []state.Checksums // oldest first
+type checksumHistory struct {
+	mu     sync.Mutex
+	recent []state.Checksums // oldest first
 }
 
 // checksumIfDue computes the checksums of the current state in the background if its index is a
 // multiple of checksumInterval.
-func (n *Node) sumUp() {
+func (n *Node) checksumIfDue() {
 	view := n.fsm.state.View()
-	if at := view.Index(); at == 0 || at%sumEvery != 0 {
+	if at := view.Index(); at == 0 || at%checksumInterval != 0 {
 		return
 	}
 	n.running.Go(func() {
@@ -34,11 +34,11 @@ func (n *Node) sumUp() {
 			n.cfg.Log.Warn("compute state checksums", zap.Error(err))
 			return
 		}
-		n.sums.mu.Lock()
-		defer n.sums.mu.Unlock()
-		n.sums.taken = append(n.sums.taken, s)
-		slices.SortFunc(n.sums.taken, func(a, b state.Checksums) int { return cmp.Compare(a.Index, b.Index) })
-		n.sums.taken = n.sums.taken[max(0, len(n.sums.taken)-sumsKept):]
+		n.checksums.mu.Lock()
+		defer n.checksums.mu.Unlock()
+		n.checksums.recent = append(n.checksums.recent, s)
+		slices.SortFunc(n.checksums.recent, func(a, b state.Checksums) int { return cmp.Compare(a.Index, b.Index) })
+		n.checksums.recent = n.checksums.recent[max(0, len(n.checksums.recent)-checksumsKept):]
 	})
 }
 
@@ -46,7 +46,7 @@ func (n *Node) sumUp() {
 // for commands whose log index is a multiple of 4096. Two nodes with different checksums at the same
 // index have diverged.
 func (n *Node) StateChecksums() []state.Checksums {
-	n.sums.mu.Lock()
-	defer n.sums.mu.Unlock()
-	return slices.Clone(n.sums.taken)
+	n.checksums.mu.Lock()
+	defer n.checksums.mu.Unlock()
+	return slices.Clone(n.checksums.recent)
 }

@@ -16,7 +16,7 @@ func TestStateSums(t *testing.T) {
 	var all sync.WaitGroup
 	for range 64 {
 		all.Go(func() {
-			for n.State().Index() < sumEvery+64 {
+			for n.State().Index() < checksumInterval+64 {
 				if _, err := n.Propose(testContext(t), &command.SetSuspended{Tenant: "acme", Suspended: true}); err != nil {
 					t.Error(err)
 					return
@@ -27,7 +27,7 @@ func TestStateSums(t *testing.T) {
 	all.Wait()
 	n.crash(t) // waits for what runs
 	sums := n.StateChecksums()
-	if len(sums) != 1 || sums[0].Index != sumEvery || len(sums[0].Sections) < 10 {
+	if len(sums) != 1 || sums[0].Index != checksumInterval || len(sums[0].Sections) < 10 {
 		t.Fatalf("%+v", sums)
 	}
 	again := openNode(t, n.cfg)

@@ -16,8 +16,8 @@ var errClosed = errors.New("the node is closed")
 // is shut down. Raft drops some queued calls at shutdown. Their goroutines then block forever, which
 // is harmless.
 const (
-	callsBefore = 100 * time.Millisecond
-	callsAfter  = 5 * time.Second
+	pendingCallsTimeoutBeforeShutdown = 100 * time.Millisecond
+	pendingCallsTimeoutAfterShutdown  = 5 * time.Second
 )
 
 // spawn runs fn in a goroutine that Close waits for. It returns false if the node is
@@ -35,33 +35,33 @@ func (n *Node) spawn(fn func()) bool {
 // callRaft runs a blocking raft call in a goroutine, so that the caller can return when ctx is done;
 // raft calls cannot be canceled. op names the call in errors. The error has kind Unavailable if the
 // call had no effect, and wraps ErrUnknownOutcome if it may have had one.
-func (n *Node) await(ctx context.Context, what string, call func() error) error {
-	answer := make(chan error, 1)
-	if !n.spawn(func() { answer <- call() }) {
+func (n *Node) callRaft(ctx context.Context, op string, call func() error) error {
+	result := make(chan error, 1)
+	if !n.spawn(func() { result <- call() }) {
 		return unavailable(errClosed)
 	}
 	select {
-	case err := <-answer:
+	case err := <-result:
 		switch {
 		case err == nil:
 			return nil
-		case certainlyNot(err):
-			return unavailable(fmt.Errorf("%s: %w", what, err))
+		case hadNoEffect(err):
+			return unavailable(fmt.Errorf("%s: %w", op, err))
 		case errors.Is(err, raft.ErrLeadershipLost), errors.Is(err, raft.ErrRaftShutdown):
-			return fmt.Errorf("%s: %w: %w", what, ErrUnknownOutcome, err)
+			return fmt.Errorf("%s: %w: %w", op, ErrUnknownOutcome, err)
 		}
-		return fmt.Errorf("%s: %w", what, err)
-	case <-n.dead:
-		return fmt.Errorf("%s: %w: %w", what, ErrUnknownOutcome, errStopped)
+		return fmt.Errorf("%s: %w", op, err)
+	case <-n.failedCh:
+		return fmt.Errorf("%s: %w: %w", op, ErrUnknownOutcome, errStopped)
 	case <-n.done: // raft may drop the call
-		return fmt.Errorf("%s: %w: %w", what, ErrUnknownOutcome, errClosed)
+		return fmt.Errorf("%s: %w: %w", op, ErrUnknownOutcome, errClosed)
 	case <-ctx.Done():
-		return fmt.Errorf("%s: %w: %w", what, ErrUnknownOutcome, ctx.Err())
+		return fmt.Errorf("%s: %w: %w", op, ErrUnknownOutcome, ctx.Err())
 	}
 }
 
 // hadNoEffect reports whether an error from raft guarantees that the call had no effect.
-func certainlyNot(err error) bool {
+func hadNoEffect(err error) bool {
 	return errors.Is(err, raft.ErrNotLeader) || errors.Is(err, raft.ErrEnqueueTimeout) ||
 		errors.Is(err, raft.ErrLeadershipTransferInProgress) || errors.Is(err, raft.ErrAbortedByRestore)
 }
@@ -70,9 +70,9 @@ func certainlyNot(err error) bool {
 // snapshot, so that the next start has few entries to replay. Later calls return the first result.
 func (n *Node) Close() error {
 	n.closeOnce.Do(func() {
-		if n.raft != nil && n.stopped() == nil {
-			n.handOver()
-			n.snapshot()
+		if n.raft != nil && n.stopReason() == nil {
+			n.stepDown()
+			n.trySnapshot()
 		}
 		n.closeErr = n.close()
 	})
@@ -87,11 +87,11 @@ func (n *Node) Abort() error {
 }
 
 // stepDown transfers the leadership to another voter if this node is the leader and there is one.
-func (n *Node) handOver() {
-	if _, self := n.Leader(); !self || n.otherVoters() == 0 {
+func (n *Node) stepDown() {
+	if _, self := n.Leader(); !self || n.countOtherVoters() == 0 {
 		return
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), 4*n.cfg.stretched(heartbeatTimeout))
+	ctx, cancel := context.WithTimeout(context.Background(), 4*n.cfg.scaled(heartbeatTimeout))
 	defer cancel()
 	if err := n.TransferLeadership(ctx); err != nil {
 		n.cfg.Log.Warn("transfer leadership", zap.Error(err))
@@ -102,39 +102,39 @@ func (n *Node) handOver() {
 func (n *Node) close() error {
 	n.mu.Lock()
 	n.closed = true
-	var patience <-chan time.Time // stays nil, and so never fires, unless the node has failed
+	var timeout <-chan time.Time // stays nil, and so never fires, unless the node has failed
 	if n.failed != nil {
-		patience = time.After(n.cfg.StallTimeout)
+		timeout = time.After(n.cfg.StallTimeout)
 	}
 	n.mu.Unlock()
 	close(n.done)
 	ended := make(chan error, 1)
-	go func() { ended <- n.halt() }()
+	go func() { ended <- n.shutdown() }()
 	select {
 	case err := <-ended:
 		if err != nil {
 			return fmt.Errorf("close cluster node: %w", err)
 		}
 		return nil
-	case <-patience: // a write is stuck in the kernel and ends only with the process
+	case <-timeout: // a write is stuck in the kernel and ends only with the process
 		return errors.New("close cluster node: the disk is not responding")
 	}
 }
 
 // shutdown closes the connections, raft and the disk, in that order.
-func (n *Node) halt() error {
+func (n *Node) shutdown() error {
 	var err error
 	if n.conns != nil { // first, so that other nodes stop relying on this node
 		err = n.conns.Close()
 	}
-	answered := make(chan struct{})
-	go func() { n.calls.Wait(); close(answered) }()
-	within(answered, callsBefore)
+	callsDone := make(chan struct{})
+	go func() { n.calls.Wait(); close(callsDone) }()
+	waitAtMost(callsDone, pendingCallsTimeoutBeforeShutdown)
 	if n.raft != nil {
 		err = errors.Join(err, n.raft.Shutdown().Error())
 	}
 	n.running.Wait()
-	within(answered, callsAfter)
+	waitAtMost(callsDone, pendingCallsTimeoutAfterShutdown)
 	if n.disk != nil {
 		err = errors.Join(err, n.disk.close())
 	}
@@ -142,7 +142,7 @@ func (n *Node) halt() error {
 }
 
 // waitAtMost waits until done is closed or the limit has passed.
-func within(done <-chan struct{}, limit time.Duration) {
+func waitAtMost(done <-chan struct{}, limit time.Duration) {
 	timer := time.NewTimer(limit)
 	defer timer.Stop()
 	select {

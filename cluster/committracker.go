@@ -17,9 +17,9 @@ import (
 // GetLog clears the Extensions so that they are not replicated.
 type commitTracker struct {
 	logStore
-	staged  atomic.Uint64 // commit index to store with the next write
-	last    atomic.Uint64 // index of the last entry written; not lowered when the log is truncated
-	ceiling uint64        // upper bound for GetCommitIndex; set once before raft starts
+	stagedCommit atomic.Uint64 // commit index to store with the next write
+	lastIndex    atomic.Uint64 // index of the last entry written; not lowered when the log is truncated
+	restoreLimit uint64        // upper bound for GetCommitIndex; set once before raft starts
 }
 
 var (
@@ -42,12 +42,12 @@ func (t *commitTracker) StoreLogs(logs []*raft.Log) error {
 		return nil
 	}
 	last := *logs[len(logs)-1] // modify a copy, because raft keeps using the entries
-	last.Extensions = binary.BigEndian.AppendUint64([]byte{extensionTag}, t.staged.Load())
+	last.Extensions = binary.BigEndian.AppendUint64([]byte{extensionTag}, t.stagedCommit.Load())
 	logs = slices.Clone(logs)
 	logs[len(logs)-1] = &last
 	err := t.logStore.StoreLogs(logs)
 	if err == nil {
-		t.last.Store(last.Index)
+		t.lastIndex.Store(last.Index)
 	}
 	return err
 }
@@ -60,13 +60,13 @@ func (t *commitTracker) GetLog(index uint64, l *raft.Log) error {
 
 // StageCommitIndex implements raft.CommitTrackingLogStore.
 func (t *commitTracker) StageCommitIndex(index uint64) error {
-	t.staged.Store(index)
+	t.stagedCommit.Store(index)
 	return nil
 }
 
 // GetCommitIndex implements raft.CommitTrackingLogStore.
 func (t *commitTracker) GetCommitIndex() (uint64, error) {
-	first, last, err := bounds(t.logStore)
+	first, last, err := logBounds(t.logStore)
 	if err != nil || last == 0 {
 		return 0, err
 	}
@@ -76,7 +76,7 @@ func (t *commitTracker) GetCommitIndex() (uint64, error) {
 			return 0, fmt.Errorf("read log entry %d: %w", i, err)
 		}
 		if len(l.Extensions) == 9 && l.Extensions[0] == extensionTag {
-			return min(binary.BigEndian.Uint64(l.Extensions[1:]), last, t.ceiling), nil
+			return min(binary.BigEndian.Uint64(l.Extensions[1:]), last, t.restoreLimit), nil
 		}
 	}
 	return 0, nil
@@ -90,19 +90,19 @@ func (t *commitTracker) GetCommitIndex() (uint64, error) {
 // Entries above the cap are applied after an election. The node takes a snapshot after each
 // configuration change, which raises the cap. snapshot is the index of the snapshot that raft will
 // start from.
-func (t *commitTracker) setCeiling(snapshot uint64) error {
-	t.ceiling = snapshot + 120*maxAppendEntries
-	first, last, err := bounds(t.logStore)
+func (t *commitTracker) limitRestoredEntries(snapshot uint64) error {
+	t.restoreLimit = snapshot + 120*maxAppendEntries
+	first, last, err := logBounds(t.logStore)
 	if err != nil {
 		return err
 	}
-	for i := max(first, snapshot+1); i <= min(last, t.ceiling); i++ {
+	for i := max(first, snapshot+1); i <= min(last, t.restoreLimit); i++ {
 		var l raft.Log
 		if err := t.logStore.GetLog(i, &l); err != nil {
 			return fmt.Errorf("read log entry %d: %w", i, err)
 		}
 		if l.Type == raft.LogConfiguration {
-			t.ceiling = i - 1
+			t.restoreLimit = i - 1
 			return nil
 		}
 	}
@@ -110,7 +110,7 @@ func (t *commitTracker) setCeiling(snapshot uint64) error {
 }
 
 // logBounds returns the first and last index of s. For an empty log, first is 1 and last is 0.
-func bounds(s raft.LogStore) (first, last uint64, err error) {
+func logBounds(s raft.LogStore) (first, last uint64, err error) {
 	if first, err = s.FirstIndex(); err != nil {
 		return 0, 0, fmt.Errorf("read first index of the log: %w", err)
 	}

@@ -122,7 +122,7 @@ func (c *Config) raftConfig(log *raftLog) *raft.Config {
 	rc := raft.DefaultConfig()
 	rc.LocalID = raft.ServerID(c.NodeID)
 	rc.Logger = log
-	rc.HeartbeatTimeout, rc.LeaderLeaseTimeout = c.stretched(heartbeatTimeout), c.stretched(leaseTimeout)
+	rc.HeartbeatTimeout, rc.LeaderLeaseTimeout = c.scaled(heartbeatTimeout), c.scaled(leaseTimeout)
 	rc.ElectionTimeout = rc.HeartbeatTimeout
 	rc.CommitTimeout = 50 * time.Millisecond
 	rc.MaxAppendEntries = maxAppendEntries
@@ -137,4 +137,4 @@ func (c *Config) raftConfig(log *raftLog) *raft.Config {
 }
 
 // scaled returns d multiplied by RaftMultiplier.
-func (c *Config) stretched(d time.Duration) time.Duration { return d * time.Duration(c.RaftMultiplier) }
+func (c *Config) scaled(d time.Duration) time.Duration { return d * time.Duration(c.RaftMultiplier) }

@@ -10,9 +10,9 @@ const maxLag = 1000
 
 // contactTracker records each member's latest response to this node as the leader. On a follower, its
 // contents are left over from an earlier term.
-type contacts struct {
-	last func() uint64 // returns the last index of this node's log
-	gap  time.Duration // a member that is silent for longer than this is not alive
+type contactTracker struct {
+	lastIndex    func() uint64 // returns the last index of this node's log
+	aliveTimeout time.Duration // a member that is silent for longer than this is not alive
 
 	mu    sync.Mutex
 	peers map[string]contact
@@ -20,32 +20,32 @@ type contacts struct {
 
 // contact describes the latest response of one member.
 type contact struct {
-	at     time.Time // time of the response
-	last   uint64    // last index of the member's log at that time
-	stable time.Time // start of the period in which the member has been continuously alive and caught up
+	at          time.Time // time of the response
+	lastIndex   uint64    // last index of the member's log at that time
+	stableSince time.Time // start of the period in which the member has been continuously alive and caught up
 }
 
-func newContacts(last func() uint64, gap time.Duration) *contacts {
-	return &contacts{last: last, gap: gap, peers: map[string]contact{}}
+func newContactTracker(last func() uint64, gap time.Duration) *contactTracker {
+	return &contactTracker{lastIndex: last, aliveTimeout: gap, peers: map[string]contact{}}
 }
 
 // record notes a response from the member id, whose log ends at the index last.
-func (c *contacts) from(id string, last uint64) {
-	now, end := time.Now(), c.last()
+func (c *contactTracker) record(id string, last uint64) {
+	now, end := time.Now(), c.lastIndex()
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	p, known := c.peers[id]
-	if !known || now.Sub(p.at) > c.gap || last+maxLag < end {
-		p.stable = now
+	if !known || now.Sub(p.at) > c.aliveTimeout || last+maxLag < end {
+		p.stableSince = now
 	}
-	p.at, p.last = now, last
+	p.at, p.lastIndex = now, last
 	c.peers[id] = p
 }
 
 // latest returns the member's latest contact and reports whether the member is alive.
-func (c *contacts) of(id string) (p contact, alive bool) {
+func (c *contactTracker) latest(id string) (p contact, alive bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	p, ok := c.peers[id]
-	return p, ok && time.Since(p.at) <= c.gap
+	return p, ok && time.Since(p.at) <= c.aliveTimeout
 }

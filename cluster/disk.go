@@ -28,15 +28,15 @@ import (
 //	carry.json      log entries that Purge is moving to a new segment; left behind only by a crash
 //	peers.info      the members, for operators; if renamed to peers.json, it replaces the voters (see Recover)
 const (
-	lockFile     = "lock"
-	idFile       = "node-id"
-	joiningFile  = "joining"
-	walDir       = "wal"
-	snapshotDir  = "snapshots" // fixed by raft's snapshot store
-	snapshotKeep = 2
-	segmentBytes = 16 << 20 // preallocated; holds hours of a few small commands per second
-	cacheEntries = 512
-	longPatience = time.Hour // StallTimeout for operator commands on a stopped node
+	lockFile            = "lock"
+	idFile              = "node-id"
+	joiningFile         = "joining"
+	walDir              = "wal"
+	snapshotDir         = "snapshots" // fixed by raft's snapshot store
+	snapshotsRetained   = 2
+	segmentBytes        = 16 << 20 // preallocated; holds hours of a few small commands per second
+	cacheEntries        = 512
+	offlineStallTimeout = time.Hour // StallTimeout for operator commands on a stopped node
 )
 
 // disk holds the open files and stores of a node.
@@ -45,27 +45,27 @@ type disk struct {
 	lock *os.File
 	wal  *wal.WAL
 
-	rotating *rotatingLog
-	guard    *stallGuard
-	votes    raft.StableStore
-	logs     *commitTracker
-	snaps    raft.SnapshotStore
+	rotating  *rotatingLog
+	guard     *stallGuard
+	stable    raft.StableStore
+	logs      *commitTracker
+	snapshots raft.SnapshotStore
 }
 
 // openDisk opens or creates the directory cfg.Dir. onFailure is called at most once, from any
 // goroutine, when the log can no longer be written.
-func openDisk(cfg *Config, log *raftLog, trip func(error)) (*disk, error) {
+func openDisk(cfg *Config, log *raftLog, onFailure func(error)) (*disk, error) {
 	d := &disk{dir: cfg.Dir}
-	if err := d.open(cfg, log, trip); err != nil {
+	if err := d.open(cfg, log, onFailure); err != nil {
 		return nil, errors.Join(err, d.close())
 	}
 	return d, nil
 }
 
-func (d *disk) open(cfg *Config, log *raftLog, trip func(error)) (err error) {
+func (d *disk) open(cfg *Config, log *raftLog, onFailure func(error)) (err error) {
 	wdir := filepath.Join(cfg.Dir, walDir)
 	for _, dir := range []string{cfg.Dir, wdir} {
-		if err := privateDir(dir); err != nil {
+		if err := ensurePrivateDir(dir); err != nil {
 			return err
 		}
 	}
@@ -77,29 +77,29 @@ func (d *disk) open(cfg *Config, log *raftLog, trip func(error)) (err error) {
 	if err != nil {
 		return fmt.Errorf("open log %s: %w", wdir, err)
 	}
-	if err := privateTree(wdir); err != nil {
+	if err := makeTreePrivate(wdir); err != nil {
 		return err
 	}
 	if err := recoverCarry(d.wal, cfg.Dir); err != nil {
 		return err
 	}
-	if err := clearUnfinished(cfg.Dir); err != nil {
+	if err := removeUnfinishedSnapshots(cfg.Dir); err != nil {
 		return err
 	}
 	d.rotating = &rotatingLog{logStore: d.wal, dir: cfg.Dir}
-	d.guard = &stallGuard{logStore: d.rotating, limit: cfg.StallTimeout, before: cfg.BeforeWrite, trip: trip}
-	d.votes = guardedStable{d.wal, d.guard}
+	d.guard = &stallGuard{logStore: d.rotating, limit: cfg.StallTimeout, beforeWrite: cfg.BeforeWrite, onFailure: onFailure}
+	d.stable = guardedStable{d.wal, d.guard}
 	cache, err := raft.NewLogCache(cacheEntries, d.guard)
 	if err != nil {
 		return fmt.Errorf("open log %s: %w", wdir, err)
 	}
 	d.logs = &commitTracker{logStore: cache}
-	d.snaps, err = openSnapshots(cfg.Dir, log)
+	d.snapshots, err = openSnapshots(cfg.Dir, log)
 	return err
 }
 
 // prepareRestore configures the commit tracker before raft starts and returns the last index on disk.
-func (d *disk) prepareCeiling() (last uint64, err error) {
+func (d *disk) prepareRestore() (last uint64, err error) {
 	snap, err := d.usableSnapshot()
 	if err != nil {
 		return 0, err
@@ -107,19 +107,19 @@ func (d *disk) prepareCeiling() (last uint64, err error) {
 	if last, err = d.logs.LastIndex(); err != nil {
 		return 0, fmt.Errorf("read last index of the log: %w", err)
 	}
-	d.logs.last.Store(last)
-	return max(snap, last), d.logs.setCeiling(snap)
+	d.logs.lastIndex.Store(last)
+	return max(snap, last), d.logs.limitRestoredEntries(snap)
 }
 
 // usableSnapshot returns the index of the snapshot that raft will start from: the
 // newest undamaged one. It returns 0 if there is none.
 func (d *disk) usableSnapshot() (uint64, error) {
-	metas, err := d.snaps.List()
+	metas, err := d.snapshots.List()
 	if err != nil {
 		return 0, fmt.Errorf("list snapshots: %w", err)
 	}
 	for _, m := range metas {
-		if _, r, err := d.snaps.Open(m.ID); err == nil { // Open verifies the checksum
+		if _, r, err := d.snapshots.Open(m.ID); err == nil { // Open verifies the checksum
 			return m.Index, r.Close()
 		}
 	}
@@ -129,7 +129,7 @@ func (d *disk) usableSnapshot() (uint64, error) {
 // checkIdentity verifies that the directory belongs to the node and reports whether it has no Raft
 // state yet. A complete directory that has lost its log is an error, because starting over would undo
 // every key revocation. A directory that is still waiting to join has no data to lose.
-func (d *disk) identity(node string) (fresh bool, err error) {
+func (d *disk) checkIdentity(node string) (fresh bool, err error) {
 	raw, err := os.ReadFile(filepath.Join(d.dir, idFile))
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return false, fmt.Errorf("read node ID: %w", err)
@@ -138,18 +138,18 @@ func (d *disk) identity(node string) (fresh bool, err error) {
 	if id := strings.TrimSpace(string(raw)); known && id != node {
 		return false, fmt.Errorf("directory %s belongs to node %q, not to %q", d.dir, id, node)
 	}
-	exists, err := raft.HasExistingState(d.logs, d.wal, d.snaps)
+	exists, err := raft.HasExistingState(d.logs, d.wal, d.snapshots)
 	if err != nil {
 		return false, fmt.Errorf("look for a log in %s: %w", d.dir, err)
 	}
-	if known && !exists && !d.joining() {
+	if known && !exists && !d.isJoining() {
 		return false, fmt.Errorf("directory %s has lost its log; restore it, or remove the directory to start from scratch", d.dir)
 	}
 	return !exists, nil
 }
 
 // writeNodeID durably writes the node's ID to the directory.
-func (d *disk) claim(node string) error {
+func (d *disk) writeNodeID(node string) error {
 	path := filepath.Join(d.dir, idFile)
 	if raw, err := os.ReadFile(path); err == nil && strings.TrimSpace(string(raw)) == node {
 		return nil
@@ -159,7 +159,7 @@ func (d *disk) claim(node string) error {
 
 // isJoining reports whether the directory is waiting to join a cluster. The marker file survives a
 // restart without Config.Join, because such a node must not bootstrap a new cluster.
-func (d *disk) joining() bool {
+func (d *disk) isJoining() bool {
 	_, err := os.Stat(filepath.Join(d.dir, joiningFile))
 	return err == nil
 }
@@ -169,7 +169,7 @@ func (d *disk) markJoining() error {
 }
 
 // clearJoining removes the marker file of markJoining, if it exists.
-func (d *disk) joined() error { return durable.Remove(filepath.Join(d.dir, joiningFile)) }
+func (d *disk) clearJoining() error { return durable.Remove(filepath.Join(d.dir, joiningFile)) }
 
 func (d *disk) close() error {
 	var err error

@@ -9,18 +9,18 @@ import (
 )
 
 // diskProbeInterval is how often a node checks that its disk still responds.
-const beatEvery = time.Second
+const diskProbeInterval = time.Second
 
 // probeDiskLoop writes to the disk in every interval in which the node wrote nothing else. This detects
 // a stalled disk even while the Raft log is idle, which matters because the node's tenants use the
 // same disk.
-func (n *Node) beat() {
-	tick := time.NewTicker(beatEvery)
+func (n *Node) probeDiskLoop() {
+	tick := time.NewTicker(diskProbeInterval)
 	defer tick.Stop()
 	for seen := uint64(0); ; {
 		select {
 		case <-tick.C:
-		case <-n.dead:
+		case <-n.failedCh:
 			return
 		case <-n.done:
 			return

@@ -210,7 +210,7 @@ func (w *writers) check(t *testing.T, n *Node) {
 
 func (tr *trio) wantEqual(t *testing.T) {
 	t.Helper()
-	var why string
+	var cause string
 	for ctx := testContext(t); ctx.Err() == nil; time.Sleep(5 * time.Millisecond) {
 		sums := map[[32]byte]string{}
 		for _, id := range tr.ids {
@@ -223,9 +223,9 @@ func (tr *trio) wantEqual(t *testing.T) {
 		if len(sums) == 1 {
 			return
 		}
-		why = fmt.Sprint(sums)
+		cause = fmt.Sprint(sums)
 	}
-	t.Fatalf("states differ: %s", why)
+	t.Fatalf("states differ: %s", cause)
 }
 
 func TestPlannedTransferIsFast(t *testing.T) {

@@ -9,7 +9,7 @@ import (
 )
 
 // ensurePrivateDir creates dir if necessary and sets its mode to 0700.
-func privateDir(dir string) error {
+func ensurePrivateDir(dir string) error {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return fmt.Errorf("create directory: %w", err)
 	}
@@ -20,7 +20,7 @@ func privateDir(dir string) error {
 }
 
 // makeTreePrivate sets the mode of all directories under dir to 0700, and of all files to 0600.
-func privateTree(dir string) error {
+func makeTreePrivate(dir string) error {
 	err := filepath.WalkDir(dir, func(path string, e fs.DirEntry, err error) error {
 		if err == nil && e.IsDir() {
 			err = os.Chmod(path, 0o700)

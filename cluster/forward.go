@@ -32,7 +32,7 @@ type Rejection struct {
 	Detail     string        `json:"detail,omitempty"` // text of the underlying error, for operators
 }
 
-func refusalOf(e *bulkhead.Error) *Rejection {
+func toRejection(e *bulkhead.Error) *Rejection {
 	r := &Rejection{Kind: e.Kind, Code: e.Code, Message: e.Message, Param: e.Param, RetryAfter: e.RetryAfter}
 	if e.Err != nil {
 		r.Detail = e.Err.Error()
@@ -40,7 +40,7 @@ func refusalOf(e *bulkhead.Error) *Rejection {
 	return r
 }
 
-func (r *Rejection) err() *bulkhead.Error {
+func (r *Rejection) toError() *bulkhead.Error {
 	e := &bulkhead.Error{Kind: r.Kind, Code: r.Code, Message: r.Message, Param: r.Param, RetryAfter: r.RetryAfter}
 	if r.Detail != "" {
 		e.Err = errors.New(r.Detail)
@@ -56,50 +56,50 @@ func (n *Node) HandleForward(ctx context.Context, raw []byte) (ForwardResult, er
 	fromNewerBuild := errors.Is(err, state.ErrUnknown) || (err == nil && env.Command == nil)
 	switch {
 	case fromNewerBuild:
-		return ForwardResult{Rejection: refusalOf(levelTooLow())}, nil // it must not enter the log
+		return ForwardResult{Rejection: toRejection(levelTooLow())}, nil // it must not enter the log
 	case err != nil:
 		return ForwardResult{}, bulkhead.NewError(bulkhead.CodeInvalidCommand, "The change cannot be decoded.").WithCause(err)
 	}
-	if err := n.gate(env.Command); err != nil {
-		return ForwardResult{Rejection: refusalOf(bulkhead.AsError(err))}, nil
+	if err := n.checkFeatureLevel(env.Command); err != nil {
+		return ForwardResult{Rejection: toRejection(bulkhead.AsError(err))}, nil
 	}
-	ctx, cancel := n.requested(ctx)
+	ctx, cancel := n.withProposeTimeout(ctx)
 	defer cancel()
-	return n.order(ctx, env.Command, raw).answer(), nil
+	return n.applyAsLeader(ctx, env.Command, raw).toForwardResult(), nil
 }
 
 // toForwardResult converts the outcome to the form that is sent to the forwarding node.
-func (o outcome) answer() ForwardResult {
-	switch o.fate {
-	case applied:
+func (o outcome) toForwardResult() ForwardResult {
+	switch o.status {
+	case statusApplied:
 		raw, err := json.Marshal(o.result)
 		if err != nil {
 			return ForwardResult{Unknown: "encode the result: " + err.Error()}
 		}
 		return ForwardResult{Index: o.index, Result: raw}
-	case refused:
-		return ForwardResult{Index: o.index, Rejection: refusalOf(bulkhead.AsError(o.err))}
-	case not:
+	case statusRejected:
+		return ForwardResult{Index: o.index, Rejection: toRejection(bulkhead.AsError(o.err))}
+	case statusNotApplied:
 		return ForwardResult{NotApplied: o.err.Error()}
 	}
 	return ForwardResult{Unknown: o.err.Error()}
 }
 
 // toOutcome converts the leader's response to cmd into an outcome.
-func (f *ForwardResult) outcome(cmd command.Command) outcome {
+func (f *ForwardResult) toOutcome(cmd command.Command) outcome {
 	switch {
 	case f.Rejection != nil:
-		return outcome{fate: refused, index: f.Index, err: f.Rejection.err()}
+		return outcome{status: statusRejected, index: f.Index, err: f.Rejection.toError()}
 	case f.NotApplied != "":
-		return outcome{fate: not, err: errors.New(f.NotApplied)}
+		return outcome{status: statusNotApplied, err: errors.New(f.NotApplied)}
 	case f.Unknown != "":
-		return outcome{fate: unknown, err: errors.New(f.Unknown)}
+		return outcome{status: statusUnknown, err: errors.New(f.Unknown)}
 	}
 	result, err := state.DecodeResult(cmd, f.Result)
 	if err != nil {
-		return outcome{fate: unknown, err: err}
+		return outcome{status: statusUnknown, err: err}
 	}
-	return outcome{fate: applied, index: f.Index, result: result}
+	return outcome{status: statusApplied, index: f.Index, result: result}
 }
 
 // forward sends the command to the leader and waits for the response. It stops waiting if another node
@@ -107,33 +107,33 @@ func (f *ForwardResult) outcome(cmd command.Command) outcome {
 func (n *Node) forward(ctx context.Context, leader string, p *proposal, changed <-chan struct{}) outcome {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	answer := make(chan outcome, 1)
-	if !n.spawn(func() { answer <- n.send(ctx, leader, p) }) {
-		return outcome{fate: not, err: errClosed}
+	result := make(chan outcome, 1)
+	if !n.spawn(func() { result <- n.sendToLeader(ctx, leader, p) }) {
+		return outcome{status: statusNotApplied, err: errClosed}
 	}
 	for {
 		select {
-		case o := <-answer:
+		case o := <-result:
 			return o
 		case <-changed:
 			if id, _ := n.Leader(); id != "" && id != leader {
-				return outcome{fate: unknown, inFlight: true, err: fmt.Errorf("the leader changed from %s to %s", leader, id)}
+				return outcome{status: statusUnknown, inFlight: true, err: fmt.Errorf("the leader changed from %s to %s", leader, id)}
 			}
 		case <-ctx.Done():
-			return outcome{fate: unknown, inFlight: true, err: ctx.Err()}
+			return outcome{status: statusUnknown, inFlight: true, err: ctx.Err()}
 		}
 	}
 }
 
 // sendToLeader calls Config.Forward once and classifies the result.
-func (n *Node) send(ctx context.Context, leader string, p *proposal) outcome {
+func (n *Node) sendToLeader(ctx context.Context, leader string, p *proposal) outcome {
 	f, err := n.cfg.Forward(ctx, leader, p.raw)
 	var e *bulkhead.Error
 	switch {
 	case err == nil:
-		return f.outcome(p.cmd)
+		return f.toOutcome(p.cmd)
 	case errors.As(err, &e) && (e.Code == bulkhead.CodeNodeUnreachable || e.Code == bulkhead.CodeInvalidCommand):
-		return outcome{fate: not, err: err}
+		return outcome{status: statusNotApplied, err: err}
 	}
-	return outcome{fate: unknown, inFlight: true, err: err}
+	return outcome{status: statusUnknown, inFlight: true, err: err}
 }

@@ -18,12 +18,12 @@ import (
 func TestCommandAboveTheLevelIsRefused(t *testing.T) {
 	n := openNode(t, Config{Dir: t.TempDir()})
 	type ofNextLevel struct{}
-	if err := n.gate(&ofNextLevel{}); err != nil {
+	if err := n.checkFeatureLevel(&ofNextLevel{}); err != nil {
 		t.Errorf("alone, its own build is all there is: %v", err)
 	}
 	propose(t, n, initCluster("c-one"))
-	wantRefusal(t, n.gate(&ofNextLevel{}), "level_too_low")
-	if err := n.gate(key("k1", 1)); err != nil {
+	wantRefusal(t, n.checkFeatureLevel(&ofNextLevel{}), "level_too_low")
+	if err := n.checkFeatureLevel(key("k1", 1)); err != nil {
 		t.Error(err)
 	}
 }
@@ -60,7 +60,7 @@ func TestForwardedResultsAreTheSame(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		want := twin.order(testContext(t), cmd, raw)
+		want := twin.applyAsLeader(testContext(t), cmd, raw)
 		f, err := n.HandleForward(testContext(t), raw)
 		if err != nil {
 			t.Fatal(err)
@@ -73,8 +73,8 @@ func TestForwardedResultsAreTheSame(t *testing.T) {
 		if err := json.Unmarshal(wire, &back); err != nil {
 			t.Fatal(err)
 		}
-		got := back.outcome(cmd)
-		if got.fate != want.fate || !reflect.DeepEqual(got.result, want.result) || got.index == 0 {
+		got := back.toOutcome(cmd)
+		if got.status != want.status || !reflect.DeepEqual(got.result, want.result) || got.index == 0 {
 			t.Errorf("%T: %+v, want %+v", cmd, got, want)
 		}
 		if want.err != nil && (got.err == nil || got.err.Error() != want.err.Error()) {
@@ -91,16 +91,16 @@ func TestOutcomesOfSending(t *testing.T) {
 		err    error
 		want   outcome
 	}{
-		{"not sent", ForwardResult{}, unreachable, outcome{fate: not}},
-		{"no answer", ForwardResult{}, errors.New("reset"), outcome{fate: unknown, inFlight: true}},
-		{"another leader", ForwardResult{NotApplied: "not the leader"}, nil, outcome{fate: not}},
-		{"lost leadership", ForwardResult{Unknown: "leadership lost"}, nil, outcome{fate: unknown}},
-		{"refused", ForwardResult{Index: 3, Rejection: refusalOf(unreachable)}, nil, outcome{fate: refused, index: 3}},
-		{"nonsense", ForwardResult{Index: 3, Result: []byte("{")}, nil, outcome{fate: unknown}},
-		{"applied", ForwardResult{Index: 3, Result: []byte("7")}, nil, outcome{fate: applied, index: 3, result: bulkhead.Epoch(7)}},
+		{"not sent", ForwardResult{}, unreachable, outcome{status: statusNotApplied}},
+		{"no answer", ForwardResult{}, errors.New("reset"), outcome{status: statusUnknown, inFlight: true}},
+		{"another leader", ForwardResult{NotApplied: "not the leader"}, nil, outcome{status: statusNotApplied}},
+		{"lost leadership", ForwardResult{Unknown: "leadership lost"}, nil, outcome{status: statusUnknown}},
+		{"refused", ForwardResult{Index: 3, Rejection: toRejection(unreachable)}, nil, outcome{status: statusRejected, index: 3}},
+		{"nonsense", ForwardResult{Index: 3, Result: []byte("{")}, nil, outcome{status: statusUnknown}},
+		{"applied", ForwardResult{Index: 3, Result: []byte("7")}, nil, outcome{status: statusApplied, index: 3, result: bulkhead.Epoch(7)}},
 	} {
 		n := &Node{cfg: Config{Forward: func(context.Context, string, []byte) (ForwardResult, error) { return c.answer, c.err }}}
-		got := n.send(t.Context(), "n2", &proposal{cmd: &command.BeginEpoch{}})
+		got := n.sendToLeader(t.Context(), "n2", &proposal{cmd: &command.BeginEpoch{}})
 		got.err = nil
 		if !reflect.DeepEqual(got, c.want) {
 			t.Errorf("%s: %+v, want %+v", c.what, got, c.want)
@@ -111,9 +111,9 @@ func TestOutcomesOfSending(t *testing.T) {
 // A refusal is no answer while an earlier attempt may still be applied.
 func TestRefusalBehindALostAttemptIsUnknown(t *testing.T) {
 	n := openNode(t, Config{Dir: t.TempDir()})
-	refusal := &bulkhead.Error{Kind: bulkhead.Conflict, Code: "some_conflict", Message: "no"}
+	rejection := &bulkhead.Error{Kind: bulkhead.Conflict, Code: "some_conflict", Message: "no"}
 	for _, inFlight := range []bool{false, true} {
-		_, err := n.conclude(testContext(t), &proposal{id: "x", inFlight: inFlight}, outcome{fate: refused, err: refusal})
+		_, err := n.finishProposal(testContext(t), &proposal{id: "x", inFlight: inFlight}, outcome{status: statusRejected, err: rejection})
 		if errors.Is(err, ErrUnknownOutcome) != inFlight {
 			t.Errorf("in flight %v: %v", inFlight, err)
 		}
@@ -124,22 +124,22 @@ func TestRefusalBehindALostAttemptIsUnknown(t *testing.T) {
 func TestStableMembersKeepUp(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		end := uint64(5000)
-		c := newContacts(func() uint64 { return end }, time.Second)
-		n := &Node{cfg: Config{StableFor: 10 * time.Second}, heard: c}
+		c := newContactTracker(func() uint64 { return end }, time.Second)
+		n := &Node{cfg: Config{StableFor: 10 * time.Second}, contacts: c}
 		hear := func(seconds int, last uint64) {
 			for range seconds * 10 {
-				c.from("n2", last)
+				c.record("n2", last)
 				time.Sleep(100 * time.Millisecond)
 			}
 		}
 		stable := func(want bool, when string) {
 			t.Helper()
-			p, alive := c.of("n2")
-			if got := alive && time.Since(p.stable) >= n.cfg.StableFor; got != want {
+			p, alive := c.latest("n2")
+			if got := alive && time.Since(p.stableSince) >= n.cfg.StableFor; got != want {
 				t.Errorf("%s: stable %v, want %v", when, got, want)
 			}
 		}
-		if _, alive := c.of("n2"); alive {
+		if _, alive := c.latest("n2"); alive {
 			t.Error("alive before it was heard")
 		}
 		hear(20, 10)
@@ -149,7 +149,7 @@ func TestStableMembersKeepUp(t *testing.T) {
 		hear(2, 4500)
 		stable(true, "keeping up for 11 s")
 		time.Sleep(1500 * time.Millisecond)
-		if _, alive := c.of("n2"); alive {
+		if _, alive := c.latest("n2"); alive {
 			t.Error("alive after a long silence")
 		}
 		hear(9, 5000)
@@ -161,17 +161,17 @@ func TestStableMembersKeepUp(t *testing.T) {
 
 func TestVoteIsNotGrantedAfterTheStop(t *testing.T) {
 	store := &memLog{InmemStore: raft.NewInmemStore()}
-	g := &stallGuard{logStore: store, limit: time.Minute, trip: func(error) {}}
+	g := &stallGuard{logStore: store, limit: time.Minute, onFailure: func(error) {}}
 	votes := guardedStable{store.InmemStore, g}
 	if err := errors.Join(votes.SetUint64([]byte("t"), 1), votes.Set([]byte("v"), []byte("n1"))); err != nil {
 		t.Fatal(err)
 	}
 	broken := errors.New("input/output error")
-	g.before = func() error { return broken }
+	g.beforeWrite = func() error { return broken }
 	if err := votes.Set([]byte("v"), []byte("n2")); !errors.Is(err, broken) {
 		t.Errorf("a vote that failed: %v", err)
 	}
-	g.before = nil
+	g.beforeWrite = nil
 	if err := votes.SetUint64([]byte("t"), 2); err != nil { // raft would panic
 		t.Errorf("a term after the stop: %v", err)
 	}

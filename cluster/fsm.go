@@ -14,13 +14,13 @@ import (
 // fsm adapts state.State to raft.FSM. After the first command that it cannot apply, it applies no more
 // commands and writes no snapshots, so that a newer build can later replay everything from disk.
 type fsm struct {
-	state    *state.State
-	applied  func()                // called after every applied command and after a restore
-	trip     func(error)           // called when the node cannot apply a command
-	reshaped func()                // called when the Raft membership changes
-	broken   atomic.Bool           // a command or snapshot could not be applied
-	unread   atomic.Pointer[error] // error of a snapshot that could not be restored
-	live     atomic.Bool           // raft has finished starting
+	state              *state.State
+	onApply            func()                // called after every applied command and after a restore
+	onFailure          func(error)           // called when the node cannot apply a command
+	onMembershipChange func()                // called when the Raft membership changes
+	broken             atomic.Bool           // a command or snapshot could not be applied
+	restoreErr         atomic.Pointer[error] // error of a snapshot that could not be restored
+	started            atomic.Bool           // raft has finished starting
 }
 
 var (
@@ -29,67 +29,67 @@ var (
 )
 
 // applyResult is the value that Apply returns through raft's future.
-type answered struct {
+type applyResult struct {
 	result any
 	err    error // a *bulkhead.Error from the state machine, or errStopped
 }
 
 func (f *fsm) Apply(l *raft.Log) any {
 	if f.broken.Load() {
-		return answered{err: errStopped}
+		return applyResult{err: errStopped}
 	}
 	env, err := state.Decode(l.Data)
 	if err != nil {
-		return f.stop(fmt.Errorf("command at index %d: %w", l.Index, err))
+		return f.fail(fmt.Errorf("command at index %d: %w", l.Index, err))
 	}
 	result, err := f.state.Apply(l.Index, env)
-	var refusal *bulkhead.Error
-	if err != nil && !errors.As(err, &refusal) {
-		return f.stop(err)
+	var rejection *bulkhead.Error
+	if err != nil && !errors.As(err, &rejection) {
+		return f.fail(err)
 	}
-	f.applied()
-	return answered{result, err}
+	f.onApply()
+	return applyResult{result, err}
 }
 
 // fail marks the state machine as broken and stops the node.
-func (f *fsm) stop(err error) answered {
+func (f *fsm) fail(err error) applyResult {
 	f.broken.Store(true)
-	f.trip(err)
-	return answered{err: errStopped}
+	f.onFailure(err)
+	return applyResult{err: errStopped}
 }
 
 // StoreConfiguration implements raft.ConfigurationStore.
-func (f *fsm) StoreConfiguration(uint64, raft.Configuration) { f.reshaped() }
+func (f *fsm) StoreConfiguration(uint64, raft.Configuration) { f.onMembershipChange() }
 
 func (f *fsm) Snapshot() (raft.FSMSnapshot, error) {
 	if f.broken.Load() {
 		return nil, errStopped
 	}
-	return snapshot{f.state.View()}, nil
+	return fsmSnapshot{f.state.View()}, nil
 }
 
 func (f *fsm) Restore(r io.ReadCloser) error {
 	defer r.Close()
 	if err := f.state.Restore(r); err != nil {
 		err = fmt.Errorf("restore snapshot: %w", err)
-		f.unread.Store(&err)
-		if f.live.Load() {
-			f.stop(err)
+		f.restoreErr.Store(&err)
+		if f.started.Load() {
+			f.fail(err)
 		}
 		return err
 	}
-	f.applied()
+	f.onApply()
 	return nil
 }
 
 // fsmSnapshot is an immutable View that raft writes to disk.
-type snapshot struct{ view *state.View }
+type fsmSnapshot struct{ view *state.View }
 
-func (s snapshot) Persist(sink raft.SnapshotSink) error {
+func (s fsmSnapshot) Persist(sink raft.SnapshotSink) error {
 	if _, err := s.view.WriteTo(sink); err != nil {
 		return errors.Join(err, sink.Cancel())
 	}
 	return sink.Close()
 }
 
-func (snapshot) Release() {}
+func (fsmSnapshot) Release() {}

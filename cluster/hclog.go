@@ -27,16 +27,16 @@ func newRaftLog(l *zap.Logger) *raftLog {
 
 // isRoutine reports whether msg is a warning that Raft logs during a normal start. The controller logs
 // leader changes.
-func (l *raftLog) routine(msg string) bool {
+func (l *raftLog) isRoutine(msg string) bool {
 	return msg == "heartbeat timeout reached, starting election" || msg == "skipping application of old log"
 }
 
 func (l *raftLog) Log(level hclog.Level, msg string, args ...any) {
-	if level == hclog.Warn && l.routine(msg) {
+	if level == hclog.Warn && l.isRoutine(msg) {
 		level = hclog.Debug
 	}
 	if ce := l.log.Check(zapLevel(level), msg); ce != nil {
-		ce.Write(fields(args)...)
+		ce.Write(zapFields(args)...)
 	}
 }
 
@@ -55,7 +55,7 @@ func (l *raftLog) IsError() bool { return l.log.Core().Enabled(zapcore.ErrorLeve
 func (l *raftLog) ImpliedArgs() []any { return l.implied }
 
 func (l *raftLog) With(args ...any) hclog.Logger {
-	return &raftLog{l.log.With(fields(args)...), l.name, slices.Concat(l.implied, args)}
+	return &raftLog{l.log.With(zapFields(args)...), l.name, slices.Concat(l.implied, args)}
 }
 
 func (l *raftLog) Name() string { return l.name }
@@ -103,18 +103,18 @@ func zapLevel(level hclog.Level) zapcore.Level {
 
 // zapFields converts raft's alternating keys and values to zap fields. Most values are formatted as
 // strings, because raft passes entire structs.
-func fields(args []any) []zap.Field {
+func zapFields(args []any) []zap.Field {
 	out := make([]zap.Field, 0, (len(args)+1)/2)
 	for i := 0; i < len(args); i += 2 {
 		if i+1 == len(args) {
 			return append(out, zap.String("extra", fmt.Sprint(args[i])))
 		}
-		out = append(out, field(fmt.Sprint(args[i]), args[i+1]))
+		out = append(out, zapField(fmt.Sprint(args[i]), args[i+1]))
 	}
 	return out
 }
 
-func field(key string, val any) zap.Field {
+func zapField(key string, val any) zap.Field {
 	switch v := val.(type) {
 	case hclog.Format:
 		if len(v) > 0 {

@@ -7,13 +7,13 @@ import (
 )
 
 // latencyWindow keeps the latest 1024 durations and computes their quantiles.
-type durations struct {
+type latencyWindow struct {
 	mu   sync.Mutex
 	ring [1024]time.Duration
 	n    uint64 // total number of durations added
 }
 
-func (d *durations) add(took time.Duration) {
+func (d *latencyWindow) add(took time.Duration) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.ring[d.n%uint64(len(d.ring))] = took
@@ -22,7 +22,7 @@ func (d *durations) add(took time.Duration) {
 
 // quantiles returns the median and the 99th percentile of the kept durations, or 0 if
 // there are none.
-func (d *durations) quantiles() (p50, p99 time.Duration) {
+func (d *latencyWindow) quantiles() (p50, p99 time.Duration) {
 	d.mu.Lock()
 	sorted := slices.Clone(d.ring[:min(d.n, uint64(len(d.ring)))])
 	d.mu.Unlock()

@@ -21,10 +21,12 @@ func (n *Node) Leader() (id string, self bool) {
 
 // LeaderChanged returns a channel that receives a value whenever the leader may have changed. Several
 // changes may be coalesced into one value. Call stop to unsubscribe; the channel is never closed.
-func (n *Node) LeaderChanged() (changed <-chan struct{}, stop func()) { return n.leaders.add() }
+func (n *Node) LeaderChanged() (changed <-chan struct{}, stop func()) {
+	return n.leaderWatchers.subscribe()
+}
 
 // observeLeaderLoop counts leader changes and notifies the subscribers of LeaderChanged.
-func (n *Node) followLeader() {
+func (n *Node) observeLeaderLoop() {
 	seen := make(chan raft.Observation, 64) // dropped observations are harmless: those in the buffer still wake all subscribers
 	o := raft.NewObserver(seen, false, func(o *raft.Observation) bool {
 		_, ok := o.Data.(raft.LeaderObservation)
@@ -34,17 +36,17 @@ func (n *Node) followLeader() {
 	defer n.raft.DeregisterObserver(o)
 	last, _ := n.Leader()
 	if last != "" {
-		n.terms.Add(1)
+		n.leaderChanges.Add(1)
 	}
-	n.leaders.notify()
+	n.leaderWatchers.notify()
 	for {
 		select {
 		case o := <-seen:
 			if id := string(o.Data.(raft.LeaderObservation).LeaderID); id != "" && id != last {
 				last = id
-				n.terms.Add(1)
+				n.leaderChanges.Add(1)
 			}
-			n.leaders.notify()
+			n.leaderWatchers.notify()
 		case <-n.done:
 			return
 		}
@@ -54,9 +56,9 @@ func (n *Node) followLeader() {
 // Barrier waits until this node has applied every entry that was committed before the call. It returns
 // an Unavailable error if this node is not the leader.
 func (n *Node) Barrier(ctx context.Context) error {
-	ctx, cancel := n.requested(ctx)
+	ctx, cancel := n.withProposeTimeout(ctx)
 	defer cancel()
-	return n.await(ctx, "barrier", func() error { return n.raft.Barrier(left(ctx)).Error() })
+	return n.callRaft(ctx, "barrier", func() error { return n.raft.Barrier(raftTimeout(ctx)).Error() })
 }
 
 // TransferLeadership hands the leadership to the live voter with the longest log, which takes a few
@@ -76,10 +78,10 @@ func (n *Node) TransferLeadershipTo(ctx context.Context, id string) error {
 
 // transferTo tries to transfer the leadership to the first three targets in turn.
 func (n *Node) transferTo(ctx context.Context, targets func() []string) error {
-	ctx, cancel := n.requested(ctx)
+	ctx, cancel := n.withProposeTimeout(ctx)
 	defer cancel()
 	if leader, self := n.Leader(); !self {
-		return notLeading(leader)
+		return notLeaderError(leader)
 	}
 	ids := targets()
 	if len(ids) == 0 {
@@ -87,7 +89,7 @@ func (n *Node) transferTo(ctx context.Context, targets func() []string) error {
 	}
 	var err error
 	for _, id := range ids[:min(len(ids), 3)] {
-		err = n.await(ctx, "transfer leadership to "+id, func() error {
+		err = n.callRaft(ctx, "transfer leadership to "+id, func() error {
 			return n.raft.LeadershipTransferToServer(raft.ServerID(id), raft.ServerAddress(id)).Error()
 		})
 		if err == nil || ctx.Err() != nil {
@@ -109,8 +111,8 @@ func (n *Node) successors() []string {
 	var all []successor
 	for _, s := range n.raft.GetConfiguration().Configuration().Servers {
 		id := string(s.ID)
-		if p, alive := n.heard.of(id); alive && s.Suffrage == raft.Voter && id != n.cfg.NodeID {
-			all = append(all, successor{id, p.last})
+		if p, alive := n.contacts.latest(id); alive && s.Suffrage == raft.Voter && id != n.cfg.NodeID {
+			all = append(all, successor{id, p.lastIndex})
 		}
 	}
 	slices.SortStableFunc(all, func(a, b successor) int { return cmp.Compare(b.last, a.last) })
@@ -121,8 +123,8 @@ func (n *Node) successors() []string {
 	return ids
 }
 
-// otherVoters counts the voters besides this node.
-func (n *Node) otherVoters() (count int) {
+// countOtherVoters counts the voters besides this node.
+func (n *Node) countOtherVoters() (count int) {
 	for _, s := range n.raft.GetConfiguration().Configuration().Servers {
 		if s.Suffrage == raft.Voter && string(s.ID) != n.cfg.NodeID {
 			count++
@@ -132,7 +134,7 @@ func (n *Node) otherVoters() (count int) {
 }
 
 // notLeaderError returns the Unavailable error for a call that only the leader can serve.
-func notLeading(leader string) error {
+func notLeaderError(leader string) error {
 	if leader == "" {
 		return unavailable(errors.New("the cluster has no leader"))
 	}

@@ -25,7 +25,7 @@ type Member struct {
 // Members returns the members in the order of Raft's latest configuration, which may
 // not be committed yet.
 func (n *Node) Members() ([]Member, error) {
-	if err := n.stopped(); err != nil {
+	if err := n.stopReason(); err != nil {
 		return nil, err
 	}
 	_, self := n.Leader()
@@ -33,7 +33,7 @@ func (n *Node) Members() ([]Member, error) {
 	for _, s := range n.raft.GetConfiguration().Configuration().Servers {
 		m := Member{ID: string(s.ID), Voter: s.Suffrage == raft.Voter, LastContact: -1}
 		if self {
-			n.describe(&m)
+			n.fillReplicationStatus(&m)
 		}
 		out = append(out, m)
 	}
@@ -41,24 +41,24 @@ func (n *Node) Members() ([]Member, error) {
 }
 
 // fillReplicationStatus sets the fields of m that are available only on the leader.
-func (n *Node) describe(m *Member) {
+func (n *Node) fillReplicationStatus(m *Member) {
 	end := n.raft.LastIndex()
 	if m.ID == n.cfg.NodeID {
 		m.Alive, m.Stable = true, true
 		m.LastContact, m.LastIndex = 0, end
 		return
 	}
-	p, alive := n.heard.of(m.ID)
+	p, alive := n.contacts.latest(m.ID)
 	if p.at.IsZero() {
 		return
 	}
 	m.Alive = alive
 	m.LastContact = time.Since(p.at)
-	m.LastIndex = p.last
-	if p.last < end {
-		m.Lag = end - p.last
+	m.LastIndex = p.lastIndex
+	if p.lastIndex < end {
+		m.Lag = end - p.lastIndex
 	}
-	m.Stable = alive && m.Lag < maxLag && time.Since(p.stable) >= n.cfg.StableFor
+	m.Stable = alive && m.Lag < maxLag && time.Since(p.stableSince) >= n.cfg.StableFor
 }
 
 // AddNonvoter adds a node as a member that receives the log but does not vote. It is idempotent.
@@ -69,7 +69,7 @@ func (n *Node) AddNonvoter(ctx context.Context, id string) error {
 	if id == "" || len(id) > maxNodeID {
 		return bulkhead.NewError(bulkhead.CodeInvalidNode, "A node ID must have 1 to 128 bytes.")
 	}
-	return n.reshapeWith(ctx, id, func([]Member, *Member) error { return nil }, func(m *Member, timeout time.Duration) raft.Future {
+	return n.changeMembership(ctx, id, func([]Member, *Member) error { return nil }, func(m *Member, timeout time.Duration) raft.Future {
 		if m != nil {
 			return nil
 		}
@@ -80,7 +80,7 @@ func (n *Node) AddNonvoter(ctx context.Context, id string) error {
 // Promote makes a member a voter. It fails with node_not_stable until the member has been caught up for
 // Config.StableFor, because a lagging voter does not help when another voter fails.
 func (n *Node) Promote(ctx context.Context, id string) error {
-	return n.reshapeChecked(ctx, id, n.mayVote, func(m *Member, timeout time.Duration) raft.Future {
+	return n.changeExistingMember(ctx, id, n.checkPromotable, func(m *Member, timeout time.Duration) raft.Future {
 		if m.Voter {
 			return nil
 		}
@@ -90,7 +90,7 @@ func (n *Node) Promote(ctx context.Context, id string) error {
 
 // Demote turns a voter into a nonvoter. It is rejected in the same cases as RemoveMember.
 func (n *Node) Demote(ctx context.Context, id string) error {
-	return n.reshapeChecked(ctx, id, n.mayLose, func(m *Member, timeout time.Duration) raft.Future {
+	return n.changeExistingMember(ctx, id, n.checkRemovable, func(m *Member, timeout time.Duration) raft.Future {
 		if !m.Voter {
 			return nil
 		}
@@ -107,9 +107,9 @@ func (n *Node) RemoveMember(ctx context.Context, id string) error {
 		if m == nil {
 			return nil
 		}
-		return n.mayLose(all, m)
+		return n.checkRemovable(all, m)
 	}
-	return n.reshapeWith(ctx, id, check, func(m *Member, timeout time.Duration) raft.Future {
+	return n.changeMembership(ctx, id, check, func(m *Member, timeout time.Duration) raft.Future {
 		if m == nil {
 			return nil
 		}
@@ -125,8 +125,8 @@ type (
 )
 
 // changeExistingMember is like changeMembership but fails with node_not_found if id is not a member.
-func (n *Node) reshapeChecked(ctx context.Context, id string, check memberCheck, change memberChange) error {
-	return n.reshapeWith(ctx, id, func(all []Member, m *Member) error {
+func (n *Node) changeExistingMember(ctx context.Context, id string, check memberCheck, change memberChange) error {
+	return n.changeMembership(ctx, id, func(all []Member, m *Member) error {
 		if m == nil {
 			return bulkhead.NewError(bulkhead.CodeNodeNotFound, "The cluster has no such member.")
 		}
@@ -136,17 +136,17 @@ func (n *Node) reshapeChecked(ctx context.Context, id string, check memberCheck,
 
 // changeMembership validates and performs one membership change on the leader. Concurrent calls are
 // serialized.
-func (n *Node) reshapeWith(ctx context.Context, id string, check memberCheck, change memberChange) error {
-	ctx, cancel := n.requested(ctx)
+func (n *Node) changeMembership(ctx context.Context, id string, check memberCheck, change memberChange) error {
+	ctx, cancel := n.withProposeTimeout(ctx)
 	defer cancel()
-	n.members.Lock()
-	defer n.members.Unlock()
+	n.membershipMu.Lock()
+	defer n.membershipMu.Unlock()
 	all, err := n.Members()
 	if err != nil {
 		return unavailable(err)
 	}
 	if leader, self := n.Leader(); !self {
-		return notLeading(leader)
+		return notLeaderError(leader)
 	}
 	var m *Member
 	for i := range all {
@@ -157,8 +157,8 @@ func (n *Node) reshapeWith(ctx context.Context, id string, check memberCheck, ch
 	if err := check(all, m); err != nil {
 		return err
 	}
-	return n.await(ctx, "change the membership of "+id, func() error {
-		if f := change(m, left(ctx)); f != nil {
+	return n.callRaft(ctx, "change the membership of "+id, func() error {
+		if f := change(m, raftTimeout(ctx)); f != nil {
 			return f.Error()
 		}
 		return nil
@@ -166,7 +166,7 @@ func (n *Node) reshapeWith(ctx context.Context, id string, check memberCheck, ch
 }
 
 // checkPromotable returns an error unless m is a voter already or has been stable for long enough.
-func (n *Node) mayVote(_ []Member, m *Member) error {
+func (n *Node) checkPromotable(_ []Member, m *Member) error {
 	if m.Voter || m.Stable {
 		return nil
 	}
@@ -176,7 +176,7 @@ func (n *Node) mayVote(_ []Member, m *Member) error {
 
 // checkRemovable returns an error if fewer live voters than a quorum would remain without m. If m is
 // this node, it transfers the leadership and returns an Unavailable error.
-func (n *Node) mayLose(all []Member, m *Member) error {
+func (n *Node) checkRemovable(all []Member, m *Member) error {
 	if !m.Voter {
 		return nil
 	}
@@ -194,7 +194,7 @@ func (n *Node) mayLose(all []Member, m *Member) error {
 			fmt.Sprintf("Without this node, only %d of %d voters would be alive, which is not a quorum.", alive, voters))
 	}
 	if m.ID == n.cfg.NodeID {
-		n.handOver()
+		n.stepDown()
 		return unavailable(fmt.Errorf("node %s was the leader; repeat the change on the new leader", m.ID))
 	}
 	return nil

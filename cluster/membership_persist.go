@@ -12,34 +12,34 @@ import (
 // persistMembershipLoop takes a snapshot and rewrites peers.info after every membership change. A node
 // that restarts without a quorum reads its configuration only from a snapshot, and an operator needs
 // peers.info to recover a cluster.
-func (n *Node) keepHouse() {
+func (n *Node) persistMembershipLoop() {
 	var again <-chan time.Time
 	for {
 		select {
-		case <-n.reshaped:
+		case <-n.membershipChanged:
 		case <-again:
 		case <-n.done:
 			return
 		}
 		again = nil
-		n.notePeers()
-		if n.unsaved() && !n.snapshot() {
+		n.writePeersInfo()
+		if n.snapshotLacksMembership() && !n.trySnapshot() {
 			again = time.After(time.Second)
 		}
 	}
 }
 
 // notifyMembershipChanged wakes persistMembershipLoop.
-func (n *Node) wantHousekeeping() {
+func (n *Node) notifyMembershipChanged() {
 	select {
-	case n.reshaped <- struct{}{}:
+	case n.membershipChanged <- struct{}{}:
 	default:
 	}
 }
 
 // snapshotLacksMembership reports whether the newest snapshot predates the current membership.
-func (n *Node) unsaved() bool {
-	metas, err := n.disk.snaps.List()
+func (n *Node) snapshotLacksMembership() bool {
+	metas, err := n.disk.snapshots.List()
 	if err != nil || len(metas) == 0 {
 		return true
 	}
@@ -48,7 +48,7 @@ func (n *Node) unsaved() bool {
 
 // trySnapshot takes a snapshot and reports whether that succeeded. A failure does not stop the node,
 // because the log still has every acknowledged command.
-func (n *Node) snapshot() bool {
+func (n *Node) trySnapshot() bool {
 	began := time.Now()
 	err := n.raft.Snapshot().Error()
 	switch {

@@ -19,29 +19,29 @@ type Node struct {
 	cfg      Config
 	fsm      *fsm
 	disk     *disk
-	heard    *contacts
+	contacts *contactTracker
 	conns    io.Closer  // closes the Raft connections
 	raft     *raft.Raft // nil until raft has started
 	openedAt uint64     // last log index on disk when the node was opened
 
-	restoring sync.RWMutex // write-locked during RestoreSnapshot, which would discard concurrent commands
-	sums      sums
-	watch     watchers        // notified when the state changes
-	change    <-chan struct{} // returned by Changed
-	leaders   watchers        // notified when the leader changes
-	terms     atomic.Uint64   // number of leaders observed since the start
+	restoring      sync.RWMutex // write-locked during RestoreSnapshot, which would discard concurrent commands
+	checksums      checksumHistory
+	stateWatchers  watchers        // notified when the state changes
+	changed        <-chan struct{} // returned by Changed
+	leaderWatchers watchers        // notified when the leader changes
+	leaderChanges  atomic.Uint64   // number of leaders observed since the start
 
-	members sync.Mutex    // serializes membership changes
-	purging chan struct{} // semaphore that serializes calls of Purge
+	membershipMu sync.Mutex    // serializes membership changes
+	purging      chan struct{} // semaphore that serializes calls of Purge
 
-	reshaped  chan struct{} // signals persistMembershipLoop; capacity 1
-	news      chan struct{} // signals announceCommitLoop; capacity 1
-	dead      chan struct{} // closed when the node stops because of a failure
-	done      chan struct{} // closed by Close
-	closeOnce sync.Once
-	closeErr  error
-	running   sync.WaitGroup // the node's background goroutines
-	calls     sync.WaitGroup // goroutines that wait for raft on behalf of a caller
+	membershipChanged chan struct{} // signals persistMembershipLoop; capacity 1
+	committed         chan struct{} // signals announceCommitLoop; capacity 1
+	failedCh          chan struct{} // closed when the node stops because of a failure
+	done              chan struct{} // closed by Close
+	closeOnce         sync.Once
+	closeErr          error
+	running           sync.WaitGroup // the node's background goroutines
+	calls             sync.WaitGroup // goroutines that wait for raft on behalf of a caller
 
 	mu     sync.Mutex
 	closed bool  // Close or Abort was called
@@ -60,9 +60,9 @@ func Open(ctx context.Context, cfg Config) (*Node, error) {
 	if err != nil {
 		return nil, fmt.Errorf("open cluster node: %w", err)
 	}
-	ready := n.restored
+	ready := n.waitUntilReplayed
 	if n.IsSoleMember() {
-		ready = n.lead
+		ready = n.waitUntilLeader
 	}
 	if err := ready(ctx); err != nil {
 		return nil, fmt.Errorf("open cluster node: %w", errors.Join(err, n.Close()))
@@ -83,74 +83,74 @@ func start(cfg Config, voters []string) (n *Node, err error) {
 		return nil, err
 	}
 	n = &Node{
-		cfg:      cfg,
-		reshaped: make(chan struct{}, 1),
-		news:     make(chan struct{}, 1),
-		purging:  make(chan struct{}, 1),
-		dead:     make(chan struct{}),
-		done:     make(chan struct{}),
+		cfg:               cfg,
+		membershipChanged: make(chan struct{}, 1),
+		committed:         make(chan struct{}, 1),
+		purging:           make(chan struct{}, 1),
+		failedCh:          make(chan struct{}),
+		done:              make(chan struct{}),
 	}
-	n.change, _ = n.Watch()
-	n.fsm = &fsm{state: state.New(), applied: n.applied, trip: n.fail, reshaped: n.wantHousekeeping}
+	n.changed, _ = n.Watch()
+	n.fsm = &fsm{state: state.New(), onApply: n.afterApply, onFailure: n.fail, onMembershipChange: n.notifyMembershipChanged}
 	log := newRaftLog(cfg.Log.Named("raft"))
 	if n.disk, err = openDisk(&cfg, log, n.fail); err != nil {
 		return nil, err
 	}
-	n.heard = newContacts(n.disk.logs.last.Load, 2*cfg.stretched(heartbeatTimeout))
+	n.contacts = newContactTracker(n.disk.logs.lastIndex.Load, 2*cfg.scaled(heartbeatTimeout))
 	if err := n.startRaft(log, voters); err != nil {
 		return nil, errors.Join(err, n.Close())
 	}
-	n.running.Go(n.keepHouse)
-	n.running.Go(n.followLeader)
-	n.running.Go(n.spreadNews)
-	n.running.Go(n.beat)
-	n.wantHousekeeping()
+	n.running.Go(n.persistMembershipLoop)
+	n.running.Go(n.observeLeaderLoop)
+	n.running.Go(n.announceCommitLoop)
+	n.running.Go(n.probeDiskLoop)
+	n.notifyMembershipChanged()
 	return n, nil
 }
 
 func (n *Node) startRaft(log *raftLog, voters []string) error {
-	trans, conns := n.cfg.transport(log, n.heard)
+	trans, conns := n.cfg.newTransport(log, n.contacts)
 	n.conns = conns
 	rc := n.cfg.raftConfig(log)
-	if err := n.prepare(rc, trans, voters); err != nil {
+	if err := n.prepareDisk(rc, trans, voters); err != nil {
 		return err
 	}
 	var err error
-	if n.raft, err = raft.NewRaft(rc, n.fsm, n.disk.logs, n.disk.votes, n.disk.snaps, trans); err != nil {
+	if n.raft, err = raft.NewRaft(rc, n.fsm, n.disk.logs, n.disk.stable, n.disk.snapshots, trans); err != nil {
 		return fmt.Errorf("start raft: %w", err)
 	}
-	n.fsm.live.Store(true)
-	if why := n.fsm.unread.Load(); why != nil {
-		return *why // raft fell back to an older snapshot, but the entries between the two may be gone
+	n.fsm.started.Store(true)
+	if cause := n.fsm.restoreErr.Load(); cause != nil {
+		return *cause // raft fell back to an older snapshot, but the entries between the two may be gone
 	}
 	return nil
 }
 
 // prepareDisk verifies the directory and bootstraps or recovers it so that raft can start.
-func (n *Node) prepare(rc *raft.Config, trans raft.Transport, voters []string) error {
-	fresh, err := n.disk.identity(n.cfg.NodeID)
+func (n *Node) prepareDisk(rc *raft.Config, trans raft.Transport, voters []string) error {
+	fresh, err := n.disk.checkIdentity(n.cfg.NodeID)
 	if err != nil {
 		return err
 	}
 	switch {
-	case fresh && (n.cfg.Join || n.disk.joining()):
+	case fresh && (n.cfg.Join || n.disk.isJoining()):
 		err = n.disk.markJoining()
 	case fresh:
-		err = raft.BootstrapCluster(rc, n.disk.logs, n.disk.votes, n.disk.snaps, trans, configuration(voters))
+		err = raft.BootstrapCluster(rc, n.disk.logs, n.disk.stable, n.disk.snapshots, trans, votersConfiguration(voters))
 	default:
-		err = errors.Join(n.disk.joined(), n.disk.recover(rc, trans, n.cfg.NodeID))
+		err = errors.Join(n.disk.clearJoining(), n.disk.applyPeersFile(rc, trans, n.cfg.NodeID))
 	}
 	if err != nil {
 		return fmt.Errorf("prepare the Raft directory: %w", err)
 	}
-	if n.openedAt, err = n.disk.prepareCeiling(); err != nil {
+	if n.openedAt, err = n.disk.prepareRestore(); err != nil {
 		return err
 	}
-	return n.disk.claim(n.cfg.NodeID)
+	return n.disk.writeNodeID(n.cfg.NodeID)
 }
 
 // votersConfiguration returns a Raft configuration with the given voters.
-func configuration(voters []string) (c raft.Configuration) {
+func votersConfiguration(voters []string) (c raft.Configuration) {
 	for _, id := range voters {
 		c.Servers = append(c.Servers, raft.Server{
 			Suffrage: raft.Voter, ID: raft.ServerID(id), Address: raft.ServerAddress(id),
@@ -168,7 +168,7 @@ func (n *Node) IsSoleMember() bool {
 
 // waitUntilLeader starts an election immediately and waits until this node is the leader and has
 // applied all committed entries.
-func (n *Node) lead(ctx context.Context) error {
+func (n *Node) waitUntilLeader(ctx context.Context) error {
 	// Raft has no call that starts an election, but a follower checks for a leader immediately
 	// when its heartbeat timeout is reduced.
 	timeouts := n.raft.ReloadableConfig()
@@ -184,16 +184,16 @@ func (n *Node) lead(ctx context.Context) error {
 			return fmt.Errorf("wait for leadership: %w", ctx.Err())
 		}
 	}
-	err := n.await(ctx, "wait for the committed log", func() error { return n.raft.Barrier(0).Error() })
-	return errors.Join(err, n.stopped())
+	err := n.callRaft(ctx, "wait for the committed log", func() error { return n.raft.Barrier(0).Error() })
+	return errors.Join(err, n.stopReason())
 }
 
 // waitUntilReplayed waits until every entry that the disk marks as committed has been applied.
-func (n *Node) restored(ctx context.Context) error {
+func (n *Node) waitUntilReplayed(ctx context.Context) error {
 	if err := n.waitApplied(ctx, n.raft.AppliedIndex()); err != nil {
 		return fmt.Errorf("apply the committed log: %w", err)
 	}
-	return n.stopped()
+	return n.stopReason()
 }
 
 // State returns the state that this node has applied so far; it changes with every
@@ -206,7 +206,7 @@ func (n *Node) OpenedAt() uint64 { return n.openedAt }
 
 // Healthy returns nil if the node is running and a leader is known. Otherwise it returns the reason.
 func (n *Node) Healthy() error {
-	if err := n.stopped(); err != nil {
+	if err := n.stopReason(); err != nil {
 		return err
 	}
 	if _, id := n.raft.LeaderWithID(); id == "" {
@@ -216,7 +216,7 @@ func (n *Node) Healthy() error {
 }
 
 // stopReason returns nil while the node is running, and otherwise why it stopped.
-func (n *Node) stopped() error {
+func (n *Node) stopReason() error {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	switch {
@@ -238,7 +238,7 @@ func (n *Node) fail(err error) {
 	}
 	n.mu.Unlock()
 	if first {
-		close(n.dead)
+		close(n.failedCh)
 		n.spawn(func() { _ = n.conns.Close() })
 		n.cfg.Log.Error("cluster node stops itself", zap.Error(err))
 		n.cfg.FailStop(err)
@@ -246,20 +246,20 @@ func (n *Node) fail(err error) {
 }
 
 // afterApply runs after every applied command and after a restore.
-func (n *Node) applied() {
-	n.sumUp()
+func (n *Node) afterApply() {
+	n.checksumIfDue()
 	n.cfg.OnApply(n.fsm.state)
-	n.watch.notify()
+	n.stateWatchers.notify()
 }
 
 // withProposeTimeout returns ctx with a deadline of at most Config.ProposeTimeout from now.
-func (n *Node) requested(ctx context.Context) (context.Context, context.CancelFunc) {
+func (n *Node) withProposeTimeout(ctx context.Context) (context.Context, context.CancelFunc) {
 	return context.WithTimeout(ctx, n.cfg.ProposeTimeout)
 }
 
 // raftTimeout converts the deadline of ctx to a timeout for raft, to which 0 means no limit. It returns
 // 0 if ctx has no deadline, and otherwise at least 1 ns.
-func left(ctx context.Context) time.Duration {
+func raftTimeout(ctx context.Context) time.Duration {
 	deadline, ok := ctx.Deadline()
 	if !ok {
 		return 0

@@ -141,7 +141,7 @@ func TestSnapshotTruncatesAndRestores(t *testing.T) {
 	}); err != nil {
 		t.Fatal(err)
 	}
-	n.snapshot()
+	n.trySnapshot()
 	var l raft.Log
 	if err := n.disk.logs.GetLog(3, &l); err == nil {
 		t.Fatal("the log before the snapshot is still there")
@@ -219,12 +219,12 @@ func wantOpenError(t *testing.T, cfg Config, text string) {
 func TestRefusalsAreValues(t *testing.T) {
 	n := openNode(t, Config{Dir: t.TempDir()})
 	_, err := n.Propose(testContext(t), key("k1", 1))
-	var refusal *bulkhead.Error
-	if !errors.As(err, &refusal) || refusal.Kind != bulkhead.NotFound {
+	var rejection *bulkhead.Error
+	if !errors.As(err, &rejection) || rejection.Kind != bulkhead.NotFound {
 		t.Errorf("key without a tenant: %v", err)
 	}
 	big := &command.CommitReceipts{Tenant: "acme", Batch: make([]byte, state.MaxSize)}
-	if _, err := n.Propose(testContext(t), big); !errors.As(err, &refusal) || refusal.Kind != bulkhead.TooLarge {
+	if _, err := n.Propose(testContext(t), big); !errors.As(err, &rejection) || rejection.Kind != bulkhead.TooLarge {
 		t.Errorf("command above the bound: %v", err)
 	}
 	if err := n.Healthy(); err != nil {

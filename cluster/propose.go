@@ -50,34 +50,34 @@ func (n *Node) ProposeID(ctx context.Context, id string, cmd command.Command) (a
 	if err != nil {
 		return nil, err
 	}
-	ctx, cancel := n.requested(ctx)
+	ctx, cancel := n.withProposeTimeout(ctx)
 	defer cancel()
 	if err := ctx.Err(); err != nil {
 		return nil, unavailable(err)
 	}
 	p := proposal{id: id, cmd: cmd, raw: raw}
-	return n.insist(ctx, &p)
+	return n.proposeWithRetry(ctx, &p)
 }
 
 // encode validates a command, checks it against the cluster's feature level and encodes it. Every
 // command that is proposed on this node passes through it.
 func (n *Node) encode(id string, cmd command.Command) ([]byte, error) {
 	raw, err := state.Encode(cmd, id, time.Now())
-	var refusal *bulkhead.Error
+	var rejection *bulkhead.Error
 	switch {
-	case errors.As(err, &refusal):
-		return nil, refusal
+	case errors.As(err, &rejection):
+		return nil, rejection
 	case errors.Is(err, state.ErrTooLarge):
 		return nil, bulkhead.NewError(bulkhead.CodeCommandTooLarge, "The change is too large; split it.").WithCause(err)
 	case err != nil:
 		return nil, bulkhead.NewError(bulkhead.CodeInvalidCommand, "The change cannot be encoded.").WithCause(err)
 	}
-	return raw, n.gate(cmd)
+	return raw, n.checkFeatureLevel(cmd)
 }
 
 // checkFeatureLevel rejects a command that some member's build may not support, because that member
 // would have to stop.
-func (n *Node) gate(cmd command.Command) error {
+func (n *Node) checkFeatureLevel(cmd command.Command) error {
 	c, ok := n.State().View().Cluster()
 	if !ok || state.LevelOf(cmd) <= c.Level {
 		return nil
@@ -96,35 +96,35 @@ type proposal struct {
 	cmd command.Command
 	raw []byte
 
-	doubt    error // why an earlier attempt may have been applied; nil if none can have been
-	inFlight bool  // an earlier attempt may still reach a leader
+	unknownErr error // why an earlier attempt may have been applied; nil if none can have been
+	inFlight   bool  // an earlier attempt may still reach a leader
 }
 
 // proposeWithRetry repeats attempts until the command is applied or rejected, or ctx is done.
-func (n *Node) insist(ctx context.Context, p *proposal) (any, error) {
+func (n *Node) proposeWithRetry(ctx context.Context, p *proposal) (any, error) {
 	changed, stop := n.LeaderChanged()
 	defer stop()
 	for try := 0; ; try++ {
-		if err := n.stopped(); err != nil {
-			return nil, p.giveUp(err)
+		if err := n.stopReason(); err != nil {
+			return nil, p.finalError(err)
 		}
 		o := n.attempt(ctx, p, changed)
-		switch o.fate {
-		case applied, refused:
-			return n.conclude(ctx, p, o)
-		case unknown:
-			p.doubt = o.err
+		switch o.status {
+		case statusApplied, statusRejected:
+			return n.finishProposal(ctx, p, o)
+		case statusUnknown:
+			p.unknownErr = o.err
 			p.inFlight = p.inFlight || o.inFlight
 		}
-		if !pause(ctx, changed, try) || errors.Is(o.err, errNoForward) {
-			return nil, p.giveUp(o.err)
+		if !backOff(ctx, changed, try) || errors.Is(o.err, errNoForward) {
+			return nil, p.finalError(o.err)
 		}
 	}
 }
 
 // backOff waits before the next attempt, until the leader changes or for a random time of at most
 // 250 ms. It returns false if ctx is done.
-func pause(ctx context.Context, changed <-chan struct{}, try int) bool {
+func backOff(ctx context.Context, changed <-chan struct{}, try int) bool {
 	if ctx.Err() != nil {
 		return false
 	}
@@ -141,26 +141,26 @@ func pause(ctx context.Context, changed <-chan struct{}, try int) bool {
 }
 
 // finishProposal waits until this node has applied the command too, and returns the caller's result.
-func (n *Node) conclude(ctx context.Context, p *proposal, o outcome) (any, error) {
+func (n *Node) finishProposal(ctx context.Context, p *proposal, o outcome) (any, error) {
 	if err := n.waitApplied(ctx, o.index); err != nil {
 		return nil, &UnknownOutcomeError{p.id, fmt.Errorf("applied by the leader but not yet by this node: %w", err)}
 	}
-	if o.fate == refused && p.inFlight { // an earlier attempt may still arrive and be accepted
+	if o.status == statusRejected && p.inFlight { // an earlier attempt may still arrive and be accepted
 		return nil, &UnknownOutcomeError{p.id, o.err}
 	}
 	return o.result, o.err
 }
 
 // finalError returns the error for a proposal that is abandoned because of cause.
-func (p *proposal) giveUp(why error) error {
-	if p.doubt != nil {
-		return &UnknownOutcomeError{p.id, p.doubt}
+func (p *proposal) finalError(cause error) error {
+	if p.unknownErr != nil {
+		return &UnknownOutcomeError{p.id, p.unknownErr}
 	}
 	var e *bulkhead.Error
-	if errors.As(why, &e) {
-		return why
+	if errors.As(cause, &e) {
+		return cause
 	}
-	return unavailable(why)
+	return unavailable(cause)
 }
 
 // attempt sends the command once to the current leader, which may be this node.
@@ -168,11 +168,11 @@ func (n *Node) attempt(ctx context.Context, p *proposal, changed <-chan struct{}
 	leader, self := n.Leader()
 	switch {
 	case self:
-		return n.order(ctx, p.cmd, p.raw)
+		return n.applyAsLeader(ctx, p.cmd, p.raw)
 	case leader == "" || leader == n.cfg.NodeID:
-		return outcome{fate: not, err: errors.New("the cluster has no leader")}
+		return outcome{status: statusNotApplied, err: errors.New("the cluster has no leader")}
 	case n.cfg.Forward == nil:
-		return outcome{fate: not, err: errNoForward}
+		return outcome{status: statusNotApplied, err: errNoForward}
 	}
 	return n.forward(ctx, leader, p, changed)
 }

@@ -16,7 +16,7 @@ import (
 )
 
 // purgePollInterval is the delay between two checks of a condition that Purge waits for.
-const purgePause = 20 * time.Millisecond
+const purgePollInterval = 20 * time.Millisecond
 
 // Purge removes deleted data from this node's Raft log and snapshots, so that they contain nothing that
 // had left the state before the call. It takes two snapshots to displace the two that are retained,
@@ -32,7 +32,7 @@ func (n *Node) Purge(ctx context.Context) error {
 		return fmt.Errorf("purge: %w", ctx.Err())
 	}
 	defer func() { <-n.purging }()
-	if err := n.stopped(); err != nil {
+	if err := n.stopReason(); err != nil {
 		return fmt.Errorf("purge: %w", err)
 	}
 	began := time.Now()
@@ -44,55 +44,55 @@ func (n *Node) Purge(ctx context.Context) error {
 }
 
 func (n *Node) purge(ctx context.Context) error {
-	old, err := n.disk.past()
+	old, err := n.disk.dataFiles()
 	if err != nil {
 		return err
 	}
-	if err := n.keepTrailing(0); err != nil {
+	if err := n.setTrailingLogs(0); err != nil {
 		return err
 	}
 	defer func() {
-		if err := n.keepTrailing(trailingLogs); err != nil {
+		if err := n.setTrailingLogs(trailingLogs); err != nil {
 			n.cfg.Log.Error("restore the number of trailing log entries", zap.Error(err))
 		}
 	}()
-	for range snapshotKeep {
-		if err := n.purgeSnapshot(ctx); err != nil {
+	for range snapshotsRetained {
+		if err := n.snapshotWithRetry(ctx); err != nil {
 			return err
 		}
 	}
 	if err := n.rotate(ctx); err != nil {
 		return err
 	}
-	return n.disk.awaitGone(ctx, old)
+	return n.disk.waitUntilRemoved(ctx, old)
 }
 
 // rotate moves the remaining log entries to a new segment file. If there are too many
 // to move, it takes another snapshot first.
 func (n *Node) rotate(ctx context.Context) error {
 	for {
-		var tooMuch error // hidden from the stall guard, which would stop the node
+		var tooManyErr error // hidden from the stall guard, which would stop the node
 		err := n.disk.guard.write("rotate log", func() error {
 			err := n.disk.rotating.rotate()
-			if errors.Is(err, errCarry) {
-				tooMuch, err = err, nil
+			if errors.Is(err, errTooManyEntries) {
+				tooManyErr, err = err, nil
 			}
 			return err
 		})
-		if err != nil || tooMuch == nil {
+		if err != nil || tooManyErr == nil {
 			return err
 		}
 		if err := ctx.Err(); err != nil {
-			return fmt.Errorf("%w: %w", tooMuch, err)
+			return fmt.Errorf("%w: %w", tooManyErr, err)
 		}
-		if err := n.purgeSnapshot(ctx); err != nil {
+		if err := n.snapshotWithRetry(ctx); err != nil {
 			return err
 		}
 	}
 }
 
 // setTrailingLogs sets how many log entries raft keeps after a snapshot.
-func (n *Node) keepTrailing(entries uint64) error {
+func (n *Node) setTrailingLogs(entries uint64) error {
 	rc := n.raft.ReloadableConfig()
 	rc.TrailingLogs = entries
 	if err := n.raft.ReloadConfig(rc); err != nil {
@@ -103,21 +103,21 @@ func (n *Node) keepTrailing(entries uint64) error {
 
 // snapshotWithRetry takes a snapshot. It retries on errors, because raft does not take snapshots during
 // a membership change.
-func (n *Node) purgeSnapshot(ctx context.Context) error {
+func (n *Node) snapshotWithRetry(ctx context.Context) error {
 	for {
-		err := n.await(ctx, "take a snapshot", func() error { return n.raft.Snapshot().Error() })
-		if err == nil || errors.Is(err, raft.ErrRaftShutdown) || ctx.Err() != nil || n.stopped() != nil {
+		err := n.callRaft(ctx, "take a snapshot", func() error { return n.raft.Snapshot().Error() })
+		if err == nil || errors.Is(err, raft.ErrRaftShutdown) || ctx.Err() != nil || n.stopReason() != nil {
 			return err
 		}
 		n.cfg.Log.Debug("cluster snapshot", zap.Error(err))
-		if err := rest(ctx); err != nil {
+		if err := waitPollInterval(ctx); err != nil {
 			return fmt.Errorf("take a snapshot: %w", err)
 		}
 	}
 }
 
 // dataFiles returns the paths of the current log segments and snapshots.
-func (d *disk) past() ([]string, error) {
+func (d *disk) dataFiles() ([]string, error) {
 	segments, err := filepath.Glob(filepath.Join(d.dir, walDir, "*.wal"))
 	if err != nil {
 		return nil, fmt.Errorf("list the log's files: %w", err)
@@ -131,7 +131,7 @@ func (d *disk) past() ([]string, error) {
 
 // waitUntilRemoved waits until none of the paths exists. raft-wal removes a segment only after its last
 // reader has finished.
-func (d *disk) awaitGone(ctx context.Context, paths []string) error {
+func (d *disk) waitUntilRemoved(ctx context.Context, paths []string) error {
 	for _, path := range paths {
 		for {
 			_, err := os.Lstat(path)
@@ -141,7 +141,7 @@ func (d *disk) awaitGone(ctx context.Context, paths []string) error {
 			if err != nil {
 				return fmt.Errorf("check for purged file: %w", err)
 			}
-			if rest(ctx) != nil {
+			if waitPollInterval(ctx) != nil {
 				return fmt.Errorf("%s has not been removed: %w", filepath.Base(path), ctx.Err())
 			}
 		}
@@ -149,15 +149,15 @@ func (d *disk) awaitGone(ctx context.Context, paths []string) error {
 	return syncAll(filepath.Join(d.dir, walDir), filepath.Join(d.dir, snapshotDir))
 }
 
-// clearUnfinished removes the files of snapshots whose writing or restoring was
+// removeUnfinishedSnapshots removes the files of snapshots whose writing or restoring was
 // interrupted by a crash.
-func clearUnfinished(dir string) error {
+func removeUnfinishedSnapshots(dir string) error {
 	for _, pattern := range []string{filepath.Join(snapshotDir, "*.tmp"), restorePattern} {
-		left, err := filepath.Glob(filepath.Join(dir, pattern))
+		leftovers, err := filepath.Glob(filepath.Join(dir, pattern))
 		if err != nil {
 			return fmt.Errorf("list unfinished files: %w", err)
 		}
-		for _, path := range left {
+		for _, path := range leftovers {
 			if err := os.RemoveAll(path); err != nil {
 				return fmt.Errorf("remove %s: %w", strings.TrimPrefix(path, dir), err)
 			}
@@ -176,8 +176,8 @@ func syncAll(dirs ...string) error {
 }
 
 // waitPollInterval sleeps for purgePollInterval. It returns an error if ctx is done first.
-func rest(ctx context.Context) error {
-	timer := time.NewTimer(purgePause)
+func waitPollInterval(ctx context.Context) error {
+	timer := time.NewTimer(purgePollInterval)
 	defer timer.Stop()
 	select {
 	case <-timer.C:

@@ -180,7 +180,7 @@ func TestRotationSurvivesCrashes(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			entries, err := d.rotating.all()
+			entries, err := d.rotating.readAll()
 			if err != nil || len(entries) < 4 {
 				t.Fatalf("%d entries, %v", len(entries), err)
 			}

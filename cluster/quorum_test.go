@@ -130,7 +130,7 @@ func epochsUntilSnapshot(t *testing.T, n *Node) (last bulkhead.Epoch) {
 	t.Helper()
 	for ctx := testContext(t); ctx.Err() == nil; {
 		last = propose(t, n, beginEpoch()).(bulkhead.Epoch)
-		if metas, err := n.disk.snaps.List(); err == nil && len(metas) > 0 {
+		if metas, err := n.disk.snapshots.List(); err == nil && len(metas) > 0 {
 			return last
 		}
 	}

@@ -16,11 +16,11 @@ import (
 )
 
 const (
-	peersFile = "peers.json" // the new voters; applied once, at the next start
-	peersInfo = "peers.info" // the last known members; an operator can rename it to peersFile
+	peersFile     = "peers.json" // the new voters; applied once, at the next start
+	peersInfoFile = "peers.info" // the last known members; an operator can rename it to peersFile
 )
 
-// peer is a member in peersFile and peersInfo, in raft's format.
+// peer is a member in peersFile and peersInfoFile, in raft's format.
 type peer struct {
 	ID       string `json:"id"`
 	Address  string `json:"address"`
@@ -45,13 +45,13 @@ func Recover(dir, nodeID string, voters []string) error {
 	if err != nil {
 		return fmt.Errorf("recover %s: %w", dir, err)
 	}
-	fresh, err := d.identity(nodeID)
+	fresh, err := d.checkIdentity(nodeID)
 	switch {
 	case err != nil:
 	case fresh:
 		err = errors.New("the node was never added to a cluster")
 	default:
-		err = writePeers(filepath.Join(dir, peersFile), configuration(voters))
+		err = writePeers(filepath.Join(dir, peersFile), votersConfiguration(voters))
 	}
 	if err = errors.Join(err, d.close()); err != nil {
 		return fmt.Errorf("recover %s: %w", dir, err)
@@ -62,7 +62,7 @@ func Recover(dir, nodeID string, voters []string) error {
 // inspectDisk opens a stopped node's directory.
 func inspectDisk(cfg *Config) (*disk, error) {
 	c := *cfg
-	c.StallTimeout = longPatience
+	c.StallTimeout = offlineStallTimeout
 	return openDisk(&c, newRaftLog(zap.NewNop()), func(error) {})
 }
 
@@ -80,7 +80,7 @@ func checkVoters(nodeID string, voters []string) error {
 
 // applyPeersFile replaces the Raft membership with that in peers.json, if the file exists. If it is
 // interrupted, the next start repeats it.
-func (d *disk) recover(rc *raft.Config, trans raft.Transport, nodeID string) error {
+func (d *disk) applyPeersFile(rc *raft.Config, trans raft.Transport, nodeID string) error {
 	path := filepath.Join(d.dir, peersFile)
 	if _, err := os.Stat(path); errors.Is(err, fs.ErrNotExist) {
 		return nil
@@ -93,8 +93,8 @@ func (d *disk) recover(rc *raft.Config, trans raft.Transport, nodeID string) err
 		return fmt.Errorf("%s does not name node %s", path, nodeID)
 	}
 	var broken error
-	scratch := &fsm{state: state.New(), applied: func() {}, reshaped: func() {}, trip: func(err error) { broken = err }}
-	if err := raft.RecoverCluster(rc, scratch, d.logs, d.votes, d.snaps, trans, members); err != nil {
+	scratch := &fsm{state: state.New(), onApply: func() {}, onMembershipChange: func() {}, onFailure: func(err error) { broken = err }}
+	if err := raft.RecoverCluster(rc, scratch, d.logs, d.stable, d.snapshots, trans, members); err != nil {
 		return fmt.Errorf("recover from %s: %w", path, err)
 	}
 	if broken != nil {
@@ -104,12 +104,12 @@ func (d *disk) recover(rc *raft.Config, trans raft.Transport, nodeID string) err
 }
 
 // writePeersInfo writes the current members to peers.info if they have changed.
-func (n *Node) notePeers() {
+func (n *Node) writePeersInfo() {
 	members := n.raft.GetConfiguration().Configuration()
 	if len(members.Servers) == 0 {
 		return
 	}
-	path := filepath.Join(n.cfg.Dir, peersInfo)
+	path := filepath.Join(n.cfg.Dir, peersInfoFile)
 	if old, err := raft.ReadConfigJSON(path); err == nil && sameServers(old, members) {
 		return
 	}

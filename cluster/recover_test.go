@@ -111,7 +111,7 @@ func TestRecoverRefuses(t *testing.T) {
 func TestRecoveryIsARename(t *testing.T) {
 	n := openNode(t, Config{Dir: t.TempDir()})
 	propose(t, n, acme())
-	info := filepath.Join(n.cfg.Dir, peersInfo)
+	info := filepath.Join(n.cfg.Dir, peersInfoFile)
 	ctx := testContext(t)
 	for ctx.Err() == nil {
 		if _, err := os.Stat(info); err == nil {
@@ -199,13 +199,13 @@ func TestCloseBesideAHungDisk(t *testing.T) {
 // Raft never answers some calls that meet its shutdown: nobody may wait for them.
 func TestCloseEndsTheWaitForRaft(t *testing.T) {
 	n := openNode(t, Config{Dir: t.TempDir()})
-	answer, closed := make(chan struct{}), make(chan error, 1)
-	err := n.await(testContext(t), "call", func() error {
+	result, closed := make(chan struct{}), make(chan error, 1)
+	err := n.callRaft(testContext(t), "call", func() error {
 		go func() { closed <- n.Close() }()
-		<-answer
+		<-result
 		return nil
 	})
-	close(answer)
+	close(result)
 	if !errors.Is(err, errClosed) || !errors.Is(err, ErrUnknownOutcome) {
 		t.Errorf("the call ended with %v", err)
 	}
@@ -224,7 +224,7 @@ func lastIndexOnDisk(dir string) (uint64, error) {
 	if err != nil {
 		return 0, fmt.Errorf("last index in %s: %w", dir, err)
 	}
-	last, err := d.prepareCeiling()
+	last, err := d.prepareRestore()
 	if err = errors.Join(err, d.close()); err != nil {
 		return 0, fmt.Errorf("last index in %s: %w", dir, err)
 	}

@@ -19,8 +19,8 @@ const carryFile = "carry.json"
 // maxCarry is the maximum total size of the entries that rotate moves, in bytes.
 const maxCarry = 32 << 20
 
-// errCarry means that the log holds more than maxCarry bytes of entries.
-var errCarry = errors.New("too many log entries were appended since the snapshot")
+// errTooManyEntries means that the log holds more than maxCarry bytes of entries.
+var errTooManyEntries = errors.New("too many log entries were appended since the snapshot")
 
 // rotatingLog is a log store that can move its entries to a new segment file. raft-wal
 // starts a new file only when the last one is full, so deleted entries would remain in
@@ -73,7 +73,7 @@ func (l *rotatingLog) LastIndex() (uint64, error) {
 func (l *rotatingLog) rotate() error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	entries, err := l.all()
+	entries, err := l.readAll()
 	if err != nil || len(entries) == 0 {
 		return err
 	}
@@ -94,9 +94,9 @@ func (l *rotatingLog) rotate() error {
 	return durable.Remove(path)
 }
 
-// readAll returns all entries of the log, or errCarry if they exceed maxCarry bytes.
-func (l *rotatingLog) all() ([]*raft.Log, error) {
-	first, last, err := bounds(l.logStore)
+// readAll returns all entries of the log, or errTooManyEntries if they exceed maxCarry bytes.
+func (l *rotatingLog) readAll() ([]*raft.Log, error) {
+	first, last, err := logBounds(l.logStore)
 	if err != nil || last == 0 {
 		return nil, err
 	}
@@ -109,7 +109,7 @@ func (l *rotatingLog) all() ([]*raft.Log, error) {
 		}
 		size += len(e.Data)
 		if size > maxCarry {
-			return nil, errCarry
+			return nil, errTooManyEntries
 		}
 		entries = append(entries, e)
 	}
@@ -143,7 +143,7 @@ func recoverCarry(store raft.LogStore, dir string) error {
 	if err := json.Unmarshal(raw, &entries); err != nil {
 		return fmt.Errorf("read the log's entries in %s: %w", path, err)
 	}
-	_, last, err := bounds(store)
+	_, last, err := logBounds(store)
 	if err != nil {
 		return err
 	}

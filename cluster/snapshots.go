@@ -15,12 +15,12 @@ type privateSnapshots struct {
 }
 
 func openSnapshots(dir string, log *raftLog) (raft.SnapshotStore, error) {
-	store, err := raft.NewFileSnapshotStoreWithLogger(dir, snapshotKeep, log.Named("snapshot"))
+	store, err := raft.NewFileSnapshotStoreWithLogger(dir, snapshotsRetained, log.Named("snapshot"))
 	if err != nil {
 		return nil, fmt.Errorf("open snapshots: %w", err)
 	}
 	s := privateSnapshots{store, filepath.Join(dir, snapshotDir)}
-	return s, privateTree(s.dir)
+	return s, makeTreePrivate(s.dir)
 }
 
 func (s privateSnapshots) Create(version raft.SnapshotVersion, index, term uint64, conf raft.Configuration,
@@ -42,5 +42,5 @@ func (s *privateSink) Close() error {
 	if err := s.SnapshotSink.Close(); err != nil {
 		return err
 	}
-	return privateTree(s.dir)
+	return makeTreePrivate(s.dir)
 }

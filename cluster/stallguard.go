@@ -23,12 +23,12 @@ type logStore interface {
 // error, even a slow write that eventually succeeds; the next start determines the state of the disk.
 type stallGuard struct {
 	logStore
-	limit   time.Duration
-	before  func() error // Config.BeforeWrite; may be nil
-	trip    func(error)  // stops the node; called at most once
-	tripped atomic.Bool
-	writes  atomic.Uint64 // number of finished writes
-	took    durations     // durations of the writes of log entries
+	limit       time.Duration
+	beforeWrite func() error // Config.BeforeWrite; may be nil
+	onFailure   func(error)  // stops the node; called at most once
+	tripped     atomic.Bool
+	writes      atomic.Uint64 // number of finished writes
+	latencies   latencyWindow // durations of the writes of log entries
 }
 
 func (g *stallGuard) StoreLog(l *raft.Log) error { return g.StoreLogs([]*raft.Log{l}) }
@@ -36,7 +36,7 @@ func (g *stallGuard) StoreLog(l *raft.Log) error { return g.StoreLogs([]*raft.Lo
 func (g *stallGuard) StoreLogs(logs []*raft.Log) error {
 	began := time.Now()
 	err := g.write("store log", func() error { return g.logStore.StoreLogs(logs) })
-	g.took.add(time.Since(began))
+	g.latencies.add(time.Since(began))
 	return err
 }
 
@@ -45,16 +45,16 @@ func (g *stallGuard) DeleteRange(from, to uint64) error {
 }
 
 // write calls do, and stops the node if do fails or takes longer than limit.
-func (g *stallGuard) write(what string, do func() error) error {
+func (g *stallGuard) write(op string, do func() error) error {
 	if g.tripped.Load() {
-		return fmt.Errorf("%s: %w", what, errStopped)
+		return fmt.Errorf("%s: %w", op, errStopped)
 	}
 	timer := time.AfterFunc(g.limit, func() {
-		g.stop(fmt.Errorf("%s: the disk has not responded within %s", what, g.limit))
+		g.stop(fmt.Errorf("%s: the disk has not responded within %s", op, g.limit))
 	})
 	var err error
-	if g.before != nil {
-		err = g.before()
+	if g.beforeWrite != nil {
+		err = g.beforeWrite()
 	}
 	if err == nil {
 		err = do()
@@ -62,18 +62,18 @@ func (g *stallGuard) write(what string, do func() error) error {
 	timer.Stop()
 	g.writes.Add(1)
 	if err != nil {
-		g.stop(fmt.Errorf("%s: %w", what, err))
+		g.stop(fmt.Errorf("%s: %w", op, err))
 		return err
 	}
 	if g.tripped.Load() {
-		return fmt.Errorf("%s: %w", what, errStopped)
+		return fmt.Errorf("%s: %w", op, errStopped)
 	}
 	return nil
 }
 
 func (g *stallGuard) stop(err error) {
 	if g.tripped.CompareAndSwap(false, true) {
-		g.trip(err)
+		g.onFailure(err)
 	}
 }
 

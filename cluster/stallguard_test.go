@@ -35,7 +35,7 @@ func TestStallGuardStopsOnAStalledWrite(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		store := &memLog{InmemStore: raft.NewInmemStore()}
 		var trips []error
-		g := &stallGuard{logStore: store, limit: 2 * time.Second, trip: func(err error) { trips = append(trips, err) }}
+		g := &stallGuard{logStore: store, limit: 2 * time.Second, onFailure: func(err error) { trips = append(trips, err) }}
 		store.before = func() error { time.Sleep(1900 * time.Millisecond); return nil }
 		if err := g.StoreLog(entry(1)); err != nil || len(trips) != 0 {
 			t.Fatalf("a write within the limit: %v, trips %v", err, trips)
@@ -66,7 +66,7 @@ func TestStallGuardStopsOnAFailedWrite(t *testing.T) {
 	disk := errors.New("input/output error")
 	store := &memLog{InmemStore: raft.NewInmemStore(), before: func() error { return disk }}
 	var trips []error
-	g := &stallGuard{logStore: store, limit: time.Minute, trip: func(err error) { trips = append(trips, err) }}
+	g := &stallGuard{logStore: store, limit: time.Minute, onFailure: func(err error) { trips = append(trips, err) }}
 	if err := g.StoreLog(entry(1)); !errors.Is(err, disk) {
 		t.Errorf("a failed write answers %v", err)
 	}
@@ -90,7 +90,7 @@ func TestCommitTracker(t *testing.T) {
 	}
 	want := func(commit uint64) {
 		t.Helper()
-		if err := c.setCeiling(0); err != nil {
+		if err := c.limitRestoredEntries(0); err != nil {
 			t.Fatal(err)
 		}
 		if got, err := c.GetCommitIndex(); err != nil || got != commit {

@@ -36,10 +36,10 @@ func (n *Node) Status() Status {
 	s := Status{
 		NodeID: n.cfg.NodeID, Role: n.role(), Leader: id, Term: n.raft.CurrentTerm(),
 		LastIndex: n.raft.LastIndex(), CommitIndex: n.raft.CommitIndex(), AppliedIndex: n.appliedIndex(),
-		LeaderChanges: n.terms.Load(), FailureTolerance: -1, LastContact: -1,
+		LeaderChanges: n.leaderChanges.Load(), FailureTolerance: -1, LastContact: -1,
 	}
-	s.FsyncP50, s.FsyncP99 = n.disk.guard.took.quantiles()
-	if metas, err := n.disk.snaps.List(); err == nil && len(metas) > 0 {
+	s.FsyncP50, s.FsyncP99 = n.disk.guard.latencies.quantiles()
+	if metas, err := n.disk.snapshots.List(); err == nil && len(metas) > 0 {
 		s.SnapshotIndex = metas[0].Index
 	}
 	if last := n.raft.LastContact(); self {
@@ -64,7 +64,7 @@ func (n *Node) Status() Status {
 }
 
 func (n *Node) role() string {
-	if n.stopped() != nil {
+	if n.stopReason() != nil {
 		return "stopped"
 	}
 	switch n.raft.State() {
@@ -88,7 +88,7 @@ func (n *Node) role() string {
 func (n *Node) WaitApplied(ctx context.Context, index uint64) error {
 	if _, ok := ctx.Deadline(); !ok {
 		var cancel context.CancelFunc
-		ctx, cancel = n.requested(ctx)
+		ctx, cancel = n.withProposeTimeout(ctx)
 		defer cancel()
 	}
 	return n.waitApplied(ctx, index)
@@ -100,15 +100,15 @@ func (n *Node) waitApplied(ctx context.Context, index uint64) error {
 	}
 	changed, stop := n.Watch()
 	defer stop()
-	look := time.NewTicker(20 * time.Millisecond) // entries that are not commands do not notify watchers
-	defer look.Stop()
+	poll := time.NewTicker(20 * time.Millisecond) // entries that are not commands do not notify watchers
+	defer poll.Stop()
 	for !n.hasApplied(index) {
-		if err := n.stopped(); err != nil {
+		if err := n.stopReason(); err != nil {
 			return fmt.Errorf("wait for index %d: %w", index, err)
 		}
 		select {
 		case <-changed:
-		case <-look.C:
+		case <-poll.C:
 		case <-ctx.Done():
 			return fmt.Errorf("wait for index %d, the state is at %d: %w", index, n.State().Index(), ctx.Err())
 		}
@@ -145,8 +145,8 @@ func (n *Node) hasApplied(index uint64) bool {
 // appliedIndex returns the log index up to which the state is complete. The state can be one command
 // ahead of raft's applied index.
 func (n *Node) appliedIndex() uint64 {
-	if handed := n.raft.AppliedIndex(); n.hasApplied(handed) {
-		return max(handed, n.State().Index())
+	if raftApplied := n.raft.AppliedIndex(); n.hasApplied(raftApplied) {
+		return max(raftApplied, n.State().Index())
 	}
 	return n.State().Index()
 }

@@ -12,7 +12,7 @@ import (
 const transportTimeout = 5 * time.Second
 
 // newTransport returns a raft transport over c.Stream, and a Closer for its connections.
-func (c *Config) transport(log *raftLog, heard *contacts) (raft.Transport, io.Closer) {
+func (c *Config) newTransport(log *raftLog, contacts *contactTracker) (raft.Transport, io.Closer) {
 	if c.Stream == nil {
 		_, t := raft.NewInmemTransport(raft.ServerAddress(c.NodeID))
 		return t, t
@@ -24,7 +24,7 @@ func (c *Config) transport(log *raftLog, heard *contacts) (raft.Transport, io.Cl
 		// forever; the follower then gets no more entries and the leader cannot be stopped.
 		MaxRPCsInFlight: 1,
 	})
-	p := &peerTransport{NetworkTransport: t, stream: s, heard: heard}
+	p := &peerTransport{NetworkTransport: t, stream: s, contacts: contacts}
 	return p, p
 }
 
@@ -32,15 +32,15 @@ func (c *Config) transport(log *raftLog, heard *contacts) (raft.Transport, io.Cl
 // use AppendEntries too, so the records are refreshed many times per second.
 type peerTransport struct {
 	*raft.NetworkTransport
-	stream *nodeStream
-	heard  *contacts
+	stream   *nodeStream
+	contacts *contactTracker
 }
 
 func (t *peerTransport) AppendEntries(id raft.ServerID, target raft.ServerAddress,
 	args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
 	err := t.NetworkTransport.AppendEntries(id, target, args, resp)
 	if err == nil {
-		t.heard.from(string(id), resp.LastLog)
+		t.contacts.record(string(id), resp.LastLog)
 	}
 	return err
 }
@@ -76,7 +76,7 @@ func (s *nodeStream) track(c net.Conn, err error) (net.Conn, error) {
 	if err != nil {
 		return nil, err
 	}
-	t := &trackedConn{Conn: c, of: s}
+	t := &trackedConn{Conn: c, stream: s}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.closed {
@@ -101,13 +101,13 @@ func (s *nodeStream) closeConns() {
 // trackedConn removes itself from its nodeStream when it is closed.
 type trackedConn struct {
 	net.Conn
-	of *nodeStream
+	stream *nodeStream
 }
 
 func (c *trackedConn) Close() error {
-	c.of.mu.Lock()
-	delete(c.of.open, c)
-	c.of.mu.Unlock()
+	c.stream.mu.Lock()
+	delete(c.stream.open, c)
+	c.stream.mu.Unlock()
 	return c.Conn.Close()
 }
 

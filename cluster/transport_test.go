@@ -19,7 +19,7 @@ func TestRefusedEntriesAreSentAgain(t *testing.T) {
 	for i, stream := range listen(t, "n1", "n2") {
 		cfg := Config{NodeID: []string{"n1", "n2"}[i], Stream: stream}
 		servers[i] = raft.Server{ID: raft.ServerID(cfg.NodeID), Address: raft.ServerAddress(cfg.NodeID)}
-		end, closer := cfg.transport(newRaftLog(zap.NewNop()), &contacts{})
+		end, closer := cfg.newTransport(newRaftLog(zap.NewNop()), &contactTracker{})
 		defer closer.Close()
 		ends[i] = end.(*peerTransport).NetworkTransport
 	}
@@ -49,14 +49,14 @@ func TestRefusedEntriesAreSentAgain(t *testing.T) {
 		done <- last.Error()
 		done <- leader.Shutdown().Error()
 	}()
-	for _, what := range []string{"apply", "shut down"} {
+	for _, op := range []string{"apply", "shut down"} {
 		select {
 		case err := <-done:
 			if err != nil {
-				t.Fatalf("%s: %v", what, err)
+				t.Fatalf("%s: %v", op, err)
 			}
 		case <-time.After(time.Minute):
-			t.Fatalf("%s: no end", what)
+			t.Fatalf("%s: no end", op)
 		}
 	}
 }

@@ -23,7 +23,7 @@ func (w *watchers) notify() {
 	}
 }
 
-func (w *watchers) add() (changed <-chan struct{}, stop func()) {
+func (w *watchers) subscribe() (changed <-chan struct{}, stop func()) {
 	c := make(chan struct{}, 1)
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -37,8 +37,8 @@ func (w *watchers) add() (changed <-chan struct{}, stop func()) {
 
 // Watch returns a channel that receives a value whenever the state may have changed. Several changes may
 // be coalesced into one value, but none is missed. Call stop to unsubscribe; the channel is never closed.
-func (n *Node) Watch() (changed <-chan struct{}, stop func()) { return n.watch.add() }
+func (n *Node) Watch() (changed <-chan struct{}, stop func()) { return n.stateWatchers.subscribe() }
 
 // Changed returns a Watch channel that is the same on every call. Only one goroutine may receive from it;
 // others must call Watch.
-func (n *Node) Changed() <-chan struct{} { return n.change }
+func (n *Node) Changed() <-chan struct{} { return n.changed }

@@ -25,12 +25,12 @@ type Cluster struct {
 	dir string
 
 	mu    sync.Mutex
-	nodes map[string]*node
+	nodes map[string]*machine
 	calls sync.WaitGroup
 }
 
 // machine is a simulated machine. Its directory outlives its process.
-type node struct {
+type machine struct {
 	id      string
 	dir     string
 	process *cluster.Node // nil while the machine is down
@@ -40,7 +40,7 @@ type node struct {
 
 // New returns a cluster without nodes. The nodes' directories are created under dir.
 func New(dir string) *Cluster {
-	return &Cluster{Net: NewNetwork(200 * time.Microsecond), dir: dir, nodes: map[string]*node{}}
+	return &Cluster{Net: NewNetwork(200 * time.Microsecond), dir: dir, nodes: map[string]*machine{}}
 }
 
 // Start starts a node. A node with an empty directory bootstraps a new cluster or, if join is true, waits
@@ -49,7 +49,7 @@ func (c *Cluster) Start(id string, join bool) error {
 	c.mu.Lock()
 	n, ok := c.nodes[id]
 	if !ok {
-		n = &node{id: id, dir: filepath.Join(c.dir, id)}
+		n = &machine{id: id, dir: filepath.Join(c.dir, id)}
 		c.nodes[id] = n
 	}
 	running := n.process != nil
@@ -82,7 +82,7 @@ func (c *Cluster) Start(id string, join bool) error {
 	return nil
 }
 
-func (c *Cluster) beforeWrite(n *node) error {
+func (c *Cluster) beforeWrite(n *machine) error {
 	c.mu.Lock()
 	stalled := n.stalled
 	c.mu.Unlock()
@@ -94,7 +94,7 @@ func (c *Cluster) beforeWrite(n *node) error {
 }
 
 // failStop terminates the process of a node that has called Config.FailStop.
-func (c *Cluster) failStop(n *node, err error) {
+func (c *Cluster) failStop(n *machine, err error) {
 	c.mu.Lock()
 	n.failed = err
 	p := n.process
@@ -110,12 +110,12 @@ func (c *Cluster) failStop(n *node, err error) {
 }
 
 // Kill stops a node abruptly, like kill -9.
-func (c *Cluster) Kill(id string) error { return c.end(id, (*cluster.Node).Abort) }
+func (c *Cluster) Kill(id string) error { return c.stopWith(id, (*cluster.Node).Abort) }
 
 // Stop stops a node gracefully.
-func (c *Cluster) Stop(id string) error { return c.end(id, (*cluster.Node).Close) }
+func (c *Cluster) Stop(id string) error { return c.stopWith(id, (*cluster.Node).Close) }
 
-func (c *Cluster) end(id string, how func(*cluster.Node) error) error {
+func (c *Cluster) stopWith(id string, how func(*cluster.Node) error) error {
 	c.mu.Lock()
 	n := c.nodes[id]
 	var p *cluster.Node
@@ -234,7 +234,7 @@ func (c *Cluster) Close() error {
 // forward carries a proposal to the leader and the response back. The leader's handler keeps running after
 // the caller has given up, which is the worst case on a real network.
 func (c *Cluster) forward(ctx context.Context, from, leader string, raw []byte) (cluster.ForwardResult, error) {
-	if err := c.Net.travel(ctx, from, leader); err != nil {
+	if err := c.Net.deliver(ctx, from, leader); err != nil {
 		return cluster.ForwardResult{}, err
 	}
 	p := c.Node(leader)
@@ -245,19 +245,19 @@ func (c *Cluster) forward(ctx context.Context, from, leader string, raw []byte) 
 		raw []byte
 		err error
 	}
-	answer := make(chan reply, 1)
+	response := make(chan reply, 1)
 	c.calls.Go(func() {
 		f, err := p.HandleForward(context.Background(), raw)
 		if err != nil {
-			answer <- reply{err: err}
+			response <- reply{err: err}
 			return
 		}
 		raw, err := json.Marshal(f)
-		answer <- reply{raw, err}
+		response <- reply{raw, err}
 	})
 	select {
-	case r := <-answer:
-		if err := c.Net.travel(ctx, leader, from); err != nil || r.err != nil {
+	case r := <-response:
+		if err := c.Net.deliver(ctx, leader, from); err != nil || r.err != nil {
 			return cluster.ForwardResult{}, errors.Join(err, r.err)
 		}
 		var f cluster.ForwardResult

@@ -15,7 +15,7 @@ type conn struct {
 }
 
 // newConnPair returns both ends of a new connection between nodes a and b.
-func pair(n *Network, a, b string) (*conn, *conn) {
+func newConnPair(n *Network, a, b string) (*conn, *conn) {
 	ab, ba := newPipe(n, a, b), newPipe(n, b, a)
 	return &conn{in: ba, out: ab, local: addr(a), remote: addr(b)}, &conn{in: ab, out: ba, local: addr(b), remote: addr(a)}
 }
@@ -27,24 +27,24 @@ func (c *conn) RemoteAddr() net.Addr        { return c.remote }
 
 // Close closes both directions. The peer sees EOF once the link is not cut.
 func (c *conn) Close() error {
-	c.out.update(func(p *pipe) { p.finished = true })
-	c.in.update(func(p *pipe) { p.abandoned = true })
+	c.out.update(func(p *pipe) { p.writerClosed = true })
+	c.in.update(func(p *pipe) { p.readerClosed = true })
 	return nil
 }
 
 func (c *conn) SetDeadline(t time.Time) error {
-	c.in.update(func(p *pipe) { p.readBy = t })
-	c.out.update(func(p *pipe) { p.writeBy = t })
+	c.in.update(func(p *pipe) { p.readDeadline = t })
+	c.out.update(func(p *pipe) { p.writeDeadline = t })
 	return nil
 }
 
 func (c *conn) SetReadDeadline(t time.Time) error {
-	c.in.update(func(p *pipe) { p.readBy = t })
+	c.in.update(func(p *pipe) { p.readDeadline = t })
 	return nil
 }
 
 func (c *conn) SetWriteDeadline(t time.Time) error {
-	c.out.update(func(p *pipe) { p.writeBy = t })
+	c.out.update(func(p *pipe) { p.writeDeadline = t })
 	return nil
 }
 
@@ -53,13 +53,13 @@ type pipe struct {
 	net      *Network
 	from, to string
 
-	mu        sync.Mutex
-	changed   chan struct{} // closed and replaced at every update
-	queue     []message
-	finished  bool // the writer has closed its end
-	abandoned bool // the reader has closed its end
-	readBy    time.Time
-	writeBy   time.Time
+	mu            sync.Mutex
+	changed       chan struct{} // closed and replaced at every update
+	queue         []message
+	writerClosed  bool // the writer has closed its end
+	readerClosed  bool // the reader has closed its end
+	readDeadline  time.Time
+	writeDeadline time.Time
 }
 
 // message is the data of one write, with the time at which it becomes readable.
@@ -81,15 +81,15 @@ func (p *pipe) update(change func(*pipe)) {
 }
 
 func (p *pipe) write(b []byte) (int, error) {
-	delay := p.net.oneWay()
+	delay := p.net.latency()
 	var err error
 	p.update(func(p *pipe) {
 		switch {
-		case p.finished:
+		case p.writerClosed:
 			err = net.ErrClosed
-		case p.abandoned:
+		case p.readerClosed:
 			err = io.ErrClosedPipe
-		case past(p.writeBy):
+		case deadlinePassed(p.writeDeadline):
 			err = os.ErrDeadlineExceeded
 		default:
 			p.queue = append(p.queue, message{append([]byte(nil), b...), time.Now().Add(delay)})
@@ -103,8 +103,8 @@ func (p *pipe) write(b []byte) (int, error) {
 
 func (p *pipe) read(b []byte) (int, error) {
 	for {
-		whole, healed := p.net.passes(p.from, p.to)
-		n, until, changed, err := p.take(b, whole)
+		linkUp, healed := p.net.linkUp(p.from, p.to)
+		n, until, changed, err := p.tryRead(b, linkUp)
 		if n > 0 || err != nil {
 			return n, err
 		}
@@ -127,17 +127,17 @@ func (p *pipe) read(b []byte) (int, error) {
 
 // tryRead reads data that has arrived. If there is none, it returns the time until which to wait (zero
 // for no limit) and a channel that is closed when the pipe changes.
-func (p *pipe) take(b []byte, whole bool) (n int, until time.Time, changed <-chan struct{}, err error) {
+func (p *pipe) tryRead(b []byte, linkUp bool) (n int, until time.Time, changed <-chan struct{}, err error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	switch {
-	case p.abandoned:
+	case p.readerClosed:
 		return 0, until, nil, net.ErrClosed
-	case past(p.readBy):
+	case deadlinePassed(p.readDeadline):
 		return 0, until, nil, os.ErrDeadlineExceeded
 	}
-	until = p.readBy
-	if whole && len(p.queue) > 0 {
+	until = p.readDeadline
+	if linkUp && len(p.queue) > 0 {
 		m := &p.queue[0]
 		if !time.Now().Before(m.arrives) {
 			n = copy(b, m.data)
@@ -151,11 +151,11 @@ func (p *pipe) take(b []byte, whole bool) (n int, until time.Time, changed <-cha
 			until = m.arrives
 		}
 	}
-	if whole && len(p.queue) == 0 && p.finished {
+	if linkUp && len(p.queue) == 0 && p.writerClosed {
 		return 0, until, nil, io.EOF
 	}
 	return 0, until, p.changed, nil
 }
 
 // deadlinePassed reports whether t is set and has been reached.
-func past(t time.Time) bool { return !t.IsZero() && !time.Now().Before(t) }
+func deadlinePassed(t time.Time) bool { return !t.IsZero() && !time.Now().Before(t) }

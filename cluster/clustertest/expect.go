@@ -11,7 +11,7 @@ import (
 )
 
 // expect runs the step "expect" with the arguments a.
-func (s *story) expect(a []string) error {
+func (s *scenario) expect(a []string) error {
 	switch line := strings.Join(a, " "); {
 	case a[0] == "leader":
 		return s.eventually(func() error { return s.expectLeader(a[1:]) })
@@ -39,14 +39,14 @@ func (s *story) expect(a []string) error {
 	case a[0] == "key" && len(a) == 4 && a[3] == "active":
 		return s.eventually(func() error { return s.expectKey(a[1], a[2], false) })
 	case line == "equal":
-		return s.eventually(s.equal)
+		return s.eventually(s.expectEqualStates)
 	case a[0] == "tolerance" && len(a) == 3:
 		return s.eventually(func() error { return s.expectTolerance(a[1], a[2]) })
 	}
 	return errors.New("unknown expectation")
 }
 
-func (s *story) expectLeader(a []string) error {
+func (s *scenario) expectLeader(a []string) error {
 	leader := s.Leader()
 	ok := leader != ""
 	switch {
@@ -63,7 +63,7 @@ func (s *story) expectLeader(a []string) error {
 	return nil
 }
 
-func (s *story) expectSameTerm() error {
+func (s *scenario) expectSameTerm() error {
 	for id, term := range s.marked.terms {
 		n := s.Node(id)
 		if n == nil {
@@ -76,7 +76,7 @@ func (s *story) expectSameTerm() error {
 	return nil
 }
 
-func (s *story) expectVoters(want []string) error {
+func (s *scenario) expectVoters(want []string) error {
 	want = slices.Sorted(slices.Values(want))
 	return s.eventually(func() error {
 		for _, id := range s.Running() {
@@ -99,7 +99,7 @@ func (s *story) expectVoters(want []string) error {
 	})
 }
 
-func (s *story) expectKey(id, key string, revoked bool) error {
+func (s *scenario) expectKey(id, key string, revoked bool) error {
 	n := s.Node(id)
 	if n == nil {
 		return fmt.Errorf("%s is down", id)
@@ -111,7 +111,7 @@ func (s *story) expectKey(id, key string, revoked bool) error {
 	return nil
 }
 
-func (s *story) expectTolerance(id, want string) error {
+func (s *scenario) expectTolerance(id, want string) error {
 	n := s.Node(id)
 	if n == nil {
 		return fmt.Errorf("%s is down", id)
@@ -123,7 +123,7 @@ func (s *story) expectTolerance(id, want string) error {
 }
 
 // expectEqualStates returns an error if the running nodes do not all have the same state.
-func (s *story) equal() error {
+func (s *scenario) expectEqualStates() error {
 	var first string
 	var sum [32]byte
 	for _, id := range s.Running() {

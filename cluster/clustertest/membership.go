@@ -11,11 +11,11 @@ import (
 )
 
 // waitTimeout is the maximum virtual time that a step waits for a condition.
-const patience = 20 * time.Second
+const waitTimeout = 20 * time.Second
 
 // eventually polls check until it returns nil. After waitTimeout it returns the last error.
-func (s *story) eventually(check func() error) error {
-	for end := time.Now().Add(patience); ; time.Sleep(5 * time.Millisecond) {
+func (s *scenario) eventually(check func() error) error {
+	for end := time.Now().Add(waitTimeout); ; time.Sleep(5 * time.Millisecond) {
 		err := check()
 		if err == nil || time.Now().After(end) {
 			return err
@@ -24,11 +24,11 @@ func (s *story) eventually(check func() error) error {
 }
 
 // formCluster starts the nodes and makes all of them voters.
-func (s *story) form(ids []string) error {
+func (s *scenario) formCluster(ids []string) error {
 	if err := s.Start(ids[0], false); err != nil {
 		return err
 	}
-	if err := s.eventually(s.someLeader); err != nil {
+	if err := s.eventually(s.expectAnyLeader); err != nil {
 		return err
 	}
 	for _, id := range ids[1:] {
@@ -52,24 +52,24 @@ func (s *story) form(ids []string) error {
 
 var errNoLeader = errors.New("there is no leader")
 
-func (s *story) someLeader() error {
+func (s *scenario) expectAnyLeader() error {
 	if s.Leader() == "" {
 		return errNoLeader
 	}
 	return nil
 }
 
-func (s *story) onLeader(do func(context.Context, *cluster.Node) error) error {
+func (s *scenario) onLeader(do func(context.Context, *cluster.Node) error) error {
 	leader := s.Node(s.Leader())
 	if leader == nil {
 		return errNoLeader
 	}
-	ctx, cancel := context.WithTimeout(s.ctx, patience)
+	ctx, cancel := context.WithTimeout(s.ctx, waitTimeout)
 	defer cancel()
 	return do(ctx, leader)
 }
 
-func (s *story) memberVerbs() map[string]verb {
+func (s *scenario) memberVerbs() map[string]verb {
 	change := func(do func(l *cluster.Node, ctx context.Context, id string) error) verb {
 		return verb{1, func(a []string) error {
 			return s.onLeader(func(ctx context.Context, l *cluster.Node) error { return do(l, ctx, a[0]) })
@@ -98,7 +98,7 @@ func (s *story) memberVerbs() map[string]verb {
 	}
 }
 
-func (s *story) save(a []string) error {
+func (s *scenario) save(a []string) error {
 	n := s.Node(a[0])
 	if n == nil {
 		return fmt.Errorf("%s is down", a[0])
@@ -112,7 +112,7 @@ func (s *story) save(a []string) error {
 	return err
 }
 
-func (s *story) restore(a []string) error {
+func (s *scenario) restore(a []string) error {
 	n := s.Node(a[0])
 	if n == nil {
 		return fmt.Errorf("%s is down", a[0])
@@ -120,6 +120,6 @@ func (s *story) restore(a []string) error {
 	if err := n.RestoreSnapshot(s.ctx, bytes.NewReader(s.files[a[1]])); err != nil {
 		return err
 	}
-	s.ledger.restored() // commands acknowledged after the snapshot are lost by design
+	s.proposals.reset() // commands acknowledged after the snapshot are lost by design
 	return nil
 }

@@ -28,14 +28,14 @@ func NewNetwork(delay time.Duration) *Network {
 }
 
 // Cut blocks the traffic from one node to another. The opposite direction is unaffected.
-func (n *Network) Cut(from, to string) { n.set(func() { n.cut[link{from, to}] = true }) }
+func (n *Network) Cut(from, to string) { n.update(func() { n.cut[link{from, to}] = true }) }
 
 // Heal restores all links.
-func (n *Network) Heal() { n.set(func() { clear(n.cut) }) }
+func (n *Network) Heal() { n.update(func() { clear(n.cut) }) }
 
 // HealNode restores all links to and from one node.
 func (n *Network) HealNode(id string) {
-	n.set(func() {
+	n.update(func() {
 		for l := range n.cut {
 			if l.from == id || l.to == id {
 				delete(n.cut, l)
@@ -45,9 +45,9 @@ func (n *Network) HealNode(id string) {
 }
 
 // SetDelay sets the one-way latency.
-func (n *Network) SetDelay(d time.Duration) { n.set(func() { n.delay = d }) }
+func (n *Network) SetDelay(d time.Duration) { n.update(func() { n.delay = d }) }
 
-func (n *Network) set(change func()) {
+func (n *Network) update(change func()) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	change()
@@ -56,21 +56,21 @@ func (n *Network) set(change func()) {
 }
 
 // linkUp reports whether the link is not cut. The channel is closed when that may have changed.
-func (n *Network) passes(from, to string) (bool, <-chan struct{}) {
+func (n *Network) linkUp(from, to string) (bool, <-chan struct{}) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	return !n.cut[link{from, to}], n.changed
 }
 
-func (n *Network) oneWay() time.Duration {
+func (n *Network) latency() time.Duration {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	return n.delay
 }
 
 // deliver waits for as long as a message takes to get from one node to another.
-func (n *Network) travel(ctx context.Context, from, to string) error {
-	timer := time.NewTimer(n.oneWay())
+func (n *Network) deliver(ctx context.Context, from, to string) error {
+	timer := time.NewTimer(n.latency())
 	defer timer.Stop()
 	select {
 	case <-timer.C:
@@ -78,7 +78,7 @@ func (n *Network) travel(ctx context.Context, from, to string) error {
 		return ctx.Err()
 	}
 	for {
-		ok, changed := n.passes(from, to)
+		ok, changed := n.linkUp(from, to)
 		if ok {
 			return nil
 		}
@@ -93,12 +93,12 @@ func (n *Network) travel(ctx context.Context, from, to string) error {
 // Listen makes a node reachable until the listener is closed. The listener implements cluster.Stream.
 func (n *Network) Listen(id string) *listener {
 	l := &listener{net: n, id: id, accepted: make(chan net.Conn, 64), closed: make(chan struct{})}
-	n.set(func() { n.listeners[id] = l })
+	n.update(func() { n.listeners[id] = l })
 	return l
 }
 
 // listenerOf returns the node's listener, or nil if the node is down.
-func (n *Network) up(id string) *listener {
+func (n *Network) listenerOf(id string) *listener {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	return n.listeners[id]
@@ -124,7 +124,7 @@ func (l *listener) Accept() (net.Conn, error) {
 func (l *listener) Close() error {
 	l.once.Do(func() {
 		close(l.closed)
-		l.net.set(func() {
+		l.net.update(func() {
 			if l.net.listeners[l.id] == l {
 				delete(l.net.listeners, l.id)
 			}
@@ -147,17 +147,17 @@ func (l *listener) Addr() net.Addr { return addr(l.id) }
 func (l *listener) DialNode(id string, timeout time.Duration) (net.Conn, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), timeout)
 	defer cancel()
-	if err := l.net.travel(ctx, l.id, id); err != nil {
+	if err := l.net.deliver(ctx, l.id, id); err != nil {
 		return nil, fmt.Errorf("dial %s: %w", id, os.ErrDeadlineExceeded)
 	}
-	peer := l.net.up(id)
-	if err := l.net.travel(ctx, id, l.id); err != nil {
+	peer := l.net.listenerOf(id)
+	if err := l.net.deliver(ctx, id, l.id); err != nil {
 		return nil, fmt.Errorf("dial %s: %w", id, os.ErrDeadlineExceeded)
 	}
 	if peer == nil {
 		return nil, fmt.Errorf("dial %s: %w", id, syscall.ECONNREFUSED)
 	}
-	here, there := pair(l.net, l.id, id)
+	here, there := newConnPair(l.net, l.id, id)
 	select {
 	case peer.accepted <- there:
 		return here, nil

@@ -20,23 +20,23 @@ const tenant = bulkhead.TenantID("acme")
 
 // proposalLog records the outcomes of proposals. Each proposed command increments one tenant's epoch, so
 // the final epoch reveals a command that was lost or applied twice.
-type ledger struct {
+type proposalLog struct {
 	mu      sync.Mutex
 	acked   []bulkhead.Epoch // results of the acknowledged commands
 	base    bulkhead.Epoch   // 0 after a restore, when acked no longer lists all epochs; otherwise 1
 	unknown int              // number of commands whose outcome stayed unknown
 }
 
-func newLedger() *ledger { return &ledger{} }
+func newProposalLog() *proposalLog { return &proposalLog{} }
 
-func (l *ledger) ack(e bulkhead.Epoch) {
+func (l *proposalLog) ack(e bulkhead.Epoch) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.acked = append(l.acked, e)
 }
 
 // reset discards the recorded outcomes after a snapshot was restored.
-func (l *ledger) restored() {
+func (l *proposalLog) reset() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.acked = nil
@@ -44,7 +44,7 @@ func (l *ledger) restored() {
 }
 
 // check verifies the recorded outcomes against the tenant's final epoch.
-func (l *ledger) check(final bulkhead.Epoch) error {
+func (l *proposalLog) check(final bulkhead.Epoch) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	slices.Sort(l.acked)
@@ -70,13 +70,13 @@ func beginEpoch() command.Command {
 }
 
 // ensureTenant creates the test tenant unless it exists.
-func (s *story) ready(ctx context.Context, n *cluster.Node) error {
+func (s *scenario) ensureTenant(ctx context.Context, n *cluster.Node) error {
 	if _, ok := n.State().View().Tenant(tenant); ok {
 		return nil
 	}
-	s.ledger.mu.Lock()
-	s.ledger.base = 1
-	s.ledger.mu.Unlock()
+	s.proposals.mu.Lock()
+	s.proposals.base = 1
+	s.proposals.mu.Unlock()
 	_, err := n.ProposeID(ctx, "the-tenant", &command.Apply{Upsert: []manifest.Object{
 		{Ref: manifest.Ref{Kind: manifest.KindTenant, Name: string(tenant)}, Spec: &manifest.Tenant{Owner: "o@acme.example", CostCenter: "CC-1"}},
 		{Ref: manifest.Ref{Kind: manifest.KindProject, Tenant: tenant, Name: "chat"},
@@ -88,23 +88,23 @@ func (s *story) ready(ctx context.Context, n *cluster.Node) error {
 }
 
 // proposeOnce proposes one command through n, records its outcome and verifies that n has applied it.
-func (s *story) once(ctx context.Context, n *cluster.Node) error {
-	if err := s.ready(ctx, n); err != nil {
+func (s *scenario) proposeOnce(ctx context.Context, n *cluster.Node) error {
+	if err := s.ensureTenant(ctx, n); err != nil {
 		return err
 	}
 	r, err := n.Propose(ctx, beginEpoch())
 	for range 20 {
-		var doubt *cluster.UnknownOutcomeError
-		if !errors.As(err, &doubt) || ctx.Err() != nil {
+		var unknownErr *cluster.UnknownOutcomeError
+		if !errors.As(err, &unknownErr) || ctx.Err() != nil {
 			break
 		}
-		r, err = n.ProposeID(ctx, doubt.ID, beginEpoch()) // returns the cached result if the command was applied
+		r, err = n.ProposeID(ctx, unknownErr.ID, beginEpoch()) // returns the cached result if the command was applied
 	}
 	switch {
 	case errors.Is(err, cluster.ErrUnknownOutcome):
-		s.ledger.mu.Lock()
-		s.ledger.unknown++
-		s.ledger.mu.Unlock()
+		s.proposals.mu.Lock()
+		s.proposals.unknown++
+		s.proposals.mu.Unlock()
 		return err
 	case err != nil:
 		return err
@@ -113,14 +113,14 @@ func (s *story) once(ctx context.Context, n *cluster.Node) error {
 	if !ok {
 		return fmt.Errorf("result %T", r)
 	}
-	s.ledger.ack(epoch)
+	s.proposals.ack(epoch)
 	if t, _ := n.State().View().Tenant(tenant); t.Epoch < epoch {
 		return fmt.Errorf("epoch %d was returned, but the node's state is at %d", epoch, t.Epoch)
 	}
 	return nil
 }
 
-func (s *story) propose(a []string) error {
+func (s *scenario) propose(a []string) error {
 	n := s.Node(a[0])
 	if n == nil {
 		return fmt.Errorf("%s is down", a[0])
@@ -135,7 +135,7 @@ func (s *story) propose(a []string) error {
 	ctx, cancel := context.WithTimeout(s.ctx, 6*time.Second)
 	defer cancel()
 	for range count {
-		if err := s.once(ctx, n); err != nil {
+		if err := s.proposeOnce(ctx, n); err != nil {
 			return err
 		}
 	}
@@ -143,7 +143,7 @@ func (s *story) propose(a []string) error {
 }
 
 // beginLoad proposes commands continuously in the background until endLoad is called.
-func (s *story) beginLoad(a []string) error {
+func (s *scenario) beginLoad(a []string) error {
 	n := s.Node(a[0])
 	if n == nil {
 		return fmt.Errorf("%s is down", a[0])
@@ -154,7 +154,7 @@ func (s *story) beginLoad(a []string) error {
 		done.Go(func() {
 			for ctx.Err() == nil {
 				began := time.Now()
-				err := s.once(ctx, n)
+				err := s.proposeOnce(ctx, n)
 				if took := time.Since(began); took > 500*time.Millisecond && ctx.Err() == nil {
 					s.logf("          a proposal took %s: %v", took.Round(time.Millisecond), err)
 				}
@@ -166,19 +166,19 @@ func (s *story) beginLoad(a []string) error {
 	return nil
 }
 
-func (s *story) endLoad() {
+func (s *scenario) endLoad() {
 	if s.stopLoad != nil {
 		s.stopLoad()
 		s.stopLoad = nil
 	}
 }
 
-func (s *story) revoke(a []string) error {
+func (s *scenario) revoke(a []string) error {
 	n := s.Node(a[0])
 	if n == nil {
 		return fmt.Errorf("%s is down", a[0])
 	}
-	if err := s.ready(s.ctx, n); err != nil {
+	if err := s.ensureTenant(s.ctx, n); err != nil {
 		return err
 	}
 	hash := sha256.Sum256([]byte(a[1]))
@@ -194,19 +194,19 @@ func (s *story) revoke(a []string) error {
 
 // checkFinalState ends every scenario. It verifies that the cluster accepts another command, that all
 // states are equal, and that each acknowledged command was applied exactly once.
-func (s *story) conclude() error {
+func (s *scenario) checkFinalState() error {
 	s.Net.Heal()
-	if err := s.eventually(s.someLeader); err != nil {
+	if err := s.eventually(s.expectAnyLeader); err != nil {
 		return fmt.Errorf("at the end: %w", err)
 	}
 	if err := s.propose([]string{s.Running()[0]}); err != nil {
 		return fmt.Errorf("at the end, propose: %w", err)
 	}
-	if err := s.eventually(s.equal); err != nil {
+	if err := s.eventually(s.expectEqualStates); err != nil {
 		return fmt.Errorf("at the end: %w", err)
 	}
 	t, _ := s.Node(s.Running()[0]).State().View().Tenant(tenant)
-	if err := s.ledger.check(t.Epoch); err != nil {
+	if err := s.proposals.check(t.Epoch); err != nil {
 		return fmt.Errorf("at the end: %w", err)
 	}
 	return nil

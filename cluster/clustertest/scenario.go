@@ -47,7 +47,7 @@ import (
 //	expect equal             all running nodes have the same state
 //	expect tolerance A N     the leader A reports a failure tolerance of N
 func (c *Cluster) RunScenario(ctx context.Context, text string, logf func(string, ...any)) error {
-	s := &story{Cluster: c, ctx: ctx, logf: logf, names: map[string]string{}, ledger: newLedger(), files: map[string][]byte{}}
+	s := &scenario{Cluster: c, ctx: ctx, logf: logf, aliases: map[string]string{}, proposals: newProposalLog(), files: map[string][]byte{}}
 	defer s.endLoad()
 	for i, line := range strings.Split(text, "\n") {
 		line, _, _ = strings.Cut(line, "#")
@@ -55,24 +55,24 @@ func (c *Cluster) RunScenario(ctx context.Context, text string, logf func(string
 			continue
 		}
 		began := time.Now()
-		if err := s.step(line); err != nil {
+		if err := s.runStep(line); err != nil {
 			return fmt.Errorf("line %d: %s: %w", i+1, strings.TrimSpace(line), err)
 		}
 		logf("%8s  %s", time.Since(began).Round(time.Millisecond), strings.TrimSpace(line))
 	}
 	s.endLoad()
-	return s.conclude()
+	return s.checkFinalState()
 }
 
 // scenario holds the state of one call of RunScenario.
-type story struct {
+type scenario struct {
 	*Cluster
-	ctx    context.Context
-	logf   func(string, ...any)
-	names  map[string]string // node IDs by alias
-	ledger *ledger
-	files  map[string][]byte // saved snapshots by name
-	marked struct {
+	ctx       context.Context
+	logf      func(string, ...any)
+	aliases   map[string]string // node IDs by alias
+	proposals *proposalLog
+	files     map[string][]byte // saved snapshots by name
+	marked    struct {
 		leader string
 		terms  map[string]uint64
 	}
@@ -80,7 +80,7 @@ type story struct {
 }
 
 // runStep runs one line and applies its "within" and "!" prefixes.
-func (s *story) step(line string) (failed error) {
+func (s *scenario) runStep(line string) (failed error) {
 	line, text, _ := strings.Cut(line, " -- ")
 	words := strings.Fields(line)
 	if words[0] == "within" && len(words) > 2 {
@@ -99,7 +99,7 @@ func (s *story) step(line string) (failed error) {
 	if mustFail {
 		words = words[1:]
 	}
-	err := s.do(words[0], words[1:])
+	err := s.runVerb(words[0], words[1:])
 	switch {
 	case mustFail && err == nil:
 		return errors.New("the step succeeded but should have failed")
@@ -112,13 +112,13 @@ func (s *story) step(line string) (failed error) {
 }
 
 // runVerb replaces the aliases in args with node IDs and runs the verb.
-func (s *story) do(verb string, args []string) error {
+func (s *scenario) runVerb(verb string, args []string) error {
 	if verb == "let" {
 		return s.let(args)
 	}
 	args = slices.Clone(args)
 	for i, a := range args {
-		if id, ok := s.names[a]; ok {
+		if id, ok := s.aliases[a]; ok {
 			args[i] = id
 		}
 	}
@@ -139,9 +139,9 @@ type verb struct {
 	run func(args []string) error
 }
 
-func (s *story) verbs() map[string]verb {
+func (s *scenario) verbs() map[string]verb {
 	all := map[string]verb{
-		"form":    {1, s.form},
+		"form":    {1, s.formCluster},
 		"up":      {1, func(a []string) error { return s.Start(a[0], false) }},
 		"join":    {1, func(a []string) error { return s.Start(a[0], true) }},
 		"kill":    {1, func(a []string) error { return s.Kill(a[0]) }},
@@ -162,7 +162,7 @@ func (s *story) verbs() map[string]verb {
 	return all
 }
 
-func (s *story) networkVerbs() map[string]verb {
+func (s *scenario) networkVerbs() map[string]verb {
 	each := func(id string, cut func(other string)) {
 		for _, other := range s.IDs() {
 			if other != id {
@@ -194,7 +194,7 @@ func (s *story) networkVerbs() map[string]verb {
 }
 
 // let defines aliases for the current leader or followers.
-func (s *story) let(args []string) error {
+func (s *scenario) let(args []string) error {
 	leader := s.Leader()
 	if leader == "" || len(args) < 2 {
 		return fmt.Errorf("leader %q", leader)
@@ -208,12 +208,12 @@ func (s *story) let(args []string) error {
 		return fmt.Errorf("only %v", ids)
 	}
 	for i, name := range names {
-		s.names[name] = ids[i]
+		s.aliases[name] = ids[i]
 	}
 	return nil
 }
 
-func (s *story) sleep(a []string) error {
+func (s *scenario) sleep(a []string) error {
 	d, err := time.ParseDuration(a[0])
 	if err == nil {
 		time.Sleep(d)
@@ -221,7 +221,7 @@ func (s *story) sleep(a []string) error {
 	return err
 }
 
-func (s *story) delay(a []string) error {
+func (s *scenario) delay(a []string) error {
 	d, err := time.ParseDuration(a[0])
 	if err == nil {
 		s.Net.SetDelay(d)
@@ -229,7 +229,7 @@ func (s *story) delay(a []string) error {
 	return err
 }
 
-func (s *story) mark([]string) error {
+func (s *scenario) mark([]string) error {
 	s.marked.leader, s.marked.terms = s.Leader(), map[string]uint64{}
 	for _, id := range s.Running() {
 		s.marked.terms[id] = s.Node(id).Status().Term

@@ -8,7 +8,7 @@ import (
 	"testing/synctest"
 )
 
-func TestStories(t *testing.T) {
+func TestClusterSurvivesFaultScenarios(t *testing.T) {
 	files, err := filepath.Glob("testdata/*.txt")
 	if err != nil || len(files) < 8 {
 		t.Fatalf("%d scenarios, %v", len(files), err)
@@ -18,11 +18,11 @@ func TestStories(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		t.Run(strings.TrimSuffix(filepath.Base(file), ".txt"), func(t *testing.T) { tell(t, string(text)) })
+		t.Run(strings.TrimSuffix(filepath.Base(file), ".txt"), func(t *testing.T) { runInBubble(t, string(text)) })
 	}
 }
 
-func tell(t *testing.T, text string) {
+func runInBubble(t *testing.T, text string) {
 	dir := t.TempDir()
 	synctest.Test(t, func(t *testing.T) {
 		c := New(dir)
