@@ -31,10 +31,10 @@ func FuzzPreface(f *testing.F) {
 func FuzzWireJoinsHeaderAndBody(f *testing.F) {
 	f.Add([]byte("body"), true)
 	f.Add([]byte{}, false)
-	f.Add(make([]byte, muxHeader), true)
+	f.Add(make([]byte, frameHeaderBytes), true)
 	f.Fuzz(func(t *testing.T, body []byte, ping bool) {
 		var sink sinkConn
-		w := newWire(&sink)
+		w := newSessionConn(&sink)
 		var want []byte
 		write := func(b []byte) {
 			n, err := w.Write(b)
@@ -46,9 +46,9 @@ func FuzzWireJoinsHeaderAndBody(f *testing.F) {
 		if ping {
 			write([]byte{0, 2, 0, 1, 0, 0, 0, 0, 0, 0, 0, 9})
 		}
-		head := make([]byte, muxHeader)
+		head := make([]byte, frameHeaderBytes)
 		head[10], head[11] = byte(len(body)>>8), byte(len(body))
-		if len(body) > writePiece/2 {
+		if len(body) > maxWriteBytes/2 {
 			return
 		}
 		write(head)

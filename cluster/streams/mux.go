@@ -34,15 +34,14 @@ type Port interface {
 // after, because Run waits for it. c has a CloseWrite method like *net.TCPConn.
 type Handler = func(ctx context.Context, peer string, c net.Conn)
 
-// Mux opens and serves the streams of one node. Its methods may be called from any
-// goroutine.
+// Mux opens and serves the streams of one node. It is safe for concurrent use.
 type Mux struct {
 	port Port
 	log  *zap.Logger
 
-	mu       sync.Mutex
-	handlers map[string]Handler
-	links    map[[2]string]*link // by node and service
+	mu        sync.Mutex
+	handlers  map[string]Handler
+	outbounds map[[2]string]*outbound // by node and service
 }
 
 // New returns a Mux that uses port. log may be nil.
@@ -50,7 +49,7 @@ func New(port Port, log *zap.Logger) *Mux {
 	if log == nil {
 		log = zap.NewNop()
 	}
-	return &Mux{port: port, log: log, handlers: map[string]Handler{}, links: map[[2]string]*link{}}
+	return &Mux{port: port, log: log, handlers: map[string]Handler{}, outbounds: map[[2]string]*outbound{}}
 }
 
 // HandleStream sets the handler of a service. The name has 1 to 64 characters of a-z,
@@ -70,9 +69,8 @@ func (m *Mux) handler(service string) Handler {
 	return m.handlers[service]
 }
 
-// Run serves the streams of other nodes until the port is closed, then waits for the
-// handlers. Whoever closes the port must also close its connections, or Run does not
-// return.
+// Run serves the streams of other nodes until the port is closed, and then waits for the handlers.
+// The port's connections must be closed too, or Run does not return.
 func (m *Mux) Run() {
 	var running sync.WaitGroup
 	defer running.Wait()
@@ -83,7 +81,7 @@ func (m *Mux) Run() {
 		}
 		s, err := m.newSession(conn, false)
 		if err != nil {
-			m.log.Error("begin a session", zap.Error(err))
+			m.log.Error("failed to start a stream session", zap.Error(err))
 			_ = conn.Close()
 			continue
 		}
@@ -91,14 +89,14 @@ func (m *Mux) Run() {
 	}
 }
 
-// link holds the connection from this node to one service of another node.
-type link struct {
-	mu      sync.Mutex
-	session *session      // the latest one; nil: none yet
-	dialing chan struct{} // closed when the running dial has ended; nil: none is running
-	fails   int           // failed dials since the last session
-	notNow  time.Time     // no dial before this time
-	err     error         // why the latest dial failed
+// outbound holds the session from this node to one service of another node, and its redial state.
+type outbound struct {
+	mu       sync.Mutex
+	session  *session      // most recent session; nil before the first successful dial
+	dialing  chan struct{} // closed when the running dial ends; nil if no dial is running
+	failures int           // failed dials since the last session
+	retryAt  time.Time     // earliest time of the next dial
+	err      error         // why the latest dial failed
 }
 
 // Open opens a stream to a service of a node. It fails after at most about 5 s, or at
@@ -106,14 +104,14 @@ type link struct {
 // does not offer the service, the first Read returns the error.
 func (m *Mux) Open(ctx context.Context, node, service string) (net.Conn, error) {
 	m.mu.Lock()
-	l := m.links[[2]string{node, service}]
+	l := m.outbounds[[2]string{node, service}]
 	if l == nil {
-		l = &link{}
-		m.links[[2]string{node, service}] = l
+		l = &outbound{}
+		m.outbounds[[2]string{node, service}] = l
 	}
 	m.mu.Unlock()
 	for {
-		s, dialing, err := m.want(l, node)
+		s, dialing, err := m.sessionOrDial(l, node)
 		if err != nil {
 			return nil, err
 		}
@@ -122,7 +120,7 @@ func (m *Mux) Open(ctx context.Context, node, service string) (net.Conn, error) 
 			if err == nil || !s.broken() || ctx.Err() != nil {
 				return c, err
 			}
-			continue // it had broken already; nobody had noticed
+			continue // The session had already broken; dial again.
 		}
 		select {
 		case <-dialing:
@@ -132,15 +130,15 @@ func (m *Mux) Open(ctx context.Context, node, service string) (net.Conn, error) 
 	}
 }
 
-// want returns an open session, or a channel that is closed when the running dial has
-// ended.
-func (m *Mux) want(l *link, node string) (*session, <-chan struct{}, error) {
+// sessionOrDial returns l's session if it is open. Otherwise it starts a dial if necessary and
+// returns a channel that is closed when the dial ends, or the last error during the backoff.
+func (m *Mux) sessionOrDial(l *outbound, node string) (*session, <-chan struct{}, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	switch {
 	case l.session != nil && !l.session.broken():
 		return l.session, nil, nil
-	case l.dialing == nil && time.Now().Before(l.notNow):
+	case l.dialing == nil && time.Now().Before(l.retryAt):
 		return nil, nil, l.err
 	case l.dialing == nil:
 		l.dialing = make(chan struct{})
@@ -150,24 +148,25 @@ func (m *Mux) want(l *link, node string) (*session, <-chan struct{}, error) {
 }
 
 // dial opens a session and watches it until it ends, or records the error.
-func (m *Mux) dial(l *link, node string) {
+func (m *Mux) dial(l *outbound, node string) {
 	conn, err := m.port.DialNode(node, dialTimeout)
 	var s *session
 	if err == nil {
 		s, err = m.newSession(conn, true)
 	}
 	l.mu.Lock()
-	if l.err = err; err == nil {
-		l.session, l.fails = s, 0
+	l.err = err
+	if err == nil {
+		l.session, l.failures = s, 0
 	} else {
-		delay := min(minBackoff<<min(l.fails, 8), maxBackoff)
-		l.fails++
-		l.notNow = time.Now().Add(delay/2 + rand.N(delay/2+1))
+		delay := min(minBackoff<<min(l.failures, 8), maxBackoff)
+		l.failures++
+		l.retryAt = time.Now().Add(delay/2 + rand.N(delay/2+1))
 	}
 	close(l.dialing)
 	l.dialing = nil
 	l.mu.Unlock()
 	if s != nil {
-		s.watch()
+		s.monitorLiveness()
 	}
 }

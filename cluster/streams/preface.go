@@ -6,8 +6,8 @@ import (
 	"io"
 )
 
-// A stream begins with the name of its service: one byte for the length, then the name.
-// The first byte of the answer tells whether the stream is accepted.
+// A stream begins with a preface: one byte for the length of the service name, then the name. The
+// server responds with one status byte that accepts or rejects the stream.
 const (
 	maxService = 64
 

@@ -13,33 +13,34 @@ import (
 )
 
 const (
-	watchEvery = 500 * time.Millisecond
-	pingAfter  = 1500 * time.Millisecond // of silence
-	deadAfter  = 4 * time.Second         // of silence; with watchEvery, below 5 s
+	checkInterval = 500 * time.Millisecond
+	pingAfter     = 1500 * time.Millisecond // time without received data after which the peer is pinged
+	// time without received data after which the session is closed; plus checkInterval, it is below 5 s
+	deadAfter = 4 * time.Second
 
-	prefaceTime = 5 * time.Second // time for a peer to name the service of a new stream
-	maxStreams  = 4096            // most streams that one session serves at a time
+	prefaceTimeout = 5 * time.Second // time for a peer to name the service of a new stream
+	maxStreams     = 4096            // maximum number of streams that one session serves at a time
 )
 
-// session is one multiplexed connection with a peer. The side that dialled opens
-// streams, the other side serves them.
+// session is one multiplexed connection with a peer. The side that dialed opens streams, and the
+// other side serves them.
 type session struct {
 	m     *Mux
 	peer  string
-	wire  *wire
+	conn  *sessionConn
 	mux   *yamux.Session
-	slots chan struct{} // one for each stream that is served
+	slots chan struct{} // semaphore that limits the served streams to maxStreams
 }
 
-func (m *Mux) newSession(conn net.Conn, dialled bool) (*session, error) {
-	s := &session{m: m, peer: conn.RemoteAddr().String(), wire: newWire(conn), slots: make(chan struct{}, maxStreams)}
-	begin := yamux.Server
-	if dialled {
-		begin = yamux.Client
+func (m *Mux) newSession(conn net.Conn, dialed bool) (*session, error) {
+	s := &session{m: m, peer: conn.RemoteAddr().String(), conn: newSessionConn(conn), slots: make(chan struct{}, maxStreams)}
+	start := yamux.Server
+	if dialed {
+		start = yamux.Client
 	}
 	var err error
-	if s.mux, err = begin(s.wire, muxConfig(m.log)); err != nil {
-		return nil, fmt.Errorf("begin a session: %w", err)
+	if s.mux, err = start(s.conn, muxConfig(m.log)); err != nil {
+		return nil, fmt.Errorf("start session: %w", err)
 	}
 	return s, nil
 }
@@ -51,7 +52,7 @@ func (s *session) broken() bool { return s.mux.IsClosed() }
 func (s *session) serve() {
 	ctx, cancel := context.WithCancel(context.Background())
 	var running sync.WaitGroup
-	running.Go(s.watch)
+	running.Go(s.monitorLiveness)
 	for {
 		c, err := s.mux.AcceptStream()
 		if err != nil {
@@ -65,13 +66,13 @@ func (s *session) serve() {
 	running.Wait()
 }
 
-// watch closes the session if the peer stays silent, and returns when the session has
+// monitorLiveness closes the session if the peer stays silent, and returns when the session has
 // ended. It pings a peer that has been silent for a while. Any received data counts as
 // a sign of life, so a slow but busy connection is not closed.
-func (s *session) watch() {
+func (s *session) monitorLiveness() {
 	var running sync.WaitGroup
 	defer running.Wait()
-	tick := time.NewTicker(watchEvery)
+	tick := time.NewTicker(checkInterval)
 	defer tick.Stop()
 	var pinging atomic.Bool
 	for {
@@ -80,9 +81,9 @@ func (s *session) watch() {
 			return
 		case <-tick.C:
 		}
-		silence := s.wire.silence()
+		silence := s.conn.idleTime()
 		if silence >= deadAfter {
-			s.m.log.Warn("peer fell silent", zap.String("peer", s.peer), zap.Duration("for", silence))
+			s.m.log.Warn("peer stopped responding", zap.String("peer", s.peer), zap.Duration("for", silence))
 			_ = s.mux.Close()
 			return
 		}
@@ -101,7 +102,7 @@ func (s *session) openStream(service string) (net.Conn, error) {
 	if err != nil {
 		return nil, fmt.Errorf("open a stream: %w", err)
 	}
-	c := &stream{s: s, mux: m, verdictDue: true}
+	c := &stream{s: s, mux: m, statusPending: true}
 	if _, err := c.Write(appendPreface(nil, service)); err != nil {
 		_ = c.Close()
 		return nil, fmt.Errorf("open a stream: %w", err)
@@ -119,7 +120,7 @@ func (s *session) serveStream(ctx context.Context, c *stream) {
 		_, _ = c.Write([]byte{streamBusy})
 		return
 	}
-	_ = c.SetReadDeadline(time.Now().Add(prefaceTime))
+	_ = c.SetReadDeadline(time.Now().Add(prefaceTimeout))
 	service, err := readPreface(c)
 	if err != nil {
 		s.m.log.Debug("stream without a service", zap.String("peer", s.peer), zap.Error(err))

@@ -25,15 +25,15 @@ func TestAServiceHasOneConnection(t *testing.T) {
 				wg.Go(func() { mustPing(t, b, "a") })
 			}
 			wg.Wait()
-			first := a.links[[2]string{"b", "echo"}].session
+			first := a.outbounds[[2]string{"b", "echo"}].session
 			time.Sleep(time.Minute) // an idle session stays
 			mustPing(t, a, "b")
-			if a.links[[2]string{"b", "echo"}].session != first {
+			if a.outbounds[[2]string{"b", "echo"}].session != first {
 				t.Error("the session did not stand")
 			}
 			b.HandleStream("other", func(context.Context, string, net.Conn) {})
 			_ = open(t, a, "b", "other").Close()
-			if a.links[[2]string{"b", "other"}].session == first {
+			if a.outbounds[[2]string{"b", "other"}].session == first {
 				t.Error("two services share a connection")
 			}
 		})

@@ -20,9 +20,9 @@ type stream struct {
 	s   *session
 	mux *yamux.Stream
 
-	verdictMu  sync.Mutex
-	verdictDue bool  // the peer's next byte tells whether it accepts the stream
-	refused    error // why the peer refused the stream; nil: it did not
+	statusMu      sync.Mutex
+	statusPending bool  // the peer's status byte has not been read yet
+	rejectErr     error // error for a status byte that rejected the stream
 
 	closed atomic.Bool // closed on this side
 }
@@ -31,7 +31,7 @@ func (c *stream) Read(b []byte) (int, error) {
 	if len(b) == 0 {
 		return 0, nil
 	}
-	if err := c.verdict(); err != nil {
+	if err := c.readStatus(); err != nil {
 		return 0, err
 	}
 	return c.read(b)
@@ -40,14 +40,14 @@ func (c *stream) Read(b []byte) (int, error) {
 func (c *stream) read(b []byte) (int, error) {
 	n, err := c.mux.Read(b)
 	if n > 0 {
-		return n, nil // an error would come again
+		return n, nil // The next Read returns the error again.
 	}
-	return 0, c.explain(err)
+	return 0, c.translateError(err)
 }
 
-// explain converts an error of yamux to one of net.Conn. yamux reports a broken session
-// like a normal end, so explain tells them apart.
-func (c *stream) explain(err error) error {
+// translateError converts a yamux error to the error that net.Conn prescribes. yamux reports a
+// broken session like a normal end of the stream, so the session's state is checked as well.
+func (c *stream) translateError(err error) error {
 	switch {
 	case err == nil:
 		return nil
@@ -63,33 +63,33 @@ func (c *stream) explain(err error) error {
 	return fmt.Errorf("%w: %w", ErrBroken, err)
 }
 
-// verdict reads the peer's first byte, if that has not been done, and returns the
-// peer's refusal.
-func (c *stream) verdict() error {
-	c.verdictMu.Lock()
-	defer c.verdictMu.Unlock()
-	if !c.verdictDue {
-		return c.refused
+// readStatus reads the peer's status byte on its first call. It returns an error if the peer has
+// rejected the stream.
+func (c *stream) readStatus() error {
+	c.statusMu.Lock()
+	defer c.statusMu.Unlock()
+	if !c.statusPending {
+		return c.rejectErr
 	}
 	var b [1]byte
 	_, err := c.read(b[:])
 	switch {
 	case errors.Is(err, io.EOF):
-		err = ErrBroken // no handler has seen it
+		err = ErrBroken // The stream ended before it reached a handler.
 	case err == nil:
-		c.verdictDue = false
-		c.refused = streamRefusal(b[0])
-		err = c.refused
+		c.statusPending = false
+		c.rejectErr = statusError(b[0])
+		err = c.rejectErr
 	}
 	return err
 }
 
 func (c *stream) Write(b []byte) (total int, err error) {
 	for len(b) > 0 {
-		n, err := c.mux.Write(b[:min(len(b), writePiece)])
+		n, err := c.mux.Write(b[:min(len(b), maxWriteBytes)])
 		total += n
 		if err != nil {
-			return total, c.explain(err)
+			return total, c.translateError(err)
 		}
 		b = b[n:]
 	}
@@ -111,7 +111,7 @@ func (c *stream) Close() error {
 }
 
 func (c *stream) LocalAddr() net.Addr  { return c.s.m.port.Addr() }
-func (c *stream) RemoteAddr() net.Addr { return c.s.wire.RemoteAddr() }
+func (c *stream) RemoteAddr() net.Addr { return c.s.conn.RemoteAddr() }
 
 func (c *stream) SetDeadline(d time.Time) error {
 	return errors.Join(c.SetReadDeadline(d), c.SetWriteDeadline(d))
@@ -131,10 +131,9 @@ func (c *stream) SetWriteDeadline(d time.Time) error {
 	return c.mux.SetWriteDeadline(d)
 }
 
-// streamRefusal returns the error for the peer's first byte, nil if the stream was
-// accepted.
-func streamRefusal(verdict byte) error {
-	switch verdict {
+// statusError returns the error for a status byte, or nil if the stream was accepted.
+func statusError(status byte) error {
+	switch status {
 	case streamAccepted:
 		return nil
 	case streamUnknown:

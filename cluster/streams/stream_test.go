@@ -36,7 +36,7 @@ func TestStuckStreamsHoldUpNoOther(t *testing.T) {
 			}
 		})
 	}
-	eventually(t, "uploads under way", func() bool { return a.links[[2]string{"b", "upload"}].session.mux.NumStreams() >= 16 })
+	eventually(t, "uploads under way", func() bool { return a.outbounds[[2]string{"b", "upload"}].session.mux.NumStreams() >= 16 })
 	for range 20 {
 		c := open(t, a, "b", "upload")
 		if _, err := c.Write([]byte("quick")); err != nil {
@@ -145,7 +145,7 @@ func TestCloseStopsThePeersWriting(t *testing.T) {
 	if err := <-ended; !errors.Is(err, net.ErrClosed) {
 		t.Fatalf("writer got %v", err)
 	}
-	eventually(t, "the stream is freed", func() bool { return a.links[[2]string{"b", "pour"}].session.mux.NumStreams() == 0 })
+	eventually(t, "the stream is freed", func() bool { return a.outbounds[[2]string{"b", "pour"}].session.mux.NumStreams() == 0 })
 }
 
 func TestCloseWakesReadAndWrite(t *testing.T) {

@@ -28,9 +28,9 @@ func TestErrorsCrossTheWire(t *testing.T) {
 				RetryAfter: 1500 * time.Millisecond, Err: errors.New("secret detail"),
 			})
 		case "unknown outcome":
-			return nil, noAnswer("c", errors.New("gone"))
+			return nil, noResponseError("c", errors.New("gone"))
 		case "huge":
-			return strings.Repeat("x", maxMessage), nil
+			return strings.Repeat("x", maxMessageBytes), nil
 		}
 		return nil, errors.New("plain")
 	}
@@ -59,12 +59,12 @@ func TestErrorsCrossTheWire(t *testing.T) {
 			t.Errorf("%s: no such method: %v", node, err)
 		}
 	}
-	err := a.Call(t.Context(), "b", "echo", strings.Repeat("x", maxMessage), nil)
+	err := a.Call(t.Context(), "b", "echo", strings.Repeat("x", maxMessageBytes), nil)
 	if bulkhead.AsError(err).Code != "message_too_large" {
 		t.Errorf("huge input: %v", err)
 	}
 	var out string
-	big := strings.Repeat("x", maxMessage-2)
+	big := strings.Repeat("x", maxMessageBytes-2)
 	if err := a.Call(t.Context(), "b", "echo", big, &out); err != nil || out != big {
 		t.Errorf("largest input: %d bytes, %v", len(out), err)
 	}
@@ -72,11 +72,11 @@ func TestErrorsCrossTheWire(t *testing.T) {
 
 func TestEveryKindCrossesByName(t *testing.T) {
 	for k := bulkhead.Internal; k <= bulkhead.UpgradeRequired; k++ {
-		if name := kindName(k); kindNamed(name) != k {
-			t.Errorf("kind %d becomes %q becomes %d", k, name, kindNamed(name))
+		if name := kindName(k); parseKind(name) != k {
+			t.Errorf("kind %d becomes %q becomes %d", k, name, parseKind(name))
 		}
 	}
-	if kindNamed("of a newer build") != bulkhead.Internal {
+	if parseKind("of a newer build") != bulkhead.Internal {
 		t.Error("an unknown kind must be Internal")
 	}
 }

@@ -20,16 +20,15 @@ import (
 )
 
 const (
-	maxMessage    = 16 << 20         // largest JSON of a call, in bytes, each way
-	idleTime      = 90 * time.Second // after this time without a call the client closes a connection
-	idleConns     = 64               // idle connections that the client keeps with a node
-	timeoutHeader = "Bulkhead-Timeout"
+	maxMessageBytes = 16 << 20         // maximum size of a call's JSON request or response in bytes
+	idleConnTimeout = 90 * time.Second // the client closes a connection after this long without a call
+	maxIdleConns    = 64               // maximum idle connections that the client keeps per node
+	timeoutHeader   = "Bulkhead-Timeout"
 )
 
-// CallHandler answers one call from the node peer. The caller gets its error as a
-// *bulkhead.Error; any other error becomes one of kind Internal. ctx has the caller's
-// deadline and ends when the caller gives up. If the caller repeats a call, the handler
-// runs again.
+// CallHandler handles one call from the node peer. A *bulkhead.Error is passed to the caller, and
+// any other error is converted to one of kind Internal. ctx has the caller's deadline and ends
+// when the caller cancels. Calls are not deduplicated: a repeated call runs the handler again.
 type CallHandler = func(ctx context.Context, peer string, in json.RawMessage) (any, error)
 
 // BodyHandler is like CallHandler, but its input is bytes of any length instead of
@@ -64,16 +63,16 @@ func (t *Transport) HandleBody(method string, f BodyHandler) {
 			raw, err = encode(out)
 		}
 		if err != nil {
-			_, _ = io.Copy(io.Discard, r.Body) // a caller that is still sending would not read the answer
-			refuse(w, err)
+			_, _ = io.Copy(io.Discard, r.Body) // A caller that is still sending would not read the response.
+			writeError(w, err)
 			return
 		}
-		_, _ = w.Write(raw) // a caller that is gone does not want it
+		_, _ = w.Write(raw) // An error means that the caller has disconnected.
 	})
 }
 
-// refuse answers a request with an error.
-func refuse(w http.ResponseWriter, err error) {
+// writeError responds to a call with err as a WireError.
+func writeError(w http.ResponseWriter, err error) {
 	w.WriteHeader(http.StatusInternalServerError)
 	_ = json.NewEncoder(w).Encode(ToWire(err))
 }
@@ -82,29 +81,31 @@ func refuse(w http.ResponseWriter, err error) {
 func (t *Transport) serveCalls(p *Port) {
 	server := &http.Server{
 		Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-			if !t.begin() {
-				panic(http.ErrAbortHandler) // returning would send an empty answer, which means success
+			if !t.startTask() {
+				panic(http.ErrAbortHandler) // Returning would send an empty response, which means success.
 			}
 			defer t.running.Done()
 			t.api.ServeHTTP(w, r)
 		}),
-		BaseContext:       func(net.Listener) context.Context { return t.life },
-		ReadHeaderTimeout: 2 * idleTime, // also of a connection that had no call yet
-		IdleTimeout:       2 * idleTime, // longer than the client's, so that no call meets a connection that the server has just closed
-		ErrorLog:          zap.NewStdLog(t.cfg.Log),
+		BaseContext:       func(net.Listener) context.Context { return t.ctx },
+		ReadHeaderTimeout: 2 * idleConnTimeout, // This also covers a new connection before its first call.
+		// Outlast the client's timeout, so that no call hits a connection that the server has just closed.
+		IdleTimeout: 2 * idleConnTimeout,
+		ErrorLog:    zap.NewStdLog(t.cfg.Log),
 	}
-	_ = server.Serve(p) // ends with the port
+	_ = server.Serve(p) // Serve returns when the port is closed.
 }
 
-// Call calls a method of a node and waits for the answer. in and out are JSON of at
+// Call calls a method on a node and waits for the response. in and out are encoded as JSON of at
 // most 16 MiB; out may be nil. If in is an io.Reader, its bytes are sent unchanged to a
-// BodyHandler. If ctx has no deadline, Call waits as long as the node's connection
-// lives. A call to this node itself runs its own handler. Call never sends a call
-// twice.
+// BodyHandler. If ctx has no deadline, Call waits for as long as the connection is alive. A call
+// to this node runs its own handler. Call never sends a call twice.
 //
-// The error wraps the handler's *bulkhead.Error, with kind, code, message, param and
-// RetryAfter; or ErrUnreachable: the call was not carried out; or ErrNoResponse, in a
-// *bulkhead.Error of kind Unavailable with the code no_response.
+// The error wraps one of the following:
+//   - the handler's *bulkhead.Error, with its kind, code, message, param and RetryAfter;
+//   - ErrUnreachable, if the call was not sent;
+//   - ErrNoResponse, if the call may have been executed. It is wrapped in a *bulkhead.Error of
+//     kind Unavailable with the code no_response.
 func (t *Transport) Call(ctx context.Context, node, method string, in, out any) error {
 	answer, err := t.call(ctx, node, method, in)
 	if err == nil && out != nil {
@@ -132,58 +133,57 @@ func (t *Transport) call(ctx context.Context, node, method string, in any) ([]by
 	defer resp.Body.Close()
 	answer, err := readAll(resp.Body)
 	if err != nil {
-		return nil, noAnswer(node, err)
+		return nil, noResponseError(node, err)
 	}
 	return answer, nil
 }
 
-// request sends an HTTP request to a node and returns the response. If the node answers
-// with an error, request returns that error. part is the Range header, "" for the whole
-// file.
-func (t *Transport) request(ctx context.Context, method, node, path, part string, body io.Reader) (*http.Response, error) {
+// request sends an HTTP request to a node and returns the response, or the error with which the
+// node responded. byteRange is the value of the Range header, or empty.
+func (t *Transport) request(ctx context.Context, method, node, path, byteRange string, body io.Reader) (*http.Response, error) {
 	if node != t.cfg.NodeID {
 		if err := t.cfg.Member(node); err != nil {
-			return nil, unreachable(node, err)
+			return nil, unreachableError(node, err)
 		}
 	}
 	var sent atomic.Bool // the request may have been sent
 	traced := httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{GotConn: func(httptrace.GotConnInfo) { sent.Store(true) }})
-	u := url.URL{Scheme: "http", Host: node, Path: path} // TLS is below
+	u := url.URL{Scheme: "http", Host: node, Path: path} // The connection provides TLS already.
 	req, err := http.NewRequestWithContext(traced, method, u.String(), body)
 	if err != nil {
-		return nil, fmt.Errorf("make a request: %w", err)
+		return nil, fmt.Errorf("create request: %w", err)
 	}
 	if d, ok := ctx.Deadline(); ok {
 		req.Header.Set(timeoutHeader, time.Until(d).String())
 	}
-	if part != "" {
-		req.Header.Set("Range", part)
+	if byteRange != "" {
+		req.Header.Set("Range", byteRange)
 	}
 	resp, err := t.client.RoundTrip(req)
 	switch {
 	case err != nil && !sent.Load():
-		return nil, unreachable(node, err)
+		return nil, unreachableError(node, err)
 	case err != nil:
-		return nil, noAnswer(node, errors.Join(err, ctx.Err()))
+		return nil, noResponseError(node, errors.Join(err, ctx.Err()))
 	case resp.StatusCode < http.StatusMultipleChoices:
 		return resp, nil
 	}
 	defer resp.Body.Close()
-	var refusal WireError
-	if err := json.NewDecoder(io.LimitReader(resp.Body, maxMessage)).Decode(&refusal); err != nil {
-		return nil, noAnswer(node, fmt.Errorf("%s: %w", resp.Status, err))
+	var wireErr WireError
+	if err := json.NewDecoder(io.LimitReader(resp.Body, maxMessageBytes)).Decode(&wireErr); err != nil {
+		return nil, noResponseError(node, fmt.Errorf("%s: %w", resp.Status, err))
 	}
-	return nil, refusal.Err(node)
+	return nil, wireErr.Err(node)
 }
 
 // newClient returns the HTTP client for calls to other nodes. It opens as many
 // connections as there are concurrent calls, so that no call waits for another.
 func (t *Transport) newClient() *http.Transport {
-	dials := dialling{}
+	dials := dialLimiter{}
 	return &http.Transport{
 		DialContext: func(_ context.Context, _, addr string) (net.Conn, error) {
-			// Not the caller's context: the next call may use what this one began.
-			ctx, cancel := context.WithTimeout(t.life, handshakeTimeout)
+			// The connection is pooled and can outlive the call, so the caller's context does not apply.
+			ctx, cancel := context.WithTimeout(t.ctx, handshakeTimeout)
 			defer cancel()
 			node, _, err := net.SplitHostPort(addr)
 			switch {
@@ -192,22 +192,22 @@ func (t *Transport) newClient() *http.Transport {
 			case node == t.cfg.NodeID:
 				return t.dialSelf(protoCalls)
 			}
-			defer dials.enter(node)()
+			defer dials.acquire(node)()
 			return t.dial(ctx, node, protoCalls)
 		},
-		MaxIdleConnsPerHost: idleConns, IdleConnTimeout: idleTime, DisableCompression: true,
+		MaxIdleConnsPerHost: maxIdleConns, IdleConnTimeout: idleConnTimeout, DisableCompression: true,
 	}
 }
 
-// dialling limits the concurrent handshakes with each node, because a node closes
-// connections if too many from one address are pending; see pending.
-type dialling struct{ byNode sync.Map }
+// dialLimiter limits the concurrent handshakes with each node, because a node closes connections
+// if too many from one address are pending; see pendingConns.
+type dialLimiter struct{ byNode sync.Map }
 
-// enter waits until a handshake with the node may begin; leave ends it.
-func (d *dialling) enter(node string) (leave func()) {
-	places, _ := d.byNode.LoadOrStore(node, make(chan struct{}, maxPendingSource/2))
-	places.(chan struct{}) <- struct{}{}
-	return func() { <-places.(chan struct{}) }
+// acquire waits until a handshake with node may begin. The caller must call release afterwards.
+func (d *dialLimiter) acquire(node string) (release func()) {
+	slots, _ := d.byNode.LoadOrStore(node, make(chan struct{}, maxPendingPerHost/2))
+	slots.(chan struct{}) <- struct{}{}
+	return func() { <-slots.(chan struct{}) }
 }
 
 func encode(v any) ([]byte, error) {
@@ -215,25 +215,25 @@ func encode(v any) ([]byte, error) {
 	if err != nil {
 		return nil, fmt.Errorf("encode: %w", err)
 	}
-	if len(raw) > maxMessage {
-		return nil, tooLarge()
+	if len(raw) > maxMessageBytes {
+		return nil, tooLargeError()
 	}
 	return raw, nil
 }
 
 func readAll(r io.Reader) ([]byte, error) {
-	raw, err := io.ReadAll(io.LimitReader(r, maxMessage+1))
-	if err == nil && len(raw) > maxMessage {
-		err = tooLarge()
+	raw, err := io.ReadAll(io.LimitReader(r, maxMessageBytes+1))
+	if err == nil && len(raw) > maxMessageBytes {
+		err = tooLargeError()
 	}
 	return raw, err
 }
 
-func tooLarge() error {
+func tooLargeError() error {
 	return bulkhead.NewError(bulkhead.CodeMessageTooLarge, "The message is too large for one call.")
 }
 
-func noAnswer(node string, cause error) error {
+func noResponseError(node string, cause error) error {
 	return bulkhead.NewError(bulkhead.CodeNoResponse, "A node of the cluster did not respond.").
 		WithCause(fmt.Errorf("%w: node %s: %w", ErrNoResponse, node, cause))
 }

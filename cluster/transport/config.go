@@ -22,25 +22,25 @@ const (
 )
 
 const (
-	handshakeTimeout = 5 * time.Second // from accepting or dialling a connection until it is admitted
+	handshakeTimeout = 5 * time.Second // time from accepting or dialing a connection until it must be admitted
 	connectTimeout   = 2 * time.Second // for the TCP connection alone; the kernel repeats a lost SYN after 1 s
 )
 
-// Config configures a Transport. Its functions are called from any goroutine, at every
-// handshake, and must return quickly.
+// Config configures a Transport. Its functions are called concurrently, at every handshake, and
+// must return quickly.
 type Config struct {
 	ClusterID string // required
 	NodeID    string // required; id of this node
 
 	Identity func() *tls.Certificate          // required; returns this node's certificate, followed by the root; see ca.Identity
 	Roots    func() *x509.CertPool            // required; returns the roots that sign nodes' certificates
-	Member   func(node string) error          // required; returns nil if the node is a member, otherwise why not
+	Member   func(node string) error          // required; returns an error if the node is not a cluster member
 	Resolve  func(node string) (string, bool) // required; returns a node's host:port, false if unknown
 
 	Listener net.Listener                                             // nil: no connections from other nodes are accepted; the Transport closes it
-	Dial     func(ctx context.Context, addr string) (net.Conn, error) // nil: TCP
-	Now      func() time.Time                                         // clock for checking certificates; nil: time.Now
-	Log      *zap.Logger                                              // nil: no log
+	Dial     func(ctx context.Context, addr string) (net.Conn, error) // opens a connection; nil uses TCP
+	Now      func() time.Time                                         // clock for checking certificates; nil uses time.Now
+	Log      *zap.Logger                                              // nil disables logging
 }
 
 func (c Config) withDefaults() (Config, error) {
@@ -48,7 +48,7 @@ func (c Config) withDefaults() (Config, error) {
 	case c.ClusterID == "":
 		return c, errors.New("no cluster id")
 	case !ca.ValidNode(c.NodeID):
-		return c, fmt.Errorf("node id %q is none", c.NodeID)
+		return c, fmt.Errorf("invalid node id %q", c.NodeID)
 	case c.Identity == nil || c.Roots == nil || c.Member == nil || c.Resolve == nil:
 		return c, errors.New("a callback is missing")
 	}

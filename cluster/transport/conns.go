@@ -13,21 +13,21 @@ import (
 	"go.uber.org/zap"
 )
 
-// admitted is the first byte that the server sends after the TLS handshake. A TLS 1.3
+// admittedByte is the first byte that the server sends after the TLS handshake. A TLS 1.3
 // client needs it, because the handshake alone does not show that the server accepted
 // its certificate.
-const admitted = 'A'
+const admittedByte = 'A'
 
-// maxRaftConns is how many Raft connections a peer may have open to this node; Raft
-// uses about five. One more closes the oldest, which may be left from before a network
-// failure.
+// maxRaftConns is the number of Raft connections that a peer may have open to this node; Raft
+// uses about five. A connection beyond the limit closes the oldest, which may be left over from
+// before a network failure.
 const maxRaftConns = 16
 
 // conn is a connection with another node, or with this one. Transport.conns lists it
 // until it is closed, so that Disconnect finds it.
 type conn struct {
 	net.Conn          // TLS
-	below    net.Conn // the connection below TLS
+	raw      net.Conn // the TCP connection underneath TLS
 	t        *Transport
 	peer     string
 	proto    string
@@ -43,7 +43,7 @@ func (c *conn) Close() error {
 		c.t.mu.Lock()
 		c.t.conns = slices.DeleteFunc(c.t.conns, func(o *conn) bool { return o == c })
 		c.t.mu.Unlock()
-		c.err = c.below.Close()
+		c.err = c.raw.Close()
 	})
 	return c.err
 }
@@ -51,11 +51,11 @@ func (c *conn) Close() error {
 // RemoteAddr returns the authenticated node id of the peer.
 func (c *conn) RemoteAddr() net.Addr { return nodeAddr(c.peer) }
 
-// record adds a connection to t.conns and then calls Config.Member again. So no
-// connection is missed by a Disconnect or Close at the same moment.
-func (t *Transport) record(c *conn) error {
+// register adds a connection to t.conns and then checks the peer's membership again. In that
+// order, a concurrent Disconnect or Close cannot miss the connection.
+func (t *Transport) register(c *conn) error {
 	t.mu.Lock()
-	if t.life.Err() != nil {
+	if t.ctx.Err() != nil {
 		t.mu.Unlock()
 		return errClosed
 	}
@@ -103,7 +103,7 @@ func (t *Transport) Recheck() {
 		}
 		err := t.cfg.Member(peer)
 		if err != nil {
-			t.cfg.Log.Info("disconnect", zap.String("peer", peer), zap.Error(err))
+			t.cfg.Log.Info("disconnecting a node that is no longer a member", zap.String("peer", peer), zap.Error(err))
 		}
 		return err != nil
 	})
@@ -123,21 +123,21 @@ type Port struct {
 // so a cluster node that is opened again needs a new port.
 func (t *Transport) Raft() *Port { return t.port(protoRaft) }
 
-// Streams returns the port for package streams, which carries tenants' requests and the
-// copies of their journals.
+// Streams returns the port for package streams, which carries tenants' requests and journal
+// replication.
 func (t *Transport) Streams() *Port { return t.port(protoStreams) }
 
 func (t *Transport) port(proto string) *Port {
 	p := &Port{t: t, proto: proto, conns: make(chan net.Conn), closed: make(chan struct{})}
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if t.life.Err() != nil {
+	if t.ctx.Err() != nil {
 		p.once.Do(func() { close(p.closed) })
 		return p
 	}
 	t.ports[proto] = p
-	close(t.replaced)
-	t.replaced = make(chan struct{})
+	close(t.portsChanged)
+	t.portsChanged = make(chan struct{})
 	return p
 }
 
@@ -147,7 +147,7 @@ func (p *Port) Accept() (net.Conn, error) {
 	case c := <-p.conns:
 		return c, nil
 	case <-p.closed:
-	case <-p.t.life.Done():
+	case <-p.t.ctx.Done():
 	}
 	return nil, net.ErrClosed
 }
@@ -174,11 +174,11 @@ func (p *Port) DialNode(id string, timeout time.Duration) (net.Conn, error) {
 	if timeout <= 0 || timeout > handshakeTimeout {
 		timeout = handshakeTimeout
 	}
-	ctx, cancel := context.WithTimeout(p.t.life, timeout)
+	ctx, cancel := context.WithTimeout(p.t.ctx, timeout)
 	defer cancel()
 	c, err := p.t.dial(ctx, id, p.proto)
 	if err != nil {
-		return nil, unreachable(id, err)
+		return nil, unreachableError(id, err)
 	}
 	return c, nil
 }
@@ -186,11 +186,11 @@ func (p *Port) DialNode(id string, timeout time.Duration) (net.Conn, error) {
 // deliver passes an admitted connection to the port of its protocol. It waits up to 5 s
 // for an Accept, because the node may not have started Raft yet.
 func (t *Transport) deliver(c *conn) error {
-	patience := time.NewTimer(handshakeTimeout)
-	defer patience.Stop()
+	timeout := time.NewTimer(handshakeTimeout)
+	defer timeout.Stop()
 	for {
 		t.mu.Lock()
-		p, replaced := t.ports[c.proto], t.replaced
+		p, replaced := t.ports[c.proto], t.portsChanged
 		t.mu.Unlock()
 		var accept chan<- net.Conn
 		if p != nil {
@@ -200,29 +200,29 @@ func (t *Transport) deliver(c *conn) error {
 		case accept <- c:
 			return nil
 		case <-replaced:
-		case <-patience.C:
-			return fmt.Errorf("nobody accepts %s here", c.proto)
-		case <-t.life.Done():
+		case <-timeout.C:
+			return fmt.Errorf("no listener accepts protocol %s on this node", c.proto)
+		case <-t.ctx.Done():
 			return errClosed
 		}
 	}
 }
 
-// admit records the connection of an authenticated peer, tells the peer that it is
-// admitted, and delivers the connection.
-func (t *Transport) admit(c *conn, settled func()) error {
-	if err := t.record(c); err != nil {
+// admit registers the connection of an authenticated peer, confirms the admission to the peer and
+// delivers the connection to its port. It calls clearPending once the peer is admitted.
+func (t *Transport) admit(c *conn, clearPending func()) error {
+	if err := t.register(c); err != nil {
 		return err
 	}
-	if err := c.welcome(); err != nil {
+	if err := c.sendAdmission(); err != nil {
 		return err
 	}
-	settled()
+	clearPending()
 	return t.deliver(c)
 }
 
-func (c *conn) welcome() error {
-	if _, err := c.Write([]byte{admitted}); err != nil {
+func (c *conn) sendAdmission() error {
+	if _, err := c.Write([]byte{admittedByte}); err != nil {
 		return fmt.Errorf("admit a connection: %w", err)
 	}
 	return c.SetDeadline(time.Time{})
@@ -235,9 +235,9 @@ func (t *Transport) dial(ctx context.Context, node, proto string) (*conn, error)
 	if err != nil {
 		return nil, err
 	}
-	c := &conn{Conn: tc, below: tc.NetConn(), t: t, peer: node, proto: proto}
-	if err = t.record(c); err == nil {
-		err = c.awaitWelcome(ctx)
+	c := &conn{Conn: tc, raw: tc.NetConn(), t: t, peer: node, proto: proto}
+	if err = t.register(c); err == nil {
+		err = c.awaitAdmission(ctx)
 	}
 	if err != nil {
 		return nil, errors.Join(err, c.Close())
@@ -245,15 +245,15 @@ func (t *Transport) dial(ctx context.Context, node, proto string) (*conn, error)
 	return c, nil
 }
 
-func (c *conn) awaitWelcome(ctx context.Context) error {
+func (c *conn) awaitAdmission(ctx context.Context) error {
 	stop := context.AfterFunc(ctx, func() { _ = c.Close() })
 	defer stop()
 	var b [1]byte
 	if _, err := io.ReadFull(c, b[:]); err != nil {
-		return fmt.Errorf("wait to be admitted: %w", errors.Join(refusal(err), ctx.Err()))
+		return fmt.Errorf("wait to be admitted: %w", errors.Join(wrapTLSAlert(err), ctx.Err()))
 	}
-	if b[0] != admitted {
-		return fmt.Errorf("peer answers %#x to a handshake", b[0])
+	if b[0] != admittedByte {
+		return fmt.Errorf("unexpected admission byte %#x from peer", b[0])
 	}
 	if !stop() {
 		return ctx.Err()
@@ -263,11 +263,12 @@ func (c *conn) awaitWelcome(ctx context.Context) error {
 
 // dialSelf returns a connection from this node to its own handlers.
 func (t *Transport) dialSelf(proto string) (net.Conn, error) {
-	here, there := net.Pipe()
-	ends := []*conn{{Conn: here, below: here}, {Conn: there, below: there}}
+	client, server := net.Pipe()
+	ends := []*conn{{Conn: client, raw: client}, {Conn: server, raw: server}}
 	for _, c := range ends {
-		c.t, c.peer, c.proto = t, t.cfg.NodeID, proto
-		if err := t.record(c); err != nil {
+		c.t = t
+		c.peer, c.proto = t.cfg.NodeID, proto
+		if err := t.register(c); err != nil {
 			return nil, errors.Join(err, ends[0].Close(), ends[1].Close())
 		}
 	}
@@ -277,7 +278,7 @@ func (t *Transport) dialSelf(proto string) (net.Conn, error) {
 	return ends[0], nil
 }
 
-// nodeAddr is a node's address: its id.
+// nodeAddr is a net.Addr that consists of a node ID.
 type nodeAddr string
 
 func (nodeAddr) Network() string  { return "node" }

@@ -14,20 +14,20 @@ var (
 	// node_unreachable.
 	ErrUnreachable = errors.New("node cannot be reached")
 
-	// ErrNoResponse means that a call was sent but not answered. It may have been carried
-	// out, or may still be.
-	ErrNoResponse = errors.New("sent, but no answer")
+	// ErrNoResponse means that a call was sent but no response arrived. The call may have been
+	// executed, or may still be running.
+	ErrNoResponse = errors.New("request was sent but no response arrived")
 
 	// ErrRefused means that the peer refused this node's connection. This node's
 	// certificate has expired or is from another cluster, or this node is not a member.
 	ErrRefused = errors.New("peer refused this node")
 )
 
-const retryUnreachable = time.Second
+const unreachableRetryAfter = time.Second
 
-func unreachable(node string, cause error) error {
+func unreachableError(node string, cause error) error {
 	e := bulkhead.NewError(bulkhead.CodeNodeUnreachable, "A node of the cluster cannot be reached now.")
-	e.RetryAfter = retryUnreachable
+	e.RetryAfter = unreachableRetryAfter
 	return e.WithCause(fmt.Errorf("%w: %s: %w", ErrUnreachable, node, cause))
 }
 

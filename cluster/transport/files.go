@@ -16,13 +16,12 @@ import (
 )
 
 const (
-	fetchSilence = 30 * time.Second // longest wait for more bytes of a file
-	worthAnother = 1 << 20          // least progress, in bytes, after which a failed download is retried from the same node
+	fetchIdleTimeout  = 30 * time.Second // longest wait for more bytes of a file
+	minResumeProgress = 1 << 20          // bytes that a failed download must have received to be resumed from the same node
 )
 
-// ErrChecksumMismatch means that a file is complete but does not have the SHA-256 that was
-// asked for.
-var ErrChecksumMismatch = errors.New("content has another SHA-256")
+// ErrChecksumMismatch means that a downloaded file does not have the requested SHA-256.
+var ErrChecksumMismatch = errors.New("SHA-256 of the content does not match")
 
 // IsDigest reports whether s is a SHA-256 in lower-case hex. Such a string is a safe
 // file name.
@@ -31,19 +30,19 @@ func IsDigest(s string) bool {
 	return err == nil && len(b) == sha256.Size && hex.EncodeToString(b) == s
 }
 
-// HandleFiles lets other nodes Fetch the files in dir and in the folders below it. Each file
-// must be named by its SHA-256 in hex. class is the name under which Fetch finds dir; that of a
-// folder below it is class/FOLDER.
+// HandleFiles lets other nodes Fetch the files in dir and its subdirectories. Each file must be
+// named by its SHA-256 in hex. Fetch refers to dir as class, and to a subdirectory as
+// class/SUBDIRECTORY.
 func (t *Transport) HandleFiles(class, dir string) {
 	t.api.HandleFunc("GET /files/"+class+"/{path...}", func(w http.ResponseWriter, r *http.Request) {
 		name := r.PathValue("path")
-		err := errors.New("no SHA-256")
+		err := errors.New("file name is not a SHA-256")
 		var f *os.File
 		if IsDigest(filepath.Base(name)) {
 			f, err = os.OpenInRoot(dir, name)
 		}
 		if err != nil {
-			refuse(w, bulkhead.NewError(bulkhead.CodeFileUnknown, "The node does not have the file.").WithCause(err))
+			writeError(w, bulkhead.NewError(bulkhead.CodeFileUnknown, "The node does not have the file.").WithCause(err))
 			return
 		}
 		defer f.Close()
@@ -57,12 +56,12 @@ func (t *Transport) HandleFiles(class, dir string) {
 // wrong data; the caller can start again without the first node.
 func (t *Transport) Fetch(ctx context.Context, class, digest string, limit int64, w io.Writer, nodes ...string) error {
 	sum := sha256.New()
-	d := download{t: t, path: "/files/" + class + "/" + digest, left: limit, to: io.MultiWriter(w, sum)}
+	d := download{t: t, path: "/files/" + class + "/" + digest, remaining: limit, dst: io.MultiWriter(w, sum)}
 	failures := []error{fmt.Errorf("fetch %s: no node has it", digest)}
 	for _, node := range nodes {
-		for again := true; again && ctx.Err() == nil; {
-			before := d.at
-			err := d.from(ctx, node)
+		for retry := true; retry && ctx.Err() == nil; {
+			before := d.received
+			err := d.resumeFrom(ctx, node)
 			if hex.EncodeToString(sum.Sum(nil)) == digest {
 				return nil
 			}
@@ -70,7 +69,7 @@ func (t *Transport) Fetch(ctx context.Context, class, digest string, limit int64
 				return fmt.Errorf("fetch %s: %w, the last part came from node %s", digest, ErrChecksumMismatch, node)
 			}
 			failures = append(failures, fmt.Errorf("from node %s: %w", node, err))
-			again = d.at-before >= worthAnother
+			retry = d.received-before >= minResumeProgress
 		}
 	}
 	return errors.Join(append(failures, ctx.Err())...)
@@ -78,34 +77,35 @@ func (t *Transport) Fetch(ctx context.Context, class, digest string, limit int64
 
 // download is a file that is being fetched.
 type download struct {
-	t    *Transport
-	path string
-	at   int64 // bytes received
-	left int64 // bytes that may still be received
-	to   io.Writer
+	t         *Transport
+	path      string
+	received  int64 // bytes received
+	remaining int64 // bytes that may still be received
+	dst       io.Writer
 }
 
-// from downloads the rest of the file from a node.
-func (d *download) from(ctx context.Context, node string) error {
+// resumeFrom downloads the rest of the file from node.
+func (d *download) resumeFrom(ctx context.Context, node string) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	silence := time.AfterFunc(fetchSilence, cancel)
-	defer silence.Stop()
-	resp, err := d.t.request(ctx, http.MethodGet, node, d.path, fmt.Sprintf("bytes=%d-", d.at), nil)
+	idle := time.AfterFunc(fetchIdleTimeout, cancel)
+	defer idle.Stop()
+	resp, err := d.t.request(ctx, http.MethodGet, node, d.path, fmt.Sprintf("bytes=%d-", d.received), nil)
 	if err != nil {
 		return err
 	}
 	defer resp.Body.Close()
-	if resp.ContentLength < 0 || resp.ContentLength > d.left {
-		return fmt.Errorf("it offers %d bytes, at most %d are taken", resp.ContentLength, d.left)
+	if resp.ContentLength < 0 || resp.ContentLength > d.remaining {
+		return fmt.Errorf("node offers %d bytes, but at most %d are expected", resp.ContentLength, d.remaining)
 	}
-	for buf := make([]byte, 64<<10); ; silence.Reset(fetchSilence) {
+	for buf := make([]byte, 64<<10); ; idle.Reset(fetchIdleTimeout) {
 		n, err := resp.Body.Read(buf)
-		d.at, d.left = d.at+int64(n), d.left-int64(n)
-		if _, err := d.to.Write(buf[:n]); err != nil {
+		d.received += int64(n)
+		d.remaining -= int64(n)
+		if _, err := d.dst.Write(buf[:n]); err != nil {
 			return fmt.Errorf("store: %w", err)
 		}
-		if err == io.EOF {
+		if errors.Is(err, io.EOF) {
 			return nil
 		}
 		if err != nil {

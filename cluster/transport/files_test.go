@@ -156,7 +156,7 @@ func TestFetchLeavesASilentNode(t *testing.T) {
 		})
 		offer(t, c, digest, data)
 		var got bytes.Buffer
-		ctx, cancel := context.WithTimeout(t.Context(), 2*fetchSilence)
+		ctx, cancel := context.WithTimeout(t.Context(), 2*fetchIdleTimeout)
 		defer cancel()
 		if err := a.Fetch(ctx, "plugins", digest, int64(len(data)), &got, "b", "c"); err != nil || !bytes.Equal(got.Bytes(), data) {
 			t.Fatalf("%d bytes of %d, %v", got.Len(), len(data), err)

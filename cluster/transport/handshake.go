@@ -41,16 +41,16 @@ func (t *Transport) clientConfig(node, proto string) (*tls.Config, error) {
 		return nil, err
 	}
 	cfg.NextProtos = []string{proto}
-	cfg.InsecureSkipVerify = true // host names mean nothing here; VerifyConnection checks the certificate
+	cfg.InsecureSkipVerify = true // Nodes have no host names; VerifyConnection checks the certificate.
 	cfg.VerifyConnection = func(s tls.ConnectionState) error {
 		got, err := t.verify(s, x509.ExtKeyUsageServerAuth)
 		switch {
 		case err != nil:
 			return err
 		case got != node:
-			return fmt.Errorf("node %q answers in the place of %q", got, node)
+			return fmt.Errorf("reached node %q instead of %q", got, node)
 		case s.NegotiatedProtocol != proto:
-			return fmt.Errorf("peer does not speak %s", proto)
+			return fmt.Errorf("peer does not support protocol %s", proto)
 		}
 		return nil
 	}
@@ -78,7 +78,7 @@ func (t *Transport) verify(s tls.ConnectionState, usage x509.ExtKeyUsage) (strin
 		return "", err
 	}
 	if node == t.cfg.NodeID {
-		return "", errors.New("certificate of this very node")
+		return "", errors.New("peer presented this node's own certificate")
 	}
 	if err := t.cfg.Member(node); err != nil {
 		return "", fmt.Errorf("node %s: %w", node, err)
@@ -90,7 +90,7 @@ func (t *Transport) verify(s tls.ConnectionState, usage x509.ExtKeyUsage) (strin
 // this node's certificate afterwards.
 func (t *Transport) dialTLS(ctx context.Context, node, proto string) (*tls.Conn, error) {
 	if node == t.cfg.NodeID {
-		return nil, errors.New("that is this node")
+		return nil, errors.New("cannot dial this node itself")
 	}
 	if err := t.cfg.Member(node); err != nil {
 		return nil, err
@@ -110,7 +110,7 @@ func (t *Transport) dialTLS(ctx context.Context, node, proto string) (*tls.Conn,
 	tc := tls.Client(conn, cfg)
 	if err := tc.HandshakeContext(ctx); err != nil {
 		_ = conn.Close()
-		return nil, fmt.Errorf("handshake with %s: %w", addr, refusal(err))
+		return nil, fmt.Errorf("handshake with %s: %w", addr, wrapTLSAlert(err))
 	}
 	return tc, nil
 }
@@ -122,12 +122,12 @@ func (t *Transport) connect(ctx context.Context, addr string) (net.Conn, error) 
 	if err != nil {
 		return nil, err
 	}
-	tune(conn)
+	enableKeepAlive(conn)
 	return conn, nil
 }
 
-// refusal wraps err in ErrRefused if the peer sent it as a TLS alert.
-func refusal(err error) error {
+// wrapTLSAlert wraps err in ErrRefused if the peer sent it as a TLS alert.
+func wrapTLSAlert(err error) error {
 	var op *net.OpError
 	if errors.As(err, &op) && op.Op == "remote error" {
 		return fmt.Errorf("%w: %w", ErrRefused, err)

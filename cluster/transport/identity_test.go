@@ -296,5 +296,5 @@ func admits(t *testing.T, addr string, cfg *tls.Config) bool {
 	defer conn.Close()
 	var b [1]byte
 	_, err = io.ReadFull(conn, b[:])
-	return err == nil && b[0] == admitted
+	return err == nil && b[0] == admittedByte
 }

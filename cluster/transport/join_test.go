@@ -220,7 +220,7 @@ func TestDawdlersBlockNobody(t *testing.T) {
 	a := w.node("a")
 	d := newDesk(w, a)
 	var idle []net.Conn
-	for i := range 3 * maxPendingSource {
+	for i := range 3 * maxPendingPerHost {
 		c := must[net.Conn](t)(net.Dial("tcp", w.addrs["a"]))
 		if i%3 == 1 {
 			_, _ = c.Write([]byte{22, 3, 1, 2, 0}) // the beginning of a handshake
@@ -252,15 +252,15 @@ func TestDawdlersBlockNobody(t *testing.T) {
 }
 
 func TestPendingEvictsTheOldest(t *testing.T) {
-	var p pending
-	conns := make([]net.Conn, maxPendingSource+1)
+	var p pendingConns
+	conns := make([]net.Conn, maxPendingPerHost+1)
 	for i := range conns {
 		c, far := net.Pipe()
 		defer far.Close()
 		conns[i] = c
 		p.add(c)
 	}
-	if n := p.conns.Len(); n != maxPendingSource {
+	if n := p.conns.Len(); n != maxPendingPerHost {
 		t.Errorf("%d are pending", n)
 	}
 	if _, err := conns[0].Write(nil); err == nil {

@@ -17,13 +17,13 @@ import (
 // JoinConfig holds the arguments of Join.
 type JoinConfig struct {
 	Addr    string            // host:port of a node of the cluster
-	Token   ca.Token          // from an operator of the cluster
-	Node    string            // the id that this node wants
+	Token   ca.Token          // join token that an operator of the cluster created
+	Node    string            // ID that this node requests
 	Key     *ecdsa.PrivateKey // private key of this node; never sent
-	Payload any               // any JSON that the JoinHandler understands; nil: none
+	Payload any               // optional value that is passed to the JoinHandler as JSON
 
-	Dial func(ctx context.Context, addr string) (net.Conn, error) // nil: TCP
-	Now  func() time.Time                                         // nil: time.Now
+	Dial func(ctx context.Context, addr string) (net.Conn, error) // opens the connection; nil uses TCP
+	Now  func() time.Time                                         // clock for checking certificates; nil uses time.Now
 }
 
 // JoinResult is the result of a successful Join.
@@ -32,14 +32,13 @@ type JoinResult struct {
 	ClusterID string
 }
 
-// Join asks the node at cfg.Addr to add this node to its cluster. That node must belong
-// to the cluster of the token. The answer must be a certificate for cfg.Node, cfg.Key
-// and that cluster; otherwise Join returns an error. Join does not send the token's
-// secret, only a proof that is valid for this connection alone.
+// Join asks the node at cfg.Addr to add this node to its cluster, which must be the cluster that
+// issued the token. The response must contain a certificate of that cluster for cfg.Node and
+// cfg.Key. Join does not send the token's secret, only a proof that is bound to this connection.
 //
-// The error wraps the cluster's *bulkhead.Error, or ErrNoResponse if the request was sent
-// but the result is unknown (the token may be used up). Other errors occur before the
-// request is sent, or mean that the answer is invalid.
+// The error wraps the cluster's *bulkhead.Error, or ErrNoResponse if the request was sent but the
+// outcome is unknown, in which case the token may be used up. Any other error occurred before the
+// request was sent or means that the response is invalid.
 func Join(ctx context.Context, cfg JoinConfig) (JoinResult, error) {
 	if cfg.Dial == nil {
 		cfg.Dial = dialTCP
@@ -66,28 +65,28 @@ func join(ctx context.Context, cfg *JoinConfig) (JoinResult, error) {
 	defer func() { _ = tc.NetConn().Close() }()
 	stop := context.AfterFunc(ctx, func() { _ = tc.NetConn().Close() })
 	defer stop()
-	exp, err := exporter(tc.ConnectionState())
+	exp, err := exportKeyingMaterial(tc.ConnectionState())
 	if err != nil {
 		return j, err
 	}
 	req.Proof = cfg.Token.Prove(exp)
-	reply, err := askJoin(ctx, tc, req)
+	reply, err := sendJoinRequest(ctx, tc, req)
 	switch {
 	case err != nil:
 		return j, fmt.Errorf("%w: %w", ErrNoResponse, err)
 	case reply.Error != nil:
 		return j, reply.Error.Err(cfg.Addr)
-	case reply.Answer == nil:
-		return j, fmt.Errorf("%w: it was empty", ErrNoResponse)
+	case reply.Response == nil:
+		return j, fmt.Errorf("%w: empty response", ErrNoResponse)
 	}
-	j.JoinResponse = *reply.Answer
-	return j, cfg.check(&j, pinned)
+	j.JoinResponse = *reply.Response
+	return j, cfg.verifyResponse(&j, pinned)
 }
 
 func (cfg *JoinConfig) request() (req JoinRequest, err error) {
 	req.Token, req.Node = cfg.Token.ID, cfg.Node
 	if !ca.ValidNode(cfg.Node) {
-		return req, fmt.Errorf("node id %q is none", cfg.Node)
+		return req, fmt.Errorf("invalid node id %q", cfg.Node)
 	}
 	if req.CSR, err = ca.NewCSR(cfg.Key); err != nil {
 		return req, err
@@ -108,13 +107,13 @@ func (cfg *JoinConfig) connect(ctx context.Context) (tc *tls.Conn, j JoinResult,
 	if err != nil {
 		return nil, j, nil, fmt.Errorf("connect: %w", err)
 	}
-	tune(conn)
+	enableKeepAlive(conn)
 	tc = tls.Client(conn, &tls.Config{
 		MinVersion: tls.VersionTLS13, NextProtos: []string{protoJoin}, Time: cfg.Now,
-		InsecureSkipVerify: true, // VerifyConnection checks by the token's pin
+		InsecureSkipVerify: true, // VerifyConnection checks the root against the token's pin.
 		VerifyConnection: func(s tls.ConnectionState) (err error) {
 			if s.NegotiatedProtocol != protoJoin {
-				return errors.New("server does not let nodes join")
+				return errors.New("server does not support the join protocol")
 			}
 			j.ClusterID, root, err = ca.VerifyPinned(cfg.Token.CA, s.PeerCertificates, cfg.Now())
 			return err
@@ -122,13 +121,13 @@ func (cfg *JoinConfig) connect(ctx context.Context) (tc *tls.Conn, j JoinResult,
 	})
 	if err := tc.HandshakeContext(ctx); err != nil {
 		_ = conn.Close()
-		return nil, j, nil, fmt.Errorf("handshake: %w", refusal(err))
+		return nil, j, nil, fmt.Errorf("handshake: %w", wrapTLSAlert(err))
 	}
 	return tc, j, root, nil
 }
 
-func askJoin(ctx context.Context, tc *tls.Conn, request JoinRequest) (reply joinReply, err error) {
-	deadline := time.Now().Add(joinTime + 2*handshakeTimeout)
+func sendJoinRequest(ctx context.Context, tc *tls.Conn, request JoinRequest) (reply joinReply, err error) {
+	deadline := time.Now().Add(joinTimeout + 2*handshakeTimeout)
 	if d, ok := ctx.Deadline(); ok && d.Before(deadline) {
 		deadline = d
 	}
@@ -138,17 +137,18 @@ func askJoin(ctx context.Context, tc *tls.Conn, request JoinRequest) (reply join
 	if err := WriteMessage(tc, maxJoinRequest, request); err != nil {
 		return reply, err
 	}
-	err = ReadMessage(tc, maxJoinAnswer, &reply)
+	err = ReadMessage(tc, maxJoinResponse, &reply)
 	return reply, err
 }
 
-// check verifies the certificates in the answer.
-func (cfg *JoinConfig) check(j *JoinResult, pinned []byte) error {
+// verifyResponse checks that the issued certificate is for this node and chains both to the
+// returned roots and to the pinned root.
+func (cfg *JoinConfig) verifyResponse(j *JoinResult, pinned []byte) error {
 	roots, err := ca.Roots(j.Roots)
 	if err != nil {
 		return err
 	}
-	known, err := ca.Roots(pinned)
+	pinnedPool, err := ca.Roots(pinned)
 	if err != nil {
 		return err
 	}
@@ -156,13 +156,13 @@ func (cfg *JoinConfig) check(j *JoinResult, pinned []byte) error {
 	if err != nil {
 		return err
 	}
-	for _, pool := range []*x509.CertPool{roots, known} {
+	for _, pool := range []*x509.CertPool{roots, pinnedPool} {
 		node, err := ca.Verify(pool, j.ClusterID, []*x509.Certificate{id.Leaf}, cfg.Now(), x509.ExtKeyUsageClientAuth)
 		if err != nil {
-			return fmt.Errorf("the cluster's answer: %w", err)
+			return fmt.Errorf("invalid certificate in the join response: %w", err)
 		}
 		if node != cfg.Node {
-			return fmt.Errorf("the cluster's answer is a certificate for node %q", node)
+			return fmt.Errorf("join response has a certificate for node %q", node)
 		}
 	}
 	return nil

@@ -12,7 +12,7 @@ import (
 func WriteMessage(w io.Writer, limit int, v any) error {
 	raw, err := json.Marshal(v)
 	if err == nil && len(raw) > limit {
-		err = fmt.Errorf("%d bytes are too many", len(raw))
+		err = fmt.Errorf("%d bytes exceed the limit of %d", len(raw), limit)
 	}
 	if err == nil {
 		_, err = w.Write(append(binary.BigEndian.AppendUint32(nil, uint32(len(raw))), raw...))
@@ -33,7 +33,7 @@ func ReadMessage(r io.Reader, limit int, v any) error {
 	}
 	n := int64(binary.BigEndian.Uint32(head[:]))
 	if n > int64(limit) {
-		return fmt.Errorf("read a message: %d bytes are too many", n)
+		return fmt.Errorf("read a message: %d bytes exceed the limit of %d", n, limit)
 	}
 	raw, err := io.ReadAll(io.LimitReader(r, n))
 	if err == nil && int64(len(raw)) < n {

@@ -7,17 +7,17 @@ import (
 )
 
 const (
-	maxPending       = 256 // connections that are accepted but not admitted yet
-	maxPendingSource = 32  // the same, from one IP address
+	maxPending        = 256 // maximum connections that are accepted but not yet admitted
+	maxPendingPerHost = 32  // maximum pending connections from one IP address
 )
 
-// pending holds the connections whose peers are not authenticated yet. If there are too
-// many, it closes the oldest one. A member authenticates within milliseconds, so the
-// oldest is hardly ever a member.
-type pending struct {
+// pendingConns holds the connections whose peers are not authenticated yet. If there are too many,
+// it closes the oldest. A member authenticates within milliseconds, so the oldest connection
+// rarely belongs to a member.
+type pendingConns struct {
 	mu      sync.Mutex
-	conns   list.List // of *pendingConn, oldest first
-	sources map[string]int
+	conns   list.List      // of *pendingConn, oldest first
+	sources map[string]int // number of connections by remote host
 }
 
 type pendingConn struct {
@@ -25,14 +25,14 @@ type pendingConn struct {
 	source string
 }
 
-func (p *pending) add(c net.Conn) *list.Element {
-	pc := &pendingConn{c, source(c)}
+func (p *pendingConns) add(c net.Conn) *list.Element {
+	pc := &pendingConn{c, remoteHost(c)}
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.sources == nil {
 		p.sources = map[string]int{}
 	}
-	if p.sources[pc.source] >= maxPendingSource {
+	if p.sources[pc.source] >= maxPendingPerHost {
 		p.evict(func(old *pendingConn) bool { return old.source == pc.source })
 	} else if p.conns.Len() >= maxPending {
 		p.evict(func(*pendingConn) bool { return true })
@@ -42,36 +42,37 @@ func (p *pending) add(c net.Conn) *list.Element {
 }
 
 // evict closes and removes the oldest connection that matches.
-func (p *pending) evict(match func(*pendingConn) bool) {
+func (p *pendingConns) evict(match func(*pendingConn) bool) {
 	for e := p.conns.Front(); e != nil; e = e.Next() {
 		if pc := e.Value.(*pendingConn); match(pc) {
 			_ = pc.Close()
-			p.drop(e)
+			p.removeLocked(e)
 			return
 		}
 	}
 }
 
-// drop removes an entry if it is still in the list. p.mu must be held.
-func (p *pending) drop(e *list.Element) {
+// removeLocked removes an entry if it is still in the list. p.mu must be held.
+func (p *pendingConns) removeLocked(e *list.Element) {
 	pc := e.Value.(*pendingConn)
 	before := p.conns.Len()
 	p.conns.Remove(e)
 	if p.conns.Len() == before {
 		return
 	}
-	if p.sources[pc.source]--; p.sources[pc.source] == 0 {
+	p.sources[pc.source]--
+	if p.sources[pc.source] == 0 {
 		delete(p.sources, pc.source)
 	}
 }
 
-func (p *pending) remove(e *list.Element) {
+func (p *pendingConns) remove(e *list.Element) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.drop(e)
+	p.removeLocked(e)
 }
 
-func (p *pending) closeAll() {
+func (p *pendingConns) closeAll() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for e := p.conns.Front(); e != nil; e = e.Next() {
@@ -79,7 +80,7 @@ func (p *pending) closeAll() {
 	}
 }
 
-func source(c net.Conn) string {
+func remoteHost(c net.Conn) string {
 	addr := c.RemoteAddr()
 	if addr == nil {
 		return ""

@@ -16,9 +16,9 @@ func dialTCP(ctx context.Context, addr string) (net.Conn, error) {
 	return new(net.Dialer).DialContext(ctx, "tcp", addr)
 }
 
-// tune makes the kernel detect a dead peer, if c is a TCP connection. Errors are
+// enableKeepAlive makes the kernel detect a dead peer, if c is a TCP connection. Errors are
 // ignored: a dead peer is then noticed later.
-func tune(c net.Conn) {
+func enableKeepAlive(c net.Conn) {
 	tc, ok := c.(*net.TCPConn)
 	if !ok {
 		return

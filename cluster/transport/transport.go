@@ -16,24 +16,24 @@ import (
 	"go.uber.org/zap"
 )
 
-// Transport manages all connections of this node with the other nodes. Its methods may
-// be called from any goroutine.
+// Transport manages all connections between this node and the other nodes. It is safe for
+// concurrent use.
 type Transport struct {
 	cfg     Config
 	api     http.ServeMux   // handlers of calls from other nodes
 	client  *http.Transport // sends calls to other nodes
-	pending pending
+	pending pendingConns
 	joins   chan struct{} // one slot for each join that is being served
 
-	life    context.Context // ends with Close
-	end     context.CancelFunc
+	ctx     context.Context // canceled by Close
+	cancel  context.CancelFunc
 	running sync.WaitGroup
 
-	mu       sync.Mutex
-	join     JoinHandler
-	conns    []*conn          // with other nodes and with this one, oldest first
-	ports    map[string]*Port // by protocol: the port that accepts its connections
-	replaced chan struct{}    // closed when ports changes
+	mu           sync.Mutex
+	join         JoinHandler
+	conns        []*conn          // open connections, oldest first
+	ports        map[string]*Port // by protocol: the port that accepts its connections
+	portsChanged chan struct{}    // closed when ports changes
 }
 
 // New returns a Transport. It can dial at once, but accepts connections only during
@@ -41,14 +41,14 @@ type Transport struct {
 func New(cfg Config) (*Transport, error) {
 	cfg, err := cfg.withDefaults()
 	if err != nil {
-		return nil, fmt.Errorf("make transport: %w", err)
+		return nil, fmt.Errorf("create transport: %w", err)
 	}
-	t := &Transport{cfg: cfg, joins: make(chan struct{}, maxJoins), ports: map[string]*Port{}, replaced: make(chan struct{})}
-	t.life, t.end = context.WithCancel(context.Background())
+	t := &Transport{cfg: cfg, joins: make(chan struct{}, maxJoins), ports: map[string]*Port{}, portsChanged: make(chan struct{})}
+	t.ctx, t.cancel = context.WithCancel(context.Background())
 	t.client = t.newClient()
 	t.api.HandleFunc("/", func(w http.ResponseWriter, r *http.Request) {
 		e := bulkhead.NewError(bulkhead.CodeMethodUnknown, "A node of the cluster does not offer this call.")
-		refuse(w, e.WithCause(errors.New(r.URL.Path)))
+		writeError(w, e.WithCause(errors.New(r.URL.Path)))
 	})
 	return t, nil
 }
@@ -76,17 +76,17 @@ func (t *Transport) accept() error {
 		switch {
 		case err == nil:
 			delay = 0
-			tune(conn)
+			enableKeepAlive(conn)
 			if !t.spawn(func() { t.serve(conn) }) {
 				_ = conn.Close()
 			}
-		case t.life.Err() != nil:
+		case t.ctx.Err() != nil:
 			return nil
 		case errors.Is(err, net.ErrClosed):
 			return fmt.Errorf("accept from nodes: %w", err)
-		default: // for example too many open files: usually temporary
+		default: // Errors such as too many open files are usually temporary.
 			delay = min(max(2*delay, 5*time.Millisecond), time.Second)
-			t.cfg.Log.Warn("accept from nodes", zap.Error(err))
+			t.cfg.Log.Warn("failed to accept a connection on the cluster port", zap.Error(err))
 			t.sleep(delay)
 		}
 	}
@@ -95,9 +95,9 @@ func (t *Transport) accept() error {
 // serve completes the handshake of an accepted connection and passes the connection on.
 func (t *Transport) serve(raw net.Conn) {
 	entry := t.pending.add(raw)
-	settled := func() { t.pending.remove(entry) } // from then on it is not evicted
-	defer settled()
-	if t.life.Err() != nil {
+	clearPending := func() { t.pending.remove(entry) } // After this call, the connection cannot be evicted.
+	defer clearPending()
+	if t.ctx.Err() != nil {
 		_ = raw.Close()
 		return
 	}
@@ -105,12 +105,12 @@ func (t *Transport) serve(raw net.Conn) {
 	tc := tls.Server(raw, &tls.Config{MinVersion: tls.VersionTLS13, GetConfigForClient: t.serverConfig})
 	if err := tc.HandshakeContext(context.Background()); err != nil {
 		_ = raw.Close()
-		t.cfg.Log.Debug("handshake", zap.Stringer("from", raw.RemoteAddr()), zap.Error(err))
+		t.cfg.Log.Debug("handshake failed", zap.Stringer("from", raw.RemoteAddr()), zap.Error(err))
 		return
 	}
 	state := tc.ConnectionState()
 	if state.NegotiatedProtocol == protoJoin {
-		t.serveJoin(tc, settled)
+		t.serveJoin(tc, clearPending)
 		return
 	}
 	node, err := t.identify(state, x509.ExtKeyUsageClientAuth)
@@ -118,8 +118,8 @@ func (t *Transport) serve(raw net.Conn) {
 		_ = raw.Close()
 		return
 	}
-	c := &conn{Conn: tc, below: raw, t: t, peer: node, proto: state.NegotiatedProtocol, accepted: true}
-	if err := t.admit(c, settled); err != nil {
+	c := &conn{Conn: tc, raw: raw, t: t, peer: node, proto: state.NegotiatedProtocol, accepted: true}
+	if err := t.admit(c, clearPending); err != nil {
 		_ = c.Close()
 		t.cfg.Log.Debug("connection refused", zap.String("peer", node), zap.Error(err))
 	}
@@ -139,7 +139,7 @@ func (t *Transport) Close() error {
 
 func (t *Transport) close() {
 	t.mu.Lock()
-	t.end()
+	t.cancel()
 	t.mu.Unlock()
 	if t.cfg.Listener != nil {
 		_ = t.cfg.Listener.Close()
@@ -149,12 +149,12 @@ func (t *Transport) close() {
 	t.client.CloseIdleConnections()
 }
 
-// begin makes Close wait until t.running.Done is called. It returns false if the
-// Transport is closed.
-func (t *Transport) begin() bool {
+// startTask registers a task that Close waits for; the task must call t.running.Done. It returns
+// false if the Transport is closed.
+func (t *Transport) startTask() bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if t.life.Err() != nil {
+	if t.ctx.Err() != nil {
 		return false
 	}
 	t.running.Add(1)
@@ -164,7 +164,7 @@ func (t *Transport) begin() bool {
 // spawn runs f in a goroutine that Close waits for. It returns false if the Transport
 // is closed.
 func (t *Transport) spawn(f func()) bool {
-	if !t.begin() {
+	if !t.startTask() {
 		return false
 	}
 	go func() {
@@ -179,6 +179,6 @@ func (t *Transport) sleep(d time.Duration) {
 	defer timer.Stop()
 	select {
 	case <-timer.C:
-	case <-t.life.Done():
+	case <-t.ctx.Done():
 	}
 }

@@ -18,7 +18,7 @@ type WireError struct {
 	Message      string        `json:"message"`
 	Param        string        `json:"param,omitempty"`
 	RetryAfterMS int64         `json:"retry_after_ms,omitempty"`
-	Detail       string        `json:"detail,omitempty"`      // for the operator's log
+	Detail       string        `json:"detail,omitempty"`      // text of the underlying error, for logs only
 	NoResponse   bool          `json:"no_response,omitempty"` // the handler's own error was ErrNoResponse
 }
 
@@ -62,9 +62,8 @@ func kindName(k bulkhead.Kind) string {
 	return "internal"
 }
 
-// kindNamed returns the kind with this name, or Internal if this build does not know
-// the name.
-func kindNamed(name string) bulkhead.Kind {
+// parseKind returns the kind with this name, or Internal if the name is unknown to this build.
+func parseKind(name string) bulkhead.Kind {
 	for k := range bulkhead.Kind(64) {
 		if kindName(k) == name {
 			return k
@@ -90,7 +89,7 @@ func ToWire(err error) *WireError {
 
 // Err converts an error received from node back to a *bulkhead.Error.
 func (w *WireError) Err(node string) *bulkhead.Error {
-	e := &bulkhead.Error{Kind: kindNamed(w.Kind), Code: w.Code, Message: w.Message}
+	e := &bulkhead.Error{Kind: parseKind(w.Kind), Code: w.Code, Message: w.Message}
 	e.Param, e.RetryAfter = w.Param, time.Duration(w.RetryAfterMS)*time.Millisecond
 	switch {
 	case w.NoResponse:

@@ -16,26 +16,24 @@ import (
 	"time"
 )
 
-// NodeTTL is how long a node's certificate is good for. RenewAt says when to
-// ask for the next.
+// NodeTTL is the lifetime of a node's certificate. RenewAt returns when to renew it.
 const NodeTTL = 7 * 24 * time.Hour
 
 const (
 	rootTTL = 20 * 365 * 24 * time.Hour
-	// backdate allows for clocks that differ: the start of a certificate keeps
-	// nobody out, its end does.
+	// backdate is subtracted from a certificate's NotBefore, so that a node with a slow clock
+	// does not reject a new certificate.
 	backdate = 24 * time.Hour
 )
 
-// CA signs the certificates of a cluster's nodes. It is immutable and may be
-// used from any goroutine.
+// CA signs the certificates of a cluster's nodes. It is immutable and safe for concurrent use.
 type CA struct {
 	cluster string
 	cert    *x509.Certificate
 	key     *ecdsa.PrivateKey
 }
 
-// New makes the authority of a new cluster. clusterID is 1 to 63 lower-case
+// New creates the certificate authority of a new cluster. clusterID consists of 1 to 63 lowercase
 // letters, digits and hyphens.
 func New(clusterID string) (*CA, error) {
 	if !validCluster(clusterID) {
@@ -69,7 +67,7 @@ func New(clusterID string) (*CA, error) {
 	return &CA{clusterID, cert, key}, nil
 }
 
-// Load takes up an authority from what CertPEM and KeyPEM gave.
+// Load restores a CA from the output of CertPEM and KeyPEM.
 func Load(certPEM, keyPEM []byte) (*CA, error) {
 	certs, err := parseCerts(certPEM)
 	if err != nil {
@@ -87,32 +85,32 @@ func Load(certPEM, keyPEM []byte) (*CA, error) {
 		return nil, err
 	}
 	if !key.PublicKey.Equal(certs[0].PublicKey) {
-		return nil, errors.New("the key is not that of the cluster's root")
+		return nil, errors.New("the key does not match the cluster's root certificate")
 	}
 	return &CA{cluster, certs[0], key}, nil
 }
 
-// ClusterID is the id that New was given.
+// ClusterID returns the ID of the CA's cluster.
 func (c *CA) ClusterID() string { return c.cluster }
 
-// CertPEM is the root certificate: what every node trusts.
+// CertPEM returns the root certificate, which every node trusts.
 func (c *CA) CertPEM() []byte { return encodeCert(c.cert.Raw) }
 
-// KeyPEM is the private key in the clear (PKCS #8): seal it before it is kept.
+// KeyPEM returns the unencrypted private key (PKCS #8). The caller must seal it before storing it.
 func (c *CA) KeyPEM() ([]byte, error) { return EncodeKey(c.key) }
 
-// SPKI is the SHA-256 of the root's public key, as join tokens pin it.
+// SPKI returns the SHA-256 of the root's public key, which join tokens pin.
 func (c *CA) SPKI() [sha256.Size]byte { return spki(c.cert) }
 
-// Sign returns a node's certificate, followed by the root, in PEM. Of the
-// request (DER) only the key is taken; it must be signed by it and be ECDSA
-// P-256. The certificate is good for ttl from now on, at least a second.
+// Sign issues a certificate for nodeID and returns it, followed by the root, in PEM. Only the
+// public key is taken from csr, which must be a self-signed DER request with an ECDSA P-256 key.
+// The certificate is valid for ttl from now, which must be at least one second.
 func (c *CA) Sign(csr []byte, nodeID string, ttl time.Duration) ([]byte, error) {
 	if !ValidNode(nodeID) {
-		return nil, fmt.Errorf("node id %q: want 1 to 128 letters, digits, and . _ -, no dot first", nodeID)
+		return nil, fmt.Errorf("node id %q: want 1 to 128 letters, digits, '.', '_' and '-', not starting with a dot", nodeID)
 	}
 	if ttl < time.Second {
-		return nil, fmt.Errorf("certificate for %v: want a second at least", ttl)
+		return nil, fmt.Errorf("certificate lifetime %v: want at least one second", ttl)
 	}
 	req, err := x509.ParseCertificateRequest(csr)
 	if err != nil {
@@ -152,7 +150,7 @@ func (c *CA) issue(key crypto.PublicKey, id *url.URL, ttl time.Duration) ([]byte
 func newSerial() (*big.Int, error) {
 	n, err := rand.Int(rand.Reader, new(big.Int).Lsh(big.NewInt(1), 127))
 	if err != nil {
-		return nil, fmt.Errorf("draw a serial number: %w", err)
+		return nil, fmt.Errorf("generate serial number: %w", err)
 	}
 	return n.Add(n, big.NewInt(1)), nil
 }

@@ -12,26 +12,26 @@ import (
 	"time"
 )
 
-// NewKey makes an ECDSA P-256 key.
+// NewKey generates an ECDSA P-256 key.
 func NewKey() (*ecdsa.PrivateKey, error) {
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
-		return nil, fmt.Errorf("make a key: %w", err)
+		return nil, fmt.Errorf("generate key: %w", err)
 	}
 	return key, nil
 }
 
-// NewCSR makes a certificate request (DER) for the key. It names nobody: who
-// the certificate is for is the signer's decision.
+// NewCSR returns a certificate signing request in DER for key. It has no subject, because the CA
+// decides which name the certificate gets.
 func NewCSR(key *ecdsa.PrivateKey) ([]byte, error) {
 	der, err := x509.CreateCertificateRequest(rand.Reader, &x509.CertificateRequest{}, key)
 	if err != nil {
-		return nil, fmt.Errorf("make a certificate request: %w", err)
+		return nil, fmt.Errorf("create certificate request: %w", err)
 	}
 	return der, nil
 }
 
-// EncodeKey is the key in PEM (PKCS #8), in the clear.
+// EncodeKey returns key as unencrypted PKCS #8 in PEM.
 func EncodeKey(key *ecdsa.PrivateKey) ([]byte, error) {
 	der, err := x509.MarshalPKCS8PrivateKey(key)
 	if err != nil {
@@ -40,7 +40,7 @@ func EncodeKey(key *ecdsa.PrivateKey) ([]byte, error) {
 	return pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: der}), nil
 }
 
-// ParseKey reads what EncodeKey wrote.
+// ParseKey parses the output of EncodeKey.
 func ParseKey(data []byte) (*ecdsa.PrivateKey, error) {
 	block, _ := pem.Decode(data)
 	if block == nil || block.Type != "PRIVATE KEY" {
@@ -57,7 +57,7 @@ func ParseKey(data []byte) (*ecdsa.PrivateKey, error) {
 	return key, nil
 }
 
-// Identity joins a chain as Sign answers it with its key, for the transport.
+// Identity combines a certificate chain from Sign with its private key into a TLS certificate.
 func Identity(chainPEM []byte, key *ecdsa.PrivateKey) (*tls.Certificate, error) {
 	chain, err := parseCerts(chainPEM)
 	if err != nil {
@@ -73,14 +73,14 @@ func Identity(chainPEM []byte, key *ecdsa.PrivateKey) (*tls.Certificate, error) 
 	return id, nil
 }
 
-// RenewAt is when a certificate has a third of its time left.
+// RenewAt returns the time at which a third of the certificate's lifetime remains.
 func RenewAt(cert *x509.Certificate) time.Time {
 	from := cert.NotBefore.Add(backdate)
 	return from.Add(cert.NotAfter.Sub(from) * 2 / 3)
 }
 
-// Roots makes the pool of trusted roots from PEM bundles. During a rotation it
-// holds the old root and the new one.
+// Roots returns a pool of the trusted roots in the PEM bundles. During a rotation, the bundles
+// contain both the old and the new root.
 func Roots(bundles ...[]byte) (*x509.CertPool, error) {
 	pool := x509.NewCertPool()
 	for _, b := range bundles {
@@ -98,7 +98,7 @@ func Roots(bundles ...[]byte) (*x509.CertPool, error) {
 	return pool, nil
 }
 
-// parseCerts reads one or more certificates and nothing else.
+// parseCerts parses a nonempty sequence of PEM certificates. Any other block is an error.
 func parseCerts(data []byte) (certs []*x509.Certificate, err error) {
 	for len(data) > 0 {
 		block, rest := pem.Decode(data)

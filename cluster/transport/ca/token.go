@@ -19,38 +19,37 @@ const (
 	maxTokenAddrs = 16
 )
 
-// ExporterLabel and ExporterBytes are how both ends of a TLS 1.3 connection
-// derive what a proof is bound to.
+// ExporterLabel and ExporterBytes are the label and the length with which both ends of a TLS 1.3
+// connection export the keying material that a join proof is bound to.
 const (
 	ExporterLabel = "EXPORTER-bulkhead-join-1"
 	ExporterBytes = 32
 )
 
-// Token lets whoever holds it join a cluster once:
-// bh1.CA.ID.SECRET[.ADDRESSES], where CA is the SHA-256 of the root's public key
-// in hex, SECRET 32 random bytes and ADDRESSES comma-separated host:port, both
-// in base64url without padding.
+// Token is a single-use credential for joining a cluster. Its text form is
+// bh1.CA.ID.SECRET[.ADDRESSES]. CA is the SHA-256 of the root's public key in hex. SECRET is 32
+// random bytes and ADDRESSES is a comma-separated list of host:port, both in unpadded base64url.
 type Token struct {
 	CA    [sha256.Size]byte // pins the cluster's root
 	ID    string            // 1 to 64 letters, digits, _ and -
-	Addrs []string          // where nodes of the cluster listen; at most 16
+	Addrs []string          // addresses of the cluster's nodes; at most 16
 
 	secret [secretBytes]byte
 }
 
-// NewToken draws a token's id and secret.
+// NewToken returns a token with a random ID and secret for the cluster whose CA.SPKI is root.
 func NewToken(root [sha256.Size]byte, addrs ...string) (Token, error) {
 	t := Token{CA: root, ID: strings.ToLower(rand.Text()[:16]), Addrs: addrs}
 	if _, err := rand.Read(t.secret[:]); err != nil {
-		return Token{}, fmt.Errorf("draw a join token: %w", err)
+		return Token{}, fmt.Errorf("generate join token: %w", err)
 	}
-	if err := t.check(); err != nil {
-		return Token{}, fmt.Errorf("make a join token: %w", err)
+	if err := t.validate(); err != nil {
+		return Token{}, fmt.Errorf("create join token: %w", err)
 	}
 	return t, nil
 }
 
-// Encode is the token as it is handed to an operator. It holds the secret.
+// Encode returns the text form of the token, including its secret.
 func (t Token) Encode() string {
 	parts := []string{
 		tokenVersion, hex.EncodeToString(t.CA[:]), t.ID, base64.RawURLEncoding.EncodeToString(t.secret[:]),
@@ -64,11 +63,11 @@ func (t Token) Encode() string {
 // String names the token without its secret, for logs.
 func (t Token) String() string { return "join token " + t.ID }
 
-// GoString is String: no way of printing shows the secret.
+// GoString returns the same as String, so that %#v does not print the secret either.
 func (t Token) GoString() string { return t.String() }
 
-// ParseToken reads what Encode wrote, and nothing that differs from it in any
-// byte. Its errors do not repeat the input.
+// ParseToken parses the output of Encode and rejects any other spelling. Its errors do not
+// include the input.
 func ParseToken(s string) (Token, error) {
 	t, err := parseToken(s)
 	if err != nil {
@@ -103,16 +102,16 @@ func parseToken(s string) (t Token, err error) {
 		}
 		t.Addrs = strings.Split(string(addrs), ",")
 	}
-	if err := t.check(); err != nil {
+	if err := t.validate(); err != nil {
 		return t, err
 	}
 	if t.Encode() != s {
-		return t, errors.New("not written as tokens are")
+		return t, errors.New("non-canonical encoding")
 	}
 	return t, nil
 }
 
-func (t Token) check() error {
+func (t Token) validate() error {
 	if t.ID == "" || len(t.ID) > 64 {
 		return errors.New("bad id")
 	}
@@ -133,19 +132,19 @@ func (t Token) check() error {
 	return nil
 }
 
-// Key is what the cluster keeps of the token: the SHA-256 of its secret. Who
-// holds it can make proofs, but not the token.
+// Key returns the SHA-256 of the token's secret, which the cluster stores in place of the token.
+// The key is enough to compute proofs, but not to reconstruct the token.
 func (t Token) Key() []byte {
 	k := sha256.Sum256(t.secret[:])
 	return k[:]
 }
 
-// Prove shows possession of the token on the TLS connection that exported
-// exporter, and on no other.
+// Prove returns a proof of possession of the token. The proof is valid only on the TLS connection
+// whose exported keying material is exporter.
 func (t Token) Prove(exporter []byte) []byte { return prove(t.Key(), exporter) }
 
-// VerifyProof checks a proof against a token's Key and the exporter of this
-// end of the connection, in constant time.
+// VerifyProof reports, in constant time, whether proof is valid for a token's Key and the keying
+// material exported at this end of the connection.
 func VerifyProof(key, exporter, proof []byte) bool {
 	if len(key) != sha256.Size || len(exporter) != ExporterBytes {
 		return false

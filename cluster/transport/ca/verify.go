@@ -13,9 +13,8 @@ import (
 
 const nodePath = "/node/"
 
-// Verify returns the id of the node that a presented chain (leaf first) belongs
-// to. The chain must end in one of the roots, be valid at the time now and for
-// the usage (client or server), and its leaf must name a node of the cluster
+// Verify returns the ID of the node to which chain (leaf first) belongs. The chain must end in one
+// of the roots and be valid at the time now for usage. Its leaf must name a node of the cluster
 // and nothing else.
 func Verify(roots *x509.CertPool, clusterID string, chain []*x509.Certificate, now time.Time, usage x509.ExtKeyUsage) (string, error) {
 	if len(chain) == 0 {
@@ -24,12 +23,12 @@ func Verify(roots *x509.CertPool, clusterID string, chain []*x509.Certificate, n
 	if roots == nil {
 		return "", errors.New("no trusted roots")
 	}
-	between := x509.NewCertPool()
+	intermediates := x509.NewCertPool()
 	for _, c := range chain[1:] {
-		between.AddCert(c)
+		intermediates.AddCert(c)
 	}
 	_, err := chain[0].Verify(x509.VerifyOptions{
-		Roots: roots, Intermediates: between, CurrentTime: now, KeyUsages: []x509.ExtKeyUsage{usage},
+		Roots: roots, Intermediates: intermediates, CurrentTime: now, KeyUsages: []x509.ExtKeyUsage{usage},
 	})
 	if err != nil {
 		return "", fmt.Errorf("verify certificate: %w", err)
@@ -44,9 +43,8 @@ func Verify(roots *x509.CertPool, clusterID string, chain []*x509.Certificate, n
 	return node, nil
 }
 
-// VerifyPinned is Verify for someone who knows of the cluster only the hash of
-// its root's key. The root must be among the presented chain. It answers the
-// cluster's id and the root in PEM.
+// VerifyPinned is like Verify for a joining node, which has only pin, the hash of the root's
+// public key. The root must be part of chain. It returns the cluster's ID and the root in PEM.
 func VerifyPinned(pin [sha256.Size]byte, chain []*x509.Certificate, now time.Time) (clusterID string, rootPEM []byte, err error) {
 	for _, c := range chain {
 		got := spki(c)
@@ -63,11 +61,11 @@ func VerifyPinned(pin [sha256.Size]byte, chain []*x509.Certificate, now time.Tim
 		}
 		return clusterID, encodeCert(c.Raw), nil
 	}
-	return "", nil, errors.New("the server is not of the cluster that the token is for")
+	return "", nil, errors.New("the server does not belong to the cluster that issued the token")
 }
 
-// ValidNode tells whether an id can be a node's: 1 to 128 letters, digits, and
-// . _ -, not beginning with a dot.
+// ValidNode reports whether id is a valid node ID: 1 to 128 letters, digits, '.', '_' and '-', not
+// starting with a dot.
 func ValidNode(id string) bool {
 	if id == "" || len(id) > 128 || id[0] == '.' {
 		return false
@@ -81,7 +79,7 @@ func ValidNode(id string) bool {
 }
 
 func alphanumeric(c byte) bool {
-	return 'a' <= c && c <= 'z' || 'A' <= c && c <= 'Z' || '0' <= c && c <= '9'
+	return ('a' <= c && c <= 'z') || ('A' <= c && c <= 'Z') || ('0' <= c && c <= '9')
 }
 
 func validCluster(id string) bool {
@@ -100,7 +98,7 @@ func nodeURI(cluster, node string) *url.URL {
 	return &url.URL{Scheme: "spiffe", Host: cluster, Path: nodePath + node}
 }
 
-// nodeOf reads the identity of a node's certificate.
+// nodeOf returns the cluster ID and the node ID that a node's certificate names.
 func nodeOf(cert *x509.Certificate) (cluster, node string, err error) {
 	u, err := soleURI(cert)
 	if err != nil {
@@ -108,7 +106,7 @@ func nodeOf(cert *x509.Certificate) (cluster, node string, err error) {
 	}
 	node, ok := strings.CutPrefix(u.Path, nodePath)
 	if !ok || !ValidNode(node) || !validCluster(u.Host) || *u != *nodeURI(u.Host, node) {
-		return "", "", fmt.Errorf("certificate of %q, which is no node", u)
+		return "", "", fmt.Errorf("certificate name %q is not a node", u)
 	}
 	if cert.IsCA {
 		return "", "", errors.New("certificate of an authority, not of a node")
@@ -116,14 +114,14 @@ func nodeOf(cert *x509.Certificate) (cluster, node string, err error) {
 	return u.Host, node, nil
 }
 
-// rootCluster reads the cluster's id from a root.
+// rootCluster returns the cluster ID that a root certificate names.
 func rootCluster(cert *x509.Certificate) (string, error) {
 	u, err := soleURI(cert)
 	if err != nil {
 		return "", err
 	}
 	if !cert.IsCA || !validCluster(u.Host) || *u != (url.URL{Scheme: "spiffe", Host: u.Host}) {
-		return "", fmt.Errorf("certificate of %q, which is no cluster's root", u)
+		return "", fmt.Errorf("certificate name %q is not a cluster root", u)
 	}
 	return u.Host, nil
 }

@@ -12,40 +12,40 @@ import (
 
 const (
 	streamWindow  = 256 << 10
-	writePiece    = 64 << 10 // largest single write, so that other streams do not wait long
+	maxWriteBytes = 64 << 10 // largest single write, so that other streams do not wait long
 	acceptBacklog = 256
 
-	muxHeader = 12 // bytes of yamux's frame header: version, type, flags, stream, length
+	frameHeaderBytes = 12 // bytes of yamux's frame header: version, type, flags, stream, length
 )
 
-// wire is the connection below a session. It records when data last arrived. It also
-// joins each frame's header with its body: yamux writes them separately, which would
-// cost an extra TLS record and system call.
-type wire struct {
+// sessionConn is the connection underneath a yamux session. It records when data last arrived. It
+// also coalesces each frame's header with its body: yamux writes them separately, which would cost
+// an extra TLS record and system call.
+type sessionConn struct {
 	net.Conn
-	start  time.Time
-	heard  atomic.Int64 // time since start, in ns
-	header []byte       // held back until its body follows; used only by yamux's sending goroutine
+	start    time.Time
+	lastRead atomic.Int64 // when data last arrived, in nanoseconds since start
+	header   []byte       // held back until its body follows; used only by yamux's sending goroutine
 }
 
-func newWire(conn net.Conn) *wire {
-	return &wire{Conn: conn, start: time.Now(), header: make([]byte, 0, muxHeader+writePiece)}
+func newSessionConn(conn net.Conn) *sessionConn {
+	return &sessionConn{Conn: conn, start: time.Now(), header: make([]byte, 0, frameHeaderBytes+maxWriteBytes)}
 }
 
-// silence returns the time since data last arrived from the peer.
-func (w *wire) silence() time.Duration {
-	return time.Since(w.start) - time.Duration(w.heard.Load())
+// idleTime returns the time since data last arrived from the peer.
+func (w *sessionConn) idleTime() time.Duration {
+	return time.Since(w.start) - time.Duration(w.lastRead.Load())
 }
 
-func (w *wire) Read(b []byte) (int, error) {
+func (w *sessionConn) Read(b []byte) (int, error) {
 	n, err := w.Conn.Read(b)
 	if n > 0 {
-		w.heard.Store(int64(time.Since(w.start)))
+		w.lastRead.Store(int64(time.Since(w.start)))
 	}
 	return n, err
 }
 
-func (w *wire) Write(b []byte) (int, error) {
+func (w *sessionConn) Write(b []byte) (int, error) {
 	if len(w.header) == 0 && bodyFollows(b) {
 		w.header = append(w.header, b...)
 		return len(b), nil
@@ -63,15 +63,15 @@ func (w *wire) Write(b []byte) (int, error) {
 // bodyFollows reports whether b is the header of a data frame (type 0) that is not
 // empty.
 func bodyFollows(b []byte) bool {
-	return len(b) == muxHeader && b[1] == 0 && binary.BigEndian.Uint32(b[8:]) > 0
+	return len(b) == frameHeaderBytes && b[1] == 0 && binary.BigEndian.Uint32(b[8:]) > 0
 }
 
 func muxConfig(log *zap.Logger) *yamux.Config {
 	c := yamux.DefaultConfig()
 	c.AcceptBacklog = acceptBacklog
-	c.EnableKeepAlive = false // session.watch replaces it
+	c.EnableKeepAlive = false // session.monitorLiveness replaces it
 	c.MaxStreamWindowSize = streamWindow
-	c.StreamOpenTimeout = 0                 // session.watch covers it
+	c.StreamOpenTimeout = 0                 // session.monitorLiveness covers it
 	c.StreamCloseTimeout = 15 * time.Minute // time for a slow client to read the rest of the data
 	c.LogOutput, c.Logger = nil, muxLog{log.Sugar()}
 	return c
