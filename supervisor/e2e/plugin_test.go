@@ -109,7 +109,7 @@ func TestSwappedPlugin(t *testing.T) {
 func TestPluginCrashLoop(t *testing.T) {
 	longParallelTest(t)
 	n, up := startDev(t), startUpstream(t)
-	if r := n.run("", "plugin", "add", "broken", program("toygguf")); r.ExitCode != 1 || !strings.Contains(r.Stderr, "ends at its start") { // it prints its usage
+	if r := n.run("", "plugin", "add", "broken", program("toygguf")); r.ExitCode != 1 || !strings.Contains(r.Stderr, "exits during startup") { // it prints its usage
 		t.Errorf("a program that is no plugin: %+v", r)
 	}
 	n.mustRun("", "plugin", "add", "broken", program("escape")) // it describes itself, and later exits

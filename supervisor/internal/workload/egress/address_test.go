@@ -27,19 +27,19 @@ func TestRules(t *testing.T) {
 		"fec0::1": no, "ff02::1": no, "100::1": no,
 	} {
 		a := netip.MustParseAddr(address)
-		if err := (rules{}).check(a); (err == nil) != (want == yes) {
+		if err := (addressPolicy{}).check(a); (err == nil) != (want == yes) {
 			t.Errorf("%s: %v", address, err)
 		}
-		if err := (rules{allowPrivate: true}).check(a); (err == nil) != (want >= private) {
+		if err := (addressPolicy{allowPrivate: true}).check(a); (err == nil) != (want >= private) {
 			t.Errorf("%s with allow_private: %v", address, err)
 		}
-		listed := rules{operator: []netip.Prefix{netip.PrefixFrom(a.Unmap().WithZone(""), a.Unmap().BitLen())}}
+		listed := addressPolicy{allowlist: []netip.Prefix{netip.PrefixFrom(a.Unmap().WithZone(""), a.Unmap().BitLen())}}
 		if err := listed.check(a); err != nil {
 			t.Errorf("%s, listed by the operator: %v", address, err)
 		}
 	}
 	var denied *DeniedError
-	if err := (rules{allowPrivate: true}).check(netip.Addr{}); !errors.As(err, &denied) {
+	if err := (addressPolicy{allowPrivate: true}).check(netip.Addr{}); !errors.As(err, &denied) {
 		t.Errorf("no address: %v", err)
 	}
 }
@@ -54,11 +54,11 @@ func TestRulesOwnHost(t *testing.T) {
 		if !ok {
 			continue
 		}
-		if !isOwn(own.Unmap()) {
+		if !isHostAddress(own.Unmap()) {
 			t.Errorf("%s is not known as own", own)
 		}
 	}
-	if isOwn(netip.MustParseAddr("8.8.8.8")) {
+	if isHostAddress(netip.MustParseAddr("8.8.8.8")) {
 		t.Error("8.8.8.8 is taken for our own")
 	}
 }
@@ -106,8 +106,8 @@ func TestUnheardConnectionsEnd(t *testing.T) {
 		t.Fatal(err)
 	}
 	if err := raw.Control(func(fd uintptr) {
-		if ms, err := unix.GetsockoptInt(int(fd), unix.IPPROTO_TCP, unix.TCP_USER_TIMEOUT); err != nil || ms != int(unheard.Milliseconds()) {
-			t.Errorf("%d ms, %v, want %s", ms, err, unheard)
+		if ms, err := unix.GetsockoptInt(int(fd), unix.IPPROTO_TCP, unix.TCP_USER_TIMEOUT); err != nil || ms != int(tcpUserTimeout.Milliseconds()) {
+			t.Errorf("%d ms, %v, want %s", ms, err, tcpUserTimeout)
 		}
 	}); err != nil {
 		t.Fatal(err)

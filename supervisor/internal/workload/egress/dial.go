@@ -35,7 +35,7 @@ func (c *Config) connect(ctx context.Context, provider string, t Target) (*os.Fi
 	return file, nil
 }
 
-// Dial connects to a target by name, or has the target's proxy do so.
+// Dial resolves and connects to a target, either directly or through the target's proxy.
 func (c Config) Dial(ctx context.Context, t Target) (*net.TCPConn, error) {
 	c = c.withDefaults()
 	ctx, cancel := context.WithTimeout(ctx, c.DialTimeout)
@@ -45,81 +45,82 @@ func (c Config) Dial(ctx context.Context, t Target) (*net.TCPConn, error) {
 		return nil, err
 	}
 	if p != nil {
-		return c.through(ctx, p, t)
+		return c.dialViaProxy(ctx, p, t)
 	}
 	resolver := c.Resolver
 	if resolver == nil {
 		resolver = net.DefaultResolver
 	}
 	addrs, err := resolver.LookupNetIP(ctx, "ip", t.Host)
-	if dns := (*net.DNSError)(nil); errors.As(err, &dns) && !dns.IsNotFound {
-		return nil, &control.BrokerError{Op: control.OpDial, Code: code(err), Detail: "the name server does not answer"}
+	if dns, ok := errors.AsType[*net.DNSError](err); ok && !dns.IsNotFound {
+		return nil, &control.BrokerError{Op: control.OpDial, Code: errorCode(err), Detail: "the name server did not respond"}
 	}
 	if err != nil {
 		return nil, err
 	}
-	return c.race(ctx, t, addrs[:min(len(addrs), maxAddresses)])
+	return c.dialFirst(ctx, t, addrs[:min(len(addrs), maxAddresses)])
 }
 
-func (c *Config) rules(t Target) rules {
-	return rules{allowPrivate: t.AllowPrivate, operator: c.Allow, ownHost: c.DenyOwnHost && !t.AllowPrivate}
+func (c *Config) addressPolicy(t Target) addressPolicy {
+	return addressPolicy{allowPrivate: t.AllowPrivate, allowlist: c.Allow, denyOwnHost: c.DenyOwnHost && !t.AllowPrivate}
 }
 
-func (c *Config) local() net.Addr {
+func (c *Config) localAddr() net.Addr {
 	if !c.Source.IsValid() {
 		return nil
 	}
 	return &net.TCPAddr{IP: c.Source.AsSlice()}
 }
 
-// maxAddresses is how many addresses of a name are tried. stagger is how long one may take before
-// the next is tried beside it (RFC 8305, section 5), so that a dead one costs no more.
+// maxAddresses is the number of a host's addresses that are tried. connectionAttemptDelay is how
+// long an attempt may take before the next one starts in parallel (RFC 8305, section 5).
 const (
-	maxAddresses = 8
-	stagger      = 250 * time.Millisecond
+	maxAddresses           = 8
+	connectionAttemptDelay = 250 * time.Millisecond
 )
 
-// race connects to the first of a target's addresses that answers. The rules see each address
-// right before the connect, so a name that resolves to something else the second time gains
-// nothing.
-func (c *Config) race(ctx context.Context, t Target, addrs []netip.Addr) (*net.TCPConn, error) {
-	d := net.Dialer{LocalAddr: c.local(), ControlContext: func(ctx context.Context, network, address string, conn syscall.RawConn) error {
-		if err := checkAttempt(c.rules(t), network, address); err != nil {
+// dialFirst connects to the first of addrs that accepts a connection. Each address is checked
+// immediately before its connect call, so DNS rebinding cannot bypass the address policy.
+func (c *Config) dialFirst(ctx context.Context, t Target, addrs []netip.Addr) (*net.TCPConn, error) {
+	d := net.Dialer{LocalAddr: c.localAddr(), ControlContext: func(ctx context.Context, network, address string, conn syscall.RawConn) error {
+		if err := checkAttempt(c.addressPolicy(t), network, address); err != nil {
 			return err
 		}
-		return giveUpUnheard(ctx, network, address, conn)
+		return setUserTimeout(ctx, network, address, conn)
 	}}
-	d.SetMultipathTCP(false) // an MPTCP socket may open paths that nobody checked
+	d.SetMultipathTCP(false) // An MPTCP socket could open paths to unchecked addresses.
 	type result struct {
 		conn net.Conn
 		err  error
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	results, next, begun := make(chan result), time.NewTimer(0), 0
+	results := make(chan result)
+	started := 0
+	next := time.NewTimer(0)
 	defer next.Stop()
 	var errs []error
 	for len(errs) < len(addrs) {
 		select {
 		case <-next.C:
-			if begun == len(addrs) {
+			if started == len(addrs) {
 				continue
 			}
-			to := netip.AddrPortFrom(addrs[begun].Unmap(), t.Port).String()
+			to := netip.AddrPortFrom(addrs[started].Unmap(), t.Port).String()
 			go func() {
 				conn, err := d.DialContext(ctx, "tcp", to)
 				results <- result{conn, err}
 			}()
-			begun++
-			next.Reset(stagger)
+			started++
+			next.Reset(connectionAttemptDelay)
 		case r := <-results:
 			if r.err != nil {
 				errs = append(errs, r.err)
 				next.Reset(0)
 				continue
 			}
-			go func() { // the others end with ctx
-				for range begun - len(errs) - 1 {
+			go func() { // Canceling ctx ends the other attempts. Close any that still succeed.
+				for range started - len(errs) - 1 {
 					if late := <-results; late.conn != nil {
 						late.conn.Close()
 					}
@@ -131,23 +132,23 @@ func (c *Config) race(ctx context.Context, t Target, addrs []netip.Addr) (*net.T
 	return nil, errors.Join(errs...)
 }
 
-// unheard is how long the host of a provider may leave what was sent to it
-// unacknowledged. A host that lost its power, or a firewall that forgot the connection,
-// would otherwise be noticed only when the answer is overdue, after minutes.
-const unheard = 15 * time.Second
+// tcpUserTimeout is how long sent data may stay unacknowledged before the kernel closes the
+// connection. Without it, a host that has lost power or a firewall that has dropped the connection
+// would be noticed only after minutes, when the response times out.
+const tcpUserTimeout = 15 * time.Second
 
-// giveUpUnheard makes the kernel end a connection after unheard (RFC 5482).
-func giveUpUnheard(_ context.Context, _, _ string, conn syscall.RawConn) error {
+// setUserTimeout is a net.Dialer control function that sets tcpUserTimeout (RFC 5482).
+func setUserTimeout(_ context.Context, _, _ string, conn syscall.RawConn) error {
 	var err error
 	if cerr := conn.Control(func(fd uintptr) {
-		err = unix.SetsockoptInt(int(fd), unix.IPPROTO_TCP, unix.TCP_USER_TIMEOUT, int(unheard.Milliseconds()))
+		err = unix.SetsockoptInt(int(fd), unix.IPPROTO_TCP, unix.TCP_USER_TIMEOUT, int(tcpUserTimeout.Milliseconds()))
 	}); cerr != nil {
 		return cerr
 	}
 	return err
 }
 
-func checkAttempt(r rules, network, address string) error {
+func checkAttempt(r addressPolicy, network, address string) error {
 	if network != "tcp4" && network != "tcp6" {
 		return fmt.Errorf("internal error: dial over %s", network)
 	}
@@ -158,9 +159,9 @@ func checkAttempt(r rules, network, address string) error {
 	return r.check(ap.Addr())
 }
 
-// code turns a dial error into the word that the worker gets. The worker's
-// tenant may see it, so it tells nothing of the network behind the name.
-func code(err error) string {
+// errorCode returns the broker error code for a dial error. The tenant can see the code, so it
+// reveals nothing about the operator's network.
+func errorCode(err error) string {
 	var (
 		denied *DeniedError
 		dns    *net.DNSError

@@ -1,24 +1,23 @@
-// Package egress is the supervisor's end of the broker socket: the only way
-// out of a worker's sandbox.
+// Package egress implements the supervisor's end of the broker socket, which is the only way out
+// of a worker's sandbox. Workers have no network, so a compromised worker can reach only the
+// providers that its tenant has configured.
 //
-// A worker names a provider, never an address. The broker dials host and port
-// of that provider as the tenant's present policy has them, checks the literal
-// address of every connection attempt after the name was resolved and right
-// before connect, and passes the connected descriptor. The bytes then flow
-// between worker and provider directly, TLS end to end.
+// A worker names a provider, never an address. The broker takes the host and port from the tenant's
+// current configuration, resolves the name, checks the IP address immediately before each connect
+// call, and passes the connected socket to the worker. Data then flows directly between the worker
+// and the provider, with TLS end to end.
 //
-// Guaranteed: no connection to an address of the deny table (private, loopback,
-// link-local, metadata, translated and reserved ranges, in every notation and
-// whatever the name server says), but for what the provider's allow_private or
-// the operator's list admits; plain TCP over IPv4 or IPv6 only; no redirect; bounds on open connections, running requests and the dial rate of
-// each tenant. When a provider leaves the policy, or the worker ends, its
-// connections are shut down at once, and when the worker ends, what the network
-// had not taken by then is never sent.
+// The broker never connects to a private, loopback, link-local, metadata, translated or reserved
+// address, in any notation and whatever DNS returns, unless the provider's allow_private setting or
+// the operator's allowlist permits it. It uses only plain TCP and follows no redirects. Open
+// connections, concurrent requests and the dial rate are limited per tenant. When a provider is
+// removed or the worker exits, its connections are shut down immediately, and after the worker's
+// exit any unsent data is discarded.
 //
-// Where the node's configuration puts a forward proxy on the way, the proxy
-// resolves the name, and its rules take the place of the deny table.
+// If the node is configured with a forward proxy, the proxy resolves names, and its rules replace
+// the address checks.
 //
-// Not guaranteed: what a worker says over a connection it was given. A provider
-// whose host serves others too (a CDN) is reachable as those others. A worker
-// that hides that it closed a connection only uses up its own tenant's share.
+// The broker does not control what a worker sends over a connection. If a provider's host also
+// serves other sites, as a CDN does, the worker can reach those too. A worker that conceals that it
+// has closed a connection only uses up its own tenant's limit.
 package egress

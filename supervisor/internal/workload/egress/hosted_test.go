@@ -78,7 +78,7 @@ func TestHostedModels(t *testing.T) {
 // that starts, and another provider is reached.
 func TestWaitingForModelsBlocksNobody(t *testing.T) {
 	u := newUpstream(t)
-	waiting := make(chan struct{}, 2*maxRunning)
+	waiting := make(chan struct{}, 2*maxConcurrentRequests)
 	s := serve(t, Config{DialBurst: 1000, MaxOpen: 1000, Hosted: func(ctx context.Context, _ string) (*os.File, error) {
 		waiting <- struct{}{}
 		<-ctx.Done()

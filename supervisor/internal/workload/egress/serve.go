@@ -13,34 +13,33 @@ import (
 	"github.com/bulkhead-ai/bulkhead/worker/control"
 )
 
-// reapInterval is how often ended connections are forgotten while a worker
-// runs. It decides only how long a closed descriptor stays, not when the
-// provider sees the end.
+// reapInterval is how often the duplicates of closed connections are released. It affects only how
+// long their descriptors stay open, not when the provider sees the connection close.
 const reapInterval = 5 * time.Second
 
-// The bounds of a plugin request.
+// Limits on a plugin request: environment variables, their total size, and a socket name's length.
 const (
 	maxEnv        = 16
 	maxEnvBytes   = 32 << 10
 	maxSocketName = 64
 )
 
-// Plugins starts and reaches the plugin processes of one worker. An error of
-// type *control.BrokerError reaches the worker with its code, any other as
-// CodeFailed. Its methods may be called concurrently.
+// Plugins manages the plugin processes of one worker. The worker receives the code of a
+// *control.BrokerError, and CodeFailed for any other error. Implementations must be safe for
+// concurrent use.
 type Plugins interface {
-	// StartPlugin starts the adapter of a provider of the policy.
+	// StartPlugin starts the adapter of one of the tenant's providers.
 	StartPlugin(ctx context.Context, provider string, env []string) (id uint64, stdout, stderr *os.File, err error)
 	// ConnectPlugin connects to a socket by its name in the plugin's directory.
 	ConnectPlugin(ctx context.Context, id uint64, name string) (*os.File, error)
-	// KillPlugin ends a plugin; one that has ended is no error.
+	// KillPlugin kills a plugin. It is not an error if the plugin has already exited.
 	KillPlugin(id uint64) error
 }
 
-// Serve answers the broker requests of one worker until its socket ends, ctx
-// ends, or it breaks the protocol, which is the only case with an error. At the
-// end no connection of the worker is left, and none of Serve's goroutines.
-// plugins may be nil. At most one Serve of a Tenant runs at a time.
+// Serve handles the broker requests of one worker until the socket closes or ctx ends. It returns
+// an error only if the worker violates the protocol. Before it returns, it shuts down all of the
+// worker's connections and waits for its goroutines. plugins may be nil. At most one call of
+// Serve may run per Tenant.
 func (t *Tenant) Serve(ctx context.Context, conn *control.BrokerConn, plugins Plugins) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer t.revokeAll()
@@ -52,32 +51,33 @@ func (t *Tenant) Serve(ctx context.Context, conn *control.BrokerConn, plugins Pl
 	defer conn.Close()
 
 	s := &session{tenant: t, conn: conn, plugins: plugins}
-	slots, waiting := make(chan struct{}, maxRunning), make(chan struct{}, maxWaiting)
-	running.Go(func() { t.reapUntil(ctx) })
+	defaultSlots := make(chan struct{}, maxConcurrentRequests)
+	hostedSlots := make(chan struct{}, maxHostedRequests)
+	running.Go(func() { t.reapLoop(ctx) })
 	for {
-		q, err := conn.ReadRequest()
+		req, err := conn.ReadRequest()
 		if err != nil {
 			return readError(err)
 		}
 		t.requests.Add(1)
-		slots := slots
-		if target, _ := t.Target(q.Provider); target.Hosted {
-			slots = waiting
+		slots := defaultSlots
+		if target, _ := t.Target(req.Provider); target.Hosted {
+			slots = hostedSlots
 		}
 		select {
 		case slots <- struct{}{}:
 		default:
-			s.refuse(q.ID, control.CodeBusy, errors.New("too many requests at once"))
+			s.reject(req.ID, control.CodeBusy, errors.New("too many requests at once"))
 			continue
 		}
 		running.Go(func() {
 			defer func() { <-slots }()
-			s.answer(ctx, q)
+			s.handle(ctx, req)
 		})
 	}
 }
 
-func (t *Tenant) reapUntil(ctx context.Context) {
+func (t *Tenant) reapLoop(ctx context.Context) {
 	tick := time.NewTicker(reapInterval)
 	defer tick.Stop()
 	for {
@@ -94,38 +94,38 @@ func readError(err error) error {
 	if errors.Is(err, control.ErrFrame) {
 		return fmt.Errorf("broker socket: %w", err)
 	}
-	return nil // the worker is gone, or was told to go
+	return nil // The worker has exited, or Serve was canceled.
 }
 
-// session is one Serve.
+// session holds the state of one call of Serve.
 type session struct {
 	tenant  *Tenant
 	conn    *control.BrokerConn
 	plugins Plugins
 }
 
-func (s *session) answer(ctx context.Context, q control.BrokerRequest) {
+func (s *session) handle(ctx context.Context, req control.BrokerRequest) {
 	var err error
-	switch q.Op {
+	switch req.Op {
 	case control.OpDial:
-		err = s.dial(ctx, q)
+		err = s.dial(ctx, req)
 	case control.OpPluginStart:
-		err = s.startPlugin(ctx, q)
+		err = s.startPlugin(ctx, req)
 	case control.OpPluginConnect:
-		err = s.connectPlugin(ctx, q)
+		err = s.connectPlugin(ctx, req)
 	case control.OpPluginKill:
-		err = s.killPlugin(q)
+		err = s.killPlugin(req)
 	default:
 		err = &control.BrokerError{Op: "request", Code: control.CodeNotFound, Detail: "no such operation"}
 	}
 	if err != nil {
-		s.refuse(q.ID, code(err), err)
+		s.reject(req.ID, errorCode(err), err)
 	}
 }
 
-// refuse counts and answers. A reply that cannot be sent means that the worker
-// is gone, which the reader sees as well.
-func (s *session) refuse(id uint64, code string, err error) {
+// reject counts a failed request and sends the error to the worker. A send error is ignored,
+// because it means that the worker is gone, which Serve notices too.
+func (s *session) reject(id uint64, code string, err error) {
 	switch code {
 	case control.CodeDenied, control.CodeNotFound:
 		s.tenant.denied.Add(1)
@@ -134,17 +134,17 @@ func (s *session) refuse(id uint64, code string, err error) {
 	default:
 		s.tenant.failed.Add(1)
 	}
-	_ = s.conn.SendResponse(control.BrokerResponse{ID: id, Code: code, Detail: detail(err)})
+	_ = s.conn.SendResponse(control.BrokerResponse{ID: id, Code: code, Detail: errorDetail(err)})
 }
 
-// detail is the operator's part of a refusal. Resolver and dial errors name
-// addresses of the inside, so only our own words pass.
-func detail(err error) string {
+// errorDetail returns the detail text that the worker receives for err. Resolver and dial errors
+// contain internal addresses, so only texts written by Bulkhead are passed on.
+func errorDetail(err error) string {
 	var denied *DeniedError
 	var broker *control.BrokerError
 	var model *bulkhead.Error
 	switch {
-	case errors.As(err, &model): // for clients: what it wraps is not
+	case errors.As(err, &model): // The message is safe for clients; the wrapped error is not.
 		return model.Message
 	case errors.As(err, &denied):
 		return denied.Reason
@@ -154,89 +154,90 @@ func detail(err error) string {
 	return ""
 }
 
-func (s *session) dial(ctx context.Context, q control.BrokerRequest) error {
-	target, ok := s.tenant.Target(q.Provider)
-	if !ok || target.Host == "" && !target.Hosted {
-		return &control.BrokerError{Op: q.Op, Code: control.CodeNotFound, Detail: "no such provider in the policy"}
+func (s *session) dial(ctx context.Context, req control.BrokerRequest) error {
+	target, ok := s.tenant.Target(req.Provider)
+	dialable := target.Host != "" || target.Hosted
+	if !ok || !dialable {
+		return &control.BrokerError{Op: req.Op, Code: control.CodeNotFound, Detail: "no such provider in the policy"}
 	}
-	if !s.tenant.begin() {
-		return &control.BrokerError{Op: q.Op, Code: control.CodeBusy, Detail: "dial rate or open connections"}
+	if !s.tenant.reserve() {
+		return &control.BrokerError{Op: req.Op, Code: control.CodeBusy, Detail: "dial rate or open connections"}
 	}
-	conn, err := s.tenant.cfg.connect(ctx, q.Provider, target)
+	conn, err := s.tenant.cfg.connect(ctx, req.Provider, target)
 	if err != nil {
-		s.tenant.giveUp()
+		s.tenant.cancelReservation()
 		return err
 	}
 	defer conn.Close()
-	return s.hand(q, conn, target)
+	return s.passToWorker(req, conn, target)
 }
 
-// hand passes the descriptor. The duplicate is registered first: from the
-// moment that the worker has the connection it can be revoked.
-func (s *session) hand(q control.BrokerRequest, conn *os.File, target Target) error {
-	h, err := hold(conn, q.Provider, target)
+// passToWorker sends the connected socket to the worker. The duplicate is registered first, so
+// that the connection can be revoked from the moment the worker has it.
+func (s *session) passToWorker(req control.BrokerRequest, conn *os.File, target Target) error {
+	lent, err := newLentConn(conn, req.Provider, target)
 	if err != nil {
-		s.tenant.giveUp()
+		s.tenant.cancelReservation()
 		return err
 	}
-	if !s.tenant.admit(h) {
-		s.tenant.giveUp()
-		h.revoke()
-		return &control.BrokerError{Op: q.Op, Code: control.CodeNotFound, Detail: "the policy changed"}
+	if !s.tenant.register(lent) {
+		s.tenant.cancelReservation()
+		lent.revoke()
+		return &control.BrokerError{Op: req.Op, Code: control.CodeNotFound, Detail: "the policy changed"}
 	}
-	s.tenant.handed.Add(1)
-	_ = s.conn.SendResponse(control.BrokerResponse{ID: q.ID}, conn) // fails only when the worker is gone
+	s.tenant.passed.Add(1)
+	_ = s.conn.SendResponse(control.BrokerResponse{ID: req.ID}, conn) // fails only when the worker is gone
 	return nil
 }
 
-func (s *session) startPlugin(ctx context.Context, q control.BrokerRequest) error {
-	target, ok := s.tenant.Target(q.Provider)
+func (s *session) startPlugin(ctx context.Context, req control.BrokerRequest) error {
+	target, ok := s.tenant.Target(req.Provider)
 	if !ok || !target.Plugin || s.plugins == nil {
-		return &control.BrokerError{Op: q.Op, Code: control.CodeNotFound, Detail: "no plugin for this provider"}
+		return &control.BrokerError{Op: req.Op, Code: control.CodeNotFound, Detail: "no plugin for this provider"}
 	}
-	if err := checkEnv(q.Env); err != nil {
-		return &control.BrokerError{Op: q.Op, Code: control.CodeDenied, Detail: err.Error()}
+	if err := checkEnv(req.Env); err != nil {
+		return &control.BrokerError{Op: req.Op, Code: control.CodeDenied, Detail: err.Error()}
 	}
-	id, stdout, stderr, err := s.plugins.StartPlugin(ctx, q.Provider, q.Env)
+	id, stdout, stderr, err := s.plugins.StartPlugin(ctx, req.Provider, req.Env)
 	if err != nil {
 		return err
 	}
 	defer closeAll(stdout, stderr)
-	if err := s.conn.SendResponse(control.BrokerResponse{ID: q.ID, Plugin: id}, stdout, stderr); err != nil {
-		_ = s.plugins.KillPlugin(id) // nobody knows of it
+	if err := s.conn.SendResponse(control.BrokerResponse{ID: req.ID, Plugin: id}, stdout, stderr); err != nil {
+		_ = s.plugins.KillPlugin(id) // The worker never learned the plugin's ID.
 	}
 	return nil
 }
 
-func (s *session) connectPlugin(ctx context.Context, q control.BrokerRequest) error {
+func (s *session) connectPlugin(ctx context.Context, req control.BrokerRequest) error {
 	if s.plugins == nil {
-		return &control.BrokerError{Op: q.Op, Code: control.CodeNotFound, Detail: "no such plugin"}
+		return &control.BrokerError{Op: req.Op, Code: control.CodeNotFound, Detail: "no such plugin"}
 	}
-	if !validSocketName(q.Path) {
-		return &control.BrokerError{Op: q.Op, Code: control.CodeDenied, Detail: "not a socket name"}
+	if !validSocketName(req.Path) {
+		return &control.BrokerError{Op: req.Op, Code: control.CodeDenied, Detail: "not a socket name"}
 	}
-	file, err := s.plugins.ConnectPlugin(ctx, q.Plugin, q.Path)
+	file, err := s.plugins.ConnectPlugin(ctx, req.Plugin, req.Path)
 	if err != nil {
 		return err
 	}
 	defer file.Close()
-	_ = s.conn.SendResponse(control.BrokerResponse{ID: q.ID}, file)
+	_ = s.conn.SendResponse(control.BrokerResponse{ID: req.ID}, file)
 	return nil
 }
 
-func (s *session) killPlugin(q control.BrokerRequest) error {
+func (s *session) killPlugin(req control.BrokerRequest) error {
 	if s.plugins == nil {
-		return &control.BrokerError{Op: q.Op, Code: control.CodeNotFound, Detail: "no such plugin"}
+		return &control.BrokerError{Op: req.Op, Code: control.CodeNotFound, Detail: "no such plugin"}
 	}
-	if err := s.plugins.KillPlugin(q.Plugin); err != nil {
+	if err := s.plugins.KillPlugin(req.Plugin); err != nil {
 		return err
 	}
-	_ = s.conn.SendResponse(control.BrokerResponse{ID: q.ID})
+	_ = s.conn.SendResponse(control.BrokerResponse{ID: req.ID})
 	return nil
 }
 
-// checkEnv admits go-plugin's handshake and nothing that a dynamic linker or
-// the Go runtime listens to.
+// checkEnv allows the variables of go-plugin's handshake and rejects those that affect the dynamic
+// linker or the Go runtime.
 func checkEnv(env []string) error {
 	size := 0
 	for _, kv := range env {

@@ -286,11 +286,11 @@ func answerDNS(query []byte, next func() netip.Addr) []byte {
 	if m.Unpack(query) != nil || len(m.Questions) != 1 {
 		return nil
 	}
-	q := m.Questions[0]
+	req := m.Questions[0]
 	m.Header.Response, m.Header.RecursionAvailable, m.Additionals = true, true, nil
-	if q.Type == dnsmessage.TypeA {
+	if req.Type == dnsmessage.TypeA {
 		m.Answers = []dnsmessage.Resource{{
-			Header: dnsmessage.ResourceHeader{Name: q.Name, Type: q.Type, Class: q.Class},
+			Header: dnsmessage.ResourceHeader{Name: req.Name, Type: req.Type, Class: req.Class},
 			Body:   &dnsmessage.AResource{A: next().As4()},
 		}}
 	}
@@ -328,7 +328,7 @@ func TestUnknownNameIsDNS(t *testing.T) {
 	_, err := s.client.Dial(t.Context(), "main")
 	wantCode(t, err, control.CodeDNS)
 	var refused *control.BrokerError
-	if errors.As(err, &refused); refused.Detail != "the name server does not answer" { // nothing of the inside
+	if errors.As(err, &refused); refused.Detail != "the name server did not respond" { // nothing of the inside
 		t.Fatalf("the worker is told %q", refused.Detail)
 	}
 }
@@ -341,7 +341,7 @@ func TestDialDeadline(t *testing.T) {
 	s := serve(t, Config{Resolver: slow, DialTimeout: 20 * time.Millisecond}, nil, map[string]Target{"main": {Host: "name.example", Port: 80}})
 	_, err := s.client.Dial(t.Context(), "main")
 	wantCode(t, err, control.CodeTimeout)
-	if !strings.Contains(err.Error(), "the name server does not answer") {
+	if !strings.Contains(err.Error(), "the name server did not respond") {
 		t.Fatalf("who is to blame? %v", err)
 	}
 }

@@ -8,21 +8,21 @@ import (
 	"strings"
 )
 
-// Target is what the policy allows under the name of one provider.
+// Target is the destination that a tenant's configuration allows for one provider.
 type Target struct {
-	Host         string // name or literal address, without port; empty = nothing to dial
+	Host         string // host name or IP address; empty if the provider cannot be dialed
 	Port         uint16
-	Proxy        string // name of the proxy on the way, or Direct; "" = as the node's configuration says
-	AllowPrivate bool   // loopback and private addresses are admitted
-	Hosted       bool   // a model server of this node; see Config.Hosted
+	Proxy        string // name of the proxy to use, or Direct; empty uses the node's default
+	AllowPrivate bool   // loopback and private addresses are allowed
+	Hosted       bool   // the provider is a model server on this node; see Config.Hosted
 	Plugin       bool   // the provider's adapter runs as a plugin process
 	Adapter      string // name of the plugin
 	Digest       string // SHA-256 (hex) of the plugin binary
 }
 
-// ParseTarget finds host and port in a provider's base URL. An empty URL is a
-// target that cannot be dialled. Anything but http and https, user information
-// and a host that cannot be one are errors.
+// ParseTarget extracts the host and port from a provider's base URL. An empty URL yields a target
+// that cannot be dialed. A scheme other than http or https, user information and an invalid host
+// are errors.
 func ParseTarget(baseURL string) (Target, error) {
 	if baseURL == "" {
 		return Target{}, nil

@@ -13,33 +13,33 @@ import (
 	"golang.org/x/time/rate"
 )
 
-// Config is what the node's configuration says about every tenant's egress. A
-// zero field takes its default.
+// Config holds the node's egress settings, which apply to each tenant separately. A zero field
+// takes its default.
 type Config struct {
-	Allow       []netip.Prefix // operator's list: admitted though the deny table has them, metadata addresses too
-	DenyOwnHost bool           // deny the addresses of this host's interfaces, but for allow_private providers
-	DialTimeout time.Duration  // name resolution and connect together; default 10 s
-	MaxOpen     int            // open connections of a tenant, running dials included; default 256
-	DialRate    float64        // dials a second of a tenant, sustained; default 50
-	DialBurst   int            // dials at once beyond the rate; default 100
-	Resolver    *net.Resolver  // nil = the host's
-	Source      netip.Addr     // address that connections come from; zero = the host chooses
+	Allow       []netip.Prefix // ranges that are allowed even if they are private, reserved or for metadata
+	DenyOwnHost bool           // deny this host's own addresses, except to providers with allow_private
+	DialTimeout time.Duration  // time limit for name resolution and connecting together; default 10 s
+	MaxOpen     int            // maximum open connections, including dials in progress; default 256
+	DialRate    float64        // sustained dials per second; default 50
+	DialBurst   int            // dials that are allowed in a burst; default 100
+	Resolver    *net.Resolver  // nil uses the host's resolver
+	Source      netip.Addr     // source address of connections; zero lets the host choose
 
-	Proxies map[string]Proxy          // by the name that a Target has
-	Proxy   string                    // of targets that name none; "" = they are reached directly
-	Bypass  func(address string) bool // whether Proxy does not count for host:port; nil = it always does
+	Proxies map[string]Proxy          // proxies by the name used in Target.Proxy
+	Proxy   string                    // proxy for targets that name none; empty connects directly
+	Bypass  func(address string) bool // reports whether host:port skips the default Proxy; may be nil
 
-	// Hosted connects to the server of the tenant's hosted model, and starts it if
-	// needed. Its errors are *bulkhead.Error, which the tenant's clients may read. nil =
-	// there are none.
+	// Hosted connects to the server of one of the tenant's hosted models, and starts it if needed.
+	// Its errors are *bulkhead.Error values that clients may see. It is nil if the node hosts no
+	// models.
 	Hosted func(ctx context.Context, model string) (*os.File, error)
 }
 
-// The most broker requests of one worker that run at a time. Those that wait for hosted
-// models have a number of their own, so that a slow start blocks no other provider.
+// Limits on the concurrent broker requests of one worker. Requests for hosted models have a
+// separate limit, so that a model's slow start does not block other providers.
 const (
-	maxRunning = 128
-	maxWaiting = 1024
+	maxConcurrentRequests = 128
+	maxHostedRequests     = 1024
 )
 
 func (c Config) withDefaults() Config {
@@ -60,68 +60,67 @@ func (c Config) withDefaults() Config {
 
 // Stats counts what a tenant's broker did since the supervisor started.
 type Stats struct {
-	Dials    uint64 // connections handed out
-	Denied   uint64 // refused by the deny table or the allow-list
-	Busy     uint64 // refused by a cap
-	Failed   uint64 // not connected for any other reason
+	Dials    uint64 // connections passed to a worker
+	Denied   uint64 // requests for a denied address or an unknown provider
+	Busy     uint64 // requests rejected by a limit
+	Failed   uint64 // requests that failed for any other reason
 	Revoked  uint64 // connections shut down while the worker had them
 	Open     int    // connections that a worker holds now
 	Requests uint64 // broker requests of all kinds
 }
 
-// Tenant is the egress of one tenant. It outlives the tenant's workers, so that
-// a worker cannot refresh its caps by crashing. Its methods may be called
-// concurrently.
+// Tenant is the egress broker of one tenant. It outlives the tenant's workers, so that a worker
+// cannot reset its limits by crashing. It is safe for concurrent use.
 type Tenant struct {
 	cfg   Config
 	dials *rate.Limiter
 
 	mu      sync.Mutex
 	targets map[string]Target
-	open    map[*held]struct{}
-	dialing int // running dials: they count as open
+	open    map[*lentConn]struct{}
+	dialing int // dials in progress, which count toward MaxOpen
 
-	requests, handed, denied, busy, failed, revoked atomic.Uint64
+	requests, passed, denied, busy, failed, revoked atomic.Uint64
 }
 
-// NewTenant makes the egress of a tenant that may reach nothing yet.
+// NewTenant returns a broker that allows no connections until SetTargets is called.
 func NewTenant(cfg Config) *Tenant {
 	cfg = cfg.withDefaults()
 	return &Tenant{
 		cfg:   cfg,
 		dials: rate.NewLimiter(rate.Limit(cfg.DialRate), cfg.DialBurst),
-		open:  make(map[*held]struct{}),
+		open:  make(map[*lentConn]struct{}),
 	}
 }
 
-// SetTargets replaces the allow-list, by provider name, and shuts down every
-// connection whose provider is gone or points elsewhere now.
+// SetTargets replaces the allowed targets, keyed by provider name. It shuts down every connection
+// whose provider has been removed or has a different target now.
 func (t *Tenant) SetTargets(targets map[string]Target) {
 	t.mu.Lock()
 	t.targets = maps.Clone(targets)
-	var gone []*held
-	for h := range t.open {
-		if t.targets[h.provider] != h.target {
-			gone = append(gone, h)
-			delete(t.open, h)
+	var conns []*lentConn
+	for lent := range t.open {
+		if t.targets[lent.provider] != lent.target {
+			conns = append(conns, lent)
+			delete(t.open, lent)
 		}
 	}
 	t.mu.Unlock()
-	t.revoke(gone)
+	t.revoke(conns)
 }
 
-// Stats returns the present counts.
+// Stats returns the current counters.
 func (t *Tenant) Stats() Stats {
 	t.mu.Lock()
 	open := len(t.open)
 	t.mu.Unlock()
 	return Stats{
-		Dials: t.handed.Load(), Denied: t.denied.Load(), Busy: t.busy.Load(), Failed: t.failed.Load(),
+		Dials: t.passed.Load(), Denied: t.denied.Load(), Busy: t.busy.Load(), Failed: t.failed.Load(),
 		Revoked: t.revoked.Load(), Open: open, Requests: t.requests.Load(),
 	}
 }
 
-// Target returns the present target of a provider.
+// Target returns the current target of a provider.
 func (t *Tenant) Target(provider string) (Target, bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -129,9 +128,9 @@ func (t *Tenant) Target(provider string) (Target, bool) {
 	return target, ok
 }
 
-// begin reserves a place for one connection. Every begin has one end: admit, when
-// it succeeds, or giveUp.
-func (t *Tenant) begin() bool {
+// reserve reserves capacity for one connection, and reports whether the limits allow it. The caller
+// must end a reservation with a successful register or with cancelReservation.
+func (t *Tenant) reserve() bool {
 	if !t.dials.Allow() {
 		return false
 	}
@@ -147,27 +146,27 @@ func (t *Tenant) begin() bool {
 	return true
 }
 
-func (t *Tenant) giveUp() {
+func (t *Tenant) cancelReservation() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.dialing--
 }
 
-// admit registers a connection in the reserved place, unless its provider was
-// changed meanwhile. The place is never counted twice: a worker that has its
-// answer may ask for the next connection at once.
-func (t *Tenant) admit(h *held) bool {
+// register turns a reservation into an open connection. It returns false if the provider's target
+// has changed in the meantime. Both counts change under one lock, so the connection is never
+// counted twice when the worker immediately requests the next one.
+func (t *Tenant) register(lent *lentConn) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if t.targets[h.provider] != h.target {
+	if t.targets[lent.provider] != lent.target {
 		return false
 	}
-	t.open[h] = struct{}{}
+	t.open[lent] = struct{}{}
 	t.dialing--
 	return true
 }
 
-// reap forgets the connections that have ended.
+// reap releases the connections that have been closed.
 func (t *Tenant) reap() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -175,28 +174,28 @@ func (t *Tenant) reap() {
 }
 
 func (t *Tenant) reapLocked() {
-	for h := range t.open {
-		if h.reap() {
-			delete(t.open, h)
+	for lent := range t.open {
+		if lent.reap() {
+			delete(t.open, lent)
 		}
 	}
 }
 
-// revokeAll ends every connection: the worker that had them is gone.
+// revokeAll shuts down all connections after their worker has exited.
 func (t *Tenant) revokeAll() {
 	t.mu.Lock()
-	all := make([]*held, 0, len(t.open))
-	for h := range t.open {
-		all = append(all, h)
+	all := make([]*lentConn, 0, len(t.open))
+	for lent := range t.open {
+		all = append(all, lent)
 	}
 	clear(t.open)
 	t.mu.Unlock()
 	t.revoke(all)
 }
 
-func (t *Tenant) revoke(gone []*held) {
-	for _, h := range gone {
-		h.revoke()
+func (t *Tenant) revoke(conns []*lentConn) {
+	for _, lent := range conns {
+		lent.revoke()
 	}
-	t.revoked.Add(uint64(len(gone)))
+	t.revoked.Add(uint64(len(conns)))
 }

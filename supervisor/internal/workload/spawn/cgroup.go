@@ -13,60 +13,60 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// controllers are those that bound a worker. Joining a hierarchy of v1 takes
-// milliseconds each, so it is these and no other.
+// controllers lists the cgroup controllers that limit a worker. The list is minimal, because with
+// cgroup v1 joining each hierarchy takes milliseconds.
 var controllers = [...]string{"memory", "cpu", "pids"}
 
-// startBoost is how many times its own weight a worker has while it starts: a
-// cold start among busy neighbours takes five times as long without.
+// startBoost multiplies a worker's CPU weight while it starts. Without it, a cold start next to
+// busy workers takes five times as long.
 const startBoost = 10
 
-// allShares is the weight of all workers together against one busy thread of the
-// supervisor, which has 1024: a request that waits at the door must not wait for
-// a worker's time slice.
-const allShares = 256
+// workersCPUShares is the cgroup v1 CPU weight of all workers together. A busy thread of the
+// supervisor has 1024, so a request in the gateway does not wait for a worker's time slice.
+const workersCPUShares = 256
 
 // cpuPeriod is the period of a CPU quota in microseconds.
 const cpuPeriod = 100_000
 
-// groups are the cgroups of one spawner: BASE/bulkhead/INSTANCE/t/TENANT, BASE
-// being the supervisor's own. The zero value stands for a host without.
-type groups struct {
-	version int               // 1 or 2; 0 = none
-	why     string            // why none
-	dirs    map[string]string // controller -> BASE/bulkhead/INSTANCE; of v2 the one key is ""
-	lock    *os.File          // held on the instance for as long as the spawner lives
+// cgroupTree is the cgroup subtree of one spawner. Its layout is BASE/bulkhead/INSTANCE/t/TENANT,
+// where BASE is the supervisor's own cgroup. The zero value means that cgroups are unavailable.
+type cgroupTree struct {
+	version   int               // cgroup version, 1 or 2; 0 if cgroups are unavailable
+	offReason string            // why cgroups are unavailable
+	dirs      map[string]string // BASE/bulkhead/INSTANCE by controller; with v2 the only key is ""
+	lock      *os.File          // locks the instance directory for the spawner's lifetime
 }
 
-// openGroups makes the instance's cgroups and sweeps those of spawners that did
-// not come to clean up. It does not fail: without cgroups the layer is off.
-func openGroups(none bool) groups {
-	if none {
-		return groups{why: "not configured"}
+// openCgroupTree creates this spawner's cgroups and removes those that crashed spawners left
+// behind. It never fails: without cgroups, that sandbox layer is reported as off.
+func openCgroupTree(disabled bool) cgroupTree {
+	if disabled {
+		return cgroupTree{offReason: "not configured"}
 	}
-	g := groups{version: 1}
+	g := cgroupTree{version: 1}
 	bases, err := basesV1()
 	if cgroups.IsCgroup2UnifiedMode() {
 		g.version = 2
 		bases, err = baseV2()
 	}
 	if err == nil {
-		err = g.claim(bases)
+		err = g.createInstance(bases)
 	}
 	if err != nil {
 		g.close()
-		return groups{why: err.Error()}
+		return cgroupTree{offReason: err.Error()}
 	}
 	return g
 }
 
-func (g groups) layer() control.Layer {
-	if g.version == 0 {
-		return control.Layer{Name: "cgroup", Detail: g.why}
+func (t cgroupTree) layer() control.Layer {
+	if t.version == 0 {
+		return control.Layer{Name: "cgroup", Detail: t.offReason}
 	}
-	return control.Layer{Name: "cgroup", On: true, Detail: fmt.Sprintf("v%d", g.version)}
+	return control.Layer{Name: "cgroup", On: true, Detail: fmt.Sprintf("v%d", t.version)}
 }
 
+// basesV1 returns the directory BASE/bulkhead in each controller's cgroup v1 hierarchy.
 func basesV1() (map[string]string, error) {
 	bases := make(map[string]string)
 	for _, c := range controllers {
@@ -79,83 +79,84 @@ func basesV1() (map[string]string, error) {
 	return bases, nil
 }
 
-// first is the key in dirs of the hierarchy that the locks are in.
-func (g groups) first() string {
-	if g.version == 1 {
+// lockKey returns the key in t.dirs of the hierarchy that holds the lock files.
+func (t cgroupTree) lockKey() string {
+	if t.version == 1 {
 		return controllers[0]
 	}
 	return ""
 }
 
-// claim makes the instance below each base.
-func (g *groups) claim(bases map[string]string) error {
-	key := g.first()
-	door, err := enter(bases[key])
+// createInstance creates and locks this spawner's instance directory below each of bases.
+func (t *cgroupTree) createInstance(bases map[string]string) error {
+	key := t.lockKey()
+	baseLock, err := lockBase(bases[key])
 	if err != nil {
 		return err
 	}
-	defer func() { _ = door.Close() }()
+	defer func() { _ = baseLock.Close() }()
 	for _, base := range bases {
 		if err := os.MkdirAll(base, 0o755); err != nil {
 			return err
 		}
 	}
-	sweep(bases, key)
+	removeStaleInstances(bases, key)
+
 	instance := fmt.Sprintf("%d-%x", os.Getpid(), randomBits())
-	g.dirs = make(map[string]string)
+	t.dirs = make(map[string]string)
 	for c, base := range bases {
-		g.dirs[c] = filepath.Join(base, instance)
-		if err := os.Mkdir(g.dirs[c], 0o755); err != nil {
+		t.dirs[c] = filepath.Join(base, instance)
+		if err := os.Mkdir(t.dirs[c], 0o755); err != nil {
 			return err
 		}
-		if g.version == 2 {
-			if err := enable(base); err != nil {
+		if t.version == 2 {
+			if err := enableControllers(base); err != nil {
 				return err
 			}
-			if err := enable(g.dirs[c]); err != nil {
+			if err := enableControllers(t.dirs[c]); err != nil {
 				return err
 			}
 		}
-		if err := os.Mkdir(filepath.Join(g.dirs[c], "t"), 0o755); err != nil {
+		if err := os.Mkdir(filepath.Join(t.dirs[c], "t"), 0o755); err != nil {
 			return err
 		}
-		if g.version == 2 {
-			if err := enable(filepath.Join(g.dirs[c], "t")); err != nil {
+		if t.version == 2 {
+			if err := enableControllers(filepath.Join(t.dirs[c], "t")); err != nil {
 				return err
 			}
 		}
 	}
 	if cpu, ok := bases["cpu"]; ok {
-		// Of v2 the supervisor's own group has the larger weight instead.
-		if err := cgroups.WriteFile(cpu, "cpu.shares", fmt.Sprint(allShares)); err != nil {
+		// With cgroup v2, the supervisor's own cgroup gets a larger weight instead.
+		if err := cgroups.WriteFile(cpu, "cpu.shares", fmt.Sprint(workersCPUShares)); err != nil {
 			return err
 		}
 	}
-	lock, err := os.Open(g.dirs[key])
+	lock, err := os.Open(t.dirs[key])
 	if err != nil {
 		return err
 	}
-	g.lock = lock
+	t.lock = lock
 	return unix.Flock(int(lock.Fd()), unix.LOCK_EX|unix.LOCK_NB)
 }
 
-// enter waits until no other spawner makes, sweeps or removes instances below
-// base, and keeps the others out until the file is closed. The lock is on the
-// folder above: base itself goes with its last instance.
-func enter(base string) (*os.File, error) {
-	door, err := os.Open(filepath.Dir(base))
+// lockBase takes the lock that serializes the creation and removal of instances below base. The
+// lock is held until the returned file is closed. It is taken on the parent directory, because
+// base itself is removed together with its last instance.
+func lockBase(base string) (*os.File, error) {
+	baseLock, err := os.Open(filepath.Dir(base))
 	if err != nil {
 		return nil, err
 	}
-	if err := unix.Flock(int(door.Fd()), unix.LOCK_EX); err != nil {
-		_ = door.Close()
-		return nil, fmt.Errorf("lock %s: %w", door.Name(), err)
+	if err := unix.Flock(int(baseLock.Fd()), unix.LOCK_EX); err != nil {
+		_ = baseLock.Close()
+		return nil, fmt.Errorf("lock %s: %w", baseLock.Name(), err)
 	}
-	return door, nil
+	return baseLock, nil
 }
 
-// sweep removes instances whose spawner is gone.
-func sweep(bases map[string]string, key string) {
+// removeStaleInstances removes the empty instances whose spawner has exited.
+func removeStaleInstances(bases map[string]string, key string) {
 	entries, err := os.ReadDir(bases[key])
 	if err != nil {
 		return
@@ -177,74 +178,72 @@ func sweep(bases map[string]string, key string) {
 	}
 }
 
-// populated reports whether a process is in the instance: one that outlived its
-// spawner by a moment.
+// populated reports whether the instance contains a process, which can briefly outlive its spawner.
 func populated(instance string) bool {
 	pids, err := cgroups.GetAllPids(instance)
 	return err != nil || len(pids) > 0
 }
 
-// close removes the instance; all children are gone.
-func (g groups) close() {
-	if dir := g.dirs[g.first()]; dir != "" {
-		if door, err := enter(filepath.Dir(dir)); err == nil {
-			defer func() { _ = door.Close() }()
+// close removes the instance. All children must have exited.
+func (t cgroupTree) close() {
+	if dir := t.dirs[t.lockKey()]; dir != "" {
+		if baseLock, err := lockBase(filepath.Dir(dir)); err == nil {
+			defer func() { _ = baseLock.Close() }()
 		}
 	}
-	for _, dir := range g.dirs {
+	for _, dir := range t.dirs {
 		_ = cgroups.RemovePath(dir)
-		_ = os.Remove(filepath.Dir(dir)) // the last one out
+		_ = os.Remove(filepath.Dir(dir)) // This succeeds only for the last instance.
 	}
-	if g.lock != nil {
-		_ = g.lock.Close()
+	if t.lock != nil {
+		_ = t.lock.Close()
 	}
 }
 
-// group is the cgroup of one process. The zero value is none: all methods do
-// nothing then.
-type group struct {
-	manager cgroups.Manager
-	version int
-	dir     string // of v2
-	memory  string // where out-of-memory kills are counted
+// cgroup is the cgroup of one process. The methods of the zero value do nothing.
+type cgroup struct {
+	manager   cgroups.Manager
+	version   int
+	dir       string // path of the cgroup; set only with v2
+	memoryDir string // directory of the memory controller, which counts out-of-memory kills
 }
 
-// make makes a cgroup with its limits and a high weight for the start.
-func (g groups) make(name string, l Limits) (group, error) {
-	if g.version == 0 {
-		return group{}, nil
+// create creates the cgroup name with the limits l and a boosted CPU weight for the startup.
+func (t cgroupTree) create(name string, l Limits) (cgroup, error) {
+	if t.version == 0 {
+		return cgroup{}, nil
 	}
-	made := group{version: g.version}
+	cg := cgroup{version: t.version}
 	config := &cgroups.Cgroup{Resources: &cgroups.Resources{SkipDevices: true}}
-	paths := make(map[string]string, len(g.dirs))
-	for c, dir := range g.dirs {
+	paths := make(map[string]string, len(t.dirs))
+	for c, dir := range t.dirs {
 		paths[c] = filepath.Join(dir, "t", name)
 		if err := os.Mkdir(paths[c], 0o755); err != nil && !os.IsExist(err) {
-			return group{}, err
+			return cgroup{}, err
 		}
 	}
 	var err error
-	if g.version == 1 {
-		made.memory = paths["memory"]
-		made.manager, err = fs.NewManager(config, paths)
+	if t.version == 1 {
+		cg.memoryDir = paths["memory"]
+		cg.manager, err = fs.NewManager(config, paths)
 	} else {
-		made.dir, made.memory = paths[""], paths[""]
-		made.manager, err = fs2.NewManager(config, paths[""])
+		cg.dir, cg.memoryDir = paths[""], paths[""]
+		cg.manager, err = fs2.NewManager(config, paths[""])
 	}
 	if err == nil {
-		err = made.manager.Set(l.resources(g.version, made.memory))
+		err = cg.manager.Set(l.resources(t.version, cg.memoryDir))
 	}
 	if err != nil {
 		for _, p := range paths {
 			_ = cgroups.RemovePath(p)
 		}
-		return group{}, err
+		return cgroup{}, err
 	}
-	return made, nil
+	return cg, nil
 }
 
-// birthplace is a descriptor to be born into the cgroup with, where that exists.
-func (g group) birthplace() (fd int, ok bool) {
+// openForClone returns a descriptor for CLONE_INTO_CGROUP. ok is false without cgroup v2.
+func (g cgroup) openForClone() (fd int, ok bool) {
 	if g.version != 2 {
 		return 0, false
 	}
@@ -252,25 +251,25 @@ func (g group) birthplace() (fd int, ok bool) {
 	return fd, err == nil
 }
 
-// join moves a process that was not born into the cgroup.
-func (g group) join(pid int) error {
+// join moves a process into a v1 cgroup. With v2, the process is cloned directly into its cgroup.
+func (g cgroup) join(pid int) error {
 	if g.version != 1 {
 		return nil
 	}
 	return g.manager.AddPid("", pid)
 }
 
-// settle lowers the weight to its normal value.
-func (g group) settle(l Limits) error {
+// endBoost lowers the CPU weight from the startup boost to the weight in l.
+func (g cgroup) endBoost(l Limits) error {
 	if g.manager == nil {
 		return nil
 	}
 	r := &cgroups.Resources{SkipDevices: true}
-	l.weigh(r, g.version, 1)
+	l.setCPUWeight(r, g.version, 1)
 	return g.manager.Set(r)
 }
 
-func (g group) oomKilled() bool {
+func (g cgroup) oomKilled() bool {
 	if g.manager == nil {
 		return false
 	}
@@ -278,12 +277,12 @@ func (g group) oomKilled() bool {
 	if g.version == 2 {
 		count = fs2.OOMKillCount
 	}
-	n, err := count(g.memory)
+	n, err := count(g.memoryDir)
 	return err == nil && n > 0
 }
 
-// remove removes the cgroup; the process is gone.
-func (g group) remove() {
+// remove removes the cgroup. Its process must have exited.
+func (g cgroup) remove() {
 	if g.manager != nil {
 		_ = g.manager.Destroy()
 	}
@@ -308,16 +307,17 @@ func (l Limits) resources(version int, memoryDir string) *cgroups.Resources {
 		r.CpuPeriod, r.CpuQuota = cpuPeriod, l.CPUPercent*cpuPeriod/100
 	}
 	if version == 2 {
-		r.MemorySwap = l.MemoryBytes // memory and swap together: no swap
+		r.MemorySwap = l.MemoryBytes // The limit covers memory plus swap, so this disables swap.
 		r.Unified = map[string]string{"memory.oom.group": "1"}
 	} else if cgroups.PathExists(filepath.Join(memoryDir, "memory.memsw.limit_in_bytes")) {
 		r.MemorySwap = l.MemoryBytes
 	}
-	l.weigh(r, version, startBoost)
+	l.setCPUWeight(r, version, startBoost)
 	return r
 }
 
-func (l Limits) weigh(r *cgroups.Resources, version int, boost uint64) {
+// setCPUWeight sets r's CPU weight to l.Weight times boost, in the unit of the cgroup version.
+func (l Limits) setCPUWeight(r *cgroups.Resources, version int, boost uint64) {
 	weight := min(l.Weight*boost, 10000)
 	if version == 2 {
 		r.CpuWeight = weight
@@ -326,7 +326,7 @@ func (l Limits) weigh(r *cgroups.Resources, version int, boost uint64) {
 	r.CpuShares = max(weight*1024/100, 2)
 }
 
-func available(dir string) ([]string, error) {
+func availableControllers(dir string) ([]string, error) {
 	b, err := os.ReadFile(filepath.Join(dir, "cgroup.controllers"))
 	return strings.Fields(string(b)), err
 }

@@ -14,22 +14,22 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// The supervisor's own group of v2 and its weight; all workers together have 100.
+// Name and CPU weight of the supervisor's own v2 cgroup. All workers together have a weight of 100.
 const (
 	supervisorLeaf   = "supervisor"
 	supervisorWeight = "1000"
 )
 
-// baseV2 makes the supervisor's own cgroup fit to have children: one of v2 has
-// either processes or controllers for its children, so supervisor and spawner
-// step aside into a leaf of their own where that is needed.
+// baseV2 prepares the supervisor's cgroup for child cgroups and returns the base directory. A v2
+// cgroup cannot both contain processes and enable controllers for its children, so the supervisor
+// and the spawner move into a leaf cgroup if necessary.
 func baseV2() (map[string]string, error) {
 	own, err := cgroups.ParseCgroupFile("/proc/self/cgroup")
 	if err != nil {
 		return nil, err
 	}
 	dir := filepath.Join(fs2.UnifiedMountpoint, own[""])
-	have, err := available(dir)
+	have, err := availableControllers(dir)
 	if err != nil {
 		return nil, err
 	}
@@ -38,20 +38,20 @@ func baseV2() (map[string]string, error) {
 			return nil, fmt.Errorf("controller %s is not delegated to %s", c, own[""])
 		}
 	}
-	err = enable(dir)
+	err = enableControllers(dir)
 	if errors.Is(err, unix.EBUSY) {
-		if err := stepAside(dir); err != nil {
+		if err := moveToLeaf(dir); err != nil {
 			return nil, err
 		}
-		err = enable(dir)
-		// A preference, not a bound: without it the door is only less quick.
+		err = enableControllers(dir)
+		// The weight only improves the gateway's latency, so an error is ignored.
 		_ = os.WriteFile(filepath.Join(dir, supervisorLeaf, "cpu.weight"), []byte(supervisorWeight), 0)
 	}
 	return map[string]string{"": filepath.Join(dir, "bulkhead")}, err
 }
 
-// enable lets children of dir have the controllers.
-func enable(dir string) error {
+// enableControllers makes the controllers available to the children of the cgroup dir.
+func enableControllers(dir string) error {
 	path := filepath.Join(dir, "cgroup.subtree_control")
 	for _, c := range controllers {
 		if err := os.WriteFile(path, []byte("+"+c), 0); err != nil {
@@ -61,7 +61,8 @@ func enable(dir string) error {
 	return nil
 }
 
-func stepAside(dir string) error {
+// moveToLeaf moves the supervisor and the spawner into the leaf cgroup below dir.
+func moveToLeaf(dir string) error {
 	leaf := filepath.Join(dir, supervisorLeaf)
 	if err := os.Mkdir(leaf, 0o755); err != nil && !os.IsExist(err) {
 		return err

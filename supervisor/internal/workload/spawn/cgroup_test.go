@@ -9,8 +9,8 @@ import (
 // TestGroupsOfManySpawners: spawners that come and go at the same moment do not take
 // each other's cgroups away.
 func TestGroupsOfManySpawners(t *testing.T) {
-	if g := openGroups(false); g.version == 0 {
-		t.Skip("no cgroups here: " + g.why)
+	if g := openCgroupTree(false); g.version == 0 {
+		t.Skip("no cgroups here: " + g.offReason)
 	} else {
 		g.close()
 	}
@@ -18,9 +18,9 @@ func TestGroupsOfManySpawners(t *testing.T) {
 	for range 8 {
 		all.Go(func() {
 			for range 25 {
-				g := openGroups(false)
+				g := openCgroupTree(false)
 				if g.version == 0 {
-					t.Errorf("no cgroups: %s", g.why)
+					t.Errorf("no cgroups: %s", g.offReason)
 					return
 				}
 				for _, dir := range g.dirs {

@@ -13,35 +13,35 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// child is a process of this spawner.
+// child is the spawner's record of a process that it has started.
 type child struct {
-	id      uint64
-	owner   uint64 // the worker of a plugin
-	tenant  string
-	process *os.Process
-	group   group
-	limits  Limits
-	dir     string   // the tenant's folder
-	slot    uint32   // the tenant's
-	run     *os.File // a plugin's socket directory, O_PATH
-	portal  bool     // of a model server, whose end it tells by its exit status
-	cleanup func()   // removes what was made for it
+	id            uint64
+	owner         uint64 // for a plugin, the ID of its worker; otherwise 0
+	tenant        string
+	process       *os.Process
+	cgroup        cgroup
+	limits        Limits
+	dir           string   // the tenant's directory
+	slot          uint32   // the tenant's UID slot
+	socketDir     *os.File // a plugin's socket directory, O_PATH
+	isSandboxInit bool     // the process is a sandbox init, which reports the model server's signal as exit status 128+N
+	cleanup       func()   // releases the child's resources after it has exited
 }
 
-// childSpec says how to make a process.
+// startProcess describes a process to start.
 type childSpec struct {
 	binary *os.File
-	dir    string // where it is born standing
+	dir    string // initial working directory
 	argv   []string
 	env    []string
 	files  []*os.File
 	slot   uint32
-	group  group
+	cgroup cgroup
 }
 
-// runtimeEnv returns the settings of the Go runtime of a worker, a plugin or the spawner. They keep
-// it from holding on to cgroup files, which would be descriptors that nobody passed, of a cgroup it
-// has left. The operator's FIPS 140 mode holds there, too.
+// runtimeEnv returns the GODEBUG variable for a worker, a plugin or the spawner. It stops the Go
+// runtime from keeping cgroup files open, which would leave unexpected descriptors in the sandbox.
+// It also passes on the operator's FIPS 140 mode.
 func runtimeEnv() string {
 	env := "GODEBUG=containermaxprocs=0"
 	for setting := range strings.SplitSeq(os.Getenv("GODEBUG"), ",") {
@@ -54,28 +54,28 @@ func runtimeEnv() string {
 
 func (s *server) startWorker(id uint64, r workerRequest, files []*os.File) (err error) {
 	if !bulkhead.ValidName(r.Tenant) {
-		return fmt.Errorf("%q is not a tenant", r.Tenant)
+		return fmt.Errorf("invalid tenant name %q", r.Tenant)
 	}
-	if err := s.claim(r.Tenant); err != nil {
+	if err := s.reserveTenant(r.Tenant); err != nil {
 		return err
 	}
 	defer func() {
 		if err != nil {
-			s.release(r.Tenant)
+			s.releaseTenant(r.Tenant)
 		}
 	}()
 	if err := s.host.prepareDir(r.Dir, dataName, r.Slot); err != nil {
 		return fmt.Errorf("prepare %s: %w", r.Dir, err)
 	}
 	limits := r.Limits.withDefaults(192 << 20)
-	g, err := s.groups.make(r.Tenant, limits)
+	g, err := s.cgroups.create(r.Tenant, limits)
 	if err != nil {
-		return fmt.Errorf("make the cgroup: %w", err)
+		return fmt.Errorf("create cgroup: %w", err)
 	}
-	c := &child{id: id, tenant: r.Tenant, group: g, limits: limits, dir: r.Dir, slot: r.Slot,
-		cleanup: func() { s.release(r.Tenant) }}
+	c := &child{id: id, tenant: r.Tenant, cgroup: g, limits: limits, dir: r.Dir, slot: r.Slot,
+		cleanup: func() { s.releaseTenant(r.Tenant) }}
 	err = s.spawnChild(c, childSpec{
-		binary: s.worker, dir: r.Dir, slot: r.Slot, group: g,
+		binary: s.worker, dir: r.Dir, slot: r.Slot, cgroup: g,
 		argv: []string{"bulkhead-worker", "tenant=" + r.Tenant}, env: append(r.Env, runtimeEnv()),
 		files: append([]*os.File{s.null, s.null}, files...),
 	})
@@ -83,71 +83,64 @@ func (s *server) startWorker(id uint64, r workerRequest, files []*os.File) (err 
 		g.remove()
 		return err
 	}
-	return s.settleIn(c, nil)
+	s.finishStart(c, nil)
+	return nil
 }
 
-func (s *server) claim(tenant string) error {
+// reserveTenant records that tenant has a worker. It fails if the previous worker is still running.
+func (s *server) reserveTenant(tenant string) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.tenants[tenant] {
-		return errors.New("the tenant has a worker that has not ended")
+		return errors.New("the tenant's previous worker has not exited yet")
 	}
 	s.tenants[tenant] = true
 	return nil
 }
 
-func (s *server) release(tenant string) {
+func (s *server) releaseTenant(tenant string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	delete(s.tenants, tenant)
 }
 
-// spawnChild clones the child on the forking thread and watches it from then on.
-func (s *server) spawnChild(c *child, b childSpec) error {
-	type result struct {
-		process *os.Process
-		err     error
+// spawnChild starts c on the forking thread, registers it and begins to wait for its exit.
+func (s *server) spawnChild(c *child, spec childSpec) error {
+	process, err := s.forkOnThread(s.host, spec)
+	if err != nil {
+		return fmt.Errorf("clone: %w", err)
 	}
-	done := make(chan result)
-	s.forks <- func() {
-		p, err := s.host.fork(b)
-		done <- result{p, err}
-	}
-	r := <-done
-	if r.err != nil {
-		return fmt.Errorf("clone: %w", r.err)
-	}
-	c.process = r.process
+	c.process = process
+
 	s.mu.Lock()
 	s.children[c.id] = c
 	if s.closing || (c.owner != 0 && s.children[c.owner] == nil) {
-		_ = c.process.Kill() // who asked for it is gone
+		_ = c.process.Kill() // The supervisor or the plugin's worker is already gone.
 	}
 	s.mu.Unlock()
-	s.busy.Go(func() { s.watch(c) })
+	s.tasks.Go(func() { s.reap(c) })
 	return nil
 }
 
-// settleIn moves the child into its cgroup, which takes milliseconds on v1,
-// while its runtime starts and before it is told anything, and answers. tell
-// runs when the child may learn what it is to do.
-func (s *server) settleIn(c *child, tell func() error, answers ...*os.File) error {
-	err := c.group.join(c.process.Pid)
-	if err == nil && tell != nil {
-		err = tell()
+// finishStart moves c into its cgroup, calls afterJoin if it is not nil, and replies to the
+// supervisor with the PID and files. Joining a v1 cgroup takes milliseconds, which overlap with
+// the startup of the child's runtime. The child receives no instructions before it has joined.
+// On failure, finishStart kills the child and replies with the error.
+func (s *server) finishStart(c *child, afterJoin func() error, files ...*os.File) {
+	err := c.cgroup.join(c.process.Pid)
+	if err == nil && afterJoin != nil {
+		err = afterJoin()
 	}
 	if err != nil {
-		_ = c.process.Kill() // watch cleans up
-		s.answer(c.id, reply{Err: fmt.Sprintf("join the cgroup: %v", err)})
-		return nil
+		_ = c.process.Kill() // reap cleans up.
+		s.sendReply(c.id, reply{Err: fmt.Sprintf("join the cgroup: %v", err)})
+		return
 	}
-	s.answer(c.id, reply{PID: c.process.Pid}, answers...)
-	return nil
+	s.sendReply(c.id, reply{PID: c.process.Pid}, files...)
 }
 
-// watch waits for the end of the child, ends what depends on it, cleans up and
-// reports.
-func (s *server) watch(c *child) {
+// reap waits for c to exit, kills its plugins, releases its resources and notifies the supervisor.
+func (s *server) reap(c *child) {
 	state, err := c.process.Wait()
 	exit := Exit{Code: -1}
 	if err == nil {
@@ -156,10 +149,11 @@ func (s *server) watch(c *child) {
 		if status.Signaled() {
 			exit.Signal = status.Signal()
 		}
-		if c.portal && exit.Code > 128 {
+		if c.isSandboxInit && exit.Code > 128 {
 			exit = Exit{Code: -1, Signal: syscall.Signal(exit.Code - 128)}
 		}
 	}
+
 	s.mu.Lock()
 	delete(s.children, c.id)
 	for _, other := range s.children {
@@ -168,55 +162,57 @@ func (s *server) watch(c *child) {
 		}
 	}
 	s.mu.Unlock()
-	exit.OOM = exit.Signal == syscall.SIGKILL && c.group.oomKilled()
-	c.group.remove()
+
+	exit.OOM = exit.Signal == syscall.SIGKILL && c.cgroup.oomKilled()
+	c.cgroup.remove()
 	c.cleanup()
-	s.answer(c.id, reply{Exit: &exit})
+	s.sendReply(c.id, reply{Exit: &exit})
 }
 
-// fork makes the process. Only the forking thread calls it: the working
-// directory belongs to the whole spawner, and the child of a thread dies with
-// the thread.
-func (h host) fork(b childSpec) (*os.Process, error) {
-	// The child is born standing in its folder, so that it needs no right to
-	// walk there; the binary is executed by descriptor for the same reason.
-	if err := os.Chdir(b.dir); err != nil {
+// fork starts a process. It must be called on the forking thread: it changes the working
+// directory of the whole spawner, and a child is killed when the thread that started it exits.
+func (h hostFeatures) fork(spec childSpec) (*os.Process, error) {
+	// The child inherits its working directory and is executed through a descriptor, so its UID
+	// needs no permission to traverse either path.
+	if err := os.Chdir(spec.dir); err != nil {
 		return nil, err
 	}
 	defer func() { _ = os.Chdir("/") }()
-	fds := make([]uintptr, len(b.files))
+
+	fds := make([]uintptr, len(spec.files))
 	top := len(fds)
-	for i, f := range b.files {
-		fd, err := number(f)
+	for i, f := range spec.files {
+		fd, err := rawFD(f)
 		if err != nil {
 			return nil, err
 		}
 		fds[i], top = uintptr(fd), max(top, fd)
 	}
-	exe, err := dupAbove(b.binary, top)
+	exe, err := dupAbove(spec.binary, top)
 	if err != nil {
 		return nil, err
 	}
 	defer unix.Close(exe)
-	attr := &syscall.ProcAttr{Env: b.env, Files: fds, Sys: h.attributes(b.slot)}
+
+	attr := &syscall.ProcAttr{Env: spec.env, Files: fds, Sys: h.sysProcAttr(spec.slot)}
 	if attr.Env == nil {
-		attr.Env = []string{} // nil would pass on the spawner's
+		attr.Env = []string{} // nil would pass on the spawner's environment.
 	}
-	if fd, ok := b.group.birthplace(); ok {
+	if fd, ok := spec.cgroup.openForClone(); ok {
 		attr.Sys.UseCgroupFD, attr.Sys.CgroupFD = true, fd
 		defer unix.Close(fd)
 	}
-	pid, err := syscall.ForkExec("/proc/self/fd/"+strconv.Itoa(exe), b.argv, attr)
-	runtime.KeepAlive(b.files)
+	pid, err := syscall.ForkExec("/proc/self/fd/"+strconv.Itoa(exe), spec.argv, attr)
+	runtime.KeepAlive(spec.files)
 	if err != nil {
 		return nil, err
 	}
-	return os.FindProcess(pid) // by descriptor: the number cannot be another's later
+	return os.FindProcess(pid) // This uses a pidfd, so a reused PID is never signaled.
 }
 
-// number is the descriptor's number. Unlike Fd it leaves the file as it is: a
-// listener is shared with the supervisor, which needs it not to block.
-func number(f *os.File) (n int, err error) {
+// rawFD returns f's descriptor. Unlike f.Fd, it does not switch the file to blocking mode, which
+// would break a listener that is shared with the supervisor.
+func rawFD(f *os.File) (n int, err error) {
 	raw, err := f.SyscallConn()
 	if err != nil {
 		return 0, err
@@ -225,10 +221,10 @@ func number(f *os.File) (n int, err error) {
 	return n, err
 }
 
-// dupAbove gives the binary a number that the shuffling of the child's
-// descriptors cannot hit.
+// dupAbove duplicates binary's descriptor to a number well above top, so that it is not
+// overwritten when the child's descriptors are moved into place.
 func dupAbove(binary *os.File, top int) (int, error) {
-	fd, err := number(binary)
+	fd, err := rawFD(binary)
 	if err != nil {
 		return 0, err
 	}
@@ -236,8 +232,8 @@ func dupAbove(binary *os.File, top int) (int, error) {
 	return unix.FcntlInt(uintptr(fd), unix.F_DUPFD_CLOEXEC, top+room)
 }
 
-// attributes are the kernel's part of a childSpec.
-func (h host) attributes(slot uint32) *syscall.SysProcAttr {
+// sysProcAttr returns the namespaces and credentials for a process of the tenant with this UID slot.
+func (h hostFeatures) sysProcAttr(slot uint32) *syscall.SysProcAttr {
 	attr := &syscall.SysProcAttr{Setsid: true, Pdeathsig: syscall.SIGKILL}
 	uid, gid := h.ids(slot)
 	switch {
@@ -246,19 +242,19 @@ func (h host) attributes(slot uint32) *syscall.SysProcAttr {
 			syscall.CLONE_NEWIPC | syscall.CLONE_NEWUTS | syscall.CLONE_NEWCGROUP
 		attr.UidMappings = []syscall.SysProcIDMap{{ContainerID: 0, HostID: uid, Size: 1}}
 		attr.GidMappings = []syscall.SysProcIDMap{{ContainerID: 0, HostID: gid, Size: 1}}
-		// Only root may drop supplementary groups in a new user namespace;
-		// others keep theirs, which mean nothing to an empty root.
-		attr.GidMappingsEnableSetgroups = h.ownUIDs
-		attr.Credential = &syscall.Credential{NoSetGroups: !h.ownUIDs}
-	case h.ownUIDs:
+		// Only root may drop supplementary groups in a new user namespace. Other users keep
+		// theirs, which grant nothing in the sandbox's empty root directory.
+		attr.GidMappingsEnableSetgroups = h.tenantUIDs
+		attr.Credential = &syscall.Credential{NoSetGroups: !h.tenantUIDs}
+	case h.tenantUIDs:
 		attr.Credential = &syscall.Credential{Uid: uint32(uid), Gid: uint32(gid)}
 	}
 	return attr
 }
 
-// ids are the uid and gid of a tenant as the host sees them.
-func (h host) ids(slot uint32) (uid, gid int) {
-	if h.ownUIDs {
+// ids returns the host's UID and GID for a tenant's UID slot.
+func (h hostFeatures) ids(slot uint32) (uid, gid int) {
+	if h.tenantUIDs {
 		return BaseUID + int(slot), BaseUID + int(slot)
 	}
 	return os.Getuid(), os.Getgid()

@@ -8,18 +8,18 @@ import (
 	"syscall"
 )
 
-// The layout of a tenant's folder. The tenant's uid may pass through the folder
-// and owns what is mounted for it; nobody else reaches it, because the folder
-// above belongs to the supervisor alone.
+// Names in a tenant's directory. The tenant's UID can traverse the directory and owns the
+// subdirectory that is mounted into its sandbox. No other user can reach it, because only the
+// supervisor has access to the parent directory.
 const (
-	rootName    = "root" // becomes the process's root: empty but for a mount point
-	dataName    = "data" // the worker's data
-	pluginsName = "plugins"
-	runName     = "run" // a plugin's sockets
+	rootName    = "root"    // the sandbox's root directory, empty except for a mount point
+	dataName    = "data"    // the worker's data
+	pluginsName = "plugins" // one subdirectory per plugin process
+	runName     = "run"     // a plugin's sockets
 )
 
-// prepareDir makes what is missing in the folder of a tenant's process: root/NAME and NAME.
-func (h host) prepareDir(dir, name string, slot uint32) error {
+// prepareDir creates the directories root/NAME and NAME in dir, and removes stale plugin directories.
+func (h hostFeatures) prepareDir(dir, name string, slot uint32) error {
 	if !filepath.IsAbs(dir) {
 		return errors.New("not an absolute path")
 	}
@@ -28,16 +28,16 @@ func (h host) prepareDir(dir, name string, slot uint32) error {
 		return err
 	}
 	defer r.Close()
-	// Plugins end with their worker: what lies here is of an earlier life.
+	// Plugins exit with their worker, so these directories are left over from a previous worker.
 	if err := r.RemoveAll(pluginsName); err != nil {
 		return err
 	}
-	return h.layOut(r, name, slot)
+	return h.createLayout(r, name, slot)
 }
 
-// layOut makes root/NAME, the mount point, and NAME, owned by the tenant.
-func (h host) layOut(r *os.Root, name string, slot uint32) error {
-	if h.ownUIDs {
+// createLayout creates the mount point root/NAME and the directory NAME, which the tenant owns.
+func (h hostFeatures) createLayout(r *os.Root, name string, slot uint32) error {
+	if h.tenantUIDs {
 		if err := r.Chmod(".", 0o711); err != nil {
 			return err
 		}
@@ -50,7 +50,7 @@ func (h host) layOut(r *os.Root, name string, slot uint32) error {
 			return err
 		}
 	}
-	if !h.ownUIDs {
+	if !h.tenantUIDs {
 		return nil
 	}
 	uid, gid := h.ids(slot)
@@ -61,7 +61,7 @@ func (h host) layOut(r *os.Root, name string, slot uint32) error {
 	if st, ok := info.Sys().(*syscall.Stat_t); ok && int(st.Uid) == uid && int(st.Gid) == gid {
 		return nil
 	}
-	// Made just now, or by a supervisor that was not root then.
+	// The directory is new, or was created by a supervisor that did not run as root.
 	return fs.WalkDir(r.FS(), name, func(path string, _ fs.DirEntry, err error) error {
 		if err != nil {
 			return err
@@ -70,8 +70,8 @@ func (h host) layOut(r *os.Root, name string, slot uint32) error {
 	})
 }
 
-// preparePluginDir makes a folder for one plugin process and returns its path.
-func (h host) preparePluginDir(dir, name string, slot uint32) (string, error) {
+// preparePluginDir creates the directory of one plugin process and returns its path.
+func (h hostFeatures) preparePluginDir(dir, name string, slot uint32) (string, error) {
 	r, err := os.OpenRoot(dir)
 	if err != nil {
 		return "", err
@@ -86,10 +86,10 @@ func (h host) preparePluginDir(dir, name string, slot uint32) (string, error) {
 		return "", err
 	}
 	defer own.Close()
-	return filepath.Join(dir, path), h.layOut(own, runName, slot)
+	return filepath.Join(dir, path), h.createLayout(own, runName, slot)
 }
 
-// removePluginDir removes it, whatever the plugin left there.
+// removePluginDir removes a plugin's directory with all of its contents.
 func removePluginDir(dir, name string) {
 	r, err := os.OpenRoot(dir)
 	if err != nil {

@@ -204,7 +204,7 @@ func cards(t *testing.T, dir string) (one, other string) {
 func TestEscapesFromWorker(t *testing.T) {
 	t.Run("namespaces", func(t *testing.T) {
 		s := start(t, nil)
-		if !s.has("userns") {
+		if !s.hasLayer("userns") {
 			t.Skip("no namespaces: ", layer(s.Layers(), "userns").Detail)
 		}
 		escapeAsWorker(t, s, false)
@@ -217,7 +217,7 @@ func TestEscapesFromWorker(t *testing.T) {
 
 func needKernel(t *testing.T, s *Spawner) {
 	t.Helper()
-	if !s.has("seccomp") || !s.has("landlock") {
+	if !s.hasLayer("seccomp") || !s.hasLayer("landlock") {
 		t.Skip("the kernel has no seccomp or no Landlock")
 	}
 }
@@ -231,7 +231,7 @@ func escapeAsWorker(t *testing.T, s *Spawner, plain bool) {
 		if plain && e.plain != "=" {
 			want = e.plain
 		}
-		if want == "-" || (e.name == "threads" && !s.has("userns") && !s.has("uid")) {
+		if want == "-" || (e.name == "threads" && !s.hasLayer("userns") && !s.hasLayer("uid")) {
 			continue
 		}
 		t.Run(e.name, func(t *testing.T) {
@@ -271,7 +271,7 @@ func hand(t *testing.T, w *inmate, address string) {
 // TestEscapesFromPlugin tries them in plugin processes.
 func TestEscapesFromPlugin(t *testing.T) {
 	s := start(t, nil)
-	if !s.has("userns") {
+	if !s.hasLayer("userns") {
 		t.Skip("no namespaces: ", layer(s.Layers(), "userns").Detail)
 	}
 	b := layBait(t)
@@ -338,7 +338,7 @@ func TestEscapesOutside(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	confined := !s.has("userns") || !strings.Contains(string(status), "Seccomp:\t0\n")
+	confined := !s.hasLayer("userns") || !strings.Contains(string(status), "Seccomp:\t0\n")
 	b := layBait(t)
 	for _, e := range escapes {
 		if e.control == "-" {

@@ -13,57 +13,57 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// maxImage is the largest plugin binary in bytes.
-const maxImage = 256 << 20
+// maxImageBytes is the largest plugin binary in bytes.
+const maxImageBytes = 256 << 20
 
-// image is a sealed copy of a plugin's binary, shared by all processes of the
-// digest so that they share its pages.
+// image is a sealed in-memory copy of a plugin's binary. All processes with the same digest use
+// one image, so that they share its pages.
 type image struct {
 	file  *os.File
 	users int
 }
 
-// seal returns the sealed copy with the digest, made from binary if there is
-// none yet. What is hashed is the copy, after nobody can change it any more: a
-// file that is swapped or rewritten meanwhile makes no difference. The caller
-// gives it back by unseal.
-func (s *server) seal(binary *os.File, digest string) (*os.File, error) {
+// acquireImage returns the image with this digest, and creates it from binary if necessary. The
+// digest is verified on the copy after it has become immutable, so swapping or rewriting the file
+// in the meantime has no effect. The caller must call releaseImage.
+func (s *server) acquireImage(binary *os.File, digest string) (*os.File, error) {
 	s.mu.Lock()
-	if have := s.images[digest]; have != nil {
-		have.users++
+	if img := s.images[digest]; img != nil {
+		img.users++
 		s.mu.Unlock()
-		return have.file, nil
+		return img.file, nil
 	}
 	s.mu.Unlock()
 	f, err := sealedCopy(binary)
 	if err != nil {
 		return nil, fmt.Errorf("copy the plugin's binary: %w", err)
 	}
-	if err := check(f, digest); err != nil {
+	if err := verifyImage(f, digest); err != nil {
 		_ = f.Close()
 		return nil, err
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if have := s.images[digest]; have != nil { // another start was faster
+	if img := s.images[digest]; img != nil { // A concurrent start has created the image.
 		_ = f.Close()
-		have.users++
-		return have.file, nil
+		img.users++
+		return img.file, nil
 	}
 	s.images[digest] = &image{file: f, users: 1}
 	return f, nil
 }
 
-// unseal gives an image back. The one that fell idle last is kept: copying and
-// hashing it for every restart of a plugin that crashes would cost the others.
-func (s *server) unseal(digest string) {
+// releaseImage ends one use of an image. The image that became idle last is kept, so that a
+// crashing plugin does not cost a copy and a hash on every restart.
+func (s *server) releaseImage(digest string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	have := s.images[digest]
-	if have == nil {
+	img := s.images[digest]
+	if img == nil {
 		return
 	}
-	if have.users--; have.users > 0 || s.idleImage == digest {
+	img.users--
+	if img.users > 0 || s.idleImage == digest {
 		return
 	}
 	if old := s.images[s.idleImage]; old != nil && old.users == 0 {
@@ -73,11 +73,11 @@ func (s *server) unseal(digest string) {
 	s.idleImage = digest
 }
 
-// sealedCopy is a read-only descriptor of an anonymous, unchangeable copy.
+// sealedCopy copies binary into an immutable memfd and returns a read-only descriptor of it.
 func sealedCopy(binary *os.File) (*os.File, error) {
 	const name, flags = "bulkhead-plugin", unix.MFD_CLOEXEC | unix.MFD_ALLOW_SEALING
 	fd, err := unix.MemfdCreate(name, flags|unix.MFD_EXEC)
-	if errors.Is(err, unix.EINVAL) { // before Linux 6.3 all are executable
+	if errors.Is(err, unix.EINVAL) { // Before Linux 6.3, MFD_EXEC does not exist and every memfd is executable.
 		fd, err = unix.MemfdCreate(name, flags)
 	}
 	if err != nil {
@@ -85,12 +85,12 @@ func sealedCopy(binary *os.File) (*os.File, error) {
 	}
 	w := os.NewFile(uintptr(fd), name)
 	defer w.Close()
-	n, err := io.Copy(w, io.LimitReader(binary, maxImage+1))
+	n, err := io.Copy(w, io.LimitReader(binary, maxImageBytes+1))
 	if err != nil {
 		return nil, err
 	}
-	if n > maxImage {
-		return nil, fmt.Errorf("it is larger than %d bytes", maxImage)
+	if n > maxImageBytes {
+		return nil, fmt.Errorf("it is larger than %d bytes", maxImageBytes)
 	}
 	if err := w.Chmod(0o555); err != nil {
 		return nil, err
@@ -99,15 +99,16 @@ func sealedCopy(binary *os.File) (*os.File, error) {
 	if _, err := unix.FcntlInt(w.Fd(), unix.F_ADD_SEALS, seals); err != nil {
 		return nil, fmt.Errorf("seal: %w", err)
 	}
-	// A file that anybody has open for writing cannot be executed.
+	// A file that is open for writing cannot be executed, so reopen it read-only.
 	return os.Open("/proc/self/fd/" + strconv.Itoa(int(w.Fd())))
 }
 
-// ErrDigestMismatch means that a plugin's binary is not the one that was registered.
+// ErrDigestMismatch means that a plugin's binary does not have its registered SHA-256.
 var ErrDigestMismatch = errors.New("the plugin's binary was changed")
 
-// check compares the digest and refuses what could not run in an empty root.
-func check(f *os.File, digest string) error {
+// verifyImage checks the digest of f and that it is a static ELF binary, which can run in the
+// sandbox's empty root directory.
+func verifyImage(f *os.File, digest string) error {
 	sum := sha256.New()
 	if _, err := io.Copy(sum, f); err != nil {
 		return fmt.Errorf("hash the plugin's binary: %w", err)

@@ -90,9 +90,9 @@ func checkProcess(t *testing.T, pid int) {
 func TestRequiredLayerIsNamed(t *testing.T) {
 	s := start(t, func(c *Config) { c.NoNamespaces = true })
 	w := spawnChild(t, s, "acme", tenantDir(t, "acme"), Limits{})
-	box := s.Sandbox()
-	box.Require = []string{"seccomp", "net"}
-	a, err := w.order(orders{Sandbox: box})
+	sandbox := s.Sandbox()
+	sandbox.Require = []string{"seccomp", "net"}
+	a, err := w.order(orders{Sandbox: sandbox})
 	if err != nil || !strings.Contains(a.Err, "net: no namespaces") {
 		t.Errorf("got %q, %v", a.Err, err)
 	}
@@ -137,7 +137,7 @@ func TestOneWorkerPerTenant(t *testing.T) {
 
 func TestOutOfMemoryIsTold(t *testing.T) {
 	s := start(t, nil)
-	if !s.has("cgroup") {
+	if !s.hasLayer("cgroup") {
 		t.Skip("no cgroups: ", layer(s.Layers(), "cgroup").Detail)
 	}
 	w := spawnChild(t, s, "acme", tenantDir(t, "acme"), Limits{MemoryBytes: 64 << 20})
@@ -191,7 +191,7 @@ func TestSupervisorToKill(t *testing.T) {
 		t.Fatal(err, a.Err)
 	}
 	portal := w.PID()
-	if s.has("userns") {
+	if s.hasLayer("userns") {
 		m := serve(t, s, nil)
 		m.connect()
 		portal = m.PID()
@@ -252,7 +252,7 @@ func TestSpawnerKilled(t *testing.T) {
 // TestCgroups looks at the files of a worker's cgroup.
 func TestCgroups(t *testing.T) {
 	s := start(t, nil)
-	if !s.has("cgroup") {
+	if !s.hasLayer("cgroup") {
 		t.Skip("no cgroups: ", layer(s.Layers(), "cgroup").Detail)
 	}
 	if layer(s.Layers(), "cgroup").Detail != "v1" {

@@ -16,24 +16,24 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// socketFD is where the spawner finds its socket.
+// socketFD is the descriptor of the spawner's socket to the supervisor.
 const socketFD = 3
 
-// Main is the spawner process. It returns the exit status when the supervisor
-// is gone and nothing of its children is left.
+// Main runs the spawner process. It returns the exit status after the supervisor has disconnected
+// and all children have been cleaned up.
 func Main() int {
-	// Whatever the supervisor's own parent left open must not reach a tenant.
+	// Descriptors inherited from the supervisor's parent must not leak into a tenant's process.
 	if err := unix.CloseRange(socketFD, math.MaxUint32, unix.CLOSE_RANGE_CLOEXEC); err != nil && !errors.Is(err, unix.ENOSYS) {
 		return fail(fmt.Errorf("mark descriptors: %w", err))
 	}
-	// The folders that tenants' uids pass through get the modes that are asked
-	// for, whatever the service's own umask is.
+	// Tenants' UIDs must be able to traverse the directories created here, whatever the
+	// service's umask is.
 	unix.Umask(0o022)
-	// A child is killed when the thread that made it ends, not the process: all
-	// are made by this thread, which stays.
+	// Pdeathsig kills a child when the thread that forked it exits, so all children are forked
+	// by this thread, which lives as long as the process.
 	runtime.LockOSThread()
-	// End of file is the only order to end. Handlers, unlike ignored signals,
-	// are not inherited by children.
+	// The spawner exits only when its socket is closed. The signals are handled rather than
+	// ignored, because children would inherit ignored signals.
 	signal.Notify(make(chan os.Signal, 1), unix.SIGINT, unix.SIGTERM, unix.SIGHUP)
 	conn, err := packetConn(os.NewFile(socketFD, "supervisor"))
 	if err != nil {
@@ -62,23 +62,23 @@ func fail(err error) int {
 // server is the spawner's state.
 type server struct {
 	conn    *net.UnixConn
-	null    *os.File
-	forks   chan func() // run by the one thread that may fork
-	busy    sync.WaitGroup
-	worker  *os.File // binary; set by opInit, before anything else runs
-	scratch string   // as in Config
-	host    host
-	groups  groups
+	null    *os.File       // /dev/null
+	forks   chan func()    // functions to run on the forking thread
+	tasks   sync.WaitGroup // running requests and children
+	worker  *os.File       // the bulkhead-worker binary; set by opInit before any other request
+	scratch string         // Config.ScratchDir
+	host    hostFeatures
+	cgroups cgroupTree
 
 	mu        sync.Mutex
 	closing   bool
 	children  map[uint64]*child
-	tenants   map[string]bool   // that have a worker
+	tenants   map[string]bool   // tenants that have a worker
 	images    map[string]*image // sealed plugin binaries by digest
-	idleImage string            // digest of the image that fell idle last
+	idleImage string            // digest of the image that became idle last
 }
 
-// serve reads requests until the supervisor is gone, then ends everything.
+// serve handles requests until the supervisor disconnects, and then kills all children.
 func (s *server) serve() {
 	defer close(s.forks)
 	for ready := false; ; {
@@ -87,46 +87,47 @@ func (s *server) serve() {
 		if err != nil {
 			break
 		}
-		if (r.Op == opInit) == ready {
+		if (r.Op == opInit) == ready { // opInit must come first, and only once.
 			closeAll(files)
-			s.answer(r.ID, reply{Err: "request " + r.Op + " is out of order"})
+			s.sendReply(r.ID, reply{Err: "request " + r.Op + " is out of order"})
 			continue
 		}
 		if r.Op == opInit {
 			ready = s.init(r, files)
 			continue
 		}
-		s.busy.Go(func() {
+		s.tasks.Go(func() {
 			defer closeAll(files)
 			s.handle(r, files)
 		})
 	}
 	s.mu.Lock()
-	s.closing = true // a child that is being born now is killed at its registration
+	s.closing = true // spawnChild kills any child that is being started now.
 	for _, c := range s.children {
 		_ = c.process.Kill()
 	}
 	s.mu.Unlock()
-	s.busy.Wait()
-	s.groups.close()
+	s.tasks.Wait()
+	s.cgroups.close()
 }
 
 func (s *server) init(r request, files []*os.File) bool {
 	if r.Init == nil || len(files) != 1 {
 		closeAll(files)
-		s.answer(r.ID, reply{Err: "the first request needs the worker's binary"})
+		s.sendReply(r.ID, reply{Err: "the first request needs the worker's binary"})
 		return false
 	}
 	s.worker, s.scratch = files[0], r.Init.ScratchDir
-	s.groups = openGroups(r.Init.NoCgroups)
+	s.cgroups = openCgroupTree(r.Init.NoCgroups)
 	var layers []control.Layer
 	var err error
-	if s.host, layers, err = s.probe(*r.Init); err != nil {
-		s.answer(r.ID, reply{Err: err.Error()})
+	s.host, layers, err = s.probe(*r.Init)
+	if err != nil {
+		s.sendReply(r.ID, reply{Err: err.Error()})
 		return false
 	}
-	layers = slices.DeleteFunc(layers, func(l control.Layer) bool { return l.Name == "cgroup" }) // the first worker had none
-	s.answer(r.ID, reply{Layers: append(layers, s.groups.layer())})
+	layers = slices.DeleteFunc(layers, func(l control.Layer) bool { return l.Name == "cgroup" }) // The probe ran without a cgroup.
+	s.sendReply(r.ID, reply{Layers: append(layers, s.cgroups.layer())})
 	return true
 }
 
@@ -137,15 +138,16 @@ func (s *server) handle(r request, files []*os.File) {
 		err = s.startWorker(r.ID, *r.Worker, files)
 	case r.Op == opPlugin && r.Plugin != nil && len(files) == 1:
 		err = s.startPlugin(r.ID, r.Process, *r.Plugin, files[0])
-	case r.Op == opTry && r.Plugin != nil && len(files) == 1:
-		err = s.tryPlugin(r.ID, *r.Plugin, files[0])
+	case r.Op == opDescribe && r.Plugin != nil && len(files) == 1:
+		err = s.describePlugin(r.ID, *r.Plugin, files[0])
 	case r.Op == opServer && r.Server != nil && len(files) == 2:
 		err = s.startServer(r.ID, *r.Server, files)
 	case r.Op == opConnect:
 		err = s.connect(r.ID, r.Process, r.Name)
 	case r.Op == opReady:
-		if err = s.ready(r.Process); err == nil {
-			s.answer(r.ID, reply{})
+		err = s.markReady(r.Process)
+		if err == nil {
+			s.sendReply(r.ID, reply{})
 		}
 	case r.Op == opKill:
 		if c := s.child(r.Process); c != nil {
@@ -153,15 +155,15 @@ func (s *server) handle(r request, files []*os.File) {
 		}
 		return
 	default:
-		err = fmt.Errorf("request %q with %d descriptors is not understood", r.Op, len(files))
+		err = fmt.Errorf("invalid request %q with %d descriptors", r.Op, len(files))
 	}
 	if err != nil {
-		s.answer(r.ID, reply{Err: err.Error(), Forged: errors.Is(err, ErrDigestMismatch)})
+		s.sendReply(r.ID, reply{Err: err.Error(), DigestMismatch: errors.Is(err, ErrDigestMismatch)})
 	}
 }
 
-// answer sends a reply. A supervisor that is gone needs none.
-func (s *server) answer(id uint64, r reply, files ...*os.File) {
+// sendReply sends a reply to the supervisor. An error means that the supervisor is gone, so it is ignored.
+func (s *server) sendReply(id uint64, r reply, files ...*os.File) {
 	r.ID = id
 	_ = sendPacket(s.conn, r, files)
 }
@@ -172,12 +174,12 @@ func (s *server) child(id uint64) *child {
 	return s.children[id]
 }
 
-func (s *server) ready(id uint64) error {
+func (s *server) markReady(id uint64) error {
 	c := s.child(id)
 	if c == nil {
-		return errEnded
+		return errProcessExited
 	}
-	return c.group.settle(c.limits)
+	return c.cgroup.endBoost(c.limits)
 }
 
-var errEnded = fmt.Errorf("the process has ended: %w", syscall.ESRCH)
+var errProcessExited = fmt.Errorf("the process has ended: %w", syscall.ESRCH)

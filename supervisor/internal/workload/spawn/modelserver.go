@@ -13,54 +13,53 @@ import (
 	"github.com/bulkhead-ai/bulkhead/worker/control"
 )
 
-// startPatience bounds the making of a server's sandbox; what the server then
-// does before it listens is not part of it.
-const startPatience = time.Minute
+// sandboxSetupTimeout limits the setup of a model server's sandbox. It does not cover the time
+// that the server then takes to start listening.
+const sandboxSetupTimeout = time.Minute
 
-// ServerSpec describes a model server: a program of any kind, which runs in a
-// sandbox of its own, without a network and without a disk to write to. The files
-// and folders that are named must exist.
+// ServerSpec describes a model server: an arbitrary program that runs in its own sandbox, without
+// a network and without a writable disk. All files and directories that it names must exist.
 type ServerSpec struct {
 	Tenant bulkhead.TenantID
-	Slot   uint32   // the tenant's; see [Spawner.ServerUID]
-	Name   string   // of the model
-	Argv   []string // the first is an absolute path; when this process ends, so does all that it started
-	Env    []string // beside HOME, TMPDIR and PATH; no secrets: the host can read it
+	Slot   uint32   // the tenant's UID slot; see [Spawner.ServerUID]
+	Name   string   // name of the model
+	Argv   []string // command line, starting with an absolute path; its descendants are killed when it exits
+	Env    []string // added to HOME, TMPDIR and PATH; it must contain no secrets, because the host can read it
 
-	Read    []string // files and folders of the host beside /usr and the like, shown at the same paths
-	Weights string   // folder, shown at /weights; "" = none
-	Devices []string // nodes beside /dev/null, zero and urandom
-	Port    int      // on which it listens at 127.0.0.1; 0 = it listens at the unix socket control.ModelSocket
+	Read    []string // host paths that are mounted read-only at the same path, in addition to system directories
+	Weights string   // directory that is mounted at /weights; may be empty
+	Devices []string // device files in addition to /dev/null, /dev/zero and /dev/urandom
+	Port    int      // port on 127.0.0.1 on which the server listens; 0 means the unix socket control.ModelSocket
 
-	Limits Limits   // 0 = 4 GiB, 128 threads
-	Log    *os.File // becomes 1 and 2; stays the caller's
+	Limits Limits   // the defaults are 4 GiB and 128 threads
+	Log    *os.File // the server's stdout and stderr; the caller keeps ownership
 }
 
-// ServerUID is the uid that a tenant's model servers have, which must be able to
-// read Weights and what Read names.
+// ServerUID returns the UID of the model servers of the tenant with this slot. That UID must be
+// able to read ServerSpec.Weights and ServerSpec.Read.
 func (s *Spawner) ServerUID(slot uint32) int {
-	uid, _ := host{ownUIDs: s.givesUIDs()}.ids(slot + serverSlots)
+	uid, _ := hostFeatures{tenantUIDs: s.hasTenantUIDs()}.ids(slot + serverSlotOffset)
 	return uid
 }
 
-// givesUIDs reports whether tenants have uids of their own. An ordinary user's may be
-// as high as theirs.
-func (s *Spawner) givesUIDs() bool { return os.Geteuid() == 0 && s.has("uid") }
+// hasTenantUIDs reports whether each tenant has its own UID. The "uid" layer alone does not prove
+// that, because an unprivileged user's UID can be in the same range as the tenants' UIDs.
+func (s *Spawner) hasTenantUIDs() bool { return os.Geteuid() == 0 && s.hasLayer("uid") }
 
-// StartServer starts a model server. It has been executed when Server returns, and
-// listens when [Spawner.ConnectServer] succeeds. It ends with the spawner, and
-// its process's exit status is the server's. A host without namespaces refuses.
+// StartServer starts a model server. The program has been executed when StartServer returns, and
+// is listening once [Spawner.ConnectServer] succeeds. The Process exits with the server's exit
+// status. StartServer fails on a host without user namespaces.
 func (s *Spawner) StartServer(spec ServerSpec) (*Process, error) {
-	p, err := s.server(spec)
+	p, err := s.startServer(spec)
 	if err != nil {
 		return nil, fmt.Errorf("start the model server %s of %s: %w", spec.Name, spec.Tenant, err)
 	}
 	return p, nil
 }
 
-func (s *Spawner) server(spec ServerSpec) (*Process, error) {
-	if !s.has("userns") {
-		return nil, errors.New("this host gives it no namespaces of its own; see `bulkhead doctor`")
+func (s *Spawner) startServer(spec ServerSpec) (*Process, error) {
+	if !s.hasLayer("userns") {
+		return nil, errors.New("this host does not allow the namespaces that its sandbox needs; see `bulkhead doctor`")
 	}
 	if !filepath.IsAbs(spec.Argv[0]) {
 		return nil, errors.New("the program needs an absolute path")
@@ -68,9 +67,9 @@ func (s *Spawner) server(spec ServerSpec) (*Process, error) {
 	limits := spec.Limits.withDefaults(4 << 30)
 	start := control.ServerStart{
 		Argv: spec.Argv, Env: append([]string{"HOME=/tmp", "TMPDIR=/tmp", "PATH=/usr/local/bin:/usr/bin:/bin"}, spec.Env...),
-		DetachedMounts: s.givesUIDs(), Port: spec.Port, MemoryBytes: limits.MemoryBytes,
+		DetachedMounts: s.hasTenantUIDs(), Port: spec.Port, MemoryBytes: limits.MemoryBytes,
 	}
-	if !s.has("cgroup") {
+	if !s.hasLayer("cgroup") {
 		start.DataBytes = limits.MemoryBytes
 	}
 	r := request{Op: opServer, Server: &serverRequest{
@@ -78,7 +77,7 @@ func (s *Spawner) server(spec ServerSpec) (*Process, error) {
 	}}
 	bind := func(from, to string, device bool) {
 		start.Binds = append(start.Binds, control.Bind{From: from, To: to, Device: device})
-		r.Server.Trees = append(r.Server.Trees, from)
+		r.Server.Mounts = append(r.Server.Mounts, from)
 	}
 	if spec.Weights != "" {
 		bind(spec.Weights, "/weights", false)
@@ -89,43 +88,43 @@ func (s *Spawner) server(spec ServerSpec) (*Process, error) {
 	for _, path := range append([]string{"/dev/null", "/dev/zero", "/dev/urandom"}, spec.Devices...) {
 		bind(path, path, true)
 	}
+
 	ours, theirs, err := connPair(syscall.SOCK_SEQPACKET)
 	if err != nil {
 		return nil, err
 	}
 	defer theirs.Close()
 	p := newProcess(s)
-	p.portal = control.NewBroker(control.NewBrokerConn(ours))
-	if _, err := s.childSpec(p, r, spec.Log, theirs); err != nil {
-		_ = p.portal.Close()
+	p.sandboxInit = control.NewBroker(control.NewBrokerConn(ours))
+	if _, err := s.startProcess(p, r, spec.Log, theirs); err != nil {
+		_ = p.sandboxInit.Close()
 		return nil, err
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), startPatience)
+	ctx, cancel := context.WithTimeout(context.Background(), sandboxSetupTimeout)
 	defer cancel()
-	if err := p.portal.StartServer(ctx, start); err != nil {
+	if err := p.sandboxInit.StartServer(ctx, start); err != nil {
 		p.Kill()
 		return nil, err
 	}
 	return p, nil
 }
 
-// ConnectServer returns a socket that is connected to the server. While the
-// server does not listen, and after its end, it is an error.
+// ConnectServer returns a socket that is connected to the model server p. It fails if the server
+// is not listening yet or has exited.
 func (s *Spawner) ConnectServer(ctx context.Context, p *Process) (*os.File, error) {
-	f, err := p.portal.ConnectServer(ctx)
+	f, err := p.sandboxInit.ConnectServer(ctx)
 	if err != nil {
 		return nil, fmt.Errorf("connect to the model server: %w", err)
 	}
 	return f, nil
 }
 
-// StopServer asks the server to end, by SIGTERM, and ends it and all of its
-// sandbox after grace. What the kernel does not let go may then still be there:
-// Process.Done tells.
+// StopServer sends SIGTERM to the model server p, and kills its whole sandbox after grace. A
+// process that is blocked in the kernel can survive that; Process.Done reports when all are gone.
 func (s *Spawner) StopServer(p *Process, grace time.Duration) {
 	ctx, cancel := context.WithTimeout(context.Background(), grace)
 	defer cancel()
-	_ = p.portal.StopServer(ctx) // it fails if the server has ended
+	_ = p.sandboxInit.StopServer(ctx) // it fails if the server has ended
 	select {
 	case <-p.Done():
 	case <-ctx.Done():

@@ -27,7 +27,7 @@ type modelServer struct {
 // serve starts the fixture, or what change makes of it, as a model server.
 func serve(t testing.TB, s *Spawner, change func(*ServerSpec)) *modelServer {
 	t.Helper()
-	if !s.has("userns") {
+	if !s.hasLayer("userns") {
 		t.Skip("no namespaces: ", layer(s.Layers(), "userns").Detail)
 	}
 	log, err := os.CreateTemp(t.TempDir(), "log")
@@ -166,7 +166,7 @@ func TestModelServerIsConfined(t *testing.T) {
 // TestModelServerIsNotItsWorker: they have different uids on the host.
 func TestModelServerIsNotItsWorker(t *testing.T) {
 	s := start(t, nil)
-	if !s.givesUIDs() {
+	if !s.hasTenantUIDs() {
 		t.Skip("without root there are no other uids")
 	}
 	m := serve(t, s, nil)
@@ -267,7 +267,7 @@ func TestModelServerHasLittleMemory(t *testing.T) {
 		spec.Argv, spec.Env = []string{fixture, "attack"}, []string{`ESCAPE_ORDERS={"attempts":["memory"]}`}
 		spec.Limits.MemoryBytes = 64 << 20
 	})
-	if e := m.wait(); s.has("cgroup") && !e.OOM || e.Code == 0 {
+	if e := m.wait(); s.hasLayer("cgroup") && !e.OOM || e.Code == 0 {
 		t.Errorf("ended with %v: %s", e, m.said())
 	}
 }
@@ -298,14 +298,14 @@ func TestModelServerRefused(t *testing.T) {
 		s      *Spawner
 		change func(*ServerSpec)
 	}{
-		{"no namespaces", plain, func(*ServerSpec) {}},
+		{"does not allow the namespaces", plain, func(*ServerSpec) {}},
 		{"absolute", s, func(spec *ServerSpec) { spec.Argv = []string{"true"} }},
 		{"no such file", s, func(spec *ServerSpec) { spec.Argv = []string{"/does/not/exist"} }},
 		{"no such file", s, func(spec *ServerSpec) { spec.Weights = "/does/not/exist" }},
 		{"not a place", s, func(spec *ServerSpec) { spec.Read = []string{"/"} }},
-		{"not a model", s, func(spec *ServerSpec) { spec.Name = "../x" }},
+		{"invalid model name", s, func(spec *ServerSpec) { spec.Name = "../x" }},
 	} {
-		if c.s == s && !s.has("userns") {
+		if c.s == s && !s.hasLayer("userns") {
 			continue
 		}
 		spec := good

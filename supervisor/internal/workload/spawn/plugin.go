@@ -14,47 +14,48 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// socketDirVariable is how go-plugin learns where to put its socket.
+// socketDirVariable is the environment variable that selects the directory of go-plugin's socket.
 const socketDirVariable = "PLUGIN_UNIX_SOCKET_DIR"
 
-// startPlugin starts a plugin of the worker with the number owner.
+// startPlugin starts a plugin for the worker whose process ID in this spawner is owner.
 func (s *server) startPlugin(id, owner uint64, r pluginRequest, binary *os.File) (err error) {
 	worker := s.child(owner)
 	switch {
 	case worker == nil || worker.owner != 0:
-		return errEnded
+		return errProcessExited
 	case !bulkhead.ValidName(r.Name):
-		return fmt.Errorf("%q is not a plugin's name", r.Name)
+		return fmt.Errorf("invalid plugin name %q", r.Name)
 	}
-	image, err := s.seal(binary, r.Digest)
+	image, err := s.acquireImage(binary, r.Digest)
 	if err != nil {
 		return err
 	}
 	c := &child{id: id, owner: owner, tenant: worker.tenant, limits: r.Limits.withDefaults(128 << 20), dir: worker.dir, slot: worker.slot}
 	name := strconv.FormatUint(id, 10)
 	c.cleanup = func() {
-		if c.run != nil {
-			_ = c.run.Close()
+		if c.socketDir != nil {
+			_ = c.socketDir.Close()
 		}
 		removePluginDir(c.dir, name)
-		s.unseal(r.Digest)
+		s.releaseImage(r.Digest)
 	}
-	born := false
+	started := false
 	defer func() {
-		if !born {
-			c.group.remove()
+		if !started {
+			c.cgroup.remove()
 			c.cleanup()
 		}
 	}()
+
 	dir, err := s.host.preparePluginDir(c.dir, name, c.slot)
 	if err != nil {
-		return fmt.Errorf("make the plugin's directory: %w", err)
+		return fmt.Errorf("create the plugin's directory: %w", err)
 	}
-	if c.run, err = openPath(filepath.Join(dir, runName)); err != nil {
+	if c.socketDir, err = openPath(filepath.Join(dir, runName)); err != nil {
 		return err
 	}
-	if c.group, err = s.groups.make(c.tenant+"."+name, c.limits); err != nil {
-		return fmt.Errorf("make the cgroup: %w", err)
+	if c.cgroup, err = s.cgroups.create(c.tenant+"."+name, c.limits); err != nil {
+		return fmt.Errorf("create cgroup: %w", err)
 	}
 	pipes, err := openPipes()
 	if err != nil {
@@ -62,27 +63,27 @@ func (s *server) startPlugin(id, owner uint64, r pluginRequest, binary *os.File)
 	}
 	defer pipes.close()
 	err = s.spawnChild(c, childSpec{
-		binary: s.worker, dir: dir, slot: c.slot, group: c.group,
+		binary: s.worker, dir: dir, slot: c.slot, cgroup: c.cgroup,
 		argv: []string{"bulkhead-worker", control.PluginCommand}, env: []string{runtimeEnv()},
 		files: []*os.File{s.null, pipes.out[1], pipes.err[1], pipes.start[0], image},
 	})
 	if err != nil {
 		return err
 	}
-	born = true
-	tell := func() error { return s.orders(pipes.start[1], c, r) }
-	return s.settleIn(c, tell, pipes.out[0], pipes.err[0])
+	started = true
+	s.finishStart(c, func() error { return s.sendPluginStart(pipes.start[1], c, r) }, pipes.out[0], pipes.err[0])
+	return nil
 }
 
-// orders writes the start message and with it lets the plugin go.
-func (s *server) orders(w *os.File, c *child, r pluginRequest) error {
-	box := control.Sandbox{Namespaces: s.host.namespaces, Landlock: true, Seccomp: true, DataDir: runName}
-	if c.group.manager == nil {
-		box.MemoryBytes = lowMemory
+// sendPluginStart writes the start message to w. The plugin's process waits for it before it runs.
+func (s *server) sendPluginStart(w *os.File, c *child, r pluginRequest) error {
+	sandbox := control.Sandbox{Namespaces: s.host.namespaces, Landlock: true, Seccomp: true, DataDir: runName}
+	if c.cgroup.manager == nil {
+		sandbox.MemoryBytes = fallbackDataLimit
 	}
 	sockets := "/" + runName
 	if !s.host.namespaces {
-		sockets = runName // relative to its folder: a host path may be too long for a socket
+		sockets = runName // Use a relative path, because the absolute one may be too long for a socket address.
 	}
 	env := []string{socketDirVariable + "=" + sockets, "TMPDIR=" + sockets}
 	for _, v := range r.Env {
@@ -90,38 +91,38 @@ func (s *server) orders(w *os.File, c *child, r pluginRequest) error {
 			env = append(env, v)
 		}
 	}
-	b, err := json.Marshal(control.PluginStart{Tenant: c.tenant, Name: r.Name, Sandbox: box, Env: env})
+	spec, err := json.Marshal(control.PluginStart{Tenant: c.tenant, Name: r.Name, Sandbox: sandbox, Env: env})
 	if err != nil {
 		return err
 	}
-	if len(b) > control.MaxPluginStart {
+	if len(spec) > control.MaxPluginStart {
 		return errors.New("the plugin's environment is too large")
 	}
-	_, err = w.Write(b)
+	_, err = w.Write(spec)
 	return err
 }
 
-// connect answers with a socket that is connected to the plugin's socket name.
+// connect replies with a connection to the socket name of the plugin process.
 func (s *server) connect(id, process uint64, name string) error {
 	c := s.child(process)
-	if c == nil || c.run == nil {
-		return errEnded
+	if c == nil || c.socketDir == nil {
+		return errProcessExited
 	}
 	if name == "" || len(name) > 64 || name == "." || name == ".." || strings.ContainsAny(name, "/\x00") {
-		return fmt.Errorf("%q is not the name of a socket", name)
+		return fmt.Errorf("invalid socket name %q", name)
 	}
-	conn, err := dial(c.run, name, c.process.Pid)
+	conn, err := dialPlugin(c.socketDir, name, c.process.Pid)
 	if err != nil {
 		return err
 	}
 	defer conn.Close()
-	s.answer(id, reply{}, conn)
+	s.sendReply(id, reply{}, conn)
 	return nil
 }
 
-// dial connects to a socket in a directory that a hostile process fills: no
-// link is followed, and the listener must be that very process.
-func dial(dir *os.File, name string, pid int) (*os.File, error) {
+// dialPlugin connects to the socket name in dir, which an untrusted plugin controls. It follows no
+// symbolic links, and the listener must be the process pid.
+func dialPlugin(dir *os.File, name string, pid int) (*os.File, error) {
 	target, err := openBelow(dir, name)
 	if err != nil {
 		return nil, fmt.Errorf("open the socket: %w", err)
@@ -139,14 +140,14 @@ func dial(dir *os.File, name string, pid int) (*os.File, error) {
 		return nil, err
 	}
 	f := os.NewFile(uintptr(fd), "plugin")
-	// Not blocking: a full backlog is the plugin's fault and an error.
+	// The socket is nonblocking, so a plugin with a full backlog causes an error instead of a hang.
 	if err := unix.Connect(fd, &unix.SockaddrUnix{Name: "/proc/self/fd/" + strconv.Itoa(target)}); err != nil {
 		_ = f.Close()
 		return nil, fmt.Errorf("connect: %w", err)
 	}
 	peer, err := unix.GetsockoptUcred(fd, unix.SOL_SOCKET, unix.SO_PEERCRED)
 	if err == nil && int(peer.Pid) != pid {
-		err = errors.New("another process listens there")
+		err = errors.New("another process listens on the socket")
 	}
 	if err != nil {
 		_ = f.Close()
@@ -155,8 +156,8 @@ func dial(dir *os.File, name string, pid int) (*os.File, error) {
 	return f, nil
 }
 
-// openBelow opens a name of a directory that may be closed meanwhile: then the
-// number of its descriptor may be another file's.
+// openBelow opens name in dir with O_PATH. It pins dir's descriptor during the call, because dir
+// may be closed concurrently and its number reused for another file.
 func openBelow(dir *os.File, name string) (fd int, err error) {
 	raw, err := dir.SyscallConn()
 	if err != nil {
@@ -166,7 +167,7 @@ func openBelow(dir *os.File, name string) (fd int, err error) {
 		fd, err = unix.Openat(int(at), name, unix.O_PATH|unix.O_NOFOLLOW|unix.O_CLOEXEC, 0)
 	}
 	if cerr := raw.Control(open); cerr != nil {
-		return -1, os.ErrClosed // its only error
+		return -1, os.ErrClosed // Control fails only if the file is closed.
 	}
 	return fd, err
 }
@@ -179,10 +180,10 @@ func openPath(path string) (*os.File, error) {
 	return os.NewFile(uintptr(fd), path), nil
 }
 
-// pipes are a plugin's: [0] is read from, [1] written to.
-type pipes struct{ out, err, start [2]*os.File }
+// pluginPipes holds the pipes for a plugin's stdout, stderr and start message. Index 0 is the read end.
+type pluginPipes struct{ out, err, start [2]*os.File }
 
-func openPipes() (p pipes, err error) {
+func openPipes() (p pluginPipes, err error) {
 	for _, pair := range []*[2]*os.File{&p.out, &p.err, &p.start} {
 		if pair[0], pair[1], err = os.Pipe(); err != nil {
 			p.close()
@@ -192,7 +193,7 @@ func openPipes() (p pipes, err error) {
 	return p, nil
 }
 
-func (p pipes) close() {
+func (p pluginPipes) close() {
 	for _, pair := range [][2]*os.File{p.out, p.err, p.start} {
 		if pair[0] != nil {
 			_ = pair[0].Close()

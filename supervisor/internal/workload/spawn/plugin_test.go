@@ -239,7 +239,7 @@ func TestDialDistrustsTheDirectory(t *testing.T) {
 		pid  int
 		ok   bool
 	}{{"own", os.Getpid(), true}, {"own", 1, false}, {"link", os.Getpid(), false}, {"file", os.Getpid(), false}, {"fifo", os.Getpid(), false}} {
-		f, err := dial(dir, c.name, c.pid)
+		f, err := dialPlugin(dir, c.name, c.pid)
 		if (err == nil) != c.ok {
 			t.Errorf("%s of %d: %v", c.name, c.pid, err)
 		}
@@ -259,7 +259,7 @@ func TestDialBesideTheEnd(t *testing.T) {
 		ended := make(chan error, 1)
 		go func() {
 			for {
-				if _, err := dial(dir, "none", 1); !errors.Is(err, fs.ErrNotExist) {
+				if _, err := dialPlugin(dir, "none", 1); !errors.Is(err, fs.ErrNotExist) {
 					ended <- err
 					return
 				}

@@ -14,96 +14,99 @@ import (
 	"github.com/bulkhead-ai/bulkhead/worker/control"
 )
 
-// host is what this host gives to children.
-type host struct {
-	ownUIDs    bool // tenants have uids of their own
-	namespaces bool // user namespace and all others
+// hostFeatures lists the isolation features that this host allows for children.
+type hostFeatures struct {
+	tenantUIDs bool // each tenant has its own UID
+	namespaces bool // children get a user namespace and all other namespaces
 }
 
 var errNotRoot = errors.New("only root can give each tenant a uid of its own")
 
-// probe finds out by trying which way of making workers this host allows: what
-// a kernel allows depends on settings, security modules and containers in ways
-// that no file tells. The layers are those of a worker that was made that way
-// and locked itself down; one that is off says why. The error says why not even
-// a plain process can be a worker.
-func (s *server) probe(r initRequest) (host, []control.Layer, error) {
+// probe finds the strongest isolation that this host allows by starting trial workers. Trying is
+// the only reliable way, because the result depends on kernel settings, security modules and
+// container runtimes. It returns the sandbox layers that the successful worker reported, with a
+// reason for each layer that is off. It fails if not even an unisolated worker can run.
+func (s *server) probe(r initRequest) (hostFeatures, []control.Layer, error) {
 	noUIDs, noNamespaces := errNotRoot, errors.New("not configured")
 	root := os.Geteuid() == 0
 	info, err := s.worker.Stat()
 	if err != nil {
-		return host{}, nil, fmt.Errorf("look at the worker binary: %w", err)
+		return hostFeatures{}, nil, fmt.Errorf("stat the worker binary: %w", err)
 	}
 	runnable := info.Mode()&0o001 != 0
 	if root && !runnable {
 		noUIDs = errors.New("only its owner may run bulkhead-worker: chmod 755 it")
 	}
-	for _, h := range []host{{true, true}, {false, true}, {true, false}, {false, false}} {
-		if h.ownUIDs && !(root && runnable) || h.namespaces && r.NoNamespaces {
+	for _, h := range []hostFeatures{{true, true}, {false, true}, {true, false}, {false, false}} {
+		uidsUnavailable := h.tenantUIDs && (!root || !runnable)
+		namespacesDisabled := h.namespaces && r.NoNamespaces
+		if uidsUnavailable || namespacesDisabled {
 			continue
 		}
 		var layers []control.Layer
-		if layers, err = s.try(h, r.ScratchDir); err == nil {
-			explain(layers, noUIDs, noNamespaces)
+		layers, err = s.probeWorker(h, r.ScratchDir)
+		if err == nil {
+			explainLayers(layers, noUIDs, noNamespaces)
 			return h, layers, nil
 		}
-		if h.ownUIDs {
+		if h.tenantUIDs {
 			noUIDs = err
 		}
 		if h.namespaces {
 			noNamespaces = err
 		}
 	}
-	return host{}, nil, fmt.Errorf("no worker can run here: %w", err)
+	return hostFeatures{}, nil, fmt.Errorf("no worker can run here: %w", err)
 }
 
-// explain sets the reasons of the layers that a process cannot know itself: it
-// sees that it lacks them, the spawner knows what was refused.
-func explain(layers []control.Layer, noUIDs, noNamespaces error) {
+// explainLayers adds the reasons for missing UID and namespace layers. The worker only sees that
+// they are missing; the errors that caused it occurred in the spawner.
+func explainLayers(layers []control.Layer, noUIDs, noNamespaces error) {
 	for i := range layers {
 		switch l := &layers[i]; {
 		case l.On:
 		case l.Name == "uid":
-			l.Detail = reason(noUIDs, againstUIDs())
+			l.Detail = describeFailure(noUIDs, uidBlocker())
 		case control.IsNamespace(l.Name):
-			l.Detail = reason(noNamespaces, againstNamespaces())
+			l.Detail = describeFailure(noNamespaces, namespaceBlocker())
 		}
 	}
 }
 
-// try has a worker that is made in the way of h lock itself down, and returns the layers
-// that it reports.
-func (s *server) try(h host, scratch string) ([]control.Layer, error) {
-	box, err := json.Marshal(control.Sandbox{Namespaces: h.namespaces, Landlock: true, Seccomp: true, DataDir: dataName})
+// probeWorker starts a trial worker with the features h, and returns the sandbox layers that the
+// worker reports after it has confined itself.
+func (s *server) probeWorker(h hostFeatures, scratch string) ([]control.Layer, error) {
+	sandbox, err := json.Marshal(control.Sandbox{Namespaces: h.namespaces, Landlock: true, Seccomp: true, DataDir: dataName})
 	if err != nil {
 		return nil, err
 	}
-	said, err := s.capture(h, scratch, dataName, []string{"bulkhead-worker", control.ProbeCommand, string(box)}, nil)
+	output, err := s.runAndCapture(h, scratch, dataName, []string{"bulkhead-worker", control.ProbeCommand, string(sandbox)}, nil)
 	if err != nil {
 		return nil, err
 	}
 	var layers []control.Layer
-	if err := json.Unmarshal(said, &layers); err != nil {
-		return nil, fmt.Errorf("read the layers of a first worker: %w", err)
+	if err := json.Unmarshal(output, &layers); err != nil {
+		return nil, fmt.Errorf("parse the sandbox layers of the trial worker: %w", err)
 	}
 	return layers, nil
 }
 
 const (
-	captured    = 16 << 10 // bytes of output that capture reads: who writes more is killed
-	captureTime = 30 * time.Second
+	maxCapturedBytes = 16 << 10         // bytes of stdout and of stderr that runAndCapture reads
+	captureTimeout   = 30 * time.Second // runAndCapture kills a process that runs longer
 )
 
-// capture starts a worker binary in a new place below scratch, in the way of h, and returns
-// its standard output when it has ended well. Else the error has its standard error. folder is
-// the one that it may write to, orders can be read from descriptor 3, and more follow that.
-func (s *server) capture(h host, scratch, folder string, argv []string, orders []byte, more ...*os.File) ([]byte, error) {
+// runAndCapture runs the worker binary with the features h in a temporary directory below scratch,
+// and returns its stdout. If the process fails, the error contains its stderr. The process may
+// write to the subdirectory writableDir. It can read input from descriptor 3, and extraFiles get
+// the following descriptors.
+func (s *server) runAndCapture(h hostFeatures, scratch, writableDir string, argv []string, input []byte, extraFiles ...*os.File) ([]byte, error) {
 	dir, err := os.MkdirTemp(scratch, "bulkhead-probe-")
 	if err != nil {
-		return nil, fmt.Errorf("use the data folder (--data, or data_dir in the node's file): %w", err)
+		return nil, fmt.Errorf("use the data directory (--data, or data_dir in the configuration file): %w", err)
 	}
 	defer os.RemoveAll(dir)
-	if err := h.prepareDir(dir, folder, 0); err != nil {
+	if err := h.prepareDir(dir, writableDir, 0); err != nil {
 		return nil, err
 	}
 	pipes, err := openPipes()
@@ -111,12 +114,12 @@ func (s *server) capture(h host, scratch, folder string, argv []string, orders [
 		return nil, err
 	}
 	defer pipes.close()
-	if _, err := pipes.start[1].Write(orders); err != nil {
+	if _, err := pipes.start[1].Write(input); err != nil {
 		return nil, err
 	}
-	p, err := s.forkHere(h, childSpec{
-		binary: s.worker, dir: dir, group: group{}, argv: argv, env: []string{runtimeEnv()},
-		files: append([]*os.File{s.null, pipes.out[1], pipes.err[1], pipes.start[0]}, more...),
+	p, err := s.forkOnThread(h, childSpec{
+		binary: s.worker, dir: dir, cgroup: cgroup{}, argv: argv, env: []string{runtimeEnv()},
+		files: append([]*os.File{s.null, pipes.out[1], pipes.err[1], pipes.start[0]}, extraFiles...),
 	})
 	for _, f := range []*os.File{pipes.out[1], pipes.err[1], pipes.start[1]} {
 		f.Close()
@@ -124,24 +127,25 @@ func (s *server) capture(h host, scratch, folder string, argv []string, orders [
 	if err != nil {
 		return nil, fmt.Errorf("clone: %w", err)
 	}
-	late := time.AfterFunc(captureTime, func() { _ = p.Kill() })
-	defer late.Stop()
-	var complaint []byte
+
+	killTimer := time.AfterFunc(captureTimeout, func() { _ = p.Kill() })
+	defer killTimer.Stop()
+	var stderr []byte
 	var readers sync.WaitGroup
-	readers.Go(func() { complaint, _ = io.ReadAll(io.LimitReader(pipes.err[0], captured)) })
-	said, _ := io.ReadAll(io.LimitReader(pipes.out[0], captured))
+	readers.Go(func() { stderr, _ = io.ReadAll(io.LimitReader(pipes.err[0], maxCapturedBytes)) })
+	output, _ := io.ReadAll(io.LimitReader(pipes.out[0], maxCapturedBytes))
 	readers.Wait()
 	if state, err := p.Wait(); err != nil || !state.Success() {
-		return nil, errors.New(cmp.Or(strings.TrimSpace(string(complaint)), fmt.Sprint(state)))
+		return nil, errors.New(cmp.Or(strings.TrimSpace(string(stderr)), fmt.Sprint(state)))
 	}
-	return said, nil
+	return output, nil
 }
 
-// forkHere forks on the forking thread and waits for it.
-func (s *server) forkHere(h host, b childSpec) (p *os.Process, err error) {
+// forkOnThread runs h.fork on the forking thread and returns its result.
+func (s *server) forkOnThread(h hostFeatures, spec childSpec) (p *os.Process, err error) {
 	done := make(chan struct{})
 	s.forks <- func() {
-		p, err = h.fork(b)
+		p, err = h.fork(spec)
 		close(done)
 	}
 	<-done

@@ -9,51 +9,50 @@ import (
 	"github.com/bulkhead-ai/bulkhead/worker/control"
 )
 
-// Limits bounds the cgroup of one process. The zero value stands for the
-// defaults, not for none.
+// Limits are the cgroup limits of one process. A zero field takes its default.
 type Limits struct {
-	MemoryBytes int64  `json:"memory_bytes,omitempty"` // 0 = 192 MiB (a plugin: 128 MiB)
-	Pids        int64  `json:"pids,omitempty"`         // threads; 0 = 128
-	Weight      uint64 `json:"weight,omitempty"`       // share of the CPU once ready, 1 to 10000; 0 = 100
-	CPUPercent  int64  `json:"cpu_percent,omitempty"`  // ceiling in percent of one core; 0 = none
+	MemoryBytes int64  `json:"memory_bytes,omitempty"` // default 192 MiB for a worker, 128 MiB for a plugin
+	Pids        int64  `json:"pids,omitempty"`         // maximum number of threads; default 128
+	Weight      uint64 `json:"weight,omitempty"`       // CPU weight after startup, 1 to 10000; default 100
+	CPUPercent  int64  `json:"cpu_percent,omitempty"`  // CPU quota in percent of one core; default unlimited
 }
 
-// WorkerSpec describes a worker. The files are duplicated: they stay the
-// caller's, who closes them after the call.
+// WorkerSpec describes a worker process. The files are duplicated, so the caller must close them
+// after the call.
 type WorkerSpec struct {
 	Tenant bulkhead.TenantID
-	Slot   uint32   // which uid, BaseUID+Slot, when the supervisor is root; never reused for another tenant
-	Dir    string   // the tenant's folder, absolute and existing; root/ and data/ in it are made as needed
-	Env    []string // added to the little that the runtime needs; no secrets: the host can read it
+	Slot   uint32   // the UID is BaseUID+Slot if the supervisor is root; a slot is never reused
+	Dir    string   // absolute path of the tenant's existing directory; root/ and data/ are created in it
+	Env    []string // environment variables; they must contain no secrets, because the host can read them
 	Limits Limits
 
-	Log      *os.File // becomes 2
-	Control  *os.File // becomes 3
-	Requests *os.File // becomes 4
-	Queries  *os.File // becomes 5
-	Broker   *os.File // becomes 6
-	Replica  *os.File // becomes 7
-	Lease    *os.File // becomes 8; read only
+	Log      *os.File // descriptor 2 in the worker
+	Control  *os.File // descriptor 3
+	Requests *os.File // descriptor 4
+	Queries  *os.File // descriptor 5
+	Broker   *os.File // descriptor 6
+	Replica  *os.File // descriptor 7
+	Lease    *os.File // descriptor 8; read-only
 }
 
 // PluginSpec describes a plugin process.
 type PluginSpec struct {
-	Worker *Process // whose plugin it is: it ends with it
-	Name   string   // of the provider adapter
-	Path   string   // of the binary, which must be static
+	Worker *Process // worker that uses the plugin; the plugin is killed when it exits
+	Name   string   // name of the provider adapter
+	Path   string   // path of the binary, which must be statically linked
 	Digest string   // SHA-256 of the binary in hex
-	Env    []string // its whole environment; PLUGIN_UNIX_SOCKET_DIR is set by the spawner
+	Env    []string // complete environment, except that the spawner sets PLUGIN_UNIX_SOCKET_DIR and TMPDIR
 	Limits Limits
 }
 
-// Exit says how a process ended.
+// Exit describes how a process ended.
 type Exit struct {
 	Code   int            `json:"code"` // exit status; -1 if a signal ended it
 	Signal syscall.Signal `json:"signal,omitempty"`
 	OOM    bool           `json:"oom,omitempty"` // the kernel killed it at its cgroup's memory limit
 }
 
-// String is for logs: "exit 2", "killed by SIGSYS".
+// String returns a description for logs, such as "exit 2" or "out of memory".
 func (e Exit) String() string {
 	switch {
 	case e.OOM:
@@ -72,56 +71,55 @@ type Process struct {
 	done chan struct{}
 	exit Exit // written before done is closed
 
-	portal *control.Broker // of a model server
+	sandboxInit *control.Broker // connection to a model server's sandbox init process; nil otherwise
 }
 
 func newProcess(s *Spawner) *Process { return &Process{s: s, done: make(chan struct{})} }
 
-// PID is the process number that the host sees.
+// PID returns the process ID in the host's PID namespace.
 func (p *Process) PID() int { return p.pid }
 
-// Done is closed when the process has ended and nothing of it is left.
+// Done returns a channel that is closed when the process has exited and has been cleaned up.
 func (p *Process) Done() <-chan struct{} { return p.done }
 
-// Exit waits for the end and says how it was.
+// Exit waits for the process to exit and returns how it ended.
 func (p *Process) Exit() Exit {
 	<-p.done
 	return p.exit
 }
 
-// Kill ends the process and all that it made; it does not wait. Killing a
-// process that has ended does nothing.
+// Kill kills the process and its descendants without waiting. It does nothing if the process has
+// already exited.
 func (p *Process) Kill() {
-	// The number is the spawner's, not the kernel's: it is never given again.
+	// Unlike a PID, the spawner's ID is never reused, so this cannot hit another process.
 	_ = sendPacket(p.s.conn, request{Op: opKill, Process: p.id}, nil)
 }
 
-func (p *Process) end(e Exit) {
+func (p *Process) setExited(e Exit) {
 	p.exit = e
 	close(p.done)
 }
 
-// StartWorker starts a worker. When it returns, the worker is in its cgroup and may
-// be told its secrets. A tenant whose worker has not ended yet gets an error.
+// StartWorker starts a worker. When it returns, the worker is in its cgroup and may be sent its
+// secrets. It fails if the tenant's previous worker has not exited yet.
 func (s *Spawner) StartWorker(spec WorkerSpec) (*Process, error) {
 	p := newProcess(s)
 	r := request{Op: opWorker, Worker: &workerRequest{
 		Tenant: string(spec.Tenant), Slot: spec.Slot, Dir: spec.Dir, Env: spec.Env, Limits: spec.Limits,
 	}}
-	if _, err := s.childSpec(p, r, spec.Log, spec.Control, spec.Requests, spec.Queries, spec.Broker, spec.Replica, spec.Lease); err != nil {
+	if _, err := s.startProcess(p, r, spec.Log, spec.Control, spec.Requests, spec.Queries, spec.Broker, spec.Replica, spec.Lease); err != nil {
 		return nil, fmt.Errorf("start the worker of %s: %w", spec.Tenant, err)
 	}
 	return p, nil
 }
 
-// MarkReady lowers the worker's weight from the high one that starts it quickly to
-// its own. It is called when the worker serves.
+// MarkReady ends the CPU boost that a worker has during startup. Call it when the worker is serving.
 func (s *Spawner) MarkReady(p *Process) error {
-	_, err := s.ask(request{Op: opReady, Process: p.id})
+	_, err := s.call(request{Op: opReady, Process: p.id})
 	return err
 }
 
-// StartPlugin starts a plugin and returns its output pipes, which are the caller's.
+// StartPlugin starts a plugin and returns its output pipes, which the caller must close.
 func (s *Spawner) StartPlugin(spec PluginSpec) (p *Process, stdout, stderr *os.File, err error) {
 	p = newProcess(s)
 	r := request{Op: opPlugin, Process: spec.Worker.id, Plugin: &pluginRequest{
@@ -132,29 +130,28 @@ func (s *Spawner) StartPlugin(spec PluginSpec) (p *Process, stdout, stderr *os.F
 		return nil, nil, nil, fmt.Errorf("start plugin %s: %w", spec.Name, err)
 	}
 	defer binary.Close()
-	a, err := s.childSpec(p, r, binary)
+	result, err := s.startProcess(p, r, binary)
 	if err != nil {
 		return nil, nil, nil, fmt.Errorf("start plugin %s: %w", spec.Name, err)
 	}
-	if len(a.files) != 2 {
-		closeAll(a.files)
+	if len(result.files) != 2 {
+		closeAll(result.files)
 		p.Kill()
-		return nil, nil, nil, fmt.Errorf("start plugin %s: %d pipes came back", spec.Name, len(a.files))
+		return nil, nil, nil, fmt.Errorf("start plugin %s: received %d pipes, want 2", spec.Name, len(result.files))
 	}
-	return p, a.files[0], a.files[1], nil
+	return p, result.files[0], result.files[1], nil
 }
 
-// ConnectPlugin connects to the unix socket called name in the plugin's own
-// directory. Only a socket that this very process listens on is accepted; the
-// connected descriptor is the caller's.
+// ConnectPlugin connects to the unix socket name in the plugin's directory. The listener must be
+// the plugin process itself. The caller must close the returned socket.
 func (s *Spawner) ConnectPlugin(p *Process, name string) (*os.File, error) {
-	a, err := s.ask(request{Op: opConnect, Process: p.id, Name: name})
+	result, err := s.call(request{Op: opConnect, Process: p.id, Name: name})
 	if err != nil {
 		return nil, fmt.Errorf("connect to the plugin: %w", err)
 	}
-	if len(a.files) != 1 {
-		closeAll(a.files)
-		return nil, fmt.Errorf("connect to the plugin: %d descriptors came back", len(a.files))
+	if len(result.files) != 1 {
+		closeAll(result.files)
+		return nil, fmt.Errorf("connect to the plugin: received %d descriptors, want 1", len(result.files))
 	}
-	return a.files[0], nil
+	return result.files[0], nil
 }

@@ -15,63 +15,62 @@ import (
 	"go.uber.org/zap"
 )
 
-// ErrClosed is wrapped by errors of calls to a spawner that has ended.
+// ErrClosed is wrapped by the errors of calls to a spawner that has exited.
 var ErrClosed = errors.New("spawner has ended")
 
 // BaseUID is the uid of slot 0 when the supervisor is root.
 const BaseUID = 700000
 
-// Subcommand is the hidden verb of the supervisor's binary that runs [Main].
+// Subcommand is the hidden subcommand of the supervisor's binary that runs [Main].
 const Subcommand = "spawner"
 
-// lowMemory is a worker's RLIMIT_DATA where no cgroup bounds its memory.
-const lowMemory = 512 << 20
+// fallbackDataLimit is the RLIMIT_DATA, in bytes, of a process whose memory no cgroup limits.
+const fallbackDataLimit = 512 << 20
 
-// closePatience bounds how long Close waits for the spawner to clean up.
-const closePatience = 15 * time.Second
+// closeTimeout is how long Close waits for the spawner to clean up before killing it.
+const closeTimeout = 15 * time.Second
 
-// Config says what a spawner starts and how.
+// Config configures a Spawner.
 type Config struct {
 	WorkerBinary string      // path of bulkhead-worker; opened once, so that an update on disk does not mix versions
-	ScratchDir   string      // existing folder for the launch self-test; "" = the system's temporary folder
-	NoNamespaces bool        // do not even try them
-	NoCgroups    bool        // do not even try them
-	Log          *zap.Logger // nil = none
+	ScratchDir   string      // existing directory for trial workers; empty uses the system's temporary directory
+	NoNamespaces bool        // disables namespaces, even if the host allows them
+	NoCgroups    bool        // disables cgroups, even if the host allows them
+	Log          *zap.Logger // nil disables logging
 }
 
-// Spawner is the supervisor's hold on the spawner process. Its methods may be
-// called concurrently.
+// Spawner is the supervisor's handle to the spawner process. It is safe for concurrent use.
 type Spawner struct {
-	log    *zap.Logger
-	cmd    *exec.Cmd
-	conn   *net.UnixConn
-	layers []control.Layer
-	ended  chan struct{} // closed when the spawner process is gone
-	close  sync.Once
+	log       *zap.Logger
+	cmd       *exec.Cmd
+	conn      *net.UnixConn
+	layers    []control.Layer
+	ended     chan struct{} // closed when the spawner process is gone
+	closeOnce sync.Once
 
 	mu        sync.Mutex
-	next      uint64
-	waiting   map[uint64]chan answer
+	lastID    uint64                     // last request ID
+	waiting   map[uint64]chan callResult // requests that await a reply, by ID
 	processes map[uint64]*Process
 	closed    bool
 }
 
-// answer is a reply with its descriptors.
-type answer struct {
+// callResult is a reply together with the descriptors that came with it.
+type callResult struct {
 	reply reply
 	files []*os.File
 }
 
-// Start starts the spawner by executing this program again and waits until it
-// has found out what the host can do (some 20 ms). The program's main must run
-// [Main] for [Verb] before anything else.
+// Start starts the spawner by executing this program again, and waits until the spawner has probed
+// the host's isolation features, which takes about 20 ms. The program's main function must call
+// [Main] before anything else when its first argument is [Subcommand].
 func Start(cfg Config) (*Spawner, error) {
 	worker, err := os.Open(cfg.WorkerBinary)
 	if err != nil {
 		return nil, fmt.Errorf("open the worker binary: %w", err)
 	}
 	defer worker.Close()
-	ours, theirs, err := pair(syscall.SOCK_SEQPACKET)
+	ours, theirs, err := socketPair(syscall.SOCK_SEQPACKET)
 	if err != nil {
 		return nil, fmt.Errorf("socket pair of the spawner: %w", err)
 	}
@@ -82,7 +81,7 @@ func Start(cfg Config) (*Spawner, error) {
 	}
 	s := &Spawner{
 		log: cfg.Log, conn: conn, ended: make(chan struct{}),
-		waiting: make(map[uint64]chan answer), processes: make(map[uint64]*Process),
+		waiting: make(map[uint64]chan callResult), processes: make(map[uint64]*Process),
 	}
 	if s.log == nil {
 		s.log = zap.NewNop()
@@ -90,8 +89,8 @@ func Start(cfg Config) (*Spawner, error) {
 	s.cmd = &exec.Cmd{
 		Path: "/proc/self/exe", Args: []string{"bulkhead-spawner", Subcommand},
 		Env: []string{runtimeEnv()}, Stderr: os.Stderr, ExtraFiles: []*os.File{theirs},
-		// A session of its own: an interrupt from the terminal is the
-		// supervisor's to handle.
+		// In its own session, the spawner does not receive the terminal's interrupts, which the
+		// supervisor handles.
 		SysProcAttr: &syscall.SysProcAttr{Setsid: true},
 	}
 	if err := s.cmd.Start(); err != nil {
@@ -99,7 +98,7 @@ func Start(cfg Config) (*Spawner, error) {
 		return nil, fmt.Errorf("start the spawner: %w", err)
 	}
 	go s.receive()
-	got, err := s.ask(request{Op: opInit, Init: &initRequest{
+	got, err := s.call(request{Op: opInit, Init: &initRequest{
 		ScratchDir: cfg.ScratchDir, NoNamespaces: cfg.NoNamespaces, NoCgroups: cfg.NoCgroups,
 	}}, worker)
 	if err != nil {
@@ -110,35 +109,34 @@ func Start(cfg Config) (*Spawner, error) {
 	return s, nil
 }
 
-// Layers tells what this host gives to a worker, layer by layer.
+// Layers returns the sandbox layers and whether each is available on this host.
 func (s *Spawner) Layers() []control.Layer { return slices.Clone(s.layers) }
 
-// Sandbox is what a worker of this spawner must be told to apply; the caller
-// adds what it requires. The paths are relative to the worker's folder, where
-// it is born.
+// Sandbox returns the sandbox configuration that a worker of this spawner must apply. The caller
+// adds the layers that it requires. Paths are relative to the worker's initial working directory.
 func (s *Spawner) Sandbox() control.Sandbox {
-	box := control.Sandbox{Namespaces: s.has("userns"), Landlock: true, Seccomp: true, DataDir: dataName}
-	if !s.has("cgroup") {
-		box.MemoryBytes = lowMemory
+	sandbox := control.Sandbox{Namespaces: s.hasLayer("userns"), Landlock: true, Seccomp: true, DataDir: dataName}
+	if !s.hasLayer("cgroup") {
+		sandbox.MemoryBytes = fallbackDataLimit
 	}
-	return box
+	return sandbox
 }
 
-func (s *Spawner) has(layer string) bool {
+func (s *Spawner) hasLayer(layer string) bool {
 	return slices.ContainsFunc(s.layers, func(l control.Layer) bool { return l.Name == layer && l.On })
 }
 
-// Done is closed when the spawner has ended, and with it every process.
+// Done returns a channel that is closed when the spawner and all of its processes have exited.
 func (s *Spawner) Done() <-chan struct{} { return s.ended }
 
 // Close ends the spawner: it kills all processes and cleans up after them.
 func (s *Spawner) Close() error {
-	s.close.Do(func() {
-		_ = s.conn.Close() // end of file is the order to end
+	s.closeOnce.Do(func() {
+		_ = s.conn.Close() // Closing the socket makes the spawner exit.
 		select {
 		case <-s.ended:
-		case <-time.After(closePatience):
-			s.log.Error("spawner does not end, killing it")
+		case <-time.After(closeTimeout):
+			s.log.Error("spawner did not exit in time; killing it")
 			_ = s.cmd.Process.Kill()
 			<-s.ended
 		}
@@ -146,7 +144,8 @@ func (s *Spawner) Close() error {
 	return nil
 }
 
-// receive is the one reader of the socket. It owns the end of the spawner.
+// receive reads the spawner's replies until the socket closes. It then waits for the spawner to
+// exit, and fails all pending calls and processes.
 func (s *Spawner) receive() {
 	for {
 		var r reply
@@ -165,7 +164,7 @@ func (s *Spawner) receive() {
 	}
 	clear(s.waiting)
 	for id, p := range s.processes {
-		p.end(Exit{Code: -1, Signal: syscall.SIGKILL})
+		p.setExited(Exit{Code: -1, Signal: syscall.SIGKILL})
 		delete(s.processes, id)
 	}
 	s.mu.Unlock()
@@ -179,7 +178,7 @@ func (s *Spawner) dispatch(r reply, files []*os.File) {
 		closeAll(files)
 		if p := s.processes[r.ID]; p != nil {
 			delete(s.processes, r.ID)
-			p.end(*r.Exit)
+			p.setExited(*r.Exit)
 		}
 		return
 	}
@@ -189,5 +188,5 @@ func (s *Spawner) dispatch(r reply, files []*os.File) {
 		return
 	}
 	delete(s.waiting, r.ID)
-	c <- answer{r, files} // buffered: one answer to one question
+	c <- callResult{r, files} // The channel is buffered, so this never blocks.
 }

@@ -18,20 +18,21 @@ const (
 	maxFiles  = 7
 )
 
-// The operations. opInit comes first and once.
+// Operations of the spawner protocol, each with the descriptors that its request carries. opInit
+// must be sent first, and only once.
 const (
-	opInit    = "init"    // + worker binary
-	opWorker  = "worker"  // + log, control, requests, queries, broker, replica, lease
-	opPlugin  = "plugin"  // Process is its worker; + binary; answers stdout, stderr
-	opTry     = "try"     // + plugin's binary; answers what it says of itself
-	opServer  = "server"  // + log, socket of the portal
-	opConnect = "connect" // answers a connected socket
-	opReady   = "ready"
-	opKill    = "kill" // not answered
+	opInit     = "init"     // probes the host; carries the worker binary
+	opWorker   = "worker"   // starts a worker; carries log, control, requests, queries, broker, replica and lease
+	opPlugin   = "plugin"   // starts a plugin for the worker Process; carries the binary; returns stdout and stderr
+	opDescribe = "describe" // runs a plugin in describe mode; carries the binary; returns reply.Output
+	opServer   = "server"   // starts a sandbox init process; carries its log and its socket
+	opConnect  = "connect"  // connects to a plugin's socket; returns the connection
+	opReady    = "ready"    // ends a worker's startup boost
+	opKill     = "kill"     // kills a process; has no reply
 )
 
-// request goes to the spawner. The number of a request for a process is the
-// number of the process from then on.
+// request is a message from the supervisor to the spawner. The ID of a request that starts a
+// process identifies that process from then on.
 type request struct {
 	ID      uint64         `json:"id"`
 	Op      string         `json:"op"`
@@ -68,19 +69,19 @@ type serverRequest struct {
 	Tenant string   `json:"tenant"`
 	Name   string   `json:"name"`
 	Slot   uint32   `json:"slot"`
-	Trees  []string `json:"trees"` // what the portal binds
+	Mounts []string `json:"mounts"` // host paths that the sandbox init process mounts
 	Limits Limits   `json:"limits"`
 }
 
-// reply answers a request, or, with Exit, tells the end of process ID.
+// reply is the response to the request ID or, if Exit is set, reports that the process ID has exited.
 type reply struct {
-	ID     uint64          `json:"id"`
-	Err    string          `json:"err,omitempty"`
-	Forged bool            `json:"forged,omitempty"` // Err is an ErrDigestMismatch
-	PID    int             `json:"pid,omitempty"`
-	Layers []control.Layer `json:"layers,omitempty"`
-	Said   []byte          `json:"said,omitempty"`
-	Exit   *Exit           `json:"exit,omitempty"`
+	ID             uint64          `json:"id"`
+	Err            string          `json:"err,omitempty"`
+	DigestMismatch bool            `json:"digest_mismatch,omitempty"` // Err stands for ErrDigestMismatch
+	PID            int             `json:"pid,omitempty"`
+	Layers         []control.Layer `json:"layers,omitempty"`
+	Output         []byte          `json:"output,omitempty"`
+	Exit           *Exit           `json:"exit,omitempty"`
 }
 
 func sendPacket(conn *net.UnixConn, message any, files []*os.File) error {
@@ -96,7 +97,7 @@ func sendPacket(conn *net.UnixConn, message any, files []*os.File) error {
 		if f == nil {
 			return fmt.Errorf("descriptor %d is missing", len(fds))
 		}
-		fd, err := number(f)
+		fd, err := rawFD(f)
 		if err != nil {
 			return err
 		}
@@ -111,8 +112,8 @@ func sendPacket(conn *net.UnixConn, message any, files []*os.File) error {
 	return err
 }
 
-// receivePacket reads one message. Its descriptors are the caller's and are
-// closed by the next execution.
+// receivePacket reads one message and returns its descriptors, which have close-on-exec set. The
+// caller must close them.
 func receivePacket(conn *net.UnixConn, message any) ([]*os.File, error) {
 	b := make([]byte, maxPacket)
 	oob := make([]byte, unix.CmsgSpace(4*maxFiles))
@@ -120,11 +121,11 @@ func receivePacket(conn *net.UnixConn, message any) ([]*os.File, error) {
 	if err != nil {
 		return nil, err
 	}
-	files, err := takeFiles(oob[:oobn])
+	files, err := parseRights(oob[:oobn])
 	switch {
 	case err != nil:
 	case n == 0:
-		err = net.ErrClosed // a packet socket's end of file
+		err = net.ErrClosed // An empty packet means end of file.
 	case flags&(unix.MSG_TRUNC|unix.MSG_CTRUNC) != 0:
 		err = fmt.Errorf("message is larger than %d bytes or %d descriptors", maxPacket, maxFiles)
 	default:
@@ -137,7 +138,7 @@ func receivePacket(conn *net.UnixConn, message any) ([]*os.File, error) {
 	return files, nil
 }
 
-func takeFiles(oob []byte) ([]*os.File, error) {
+func parseRights(oob []byte) ([]*os.File, error) {
 	messages, err := syscall.ParseSocketControlMessage(oob)
 	if err != nil {
 		return nil, err

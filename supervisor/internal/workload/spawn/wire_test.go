@@ -41,7 +41,7 @@ func TestPackets(t *testing.T) {
 		t.Fatalf("got %+v, %d files, %v", r, len(files), err)
 	}
 	for _, f := range files {
-		fd, err := number(f)
+		fd, err := rawFD(f)
 		if err != nil {
 			t.Fatal(err)
 		}

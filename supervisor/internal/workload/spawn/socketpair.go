@@ -7,9 +7,10 @@ import (
 	"syscall"
 )
 
-// connPair makes a pair of sockets of a kind, such as syscall.SOCK_SEQPACKET.
+// connPair creates a socket pair of a type such as syscall.SOCK_SEQPACKET. It returns one end as a
+// connection for this process and the other as a file for a child.
 func connPair(kind int) (*net.UnixConn, *os.File, error) {
-	ours, theirs, err := pair(kind)
+	ours, theirs, err := socketPair(kind)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -21,7 +22,7 @@ func connPair(kind int) (*net.UnixConn, *os.File, error) {
 	return conn, theirs, nil
 }
 
-func pair(kind int) (ours, theirs *os.File, err error) {
+func socketPair(kind int) (ours, theirs *os.File, err error) {
 	fds, err := syscall.Socketpair(syscall.AF_UNIX, kind|syscall.SOCK_CLOEXEC, 0)
 	if err != nil {
 		return nil, nil, os.NewSyscallError("socketpair", err)
@@ -29,7 +30,7 @@ func pair(kind int) (ours, theirs *os.File, err error) {
 	return os.NewFile(uintptr(fds[0]), "ours"), os.NewFile(uintptr(fds[1]), "theirs"), nil
 }
 
-// packetConn takes the file over.
+// packetConn converts f to a unix connection and closes f.
 func packetConn(f *os.File) (*net.UnixConn, error) {
 	defer f.Close()
 	c, err := net.FileConn(f)
