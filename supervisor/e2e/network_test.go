@@ -122,7 +122,7 @@ func TestForwardProxy(t *testing.T) {
 		change map[string]any
 		says   string
 	}{
-		"password":    {map[string]any{"proxy": "stale"}, "the proxy answers 407"},
+		"password":    {map[string]any{"proxy": "stale"}, "the proxy responded with status 407"},
 		"proxy":       {map[string]any{"proxy": "away"}, "the proxy cannot be reached"},
 		"no-proxy":    {map[string]any{"proxy": "nowhere"}, "no proxy nowhere"},
 		"authority":   {map[string]any{"ca": newAuthority(t).pem()}, "its certificate is signed by an unknown authority"},

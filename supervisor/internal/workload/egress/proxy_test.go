@@ -102,7 +102,7 @@ func TestProxy(t *testing.T) {
 		conn.Close()
 		far.Close()
 	}
-	for name, detail := range map[string]string{"locked": "the proxy answers 407", "lost": "no proxy gone", "metadata": "reserved range"} {
+	for name, detail := range map[string]string{"locked": "the proxy responded with status 407", "lost": "no proxy gone", "metadata": "reserved range"} {
 		if _, err := s.client.Dial(t.Context(), name); err == nil || !strings.Contains(err.Error(), detail) {
 			t.Errorf("%s: %v, want %q", name, err, detail)
 		}

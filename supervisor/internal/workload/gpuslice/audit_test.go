@@ -48,7 +48,7 @@ func (w *world) compare() {
 			if !found {
 				w.fault("%s is ready, and has no instance", o.Name)
 			}
-		case b.State == "ready", b.Reason == givenBack, b.State == "pending" && !fits:
+		case b.State == "ready", b.Reason == reasonRelinquished, b.State == "pending" && !fits:
 		default:
 			w.fault("%s is %q: %s", o.Name, b.State, b.Reason)
 		}

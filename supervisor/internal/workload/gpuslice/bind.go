@@ -16,22 +16,22 @@ import (
 	"go.uber.org/zap"
 )
 
-// bindAll tells the state at each change what it does not know yet, until ctx ends.
-func (k *Manager) bindAll(ctx context.Context) {
-	moved, stop := k.cfg.Cluster.Watch()
+// bindLoop runs bind after every change of the cluster state or of the local slices, until ctx ends.
+func (m *Manager) bindLoop(ctx context.Context) {
+	stateChanged, stop := m.cfg.Cluster.Watch()
 	defer stop()
 	for failures := 0; ctx.Err() == nil; {
-		if err := k.bind(ctx); err != nil {
+		if err := m.bind(ctx); err != nil {
 			failures++
-			wait := pause(min(failures, 4))
-			k.cfg.Log.Warn("bind claims to slices", zap.Error(err), zap.Duration("pause", wait))
+			wait := backoff(min(failures, 4))
+			m.cfg.Log.Warn("failed to bind claims to slices", zap.Error(err), zap.Duration("retry_in", wait))
 			sleep(ctx, wait)
 			continue
 		}
 		failures = 0
 		select {
-		case <-moved:
-		case <-k.poke:
+		case <-stateChanged:
+		case <-m.wakeBind:
 		case <-ctx.Done():
 		}
 	}
@@ -44,89 +44,93 @@ func sleep(ctx context.Context, d time.Duration) {
 	}
 }
 
-// bind proposes the node's offer and what has become of its tenants' claims. One that is
-// refused does not keep it from the others.
-func (k *Manager) bind(ctx context.Context) (failure error) {
-	if k.lease.Load() == 0 {
-		return nil // the state may be old
+// bind proposes the node's offer and the current binding of each claim, if the cluster state has
+// different ones. A failed binding does not stop the other claims from being proposed.
+func (m *Manager) bind(ctx context.Context) (failure error) {
+	if m.lease.Load() == 0 {
+		return nil // Without a lease, the state may be out of date.
 	}
-	if o := k.offer(); o != nil {
-		if _, err := k.cfg.Cluster.Propose(ctx, o); err != nil {
+	if o := m.changedOffer(); o != nil {
+		if _, err := m.cfg.Cluster.Propose(ctx, o); err != nil {
 			return fmt.Errorf("offer slices: %w", err)
 		}
 	}
-	k.mu.Lock()
-	k.sync(k.cfg.Cluster.State().View())
-	k.search, k.news = k.news, false
-	k.mu.Unlock()
-	said := false
-	for _, o := range k.cfg.Cluster.State().View().Objects(manifest.KindSliceClaim) {
-		if b := k.settle(o.Ref); b != nil {
-			said = true
-			if _, err := k.cfg.Cluster.Propose(ctx, b); err != nil {
+
+	m.mu.Lock()
+	m.sync(m.cfg.Cluster.State().View())
+	m.retryPending, m.dirty = m.dirty, false
+	m.mu.Unlock()
+
+	proposed := false
+	for _, o := range m.cfg.Cluster.State().View().Objects(manifest.KindSliceClaim) {
+		if b := m.changedBinding(o.Ref); b != nil {
+			proposed = true
+			if _, err := m.cfg.Cluster.Propose(ctx, b); err != nil {
 				failure = errors.Join(failure, fmt.Errorf("bind %s/%s: %w", o.Tenant, o.Name, err))
 			}
 		}
 	}
-	if said {
-		k.mu.Lock()
-		k.touch()
-		k.mu.Unlock()
+	if proposed {
+		m.mu.Lock()
+		m.notifyChanged()
+		m.mu.Unlock()
 	}
 	return failure
 }
 
-// offer returns the node's offer if the state has another one.
-func (k *Manager) offer() *command.OfferSlices {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	last, ok := k.offered()
-	if ok && !k.looked {
-		return nil // it holds until the driver was asked
+// changedOffer returns the node's current offer, or nil if the cluster state already has it.
+func (m *Manager) changedOffer() *command.OfferSlices {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	last, ok := m.storedOffer()
+	if ok && !m.polled {
+		return nil // The stored offer stays valid until the driver has been polled.
 	}
-	now := &command.OfferSlices{Node: k.cfg.Node, Inventory: k.inventory()}
-	for i := range now.Inventory.GPUs {
-		c := &now.Inventory.GPUs[i]
-		c.Instances = slices.DeleteFunc(slices.Clone(c.Instances), func(in gpu.Instance) bool { return k.owns(c.UUID, in) })
+	current := &command.OfferSlices{Node: m.cfg.Node, Inventory: m.inventory()}
+	for i := range current.Inventory.GPUs {
+		c := &current.Inventory.GPUs[i]
+		c.Instances = slices.DeleteFunc(slices.Clone(c.Instances), func(in gpu.Instance) bool { return m.owns(c.UUID, in) })
 	}
-	if ok && same(last, now.Inventory) {
+	if ok && equalJSON(last, current.Inventory) {
 		return nil
 	}
-	return now
+	return current
 }
 
-// offered returns what the state has as the node's offer.
-func (k *Manager) offered() (gpu.Inventory, bool) {
-	for _, o := range k.cfg.Cluster.State().View().Offers() {
-		if o.Node == k.cfg.Node {
+// storedOffer returns the node's offer from the cluster state, and whether there is one.
+func (m *Manager) storedOffer() (gpu.Inventory, bool) {
+	for _, o := range m.cfg.Cluster.State().View().Offers() {
+		if o.Node == m.cfg.Node {
 			return o.Inventory, true
 		}
 	}
 	return gpu.Inventory{}, false
 }
 
-// inventory returns what the node has, with all that keeps cards from taking new slices.
-// k.mu is held.
-func (k *Manager) inventory() gpu.Inventory {
-	inv := k.seen
-	inv.Boot, inv.Host, inv.GPUs = k.cfg.BootID, k.cfg.Host, slices.Clone(k.seen.GPUs)
+// inventory returns the node's resources. A GPU that cannot take new slices has its Fault set.
+// m.mu must be held.
+func (m *Manager) inventory() gpu.Inventory {
+	inv := m.lastInventory
+	inv.Boot, inv.Host = m.cfg.BootID, m.cfg.Host
+	inv.GPUs = slices.Clone(m.lastInventory.GPUs)
 	for i := range inv.GPUs {
 		c := &inv.GPUs[i]
-		c.Fault = cmp.Or(k.failed[c.UUID], c.Fault, k.trouble)
+		c.Fault = cmp.Or(m.failedGPUs[c.UUID], c.Fault, m.driverErr)
 	}
 	return inv
 }
 
-// owns reports whether an instance was made for a claim. One that the node has tried in
-// vain to destroy counts as somebody else's, so that people see it. k.mu is held.
-func (k *Manager) owns(card string, in gpu.Instance) bool {
-	return slices.ContainsFunc(k.holdings, func(h *holding) bool {
-		return h.Place.GPU == card && h.is(in) && !(h.Old && h.failures > 0)
+// owns reports whether the MIG instance in on a GPU was created for a claim. An instance that the
+// node has failed to destroy counts as foreign, so that operators see it. m.mu must be held.
+func (m *Manager) owns(gpuID string, in gpu.Instance) bool {
+	return slices.ContainsFunc(m.reservations, func(r *reservation) bool {
+		destroyFailed := r.Retired && r.failures > 0
+		return r.Placement.GPU == gpuID && r.ownsInstance(in) && !destroyFailed
 	})
 }
 
-// same reports whether two values have the same JSON.
-func same(a, b any) bool {
+// equalJSON reports whether a and b have the same JSON encoding.
+func equalJSON(a, b any) bool {
 	x, errX := json.Marshal(a)
 	y, errY := json.Marshal(b)
 	return errX == nil && errY == nil && string(x) == string(y)

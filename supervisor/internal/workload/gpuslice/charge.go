@@ -12,168 +12,174 @@ import (
 	"go.uber.org/zap"
 )
 
-const chargeFor = time.Minute // for one interval; it is about hanging
+// chargeTimeout limits one call of Config.Charge, in case the worker hangs.
+const chargeTimeout = time.Minute
 
-// meterTime beats every ten seconds, and when a slice is given up, until ctx ends, and hands
-// over what is due. A worker that does not take it delays no beat and no other claim.
-func (k *Manager) meterTime(ctx context.Context) {
+// meterLoop updates the meters every meterInterval and whenever a slice is released, and charges
+// the completed intervals, until ctx ends. Each claim is charged in its own goroutine, so an
+// unresponsive worker delays neither the metering nor other claims.
+func (m *Manager) meterLoop(ctx context.Context) {
 	var charging sync.WaitGroup
 	defer charging.Wait()
-	tick := time.NewTicker(beatEvery)
+	tick := time.NewTicker(meterInterval)
 	defer tick.Stop()
 	for {
-		for _, m := range k.beat() {
-			charging.Go(func() { k.charge(ctx, m) })
+		for _, mtr := range m.updateMeters() {
+			charging.Go(func() { m.charge(ctx, mtr) })
 		}
 		select {
 		case <-tick.C:
-		case <-k.pay:
+		case <-m.wakeMeter:
 		case <-ctx.Done():
 			return
 		}
 	}
 }
 
-// beat measures the slices that no driver watches, writes down what all hold, and returns
-// the meters with something due that nobody hands over yet.
-func (k *Manager) beat() (due []*meter) {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	if k.lease.Load() == 0 {
+// updateMeters extends the time of the CPU-only slices, which no GPU poll covers, and saves all
+// meters. It returns the meters that have intervals to charge and are not being charged already.
+func (m *Manager) updateMeters() (due []*meter) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if m.lease.Load() == 0 {
 		return nil
 	}
-	for _, h := range k.holdings {
-		if h.Place.GPU == "" {
-			k.measure(h, k.now())
+	for _, r := range m.reservations {
+		if r.Placement.GPU == "" {
+			m.measure(r, m.now())
 		}
 	}
-	k.forget()
-	if len(k.meters) == 0 || !k.note() {
-		return nil // what is not on disk must not be charged: a crash would change it
+	m.pruneMeters()
+	if len(m.meters) == 0 || !m.trySave() {
+		return nil // Charge only intervals that are on disk, or a crash could change them.
 	}
-	for _, m := range k.meters {
-		if len(m.Due) > 0 && !m.charging {
-			m.charging = true
-			due = append(due, m)
+	for _, mtr := range m.meters {
+		if len(mtr.Due) > 0 && !mtr.charging {
+			mtr.charging = true
+			due = append(due, mtr)
 		}
 	}
 	return due
 }
 
-// forget removes the meters of deleted claims when all is charged, and of deleted tenants.
-// k.mu is held.
-func (k *Manager) forget() {
-	view := k.cfg.Cluster.State().View()
-	for id, m := range k.meters {
+// pruneMeters removes the meters of deleted tenants, and those of deleted claims once they are
+// fully charged. m.mu must be held.
+func (m *Manager) pruneMeters() {
+	view := m.cfg.Cluster.State().View()
+	for id, mtr := range m.meters {
 		_, exists := view.Tenant(id.Tenant)
 		_, _, claimed := view.Object(id.ref())
-		if !m.charging && (!exists || !claimed && k.of(id) == nil && len(m.Due) == 0) {
-			delete(k.meters, id)
+		finished := !claimed && m.reservationFor(id) == nil && len(mtr.Due) == 0
+		if !mtr.charging && (!exists || finished) {
+			delete(m.meters, id)
 		}
 	}
 }
 
-// charge hands over what is due for a claim, in order, until something is refused.
-func (k *Manager) charge(ctx context.Context, m *meter) {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	defer func() { m.charging = false }()
-	for len(m.Due) > 0 {
-		h := m.Due[0]
-		k.mu.Unlock()
-		call, cancel := context.WithTimeout(ctx, chargeFor)
-		err := k.cfg.Charge(call, m.Tenant, h)
+// charge passes a meter's completed intervals to the worker in order, and stops at the first error.
+func (m *Manager) charge(ctx context.Context, mtr *meter) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	defer func() { mtr.charging = false }()
+	for len(mtr.Due) > 0 {
+		usage := mtr.Due[0]
+		m.mu.Unlock()
+		callCtx, cancel := context.WithTimeout(ctx, chargeTimeout)
+		err := m.cfg.Charge(callCtx, mtr.Tenant, usage)
 		cancel()
-		k.mu.Lock()
+		m.mu.Lock()
 		if err != nil {
-			if !m.refused {
-				k.cfg.Log.Info("held time is charged later", zap.Stringer("claim", m), zap.Error(err))
+			if !mtr.failing {
+				m.cfg.Log.Info("failed to charge slice time; retrying later", zap.Stringer("claim", mtr), zap.Error(err))
 			}
-			m.refused = true
+			mtr.failing = true
 			return
 		}
-		m.refused = false
-		m.Due = m.Due[1:]
-		if !k.note() {
+		mtr.failing = false
+		mtr.Due = mtr.Due[1:]
+		if !m.trySave() {
 			return
 		}
 	}
 }
 
 const (
-	beatEvery  = 10 * time.Second
-	longestGap = 3 * beatEvery // between two beats of one interval
-	longest    = time.Minute   // after which an interval is due
+	meterInterval     = 10 * time.Second
+	maxMeterGap       = 3 * meterInterval // a longer gap between two measurements ends the interval and is not charged
+	maxIntervalLength = time.Minute       // an interval is completed when it reaches this length
 )
 
-// meter measures for how long a claim holds its slice here. After a crash, what the record
-// says of the open interval is due: it ended with the last beat.
+// meter measures how long a claim holds its slice on this node, as a sequence of intervals. After
+// a crash, the open interval is charged up to its last saved measurement.
 type meter struct {
 	claimID
-	Sequence string               `json:"sequence"` // see control.SliceUsage
-	N        uint64               `json:"n"`        // of the newest interval
+	Sequence string               `json:"sequence"` // random prefix of the intervals' IDs; see control.SliceUsage
+	N        uint64               `json:"n"`        // number of the newest interval
 	Open     *control.SliceUsage  `json:"open,omitempty"`
-	Due      []control.SliceUsage `json:"due,omitempty"` // not charged yet, oldest first
+	Due      []control.SliceUsage `json:"due,omitempty"` // completed intervals that are not charged yet, oldest first
 
-	since, until time.Duration // of Open, on Config.Clock
-	lease        uint64        // of the node at until; 0 = nothing to continue
-	charging     bool          // a goroutine hands Due over
-	refused      bool          // the last one could not be charged
+	since, until time.Duration // start and end of Open, on Config.Clock
+	lease        uint64        // Manager.lease at the time until; 0 if the next interval is not contiguous
+	charging     bool          // a goroutine is charging Due
+	failing      bool          // the last charge failed, which has been logged
 }
 
-// run extends the open interval to at, or begins one. It continues where the last one
-// ended, unless there was a gap.
-func (m *meter) run(at time.Duration, lease uint64, now control.SliceUsage) {
-	if m.lease != lease || at-m.until > longestGap {
+// extend extends the open interval to the time at, or opens a new one for usage. A new interval
+// starts where the previous one ended, unless there was a gap or the node's lease has changed.
+func (m *meter) extend(at time.Duration, lease uint64, usage control.SliceUsage) {
+	if m.lease != lease || at-m.until > maxMeterGap {
 		m.stop()
 		m.lease, m.until = lease, at
 	}
-	if m.Open != nil && (m.Open.Model != now.Model || m.Open.Profile != now.Profile) {
-		m.close()
+	if m.Open != nil && (m.Open.Model != usage.Model || m.Open.Profile != usage.Profile) {
+		m.closeInterval()
 	}
 	if m.Open == nil {
 		m.N++
 		m.since = m.until
-		now.ID, now.From = fmt.Sprintf("%s/%d", m.Sequence, m.N), time.Now().Add(m.since-at).UnixMilli()
-		m.Open = &now
+		usage.ID = fmt.Sprintf("%s/%d", m.Sequence, m.N)
+		usage.From = time.Now().Add(m.since - at).UnixMilli()
+		m.Open = &usage
 	}
 	m.until = max(m.until, at)
-	if m.Open.Millis = (m.until - m.since).Milliseconds(); m.until-m.since >= longest {
-		m.close()
+	m.Open.Millis = (m.until - m.since).Milliseconds()
+	if m.until-m.since >= maxIntervalLength {
+		m.closeInterval()
 	}
 }
 
-// close makes the open interval due.
-func (m *meter) close() {
+// closeInterval moves the open interval to Due.
+func (m *meter) closeInterval() {
 	if m.Open != nil && m.Open.Millis > 0 {
 		m.Due = append(m.Due, *m.Open)
 	}
 	m.Open = nil
 }
 
-// stop makes the open interval due, and the next one begins anew.
+// stop closes the open interval. The time until the next measurement is not charged.
 func (m *meter) stop() {
-	m.close()
+	m.closeInterval()
 	m.lease = 0
 }
 
 // now returns the time in whole milliseconds, so that intervals add up.
-func (k *Manager) now() time.Duration { return k.cfg.Clock.Now().Truncate(time.Millisecond) }
+func (m *Manager) now() time.Duration { return m.cfg.Clock.Now().Truncate(time.Millisecond) }
 
-// measure extends the time of a holding to a moment at which it was good. k.mu is held.
-func (k *Manager) measure(h *holding, at time.Duration) {
-	lease := k.lease.Load()
-	if !h.ready || lease == 0 {
+// measure extends a reservation's metered time to at, a moment at which its slice was known to be
+// healthy. m.mu must be held.
+func (m *Manager) measure(r *reservation, at time.Duration) {
+	lease := m.lease.Load()
+	if !r.ready || lease == 0 {
 		return
 	}
-	m := k.meters[h.claimID]
-	if m == nil {
-		m = &meter{claimID: h.claimID, Sequence: rand.Text()}
-		k.meters[h.claimID] = m
+	mtr := m.meters[r.claimID]
+	if mtr == nil {
+		mtr = &meter{claimID: r.claimID, Sequence: rand.Text()}
+		m.meters[r.claimID] = mtr
 	}
-	is := control.SliceUsage{Claim: h.Claim, Profile: h.profile}
-	if h.server != nil {
-		is.Model = h.server.model
+	usage := control.SliceUsage{Claim: r.Claim, Profile: r.profile}
+	if r.lent != nil {
+		usage.Model = r.lent.model
 	}
-	m.run(at, lease, is)
+	mtr.extend(at, lease, usage)
 }

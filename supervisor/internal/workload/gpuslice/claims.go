@@ -13,129 +13,136 @@ import (
 	"github.com/bulkhead-ai/bulkhead/gpu"
 )
 
-// sync makes holdings of the places that the state gives to claims here, and ends all
-// others. k.mu is held.
-func (k *Manager) sync(view *state.View) {
-	if k.synced == view.Index() {
+// sync creates a reservation for each claim that the cluster state has placed on this node, and
+// retires all other reservations. m.mu must be held.
+func (m *Manager) sync(view *state.View) {
+	if m.syncedIndex == view.Index() {
 		return
 	}
-	if k.synced == 0 {
-		wake(k.look)
+	if m.syncedIndex == 0 {
+		wake(m.wakePoll)
 	}
-	k.synced = view.Index()
-	maps.DeleteFunc(k.returned, func(id claimID, _ bool) bool { _, _, ok := view.Object(id.ref()); return !ok })
-	places := map[claimID]bool{}
+	m.syncedIndex = view.Index()
+	maps.DeleteFunc(m.relinquished, func(id claimID, _ bool) bool {
+		_, _, exists := view.Object(id.ref())
+		return !exists
+	})
+
+	placed := map[claimID]bool{}
 	for _, o := range view.Objects(manifest.KindSliceClaim) {
 		id := claimID{o.Tenant, o.Name}
-		if b := k.binding(view, id); b.Placement != nil && k.barred(view, id) == "" {
-			places[id] = true
-			if h := k.of(id); h != nil && h.Place != *b.Placement {
-				k.leave(h)
+		if b := m.binding(view, id); b.Placement != nil && m.ineligibleReason(view, id) == "" {
+			placed[id] = true
+			if r := m.reservationFor(id); r != nil && r.Placement != *b.Placement {
+				m.retire(r)
 			}
-			if k.of(id) == nil {
-				k.hold(id, *b.Placement, o.Spec.(*manifest.SliceClaim).ExclusiveGPU)
+			if m.reservationFor(id) == nil {
+				m.reserve(id, *b.Placement, o.Spec.(*manifest.SliceClaim).ExclusiveGPU)
 			}
 		}
 	}
-	for _, h := range k.holdings {
-		if !h.Old && !places[h.claimID] {
-			k.leave(h)
+	for _, r := range m.reservations {
+		if !r.Retired && !placed[r.claimID] {
+			m.retire(r)
 		}
 	}
 }
 
-// binding returns what the state says of a claim on this node, or the zero value.
-func (k *Manager) binding(view *state.View, id claimID) command.BindSlice {
+// binding returns a claim's binding on this node from the cluster state, or the zero value.
+func (m *Manager) binding(view *state.View, id claimID) command.BindSlice {
 	for _, b := range view.Bindings(id.Tenant) {
-		if b.Claim == id.Claim && b.Node == k.cfg.Node {
+		if b.Claim == id.Claim && b.Node == m.cfg.Node {
 			return b.BindSlice
 		}
 	}
 	return command.BindSlice{}
 }
 
-// Why a claim is barred. When the state still says so, it may be out of date.
+// Reasons for which a claim is ineligible for a slice. A binding with one of them may be out of date.
 const (
-	elsewhere = "this node does not run the tenant"
-	suspended = "the tenant is suspended"
-	givenBack = "its model does not run, and has given it back"
+	reasonOtherNode    = "this node does not run the tenant"
+	reasonSuspended    = "the tenant is suspended"
+	reasonRelinquished = "its model is not running and has released the slice"
 )
 
-// barred returns why a claim may have no slice here now, "" if it may. k.mu is held.
-func (k *Manager) barred(view *state.View, id claimID) string {
+// ineligibleReason returns why a claim may not have a slice on this node now, or "" if it may.
+// m.mu must be held.
+func (m *Manager) ineligibleReason(view *state.View, id claimID) string {
 	t, ok := view.Tenant(id.Tenant)
 	_, clustered := view.Cluster()
 	switch {
-	case !ok || t.Erasing || clustered && t.Assigned != k.cfg.Node:
-		return elsewhere
+	case !ok || t.Erasing || clustered && t.Assigned != m.cfg.Node:
+		return reasonOtherNode
 	case t.Suspended:
-		return suspended
-	case k.returned[id]:
-		return givenBack
+		return reasonSuspended
+	case m.relinquished[id]:
+		return reasonRelinquished
 	}
 	return ""
 }
 
-// stands reports whether a claim was refused a place, and not only barred from having one.
-func stands(b command.BindSlice) bool {
-	return b.State == "pending" && b.Reason != suspended && b.Reason != givenBack
+// isUnschedulable reports whether a claim is pending because no placement was found for it, rather
+// than because it was ineligible.
+func isUnschedulable(b command.BindSlice) bool {
+	return b.State == "pending" && b.Reason != reasonSuspended && b.Reason != reasonRelinquished
 }
 
-// hold begins to have a place for a claim. k.mu is held.
-func (k *Manager) hold(id claimID, p gpu.SlicePlacement, exclusive bool) {
-	h := &holding{claimID: id, Place: p, Exclusive: exclusive, profile: p.Profile}
-	k.holdings = append(k.holdings, h)
+// reserve creates the reservation of placement p for a claim. m.mu must be held.
+func (m *Manager) reserve(id claimID, p gpu.SlicePlacement, exclusive bool) {
+	r := &reservation{claimID: id, Placement: p, Exclusive: exclusive, profile: p.Profile}
+	m.reservations = append(m.reservations, r)
 	switch {
 	case p.GPU == "":
-		h.ready = true
-		k.measure(h, k.now())
-	case k.cfg.Driver == nil:
-		h.reason = "the node has no GPU driver any more; see `bulkhead doctor`"
+		r.ready = true
+		m.measure(r, m.now())
+	case m.cfg.Driver == nil:
+		r.reason = "the node no longer has a GPU driver; see `bulkhead doctor`"
 	}
-	k.touch()
+	m.notifyChanged()
 }
 
-// settle returns what has become of a claim if the state does not know it yet.
-func (k *Manager) settle(ref manifest.Ref) *command.BindSlice {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	view := k.cfg.Cluster.State().View()
-	k.sync(view)
+// changedBinding returns a claim's current binding, or nil if there is nothing new to propose.
+func (m *Manager) changedBinding(ref manifest.Ref) *command.BindSlice {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	view := m.cfg.Cluster.State().View()
+	m.sync(view)
 	o, meta, ok := view.Object(ref)
 	if !ok {
 		return nil
 	}
-	now := k.verdict(view, o)
-	if now != nil {
-		now.ClaimGeneration = meta.Generation
-		if same(*now, k.binding(view, claimID{ref.Tenant, ref.Name})) {
+	current := m.desiredBinding(view, o)
+	if current != nil {
+		current.ClaimGeneration = meta.Generation
+		if equalJSON(*current, m.binding(view, claimID{ref.Tenant, ref.Name})) {
 			return nil
 		}
 	}
-	return now
+	return current
 }
 
-// verdict returns what has become of a claim, nil if that is not known yet or another
-// node's business. k.mu is held.
-func (k *Manager) verdict(view *state.View, o manifest.Object) *command.BindSlice {
+// desiredBinding computes the binding of the claim o. It returns nil if the binding is not known
+// yet, cannot have changed, or is another node's responsibility. m.mu must be held.
+func (m *Manager) desiredBinding(view *state.View, o manifest.Object) *command.BindSlice {
 	id, c := claimID{o.Tenant, o.Name}, o.Spec.(*manifest.SliceClaim)
-	b := &command.BindSlice{Tenant: id.Tenant, Claim: id.Claim, Node: k.cfg.Node, State: "pending"}
-	h, why := k.of(id), k.barred(view, id)
+	b := &command.BindSlice{Tenant: id.Tenant, Claim: id.Claim, Node: m.cfg.Node, State: "pending"}
+	r, reason := m.reservationFor(id), m.ineligibleReason(view, id)
+	awaitingPoll := c.HasGPU() && !m.polled
 	switch {
-	case why == elsewhere || c.HasGPU() && !k.looked:
+	case reason == reasonOtherNode || awaitingPoll:
 		return nil
-	case why != "":
-		b.Reason = why
-	case h != nil:
-		place := h.Place
+	case reason != "":
+		b.Reason = reason
+	case r != nil:
+		place := r.Placement
 		b.Placement = &place
-		b.State, b.Reason = k.state(h)
-	case k.lacks(view, c.Labels) != "":
-		b.Reason = "the node has no label " + k.lacks(view, c.Labels)
-	case !k.search && stands(k.binding(view, id)):
+		b.State, b.Reason = m.bindingState(r)
+	case m.missingLabel(view, c.Labels) != "":
+		b.Reason = "the node has no label " + m.missingLabel(view, c.Labels)
+	case !m.retryPending && isUnschedulable(m.binding(view, id)):
 		return nil
 	default:
-		k.place(b, state.ClaimRequest(o))
+		m.place(b, state.ClaimRequest(o))
 	}
 	if len(b.Reason) > audit.MaxText {
 		b.Reason = strings.ToValidUTF8(b.Reason[:audit.MaxText], "")
@@ -143,10 +150,10 @@ func (k *Manager) verdict(view *state.View, o manifest.Object) *command.BindSlic
 	return b
 }
 
-// lacks returns a label that the node does not have, "" if it has all. A node that stands
-// alone has every label.
-func (k *Manager) lacks(view *state.View, labels map[string]string) string {
-	n, clustered := view.Node(k.cfg.Node)
+// missingLabel returns the first of labels that this node does not have, as key=value, or "" if
+// the node has them all.
+func (m *Manager) missingLabel(view *state.View, labels map[string]string) string {
+	n, clustered := view.Node(m.cfg.Node)
 	for _, key := range slices.Sorted(maps.Keys(labels)) {
 		if clustered && n.Labels[key] != labels[key] {
 			return key + "=" + labels[key]
@@ -155,14 +162,14 @@ func (k *Manager) lacks(view *state.View, labels map[string]string) string {
 	return ""
 }
 
-// place finds a place for a claim, or says why there is none. The tenant reads that, so it
-// names nobody else's claims. k.mu is held.
-func (k *Manager) place(b *command.BindSlice, w gpu.Request) {
-	p, err := gpu.Fit(k.inventory(), k.taken(), w)
-	var why *gpu.FitError
+// place sets b's placement for the request, or the reason why there is none. The tenant can read
+// the reason, so it must not name other tenants' claims. m.mu must be held.
+func (m *Manager) place(b *command.BindSlice, req gpu.Request) {
+	p, err := gpu.Fit(m.inventory(), m.allocations(), req)
+	var fitErr *gpu.FitError
 	switch {
-	case errors.As(err, &why) && !why.Permanent:
-		b.Reason = why.Reason + "; `bulkhead gpu plan` tells an operator what would have to move or end"
+	case errors.As(err, &fitErr) && !fitErr.Permanent:
+		b.Reason = fitErr.Reason + "; `bulkhead gpu plan` tells an operator what would have to move or end"
 	case err != nil:
 		b.Reason = err.Error()
 	case p.GPU == "":

@@ -1,31 +1,31 @@
-// Package gpuslice brings the claims of a node's tenants to slices: it finds places for
-// them, makes and destroys their MIG instances, lends them to model servers, and measures
-// the time for which each is held.
+// Package gpuslice binds the SliceClaims of a node's tenants to slices of its GPUs and CPUs. It
+// chooses a placement for each claim, creates and destroys MIG instances, lends slices to model
+// servers, and meters the time for which each slice is held.
 //
-//	 replicated state                         cards
+//	  cluster state                            GPUs
 //	claims |    ^ BindSlice          inventory |    ^ create or remove one
-//	       v    |                              v    | instance of each card
-//	    +----------+    holdings: wanted    +------------+
-//	    |   bind   | ---------------------> | watchCards |
-//	    +----------+ <--------------------- +------------+
-//	                   ready, lost, gone
+//	       v    |                              v    | instance per GPU
+//	    +----------+      reservations     +---------------+
+//	    | bindLoop | --------------------> | reconcileGPUs |
+//	    +----------+ <-------------------- +---------------+
+//	                  ready, lost, removed
 //	                           |
 //	                           v
-//	       Acquire, Lost, Release: model servers --> held time --> Charge
+//	     Acquire, Revoked, Release (model servers) --> meterLoop --> Config.Charge
 //
-// Both loops start from what is there, take steps that may be taken twice, and look again
-// after each. So the node may be killed at any moment.
+// Both loops are reconcilers: they start from the observed state, take idempotent steps, and
+// observe again after each step. The node can therefore be killed at any moment.
 //
-// Guaranteed:
+// The package guarantees the following:
 //
-//   - A place has at most one claim, and a slice at most one server. A place is given to
-//     the next claim when the last one's server has ended and its instance is destroyed.
-//   - Before an instance is created, the node's disk says so. Other instances are never
-//     touched; they count as taken.
-//   - After a reboot each claim gets the same place again, or a reason.
-//   - Held time is charged once, under an id that survives a crash, and never beyond the
-//     last moment at which the slice was seen to be good.
+//   - A placement belongs to at most one claim, and a slice is used by at most one server. A
+//     placement is reused only after its server has exited and its instance has been destroyed.
+//   - The intent to create a MIG instance is saved to disk first. Instances that other programs
+//     created are never modified; their placements count as occupied.
+//   - After a reboot, each claim gets the same placement again or a reason why it cannot.
+//   - Slice time is charged once, under an ID that survives a crash, and never beyond the last
+//     moment at which the slice was seen to be healthy.
 //
-// Not guaranteed: if the node is killed while it creates an instance, and somebody else
-// then creates one at the same place, the node takes it for its own.
+// If the node is killed while it creates an instance, and another program then creates an instance
+// with the same placement, the node mistakes that instance for its own.
 package gpuslice

@@ -219,8 +219,8 @@ func (s *site) mustAcquire(claim, model string) *Slice {
 func (s *site) loses(got *Slice) {
 	s.Helper()
 	s.settle()
-	if !got.ended() {
-		s.Fatalf("the server of %s keeps its slice", got.holding)
+	if !got.isRevoked() {
+		s.Fatalf("the server of %s keeps its slice", got.reservation)
 	}
 }
 

@@ -9,25 +9,25 @@ import (
 	"github.com/bulkhead-ai/bulkhead/gpu"
 )
 
-// Slice is a slice that is lent to a model server.
+// Slice is a share of the node's GPU, CPU and memory that is lent to a model server.
 type Slice struct {
-	Place   gpu.SlicePlacement
-	UUID    string   // of the MIG instance or whole card, for gpu.Driver.Sample; empty = no GPU
-	Devices []string // the nodes in /dev that the server needs, and may have
+	Placement gpu.SlicePlacement
+	UUID      string   // UUID of the MIG instance or the whole GPU; empty for a CPU-only slice
+	Devices   []string // device files in /dev that the server needs and may access
 
-	keeper  *Manager
-	holding *holding
-	model   string
-	lost    chan struct{}
+	manager     *Manager
+	reservation *reservation
+	model       string
+	revoked     chan struct{}
 }
 
-// Acquire lends the slice of a claim to the server of a model. It waits until the slice is
-// ready. A claim that was given back is bound again first. The error is a *bulkhead.Error;
-// its detail says why there is no slice, and what would cure it.
-func (k *Manager) Acquire(ctx context.Context, tenant bulkhead.TenantID, claim, model string) (*Slice, error) {
+// Acquire waits until the slice of a claim is ready and lends it to the server of model. A claim
+// that was relinquished is bound again first. The error is a *bulkhead.Error whose cause explains
+// why there is no slice and how to fix that.
+func (m *Manager) Acquire(ctx context.Context, tenant bulkhead.TenantID, claim, model string) (*Slice, error) {
 	id := claimID{tenant, claim}
 	for {
-		s, changed, err := k.lend(id, model)
+		s, changed, err := m.tryAcquire(id, model)
 		if s != nil {
 			return s, nil
 		}
@@ -39,110 +39,113 @@ func (k *Manager) Acquire(ctx context.Context, tenant bulkhead.TenantID, claim, 
 				err = ctx.Err()
 			}
 		}
-		return nil, bulkhead.NewError(bulkhead.CodeSliceUnavailable, bulkhead.CodeSliceUnavailable.Message()).WithCause(fmt.Errorf("slice of %s: %w", id, err))
+		return nil, bulkhead.NewError(bulkhead.CodeSliceUnavailable, bulkhead.CodeSliceUnavailable.Message()).
+			WithCause(fmt.Errorf("slice of %s: %w", id, err))
 	}
 }
 
-// lend returns the slice if it is ready, or a channel that is closed after the next
-// change, or why there is no slice.
-func (k *Manager) lend(id claimID, model string) (*Slice, <-chan struct{}, error) {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	if k.returned[id] {
-		delete(k.returned, id)
-		k.synced = 0
-		k.note()
-		k.touch()
+// tryAcquire returns the claim's slice if it is ready. Otherwise it returns a channel that is
+// closed at the next change, or an error if waiting would not help.
+func (m *Manager) tryAcquire(id claimID, model string) (*Slice, <-chan struct{}, error) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if m.relinquished[id] {
+		delete(m.relinquished, id)
+		m.syncedIndex = 0
+		m.trySave()
+		m.notifyChanged()
 	}
-	h, why := k.of(id), k.refusal(id)
+	r, reason := m.reservationFor(id), m.unavailableReason(id)
 	switch {
-	case why != "":
-		return nil, nil, errors.New(why)
-	case h == nil || !h.ready:
-		return nil, k.changed, nil
-	case h.server != nil:
-		return nil, nil, fmt.Errorf("the server of model %s runs on it", h.server.model)
+	case reason != "":
+		return nil, nil, errors.New(reason)
+	case r == nil || !r.ready:
+		return nil, m.changed, nil
+	case r.lent != nil:
+		return nil, nil, fmt.Errorf("the server of model %s runs on it", r.lent.model)
 	}
-	if h.Place.GPU == "" { // else the next look measures it
-		k.measure(h, k.now())
+	if r.Placement.GPU == "" { // A GPU slice is measured by the next poll instead.
+		m.measure(r, m.now())
 	}
-	h.server = &Slice{
-		Place: h.Place, UUID: h.UUID, Devices: h.devices,
-		keeper: k, holding: h, model: model, lost: make(chan struct{}),
+	r.lent = &Slice{
+		Placement: r.Placement, UUID: r.UUID, Devices: r.devices,
+		manager: m, reservation: r, model: model, revoked: make(chan struct{}),
 	}
-	return h.server, nil, nil
+	return r.lent, nil, nil
 }
 
-// refusal returns why it makes no sense to wait for a slice, "" if it does. k.mu is held.
-func (k *Manager) refusal(id claimID) string {
-	view := k.cfg.Cluster.State().View()
+// unavailableReason returns why waiting for a claim's slice would not help, or "" if it might. m.mu
+// must be held.
+func (m *Manager) unavailableReason(id claimID) string {
+	view := m.cfg.Cluster.State().View()
 	if _, _, ok := view.Object(id.ref()); !ok {
 		return "there is no such SliceClaim"
 	}
-	if k.closed {
+	if m.closed {
 		return "the node is stopping"
 	}
-	if why := k.barred(view, id); why != "" {
-		return why
+	if reason := m.ineligibleReason(view, id); reason != "" {
+		return reason
 	}
-	if h := k.of(id); h != nil {
-		_, why := k.state(h)
-		return why
+	if r := m.reservationFor(id); r != nil {
+		_, reason := m.bindingState(r)
+		return reason
 	}
-	if b := k.binding(view, id); stands(b) {
+	if b := m.binding(view, id); isUnschedulable(b) {
 		return b.Reason
 	}
 	return ""
 }
 
-// Revoked returns a channel that is closed when the server must end now: its claim is gone or
-// has changed, the card has failed, or the node stops.
-func (s *Slice) Revoked() <-chan struct{} { return s.lost }
+// Revoked returns a channel that is closed when the server must stop immediately, because its
+// claim was deleted or changed, its GPU has failed, or the node is shutting down.
+func (s *Slice) Revoked() <-chan struct{} { return s.revoked }
 
-func (s *Slice) ended() bool {
+func (s *Slice) isRevoked() bool {
 	select {
-	case <-s.lost:
+	case <-s.revoked:
 		return true
 	default:
 		return false
 	}
 }
 
-// Release ends the loan, after the server has ended. With giveBack the claim loses its
-// slice until the next Acquire: nobody pays for it, and others may take the place. Calling
-// it again does nothing.
-func (s *Slice) Release(giveBack bool) {
-	k, h := s.keeper, s.holding
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	if h.server != s {
+// Release returns the slice after its server has exited. If relinquish is set, the claim also gives
+// up its placement until the next Acquire, so that it is not charged and other claims can use the
+// placement. Further calls do nothing.
+func (s *Slice) Release(relinquish bool) {
+	m, r := s.manager, s.reservation
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if r.lent != s {
 		return
 	}
-	k.measure(h, k.now())
-	h.server = nil
-	if giveBack {
-		k.giveBack(h.claimID)
+	m.measure(r, m.now())
+	r.lent = nil
+	if relinquish {
+		m.relinquishLocked(r.claimID)
 	}
-	k.drop(h)
-	k.touch()
+	m.removeIfDone(r)
+	m.notifyChanged()
 }
 
-// Relinquish is Release with giveBack for a claim whose slice no server has.
-func (k *Manager) Relinquish(tenant bulkhead.TenantID, claim string) {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	k.giveBack(claimID{tenant, claim})
+// Relinquish gives up the placement of a claim whose slice is not lent to a server; see Slice.Release.
+func (m *Manager) Relinquish(tenant bulkhead.TenantID, claim string) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.relinquishLocked(claimID{tenant, claim})
 }
 
-func (k *Manager) giveBack(id claimID) {
-	h := k.of(id)
-	if k.returned[id] || h != nil && h.server != nil {
+func (m *Manager) relinquishLocked(id claimID) {
+	r := m.reservationFor(id)
+	inUse := r != nil && r.lent != nil
+	if m.relinquished[id] || inUse {
 		return
 	}
-	k.returned[id] = true
-	k.note()
-	if h != nil && !k.closed {
-		k.leave(h)
+	m.relinquished[id] = true
+	m.trySave()
+	if r != nil && !m.closed {
+		m.retire(r)
 	}
-	k.touch()
+	m.notifyChanged()
 }

@@ -16,191 +16,194 @@ import (
 	"go.uber.org/zap"
 )
 
-// step is one change of a card: the instance of a holding is created, or removed.
+// step is one change to a GPU: the creation or removal of a reservation's MIG instance.
 type step struct {
-	*holding
-	remove *gpu.Instance // nil = create
-	fence  uint64
+	*reservation
+	remove *gpu.Instance // instance to remove; nil creates one
+	fence  uint64        // index of the cluster state, with which the driver rejects stale requests
 }
 
-// plan compares what the cards have with what the holdings want. It returns at most one step
-// for each card, those that make room first, and how long nothing else is due.
-func (k *Manager) plan() (steps []step, wait time.Duration) {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	wait = lookEvery
-	if k.synced == 0 || k.lease.Load() == 0 {
-		return nil, wait // nobody knows what is wanted
+// plan compares the GPUs with the reservations. It returns at most one step per GPU, for the
+// oldest reservation that needs one, and the time until the next poll is due.
+func (m *Manager) plan() (steps []step, wait time.Duration) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	wait = pollInterval
+	if m.syncedIndex == 0 || m.lease.Load() == 0 {
+		return nil, wait // The desired state is unknown.
 	}
-	for card := range k.faults {
-		if k.failed[card] == "" {
-			wait = time.Second // to know soon whether it passes
+	for gpuID := range m.faults {
+		if m.failedGPUs[gpuID] == "" {
+			wait = time.Second // Find out quickly whether the fault is transient.
 		}
 	}
 	busy := map[string]bool{}
-	fence := k.cfg.Cluster.State().View().Index()
-	for _, h := range k.holdings {
-		if h.Place.GPU == "" || busy[h.Place.GPU] {
+	fence := m.cfg.Cluster.State().View().Index()
+	for _, r := range m.reservations {
+		if r.Placement.GPU == "" || busy[r.Placement.GPU] {
 			continue
 		}
-		if left := time.Until(h.retry); left > 0 {
+		if left := time.Until(r.retryAt); left > 0 {
 			wait = min(wait, left)
 			continue
 		}
-		if s := k.next(h); s != nil {
+		if s := m.nextStep(r); s != nil {
 			s.fence = fence
 			steps = append(steps, *s)
-			busy[h.Place.GPU] = true
+			busy[r.Placement.GPU] = true
 		}
 	}
 	return steps, wait
 }
 
-// next returns the next step of a holding with a card, nil if it has what it wants or can
-// only wait. k.mu is held.
-func (k *Manager) next(h *holding) *step {
-	c := k.card(h.Place.GPU)
+// nextStep returns the next step for a reservation on a GPU, or nil if it needs none now. It also
+// marks the slice as ready or lost. m.mu must be held.
+func (m *Manager) nextStep(r *reservation) *step {
+	c := m.device(r.Placement.GPU)
 	switch {
-	case k.failed[c.UUID] != "" && !h.Old:
-		k.lose(h, k.failed[c.UUID])
-	case c.Fault != "" || k.failed[c.UUID] != "":
+	case m.failedGPUs[c.UUID] != "" && !r.Retired:
+		m.markLost(r, m.failedGPUs[c.UUID])
+	case c.Fault != "" || m.failedGPUs[c.UUID] != "":
 		return nil
-	case h.Old:
-		return k.dismantle(c, h)
-	case c.MIG && h.Place.Size == 0:
-		k.lose(h, "card "+c.UUID+" is in MIG mode, and the claim has it whole")
-	case !c.MIG && h.Place.Size > 0:
-		k.lose(h, "card "+c.UUID+" has left MIG mode; `bulkhead gpu prepare`, run as root, brings it back")
-	case h.Place.Size == 0:
-		h.profile = c.Model
-		k.good(h, c.UUID, devices.GPUFiles(c.Minor))
+	case r.Retired:
+		return m.teardownStep(c, r)
+	case c.MIG && r.Placement.Size == 0:
+		m.markLost(r, "GPU "+c.UUID+" is in MIG mode, but the claim needs the whole GPU")
+	case !c.MIG && r.Placement.Size > 0:
+		m.markLost(r, "GPU "+c.UUID+" has left MIG mode; run `bulkhead gpu prepare` as root to restore it")
+	case r.Placement.Size == 0:
+		r.profile = c.Model
+		m.markHealthy(r, c.UUID, devices.GPUFiles(c.Minor))
 	default:
-		return k.build(c, h)
+		return m.setupStep(c, r)
 	}
 	return nil
 }
 
-// dismantle leads an old holding to its end. Instances of others at its place are left
-// alone. k.mu is held.
-func (k *Manager) dismantle(c gpu.Device, h *holding) *step {
-	if h.server != nil {
-		return nil // it is ending
+// teardownStep returns the step that removes a retired reservation's MIG instance, and removes the
+// reservation once the instance is gone. Foreign instances are left alone. m.mu must be held.
+func (m *Manager) teardownStep(c gpu.Device, r *reservation) *step {
+	if r.lent != nil {
+		return nil // Wait for the server to exit.
 	}
-	if i := slices.IndexFunc(c.Instances, h.is); i >= 0 {
-		return &step{holding: h, remove: &c.Instances[i]}
+	if i := slices.IndexFunc(c.Instances, r.ownsInstance); i >= 0 {
+		return &step{reservation: r, remove: &c.Instances[i]}
 	}
-	h.noted = false
-	k.drop(h)
-	k.note()
+	r.hasInstance = false
+	m.removeIfDone(r)
+	m.trySave()
 	return nil
 }
 
-// build leads a holding to its MIG instance. k.mu is held.
-func (k *Manager) build(c gpu.Device, h *holding) *step {
-	i := slices.IndexFunc(c.Instances, h.at)
+// setupStep returns the next step toward a working MIG instance for r, or nil. m.mu must be held.
+func (m *Manager) setupStep(c gpu.Device, r *reservation) *step {
+	i := slices.IndexFunc(c.Instances, r.samePlacement)
 	switch {
-	case h.ready && (i < 0 || c.Instances[i].UUID != h.UUID):
-		h.noted, h.UUID = false, ""
-		k.note()
-		k.lose(h, "another program has destroyed its MIG instance")
-	case h.server != nil && h.server.ended():
-		return nil // first its server ends
+	case r.ready && (i < 0 || c.Instances[i].UUID != r.UUID):
+		r.hasInstance, r.UUID = false, ""
+		m.trySave()
+		m.markLost(r, "another program has destroyed its MIG instance")
+	case r.lent != nil && r.lent.isRevoked():
+		return nil // Wait for the server to exit.
 	case i < 0:
-		return &step{holding: h}
-	case !h.is(c.Instances[i]) && k.owns(c.UUID, c.Instances[i]):
-		return nil // it is of an old holding, and ends
-	case !h.is(c.Instances[i]):
-		k.lose(h, "a MIG instance of another program has its place; remove it, or delete the claim and create it again")
-	case c.Instances[i].UUID == "" && h.failures >= 2:
-		return &step{holding: h, remove: &c.Instances[i]}
+		return &step{reservation: r}
+	case !r.ownsInstance(c.Instances[i]) && m.owns(c.UUID, c.Instances[i]):
+		return nil // The instance belongs to a retired reservation and is being removed.
+	case !r.ownsInstance(c.Instances[i]):
+		m.markLost(r, "a MIG instance of another program occupies its placement; remove it, or delete the claim and create it again")
+	case c.Instances[i].UUID == "" && r.failures >= 2: // An instance without a UUID is only partly created.
+		return &step{reservation: r, remove: &c.Instances[i]}
 	case c.Instances[i].UUID == "":
-		return &step{holding: h}
+		return &step{reservation: r}
 	default:
-		k.good(h, c.Instances[i].UUID, c.Instances[i].Devices)
+		m.markHealthy(r, c.Instances[i].UUID, c.Instances[i].Devices)
 	}
 	return nil
 }
 
-// good makes a slice ready, or measures that it still is. k.mu is held.
-func (k *Manager) good(h *holding, uuid string, devices []string) {
-	if !h.ready {
-		if h.server != nil {
-			return // it has lost the slice, and ends
+// markHealthy makes a slice ready if necessary, and meters it up to now. m.mu must be held.
+func (m *Manager) markHealthy(r *reservation, uuid string, devices []string) {
+	if !r.ready {
+		if r.lent != nil {
+			return // Wait for the server whose slice was revoked to exit.
 		}
-		h.ready, h.reason, h.failures, h.UUID, h.devices = true, "", 0, uuid, devices
-		k.note()
-		k.touch()
+		r.ready = true
+		r.reason, r.failures = "", 0
+		r.UUID, r.devices = uuid, devices
+		m.trySave()
+		m.notifyChanged()
 	}
-	k.measure(h, k.now())
+	m.measure(r, m.now())
 }
 
-// take takes a step. What has become of it, the next look says.
-func (k *Manager) take(ctx context.Context, s step) {
-	wanted, err := k.intend(s)
+// execute runs a step on the driver. The next poll observes its result.
+func (m *Manager) execute(ctx context.Context, s step) {
+	create, err := m.saveIntent(s)
 	switch {
 	case err != nil:
 	case s.remove != nil:
-		err = k.cfg.Driver.Remove(ctx, s.Place, s.remove.UUID, s.fence)
-	case wanted:
-		_, err = k.cfg.Driver.Ensure(ctx, s.Place, s.fence)
+		err = m.cfg.Driver.Remove(ctx, s.Placement, s.remove.UUID, s.fence)
+	case create:
+		_, err = m.cfg.Driver.Ensure(ctx, s.Placement, s.fence)
 	}
 	if err == nil || ctx.Err() != nil {
 		return
 	}
-	k.mu.Lock()
-	defer k.mu.Unlock()
+	m.mu.Lock()
+	defer m.mu.Unlock()
 	s.failures++
-	s.retry = time.Now().Add(pause(s.failures))
-	why := explain(err, s.remove)
-	k.cfg.Log.Warn("change a MIG instance", zap.Stringer("claim", s), zap.String("card", s.Place.GPU),
-		zap.Int("start", s.Place.Start), zap.Int("failures", s.failures), zap.String("cause", why))
+	s.retryAt = time.Now().Add(backoff(s.failures))
+	reason := describeError(err, s.remove)
+	m.cfg.Log.Warn("failed to change a MIG instance", zap.Stringer("claim", s), zap.String("gpu", s.Placement.GPU),
+		zap.Int("start", s.Placement.Start), zap.Int("failures", s.failures), zap.String("cause", reason))
 	switch {
 	case errors.Is(err, gpu.ErrLost):
-		k.fail(s.Place.GPU, err.Error())
-	case s.failures > 1 && !s.Old: // one may pass
-		k.lose(s.holding, why)
+		m.failGPU(s.Placement.GPU, err.Error())
+	case s.failures > 1 && !s.Retired: // A single failure may be transient.
+		m.markLost(s.reservation, reason)
 	}
-	k.touch()
+	m.notifyChanged()
 }
 
-// intend writes down that an instance may exist from now on, if s creates one. wanted is
-// false if its claim does not want it any more.
-func (k *Manager) intend(s step) (wanted bool, err error) {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	if s.remove != nil || s.Old {
+// saveIntent records on disk that s is about to create an instance. create is false if s removes
+// an instance, or if its reservation has been retired in the meantime.
+func (m *Manager) saveIntent(s step) (create bool, err error) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if s.remove != nil || s.Retired {
 		return false, nil
 	}
-	s.noted, s.UUID = true, ""
-	return true, k.save()
+	s.hasInstance, s.UUID = true, ""
+	return true, m.save()
 }
 
-// explain words an error for people, with what cures it. in is what could not be removed.
-func explain(err error, in *gpu.Instance) string {
+// describeError returns a driver error together with a remedy for the operator. in is the instance
+// that could not be removed, or nil.
+func describeError(err error, in *gpu.Instance) string {
 	switch {
 	case errors.Is(err, gpu.ErrDenied):
-		return err.Error() + "; `bulkhead gpu prepare`, run as root, gives it"
+		return err.Error() + "; run `bulkhead gpu prepare` as root to grant it"
 	case errors.Is(err, gpu.ErrNoCapacity):
-		return err.Error() + "; remove the MIG instances of others, or delete the claim and create it again"
+		return err.Error() + "; remove the MIG instances of other programs, or delete the claim and create it again"
 	case errors.Is(err, gpu.ErrInUse) && in != nil:
-		return err.Error() + ": " + holders(in.Devices)
+		return err.Error() + ": " + processesUsing(in.Devices)
 	}
 	return err.Error()
 }
 
-// holders names the processes that have one of the capability nodes in /dev open: those of
-// an instance are its own, the others belong to the whole card. Processes of other users can
-// be seen by root only.
-func holders(devices []string) string {
+// processesUsing lists the processes that have one of an instance's capability device files open.
+// Only those files are specific to the instance; the others belong to the whole GPU. Only root can
+// see the processes of other users.
+func processesUsing(devices []string) string {
 	var found []string
-	open, _ := filepath.Glob("/proc/[0-9]*/fd/*") // the pattern is right
+	open, _ := filepath.Glob("/proc/[0-9]*/fd/*") // Glob fails only for a malformed pattern.
 	for _, fd := range open {
 		target, err := os.Readlink(fd)
 		if err != nil || !strings.Contains(target, "/nvidia-caps/") || !slices.Contains(devices, target) {
 			continue
 		}
 		process := filepath.Dir(filepath.Dir(fd))
-		name, _ := os.ReadFile(filepath.Join(process, "comm")) // it may have ended
+		name, _ := os.ReadFile(filepath.Join(process, "comm")) // The process may have exited.
 		found = append(found, fmt.Sprintf("pid %s (%s)", filepath.Base(process), strings.TrimSpace(string(name))))
 	}
 	if len(found) == 0 {

@@ -17,11 +17,11 @@ func TestHolders(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if got := holders([]string{"/dev/null", node}); !strings.HasPrefix(got, fmt.Sprintf("pid %d (", os.Getpid())) {
+	if got := processesUsing([]string{"/dev/null", node}); !strings.HasPrefix(got, fmt.Sprintf("pid %d (", os.Getpid())) {
 		t.Errorf("the node is open here, but for %q", got)
 	}
 	f.Close()
-	if got := holders([]string{node}); !strings.HasPrefix(got, "no process") {
+	if got := processesUsing([]string{node}); !strings.HasPrefix(got, "no process") {
 		t.Errorf("nobody has the node open, but for %q", got)
 	}
 }

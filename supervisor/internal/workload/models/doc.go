@@ -1,26 +1,26 @@
-// Package models runs the servers of hosted models: one for each Model of the tenants
-// that this node runs, on the slice of its claim and in a sandbox of its own.
+// Package models runs the servers of hosted models. Each Model of a tenant on this node has one
+// server, which runs on the slice of its claim and in its own sandbox. Servers start on demand and
+// stop when idle, so that an unused model does not occupy a GPU.
 //
-//	          a request, or min_ready          it takes connections         it completed a token
+//	          request, or min_ready          accepts connections         generated a token
 //	asleep ---------------------------> starting --------------> loading ---------------------> ready
 //	  ^                                    |                        |                             |
-//	  |                                    `------------------------+--> failed <--- it ended ----+
-//	  |                                       a pause, or a change          or it hung            |
-//	  `-------------- stopping <------------ unused, changed, or without its slice ---------------'
+//	  |                                    `------------------------+--> failed <--- exited ------+
+//	  |                                   restart after a backoff or a change         or hung     |
+//	  `-------------- stopping <------------ idle, changed, or slice revoked ---------------------'
 //
-// Guaranteed:
+// The package guarantees the following:
 //
-//   - A server is ready only after it has completed one token: processes run and health
-//     checks succeed while nothing is answered. With a GPU it must also hold its weights
-//     there, since engines fall back to the CPU in silence.
-//   - Who reaches a server is decided by its tenant and name: there is no address that
-//     another tenant could dial.
-//   - A request that comes while no server is ready starts one and waits for it, for at
-//     most cold_start_wait. What it gets then is an error with a reason, and nothing was
-//     sent.
-//   - A server ends when its object goes or changes, its slice is lost, its tenant moves or
-//     the node stops. But for a lost slice, running requests may finish first.
+//   - A server is ready only after it has generated one token, because a server can pass health
+//     checks without serving anything. On a GPU slice it must also have its weights in GPU memory,
+//     because engines silently fall back to the CPU.
+//   - A server is reached by tenant and model name only. It has no address that another tenant
+//     could dial.
+//   - A request that arrives while no server is ready starts one and waits for at most
+//     cold_start_wait. After that it fails with a reason, and nothing has been sent.
+//   - A server stops when its Model is deleted or changed, its slice is revoked, its tenant moves
+//     or the node shuts down. Running requests may finish first, unless the slice was revoked.
 //
-// Not guaranteed: an engine that logs prompts has them in its output, of which the last
-// 64 KiB are kept in memory for the tenant's people.
+// The last 64 KiB of a server's output are kept in memory for the tenant's users. If an engine
+// logs prompts, they appear there.
 package models

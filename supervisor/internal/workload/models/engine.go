@@ -18,23 +18,25 @@ import (
 	"github.com/bulkhead-ai/bulkhead/worker/control"
 )
 
-// weightsDir is where a server finds its weights; see spawn.ServerSpec.
+// weightsDir is the directory of the weights inside a server's sandbox; see spawn.ServerSpec.
 const weightsDir = "/weights"
 
-// job is what an engine is told about the server that it becomes.
-type job struct {
-	name    string // of the model
-	spec    *manifest.Model
-	weights *manifest.Weights
-	place   gpu.SlicePlacement
+// launchSpec holds the inputs from which a model server's command line is built.
+type launchSpec struct {
+	name      string // name of the model
+	spec      *manifest.Model
+	weights   *manifest.Weights
+	placement gpu.SlicePlacement
 }
 
-// threads returns the number of cores of the slice. Engines must know it: with more threads
-// than cores they spin for each other.
-func (j *job) threads() string { return strconv.FormatInt(max(j.place.CPUMilli/1000, 1), 10) }
+// threads returns the number of cores in the slice. Engines must be given this number, because
+// with more threads than cores they waste time spinning.
+func (j *launchSpec) threads() string {
+	return strconv.FormatInt(max(j.placement.CPUMilli/1000, 1), 10)
+}
 
-// gguf returns the path of the model's first GGUF file, which leads to its other parts.
-func (j *job) gguf() string {
+// ggufPath returns the path of the model's first GGUF file, from which the engine finds the others.
+func (j *launchSpec) ggufPath() string {
 	first := ""
 	for _, f := range j.weights.Files {
 		if strings.HasSuffix(f.Name, ".gguf") && !strings.HasPrefix(f.Name, "mmproj") && (first == "" || f.Name < first) {
@@ -44,22 +46,22 @@ func (j *job) gguf() string {
 	return weightsDir + "/" + cmp.Or(first, "model.gguf")
 }
 
-// command returns a server's program with its arguments, its environment, and the folders
-// of the host that it must be able to read. folders are those of the node's configuration.
+// command returns a server's command line, its environment, and the host directories that it must
+// be able to read. engineDirs is Config.Engines.
 //
-// Options that only some versions of an engine have are given as variables, which the others
-// ignore. None may reach for files or models elsewhere, and none logs requests.
-func (j *job) command(folders []string) (argv, env, read []string, err error) {
+// Options that only some versions of an engine support are passed as environment variables, which
+// other versions ignore. The options keep engines from downloading files and from logging requests.
+func (j *launchSpec) command(engineDirs []string) (argv, env, read []string, err error) {
 	length := strconv.FormatInt(j.spec.Context, 10)
 	switch j.spec.Engine {
 	case "llama.cpp":
-		argv = []string{"llama-server", "-m", j.gguf(), "--host", control.ModelSocket, "--alias", j.name, "-t", j.threads(), "-c", length}
-		if j.place.GPU != "" {
+		argv = []string{"llama-server", "-m", j.ggufPath(), "--host", control.ModelSocket, "--alias", j.name, "-t", j.threads(), "-c", length}
+		if j.placement.GPU != "" {
 			argv = append(argv, "-ngl", "999")
 		}
 		env = []string{
 			"LLAMA_OFFLINE=1", "LLAMA_ARG_UI=0", "LLAMA_ARG_NO_WEBUI=1", "LLAMA_ARG_ENDPOINT_SLOTS=0",
-			fmt.Sprintf("LLAMA_ARG_CACHE_RAM=%d", j.place.MemoryBytes>>23), // MiB: an eighth of the slice
+			fmt.Sprintf("LLAMA_ARG_CACHE_RAM=%d", j.placement.MemoryBytes>>23), // an eighth of the slice's memory, in MiB
 		}
 	case "vllm":
 		argv = []string{"vllm", "serve", weightsDir, "--uds", control.ModelSocket, "--served-model-name", j.name}
@@ -73,46 +75,47 @@ func (j *job) command(folders []string) (argv, env, read []string, err error) {
 			argv = append(argv, fill.Replace(a))
 		}
 	}
-	argv[0], read, err = find(argv[0], folders)
+	argv[0], read, err = findProgram(argv[0], engineDirs)
 	return argv, env, read, err
 }
 
-// ofSystem reports whether every server can read the path.
-func ofSystem(path string) bool { return below(path, "/usr") || below(path, "/bin") }
+// isSystemPath reports whether path is in a system directory, which every sandbox can read.
+func isSystemPath(path string) bool { return isUnder(path, "/usr") || isUnder(path, "/bin") }
 
-func below(path, folder string) bool {
-	return strings.HasPrefix(filepath.Clean(path), filepath.Clean(folder)+"/")
+func isUnder(path, dir string) bool {
+	return strings.HasPrefix(filepath.Clean(path), filepath.Clean(dir)+"/")
 }
 
-// find returns the path of a program, and the folders that belong to it. One without a path
-// is looked for in the configured folders, then on the node's PATH.
-func find(program string, folders []string) (path string, read []string, err error) {
-	if ofSystem(program) {
+// findProgram returns the path of a program and the directories that it needs. A bare name is
+// looked up in engineDirs and then on the node's PATH.
+func findProgram(program string, engineDirs []string) (path string, read []string, err error) {
+	if isSystemPath(program) {
 		return program, nil, nil
 	}
-	for _, folder := range folders {
-		if below(program, folder) {
-			return program, []string{folder}, nil
+	for _, dir := range engineDirs {
+		if isUnder(program, dir) {
+			return program, []string{dir}, nil
 		}
-		for _, path := range []string{filepath.Join(folder, "bin", program), filepath.Join(folder, program)} {
+		for _, path := range []string{filepath.Join(dir, "bin", program), filepath.Join(dir, program)} {
 			if _, err := os.Stat(path); err == nil {
-				return path, []string{folder}, nil
+				return path, []string{dir}, nil
 			}
 		}
 	}
-	if path, err = exec.LookPath(program); err == nil {
+	path, err = exec.LookPath(program)
+	if err == nil {
 		path, err = filepath.EvalSymlinks(path)
 	}
 	if err != nil || filepath.IsAbs(program) {
-		return "", nil, fmt.Errorf("%s is neither below /usr, nor in a folder of the node's setting `engines`, nor on its PATH", program)
+		return "", nil, fmt.Errorf("%s is not under /usr, in a directory of the node's `engines` setting, or on its PATH", program)
 	}
-	if ofSystem(path) {
+	if isSystemPath(path) {
 		return path, nil, nil
 	}
 	bin := filepath.Dir(path)
-	for _, folder := range []string{bin, filepath.Join(filepath.Dir(bin), "lib")} {
-		if _, err := os.Stat(folder); err == nil {
-			read = append(read, folder)
+	for _, dir := range []string{bin, filepath.Join(filepath.Dir(bin), "lib")} {
+		if _, err := os.Stat(dir); err == nil {
+			read = append(read, dir)
 		}
 	}
 	return path, read, nil
@@ -122,19 +125,19 @@ func find(program string, folders []string) (path string, read []string, err err
 const maxThreads = 4096
 
 // start starts a process in its sandbox. Its output goes to s.output.
-func (s *server) start(ctx context.Context, p plan) (*spawn.Process, error) {
-	j := &job{name: s.id.Model, spec: p.spec, weights: p.weights, place: s.slice.Place}
-	argv, env, read, err := j.command(s.m.cfg.Engines)
+func (s *server) start(ctx context.Context, p desiredServer) (*spawn.Process, error) {
+	j := &launchSpec{name: s.id.Model, spec: p.spec, weights: p.weights, placement: s.slice.Placement}
+	argv, env, read, err := j.command(s.manager.cfg.Engines)
 	if err != nil {
 		return nil, err
 	}
 	spec := spawn.ServerSpec{
 		Tenant: s.id.Tenant, Slot: p.slot, Name: s.id.Model, Argv: argv, Env: env, Read: read,
 		Devices: s.slice.Devices, Port: p.spec.Port,
-		Limits: spawn.Limits{MemoryBytes: j.place.MemoryBytes, CPUPercent: j.place.CPUMilli / 10, Pids: maxThreads},
+		Limits: spawn.Limits{MemoryBytes: j.placement.MemoryBytes, CPUPercent: j.placement.CPUMilli / 10, Pids: maxThreads},
 	}
 	if p.spec.Weights != "" {
-		if spec.Weights, err = s.m.cfg.Weights.Open(ctx, s.id.Tenant, p.spec.Weights, s.m.cfg.Spawner.ServerUID(p.slot)); err != nil {
+		if spec.Weights, err = s.manager.cfg.Weights.Open(ctx, s.id.Tenant, p.spec.Weights, s.manager.cfg.Spawner.ServerUID(p.slot)); err != nil {
 			return nil, err
 		}
 	}
@@ -145,9 +148,9 @@ func (s *server) start(ctx context.Context, p plan) (*spawn.Process, error) {
 	defer log.Close()
 	spec.Log = log
 	fmt.Fprintf(&s.output, "--- %s: %s\n", time.Now().UTC().Format(time.RFC3339), argv)
-	s.m.live.Go(func() {
+	s.manager.goroutines.Go(func() {
 		defer out.Close()
-		_, _ = io.Copy(&s.output, out) // until the last process has closed it
+		_, _ = io.Copy(&s.output, out) // Copy until every process has closed the pipe.
 	})
-	return s.m.cfg.Spawner.StartServer(spec)
+	return s.manager.cfg.Spawner.StartServer(spec)
 }

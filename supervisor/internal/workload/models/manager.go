@@ -19,8 +19,8 @@ import (
 	"go.uber.org/zap"
 )
 
-// Config is the configuration of a Manager. The fields before Driver are required.
-// Durations of 0 mean the default.
+// Config configures a Manager. The fields before Driver are required. A zero duration takes its
+// default.
 type Config struct {
 	Node    string
 	State   func() *state.View
@@ -28,19 +28,23 @@ type Config struct {
 	Spawner *spawn.Spawner
 	Weights *weights.Store
 
-	Driver  gpu.Driver // tells how much memory a slice uses; nil = the node has no GPU
-	Engines []string   // folders of engines that are not on the PATH; servers may read them
+	Driver  gpu.Driver // reports the GPU memory that a slice uses; nil if the node has no GPU
+	Engines []string   // directories of engines that are not on the PATH; servers may read them
 
-	StartTimeout time.Duration // for a server to complete its first token, and a second more for each 100 MB of weights; default 10 min
-	ProbeTimeout time.Duration // for a server to complete a token later; default 1 min
-	ProbePause   time.Duration // between two probes; default 30 s
-	DrainTimeout time.Duration // for running requests when a server ends; default 30 s
-	Log          *zap.Logger   // nil = none
+	// StartTimeout limits the time until a server generates its first token. One second is added
+	// per 100 MiB of weights. The default is 10 minutes.
+	StartTimeout  time.Duration
+	ProbeTimeout  time.Duration // time limit for one probe; default 1 min
+	ProbeInterval time.Duration // time between probes of a ready server; default 30 s
+	DrainTimeout  time.Duration // time for running requests to finish when a server stops; default 30 s
+	Log           *zap.Logger   // nil disables logging
 }
 
 func (c Config) withDefaults() Config {
-	c.StartTimeout, c.ProbeTimeout = cmp.Or(c.StartTimeout, 10*time.Minute), cmp.Or(c.ProbeTimeout, time.Minute)
-	c.ProbePause, c.DrainTimeout = cmp.Or(c.ProbePause, 30*time.Second), cmp.Or(c.DrainTimeout, 30*time.Second)
+	c.StartTimeout = cmp.Or(c.StartTimeout, 10*time.Minute)
+	c.ProbeTimeout = cmp.Or(c.ProbeTimeout, time.Minute)
+	c.ProbeInterval = cmp.Or(c.ProbeInterval, 30*time.Second)
+	c.DrainTimeout = cmp.Or(c.DrainTimeout, 30*time.Second)
 	if c.Log == nil {
 		c.Log = zap.NewNop()
 	}
@@ -49,13 +53,13 @@ func (c Config) withDefaults() Config {
 
 // Manager runs the model servers of a node. Its methods may be called concurrently.
 type Manager struct {
-	cfg  Config
-	live sync.WaitGroup // of all servers
+	cfg        Config
+	goroutines sync.WaitGroup // goroutines of all servers
 
-	mu      sync.Mutex
-	servers map[modelID]*server
-	synced  uint64 // index of the state that they follow
-	closed  bool
+	mu          sync.Mutex
+	servers     map[modelID]*server
+	syncedIndex uint64 // index of the cluster state that servers reflects
+	closed      bool
 }
 
 // modelID names a hosted model.
@@ -64,7 +68,7 @@ type modelID struct {
 	Model  string
 }
 
-// New returns a Manager without servers; Sync makes them.
+// New returns a Manager without servers. Sync creates them.
 func New(cfg Config) *Manager {
 	return &Manager{cfg: cfg.withDefaults(), servers: map[modelID]*server{}}
 }
@@ -74,46 +78,48 @@ func New(cfg Config) *Manager {
 func (m *Manager) Sync() {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	view, plans := m.cfg.State(), map[modelID]plan{} // under the lock: an older view must not come later
-	if m.closed || m.synced == view.Index() {
+	view := m.cfg.State() // Read it under the lock, so that an older view cannot be applied later.
+	if m.closed || m.syncedIndex == view.Index() {
 		return
 	}
-	m.synced = view.Index()
+	m.syncedIndex = view.Index()
+
+	plans := map[modelID]desiredServer{}
 	for _, o := range view.Objects(manifest.KindModel) {
-		if p, ok := m.plan(view, o); ok {
+		if p, ok := m.desired(view, o); ok {
 			plans[modelID{o.Tenant, o.Name}] = p
 		}
 	}
 	for id, s := range m.servers {
 		if _, ok := plans[id]; !ok {
-			s.close(errGone)
+			s.close(errRemoved)
 			delete(m.servers, id)
 		}
 	}
 	for id, p := range plans {
 		if s := m.servers[id]; s != nil {
-			s.change(p)
+			s.update(p)
 		} else {
 			m.servers[id] = m.newServer(id, p)
 		}
 	}
 }
 
-// plan is what the state says about one server.
-type plan struct {
+// desiredServer is the configuration of one server according to the cluster state.
+type desiredServer struct {
 	spec       *manifest.Model
 	weights    *manifest.Weights // empty if the model has none
-	slot       uint32            // of the tenant
-	generation [2]uint64         // of model and weights: the server is another one if they differ
+	slot       uint32            // the tenant's UID slot
+	generation [2]uint64         // generations of the Model and the Weights; a change restarts the server
 }
 
-// plan reports false if the model's server does not belong on this node now.
-func (m *Manager) plan(view *state.View, o manifest.Object) (plan, bool) {
+// desired returns the configuration for the Model o, or false if it should not run on this node.
+func (m *Manager) desired(view *state.View, o manifest.Object) (desiredServer, bool) {
 	t, ok := view.Tenant(o.Tenant)
 	if _, clustered := view.Cluster(); !ok || t.Suspended || t.Erasing || clustered && t.Assigned != m.cfg.Node {
-		return plan{}, false
+		return desiredServer{}, false
 	}
-	p := plan{spec: o.Spec.(*manifest.Model), weights: &manifest.Weights{}, slot: t.Slot}
+	p := desiredServer{spec: o.Spec.(*manifest.Model), weights: &manifest.Weights{}, slot: t.Slot}
 	_, meta, _ := view.Object(o.Ref)
 	p.generation[0] = meta.Generation
 	for _, owner := range []bulkhead.TenantID{o.Tenant, ""} {
@@ -129,7 +135,7 @@ func (m *Manager) plan(view *state.View, o manifest.Object) (plan, bool) {
 // needed. It waits at most for the model's cold_start_wait. The error is a *bulkhead.Error
 // whose message clients may read.
 func (m *Manager) Connect(ctx context.Context, tenant bulkhead.TenantID, model string) (*os.File, error) {
-	m.Sync() // the worker may have heard of a change first
+	m.Sync() // The worker may have received a change before the Manager.
 	s := m.server(tenant, model)
 	if s == nil {
 		return nil, bulkhead.NewError(bulkhead.CodeModelFailed, "The hosted model is not on this node.")
@@ -151,8 +157,7 @@ func (m *Manager) Status(tenant bulkhead.TenantID) []Status {
 	return out
 }
 
-// Output returns the end of what the servers of a model have printed since the node
-// started, at most 64 KiB.
+// Output returns the last 64 KiB that a model's servers have printed since the node started.
 func (m *Manager) Output(tenant bulkhead.TenantID, model string) string {
 	if s := m.server(tenant, model); s != nil {
 		return s.output.tail()
@@ -166,14 +171,13 @@ func (m *Manager) server(tenant bulkhead.TenantID, model string) *server {
 	return m.servers[modelID{tenant, model}]
 }
 
-// Close ends all servers, after their running requests or DrainTimeout, and returns when
-// they are gone.
+// Close stops all servers and waits for them to exit. Running requests get DrainTimeout to finish.
 func (m *Manager) Close() {
 	m.mu.Lock()
 	m.closed = true
 	for _, s := range m.servers {
-		s.close(errStopping)
+		s.close(errShuttingDown)
 	}
 	m.mu.Unlock()
-	m.live.Wait()
+	m.goroutines.Wait()
 }

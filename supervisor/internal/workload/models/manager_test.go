@@ -343,7 +343,7 @@ func TestNobodyPaysForUnusedSlices(t *testing.T) {
 	n := newNode(t, models.Config{})
 	n.host("acme", func(m *manifest.Model) { m.Idle = &manifest.Idle{ReleaseAfter: "1s"} })
 	for end := time.Now().Add(hang); ; time.Sleep(5 * time.Millisecond) {
-		if b := n.state.View().Bindings("acme"); len(b) == 1 && strings.Contains(b[0].Reason, "given it back") {
+		if b := n.state.View().Bindings("acme"); len(b) == 1 && strings.Contains(b[0].Reason, "has released the slice") {
 			break
 		} else if time.Now().After(end) {
 			t.Fatalf("the slice is still held: %+v", b)
@@ -397,7 +397,7 @@ func TestChangeWaitsForRequests(t *testing.T) {
 
 // TestHungServerIsReplaced, though its health check succeeds.
 func TestHungServerIsReplaced(t *testing.T) {
-	n := newNode(t, models.Config{ProbePause: 10 * time.Millisecond, ProbeTimeout: 500 * time.Millisecond})
+	n := newNode(t, models.Config{ProbeInterval: 10 * time.Millisecond, ProbeTimeout: 500 * time.Millisecond})
 	n.host("acme", func(m *manifest.Model) { m.MinReady = 1 })
 	n.until("acme", models.Ready)
 	conn, err := n.Connect(t.Context(), "acme", "tiny")
@@ -429,7 +429,7 @@ func TestCrashLoopEnds(t *testing.T) {
 			t.Fatalf("%+v\n%s", n.Status("acme"), n.Manager.Output("acme", "tiny"))
 		}
 	}
-	if s := n.until("acme", models.Failed); !strings.Contains(s.Reason, "only a change") || !strings.Contains(s.Reason, "exit 3; --log tiny") {
+	if s := n.until("acme", models.Failed); !strings.Contains(s.Reason, "not restarted until") || !strings.Contains(s.Reason, "exit 3; --log tiny") {
 		t.Errorf("a server that ends: %+v", s)
 	}
 	if _, err := n.complete("acme", "x"); bulkhead.AsError(err).Code != bulkhead.CodeModelFailed {
@@ -452,7 +452,7 @@ func TestFailuresHaveReasons(t *testing.T) {
 	}
 	n.host("acme", nil, "-lie")
 	refused(bulkhead.CodeModelFailed)
-	if s := n.until("acme", models.Failed); !strings.Contains(s.Reason, "has not completed a token") {
+	if s := n.until("acme", models.Failed); !strings.Contains(s.Reason, "did not generate a token") {
 		t.Errorf("a server that lies about its health: %+v", s)
 	}
 	n.host("acme", func(m *manifest.Model) { m.ColdStartWait = "1ms" }, "-load", "500ms")

@@ -6,35 +6,35 @@ import (
 	"time"
 )
 
-// keptOutput is how many bytes of a server's output are kept.
-const keptOutput = 64 << 10
+// maxOutputBytes is how many bytes of a server's output are kept.
+const maxOutputBytes = 64 << 10
 
-// output keeps the end of what was written to it. It may be used concurrently.
-type output struct {
+// outputBuffer keeps the most recent output of a server. It is safe for concurrent use.
+type outputBuffer struct {
 	mu   sync.Mutex
 	text []byte
 }
 
-// Write implements io.Writer. It takes a moment, so that a server which prints without end
-// does not keep a core of the supervisor busy.
-func (o *output) Write(p []byte) (int, error) {
+// Write implements io.Writer. It sleeps briefly, so that a server that floods its output cannot
+// keep one of the supervisor's cores busy.
+func (o *outputBuffer) Write(p []byte) (int, error) {
 	time.Sleep(time.Millisecond)
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	o.text = append(o.text, p...)
-	if len(o.text) > 2*keptOutput { // so that most writes move nothing
-		o.text = append([]byte(nil), o.text[len(o.text)-keptOutput:]...)
+	if len(o.text) > 2*maxOutputBytes { // The slack means that most writes copy nothing.
+		o.text = append([]byte(nil), o.text[len(o.text)-maxOutputBytes:]...)
 	}
 	return len(p), nil
 }
 
-// tail returns the last keptOutput bytes, from the beginning of a line if there is one.
-func (o *output) tail() string {
+// tail returns at most the last maxOutputBytes bytes, starting at a line boundary if there is one.
+func (o *outputBuffer) tail() string {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	if len(o.text) <= keptOutput {
+	if len(o.text) <= maxOutputBytes {
 		return string(o.text)
 	}
-	text := o.text[len(o.text)-keptOutput:]
+	text := o.text[len(o.text)-maxOutputBytes:]
 	return string(text[bytes.IndexByte(text, '\n')+1:])
 }

@@ -12,7 +12,7 @@ import (
 // little memory.
 func TestFloodOfOutput(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		var o output
+		var o outputBuffer
 		start := time.Now()
 		flood := bytes.NewReader(bytes.Repeat([]byte("flood\n"), 1<<20))
 		if _, err := io.Copy(&o, struct{ io.Reader }{flood}); err != nil {
@@ -21,7 +21,7 @@ func TestFloodOfOutput(t *testing.T) {
 		if took := time.Since(start); took < 100*time.Millisecond {
 			t.Errorf("6 MiB were taken in %s", took)
 		}
-		if tail := o.tail(); len(tail) > keptOutput || tail[:6] != "flood\n" || cap(o.text) > 4*keptOutput {
+		if tail := o.tail(); len(tail) > maxOutputBytes || tail[:6] != "flood\n" || cap(o.text) > 4*maxOutputBytes {
 			t.Errorf("kept %d bytes in %d, from %q", len(tail), cap(o.text), tail[:6])
 		}
 	})

@@ -13,39 +13,40 @@ import (
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/workload/spawn"
 )
 
-// maxProbeAnswer is the most of a server's answer to a probe that is read, in bytes.
-const maxProbeAnswer = 1 << 20
+// maxProbeResponse is the maximum number of bytes that are read of a response to a probe.
+const maxProbeResponse = 1 << 20
 
-// asks are the requests that prove that a model works, with a mark of their answers. The
-// first that the server knows counts; clients may ask for nothing else.
-var asks = [...]struct{ path, body, mark string }{
+// probeRequests are minimal inference requests, each with a marker that a valid response contains.
+// They are tried in order until the server does not reject one with a 4xx status.
+var probeRequests = [...]struct{ path, body, marker string }{
 	{"/v1/completions", `"prompt":"a","max_tokens":1`, `"choices"`},
 	{"/v1/chat/completions", `"messages":[{"role":"user","content":"a"}],"max_tokens":1`, `"choices"`},
 	{"/v1/embeddings", `"input":"a"`, `"embedding"`},
 }
 
-// probe makes a process complete one token.
+// probe checks that a process can generate one token or one embedding.
 func (s *server) probe(ctx context.Context, process *spawn.Process) error {
-	ctx, cancel := context.WithTimeoutCause(ctx, s.m.cfg.ProbeTimeout, errors.New("it takes connections and completes nothing"))
+	ctx, cancel := context.WithTimeoutCause(ctx, s.manager.cfg.ProbeTimeout, errors.New("the server accepts connections but does not respond"))
 	defer cancel()
 	client := &http.Client{Transport: &http.Transport{
 		DisableKeepAlives: true, MaxResponseHeaderBytes: 64 << 10,
 		DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
-			f, err := s.m.cfg.Spawner.ConnectServer(ctx, process)
+			f, err := s.manager.cfg.Spawner.ConnectServer(ctx, process)
 			if err != nil {
 				return nil, err
 			}
 			defer f.Close()
 			if s.status().State == Starting {
-				s.enter(Loading, "", nil)
+				s.setState(Loading, "", nil)
 			}
 			return net.FileConn(f)
 		},
 	}}
 	var err error
-	for _, a := range asks {
-		status := 0
-		if status, err = ask(ctx, client, a.path, fmt.Sprintf(`{"model":%q,%s}`, s.id.Model, a.body), a.mark); err == nil || status/100 != 4 {
+	for _, a := range probeRequests {
+		var status int
+		status, err = sendProbe(ctx, client, a.path, fmt.Sprintf(`{"model":%q,%s}`, s.id.Model, a.body), a.marker)
+		if err == nil || status/100 != 4 {
 			break
 		}
 	}
@@ -55,8 +56,8 @@ func (s *server) probe(ctx context.Context, process *spawn.Process) error {
 	return err
 }
 
-// ask sends one request. An answer without mark is an error.
-func ask(ctx context.Context, client *http.Client, path, body, mark string) (status int, err error) {
+// sendProbe posts body to path. It fails unless the response has status 200 and contains marker.
+func sendProbe(ctx context.Context, client *http.Client, path, body, marker string) (status int, err error) {
 	req, err := http.NewRequestWithContext(ctx, http.MethodPost, "http://model.internal"+path, strings.NewReader(body))
 	if err != nil {
 		return 0, err
@@ -67,12 +68,12 @@ func ask(ctx context.Context, client *http.Client, path, body, mark string) (sta
 		return 0, err
 	}
 	defer resp.Body.Close()
-	text, err := io.ReadAll(io.LimitReader(resp.Body, maxProbeAnswer))
+	text, err := io.ReadAll(io.LimitReader(resp.Body, maxProbeResponse))
 	switch {
 	case resp.StatusCode != http.StatusOK:
-		err = fmt.Errorf("%s answers %d", path, resp.StatusCode)
-	case err == nil && !bytes.Contains(text, []byte(mark)):
-		err = fmt.Errorf("%s answers without %s", path, mark)
+		err = fmt.Errorf("%s returned status %d", path, resp.StatusCode)
+	case err == nil && !bytes.Contains(text, []byte(marker)):
+		err = fmt.Errorf("the response of %s does not contain %s", path, marker)
 	}
 	return resp.StatusCode, err
 }

@@ -4,29 +4,29 @@ import "time"
 
 // The restart policy.
 const (
-	minPause   = time.Second
-	maxPause   = 5 * time.Minute
-	stableTime = 10 * time.Minute // a run of this length resets the pause
-	mostCrash  = 5                // within stableTime: then only a change of the object helps
+	minBackoff   = time.Second
+	maxBackoff   = 5 * time.Minute
+	stableUptime = 10 * time.Minute // a server that was ready this long resets the backoff
+	maxCrashes   = 5                // after this many failures within stableUptime, restarts stop until the Model changes
 )
 
-// restarts computes how long a model pauses after its server has failed.
-type restarts struct {
-	row  int         // failures without a stable run in between
-	last []time.Time // the last failures
+// restartPolicy computes the backoff after a model's server has failed.
+type restartPolicy struct {
+	consecutive int         // failures since the last stable run
+	recent      []time.Time // times of the most recent failures, oldest first
 }
 
-// failed counts a failure at the given time of a server that was ready for ran. It returns
-// the pause before the next start. final means that there is none.
-func (r *restarts) failed(now time.Time, ran time.Duration) (pause time.Duration, final bool) {
-	if ran >= stableTime {
-		r.row = 0
+// recordFailure counts a failure at the time now of a server that was ready for uptime. It returns
+// the delay before the next start, and whether restarts must stop because of a crash loop.
+func (r *restartPolicy) recordFailure(now time.Time, uptime time.Duration) (pause time.Duration, crashLoop bool) {
+	if uptime >= stableUptime {
+		r.consecutive = 0
 	}
-	pause = min(minPause<<min(r.row, 16), maxPause)
-	r.row++
-	r.last = append(r.last, now)
-	if len(r.last) > mostCrash {
-		r.last = r.last[1:]
+	pause = min(minBackoff<<min(r.consecutive, 16), maxBackoff)
+	r.consecutive++
+	r.recent = append(r.recent, now)
+	if len(r.recent) > maxCrashes {
+		r.recent = r.recent[1:]
 	}
-	return pause, len(r.last) == mostCrash && now.Sub(r.last[0]) < stableTime
+	return pause, len(r.recent) == maxCrashes && now.Sub(r.recent[0]) < stableUptime
 }

@@ -10,32 +10,32 @@ import (
 // within ten minutes are the last.
 func TestRestarts(t *testing.T) {
 	now := time.Now()
-	var slow restarts
+	var slow restartPolicy
 	for i, want := range []time.Duration{1, 2, 4, 8, 16, 32, 64, 128, 256, 300, 300} {
 		now = now.Add(3 * time.Minute)
-		if pause, final := slow.failed(now, time.Minute); pause != want*time.Second || final {
-			t.Errorf("failure %d: %s, %v", i+1, pause, final)
+		if pause, crashLoop := slow.recordFailure(now, time.Minute); pause != want*time.Second || crashLoop {
+			t.Errorf("failure %d: %s, %v", i+1, pause, crashLoop)
 		}
 	}
-	if pause, final := slow.failed(now.Add(time.Hour), time.Hour); pause != time.Second || final {
-		t.Errorf("after an hour: %s, %v", pause, final)
+	if pause, crashLoop := slow.recordFailure(now.Add(time.Hour), time.Hour); pause != time.Second || crashLoop {
+		t.Errorf("after an hour: %s, %v", pause, crashLoop)
 	}
-	var fast restarts
+	var fast restartPolicy
 	for i := range 5 {
-		if _, final := fast.failed(now.Add(time.Duration(i)*time.Minute), 0); final != (i == 4) {
-			t.Errorf("failure %d in a row: final %v", i+1, final)
+		if _, crashLoop := fast.recordFailure(now.Add(time.Duration(i)*time.Minute), 0); crashLoop != (i == 4) {
+			t.Errorf("failure %d in a row: final %v", i+1, crashLoop)
 		}
 	}
 }
 
 // TestOutputKeepsTheEnd, from the beginning of a line.
 func TestOutputKeepsTheEnd(t *testing.T) {
-	var o output
-	for range 3 * keptOutput / 8 {
+	var o outputBuffer
+	for range 3 * maxOutputBytes / 8 {
 		o.Write([]byte("1234567\n"))
 	}
 	o.Write([]byte("last"))
-	if text := o.tail(); len(text) > keptOutput || len(text) < keptOutput-8 || !strings.HasPrefix(text, "1234567\n") || !strings.HasSuffix(text, "\nlast") {
+	if text := o.tail(); len(text) > maxOutputBytes || len(text) < maxOutputBytes-8 || !strings.HasPrefix(text, "1234567\n") || !strings.HasSuffix(text, "\nlast") {
 		t.Errorf("%d bytes: %.20q", len(text), text)
 	}
 }

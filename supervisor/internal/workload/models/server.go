@@ -17,10 +17,10 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// State is what a model server is doing; see the package comment.
+// State is the lifecycle state of a model server; see the package comment.
 type State string
 
-// The states.
+// States of a model server.
 const (
 	Asleep   State = "asleep"
 	Starting State = "starting"
@@ -36,115 +36,121 @@ type Status struct {
 	State    State
 	Reason   string // why it is in this state; may be empty
 	Since    time.Time
-	Requests int // that the server answers now
+	Requests int // number of running requests
 	Waiting  int // requests that wait for the server
 }
 
-// server is a hosted model: one process after the other.
+// server manages one hosted model. It runs at most one process at a time.
 type server struct {
-	m      *Manager
-	id     modelID
-	output output
-	close  context.CancelCauseFunc // ends it for good
-	slice  *gpuslice.Slice         // of run, as the next two; it outlives processes; nil = none
-	claim  string                  // whose slice it is or would be
-	free   bool                    // the slice was given back
+	manager *Manager
+	id      modelID
+	output  outputBuffer
+	close   context.CancelCauseFunc // stops the server permanently
 
-	mu        sync.Mutex // of all below
-	plan      plan
+	// Only the goroutine of run uses these fields.
+	slice        *gpuslice.Slice // acquired slice, which is kept across restarts; nil if there is none
+	claim        string          // name of the claim from which the slice comes
+	relinquished bool            // the claim's placement has been relinquished
+
+	mu        sync.Mutex // protects the following fields
+	desired   desiredServer
 	state     State
 	reason    string
 	since     time.Time
-	changed   chan struct{}           // closed and replaced at each change that somebody may wait for
-	interrupt context.CancelCauseFunc // ends the present process
-	process   *spawn.Process          // that takes requests; nil = none
-	conns     []int                   // duplicates of the connections of its requests
-	dialing   int                     // requests that are getting a connection
-	used      time.Time               // when it last had a request
-	waiting   int                     // requests that wait for it
+	changed   chan struct{}           // closed and replaced to wake the goroutines that wait for a change
+	interrupt context.CancelCauseFunc // stops the current process
+	process   *spawn.Process          // the process that accepts requests; nil if there is none
+	conns     []int                   // duplicates of the running requests' sockets
+	dialing   int                     // number of requests that are connecting
+	lastUsed  time.Time               // when the server last had a request
+	waiting   int                     // number of requests that wait for the server to become ready
 
-	restarts restarts
-	pause    time.Time       // no start before
-	lacks    bool            // a slice or weights: no start before pause, but for a request
-	final    bool            // no start before the object changes
-	missed   int             // starts that failed
-	refusal  *bulkhead.Error // why the last one did
+	restarts          restartPolicy
+	retryAt           time.Time       // earliest time of the next start
+	missingDependency bool            // the last start lacked its slice or weights; a request retries it without waiting for retryAt
+	crashLoop         bool            // restarts are suspended until the Model or its weights change
+	failedStarts      int             // number of failed starts
+	startErr          *bulkhead.Error // error that requests get for the last failure
 }
 
-func (m *Manager) newServer(id modelID, p plan) *server {
+func (m *Manager) newServer(id modelID, p desiredServer) *server {
 	ctx, cancel := context.WithCancelCause(context.Background())
 	now := time.Now()
 	s := &server{
-		m: m, id: id, close: cancel, plan: p, state: Asleep, since: now, used: now,
+		manager: m, id: id, close: cancel, desired: p, state: Asleep, since: now, lastUsed: now,
 		changed: make(chan struct{}), interrupt: func(error) {},
 	}
-	m.live.Go(func() { s.run(ctx) })
+	m.goroutines.Go(func() { s.run(ctx) })
 	return s
 }
 
-// touch wakes all who wait for a change. s.mu is held.
-func (s *server) touch() {
+// notifyChanged wakes all goroutines that wait on s.changed. s.mu must be held.
+func (s *server) notifyChanged() {
 	close(s.changed)
 	s.changed = make(chan struct{})
 }
 
-// enter notes a new state. Only in Ready there is a process.
-func (s *server) enter(state State, reason string, p *spawn.Process) {
+// setState records a new state. The process p is nil in every state except Ready.
+func (s *server) setState(state State, reason string, p *spawn.Process) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.state != state || s.reason != reason {
-		s.m.cfg.Log.Info("hosted model", zap.String("tenant", string(s.id.Tenant)), zap.String("model", s.id.Model),
+		s.manager.cfg.Log.Info("hosted model changed state", zap.String("tenant", string(s.id.Tenant)), zap.String("model", s.id.Model),
 			zap.String("state", string(state)), zap.String("reason", reason))
 		s.since = time.Now()
 	}
-	s.state, s.reason, s.process = state, reason, p
-	s.touch()
+	s.state, s.reason = state, reason
+	s.process = p
+	s.notifyChanged()
 }
 
-// change puts a new plan in force. If it is for another server, the present one ends, and
-// failures are forgotten.
-func (s *server) change(p plan) {
+// update applies a new configuration. If the Model or its weights have changed, it stops the
+// current process and resets the restart policy.
+func (s *server) update(p desiredServer) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if p.generation == s.plan.generation {
+	if p.generation == s.desired.generation {
 		return
 	}
-	s.plan, s.process = p, nil
-	s.restarts, s.pause, s.final = restarts{}, time.Time{}, false
+	s.desired, s.process = p, nil
+	s.restarts = restartPolicy{}
+	s.retryAt = time.Time{}
+	s.crashLoop = false
 	s.interrupt(errChanged)
-	s.touch()
+	s.notifyChanged()
 }
 
-// connect returns a connection to the process. It waits for one that is ready.
+// connect waits until a process is ready and returns a connection to it.
 func (s *server) connect(ctx context.Context) (*os.File, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	deadline, missed := time.Now().Add(s.plan.spec.ColdStart()), s.missed
+	deadline, failedStarts := time.Now().Add(s.desired.spec.ColdStart()), s.failedStarts
 	ctx, cancel := context.WithDeadline(ctx, deadline)
 	defer cancel()
-	s.waiting, s.used = s.waiting+1, time.Now()
+	s.waiting++
+	s.lastUsed = time.Now()
 	defer func() { s.waiting-- }()
-	if s.lacks {
-		s.pause = time.Time{}
+	if s.missingDependency {
+		s.retryAt = time.Time{}
 	}
-	if s.waiting == 1 || s.lacks { // else run knows that a process is wanted
-		s.touch()
+	if s.waiting == 1 || s.missingDependency { // Otherwise run has already been woken.
+		s.notifyChanged()
 	}
 	for {
-		if s.missed > missed || s.final || s.pause.After(deadline) {
-			return nil, s.refusal
+		if s.failedStarts > failedStarts || s.crashLoop || s.retryAt.After(deadline) {
+			return nil, s.startErr
 		}
-		changed, again := s.changed, never
+		changed, timeout := s.changed, longWait
 		if s.process != nil {
 			if conn := s.dial(ctx); conn != nil {
 				return conn, nil
 			}
-			again = busyPause // it has ended, or has no room for another connection
+			timeout = redialDelay // The process has exited, or its accept queue is full.
 		}
 		s.mu.Unlock()
 		select {
 		case <-changed:
-		case <-time.After(again):
+		case <-time.After(timeout):
 		case <-ctx.Done():
 		}
 		s.mu.Lock()
@@ -154,69 +160,69 @@ func (s *server) connect(ctx context.Context) (*os.File, error) {
 	}
 }
 
-// dial returns a connection to the process for one request, or nil if it takes none. s.mu is
-// held, but for the time of the call.
+// dial returns a connection to the process for one request, or nil if it cannot connect. s.mu must
+// be held, and is released while connecting.
 func (s *server) dial(ctx context.Context) *os.File {
 	p := s.process
 	s.dialing++
 	s.mu.Unlock()
-	conn, err := s.m.cfg.Spawner.ConnectServer(ctx, p)
+	conn, err := s.manager.cfg.Spawner.ConnectServer(ctx, p)
 	s.mu.Lock()
 	s.dialing--
 	if err != nil {
 		return nil
 	}
-	if err := s.hold(conn); err != nil {
+	if err := s.trackConn(conn); err != nil {
 		conn.Close()
 		return nil
 	}
 	return conn
 }
 
-// busyPause is the time between two tries to connect to a process that is ready.
-const busyPause = 50 * time.Millisecond
+// redialDelay is the time between two attempts to connect to a ready process.
+const redialDelay = 50 * time.Millisecond
 
-// never is the time between two looks at something that tells of its changes.
-const never = time.Hour
+// longWait is the timeout of a wait that a change notification is expected to end.
+const longWait = time.Hour
 
 func (s *server) status() Status {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return Status{Model: s.id.Model, State: s.state, Reason: s.reason, Since: s.since, Requests: s.running(), Waiting: s.waiting}
+	return Status{Model: s.id.Model, State: s.state, Reason: s.reason, Since: s.since, Requests: s.runningRequests(), Waiting: s.waiting}
 }
 
-// Why a process ends.
+// Reasons for which a process is stopped. They appear in the model's status.
 var (
-	errChanged = errors.New("its object has changed")
-	errUnused  = errors.New("nobody used it")
-	errLost    = errors.New("it has lost its slice")
-	errGone    = errors.New("the model does not belong on this node")
-
-	errStopping = errors.New("the node stops")
+	errChanged      = errors.New("its Model or weights have changed")
+	errIdle         = errors.New("it was idle")
+	errSliceRevoked = errors.New("it has lost its slice")
+	errRemoved      = errors.New("the model no longer belongs on this node")
+	errShuttingDown = errors.New("the node is shutting down")
 )
 
-// hold keeps a duplicate of a request's connection: workers use one for each request of a
-// hosted model, so a server is busy while one is open. s.mu is held.
-func (s *server) hold(conn *os.File) error {
+// trackConn keeps a duplicate of a request's socket. Workers use one connection per request to a
+// hosted model, so the open sockets are the running requests. s.mu must be held.
+func (s *server) trackConn(conn *os.File) error {
 	raw, err := conn.SyscallConn()
 	if err != nil {
 		return err
 	}
-	s.used = time.Now()
+	s.lastUsed = time.Now()
 	var dupErr error
 	err = raw.Control(func(fd uintptr) {
 		var dup int
-		if dup, dupErr = unix.FcntlInt(fd, unix.F_DUPFD_CLOEXEC, 0); dupErr == nil {
+		dup, dupErr = unix.FcntlInt(fd, unix.F_DUPFD_CLOEXEC, 0)
+		if dupErr == nil {
 			s.conns = append(s.conns, dup)
 		}
 	})
 	return errors.Join(err, dupErr)
 }
 
-// running returns the number of requests that run. s.mu is held.
-func (s *server) running() int {
+// runningRequests releases the closed sockets and returns the number of open ones. s.mu must be held.
+func (s *server) runningRequests() int {
 	if len(s.conns) > 0 {
-		s.used = time.Now()
+		s.lastUsed = time.Now()
 	}
 	s.conns = slices.DeleteFunc(s.conns, func(fd int) bool {
 		if !egress.IsSocketClosed(fd) {
@@ -228,8 +234,8 @@ func (s *server) running() int {
 	return len(s.conns)
 }
 
-// forget closes all duplicates: the process is gone, and with it the requests.
-func (s *server) forget() {
+// closeConns closes all tracked sockets after the process has exited.
+func (s *server) closeConns() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, fd := range s.conns {

@@ -13,47 +13,48 @@ import (
 	"github.com/bulkhead-ai/bulkhead/configs/manifest"
 )
 
-// refusals say why files of some kinds are not taken.
-var refusals = []struct{ end, why string }{
-	{".py", "Python is not taken: no code that comes with weights is run"},
-	{".bin", pickle}, {".pt", pickle}, {".pth", pickle}, {".ckpt", pickle}, {".pkl", pickle}, {".pickle", pickle},
+// rejectedTypes lists file name suffixes that are rejected with a specific explanation.
+var rejectedTypes = []struct{ suffix, reason string }{
+	{".py", "Python files are not accepted: code that comes with weights is never run"},
+	{".bin", pickleReason}, {".pt", pickleReason}, {".pth", pickleReason}, {".ckpt", pickleReason}, {".pkl", pickleReason}, {".pickle", pickleReason},
 }
 
-const pickle = "pickle files are not taken: reading one runs its code; convert it to safetensors"
+const pickleReason = "pickle files are not accepted: loading them runs code; convert the file to safetensors"
 
-// Check returns an error unless a file may be part of weights: its name must be allowed, and its
-// content begin as that kind of file does. What follows is the model server's business, whose
-// reader runs inside the tenant's walls.
+// Check returns an error unless a file may be part of a Weights object: its name must be allowed,
+// and its first bytes must match its file type. The rest is parsed only by the model server,
+// inside the tenant's sandbox.
 func Check(name string, r io.ReaderAt, size int64) error {
-	for _, r := range refusals {
-		if strings.HasSuffix(strings.ToLower(name), r.end) {
-			return errors.New(r.why)
+	for _, r := range rejectedTypes {
+		if strings.HasSuffix(strings.ToLower(name), r.suffix) {
+			return errors.New(r.reason)
 		}
 	}
 	if !manifest.ValidWeightName(name) {
-		return errors.New("only .gguf, .safetensors and the texts beside them (.json, .txt, .model, .jinja) are taken, named with letters, digits and . _ -")
+		return errors.New("only .gguf, .safetensors, .json, .txt, .model and .jinja files are accepted, " +
+			"with names of letters, digits, '.', '_' and '-'")
 	}
 	var head [9]byte
 	n, err := r.ReadAt(head[:], 0)
-	if err != nil && err != io.EOF {
-		return fmt.Errorf("read it: %w", err)
+	if err != nil && !errors.Is(err, io.EOF) {
+		return fmt.Errorf("read file: %w", err)
 	}
 	switch filepath.Ext(name) {
 	case ".gguf":
 		if string(head[:4]) != "GGUF" {
-			return errors.New("it is no GGUF file")
+			return errors.New("it is not a GGUF file")
 		}
-	case ".safetensors": // the length of a JSON object, and the object
+	case ".safetensors": // The file starts with the length of a JSON header, followed by that header.
 		if binary.LittleEndian.Uint64(head[:8]) > uint64(size) || head[8] != '{' {
-			return errors.New("it is no safetensors file")
+			return errors.New("it is not a safetensors file")
 		}
 	case ".model":
-		if head[0] != 0x0a { // the first field, the list of pieces
-			return errors.New("it is no SentencePiece model")
+		if head[0] != 0x0a { // protobuf tag of field 1, the list of pieces
+			return errors.New("it is not a SentencePiece model")
 		}
 	default:
 		if !utf8.RuneStart(head[0]) || bytes.IndexByte(head[:n], 0) >= 0 {
-			return errors.New("it is no text")
+			return errors.New("it is not a text file")
 		}
 	}
 	return nil

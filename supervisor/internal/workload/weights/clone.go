@@ -18,14 +18,14 @@ import (
 )
 
 const (
-	unfinishedPrefix = ".new-"  // of clones that have not got all files
-	copyChunk        = 64 << 20 // bytes between two syncs of a copy, which the syncs of journals wait for
+	unfinishedPrefix = ".new-"  // name prefix of a clone that is still being created
+	copyChunk        = 64 << 20 // bytes copied between syncs, so that journal syncs do not wait behind a huge one
 )
 
-// clone makes the folder dir with clones of the files of w, which lie in from under their
-// SHA-256. The folder appears with all of them, durably, or not at all.
+// clone creates the directory dir with clones of w's files, which are stored in the directory from
+// under their SHA-256. The directory appears atomically and durably, with all files.
 func (s *Store) clone(ctx context.Context, from, dir string, w *manifest.Weights, uid int) error {
-	if err := complete(from, w); err != nil {
+	if err := checkComplete(from, w); err != nil {
 		return err
 	}
 	tenant := filepath.Dir(dir)
@@ -36,7 +36,7 @@ func (s *Store) clone(ctx context.Context, from, dir string, w *manifest.Weights
 	if err != nil {
 		return err
 	}
-	defer os.RemoveAll(unfinished) // has another name after a success
+	defer os.RemoveAll(unfinished) // After a successful rename, this removes nothing.
 	for _, f := range w.Files {
 		if err := s.cloneFile(ctx, filepath.Join(from, f.SHA256), filepath.Join(unfinished, f.Name), uid); err != nil {
 			return err
@@ -45,14 +45,15 @@ func (s *Store) clone(ctx context.Context, from, dir string, w *manifest.Weights
 	if err := errors.Join(os.Chmod(unfinished, 0o755), durable.SyncDir(unfinished)); err != nil {
 		return err
 	}
-	if err := os.Rename(unfinished, dir); err != nil && !errors.Is(err, fs.ErrExist) { // another call was faster
+	// ErrExist means that a concurrent call has created the clone.
+	if err := os.Rename(unfinished, dir); err != nil && !errors.Is(err, fs.ErrExist) {
 		return err
 	}
 	return durable.SyncDir(tenant)
 }
 
-// complete returns an error unless all files of w are in the folder dir.
-func complete(dir string, w *manifest.Weights) error {
+// checkComplete returns an error unless all of w's files are in the directory dir.
+func checkComplete(dir string, w *manifest.Weights) error {
 	for _, f := range w.Files {
 		if _, err := os.Stat(filepath.Join(dir, f.SHA256)); errors.Is(err, fs.ErrNotExist) {
 			return bulkhead.NewError(bulkhead.CodeWeightsMissing, fmt.Sprintf("%s is not on this node yet.", f.Name))
@@ -63,8 +64,8 @@ func complete(dir string, w *manifest.Weights) error {
 	return nil
 }
 
-// cloneFile makes a file that only uid can read. It shares its blocks with from if the file
-// system can do that; else the content is copied.
+// cloneFile creates the file to, which only uid can read. It is a reflink of from if the file
+// system supports that, and a copy otherwise.
 func (s *Store) cloneFile(ctx context.Context, from, to string, uid int) error {
 	src, err := os.Open(from)
 	if err != nil {
@@ -95,12 +96,14 @@ func (s *Store) copyFile(ctx context.Context, dst, src *os.File) error {
 		return err
 	}
 	for left := info.Size(); ctx.Err() == nil; left -= copyChunk {
-		if err := s.room(left); err != nil { // others copy, too
+		if err := s.checkSpace(left); err != nil { // Check on every step, because other copies may use up the space.
 			return err
 		}
-		if _, err := io.CopyN(dst, src, copyChunk); err == io.EOF {
+		_, err := io.CopyN(dst, src, copyChunk)
+		if errors.Is(err, io.EOF) {
 			return nil
-		} else if err != nil {
+		}
+		if err != nil {
 			return err
 		}
 		if err := dst.Sync(); err != nil {

@@ -1,16 +1,15 @@
-// Package weights gives each tenant files of its own to load language models from.
+// Package weights gives each tenant its own copy of the files from which models are loaded.
 //
-// Processes that read one file share its pages in memory, and preadv2 with RWF_NOWAIT
-// tells which pages are there. So a tenant could see which models others load, and two
-// tenants could talk. Hence no file is shared: each tenant gets a clone, with an inode
-// and pages of its own. Where the file system can (XFS, btrfs), clones share their
-// blocks on the disk and are made at once. Elsewhere each tenant's clone takes the
-// space again.
+// Processes that read the same file share its pages in the page cache, and preadv2 with RWF_NOWAIT
+// reveals which pages are cached. A tenant could use that to see which models others load, and two
+// tenants could use it as a covert channel. Each tenant therefore gets a clone with its own inode
+// and pages. On file systems with reflinks (XFS, btrfs), clones share their disk blocks and are
+// created instantly. Elsewhere, each clone takes the full space.
 //
-// Package weights does not load models: their readers have memory bugs, so they run
-// inside the tenant's walls. [Check] looks only at names and at how files begin.
+// The package does not parse models. Their parsers have had memory safety bugs, so they run only
+// inside the tenant's sandbox. [Check] looks only at file names and first bytes.
 //
-//	DIR/weights/TENANT/SHA256             files of a tenant's weights, as every node keeps them
-//	DIR/weights/_platform/SHA256          files of the weights for all tenants
-//	DIR/clones/TENANT/DIGEST.UID/NAME     a tenant's clone of one object's files
+//	DIR/weights/TENANT/SHA256             files of a tenant's weights, replicated to every node
+//	DIR/weights/_platform/SHA256          files of the weights that all tenants can use
+//	DIR/clones/TENANT/DIGEST.UID/NAME     a tenant's clone of one Weights object's files
 package weights

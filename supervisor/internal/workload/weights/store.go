@@ -21,42 +21,42 @@ import (
 	"github.com/bulkhead-ai/bulkhead/worker/durable"
 )
 
-// Class is the name of DIR/weights, and of the class of its files.
+// Class is the blob store class of weight files, and the name of their directory below Config.Dir.
 const Class = "weights"
 
-// platform is the folder of the files for all tenants. No tenant has such a name.
-const platform = "_platform"
+// platformDir is the directory of the weights that all tenants can use. It is not a valid tenant name.
+const platformDir = "_platform"
 
-// OwnerDir returns the folder of a tenant's files below DIR/weights; that of the files for
-// all tenants if tenant is empty.
+// OwnerDir returns the name of the directory below DIR/weights that holds a tenant's files, or the
+// platform's files if tenant is empty.
 //
-// Tenants do not share files, even equal ones: otherwise who knows the SHA-256 of another
-// tenant's file could have it, or learn that it exists.
+// Tenants do not share files, even identical ones. Otherwise anyone who knows the SHA-256 of
+// another tenant's file could obtain it, or learn that it exists.
 func OwnerDir(tenant bulkhead.TenantID) string {
 	if tenant == "" {
-		return platform
+		return platformDir
 	}
 	return string(tenant)
 }
 
-// Store makes the tenants' clones on this node. Its methods may be called concurrently.
+// Store manages the tenants' clones on this node. It is safe for concurrent use.
 type Store struct {
-	files  string // DIR/weights
-	clones string // DIR/clones
-	view   func() *state.View
-	room   func(bytes int64) error
+	files      string // DIR/weights
+	clones     string // DIR/clones
+	view       func() *state.View
+	checkSpace func(bytes int64) error
 }
 
 // Config configures a Store. All fields are required.
 type Config struct {
-	Dir        string                  // the node's data folder
+	Dir        string                  // the node's data directory
 	View       func() *state.View      // returns the current state
-	CheckSpace func(bytes int64) error // returns an error if the disk is too full for so many bytes more
+	CheckSpace func(bytes int64) error // returns an error if the disk cannot take that many more bytes
 }
 
 // Open returns the store of a node. It deletes clones that a crash has left unfinished.
 func Open(cfg Config) (*Store, error) {
-	s := &Store{files: filepath.Join(cfg.Dir, Class), clones: filepath.Join(cfg.Dir, "clones"), view: cfg.View, room: cfg.CheckSpace}
+	s := &Store{files: filepath.Join(cfg.Dir, Class), clones: filepath.Join(cfg.Dir, "clones"), view: cfg.View, checkSpace: cfg.CheckSpace}
 	for _, d := range []string{s.files, s.clones} {
 		if err := os.MkdirAll(d, 0o700); err != nil {
 			return nil, fmt.Errorf("open weights: %w", err)
@@ -72,18 +72,18 @@ func Open(cfg Config) (*Store, error) {
 	return s, nil
 }
 
-// Open returns a folder with the tenant's own clone of the files of the Weights name, which
-// are the tenant's or the platform's. Only uid can read it, and nobody can write it unless
-// uid changes its mode: it must be mounted read-only. The first call for the same files and
-// uid makes the clone, which takes minutes where files must be copied. The clone stays until
-// Tidy or Forget deletes it.
+// Open returns a directory with the tenant's clone of the Weights object name, which belongs to the
+// tenant or to the platform. Only uid can read the files. It could also change their mode, so the
+// directory must be mounted read-only. The first call for a set of files and a uid creates the
+// clone, which can take minutes without reflinks. The clone stays until Prune or DeleteTenant
+// removes it.
 //
-// The error is a *bulkhead.Error of kind Unavailable while this node has not got all files.
+// The error is a *bulkhead.Error of kind Unavailable while some files are missing on this node.
 func (s *Store) Open(ctx context.Context, tenant bulkhead.TenantID, name string, uid int) (string, error) {
 	if !bulkhead.ValidName(string(tenant)) {
-		return "", fmt.Errorf("open weights of tenant %q: not a name", tenant)
+		return "", fmt.Errorf("open weights: invalid tenant name %q", tenant)
 	}
-	owner, spec, err := find(s.view(), tenant, name)
+	owner, spec, err := findWeights(s.view(), tenant, name)
 	if err != nil {
 		return "", err
 	}
@@ -94,15 +94,15 @@ func (s *Store) Open(ctx context.Context, tenant bulkhead.TenantID, name string,
 	if err := s.clone(ctx, filepath.Join(s.files, OwnerDir(owner)), dir, spec, uid); err != nil {
 		return "", fmt.Errorf("clone weights %s for %s: %w", name, tenant, err)
 	}
-	if _, _, err := find(s.view(), tenant, name); err != nil { // Forget may have come before the clone
+	if _, _, err := findWeights(s.view(), tenant, name); err != nil { // DeleteTenant may have run while the clone was being created.
 		return "", errors.Join(err, os.RemoveAll(dir))
 	}
 	return dir, nil
 }
 
-// find returns the weights that a tenant means by a name, and whose they are. It fails if there
-// are none, or the tenant ends.
-func find(view *state.View, tenant bulkhead.TenantID, name string) (bulkhead.TenantID, *manifest.Weights, error) {
+// findWeights resolves name to the tenant's own Weights or else the platform's, and returns their
+// owner too. It fails if there are none, or if the tenant is deleted or being erased.
+func findWeights(view *state.View, tenant bulkhead.TenantID, name string) (bulkhead.TenantID, *manifest.Weights, error) {
 	if t, ok := view.Tenant(tenant); !ok || t.Erasing {
 		return "", nil, bulkhead.NewError(bulkhead.CodeTenantNotFound, "The tenant does not exist.")
 	}
@@ -111,10 +111,10 @@ func find(view *state.View, tenant bulkhead.TenantID, name string) (bulkhead.Ten
 			return owner, o.Spec.(*manifest.Weights), nil
 		}
 	}
-	return "", nil, bulkhead.NewError(bulkhead.CodeObjectNotFound, fmt.Sprintf("There are no weights %.63q.", name))
+	return "", nil, bulkhead.NewError(bulkhead.CodeObjectNotFound, fmt.Sprintf("Weights %.63q were not found.", name))
 }
 
-// digest names the content of weights: 32 hex digits.
+// digest returns 32 hex digits that identify the names and contents of w's files.
 func digest(w *manifest.Weights) string {
 	raw, err := json.Marshal(w.Files)
 	if err != nil {
@@ -124,17 +124,17 @@ func digest(w *manifest.Weights) string {
 	return hex.EncodeToString(sum[:16])
 }
 
-// Prune deletes the clones of weights that no Model of their tenant names any more. Servers
-// that have their files open keep them.
+// Prune deletes the clones that no Model of their tenant references anymore. Servers that have the
+// files open can keep using them.
 func (s *Store) Prune() error {
 	clones, err := filepath.Glob(filepath.Join(s.clones, "*", "*.*"))
 	if err != nil {
-		return fmt.Errorf("tidy clones of weights: %w", err)
+		return fmt.Errorf("prune clones of weights: %w", err)
 	}
-	view := s.view() // younger than each of the clones
+	view := s.view() // Read the state after listing, so that it is newer than every listed clone.
 	used := map[string]bool{}
 	for _, o := range view.Objects(manifest.KindModel) {
-		if _, w, err := find(view, o.Tenant, o.Spec.(*manifest.Model).Weights); err == nil {
+		if _, w, err := findWeights(view, o.Tenant, o.Spec.(*manifest.Model).Weights); err == nil {
 			used[filepath.Join(string(o.Tenant), digest(w))] = true
 		}
 	}
@@ -147,7 +147,7 @@ func (s *Store) Prune() error {
 		err = errors.Join(err, os.RemoveAll(dir))
 	}
 	if err != nil {
-		return fmt.Errorf("tidy clones of weights: %w", err)
+		return fmt.Errorf("prune clones of weights: %w", err)
 	}
 	return nil
 }
@@ -155,7 +155,7 @@ func (s *Store) Prune() error {
 // DeleteTenant deletes all clones of a tenant on this node, durably.
 func (s *Store) DeleteTenant(tenant bulkhead.TenantID) error {
 	if !bulkhead.ValidName(string(tenant)) {
-		return fmt.Errorf("delete clones of tenant %q: not a name", tenant)
+		return fmt.Errorf("delete clones: invalid tenant name %q", tenant)
 	}
 	err := os.RemoveAll(filepath.Join(s.clones, string(tenant)))
 	if err == nil {

@@ -178,10 +178,10 @@ func TestOpenFails(t *testing.T) {
 		want          error
 		code          bulkhead.Code
 	}{
-		"no tenant":    {tenant: "nobody", weights: "llama", code: bulkhead.CodeTenantNotFound},
-		"evil tenant":  {tenant: "../x", weights: "llama"},
-		"no weights":   {tenant: "fraud", weights: "gpt", code: bulkhead.CodeObjectNotFound},
-		"evil weights": {tenant: "fraud", weights: "../llama", code: bulkhead.CodeObjectNotFound},
+		"no tenant":      {tenant: "nobody", weights: "llama", code: bulkhead.CodeTenantNotFound},
+		"evil tenant":    {tenant: "../x", weights: "llama"},
+		"were not found": {tenant: "fraud", weights: "gpt", code: bulkhead.CodeObjectNotFound},
+		"evil weights":   {tenant: "fraud", weights: "../llama", code: bulkhead.CodeObjectNotFound},
 		"not yet here": {tenant: "fraud", weights: "llama", code: bulkhead.CodeWeightsMissing,
 			before: func() { must(t, os.Rename(lost, lost+"-")) }, after: func() { must(t, os.Rename(lost+"-", lost)) }},
 		"full disk": {tenant: "fraud", weights: "llama", want: syscall.ENOSPC,

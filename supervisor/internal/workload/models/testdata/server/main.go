@@ -1,10 +1,10 @@
-// Server is a model server for tests: it speaks OpenAI's API and has the faults that real
-// ones have. It answers with the first line of the file in its weights.
+// Command server is a fake model server for tests. It implements OpenAI's API and can simulate the
+// failures of real servers. Its completion is the first line of the file in its weights.
 //
 //	server [-load TIME] [-lie] [-die] (SOCKET | PORT) [WEIGHTS]
 //
-// A prompt with the word "hang" is never answered, and nothing after it; one with "crash"
-// ends the server, and one with "slow" takes a second.
+// A prompt with the word "hang" makes the server stop responding, "crash" makes it exit, and
+// "slow" delays the response by a second.
 package main
 
 import (
@@ -26,9 +26,9 @@ import (
 )
 
 func main() {
-	load := flag.Duration("load", 0, "time in which it answers 503, as llama.cpp does")
-	lie := flag.Bool("lie", false, "it is healthy and completes nothing")
-	die := flag.Bool("die", false, "it ends at once")
+	load := flag.Duration("load", 0, "respond with 503 for this long after starting, as llama.cpp does")
+	lie := flag.Bool("lie", false, "pass health checks but never complete a request")
+	die := flag.Bool("die", false, "exit immediately")
 	flag.Parse()
 	if *die {
 		fmt.Println("no such weights")
@@ -78,20 +78,20 @@ func (m *model) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	body, _ := io.ReadAll(r.Body)
 	var q struct{ Stream bool }
 	json.Unmarshal(body, &q)
-	said := func(word string) bool { return strings.Contains(string(body), word) }
+	mentions := func(word string) bool { return strings.Contains(string(body), word) }
 	switch {
 	case r.URL.Path == "/health":
 		return
 	case time.Now().Before(m.ready):
 		http.Error(w, `{"error":{"message":"Loading model"}}`, http.StatusServiceUnavailable)
 		return
-	case m.hangs.Load() || said("hang"):
+	case m.hangs.Load() || mentions("hang"):
 		m.hangs.Store(true)
 		<-r.Context().Done()
 		return
-	case said("crash"):
+	case mentions("crash"):
 		os.Exit(2)
-	case said("slow"):
+	case mentions("slow"):
 		time.Sleep(time.Second)
 	}
 	text, _ := json.Marshal(m.text)
@@ -103,10 +103,12 @@ func (m *model) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		fmt.Fprintf(w, `{"id":"c","object":"text_completion","choices":[{"index":0,"text":%s,"finish_reason":"stop"}],%s}`, text, usage)
 	case r.URL.Path == "/v1/chat/completions" && q.Stream:
 		w.Header().Set("Content-Type", "text/event-stream")
-		fmt.Fprintf(w, "data: {\"id\":\"c\",\"object\":\"chat.completion.chunk\",\"choices\":[{\"index\":0,\"delta\":{\"role\":\"assistant\",\"content\":%s},\"finish_reason\":\"stop\"}]}\n\n", text)
-		fmt.Fprintf(w, "data: {\"id\":\"c\",\"object\":\"chat.completion.chunk\",\"choices\":[],%s}\n\ndata: [DONE]\n\n", usage)
+		const chunk = `data: {"id":"c","object":"chat.completion.chunk",`
+		fmt.Fprintf(w, chunk+`"choices":[{"index":0,"delta":{"role":"assistant","content":%s},"finish_reason":"stop"}]}`+"\n\n", text)
+		fmt.Fprintf(w, chunk+`"choices":[],%s}`+"\n\ndata: [DONE]\n\n", usage)
 	case r.URL.Path == "/v1/chat/completions":
-		fmt.Fprintf(w, `{"id":"c","object":"chat.completion","choices":[{"index":0,"message":{"role":"assistant","content":%s},"finish_reason":"stop"}],%s}`, text, usage)
+		const choices = `"choices":[{"index":0,"message":{"role":"assistant","content":%s},"finish_reason":"stop"}]`
+		fmt.Fprintf(w, `{"id":"c","object":"chat.completion",`+choices+`,%s}`, text, usage)
 	default:
 		http.NotFound(w, r)
 	}

@@ -101,14 +101,14 @@ func TestReconcile(t *testing.T) {
 		{"as wanted, not ours: it is reported", func(s *site) {
 			got := s.mustAcquire("a", "tiny")
 			s.sim.RemoveUnused(s.card())
-			foreign, err := s.sim.CreateForeign(got.Place)
+			foreign, err := s.sim.CreateForeign(got.Placement)
 			if err != nil {
 				s.Fatal(err)
 			}
 			s.loses(got)
 			s.expect("a", "lost", "another program")
 			got.Release(false)
-			s.expect("a", "lost", "of another program has its place")
+			s.expect("a", "lost", "of another program occupies its placement")
 			s.release("a")
 			s.settle()
 			if is := s.instances(); len(is) != 1 || is[0].UUID != foreign.UUID {
@@ -162,7 +162,7 @@ func TestReconcile(t *testing.T) {
 		}},
 		{"a server uses its slice: its load is known", func(s *site) {
 			defer s.sim.Use(s.one("a").UUID, 1<<30)()
-			time.Sleep(lookEvery)
+			time.Sleep(pollInterval)
 			s.settle()
 			if l := s.Loads(); len(l) != 1 || l[0].Claim != "a" || l[0].MemoryBytes != 1<<30 {
 				s.Errorf("loads %+v", l)
@@ -173,8 +173,8 @@ func TestReconcile(t *testing.T) {
 			s.halt()
 			s.release("a")
 			s.sim.RemoveUnused(s.card())
-			h := &holding{claimID: claimID{"acme", "a"}, Place: *b.Placement, Old: true}
-			s.take(s.Context(), step{holding: h, fence: s.cluster.st.View().Index()})
+			h := &reservation{claimID: claimID{"acme", "a"}, Placement: *b.Placement, Retired: true}
+			s.execute(s.Context(), step{reservation: h, fence: s.cluster.st.View().Index()})
 			s.none()
 			s.start()
 		}},
@@ -185,7 +185,7 @@ func TestReconcile(t *testing.T) {
 			s.expect("b", "pending", "no card has room")
 			time.Sleep(10 * time.Minute)
 			s.expect("b", "pending", "no card has room")
-			if o, _ := s.offered(); len(o.GPUs[0].Instances) != 1 {
+			if o, _ := s.storedOffer(); len(o.GPUs[0].Instances) != 1 {
 				s.Errorf("nobody sees the instance that is stuck: %+v", o.GPUs[0])
 			}
 			end()
@@ -194,7 +194,7 @@ func TestReconcile(t *testing.T) {
 		}},
 		{"the card fails: lost, until the node is stopped and started", func(s *site) {
 			got := s.mustAcquire("a", "tiny")
-			time.Sleep(lookEvery / 2)
+			time.Sleep(pollInterval / 2)
 			s.sim.ReportEvent(gpu.Event{GPU: s.card(), XID: 79, Fatal: true, Detail: "GPU has fallen off the bus"})
 			s.loses(got)
 			b := s.expect("a", "lost", "out of service (XID 79")
@@ -226,7 +226,7 @@ func TestReconcile(t *testing.T) {
 				s.sim.FailNext(gputest.List, gpu.ErrTimeout)
 			}
 			time.Sleep(15 * time.Minute)
-			if got.ended() {
+			if got.isRevoked() {
 				s.Error("the server has lost its slice")
 			}
 			s.halt()
@@ -243,7 +243,7 @@ func TestReconcile(t *testing.T) {
 			if err := s.sim.SetMIG(false); err != nil {
 				s.Fatal(err)
 			}
-			time.Sleep(lookEvery)
+			time.Sleep(pollInterval)
 			s.expect("b", "ready", "")
 			got := s.mustAcquire("b", "tiny")
 			if got.UUID != s.card() || len(got.Devices) != 4 {
@@ -252,7 +252,7 @@ func TestReconcile(t *testing.T) {
 			if err := s.sim.SetMIG(true); err != nil {
 				s.Fatal(err)
 			}
-			time.Sleep(lookEvery)
+			time.Sleep(pollInterval)
 			s.loses(got)
 			s.expect("b", "lost", "is in MIG mode")
 		}},
@@ -266,7 +266,7 @@ func TestReconcile(t *testing.T) {
 		{"the card fails without an event: looking finds it", func(s *site) {
 			got := s.mustAcquire("a", "tiny")
 			s.sim.FailGPU(s.card(), "no answer")
-			time.Sleep(lookEvery + maxFaults*time.Second)
+			time.Sleep(pollInterval + maxFaults*time.Second)
 			s.loses(got)
 			s.expect("a", "lost", "no answer")
 		}},
@@ -280,16 +280,16 @@ func TestReconcile(t *testing.T) {
 			if err := s.sim.SetMIG(true); err != nil {
 				s.Fatal(err)
 			}
-			time.Sleep(lookEvery)
+			time.Sleep(pollInterval)
 			if x, y := s.expect("a", "ready", ""), s.expect("b", "ready", ""); *x.Placement != *a.Placement || *y.Placement != *b.Placement {
 				s.Errorf("were at %+v and %+v, are at %+v and %+v", a.Placement, b.Placement, x.Placement, y.Placement)
 			}
 		}},
 		{"an empty inventory is an error", func(s *site) {
 			got := s.mustAcquire("a", "tiny")
-			s.Manager.see(gpu.Inventory{Driver: "x"}, nil)
+			s.Manager.recordInventory(gpu.Inventory{Driver: "x"}, nil)
 			s.settle()
-			if got.ended() {
+			if got.isRevoked() {
 				s.Error("the server lost its slice")
 			}
 		}},

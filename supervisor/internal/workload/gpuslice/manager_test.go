@@ -16,23 +16,23 @@ func TestLend(t *testing.T) {
 		s.apply(claim("acme", "a", manifest.SliceClaim{}))
 		s.expect("a", "ready", "")
 		got := s.mustAcquire("a", "tiny")
-		if got.Place.CPUMilli != 2000 || got.Place.MemoryBytes != 4<<30 {
-			t.Errorf("lent %+v", got.Place)
+		if got.Placement.CPUMilli != 2000 || got.Placement.MemoryBytes != 4<<30 {
+			t.Errorf("lent %+v", got.Placement)
 		}
 		if _, err := s.acquire("a", "other"); !refused(err, "model tiny runs on it") {
 			t.Errorf("lent twice: %v", err)
 		}
 		got.Release(true)
-		s.expect("a", "pending", givenBack)
+		s.expect("a", "pending", reasonRelinquished)
 		got = s.mustAcquire("a", "other")
 		s.expect("a", "ready", "")
 		s.propose(&command.SetSuspended{Tenant: "acme", Suspended: true})
 		s.loses(got)
-		if _, err := s.acquire("a", "other"); !refused(err, suspended) {
+		if _, err := s.acquire("a", "other"); !refused(err, reasonSuspended) {
 			t.Errorf("lent to a suspended tenant: %v", err)
 		}
 		got.Release(false)
-		s.expect("a", "pending", suspended)
+		s.expect("a", "pending", reasonSuspended)
 		s.propose(&command.SetSuspended{Tenant: "acme", Suspended: false})
 		got = s.mustAcquire("a", "other")
 		s.propose(&command.Apply{Delete: []manifest.Ref{claimID{"acme", "a"}.ref()}})
@@ -100,7 +100,7 @@ func TestLease(t *testing.T) {
 		s.apply(claim("acme", "b", manifest.SliceClaim{}))
 		time.Sleep(8 * time.Second)
 		s.expect("b", "", "")
-		if got.ended() {
+		if got.isRevoked() {
 			t.Error("the server has lost its slice")
 		}
 		s.SetServing(true)

@@ -21,10 +21,10 @@ func (u usage) Sample(context.Context, []string) ([]gpu.Sample, error) {
 
 // TestCPUFallbackIsAFailure: a server whose weights are not on its GPU is not ready.
 func TestCPUFallbackIsAFailure(t *testing.T) {
-	p := plan{weights: &manifest.Weights{Files: []manifest.WeightFile{{Size: 1000}}}}
+	p := desiredServer{weights: &manifest.Weights{Files: []manifest.WeightFile{{Size: 1000}}}}
 	for used, good := range map[int64]bool{0: false, 999: false, 1000: true, -1: true} { // -1: the card does not say
-		s := &server{m: New(Config{Driver: usage{bytes: used}}), slice: &gpuslice.Slice{UUID: "MIG-1"}}
-		if err := s.onGPU(t.Context(), p); (err == nil) != good {
+		s := &server{manager: New(Config{Driver: usage{bytes: used}}), slice: &gpuslice.Slice{UUID: "MIG-1"}}
+		if err := s.checkGPUMemory(t.Context(), p); (err == nil) != good {
 			t.Errorf("the GPU holds %d of 1000 bytes: %v", used, err)
 		}
 	}

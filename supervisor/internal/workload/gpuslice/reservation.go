@@ -1,0 +1,137 @@
+package gpuslice
+
+import (
+	"slices"
+	"time"
+
+	"github.com/bulkhead-ai/bulkhead"
+	"github.com/bulkhead-ai/bulkhead/configs/manifest"
+	"github.com/bulkhead-ai/bulkhead/gpu"
+)
+
+// claimID identifies a SliceClaim.
+type claimID struct {
+	Tenant bulkhead.TenantID `json:"tenant"`
+	Claim  string            `json:"claim"`
+}
+
+func (c claimID) String() string { return string(c.Tenant) + "/" + c.Claim }
+
+func (c claimID) ref() manifest.Ref {
+	return manifest.Ref{Kind: manifest.KindSliceClaim, Tenant: c.Tenant, Name: c.Claim}
+}
+
+// reservation tracks the placement that this node has set aside for a claim, from the claim's
+// binding until the slice has been torn down:
+//
+//	bound ---> ready ---> retired ---> removed
+//	  |        ^   |
+//	  v        |   v
+//	  +------> lost
+//
+// Only a ready slice is lent to a server and charged. A lost slice becomes ready again when its
+// GPU recovers. A retired reservation is no longer needed, and stays until its server has exited
+// and its MIG instance has been destroyed.
+type reservation struct {
+	claimID
+	Placement gpu.SlicePlacement `json:"placement"`
+	Exclusive bool          `json:"exclusive,omitempty"`
+	UUID      string        `json:"uuid,omitempty"`    // UUID of the MIG instance or the whole GPU; empty if unknown
+	Retired   bool          `json:"retired,omitempty"` // the claim no longer needs this placement
+
+	hasInstance bool // a MIG instance may exist, so the reservation is in the saved state
+	ready       bool
+	reason      string    // why the slice is lost
+	profile     string    // name under which the slice is priced; see control.SliceUsage
+	devices     []string  // device files; see Slice.Devices
+	lent        *Slice    // the slice while it is lent to a server; otherwise nil
+	failures    int       // consecutive failures to create or destroy the instance
+	retryAt     time.Time // earliest time of the next attempt
+}
+
+// ownsInstance reports whether in, an instance on r's GPU, is the one that was created for r.
+func (r *reservation) ownsInstance(in gpu.Instance) bool {
+	return r.hasInstance && r.samePlacement(in) && (in.UUID == r.UUID || in.UUID == "" || r.UUID == "")
+}
+
+// samePlacement reports whether in has r's profile and position on the GPU.
+func (r *reservation) samePlacement(in gpu.Instance) bool {
+	return in.ID == r.Placement.ID && in.Start == r.Placement.Start
+}
+
+// reservationFor returns a claim's reservation that is not retired, or nil. m.mu must be held.
+func (m *Manager) reservationFor(id claimID) *reservation {
+	for _, r := range m.reservations {
+		if r.claimID == id && !r.Retired {
+			return r
+		}
+	}
+	return nil
+}
+
+// bindingState returns the state and the reason to report in r's binding. m.mu must be held.
+func (m *Manager) bindingState(r *reservation) (state, reason string) {
+	reason = r.reason
+	if reason == "" && r.Placement.GPU != "" {
+		reason = m.driverErr
+	}
+	switch {
+	case r.ready:
+		return "ready", ""
+	case reason != "":
+		return "lost", reason
+	}
+	return "bound", ""
+}
+
+// revoke marks a slice as not ready, stops its meter and tells its server to stop. m.mu must be held.
+func (m *Manager) revoke(r *reservation) {
+	r.ready = false
+	if mtr := m.meters[r.claimID]; mtr != nil {
+		mtr.stop()
+		wake(m.wakeMeter)
+	}
+	if r.lent != nil && !r.lent.isRevoked() {
+		close(r.lent.revoked)
+	}
+	m.notifyChanged()
+}
+
+// markLost takes a slice out of use until its GPU recovers. Its time is charged only up to the
+// last moment at which it was healthy. m.mu must be held.
+func (m *Manager) markLost(r *reservation, reason string) {
+	if r.reason != reason {
+		r.reason = reason
+		m.revoke(r)
+	}
+}
+
+// retire ends a reservation that its claim no longer needs. m.mu must be held.
+func (m *Manager) retire(r *reservation) {
+	m.measure(r, m.now())
+	m.revoke(r)
+	r.Retired = true
+	m.removeIfDone(r)
+}
+
+// removeIfDone removes a retired reservation once its server and its MIG instance are gone. m.mu
+// must be held.
+func (m *Manager) removeIfDone(r *reservation) {
+	if r.Retired && r.lent == nil && (!r.hasInstance || m.cfg.Driver == nil) {
+		m.reservations = slices.DeleteFunc(slices.Clone(m.reservations), func(o *reservation) bool { return o == r })
+		m.syncedIndex = 0
+		m.notifyChanged()
+	}
+}
+
+// allocations returns all occupied placements, including those being torn down. m.mu must be held.
+func (m *Manager) allocations() (taken []gpu.Allocation) {
+	for _, r := range m.reservations {
+		t := gpu.Allocation{Tenant: string(r.Tenant), Claim: r.Claim, Exclusive: r.Exclusive, Placement: r.Placement}
+		if r.Retired {
+			t.Claim = "" // A retired placement also blocks a new slice for the same claim.
+		}
+		taken = append(taken, t)
+	}
+	return taken
+}

@@ -1,0 +1,95 @@
+package gpuslice
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+
+	"github.com/bulkhead-ai/bulkhead/worker/durable"
+
+	"go.uber.org/zap"
+)
+
+// savedState is the part of the Manager's state that must survive a crash. It is stored in one
+// small file, which is replaced atomically.
+type savedState struct {
+	BootID       string            `json:"boot_id"`                // boot during which Reservations and Failed are valid
+	Reservations []*reservation    `json:"reservations,omitempty"` // reservations whose MIG instances may exist
+	Relinquished []claimID         `json:"relinquished,omitempty"` // claims whose models have released their slices
+	Failed       map[string]string `json:"failed_gpus,omitempty"`  // reasons for which GPUs are out of service, by UUID
+	Meters       []*meter          `json:"meters,omitempty"`
+}
+
+func (m *Manager) path() string { return filepath.Join(m.cfg.Dir, "record.json") }
+
+// load restores the saved state. After a reboot, the MIG instances are gone and failed GPUs are
+// tried again. Intervals that were open at the end of the previous run become due.
+func (m *Manager) load() error {
+	if err := durable.Sweep(m.cfg.Dir); err != nil {
+		return err
+	}
+	raw, err := os.ReadFile(m.path())
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	var saved savedState
+	if err == nil {
+		err = json.Unmarshal(raw, &saved)
+	}
+	if err != nil {
+		return fmt.Errorf("read slice state: %w", err)
+	}
+	if saved.BootID == m.cfg.BootID {
+		for _, r := range saved.Reservations {
+			r.hasInstance, r.profile = true, r.Placement.Profile
+		}
+		m.reservations = saved.Reservations
+		maps.Copy(m.failedGPUs, saved.Failed)
+	}
+	for _, id := range saved.Relinquished {
+		m.relinquished[id] = true
+	}
+	for _, mtr := range saved.Meters {
+		mtr.closeInterval()
+		m.meters[mtr.claimID] = mtr
+	}
+	return nil
+}
+
+// save writes the saved state to disk. m.mu must be held.
+func (m *Manager) save() error {
+	saved := savedState{
+		BootID:       m.cfg.BootID,
+		Failed:       m.failedGPUs,
+		Relinquished: slices.Collect(maps.Keys(m.relinquished)),
+		Meters:       slices.Collect(maps.Values(m.meters)),
+	}
+	for _, r := range m.reservations {
+		if r.hasInstance {
+			saved.Reservations = append(saved.Reservations, r)
+		}
+	}
+	raw, err := json.Marshal(saved)
+	if err == nil {
+		err = durable.Replace(m.path(), raw)
+	}
+	if err != nil {
+		return fmt.Errorf("write slice state: %w", err)
+	}
+	return nil
+}
+
+// trySave is like save for changes that a later save may persist instead. It logs an error and
+// reports whether it succeeded. m.mu must be held.
+func (m *Manager) trySave() bool {
+	err := m.save()
+	if err != nil {
+		m.cfg.Log.Warn("failed to save slice state", zap.Error(err))
+	}
+	return err == nil
+}
