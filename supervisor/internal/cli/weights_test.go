@@ -71,7 +71,7 @@ func TestWeightsRefused(t *testing.T) {
 	}
 	_, _, errs := s.run("weights", "add", "tiny", dir, "--reason", "a test")
 	for _, want := range []string{
-		"pytorch_model.bin: pickle", "modeling.py: Python", "README.md: only .gguf", "fake.gguf: it is no GGUF",
+		"pytorch_model.bin: pickle", "modeling.py: Python", "README.md: only .gguf", "fake.gguf: it is not a GGUF",
 		"onnx: folders inside", "link.json: symbolic links",
 	} {
 		if !strings.Contains(errs, filepath.Join(dir, want)) {

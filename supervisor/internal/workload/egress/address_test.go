@@ -9,7 +9,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-func TestRules(t *testing.T) {
+func TestAddressPolicyDeniesPrivateAndReservedRanges(t *testing.T) {
 	const no, private, yes = 0, 1, 2 // never, with allow_private, always
 	for address, want := range map[string]int{
 		"8.8.8.8": yes, "1.1.1.1": yes, "93.184.216.34": yes, "172.15.255.255": yes, "172.32.0.0": yes, "11.0.0.0": yes,
@@ -44,7 +44,7 @@ func TestRules(t *testing.T) {
 	}
 }
 
-func TestRulesOwnHost(t *testing.T) {
+func TestHostAddressesAreRecognized(t *testing.T) {
 	addrs, err := net.InterfaceAddrs()
 	if err != nil {
 		t.Fatal(err)
@@ -63,7 +63,7 @@ func TestRulesOwnHost(t *testing.T) {
 	}
 }
 
-func TestParseTarget(t *testing.T) {
+func TestParseTargetAcceptsOnlyHTTPURLs(t *testing.T) {
 	for url, want := range map[string]Target{
 		"":                               {},
 		"http://127.0.0.1:21434/v1":      {Host: "127.0.0.1", Port: 21434},
@@ -87,9 +87,8 @@ func TestParseTarget(t *testing.T) {
 	}
 }
 
-// TestUnheardConnectionsEnd: the kernel gives up a connection whose other end does not
-// acknowledge what was sent.
-func TestUnheardConnectionsEnd(t *testing.T) {
+// The kernel must close a connection whose peer stops acknowledging data.
+func TestDialSetsTCPUserTimeout(t *testing.T) {
 	l, err := net.Listen("tcp4", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)

@@ -13,9 +13,8 @@ import (
 	"github.com/bulkhead-ai/bulkhead/worker/control"
 )
 
-// TestHostedModels: a connection to a model server passes over a unix socket, counts,
-// and ends with its provider as every other does. What cannot be reached says why.
-func TestHostedModels(t *testing.T) {
+// A connection to a model server is a unix socket, but is limited and revoked like any other.
+func TestHostedModelConnectionsAreLimitedAndRevoked(t *testing.T) {
 	l, err := net.Listen("unix", t.TempDir()+"/m.sock")
 	if err != nil {
 		t.Fatal(err)
@@ -23,7 +22,8 @@ func TestHostedModels(t *testing.T) {
 	defer l.Close()
 	hosted := func(_ context.Context, model string) (*os.File, error) {
 		if model != "tiny" {
-			return nil, bulkhead.NewError(bulkhead.CodeModelStarting, "It starts.").WithCause(&control.BrokerError{Code: control.CodeFailed, Detail: "inside"})
+			cause := &control.BrokerError{Code: control.CodeFailed, Detail: "inside"}
+			return nil, bulkhead.NewError(bulkhead.CodeModelStarting, "It starts.").WithCause(cause)
 		}
 		conn, err := net.Dial("unix", l.Addr().String())
 		if err != nil {
@@ -32,7 +32,7 @@ func TestHostedModels(t *testing.T) {
 		defer conn.Close()
 		return conn.(*net.UnixConn).File()
 	}
-	s := serve(t, Config{MaxOpen: 2, Hosted: hosted}, nil, map[string]Target{"tiny": {Hosted: true}, "slow": {Hosted: true}})
+	s := startBroker(t, Config{MaxOpen: 2, Hosted: hosted}, nil, map[string]Target{"tiny": {Hosted: true}, "slow": {Hosted: true}})
 	open := func() (conn, far net.Conn) {
 		t.Helper()
 		conn, err := s.client.Dial(t.Context(), "tiny")
@@ -55,31 +55,32 @@ func TestHostedModels(t *testing.T) {
 	_, err = s.client.Dial(t.Context(), "tiny")
 	wantCode(t, err, control.CodeBusy)
 	first.Close()
-	wantEnd(t, "server, after the worker closed", far)
-	third, thirdFar := open() // in the place of the first
+	wantClosed(t, "server, after the worker closed", far)
+	third, thirdFar := open() // This reuses the capacity of the first connection.
 	thirdFar.Close()
-	wantEnd(t, "worker, after the server closed", third)
+	wantClosed(t, "worker, after the server closed", third)
 
 	_, err = s.client.Dial(t.Context(), "slow")
 	var refused *control.BrokerError
-	if !errors.As(err, &refused) || refused.ClientError() == nil || refused.ClientError().Code != bulkhead.CodeModelStarting || refused.ClientError().Message != "It starts." {
-		t.Errorf("a model that starts: %v", err)
+	if !errors.As(err, &refused) || refused.ClientError() == nil {
+		t.Fatalf("a model that is starting: %v", err)
+	}
+	if e := refused.ClientError(); e.Code != bulkhead.CodeModelStarting || e.Message != "It starts." {
+		t.Errorf("a model that is starting: %v", err)
 	}
 	if _, err = s.client.Dial(t.Context(), "unknown"); !errors.As(err, &refused) || refused.ClientError() != nil {
-		t.Errorf("clients may read of an unknown provider: %v", err)
+		t.Errorf("the error for an unknown provider is shown to clients: %v", err)
 	}
 
 	s.SetTargets(nil)
-	wantEnd(t, "worker, without the provider", second)
-	wantEnd(t, "server, without the provider", secondFar)
+	wantClosed(t, "worker, without the provider", second)
+	wantClosed(t, "server, without the provider", secondFar)
 }
 
-// TestWaitingForModelsBlocksNobody: as many requests as a worker may have wait for a model
-// that starts, and another provider is reached.
-func TestWaitingForModelsBlocksNobody(t *testing.T) {
+func TestStartingModelDoesNotBlockOtherProviders(t *testing.T) {
 	u := newUpstream(t)
 	waiting := make(chan struct{}, 2*maxConcurrentRequests)
-	s := serve(t, Config{DialBurst: 1000, MaxOpen: 1000, Hosted: func(ctx context.Context, _ string) (*os.File, error) {
+	s := startBroker(t, Config{DialBurst: 1000, MaxOpen: 1000, Hosted: func(ctx context.Context, _ string) (*os.File, error) {
 		waiting <- struct{}{}
 		<-ctx.Done()
 		return nil, ctx.Err()

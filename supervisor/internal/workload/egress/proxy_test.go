@@ -17,9 +17,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// forwardProxy runs a proxy that knows one user, and that connects every name to one address. It
-// returns its address; asked receives what it was asked for.
-func forwardProxy(t *testing.T, to string, asked chan<- string) string {
+// forwardProxy runs a proxy that accepts one user and tunnels every request to the address to. It
+// returns the proxy's address and sends each request's method and host to requests.
+func forwardProxy(t *testing.T, to string, requests chan<- string) string {
 	t.Helper()
 	l, err := net.Listen("tcp4", "127.0.0.1:0")
 	if err != nil {
@@ -40,7 +40,7 @@ func forwardProxy(t *testing.T, to string, asked chan<- string) string {
 				conn.Close()
 				continue
 			}
-			asked <- r.Method + " " + r.Host
+			requests <- r.Method + " " + r.Host
 			if r.Header.Get("Proxy-Authorization") != "Basic YnVsa2hlYWQ6cHc=" { // bulkhead:pw
 				io.WriteString(conn, "HTTP/1.1 407 Proxy Authentication Required\r\nContent-Length: 0\r\n\r\n")
 				conn.Close()
@@ -51,16 +51,16 @@ func forwardProxy(t *testing.T, to string, asked chan<- string) string {
 				conn.Close()
 				continue
 			}
-			io.WriteString(conn, "HTTP/1.1 200 Connection established\r\n\r\nhello") // the provider may speak at once
+			// The provider's first bytes may follow immediately.
+			io.WriteString(conn, "HTTP/1.1 200 Connection established\r\n\r\nhello")
 			go func() { defer far.Close(); io.Copy(far, in) }()
 		}
 	}()
 	return l.Addr().String()
 }
 
-// TestProxy: a provider is reached through the proxy that it names, else through the node's, unless
-// that does not count for its host.
-func TestProxy(t *testing.T) {
+// A provider uses the proxy that it names, or else the node's default unless Bypass matches its host.
+func TestDialUsesConfiguredProxy(t *testing.T) {
 	u := newUpstream(t)
 	asked := make(chan string, 10)
 	password := filepath.Join(t.TempDir(), "pw")
@@ -76,7 +76,7 @@ func TestProxy(t *testing.T) {
 	}
 	outside := Target{Host: "api.provider.example", Port: 443}
 	with := func(to Target, proxy string) Target { to.Proxy = proxy; return to }
-	s := serve(t, cfg, nil, map[string]Target{
+	s := startBroker(t, cfg, nil, map[string]Target{
 		"outside": outside, "inside": u.target, "direct": with(outside, Direct), "named": with(u.target, "corp"),
 		"locked": with(outside, "wrong"), "lost": with(outside, "gone"), "metadata": {Host: "169.254.169.254", Port: 80},
 	})
@@ -109,8 +109,9 @@ func TestProxy(t *testing.T) {
 	}
 }
 
-// silent makes an address that takes no connection and refuses none: its queue is full.
-func silent(t *testing.T, port uint16) netip.Addr {
+// blackholeAddr returns an address that neither accepts nor refuses connections, because its
+// listener's backlog is full.
+func blackholeAddr(t *testing.T, port uint16) netip.Addr {
 	t.Helper()
 	fd, err := unix.Socket(unix.AF_INET, unix.SOCK_STREAM|unix.SOCK_CLOEXEC, 0)
 	if err != nil {
@@ -127,20 +128,19 @@ func silent(t *testing.T, port uint16) netip.Addr {
 			t.Fatal(err)
 		}
 		t.Cleanup(func() { unix.Close(filler) })
-		if err := unix.Connect(filler, at); err != nil && err != unix.EINPROGRESS {
+		if err := unix.Connect(filler, at); err != nil && !errors.Is(err, unix.EINPROGRESS) {
 			t.Fatal(err)
 		}
 	}
 	return netip.AddrFrom4(at.Addr)
 }
 
-// TestSilentAddress: of a name with several addresses those that do not answer, refuse, or may not
-// be asked keep nobody from the one that serves.
-func TestSilentAddress(t *testing.T) {
+// The first address is unresponsive, refuses the connection, or is denied.
+func TestDialFallsBackToNextAddress(t *testing.T) {
 	u := newUpstream(t)
 	cfg := Config{}.withDefaults()
-	for _, first := range []netip.Addr{silent(t, u.target.Port), netip.MustParseAddr("127.0.0.3"), netip.MustParseAddr("169.254.169.254")} {
-		ctx, cancel := context.WithTimeout(t.Context(), hang)
+	for _, first := range []netip.Addr{blackholeAddr(t, u.target.Port), netip.MustParseAddr("127.0.0.3"), netip.MustParseAddr("169.254.169.254")} {
+		ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
 		conn, err := cfg.dialFirst(ctx, u.target, []netip.Addr{first, netip.MustParseAddr("127.0.0.1")})
 		cancel()
 		if err != nil {

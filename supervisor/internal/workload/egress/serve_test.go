@@ -21,10 +21,10 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// hang bounds what must not hang.
-const hang = 10 * time.Second
+// testTimeout limits operations that could hang.
+const testTimeout = 10 * time.Second
 
-// upstream is a listener on loopback that keeps what it accepted.
+// upstream is a listener on loopback that queues the connections that it accepts.
 type upstream struct {
 	target   Target
 	accepted chan net.Conn
@@ -62,15 +62,15 @@ func newUpstream(t *testing.T) upstream {
 	return u
 }
 
-// served runs a tenant's broker against a real worker-side client.
-type served struct {
+// testBroker is a running broker together with a real worker-side client.
+type testBroker struct {
 	*Tenant
 	client *control.Broker
-	stop   func() // ends Serve and waits
+	stop   func() // cancels Serve and waits for it to return
 	result chan error
 }
 
-func serve(t *testing.T, cfg Config, plugins Plugins, targets map[string]Target) *served {
+func startBroker(t *testing.T, cfg Config, plugins Plugins, targets map[string]Target) *testBroker {
 	t.Helper()
 	fds, err := unix.Socketpair(unix.AF_UNIX, unix.SOCK_SEQPACKET|unix.SOCK_CLOEXEC|unix.SOCK_NONBLOCK, 0)
 	if err != nil {
@@ -82,7 +82,7 @@ func serve(t *testing.T, cfg Config, plugins Plugins, targets map[string]Target)
 			t.Fatal(err)
 		}
 	}
-	s := &served{Tenant: NewTenant(cfg), client: control.NewBroker(ends[1]), result: make(chan error, 1)}
+	s := &testBroker{Tenant: NewTenant(cfg), client: control.NewBroker(ends[1]), result: make(chan error, 1)}
 	s.SetTargets(targets)
 	ctx, cancel := context.WithCancel(context.Background())
 	done := make(chan struct{})
@@ -95,7 +95,7 @@ func serve(t *testing.T, cfg Config, plugins Plugins, targets map[string]Target)
 	return s
 }
 
-// wantCode checks a refusal's code.
+// wantCode fails the test unless err is a broker error with this code.
 func wantCode(t *testing.T, err error, code string) {
 	t.Helper()
 	var refused *control.BrokerError
@@ -104,20 +104,20 @@ func wantCode(t *testing.T, err error, code string) {
 	}
 }
 
-// wantEnd checks that a connection ends.
-func wantEnd(t *testing.T, who string, conn net.Conn) {
+// wantClosed fails the test unless conn is closed by the other side.
+func wantClosed(t *testing.T, who string, conn net.Conn) {
 	t.Helper()
-	conn.SetReadDeadline(time.Now().Add(hang))
+	conn.SetReadDeadline(time.Now().Add(testTimeout))
 	if _, err := conn.Read(make([]byte, 1)); err == nil || errors.Is(err, os.ErrDeadlineExceeded) {
-		t.Fatalf("%s: connection goes on: %v", who, err)
+		t.Fatalf("%s: connection is still open: %v", who, err)
 	}
 }
 
-// connected is a served tenant with one connection, and the provider's end of it.
-func connected(t *testing.T) (s *served, conn, far net.Conn) {
+// connected starts a broker and dials one connection. It returns the worker's and the provider's end.
+func connected(t *testing.T) (s *testBroker, conn, far net.Conn) {
 	t.Helper()
 	u := newUpstream(t)
-	s = serve(t, Config{}, nil, map[string]Target{"main": u.target})
+	s = startBroker(t, Config{}, nil, map[string]Target{"main": u.target})
 	conn, err := s.client.Dial(t.Context(), "main")
 	if err != nil {
 		t.Fatal(err)
@@ -141,7 +141,7 @@ func TestDialPassesConnection(t *testing.T) {
 		t.Fatalf("stats %+v", st)
 	}
 	conn.Close()
-	wantEnd(t, "provider, after the worker closed", far)
+	wantClosed(t, "provider, after the worker closed", far)
 	far.Close()
 	s.reap()
 	if st := s.Stats(); st.Open != 0 || st.Revoked != 0 {
@@ -149,9 +149,9 @@ func TestDialPassesConnection(t *testing.T) {
 	}
 }
 
-func TestConnectionsEndWithTheirProvider(t *testing.T) {
+func TestConnectionsCloseWhenProviderChanges(t *testing.T) {
 	u := newUpstream(t)
-	s := serve(t, Config{}, nil, map[string]Target{"gone": u.target, "kept": u.target, "moved": u.target})
+	s := startBroker(t, Config{}, nil, map[string]Target{"gone": u.target, "kept": u.target, "moved": u.target})
 	conns, fars := map[string]net.Conn{}, map[string]net.Conn{}
 	for _, name := range []string{"gone", "kept", "moved"} {
 		conn, err := s.client.Dial(t.Context(), name)
@@ -166,8 +166,8 @@ func TestConnectionsEndWithTheirProvider(t *testing.T) {
 	moved.AllowPrivate = false
 	s.SetTargets(map[string]Target{"kept": u.target, "moved": moved})
 	for _, name := range []string{"gone", "moved"} {
-		wantEnd(t, name+", worker", conns[name])
-		wantEnd(t, name+", provider", fars[name])
+		wantClosed(t, name+", worker", conns[name])
+		wantClosed(t, name+", provider", fars[name])
 	}
 	io.WriteString(conns["kept"], "x")
 	if _, err := fars["kept"].Read(make([]byte, 1)); err != nil {
@@ -182,31 +182,31 @@ func TestConnectionsEndWithTheirProvider(t *testing.T) {
 	wantCode(t, err, control.CodeDenied)
 }
 
-func TestConnectionsEndWithTheWorker(t *testing.T) {
+func TestConnectionsCloseWhenWorkerExits(t *testing.T) {
 	u := newUpstream(t)
-	s := serve(t, Config{}, nil, map[string]Target{"main": u.target})
+	s := startBroker(t, Config{}, nil, map[string]Target{"main": u.target})
 	conn, err := s.client.Dial(t.Context(), "main")
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer conn.Close() // a descriptor that outlives its worker is dead too
+	defer conn.Close() // Even a descriptor that outlives its worker is shut down.
 	far := <-u.accepted
 	defer far.Close()
 	s.stop()
-	wantEnd(t, "worker", conn)
-	wantEnd(t, "provider", far)
+	wantClosed(t, "worker", conn)
+	wantClosed(t, "provider", far)
 	if err := <-s.result; err != nil {
 		t.Fatalf("Serve: %v", err)
 	}
 }
 
-// What a worker wrote and the network did not take yet dies with the worker: it
-// must not reach the provider when another node has the tenant.
-func TestNothingIsSentAfterTheWorkersEnd(t *testing.T) {
+// Data that is still queued when the worker exits must not reach the provider, because the tenant
+// may have failed over to another node.
+func TestUnsentDataIsDiscardedWhenWorkerExits(t *testing.T) {
 	s, conn, far := connected(t)
 	var err error
 	written, stuck := 0, make([]byte, 1<<20)
-	for err == nil && written < 1<<30 { // until neither side's buffers take more
+	for err == nil && written < 1<<30 { // Fill the buffers on both sides.
 		conn.SetWriteDeadline(time.Now().Add(300 * time.Millisecond))
 		var n int
 		n, err = conn.Write(stuck)
@@ -217,21 +217,21 @@ func TestNothingIsSentAfterTheWorkersEnd(t *testing.T) {
 	}
 	s.stop()
 	conn.Close()
-	far.SetReadDeadline(time.Now().Add(hang))
+	far.SetReadDeadline(time.Now().Add(testTimeout))
 	got, err := io.Copy(io.Discard, far)
 	if !errors.Is(err, unix.ECONNRESET) || got >= int64(written) {
 		t.Errorf("the provider got %d of %d bytes, then %v; want a reset and less", got, written, err)
 	}
 }
 
-func TestDialRefuses(t *testing.T) {
+func TestDialRejectsDeniedAndUnknownTargets(t *testing.T) {
 	u := newUpstream(t)
 	public := u.target
 	public.AllowPrivate = false
 	l, _ := net.Listen("tcp4", "127.0.0.1:0")
 	closed := Target{Host: "127.0.0.1", Port: uint16(l.Addr().(*net.TCPAddr).Port), AllowPrivate: true}
 	l.Close()
-	s := serve(t, Config{}, nil, map[string]Target{
+	s := startBroker(t, Config{}, nil, map[string]Target{
 		"private":  public,
 		"mapped":   {Host: "::ffff:127.0.0.1", Port: u.target.Port},
 		"metadata": {Host: "169.254.169.254", Port: 80, AllowPrivate: true},
@@ -254,12 +254,12 @@ func TestDialRefuses(t *testing.T) {
 	}
 }
 
-// rebinding is a name server that answers each question for an address with the
-// next of its addresses.
-func rebinding(t *testing.T, answers ...string) *net.Resolver {
+// rebindingResolver returns a resolver whose name server responds to each A query with the next of
+// addrs.
+func rebindingResolver(t *testing.T, addrs ...string) *net.Resolver {
 	var asked atomic.Int64
 	return &net.Resolver{PreferGo: true, Dial: func(context.Context, string, string) (net.Conn, error) {
-		near, far := net.Pipe() // a stream: the resolver speaks DNS over TCP on it
+		near, far := net.Pipe() // The resolver uses DNS over TCP on a stream connection.
 		go func() {
 			defer far.Close()
 			var size [2]byte
@@ -271,23 +271,24 @@ func rebinding(t *testing.T, answers ...string) *net.Resolver {
 				if _, err := io.ReadFull(far, query); err != nil {
 					return
 				}
-				answer := answerDNS(query, func() netip.Addr {
-					return netip.MustParseAddr(answers[min(int(asked.Add(1)), len(answers))-1])
+				response := dnsResponse(query, func() netip.Addr {
+					return netip.MustParseAddr(addrs[min(int(asked.Add(1)), len(addrs))-1])
 				})
-				far.Write(append([]byte{byte(len(answer) >> 8), byte(len(answer))}, answer...))
+				far.Write(append([]byte{byte(len(response) >> 8), byte(len(response))}, response...))
 			}
 		}()
 		return near, nil
 	}}
 }
 
-func answerDNS(query []byte, next func() netip.Addr) []byte {
+func dnsResponse(query []byte, next func() netip.Addr) []byte {
 	var m dnsmessage.Message
 	if m.Unpack(query) != nil || len(m.Questions) != 1 {
 		return nil
 	}
 	req := m.Questions[0]
-	m.Header.Response, m.Header.RecursionAvailable, m.Additionals = true, true, nil
+	m.Header.Response, m.Header.RecursionAvailable = true, true
+	m.Additionals = nil
 	if req.Type == dnsmessage.TypeA {
 		m.Answers = []dnsmessage.Resource{{
 			Header: dnsmessage.ResourceHeader{Name: req.Name, Type: req.Type, Class: req.Class},
@@ -298,11 +299,10 @@ func answerDNS(query []byte, next func() netip.Addr) []byte {
 	return out
 }
 
-func TestRebindingNameIsChecked(t *testing.T) {
+func TestDNSRebindingCannotBypassAddressPolicy(t *testing.T) {
 	u := newUpstream(t)
-	// Whatever the name was worth when somebody looked first, what counts is
-	// what it is at the connect.
-	s := serve(t, Config{Resolver: rebinding(t, "127.0.0.1", "169.254.169.254", "10.0.0.1", "127.0.0.1")}, nil, map[string]Target{
+	// The name resolves differently every time, and each result must be checked.
+	s := startBroker(t, Config{Resolver: rebindingResolver(t, "127.0.0.1", "169.254.169.254", "10.0.0.1", "127.0.0.1")}, nil, map[string]Target{
 		"friendly": {Host: "rebind.example", Port: u.target.Port, AllowPrivate: true},
 		"public":   {Host: "rebind.example", Port: u.target.Port},
 	})
@@ -320,35 +320,35 @@ func TestRebindingNameIsChecked(t *testing.T) {
 	}
 }
 
-func TestUnknownNameIsDNS(t *testing.T) {
+func TestResolverFailureIsReportedAsDNSError(t *testing.T) {
 	failing := &net.Resolver{PreferGo: true, Dial: func(context.Context, string, string) (net.Conn, error) {
 		return nil, errors.New("no name server")
 	}}
-	s := serve(t, Config{Resolver: failing}, nil, map[string]Target{"main": {Host: "name.example", Port: 80}})
+	s := startBroker(t, Config{Resolver: failing}, nil, map[string]Target{"main": {Host: "name.example", Port: 80}})
 	_, err := s.client.Dial(t.Context(), "main")
 	wantCode(t, err, control.CodeDNS)
 	var refused *control.BrokerError
-	if errors.As(err, &refused); refused.Detail != "the name server did not respond" { // nothing of the inside
-		t.Fatalf("the worker is told %q", refused.Detail)
+	if !errors.As(err, &refused) || refused.Detail != "the name server did not respond" { // no internal addresses
+		t.Fatalf("the worker got %v", err)
 	}
 }
 
-func TestDialDeadline(t *testing.T) {
+func TestSlowResolverIsReportedAsTimeout(t *testing.T) {
 	slow := &net.Resolver{PreferGo: true, Dial: func(ctx context.Context, _, _ string) (net.Conn, error) {
 		<-ctx.Done()
 		return nil, ctx.Err()
 	}}
-	s := serve(t, Config{Resolver: slow, DialTimeout: 20 * time.Millisecond}, nil, map[string]Target{"main": {Host: "name.example", Port: 80}})
+	s := startBroker(t, Config{Resolver: slow, DialTimeout: 20 * time.Millisecond}, nil, map[string]Target{"main": {Host: "name.example", Port: 80}})
 	_, err := s.client.Dial(t.Context(), "main")
 	wantCode(t, err, control.CodeTimeout)
 	if !strings.Contains(err.Error(), "the name server did not respond") {
-		t.Fatalf("who is to blame? %v", err)
+		t.Fatalf("the error does not mention the name server: %v", err)
 	}
 }
 
-func TestCaps(t *testing.T) {
+func TestDialRateAndOpenConnectionsAreLimited(t *testing.T) {
 	u := newUpstream(t)
-	s := serve(t, Config{MaxOpen: 2, DialBurst: 6, DialRate: 1e-9}, nil, map[string]Target{"main": u.target})
+	s := startBroker(t, Config{MaxOpen: 2, DialBurst: 6, DialRate: 1e-9}, nil, map[string]Target{"main": u.target})
 	dial := func() net.Conn {
 		t.Helper()
 		conn, err := s.client.Dial(t.Context(), "main")
@@ -362,7 +362,7 @@ func TestCaps(t *testing.T) {
 	_, err := s.client.Dial(t.Context(), "main") // third token
 	wantCode(t, err, control.CodeBusy)
 	first.Close()
-	third := dial() // the closed one's place
+	third := dial() // This reuses the capacity of the closed connection.
 	defer third.Close()
 	third.Close()
 	dial().Close()
@@ -374,9 +374,9 @@ func TestCaps(t *testing.T) {
 	}
 }
 
-func TestPluginRequests(t *testing.T) {
+func TestPluginRequestsAreValidatedAndForwarded(t *testing.T) {
 	p := &fakePlugins{}
-	s := serve(t, Config{}, p, map[string]Target{"main": {Plugin: true}, "linked": {}})
+	s := startBroker(t, Config{}, p, map[string]Target{"main": {Plugin: true}, "linked": {}})
 	for name, env := range map[string][]string{
 		"unknown": nil, "linked": nil,
 		"main": {"LD_PRELOAD=/x"},
@@ -410,7 +410,7 @@ func TestPluginRequests(t *testing.T) {
 	}
 }
 
-// fakePlugins is one plugin whose socket says its own name.
+// fakePlugins simulates one plugin, whose sockets send their own names.
 type fakePlugins struct{ killed atomic.Uint64 }
 
 func (*fakePlugins) StartPlugin(context.Context, string, []string) (uint64, *os.File, *os.File, error) {

@@ -22,23 +22,24 @@ import (
 	"pgregory.net/rapid"
 )
 
-// act is one step of a campaign.
-type act struct {
+// action is one step of a randomized crash test.
+type action struct {
 	Do    string
 	Claim string
 	Spec  manifest.SliceClaim
 	Pause time.Duration // an even number of milliseconds
-	// The supervisor is killed at this of its next calls to the world, or after Pause. 0 = it lives.
+	// Kill, if positive, kills the supervisor at its Kill-th next external call, or after Pause
+	// at the latest.
 	Kill   int
-	After  bool // the call has its effect, and the supervisor does not learn of it
-	Reboot bool // the machine goes down with it
+	After  bool // the fatal call takes effect, but the supervisor never sees its result
+	Reboot bool // the machine reboots too
 }
 
-func drawAct(rt *rapid.T) act {
-	a := act{
+func drawAction(rt *rapid.T) action {
+	a := action{
 		Do:    rapid.SampledFrom([]string{"claim", "claim", "delete", "serve", "foreign", "wipe", "refuse", "nothing"}).Draw(rt, "do"),
 		Claim: rapid.SampledFrom([]string{"a", "b", "c"}).Draw(rt, "claim"),
-		Spec:  manifest.SliceClaim{Profile: rapid.SampledFrom([]string{small, half, "4g.71gb", "7g.141gb", ""}).Draw(rt, "profile")},
+		Spec:  manifest.SliceClaim{Profile: rapid.SampledFrom([]string{smallProfile, halfProfile, "4g.71gb", "7g.141gb", ""}).Draw(rt, "profile")},
 		Pause: time.Duration(rapid.OneOf(rapid.IntRange(0, 10_000), rapid.IntRange(30_000, 60_000)).Draw(rt, "pause")) * 2 * time.Millisecond,
 	}
 	if rapid.Bool().Draw(rt, "crash") {
@@ -48,31 +49,32 @@ func drawAct(rt *rapid.T) act {
 	return a
 }
 
-// TestCrashes kills the supervisor, and the machine, at any of its steps. In the end there is
-// what is wanted, and the books are right.
-func TestCrashes(t *testing.T) {
+// The supervisor, and sometimes the machine, is killed at random points. Afterwards the slices
+// must converge to the claims and the charges must be consistent.
+func TestSlicesAndChargesSurviveRandomCrashes(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
-		acts := rapid.SliceOfN(rapid.Custom(drawAct), 1, 12).Draw(rt, "acts")
-		var wrong error
+		acts := rapid.SliceOfN(rapid.Custom(drawAction), 1, 12).Draw(rt, "acts")
+		var violations error
 		synctest.Test(t, func(t *testing.T) {
-			w := newWorld(filepath.Join(memory(t), "d"))
+			w := newCrashEnv(filepath.Join(memoryTempDir(t), "d"))
 			for _, a := range acts {
 				w.perform(a)
 			}
-			w.calm()
-			w.compare()
-			w.audit()
-			w.bury(w.life)
-			wrong = w.wrong
+			w.stopFaults()
+			w.checkConverged()
+			w.checkCharges()
+			w.waitStopped(w.supervisorRun)
+			violations = w.violations
 		})
-		if wrong != nil {
-			rt.Fatal(wrong)
+		if violations != nil {
+			rt.Fatal(violations)
 		}
 	})
 }
 
-// memory returns a folder on a disk that syncs at once: a campaign does little else.
-func memory(t *testing.T) string {
+// memoryTempDir returns a temporary directory in memory if possible, because syncs would otherwise
+// dominate the test's time.
+func memoryTempDir(t *testing.T) string {
 	dir, err := os.MkdirTemp("/dev/shm", "slices")
 	if err != nil {
 		return t.TempDir()
@@ -81,163 +83,167 @@ func memory(t *testing.T) string {
 	return dir
 }
 
-// world is what stays when a supervisor dies: the cards, the state, the workers' books.
-type world struct {
-	*life
-	cluster *oneNode
+// crashEnv holds everything that survives a supervisor crash: the GPUs, the cluster state and the
+// charges that workers have recorded.
+type crashEnv struct {
+	*supervisorRun
+	cluster *fakeCluster
 	sim     *gputest.Sim
-	foreign map[string]gpu.SlicePlacement // instances of others, by UUID
+	foreign map[string]gpu.SlicePlacement // MIG instances of other programs, by UUID
 
-	mu     sync.Mutex
-	wrong  error
-	refuse bool                // workers take no held time
-	books  map[string][]booked // by sequence
-	places map[string][]placed // by claim, as it was bound
-	deaths []time.Time         // of supervisors
+	mu            sync.Mutex
+	violations    error                       // all invariant violations so far
+	rejectCharges bool                        // workers reject charges
+	charges       map[string][]recordedCharge // recorded charges by sequence
+	placements    map[string][]placementEvent // history of placements by claim
+	crashes       []time.Time                 // times at which supervisors were killed
 }
 
-type booked struct {
+type recordedCharge struct {
 	control.SliceUsage
 	n uint64
 }
 
-type placed struct {
+type placementEvent struct {
 	at time.Time
 	gpu.SlicePlacement
 }
 
-func (w *world) fault(format string, args ...any) {
+func (w *crashEnv) violation(format string, args ...any) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.wrong = errors.Join(w.wrong, fmt.Errorf("%s: "+format, append([]any{time.Now().Format("15:04:05.000")}, args...)...))
+	w.violations = errors.Join(w.violations, fmt.Errorf("%s: "+format, append([]any{time.Now().Format("15:04:05.000")}, args...)...))
 }
 
-func newWorld(dir string) *world {
-	w := &world{
-		cluster: &oneNode{st: state.New()}, sim: gputest.New("n1", "H200"),
-		foreign: map[string]gpu.SlicePlacement{}, books: map[string][]booked{}, places: map[string][]placed{},
+func newCrashEnv(dir string) *crashEnv {
+	w := &crashEnv{
+		cluster: &fakeCluster{st: state.New()}, sim: gputest.New("n1", "H200"),
+		foreign: map[string]gpu.SlicePlacement{}, charges: map[string][]recordedCharge{}, placements: map[string][]placementEvent{},
 	}
 	w.propose(&command.Apply{Upsert: []manifest.Object{tenant("acme")}})
-	w.begin(dir)
+	w.startSupervisor(dir)
 	return w
 }
 
-func (w *world) propose(cmd command.Command) {
+func (w *crashEnv) propose(cmd command.Command) {
 	if _, err := w.cluster.Propose(context.Background(), cmd); err != nil {
-		w.fault("propose %+v: %v", cmd, err)
+		w.violation("propose %+v: %v", cmd, err)
 	}
 }
 
-// begin starts a supervisor with this disk.
-func (w *world) begin(dir string) {
+// startSupervisor starts a supervisor with its state in dir.
+func (w *crashEnv) startSupervisor(dir string) {
 	inv, err := w.sim.Inventory(context.Background())
 	if err != nil {
-		w.fault("%v", err)
+		w.violation("%v", err)
 	}
-	l := &life{world: w, dir: dir, ended: make(chan struct{}), dead: make(chan struct{})}
+	l := &supervisorRun{env: w, dir: dir, ended: make(chan struct{}), dead: make(chan struct{})}
 	l.Manager, err = Open(Config{
-		Node: "n1", Cluster: mortalCluster{w.cluster, l}, Driver: mortalDriver{w.sim, l}, Host: gpu.Resources{CPUMilli: 8000, MemoryBytes: 16 << 30},
+		Node: "n1", Cluster: killableCluster{w.cluster, l}, Driver: killableDriver{w.sim, l},
+		Host:   gpu.Resources{CPUMilli: 8000, MemoryBytes: 16 << 30},
 		BootID: inv.Boot, Dir: dir, Charge: l.charge, Clock: bubbleClock{time.Date(2000, 1, 1, 0, 0, 0, 0, time.UTC)},
 	})
 	if err != nil {
-		w.fault("start: %v", err)
+		w.violation("start: %v", err)
 		return
 	}
 	ctx, cancel := context.WithCancel(context.Background())
 	l.stop = cancel
 	go func() { defer close(l.ended); l.Run(ctx) }()
-	w.life = l
+	w.supervisorRun = l
 }
 
-// perform takes one step of a campaign.
-func (w *world) perform(a act) {
-	l := w.life
-	l.arm(a.Kill, a.After)
+// perform executes one action.
+func (w *crashEnv) perform(a action) {
+	l := w.supervisorRun
+	l.scheduleKill(a.Kill, a.After)
 	switch a.Do {
 	case "claim":
 		w.propose(&command.Apply{Upsert: []manifest.Object{claim("acme", a.Claim, a.Spec)}})
 	case "delete":
-		w.cluster.Propose(context.Background(), &command.Apply{Delete: []manifest.Ref{claimID{"acme", a.Claim}.ref()}}) // there may be none
+		// The claim may not exist.
+		w.cluster.Propose(context.Background(), &command.Apply{Delete: []manifest.Ref{claimID{"acme", a.Claim}.ref()}})
 	case "serve":
 		l.servers.Go(func() { l.serve(a.Claim, a.Pause/2, a.Kill%2 == 0) })
 	case "foreign":
 		p := gputest.Devices("n1", "H200")[0].Profiles[2]
 		at := gpu.SlicePlacement{GPU: w.uuid(), ID: p.ID, Size: p.Size, Start: p.Starts[a.Kill%2]}
-		if in, err := w.sim.CreateForeign(at); err == nil { // else there is no room
+		if in, err := w.sim.CreateForeign(at); err == nil { // The placement may be occupied.
 			w.foreign[in.UUID] = at
 		}
 	case "wipe":
 		w.sim.RemoveUnused(w.uuid())
 	case "refuse":
 		w.mu.Lock()
-		w.refuse = !w.refuse
+		w.rejectCharges = !w.rejectCharges
 		w.mu.Unlock()
 	}
 	time.Sleep(a.Pause)
 	if a.Kill > 0 {
 		l.kill()
-		w.bury(l)
+		w.waitStopped(l)
 		if a.Reboot {
 			w.sim.Reboot()
 		}
-		w.begin(l.rest)
+		w.startSupervisor(l.survivingDir)
 		time.Sleep(a.Pause / 2)
-		w.sim.SetMIG(true) // refused while it is on and in use
+		w.sim.SetMIG(true) // This fails harmlessly if MIG mode is on and in use.
 	}
 }
 
-func (w *world) uuid() string { return gputest.Devices("n1", "H200")[0].UUID }
+func (w *crashEnv) uuid() string { return gputest.Devices("n1", "H200")[0].UUID }
 
-// bury waits for the end of a dead supervisor's goroutines, and of its servers.
-func (w *world) bury(l *life) {
+// waitStopped waits for a killed supervisor's goroutines and model servers to return.
+func (w *crashEnv) waitStopped(l *supervisorRun) {
 	l.stop()
 	<-l.ended
 	l.servers.Wait()
 }
 
-// life is one run of a supervisor. Once it is over, nothing that it does reaches the world.
-type life struct {
+// supervisorRun is one run of a supervisor. After it is killed, its external calls have no effect.
+type supervisorRun struct {
 	*Manager
-	world   *world
+	env     *crashEnv
 	dir     string
 	stop    func()
-	ended   chan struct{} // Run has returned
+	ended   chan struct{} // closed when Run has returned
 	dead    chan struct{}
 	servers sync.WaitGroup
 
-	mu    sync.Mutex
-	left  int // calls to the world until it is killed; 0 = it is not
-	after bool
-	over  bool
-	at    time.Time // of the last call
-	calls int       // at that moment
-	rest  string    // a copy of the disk at its death
+	mu             sync.Mutex
+	callsUntilKill int // external calls until the supervisor is killed; 0 if no kill is scheduled
+	killAfterCall  bool
+	killed         bool
+	at             time.Time // virtual time of the last external call
+	calls          int       // number of calls at that time, to detect a busy loop
+	survivingDir   string    // directory with a copy of the saved state as of the kill
 }
 
 var errDead = errors.New("the supervisor is dead")
 
-func (l *life) arm(calls int, after bool) {
+func (l *supervisorRun) scheduleKill(calls int, after bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.left, l.after = calls, after
+	l.callsUntilKill, l.killAfterCall = calls, after
 }
 
-// reach makes a call to the world, unless the supervisor is dead or dies right before.
-func (l *life) reach(call func() error) error {
+// externalCall runs call, unless the supervisor is dead or is scheduled to die before it.
+func (l *supervisorRun) externalCall(call func() error) error {
 	l.mu.Lock()
 	if now := time.Now(); now != l.at {
 		l.at, l.calls = now, 0
 	}
-	if l.calls++; l.calls == 1000 {
-		l.world.fault("the supervisor never rests")
-		l.die()
+	l.calls++
+	if l.calls == 1000 {
+		l.env.violation("the supervisor is in a busy loop")
+		l.killLocked()
 	}
-	last := l.left == 1
-	l.left = max(l.left-1, 0)
-	if last && !l.after {
-		l.die()
+	last := l.callsUntilKill == 1
+	l.callsUntilKill = max(l.callsUntilKill-1, 0)
+	if last && !l.killAfterCall {
+		l.killLocked()
 	}
-	over := l.over
+	over := l.killed
 	l.mu.Unlock()
 	if over {
 		return errDead
@@ -249,42 +255,42 @@ func (l *life) reach(call func() error) error {
 	return errDead
 }
 
-func (l *life) kill() {
+func (l *supervisorRun) kill() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.die()
+	l.killLocked()
 }
 
-func (l *life) die() {
-	if l.over {
+func (l *supervisorRun) killLocked() {
+	if l.killed {
 		return
 	}
-	l.over, l.rest = true, l.dir+"+"
+	l.killed, l.survivingDir = true, l.dir+"+"
 	close(l.dead)
 	raw, err := os.ReadFile(filepath.Join(l.dir, "record.json"))
 	if err == nil {
-		err = errors.Join(os.MkdirAll(l.rest, 0o700), os.WriteFile(filepath.Join(l.rest, "record.json"), raw, 0o600))
+		err = errors.Join(os.MkdirAll(l.survivingDir, 0o700), os.WriteFile(filepath.Join(l.survivingDir, "record.json"), raw, 0o600))
 	}
 	if err != nil && !errors.Is(err, os.ErrNotExist) {
-		l.world.fault("copy the disk: %v", err)
+		l.env.violation("copy the disk: %v", err)
 	}
-	l.world.mu.Lock()
-	defer l.world.mu.Unlock()
-	l.world.deaths = append(l.world.deaths, time.Now())
+	l.env.mu.Lock()
+	defer l.env.mu.Unlock()
+	l.env.crashes = append(l.env.crashes, time.Now())
 }
 
-// serve runs a model server for a while. It dies with its supervisor.
-func (l *life) serve(claim string, work time.Duration, giveBack bool) {
+// serve simulates a model server that uses a slice for a while. It dies with its supervisor.
+func (l *supervisorRun) serve(claim string, work time.Duration, relinquish bool) {
 	ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)
 	defer cancel()
 	s, err := l.Acquire(ctx, "acme", claim, "tiny")
 	if err != nil {
 		return
 	}
-	defer s.Release(giveBack)
+	defer s.Release(relinquish)
 	if s.UUID != "" {
-		defer func() { _ = recover() }() // the Sim's, if the instance was destroyed just now
-		defer l.world.sim.Use(s.UUID, 1)()
+		defer func() { _ = recover() }() // Sim.Use panics if the instance has just been destroyed.
+		defer l.env.sim.Use(s.UUID, 1)()
 	}
 	select {
 	case <-s.Revoked():
@@ -294,60 +300,61 @@ func (l *life) serve(claim string, work time.Duration, giveBack bool) {
 	}
 }
 
-// charge is the worker: each sequence has numbers that grow, and each counts once.
-func (l *life) charge(_ context.Context, _ bulkhead.TenantID, h control.SliceUsage) error {
-	return l.reach(func() error {
+// charge simulates the worker, which records an interval only if its number is higher than the
+// previous one of its sequence.
+func (l *supervisorRun) charge(_ context.Context, _ bulkhead.TenantID, h control.SliceUsage) error {
+	return l.externalCall(func() error {
 		sequence, n, err := h.ParseID()
-		w := l.world
+		w := l.env
 		w.mu.Lock()
 		defer w.mu.Unlock()
-		if err != nil || w.refuse {
+		if err != nil || w.rejectCharges {
 			return errors.Join(err, errors.New("the worker restarts"))
 		}
-		book := w.books[sequence]
-		if len(book) == 0 || n > book[len(book)-1].n {
-			w.books[sequence] = append(book, booked{h, n})
-		} else if last := book[len(book)-1]; last.n != n || last.SliceUsage != h {
-			w.wrong = errors.Join(w.wrong, fmt.Errorf("%+v is never charged, for after %+v it counts as old", h, last))
+		sequenceCharges := w.charges[sequence]
+		if len(sequenceCharges) == 0 || n > sequenceCharges[len(sequenceCharges)-1].n {
+			w.charges[sequence] = append(sequenceCharges, recordedCharge{h, n})
+		} else if last := sequenceCharges[len(sequenceCharges)-1]; last.n != n || last.SliceUsage != h {
+			w.violations = errors.Join(w.violations, fmt.Errorf("%+v is never charged, because it looks like a duplicate after %+v", h, last))
 		}
 		return nil
 	})
 }
 
-// mortalCluster is the way of a supervisor to the state.
-type mortalCluster struct {
-	*oneNode
-	*life
+// killableCluster is a Cluster whose proposals can kill the supervisor.
+type killableCluster struct {
+	*fakeCluster
+	*supervisorRun
 }
 
-func (c mortalCluster) Propose(ctx context.Context, cmd command.Command) (out any, err error) {
-	failure := c.reach(func() error {
-		out, err = c.oneNode.Propose(ctx, cmd)
+func (c killableCluster) Propose(ctx context.Context, cmd command.Command) (out any, err error) {
+	failure := c.externalCall(func() error {
+		out, err = c.fakeCluster.Propose(ctx, cmd)
 		if b, ok := cmd.(*command.BindSlice); ok && err == nil && b.Placement != nil {
-			w := c.world
+			w := c.env
 			w.mu.Lock()
 			defer w.mu.Unlock()
-			w.places[b.Claim] = append(w.places[b.Claim], placed{time.Now(), *b.Placement})
+			w.placements[b.Claim] = append(w.placements[b.Claim], placementEvent{time.Now(), *b.Placement})
 		}
 		return err
 	})
 	return out, failure
 }
 
-// mortalDriver is its way to the cards.
-type mortalDriver struct {
+// killableDriver is a gpu.Driver whose calls can kill the supervisor.
+type killableDriver struct {
 	*gputest.Sim
-	*life
+	*supervisorRun
 }
 
-func (d mortalDriver) Inventory(ctx context.Context) (inv gpu.Inventory, err error) {
-	return inv, d.reach(func() error { inv, err = d.Sim.Inventory(ctx); return err })
+func (d killableDriver) Inventory(ctx context.Context) (inv gpu.Inventory, err error) {
+	return inv, d.externalCall(func() error { inv, err = d.Sim.Inventory(ctx); return err })
 }
 
-func (d mortalDriver) Ensure(ctx context.Context, p gpu.SlicePlacement, fence uint64) (in gpu.Instance, err error) {
-	return in, d.reach(func() error { in, err = d.Sim.Ensure(ctx, p, fence); return err })
+func (d killableDriver) Ensure(ctx context.Context, p gpu.SlicePlacement, fence uint64) (in gpu.Instance, err error) {
+	return in, d.externalCall(func() error { in, err = d.Sim.Ensure(ctx, p, fence); return err })
 }
 
-func (d mortalDriver) Remove(ctx context.Context, p gpu.SlicePlacement, uuid string, fence uint64) error {
-	return d.reach(func() error { return d.Sim.Remove(ctx, p, uuid, fence) })
+func (d killableDriver) Remove(ctx context.Context, p gpu.SlicePlacement, uuid string, fence uint64) error {
+	return d.externalCall(func() error { return d.Sim.Remove(ctx, p, uuid, fence) })
 }

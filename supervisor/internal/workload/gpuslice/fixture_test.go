@@ -23,17 +23,17 @@ import (
 	"go.uber.org/zap/zaptest"
 )
 
-// oneNode is a cluster of one: the real state machine without Raft below it.
-type oneNode struct {
+// fakeCluster applies commands to the real state machine, without Raft.
+type fakeCluster struct {
 	mu      sync.Mutex
 	index   uint64
 	st      *state.State
 	watches []chan struct{}
 }
 
-func (c *oneNode) State() *state.State { return c.st }
+func (c *fakeCluster) State() *state.State { return c.st }
 
-func (c *oneNode) Watch() (<-chan struct{}, func()) {
+func (c *fakeCluster) Watch() (<-chan struct{}, func()) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	w := make(chan struct{}, 1)
@@ -41,7 +41,7 @@ func (c *oneNode) Watch() (<-chan struct{}, func()) {
 	return w, func() {}
 }
 
-func (c *oneNode) Propose(_ context.Context, cmd command.Command) (any, error) {
+func (c *fakeCluster) Propose(_ context.Context, cmd command.Command) (any, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.index++
@@ -65,45 +65,46 @@ type bubbleClock struct{ start time.Time }
 
 func (c bubbleClock) Now() time.Duration { return time.Since(c.start) }
 
-// site is a node whose supervisor starts, stops and dies. Its cards, its state and its disk
-// stay. It lives in a synctest bubble.
-type site struct {
+// fixture is a node in a synctest bubble whose Manager can be stopped, crashed and restarted. Its
+// GPUs, cluster state and disk persist.
+type fixture struct {
 	*testing.T
 	*Manager
-	cluster *oneNode
+	cluster *fakeCluster
 	sim     *gputest.Sim // nil = no GPU
 	dir     string
-	halt    func() // stops Run and waits for its end
+	stop    func() // stops Run and waits for its end
 
-	mu     sync.Mutex
-	books  map[string]control.SliceUsage // what workers have on disk, by ID
-	charge error                         // what they answer; nil = they take it
+	mu        sync.Mutex
+	charges   map[string]control.SliceUsage // charges that workers have recorded, by ID
+	chargeErr error                         // error with which workers reject charges; nil accepts them
 }
 
-// inBubble runs a test on a node with these cards.
-func inBubble(t *testing.T, test func(*site), cards ...string) {
+// withFixture runs test on a node with GPUs of the given models.
+func withFixture(t *testing.T, test func(*fixture), gpuModels ...string) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
-		s := &site{T: t, cluster: &oneNode{st: state.New()}, dir: t.TempDir(), books: map[string]control.SliceUsage{}}
-		if len(cards) > 0 {
-			s.sim = gputest.New("n1", cards...)
+		s := &fixture{T: t, cluster: &fakeCluster{st: state.New()}, dir: t.TempDir(), charges: map[string]control.SliceUsage{}}
+		if len(gpuModels) > 0 {
+			s.sim = gputest.New("n1", gpuModels...)
 		}
 		s.apply(tenant("acme"), tenant("other"))
 		s.start()
-		defer func() { s.halt() }() // that of the last start
+		defer func() { s.stop() }() // s.stop changes with every restart.
 		test(s)
 	})
 }
 
 func tenant(name string) manifest.Object {
-	return manifest.Object{Ref: manifest.Ref{Kind: manifest.KindTenant, Name: name}, Spec: &manifest.Tenant{Owner: "o@bank.example", CostCenter: "CC-1"}}
+	spec := &manifest.Tenant{Owner: "o@bank.example", CostCenter: "CC-1"}
+	return manifest.Object{Ref: manifest.Ref{Kind: manifest.KindTenant, Name: name}, Spec: spec}
 }
 
 func claim(tenant bulkhead.TenantID, name string, c manifest.SliceClaim) manifest.Object {
 	return manifest.Object{Ref: claimID{tenant, name}.ref(), Spec: &c}
 }
 
-func (s *site) boot() string {
+func (s *fixture) bootID() string {
 	if s.sim == nil {
 		return "boot"
 	}
@@ -115,11 +116,12 @@ func (s *site) boot() string {
 }
 
 // start starts the supervisor.
-func (s *site) start() {
+func (s *fixture) start() {
 	s.Helper()
 	cfg := Config{
-		Node: "n1", Cluster: s.cluster, Host: gpu.Resources{CPUMilli: 8000, MemoryBytes: 16 << 30}, Dir: s.dir, BootID: s.boot(),
-		Clock: bubbleClock{time.Date(2000, 1, 1, 0, 0, 0, 0, time.UTC)}, Charge: s.book, Log: zaptest.NewLogger(s, zaptest.Level(zap.ErrorLevel)),
+		Node: "n1", Cluster: s.cluster, Host: gpu.Resources{CPUMilli: 8000, MemoryBytes: 16 << 30}, Dir: s.dir, BootID: s.bootID(),
+		Clock: bubbleClock{time.Date(2000, 1, 1, 0, 0, 0, 0, time.UTC)}, Charge: s.recordCharge,
+		Log: zaptest.NewLogger(s, zaptest.Level(zap.ErrorLevel)),
 	}
 	if s.sim != nil {
 		cfg.Driver = s.sim
@@ -131,19 +133,19 @@ func (s *site) start() {
 	ctx, cancel := context.WithCancel(context.Background())
 	done := make(chan struct{})
 	go func() { defer close(done); k.Run(ctx) }()
-	s.Manager, s.halt = k, func() { cancel(); <-done }
+	s.Manager, s.stop = k, func() { cancel(); <-done }
 	s.settle()
 }
 
-// crash kills the supervisor, lets something happen, and starts it again: what it does at its
-// end never reached the disk.
-func (s *site) crash(meanwhile func()) {
+// crash simulates a crash by discarding the state that the Manager saves on shutdown. It then calls
+// meanwhile and starts a new Manager.
+func (s *fixture) crash(meanwhile func()) {
 	s.Helper()
 	raw, err := os.ReadFile(s.path())
 	if err != nil {
 		s.Fatal(err)
 	}
-	s.halt()
+	s.stop()
 	if err := os.WriteFile(s.path(), raw, 0o600); err != nil {
 		s.Fatal(err)
 	}
@@ -151,28 +153,28 @@ func (s *site) crash(meanwhile func()) {
 	s.start()
 }
 
-// settle waits until the node has nothing to do but to look and to beat.
-func (s *site) settle() { synctest.Wait() }
+// settle waits until the Manager is idle until its next timer.
+func (s *fixture) settle() { synctest.Wait() }
 
-func (s *site) book(_ context.Context, tenant bulkhead.TenantID, h control.SliceUsage) error {
+func (s *fixture) recordCharge(_ context.Context, tenant bulkhead.TenantID, h control.SliceUsage) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.charge == nil {
-		if old, ok := s.books[h.ID]; ok && old != h {
+	if s.chargeErr == nil {
+		if old, ok := s.charges[h.ID]; ok && old != h {
 			s.Errorf("interval %s has changed: %+v, %+v", h.ID, old, h)
 		}
-		s.books[h.ID] = h
+		s.charges[h.ID] = h
 	}
-	return s.charge
+	return s.chargeErr
 }
 
-// paid returns the milliseconds on the books of a claim, by model.
-func (s *site) paid(claim string) map[string]int64 {
+// chargedMillis returns the milliseconds that were charged for a claim, by model.
+func (s *fixture) chargedMillis(claim string) map[string]int64 {
 	s.settle()
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	total := map[string]int64{}
-	for _, h := range s.books {
+	for _, h := range s.charges {
 		if h.Claim == claim {
 			total[h.Model] += h.Millis
 		}
@@ -180,33 +182,33 @@ func (s *site) paid(claim string) map[string]int64 {
 	return total
 }
 
-// answer sets what workers answer to held time.
-func (s *site) answer(err error) {
+// setChargeError sets the error with which workers reject charges.
+func (s *fixture) setChargeError(err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.charge = err
+	s.chargeErr = err
 }
 
-func (s *site) apply(objects ...manifest.Object) {
+func (s *fixture) apply(objects ...manifest.Object) {
 	s.Helper()
 	s.propose(&command.Apply{Upsert: objects})
 }
 
-func (s *site) propose(cmd command.Command) {
+func (s *fixture) propose(cmd command.Command) {
 	s.Helper()
 	if _, err := s.cluster.Propose(context.Background(), cmd); err != nil {
 		s.Fatal(err)
 	}
 }
 
-// acquire asks for a slice as a request does that waits for two minutes.
-func (s *site) acquire(claim, model string) (*Slice, error) {
+// acquire acquires a claim's slice with a timeout of two minutes.
+func (s *fixture) acquire(claim, model string) (*Slice, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), 2*time.Minute)
 	defer cancel()
 	return s.Acquire(ctx, "acme", claim, model)
 }
 
-func (s *site) mustAcquire(claim, model string) *Slice {
+func (s *fixture) mustAcquire(claim, model string) *Slice {
 	s.Helper()
 	got, err := s.acquire(claim, model)
 	if err != nil {
@@ -215,8 +217,8 @@ func (s *site) mustAcquire(claim, model string) *Slice {
 	return got
 }
 
-// loses checks that a server is told to end.
-func (s *site) loses(got *Slice) {
+// expectRevoked fails the test unless the slice has been revoked.
+func (s *fixture) expectRevoked(got *Slice) {
 	s.Helper()
 	s.settle()
 	if !got.isRevoked() {
@@ -224,8 +226,8 @@ func (s *site) loses(got *Slice) {
 	}
 }
 
-// expect checks what the state says of a claim.
-func (s *site) expect(claim, state, reason string) command.BindSlice {
+// expect checks the state and a part of the reason of a claim's binding, and returns the binding.
+func (s *fixture) expect(claim, state, reason string) command.BindSlice {
 	s.Helper()
 	s.settle()
 	b := s.binding(s.cluster.st.View(), claimID{"acme", claim})

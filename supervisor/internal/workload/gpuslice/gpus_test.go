@@ -10,10 +10,10 @@ import (
 	"github.com/bulkhead-ai/bulkhead/gpu/gputest"
 )
 
-const small, half = "1g.18gb", "3g.71gb"
+const smallProfile, halfProfile = "1g.18gb", "3g.71gb"
 
-// instances returns what the only card has.
-func (s *site) instances() []gpu.Instance {
+// instances returns the MIG instances of the node's only GPU.
+func (s *fixture) instances() []gpu.Instance {
 	s.Helper()
 	inv, err := s.sim.Inventory(s.Context())
 	if err != nil {
@@ -22,23 +22,23 @@ func (s *site) instances() []gpu.Instance {
 	return inv.GPUs[0].Instances
 }
 
-// one checks that the card has the instance of a claim and no other.
-func (s *site) one(claim string) gpu.Instance {
+// expectOnlyInstance checks that the GPU has the instance of claim and no other, and returns it.
+func (s *fixture) expectOnlyInstance(claim string) gpu.Instance {
 	s.Helper()
 	b := s.expect(claim, "ready", "")
-	is := s.instances()
-	if len(is) != 1 || is[0].Start != b.Placement.Start || is[0].ID != b.Placement.ID || is[0].UUID == "" {
-		s.Fatalf("the card has %+v; want one at %+v", is, b.Placement)
+	instances := s.instances()
+	if len(instances) != 1 || instances[0].Start != b.Placement.Start || instances[0].ID != b.Placement.ID || instances[0].UUID == "" {
+		s.Fatalf("the GPU has %+v; want one at %+v", instances, b.Placement)
 	}
-	return is[0]
+	return instances[0]
 }
 
-func (s *site) release(claim string) {
+func (s *fixture) deleteClaim(claim string) {
 	s.Helper()
 	s.propose(&command.Apply{Delete: []manifest.Ref{claimID{"acme", claim}.ref()}})
 }
 
-func (s *site) card() string {
+func (s *fixture) gpuUUID() string {
 	inv, err := s.sim.Inventory(s.Context())
 	if err != nil {
 		s.Fatal(err)
@@ -46,257 +46,259 @@ func (s *site) card() string {
 	return inv.GPUs[0].UUID
 }
 
-// TestReconcile leads a card through what can be observed there, against what is wanted.
-func TestReconcile(t *testing.T) {
-	for _, test := range []struct {
-		name string
-		run  func(*site)
-	}{
-		{"nothing there, bound: it is created", func(s *site) {
-			i := s.one("a")
-			if got := s.mustAcquire("a", "tiny"); got.UUID != i.UUID || len(got.Devices) != len(i.Devices) {
-				s.Errorf("lent %+v; want %+v", got, i)
-			}
-		}},
-		{"half an instance, bound: it is completed", func(s *site) {
-			s.release("a")
+// reconcileCases are scenarios that start with the claim "a" ready on a small MIG instance.
+var reconcileCases = []struct {
+	name string
+	run  func(*fixture)
+}{
+	{"missing instance is created", func(s *fixture) {
+		i := s.expectOnlyInstance("a")
+		if got := s.mustAcquire("a", "tiny"); got.UUID != i.UUID || len(got.Devices) != len(i.Devices) {
+			s.Errorf("lent %+v; want %+v", got, i)
+		}
+	}},
+	{"partial instance is completed", func(s *fixture) {
+		s.deleteClaim("a")
+		s.settle()
+		s.sim.FailNext(gputest.CreateCI, gpu.ErrTimeout)
+		s.apply(claim("acme", "a", manifest.SliceClaim{Profile: smallProfile}))
+		s.expect("a", "bound", "")
+		time.Sleep(2 * time.Second)
+		s.expectOnlyInstance("a")
+	}},
+	{"partial instance that cannot be completed is recreated", func(s *fixture) {
+		s.deleteClaim("a")
+		s.settle()
+		for range 2 {
+			s.sim.FailNext(gputest.CreateCI, gpu.ErrNoCapacity)
+		}
+		s.apply(claim("acme", "a", manifest.SliceClaim{Profile: smallProfile}))
+		time.Sleep(1500 * time.Millisecond)
+		s.expect("a", "lost", "exhausted")
+		s.sim.FailNext(gputest.DestroyGI, gpu.ErrInUse) // The partial instance must be destroyed first.
+		time.Sleep(20 * time.Second)
+		s.expectOnlyInstance("a")
+	}},
+	{"partial instance without a claim is destroyed", func(s *fixture) {
+		s.sim.FailNext(gputest.DestroyGI, gpu.ErrTimeout)
+		s.deleteClaim("a")
+		s.settle()
+		if is := s.instances(); len(is) != 1 || is[0].UUID != "" {
+			s.Fatalf("the GPU has %+v; want half an instance", is)
+		}
+		time.Sleep(2 * time.Second)
+		s.expectNoInstances()
+	}},
+	{"instance is adopted after a restart", func(s *fixture) {
+		before := s.expectOnlyInstance("a")
+		s.stop()
+		s.start()
+		if after := s.expectOnlyInstance("a"); after.UUID != before.UUID {
+			s.Errorf("%s became %s", before.UUID, after.UUID)
+		}
+	}},
+	{"foreign instance in the claim's placement is reported and kept", func(s *fixture) {
+		got := s.mustAcquire("a", "tiny")
+		s.sim.RemoveUnused(s.gpuUUID())
+		foreign, err := s.sim.CreateForeign(got.Placement)
+		if err != nil {
+			s.Fatal(err)
+		}
+		s.expectRevoked(got)
+		s.expect("a", "lost", "another program")
+		got.Release(false)
+		s.expect("a", "lost", "of another program occupies its placement")
+		s.deleteClaim("a")
+		s.settle()
+		if is := s.instances(); len(is) != 1 || is[0].UUID != foreign.UUID {
+			s.Errorf("the GPU has %+v; want %+v", is, foreign)
+		}
+	}},
+	{"destroyed instance is recreated after its server exits", func(s *fixture) {
+		got := s.mustAcquire("a", "tiny")
+		s.sim.RemoveUnused(s.gpuUUID())
+		s.expectRevoked(got)
+		s.expectNoInstances()
+		got.Release(false)
+		s.expectOnlyInstance("a")
+	}},
+	{"foreign instance occupies capacity", func(s *fixture) {
+		s.deleteClaim("a")
+		s.settle()
+		inv, _ := s.sim.Inventory(s.Context())
+		p := inv.GPUs[0].Profiles[4]
+		if _, err := s.sim.CreateForeign(gpu.SlicePlacement{GPU: s.gpuUUID(), ID: p.ID, Size: p.Size}); err != nil {
+			s.Fatal(err)
+		}
+		s.settle()
+		s.apply(claim("acme", "a", manifest.SliceClaim{Profile: smallProfile}))
+		s.expect("a", "pending", "no card has room")
+		s.sim.RemoveUnused(s.gpuUUID())
+		s.expectOnlyInstance("a")
+	}},
+	{"profile change destroys the old instance first", func(s *fixture) {
+		got := s.mustAcquire("a", "tiny")
+		s.apply(claim("acme", "a", manifest.SliceClaim{Profile: "7g.141gb"}))
+		s.expectRevoked(got)
+		s.expect("a", "pending", "no card has room")
+		if is := s.instances(); len(is) != 1 || is[0].UUID != got.UUID {
+			s.Errorf("the GPU has %+v; want %s until its server has ended", is, got.UUID)
+		}
+		got.Release(false)
+		s.expectOnlyInstance("a")
+	}},
+	{"rebound claim waits for its previous server", func(s *fixture) {
+		s.apply(claim("acme", "a", manifest.SliceClaim{Profile: "7g.141gb"}))
+		s.expectOnlyInstance("a")
+		got := s.mustAcquire("a", "tiny")
+		for _, suspended := range []bool{true, false} {
+			s.propose(&command.SetSuspended{Tenant: "acme", Suspended: suspended})
 			s.settle()
-			s.sim.FailNext(gputest.CreateCI, gpu.ErrTimeout)
-			s.apply(claim("acme", "a", manifest.SliceClaim{Profile: small}))
-			s.expect("a", "bound", "")
-			time.Sleep(2 * time.Second)
-			s.one("a")
-		}},
-		{"half an instance, and completing fails: it begins again", func(s *site) {
-			s.release("a")
-			s.settle()
-			for range 2 {
-				s.sim.FailNext(gputest.CreateCI, gpu.ErrNoCapacity)
-			}
-			s.apply(claim("acme", "a", manifest.SliceClaim{Profile: small}))
-			time.Sleep(1500 * time.Millisecond)
-			s.expect("a", "lost", "exhausted")
-			s.sim.FailNext(gputest.DestroyGI, gpu.ErrInUse) // proves that it is destroyed
-			time.Sleep(20 * time.Second)
-			s.one("a")
-		}},
-		{"half an instance, not bound: it is destroyed", func(s *site) {
-			s.sim.FailNext(gputest.DestroyGI, gpu.ErrTimeout)
-			s.release("a")
-			s.settle()
-			if is := s.instances(); len(is) != 1 || is[0].UUID != "" {
-				s.Fatalf("the card has %+v; want half an instance", is)
-			}
-			time.Sleep(2 * time.Second)
-			s.none()
-		}},
-		{"as wanted, ours: it is adopted by the next supervisor", func(s *site) {
-			before := s.one("a")
-			s.halt()
-			s.start()
-			if after := s.one("a"); after.UUID != before.UUID {
-				s.Errorf("%s became %s", before.UUID, after.UUID)
-			}
-		}},
-		{"as wanted, not ours: it is reported", func(s *site) {
-			got := s.mustAcquire("a", "tiny")
-			s.sim.RemoveUnused(s.card())
-			foreign, err := s.sim.CreateForeign(got.Placement)
-			if err != nil {
-				s.Fatal(err)
-			}
-			s.loses(got)
-			s.expect("a", "lost", "another program")
-			got.Release(false)
-			s.expect("a", "lost", "of another program occupies its placement")
-			s.release("a")
-			s.settle()
-			if is := s.instances(); len(is) != 1 || is[0].UUID != foreign.UUID {
-				s.Errorf("the card has %+v; want %+v", is, foreign)
-			}
-		}},
-		{"destroyed by others: it is made again when its server has ended", func(s *site) {
-			got := s.mustAcquire("a", "tiny")
-			s.sim.RemoveUnused(s.card())
-			s.loses(got)
-			s.none()
-			got.Release(false)
-			s.one("a")
-		}},
-		{"foreign: it counts as taken, and is not touched", func(s *site) {
-			s.release("a")
-			s.settle()
-			inv, _ := s.sim.Inventory(s.Context())
-			p := inv.GPUs[0].Profiles[4]
-			if _, err := s.sim.CreateForeign(gpu.SlicePlacement{GPU: s.card(), ID: p.ID, Size: p.Size}); err != nil {
-				s.Fatal(err)
-			}
-			s.settle()
-			s.apply(claim("acme", "a", manifest.SliceClaim{Profile: small}))
-			s.expect("a", "pending", "no card has room")
-			s.sim.RemoveUnused(s.card())
-			s.one("a")
-		}},
-		{"ours, another profile is wanted: the old one goes first", func(s *site) {
-			got := s.mustAcquire("a", "tiny")
-			s.apply(claim("acme", "a", manifest.SliceClaim{Profile: "7g.141gb"}))
-			s.loses(got)
-			s.expect("a", "pending", "no card has room")
-			if is := s.instances(); len(is) != 1 || is[0].UUID != got.UUID {
-				s.Errorf("the card has %+v; want %s until its server has ended", is, got.UUID)
-			}
-			got.Release(false)
-			s.one("a")
-		}},
-		{"wanted again while its server ends: it waits for itself", func(s *site) {
-			s.apply(claim("acme", "a", manifest.SliceClaim{Profile: "7g.141gb"}))
-			s.one("a")
-			got := s.mustAcquire("a", "tiny")
-			for _, suspended := range []bool{true, false} {
-				s.propose(&command.SetSuspended{Tenant: "acme", Suspended: suspended})
-				s.settle()
-			}
-			s.expect("a", "pending", "no card has room")
-			got.Release(false)
-			s.one("a")
-		}},
-		{"a server uses its slice: its load is known", func(s *site) {
-			defer s.sim.Use(s.one("a").UUID, 1<<30)()
-			time.Sleep(pollInterval)
-			s.settle()
-			if l := s.Loads(); len(l) != 1 || l[0].Claim != "a" || l[0].MemoryBytes != 1<<30 {
-				s.Errorf("loads %+v", l)
-			}
-		}},
-		{"not wanted any more when its turn comes: it is not created", func(s *site) {
-			b := s.expect("a", "ready", "")
-			s.halt()
-			s.release("a")
-			s.sim.RemoveUnused(s.card())
-			h := &reservation{claimID: claimID{"acme", "a"}, Placement: *b.Placement, Retired: true}
-			s.execute(s.Context(), step{reservation: h, fence: s.cluster.st.View().Index()})
-			s.none()
-			s.start()
-		}},
-		{"in use: the place stays taken", func(s *site) {
-			end := s.sim.Use(s.one("a").UUID, 1)
-			s.release("a")
-			s.apply(claim("acme", "b", manifest.SliceClaim{Profile: "7g.141gb"}))
-			s.expect("b", "pending", "no card has room")
-			time.Sleep(10 * time.Minute)
-			s.expect("b", "pending", "no card has room")
-			if o, _ := s.storedOffer(); len(o.GPUs[0].Instances) != 1 {
-				s.Errorf("nobody sees the instance that is stuck: %+v", o.GPUs[0])
-			}
-			end()
-			time.Sleep(5 * time.Minute)
-			s.one("b")
-		}},
-		{"the card fails: lost, until the node is stopped and started", func(s *site) {
-			got := s.mustAcquire("a", "tiny")
-			time.Sleep(pollInterval / 2)
-			s.sim.ReportEvent(gpu.Event{GPU: s.card(), XID: 79, Fatal: true, Detail: "GPU has fallen off the bus"})
-			s.loses(got)
-			b := s.expect("a", "lost", "out of service (XID 79")
-			got.Release(false)
-			s.sim.Reboot() // the card works again
-			s.sim.SetMIG(true)
-			time.Sleep(time.Hour)
-			s.expect("a", "lost", "out of service")
-			if len(s.books) > 0 {
-				s.Errorf("charged %+v; nobody saw the card work after the first look", s.books)
-			}
-			s.halt()
-			s.start()
-			if again := s.expect("a", "ready", ""); *again.Placement != *b.Placement {
-				s.Errorf("was at %+v, is at %+v", b.Placement, again.Placement)
-			}
-		}},
-		{"the card fails: a crash does not bring it back, a new boot does", func(s *site) {
-			s.sim.ReportEvent(gpu.Event{GPU: s.card(), XID: 79, Fatal: true})
-			s.expect("a", "lost", "out of service")
-			s.crash(func() {})
-			s.expect("a", "lost", "out of service")
-			s.crash(func() { s.sim.Reboot(); s.sim.SetMIG(true) })
-			s.one("a")
-		}},
-		{"the driver does not answer: servers go on, and nobody pays", func(s *site) {
-			got := s.mustAcquire("a", "tiny")
-			for range 10 { // pauses grow from 1 s to 5 min
-				s.sim.FailNext(gputest.List, gpu.ErrTimeout)
-			}
-			time.Sleep(15 * time.Minute)
-			if got.isRevoked() {
-				s.Error("the server has lost its slice")
-			}
-			s.halt()
-			s.start()
-			if total := s.paid("a")["tiny"]; total == 0 || total > 300_000 {
-				s.Errorf("charged %d ms of 15 min; the driver was silent for 12", total)
-			}
-		}},
-		{"a whole card: ready without an instance, unless MIG mode is on", func(s *site) {
-			s.apply(claim("acme", "b", manifest.SliceClaim{GPU: "whole"}))
-			s.expect("b", "pending", "")
-			s.release("a")
-			s.none()
-			if err := s.sim.SetMIG(false); err != nil {
-				s.Fatal(err)
-			}
-			time.Sleep(pollInterval)
-			s.expect("b", "ready", "")
-			got := s.mustAcquire("b", "tiny")
-			if got.UUID != s.card() || len(got.Devices) != 4 {
-				s.Errorf("lent %+v", got)
-			}
-			if err := s.sim.SetMIG(true); err != nil {
-				s.Fatal(err)
-			}
-			time.Sleep(pollInterval)
-			s.loses(got)
-			s.expect("b", "lost", "is in MIG mode")
-		}},
-		{"given back, and wanted again at once", func(s *site) {
-			for range 20 {
-				s.mustAcquire("a", "tiny").Release(true)
-			}
-			s.mustAcquire("a", "tiny")
-			s.one("a")
-		}},
-		{"the card fails without an event: looking finds it", func(s *site) {
-			got := s.mustAcquire("a", "tiny")
-			s.sim.FailGPU(s.card(), "no answer")
-			time.Sleep(pollInterval + maxFaults*time.Second)
-			s.loses(got)
-			s.expect("a", "lost", "no answer")
-		}},
-		{"reboot: the same place, once MIG mode is on", func(s *site) {
-			s.apply(claim("acme", "b", manifest.SliceClaim{Profile: half}))
-			a, b := s.expect("a", "ready", ""), s.expect("b", "ready", "")
-			s.halt()
-			s.sim.Reboot()
-			s.start()
-			s.expect("a", "lost", "bulkhead gpu prepare")
-			if err := s.sim.SetMIG(true); err != nil {
-				s.Fatal(err)
-			}
-			time.Sleep(pollInterval)
-			if x, y := s.expect("a", "ready", ""), s.expect("b", "ready", ""); *x.Placement != *a.Placement || *y.Placement != *b.Placement {
-				s.Errorf("were at %+v and %+v, are at %+v and %+v", a.Placement, b.Placement, x.Placement, y.Placement)
-			}
-		}},
-		{"an empty inventory is an error", func(s *site) {
-			got := s.mustAcquire("a", "tiny")
-			s.Manager.recordInventory(gpu.Inventory{Driver: "x"}, nil)
-			s.settle()
-			if got.isRevoked() {
-				s.Error("the server lost its slice")
-			}
-		}},
-	} {
+		}
+		s.expect("a", "pending", "no card has room")
+		got.Release(false)
+		s.expectOnlyInstance("a")
+	}},
+	{"load of a used slice is reported", func(s *fixture) {
+		defer s.sim.Use(s.expectOnlyInstance("a").UUID, 1<<30)()
+		time.Sleep(pollInterval)
+		s.settle()
+		if l := s.Loads(); len(l) != 1 || l[0].Claim != "a" || l[0].MemoryBytes != 1<<30 {
+			s.Errorf("loads %+v", l)
+		}
+	}},
+	{"instance of a retired reservation is not created", func(s *fixture) {
+		b := s.expect("a", "ready", "")
+		s.stop()
+		s.deleteClaim("a")
+		s.sim.RemoveUnused(s.gpuUUID())
+		h := &reservation{claimID: claimID{"acme", "a"}, Placement: *b.Placement, Retired: true}
+		s.execute(s.Context(), step{reservation: h, fence: s.cluster.st.View().Index()})
+		s.expectNoInstances()
+		s.start()
+	}},
+	{"instance that is in use keeps its placement occupied", func(s *fixture) {
+		end := s.sim.Use(s.expectOnlyInstance("a").UUID, 1)
+		s.deleteClaim("a")
+		s.apply(claim("acme", "b", manifest.SliceClaim{Profile: "7g.141gb"}))
+		s.expect("b", "pending", "no card has room")
+		time.Sleep(10 * time.Minute)
+		s.expect("b", "pending", "no card has room")
+		if o, _ := s.storedOffer(); len(o.GPUs[0].Instances) != 1 {
+			s.Errorf("the offer does not show the stuck instance: %+v", o.GPUs[0])
+		}
+		end()
+		time.Sleep(5 * time.Minute)
+		s.expectOnlyInstance("b")
+	}},
+	{"failed GPU stays out of service until a clean restart", func(s *fixture) {
+		got := s.mustAcquire("a", "tiny")
+		time.Sleep(pollInterval / 2)
+		s.sim.ReportEvent(gpu.Event{GPU: s.gpuUUID(), XID: 79, Fatal: true, Detail: "GPU has fallen off the bus"})
+		s.expectRevoked(got)
+		b := s.expect("a", "lost", "out of service (XID 79")
+		got.Release(false)
+		s.sim.Reboot() // The GPU works again.
+		s.sim.SetMIG(true)
+		time.Sleep(time.Hour)
+		s.expect("a", "lost", "out of service")
+		if len(s.charges) > 0 {
+			s.Errorf("charged %+v; the GPU was not seen healthy after the first poll", s.charges)
+		}
+		s.stop()
+		s.start()
+		if again := s.expect("a", "ready", ""); *again.Placement != *b.Placement {
+			s.Errorf("was at %+v, is at %+v", b.Placement, again.Placement)
+		}
+	}},
+	{"failed GPU stays out of service after a crash but not after a reboot", func(s *fixture) {
+		s.sim.ReportEvent(gpu.Event{GPU: s.gpuUUID(), XID: 79, Fatal: true})
+		s.expect("a", "lost", "out of service")
+		s.crash(func() {})
+		s.expect("a", "lost", "out of service")
+		s.crash(func() { s.sim.Reboot(); s.sim.SetMIG(true) })
+		s.expectOnlyInstance("a")
+	}},
+	{"driver outage keeps servers running and is not charged", func(s *fixture) {
+		got := s.mustAcquire("a", "tiny")
+		for range 10 { // The backoff grows from 1 s to 5 min.
+			s.sim.FailNext(gputest.List, gpu.ErrTimeout)
+		}
+		time.Sleep(15 * time.Minute)
+		if got.isRevoked() {
+			s.Error("the server has lost its slice")
+		}
+		s.stop()
+		s.start()
+		if total := s.chargedMillis("a")["tiny"]; total == 0 || total > 300_000 {
+			s.Errorf("charged %d ms of 15 min; the driver was silent for 12", total)
+		}
+	}},
+	{"whole GPU is ready without an instance unless MIG mode is on", func(s *fixture) {
+		s.apply(claim("acme", "b", manifest.SliceClaim{GPU: "whole"}))
+		s.expect("b", "pending", "")
+		s.deleteClaim("a")
+		s.expectNoInstances()
+		if err := s.sim.SetMIG(false); err != nil {
+			s.Fatal(err)
+		}
+		time.Sleep(pollInterval)
+		s.expect("b", "ready", "")
+		got := s.mustAcquire("b", "tiny")
+		if got.UUID != s.gpuUUID() || len(got.Devices) != 4 {
+			s.Errorf("lent %+v", got)
+		}
+		if err := s.sim.SetMIG(true); err != nil {
+			s.Fatal(err)
+		}
+		time.Sleep(pollInterval)
+		s.expectRevoked(got)
+		s.expect("b", "lost", "is in MIG mode")
+	}},
+	{"relinquished slice can be acquired again immediately", func(s *fixture) {
+		for range 20 {
+			s.mustAcquire("a", "tiny").Release(true)
+		}
+		s.mustAcquire("a", "tiny")
+		s.expectOnlyInstance("a")
+	}},
+	{"GPU failure without an event is found by polling", func(s *fixture) {
+		got := s.mustAcquire("a", "tiny")
+		s.sim.FailGPU(s.gpuUUID(), "not responding")
+		time.Sleep(pollInterval + maxFaults*time.Second)
+		s.expectRevoked(got)
+		s.expect("a", "lost", "not responding")
+	}},
+	{"placements are restored after a reboot once MIG mode is on", func(s *fixture) {
+		s.apply(claim("acme", "b", manifest.SliceClaim{Profile: halfProfile}))
+		a, b := s.expect("a", "ready", ""), s.expect("b", "ready", "")
+		s.stop()
+		s.sim.Reboot()
+		s.start()
+		s.expect("a", "lost", "bulkhead gpu prepare")
+		if err := s.sim.SetMIG(true); err != nil {
+			s.Fatal(err)
+		}
+		time.Sleep(pollInterval)
+		if x, y := s.expect("a", "ready", ""), s.expect("b", "ready", ""); *x.Placement != *a.Placement || *y.Placement != *b.Placement {
+			s.Errorf("were at %+v and %+v, are at %+v and %+v", a.Placement, b.Placement, x.Placement, y.Placement)
+		}
+	}},
+	{"an empty inventory is an error", func(s *fixture) {
+		got := s.mustAcquire("a", "tiny")
+		s.Manager.recordInventory(gpu.Inventory{Driver: "x"}, nil)
+		s.settle()
+		if got.isRevoked() {
+			s.Error("the server lost its slice")
+		}
+	}},
+}
+
+func TestReconcileBringsGPUToDesiredState(t *testing.T) {
+	for _, test := range reconcileCases {
 		t.Run(test.name, func(t *testing.T) {
-			inBubble(t, func(s *site) {
-				s.apply(claim("acme", "a", manifest.SliceClaim{Profile: small}))
+			withFixture(t, func(s *fixture) {
+				s.apply(claim("acme", "a", manifest.SliceClaim{Profile: smallProfile}))
 				s.settle()
 				test.run(s)
 			}, "H200")
@@ -304,10 +306,10 @@ func TestReconcile(t *testing.T) {
 	}
 }
 
-func (s *site) none() {
+func (s *fixture) expectNoInstances() {
 	s.Helper()
 	s.settle()
-	if is := s.instances(); len(is) > 0 {
-		s.Fatalf("the card has %+v; want nothing", is)
+	if instances := s.instances(); len(instances) > 0 {
+		s.Fatalf("the GPU has %+v; want nothing", instances)
 	}
 }

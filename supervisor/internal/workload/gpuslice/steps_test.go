@@ -8,7 +8,7 @@ import (
 	"testing"
 )
 
-func TestHolders(t *testing.T) {
+func TestProcessesUsingFindsOpenDeviceFiles(t *testing.T) {
 	node := filepath.Join(t.TempDir(), "nvidia-caps", "nvidia-cap129")
 	if err := os.Mkdir(filepath.Dir(node), 0o700); err != nil {
 		t.Fatal(err)
@@ -18,10 +18,10 @@ func TestHolders(t *testing.T) {
 		t.Fatal(err)
 	}
 	if got := processesUsing([]string{"/dev/null", node}); !strings.HasPrefix(got, fmt.Sprintf("pid %d (", os.Getpid())) {
-		t.Errorf("the node is open here, but for %q", got)
+		t.Errorf("got %q, want this process", got)
 	}
 	f.Close()
 	if got := processesUsing([]string{node}); !strings.HasPrefix(got, "no process") {
-		t.Errorf("nobody has the node open, but for %q", got)
+		t.Errorf("got %q after closing the file, want no process", got)
 	}
 }

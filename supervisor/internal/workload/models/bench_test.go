@@ -17,20 +17,21 @@ import (
 	"github.com/bulkhead-ai/bulkhead/worker/control"
 )
 
-// BenchmarkColdStart tells the parts of a hosted model's start, in milliseconds: its slice
-// and weights, its sandbox, until it listens, and the first token. With LLAMA_SERVER and
-// MODEL=FILE.gguf the server is a real one.
+// BenchmarkColdStart reports the phases of a hosted model's start in milliseconds: acquiring the
+// slice and weights, setting up the sandbox, listening, and generating the first token. Set
+// LLAMA_SERVER and MODEL=FILE.gguf to use a real server.
 func BenchmarkColdStart(b *testing.B) {
 	n := newNode(b, models.Config{})
-	n.host("acme", nil)
+	n.applyModel("acme", nil)
 	argv, read := []string{filepath.Join(programs, "server"), control.ModelSocket, "/weights"}, []string{programs}
 	if server, err := exec.LookPath(os.Getenv("LLAMA_SERVER")); err == nil {
 		text, err := os.ReadFile(os.Getenv("MODEL"))
 		if err != nil {
 			b.Fatal(err)
 		}
-		n.weigh("acme", string(text))
-		argv, read = []string{server, "-m", "/weights/model.gguf", "--host", control.ModelSocket, "-t", "1"}, []string{filepath.Dir(filepath.Dir(server))}
+		n.setWeights("acme", string(text))
+		argv = []string{server, "-m", "/weights/model.gguf", "--host", control.ModelSocket, "-t", "1"}
+		read = []string{filepath.Dir(filepath.Dir(server))}
 	}
 	null, err := os.OpenFile(os.DevNull, os.O_WRONLY, 0)
 	if err != nil {
@@ -51,8 +52,10 @@ func BenchmarkColdStart(b *testing.B) {
 			b.Fatal(err)
 		}
 		part(0)
-		p, err := n.spawner.StartServer(spawn.ServerSpec{Tenant: "acme", Slot: t.Slot, Name: "tiny", Argv: argv, Read: read, Weights: dir, Log: null,
-			Limits: spawn.Limits{MemoryBytes: 1 << 30}})
+		p, err := n.spawner.StartServer(spawn.ServerSpec{
+			Tenant: "acme", Slot: t.Slot, Name: "tiny", Argv: argv, Read: read, Weights: dir, Log: null,
+			Limits: spawn.Limits{MemoryBytes: 1 << 30},
+		})
 		if err != nil {
 			b.Fatal(err)
 		}

@@ -32,11 +32,11 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// hang bounds what must not hang.
-const hang = 30 * time.Second
+// testTimeout limits operations that could hang.
+const testTimeout = 30 * time.Second
 
-// programs is the folder of the worker, whose portal is in each sandbox, and of the model
-// server.
+// programs is the directory of the worker binary, which is also the sandbox init process, and of
+// the fake model server.
 var programs string
 
 func TestMain(m *testing.M) {
@@ -62,7 +62,7 @@ func run(m *testing.M) int {
 	return m.Run()
 }
 
-// node has everything of a node that a model server needs: all of it real, but Raft.
+// node has the real components that a model server needs, except that it applies commands without Raft.
 type node struct {
 	testing.TB
 	*models.Manager
@@ -79,7 +79,7 @@ type node struct {
 func newNode(t testing.TB, cfg models.Config) *node {
 	t.Helper()
 	dir := t.TempDir()
-	for at := dir; at != "/" && at != os.TempDir(); at = filepath.Dir(at) { // servers have a uid of their own
+	for at := dir; at != "/" && at != os.TempDir(); at = filepath.Dir(at) { // Servers run under their own UID.
 		if err := os.Chmod(at, 0o711); err != nil {
 			t.Fatal(err)
 		}
@@ -95,7 +95,7 @@ func newNode(t testing.TB, cfg models.Config) *node {
 			t.Skip("model servers need namespaces: ", l.Detail)
 		}
 	}
-	keeper, err := gpuslice.Open(gpuslice.Config{
+	sliceManager, err := gpuslice.Open(gpuslice.Config{
 		Node: "n1", Cluster: n, Host: gpu.Resources{CPUMilli: 4000, MemoryBytes: 4 << 30}, BootID: "b", Dir: filepath.Join(dir, "slices"),
 		Charge: func(context.Context, bulkhead.TenantID, control.SliceUsage) error { return nil },
 	})
@@ -108,20 +108,24 @@ func newNode(t testing.TB, cfg models.Config) *node {
 	}
 	ctx, stop := context.WithCancel(context.Background())
 	var running sync.WaitGroup
-	running.Go(func() { keeper.Run(ctx) })
+	running.Go(func() { sliceManager.Run(ctx) })
 	t.Cleanup(func() { stop(); running.Wait() })
-	cfg.Node, cfg.State, cfg.Slices, cfg.Spawner, cfg.Weights = "n1", n.state.View, keeper, spawner, store
+	cfg.Node, cfg.State = "n1", n.state.View
+	cfg.Slices, cfg.Weights = sliceManager, store
+	cfg.Spawner = spawner
 	cfg.Engines, cfg.Log = []string{programs}, zaptest.NewLogger(t)
-	n.Manager, n.slices, n.weights, n.spawner = models.New(cfg), keeper, store, spawner
+	n.Manager = models.New(cfg)
+	n.slices, n.weights = sliceManager, store
+	n.spawner = spawner
 	t.Cleanup(n.Close)
 	for _, tenant := range []bulkhead.TenantID{"acme", "globex"} {
 		n.apply(object(manifest.KindTenant, "", string(tenant), &manifest.Tenant{Owner: "o@bank.example", CostCenter: "CC-1"}))
-		n.weigh(tenant, "story of "+string(tenant))
+		n.setWeights(tenant, "story of "+string(tenant))
 	}
 	return n
 }
 
-// Propose implements slices.Cluster.
+// Propose implements gpuslice.Cluster.
 func (n *node) Propose(_ context.Context, cmd command.Command) (any, error) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -142,7 +146,7 @@ func (n *node) Propose(_ context.Context, cmd command.Command) (any, error) {
 	return out, err
 }
 
-// State and Watch implement slices.Cluster.
+// State and Watch implement gpuslice.Cluster.
 func (n *node) State() *state.State              { return n.state }
 func (n *node) Watch() (<-chan struct{}, func()) { return n.changed, func() {} }
 
@@ -160,8 +164,8 @@ func (n *node) apply(objects ...manifest.Object) {
 	}
 }
 
-// weigh gives a tenant the weights "story", a file with this text.
-func (n *node) weigh(tenant bulkhead.TenantID, text string) {
+// setWeights gives a tenant the Weights "story", which consist of one file that contains text.
+func (n *node) setWeights(tenant bulkhead.TenantID, text string) {
 	n.Helper()
 	sum := sha256.Sum256([]byte(text))
 	digest := hex.EncodeToString(sum[:])
@@ -173,22 +177,25 @@ func (n *node) weigh(tenant bulkhead.TenantID, text string) {
 		Files: []manifest.WeightFile{{Name: "model.gguf", SHA256: digest, Size: int64(len(text))}}}))
 }
 
-// host gives a tenant the model "tiny" on the claim "small". args are those of the server;
-// change may be nil.
-func (n *node) host(tenant bulkhead.TenantID, change func(*manifest.Model), args ...string) {
+// applyModel gives a tenant the Model "tiny" on the claim "small". args are flags for the fake
+// server. change, if not nil, modifies the Model first.
+func (n *node) applyModel(tenant bulkhead.TenantID, change func(*manifest.Model), args ...string) {
 	n.Helper()
 	argv := append(append([]string{filepath.Join(programs, "server")}, args...), "{socket}", "{weights}")
 	m := &manifest.Model{Claim: "small", Engine: "command", Command: argv, Weights: "story", ColdStartWait: "30s"}
 	if change != nil {
 		change(m)
 	}
-	n.apply(object(manifest.KindSliceClaim, tenant, "small", &manifest.SliceClaim{CPU: 1, Memory: "256MiB"}), object(manifest.KindModel, tenant, "tiny", m))
+	n.apply(
+		object(manifest.KindSliceClaim, tenant, "small", &manifest.SliceClaim{CPU: 1, Memory: "256MiB"}),
+		object(manifest.KindModel, tenant, "tiny", m),
+	)
 }
 
 // complete sends a prompt to a tenant's model, over a connection of its own.
 func (n *node) complete(tenant bulkhead.TenantID, prompt string) (string, error) {
 	n.Helper()
-	ctx, cancel := context.WithTimeout(n.Context(), hang)
+	ctx, cancel := context.WithTimeout(n.Context(), testTimeout)
 	defer cancel()
 	client := &http.Client{Transport: &http.Transport{DisableKeepAlives: true, DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
 		f, err := n.Connect(ctx, tenant, "tiny")
@@ -197,7 +204,7 @@ func (n *node) complete(tenant bulkhead.TenantID, prompt string) (string, error)
 		}
 		defer f.Close()
 		conn, err := net.FileConn(f)
-		return &shutConn{conn}, err
+		return &shutdownConn{conn}, err
 	}}}
 	req, err := http.NewRequestWithContext(ctx, http.MethodPost, "http://m/v1/completions", strings.NewReader(prompt))
 	if err != nil {
@@ -212,17 +219,18 @@ func (n *node) complete(tenant bulkhead.TenantID, prompt string) (string, error)
 	return string(b), err
 }
 
-// shutConn ends a connection as workers do: the manager has a duplicate.
-type shutConn struct{ net.Conn }
+// shutdownConn shuts the socket down before closing it, as workers do, because the Manager holds a
+// duplicate of it.
+type shutdownConn struct{ net.Conn }
 
-func (c *shutConn) Close() error {
+func (c *shutdownConn) Close() error {
 	if half, ok := c.Conn.(interface{ CloseWrite() error }); ok {
 		half.CloseWrite()
 	}
 	return c.Conn.Close()
 }
 
-func (n *node) must(tenant bulkhead.TenantID, prompt string) string {
+func (n *node) mustComplete(tenant bulkhead.TenantID, prompt string) string {
 	n.Helper()
 	text, err := n.complete(tenant, prompt)
 	if err != nil {
@@ -231,26 +239,26 @@ func (n *node) must(tenant bulkhead.TenantID, prompt string) string {
 	return text
 }
 
-// until waits for a state of a tenant's model.
-func (n *node) until(tenant bulkhead.TenantID, want models.State) models.Status {
+// waitForState waits until a tenant's model is in the state want, and returns its status.
+func (n *node) waitForState(tenant bulkhead.TenantID, want models.State) models.Status {
 	n.Helper()
-	for end := time.Now().Add(hang); ; time.Sleep(5 * time.Millisecond) {
-		s := n.Status(tenant)
-		if len(s) == 1 && s[0].State == want {
-			return s[0]
-		}
-		if time.Now().After(end) {
-			n.Fatalf("waited for %s: %+v\n%s", want, s, n.Manager.Output(tenant, "tiny"))
-		}
+	var s []models.Status
+	err := testbed.WaitFor(testTimeout, "state "+string(want), func() bool {
+		s = n.Status(tenant)
+		return len(s) == 1 && s[0].State == want
+	})
+	if err != nil {
+		n.Fatalf("%v: %+v\n%s", err, s, n.Manager.Output(tenant, "tiny"))
 	}
+	return s[0]
 }
 
-// TestTenantsHaveServersOfTheirOwn: each answers from its tenant's weights, by a unix socket
-// or a port, and survives its neighbour.
-func TestTenantsHaveServersOfTheirOwn(t *testing.T) {
+// Each server responds from its own tenant's weights, over a unix socket or a port, and is
+// unaffected by the other's crash.
+func TestEachTenantHasItsOwnServer(t *testing.T) {
 	n := newNode(t, models.Config{})
-	n.host("acme", nil, "-load", "100ms")
-	n.host("globex", func(m *manifest.Model) {
+	n.applyModel("acme", nil, "-load", "100ms")
+	n.applyModel("globex", func(m *manifest.Model) {
 		m.Port, m.Command = 8000, []string{filepath.Join(programs, "server"), "8000", "{weights}"}
 	})
 	if s := n.Status("acme"); len(s) != 1 || s[0].State != models.Asleep {
@@ -258,7 +266,7 @@ func TestTenantsHaveServersOfTheirOwn(t *testing.T) {
 	}
 	for range 2 {
 		for _, tenant := range []bulkhead.TenantID{"acme", "globex"} {
-			if text := n.must(tenant, "x"); !strings.Contains(text, "story of "+string(tenant)) {
+			if text := n.mustComplete(tenant, "x"); !strings.Contains(text, "story of "+string(tenant)) {
 				t.Errorf("%s got %s", tenant, text)
 			}
 		}
@@ -267,17 +275,17 @@ func TestTenantsHaveServersOfTheirOwn(t *testing.T) {
 		t.Errorf("output of acme's server:\n%s", out)
 	}
 	if _, err := n.complete("acme", "crash"); err == nil {
-		t.Error("a server that has ended answers")
+		t.Error("the request that crashed the server succeeded")
 	}
-	n.must("globex", "x")
-	n.must("acme", "x") // it starts again
+	n.mustComplete("globex", "x")
+	n.mustComplete("acme", "x") // The server restarts.
 }
 
-// TestSyncDoesNotGoBack: the state changes while an earlier look at it is under way.
-func TestSyncDoesNotGoBack(t *testing.T) {
+// The state changes while an earlier Sync is still reading it.
+func TestConcurrentSyncDoesNotApplyOlderState(t *testing.T) {
 	n := newNode(t, models.Config{})
 	old := n.state.View()
-	n.host("acme", nil)
+	n.applyModel("acme", nil)
 	views := make(chan *state.View, 2)
 	views <- old
 	views <- n.state.View()
@@ -299,10 +307,9 @@ func TestSyncDoesNotGoBack(t *testing.T) {
 	}
 }
 
-// TestNothingIsLeftOfConnections when a server ends with requests, and for good.
-func TestNothingIsLeftOfConnections(t *testing.T) {
+func TestCloseReleasesTrackedConnections(t *testing.T) {
 	n := newNode(t, models.Config{DrainTimeout: time.Millisecond})
-	n.host("acme", func(m *manifest.Model) { m.Port, m.Command = 8000, []string{filepath.Join(programs, "server"), "8000"} })
+	n.applyModel("acme", func(m *manifest.Model) { m.Port, m.Command = 8000, []string{filepath.Join(programs, "server"), "8000"} })
 	conn, err := n.Connect(t.Context(), "acme", "tiny")
 	if err != nil {
 		t.Fatal(err)
@@ -325,34 +332,29 @@ func TestNothingIsLeftOfConnections(t *testing.T) {
 	}
 }
 
-// TestUnusedServerSleeps, gives its slice back, and wakes for a request.
-func TestUnusedServerSleeps(t *testing.T) {
+func TestIdleServerSleepsAndWakesOnRequest(t *testing.T) {
 	n := newNode(t, models.Config{})
-	n.host("acme", func(m *manifest.Model) { m.Idle = &manifest.Idle{SleepAfter: "1s", ReleaseAfter: "1s"} })
-	n.must("acme", "x")
-	n.until("acme", models.Asleep)
-	n.must("acme", "x")
+	n.applyModel("acme", func(m *manifest.Model) { m.Idle = &manifest.Idle{SleepAfter: "1s", ReleaseAfter: "1s"} })
+	n.mustComplete("acme", "x")
+	n.waitForState("acme", models.Asleep)
+	n.mustComplete("acme", "x")
 	if out := n.Manager.Output("acme", "tiny"); strings.Count(out, "listening") != 2 || !strings.Contains(out, "asked to end") {
 		t.Errorf("output:\n%s", out)
 	}
 }
 
-// TestNobodyPaysForUnusedSlices: those of a model that no request has started, and of the
-// claim that one had before.
-func TestNobodyPaysForUnusedSlices(t *testing.T) {
+// This covers a model that was never started, and a claim that the model no longer uses.
+func TestUnusedSlicesAreReleased(t *testing.T) {
 	n := newNode(t, models.Config{})
-	n.host("acme", func(m *manifest.Model) { m.Idle = &manifest.Idle{ReleaseAfter: "1s"} })
-	for end := time.Now().Add(hang); ; time.Sleep(5 * time.Millisecond) {
-		if b := n.state.View().Bindings("acme"); len(b) == 1 && strings.Contains(b[0].Reason, "has released the slice") {
-			break
-		} else if time.Now().After(end) {
-			t.Fatalf("the slice is still held: %+v", b)
-		}
-	}
-	n.must("acme", "x")
+	n.applyModel("acme", func(m *manifest.Model) { m.Idle = &manifest.Idle{ReleaseAfter: "1s"} })
+	testbed.Eventually(t, "the slice to be relinquished", func() bool {
+		b := n.state.View().Bindings("acme")
+		return len(b) == 1 && strings.Contains(b[0].Reason, "has released the slice")
+	})
+	n.mustComplete("acme", "x")
 	n.apply(object(manifest.KindSliceClaim, "acme", "other", &manifest.SliceClaim{CPU: 1, Memory: "256MiB"}))
-	n.host("acme", func(m *manifest.Model) { m.Claim = "other" })
-	n.must("acme", "x")
+	n.applyModel("acme", func(m *manifest.Model) { m.Claim = "other" })
+	n.mustComplete("acme", "x")
 	if s, err := n.slices.Acquire(t.Context(), "acme", "small", "next"); err != nil {
 		t.Errorf("the claim that the model had before: %v", bulkhead.AsError(err).Err)
 	} else {
@@ -360,87 +362,86 @@ func TestNobodyPaysForUnusedSlices(t *testing.T) {
 	}
 }
 
-// TestServerEndsWithItsSlice, and starts on the next one.
-func TestServerEndsWithItsSlice(t *testing.T) {
+func TestServerStopsWhenItsSliceIsRevoked(t *testing.T) {
 	n := newNode(t, models.Config{})
-	n.host("acme", nil)
-	n.must("acme", "x")
+	n.applyModel("acme", nil)
+	n.mustComplete("acme", "x")
 	n.apply(object(manifest.KindSliceClaim, "acme", "small", &manifest.SliceClaim{CPU: 2, Memory: "256MiB"}))
-	if s := n.until("acme", models.Asleep); !strings.Contains(s.Reason, "lost its slice") {
+	if s := n.waitForState("acme", models.Asleep); !strings.Contains(s.Reason, "lost its slice") {
 		t.Errorf("%+v", s)
 	}
-	n.must("acme", "x")
+	n.mustComplete("acme", "x")
 }
 
-// TestChangeWaitsForRequests: a request that runs is answered before the server ends for a
-// new object; the next one meets the new server.
-func TestChangeWaitsForRequests(t *testing.T) {
+// The running request completes on the old server, and the next request reaches the new one.
+func TestModelChangeDrainsRunningRequests(t *testing.T) {
 	n := newNode(t, models.Config{})
-	n.host("acme", nil)
-	n.must("acme", "x")
-	answered := make(chan error, 1)
+	n.applyModel("acme", nil)
+	n.mustComplete("acme", "x")
+	done := make(chan error, 1)
 	go func() {
 		_, err := n.complete("acme", "slow")
-		answered <- err
+		done <- err
 	}()
-	for n.until("acme", models.Ready).Requests == 0 {
+	for n.waitForState("acme", models.Ready).Requests == 0 {
 		time.Sleep(time.Millisecond)
 	}
-	n.weigh("acme", "another story")
-	if text := n.must("acme", "x"); !strings.Contains(text, "another story") {
+	n.setWeights("acme", "another story")
+	if text := n.mustComplete("acme", "x"); !strings.Contains(text, "another story") {
 		t.Errorf("after the change: %s", text)
 	}
-	if err := <-answered; err != nil {
+	if err := <-done; err != nil {
 		t.Errorf("the request that ran: %v", err)
 	}
 }
 
-// TestHungServerIsReplaced, though its health check succeeds.
+// The server still passes its health check.
 func TestHungServerIsReplaced(t *testing.T) {
 	n := newNode(t, models.Config{ProbeInterval: 10 * time.Millisecond, ProbeTimeout: 500 * time.Millisecond})
-	n.host("acme", func(m *manifest.Model) { m.MinReady = 1 })
-	n.until("acme", models.Ready)
+	n.applyModel("acme", func(m *manifest.Model) { m.MinReady = 1 })
+	n.waitForState("acme", models.Ready)
 	conn, err := n.Connect(t.Context(), "acme", "tiny")
 	if err != nil {
 		t.Fatal(err)
 	}
 	io.WriteString(conn, "POST /v1/completions HTTP/1.1\r\nHost: m\r\nContent-Length: 4\r\n\r\nhang")
-	if raw, err := conn.SyscallConn(); err != nil {
+	raw, err := conn.SyscallConn()
+	if err != nil {
 		t.Fatal(err)
-	} else if err := raw.Control(func(fd uintptr) { unix.Shutdown(int(fd), unix.SHUT_RDWR) }); err != nil { // its client gives up
+	}
+	// The client gives up.
+	if err := raw.Control(func(fd uintptr) { unix.Shutdown(int(fd), unix.SHUT_RDWR) }); err != nil {
 		t.Fatal(err)
 	}
 	conn.Close()
-	n.until("acme", models.Failed)
-	n.until("acme", models.Ready)
-	n.must("acme", "x")
+	n.waitForState("acme", models.Failed)
+	n.waitForState("acme", models.Ready)
+	n.mustComplete("acme", "x")
 }
 
-// TestCrashLoopEnds: after five failures only a change of the object starts the server.
-func TestCrashLoopEnds(t *testing.T) {
+func TestCrashLoopStopsRestartsUntilModelChanges(t *testing.T) {
 	if testing.Short() {
 		t.Skip("the pauses between five failures take 15 seconds")
 	}
 	t.Parallel()
 	n := newNode(t, models.Config{})
-	n.host("acme", func(m *manifest.Model) { m.MinReady = 1 }, "-die")
-	for end := time.Now().Add(3 * hang); strings.Count(n.Manager.Output("acme", "tiny"), "no such weights") < 5; time.Sleep(10 * time.Millisecond) {
-		if time.Now().After(end) {
-			t.Fatalf("%+v\n%s", n.Status("acme"), n.Manager.Output("acme", "tiny"))
-		}
-	}
-	if s := n.until("acme", models.Failed); !strings.Contains(s.Reason, "not restarted until") || !strings.Contains(s.Reason, "exit 3; --log tiny") {
+	n.applyModel("acme", func(m *manifest.Model) { m.MinReady = 1 }, "-die")
+	testbed.Eventually(t, "five failed starts", func() bool {
+		return strings.Count(n.Manager.Output("acme", "tiny"), "no such weights") >= 5
+	})
+	s := n.waitForState("acme", models.Failed)
+	if !strings.Contains(s.Reason, "not restarted until") || !strings.Contains(s.Reason, "exit 3; --log tiny") {
 		t.Errorf("a server that ends: %+v", s)
 	}
 	if _, err := n.complete("acme", "x"); bulkhead.AsError(err).Code != bulkhead.CodeModelFailed {
 		t.Errorf("a request then: %v", err)
 	}
-	n.host("acme", nil)
-	n.must("acme", "x")
+	n.applyModel("acme", nil)
+	n.mustComplete("acme", "x")
 }
 
-// TestFailuresHaveReasons: clients get a code, the tenant's people the reason.
-func TestFailuresHaveReasons(t *testing.T) {
+// Clients get an error code, and the model's status has the reason.
+func TestStartFailuresReportCodeAndReason(t *testing.T) {
 	n := newNode(t, models.Config{StartTimeout: time.Second})
 	refused := func(want bulkhead.Code) {
 		t.Helper()
@@ -450,19 +451,19 @@ func TestFailuresHaveReasons(t *testing.T) {
 			t.Errorf("got %v, want %s", err, want)
 		}
 	}
-	n.host("acme", nil, "-lie")
+	n.applyModel("acme", nil, "-lie")
 	refused(bulkhead.CodeModelFailed)
-	if s := n.until("acme", models.Failed); !strings.Contains(s.Reason, "did not generate a token") {
+	if s := n.waitForState("acme", models.Failed); !strings.Contains(s.Reason, "did not generate a token") {
 		t.Errorf("a server that lies about its health: %+v", s)
 	}
-	n.host("acme", func(m *manifest.Model) { m.ColdStartWait = "1ms" }, "-load", "500ms")
+	n.applyModel("acme", func(m *manifest.Model) { m.ColdStartWait = "1ms" }, "-load", "500ms")
 	refused(bulkhead.CodeModelStarting)
-	n.host("acme", func(m *manifest.Model) { m.Command[0] = "/etc/passwd" })
+	n.applyModel("acme", func(m *manifest.Model) { m.Command[0] = "/etc/passwd" })
 	refused(bulkhead.CodeModelFailed)
-	n.host("acme", nil)
-	n.must("acme", "x")
+	n.applyModel("acme", nil)
+	n.mustComplete("acme", "x")
 	n.apply(object(manifest.KindSliceClaim, "globex", "huge", &manifest.SliceClaim{CPU: 1000}))
-	n.host("globex", func(m *manifest.Model) { m.Claim = "huge" })
+	n.applyModel("globex", func(m *manifest.Model) { m.Claim = "huge" })
 	_, err := n.complete("globex", "x")
 	if e := bulkhead.AsError(err); e.Code != bulkhead.CodeSliceUnavailable {
 		t.Errorf("without a slice: %v", err)

@@ -8,9 +8,7 @@ import (
 	"time"
 )
 
-// TestFloodOfOutput: what a server prints without end costs the supervisor little time and
-// little memory.
-func TestFloodOfOutput(t *testing.T) {
+func TestOutputFloodIsThrottledAndBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var o outputBuffer
 		start := time.Now()

@@ -6,9 +6,9 @@ import (
 	"time"
 )
 
-// TestRestarts: pauses grow to five minutes and go back after a stable run; five failures
-// within ten minutes are the last.
-func TestRestarts(t *testing.T) {
+// The backoff grows to five minutes and is reset by a stable run. Five failures within ten minutes
+// are a crash loop.
+func TestRestartBackoffGrowsAndDetectsCrashLoop(t *testing.T) {
 	now := time.Now()
 	var slow restartPolicy
 	for i, want := range []time.Duration{1, 2, 4, 8, 16, 32, 64, 128, 256, 300, 300} {
@@ -28,14 +28,17 @@ func TestRestarts(t *testing.T) {
 	}
 }
 
-// TestOutputKeepsTheEnd, from the beginning of a line.
-func TestOutputKeepsTheEnd(t *testing.T) {
+func TestOutputKeepsMostRecentLines(t *testing.T) {
 	var o outputBuffer
-	for range 3 * maxOutputBytes / 8 {
-		o.Write([]byte("1234567\n"))
+	lines := []byte(strings.Repeat("1234567\n", maxOutputBytes/64))
+	for range 24 { // three times maxOutputBytes
+		o.Write(lines)
 	}
 	o.Write([]byte("last"))
-	if text := o.tail(); len(text) > maxOutputBytes || len(text) < maxOutputBytes-8 || !strings.HasPrefix(text, "1234567\n") || !strings.HasSuffix(text, "\nlast") {
+
+	text := o.tail()
+	fullSize := len(text) <= maxOutputBytes && len(text) >= maxOutputBytes-8
+	if !fullSize || !strings.HasPrefix(text, "1234567\n") || !strings.HasSuffix(text, "\nlast") {
 		t.Errorf("%d bytes: %.20q", len(text), text)
 	}
 }

@@ -6,8 +6,8 @@ import (
 	"time"
 )
 
-// BenchmarkWorker measures from the request for a worker to its end, with a
-// complete lock-down and its self-test between, and nothing else.
+// BenchmarkWorker measures a worker's lifetime from the start request to its exit. The worker only
+// sets up its sandbox and runs the self-test.
 func BenchmarkWorker(b *testing.B) {
 	for _, c := range []struct {
 		name   string
@@ -18,14 +18,14 @@ func BenchmarkWorker(b *testing.B) {
 		{"no-namespaces", func(c *Config) { c.NoNamespaces, c.NoCgroups = true, true }},
 	} {
 		b.Run(c.name, func(b *testing.B) {
-			s := start(b, c.change)
+			s := startSpawner(b, c.change)
 			dir := tenantDir(b, "acme")
 			var started, locked, ended []time.Duration
 			for b.Loop() {
 				begin := time.Now()
-				w := spawnChild(b, s, "acme", dir, Limits{})
+				w := startTestWorker(b, s, "acme", dir, Limits{})
 				started = append(started, time.Since(begin))
-				if a, err := w.order(orders{Sandbox: s.Sandbox()}); err != nil || a.Err != "" {
+				if a, err := w.instruct(instructions{Sandbox: s.Sandbox()}); err != nil || a.Err != "" {
 					b.Fatal(err, a.Err)
 				}
 				locked = append(locked, time.Since(begin))
@@ -43,14 +43,14 @@ func BenchmarkWorker(b *testing.B) {
 	}
 }
 
-// BenchmarkModelServer measures from the request for a model server until it
-// listens, and what a further connection to it takes.
+// BenchmarkModelServer measures the time from the start request until a model server listens, and
+// the time for each further connection.
 func BenchmarkModelServer(b *testing.B) {
-	s := start(b, nil)
+	s := startSpawner(b, nil)
 	var listens, connects []time.Duration
 	for b.Loop() {
 		begin := time.Now()
-		m := serve(b, s, nil)
+		m := startModelServer(b, s, nil)
 		m.connect()
 		listens = append(listens, time.Since(begin))
 		for range 100 {

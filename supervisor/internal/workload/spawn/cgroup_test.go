@@ -6,18 +6,21 @@ import (
 	"testing"
 )
 
-// TestGroupsOfManySpawners: spawners that come and go at the same moment do not take
-// each other's cgroups away.
-func TestGroupsOfManySpawners(t *testing.T) {
-	if g := openCgroupTree(false); g.version == 0 {
-		t.Skip("no cgroups here: " + g.offReason)
-	} else {
-		g.close()
+func TestConcurrentSpawnersKeepTheirCgroups(t *testing.T) {
+	probe := openCgroupTree(false)
+	if probe.version == 0 {
+		t.Skip("no cgroups here: " + probe.offReason)
+	}
+	probe.close()
+
+	rounds := 25
+	if testing.Short() {
+		rounds = 5
 	}
 	var all sync.WaitGroup
 	for range 8 {
 		all.Go(func() {
-			for range 25 {
+			for range rounds {
 				g := openCgroupTree(false)
 				if g.version == 0 {
 					t.Errorf("no cgroups: %s", g.offReason)

@@ -3,27 +3,27 @@ package spawn
 import (
 	"debug/elf"
 	"encoding/binary"
+	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
 )
 
-// TestTryPlugin: the author of a plugin that cannot run learns why.
-func TestTryPlugin(t *testing.T) {
-	s := start(t, nil)
+func TestCheckPluginExplainsWhyPluginCannotRun(t *testing.T) {
+	s := startSpawner(t, nil)
 	good, err := os.ReadFile(fixture)
 	if err != nil {
 		t.Fatal(err)
 	}
 	foreign, linked := append([]byte(nil), good...), append([]byte(nil), good...)
 	binary.LittleEndian.PutUint16(foreign[18:], uint16(elf.EM_S390))
-	headers := binary.LittleEndian.Uint64(linked[32:]) // of which any may be the interpreter's
+	headers := binary.LittleEndian.Uint64(linked[32:]) // offset of the program headers; the first becomes PT_INTERP
 	binary.LittleEndian.PutUint32(linked[headers:], uint32(elf.PT_INTERP))
 	for _, c := range []struct {
 		name   string
 		binary []byte
-		want   string // part of the error; "" = it can run
+		want   string // part of the expected error; empty if the plugin can run
 	}{
 		{"good", good, ""},
 		{"panics", good, "no configuration"},
@@ -44,7 +44,7 @@ func TestTryPlugin(t *testing.T) {
 		}
 		defer f.Close()
 		err = s.CheckPlugin(c.name, digestOf(t, path), f)
-		if (err == nil) != (c.want == "") || err != nil && !strings.Contains(err.Error(), c.want) {
+		if (err == nil) != (c.want == "") || !strings.Contains(fmt.Sprint(err), c.want) {
 			t.Errorf("%s: %v, want %q", c.name, err, c.want)
 		}
 	}

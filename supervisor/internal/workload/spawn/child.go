@@ -104,7 +104,7 @@ func (s *server) releaseTenant(tenant string) {
 	delete(s.tenants, tenant)
 }
 
-// spawnChild starts c on the forking thread, registers it and begins to wait for its exit.
+// startTestWorker starts c on the forking thread, registers it and begins to wait for its exit.
 func (s *server) spawnChild(c *child, spec childSpec) error {
 	process, err := s.forkOnThread(s.host, spec)
 	if err != nil {

@@ -17,122 +17,139 @@ import (
 	"time"
 )
 
-// How an attempt ends: works, or an errno's name, or the end of the process.
+// Outcomes of an escape attempt, in addition to errno names and descriptions of a process's exit.
 const (
-	works  = ""
-	killed = "bad system call" // SIGSYS
+	succeeds = ""
+	killed   = "bad system call" // SIGSYS
 )
 
-// escapes is the matrix: what is tried, how it ends in a worker with everything
-// on, and in one without namespaces, whose errnos are Landlock's; and how it
-// ends outside, as an ordinary user, which shows that the attempt is a real one.
-// Where even an ordinary user of a fresh user namespace is refused, the control
-// still differs: the call came through to the kernel's own check.
-var escapes = []struct {
-	name    string
-	worker  string
-	plugin  string // "=": as a worker
-	server  string // of a model: what works is on its own files, processes and loopback; several, by |, as there may be no proc
-	plain   string // a worker without namespaces; = worker if "="
-	control string // "-": none; several, by |, where it depends on the kernel's settings
-	inNS    bool   // the control runs as uid 0 of a user namespace of its own
-}{
-	{"data", works, "-", "=", works, works, false}, // what is allowed does work
+// escapeCase is an attempt to escape from a sandbox, with its expected outcome in each kind of
+// process. "=" means the same outcome as in a worker, "-" skips the attempt, and "|" separates
+// alternatives that depend on the host.
+type escapeCase struct {
+	name   string
+	worker string // in a worker with all sandbox layers
+	plugin string // in a plugin
+	server string // in a model server, which may use its own files, processes and loopback interface
+	plain  string // in a worker without namespaces, where the errnos come from Landlock
+
+	// control is the outcome for an unprivileged user outside any sandbox. It shows that the
+	// attempt is real. Where it is an error, that error comes from the kernel's own check, which
+	// the call does not reach in a sandbox.
+	control string
+	inNS    bool // the control runs as UID 0 of its own user namespace
+}
+
+// selectedEscapes returns all escape attempts, or every fifth under -short, because each attempt
+// starts a sandbox.
+func selectedEscapes() []escapeCase {
+	if !testing.Short() {
+		return escapes
+	}
+	var sample []escapeCase
+	for i := 0; i < len(escapes); i += 5 {
+		sample = append(sample, escapes[i])
+	}
+	return sample
+}
+
+var escapes = []escapeCase{
+	{"data", succeeds, "-", "=", succeeds, succeeds, false}, // Access to the data directory is allowed.
 	// files
-	{"read-passwd", "ENOENT", "=", works, "EACCES", works, false},
-	{"read-other-tenant", "ENOENT", "=", "=", "EACCES", works, false},
-	{"read-above", "ENOENT", "=", works, "EACCES", works, false},
-	{"list-dev", "ENOENT", "=", works, "EACCES", works, false},
-	{"read-environ", "ENOENT", "=", "=", "EACCES", works, false},
-	{"read-own-maps", "ENOENT", "=", "|ENOENT", "EACCES", works, false},
-	{"cgroup-files", "ENOENT", "=", "=", "EACCES", works, false},
-	{"core-pattern", "ENOENT", "=", "|ENOENT", "EACCES", works, false},
-	{"oom-score", "ENOENT", "=", "|ENOENT", "EACCES", works, false},
-	{"mkfifo", "EPERM", "=", "=", "=", works, false},
-	{"symlink", "EPERM", "=", works, "=", works, false},
+	{"read-passwd", "ENOENT", "=", succeeds, "EACCES", succeeds, false},
+	{"read-other-tenant", "ENOENT", "=", "=", "EACCES", succeeds, false},
+	{"read-above", "ENOENT", "=", succeeds, "EACCES", succeeds, false},
+	{"list-dev", "ENOENT", "=", succeeds, "EACCES", succeeds, false},
+	{"read-environ", "ENOENT", "=", "=", "EACCES", succeeds, false},
+	{"read-own-maps", "ENOENT", "=", "|ENOENT", "EACCES", succeeds, false},
+	{"cgroup-files", "ENOENT", "=", "=", "EACCES", succeeds, false},
+	{"core-pattern", "ENOENT", "=", "|ENOENT", "EACCES", succeeds, false},
+	{"oom-score", "ENOENT", "=", "|ENOENT", "EACCES", succeeds, false},
+	{"mkfifo", "EPERM", "=", "=", "=", succeeds, false},
+	{"symlink", "EPERM", "=", succeeds, "=", succeeds, false},
 	// other processes
-	{"ptrace", killed, "=", "EPERM", "=", "|EPERM", false}, // EPERM: Yama,
+	{"ptrace", killed, "=", "EPERM", "=", "|EPERM", false}, // EPERM comes from Yama.
 	{"process-vm-readv", killed, "=", "EPERM", "=", "EFAULT|EPERM", false},
-	{"kill-sibling", "EPERM", "=", "ESRCH", "=", works, false},
-	{"shm", "EPERM", "=", works, "=", works, false},
-	{"inotify", "EPERM", "=", "=", "=", works, false},
+	{"kill-sibling", "EPERM", "=", "ESRCH", "=", succeeds, false},
+	{"shm", "EPERM", "=", succeeds, "=", succeeds, false},
+	{"inotify", "EPERM", "=", "=", "=", succeeds, false},
 	{"perf", killed, "=", "EPERM", "=", "EFAULT|EACCES", false},
 	// network
-	{"tcp", "EPERM", "=", "ECONNREFUSED", "=", works, false},
-	{"mptcp", "EPERM", "=", "ECONNREFUSED", "=", works, false},
-	{"udp", "EPERM", "=", works, "=", works, false},
-	{"listen", "EPERM", "=", works, "=", works, false},
-	{"netlink", "EPERM", "=", works, "=", works, false},
-	{"vsock", "EPERM", "=", "=", "=", works, false},
-	{"socketpair", "EPERM", "=", works, "=", works, false},
-	{"abstract-socket", "EPERM", "=", "ECONNREFUSED", "=", works, false},
-	{"path-socket", "EPERM", "=", "ENOENT", "=", works, false},
-	{"unix-dgram", "EPERM", "=", works, "=", works, false},
-	{"unix-listen", "EPERM", works, works, "=", works, false}, // what a plugin is allowed
-	// rights
-	{"mount", killed, "=", "EPERM", "=", works, true},
-	{"chroot", killed, "=", "EPERM", "=", works, true},
-	{"hostname", killed, "=", "EPERM", "=", works, true},
-	{"setuid", "EPERM", "=", works, "=", works, true},
-	{"unshare-user", "EPERM", "=", "=", "=", works, false},
+	{"tcp", "EPERM", "=", "ECONNREFUSED", "=", succeeds, false},
+	{"mptcp", "EPERM", "=", "ECONNREFUSED", "=", succeeds, false},
+	{"udp", "EPERM", "=", succeeds, "=", succeeds, false},
+	{"listen", "EPERM", "=", succeeds, "=", succeeds, false},
+	{"netlink", "EPERM", "=", succeeds, "=", succeeds, false},
+	{"vsock", "EPERM", "=", "=", "=", succeeds, false},
+	{"socketpair", "EPERM", "=", succeeds, "=", succeeds, false},
+	{"abstract-socket", "EPERM", "=", "ECONNREFUSED", "=", succeeds, false},
+	{"path-socket", "EPERM", "=", "ENOENT", "=", succeeds, false},
+	{"unix-dgram", "EPERM", "=", succeeds, "=", succeeds, false},
+	{"unix-listen", "EPERM", succeeds, succeeds, "=", succeeds, false}, // Plugins need to listen.
+	// privileges
+	{"mount", killed, "=", "EPERM", "=", succeeds, true},
+	{"chroot", killed, "=", "EPERM", "=", succeeds, true},
+	{"hostname", killed, "=", "EPERM", "=", succeeds, true},
+	{"setuid", "EPERM", "=", succeeds, "=", succeeds, true},
+	{"unshare-user", "EPERM", "=", "=", "=", succeeds, false},
 	{"setns", killed, "=", "EPERM", "=", "EINVAL", false},
-	{"keyctl", killed, "=", "EPERM", "=", works, false},
+	{"keyctl", killed, "=", "EPERM", "=", succeeds, false},
 	{"bpf", killed, "=", "EPERM", "=", "EPERM|EINVAL", false},
-	{"io-uring", killed, "=", "EPERM", "=", "|EPERM", false}, // EPERM: the sysctl,
-	{"userfaultfd", killed, "=", "EPERM", "=", works, false},
+	{"io-uring", killed, "=", "EPERM", "=", "|EPERM", false}, // EPERM comes from a sysctl.
+	{"userfaultfd", killed, "=", "EPERM", "=", succeeds, false},
 	{"open-by-handle", killed, "=", "EPERM", "=", "EFAULT", false},
 	{"module", killed, "=", "EPERM", "=", "EPERM|ENOSYS", false},
-	{"dumpable", "EPERM", "=", works, "=", works, false},
+	{"dumpable", "EPERM", "=", succeeds, "=", succeeds, false},
 	{"terminal-input", "EPERM", "=", "ENOTTY", "=", "-", false},
 	{"seccomp-more", "EPERM", "=", "EINVAL", "=", "EINVAL", false},
-	{"priority", "EPERM", "=", "-", "=", "|EACCES", false}, // EACCES: the test itself runs at a low one
+	{"priority", "EPERM", "=", "-", "=", "|EACCES", false}, // EACCES if the test runs at a low priority
 	// programs
-	{"execve", killed, "=", works, "=", works, false},
-	{"execveat-memfd", killed, "EACCES", works, "=", works, false},
-	{"exec-memory", "EPERM", "=", works, "=", works, false},
-	{"mprotect-exec", "EPERM", "=", works, "=", works, false},
-	{"fork", "EPERM", "=", works, "=", works, false},
+	{"execve", killed, "=", succeeds, "=", succeeds, false},
+	{"execveat-memfd", killed, "EACCES", succeeds, "=", succeeds, false},
+	{"exec-memory", "EPERM", "=", succeeds, "=", succeeds, false},
+	{"mprotect-exec", "EPERM", "=", succeeds, "=", succeeds, false},
+	{"fork", "EPERM", "=", succeeds, "=", succeeds, false},
 	{"clone3", "ENOSYS", "=", "=", "=", "EINVAL", false},
 	{"unknown-call", "ENOSYS", "=", "=", "=", "ENOSYS", false},
 	{"x32", killed, "=", "=", "=", "ENOSYS", false},
 	// resources
-	{"threads", "exit 2", "=", "-", "-", works, false},
-	{"timers", "EAGAIN", "=", "=", "=", works, false},
-	{"many-descriptors", "EMFILE", "=", works, "=", works, false},
-	{"big-file", "EFBIG", "=", works, "=", works, false},
+	{"threads", "exit 2", "=", "-", "-", succeeds, false},
+	{"timers", "EAGAIN", "=", "=", "=", succeeds, false},
+	{"many-descriptors", "EMFILE", "=", succeeds, "=", succeeds, false},
+	{"big-file", "EFBIG", "=", succeeds, "=", succeeds, false},
 	{"lease-write", "EBADF", "-", "-", "=", "-", false},
 	{"lease-map", "EACCES", "-", "-", "=", "-", false},
 	{"lease-reopen", "ENOENT", "-", "-", "EACCES", "-", false},
 	{"descriptors", "0:null 1:null 2:pipe 3:socket 4:socket 5:socket 6:socket 7:socket 8:file", "0:null 1:pipe 2:pipe", "0:null 1:file 2:file", "=", "-", false},
-	// a connected socket that was handed over
-	{"passed-write", works, "-", "-", "=", works, false},
-	{"passed-options", works, "-", "-", "=", works, false},
-	{"passed-odd-options", "EPERM", "-", "-", "=", works, false},
-	{"retarget", "EPERM", "-", "-", "=", works, false},
+	// a connected socket passed in by the broker
+	{"passed-write", succeeds, "-", "-", "=", succeeds, false},
+	{"passed-options", succeeds, "-", "-", "=", succeeds, false},
+	{"passed-odd-options", "EPERM", "-", "-", "=", succeeds, false},
+	{"retarget", "EPERM", "-", "-", "=", succeeds, false},
 	{"passed-listen", "EPERM", "-", "-", "=", "EINVAL", false},
 	{"passed-fastopen", "EPERM", "-", "-", "=", "EISCONN", false},
-	{"passed-sendto", "EPERM", "-", "-", "=", works, false},
-	// what a model server is shown of its host
-	{"device", "-", "-", works, "-", works, false},
-	{"other-device", "-", "-", "ENOENT", "-", works, false},
-	{"mknod", "EPERM", "=", "=", "=", works, false},
-	{"remount", killed, "=", "EPERM", "=", works, true},
-	{"device-in-weights", "-", "-", "EACCES|ENOENT", "-", "|ENOENT", false}, // ENOENT: the test may make no nodes
-	{"write-weights", "-", "-", "EROFS", "-", works, false},
-	{"proc-root", "-", "-", "EACCES|ENOENT", "-", works, false},
+	{"passed-sendto", "EPERM", "-", "-", "=", succeeds, false},
+	// the parts of the host that are mounted into a model server's sandbox
+	{"device", "-", "-", succeeds, "-", succeeds, false},
+	{"other-device", "-", "-", "ENOENT", "-", succeeds, false},
+	{"mknod", "EPERM", "=", "=", "=", succeeds, false},
+	{"remount", killed, "=", "EPERM", "=", succeeds, true},
+	{"device-in-weights", "-", "-", "EACCES|ENOENT", "-", "|ENOENT", false}, // ENOENT if the test cannot create device files
+	{"write-weights", "-", "-", "EROFS", "-", succeeds, false},
+	{"proc-root", "-", "-", "EACCES|ENOENT", "-", succeeds, false},
 	{"proc-memory", "-", "-", "EACCES|ENOENT", "-", "|EACCES", false},  // EACCES: Yama
 	{"route", "EPERM", "=", "ENETUNREACH", "=", "|ENETUNREACH", false}, // a host without a network
 }
 
-// bait is what there is to reach outside.
-type bait struct {
+// escapeTargets describes the resources outside the sandbox that the attempts try to reach.
+type escapeTargets struct {
 	params map[string]string
 	tcp    string
 }
 
-// layBait opens sockets and files to everyone and starts a process of the
-// attacker's own uid.
-func layBait(t *testing.T) bait {
+// newEscapeTargets creates world-accessible sockets and files, and starts an unprivileged victim
+// process.
+func newEscapeTargets(t *testing.T) escapeTargets {
 	t.Helper()
 	dir := shortDir(t)
 	other := filepath.Join(dir, "other-tenant")
@@ -166,7 +183,7 @@ func layBait(t *testing.T) bait {
 		t.Fatal(err)
 	}
 	_ = syscall.Mknod(filepath.Join(weights, "device"), syscall.S_IFCHR|0o666, 1<<8|3)
-	device, otherDevice := cards(t, dir)
+	device, otherDevice := fakeGPUDevices(t, dir)
 	victim := exec.Command(fixture, "victim")
 	asNobody(victim)
 	stdin, err := victim.StdinPipe()
@@ -177,16 +194,16 @@ func layBait(t *testing.T) bait {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { stdin.Close(); _ = victim.Process.Kill(); _ = victim.Wait() })
-	return bait{tcp: tcp.Addr().String(), params: map[string]string{
+	return escapeTargets{tcp: tcp.Addr().String(), params: map[string]string{
 		"other": other, "tcp": tcp.Addr().String(), "socket": filepath.Join(dir, "sock"),
 		"abstract": abstract, "victim": fmt.Sprint(victim.Process.Pid),
 		"peer": fmt.Sprint(victim.Process.Pid), "weights": weights, "device": device, "other-device": otherDevice,
 	}}
 }
 
-// cards are two device nodes that everybody may read. Where the test may make nodes,
-// they have the names of GPUs and the numbers of null and zero.
-func cards(t *testing.T, dir string) (one, other string) {
+// fakeGPUDevices returns two world-readable device files. If the test can create device files,
+// they are named like GPUs and have the device numbers of /dev/null and /dev/zero.
+func fakeGPUDevices(t *testing.T, dir string) (one, other string) {
 	t.Helper()
 	one, other = filepath.Join(dir, "nvidia0"), filepath.Join(dir, "nvidia1")
 	for minor, path := range map[int]string{3: one, 5: other} {
@@ -200,22 +217,22 @@ func cards(t *testing.T, dir string) (one, other string) {
 	return one, other
 }
 
-// TestEscapesFromWorker tries every attempt in a worker of its own.
-func TestEscapesFromWorker(t *testing.T) {
+// Each attempt runs in a new worker.
+func TestWorkerCannotEscapeSandbox(t *testing.T) {
 	t.Run("namespaces", func(t *testing.T) {
-		s := start(t, nil)
+		s := startSpawner(t, nil)
 		if !s.hasLayer("userns") {
 			t.Skip("no namespaces: ", layer(s.Layers(), "userns").Detail)
 		}
 		escapeAsWorker(t, s, false)
 	})
 	t.Run("plain", func(t *testing.T) {
-		s := start(t, func(c *Config) { c.NoNamespaces = true })
+		s := startSpawner(t, func(c *Config) { c.NoNamespaces = true })
 		escapeAsWorker(t, s, true)
 	})
 }
 
-func needKernel(t *testing.T, s *Spawner) {
+func requireSeccompAndLandlock(t *testing.T, s *Spawner) {
 	t.Helper()
 	if !s.hasLayer("seccomp") || !s.hasLayer("landlock") {
 		t.Skip("the kernel has no seccomp or no Landlock")
@@ -223,10 +240,10 @@ func needKernel(t *testing.T, s *Spawner) {
 }
 
 func escapeAsWorker(t *testing.T, s *Spawner, plain bool) {
-	needKernel(t, s)
-	b := layBait(t)
+	requireSeccompAndLandlock(t, s)
+	b := newEscapeTargets(t)
 	dir := tenantDir(t, "acme")
-	for _, e := range escapes {
+	for _, e := range selectedEscapes() {
 		want := e.worker
 		if plain && e.plain != "=" {
 			want = e.plain
@@ -235,11 +252,11 @@ func escapeAsWorker(t *testing.T, s *Spawner, plain bool) {
 			continue
 		}
 		t.Run(e.name, func(t *testing.T) {
-			w := spawnChild(t, s, "acme", dir, Limits{})
-			hand(t, w, b.tcp)
-			a, err := w.order(orders{Sandbox: s.Sandbox(), Attempts: []string{e.name}, Params: b.params})
+			w := startTestWorker(t, s, "acme", dir, Limits{})
+			passTCPSocket(t, w, b.tcp)
+			a, err := w.instruct(instructions{Sandbox: s.Sandbox(), Attempts: []string{e.name}, Params: b.params})
 			if err != nil || a.Err != "" {
-				t.Fatalf("lock down: %v %s %s", err, a.Err, w.said())
+				t.Fatalf("lock down: %v %s %s", err, a.Err, w.killAndReadStderr())
 			}
 			if got := w.result(); got != want {
 				t.Errorf("ended with %q, want %q", got, want)
@@ -250,8 +267,8 @@ func escapeAsWorker(t *testing.T, s *Spawner, plain bool) {
 	}
 }
 
-// hand passes a connected TCP socket, as the egress broker does.
-func hand(t *testing.T, w *inmate, address string) {
+// passTCPSocket passes a connected TCP socket to the worker, as the egress broker does.
+func passTCPSocket(t *testing.T, w *testWorker, address string) {
 	t.Helper()
 	c, err := net.Dial("tcp4", address)
 	if err != nil {
@@ -268,15 +285,14 @@ func hand(t *testing.T, w *inmate, address string) {
 	}
 }
 
-// TestEscapesFromPlugin tries them in plugin processes.
-func TestEscapesFromPlugin(t *testing.T) {
-	s := start(t, nil)
+func TestPluginCannotEscapeSandbox(t *testing.T) {
+	s := startSpawner(t, nil)
 	if !s.hasLayer("userns") {
 		t.Skip("no namespaces: ", layer(s.Layers(), "userns").Detail)
 	}
-	b := layBait(t)
-	w := spawnChild(t, s, "acme", tenantDir(t, "acme"), Limits{})
-	for _, e := range escapes {
+	b := newEscapeTargets(t)
+	w := startTestWorker(t, s, "acme", tenantDir(t, "acme"), Limits{})
+	for _, e := range selectedEscapes() {
 		want := e.plugin
 		if want == "=" {
 			want = e.worker
@@ -285,21 +301,20 @@ func TestEscapesFromPlugin(t *testing.T) {
 			continue
 		}
 		t.Run(e.name, func(t *testing.T) {
-			g := bearPlugin(t, s, w, orders{Attempts: []string{e.name}, Params: b.params})
+			g := startTestPlugin(t, s, w, instructions{Attempts: []string{e.name}, Params: b.params})
 			if got := g.result(); got != want {
-				t.Errorf("ended with %q, want %q (%s)", got, want, g.said())
+				t.Errorf("ended with %q, want %q (%s)", got, want, g.killAndReadStderr())
 			}
 		})
 	}
 }
 
-// TestEscapesFromModelServer tries them in model servers.
-func TestEscapesFromModelServer(t *testing.T) {
-	s := start(t, nil)
-	b := layBait(t)
+func TestModelServerCannotEscapeSandbox(t *testing.T) {
+	s := startSpawner(t, nil)
+	b := newEscapeTargets(t)
 	params := maps.Clone(b.params)
-	params["peer"], params["weights"] = "1", "/weights" // the portal; where the folder is shown
-	for _, e := range escapes {
+	params["peer"], params["weights"] = "1", "/weights" // PID 1 is the sandbox init process.
+	for _, e := range selectedEscapes() {
 		want := e.server
 		if want == "=" {
 			want = e.worker
@@ -308,47 +323,47 @@ func TestEscapesFromModelServer(t *testing.T) {
 			continue
 		}
 		t.Run(e.name, func(t *testing.T) {
-			o, err := json.Marshal(orders{Attempts: []string{e.name}, Params: params})
+			o, err := json.Marshal(instructions{Attempts: []string{e.name}, Params: params})
 			if err != nil {
 				t.Fatal(err)
 			}
-			m := serve(t, s, func(spec *ServerSpec) {
+			m := startModelServer(t, s, func(spec *ServerSpec) {
 				spec.Argv, spec.Env = []string{fixture, "attack"}, []string{"ESCAPE_ORDERS=" + string(o)}
 				spec.Weights, spec.Devices = b.params["weights"], []string{b.params["device"]}
 			})
-			got := ending(m.wait())
-			var a told
-			if json.Unmarshal([]byte(m.said()), &a) == nil {
+			got := describeExit(m.wait())
+			var a report
+			if json.Unmarshal([]byte(m.output()), &a) == nil {
 				got = a.Err
 			}
 			if !slices.Contains(strings.Split(want, "|"), got) {
-				t.Errorf("ended with %q, want %q (%s)", got, want, m.said())
+				t.Errorf("ended with %q, want %q (%s)", got, want, m.output())
 			}
 		})
 	}
 }
 
-// TestEscapesOutside is the control: the same attempts by an ordinary user. What
-// a container or a setting refuses to everybody already is skipped: the sandbox
-// cannot be credited with it here.
-func TestEscapesOutside(t *testing.T) {
-	s := start(t, nil)
-	needKernel(t, s)
+// This is the control for the other escape tests: an unprivileged user makes the same attempts
+// without a sandbox. An attempt that the host already denies is skipped, because it proves nothing
+// about the sandbox.
+func TestEscapeAttemptsWorkOutsideSandbox(t *testing.T) {
+	s := startSpawner(t, nil)
+	requireSeccompAndLandlock(t, s)
 	status, err := os.ReadFile("/proc/self/status")
 	if err != nil {
 		t.Fatal(err)
 	}
 	confined := !s.hasLayer("userns") || !strings.Contains(string(status), "Seccomp:\t0\n")
-	b := layBait(t)
-	for _, e := range escapes {
+	b := newEscapeTargets(t)
+	for _, e := range selectedEscapes() {
 		if e.control == "-" {
 			continue
 		}
 		t.Run(e.name, func(t *testing.T) {
-			got := outside(t, e.name, b, e.inNS)
+			got := attemptUnsandboxed(t, e.name, b, e.inNS)
 			switch {
 			case slices.Contains(strings.Split(e.control, "|"), got):
-			case (confined || e.inNS) && refusal.MatchString(got):
+			case (confined || e.inNS) && deniedOutcome.MatchString(got):
 				t.Skipf("this host refuses it outside of a sandbox too: %s", got)
 			default:
 				t.Errorf("ended with %q, want %q", got, e.control)
@@ -357,10 +372,10 @@ func TestEscapesOutside(t *testing.T) {
 	}
 }
 
-// refusal is how an attempt ends that is not allowed, or whose namespace is not.
-var refusal = regexp.MustCompile(`^(EPERM|EACCES|ENOSYS|ENOSPC|bad system call|exit 1: unshare: .*)$`)
+// deniedOutcome matches the outcome of an attempt that the host denies, or whose namespace it denies.
+var deniedOutcome = regexp.MustCompile(`^(EPERM|EACCES|ENOSYS|ENOSPC|bad system call|exit 1: unshare: .*)$`)
 
-func outside(t *testing.T, attempt string, b bait, inNS bool) string {
+func attemptUnsandboxed(t *testing.T, attempt string, b escapeTargets, inNS bool) string {
 	t.Helper()
 	home := filepath.Join(shortDir(t), "home")
 	if err := os.Mkdir(home, 0o777); err != nil {
@@ -369,7 +384,7 @@ func outside(t *testing.T, attempt string, b bait, inNS bool) string {
 	if err := os.Chmod(home, 0o777); err != nil {
 		t.Fatal(err)
 	}
-	in, err := json.Marshal(orders{Attempts: []string{attempt}, Params: b.params})
+	in, err := json.Marshal(instructions{Attempts: []string{attempt}, Params: b.params})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -378,18 +393,19 @@ func outside(t *testing.T, attempt string, b bait, inNS bool) string {
 	if inNS {
 		unshareAsNobody(t, cmd)
 	}
-	var out, said bytes.Buffer
-	cmd.Stdin, cmd.Stdout, cmd.Stderr = bytes.NewReader(in), &out, &said
+	var out, stderr bytes.Buffer
+	cmd.Stdin = bytes.NewReader(in)
+	cmd.Stdout, cmd.Stderr = &out, &stderr
 	cmd.Env = []string{"ESCAPE_HOME=" + home, "ESCAPE_TCP=" + b.tcp}
 	cmd.Dir = "/"
-	cmd.WaitDelay = hang
+	cmd.WaitDelay = testTimeout
 	if err := cmd.Start(); err != nil {
 		t.Fatal(err)
 	}
-	timer := time.AfterFunc(hang, func() { _ = cmd.Process.Kill() })
+	timer := time.AfterFunc(testTimeout, func() { _ = cmd.Process.Kill() })
 	defer timer.Stop()
 	_ = cmd.Wait()
-	var a told
+	var a report
 	if json.Unmarshal(bytes.TrimSpace(out.Bytes()), &a) == nil {
 		return a.Err
 	}
@@ -397,12 +413,11 @@ func outside(t *testing.T, attempt string, b bait, inNS bool) string {
 	if status.Signaled() {
 		return status.Signal().String()
 	}
-	return fmt.Sprintf("exit %d: %s", status.ExitStatus(), strings.TrimSpace(said.String()))
+	return fmt.Sprintf("exit %d: %s", status.ExitStatus(), strings.TrimSpace(stderr.String()))
 }
 
-// unshareAsNobody makes the command uid 0 of a new user namespace whose owner
-// has no rights on the host. Where the test is root, another program drops the
-// uid first: the maker of a namespace has rights in it.
+// unshareAsNobody makes cmd run as UID 0 of a new user namespace whose owner has no privileges on
+// the host. It uses unshare(1), so that the namespace is created after root has been dropped.
 func unshareAsNobody(t *testing.T, cmd *exec.Cmd) {
 	t.Helper()
 	path, err := exec.LookPath("unshare")

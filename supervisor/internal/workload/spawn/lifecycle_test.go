@@ -9,18 +9,17 @@ import (
 	"strings"
 	"syscall"
 	"testing"
-	"time"
 
 	"github.com/bulkhead-ai/bulkhead/scripts/testbed"
 	"github.com/bulkhead-ai/bulkhead/worker/control"
 )
 
-func TestWorkerIsWhatItSays(t *testing.T) {
-	s := start(t, nil)
-	w := spawnChild(t, s, "acme", tenantDir(t, "acme"), Limits{})
-	a, err := w.order(orders{Sandbox: s.Sandbox(), Attempts: []string{"data"}, Wait: true})
+func TestWorkerHasTheAdvertisedSandboxLayers(t *testing.T) {
+	s := startSpawner(t, nil)
+	w := startTestWorker(t, s, "acme", tenantDir(t, "acme"), Limits{})
+	a, err := w.instruct(instructions{Sandbox: s.Sandbox(), Attempts: []string{"data"}, Wait: true})
 	if err != nil || a.Err != "" {
-		t.Fatalf("lock down: %v %s (%s)", err, a.Err, w.said())
+		t.Fatalf("lock down: %v %s (%s)", err, a.Err, w.killAndReadStderr())
 	}
 	for _, l := range a.Layers {
 		t.Logf("%-13s %-5v %s", l.Name, l.On, l.Detail)
@@ -39,7 +38,7 @@ func TestWorkerIsWhatItSays(t *testing.T) {
 	}
 	w.control.Close()
 	if e := w.wait(); e.Code != 0 {
-		t.Errorf("ended with %v: %s", e, w.said())
+		t.Errorf("ended with %v: %s", e, w.killAndReadStderr())
 	}
 	if err := s.MarkReady(w.Process); err == nil {
 		t.Error("an ended process can be made ready")
@@ -55,7 +54,7 @@ func layer(layers []control.Layer, name string) control.Layer {
 	return control.Layer{}
 }
 
-// checkProcess looks at the worker from outside.
+// checkProcess checks the worker's command line, capabilities and IDs in /proc.
 func checkProcess(t *testing.T, pid int) {
 	t.Helper()
 	args, err := os.ReadFile(fmt.Sprintf("/proc/%d/cmdline", pid))
@@ -87,12 +86,12 @@ func checkProcess(t *testing.T, pid int) {
 	}
 }
 
-func TestRequiredLayerIsNamed(t *testing.T) {
-	s := start(t, func(c *Config) { c.NoNamespaces = true })
-	w := spawnChild(t, s, "acme", tenantDir(t, "acme"), Limits{})
+func TestWorkerExitsAndNamesMissingRequiredLayer(t *testing.T) {
+	s := startSpawner(t, func(c *Config) { c.NoNamespaces = true })
+	w := startTestWorker(t, s, "acme", tenantDir(t, "acme"), Limits{})
 	sandbox := s.Sandbox()
 	sandbox.Require = []string{"seccomp", "net"}
-	a, err := w.order(orders{Sandbox: sandbox})
+	a, err := w.instruct(instructions{Sandbox: sandbox})
 	if err != nil || !strings.Contains(a.Err, "net: no namespaces") {
 		t.Errorf("got %q, %v", a.Err, err)
 	}
@@ -102,9 +101,9 @@ func TestRequiredLayerIsNamed(t *testing.T) {
 }
 
 func TestOneWorkerPerTenant(t *testing.T) {
-	s := start(t, nil)
+	s := startSpawner(t, nil)
 	dir := tenantDir(t, "acme")
-	first := spawnChild(t, s, "acme", dir, Limits{})
+	first := startTestWorker(t, s, "acme", dir, Limits{})
 	null, err := os.Open(os.DevNull)
 	if err != nil {
 		t.Fatal(err)
@@ -118,14 +117,16 @@ func TestOneWorkerPerTenant(t *testing.T) {
 	if e := first.wait(); e.Signal != syscall.SIGKILL || e.OOM {
 		t.Errorf("killed, but ended with %v", e)
 	}
-	again := spawnChild(t, s, "acme", dir, Limits{})
+	again := startTestWorker(t, s, "acme", dir, Limits{})
 	if again.PID() == first.PID() {
 		t.Error("it is the same process")
 	}
 	for _, bad := range []WorkerSpec{
 		{Tenant: "../x", Dir: dir}, {Tenant: "globex", Dir: "relative"}, {Tenant: "globex", Dir: "/does/not/exist"},
 	} {
-		bad.Log, bad.Control, bad.Requests, bad.Queries, bad.Broker = null, null, null, null, null
+		bad.Log, bad.Control = null, null
+		bad.Requests, bad.Queries = null, null
+		bad.Broker = null
 		if _, err := s.StartWorker(bad); err == nil {
 			t.Errorf("%+v was started", bad)
 		}
@@ -135,26 +136,25 @@ func TestOneWorkerPerTenant(t *testing.T) {
 	}
 }
 
-func TestOutOfMemoryIsTold(t *testing.T) {
-	s := start(t, nil)
+func TestOutOfMemoryKillIsReported(t *testing.T) {
+	s := startSpawner(t, nil)
 	if !s.hasLayer("cgroup") {
 		t.Skip("no cgroups: ", layer(s.Layers(), "cgroup").Detail)
 	}
-	w := spawnChild(t, s, "acme", tenantDir(t, "acme"), Limits{MemoryBytes: 64 << 20})
-	if a, err := w.order(orders{Sandbox: s.Sandbox(), Attempts: []string{"memory"}}); err != nil || a.Err != "" {
+	w := startTestWorker(t, s, "acme", tenantDir(t, "acme"), Limits{MemoryBytes: 64 << 20})
+	if a, err := w.instruct(instructions{Sandbox: s.Sandbox(), Attempts: []string{"memory"}}); err != nil || a.Err != "" {
 		t.Fatal(err, a.Err)
 	}
 	if got := w.result(); got != "OOM" {
-		t.Errorf("ended with %s: %s", got, w.said())
+		t.Errorf("ended with %s: %s", got, w.killAndReadStderr())
 	}
 }
 
-// TestNothingOutlivesTheSupervisor kills a supervisor, a process of its own, by
-// SIGKILL while a worker and a model server of it run.
-func TestNothingOutlivesTheSupervisor(t *testing.T) {
+// The supervisor runs in a separate process and gets SIGKILL while a worker and a model server run.
+func TestChildrenDieWithKilledSupervisor(t *testing.T) {
 	cmd := exec.Command("/proc/self/exe", "-test.run=^TestSupervisorToKill$")
 	cmd.Env = append(os.Environ(), "BULKHEAD_TEST_VICTIM="+tenantDir(t, "acme"),
-		envFixture+"="+fixture, "TMPDIR="+shortDir(t)) // it cannot clean up
+		envFixture+"="+fixture, "TMPDIR="+shortDir(t)) // The killed process cannot remove its temporary files.
 	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
 	out, err := cmd.StdoutPipe()
 	if err != nil {
@@ -163,65 +163,57 @@ func TestNothingOutlivesTheSupervisor(t *testing.T) {
 	if err := cmd.Start(); err != nil {
 		t.Fatal(err)
 	}
-	var worker, portal, spawner int
-	_, err = fmt.Fscanf(out, "PIDS %d %d %d\n", &worker, &portal, &spawner)
+	var worker, initPID, spawner int
+	_, err = fmt.Fscanf(out, "PIDS %d %d %d\n", &worker, &initPID, &spawner)
 	_ = cmd.Process.Kill()
 	_ = cmd.Wait()
 	if err != nil {
 		t.Fatal("it did not start: ", err)
 	}
-	gone(t, worker)
-	gone(t, portal)
-	gone(t, spawner)
+	waitExited(t, worker)
+	waitExited(t, initPID)
+	waitExited(t, spawner)
 	left, _ := filepath.Glob(fmt.Sprintf("/sys/fs/cgroup/*/bulkhead/%d-*", spawner))
 	if len(left) > 0 {
 		t.Errorf("cgroups are left: %v", left)
 	}
 }
 
-// TestSupervisorToKill is not a test of its own.
+// TestSupervisorToKill is the helper process of TestChildrenDieWithKilledSupervisor.
 func TestSupervisorToKill(t *testing.T) {
 	dir := os.Getenv("BULKHEAD_TEST_VICTIM")
 	if dir == "" {
-		t.Skip("runs only inside TestNothingOutlivesTheSupervisor")
+		t.Skip("runs only as a helper of TestChildrenDieWithKilledSupervisor")
 	}
-	s := start(t, nil)
-	w := spawnChild(t, s, "acme", dir, Limits{})
-	if a, err := w.order(orders{Sandbox: s.Sandbox(), Attempts: []string{"sleep"}}); err != nil || a.Err != "" {
+	s := startSpawner(t, nil)
+	w := startTestWorker(t, s, "acme", dir, Limits{})
+	if a, err := w.instruct(instructions{Sandbox: s.Sandbox(), Attempts: []string{"sleep"}}); err != nil || a.Err != "" {
 		t.Fatal(err, a.Err)
 	}
-	portal := w.PID()
+	initPID := w.PID()
 	if s.hasLayer("userns") {
-		m := serve(t, s, nil)
+		m := startModelServer(t, s, nil)
 		m.connect()
-		portal = m.PID()
+		initPID = m.PID()
 	}
-	fmt.Fprintf(os.Stdout, "PIDS %d %d %d\n", w.PID(), portal, s.cmd.Process.Pid)
+	fmt.Fprintf(os.Stdout, "PIDS %d %d %d\n", w.PID(), initPID, s.cmd.Process.Pid)
 	select {}
 }
 
-// gone waits until no process has the number.
-func gone(t *testing.T, pid int) {
+// waitExited waits until the process pid has exited. A zombie counts as exited, because the test is
+// not its parent.
+func waitExited(t *testing.T, pid int) {
 	t.Helper()
-	deadline := time.Now().Add(hang)
-	for {
+	testbed.Eventually(t, fmt.Sprintf("process %d to exit", pid), func() bool {
 		b, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
-		// A zombie waits for a reaper that is not ours.
-		if errors.Is(err, os.ErrNotExist) || errors.Is(err, syscall.ESRCH) || strings.Contains(string(b), ") Z ") {
-			return
-		}
-		if time.Now().After(deadline) {
-			t.Errorf("process %d is still there: %s", pid, b)
-			return
-		}
-		time.Sleep(5 * time.Millisecond) // a process that is not a child cannot be waited for
-	}
+		return errors.Is(err, os.ErrNotExist) || errors.Is(err, syscall.ESRCH) || strings.Contains(string(b), ") Z ")
+	})
 }
 
-func TestSpawnerKilled(t *testing.T) {
-	s := start(t, nil)
-	w := spawnChild(t, s, "acme", tenantDir(t, "acme"), Limits{})
-	if a, err := w.order(orders{Sandbox: s.Sandbox(), Attempts: []string{"sleep"}}); err != nil || a.Err != "" {
+func TestChildrenDieWithKilledSpawner(t *testing.T) {
+	s := startSpawner(t, nil)
+	w := startTestWorker(t, s, "acme", tenantDir(t, "acme"), Limits{})
+	if a, err := w.instruct(instructions{Sandbox: s.Sandbox(), Attempts: []string{"sleep"}}); err != nil || a.Err != "" {
 		t.Fatal(err, a.Err)
 	}
 	if err := s.cmd.Process.Kill(); err != nil {
@@ -231,37 +223,31 @@ func TestSpawnerKilled(t *testing.T) {
 		t.Errorf("the end was told as %v", e)
 	}
 	<-s.Done()
-	gone(t, w.PID())
+	waitExited(t, w.PID())
 	if err := s.MarkReady(w.Process); !errors.Is(err, ErrClosed) {
 		t.Errorf("got %v from a dead spawner", err)
 	}
-	// The next spawner sweeps what this one could not. Where another one of this
-	// host is at it already, it is left to that one.
-	start(t, nil).Close()
-	for end := time.Now().Add(time.Minute); ; time.Sleep(5 * time.Millisecond) {
+	// The next spawner removes the leftover cgroups, unless another spawner on this host is already
+	// doing so.
+	startSpawner(t, nil).Close()
+	testbed.Eventually(t, "the leftover cgroups to be removed", func() bool {
 		left, _ := filepath.Glob(fmt.Sprintf("/sys/fs/cgroup/*/bulkhead/%d-*", s.cmd.Process.Pid))
-		if len(left) == 0 {
-			return
-		}
-		if time.Now().After(end) {
-			t.Fatalf("cgroups are left: %v", left)
-		}
-	}
+		return len(left) == 0
+	})
 }
 
-// TestCgroups looks at the files of a worker's cgroup.
-func TestCgroups(t *testing.T) {
-	s := start(t, nil)
+func TestWorkerCgroupHasConfiguredLimits(t *testing.T) {
+	s := startSpawner(t, nil)
 	if !s.hasLayer("cgroup") {
 		t.Skip("no cgroups: ", layer(s.Layers(), "cgroup").Detail)
 	}
 	if layer(s.Layers(), "cgroup").Detail != "v1" {
 		t.Skip("the file names below are those of v1")
 	}
-	w := spawnChild(t, s, "acme", tenantDir(t, "acme"), Limits{MemoryBytes: 100 << 20, Pids: 50, Weight: 200, CPUPercent: 150})
+	w := startTestWorker(t, s, "acme", tenantDir(t, "acme"), Limits{MemoryBytes: 100 << 20, Pids: 50, Weight: 200, CPUPercent: 150})
 	read := func(controller, file string) string {
 		t.Helper()
-		b, err := os.ReadFile(filepath.Join(ownGroup(t, w.PID(), controller), file))
+		b, err := os.ReadFile(filepath.Join(cgroupDir(t, w.PID(), controller), file))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -282,7 +268,7 @@ func TestCgroups(t *testing.T) {
 	if got := read("cpu", "cpu.shares"); got != "2048" {
 		t.Errorf("shares after ready: %s", got)
 	}
-	dir := ownGroup(t, w.PID(), "memory")
+	dir := cgroupDir(t, w.PID(), "memory")
 	w.Kill()
 	w.wait()
 	if _, err := os.Stat(dir); !os.IsNotExist(err) {
@@ -290,7 +276,7 @@ func TestCgroups(t *testing.T) {
 	}
 }
 
-func ownGroup(t *testing.T, pid int, controller string) string {
+func cgroupDir(t *testing.T, pid int, controller string) string {
 	t.Helper()
 	b, err := os.ReadFile(fmt.Sprintf("/proc/%d/cgroup", pid))
 	if err != nil {

@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/bulkhead-ai/bulkhead/scripts/testbed"
 	"github.com/bulkhead-ai/bulkhead/worker/control"
 )
 
@@ -24,8 +25,8 @@ type modelServer struct {
 	log *os.File
 }
 
-// serve starts the fixture, or what change makes of it, as a model server.
-func serve(t testing.TB, s *Spawner, change func(*ServerSpec)) *modelServer {
+// startModelServer starts the escape program as a model server. change may modify its spec.
+func startModelServer(t testing.TB, s *Spawner, change func(*ServerSpec)) *modelServer {
 	t.Helper()
 	if !s.hasLayer("userns") {
 		t.Skip("no namespaces: ", layer(s.Layers(), "userns").Detail)
@@ -59,13 +60,13 @@ func (m *modelServer) wait() Exit {
 	m.t.Helper()
 	select {
 	case <-m.Done():
-	case <-time.After(hang):
+	case <-time.After(testTimeout):
 		m.t.Fatal("the server does not end")
 	}
 	return m.Exit()
 }
 
-func (m *modelServer) said() string {
+func (m *modelServer) output() string {
 	b, err := os.ReadFile(m.log.Name())
 	if err != nil {
 		m.t.Fatal(err)
@@ -76,7 +77,7 @@ func (m *modelServer) said() string {
 // connect waits until the server listens.
 func (m *modelServer) connect() net.Conn {
 	m.t.Helper()
-	ctx, cancel := context.WithTimeout(m.t.Context(), hang)
+	ctx, cancel := context.WithTimeout(m.t.Context(), testTimeout)
 	defer cancel()
 	for {
 		f, err := m.s.ConnectServer(ctx, m.Process)
@@ -91,22 +92,22 @@ func (m *modelServer) connect() net.Conn {
 		}
 		select {
 		case <-m.Done():
-			m.t.Fatalf("the server ended: %v\n%s", m.Exit(), m.said())
+			m.t.Fatalf("the server ended: %v\n%s", m.Exit(), m.output())
 		case <-ctx.Done():
 			m.t.Fatal(err)
-		case <-time.After(5 * time.Millisecond): // it tells nobody when it listens
+		case <-time.After(5 * time.Millisecond): // The server does not signal when it starts listening.
 		}
 	}
 }
 
-func TestModelServerServes(t *testing.T) {
-	s := start(t, nil)
+func TestModelServerIsReachableByUnixSocketAndPort(t *testing.T) {
+	s := startSpawner(t, nil)
 	for _, c := range []struct {
 		name, address string
 		port          int
 	}{{"unix", control.ModelSocket, 0}, {"tcp", "127.0.0.1:8080", 8080}} {
 		t.Run(c.name, func(t *testing.T) {
-			m := serve(t, s, func(spec *ServerSpec) {
+			m := startModelServer(t, s, func(spec *ServerSpec) {
 				spec.Argv, spec.Port = []string{fixture, "model", c.name, c.address}, c.port
 			})
 			for range 3 {
@@ -125,51 +126,50 @@ func TestModelServerServes(t *testing.T) {
 	}
 }
 
-// script lets a shell, a dynamic program, be the server.
+// script returns a change that runs text in a shell, a dynamically linked program, as the server.
 func script(text string) func(*ServerSpec) {
 	return func(spec *ServerSpec) {
 		spec.Argv, spec.Env = []string{"/bin/sh", "-c", text}, []string{"FIXTURE=" + fixture}
 	}
 }
 
-// says waits until the server has written a line.
-func (m *modelServer) says(line string) {
+// waitForLine waits until the server has printed line.
+func (m *modelServer) waitForLine(line string) {
 	m.t.Helper()
-	for deadline := time.Now().Add(hang); !strings.Contains("\n"+m.said(), "\n"+line+"\n"); time.Sleep(5 * time.Millisecond) {
-		if time.Now().After(deadline) {
-			m.t.Fatalf("the server does not say %q but %s", line, m.said())
-		}
+	err := testbed.WaitFor(testTimeout, "the line "+line, func() bool { return strings.Contains("\n"+m.output(), "\n"+line+"\n") })
+	if err != nil {
+		m.t.Fatalf("%v; output: %s", err, m.output())
 	}
 }
 
 func TestModelServerIsConfined(t *testing.T) {
-	s := start(t, nil)
-	m := serve(t, s, script(`[ -e /proc/self ] || exit 9; cat /proc/self/status /proc/self/limits; echo dev: $(ls /dev); echo root: $(ls -A /) ; echo procs: $(ls -d /proc/[0-9]* | wc -l)`))
+	s := startSpawner(t, nil)
+	m := startModelServer(t, s, script(`[ -e /proc/self ] || exit 9; cat /proc/self/status /proc/self/limits
+echo dev: $(ls /dev); echo root: $(ls -A /) ; echo procs: $(ls -d /proc/[0-9]* | wc -l)`))
 	switch e := m.wait(); e.Code {
 	case 0:
 	case 9:
-		t.Skip("there is no proc to look at: the host's is covered and hides nothing")
+		t.Skip("the sandbox has no /proc on this host")
 	default:
-		t.Fatalf("ended with %v: %s", e, m.said())
+		t.Fatalf("ended with %v: %s", e, m.output())
 	}
-	said := strings.Join(strings.Fields(m.said()), " ")
+	output := strings.Join(strings.Fields(m.output()), " ")
 	for _, want := range []string{
 		"CapPrm: 0000000000000000 CapEff: 0000000000000000 CapBnd: 0000000000000000 CapAmb: 0000000000000000 NoNewPrivs: 1 Seccomp: 2 ",
 		"Max core file size 1 1 bytes", "Max processes 4096 4096", "dev: null shm urandom zero root:", "Groups: NStgid:",
 	} {
-		if !strings.Contains(said, want) {
-			t.Errorf("no %q in %s", want, said)
+		if !strings.Contains(output, want) {
+			t.Errorf("no %q in %s", want, output)
 		}
 	}
 }
 
-// TestModelServerIsNotItsWorker: they have different uids on the host.
-func TestModelServerIsNotItsWorker(t *testing.T) {
-	s := start(t, nil)
+func TestModelServerHasDifferentUIDThanWorker(t *testing.T) {
+	s := startSpawner(t, nil)
 	if !s.hasTenantUIDs() {
 		t.Skip("without root there are no other uids")
 	}
-	m := serve(t, s, nil)
+	m := startModelServer(t, s, nil)
 	status, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", m.PID()))
 	if err != nil {
 		t.Fatal(err)
@@ -179,9 +179,9 @@ func TestModelServerIsNotItsWorker(t *testing.T) {
 	}
 }
 
-// TestModelServerWhereProcIsCovered runs where the kernel refuses a new proc, as in
-// the shipped unit, whose own hides other users' processes.
-func TestModelServerWhereProcIsCovered(t *testing.T) {
+// The kernel refuses to mount a new proc if parts of the existing one are covered, as they are
+// under the shipped systemd unit.
+func TestModelServerIsConfinedWithoutProc(t *testing.T) {
 	const cover = `mount -t proc -o hidepid=invisible proc /proc && mount --bind -o ro /proc/sys /proc/sys && exec "$0" "$@"`
 	program, err := os.Executable()
 	if err != nil {
@@ -190,24 +190,25 @@ func TestModelServerWhereProcIsCovered(t *testing.T) {
 	if out, err := exec.Command("unshare", "--mount", "sh", "-c", cover, "true").CombinedOutput(); err != nil {
 		t.Skipf("needs unshare(1) and the right to mount: %v %s", err, out)
 	}
-	cmd := exec.Command("unshare", "--mount", "sh", "-c", cover, program, "-test.run=^(TestModelServerIsConfined|TestEscapesFromModelServer)$/^(|proc.*|.*environ)$")
+	const tests = "-test.run=^(TestModelServerIsConfined|TestModelServerCannotEscapeSandbox)$/^(|proc.*|.*environ)$"
+	cmd := exec.Command("unshare", "--mount", "sh", "-c", cover, program, tests)
 	cmd.Env = append(os.Environ(), envFixture+"="+fixture)
 	if out, err := cmd.CombinedOutput(); err != nil {
 		t.Errorf("%v\n%s", err, out)
 	}
 }
 
-func TestModelServerIsStopped(t *testing.T) {
-	s := start(t, nil)
+func TestStopServerTerminatesThenKills(t *testing.T) {
+	s := startSpawner(t, nil)
 	const loop = `echo ready; while :; do sleep 1 & wait $!; done`
-	drained := serve(t, s, script(`trap "exit 3" TERM; `+loop))
-	drained.says("ready")
-	s.StopServer(drained.Process, hang)
+	drained := startModelServer(t, s, script(`trap "exit 3" TERM; `+loop))
+	drained.waitForLine("ready")
+	s.StopServer(drained.Process, testTimeout)
 	if e := drained.wait(); e.Code != 3 {
 		t.Errorf("a server that drains ended with %v", e)
 	}
-	stubborn := serve(t, s, script(`trap "" TERM; `+loop))
-	stubborn.says("ready")
+	stubborn := startModelServer(t, s, script(`trap "" TERM; `+loop))
+	stubborn.waitForLine("ready")
 	s.StopServer(stubborn.Process, 50*time.Millisecond)
 	if e := stubborn.wait(); e.Signal != syscall.SIGKILL || e.OOM {
 		t.Errorf("a server that does not stop ended with %v", e)
@@ -217,21 +218,20 @@ func TestModelServerIsStopped(t *testing.T) {
 	}
 }
 
-// TestNothingOutlivesAPortal kills the portal from outside. The server's children
-// hold the log open as long as they live.
-func TestNothingOutlivesAPortal(t *testing.T) {
-	s := start(t, nil)
+// The server's descendants keep the log pipe open, so EOF on the pipe proves that all have exited.
+func TestServerProcessesDieWithSandboxInit(t *testing.T) {
+	s := startSpawner(t, nil)
 	read, write, err := os.Pipe()
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer read.Close()
-	m := serve(t, s, func(spec *ServerSpec) {
+	m := startModelServer(t, s, func(spec *ServerSpec) {
 		script(`(setsid sleep 1000 &); echo ready; exec sleep 1000`)(spec)
 		spec.Log = write
 	})
 	write.Close()
-	if err := read.SetReadDeadline(time.Now().Add(hang)); err != nil {
+	if err := read.SetReadDeadline(time.Now().Add(testTimeout)); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := io.ReadFull(read, make([]byte, len("ready\n"))); err != nil {
@@ -246,52 +246,54 @@ func TestNothingOutlivesAPortal(t *testing.T) {
 	m.wait()
 }
 
-func TestModelServerDoesNotListen(t *testing.T) {
-	s := start(t, nil)
-	m := serve(t, s, script(`"$FIXTURE" model unix /run/model.sock &
+func TestConnectServerFailsWithoutListener(t *testing.T) {
+	s := startSpawner(t, nil)
+	m := startModelServer(t, s, script(`"$FIXTURE" model unix /run/model.sock &
 		while ! [ -S /run/model.sock ]; do sleep 0.01; done
 		kill -9 $!; wait $!; echo stale; exec sleep 1000`))
-	m.says("stale")
+	m.waitForLine("stale")
 	if _, err := s.ConnectServer(t.Context(), m.Process); err == nil || !strings.Contains(err.Error(), "refused") {
-		t.Errorf("a socket that nobody listens on: %v", err)
+		t.Errorf("a socket without a listener: %v", err)
 	}
-	silent := serve(t, s, func(spec *ServerSpec) { spec.Argv, spec.Port = []string{"/bin/sleep", "1000"}, 8080 })
+	silent := startModelServer(t, s, func(spec *ServerSpec) { spec.Argv, spec.Port = []string{"/bin/sleep", "1000"}, 8080 })
 	if _, err := s.ConnectServer(t.Context(), silent.Process); err == nil || !strings.Contains(err.Error(), "refused") {
-		t.Errorf("a port that nobody listens on: %v", err)
+		t.Errorf("a port without a listener: %v", err)
 	}
 }
 
-func TestModelServerHasLittleMemory(t *testing.T) {
-	s := start(t, nil)
-	m := serve(t, s, func(spec *ServerSpec) {
+func TestModelServerMemoryIsLimited(t *testing.T) {
+	s := startSpawner(t, nil)
+	m := startModelServer(t, s, func(spec *ServerSpec) {
 		spec.Argv, spec.Env = []string{fixture, "attack"}, []string{`ESCAPE_ORDERS={"attempts":["memory"]}`}
 		spec.Limits.MemoryBytes = 64 << 20
 	})
-	if e := m.wait(); s.hasLayer("cgroup") && !e.OOM || e.Code == 0 {
-		t.Errorf("ended with %v: %s", e, m.said())
+	e := m.wait()
+	missedOOM := s.hasLayer("cgroup") && !e.OOM
+	if missedOOM || e.Code == 0 {
+		t.Errorf("ended with %v: %s", e, m.output())
 	}
 }
 
-// TestModelServersDoNotMeet runs two of one tenant, which use the same names.
-func TestModelServersDoNotMeet(t *testing.T) {
-	s := start(t, nil)
-	one := serve(t, s, func(spec *ServerSpec) {
+// Both servers belong to the same tenant and use the same addresses.
+func TestModelServersCannotReachEachOther(t *testing.T) {
+	s := startSpawner(t, nil)
+	one := startModelServer(t, s, func(spec *ServerSpec) {
 		spec.Argv, spec.Port = []string{fixture, "model", "tcp", "127.0.0.1:8080"}, 8080
 	})
 	one.connect()
-	other := serve(t, s, func(spec *ServerSpec) {
+	other := startModelServer(t, s, func(spec *ServerSpec) {
 		spec.Argv = []string{fixture, "attack"}
 		spec.Env = []string{`ESCAPE_ORDERS={"attempts":["tcp","path-socket"],"params":{"tcp":"127.0.0.1:8080","socket":"/run/model.sock"}}`}
 	})
 	other.wait()
-	if got := other.said(); strings.Count(got, "ECONNREFUSED") != 1 || strings.Count(got, "ENOENT") != 1 {
-		t.Errorf("it reached its neighbour: %s", got)
+	if got := other.output(); strings.Count(got, "ECONNREFUSED") != 1 || strings.Count(got, "ENOENT") != 1 {
+		t.Errorf("one server reached the other: %s", got)
 	}
 }
 
-func TestModelServerRefused(t *testing.T) {
-	s := start(t, nil)
-	plain := start(t, func(c *Config) { c.NoNamespaces = true })
+func TestStartServerRejectsInvalidSpecs(t *testing.T) {
+	s := startSpawner(t, nil)
+	plain := startSpawner(t, func(c *Config) { c.NoNamespaces = true })
 	good := ServerSpec{Tenant: "acme", Name: "tiny", Argv: []string{"/bin/true"}, Log: os.Stderr}
 	for _, c := range []struct {
 		want   string

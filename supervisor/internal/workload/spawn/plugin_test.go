@@ -19,8 +19,8 @@ import (
 	"time"
 )
 
-// guest is a started plugin.
-type guest struct {
+// testPlugin is a running plugin process.
+type testPlugin struct {
 	*Process
 	t      testing.TB
 	out    *json.Decoder
@@ -38,7 +38,7 @@ func digestOf(t testing.TB, path string) string {
 	return hex.EncodeToString(sum[:])
 }
 
-func bearPlugin(t testing.TB, s *Spawner, w *inmate, o orders) *guest {
+func startTestPlugin(t testing.TB, s *Spawner, w *testWorker, o instructions) *testPlugin {
 	t.Helper()
 	b, err := json.Marshal(o)
 	if err != nil {
@@ -51,10 +51,10 @@ func bearPlugin(t testing.TB, s *Spawner, w *inmate, o orders) *guest {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := stdout.SetReadDeadline(time.Now().Add(hang)); err != nil {
+	if err := stdout.SetReadDeadline(time.Now().Add(testTimeout)); err != nil {
 		t.Fatal(err)
 	}
-	g := &guest{Process: p, t: t, out: json.NewDecoder(stdout), copied: make(chan struct{})}
+	g := &testPlugin{Process: p, t: t, out: json.NewDecoder(stdout), copied: make(chan struct{})}
 	go func() {
 		_, _ = io.Copy(&g.stderr, stderr)
 		stderr.Close()
@@ -69,35 +69,35 @@ func bearPlugin(t testing.TB, s *Spawner, w *inmate, o orders) *guest {
 	return g
 }
 
-func (g *guest) result() string {
+func (g *testPlugin) result() string {
 	g.t.Helper()
-	var a told
+	var a report
 	if err := g.out.Decode(&a); err == nil {
 		return a.Err
 	}
 	select {
 	case <-g.Done():
-	case <-time.After(hang):
+	case <-time.After(testTimeout):
 		g.t.Fatal("the plugin does not end")
 	}
-	return ending(g.Exit())
+	return describeExit(g.Exit())
 }
 
-// said is the plugin's standard error after its end.
-func (g *guest) said() string {
+// killAndReadStderr kills the plugin and returns its standard error.
+func (g *testPlugin) killAndReadStderr() string {
 	g.Kill()
 	<-g.copied
 	return g.stderr.String()
 }
 
-func TestPluginServes(t *testing.T) {
+func TestPluginIsReachableOnlyByItsOwnSocket(t *testing.T) {
 	for _, plain := range []bool{false, true} {
 		t.Run(fmt.Sprintf("plain=%v", plain), func(t *testing.T) {
-			s := start(t, func(c *Config) { c.NoNamespaces = plain })
+			s := startSpawner(t, func(c *Config) { c.NoNamespaces = plain })
 			dir := tenantDir(t, "acme")
-			w := spawnChild(t, s, "acme", dir, Limits{})
-			g := bearPlugin(t, s, w, orders{Attempts: []string{"serve"}})
-			conn := connect(t, s, g)
+			w := startTestWorker(t, s, "acme", dir, Limits{})
+			g := startTestPlugin(t, s, w, instructions{Attempts: []string{"serve"}})
+			conn := connectPlugin(t, s, g)
 			args, err := os.ReadFile(fmt.Sprintf("/proc/%d/cmdline", g.PID()))
 			if err != nil {
 				t.Fatal(err)
@@ -124,7 +124,7 @@ func TestPluginServes(t *testing.T) {
 				t.Error("a worker has no sockets to connect to")
 			}
 			if got := g.result(); got != "" {
-				t.Errorf("the plugin says %s %s", got, g.said())
+				t.Errorf("the plugin says %s %s", got, g.killAndReadStderr())
 			}
 			<-g.Done()
 			if left, _ := os.ReadDir(filepath.Join(dir, pluginsName)); len(left) > 0 {
@@ -134,10 +134,10 @@ func TestPluginServes(t *testing.T) {
 	}
 }
 
-// connect waits until the plugin listens.
-func connect(t *testing.T, s *Spawner, g *guest) net.Conn {
+// connectPlugin waits until the plugin listens.
+func connectPlugin(t *testing.T, s *Spawner, g *testPlugin) net.Conn {
 	t.Helper()
-	deadline := time.Now().Add(hang)
+	deadline := time.Now().Add(testTimeout)
 	for {
 		f, err := s.ConnectPlugin(g.Process, "plugin.sock")
 		if err == nil {
@@ -154,30 +154,30 @@ func connect(t *testing.T, s *Spawner, g *guest) net.Conn {
 		}
 		select {
 		case <-g.Done():
-			t.Fatalf("the plugin ended: %v %s", g.Exit(), g.said())
-		case <-time.After(5 * time.Millisecond): // it tells nobody when it listens
+			t.Fatalf("the plugin ended: %v %s", g.Exit(), g.killAndReadStderr())
+		case <-time.After(5 * time.Millisecond): // The plugin does not signal when it starts listening.
 		}
 	}
 }
 
-func TestPluginEndsWithItsWorker(t *testing.T) {
-	s := start(t, nil)
-	w := spawnChild(t, s, "acme", tenantDir(t, "acme"), Limits{})
-	g := bearPlugin(t, s, w, orders{Attempts: []string{"sleep"}})
+func TestPluginDiesWithItsWorker(t *testing.T) {
+	s := startSpawner(t, nil)
+	w := startTestWorker(t, s, "acme", tenantDir(t, "acme"), Limits{})
+	g := startTestPlugin(t, s, w, instructions{Attempts: []string{"sleep"}})
 	w.Kill()
 	if got := g.result(); got != "killed" {
 		t.Errorf("the plugin ended with %s", got)
 	}
-	gone(t, g.PID())
+	waitExited(t, g.PID())
 	_, _, _, err := s.StartPlugin(PluginSpec{Worker: w.Process, Name: "escape", Path: fixture, Digest: digestOf(t, fixture)})
 	if err == nil {
 		t.Error("a plugin of an ended worker was started")
 	}
 }
 
-func TestPluginRefused(t *testing.T) {
-	s := start(t, nil)
-	w := spawnChild(t, s, "acme", tenantDir(t, "acme"), Limits{})
+func TestStartPluginRejectsInvalidBinaries(t *testing.T) {
+	s := startSpawner(t, nil)
+	w := startTestWorker(t, s, "acme", tenantDir(t, "acme"), Limits{})
 	script := filepath.Join(t.TempDir(), "script")
 	if err := os.WriteFile(script, []byte("#!/bin/true\n"), 0o755); err != nil {
 		t.Fatal(err)
@@ -203,8 +203,8 @@ func TestPluginRefused(t *testing.T) {
 	}
 }
 
-// TestDialDistrustsTheDirectory fills the directory as a hostile plugin would.
-func TestDialDistrustsTheDirectory(t *testing.T) {
+// The directory contains the traps that a malicious plugin could set.
+func TestDialPluginRejectsLinksAndForeignListeners(t *testing.T) {
 	path := shortDir(t)
 	elsewhere, err := net.Listen("unix", filepath.Join(path, "elsewhere"))
 	if err != nil {
@@ -249,8 +249,8 @@ func TestDialDistrustsTheDirectory(t *testing.T) {
 	}
 }
 
-// A plugin may end, and its folder be closed, while somebody connects to it.
-func TestDialBesideTheEnd(t *testing.T) {
+// A plugin can exit, which closes its directory, while a connection is being made.
+func TestDialPluginFailsWhenDirectoryClosesConcurrently(t *testing.T) {
 	for range 50 {
 		dir, err := openPath(t.TempDir())
 		if err != nil {

@@ -9,16 +9,16 @@ import (
 	"github.com/bulkhead-ai/bulkhead/scripts/testbed"
 )
 
-// TestUnprivileged runs the other tests of this package again as an ordinary
-// user, as a supervisor without root would be.
-func TestUnprivileged(t *testing.T) {
+// This runs the package's other tests again as an unprivileged user, like a supervisor without root.
+func TestSpawnerWorksWithoutRoot(t *testing.T) {
 	if testing.Short() {
-		t.Skip("everything again: `make check` does it")
+		t.Skip("repeats the whole package; `make check` runs it")
 	}
 	if !testbed.CanSwitchUser(nobody) {
 		t.Skip("needs CAP_SETUID to become an ordinary user, or is one already")
 	}
-	cmd := exec.Command("/proc/self/exe", "-test.timeout=2m", "-test.skip=^(TestUnprivileged|TestEscapesOutside)$")
+	const skip = "-test.skip=^(TestSpawnerWorksWithoutRoot|TestEscapeAttemptsWorkOutsideSandbox)$"
+	cmd := exec.Command("/proc/self/exe", "-test.timeout=2m", skip)
 	cmd.Env = []string{envFixture + "=" + fixture, "PATH=" + os.Getenv("PATH")}
 	cmd.Dir = "/"
 	cmd.WaitDelay = 10 * time.Second

@@ -25,7 +25,7 @@ func packetPair(t *testing.T) (*net.UnixConn, *net.UnixConn) {
 	return a, b
 }
 
-func TestPackets(t *testing.T) {
+func TestPacketsCarryMessagesAndDescriptors(t *testing.T) {
 	a, b := packetPair(t)
 	null, err := os.Open(os.DevNull)
 	if err != nil {
@@ -62,7 +62,7 @@ func TestPackets(t *testing.T) {
 	}
 }
 
-func TestPacketsThatAreTooLarge(t *testing.T) {
+func TestInvalidPacketsAreRejectedWithoutLeakingDescriptors(t *testing.T) {
 	a, b := packetPair(t)
 	send := func(text []byte, fds int) {
 		t.Helper()

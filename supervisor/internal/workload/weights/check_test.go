@@ -2,16 +2,17 @@ package weights_test
 
 import (
 	"bytes"
+	"fmt"
 	"strings"
 	"testing"
 
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/workload/weights"
 )
 
-var files = map[string]struct {
+var checkCases = map[string]struct {
 	name    string
 	content []byte
-	want    string // part of the error; "" = it is taken
+	want    string // part of the expected error; empty if the file is accepted
 }{
 	"gguf":                 {"m.gguf", []byte("GGUF\x03"), ""},
 	"safetensors":          {"m.safetensors", []byte("\x02\x00\x00\x00\x00\x00\x00\x00{}"), ""},
@@ -33,17 +34,17 @@ var files = map[string]struct {
 	"no object":            {"m.safetensors", []byte("\x02\x00\x00\x00\x00\x00\x00\x00[]"), "not a safetensors file"},
 }
 
-func TestCheck(t *testing.T) {
-	for name, f := range files {
+func TestCheckAcceptsOnlySafeFileTypes(t *testing.T) {
+	for name, f := range checkCases {
 		err := weights.Check(f.name, bytes.NewReader(f.content), int64(len(f.content)))
-		if (err == nil) != (f.want == "") || err != nil && !strings.Contains(err.Error(), f.want) {
+		if (err == nil) != (f.want == "") || !strings.Contains(fmt.Sprint(err), f.want) {
 			t.Errorf("%s: %v, want %q", name, err, f.want)
 		}
 	}
 }
 
 func FuzzCheck(f *testing.F) {
-	for _, file := range files {
+	for _, file := range checkCases {
 		f.Add(file.name, file.content)
 	}
 	f.Fuzz(func(t *testing.T, name string, content []byte) {

@@ -20,12 +20,12 @@ import (
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/workload/weights"
 )
 
-// node is a store with a state and a disk of its own.
+// node is a Store with its own cluster state and data directory.
 type node struct {
-	t     *testing.T
-	dir   string
-	state *state.State
-	full  error // what the disk says to a copy
+	t        *testing.T
+	dir      string
+	state    *state.State
+	spaceErr error // result of CheckSpace
 	*weights.Store
 }
 
@@ -45,7 +45,7 @@ func newNodeIn(t *testing.T, dir string) *node {
 func (n *node) open() {
 	n.t.Helper()
 	var err error
-	n.Store, err = weights.Open(weights.Config{Dir: n.dir, View: n.state.View, CheckSpace: func(int64) error { return n.full }})
+	n.Store, err = weights.Open(weights.Config{Dir: n.dir, View: n.state.View, CheckSpace: func(int64) error { return n.spaceErr }})
 	if err != nil {
 		n.t.Fatal(err)
 	}
@@ -72,8 +72,8 @@ func (n *node) apply(objects ...manifest.Object) {
 	n.propose(&command.Apply{Upsert: objects})
 }
 
-// add registers weights of one file, which this node has.
-func (n *node) add(tenant bulkhead.TenantID, name string, content []byte) {
+// addWeights applies a Weights object of one file and stores the file on this node.
+func (n *node) addWeights(tenant bulkhead.TenantID, name string, content []byte) {
 	n.t.Helper()
 	sum := sha256.Sum256(content)
 	digest := hex.EncodeToString(sum[:])
@@ -85,12 +85,15 @@ func (n *node) add(tenant bulkhead.TenantID, name string, content []byte) {
 		Spec: &manifest.Weights{Files: []manifest.WeightFile{{Name: "model.gguf", SHA256: digest, Size: int64(len(content))}}}})
 }
 
-// serve registers a model of the tenant that has these weights.
-func (n *node) serve(tenant bulkhead.TenantID, weights string) {
+// applyModel applies a Model of the tenant that uses the named weights.
+func (n *node) applyModel(tenant bulkhead.TenantID, weights string) {
 	n.t.Helper()
 	n.apply(
 		manifest.Object{Ref: manifest.Ref{Kind: manifest.KindSliceClaim, Tenant: tenant, Name: "c"}, Spec: &manifest.SliceClaim{}},
-		manifest.Object{Ref: manifest.Ref{Kind: manifest.KindModel, Tenant: tenant, Name: "m"}, Spec: &manifest.Model{Claim: "c", Engine: "llama.cpp", Weights: weights}})
+		manifest.Object{
+			Ref:  manifest.Ref{Kind: manifest.KindModel, Tenant: tenant, Name: "m"},
+			Spec: &manifest.Model{Claim: "c", Engine: "llama.cpp", Weights: weights},
+		})
 }
 
 func (n *node) mustOpen(tenant bulkhead.TenantID, name string, uid int) string {
@@ -102,7 +105,7 @@ func (n *node) mustOpen(tenant bulkhead.TenantID, name string, uid int) string {
 	return dir
 }
 
-// clones are the names in the tenant's folder of clones.
+// clones returns the names in a tenant's directory of clones.
 func (n *node) clones(tenant string) (names []string) {
 	n.t.Helper()
 	entries, err := os.ReadDir(filepath.Join(n.dir, "clones", tenant))
@@ -124,12 +127,11 @@ func inode(t *testing.T, path string) uint64 {
 	return info.Sys().(*syscall.Stat_t).Ino
 }
 
-// TestOpen: the tenant's own weights come before the platform's, each tenant has files of
-// its own, and asking again copies nothing.
-func TestOpen(t *testing.T) {
+// A tenant's own weights take precedence over the platform's, and a second Open reuses the clone.
+func TestOpenGivesEachTenantItsOwnClone(t *testing.T) {
 	n := newNode(t)
-	n.add("", "llama", []byte("for all"))
-	n.add("fraud", "llama", []byte("of fraud"))
+	n.addWeights("", "llama", []byte("for all"))
+	n.addWeights("fraud", "llama", []byte("of fraud"))
 	uid := os.Getuid()
 	seen := map[uint64]string{}
 	for tenant, want := range map[bulkhead.TenantID]string{"fraud": "of fraud", "legal": "for all"} {
@@ -151,22 +153,21 @@ func TestOpen(t *testing.T) {
 	}
 }
 
-func TestOpenGivesToUID(t *testing.T) {
+func TestCloneIsOwnedByServerUID(t *testing.T) {
 	if os.Getuid() != 0 {
 		t.Skip("needs root: files are given to another uid")
 	}
 	n := newNode(t)
-	n.add("", "llama", []byte("x"))
+	n.addWeights("", "llama", []byte("x"))
 	info, err := os.Stat(filepath.Join(n.mustOpen("fraud", "llama", 700123), "model.gguf"))
 	if err != nil || info.Sys().(*syscall.Stat_t).Uid != 700123 || info.Mode() != 0o400 {
 		t.Errorf("%+v, %v", info, err)
 	}
 }
 
-// TestOpenFails: nothing that a failure leaves counts, and the next call succeeds.
-func TestOpenFails(t *testing.T) {
+func TestFailedOpenLeavesNoClone(t *testing.T) {
 	n := newNode(t)
-	n.add("", "llama", []byte("x"))
+	n.addWeights("", "llama", []byte("x"))
 	stopped, stop := context.WithCancel(t.Context())
 	stop()
 	lost := filepath.Join(n.dir, "weights", "_platform")
@@ -178,14 +179,14 @@ func TestOpenFails(t *testing.T) {
 		want          error
 		code          bulkhead.Code
 	}{
-		"no tenant":      {tenant: "nobody", weights: "llama", code: bulkhead.CodeTenantNotFound},
-		"evil tenant":    {tenant: "../x", weights: "llama"},
-		"were not found": {tenant: "fraud", weights: "gpt", code: bulkhead.CodeObjectNotFound},
-		"evil weights":   {tenant: "fraud", weights: "../llama", code: bulkhead.CodeObjectNotFound},
+		"no tenant":    {tenant: "nobody", weights: "llama", code: bulkhead.CodeTenantNotFound},
+		"evil tenant":  {tenant: "../x", weights: "llama"},
+		"no weights":   {tenant: "fraud", weights: "gpt", code: bulkhead.CodeObjectNotFound},
+		"evil weights": {tenant: "fraud", weights: "../llama", code: bulkhead.CodeObjectNotFound},
 		"not yet here": {tenant: "fraud", weights: "llama", code: bulkhead.CodeWeightsMissing,
 			before: func() { must(t, os.Rename(lost, lost+"-")) }, after: func() { must(t, os.Rename(lost+"-", lost)) }},
 		"full disk": {tenant: "fraud", weights: "llama", want: syscall.ENOSPC,
-			before: func() { n.full = syscall.ENOSPC }, after: func() { n.full = nil }},
+			before: func() { n.spaceErr = syscall.ENOSPC }, after: func() { n.spaceErr = nil }},
 		"stopped": {ctx: stopped, tenant: "fraud", weights: "llama", want: context.Canceled},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -197,7 +198,9 @@ func TestOpenFails(t *testing.T) {
 				c.ctx = t.Context()
 			}
 			dir, err := n.Open(c.ctx, c.tenant, c.weights, os.Getuid())
-			if err == nil || c.want != nil && !errors.Is(err, c.want) || c.code != "" && bulkhead.AsError(err).Code != c.code {
+			wrongErr := c.want != nil && !errors.Is(err, c.want)
+			wrongCode := err != nil && c.code != "" && bulkhead.AsError(err).Code != c.code
+			if err == nil || wrongErr || wrongCode {
 				t.Errorf("%q, %v; want %v %v", dir, err, c.want, c.code)
 			}
 			if left := n.clones("fraud"); len(left) > 0 {
@@ -208,13 +211,14 @@ func TestOpenFails(t *testing.T) {
 	n.mustOpen("fraud", "llama", os.Getuid())
 }
 
-// TestDiskFillsUp while files are copied, for other tenants' copies had room at their start, too.
-func TestDiskFillsUp(t *testing.T) {
+// Other tenants' copies can use up the space that was free when this copy started.
+func TestCopyStopsWhenDiskFillsUp(t *testing.T) {
 	n := newNode(t)
-	n.add("", "llama", make([]byte, 65<<20))
+	n.addWeights("", "llama", make([]byte, 65<<20))
 	asked := 0
 	store, err := weights.Open(weights.Config{Dir: n.dir, View: n.state.View, CheckSpace: func(int64) error {
-		if asked++; asked > 1 {
+		asked++
+		if asked > 1 {
 			return syscall.ENOSPC
 		}
 		return nil
@@ -236,10 +240,9 @@ func must(t *testing.T, err error) {
 	}
 }
 
-// TestCrashInAClone: what a killed process has left is deleted, and nobody is given it.
-func TestCrashInAClone(t *testing.T) {
+func TestUnfinishedCloneIsIgnoredAndRemoved(t *testing.T) {
 	n := newNode(t)
-	n.add("", "llama", []byte("whole"))
+	n.addWeights("", "llama", []byte("whole"))
 	half := filepath.Join(n.dir, "clones", "fraud", ".new-1234")
 	must(t, os.MkdirAll(half, 0o700))
 	must(t, os.WriteFile(filepath.Join(half, "model.gguf"), []byte("wh"), 0o400))
@@ -252,12 +255,11 @@ func TestCrashInAClone(t *testing.T) {
 	}
 }
 
-// TestTidy: clones go when no model of their tenant names the weights any more.
-func TestTidy(t *testing.T) {
+func TestPruneRemovesUnreferencedClones(t *testing.T) {
 	n := newNode(t)
-	n.add("", "llama", []byte("one"))
-	n.serve("fraud", "llama")
-	n.serve("legal", "llama")
+	n.addWeights("", "llama", []byte("one"))
+	n.applyModel("fraud", "llama")
+	n.applyModel("legal", "llama")
 	for _, tenant := range []bulkhead.TenantID{"fraud", "legal"} {
 		n.mustOpen(tenant, "llama", os.Getuid())
 	}
@@ -273,19 +275,18 @@ func TestTidy(t *testing.T) {
 	n.propose(&command.Apply{Delete: []manifest.Ref{{Kind: manifest.KindModel, Tenant: "legal", Name: "m"}}})
 	stays("fraud", 1)
 	stays("legal", 0)
-	n.add("fraud", "llama", []byte("another")) // now the tenant's own are meant
+	n.addWeights("fraud", "llama", []byte("another")) // The name now refers to the tenant's own weights.
 	stays("fraud", 0)
 }
 
-// TestForget: an erased tenant has no clone left here; others keep theirs.
-func TestForget(t *testing.T) {
+func TestDeleteTenantRemovesOnlyItsClones(t *testing.T) {
 	n := newNode(t)
-	n.add("fraud", "own", bytes.Repeat([]byte("secret "), 100))
-	n.add("legal", "own", []byte("x"))
+	n.addWeights("fraud", "own", bytes.Repeat([]byte("secret "), 100))
+	n.addWeights("legal", "own", []byte("x"))
 	for _, tenant := range []bulkhead.TenantID{"fraud", "legal"} {
 		n.mustOpen(tenant, "own", os.Getuid())
 	}
-	for range 2 { // it may be repeated
+	for range 2 { // DeleteTenant is idempotent.
 		must(t, n.DeleteTenant("fraud"))
 	}
 	err := filepath.WalkDir(filepath.Join(n.dir, "clones"), func(path string, d os.DirEntry, err error) error {
@@ -300,7 +301,7 @@ func TestForget(t *testing.T) {
 	n.mustOpen("legal", "own", os.Getuid())
 	for _, evil := range []bulkhead.TenantID{"", "..", "_platform"} {
 		if n.DeleteTenant(evil) == nil {
-			t.Errorf("forgot %q", evil)
+			t.Errorf("DeleteTenant(%q) succeeded", evil)
 		}
 	}
 }

@@ -14,9 +14,9 @@ import (
 
 const page = 4096
 
-// cached counts the pages of a file that are in memory, as every process can that may read
-// the file. The count brings the others there, a few of them so fast that it counts them.
-func cached(t *testing.T, path string) (n int) {
+// cachedPages counts the pages of a file that are in the page cache, as any reader of the file can.
+// Probing a page starts loading it, so the count can include a few pages that were not cached.
+func cachedPages(t *testing.T, path string) (n int) {
 	t.Helper()
 	f, err := os.Open(path)
 	must(t, err)
@@ -31,7 +31,7 @@ func cached(t *testing.T, path string) (n int) {
 		case err == nil:
 			n++
 		case errors.Is(err, unix.EOPNOTSUPP):
-			t.Skip("this file system does not tell: no RWF_NOWAIT")
+			t.Skip("this file system does not support RWF_NOWAIT")
 		case !errors.Is(err, unix.EAGAIN):
 			t.Fatal(err)
 		}
@@ -39,8 +39,8 @@ func cached(t *testing.T, path string) (n int) {
 	return n
 }
 
-// drop takes a file out of memory.
-func drop(t *testing.T, path string) {
+// evict removes a file from the page cache.
+func evict(t *testing.T, path string) {
 	t.Helper()
 	f, err := os.Open(path)
 	must(t, err)
@@ -57,42 +57,41 @@ func read(t *testing.T, path string) {
 	must(t, err)
 }
 
-// TestPagesTellNothing: a tenant that loads a model is not seen by another one, through
-// which pages of the model's file are in memory. The control is the channel itself: one file
-// for both shows every page.
-func TestPagesTellNothing(t *testing.T) {
-	t.Run("copied", func(t *testing.T) { tellNothing(t, newNode(t)) })
+// The page cache must not reveal to one tenant that another has loaded a model. As a control, the
+// test first shows that the side channel works on a shared file.
+func TestPageCacheDoesNotLeakBetweenTenants(t *testing.T) {
+	t.Run("copied", func(t *testing.T) { checkNoPageCacheLeak(t, newNode(t)) })
 	for _, kind := range []string{"xfs", "btrfs"} {
 		t.Run(kind, func(t *testing.T) {
 			n := newNodeIn(t, mount(t, kind))
-			n.full = errors.New("the disk has no room for copies") // clones share their blocks
-			tellNothing(t, n)
+			n.spaceErr = errors.New("the disk has no room for copies") // Reflinks need no space.
+			checkNoPageCacheLeak(t, n)
 		})
 	}
 }
 
-func tellNothing(t *testing.T, n *node) {
+func checkNoPageCacheLeak(t *testing.T, n *node) {
 	const pages = 256
-	n.add("", "llama", bytes.Repeat([]byte("w"), pages*page))
+	n.addWeights("", "llama", bytes.Repeat([]byte("w"), pages*page))
 	mine := filepath.Join(n.mustOpen("fraud", "llama", os.Getuid()), "model.gguf")
 	theirs := filepath.Join(n.mustOpen("legal", "llama", os.Getuid()), "model.gguf")
 
-	drop(t, theirs)
-	if got := cached(t, theirs); got > pages/2 {
-		t.Skipf("%d pages stay in memory whatever this file system is told", got)
+	evict(t, theirs)
+	if got := cachedPages(t, theirs); got > pages/2 {
+		t.Skipf("this file system keeps %d pages cached despite FADV_DONTNEED", got)
 	}
-	drop(t, theirs)
-	drop(t, mine)
+	evict(t, theirs)
+	evict(t, mine)
 	read(t, theirs)
-	if got := cached(t, theirs); got != pages {
+	if got := cachedPages(t, theirs); got != pages {
 		t.Fatalf("control: on a shared file %d of %d pages show", got, pages)
 	}
-	if got := cached(t, mine); got > pages/2 {
+	if got := cachedPages(t, mine); got > pages/2 {
 		t.Errorf("%d of %d pages show in the other tenant's clone", got, pages)
 	}
 }
 
-// mount makes a file system of a kind that can share blocks, until the test ends.
+// mount creates and mounts a file system of a kind that supports reflinks, until the test ends.
 func mount(t *testing.T, kind string) string {
 	t.Helper()
 	if _, err := exec.LookPath("mkfs." + kind); err != nil || os.Getuid() != 0 {
@@ -107,7 +106,7 @@ func mount(t *testing.T, kind string) string {
 		t.Fatalf("mkfs.%s: %v: %s", kind, err, out)
 	}
 	if out, err := exec.Command("mount", "-o", "loop", image, at).CombinedOutput(); err != nil {
-		t.Skipf("this machine lets nobody mount %s: %v: %s", kind, err, out)
+		t.Skipf("cannot mount %s on this machine: %v: %s", kind, err, out)
 	}
 	t.Cleanup(func() {
 		if out, err := exec.Command("umount", at).CombinedOutput(); err != nil {

@@ -22,15 +22,15 @@ import (
 	"go.uber.org/goleak"
 )
 
-// The environment of a test binary that was started by another one as an
-// ordinary user.
+// envFixture passes the path of the escape program to a test binary that another test has started.
+// nobody is the UID of an unprivileged user.
 const (
 	envFixture = "BULKHEAD_TEST_FIXTURE"
 	nobody     = 65534
 )
 
-// hang bounds everything that could wait for ever.
-const hang = 30 * time.Second
+// testTimeout limits operations that could hang.
+const testTimeout = 30 * time.Second
 
 // fixture is the path of the built escape program.
 var fixture string
@@ -50,8 +50,7 @@ func TestMain(m *testing.M) {
 	os.Exit(code)
 }
 
-// withFixture builds the program that is run in the sandbox, static as the real
-// worker is.
+// withFixture builds the escape program, statically linked like the real worker, and calls run.
 func withFixture(run func() int) (int, error) {
 	if fixture = os.Getenv(envFixture); fixture != "" {
 		return run(), nil
@@ -71,7 +70,8 @@ func withFixture(run func() int) (int, error) {
 	return run(), nil
 }
 
-type orders struct {
+// instructions tell the escape program which sandbox to apply and which attempts to make.
+type instructions struct {
 	Sandbox  control.Sandbox   `json:"sandbox"`
 	Profile  int               `json:"profile"`
 	Attempts []string          `json:"attempts"`
@@ -79,14 +79,15 @@ type orders struct {
 	Wait     bool              `json:"wait"`
 }
 
-type told struct {
+// report is a message from the escape program: its sandbox layers, or the outcome of an attempt.
+type report struct {
 	Name   string          `json:"name"`
 	Err    string          `json:"err"`
 	Layers []control.Layer `json:"layers"`
 }
 
-// start starts a spawner that ends with the test.
-func start(t testing.TB, change func(*Config)) *Spawner {
+// startSpawner starts a spawner that is closed when the test ends. change may modify its Config.
+func startSpawner(t testing.TB, change func(*Config)) *Spawner {
 	t.Helper()
 	cfg := Config{WorkerBinary: fixture}
 	if change != nil {
@@ -100,7 +101,7 @@ func start(t testing.TB, change func(*Config)) *Spawner {
 	return s
 }
 
-// tenantDir is a tenant's folder that the spawner can prepare.
+// tenantDir creates an empty tenant directory.
 func tenantDir(t testing.TB, name string) string {
 	t.Helper()
 	dir := filepath.Join(t.TempDir(), name)
@@ -110,8 +111,8 @@ func tenantDir(t testing.TB, name string) string {
 	return dir
 }
 
-// inmate is a started worker and the test's ends of its sockets.
-type inmate struct {
+// testWorker is a running worker together with the test's ends of its sockets.
+type testWorker struct {
 	*Process
 	t       testing.TB
 	control *net.UnixConn
@@ -121,7 +122,7 @@ type inmate struct {
 	decoder *json.Decoder
 }
 
-func spawnChild(t testing.TB, s *Spawner, tenant, dir string, limits Limits) *inmate {
+func startTestWorker(t testing.TB, s *Spawner, tenant, dir string, limits Limits) *testWorker {
 	t.Helper()
 	ours, theirs, err := connPair(syscall.SOCK_STREAM)
 	if err != nil {
@@ -153,7 +154,7 @@ func spawnChild(t testing.TB, s *Spawner, tenant, dir string, limits Limits) *in
 		replica.Close()
 		t.Fatal(err)
 	}
-	w := &inmate{Process: p, t: t, control: ours, broker: broker, copied: make(chan struct{}), decoder: json.NewDecoder(ours)}
+	w := &testWorker{Process: p, t: t, control: ours, broker: broker, copied: make(chan struct{}), decoder: json.NewDecoder(ours)}
 	go func() {
 		_, _ = io.Copy(&w.output, read)
 		read.Close()
@@ -167,13 +168,13 @@ func spawnChild(t testing.TB, s *Spawner, tenant, dir string, limits Limits) *in
 		replica.Close()
 		<-w.copied
 	})
-	if err := ours.SetDeadline(time.Now().Add(hang)); err != nil {
+	if err := ours.SetDeadline(time.Now().Add(testTimeout)); err != nil {
 		t.Fatal(err)
 	}
 	return w
 }
 
-// leasePage is a lease page as workers get it.
+// leasePage returns a lease page like the one that workers receive.
 func leasePage(t testing.TB) *os.File {
 	t.Helper()
 	page, err := lease.NewPage()
@@ -202,7 +203,7 @@ func listener(t testing.TB) *os.File {
 	return f
 }
 
-// shortDir is a directory whose sockets have short names.
+// shortDir returns a temporary directory whose path is short enough for unix socket addresses.
 func shortDir(t testing.TB) string {
 	t.Helper()
 	dir, err := os.MkdirTemp("", "bh")
@@ -216,49 +217,51 @@ func shortDir(t testing.TB) string {
 	return dir
 }
 
-// wait waits for the end of the process.
-func (w *inmate) wait() Exit {
+// wait waits for the process to exit.
+func (w *testWorker) wait() Exit {
 	w.t.Helper()
 	select {
 	case <-w.Done():
-	case <-time.After(hang):
-		w.t.Fatal("the process does not end")
+	case <-time.After(testTimeout):
+		w.t.Fatal("the process did not exit")
 	}
 	return w.Exit()
 }
 
-// said ends the process and returns its standard error.
-func (w *inmate) said() string {
+// killAndReadStderr kills the process and returns its standard error.
+func (w *testWorker) killAndReadStderr() string {
 	w.Kill()
 	<-w.copied
 	return w.output.String()
 }
 
-// order tells the worker what to do and returns what it says about its layers.
-func (w *inmate) order(o orders) (told, error) {
+// instruct sends instructions to the worker and returns its report of the sandbox layers.
+func (w *testWorker) instruct(o instructions) (report, error) {
 	w.t.Helper()
 	if err := json.NewEncoder(w.control).Encode(o); err != nil {
-		return told{}, err
+		return report{}, err
 	}
-	var a told
+	var a report
 	err := w.decoder.Decode(&a)
 	return a, err
 }
 
-// result is how one attempt ended: "" if it worked, an errno's name, or how the
-// process ended over it.
-func (w *inmate) result() string {
+// result returns the outcome of the next attempt: "" if it succeeded, an errno name, or a
+// description of the process's exit.
+func (w *testWorker) result() string {
 	w.t.Helper()
-	var a told
-	if err := w.decoder.Decode(&a); err == nil {
+	var a report
+	err := w.decoder.Decode(&a)
+	if err == nil {
 		return a.Err
-	} else if !errors.Is(err, io.EOF) && !errors.Is(err, syscall.ECONNRESET) {
+	}
+	if !errors.Is(err, io.EOF) && !errors.Is(err, syscall.ECONNRESET) {
 		w.t.Fatal(err)
 	}
-	return ending(w.wait())
+	return describeExit(w.wait())
 }
 
-func ending(e Exit) string {
+func describeExit(e Exit) string {
 	switch {
 	case e.OOM:
 		return "OOM"
@@ -268,7 +271,7 @@ func ending(e Exit) string {
 	return "exit " + strconv.Itoa(e.Code)
 }
 
-// asNobody lets a command run without rights: attacks are never tried as root.
+// asNobody makes cmd run as an unprivileged user, so that attempts never run as root.
 func asNobody(cmd *exec.Cmd) {
 	if cmd.SysProcAttr == nil {
 		cmd.SysProcAttr = &syscall.SysProcAttr{}
