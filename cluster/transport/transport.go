@@ -66,7 +66,7 @@ func (t *Transport) Run(ctx context.Context) error {
 
 func (t *Transport) accept() error {
 	if t.cfg.Listener == nil {
-		<-t.life.Done()
+		<-t.ctx.Done()
 		return nil
 	}
 

@@ -1,5 +1,5 @@
 //go:build race
 
-package routes
+package keytable
 
 const raceDetector = true

@@ -16,6 +16,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead/configs/manifest"
 )
 
+// machine applies commands to a state machine without Raft.
 type machine struct {
 	t     testing.TB
 	st    *state.State
@@ -24,7 +25,7 @@ type machine struct {
 
 func newMachine(t testing.TB) *machine { return &machine{t: t, st: state.New()} }
 
-func (m *machine) must(cmd command.Command) {
+func (m *machine) apply(cmd command.Command) {
 	m.t.Helper()
 	m.index++
 	raw, err := state.Encode(cmd, fmt.Sprint("c", m.index), time.UnixMilli(1_700_000_000_000))
@@ -40,7 +41,7 @@ func (m *machine) must(cmd command.Command) {
 	}
 }
 
-func team(name string) *command.Apply {
+func tenantObjects(name string) *command.Apply {
 	id := bulkhead.TenantID(name)
 	return &command.Apply{Upsert: []manifest.Object{
 		{Ref: manifest.Ref{Kind: manifest.KindTenant, Name: name}, Spec: &manifest.Tenant{Owner: "o@x.example", CostCenter: "CC-1"}},
@@ -54,7 +55,7 @@ func team(name string) *command.Apply {
 
 func hashOf(id string) [32]byte { return sha256.Sum256([]byte(id)) }
 
-func key(tenant, id string) *command.CreateKey {
+func createKey(tenant, id string) *command.CreateKey {
 	h := hashOf(id)
 	return &command.CreateKey{Key: command.Key{
 		ID: bulkhead.KeyID(id), Hash: h[:], Display: "bh_...", Tenant: bulkhead.TenantID(tenant),
@@ -67,15 +68,15 @@ func (t *Table) find(id string) *Entry {
 	return t.Lookup(&h)
 }
 
-func TestSyncFollowsTheState(t *testing.T) {
+func TestSyncAppliesKeyAndTenantChanges(t *testing.T) {
 	m, table := newMachine(t), NewTable()
 	table.Sync(m.st)
 	if table.find("k1") != nil || table.Len() != 0 {
 		t.Fatal("an empty table finds a key")
 	}
-	m.must(team("acme"))
-	m.must(key("acme", "k1"))
-	m.must(key("acme", "k2"))
+	m.apply(tenantObjects("acme"))
+	m.apply(createKey("acme", "k1"))
+	m.apply(createKey("acme", "k2"))
 	table.Sync(m.st)
 	e := table.find("k1")
 	if e == nil || e.KeyID != "k1" || e.Tenant != "acme" || e.Project != "chat" || e.Env != "prod" || e.Account != "bot" || e.Revoked {
@@ -92,7 +93,7 @@ func TestSyncFollowsTheState(t *testing.T) {
 	}
 	route := e.Route
 
-	m.must(&command.RevokeKey{ID: "k1"})
+	m.apply(&command.RevokeKey{ID: "k1"})
 	table.Sync(m.st)
 	if e := table.find("k1"); e == nil || !e.Revoked || e.Route != route {
 		t.Errorf("revoked key: %+v", e)
@@ -100,13 +101,13 @@ func TestSyncFollowsTheState(t *testing.T) {
 	if e := table.find("k2"); e.Revoked {
 		t.Error("another key was revoked too")
 	}
-	m.must(&command.SetSuspended{Tenant: "acme", Suspended: true})
+	m.apply(&command.SetSuspended{Tenant: "acme", Suspended: true})
 	table.Sync(m.st)
 	if !table.find("k2").TenantSuspended() {
 		t.Error("the tenant is not suspended")
 	}
 	before := table.find("k2").Rev()
-	m.must(&command.Apply{Upsert: []manifest.Object{{
+	m.apply(&command.Apply{Upsert: []manifest.Object{{
 		Ref: manifest.Ref{Kind: manifest.KindProvider, Name: "main"}, Spec: &manifest.Provider{Adapter: "echo"},
 	}}})
 	table.Sync(m.st)
@@ -117,41 +118,44 @@ func TestSyncFollowsTheState(t *testing.T) {
 
 func TestDeletedTenantIsSuspended(t *testing.T) {
 	m, table := newMachine(t), NewTable()
-	m.must(team("acme"))
-	m.must(key("acme", "k1"))
-	m.must(&command.RevokeKey{ID: "k1"})
-	apply := team("acme")
+	m.apply(tenantObjects("acme"))
+	m.apply(createKey("acme", "k1"))
+	m.apply(&command.RevokeKey{ID: "k1"})
+	apply := tenantObjects("acme")
 	del := &command.Apply{}
 	for _, o := range apply.Upsert {
 		del.Delete = append(del.Delete, o.Ref)
 	}
-	m.must(del)
-	table.Sync(m.st) // a first Sync that only ever sees the tombstone
+	m.apply(del)
+	table.Sync(m.st) // This first Sync sees only the deleted tenant's revoked key.
 	if e := table.find("k1"); e == nil || !e.Revoked || !e.TenantSuspended() {
 		t.Errorf("key of a deleted tenant: %+v", e)
 	}
 }
 
-// However the calls of Sync fall, the table ends equal to one that was filled
-// at once.
+// Whenever Sync is called, the table ends up equal to one that was built from the final state.
 func TestIncrementalEqualsRebuild(t *testing.T) {
-	for seed := range uint64(5) {
+	seeds := uint64(5)
+	if testing.Short() {
+		seeds = 1
+	}
+	for seed := range seeds {
 		random := rand.New(rand.NewPCG(seed, 7))
 		m, table := newMachine(t), NewTable()
-		m.must(team("acme"))
-		m.must(team("globex"))
+		m.apply(tenantObjects("acme"))
+		m.apply(tenantObjects("globex"))
 		n := 0
 		for range 1500 {
 			switch random.IntN(4) {
 			case 0, 1:
 				n++
-				m.must(key([]string{"acme", "globex"}[random.IntN(2)], fmt.Sprint("k", n)))
+				m.apply(createKey([]string{"acme", "globex"}[random.IntN(2)], fmt.Sprint("k", n)))
 			case 2:
 				if n > 0 {
-					m.must(&command.RevokeKey{ID: bulkhead.KeyID(fmt.Sprint("k", 1+random.IntN(n)))})
+					m.apply(&command.RevokeKey{ID: bulkhead.KeyID(fmt.Sprint("k", 1+random.IntN(n)))})
 				}
 			case 3:
-				m.must(&command.SetSuspended{Tenant: "acme", Suspended: random.IntN(2) == 0})
+				m.apply(&command.SetSuspended{Tenant: "acme", Suspended: random.IntN(2) == 0})
 			}
 			if random.IntN(50) == 0 {
 				table.Sync(m.st)
@@ -175,7 +179,7 @@ func TestIncrementalEqualsRebuild(t *testing.T) {
 	}
 }
 
-// Only the whole hash finds a key: the slot is chosen by its first 8 bytes.
+// The slot is chosen by the first 8 bytes of the hash, but all 32 must match.
 func TestLookupComparesTheWholeHash(t *testing.T) {
 	table := NewTable()
 	e := &Entry{KeyID: "k1", hash: hashOf("k1")}
@@ -188,28 +192,28 @@ func TestLookupComparesTheWholeHash(t *testing.T) {
 		}
 	}
 	twin := &Entry{KeyID: "twin", hash: e.hash}
-	twin.hash[31] ^= 1 // same home
+	twin.hash[31] ^= 1 // same first slot
 	table.add(twin)
 	h := twin.hash
 	if table.Lookup(&h) != twin || table.find("k1") != e {
-		t.Error("two keys with one home are confused")
+		t.Error("two keys with the same first slot are confused")
 	}
 }
 
 func TestRestoredStateRebuilds(t *testing.T) {
 	m, table := newMachine(t), NewTable()
-	m.must(team("acme"))
-	m.must(key("acme", "k1"))
-	for range 2 { // so that both states are at the same index
-		m.must(&command.SetSuspended{Tenant: "acme"})
+	m.apply(tenantObjects("acme"))
+	m.apply(createKey("acme", "k1"))
+	for range 2 { // Bring both states to the same index.
+		m.apply(&command.SetSuspended{Tenant: "acme"})
 	}
 	table.Sync(m.st)
 	route := table.Tenant("acme")
-	other := newMachine(t) // what a snapshot from elsewhere may hold
-	other.must(team("globex"))
-	other.must(key("globex", "k2"))
-	other.must(&command.SetSuspended{Tenant: "globex", Suspended: true})
-	other.must(&command.SetSuspended{Tenant: "globex", Suspended: false})
+	other := newMachine(t) // the source of an unrelated snapshot
+	other.apply(tenantObjects("globex"))
+	other.apply(createKey("globex", "k2"))
+	other.apply(&command.SetSuspended{Tenant: "globex", Suspended: true})
+	other.apply(&command.SetSuspended{Tenant: "globex", Suspended: false})
 	var raw bytes.Buffer
 	if _, err := other.st.View().WriteTo(&raw); err != nil {
 		t.Fatal(err)
@@ -226,10 +230,10 @@ func TestRestoredStateRebuilds(t *testing.T) {
 	}
 }
 
-func TestLookupBesideSync(t *testing.T) {
+func TestLookupIsSafeDuringSync(t *testing.T) {
 	m, table := newMachine(t), NewTable()
-	m.must(team("acme"))
-	m.must(key("acme", "k0"))
+	m.apply(tenantObjects("acme"))
+	m.apply(createKey("acme", "k0"))
 	table.Sync(m.st)
 	stop := make(chan struct{})
 	var readers sync.WaitGroup
@@ -248,15 +252,15 @@ func TestLookupBesideSync(t *testing.T) {
 			}
 		})
 	}
-	for i := range 2000 { // grows twice beyond minSlots/2
-		m.must(key("acme", fmt.Sprint("k", i+1)))
+	for i := range 2000 { // The table grows twice.
+		m.apply(createKey("acme", fmt.Sprint("k", i+1)))
 		table.Sync(m.st)
 	}
 	close(stop)
 	readers.Wait()
 }
 
-// fill puts n keys with counted hashes into a table and a Go map.
+// fill adds n keys to a Table and to a Go map, and returns their hashes in random order.
 func fill(n int) (*Table, map[[32]byte]*Entry, [][32]byte) {
 	table, reference := NewTable(), make(map[[32]byte]*Entry, n)
 	hashes := make([][32]byte, n)
@@ -290,8 +294,7 @@ func TestLookupDoesNotAllocate(t *testing.T) {
 	}
 }
 
-// The bound is a ratio to a Go map in the same run: machines differ, and this
-// one may be busy.
+// The bound is relative to a Go map in the same run, because machines differ and may be busy.
 func TestLookupIsNoSlowerThanAMap(t *testing.T) {
 	if testing.Short() {
 		t.Skip("fills a million keys")

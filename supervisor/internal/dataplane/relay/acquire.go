@@ -11,148 +11,160 @@ import (
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/dataplane/keytable"
 )
 
-// Errors for clients.
+// Errors that are sent to clients.
 var (
 	errUnavailable = &bulkhead.Error{Kind: bulkhead.Unavailable, Code: bulkhead.CodeTenantUnavailable, RetryAfter: time.Second,
 		Message: "The tenant is moving to another node or starting. Try again."}
-	errSuspended = bulkhead.NewError(bulkhead.CodeTenantSuspended, "The tenant is suspended.")
-	errGone      = &bulkhead.Error{Kind: bulkhead.PermissionDenied, Code: bulkhead.CodeTenantNotFound, Message: "The tenant does not exist."}
+	errSuspended      = bulkhead.NewError(bulkhead.CodeTenantSuspended, "The tenant is suspended.")
+	errTenantNotFound = &bulkhead.Error{Kind: bulkhead.PermissionDenied, Code: bulkhead.CodeTenantNotFound, Message: "The tenant does not exist."}
 )
 
-// moving is an error before a request was handed over, after which another attempt may
-// succeed on this or another node.
-type moving struct {
+// retryableError is a failure before the request was handed over to a worker. Another attempt, on
+// this or another node, may succeed.
+type retryableError struct {
 	cause error
-	after time.Duration // minimum time before the next attempt; 0 = none
+	after time.Duration // minimum delay before the next attempt
 }
 
-func (m *moving) Error() string { return m.cause.Error() }
+func (e *retryableError) Error() string { return e.cause.Error() }
 
-func (m *moving) Unwrap() error { return m.cause }
+func (e *retryableError) Unwrap() error { return e.cause }
 
-// found is an acquired worker: on this node (lease) or on another one (stream).
-type found struct {
-	lease  WorkerHandle
+// acquiredWorker is either a handle to a local worker or a stream to a remote one.
+type acquiredWorker struct {
+	handle WorkerHandle
 	stream *stream
 }
 
 // Acquire implements gateway.Workers. A worker on another node reports epoch 0 and can
 // be dialed once.
-func (r *Router) Acquire(ctx context.Context, call gateway.AcquireRequest) (gateway.Worker, error) {
-	f, err := r.find(ctx, call, false)
+func (r *Router) Acquire(ctx context.Context, req gateway.AcquireRequest) (gateway.Worker, error) {
+	f, err := r.acquire(ctx, req, false)
 	if err != nil {
 		return nil, err
 	}
-	if f.lease != nil {
-		return f.lease, nil
+	if f.handle != nil {
+		return f.handle, nil
 	}
-	return &remote{stream: f.stream}, nil
+	return &remoteWorker{stream: f.stream}, nil
 }
 
-// find acquires the tenant's worker. It retries while the tenant moves, until the
-// worker is found, the request is refused or Config.MoveTimeout is over.
-func (r *Router) find(ctx context.Context, call gateway.AcquireRequest, query bool) (found, error) {
-	route := r.cfg.Table.Tenant(call.Tenant)
+// acquire acquires the tenant's worker, for its query socket if query is set. While the tenant is
+// moving, it retries until it succeeds, the request is rejected or the deadline passes.
+func (r *Router) acquire(ctx context.Context, req gateway.AcquireRequest, query bool) (acquiredWorker, error) {
+	route := r.cfg.Table.Tenant(req.Tenant)
 	if route == nil {
-		return found{}, errGone
+		return acquiredWorker{}, errTenantNotFound
 	}
 	now := time.Now()
-	v := visit{router: r, call: call, query: query, route: route, until: now.Add(r.cfg.MoveTimeout), last: now.Add(r.cfg.AcquireTimeout)}
-	defer v.leaveRoom()
+	l := lookup{
+		router: r, req: req, query: query, route: route,
+		deadline: now.Add(r.cfg.MoveTimeout), maxDeadline: now.Add(r.cfg.AcquireTimeout),
+	}
+	defer l.stopWaiting()
 	for {
-		place := route.Placement()
-		f, err := v.try(ctx, &place)
+		placement := route.Placement()
+		f, err := l.try(ctx, &placement)
 		if err == nil {
 			return f, nil
 		}
-		m, ok := errors.AsType[*moving](err)
+		retryErr, ok := errors.AsType[*retryableError](err)
 		if !ok {
-			return found{}, err
+			return acquiredWorker{}, err
 		}
-		if err := v.wait(ctx, &place, m); err != nil {
-			return found{}, err
+		if err := l.wait(ctx, &placement, retryErr); err != nil {
+			return acquiredWorker{}, err
 		}
 	}
 }
 
-// visit is the search for the worker of one request. Only one goroutine may use it.
-type visit struct {
+// lookup is the state of one request's search for its worker. It is not safe for concurrent use.
+type lookup struct {
 	router *Router
-	call   gateway.AcquireRequest
+	req    gateway.AcquireRequest
 	query  bool
 	route  *keytable.TenantRoute
 
-	until time.Time // when to give up, without a new sign of life of an owner
-	last  time.Time // when to give up whatever an owner says
-	pause time.Duration
-	room  *waitingRoom // it waits in
+	deadline    time.Time     // when to give up; extended while an owner is starting the worker
+	maxDeadline time.Time     // limit for extensions of deadline
+	backoff     time.Duration // current backoff between attempts
+	waitCounts  *waitCounts   // the tenant's counters while this request is waiting; otherwise nil
 }
 
 // try makes one attempt to acquire the worker, on the node to which the state assigns
 // the tenant.
-func (v *visit) try(ctx context.Context, place *keytable.Placement) (found, error) {
-	r := v.router
-	if place.Suspended || !v.query && v.route.Suspended() {
-		return found{}, errSuspended
+func (l *lookup) try(ctx context.Context, placement *keytable.Placement) (acquiredWorker, error) {
+	r := l.router
+	if isSuspended(l.route, placement, l.query) {
+		return acquiredWorker{}, errSuspended
 	}
-	switch place.Assigned {
+	switch placement.Assigned {
 	case "":
-		return found{}, &moving{cause: errors.New("no node is assigned")}
+		return acquiredWorker{}, &retryableError{cause: errors.New("no node is assigned")}
 	case r.cfg.Node:
 		began := time.Now()
-		lease, err := r.acquireHere(ctx, v.route, v.last)
+		handle, err := r.acquireLocal(ctx, l.route, l.maxDeadline)
 		if err == nil {
 			r.metrics.local.Inc()
 		}
-		v.extend(v.until.Add(time.Since(began))) // time that this node spent on starting the worker does not count
-		return found{lease: lease}, err
+		l.extendDeadline(l.deadline.Add(time.Since(began))) // The time spent starting the worker does not count.
+		return acquiredWorker{handle: handle}, err
 	}
-	s, err := r.open(ctx, v, place.Assigned)
+	s, err := r.openRemote(ctx, l, placement.Assigned)
 	if err == nil {
 		r.metrics.remote.Inc()
 	}
-	return found{stream: s}, err
+	return acquiredWorker{stream: s}, err
 }
 
-// extend lets the request wait until t, but not longer than Config.AcquireTimeout in all.
-func (v *visit) extend(t time.Time) {
-	v.until = t
-	if t.After(v.last) {
-		v.until = v.last
+// isSuspended reports whether a tenant is closed to the request. Queries are still allowed while
+// the tenant is being erased, because its export needs them.
+func isSuspended(route *keytable.TenantRoute, placement *keytable.Placement, query bool) bool {
+	if placement.Suspended {
+		return true
+	}
+	return !query && route.Suspended()
+}
+
+// extendDeadline moves the deadline to t, but not beyond Config.AcquireTimeout from the start.
+func (l *lookup) extendDeadline(t time.Time) {
+	l.deadline = t
+	if t.After(l.maxDeadline) {
+		l.deadline = l.maxDeadline
 	}
 }
 
-// acquireHere acquires the tenant's worker on this node. It gives up when the tenant is
+// acquireLocal acquires the tenant's worker on this node. It gives up when the tenant is
 // assigned to another node, or at the deadline unless that is zero.
-func (r *Router) acquireHere(ctx context.Context, route *keytable.TenantRoute, deadline time.Time) (WorkerHandle, error) {
+func (r *Router) acquireLocal(ctx context.Context, route *keytable.TenantRoute, deadline time.Time) (WorkerHandle, error) {
 	if !r.cfg.HoldsLease() {
-		return nil, &moving{cause: fmt.Errorf("node %s does not hold its lease", r.cfg.Node)}
+		return nil, &retryableError{cause: fmt.Errorf("node %s does not hold its lease", r.cfg.Node)}
 	}
-	here := &localContext{Context: ctx, deadline: deadline, route: route, node: r.cfg.Node}
-	defer here.close()
-	lease, err := r.cfg.Workers.Acquire(here, route.ID)
+	localCtx := &localContext{Context: ctx, deadline: deadline, route: route, node: r.cfg.Node}
+	defer localCtx.close()
+	handle, err := r.cfg.Workers.Acquire(localCtx, route.ID)
 	switch {
 	case err == nil && (route.Placement().Assigned != r.cfg.Node || !r.cfg.HoldsLease()):
-		lease.Release()
-		return nil, &moving{cause: fmt.Errorf("tenant has left node %s", r.cfg.Node)}
+		handle.Release()
+		return nil, &retryableError{cause: fmt.Errorf("tenant has left node %s", r.cfg.Node)}
 	case err == nil:
-		return lease, nil
+		return handle, nil
 	case ctx.Err() != nil:
 		return nil, ctx.Err()
-	case here.Err() != nil:
-		return nil, &moving{cause: err}
+	case localCtx.Err() != nil:
+		return nil, &retryableError{cause: err}
 	}
-	return nil, passing(err)
+	return nil, markRetryable(err)
 }
 
 // whileAssigned returns a context that ends with ctx, or when the tenant is no longer
 // assigned to node.
 func whileAssigned(ctx context.Context, route *keytable.TenantRoute, node string) (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithCancel(ctx)
-	go func() { // ends with ctx, which its owner cancels
-		for place := route.Placement(); place.Assigned == node; place = route.Placement() {
+	go func() { // The goroutine exits when the caller cancels ctx.
+		for placement := route.Placement(); placement.Assigned == node; placement = route.Placement() {
 			select {
-			case <-place.Changed:
+			case <-placement.Changed:
 			case <-ctx.Done():
 				return
 			}
@@ -162,19 +174,23 @@ func whileAssigned(ctx context.Context, route *keytable.TenantRoute, node string
 	return ctx, cancel
 }
 
-// passing turns temporary errors, of a tenant that moves or a worker that restarts,
-// into a *moving. It returns other errors unchanged.
-func passing(err error) error {
+// markRetryable wraps err in a *retryableError if it means that the tenant is moving or its worker
+// is restarting. It returns other errors unchanged.
+func markRetryable(err error) error {
 	e, ok := errors.AsType[*bulkhead.Error](err)
-	if !ok || e.Kind != bulkhead.Unavailable && e.Kind != bulkhead.Conflict {
+	if !ok {
+		return err
+	}
+	if e.Kind != bulkhead.Unavailable && e.Kind != bulkhead.Conflict {
 		return err
 	}
 	switch e.Code {
-	case bulkhead.CodeTenantMoving, bulkhead.CodeTenantMoved, bulkhead.CodeMoved, bulkhead.CodeNotAssigned, bulkhead.CodeNoLease, bulkhead.CodeLeaseLost, bulkhead.CodeNodeUnreachable,
+	case bulkhead.CodeTenantMoving, bulkhead.CodeTenantMoved, bulkhead.CodeMoved, bulkhead.CodeNotAssigned,
+		bulkhead.CodeNoLease, bulkhead.CodeLeaseLost, bulkhead.CodeNodeUnreachable,
 		bulkhead.CodeShuttingDown, bulkhead.CodeStaleEpoch:
-		return &moving{cause: err}
+		return &retryableError{cause: err}
 	case bulkhead.CodeWorkerRestarting:
-		return &moving{cause: err, after: e.RetryAfter}
+		return &retryableError{cause: err, after: e.RetryAfter}
 	}
 	return err
 }

@@ -14,63 +14,63 @@ import (
 	"github.com/bulkhead-ai/bulkhead/cluster/command"
 )
 
-// everywhere asks n1 in the background.
-func (c *cluster) everywhere(ctx context.Context) <-chan error {
+// startWaitApplied calls WaitApplied on n1 in the background and returns a channel for its result.
+func (c *cluster) startWaitApplied(ctx context.Context) <-chan error {
 	done := make(chan error, 1)
 	index := c.nodes["n1"].table.Index()
 	go func() { done <- c.nodes["n1"].router.WaitApplied(ctx, index) }()
 	return done
 }
 
-func open(t *testing.T, done <-chan error) {
+// expectPending fails the test if done receives a result within two retries.
+func expectPending(t *testing.T, done <-chan error) {
 	t.Helper()
 	select {
 	case err := <-done:
-		t.Fatalf("answered too early: %v", err)
-	case <-time.After(2 * appliedPause): // time for a wrong answer
+		t.Fatalf("WaitApplied returned too early: %v", err)
+	case <-time.After(2 * appliedRetryDelay):
 	}
 }
 
-// TestRevokedEverywhere: the revocation is answered when the last node that may
-// serve knows it.
-func TestRevokedEverywhere(t *testing.T) { onBoth(t, revokedEverywhere) }
+func TestWaitAppliedWaitsForLaggingNode(t *testing.T) {
+	onBothNetworks(t, testWaitAppliedWaitsForLaggingNode)
+}
 
-func revokedEverywhere(t *testing.T, wires fabric) {
-	c := newCluster(t, wires, nil)
+func testWaitAppliedWaitsForLaggingNode(t *testing.T, network testNetwork) {
+	c := newCluster(t, network, nil)
 	for _, id := range []string{"n1", "n2", "n3"} {
-		c.nodes[id].ask(t, post("acme", "x"), 200, "n1 ")
+		c.nodes[id].roundTrip(t, post("acme", "x"), 200, "n1 ")
 	}
 	late := c.nodes["n3"]
-	late.lags.Store(true)
+	late.lagging.Store(true)
 	key := c.st.View().Keys("acme")[0].ID
-	c.must(&command.RevokeKey{ID: key})
-	done := c.everywhere(t.Context())
-	open(t, done)
-	late.lags.Store(false)
-	late.follow()
+	c.apply(&command.RevokeKey{ID: key})
+	done := c.startWaitApplied(t.Context())
+	expectPending(t, done)
+	late.lagging.Store(false)
+	late.syncTable()
 	if err := <-done; err != nil {
 		t.Fatal(err)
 	}
 	for _, id := range []string{"n1", "n2", "n3"} {
-		c.nodes[id].ask(t, post("acme", "x"), 401, "invalid_api_key")
+		c.nodes[id].roundTrip(t, post("acme", "x"), 401, "invalid_api_key")
 	}
 }
 
-// TestPolicyEverywhere: a worker that has not applied its policy holds the answer
-// up, whether it is here or elsewhere.
-func TestPolicyEverywhere(t *testing.T) {
-	c := newCluster(t, newPlainFabric(t), nil)
+// This holds for local and for remote workers.
+func TestWaitAppliedWaitsForWorkers(t *testing.T) {
+	c := newCluster(t, newPlainNetwork(t), nil)
 	for _, id := range []string{"n1", "n2"} {
 		applied := make(chan struct{})
 		w := c.nodes[id].workers
 		w.mu.Lock()
-		w.policy = map[bulkhead.TenantID]chan struct{}{"globex": applied}
+		w.configApplied = map[bulkhead.TenantID]chan struct{}{"globex": applied}
 		w.mu.Unlock()
-		done := c.everywhere(t.Context())
+		done := c.startWaitApplied(t.Context())
 		if err := c.nodes["n1"].router.WaitAppliedFor(t.Context(), c.nodes["n1"].table.Index(), "acme"); err != nil {
-			t.Errorf("another tenant's policy: %v", err)
+			t.Errorf("waiting for another tenant's worker: %v", err)
 		}
-		open(t, done)
+		expectPending(t, done)
 		close(applied)
 		if err := <-done; err != nil {
 			t.Fatal(err)
@@ -78,60 +78,57 @@ func TestPolicyEverywhere(t *testing.T) {
 	}
 }
 
-// TestDeadNodeEverywhere: a node that does not answer is waited for until its
-// lease is over, and one that comes back until it answers.
-func TestDeadNodeEverywhere(t *testing.T) {
-	wires := newPlainFabric(t)
-	c := newCluster(t, wires, nil)
-	wires.cut("n3")
-	done := c.everywhere(t.Context())
-	open(t, done)
-	close(c.nodes["n3"].over)
+// If the node comes back before its lease expires, its confirmation ends the wait.
+func TestWaitAppliedWaitsForLeaseOfUnreachableNode(t *testing.T) {
+	network := newPlainNetwork(t)
+	c := newCluster(t, network, nil)
+	network.disconnect("n3")
+	done := c.startWaitApplied(t.Context())
+	expectPending(t, done)
+	close(c.nodes["n3"].leaseExpired)
 	if err := <-done; err != nil {
 		t.Fatal(err)
 	}
 
-	wires.places["n2"].HandleCall(MethodApplied, func(ctx context.Context, _ string, _ json.RawMessage) (any, error) {
-		<-ctx.Done() // it is stopped: its connections live, and nothing answers
+	network.endpoints["n2"].HandleCall(MethodApplied, func(ctx context.Context, _ string, _ json.RawMessage) (any, error) {
+		<-ctx.Done() // The node is frozen: its connections stay open, but it never responds.
 		return nil, ctx.Err()
 	})
-	close(c.nodes["n2"].over)
-	if err := <-c.everywhere(t.Context()); err != nil {
+	close(c.nodes["n2"].leaseExpired)
+	if err := <-c.startWaitApplied(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	wires.places["n2"].HandleCall(MethodApplied, c.nodes["n2"].router.ServeApplied)
-	c.nodes["n2"].over = make(chan struct{})
+	network.endpoints["n2"].HandleCall(MethodApplied, c.nodes["n2"].router.ServeApplied)
+	c.nodes["n2"].leaseExpired = make(chan struct{})
 
-	wires.cut("n2")
-	done = c.everywhere(t.Context())
-	open(t, done)
-	wires.heal("n2")
+	network.disconnect("n2")
+	done = c.startWaitApplied(t.Context())
+	expectPending(t, done)
+	network.reconnect("n2")
 	if err := <-done; err != nil {
 		t.Fatal(err)
 	}
 
-	wires.cut("n2")
+	network.disconnect("n2")
 	ctx, cancel := context.WithCancel(t.Context())
-	done = c.everywhere(ctx)
-	open(t, done)
+	done = c.startWaitApplied(ctx)
+	expectPending(t, done)
 	cancel()
 	if err := <-done; !errors.Is(err, context.Canceled) || !strings.Contains(err.Error(), "n2") {
-		t.Errorf("a node that nobody knows about: %v", err)
+		t.Errorf("canceled while a node's state is unknown: %v", err)
 	}
 }
 
-// TestQuery reaches the worker's query socket from any node, and never its
-// request socket.
-func TestQuery(t *testing.T) { onBoth(t, logQuery) }
+func TestQueryReachesWorkerFromAnyNode(t *testing.T) { onBothNetworks(t, testQueryReachesWorker) }
 
-func logQuery(t *testing.T, wires fabric) {
-	c := newCluster(t, wires, nil)
+func testQueryReachesWorker(t *testing.T, network testNetwork) {
+	c := newCluster(t, network, nil)
 	for _, id := range []string{"n1", "n2", "n3"} {
 		client, release, err := c.nodes[id].router.Query(t.Context(), "acme")
 		if err != nil {
 			t.Fatal(err)
 		}
-		for range 2 { // each query has a connection of its own
+		for range 2 { // Each query uses a new connection.
 			res, err := client.Get("http://worker/logs?tenant=acme")
 			if err != nil {
 				t.Fatal(err)

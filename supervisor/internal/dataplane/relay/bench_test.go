@@ -12,19 +12,18 @@ import (
 	"time"
 )
 
-// BenchmarkHop puts a request to a worker of the client's node beside one to a
-// worker of another node, over the transport with TLS on loopback: 1 KiB in,
-// 2 KiB out, and an event stream of 50 chunks. Everything shares this machine's
-// processors, the clients too.
+// BenchmarkHop compares requests to a local worker with requests relayed over TLS on loopback. It
+// uses a 1 KiB request with either a 2 KiB response or an event stream of 50 chunks. All nodes and
+// clients share this machine's CPUs.
 func BenchmarkHop(b *testing.B) {
-	answer := bytes.Repeat([]byte("a"), 2<<10)
+	response := bytes.Repeat([]byte("a"), 2<<10)
 	event := []byte("data: " + strings.Repeat("b", 120) + "\n\n")
-	c := newCluster(b, newRealFabric(b), nil)
+	c := newCluster(b, newTLSNetwork(b), nil)
 	w := c.nodes["n1"].workers
 	w.handle("acme", func(out http.ResponseWriter, r *http.Request) {
 		io.Copy(io.Discard, r.Body)
 		out.Header().Set("Content-Type", "application/json")
-		out.Write(answer)
+		out.Write(response)
 	})
 	w.handle("globex", func(out http.ResponseWriter, r *http.Request) {
 		io.Copy(io.Discard, r.Body)
@@ -45,8 +44,7 @@ func BenchmarkHop(b *testing.B) {
 	}
 }
 
-// load sends b.N requests over so many connections and reports the latency of
-// whole answers.
+// load sends b.N requests over clients connections and reports the latency of complete responses.
 func load(b *testing.B, n *node, request string, clients int) {
 	jobs := make(chan struct{})
 	took := make([][]time.Duration, clients)

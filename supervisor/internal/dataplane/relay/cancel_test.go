@@ -8,14 +8,15 @@ import (
 	"sync/atomic"
 	"testing"
 	"time"
+
+	"github.com/bulkhead-ai/bulkhead/scripts/testbed"
 )
 
-// TestClientLeaves: the worker of another node learns that the client has left,
-// in every phase of the request.
-func TestClientLeaves(t *testing.T) { onBoth(t, clientLeaves) }
+// The worker is on another node, and the client disconnects in each phase of the request.
+func TestClientDisconnectCancelsRemoteRequest(t *testing.T) { onBothNetworks(t, testClientDisconnect) }
 
-func clientLeaves(t *testing.T, wires fabric) {
-	c := newCluster(t, wires, nil)
+func testClientDisconnect(t *testing.T, network testNetwork) {
+	c := newCluster(t, network, nil)
 	entered, gone := make(chan struct{}), make(chan struct{})
 	c.nodes["n1"].workers.handle("acme", func(w http.ResponseWriter, r *http.Request) {
 		entered <- struct{}{}
@@ -31,10 +32,10 @@ func clientLeaves(t *testing.T, wires fabric) {
 	})
 	large := post("acme", strings.Repeat("x", 100_000))
 	for name, text := range map[string]string{
-		"waiting for the answer": post("acme", "{}"),
-		"behind a large body":    large,
-		"within the body":        large[:90_000],
-		"within the answer":      strings.Replace(post("acme", "{}"), "Host:", "Accept: text/event-stream\r\nHost:", 1),
+		"waiting for the response": post("acme", "{}"),
+		"behind a large body":      large,
+		"within the body":          large[:90_000],
+		"within the response":      strings.Replace(post("acme", "{}"), "Host:", "Accept: text/event-stream\r\nHost:", 1),
 	} {
 		t.Run(name, func(t *testing.T) {
 			client := c.nodes["n2"].dial(t)
@@ -49,47 +50,46 @@ func clientLeaves(t *testing.T, wires fabric) {
 			select {
 			case <-gone:
 			case <-time.After(20 * time.Second):
-				t.Fatal("the worker was not told")
+				t.Fatal("the worker's request was not canceled")
 			}
 		})
 	}
 }
 
-// TestClientLeavesBeforeHandOver: while the tenant moves, and while its worker
-// starts on another node. Nobody is left waiting, and no worker is asked.
-func TestClientLeavesBeforeHandOver(t *testing.T) {
-	wires := newPlainFabric(t)
-	c := newCluster(t, wires, nil)
+// The client disconnects while the tenant moves, and while its worker starts on another node.
+func TestDisconnectBeforeHandOverReachesNoWorker(t *testing.T) {
+	network := newPlainNetwork(t)
+	c := newCluster(t, network, nil)
 	var seen atomic.Int64
 	c.nodes["n1"].workers.handle("acme", func(http.ResponseWriter, *http.Request) { seen.Add(1) })
 	c.assign("acme", "")
 	client := c.nodes["n2"].dial(t)
 	client.send(post("acme", "x"))
-	c.nodes["n2"].waits(t, 1)
+	c.nodes["n2"].waitForWaiting(t, 1)
 	client.Close()
-	c.nodes["n2"].waits(t, 0)
+	c.nodes["n2"].waitForWaiting(t, 0)
 
 	c.assign("acme", "n1")
-	open := c.nodes["n1"].workers.hold()
+	open := c.nodes["n1"].workers.blockStarts()
 	client = c.nodes["n2"].dial(t)
 	client.send(post("acme", "x"))
-	eventually(t, "the edge has asked", func() bool { return wires.open("n2", "n1") == 1 })
+	testbed.Eventually(t, "the stream to be opened", func() bool { return network.openStreams("n2", "n1") == 1 })
 	client.Close()
-	eventually(t, "the stream is closed", func() bool { return wires.open("n2", "n1") == 0 })
+	testbed.Eventually(t, "the stream to be closed", func() bool { return network.openStreams("n2", "n1") == 0 })
 	open()
 	c.nodes["n1"].workers.handle("globex", c.nodes["n1"].workers.echo)
-	c.nodes["n2"].ask(t, post("globex", "x"), 200, "n1 ")
+	c.nodes["n2"].roundTrip(t, post("globex", "x"), 200, "n1 ")
 	if seen.Load() != 0 {
 		t.Error("a request whose client had left was handed over")
 	}
 }
 
-// TestSlowReader: a client that does not read its answer stops its own worker
-// after a bounded number of bytes, and nobody else between the same two nodes.
-func TestSlowReader(t *testing.T) { onBoth(t, slowReader) }
+// A client that does not read its response blocks its own worker after a bounded number of bytes,
+// and does not affect other streams between the same two nodes.
+func TestSlowReaderBlocksOnlyItsOwnStream(t *testing.T) { onBothNetworks(t, testSlowReader) }
 
-func slowReader(t *testing.T, wires fabric) {
-	c := newCluster(t, wires, nil)
+func testSlowReader(t *testing.T, network testNetwork) {
+	c := newCluster(t, network, nil)
 	piece := bytes.Repeat([]byte("a"), 64<<10)
 	var written atomic.Int64
 	c.nodes["n1"].workers.handle("acme", func(w http.ResponseWriter, r *http.Request) {
@@ -107,14 +107,14 @@ func slowReader(t *testing.T, wires fabric) {
 		client.send(post("acme", "x"))
 		stuck = append(stuck, client)
 	}
-	// They are stuck when nothing is written while others are served the same way.
+	// The streams are blocked once they make no progress while other requests are served.
 	for last := int64(-1); last <= 0 || last != written.Load(); {
 		last = written.Load()
 		for range 50 {
-			c.nodes["n2"].ask(t, post("globex", "x"), 200, "n1 ")
+			c.nodes["n2"].roundTrip(t, post("globex", "x"), 200, "n1 ")
 		}
 	}
-	// Sockets of two hops, the window and the buffers: a few MiB each.
+	// Each stream can buffer a few MiB in the sockets of two hops, the window and the copy buffers.
 	if n := written.Load(); n > int64(len(stuck))*32<<20 {
 		t.Errorf("%d MiB were taken for %d clients that read nothing", n>>20, len(stuck))
 	}
@@ -123,25 +123,29 @@ func slowReader(t *testing.T, wires fabric) {
 	}
 }
 
-// TestStuckUploads: a worker that does not read its requests costs the other
-// tenants nothing.
-func TestStuckUploads(t *testing.T) { onBoth(t, stuckUploads) }
+// A worker that does not read its requests must not affect other tenants.
+func TestStuckUploadsDoNotBlockOtherTenants(t *testing.T) { onBothNetworks(t, testStuckUploads) }
 
-func stuckUploads(t *testing.T, wires fabric) {
-	c := newCluster(t, wires, nil)
+func testStuckUploads(t *testing.T, network testNetwork) {
+	c := newCluster(t, network, nil)
 	release := make(chan struct{})
 	entered := make(chan struct{}, 16)
 	c.nodes["n1"].workers.handle("acme", func(w http.ResponseWriter, r *http.Request) {
 		entered <- struct{}{}
 		<-release
 	})
-	for range 16 {
+	uploads := 16
+	if testing.Short() {
+		uploads = 4
+	}
+	request := []byte(post("acme", strings.Repeat("x", 16<<20)))
+	for range uploads {
 		client := c.nodes["n2"].dial(t)
-		go io.WriteString(client, post("acme", strings.Repeat("x", 16<<20))) // ends with the test's connection
+		go client.Write(request) // This returns when the test closes the connection.
 		<-entered
 	}
 	for range 50 {
-		c.nodes["n2"].ask(t, post("globex", "x"), 200, "n1 ")
+		c.nodes["n2"].roundTrip(t, post("globex", "x"), 200, "n1 ")
 	}
 	close(release)
 }

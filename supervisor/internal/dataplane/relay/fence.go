@@ -7,8 +7,8 @@ import (
 	"github.com/bulkhead-ai/bulkhead"
 )
 
-// sweepEvery is the minimum time between two checks of the streams by Run.
-const sweepEvery = 100 * time.Millisecond
+// minFenceInterval is the minimum time between two checks for streams of old epochs.
+const minFenceInterval = 100 * time.Millisecond
 
 // Run closes streams whose tenant has begun a newer epoch. The old worker's records are
 // no longer accepted, so its requests cannot succeed, and its node may have died
@@ -17,7 +17,7 @@ const sweepEvery = 100 * time.Millisecond
 func (r *Router) Run(ctx context.Context) {
 	for {
 		changed := r.cfg.Table.Changed()
-		r.sweep()
+		r.fenceOldStreams()
 		select {
 		case <-changed:
 		case <-ctx.Done():
@@ -25,13 +25,14 @@ func (r *Router) Run(ctx context.Context) {
 			return
 		}
 		select {
-		case <-time.After(sweepEvery):
+		case <-time.After(minFenceInterval):
 		case <-ctx.Done():
 		}
 	}
 }
 
-func (r *Router) sweep() {
+// fenceOldStreams schedules the closing of every stream whose tenant has begun a newer epoch.
+func (r *Router) fenceOldStreams() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for id, streams := range r.streams {
@@ -60,14 +61,14 @@ func (r *Router) fenceLocked(s *stream, epoch bulkhead.Epoch) {
 
 func (r *Router) closeAll() {
 	r.mu.Lock()
-	var left []*stream
+	var open []*stream
 	for _, streams := range r.streams {
 		for s := range streams {
-			left = append(left, s)
+			open = append(open, s)
 		}
 	}
 	r.mu.Unlock()
-	for _, s := range left {
+	for _, s := range open {
 		s.Close()
 	}
 }

@@ -20,18 +20,19 @@ import (
 	"github.com/bulkhead-ai/bulkhead/cluster/command"
 	"github.com/bulkhead-ai/bulkhead/cluster/state"
 	"github.com/bulkhead-ai/bulkhead/configs/manifest"
+	"github.com/bulkhead-ai/bulkhead/scripts/testbed"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/dataplane/gateway"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/dataplane/keytable"
 	"github.com/prometheus/client_golang/prometheus"
 	dto "github.com/prometheus/client_model/go"
 )
 
-// cluster is three nodes in this process: one state, of which every node has its
-// own look-up table, real gateways on loopback, and workers behind unix sockets.
+// cluster is three nodes in this process. They share one state, and each has its own key table, a
+// real gateway on loopback, and fake workers behind unix sockets.
 type cluster struct {
-	tb    testing.TB
-	wires fabric
-	nodes map[string]*node
+	tb      testing.TB
+	network testNetwork
+	nodes   map[string]*node
 
 	mu     sync.Mutex
 	st     *state.State
@@ -39,15 +40,15 @@ type cluster struct {
 	epochs map[bulkhead.TenantID]bulkhead.Epoch
 }
 
-// fabric connects the nodes.
-type fabric interface {
-	// attach makes a node known and reachable.
+// testNetwork connects the nodes of a test cluster.
+type testNetwork interface {
+	// attach adds a node to the network.
 	attach(id string) endpoint
-	// cut ends a node's connections and takes no new ones.
-	cut(id string)
+	// disconnect closes a node's connections and refuses new ones.
+	disconnect(id string)
 }
 
-// endpoint is a node's place in the fabric.
+// endpoint is a node's access to the network.
 type endpoint interface {
 	Dialer
 	Caller
@@ -55,33 +56,33 @@ type endpoint interface {
 	Calls
 }
 
-// node is one member.
+// node is one member of a test cluster.
 type node struct {
-	c       *cluster
-	id      string
-	table   *keytable.Table
-	router  *Router
-	gateway *gateway.Gateway
-	addr    string
-	workers *workers
-	lags    atomic.Bool // the table does not follow
-	held    atomic.Bool // the lease
-	over    chan struct{}
-	reg     *prometheus.Registry
+	c            *cluster
+	id           string
+	table        *keytable.Table
+	router       *Router
+	gateway      *gateway.Gateway
+	addr         string
+	workers      *fakeWorkers
+	lagging      atomic.Bool   // the key table is not updated
+	hasLease     atomic.Bool   // the node holds its lease
+	leaseExpired chan struct{} // closed to make WaitLeaseExpired return for this node
+	reg          *prometheus.Registry
 }
 
-func newCluster(tb testing.TB, wires fabric, change func(*Config)) *cluster {
+func newCluster(tb testing.TB, network testNetwork, change func(*Config)) *cluster {
 	tb.Helper()
-	c := &cluster{tb: tb, wires: wires, st: state.New(), nodes: map[string]*node{}, epochs: map[bulkhead.TenantID]bulkhead.Epoch{}}
-	c.must(&command.InitCluster{ID: "c1", CACert: []byte("cert"), CAKey: []byte("key"), Node: member("n1")})
+	c := &cluster{tb: tb, network: network, st: state.New(), nodes: map[string]*node{}, epochs: map[bulkhead.TenantID]bulkhead.Epoch{}}
+	c.apply(&command.InitCluster{ID: "c1", CACert: []byte("cert"), CAKey: []byte("key"), Node: member("n1")})
 	for _, id := range []string{"n2", "n3"} {
 		hash := sha256.Sum256([]byte(id))
-		c.must(&command.CreateJoinToken{ID: "t-" + id, Key: hash[:], ExpiresAt: epochStart.Add(time.Hour).UnixMilli()})
-		c.must(&command.JoinNode{Token: "t-" + id, Node: member(id)})
+		c.apply(&command.CreateJoinToken{ID: "t-" + id, Key: hash[:], ExpiresAt: epochStart.Add(time.Hour).UnixMilli()})
+		c.apply(&command.JoinNode{Token: "t-" + id, Node: member(id)})
 	}
 	for _, name := range []string{"acme", "globex"} {
-		c.must(team(name))
-		c.key(name, keyOf(name))
+		c.apply(tenantObjects(name))
+		c.createKey(name, keyOf(name))
 	}
 	for _, id := range []string{"n1", "n2", "n3"} {
 		c.nodes[id] = c.start(id, change)
@@ -97,7 +98,7 @@ func member(id string) command.Node {
 	return command.Node{ID: id, Addr: "127.0.0.1:1", Level: 1, DiskID: "disk-" + id, Boot: "boot-" + id}
 }
 
-func team(name string) *command.Apply {
+func tenantObjects(name string) *command.Apply {
 	id := bulkhead.TenantID(name)
 	return &command.Apply{Upsert: []manifest.Object{
 		{Ref: manifest.Ref{Kind: manifest.KindTenant, Name: name}, Spec: &manifest.Tenant{Owner: "o@x.example", CostCenter: "CC-1"}},
@@ -111,8 +112,8 @@ func team(name string) *command.Apply {
 
 func keyOf(tenant string) string { return "bh_" + tenant + "_0123456789abcdefghijklmnopqrstuv" }
 
-// must applies a command, and every node follows that does not lag.
-func (c *cluster) must(cmd command.Command) {
+// apply applies a command and updates the key table of every node that is not lagging.
+func (c *cluster) apply(cmd command.Command) {
 	c.tb.Helper()
 	if err := c.propose(cmd); err != nil {
 		c.tb.Fatalf("%T: %v", cmd, err)
@@ -135,37 +136,37 @@ func (c *cluster) propose(cmd command.Command) error {
 		return err
 	}
 	for _, n := range c.nodes {
-		n.follow()
+		n.syncTable()
 	}
 	return nil
 }
 
-func (n *node) follow() {
-	if !n.lags.Load() {
+func (n *node) syncTable() {
+	if !n.lagging.Load() {
 		n.table.Sync(n.c.st)
 	}
 }
 
-func (c *cluster) key(tenant, secret string) {
+func (c *cluster) createKey(tenant, secret string) {
 	c.tb.Helper()
 	h := sha256.Sum256([]byte(secret))
-	c.must(&command.CreateKey{Key: command.Key{
+	c.apply(&command.CreateKey{Key: command.Key{
 		ID: bulkhead.KeyID("key_" + secret[len(secret)-20:] + tenant), Hash: h[:], Display: "bh_...", Tenant: bulkhead.TenantID(tenant),
 		Project: "chat", Env: "prod", Account: "bot",
 	}})
 }
 
-// assign moves a tenant; "" takes it from everybody.
+// assign assigns a tenant to node, or to no node if node is empty.
 func (c *cluster) assign(tenant, node string) {
 	c.tb.Helper()
 	t, _ := c.st.View().Tenant(bulkhead.TenantID(tenant))
 	if t.Assigned != node {
-		c.must(&command.Assign{Moves: []command.Move{{Tenant: t.ID, From: t.Assigned, To: node}}})
+		c.apply(&command.Assign{Moves: []command.Move{{Tenant: t.ID, From: t.Assigned, To: node}}})
 	}
 }
 
-// begin begins an epoch, as the start of a worker does.
-func (c *cluster) begin(tenant bulkhead.TenantID, node string) (bulkhead.Epoch, error) {
+// beginEpoch begins an epoch, as starting a worker does.
+func (c *cluster) beginEpoch(tenant bulkhead.TenantID, node string) (bulkhead.Epoch, error) {
 	if err := c.propose(&command.BeginEpoch{Tenant: tenant, Node: node, PublicKey: make([]byte, 32)}); err != nil {
 		return 0, err
 	}
@@ -179,18 +180,18 @@ func (c *cluster) start(id string, change func(*Config)) *node {
 	if err != nil {
 		tb.Fatal(err)
 	}
-	n := &node{c: c, id: id, table: keytable.NewTable(), addr: l.Addr().String(), over: make(chan struct{}), reg: prometheus.NewRegistry()}
+	n := &node{c: c, id: id, table: keytable.NewTable(), addr: l.Addr().String(), leaseExpired: make(chan struct{}), reg: prometheus.NewRegistry()}
 	n.table.Sync(c.st)
-	n.held.Store(true)
-	n.workers = &workers{node: n, serving: map[bulkhead.TenantID]*worker{}, handlers: map[bulkhead.TenantID]http.HandlerFunc{}}
-	place := c.wires.attach(id)
+	n.hasLease.Store(true)
+	n.workers = &fakeWorkers{node: n, serving: map[bulkhead.TenantID]*fakeWorker{}, handlers: map[bulkhead.TenantID]http.HandlerFunc{}}
+	placement := c.network.attach(id)
 	cfg := Config{
-		Node: id, Table: n.table, Workers: n.workers, Dialer: place, Caller: place, HoldsLease: n.held.Load, Metrics: n.reg,
+		Node: id, Table: n.table, Workers: n.workers, Dialer: placement, Caller: placement, HoldsLease: n.hasLease.Load, Metrics: n.reg,
 		AdmitRemote: func(t bulkhead.TenantID) (func(), error) { return n.gateway.AdmitRemote(t) },
 		Members:     func() []string { return []string{"n1", "n2", "n3"} },
 		WaitLeaseExpired: func(ctx context.Context, node string) error {
 			select {
-			case <-c.nodes[node].over:
+			case <-c.nodes[node].leaseExpired:
 				return nil
 			case <-ctx.Done():
 				return ctx.Err()
@@ -204,12 +205,12 @@ func (c *cluster) start(id string, change func(*Config)) *node {
 	if n.router, err = New(cfg); err != nil {
 		tb.Fatal(err)
 	}
-	n.gateway, err = gateway.New(gateway.Config{Listener: l, Keys: &keys{n.table, &n.held}, Tokens: persons{n}, Workers: n.router,
+	n.gateway, err = gateway.New(gateway.Config{Listener: l, Keys: &tableKeys{n.table, &n.hasLease}, Tokens: fakeTokens{n}, Workers: n.router,
 		TenantLimits: gateway.TenantLimits{InFlight: 128, RejectionDelay: time.Millisecond}})
 	if err != nil {
 		tb.Fatal(err)
 	}
-	n.router.Register(place, place)
+	n.router.Register(placement, placement)
 	ctx, cancel := context.WithCancel(context.Background())
 	var wg sync.WaitGroup
 	wg.Go(func() { n.router.Run(ctx) })
@@ -220,14 +221,14 @@ func (c *cluster) start(id string, change func(*Config)) *node {
 	})
 	tb.Cleanup(func() {
 		n.gateway.Close()
-		c.wires.cut(id)
+		c.network.disconnect(id)
 		cancel()
 		wg.Wait()
 		n.workers.close()
-		eventually(tb, "no request waits at "+id, func() bool { return n.router.metrics.waiting.Load() == 0 })
-		eventually(tb, "no stream is hosted by "+id, func() bool { return n.router.metrics.hosting.Load() == 0 })
-		eventually(tb, "every hold of "+id+" is released", func() bool { return n.workers.holds.Load() == 0 })
-		eventually(tb, "no stream is remembered by "+id, func() bool {
+		testbed.Eventually(tb, "requests to stop waiting at "+id, func() bool { return n.router.metrics.waiting.Load() == 0 })
+		testbed.Eventually(tb, "inbound streams to close at "+id, func() bool { return n.router.metrics.inbound.Load() == 0 })
+		testbed.Eventually(tb, "worker handles to be released at "+id, func() bool { return n.workers.handles.Load() == 0 })
+		testbed.Eventually(tb, "outbound streams to close at "+id, func() bool {
 			n.router.mu.Lock()
 			defer n.router.mu.Unlock()
 			return len(n.router.streams) == 0
@@ -236,12 +237,12 @@ func (c *cluster) start(id string, change func(*Config)) *node {
 	return n
 }
 
-type keys struct {
+type tableKeys struct {
 	table *keytable.Table
 	ready *atomic.Bool
 }
 
-func (k *keys) Lookup(hash *[32]byte) (gateway.Identity, bool) {
+func (k *tableKeys) Lookup(hash *[32]byte) (gateway.Identity, bool) {
 	e := k.table.Lookup(hash)
 	if e == nil {
 		return gateway.Identity{}, false
@@ -249,7 +250,7 @@ func (k *keys) Lookup(hash *[32]byte) (gateway.Identity, bool) {
 	return gateway.Identity{Tenant: e.Tenant, Key: e.KeyID, Rev: e.Rev(), Revoked: e.Revoked, TenantSuspended: e.TenantSuspended()}, true
 }
 
-func (k *keys) Ready() bool { return k.ready.Load() }
+func (k *tableKeys) Ready() bool { return k.ready.Load() }
 
 // client is one client connection.
 type client struct {
@@ -264,7 +265,7 @@ func (n *node) dial(tb testing.TB) *client {
 	if err != nil {
 		tb.Fatal(err)
 	}
-	c.SetDeadline(time.Now().Add(30 * time.Second)) // a bound on hanging
+	c.SetDeadline(time.Now().Add(30 * time.Second)) // Fail instead of hanging.
 	tb.Cleanup(func() { c.Close() })
 	return &client{Conn: c, tb: tb, r: bufio.NewReader(c)}
 }
@@ -276,11 +277,11 @@ func (c *client) send(text string) {
 	}
 }
 
-func (c *client) answer() (*http.Response, string) {
+func (c *client) readResponse() (*http.Response, string) {
 	c.tb.Helper()
 	res, err := http.ReadResponse(c.r, nil)
 	if err != nil {
-		c.tb.Fatalf("read answer: %v", err)
+		c.tb.Fatalf("read response: %v", err)
 	}
 	body, err := io.ReadAll(res.Body)
 	if err != nil {
@@ -289,7 +290,7 @@ func (c *client) answer() (*http.Response, string) {
 	return res, string(body)
 }
 
-// post is a request with the tenant's key.
+// post returns the text of a POST request with the tenant's key.
 func post(tenant, body string) string { return postWith(keyOf(tenant), body) }
 
 func postWith(key, body string) string {
@@ -297,8 +298,8 @@ func postWith(key, body string) string {
 		fmt.Sprintf("Content-Length: %d\r\n\r\n", len(body)) + body
 }
 
-// ask sends a request and expects an answer.
-func (n *node) ask(tb testing.TB, request string, status int, contains string) *http.Response {
+// roundTrip sends a request on a new connection and checks the response's status and body.
+func (n *node) roundTrip(tb testing.TB, request string, status int, contains string) *http.Response {
 	tb.Helper()
 	c := n.dial(tb)
 	c.send(request)
@@ -307,15 +308,15 @@ func (n *node) ask(tb testing.TB, request string, status int, contains string) *
 
 func (c *client) expect(status int, contains string) *http.Response {
 	c.tb.Helper()
-	res, body := c.answer()
+	res, body := c.readResponse()
 	if res.StatusCode != status || !strings.Contains(body, contains) {
 		c.tb.Fatalf("%d %.300s; want %d with %q", res.StatusCode, body, status, contains)
 	}
 	return res
 }
 
-// count reads a counter of the node's edge.
-func (n *node) count(tb testing.TB, c prometheus.Counter) int {
+// counterValue returns the value of a Prometheus counter.
+func (n *node) counterValue(tb testing.TB, c prometheus.Counter) int {
 	tb.Helper()
 	var m dto.Metric
 	if err := c.Write(&m); err != nil {
@@ -324,19 +325,9 @@ func (n *node) count(tb testing.TB, c prometheus.Counter) int {
 	return int(m.GetCounter().GetValue())
 }
 
-// eventually waits for something that another goroutine does.
-func eventually(tb testing.TB, what string, ok func() bool) {
-	tb.Helper()
-	for end := time.Now().Add(2 * time.Minute); !ok(); time.Sleep(time.Millisecond) {
-		if time.Now().After(end) {
-			tb.Fatalf("never: %s", what)
-		}
-	}
-}
+var errDisconnected = errors.New("the network is cut")
 
-var errCut = errors.New("the network is cut")
-
-func decode(in any, raw *json.RawMessage) error {
+func toRawJSON(in any, raw *json.RawMessage) error {
 	b, err := json.Marshal(in)
 	*raw = b
 	return err

@@ -14,14 +14,14 @@ var _ Workers = Local{}
 
 // Acquire implements Workers.
 func (l Local) Acquire(ctx context.Context, tenant bulkhead.TenantID) (WorkerHandle, error) {
-	lease, err := l.Manager.Acquire(ctx, tenant)
+	handle, err := l.Manager.Acquire(ctx, tenant)
 	if err != nil {
-		return nil, err // not lease: a nil *tenants.WorkerHandle would be a Lease
+		return nil, err // Returning the nil pointer would make a non-nil interface.
 	}
-	return lease, nil
+	return handle, nil
 }
 
-// WaitPolicy implements Workers.
-func (l Local) WaitPolicy(ctx context.Context, tenant bulkhead.TenantID, rev uint64) error {
+// WaitConfig implements Workers.
+func (l Local) WaitConfig(ctx context.Context, tenant bulkhead.TenantID, rev uint64) error {
 	return l.Manager.WaitConfig(ctx, tenant, rev)
 }

@@ -13,21 +13,23 @@ import (
 	"testing"
 	"time"
 
+	"github.com/bulkhead-ai/bulkhead/scripts/testbed"
 	"github.com/bulkhead-ai/bulkhead/worker/control"
 )
 
-// waits lets the test go on once so many requests wait at the node.
-func (n *node) waits(t *testing.T, calls int64) {
+// waitForWaiting blocks until exactly calls requests are waiting on the node.
+func (n *node) waitForWaiting(t *testing.T, calls int64) {
 	t.Helper()
-	eventually(t, "a request waits", func() bool { return n.router.metrics.waiting.Load() == calls })
+	testbed.Eventually(t, "requests to be waiting", func() bool { return n.router.metrics.waiting.Load() == calls })
 }
 
-// TestRequestsWaitWhileTheTenantMoves: from node to node and through nobody's
-// hands; every request is answered, by the node that has it in the end.
-func TestRequestsWaitWhileTheTenantMoves(t *testing.T) { onBoth(t, requestsWaitWhileTheTenantMoves) }
+// While the tenant is unassigned, its requests wait. The node that gets the tenant serves them all.
+func TestRequestsWaitWhileTheTenantMoves(t *testing.T) {
+	onBothNetworks(t, testRequestsWaitWhileTenantMoves)
+}
 
-func requestsWaitWhileTheTenantMoves(t *testing.T, wires fabric) {
-	c := newCluster(t, wires, nil)
+func testRequestsWaitWhileTenantMoves(t *testing.T, network testNetwork) {
+	c := newCluster(t, network, nil)
 	c.assign("acme", "")
 	var clients []*client
 	for _, id := range []string{"n1", "n2", "n3"} {
@@ -36,73 +38,71 @@ func requestsWaitWhileTheTenantMoves(t *testing.T, wires fabric) {
 		clients = append(clients, client)
 	}
 	for _, id := range []string{"n1", "n2", "n3"} {
-		c.nodes[id].waits(t, 1)
+		c.nodes[id].waitForWaiting(t, 1)
 	}
-	c.nodes["n2"].ask(t, post("globex", "unmoved"), 200, "n1 ") // others are not concerned
+	c.nodes["n2"].roundTrip(t, post("globex", "unmoved"), 200, "n1 ") // Other tenants are not affected.
 	c.assign("acme", "n3")
 	for _, client := range clients {
 		client.expect(200, "n3 ")
 	}
 	c.assign("acme", "n2")
-	c.nodes["n3"].ask(t, post("acme", ""), 200, "n2 ")
+	c.nodes["n3"].roundTrip(t, post("acme", ""), 200, "n2 ")
 }
 
-// TestWaitIsBounded: in time, in number and in bytes.
-func TestWaitIsBounded(t *testing.T) {
+func TestWaitingIsLimitedInTimeCountAndBytes(t *testing.T) {
 	t.Run("time", func(t *testing.T) {
-		c := newCluster(t, newPlainFabric(t), func(cfg *Config) { cfg.MoveTimeout = 50 * time.Millisecond })
+		c := newCluster(t, newPlainNetwork(t), func(cfg *Config) { cfg.MoveTimeout = 50 * time.Millisecond })
 		c.assign("acme", "")
-		res := c.nodes["n1"].ask(t, post("acme", ""), 503, "tenant_unavailable")
+		res := c.nodes["n1"].roundTrip(t, post("acme", ""), 503, "tenant_unavailable")
 		if res.Header.Get("Retry-After") == "" {
 			t.Errorf("no Retry-After in %v", res.Header)
 		}
-		if n := c.nodes["n1"].count(t, c.nodes["n1"].router.metrics.expired); n != 1 {
+		if n := c.nodes["n1"].counterValue(t, c.nodes["n1"].router.metrics.expired); n != 1 {
 			t.Errorf("%d counted", n)
 		}
 	})
 	t.Run("number", func(t *testing.T) {
-		c := newCluster(t, newPlainFabric(t), func(cfg *Config) { cfg.MaxWaitingRequests = 1 })
+		c := newCluster(t, newPlainNetwork(t), func(cfg *Config) { cfg.MaxWaitingRequests = 1 })
 		c.assign("acme", "")
 		c.assign("globex", "")
 		first, other := c.nodes["n2"].dial(t), c.nodes["n2"].dial(t)
 		first.send(post("acme", ""))
-		c.nodes["n2"].waits(t, 1)
-		c.nodes["n2"].ask(t, post("acme", ""), 503, "tenant_unavailable")
-		other.send(post("globex", "")) // has a room of its own
-		c.nodes["n2"].waits(t, 2)
+		c.nodes["n2"].waitForWaiting(t, 1)
+		c.nodes["n2"].roundTrip(t, post("acme", ""), 503, "tenant_unavailable")
+		other.send(post("globex", "")) // Each tenant has its own limit.
+		c.nodes["n2"].waitForWaiting(t, 2)
 		c.assign("acme", "n1")
 		c.assign("globex", "n1")
 		first.expect(200, "n1 ")
 		other.expect(200, "n1 ")
 	})
 	t.Run("bytes", func(t *testing.T) {
-		c := newCluster(t, newPlainFabric(t), func(cfg *Config) { cfg.MaxWaitingBytes = 10 << 10 })
+		c := newCluster(t, newPlainNetwork(t), func(cfg *Config) { cfg.MaxWaitingBytes = 10 << 10 })
 		c.assign("acme", "")
-		c.nodes["n2"].ask(t, post("acme", strings.Repeat("x", 20<<10)), 503, "tenant_unavailable")
+		c.nodes["n2"].roundTrip(t, post("acme", strings.Repeat("x", 20<<10)), 503, "tenant_unavailable")
 		small := c.nodes["n2"].dial(t)
 		small.send(post("acme", "x"))
-		c.nodes["n2"].waits(t, 1)
+		c.nodes["n2"].waitForWaiting(t, 1)
 		c.assign("acme", "n3")
 		small.expect(200, "n3 ")
 	})
 }
 
-// TestOwnerDiesBeforeHandOver: its worker was still starting, so the next owner
-// serves the request, once.
-func TestOwnerDiesBeforeHandOver(t *testing.T) {
-	wires := newPlainFabric(t)
-	c := newCluster(t, wires, nil)
+// The worker was still starting, so the next owner serves the request exactly once.
+func TestRequestIsRetriedIfOwnerDiesBeforeHandOver(t *testing.T) {
+	network := newPlainNetwork(t)
+	c := newCluster(t, network, nil)
 	var seen [3]atomic.Int64
 	for i, id := range []string{"n1", "n2", "n3"} {
 		w := c.nodes[id].workers
 		w.handle("acme", func(out http.ResponseWriter, r *http.Request) { seen[i].Add(1); w.echo(out, r) })
 	}
-	open := c.nodes["n1"].workers.hold()
+	open := c.nodes["n1"].workers.blockStarts()
 	client := c.nodes["n2"].dial(t)
 	client.send(post("acme", "x"))
-	eventually(t, "the edge has asked", func() bool { return wires.open("n2", "n1") == 1 })
-	wires.cut("n1")
-	c.nodes["n2"].waits(t, 1)
+	testbed.Eventually(t, "the stream to be opened", func() bool { return network.openStreams("n2", "n1") == 1 })
+	network.disconnect("n1")
+	c.nodes["n2"].waitForWaiting(t, 1)
 	c.assign("acme", "n3")
 	client.expect(200, "n3 ")
 	open()
@@ -111,13 +111,12 @@ func TestOwnerDiesBeforeHandOver(t *testing.T) {
 	}
 }
 
-// TestSilentOwner: a node that takes the stream and says nothing is left for the
-// one that the tenant is assigned to next, at once.
-func TestSilentOwner(t *testing.T) {
-	wires := newPlainFabric(t)
-	c := newCluster(t, wires, nil)
+// The request moves on as soon as the tenant is reassigned, or retries after KeepaliveTimeout.
+func TestUnresponsiveOwnerIsAbandoned(t *testing.T) {
+	network := newPlainNetwork(t)
+	c := newCluster(t, network, nil)
 	asked := make(chan struct{}, 8)
-	wires.places["n1"].HandleStream(ServiceTenant, func(ctx context.Context, _ string, conn net.Conn) {
+	network.endpoints["n1"].HandleStream(ServiceTenant, func(ctx context.Context, _ string, conn net.Conn) {
 		defer conn.Close()
 		asked <- struct{}{}
 		<-ctx.Done()
@@ -128,11 +127,11 @@ func TestSilentOwner(t *testing.T) {
 	c.assign("acme", "n3")
 	client.expect(200, "n3 ")
 
-	impatient := newPlainFabric(t)
+	impatient := newPlainNetwork(t)
 	c = newCluster(t, impatient, func(cfg *Config) { cfg.KeepaliveTimeout = 20 * time.Millisecond })
 	var tries atomic.Int64
 	serve := c.nodes["n1"].router.ServeTenant
-	impatient.places["n1"].HandleStream(ServiceTenant, func(ctx context.Context, peer string, conn net.Conn) {
+	impatient.endpoints["n1"].HandleStream(ServiceTenant, func(ctx context.Context, peer string, conn net.Conn) {
 		if tries.Add(1) == 1 {
 			defer conn.Close()
 			<-ctx.Done()
@@ -140,26 +139,26 @@ func TestSilentOwner(t *testing.T) {
 		}
 		serve(ctx, peer, conn)
 	})
-	c.nodes["n2"].ask(t, post("acme", "x"), 200, "n1 ")
+	c.nodes["n2"].roundTrip(t, post("acme", "x"), 200, "n1 ")
 	if tries.Load() < 2 {
-		t.Error("the request was answered by a silent node")
+		t.Error("the request was not retried")
 	}
 }
 
-// TestSlowStartIsWaitedFor: an owner that works on it keeps the request longer
-// than the wait for an owner lasts, and than an owner may be silent.
-func TestSlowStartIsWaitedFor(t *testing.T) { onBoth(t, slowStartIsWaitedFor) }
+// Keepalives from an owner that is starting the worker extend the wait beyond MoveTimeout.
+func TestRequestWaitsForSlowWorkerStart(t *testing.T) { onBothNetworks(t, testSlowStart) }
 
-func slowStartIsWaitedFor(t *testing.T, wires fabric) {
-	t.Parallel() // it only waits
+func testSlowStart(t *testing.T, network testNetwork) {
+	t.Parallel() // The test mostly sleeps.
 	const silence = 3 * time.Second
-	c := newCluster(t, wires, func(cfg *Config) {
-		cfg.MoveTimeout, cfg.AcquireTimeout, cfg.KeepaliveTimeout = silence, time.Minute, silence
+	c := newCluster(t, network, func(cfg *Config) {
+		cfg.MoveTimeout, cfg.KeepaliveTimeout = silence, silence
+		cfg.AcquireTimeout = time.Minute
 		if cfg.Node == "n1" {
-			cfg.KeepaliveTimeout = silence / 12 // 36 signs of life within the time that allows none to be missing
+			cfg.KeepaliveTimeout = silence / 12 // Send 36 keepalives per timeout, to tolerate a busy machine.
 		}
 	})
-	open := c.nodes["n1"].workers.hold()
+	open := c.nodes["n1"].workers.blockStarts()
 	client := c.nodes["n2"].dial(t)
 	client.send(post("acme", "x"))
 	time.Sleep(silence + silence/10)
@@ -167,25 +166,29 @@ func slowStartIsWaitedFor(t *testing.T, wires fabric) {
 	client.expect(200, "n1 ")
 }
 
-// TestAStartIsNotWaitedForWithoutEnd: a worker that does not get ready, as one whose copies lack a
-// majority, costs a request AcquireTimeout, on its node and on the others.
-func TestAStartIsNotWaitedForWithoutEnd(t *testing.T) { onBoth(t, aStartIsNotWaitedForWithoutEnd) }
+// A worker may never become ready, for example if its journal has no quorum. This holds for local
+// and for relayed requests.
+func TestWaitForWorkerStartEndsAtAcquireTimeout(t *testing.T) { onBothNetworks(t, testStartTimeout) }
 
-func aStartIsNotWaitedForWithoutEnd(t *testing.T, wires fabric) {
-	c := newCluster(t, wires, func(cfg *Config) {
-		cfg.MoveTimeout, cfg.AcquireTimeout, cfg.KeepaliveTimeout = 200*time.Millisecond, 400*time.Millisecond, 300*time.Millisecond
+func testStartTimeout(t *testing.T, network testNetwork) {
+	c := newCluster(t, network, func(cfg *Config) {
+		cfg.MoveTimeout = 200 * time.Millisecond
+		cfg.AcquireTimeout = 400 * time.Millisecond
+		cfg.KeepaliveTimeout = 300 * time.Millisecond
 	})
-	defer c.nodes["n1"].workers.hold()()
+	defer c.nodes["n1"].workers.blockStarts()()
 	for _, id := range []string{"n1", "n2"} {
-		c.nodes[id].ask(t, post("acme", "x"), 503, "tenant_unavailable")
+		c.nodes[id].roundTrip(t, post("acme", "x"), 503, "tenant_unavailable")
 	}
 }
 
-// TestOwnerDiesAfterHandOver: the next owner gets the request, marked as sent before.
-func TestOwnerDiesAfterHandOver(t *testing.T) { onBoth(t, ownerDiesAfterHandOver) }
+// The next owner receives the request marked as resent.
+func TestRequestIsResentIfOwnerDiesAfterHandOver(t *testing.T) {
+	onBothNetworks(t, testOwnerDiesAfterHandOver)
+}
 
-func ownerDiesAfterHandOver(t *testing.T, wires fabric) {
-	c := newCluster(t, wires, nil)
+func testOwnerDiesAfterHandOver(t *testing.T, network testNetwork) {
+	c := newCluster(t, network, nil)
 	entered := make(chan struct{})
 	var seen atomic.Int64
 	for _, id := range []string{"n1", "n3"} {
@@ -203,19 +206,20 @@ func ownerDiesAfterHandOver(t *testing.T, wires fabric) {
 	client.send(post("acme", "x"))
 	<-entered
 	c.assign("acme", "n3")
-	wires.cut("n1")
+	network.disconnect("n1")
 	client.expect(200, "looked up <nil>")
 	if seen.Load() != 1 {
 		t.Errorf("workers saw the request %d times", seen.Load())
 	}
 }
 
-// TestWorkerDiesAfterHandOver: the owner's next worker gets the request, marked as sent
-// before.
-func TestWorkerDiesAfterHandOver(t *testing.T) { onBoth(t, workerDiesAfterHandOver) }
+// The owner's next worker receives the request marked as resent.
+func TestRequestIsResentIfWorkerDiesAfterHandOver(t *testing.T) {
+	onBothNetworks(t, testWorkerDiesAfterHandOver)
+}
 
-func workerDiesAfterHandOver(t *testing.T, wires fabric) {
-	c := newCluster(t, wires, nil)
+func testWorkerDiesAfterHandOver(t *testing.T, network testNetwork) {
+	c := newCluster(t, network, nil)
 	entered := make(chan struct{}, 1)
 	c.nodes["n1"].workers.handle("acme", func(w http.ResponseWriter, r *http.Request) {
 		if d, err := control.ParseRequestMeta(r.Header); err != nil || d.Retried {
@@ -232,14 +236,13 @@ func workerDiesAfterHandOver(t *testing.T, wires fabric) {
 	client.expect(200, "looked up <nil>")
 }
 
-// TestCutStreamEndsWithAnError: an event stream ends with an error event, a plain
-// answer in the middle of its body by the end of the connection.
-func TestCutStreamEndsWithAnError(t *testing.T) { onBoth(t, cutStreamEndsWithAnError) }
+// An event stream ends with an error event, and any other response with an aborted connection.
+func TestBrokenStreamEndsResponseWithError(t *testing.T) { onBothNetworks(t, testBrokenStream) }
 
-func cutStreamEndsWithAnError(t *testing.T, wires fabric) {
-	c := newCluster(t, wires, nil)
+func testBrokenStream(t *testing.T, network testNetwork) {
+	c := newCluster(t, network, nil)
 	half := make(chan struct{}, 1)
-	answer := func(kind string) http.HandlerFunc {
+	respondWith := func(kind string) http.HandlerFunc {
 		return func(w http.ResponseWriter, r *http.Request) {
 			w.Header().Set("Content-Type", kind)
 			w.Write([]byte("data: 1\n\n"))
@@ -248,8 +251,8 @@ func cutStreamEndsWithAnError(t *testing.T, wires fabric) {
 			<-r.Context().Done()
 		}
 	}
-	c.nodes["n1"].workers.handle("acme", answer("text/event-stream"))
-	c.nodes["n1"].workers.handle("globex", answer("application/json"))
+	c.nodes["n1"].workers.handle("acme", respondWith("text/event-stream"))
+	c.nodes["n1"].workers.handle("globex", respondWith("application/json"))
 	streaming, plain := c.nodes["n2"].dial(t), c.nodes["n2"].dial(t)
 	streaming.send(post("acme", "x"))
 	plain.send(post("globex", "x"))
@@ -263,22 +266,21 @@ func cutStreamEndsWithAnError(t *testing.T, wires fabric) {
 		}
 		bodies = append(bodies, res.Body)
 	}
-	wires.cut("n1")
+	network.disconnect("n1")
 	if body, err := io.ReadAll(bodies[0]); err != nil || !strings.Contains(string(body), "upstream_outcome_unknown") {
-		t.Errorf("a cut stream ended with %q %v", body, err)
+		t.Errorf("the broken stream ended with %q %v", body, err)
 	}
 	if body, err := io.ReadAll(bodies[1]); !errors.Is(err, io.ErrUnexpectedEOF) {
-		t.Errorf("a cut answer ended with %q %v", body, err)
+		t.Errorf("the broken response ended with %q %v", body, err)
 	}
 }
 
-// TestStreamIsFenced: the network says nothing, but the tenant's next epoch has
-// begun elsewhere, so nothing that the old owner says can count. The new owner gets the
-// request, marked as sent before.
-func TestStreamIsFenced(t *testing.T) { onBoth(t, streamIsFenced) }
+// The network reports no failure, but the tenant's next epoch has begun on another node. The new
+// owner receives the request marked as resent.
+func TestStreamOfOldEpochIsClosed(t *testing.T) { onBothNetworks(t, testStreamOfOldEpoch) }
 
-func streamIsFenced(t *testing.T, wires fabric) {
-	c := newCluster(t, wires, nil)
+func testStreamOfOldEpoch(t *testing.T, network testNetwork) {
+	c := newCluster(t, network, nil)
 	entered := make(chan struct{}, 1)
 	c.nodes["n1"].workers.handle("acme", func(_ http.ResponseWriter, r *http.Request) {
 		entered <- struct{}{}
@@ -288,95 +290,89 @@ func streamIsFenced(t *testing.T, wires fabric) {
 	client.send(post("acme", "x"))
 	<-entered
 	c.assign("acme", "n3")
-	c.nodes["n3"].ask(t, post("acme", "y"), 200, "n3 ") // begins the epoch
+	c.nodes["n3"].roundTrip(t, post("acme", "y"), 200, "n3 ") // This begins the next epoch.
 	client.expect(200, "n3 ")
-	if n := c.nodes["n2"].count(t, c.nodes["n2"].router.metrics.fenced); n != 1 {
+	if n := c.nodes["n2"].counterValue(t, c.nodes["n2"].router.metrics.fenced); n != 1 {
 		t.Errorf("%d streams fenced", n)
 	}
 }
 
-// lateClose is a connection whose reader wakes before Close has any effect.
-type lateClose struct{ net.Conn }
+// noopCloseConn simulates a connection whose reader wakes up before Close takes effect.
+type noopCloseConn struct{ net.Conn }
 
-func (lateClose) Close() error { return nil }
+func (noopCloseConn) Close() error { return nil }
 
-func TestClosedStreamHasNotTimedOut(t *testing.T) {
+func TestReadOnClosedStreamIsNotATimeout(t *testing.T) {
 	conn, peer := net.Pipe()
 	defer peer.Close()
-	s := &stream{Conn: lateClose{conn}, router: &Router{}}
+	s := &stream{Conn: noopCloseConn{conn}, router: &Router{}}
 	s.Close()
 	if _, err := s.Read(make([]byte, 1)); !errors.Is(err, net.ErrClosed) {
 		t.Error(err)
 	}
 }
 
-// TestKeyMadeAMomentAgo: the owner may be behind the node that the client uses,
-// or the other way round; the key works at once, and not before the owner knows
-// of it.
-func TestKeyMadeAMomentAgo(t *testing.T) {
-	c := newCluster(t, newPlainFabric(t), nil)
+// The owner is behind the ingress node. The request waits until the owner has the new key.
+func TestNewKeyWaitsForLaggingOwner(t *testing.T) {
+	c := newCluster(t, newPlainNetwork(t), nil)
 	owner := c.nodes["n1"]
-	owner.lags.Store(true)
+	owner.lagging.Store(true)
 	fresh := "bh_fresh_0123456789abcdefghijklmnopqrstuvwx"
-	c.key("acme", fresh)
+	c.createKey("acme", fresh)
 	client := c.nodes["n2"].dial(t)
 	client.send(postWith(fresh, "x"))
-	eventually(t, "the owner was asked", func() bool { return owner.router.metrics.hosting.Load() == 0 && owner.workers.holds.Load() == 0 })
-	if owner.count(t, owner.router.metrics.served) != 0 {
-		t.Fatal("served by an owner that does not know the key")
+	testbed.Eventually(t, "the owner to be idle", func() bool { return owner.router.metrics.inbound.Load() == 0 && owner.workers.handles.Load() == 0 })
+	if owner.counterValue(t, owner.router.metrics.served) != 0 {
+		t.Fatal("served by an owner that does not have the key")
 	}
-	owner.lags.Store(false)
-	owner.follow()
+	owner.lagging.Store(false)
+	owner.syncTable()
 	client.expect(200, "n1 ")
 }
 
-// TestOwnerBehind: an owner that does not catch up refuses, and the edge goes on
-// trying within its time.
-func TestOwnerBehind(t *testing.T) {
-	c := newCluster(t, newPlainFabric(t), func(cfg *Config) { cfg.MoveTimeout = 60 * time.Millisecond })
-	c.nodes["n1"].lags.Store(true)
-	c.key("acme", "bh_fresh_0123456789abcdefghijklmnopqrstuvwx")
-	c.nodes["n2"].ask(t, postWith("bh_fresh_0123456789abcdefghijklmnopqrstuvwx", "x"), 503, "tenant_unavailable")
+func TestRequestTimesOutIfOwnerNeverCatchesUp(t *testing.T) {
+	c := newCluster(t, newPlainNetwork(t), func(cfg *Config) { cfg.MoveTimeout = 60 * time.Millisecond })
+	c.nodes["n1"].lagging.Store(true)
+	c.createKey("acme", "bh_fresh_0123456789abcdefghijklmnopqrstuvwx")
+	c.nodes["n2"].roundTrip(t, postWith("bh_fresh_0123456789abcdefghijklmnopqrstuvwx", "x"), 503, "tenant_unavailable")
 }
 
-// TestLease: a node without one hands nothing to its workers, but carries known
-// keys to an owner that has one, and does not call an unknown key wrong.
-func TestLease(t *testing.T) {
-	c := newCluster(t, newPlainFabric(t), nil)
-	c.nodes["n1"].ask(t, post("acme", "x"), 200, "n1 ")
-	c.nodes["n1"].held.Store(false)
+// It still relays requests with known keys, and responds to unknown keys with 503 instead of 401.
+func TestNodeWithoutLeaseServesNoLocalRequests(t *testing.T) {
+	c := newCluster(t, newPlainNetwork(t), nil)
+	c.nodes["n1"].roundTrip(t, post("acme", "x"), 200, "n1 ")
+	c.nodes["n1"].hasLease.Store(false)
 	here, there := c.nodes["n1"].dial(t), c.nodes["n2"].dial(t)
 	here.send(post("acme", "x"))
 	there.send(post("acme", "x"))
-	c.nodes["n1"].waits(t, 1)
-	c.nodes["n2"].waits(t, 1)
+	c.nodes["n1"].waitForWaiting(t, 1)
+	c.nodes["n2"].waitForWaiting(t, 1)
 	c.assign("acme", "n3")
 	here.expect(200, "n3 ")
 	there.expect(200, "n3 ")
-	c.nodes["n1"].ask(t, postWith("bh_unknown_0123456789abcdefghijklmnopqrstuv", "x"), 503, "cluster_unavailable")
+	c.nodes["n1"].roundTrip(t, postWith("bh_unknown_0123456789abcdefghijklmnopqrstuv", "x"), 503, "cluster_unavailable")
 }
 
-// TestStaleView: an edge that has missed a move asks the old owner, hears that it
-// is not, and finds the new one when it has caught up.
-func TestStaleView(t *testing.T) {
-	c := newCluster(t, newPlainFabric(t), nil)
-	edge := c.nodes["n2"]
-	edge.lags.Store(true)
+// The old owner rejects the request, and the ingress node finds the new owner once it has caught up.
+func TestRequestSucceedsAfterIngressNodeMissedMove(t *testing.T) {
+	c := newCluster(t, newPlainNetwork(t), nil)
+	ingress := c.nodes["n2"]
+	ingress.lagging.Store(true)
 	c.assign("acme", "n3")
-	client := edge.dial(t)
+	client := ingress.dial(t)
 	client.send(post("acme", "x"))
-	edge.waits(t, 1)
-	edge.lags.Store(false)
-	edge.follow()
+	ingress.waitForWaiting(t, 1)
+	ingress.lagging.Store(false)
+	ingress.syncTable()
 	client.expect(200, "n3 ")
 }
 
-// TestManyMoves: requests stream through all nodes while the tenant goes round;
-// all are answered, each exactly once.
-func TestManyMoves(t *testing.T) { onBoth(t, manyMoves) }
+func TestEachRequestIsServedOnceDuringRepeatedMoves(t *testing.T) {
+	onBothNetworks(t, testRepeatedMoves)
+}
 
-func manyMoves(t *testing.T, wires fabric) {
-	c := newCluster(t, wires, func(cfg *Config) { cfg.FenceGrace = time.Minute })
+func testRepeatedMoves(t *testing.T, network testNetwork) {
+	c := newCluster(t, network, func(cfg *Config) { cfg.FenceGrace = time.Minute })
 	var seen sync.Map
 	for id, n := range c.nodes {
 		n.workers.handle("acme", func(w http.ResponseWriter, r *http.Request) {
@@ -388,7 +384,7 @@ func manyMoves(t *testing.T, wires fabric) {
 	}
 	var clients sync.WaitGroup
 	stop := make(chan struct{})
-	var answered atomic.Int64
+	var completed atomic.Int64
 	for i, id := range []string{"n1", "n2", "n3", "n1", "n2", "n3"} {
 		client := c.nodes[id].dial(t)
 		clients.Go(func() {
@@ -409,14 +405,14 @@ func manyMoves(t *testing.T, wires fabric) {
 					t.Errorf("request %d through %s: %v", k, id, err)
 					return
 				}
-				answered.Add(1)
+				completed.Add(1)
 			}
 		})
 	}
 	at := []string{"n1", "n2", "n3"}
 	for i := range 12 {
-		before := answered.Load()
-		eventually(t, "requests are answered", func() bool { return answered.Load() > before+5 })
+		before := completed.Load()
+		testbed.Eventually(t, "requests to complete", func() bool { return completed.Load() > before+5 })
 		c.assign("acme", "")
 		c.assign("acme", at[(i+1)%3])
 	}

@@ -17,11 +17,11 @@ import (
 )
 
 const (
-	askTimeout  = 5 * time.Second // for an edge to send its ask, or to take an answer
-	deathNotice = time.Second     // for the life cycle to notice that a worker which takes no connection has died
+	handshakeTimeout = 5 * time.Second // time limit for reading a connectRequest and for writing a connectResponse
+	workerExitGrace  = time.Second     // time within which the supervisor notices that a worker has died
 )
 
-var errWorker = &bulkhead.Error{Kind: bulkhead.Unavailable, Code: bulkhead.CodeWorkerUnavailable, RetryAfter: time.Second,
+var errWorkerUnavailable = &bulkhead.Error{Kind: bulkhead.Unavailable, Code: bulkhead.CodeWorkerUnavailable, RetryAfter: time.Second,
 	Message: "The tenant's worker is not available at the moment."}
 
 // ServeTenant serves a stream from another node's router. It connects the stream to the
@@ -29,209 +29,210 @@ var errWorker = &bulkhead.Error{Kind: bulkhead.Unavailable, Code: bulkhead.CodeW
 // closes the stream.
 func (r *Router) ServeTenant(ctx context.Context, peer string, conn net.Conn) {
 	defer closeNow(conn)
-	conn.SetReadDeadline(time.Now().Add(askTimeout))
-	var a ask
-	if err := transport.ReadMessage(conn, maxFrame, &a); err != nil {
-		r.cfg.Log.Warn("stream of another node", zap.String("peer", peer), zap.Error(err))
+	conn.SetReadDeadline(time.Now().Add(handshakeTimeout))
+	var req connectRequest
+	if err := transport.ReadMessage(conn, maxMessageBytes, &req); err != nil {
+		r.cfg.Log.Warn("failed to read a relayed request", zap.String("peer", peer), zap.Error(err))
 		return
 	}
 	conn.SetReadDeadline(time.Time{})
+
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	h := &hosted{router: r, conn: conn, ask: a, cancel: cancel, worker: make(chan net.Conn, 1)}
+	h := &inboundStream{router: r, conn: conn, req: req, cancel: cancel, worker: make(chan net.Conn, 1)}
 	defer context.AfterFunc(ctx, func() { closeNow(conn) })()
 	var up sync.WaitGroup
-	up.Go(func() { h.copyUp(ctx) })
+	up.Go(func() { h.copyToWorker(ctx) })
 	if err := h.run(ctx); err != nil && ctx.Err() == nil {
-		r.cfg.Log.Debug("request of another node", zap.String("peer", peer), zap.String("tenant", string(a.Tenant)),
-			zap.String("request", string(a.Request)), zap.Error(err))
+		r.cfg.Log.Debug("relayed request failed", zap.String("peer", peer), zap.String("tenant", string(req.Tenant)),
+			zap.String("request", string(req.Request)), zap.Error(err))
 	}
 	up.Wait()
 }
 
-// hosted is a stream from another node, served by the tenant's owner.
-type hosted struct {
+// inboundStream is the owner's side of a stream from an ingress node.
+type inboundStream struct {
 	router *Router
 	conn   net.Conn
-	ask    ask
+	req    connectRequest
 	cancel context.CancelFunc
-	worker chan net.Conn // what copyUp writes to; closed when there is none
+	worker chan net.Conn // passes the worker connection to copyToWorker; closed if there is none
 
-	mu   sync.Mutex // one answer at a time, and none after the last
-	last bool
+	mu       sync.Mutex // serializes responses
+	finished bool       // the final response has been sent
 }
 
-// run acquires the worker, sends the answer, and copies bytes from the worker to the
-// edge.
-func (h *hosted) run(ctx context.Context) error {
-	beat := h.startBeat()
-	worker, done, epoch, err := h.reach(ctx)
-	beat.Stop()
+// run acquires the worker, sends the final response, and copies bytes from the worker to the
+// ingress node.
+func (s *inboundStream) run(ctx context.Context) error {
+	keepalive := s.startKeepalive()
+	worker, done, epoch, err := s.openWorker(ctx)
+	keepalive.Stop()
 	if err != nil {
-		close(h.worker)
-		defer h.cancel()
-		return errors.Join(err, h.say(refusalOf(err)))
+		close(s.worker)
+		defer s.cancel()
+		return errors.Join(err, s.respond(errorResponse(err)))
 	}
 	defer done()
 	defer worker.Close()
 	defer context.AfterFunc(ctx, func() { worker.Close() })()
-	r := h.router
+
+	r := s.router
 	r.metrics.served.Inc()
-	r.metrics.hosting.Add(1)
-	defer r.metrics.hosting.Add(-1)
-	if err := h.say(&answer{State: stateHanded, Epoch: epoch}); err != nil {
-		close(h.worker)
-		h.cancel()
+	r.metrics.inbound.Add(1)
+	defer r.metrics.inbound.Add(-1)
+	if err := s.respond(&connectResponse{State: stateHandedOver, Epoch: epoch}); err != nil {
+		close(s.worker)
+		s.cancel()
 		return err
 	}
-	h.worker <- worker
-	toEdge, err := copyBounded(&r.buffers, h.conn, worker)
-	if toEdge {
-		h.cancel() // the edge takes nothing any more
+	s.worker <- worker
+	writeFailed, err := splice(&r.buffers, s.conn, worker)
+	if writeFailed {
+		s.cancel() // The ingress node is no longer reading.
 		return err
 	}
-	// The worker has said all it will say. What the edge still sends is taken, or
-	// it would wait for room; it ends the stream when it has read the answer.
-	return h.conn.(interface{ CloseWrite() error }).CloseWrite()
+	// The worker has finished. Close only the sending side: the ingress node may still be sending
+	// the body and would otherwise block. It closes the stream after it has read the response.
+	return s.conn.(interface{ CloseWrite() error }).CloseWrite()
 }
 
-// copyUp copies bytes from the edge to the worker. When the edge closes its side, the
-// request is cancelled.
-func (h *hosted) copyUp(ctx context.Context) {
-	defer h.cancel()
-	r := h.router
+// copyToWorker copies bytes from the ingress node to the worker. When the ingress node closes its
+// side, the request is canceled.
+func (s *inboundStream) copyToWorker(ctx context.Context) {
+	defer s.cancel()
+	r := s.router
 	var worker net.Conn
-	in := sink{func(p []byte) (int, error) {
+	in := funcWriter{func(p []byte) (int, error) {
 		if worker == nil {
 			select {
-			case worker = <-h.worker:
+			case worker = <-s.worker:
 			case <-ctx.Done():
 			}
 			if worker == nil {
 				return 0, errNoWorker
 			}
 		}
-		if _, err := worker.Write(p); err != nil {
-			// It has answered early or has ended; copyDown tells the edge.
-			return len(p), nil
-		}
+		// A write error means that the worker has responded early or has exited. run reports that to
+		// the ingress node, so the rest of the body is discarded here.
+		_, _ = worker.Write(p)
 		return len(p), nil
 	}}
-	copyBounded(&r.buffers, in, h.conn) // either error ends the request
+	splice(&r.buffers, in, s.conn) // The request ends however the copy does.
 }
 
-var errNoWorker = errors.New("the edge sent bytes that nobody was handed")
+var errNoWorker = errors.New("request data arrived although no worker was acquired")
 
-// sink implements io.Writer with a function.
-type sink struct {
+// funcWriter implements io.Writer with a function.
+type funcWriter struct {
 	write func([]byte) (int, error)
 }
 
-func (s sink) Write(p []byte) (int, error) { return s.write(p) }
+func (s funcWriter) Write(p []byte) (int, error) { return s.write(p) }
 
-// reach acquires the worker and connects to it. done releases the worker and ends the
-// counting of the request.
-func (h *hosted) reach(ctx context.Context) (conn net.Conn, done func(), epoch bulkhead.Epoch, err error) {
-	r := h.router
-	route, err := h.route(ctx)
+// openWorker admits the request, acquires the worker and connects to it. The caller must call done
+// to release the worker and the request's share of the in-flight limit.
+func (s *inboundStream) openWorker(ctx context.Context) (conn net.Conn, done func(), epoch bulkhead.Epoch, err error) {
+	r := s.router
+	route, err := s.route(ctx)
 	if err != nil {
 		return nil, nil, 0, err
 	}
-	leave := func() {}
-	if !h.ask.Query {
-		if leave, err = r.cfg.AdmitRemote(h.ask.Tenant); err != nil {
+	release := func() {}
+	if !s.req.Query {
+		if release, err = r.cfg.AdmitRemote(s.req.Tenant); err != nil {
 			return nil, nil, 0, err
 		}
 	}
-	lease, conn, err := h.connect(ctx, route)
+	handle, conn, err := s.connect(ctx, route)
 	if err != nil {
-		leave()
+		release()
 		return nil, nil, 0, err
 	}
-	return conn, func() { lease.Release(); leave() }, lease.Epoch(), nil
+	return conn, func() { handle.Release(); release() }, handle.Epoch(), nil
 }
 
-// route returns the tenant's entry in the look-up table, once that is as new as the
-// edge's. It fails if the tenant is not assigned to this node.
-func (h *hosted) route(ctx context.Context) (*keytable.TenantRoute, error) {
-	r := h.router
-	if r.cfg.Table.Index() < h.ask.Rev {
+// route returns the tenant's route once this node's key table is as new as the ingress node's. It
+// fails if the tenant is not assigned to this node.
+func (s *inboundStream) route(ctx context.Context) (*keytable.TenantRoute, error) {
+	r := s.router
+	if r.cfg.Table.Index() < s.req.Rev {
 		wait, cancel := context.WithTimeout(ctx, r.cfg.MoveTimeout)
 		defer cancel()
-		if err := r.cfg.Table.Wait(wait, h.ask.Rev); err != nil {
-			return nil, &moving{cause: err}
+		if err := r.cfg.Table.Wait(wait, s.req.Rev); err != nil {
+			return nil, &retryableError{cause: err}
 		}
 	}
-	route := r.cfg.Table.Tenant(h.ask.Tenant)
+	route := r.cfg.Table.Tenant(s.req.Tenant)
 	if route == nil {
-		return nil, errGone
+		return nil, errTenantNotFound
 	}
-	place := route.Placement()
-	if place.Suspended || !h.ask.Query && route.Suspended() {
+	placement := route.Placement()
+	if isSuspended(route, &placement, s.req.Query) {
 		return nil, errSuspended
 	}
-	if place.Assigned != r.cfg.Node {
-		return nil, &moving{cause: fmt.Errorf("tenant is assigned to %q", place.Assigned)}
+	if placement.Assigned != r.cfg.Node {
+		return nil, &retryableError{cause: fmt.Errorf("tenant is assigned to %q", placement.Assigned)}
 	}
 	return route, nil
 }
 
-// connect acquires the worker and connects to it. It retries for deathNotice, since a
+// connect acquires the worker and connects to it. It retries for workerExitGrace, since a
 // worker that was just killed may still count as running.
-func (h *hosted) connect(ctx context.Context, route *keytable.TenantRoute) (WorkerHandle, net.Conn, error) {
+func (s *inboundStream) connect(ctx context.Context, route *keytable.TenantRoute) (WorkerHandle, net.Conn, error) {
 	for began := time.Now(); ; {
-		lease, err := h.router.acquireHere(ctx, route, time.Time{})
+		handle, err := s.router.acquireLocal(ctx, route, time.Time{})
 		if err != nil {
 			return nil, nil, err
 		}
-		dial := lease.Dial
-		if h.ask.Query {
-			dial = lease.DialQuery
+		dial := handle.Dial
+		if s.req.Query {
+			dial = handle.DialQuery
 		}
 		conn, err := dial(ctx)
 		if err == nil {
-			return lease, conn, nil
+			return handle, conn, nil
 		}
-		lease.Release()
-		if ctx.Err() != nil || time.Since(began) >= deathNotice {
-			return nil, nil, errWorker.WithCause(err)
+		handle.Release()
+		if ctx.Err() != nil || time.Since(began) >= workerExitGrace {
+			return nil, nil, errWorkerUnavailable.WithCause(err)
 		}
 		select {
-		case <-time.After(deathNotice / 100):
+		case <-time.After(workerExitGrace / 100):
 		case <-ctx.Done():
 		}
 	}
 }
 
-// refusalOf returns the answer for a request that was not handed over because of err.
-func refusalOf(err error) *answer {
-	if m, ok := errors.AsType[*moving](err); ok {
+// errorResponse returns the final response for a request that failed with err before it was handed over.
+func errorResponse(err error) *connectResponse {
+	if m, ok := errors.AsType[*retryableError](err); ok {
 		e := errUnavailable
-		if m.after > 0 { // the worker restarts after a pause
+		if m.after > 0 { // The worker restarts after a backoff.
 			e = &bulkhead.Error{Kind: bulkhead.Unavailable, Code: bulkhead.CodeWorkerRestarting, Message: e.Message, RetryAfter: m.after}
-			return &answer{State: stateRefused, Error: transport.ToWire(e)}
+			return &connectResponse{State: stateRejected, Error: transport.ToWire(e)}
 		}
-		return &answer{State: stateMoving, Error: transport.ToWire(e)}
+		return &connectResponse{State: stateMoving, Error: transport.ToWire(e)}
 	}
 	e, ok := errors.AsType[*bulkhead.Error](err)
 	if !ok {
-		e = errWorker
+		e = errWorkerUnavailable
 	}
-	return &answer{State: stateRefused, Error: transport.ToWire(e)}
+	return &connectResponse{State: stateRejected, Error: transport.ToWire(e)}
 }
 
-// startBeat keeps sending stateWorking to the edge while the worker starts. Stopping
-// the returned timer ends it.
-func (h *hosted) startBeat() *time.Timer {
+// startKeepalive periodically sends stateStarting to the ingress node, until the returned timer is
+// stopped or the final response has been sent.
+func (s *inboundStream) startKeepalive() *time.Timer {
 	var t *time.Timer
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	every := h.router.cfg.KeepaliveTimeout / 3
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	every := s.router.cfg.KeepaliveTimeout / 3
 	t = time.AfterFunc(every, func() {
-		if h.say(&answer{State: stateWorking}) == nil {
-			h.mu.Lock()
-			defer h.mu.Unlock()
-			if !h.last {
+		if s.respond(&connectResponse{State: stateStarting}) == nil {
+			s.mu.Lock()
+			defer s.mu.Unlock()
+			if !s.finished {
 				t.Reset(every)
 			}
 		}
@@ -239,18 +240,18 @@ func (h *hosted) startBeat() *time.Timer {
 	return t
 }
 
-// say sends an answer to the edge. After a final answer it sends nothing.
-func (h *hosted) say(a *answer) error {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	if h.last {
+// respond sends a response to the ingress node. It does nothing after the final response.
+func (s *inboundStream) respond(resp *connectResponse) error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.finished {
 		return nil
 	}
-	h.last = a.State != stateWorking
-	h.conn.SetWriteDeadline(time.Now().Add(askTimeout))
-	err := transport.WriteMessage(h.conn, maxFrame, a)
-	h.conn.SetWriteDeadline(time.Time{})
+	s.finished = resp.State != stateStarting
+	s.conn.SetWriteDeadline(time.Now().Add(handshakeTimeout))
+	err := transport.WriteMessage(s.conn, maxMessageBytes, resp)
+	s.conn.SetWriteDeadline(time.Time{})
 	return err
 }
 
-var _ gateway.Worker = (*remote)(nil)
+var _ gateway.Worker = (*remoteWorker)(nil)

@@ -15,55 +15,55 @@ import (
 // requests does not matter. Query starts the worker if needed, and waits while the
 // tenant moves.
 func (r *Router) Query(ctx context.Context, tenant bulkhead.TenantID) (*http.Client, func(), error) {
-	f, err := r.find(ctx, gateway.AcquireRequest{Tenant: tenant}, true)
+	f, err := r.acquire(ctx, gateway.AcquireRequest{Tenant: tenant}, true)
 	if err != nil {
 		return nil, nil, err
 	}
-	q := &query{router: r, tenant: tenant, first: f}
+	q := &queryDialer{router: r, tenant: tenant, first: f}
 	client := &http.Client{Transport: &http.Transport{DialContext: q.dial, DisableKeepAlives: true}}
 	return client, q.release, nil
 }
 
-// query connects to one tenant's query socket.
-type query struct {
+// queryDialer opens connections to one tenant's query socket.
+type queryDialer struct {
 	router *Router
 	tenant bulkhead.TenantID
 
 	mu    sync.Mutex
-	first found // its stream is nil once it is used
+	first acquiredWorker // the worker that Query acquired; its stream is set to nil when it is used
 }
 
-func (q *query) dial(ctx context.Context, _, _ string) (net.Conn, error) {
-	q.mu.Lock()
-	lease, s := q.first.lease, q.first.stream
-	q.first.stream = nil
-	q.mu.Unlock()
-	if lease != nil {
-		return lease.DialQuery(ctx)
+func (d *queryDialer) dial(ctx context.Context, _, _ string) (net.Conn, error) {
+	d.mu.Lock()
+	handle, s := d.first.handle, d.first.stream
+	d.first.stream = nil
+	d.mu.Unlock()
+	if handle != nil {
+		return handle.DialQuery(ctx)
 	}
 	if s != nil {
 		return s, nil
 	}
-	f, err := q.router.find(ctx, gateway.AcquireRequest{Tenant: q.tenant}, true)
+	f, err := d.router.acquire(ctx, gateway.AcquireRequest{Tenant: d.tenant}, true)
 	if err != nil {
 		return nil, err
 	}
 	if f.stream != nil {
 		return f.stream, nil
 	}
-	defer f.lease.Release() // the connection lives as long as the worker
-	return f.lease.DialQuery(ctx)
+	defer f.handle.Release() // The connection stays usable for as long as the worker runs.
+	return f.handle.DialQuery(ctx)
 }
 
 // release releases the worker. Open connections stay until their requests end.
-func (q *query) release() {
-	q.mu.Lock()
-	defer q.mu.Unlock()
-	if q.first.lease != nil {
-		q.first.lease.Release()
+func (d *queryDialer) release() {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if d.first.handle != nil {
+		d.first.handle.Release()
 	}
-	if q.first.stream != nil {
-		q.first.stream.Close()
+	if d.first.stream != nil {
+		d.first.stream.Close()
 	}
-	q.first = found{}
+	d.first = acquiredWorker{}
 }

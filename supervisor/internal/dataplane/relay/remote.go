@@ -21,7 +21,7 @@ type stream struct {
 	epoch  bulkhead.Epoch
 	once   sync.Once
 	closed atomic.Bool
-	fence  *time.Timer // cuts it; guarded by router.mu
+	fence  *time.Timer // closes the stream once its epoch is over; protected by router.mu
 }
 
 // Close closes the stream in both directions. It may be called concurrently with Read
@@ -31,14 +31,14 @@ func (s *stream) Close() error {
 	var err error
 	s.once.Do(func() {
 		s.closed.Store(true)
-		s.router.forget(s)
+		s.router.untrackStream(s)
 		err = closeNow(s.Conn)
 	})
 	return err
 }
 
 // Read implements net.Conn. A Read that Close interrupts returns net.ErrClosed, never a
-// timeout: the gateway does not hand a request that timed out to the next worker.
+// timeout, because the gateway does not resend a request that timed out.
 func (s *stream) Read(b []byte) (int, error) {
 	n, err := s.Conn.Read(b)
 	if err != nil && s.closed.Load() {
@@ -56,133 +56,135 @@ func closeNow(c net.Conn) error {
 	return nil
 }
 
-// remote implements gateway.Worker for a worker on another node.
-type remote struct {
+// remoteWorker implements gateway.Worker for a worker on another node.
+type remoteWorker struct {
 	stream *stream
 	taken  atomic.Bool
 }
 
 // Epoch implements gateway.Worker. It returns 0, since the connection is never reused.
-func (w *remote) Epoch() bulkhead.Epoch { return 0 }
+func (w *remoteWorker) Epoch() bulkhead.Epoch { return 0 }
 
-var errOneConnection = errors.New("the stream to another node's worker was used already")
+var errStreamUsed = errors.New("the stream to the remote worker has already been used")
 
 // Dial implements gateway.Worker. It returns the stream at the first call and an error
 // after that.
-func (w *remote) Dial(context.Context) (net.Conn, error) {
+func (w *remoteWorker) Dial(context.Context) (net.Conn, error) {
 	if w.taken.Swap(true) {
-		return nil, errOneConnection
+		return nil, errStreamUsed
 	}
 	return w.stream, nil
 }
 
 // Release implements gateway.Worker. It closes the stream if Dial was not called.
-func (w *remote) Release() {
+func (w *remoteWorker) Release() {
 	if !w.taken.Swap(true) {
 		w.stream.Close()
 	}
 }
 
-// open connects to the tenant's worker on the given node. If it fails, nothing of the
+// openRemote connects to the tenant's worker on the given node. If it fails, nothing of the
 // request was sent.
-func (r *Router) open(ctx context.Context, v *visit, node string) (*stream, error) {
+func (r *Router) openRemote(ctx context.Context, l *lookup, node string) (*stream, error) {
 	if r.cfg.Dialer == nil {
-		return nil, errUnavailable.WithCause(errors.New("this node reaches no other"))
+		return nil, errUnavailable.WithCause(errors.New("no dialer for other nodes is configured"))
 	}
-	there, cancel := whileAssigned(ctx, v.route, node)
+	remoteCtx, cancel := whileAssigned(ctx, l.route, node)
 	defer cancel()
-	patience := time.AfterFunc(time.Until(v.until), cancel)
-	defer patience.Stop()
-	conn, err := r.cfg.Dialer.Open(there, node, ServiceTenant)
+	timeout := time.AfterFunc(time.Until(l.deadline), cancel)
+	defer timeout.Stop()
+	conn, err := r.cfg.Dialer.Open(remoteCtx, node, ServiceTenant)
 	if err != nil {
-		return nil, v.notHanded(ctx, fmt.Errorf("reach node %s: %w", node, err))
+		return nil, l.classifyError(ctx, fmt.Errorf("reach node %s: %w", node, err))
 	}
-	s := &stream{Conn: conn, router: r, tenant: v.call.Tenant}
-	stop := context.AfterFunc(there, func() { s.Close() })
-	err = r.converse(s, v, node, patience)
+	s := &stream{Conn: conn, router: r, tenant: l.req.Tenant}
+	stop := context.AfterFunc(remoteCtx, func() { s.Close() })
+	err = r.handshake(s, l, node, timeout)
 	if !stop() && err == nil {
-		err = &moving{cause: fmt.Errorf("tenant has left node %s", node)}
+		err = &retryableError{cause: fmt.Errorf("tenant has left node %s", node)}
 	}
 	if err != nil {
 		s.Close()
-		return nil, v.notHanded(ctx, err)
+		return nil, l.classifyError(ctx, err)
 	}
-	r.remember(s, v.route.Placement().Epoch)
+	r.trackStream(s, l.route.Placement().Epoch)
 	return s, nil
 }
 
-// notHanded returns the error for a failure before the request was handed over. It is a
-// *moving if another attempt makes sense.
-func (v *visit) notHanded(ctx context.Context, err error) error {
+// classifyError returns the error for a failure before the request was handed over. It is a
+// *retryableError if another attempt could succeed.
+func (l *lookup) classifyError(ctx context.Context, err error) error {
 	if ctx.Err() != nil {
-		return fmt.Errorf("ask for the worker of %s: %w", v.call.Tenant, ctx.Err())
+		return fmt.Errorf("acquire the worker of %s: %w", l.req.Tenant, ctx.Err())
 	}
-	if no, ok := errors.AsType[*refused](err); ok {
-		return passing(no.err)
+	if rejected, ok := errors.AsType[*ownerError](err); ok {
+		return markRetryable(rejected.err)
 	}
-	if _, ok := errors.AsType[*moving](err); ok {
+	if _, ok := errors.AsType[*retryableError](err); ok {
 		return err
 	}
-	return &moving{cause: err}
+	return &retryableError{cause: err}
 }
 
-// refused is an error that the owner has sent.
-type refused struct{ err *bulkhead.Error }
+// ownerError is an error with which the owner has rejected a request.
+type ownerError struct{ err *bulkhead.Error }
 
-func (r *refused) Error() string { return r.err.Error() }
+func (r *ownerError) Error() string { return r.err.Error() }
 
-// converse sends the ask and reads answers until the final one.
-func (r *Router) converse(s *stream, v *visit, node string, patience *time.Timer) error {
+// handshake sends the connectRequest and reads responses until the final one. Each keepalive
+// extends the lookup's deadline and resets timeout to it.
+func (r *Router) handshake(s *stream, l *lookup, node string, timeout *time.Timer) error {
 	s.SetDeadline(time.Now().Add(r.cfg.KeepaliveTimeout))
-	err := transport.WriteMessage(s, maxFrame, &ask{Tenant: v.call.Tenant, Request: v.call.Request, Rev: max(v.call.Rev, v.route.Rev()), Query: v.query})
+	req := connectRequest{Tenant: l.req.Tenant, Request: l.req.Request, Rev: max(l.req.Rev, l.route.Rev()), Query: l.query}
+	err := transport.WriteMessage(s, maxMessageBytes, &req)
 	for err == nil {
-		var a answer
-		if err = transport.ReadMessage(s, maxFrame, &a); err != nil {
+		var resp connectResponse
+		if err = transport.ReadMessage(s, maxMessageBytes, &resp); err != nil {
 			break
 		}
-		switch a.State {
-		case stateWorking:
-			v.extend(time.Now().Add(r.cfg.MoveTimeout))
-			patience.Reset(time.Until(v.until))
+		switch resp.State {
+		case stateStarting:
+			l.extendDeadline(time.Now().Add(r.cfg.MoveTimeout))
+			timeout.Reset(time.Until(l.deadline))
 			s.SetDeadline(time.Now().Add(r.cfg.KeepaliveTimeout))
 			continue
-		case stateHanded:
+		case stateHandedOver:
 			s.SetDeadline(time.Time{})
-			s.epoch = a.Epoch
+			s.epoch = resp.Epoch
 			return nil
-		case stateRefused:
-			return &refused{err: refusal(a.Error, node)}
+		case stateRejected:
+			return &ownerError{err: clientError(resp.Error, node)}
 		case stateMoving:
-			return &moving{cause: fmt.Errorf("node %s: %w", node, refusal(a.Error, node))}
+			return &retryableError{cause: fmt.Errorf("node %s: %w", node, clientError(resp.Error, node))}
 		}
-		err = fmt.Errorf("unknown answer %.32q", a.State)
+		err = fmt.Errorf("unknown response state %.32q", resp.State)
 	}
-	return fmt.Errorf("ask node %s: %w", node, err)
+	return fmt.Errorf("handshake with node %s: %w", node, err)
 }
 
-// remember stores a handed-over stream, so that Run can close it. epoch is the tenant's
-// current epoch.
-func (r *Router) remember(s *stream, epoch bulkhead.Epoch) {
+// trackStream registers a stream that was handed over, so that Run can close it. epoch is the
+// tenant's current epoch.
+func (r *Router) trackStream(s *stream, epoch bulkhead.Epoch) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.fenceLocked(s, epoch)
-	of := r.streams[s.tenant]
-	if of == nil {
-		of = map[*stream]struct{}{}
-		r.streams[s.tenant] = of
+	streams := r.streams[s.tenant]
+	if streams == nil {
+		streams = map[*stream]struct{}{}
+		r.streams[s.tenant] = streams
 	}
-	of[s] = struct{}{}
+	streams[s] = struct{}{}
 }
 
-func (r *Router) forget(s *stream) {
+func (r *Router) untrackStream(s *stream) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if s.fence != nil {
 		s.fence.Stop()
 	}
-	of := r.streams[s.tenant]
-	delete(of, s)
-	if len(of) == 0 {
+	streams := r.streams[s.tenant]
+	delete(streams, s)
+	if len(streams) == 0 {
 		delete(r.streams, s.tenant)
 	}
 }

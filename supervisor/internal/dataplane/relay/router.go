@@ -19,7 +19,7 @@ import (
 // Names of the stream service and of the call between nodes.
 const (
 	ServiceTenant = "tenant"        // service that connects to a tenant's worker
-	MethodApplied = "relay/applied" // call that waits until a change is in force on the called node
+	MethodApplied = "relay/applied" // call that waits until a change is in effect on the called node
 )
 
 // Dialer opens streams to other nodes; see cluster/streams.
@@ -53,8 +53,8 @@ type WorkerHandle interface {
 // Workers starts and holds the workers of this node; Local implements it.
 type Workers interface {
 	Acquire(ctx context.Context, tenant bulkhead.TenantID) (WorkerHandle, error)
-	// WaitPolicy returns once no worker of the tenant enforces a policy older than rev.
-	WaitPolicy(ctx context.Context, tenant bulkhead.TenantID, rev uint64) error
+	// WaitConfig returns once no worker of the tenant uses a configuration older than rev.
+	WaitConfig(ctx context.Context, tenant bulkhead.TenantID, rev uint64) error
 }
 
 // Config configures a Router. Durations and counts that are zero get their default.
@@ -63,28 +63,28 @@ type Config struct {
 	Table   *keytable.Table // required
 	Workers Workers         // required
 
-	Dialer Dialer // required in a cluster
-	Caller Caller // required for Everywhere
-	// HoldsLease reports whether this node holds its lease. nil = always.
+	Dialer Dialer // required to reach workers on other nodes
+	Caller Caller // required by WaitApplied
+	// HoldsLease reports whether this node holds its lease. If it is nil, the node always does.
 	HoldsLease func() bool
-	// AdmitRemote counts a request from another node against the tenant's limit on this node,
-	// like gateway.Visit. nil = such requests are not limited.
-	AdmitRemote func(tenant bulkhead.TenantID) (leave func(), err error)
-	// Members returns the ids of the cluster's nodes. Required for Everywhere.
+	// AdmitRemote counts a request from another node against the tenant's limit on this node; see
+	// gateway.Gateway.AdmitRemote. If it is nil, such requests are not limited.
+	AdmitRemote func(tenant bulkhead.TenantID) (release func(), err error)
+	// Members returns the IDs of the cluster's nodes. It is required by WaitApplied.
 	Members func() []string
-	// WaitLeaseExpired returns nil once the node surely holds no lease. It waits as long as the
-	// node renews it, and returns an error when ctx ends. Required for Everywhere.
+	// WaitLeaseExpired blocks until node certainly holds no lease, which it does for as long as it
+	// keeps renewing it. It returns an error when ctx ends. It is required by WaitApplied.
 	WaitLeaseExpired func(ctx context.Context, node string) error
 
 	MoveTimeout        time.Duration // maximum time a request waits while its tenant moves; default 6 s
-	AcquireTimeout     time.Duration // maximum time a request waits in all, also for workers that start; default 2 * Wait
-	KeepaliveTimeout   time.Duration // maximum time without a message from an owner that starts a worker; default 3 s
+	AcquireTimeout     time.Duration // maximum total wait, including the worker's startup; default 2 * MoveTimeout
+	KeepaliveTimeout   time.Duration // maximum time between an owner's messages while it starts a worker; default 3 s
 	FenceGrace         time.Duration // time for bytes in transit before a stream of an old epoch is closed; default 2 s
 	MaxWaitingRequests int           // maximum number of waiting requests per tenant; default 256
 	MaxWaitingBytes    int64         // maximum size of waiting requests per tenant; default 8 MiB
 
-	Metrics prometheus.Registerer // nil = none
-	Log     *zap.Logger           // nil = none; never sees a key or a body
+	Metrics prometheus.Registerer // nil disables metrics
+	Log     *zap.Logger           // nil disables logging; keys and bodies are never logged
 }
 
 func (c Config) withDefaults() Config {
@@ -121,23 +121,22 @@ func (c Config) withDefaults() Config {
 type Router struct {
 	cfg     Config
 	metrics *metrics
-	buffers buffers
-	waiting waitingRooms
+	buffers bufferPool
+	waiting waitLimiter
 
 	mu      sync.Mutex
-	streams map[bulkhead.TenantID]map[*stream]struct{} // handed over and not closed
+	streams map[bulkhead.TenantID]map[*stream]struct{} // open streams to remote workers, by tenant
 }
 
 var _ gateway.Workers = (*Router)(nil)
 
-// New returns a Router. In a cluster, Register must be called so that other nodes can
-// reach this one, and Run must run.
+// New returns a Router. The caller must call Register, so that other nodes can reach it, and Run.
 func New(cfg Config) (*Router, error) {
 	if cfg.Table == nil || cfg.Workers == nil {
 		return nil, errors.New("relay: table and workers are required")
 	}
 	r := &Router{cfg: cfg.withDefaults(), metrics: newMetrics(cfg.Metrics), streams: map[bulkhead.TenantID]map[*stream]struct{}{}}
-	r.waiting.calls, r.waiting.bytes = r.cfg.MaxWaitingRequests, r.cfg.MaxWaitingBytes
+	r.waiting.maxRequests, r.waiting.maxBytes = r.cfg.MaxWaitingRequests, r.cfg.MaxWaitingBytes
 	return r, nil
 }
 

@@ -8,12 +8,10 @@ import (
 	"testing"
 )
 
-// TestAnyNodeServes: the same request through every node reaches the one worker,
-// whatever its size, and nothing else.
-func TestAnyNodeServes(t *testing.T) { onBoth(t, anyNodeServes) }
+func TestEveryNodeReachesTheSameWorker(t *testing.T) { onBothNetworks(t, testAnyNodeServes) }
 
-func anyNodeServes(t *testing.T, wires fabric) {
-	c := newCluster(t, wires, nil)
+func testAnyNodeServes(t *testing.T, network testNetwork) {
+	c := newCluster(t, network, nil)
 	for _, id := range []string{"n1", "n2", "n3"} {
 		n := c.nodes[id]
 		client := n.dial(t)
@@ -21,7 +19,7 @@ func anyNodeServes(t *testing.T, wires fabric) {
 			body := strings.Repeat("0123456789abcdef", size/16+1)[:size]
 			sent := make(chan error, 1)
 			go func() { _, err := io.WriteString(client, post("acme", body)); sent <- err }()
-			if _, got := client.answer(); got != "n1 /v1/responses\n"+body {
+			if _, got := client.readResponse(); got != "n1 /v1/responses\n"+body {
 				t.Fatalf("through %s: %.80q, %d bytes for %d", id, got, len(got), size)
 			}
 			if err := <-sent; err != nil {
@@ -33,21 +31,21 @@ func anyNodeServes(t *testing.T, wires fabric) {
 		t.Errorf("epoch %d: more than one worker was started", e)
 	}
 	local, remote := c.nodes["n1"], c.nodes["n2"]
-	if got := remote.count(t, remote.router.metrics.remote); got != 5 {
+	if got := remote.counterValue(t, remote.router.metrics.remote); got != 5 {
 		t.Errorf("%d requests of n2 went to another node, want 5", got)
 	}
-	if got := local.count(t, local.router.metrics.served); got != 10 {
+	if got := local.counterValue(t, local.router.metrics.served); got != 10 {
 		t.Errorf("n1 served %d requests of others, want 10", got)
 	}
-	if got := local.count(t, local.router.metrics.local); got != 5 {
+	if got := local.counterValue(t, local.router.metrics.local); got != 5 {
 		t.Errorf("n1 served %d requests of its own, want 5", got)
 	}
 }
 
-func TestStreamsPass(t *testing.T) { onBoth(t, streamsPass) }
+func TestEventsAreRelayedWithoutBuffering(t *testing.T) { onBothNetworks(t, testEventsAreNotBuffered) }
 
-func streamsPass(t *testing.T, wires fabric) {
-	c := newCluster(t, wires, nil)
+func testEventsAreNotBuffered(t *testing.T, network testNetwork) {
+	c := newCluster(t, network, nil)
 	next := make(chan struct{})
 	c.nodes["n1"].workers.handle("acme", func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Content-Type", "text/event-stream")
@@ -63,7 +61,7 @@ func streamsPass(t *testing.T, wires fabric) {
 	if err != nil || res.StatusCode != 200 {
 		t.Fatal(res, err)
 	}
-	for i := range 3 { // each event comes before the next is sent
+	for i := range 3 { // Each event must arrive before the next is sent.
 		want := fmt.Sprintf("data: %d\n\n", i)
 		got := make([]byte, len(want))
 		if _, err := io.ReadFull(res.Body, got); err != nil || string(got) != want {
@@ -76,11 +74,10 @@ func streamsPass(t *testing.T, wires fabric) {
 	}
 }
 
-// TestEarlyAnswer: a worker may refuse a body that it has not read.
-func TestEarlyAnswer(t *testing.T) { onBoth(t, earlyAnswer) }
+func TestWorkerCanRespondBeforeReadingBody(t *testing.T) { onBothNetworks(t, testEarlyResponse) }
 
-func earlyAnswer(t *testing.T, wires fabric) {
-	c := newCluster(t, wires, nil)
+func testEarlyResponse(t *testing.T, network testNetwork) {
+	c := newCluster(t, network, nil)
 	c.nodes["n1"].workers.handle("acme", func(w http.ResponseWriter, r *http.Request) {
 		http.Error(w, "no", http.StatusTeapot)
 	})

@@ -1,6 +1,7 @@
 package relay
 
 import (
+	"errors"
 	"fmt"
 	"io"
 	"sync"
@@ -14,26 +15,26 @@ const (
 	busyBuffer = 32 << 10
 )
 
-// buffers is a pool of byte buffers. It may be used concurrently.
-type buffers struct{ idle, busy sync.Pool }
+// bufferPool is a pool of byte buffers. It may be used concurrently.
+type bufferPool struct{ idle, busy sync.Pool }
 
-func (b *buffers) getIdle() *[idleBuffer]byte {
+func (b *bufferPool) getIdle() *[idleBuffer]byte {
 	if p, ok := b.idle.Get().(*[idleBuffer]byte); ok {
 		return p
 	}
 	return new([idleBuffer]byte)
 }
 
-func (b *buffers) getBusy() *[busyBuffer]byte {
+func (b *bufferPool) getBusy() *[busyBuffer]byte {
 	if p, ok := b.busy.Get().(*[busyBuffer]byte); ok {
 		return p
 	}
 	return new([busyBuffer]byte)
 }
 
-// copyBounded copies from src to dst until src ends or an error occurs. toDst is true
-// if writing to dst failed. The end of src is not an error.
-func copyBounded(pool *buffers, dst io.Writer, src io.Reader) (toDst bool, err error) {
+// splice copies from src to dst until src ends or an error occurs. writeFailed reports whether the
+// error came from dst. The end of src is not an error.
+func splice(pool *bufferPool, dst io.Writer, src io.Reader) (writeFailed bool, err error) {
 	idle := pool.getIdle()
 	defer pool.idle.Put(idle)
 	var busy *[busyBuffer]byte
@@ -53,7 +54,7 @@ func copyBounded(pool *buffers, dst io.Writer, src io.Reader) (toDst bool, err e
 				return true, fmt.Errorf("write: %w", werr)
 			}
 		}
-		if err == io.EOF {
+		if errors.Is(err, io.EOF) {
 			return false, nil
 		}
 		if err != nil {

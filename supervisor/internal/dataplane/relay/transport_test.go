@@ -14,8 +14,8 @@ import (
 	"github.com/bulkhead-ai/bulkhead/cluster/transport/ca"
 )
 
-// realFabric is cluster/transport and cluster/streams over TLS on loopback.
-type realFabric struct {
+// tlsNetwork connects nodes with cluster/transport and cluster/streams over TLS on loopback.
+type tlsNetwork struct {
 	tb   testing.TB
 	ca   *ca.CA
 	pool *x509.CertPool
@@ -25,7 +25,7 @@ type realFabric struct {
 	stop  map[string]func()
 }
 
-func newRealFabric(tb testing.TB) *realFabric {
+func newTLSNetwork(tb testing.TB) *tlsNetwork {
 	tb.Helper()
 	authority, err := ca.New("c1")
 	if err != nil {
@@ -35,10 +35,10 @@ func newRealFabric(tb testing.TB) *realFabric {
 	if err != nil {
 		tb.Fatal(err)
 	}
-	return &realFabric{tb: tb, ca: authority, pool: pool, addrs: map[string]string{}, stop: map[string]func(){}}
+	return &tlsNetwork{tb: tb, ca: authority, pool: pool, addrs: map[string]string{}, stop: map[string]func(){}}
 }
 
-func (f *realFabric) certificate(id string) *tls.Certificate {
+func (f *tlsNetwork) certificate(id string) *tls.Certificate {
 	key, err := ca.NewKey()
 	if err != nil {
 		f.tb.Fatal(err)
@@ -58,15 +58,13 @@ func (f *realFabric) certificate(id string) *tls.Certificate {
 	return cert
 }
 
-// place is a node's end of calls and streams.
-type place struct {
+// tlsEndpoint is a node's endpoint in a tlsNetwork.
+type tlsEndpoint struct {
 	*transport.Transport
 	*streams.Mux
 }
 
-func (f *realFabric) attach(id string) endpoint { return f.place(id) }
-
-func (f *realFabric) place(id string) place {
+func (f *tlsNetwork) attach(id string) endpoint {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		f.tb.Fatal(err)
@@ -78,7 +76,7 @@ func (f *realFabric) place(id string) place {
 		Roots:    func() *x509.CertPool { return f.pool },
 		Member: func(node string) error {
 			if _, ok := f.addr(node); !ok {
-				return errors.New("is no member")
+				return errors.New("not a member")
 			}
 			return nil
 		},
@@ -104,26 +102,26 @@ func (f *realFabric) place(id string) place {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.addrs[id], f.stop[id] = l.Addr().String(), stop
-	return place{tr, mux}
+	return tlsEndpoint{tr, mux}
 }
 
-func (f *realFabric) addr(id string) (string, bool) {
+func (f *tlsNetwork) addr(id string) (string, bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	addr, ok := f.addrs[id]
 	return addr, ok
 }
 
-func (f *realFabric) cut(id string) {
+func (f *tlsNetwork) disconnect(id string) {
 	f.mu.Lock()
 	stop := f.stop[id]
 	f.mu.Unlock()
 	stop()
 }
 
-// onBoth runs a story over the transport that nodes use, and over plain streams
-// whose Close ends one side only.
-func onBoth(t *testing.T, story func(t *testing.T, wires fabric)) {
-	t.Run("transport", func(t *testing.T) { story(t, newRealFabric(t)) })
-	t.Run("plain", func(t *testing.T) { story(t, newPlainFabric(t)) })
+// onBothNetworks runs a test over the real transport, and over plain yamux streams whose Close ends
+// only the sending side.
+func onBothNetworks(t *testing.T, test func(t *testing.T, network testNetwork)) {
+	t.Run("transport", func(t *testing.T) { test(t, newTLSNetwork(t)) })
+	t.Run("plain", func(t *testing.T) { test(t, newPlainNetwork(t)) })
 }

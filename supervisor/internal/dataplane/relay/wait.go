@@ -10,93 +10,94 @@ import (
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/dataplane/keytable"
 )
 
-// Limits of the pause between two attempts. A change of the tenant's assignment ends
-// the pause.
+// Bounds of the backoff between two attempts. A change of the tenant's placement ends the wait early.
 const (
-	firstPause = 20 * time.Millisecond
-	lastPause  = 500 * time.Millisecond
+	minBackoff = 20 * time.Millisecond
+	maxBackoff = 500 * time.Millisecond
 )
 
-// wait returns nil when another attempt makes sense: the tenant's assignment has
-// changed or a pause is over. It returns an error if the time is up, ctx has ended or
-// too many requests of the tenant wait already.
-func (v *visit) wait(ctx context.Context, place *keytable.Placement, m *moving) error {
-	r := v.router
-	if v.room == nil {
-		room, ok := r.waiting.enter(v.call.Tenant, v.call.Bytes)
+// wait blocks until the next attempt is due: the tenant's placement has changed or the backoff has
+// passed. It returns an error if the deadline has passed, ctx has ended, or too many of the
+// tenant's requests are already waiting.
+func (l *lookup) wait(ctx context.Context, placement *keytable.Placement, retryErr *retryableError) error {
+	r := l.router
+	if l.waitCounts == nil {
+		counts, ok := r.waiting.acquire(l.req.Tenant, l.req.Bytes)
 		if !ok {
 			r.metrics.expired.Inc()
-			return errUnavailable.WithCause(fmt.Errorf("too many requests wait: %w", m))
+			return errUnavailable.WithCause(fmt.Errorf("too many requests are waiting: %w", retryErr))
 		}
-		v.room = room
+		l.waitCounts = counts
 		r.metrics.waiting.Add(1)
 		r.metrics.waited.Inc()
 	}
-	v.pause = min(max(2*v.pause, firstPause), lastPause)
-	left := time.Until(v.until)
-	if left <= 0 || m.after > left {
+	l.backoff = min(max(2*l.backoff, minBackoff), maxBackoff)
+	left := time.Until(l.deadline)
+	if left <= 0 || retryErr.after > left {
 		r.metrics.expired.Inc()
-		return errUnavailable.WithCause(m)
+		return errUnavailable.WithCause(retryErr)
 	}
-	timer := time.NewTimer(min(max(v.pause, m.after), left))
+	timer := time.NewTimer(min(max(l.backoff, retryErr.after), left))
 	defer timer.Stop()
 	select {
-	case <-place.Changed:
+	case <-placement.Changed:
 	case <-timer.C:
 	case <-ctx.Done():
-		return fmt.Errorf("wait for the owner of %s: %w", v.call.Tenant, ctx.Err())
+		return fmt.Errorf("wait for the owner of %s: %w", l.req.Tenant, ctx.Err())
 	}
 	r.metrics.retried.Inc()
 	return nil
 }
 
-func (v *visit) leaveRoom() {
-	if v.room != nil {
-		v.router.waiting.leave(v.room, v.call.Bytes)
-		v.router.metrics.waiting.Add(-1)
+func (l *lookup) stopWaiting() {
+	if l.waitCounts != nil {
+		l.router.waiting.release(l.waitCounts, l.req.Bytes)
+		l.router.metrics.waiting.Add(-1)
 	}
 }
 
-// waitingRooms limits the number and size of waiting requests per tenant.
-type waitingRooms struct {
-	calls int
-	bytes int64
+// waitLimiter limits the number and the total size of waiting requests per tenant.
+type waitLimiter struct {
+	maxRequests int
+	maxBytes    int64
 
-	mu    sync.Mutex
-	rooms map[bulkhead.TenantID]*waitingRoom
+	mu      sync.Mutex
+	tenants map[bulkhead.TenantID]*waitCounts
 }
 
-type waitingRoom struct {
-	tenant bulkhead.TenantID
-	calls  int
-	bytes  int64
+// waitCounts holds the number and the total size of one tenant's waiting requests.
+type waitCounts struct {
+	tenant   bulkhead.TenantID
+	requests int
+	bytes    int64
 }
 
-func (w *waitingRooms) enter(id bulkhead.TenantID, bytes int64) (*waitingRoom, bool) {
+// acquire counts a waiting request of the given size, unless that would exceed a limit.
+func (w *waitLimiter) acquire(id bulkhead.TenantID, bytes int64) (*waitCounts, bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	room := w.rooms[id]
-	if room == nil {
-		room = &waitingRoom{tenant: id}
+	counts := w.tenants[id]
+	if counts == nil {
+		counts = &waitCounts{tenant: id}
 	}
-	if room.calls+1 > w.calls || room.bytes+bytes > w.bytes {
+	if counts.requests+1 > w.maxRequests || counts.bytes+bytes > w.maxBytes {
 		return nil, false
 	}
-	if w.rooms == nil {
-		w.rooms = map[bulkhead.TenantID]*waitingRoom{}
+	if w.tenants == nil {
+		w.tenants = map[bulkhead.TenantID]*waitCounts{}
 	}
-	room.calls++
-	room.bytes += bytes
-	w.rooms[id] = room
-	return room, true
+	counts.requests++
+	counts.bytes += bytes
+	w.tenants[id] = counts
+	return counts, true
 }
 
-func (w *waitingRooms) leave(room *waitingRoom, bytes int64) {
+func (w *waitLimiter) release(counts *waitCounts, bytes int64) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	room.calls--
-	room.bytes -= bytes
-	if room.calls == 0 {
-		delete(w.rooms, room.tenant)
+	counts.requests--
+	counts.bytes -= bytes
+	if counts.requests == 0 {
+		delete(w.tenants, counts.tenant)
 	}
 }

@@ -13,51 +13,51 @@ import (
 	"github.com/bulkhead-ai/bulkhead"
 )
 
-// workers are one node's: started by the first who asks, like those of tenants.Manager.
-type workers struct {
-	node  *node
-	holds atomic.Int64
+// fakeWorkers implements Workers. Like tenants.Manager, it starts a worker on the first request.
+type fakeWorkers struct {
+	node    *node
+	handles atomic.Int64 // number of unreleased handles
 
-	mu       sync.Mutex
-	gate     chan struct{} // starts wait for it
-	serving  map[bulkhead.TenantID]*worker
-	handlers map[bulkhead.TenantID]http.HandlerFunc
-	policy   map[bulkhead.TenantID]chan struct{} // WaitPolicy waits for it
-	refuse   error
+	mu            sync.Mutex
+	gate          chan struct{} // if not nil, Acquire blocks until it is closed
+	serving       map[bulkhead.TenantID]*fakeWorker
+	handlers      map[bulkhead.TenantID]http.HandlerFunc
+	configApplied map[bulkhead.TenantID]chan struct{} // WaitConfig blocks until the tenant's channel is closed
+	acquireErr    error                               // if not nil, Acquire returns this error
 }
 
-type worker struct {
+type fakeWorker struct {
 	epoch           bulkhead.Epoch
 	path            string
 	requests, query *http.Server
 	running         sync.WaitGroup
 }
 
-type lease struct {
-	*worker
-	of   *workers
-	once sync.Once
+type fakeHandle struct {
+	*fakeWorker
+	owner *fakeWorkers
+	once  sync.Once
 }
 
-func (l *lease) Epoch() bulkhead.Epoch { return l.epoch }
+func (l *fakeHandle) Epoch() bulkhead.Epoch { return l.epoch }
 
-func (l *lease) Dial(ctx context.Context) (net.Conn, error) {
+func (l *fakeHandle) Dial(ctx context.Context) (net.Conn, error) {
 	return new(net.Dialer).DialContext(ctx, "unix", l.path+".r")
 }
 
-func (l *lease) DialQuery(ctx context.Context) (net.Conn, error) {
+func (l *fakeHandle) DialQuery(ctx context.Context) (net.Conn, error) {
 	return new(net.Dialer).DialContext(ctx, "unix", l.path+".q")
 }
 
-func (l *lease) Release() {
-	l.once.Do(func() { l.of.holds.Add(-1) })
+func (l *fakeHandle) Release() {
+	l.once.Do(func() { l.owner.handles.Add(-1) })
 }
 
-func (w *workers) Acquire(ctx context.Context, id bulkhead.TenantID) (WorkerHandle, error) {
+func (w *fakeWorkers) Acquire(ctx context.Context, id bulkhead.TenantID) (WorkerHandle, error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if w.refuse != nil {
-		return nil, w.refuse
+	if w.acquireErr != nil {
+		return nil, w.acquireErr
 	}
 	if gate := w.gate; gate != nil {
 		w.mu.Unlock()
@@ -77,17 +77,17 @@ func (w *workers) Acquire(ctx context.Context, id bulkhead.TenantID) (WorkerHand
 			return nil, err
 		}
 	}
-	w.holds.Add(1)
-	return &lease{worker: p, of: w}, nil
+	w.handles.Add(1)
+	return &fakeHandle{fakeWorker: p, owner: w}, nil
 }
 
 // start starts a worker. w.mu is held.
-func (w *workers) start(id bulkhead.TenantID) (*worker, error) {
-	epoch, err := w.node.c.begin(id, w.node.id)
+func (w *fakeWorkers) start(id bulkhead.TenantID) (*fakeWorker, error) {
+	epoch, err := w.node.c.beginEpoch(id, w.node.id)
 	if err != nil {
 		return nil, err
 	}
-	p := &worker{epoch: epoch, path: filepath.Join(w.node.c.tb.TempDir(), "w")}
+	p := &fakeWorker{epoch: epoch, path: filepath.Join(w.node.c.tb.TempDir(), "w")}
 	h := w.handlers[id]
 	if h == nil {
 		h = w.echo
@@ -104,8 +104,8 @@ func (w *workers) start(id bulkhead.TenantID) (*worker, error) {
 	return p, nil
 }
 
-// echo returns who it is and what it was asked.
-func (w *workers) echo(out http.ResponseWriter, r *http.Request) {
+// echo responds with the node's ID, the request URI and the request body.
+func (w *fakeWorkers) echo(out http.ResponseWriter, r *http.Request) {
 	body, err := io.ReadAll(r.Body)
 	if err != nil {
 		panic(http.ErrAbortHandler)
@@ -113,12 +113,12 @@ func (w *workers) echo(out http.ResponseWriter, r *http.Request) {
 	fmt.Fprintf(out, "%s %s\n%s", w.node.id, r.RequestURI, body)
 }
 
-func (w *workers) logs(out http.ResponseWriter, r *http.Request) {
+func (w *fakeWorkers) logs(out http.ResponseWriter, r *http.Request) {
 	fmt.Fprintf(out, "log of %s at %s", r.URL.Query().Get("tenant"), w.node.id)
 }
 
-// kill ends a tenant's worker as kill -9 does.
-func (w *workers) kill(id bulkhead.TenantID) {
+// kill stops a tenant's worker abruptly, like SIGKILL.
+func (w *fakeWorkers) kill(id bulkhead.TenantID) {
 	w.mu.Lock()
 	p := w.serving[id]
 	delete(w.serving, id)
@@ -130,20 +130,20 @@ func (w *workers) kill(id bulkhead.TenantID) {
 	}
 }
 
-func (w *workers) close() {
+func (w *fakeWorkers) close() {
 	for _, id := range []bulkhead.TenantID{"acme", "globex"} {
 		w.kill(id)
 	}
 }
 
-func (w *workers) handle(id bulkhead.TenantID, h http.HandlerFunc) {
+func (w *fakeWorkers) handle(id bulkhead.TenantID, h http.HandlerFunc) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.handlers[id] = h
 }
 
-// hold makes starts wait until the answered function is called.
-func (w *workers) hold() (open func()) {
+// blockStarts makes Acquire block until the returned function is called.
+func (w *fakeWorkers) blockStarts() (open func()) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	gate := make(chan struct{})
@@ -151,9 +151,9 @@ func (w *workers) hold() (open func()) {
 	return sync.OnceFunc(func() { close(gate) })
 }
 
-func (w *workers) WaitPolicy(ctx context.Context, id bulkhead.TenantID, _ uint64) error {
+func (w *fakeWorkers) WaitConfig(ctx context.Context, id bulkhead.TenantID, _ uint64) error {
 	w.mu.Lock()
-	wait := w.policy[id]
+	wait := w.configApplied[id]
 	w.mu.Unlock()
 	if wait == nil {
 		return nil

@@ -35,9 +35,9 @@ func (c claimID) ref() manifest.Ref {
 type reservation struct {
 	claimID
 	Placement gpu.SlicePlacement `json:"placement"`
-	Exclusive bool          `json:"exclusive,omitempty"`
-	UUID      string        `json:"uuid,omitempty"`    // UUID of the MIG instance or the whole GPU; empty if unknown
-	Retired   bool          `json:"retired,omitempty"` // the claim no longer needs this placement
+	Exclusive bool               `json:"exclusive,omitempty"`
+	UUID      string             `json:"uuid,omitempty"`    // UUID of the MIG instance or the whole GPU; empty if unknown
+	Retired   bool               `json:"retired,omitempty"` // the claim no longer needs this placement
 
 	hasInstance bool // a MIG instance may exist, so the reservation is in the saved state
 	ready       bool
@@ -127,7 +127,7 @@ func (m *Manager) removeIfDone(r *reservation) {
 // allocations returns all occupied placements, including those being torn down. m.mu must be held.
 func (m *Manager) allocations() (taken []gpu.Allocation) {
 	for _, r := range m.reservations {
-		t := gpu.Allocation{Tenant: string(r.Tenant), Claim: r.Claim, Exclusive: r.Exclusive, Placement: r.Placement}
+		t := gpu.Allocation{Tenant: string(r.Tenant), Claim: r.Claim, Exclusive: r.Exclusive, SlicePlacement: r.Placement}
 		if r.Retired {
 			t.Claim = "" // A retired placement also blocks a new slice for the same claim.
 		}

@@ -52,7 +52,7 @@ func run(m *testing.M) int {
 		defer os.RemoveAll(dir)
 		programs = dir
 		err = errors.Join(os.Chmod(dir, 0o755),
-			testbed.Build("", filepath.Join(dir, "worker"), "github.com/bulkhead-ai/bulkhead/worker"),
+			testbed.Build("", filepath.Join(dir, "worker"), "github.com/bulkhead-ai/bulkhead/worker/bulkhead-worker"),
 			testbed.Build("", filepath.Join(dir, "server"), "github.com/bulkhead-ai/bulkhead/supervisor/internal/workload/models/testdata/server"))
 	}
 	if err != nil {

@@ -12,34 +12,33 @@ import (
 	"github.com/bulkhead-ai/bulkhead/cluster/transport"
 )
 
-func TestErrorsCross(t *testing.T) {
+func TestErrorSurvivesEncoding(t *testing.T) {
 	sent := &bulkhead.Error{Kind: bulkhead.RateLimited, Code: "c", Message: "m", Param: "p", RetryAfter: 1500 * time.Millisecond,
 		Err: io.ErrUnexpectedEOF}
 	var wire bytes.Buffer
-	if err := transport.WriteMessage(&wire, maxFrame, &answer{State: stateRefused, Error: transport.ToWire(sent)}); err != nil {
+	if err := transport.WriteMessage(&wire, maxMessageBytes, &connectResponse{State: stateRejected, Error: transport.ToWire(sent)}); err != nil {
 		t.Fatal(err)
 	}
-	var a answer
-	if err := transport.ReadMessage(&wire, maxFrame, &a); err != nil {
+	var a connectResponse
+	if err := transport.ReadMessage(&wire, maxMessageBytes, &a); err != nil {
 		t.Fatal(err)
 	}
-	got := refusal(a.Error, "n1")
+	got := clientError(a.Error, "n1")
 	if got.Err == nil || !strings.Contains(got.Err.Error(), "node n1: "+sent.Err.Error()) {
-		t.Errorf("the operator reads %v", got.Err)
+		t.Errorf("the cause is %v", got.Err)
 	}
 	want := *sent
-	if want.Err, got.Err = nil, nil; *got != want {
+	want.Err, got.Err = nil, nil
+	if *got != want {
 		t.Errorf("%+v, want %+v", got, want)
 	}
-	if e := refusal(nil, "n1"); e.Code != "tenant_unavailable" {
+	if e := clientError(nil, "n1"); e.Code != "tenant_unavailable" {
 		t.Errorf("no reason: %v", e)
 	}
 }
 
-// TestHostileAsk: a peer that speaks nonsense is hung up on or refused, and
-// reaches no worker.
-func TestHostileAsk(t *testing.T) {
-	c := newCluster(t, newPlainFabric(t), nil)
+func TestMalformedConnectRequestReachesNoWorker(t *testing.T) {
+	c := newCluster(t, newPlainNetwork(t), nil)
 	for name, text := range map[string]string{
 		"too long": "\xff\xff\xff\xff", "no json": "\x00\x00\x00\x02{]", "cut off": "\x00\x00\x00\x09{",
 		"eager": "\x00\x00\x00\x02{}GET / HTTP/1.1\r\n\r\n",
@@ -48,13 +47,13 @@ func TestHostileAsk(t *testing.T) {
 			ours, theirs := net.Pipe()
 			done := make(chan struct{})
 			go func() { defer close(done); c.nodes["n1"].router.ServeTenant(t.Context(), "n2", theirs) }()
-			ours.SetDeadline(time.Now().Add(20 * time.Second)) // a bound on hanging
+			ours.SetDeadline(time.Now().Add(20 * time.Second)) // Fail instead of hanging.
 			io.WriteString(ours, text)
 			if name == "cut off" {
 				ours.Close()
 			}
-			if got, _ := io.ReadAll(ours); bytes.Contains(got, []byte(stateHanded)) {
-				t.Errorf("answered %q", got)
+			if got, _ := io.ReadAll(ours); bytes.Contains(got, []byte(stateHandedOver)) {
+				t.Errorf("the owner responded with %q", got)
 			}
 			<-done
 		})

@@ -14,23 +14,24 @@ import (
 	"github.com/bulkhead-ai/bulkhead/worker/control"
 )
 
-// persons is gateway.Tokens for one person of acme.
-type persons struct{ node *node }
+// fakeTokens implements gateway.Tokens for one user of the tenant acme.
+type fakeTokens struct{ node *node }
 
-const personToken = "e30.e30.c2ln"
+const userToken = "e30.e30.c2ln"
 
-func (p persons) Authenticate(context.Context, string) (gateway.Identity, error) {
+func (p fakeTokens) Authenticate(context.Context, string) (gateway.Identity, error) {
 	m := &control.User{Project: "chat", Env: "prod", Account: "bot", Owner: "ann@x.example", ExpiresAt: time.Now().Add(time.Hour).UnixMilli()}
 	route := p.node.table.Tenant("acme")
-	return gateway.Identity{Tenant: "acme", Key: "user_0123456789abcdef", Rev: route.Rev(), TenantSuspended: route.Suspended(), ExpiresAt: m.ExpiresAt, User: m}, nil
+	return gateway.Identity{
+		Tenant: "acme", Key: "user_0123456789abcdef", Rev: route.Rev(),
+		TenantSuspended: route.Suspended(), ExpiresAt: m.ExpiresAt, User: m,
+	}, nil
 }
 
-// TestPersonAnywhere: who a person is reaches the worker, on whatever node the
-// request came in.
-func TestPersonAnywhere(t *testing.T) { onBoth(t, personAnywhere) }
+func TestUserIdentityReachesWorkerFromAnyNode(t *testing.T) { onBothNetworks(t, testUserIdentity) }
 
-func personAnywhere(t *testing.T, wires fabric) {
-	c := newCluster(t, wires, nil)
+func testUserIdentity(t *testing.T, network testNetwork) {
+	c := newCluster(t, network, nil)
 	c.nodes["n1"].workers.handle("acme", func(w http.ResponseWriter, r *http.Request) {
 		d, err := control.ParseRequestMeta(r.Header)
 		if err != nil || d.User == nil {
@@ -40,22 +41,21 @@ func personAnywhere(t *testing.T, wires fabric) {
 		io.WriteString(w, string(d.Key)+" "+d.User.Owner+" "+d.User.Project)
 	})
 	for _, id := range []string{"n1", "n2", "n3"} {
-		c.nodes[id].ask(t, postWith(personToken, "{}"), 200, "user_0123456789abcdef ann@x.example chat")
+		c.nodes[id].roundTrip(t, postWith(userToken, "{}"), 200, "user_0123456789abcdef ann@x.example chat")
 	}
 }
 
-// TestErasing: once a tenant's erasure has begun no request reaches its worker,
-// also not through a node that has not heard of it, but a query does.
-func TestErasing(t *testing.T) { onBoth(t, erasing) }
+// This also holds for requests through a node that has not applied the erasure yet.
+func TestErasureRejectsRequestsButAllowsQueries(t *testing.T) { onBothNetworks(t, testErasure) }
 
-func erasing(t *testing.T, wires fabric) {
-	c := newCluster(t, wires, nil)
+func testErasure(t *testing.T, network testNetwork) {
+	c := newCluster(t, network, nil)
 	c.nodes["n1"].workers.handle("acme", func(w http.ResponseWriter, r *http.Request) { io.WriteString(w, "served") })
-	c.nodes["n2"].ask(t, postWith(personToken, "{}"), 200, "served")
-	c.nodes["n3"].lags.Store(true)
-	c.must(&command.BeginErasure{ID: "e1", Tenant: "acme", Reason: "left", By: "admin@x.example"})
+	c.nodes["n2"].roundTrip(t, postWith(userToken, "{}"), 200, "served")
+	c.nodes["n3"].lagging.Store(true)
+	c.apply(&command.BeginErasure{ID: "e1", Tenant: "acme", Reason: "left", By: "admin@x.example"})
 	for _, id := range []string{"n1", "n2", "n3"} {
-		c.nodes[id].ask(t, postWith(personToken, "{}"), 403, "tenant_suspended")
+		c.nodes[id].roundTrip(t, postWith(userToken, "{}"), 403, "tenant_suspended")
 	}
 	for _, id := range []string{"n1", "n2"} {
 		ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)

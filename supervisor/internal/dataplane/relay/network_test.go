@@ -11,43 +11,42 @@ import (
 	"github.com/hashicorp/yamux"
 )
 
-// plainFabric carries streams over yamux sessions on in-memory connections, one
-// per pair of nodes, with yamux's own idea of closing a stream: it ends one side
-// only. Calls are function calls.
-type plainFabric struct {
+// plainNetwork carries streams over bare yamux sessions on loopback, one per pair of nodes. As in
+// yamux, Close ends only the sending side of a stream. Calls are direct function calls.
+type plainNetwork struct {
 	tb testing.TB
 
-	mu       sync.Mutex
-	places   map[string]*plainPlace
-	sessions map[[2]string]*yamux.Session // from, to
-	down     map[string]bool
-	running  sync.WaitGroup
+	mu        sync.Mutex
+	endpoints map[string]*plainEndpoint
+	sessions  map[[2]string]*yamux.Session // keyed by source and destination node
+	down      map[string]bool
+	running   sync.WaitGroup
 }
 
-func newPlainFabric(tb testing.TB) *plainFabric {
-	f := &plainFabric{tb: tb, places: map[string]*plainPlace{}, sessions: map[[2]string]*yamux.Session{}, down: map[string]bool{}}
+func newPlainNetwork(tb testing.TB) *plainNetwork {
+	f := &plainNetwork{tb: tb, endpoints: map[string]*plainEndpoint{}, sessions: map[[2]string]*yamux.Session{}, down: map[string]bool{}}
 	tb.Cleanup(f.running.Wait)
 	return f
 }
 
-type plainPlace struct {
-	f       *plainFabric
+type plainEndpoint struct {
+	f       *plainNetwork
 	id      string
 	mu      sync.Mutex
 	streams map[string]func(ctx context.Context, peer string, c net.Conn)
 	calls   map[string]func(ctx context.Context, peer string, in json.RawMessage) (any, error)
 }
 
-func (f *plainFabric) attach(id string) endpoint {
+func (f *plainNetwork) attach(id string) endpoint {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	p := &plainPlace{f: f, id: id, streams: map[string]func(context.Context, string, net.Conn){},
+	p := &plainEndpoint{f: f, id: id, streams: map[string]func(context.Context, string, net.Conn){},
 		calls: map[string]func(context.Context, string, json.RawMessage) (any, error){}}
-	f.places[id] = p
+	f.endpoints[id] = p
 	return p
 }
 
-func (f *plainFabric) cut(id string) {
+func (f *plainNetwork) disconnect(id string) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.down[id] = true
@@ -59,8 +58,8 @@ func (f *plainFabric) cut(id string) {
 	}
 }
 
-// open is the number of streams that one node has to another.
-func (f *plainFabric) open(from, to string) int {
+// openStreams returns the number of open streams from one node to another.
+func (f *plainNetwork) openStreams(from, to string) int {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if s := f.sessions[[2]string{from, to}]; s != nil {
@@ -69,50 +68,50 @@ func (f *plainFabric) open(from, to string) int {
 	return 0
 }
 
-// heal takes a cut back.
-func (f *plainFabric) heal(id string) {
+// reconnect reverses disconnect.
+func (f *plainNetwork) reconnect(id string) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.down[id] = false
 }
 
-func (p *plainPlace) HandleStream(service string, h func(context.Context, string, net.Conn)) {
+func (p *plainEndpoint) HandleStream(service string, h func(context.Context, string, net.Conn)) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.streams[service] = h
 }
 
-func (p *plainPlace) HandleCall(method string, h func(context.Context, string, json.RawMessage) (any, error)) {
+func (p *plainEndpoint) HandleCall(method string, h func(context.Context, string, json.RawMessage) (any, error)) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.calls[method] = h
 }
 
-func (p *plainPlace) Call(ctx context.Context, node, method string, in, out any) error {
+func (p *plainEndpoint) Call(ctx context.Context, node, method string, in, out any) error {
 	p.f.mu.Lock()
-	other, down := p.f.places[node], p.f.down[node] || p.f.down[p.id]
+	other, down := p.f.endpoints[node], p.f.down[node] || p.f.down[p.id]
 	p.f.mu.Unlock()
 	if down || other == nil {
-		return errCut
+		return errDisconnected
 	}
 	other.mu.Lock()
 	h := other.calls[method]
 	other.mu.Unlock()
 	var raw json.RawMessage
-	if err := decode(in, &raw); err != nil {
+	if err := toRawJSON(in, &raw); err != nil {
 		return err
 	}
 	got, err := h(ctx, p.id, raw)
 	if err != nil {
 		return err
 	}
-	if err := decode(got, &raw); err != nil {
+	if err := toRawJSON(got, &raw); err != nil {
 		return err
 	}
 	return json.Unmarshal(raw, out)
 }
 
-func (p *plainPlace) Open(_ context.Context, node, service string) (net.Conn, error) {
+func (p *plainEndpoint) Open(_ context.Context, node, service string) (net.Conn, error) {
 	s, err := p.f.session(p.id, node)
 	if err != nil {
 		return nil, err
@@ -125,11 +124,11 @@ func (p *plainPlace) Open(_ context.Context, node, service string) (net.Conn, er
 	return c, err
 }
 
-func (f *plainFabric) session(from, to string) (*yamux.Session, error) {
+func (f *plainNetwork) session(from, to string) (*yamux.Session, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if f.down[from] || f.down[to] || f.places[to] == nil {
-		return nil, errCut
+	if f.down[from] || f.down[to] || f.endpoints[to] == nil {
+		return nil, errDisconnected
 	}
 	if s := f.sessions[[2]string{from, to}]; s != nil && !s.IsClosed() {
 		return s, nil
@@ -139,7 +138,9 @@ func (f *plainFabric) session(from, to string) (*yamux.Session, error) {
 		return nil, err
 	}
 	conf := yamux.DefaultConfig()
-	conf.LogOutput, conf.EnableKeepAlive, conf.AcceptBacklog = io.Discard, false, 1024
+	conf.LogOutput = io.Discard
+	conf.EnableKeepAlive = false
+	conf.AcceptBacklog = 1024
 	there, err := yamux.Server(b, conf)
 	if err != nil {
 		return nil, err
@@ -149,16 +150,16 @@ func (f *plainFabric) session(from, to string) (*yamux.Session, error) {
 		return nil, err
 	}
 	f.sessions[[2]string{from, to}] = s
-	f.running.Go(func() { f.places[to].serve(from, there) })
+	f.running.Go(func() { f.endpoints[to].serve(from, there) })
 	return s, nil
 }
 
-// plainStream has the name that others have for what yamux calls Close.
+// plainStream exposes yamux's Close, which is a half-close, as CloseWrite.
 type plainStream struct{ *yamux.Stream }
 
 func (s plainStream) CloseWrite() error { return s.Close() }
 
-func (p *plainPlace) serve(peer string, s *yamux.Session) {
+func (p *plainEndpoint) serve(peer string, s *yamux.Session) {
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
 	var running sync.WaitGroup

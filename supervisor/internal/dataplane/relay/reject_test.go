@@ -9,12 +9,12 @@ import (
 
 	"github.com/bulkhead-ai/bulkhead"
 	"github.com/bulkhead-ai/bulkhead/cluster/command"
+	"github.com/bulkhead-ai/bulkhead/scripts/testbed"
 )
 
-// TestRefusals: what the owner refuses with reaches the client; what it must not
-// refuse with does not.
-func TestRefusals(t *testing.T) {
-	c := newCluster(t, newPlainFabric(t), func(cfg *Config) { cfg.MoveTimeout = time.Second })
+// Errors of kinds that an owner must not return become 503, and transient errors are retried.
+func TestOwnerErrorsReachClient(t *testing.T) {
+	c := newCluster(t, newPlainNetwork(t), func(cfg *Config) { cfg.MoveTimeout = time.Second })
 	owner := c.nodes["n1"].workers
 	for _, row := range []struct {
 		err    error
@@ -26,45 +26,46 @@ func TestRefusals(t *testing.T) {
 		{&bulkhead.Error{Kind: bulkhead.Unauthenticated, Code: "bad_key", Message: "No."}, 503, "tenant_unavailable"},
 		{&bulkhead.Error{Kind: bulkhead.NotFound, Code: "nothing", Message: "No."}, 503, "tenant_unavailable"},
 		{errors.New("spawn /secret/path"), 503, "worker_unavailable"},
-		{&bulkhead.Error{Kind: bulkhead.Unavailable, Code: bulkhead.CodeWorkerRestarting, Message: "m", RetryAfter: time.Hour}, 503, "tenant_unavailable"},
+		{
+			&bulkhead.Error{Kind: bulkhead.Unavailable, Code: bulkhead.CodeWorkerRestarting, Message: "m", RetryAfter: time.Hour},
+			503, "tenant_unavailable",
+		},
 	} {
 		owner.mu.Lock()
-		owner.refuse = row.err
+		owner.acquireErr = row.err
 		owner.mu.Unlock()
-		c.nodes["n2"].ask(t, post("acme", "x"), row.status, row.code)
+		c.nodes["n2"].roundTrip(t, post("acme", "x"), row.status, row.code)
 	}
 	for _, passes := range []error{
 		bulkhead.NewError(bulkhead.CodeShuttingDown, "m"),
 		&bulkhead.Error{Kind: bulkhead.Unavailable, Code: bulkhead.CodeWorkerRestarting, Message: "m", RetryAfter: time.Millisecond},
 	} {
 		owner.mu.Lock()
-		owner.refuse = passes
+		owner.acquireErr = passes
 		owner.mu.Unlock()
 		for _, id := range []string{"n1", "n2"} {
 			client := c.nodes[id].dial(t)
 			client.send(post("acme", "x"))
-			c.nodes[id].waits(t, 1)
+			c.nodes[id].waitForWaiting(t, 1)
 			owner.mu.Lock()
-			owner.refuse = nil
+			owner.acquireErr = nil
 			owner.mu.Unlock()
 			client.expect(200, "n1 ")
 			owner.mu.Lock()
-			owner.refuse = passes
+			owner.acquireErr = passes
 			owner.mu.Unlock()
 		}
 	}
-	c.must(&command.SetSuspended{Tenant: "acme", Suspended: true})
-	c.nodes["n2"].ask(t, post("acme", "x"), 403, "tenant_suspended")
+	c.apply(&command.SetSuspended{Tenant: "acme", Suspended: true})
+	c.nodes["n2"].roundTrip(t, post("acme", "x"), 403, "tenant_suspended")
 }
 
-// TestShareOfTheOwner: three edges give a tenant no more of its worker's node than
-// one does.
-func TestShareOfTheOwner(t *testing.T) {
+func TestInFlightLimitHoldsAcrossIngressNodes(t *testing.T) {
 	const most = 3
 	var left atomic.Int64
 	left.Store(most)
 	full := &bulkhead.Error{Kind: bulkhead.RateLimited, Code: bulkhead.CodeTooManyRequestsInFlight, Message: "m", RetryAfter: time.Second}
-	c := newCluster(t, newPlainFabric(t), func(cfg *Config) {
+	c := newCluster(t, newPlainNetwork(t), func(cfg *Config) {
 		cfg.AdmitRemote = func(bulkhead.TenantID) (func(), error) {
 			if left.Add(-1) < 0 {
 				left.Add(1)
@@ -86,18 +87,17 @@ func TestShareOfTheOwner(t *testing.T) {
 		clients = append(clients, client)
 	}
 	for _, id := range []string{"n2", "n3"} {
-		c.nodes[id].ask(t, post("acme", "x"), 429, "too_many_requests_in_flight")
+		c.nodes[id].roundTrip(t, post("acme", "x"), 429, "too_many_requests_in_flight")
 	}
 	close(release)
 	for _, client := range clients {
 		client.expect(200, "")
 	}
-	eventually(t, "all shares are back", func() bool { return left.Load() == most })
+	testbed.Eventually(t, "all requests to be released", func() bool { return left.Load() == most })
 }
 
-// TestVisitsCount: the gateway's own count is the one that both kinds share.
-func TestVisitsCount(t *testing.T) {
-	c := newCluster(t, newPlainFabric(t), nil)
+func TestLocalAndRelayedRequestsShareInFlightLimit(t *testing.T) {
+	c := newCluster(t, newPlainNetwork(t), nil)
 	var leaves []func()
 	for {
 		leave, err := c.nodes["n1"].gateway.AdmitRemote("acme")
@@ -106,11 +106,11 @@ func TestVisitsCount(t *testing.T) {
 		}
 		leaves = append(leaves, leave)
 	}
-	c.nodes["n1"].ask(t, post("acme", "x"), 429, "too_many_requests_in_flight")
-	c.nodes["n2"].ask(t, post("acme", "x"), 429, "too_many_requests_in_flight")
-	c.nodes["n2"].ask(t, post("globex", "x"), 200, "n1 ")
+	c.nodes["n1"].roundTrip(t, post("acme", "x"), 429, "too_many_requests_in_flight")
+	c.nodes["n2"].roundTrip(t, post("acme", "x"), 429, "too_many_requests_in_flight")
+	c.nodes["n2"].roundTrip(t, post("globex", "x"), 200, "n1 ")
 	for _, leave := range leaves {
 		leave()
 	}
-	c.nodes["n2"].ask(t, post("acme", "x"), 200, "n1 ")
+	c.nodes["n2"].roundTrip(t, post("acme", "x"), 200, "n1 ")
 }

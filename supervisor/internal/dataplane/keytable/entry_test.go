@@ -8,15 +8,14 @@ import (
 	"github.com/bulkhead-ai/bulkhead/cluster/command"
 )
 
-// TestErasing: a tenant that is being erased serves no client from the moment
-// its erasure begins, but keeps its place: the export asks its worker.
-func TestErasing(t *testing.T) {
+// The tenant keeps its placement, because the export queries its worker.
+func TestTenantIsSuspendedDuringErasure(t *testing.T) {
 	m, table := newMachine(t), NewTable()
-	m.must(team("acme"))
-	m.must(team("globex"))
-	m.must(key("acme", "k1"))
+	m.apply(tenantObjects("acme"))
+	m.apply(tenantObjects("globex"))
+	m.apply(createKey("acme", "k1"))
 	table.Sync(m.st)
-	m.must(&command.BeginErasure{ID: "e1", Tenant: "acme", Reason: "left", By: "admin@x.example"})
+	m.apply(&command.BeginErasure{ID: "e1", Tenant: "acme", Reason: "left", By: "admin@x.example"})
 	for name, table := range map[string]*Table{"one that follows": table, "a new one": NewTable()} {
 		table.Sync(m.st)
 		r := table.Tenant("acme")
@@ -27,25 +26,25 @@ func TestErasing(t *testing.T) {
 			t.Errorf("%s: another tenant is suspended", name)
 		}
 	}
-	m.must(&command.CancelErasure{ID: "e1", Tenant: "acme"})
+	m.apply(&command.CancelErasure{ID: "e1", Tenant: "acme"})
 	table.Sync(m.st)
 	if table.Tenant("acme").Suspended() {
 		t.Error("the erasure is cancelled, and the tenant is still suspended")
 	}
-	m.must(&command.SetSuspended{Tenant: "acme", Suspended: true})
+	m.apply(&command.SetSuspended{Tenant: "acme", Suspended: true})
 	table.Sync(m.st)
 	if r := table.Tenant("acme"); !r.Suspended() || !r.Placement().Suspended {
-		t.Error("suspended as before: it is not")
+		t.Error("SetSuspended did not suspend the tenant")
 	}
 }
 
-func TestSources(t *testing.T) {
+func TestEntryHasSourceRangesOfItsKey(t *testing.T) {
 	m, table := newMachine(t), NewTable()
-	m.must(team("acme"))
-	k := key("acme", "k1")
+	m.apply(tenantObjects("acme"))
+	k := createKey("acme", "k1")
 	k.Key.Sources = []string{"10.1.0.0/16", "2001:db8::/32"}
-	m.must(k)
-	m.must(key("acme", "k2"))
+	m.apply(k)
+	m.apply(createKey("acme", "k2"))
 	table.Sync(m.st)
 	want := []netip.Prefix{netip.MustParsePrefix("10.1.0.0/16"), netip.MustParsePrefix("2001:db8::/32")}
 	if got := table.find("k1").Sources; !slices.Equal(got, want) {
@@ -56,9 +55,7 @@ func TestSources(t *testing.T) {
 	}
 }
 
-// TestBadSourceOpensNothing: what cannot be read is a range without addresses,
-// never no range.
-func TestBadSourceOpensNothing(t *testing.T) {
+func TestInvalidSourceRangeMatchesNoAddress(t *testing.T) {
 	got := parsePrefixes([]string{"10.0.0.1", "", "all"})
 	if len(got) != 3 {
 		t.Fatalf("sources %v", got)

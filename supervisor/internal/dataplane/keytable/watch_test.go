@@ -19,12 +19,11 @@ func isClosed(c <-chan struct{}) bool {
 	}
 }
 
-// TestPlaceFollowsTheState: where a tenant is served changes with its
-// assignment, its epoch and its suspension, and with nothing else.
-func TestPlaceFollowsTheState(t *testing.T) {
+// The placement changes with the tenant's assignment, epoch and suspension, and with nothing else.
+func TestPlacementChangesAreSignaled(t *testing.T) {
 	m, table := newMachine(t), NewTable()
-	m.must(team("acme"))
-	m.must(team("globex"))
+	m.apply(tenantObjects("acme"))
+	m.apply(tenantObjects("globex"))
 	table.Sync(m.st)
 	if p := table.Tenant("acme").Placement(); p.Assigned != "" || p.Epoch != 0 || p.Suspended {
 		t.Errorf("place %+v", p)
@@ -32,7 +31,7 @@ func TestPlaceFollowsTheState(t *testing.T) {
 	steps := []struct {
 		name string
 		cmd  command.Command
-		want Placement // but Changed
+		want Placement // Changed is ignored.
 	}{
 		{"cluster", &command.InitCluster{ID: "c1", CACert: []byte("c"), CAKey: []byte("k"),
 			Node: command.Node{ID: "n1", Addr: "h:1", Level: 1, DiskID: "d1"}}, Placement{Assigned: "n1"}},
@@ -44,18 +43,18 @@ func TestPlaceFollowsTheState(t *testing.T) {
 	for _, s := range steps {
 		before := table.Tenant("acme").Placement()
 		elsewhere := other.Placement()
-		m.must(s.cmd)
+		m.apply(s.cmd)
 		table.Sync(m.st)
 		p := table.Tenant("acme").Placement()
 		if !isClosed(before.Changed) || isClosed(p.Changed) || !p.equal(&s.want) {
-			t.Errorf("%s: %+v, was told %v", s.name, p, isClosed(before.Changed))
+			t.Errorf("%s: %+v, notified: %v", s.name, p, isClosed(before.Changed))
 		}
 		if s.name != "cluster" && isClosed(elsewhere.Changed) {
 			t.Errorf("%s: another tenant's place changed", s.name)
 		}
 	}
 	before, rev := table.Tenant("acme").Placement(), table.Tenant("acme").Rev()
-	m.must(key("acme", "k1"))
+	m.apply(createKey("acme", "k1"))
 	table.Sync(m.st)
 	if isClosed(before.Changed) || table.Tenant("acme").Rev() == rev {
 		t.Errorf("a new key: moved %v, policy %d", isClosed(before.Changed), table.Tenant("acme").Rev())
@@ -65,10 +64,10 @@ func TestPlaceFollowsTheState(t *testing.T) {
 	}
 }
 
-func TestWaitForAnIndex(t *testing.T) {
+func TestWaitBlocksUntilIndexIsSynced(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m, table := newMachine(t), NewTable()
-		m.must(team("acme"))
+		m.apply(tenantObjects("acme"))
 		table.Sync(m.st)
 		if err := table.Wait(t.Context(), m.index); err != nil || table.Index() != m.index {
 			t.Fatal(table.Index(), err)
@@ -79,16 +78,16 @@ func TestWaitForAnIndex(t *testing.T) {
 		}
 		synctest.Wait()
 		next := m.index + 1
-		m.must(key("acme", "k1"))
+		m.apply(createKey("acme", "k1"))
 		table.Sync(m.st)
 		if err := <-done; err != nil || table.Index() != next {
 			t.Errorf("first: %v at %d", err, table.Index())
 		}
 		synctest.Wait()
 		if len(done) != 0 {
-			t.Fatal("the second was answered too early")
+			t.Fatal("the second Wait returned too early")
 		}
-		m.must(key("acme", "k2"))
+		m.apply(createKey("acme", "k2"))
 		table.Sync(m.st)
 		if err := <-done; err != nil {
 			t.Error(err)
