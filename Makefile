@@ -33,7 +33,7 @@ build: go ## Build the programs into bin/
 	$(GO_BUILD) '-s -w' -o bin/bulkhead-provider-bedrock ./plugins/bedrock/bulkhead-provider-bedrock
 	$(GO_BUILD) '-s -w' -o bin/bulkhead-provider-echo ./plugins/echo/bulkhead-provider-echo
 	@if command -v $$(go env CC) >/dev/null; then $(MAKE) --no-print-directory gpu; \
-	else echo "bin/bulkhead-gpu is left out: it needs a C compiler, and only nodes with NVIDIA cards need it"; fi
+	else echo "bin/bulkhead-gpu is left out: it needs a C compiler, and only nodes with NVIDIA GPUs need it"; fi
 
 # The only program with cgo. Never with -z now: it names functions that only the driver has.
 GPU := bin/bulkhead-gpu

@@ -5,33 +5,37 @@ import (
 	"slices"
 )
 
-// search finds places for wants, if at most limit slices move.
+// search finds placements for several requests at once while moving at most limit existing slices.
 //
-// Slices of one kind are alike, so only their numbers count. The search goes from card to
-// card. For each tally of slices that still need a place it keeps one way to get there.
+// It is a dynamic program over the GPUs. Slices of the same kind are interchangeable, so a state is
+// only the number of slices of each kind that still need a placement. After each GPU, the search
+// keeps for every state the partial plan that reaches it with the fewest moves.
 type search struct {
 	limit   int
-	private map[string]bool // tenants with an exclusive slice; all others are alike
-	kinds   []Request
-	wants   []int // number of each kind
+	private map[string]bool // tenants with an exclusive slice; the slices of all other tenants are interchangeable
+	kinds   []Request       // the distinct kinds of slices
+	wants   []int           // number of requested slices of each kind
 }
 
-// way is what happens on the last card, and on those before it.
+// partialPlan holds the changes on one GPU and links to the plan for the GPUs before it.
 type way struct {
-	open   []int // slices of each kind that need a place; negative: places for slices of later cards
-	leave  []Allocation
-	fill   []spot
-	moves  int // on all cards
+	// unplaced is the number of slices of each kind that still need a placement. A negative number
+	// counts placements that are reserved for slices that later GPUs give up.
+	open []int
+
+	leave  []Allocation // slices that move off this GPU
+	fill   []spot       // placements that are created on this GPU
+	moves  int          // number of moved slices on this GPU and all before it
 	before *way
 }
 
-// spot is a place for a slice of a kind.
+// slot is a placement for a slice of the given kind, which is an index into search.kinds.
 type spot struct {
 	kind int
 	at   SlicePlacement
 }
 
-// arrange finds places for all wants together.
+// arrange finds placements for all requests together, moving at most limit existing slices.
 func (n *node) arrange(wants []Request, limit int) (Arrangement, bool) {
 	all := slices.Clone(wants)
 	for _, c := range n.cards {
@@ -62,7 +66,7 @@ func (n *node) arrange(wants []Request, limit int) (Arrangement, bool) {
 	return Arrangement{}, false
 }
 
-// classify finds the kinds of slices.
+// collectKinds fills s.exclusiveTenants and s.kinds from all requested and existing slices.
 func (s *search) classify(all []Request) {
 	for _, w := range all {
 		s.private[w.Tenant] = s.private[w.Tenant] || w.Exclusive
@@ -74,7 +78,7 @@ func (s *search) classify(all []Request) {
 	}
 }
 
-// plain returns what w has in common with all of its kind.
+// kindOf returns w without the fields that do not affect its placement on a GPU.
 func (s *search) plain(w Request) Request {
 	w.Claim, w.Resources = "", Resources{}
 	if !s.private[w.Tenant] {
@@ -83,10 +87,11 @@ func (s *search) plain(w Request) Request {
 	return w
 }
 
-// kind returns the number of the kind of w, or -1.
+// kindIndex returns the index of w's kind in s.kinds, or -1.
 func (s *search) kind(w Request) int { return slices.Index(s.kinds, s.plain(w)) }
 
-// steps returns what can happen on a card: some of its slices leave, then others come.
+// changesOn returns the possible changes on one GPU. In each of them some existing slices move
+// away, and then some new placements are created.
 func (s *search) steps(c card) []*way {
 	start := way{open: make([]int, len(s.kinds))}
 	if c.Fault != "" {
@@ -99,6 +104,8 @@ func (s *search) steps(c card) []*way {
 			spots = append(spots, spot{k, p})
 		}
 	}
+
+	// fill records w and every extension of it by placements from rest.
 	var fill func(c card, rest []spot, w way)
 	fill = func(c card, rest []spot, w way) {
 		all.add(&w)
@@ -110,6 +117,8 @@ func (s *search) steps(c card) []*way {
 			}
 		}
 	}
+
+	// leave tries keeping and moving each slice in rest, and then calls fill.
 	var leave func(c card, rest []Allocation, w way)
 	leave = func(c card, rest []Allocation, w way) {
 		if len(rest) == 0 {
@@ -124,20 +133,22 @@ func (s *search) steps(c card) []*way {
 			leave(c, rest[1:], next)
 		}
 	}
+
 	claimed := c.claimed()
 	others := slices.DeleteFunc(slices.Clone(c.on), func(t Allocation) bool { return t.Claim != "" })
 	leave(card{Device: c.Device, on: others}, claimed, start)
 	return all.ways
 }
 
-// with returns the way with more open slices of a kind.
+// withUnplaced returns a copy of w in which more is added to the unplaced count of a kind.
 func (w way) with(kind, more int) way {
 	w.open = slices.Clone(w.open)
 	w.open[kind] += more
 	return w
 }
 
-// spare returns how many places are only of use for slices that leave other cards.
+// surplusSlots returns the number of reserved placements beyond the requested ones. Each of them
+// implies a move on another GPU.
 func spare(open, wants []int) (n int) {
 	for k := range open {
 		n += max(0, -open[k]-wants[k])
@@ -145,7 +156,7 @@ func spare(open, wants []int) (n int) {
 	return n
 }
 
-// extend goes on with each step from each way.
+// extend combines each plan with each change on the next GPU and returns the best plan for every state.
 func (s *search) extend(ways, steps []*way) []*way {
 	next, none := tallies{at: map[string]int{}}, make([]int, len(s.kinds))
 	for _, w := range ways {
@@ -162,12 +173,13 @@ func (s *search) extend(ways, steps []*way) []*way {
 	return next.ways
 }
 
-// tallies has the way with the fewest moves to each tally.
+// planSet keeps the plan with the fewest moves for each state, in order of first insertion.
 type tallies struct {
 	ways []*way
-	at   map[string]int
+	at   map[string]int // index into plans by encoded state
 }
 
+// add inserts w unless the set has a plan for the same state with no more moves.
 func (t *tallies) add(w *way) {
 	var key []byte
 	for _, n := range w.open {
@@ -183,7 +195,7 @@ func (t *tallies) add(w *way) {
 	}
 }
 
-// arrangement follows the steps back and gives each slice a place of its kind.
+// buildArrangement follows the complete plan w back through the GPUs and assigns its placements to slices.
 func (s *search) arrangement(w *way, wants []Request) (a Arrangement) {
 	free := make([][]SlicePlacement, len(s.kinds))
 	var leave []Allocation

@@ -1,11 +1,10 @@
-// Package gpu says what a node has to run model servers on, and where a slice of it fits.
+// Package gpu describes the resources that a node has for model servers, and decides where a slice
+// of them fits.
 //
-// A slice is a share of a node for one model server: processor time and memory of the
-// host, and, if its claim asks for one, a MIG instance or a whole card. A slice is named by
-// where it is ([Place]); the driver's own names for an instance (its index, ids and UUID)
-// change or are used again.
+// A slice is the share of a node that one model server gets: CPU and host memory and, if its claim
+// asks for it, a MIG instance or a whole GPU. A slice is identified by its [SlicePlacement], because the
+// driver's own identifiers of an instance (index, IDs and UUID) change or are reused.
 //
-// The package is pure: it does no input or output, and the same arguments always give the
-// same answer. [Driver] is what changes a card; bulkhead-gpu implements it through NVML
-// and package gputest without hardware.
+// The package does no I/O and is deterministic, so the leader can plan for any node. A [Driver]
+// applies the changes; bulkhead-gpu implements it with NVML, and package gputest without hardware.
 package gpu

@@ -5,55 +5,57 @@ import (
 	"errors"
 )
 
-// Driver changes and watches the cards of a node. Its methods may be called concurrently,
-// but only one program of a node may create and remove instances.
+// Driver manages the GPUs of a node. Its methods are safe for concurrent use, but only one program
+// on a node may create and remove MIG instances.
 //
-// Errors wrap one of the values below. After [ErrTimeout] nobody knows whether a change was
-// made: ask for the inventory.
+// Errors wrap one of the Err values of this package. After [ErrTimeout] it is unknown whether the
+// change was made; call Inventory to find out.
 type Driver interface {
-	// Inventory returns what there is now, without Inventory.Host. A card that does not
-	// answer stays in the list, with its Fault.
+	// Inventory returns the current GPUs and instances, and leaves Inventory.Host zero. A GPU
+	// that does not respond is listed with its Fault set.
 	Inventory(ctx context.Context) (Inventory, error)
-	// Ensure creates the MIG instance of a place, with one compute instance that fills it.
-	// If it exists, nothing changes. It never touches another instance. fence grows with
-	// each binding of the node: a call with an older one than the newest is refused
-	// (ErrStale).
+
+	// Ensure creates the MIG instance at p, with one compute instance that fills it, unless it
+	// exists. It never changes another instance. fence increases with each change of the node's
+	// slice bindings; a call with a lower fence than an earlier call fails with ErrStale.
 	Ensure(ctx context.Context, p SlicePlacement, fence uint64) (Instance, error)
-	// Remove destroys the instance of a place if it has this UUID; an empty UUID stands for
-	// one without a compute instance. Another one is left alone (ErrStale). If there is none,
-	// nothing changes.
+
+	// Remove destroys the MIG instance at p, if there is one. It fails with ErrStale if the
+	// instance has another UUID. An empty uuid matches an instance without a compute instance.
 	Remove(ctx context.Context, p SlicePlacement, uuid string, fence uint64) error
-	// Sample returns the load of the instances or whole cards with these UUIDs, one for each.
+
+	// Sample returns the utilization of each MIG instance or GPU in uuids, in the same order.
 	Sample(ctx context.Context, uuids []string) ([]Sample, error)
-	// Watch calls report for each event until ctx ends or the driver does.
+
+	// Watch calls report for each event until ctx ends or the driver fails.
 	Watch(ctx context.Context, report func(Event)) error
 }
 
-// The kinds of error.
+// The errors that a Driver's errors wrap.
 var (
-	ErrAbsent      = errors.New("there is no NVIDIA driver, or it does not know the card")
-	ErrUnsupported = errors.New("the card, its driver or its mode does not support this")
-	ErrDenied      = errors.New("no right to change MIG instances")
+	ErrAbsent      = errors.New("there is no NVIDIA driver, or it does not know the GPU")
+	ErrUnsupported = errors.New("the GPU, its driver or its mode does not support this")
+	ErrDenied      = errors.New("no permission to change MIG instances")
 	ErrInUse       = errors.New("a process holds the instance")
-	ErrNoCapacity  = errors.New("the place is taken or the card is exhausted")
-	ErrLost        = errors.New("the card has failed")
-	ErrTimeout     = errors.New("the driver did not answer in time")
+	ErrNoCapacity  = errors.New("the placement is taken or the GPU is full")
+	ErrLost        = errors.New("the GPU has failed")
+	ErrTimeout     = errors.New("the driver did not respond in time")
 	ErrStale       = errors.New("a newer binding is known")
 )
 
-// Sample is the load of an instance or card. A value that the hardware does not give is
+// Sample is the utilization of a MIG instance or GPU. A value that the hardware does not report is
 // negative.
 type Sample struct {
 	UUID        string  `json:"uuid"`
-	MemoryBytes int64   `json:"memory_bytes"` // in use
-	Busy        float64 `json:"busy"`         // share of time in which a kernel ran, 0 to 1
+	MemoryBytes int64   `json:"memory_bytes"` // GPU memory in use
+	Busy        float64 `json:"busy"`         // fraction of time in which a kernel ran, from 0 to 1
 }
 
-// Event is something that happened to a card.
+// Event is an error or a configuration change on a GPU.
 type Event struct {
-	GPU     string `json:"gpu"`
-	XID     int    `json:"xid,omitempty"`     // NVIDIA's number of the error; 0 = none
-	Changed bool   `json:"changed,omitempty"` // its MIG instances or mode were changed, by anybody
-	Fatal   bool   `json:"fatal,omitempty"`   // all slices of the card are lost
+	GPU     string `json:"gpu"`               // UUID of the GPU
+	XID     int    `json:"xid,omitempty"`     // NVIDIA's error number; 0 if the event is not an error
+	Changed bool   `json:"changed,omitempty"` // some program changed the GPU's MIG mode or instances
+	Fatal   bool   `json:"fatal,omitempty"`   // all slices on the GPU are lost
 	Detail  string `json:"detail,omitempty"`
 }

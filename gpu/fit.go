@@ -1,18 +1,20 @@
 package gpu
 
-// Request is what a claim asks for. At most one of Profile, VRAM and Whole is set; with none
-// of them the slice has no GPU.
+import "cmp"
+
+// Request describes the slice that a claim asks for. At most one of Profile, VRAM and Whole is set;
+// if none is, the slice has no GPU.
 type Request struct {
 	Tenant    string `json:"tenant"`
 	Claim     string `json:"claim"`
 	Profile   string `json:"profile,omitempty"`   // name of a MIG profile
-	VRAM      int64  `json:"vram,omitempty"`      // bytes: the smallest profile that has them
-	Whole     bool   `json:"whole,omitempty"`     // a card that is not cut
-	Exclusive bool   `json:"exclusive,omitempty"` // no other tenant has a slice of the card
+	VRAM      int64  `json:"vram,omitempty"`      // minimum GPU memory in bytes; selects the smallest sufficient profile
+	Whole     bool   `json:"whole,omitempty"`     // a whole GPU that is not in MIG mode
+	Exclusive bool   `json:"exclusive,omitempty"` // no other tenant may have a slice on the same GPU
 	Resources
 }
 
-// Allocation is a slice that a claim has.
+// Allocation is a slice that is assigned to a claim.
 type Allocation struct {
 	Tenant    string `json:"tenant"`
 	Claim     string `json:"claim"`
@@ -20,10 +22,9 @@ type Allocation struct {
 	SlicePlacement
 }
 
-// Fit returns the place for want on a node that has given away taken. What want's own claim
-// has does not count. MIG instances of the inventory that belong to no claim are in the way,
-// too. Among the free places it is the one after which most others remain possible.
-// The error is a *[Misfit].
+// Fit returns a placement for want on a node with the allocations taken. It ignores an existing
+// allocation of the same claim, and avoids MIG instances that belong to no claim. Among the free
+// placements it picks the one that leaves the most others possible. The error is a *[FitError].
 func Fit(inv Inventory, taken []Allocation, want Request) (SlicePlacement, error) {
 	n := newNode(inv, taken, want)
 	if p, ok := n.best(want); ok {
@@ -32,14 +33,14 @@ func Fit(inv Inventory, taken []Allocation, want Request) (SlicePlacement, error
 	return SlicePlacement{}, n.misfit(want)
 }
 
-// TryFit returns what Fit does, without the reason, which takes thousands of times as long to
-// find as a place.
+// TryFit is like Fit, but does not explain a failure, which takes thousands of times longer than
+// finding a placement.
 func TryFit(inv Inventory, taken []Allocation, want Request) (SlicePlacement, bool) {
 	return newNode(inv, taken, want).best(want)
 }
 
-// best returns the smallest place that makes the fewest others impossible; among equals that on
-// the first card.
+// bestPlacement returns the free placement for w with the least GPU memory. Ties go to the placement
+// that blocks the fewest others, and then to the first GPU.
 func (n *node) best(w Request) (best SlicePlacement, ok bool) {
 	if !n.hasHost(w) {
 		return SlicePlacement{}, false
@@ -58,17 +59,19 @@ func (n *node) best(w Request) (best SlicePlacement, ok bool) {
 		before := c.possible(w)
 		for _, p := range free {
 			after := c.with(w.taken(p))
-			size, lost := c.bytes(&p), before-after.possible(w)
-			if !ok || size < least || size == least && lost < regret {
-				best, ok, least, regret = p, true, size, lost
+			size := c.bytes(&p)
+			blocked := before - after.possible(w)
+			if !ok || cmp.Or(cmp.Compare(size, least), cmp.Compare(blocked, regret)) < 0 {
+				best, ok = p, true
+				least, regret = size, blocked
 			}
 		}
 	}
 	return best, ok
 }
 
-// possible counts the slices that the tenant of w could create on the card next, and those that
-// others could if w would keep them away.
+// countOptions returns the number of placements that w's tenant could still use on the GPU. If w is
+// exclusive, it adds those that other tenants could use.
 func (c *card) possible(w Request) (n int) {
 	by := []Request{{Tenant: w.Tenant}}
 	if w.Exclusive {

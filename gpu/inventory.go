@@ -1,61 +1,65 @@
 package gpu
 
-// Inventory is what a node offers to slices.
+// Inventory lists the resources that a node has for slices.
 type Inventory struct {
-	Boot   string    `json:"boot"`             // the kernel's boot id: MIG instances of an earlier boot are gone
-	Driver string    `json:"driver,omitempty"` // version of NVIDIA's driver; empty = no driver
-	Host   Resources `json:"host"`             // processor time and memory for all model servers of the node
+	Boot   string    `json:"boot"`             // the kernel's boot ID; MIG instances do not survive a reboot
+	Driver string    `json:"driver,omitempty"` // version of the NVIDIA driver; empty if there is none
+	Host   Resources `json:"host"`             // CPU and memory for all model servers of the node together
 	GPUs   []Device  `json:"gpus,omitempty"`   // sorted by UUID
 }
 
-// Resources is processor time and main memory.
+// Resources is an amount of CPU and host memory.
 type Resources struct {
 	CPUMilli    int64 `json:"cpu_milli"` // thousandths of a core
 	MemoryBytes int64 `json:"memory_bytes"`
 }
 
-// Device is one GPU.
+// Device describes one GPU.
 type Device struct {
-	UUID        string     `json:"uuid"`  // as NVML has it: GPU-...
-	Model       string     `json:"model"` // such as NVIDIA H200
+	UUID        string     `json:"uuid"`  // NVML's UUID, which starts with "GPU-"
+	Model       string     `json:"model"` // product name, such as NVIDIA H200
 	Bus         string     `json:"bus,omitempty"`
-	Minor       int        `json:"minor"` // N of /dev/nvidiaN
+	Minor       int        `json:"minor"` // the N in /dev/nvidiaN
 	MemoryBytes int64      `json:"memory_bytes"`
-	MIG         bool       `json:"mig"`               // MIG mode is on: the card is cut into instances, else it is given whole
-	Fault       string     `json:"fault,omitempty"`   // why the card takes no new slice; empty = it is sound
-	Compute     int        `json:"compute,omitempty"` // compute slices of all instances together: 7, or 4
-	Memory      int        `json:"memory,omitempty"`  // memory slices: 8, or 4
+	MIG         bool       `json:"mig"`               // MIG mode is on; otherwise the GPU is allocated only as a whole
+	Fault       string     `json:"fault,omitempty"`   // why the GPU accepts no new slice; empty if it is healthy
+	Compute     int        `json:"compute,omitempty"` // total number of MIG compute slices: 7 or 4
+	Memory      int        `json:"memory,omitempty"`  // total number of MIG memory slices: 8 or 4
 	Profiles    []Profile  `json:"profiles,omitempty"`
-	Instances   []Instance `json:"instances,omitempty"` // that exist now, also of others; sorted by Start
+	Instances   []Instance `json:"instances,omitempty"` // existing MIG instances, including those of other programs, sorted by Start
 }
 
-// Profile is a kind of MIG instance that a card offers.
+// Profile is a size of MIG instance that a GPU supports.
 type Profile struct {
-	ID          int    `json:"id"`   // NVML's enum NVML_GPU_INSTANCE_PROFILE_*, not the driver's number
-	Name        string `json:"name"` // such as 1g.18gb; depends on driver and board
-	Compute     int    `json:"compute"`
+	ID          int    `json:"id"`      // NVML's NVML_GPU_INSTANCE_PROFILE_* constant, which differs from the driver's profile ID
+	Name        string `json:"name"`    // such as 1g.18gb; depends on the driver and the board
+	Compute     int    `json:"compute"` // number of compute slices
 	MemoryBytes int64  `json:"memory_bytes"`
-	Starts      []int  `json:"starts"` // possible first memory slices
-	Size        int    `json:"size"`   // memory slices
-	Max         int    `json:"max"`    // instances of this profile on one card
+	Starts      []int  `json:"starts"` // memory slices at which an instance can start
+	Size        int    `json:"size"`   // number of memory slices
+	Max         int    `json:"max"`    // maximum number of instances of this profile on one GPU
 }
 
-// SlicePlacement is where a slice is. In the life of a node it names at most one slice at a time,
-// and after a reboot the same one again.
+// SlicePlacement is the location of a slice on a node. It identifies at most one slice at a time, and
+// stays valid across reboots.
 type SlicePlacement struct {
 	Resources
-	GPU     string `json:"gpu,omitempty"`     // UUID; empty = the slice has no GPU
-	Profile string `json:"profile,omitempty"` // name; empty = the whole card
-	ID      int    `json:"id,omitempty"`      // Profile.ID
-	Start   int    `json:"start,omitempty"`   // first memory slice
-	Size    int    `json:"size,omitempty"`    // memory slices; 0 = the whole card
+	GPU     string `json:"gpu,omitempty"`     // UUID of the GPU; empty if the slice has none
+	Profile string `json:"profile,omitempty"` // name of the MIG profile; empty for a whole GPU
+	ID      int    `json:"id,omitempty"`      // Profile.ID of that profile
+	Start   int    `json:"start,omitempty"`   // index of the first memory slice
+	Size    int    `json:"size,omitempty"`    // number of memory slices; 0 for a whole GPU
 }
 
-// Instance is a MIG instance that exists.
+// Instance is an existing MIG instance.
 type Instance struct {
-	ID      int      `json:"id"` // Profile.ID
-	Start   int      `json:"start"`
-	Size    int      `json:"size"`
-	UUID    string   `json:"uuid,omitempty"`    // of the MIG device, new with each creation; empty = there is no compute instance in it
-	Devices []string `json:"devices,omitempty"` // nodes in /dev that its server needs
+	ID    int `json:"id"`    // Profile.ID of its profile
+	Start int `json:"start"` // index of its first memory slice
+	Size  int `json:"size"`  // number of its memory slices
+
+	// UUID identifies the MIG device and changes whenever the instance is created again. It is
+	// empty if the instance has no compute instance.
+	UUID string `json:"uuid,omitempty"`
+
+	Devices []string `json:"devices,omitempty"` // device files that a model server needs to use it
 }

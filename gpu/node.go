@@ -5,20 +5,21 @@ import (
 	"slices"
 )
 
-// node is an inventory with who has what of it.
+// node is a node's inventory together with its allocations.
 type node struct {
 	inv   Inventory
-	host  Resources // what is left
+	host  Resources // CPU and memory that are not allocated
 	cards []card
 }
 
-// card is a card with what is on it. Instances that belong to no claim have no Claim.
+// gpuState is a GPU together with its allocations. A MIG instance that belongs to no claim appears
+// as an allocation with an empty Claim.
 type card struct {
 	*Device
 	on []Allocation
 }
 
-// newNode leaves out what the claims of wants have already.
+// newNode returns the node with the allocations taken, except for those of the claims in wants.
 func newNode(inv Inventory, taken []Allocation, wants ...Request) *node {
 	n := &node{inv: inv, host: inv.Host}
 	for i := range inv.GPUs {
@@ -32,9 +33,10 @@ func newNode(inv Inventory, taken []Allocation, wants ...Request) *node {
 	return n
 }
 
+// belongsTo reports whether the allocation is for the claim of w.
 func (t *Allocation) of(w Request) bool { return t.Tenant == w.Tenant && t.Claim == w.Claim }
 
-// foreign returns the instances of a card that no claim has.
+// unclaimedInstances returns, as allocations, the MIG instances of a GPU that match none in taken.
 func foreign(c *Device, taken []Allocation) (on []Allocation) {
 	for _, i := range c.Instances {
 		claimed := slices.ContainsFunc(taken, func(t Allocation) bool {
@@ -47,6 +49,7 @@ func foreign(c *Device, taken []Allocation) (on []Allocation) {
 	return on
 }
 
+// allocate adds t to the node.
 func (n *node) take(t Allocation) {
 	n.host.CPUMilli -= t.CPUMilli
 	n.host.MemoryBytes -= t.MemoryBytes
@@ -55,7 +58,7 @@ func (n *node) take(t Allocation) {
 	}
 }
 
-// card returns nil if the node has no card with this UUID.
+// findGPU returns the GPU with the given UUID, or nil.
 func (n *node) card(uuid string) *card {
 	for i := range n.cards {
 		if n.cards[i].UUID == uuid {
@@ -65,6 +68,7 @@ func (n *node) card(uuid string) *card {
 	return nil
 }
 
+// hasHostResources reports whether the node has enough free CPU and memory for all wants.
 func (n *node) hasHost(wants ...Request) bool {
 	left := n.host
 	for _, w := range wants {
@@ -74,9 +78,10 @@ func (n *node) hasHost(wants ...Request) bool {
 	return left.CPUMilli >= 0 && left.MemoryBytes >= 0
 }
 
+// needsGPU reports whether the request asks for a MIG instance or a whole GPU.
 func (w *Request) gpu() bool { return w.Profile != "" || w.VRAM != 0 || w.Whole }
 
-// places returns where w could be if the card were empty.
+// placementsFor returns the placements that w could have if the GPU were empty.
 func (c *Device) places(w Request) (all []SlicePlacement) {
 	if w.Whole {
 		if c.MIG {
@@ -92,14 +97,15 @@ func (c *Device) places(w Request) (all []SlicePlacement) {
 	return all
 }
 
-// pick returns the profile that w gets on this card, or nil.
+// pickProfile returns the smallest MIG profile of the GPU that satisfies w, or nil.
 func (c *Device) pick(w Request) (best *Profile) {
 	if !c.MIG {
 		return nil
 	}
 	for i := range c.Profiles {
 		p := &c.Profiles[i]
-		if w.Profile != "" && w.Profile != p.Name || p.MemoryBytes < w.VRAM {
+		otherName := w.Profile != "" && w.Profile != p.Name
+		if otherName || p.MemoryBytes < w.VRAM {
 			continue
 		}
 		if best == nil || cmp.Or(cmp.Compare(p.MemoryBytes, best.MemoryBytes), p.Compute-best.Compute, p.ID-best.ID) < 0 {
@@ -109,7 +115,7 @@ func (c *Device) pick(w Request) (best *Profile) {
 	return best
 }
 
-// free returns where w could be now.
+// freePlacements returns the placements that w could have on the GPU now.
 func (c *card) free(w Request) []SlicePlacement {
 	if c.Fault != "" {
 		return nil
@@ -117,12 +123,13 @@ func (c *card) free(w Request) []SlicePlacement {
 	return slices.DeleteFunc(c.places(w), func(p SlicePlacement) bool { return !c.fits(&w, &p) })
 }
 
-// fits reports whether the card has room for w at p, beside what is on it.
+// fits reports whether w can be placed at p beside the GPU's allocations.
 func (c *card) fits(w *Request, p *SlicePlacement) bool {
 	compute, same := c.profile(p.ID).Compute, 1
 	for i := range c.on {
 		t := &c.on[i]
-		if p.overlaps(&t.SlicePlacement) || (t.Exclusive || w.Exclusive) && t.Tenant != w.Tenant {
+		violatesExclusivity := (t.Exclusive || w.Exclusive) && t.Tenant != w.Tenant
+		if p.overlaps(&t.Placement) || violatesExclusivity {
 			return false
 		}
 		compute += c.profile(t.ID).Compute
@@ -130,15 +137,21 @@ func (c *card) fits(w *Request, p *SlicePlacement) bool {
 			same++
 		}
 	}
-	return p.Size == 0 || compute <= c.Compute && same <= c.profile(p.ID).Max
+	if p.Size == 0 {
+		return true
+	}
+	return compute <= c.Compute && same <= c.profile(p.ID).Max
 }
 
-// overlaps reports whether two places of one card share a memory slice.
+// overlaps reports whether two placements on the same GPU share a memory slice.
 func (p *SlicePlacement) overlaps(q *SlicePlacement) bool {
-	return p.Size == 0 || q.Size == 0 || p.Start < q.Start+q.Size && q.Start < p.Start+p.Size
+	if p.Size == 0 || q.Size == 0 {
+		return true // a whole GPU overlaps everything
+	}
+	return p.Start < q.Start+q.Size && q.Start < p.Start+p.Size
 }
 
-// profile returns the zero Profile for an instance of a kind that the card does not offer.
+// profile returns the GPU's profile with the given ID, or a zero Profile if there is none.
 func (c *Device) profile(id int) *Profile {
 	for i := range c.Profiles {
 		if c.Profiles[i].ID == id {
@@ -148,7 +161,7 @@ func (c *Device) profile(id int) *Profile {
 	return &Profile{}
 }
 
-// bytes returns the GPU memory of a place.
+// memoryOf returns the GPU memory of a placement in bytes.
 func (c *Device) bytes(p *SlicePlacement) int64 {
 	if p.Size == 0 {
 		return c.MemoryBytes
@@ -156,12 +169,12 @@ func (c *Device) bytes(p *SlicePlacement) int64 {
 	return c.profile(p.ID).MemoryBytes
 }
 
-// with returns the card with t on it, too.
+// withAllocation returns a copy of the GPU's state with t added.
 func (c *card) with(t Allocation) card {
 	return card{Device: c.Device, on: append(slices.Clip(c.on), t)}
 }
 
-// claimed returns the slices that claims have of the card.
+// claimedAllocations returns the GPU's allocations that belong to a claim.
 func (c *card) claimed() (on []Allocation) {
 	for _, t := range c.on {
 		if t.Claim != "" {
@@ -171,10 +184,19 @@ func (c *card) claimed() (on []Allocation) {
 	return on
 }
 
+// allocationAt returns the allocation that satisfies the request at p.
 func (w *Request) taken(p SlicePlacement) Allocation {
 	return Allocation{Tenant: w.Tenant, Claim: w.Claim, Exclusive: w.Exclusive, SlicePlacement: p}
 }
 
+// asRequest returns a request for a slice like t, which is used to place t somewhere else.
 func (t *Allocation) want() Request {
-	return Request{Tenant: t.Tenant, Claim: t.Claim, Profile: t.Profile, Whole: t.Size == 0 && t.GPU != "", Exclusive: t.Exclusive, Resources: t.Resources}
+	return Request{
+		Tenant:    t.Tenant,
+		Claim:     t.Claim,
+		Profile:   t.Profile,
+		Whole:     t.Size == 0 && t.GPU != "",
+		Exclusive: t.Exclusive,
+		Resources: t.Resources,
+	}
 }

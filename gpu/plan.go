@@ -2,25 +2,25 @@ package gpu
 
 import "sort"
 
-// maxMoves is how many slices Plan would move: each is a cold start of somebody's server.
+// maxMoves is the maximum number of slices that a plan moves. Each move restarts a model server.
 const maxMoves = 3
 
-// Arrangement says how several claims would fit on a node together.
+// Arrangement is a plan for placing several requests on one node.
 type Arrangement struct {
-	Placements []SlicePlacement `json:"placements"`      // one for each want
-	Moves      []Move           `json:"moves,omitempty"` // slices in the way. All of them end before a new one begins.
+	Placements []SlicePlacement `json:"placements"`      // one for each request, in order
+	Moves      []Move           `json:"moves,omitempty"` // existing slices that must move; all stop before a new slice starts
 }
 
-// Move is a slice that would have to be elsewhere on the node.
+// Move relocates an existing slice within its node.
 type Move struct {
 	Allocation
 	To SlicePlacement `json:"to"`
 }
 
-// Plan returns how all wants would fit on a node that has given away taken, with the fewest
-// moves of other slices. It changes nothing. What the claims of wants have already does not
-// count, so leave out those that are content. The error is a *[Misfit] about the first want
-// that does not fit beside those before it, even if three slices moved.
+// Plan returns the arrangement that fits all wants on a node with the allocations taken and moves
+// the fewest other slices. It ignores existing allocations of the claims in wants, so omit the claims
+// that should stay where they are. The error is a *[FitError] for the first request that does not fit
+// beside those before it, even with three moves.
 func Plan(inv Inventory, taken []Allocation, wants []Request) (Arrangement, error) {
 	if places, ok := newNode(inv, taken, wants...).inTurn(wants); ok {
 		return Arrangement{Placements: places}, nil
@@ -39,7 +39,7 @@ func Plan(inv Inventory, taken []Allocation, wants []Request) (Arrangement, erro
 	return Arrangement{}, n.misfit(first)
 }
 
-// inTurn gives each want its place as Fit does, and takes it.
+// allocateInOrder allocates the best placement to each request in turn, without moving slices.
 func (n *node) inTurn(wants []Request) (places []SlicePlacement, ok bool) {
 	for _, w := range wants {
 		p, ok := n.best(w)
@@ -52,7 +52,8 @@ func (n *node) inTurn(wants []Request) (places []SlicePlacement, ok bool) {
 	return places, true
 }
 
-// fewest finds places for all wants together with the fewest moves. Few are quickly found.
+// arrangeWithFewestMoves finds placements for all wants together. It raises the limit on moves step
+// by step, because a search with a low limit is fast.
 func (n *node) fewest(wants []Request) (a Arrangement, ok bool) {
 	for limit := 0; limit <= maxMoves && !ok; limit++ {
 		a, ok = n.arrange(wants, limit)

@@ -59,7 +59,7 @@ func half(uuid string, start int) *gpu.SlicePlacement {
 func bind(tenant, claim, node string, p *gpu.SlicePlacement) *command.BindSlice {
 	cmd := &command.BindSlice{Tenant: bulkhead.TenantID(tenant), Claim: claim, ClaimGeneration: 1, Node: node, Placement: p, State: "bound"}
 	if p == nil {
-		cmd.State, cmd.Reason = "pending", "no card has room"
+		cmd.State, cmd.Reason = "pending", "no GPU has room"
 	}
 	return cmd
 }
@@ -160,7 +160,7 @@ func TestGenerationIsThatOfThePlace(t *testing.T) {
 	first := m.must(bind("acme", "c1", "n1", eighth("GPU-a", 0))).(Binding)
 	m.must(offer("n1")) // both cards are gone
 	lost := bind("acme", "c1", "n1", eighth("GPU-a", 0))
-	lost.State, lost.Reason = "lost", "the card has failed"
+	lost.State, lost.Reason = "lost", "the GPU has failed"
 	if b := m.must(lost).(Binding); b.Generation != first.Generation || b.State != "lost" {
 		t.Errorf("%+v after %+v", b, first)
 	}

@@ -17,29 +17,32 @@ import (
 
 // Config says how to start bulkhead-gpu.
 type Config struct {
-	Binary string      // opened once, so that an update on disk does not mix versions; "" = bulkhead-gpu beside this program
-	Env    []string    // of the program; nil = this process's LD_LIBRARY_PATH alone
-	Log    *zap.Logger // nil = none
+	// Binary is the path of the program; the default is bulkhead-gpu beside the running executable.
+	// It is opened once, so that an upgrade on disk does not mix versions.
+	Binary string
+
+	Env []string    // environment of the program; nil passes only LD_LIBRARY_PATH
+	Log *zap.Logger // nil disables logging
 }
 
-// Client is the supervisor's half. It implements gpu.Driver. After a context that ends before its
-// call does, nobody knows what the call has done (gpu.ErrTimeout). The call may return 5 s later,
-// when the kernel holds the agent.
+// Client implements gpu.Driver by running each call in a new bulkhead-gpu process. If a call's
+// context ends first, the call's outcome is unknown and the error wraps gpu.ErrTimeout. The call may
+// then take up to 5 s longer to return if the process is stuck in the kernel.
 type Client struct {
 	binary *os.File
 	env    []string
 	log    *zap.Logger
-	turn   chan struct{} // full while a call runs
+	turn   chan struct{} // holds a token while a call runs, so that calls run one at a time
 
 	mu    sync.Mutex
-	stuck int           // processes that SIGKILL has not ended
-	fence uint64        // the newest
-	last  gpu.Inventory // the driver does not find a lost card again
+	stuck int           // number of processes that have survived SIGKILL
+	fence uint64        // highest fence seen so far
+	last  gpu.Inventory // most recent inventory, kept because the driver stops listing a failed GPU
 }
 
-// Start finds the agent and asks it once. The error wraps gpu.ErrAbsent if there is no such
-// program, or no driver: the node has no GPUs then. That a driver does not answer is said by the
-// calls.
+// Start opens the agent program and probes the driver once. The error wraps gpu.ErrAbsent if the
+// program or the driver is missing, which means that the node has no GPUs. A driver that does not
+// respond is reported by later calls, not by Start.
 func Start(cfg Config) (*Client, error) {
 	if cfg.Binary == "" {
 		self, err := os.Executable()
@@ -50,7 +53,8 @@ func Start(cfg Config) (*Client, error) {
 	}
 	binary, err := os.Open(cfg.Binary)
 	if errors.Is(err, os.ErrNotExist) {
-		return nil, &driverError{cfg.Binary + " is not there: nodes with NVIDIA cards need it, and `make build` needs a C compiler for it", gpu.ErrAbsent}
+		text := cfg.Binary + " does not exist: nodes with NVIDIA GPUs need it, and `make build` needs a C compiler for it"
+		return nil, &driverError{text, gpu.ErrAbsent}
 	}
 	if err != nil {
 		return nil, fmt.Errorf("open the GPU agent: %w", err)
@@ -71,7 +75,7 @@ func Start(cfg Config) (*Client, error) {
 	return c, nil
 }
 
-// Close makes later calls fail. Those that run end with their contexts.
+// Close makes later calls fail. It does not interrupt running calls.
 func (c *Client) Close() error {
 	if err := c.binary.Close(); !errors.Is(err, os.ErrClosed) {
 		return err
@@ -79,15 +83,15 @@ func (c *Client) Close() error {
 	return nil
 }
 
-// The longest times for a call: a walk over instances takes 10 s under load.
+// The timeouts of calls. Listing MIG instances can take 10 s under load.
 const (
-	startTime     = 10 * time.Second // the first call: a node waits for it
+	startTime     = 10 * time.Second // short, because the node's start waits for it
 	inventoryTime = 30 * time.Second
 	changeTime    = 60 * time.Second
 	sampleTime    = 5 * time.Second
 )
 
-// call makes a call that takes at most limit. One runs at a time.
+// call waits for earlier calls to finish and then runs one request with the given timeout.
 func (c *Client) call(ctx context.Context, limit time.Duration, q call) (a answer, err error) {
 	select {
 	case c.turn <- struct{}{}:
@@ -108,7 +112,8 @@ func (c *Client) Inventory(ctx context.Context) (gpu.Inventory, error) {
 	defer c.mu.Unlock()
 	inv := a.Inventory
 	if errors.Is(err, gpu.ErrLost) && len(c.last.GPUs) > 0 {
-		inv.Boot, inv.Driver, err = c.last.Boot, c.last.Driver, nil
+		inv.Boot, inv.Driver = c.last.Boot, c.last.Driver
+		err = nil
 	}
 	if err != nil {
 		return gpu.Inventory{}, err
@@ -122,7 +127,8 @@ func (c *Client) Inventory(ctx context.Context) (gpu.Inventory, error) {
 	}
 	for _, old := range c.last.GPUs {
 		if !slices.ContainsFunc(inv.GPUs, func(card gpu.Device) bool { return card.UUID == old.UUID }) {
-			old.Fault, old.Profiles, old.Instances = "the driver does not list it any more", nil, nil
+			old.Fault = "the driver does not list it any more"
+			old.Profiles, old.Instances = nil, nil
 			inv.GPUs = append(inv.GPUs, old)
 		}
 	}
@@ -168,7 +174,7 @@ func (c *Client) Watch(ctx context.Context, report func(gpu.Event)) error {
 	return c.ask(ctx, call{Verb: verbWatch}, func(a answer) { report(a.Event) })
 }
 
-// pass refuses a change for a binding that a newer one has replaced.
+// advanceFence records fence, or returns gpu.ErrStale if a higher one was seen before.
 func (c *Client) pass(fence uint64) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -179,7 +185,8 @@ func (c *Client) pass(fence uint64) error {
 	return nil
 }
 
-// checkDevices keeps the library from naming other files of the host: a server gets them.
+// checkDevices verifies that an instance names only NVIDIA device files, because they are mounted
+// into a model server's sandbox.
 func checkDevices(in gpu.Instance) error {
 	for _, path := range in.Devices {
 		if !strings.HasPrefix(path, "/dev/nvidia") || path != filepath.Clean(path) {

@@ -1,11 +1,10 @@
-// Package agent keeps NVIDIA's driver library out of the supervisor: each call into it is made
-// in a process of its own, bulkhead-gpu, with which a hang or a crash of the library ends.
+// Package agent keeps NVIDIA's driver library out of the supervisor. NVML can hang or crash, so each
+// call runs in a new bulkhead-gpu process that can be killed.
 //
-// [Serve] is that process's half and [Client] the supervisor's. The process reads one call from
-// its standard input, writes the answer to its standard output and ends; it also ends when its
-// input does. Both are JSON, and neither side takes fields that it does not know.
+// [Client] runs in the supervisor and [Serve] in the child. The child reads one JSON request from
+// stdin, writes the JSON response to stdout and exits; it also exits when stdin is closed. Both sides
+// reject unknown fields.
 //
-// What is guaranteed: a call ends at its deadline, whatever the library does. A process that even
-// SIGKILL does not end, because the kernel's driver holds it, is left behind; with three of them
-// no more are started until one has ended.
+// A call always returns at its deadline. A process that survives SIGKILL because it is stuck in the
+// kernel driver is abandoned. While three such processes exist, no new one is started.
 package agent

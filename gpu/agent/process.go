@@ -15,29 +15,29 @@ import (
 	"go.uber.org/zap"
 )
 
-// ServeCommand is the argument with which bulkhead-gpu serves a call.
+// ServeCommand is the command-line argument that makes bulkhead-gpu serve one call.
 const ServeCommand = "serve"
 
 const (
-	maxAnswer = 1 << 20         // bytes
-	killTime  = 5 * time.Second // from SIGKILL until a process counts as stuck
-	maxStuck  = 3               // processes; with so many, no more are started
+	maxAnswer = 1 << 20         // maximum size of one response in bytes
+	killTime  = 5 * time.Second // time after SIGKILL until a process counts as stuck
+	maxStuck  = 3               // number of stuck processes at which no more are started
 )
 
-// driverError is what the agent's driver says, or the lack of one.
+// driverError is an error that the driver reported, or the absence of a driver.
 type driverError struct {
 	text string
-	kind error // of package gpu; nil = none of them
+	kind error // the matching Err value of package gpu, if any
 }
 
 func (e *driverError) Error() string { return e.text }
 func (e *driverError) Unwrap() error { return e.kind }
 
-// ask makes a call in a new process, which is killed when ctx ends. take gets the answer; with
-// verbWatch, one for each event. Without an answer nobody knows what the call has done.
+// runAgent sends q to a new agent process, which is killed when ctx ends. It calls onResponse with the
+// response, or with each event for verbWatch. If no response arrives, the error wraps gpu.ErrTimeout.
 func (c *Client) ask(ctx context.Context, q call, take func(answer)) error {
 	if err := ctx.Err(); err != nil {
-		return err // nothing was asked
+		return err // no process was started, so nothing has changed
 	}
 	raw, err := json.Marshal(q)
 	if err != nil {
@@ -47,8 +47,8 @@ func (c *Client) ask(ctx context.Context, q call, take func(answer)) error {
 	if err != nil {
 		return fmt.Errorf("start the GPU agent: %w", err)
 	}
-	defer context.AfterFunc(ctx, func() { _ = out.Close() })() // ends the reading
-	_, _ = in.Write(raw)                                       // a failure shows in the answer
+	defer context.AfterFunc(ctx, func() { _ = out.Close() })() // interrupts readResponses
+	_, _ = in.Write(raw)                                       // a failed write shows up as a missing response
 	err = read(out, q.Verb, take)
 	end := c.end(cmd)
 	var said *driverError
@@ -61,6 +61,7 @@ func (c *Client) ask(ctx context.Context, q call, take func(answer)) error {
 	return fmt.Errorf("%w: %s: %w (agent: %s)", gpu.ErrTimeout, q.Verb, err, end)
 }
 
+// startProcess starts the agent and returns its stdin and stdout.
 func (c *Client) start() (cmd *exec.Cmd, in io.WriteCloser, out io.ReadCloser, err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -68,10 +69,13 @@ func (c *Client) start() (cmd *exec.Cmd, in io.WriteCloser, out io.ReadCloser, e
 		return nil, nil, nil, fmt.Errorf("%w: %d processes hang in it and cannot be killed", gpu.ErrTimeout, c.stuck)
 	}
 	cmd = &exec.Cmd{
-		// Not /proc/self: the child's descriptors are shuffled before it executes this.
-		Path: fmt.Sprintf("/proc/%d/fd/%d", os.Getpid(), int(c.binary.Fd())), Args: []string{"bulkhead-gpu", ServeCommand}, Env: c.env, Dir: "/",
+		// /proc/self would not work, because the child's descriptors are rearranged before exec.
+		Path:   fmt.Sprintf("/proc/%d/fd/%d", os.Getpid(), int(c.binary.Fd())),
+		Args:   []string{"bulkhead-gpu", ServeCommand},
+		Env:    c.env,
+		Dir:    "/",
 		Stderr: os.Stderr,
-		// A session of its own: an interrupt from the terminal is the supervisor's to handle.
+		// In its own session, the agent does not receive the terminal's interrupt signal.
 		SysProcAttr: &syscall.SysProcAttr{Setsid: true},
 	}
 	if in, err = cmd.StdinPipe(); err != nil {
@@ -83,7 +87,8 @@ func (c *Client) start() (cmd *exec.Cmd, in io.WriteCloser, out io.ReadCloser, e
 	return cmd, in, out, cmd.Start()
 }
 
-// read gives take what the agent answers. The error is a *driverError if it is the driver's.
+// readResponses decodes the agent's output and calls onResponse with each response. It returns a
+// *driverError if the agent reports an error.
 func read(out io.Reader, verb string, take func(answer)) error {
 	limited := &io.LimitedReader{R: out}
 	answers := json.NewDecoder(limited)
@@ -92,7 +97,7 @@ func read(out io.Reader, verb string, take func(answer)) error {
 		limited.N = maxAnswer
 		var a answer
 		if err := answers.Decode(&a); err != nil {
-			return fmt.Errorf("read its answer: %w", err)
+			return fmt.Errorf("read its response: %w", err)
 		}
 		if a.Err != "" {
 			err := &driverError{text: a.Err}
@@ -110,8 +115,8 @@ func read(out io.Reader, verb string, take func(answer)) error {
 	}
 }
 
-// end kills an agent and says how it has ended. One that does not is left to the kernel and
-// counted.
+// killProcess kills an agent and returns a description of how it exited. An agent that has not exited
+// after killTimeout is abandoned and counted as stuck until it does.
 func (c *Client) end(cmd *exec.Cmd) string {
 	_ = cmd.Process.Kill()
 	ended := make(chan struct{})
@@ -133,6 +138,7 @@ func (c *Client) end(cmd *exec.Cmd) string {
 	return "hangs in the kernel"
 }
 
+// addStuck adjusts the number of stuck processes.
 func (c *Client) count(stuck int) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

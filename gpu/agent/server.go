@@ -16,35 +16,35 @@ const (
 	verbEnsure    = "ensure"
 	verbRemove    = "remove"
 	verbSample    = "sample"
-	verbWatch     = "watch" // answered once for each event, until the process ends
+	verbWatch     = "watch" // sends one response for each event until the process exits
 )
 
-// call is what the supervisor asks.
+// request is the message that the supervisor sends to the agent.
 type call struct {
 	Verb  string             `json:"verb"`
-	Place gpu.SlicePlacement `json:"place"`
+	Place gpu.SlicePlacement `json:"placement"`
 	UUID  string             `json:"uuid,omitempty"`
 	Fence uint64             `json:"fence,omitempty"`
-	UUIDs []string           `json:"uuids,omitempty"` // of sample
+	UUIDs []string           `json:"uuids,omitempty"` // argument of verbSample
 }
 
-// answer has the result of the call's verb, or an error.
+// response is the agent's message to the supervisor. It holds the result of the verb, or an error.
 type answer struct {
 	Inventory gpu.Inventory `json:"inventory"`
 	Instance  gpu.Instance  `json:"instance"`
 	Samples   []gpu.Sample  `json:"samples,omitempty"`
 	Event     gpu.Event     `json:"event"`
 	Err       string        `json:"err,omitempty"`
-	Kind      string        `json:"kind,omitempty"` // text of the one of kinds that Err wraps, if it does
+	Kind      string        `json:"kind,omitempty"` // text of the error in sentinelErrors that Err wraps, if any
 }
 
-// kinds are the errors that callers can tell apart.
+// sentinelErrors lists the errors whose identity is preserved between the agent and the supervisor.
 var kinds = [...]error{
 	gpu.ErrAbsent, gpu.ErrUnsupported, gpu.ErrDenied, gpu.ErrInUse, gpu.ErrNoCapacity, gpu.ErrLost, gpu.ErrTimeout, gpu.ErrStale,
 }
 
-// Serve answers the one call that comes over in through d. It returns when the call is answered
-// or in ends, and does not wait for d then: the program must end.
+// Serve reads one request from in, executes it with d and writes the response to out. It also returns
+// when in reaches EOF, without waiting for d, so the program must exit after Serve returns.
 func Serve(in io.Reader, out io.Writer, d gpu.Driver) error {
 	calls := json.NewDecoder(in)
 	calls.DisallowUnknownFields()
@@ -63,6 +63,7 @@ func Serve(in io.Reader, out io.Writer, d gpu.Driver) error {
 	return <-done
 }
 
+// execute calls the method of d that c names and writes the response.
 func serve(ctx context.Context, out *json.Encoder, d gpu.Driver, c call) error {
 	var a answer
 	var err error
@@ -76,7 +77,7 @@ func serve(ctx context.Context, out *json.Encoder, d gpu.Driver, c call) error {
 	case verbSample:
 		a.Samples, err = d.Sample(ctx, c.UUIDs)
 	case verbWatch:
-		err = d.Watch(ctx, func(e gpu.Event) { _ = out.Encode(answer{Event: e}) }) // the end of in shows too
+		err = d.Watch(ctx, func(e gpu.Event) { _ = out.Encode(answer{Event: e}) }) // if the supervisor is gone, Serve sees EOF
 	default:
 		err = fmt.Errorf("verb %.40q is not known", c.Verb)
 	}

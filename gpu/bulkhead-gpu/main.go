@@ -1,8 +1,8 @@
 //go:build cgo
 
-// Command bulkhead-gpu calls NVIDIA's driver library for the supervisor, which starts it with
-// the argument serve; see package agent. Started by hand it prints the node's inventory. It has
-// neither a network nor a file but the driver's.
+// Command bulkhead-gpu calls NVIDIA's driver library on behalf of the supervisor, which starts it with
+// the argument "serve" (see package agent). Without arguments it prints the node's GPU inventory. It
+// sandboxes itself first, so it has no network and can open only libraries and the driver's files.
 package main
 
 import (

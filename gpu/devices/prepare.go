@@ -15,27 +15,26 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// ErrNoDriver says that this machine has no NVIDIA driver that loads.
-var ErrNoDriver = errors.New("no NVIDIA driver: install it, or leave this out on a node without NVIDIA cards")
+// ErrNoDriver is returned if the NVIDIA driver cannot be loaded or finds no GPU.
+var ErrNoDriver = errors.New("no NVIDIA driver: install it, or leave this out on a node without NVIDIA GPUs")
 
-// The driver's fixed numbers.
+// The driver's fixed device numbers.
 const (
 	major        = 195
 	controlMinor = 255
 )
 
-// Host is the machine that Prepare works on.
+// Host is the machine that Prepare sets up.
 type Host struct {
-	Root string            // the folder with dev and proc: /
-	GID  int               // the group that may create and destroy MIG instances
-	MIG  func(string) bool // whether the card with this UUID is to be cut into instances
-	Out  io.Writer         // a line for each thing that was changed
+	Root string            // directory that contains dev and proc, normally "/"
+	GID  int               // group that may create and destroy MIG instances
+	MIG  func(string) bool // reports whether the GPU with this UUID should be in MIG mode
+	Out  io.Writer         // receives a line for each change
 }
 
-// Prepare does what only root can do for a node's GPUs, and what is gone after a reboot: it
-// loads the driver, turns MIG mode on, makes the device nodes, for every instance that can ever
-// exist too, and gives the group the right to change instances. It never turns MIG mode off. A
-// second call changes nothing.
+// Prepare does the GPU setup that needs root and is lost at a reboot. It loads the driver, enables MIG
+// mode, creates the device files of all GPUs and all possible instances, and lets the group GID change
+// instances. It is idempotent and never disables MIG mode.
 func (h Host) Prepare() error {
 	if h.major("nvidia-uvm") == 0 {
 		if out, err := exec.Command("modprobe", "nvidia-uvm").CombinedOutput(); err != nil {
@@ -47,7 +46,7 @@ func (h Host) Prepare() error {
 	if err != nil {
 		return err
 	}
-	var uncut error // the other cards are of use all the same
+	var uncut error // a failure on one GPU does not stop the setup of the others
 	for _, uuid := range slices.Sorted(maps.Keys(cards)) {
 		if h.MIG(uuid) {
 			uncut = errors.Join(uncut, h.cut(uuid))
@@ -59,11 +58,11 @@ func (h Host) Prepare() error {
 	return errors.Join(uncut, h.makeAll(cards))
 }
 
-// cards returns the minor numbers of the cards by UUID.
+// listGPUs returns the minor device number of each GPU by UUID.
 func (h Host) cards() (map[string]int, error) {
 	files, _ := filepath.Glob(filepath.Join(h.Root, "proc/driver/nvidia/gpus/*/information"))
 	if len(files) == 0 {
-		return nil, fmt.Errorf("%w (it is loaded and has no card)", ErrNoDriver)
+		return nil, fmt.Errorf("%w (it is loaded and has no GPU)", ErrNoDriver)
 	}
 	cards := map[string]int{}
 	for _, file := range files {
@@ -80,7 +79,7 @@ func (h Host) cards() (map[string]int, error) {
 	return cards, nil
 }
 
-// major returns the number of a kind of character devices, 0 if there is none.
+// deviceMajor returns the major number of the named character device, or 0 if it is not registered.
 func (h Host) major(name string) (n int) {
 	text, _ := os.ReadFile(filepath.Join(h.Root, "proc/devices"))
 	for line := range strings.Lines(string(text)) {
@@ -91,7 +90,7 @@ func (h Host) major(name string) (n int) {
 	return n
 }
 
-// fields reads lines of a name, a separator and a value.
+// readKeyValues reads a file whose lines consist of a key, separator and a value.
 func fields(file, separator string) (map[string]string, error) {
 	text, err := os.ReadFile(file)
 	out := map[string]string{}
@@ -103,7 +102,7 @@ func fields(file, separator string) (map[string]string, error) {
 	return out, err
 }
 
-// cut turns MIG mode on, if the card has one. At boot nobody holds the card yet.
+// enableMIG turns on MIG mode if the GPU supports it. This works only while no process uses the GPU.
 func (h Host) cut(uuid string) error {
 	smi := func(args ...string) (string, error) {
 		out, err := exec.Command("nvidia-smi", append([]string{"-i", uuid}, args...)...).CombinedOutput()
@@ -115,26 +114,33 @@ func (h Host) cut(uuid string) error {
 	}
 	said, err := smi("-mig", "1")
 	if now, _ := smi(mode...); err != nil || now != "Enabled" {
-		return fmt.Errorf("MIG mode of %s stays off: whoever holds the card (nvidia-persistenced, DCGM, a desktop) must start later: %s", uuid, said)
+		return fmt.Errorf("MIG mode of %s stays off: start the programs that use the GPU (nvidia-persistenced, DCGM, a desktop) later: %s",
+			uuid, said)
 	}
 	fmt.Fprintf(h.Out, "%s: MIG mode is on\n", uuid)
 	return nil
 }
 
-// makeAll makes the nodes that the cards need, and takes the rights to change instances from
-// nvidia-modprobe, which would give them back to root.
+// createDeviceFiles creates the device files of the driver and of the given GPUs. It also stops
+// nvidia-modprobe from resetting the permissions of the MIG capabilities to root.
 func (h Host) makeAll(cards map[string]int) error {
 	uvm, caps := h.major("nvidia-uvm"), h.major("nvidia-caps")
 	rights := filepath.Join(h.Root, "proc/driver/nvidia/capabilities/mig")
 	if _, err := os.Stat(rights); err != nil {
-		caps = 0 // no card here knows MIG
+		caps = 0 // no GPU supports MIG
 	}
-	err := h.makeSome("driver", device{"/dev/nvidiactl", major, controlMinor, 0o666, 0}, device{"/dev/nvidia-uvm", uvm, 0, 0o666, 0}, device{"/dev/nvidia-uvm-tools", uvm, 1, 0o666, 0})
+
+	err := h.makeSome("driver",
+		device{"/dev/nvidiactl", major, controlMinor, 0o666, 0},
+		device{"/dev/nvidia-uvm", uvm, 0, 0o666, 0},
+		device{"/dev/nvidia-uvm-tools", uvm, 1, 0o666, 0})
 	if caps != 0 {
 		for _, name := range []string{"config", "monitor"} {
 			err = errors.Join(err, os.WriteFile(filepath.Join(rights, name), []byte("DeviceFileModify: 0\n"), 0))
 		}
-		err = errors.Join(err, h.makeSome("right to change instances", device{CapabilityFile(Config), caps, Config, 0o440, h.GID}, device{CapabilityFile(Monitor), caps, Monitor, 0o440, h.GID}))
+		err = errors.Join(err, h.makeSome("MIG capabilities",
+			device{CapabilityFile(Config), caps, Config, 0o440, h.GID},
+			device{CapabilityFile(Monitor), caps, Monitor, 0o440, h.GID}))
 	}
 	for _, uuid := range slices.Sorted(maps.Keys(cards)) {
 		minor := cards[uuid]
@@ -152,17 +158,19 @@ func (h Host) makeAll(cards map[string]int) error {
 	return err
 }
 
-// checkNumbers compares the last capability of a card with the driver's table.
+// checkCapabilityNumbers verifies that ComputeInstance agrees with the driver's table for the last
+// capability of a GPU.
 func (h Host) checkNumbers(minor int) error {
 	table, err := fields(filepath.Join(h.Root, "proc/driver/nvidia-caps/mig-minors"), " ")
-	last, want := fmt.Sprintf("gpu%d/gi%d/ci%d/access", minor, MaxInstances-1, MaxCompute-1), ComputeInstance(minor, MaxInstances-1, MaxCompute-1)
+	last := fmt.Sprintf("gpu%d/gi%d/ci%d/access", minor, MaxInstances-1, MaxCompute-1)
+	want := ComputeInstance(minor, MaxInstances-1, MaxCompute-1)
 	if err == nil && table[last] != strconv.Itoa(want) {
 		err = fmt.Errorf("this driver numbers its capabilities in another way: %s is %q, not %d", last, table[last], want)
 	}
 	return err
 }
 
-// device is a device node as it must be.
+// deviceFile is the desired state of a character device file.
 type device struct {
 	path         string
 	major, minor int
@@ -170,7 +178,7 @@ type device struct {
 	gid          int
 }
 
-// makeSome makes device nodes, or puts right those that are there.
+// ensureFiles creates or corrects device files, and reports the changes under the given label.
 func (h Host) makeSome(of string, devices ...device) error {
 	made := 0
 	for _, d := range devices {
@@ -190,7 +198,7 @@ func (h Host) makeSome(of string, devices ...device) error {
 		made++
 	}
 	if made > 0 {
-		fmt.Fprintf(h.Out, "%s: %d device nodes made or put right\n", of, made)
+		fmt.Fprintf(h.Out, "%s: %d device files created or corrected\n", of, made)
 	}
 	return nil
 }

@@ -103,7 +103,7 @@ func TestPrepare(t *testing.T) {
 	if err := os.Chmod(filepath.Join(h.Root, "dev/nvidia-caps/nvidia-cap1"), 0o400); err != nil {
 		t.Fatal(err)
 	}
-	if err := h.Prepare(); err != nil || !strings.Contains(out.String(), "right to change instances: 1 device nodes") {
+	if err := h.Prepare(); err != nil || !strings.Contains(out.String(), "MIG capabilities: 1 device nodes") {
 		t.Errorf("after nvidia-modprobe took the node back it did %q, %v", out, err)
 	}
 }

@@ -1,8 +1,8 @@
-// Package gputest has a simulated [gpu.Driver]. The tests that every driver must pass are those of
-// package agent.
+// Package gputest provides a simulated [gpu.Driver] for tests on machines without a GPU. The tests of
+// package agent run the same conformance suite against it and against the NVML driver.
 //
-// [Sim] refuses what real cards refuse: an instance without MIG mode, at a place that the
-// profile does not have or that overlaps another, beyond the card's compute slices or the
-// profile's number, or without the right. What it creates dies with a reboot and never has
-// the same UUID again. It is no model of time, of memory bandwidth or of NVML's own API.
+// [Sim] rejects the same requests as real GPUs: an instance without MIG mode or permission, at a
+// placement that is invalid or overlaps another, or beyond the GPU's compute slices or the profile's
+// instance limit. Instances disappear at a reboot and never get the same UUID again. It does not
+// simulate timing, memory bandwidth or NVML's API.
 package gputest

@@ -11,47 +11,48 @@ import (
 	"github.com/bulkhead-ai/bulkhead/gpu/devices"
 )
 
-// Sim is a [gpu.Driver] whose cards exist in memory only. Its other methods do what
-// happens to real cards.
+// Sim is a [gpu.Driver] whose GPUs exist only in memory. Its additional methods simulate failures and
+// the actions of other programs. It is safe for concurrent use.
 type Sim struct {
 	mu     sync.Mutex
 	node   string
 	cards  []*simCard
 	boots  int
-	made   int // MIG devices so far, for their UUIDs
+	made   int // number of MIG devices created so far, used in their UUIDs
 	fence  uint64
 	denied bool
 	next   map[Step][]func() error
 
 	events []gpu.Event
-	grown  chan struct{} // closed when events grows
+	grown  chan struct{} // closed and replaced when an event is appended
 }
 
 var _ gpu.Driver = (*Sim)(nil)
 
+// simGPU is the state of one simulated GPU.
 type simCard struct {
-	gpu.Device // as it is when it works; without Instances
+	gpu.Device // description of the healthy GPU, without Instances
 	ampere     bool
 	fault      string
 	instances  []*simInstance
 	processes  []*process
 }
 
-// process uses memory of the device with this UUID.
+// process is a simulated process that uses memory on the GPU or MIG device with the given UUID.
 type process struct {
 	device string
 	memory int64
 }
 
-// simInstance is a GPU instance; without a UUID it has no compute instance.
+// simInstance is a simulated GPU instance. Its uuid is empty while it has no compute instance.
 type simInstance struct {
-	id      int // the driver's, used again
+	id      int // the driver's instance ID, which is reused
 	profile gpu.Profile
 	start   int
 	uuid    string
 }
 
-// New returns a node with these cards of [Cards], in MIG mode.
+// New returns a simulated node with one GPU in MIG mode for each model; see [Devices].
 func New(node string, models ...string) *Sim {
 	s := &Sim{node: node, next: map[Step][]func() error{}, grown: make(chan struct{})}
 	for _, c := range Devices(node, models...) {
@@ -65,7 +66,7 @@ func (s *Sim) Inventory(ctx context.Context) (gpu.Inventory, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if err := s.step(ctx, List); err != nil {
-		return gpu.Inventory{}, fmt.Errorf("list cards: %w", err)
+		return gpu.Inventory{}, fmt.Errorf("list GPUs: %w", err)
 	}
 	inv := gpu.Inventory{Boot: fmt.Sprintf("%s-boot-%d", s.node, s.boots), Driver: "580.95.05"}
 	for _, c := range s.cards {
@@ -74,16 +75,17 @@ func (s *Sim) Inventory(ctx context.Context) (gpu.Inventory, error) {
 	return inv, nil
 }
 
-// describe returns what the driver tells of a card. Instances are secret without the right.
+// describe returns the GPU as the driver reports it. If denied is true, its instances cannot be listed.
 func (c *simCard) describe(denied bool) gpu.Device {
 	d := c.Device
 	switch {
 	case c.fault != "":
 		d.Fault, d.Profiles = c.fault, nil
 	case !c.MIG:
-		d.Profiles, d.Compute, d.Memory = nil, 0, 0
+		d.Profiles = nil
+		d.Compute, d.Memory = 0, 0
 	case denied:
-		d.Fault = "no right to list its MIG instances"
+		d.Fault = "no permission to list its MIG instances"
 	default:
 		for _, i := range c.instances {
 			d.Instances = append(d.Instances, c.instance(i))
@@ -134,7 +136,7 @@ func (s *Sim) ensure(ctx context.Context, p gpu.SlicePlacement, fence uint64) (n
 	return c.instance(i), s.step(ctx, Respond)
 }
 
-// writable returns the card of a place if its instances may be changed now.
+// gpuForChange returns the GPU of p if its instances may be changed now, and records fence.
 func (s *Sim) writable(p gpu.SlicePlacement, fence uint64) (*simCard, error) {
 	i := slices.IndexFunc(s.cards, func(c *simCard) bool { return c.UUID == p.GPU })
 	switch {
@@ -153,7 +155,7 @@ func (s *Sim) writable(p gpu.SlicePlacement, fence uint64) (*simCard, error) {
 	return s.cards[i], nil
 }
 
-// at returns the instance at a place, or nil.
+// instanceAt returns the instance at placement p, or nil.
 func (c *simCard) at(p gpu.SlicePlacement) *simInstance {
 	for _, i := range c.instances {
 		if i.profile.ID == p.ID && i.start == p.Start {
@@ -163,7 +165,7 @@ func (c *simCard) at(p gpu.SlicePlacement) *simInstance {
 	return nil
 }
 
-// create makes a GPU instance if the hardware allows it.
+// createInstance creates a GPU instance at p if the hardware would allow it.
 func (s *Sim) create(c *simCard, p gpu.SlicePlacement) (*simInstance, error) {
 	k := slices.IndexFunc(c.Profiles, func(q gpu.Profile) bool { return q.ID == p.ID && q.Size == p.Size })
 	if k < 0 || !slices.Contains(c.Profiles[k].Starts, p.Start) {
@@ -171,7 +173,7 @@ func (s *Sim) create(c *simCard, p gpu.SlicePlacement) (*simInstance, error) {
 	}
 	profile := c.Profiles[k]
 	span := func(start, size int) int { return (1<<size - 1) << start }
-	ids, used, compute, same := 0, 0, 0, 0
+	var ids, used, compute, same int // ids and used are bit sets of instance IDs and memory slices
 	for _, i := range c.instances {
 		ids |= 1 << i.id
 		used |= span(i.start, i.profile.Size)
@@ -183,7 +185,7 @@ func (s *Sim) create(c *simCard, p gpu.SlicePlacement) (*simInstance, error) {
 	if used&span(p.Start, p.Size) != 0 || compute+profile.Compute > c.Compute || same == profile.Max {
 		return nil, gpu.ErrNoCapacity
 	}
-	id := 14 // ids say nothing of the place, and are used again
+	id := 14 // as in the real driver, IDs are unrelated to the placement and are reused
 	for ids&(1<<id) != 0 {
 		id--
 	}
@@ -194,7 +196,7 @@ func (s *Sim) create(c *simCard, p gpu.SlicePlacement) (*simInstance, error) {
 	return made, nil
 }
 
-// fill makes the compute instance of a GPU instance, if nobody else has meanwhile.
+// addComputeInstance creates the compute instance of i, unless it already has one.
 func (s *Sim) fill(c *simCard, i *simInstance) {
 	if i.uuid == "" {
 		s.made++
@@ -238,7 +240,7 @@ func (s *Sim) remove(ctx context.Context, c *simCard, p gpu.SlicePlacement, uuid
 	return s.step(ctx, Respond)
 }
 
-// Sample implements gpu.Driver. Instances of cards before Hopper do not say how busy they are.
+// Sample implements gpu.Driver. MIG instances on GPUs older than Hopper do not report Busy.
 func (s *Sim) Sample(ctx context.Context, uuids []string) ([]gpu.Sample, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -257,9 +259,12 @@ func (s *Sim) Sample(ctx context.Context, uuids []string) ([]gpu.Sample, error) 
 	return out, nil
 }
 
+// hasDevice reports whether the GPU is healthy and uuid identifies it or one of its MIG devices.
 func (c *simCard) has(uuid string) bool {
-	return c.fault == "" && (uuid == c.UUID ||
-		uuid != "" && slices.ContainsFunc(c.instances, func(i *simInstance) bool { return i.uuid == uuid }))
+	if c.fault != "" || uuid == "" {
+		return false
+	}
+	return uuid == c.UUID || slices.ContainsFunc(c.instances, func(i *simInstance) bool { return i.uuid == uuid })
 }
 
 func (c *simCard) used(uuid string) bool {

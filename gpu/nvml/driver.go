@@ -14,10 +14,10 @@ import (
 	"github.com/bulkhead-ai/bulkhead/gpu"
 )
 
-// Driver is gpu.Driver over the library. It takes one call in the life of a process, and any
-// fence: package agent knows what earlier processes were told.
+// Driver implements gpu.Driver with NVML. It is meant for one call per process and ignores fences,
+// because agent.Client checks them across processes.
 type Driver struct {
-	Log io.Writer // a line for each function that the library lacks, and each card that is not listed
+	Log io.Writer // receives a line for each missing NVML function and each GPU that is skipped
 }
 
 var _ gpu.Driver = Driver{}
@@ -47,8 +47,8 @@ func (d Driver) Inventory(context.Context) (inv gpu.Inventory, err error) {
 	return inv, err
 }
 
-// find returns the card and the profile of a place whose instance may be changed, and the
-// instance if there is one.
+// resolvePlacement returns the GPU and the profile of p, and the instance at p if there is one. It fails
+// if the GPU is unusable or does not support p.
 func (d Driver) find(p gpu.SlicePlacement) (c *card, k kind, i *instance, err error) {
 	l, err := open(d.Log)
 	if err != nil {
@@ -125,7 +125,7 @@ func (d Driver) Remove(_ context.Context, p gpu.SlicePlacement, uuid string, _ u
 	return check("destroy a GPU instance", i.gi.Destroy())
 }
 
-// Sample implements gpu.Driver. The library does not say how busy a MIG instance is.
+// Sample implements gpu.Driver. NVML does not report Busy for a MIG instance.
 func (d Driver) Sample(_ context.Context, uuids []string) ([]gpu.Sample, error) {
 	l, err := open(d.Log)
 	if err != nil {
@@ -137,7 +137,7 @@ func (d Driver) Sample(_ context.Context, uuids []string) ([]gpu.Sample, error) 
 	}
 	devices := map[string]nvml.Device{}
 	for _, c := range cards {
-		_ = l.look(c) // what it did not find is not known
+		_ = l.look(c) // devices that could not be read get negative values
 		devices[c.UUID] = c.dev
 		for _, i := range c.instances {
 			devices[i.UUID] = i.device

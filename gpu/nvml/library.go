@@ -1,13 +1,13 @@
 //go:build cgo
 
-// Package nvml is gpu.Driver over NVIDIA's management library. It is the project's only use of
-// cgo, and bulkhead-gpu is the only program that links it: a fault of the library ends the
-// process, a hang lasts until SIGKILL, and so does a call of a function that the driver does
-// not have. So the library is loaded once in the life of a process, and every function is
-// looked up before the first call.
+// Package nvml implements gpu.Driver with the NVIDIA Management Library.
 //
-// Instances are created at their place and nowhere else, and nothing but the place that is
-// named is ever changed. MIG mode is only read.
+// It is the project's only use of cgo, and only bulkhead-gpu links it, because the library can crash or
+// hang the process. Calling a function that the installed driver lacks also kills the process, so every
+// function is looked up before the first call.
+//
+// The driver creates and removes instances only at the placement that it is given, and never changes
+// the MIG mode.
 package nvml
 
 import (
@@ -18,9 +18,9 @@ import (
 	"github.com/bulkhead-ai/bulkhead/gpu"
 )
 
-// functions are those of the library that this package calls, by what they are for.
+// symbolsByFeature lists the NVML functions that this package calls, by the feature that needs them.
 var functions = map[string][]string{
-	"anything": {
+	"required": {
 		"nvmlErrorString", "nvmlSystemGetDriverVersion", "nvmlDeviceGetCount_v2", "nvmlDeviceGetHandleByIndex_v2",
 		"nvmlDeviceGetUUID", "nvmlDeviceGetName", "nvmlDeviceGetPciInfo_v3", "nvmlDeviceGetMinorNumber", "nvmlDeviceGetMemoryInfo",
 	},
@@ -30,18 +30,20 @@ var functions = map[string][]string{
 		"nvmlGpuInstanceGetComputeInstanceProfileInfo", "nvmlGpuInstanceGetComputeInstances", "nvmlComputeInstanceGetInfo_v2",
 		"nvmlGpuInstanceCreateComputeInstance", "nvmlComputeInstanceDestroy",
 	},
-	"events":   {"nvmlEventSetCreate", "nvmlEventSetFree", "nvmlDeviceGetSupportedEventTypes", "nvmlDeviceRegisterEvents", "nvmlEventSetWait_v2"},
+	"events": {"nvmlEventSetCreate", "nvmlEventSetFree", "nvmlDeviceGetSupportedEventTypes", "nvmlDeviceRegisterEvents",
+		"nvmlEventSetWait_v2"},
 	"load":     {"nvmlDeviceGetUtilizationRates"},
 	"recovery": {"nvmlDeviceGetFieldValues"},
 }
 
-// library is the loaded library.
+// library is the loaded NVML library.
 type library struct {
 	nvml.Interface
-	lacks map[string]bool // what it is too old for: keys of functions
+	lacks map[string]bool // keys of symbolsByFeature for which the driver is too old
 	log   io.Writer
 }
 
+// openLibrary loads and initializes NVML and detects which features it supports.
 func open(log io.Writer) (*library, error) {
 	l := &library{Interface: nvml.New(), lacks: map[string]bool{}, log: log}
 	ret := l.Init()
@@ -56,15 +58,15 @@ func open(log io.Writer) (*library, error) {
 			}
 		}
 	}
-	if l.lacks["anything"] {
+	if l.lacks["required"] {
 		return nil, fmt.Errorf("%w: it is too old", gpu.ErrUnsupported)
 	}
 	return l, check("load the driver", ret)
 }
 
-// check is the error of a call into the library.
-func check(what string, ret nvml.Return) error {
-	kind := error(nil)
+// check converts the return code of an NVML call to an error that wraps the matching error of package gpu.
+func check(action string, ret nvml.Return) error {
+	var kind error
 	switch ret {
 	case nvml.SUCCESS:
 		return nil
@@ -72,7 +74,7 @@ func check(what string, ret nvml.Return) error {
 		kind = gpu.ErrAbsent
 	case nvml.ERROR_NOT_SUPPORTED, nvml.ERROR_INVALID_ARGUMENT, nvml.ERROR_LIB_RM_VERSION_MISMATCH:
 		kind = gpu.ErrUnsupported
-	case nvml.ERROR_NO_PERMISSION, nvml.ERROR_OPERATING_SYSTEM: // the latter: cgroups
+	case nvml.ERROR_NO_PERMISSION, nvml.ERROR_OPERATING_SYSTEM: // the latter means that a cgroup denies the device
 		kind = gpu.ErrDenied
 	case nvml.ERROR_IN_USE:
 		kind = gpu.ErrInUse
@@ -83,7 +85,7 @@ func check(what string, ret nvml.Return) error {
 	case nvml.ERROR_TIMEOUT:
 		kind = gpu.ErrTimeout
 	default:
-		return fmt.Errorf("%s: %s (NVML %d)", what, ret, int(ret))
+		return fmt.Errorf("%s: %s (NVML %d)", action, ret, int(ret))
 	}
-	return fmt.Errorf("%s: %w (NVML %d: %s)", what, kind, int(ret), ret)
+	return fmt.Errorf("%s: %w (NVML %d: %s)", action, kind, int(ret), ret)
 }

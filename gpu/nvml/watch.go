@@ -11,11 +11,10 @@ import (
 	"github.com/bulkhead-ai/bulkhead/gpu"
 )
 
-// fatal are the XIDs after which nothing runs on the card any more. After the others one
-// process has failed.
+// fatalXIDs lists the XID errors after which the whole GPU is unusable. The others affect one process.
 var fatal = []uint64{48, 62, 64, 74, 79, 95, 119, 120}
 
-// waitMillis is how long the library waits for an event before the context is looked at.
+// waitMillis is how long NVML waits for an event before Watch checks its context again.
 const waitMillis = 500
 
 // Watch implements gpu.Driver.
@@ -54,7 +53,7 @@ func (d Driver) Watch(ctx context.Context, report func(gpu.Event)) error {
 			return err
 		}
 		uuid, ret := e.Device.GetUUID()
-		if err := check("read whose event it is", ret); err != nil {
+		if err := check("read the GPU of an event", ret); err != nil {
 			return err
 		}
 		report(event(uuid, e))
@@ -62,9 +61,15 @@ func (d Driver) Watch(ctx context.Context, report func(gpu.Event)) error {
 	return ctx.Err()
 }
 
+// convertEvent converts an NVML event of the GPU with the given UUID.
 func event(card string, e nvml.EventData) gpu.Event {
 	if e.EventType == nvml.EventMigConfigChange {
 		return gpu.Event{GPU: card, Changed: true}
 	}
-	return gpu.Event{GPU: card, XID: int(e.EventData), Fatal: slices.Contains(fatal, e.EventData), Detail: fmt.Sprintf("XID %d", e.EventData)}
+	return gpu.Event{
+		GPU:    card,
+		XID:    int(e.EventData),
+		Fatal:  slices.Contains(fatal, e.EventData),
+		Detail: fmt.Sprintf("XID %d", e.EventData),
+	}
 }

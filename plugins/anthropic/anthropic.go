@@ -41,8 +41,14 @@ func (*Adapter) Info() provider.Info {
 		},
 		AuthHeader: "X-Api-Key",
 		Options: []provider.Option{
-			{Name: "betas", Doc: "Comma-separated anthropic-beta values that the provider supports; others are removed. By default all pass."},
-			{Name: "without", Doc: "Comma-separated request fields to remove because the provider rejects them, such as context_management."},
+			{
+				Name: "betas",
+				Doc:  "Comma-separated anthropic-beta values that the provider supports; others are removed. By default all pass.",
+			},
+			{
+				Name: "without",
+				Doc:  "Comma-separated request fields to remove because the provider rejects them, such as context_management.",
+			},
 		},
 	}
 }
@@ -55,7 +61,11 @@ func needsTranslation(c *provider.Call) bool {
 // Request implements provider.Adapter.
 func (*Adapter) Request(_ context.Context, c *provider.Call) (*provider.Request, error) {
 	if !needsTranslation(c) {
-		return finishRequest(c, &provider.Request{Path: "/v1/" + string(c.Endpoint), Body: removeForeignThinking(c.Body), Verbatim: true}), nil
+		return finishRequest(c, &provider.Request{
+			Path:     "/v1/" + string(c.Endpoint),
+			Body:     removeForeignThinking(c.Body),
+			Verbatim: true,
+		}), nil
 	}
 	r, err := translate.BuildRequest(c, "/v1/messages", requestBuilder(modelVersion(c.Model)).build)
 	if err != nil {

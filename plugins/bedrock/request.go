@@ -48,7 +48,12 @@ func (builder *requestBuilder) build(t *translate.Request) (object, error) {
 
 	r := object{
 		"messages": messages, "system": system,
-		"inferenceConfig": object{"maxTokens": t.MaxOutput, "temperature": t.Temperature, "topP": t.TopP, "stopSequences": t.Stop}.OmitEmpty(),
+		"inferenceConfig": object{
+			"maxTokens":     t.MaxOutput,
+			"temperature":   t.Temperature,
+			"topP":          t.TopP,
+			"stopSequences": t.Stop,
+		}.OmitEmpty(),
 	}
 	if n, _ := t.Temperature.Float64(); n > 1 {
 		return nil, translate.UnsupportedField("temperature")
@@ -191,7 +196,12 @@ func (builder *requestBuilder) buildToolConfig(t *translate.Request) (object, er
 		if f.Schema == nil {
 			f.Schema = json.RawMessage(`{"type":"object"}`)
 		}
-		spec := object{"name": f.Name, "description": f.Description, "inputSchema": object{"json": f.Schema}, "strict": f.Strict}.OmitEmpty()
+		spec := object{
+			"name":        f.Name,
+			"description": f.Description,
+			"inputSchema": object{"json": f.Schema},
+			"strict":      f.Strict,
+		}.OmitEmpty()
 		list = append(list, object{"toolSpec": spec})
 	}
 	var choice object

@@ -41,7 +41,13 @@ func New() *Adapter { return &Adapter{} }
 func (*Adapter) Info() provider.Info {
 	return provider.Info{
 		Name: "echo", Version: Version, Local: true,
-		Endpoints: []bulkhead.Endpoint{bulkhead.ChatCompletions, bulkhead.Completions, bulkhead.Embeddings, bulkhead.Responses, bulkhead.Messages},
+		Endpoints: []bulkhead.Endpoint{
+			bulkhead.ChatCompletions,
+			bulkhead.Completions,
+			bulkhead.Embeddings,
+			bulkhead.Responses,
+			bulkhead.Messages,
+		},
 		Options: []provider.Option{
 			{Name: "directives", Doc: "Apply [[echo ...]] directives in prompts.", Values: []string{"true", "false"}},
 			{Name: "latency", Doc: "Delay before the first byte, at most 1h."},

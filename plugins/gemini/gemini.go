@@ -93,7 +93,11 @@ func embeddingsRequest(c *provider.Call) (*provider.Request, error) {
 	var requests []object
 	for _, text := range e.Texts {
 		content := object{"parts": []object{{"text": text}}}
-		requests = append(requests, object{"model": "models/" + c.Model, "content": content, "outputDimensionality": e.Dimensions}.OmitEmpty())
+		requests = append(requests, object{
+			"model":                "models/" + c.Model,
+			"content":              content,
+			"outputDimensionality": e.Dimensions,
+		}.OmitEmpty())
 	}
 	body, err := json.Marshal(object{"requests": requests})
 	return &provider.Request{Path: methodPath(c, "batchEmbedContents"), Body: body, Changed: e.Dropped}, err

@@ -42,7 +42,12 @@ func (a *Adapter) Response(ctx context.Context, c *provider.Call, r *provider.Up
 		return nil, err
 	}
 	defer a.startWatchdog(p).Stop()
-	reply, err := p.rpc.Response(ctx, &wire.ResponseRequest{Call: wire.FromCall(c), Status: int32(r.Status), Header: r.Header, Body: r.Body})
+	reply, err := p.rpc.Response(ctx, &wire.ResponseRequest{
+		Call:   wire.FromCall(c),
+		Status: int32(r.Status),
+		Header: r.Header,
+		Body:   r.Body,
+	})
 	if err != nil {
 		return nil, a.handleRPCError(ctx, p, err)
 	}

@@ -250,7 +250,13 @@ func (c *counts) parseIterations(list []byte, depth int) {
 
 // breakdownLabels is a read-only table of the labels in a breakdown array. Tokens with any other
 // label are text.
-var breakdownLabels = map[string]fieldKind{"AUDIO": audioInput, "IMAGE": imageInput, "VIDEO": imageInput, "1h": cacheWriteHour, "5m": cacheWriteShort}
+var breakdownLabels = map[string]fieldKind{
+	"AUDIO": audioInput,
+	"IMAGE": imageInput,
+	"VIDEO": imageInput,
+	"1h":    cacheWriteHour,
+	"5m":    cacheWriteShort,
+}
 
 // parseBreakdown adds a JSON array of objects that each hold a label and a token count, as Gemini
 // and Bedrock report them. listKind says which count the array breaks down.

@@ -124,7 +124,8 @@ func clientMessage(f *provider.Failure, field string, captures map[string]string
 		}
 		maximum, _ := strconv.Atoi(limit)
 		if n, _ := strconv.Atoi(given); n <= maximum { // missing, or the provider's count excludes the requested output
-			return "Prompt is too long. This model's maximum context length is " + limit + " tokens. Please reduce the length of the messages."
+			return "Prompt is too long. This model's maximum context length is " + limit +
+				" tokens. Please reduce the length of the messages."
 		}
 		return "Prompt is too long: " + given + " tokens > " + limit + " maximum. This model's maximum context length is " + limit +
 			" tokens. However, you requested " + given + " tokens. Please reduce the length of the messages."

@@ -49,19 +49,26 @@ var errorPatterns = [...]errorPattern{
 	},
 
 	// The prompt exceeds the context window.
-	{tooLong, `maximum context length (?:is|of) {limit}`},                                                 // OpenAI, Azure, vLLM, SGLang, DeepSeek, OpenRouter, LiteLLM
-	{tooLong, `t \(length {given}\) is longer than the maximum model length of {limit}`},                  // vLLM: vllm/v1/engine/input_processor.py
-	{tooLong, `The input \({given} tokens\) is longer than the model's context length \({limit}`},         // SGLang: srt/managers/tokenizer_manager.py; Together
+	// OpenAI, Azure, vLLM, SGLang, DeepSeek, OpenRouter, LiteLLM
+	{tooLong, `maximum context length (?:is|of) {limit}`},
+	// vLLM: vllm/v1/engine/input_processor.py
+	{tooLong, `t \(length {given}\) is longer than the maximum model length of {limit}`},
+	// SGLang: srt/managers/tokenizer_manager.py; Together
+	{tooLong, `The input \({given} tokens\) is longer than the model's context length \({limit}`},
 	{tooLong, `nput length \(?{given}\)? exceeds (?:the |model's )?maximum [a-z ]*length [of (]*{limit}`}, // LiteLLM, OpenRouter
-	{tooLong, `\ntype=exceed_context_size_error\n`},                                                       // llama.cpp: tools/server/server-common.cpp
-	{tooLong, `exceeds the available context size`},                                                       // llama.cpp, with 500 in older builds
-	{tooLong, "`inputs` must have less than {limit} tokens. Given: {given}"},                              // TGI, TEI: router/src/validation.rs
-	{tooLong, "`inputs` tokens \\+ `max_new_tokens` must be <= {limit}"},                                  // TGI
-	{tooLong, `rompt contains {given} tokens.* too large for model with {limit} maximum context`},         // Mistral
-	{tooLong, `rompt too long`},                                                                                 // Ollama, Z.ai
-	{tooLong, `input length exceeds the context length`},                                                        // Ollama: embeddings
-	{tooLong, `rompt is too long(?:: {given} tokens > {limit})?`},                                               // Anthropic
-	{tooLong, `exceed context limit: \d+ \+ \d+ > {limit}`},                                                     // Anthropic, with max_tokens
+	// llama.cpp: tools/server/server-common.cpp
+	{tooLong, `\ntype=exceed_context_size_error\n`},
+	// llama.cpp, with 500 in older builds
+	{tooLong, `exceeds the available context size`},
+	// TGI, TEI: router/src/validation.rs
+	{tooLong, "`inputs` must have less than {limit} tokens. Given: {given}"},
+	{tooLong, "`inputs` tokens \\+ `max_new_tokens` must be <= {limit}"},                          // TGI
+	{tooLong, `rompt contains {given} tokens.* too large for model with {limit} maximum context`}, // Mistral
+	{tooLong, `rompt too long`},                                   // Ollama, Z.ai
+	{tooLong, `input length exceeds the context length`},          // Ollama: embeddings
+	{tooLong, `rompt is too long(?:: {given} tokens > {limit})?`}, // Anthropic
+	// Anthropic, with max_tokens
+	{tooLong, `exceed context limit: \d+ \+ \d+ > {limit}`},
 	{tooLong, `input token count (?:\({given}\) )?exceeds the maximum number of tokens(?: allowed \({limit})?`}, // Gemini
 	{tooLong, `maximum prompt length is {limit} but the request contains {given}`},                              // xAI
 	{tooLong, `greater than the context length(?: \(n_keep: {given}\s*>= n_ctx: {limit})?`},                     // LM Studio

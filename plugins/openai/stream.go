@@ -186,7 +186,8 @@ func (s *chunkStream) addMissingFinishReasons() {
 			content = `"text":""`
 		}
 		index := strconv.FormatInt(c.index, 10)
-		s.send("data: {" + string(s.commonFields) + `"choices":[{"index":` + index + `,` + content + `,"finish_reason":"` + reason + `"}]}` + "\n\n")
+		s.send("data: {" + string(s.commonFields) + `"choices":[{"index":` + index + `,` + content + `,"finish_reason":"` +
+			reason + `"}]}` + "\n\n")
 	}
 }
 

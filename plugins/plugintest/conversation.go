@@ -78,7 +78,12 @@ func (g *conversationGenerator) request() object {
 		results = nil
 		for range g.IntN(3) {
 			id := "call_" + fmt.Sprint(len(g.words))
-			assistantContent = append(assistantContent, object{"type": "tool_use", "id": id, "name": tool["name"], "input": object{"a": g.newWord()}})
+			assistantContent = append(assistantContent, object{
+				"type":  "tool_use",
+				"id":    id,
+				"name":  tool["name"],
+				"input": object{"a": g.newWord()},
+			})
 			content := []object{g.textBlock()}
 			if g.IntN(16) == 0 {
 				content = append(content, g.mediaBlock())

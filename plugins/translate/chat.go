@@ -51,7 +51,9 @@ func chatChunk(members, reason string) string {
 // completionsTemplates render responses of OpenAI's legacy Completions API
 // (platform.openai.com/docs/api-reference/completions).
 var completionsTemplates = apiTemplates{
-	blocks:        [numBlockKinds]blockTemplates{textBlock: {delta: "data: " + textCompletion("$text", "null") + "$nullUsage}\n\n", item: "$raw"}},
+	blocks: [numBlockKinds]blockTemplates{
+		textBlock: {delta: "data: " + textCompletion("$text", "null") + "$nullUsage}\n\n", item: "$raw"},
+	},
 	stop:          "data: " + textCompletion(`""`, `"$reason"`) + "$nullUsage}\n\n",
 	usageEvent:    "data: " + textCompletionPrefix + `],"usage":$usage}` + "\n\n",
 	done:          chatTemplates.done,

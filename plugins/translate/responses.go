@@ -14,8 +14,10 @@ var responsesTemplates = apiTemplates{
 			beforeText: responsesEvent("content_part.added",
 				`"item_id":"msg_$id$i","output_index":$i,"content_index":0,`+
 					`"part":{"type":"output_text","annotations":[],"logprobs":[],"text":""}`),
-			delta: responsesEvent("output_text.delta", `"item_id":"msg_$id$i","output_index":$i,"content_index":0,"logprobs":[],"delta":$text`),
-			afterText: responsesEvent("output_text.done", `"item_id":"msg_$id$i","output_index":$i,"content_index":0,"logprobs":[],"text":$text`) +
+			delta: responsesEvent("output_text.delta",
+				`"item_id":"msg_$id$i","output_index":$i,"content_index":0,"logprobs":[],"delta":$text`),
+			afterText: responsesEvent("output_text.done",
+				`"item_id":"msg_$id$i","output_index":$i,"content_index":0,"logprobs":[],"text":$text`) +
 				responsesEvent("content_part.done", `"item_id":"msg_$id$i","output_index":$i,"content_index":0,"part":$part`),
 			end:  itemDoneEvent,
 			item: `{"id":"msg_$id$i","type":"message","status":"$status","role":"assistant","content":[$part]}`,
@@ -26,7 +28,8 @@ var responsesTemplates = apiTemplates{
 			beforeText: responsesEvent("reasoning_summary_part.added",
 				`"item_id":"rs_$id$i","output_index":$i,"summary_index":0,"part":{"type":"summary_text","text":""}`),
 			delta: responsesEvent("reasoning_summary_text.delta", `"item_id":"rs_$id$i","output_index":$i,"summary_index":0,"delta":$text`),
-			afterText: responsesEvent("reasoning_summary_text.done", `"item_id":"rs_$id$i","output_index":$i,"summary_index":0,"text":$text`) +
+			afterText: responsesEvent("reasoning_summary_text.done",
+				`"item_id":"rs_$id$i","output_index":$i,"summary_index":0,"text":$text`) +
 				responsesEvent("reasoning_summary_part.done", `"item_id":"rs_$id$i","output_index":$i,"summary_index":0,"part":$part`),
 			end:  itemDoneEvent,
 			item: `{"id":"rs_$id$i","type":"reasoning","status":"$status","summary":[$part],"encrypted_content":$encrypted}`,

@@ -46,7 +46,7 @@ func racked(t *testing.T) (*shell, *admintest.Fixture) {
 	}})
 	share := gpu.Resources{CPUMilli: 2000, MemoryBytes: 4 << 30}
 	propose(&command.BindSlice{Tenant: "acme", Claim: "scoring", ClaimGeneration: 1, Node: "n1", State: "ready", Placement: &gpu.SlicePlacement{Resources: share, GPU: "GPU-a", Profile: "1g.18gb", Start: 3, Size: 1}})
-	propose(&command.BindSlice{Tenant: "acme", Claim: "large", ClaimGeneration: 1, Node: "n1", State: "pending", Reason: "no card has room for 3g.71gb"})
+	propose(&command.BindSlice{Tenant: "acme", Claim: "large", ClaimGeneration: 1, Node: "n1", State: "pending", Reason: "no GPU has room for 3g.71gb"})
 	return s, f
 }
 
@@ -87,7 +87,7 @@ func TestGPUSlices(t *testing.T) {
 	s, _ := racked(t)
 	expect(t, s.rows("gpu", "slices"),
 		`acme|host|1 cores, 2048 MiB|pending||||no node has looked for a place yet`,
-		`acme|large|3g.71gb, 1 cores, 1024 MiB|pending|n1|||no card has room for 3g.71gb`,
+		`acme|large|3g.71gb, 1 cores, 1024 MiB|pending|n1|||no GPU has room for 3g.71gb`,
 		`acme|scoring|1g.18gb, 2 cores, 4096 MiB|ready|n1|GPU-a|1g.18gb at 3|`)
 	s.ok("apply", "-f", s.file("b.yaml", "kind: Tenant\nmetadata: {name: globex}\nspec: {owner: a@b.example, cost_center: C}\n"))
 	expect(t, s.rows("gpu", "slices", "--tenant", "globex"))
@@ -111,10 +111,10 @@ func TestGPUPlan(t *testing.T) {
 	expect(t, mine("scoring, tenant: acme}\nspec: {profile: 1g.18gb"), "fits|acme|scoring|n1|GPU-a|1g.18gb at 3|") // as it is
 	expect(t, mine("scoring, tenant: acme}\nspec: {profile: 3g.71gb"), "fits|acme|scoring|n1|GPU-a|3g.71gb at 0|") // instead of what it has
 	expect(t, mine("other, tenant: acme}\nspec: {profile: 3g.71gb"),
-		"waits|acme|other||||n1: no card has room for 3g.71gb: would fit after scoring of tenant acme ended")
+		"waits|acme|other||||n1: no GPU has room for 3g.71gb: would fit after scoring of tenant acme ended")
 	both := "kind: SliceClaim\nmetadata: {name: a, tenant: acme}\nspec: {profile: 9g}\n---\nkind: SliceClaim\nmetadata: {name: b, tenant: acme}\nspec: {cpu: 1, memory: 1GiB}\n"
 	expect(t, s.rows("gpu", "plan", "-f", s.file("both.yaml", both)),
-		"waits|acme|a||||n1: no card of the node offers 9g: there are 1g.18gb, 3g.71gb, GPU-b, which takes no slices (XID 79)",
+		"waits|acme|a||||n1: no GPU of the node offers 9g: there are 1g.18gb, 3g.71gb, GPU-b, which takes no slices (XID 79)",
 		"fits|acme|b|n1||1 cores, 1 GiB|")
 	if f.Cluster.State().Index() != before {
 		t.Error("the plan changed the state")

@@ -14,7 +14,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead/gpu/devices"
 )
 
-// card is a card with the library's handles of what is on it, which look sets.
+// gpuHandle is a GPU together with its NVML handles. library.refresh fills profiles and instances.
 type card struct {
 	gpu.Device
 	dev       nvml.Device
@@ -22,7 +22,7 @@ type card struct {
 	instances []instance
 }
 
-// kind is a profile with the driver's own number of it.
+// migProfile is a MIG profile together with the driver's ID for it.
 type kind struct {
 	gpu.Profile
 	number uint32
@@ -33,14 +33,14 @@ type instance struct {
 	gpu.Instance
 	gi      nvml.GpuInstance
 	compute []nvml.ComputeInstance
-	fill    *nvml.ComputeInstanceProfileInfo // of the compute instance that has all of it
-	device  nvml.Device                      // the MIG device, if there is a UUID
+	fill    *nvml.ComputeInstanceProfileInfo // profile of a compute instance that spans the whole GPU instance
+	device  nvml.Device                      // the MIG device; set only if there is a compute instance
 }
 
-// cards returns the cards that tell their name, sorted by UUID. Others cannot be listed.
+// listGPUs returns the GPUs sorted by UUID. It logs and skips a GPU whose identity cannot be read.
 func (l *library) cards() (out []*card, err error) {
 	count, ret := l.DeviceGetCount()
-	if err := check("count cards", ret); err != nil {
+	if err := check("count GPUs", ret); err != nil {
 		return nil, err
 	}
 	for i := range count {
@@ -55,20 +55,20 @@ func (l *library) cards() (out []*card, err error) {
 			pci, rets[4] = c.dev.GetPciInfo()
 			c.Bus = fmt.Sprintf("%04x:%02x:%02x.0", pci.Domain, pci.Bus, pci.Device)
 		}
-		if err := check(fmt.Sprintf("read the name of card %d", i), slices.Max(rets[:])); err != nil {
+		if err := check(fmt.Sprintf("read the name of GPU %d", i), slices.Max(rets[:])); err != nil {
 			fmt.Fprintln(l.log, err)
 			continue
 		}
 		out = append(out, c)
 	}
 	if count > 0 && len(out) == 0 {
-		return nil, fmt.Errorf("%w: none of %d cards answers", gpu.ErrLost, count)
+		return nil, fmt.Errorf("%w: none of %d GPUs responds", gpu.ErrLost, count)
 	}
 	slices.SortFunc(out, func(a, b *card) int { return cmp.Compare(a.UUID, b.UUID) })
 	return out, nil
 }
 
-// look reads what changes of a card. The error says why it takes no slices.
+// refresh reads the memory, health, MIG profiles and instances of a GPU. An error means that it is unusable.
 func (l *library) look(c *card) error {
 	memory, ret := c.dev.GetMemoryInfo()
 	if err := check("read its memory", ret); err != nil {
@@ -95,7 +95,7 @@ func (l *library) look(c *card) error {
 	if err := c.readKinds(); err != nil {
 		return err
 	}
-	// By profile: a walk over MIG devices would not see instances without a compute instance.
+	// List the instances by profile, because listing MIG devices misses those without a compute instance.
 	for _, k := range c.kinds {
 		handles, ret := c.dev.GetGpuInstances(k.info())
 		if err := check("list its MIG instances", ret); err != nil {
@@ -120,16 +120,17 @@ func (l *library) look(c *card) error {
 	return nil
 }
 
-// info is what the library's functions take; they look at these two fields.
+// info returns the profile in the form that NVML functions take. They read only these two fields.
 func (k kind) info() *nvml.GpuInstanceProfileInfo {
 	return &nvml.GpuInstanceProfileInfo{Id: k.number, InstanceCount: uint32(k.Max)}
 }
 
+// readProfiles fills c.profiles with the MIG profiles that the GPU supports.
 func (c *card) readKinds() error {
 	for id := range nvml.GPU_INSTANCE_PROFILE_COUNT {
 		info, ret := c.dev.GetGpuInstanceProfileInfoV(id).V2()
 		if ret == nvml.ERROR_NOT_SUPPORTED || ret == nvml.ERROR_INVALID_ARGUMENT {
-			continue // other cards have it, or newer drivers
+			continue // a profile of other GPUs or newer drivers
 		}
 		if err := check("read a profile", ret); err != nil {
 			return err
@@ -144,7 +145,7 @@ func (c *card) readKinds() error {
 			MemoryBytes: int64(info.MemorySizeMB) << 20, Max: int(info.InstanceCount),
 		}}
 		places, ret := c.dev.GetGpuInstancePossiblePlacements(k.info())
-		if err := check("read the places of "+k.Name, ret); err != nil {
+		if err := check("read the placements of "+k.Name, ret); err != nil {
 			return err
 		}
 		for _, at := range places {
@@ -158,6 +159,7 @@ func (c *card) readKinds() error {
 	return nil
 }
 
+// readInstance reads the GPU instance gi, which has the profile k, and its compute instances.
 func (c *card) instance(k kind, gi nvml.GpuInstance) (i instance, err error) {
 	info, ret := gi.GetInfo()
 	if err := check("read a MIG instance", ret); err != nil {

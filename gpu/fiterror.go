@@ -6,11 +6,11 @@ import (
 	"strings"
 )
 
-// FitError is why a claim has no place.
+// FitError explains why a request has no placement on a node.
 type FitError struct {
-	Reason    string // such as: no card has room for 1g.18gb
-	Remedy    string // such as: would fit after scoring of tenant fraud moved; empty = there is none
-	Permanent bool   // it would not fit on the empty node either, as the node is set up now
+	Reason    string // such as "no GPU has room for 1g.18gb"
+	Remedy    string // such as "would fit after scoring of tenant fraud moved"; may be empty
+	Permanent bool   // the request would not fit even if the node had no slices
 }
 
 // Error implements error.
@@ -21,7 +21,7 @@ func (m *FitError) Error() string {
 	return m.Reason + ": " + m.Remedy
 }
 
-// misfit explains why best has found no place for w.
+// explainFailure returns the reason why bestPlacement found no placement for w.
 func (n *node) misfit(w Request) *FitError {
 	empty := n.inv
 	empty.GPUs = slices.Clone(empty.GPUs)
@@ -36,9 +36,12 @@ func (n *node) misfit(w Request) *FitError {
 	case !ever:
 		return n.unknown(w)
 	case !n.hasHost(w):
-		return &FitError{Reason: "the node has " + n.host.words() + " left for model servers", Remedy: "would fit after slices of other claims ended"}
+		return &FitError{
+			Reason: "the node has " + n.host.words() + " left for model servers",
+			Remedy: "would fit after slices of other claims ended",
+		}
 	}
-	m := &FitError{Reason: "no card has room for " + w.share(), Remedy: "would fit without the MIG instances that belong to no claim"}
+	m := &FitError{Reason: "no GPU has room for " + w.share(), Remedy: "would fit without the MIG instances that belong to no claim"}
 	if a, ok := n.fewest([]Request{w}); ok {
 		var moved []Allocation
 		for _, m := range a.Moves {
@@ -51,8 +54,8 @@ func (n *node) misfit(w Request) *FitError {
 	return m
 }
 
-// inTheWay returns the fewest slices of claims that must end before w has a place on a card,
-// or nil if others are in the way, too.
+// fewestBlockers returns the smallest set of allocations whose removal would make room for w. It
+// returns nil if every placement is also blocked by an instance that belongs to no claim.
 func (n *node) inTheWay(w Request) (fewest []Allocation) {
 	for _, c := range n.cards {
 		for _, p := range c.places(w) {
@@ -73,12 +76,12 @@ func (n *node) inTheWay(w Request) (fewest []Allocation) {
 	return fewest
 }
 
-// unknown explains why no card would have w, were it empty.
+// explainUnsupported returns the reason why w would not fit on any GPU of the node even if it were empty.
 func (n *node) unknown(w Request) *FitError {
 	if len(n.cards) == 0 {
 		return &FitError{Permanent: true, Reason: "the node has no GPU"}
 	}
-	m := &FitError{Permanent: true, Reason: "no card of the node offers " + w.share()}
+	m := &FitError{Permanent: true, Reason: "no GPU of the node offers " + w.share()}
 	var offers []string
 	for _, c := range n.cards {
 		switch {
@@ -86,7 +89,7 @@ func (n *node) unknown(w Request) *FitError {
 			m.Permanent = false
 			offers = append(offers, fmt.Sprintf("%s, which takes no slices (%s)", c.UUID, c.Fault))
 		case !c.MIG:
-			offers = append(offers, "whole cards")
+			offers = append(offers, "whole GPUs")
 		}
 		for _, p := range c.Profiles {
 			offers = append(offers, p.Name)
@@ -97,7 +100,7 @@ func (n *node) unknown(w Request) *FitError {
 	return m
 }
 
-// share returns the share of a GPU in words.
+// describeGPU returns the GPU part of the request as text for an error message.
 func (w *Request) share() string {
 	share := w.Profile
 	switch {
@@ -112,6 +115,7 @@ func (w *Request) share() string {
 	return share
 }
 
+// describeAllocations lists the claims and tenants of allocations for an error message.
 func names(all []Allocation) string {
 	var names []string
 	for i, t := range all {
@@ -124,6 +128,7 @@ func names(all []Allocation) string {
 	return strings.Join(names, " and ")
 }
 
+// describe returns the resources as text for an error message.
 func (s Resources) words() string {
 	return fmt.Sprintf("%.4g cores and %.4g GiB of memory", float64(s.CPUMilli)/1000, float64(s.MemoryBytes)/(1<<30))
 }

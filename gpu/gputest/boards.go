@@ -9,16 +9,17 @@ import (
 	"github.com/bulkhead-ai/bulkhead/gpu"
 )
 
-// shape is what a profile is on all boards with as many slices.
+// profileLayout holds the properties of a MIG profile that are the same on all boards with as many slices.
 type shape struct {
 	id, compute int
-	name        string // before the size of the memory
+	name        string // start of the profile's name, before the memory size
 	suffix      string
-	memory      int // index into board.sizes
+	memory      int // index into the board's sizes
 	starts      []int
 	size, max   int
 }
 
+// sevenSlices lists the profiles of GPUs with seven compute slices, and fourSlices those of the A30.
 var sevenSlices = []shape{
 	{id: 0, name: "1g.", memory: 0, compute: 1, starts: []int{0, 1, 2, 3, 4, 5, 6}, size: 1, max: 7},
 	{id: 1, name: "2g.", memory: 1, compute: 2, starts: []int{0, 2, 4}, size: 2, max: 3},
@@ -37,8 +38,8 @@ var fourSlices = []shape{
 	{id: 8, name: "2g.", suffix: "+me", memory: 1, compute: 2, starts: []int{0, 2}, size: 2, max: 1},
 }
 
-// boards are the cards that a Sim can have. Memory is in GiB as the driver reports it;
-// where nobody has published the size of a large profile it is in proportion.
+// boards lists the GPU models that a Sim supports. Memory sizes are in GiB as the driver reports them;
+// sizes that are not published are extrapolated from the smaller profiles.
 var boards = []struct {
 	name, model string
 	sizes       []string
@@ -54,7 +55,7 @@ var boards = []struct {
 	{"B200", "NVIDIA B200", []string{"23gb", "45gb", "90gb", "180gb"}, []float64{22, 44.25, 89, 178}, sevenSlices},
 }
 
-// Models returns the names that [Cards] and [New] know.
+// Models returns the model names that [Devices] and [New] accept.
 func Models() (names []string) {
 	for _, b := range boards {
 		names = append(names, b.name)
@@ -62,13 +63,13 @@ func Models() (names []string) {
 	return names
 }
 
-// Devices returns the cards of a node in MIG mode, without instances, sorted by UUID. Their
-// UUIDs depend on node, so two nodes have different ones. It panics for an unknown model.
+// Devices returns one empty GPU in MIG mode for each model, sorted by UUID. The UUIDs depend on node,
+// so they differ between nodes. It panics for an unknown model.
 func Devices(node string, models ...string) (cards []gpu.Device) {
 	for minor, name := range models {
 		i := slices.Index(Models(), name)
 		if i < 0 {
-			panic(fmt.Sprintf("gputest: no card %q; one of %s", name, strings.Join(Models(), ", ")))
+			panic(fmt.Sprintf("gputest: unknown GPU model %q; want one of %s", name, strings.Join(Models(), ", ")))
 		}
 		b := boards[i]
 		h := fnv.New64a()

@@ -8,29 +8,30 @@ import (
 	"github.com/bulkhead-ai/bulkhead/gpu"
 )
 
-// Step is a moment in the work of a [Sim] at which a test can step in.
+// Step is a point inside a call to a [Sim] at which a test can inject a fault.
 type Step string
 
 // The steps, in the order in which calls reach them.
 const (
-	List      Step = "list"       // Inventory: before it looks
-	CreateGI  Step = "create gi"  // Ensure: before the GPU instance is made
-	CreateCI  Step = "create ci"  // Ensure: the GPU instance exists, and nothing can run in it
-	DestroyGI Step = "destroy gi" // Remove: the GPU instance is left, and nothing can run in it
-	Respond   Step = "answer"     // Ensure and Remove: the change is made, the caller does not know it
+	List      Step = "list"       // Inventory: before the GPUs are listed
+	CreateGI  Step = "create gi"  // Ensure: before the GPU instance is created
+	CreateCI  Step = "create ci"  // Ensure: after the GPU instance and before the compute instance is created
+	DestroyGI Step = "destroy gi" // Remove: after the compute instance and before the GPU instance is destroyed
+	Respond   Step = "respond"    // Ensure and Remove: after the change and before the call returns
 )
 
-// OnNext calls do when the step is reached for the next time; its error ends the call there.
-// Several are taken one after the other. do may use the Sim.
+// OnNext registers do to run the next time that a call reaches the step. If do returns an error, the
+// call fails there. Hooks for the same step run on successive calls. do may call methods of the Sim.
 func (s *Sim) OnNext(at Step, do func() error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.next[at] = append(s.next[at], do)
 }
 
-// FailNext makes the step fail when it is reached for the next time.
+// FailNext makes the next call that reaches the step fail with err.
 func (s *Sim) FailNext(at Step, err error) { s.OnNext(at, func() error { return err }) }
 
+// runHook runs the next hook of a step, if any. s.mu must be held and is released while the hook runs.
 func (s *Sim) step(ctx context.Context, at Step) error {
 	if len(s.next[at]) > 0 {
 		do, boots := s.next[at][0], s.boots
@@ -48,21 +49,22 @@ func (s *Sim) step(ctx context.Context, at Step) error {
 	return ctx.Err()
 }
 
-// Reboot starts the node anew: all instances and their processes are gone, failed cards work
-// again, and cards since Hopper have left MIG mode.
+// Reboot simulates a reboot. All instances and processes disappear, failed GPUs work again, and GPUs
+// since Hopper leave MIG mode.
 func (s *Sim) Reboot() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.boots++
 	s.fence = 0
 	for _, c := range s.cards {
-		c.fault, c.instances, c.processes = "", nil, nil
+		c.fault = ""
+		c.instances, c.processes = nil, nil
 		c.MIG = c.MIG && c.ampere
 	}
 }
 
-// SetMIG changes the mode of all cards, as root does at boot. It is refused while a card has
-// instances or processes.
+// SetMIG sets the MIG mode of all GPUs, as root does at boot. It fails if a GPU whose mode would change
+// has instances or processes.
 func (s *Sim) SetMIG(on bool) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -91,7 +93,7 @@ func (s *Sim) CreateForeign(p gpu.SlicePlacement) (gpu.Instance, error) {
 	return c.instance(i), nil
 }
 
-// RemoveUnused destroys the instances of a card that no process uses, as another program would.
+// RemoveUnused destroys the unused instances of the GPU with the given UUID, as another program might.
 func (s *Sim) RemoveUnused(card string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -103,8 +105,8 @@ func (s *Sim) RemoveUnused(card string) {
 	}
 }
 
-// Use starts a process that uses memory of an instance, or of a whole card, until it is
-// ended. It panics if there is no such device.
+// Use simulates a process that uses memory on a MIG device or GPU until end is called. It panics if
+// there is no device with the given UUID.
 func (s *Sim) Use(uuid string, memory int64) (end func()) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -121,14 +123,14 @@ func (s *Sim) Use(uuid string, memory int64) (end func()) {
 	}
 }
 
-// DenyAccess takes the right to list and change instances from the driver's caller.
+// DenyAccess removes the caller's permission to list and change MIG instances.
 func (s *Sim) DenyAccess() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.denied = true
 }
 
-// FailGPU makes a card fail without an event: nothing of it answers until the next reboot.
+// FailGPU makes a GPU fail until the next reboot, without sending an event.
 func (s *Sim) FailGPU(card, why string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -139,7 +141,7 @@ func (s *Sim) FailGPU(card, why string) {
 	}
 }
 
-// ReportEvent sends an event of a card to those who watch. A fatal one makes the card fail first.
+// ReportEvent sends e to the callers of Watch. A fatal event first makes the GPU fail.
 func (s *Sim) ReportEvent(e gpu.Event) {
 	if e.Fatal {
 		s.FailGPU(e.GPU, fmt.Sprintf("XID %d", e.XID))
