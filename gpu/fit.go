@@ -27,43 +27,43 @@ type Allocation struct {
 // placements it picks the one that leaves the most others possible. The error is a *[FitError].
 func Fit(inv Inventory, taken []Allocation, want Request) (SlicePlacement, error) {
 	n := newNode(inv, taken, want)
-	if p, ok := n.best(want); ok {
+	if p, ok := n.bestPlacement(want); ok {
 		return p, nil
 	}
-	return SlicePlacement{}, n.misfit(want)
+	return SlicePlacement{}, n.explainFailure(want)
 }
 
 // TryFit is like Fit, but does not explain a failure, which takes thousands of times longer than
 // finding a placement.
 func TryFit(inv Inventory, taken []Allocation, want Request) (SlicePlacement, bool) {
-	return newNode(inv, taken, want).best(want)
+	return newNode(inv, taken, want).bestPlacement(want)
 }
 
 // bestPlacement returns the free placement for w with the least GPU memory. Ties go to the placement
 // that blocks the fewest others, and then to the first GPU.
-func (n *node) best(w Request) (best SlicePlacement, ok bool) {
-	if !n.hasHost(w) {
+func (n *node) bestPlacement(w Request) (best SlicePlacement, ok bool) {
+	if !n.hasHostResources(w) {
 		return SlicePlacement{}, false
 	}
-	if !w.gpu() {
+	if !w.needsGPU() {
 		return SlicePlacement{Resources: w.Resources}, true
 	}
-	var least int64
-	regret := 0
-	for i := range n.cards {
-		c := &n.cards[i]
-		free := c.free(w)
+	var leastMemory int64
+	leastBlocked := 0
+	for i := range n.gpus {
+		c := &n.gpus[i]
+		free := c.freePlacements(w)
 		if len(free) == 0 {
 			continue
 		}
-		before := c.possible(w)
+		before := c.countOptions(w)
 		for _, p := range free {
-			after := c.with(w.taken(p))
-			size := c.bytes(&p)
-			blocked := before - after.possible(w)
-			if !ok || cmp.Or(cmp.Compare(size, least), cmp.Compare(blocked, regret)) < 0 {
+			after := c.withAllocation(w.allocationAt(p))
+			size := c.memoryOf(&p)
+			blocked := before - after.countOptions(w)
+			if !ok || cmp.Or(cmp.Compare(size, leastMemory), cmp.Compare(blocked, leastBlocked)) < 0 {
 				best, ok = p, true
-				least, regret = size, blocked
+				leastMemory, leastBlocked = size, blocked
 			}
 		}
 	}
@@ -72,7 +72,7 @@ func (n *node) best(w Request) (best SlicePlacement, ok bool) {
 
 // countOptions returns the number of placements that w's tenant could still use on the GPU. If w is
 // exclusive, it adds those that other tenants could use.
-func (c *card) possible(w Request) (n int) {
+func (c *gpuState) countOptions(w Request) (n int) {
 	by := []Request{{Tenant: w.Tenant}}
 	if w.Exclusive {
 		by = append(by, Request{})

@@ -22,46 +22,46 @@ func (m *FitError) Error() string {
 }
 
 // explainFailure returns the reason why bestPlacement found no placement for w.
-func (n *node) misfit(w Request) *FitError {
+func (n *node) explainFailure(w Request) *FitError {
 	empty := n.inv
 	empty.GPUs = slices.Clone(empty.GPUs)
 	for i := range empty.GPUs {
 		empty.GPUs[i].Instances = nil
 	}
-	all := newNode(empty, nil)
-	_, ever := all.best(w)
+	emptyNode := newNode(empty, nil)
+	_, fitsEmptyNode := emptyNode.bestPlacement(w)
 	switch {
-	case !all.hasHost(w):
-		return &FitError{Permanent: true, Reason: "the node gives model servers " + n.inv.Host.words()}
-	case !ever:
-		return n.unknown(w)
-	case !n.hasHost(w):
+	case !emptyNode.hasHostResources(w):
+		return &FitError{Permanent: true, Reason: "the node gives model servers " + n.inv.Host.describe()}
+	case !fitsEmptyNode:
+		return n.explainUnsupported(w)
+	case !n.hasHostResources(w):
 		return &FitError{
-			Reason: "the node has " + n.host.words() + " left for model servers",
+			Reason: "the node has " + n.freeHost.describe() + " left for model servers",
 			Remedy: "would fit after slices of other claims ended",
 		}
 	}
-	m := &FitError{Reason: "no GPU has room for " + w.share(), Remedy: "would fit without the MIG instances that belong to no claim"}
-	if a, ok := n.fewest([]Request{w}); ok {
+	m := &FitError{Reason: "no GPU has room for " + w.describeGPU(), Remedy: "would fit without the MIG instances that belong to no claim"}
+	if a, ok := n.arrangeWithFewestMoves([]Request{w}); ok {
 		var moved []Allocation
 		for _, m := range a.Moves {
 			moved = append(moved, m.Allocation)
 		}
-		m.Remedy = "would fit after " + names(moved) + " moved"
-	} else if ended := n.inTheWay(w); ended != nil {
-		m.Remedy = "would fit after " + names(ended) + " ended"
+		m.Remedy = "would fit after " + describeAllocations(moved) + " moved"
+	} else if ended := n.fewestBlockers(w); ended != nil {
+		m.Remedy = "would fit after " + describeAllocations(ended) + " ended"
 	}
 	return m
 }
 
 // fewestBlockers returns the smallest set of allocations whose removal would make room for w. It
 // returns nil if every placement is also blocked by an instance that belongs to no claim.
-func (n *node) inTheWay(w Request) (fewest []Allocation) {
-	for _, c := range n.cards {
-		for _, p := range c.places(w) {
-			rest, ended := card{Device: c.Device}, []Allocation{}
-			for _, t := range c.on {
-				if with := rest.with(t); with.fits(&w, &p) {
+func (n *node) fewestBlockers(w Request) (fewest []Allocation) {
+	for _, c := range n.gpus {
+		for _, p := range c.placementsFor(w) {
+			rest, ended := gpuState{Device: c.Device}, []Allocation{}
+			for _, t := range c.allocations {
+				if with := rest.withAllocation(t); with.fits(&w, &p) {
 					rest = with
 				} else {
 					ended = append(ended, t)
@@ -77,13 +77,13 @@ func (n *node) inTheWay(w Request) (fewest []Allocation) {
 }
 
 // explainUnsupported returns the reason why w would not fit on any GPU of the node even if it were empty.
-func (n *node) unknown(w Request) *FitError {
-	if len(n.cards) == 0 {
+func (n *node) explainUnsupported(w Request) *FitError {
+	if len(n.gpus) == 0 {
 		return &FitError{Permanent: true, Reason: "the node has no GPU"}
 	}
-	m := &FitError{Permanent: true, Reason: "no GPU of the node offers " + w.share()}
+	m := &FitError{Permanent: true, Reason: "no GPU of the node offers " + w.describeGPU()}
 	var offers []string
-	for _, c := range n.cards {
+	for _, c := range n.gpus {
 		switch {
 		case c.Fault != "":
 			m.Permanent = false
@@ -101,7 +101,7 @@ func (n *node) unknown(w Request) *FitError {
 }
 
 // describeGPU returns the GPU part of the request as text for an error message.
-func (w *Request) share() string {
+func (w *Request) describeGPU() string {
 	share := w.Profile
 	switch {
 	case w.Whole:
@@ -116,7 +116,7 @@ func (w *Request) share() string {
 }
 
 // describeAllocations lists the claims and tenants of allocations for an error message.
-func names(all []Allocation) string {
+func describeAllocations(all []Allocation) string {
 	var names []string
 	for i, t := range all {
 		if i == maxMoves {
@@ -129,6 +129,6 @@ func names(all []Allocation) string {
 }
 
 // describe returns the resources as text for an error message.
-func (s Resources) words() string {
+func (s Resources) describe() string {
 	return fmt.Sprintf("%.4g cores and %.4g GiB of memory", float64(s.CPUMilli)/1000, float64(s.MemoryBytes)/(1<<30))
 }

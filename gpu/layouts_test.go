@@ -9,8 +9,8 @@ import (
 	"github.com/bulkhead-ai/bulkhead/gpu/gputest"
 )
 
-// spot is a place of a card with seven slices, as a naive oracle knows it.
-type spot struct {
+// slot is a place of a card with seven slices, as a naive oracle knows it.
+type slot struct {
 	profile string
 	id      int
 	start   int
@@ -18,7 +18,7 @@ type spot struct {
 }
 
 // spots are written out by hand: nothing here adds a start and a size.
-var spots = [...]spot{
+var spots = [...]slot{
 	{"1g.18gb", 0, 0, 0b0000_0001}, {"1g.18gb", 0, 1, 0b0000_0010}, {"1g.18gb", 0, 2, 0b0000_0100}, {"1g.18gb", 0, 3, 0b0000_1000},
 	{"1g.18gb", 0, 4, 0b0001_0000}, {"1g.18gb", 0, 5, 0b0010_0000}, {"1g.18gb", 0, 6, 0b0100_0000},
 	{"1g.35gb", 9, 0, 0b0000_0011}, {"1g.35gb", 9, 2, 0b0000_1100}, {"1g.35gb", 9, 4, 0b0011_0000}, {"1g.35gb", 9, 6, 0b1100_0000},
@@ -52,7 +52,7 @@ func layouts() (all []layout) {
 
 type layout struct {
 	memory uint8
-	spots  []spot
+	spots  []slot
 }
 
 // free returns the spots that fit beside what is in use.
@@ -77,7 +77,7 @@ func TestAllLayouts(t *testing.T) {
 			t.Fatal(err)
 		}
 		card := inv.GPUs[0]
-		place := func(s spot) gpu.SlicePlacement {
+		place := func(s slot) gpu.SlicePlacement {
 			i := slices.IndexFunc(card.Profiles, func(p gpu.Profile) bool { return p.Name == s.profile })
 			return gpu.SlicePlacement{GPU: card.UUID, Profile: s.profile, ID: s.id, Start: s.start, Size: card.Profiles[i].Size}
 		}
@@ -119,7 +119,7 @@ func TestAllLayouts(t *testing.T) {
 			if !ok {
 				continue
 			}
-			i := slices.IndexFunc(spots[:], func(s spot) bool { return s.id == got.ID && s.start == got.Start })
+			i := slices.IndexFunc(spots[:], func(s slot) bool { return s.id == got.ID && s.start == got.Start })
 			if lost := free(l.memory) - free(l.memory|spots[i].memory); lost != regret[s.profile] {
 				t.Errorf("beside %v: %s at %d makes %d places impossible; another one only %d", l.spots, s.profile, got.Start, lost, regret[s.profile])
 			}

@@ -7,37 +7,37 @@ import (
 
 // node is a node's inventory together with its allocations.
 type node struct {
-	inv   Inventory
-	host  Resources // CPU and memory that are not allocated
-	cards []card
+	inv      Inventory
+	freeHost Resources // CPU and memory that are not allocated
+	gpus     []gpuState
 }
 
 // gpuState is a GPU together with its allocations. A MIG instance that belongs to no claim appears
 // as an allocation with an empty Claim.
-type card struct {
+type gpuState struct {
 	*Device
-	on []Allocation
+	allocations []Allocation
 }
 
 // newNode returns the node with the allocations taken, except for those of the claims in wants.
 func newNode(inv Inventory, taken []Allocation, wants ...Request) *node {
-	n := &node{inv: inv, host: inv.Host}
+	n := &node{inv: inv, freeHost: inv.Host}
 	for i := range inv.GPUs {
-		n.cards = append(n.cards, card{Device: &inv.GPUs[i], on: foreign(&inv.GPUs[i], taken)})
+		n.gpus = append(n.gpus, gpuState{Device: &inv.GPUs[i], allocations: unclaimedInstances(&inv.GPUs[i], taken)})
 	}
 	for _, t := range taken {
-		if !slices.ContainsFunc(wants, t.of) {
-			n.take(t)
+		if !slices.ContainsFunc(wants, t.belongsTo) {
+			n.allocate(t)
 		}
 	}
 	return n
 }
 
 // belongsTo reports whether the allocation is for the claim of w.
-func (t *Allocation) of(w Request) bool { return t.Tenant == w.Tenant && t.Claim == w.Claim }
+func (t *Allocation) belongsTo(w Request) bool { return t.Tenant == w.Tenant && t.Claim == w.Claim }
 
 // unclaimedInstances returns, as allocations, the MIG instances of a GPU that match none in taken.
-func foreign(c *Device, taken []Allocation) (on []Allocation) {
+func unclaimedInstances(c *Device, taken []Allocation) (on []Allocation) {
 	for _, i := range c.Instances {
 		claimed := slices.ContainsFunc(taken, func(t Allocation) bool {
 			return t.GPU == c.UUID && t.ID == i.ID && t.Start == i.Start && t.Size == i.Size
@@ -50,27 +50,27 @@ func foreign(c *Device, taken []Allocation) (on []Allocation) {
 }
 
 // allocate adds t to the node.
-func (n *node) take(t Allocation) {
-	n.host.CPUMilli -= t.CPUMilli
-	n.host.MemoryBytes -= t.MemoryBytes
-	if c := n.card(t.GPU); c != nil {
-		c.on = append(c.on, t)
+func (n *node) allocate(t Allocation) {
+	n.freeHost.CPUMilli -= t.CPUMilli
+	n.freeHost.MemoryBytes -= t.MemoryBytes
+	if c := n.findGPU(t.GPU); c != nil {
+		c.allocations = append(c.allocations, t)
 	}
 }
 
 // findGPU returns the GPU with the given UUID, or nil.
-func (n *node) card(uuid string) *card {
-	for i := range n.cards {
-		if n.cards[i].UUID == uuid {
-			return &n.cards[i]
+func (n *node) findGPU(uuid string) *gpuState {
+	for i := range n.gpus {
+		if n.gpus[i].UUID == uuid {
+			return &n.gpus[i]
 		}
 	}
 	return nil
 }
 
 // hasHostResources reports whether the node has enough free CPU and memory for all wants.
-func (n *node) hasHost(wants ...Request) bool {
-	left := n.host
+func (n *node) hasHostResources(wants ...Request) bool {
+	left := n.freeHost
 	for _, w := range wants {
 		left.CPUMilli -= w.CPUMilli
 		left.MemoryBytes -= w.MemoryBytes
@@ -79,17 +79,17 @@ func (n *node) hasHost(wants ...Request) bool {
 }
 
 // needsGPU reports whether the request asks for a MIG instance or a whole GPU.
-func (w *Request) gpu() bool { return w.Profile != "" || w.VRAM != 0 || w.Whole }
+func (w *Request) needsGPU() bool { return w.Profile != "" || w.VRAM != 0 || w.Whole }
 
 // placementsFor returns the placements that w could have if the GPU were empty.
-func (c *Device) places(w Request) (all []SlicePlacement) {
+func (c *Device) placementsFor(w Request) (all []SlicePlacement) {
 	if w.Whole {
 		if c.MIG {
 			return nil
 		}
 		return []SlicePlacement{{Resources: w.Resources, GPU: c.UUID}}
 	}
-	if p := c.pick(w); p != nil {
+	if p := c.pickProfile(w); p != nil {
 		for _, start := range p.Starts {
 			all = append(all, SlicePlacement{Resources: w.Resources, GPU: c.UUID, Profile: p.Name, ID: p.ID, Start: start, Size: p.Size})
 		}
@@ -98,7 +98,7 @@ func (c *Device) places(w Request) (all []SlicePlacement) {
 }
 
 // pickProfile returns the smallest MIG profile of the GPU that satisfies w, or nil.
-func (c *Device) pick(w Request) (best *Profile) {
+func (c *Device) pickProfile(w Request) (best *Profile) {
 	if !c.MIG {
 		return nil
 	}
@@ -116,20 +116,20 @@ func (c *Device) pick(w Request) (best *Profile) {
 }
 
 // freePlacements returns the placements that w could have on the GPU now.
-func (c *card) free(w Request) []SlicePlacement {
+func (c *gpuState) freePlacements(w Request) []SlicePlacement {
 	if c.Fault != "" {
 		return nil
 	}
-	return slices.DeleteFunc(c.places(w), func(p SlicePlacement) bool { return !c.fits(&w, &p) })
+	return slices.DeleteFunc(c.placementsFor(w), func(p SlicePlacement) bool { return !c.fits(&w, &p) })
 }
 
 // fits reports whether w can be placed at p beside the GPU's allocations.
-func (c *card) fits(w *Request, p *SlicePlacement) bool {
+func (c *gpuState) fits(w *Request, p *SlicePlacement) bool {
 	compute, same := c.profile(p.ID).Compute, 1
-	for i := range c.on {
-		t := &c.on[i]
+	for i := range c.allocations {
+		t := &c.allocations[i]
 		violatesExclusivity := (t.Exclusive || w.Exclusive) && t.Tenant != w.Tenant
-		if p.overlaps(&t.Placement) || violatesExclusivity {
+		if p.overlaps(&t.SlicePlacement) || violatesExclusivity {
 			return false
 		}
 		compute += c.profile(t.ID).Compute
@@ -162,7 +162,7 @@ func (c *Device) profile(id int) *Profile {
 }
 
 // memoryOf returns the GPU memory of a placement in bytes.
-func (c *Device) bytes(p *SlicePlacement) int64 {
+func (c *Device) memoryOf(p *SlicePlacement) int64 {
 	if p.Size == 0 {
 		return c.MemoryBytes
 	}
@@ -170,13 +170,13 @@ func (c *Device) bytes(p *SlicePlacement) int64 {
 }
 
 // withAllocation returns a copy of the GPU's state with t added.
-func (c *card) with(t Allocation) card {
-	return card{Device: c.Device, on: append(slices.Clip(c.on), t)}
+func (c *gpuState) withAllocation(t Allocation) gpuState {
+	return gpuState{Device: c.Device, allocations: append(slices.Clip(c.allocations), t)}
 }
 
 // claimedAllocations returns the GPU's allocations that belong to a claim.
-func (c *card) claimed() (on []Allocation) {
-	for _, t := range c.on {
+func (c *gpuState) claimedAllocations() (on []Allocation) {
+	for _, t := range c.allocations {
 		if t.Claim != "" {
 			on = append(on, t)
 		}
@@ -185,12 +185,12 @@ func (c *card) claimed() (on []Allocation) {
 }
 
 // allocationAt returns the allocation that satisfies the request at p.
-func (w *Request) taken(p SlicePlacement) Allocation {
+func (w *Request) allocationAt(p SlicePlacement) Allocation {
 	return Allocation{Tenant: w.Tenant, Claim: w.Claim, Exclusive: w.Exclusive, SlicePlacement: p}
 }
 
 // asRequest returns a request for a slice like t, which is used to place t somewhere else.
-func (t *Allocation) want() Request {
+func (t *Allocation) asRequest() Request {
 	return Request{
 		Tenant:    t.Tenant,
 		Claim:     t.Claim,

@@ -22,39 +22,39 @@ type Move struct {
 // that should stay where they are. The error is a *[FitError] for the first request that does not fit
 // beside those before it, even with three moves.
 func Plan(inv Inventory, taken []Allocation, wants []Request) (Arrangement, error) {
-	if places, ok := newNode(inv, taken, wants...).inTurn(wants); ok {
-		return Arrangement{Placements: places}, nil
+	if placements, ok := newNode(inv, taken, wants...).allocateInOrder(wants); ok {
+		return Arrangement{Placements: placements}, nil
 	}
 	n := newNode(inv, taken, wants...)
-	if a, ok := n.fewest(wants); ok {
+	if a, ok := n.arrangeWithFewestMoves(wants); ok {
 		return a, nil
 	}
 	first := wants[sort.Search(len(wants)-1, func(i int) bool {
 		_, ok := n.arrange(wants[:i+1], maxMoves)
 		return !ok
 	})]
-	if _, ok := n.best(first); ok {
+	if _, ok := n.bestPlacement(first); ok {
 		return Arrangement{}, &FitError{Reason: first.Claim + " of tenant " + first.Tenant + " does not fit beside the claims before it"}
 	}
-	return Arrangement{}, n.misfit(first)
+	return Arrangement{}, n.explainFailure(first)
 }
 
 // allocateInOrder allocates the best placement to each request in turn, without moving slices.
-func (n *node) inTurn(wants []Request) (places []SlicePlacement, ok bool) {
+func (n *node) allocateInOrder(wants []Request) (placements []SlicePlacement, ok bool) {
 	for _, w := range wants {
-		p, ok := n.best(w)
+		p, ok := n.bestPlacement(w)
 		if !ok {
 			return nil, false
 		}
-		n.take(w.taken(p))
-		places = append(places, p)
+		n.allocate(w.allocationAt(p))
+		placements = append(placements, p)
 	}
-	return places, true
+	return placements, true
 }
 
 // arrangeWithFewestMoves finds placements for all wants together. It raises the limit on moves step
 // by step, because a search with a low limit is fast.
-func (n *node) fewest(wants []Request) (a Arrangement, ok bool) {
+func (n *node) arrangeWithFewestMoves(wants []Request) (a Arrangement, ok bool) {
 	for limit := 0; limit <= maxMoves && !ok; limit++ {
 		a, ok = n.arrange(wants, limit)
 	}

@@ -14,10 +14,10 @@ import (
 
 // node is a node whose claims come and go, with the cards that must bear it.
 type node struct {
-	sim   *gputest.Sim
-	host  gpu.Resources
-	taken []gpu.Allocation
-	fence uint64
+	sim      *gputest.Sim
+	freeHost gpu.Resources
+	taken    []gpu.Allocation
+	fence    uint64
 }
 
 func (n *node) inventory(t *rapid.T) gpu.Inventory {
@@ -25,7 +25,7 @@ func (n *node) inventory(t *rapid.T) gpu.Inventory {
 	if err != nil {
 		t.Fatal(err)
 	}
-	inv.Host = n.host
+	inv.Host = n.freeHost
 	return inv
 }
 
@@ -60,7 +60,7 @@ func (n *node) stop(t *rapid.T, gone gpu.Allocation) {
 
 // sound checks what no rule of the cards' own would show.
 func (n *node) sound(t *rapid.T) {
-	left := n.host
+	left := n.freeHost
 	for i, a := range n.taken {
 		left.CPUMilli -= a.CPUMilli
 		left.MemoryBytes -= a.MemoryBytes
@@ -98,7 +98,7 @@ func draw(t *rapid.T, inv gpu.Inventory, claim int) gpu.Request {
 // Whatever comes and goes, the cards bear what Fit and Plan say.
 func plans(t *rapid.T) {
 	models := rapid.SliceOfN(rapid.SampledFrom([]string{"A30", "A100-40", "H200"}), 1, 3).Draw(t, "models")
-	n := &node{sim: gputest.New("n1", models...), host: gpu.Resources{CPUMilli: 24_000, MemoryBytes: 16 << 30}}
+	n := &node{sim: gputest.New("n1", models...), freeHost: gpu.Resources{CPUMilli: 24_000, MemoryBytes: 16 << 30}}
 	claims := 0
 	next := func(t *rapid.T) gpu.Request {
 		claims++

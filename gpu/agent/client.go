@@ -29,15 +29,15 @@ type Config struct {
 // context ends first, the call's outcome is unknown and the error wraps gpu.ErrTimeout. The call may
 // then take up to 5 s longer to return if the process is stuck in the kernel.
 type Client struct {
-	binary *os.File
-	env    []string
-	log    *zap.Logger
-	turn   chan struct{} // holds a token while a call runs, so that calls run one at a time
+	binary    *os.File
+	env       []string
+	log       *zap.Logger
+	semaphore chan struct{} // holds a token while a call runs, so that calls run one at a time
 
-	mu    sync.Mutex
-	stuck int           // number of processes that have survived SIGKILL
-	fence uint64        // highest fence seen so far
-	last  gpu.Inventory // most recent inventory, kept because the driver stops listing a failed GPU
+	mu            sync.Mutex
+	stuck         int           // number of processes that have survived SIGKILL
+	fence         uint64        // highest fence seen so far
+	lastInventory gpu.Inventory // most recent inventory, kept because the driver stops listing a failed GPU
 }
 
 // Start opens the agent program and probes the driver once. The error wraps gpu.ErrAbsent if the
@@ -59,14 +59,14 @@ func Start(cfg Config) (*Client, error) {
 	if err != nil {
 		return nil, fmt.Errorf("open the GPU agent: %w", err)
 	}
-	c := &Client{binary: binary, env: cfg.Env, log: cfg.Log, turn: make(chan struct{}, 1)}
+	c := &Client{binary: binary, env: cfg.Env, log: cfg.Log, semaphore: make(chan struct{}, 1)}
 	if c.env == nil {
 		c.env = []string{"LD_LIBRARY_PATH=" + os.Getenv("LD_LIBRARY_PATH")}
 	}
 	if c.log == nil {
 		c.log = zap.NewNop()
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), startTime)
+	ctx, cancel := context.WithTimeout(context.Background(), startTimeout)
 	defer cancel()
 	if _, err := c.Inventory(ctx); errors.Is(err, gpu.ErrAbsent) {
 		_ = c.Close()
@@ -85,65 +85,65 @@ func (c *Client) Close() error {
 
 // The timeouts of calls. Listing MIG instances can take 10 s under load.
 const (
-	startTime     = 10 * time.Second // short, because the node's start waits for it
-	inventoryTime = 30 * time.Second
-	changeTime    = 60 * time.Second
-	sampleTime    = 5 * time.Second
+	startTimeout     = 10 * time.Second // short, because the node's start waits for it
+	inventoryTimeout = 30 * time.Second
+	changeTimeout    = 60 * time.Second
+	sampleTimeout    = 5 * time.Second
 )
 
 // call waits for earlier calls to finish and then runs one request with the given timeout.
-func (c *Client) call(ctx context.Context, limit time.Duration, q call) (a answer, err error) {
+func (c *Client) call(ctx context.Context, limit time.Duration, q request) (a response, err error) {
 	select {
-	case c.turn <- struct{}{}:
-		defer func() { <-c.turn }()
+	case c.semaphore <- struct{}{}:
+		defer func() { <-c.semaphore }()
 	case <-ctx.Done():
 		return a, ctx.Err()
 	}
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
-	err = c.ask(ctx, q, func(got answer) { a = got })
+	err = c.runAgent(ctx, q, func(got response) { a = got })
 	return a, err
 }
 
 // Inventory implements gpu.Driver.
 func (c *Client) Inventory(ctx context.Context) (gpu.Inventory, error) {
-	a, err := c.call(ctx, inventoryTime, call{Verb: verbInventory})
+	a, err := c.call(ctx, inventoryTimeout, request{Verb: verbInventory})
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	inv := a.Inventory
-	if errors.Is(err, gpu.ErrLost) && len(c.last.GPUs) > 0 {
-		inv.Boot, inv.Driver = c.last.Boot, c.last.Driver
+	if errors.Is(err, gpu.ErrLost) && len(c.lastInventory.GPUs) > 0 {
+		inv.Boot, inv.Driver = c.lastInventory.Boot, c.lastInventory.Driver
 		err = nil
 	}
 	if err != nil {
 		return gpu.Inventory{}, err
 	}
-	for _, card := range inv.GPUs {
-		for _, in := range card.Instances {
+	for _, device := range inv.GPUs {
+		for _, in := range device.Instances {
 			if err := checkDevices(in); err != nil {
 				return gpu.Inventory{}, err
 			}
 		}
 	}
-	for _, old := range c.last.GPUs {
-		if !slices.ContainsFunc(inv.GPUs, func(card gpu.Device) bool { return card.UUID == old.UUID }) {
+	for _, old := range c.lastInventory.GPUs {
+		if !slices.ContainsFunc(inv.GPUs, func(device gpu.Device) bool { return device.UUID == old.UUID }) {
 			old.Fault = "the driver does not list it any more"
 			old.Profiles, old.Instances = nil, nil
 			inv.GPUs = append(inv.GPUs, old)
 		}
 	}
 	slices.SortFunc(inv.GPUs, func(a, b gpu.Device) int { return strings.Compare(a.UUID, b.UUID) })
-	c.last = inv
-	c.last.GPUs = slices.Clone(inv.GPUs)
+	c.lastInventory = inv
+	c.lastInventory.GPUs = slices.Clone(inv.GPUs)
 	return inv, nil
 }
 
 // Ensure implements gpu.Driver.
 func (c *Client) Ensure(ctx context.Context, p gpu.SlicePlacement, fence uint64) (gpu.Instance, error) {
-	if err := c.pass(fence); err != nil {
+	if err := c.advanceFence(fence); err != nil {
 		return gpu.Instance{}, err
 	}
-	a, err := c.call(ctx, changeTime, call{Verb: verbEnsure, Place: p, Fence: fence})
+	a, err := c.call(ctx, changeTimeout, request{Verb: verbEnsure, Placement: p, Fence: fence})
 	if err != nil {
 		return gpu.Instance{}, err
 	}
@@ -156,26 +156,26 @@ func (c *Client) Ensure(ctx context.Context, p gpu.SlicePlacement, fence uint64)
 
 // Remove implements gpu.Driver.
 func (c *Client) Remove(ctx context.Context, p gpu.SlicePlacement, uuid string, fence uint64) error {
-	if err := c.pass(fence); err != nil {
+	if err := c.advanceFence(fence); err != nil {
 		return err
 	}
-	_, err := c.call(ctx, changeTime, call{Verb: verbRemove, Place: p, UUID: uuid, Fence: fence})
+	_, err := c.call(ctx, changeTimeout, request{Verb: verbRemove, Placement: p, UUID: uuid, Fence: fence})
 	return err
 }
 
 // Sample implements gpu.Driver.
 func (c *Client) Sample(ctx context.Context, uuids []string) ([]gpu.Sample, error) {
-	a, err := c.call(ctx, sampleTime, call{Verb: verbSample, UUIDs: uuids})
+	a, err := c.call(ctx, sampleTimeout, request{Verb: verbSample, UUIDs: uuids})
 	return a.Samples, err
 }
 
 // Watch implements gpu.Driver.
 func (c *Client) Watch(ctx context.Context, report func(gpu.Event)) error {
-	return c.ask(ctx, call{Verb: verbWatch}, func(a answer) { report(a.Event) })
+	return c.runAgent(ctx, request{Verb: verbWatch}, func(a response) { report(a.Event) })
 }
 
 // advanceFence records fence, or returns gpu.ErrStale if a higher one was seen before.
-func (c *Client) pass(fence uint64) error {
+func (c *Client) advanceFence(fence uint64) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if fence < c.fence {

@@ -151,8 +151,8 @@ func TestNVML(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		for _, card := range inv.GPUs {
-			if _, err := c.Ensure(t.Context(), gpu.SlicePlacement{GPU: card.UUID, Size: 1}, 1); !card.MIG && !errors.Is(err, gpu.ErrUnsupported) {
+		for _, device := range inv.GPUs {
+			if _, err := c.Ensure(t.Context(), gpu.SlicePlacement{GPU: device.UUID, Size: 1}, 1); !device.MIG && !errors.Is(err, gpu.ErrUnsupported) {
 				t.Errorf("an instance on a card without MIG mode: %v", err)
 			}
 		}
@@ -218,11 +218,11 @@ func (n *node) hang() {
 // orphan: an agent ends with its supervisor, even while the library hangs.
 func (n *node) orphan() {
 	n.fault("nvmlDeviceGetGpuInstances hang")
-	cmd, in, _, err := n.start()
+	cmd, in, _, err := n.startProcess()
 	if err != nil {
 		n.Fatal(err)
 	}
-	if err := json.NewEncoder(in).Encode(call{Verb: verbInventory}); err != nil {
+	if err := json.NewEncoder(in).Encode(request{Verb: verbInventory}); err != nil {
 		n.Fatal(err)
 	}
 	if err := errors.Join(in.Close(), cmd.Wait()); err != nil {
@@ -254,7 +254,7 @@ func (n *node) failedCard() {
 			n.Errorf("a card that the driver does not find again is %+v", c)
 		}
 	}
-	n.last = gpu.Inventory{} // as in a new supervisor
+	n.lastInventory = gpu.Inventory{} // as in a new supervisor
 	_, err := n.Inventory(n.Context())
 	n.refused(err, gpu.ErrLost)
 	n.fault("nvmlDeviceGetGpuInstances 4")

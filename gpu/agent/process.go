@@ -19,9 +19,9 @@ import (
 const ServeCommand = "serve"
 
 const (
-	maxAnswer = 1 << 20         // maximum size of one response in bytes
-	killTime  = 5 * time.Second // time after SIGKILL until a process counts as stuck
-	maxStuck  = 3               // number of stuck processes at which no more are started
+	maxResponseSize = 1 << 20         // maximum size of one response in bytes
+	killTimeout     = 5 * time.Second // time after SIGKILL until a process counts as stuck
+	maxStuck        = 3               // number of stuck processes at which no more are started
 )
 
 // driverError is an error that the driver reported, or the absence of a driver.
@@ -35,7 +35,7 @@ func (e *driverError) Unwrap() error { return e.kind }
 
 // runAgent sends q to a new agent process, which is killed when ctx ends. It calls onResponse with the
 // response, or with each event for verbWatch. If no response arrives, the error wraps gpu.ErrTimeout.
-func (c *Client) ask(ctx context.Context, q call, take func(answer)) error {
+func (c *Client) runAgent(ctx context.Context, q request, onResponse func(response)) error {
 	if err := ctx.Err(); err != nil {
 		return err // no process was started, so nothing has changed
 	}
@@ -43,16 +43,16 @@ func (c *Client) ask(ctx context.Context, q call, take func(answer)) error {
 	if err != nil {
 		return err
 	}
-	cmd, in, out, err := c.start()
+	cmd, in, out, err := c.startProcess()
 	if err != nil {
 		return fmt.Errorf("start the GPU agent: %w", err)
 	}
 	defer context.AfterFunc(ctx, func() { _ = out.Close() })() // interrupts readResponses
 	_, _ = in.Write(raw)                                       // a failed write shows up as a missing response
-	err = read(out, q.Verb, take)
-	end := c.end(cmd)
-	var said *driverError
-	if err == nil || errors.As(err, &said) {
+	err = readResponses(out, q.Verb, onResponse)
+	end := c.killProcess(cmd)
+	var reported *driverError
+	if err == nil || errors.As(err, &reported) {
 		return err
 	}
 	if ctx.Err() != nil {
@@ -62,7 +62,7 @@ func (c *Client) ask(ctx context.Context, q call, take func(answer)) error {
 }
 
 // startProcess starts the agent and returns its stdin and stdout.
-func (c *Client) start() (cmd *exec.Cmd, in io.WriteCloser, out io.ReadCloser, err error) {
+func (c *Client) startProcess() (cmd *exec.Cmd, in io.WriteCloser, out io.ReadCloser, err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.stuck >= maxStuck {
@@ -89,26 +89,26 @@ func (c *Client) start() (cmd *exec.Cmd, in io.WriteCloser, out io.ReadCloser, e
 
 // readResponses decodes the agent's output and calls onResponse with each response. It returns a
 // *driverError if the agent reports an error.
-func read(out io.Reader, verb string, take func(answer)) error {
+func readResponses(out io.Reader, verb string, onResponse func(response)) error {
 	limited := &io.LimitedReader{R: out}
-	answers := json.NewDecoder(limited)
-	answers.DisallowUnknownFields()
+	decoder := json.NewDecoder(limited)
+	decoder.DisallowUnknownFields()
 	for {
-		limited.N = maxAnswer
-		var a answer
-		if err := answers.Decode(&a); err != nil {
+		limited.N = maxResponseSize
+		var a response
+		if err := decoder.Decode(&a); err != nil {
 			return fmt.Errorf("read its response: %w", err)
 		}
 		if a.Err != "" {
 			err := &driverError{text: a.Err}
-			for _, kind := range kinds {
+			for _, kind := range sentinelErrors {
 				if kind.Error() == a.Kind {
 					err.kind = kind
 				}
 			}
 			return err
 		}
-		take(a)
+		onResponse(a)
 		if verb != verbWatch {
 			return nil
 		}
@@ -117,7 +117,7 @@ func read(out io.Reader, verb string, take func(answer)) error {
 
 // killProcess kills an agent and returns a description of how it exited. An agent that has not exited
 // after killTimeout is abandoned and counted as stuck until it does.
-func (c *Client) end(cmd *exec.Cmd) string {
+func (c *Client) killProcess(cmd *exec.Cmd) string {
 	_ = cmd.Process.Kill()
 	ended := make(chan struct{})
 	go func() {
@@ -127,19 +127,19 @@ func (c *Client) end(cmd *exec.Cmd) string {
 	select {
 	case <-ended:
 		return cmd.ProcessState.String()
-	case <-time.After(killTime):
+	case <-time.After(killTimeout):
 	}
-	c.count(1)
+	c.addStuck(1)
 	c.log.Error("a GPU agent hangs in the kernel and cannot be killed", zap.Int("pid", cmd.Process.Pid))
 	go func() {
 		<-ended
-		c.count(-1)
+		c.addStuck(-1)
 	}()
 	return "hangs in the kernel"
 }
 
 // addStuck adjusts the number of stuck processes.
-func (c *Client) count(stuck int) {
+func (c *Client) addStuck(stuck int) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.stuck += stuck

@@ -121,8 +121,8 @@ func TestKilledAtEveryStep(t *testing.T) {
 				t.Fatal(err)
 			}
 			s.OnNext(step, die)
-			card := inv.GPUs[0]
-			p := gpu.SlicePlacement{GPU: card.UUID, ID: card.Profiles[0].ID, Start: 3, Size: card.Profiles[0].Size}
+			device := inv.GPUs[0]
+			p := gpu.SlicePlacement{GPU: device.UUID, ID: device.Profiles[0].ID, Start: 3, Size: device.Profiles[0].Size}
 			if _, err := c.Ensure(t.Context(), p, 1); !errors.Is(err, gpu.ErrTimeout) {
 				t.Fatalf("the agent died and Ensure said %v", err)
 			}

@@ -20,16 +20,16 @@ const (
 )
 
 // request is the message that the supervisor sends to the agent.
-type call struct {
-	Verb  string             `json:"verb"`
-	Place gpu.SlicePlacement `json:"placement"`
-	UUID  string             `json:"uuid,omitempty"`
-	Fence uint64             `json:"fence,omitempty"`
-	UUIDs []string           `json:"uuids,omitempty"` // argument of verbSample
+type request struct {
+	Verb      string             `json:"verb"`
+	Placement gpu.SlicePlacement `json:"placement"`
+	UUID      string             `json:"uuid,omitempty"`
+	Fence     uint64             `json:"fence,omitempty"`
+	UUIDs     []string           `json:"uuids,omitempty"` // argument of verbSample
 }
 
 // response is the agent's message to the supervisor. It holds the result of the verb, or an error.
-type answer struct {
+type response struct {
 	Inventory gpu.Inventory `json:"inventory"`
 	Instance  gpu.Instance  `json:"instance"`
 	Samples   []gpu.Sample  `json:"samples,omitempty"`
@@ -39,7 +39,7 @@ type answer struct {
 }
 
 // sentinelErrors lists the errors whose identity is preserved between the agent and the supervisor.
-var kinds = [...]error{
+var sentinelErrors = [...]error{
 	gpu.ErrAbsent, gpu.ErrUnsupported, gpu.ErrDenied, gpu.ErrInUse, gpu.ErrNoCapacity, gpu.ErrLost, gpu.ErrTimeout, gpu.ErrStale,
 }
 
@@ -48,14 +48,14 @@ var kinds = [...]error{
 func Serve(in io.Reader, out io.Writer, d gpu.Driver) error {
 	calls := json.NewDecoder(in)
 	calls.DisallowUnknownFields()
-	var c call
+	var c request
 	if err := calls.Decode(&c); err != nil {
 		return fmt.Errorf("read the call: %w", err)
 	}
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
 	done := make(chan error, 2)
-	go func() { done <- serve(ctx, json.NewEncoder(out), d, c) }()
+	go func() { done <- execute(ctx, json.NewEncoder(out), d, c) }()
 	go func() {
 		_, err := io.Copy(io.Discard, in)
 		done <- err
@@ -64,26 +64,26 @@ func Serve(in io.Reader, out io.Writer, d gpu.Driver) error {
 }
 
 // execute calls the method of d that c names and writes the response.
-func serve(ctx context.Context, out *json.Encoder, d gpu.Driver, c call) error {
-	var a answer
+func execute(ctx context.Context, out *json.Encoder, d gpu.Driver, c request) error {
+	var a response
 	var err error
 	switch c.Verb {
 	case verbInventory:
 		a.Inventory, err = d.Inventory(ctx)
 	case verbEnsure:
-		a.Instance, err = d.Ensure(ctx, c.Place, c.Fence)
+		a.Instance, err = d.Ensure(ctx, c.Placement, c.Fence)
 	case verbRemove:
-		err = d.Remove(ctx, c.Place, c.UUID, c.Fence)
+		err = d.Remove(ctx, c.Placement, c.UUID, c.Fence)
 	case verbSample:
 		a.Samples, err = d.Sample(ctx, c.UUIDs)
 	case verbWatch:
-		err = d.Watch(ctx, func(e gpu.Event) { _ = out.Encode(answer{Event: e}) }) // if the supervisor is gone, Serve sees EOF
+		err = d.Watch(ctx, func(e gpu.Event) { _ = out.Encode(response{Event: e}) }) // if the supervisor is gone, Serve sees EOF
 	default:
 		err = fmt.Errorf("verb %.40q is not known", c.Verb)
 	}
 	if err != nil {
-		a = answer{Err: err.Error()}
-		for _, kind := range kinds {
+		a = response{Err: err.Error()}
+		for _, kind := range sentinelErrors {
 			if errors.Is(err, kind) {
 				a.Kind = kind.Error()
 			}

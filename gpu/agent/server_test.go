@@ -15,13 +15,13 @@ func TestAnswers(t *testing.T) {
 	for _, c := range []struct{ name, in, want string }{
 		{"good", `{"inventory":{"boot":"b"}}`, ""},
 		{"none", "", "EOF"},
-		{"too large", `{"err":"` + strings.Repeat("x", maxAnswer) + `"}`, "unexpected EOF"},
+		{"too large", `{"err":"` + strings.Repeat("x", maxResponseSize) + `"}`, "unexpected EOF"},
 		{"cut", "{", "unexpected EOF"},
 		{"unknown field", `{"more":1}`, "unknown field"},
 		{"lost", `{"err":"it is gone","kind":"` + gpu.ErrLost.Error() + `"}`, "it is gone"},
 	} {
-		var got answer
-		err := read(strings.NewReader(c.in), verbInventory, func(a answer) { got = a })
+		var got response
+		err := readResponses(strings.NewReader(c.in), verbInventory, func(a response) { got = a })
 		if c.want == "" && (err != nil || got.Inventory.Boot != "b") || c.want != "" && (err == nil || !strings.Contains(err.Error(), c.want)) {
 			t.Errorf("%s: %+v, %v, want %q", c.name, got, err, c.want)
 		}
@@ -60,7 +60,7 @@ func FuzzAnswer(f *testing.F) {
 	f.Add([]byte(`{"event":{"card":"GPU-1"}}{"inventory":{"boot":"b"}}`))
 	f.Fuzz(func(t *testing.T, in []byte) {
 		for _, verb := range []string{verbInventory, verbWatch} {
-			_ = read(bytes.NewReader(in), verb, func(answer) {})
+			_ = readResponses(bytes.NewReader(in), verb, func(response) {})
 		}
 	})
 }

@@ -30,11 +30,11 @@ func confine() error {
 	); err != nil {
 		return fmt.Errorf("confine files: %w", err)
 	}
-	return refuseSockets()
+	return denySockets()
 }
 
 // denySockets installs a seccomp filter on all threads that denies the creation of sockets.
-func refuseSockets() error {
+func denySockets() error {
 	const refuse, allow = unix.SECCOMP_RET_ERRNO | uint32(unix.EPERM), unix.SECCOMP_RET_ALLOW
 	arch := map[string]uint32{"amd64": unix.AUDIT_ARCH_X86_64, "arm64": unix.AUDIT_ARCH_AARCH64}[runtime.GOARCH]
 	program := []unix.SockFilter{

@@ -20,7 +20,7 @@ var ErrNoDriver = errors.New("no NVIDIA driver: install it, or leave this out on
 
 // The driver's fixed device numbers.
 const (
-	major        = 195
+	nvidiaMajor  = 195
 	controlMinor = 255
 )
 
@@ -36,37 +36,37 @@ type Host struct {
 // mode, creates the device files of all GPUs and all possible instances, and lets the group GID change
 // instances. It is idempotent and never disables MIG mode.
 func (h Host) Prepare() error {
-	if h.major("nvidia-uvm") == 0 {
+	if h.deviceMajor("nvidia-uvm") == 0 {
 		if out, err := exec.Command("modprobe", "nvidia-uvm").CombinedOutput(); err != nil {
 			return fmt.Errorf("%w (modprobe nvidia-uvm: %w: %s)", ErrNoDriver, err, strings.TrimSpace(string(out)))
 		}
 		fmt.Fprintln(h.Out, "the driver is loaded")
 	}
-	cards, err := h.cards()
+	gpus, err := h.listGPUs()
 	if err != nil {
 		return err
 	}
-	var uncut error // a failure on one GPU does not stop the setup of the others
-	for _, uuid := range slices.Sorted(maps.Keys(cards)) {
+	var migErr error // a failure on one GPU does not stop the setup of the others
+	for _, uuid := range slices.Sorted(maps.Keys(gpus)) {
 		if h.MIG(uuid) {
-			uncut = errors.Join(uncut, h.cut(uuid))
+			migErr = errors.Join(migErr, h.enableMIG(uuid))
 		}
 	}
-	if cards, err = h.cards(); err != nil { // the minors may have changed with the mode
+	if gpus, err = h.listGPUs(); err != nil { // the minors may have changed with the mode
 		return err
 	}
-	return errors.Join(uncut, h.makeAll(cards))
+	return errors.Join(migErr, h.createDeviceFiles(gpus))
 }
 
 // listGPUs returns the minor device number of each GPU by UUID.
-func (h Host) cards() (map[string]int, error) {
+func (h Host) listGPUs() (map[string]int, error) {
 	files, _ := filepath.Glob(filepath.Join(h.Root, "proc/driver/nvidia/gpus/*/information"))
 	if len(files) == 0 {
 		return nil, fmt.Errorf("%w (it is loaded and has no GPU)", ErrNoDriver)
 	}
-	cards := map[string]int{}
+	gpus := map[string]int{}
 	for _, file := range files {
-		info, err := fields(file, ":")
+		info, err := readKeyValues(file, ":")
 		if err != nil {
 			return nil, err
 		}
@@ -74,13 +74,13 @@ func (h Host) cards() (map[string]int, error) {
 		if err != nil {
 			return nil, fmt.Errorf("read %s: %w", file, err)
 		}
-		cards[info["GPU UUID"]] = minor
+		gpus[info["GPU UUID"]] = minor
 	}
-	return cards, nil
+	return gpus, nil
 }
 
 // deviceMajor returns the major number of the named character device, or 0 if it is not registered.
-func (h Host) major(name string) (n int) {
+func (h Host) deviceMajor(name string) (n int) {
 	text, _ := os.ReadFile(filepath.Join(h.Root, "proc/devices"))
 	for line := range strings.Lines(string(text)) {
 		if f := strings.Fields(line); len(f) == 2 && f[1] == name && n == 0 {
@@ -91,7 +91,7 @@ func (h Host) major(name string) (n int) {
 }
 
 // readKeyValues reads a file whose lines consist of a key, separator and a value.
-func fields(file, separator string) (map[string]string, error) {
+func readKeyValues(file, separator string) (map[string]string, error) {
 	text, err := os.ReadFile(file)
 	out := map[string]string{}
 	for line := range strings.Lines(string(text)) {
@@ -103,7 +103,7 @@ func fields(file, separator string) (map[string]string, error) {
 }
 
 // enableMIG turns on MIG mode if the GPU supports it. This works only while no process uses the GPU.
-func (h Host) cut(uuid string) error {
+func (h Host) enableMIG(uuid string) error {
 	smi := func(args ...string) (string, error) {
 		out, err := exec.Command("nvidia-smi", append([]string{"-i", uuid}, args...)...).CombinedOutput()
 		return strings.TrimSpace(string(out)), err
@@ -112,10 +112,10 @@ func (h Host) cut(uuid string) error {
 	if now, err := smi(mode...); err != nil || now != "Disabled" {
 		return err
 	}
-	said, err := smi("-mig", "1")
+	output, err := smi("-mig", "1")
 	if now, _ := smi(mode...); err != nil || now != "Enabled" {
 		return fmt.Errorf("MIG mode of %s stays off: start the programs that use the GPU (nvidia-persistenced, DCGM, a desktop) later: %s",
-			uuid, said)
+			uuid, output)
 	}
 	fmt.Fprintf(h.Out, "%s: MIG mode is on\n", uuid)
 	return nil
@@ -123,45 +123,45 @@ func (h Host) cut(uuid string) error {
 
 // createDeviceFiles creates the device files of the driver and of the given GPUs. It also stops
 // nvidia-modprobe from resetting the permissions of the MIG capabilities to root.
-func (h Host) makeAll(cards map[string]int) error {
-	uvm, caps := h.major("nvidia-uvm"), h.major("nvidia-caps")
+func (h Host) createDeviceFiles(gpus map[string]int) error {
+	uvm, caps := h.deviceMajor("nvidia-uvm"), h.deviceMajor("nvidia-caps")
 	rights := filepath.Join(h.Root, "proc/driver/nvidia/capabilities/mig")
 	if _, err := os.Stat(rights); err != nil {
 		caps = 0 // no GPU supports MIG
 	}
 
-	err := h.makeSome("driver",
-		device{"/dev/nvidiactl", major, controlMinor, 0o666, 0},
-		device{"/dev/nvidia-uvm", uvm, 0, 0o666, 0},
-		device{"/dev/nvidia-uvm-tools", uvm, 1, 0o666, 0})
+	err := h.ensureFiles("driver",
+		deviceFile{"/dev/nvidiactl", nvidiaMajor, controlMinor, 0o666, 0},
+		deviceFile{"/dev/nvidia-uvm", uvm, 0, 0o666, 0},
+		deviceFile{"/dev/nvidia-uvm-tools", uvm, 1, 0o666, 0})
 	if caps != 0 {
 		for _, name := range []string{"config", "monitor"} {
 			err = errors.Join(err, os.WriteFile(filepath.Join(rights, name), []byte("DeviceFileModify: 0\n"), 0))
 		}
-		err = errors.Join(err, h.makeSome("MIG capabilities",
-			device{CapabilityFile(Config), caps, Config, 0o440, h.GID},
-			device{CapabilityFile(Monitor), caps, Monitor, 0o440, h.GID}))
+		err = errors.Join(err, h.ensureFiles("MIG capabilities",
+			deviceFile{CapabilityFile(Config), caps, Config, 0o440, h.GID},
+			deviceFile{CapabilityFile(Monitor), caps, Monitor, 0o440, h.GID}))
 	}
-	for _, uuid := range slices.Sorted(maps.Keys(cards)) {
-		minor := cards[uuid]
-		all := []device{{fmt.Sprintf("/dev/nvidia%d", minor), major, minor, 0o666, 0}}
+	for _, uuid := range slices.Sorted(maps.Keys(gpus)) {
+		minor := gpus[uuid]
+		all := []deviceFile{{fmt.Sprintf("/dev/nvidia%d", minor), nvidiaMajor, minor, 0o666, 0}}
 		if caps != 0 {
-			if err := h.checkNumbers(minor); err != nil {
+			if err := h.checkCapabilityNumbers(minor); err != nil {
 				return err
 			}
 			for n := GPUInstance(minor, 0); n < GPUInstance(minor, MaxInstances); n++ {
-				all = append(all, device{CapabilityFile(n), caps, n, 0o444, 0})
+				all = append(all, deviceFile{CapabilityFile(n), caps, n, 0o444, 0})
 			}
 		}
-		err = errors.Join(err, h.makeSome(uuid, all...))
+		err = errors.Join(err, h.ensureFiles(uuid, all...))
 	}
 	return err
 }
 
 // checkCapabilityNumbers verifies that ComputeInstance agrees with the driver's table for the last
 // capability of a GPU.
-func (h Host) checkNumbers(minor int) error {
-	table, err := fields(filepath.Join(h.Root, "proc/driver/nvidia-caps/mig-minors"), " ")
+func (h Host) checkCapabilityNumbers(minor int) error {
+	table, err := readKeyValues(filepath.Join(h.Root, "proc/driver/nvidia-caps/mig-minors"), " ")
 	last := fmt.Sprintf("gpu%d/gi%d/ci%d/access", minor, MaxInstances-1, MaxCompute-1)
 	want := ComputeInstance(minor, MaxInstances-1, MaxCompute-1)
 	if err == nil && table[last] != strconv.Itoa(want) {
@@ -171,7 +171,7 @@ func (h Host) checkNumbers(minor int) error {
 }
 
 // deviceFile is the desired state of a character device file.
-type device struct {
+type deviceFile struct {
 	path         string
 	major, minor int
 	mode         uint32
@@ -179,7 +179,7 @@ type device struct {
 }
 
 // ensureFiles creates or corrects device files, and reports the changes under the given label.
-func (h Host) makeSome(of string, devices ...device) error {
+func (h Host) ensureFiles(label string, devices ...deviceFile) error {
 	made := 0
 	for _, d := range devices {
 		file, number := filepath.Join(h.Root, d.path), unix.Mkdev(uint32(d.major), uint32(d.minor))
@@ -198,7 +198,7 @@ func (h Host) makeSome(of string, devices ...device) error {
 		made++
 	}
 	if made > 0 {
-		fmt.Fprintf(h.Out, "%s: %d device files created or corrected\n", of, made)
+		fmt.Fprintf(h.Out, "%s: %d device files created or corrected\n", label, made)
 	}
 	return nil
 }

@@ -10,7 +10,7 @@ import (
 )
 
 // profileLayout holds the properties of a MIG profile that are the same on all boards with as many slices.
-type shape struct {
+type profileLayout struct {
 	id, compute int
 	name        string // start of the profile's name, before the memory size
 	suffix      string
@@ -20,7 +20,7 @@ type shape struct {
 }
 
 // sevenSlices lists the profiles of GPUs with seven compute slices, and fourSlices those of the A30.
-var sevenSlices = []shape{
+var sevenSlices = []profileLayout{
 	{id: 0, name: "1g.", memory: 0, compute: 1, starts: []int{0, 1, 2, 3, 4, 5, 6}, size: 1, max: 7},
 	{id: 1, name: "2g.", memory: 1, compute: 2, starts: []int{0, 2, 4}, size: 2, max: 3},
 	{id: 2, name: "3g.", memory: 2, compute: 3, starts: []int{0, 4}, size: 4, max: 2},
@@ -30,7 +30,7 @@ var sevenSlices = []shape{
 	{id: 9, name: "1g.", memory: 1, compute: 1, starts: []int{0, 2, 4, 6}, size: 2, max: 4},
 }
 
-var fourSlices = []shape{
+var fourSlices = []profileLayout{
 	{id: 0, name: "1g.", memory: 0, compute: 1, starts: []int{0, 1, 2, 3}, size: 1, max: 4},
 	{id: 1, name: "2g.", memory: 1, compute: 2, starts: []int{0, 2}, size: 2, max: 2},
 	{id: 3, name: "4g.", memory: 2, compute: 4, starts: []int{0}, size: 4, max: 1},
@@ -44,7 +44,7 @@ var boards = []struct {
 	name, model string
 	sizes       []string
 	gib         []float64
-	shapes      []shape
+	shapes      []profileLayout
 }{
 	{"A30", "NVIDIA A30", []string{"6gb", "12gb", "24gb"}, []float64{5.81, 11.69, 23.44}, fourSlices},
 	{"A100-40", "NVIDIA A100-SXM4-40GB", []string{"5gb", "10gb", "20gb", "40gb"}, []float64{4.75, 9.62, 19.5, 39.25}, sevenSlices},
@@ -65,7 +65,7 @@ func Models() (names []string) {
 
 // Devices returns one empty GPU in MIG mode for each model, sorted by UUID. The UUIDs depend on node,
 // so they differ between nodes. It panics for an unknown model.
-func Devices(node string, models ...string) (cards []gpu.Device) {
+func Devices(node string, models ...string) (gpus []gpu.Device) {
 	for minor, name := range models {
 		i := slices.Index(Models(), name)
 		if i < 0 {
@@ -87,8 +87,8 @@ func Devices(node string, models ...string) (cards []gpu.Device) {
 			c.Compute, c.Memory = max(c.Compute, p.Compute), max(c.Memory, p.Size)
 			c.MemoryBytes = max(c.MemoryBytes, p.MemoryBytes)
 		}
-		cards = append(cards, c)
+		gpus = append(gpus, c)
 	}
-	slices.SortFunc(cards, func(a, b gpu.Device) int { return strings.Compare(a.UUID, b.UUID) })
-	return cards
+	slices.SortFunc(gpus, func(a, b gpu.Device) int { return strings.Compare(a.UUID, b.UUID) })
+	return gpus
 }

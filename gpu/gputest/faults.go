@@ -25,17 +25,17 @@ const (
 func (s *Sim) OnNext(at Step, do func() error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.next[at] = append(s.next[at], do)
+	s.hooks[at] = append(s.hooks[at], do)
 }
 
 // FailNext makes the next call that reaches the step fail with err.
 func (s *Sim) FailNext(at Step, err error) { s.OnNext(at, func() error { return err }) }
 
 // runHook runs the next hook of a step, if any. s.mu must be held and is released while the hook runs.
-func (s *Sim) step(ctx context.Context, at Step) error {
-	if len(s.next[at]) > 0 {
-		do, boots := s.next[at][0], s.boots
-		s.next[at] = s.next[at][1:]
+func (s *Sim) runHook(ctx context.Context, at Step) error {
+	if len(s.hooks[at]) > 0 {
+		do, boots := s.hooks[at][0], s.boots
+		s.hooks[at] = s.hooks[at][1:]
 		s.mu.Unlock()
 		err := do()
 		s.mu.Lock()
@@ -56,7 +56,7 @@ func (s *Sim) Reboot() {
 	defer s.mu.Unlock()
 	s.boots++
 	s.fence = 0
-	for _, c := range s.cards {
+	for _, c := range s.gpus {
 		c.fault = ""
 		c.instances, c.processes = nil, nil
 		c.MIG = c.MIG && c.ampere
@@ -68,7 +68,7 @@ func (s *Sim) Reboot() {
 func (s *Sim) SetMIG(on bool) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for _, c := range s.cards {
+	for _, c := range s.gpus {
 		if c.MIG != on && len(c.instances)+len(c.processes) > 0 {
 			return fmt.Errorf("set MIG mode of %s: %w", c.UUID, gpu.ErrInUse)
 		}
@@ -81,26 +81,26 @@ func (s *Sim) SetMIG(on bool) error {
 func (s *Sim) CreateForeign(p gpu.SlicePlacement) (gpu.Instance, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	c, err := s.writable(p, s.fence)
+	c, err := s.gpuForChange(p, s.fence)
 	if err != nil {
 		return gpu.Instance{}, err
 	}
-	i, err := s.create(c, p)
+	i, err := s.createInstance(c, p)
 	if err != nil {
 		return gpu.Instance{}, err
 	}
-	s.fill(c, i)
-	return c.instance(i), nil
+	s.addComputeInstance(c, i)
+	return c.describeInstance(i), nil
 }
 
 // RemoveUnused destroys the unused instances of the GPU with the given UUID, as another program might.
-func (s *Sim) RemoveUnused(card string) {
+func (s *Sim) RemoveUnused(gpuUUID string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for _, c := range s.cards {
-		if c.UUID == card {
-			c.instances = slices.DeleteFunc(c.instances, func(i *simInstance) bool { return !c.used(i.uuid) })
-			s.emit(gpu.Event{GPU: card, Changed: true})
+	for _, c := range s.gpus {
+		if c.UUID == gpuUUID {
+			c.instances = slices.DeleteFunc(c.instances, func(i *simInstance) bool { return !c.isInUse(i.uuid) })
+			s.emit(gpu.Event{GPU: gpuUUID, Changed: true})
 		}
 	}
 }
@@ -110,11 +110,11 @@ func (s *Sim) RemoveUnused(card string) {
 func (s *Sim) Use(uuid string, memory int64) (end func()) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	i := slices.IndexFunc(s.cards, func(c *simCard) bool { return c.has(uuid) })
+	i := slices.IndexFunc(s.gpus, func(c *simGPU) bool { return c.hasDevice(uuid) })
 	if i < 0 {
 		panic("gputest: no device " + uuid)
 	}
-	c, p := s.cards[i], &process{uuid, memory}
+	c, p := s.gpus[i], &process{uuid, memory}
 	c.processes = append(c.processes, p)
 	return func() {
 		s.mu.Lock()
@@ -131,11 +131,11 @@ func (s *Sim) DenyAccess() {
 }
 
 // FailGPU makes a GPU fail until the next reboot, without sending an event.
-func (s *Sim) FailGPU(card, why string) {
+func (s *Sim) FailGPU(gpuUUID, why string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for _, c := range s.cards {
-		if c.UUID == card {
+	for _, c := range s.gpus {
+		if c.UUID == gpuUUID {
 			c.fault = why
 		}
 	}

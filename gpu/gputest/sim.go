@@ -14,23 +14,23 @@ import (
 // Sim is a [gpu.Driver] whose GPUs exist only in memory. Its additional methods simulate failures and
 // the actions of other programs. It is safe for concurrent use.
 type Sim struct {
-	mu     sync.Mutex
-	node   string
-	cards  []*simCard
-	boots  int
-	made   int // number of MIG devices created so far, used in their UUIDs
-	fence  uint64
-	denied bool
-	next   map[Step][]func() error
+	mu      sync.Mutex
+	node    string
+	gpus    []*simGPU
+	boots   int
+	created int // number of MIG devices created so far, used in their UUIDs
+	fence   uint64
+	denied  bool
+	hooks   map[Step][]func() error
 
-	events []gpu.Event
-	grown  chan struct{} // closed and replaced when an event is appended
+	events     []gpu.Event
+	eventAdded chan struct{} // closed and replaced when an event is appended
 }
 
 var _ gpu.Driver = (*Sim)(nil)
 
 // simGPU is the state of one simulated GPU.
-type simCard struct {
+type simGPU struct {
 	gpu.Device // description of the healthy GPU, without Instances
 	ampere     bool
 	fault      string
@@ -54,9 +54,9 @@ type simInstance struct {
 
 // New returns a simulated node with one GPU in MIG mode for each model; see [Devices].
 func New(node string, models ...string) *Sim {
-	s := &Sim{node: node, next: map[Step][]func() error{}, grown: make(chan struct{})}
+	s := &Sim{node: node, hooks: map[Step][]func() error{}, eventAdded: make(chan struct{})}
 	for _, c := range Devices(node, models...) {
-		s.cards = append(s.cards, &simCard{Device: c, ampere: strings.HasPrefix(c.Model, "NVIDIA A")})
+		s.gpus = append(s.gpus, &simGPU{Device: c, ampere: strings.HasPrefix(c.Model, "NVIDIA A")})
 	}
 	return s
 }
@@ -65,18 +65,18 @@ func New(node string, models ...string) *Sim {
 func (s *Sim) Inventory(ctx context.Context) (gpu.Inventory, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if err := s.step(ctx, List); err != nil {
+	if err := s.runHook(ctx, List); err != nil {
 		return gpu.Inventory{}, fmt.Errorf("list GPUs: %w", err)
 	}
 	inv := gpu.Inventory{Boot: fmt.Sprintf("%s-boot-%d", s.node, s.boots), Driver: "580.95.05"}
-	for _, c := range s.cards {
+	for _, c := range s.gpus {
 		inv.GPUs = append(inv.GPUs, c.describe(s.denied))
 	}
 	return inv, nil
 }
 
 // describe returns the GPU as the driver reports it. If denied is true, its instances cannot be listed.
-func (c *simCard) describe(denied bool) gpu.Device {
+func (c *simGPU) describe(denied bool) gpu.Device {
 	d := c.Device
 	switch {
 	case c.fault != "":
@@ -88,13 +88,13 @@ func (c *simCard) describe(denied bool) gpu.Device {
 		d.Fault = "no permission to list its MIG instances"
 	default:
 		for _, i := range c.instances {
-			d.Instances = append(d.Instances, c.instance(i))
+			d.Instances = append(d.Instances, c.describeInstance(i))
 		}
 	}
 	return d
 }
 
-func (c *simCard) instance(i *simInstance) gpu.Instance {
+func (c *simGPU) describeInstance(i *simInstance) gpu.Instance {
 	out := gpu.Instance{ID: i.profile.ID, Start: i.start, Size: i.profile.Size, UUID: i.uuid}
 	if i.uuid != "" {
 		out.Devices = devices.InstanceFiles(c.Minor, i.id, 0)
@@ -114,37 +114,37 @@ func (s *Sim) Ensure(ctx context.Context, p gpu.SlicePlacement, fence uint64) (g
 }
 
 func (s *Sim) ensure(ctx context.Context, p gpu.SlicePlacement, fence uint64) (none gpu.Instance, err error) {
-	c, err := s.writable(p, fence)
+	c, err := s.gpuForChange(p, fence)
 	if err != nil {
 		return none, err
 	}
-	i := c.at(p)
+	i := c.instanceAt(p)
 	if i == nil {
-		if err := s.step(ctx, CreateGI); err != nil {
+		if err := s.runHook(ctx, CreateGI); err != nil {
 			return none, err
 		}
-		if i, err = s.create(c, p); err != nil {
+		if i, err = s.createInstance(c, p); err != nil {
 			return none, err
 		}
 	}
 	if i.uuid == "" {
-		if err := s.step(ctx, CreateCI); err != nil {
+		if err := s.runHook(ctx, CreateCI); err != nil {
 			return none, err
 		}
-		s.fill(c, i)
+		s.addComputeInstance(c, i)
 	}
-	return c.instance(i), s.step(ctx, Respond)
+	return c.describeInstance(i), s.runHook(ctx, Respond)
 }
 
 // gpuForChange returns the GPU of p if its instances may be changed now, and records fence.
-func (s *Sim) writable(p gpu.SlicePlacement, fence uint64) (*simCard, error) {
-	i := slices.IndexFunc(s.cards, func(c *simCard) bool { return c.UUID == p.GPU })
+func (s *Sim) gpuForChange(p gpu.SlicePlacement, fence uint64) (*simGPU, error) {
+	i := slices.IndexFunc(s.gpus, func(c *simGPU) bool { return c.UUID == p.GPU })
 	switch {
 	case i < 0:
 		return nil, gpu.ErrAbsent
-	case s.cards[i].fault != "":
+	case s.gpus[i].fault != "":
 		return nil, gpu.ErrLost
-	case !s.cards[i].MIG || p.Size == 0:
+	case !s.gpus[i].MIG || p.Size == 0:
 		return nil, gpu.ErrUnsupported
 	case s.denied:
 		return nil, gpu.ErrDenied
@@ -152,11 +152,11 @@ func (s *Sim) writable(p gpu.SlicePlacement, fence uint64) (*simCard, error) {
 		return nil, gpu.ErrStale
 	}
 	s.fence = fence
-	return s.cards[i], nil
+	return s.gpus[i], nil
 }
 
 // instanceAt returns the instance at placement p, or nil.
-func (c *simCard) at(p gpu.SlicePlacement) *simInstance {
+func (c *simGPU) instanceAt(p gpu.SlicePlacement) *simInstance {
 	for _, i := range c.instances {
 		if i.profile.ID == p.ID && i.start == p.Start {
 			return i
@@ -166,7 +166,7 @@ func (c *simCard) at(p gpu.SlicePlacement) *simInstance {
 }
 
 // createInstance creates a GPU instance at p if the hardware would allow it.
-func (s *Sim) create(c *simCard, p gpu.SlicePlacement) (*simInstance, error) {
+func (s *Sim) createInstance(c *simGPU, p gpu.SlicePlacement) (*simInstance, error) {
 	k := slices.IndexFunc(c.Profiles, func(q gpu.Profile) bool { return q.ID == p.ID && q.Size == p.Size })
 	if k < 0 || !slices.Contains(c.Profiles[k].Starts, p.Start) {
 		return nil, gpu.ErrUnsupported
@@ -197,10 +197,10 @@ func (s *Sim) create(c *simCard, p gpu.SlicePlacement) (*simInstance, error) {
 }
 
 // addComputeInstance creates the compute instance of i, unless it already has one.
-func (s *Sim) fill(c *simCard, i *simInstance) {
+func (s *Sim) addComputeInstance(c *simGPU, i *simInstance) {
 	if i.uuid == "" {
-		s.made++
-		i.uuid = fmt.Sprintf("MIG-%08x-0000-4000-8000-%s", s.made, c.UUID[len(c.UUID)-12:])
+		s.created++
+		i.uuid = fmt.Sprintf("MIG-%08x-0000-4000-8000-%s", s.created, c.UUID[len(c.UUID)-12:])
 	}
 }
 
@@ -208,7 +208,7 @@ func (s *Sim) fill(c *simCard, i *simInstance) {
 func (s *Sim) Remove(ctx context.Context, p gpu.SlicePlacement, uuid string, fence uint64) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	c, err := s.writable(p, fence)
+	c, err := s.gpuForChange(p, fence)
 	if err == nil {
 		err = s.remove(ctx, c, p, uuid)
 	}
@@ -218,8 +218,8 @@ func (s *Sim) Remove(ctx context.Context, p gpu.SlicePlacement, uuid string, fen
 	return nil
 }
 
-func (s *Sim) remove(ctx context.Context, c *simCard, p gpu.SlicePlacement, uuid string) error {
-	i := c.at(p)
+func (s *Sim) remove(ctx context.Context, c *simGPU, p gpu.SlicePlacement, uuid string) error {
+	i := c.instanceAt(p)
 	if i == nil {
 		return nil
 	}
@@ -227,17 +227,17 @@ func (s *Sim) remove(ctx context.Context, c *simCard, p gpu.SlicePlacement, uuid
 		return gpu.ErrStale
 	}
 	if i.uuid != "" {
-		if c.used(uuid) {
+		if c.isInUse(uuid) {
 			return gpu.ErrInUse
 		}
 		i.uuid = ""
 	}
-	if err := s.step(ctx, DestroyGI); err != nil {
+	if err := s.runHook(ctx, DestroyGI); err != nil {
 		return err
 	}
 	c.instances = slices.DeleteFunc(c.instances, func(j *simInstance) bool { return j == i })
 	s.emit(gpu.Event{GPU: c.UUID, Changed: true})
-	return s.step(ctx, Respond)
+	return s.runHook(ctx, Respond)
 }
 
 // Sample implements gpu.Driver. MIG instances on GPUs older than Hopper do not report Busy.
@@ -250,8 +250,8 @@ func (s *Sim) Sample(ctx context.Context, uuids []string) ([]gpu.Sample, error) 
 	out := make([]gpu.Sample, len(uuids))
 	for i, uuid := range uuids {
 		out[i] = gpu.Sample{UUID: uuid, MemoryBytes: -1, Busy: -1}
-		for _, c := range s.cards {
-			if c.has(uuid) {
+		for _, c := range s.gpus {
+			if c.hasDevice(uuid) {
 				out[i] = c.sample(uuid)
 			}
 		}
@@ -260,18 +260,18 @@ func (s *Sim) Sample(ctx context.Context, uuids []string) ([]gpu.Sample, error) 
 }
 
 // hasDevice reports whether the GPU is healthy and uuid identifies it or one of its MIG devices.
-func (c *simCard) has(uuid string) bool {
+func (c *simGPU) hasDevice(uuid string) bool {
 	if c.fault != "" || uuid == "" {
 		return false
 	}
 	return uuid == c.UUID || slices.ContainsFunc(c.instances, func(i *simInstance) bool { return i.uuid == uuid })
 }
 
-func (c *simCard) used(uuid string) bool {
+func (c *simGPU) isInUse(uuid string) bool {
 	return slices.ContainsFunc(c.processes, func(p *process) bool { return p.device == uuid })
 }
 
-func (c *simCard) sample(uuid string) gpu.Sample {
+func (c *simGPU) sample(uuid string) gpu.Sample {
 	out := gpu.Sample{UUID: uuid}
 	for _, p := range c.processes {
 		if p.device == uuid {
@@ -292,7 +292,7 @@ func (s *Sim) Watch(ctx context.Context, report func(gpu.Event)) error {
 	s.mu.Unlock()
 	for {
 		s.mu.Lock()
-		events, grown := s.events[seen:], s.grown
+		events, grown := s.events[seen:], s.eventAdded
 		s.mu.Unlock()
 		for _, e := range events {
 			report(e)
@@ -308,6 +308,6 @@ func (s *Sim) Watch(ctx context.Context, report func(gpu.Event)) error {
 
 func (s *Sim) emit(e gpu.Event) {
 	s.events = append(s.events, e)
-	close(s.grown)
-	s.grown = make(chan struct{})
+	close(s.eventAdded)
+	s.eventAdded = make(chan struct{})
 }

@@ -28,7 +28,7 @@ func (d Driver) Inventory(context.Context) (inv gpu.Inventory, err error) {
 	if err != nil {
 		return inv, err
 	}
-	l, err := open(d.Log)
+	l, err := openLibrary(d.Log)
 	if err != nil {
 		return inv, err
 	}
@@ -36,9 +36,9 @@ func (d Driver) Inventory(context.Context) (inv gpu.Inventory, err error) {
 	if err := check("read the driver's version", ret); err != nil {
 		return inv, err
 	}
-	cards, err := l.cards()
-	for _, c := range cards {
-		if err := l.look(c); err != nil {
+	gpus, err := l.listGPUs()
+	for _, c := range gpus {
+		if err := l.refresh(c); err != nil {
 			c.Fault = err.Error()
 		}
 		inv.GPUs = append(inv.GPUs, c.Device)
@@ -49,28 +49,28 @@ func (d Driver) Inventory(context.Context) (inv gpu.Inventory, err error) {
 
 // resolvePlacement returns the GPU and the profile of p, and the instance at p if there is one. It fails
 // if the GPU is unusable or does not support p.
-func (d Driver) find(p gpu.SlicePlacement) (c *card, k kind, i *instance, err error) {
-	l, err := open(d.Log)
+func (d Driver) resolvePlacement(p gpu.SlicePlacement) (c *gpuHandle, k migProfile, i *instance, err error) {
+	l, err := openLibrary(d.Log)
 	if err != nil {
 		return nil, k, nil, err
 	}
-	cards, err := l.cards()
+	gpus, err := l.listGPUs()
 	if err != nil {
 		return nil, k, nil, err
 	}
-	at := slices.IndexFunc(cards, func(c *card) bool { return c.UUID == p.GPU })
+	at := slices.IndexFunc(gpus, func(c *gpuHandle) bool { return c.UUID == p.GPU })
 	if at < 0 {
 		return nil, k, nil, fmt.Errorf("%w: %s", gpu.ErrAbsent, p.GPU)
 	}
-	c = cards[at]
-	if err := l.look(c); err != nil {
+	c = gpus[at]
+	if err := l.refresh(c); err != nil {
 		return nil, k, nil, err
 	}
-	at = slices.IndexFunc(c.kinds, func(k kind) bool { return k.ID == p.ID && k.Size == p.Size && slices.Contains(k.Starts, p.Start) })
+	at = slices.IndexFunc(c.profiles, func(k migProfile) bool { return k.ID == p.ID && k.Size == p.Size && slices.Contains(k.Starts, p.Start) })
 	if at < 0 {
 		return nil, k, nil, fmt.Errorf("%w: profile %d at %d:%d, MIG mode %t", gpu.ErrUnsupported, p.ID, p.Start, p.Size, c.MIG)
 	}
-	k = c.kinds[at]
+	k = c.profiles[at]
 	at = slices.IndexFunc(c.instances, func(i instance) bool { return i.ID == p.ID && i.Start == p.Start })
 	if at >= 0 {
 		i = &c.instances[at]
@@ -80,7 +80,7 @@ func (d Driver) find(p gpu.SlicePlacement) (c *card, k kind, i *instance, err er
 
 // Ensure implements gpu.Driver.
 func (d Driver) Ensure(_ context.Context, p gpu.SlicePlacement, _ uint64) (none gpu.Instance, err error) {
-	c, k, i, err := d.find(p)
+	c, k, i, err := d.resolvePlacement(p)
 	if err != nil {
 		return none, err
 	}
@@ -89,7 +89,7 @@ func (d Driver) Ensure(_ context.Context, p gpu.SlicePlacement, _ uint64) (none 
 		if err := check("create a GPU instance", ret); err != nil {
 			return none, err
 		}
-		made, err := c.instance(k, gi)
+		made, err := c.readInstance(k, gi)
 		if err != nil {
 			return none, err
 		}
@@ -98,19 +98,19 @@ func (d Driver) Ensure(_ context.Context, p gpu.SlicePlacement, _ uint64) (none 
 	if len(i.compute) > 0 {
 		return i.Instance, nil
 	}
-	if i.fill == nil {
+	if i.fullProfile == nil {
 		return none, fmt.Errorf("%w: no compute instance has all %d slices", gpu.ErrUnsupported, k.Compute)
 	}
-	if _, ret := i.gi.CreateComputeInstance(i.fill); ret != nvml.SUCCESS {
+	if _, ret := i.gi.CreateComputeInstance(i.fullProfile); ret != nvml.SUCCESS {
 		return none, check("create a compute instance", ret)
 	}
-	full, err := c.instance(k, i.gi)
+	full, err := c.readInstance(k, i.gi)
 	return full.Instance, err
 }
 
 // Remove implements gpu.Driver.
 func (d Driver) Remove(_ context.Context, p gpu.SlicePlacement, uuid string, _ uint64) error {
-	_, _, i, err := d.find(p)
+	_, _, i, err := d.resolvePlacement(p)
 	if err != nil || i == nil {
 		return err
 	}
@@ -127,17 +127,17 @@ func (d Driver) Remove(_ context.Context, p gpu.SlicePlacement, uuid string, _ u
 
 // Sample implements gpu.Driver. NVML does not report Busy for a MIG instance.
 func (d Driver) Sample(_ context.Context, uuids []string) ([]gpu.Sample, error) {
-	l, err := open(d.Log)
+	l, err := openLibrary(d.Log)
 	if err != nil {
 		return nil, err
 	}
-	cards, err := l.cards()
+	gpus, err := l.listGPUs()
 	if err != nil {
 		return nil, err
 	}
 	devices := map[string]nvml.Device{}
-	for _, c := range cards {
-		_ = l.look(c) // devices that could not be read get negative values
+	for _, c := range gpus {
+		_ = l.refresh(c) // devices that could not be read get negative values
 		devices[c.UUID] = c.dev
 		for _, i := range c.instances {
 			devices[i.UUID] = i.device
@@ -153,7 +153,7 @@ func (d Driver) Sample(_ context.Context, uuids []string) ([]gpu.Sample, error) 
 		if memory, ret := dev.GetMemoryInfo(); ret == nvml.SUCCESS {
 			out[i].MemoryBytes = int64(memory.Used)
 		}
-		if l.lacks["load"] {
+		if l.unsupported["load"] {
 			continue
 		}
 		if use, ret := dev.GetUtilizationRates(); ret == nvml.SUCCESS {

@@ -15,36 +15,36 @@ import (
 )
 
 // gpuHandle is a GPU together with its NVML handles. library.refresh fills profiles and instances.
-type card struct {
+type gpuHandle struct {
 	gpu.Device
 	dev       nvml.Device
-	kinds     []kind
+	profiles  []migProfile
 	instances []instance
 }
 
 // migProfile is a MIG profile together with the driver's ID for it.
-type kind struct {
+type migProfile struct {
 	gpu.Profile
-	number uint32
+	driverID uint32
 }
 
 // instance is a GPU instance with its compute instances.
 type instance struct {
 	gpu.Instance
-	gi      nvml.GpuInstance
-	compute []nvml.ComputeInstance
-	fill    *nvml.ComputeInstanceProfileInfo // profile of a compute instance that spans the whole GPU instance
-	device  nvml.Device                      // the MIG device; set only if there is a compute instance
+	gi          nvml.GpuInstance
+	compute     []nvml.ComputeInstance
+	fullProfile *nvml.ComputeInstanceProfileInfo // profile of a compute instance that spans the whole GPU instance
+	device      nvml.Device                      // the MIG device; set only if there is a compute instance
 }
 
 // listGPUs returns the GPUs sorted by UUID. It logs and skips a GPU whose identity cannot be read.
-func (l *library) cards() (out []*card, err error) {
+func (l *library) listGPUs() (out []*gpuHandle, err error) {
 	count, ret := l.DeviceGetCount()
 	if err := check("count GPUs", ret); err != nil {
 		return nil, err
 	}
 	for i := range count {
-		c := &card{}
+		c := &gpuHandle{}
 		var rets [5]nvml.Return
 		c.dev, rets[0] = l.DeviceGetHandleByIndex(i)
 		if rets[0] == nvml.SUCCESS {
@@ -64,24 +64,24 @@ func (l *library) cards() (out []*card, err error) {
 	if count > 0 && len(out) == 0 {
 		return nil, fmt.Errorf("%w: none of %d GPUs responds", gpu.ErrLost, count)
 	}
-	slices.SortFunc(out, func(a, b *card) int { return cmp.Compare(a.UUID, b.UUID) })
+	slices.SortFunc(out, func(a, b *gpuHandle) int { return cmp.Compare(a.UUID, b.UUID) })
 	return out, nil
 }
 
 // refresh reads the memory, health, MIG profiles and instances of a GPU. An error means that it is unusable.
-func (l *library) look(c *card) error {
+func (l *library) refresh(c *gpuHandle) error {
 	memory, ret := c.dev.GetMemoryInfo()
 	if err := check("read its memory", ret); err != nil {
 		return err
 	}
 	c.MemoryBytes = int64(memory.Total)
 	field := []nvml.FieldValue{{FieldId: nvml.FI_DEV_GET_GPU_RECOVERY_ACTION}} // since driver 565
-	if !l.lacks["recovery"] && c.dev.GetFieldValues(field) == nvml.SUCCESS && nvml.Return(field[0].NvmlReturn) == nvml.SUCCESS {
+	if !l.unsupported["recovery"] && c.dev.GetFieldValues(field) == nvml.SUCCESS && nvml.Return(field[0].NvmlReturn) == nvml.SUCCESS {
 		if action := binary.NativeEndian.Uint32(field[0].Value[:]); action != 0 {
 			return fmt.Errorf("%w: the driver asks for recovery action %d", gpu.ErrLost, action)
 		}
 	}
-	if l.lacks["MIG"] {
+	if l.unsupported["MIG"] {
 		return nil
 	}
 	mode, _, ret := c.dev.GetMigMode()
@@ -92,17 +92,17 @@ func (l *library) look(c *card) error {
 		return err
 	}
 	c.MIG = true
-	if err := c.readKinds(); err != nil {
+	if err := c.readProfiles(); err != nil {
 		return err
 	}
 	// List the instances by profile, because listing MIG devices misses those without a compute instance.
-	for _, k := range c.kinds {
+	for _, k := range c.profiles {
 		handles, ret := c.dev.GetGpuInstances(k.info())
 		if err := check("list its MIG instances", ret); err != nil {
 			return err
 		}
 		for _, gi := range handles {
-			i, err := c.instance(k, gi)
+			i, err := c.readInstance(k, gi)
 			if err != nil {
 				return err
 			}
@@ -110,7 +110,7 @@ func (l *library) look(c *card) error {
 		}
 	}
 	slices.SortFunc(c.instances, func(a, b instance) int { return cmp.Compare(a.Start, b.Start) })
-	for _, k := range c.kinds {
+	for _, k := range c.profiles {
 		c.Profiles = append(c.Profiles, k.Profile)
 		c.Compute, c.Memory = max(c.Compute, k.Compute), max(c.Memory, slices.Max(k.Starts)+k.Size)
 	}
@@ -121,12 +121,12 @@ func (l *library) look(c *card) error {
 }
 
 // info returns the profile in the form that NVML functions take. They read only these two fields.
-func (k kind) info() *nvml.GpuInstanceProfileInfo {
-	return &nvml.GpuInstanceProfileInfo{Id: k.number, InstanceCount: uint32(k.Max)}
+func (k migProfile) info() *nvml.GpuInstanceProfileInfo {
+	return &nvml.GpuInstanceProfileInfo{Id: k.driverID, InstanceCount: uint32(k.Max)}
 }
 
 // readProfiles fills c.profiles with the MIG profiles that the GPU supports.
-func (c *card) readKinds() error {
+func (c *gpuHandle) readProfiles() error {
 	for id := range nvml.GPU_INSTANCE_PROFILE_COUNT {
 		info, ret := c.dev.GetGpuInstanceProfileInfoV(id).V2()
 		if ret == nvml.ERROR_NOT_SUPPORTED || ret == nvml.ERROR_INVALID_ARGUMENT {
@@ -140,27 +140,27 @@ func (c *card) readKinds() error {
 			name = append(name, byte(char))
 		}
 		text, _, _ := strings.Cut(string(name), "\x00")
-		k := kind{number: info.Id, Profile: gpu.Profile{
+		k := migProfile{driverID: info.Id, Profile: gpu.Profile{
 			ID: id, Name: strings.TrimPrefix(text, "MIG "), Compute: int(info.SliceCount),
 			MemoryBytes: int64(info.MemorySizeMB) << 20, Max: int(info.InstanceCount),
 		}}
-		places, ret := c.dev.GetGpuInstancePossiblePlacements(k.info())
+		placements, ret := c.dev.GetGpuInstancePossiblePlacements(k.info())
 		if err := check("read the placements of "+k.Name, ret); err != nil {
 			return err
 		}
-		for _, at := range places {
+		for _, at := range placements {
 			k.Starts, k.Size = append(k.Starts, int(at.Start)), int(at.Size)
 		}
-		if len(places) > 0 && k.Max > 0 {
+		if len(placements) > 0 && k.Max > 0 {
 			slices.Sort(k.Starts)
-			c.kinds = append(c.kinds, k)
+			c.profiles = append(c.profiles, k)
 		}
 	}
 	return nil
 }
 
 // readInstance reads the GPU instance gi, which has the profile k, and its compute instances.
-func (c *card) instance(k kind, gi nvml.GpuInstance) (i instance, err error) {
+func (c *gpuHandle) readInstance(k migProfile, gi nvml.GpuInstance) (i instance, err error) {
 	info, ret := gi.GetInfo()
 	if err := check("read a MIG instance", ret); err != nil {
 		return i, err
@@ -171,8 +171,8 @@ func (c *card) instance(k kind, gi nvml.GpuInstance) (i instance, err error) {
 		if ret != nvml.SUCCESS {
 			continue // the instance is too small for it
 		}
-		if i.fill == nil && int(profile.SliceCount) == k.Compute {
-			i.fill = &profile
+		if i.fullProfile == nil && int(profile.SliceCount) == k.Compute {
+			i.fullProfile = &profile
 		}
 		some, ret := gi.GetComputeInstances(&profile)
 		if err := check("list compute instances", ret); err != nil {

@@ -19,7 +19,7 @@ import (
 )
 
 // symbolsByFeature lists the NVML functions that this package calls, by the feature that needs them.
-var functions = map[string][]string{
+var symbolsByFeature = map[string][]string{
 	"required": {
 		"nvmlErrorString", "nvmlSystemGetDriverVersion", "nvmlDeviceGetCount_v2", "nvmlDeviceGetHandleByIndex_v2",
 		"nvmlDeviceGetUUID", "nvmlDeviceGetName", "nvmlDeviceGetPciInfo_v3", "nvmlDeviceGetMinorNumber", "nvmlDeviceGetMemoryInfo",
@@ -39,26 +39,26 @@ var functions = map[string][]string{
 // library is the loaded NVML library.
 type library struct {
 	nvml.Interface
-	lacks map[string]bool // keys of symbolsByFeature for which the driver is too old
-	log   io.Writer
+	unsupported map[string]bool // keys of symbolsByFeature for which the driver is too old
+	log         io.Writer
 }
 
 // openLibrary loads and initializes NVML and detects which features it supports.
-func open(log io.Writer) (*library, error) {
-	l := &library{Interface: nvml.New(), lacks: map[string]bool{}, log: log}
+func openLibrary(log io.Writer) (*library, error) {
+	l := &library{Interface: nvml.New(), unsupported: map[string]bool{}, log: log}
 	ret := l.Init()
 	if ret == nvml.ERROR_LIBRARY_NOT_FOUND {
 		return nil, fmt.Errorf("%w: libnvidia-ml.so.1 is not there", gpu.ErrAbsent)
 	}
-	for use, names := range functions {
+	for use, names := range symbolsByFeature {
 		for _, name := range names {
 			if l.Extensions().LookupSymbol(name) != nil {
-				l.lacks[use] = true
+				l.unsupported[use] = true
 				fmt.Fprintln(log, "this driver is too old for", name)
 			}
 		}
 	}
-	if l.lacks["required"] {
+	if l.unsupported["required"] {
 		return nil, fmt.Errorf("%w: it is too old", gpu.ErrUnsupported)
 	}
 	return l, check("load the driver", ret)

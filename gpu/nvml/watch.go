@@ -12,21 +12,21 @@ import (
 )
 
 // fatalXIDs lists the XID errors after which the whole GPU is unusable. The others affect one process.
-var fatal = []uint64{48, 62, 64, 74, 79, 95, 119, 120}
+var fatalXIDs = []uint64{48, 62, 64, 74, 79, 95, 119, 120}
 
 // waitMillis is how long NVML waits for an event before Watch checks its context again.
 const waitMillis = 500
 
 // Watch implements gpu.Driver.
 func (d Driver) Watch(ctx context.Context, report func(gpu.Event)) error {
-	l, err := open(d.Log)
+	l, err := openLibrary(d.Log)
 	if err != nil {
 		return err
 	}
-	if l.lacks["events"] {
+	if l.unsupported["events"] {
 		return fmt.Errorf("%w: events", gpu.ErrUnsupported)
 	}
-	cards, err := l.cards()
+	gpus, err := l.listGPUs()
 	if err != nil {
 		return err
 	}
@@ -35,7 +35,7 @@ func (d Driver) Watch(ctx context.Context, report func(gpu.Event)) error {
 		return err
 	}
 	defer set.Free()
-	for _, c := range cards {
+	for _, c := range gpus {
 		known, ret := c.dev.GetSupportedEventTypes()
 		if ret == nvml.SUCCESS {
 			ret = c.dev.RegisterEvents(known&(nvml.EventTypeXidCriticalError|nvml.EventMigConfigChange), set)
@@ -56,20 +56,20 @@ func (d Driver) Watch(ctx context.Context, report func(gpu.Event)) error {
 		if err := check("read the GPU of an event", ret); err != nil {
 			return err
 		}
-		report(event(uuid, e))
+		report(convertEvent(uuid, e))
 	}
 	return ctx.Err()
 }
 
 // convertEvent converts an NVML event of the GPU with the given UUID.
-func event(card string, e nvml.EventData) gpu.Event {
+func convertEvent(uuid string, e nvml.EventData) gpu.Event {
 	if e.EventType == nvml.EventMigConfigChange {
-		return gpu.Event{GPU: card, Changed: true}
+		return gpu.Event{GPU: uuid, Changed: true}
 	}
 	return gpu.Event{
-		GPU:    card,
+		GPU:    uuid,
 		XID:    int(e.EventData),
-		Fatal:  slices.Contains(fatal, e.EventData),
+		Fatal:  slices.Contains(fatalXIDs, e.EventData),
 		Detail: fmt.Sprintf("XID %d", e.EventData),
 	}
 }

@@ -216,8 +216,13 @@ const escapePrefix = "_0x"
 // escapeName encodes a tool name or call ID with only letters, digits, "-" and "_", which are the
 // characters that the API accepts.
 func escapeName(name string) string {
-	replacer := strings.NewReplacer(escapePrefix, escapePrefix+"5F0x", "%", escapePrefix, ".", escapePrefix+"2E", "~",
-		escapePrefix+"7E", "+", escapePrefix+"20")
+	replacer := strings.NewReplacer(
+		escapePrefix, escapePrefix+"5F0x",
+		"%", escapePrefix,
+		".", escapePrefix+"2E",
+		"~", escapePrefix+"7E",
+		"+", escapePrefix+"20",
+	)
 	return replacer.Replace(url.QueryEscape(name))
 }
 

@@ -17,7 +17,8 @@ import (
 func isClaude(c *provider.Call) bool { return strings.Contains(c.Model, "anthropic.claude") }
 
 // supportedBetas lists the anthropic-beta values that Bedrock accepts. It rejects a request with any other.
-const supportedBetas = "computer-use-2025-01-24,computer-use-2025-11-24,context-1m-2025-08-07,context-management-2025-06-27,effort-2025-11-24," +
+const supportedBetas = "computer-use-2025-01-24,computer-use-2025-11-24,context-1m-2025-08-07," +
+	"context-management-2025-06-27,effort-2025-11-24," +
 	"fine-grained-tool-streaming-2025-05-14,interleaved-thinking-2025-05-14,tool-examples-2025-10-29,tool-search-tool-2025-10-19"
 
 // invokeModelRequest returns the InvokeModel request for a Claude model. It is a Messages request

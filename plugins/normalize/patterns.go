@@ -55,30 +55,45 @@ var errorPatterns = [...]errorPattern{
 	{tooLong, `t \(length {given}\) is longer than the maximum model length of {limit}`},
 	// SGLang: srt/managers/tokenizer_manager.py; Together
 	{tooLong, `The input \({given} tokens\) is longer than the model's context length \({limit}`},
-	{tooLong, `nput length \(?{given}\)? exceeds (?:the |model's )?maximum [a-z ]*length [of (]*{limit}`}, // LiteLLM, OpenRouter
+	// LiteLLM, OpenRouter
+	{tooLong, `nput length \(?{given}\)? exceeds (?:the |model's )?maximum [a-z ]*length [of (]*{limit}`},
 	// llama.cpp: tools/server/server-common.cpp
 	{tooLong, `\ntype=exceed_context_size_error\n`},
 	// llama.cpp, with 500 in older builds
 	{tooLong, `exceeds the available context size`},
 	// TGI, TEI: router/src/validation.rs
 	{tooLong, "`inputs` must have less than {limit} tokens. Given: {given}"},
-	{tooLong, "`inputs` tokens \\+ `max_new_tokens` must be <= {limit}"},                          // TGI
-	{tooLong, `rompt contains {given} tokens.* too large for model with {limit} maximum context`}, // Mistral
-	{tooLong, `rompt too long`},                                   // Ollama, Z.ai
-	{tooLong, `input length exceeds the context length`},          // Ollama: embeddings
-	{tooLong, `rompt is too long(?:: {given} tokens > {limit})?`}, // Anthropic
+	// TGI
+	{tooLong, "`inputs` tokens \\+ `max_new_tokens` must be <= {limit}"},
+	// Mistral
+	{tooLong, `rompt contains {given} tokens.* too large for model with {limit} maximum context`},
+	// Ollama, Z.ai
+	{tooLong, `rompt too long`},
+	// Ollama: embeddings
+	{tooLong, `input length exceeds the context length`},
+	// Anthropic
+	{tooLong, `rompt is too long(?:: {given} tokens > {limit})?`},
 	// Anthropic, with max_tokens
 	{tooLong, `exceed context limit: \d+ \+ \d+ > {limit}`},
-	{tooLong, `input token count (?:\({given}\) )?exceeds the maximum number of tokens(?: allowed \({limit})?`}, // Gemini
-	{tooLong, `maximum prompt length is {limit} but the request contains {given}`},                              // xAI
-	{tooLong, `greater than the context length(?: \(n_keep: {given}\s*>= n_ctx: {limit})?`},                     // LM Studio
-	{tooLong, `exceeded model token limit: {limit} \(requested: {given}`},                                       // Moonshot
-	{tooLong, `ange of input length should be \[\d+, {limit}`},                                                  // Qwen
-	{tooLong, `token count of {given} exceeds the limit of {limit}`},                                            // Copilot
-	{tooLong, `nput is too long for requested model`},                                                           // Bedrock
-	{tooLong, `context window exceeds limit`},                                                                   // MiniMax
+	// Gemini
+	{tooLong, `input token count (?:\({given}\) )?exceeds the maximum number of tokens(?: allowed \({limit})?`},
+	// xAI
+	{tooLong, `maximum prompt length is {limit} but the request contains {given}`},
+	// LM Studio
+	{tooLong, `greater than the context length(?: \(n_keep: {given}\s*>= n_ctx: {limit})?`},
+	// Moonshot
+	{tooLong, `exceeded model token limit: {limit} \(requested: {given}`},
+	// Qwen
+	{tooLong, `ange of input length should be \[\d+, {limit}`},
+	// Copilot
+	{tooLong, `token count of {given} exceeds the limit of {limit}`},
+	// Bedrock
+	{tooLong, `nput is too long for requested model`},
+	// MiniMax
+	{tooLong, `context window exceeds limit`},
 	{tooLong, `=litellm.ContextWindowExceededError`},
-	{tooLong, `\ncode=(?:context_length_exceeded|model_context_window_exceeded)\n`}, // OpenAI, Z.ai
+	// OpenAI, Z.ai
+	{tooLong, `\ncode=(?:context_length_exceeded|model_context_window_exceeded)\n`},
 	{"", `total of (?:at least )?{given} tokens`},                                   // vLLM: vllm/renderers/params.py; SGLang
 	{"", `requested (?:about )?{given} tokens`},                                     // vLLM, OpenRouter
 	{"", `resulted in {given} tokens`},                                              // OpenAI

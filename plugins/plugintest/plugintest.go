@@ -154,8 +154,8 @@ func testFailures(t *testing.T, a provider.Adapter) {
 			if err != nil || response.Err == nil {
 				t.Fatalf("%d %q: %+v, %v; want a failure", status, body, response, err)
 			}
-			if all := fmt.Sprintf("%+v %s", *response.Err, response.Body); strings.Contains(all, secret) ||
-				strings.Contains(all, "10.0.0.7") {
+			all := fmt.Sprintf("%+v %s", *response.Err, response.Body)
+			if strings.Contains(all, secret) || strings.Contains(all, "10.0.0.7") {
 				t.Errorf("%d: text of the provider came through: %s", status, all)
 			}
 			kind := response.Err.Kind

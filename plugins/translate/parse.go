@@ -82,8 +82,9 @@ func (r *Request) CheckRemaining() (dropped []string, err error) {
 // parseOptions parses the output limit, sampling options, response format and reasoning settings.
 func (p *parser) parseOptions(o jsonObject, c *provider.Call) {
 	request := p.request
-	for _, n := range [...]int64{c.MaxOutput, o.takePositiveInt("max_tokens"), o.takePositiveInt("max_completion_tokens"),
-		o.takePositiveInt("max_output_tokens")} {
+	request.MaxOutput = max(c.MaxOutput, 0)
+	for _, name := range [...]string{"max_tokens", "max_completion_tokens", "max_output_tokens"} {
+		n := o.takePositiveInt(name)
 		if n > 0 && (request.MaxOutput == 0 || n < request.MaxOutput) {
 			request.MaxOutput = n
 		}
@@ -91,8 +92,8 @@ func (p *parser) parseOptions(o jsonObject, c *provider.Call) {
 	request.Temperature = o.takeNumber("temperature")
 	request.TopP = o.takeNumber("top_p")
 	request.TopK = o.takeNumber("top_k")
-	request.Stop = slices.DeleteFunc(append(o.takeStrings("stop"), o.takeStrings("stop_sequences")...),
-		func(s string) bool { return s == "" })
+	stops := append(o.takeStrings("stop"), o.takeStrings("stop_sequences")...)
+	request.Stop = slices.DeleteFunc(stops, func(s string) bool { return s == "" })
 	request.User = cmp.Or(o.takeString("safety_identifier"), o.takeString("user"), o.takeObject("metadata").takeString("user_id"))
 
 	config := o.takeObject("output_config")
