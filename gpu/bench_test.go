@@ -7,7 +7,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead/gpu/gputest"
 )
 
-func BenchmarkRoom(b *testing.B) {
+func BenchmarkTryFit(b *testing.B) {
 	inv := gpu.Inventory{GPUs: gputest.Devices("n1", "H200", "H200", "H200", "H200", "H200", "H200", "H200", "H200")}
 	var taken []gpu.Allocation
 	for range 20 {

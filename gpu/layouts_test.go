@@ -14,11 +14,12 @@ type slot struct {
 	profile string
 	id      int
 	start   int
-	memory  uint8 // a bit for each memory slice
+	memory  uint8 // bit set of memory slices
 }
 
-// spots are written out by hand: nothing here adds a start and a size.
-var spots = [...]slot{
+// referenceSlots lists the placements by hand, so that it shares no arithmetic with the code under
+// test.
+var referenceSlots = [...]slot{
 	{"1g.18gb", 0, 0, 0b0000_0001}, {"1g.18gb", 0, 1, 0b0000_0010}, {"1g.18gb", 0, 2, 0b0000_0100}, {"1g.18gb", 0, 3, 0b0000_1000},
 	{"1g.18gb", 0, 4, 0b0001_0000}, {"1g.18gb", 0, 5, 0b0010_0000}, {"1g.18gb", 0, 6, 0b0100_0000},
 	{"1g.35gb", 9, 0, 0b0000_0011}, {"1g.35gb", 9, 2, 0b0000_1100}, {"1g.35gb", 9, 4, 0b0011_0000}, {"1g.35gb", 9, 6, 0b1100_0000},
@@ -28,11 +29,11 @@ var spots = [...]slot{
 	{"7g.141gb", 4, 0, 0b1111_1111},
 }
 
-// layouts returns the memory in use and the spots of each way to cut a card.
-func layouts() (all []layout) {
-	for set := range 1 << len(spots) {
+// allLayouts returns every possible way to partition a GPU.
+func allLayouts() (all []layout) {
+	for set := range 1 << len(referenceSlots) {
 		var l layout
-		for i, s := range spots {
+		for i, s := range referenceSlots {
 			if set>>i&1 == 0 {
 				continue
 			}
@@ -55,9 +56,9 @@ type layout struct {
 	spots  []slot
 }
 
-// free returns the spots that fit beside what is in use.
-func free(memory uint8) (n int) {
-	for _, s := range spots {
+// countFreeSlots returns the number of placements that do not overlap the given memory slices.
+func countFreeSlots(memory uint8) (n int) {
+	for _, s := range referenceSlots {
 		if memory&s.memory == 0 {
 			n++
 		}
@@ -65,8 +66,8 @@ func free(memory uint8) (n int) {
 	return n
 }
 
-func TestAllLayouts(t *testing.T) {
-	all := layouts()
+func TestFitBlocksFewestPlacementsInEveryLayout(t *testing.T) {
+	all := allLayouts()
 	if len(all) != 723 {
 		t.Fatalf("%d layouts; want 723", len(all))
 	}
@@ -89,13 +90,13 @@ func TestAllLayouts(t *testing.T) {
 		if inv, err = sim.Inventory(t.Context()); err != nil {
 			t.Fatal(err)
 		}
-		// The oracle does not know the profile with media engines.
+		// The reference model does not include the profile with media engines.
 		inv.GPUs[0].Profiles = slices.DeleteFunc(slices.Clone(inv.GPUs[0].Profiles), func(p gpu.Profile) bool { return p.ID == 7 })
 
-		regret := map[string]int{} // the least one by profile
-		for _, s := range spots {
+		regret := map[string]int{} // fewest blocked placements for each profile
+		for _, s := range referenceSlots {
 			room := l.memory&s.memory == 0
-			if lost := free(l.memory) - free(l.memory|s.memory); room && (regret[s.profile] == 0 || lost < regret[s.profile]) {
+			if lost := countFreeSlots(l.memory) - countFreeSlots(l.memory|s.memory); room && (regret[s.profile] == 0 || lost < regret[s.profile]) {
 				regret[s.profile] = lost
 			}
 			made, err := sim.Ensure(t.Context(), place(s), 1)
@@ -111,7 +112,7 @@ func TestAllLayouts(t *testing.T) {
 				}
 			}
 		}
-		for _, s := range spots {
+		for _, s := range referenceSlots {
 			got, ok := gpu.TryFit(inv, nil, gpu.Request{Tenant: "t", Claim: "c", Profile: s.profile})
 			if ok != (regret[s.profile] > 0) {
 				t.Errorf("beside %v: %s: %v", l.spots, s.profile, ok)
@@ -119,8 +120,8 @@ func TestAllLayouts(t *testing.T) {
 			if !ok {
 				continue
 			}
-			i := slices.IndexFunc(spots[:], func(s slot) bool { return s.id == got.ID && s.start == got.Start })
-			if lost := free(l.memory) - free(l.memory|spots[i].memory); lost != regret[s.profile] {
+			i := slices.IndexFunc(referenceSlots[:], func(s slot) bool { return s.id == got.ID && s.start == got.Start })
+			if lost := countFreeSlots(l.memory) - countFreeSlots(l.memory|referenceSlots[i].memory); lost != regret[s.profile] {
 				t.Errorf("beside %v: %s at %d makes %d places impossible; another one only %d", l.spots, s.profile, got.Start, lost, regret[s.profile])
 			}
 		}

@@ -11,14 +11,14 @@ import (
 	"github.com/bulkhead-ai/bulkhead/gpu/gputest"
 )
 
-// naive tries everything.
-type naive struct {
+// bruteForce is a reference planner that tries every combination.
+type bruteForce struct {
 	cards []gpu.Device
 	on    []gpu.Allocation
 }
 
-// room reports whether w may be at p, beside all that is there.
-func (n *naive) room(w gpu.Request, card gpu.Device, p gpu.Profile, start int) bool {
+// hasRoom reports whether w can use the profile p at start, beside the existing allocations.
+func (n *bruteForce) hasRoom(w gpu.Request, card gpu.Device, p gpu.Profile, start int) bool {
 	mask := func(start, size int) uint { return (1<<size - 1) << start }
 	used, same := uint(0), 0
 	for _, t := range n.on {
@@ -36,12 +36,12 @@ func (n *naive) room(w gpu.Request, card gpu.Device, p gpu.Profile, start int) b
 	return used&mask(start, p.Size) == 0 && same < p.Max
 }
 
-// free returns all places that w could have.
-func (n *naive) free(w gpu.Request) (free []gpu.SlicePlacement) {
+// freePlacements returns all placements that w could have.
+func (n *bruteForce) freePlacements(w gpu.Request) (free []gpu.SlicePlacement) {
 	for _, c := range n.cards {
 		for _, p := range c.Profiles {
 			for _, start := range p.Starts {
-				if p.Name == w.Profile && n.room(w, c, p, start) {
+				if p.Name == w.Profile && n.hasRoom(w, c, p, start) {
 					free = append(free, gpu.SlicePlacement{Resources: w.Resources, GPU: c.UUID, Profile: p.Name, ID: p.ID, Start: start, Size: p.Size})
 				}
 			}
@@ -50,13 +50,13 @@ func (n *naive) free(w gpu.Request) (free []gpu.SlicePlacement) {
 	return free
 }
 
-// fits reports whether there are places for all wants together.
-func (n *naive) fits(wants []gpu.Request) bool {
+// fits reports whether there are placements for all wants together.
+func (n *bruteForce) fits(wants []gpu.Request) bool {
 	if len(wants) == 0 {
 		return true
 	}
-	for _, p := range n.free(wants[0]) {
-		with := naive{n.cards, append(slices.Clip(n.on), gpu.Allocation{Tenant: wants[0].Tenant, Exclusive: wants[0].Exclusive, SlicePlacement: p})}
+	for _, p := range n.freePlacements(wants[0]) {
+		with := bruteForce{n.cards, append(slices.Clip(n.on), gpu.Allocation{Tenant: wants[0].Tenant, Exclusive: wants[0].Exclusive, SlicePlacement: p})}
 		if with.fits(wants[1:]) {
 			return true
 		}
@@ -64,12 +64,12 @@ func (n *naive) fits(wants []gpu.Request) bool {
 	return false
 }
 
-// moves returns the smallest number of slices that must move before wants fit, or -1 if
-// there are more than three.
-func moves(inv gpu.Inventory, taken []gpu.Allocation, wants []gpu.Request) int {
+// fewestMoves returns the smallest number of slices that must move before wants fit, or -1 if that
+// exceeds three.
+func fewestMoves(inv gpu.Inventory, taken []gpu.Allocation, wants []gpu.Request) int {
 	best := -1
 	for set := range uint(1) << len(taken) {
-		n, all := naive{cards: inv.GPUs}, slices.Clone(wants)
+		n, all := bruteForce{cards: inv.GPUs}, slices.Clone(wants)
 		for i, t := range taken {
 			if set>>i&1 == 0 {
 				n.on = append(n.on, t)
@@ -84,8 +84,8 @@ func moves(inv gpu.Inventory, taken []gpu.Allocation, wants []gpu.Request) int {
 	return best
 }
 
-// Plan finds an arrangement whenever there is one, and never moves more than it must.
-func TestPlanIsExact(t *testing.T) {
+// Plan finds an arrangement whenever one exists, with the minimal number of moves.
+func TestPlanMatchesBruteForceSearch(t *testing.T) {
 	found := map[int]int{}
 	rapid.Check(t, func(t *rapid.T) {
 		inv := gpu.Inventory{Host: gpu.Resources{CPUMilli: 1 << 20, MemoryBytes: 1 << 50}}
@@ -94,7 +94,7 @@ func TestPlanIsExact(t *testing.T) {
 		next := func() gpu.Request {
 			for {
 				claim++
-				if w := draw(t, inv, claim); w.Profile != "" {
+				if w := drawRequest(t, inv, claim); w.Profile != "" {
 					return w
 				}
 			}
@@ -102,13 +102,13 @@ func TestPlanIsExact(t *testing.T) {
 		var taken []gpu.Allocation
 		for range rapid.IntRange(0, 9).Draw(t, "slices") {
 			w := next()
-			n := naive{cards: inv.GPUs, on: taken}
-			if free := n.free(w); len(free) > 0 && len(taken) < 6 {
+			n := bruteForce{cards: inv.GPUs, on: taken}
+			if free := n.freePlacements(w); len(free) > 0 && len(taken) < 6 {
 				taken = append(taken, gpu.Allocation{Tenant: w.Tenant, Claim: w.Claim, Exclusive: w.Exclusive, SlicePlacement: rapid.SampledFrom(free).Draw(t, "place")})
 			}
 		}
 		wants := []gpu.Request{next(), next()}[:rapid.IntRange(1, 2).Draw(t, "wants")]
-		want, got := moves(inv, taken, wants), -1
+		want, got := fewestMoves(inv, taken, wants), -1
 		if plan, err := gpu.Plan(inv, taken, wants); err == nil {
 			got = len(plan.Moves)
 		}
@@ -120,8 +120,8 @@ func TestPlanIsExact(t *testing.T) {
 	t.Log("plans by number of moves:", found)
 }
 
-// A slice of 10 GB takes two memory slices of the small card, and one of the large one.
-func TestPlanKnowsEachModel(t *testing.T) {
+// A slice of 10 GB takes two memory slices on the small GPU and one on the large GPU.
+func TestPlanUsesProfileSizesOfEachGPUModel(t *testing.T) {
 	inv := gpu.Inventory{GPUs: gputest.Devices("n1", "A100-40", "A100-80")}
 	slices.SortFunc(inv.GPUs, func(a, b gpu.Device) int { return int(a.MemoryBytes - b.MemoryBytes) })
 	small, large := inv.GPUs[0].UUID, inv.GPUs[1].UUID
@@ -143,8 +143,8 @@ func TestPlanKnowsEachModel(t *testing.T) {
 	}
 }
 
-// To empty a card, its slices must move to the other one, which another program uses, too.
-func TestPlanMovesAtMostThree(t *testing.T) {
+// To empty one GPU, its slices must move to the other, which another program also uses.
+func TestPlanMovesAtMostThreeSlices(t *testing.T) {
 	for full := range 2 {
 		inv := gpu.Inventory{GPUs: gputest.Devices("n1", "H200", "H200")}
 		inv.GPUs[1-full].Instances = []gpu.Instance{{ID: 1, Start: 0, Size: 2}}

@@ -12,7 +12,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead/gpu/gputest"
 )
 
-// node is a node whose claims come and go, with the cards that must bear it.
+// node is a simulated node with its GPUs and current allocations.
 type node struct {
 	sim      *gputest.Sim
 	freeHost gpu.Resources
@@ -29,7 +29,7 @@ func (n *node) inventory(t *rapid.T) gpu.Inventory {
 	return inv
 }
 
-// start creates a slice on the card, as the node would.
+// start creates a slice on the simulated GPU.
 func (n *node) start(t *rapid.T, w gpu.Request, p gpu.SlicePlacement) {
 	n.fence++
 	if p.Size > 0 {
@@ -58,8 +58,8 @@ func (n *node) stop(t *rapid.T, gone gpu.Allocation) {
 	}
 }
 
-// sound checks what no rule of the cards' own would show.
-func (n *node) sound(t *rapid.T) {
+// checkInvariants checks the rules that the simulated GPUs do not enforce themselves.
+func (n *node) checkInvariants(t *rapid.T) {
 	left := n.freeHost
 	for i, a := range n.taken {
 		left.CPUMilli -= a.CPUMilli
@@ -75,8 +75,8 @@ func (n *node) sound(t *rapid.T) {
 	}
 }
 
-// draw returns a want for one of the node's cards.
-func draw(t *rapid.T, inv gpu.Inventory, claim int) gpu.Request {
+// drawRequest returns a random request that one of the node's GPUs supports.
+func drawRequest(t *rapid.T, inv gpu.Inventory, claim int) gpu.Request {
 	w := gpu.Request{
 		Tenant: rapid.SampledFrom([]string{"fraud", "hr", "legal"}).Draw(t, "tenant"), Claim: fmt.Sprint("c", claim),
 		Resources: gpu.Resources{CPUMilli: rapid.Int64Range(1, 4).Draw(t, "cpu") * 1000, MemoryBytes: 1 << 30},
@@ -95,17 +95,18 @@ func draw(t *rapid.T, inv gpu.Inventory, claim int) gpu.Request {
 	return w
 }
 
-// Whatever comes and goes, the cards bear what Fit and Plan say.
-func plans(t *rapid.T) {
+// checkRandomPlans adds and removes random claims, and checks that the simulated GPUs accept every
+// result of Fit and Plan.
+func checkRandomPlans(t *rapid.T) {
 	models := rapid.SliceOfN(rapid.SampledFrom([]string{"A30", "A100-40", "H200"}), 1, 3).Draw(t, "models")
 	n := &node{sim: gputest.New("n1", models...), freeHost: gpu.Resources{CPUMilli: 24_000, MemoryBytes: 16 << 30}}
 	claims := 0
 	next := func(t *rapid.T) gpu.Request {
 		claims++
-		return draw(t, n.inventory(t), claims)
+		return drawRequest(t, n.inventory(t), claims)
 	}
 	t.Repeat(map[string]func(*rapid.T){
-		"": n.sound,
+		"": n.checkInvariants,
 		"claim": func(t *rapid.T) {
 			w := next(t)
 			p, err := gpu.Fit(n.inventory(t), n.taken, w)
@@ -140,6 +141,6 @@ func plans(t *rapid.T) {
 	})
 }
 
-func TestPlansCanBeCarriedOut(t *testing.T) { rapid.Check(t, plans) }
+func TestPlansCanBeCarriedOut(t *testing.T) { rapid.Check(t, checkRandomPlans) }
 
-func FuzzPlans(f *testing.F) { f.Fuzz(rapid.MakeFuzz(plans)) }
+func FuzzPlans(f *testing.F) { f.Fuzz(rapid.MakeFuzz(checkRandomPlans)) }

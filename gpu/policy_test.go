@@ -9,17 +9,15 @@ import (
 	"github.com/bulkhead-ai/bulkhead/gpu/gputest"
 )
 
-// crowd is a simulated demand: of 100 claims so many want each profile, and their slices last
-// long or short, as telephone calls do.
-type crowd struct {
+// simulatedDemand generates claims with a given mix of profiles and random lifetimes.
+type simulatedDemand struct {
 	inv    gpu.Inventory
 	choose func(r *rand.Rand, taken []gpu.Allocation, w gpu.Request) (gpu.SlicePlacement, bool)
-	load   float64 // slices that would run at a time if none were refused
+	load   float64 // mean number of concurrent slices if none were rejected
 }
 
-// refused returns the number of claims of n that found no place. The same crowd comes to each
-// way to choose.
-func (c *crowd) refused(n int) (refused int) {
+// countRejected returns how many of n claims found no placement. Every strategy gets the same claims.
+func (c *simulatedDemand) countRejected(n int) (refused int) {
 	demand, dice := rand.New(rand.NewPCG(1, 2)), rand.New(rand.NewPCG(3, 4))
 	type slice struct {
 		gpu.Allocation
@@ -51,31 +49,30 @@ func (c *crowd) refused(n int) (refused int) {
 	return refused
 }
 
-// The choice of a place is worth its lines: fewer claims are refused than by simpler ways.
-func TestLeastRegret(t *testing.T) {
+func TestFitRejectsFewerClaimsThanSimplerStrategies(t *testing.T) {
 	for _, node := range []struct {
 		cards  int
 		load   float64
-		random float64 // at most so many times as many as a random choice refuses
+		random float64 // highest allowed ratio of rejections to those of a random choice
 	}{{1, 2, 0.97}, {8, 20, 0.8}} {
 		inv := gpu.Inventory{GPUs: gputest.Devices("n1", slices.Repeat([]string{"H200"}, node.cards)...)}
-		least := crowd{inv, func(_ *rand.Rand, taken []gpu.Allocation, w gpu.Request) (gpu.SlicePlacement, bool) {
+		least := simulatedDemand{inv, func(_ *rand.Rand, taken []gpu.Allocation, w gpu.Request) (gpu.SlicePlacement, bool) {
 			return gpu.TryFit(inv, taken, w)
 		}, node.load}
 		pick := func(i func(r *rand.Rand, free int) int) func(*rand.Rand, []gpu.Allocation, gpu.Request) (gpu.SlicePlacement, bool) {
 			return func(r *rand.Rand, taken []gpu.Allocation, w gpu.Request) (gpu.SlicePlacement, bool) {
-				n := naive{inv.GPUs, taken}
-				free := n.free(w)
+				n := bruteForce{inv.GPUs, taken}
+				free := n.freePlacements(w)
 				if len(free) == 0 {
 					return gpu.SlicePlacement{}, false
 				}
 				return free[i(r, len(free))], true
 			}
 		}
-		first := crowd{inv, pick(func(*rand.Rand, int) int { return 0 }), node.load}
-		random := crowd{inv, pick((*rand.Rand).IntN), node.load}
+		first := simulatedDemand{inv, pick(func(*rand.Rand, int) int { return 0 }), node.load}
+		random := simulatedDemand{inv, pick((*rand.Rand).IntN), node.load}
 		const n = 10_000
-		l, f, r := least.refused(n), first.refused(n), random.refused(n)
+		l, f, r := least.countRejected(n), first.countRejected(n), random.countRejected(n)
 		t.Logf("%d cards: of %d claims least regret refuses %d, first fit %d, a random choice %d", node.cards, n, l, f, r)
 		if l >= f || float64(l) > node.random*float64(r) {
 			t.Errorf("least regret is no better")

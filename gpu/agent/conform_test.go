@@ -11,38 +11,38 @@ import (
 	"github.com/bulkhead-ai/bulkhead/gpu/gputest"
 )
 
-// conform checks that a driver keeps the promises of [gpu.Driver]. open returns one whose
-// node has a sound card in MIG mode, without instances, and the Sim that it changes; nil = it
-// changes something else, and what only a Sim can do is left out.
-func conform(t *testing.T, open func(*testing.T) (gpu.Driver, *gputest.Sim)) {
+// runConformance checks that a driver meets the contract of [gpu.Driver]. open returns a driver with
+// one healthy, empty GPU in MIG mode, and the Sim behind it. If that Sim is nil, the fault injection
+// tests are skipped.
+func runConformance(t *testing.T, open func(*testing.T) (gpu.Driver, *gputest.Sim)) {
 	for _, test := range []struct {
 		name string
 		sim  bool
-		run  func(*bench)
+		run  func(*driverFixture)
 	}{
-		{"inventory", false, (*bench).inventory},
-		{"every place", false, (*bench).everyPlace},
-		{"ensure twice is once", false, (*bench).twice},
-		{"what does not exist", false, (*bench).unsupported},
-		{"no room", false, (*bench).noRoom},
-		{"removal", false, (*bench).removal},
-		{"an older binding", false, (*bench).stale},
-		{"cancelled", false, (*bench).cancelled},
-		{"half an instance", true, (*bench).half},
-		{"an answer is lost", true, (*bench).lostAnswer},
-		{"in use", true, (*bench).inUse},
-		{"reboot", true, (*bench).reboot},
-		{"without the right", true, (*bench).denied},
-		{"a lost card", true, (*bench).lost},
-		{"events", true, (*bench).events},
+		{"inventory", false, (*driverFixture).testInventory},
+		{"every place", false, (*driverFixture).testEveryPlacement},
+		{"ensure twice is once", false, (*driverFixture).testEnsureIsIdempotent},
+		{"what does not exist", false, (*driverFixture).testUnsupportedPlacement},
+		{"no room", false, (*driverFixture).testFullGPU},
+		{"removal", false, (*driverFixture).testRemoval},
+		{"an older binding", false, (*driverFixture).testStaleFence},
+		{"cancelled", false, (*driverFixture).testCanceledContext},
+		{"half an instance", true, (*driverFixture).testPartialInstance},
+		{"an answer is lost", true, (*driverFixture).testLostResponse},
+		{"in use", true, (*driverFixture).testInstanceInUse},
+		{"reboot", true, (*driverFixture).testReboot},
+		{"without the right", true, (*driverFixture).testPermissionDenied},
+		{"a lost card", true, (*driverFixture).testFailedGPU},
+		{"events", true, (*driverFixture).testEvents},
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			d, s := open(t)
 			if test.sim && s == nil {
 				t.Skip("needs a driver with a Sim behind it")
 			}
-			b := &bench{T: t, d: d, sim: s}
-			for _, c := range b.look().GPUs {
+			b := &driverFixture{T: t, d: d, sim: s}
+			for _, c := range b.readInventory().GPUs {
 				if c.MIG && c.Fault == "" && b.card.UUID == "" {
 					b.card = c
 				}
@@ -55,15 +55,15 @@ func conform(t *testing.T, open func(*testing.T) (gpu.Driver, *gputest.Sim)) {
 	}
 }
 
-// bench is a driver under test and the card that the test may cut.
-type bench struct {
+// driverFixture holds the driver under test and the GPU that the test may partition.
+type driverFixture struct {
 	*testing.T
 	d    gpu.Driver
 	sim  *gputest.Sim
 	card gpu.Device
 }
 
-func (b *bench) look() gpu.Inventory {
+func (b *driverFixture) readInventory() gpu.Inventory {
 	b.Helper()
 	inv, err := b.d.Inventory(b.Context())
 	if err != nil {
@@ -72,10 +72,10 @@ func (b *bench) look() gpu.Inventory {
 	return inv
 }
 
-// now returns the card as it is now.
-func (b *bench) now() gpu.Device {
+// currentGPU returns the current state of the GPU.
+func (b *driverFixture) currentGPU() gpu.Device {
 	b.Helper()
-	for _, c := range b.look().GPUs {
+	for _, c := range b.readInventory().GPUs {
 		if c.UUID == b.card.UUID {
 			return c
 		}
@@ -84,26 +84,26 @@ func (b *bench) now() gpu.Device {
 	return gpu.Device{}
 }
 
-// is checks that these are the only instances of the card.
-func (b *bench) is(want ...gpu.Instance) {
+// wantInstances checks that the GPU has exactly these instances.
+func (b *driverFixture) wantInstances(want ...gpu.Instance) {
 	b.Helper()
 	same := func(a, b gpu.Instance) bool {
 		return a.ID == b.ID && a.Start == b.Start && a.Size == b.Size && a.UUID == b.UUID && slices.Equal(a.Devices, b.Devices)
 	}
 	slices.SortFunc(want, func(a, b gpu.Instance) int { return a.Start - b.Start })
-	if got := b.now().Instances; !slices.EqualFunc(got, want, same) {
+	if got := b.currentGPU().Instances; !slices.EqualFunc(got, want, same) {
 		b.Fatalf("the card has %+v; want %+v", got, want)
 	}
 }
 
-func (b *bench) refused(err, kind error) {
+func (b *driverFixture) wantError(err, kind error) {
 	b.Helper()
 	if !errors.Is(err, kind) {
 		b.Fatalf("got %v; want %v", err, kind)
 	}
 }
 
-func (b *bench) ensure(p gpu.SlicePlacement) gpu.Instance {
+func (b *driverFixture) ensure(p gpu.SlicePlacement) gpu.Instance {
 	b.Helper()
 	i, err := b.d.Ensure(b.Context(), p, 1)
 	if err != nil {
@@ -115,19 +115,19 @@ func (b *bench) ensure(p gpu.SlicePlacement) gpu.Instance {
 	return i
 }
 
-func (b *bench) remove(i gpu.Instance) {
+func (b *driverFixture) remove(i gpu.Instance) {
 	b.Helper()
-	if err := b.d.Remove(b.Context(), b.place(i), i.UUID, 1); err != nil {
+	if err := b.d.Remove(b.Context(), b.placementOf(i), i.UUID, 1); err != nil {
 		b.Fatal(err)
 	}
 }
 
-func (b *bench) place(i gpu.Instance) gpu.SlicePlacement {
+func (b *driverFixture) placementOf(i gpu.Instance) gpu.SlicePlacement {
 	return gpu.SlicePlacement{GPU: b.card.UUID, ID: i.ID, Start: i.Start, Size: i.Size}
 }
 
-// places returns all places of the card, those of one profile after the other.
-func (b *bench) places() (all []gpu.SlicePlacement) {
+// allPlacements returns all placements of the GPU, grouped by profile.
+func (b *driverFixture) allPlacements() (all []gpu.SlicePlacement) {
 	for _, p := range b.card.Profiles {
 		for _, start := range p.Starts {
 			all = append(all, gpu.SlicePlacement{GPU: b.card.UUID, Profile: p.Name, ID: p.ID, Start: start, Size: p.Size})
@@ -136,8 +136,8 @@ func (b *bench) places() (all []gpu.SlicePlacement) {
 	return all
 }
 
-func (b *bench) inventory() {
-	inv := b.look()
+func (b *driverFixture) testInventory() {
+	inv := b.readInventory()
 	if inv.Boot == "" || inv.Driver == "" || !slices.IsSortedFunc(inv.GPUs, func(a, b gpu.Device) int { return strings.Compare(a.UUID, b.UUID) }) {
 		b.Errorf("want a boot id, a version and cards in order: %+v", inv)
 	}
@@ -153,31 +153,31 @@ func (b *bench) inventory() {
 	}
 }
 
-func (b *bench) everyPlace() {
+func (b *driverFixture) testEveryPlacement() {
 	seen := map[string]bool{}
-	for _, p := range b.places() {
+	for _, p := range b.allPlacements() {
 		i := b.ensure(p)
 		if seen[i.UUID] {
 			b.Errorf("%s is used again", i.UUID)
 		}
 		seen[i.UUID] = true
-		b.is(i)
+		b.wantInstances(i)
 		b.remove(i)
-		b.is()
+		b.wantInstances()
 	}
 }
 
-func (b *bench) twice() {
-	p := b.places()[0]
+func (b *driverFixture) testEnsureIsIdempotent() {
+	p := b.allPlacements()[0]
 	i := b.ensure(p)
 	if again := b.ensure(p); again.UUID != i.UUID {
 		b.Errorf("%s became %s", i.UUID, again.UUID)
 	}
-	b.is(i)
+	b.wantInstances(i)
 }
 
-func (b *bench) unsupported() {
-	p := b.places()[0]
+func (b *driverFixture) testUnsupportedPlacement() {
+	p := b.allPlacements()[0]
 	for _, change := range []func(*gpu.SlicePlacement){
 		func(p *gpu.SlicePlacement) { p.Start = b.card.Memory },
 		func(p *gpu.SlicePlacement) { p.Start = -1 },
@@ -188,30 +188,30 @@ func (b *bench) unsupported() {
 		q := p
 		change(&q)
 		_, err := b.d.Ensure(b.Context(), q, 1)
-		b.refused(err, gpu.ErrUnsupported)
+		b.wantError(err, gpu.ErrUnsupported)
 	}
 	p.GPU = "GPU-unknown"
 	_, err := b.d.Ensure(b.Context(), p, 1)
-	b.refused(err, gpu.ErrAbsent)
-	b.is()
+	b.wantError(err, gpu.ErrAbsent)
+	b.wantInstances()
 }
 
-// noRoom creates one instance after the other, and tries all places beside each set.
-func (b *bench) noRoom() {
+// testFullGPU creates instances one by one and tries every placement after each.
+func (b *driverFixture) testFullGPU() {
 	var have []gpu.Instance
-	for _, p := range b.places() {
+	for _, p := range b.allPlacements() {
 		room := !slices.ContainsFunc(have, func(i gpu.Instance) bool { return p.Start < i.Start+i.Size && i.Start < p.Start+p.Size })
 		i, err := b.d.Ensure(b.Context(), p, 1)
 		if room != (err == nil) {
 			b.Fatalf("%+v beside %+v: %v", p, have, err)
 		}
 		if err != nil {
-			b.refused(err, gpu.ErrNoCapacity)
+			b.wantError(err, gpu.ErrNoCapacity)
 			continue
 		}
 		have = append(have, i)
 	}
-	b.is(have...)
+	b.wantInstances(have...)
 	for _, p := range b.card.Profiles {
 		if p.Max == 1 && len(p.Starts) > 1 {
 			b.remove(have[0])
@@ -220,44 +220,44 @@ func (b *bench) noRoom() {
 			b.ensure(at)
 			at.Start = have[1].Start
 			_, err := b.d.Ensure(b.Context(), at, 1)
-			b.refused(err, gpu.ErrNoCapacity)
+			b.wantError(err, gpu.ErrNoCapacity)
 			return
 		}
 	}
 }
 
-func (b *bench) removal() {
-	first, second := b.ensure(b.places()[0]), b.ensure(b.places()[1])
-	b.refused(b.d.Remove(b.Context(), b.place(first), second.UUID, 1), gpu.ErrStale)
-	b.refused(b.d.Remove(b.Context(), b.place(first), "", 1), gpu.ErrStale)
-	b.is(first, second)
+func (b *driverFixture) testRemoval() {
+	first, second := b.ensure(b.allPlacements()[0]), b.ensure(b.allPlacements()[1])
+	b.wantError(b.d.Remove(b.Context(), b.placementOf(first), second.UUID, 1), gpu.ErrStale)
+	b.wantError(b.d.Remove(b.Context(), b.placementOf(first), "", 1), gpu.ErrStale)
+	b.wantInstances(first, second)
 	b.remove(first)
 	b.remove(first)
-	b.is(second)
+	b.wantInstances(second)
 }
 
-func (b *bench) stale() {
-	p := b.places()[0]
+func (b *driverFixture) testStaleFence() {
+	p := b.allPlacements()[0]
 	i, err := b.d.Ensure(b.Context(), p, 7)
 	if err != nil {
 		b.Fatal(err)
 	}
 	_, err = b.d.Ensure(b.Context(), p, 6)
-	b.refused(err, gpu.ErrStale)
-	b.refused(b.d.Remove(b.Context(), p, i.UUID, 6), gpu.ErrStale)
-	b.is(i)
+	b.wantError(err, gpu.ErrStale)
+	b.wantError(b.d.Remove(b.Context(), p, i.UUID, 6), gpu.ErrStale)
+	b.wantInstances(i)
 	if err := b.d.Remove(b.Context(), p, i.UUID, 7); err != nil {
 		b.Error(err)
 	}
 }
 
-func (b *bench) cancelled() {
+func (b *driverFixture) testCanceledContext() {
 	ctx, cancel := context.WithCancel(b.Context())
 	cancel()
 	_, err := b.d.Inventory(ctx)
-	b.refused(err, context.Canceled)
-	_, err = b.d.Ensure(ctx, b.places()[0], 1)
-	b.refused(err, context.Canceled)
-	b.refused(b.d.Watch(ctx, func(gpu.Event) {}), context.Canceled)
-	b.is()
+	b.wantError(err, context.Canceled)
+	_, err = b.d.Ensure(ctx, b.allPlacements()[0], 1)
+	b.wantError(err, context.Canceled)
+	b.wantError(b.d.Watch(ctx, func(gpu.Event) {}), context.Canceled)
+	b.wantInstances()
 }

@@ -51,29 +51,30 @@ func frozenFile(t *testing.T, dir string) (thaw func()) {
 	return thaw
 }
 
-// stuckInKernel: what happens when the kernel's driver holds one agent after the other.
-func (n *node) stuckInKernel() {
+// testUnkillableAgents checks that the client stops starting agents while too many are stuck in the
+// kernel.
+func (n *node) testUnkillableAgents() {
 	if testing.Short() {
 		n.Skip("takes 20 seconds: -short")
 	}
 	thaw := frozenFile(n.T, n.dir)
-	n.fault("nvmlDeviceGetGpuInstances freeze")
+	n.injectFault("nvmlDeviceGetGpuInstances freeze")
 	for range maxStuck {
 		ctx, cancel := context.WithTimeout(n.Context(), time.Second)
 		_, err := n.Inventory(ctx)
 		cancel()
-		n.refused(err, gpu.ErrTimeout)
+		n.wantError(err, gpu.ErrTimeout)
 	}
-	if left := n.abandoned(); left != maxStuck {
+	if left := n.countStuck(); left != maxStuck {
 		n.Fatalf("%d agents count as stuck, want %d", left, maxStuck)
 	}
 	_, err := n.Inventory(n.Context())
-	n.refused(err, gpu.ErrTimeout)
-	n.fault("")
+	n.wantError(err, gpu.ErrTimeout)
+	n.injectFault("")
 	thaw()
 	for deadline := time.Now().Add(time.Minute); ; time.Sleep(10 * time.Millisecond) {
 		_, err := n.Inventory(n.Context())
-		left := n.abandoned()
+		left := n.countStuck()
 		if err == nil && left == 0 {
 			break
 		}
@@ -86,7 +87,7 @@ func (n *node) stuckInKernel() {
 	}
 }
 
-func (n *node) abandoned() int {
+func (n *node) countStuck() int {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	return n.stuck

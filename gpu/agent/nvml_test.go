@@ -17,21 +17,21 @@ import (
 	ll "github.com/landlock-lsm/go-landlock/landlock/syscall"
 )
 
-// rig is the real bulkhead-gpu over the library of testdata/nvml.c.
-type rig struct {
+// nvmlFixture runs the real bulkhead-gpu against the fake NVML library in testdata/nvml.c.
+type nvmlFixture struct {
 	program string
-	header  string // the folder of nvml.h
+	header  string // directory of nvml.h
 	library string
 }
 
-func newRig(t *testing.T) rig {
+func newNVMLFixture(t *testing.T) nvmlFixture {
 	t.Helper()
 	for _, tool := range []string{"gcc", "make"} {
 		if _, err := exec.LookPath(tool); err != nil {
 			t.Skip("bulkhead-gpu and its test library are built with it: ", err)
 		}
 	}
-	r := rig{program: filepath.Join(t.TempDir(), "bulkhead-gpu")}
+	r := nvmlFixture{program: filepath.Join(t.TempDir(), "bulkhead-gpu")}
 	module := output(t, "go", "list", "-m", "-f", "{{.Dir}}", "github.com/NVIDIA/go-nvml")
 	r.header = filepath.Join(strings.TrimSpace(module), "pkg", "nvml")
 	output(t, "make", "-C", "../..", "gpu", "GPU="+r.program)
@@ -51,7 +51,7 @@ func output(t *testing.T, name string, args ...string) string {
 }
 
 // compile builds the library without some of its functions.
-func (r rig) compile(t *testing.T, without ...string) string {
+func (r nvmlFixture) compile(t *testing.T, without ...string) string {
 	t.Helper()
 	lib := filepath.Join(t.TempDir(), "libnvidia-ml.so.1")
 	args := []string{"-Wall", "-Werror", "-Wno-deprecated-declarations", "-shared", "-fPIC", "-I", r.header, "-Wl,-soname,libnvidia-ml.so.1", "-o", lib, "testdata/nvml.c"}
@@ -62,17 +62,17 @@ func (r rig) compile(t *testing.T, without ...string) string {
 	return lib
 }
 
-// node is one node's library: its state and its faults.
+// node is a client whose fake NVML library has its own state and faults.
 type node struct {
 	*testing.T
 	*Client
 	dir string
 }
 
-func (r rig) node(t *testing.T, library string) *node {
+func (r nvmlFixture) node(t *testing.T, library string) *node {
 	t.Helper()
 	n := &node{T: t, dir: t.TempDir()}
-	n.fault("")
+	n.injectFault("")
 	if err := os.WriteFile(filepath.Join(n.dir, "frozen"), nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
@@ -80,15 +80,15 @@ func (r rig) node(t *testing.T, library string) *node {
 	return n
 }
 
-// fault tells the library what to do from now on; see testdata/nvml.c.
-func (n *node) fault(text string) {
+// injectFault sets the fault that the library simulates from now on; see testdata/nvml.c.
+func (n *node) injectFault(text string) {
 	n.Helper()
 	if err := os.WriteFile(filepath.Join(n.dir, "fault"), []byte(text), 0o600); err != nil {
 		n.Fatal(err)
 	}
 }
 
-func (n *node) cards() []gpu.Device {
+func (n *node) listGPUs() []gpu.Device {
 	n.Helper()
 	inv, err := n.Inventory(n.Context())
 	if err != nil {
@@ -100,7 +100,7 @@ func (n *node) cards() []gpu.Device {
 	return inv.GPUs
 }
 
-func (n *node) refused(err, kind error) {
+func (n *node) wantError(err, kind error) {
 	n.Helper()
 	if !errors.Is(err, kind) {
 		n.Fatalf("got %v, want %v", err, kind)
@@ -109,34 +109,34 @@ func (n *node) refused(err, kind error) {
 
 const h200 = "GPU-00000000-0000-4000-8000-000000000000"
 
-var place = gpu.SlicePlacement{GPU: h200, ID: 0, Start: 3, Size: 1}
+var testPlacement = gpu.SlicePlacement{GPU: h200, ID: 0, Start: 3, Size: 1}
 
-func TestNVML(t *testing.T) {
-	r := newRig(t)
+func TestNVMLDriverConformsAndSurvivesLibraryFaults(t *testing.T) {
+	r := newNVMLFixture(t)
 	t.Run("conforms", func(t *testing.T) {
-		conform(t, func(t *testing.T) (gpu.Driver, *gputest.Sim) { return r.node(t, r.library), nil })
+		runConformance(t, func(t *testing.T) (gpu.Driver, *gputest.Sim) { return r.node(t, r.library), nil })
 	})
 	for name, test := range map[string]func(*node){
-		"errors": (*node).errors, "half an instance": (*node).half, "hang": (*node).hang, "crash": (*node).crash,
-		"failed card": (*node).failedCard, "event": (*node).event, "confined": (*node).confined, "restarts": (*node).restarts,
-		"stuck in the kernel": (*node).stuckInKernel, "without a supervisor": (*node).orphan,
+		"errors": (*node).testErrorMapping, "half an instance": (*node).testPartialInstance, "hang": (*node).testHang, "crash": (*node).testCrash,
+		"failed card": (*node).testFailedGPU, "event": (*node).testEvents, "confined": (*node).testSandbox, "restarts": (*node).testRestarts,
+		"stuck in the kernel": (*node).testUnkillableAgents, "without a supervisor": (*node).testAgentExitsWithSupervisor,
 	} {
 		t.Run(name, func(t *testing.T) { test(r.node(t, r.library)) })
 	}
 	t.Run("missing functions", func(t *testing.T) {
 		n := r.node(t, r.compile(t, "nvmlDeviceCreateGpuInstanceWithPlacement", "nvmlDeviceGetUtilizationRates", "nvmlDeviceGetFieldValues", "nvmlEventSetCreate"))
-		if n.cards()[0].MIG {
+		if n.listGPUs()[0].MIG {
 			t.Error("a card that nobody can cut looks as if it were cut")
 		}
-		_, err := n.Ensure(t.Context(), place, 1)
-		n.refused(err, gpu.ErrUnsupported)
-		n.refused(n.Watch(t.Context(), nil), gpu.ErrUnsupported)
+		_, err := n.Ensure(t.Context(), testPlacement, 1)
+		n.wantError(err, gpu.ErrUnsupported)
+		n.wantError(n.Watch(t.Context(), nil), gpu.ErrUnsupported)
 		if load, err := n.Sample(t.Context(), []string{h200}); err != nil || load[0].MemoryBytes != 1<<30 || load[0].Busy != -1 {
 			t.Errorf("load: %+v, %v", load, err)
 		}
 		n = r.node(t, r.compile(t, "nvmlErrorString"))
 		_, err = n.Inventory(t.Context())
-		n.refused(err, gpu.ErrUnsupported)
+		n.wantError(err, gpu.ErrUnsupported)
 	})
 	t.Run("this machine", func(t *testing.T) {
 		c, err := Start(Config{Binary: r.program})
@@ -157,10 +157,10 @@ func TestNVML(t *testing.T) {
 			}
 		}
 	})
-	t.Run("not linked with -z now", func(t *testing.T) { notBoundAtStart(t, r.program) })
+	t.Run("not linked with -z now", func(t *testing.T) { checkLazyBinding(t, r.program) })
 }
 
-func (n *node) errors() {
+func (n *node) testErrorMapping() {
 	for fault, want := range map[string]error{
 		"nvmlDeviceCreateGpuInstanceWithPlacement 4":  gpu.ErrDenied,
 		"nvmlDeviceCreateGpuInstanceWithPlacement 23": gpu.ErrNoCapacity,
@@ -170,54 +170,55 @@ func (n *node) errors() {
 		"nvmlDeviceGetGpuInstances 4":                 gpu.ErrDenied,
 		"nvmlDeviceGetMigMode 10":                     gpu.ErrTimeout,
 	} {
-		n.fault(fault)
-		_, err := n.Ensure(n.Context(), place, 1)
-		n.refused(err, want)
+		n.injectFault(fault)
+		_, err := n.Ensure(n.Context(), testPlacement, 1)
+		n.wantError(err, want)
 	}
-	n.fault("nvmlDeviceCreateGpuInstanceWithPlacement slow")
-	if _, err := n.Ensure(n.Context(), place, 1); err != nil {
+	n.injectFault("nvmlDeviceCreateGpuInstanceWithPlacement slow")
+	if _, err := n.Ensure(n.Context(), testPlacement, 1); err != nil {
 		n.Error(err)
 	}
 }
 
-func (n *node) half() {
-	n.fault("nvmlGpuInstanceCreateComputeInstance 23")
-	_, err := n.Ensure(n.Context(), place, 1)
-	n.refused(err, gpu.ErrNoCapacity)
-	if have := n.cards()[0].Instances; len(have) != 1 || have[0].UUID != "" {
+func (n *node) testPartialInstance() {
+	n.injectFault("nvmlGpuInstanceCreateComputeInstance 23")
+	_, err := n.Ensure(n.Context(), testPlacement, 1)
+	n.wantError(err, gpu.ErrNoCapacity)
+	if have := n.listGPUs()[0].Instances; len(have) != 1 || have[0].UUID != "" {
 		n.Fatalf("want a GPU instance without a compute instance, got %+v", have)
 	}
-	n.fault("")
-	in, err := n.Ensure(n.Context(), place, 1)
+	n.injectFault("")
+	in, err := n.Ensure(n.Context(), testPlacement, 1)
 	if err != nil {
 		n.Fatal(err)
 	}
-	n.fault("nvmlComputeInstanceDestroy 19")
-	n.refused(n.Remove(n.Context(), place, in.UUID, 1), gpu.ErrInUse)
-	n.fault("nvmlGpuInstanceDestroy 19")
-	n.refused(n.Remove(n.Context(), place, in.UUID, 1), gpu.ErrInUse)
-	n.fault("")
-	if err := n.Remove(n.Context(), place, "", 1); err != nil || len(n.cards()[0].Instances) != 0 {
+	n.injectFault("nvmlComputeInstanceDestroy 19")
+	n.wantError(n.Remove(n.Context(), testPlacement, in.UUID, 1), gpu.ErrInUse)
+	n.injectFault("nvmlGpuInstanceDestroy 19")
+	n.wantError(n.Remove(n.Context(), testPlacement, in.UUID, 1), gpu.ErrInUse)
+	n.injectFault("")
+	if err := n.Remove(n.Context(), testPlacement, "", 1); err != nil || len(n.listGPUs()[0].Instances) != 0 {
 		n.Errorf("removal of what was left: %v", err)
 	}
 }
 
-func (n *node) hang() {
-	n.fault("nvmlDeviceGetGpuInstances hang")
+func (n *node) testHang() {
+	n.injectFault("nvmlDeviceGetGpuInstances hang")
 	ctx, cancel := context.WithTimeout(n.Context(), 200*time.Millisecond)
 	defer cancel()
 	_, err := n.Inventory(ctx)
-	n.refused(err, gpu.ErrTimeout)
-	if n.abandoned() != 0 || !strings.Contains(err.Error(), "killed") {
+	n.wantError(err, gpu.ErrTimeout)
+	if n.countStuck() != 0 || !strings.Contains(err.Error(), "killed") {
 		n.Errorf("the agent that hangs was left alive: %v", err)
 	}
-	n.fault("")
-	n.cards()
+	n.injectFault("")
+	n.listGPUs()
 }
 
-// orphan: an agent ends with its supervisor, even while the library hangs.
-func (n *node) orphan() {
-	n.fault("nvmlDeviceGetGpuInstances hang")
+// testAgentExitsWithSupervisor checks that an agent exits with its supervisor even while the library
+// hangs.
+func (n *node) testAgentExitsWithSupervisor() {
+	n.injectFault("nvmlDeviceGetGpuInstances hang")
 	cmd, in, _, err := n.startProcess()
 	if err != nil {
 		n.Fatal(err)
@@ -230,41 +231,41 @@ func (n *node) orphan() {
 	}
 }
 
-func (n *node) crash() {
-	n.fault("nvmlDeviceGetGpuInstances crash")
+func (n *node) testCrash() {
+	n.injectFault("nvmlDeviceGetGpuInstances crash")
 	_, err := n.Inventory(n.Context())
-	n.refused(err, gpu.ErrTimeout)
+	n.wantError(err, gpu.ErrTimeout)
 	if !strings.Contains(err.Error(), "segmentation fault") && !strings.Contains(err.Error(), "exit status 2") {
 		n.Errorf("the error does not say how the agent ended: %v", err)
 	}
-	n.fault("")
-	n.cards()
+	n.injectFault("")
+	n.listGPUs()
 }
 
-func (n *node) failedCard() {
-	n.fault("nvmlDeviceGetMemoryInfo 15")
-	for _, c := range n.cards() {
+func (n *node) testFailedGPU() {
+	n.injectFault("nvmlDeviceGetMemoryInfo 15")
+	for _, c := range n.listGPUs() {
 		if c.Fault == "" || c.Model == "" {
 			n.Errorf("a lost card is %+v", c)
 		}
 	}
-	n.fault("nvmlDeviceGetCount_v2 28")
-	for _, c := range n.cards() {
+	n.injectFault("nvmlDeviceGetCount_v2 28")
+	for _, c := range n.listGPUs() {
 		if c.Fault == "" || c.Model == "" {
 			n.Errorf("a card that the driver does not find again is %+v", c)
 		}
 	}
 	n.lastInventory = gpu.Inventory{} // as in a new supervisor
 	_, err := n.Inventory(n.Context())
-	n.refused(err, gpu.ErrLost)
-	n.fault("nvmlDeviceGetGpuInstances 4")
-	if c := n.cards(); c[0].Fault == "" || c[1].Fault != "" {
+	n.wantError(err, gpu.ErrLost)
+	n.injectFault("nvmlDeviceGetGpuInstances 4")
+	if c := n.listGPUs(); c[0].Fault == "" || c[1].Fault != "" {
 		n.Errorf("without the right to see instances the cards are %+v", c)
 	}
 }
 
-func (n *node) event() {
-	n.fault("xid 79")
+func (n *node) testEvents() {
+	n.injectFault("xid 79")
 	ctx, cancel := context.WithCancel(n.Context())
 	defer cancel()
 	err := n.Watch(ctx, func(e gpu.Event) {
@@ -273,13 +274,13 @@ func (n *node) event() {
 		}
 		cancel()
 	})
-	n.refused(err, context.Canceled)
+	n.wantError(err, context.Canceled)
 }
 
-// confined lets the library try what it must not reach, and could before.
-func (n *node) confined() {
-	n.fault("nvmlDeviceGetMigMode escape")
-	c := n.cards()[0]
+// testSandbox makes the library try to reach files and sockets that the sandbox forbids.
+func (n *node) testSandbox() {
+	n.injectFault("nvmlDeviceGetMigMode escape")
+	c := n.listGPUs()[0]
 	if _, err := ll.LandlockGetABIVersion(); err != nil && strings.Contains(c.Fault, "NVML 2") {
 		n.Skip("no Landlock here: only sockets are refused")
 	}
@@ -288,16 +289,17 @@ func (n *node) confined() {
 	}
 }
 
-func (n *node) restarts() {
+func (n *node) testRestarts() {
 	began := time.Now()
 	for range 100 {
-		n.cards()
+		n.listGPUs()
 	}
 	n.Logf("an agent and its answer: %v", time.Since(began)/100)
 }
 
-// notBoundAtStart: the program names functions that only the driver's library has.
-func notBoundAtStart(t *testing.T, program string) {
+// checkLazyBinding checks that the program does not resolve NVML symbols at startup, which would fail
+// without a driver.
+func checkLazyBinding(t *testing.T, program string) {
 	f, err := elf.Open(program)
 	if err != nil {
 		t.Fatal(err)

@@ -14,8 +14,8 @@ import (
 	"github.com/bulkhead-ai/bulkhead/gpu/gputest"
 )
 
-// relayEnv makes this test program an agent whose driver lives in the test: it passes bytes on
-// to the socket of this name. So the process can die and the cards stay.
+// relayEnv names the environment variable that makes the test binary act as an agent that relays to
+// the given socket. The driver then lives in the test, so its state survives the agent's death.
 const relayEnv = "AGENT_RELAY"
 
 func TestMain(m *testing.M) {
@@ -38,9 +38,9 @@ func relay(path string) {
 	_, _ = io.Copy(driver, os.Stdin)
 }
 
-// overSim starts a client whose agents all serve one Sim. The agent that serves the call of the
-// moment dies when die is called.
-func overSim(t *testing.T, s *gputest.Sim) (c *Client, die func() error) {
+// startWithSim starts a client whose agents all use the Sim s. die kills the agent that serves the
+// current call.
+func startWithSim(t *testing.T, s *gputest.Sim) (c *Client, die func() error) {
 	t.Helper()
 	dir, err := os.MkdirTemp("", "agent") // the path of a socket must be short
 	if err != nil {
@@ -94,7 +94,7 @@ func start(t *testing.T, cfg Config) *Client {
 func TestSimConforms(t *testing.T) {
 	for _, model := range gputest.Models() {
 		t.Run(model, func(t *testing.T) {
-			conform(t, func(*testing.T) (gpu.Driver, *gputest.Sim) {
+			runConformance(t, func(*testing.T) (gpu.Driver, *gputest.Sim) {
 				s := gputest.New("n1", model)
 				return s, s
 			})
@@ -103,19 +103,18 @@ func TestSimConforms(t *testing.T) {
 }
 
 func TestSimBehindAnAgentConforms(t *testing.T) {
-	conform(t, func(t *testing.T) (gpu.Driver, *gputest.Sim) {
+	runConformance(t, func(t *testing.T) (gpu.Driver, *gputest.Sim) {
 		s := gputest.New("n1", "H200")
-		c, _ := overSim(t, s)
+		c, _ := startWithSim(t, s)
 		return c, s
 	})
 }
 
-// TestKilledAtEveryStep: whatever a dying agent has left, the next Ensure makes it whole, once.
-func TestKilledAtEveryStep(t *testing.T) {
+func TestEnsureRecoversFromAgentKilledAtAnyStep(t *testing.T) {
 	for _, step := range []gputest.Step{gputest.CreateGI, gputest.CreateCI, gputest.Respond} {
 		t.Run(string(step), func(t *testing.T) {
 			s := gputest.New("n1", "H200")
-			c, die := overSim(t, s)
+			c, die := startWithSim(t, s)
 			inv, err := c.Inventory(t.Context())
 			if err != nil {
 				t.Fatal(err)
@@ -137,9 +136,9 @@ func TestKilledAtEveryStep(t *testing.T) {
 	}
 }
 
-func TestNewAgentKnowsTheFence(t *testing.T) {
+func TestFenceIsEnforcedAcrossAgentProcesses(t *testing.T) {
 	s := gputest.New("n1", "H200")
-	c, _ := overSim(t, s)
+	c, _ := startWithSim(t, s)
 	p := gpu.SlicePlacement{GPU: gputest.Devices("n1", "H200")[0].UUID, Start: 0, Size: 1}
 	if _, err := c.Ensure(t.Context(), p, 9); err != nil {
 		t.Fatal(err)
@@ -150,11 +149,11 @@ func TestNewAgentKnowsTheFence(t *testing.T) {
 	}
 }
 
-func TestNothingToStart(t *testing.T) {
+func TestStartReportsMissingProgramAsAbsent(t *testing.T) {
 	if _, err := Start(Config{Binary: filepath.Join(t.TempDir(), "bulkhead-gpu")}); !errors.Is(err, gpu.ErrAbsent) {
 		t.Errorf("no program: %v", err)
 	}
-	c, _ := overSim(t, gputest.New("n1", "A30"))
+	c, _ := startWithSim(t, gputest.New("n1", "A30"))
 	if err := c.Close(); err != nil {
 		t.Fatal(err)
 	}

@@ -11,7 +11,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead/gpu/gputest"
 )
 
-func TestAnswers(t *testing.T) {
+func TestReadResponsesRejectsMalformedOutput(t *testing.T) {
 	for _, c := range []struct{ name, in, want string }{
 		{"good", `{"inventory":{"boot":"b"}}`, ""},
 		{"none", "", "EOF"},
@@ -31,8 +31,7 @@ func TestAnswers(t *testing.T) {
 	}
 }
 
-// TestDevices: a server is given what the library names, so that must be a node of a GPU.
-func TestDevices(t *testing.T) {
+func TestOnlyNVIDIADeviceFilesAreAccepted(t *testing.T) {
 	for path, good := range map[string]bool{
 		"/dev/nvidia0": true, "/dev/nvidia-caps/nvidia-cap3": true,
 		"/dev/sda": false, "/etc/shadow": false, "/dev/nvidia-caps/../sda": false, "dev/nvidia0": false,
@@ -43,7 +42,7 @@ func TestDevices(t *testing.T) {
 	}
 }
 
-// FuzzServe gives the agent's half whatever a broken supervisor could send: it answers or ends.
+// FuzzServe checks that Serve responds or returns for any input.
 func FuzzServe(f *testing.F) {
 	for _, verb := range []string{verbInventory, verbEnsure, verbRemove, verbSample, "other"} {
 		f.Add([]byte(`{"verb":"` + verb + `"}`))
@@ -54,8 +53,8 @@ func FuzzServe(f *testing.F) {
 	})
 }
 
-// FuzzAnswer gives the supervisor's half what a library that took the agent over could send.
-func FuzzAnswer(f *testing.F) {
+// FuzzReadResponses checks that the supervisor survives any output of a compromised agent.
+func FuzzReadResponses(f *testing.F) {
 	f.Add([]byte(`{"kind":"lost","err":"x"}`))
 	f.Add([]byte(`{"event":{"card":"GPU-1"}}{"inventory":{"boot":"b"}}`))
 	f.Fuzz(func(t *testing.T, in []byte) {

@@ -17,9 +17,9 @@ const (
 	second = "GPU-22222222-0000-4000-8000-000000000000"
 )
 
-// machine is a folder with the driver's files in proc, and stand-ins for the programs that come
-// with the driver.
-func machine(t *testing.T) Host {
+// newFakeHost returns a Host in a temporary directory with the driver's proc files and stubs of its
+// programs.
+func newFakeHost(t *testing.T) Host {
 	t.Helper()
 	if os.Geteuid() != 0 {
 		t.Skip("only root can make device nodes")
@@ -68,8 +68,8 @@ func write(t *testing.T, path, text string, mode os.FileMode) {
 	}
 }
 
-func TestPrepare(t *testing.T) {
-	h := machine(t)
+func TestPrepareCreatesDeviceFilesIdempotently(t *testing.T) {
+	h := newFakeHost(t)
 	out := h.Out.(*bytes.Buffer)
 	if err := h.Prepare(); errors.Is(err, unix.EPERM) {
 		t.Skip("this root cannot make device nodes: ", err)
@@ -108,8 +108,8 @@ func TestPrepare(t *testing.T) {
 	}
 }
 
-func TestHeldCard(t *testing.T) {
-	h := machine(t)
+func TestPrepareReportsGPUThatCannotEnterMIGMode(t *testing.T) {
+	h := newFakeHost(t)
 	write(t, filepath.Join(strings.Split(os.Getenv("PATH"), ":")[0], "held"), "", 0o600)
 	if err := h.Prepare(); errors.Is(err, unix.EPERM) {
 		t.Skip("this root cannot make device nodes: ", err)
@@ -121,16 +121,16 @@ func TestHeldCard(t *testing.T) {
 	}
 }
 
-func TestOtherNumbers(t *testing.T) {
-	h := machine(t)
+func TestPrepareRejectsUnexpectedCapabilityNumbers(t *testing.T) {
+	h := newFakeHost(t)
 	write(t, filepath.Join(h.Root, "proc/driver/nvidia-caps/mig-minors"), "gpu0/gi14/ci7/access 999\n", 0o600)
 	if err := h.Prepare(); err == nil || !strings.Contains(err.Error(), `"999", not 137`) {
 		t.Errorf("a driver with another table: %v", err)
 	}
 }
 
-func TestNoDriver(t *testing.T) {
-	h := machine(t)
+func TestPrepareFailsWithoutDriver(t *testing.T) {
+	h := newFakeHost(t)
 	write(t, filepath.Join(h.Root, "proc/devices"), "Character devices:\n  1 mem\n", 0o600)
 	write(t, filepath.Join(strings.Split(os.Getenv("PATH"), ":")[0], "modprobe"), "#!/bin/sh\necho no module; exit 1\n", 0o700)
 	if err := h.Prepare(); !errors.Is(err, ErrNoDriver) {

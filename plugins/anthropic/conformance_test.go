@@ -9,18 +9,18 @@ import (
 	"github.com/bulkhead-ai/bulkhead/plugins/provider"
 )
 
-func TestConformanceLinkedIn(t *testing.T) {
+func TestLinkedAdapterConforms(t *testing.T) {
 	plugintest.Run(t, func(*testing.T) provider.Adapter { return anthropic.New() }, options())
 }
 
-func TestConformancePlugin(t *testing.T) {
+func TestPluginConforms(t *testing.T) {
 	bin := plugintest.Build(t, "github.com/bulkhead-ai/bulkhead/plugins/anthropic/bulkhead-provider-anthropic")
 	a := plugintest.Start(t, plugintest.Config(t, bin))
 	plugintest.Run(t, func(*testing.T) provider.Adapter { return a }, options())
 }
 
-// The answers are those of platform.claude.com/docs/en/build-with-claude/streaming and
-// .../prompt-caching, with pauses and blocks that nobody knows.
+// These responses follow platform.claude.com/docs/en/build-with-claude/streaming and
+// .../prompt-caching, with added pings and unknown block types.
 const (
 	plain = `{"id":"msg_01XFDUDYJgAACzvnptvVoYEL","type":"message","role":"assistant","model":"claude-opus-4-7","content":[{"type":"text","text":"Hello!"}],` +
 		`"stop_reason":"end_turn","stop_sequence":null,"usage":{"input_tokens":12,"cache_creation_input_tokens":248,"cache_read_input_tokens":1800,` +

@@ -16,10 +16,9 @@ import (
 
 type object = map[string]any
 
-// TestSameConversation: a request of Messages, written as a chat and back, still says the same.
-func TestSameConversation(t *testing.T) {
+func TestConversationSurvivesRoundTripThroughChat(t *testing.T) {
 	for seed := range uint64(500) {
-		body, err := json.Marshal(conversation(rand.New(rand.NewPCG(seed, 1))))
+		body, err := json.Marshal(randomConversation(rand.New(rand.NewPCG(seed, 1))))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -32,15 +31,16 @@ func TestSameConversation(t *testing.T) {
 		if err != nil {
 			t.Fatalf("%v\n%s\n%s", err, body, chat.Body)
 		}
-		want, got := said(t, body), said(t, back.Body)
+		want, got := normalizedContent(t, body), normalizedContent(t, back.Body)
 		if !reflect.DeepEqual(got, want) {
 			t.Fatalf("seed %d\n%s\n%s\n%s\ngot  %+v\nwant %+v", seed, body, chat.Body, back.Body, got, want)
 		}
 	}
 }
 
-// said returns what a request of Messages says, without the places where it says so.
-func said(t *testing.T, body []byte) (out object) {
+// normalizedContent returns the content of a Messages request in a form that ignores equivalent
+// spellings.
+func normalizedContent(t *testing.T, body []byte) (out object) {
 	t.Helper()
 	turn, err := translate.ParseRequest(&provider.Call{Endpoint: bulkhead.Messages, Body: body})
 	if err != nil {
@@ -71,8 +71,8 @@ func strip(v any) {
 	}
 }
 
-// conversation returns a random request of what both APIs can say.
-func conversation(r *rand.Rand) object {
+// randomConversation returns a random request that both APIs can express.
+func randomConversation(r *rand.Rand) object {
 	word := func() string { return fmt.Sprintf("w%d <é😀> \"%d\"\n", r.IntN(1000), r.IntN(9)) }
 	text := func() object { return object{"type": "text", "text": word()} }
 	var messages, results []object

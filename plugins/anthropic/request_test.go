@@ -15,8 +15,8 @@ import (
 	"github.com/bulkhead-ai/bulkhead/plugins/sse"
 )
 
-// ask returns the request for the provider, or the name of the field that is refused.
-func ask(t *testing.T, c provider.Call) (r *provider.Request, refused string) {
+// translateCall returns the upstream request, or the name of the rejected field.
+func translateCall(t *testing.T, c provider.Call) (r *provider.Request, refused string) {
 	t.Helper()
 	r, err := anthropic.New().Request(t.Context(), &c)
 	var e *bulkhead.Error
@@ -29,8 +29,7 @@ func ask(t *testing.T, c provider.Call) (r *provider.Request, refused string) {
 	return r, ""
 }
 
-// TestPass: requests of Messages keep every byte but for what must change.
-func TestPass(t *testing.T) {
+func TestMessagesRequestPassesThroughUnchanged(t *testing.T) {
 	const body = ` {"model" : "m", "max_tokens":5000,"system":[{"type":"text","text":"\u00e9<b>","cache_control":{"type":"ephemeral"}}], "messages":[{"role":"user","content":[{"type":"new_block","x":1.50}]}],"thinking":{"type":"enabled","budget_tokens":2048},"context_management":{"edits":[]}}`
 	for name, c := range map[string]struct {
 		call    provider.Call
@@ -56,29 +55,28 @@ func TestPass(t *testing.T) {
 		},
 	} {
 		c.call.Endpoint, c.call.Model, c.call.Body = bulkhead.Messages, "claude-opus-4-7", []byte(body)
-		r, _ := ask(t, c.call)
+		r, _ := translateCall(t, c.call)
 		want := strings.NewReplacer(append(c.change, `"m"`, `"claude-opus-4-7"`)...).Replace(body)
 		if string(r.Body) != want || r.Path != "/v1/messages" || !maps.Equal(r.Header, c.header) || !slices.Equal(r.Changed, c.changed) || !r.Verbatim {
 			t.Errorf("%s: %s %s\n%v %q", name, r.Path, r.Body, r.Header, r.Changed)
 		}
 	}
-	r, _ := ask(t, provider.Call{Endpoint: bulkhead.Messages, Body: []byte(body), Options: map[string]string{"without": "x,context_management"}})
+	r, _ := translateCall(t, provider.Call{Endpoint: bulkhead.Messages, Body: []byte(body), Options: map[string]string{"without": "x,context_management"}})
 	if strings.Contains(string(r.Body), "context_management") || !slices.Equal(r.Changed, []string{"context_management"}) {
 		t.Errorf("%s %q", r.Body, r.Changed)
 	}
-	r, _ = ask(t, provider.Call{Endpoint: bulkhead.Messages, Body: []byte(`{"model":"m"}`), MaxOutput: 7})
+	r, _ = translateCall(t, provider.Call{Endpoint: bulkhead.Messages, Body: []byte(`{"model":"m"}`), MaxOutput: 7})
 	if string(r.Body) != `{"max_tokens":7,"model":""}` {
 		t.Errorf("without a ceiling: %s", r.Body)
 	}
-	r, _ = ask(t, provider.Call{Endpoint: bulkhead.CountTokens, Model: "x", Body: []byte(`{"model":"m"}`)})
+	r, _ = translateCall(t, provider.Call{Endpoint: bulkhead.CountTokens, Model: "x", Body: []byte(`{"model":"m"}`)})
 	if r.Path != "/v1/messages/count_tokens" || string(r.Body) != `{"model":"x"}` {
 		t.Errorf("%s %s", r.Path, r.Body)
 	}
 }
 
-// TestTranslated: what clients of OpenAI's APIs ask for, in the words of Messages, or the field
-// that is refused. Each row has what stands in the request beside a short chat.
-func TestTranslated(t *testing.T) {
+// Each row holds the fields that are added to a short chat request.
+func TestOpenAIRequestIsTranslatedOrRejectedByField(t *testing.T) {
 	const hi, tools = `"messages":[{"role":"user","content":"hi"}]`, `,"tools":[{"type":"function","function":{"name":"a.b","parameters":{"type":"object","properties":{}}}},{"type":"function","function":{"name":"c"}}]`
 	const declared = `"tools":[{"input_schema":{"type":"object","properties":{}},"name":"a_0x2Eb"},{"input_schema":{"type":"object"},"name":"c"}]`
 	called := func(result string) string {
@@ -120,7 +118,7 @@ func TestTranslated(t *testing.T) {
 			`"model":"claude-opus-4-7","tool_choice":{"type":"none"},"tools":[{"input_schema":{"type":"object"},"name":"none"}]`, ""},
 		{"picture in a result", "claude-opus-4-7", called(`[{"type":"image_url","image_url":{"url":"data:image/png;base64,aGk="}}]`), `"content":[{"source":{"data":"aGk=","media_type":"image/png","type":"base64"},"type":"image"}]`, ""},
 	} {
-		r, refused := ask(t, provider.Call{Endpoint: bulkhead.ChatCompletions, Model: c.model, Body: []byte(`{"model":"m",` + c.body + `}`)})
+		r, refused := translateCall(t, provider.Call{Endpoint: bulkhead.ChatCompletions, Model: c.model, Body: []byte(`{"model":"m",` + c.body + `}`)})
 		if refused != c.refused {
 			t.Errorf("%s: %q is refused, want %q", c.name, refused, c.refused)
 		} else if refused == "" && (!strings.Contains(string(r.Body), c.want) || r.Verbatim) {
@@ -129,9 +127,7 @@ func TestTranslated(t *testing.T) {
 	}
 }
 
-// TestThinkingComesBack: thinking goes back as it came, whole or hidden, in front of the calls;
-// that of another provider is left out.
-func TestThinkingComesBack(t *testing.T) {
+func TestThinkingIsSentBackUnchanged(t *testing.T) {
 	const events = start + thinks + `data: {"type":"content_block_start","index":1,"content_block":{"type":"redacted_thinking","data":"ZGF0YQ=="}}
 
 data: {"type":"content_block_stop","index":1}
@@ -150,21 +146,19 @@ data: {"type":"content_block_stop","index":1}
 	completed := sse.ParseEvent(d.Terminal) // of several events the last data counts
 	output := string(rawjson.Find(rawjson.Find(completed.Data[strings.LastIndex(string(completed.Data), "\n")+1:], "response"), "output"))
 	body := `{"model":"m","input":[{"role":"user","content":"hi"},{"type":"reasoning","summary":[],"encrypted_content":"gAAAA"},` + strings.Trim(output, "[]") + `,{"role":"user","content":"go on"}]}`
-	r, refused := ask(t, provider.Call{Endpoint: bulkhead.Responses, Model: "claude-opus-4-7", Body: []byte(body)})
+	r, refused := translateCall(t, provider.Call{Endpoint: bulkhead.Responses, Model: "claude-opus-4-7", Body: []byte(body)})
 	want := `{"signature":"EqQBCgIYAhIM1gbcDa9GJwZA2b3h","thinking":"The user wants the weather in San Francisco.","type":"thinking"},{"data":"ZGF0YQ==","type":"redacted_thinking"}`
 	if refused != "" || !strings.Contains(string(r.Body), want) || strings.Contains(string(r.Body), "gAAAA") {
 		t.Errorf("%q %+v\nfrom %s", refused, r, body)
 	}
 }
 
-// TestNamesComeBack: whatever a client calls its tools, Anthropic takes the names, tells them apart,
-// and the client gets its own back.
-func TestNamesComeBack(t *testing.T) {
+func TestToolNamesAreEscapedReversibly(t *testing.T) {
 	taken := map[string]string{}
 	for _, name := range []string{"a.b", "a_b", "a_0x2Eb", "a 0x2Eb", "a+b", "a%2Bb", "a~b", "_0x", "_0x5F0x", "%", "é😀", "a/b", "a:b", strings.Repeat("f", 65)} {
 		quoted := rawjson.Quote(name)
 		c := provider.Call{Endpoint: bulkhead.ChatCompletions, Model: "claude-opus-4-7", Body: []byte(`{"model":"m","messages":[{"role":"user","content":"hi"}],"tools":[{"type":"function","function":{"name":` + quoted + `}}]}`)}
-		r, refused := ask(t, c)
+		r, refused := translateCall(t, c)
 		if refused != "" {
 			t.Fatalf("%s: %s is refused", name, refused)
 		}
@@ -184,11 +178,10 @@ func TestNamesComeBack(t *testing.T) {
 	}
 }
 
-// TestForeignThinking: what another provider has signed is left out, however a client writes JSON.
-func TestForeignThinking(t *testing.T) {
+func TestThinkingOfOtherProvidersIsRemoved(t *testing.T) {
 	for _, space := range []string{"", " "} {
 		body := strings.ReplaceAll(`{"messages":~[{"role":~"assistant","content":~[{"type":~"thinking","thinking":~"x","signature":~"gemini_a"},{"type":~"text","text":~"hi"}]}]}`, "~", space)
-		if r, _ := ask(t, provider.Call{Endpoint: bulkhead.Messages, Body: []byte(body)}); strings.Contains(string(r.Body), "gemini_") || !strings.Contains(string(r.Body), "hi") {
+		if r, _ := translateCall(t, provider.Call{Endpoint: bulkhead.Messages, Body: []byte(body)}); strings.Contains(string(r.Body), "gemini_") || !strings.Contains(string(r.Body), "hi") {
 			t.Errorf("%s", r.Body)
 		}
 	}

@@ -24,13 +24,12 @@ func open(t testing.TB, e bulkhead.Endpoint, body string) provider.Stream {
 
 func event(data string) string { return "event: x\ndata: " + data + "\n\n" }
 
-// delta is an event with a piece of block 0.
+// delta returns a delta event for block 0.
 func delta(kind, field, text string) string {
 	return event(fmt.Sprintf(`{"type":"content_block_delta","index":0,"delta":{"type":%q,%q:%q}}`, kind, field, text))
 }
 
-// TestRelay: what reaches clients of Messages, what is held back, and what a stream has cost.
-func TestRelay(t *testing.T) {
+func TestMessagesStreamPassesThroughWithUsage(t *testing.T) {
 	const unknown = "event: new\r\ndata: {\"type\":\"new\",\"x\" : 1}\r\n\r\n"
 	const stop = "event: message_stop\ndata: {\"type\":\"message_stop\"}\n\n"
 	overloaded := event(`{"type":"error","error":{"type":"overloaded_error","message":"Overloaded"}}`)
@@ -67,8 +66,7 @@ func TestRelay(t *testing.T) {
 	}
 }
 
-// TestChat: what clients of Chat Completions understand of a stream. Its parts are joined.
-func TestChat(t *testing.T) {
+func TestStreamIsTranslatedToChatChunks(t *testing.T) {
 	tool := event(`{"type":"content_block_start","index":0,"content_block":{"type":"tool_use","id":"t","name":"a_0x2Eb","input":{}}}`)
 	block := event(`{"type":"content_block_stop","index":0}`)
 	for _, c := range []struct{ name, in, text, arguments, finish string }{

@@ -22,7 +22,7 @@ func tool(name string) string {
 	return `,"tools":[{"type":"function","function":{"name":"` + name + `","parameters":{"type":"object","properties":{"a":{"$ref":"#"}}}}}]`
 }
 
-func TestRequest(t *testing.T) {
+func TestRequestIsTranslatedToConverseOrRejectedByField(t *testing.T) {
 	for _, c := range []struct {
 		name     string
 		endpoint bulkhead.Endpoint
@@ -68,8 +68,7 @@ func TestRequest(t *testing.T) {
 	}
 }
 
-// TestReasoning: each maker has a field of its own, and Amazon refuses those of others.
-func TestReasoning(t *testing.T) {
+func TestReasoningUsesFieldOfModelVendor(t *testing.T) {
 	for _, c := range [][3]string{ // model, more of the request, additionalModelRequestFields
 		{"global.amazon.nova-2-lite-v1:0", `"reasoning_effort":"xhigh"`, `{"reasoningConfig":{"maxReasoningEffort":"high","type":"enabled"}}`},
 		{"global.amazon.nova-2-lite-v1:0", `"reasoning_effort":"high","max_tokens":9`, `{"reasoningConfig":{"maxReasoningEffort":"medium","type":"enabled"}}`},
@@ -89,7 +88,7 @@ func TestReasoning(t *testing.T) {
 	}
 }
 
-func TestPath(t *testing.T) {
+func TestModelIDIsEscapedInPath(t *testing.T) {
 	for model, want := range map[string]string{
 		"amazon.nova-pro-v1:0": "/model/amazon.nova-pro-v1%3A0/converse-stream",
 		"arn:aws:bedrock:eu-west-1:1:application-inference-profile/a": "/model/arn%3Aaws%3Abedrock%3Aeu-west-1%3A1%3Aapplication-inference-profile%2Fa/converse-stream",
@@ -101,8 +100,7 @@ func TestPath(t *testing.T) {
 	}
 }
 
-// TestUsageComesLast: an answer is not whole before its metadata.
-func TestUsageComesLast(t *testing.T) {
+func TestStreamIsIncompleteUntilMetadataEvent(t *testing.T) {
 	s, err := bedrock.New().Stream(t.Context(), &provider.Call{Endpoint: bulkhead.ChatCompletions, Stream: true, Body: []byte("{" + hi + "}")})
 	if err != nil {
 		t.Fatal(err)
@@ -117,7 +115,7 @@ func TestUsageComesLast(t *testing.T) {
 	}
 }
 
-func TestException(t *testing.T) {
+func TestExceptionBecomesFailure(t *testing.T) {
 	for name, want := range map[string]bulkhead.Code{
 		"throttlingException": "upstream_rate_limited", "serviceUnavailableException": "upstream_overloaded", "modelStreamErrorException": "upstream_error",
 		"validationException": "upstream_invalid_request", "modelTimeoutException": "upstream_timeout", "tomorrowException": "upstream_error",

@@ -14,9 +14,7 @@ import (
 
 const claude = "eu.anthropic.claude-opus-4-5-v1:0"
 
-// TestClaude: what Anthropic's clients send reaches Claude as it is, but for what InvokeModel
-// wants elsewhere.
-func TestClaude(t *testing.T) {
+func TestMessagesRequestIsWrappedForInvokeModel(t *testing.T) {
 	c := provider.Call{
 		Endpoint: bulkhead.Messages, Model: claude, Stream: true, Header: map[string]string{"Anthropic-Beta": "claude-code-20250219, effort-2025-11-24, context-1m-2025-08-07"},
 		Body: []byte(`{"model":"alias","max_tokens":9, "messages":[{"role":"user","content":[{"type":"unheard_of","x":1.50}]}],"stream":true}`),
@@ -28,8 +26,7 @@ func TestClaude(t *testing.T) {
 	}
 }
 
-// TestBetasAreTexts: they get into the body, where a client's header writes nothing else.
-func TestBetasAreTexts(t *testing.T) {
+func TestBetaHeaderCannotInjectJSON(t *testing.T) {
 	c := provider.Call{Endpoint: bulkhead.Messages, Model: claude, Header: map[string]string{"Anthropic-Beta": `x"],"model_id":["y`}, Options: map[string]string{"betas": ""}, Body: []byte(`{"max_tokens":9}`)}
 	r, err := bedrock.New().Request(t.Context(), &c)
 	if err != nil || rawjson.Find(r.Body, "model_id") != nil || !strings.Contains(string(r.Body), `"anthropic_beta":["x\"]","\"model_id\":[\"y"]`) {
@@ -37,9 +34,9 @@ func TestBetasAreTexts(t *testing.T) {
 	}
 }
 
-// claudes are answers in the form of docs.aws.amazon.com/bedrock/latest/APIReference, the
-// operations InvokeModel and InvokeModelWithResponseStream.
-func claudes() (list []plugintest.Exchange) {
+// claudeExchanges returns InvokeModel and InvokeModelWithResponseStream responses that follow
+// docs.aws.amazon.com/bedrock/latest/APIReference.
+func claudeExchanges() (list []plugintest.Exchange) {
 	for _, e := range []bulkhead.Endpoint{bulkhead.ChatCompletions, bulkhead.Responses, bulkhead.Messages} {
 		plain, stream := plugintest.Sample(e, false), plugintest.Sample(e, true)
 		plain.Model, stream.Model = claude, claude
@@ -49,7 +46,7 @@ func claudes() (list []plugintest.Exchange) {
 			Usage:    &bulkhead.Usage{Input: 11, Output: 5},
 		}, plugintest.Exchange{
 			Name: "claude " + string(e[:4]) + " stream", Call: stream, Secret: `"bytes"`,
-			Upstream: packed(
+			Upstream: chunkEvents(
 				`{"type":"message_start","message":{"id":"msg_bdrk_2","type":"message","role":"assistant","content":[],"usage":{"input_tokens":11,"output_tokens":1}}}`,
 				`{"type":"content_block_start","index":0,"content_block":{"type":"text","text":""}}`,
 				`{"type":"content_block_delta","index":0,"delta":{"type":"text_delta","text":"Hello there, how are you?"}}`,
@@ -62,15 +59,15 @@ func claudes() (list []plugintest.Exchange) {
 	return list
 }
 
-// packed are the payloads of chunks, padded as Amazon does it.
-func packed(payloads ...string) (out string) {
+// chunkEvents wraps payloads in chunk events, padded as Bedrock does.
+func chunkEvents(payloads ...string) (out string) {
 	for _, p := range payloads {
 		out += events("chunk", `{"bytes":"`+base64.StdEncoding.EncodeToString([]byte(p))+`","p":"abcdefgh"}`)
 	}
 	return out
 }
 
-func TestClaudeException(t *testing.T) {
+func TestExceptionInClaudeStreamBecomesFailure(t *testing.T) {
 	for _, e := range []bulkhead.Endpoint{bulkhead.ChatCompletions, bulkhead.Messages} {
 		c := plugintest.Sample(e, true)
 		c.Model = claude

@@ -9,20 +9,20 @@ import (
 	"github.com/bulkhead-ai/bulkhead/plugins/provider"
 )
 
-func TestConformanceLinkedIn(t *testing.T) {
+func TestLinkedAdapterConforms(t *testing.T) {
 	plugintest.Run(t, func(*testing.T) provider.Adapter { return bedrock.New() }, options())
 }
 
-func TestConformancePlugin(t *testing.T) {
+func TestPluginConforms(t *testing.T) {
 	bin := plugintest.Build(t, "github.com/bulkhead-ai/bulkhead/plugins/bedrock/bulkhead-provider-bedrock")
 	a := plugintest.Start(t, plugintest.Config(t, bin))
 	plugintest.Run(t, func(*testing.T) provider.Adapter { return a }, options())
 }
 
-// options are answers in the form of docs.aws.amazon.com/bedrock/latest/APIReference, the
-// operations Converse and ConverseStream.
+// options returns Converse and ConverseStream exchanges that follow
+// docs.aws.amazon.com/bedrock/latest/APIReference.
 func options() plugintest.Options {
-	o := plugintest.Options{UsageField: "inputTokens", Exchanges: claudes()}
+	o := plugintest.Options{UsageField: "inputTokens", Exchanges: claudeExchanges()}
 	for _, e := range []bulkhead.Endpoint{bulkhead.ChatCompletions, bulkhead.Responses, bulkhead.Messages} {
 		o.Exchanges = append(o.Exchanges, plugintest.Exchange{
 			Name: string(e[:4]) + " plain", Call: plugintest.Sample(e, false),
@@ -44,7 +44,7 @@ func options() plugintest.Options {
 	return o
 }
 
-// events are frames as the worker hands them on: names and payloads.
+// events formats pairs of event name and payload as the worker passes them to the adapter.
 func events(list ...string) (out string) {
 	for i := 0; i < len(list); i += 2 {
 		out += "event: " + list[i] + "\ndata: " + list[i+1] + "\n\n"

@@ -19,8 +19,8 @@ import (
 	"github.com/bulkhead-ai/bulkhead/plugins/rawjson"
 )
 
-// ask returns what the client gets for each time that the adapter emits something.
-func ask(ctx context.Context, c *provider.Call) (status int, answers []string, err error) {
+// runCall returns the client's bytes for each call of the adapter's emit function.
+func runCall(ctx context.Context, c *provider.Call) (status int, answers []string, err error) {
 	stream, err := New().Stream(ctx, c)
 	if err != nil {
 		return 0, nil, err
@@ -49,7 +49,7 @@ func prompt(text string, stream bool) *provider.Call {
 	}
 }
 
-func TestSwitches(t *testing.T) {
+func TestDirectivesControlResponse(t *testing.T) {
 	for _, c := range []struct {
 		text   string
 		stream bool
@@ -68,14 +68,14 @@ func TestSwitches(t *testing.T) {
 		{"a b c d [[echo cut=2]]", false, 0, 0, ErrCut, ""},
 		{"a [[echo unclosed", false, 200, 1, nil, "unclosed"},
 	} {
-		status, events, err := ask(t.Context(), prompt(c.text, c.stream))
+		status, events, err := runCall(t.Context(), prompt(c.text, c.stream))
 		if status != c.status || len(events) != c.events || !errors.Is(err, c.err) || !strings.Contains(strings.Join(events, ""), c.holds) {
 			t.Errorf("%q: status %d, %d events, %v: %q", c.text, status, len(events), err, events)
 		}
 	}
 }
 
-func TestBadSwitches(t *testing.T) {
+func TestInvalidDirectivesAreRejected(t *testing.T) {
 	for _, text := range []string{"[[echo nonsense=1]]", "[[echo latency=-1s]]", "[[echo chunks=x]]", "[[echo fail=200]]", "[[echo tokens=99999999]]"} {
 		if _, err := New().Request(t.Context(), prompt(text, false)); bulkhead.AsError(err).Kind != bulkhead.InvalidRequest {
 			t.Errorf("%s: %v", text, err)
@@ -91,30 +91,29 @@ func TestBadSwitches(t *testing.T) {
 func TestDirectivesOnlyWhereAllowed(t *testing.T) {
 	c := prompt("a [[echo fail=503]]", false)
 	c.Options = nil
-	if status, events, err := ask(t.Context(), c); status != 200 || err != nil || !strings.Contains(events[0], "[[echo fail=503]]") {
+	if status, events, err := runCall(t.Context(), c); status != 200 || err != nil || !strings.Contains(events[0], "[[echo fail=503]]") {
 		t.Errorf("%d, %v, %q", status, err, events)
 	}
 }
 
-func TestTimes(t *testing.T) {
+func TestLatencyAndDelayAreApplied(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		begun := time.Now()
-		_, _, err := ask(t.Context(), prompt("a b c d [[echo latency=1s delay=10ms]]", true))
+		_, _, err := runCall(t.Context(), prompt("a b c d [[echo latency=1s delay=10ms]]", true))
 		if d := time.Since(begun); err != nil || d != time.Second+30*time.Millisecond {
 			t.Errorf("%v, %v", d, err)
 		}
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
 		begun = time.Now()
-		_, events, err := ask(ctx, prompt("a b c d [[echo hang=2]]", true))
+		_, events, err := runCall(ctx, prompt("a b c d [[echo hang=2]]", true))
 		if d := time.Since(begun); !errors.Is(err, context.DeadlineExceeded) || d != time.Minute || len(events) != 2 {
 			t.Errorf("hang: %v, %v, %d events", d, err, len(events))
 		}
 	})
 }
 
-// The ceiling holds, usage is exact and the same request gets the same bytes.
-func TestCeilings(t *testing.T) {
+func TestOutputLimitIsHonoredDeterministically(t *testing.T) {
 	bodies := map[bulkhead.Endpoint]string{
 		bulkhead.ChatCompletions: `{"messages":[{"role":"user","content":[{"type":"text","text":"a b"},{"type":"text","text":"c  d"}]}]}`,
 		bulkhead.Completions:     `{"prompt":"a b c  d"}`,
@@ -124,8 +123,8 @@ func TestCeilings(t *testing.T) {
 	for _, limit := range []int64{0, 1, 3, 4, 9} {
 		for e, body := range bodies {
 			c := &provider.Call{Endpoint: e, Model: "m", MaxOutput: limit, Body: []byte(body)}
-			_, one, err := ask(t.Context(), c)
-			_, two, _ := ask(t.Context(), c)
+			_, one, err := runCall(t.Context(), c)
+			_, two, _ := runCall(t.Context(), c)
 			if err != nil || one[0] != two[0] || !json.Valid([]byte(one[0])) {
 				t.Fatalf("%s: %v, %q, %q", e, err, one, two)
 			}
@@ -134,7 +133,7 @@ func TestCeilings(t *testing.T) {
 				if limit > 0 {
 					want.Output = min(limit, 4)
 				}
-				if u := usage(t, c); u == nil || *u != want {
+				if u := usageOf(t, c); u == nil || *u != want {
 					t.Errorf("%s, stream %t, ceiling %d: %+v", e, c.Stream, limit, u)
 				}
 			}
@@ -142,8 +141,8 @@ func TestCeilings(t *testing.T) {
 	}
 }
 
-// usage returns what the answer to c has cost.
-func usage(t *testing.T, c *provider.Call) (u *bulkhead.Usage) {
+// usageOf returns the usage of the response to c.
+func usageOf(t *testing.T, c *provider.Call) (u *bulkhead.Usage) {
 	stream, err := New().Stream(t.Context(), c)
 	if err != nil {
 		t.Fatal(err)
@@ -164,8 +163,7 @@ func usage(t *testing.T, c *provider.Call) (u *bulkhead.Usage) {
 	return u
 }
 
-// TestToolLoop: an agent that sends the result of the call gets it as the answer.
-func TestToolLoop(t *testing.T) {
+func TestToolResultIsEchoed(t *testing.T) {
 	c := &provider.Call{Endpoint: bulkhead.Messages, Options: map[string]string{"tool": "1"}}
 	ask1 := `{"tools":[{"name":"f"}],"messages":[{"role":"user","content":"a b"}`
 	for body, want := range map[string]string{
@@ -173,15 +171,13 @@ func TestToolLoop(t *testing.T) {
 		ask1 + `,{"role":"assistant","content":[{"type":"tool_use","id":"1","name":"f","input":{}}]},{"role":"user","content":[{"type":"tool_result","tool_use_id":"1","content":"c"}]}]}`: `"text":"c"`,
 	} {
 		c.Body = []byte(body)
-		if _, answers, err := ask(t.Context(), c); err != nil || !strings.Contains(answers[0], want) {
+		if _, answers, err := runCall(t.Context(), c); err != nil || !strings.Contains(answers[0], want) {
 			t.Errorf("%s: %s, %v", body, answers, err)
 		}
 	}
 }
 
-// TestFormats: an answer has the format that the request wants, at both endpoints, also
-// where a schema contains itself.
-func TestFormats(t *testing.T) {
+func TestResponseMatchesRequestedSchema(t *testing.T) {
 	const schema = `{"type":"object","properties":{"a":{"type":"string"},"n":{"type":["integer","null"],"minimum":3},"e":{"enum":["x","y"]},` +
 		`"l":{"type":"array","items":{"$ref":"#/$defs/item"},"minItems":2},"c":{"anyOf":[{"const":false},{"type":"null"}]}},"$defs":{"item":{"type":"string"}}}`
 	const tree = `{"$ref":"#/$defs/t","$defs":{"t":{"type":"object","properties":{"next":{"anyOf":[{"$ref":"#/$defs/t"},{"type":"null"}]},"all":{"type":"array","items":{"$ref":"#"}}}}}}`
@@ -207,7 +203,7 @@ func TestFormats(t *testing.T) {
 	}
 }
 
-func TestPieces(t *testing.T) {
+func TestChunksJoinToOriginalText(t *testing.T) {
 	for _, text := range []string{"", " ", "a", "  a  b\n", "é ö ü", "one two three four five"} {
 		for chunks := range 9 {
 			r := &response{text: text}
@@ -219,11 +215,11 @@ func TestPieces(t *testing.T) {
 	}
 }
 
-func TestEmbeddingForms(t *testing.T) {
+func TestEmbeddingsAcceptEveryInputForm(t *testing.T) {
 	var vectors [2][]float32
 	for i, format := range []string{"float", "base64"} {
 		c := &provider.Call{Endpoint: bulkhead.Embeddings, Model: "m", Body: []byte(`{"input":"x","dimensions":5,"encoding_format":"` + format + `"}`)}
-		_, out, err := ask(t.Context(), c)
+		_, out, err := runCall(t.Context(), c)
 		if err != nil {
 			t.Fatal(err)
 		}

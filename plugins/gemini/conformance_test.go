@@ -9,17 +9,18 @@ import (
 	"github.com/bulkhead-ai/bulkhead/plugins/provider"
 )
 
-func TestConformanceLinkedIn(t *testing.T) {
+func TestLinkedAdapterConforms(t *testing.T) {
 	plugintest.Run(t, func(*testing.T) provider.Adapter { return gemini.New() }, options())
 }
 
-func TestConformancePlugin(t *testing.T) {
+func TestPluginConforms(t *testing.T) {
 	bin := plugintest.Build(t, "github.com/bulkhead-ai/bulkhead/plugins/gemini/bulkhead-provider-gemini")
 	a := plugintest.Start(t, plugintest.Config(t, bin))
 	plugintest.Run(t, func(*testing.T) provider.Adapter { return a }, options())
 }
 
-// options are answers in the form of ai.google.dev/api/generate-content and ai.google.dev/api/embeddings.
+// options returns exchanges that follow ai.google.dev/api/generate-content and
+// ai.google.dev/api/embeddings.
 func options() plugintest.Options {
 	o := plugintest.Options{UsageField: "promptTokenCount", Exchanges: []plugintest.Exchange{{
 		Name: "embeddings", Call: plugintest.Sample(bulkhead.Embeddings, false),

@@ -15,12 +15,12 @@ const (
 	call = `{"role":"assistant","tool_calls":[{"id":"a","type":"function","function":{"name":"f","arguments":"{\"x\":1}"}},{"id":"b","type":"function","function":{"name":"g","arguments":""}}]}`
 )
 
-func TestRequest(t *testing.T) {
+func TestRequestIsTranslatedOrRejectedByField(t *testing.T) {
 	for _, c := range []struct {
 		name, model string
 		endpoint    bulkhead.Endpoint
 		body        string // a JSON object's members
-		want        string // pieces of the request, between blanks; or the field at fault
+		want        string // space-separated fragments of the request, or the rejected field
 	}{
 		{"limits", "gemini-2.5-flash", "", hi + `,"max_tokens":9,"temperature":1.5,"top_p":0.5,"stop":"x","seed":3,"presence_penalty":0.5`,
 			`"maxOutputTokens":9 "temperature":1.5 "topP":0.5 "stopSequences":["x"] "seed":3 "presencePenalty":0.5`},
@@ -71,7 +71,7 @@ func TestRequest(t *testing.T) {
 	}
 }
 
-func TestPath(t *testing.T) {
+func TestPathDependsOnVertexOption(t *testing.T) {
 	c := provider.Call{Endpoint: bulkhead.ChatCompletions, Model: "gemini-3-pro", Body: []byte("{" + hi + "}"), Stream: true}
 	r, err := gemini.New().Request(t.Context(), &c)
 	if err != nil || r.Path != "/models/gemini-3-pro:streamGenerateContent" || r.Query != "alt=sse" {
@@ -84,9 +84,9 @@ func TestPath(t *testing.T) {
 	}
 }
 
-func TestAnswer(t *testing.T) {
+func TestResponseIsTranslatedOrBecomesFailure(t *testing.T) {
 	for _, c := range []struct {
-		name, reply, want string // a piece of the answer, or the code of its failure
+		name, reply, want string // want is a fragment of the response, or the failure's code
 		usage             bulkhead.Usage
 	}{
 		{"each class", `{"candidates":[{"content":{"parts":[{"text":"a"}]},"finishReason":"MAX_TOKENS"}],"usageMetadata":{"promptTokenCount":100,"cachedContentTokenCount":40,"toolUsePromptTokenCount":7,` +
@@ -110,7 +110,7 @@ func TestAnswer(t *testing.T) {
 	}
 }
 
-func TestEmbeddings(t *testing.T) {
+func TestEmbeddingsAreTranslated(t *testing.T) {
 	c := provider.Call{Endpoint: bulkhead.Embeddings, Model: "m", Body: []byte(`{"model":"alias","input":"a","encoding_format":"base64"}`)}
 	for upstream, want := range map[string]string{
 		`{"embeddings":[{"values":[0.5,-1.25]}]}`: `{"embedding":"AAAAPwAAoL8=","index":0,"object":"embedding"}],"model":"alias"`, // 0x3f000000 and 0xbfa00000, the last byte first

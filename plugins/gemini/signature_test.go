@@ -12,9 +12,9 @@ import (
 	"github.com/bulkhead-ai/bulkhead/plugins/rawjson"
 )
 
-// TestSignature has the conversation of ai.google.dev/gemini-api/docs/thought-signatures, with
-// a client that keeps nothing of a call but its id, name and arguments.
-func TestSignature(t *testing.T) {
+// The conversation is that of ai.google.dev/gemini-api/docs/thought-signatures, with a client that
+// keeps only the ID, name and arguments of a call.
+func TestThoughtSignatureSurvivesInCallID(t *testing.T) {
 	first := `{"candidates":[{"content":{"role":"model","parts":[` +
 		`{"functionCall":{"name":"check_flight","args":{"flight":"AA100"}},"thoughtSignature":"<Signature A+/=>"},` +
 		`{"functionCall":{"name":"book_taxi","args":{"time":"10 AM"}}}]},"finishReason":"STOP"}]}`
@@ -77,8 +77,7 @@ func TestSignature(t *testing.T) {
 	}
 }
 
-// TestTextSignature: signatures come with text, too, and on an empty text at the end.
-func TestTextSignature(t *testing.T) {
+func TestThoughtSignatureOnTextIsPreserved(t *testing.T) {
 	c := provider.Call{Endpoint: bulkhead.Messages, Model: "gemini-3-pro", Body: []byte(`{"max_tokens":9,` + hi + "}")}
 	a, err := gemini.New().Response(t.Context(), &c, &provider.UpstreamResponse{Status: 200, Body: []byte(
 		`{"candidates":[{"content":{"parts":[{"text":"so","thought":true},{"text":"a","thoughtSignature":"s1"},{"text":"","thoughtSignature":"s2"}]},"finishReason":"STOP"}]}`)})

@@ -19,10 +19,10 @@ import (
 	"github.com/bulkhead-ai/bulkhead/plugins/provider"
 )
 
-// The test binary is its own plugin: with an argument it plays one.
+// TestMain makes the test binary act as a plugin if it is given a role as its argument.
 func TestMain(m *testing.M) {
 	if len(os.Args) == 2 && strings.HasPrefix(os.Args[1], "play=") {
-		play(strings.TrimPrefix(os.Args[1], "play="))
+		runFakePlugin(strings.TrimPrefix(os.Args[1], "play="))
 		return
 	}
 	goleak.VerifyTestMain(m)
@@ -34,8 +34,7 @@ func config(t *testing.T, role string) host.Config {
 	return cfg
 }
 
-// A plugin that does not become one is refused, whatever it does instead.
-func TestStartRefused(t *testing.T) {
+func TestStartFailsIfHandshakeIsInvalid(t *testing.T) {
 	for role, want := range map[string]string{
 		"exit":        "plugin",
 		"noise":       "Unrecognized remote plugin message",
@@ -81,7 +80,7 @@ func TestStartRefused(t *testing.T) {
 	}
 }
 
-func TestOnlyItsEnvironment(t *testing.T) {
+func TestPluginDoesNotInheritEnvironment(t *testing.T) {
 	t.Setenv("MY_SECRET", "x")
 	cfg := config(t, "liar")
 	launch := cfg.Launch
@@ -96,8 +95,7 @@ func TestOnlyItsEnvironment(t *testing.T) {
 	plugintest.Start(t, cfg)
 }
 
-// Every lie of a running plugin is a plugin_error, or is made harmless.
-func TestLies(t *testing.T) {
+func TestInvalidRepliesAreRejectedOrSanitized(t *testing.T) {
 	a := plugintest.Start(t, config(t, "liar"))
 	call := func(lie string) *provider.Call {
 		return &provider.Call{Endpoint: bulkhead.ChatCompletions, Model: lie, Body: []byte(`{}`)}
@@ -127,7 +125,7 @@ func TestLies(t *testing.T) {
 	}
 }
 
-func TestStreamLies(t *testing.T) {
+func TestInvalidDeltasAreRejectedOrSanitized(t *testing.T) {
 	a := plugintest.Start(t, config(t, "liar"))
 	for _, lie := range []string{"stream-flood", "stream-partial", "stream-output", "stream-error"} {
 		s, err := a.Stream(t.Context(), &provider.Call{Model: lie})
@@ -166,7 +164,7 @@ func TestCrashFailsOnlyCallsInFlight(t *testing.T) {
 	}
 }
 
-func TestHangIsEnded(t *testing.T) {
+func TestHungPluginIsRestarted(t *testing.T) {
 	cfg := config(t, "liar")
 	cfg.CallTimeout = 2 * time.Second // the next call must fit
 	a := plugintest.Start(t, cfg)
@@ -178,7 +176,7 @@ func TestHangIsEnded(t *testing.T) {
 	}
 }
 
-func TestCancelledCallIsTheCallers(t *testing.T) {
+func TestCanceledCallIsNotAPluginError(t *testing.T) {
 	a := plugintest.Start(t, config(t, "liar"))
 	ctx, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
 	defer cancel()
@@ -190,8 +188,7 @@ func TestCancelledCallIsTheCallers(t *testing.T) {
 	}
 }
 
-// A crash loop uses up the starts of a minute and then fails without a process.
-func TestStartsAreBounded(t *testing.T) {
+func TestCrashLoopExhaustsRestartLimit(t *testing.T) {
 	launches := 0
 	cfg := config(t, "liar")
 	launch := cfg.Launch
@@ -212,7 +209,7 @@ func TestStartsAreBounded(t *testing.T) {
 	}
 }
 
-func TestClosed(t *testing.T) {
+func TestCallsFailAfterClose(t *testing.T) {
 	cfg := config(t, "liar")
 	a, err := host.Start(context.Background(), cfg)
 	if err != nil {
@@ -231,7 +228,7 @@ func TestClosed(t *testing.T) {
 	}
 }
 
-func TestConnectFails(t *testing.T) {
+func TestStartFailsIfConnectFails(t *testing.T) {
 	cfg := config(t, "liar")
 	cfg.StartTimeout = time.Second
 	cfg.Connect = func(context.Context, string) (net.Conn, error) { return nil, os.ErrPermission }
@@ -268,7 +265,7 @@ func TestOutputIsLoggedSafely(t *testing.T) {
 	}
 }
 
-// waitFor waits for what another process does; it only bounds a hang.
+// waitFor polls until ok returns true. Its timeout only keeps a failed test from hanging.
 func waitFor(t *testing.T, ok func() bool) {
 	t.Helper()
 	deadline := time.Now().Add(30 * time.Second)
@@ -280,8 +277,7 @@ func waitFor(t *testing.T, ok func() bool) {
 	}
 }
 
-// A plugin ends by itself when the pipe to its worker is gone.
-func TestPluginEndsWithItsWorker(t *testing.T) {
+func TestPluginExitsWhenWorkerPipeCloses(t *testing.T) {
 	cfg := config(t, "liar")
 	launch := cfg.Launch
 	var l *host.Launched

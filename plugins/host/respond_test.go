@@ -15,8 +15,8 @@ import (
 	"github.com/bulkhead-ai/bulkhead/plugins/provider"
 )
 
-// started is a liar and the means to kill it as an outsider would.
-func started(t *testing.T) (a *host.Adapter, kill func()) {
+// startFaultyPlugin starts a faultyAdapter as a plugin and returns a function that kills its process.
+func startFaultyPlugin(t *testing.T) (a *host.Adapter, kill func()) {
 	cfg := config(t, "liar")
 	launch := cfg.Launch
 	var last *host.Launched
@@ -27,8 +27,8 @@ func started(t *testing.T) (a *host.Adapter, kill func()) {
 	return plugintest.Start(t, cfg), func() { last.Kill() }
 }
 
-func TestKilledWhileItAnswers(t *testing.T) {
-	a, kill := started(t)
+func TestRespondFailsIfPluginIsKilled(t *testing.T) {
+	a, kill := startFaultyPlugin(t)
 	for range 2 {
 		err := a.Respond(t.Context(), &provider.Call{}, &provider.Request{}, func(status int, data []byte) error {
 			if status != 200 || string(data) != "data: 1\n\n" {
@@ -46,8 +46,8 @@ func TestKilledWhileItAnswers(t *testing.T) {
 	}
 }
 
-func TestRespondEnds(t *testing.T) {
-	a, _ := started(t)
+func TestRespondStopsWhenCallerDoes(t *testing.T) {
+	a, _ := startFaultyPlugin(t)
 	ctx, cancel := context.WithCancel(t.Context())
 	err := a.Respond(ctx, &provider.Call{}, &provider.Request{}, func(int, []byte) error { cancel(); return nil })
 	if !errors.Is(err, context.Canceled) {
@@ -63,8 +63,7 @@ func TestRespondEnds(t *testing.T) {
 	}
 }
 
-// The process may see its socket directory under another path than the host.
-func TestOtherSocketDir(t *testing.T) {
+func TestSocketDirectoryMayDifferInSandbox(t *testing.T) {
 	cfg := config(t, "liar")
 	other, err := os.MkdirTemp("", "bh")
 	if err != nil {

@@ -6,8 +6,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead"
 )
 
-// TestClasses: the reports of one answer, one after the other, as Anthropic documents them.
-func TestClasses(t *testing.T) {
+func TestAnthropicUsageReportsAreMergedIntoClasses(t *testing.T) {
 	type u = bulkhead.Usage
 	for name, c := range map[string]struct {
 		hour    bool

@@ -11,18 +11,18 @@ import (
 	"github.com/bulkhead-ai/bulkhead"
 )
 
-const asked = `{"model":"m","messages":[{"role":"user","content":"hi"}],"temperature":3,"tools":[{"function":{"name":"f"}}],"previous_response_id":"resp_0","max_tokens":99}`
+const sampleRequest = `{"model":"m","messages":[{"role":"user","content":"hi"}],"temperature":3,"tools":[{"function":{"name":"f"}}],"previous_response_id":"resp_0","max_tokens":99}`
 
-// recorded are errors as servers write them: what the client gets is status, code, field
-// and, after a "~", the wait; then all of its message that depends on the error.
-var recorded = []struct {
+// recordedErrors holds error responses as real servers send them. The expected result gives the
+// status, code, field and, after "~", the retry delay, followed by the variable part of the message.
+var recordedErrors = []struct {
 	server string
 	status int
 	body   string
 	want   string
 	says   string
 }{
-	// The prompt does not fit: 400, the code and the numbers.
+	// The prompt exceeds the context window: 400 with the code and the numbers.
 	{"OpenAI", 400, `{"error":{"message":"This model's maximum context length is 128000 tokens. However, your messages resulted in 135201 tokens. Please reduce the length of the messages.","type":"invalid_request_error","param":"messages","code":"context_length_exceeded"}}`, "400 context_length_exceeded messages", "135201 tokens > 128000 maximum"},
 	{"OpenAI Responses", 400, `{"error":{"message":"Your input exceeds the context window of this model. Please adjust your input and try again.","type":"invalid_request_error","param":"input","code":"context_length_exceeded"}}`, "400 context_length_exceeded input", "exceeds the context window"},
 	{"OpenAI Responses", 400, `{"error":{"message":"Input tokens exceed the configured limit of 272000 tokens. Your messages resulted in 300000 tokens. Please reduce the length of the messages.","type":"invalid_request_error","param":"messages","code":"context_length_exceeded"}}`, "400 context_length_exceeded messages", "300000 tokens > 272000 maximum"},
@@ -56,7 +56,7 @@ var recorded = []struct {
 	{"Bedrock behind a gateway", 400, `{"message":"Input is too long for requested model."}`, "400 context_length_exceeded", "reduce the length of the messages"},
 	{"MiniMax", 400, `{"type":"error","error":{"type":"invalid_request_error","message":"invalid params, context window exceeds limit (2013)"}}`, "400 context_length_exceeded", "reduce the length of the messages"},
 
-	// Mistakes in a request keep field, limit and number.
+	// Invalid requests keep the field, the limit and the actual value.
 	{"OpenAI", 400, `{"error":{"message":"max_tokens is too large: 100000. This model supports at most 16384 completion tokens, whereas you provided 100000.","type":"invalid_request_error","param":"max_tokens","code":"invalid_value"}}`, "400 invalid_value max_tokens", ": field max_tokens, limit 16384, given 100000."},
 	{"OpenAI", 400, `{"error":{"message":"Unsupported parameter: 'max_tokens' is not supported with this model. Use 'max_completion_tokens' instead.","type":"invalid_request_error","param":"max_tokens","code":"unsupported_parameter"}}`, "400 unsupported_parameter max_tokens", ": field max_tokens, better use max_completion_tokens."},
 	{"OpenAI", 400, `{"error":{"message":"Invalid 'temperature': decimal above maximum value. Expected a value <= 2, but got 3 instead.","type":"invalid_request_error","param":"temperature","code":"decimal_above_max_value"}}`, "400 decimal_above_max_value temperature", ": field temperature, limit 2, given 3."},
@@ -79,7 +79,7 @@ var recorded = []struct {
 	{"OpenAI: the client's own reference", 404, `{"error":{"message":"Previous response with id 'resp_0' not found.","type":"invalid_request_error","param":"previous_response_id","code":null}}`, "404 upstream_reference_unknown previous_response_id", "previous_response_id"},
 	{"vLLM: the client's own reference", 404, `{"error":{"message":"Response with id 'resp_0' not found.","type":"NotFoundError","param":"response_id","code":404}}`, "404 upstream_reference_unknown", "something that the request names"},
 
-	// The operator's trouble is no fault of the client, and does not pass by itself.
+	// Problems with the provider account are not the client's fault and are not temporary.
 	{"OpenAI: the route's model", 404, `{"error":{"message":"The model x does not exist or you do not have access to it.","type":"invalid_request_error","param":null,"code":"model_not_found"}}`, "503 upstream_not_found !", "route"},
 	{"OpenAI", 401, `{"error":{"message":"Incorrect API key provided: sk-1.","type":"invalid_request_error","param":null,"code":"invalid_api_key"}}`, "503 upstream_auth_failed !", ""},
 	{"Gemini, compatible", 400, `[{"error":{"code":400,"message":"API key not valid. Please pass a valid API key.","status":"INVALID_ARGUMENT","details":[{"@type":"type.googleapis.com/google.rpc.ErrorInfo","reason":"API_KEY_INVALID","domain":"googleapis.com"}]}}]`, "503 upstream_auth_failed !", ""},
@@ -89,7 +89,7 @@ var recorded = []struct {
 	{"Anthropic behind a gateway", 400, `{"type":"error","error":{"type":"invalid_request_error","message":"Your credit balance is too low to access the Anthropic API. Please go to Plans & Billing to upgrade or purchase credits."}}`, "503 upstream_quota_exhausted !", ""},
 	{"Gemini: of the day", 429, `[{"error":{"code":429,"status":"RESOURCE_EXHAUSTED","message":"quota","details":[{"@type":"type.googleapis.com/google.rpc.QuotaFailure","violations":[{"quotaId":"GenerateRequestsPerDayPerProjectPerModel-FreeTier"}]},{"@type":"type.googleapis.com/google.rpc.RetryInfo","retryDelay":"32s"}]}}]`, "503 upstream_quota_exhausted !", ""},
 
-	// What passes by itself says when, if the provider does.
+	// Temporary failures carry the provider's retry delay.
 	{"Gemini: of the minute", 429, `[{"error":{"code":429,"status":"RESOURCE_EXHAUSTED","message":"quota","details":[{"@type":"type.googleapis.com/google.rpc.QuotaFailure","violations":[{"quotaId":"GenerateRequestsPerMinutePerProjectPerModel-FreeTier"}]},{"@type":"type.googleapis.com/google.rpc.RetryInfo","retryDelay":"32s"}]}}]`, "429 upstream_rate_limited ~32s", ""},
 	{"OpenAI", 429, `{"error":{"message":"Rate limit reached for gpt-4 in organization org-x on tokens per min (TPM): Limit 10000, Used 8188, Requested 2121. Please try again in 1.854s. Visit https://platform.openai.com/account/rate-limits to learn more.","type":"tokens","param":null,"code":"rate_limit_exceeded"}}`, "429 upstream_rate_limited ~1.854s", ""},
 	{"OpenAI", 429, `{"error":{"message":"Rate limit reached. Please try again in 20ms.","type":"requests","code":"rate_limit_exceeded"}}`, "429 upstream_rate_limited ~20ms", ""},
@@ -104,9 +104,9 @@ var recorded = []struct {
 	{"proxy", 504, `<html>`, "504 upstream_timeout", ""},
 }
 
-func TestRecordedErrors(t *testing.T) {
-	for _, r := range recorded {
-		f := ParseFailure(r.status, []byte(r.body), []byte(asked))
+func TestRecordedErrorsAreClassified(t *testing.T) {
+	for _, r := range recordedErrors {
+		f := ParseFailure(r.status, []byte(r.body), []byte(sampleRequest))
 		e := f.ClientError()
 		got := fmt.Sprint(e.Status(), " ", e.Code)
 		if e.Param != "" {
@@ -126,10 +126,9 @@ func TestRecordedErrors(t *testing.T) {
 	}
 }
 
-// TestEverySignWasSeen: no row of signs is without an error that has it.
-func TestEverySignWasSeen(t *testing.T) {
+func TestEveryPatternMatchesRecordedError(t *testing.T) {
 	var all strings.Builder
-	for _, r := range recorded {
+	for _, r := range recordedErrors {
 		all.WriteByte('\n')
 		text := strings.Builder{}
 		flattenJSON(&text, "error", []byte(r.body), 0)
@@ -142,18 +141,17 @@ func TestEverySignWasSeen(t *testing.T) {
 	}
 }
 
-// TestNoOtherTextPasses: every text of every recorded error is replaced by a secret, or
-// has one put in front or behind: none of it reaches the client.
-func TestNoOtherTextPasses(t *testing.T) {
+// The test inserts a secret into every string of every recorded error.
+func TestProviderTextNeverReachesClient(t *testing.T) {
 	random := rand.New(rand.NewPCG(1, 2))
-	for _, r := range recorded {
+	for _, r := range recordedErrors {
 		var form any
 		if json.Unmarshal([]byte(r.body), &form) != nil {
 			continue
 		}
 		for range 20 {
 			var secrets []string
-			body, _ := json.Marshal(spoil(form, func(s string) string {
+			body, _ := json.Marshal(mapStrings(form, func(s string) string {
 				secret := make([]byte, 12)
 				for i := range secret {
 					secret[i] = "abcdefghijklmnopqrstuvwxyz"[random.IntN(26)]
@@ -161,7 +159,7 @@ func TestNoOtherTextPasses(t *testing.T) {
 				secrets = append(secrets, string(secret))
 				return [...]string{"", s + " ", s, s + "."}[random.IntN(4)] + string(secret) + [...]string{"", " " + s}[random.IntN(2)]
 			}))
-			e := ParseFailure(r.status, body, []byte(asked)).ClientError()
+			e := ParseFailure(r.status, body, []byte(sampleRequest)).ClientError()
 			seen := string(e.Body(bulkhead.OpenAI, "")) + string(e.Body(bulkhead.Anthropic, ""))
 			for _, s := range secrets {
 				if strings.Contains(seen, s) {
@@ -172,39 +170,39 @@ func TestNoOtherTextPasses(t *testing.T) {
 	}
 }
 
-// spoil returns v with all texts changed.
-func spoil(v any, change func(string) string) any {
+// mapStrings returns v with change applied to every string in it.
+func mapStrings(v any, change func(string) string) any {
 	switch v := v.(type) {
 	case string:
 		return change(v)
 	case []any:
 		out := make([]any, len(v))
 		for i := range v {
-			out[i] = spoil(v[i], change)
+			out[i] = mapStrings(v[i], change)
 		}
 		return out
 	case map[string]any:
 		out := map[string]any{}
 		for k := range v {
-			out[k] = spoil(v[k], change)
+			out[k] = mapStrings(v[k], change)
 		}
 		return out
 	}
 	return v
 }
 
-func TestNamed(t *testing.T) {
+func TestOnlyFieldsOfRequestAreNamed(t *testing.T) {
 	for field, want := range map[string]bool{
 		"messages": true, "tools[0].function.name": true, "messages.0.content": true, "max_completion_tokens": true, "temperature": true,
 		"top_k": false, "sk-abc": false, "tools[0].secret": false, "messages[12345]": false, strings.Repeat("model.", 11): false,
 	} {
-		if fieldOccursIn(field, []byte(asked)) != want {
+		if fieldOccursIn(field, []byte(sampleRequest)) != want {
 			t.Errorf("%q: %v", field, !want)
 		}
 	}
 }
 
-func TestWait(t *testing.T) {
+func TestRetryDelayFormatsAreParsed(t *testing.T) {
 	for text, want := range map[string]time.Duration{
 		"": 0, "soon": 0, "32": 32 * time.Second, "0.5": 500 * time.Millisecond, "2 minutes": 2 * time.Minute, "1h2m3s": 3723 * time.Second, "7 milliseconds": 7 * time.Millisecond,
 	} {
@@ -216,6 +214,6 @@ func TestWait(t *testing.T) {
 
 func BenchmarkFailure(b *testing.B) {
 	for b.Loop() {
-		ParseFailure(429, []byte(recorded[len(recorded)-11].body), []byte(asked))
+		ParseFailure(429, []byte(recordedErrors[len(recordedErrors)-11].body), []byte(sampleRequest))
 	}
 }

@@ -2,8 +2,7 @@ package normalize
 
 import "testing"
 
-// TestTier: the tier that served is read where each provider says it, in the words of price books.
-func TestTier(t *testing.T) {
+func TestServiceTierOfEachProviderIsParsed(t *testing.T) {
 	for _, c := range []struct{ name, member, value, want string }{
 		{"OpenAI", "service_tier", `"priority"`, "priority"},
 		{"OpenAI, as usual", "service_tier", `"default"`, ""},

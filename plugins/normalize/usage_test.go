@@ -7,8 +7,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead"
 )
 
-// TestMerge: whatever comes later, a report loses nothing but to one that counts both sides.
-func TestMerge(t *testing.T) {
+func TestOnlyCompleteReportLowersCounts(t *testing.T) {
 	r := rand.New(rand.NewPCG(1, 2))
 	some := func() int64 { return max(0, r.Int64N(40)-10) }
 	for range 5000 {

@@ -11,9 +11,8 @@ import (
 	"github.com/bulkhead-ai/bulkhead/plugins/sse"
 )
 
-// TestAsChat: what clients of Messages ask for, in the words of a chat, or the field that is
-// refused. Each row has what stands in the request beside or instead of a short question.
-func TestAsChat(t *testing.T) {
+// Each row holds the fields that are added to a short request or replace its fields.
+func TestMessagesRequestIsTranslatedOrRejectedByField(t *testing.T) {
 	const hi = `"messages":[{"role":"user","content":"hi"}]`
 	const tools = `,"tools":[{"name":"f","input_schema":{"type":"object"}},{"name":"g","input_schema":{"type":"object"}}]`
 	said := func(block string) string {
@@ -56,9 +55,7 @@ func TestAsChat(t *testing.T) {
 	}
 }
 
-// TestChatAnswers: what a client of Messages gets from the streams of many servers: one block at
-// a time, each call of a tool with its own arguments, and a proper end.
-func TestChatAnswers(t *testing.T) {
+func TestChatStreamsBecomeSequentialMessagesBlocks(t *testing.T) {
 	chunk := func(delta string) string { return `data: {"choices":[{"index":0,"delta":` + delta + `}]}` + "\n\n" }
 	call := func(head, arguments string) string {
 		return chunk(`{"tool_calls":[{` + head + `"function":{"name":"f","arguments":` + arguments + `}}]}`)
@@ -87,15 +84,15 @@ func TestChatAnswers(t *testing.T) {
 			d = translate(t, s, "")
 			got += string(d.Terminal)
 		}
-		if blocks, stop := understood(t, got); blocks != c.want || stop != c.stop || !d.Done {
+		if blocks, stop := parseMessagesStream(t, got); blocks != c.want || stop != c.stop || !d.Done {
 			t.Errorf("%s: %s, %s; want %s, %s\n%s", c.name, blocks, stop, c.want, c.stop, got)
 		}
 		s.Close()
 	}
 }
 
-// understood returns the blocks of a stream of Messages, and why it stopped.
-func understood(t *testing.T, stream string) (blocks, stop string) {
+// parseMessagesStream returns the content blocks and the stop reason of a Messages stream.
+func parseMessagesStream(t *testing.T, stream string) (blocks, stop string) {
 	t.Helper()
 	for rest := []byte(stream); len(rest) > 0; {
 		var one []byte
@@ -136,8 +133,7 @@ func understood(t *testing.T, stream string) (blocks, stop string) {
 	return strings.TrimPrefix(blocks, ", "), stop
 }
 
-// TestNestedAnswers: lists inside lists, without end, cost no time.
-func TestNestedAnswers(t *testing.T) {
+func TestDeeplyNestedContentIsNotFollowed(t *testing.T) {
 	deep := strings.Repeat(`[{"text":`, 200_000) + `"x"` + strings.Repeat(`}]`, 200_000)
 	a, err := New().Response(t.Context(), &provider.Call{Endpoint: bulkhead.Messages, Body: []byte(`{"model":"m"}`)},
 		&provider.UpstreamResponse{Status: 200, Body: []byte(`{"choices":[{"message":{"content":` + deep + `},"finish_reason":"stop"}]}`)})
@@ -146,8 +142,7 @@ func TestNestedAnswers(t *testing.T) {
 	}
 }
 
-// TestCodexOnAServerWithChatsOnly: a request of the Responses API, as Codex sends it.
-func TestCodexOnAServerWithChatsOnly(t *testing.T) {
+func TestCodexRequestIsTranslatedToChat(t *testing.T) {
 	c := provider.Call{Endpoint: bulkhead.Responses, Model: "qwen3-coder", Stream: true, Options: map[string]string{"responses": "off"}, Body: []byte(`{"model":"m","instructions":"You are Codex.",
 		"input":[{"type":"message","role":"developer","content":[{"type":"input_text","text":"rules"}]},{"type":"message","role":"user","content":[{"type":"input_text","text":"list files"}]},
 		{"type":"reasoning","summary":[],"encrypted_content":"x"},{"type":"function_call","name":"shell","arguments":"{\"command\":[\"ls\"]}","call_id":"c1"},{"type":"function_call_output","call_id":"c1","output":"a.go"}],
@@ -172,8 +167,7 @@ func TestCodexOnAServerWithChatsOnly(t *testing.T) {
 	}
 }
 
-// BenchmarkTranslated measures what translation takes: a request of 1 KB, its answer, and an
-// event of its stream.
+// BenchmarkTranslated measures the translation of a 1 KB request, its response and one stream event.
 func BenchmarkTranslated(b *testing.B) {
 	c := &provider.Call{Endpoint: bulkhead.Messages, Model: "gpt-4o-mini", Body: body(), Stream: true}
 	b.Run("request", func(b *testing.B) {

@@ -9,17 +9,17 @@ import (
 	"github.com/bulkhead-ai/bulkhead/plugins/provider"
 )
 
-func TestConformanceLinkedIn(t *testing.T) {
+func TestLinkedAdapterConforms(t *testing.T) {
 	plugintest.Run(t, func(*testing.T) provider.Adapter { return openai.New() }, options())
 }
 
-func TestConformancePlugin(t *testing.T) {
+func TestPluginConforms(t *testing.T) {
 	bin := plugintest.Build(t, "github.com/bulkhead-ai/bulkhead/plugins/openai/bulkhead-provider-openai")
 	a := plugintest.Start(t, plugintest.Config(t, bin))
 	plugintest.Run(t, func(*testing.T) provider.Adapter { return a }, options())
 }
 
-// options are recordings of what servers of this family send.
+// options returns exchanges recorded from OpenAI-compatible servers.
 func options() plugintest.Options {
 	chat := func(stream bool) provider.Call { return plugintest.Sample(bulkhead.ChatCompletions, stream) }
 	shown := chat(true)

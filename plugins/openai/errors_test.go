@@ -7,10 +7,9 @@ import (
 	"github.com/bulkhead-ai/bulkhead/plugins/provider"
 )
 
-// TestErrorsInsideAnswers: the same words mean the same after status 200, also in a choice,
-// as OpenRouter has them. Whoever had a
-// part of an answer may have been charged for it.
-func TestErrorsInsideAnswers(t *testing.T) {
+// OpenRouter reports errors with status 200, also inside a choice. A failure after partial output may
+// have been charged.
+func TestErrorsInSuccessfulResponseBecomeFailures(t *testing.T) {
 	for body, want := range map[string]bulkhead.Code{
 		`{"error":{"message":"This model's maximum context length is 10 tokens","code":400}}`: bulkhead.CodeContextLengthExceeded,
 		`{"error":{"message":"x","code":429}}`:                                                bulkhead.CodeUpstreamRateLimited,

@@ -9,7 +9,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead/plugins/provider"
 )
 
-func TestRequest(t *testing.T) {
+func TestRequestIsEditedInPlace(t *testing.T) {
 	big := map[string]string{"max_tokens_field": "max_completion_tokens"}
 	for _, c := range []struct {
 		name     string
@@ -59,7 +59,7 @@ func TestRequest(t *testing.T) {
 	}
 }
 
-func TestReasons(t *testing.T) {
+func TestReasoningModelsAreRecognizedByName(t *testing.T) {
 	for name, want := range map[string]bool{
 		"o1": true, "o4-mini": true, "openai/o3": true, "gpt-5.1": true, "gpt-5-mini": true,
 		"gpt-4o": false, "gpt-35-turbo": false, "gpt-oss-20b": false, "olmo-2": false, "o": false, "gpt-": false, "": false, "qwen3": false,
@@ -70,7 +70,7 @@ func TestReasons(t *testing.T) {
 	}
 }
 
-func TestRequestRefused(t *testing.T) {
+func TestFieldsOfWrongTypeAreRejected(t *testing.T) {
 	for body, param := range map[string]string{
 		`{"max_tokens":"100"}`: "max_tokens", `{"max_completion_tokens":1e9}`: "max_completion_tokens", `{"stream_options":[]}`: "stream_options",
 		`{"max_tokens":99999999999999999999}`: "max_tokens",
@@ -86,7 +86,7 @@ func TestRequestRefused(t *testing.T) {
 	}
 }
 
-// body is a request of 1 KB.
+// body returns a request body of 1 KB.
 func body() []byte {
 	return []byte(`{"model":"fast","messages":[{"role":"system","content":"` + strings.Repeat("s", 300) + `"},{"role":"user","content":"` +
 		strings.Repeat("lorem \\\"ipsum\\\" ", 36) + `"}],"temperature":0.2,"max_tokens":100,"stream":true}`)
@@ -103,9 +103,7 @@ func BenchmarkRequest(b *testing.B) {
 	}
 }
 
-// TestForeignThinking: a conversation with what another provider has thought becomes a chat,
-// however a client writes JSON.
-func TestForeignThinking(t *testing.T) {
+func TestReasoningOfOtherProvidersForcesTranslation(t *testing.T) {
 	for _, member := range []string{`"encrypted_content":"gemini_a"`, `"encrypted_content": "gemini_a"`} {
 		c := provider.Call{Endpoint: bulkhead.Responses, Model: "m", Body: []byte(`{"input":[{"type":"reasoning","summary":[],` + member + `},{"role":"user","content":"hi"}]}`)}
 		if r, err := New().Request(t.Context(), &c); err != nil || r.Path != "/chat/completions" {

@@ -12,9 +12,9 @@ import (
 	"github.com/bulkhead-ai/bulkhead/plugins/sse"
 )
 
-// servers are answers as real servers write them, without the parts that do not matter
-// here: the last event with data of a stream, or a whole answer.
-var servers = []struct {
+// recordedUsage holds the usage-bearing part of real servers' responses: the last data event of a
+// stream, or a whole body.
+var recordedUsage = []struct {
 	name, source string
 	answer       string
 	want         bulkhead.Usage
@@ -105,8 +105,8 @@ var servers = []struct {
 		bulkhead.Usage{Input: 40, CacheRead: 10, CacheWrite: 5, Output: 22}},
 }
 
-func TestServers(t *testing.T) {
-	for _, s := range servers {
+func TestUsageOfRealServersIsParsed(t *testing.T) {
+	for _, s := range recordedUsage {
 		stream := open(t, `{}`, bulkhead.ChatCompletions, 0)
 		d := translate(t, stream, text+"data: "+s.answer+"\n\n"+done)
 		if d.Usage == nil || *d.Usage != s.want || d.UsageInvalid || !d.Done {
@@ -119,8 +119,7 @@ func TestServers(t *testing.T) {
 	}
 }
 
-// TestServersOfResponses: the same, in the Responses API.
-func TestServersOfResponses(t *testing.T) {
+func TestUsageOfResponsesAPIServersIsParsed(t *testing.T) {
 	for _, s := range []struct {
 		name, source, response string
 		want                   bulkhead.Usage
@@ -140,8 +139,7 @@ func TestServersOfResponses(t *testing.T) {
 	}
 }
 
-// TestDialects: whatever was used, each dialect says it, and it is read back.
-func TestDialects(t *testing.T) {
+func TestRandomUsageSurvivesEveryReportFormat(t *testing.T) {
 	dialects := map[string]func(u bulkhead.Usage) string{
 		"OpenAI chat": func(u bulkhead.Usage) string {
 			return fmt.Sprintf(`"usage":{"prompt_tokens":%d,"completion_tokens":%d,"total_tokens":%d,"prompt_tokens_details":{"cached_tokens":%d,"cache_write_tokens":%d},"completion_tokens_details":{"reasoning_tokens":%d}}`,
@@ -184,8 +182,7 @@ func TestDialects(t *testing.T) {
 	}
 }
 
-// TestOrderOfReports: early counts are replaced, and placeholders replace nothing.
-func TestOrderOfReports(t *testing.T) {
+func TestLaterUsageReportsReplaceEarlierOnes(t *testing.T) {
 	report := func(in, out int) string {
 		return fmt.Sprintf("data: {\"choices\":[],\"usage\":{\"prompt_tokens\":%d,\"completion_tokens\":%d,\"total_tokens\":%d}}\n\n", in, out, in+out)
 	}
@@ -209,23 +206,22 @@ func TestOrderOfReports(t *testing.T) {
 	}
 }
 
-// FuzzPieces: an answer is metered alike, however the network cuts it.
-func FuzzPieces(f *testing.F) {
-	for i, s := range servers {
+func FuzzUsageIsIndependentOfChunking(f *testing.F) {
+	for i, s := range recordedUsage {
 		f.Add([]byte(text+finish+"data: "+s.answer+"\n\n"+usage+done), uint16(7*i), uint16(90+i))
 	}
 	f.Fuzz(func(t *testing.T, in []byte, a, b uint16) {
 		cuts := []int{min(int(a), len(in)), min(int(b), len(in))}
 		slices.Sort(cuts)
-		whole, pieces := meterPieces(t, in), meterPieces(t, in[:cuts[0]], in[cuts[0]:cuts[1]], in[cuts[1]:])
+		whole, pieces := summarizeStream(t, in), summarizeStream(t, in[:cuts[0]], in[cuts[0]:cuts[1]], in[cuts[1]:])
 		if whole != pieces {
 			t.Fatalf("%q: in one piece %s, cut at %v %s", in, whole, cuts, pieces)
 		}
 	})
 }
 
-// meterPieces returns what the adapter knows after the last piece of a stream.
-func meterPieces(t *testing.T, pieces ...[]byte) string {
+// summarizeStream feeds pieces to a stream and returns the final usage and state as text.
+func summarizeStream(t *testing.T, pieces ...[]byte) string {
 	var events sse.Splitter
 	var last provider.Delta
 	s := open(t, `{}`, bulkhead.ChatCompletions, 0)

@@ -39,8 +39,7 @@ const (
 	done   = "data: [DONE]\n\n"
 )
 
-// TestSurplusChoices: a provider that invents choices takes neither memory nor time for each.
-func TestSurplusChoices(t *testing.T) {
+func TestUnrequestedChoicesUseBoundedMemory(t *testing.T) {
 	s := open(t, `{}`, bulkhead.ChatCompletions, 0)
 	for i := range 100 {
 		translate(t, s, strings.Replace(text, `"index":0`, fmt.Sprintf(`"index":%d`, i), 1))
@@ -53,9 +52,7 @@ func TestSurplusChoices(t *testing.T) {
 	}
 }
 
-// TestCallsHaveIndexes: clients tell calls side by side apart by their indexes alone, so each gets
-// one, whatever the provider writes.
-func TestCallsHaveIndexes(t *testing.T) {
+func TestParallelToolCallsGetUniqueIndexes(t *testing.T) {
 	for name, c := range map[string]struct{ calls, want string }{ // index, id and name of each piece; the index that clients get
 		"as it should be":         {"0 a f,0 - -,1 b f,0 - -,1 - -", "00101"},
 		"one for all":             {"0 a f,0 - -,0 b f,0 - -,0 b -,0 c g", "001112"},
@@ -95,7 +92,7 @@ func TestCallsHaveIndexes(t *testing.T) {
 	}
 }
 
-func TestTerminalFromTheLastFinish(t *testing.T) {
+func TestEventsAreTerminalFromLastFinishReason(t *testing.T) {
 	for _, c := range []struct {
 		name, body string
 		endpoint   bulkhead.Endpoint
@@ -123,9 +120,7 @@ func TestTerminalFromTheLastFinish(t *testing.T) {
 	}
 }
 
-// TestEnd: whether a stream is a complete answer, and what a client still misses of it,
-// however the stream is cut into batches.
-func TestEnd(t *testing.T) {
+func TestStreamEndIsDetectedAndCompleted(t *testing.T) {
 	const (
 		head  = `data: {"id":"c1","object":"chat.completion.chunk","created":1,"model":"m","choices":[`
 		again = `data: {"choices":[{"index":0,"delta":{"content":"on"},"finish_reason":null}]}` + "\n\n"
@@ -195,7 +190,7 @@ func TestPassThroughIsNotCopied(t *testing.T) {
 	}
 }
 
-func TestStreamFailures(t *testing.T) {
+func TestErrorEventsBecomeFailures(t *testing.T) {
 	for name, c := range map[string]struct {
 		endpoint bulkhead.Endpoint
 		event    string
@@ -222,7 +217,7 @@ func TestStreamFailures(t *testing.T) {
 	}
 }
 
-func TestOutputEstimate(t *testing.T) {
+func TestOutputEstimateRespectsLimit(t *testing.T) {
 	s := open(t, `{}`, bulkhead.ChatCompletions, 0)
 	if d := translate(t, s, text+text); d.Output != 3 {
 		t.Errorf("without a ceiling: %d, want a quarter of the bytes", d.Output)
@@ -245,10 +240,10 @@ func TestOutputEstimate(t *testing.T) {
 	}
 }
 
-// pieces translates a stream that comes in pieces of size bytes. It returns what the
-// client gets, with a mark before what is held back, and the last Delta.
-// With clean, the transfer ends properly.
-func pieces(t *testing.T, in []byte, size int, e bulkhead.Endpoint, clean bool) (string, provider.Delta) {
+// translateInChunks translates a stream that arrives in chunks of size bytes. It returns the client's
+// events, with a marker before the terminal ones, and the last Delta. If clean is true, the transfer
+// ends normally.
+func translateInChunks(t *testing.T, in []byte, size int, e bulkhead.Endpoint, clean bool) (string, provider.Delta) {
 	var events sse.Splitter
 	var data, held string
 	var d provider.Delta
@@ -281,10 +276,9 @@ func pieces(t *testing.T, in []byte, size int, e bulkhead.Endpoint, clean bool) 
 	return data + "|" + held, d
 }
 
-// TestCutAnywhere ends streams of every endpoint after every byte. They are complete from
-// the event on that completes them, which needs its blank line only if the transfer
-// breaks off.
-func TestCutAnywhere(t *testing.T) {
+// The test truncates the streams of every endpoint after every byte. The final event needs its blank
+// line only if the transfer was aborted.
+func TestTruncatedStreamIsCompleteOnlyAfterFinalEvent(t *testing.T) {
 	const (
 		word      = "data: {\"choices\":[{\"index\":0,\"text\":\"hello\"}]}\n\n"
 		last      = "data: {\"choices\":[{\"index\":0,\"text\":\"\",\"finish_reason\":\"stop\"}]}\n\n"
@@ -310,7 +304,7 @@ func TestCutAnywhere(t *testing.T) {
 					complete -= 2 * len(eol)
 				}
 				for n := range len(in) + 1 {
-					got, d := pieces(t, []byte(in[:n]), 64, c.endpoint, clean)
+					got, d := translateInChunks(t, []byte(in[:n]), 64, c.endpoint, clean)
 					if d.Done != (n >= complete) || d.Err != nil || n >= len(lines(c.before)) && strings.Count(got, "hello") != 1 {
 						t.Fatalf("%s, clean %v, cut after %q: done %v, %+v, %q", c.endpoint, clean, in[:n], d.Done, d.Err, got)
 					}
@@ -320,15 +314,15 @@ func TestCutAnywhere(t *testing.T) {
 	}
 }
 
-// FuzzStream: how a stream is cut into pieces changes nothing that the client gets or pays.
+// FuzzStream checks that the chunking of a stream affects neither the client's events nor the usage.
 func FuzzStream(f *testing.F) {
 	f.Add([]byte(text+finish+usage+done), uint8(2), uint16(7))
 	f.Add([]byte("\xef\xbb\xbf"+strings.ReplaceAll(text+text+finish+text+usage, "\n", "\r\n")+": c\n\ndata: [DONE]"), uint8(0), uint16(1))
 	f.Add([]byte("data: {\"type\":\"response.completed\",\"response\":{\"usage\":{\"input_tokens\":1,\"output_tokens\":2}}}\n"), uint8(2), uint16(30))
 	f.Fuzz(func(t *testing.T, in []byte, e uint8, size uint16) {
 		endpoint := []bulkhead.Endpoint{bulkhead.ChatCompletions, bulkhead.Completions, bulkhead.Responses}[int(e)%3]
-		whole, want := pieces(t, in, len(in)+1, endpoint, true)
-		got, d := pieces(t, in, int(size)+1, endpoint, true)
+		whole, want := translateInChunks(t, in, len(in)+1, endpoint, true)
+		got, d := translateInChunks(t, in, int(size)+1, endpoint, true)
 		if got != whole || d.Done != want.Done || (d.Err == nil) != (want.Err == nil) || d.Output != want.Output || d.UsageInvalid != want.UsageInvalid || !reflect.DeepEqual(d.Usage, want.Usage) {
 			t.Fatalf("pieces of %d: %q, %+v\nwhole: %q, %+v", int(size)+1, got, d, whole, want)
 		}
@@ -350,7 +344,7 @@ func BenchmarkStreamChunk(b *testing.B) {
 	}
 }
 
-func BenchmarkAnswer(b *testing.B) {
+func BenchmarkResponse(b *testing.B) {
 	upstream := []byte(`{"id":"chatcmpl-1","object":"chat.completion","created":1,"model":"gpt-4o","choices":[{"index":0,"message":{"role":"assistant","content":"` +
 		strings.Repeat("lorem ", 150) + `"},"finish_reason":"stop"}],"usage":{"prompt_tokens":100,"completion_tokens":30,"total_tokens":130,"prompt_tokens_details":{"cached_tokens":64}}}`)
 	c := &provider.Call{Endpoint: bulkhead.ChatCompletions}

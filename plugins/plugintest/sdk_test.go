@@ -18,8 +18,8 @@ import (
 	"github.com/bulkhead-ai/bulkhead/plugins/plugintest"
 )
 
-// The official SDK talks to echo, and to openai in front of echo.
-func TestOfficialSDK(t *testing.T) {
+// The SDK calls the echo adapter directly, and through the openai adapter.
+func TestOfficialSDKWorksWithAdapters(t *testing.T) {
 	directives := map[string]string{"directives": "true"}
 	direct := httptest.NewServer(&plugintest.Gateway{Adapter: echo.New(), Options: directives})
 	defer direct.Close()
@@ -217,9 +217,7 @@ func sdkFailures(t *testing.T, c openaisdk.Client) {
 	}
 }
 
-// TestSDKSeesFailedStreams: the SDK raises an error that came after the stream began,
-// with its code, for every API.
-func TestSDKSeesFailedStreams(t *testing.T) {
+func TestSDKRaisesErrorsInStartedStreams(t *testing.T) {
 	upstream := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Content-Type", "text/event-stream")
 		io.WriteString(w, map[string]string{

@@ -9,9 +9,8 @@ import (
 	"github.com/bulkhead-ai/bulkhead/plugins/provider"
 )
 
-// TestHostileForms: what one parser takes for the model and another one does not is no form.
-// What common clients send is one.
-func TestHostileForms(t *testing.T) {
+// Forms as common clients send them must still be accepted.
+func TestAmbiguousFormsAreRejected(t *testing.T) {
 	const model, end = "Content-Disposition: form-data; name=\"model\"\r\n\r\ntiny\r\n", "--b--\r\n"
 	for name, c := range map[string]struct {
 		body, kind string
@@ -44,9 +43,8 @@ func TestHostileForms(t *testing.T) {
 	}
 }
 
-// FuzzEachPart compares with mime/multipart, which reads contents but does not say where
-// they are.
-func FuzzEachPart(f *testing.F) {
+// FuzzEachFormPart compares the parts with those that mime/multipart finds.
+func FuzzEachFormPart(f *testing.F) {
 	for _, s := range []string{
 		"--b\r\nContent-Disposition: form-data; name=\"model\"\r\n\r\nwhisper\r\n--b\r\nContent-Disposition: form-data; name=\"file\"; filename=\"a\"\r\n\r\n\r\n\r\n--bc\r\n--b--\r\n",
 		"--b\r\n\r\n\r\n\r\n--b--", "--b--", "--b  \r\nA: b\r\n\r\nx\r\n--b--", "preamble\r\n--b\r\n\r\nx\r\n--b--",

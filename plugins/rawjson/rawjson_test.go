@@ -8,7 +8,7 @@ import (
 	"unicode/utf8"
 )
 
-func TestTokens(t *testing.T) {
+func TestTokenCountAcceptsOnlyPlainIntegers(t *testing.T) {
 	for in, want := range map[string]int64{
 		"0": 0, "7": 7, "1099511627776": 1 << 40,
 		"": -1, "-1": -1, "+1": -1, "01": -1, "1.0": -1, "1e3": -1, `"5"`: -1, "1099511627777": -1, "99999999999999999999": -1, "null": -1, "NaN": -1,
@@ -19,7 +19,7 @@ func TestTokens(t *testing.T) {
 	}
 }
 
-func TestEachMember(t *testing.T) {
+func TestEachMemberLocatesValues(t *testing.T) {
 	in := ` { "a" : [1,{"b":"]}"}] , "mod\u0065l":"x\"y\\" ,"n":null,"u":{"v":-1.5e3}}`
 	var got []string
 	if err := EachMember([]byte(in), func(key []byte, start, end int) bool {
@@ -39,7 +39,8 @@ func TestEachMember(t *testing.T) {
 	}
 }
 
-// Whatever encoding/json accepts is followed, and nothing panics.
+// FuzzEachMember checks that EachMember handles every object that encoding/json accepts, and never
+// panics.
 func FuzzEachMember(f *testing.F) {
 	f.Add([]byte(`{"a":[1,{"b":"]}"}],"mod\u0065l":"x\"y\\","n":null}`))
 	f.Fuzz(func(t *testing.T, in []byte) {
@@ -64,7 +65,7 @@ func FuzzEachMember(f *testing.F) {
 	})
 }
 
-func TestTextBytes(t *testing.T) {
+func TestTextBytesCountsOnlyStringValues(t *testing.T) {
 	file := strings.Repeat("iVBORw0K", 1<<10)
 	for in, want := range map[string]int64{
 		`{"content":"abcd","images":[{"type":"","image_url":{"url":"` + file + `"}}]}`: 4 + 32,
@@ -83,7 +84,7 @@ func TestTextBytes(t *testing.T) {
 	}
 }
 
-func TestSplice(t *testing.T) {
+func TestSpliceKeepsBytesOutsideEdits(t *testing.T) {
 	body := []byte(` {"model":"a","x":1}`)
 	edits := []Edit{{Start: 10, End: 13, Text: Quote(`b"c`)}, InsertMember(body, "n", "2")}
 	if got := string(Splice(body, edits)); got != ` {"n":2,"model":"b\"c","x":1}` {

@@ -10,7 +10,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead/plugins/sse"
 )
 
-func TestStartedStreamsEndInTheirOwnForm(t *testing.T) {
+func TestErrorEventsUseClientAPIFormat(t *testing.T) {
 	e := &bulkhead.Error{Kind: bulkhead.Upstream, Code: bulkhead.CodeUpstreamInterrupted, Message: "m"}
 	for shape, want := range map[bulkhead.APIFormat]string{
 		bulkhead.OpenAI:    `data: {"error":{"message":"m","type":"server_error","param":null,"code":"upstream_interrupted","request_id":"req_1"}}` + "\n\n",
@@ -24,7 +24,7 @@ func TestStartedStreamsEndInTheirOwnForm(t *testing.T) {
 	}
 }
 
-// responseEvent is what clients read of the events that end a response.
+// responseEvent holds the fields that clients read from the events that end a response.
 type responseEvent struct {
 	Type     string
 	Sequence int `json:"sequence_number"`
@@ -51,9 +51,7 @@ func parse(t *testing.T, events []byte) (out []responseEvent) {
 	return out
 }
 
-// TestFailedResponse: response.failed continues the response that runs, whatever the
-// order of members is, and the error follows.
-func TestFailedResponse(t *testing.T) {
+func TestResponseFailedContinuesCurrentResponse(t *testing.T) {
 	e := &bulkhead.Error{Kind: bulkhead.InvalidRequest, Code: bulkhead.CodeContextLengthExceeded, Message: "m"}
 	trap := `"delta":"\"sequence_number\":99,\"id\":\"x\""`
 	for name, sent := range map[string][]string{
@@ -84,8 +82,7 @@ func TestFailedResponse(t *testing.T) {
 	}
 }
 
-// TestFailedBeforeAResponse: SDKs want a response to begin before it fails.
-func TestFailedBeforeAResponse(t *testing.T) {
+func TestResponseIsCreatedBeforeItFails(t *testing.T) {
 	s := sse.ErrorWriter{Format: bulkhead.OpenAIResponses, Request: "req_1"}
 	s.Observe([]byte(": keep-alive\n\n"))
 	got := parse(t, s.ErrorEvents(bulkhead.AsError(nil)))
@@ -94,9 +91,8 @@ func TestFailedBeforeAResponse(t *testing.T) {
 	}
 }
 
-// TestWordsOfFailedResponses: Codex asks again after server_error and
-// rate_limit_exceeded, and ends with all others.
-func TestWordsOfFailedResponses(t *testing.T) {
+// Codex retries after server_error and rate_limit_exceeded, and stops after all other codes.
+func TestFailedResponseUsesCodesOfResponsesAPI(t *testing.T) {
 	for code, want := range map[bulkhead.Code]string{
 		bulkhead.CodeUpstreamInterrupted:    "server_error",
 		bulkhead.CodeUpstreamRateLimited:    "rate_limit_exceeded",

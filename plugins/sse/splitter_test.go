@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-func TestEvents(t *testing.T) {
+func TestSplitterIsIndependentOfChunking(t *testing.T) {
 	for _, c := range []struct {
 		name, in, out, flush string
 	}{
@@ -55,7 +55,7 @@ func split(in []byte, size int) (out, flush string, err error) {
 	return b.String(), flush, err
 }
 
-func TestEventTooLong(t *testing.T) {
+func TestOversizedEventIsRejected(t *testing.T) {
 	t.Parallel()
 	good := "data: 1\n\n"
 	fits := "data: " + strings.Repeat("x", MaxEventSize-len("data: \n\n")) + "\n\n"
@@ -72,7 +72,7 @@ func TestEventTooLong(t *testing.T) {
 	}
 }
 
-func FuzzEvents(f *testing.F) {
+func FuzzSplitter(f *testing.F) {
 	f.Add([]byte("data: 1\n\ndata: 2\r\n\r\n: c\n\ndata: [DONE]"), uint8(3))
 	f.Add([]byte("\xef\xbb\xbf\r\n\ndata: 1\n\r\n"), uint8(1))
 	f.Fuzz(func(t *testing.T, in []byte, size uint8) {
@@ -95,7 +95,7 @@ func FuzzEvents(f *testing.F) {
 	})
 }
 
-func TestParseEvent(t *testing.T) {
+func TestParseEventExtractsNameAndData(t *testing.T) {
 	for in, want := range map[string]Event{
 		"data: {}\n\n":                  {Data: []byte("{}"), HasData: true, HasFields: true},
 		"data:{}\r\n\r\n":               {Data: []byte("{}"), HasData: true, HasFields: true},

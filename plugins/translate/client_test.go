@@ -13,8 +13,8 @@ import (
 	"github.com/bulkhead-ai/bulkhead/plugins/sse"
 )
 
-// said is what a client understands of an answer, in words of no API.
-type said struct {
+// parsedResponse is a response as a client has parsed it, independent of the API.
+type parsedResponse struct {
 	Parts    []part
 	Why      string // the API's word
 	Sequence string
@@ -23,15 +23,15 @@ type said struct {
 
 type part struct{ Kind, Text, Signature, ID, Name string }
 
-// client reads answers of one API as strictly as any client that was tried: what the published
-// protocol does not have is an error, and so is an order that one of them does not follow.
-type client interface {
-	plain(body []byte) (*said, error)
+// strictClient parses responses of one API. It rejects any field that the published protocol lacks,
+// and any event order that a known SDK cannot handle.
+type strictClient interface {
+	plain(body []byte) (*parsedResponse, error)
 	event(name string, data []byte) error
-	end() (*said, error)
+	end() (*parsedResponse, error)
 }
 
-func newClient(e bulkhead.Endpoint, showUsage bool) client {
+func newClient(e bulkhead.Endpoint, showUsage bool) strictClient {
 	switch e {
 	case bulkhead.ChatCompletions:
 		return &chatClient{usage: showUsage}
@@ -41,8 +41,8 @@ func newClient(e bulkhead.Endpoint, showUsage bool) client {
 	return &responsesClient{}
 }
 
-// follow lets c read a whole stream.
-func follow(c client, stream []byte) (*said, error) {
+// readStream passes a whole stream to c and returns the result.
+func readStream(c strictClient, stream []byte) (*parsedResponse, error) {
 	for len(stream) > 0 {
 		var one []byte
 		one, stream = sse.CutEvent(stream)
@@ -57,8 +57,8 @@ func follow(c client, stream []byte) (*said, error) {
 	return c.end()
 }
 
-// read decodes data that has the members of v and no others.
-func read(data []byte, v any) error {
+// decodeStrictly decodes data into v and rejects unknown fields.
+func decodeStrictly(data []byte, v any) error {
 	d := json.NewDecoder(bytes.NewReader(data))
 	d.DisallowUnknownFields()
 	return d.Decode(v)
@@ -111,8 +111,8 @@ type chatFunction struct {
 	Arguments, Input *string
 }
 
-// takes returns what is called, whatever it takes.
-func (c *chatCall) takes() (kind, name string, text *string) {
+// target returns the kind, name and input of the call, for both functions and custom tools.
+func (c *chatCall) target() (kind, name string, text *string) {
 	if c.Custom != nil {
 		return "custom", c.Custom.Name, c.Custom.Input
 	}
@@ -141,7 +141,7 @@ func (c *chatClient) event(name string, data []byte) error {
 		return err
 	}
 	var a chatAnswer
-	if err := read(data, &a); err != nil {
+	if err := decodeStrictly(data, &a); err != nil {
 		return err
 	}
 	if c.got == nil {
@@ -178,7 +178,7 @@ func (c *chatClient) delta(d *chatMessage) error {
 		*c.got.Reasoning += *d.Reasoning
 	}
 	for _, call := range d.Calls {
-		kind, name, text := call.takes()
+		kind, name, text := call.target()
 		switch {
 		case call.Index == nil || text == nil || *call.Index > len(c.got.Calls):
 			return errors.New("odd call")
@@ -190,23 +190,23 @@ func (c *chatClient) delta(d *chatMessage) error {
 		case call.ID+call.Type+name != "":
 			return errors.New("a call begins twice")
 		default:
-			_, _, all := c.got.Calls[*call.Index].takes()
+			_, _, all := c.got.Calls[*call.Index].target()
 			*all += *text
 		}
 	}
 	return nil
 }
 
-func (c *chatClient) end() (*said, error) {
+func (c *chatClient) end() (*parsedResponse, error) {
 	if !c.done {
 		return nil, errors.New("no [DONE]")
 	}
 	return c.got.said(c.reason, c.used)
 }
 
-func (*chatClient) plain(body []byte) (*said, error) {
+func (*chatClient) plain(body []byte) (*parsedResponse, error) {
 	var a chatAnswer
-	if err := read(body, &a); err != nil {
+	if err := decodeStrictly(body, &a); err != nil {
 		return nil, err
 	}
 	if a.Object != "chat.completion" || a.Model != "m \"1\"" || a.Created == 0 || len(a.Choices) != 1 || a.Choices[0].Message == nil || a.Choices[0].FinishReason == nil {
@@ -219,8 +219,8 @@ func (*chatClient) plain(body []byte) (*said, error) {
 	return m.said(*a.Choices[0].FinishReason, a.Usage)
 }
 
-func (m *chatMessage) said(reason string, u *chatUsage) (*said, error) {
-	s := &said{Why: reason}
+func (m *chatMessage) said(reason string, u *chatUsage) (*parsedResponse, error) {
+	s := &parsedResponse{Why: reason}
 	if m.Reasoning != nil && *m.Reasoning != "" {
 		s.Parts = append(s.Parts, part{Kind: "thinking", Text: *m.Reasoning})
 	}
@@ -228,7 +228,7 @@ func (m *chatMessage) said(reason string, u *chatUsage) (*said, error) {
 		s.Parts = append(s.Parts, part{Kind: "text", Text: *m.Content})
 	}
 	for _, c := range m.Calls {
-		kind, name, text := c.takes()
+		kind, name, text := c.target()
 		s.Parts = append(s.Parts, part{Kind: kind, Text: *text, ID: c.ID, Name: name})
 	}
 	if u != nil {
@@ -286,7 +286,7 @@ type messagesEvent struct {
 
 func (c *messagesClient) event(name string, data []byte) error {
 	var e messagesEvent
-	if err := read(data, &e); err != nil {
+	if err := decodeStrictly(data, &e); err != nil {
 		return err
 	}
 	if name != e.Type || c.ended || (c.got == nil) != (e.Type == "message_start") {
@@ -352,23 +352,23 @@ func (c *messagesClient) delta(e *messagesEvent) error {
 	return nil
 }
 
-func (c *messagesClient) end() (*said, error) {
+func (c *messagesClient) end() (*parsedResponse, error) {
 	if !c.ended {
 		return nil, errors.New("no message_stop")
 	}
 	return c.got.said()
 }
 
-func (*messagesClient) plain(body []byte) (*said, error) {
+func (*messagesClient) plain(body []byte) (*parsedResponse, error) {
 	var m messageObject
-	if err := read(body, &m); err != nil {
+	if err := decodeStrictly(body, &m); err != nil {
 		return nil, err
 	}
 	return m.said()
 }
 
-func (m *messageObject) said() (*said, error) {
-	s := &said{Why: *m.StopReason, Usage: bulkhead.Usage{Input: *m.Usage.Input, CacheRead: *m.Usage.Read, CacheWrite: *m.Usage.Written, Output: *m.Usage.Output}}
+func (m *messageObject) said() (*parsedResponse, error) {
+	s := &parsedResponse{Why: *m.StopReason, Usage: bulkhead.Usage{Input: *m.Usage.Input, CacheRead: *m.Usage.Read, CacheWrite: *m.Usage.Written, Output: *m.Usage.Output}}
 	if m.StopSequence != nil {
 		s.Sequence = *m.StopSequence
 	}
@@ -458,7 +458,7 @@ type responsesEvent struct {
 
 func (c *responsesClient) event(name string, data []byte) error {
 	var e responsesEvent
-	if err := read(data, &e); err != nil {
+	if err := decodeStrictly(data, &e); err != nil {
 		return err
 	}
 	if name != e.Type || e.Number != c.next || (c.next == 0) != (name == "response.created") || c.final != nil {
@@ -486,7 +486,7 @@ func (c *responsesClient) event(name string, data []byte) error {
 	if e.Of != last.ID {
 		return errors.New("another item_id")
 	}
-	return c.inner(last, &e)
+	return c.handleItemEvent(last, &e)
 }
 
 func (c *responsesClient) state(name string, r *responseObject) error {
@@ -501,8 +501,8 @@ func (c *responsesClient) state(name string, r *responseObject) error {
 	return errors.New("unknown state")
 }
 
-// inner takes the events inside an item.
-func (c *responsesClient) inner(last *item, e *responsesEvent) error {
+// handleItemEvent processes an event that belongs to the open item.
+func (c *responsesClient) handleItemEvent(last *item, e *responsesEvent) error {
 	switch last.Type + " " + strings.TrimPrefix(e.Type, "response.") {
 	case "message content_part.added":
 		last.Content = append(last.Content, *e.Part)
@@ -525,16 +525,16 @@ func (c *responsesClient) inner(last *item, e *responsesEvent) error {
 	return errors.New("unknown event")
 }
 
-func (c *responsesClient) end() (*said, error) {
+func (c *responsesClient) end() (*parsedResponse, error) {
 	if c.final == nil {
 		return nil, errors.New("no response.completed")
 	}
 	return c.final.said()
 }
 
-func (*responsesClient) plain(body []byte) (*said, error) {
+func (*responsesClient) plain(body []byte) (*parsedResponse, error) {
 	var r responseObject
-	if err := read(body, &r); err != nil {
+	if err := decodeStrictly(body, &r); err != nil {
 		return nil, err
 	}
 	return r.said()
@@ -550,8 +550,8 @@ func (i *item) text() (s string) {
 	return s
 }
 
-func (r *responseObject) said() (*said, error) {
-	s, u := &said{Why: r.Status}, r.Usage
+func (r *responseObject) said() (*parsedResponse, error) {
+	s, u := &parsedResponse{Why: r.Status}, r.Usage
 	if r.Incomplete != nil {
 		s.Why = r.Incomplete.Reason
 	}

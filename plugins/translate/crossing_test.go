@@ -17,8 +17,9 @@ import (
 	"github.com/bulkhead-ai/bulkhead/plugins/provider"
 )
 
-// sides are providers with an answer that has thinking and a call, and what they take as an id.
-var sides = []struct {
+// crossingProviders lists providers, each with a response that has thinking and a tool call, and the
+// call IDs that it accepts.
+var crossingProviders = []struct {
 	name, model string
 	adapter     provider.Adapter
 	reply       string
@@ -35,11 +36,10 @@ var sides = []struct {
 		`.{1,40}`, ""},
 }
 
-// TestCrossing: a conversation that one provider has begun goes on at any other, whole and in its
-// order. What only the first can read comes back to it, and gets nowhere else.
-func TestCrossing(t *testing.T) {
-	for _, from := range sides {
-		for _, to := range sides {
+// Thinking signatures must return to the provider that made them, and reach no other.
+func TestConversationContinuesAtAnotherProvider(t *testing.T) {
+	for _, from := range crossingProviders {
+		for _, to := range crossingProviders {
 			for _, e := range []bulkhead.Endpoint{bulkhead.ChatCompletions, bulkhead.Messages, bulkhead.Responses} {
 				if from.name == "openai" && e == bulkhead.Responses {
 					continue // it speaks the API itself
@@ -56,18 +56,18 @@ func TestCrossing(t *testing.T) {
 				if a.Body == nil {
 					a.Body = []byte(from.reply)
 				}
-				c.Model, c.Body = to.model, next(t, e, a.Body)
+				c.Model, c.Body = to.model, followUpRequest(t, e, a.Body)
 				r, err := to.adapter.Request(t.Context(), &c)
 				if err != nil {
 					t.Errorf("%s to %s, %s: %v", from.name, to.name, e, err)
 					continue
 				}
-				for _, id := range ids.FindAllStringSubmatch(string(r.Body), -1) {
+				for _, id := range callIDPattern.FindAllStringSubmatch(string(r.Body), -1) {
 					if !regexp.MustCompile("^" + to.id + "$").MatchString(id[1]) {
 						t.Errorf("%s to %s, %s: id %s", from.name, to.name, e, id[1])
 					}
 				}
-				if said, calls := piece.FindAllString(string(r.Body), -1), ids.FindAllStringSubmatch(string(r.Body), -1); !slices.Equal(said, []string{"w1_", "w2_", "w3_", "w4_", "w5_"}) ||
+				if said, calls := markerPattern.FindAllString(string(r.Body), -1), callIDPattern.FindAllStringSubmatch(string(r.Body), -1); !slices.Equal(said, []string{"w1_", "w2_", "w3_", "w4_", "w5_"}) ||
 					len(calls) != 4 || calls[0][1] != calls[2][1] || calls[1][1] != calls[3][1] || calls[0][1] == calls[1][1] {
 					t.Errorf("%s to %s, %s: %s of calls %s in %s", from.name, to.name, e, said, calls, r.Body)
 				}
@@ -82,8 +82,8 @@ func TestCrossing(t *testing.T) {
 	}
 }
 
-// next returns the client's request after it has run the call in an answer.
-func next(t *testing.T, e bulkhead.Endpoint, answer []byte) []byte {
+// followUpRequest returns the request that a client sends after running the tool call in a response.
+func followUpRequest(t *testing.T, e bulkhead.Endpoint, answer []byte) []byte {
 	var a struct {
 		Choices []struct {
 			Message json.RawMessage

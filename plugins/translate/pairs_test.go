@@ -18,16 +18,15 @@ import (
 	"github.com/bulkhead-ai/bulkhead/plugins/translate"
 )
 
-// ids finds the ids of calls and results in the requests of all providers.
-var ids = regexp.MustCompile(`"(?:id|tool_call_id|toolUseId|tool_use_id)":"([^"]*)"`)
+// callIDPattern matches the IDs of tool calls and results in the requests of all providers.
+var callIDPattern = regexp.MustCompile(`"(?:id|tool_call_id|toolUseId|tool_use_id)":"([^"]*)"`)
 
-// piece finds what RandomTurn has marked, and marks for the cache.
-var piece = regexp.MustCompile(`[wkg]\d+_|cache_control|cachePoint`)
+// markerPattern matches the markers that RandomRequest puts into texts, and cache breakpoints.
+var markerPattern = regexp.MustCompile(`[wkg]\d+_|cache_control|cachePoint`)
 
-// carried returns what a conversation must still have at a provider, in its order: texts and
-// arguments, marks for the cache, thinking where the provider reads it; and the ids of calls and
-// results.
-func carried(t *translate.Request, to string) (said, ids []string) {
+// expectedMarkers returns the markers that the provider named to must receive for t, in order, and the
+// IDs of the tool calls and results.
+func expectedMarkers(t *translate.Request, to string) (said, ids []string) {
 	var walk func(parts []translate.Part)
 	walk = func(parts []translate.Part) {
 		for _, p := range parts {
@@ -41,7 +40,7 @@ func carried(t *translate.Request, to string) (said, ids []string) {
 					text = ""
 				}
 			}
-			said = append(said, piece.FindAllString(text, -1)...)
+			said = append(said, markerPattern.FindAllString(text, -1)...)
 			switch {
 			case p.Cache == "":
 			case to == "claude": // JSON is sorted here, so it comes before the text
@@ -60,20 +59,20 @@ func carried(t *translate.Request, to string) (said, ids []string) {
 	return said, ids
 }
 
-// heard returns the pieces in text. Signatures come last: providers have them before or behind
-// the text that they sign.
-func heard(text []byte) []string {
-	all := piece.FindAllString(string(text), -1)
+// findMarkers returns the markers in text. Signatures sort last, because providers differ in where
+// they put them.
+func findMarkers(text []byte) []string {
+	all := markerPattern.FindAllString(string(text), -1)
 	slices.SortStableFunc(all, func(a, b string) int { return strings.Count(a[:1], "g") - strings.Count(b[:1], "g") })
 	return all
 }
 
-// failure finds the results of calls that have failed.
-var failure = regexp.MustCompile(`"is_error":true|"status":"error"|"response":\{"error"`)
+// failedResultPattern matches a tool result that is marked as failed.
+var failedResultPattern = regexp.MustCompile(`"is_error":true|"status":"error"|"response":\{"error"`)
 
-// alike returns for each id, with or without the name of its field, the place of the first one
-// that is equal: providers may need others than clients.
-func alike(list []string) []int {
+// firstOccurrences returns for each ID the index of its first occurrence, so that lists can be
+// compared after IDs were rewritten.
+func firstOccurrences(list []string) []int {
 	out := make([]int, len(list))
 	for i, s := range list {
 		list[i] = s[strings.Index(s, ":")+1:]
@@ -82,22 +81,20 @@ func alike(list []string) []int {
 	return out
 }
 
-// TestPairs: what a client says in any API gets to every provider, whole and in its order, or is
-// refused by the name of its field.
-func TestPairs(t *testing.T) {
+func TestEveryClientAPIReachesEveryProviderIntact(t *testing.T) {
 	served := 0
 	for seed := range uint64(200) {
-		for _, to := range sides {
-			for e, write := range translate.Writers {
-				turn := translate.RandomTurn(rand.New(rand.NewPCG(seed, 1)))
-				mixed := false // another provider has thought, too
+		for _, to := range crossingProviders {
+			for e, write := range translate.Encoders {
+				turn := translate.RandomRequest(rand.New(rand.NewPCG(seed, 1)))
+				mixed := false // the conversation also has thinking from another provider
 				for i, m := range turn.Messages {
 					for j := range m.Parts {
 						if p := &m.Parts[j]; p.Signature == "" {
 							continue
 						} else if to.name == "gemini" || i%4 == 1 {
 							p.Signature, mixed = "gemini_"+p.Signature, true
-						} else if e != bulkhead.Messages { // whose clients have signatures as Anthropic writes them
+						} else if e != bulkhead.Messages { // Messages clients hold Anthropic's signatures without a prefix
 							p.Signature = "anthropic_" + p.Signature
 						}
 					}
@@ -109,7 +106,7 @@ func TestPairs(t *testing.T) {
 				r, err := to.adapter.Request(t.Context(), &provider.Call{Endpoint: e, Model: to.model, Body: raw})
 				var refused *bulkhead.Error
 				if errors.As(err, &refused) && refused.Param != "" && bytes.Contains(raw, []byte("https://example.com/a")) && (to.name == "gemini" || to.name == "nova") {
-					continue // they fetch nothing
+					continue // these providers do not fetch URLs
 				}
 				if err != nil {
 					t.Fatalf("seed %d, %s to %s: %v\n%s", seed, e, to.name, err, raw)
@@ -119,18 +116,18 @@ func TestPairs(t *testing.T) {
 					return slices.Concat(rawjson.Find(body, "messages"), rawjson.Find(body, "contents"), rawjson.Find(body, "input"))
 				}
 				lost := bytes.Contains(raw, []byte(`"cache_control"`)) && !bytes.Contains(r.Body, []byte(`"cache`))
-				want, calls := carried(turn, to.name)
+				want, calls := expectedMarkers(turn, to.name)
 				switch got := said(r.Body); {
 				case r.Verbatim && (to.name != "claude" || !mixed):
 					if !bytes.Equal(got, said(raw)) {
 						t.Fatalf("seed %d, %s to %s: %s\n%s", seed, e, to.name, raw, r.Body)
 					}
-				case !slices.Equal(heard(got), heard([]byte(strings.Join(want, " ")))):
-					t.Fatalf("seed %d, %s to %s: %s\n%s\ngot  %s\nwant %s", seed, e, to.name, raw, r.Body, heard(got), want)
+				case !slices.Equal(findMarkers(got), findMarkers([]byte(strings.Join(want, " ")))):
+					t.Fatalf("seed %d, %s to %s: %s\n%s\ngot  %s\nwant %s", seed, e, to.name, raw, r.Body, findMarkers(got), want)
 				case !r.Verbatim && slices.ContainsFunc(turn.Messages, func(m translate.Message) bool { return m.Role == translate.System }) != slices.ContainsFunc(r.Changed, func(field string) bool { return strings.Contains(field, "[") }),
-					len(failure.FindAll(got, -1)) != len(failure.FindAll(raw, -1)) && !slices.Contains(r.Changed, "is_error"), lost != slices.Contains(r.Changed, "cache_control"):
+					len(failedResultPattern.FindAll(got, -1)) != len(failedResultPattern.FindAll(raw, -1)) && !slices.Contains(r.Changed, "is_error"), lost != slices.Contains(r.Changed, "cache_control"):
 					t.Fatalf("seed %d, %s to %s: %s\n%s\nnobody says what is lost: %s", seed, e, to.name, raw, r.Body, r.Changed)
-				case !slices.Equal(alike(ids.FindAllString(string(got), -1)), alike(calls)):
+				case !slices.Equal(firstOccurrences(callIDPattern.FindAllString(string(got), -1)), firstOccurrences(calls)):
 					t.Fatalf("seed %d, %s to %s: %s\n%s\nthe ids are not those of %s", seed, e, to.name, raw, r.Body, calls)
 				}
 			}
@@ -141,15 +138,14 @@ func TestPairs(t *testing.T) {
 	}
 }
 
-// TestPrefixStays: when a conversation goes on, what the provider got before is the same to the
-// byte, so that it finds it in its cache.
-func TestPrefixStays(t *testing.T) {
+// A provider's prompt cache works only if earlier turns are translated to the same bytes.
+func TestPromptPrefixIsStableAcrossTurns(t *testing.T) {
 	for seed := range uint64(100) {
-		for _, to := range sides {
-			for e, write := range translate.Writers {
+		for _, to := range crossingProviders {
+			for e, write := range translate.Encoders {
 				var said [2]string
 				for i := range said {
-					turn := translate.RandomTurn(rand.New(rand.NewPCG(seed, 2)))
+					turn := translate.RandomRequest(rand.New(rand.NewPCG(seed, 2)))
 					if i > 0 {
 						turn.Messages = append(turn.Messages, translate.Message{Role: translate.Assistant, Parts: []translate.Part{{Text: "more"}}}, translate.Message{Parts: []translate.Part{{Text: "and more"}}})
 					}
@@ -157,7 +153,7 @@ func TestPrefixStays(t *testing.T) {
 					if err != nil {
 						t.Fatal(err)
 					}
-					if r, err := to.adapter.Request(t.Context(), &provider.Call{Endpoint: e, Model: to.model, Body: raw}); err == nil { // else TestPairs says why not
+					if r, err := to.adapter.Request(t.Context(), &provider.Call{Endpoint: e, Model: to.model, Body: raw}); err == nil { // else TestEveryClientAPIReachesEveryProviderIntact says why not
 						said[i] = string(slices.Concat(rawjson.Find(r.Body, "messages"), rawjson.Find(r.Body, "contents"), rawjson.Find(r.Body, "input")))
 					}
 				}
@@ -169,14 +165,13 @@ func TestPrefixStays(t *testing.T) {
 	}
 }
 
-// TestGoldenRequests shows one conversation, from clients of each API, as each provider gets it.
-func TestGoldenRequests(t *testing.T) {
+func TestUpstreamRequestsMatchGoldenFiles(t *testing.T) {
 	call := func(id, city string) translate.Part {
 		return translate.Part{Kind: translate.ToolCall, ID: id, Name: "weather", Arguments: `{"city":"` + city + `"}`}
 	}
-	for _, to := range sides {
+	for _, to := range crossingProviders {
 		var got strings.Builder
-		for _, e := range templatesByEndpoint {
+		for _, e := range clientEndpoints {
 			result := func(id, text string) translate.Part {
 				return translate.Part{Kind: translate.ToolResult, ID: id, Name: "weather", Parts: []translate.Part{{Text: text}}, Failed: text == "no such city"}
 			}
@@ -190,7 +185,7 @@ func TestGoldenRequests(t *testing.T) {
 					{Role: translate.User, Parts: []translate.Part{result("call_1", "20 degrees"), result("call_2", "no such city"), {Text: "Go on."}}},
 				},
 			}
-			body, err := json.Marshal(translate.Writers[e](turn))
+			body, err := json.Marshal(translate.Encoders[e](turn))
 			if err != nil {
 				t.Fatal(err)
 			}

@@ -22,7 +22,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead/plugins/translate"
 )
 
-var templatesByEndpoint = []bulkhead.Endpoint{bulkhead.ChatCompletions, bulkhead.Messages, bulkhead.Responses}
+var clientEndpoints = []bulkhead.Endpoint{bulkhead.ChatCompletions, bulkhead.Messages, bulkhead.Responses}
 
 // step is a call of a Writer's method.
 type step func(*translate.Writer)
@@ -32,7 +32,7 @@ func request(e bulkhead.Endpoint, showUsage bool) *provider.Call {
 		`{"type":"custom","name":"patch"},{"type":"custom","custom":{"name":"edit"}},{"type":"namespace","name":"files"}]}`), IncludeUsage: showUsage}
 }
 
-// events gives each step an event of its own, and comments between.
+// events returns one event for each step, with comments between them.
 func events(steps []step) (out []byte) {
 	for i := range steps {
 		out = fmt.Appendf(out, ": ping\n\ndata: %d\n\n", i)
@@ -50,7 +50,7 @@ func play(steps []step) func(*sse.Event, *translate.Writer) error {
 	}
 }
 
-// stream translates the steps in batches of so many events, and the end of the stream.
+// stream translates steps in batches of the given number of events, and then ends the stream.
 func stream(t *testing.T, c *provider.Call, steps []step, batch int) (data []byte, last provider.Delta) {
 	t.Helper()
 	s := translate.NewStream(context.Background(), c, play(steps))
@@ -77,10 +77,10 @@ func stream(t *testing.T, c *provider.Call, steps []step, batch int) (data []byt
 	return data, last
 }
 
-// script is a random answer: how a provider tells it, and what clients shall understand.
+// script is a random response: the Writer calls that produce it, and the result that clients must see.
 type script struct {
 	steps []step
-	said  said
+	said  parsedResponse
 	why   translate.FinishReason
 	known bool // the provider has reported usage
 }
@@ -99,8 +99,8 @@ func write(r *rand.Rand) string {
 	return b.String()
 }
 
-// pieces cuts a text anywhere, also inside a character.
-func pieces(r *rand.Rand, text string) (out []string) {
+// splitRandomly splits text at random bytes, also inside a character.
+func splitRandomly(r *rand.Rand, text string) (out []string) {
 	for text != "" {
 		n := 1 + r.IntN(len(text))
 		out, text = append(out, text[:n]), text[n:]
@@ -124,11 +124,11 @@ func newScript(r *rand.Rand) *script {
 		case kind == last:
 			continue
 		case kind == "call":
-			calls += s.calls(r, calls)
+			calls += s.addParallelCalls(r, calls)
 			last = kind
 		case kind == "text":
 			text := write(r)
-			for _, p := range pieces(r, text) {
+			for _, p := range splitRandomly(r, text) {
 				s.add(func(w *translate.Writer) { w.Text(p) })
 			}
 			s.said.Parts = append(s.said.Parts, part{Kind: kind, Text: text})
@@ -162,7 +162,7 @@ func (s *script) think(r *rand.Rand) string {
 	if r.IntN(3) == 0 {
 		text = ""
 	}
-	for _, p := range pieces(r, text) {
+	for _, p := range splitRandomly(r, text) {
 		s.add(func(w *translate.Writer) { w.Thinking(p) })
 	}
 	signature := ""
@@ -182,8 +182,8 @@ func jsonObject(members map[string]any) string {
 	return string(raw)
 }
 
-// calls adds calls that are under way at the same time.
-func (s *script) calls(r *rand.Rand, before int) int {
+// addParallelCalls adds interleaved tool calls.
+func (s *script) addParallelCalls(r *rand.Rand, before int) int {
 	var open [][]step
 	n := 1 + r.IntN(3)
 	for i := range n {
@@ -200,7 +200,7 @@ func (s *script) calls(r *rand.Rand, before int) int {
 			want, arguments = "{}", []string{"", " ", "null", "{}"}[r.IntN(4)]
 		}
 		call := []step{func(w *translate.Writer) { w.ToolCall(key, id, name) }}
-		cut := pieces(r, arguments)
+		cut := splitRandomly(r, arguments)
 		if arguments == "null" {
 			cut = []string{arguments}
 		}
@@ -226,8 +226,8 @@ func (s *script) calls(r *rand.Rand, before int) int {
 	return n
 }
 
-// understood returns what a client of the API shall understand of the script.
-func (s *script) understood(e bulkhead.Endpoint) *said {
+// expected returns the result that a client of the given API must see.
+func (s *script) expected(e bulkhead.Endpoint) *parsedResponse {
 	out := s.said
 	out.Why = map[bulkhead.Endpoint][]string{
 		bulkhead.ChatCompletions: {"stop", "length", "tool_calls", "content_filter", "length"},
@@ -244,7 +244,7 @@ func (s *script) understood(e bulkhead.Endpoint) *said {
 		out.Usage.Output, out.Usage.Reasoning = out.Usage.OutputTokens(), 0
 		out.Parts = slices.Clone(out.Parts)
 		for i, p := range out.Parts {
-			if p.Kind == "custom" { // it has no such tools
+			if p.Kind == "custom" { // the Messages API has no custom tools
 				out.Parts[i].Kind, out.Parts[i].Text = "function", jsonObject(map[string]any{"input": p.Text})
 			}
 		}
@@ -273,8 +273,8 @@ func (s *script) understood(e bulkhead.Endpoint) *said {
 	return &out
 }
 
-// same compares what a client has understood with what it shall understand.
-func same(t *testing.T, got, want *said, known bool) {
+// checkEqual compares a parsed response with the expected one.
+func checkEqual(t *testing.T, got, want *parsedResponse, known bool) {
 	t.Helper()
 	ids := map[string]bool{}
 	for i := range got.Parts {
@@ -301,15 +301,13 @@ func same(t *testing.T, got, want *said, known bool) {
 	}
 }
 
-// TestClients: what the strictest clients of each API understand is what the provider said,
-// plain and streamed, whatever comes and however it is cut.
-func TestClients(t *testing.T) {
+func TestStrictClientsSeeProviderContentInEveryAPI(t *testing.T) {
 	for seed := range uint64(500) {
 		r := rand.New(rand.NewPCG(seed, 1))
 		s := newScript(r)
-		for _, e := range templatesByEndpoint {
+		for _, e := range clientEndpoints {
 			shown := e != bulkhead.ChatCompletions || r.IntN(2) == 0
-			want := s.understood(e)
+			want := s.expected(e)
 			a, err := translate.BuildResponse(request(e, true), func(w *translate.Writer) error {
 				for _, f := range s.steps {
 					f(w)
@@ -323,13 +321,13 @@ func TestClients(t *testing.T) {
 			if err != nil {
 				t.Fatalf("seed %d, %s: %v in %s", seed, e, err, a.Body)
 			}
-			same(t, got, want, s.known)
+			checkEqual(t, got, want, s.known)
 
 			data, last := stream(t, request(e, shown), s.steps, 1+r.IntN(5))
-			if got, err = follow(newClient(e, shown), data); err != nil || !last.Done || last.Err != nil {
+			if got, err = readStream(newClient(e, shown), data); err != nil || !last.Done || last.Err != nil {
 				t.Fatalf("seed %d, %s: %v, %+v in\n%s", seed, e, err, last.Err, data)
 			}
-			same(t, got, want, s.known && shown)
+			checkEqual(t, got, want, s.known && shown)
 			if t.Failed() {
 				t.Fatalf("seed %d, %s: %s\n%s", seed, e, a.Body, data)
 			}
@@ -337,10 +335,9 @@ func TestClients(t *testing.T) {
 	}
 }
 
-var update = flag.Bool("update", false, "write testdata anew")
+var update = flag.Bool("update", false, "rewrite the golden files")
 
-// TestGolden shows three typical answers in each API: the plain one, then the events.
-func TestGolden(t *testing.T) {
+func TestResponsesMatchGoldenFiles(t *testing.T) {
 	for name, say := range map[string]step{
 		"text": func(w *translate.Writer) {
 			w.Text("Hello ")
@@ -369,7 +366,7 @@ func TestGolden(t *testing.T) {
 			w.Done()
 			return nil
 		}
-		for _, e := range templatesByEndpoint {
+		for _, e := range clientEndpoints {
 			a, err := translate.BuildResponse(request(e, true), tell)
 			if err != nil || a.Err != nil {
 				t.Fatal(a, err)
@@ -390,8 +387,7 @@ func TestGolden(t *testing.T) {
 	}
 }
 
-// TestFailures: what is no answer becomes a failure, charged if anything came before it.
-func TestFailures(t *testing.T) {
+func TestInvalidResponseIsChargedOnlyAfterOutput(t *testing.T) {
 	overloaded := &translate.ProviderError{Failure: provider.NewFailure(bulkhead.CodeUpstreamOverloaded)}
 	for name, c := range map[string]struct {
 		say  func(w *translate.Writer) error
@@ -432,7 +428,7 @@ func TestFailures(t *testing.T) {
 			return nil
 		}, normalize.InvalidResponse().Code, false},
 	} {
-		for _, e := range templatesByEndpoint {
+		for _, e := range clientEndpoints {
 			a, err := translate.BuildResponse(request(e, true), c.say)
 			if err != nil || a.Err == nil || a.Err.Code != c.code || a.Err.NotCharged != c.free || a.Body != nil {
 				t.Errorf("%s, %s: %+v, %v", name, e, a.Err, err)
@@ -446,9 +442,8 @@ func TestFailures(t *testing.T) {
 	}
 }
 
-// TestCut: a stream that ends is whole only if the provider has said why the model stopped.
-func TestCut(t *testing.T) {
-	for _, e := range templatesByEndpoint {
+func TestStreamWithoutFinishReasonIsIncomplete(t *testing.T) {
+	for _, e := range clientEndpoints {
 		steps := []step{func(w *translate.Writer) { w.Text("a") }, func(w *translate.Writer) { w.Usage(bulkhead.Usage{Input: 1, Output: 1}) }}
 		if data, d := stream(t, request(e, true), steps, 1); d.Done || d.Err != nil || len(data) == 0 {
 			t.Errorf("%s: %+v", e, d)
@@ -463,13 +458,12 @@ func TestCut(t *testing.T) {
 	}
 }
 
-// TestPrompt: a call goes on to the client while it comes, also behind another one.
-func TestPrompt(t *testing.T) {
+func TestToolCallsAreStreamedWithoutDelay(t *testing.T) {
 	steps := []step{
 		func(w *translate.Writer) { w.ToolCall("a", "", "f"); w.Arguments("a", "{}"); w.ToolCall("b", "", "g") },
 		func(w *translate.Writer) { w.Arguments("b", `{"x":`) },
 	}
-	for _, e := range templatesByEndpoint {
+	for _, e := range clientEndpoints {
 		s := translate.NewStream(context.Background(), request(e, true), play(steps))
 		for i, want := range []string{`"name":"g"`, `{\"x\":`} {
 			if d, err := s.Translate(fmt.Appendf(nil, "data: %d\n\n", i)); err != nil || !bytes.Contains(d.Data, []byte(want)) {
@@ -479,8 +473,7 @@ func TestPrompt(t *testing.T) {
 	}
 }
 
-// TestCutArguments: arguments that the ceiling has cut are no fault of the provider.
-func TestCutArguments(t *testing.T) {
+func TestArgumentsTruncatedByLimitAreAccepted(t *testing.T) {
 	say := func(w *translate.Writer) error {
 		w.ToolCall("", "", "f")
 		w.Arguments("", `{"city":"B`)
@@ -498,12 +491,11 @@ func TestCutArguments(t *testing.T) {
 	}
 }
 
-// TestEstimate: an honest provider stays within the ceiling, so the estimate does.
-func TestEstimate(t *testing.T) {
+func TestOutputEstimateStaysWithinLimit(t *testing.T) {
 	long := []step{func(w *translate.Writer) { w.Text(strings.Repeat("incomprehensible", 3)) }}
 	for _, c := range []struct {
 		body    string
-		ceiling int64 // of the limits
+		ceiling int64 // output limit that the gateway imposes
 		want    int64
 	}{{`{}`, 0, 12}, {`{}`, 5, 5}, {`{"max_tokens":4}`, 5, 4}, {`{"max_tokens":9}`, 5, 5}, {`{"max_tokens":1}`, 0, 3}} {
 		call := &provider.Call{Endpoint: bulkhead.Messages, Model: "m", Body: []byte(c.body), MaxOutput: c.ceiling}
@@ -513,8 +505,7 @@ func TestEstimate(t *testing.T) {
 	}
 }
 
-// TestOneCall: who wants one call at a time gets the first, whatever the model does.
-func TestOneCall(t *testing.T) {
+func TestOnlyFirstCallIsSentIfParallelCallsAreDisabled(t *testing.T) {
 	for e, body := range map[bulkhead.Endpoint]string{
 		bulkhead.ChatCompletions: `{"model":"m \"1\"","parallel_tool_calls":false}`,
 		bulkhead.Responses:       `{"model":"m \"1\"","parallel_tool_calls":false}`,
@@ -538,16 +529,14 @@ func TestOneCall(t *testing.T) {
 	}
 }
 
-// TestEndless: a provider that never comes to an end is charged for blanks, and stopped when it
-// goes on to call tools.
-func TestEndless(t *testing.T) {
+func TestEndlessResponseIsMeteredAndStopped(t *testing.T) {
 	const rounds = 5000
 	var blanks, calls []step
 	for range rounds {
 		blanks = append(blanks, func(w *translate.Writer) { w.Text("\n") })
 		calls = append(calls, func(w *translate.Writer) { w.ToolCall("", "", "f"); w.Arguments("", "{}") })
 	}
-	for _, e := range templatesByEndpoint {
+	for _, e := range clientEndpoints {
 		if _, d := stream(t, request(e, true), blanks, rounds); d.Output < rounds/2 {
 			t.Errorf("%s: %d tokens for blanks", e, d.Output)
 		}

@@ -8,8 +8,8 @@ import (
 	"github.com/bulkhead-ai/bulkhead/plugins/provider"
 )
 
-// TestConformance checks what every adapter must do. The exchanges are answers of the provider.
-func TestConformance(t *testing.T) {
+// Replace the exchanges with responses recorded from your provider.
+func TestAdapterConforms(t *testing.T) {
 	o := plugintest.Options{UsageField: "input_tokens"}
 	for _, e := range (adapter{}).Info().Endpoints {
 		o.Exchanges = append(o.Exchanges, plugintest.Exchange{

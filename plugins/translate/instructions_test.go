@@ -7,8 +7,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead"
 )
 
-// TestInstruct: the operator's text is above the client's in the wire form of each API.
-func TestInstruct(t *testing.T) {
+func TestInstructionsPrecedeClientSystemPrompt(t *testing.T) {
 	for _, c := range []struct {
 		endpoint   bulkhead.Endpoint
 		body, want string

@@ -9,9 +9,9 @@ import (
 	"github.com/bulkhead-ai/bulkhead/gpu/gputest"
 )
 
-// What people read when a claim waits. A card that is cut has fraud's and hr's slices at 1 and
-// 5; another card is given whole.
-func TestReasons(t *testing.T) {
+// The node has one MIG GPU with slices of the tenants fraud and hr at 1 and 5, and one allocated whole
+// GPU.
+func TestFitErrorExplainsReasonAndRemedy(t *testing.T) {
 	cut, whole := gputest.Devices("n1", "H200")[0], gputest.Devices("n2", "A30")[0]
 	whole.MIG, whole.Profiles = false, nil
 	slice := func(tenant, claim string, start int) gpu.Allocation {
@@ -22,7 +22,7 @@ func TestReasons(t *testing.T) {
 		want   gpu.Request
 		taken  []gpu.Allocation
 		change func(*gpu.Inventory)
-		at     string // profile and start; "" = it does not fit
+		at     string // expected profile and start; empty if the request does not fit
 		reason string
 		never  bool
 	}{

@@ -15,8 +15,8 @@ const (
 	messagesAPI  = bulkhead.Messages
 )
 
-// show writes a Turn in short, without the fields' places.
-func show(t *Request) string {
+// summarize formats a Request compactly, without field paths.
+func summarize(t *Request) string {
 	var b strings.Builder
 	for _, p := range t.System {
 		fmt.Fprintf(&b, "system %s\n", showPart(p))
@@ -72,7 +72,7 @@ func showCache(mark string) string {
 	return "/" + mark
 }
 
-func TestRead(t *testing.T) {
+func TestParseRequestHandlesEachClientAPI(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
 		name     string
@@ -170,7 +170,7 @@ func TestRead(t *testing.T) {
 			t.Errorf("%s, %s: %v", c.endpoint, c.name, err)
 			continue
 		}
-		if got := strings.TrimSpace(show(turn)); got != c.want {
+		if got := strings.TrimSpace(summarize(turn)); got != c.want {
 			t.Errorf("%s, %s:\n%s\nwant\n%s", c.endpoint, c.name, got, c.want)
 		}
 		if _, err := turn.CheckRemaining(); err != nil {
@@ -179,7 +179,7 @@ func TestRead(t *testing.T) {
 	}
 }
 
-func TestCeiling(t *testing.T) {
+func TestLowestOutputLimitIsUsed(t *testing.T) {
 	t.Parallel()
 	for _, c := range [][3]int64{{0, 0, 0}, {5, 0, 5}, {0, 7, 7}, {5, 7, 5}, {7, 5, 5}} {
 		body := `{"input":"q","max_output_tokens":` + fmt.Sprint(c[0]) + `}`
@@ -192,8 +192,7 @@ func TestCeiling(t *testing.T) {
 	}
 }
 
-// TestRefused has requests that Read or Rest refuses, by the name of the field at fault.
-func TestRefused(t *testing.T) {
+func TestInvalidAndUnsupportedFieldsAreRejectedByName(t *testing.T) {
 	t.Parallel()
 	user := `{"role":"user","content":"q"}`
 	for _, c := range []struct{ body, param, says string }{
@@ -244,8 +243,7 @@ func TestRefused(t *testing.T) {
 	}
 }
 
-// TestVersions: a version of Anthropic's API that nobody can translate yet, or two at once.
-func TestVersions(t *testing.T) {
+func TestUnknownAnthropicVersionIsRejected(t *testing.T) {
 	t.Parallel()
 	for version, known := range map[string]bool{"": true, "2023-06-01": true, "2026-10-21": true, "2030-01-01": false, "2023-06-01,2026-10-21": false} {
 		_, err := ParseRequest(&provider.Call{Endpoint: messagesAPI, Header: map[string]string{"Anthropic-Version": version}, Body: []byte(`{"messages":[{"role":"user","content":"q"}]}`)})
@@ -255,8 +253,7 @@ func TestVersions(t *testing.T) {
 	}
 }
 
-// TestRest takes the requests of clients whose defaults must not stop them at another provider.
-func TestRest(t *testing.T) {
+func TestDefaultFieldsOfRealClientsAreDropped(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct{ name, body, dropped string }{
 		{"nothing", `{"input":"q","store":null}`, ""},
@@ -279,7 +276,7 @@ func TestRest(t *testing.T) {
 	}
 }
 
-func TestTake(t *testing.T) {
+func TestTakenFieldIsNotReportedAsUnsupported(t *testing.T) {
 	t.Parallel()
 	turn, err := ParseRequest(&provider.Call{Endpoint: chatAPI, Body: []byte(`{"input":"q","seed":7,"n":2,"text":{"verbosity":"low"}}`)})
 	if err != nil {

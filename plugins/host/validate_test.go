@@ -6,8 +6,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead/plugins/provider"
 )
 
-// TestCheckRequest: what a plugin may ask of its provider.
-func TestCheckRequest(t *testing.T) {
+func TestUnsafeUpstreamRequestsAreRejected(t *testing.T) {
 	for _, r := range []provider.Request{
 		{Path: "/chat/completions"},
 		{Path: "/model/arn%3Aaws%3Abedrock%3Aeu-west-1%3A1%3Ax%2Fy.z-v1%3A0/converse", Method: "POST"},

@@ -11,9 +11,9 @@ import (
 	"github.com/bulkhead-ai/bulkhead/plugins/provider"
 )
 
-// FuzzRead checks that nothing panics, and that every text of a request is in its Turn unless
-// something is refused or said to be dropped.
-func FuzzRead(f *testing.F) {
+// FuzzParseRequest checks that every string of a request appears in the parsed Request, unless a field
+// is rejected or reported as dropped.
+func FuzzParseRequest(f *testing.F) {
 	for _, body := range []string{
 		`{"messages":[{"role":"user","content":[{"type":"text","text":"a"},{"type":"image_url","image_url":{"url":"data:image/png;base64,AAAA"}}]},{"role":"assistant","tool_calls":[{"id":"1","function":{"name":"f","arguments":"{\"x\":\"y\"}"}}]},{"role":"tool","tool_call_id":"1","content":"b"}]}`,
 		`{"input":[{"type":"reasoning","summary":[{"type":"summary_text","text":"a"}],"encrypted_content":"b"},{"type":"function_call","call_id":"1","name":"f","arguments":"{}"},{"type":"function_call_output","call_id":"1","output":"c"}],"tools":[{"type":"namespace","name":"n","description":"d","tools":[{"name":"g"}]}]}`,
@@ -40,10 +40,10 @@ func FuzzRead(f *testing.F) {
 		if err := json.Unmarshal(raw, &out); err != nil {
 			t.Fatal(err)
 		}
-		kept := strings.Join(texts("", out, nil), "\n")
-		// What a Turn says in other ways than the client, or with a field's place, and Anthropic's marks.
+		kept := strings.Join(collectStrings("", out, nil), "\n")
+		// These fields are converted or become structure, so their text need not appear in the Request.
 		dropped = append(dropped, "model", "type", "role", "format", "mode", "tool_choice", "effort", "id", "citations", "stream")
-		for _, text := range texts("", in, dropped) {
+		for _, text := range collectStrings("", in, dropped) {
 			if !strings.Contains(kept, text) {
 				t.Errorf("%q of %s is lost in %s", text, body, raw)
 			}
@@ -51,24 +51,24 @@ func FuzzRead(f *testing.F) {
 	})
 }
 
-// texts returns the strings in a JSON value but for those below the names. Of a data URL it is
-// the data, and of JSON in a string what is in that.
-func texts(name string, v any, without []string) (all []string) {
+// collectStrings returns the strings in a JSON value, except those in the fields named in without. It
+// unwraps data URLs and JSON inside strings.
+func collectStrings(name string, v any, without []string) (all []string) {
 	switch v := v.(type) {
 	case map[string]any:
 		for name, v := range v {
 			if !slices.Contains(without, name) {
-				all = append(all, texts(name, v, without)...)
+				all = append(all, collectStrings(name, v, without)...)
 			}
 		}
 	case []any:
 		for _, v := range v {
-			all = append(all, texts(name, v, without)...)
+			all = append(all, collectStrings(name, v, without)...)
 		}
 	case string:
 		var inner any
 		if json.Unmarshal([]byte(v), &inner) == nil {
-			return append(texts(name, inner, nil), v)
+			return append(collectStrings(name, inner, nil), v)
 		}
 		if plain, err := base64.StdEncoding.DecodeString(v); err == nil && name == "Data" {
 			all = append(all, string(plain))

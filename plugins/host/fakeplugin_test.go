@@ -26,8 +26,8 @@ import (
 	"github.com/bulkhead-ai/bulkhead/plugins/sdk/wire"
 )
 
-// play is the plugin's side: a process that misbehaves in one way.
-func play(role string) {
+// runFakePlugin runs in the plugin process and misbehaves as role says.
+func runFakePlugin(role string) {
 	dir := os.Getenv("PLUGIN_UNIX_SOCKET_DIR")
 	line := func(network, addr, protocol, cert string) {
 		fmt.Printf("1|1|%s|%s|%s|%s\n", network, addr, protocol, cert)
@@ -54,15 +54,16 @@ func play(role string) {
 	case "version":
 		fmt.Printf("1|99|unix|%s/s|grpc|\n", dir)
 	case "nocert", "wrongcert":
-		impostor(role, filepath.Join(dir, "s"), line)
+		serveWithWrongCertificate(role, filepath.Join(dir, "s"), line)
 	case "badname", "badendpoint", "badauth", "liar":
-		sdk.Serve(liar{role})
+		sdk.Serve(faultyAdapter{role})
 	}
 	select {}
 }
 
-// impostor serves the protocol well, but without the certificate it tells of.
-func impostor(role, path string, line func(network, addr, protocol, cert string)) {
+// serveWithWrongCertificate serves the protocol correctly, but not with the certificate that it
+// announces.
+func serveWithWrongCertificate(role, path string, line func(network, addr, protocol, cert string)) {
 	l, err := net.Listen("unix", path)
 	if err != nil {
 		panic(err)
@@ -75,7 +76,7 @@ func impostor(role, path string, line func(network, addr, protocol, cert string)
 		opts = append(opts, grpc.Creds(credentials.NewServerTLSFromCert(&served)))
 	}
 	g := grpc.NewServer(opts...)
-	wire.RegisterAdapterServer(g, sdk.NewServer(liar{}))
+	wire.RegisterAdapterServer(g, sdk.NewServer(faultyAdapter{}))
 	go g.Serve(l) // until the process is killed
 	line("unix", path, "grpc", told)
 }
@@ -93,10 +94,10 @@ func newCert() tls.Certificate {
 	return tls.Certificate{Certificate: [][]byte{der}, PrivateKey: key}
 }
 
-// liar is an adapter whose calls choose the lie by their model.
-type liar struct{ role string }
+// faultyAdapter is an adapter that returns the invalid reply that the call's model name selects.
+type faultyAdapter struct{ role string }
 
-func (l liar) Info() provider.Info {
+func (l faultyAdapter) Info() provider.Info {
 	i := provider.Info{Name: "liar", Version: "1", Endpoints: []bulkhead.Endpoint{bulkhead.ChatCompletions}, AuthHeader: "X-Cred"}
 	switch l.role {
 	case "badname":
@@ -109,7 +110,7 @@ func (l liar) Info() provider.Info {
 	return i
 }
 
-func (liar) Request(ctx context.Context, c *provider.Call) (*provider.Request, error) {
+func (faultyAdapter) Request(ctx context.Context, c *provider.Call) (*provider.Request, error) {
 	r := &provider.Request{Path: "/x"}
 	switch c.Model {
 	case "path":
@@ -151,7 +152,7 @@ func (liar) Request(ctx context.Context, c *provider.Call) (*provider.Request, e
 	return r, nil
 }
 
-func (liar) Response(_ context.Context, c *provider.Call, _ *provider.UpstreamResponse) (*provider.Response, error) {
+func (faultyAdapter) Response(_ context.Context, c *provider.Call, _ *provider.UpstreamResponse) (*provider.Response, error) {
 	switch c.Model {
 	case "usage-negative":
 		return &provider.Response{Usage: &bulkhead.Usage{Output: -5}}, nil
@@ -163,21 +164,21 @@ func (liar) Response(_ context.Context, c *provider.Call, _ *provider.UpstreamRe
 	return &provider.Response{}, nil
 }
 
-func (liar) Stream(_ context.Context, c *provider.Call) (provider.Stream, error) {
+func (faultyAdapter) Stream(_ context.Context, c *provider.Call) (provider.Stream, error) {
 	if c.Model == "stream-error" {
 		return nil, errors.New("no streams today")
 	}
-	return &lyingStream{lie: c.Model}, nil
+	return &faultyStream{lie: c.Model}, nil
 }
 
-type lyingStream struct {
+type faultyStream struct {
 	lie string
 	n   int64
 }
 
-func (*lyingStream) Close() {}
+func (*faultyStream) Close() {}
 
-func (s *lyingStream) Translate([]byte) (provider.Delta, error) {
+func (s *faultyStream) Translate([]byte) (provider.Delta, error) {
 	s.n++
 	switch s.lie {
 	case "stream-flood":
@@ -194,7 +195,7 @@ func (s *lyingStream) Translate([]byte) (provider.Delta, error) {
 	return provider.Delta{}, nil
 }
 
-func (liar) Respond(ctx context.Context, c *provider.Call, _ *provider.Request, emit func(int, []byte) error) error {
+func (faultyAdapter) Respond(ctx context.Context, c *provider.Call, _ *provider.Request, emit func(int, []byte) error) error {
 	if c.Model == "status" {
 		return emit(0, nil)
 	}

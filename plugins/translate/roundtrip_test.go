@@ -15,14 +15,12 @@ type (
 	list = []any
 )
 
-// TestSameTurn writes random conversations in each API as its reference describes it, and
-// reads them back.
-func TestSameTurn(t *testing.T) {
+func TestRandomRequestsSurviveEncodingAndParsing(t *testing.T) {
 	t.Parallel()
 	for seed := range uint64(300) {
-		for endpoint, write := range Writers {
+		for endpoint, write := range Encoders {
 			r := rand.New(rand.NewPCG(seed, 1))
-			want := RandomTurn(r)
+			want := RandomRequest(r)
 			body, err := json.Marshal(write(want))
 			if err != nil {
 				t.Fatal(err)
@@ -31,19 +29,20 @@ func TestSameTurn(t *testing.T) {
 			if err != nil {
 				t.Fatalf("seed %d, %s: %v\n%s", seed, endpoint, err, body)
 			}
-			if rest, err := got.CheckRemaining(); show(got) != show(want) || len(rest) > 0 || err != nil {
-				t.Fatalf("seed %d, %s: %s\n%s\nwant\n%s\nrest %q, %v", seed, endpoint, body, show(got), show(want), rest, err)
+			if rest, err := got.CheckRemaining(); summarize(got) != summarize(want) || len(rest) > 0 || err != nil {
+				t.Fatalf("seed %d, %s: %s\n%s\nwant\n%s\nrest %q, %v", seed, endpoint, body, summarize(got), summarize(want), rest, err)
 			}
 		}
 	}
 }
 
-// Writers write a Turn in each API, and change it to what the API can say.
-var Writers = map[bulkhead.Endpoint]func(*Request) dict{chatAPI: writeChat, responsesAPI: writeResponses, messagesAPI: writeMessages}
+// Encoders encode a Request in each client API. They also remove from the Request the parts that the
+// API cannot express.
+var Encoders = map[bulkhead.Endpoint]func(*Request) dict{chatAPI: writeChat, responsesAPI: writeResponses, messagesAPI: writeMessages}
 
-func RandomTurn(r *rand.Rand) *Request {
+func RandomRequest(r *rand.Rand) *Request {
 	n := 0
-	mark := func(what string) string { n++; return fmt.Sprint(what, n, "_") } // TestPairs finds them again
+	mark := func(prefix string) string { n++; return fmt.Sprint(prefix, n, "_") } // TestEveryClientAPIReachesEveryProviderIntact finds them again
 	word := func() string {
 		return [...]string{"a", "b c", "é\n", `"\`, "{}", "null"}[r.IntN(6)] + [...]string{"", mark(" w"), mark("\nw")}[r.IntN(3)]
 	}
@@ -91,8 +90,8 @@ func RandomTurn(r *rand.Rand) *Request {
 	return t
 }
 
-// marked returns what a part is in any of the APIs, with its mark for the cache.
-func marked(p Part, o dict) dict {
+// withCacheControl adds the cache breakpoint of p, if any, to the encoded part o.
+func withCacheControl(p Part, o dict) dict {
 	if p.Cache != "" {
 		o["cache_control"] = dict{"type": "ephemeral", "ttl": p.Cache}
 	}
@@ -104,7 +103,7 @@ func writeChat(t *Request) dict {
 	content := func(parts []Part) (all list) {
 		for _, p := range parts {
 			if p.Kind == Text {
-				all = append(all, marked(p, dict{"type": "text", "text": p.Text}))
+				all = append(all, withCacheControl(p, dict{"type": "text", "text": p.Text}))
 			} else {
 				all = append(all, dict{"type": "image_url", "image_url": dict{"url": address(p.Media)}})
 			}
@@ -128,7 +127,7 @@ func writeChat(t *Request) dict {
 				calls = append(calls, dict{"id": p.ID, "type": "function", "function": dict{"name": p.Name, "arguments": p.Arguments}})
 			case ToolResult:
 				p.Failed = false // likewise
-				said = append(said, marked(*p, dict{"role": "tool", "tool_call_id": p.ID, "content": content(p.Parts)}))
+				said = append(said, withCacheControl(*p, dict{"role": "tool", "tool_call_id": p.ID, "content": content(p.Parts)}))
 			default:
 				plain = append(plain, *p)
 			}
@@ -186,7 +185,7 @@ func writeResponses(t *Request) dict {
 			case role == Assistant:
 				all = append(all, dict{"type": "output_text", "text": p.Text, "annotations": nil})
 			default:
-				all = append(all, marked(p, dict{"type": "input_text", "text": p.Text}))
+				all = append(all, withCacheControl(p, dict{"type": "input_text", "text": p.Text}))
 			}
 		}
 		return all
@@ -204,7 +203,7 @@ func writeResponses(t *Request) dict {
 			case ToolCall:
 				items = append(items, dict{"type": "function_call", "call_id": p.ID, "name": p.Name, "arguments": p.Arguments})
 			case ToolResult:
-				items = append(items, marked(p, dict{"type": "function_call_output", "call_id": p.ID, "output": content(User, p.Parts...)}))
+				items = append(items, withCacheControl(p, dict{"type": "function_call_output", "call_id": p.ID, "output": content(User, p.Parts...)}))
 			default:
 				items = append(items, dict{"type": "message", "role": [...]string{"user", "assistant", "system"}[m.Role], "content": content(m.Role, p)})
 			}
@@ -234,13 +233,13 @@ func writeMessages(t *Request) dict {
 		for _, p := range parts {
 			switch {
 			case p.Kind == Text:
-				all = append(all, marked(p, dict{"type": "text", "text": p.Text}))
+				all = append(all, withCacheControl(p, dict{"type": "text", "text": p.Text}))
 			case p.Kind == Thinking:
 				all = append(all, dict{"type": "thinking", "thinking": p.Text, "signature": p.Signature})
 			case p.Kind == ToolCall:
 				all = append(all, dict{"type": "tool_use", "id": p.ID, "name": p.Name, "input": json.RawMessage(p.Arguments)})
 			case p.Kind == ToolResult:
-				all = append(all, marked(p, dict{"type": "tool_result", "tool_use_id": p.ID, "content": content(p.Parts), "is_error": p.Failed}))
+				all = append(all, withCacheControl(p, dict{"type": "tool_result", "tool_use_id": p.ID, "content": content(p.Parts), "is_error": p.Failed}))
 			case p.Media.URL != "":
 				all = append(all, dict{"type": "image", "source": dict{"type": "url", "url": p.Media.URL}})
 			default:
@@ -277,8 +276,8 @@ func writeMessages(t *Request) dict {
 	return out
 }
 
-func BenchmarkRead(b *testing.B) {
-	body, err := json.Marshal(writeChat(RandomTurn(rand.New(rand.NewPCG(7, 1)))))
+func BenchmarkParseRequest(b *testing.B) {
+	body, err := json.Marshal(writeChat(RandomRequest(rand.New(rand.NewPCG(7, 1)))))
 	if err != nil {
 		b.Fatal(err)
 	}
