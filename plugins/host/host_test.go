@@ -50,7 +50,7 @@ func TestStartFailsIfHandshakeIsInvalid(t *testing.T) {
 		"version":     "incompatible API version",
 		"badname":     "name or version",
 		"badendpoint": "endpoint that does not exist",
-		"badauth":     "header is not one",
+		"badauth":     "header is invalid",
 	} {
 		t.Run(role, func(t *testing.T) {
 			t.Parallel()

@@ -77,7 +77,7 @@ var recordedErrors = []struct {
 	{"any", 415, ``, "415 upstream_unsupported_media", "type of file"},
 	{"OpenAI", 409, `{"error":{"message":"Another process is currently operating on this conversation. Please retry in a few seconds.","type":"invalid_request_error","param":null,"code":"conversation_locked"}}`, "409 upstream_conflict ~5s", "busy"},
 	{"OpenAI: the client's own reference", 404, `{"error":{"message":"Previous response with id 'resp_0' not found.","type":"invalid_request_error","param":"previous_response_id","code":null}}`, "404 upstream_reference_unknown previous_response_id", "previous_response_id"},
-	{"vLLM: the client's own reference", 404, `{"error":{"message":"Response with id 'resp_0' not found.","type":"NotFoundError","param":"response_id","code":404}}`, "404 upstream_reference_unknown", "something that the request names"},
+	{"vLLM: the client's own reference", 404, `{"error":{"message":"Response with id 'resp_0' not found.","type":"NotFoundError","param":"response_id","code":404}}`, "404 upstream_reference_unknown", "an object that the request refers to"},
 
 	// Problems with the provider account are not the client's fault and are not temporary.
 	{"OpenAI: the route's model", 404, `{"error":{"message":"The model x does not exist or you do not have access to it.","type":"invalid_request_error","param":null,"code":"model_not_found"}}`, "503 upstream_not_found !", "route"},

@@ -78,10 +78,10 @@ func TestChatStreamsBecomeSequentialMessagesBlocks(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		d := translate(t, s, c.in)
+		d := mustTranslate(t, s, c.in)
 		got := string(d.Data) + string(d.Terminal)
 		if !d.Done {
-			d = translate(t, s, "")
+			d = mustTranslate(t, s, "")
 			got += string(d.Terminal)
 		}
 		if blocks, stop := parseMessagesStream(t, got); blocks != c.want || stop != c.stop || !d.Done {
@@ -162,7 +162,7 @@ func TestCodexRequestIsTranslatedToChat(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer s.Close()
-	if d := translate(t, s, text+finish+usage+done); !d.Done || !strings.Contains(string(d.Terminal), `"type":"response.completed"`) || *d.Usage != (bulkhead.Usage{Input: 1, Output: 2}) {
+	if d := mustTranslate(t, s, text+finish+usage+done); !d.Done || !strings.Contains(string(d.Terminal), `"type":"response.completed"`) || *d.Usage != (bulkhead.Usage{Input: 1, Output: 2}) {
 		t.Errorf("%+v\n%s", d, d.Terminal)
 	}
 }

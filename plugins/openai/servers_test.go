@@ -108,7 +108,7 @@ var recordedUsage = []struct {
 func TestUsageOfRealServersIsParsed(t *testing.T) {
 	for _, s := range recordedUsage {
 		stream := open(t, `{}`, bulkhead.ChatCompletions, 0)
-		d := translate(t, stream, text+"data: "+s.answer+"\n\n"+done)
+		d := mustTranslate(t, stream, text+"data: "+s.answer+"\n\n"+done)
 		if d.Usage == nil || *d.Usage != s.want || d.UsageInvalid || !d.Done {
 			t.Errorf("%s (%s), streamed: %+v, suspect %v, done %v; want %+v", s.name, s.source, d.Usage, d.UsageInvalid, d.Done, s.want)
 		}
@@ -131,7 +131,7 @@ func TestUsageOfResponsesAPIServersIsParsed(t *testing.T) {
 			`{"status":"completed","usage":{"input_tokens":33637,"input_tokens_details":{"cached_tokens":21312},"output_tokens":2861,"output_tokens_details":{"reasoning_tokens":0},"total_tokens":36498,"num_sources_used":0,"cost_in_usd_ticks":868211500,"context_details":{"input_tokens":13795,"output_tokens":2329}}}`,
 			bulkhead.Usage{Input: 12325, CacheRead: 21312, Output: 2861}},
 	} {
-		d := translate(t, open(t, `{}`, bulkhead.Responses, 0), `data: {"type":"response.completed","response":`+s.response+"}\n\n")
+		d := mustTranslate(t, open(t, `{}`, bulkhead.Responses, 0), `data: {"type":"response.completed","response":`+s.response+"}\n\n")
 		a, err := New().Response(t.Context(), &provider.Call{Endpoint: bulkhead.Responses}, &provider.UpstreamResponse{Status: 200, Body: []byte(s.response)})
 		if err != nil || a.Usage == nil || *a.Usage != s.want || a.UsageInvalid || d.Usage == nil || *d.Usage != s.want || d.UsageInvalid {
 			t.Errorf("%s (%s): %+v, streamed %+v; want %+v", s.name, s.source, a.Usage, d.Usage, s.want)
@@ -199,7 +199,7 @@ func TestLaterUsageReportsReplaceEarlierOnes(t *testing.T) {
 		"the cache only in the first": {[]string{`data: {"usage":{"prompt_tokens":500,"completion_tokens":1,"prompt_tokens_details":{"cached_tokens":400}}}` + "\n\n", report(500, 80)},
 			bulkhead.Usage{Input: 100, CacheRead: 400, Output: 80}},
 	} {
-		d := translate(t, open(t, `{}`, bulkhead.ChatCompletions, 0), text+strings.Join(c.events, text)+done)
+		d := mustTranslate(t, open(t, `{}`, bulkhead.ChatCompletions, 0), text+strings.Join(c.events, text)+done)
 		if d.Usage == nil || *d.Usage != c.want || d.UsageInvalid {
 			t.Errorf("%s: %+v, want %+v", name, d.Usage, c.want)
 		}

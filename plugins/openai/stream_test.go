@@ -23,7 +23,7 @@ func open(t testing.TB, body string, e bulkhead.Endpoint, limit int64) provider.
 	return s
 }
 
-func translate(t *testing.T, s provider.Stream, events string) provider.Delta {
+func mustTranslate(t *testing.T, s provider.Stream, events string) provider.Delta {
 	t.Helper()
 	d, err := s.Translate([]byte(events))
 	if err != nil {
@@ -42,12 +42,12 @@ const (
 func TestUnrequestedChoicesUseBoundedMemory(t *testing.T) {
 	s := open(t, `{}`, bulkhead.ChatCompletions, 0)
 	for i := range 100 {
-		translate(t, s, strings.Replace(text, `"index":0`, fmt.Sprintf(`"index":%d`, i), 1))
+		mustTranslate(t, s, strings.Replace(text, `"index":0`, fmt.Sprintf(`"index":%d`, i), 1))
 	}
 	if n := len(s.(*chunkStream).choices); n > 2 {
 		t.Errorf("%d choices are kept, one was asked for", n)
 	}
-	if d := translate(t, s, finish+done); !d.Done {
+	if d := mustTranslate(t, s, finish+done); !d.Done {
 		t.Error("the answer does not end")
 	}
 }
@@ -73,7 +73,7 @@ func TestParallelToolCallsGetUniqueIndexes(t *testing.T) {
 				_, _ = fmt.Sscan(call[1:], &id, &f)
 			}
 			piece := fmt.Sprintf(`{%s"id":"%s","function":{"name":"%s","arguments":"x"}}`, numbered, strings.Trim(id, "-"), strings.Trim(f, "-"))
-			d := translate(t, s, `data: {"choices":[{"index":0,"delta":{"tool_calls":[`+piece+`]}}]}`+"\n\n")
+			d := mustTranslate(t, s, `data: {"choices":[{"index":0,"delta":{"tool_calls":[`+piece+`]}}]}`+"\n\n")
 			var chunk struct {
 				Choices []struct {
 					Delta struct {
@@ -107,13 +107,13 @@ func TestEventsAreTerminalFromLastFinishReason(t *testing.T) {
 		for i := range c.finishes {
 			index := fmt.Sprintf(`"index":%d`, i)
 			text, finish := strings.Replace(text, `"index":0`, index, 1), strings.Replace(finish, `"index":0`, index, 1)
-			d := translate(t, s, text+finish)
+			d := mustTranslate(t, s, text+finish)
 			last := i == c.finishes-1
 			if last && (string(d.Data) != text || string(d.Terminal) != finish) || !last && (string(d.Data) != text+finish || d.Terminal != nil) {
 				t.Errorf("%s, finish %d: data %q, terminal %q", c.name, i+1, d.Data, d.Terminal)
 			}
 		}
-		d := translate(t, s, usage+": late\n\n"+done+text)
+		d := mustTranslate(t, s, usage+": late\n\n"+done+text)
 		if d.Data != nil || string(d.Terminal) != ": late\n\n"+done || !d.Done || *d.Usage != (bulkhead.Usage{Input: 1, Output: 2}) {
 			t.Errorf("%s, end: %+v", c.name, d)
 		}
@@ -166,7 +166,7 @@ func TestStreamEndIsDetectedAndCompleted(t *testing.T) {
 					one, rest = sse.CutEvent(rest)
 					events = append(events, one...)
 				}
-				last = translate(t, s, string(events))
+				last = mustTranslate(t, s, string(events))
 				if last.Data != nil {
 					data, held = data+held+string(last.Data), ""
 				}
@@ -206,36 +206,36 @@ func TestErrorEventsBecomeFailures(t *testing.T) {
 		"response done":   {bulkhead.Responses, `data: [DONE]`, bulkhead.Upstream},
 	} {
 		s := open(t, `{}`, c.endpoint, 0)
-		d := translate(t, s, c.event+"\n\n")
+		d := mustTranslate(t, s, c.event+"\n\n")
 		if d.Err == nil || d.Err.Kind != c.kind || d.Err.NotCharged != (d.Usage == nil) || d.Done || strings.Contains(string(d.Data)+d.Err.Message, "secret") {
 			t.Errorf("%s: %+v, %+v", name, d, d.Err)
 		}
 	}
 	s := open(t, `{}`, bulkhead.ChatCompletions, 0)
-	if d := translate(t, s, text+"data: {\"error\":{}}\n\n"+text); string(d.Data) != text || d.Err == nil || d.Err.NotCharged {
+	if d := mustTranslate(t, s, text+"data: {\"error\":{}}\n\n"+text); string(d.Data) != text || d.Err == nil || d.Err.NotCharged {
 		t.Errorf("what came before an error: %+v", d)
 	}
 }
 
 func TestOutputEstimateRespectsLimit(t *testing.T) {
 	s := open(t, `{}`, bulkhead.ChatCompletions, 0)
-	if d := translate(t, s, text+text); d.Output != 3 {
+	if d := mustTranslate(t, s, text+text); d.Output != 3 {
 		t.Errorf("without a ceiling: %d, want a quarter of the bytes", d.Output)
 	}
 	s = open(t, `{"max_tokens":4}`, bulkhead.ChatCompletions, 0)
-	if d := translate(t, s, text+text); d.Output != 3 {
+	if d := mustTranslate(t, s, text+text); d.Output != 3 {
 		t.Errorf("below the ceiling: %d", d.Output)
 	}
-	if d := translate(t, s, strings.Repeat(text, 4)); d.Output != 6 {
+	if d := mustTranslate(t, s, strings.Repeat(text, 4)); d.Output != 6 {
 		t.Errorf("a provider that passes its ceiling: %d, want the chunks", d.Output)
 	}
 	s = open(t, `{"max_tokens":4}`, bulkhead.ChatCompletions, 2)
 	long := strings.Replace(text, "hello", strings.Repeat("x", 1600), 1)
-	if d := translate(t, s, long); d.Output != 100 {
+	if d := mustTranslate(t, s, long); d.Output != 100 {
 		t.Errorf("a provider that passes its ceiling in one chunk: %d", d.Output)
 	}
 	s = open(t, `{"n":2}`, bulkhead.ChatCompletions, 3)
-	if d := translate(t, s, strings.Replace(text, "hello", strings.Repeat("x", 40), 1)); d.Output != 6 {
+	if d := mustTranslate(t, s, strings.Replace(text, "hello", strings.Repeat("x", 40), 1)); d.Output != 6 {
 		t.Errorf("two choices of three: %d", d.Output)
 	}
 }
@@ -249,7 +249,7 @@ func translateInChunks(t *testing.T, in []byte, size int, e bulkhead.Endpoint, c
 	var d provider.Delta
 	s := open(t, `{}`, e, 0)
 	next := func(batch []byte) {
-		d = translate(t, s, string(batch))
+		d = mustTranslate(t, s, string(batch))
 		if len(d.Data) > 0 {
 			data, held = data+held+string(d.Data), ""
 		}

@@ -215,7 +215,7 @@ func TestInvalidAndUnsupportedFieldsAreRejectedByName(t *testing.T) {
 		{`{"input":"q","tools":[{"type":"function"}]}`, "tools[0].name", "name"},
 		{`{"input":"q","tool_choice":{"type":"web_search"}}`, "tool_choice", "web_search"},
 		{`{"input":"q","temperature":"hot"}`, "temperature", "number"},
-		{`{"input":"q","parallel_tool_calls":0}`, "parallel_tool_calls", "asks for"},
+		{`{"input":"q","parallel_tool_calls":0}`, "parallel_tool_calls", "does not support"},
 		{`{"input":"q","max_output_tokens":0}`, "max_output_tokens", "1"},
 		{`{"input":"q","max_output_tokens":-1}`, "max_output_tokens", "1"},
 		{`{"input":"q","max_output_tokens":1.5}`, "max_output_tokens", "integer"},
@@ -223,15 +223,15 @@ func TestInvalidAndUnsupportedFieldsAreRejectedByName(t *testing.T) {
 		{`{"input":"q","reasoning":{"effort":"huge"}}`, "reasoning.effort", "high"},
 		{`{"input":"q","text":{"format":{"type":"xml"}}}`, "text.format.type", "json_schema"},
 
-		{`{"input":"q","previous_response_id":"resp_1"}`, "previous_response_id", "asks for"},
-		{`{"input":"q","background":true}`, "background", "asks for"},
-		{`{"input":"q","n":2}`, "n", "asks for"},
-		{`{"input":"q","logit_bias":{"5":1}}`, "logit_bias", "asks for"},
-		{`{"input":"q","service_tier":"priority"}`, "service_tier", "asks for"},
-		{`{"input":"q","chat_template_kwargs":{"id":1}}`, "chat_template_kwargs", "asks for"},
-		{`{"messages":[{"role":"user","content":[{"type":"document","source":{"type":"url","url":"https://a/b"},"citations":{"enabled":true}}]}]}`, "messages[0].content[0].citations", "asks for"},
+		{`{"input":"q","previous_response_id":"resp_1"}`, "previous_response_id", "does not support"},
+		{`{"input":"q","background":true}`, "background", "does not support"},
+		{`{"input":"q","n":2}`, "n", "does not support"},
+		{`{"input":"q","logit_bias":{"5":1}}`, "logit_bias", "does not support"},
+		{`{"input":"q","service_tier":"priority"}`, "service_tier", "does not support"},
+		{`{"input":"q","chat_template_kwargs":{"id":1}}`, "chat_template_kwargs", "does not support"},
+		{`{"messages":[{"role":"user","content":[{"type":"document","source":{"type":"url","url":"https://a/b"},"citations":{"enabled":true}}]}]}`, "messages[0].content[0].citations", "does not support"},
 		{`{"messages":[{"role":"user","content":[{"type":"image_url","image_url":{"detail":"low"}}]}],"messages[0].content[0].image_url.url":"https://a/b"}`, "messages[0].content[0]", "data"},
-		{`{"input":"q","seed.x":1}`, `"seed.x"`, "asks for"},
+		{`{"input":"q","seed.x":1}`, `"seed.x"`, "does not support"},
 	} {
 		turn, err := ParseRequest(&provider.Call{Endpoint: chatAPI, Body: []byte(c.body)})
 		if err == nil {

@@ -1,12 +1,21 @@
 #!/usr/bin/env bash
-# Prints the path of the program $1: the one on the PATH if it can do `$1 ${@:3}`, or, where there
-# is micromamba, that of conda-forge's package $2, which is installed into the cache once. Else it fails.
+# Usage: find-program.sh [--no-path] PROGRAM PACKAGE [ARG...]
+#
+# Prints the path of PROGRAM. It prefers the program on the PATH, provided that `PROGRAM ARG...`
+# succeeds and --no-path is not given. Otherwise it installs the conda-forge package PACKAGE into the
+# user's cache with micromamba. It fails if neither is possible.
 set -euo pipefail
-found=$(command -v "$1" || true)
-if [ -z "$found" ] || ! "$found" "${@:3}" >/dev/null 2>&1; then
-  command -v micromamba >/dev/null
-  prefix=${XDG_CACHE_HOME:-$HOME/.cache}/bulkhead/$2
-  found=$prefix/bin/$1
-  [ -x "$found" ] || micromamba create --yes --quiet --prefix "$prefix" --channel conda-forge "$2" >&2
+
+if [ "$1" = --no-path ]; then
+  shift
+elif found=$(command -v "$1") && "$found" "${@:3}" >/dev/null 2>&1; then
+  readlink -f "$found"
+  exit
 fi
-readlink -f "$found"
+
+prefix=${XDG_CACHE_HOME:-$HOME/.cache}/bulkhead/$2
+if [ ! -x "$prefix/bin/$1" ]; then
+  command -v micromamba >/dev/null
+  micromamba create --yes --quiet --prefix "$prefix" --channel conda-forge "$2" >&2
+fi
+readlink -f "$prefix/bin/$1"

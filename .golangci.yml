@@ -1,0 +1,53 @@
+# Configuration of golangci-lint, which `make lint` runs. There is no baseline: fix a finding, or
+# change the rule here for the whole repository and say why.
+version: "2"
+
+run:
+  timeout: 20m
+
+linters:
+  default: none
+  enable:
+    - copyloopvar
+    - durationcheck
+    - errorlint
+    - gocritic
+    - gocyclo
+    - govet
+    - ineffassign
+    - lll
+    - misspell
+    - nolintlint
+    - staticcheck
+    - unconvert
+    - unparam
+    - unused
+  settings:
+    gocyclo:
+      min-complexity: 25
+    lll:
+      line-length: 140
+      tab-width: 4
+    misspell:
+      locale: US
+      mode: restricted # comments only; strings hold other systems' spellings
+    nolintlint:
+      require-explanation: true
+      require-specific: true
+  exclusions:
+    generated: strict
+    rules:
+      # Struct tags and URLs cannot be wrapped.
+      - linters: [lll]
+        source: '`\w+:"|https?://'
+      # Tests hold recorded payloads and long tables, and their helpers take parameters for clarity.
+      - linters: [gocyclo, lll, unparam]
+        path: _test\.go$
+
+formatters:
+  enable:
+    - gofmt
+
+issues:
+  max-issues-per-linter: 0
+  max-same-issues: 0
