@@ -1,0 +1,174 @@
+package main
+
+import (
+	"bufio"
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"regexp"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/bulkhead-ai/bulkhead/scripts/systemtest/internal/record"
+	"github.com/bulkhead-ai/bulkhead/scripts/testbed"
+)
+
+// workload is a named set of loadgen flags.
+type workload struct {
+	name  string
+	flags []string
+}
+
+// closedLoopWorkloads saturate the gateway.
+var closedLoopWorkloads = []workload{
+	{"closed, 64 connections", []string{"-c", "64", "-max-tokens", "256"}},
+	{"100-chunk streams, 16", []string{"-c", "16", "-stream", "-mock", "c=100", "-max-tokens", "256"}},
+}
+
+// pacedWorkloads resemble production traffic, where requests mostly wait for the provider.
+var pacedWorkloads = []workload{
+	{"300/s, 50 ms upstream", []string{"-rate", "300", "-mock", "l=50", "-max-tokens", "256"}},
+	{"20 streams/s, 10 ms a chunk", []string{"-rate", "20", "-stream", "-mock", "c=100 d=10", "-max-tokens", "256"}},
+}
+
+// cpuCostRounds is how often each workload is measured.
+const cpuCostRounds = 3
+
+// measureCPUCost prints the CPU time per request of Bulkhead and of the bare proxy.
+func (b *bench) measureCPUCost() error {
+	key, err := b.createMeteredTenant("bench")
+	if err != nil {
+		return err
+	}
+	fmt.Println("\nCPU time per request in microseconds (user and system, all processes, including deferred work) and latency in ms,")
+	fmt.Println("with API keys, all limits, the synced encrypted log and signed usage")
+	fmt.Printf("%-28s %9s %9s %7s %9s %9s %9s %9s %9s %9s\n",
+		"load", "proxy us", "bulkh. us", "ratio", "proxy/s", "bulkh./s", "proxy p50", "bulkh.p50", "proxy p99", "bulkh.p99")
+
+	for _, w := range byLength(b, slices.Concat(closedLoopWorkloads, pacedWorkloads), closedLoopWorkloads) {
+		flags := slices.Concat(w.flags, []string{"-d", byLength(b, "6s", "2s")})
+		results, err := b.measureInTurns([]target{b.proxy, b.node.measuredTarget(key)}, cpuCostRounds, "2s", flags...)
+		if err != nil {
+			return fmt.Errorf("%s: %w", w.name, err)
+		}
+		proxy, gateway := results[0], results[1]
+		fmt.Printf("%-28s %9.0f %9.0f %7.2f %9.0f %9.0f %9.2f %9.2f %9.2f %9.2f\n", w.name,
+			proxy.cpu(), gateway.cpu(), gateway.cpu()/proxy.cpu(), proxy.rate(), gateway.rate(),
+			proxy.p50(), gateway.p50(), proxy.p99(), gateway.p99())
+	}
+	return nil
+}
+
+// comparePeer prints the CPU time per request and the memory of the bare proxy, Bulkhead and the
+// gateway that the flag -peer starts.
+func (b *bench) comparePeer() error {
+	if b.peerCommand == "" {
+		return errors.New("-peer is required; docs/why.md has an example")
+	}
+	key, err := b.createMeteredTenant("bench")
+	if err != nil {
+		return err
+	}
+	peer, err := b.startPeer()
+	if err != nil {
+		return err
+	}
+
+	names := []string{"proxy", "bulkhead", "peer"}
+	targets := []target{b.proxy, b.node.measuredTarget(key), peer}
+	for _, w := range closedLoopWorkloads {
+		results, err := b.measureInTurns(targets, cpuCostRounds, "3s", slices.Concat(w.flags, []string{"-d", "3s"})...)
+		if err != nil {
+			return fmt.Errorf("%s: %w", w.name, err)
+		}
+		for i, rs := range results {
+			fmt.Printf("%-24s %-9s %7.0f us %7.1f x %5d MiB\n", w.name, names[i], rs.cpu(), rs.cpu()/results[0].cpu(), rs[len(rs)-1].RSS>>10)
+		}
+	}
+	return nil
+}
+
+// startPeer runs the -peer command on the gateway's CPU.
+func (b *bench) startPeer() (target, error) {
+	port, err := testbed.FreePort()
+	if err != nil {
+		return target{}, err
+	}
+	cmd := b.layout.Gateway.Command("sh", "-c", "exec "+b.peerCommand)
+	cmd.Env = append(os.Environ(), fmt.Sprint("PORT=", port), "UPSTREAM="+b.providerURL+"/v1")
+	cmd.Stderr = os.Stderr
+
+	addr := fmt.Sprintf("%s:%d", loopbackIP, port)
+	pid, err := b.startServer(cmd, addr)
+	return target{url: "http://" + addr + chatPath, key: b.peerKey, pids: fmt.Sprint(pid)}, err
+}
+
+// maskingPrompt is about 1 KB long and contains a card number and an email address.
+var maskingPrompt = " Charge 4539 1488 0343 6467 and tell ann.lee@bank.example. " +
+	strings.Repeat("The client asks about the fees of the account and the rate of the loan; see section 12. ", 12)
+
+// measureMasking prints the CPU cost of all detectors, and their delay of a stream's first text.
+func (b *bench) measureMasking() error {
+	tenants := []struct{ name, masking string }{
+		{"unmasked", ""},
+		{"prompts", "action: mask"},
+		{"responses-too", "responses: mask"},
+	}
+	var targets []target
+	for _, t := range tenants {
+		key, err := b.createMeteredTenant(t.name)
+		if err != nil {
+			return err
+		}
+		targets = append(targets, b.node.measuredTarget(key))
+		if t.masking == "" {
+			continue
+		}
+		const policy = "kind: Policy\nmetadata: {name: pii, tenant: %s}\nspec: {masking: {profile: gdpr, detectors: [secret], %s}}\n"
+		if err := b.node.CLI().Apply(fmt.Sprintf(policy, t.name, t.masking)); err != nil {
+			return err
+		}
+	}
+
+	const rounds = 15
+	results, err := b.measureInTurns(targets, rounds, "1s", "-text", maskingPrompt, "-max-tokens", "256", "-d", byLength(b, "2s", "1s"))
+	if err != nil {
+		return err
+	}
+
+	fmt.Println("\nMasking with all detectors: 1 KB prompts with two values, 64 connections; streams of 32 bytes every 10 ms")
+	fmt.Printf("%-14s %9s %7s %14s\n", "masking", "CPU us", "ratio", "first text ms")
+	for i, t := range tenants {
+		latencies := make([]time.Duration, 21)
+		for j := range latencies {
+			if latencies[j], err = b.timeToFirstText(targets[i].key); err != nil {
+				return err
+			}
+		}
+		slices.Sort(latencies)
+		fmt.Printf("%-14s %9.0f %7.2f %14.1f\n", t.name, results[i].cpu(), results[i].cpu()/results[0].cpu(), record.Quantile(latencies, 0.5))
+	}
+	return nil
+}
+
+var nonEmptyContent = regexp.MustCompile(`"content":"[^"]`)
+
+// timeToFirstText returns the time from sending maskingPrompt to the first event with content.
+func (b *bench) timeToFirstText(key string) (time.Duration, error) {
+	body := `{"model":"mock","stream":true,"messages":[{"role":"user","content":"[[mock c=10 d=10]]` + maskingPrompt + `"}]}`
+	start := time.Now()
+	resp, err := b.node.Open(context.Background(), key, "chat/completions", body)
+	if err != nil {
+		return 0, err
+	}
+	defer resp.Body.Close()
+
+	for lines := bufio.NewScanner(resp.Body); lines.Scan(); {
+		if nonEmptyContent.Match(lines.Bytes()) {
+			return time.Since(start), nil
+		}
+	}
+	return 0, fmt.Errorf("the stream had no content: %s", resp.Status)
+}

@@ -1,0 +1,362 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"os"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/bulkhead-ai/bulkhead/scripts/systemtest/internal/record"
+	"github.com/bulkhead-ai/bulkhead/scripts/testbed"
+)
+
+// settleTime is how long a measurement continues after the event that it observes.
+const settleTime = 500 * time.Millisecond
+
+// warmUpTime returns how long a measurement runs before the event that it observes.
+func (b *clusterBench) warmUpTime() time.Duration {
+	return byLength(b.bench, 4*time.Second, time.Second)
+}
+
+// prober is a background load generator that sends 50 requests per second and logs each one.
+type prober struct {
+	generator *testbed.Child
+	logPath   string
+}
+
+// startProber probes the tenant through the given node until stop is called.
+func (b *clusterBench) startProber(via *node, tenant string) (*prober, error) {
+	file, err := os.CreateTemp(b.dir, "probes-")
+	if err != nil {
+		return nil, err
+	}
+	file.Close()
+	generator, err := b.startLoad(b.layout.Client, via.chatTarget(b.keys[tenant]),
+		"-rate", "50", "-d", "5m", "-timeout", "20s", "-max-tokens", "256", "-out", file.Name())
+	return &prober{generator: generator, logPath: file.Name()}, err
+}
+
+// stop may be called repeatedly.
+func (p *prober) stop() { stopLoad(p.generator) }
+
+// requests returns the requests that have finished so far, in order of completion.
+func (p *prober) requests() ([]record.ClientRequest, error) {
+	return record.ReadLines[record.ClientRequest](p.logPath)
+}
+
+// waitUntilServed waits for the first successful request that started after since, and returns the
+// time from since to its completion.
+func (p *prober) waitUntilServed(since time.Time) (time.Duration, error) {
+	var elapsed time.Duration
+	err := testbed.Retry(testbed.Timeout, func() error {
+		requests, err := p.requests()
+		if err != nil {
+			return err
+		}
+		for _, req := range requests {
+			if req.Served() && req.Start().After(since) {
+				elapsed = req.End().Sub(since)
+				return nil
+			}
+		}
+		return fmt.Errorf("the tenant is not served: %v", summarizeWindow(requests, since, time.Now()).errors)
+	})
+	return elapsed, err
+}
+
+// window summarizes the requests that were in flight during a period.
+type window struct {
+	latencies []time.Duration // of successful requests, sorted
+	errors    record.ErrorCounts
+}
+
+// quantile returns a quantile of the latencies in milliseconds.
+func (w window) quantile(q float64) float64 { return record.Quantile(w.latencies, q) }
+
+func summarizeWindow(requests []record.ClientRequest, from, to time.Time) window {
+	w := window{errors: record.ErrorCounts{}}
+	for _, req := range requests {
+		if !req.End().After(from) || !req.Start().Before(to) {
+			continue
+		}
+		if req.Served() {
+			w.latencies = append(w.latencies, req.End().Sub(req.Start()))
+		} else {
+			w.errors[req.Error]++
+		}
+	}
+	slices.Sort(w.latencies)
+	return w
+}
+
+// nodeLoss is the effect of killing one node on a tenant of that node, and on a bystander tenant
+// of another node.
+type nodeLoss struct {
+	recovery        time.Duration      // from the kill until the tenant is served again
+	errors          record.ErrorCounts // of the tenant, including requests in flight at the kill
+	bystanderBefore window
+	bystanderDuring window
+}
+
+// bystanderOn returns the name of the tenant that is pinned to n.
+func bystanderOn(n *node) string { return "bystander-" + n.ID }
+
+// measureFailovers prints the effect of killing followers and leaders.
+func (b *clusterBench) measureFailovers() error {
+	for _, n := range b.cluster.nodes {
+		if err := b.addTenant(bystanderOn(n), false, n); err != nil {
+			return err
+		}
+	}
+	fmt.Println("\nNode loss (kill -9 of all its processes): ms until its tenant is served through another node.")
+	fmt.Println("On the right, a tenant of a third node at 50 requests/s: its longest latency meanwhile, compared with its p99 before.")
+	fmt.Printf("%-34s %3s %8s %8s %8s | %9s %8s %7s %9s\n", "killed", "n", "p50", "max", "failed", "longest", "p99 bef.", "ratio", "failed")
+
+	for _, c := range []struct {
+		name     string
+		isLeader bool
+		rounds   int
+	}{
+		{"a follower that owns the tenant", false, byLength(b.bench, 8, 2)},
+		{"the leader that owns the tenant", true, byLength(b.bench, 8, 1)},
+	} {
+		var losses []nodeLoss
+		for range c.rounds {
+			owner, err := b.prepareOwner(c.isLeader)
+			if err != nil {
+				return err
+			}
+			loss, err := b.killAndRestart(owner)
+			if err != nil {
+				return fmt.Errorf("%s: %w", c.name, err)
+			}
+			losses = append(losses, loss)
+		}
+		b.bystanderErrors += printNodeLosses(c.name, losses)
+	}
+	fmt.Println("Reference: tenants return after 4-5 s (a 4 s lease, failover and start) and others are unaffected;")
+	fmt.Println("the next admin write succeeds after 0.95 s (p50), 1.3 s (max)")
+	return nil
+}
+
+// prepareOwner moves the leadership to or away from the node of unpinnedTenant, and returns that node.
+func (b *clusterBench) prepareOwner(makeLeader bool) (*node, error) {
+	owner, err := b.cluster.workerNode(unpinnedTenant, b.keys[unpinnedTenant])
+	if err != nil {
+		return nil, err
+	}
+	nextLeader := owner
+	if !makeLeader {
+		nextLeader = b.cluster.others(owner)[0]
+	}
+
+	return owner, testbed.Retry(testbed.Timeout, func() error {
+		status, err := b.cluster.cli().ClusterStatus()
+		if err != nil {
+			return err
+		}
+		if status.Leader == "" {
+			return errors.New("there is no leader")
+		}
+		if ownerLeads := status.Leader == owner.ID; ownerLeads == makeLeader {
+			return nil
+		}
+		return errors.Join(fmt.Errorf("%s is the leader", status.Leader), b.cluster.runClusterCommand("transfer", nextLeader.ID))
+	})
+}
+
+// killAndRestart kills the node of unpinnedTenant, measures the failover, and restores the cluster.
+func (b *clusterBench) killAndRestart(owner *node) (nodeLoss, error) {
+	survivors := b.cluster.others(owner)
+	tenant, err := b.startProber(survivors[0], unpinnedTenant)
+	if err != nil {
+		return nodeLoss{}, err
+	}
+	defer tenant.stop()
+	bystander, err := b.startProber(survivors[1], bystanderOn(survivors[1]))
+	if err != nil {
+		return nodeLoss{}, err
+	}
+	defer bystander.stop()
+
+	start := time.Now()
+	if _, err := tenant.waitUntilServed(start); err != nil {
+		return nodeLoss{}, err
+	}
+	time.Sleep(b.warmUpTime())
+
+	_, err = owner.Freeze()
+	killedAt := time.Now()
+	if err := errors.Join(err, owner.killAll()); err != nil {
+		return nodeLoss{}, err
+	}
+	recovery, err := tenant.waitUntilServed(killedAt)
+	if err != nil {
+		return nodeLoss{}, err
+	}
+	time.Sleep(settleTime)
+	end := time.Now()
+	tenant.stop()
+	bystander.stop()
+
+	tenantRequests, tenantErr := tenant.requests()
+	bystanderRequests, bystanderErr := bystander.requests()
+	if err := errors.Join(tenantErr, bystanderErr); err != nil {
+		return nodeLoss{}, err
+	}
+	loss := nodeLoss{
+		recovery:        recovery,
+		errors:          summarizeWindow(tenantRequests, killedAt, end).errors,
+		bystanderBefore: summarizeWindow(bystanderRequests, start.Add(b.warmUpTime()/4), killedAt),
+		bystanderDuring: summarizeWindow(bystanderRequests, killedAt, end),
+	}
+	if len(loss.bystanderBefore.latencies) == 0 || len(loss.bystanderDuring.latencies) == 0 {
+		return nodeLoss{}, errors.New("the bystander was never served")
+	}
+	return loss, errors.Join(owner.startAndWait(), b.cluster.waitUntilHealthy(0))
+}
+
+// printNodeLosses prints one row and returns the number of failed bystander requests.
+func printNodeLosses(rowName string, losses []nodeLoss) int {
+	var recoveries []time.Duration
+	var longest, p99Before, ratios []float64
+	tenantErrors := record.ErrorCounts{}
+	bystanderErrors := record.ErrorCounts{}
+	for _, loss := range losses {
+		recoveries = append(recoveries, loss.recovery)
+		tenantErrors.Add(loss.errors)
+		bystanderErrors.Add(loss.bystanderBefore.errors)
+		bystanderErrors.Add(loss.bystanderDuring.errors)
+		longest = append(longest, loss.bystanderDuring.quantile(1))
+		p99Before = append(p99Before, loss.bystanderBefore.quantile(0.99))
+		ratios = append(ratios, loss.bystanderDuring.quantile(1)/loss.bystanderBefore.quantile(0.99))
+	}
+
+	slices.Sort(recoveries)
+	fmt.Printf("%-34s %3d %8.0f %8.0f %8d | %9.2f %8.2f %7.2f %9d\n", rowName, len(losses),
+		record.Quantile(recoveries, 0.5), record.Quantile(recoveries, 1), tenantErrors.Total(),
+		slices.Max(longest), median(p99Before), median(ratios), bystanderErrors.Total())
+	if len(tenantErrors)+len(bystanderErrors) > 0 {
+		fmt.Printf("  errors of the tenant: %v; of the bystander: %v\n", tenantErrors, bystanderErrors)
+	}
+	return bystanderErrors.Total()
+}
+
+// measurePlannedOperations prints how long drains and leadership transfers delay requests.
+func (b *clusterBench) measurePlannedOperations() error {
+	fmt.Println("\nPlanned operations: longest latency in ms during each, and the usual latency")
+	fmt.Printf("%-34s %3s %8s %8s %8s %8s\n", "operation", "n", "p50", "max", "failed", "usual")
+
+	var before, during []window
+	for range byLength(b.bench, 8, 1) {
+		beforeDrain, duringDrain, err := b.measureDrain()
+		if err != nil {
+			return err
+		}
+		before = append(before, beforeDrain)
+		during = append(during, duringDrain)
+	}
+	printPlannedOperation("drain: a request of a tenant", before, during)
+
+	if err := b.measureLeadershipTransfers(); err != nil {
+		return err
+	}
+	fmt.Println("Reference: a leadership transfer takes 7 ms (p50), 14 ms (max); a drain fails no request")
+	return nil
+}
+
+// printPlannedOperation prints one row. during has one window for each repetition of the operation.
+func printPlannedOperation(rowName string, before, during []window) {
+	var usual, longest []float64
+	failed := 0
+	for _, w := range before {
+		usual = append(usual, w.quantile(0.5))
+	}
+	for _, w := range during {
+		longest = append(longest, w.quantile(1))
+		failed += w.errors.Total()
+	}
+	fmt.Printf("%-34s %3d %8.2f %8.2f %8d %8.2f\n", rowName, len(during), median(longest), slices.Max(longest), failed, median(usual))
+}
+
+// measureDrain drains the node of unpinnedTenant while probing that tenant.
+func (b *clusterBench) measureDrain() (before, during window, err error) {
+	owner, err := b.cluster.workerNode(unpinnedTenant, b.keys[unpinnedTenant])
+	if err != nil {
+		return window{}, window{}, err
+	}
+	probes, err := b.startProber(b.cluster.others(owner)[0], unpinnedTenant)
+	if err != nil {
+		return window{}, window{}, err
+	}
+	defer probes.stop()
+	time.Sleep(b.warmUpTime())
+
+	start := time.Now()
+	if err := b.cluster.runClusterCommand("drain", owner.ID, "--wait", "--timeout", "50s"); err != nil {
+		return window{}, window{}, err
+	}
+	time.Sleep(settleTime)
+	end := time.Now()
+	probes.stop()
+
+	requests, err := probes.requests()
+	err = errors.Join(err, b.cluster.runClusterCommand("drain", owner.ID, "--off"))
+	return summarizeWindow(requests, time.Time{}, start), summarizeWindow(requests, start, end), err
+}
+
+// measureLeadershipTransfers transfers the leadership repeatedly while API keys are being created.
+func (b *clusterBench) measureLeadershipTransfers() error {
+	ctx, stopWriting := context.WithCancel(context.Background())
+	defer stopWriting()
+	var writes []record.ClientRequest
+	var writer sync.WaitGroup
+	writer.Go(func() { writes = createKeysUntilDone(ctx, b.cluster.nodes[0]) })
+	time.Sleep(b.warmUpTime())
+
+	type period struct{ from, to time.Time }
+	var transfers []period
+	for range byLength(b.bench, 8, 3) {
+		from := time.Now()
+		if err := b.cluster.runClusterCommand("transfer"); err != nil {
+			return err
+		}
+		time.Sleep(settleTime)
+		transfers = append(transfers, period{from, time.Now()})
+		time.Sleep(settleTime)
+	}
+	stopWriting()
+	writer.Wait()
+
+	var during []window
+	for _, transfer := range transfers {
+		during = append(during, summarizeWindow(writes, transfer.from, transfer.to))
+	}
+	printPlannedOperation("leadership: an admin write", []window{summarizeWindow(writes, time.Time{}, transfers[0].from)}, during)
+	return nil
+}
+
+// createKeysUntilDone creates one API key after another through a node until ctx ends, and returns
+// the timing of each request.
+func createKeysUntilDone(ctx context.Context, via *node) []record.ClientRequest {
+	body := fmt.Sprintf(`{"tenant":%q,"project":%q,"env":"prod","service_account":%q}`, unpinnedTenant, testbed.Project, testbed.ServiceAccount)
+	var writes []record.ClientRequest
+	for ctx.Err() == nil {
+		start := time.Now()
+		_, err := via.callAdmin("keys", body)
+		write := record.ClientRequest{StartMicros: start.UnixMicro(), DurationMicros: time.Since(start).Microseconds()}
+		if err != nil {
+			write.Error = err.Error()
+		} else {
+			write.Status = http.StatusOK
+			write.Complete = true
+		}
+		writes = append(writes, write)
+		time.Sleep(2 * time.Millisecond)
+	}
+	return writes
+}
