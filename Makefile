@@ -83,7 +83,7 @@ fuzz: ## Run every fuzz target for FUZZTIME (default 10s)
 
 .PHONY: exact
 exact: build ## 1,000 parallel requests against limits: never one more, never fewer than fit
-	scripts/rig.sh exact
+	go run ./scripts/systemtest exact
 
 .PHONY: biller
 biller: go ## BILLED requests (100000) to providers that fail and keep books of their own: the ledger must have the same
@@ -95,12 +95,13 @@ money-demo: build ## A month of three teams: closed, its statement checked, a by
 
 .PHONY: chaos
 chaos: build ## KILLS (1000) random kills and CUTS (20) power cuts of one node, FAULTS (300) of a cluster of three; then the books
-	scripts/chaos.sh $(or $(KILLS),1000) $(or $(CUTS),20)
-	scripts/cluster.sh $(or $(FAULTS),300) $(SEED)
+	go run ./scripts/systemtest chaos -kills $(or $(KILLS),1000)
+	go run ./scripts/systemtest powercut -cuts $(or $(CUTS),20)
+	go run ./scripts/systemtest cluster -faults $(or $(FAULTS),300) $(if $(SEED),-seed $(SEED))
 
 .PHONY: mutants
 mutants: build ## Four builds with a promise broken on purpose: the campaigns must see each (root)
-	scripts/rig.sh mutants
+	go run ./scripts/systemtest mutants
 
 .PHONY: upgrade
 upgrade: build ## FAULTS (40) of a cluster whose nodes change between this build and that of the revision FROM
@@ -108,7 +109,7 @@ upgrade: build ## FAULTS (40) of a cluster whose nodes change between this build
 
 .PHONY: bench
 bench: build ## Cost and isolation, side by side with a bare Go proxy
-	scripts/bench.sh
+	go run ./scripts/systemtest bench
 	go test -count=1 -v -run Precision -bench Find ./worker/internal/pii
 	go test -count=1 -v -run GrepReadsLittle ./worker/internal/requestlog -records 1000000
 	go test -count=1 -run PlantedValues ./supervisor/e2e -planted 100000
@@ -120,7 +121,7 @@ ledger: ## Book RECEIPTS (10000000) of a month, then reports beside DuckDB and S
 
 .PHONY: soak
 soak: build ## SOAK minutes (60) of load with memory and descriptor slopes
-	scripts/soak.sh $(or $(SOAK),60)
+	go run ./scripts/systemtest soak -d $(or $(SOAK),60)m
 
 .PHONY: realmodel
 realmodel: build ## The main job on the real language model in the file MODEL
@@ -172,11 +173,12 @@ check: test firstrun lint build idps ## What CI runs: `make test`, then every te
 	scripts/tools/fuzz.sh 500x
 	scripts/demo/hosted.sh
 	scripts/demo/billing.sh
-	scripts/rig.sh exact
-	scripts/chaos.sh 100 2
-	scripts/cluster.sh 8 11
-	scripts/soak.sh 20s
-	scripts/bench.sh -short -check
+	go run ./scripts/systemtest exact
+	go run ./scripts/systemtest chaos -kills 100
+	go run ./scripts/systemtest powercut -cuts 2
+	go run ./scripts/systemtest cluster -faults 8 -seed 11
+	go run ./scripts/systemtest soak -d 20s
+	go run ./scripts/systemtest bench -short -check
 	$(MAKE) clients SHORT=1
 	$(MAKE) agents AGENTS='claude codex'
 	$(MAKE) browser packages

@@ -1,4 +1,5 @@
-# LiteLLM for `scripts/rig.sh peer` (docs/why.md): one key, and no database, so no budgets and no log.
+# LiteLLM configuration for `systemtest bench-peer` (see docs/why.md). It has one key and no
+# database, and therefore no budgets and no request log.
 model_list:
   - model_name: mock
     litellm_params: {model: openai/mock, api_base: os.environ/UPSTREAM, api_key: none}
