@@ -7,22 +7,22 @@ import (
 	"github.com/bulkhead-ai/bulkhead/worker/control"
 )
 
-// Activity is one frame of GET /activity: the tenants that the caller may see, at one moment.
+// Activity is one frame of GET /activity: a snapshot of the tenants that the caller may see.
 type Activity struct {
 	At      time.Time        `json:"at"`
-	Tenants []TenantActivity `json:"tenants" doc:"those with requests since the first frame come first, then the dearest"`
-	More    int              `json:"more" doc:"tenants that are left out"`
+	Tenants []TenantActivity `json:"tenants" doc:"Tenants with requests since the first frame come first, and then those with the highest cost."`
+	More    int              `json:"more" doc:"Number of tenants that were omitted."`
 }
 
-// TenantActivity is a tenant's booked usage of today, in its time zone.
+// TenantActivity is a tenant's committed usage for the current day in its time zone.
 type TenantActivity struct {
 	Tenant       bulkhead.TenantID    `json:"tenant"`
 	Suspended    bool                 `json:"suspended"`
-	Rate         float64              `json:"rate" doc:"requests a second since the frame before; 0 in the first"`
+	Rate         float64              `json:"rate" doc:"Requests per second since the previous frame. 0 in the first frame."`
 	Requests     int64                `json:"requests"`
-	Failed       int64                `json:"failed" doc:"failed upstream or timed out"`
-	Refused      int64                `json:"refused" doc:"by a limit, a policy or authentication"`
-	Cost         map[string]string    `json:"cost,omitempty" doc:"decimal amounts by currency"`
-	Limit        *control.LimitStatus `json:"limit,omitempty" doc:"the nearest; not asked for without a request today"`
-	Unresponsive bool                 `json:"silent,omitempty" doc:"the worker did not tell its limits in time"`
+	Failed       int64                `json:"failed" doc:"Requests that failed upstream or timed out."`
+	Refused      int64                `json:"refused" doc:"Requests that were rejected by a limit, a policy or authentication."`
+	Cost         map[string]string    `json:"cost,omitempty" doc:"Decimal amounts by currency."`
+	Limit        *control.LimitStatus `json:"limit,omitempty" doc:"The limit that is closest to exhaustion. Absent if the tenant had no request today."`
+	Unresponsive bool                 `json:"silent,omitempty" doc:"Whether the worker failed to report its limits in time."`
 }

@@ -1,14 +1,14 @@
 package wire
 
-// AuditVerifySummary is the last line of the response that verifies the audit trail. A response
+// AuditVerifySummary is the last line of the response to an audit log verification. A response
 // without it was truncated and proves nothing.
 type AuditVerifySummary struct {
-	End  bool `json:"end"` // always true; the other lines lack this field
-	OK   bool `json:"ok"`  // all logs are intact
+	End  bool `json:"end"` // always true; distinguishes the summary from the other lines
+	OK   bool `json:"ok"`  // true if all verified logs are intact
 	Logs int  `json:"logs"`
 }
 
-// AuditKey is the key that verifies checkpoints and exports of the audit trail.
+// AuditKey is the public key that verifies checkpoints and exports of audit logs.
 type AuditKey struct {
-	Key string `json:"key" doc:"verifier key of signed notes: NAME+HASH+BASE64"`
+	Key string `json:"key" doc:"Verifier key for signed notes: NAME+HASH+BASE64."`
 }

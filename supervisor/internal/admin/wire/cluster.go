@@ -11,123 +11,138 @@ import (
 	"github.com/bulkhead-ai/bulkhead/worker/control"
 )
 
-// ClusterStatus is the state of the cluster as its leader knows it. Measurements of
-// single nodes are as old as their last reports.
+// ClusterStatus is the leader's view of the cluster. Measurements of a node are as old as its last
+// report.
 type ClusterStatus struct {
-	ID     string `json:"id" doc:"empty: the node is alone"`
-	Node   string `json:"node" doc:"who answered"`
-	Leader string `json:"leader" doc:"empty while there is none"`
+	ID     string `json:"id" doc:"Cluster ID."`
+	Node   string `json:"node" doc:"ID of the node that responded."`
+	Leader string `json:"leader" doc:"ID of the leader. Empty while there is none."`
 	Term   uint64 `json:"term"`
-	Index  uint64 `json:"index" doc:"last command that is committed"`
-	Level  uint32 `json:"level" doc:"feature level in force: what every member's build knows"`
-	// FailureTolerance is the number of live voters that may still fail.
+	Index  uint64 `json:"index" doc:"Raft index of the last committed command."`
+	Level  uint32 `json:"level" doc:"Active feature level, which the builds of all members support."`
+	// FailureTolerance is the number of voters that can fail without the cluster losing its quorum.
 	FailureTolerance int          `json:"failure_tolerance"`
-	UnderReplicated  int          `json:"under_replicated" doc:"tenants whose journals have fewer copies that count than they should, and what else some node lacks: until it is 0 the next loss of a node may cost more than the node"`
-	Nodes            []NodeStatus `json:"nodes" doc:"by id"`
+	UnderReplicated  int          `json:"under_replicated" doc:"Number of journals and files that have fewer valid replicas than they should. Until it is 0, losing a node may lose data."`
+	Nodes            []NodeStatus `json:"nodes" doc:"Sorted by ID."`
 	Unassigned       []Unassigned `json:"unassigned,omitempty"`
 }
 
-// NoLeaderMessage says what is wrong and what to do, if the cluster has no leader; else it returns "".
+// NoLeaderMessage returns a diagnosis with advice if the cluster has no leader, and "" otherwise.
 func (st *ClusterStatus) NoLeaderMessage() string {
-	if st.ID == "" || st.Leader != "" {
+	if st.Leader != "" {
 		return ""
 	}
-	answer, voters := 0, 0
+
+	responding, voters := 0, 0
 	for _, n := range st.Nodes {
 		if n.Voter {
 			voters++
 			if n.Responding {
-				answer++
+				responding++
 			}
 		}
 	}
-	todo := "start the others, or see \"A majority is gone\" in OPERATIONS"
-	if answer > voters/2 {
-		todo = "an election takes some seconds: look again"
+
+	quorum := voters/2 + 1
+	advice := "start the others, or see \"A majority is gone\" in OPERATIONS"
+	if responding >= quorum {
+		advice = "an election takes a few seconds, so try again"
 	}
-	return fmt.Sprintf("no leader: %d of %d nodes answer, and %d are needed; %s", answer, voters, voters/2+1, todo)
+	return fmt.Sprintf("no leader: %d of %d nodes respond, and %d are needed; %s", responding, voters, quorum, advice)
 }
 
-// NodeStatus is the state of one cluster member.
+// NodeStatus is the status of one cluster member.
 type NodeStatus struct {
 	ID            string  `json:"id"`
-	Addr          string  `json:"addr" doc:"cluster port, as the others reach it"`
+	Addr          string  `json:"addr" doc:"Address at which other nodes reach its cluster port."`
 	Version       string  `json:"version"`
-	Level         uint32  `json:"level" doc:"newest feature level that its build knows"`
+	Level         uint32  `json:"level" doc:"Highest feature level that its build supports."`
 	Voter         bool    `json:"voter"`
 	Leader        bool    `json:"leader"`
-	Alive         bool    `json:"alive" doc:"holds a lease; nobody does while there is no leader"`
-	Responding    bool    `json:"responding,omitempty" doc:"without a leader: the node answers the one that was asked"`
+	Alive         bool    `json:"alive" doc:"Whether it holds a lease. No node does while there is no leader."`
+	Responding    bool    `json:"responding,omitempty" doc:"Whether it responds to the queried node. Only set while there is no leader."`
 	Draining      bool    `json:"draining"`
-	Lag           uint64  `json:"lag" doc:"committed commands that it has not applied"`
-	LastContactMS int64   `json:"last_contact_ms" doc:"since the leader heard of it; -1: never"`
-	FsyncP99MS    float64 `json:"fsync_p99_ms" doc:"of the Raft log, over the last minute"`
-	LeaseLeftMS   int64   `json:"lease_left_ms" doc:"0: none"`
-	Tenants       int     `json:"tenants" doc:"assigned to it"`
-	ReplicaLag    int64   `json:"replica_lag" doc:"records of journals that it should hold and does not"`
-	DiskFull      bool    `json:"disk_full" doc:"next to no disk is left: its tenants move to nodes that have some"`
+	Lag           uint64  `json:"lag" doc:"Number of committed commands that it has not applied."`
+	LastContactMS int64   `json:"last_contact_ms" doc:"Time since its last contact with the leader, or -1 if there was none."`
+	FsyncP99MS    float64 `json:"fsync_p99_ms" doc:"99th percentile of the Raft log's fsync time over the last minute."`
+	LeaseLeftMS   int64   `json:"lease_left_ms" doc:"Remaining time of its lease, or 0 if it has none."`
+	Tenants       int     `json:"tenants" doc:"Number of tenants assigned to it."`
+	ReplicaLag    int64   `json:"replica_lag" doc:"Number of journal records that its replicas are missing."`
+	DiskFull      bool    `json:"disk_full" doc:"Whether its disk is almost full, so that its tenants move to other nodes."`
 
-	// Missing names data that the node should hold but has lost, damaged or not yet
-	// received.
-	Missing      []string `json:"missing,omitempty" doc:"journal/TENANT, share/TENANT (a key share), plugin/SHA256, usage/TENANT/MONTH, receipts/TENANT/FIRST, audit/SHA256; * alone: too much to be listed, or the leader has not heard of it yet"`
-	Cooldown     []string `json:"cooldown,omitempty" doc:"targets that failed, so that requests try them last: TENANT/PROVIDER/MODEL"`
-	StateDiffers []string `json:"state_differs,omitempty" doc:"sections of the replicated state in which it differs from the leader, which must never be"`
+	// Missing lists the data that the node should hold but has lost, damaged or not yet received.
+	// JournalItem and the functions after it return the names of the entries.
+	Missing      []string `json:"missing,omitempty" doc:"Entries are journal/TENANT, share/TENANT (a key share), plugin/SHA256, usage/TENANT/MONTH, receipts/TENANT/FIRST or audit/SHA256. A single * means too many to list, or no report yet."`
+	Cooldown     []string `json:"cooldown,omitempty" doc:"Targets that requests try last because they failed recently, as TENANT/PROVIDER/MODEL."`
+	StateDiffers []string `json:"state_differs,omitempty" doc:"Sections of the replicated state that differ from the leader's. Any entry indicates a bug or corruption."`
 }
 
-// JournalItem, Share, Plugin, Weights, Usage, Receipts and AuditFileItem return the names that NodeStatus.Missing uses.
+// JournalItem returns the entry of NodeStatus.Missing for a replica of a tenant's journal.
 func JournalItem(tenant bulkhead.TenantID) string { return "journal/" + string(tenant) }
-func ShareItem(tenant bulkhead.TenantID) string   { return "share/" + string(tenant) }
-func PluginItem(sha256 string) string             { return "plugin/" + sha256 }
-func AuditFileItem(sha256 string) string          { return "audit/" + sha256 }
+
+// ShareItem returns the entry of NodeStatus.Missing for a tenant's key share.
+func ShareItem(tenant bulkhead.TenantID) string { return "share/" + string(tenant) }
+
+// PluginItem returns the entry of NodeStatus.Missing for a plugin binary.
+func PluginItem(sha256 string) string { return "plugin/" + sha256 }
+
+// AuditFileItem returns the entry of NodeStatus.Missing for a file of archived audit records.
+func AuditFileItem(sha256 string) string { return "audit/" + sha256 }
+
+// UsageItem returns the entry of NodeStatus.Missing for the usage archive of a closed month.
 func UsageItem(tenant bulkhead.TenantID, month string) string {
 	return path.Join("usage", string(tenant), month)
 }
+
+// ReceiptsItem returns the entry of NodeStatus.Missing for the receipt archive that starts at the
+// sequence number first.
 func ReceiptsItem(tenant bulkhead.TenantID, first uint64) string {
 	return path.Join("receipts", string(tenant), strconv.FormatUint(first, 10))
 }
+
+// WeightsItem returns the entry of NodeStatus.Missing for the files of a Weights object.
 func WeightsItem(tenant bulkhead.TenantID, name string) string {
 	return path.Join("weights", string(tenant), name)
 }
 
-// Holds reports whether the node is alive and holds an undamaged copy of what, which is a
-// name as used in Lacks.
-func (n *NodeStatus) Holds(what string) bool {
-	return n.Alive && !slices.Contains(n.Missing, what) && !slices.Contains(n.Missing, MissingAll)
+// Holds reports whether the node is alive and has an intact replica of item, which is named as in
+// Missing.
+func (n *NodeStatus) Holds(item string) bool {
+	return n.Alive && !slices.Contains(n.Missing, item) && !slices.Contains(n.Missing, MissingAll)
 }
 
-// MissingAll is the only entry of NodeStatus.Missing if the node must be treated as having
-// no copies at all.
+// MissingAll is the only entry of NodeStatus.Missing if the node must be treated as holding no
+// replicas at all.
 const MissingAll = "*"
 
-// TenantRow says who serves a tenant, and whether it is served.
+// TenantRow is the summary of a tenant in the list of tenants.
 type TenantRow struct {
 	Tenant bulkhead.TenantID `json:"tenant"`
-	Node   string            `json:"node,omitempty" doc:"that runs its worker"`
-	State  string            `json:"state" doc:"ok, or any of suspended, erasing, held and failing"`
+	Node   string            `json:"node,omitempty" doc:"ID of the node that runs its worker."`
+	State  string            `json:"state" doc:"Either ok, or a comma-separated list of suspended, erasing, held and failing."`
 	Reason string            `json:"reason,omitempty"`
 	Owner  string            `json:"owner"`
 	Tier   string            `json:"tier"`
 }
 
-// Tenants are all tenants, by name.
+// Tenants is one page of the list of tenants, sorted by name.
 type Tenants struct {
 	Tenants []TenantRow       `json:"tenants"`
-	Next    bulkhead.TenantID `json:"next,omitempty" doc:"the value of after for the next page; absent: there is none"`
+	Next    bulkhead.TenantID `json:"next,omitempty" doc:"Value of the parameter after for the next page. Absent on the last page."`
 }
 
-// Unassigned is a tenant that no node serves.
+// Unassigned identifies a tenant that no node serves, and gives the reason.
 type Unassigned struct {
 	Tenant bulkhead.TenantID `json:"tenant"`
 	Reason string            `json:"reason"`
 }
 
-// CreateJoinToken asks for a join token, with which one node can join the cluster.
+// CreateJoinToken requests a token with which one node can join the cluster.
 type CreateJoinToken struct {
-	ExpiresIn int64 `json:"expires_in,omitempty" minimum:"1" maximum:"604800" doc:"seconds; default: one hour"`
+	ExpiresIn int64 `json:"expires_in,omitempty" minimum:"1" maximum:"604800" doc:"Lifetime in seconds. Default: one hour."`
 }
 
-// JoinToken contains a join token, with which one node can join the cluster. The token
-// is secret and cannot be shown again.
+// JoinToken is a secret with which one node can join the cluster. It cannot be retrieved again.
 type JoinToken struct {
 	ID        string    `json:"id"`
 	Token     string    `json:"token"`
@@ -136,55 +151,56 @@ type JoinToken struct {
 
 // Drain starts or stops moving a node's tenants to other nodes.
 type Drain struct {
-	Off bool `json:"off,omitempty" doc:"let tenants come again"`
+	Off bool `json:"off,omitempty" doc:"Stop draining, so that tenants can be placed on the node again."`
 }
 
-// Transfer asks to make another node the leader.
+// Transfer requests that another node become the leader.
 type Transfer struct {
-	To string `json:"to,omitempty" doc:"node; default: the voter that is furthest"`
+	To string `json:"to,omitempty" doc:"ID of the new leader. Default: the most up-to-date voter."`
 }
 
-// Transferred contains the id of the new leader.
+// Transferred contains the ID of the new leader.
 type Transferred struct {
 	Leader string `json:"leader"`
 }
 
 // SnapshotInfo describes the content of a snapshot whose checksum was verified.
 type SnapshotInfo struct {
-	Cluster string    `json:"cluster,omitempty" doc:"id of the cluster; empty: of a node that is alone"`
+	Cluster string    `json:"cluster,omitempty" doc:"ID of the cluster that the snapshot was taken from."`
 	TakenAt time.Time `json:"taken_at,omitzero"`
-	Version string    `json:"version,omitempty" doc:"of the build that saved it"`
-	Index   uint64    `json:"index" doc:"last command that it holds"`
+	Version string    `json:"version,omitempty" doc:"Version of the build that saved the snapshot."`
+	Index   uint64    `json:"index" doc:"Raft index of the last command in the snapshot."`
 	Tenants int       `json:"tenants"`
 	Keys    int       `json:"keys"`
-	Size    int64     `json:"size" doc:"bytes"`
+	Size    int64     `json:"size" doc:"Size in bytes."`
 	SHA256  string    `json:"sha256"`
 }
 
-// SnapshotDrill says what the restore of a snapshot would do.
+// SnapshotDrill describes the effects that restoring a snapshot would have.
 type SnapshotDrill struct {
 	SnapshotInfo
-	KeyError      string              `json:"key,omitempty" doc:"why the cluster key of this node does not open the snapshot's secrets; empty: it does"`
-	NewLogs       []bulkhead.TenantID `json:"new_logs,omitempty" doc:"tenants whose logs are not on these machines: they begin new ones, their limits count from zero, and what they used after the snapshot is on no bill"`
-	MissingShares []bulkhead.TenantID `json:"missing_shares,omitempty" doc:"tenants that cannot start, since no node that answers has the key share of their log"`
-	Changed       []string            `json:"changed,omitempty" doc:"objects and keys that were made, changed or ended since: they go back"`
+	KeyError      string              `json:"key,omitempty" doc:"Explains why this node's cluster key cannot open the snapshot's secrets. Empty if it can."`
+	NewLogs       []bulkhead.TenantID `json:"new_logs,omitempty" doc:"Tenants whose journals are not on these machines. They start new journals, their limits restart at zero, and their usage after the snapshot is not billed."`
+	MissingShares []bulkhead.TenantID `json:"missing_shares,omitempty" doc:"Tenants that cannot start because no reachable node has the key share of their journal."`
+	Changed       []string            `json:"changed,omitempty" doc:"Objects and keys that were created, changed or deleted after the snapshot. A restore reverts them."`
+	PlanDigest    string              `json:"plan_digest,omitempty" doc:"Identifies the snapshot and the current objects and keys. Pass it to the restore."`
 }
 
-// Rekeyed says how many secrets were sealed with the new cluster key.
+// Rekeyed reports how many secrets were sealed with the new cluster key.
 type Rekeyed struct {
 	Secrets int `json:"secrets"`
 }
 
-// Worker describes a tenant's process. Counts begin when its node starts.
+// Worker describes a tenant's worker process. The counters start at zero when its node starts.
 type Worker struct {
 	Node        string                 `json:"node"`
-	State       string                 `json:"state" doc:"hibernating, starting, serving, draining, crashed, backing_off or suspended"`
+	State       string                 `json:"state" doc:"One of hibernating, starting, serving, draining, crashed, backing_off and suspended."`
 	Since       time.Time              `json:"since,omitzero"`
-	MemoryBytes int64                  `json:"memory_bytes" doc:"resident, with the pages that workers share; 0: there is no process"`
+	MemoryBytes int64                  `json:"memory_bytes" doc:"Resident memory, including pages shared with other workers. 0 if no process is running."`
 	Starts      uint64                 `json:"starts"`
 	Crashes     uint64                 `json:"crashes"`
-	Layers      []control.Layer        `json:"layers,omitempty" doc:"of the sandbox"`
-	Targets     []control.TargetStatus `json:"targets,omitempty" doc:"of routes, as far as it has used them"`
+	Layers      []control.Layer        `json:"layers,omitempty" doc:"Status of each layer of the sandbox."`
+	Targets     []control.TargetStatus `json:"targets,omitempty" doc:"Health of the route targets that the worker has used."`
 }
 
 // SnapshotRestored is the response to a successful restore of a snapshot.

@@ -2,19 +2,19 @@ package wire
 
 import "time"
 
-// HostedModels are the hosted models of a tenant.
+// HostedModels lists the hosted models of a tenant.
 type HostedModels struct {
 	Models []HostedModel `json:"models"`
-	Output string        `json:"output,omitempty" doc:"The end of what the servers of one model have printed, at most 64 KiB."`
+	Output string        `json:"output,omitempty" doc:"The last 64 KiB of output from the servers of one model."`
 }
 
-// HostedModel says how the server of one model is.
+// HostedModel is the status of one model's server.
 type HostedModel struct {
 	Model    string    `json:"model"`
 	Node     string    `json:"node"`
-	State    string    `json:"state" doc:"asleep, starting, loading, ready, stopping or failed"`
-	Reason   string    `json:"reason,omitempty" doc:"why it is in this state"`
+	State    string    `json:"state" doc:"One of asleep, starting, loading, ready, stopping and failed."`
+	Reason   string    `json:"reason,omitempty" doc:"Explains the state."`
 	Since    time.Time `json:"since"`
-	Requests int       `json:"requests" doc:"that the server answers now"`
-	Waiting  int       `json:"waiting" doc:"requests that wait for the server"`
+	Requests int       `json:"requests" doc:"Number of requests in progress."`
+	Waiting  int       `json:"waiting" doc:"Number of requests that are waiting for the server."`
 }

@@ -1,13 +1,13 @@
 package wire
 
-// SaveShares asks for an escrow file of the tenants' key shares.
+// SaveShares requests an escrow file with the tenants' key shares.
 type SaveShares struct {
-	Recipient string `json:"recipient" doc:"age public key that the file is encrypted to" minLength:"1" maxLength:"4096"`
+	Recipient string `json:"recipient" doc:"The age public key to which the file is encrypted." minLength:"1" maxLength:"4096"`
 }
 
-// RestoreShares asks to restore a batch of key shares from an escrow file.
+// RestoreShares requests that a batch of key shares from an escrow file be restored.
 type RestoreShares struct {
-	Sealed []byte `json:"sealed" doc:"the batch, sealed to the sealing key of the cluster"`
+	Sealed []byte `json:"sealed" doc:"The batch, sealed to the cluster's sealing key."`
 }
 
 // SharesRestored contains the result for each key share of a batch.
@@ -18,6 +18,6 @@ type SharesRestored struct {
 // RestoredShare is the result of restoring one key share.
 type RestoredShare struct {
 	Tenant string `json:"tenant"`
-	ID     string `json:"id" doc:"SHA-256 of the share"`
-	Error  string `json:"error,omitempty" doc:"why it was not restored; empty: a majority of the members has it"`
+	ID     string `json:"id" doc:"SHA-256 of the share."`
+	Error  string `json:"error,omitempty" doc:"Explains why the share was not restored. Empty if a majority of the members has stored it."`
 }

@@ -5,67 +5,67 @@ import (
 	"github.com/bulkhead-ai/bulkhead/gpu"
 )
 
-// Hardware lists what the nodes have for model servers, and who has it.
+// Hardware lists the resources that the nodes offer to model servers, and their allocations.
 type Hardware struct {
-	Nodes []NodeHardware `json:"nodes" doc:"by id; without those that offer nothing"`
+	Nodes []NodeHardware `json:"nodes" doc:"Sorted by ID. Nodes that offer nothing are omitted."`
 }
 
-// NodeHardware is what a node has for model servers.
+// NodeHardware describes the resources that one node offers to model servers.
 type NodeHardware struct {
 	Node   string           `json:"node"`
 	Alive  bool             `json:"alive"`
-	Driver string           `json:"driver,omitempty" doc:"version of NVIDIA's driver"`
-	Host   gpu.Resources    `json:"host" doc:"for all model servers together"`
-	Free   gpu.Resources    `json:"free" doc:"what is left of it"`
-	Taken  []gpu.Allocation `json:"taken" doc:"slices that claims have, with and without a share of a card"`
+	Driver string           `json:"driver,omitempty" doc:"Version of the NVIDIA driver."`
+	Host   gpu.Resources    `json:"host" doc:"CPU and memory for all model servers together."`
+	Free   gpu.Resources    `json:"free" doc:"CPU and memory that are not allocated."`
+	Taken  []gpu.Allocation `json:"taken" doc:"Slices that are allocated to claims, with or without a share of a GPU."`
 	GPUs   []GPUHardware    `json:"gpus"`
 }
 
-// GPUHardware is a card with what can still be had of it.
+// GPUHardware describes a GPU and its unallocated capacity.
 type GPUHardware struct {
 	gpu.Device
 	Free []FreeSlices `json:"free"`
 }
 
-// FreeSlices is one way to use what is left of a card.
+// FreeSlices is one way to use the unallocated capacity of a GPU.
 type FreeSlices struct {
-	Profile string `json:"profile" doc:"whole: the card is not cut"`
-	Count   int    `json:"count" doc:"so many more, if no slice of another profile is taken"`
+	Profile string `json:"profile" doc:"MIG profile, or whole for the unpartitioned GPU."`
+	Count   int    `json:"count" doc:"Number of slices that still fit if no slice of another profile is allocated."`
 }
 
-// Slices lists claims.
+// Slices lists the status of slice claims.
 type Slices struct {
-	Slices []Slice `json:"slices" doc:"by tenant and claim"`
+	Slices []Slice `json:"slices" doc:"Sorted by tenant and claim."`
 }
 
-// Slice says what has become of a claim.
+// Slice is the status of one slice claim.
 type Slice struct {
 	Tenant    bulkhead.TenantID   `json:"tenant"`
 	Claim     string              `json:"claim"`
-	Requested string              `json:"asks" doc:"what it asks for"`
-	State     string              `json:"state" enum:"pending,bound,ready,lost" doc:"bound: it has its place, which is not ready yet"`
-	Reason    string              `json:"reason,omitempty" doc:"why it is pending or lost, and what would cure it"`
-	Node      string              `json:"node,omitempty" doc:"that runs its tenant"`
+	Requested string              `json:"asks" doc:"Summary of the requested resources."`
+	State     string              `json:"state" enum:"pending,bound,ready,lost" doc:"A bound claim has a placement that is not ready yet."`
+	Reason    string              `json:"reason,omitempty" doc:"Explains why the claim is pending or lost, and how to fix that."`
+	Node      string              `json:"node,omitempty" doc:"ID of the node that runs the claim's tenant."`
 	Placement *gpu.SlicePlacement `json:"placement,omitempty"`
 }
 
-// SlicePlan says where claims would fit and what would have to move for them. All claims of
-// a tenant are on one node.
+// SlicePlan reports where claims would be placed and which existing slices would have to move. All
+// claims of a tenant are placed on one node.
 type SlicePlan struct {
 	Claims []PlannedSlice `json:"claims"`
-	Moves  []PlannedMove  `json:"moves" doc:"slices in the way, which nothing moves by itself"`
+	Moves  []PlannedMove  `json:"moves" doc:"Existing slices that would have to move. They are not moved automatically."`
 }
 
-// PlannedSlice is a claim with its place, if there is one for all claims of its tenant.
+// PlannedSlice is a claim with its planned placement, or with the reason why it has none.
 type PlannedSlice struct {
 	Tenant    string              `json:"tenant"`
 	Claim     string              `json:"claim"`
 	Node      string              `json:"node,omitempty"`
 	Placement *gpu.SlicePlacement `json:"placement,omitempty"`
-	Reason    string              `json:"reason,omitempty" doc:"why no node has room"`
+	Reason    string              `json:"reason,omitempty" doc:"Explains why no node has room for the claim."`
 }
 
-// PlannedMove is a slice that would have to be elsewhere on its node.
+// PlannedMove is an existing slice that would have to move within its node.
 type PlannedMove struct {
 	Node string `json:"node"`
 	gpu.Move

@@ -12,22 +12,25 @@ import (
 // maxTokenFile is the maximum size of a token file in bytes.
 const maxTokenFile = 1024
 
-// ReadToken returns the token in the file at path, without surrounding white space. It
-// fails unless the file is regular and accessible by its owner only. It checks the file
-// after opening it, so that nobody can swap it in between.
+// ReadToken returns the token in the file at path, without surrounding white space. It fails unless
+// the file is a regular file that only its owner can access. It checks the open file, not the path,
+// so that the file cannot be swapped between the check and the read.
 func ReadToken(path string) (string, error) {
 	f, err := os.OpenFile(path, os.O_RDONLY|syscall.O_NONBLOCK, 0)
 	if err != nil {
 		return "", fmt.Errorf("open token file: %w", err)
 	}
 	defer f.Close()
+
 	st, err := f.Stat()
 	if err != nil {
 		return "", fmt.Errorf("read token file: %w", err)
 	}
-	if !st.Mode().IsRegular() || st.Mode().Perm()&0o077 != 0 && runtime.GOOS != "windows" { // which has no modes
+	accessibleToOthers := st.Mode().Perm()&0o077 != 0 && runtime.GOOS != "windows" // Windows has no permission bits.
+	if !st.Mode().IsRegular() || accessibleToOthers {
 		return "", fmt.Errorf("token file %s: mode %04o, want a regular file with mode 0600", path, st.Mode().Perm())
 	}
+
 	raw, err := io.ReadAll(io.LimitReader(f, maxTokenFile))
 	if err != nil {
 		return "", fmt.Errorf("read token file: %w", err)

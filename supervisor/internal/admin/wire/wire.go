@@ -1,9 +1,17 @@
-// Package wire contains the request and response types of the admin API. The OpenAPI
-// document is generated from them, so a change here changes a public interface.
+// Package wire contains the request and response types of the admin API. The server and the client
+// share them, and the OpenAPI document is generated from their tags, so a change here changes a
+// public interface.
 //
-// Secrets: KeyCreated, Unwrap and Unwrapped contain an API key or the token of a link
-// to one. Each is sent only once. Providers' credentials are sealed to the cluster's
-// public key and never sent back.
+// # Secrets
+//
+// KeyCreated, Unwrap and Unwrapped contain an API key or the token of a link to one. Each is sent
+// only once. Provider credentials are sealed to the cluster's public key and never returned.
+//
+// # Plan digests
+//
+// Some operations let a client show the effects to a user before executing them. The preview has a
+// field plan_digest, which the client passes back with the confirmed request. If the effects are no
+// longer the previewed ones, the server changes nothing and responds with 409 plan_changed.
 package wire
 
 import (
@@ -16,36 +24,38 @@ import (
 
 // Header names.
 const (
-	// HeaderIdempotencyKey is the header that identifies a write. Repeating a write with the
-	// same value has no second effect.
+	// HeaderIdempotencyKey identifies a write. Repeating a write with the same value has no further
+	// effect.
 	HeaderIdempotencyKey = "Idempotency-Key"
-	// HeaderRecord is the header that, if "true", has a read of status recorded in the audit trail like
-	// any other. Such a read is still answered when the trail cannot be written.
+	// HeaderRecord, if "true", requests an audit record for a status read that normally leaves none.
+	// The read still succeeds if the record cannot be written.
 	HeaderRecord = "X-Bulkhead-Record"
 )
 
-// Apply creates, updates or deletes objects of desired state, all or none.
+// Apply creates, updates or deletes objects of the desired state atomically.
 type Apply struct {
-	Objects             []manifest.Object `json:"objects" doc:"the desired objects; credentials sealed"`
-	Prune               bool              `json:"prune,omitempty" doc:"delete what is in force and not among the objects, except plugins"`
-	DryRun              bool              `json:"dry_run,omitempty" doc:"only answer the plan"`
-	DryRunIfDestructive bool              `json:"ask,omitempty" doc:"only answer the plan if it deletes objects or ends keys"`
+	Objects             []manifest.Object `json:"objects" doc:"The desired objects. Credentials must be sealed."`
+	Prune               bool              `json:"prune,omitempty" doc:"Delete all existing objects that are not listed, except plugins."`
+	DryRun              bool              `json:"dry_run,omitempty" doc:"Only return the plan."`
+	DryRunIfDestructive bool              `json:"dry_run_if_destructive,omitempty" doc:"Only return the plan if it would delete objects or expire keys."`
+	PlanDigest          string            `json:"plan_digest,omitempty" maxLength:"64" doc:"Apply only if the plan is still that of the dry run that returned this digest."`
 }
 
-// Applied is the plan of an Apply request. It was executed unless DryRun is set, also where the request asked for a plan only if need be.
+// Applied is the plan of an Apply request. The plan was executed unless DryRun is set.
 type Applied struct {
 	manifest.Plan
-	DryRun   bool     `json:"dry_run"`
-	Effects  []string `json:"effects,omitempty" doc:"what ends because of it, such as keys"`
-	Warnings []string `json:"warnings,omitempty" doc:"what is in order and yet likely a mistake, such as a limit that cannot count"`
+	DryRun     bool     `json:"dry_run"`
+	Effects    []string `json:"effects,omitempty" doc:"Side effects of the plan, such as keys that expire."`
+	Warnings   []string `json:"warnings,omitempty" doc:"Valid settings that are probably mistakes, such as a limit that can never apply."`
+	PlanDigest string   `json:"plan_digest,omitempty" doc:"Identifies the plan. Only set in a dry run."`
 }
 
-// Objects is a list of desired state, sorted by kind, tenant, project and name.
+// Objects is a list of objects of the desired state, sorted by kind, tenant, project and name.
 type Objects struct {
 	Objects []manifest.Object `json:"objects"`
 }
 
-// TenantState says whether a tenant is served.
+// TenantState reports whether a tenant is suspended.
 type TenantState struct {
 	Tenant    bulkhead.TenantID `json:"tenant"`
 	Suspended bool              `json:"suspended"`
@@ -56,7 +66,7 @@ type SealingKey struct {
 	PublicKey []byte `json:"public_key"`
 }
 
-// RegisteredPlugin is a registered plugin.
+// RegisteredPlugin identifies the binary of a plugin.
 type RegisteredPlugin struct {
 	Name   string `json:"name"`
 	SHA256 string `json:"sha256"`
@@ -68,18 +78,18 @@ type Plugins struct {
 	Plugins []RegisteredPlugin `json:"plugins"`
 }
 
-// Status is what a node says about itself.
+// Status is the status of the node that responds.
 type Status struct {
 	Version string `json:"version"`
 	Node    string `json:"node"`
 	Healthy bool   `json:"healthy"`
-	Reason  string `json:"reason,omitempty" doc:"why it is not healthy"`
-	Index   uint64 `json:"index" doc:"last applied command"`
+	Reason  string `json:"reason,omitempty" doc:"Explains why the node is not healthy."`
+	Index   uint64 `json:"index" doc:"Raft index of the last applied command."`
 	Tenants int    `json:"tenants"`
-	Digest  string `json:"digest,omitempty" doc:"SHA-256 of the applied state: the same on every node at the same index"`
+	Digest  string `json:"digest,omitempty" doc:"SHA-256 of the applied state. It is the same on every node at the same index."`
 }
 
-// LogLine is one request in a tenant's log.
+// LogLine is one request in a tenant's request log.
 type LogLine struct {
 	RequestID    bulkhead.RequestID `json:"request_id"`
 	Tenant       bulkhead.TenantID  `json:"tenant"`
@@ -93,45 +103,45 @@ type LogLine struct {
 	Endpoint     string             `json:"endpoint"`
 	Model        string             `json:"model"`
 	Provider     string             `json:"provider"`
-	Status       int                `json:"status" doc:"HTTP status; 499: the client went away"`
+	Status       int                `json:"status" doc:"HTTP status. 499 means that the client disconnected."`
 	Outcome      bulkhead.Outcome   `json:"outcome"`
-	Code         string             `json:"code" doc:"error code when not served"`
+	Code         string             `json:"code" doc:"Error code, if the request was not served."`
 	Attempts     int                `json:"attempts"`
 	InputTokens  int64              `json:"input_tokens"`
 	OutputTokens int64              `json:"output_tokens"`
-	Cost         bulkhead.Money     `json:"cost" doc:"decimal"`
+	Cost         bulkhead.Money     `json:"cost" doc:"Decimal amount."`
 	Currency     string             `json:"currency"`
 	LatencyMS    int64              `json:"latency_ms"`
 	QueueMS      int64              `json:"queue_ms"`
-	StartedAt    string             `json:"started_at" format:"date-time" doc:"three digits of a second, so that it sorts as text"`
-	Epoch        bulkhead.Epoch     `json:"epoch" doc:"generation of the tenant's assignment that settled it"`
-	Seq          uint64             `json:"seq" doc:"number in the tenant's log, for before"`
+	StartedAt    string             `json:"started_at" format:"date-time" doc:"Always has three fractional digits, so that it sorts as text."`
+	Epoch        bulkhead.Epoch     `json:"epoch" doc:"Generation of the worker that settled the request."`
+	Seq          uint64             `json:"seq" doc:"Sequence number in the tenant's log, for the parameter before."`
 
 	UpstreamModel    string         `json:"upstream_model"`
-	CacheReadTokens  int64          `json:"cache_read_tokens" doc:"of input_tokens"`
-	CacheWriteTokens int64          `json:"cache_write_tokens" doc:"of input_tokens"`
-	ReasoningTokens  int64          `json:"reasoning_tokens" doc:"of output_tokens"`
-	Estimated        bool           `json:"estimated" doc:"a part of tokens and cost is the gateway's estimate: the provider did not count it"`
-	Suspect          bool           `json:"suspect" doc:"a part of the provider's usage was not believable and is left out"`
-	Unknown          bool           `json:"unknown" doc:"it is not known what the provider charged: cost is 0, upper_bound the most that it can be"`
-	UpperBound       bulkhead.Money `json:"upper_bound" doc:"decimal; only if unknown"`
-	Unpriced         bool           `json:"unpriced" doc:"no price is known: cost is 0"`
-	PriceBook        string         `json:"price_book" doc:"name@generation"`
-	FirstMS          int64          `json:"first_ms" doc:"arrival to first byte of the answer; 0: there was none"`
+	CacheReadTokens  int64          `json:"cache_read_tokens" doc:"Included in input_tokens."`
+	CacheWriteTokens int64          `json:"cache_write_tokens" doc:"Included in input_tokens."`
+	ReasoningTokens  int64          `json:"reasoning_tokens" doc:"Included in output_tokens."`
+	Estimated        bool           `json:"estimated" doc:"Whether the gateway estimated some of the tokens and cost because the provider did not report them."`
+	Suspect          bool           `json:"suspect" doc:"Whether some of the provider's usage was implausible and is omitted."`
+	Unknown          bool           `json:"unknown" doc:"Whether the provider's charge is unknown. If so, cost is 0 and upper_bound is its maximum."`
+	UpperBound       bulkhead.Money `json:"upper_bound" doc:"Decimal amount. Only set if unknown is true."`
+	Unpriced         bool           `json:"unpriced" doc:"Whether the model has no price. If so, cost is 0."`
+	PriceBook        string         `json:"price_book" doc:"Version of the price book, as NAME@GENERATION."`
+	FirstMS          int64          `json:"first_ms" doc:"Time from arrival to the first byte of the response, or 0 if there was none."`
 	Stream           bool           `json:"stream"`
-	Clamped          int64          `json:"clamped" doc:"ceiling of output tokens that the gateway set; 0: none"`
+	Clamped          int64          `json:"clamped" doc:"Maximum output tokens that the gateway imposed, or 0 if it imposed none."`
 	SettledAt        string         `json:"settled_at" format:"date-time"`
-	Day              string         `json:"day" doc:"of the bill, in the tenant's time zone"`
-	// Usage has the classes of usage that are counted, by their names in price books.
-	Usage        map[string]int64 `json:"usage,omitempty" doc:"what the provider counted, in disjoint classes with a price each"`
-	Found        string           `json:"found,omitempty" doc:"values that a masking found in the request, and in the answer where it looks there, as DETECTOR:NUMBER separated by spaces"`
-	Instructions string           `json:"instructions,omitempty" doc:"NAME@VERSION of the Instructions and policies whose text the model got, separated by spaces; the version of a policy is the beginning of the SHA-256 of its text"`
+	Day              string         `json:"day" doc:"Billing day in the tenant's time zone."`
+	// Usage maps usage classes, named as in price books, to their counts.
+	Usage        map[string]int64 `json:"usage,omitempty" doc:"Usage reported by the provider, in disjoint classes that each have a price."`
+	Found        string           `json:"found,omitempty" doc:"Values that masking detected in the request and, if enabled, in the response, as space-separated DETECTOR:COUNT."`
+	Instructions string           `json:"instructions,omitempty" doc:"Space-separated NAME@VERSION of the Instructions and policies whose text was sent to the model. A policy's version is a prefix of the SHA-256 of its text."`
 
 	receipt.Details
 }
 
-// RequestLine is what the log of any tenant has about a request, without the people behind it,
-// what it cost and what was in it.
+// RequestLine is the part of a LogLine that the platform may see without a grant. It has no users,
+// costs or content.
 type RequestLine struct {
 	StartedAt     string             `json:"started_at"`
 	RequestID     bulkhead.RequestID `json:"request_id"`
@@ -140,7 +150,7 @@ type RequestLine struct {
 	Env           string             `json:"env"`
 	Account       string             `json:"service_account"`
 	Endpoint      string             `json:"endpoint"`
-	Model         string             `json:"model" doc:"that was asked for"`
+	Model         string             `json:"model" doc:"The model name that the client requested."`
 	Provider      string             `json:"provider"`
 	UpstreamModel string             `json:"upstream_model"`
 	Status        int                `json:"status"`
@@ -151,44 +161,44 @@ type RequestLine struct {
 	LatencyMS     int64              `json:"latency_ms"`
 }
 
-// Requests are requests of all tenants, the newest first.
+// Requests is a list of requests across tenants, newest first.
 type Requests struct {
 	Requests     []RequestLine       `json:"requests"`
-	More         bool                `json:"more" doc:"there are older ones that match"`
-	Unresponsive []bulkhead.TenantID `json:"silent,omitempty" doc:"tenants whose logs could not be asked: their workers do not start"`
+	More         bool                `json:"more" doc:"Whether there are older matching requests."`
+	Unresponsive []bulkhead.TenantID `json:"silent,omitempty" doc:"Tenants whose requests are missing because their workers did not respond."`
 }
 
-// FormatMillis returns the text of a time in Unix milliseconds. All such texts have the same
-// length, so they sort as the times do.
+// FormatMillis formats Unix milliseconds as RFC 3339 in UTC. All results have the same length, so
+// they sort chronologically.
 func FormatMillis(ms int64) string {
 	return time.UnixMilli(ms).UTC().Format("2006-01-02T15:04:05.000Z")
 }
 
-// ClosedMonth is a month of a tenant whose usage does not change any more.
+// ClosedMonth is a month whose usage is final for one tenant.
 type ClosedMonth struct {
 	Tenant bulkhead.TenantID `json:"tenant"`
-	Month  string            `json:"month" doc:"YYYY-MM in the tenant's time zone"`
-	Bytes  int64             `json:"bytes" doc:"size of its file, which every node keeps"`
-	Moved  bool              `json:"moved" doc:"false: the nodes are still fetching the file, and the cluster's state has the usage, too"`
+	Month  string            `json:"month" doc:"YYYY-MM in the tenant's time zone."`
+	Bytes  int64             `json:"bytes" doc:"Size of the month's archive file, which every node stores."`
+	Moved  bool              `json:"moved" doc:"False while nodes are still fetching the archive file and the usage is also in the replicated state."`
 }
 
-// PriceBookVersion is a version of a price book.
+// PriceBookVersion describes one version of a price book.
 type PriceBookVersion struct {
-	Version  string              `json:"version" doc:"as in receipts: name@generation, after TENANT/ for a tenant's own"`
+	Version  string              `json:"version" doc:"NAME@GENERATION as in receipts, prefixed with TENANT/ for a tenant's own price book."`
 	Currency string              `json:"currency"`
-	Count    int                 `json:"count" doc:"number of prices"`
-	From     int64               `json:"from" doc:"Unix milliseconds at which it came in force"`
-	Until    int64               `json:"until,omitempty" doc:"Unix milliseconds at which it was replaced"`
-	Spec     *manifest.PriceBook `json:"spec,omitempty" doc:"only if one version is asked for"`
+	Count    int                 `json:"count" doc:"Number of prices."`
+	From     int64               `json:"from" doc:"When the version took effect, in Unix milliseconds."`
+	Until    int64               `json:"until,omitempty" doc:"When the version was replaced, in Unix milliseconds."`
+	Spec     *manifest.PriceBook `json:"spec,omitempty" doc:"The prices. Only set if a single version was requested."`
 }
 
 // Statement is the signed statement of a month.
 type Statement struct {
-	Note string `json:"note" doc:"a C2SP signed note; the text is JSON, the key that of audit-key"`
+	Note string `json:"note" doc:"A C2SP signed note whose text is JSON. The audit key verifies it."`
 }
 
-// ReceiptProof shows that a receipt is in the signed log of its tenant.
+// ReceiptProof proves that a receipt is included in its tenant's signed Merkle log.
 type ReceiptProof struct {
-	Receipt receipt.Receipt `json:"receipt" doc:"in its canonical form, a record of the log"`
-	Proof   string          `json:"proof" doc:"a C2SP tlog-proof, whose checkpoint the key of audit-key has signed"`
+	Receipt receipt.Receipt `json:"receipt" doc:"The receipt. Its canonical form is a leaf of the log."`
+	Proof   string          `json:"proof" doc:"A C2SP tlog-proof whose checkpoint is signed with the audit key."`
 }
