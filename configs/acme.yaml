@@ -22,7 +22,7 @@ kind: Provider
 metadata: {name: main, tenant: acme}
 spec:
   adapter: openai                  # any OpenAI-compatible upstream
-  base_url: http://127.0.0.1:21434/v1   # until something listens there, `fast` answers 502
+  base_url: http://127.0.0.1:21434/v1   # until something listens there, `fast` returns 502
   allow_private: true              # loopback and private addresses are refused otherwise
   credential: {env: UPSTREAM_KEY}  # read by the command line, sealed before it is sent
 ---
@@ -32,7 +32,7 @@ spec: {targets: [{provider: main, model: tiny}]}
 ---
 kind: Provider
 metadata: {name: echo, tenant: acme}
-spec: {adapter: echo}              # answers by itself: to try things without an upstream
+spec: {adapter: echo}              # built in: for trying things without an upstream
 ---
 kind: Route
 metadata: {name: echo, tenant: acme}

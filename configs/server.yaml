@@ -2,7 +2,7 @@
 # strictly. From `worker` on the values are the defaults.
 
 node_id: node-1
-data_dir: /var/lib/bulkhead            # ids, Raft log, journals and logbooks; keep it on a local disk
+data_dir: /var/lib/bulkhead            # ids, Raft log, journals and request logs; keep it on a local disk
 
 listen: ":8080"                        # clients; host:port
 tls:                                   # of this port and the admin port
@@ -21,7 +21,7 @@ cluster:
 slices:                                # what the model servers of all tenants together may have of this machine
   cpu: 0                               # cores; 0 = all
   memory: 0                            # 0 = half of it
-  mig: []                              # UUIDs of the cards that `bulkhead gpu prepare` cuts into MIG instances, or [all]
+  mig: []                              # UUIDs of the GPUs that `bulkhead gpu prepare` puts into MIG mode, or [all]
 
 engines: []                            # folders of programs that serve models, such as /opt/llama, beside /usr and the PATH
 
@@ -33,15 +33,15 @@ worker:                                # bounds of every tenant's process
   idle_timeout: 15m                    # 0s = never hibernate
   memory_max: 192MiB
   cpu_weight: 100
-  cpu_quota: 0                         # percent of one core; 0 = no ceiling
+  cpu_quota: 0                         # percent of one core; 0 = no limit
   pids_max: 128
   nofile: 8192
   queue_len: 1024
   queue_timeout: 30s
   keep_alive: 15s                      # a comment in a stream that is silent for so long
-  receipt_interval: 1s                 # longest time until usage is booked
+  receipt_interval: 1s                 # longest time until usage reaches the ledger
 
-gateway:                               # what one tenant may take of the shared door
+gateway:                               # per-tenant limits of the shared listener
   connections: 1024
   in_flight: 128
   buffered_bytes: 16MiB
@@ -68,7 +68,7 @@ egress:                                # the way out to the providers
 
 journal:                               # of each tenant
   segment: 4MiB
-  quota: 1GiB                          # answers above 16 KiB that are kept for retries take at most a quarter of it in 24 hours
+  quota: 1GiB                          # responses above 16 KiB that are kept for retries take at most a quarter of it in 24 hours
   min_free: 256MiB                     # below this much free disk requests are refused
 
 telemetry:                             # see docs/monitoring.md

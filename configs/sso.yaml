@@ -29,6 +29,6 @@ access:
         - {group: fraud-dev, role: power-user, tenant: fraud}
         - {claim: employee_type, value: contractor, role: user, tenant: fraud}
         - {group: ai-users, role: user, tenant_claim: true}   # where the signed tenant claim says
-      request_scopes:                          # where requests of people are booked; the first that holds counts
+      request_scopes:                          # where users' requests are billed; the first match applies
         - {tenant: fraud, group: fraud-leads, project: scoring, env: test, service_account: people}
         - {tenant_claim: true, project: scoring, env: sandbox, service_account: people}

@@ -6,7 +6,7 @@ groups:
         expr: up{job="bulkhead"} == 0
         for: 2m
         labels: {severity: critical}
-        annotations: {summary: "The node does not answer Prometheus."}
+        annotations: {summary: "Prometheus cannot scrape the node."}
       - alert: BulkheadRequestsFail
         expr: sum by (tenant) (rate(bulkhead_gateway_errors_total[5m])) / sum by (tenant) (rate(bulkhead_gateway_requests_total[5m])) > 0.05
         for: 5m
@@ -25,7 +25,7 @@ groups:
         expr: bulkhead_cluster_fsync_p99_seconds > 0.1
         for: 10m
         labels: {severity: warning}
-        annotations: {summary: "A disk slows every answer down."}
+        annotations: {summary: "A slow disk delays every response."}
       - alert: BulkheadNoLease
         expr: bulkhead_cluster_lease_left_seconds == 0
         for: 1m
@@ -69,7 +69,7 @@ groups:
         expr: max_over_time(bulkhead_provider_target_state{state="cooldown"}[5m]) > 0
         for: 6m
         labels: {severity: warning}
-        annotations: {summary: "A provider's model does not answer."}
+        annotations: {summary: "A provider's model does not respond."}
       - alert: BulkheadUsageCrowded
         expr: bulkhead_usage_cardinality_limit_reached > 0
         labels: {severity: critical}
@@ -99,7 +99,7 @@ groups:
         expr: bulkhead_sso_keys_age_seconds > 900 or bulkhead_sso_keys_age_seconds < 0
         for: 5m
         labels: {severity: warning}
-        annotations: {summary: "The identity provider does not answer."}
+        annotations: {summary: "The identity provider does not respond."}
       - alert: BulkheadCertificateEnds
         expr: bulkhead_tls_not_after_seconds - time() < 14 * 86400
         labels: {severity: warning}

@@ -13,7 +13,7 @@ tests:
         eval_time: 4m
         exp_alerts:
           - exp_labels: {severity: critical, instance: wrong, job: bulkhead}
-            exp_annotations: {summary: "The node does not answer Prometheus."}
+            exp_annotations: {summary: "Prometheus cannot scrape the node."}
   - interval: 1m
     input_series:
       - {series: 'bulkhead_gateway_errors_total{tenant="acme"}', values: '0+6x20'}
@@ -58,7 +58,7 @@ tests:
         eval_time: 12m
         exp_alerts:
           - exp_labels: {severity: warning, instance: wrong}
-            exp_annotations: {summary: "A disk slows every answer down."}
+            exp_annotations: {summary: "A slow disk delays every response."}
   - interval: 1m
     input_series:
       - {series: 'bulkhead_cluster_lease_left_seconds{instance="wrong"}', values: '0+0x20'}
@@ -156,7 +156,7 @@ tests:
         eval_time: 8m
         exp_alerts:
           - exp_labels: {severity: warning, instance: wrong, tenant: acme, provider: main, model: big, state: cooldown}
-            exp_annotations: {summary: "A provider's model does not answer."}
+            exp_annotations: {summary: "A provider's model does not respond."}
   - interval: 1m
     input_series:
       - {series: 'bulkhead_usage_cardinality_limit_reached{instance="wrong",tenant="acme"}', values: '1+0x20'}
@@ -233,9 +233,9 @@ tests:
         eval_time: 7m
         exp_alerts:
           - exp_labels: {severity: warning, instance: wrong}
-            exp_annotations: {summary: "The identity provider does not answer."}
+            exp_annotations: {summary: "The identity provider does not respond."}
           - exp_labels: {severity: warning, instance: never}
-            exp_annotations: {summary: "The identity provider does not answer."}
+            exp_annotations: {summary: "The identity provider does not respond."}
   - interval: 1m
     input_series:
       - {series: 'bulkhead_tls_not_after_seconds{instance="wrong"}', values: '1200000+0x20'}
