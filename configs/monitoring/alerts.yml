@@ -36,7 +36,7 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations: {summary: "The node does not keep up with the Raft log."}
-      - alert: BulkheadCopiesBehind
+      - alert: BulkheadReplicasBehind
         expr: min_over_time(bulkhead_cluster_replica_lag[5m]) > 0
         for: 5m
         labels: {severity: warning}
@@ -65,12 +65,12 @@ groups:
         expr: increase(bulkhead_provider_target_overruns_total[1h]) > 0
         labels: {severity: info}
         annotations: {summary: "A provider charges more than was reserved."}
-      - alert: BulkheadProviderResting
+      - alert: BulkheadProviderCooldown
         expr: max_over_time(bulkhead_provider_target_state{state="cooldown"}[5m]) > 0
         for: 6m
         labels: {severity: warning}
         annotations: {summary: "A provider's model does not respond."}
-      - alert: BulkheadUsageCrowded
+      - alert: BulkheadUsageCardinalityLimit
         expr: bulkhead_usage_cardinality_limit_reached > 0
         labels: {severity: critical}
         annotations: {summary: "A tenant's worker names more than its clients can."}
@@ -87,7 +87,7 @@ groups:
         expr: bulkhead_audit_damaged_logs > 0
         labels: {severity: critical}
         annotations: {summary: "A copy of the audit trail does not hold."}
-      - alert: BulkheadWatchFailing
+      - alert: BulkheadAlertDeliveryFailing
         expr: bulkhead_alert_delivery_failing_seconds > 3600
         labels: {severity: warning}
         annotations: {summary: "Alerts about usage are not delivered."}
@@ -100,7 +100,7 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations: {summary: "The identity provider does not respond."}
-      - alert: BulkheadCertificateEnds
+      - alert: BulkheadCertificateExpiring
         expr: bulkhead_tls_not_after_seconds - time() < 14 * 86400
         labels: {severity: warning}
         annotations: {summary: "The certificate ends within two weeks."}

@@ -86,8 +86,8 @@ tests:
       - {series: 'bulkhead_cluster_replica_lag{instance="wrong"}', values: '1+0x20'}
       - {series: 'bulkhead_cluster_replica_lag{instance="right"}', values: '0+0x20'}
     alert_rule_test:
-      - {alertname: BulkheadCopiesBehind, eval_time: 4m}
-      - alertname: BulkheadCopiesBehind
+      - {alertname: BulkheadReplicasBehind, eval_time: 4m}
+      - alertname: BulkheadReplicasBehind
         eval_time: 7m
         exp_alerts:
           - exp_labels: {severity: warning, instance: wrong}
@@ -151,8 +151,8 @@ tests:
       - {series: 'bulkhead_provider_target_state{instance="wrong",tenant="acme",provider="main",model="big",state="cooldown"}', values: '1+0x20'}
       - {series: 'bulkhead_provider_target_state{instance="right",tenant="acme",provider="main",model="big",state="serving"}', values: '1+0x20'}
     alert_rule_test:
-      - {alertname: BulkheadProviderResting, eval_time: 5m}
-      - alertname: BulkheadProviderResting
+      - {alertname: BulkheadProviderCooldown, eval_time: 5m}
+      - alertname: BulkheadProviderCooldown
         eval_time: 8m
         exp_alerts:
           - exp_labels: {severity: warning, instance: wrong, tenant: acme, provider: main, model: big, state: cooldown}
@@ -162,7 +162,7 @@ tests:
       - {series: 'bulkhead_usage_cardinality_limit_reached{instance="wrong",tenant="acme"}', values: '1+0x20'}
       - {series: 'bulkhead_usage_cardinality_limit_reached{instance="right",tenant="acme"}', values: '0+0x20'}
     alert_rule_test:
-      - alertname: BulkheadUsageCrowded
+      - alertname: BulkheadUsageCardinalityLimit
         eval_time: 10m
         exp_alerts:
           - exp_labels: {severity: critical, instance: wrong, tenant: acme}
@@ -207,7 +207,7 @@ tests:
       - {series: 'bulkhead_alert_delivery_failing_seconds{instance="wrong",alert_rule="finance"}', values: '3601+0x20'}
       - {series: 'bulkhead_alert_delivery_failing_seconds{instance="right",alert_rule="finance"}', values: '3600+0x20'}
     alert_rule_test:
-      - alertname: BulkheadWatchFailing
+      - alertname: BulkheadAlertDeliveryFailing
         eval_time: 10m
         exp_alerts:
           - exp_labels: {severity: warning, instance: wrong, alert_rule: finance}
@@ -241,7 +241,7 @@ tests:
       - {series: 'bulkhead_tls_not_after_seconds{instance="wrong"}', values: '1200000+0x20'}
       - {series: 'bulkhead_tls_not_after_seconds{instance="right"}', values: '1300000+0x20'}
     alert_rule_test:
-      - alertname: BulkheadCertificateEnds
+      - alertname: BulkheadCertificateExpiring
         eval_time: 10m
         exp_alerts:
           - exp_labels: {severity: warning, instance: wrong}
