@@ -1,188 +1,233 @@
-# Bulkhead. `make` alone prints the targets.
+# Run `make` without arguments to list the targets.
 .DEFAULT_GOAL := help
 
-# In a container the checkout often belongs to another uid than git's caller.
-VERSION     ?= $(shell git -c safe.directory='*' describe --tags --always --dirty 2>/dev/null || echo dev)
-LDFLAGS     := -s -w -X main.version=$(VERSION)
-# Tenants run the worker under uids of their own: others must be able to.
-GO_BUILD    := umask 022; go build -trimpath -ldflags
-STATICCHECK := honnef.co/go/tools/cmd/staticcheck@v0.7.0
-GOTESTSUM   := gotest.tools/gotestsum@v1.13.0
+# safe.directory is needed because a checkout in a container often belongs to another user.
+VERSION ?= $(shell git -c safe.directory='*' describe --tags --always --dirty 2>/dev/null || echo dev)
+LDFLAGS := -s -w -X main.version=$(VERSION)
+
+# Workers run under their own user IDs, so the programs must be executable by everyone.
+GO_BUILD := umask 022; go build -ldflags '$(LDFLAGS)'
+# `make lint` runs the vet checks. Repeating them in `go test` would cost minutes on a cold cache.
+GO_TEST    := go test -vet=off
+SYSTEMTEST := go run ./scripts/systemtest
+# Makes the end-to-end tests use the programs in bin/ instead of building their own.
+USE_BIN := BULKHEAD_BIN=$(CURDIR)/bin
+
+NODE_PACKAGES   := ./supervisor/bulkhead ./worker/bulkhead-worker
+PLUGIN_PACKAGES := $(foreach name,anthropic bedrock echo gemini openai,./plugins/$(name)/bulkhead-provider-$(name))
+
+# Programs, tests and linters use the same settings, so that they share the build cache.
 export CGO_ENABLED := 0
-# With the same flags, programs and tests share what is compiled.
 export GOFLAGS := $(shell go env GOFLAGS 2>/dev/null) -buildvcs=false -trimpath
 
 .PHONY: help
-help: ## Print the targets
-	@grep -hE '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | sort | awk -F ':.*## ' '{printf "  %-12s %s\n", $$1, $$2}'
+help:
+	@awk -F ':.*## ' '/^##@ / {printf "\n%s\n", substr($$0, 5)} /^[a-z-]+:.*## / {printf "  %-14s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
 
-.PHONY: go
-go:
-	@v=$$(go version) || { echo "Go 1.26 or newer is needed: https://go.dev/dl"; exit 1; }; \
-	case "$$v" in *' go1.'[0-9]' '*|*' go1.'[0-9].*|*' go1.1'[0-9]*|*' go1.20'*) echo "Go 1.26 or newer is needed, this is $$v"; exit 1;; esac
+# Go 1.21 and later download the toolchain that go.mod asks for; older versions fail obscurely.
+.PHONY: require-go
+require-go:
+	@version=$$(go version) || { echo "Go 1.26 or newer is needed: https://go.dev/dl"; exit 1; }; \
+	case "$$version" in *' go1.'[0-9]' '*|*' go1.'[0-9].*|*' go1.1'[0-9]*|*' go1.20'*) \
+	  echo "Go 1.26 or newer is needed, this is $$version"; exit 1;; \
+	esac
 
-.PHONY: build
-build: go ## Build the programs into bin/
-	@test -d bin || echo "The first build compiles Go's library and 200 packages: two minutes of one core, and downloads"
-	@umask 022; mkdir -p bin
-	$(GO_BUILD) '$(LDFLAGS)' -o bin/bulkhead ./supervisor/bulkhead
-	$(GO_BUILD) '-s -w' -o bin/bulkhead-worker ./worker/bulkhead-worker
-	$(GO_BUILD) '-s -w' -o bin/bulkhead-provider-openai ./plugins/openai/bulkhead-provider-openai
-	$(GO_BUILD) '-s -w' -o bin/bulkhead-provider-anthropic ./plugins/anthropic/bulkhead-provider-anthropic
-	$(GO_BUILD) '-s -w' -o bin/bulkhead-provider-gemini ./plugins/gemini/bulkhead-provider-gemini
-	$(GO_BUILD) '-s -w' -o bin/bulkhead-provider-bedrock ./plugins/bedrock/bulkhead-provider-bedrock
-	$(GO_BUILD) '-s -w' -o bin/bulkhead-provider-echo ./plugins/echo/bulkhead-provider-echo
-	@if command -v $$(go env CC) >/dev/null; then $(MAKE) --no-print-directory gpu; \
-	else echo "bin/bulkhead-gpu is left out: it needs a C compiler, and only nodes with NVIDIA GPUs need it"; fi
-
-# The only program with cgo. Never with -z now: it names functions that only the driver has.
-GPU := bin/bulkhead-gpu
-.PHONY: gpu
-gpu: ## Build the program that speaks to NVIDIA's driver (needs a C compiler)
-	@CGO_ENABLED=1 CGO_CFLAGS='-O2 -Wno-deprecated-declarations' CGO_LDFLAGS='-Wl,-z,lazy'; export CGO_ENABLED CGO_CFLAGS CGO_LDFLAGS; \
-	$(GO_BUILD) '-s -w' -o $(GPU) ./gpu/bulkhead-gpu
+##@ Run
 
 .PHONY: run
-run: build ## Build and start one node with two demo tenants (ARGS: flags of bulkhead dev)
+run: node-programs ## Build and start one node with two demo tenants (ARGS: flags of bulkhead dev)
 	bin/bulkhead dev $(ARGS)
 
 .PHONY: demo
-demo: build ## The same with something to look at: three teams, a budget that runs out, a killed worker
+demo: node-programs ## Like run, with simulated traffic, an exhausted budget and a worker crash
 	bin/bulkhead dev --demo $(ARGS)
 
-.PHONY: test
-test: go ## The main job and every package, in minutes; needs nothing but Go
-	go test -short ./...
+# The programs that a node starts. It needs bulkhead-gpu only on a machine with an NVIDIA driver.
+.PHONY: node-programs
+node-programs: require-go
+	@test -d bin || echo "The first build downloads and compiles the dependencies, which takes a few minutes."
+	$(GO_BUILD) -o bin/ $(NODE_PACKAGES)
+	@if [ -e /dev/nvidiactl ]; then $(MAKE) --no-print-directory gpu-if-possible; fi
 
-.PHONY: idps
-idps: ## Build the identity providers of the stories in which people sign in
-	cd scripts/compat/idp && go build -o ../../../bin/dex github.com/dexidp/dex/cmd/dex
-	cd scripts/compat/idp && go build -o ../../../bin/saml ./saml
+##@ Build
 
-.PHONY: firstrun
-firstrun: ## The README's commands as strangers in containers meet them (root, podman, runc)
-	scripts/release/firstrun.sh
+.PHONY: build
+build: require-go ## Build all programs into bin/
+	$(GO_BUILD) -o bin/ $(NODE_PACKAGES) $(PLUGIN_PACKAGES)
+	@$(MAKE) --no-print-directory gpu-if-possible
+
+# The program refers to functions that only the NVIDIA driver provides, so it must bind them lazily.
+GPU := bin/bulkhead-gpu
+.PHONY: gpu
+gpu: ## Build bulkhead-gpu, the only program that needs a C compiler
+	@export CGO_ENABLED=1 CGO_CFLAGS='-O2 -Wno-deprecated-declarations' CGO_LDFLAGS='-Wl,-z,lazy'; \
+	$(GO_BUILD) -o $(GPU) ./gpu/bulkhead-gpu
+
+.PHONY: gpu-if-possible
+gpu-if-possible:
+	@if command -v $$(go env CC) >/dev/null; then $(MAKE) --no-print-directory gpu; \
+	else echo "Skipping bin/bulkhead-gpu: it needs a C compiler, and only nodes with NVIDIA GPUs use it."; fi
 
 .PHONY: release
-release: build ## deb, rpm, tarball, OCI image, SBOM and checksums into dist/ (SIGNING_KEY: an SSH key that signs them)
+release: build ## Build deb, rpm, tarball, OCI image, SBOM and checksums into dist/ (SIGNING_KEY: SSH key)
 	scripts/release/build.sh
 
-.PHONY: packages
-packages: ## Two releases must be equal; then they are installed, run, upgraded and removed (root, podman, runc, rpm)
-	scripts/release/packages.sh
+.PHONY: clean
+clean: ## Remove bin/, dist/ and the data of `make run`
+	rm -rf bin dist .bulkhead
+
+##@ Test every change
+
+.PHONY: test
+test: require-go ## Run the short tests of every package, including end-to-end tests; needs only Go
+	$(GO_TEST) -short ./...
 
 .PHONY: lint
-lint: ## gofmt, go vet and staticcheck
-	@out=$$(gofmt -l $$(git -c safe.directory='*' ls-files '*.go')); test -z "$$out" || { echo "not gofmt'd:"; echo "$$out"; exit 1; }
-	go vet ./...
-	go run $(STATICCHECK) ./...
+lint: require-go ## Run golangci-lint, shellcheck and actionlint
+	scripts/tools/lint.sh
+
+.PHONY: race
+race: require-go ## Run the short tests with the race detector (needs a C compiler)
+	CGO_ENABLED=1 $(GO_TEST) -race -short -timeout 20m ./...
+
+.PHONY: smoke
+smoke: build ## Run short system tests: three nodes, exact limits, process kills and cluster faults
+	$(SYSTEMTEST) exact
+	$(SYSTEMTEST) chaos -kills 20
+	$(SYSTEMTEST) cluster -faults 4 -seed 11
+
+.PHONY: vuln
+vuln: require-go ## Check for known vulnerabilities with govulncheck (GOVULNDB: database URL)
+	scripts/tools/vuln.sh
+
+##@ Long tests
+
+.PHONY: check
+check: lint build idps ## Run the long suites below at moderate sizes; takes more than an hour
+	CGO_ENABLED=1 $(GO_TEST) -race -timeout 60m ./...
+	scripts/tools/fuzz.sh 500x
+	$(SYSTEMTEST) exact
+	$(SYSTEMTEST) chaos -kills 100
+	$(SYSTEMTEST) powercut -cuts 2
+	$(SYSTEMTEST) cluster -faults 8 -seed 11
+	$(SYSTEMTEST) soak -d 20s
+	$(SYSTEMTEST) bench -short -check
+	$(MAKE) hosted billing-demo terraform-test
+	$(MAKE) clients SHORT=1
+	$(MAKE) agents AGENTS='claude codex'
+	$(MAKE) browser firstrun packages
 
 .PHONY: fuzz
 fuzz: ## Run every fuzz target for FUZZTIME (default 10s)
 	scripts/tools/fuzz.sh $(or $(FUZZTIME),10s)
 
 .PHONY: exact
-exact: build ## 1,000 parallel requests against limits: never one more, never fewer than fit
-	go run ./scripts/systemtest exact
+exact: build ## Send 1,000 parallel requests against limits and count how many pass
+	$(SYSTEMTEST) exact
 
-.PHONY: biller
-biller: go ## BILLED requests (100000) to providers that fail and keep books of their own: the ledger must have the same
-	go test ./worker/internal/call -run 'TestBiller$$' -count 1 -v -timeout 60m -billed $(or $(BILLED),100000)
-
-.PHONY: money-demo
-money-demo: build ## A month of three teams: closed, its statement checked, a byte flipped, the invoice explained
-	scripts/demo/billing.sh
+.PHONY: reconcile
+reconcile: require-go ## Compare the ledger with a failing provider's own billing (BILLED: requests, default 100000)
+	$(GO_TEST) ./worker/internal/call -run 'TestBiller$$' -count 1 -v -timeout 60m -billed $(or $(BILLED),100000)
 
 .PHONY: chaos
-chaos: build ## KILLS (1000) random kills and CUTS (20) power cuts of one node, FAULTS (300) of a cluster of three; then the books
-	go run ./scripts/systemtest chaos -kills $(or $(KILLS),1000)
-	go run ./scripts/systemtest powercut -cuts $(or $(CUTS),20)
-	go run ./scripts/systemtest cluster -faults $(or $(FAULTS),300) $(if $(SEED),-seed $(SEED))
+chaos: build ## Kill processes (KILLS=1000), cut power (CUTS=20) and disturb a cluster (FAULTS=300, SEED)
+	$(SYSTEMTEST) chaos -kills $(or $(KILLS),1000)
+	$(SYSTEMTEST) powercut -cuts $(or $(CUTS),20)
+	$(SYSTEMTEST) cluster -faults $(or $(FAULTS),300) $(if $(SEED),-seed $(SEED))
 
 .PHONY: mutants
-mutants: build ## Four builds with a promise broken on purpose: the campaigns must see each (root)
-	go run ./scripts/systemtest mutants
+mutants: build ## Check that the chaos tests detect four deliberately broken builds (root)
+	$(SYSTEMTEST) mutants
 
 .PHONY: upgrade
-upgrade: build ## FAULTS (40) of a cluster whose nodes change between this build and that of the revision FROM
+upgrade: build ## Run cluster faults while nodes switch between this build and the revision FROM (FAULTS=40)
 	scripts/systemtest/upgrade.sh '$(FROM)' $(or $(FAULTS),40) $(SEED)
 
+.PHONY: soak
+soak: build ## Run a load for SOAK minutes (default 60) and report memory and descriptor growth
+	$(SYSTEMTEST) soak -d $(or $(SOAK),60)m
+
+.PHONY: billing-demo
+billing-demo: build ## Close a month, verify and tamper with its statement, and reconcile an invoice
+	scripts/demo/billing.sh
+
+##@ Benchmarks
+
 .PHONY: bench
-bench: build ## Cost and isolation, side by side with a bare Go proxy
-	go run ./scripts/systemtest bench
-	go test -count=1 -v -run Precision -bench Find ./worker/internal/pii
-	go test -count=1 -v -run GrepReadsLittle ./worker/internal/requestlog -records 1000000
-	go test -count=1 -run PlantedValues ./supervisor/e2e -planted 100000
+bench: build ## Measure cost and isolation beside a bare Go reverse proxy
+	$(SYSTEMTEST) bench
+	$(GO_TEST) -count=1 -v -run Precision -bench Find ./worker/internal/pii
+	$(GO_TEST) -count=1 -v -run GrepReadsLittle ./worker/internal/requestlog -records 1000000
+	$(GO_TEST) -count=1 -run PlantedValues ./supervisor/e2e -planted 100000
 
 .PHONY: ledger
-ledger: ## Book RECEIPTS (10000000) of a month, then reports beside DuckDB and SQLite; memory of rows and idle tenants
+ledger: ## Measure reports over RECEIPTS (default 10000000) beside DuckDB and SQLite
 	DUCKDB=$$(scripts/tools/find-program.sh duckdb duckdb-cli --version) RECEIPTS=$(or $(RECEIPTS),10000000) \
-	go test -count=1 -v -timeout 4h -run 'TestScale|TestMemory' ./supervisor/internal/billing/archive ./cluster/state
+	$(GO_TEST) -count=1 -v -timeout 4h -run 'TestScale|TestMemory' ./supervisor/internal/billing/archive ./cluster/state
 
-.PHONY: soak
-soak: build ## SOAK minutes (60) of load with memory and descriptor slopes
-	go run ./scripts/systemtest soak -d $(or $(SOAK),60)m
+##@ Compatibility with other software
 
-.PHONY: realmodel
-realmodel: build ## The main job on the real language model in the file MODEL
-	MODEL='$(MODEL)' scripts/compat/realmodel/run.sh
-
-.PHONY: hosted
-hosted: build ## A real model server in a tenant's walls: MODEL=FILE.gguf or a toy, on llama-server
-	scripts/demo/hosted.sh
-
-# Before a command that needs Node 22 or newer.
-WITH_NODE = node=$$(scripts/tools/find-program.sh node nodejs=24 -e 'process.exit(+(parseInt(process.versions.node) < 22))') || { echo "Node 22 or newer is needed, or micromamba"; exit 1; }; \
+# Puts Node 22 or newer on the PATH and changes to the directory of the client tests.
+WITH_NODE = node=$$(scripts/tools/find-program.sh node nodejs=24 -e 'process.exit(+(parseInt(process.versions.node) < 22))') \
+	|| { echo "Node 22 or newer is needed, or micromamba"; exit 1; }; \
 	PATH=$${node%/*}:$$PATH; cd scripts/compat/clients
 
 .PHONY: clients
-clients: build ## SDKs against every adapter: is scripts/compat/clients/matrix.md true? (SHORT=1: without those for Go, UPDATE=1: write it)
-	@$(WITH_NODE) && { [ node_modules/.package-lock.json -nt package-lock.json ] || npm ci --ignore-scripts --no-audit --no-fund; } && node matrix.mjs ../../../bin
-
-.PHONY: browser
-browser: build ## The console in Chromium: every screen by role, and a whole story (UPDATE=1: write docs/console)
-	scripts/compat/browser/run.sh
+clients: build ## Run SDKs against every adapter (SHORT=1: skip the Go SDKs; UPDATE=1: rewrite matrix.md)
+	@$(WITH_NODE) && \
+	{ [ node_modules/.package-lock.json -nt package-lock.json ] || npm ci --ignore-scripts --no-audit --no-fund; } && \
+	node matrix.mjs ../../../bin
 
 AGENTS ?= claude codex opencode qwen cn cline
 .PHONY: agents
-agents: build ## Coding agents (AGENTS) mend a script on models of every provider; all six are 1.8 GB
+agents: build ## Have coding agents (AGENTS) fix a script through every adapter; downloads 1.8 GB
 	@$(WITH_NODE)/agents && \
-	{ [ -x node_modules/.bin/$(lastword $(AGENTS)) ] || npm ci --no-audit --no-fund $(if $(filter-out claude codex,$(AGENTS)),,--omit=dev); } && \
+	{ [ -x node_modules/.bin/$(lastword $(AGENTS)) ] || \
+	  npm ci --no-audit --no-fund $(if $(filter-out claude codex,$(AGENTS)),,--omit=dev); } && \
 	node ../agents.mjs $(CURDIR)/bin $(AGENTS)
 
+.PHONY: realmodel
+realmodel: build ## Send requests to the real language model in the GGUF file MODEL
+	MODEL='$(MODEL)' scripts/compat/realmodel/run.sh
+
+.PHONY: hosted
+hosted: build ## Run llama-server as a hosted model (MODEL: GGUF file, default a generated toy model)
+	scripts/demo/hosted.sh
+
+.PHONY: browser
+browser: build ## Test the console in Chromium (UPDATE=1: rewrite the screenshots in docs/console)
+	scripts/compat/browser/run.sh
+
+.PHONY: idps
+idps: ## Build the identity providers that the single sign-on tests use
+	cd scripts/compat/idp && go build -o ../../../bin/dex github.com/dexidp/dex/cmd/dex
+	cd scripts/compat/idp && go build -o ../../../bin/saml ./saml
+
 .PHONY: monitoring
-monitoring: build ## Metrics, alerts and the board against promtool and a real Prometheus
-	@{ command -v promtool && command -v prometheus; } >/dev/null || { echo "Prometheus with promtool is needed: apt-get install prometheus"; exit 1; }
-	BULKHEAD_BIN=$(CURDIR)/bin go test -count=1 -run 'TestAlerts|TestBoard|TestDashboard' ./configs/monitoring ./supervisor/e2e
+monitoring: build ## Test metrics, alert rules and the dashboard with Prometheus
+	@{ command -v promtool && command -v prometheus; } >/dev/null || \
+	{ echo "Prometheus with promtool is needed: apt-get install prometheus"; exit 1; }
+	$(USE_BIN) $(GO_TEST) -count=1 -run 'TestAlerts|TestBoard|TestDashboard' ./configs/monitoring ./supervisor/e2e
 
 .PHONY: collector
-collector: build ## Traces and metrics against the receiver of the OpenTelemetry Collector, and the CPU time that they cost
+collector: build ## Test the OTLP export with the OpenTelemetry Collector's receiver, and measure its cost
 	cd scripts/compat/collector && go test -count=1 .
-	BULKHEAD_BIN=$(CURDIR)/bin go test -run '^$$' -bench TelemetryCost -benchtime 10x -timeout 30m ./supervisor/e2e
+	$(USE_BIN) $(GO_TEST) -run '^$$' -bench TelemetryCost -benchtime 10x -timeout 30m ./supervisor/e2e
 
-.PHONY: terraform
-terraform: ## Build the Terraform provider and try it with a real OpenTofu, which is built once into the cache
+.PHONY: terraform-test
+terraform-test: ## Run the tests of the Terraform provider, which is a separate module
 	go -C supervisor/terraform vet ./...
 	go -C supervisor/terraform test ./...
-	go -C supervisor/terraform build -trimpath -ldflags '$(LDFLAGS)' -o $(CURDIR)/bin/terraform-provider-bulkhead ./terraform-provider-bulkhead
+
+.PHONY: terraform
+terraform: terraform-test ## Build the Terraform provider and test it with OpenTofu, which is built once
+	go -C supervisor/terraform build -ldflags '$(LDFLAGS)' -o $(CURDIR)/bin/ ./terraform-provider-bulkhead
 	scripts/compat/terraform.sh
 
-.PHONY: check
-check: test firstrun lint build idps ## What CI runs: `make test`, then every test with the race detector, and campaigns
-	CGO_ENABLED=1 go run $(GOTESTSUM) --format pkgname -- -race -timeout 40m ./...
-	scripts/tools/fuzz.sh 500x
-	scripts/demo/hosted.sh
-	scripts/demo/billing.sh
-	go run ./scripts/systemtest exact
-	go run ./scripts/systemtest chaos -kills 100
-	go run ./scripts/systemtest powercut -cuts 2
-	go run ./scripts/systemtest cluster -faults 8 -seed 11
-	go run ./scripts/systemtest soak -d 20s
-	go run ./scripts/systemtest bench -short -check
-	$(MAKE) clients SHORT=1
-	$(MAKE) agents AGENTS='claude codex'
-	$(MAKE) browser packages
+.PHONY: firstrun
+firstrun: ## Run the README's commands in clean containers (root, podman, runc)
+	scripts/release/firstrun.sh
 
-.PHONY: clean
-clean: ## Remove bin/, dist/ and the demo data
-	rm -rf bin dist .bulkhead
+.PHONY: packages
+packages: ## Check that releases are reproducible, then install, upgrade and remove them (root, podman, rpm)
+	scripts/release/packages.sh

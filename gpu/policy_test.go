@@ -7,6 +7,7 @@ import (
 
 	"github.com/bulkhead-ai/bulkhead/gpu"
 	"github.com/bulkhead-ai/bulkhead/gpu/gputest"
+	"github.com/bulkhead-ai/bulkhead/scripts/testbed"
 )
 
 // simulatedDemand generates claims with a given mix of profiles and random lifetimes.
@@ -51,11 +52,11 @@ func (c *simulatedDemand) countRejected(n int) (refused int) {
 
 func TestFitRejectsFewerClaimsThanSimplerStrategies(t *testing.T) {
 	for _, node := range []struct {
-		cards  int
+		gpus   int
 		load   float64
 		random float64 // highest allowed ratio of rejections to those of a random choice
 	}{{1, 2, 0.97}, {8, 20, 0.8}} {
-		inv := gpu.Inventory{GPUs: gputest.Devices("n1", slices.Repeat([]string{"H200"}, node.cards)...)}
+		inv := gpu.Inventory{GPUs: gputest.Devices("n1", slices.Repeat([]string{"H200"}, node.gpus)...)}
 		least := simulatedDemand{inv, func(_ *rand.Rand, taken []gpu.Allocation, w gpu.Request) (gpu.SlicePlacement, bool) {
 			return gpu.TryFit(inv, taken, w)
 		}, node.load}
@@ -71,11 +72,11 @@ func TestFitRejectsFewerClaimsThanSimplerStrategies(t *testing.T) {
 		}
 		first := simulatedDemand{inv, pick(func(*rand.Rand, int) int { return 0 }), node.load}
 		random := simulatedDemand{inv, pick((*rand.Rand).IntN), node.load}
-		const n = 10_000
+		n := testbed.Scale(10_000)
 		l, f, r := least.countRejected(n), first.countRejected(n), random.countRejected(n)
-		t.Logf("%d cards: of %d claims least regret refuses %d, first fit %d, a random choice %d", node.cards, n, l, f, r)
+		t.Logf("%d GPUs: of %d claims Fit refuses %d, first fit %d, a random choice %d", node.gpus, n, l, f, r)
 		if l >= f || float64(l) > node.random*float64(r) {
-			t.Errorf("least regret is no better")
+			t.Errorf("Fit is no better")
 		}
 	}
 }

@@ -76,7 +76,7 @@ func TestPrepareCreatesDeviceFilesIdempotently(t *testing.T) {
 	} else if err != nil {
 		t.Fatal(err)
 	}
-	for _, want := range []string{first + ": MIG mode is on", first + ": 136 device nodes", second + ": 136 device nodes"} {
+	for _, want := range []string{first + ": MIG mode is on", first + ": 136 device files", second + ": 136 device nodes"} {
 		if !strings.Contains(out.String(), want) {
 			t.Errorf("it did not say %q:\n%s", want, out)
 		}
@@ -103,7 +103,7 @@ func TestPrepareCreatesDeviceFilesIdempotently(t *testing.T) {
 	if err := os.Chmod(filepath.Join(h.Root, "dev/nvidia-caps/nvidia-cap1"), 0o400); err != nil {
 		t.Fatal(err)
 	}
-	if err := h.Prepare(); err != nil || !strings.Contains(out.String(), "MIG capabilities: 1 device nodes") {
+	if err := h.Prepare(); err != nil || !strings.Contains(out.String(), "MIG capabilities: 1 device files") {
 		t.Errorf("after nvidia-modprobe took the node back it did %q, %v", out, err)
 	}
 }

@@ -12,12 +12,13 @@ import (
 	"github.com/bulkhead-ai/bulkhead/plugins/openai"
 	"github.com/bulkhead-ai/bulkhead/plugins/provider"
 	"github.com/bulkhead-ai/bulkhead/plugins/translate"
+	"github.com/bulkhead-ai/bulkhead/scripts/testbed"
 )
 
 type object = map[string]any
 
 func TestConversationSurvivesRoundTripThroughChat(t *testing.T) {
-	for seed := range uint64(500) {
+	for seed := range uint64(testbed.Scale(500)) {
 		body, err := json.Marshal(randomConversation(rand.New(rand.NewPCG(seed, 1))))
 		if err != nil {
 			t.Fatal(err)

@@ -14,6 +14,9 @@ func TestLinkedAdapterConforms(t *testing.T) {
 }
 
 func TestPluginConforms(t *testing.T) {
+	if testing.Short() {
+		t.Skip("links a program; the short run tests the plugin protocol with the echo and openai adapters")
+	}
 	bin := plugintest.Build(t, "github.com/bulkhead-ai/bulkhead/plugins/bedrock/bulkhead-provider-bedrock")
 	a := plugintest.Start(t, plugintest.Config(t, bin))
 	plugintest.Run(t, func(*testing.T) provider.Adapter { return a }, options())

@@ -10,6 +10,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead"
 	"github.com/bulkhead-ai/bulkhead/plugins/provider"
 	"github.com/bulkhead-ai/bulkhead/plugins/sse"
+	"github.com/bulkhead-ai/bulkhead/scripts/testbed"
 )
 
 // recordedUsage holds the usage-bearing part of real servers' responses: the last data event of a
@@ -171,7 +172,7 @@ func TestRandomUsageSurvivesEveryReportFormat(t *testing.T) {
 		},
 	}
 	r := rand.New(rand.NewPCG(1, 2))
-	for range 2000 {
+	for range testbed.Scale(2000) {
 		some := func() int64 { return max(0, r.Int64N(2000)-500) }
 		want := bulkhead.Usage{Input: 1 + some(), CacheRead: some(), CacheWrite: some(), Output: 1 + some(), Reasoning: some()}
 		for name, write := range dialects {

@@ -16,6 +16,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead/plugins/provider"
 	"github.com/bulkhead-ai/bulkhead/plugins/rawjson"
 	"github.com/bulkhead-ai/bulkhead/plugins/translate"
+	"github.com/bulkhead-ai/bulkhead/scripts/testbed"
 )
 
 // callIDPattern matches the IDs of tool calls and results in the requests of all providers.
@@ -83,7 +84,7 @@ func firstOccurrences(list []string) []int {
 
 func TestEveryClientAPIReachesEveryProviderIntact(t *testing.T) {
 	served := 0
-	for seed := range uint64(200) {
+	for seed := range uint64(testbed.Scale(200)) {
 		for _, to := range crossingProviders {
 			for e, write := range translate.Encoders {
 				turn := translate.RandomRequest(rand.New(rand.NewPCG(seed, 1)))
@@ -140,7 +141,7 @@ func TestEveryClientAPIReachesEveryProviderIntact(t *testing.T) {
 
 // A provider's prompt cache works only if earlier turns are translated to the same bytes.
 func TestPromptPrefixIsStableAcrossTurns(t *testing.T) {
-	for seed := range uint64(100) {
+	for seed := range uint64(testbed.Scale(100)) {
 		for _, to := range crossingProviders {
 			for e, write := range translate.Encoders {
 				var said [2]string

@@ -8,6 +8,7 @@ import (
 
 	"github.com/bulkhead-ai/bulkhead"
 	"github.com/bulkhead-ai/bulkhead/plugins/provider"
+	"github.com/bulkhead-ai/bulkhead/scripts/testbed"
 )
 
 type (
@@ -17,7 +18,7 @@ type (
 
 func TestRandomRequestsSurviveEncodingAndParsing(t *testing.T) {
 	t.Parallel()
-	for seed := range uint64(300) {
+	for seed := range uint64(testbed.Scale(300)) {
 		for endpoint, write := range Encoders {
 			r := rand.New(rand.NewPCG(seed, 1))
 			want := RandomRequest(r)

@@ -20,6 +20,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead/plugins/provider"
 	"github.com/bulkhead-ai/bulkhead/plugins/sse"
 	"github.com/bulkhead-ai/bulkhead/plugins/translate"
+	"github.com/bulkhead-ai/bulkhead/scripts/testbed"
 )
 
 var clientEndpoints = []bulkhead.Endpoint{bulkhead.ChatCompletions, bulkhead.Messages, bulkhead.Responses}
@@ -302,7 +303,7 @@ func checkEqual(t *testing.T, got, want *parsedResponse, known bool) {
 }
 
 func TestStrictClientsSeeProviderContentInEveryAPI(t *testing.T) {
-	for seed := range uint64(500) {
+	for seed := range uint64(testbed.Scale(500)) {
 		r := rand.New(rand.NewPCG(seed, 1))
 		s := newScript(r)
 		for _, e := range clientEndpoints {

@@ -14,7 +14,7 @@ cleanup() {
   rm -rf "$work"
 }
 trap cleanup EXIT
-die() { echo "money-demo: $*" >&2; [ ! -s "$work/node.log" ] || tail -5 "$work/node.log" >&2; exit 1; }
+die() { echo "billing-demo: $*" >&2; [ ! -s "$work/node.log" ] || tail -5 "$work/node.log" >&2; exit 1; }
 
 # replace FILE OLD NEW builds FILE with NEW for OLD, which must be there once.
 overlay=
