@@ -9,7 +9,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead/gpu/gputest"
 )
 
-// slot is a place of a card with seven slices, as a naive oracle knows it.
+// slot is a placement on a GPU with seven compute slices, in the reference model.
 type slot struct {
 	profile string
 	id      int

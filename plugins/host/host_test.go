@@ -17,6 +17,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead/plugins/host"
 	"github.com/bulkhead-ai/bulkhead/plugins/plugintest"
 	"github.com/bulkhead-ai/bulkhead/plugins/provider"
+	"github.com/bulkhead-ai/bulkhead/scripts/testbed"
 )
 
 // TestMain makes the test binary act as a plugin if it is given a role as its argument.
@@ -250,7 +251,7 @@ func TestOutputIsLoggedSafely(t *testing.T) {
 	if _, err := a.Request(t.Context(), &provider.Call{Model: "flood-log"}); err != nil {
 		t.Error(err)
 	}
-	waitFor(t, func() bool { return logs.FilterMessage("plugin output").Len() > 0 })
+	testbed.Eventually(t, "plugin output in the log", func() bool { return logs.FilterMessage("plugin output").Len() > 0 })
 	if err := a.Close(); err != nil {
 		t.Fatal(err)
 	}
@@ -265,18 +266,6 @@ func TestOutputIsLoggedSafely(t *testing.T) {
 	}
 }
 
-// waitFor polls until ok returns true. Its timeout only keeps a failed test from hanging.
-func waitFor(t *testing.T, ok func() bool) {
-	t.Helper()
-	deadline := time.Now().Add(30 * time.Second)
-	for !ok() {
-		if time.Now().After(deadline) {
-			t.Fatal("it did not happen")
-		}
-		time.Sleep(5 * time.Millisecond)
-	}
-}
-
 func TestPluginExitsWhenWorkerPipeCloses(t *testing.T) {
 	cfg := config(t, "liar")
 	launch := cfg.Launch
@@ -284,7 +273,7 @@ func TestPluginExitsWhenWorkerPipeCloses(t *testing.T) {
 	cfg.Launch = func(ctx context.Context, env []string) (_ *host.Launched, err error) {
 		l, err = launch(ctx, env)
 		if err == nil {
-			// As after a kill -9 of the worker: nobody kills the plugin, but its
+			// Simulate a killed worker: the plugin gets no signal, but its
 			// pipes are closed.
 			kept := *l
 			kept.Kill = func() {}
@@ -299,7 +288,7 @@ func TestPluginExitsWhenWorkerPipeCloses(t *testing.T) {
 	if err := a.Close(); err != nil {
 		t.Fatal(err)
 	}
-	waitFor(t, func() bool { return ended(l.ID) })
+	testbed.Eventually(t, "the plugin to exit", func() bool { return ended(l.ID) })
 	l.Kill() // reaps it
 }
 

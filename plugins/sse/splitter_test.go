@@ -46,7 +46,7 @@ func split(in []byte, size int) (out, flush string, err error) {
 		var got []byte
 		got, err = e.Feed(chunk)
 		b.Write(got)
-		clear(chunk) // what was returned was written; what is kept must be a copy
+		clear(chunk) // the Splitter must have copied the bytes that it retains
 		in = in[n:]
 	}
 	if err == nil {
