@@ -2,205 +2,111 @@ package admin
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"net/http"
-	"net/netip"
-	"os"
 	"reflect"
 	"strings"
 
-	"github.com/bulkhead-ai/bulkhead"
-	"github.com/bulkhead-ai/bulkhead/cluster/command"
-	"github.com/bulkhead-ai/bulkhead/cluster/state"
 	"github.com/bulkhead-ai/bulkhead/configs/manifest"
-	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/wire"
-	"github.com/bulkhead-ai/bulkhead/supervisor/internal/billing/ledger"
-	"github.com/bulkhead-ai/bulkhead/supervisor/internal/billing/proof"
-	"github.com/bulkhead-ai/bulkhead/supervisor/internal/iam/access"
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/authz"
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/problem"
 	"github.com/danielgtaylor/huma/v2"
 	"github.com/danielgtaylor/huma/v2/adapters/humago"
-	"github.com/prometheus/client_golang/prometheus"
-	"github.com/prometheus/client_golang/prometheus/promauto"
 	"go.uber.org/zap"
 )
 
-// Cluster is the replicated state. Methods may be called concurrently.
-type Cluster interface {
-	// ProposeID applies a command once per id and answers the state machine's
-	// result; see cluster.Node.
-	ProposeID(ctx context.Context, id string, cmd command.Command) (any, error)
-	// State returns the applied state.
-	State() *state.State
-	// Healthy returns why this node cannot serve, nil if it can.
-	Healthy() error
-}
+// basePath is the prefix of the paths of all operations.
+const basePath = "/admin/v1"
 
-// DataPlane tells when the data plane of this node acts on a change of the state.
-type DataPlane interface {
-	// Await returns nil once the look-up table mirrors the state and no worker of the
-	// tenant enforces a policy older than rev (see state.Tenant.Rev). If it returns an
-	// error, a worker may still enforce an older policy. It returns when ctx ends at the
-	// latest.
-	Await(ctx context.Context, tenant bulkhead.TenantID, rev uint64) error
-}
-
-// Vault holds the key pair to which providers' credentials are sealed.
-type Vault interface {
-	PublicKey() []byte
-	// Open decrypts sealed. It fails unless context is the one used for sealing.
-	Open(context string, sealed []byte) ([]byte, error)
-}
-
-// Workers connects to the query sockets of the tenants' workers.
-type Workers interface {
-	// Query returns an HTTP client whose requests reach the tenant's worker, whatever
-	// host name they use, and a function that releases the worker. It starts the worker
-	// if needed.
-	Query(ctx context.Context, tenant bulkhead.TenantID) (*http.Client, func(), error)
-}
-
-// Usage reports sums from the ledger.
-type Usage interface {
-	Report(q ledger.Query) ([]ledger.Row, error)
-	Explain(q ledger.Query) ([]ledger.CostDriver, error)
-}
-
-// Config configures an API. The fields before Log are required.
-type Config struct {
-	Token   Token
-	Node    string // node id
-	Version string
-	Plugins BlobStore // binaries of adapters, without owners
-	Weights BlobStore // files of language models; owners are folders as package weights names them
-	Cluster Cluster
-	Effects DataPlane
-	Vault   Vault
-	Workers Workers
-	Usage   Usage
-	Flush   func() // returns when the ledger has the requests that were answered; nil = it always has
-	// Statements has the closed months.
-	Statements Statements
-	Receipts   *proof.Prover
-	Watch      Alerter
-	Trail      AuditRecorder
-	// TryPlugin returns an error if a plugin with this name and digest cannot run on this node.
-	TryPlugin func(name, digest string, binary *os.File) error
-	Log       *zap.Logger
-	// Audit is this node's copy of the audit trail. nil = it keeps none.
-	Audit AuditStore
-	// People identifies people by their tokens. nil = only the admin token is accepted.
-	People Authenticator
-	// TokenReadsContent lets callers with the admin token read tenants' logs without a
-	// grant. Set it only while no identity provider is configured: tenants have no
-	// owners then who could create a grant.
-	TokenReadsContent bool
-	// SignIn tells the command line how people sign in.
-	SignIn wire.SignIn
-	// Refused is called with the client's address for every request without a valid
-	// credential. It must not block. nil = it is not called.
-	Refused func(addr netip.Addr)
-	// Metrics registers the API's counters. nil = they are not registered.
-	Metrics prometheus.Registerer
-	// Erasures exports tenants and verifies certificates. nil = this node does neither.
-	Erasures Exporter
-	// Fleet administers the cluster. nil = this node is not a member of a cluster.
-	Fleet Membership
-	// Resting returns the targets that rest on this node; see wire.NodeStatus. Only a node
-	// without a Fleet needs it.
-	Resting func() []string
-	// Failing returns the tenants whose workers do not start, likewise.
-	Failing func() []wire.Unassigned
-	// Worker describes a tenant's worker without starting it. nil = this node runs none.
-	Worker func(ctx context.Context, tenant bulkhead.TenantID) (wire.Worker, error)
-	// ConsoleLink returns a link whose session acts with the bearer token of the person who.
-	// nil = this node has no console.
-	ConsoleLink func(who, bearer string) wire.ConsoleLink
-	// Models tells how hosted models are. nil = this node hosts none.
-	Models Models
-	// Everywhere waits for the other nodes. nil = there are none.
-	Everywhere Propagation
-	// Snapshots saves and restores backups of the state. nil = this node does neither.
-	Snapshots Snapshots
-	// Rekey seals every secret of the state with the first key of the nodes' key files. nil =
-	// this node does not.
-	Rekey func(ctx context.Context) (wire.Rekeyed, error)
-	// Shares saves and restores key shares. nil = this node keeps none.
-	Shares KeyShares
-}
-
-// API serves the admin routes. Its methods may be called concurrently.
+// API is the HTTP handler of the admin API. It is safe for concurrent use.
 type API struct {
-	cfg   Config
 	mux   *http.ServeMux
 	huma  huma.API
-	rules map[string]access.Rule // by operation id
-	open  map[string]bool        // patterns ("METHOD PATH") of the routes that need no credential
-	lost  prometheus.Counter     // outcomes that were not recorded
-	// unruled lists the operations without a rule in package access; New fails if there
-	// are any.
-	unruled []string
+	guard *authz.Guard
 }
 
 var _ http.Handler = (*API)(nil)
 
-// New returns an API with all routes registered. It fails if a required field of cfg is
-// missing or an operation has no rule in package access.
+// New returns an API with all operations registered. It fails if a required dependency is missing or
+// an operation has no rule in package access.
 func New(cfg Config) (*API, error) {
-	if cfg.Token.empty() {
-		return nil, errors.New("admin: no token")
-	}
-	if cfg.Cluster == nil || cfg.Effects == nil || cfg.Vault == nil || cfg.Workers == nil || cfg.Usage == nil || cfg.Statements == nil || cfg.Receipts == nil || cfg.Watch == nil || cfg.Trail == nil || cfg.Plugins == nil || cfg.Weights == nil {
-		return nil, errors.New("admin: cluster, effects, vault, workers, usage, trail, plugins and weights are required")
+	if err := cfg.validate(); err != nil {
+		return nil, fmt.Errorf("admin: %w", err)
 	}
 	if cfg.Log == nil {
 		cfg.Log = zap.NewNop()
 	}
-	if cfg.Everywhere == nil {
-		cfg.Everywhere = alone{}
-	}
-	a := &API{cfg: cfg, mux: http.NewServeMux(), rules: map[string]access.Rule{}, open: map[string]bool{}}
-	for _, r := range access.Table() {
-		a.rules[r.Action] = r
-	}
-	a.lost = promauto.With(cfg.Metrics).NewCounter(prometheus.CounterOpts{
-		Name: "bulkhead_admin_outcomes_unrecorded_total", Help: "Changes that were made and whose outcome is missing in the audit trail.",
+
+	common := &base{cluster: cfg.State.Cluster, dataPlane: cfg.State.DataPlane, propagation: cfg.State.Propagation, log: cfg.Log}
+	guard, err := authz.NewGuard(cfg.Auth, authz.Node{
+		ID:   cfg.Node,
+		Log:  cfg.Log,
+		View: common.view,
+		NoLeaderMessage: func(ctx context.Context) string {
+			status, err := cfg.Cluster.Membership.Status(ctx)
+			if err != nil {
+				return ""
+			}
+			return status.NoLeaderMessage()
+		},
 	})
-	doc := huma.DefaultConfig("Bulkhead admin API", cfg.Version)
-	doc.DocsPath, doc.SchemasPath, doc.CreateHooks = "", "", nil
-	doc.Components.Schemas.RegisterTypeAlias(reflect.TypeFor[manifest.Object](), manifest.JSONForm())
-	doc.RejectUnknownQueryParameters = true
-	doc.Transformers = append(doc.Transformers, withoutValues)
-	doc.Components.SecuritySchemes = map[string]*huma.SecurityScheme{"token": {Type: "http", Scheme: "bearer"}}
-	doc.Security = []map[string][]string{{"token": {}}}
-	a.huma = humago.New(a.mux, doc)
-	a.routes()
-	if len(a.unruled) > 0 {
-		return nil, fmt.Errorf("admin: nothing says who may do %s (see package access)", strings.Join(a.unruled, ", "))
+	if err != nil {
+		return nil, fmt.Errorf("admin: %w", err)
 	}
-	return a, nil
+
+	api := &API{mux: http.NewServeMux(), guard: guard}
+	api.huma = humago.New(api.mux, humaConfig(cfg.Version))
+	api.registerHandlers(&cfg, common)
+	if err := guard.CheckRules(); err != nil {
+		return nil, fmt.Errorf("admin: %w", err)
+	}
+	return api, nil
 }
 
-func (a *API) routes() {
-	a.objectRoutes()
-	a.keyRoutes()
-	a.tenantRoutes()
-	a.pluginRoutes()
-	a.weightRoutes()
-	a.reportRoutes()
-	a.clusterRoutes()
-	a.sliceRoutes()
-	a.statementRoutes()
-	a.receiptRoutes()
-	a.alertRoutes()
-	a.snapshotRoutes()
-	a.erasureRoutes()
-	a.shareRoutes()
-	a.accessRoutes()
-	a.grantRoutes()
-	a.auditRoutes()
-	a.modelRoutes()
-	a.overviewRoutes()
+// registerHandlers builds each group of handlers from the dependencies that it uses, and registers
+// its operations.
+func (a *API) registerHandlers(cfg *Config, common *base) {
+	membership := cfg.Cluster.Membership
+	workers := cfg.Workloads.Workers
+	usage := cfg.Billing.Usage
+
+	groups := []interface{ register(*API) }{
+		&sessionHandlers{signIn: cfg.Sessions.SignIn, newConsoleLink: cfg.Sessions.NewConsoleLink},
+		&objectHandlers{base: common, vault: cfg.State.Vault},
+		&keyHandlers{base: common, usage: usage},
+		&orphanHandlers{base: common},
+		&grantHandlers{base: common},
+		&tenantHandlers{base: common, membership: membership, workerStatus: cfg.Workloads.WorkerStatus},
+		&erasureHandlers{base: common, exporter: cfg.Workloads.Exporter},
+		&usageHandlers{base: common, usage: usage, workers: workers},
+		&requestLogHandlers{base: common, workers: workers, flushLedger: cfg.Billing.FlushLedger},
+		&billingHandlers{base: common, usage: usage, statements: cfg.Billing.Statements, receipts: cfg.Billing.Receipts, workers: workers},
+		&alertHandlers{base: common, alerter: cfg.Billing.Alerter},
+		&auditHandlers{base: common, store: cfg.AuditStore},
+		&clusterHandlers{base: common, membership: membership, node: cfg.Node, version: cfg.Version},
+		&backupHandlers{base: common, snapshots: cfg.Cluster.Snapshots, shares: cfg.Cluster.Shares, rekey: cfg.Cluster.Rekey},
+		&pluginHandlers{base: common, store: cfg.Uploads.Plugins, checkPlugin: cfg.Uploads.CheckPlugin},
+		&sliceHandlers{base: common, membership: membership},
+		&modelHandlers{base: common, models: cfg.Workloads.Models, weights: cfg.Uploads.Weights},
+	}
+	for _, group := range groups {
+		group.register(a)
+	}
+}
+
+// humaConfig returns the settings of the framework that decodes requests and generates the OpenAPI
+// document.
+func humaConfig(version string) huma.Config {
+	cfg := huma.DefaultConfig("Bulkhead admin API", version)
+	cfg.DocsPath = ""
+	cfg.SchemasPath = ""
+	cfg.CreateHooks = nil // The default hook adds $schema links to responses.
+	cfg.RejectUnknownQueryParameters = true
+	cfg.Transformers = append(cfg.Transformers, problem.RedactValues)
+	cfg.Components.Schemas.RegisterTypeAlias(reflect.TypeFor[manifest.Object](), manifest.JSONForm())
+	cfg.Components.SecuritySchemes = map[string]*huma.SecurityScheme{"token": {Type: "http", Scheme: "bearer"}}
+	cfg.Security = []map[string][]string{{"token": {}}}
+	return cfg
 }
 
 // OpenAPI returns the OpenAPI 3.1 document as JSON.
@@ -212,55 +118,60 @@ func (a *API) OpenAPI() ([]byte, error) {
 	return doc, nil
 }
 
-// ServeHTTP authenticates the request, then routes it. The OpenAPI document needs no
-// credential: it is the same for every installation.
+// ServeHTTP authenticates the request and then routes it. The OpenAPI document needs no credential,
+// because it is the same for every installation.
 func (a *API) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	h := w.Header()
-	h.Set("Cache-Control", "no-store")
-	h.Set("X-Content-Type-Options", "nosniff")
-	h.Set("Content-Security-Policy", "default-src 'none'; frame-ancestors 'none'") // names and labels are other people's text
-	if r.URL.Path == "/openapi.json" && (r.Method == http.MethodGet || r.Method == http.MethodHead) {
+	header := w.Header()
+	header.Set("Cache-Control", "no-store")
+	header.Set("X-Content-Type-Options", "nosniff")
+	header.Set("Content-Security-Policy", "default-src 'none'; frame-ancestors 'none'") // Responses contain user-supplied text.
+
+	isRead := r.Method == http.MethodGet || r.Method == http.MethodHead
+	if isRead && r.URL.Path == "/openapi.json" {
 		a.mux.ServeHTTP(w, r)
 		return
 	}
-	_, pattern := a.mux.Handler(r)
-	by := access.Principal{Method: access.Anonymous}
-	if !a.open[pattern] {
-		var ok bool
-		if by, ok = a.identify(w, r); !ok {
-			return
-		}
-	}
-	if pattern == "" || !strings.HasPrefix(r.URL.Path, "/admin/v1/") {
-		a.unrouted(w, r)
+
+	handler, pattern := a.mux.Handler(r)
+	r, ok := a.guard.Authenticate(w, r, pattern)
+	if !ok {
 		return
 	}
-	if r, ok := a.enter(w, r, by); ok {
+
+	switch {
+	case !strings.HasPrefix(r.URL.Path, basePath+"/"):
+		problem.Write(w, http.StatusNotFound, noSuchRoute)
+	case pattern == "":
+		writeUnmatched(w, r, handler)
+	default:
 		a.mux.ServeHTTP(w, r)
 	}
 }
 
-// unrouted answers 404 or 405 in the API's own error form.
-func (a *API) unrouted(w http.ResponseWriter, r *http.Request) {
-	probe := &headProbe{header: http.Header{}}
-	if strings.HasPrefix(r.URL.Path, "/admin/v1/") {
-		h, _ := a.mux.Handler(r)
-		h.ServeHTTP(probe, r)
-	}
-	if probe.status == http.StatusMethodNotAllowed {
-		w.Header().Set("Allow", probe.header.Get("Allow"))
-		writeProblem(w, http.StatusMethodNotAllowed, "want "+probe.header.Get("Allow"))
+// noSuchRoute is the detail of the 404 response for a path that no operation has.
+const noSuchRoute = "there is no such route"
+
+// writeUnmatched responds with 404 or 405 as a problem document. It runs fallback, the ServeMux's own
+// plain-text error handler, to find out which of the two applies.
+func writeUnmatched(w http.ResponseWriter, r *http.Request, fallback http.Handler) {
+	recorder := &headerRecorder{header: http.Header{}}
+	fallback.ServeHTTP(recorder, r)
+	if recorder.status != http.StatusMethodNotAllowed {
+		problem.Write(w, http.StatusNotFound, noSuchRoute)
 		return
 	}
-	writeProblem(w, http.StatusNotFound, "there is no such route")
+
+	allowed := recorder.header.Get("Allow")
+	w.Header().Set("Allow", allowed)
+	problem.Write(w, http.StatusMethodNotAllowed, "the allowed methods are "+allowed)
 }
 
-// headProbe is a ResponseWriter that keeps the status and header and drops the body.
-type headProbe struct {
+// headerRecorder is a ResponseWriter that keeps the status and headers and discards the body.
+type headerRecorder struct {
 	header http.Header
 	status int
 }
 
-func (p *headProbe) Header() http.Header         { return p.header }
-func (p *headProbe) Write(b []byte) (int, error) { return len(b), nil }
-func (p *headProbe) WriteHeader(status int)      { p.status = status }
+func (r *headerRecorder) Header() http.Header         { return r.header }
+func (r *headerRecorder) Write(b []byte) (int, error) { return len(b), nil }
+func (r *headerRecorder) WriteHeader(status int)      { r.status = status }

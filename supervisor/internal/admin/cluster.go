@@ -2,48 +2,148 @@ package admin
 
 import (
 	"context"
-	"errors"
+	"encoding/hex"
 	"fmt"
-	"net/http"
+	"slices"
 	"time"
 
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/authz"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/wire"
 	"github.com/danielgtaylor/huma/v2"
 )
 
-// Membership administers the cluster of which this node is a member. Its methods may be
-// called on any member and concurrently; they pass tasks of the leader on to it. Errors
-// that clients may read are *bulkhead.Error. cluster.ErrUnknownOutcome means that a
-// change may have been made or not.
+// Membership manages the members of the cluster. Its methods can be called on any member and forward work
+// to the leader as needed. Errors that clients may read are *bulkhead.Error. cluster.ErrUnknownOutcome means
+// that a change may or may not have been made.
 type Membership interface {
-	// Status returns the state of the cluster. It does not wait for nodes that do not
-	// answer.
+	// Status returns the status of the cluster. It does not wait for unresponsive nodes.
 	Status(ctx context.Context) (wire.ClusterStatus, error)
-	// NewToken creates a join token that expires after ttl. op is the command id.
-	NewToken(ctx context.Context, op string, ttl time.Duration) (wire.JoinToken, error)
-	// SetDraining starts or ends the draining of a node. It returns when that is
-	// decided, not when the tenants have moved.
-	SetDraining(ctx context.Context, op, node string, draining bool) error
-	// Transfer makes node the leader, or the most suitable voter if node is empty. It
-	// returns the id of the new leader.
+	// NewToken creates a join token that expires after ttl.
+	NewToken(ctx context.Context, commandID string, ttl time.Duration) (wire.JoinToken, error)
+	// SetDraining starts or stops draining a node. It returns once that is committed, without waiting for
+	// the tenants to move.
+	SetDraining(ctx context.Context, commandID, node string, draining bool) error
+	// Transfer makes node the leader, or the most suitable voter if node is empty. It returns the ID of the
+	// new leader.
 	Transfer(ctx context.Context, node string) (string, error)
-	// Remove removes node from the cluster for ever. The caller has checked that enough
-	// voters remain. Remove fails if a tenant's journal would lose the majority of its
-	// copies, unless acceptLoss is set: then records that only the lost copies held are
-	// given up. With acceptLoss it may be repeated until it returns nil.
-	Remove(ctx context.Context, op, node string, acceptLoss bool) error
+	// Remove removes node from the cluster permanently. The caller must check that enough voters remain.
+	// Remove fails if a tenant's journal would lose the majority of its replicas. With acceptLoss it
+	// instead discards the records that only the lost replicas held, and can be repeated until it succeeds.
+	Remove(ctx context.Context, commandID, node string, acceptLoss bool) error
 }
 
-// Limits of cluster operations.
 const (
-	defaultTokenTTL = time.Hour
-	minLiveVoters   = 2 // minimum that a removal must leave, so that the cluster can still decide
+	defaultJoinTokenTTL = time.Hour
+	// minLiveVoters is the number of live voters that must remain after a voter is removed.
+	minLiveVoters = 2
 )
 
-type removeNodeInput struct {
-	WriteInput
-	ID         string `path:"id" maxLength:"63"`
-	AcceptLoss bool   `query:"accept_loss" doc:"go on with the copies of journals that are left, where a majority of them is lost with the node; what only the lost ones held is gone"`
+// clusterHandlers serves the operations on the status and the members of the cluster.
+type clusterHandlers struct {
+	*base
+	membership Membership
+	node       string // ID of this node
+	version    string
+}
+
+func (h *clusterHandlers) register(api *API) {
+	handle(api, get("status", "/status", "Show the status of this node"),
+		describePlatform[nodeStatusInput](""), h.showNodeStatus)
+	handle(api, get("cluster-status", "/cluster", "Show the members, leader, leases and placement"),
+		describePlatform[noInput](""), h.showClusterStatus)
+	handle(api, post("create-join-token", "/cluster/tokens", "Create a token with which one node can join").withStatusCreated(),
+		describeJoinToken, h.createJoinToken)
+	handle(api, post("drain-node", "/cluster/nodes/{id}/drain", "Start or stop moving a node's tenants to other nodes"),
+		describeDrain, h.drainNode)
+	handle(api, post("transfer-leadership", "/cluster/transfer", "Make another node the leader"),
+		describeTransfer, h.transferLeadership)
+	handle(api, del("remove-node", "/cluster/nodes/{id}", "Remove a node from the cluster permanently"),
+		describeRemoveNode, h.removeNode)
+}
+
+// clusterStatus returns the status of the cluster, or the error for the client.
+func (b *base) clusterStatus(ctx context.Context, membership Membership) (*wire.ClusterStatus, error) {
+	status, err := membership.Status(ctx)
+	if err != nil {
+		return nil, b.toProblem("cluster status", err)
+	}
+	if status.Nodes == nil {
+		status.Nodes = []wire.NodeStatus{}
+	}
+	return &status, nil
+}
+
+// findNode returns the member with the given ID.
+func findNode(status *wire.ClusterStatus, id string) (wire.NodeStatus, bool) {
+	i := slices.IndexFunc(status.Nodes, func(node wire.NodeStatus) bool { return node.ID == id })
+	if i < 0 {
+		return wire.NodeStatus{}, false
+	}
+	return status.Nodes[i], true
+}
+
+func nodeNotFound(id string) error {
+	return huma.Error404NotFound(fmt.Sprintf("the cluster has no node %.63q", id))
+}
+
+// memberStatus returns the current status of one member, or the error for the client.
+func (h *clusterHandlers) memberStatus(ctx context.Context, id string) (wire.NodeStatus, error) {
+	status, err := h.clusterStatus(ctx, h.membership)
+	if err != nil {
+		return wire.NodeStatus{}, err
+	}
+	node, ok := findNode(status, id)
+	if !ok {
+		return node, nodeNotFound(id)
+	}
+	return node, nil
+}
+
+type nodeStatusInput struct {
+	Digest bool `query:"digest" doc:"Also compute a hash of the applied state, which can be slow."`
+}
+
+func (h *clusterHandlers) showNodeStatus(_ context.Context, in *nodeStatusInput) (*response[wire.Status], error) {
+	view := h.view()
+	status := wire.Status{Version: h.version, Node: h.node, Healthy: true, Index: view.Index(), Tenants: len(view.Tenants())}
+	if err := h.cluster.Healthy(); err != nil {
+		status.Healthy = false
+		status.Reason = err.Error()
+	}
+
+	if in.Digest {
+		sum, err := view.Sum()
+		if err != nil {
+			return nil, h.toProblem("hash the state", err)
+		}
+		status.Digest = hex.EncodeToString(sum[:])
+	}
+	return respond(status), nil
+}
+
+func (h *clusterHandlers) showClusterStatus(ctx context.Context, _ *noInput) (*response[wire.ClusterStatus], error) {
+	status, err := h.clusterStatus(ctx, h.membership)
+	if err != nil {
+		return nil, err
+	}
+	return respond(*status), nil
+}
+
+func describeJoinToken(_ context.Context, in *bodyInput[wire.CreateJoinToken]) (authz.Resource, error) {
+	return authz.Resource{Object: "join token", After: in.Body}, nil
+}
+
+func (h *clusterHandlers) createJoinToken(ctx context.Context, in *bodyInput[wire.CreateJoinToken]) (*response[wire.JoinToken], error) {
+	ttl := defaultJoinTokenTTL
+	if in.Body.ExpiresIn > 0 {
+		ttl = time.Duration(in.Body.ExpiresIn) * time.Second
+	}
+	token, err := h.membership.NewToken(ctx, in.commandID, ttl)
+	if err != nil {
+		return nil, h.toProblem("create join token", err)
+	}
+	authz.CallerFrom(ctx).SetAuditAfter(map[string]any{"id": token.ID, "expires_at": token.ExpiresAt})
+	return respond(token), nil
 }
 
 type drainInput struct {
@@ -52,174 +152,82 @@ type drainInput struct {
 	Body wire.Drain
 }
 
-func (a *API) clusterRoutes() {
-	guarded(a, operation("cluster-status", http.MethodGet, "/cluster", "Members, leader, leases and placement"), ofPlatform[struct{}](""), a.clusterStatus)
-	token := operation("create-join-token", http.MethodPost, "/cluster/tokens", "Create a token with which one node may join; the answer is the only time that it is shown")
-	token.DefaultStatus = http.StatusCreated
-	guarded(a, token, func(_ context.Context, in *bodyInput[wire.CreateJoinToken]) (subject, error) {
-		return subject{object: "join token", after: in.Body}, nil
-	}, a.createToken)
-	guarded(a, operation("drain-node", http.MethodPost, "/cluster/nodes/{id}/drain", "Move a node's tenants to others, or let them come again"),
-		func(_ context.Context, in *drainInput) (subject, error) {
-			return subject{object: "Node " + in.ID, after: in.Body}, nil
-		}, a.drain)
-	guarded(a, operation("transfer-leadership", http.MethodPost, "/cluster/transfer", "Hand leadership to another node"),
-		func(_ context.Context, in *bodyInput[wire.Transfer]) (subject, error) {
-			return subject{object: "leadership", after: in.Body}, nil
-		}, a.transfer)
-	guarded(a, operation("remove-node", http.MethodDelete, "/cluster/nodes/{id}", "End a node's membership for ever"),
-		func(_ context.Context, in *removeNodeInput) (subject, error) {
-			return subject{object: "Node " + in.ID, after: map[string]bool{"accept_loss": in.AcceptLoss}}, nil
-		}, a.removeNode)
+func describeDrain(_ context.Context, in *drainInput) (authz.Resource, error) {
+	return authz.Resource{Object: "Node " + in.ID, After: in.Body}, nil
 }
 
-// standalone returns the error of a node that is not a member of a cluster.
-func standalone() error {
-	return huma.Error409Conflict("this node is alone, not a member of a cluster; `bulkhead cluster init` begins one")
-}
-
-func (a *API) clusterStatus(ctx context.Context, _ *struct{}) (*reply[wire.ClusterStatus], error) {
-	if a.cfg.Fleet == nil {
-		return answer(a.alone()), nil
-	}
-	st, err := a.cfg.Fleet.Status(ctx)
-	if err != nil {
-		return nil, a.fail("cluster status", err)
-	}
-	if st.Nodes == nil {
-		st.Nodes = []wire.NodeStatus{}
-	}
-	return answer(st), nil
-}
-
-// alone returns the status of a node that is not a member of a cluster.
-func (a *API) alone() wire.ClusterStatus {
-	view := a.cfg.Cluster.State().View()
-	n := wire.NodeStatus{ID: a.cfg.Node, Version: a.cfg.Version, Voter: true, Leader: true, Alive: true, Tenants: len(view.Tenants())}
-	if a.cfg.Resting != nil {
-		n.Cooldown = a.cfg.Resting()
-	}
-	st := wire.ClusterStatus{Node: a.cfg.Node, Leader: a.cfg.Node, Index: view.Index(), Nodes: []wire.NodeStatus{n}}
-	if a.cfg.Failing != nil {
-		st.Unassigned = a.cfg.Failing()
-	}
-	return st
-}
-
-func (a *API) createToken(ctx context.Context, in *bodyInput[wire.CreateJoinToken]) (*reply[wire.JoinToken], error) {
-	if a.cfg.Fleet == nil {
-		return nil, standalone()
-	}
-	ttl := defaultTokenTTL
-	if in.Body.ExpiresIn > 0 {
-		ttl = time.Duration(in.Body.ExpiresIn) * time.Second
-	}
-	t, err := a.cfg.Fleet.NewToken(ctx, in.op(), ttl)
-	if err != nil {
-		return nil, a.fail("create join token", err)
-	}
-	noteAfter(ctx, map[string]any{"id": t.ID, "expires_at": t.ExpiresAt})
-	return answer(t), nil
-}
-
-func (a *API) drain(ctx context.Context, in *drainInput) (*reply[wire.NodeStatus], error) {
-	if _, _, err := a.member(ctx, in.ID); err != nil {
+func (h *clusterHandlers) drainNode(ctx context.Context, in *drainInput) (*response[wire.NodeStatus], error) {
+	if _, err := h.memberStatus(ctx, in.ID); err != nil {
 		return nil, err
 	}
-	if err := a.cfg.Fleet.SetDraining(ctx, in.op(), in.ID, !in.Body.Off); err != nil {
-		return nil, a.fail("drain node", err)
+	if err := h.membership.SetDraining(ctx, in.commandID, in.ID, !in.Body.Off); err != nil {
+		return nil, h.toProblem("drain node", err)
 	}
-	_, n, err := a.member(ctx, in.ID)
-	if err != nil {
-		return nil, err
-	}
-	return answer(n), nil
+	node, err := h.memberStatus(ctx, in.ID)
+	return respond(node), err
 }
 
-func (a *API) transfer(ctx context.Context, in *bodyInput[wire.Transfer]) (*reply[wire.Transferred], error) {
-	if a.cfg.Fleet == nil {
-		return nil, standalone()
-	}
+func describeTransfer(_ context.Context, in *bodyInput[wire.Transfer]) (authz.Resource, error) {
+	return authz.Resource{Object: "leadership", After: in.Body}, nil
+}
+
+func (h *clusterHandlers) transferLeadership(ctx context.Context, in *bodyInput[wire.Transfer]) (*response[wire.Transferred], error) {
 	if in.Body.To != "" {
-		_, n, err := a.member(ctx, in.Body.To)
+		node, err := h.memberStatus(ctx, in.Body.To)
 		if err != nil {
 			return nil, err
 		}
-		if !n.Voter || !n.Alive {
-			return nil, huma.Error409Conflict(fmt.Sprintf("node %s cannot lead: it must be alive and a voter", n.ID))
+		if !node.Voter || !node.Alive {
+			return nil, huma.Error409Conflict(fmt.Sprintf("node %s cannot lead: it must be alive and a voter", node.ID))
 		}
 	}
-	leader, err := a.cfg.Fleet.Transfer(ctx, in.Body.To)
+
+	leader, err := h.membership.Transfer(ctx, in.Body.To)
 	if err != nil {
-		return nil, a.fail("transfer leadership", err)
+		return nil, h.toProblem("transfer leadership", err)
 	}
-	noteAfter(ctx, wire.Transferred{Leader: leader})
-	return answer(wire.Transferred{Leader: leader}), nil
+	out := wire.Transferred{Leader: leader}
+	authz.CallerFrom(ctx).SetAuditAfter(out)
+	return respond(out), nil
 }
 
-// removeNode removes a node from the cluster. It refuses to if fewer than minLiveVoters
-// would remain. Nodes without a vote can always be removed, such as lost ones after a
-// recovery.
-func (a *API) removeNode(ctx context.Context, in *removeNodeInput) (*struct{}, error) {
-	st, gone, err := a.member(ctx, in.ID)
-	var unknown huma.StatusError
-	if in.AcceptLoss && errors.As(err, &unknown) && unknown.GetStatus() == http.StatusNotFound {
-		gone.ID, err = in.ID, nil // a removal that failed midway may be repeated
-	}
+type removeNodeInput struct {
+	WriteInput
+	ID         string `path:"id" maxLength:"63"`
+	AcceptLoss bool   `query:"accept_loss" doc:"Remove the node even if journals lose the majority of their replicas. Records that only the lost replicas held are discarded."`
+}
+
+func describeRemoveNode(_ context.Context, in *removeNodeInput) (authz.Resource, error) {
+	return authz.Resource{Object: "Node " + in.ID, After: map[string]bool{"accept_loss": in.AcceptLoss}}, nil
+}
+
+// removeNode removes a node from the cluster, unless it is a voter and fewer than minLiveVoters would remain.
+// A non-voter, such as a node that was lost in a recovery, can always be removed.
+func (h *clusterHandlers) removeNode(ctx context.Context, in *removeNodeInput) (*noContent, error) {
+	status, err := h.clusterStatus(ctx, h.membership)
 	if err != nil {
 		return nil, err
 	}
-	live := 0
-	for _, n := range st.Nodes {
-		if n.Voter && n.Alive && n.ID != gone.ID {
-			live++
+	// With accept_loss the node need not be a member, so that a removal that failed midway can be repeated.
+	removed, isMember := findNode(status, in.ID)
+	if !isMember && !in.AcceptLoss {
+		return nil, nodeNotFound(in.ID)
+	}
+
+	remainingVoters := 0
+	for _, node := range status.Nodes {
+		if node.Voter && node.Alive && node.ID != in.ID {
+			remainingVoters++
 		}
 	}
-	if gone.Voter && live < minLiveVoters {
-		return nil, huma.Error409Conflict(fmt.Sprintf("without %s the cluster would have %d live voters; want %d at least: let another node join first", gone.ID, live, minLiveVoters))
+	if removed.Voter && remainingVoters < minLiveVoters {
+		return nil, huma.Error409Conflict(fmt.Sprintf(
+			"without %s the cluster would have %d live voters, but it needs at least %d: let another node join first",
+			in.ID, remainingVoters, minLiveVoters))
 	}
-	if err := a.cfg.Fleet.Remove(ctx, in.op(), gone.ID, in.AcceptLoss); err != nil {
-		return nil, a.fail("remove node", err)
+
+	if err := h.membership.Remove(ctx, in.commandID, in.ID, in.AcceptLoss); err != nil {
+		return nil, h.toProblem("remove node", err)
 	}
 	return nil, nil
-}
-
-// member returns the status of the cluster and that of the node with the given id.
-func (a *API) member(ctx context.Context, id string) (wire.ClusterStatus, wire.NodeStatus, error) {
-	if a.cfg.Fleet == nil {
-		return wire.ClusterStatus{}, wire.NodeStatus{}, standalone()
-	}
-	st, err := a.cfg.Fleet.Status(ctx)
-	if err != nil {
-		return st, wire.NodeStatus{}, a.fail("cluster status", err)
-	}
-	for _, n := range st.Nodes {
-		if n.ID == id {
-			return st, n, nil
-		}
-	}
-	return st, wire.NodeStatus{}, huma.Error404NotFound(fmt.Sprintf("the cluster has no node %.63q", id))
-}
-
-// Propagation waits for the other nodes of the cluster.
-type Propagation interface {
-	// WaitApplied returns once every node that may still serve has applied the log up to
-	// index, and its data plane and workers act on it. For an unreachable node it waits
-	// until the node's lease has expired.
-	WaitApplied(ctx context.Context, index uint64) error
-}
-
-// alone implements Everywhere for a standalone node.
-type alone struct{}
-
-func (alone) WaitApplied(context.Context, uint64) error { return nil }
-
-// spread limits how long the response with a new key waits for the other nodes. It is
-// longer than a lease, after which an unreachable node serves nothing. The response
-// must come in any case: the key works and can be shown only now.
-const spread = 6 * time.Second
-
-// everywhere waits until all nodes act on the current state.
-func (a *API) everywhere(ctx context.Context) error {
-	return a.cfg.Everywhere.WaitApplied(ctx, a.cfg.Cluster.State().Index())
 }

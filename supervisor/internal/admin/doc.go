@@ -1,32 +1,24 @@
-// Package admin serves the admin API under /admin/v1/, by which people and programs
-// administer a node and its cluster. /openapi.json is generated from the types of
-// package wire.
+// Package admin serves the admin API under /admin/v1/, through which users and programs manage a
+// cluster. The OpenAPI document at /openapi.json is generated from the types of package wire.
 //
-// Guaranteed:
+// The operations are grouped by subject. Each group, such as keyHandlers, is a struct that holds only
+// the dependencies that its handlers use; API.registerHandlers builds them from the [Config]. An
+// operation consists of a describe function, which returns the resource that a request acts on, and a
+// handler. Package authz authorizes and audits the request between the two.
 //
-//   - Every route under /admin/v1/ needs a bearer token, the node's or a person's.
-//     Only the routes that package access marks as open need none.
-//   - No GET request changes anything, and there are no cookies.
-//   - Every operation has a rule in package access, or the API does not start.
-//     Operations that the rule denies are not executed.
-//   - Changes are recorded in the audit trail before they are made, and reads before
-//     they are answered. Without the trail they fail (503 audit_unavailable). Exempt are
-//     only operations that reveal nothing of tenants and must work at all times.
-//   - A tenant that the caller may not see gets the same answer as one that does
-//     not exist.
-//   - A write changes everything or nothing, and goes through the replicated state
-//     machine. Its answer comes when the node's data plane acts on the change: a
-//     new key works, a revoked key is refused.
+// The API guarantees the following:
+//
+//   - Every operation needs a bearer token, except those that package access marks as public.
+//   - Every operation has a rule in package access. Otherwise New fails.
+//   - GET requests change nothing, and there are no cookies.
+//   - Writes are recorded in the audit log before they are executed, and reads before their
+//     responses are sent. If that is impossible, they fail with 503. Only status reads are exempt.
+//   - A write goes through the replicated state machine. Its response is sent once the data plane
+//     enforces the change, so a new key works and a revoked key is rejected.
 //   - Writes with the same Idempotency-Key take effect once.
+//   - A write with a plan digest has the previewed effects or fails with 409; see package wire.
 //   - The size of request bodies is limited.
-//   - Errors are application/problem+json documents (RFC 9457) with a code for
-//     programs. They contain no secrets and no paths.
-//
-// Not guaranteed: that the outcome of a change is recorded. If the trail fails after
-// the change was made, the client gets the true answer, the failure is logged and
-// counted, and the trail shows an intent without an outcome. Requests that cannot be
-// decoded are not recorded.
-//
-// API keys are shown at creation only. Lists, logs and events identify a key by its id
-// and last characters. Config.People identifies the callers.
+//   - Errors are problem documents (RFC 9457) without secrets or file paths.
+//   - An API key is shown only when it is created. Lists, logs and audit events identify it by its
+//     ID and last characters.
 package admin

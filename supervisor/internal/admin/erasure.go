@@ -2,7 +2,6 @@ package admin
 
 import (
 	"context"
-	"crypto/sha256"
 	"encoding/hex"
 	"io"
 	"net/http"
@@ -13,212 +12,238 @@ import (
 	"github.com/bulkhead-ai/bulkhead/cluster/command"
 	"github.com/bulkhead-ai/bulkhead/cluster/state"
 	"github.com/bulkhead-ai/bulkhead/configs/manifest"
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/authz"
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/problem"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/wire"
-	"github.com/bulkhead-ai/bulkhead/supervisor/internal/iam/access"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/secrets/erasure"
 )
 
-// Exporter exports tenants and verifies certificates of destruction. Methods may be
-// called concurrently.
+// Exporter exports the data of tenants and provides the key for certificates of destruction.
 type Exporter interface {
-	// EstimateSize returns the approximate size of a tenant's export in bytes.
-	EstimateSize(tenant bulkhead.TenantID) int64
-	// Export writes all data of a tenant to w, as an archive encrypted to the age key
-	// recipient. After an error, w holds no valid archive.
+	// Expected returns the approximate size of a tenant's export in bytes.
+	Expected(tenant bulkhead.TenantID) int64
+	// Export writes all data of a tenant to w, as an archive that is encrypted to the age key recipient.
+	// After an error, the output is not a valid archive.
 	Export(ctx context.Context, w io.Writer, tenant bulkhead.TenantID, recipient string) error
 	// VerifierKey returns the public key that verifies certificates.
 	VerifierKey() string
 }
 
-func (a *API) erasureRoutes() {
-	const one = "/tenants/{tenant}/erasure"
-	guarded(a, operation("erase-tenant", http.MethodPost, one, "End a tenant: its keys at once, its data by a plan that ends in a certificate; a running plan is answered"),
-		a.aboutErase, a.eraseTenant)
-	guarded(a, operation("show-erasure", http.MethodGet, one, "What there is of a tenant, and how far its erasure is"),
-		func(_ context.Context, in *ofTenantInput) (subject, error) { return a.ofAnyTenant(in.Tenant) }, a.showErasure)
-	guarded(a, operation("cancel-erasure", http.MethodDelete, one, "Give a plan up that has not begun to destroy; keys stay revoked"),
-		a.aboutCancel, a.cancelErasure)
-	guarded(a, operation("list-erasures", http.MethodGet, "/erasures", "List plans, finished ones too"), ofPlatform[struct{}]("erasures"), a.listErasures)
-	guarded(a, operation("hold-tenant", http.MethodPost, "/tenants/{tenant}/hold", "Put a tenant under legal hold, or end it"), a.aboutHold, a.holdTenant)
-	guarded(a, operation("show-certificate", http.MethodGet, "/tenants/{tenant}/certificate", "The certificate of a tenant's destruction"),
-		func(_ context.Context, in *ofTenantInput) (subject, error) { return a.ofAnyTenant(in.Tenant) }, a.showCertificate)
-	a.exportRoutes()
+// erasureHandlers serves the operations that export, hold and erase the data of tenants.
+type erasureHandlers struct {
+	*base
+	exporter Exporter
 }
 
-// ofAnyTenant is like ofTenant, but accepts tenants that were erased.
-func (a *API) ofAnyTenant(id string) (subject, error) {
-	m, err := a.ofTenant(id)
-	if _, ok := a.cfg.Cluster.State().View().Erasure(bulkhead.TenantID(id)); ok {
-		err = nil
+func (h *erasureHandlers) register(api *API) {
+	const erasurePath = "/tenants/{tenant}/erasure"
+	handle(api, post("erase-tenant", erasurePath, "Revoke a tenant's keys and start erasing its data, or return the erasure in progress"),
+		h.describeErase, h.eraseTenant)
+	handle(api, get("show-erasure", erasurePath, "Show how much data a tenant has and the progress of its erasure"),
+		h.describeTenantOrErasure, h.showErasure)
+	handle(api, del("cancel-erasure", erasurePath, "Cancel an erasure that has not started to destroy data; keys stay revoked"),
+		h.describeCancel, h.cancelErasure)
+	handle(api, get("list-erasures", "/erasures", "List erasures, including finished ones"),
+		describePlatform[noInput]("erasures"), h.listErasures)
+	handle(api, post("hold-tenant", "/tenants/{tenant}/hold", "Place a tenant under legal hold, or release the hold"),
+		h.describeHold, h.holdTenant)
+	handle(api, get("show-certificate", "/tenants/{tenant}/certificate", "Get the certificate of destruction of an erased tenant"),
+		h.describeTenantOrErasure, h.showCertificate)
+
+	const exportPath = "/tenants/{tenant}/export"
+	export := get("export-tenant", exportPath, "Download all data of a tenant as a tar archive that is encrypted to an age key")
+	handle(api, export.withBinaryResponse("The archive. A truncated archive fails to decrypt."),
+		h.describeExport, h.exportTenant)
+	handle(api, post("confirm-export", exportPath, "Confirm that the archive for which an erasure waits was downloaded completely"),
+		h.describeConfirmExport, h.confirmExport)
+}
+
+// describeTenantOrErasure is like describeTenant, but also accepts a tenant that has been erased.
+func (h *erasureHandlers) describeTenantOrErasure(_ context.Context, in *tenantReadInput) (authz.Resource, error) {
+	resource, err := h.tenantResource(in.Tenant)
+	if _, ok := h.view().Erasure(bulkhead.TenantID(in.Tenant)); ok {
+		return resource, nil
 	}
-	return m, err
+	return resource, err
 }
 
-func (a *API) aboutErase(_ context.Context, in *tenantBodyInput[wire.BeginErasure]) (subject, error) {
-	m, err := a.ofTenant(in.Tenant)
-	m.platform, m.after = true, in.Body
+func (h *erasureHandlers) describeErase(_ context.Context, in *tenantBodyInput[wire.BeginErasure]) (authz.Resource, error) {
+	resource, err := h.tenantResource(in.Tenant)
+	resource.Platform = true
+	resource.After = in.Body
 	if err == nil {
-		m.before = a.endOf(bulkhead.TenantID(in.Tenant)).Extent
+		resource.Before = erasureExtent(h.view(), bulkhead.TenantID(in.Tenant))
 	}
+
+	// An invalid recipient takes precedence, so that the error does not depend on whether the tenant exists.
 	if in.Body.Recipient != "" {
-		if bad := erasure.CheckRecipient(in.Body.Recipient); bad != nil {
-			err = a.fail("erase tenant", bad) // whether there is such a tenant or not
+		if err := erasure.CheckRecipient(in.Body.Recipient); err != nil {
+			return resource, h.toProblem("erase tenant", err)
 		}
 	}
-	return m, err
+	return resource, err
 }
 
-// eraseTenant starts the erasure of a tenant. It returns once all nodes refuse the
-// tenant's keys. The erasure's id is derived from the idempotency key, so that a
-// repeated write is the same command.
-func (a *API) eraseTenant(ctx context.Context, in *tenantBodyInput[wire.BeginErasure]) (*reply[wire.Erasure], error) {
-	id, op := bulkhead.TenantID(in.Tenant), in.op()
-	sum := sha256.Sum256([]byte("bulkhead/erasure-id\x00" + op))
+// eraseTenant starts the erasure of a tenant and returns once all nodes reject the tenant's keys. The
+// erasure's ID is derived from the command ID, so that a repeated request proposes the same command.
+func (h *erasureHandlers) eraseTenant(ctx context.Context, in *tenantBodyInput[wire.BeginErasure]) (*response[wire.Erasure], error) {
+	caller := authz.CallerFrom(ctx)
+	tenant := bulkhead.TenantID(in.Tenant)
 	cmd := &command.BeginErasure{
-		ID: "era_" + hex.EncodeToString(sum[:10]), Tenant: id, Reason: callerOf(ctx).reason, By: byline(principalOf(ctx)),
-		Recipient: in.Body.Recipient, AcceptLoss: in.Body.AcceptLoss,
+		ID:         "era_" + hashID(10, "bulkhead/erasure-id", in.commandID),
+		Tenant:     tenant,
+		Reason:     caller.Reason,
+		By:         callerName(ctx),
+		Recipient:  in.Body.Recipient,
+		AcceptLoss: in.Body.AcceptLoss,
+		IfDigest:   in.Body.PlanDigest,
 	}
 	if !in.Body.NotBefore.IsZero() {
 		cmd.NotBefore = in.Body.NotBefore.UnixMilli()
 	}
-	result, err := a.propose(ctx, "erase tenant", op, cmd, id)
+
+	result, err := h.propose(ctx, "erase tenant", in.commandID, cmd, tenant)
 	if err != nil {
 		return nil, err
 	}
-	p, ok := result.(command.Erasure)
+	started, ok := result.(command.Erasure)
 	if !ok {
-		p, _ = a.cfg.Cluster.State().View().Erasure(id)
+		started, _ = h.view().Erasure(tenant)
 	}
-	out := answer(erasureOf(&p))
-	noteAfter(ctx, map[string]any{"id": p.ID, "step": p.Step, "keys_revoked": p.KeysRevoked})
-	return out, nil
+	caller.SetAuditAfter(map[string]any{"id": started.ID, "step": started.Step, "keys_revoked": started.KeysRevoked})
+	return respond(toWireErasure(&started)), nil
 }
 
-// byline returns the e-mail address of p, or else the subject, for people who read the
-// certificate.
-func byline(p access.Principal) string {
-	name := p.Email
-	if name == "" {
-		name = p.Subject
+func (h *erasureHandlers) describeCancel(_ context.Context, in *tenantWriteInput) (authz.Resource, error) {
+	resource, err := h.tenantResource(in.Tenant)
+	resource.Platform = true
+	if current, ok := h.view().Erasure(bulkhead.TenantID(in.Tenant)); ok {
+		resource.Before = map[string]string{"id": current.ID, "step": current.Step}
 	}
-	return name[:min(len(name), 256)]
+	return resource, err
 }
 
-func (a *API) aboutCancel(_ context.Context, in *tenantInput) (subject, error) {
-	m, err := a.ofTenant(in.Tenant)
-	m.platform = true
-	if p, ok := a.cfg.Cluster.State().View().Erasure(bulkhead.TenantID(in.Tenant)); ok {
-		m.before = map[string]string{"id": p.ID, "step": p.Step}
-	}
-	return m, err
-}
-
-func (a *API) cancelErasure(ctx context.Context, in *tenantInput) (*struct{}, error) {
-	id := bulkhead.TenantID(in.Tenant)
-	p, ok := a.cfg.Cluster.State().View().Erasure(id)
+func (h *erasureHandlers) cancelErasure(ctx context.Context, in *tenantWriteInput) (*noContent, error) {
+	tenant := bulkhead.TenantID(in.Tenant)
+	current, ok := h.view().Erasure(tenant)
 	if !ok {
-		return nil, coded(http.StatusNotFound, "erasure_not_found", "the tenant has no erasure")
+		return nil, problem.New(http.StatusNotFound, bulkhead.CodeErasureNotFound, "the tenant is not being erased")
 	}
-	_, err := a.propose(ctx, "cancel erasure", in.op(), &command.CancelErasure{Tenant: id, ID: p.ID}, id)
+	_, err := h.propose(ctx, "cancel erasure", in.commandID, &command.CancelErasure{Tenant: tenant, ID: current.ID}, tenant)
 	return nil, err
 }
 
-func (a *API) aboutHold(_ context.Context, in *tenantBodyInput[wire.HoldTenant]) (subject, error) {
-	m, err := a.ofTenant(in.Tenant)
-	reason, held := a.cfg.Cluster.State().View().LegalHold(bulkhead.TenantID(in.Tenant))
-	m.platform, m.before, m.after = true, map[string]any{"hold": held, "reason": reason}, map[string]bool{"hold": in.Body.Hold}
-	return m, err
+func (h *erasureHandlers) describeHold(_ context.Context, in *tenantBodyInput[wire.HoldTenant]) (authz.Resource, error) {
+	reason, isHeld := h.view().LegalHold(bulkhead.TenantID(in.Tenant))
+	resource, err := h.tenantResource(in.Tenant)
+	resource.Platform = true
+	resource.Before = map[string]any{"hold": isHeld, "reason": reason}
+	resource.After = in.Body
+	return resource, err
 }
 
-func (a *API) holdTenant(ctx context.Context, in *tenantBodyInput[wire.HoldTenant]) (*reply[wire.ErasureStatus], error) {
-	id := bulkhead.TenantID(in.Tenant)
-	cmd := &command.SetLegalHold{Tenant: id, Hold: in.Body.Hold, Reason: callerOf(ctx).reason, By: byline(principalOf(ctx))}
-	if _, err := a.cfg.Cluster.ProposeID(ctx, in.op(), cmd); err != nil {
-		return nil, a.fail("hold tenant", err)
+func (h *erasureHandlers) holdTenant(ctx context.Context, in *tenantBodyInput[wire.HoldTenant]) (*response[wire.ErasureStatus], error) {
+	tenant := bulkhead.TenantID(in.Tenant)
+	cmd := &command.SetLegalHold{Tenant: tenant, Hold: in.Body.Hold, Reason: authz.CallerFrom(ctx).Reason, By: callerName(ctx)}
+	if _, err := h.commit(ctx, "hold tenant", in.commandID, cmd); err != nil {
+		return nil, err
 	}
-	return answer(a.endOf(id)), nil
+	return respond(erasureStatus(h.view(), tenant)), nil
 }
 
-func (a *API) showErasure(_ context.Context, in *ofTenantInput) (*reply[wire.ErasureStatus], error) {
-	return answer(a.endOf(bulkhead.TenantID(in.Tenant))), nil
+func (h *erasureHandlers) showErasure(_ context.Context, in *tenantReadInput) (*response[wire.ErasureStatus], error) {
+	return respond(erasureStatus(h.view(), bulkhead.TenantID(in.Tenant))), nil
 }
 
-func (a *API) listErasures(context.Context, *struct{}) (*reply[wire.Erasures], error) {
-	out := answer(wire.Erasures{Erasures: []wire.Erasure{}})
-	for _, p := range a.cfg.Cluster.State().View().Erasures() {
-		out.Body.Erasures = append(out.Body.Erasures, erasureOf(&p))
+func (h *erasureHandlers) listErasures(context.Context, *noInput) (*response[wire.Erasures], error) {
+	erasures := []wire.Erasure{}
+	for _, stored := range h.view().Erasures() {
+		erasures = append(erasures, toWireErasure(&stored))
 	}
-	return out, nil
+	return respond(wire.Erasures{Erasures: erasures}), nil
 }
 
-func (a *API) showCertificate(_ context.Context, in *ofTenantInput) (*reply[wire.Certificate], error) {
-	id := bulkhead.TenantID(in.Tenant)
-	p, ok := a.cfg.Cluster.State().View().Erasure(id)
-	if !ok || len(p.Certificate) == 0 {
-		return nil, coded(http.StatusNotFound, "certificate_not_found", "there is no certificate: the tenant is not erased")
+func (h *erasureHandlers) showCertificate(_ context.Context, in *tenantReadInput) (*response[wire.Certificate], error) {
+	tenant := bulkhead.TenantID(in.Tenant)
+	stored, ok := h.view().Erasure(tenant)
+	if !ok || len(stored.Certificate) == 0 {
+		return nil, problem.New(http.StatusNotFound, bulkhead.CodeCertificateNotFound, "there is no certificate: the tenant is not erased")
 	}
-	out := answer(wire.Certificate{Tenant: id, Certificate: string(p.Certificate)})
-	if a.cfg.Erasures != nil {
-		out.Body.Key = a.cfg.Erasures.VerifierKey()
+
+	out := wire.Certificate{Tenant: tenant, Certificate: string(stored.Certificate)}
+	if h.exporter != nil {
+		out.Key = h.exporter.VerifierKey()
 	}
-	return out, nil
+	return respond(out), nil
 }
 
-// endOf returns what data of a tenant exists, and the state of its erasure.
-func (a *API) endOf(id bulkhead.TenantID) wire.ErasureStatus {
-	view := a.cfg.Cluster.State().View()
-	out := wire.ErasureStatus{Tenant: id}
-	out.Hold, _ = view.LegalHold(id)
-	t, exists := view.Tenant(id)
-	out.Exists = exists
-	out.Extent = a.extentOf(view, id, &t)
-	if p, ok := view.Erasure(id); ok {
-		e := erasureOf(&p)
-		out.Erasure = &e
+// erasureStatus returns how much data a tenant has and the progress of its erasure, if any.
+func erasureStatus(view *state.View, tenant bulkhead.TenantID) wire.ErasureStatus {
+	status := wire.ErasureStatus{Tenant: tenant, Extent: erasureExtent(view, tenant)}
+	status.Hold, _ = view.LegalHold(tenant)
+	_, status.Exists = view.Tenant(tenant)
+	if status.Exists {
+		status.PlanDigest = view.InventoryDigest(tenant)
 	}
-	return out
+	if stored, ok := view.Erasure(tenant); ok {
+		status.Erasure = new(toWireErasure(&stored))
+	}
+	return status
 }
 
-func (a *API) extentOf(view *state.View, id bulkhead.TenantID, t *state.Tenant) wire.ErasureExtent {
-	e := wire.ErasureExtent{Requests: t.TreeSize, Nodes: []string{}}
-	if t.ID != "" {
-		e.Objects = 1
+// erasureExtent counts the data of a tenant that an erasure destroys or keeps.
+func erasureExtent(view *state.View, id bulkhead.TenantID) wire.ErasureExtent {
+	extent := wire.ErasureExtent{Nodes: []string{}}
+	if tenant, ok := view.Tenant(id); ok {
+		extent.Requests = tenant.TreeSize
+		extent.Objects = 1
 	}
 	for _, kind := range manifest.Kinds() {
-		e.Objects += len(view.ObjectsOf(kind, id))
+		extent.Objects += len(view.ObjectsOf(kind, id))
 	}
-	for _, k := range view.Keys(id) {
-		if k.RevokedAt == 0 {
-			e.Keys++
+	for _, key := range view.Keys(id) {
+		if key.RevokedAt == 0 {
+			extent.Keys++
 		}
 	}
-	view.UsageOf(id, func(state.UsageRow) bool { e.Rows++; return true })
-	for _, c := range view.UsageArchives(id) {
-		e.Rows += len(view.ArchivedTotals(&c))
+
+	view.UsageOf(id, func(state.UsageRow) bool {
+		extent.Rows++
+		return true
+	})
+	for _, archive := range view.UsageArchives(id) {
+		extent.Rows += len(view.ArchivedTotals(&archive))
 	}
 	if log, ok := view.AuditLog(audit.TenantLog(id)); ok {
-		e.Events = log.Size
+		extent.Events = log.Size
 	}
-	for _, n := range view.Nodes() {
-		e.Nodes = append(e.Nodes, n.ID)
+	for _, node := range view.Nodes() {
+		extent.Nodes = append(extent.Nodes, node.ID)
 	}
-	if len(e.Nodes) == 0 {
-		e.Nodes = append(e.Nodes, a.cfg.Node)
-	}
-	return e
+	return extent
 }
 
-func erasureOf(p *command.Erasure) wire.Erasure {
-	e := wire.Erasure{
-		ID: p.ID, Tenant: p.Tenant, Reason: p.Reason, By: p.By, Recipient: p.Recipient, NotBefore: timeOf(p.NotBefore),
-		Step: p.Step, Waiting: strings.TrimSpace(p.Waiting), StartedAt: timeOf(p.StartedAt), StepAt: timeOf(p.StepAt),
-		FinishedAt: timeOf(p.FinishedAt), KeysRevoked: p.KeysRevoked, ExportSHA256: hex.EncodeToString(p.ExportSHA256),
+func toWireErasure(stored *command.Erasure) wire.Erasure {
+	out := wire.Erasure{
+		ID:           stored.ID,
+		Tenant:       stored.Tenant,
+		Reason:       stored.Reason,
+		By:           stored.By,
+		Recipient:    stored.Recipient,
+		NotBefore:    timeFromMillis(stored.NotBefore),
+		Step:         stored.Step,
+		Waiting:      strings.TrimSpace(stored.Waiting),
+		StartedAt:    timeFromMillis(stored.StartedAt),
+		StepAt:       timeFromMillis(stored.StepAt),
+		FinishedAt:   timeFromMillis(stored.FinishedAt),
+		KeysRevoked:  stored.KeysRevoked,
+		ExportSHA256: hex.EncodeToString(stored.ExportSHA256),
 	}
-	for _, s := range p.Passed {
-		e.Passed = append(e.Passed, wire.CompletedStep{Step: s.Step, At: timeOf(s.At)})
+	for _, step := range stored.Passed {
+		out.Passed = append(out.Passed, wire.CompletedStep{Step: step.Step, At: timeFromMillis(step.At)})
 	}
-	for _, c := range p.Confirmed {
-		e.Confirmed = append(e.Confirmed, wire.StepConfirmation{Step: c.Step, Node: c.Node, At: timeOf(c.At)})
+	for _, step := range stored.Confirmed {
+		out.Confirmed = append(out.Confirmed, wire.StepConfirmation{Step: step.Step, Node: step.Node, At: timeFromMillis(step.At)})
 	}
-	return e
+	return out
 }

@@ -11,6 +11,8 @@ import (
 
 	"github.com/bulkhead-ai/bulkhead"
 	"github.com/bulkhead-ai/bulkhead/cluster/command"
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/authz"
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/problem"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/wire"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/secrets/erasure"
 	"github.com/danielgtaylor/huma/v2"
@@ -19,84 +21,70 @@ import (
 
 type exportInput struct {
 	Tenant    string `path:"tenant" maxLength:"63"`
-	Recipient string `query:"recipient" required:"true" doc:"age public key (age1...) that the archive is encrypted to" maxLength:"256"`
+	Recipient string `query:"recipient" required:"true" maxLength:"256" doc:"The age public key (age1...) to which the archive is encrypted."`
 }
 
-func (a *API) exportRoutes() {
-	export := operation("export-tenant", http.MethodGet, "/tenants/{tenant}/export", "Download all that the platform has of a tenant, as a tar archive encrypted to an age key; it may be repeated")
-	export.Responses = map[string]*huma.Response{"200": {
-		Description: "the archive; one that is cut off does not decrypt to its end",
-		Content:     map[string]*huma.MediaType{"application/octet-stream": {}},
-	}}
-	guarded(a, export, a.aboutExport, a.exportTenant)
-	guarded(a, operation("confirm-export", http.MethodPost, "/tenants/{tenant}/export", "Say that the archive which an erasure waits for was taken as a whole"),
-		func(_ context.Context, in *tenantBodyInput[wire.ConfirmExport]) (subject, error) {
-			m, err := a.ofTenant(in.Tenant)
-			m.object, m.after = "export of "+in.Tenant, in.Body
-			return m, err
-		}, a.confirmExport)
+func (h *erasureHandlers) describeExport(_ context.Context, in *exportInput) (authz.Resource, error) {
+	resource, err := h.tenantResource(in.Tenant)
+	resource.Object = "export of " + in.Tenant
+	resource.After = map[string]string{"recipient": in.Recipient}
+
+	// An invalid recipient takes precedence, so that the error does not depend on whether the tenant exists.
+	if err := erasure.CheckRecipient(in.Recipient); err != nil {
+		return resource, h.toProblem("export tenant", err)
+	}
+	return resource, err
 }
 
-func (a *API) aboutExport(_ context.Context, in *exportInput) (subject, error) {
-	m, err := a.ofTenant(in.Tenant)
-	m.object, m.content, m.after = "export of "+in.Tenant, true, map[string]string{"recipient": in.Recipient}
-	if bad := erasure.CheckRecipient(in.Recipient); bad != nil {
-		err = a.fail("export tenant", bad) // whether there is such a tenant or not
+// exportTenant streams the archive to the client. An error before the first byte is sent as a problem
+// document. A later error aborts the connection, so that the client cannot mistake a truncated archive for
+// a complete one.
+func (h *erasureHandlers) exportTenant(ctx context.Context, in *exportInput) (*huma.StreamResponse, error) {
+	if h.exporter == nil {
+		return nil, huma.Error501NotImplemented("this node cannot export tenants")
 	}
-	return m, err
-}
+	tenant := bulkhead.TenantID(in.Tenant)
+	if current, ok := h.view().Erasure(tenant); ok && isDestructiveStep(current.Step) {
+		return nil, problem.New(http.StatusConflict, bulkhead.CodeErasureInProgress,
+			"the tenant's data is being destroyed and can no longer be exported")
+	}
 
-// exportTenant streams the archive to the client. An error before the first byte is
-// sent as a problem document. After that, exportTenant breaks the connection, so that
-// the client does not take a truncated file for a complete one.
-func (a *API) exportTenant(ctx context.Context, in *exportInput) (*huma.StreamResponse, error) {
-	if a.cfg.Erasures == nil {
-		return nil, huma.Error501NotImplemented("this node exports no tenants")
-	}
-	id := bulkhead.TenantID(in.Tenant)
-	if p, ok := a.cfg.Cluster.State().View().Erasure(id); ok && destroys(p.Step) {
-		return nil, coded(http.StatusConflict, "erasure_in_progress", "the tenant's data is being destroyed: there is nothing to export any more")
-	}
-	return &huma.StreamResponse{Body: func(out huma.Context) {
-		out.SetHeader("Content-Type", "application/octet-stream")
-		out.SetHeader(wire.HeaderExpectedBytes, strconv.FormatInt(a.cfg.Erasures.EstimateSize(id), 10))
-		body := &begun{to: out.BodyWriter()}
-		err := a.cfg.Erasures.Export(ctx, body, id, in.Recipient)
+	return &huma.StreamResponse{Body: func(resp huma.Context) {
+		resp.SetHeader("Content-Type", mediaTypeBinary)
+		resp.SetHeader(wire.HeaderExpectedBytes, strconv.FormatInt(h.exporter.Expected(tenant), 10))
+		body := &trackingWriter{w: resp.BodyWriter()}
+		err := h.exporter.Export(ctx, body, tenant, in.Recipient)
 		if err == nil {
 			return
 		}
-		a.cfg.Log.Error("export tenant", zap.String("tenant", in.Tenant), zap.Error(err))
-		if body.yes {
+
+		h.log.Error("export tenant", zap.String("tenant", in.Tenant), zap.Error(err))
+		if body.written {
 			panic(http.ErrAbortHandler)
 		}
-		a.answerProblem(out, a.fail("export tenant", err))
+		doc := h.toProblem("export tenant", err)
+		resp.SetHeader("Content-Type", problem.ContentType)
+		resp.SetStatus(problem.Status(doc))
+		if err := json.NewEncoder(body).Encode(doc); err != nil {
+			h.log.Warn("write error response", zap.Error(err))
+		}
 	}}, nil
 }
 
-// begun is a writer that remembers whether anything was written.
-type begun struct {
-	to  io.Writer
-	yes bool
+// trackingWriter is a writer that records whether it was written to.
+type trackingWriter struct {
+	w       io.Writer
+	written bool
 }
 
-// Write implements io.Writer.
-func (b *begun) Write(p []byte) (int, error) {
-	b.yes = true
-	return b.to.Write(p)
+func (t *trackingWriter) Write(p []byte) (int, error) {
+	t.written = true
+	return t.w.Write(p)
 }
 
-// answerProblem sends err as a problem document instead of a streamed response.
-func (a *API) answerProblem(out huma.Context, err error) {
-	out.SetHeader("Content-Type", "application/problem+json")
-	out.SetStatus(statusOf(err))
-	if err := json.NewEncoder(out.BodyWriter()).Encode(err); err != nil {
-		a.cfg.Log.Warn("answer", zap.Error(err))
-	}
-}
-
-// destroys reports whether an erasure at this step is destroying data. It returns false
-// for a finished one: another tenant may have the name by then.
-func destroys(step string) bool {
+// isDestructiveStep reports whether an erasure at this step is destroying data. It returns false for a
+// finished erasure, because a new tenant may have the same name by then.
+func isDestructiveStep(step string) bool {
 	switch step {
 	case command.StepShred, command.StepDeleteState, command.StepSnapshots, command.StepCertify:
 		return true
@@ -104,29 +92,36 @@ func destroys(step string) bool {
 	return false
 }
 
-// confirmExport records the archive's hash in the erasure. Confirming the same archive
-// again changes nothing. While the erasure still waits, another archive replaces it.
-func (a *API) confirmExport(ctx context.Context, in *tenantBodyInput[wire.ConfirmExport]) (*reply[wire.Erasure], error) {
-	id := bulkhead.TenantID(in.Tenant)
+func (h *erasureHandlers) describeConfirmExport(_ context.Context, in *tenantBodyInput[wire.ConfirmExport]) (authz.Resource, error) {
+	resource, err := h.tenantResource(in.Tenant)
+	resource.Object = "export of " + in.Tenant
+	resource.After = in.Body
+	return resource, err
+}
+
+// confirmExport records the archive's hash in the erasure. Confirming the same archive again changes
+// nothing. While the erasure is still at the export step, another archive replaces the confirmed one.
+func (h *erasureHandlers) confirmExport(ctx context.Context, in *tenantBodyInput[wire.ConfirmExport]) (*response[wire.Erasure], error) {
 	sum, err := hex.DecodeString(in.Body.SHA256)
 	if err != nil {
-		return nil, invalid("sha256", "is not hex")
+		return nil, problem.InvalidParam("sha256", "is not hexadecimal")
 	}
-	p, ok := a.cfg.Cluster.State().View().Erasure(id)
-	switch {
-	case !ok || p.Recipient == "":
-		return nil, coded(http.StatusConflict, "export_not_requested", "no erasure of the tenant waits for an export")
-	case bytes.Equal(p.ExportSHA256, sum):
-		return answer(erasureOf(&p)), nil
+	tenant := bulkhead.TenantID(in.Tenant)
+	current, ok := h.view().Erasure(tenant)
+	if !ok || current.Recipient == "" {
+		return nil, problem.New(http.StatusConflict, bulkhead.CodeExportNotRequested, "no erasure of the tenant is waiting for an export")
 	}
-	result, err := a.cfg.Cluster.ProposeID(ctx, in.op(), &command.AdvanceErasure{
-		Tenant: id, ID: p.ID, Step: command.StepExport, ExportSHA256: sum,
-	})
+	if bytes.Equal(current.ExportSHA256, sum) {
+		return respond(toWireErasure(&current)), nil
+	}
+
+	cmd := &command.AdvanceErasure{Tenant: tenant, ID: current.ID, Step: command.StepExport, ExportSHA256: sum}
+	result, err := h.commit(ctx, "confirm export", in.commandID, cmd)
 	if err != nil {
-		return nil, a.fail("confirm export", err)
+		return nil, err
 	}
-	if now, ok := result.(command.Erasure); ok {
-		p = now
+	if updated, ok := result.(command.Erasure); ok {
+		current = updated
 	}
-	return answer(erasureOf(&p)), nil
+	return respond(toWireErasure(&current)), nil
 }

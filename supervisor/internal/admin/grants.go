@@ -2,8 +2,6 @@ package admin
 
 import (
 	"context"
-	"crypto/sha256"
-	"encoding/hex"
 	"fmt"
 	"net/http"
 	"slices"
@@ -13,116 +11,122 @@ import (
 	"github.com/bulkhead-ai/bulkhead"
 	"github.com/bulkhead-ai/bulkhead/cluster/command"
 	"github.com/bulkhead-ai/bulkhead/configs/manifest"
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/authz"
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/problem"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/wire"
 )
 
-type endGrantInput struct {
+// grantHandlers serves the operations on grants, with which a tenant's owner gives a user time-limited
+// access to the tenant's request log.
+type grantHandlers struct{ *base }
+
+func (h *grantHandlers) register(api *API) {
+	const grants = "/tenants/{tenant}/grants"
+	handle(api, post("create-grant", grants, "Let a user read the tenant's request log for a limited time").withStatusCreated(),
+		h.describeCreate, h.createGrant)
+	handle(api, get("list-grants", grants, "List the tenant's active and expired grants"),
+		h.describeTenant, h.listGrants)
+	handle(api, del("revoke-grant", grants+"/{id}", "Revoke a grant before it expires"),
+		h.describeRevoke, h.revokeGrant)
+}
+
+// describeCreate normalizes the grantee and checks that it is an email address. Only the identity provider
+// could check that the user exists.
+func (h *grantHandlers) describeCreate(_ context.Context, in *tenantBodyInput[wire.CreateGrant]) (authz.Resource, error) {
+	in.Body.To = strings.ToLower(in.Body.To)
+	resource, err := h.tenantResource(in.Tenant)
+	resource.Object = "grant to " + in.Body.To
+	resource.After = in.Body
+
+	if err == nil && in.Body.To != authz.TokenSubject && !manifest.ValidOwner(in.Body.To) {
+		err = problem.InvalidParam("to", "is not an email address")
+	}
+	return resource, err
+}
+
+func (h *grantHandlers) createGrant(ctx context.Context, in *tenantBodyInput[wire.CreateGrant]) (*response[wire.Grant], error) {
+	now := time.Now()
+	grant := command.AccessGrant{
+		ID:        "grant_" + hashID(10, "bulkhead/grant-id", in.commandID),
+		Tenant:    bulkhead.TenantID(in.Tenant),
+		Grantee:   in.Body.To,
+		Scope:     authz.GrantScopeLogs,
+		Envs:      in.Body.Envs,
+		Reason:    in.Body.Reason,
+		By:        callerName(ctx),
+		ExpiresAt: now.Add(time.Duration(in.Body.ExpiresIn) * time.Second).UnixMilli(),
+	}
+	if _, err := h.commit(ctx, "create grant", in.commandID, &command.GrantAccess{Grant: grant}); err != nil {
+		return nil, err
+	}
+
+	stored, ok := h.findGrant(grant.Tenant, grant.ID)
+	if !ok {
+		return nil, h.toProblem("create grant", fmt.Errorf("grant %s is missing from the state after it was committed", grant.ID))
+	}
+	out := toWireGrant(&stored, now)
+	authz.CallerFrom(ctx).SetAuditAfter(out)
+	return respond(out), nil
+}
+
+func (h *grantHandlers) listGrants(_ context.Context, in *tenantReadInput) (*response[wire.Grants], error) {
+	now := time.Now()
+	grants := []wire.Grant{}
+	for _, grant := range h.view().Grants(bulkhead.TenantID(in.Tenant)) {
+		grants = append(grants, toWireGrant(&grant, now))
+	}
+	slices.SortStableFunc(grants, func(a, b wire.Grant) int { return b.CreatedAt.Compare(a.CreatedAt) })
+	return respond(wire.Grants{Grants: grants}), nil
+}
+
+type revokeGrantInput struct {
 	WriteInput
 	Tenant string `path:"tenant" maxLength:"63"`
 	ID     string `path:"id" maxLength:"64"`
 }
 
-func (a *API) grantRoutes() {
-	create := operation("create-grant", http.MethodPost, "/tenants/{tenant}/grants", "Let a person read the tenant's content for a time; only its owner can")
-	create.DefaultStatus = http.StatusCreated
-	guarded(a, create, a.aboutNewGrant, a.createGrant)
-	guarded(a, operation("list-grants", http.MethodGet, "/tenants/{tenant}/grants", "Who may read the tenant's content, and who might"),
-		func(_ context.Context, in *ofTenantInput) (subject, error) { return a.ofTenant(in.Tenant) }, a.listGrants)
-	guarded(a, operation("revoke-grant", http.MethodDelete, "/tenants/{tenant}/grants/{id}", "End a grant before its time"), a.aboutGrant, a.revokeGrant)
-}
-
-// aboutNewGrant returns the subject of a new grant. It checks that the grantee is an
-// e-mail address, but not whose: the identity provider knows that.
-func (a *API) aboutNewGrant(ctx context.Context, in *tenantBodyInput[wire.CreateGrant]) (subject, error) {
-	m, err := a.ofTenant(in.Tenant)
-	in.Body.To = strings.ToLower(in.Body.To)
-	m.object, m.after = "grant to "+in.Body.To, in.Body
-	if err == nil && in.Body.To != tokenSubject && !manifest.ValidOwner(in.Body.To) {
-		err = invalid("to", "is no e-mail address")
-	}
-	return m, err
-}
-
-func (a *API) createGrant(ctx context.Context, in *tenantBodyInput[wire.CreateGrant]) (*reply[wire.Grant], error) {
-	p, b := principalOf(ctx), in.Body
-	sum := sha256.Sum256([]byte("bulkhead/grant-id\x00" + in.op()))
-	now := time.Now()
-	g := command.AccessGrant{
-		ID: "grant_" + hex.EncodeToString(sum[:10]), Tenant: bulkhead.TenantID(in.Tenant), Grantee: b.To, Scope: "logs",
-		Envs: b.Envs, Reason: b.Reason, By: byline(p), ExpiresAt: now.Add(time.Duration(b.ExpiresIn) * time.Second).UnixMilli(),
-	}
-	if _, err := a.cfg.Cluster.ProposeID(ctx, in.op(), &command.GrantAccess{Grant: g}); err != nil {
-		return nil, a.fail("create grant", err)
-	}
-	made, ok := a.grant(g.Tenant, g.ID)
-	if !ok {
-		return nil, a.fail("create grant", fmt.Errorf("grant %s is not in the state that has just taken it", g.ID))
-	}
-	noteAfter(ctx, grantOf(made, now))
-	return answer(grantOf(made, now)), nil
-}
-
-func (a *API) listGrants(_ context.Context, in *ofTenantInput) (*reply[wire.Grants], error) {
-	out := answer(wire.Grants{Grants: []wire.Grant{}})
-	now := time.Now()
-	for _, g := range a.cfg.Cluster.State().View().Grants(bulkhead.TenantID(in.Tenant)) {
-		out.Body.Grants = append(out.Body.Grants, grantOf(g, now))
-	}
-	slices.SortStableFunc(out.Body.Grants, func(x, y wire.Grant) int { return y.CreatedAt.Compare(x.CreatedAt) })
-	return out, nil
-}
-
-func (a *API) aboutGrant(ctx context.Context, in *endGrantInput) (subject, error) {
-	m, err := a.ofTenant(in.Tenant)
+func (h *grantHandlers) describeRevoke(ctx context.Context, in *revokeGrantInput) (authz.Resource, error) {
+	resource, err := h.tenantResource(in.Tenant)
 	if err != nil {
-		return m, err
+		return resource, err
 	}
-	m.object = "grant " + in.ID
-	g, ok := a.grant(bulkhead.TenantID(in.Tenant), in.ID)
-	if !ok && principalOf(ctx).CanSee(bulkhead.TenantID(in.Tenant)) {
-		return m, coded(http.StatusNotFound, "grant_not_found", fmt.Sprintf("there is no grant %.64q", in.ID))
+	resource.Object = "grant " + in.ID
+
+	tenant := bulkhead.TenantID(in.Tenant)
+	if grant, ok := h.findGrant(tenant, in.ID); ok {
+		resource.Before = toWireGrant(&grant, time.Now())
+	} else if authz.CallerFrom(ctx).Principal.CanSee(tenant) { // This error would reveal that the tenant exists.
+		err = problem.New(http.StatusNotFound, bulkhead.CodeGrantNotFound, fmt.Sprintf("there is no grant %.64q", in.ID))
 	}
-	if ok {
-		m.before = grantOf(g, time.Now())
-	}
-	return m, nil
+	return resource, err
 }
 
-func (a *API) revokeGrant(ctx context.Context, in *endGrantInput) (*struct{}, error) {
-	_, err := a.cfg.Cluster.ProposeID(ctx, in.op(), &command.RevokeAccess{ID: in.ID, Tenant: bulkhead.TenantID(in.Tenant)})
-	if err != nil {
-		return nil, a.fail("revoke grant", err)
-	}
-	return nil, a.await(ctx, "revoke grant", []bulkhead.TenantID{bulkhead.TenantID(in.Tenant)})
+func (h *grantHandlers) revokeGrant(ctx context.Context, in *revokeGrantInput) (*noContent, error) {
+	tenant := bulkhead.TenantID(in.Tenant)
+	_, err := h.propose(ctx, "revoke grant", in.commandID, &command.RevokeAccess{ID: in.ID, Tenant: tenant}, tenant)
+	return nil, err
 }
 
-func (a *API) grant(tenant bulkhead.TenantID, id string) (command.AccessGrant, bool) {
-	for _, g := range a.cfg.Cluster.State().View().Grants(tenant) {
-		if g.ID == id {
-			return g, true
+func (h *grantHandlers) findGrant(tenant bulkhead.TenantID, id string) (command.AccessGrant, bool) {
+	for _, grant := range h.view().Grants(tenant) {
+		if grant.ID == id {
+			return grant, true
 		}
 	}
 	return command.AccessGrant{}, false
 }
 
-// liveGrant returns the id of an unexpired grant that lets grantee read the tenant's
-// log of env. With env "", only grants for all environments count.
-func (a *API) liveGrant(tenant bulkhead.TenantID, grantee, env string) (id string, ok bool) {
-	if grantee == "" {
-		return "", false
-	}
-	now := time.Now().UnixMilli()
-	for _, g := range a.cfg.Cluster.State().View().Grants(tenant) {
-		if g.Grantee == grantee && g.Scope == "logs" && g.ExpiresAt > now && (len(g.Envs) == 0 || slices.Contains(g.Envs, env)) {
-			return g.ID, true
-		}
-	}
-	return "", false
-}
-
-func grantOf(g command.AccessGrant, now time.Time) wire.Grant {
+func toWireGrant(grant *command.AccessGrant, now time.Time) wire.Grant {
 	return wire.Grant{
-		ID: g.ID, Tenant: g.Tenant, To: g.Grantee, Scope: g.Scope, Envs: g.Envs, Reason: g.Reason, By: g.By,
-		CreatedAt: timeOf(g.CreatedAt), ExpiresAt: timeOf(g.ExpiresAt), Live: g.ExpiresAt > now.UnixMilli(),
+		ID:        grant.ID,
+		Tenant:    grant.Tenant,
+		To:        grant.Grantee,
+		Scope:     grant.Scope,
+		Envs:      grant.Envs,
+		Reason:    grant.Reason,
+		By:        grant.By,
+		CreatedAt: timeFromMillis(grant.CreatedAt),
+		ExpiresAt: timeFromMillis(grant.ExpiresAt),
+		Live:      grant.ExpiresAt > now.UnixMilli(),
 	}
 }

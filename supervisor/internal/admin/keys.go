@@ -2,7 +2,6 @@ package admin
 
 import (
 	"context"
-	"crypto/sha256"
 	"encoding/hex"
 	"fmt"
 	"net/http"
@@ -12,14 +11,49 @@ import (
 	"github.com/bulkhead-ai/bulkhead"
 	"github.com/bulkhead-ai/bulkhead/cluster/command"
 	"github.com/bulkhead-ai/bulkhead/configs/manifest"
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/authz"
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/problem"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/wire"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/secrets/apikey"
 	"go.uber.org/zap"
 )
 
-// defaultOverlap is how long a rotated key stays valid by default. It leaves time for a
-// rollout.
+// defaultOverlap is how long a rotated key stays valid by default, which leaves time to roll out its
+// successor.
 const defaultOverlap = 24 * time.Hour
+
+// keyIDPrefix starts the ID of every API key.
+const keyIDPrefix = "key_"
+
+// keyHandlers serves the operations on API keys.
+type keyHandlers struct {
+	*base
+	usage        Usage
+	invalidLinks invalidLinkThrottle
+}
+
+func (h *keyHandlers) register(api *API) {
+	handle(api, post("create-key", "/keys", "Create a key; the key or its link is shown only in this response").withStatusCreated(),
+		h.describeCreate, h.createKey)
+	handle(api, post("rotate-key", "/keys/{id}/rotate", "Create a successor with the same scopes; both keys overlap").withStatusCreated(),
+		h.describeRotate, h.rotateKey)
+	handle(api, post("revoke-key", "/keys/{id}/revoke", "Revoke a key permanently on all nodes"),
+		h.describeKey, h.revokeKey)
+	handle(api, post("suspend-key", "/keys/{id}/suspend", "Reject a key on all nodes until it is resumed"),
+		h.describeKey, h.suspendKey)
+	handle(api, post("resume-key", "/keys/{id}/resume", "Accept a suspended key again"),
+		h.describeKey, h.resumeKey)
+	handle(api, post("revoke-keys", "/keys/revoke", "Revoke all keys of a user or a service account on all nodes"),
+		h.describeRevokeKeys, h.revokeKeys)
+	handle(api, post("unwrap-key", "/unwrap", "Exchange the token of a one-time link for its key; needs no other credential"),
+		h.describeUnwrap, h.unwrapKey)
+	handle(api, post("pass-launch", "/launches", "Record that a project passed the launch check, which allows long-lived keys"),
+		h.describeLaunch, h.recordLaunchCheck)
+	handle(api, get("list-keys", "/keys", "List keys"),
+		h.describeList("keys"), h.listKeys)
+	handle(api, get("key-rotations", "/keys/rotations", "List rotated keys that are still valid, and whether they are in use"),
+		h.describeList("keys"), h.listRotations)
+}
 
 type keyInput struct {
 	WriteInput
@@ -32,227 +66,247 @@ type rotateKeyInput struct {
 	Body *wire.RotateKey
 }
 
-func (a *API) keyRoutes() {
-	create := operation("create-key", http.MethodPost, "/keys", "Create a key; the answer is the only time that it, or the link to it, is shown")
-	create.DefaultStatus = http.StatusCreated
-	guarded(a, create, a.aboutCreate, a.createKey)
-	rotate := operation("rotate-key", http.MethodPost, "/keys/{id}/rotate", "Create a successor with the same scopes; both keys are valid for a while")
-	rotate.DefaultStatus = http.StatusCreated
-	guarded(a, rotate, func(_ context.Context, in *rotateKeyInput) (subject, error) { return a.aboutKey(&in.WriteInput, in.ID) }, a.rotateKey)
-	guarded(a, operation("revoke-key", http.MethodPost, "/keys/{id}/revoke", "End a key for ever; it is refused everywhere when this answers"),
-		func(_ context.Context, in *keyInput) (subject, error) { return a.aboutKey(&in.WriteInput, in.ID) }, a.revokeKey)
-	guarded(a, operation("suspend-key", http.MethodPost, "/keys/{id}/suspend", "Refuse a key until it is resumed; it is refused everywhere when this answers"),
-		func(_ context.Context, in *keyInput) (subject, error) { return a.aboutKey(&in.WriteInput, in.ID) }, a.suspendKey(true))
-	guarded(a, operation("resume-key", http.MethodPost, "/keys/{id}/resume", "Accept a suspended key again"),
-		func(_ context.Context, in *keyInput) (subject, error) { return a.aboutKey(&in.WriteInput, in.ID) }, a.suspendKey(false))
-	guarded(a, operation("revoke-keys", http.MethodPost, "/keys/revoke", "End all keys of a person or a service account; they are refused everywhere when this answers"),
-		a.aboutRevokeKeys, a.revokeKeys)
-	guarded(a, operation("pass-launch", http.MethodPost, "/launches", "Note that a project has passed the launch check; its environments with `launch: required` take lasting keys from then on"),
-		func(_ context.Context, in *bodyInput[wire.Launch]) (subject, error) {
-			m, err := a.ofTenant(string(in.Body.Tenant))
-			m.object = "Project " + string(in.Body.Tenant) + "/" + in.Body.Project
-			return m, err
-		},
-		func(ctx context.Context, in *bodyInput[wire.Launch]) (*struct{}, error) {
-			_, err := a.propose(ctx, "pass launch", in.op(), &command.RecordLaunchCheck{Tenant: in.Body.Tenant, Project: in.Body.Project})
-			return nil, err
-		})
-	guarded(a, operation("list-keys", http.MethodGet, "/keys", "List keys"), a.aboutKeys("list-keys"), a.listKeys)
-	guarded(a, operation("key-rotations", http.MethodGet, "/keys/rotations", "List old keys that are still valid beside their successors, and whether they are used"),
-		a.aboutKeys("key-rotations"), a.keyRotations)
-	guarded(a, operation("unwrap-key", http.MethodPost, "/unwrap", "Spend the token of a link and get its key; no other credential is needed"), a.aboutUnwrap(), a.unwrapKey)
-	a.orphanRoutes()
+func (h *keyHandlers) describeKey(_ context.Context, in *keyInput) (authz.Resource, error) {
+	return h.keyResource(in.ID)
 }
 
-// aboutCreate returns the subject of a new key. It fixes the write's idempotency key
-// first: the key's id is derived from it and is recorded before the key exists.
-func (a *API) aboutCreate(ctx context.Context, in *bodyInput[wire.CreateKey]) (subject, error) {
-	in.fix()
-	b := in.Body
-	b.Hash = "" // a key that a person chose could be guessed from it
-	m := subject{tenants: []bulkhead.TenantID{b.Tenant}, env: b.Env, object: "Key " + string(keyID(in.op())), after: &b}
-	if b.Personal {
-		m.owner = ownerOf(principalOf(ctx), &b)
-	}
-	return m, a.knownTenant(b.Tenant)
+func (h *keyHandlers) describeRotate(_ context.Context, in *rotateKeyInput) (authz.Resource, error) {
+	return h.keyResource(in.ID)
 }
 
-// aboutKey returns the subject of a request about one key. A missing key and one that
-// the caller may not see get the same answer.
-func (a *API) aboutKey(w *WriteInput, id string) (subject, error) {
-	w.fix()
-	if !strings.HasPrefix(id, "key_") {
-		// The id may be a key, pasted by mistake: it must appear in no answer and no event.
-		return subject{object: "Key"}, coded(http.StatusNotFound, "key_not_found", "that is no id of a key; ids begin with key_")
+// keyResource returns the resource of a request that acts on one key. A missing key and a key that the
+// caller may not see get the same response.
+func (h *keyHandlers) keyResource(id string) (authz.Resource, error) {
+	if !strings.HasPrefix(id, keyIDPrefix) {
+		// The value may be a secret key that was pasted by mistake, so it is neither echoed nor recorded.
+		return authz.Resource{Object: "Key"}, problem.New(http.StatusNotFound, bulkhead.CodeKeyNotFound,
+			"that is not a key ID; key IDs start with "+keyIDPrefix)
 	}
-	missing := noKey(id)
-	v := a.cfg.Cluster.State().View()
-	k, ok := v.Key(bulkhead.KeyID(id))
+
+	resource := authz.Resource{Object: "Key " + id, NotFound: keyNotFound(id)}
+	view := h.view()
+	key, ok := view.Key(bulkhead.KeyID(id))
 	if !ok {
-		return subject{object: "Key " + id}, missing
+		return resource, resource.NotFound
 	}
-	m := subject{
-		tenants: []bulkhead.TenantID{k.Tenant}, env: k.Env, object: "Key " + id,
-		before: keyOf(v, &k), missing: missing,
+
+	resource.Tenants = []bulkhead.TenantID{key.Tenant}
+	resource.Env = key.Env
+	resource.Before = toWireKey(view, &key)
+	if key.Personal {
+		resource.Owner = key.Owner
 	}
-	if k.Personal {
-		m.owner = k.Owner
-	}
-	return m, nil
+	return resource, nil
 }
 
-func noKey(id string) error {
-	return coded(http.StatusNotFound, "key_not_found", fmt.Sprintf("there is no key %.64q", id))
+func keyNotFound(id string) error {
+	return problem.New(http.StatusNotFound, bulkhead.CodeKeyNotFound, fmt.Sprintf("there is no key %.64q", id))
 }
 
-func (a *API) createKey(ctx context.Context, in *bodyInput[wire.CreateKey]) (*reply[wire.KeyCreated], error) {
-	k, err := wanted(a.cfg.Cluster.State().View(), principalOf(ctx), &in.Body, time.Now())
+func (h *keyHandlers) describeCreate(ctx context.Context, in *bodyInput[wire.CreateKey]) (authz.Resource, error) {
+	audited := in.Body
+	audited.Hash = "" // An imported key may be weak enough to be guessed from its hash.
+
+	resource := authz.Resource{
+		Tenants: []bulkhead.TenantID{in.Body.Tenant},
+		Env:     in.Body.Env,
+		Object:  "Key " + string(deriveKeyID(in.commandID)),
+		After:   &audited,
+	}
+	if in.Body.Personal {
+		resource.Owner = newKeyOwner(authz.CallerFrom(ctx).Principal, &in.Body)
+	}
+	return resource, h.requireTenant(in.Body.Tenant)
+}
+
+func (h *keyHandlers) createKey(ctx context.Context, in *bodyInput[wire.CreateKey]) (*response[wire.KeyCreated], error) {
+	req := &in.Body
+	key, err := buildKey(h.view(), authz.CallerFrom(ctx).Principal, req, time.Now())
 	if err != nil {
 		return nil, err
 	}
-	secret, err := a.name(in.op(), &k)
+	secret, err := h.generateSecret(in.commandID, &key)
 	if err != nil {
 		return nil, err
 	}
-	if in.Body.Hash != "" {
-		if k.Hash, err = hex.DecodeString(in.Body.Hash); err != nil || in.Body.WrapSeconds != 0 {
-			return nil, invalid("hash", "is not 64 hexadecimal digits, or there is a link to be made: a key that is not known cannot be handed over")
+
+	if req.Hash != "" {
+		if req.WrapSeconds != 0 {
+			return nil, problem.InvalidParam("hash", "cannot be combined with a link, because the gateway never sees an imported key")
 		}
-		secret, k.Display, k.Imported = "", in.Body.Display, true
+		key.Hash, err = hex.DecodeString(req.Hash)
+		if err != nil {
+			return nil, problem.InvalidParam("hash", "is not 64 hexadecimal digits")
+		}
+		key.Display = req.Display
+		key.Imported = true
+		secret = ""
 	}
-	if err := a.hasten(ctx, "create key", in.op(), &command.CreateKey{Key: k}, k.Tenant); err != nil {
+
+	if err := h.proposeBestEffort(ctx, "create key", in.commandID, &command.CreateKey{Key: key}, key.Tenant); err != nil {
 		return nil, err
 	}
-	return a.handOver(ctx, in.op(), &k, secret, in.Body.WrapSeconds)
+	return h.deliverKey(ctx, in.commandID, &key, secret, req.WrapSeconds)
 }
 
-// keyID derives a key's id from the command id of the write that creates it. A repeated
-// write therefore finds the key and is refused with its id. So a key whose secret was
-// lost on the way to the client can be revoked.
-func keyID(op string) bulkhead.KeyID {
-	sum := sha256.Sum256([]byte("bulkhead/key-id\x00" + op))
-	return bulkhead.KeyID("key_" + hex.EncodeToString(sum[:10]))
+// deriveKeyID returns the ID of the key that the write with commandID creates. A repeated write therefore
+// finds the existing key and fails with its ID, so that the client can revoke a key whose secret it never
+// received.
+func deriveKeyID(commandID string) bulkhead.KeyID {
+	return bulkhead.KeyID(keyIDPrefix + hashID(10, "bulkhead/key-id", commandID))
 }
 
-// partOp returns the command id of one part of a write that consists of several
-// commands.
-func partOp(op, part string) string {
-	sum := sha256.Sum256([]byte("bulkhead/part\x00" + op + "\x00" + part))
-	return "admin-" + hex.EncodeToString(sum[:16])
-}
-
-// name generates a secret for k and sets k's id, hash and display form. It fails if the
-// write op has created its key already.
-func (a *API) name(op string, k *command.Key) (secret string, err error) {
-	k.ID = keyID(op)
-	if _, ok := a.cfg.Cluster.State().View().Key(k.ID); ok {
-		return "", coded(http.StatusConflict, "key_exists",
-			fmt.Sprintf("this write was made already: it created %s, whose key was shown then; revoke it and create another", k.ID))
+// generateSecret returns a new secret and sets the ID, hash and display form of key. It fails if the write
+// with commandID has already created its key.
+func (h *keyHandlers) generateSecret(commandID string, key *command.Key) (string, error) {
+	key.ID = deriveKeyID(commandID)
+	if _, exists := h.view().Key(key.ID); exists {
+		return "", problem.New(http.StatusConflict, bulkhead.CodeKeyExists,
+			fmt.Sprintf("this request already created %s, and its secret cannot be shown again; revoke it and create another", key.ID))
 	}
+
 	secret, hash := apikey.NewKey()
-	k.Hash, k.Display = hash[:], apikey.Display(secret)
+	key.Hash = hash[:]
+	key.Display = apikey.Display(secret)
 	return secret, nil
 }
 
-// rotateKey creates a successor of a key. The successor gets the same lifetime, limited
-// by what policies allow today.
-func (a *API) rotateKey(ctx context.Context, in *rotateKeyInput) (*reply[wire.KeyCreated], error) {
-	body := wire.RotateKey{}
+// rotateKey creates a successor of a key. The successor gets the same lifetime, limited by the current
+// policies.
+func (h *keyHandlers) rotateKey(ctx context.Context, in *rotateKeyInput) (*response[wire.KeyCreated], error) {
+	var req wire.RotateKey
 	if in.Body != nil {
-		body = *in.Body
+		req = *in.Body
 	}
-	v, now := a.cfg.Cluster.State().View(), time.Now()
-	old, ok := v.Key(bulkhead.KeyID(in.ID))
+	principal := authz.CallerFrom(ctx).Principal
+	view := h.view()
+	now := time.Now()
+
+	old, ok := view.Key(bulkhead.KeyID(in.ID))
 	if !ok {
-		return nil, noKey(in.ID)
+		return nil, keyNotFound(in.ID)
 	}
-	if err := mayRotate(principalOf(ctx), &old); err != nil {
-		return nil, err
+	if old.Personal && isAnotherUser(principal, old.Owner) {
+		return nil, problem.New(http.StatusForbidden, bulkhead.CodePermissionDenied, "only its owner may rotate a personal key")
 	}
-	k := old
-	k.Successor, k.CreatedBy, k.Imported = "", principalOf(ctx).Name(), false
-	if body.Owner != "" {
-		if k.Owner = body.Owner; k.Personal || !manifest.ValidOwner(k.Owner) {
-			return nil, invalid("owner", "is no e-mail address, or the key is a person's own")
+
+	successor := old
+	successor.Successor = ""
+	successor.CreatedBy = principal.Name()
+	successor.Imported = false
+	if req.Owner != "" {
+		if old.Personal || !manifest.ValidOwner(req.Owner) {
+			return nil, problem.InvalidParam("owner", "must be an email address, and cannot be changed for a personal key")
 		}
+		successor.Owner = req.Owner
 	}
-	life, err := successorLife(settingsOf(v, old.Tenant, old.Project, old.Env), &old)
+
+	lifetime, err := successorLifetime(effectiveSettings(view, old.Tenant, old.Project, old.Env), &old)
 	if err != nil {
 		return nil, err
 	}
-	if k.ExpiresAt = 0; life > 0 {
-		k.ExpiresAt = now.Add(life).UnixMilli()
+	successor.ExpiresAt = 0
+	if lifetime > 0 {
+		successor.ExpiresAt = now.Add(lifetime).UnixMilli()
 	}
-	secret, err := a.name(in.op(), &k)
+
+	secret, err := h.generateSecret(in.commandID, &successor)
 	if err != nil {
 		return nil, err
 	}
-	cmd := &command.RotateKey{Old: old.ID, Key: k, OldExpiresAt: oldEnd(now, body.OverlapSeconds).UnixMilli()}
-	if err := a.hasten(ctx, "rotate key", in.op(), cmd, k.Tenant); err != nil {
+	cmd := &command.RotateKey{Old: old.ID, Key: successor, OldExpiresAt: overlapEnd(now, req.OverlapSeconds).UnixMilli()}
+	if err := h.proposeBestEffort(ctx, "rotate key", in.commandID, cmd, successor.Tenant); err != nil {
 		return nil, err
 	}
-	return a.handOver(ctx, in.op(), &k, secret, body.WrapSeconds)
+	return h.deliverKey(ctx, in.commandID, &successor, secret, req.WrapSeconds)
 }
 
-// oldEnd returns when the old key of a rotation expires. overlap is in seconds; nil =
-// defaultOverlap. With 0 the end is a minute ago, so that the key is invalid at once,
-// even on nodes whose clocks are behind.
-func oldEnd(now time.Time, overlap *int64) time.Time {
+// overlapEnd returns when the old key of a rotation expires. Without an overlap that is a minute ago, so
+// that the key is invalid immediately even on nodes whose clocks are behind.
+func overlapEnd(now time.Time, overlapSeconds *int64) time.Time {
 	switch {
-	case overlap == nil:
+	case overlapSeconds == nil:
 		return now.Add(defaultOverlap)
-	case *overlap == 0:
+	case *overlapSeconds == 0:
 		return now.Add(-time.Minute)
 	}
-	return now.Add(time.Duration(*overlap) * time.Second)
+	return now.Add(time.Duration(*overlapSeconds) * time.Second)
 }
 
-func (a *API) revokeKey(ctx context.Context, in *keyInput) (*reply[wire.Key], error) {
-	return a.changeKey(ctx, in, "revoke key", &command.RevokeKey{ID: bulkhead.KeyID(in.ID)})
-}
+// deliverKey returns the response with a new key's secret or, if wrapSeconds is not 0, with a one-time link
+// to it. If the link cannot be stored, the secret is lost, so deliverKey revokes the key.
+func (h *keyHandlers) deliverKey(
+	ctx context.Context, commandID string, key *command.Key, secret string, wrapSeconds int64,
+) (*response[wire.KeyCreated], error) {
+	view := h.view()
+	if stored, ok := view.Key(key.ID); ok {
+		key = &stored // The state machine has filled in defaults.
+	}
+	authz.CallerFrom(ctx).SetAuditAfter(toWireKey(view, key))
 
-func (a *API) suspendKey(suspended bool) func(context.Context, *keyInput) (*reply[wire.Key], error) {
-	return func(ctx context.Context, in *keyInput) (*reply[wire.Key], error) {
-		k, _ := a.cfg.Cluster.State().View().Key(bulkhead.KeyID(in.ID))
-		return a.changeKey(ctx, in, "suspend or resume key", &command.SetSuspended{Tenant: k.Tenant, Key: k.ID, Suspended: suspended})
-	}
-}
-
-// changeKey returns the key as it is when every node acts on the change.
-func (a *API) changeKey(ctx context.Context, in *keyInput, what string, cmd command.Command) (*reply[wire.Key], error) {
-	if _, err := a.propose(ctx, what, in.op(), cmd); err != nil {
-		return nil, err
-	}
-	v := a.cfg.Cluster.State().View()
-	k, _ := v.Key(bulkhead.KeyID(in.ID))
-	if err := a.await(ctx, what, []bulkhead.TenantID{k.Tenant}); err != nil {
-		return nil, err
-	}
-	shown := keyOf(v, &k)
-	noteAfter(ctx, shown)
-	return answer(shown), nil
-}
-
-// handOver returns the response with the new key, or with a link to it if wrapSeconds
-// is not 0. If the link cannot be stored, it revokes the key, since nobody has it.
-func (a *API) handOver(ctx context.Context, op string, k *command.Key, secret string, wrapSeconds int64) (*reply[wire.KeyCreated], error) {
-	v := a.cfg.Cluster.State().View()
-	if made, ok := v.Key(k.ID); ok {
-		k = &made // with what the state machine filled in
-	}
-	noteAfter(ctx, keyOf(v, k))
-	out := answer(wire.KeyCreated{ID: k.ID, Key: secret, KeyExpiresAt: timeOf(k.ExpiresAt)})
+	out := wire.KeyCreated{ID: key.ID, KeyExpiresAt: timeFromMillis(key.ExpiresAt)}
 	if wrapSeconds == 0 {
-		return out, nil
+		out.Key = secret
+		return respond(out), nil
 	}
-	link, err := a.wrap(ctx, op, k, secret, time.Duration(wrapSeconds)*time.Second)
-	if err == nil {
-		out.Body.Key = ""
-		out.Body.LinkToken, out.Body.Link, out.Body.ExpiresAt = link.Token(), linkPath+"#"+link.Token(), time.Now().Add(time.Duration(wrapSeconds)*time.Second).UTC().Truncate(time.Millisecond)
-		return out, nil
+
+	out.ExpiresAt = time.Now().Add(time.Duration(wrapSeconds) * time.Second).UTC().Truncate(time.Millisecond)
+	token, err := h.createLink(ctx, commandID, key, secret, out.ExpiresAt)
+	if err != nil {
+		h.revokeUndeliveredKey(context.WithoutCancel(ctx), commandID, key)
+		return nil, h.toProblem("wrap key", err)
 	}
-	if _, failed := a.propose(context.WithoutCancel(ctx), "revoke unwrapped key", partOp(op, "give up"), &command.RevokeKey{ID: k.ID}, k.Tenant); failed != nil {
-		a.cfg.Log.Error("a key that nobody has is not revoked", zap.String("key", string(k.ID)), zap.Error(failed))
+	out.LinkToken = token
+	out.Link = linkPath + "#" + token
+	return respond(out), nil
+}
+
+// revokeUndeliveredKey revokes a key whose secret will never reach the client. It only logs a failure.
+func (h *keyHandlers) revokeUndeliveredKey(ctx context.Context, commandID string, key *command.Key) {
+	_, err := h.propose(ctx, "revoke undelivered key", subcommandID(commandID, "revoke"), &command.RevokeKey{ID: key.ID}, key.Tenant)
+	if err != nil {
+		h.log.Error("an undelivered key could not be revoked", zap.String("key", string(key.ID)), zap.Error(err))
 	}
-	return nil, a.fail("wrap key", err)
+}
+
+func (h *keyHandlers) revokeKey(ctx context.Context, in *keyInput) (*response[wire.Key], error) {
+	return h.updateKey(ctx, in, "revoke key", &command.RevokeKey{ID: bulkhead.KeyID(in.ID)})
+}
+
+func (h *keyHandlers) suspendKey(ctx context.Context, in *keyInput) (*response[wire.Key], error) {
+	key, _ := h.view().Key(bulkhead.KeyID(in.ID))
+	return h.updateKey(ctx, in, "suspend key", &command.SetSuspended{Tenant: key.Tenant, Key: key.ID, Suspended: true})
+}
+
+func (h *keyHandlers) resumeKey(ctx context.Context, in *keyInput) (*response[wire.Key], error) {
+	key, _ := h.view().Key(bulkhead.KeyID(in.ID))
+	return h.updateKey(ctx, in, "resume key", &command.SetSuspended{Tenant: key.Tenant, Key: key.ID, Suspended: false})
+}
+
+// updateKey commits cmd, waits until every node enforces it, and returns the updated key.
+func (h *keyHandlers) updateKey(ctx context.Context, in *keyInput, action string, cmd command.Command) (*response[wire.Key], error) {
+	if _, err := h.commit(ctx, action, in.commandID, cmd); err != nil {
+		return nil, err
+	}
+	view := h.view()
+	key, _ := view.Key(bulkhead.KeyID(in.ID))
+	if err := h.awaitEnforced(ctx, action, key.Tenant); err != nil {
+		return nil, err
+	}
+
+	out := toWireKey(view, &key)
+	authz.CallerFrom(ctx).SetAuditAfter(out)
+	return respond(out), nil
+}
+
+func (h *keyHandlers) describeLaunch(_ context.Context, in *bodyInput[wire.Launch]) (authz.Resource, error) {
+	resource, err := h.tenantResource(string(in.Body.Tenant))
+	resource.Object = "Project " + string(in.Body.Tenant) + "/" + in.Body.Project
+	return resource, err
+}
+
+func (h *keyHandlers) recordLaunchCheck(ctx context.Context, in *bodyInput[wire.Launch]) (*noContent, error) {
+	cmd := &command.RecordLaunchCheck{Tenant: in.Body.Tenant, Project: in.Body.Project}
+	_, err := h.commit(ctx, "record launch check", in.commandID, cmd)
+	return nil, err
 }

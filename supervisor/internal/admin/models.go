@@ -2,53 +2,113 @@ package admin
 
 import (
 	"context"
-	"net/http"
+	"path"
 
 	"github.com/bulkhead-ai/bulkhead"
+	"github.com/bulkhead-ai/bulkhead/configs/manifest"
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/authz"
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/problem"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/wire"
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/workload/weights"
 	"github.com/danielgtaylor/huma/v2"
 )
 
-// Models tells how the hosted models of a tenant are.
+// Models reports the status of hosted models.
 type Models interface {
-	// Models asks the node that runs the tenant. The result has the output of the servers of
-	// the model output, if that is not empty.
-	Models(ctx context.Context, tenant bulkhead.TenantID, output string) (wire.HostedModels, error)
+	// Models queries the node that runs the tenant. If outputOf names a model, the result includes the
+	// recent output of that model's servers.
+	Models(ctx context.Context, tenant bulkhead.TenantID, outputOf string) (wire.HostedModels, error)
 }
 
-type modelsInput struct {
+// modelHandlers serves the operations on hosted models and their weights.
+type modelHandlers struct {
+	*base
+	models  Models
+	weights BlobStore
+}
+
+func (h *modelHandlers) register(api *API) {
+	handle(api, get("list-models", "/models", "Show the status of a tenant's hosted models"),
+		h.describeModels, h.listModels)
+	// An engine may print prompts, so package access treats the output like the request log.
+	handle(api, get("model-output", "/models/{model}/output", "Show the recent output of a hosted model's servers"),
+		h.describeOutput, h.showOutput)
+
+	// This only stores a file. The Weights object that refers to it is applied like any other object.
+	upload := put("upload-weights", "/weights/{name}/files/{sha256}", "Upload a file of a model, unless this node has it already")
+	handle(api, upload.withBinaryRequest("The file."),
+		h.describeUpload, h.uploadWeights)
+}
+
+type listModelsInput struct {
 	Tenant string `query:"tenant" required:"true" maxLength:"63"`
 }
 
-type outputInput struct {
+func (h *modelHandlers) describeModels(_ context.Context, in *listModelsInput) (authz.Resource, error) {
+	return h.tenantResource(in.Tenant)
+}
+
+func (h *modelHandlers) listModels(ctx context.Context, in *listModelsInput) (*response[wire.HostedModels], error) {
+	return h.queryModels(ctx, in.Tenant, "")
+}
+
+type modelOutputInput struct {
 	Model  string `path:"model" maxLength:"63"`
 	Tenant string `query:"tenant" required:"true" maxLength:"63"`
 }
 
-func (a *API) modelRoutes() {
-	guarded(a, operation("list-models", http.MethodGet, "/models", "Say how the hosted models of a tenant are"),
-		func(_ context.Context, in *modelsInput) (subject, error) { return a.ofTenant(in.Tenant) },
-		func(ctx context.Context, in *modelsInput) (*reply[wire.HostedModels], error) {
-			return a.models(ctx, in.Tenant, "")
-		})
-	guarded(a, operation("model-output", http.MethodGet, "/models/{model}/output", "Show what the servers of a hosted model have printed"),
-		func(_ context.Context, in *outputInput) (subject, error) {
-			m, err := a.ofTenant(in.Tenant)
-			m.object, m.content = "output of the model "+in.Model, true // an engine may print prompts
-			return m, err
-		},
-		func(ctx context.Context, in *outputInput) (*reply[wire.HostedModels], error) {
-			return a.models(ctx, in.Tenant, in.Model)
-		})
+func (h *modelHandlers) describeOutput(_ context.Context, in *modelOutputInput) (authz.Resource, error) {
+	resource, err := h.tenantResource(in.Tenant)
+	resource.Object = "output of the model " + in.Model
+	return resource, err
 }
 
-func (a *API) models(ctx context.Context, tenant, output string) (*reply[wire.HostedModels], error) {
-	if a.cfg.Models == nil {
+func (h *modelHandlers) showOutput(ctx context.Context, in *modelOutputInput) (*response[wire.HostedModels], error) {
+	return h.queryModels(ctx, in.Tenant, in.Model)
+}
+
+func (h *modelHandlers) queryModels(ctx context.Context, tenant, outputOf string) (*response[wire.HostedModels], error) {
+	if h.models == nil {
 		return nil, huma.Error501NotImplemented("this node hosts no models")
 	}
-	out, err := a.cfg.Models.Models(ctx, bulkhead.TenantID(tenant), output)
+	models, err := h.models.Models(ctx, bulkhead.TenantID(tenant), outputOf)
 	if err != nil {
-		return nil, a.fail("ask for hosted models", err)
+		return nil, h.toProblem("query hosted models", err)
 	}
-	return answer(out), nil
+	return respond(models), nil
+}
+
+type uploadWeightsInput struct {
+	Upload
+	Name   string `path:"name" maxLength:"63"`
+	SHA256 string `path:"sha256" pattern:"^[0-9a-f]{64}$"`
+	Tenant string `query:"tenant" maxLength:"63" doc:"The tenant that owns the weights. Default: they are available to all tenants."`
+	Size   int64  `query:"size" required:"true" minimum:"0" doc:"Size of the body in bytes."`
+}
+
+func (h *modelHandlers) describeUpload(_ context.Context, in *uploadWeightsInput) (resource authz.Resource, err error) {
+	if in.Tenant != "" {
+		resource, err = h.tenantResource(in.Tenant)
+	}
+	resource.Object = manifest.Ref{Kind: manifest.KindWeights, Tenant: bulkhead.TenantID(in.Tenant), Name: in.Name}.String()
+	resource.After = manifest.WeightFile{SHA256: in.SHA256, Size: in.Size}
+	return resource, err
+}
+
+// uploadWeights stores one file. If this node has it already, the handler responds without reading the body,
+// so a client that waits for 100 Continue need not send it.
+func (h *modelHandlers) uploadWeights(_ context.Context, in *uploadWeightsInput) (*noContent, error) {
+	owner := weights.Folder(bulkhead.TenantID(in.Tenant))
+	if existing, err := h.weights.Open(path.Join(owner, in.SHA256)); err == nil {
+		return nil, existing.Close()
+	}
+
+	digest, size, err := h.weights.Put(owner, in.Size, in.body)
+	if err != nil && size <= in.Size {
+		return nil, h.toProblem("store weights", err)
+	}
+	if digest != in.SHA256 || size != in.Size {
+		return nil, problem.InvalidParam("sha256", "does not match the body: the file was changed during the upload")
+	}
+	return nil, nil
 }

@@ -2,206 +2,185 @@ package admin
 
 import (
 	"context"
-	"crypto/subtle"
 	"fmt"
-	"net/http"
 	"slices"
-	"time"
-	_ "time/tzdata" // a node without zone files must not refuse what another accepts
 
 	"github.com/bulkhead-ai/bulkhead"
+	"github.com/bulkhead-ai/bulkhead/cluster/command"
+	"github.com/bulkhead-ai/bulkhead/cluster/state"
 	"github.com/bulkhead-ai/bulkhead/configs/manifest"
-	"github.com/bulkhead-ai/bulkhead/configs/providers"
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/authz"
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/problem"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/wire"
-	"github.com/bulkhead-ai/bulkhead/supervisor/internal/secrets/seal"
 )
 
-type selectInput struct {
-	Kind    string `query:"kind" json:"kind,omitempty" maxLength:"63" doc:"such as Tenant; default: all"`
-	Tenant  string `query:"tenant" json:"tenant,omitempty" maxLength:"63" doc:"only this tenant's objects, and the tenant"`
-	Project string `query:"project" json:"project,omitempty" maxLength:"63"`
-	Name    string `query:"name" json:"name,omitempty" maxLength:"256"`
+// Vault holds the key pair to which provider credentials are sealed.
+type Vault interface {
+	PublicKey() []byte
+	// Open decrypts sealed. It fails unless context is the value that was used for sealing.
+	Open(context string, sealed []byte) ([]byte, error)
 }
 
-func (a *API) objectRoutes() {
-	guarded(a, operation("list-objects", http.MethodGet, "/objects", "List desired state"),
-		func(ctx context.Context, in *selectInput) (subject, error) {
-			m := a.ofRows(ctx, "list-objects", in.Tenant)
-			m.object, m.after = "desired state", in
-			return m, nil
-		}, a.listObjects)
-	a.applyRoutes()
+// objectHandlers serves the operations that read and change the desired state.
+type objectHandlers struct {
+	*base
+	vault Vault
 }
 
-// listObjects returns the selected objects that the caller may see. A tenant's people
-// see only that tenant's objects, since objects of the platform reveal addresses and
-// prices of others.
-func (a *API) listObjects(ctx context.Context, in *selectInput) (*reply[wire.Objects], error) {
-	kind, err := parseKind(in.Kind)
+func (h *objectHandlers) register(api *API) {
+	apply := post("apply", "/apply", "Apply manifests atomically")
+	apply.MaxBodyBytes = 2 * state.MaxSize // The state machine's own size limit gives a clearer error.
+	handle(api, apply, h.describeApply, h.apply)
+
+	handle(api, get("list-objects", "/objects", "List objects of the desired state"),
+		describeObjects, h.listObjects)
+	handle(api, del("delete-object", "/objects", "Delete an object that no other object refers to"),
+		h.describeDelete, h.deleteObject)
+	handle(api, get("sealing-key", "/sealing-key", "Get the public key to which credentials are sealed"),
+		describePlatform[noInput]("sealing key"), h.getSealingKey)
+}
+
+func describeObjects(ctx context.Context, query *wire.ObjectsQuery) (authz.Resource, error) {
+	resource := listResource(ctx, query.Tenant, "desired state")
+	resource.After = query
+	return resource, nil
+}
+
+// listObjects returns the matching objects that the caller may see. Users of a tenant do not see the
+// platform's objects, which reveal addresses and prices that concern other tenants.
+func (h *objectHandlers) listObjects(ctx context.Context, query *wire.ObjectsQuery) (*response[wire.Objects], error) {
+	kind, err := parseKind(query.Kind)
 	if err != nil {
 		return nil, err
 	}
-	p, rule, v := principalOf(ctx), a.rules["list-objects"], a.cfg.Cluster.State().View()
-	out := answer(wire.Objects{Objects: []manifest.Object{}})
-	for _, o := range v.AllObjects() {
-		if !rule.AllowsRow(p, tenantOf(o.Ref), "", "") {
+
+	view := h.view()
+	objects := []manifest.Object{}
+	for _, object := range view.AllObjects() {
+		matches := matchesFilter(string(kind), object.Kind) &&
+			matchesFilter(query.Project, object.Project) &&
+			matchesFilter(query.Name, object.Name)
+		if !matches || !isListed(ctx, query.Tenant, authz.OwningTenant(object.Ref)) {
 			continue
 		}
-		ofTenant := in.Tenant == "" || string(o.Tenant) == in.Tenant || o.Kind == manifest.KindTenant && o.Name == in.Tenant
-		if ofTenant && (kind == "" || o.Kind == kind) && (in.Project == "" || o.Project == in.Project) && (in.Name == "" || o.Name == in.Name) {
-			_, meta, _ := v.Object(o.Ref)
-			o.Revision = meta.Generation
-			out.Body.Objects = append(out.Body.Objects, withoutSecrets(o))
-		}
+		_, meta, _ := view.Object(object.Ref)
+		object.Revision = meta.Generation
+		objects = append(objects, withoutSecrets(object))
 	}
-	manifest.Sort(out.Body.Objects)
-	return out, nil
+	manifest.Sort(objects)
+	return respond(wire.Objects{Objects: objects}), nil
 }
 
-// tenantOf returns the tenant to which an object belongs, empty for objects of the
-// platform. A Tenant object belongs to its own tenant.
-func tenantOf(ref manifest.Ref) bulkhead.TenantID {
-	if ref.Kind == manifest.KindTenant {
-		return bulkhead.TenantID(ref.Name)
-	}
-	return ref.Tenant
+type deleteObjectInput struct {
+	WriteInput
+	Kind    string `query:"kind" required:"true" maxLength:"63"`
+	Tenant  string `query:"tenant" maxLength:"63"`
+	Project string `query:"project" maxLength:"63"`
+	Name    string `query:"name" required:"true" maxLength:"256"`
 }
 
-func parseKind(s string) (manifest.Kind, error) {
-	if s == "" {
+func (in *deleteObjectInput) ref() (manifest.Ref, error) {
+	kind, err := parseKind(in.Kind)
+	return manifest.Ref{Kind: kind, Tenant: bulkhead.TenantID(in.Tenant), Project: in.Project, Name: in.Name}, err
+}
+
+func (h *objectHandlers) describeDelete(ctx context.Context, in *deleteObjectInput) (authz.Resource, error) {
+	ref, err := in.ref()
+	if err != nil {
+		return authz.Resource{}, err
+	}
+
+	refs := []manifest.Ref{ref}
+	resource := authz.Resource{Object: ref.String()}
+	resource.Tenants, resource.Platform = owningTenants(refs)
+	if err := checkWriteAccess(authz.CallerFrom(ctx), resource.Tenants, refs); err != nil {
+		return resource, err
+	}
+	if object, _, ok := h.view().Object(ref); ok {
+		resource.Before = withoutSecrets(object)
+	}
+	return resource, nil
+}
+
+func (h *objectHandlers) deleteObject(ctx context.Context, in *deleteObjectInput) (*noContent, error) {
+	ref, err := in.ref()
+	if err != nil {
+		return nil, err
+	}
+	refs := []manifest.Ref{ref}
+	_, err = h.propose(ctx, "delete "+string(ref.Kind), in.commandID, &command.Apply{Delete: refs}, affectedTenants(h.view(), refs)...)
+	return nil, err
+}
+
+func (h *objectHandlers) getSealingKey(context.Context, *noInput) (*response[wire.SealingKey], error) {
+	return respond(wire.SealingKey{PublicKey: h.vault.PublicKey()}), nil
+}
+
+// parseKind parses an optional query parameter that names a kind of object.
+func parseKind(name string) (manifest.Kind, error) {
+	if name == "" {
 		return "", nil
 	}
-	kind, ok := manifest.ParseKind(s)
+	kind, ok := manifest.ParseKind(name)
 	if !ok {
-		return "", invalid("kind", fmt.Sprintf("%.40q is not known", s))
+		return "", problem.InvalidParam("kind", fmt.Sprintf("%.40q is not known", name))
 	}
 	return kind, nil
 }
 
-// withoutSecrets returns o without the content of its credential. Not even the ciphertext may be
-// read.
-func withoutSecrets(o manifest.Object) manifest.Object {
-	if s, ok := o.Spec.(manifest.CredentialHolder); ok && s.Secret() != nil {
-		o.Spec = s.WithSecret(&manifest.Credential{})
+// withoutSecrets returns object with an empty credential in place of its real one. The API does not
+// return even the ciphertext.
+func withoutSecrets(object manifest.Object) manifest.Object {
+	if holder, ok := object.Spec.(manifest.CredentialHolder); ok && holder.Secret() != nil {
+		object.Spec = holder.WithSecret(&manifest.Credential{})
 	}
-	return o
+	return object
 }
 
-// reach returns the URL that an object may send its credential to, and whether that may be a
-// private address.
-func reach(s manifest.Spec) (url string, private bool) {
-	switch s := s.(type) {
-	case *manifest.Provider:
-		return providers.Effective(s).BaseURL, s.AllowPrivate
-	case *manifest.AlertRule:
-		return s.URL, s.AllowPrivate
-	}
-	return "", false
-}
-
-// keepCredentials keeps the stored ciphertext of each object in desired whose
-// credential has not changed. Sealing the same secret twice gives different bytes, but
-// applying a file twice must change nothing.
-//
-// An object without a credential keeps its stored one, since the output of 'get'
-// contains no credentials and must be valid input. It does not if its address changes:
-// the credential was not meant for the new one.
-func (a *API) keepCredentials(current, desired []manifest.Object) []manifest.Problem {
-	var problems []manifest.Problem
-	stored := map[manifest.Ref]manifest.CredentialHolder{}
-	for _, o := range current {
-		if s, ok := o.Spec.(manifest.CredentialHolder); ok && s.Secret() != nil {
-			stored[o.Ref] = s
-		}
-	}
-	for i, o := range desired {
-		s, ok := o.Spec.(manifest.CredentialHolder)
-		old := stored[o.Ref]
-		if !ok || s.Secret() == nil && old == nil {
-			continue
-		}
-		was, _ := reach(old)
-		is, _ := reach(s)
-		same := s.Secret() == nil && is == was
-		if s.Secret() != nil {
-			var sealed []byte
-			if old != nil {
-				sealed = old.Secret().Sealed
-			}
-			var err error
-			if same, err = a.sameSecret(o.Ref, sealed, s.Secret().Sealed); err != nil {
-				problems = append(problems, manifest.Problem{Ref: o.Ref, Field: "spec.credential", Reason: "does not open with this cluster's key"})
-				continue
-			}
-		}
-		if same {
-			desired[i].Spec = s.WithSecret(&manifest.Credential{Sealed: old.Secret().Sealed})
-		}
-	}
-	return problems
-}
-
-func (a *API) sameSecret(ref manifest.Ref, stored, sent []byte) (bool, error) {
-	if len(sent) == 0 {
-		return false, nil // manifest.Check reports that it is not sealed
-	}
-	binding := seal.CredentialContext(ref.Tenant, ref.SecretName())
-	b, err := a.cfg.Vault.Open(binding, sent)
-	if err != nil {
-		return false, fmt.Errorf("open credential of %s: %w", ref, err)
-	}
-	defer clear(b)
-	if len(stored) == 0 {
-		return false, nil
-	}
-	s, err := a.cfg.Vault.Open(binding, stored)
-	if err != nil {
-		return false, nil // the stored one was sealed to an earlier key: replace it
-	}
-	defer clear(s)
-	return subtle.ConstantTimeCompare(s, b) == 1, nil
-}
-
-// checkZones reports time zones that do not exist. manifest.Check cannot, since it must
-// not read the time zone database.
-func checkZones(objects []manifest.Object) []manifest.Problem {
-	var problems []manifest.Problem
-	for _, o := range objects {
-		if t, ok := o.Spec.(*manifest.Tenant); ok && t.TimeZone != "" {
-			if _, err := time.LoadLocation(t.TimeZone); err != nil {
-				problems = append(problems, manifest.Problem{Ref: o.Ref, Field: "spec.time_zone", Reason: fmt.Sprintf("there is no time zone %.64q", t.TimeZone)})
-			}
-		}
-	}
-	return problems
-}
-
-func checkTwice(objects []manifest.Object) []manifest.Problem {
-	var problems []manifest.Problem
-	seen := map[manifest.Ref]bool{}
-	for _, o := range objects {
-		if seen[o.Ref] {
-			problems = append(problems, manifest.Problem{Ref: o.Ref, Field: "metadata.name", Reason: "stands twice in the set"})
-		}
-		seen[o.Ref] = true
-	}
-	return problems
-}
-
-// tenantsOf returns the tenants whose workers are affected by a change of the objects.
-// If an object belongs to the platform, these are all tenants.
-func (a *API) tenantsOf(refs []manifest.Ref) []bulkhead.TenantID {
-	var out []bulkhead.TenantID
+// owningTenants returns the tenants to which refs belong, sorted and without duplicates. platform
+// reports whether any of refs belongs to the platform instead.
+func owningTenants(refs []manifest.Ref) (tenants []bulkhead.TenantID, platform bool) {
 	for _, ref := range refs {
-		switch {
-		case ref.Kind == manifest.KindTenant:
-			out = append(out, bulkhead.TenantID(ref.Name))
-		case ref.Tenant != "":
-			out = append(out, ref.Tenant)
-		default:
-			return a.cfg.Cluster.State().View().Tenants()
+		if tenant := authz.OwningTenant(ref); tenant != "" {
+			tenants = append(tenants, tenant)
+		} else {
+			platform = true
 		}
 	}
-	slices.Sort(out)
-	return slices.Compact(out)
+	slices.Sort(tenants)
+	return slices.Compact(tenants), platform
+}
+
+// affectedTenants returns the tenants whose workers a change of refs affects. An object of the platform
+// affects all tenants.
+func affectedTenants(view *state.View, refs []manifest.Ref) []bulkhead.TenantID {
+	tenants, platform := owningTenants(refs)
+	if platform {
+		return view.Tenants()
+	}
+	return tenants
+}
+
+// refsOf returns the Ref of each object.
+func refsOf(objects []manifest.Object) []manifest.Ref {
+	refs := make([]manifest.Ref, len(objects))
+	for i, object := range objects {
+		refs[i] = object.Ref
+	}
+	return refs
+}
+
+// refSet returns refs as a set.
+func refSet(refs []manifest.Ref) map[manifest.Ref]bool {
+	set := make(map[manifest.Ref]bool, len(refs))
+	for _, ref := range refs {
+		set[ref] = true
+	}
+	return set
+}
+
+// storedSpec returns the spec of the stored object ref, or nil if there is no such object.
+func storedSpec(view *state.View, ref manifest.Ref) manifest.Spec {
+	object, _, _ := view.Object(ref)
+	return object.Spec
 }

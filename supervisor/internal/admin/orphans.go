@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"net/http"
 	"slices"
 	"strings"
 	"time"
@@ -13,12 +12,12 @@ import (
 	"github.com/bulkhead-ai/bulkhead/cluster/command"
 	"github.com/bulkhead-ai/bulkhead/cluster/state"
 	"github.com/bulkhead-ai/bulkhead/configs/manifest"
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/authz"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/wire"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/billing/ledger"
-	"github.com/bulkhead-ai/bulkhead/supervisor/internal/iam/access"
 )
 
-// Reasons for which something is reported as an orphan.
+// Values of wire.Orphan.Reason.
 const (
 	reasonUnused        = "unused"
 	reasonNeverUsed     = "never_used"
@@ -30,188 +29,238 @@ const (
 	reasonOwned         = "owned"
 )
 
-type orphansInput struct {
-	Tenant     string `query:"tenant" maxLength:"63" doc:"default: all tenants that the caller may see"`
-	Owner      string `query:"owner" maxLength:"254" doc:"instead: what this person answers for, to be handed over when they leave"`
-	UnusedDays int    `query:"unused_days" minimum:"0" maximum:"3650" default:"90" doc:"what was not used for so many days is unused"`
+// orphanGraceDays is for how many days a new item is not reported merely because it has not been used yet.
+const orphanGraceDays = 7
+
+// orphanReportLimitations is included in every report, so that an empty report is not misread.
+var orphanReportLimitations = []string{
+	"whether an owner still works here: the gateway has no user directory; when a user leaves, " +
+		"run bulkhead key revoke --owner EMAIL, then bulkhead get orphans --owner EMAIL",
+	"requests of the last few seconds, which are not in the ledger yet",
 }
 
-func (a *API) orphanRoutes() {
-	guarded(a, operation("list-orphans", http.MethodGet, "/orphans", "List keys, service accounts and tenants that nobody seems to need or to answer for"),
-		func(ctx context.Context, in *orphansInput) (subject, error) {
-			return a.aboutList(ctx, "list-orphans", in.Tenant, "orphans")
-		}, a.listOrphans)
+// orphanHandlers serves the report of unused and ownerless keys, service accounts and tenants.
+type orphanHandlers struct{ *base }
+
+func (h *orphanHandlers) register(api *API) {
+	handle(api, get("list-orphans", "/orphans", "List keys, service accounts and tenants that are unused or have no valid owner"),
+		h.describeOrphans, h.listOrphans)
 }
 
-func (a *API) listOrphans(ctx context.Context, in *orphansInput) (*reply[wire.Orphans], error) {
-	rule, _ := access.Find("list-orphans")
-	f := finder{v: a.cfg.Cluster.State().View(), now: time.Now(), owner: in.Owner, found: []wire.Orphan{}}
-	f.since = f.now.AddDate(0, 0, -in.UnusedDays)
-	for _, id := range f.v.Tenants() {
-		if (in.Tenant == "" || in.Tenant == string(id)) && rule.AllowsRow(principalOf(ctx), id, "", "") {
-			f.tenant(id)
+func (h *orphanHandlers) describeOrphans(ctx context.Context, query *wire.OrphansQuery) (authz.Resource, error) {
+	return h.checkedListResource(ctx, query.Tenant, "orphans")
+}
+
+func (h *orphanHandlers) listOrphans(ctx context.Context, query *wire.OrphansQuery) (*response[wire.Orphans], error) {
+	now := time.Now()
+	finder := orphanFinder{view: h.view(), now: now, unusedCutoff: now.AddDate(0, 0, -query.UnusedDays), orphans: []wire.Orphan{}}
+	for _, id := range finder.view.Tenants() {
+		tenant, _ := finder.view.Tenant(id)
+		if tenant.Erasing || !isListed(ctx, query.Tenant, id) {
+			continue
+		}
+		if query.Owner != "" {
+			finder.findOwnedBy(&tenant, query.Owner)
+		} else {
+			finder.findInTenant(&tenant)
 		}
 	}
-	slices.SortStableFunc(f.found, func(x, y wire.Orphan) int {
-		return cmp.Or(cmp.Compare(x.Tenant, y.Tenant), cmp.Compare(x.Kind, y.Kind), cmp.Compare(x.Project, y.Project), cmp.Compare(x.Name, y.Name))
+
+	slices.SortStableFunc(finder.orphans, func(a, b wire.Orphan) int {
+		return cmp.Or(
+			cmp.Compare(a.Tenant, b.Tenant),
+			cmp.Compare(a.Kind, b.Kind),
+			cmp.Compare(a.Project, b.Project),
+			cmp.Compare(a.Name, b.Name),
+		)
 	})
-	return answer(wire.Orphans{Orphans: f.found, UnusedDays: in.UnusedDays, NotChecked: notChecked()}), nil
+	return respond(wire.Orphans{Orphans: finder.orphans, UnusedDays: query.UnusedDays, NotChecked: orphanReportLimitations}), nil
 }
 
-// notChecked lists what the report does not check, so that nobody concludes that it
-// found nothing there.
-func notChecked() []string {
-	return []string{
-		"whether an owner still works here: the gateway sees people only when they sign in and keeps no list of them; when somebody leaves, run bulkhead key revoke --owner EMAIL, then bulkhead get orphans --owner EMAIL",
-		"requests of the last moments: use is known from the ledger, which is behind by seconds",
-	}
+// orphanFinder collects orphans from one view of the state.
+type orphanFinder struct {
+	view         *state.View
+	now          time.Time
+	unusedCutoff time.Time // an item that was last used before this time counts as unused
+	orphans      []wire.Orphan
 }
 
-// finder collects orphans from one view of the state.
-type finder struct {
-	v     *state.View
-	now   time.Time
-	since time.Time // something last used before this time is unused
-	owner string    // if set, only what this person answers for is found
-	found []wire.Orphan
-}
+// accountName identifies a service account within a tenant.
+type accountName struct{ project, name string }
 
-// add adds a finding. That something is not used yet is none in its first week.
-func (f *finder) add(o wire.Orphan, reason, why, todo string) {
-	if (reason == reasonNeverUsed || reason == reasonNoKeys) && o.CreatedAt.After(f.since) && o.CreatedAt.After(f.now.AddDate(0, 0, -7)) {
+// report adds item to the report, unless it is too new to be reported for that reason.
+func (f *orphanFinder) report(item wire.Orphan, reason, explanation, remedy string) {
+	isNotUsedYet := reason == reasonNeverUsed || reason == reasonNoKeys
+	isNew := item.CreatedAt.After(f.unusedCutoff) && item.CreatedAt.After(f.now.AddDate(0, 0, -orphanGraceDays))
+	if isNotUsedYet && isNew {
 		return
 	}
-	o.Reason, o.Explanation, o.Remedy = reason, why, todo
-	f.found = append(f.found, o)
+
+	item.Reason = reason
+	item.Explanation = explanation
+	item.Remedy = remedy
+	f.orphans = append(f.orphans, item)
 }
 
-func (f *finder) tenant(id bulkhead.TenantID) {
-	t, ok := f.v.Tenant(id)
-	if !ok || t.Erasing {
-		return
-	}
-	if f.owner != "" {
-		f.owned(id, &t)
-		return
-	}
-	living := map[string]int{} // by project and account
-	for _, k := range f.v.Keys(id) {
-		if k.RevokedAt != 0 {
+// findInTenant reports the orphans among a tenant's keys and service accounts, and the tenant itself.
+func (f *orphanFinder) findInTenant(tenant *state.Tenant) {
+	hasActiveKey := map[accountName]bool{}
+	for _, key := range f.view.Keys(tenant.ID) {
+		if key.RevokedAt != 0 {
 			continue
 		}
-		f.key(&k)
-		if live(&k, f.now.UnixMilli()) {
-			living[k.Project+"/"+k.Account]++
+		f.checkKey(&key)
+		if isKeyActive(&key, f.now) {
+			hasActiveKey[accountName{key.Project, key.Account}] = true
 		}
 	}
-	for _, o := range f.v.ObjectsOf(manifest.KindServiceAccount, id) {
-		f.account(id, &o, living[o.Project+"/"+o.Name])
+	for _, account := range f.view.ObjectsOf(manifest.KindServiceAccount, tenant.ID) {
+		f.checkAccount(&account, hasActiveKey[accountName{account.Project, account.Name}])
 	}
-	f.wholeTenant(id, &t, len(living))
+	f.checkTenant(tenant, len(hasActiveKey) > 0)
 }
 
-// owned finds what is to be handed over when the owner leaves. The keys of a service account
-// go with it, but for those that the owner was named for.
-func (f *finder) owned(id bulkhead.TenantID, t *state.Tenant) {
-	is := func(owner string) bool { return strings.EqualFold(owner, f.owner) }
-	if is(t.Spec.Owner) {
-		f.add(wire.Orphan{Kind: string(manifest.KindTenant), Tenant: id, Name: string(id), Owner: t.Spec.Owner}, reasonOwned, "its owner has all rights in it", "apply it with another owner")
+// findOwnedBy reports everything in a tenant that must be handed over when owner leaves. It omits service
+// keys of the owner's service accounts, because they follow their account to its new owner.
+func (f *orphanFinder) findOwnedBy(tenant *state.Tenant, owner string) {
+	if strings.EqualFold(tenant.Spec.Owner, owner) {
+		f.report(tenantItem(tenant), reasonOwned, "its owner has full access to it", "apply it with another owner")
 	}
-	accounts := map[string]bool{}
-	for _, o := range f.v.ObjectsOf(manifest.KindServiceAccount, id) {
-		if owner := o.Spec.(*manifest.ServiceAccount).Owner; is(owner) {
-			accounts[o.Project+"/"+o.Name] = true
-			f.add(wire.Orphan{Kind: string(o.Kind), Tenant: id, Project: o.Project, Name: o.Name, Owner: owner}, reasonOwned, "its keys stay", "apply it with another owner, who gets its keys, too")
+
+	ownsAccount := map[accountName]bool{}
+	for _, account := range f.view.ObjectsOf(manifest.KindServiceAccount, tenant.ID) {
+		item := accountItem(&account)
+		if strings.EqualFold(item.Owner, owner) {
+			ownsAccount[accountName{account.Project, account.Name}] = true
+			f.report(item, reasonOwned, "its keys stay valid", "apply it with another owner, who also gets its keys")
 		}
 	}
-	for _, k := range f.v.Keys(id) {
-		if !is(k.Owner) || !live(&k, f.now.UnixMilli()) || !k.Personal && accounts[k.Project+"/"+k.Account] {
+
+	for _, key := range f.view.Keys(tenant.ID) {
+		if !strings.EqualFold(key.Owner, owner) || !isKeyActive(&key, f.now) {
 			continue
 		}
-		why, todo := "a service uses it", "bulkhead key rotate "+string(k.ID)+" --owner EMAIL"
-		if k.Personal {
-			why, todo = "it is a person's own", "bulkhead key revoke "+string(k.ID)
+		if key.Personal {
+			f.report(keyItem(&key), reasonOwned, "it is a personal key", "bulkhead key revoke "+string(key.ID))
+		} else if !ownsAccount[accountName{key.Project, key.Account}] {
+			f.report(keyItem(&key), reasonOwned, "a service uses it", "bulkhead key rotate "+string(key.ID)+" --owner EMAIL")
 		}
-		f.add(wire.Orphan{Kind: "Key", Tenant: id, Project: k.Project, Env: k.Env, Name: string(k.ID), Owner: k.Owner, Label: k.Label}, reasonOwned, why, todo)
 	}
 }
 
-func (f *finder) key(k *command.Key) {
-	last, _ := f.v.LastUsed(k.ID)
-	o := wire.Orphan{
-		Kind: "Key", Tenant: k.Tenant, Project: k.Project, Env: k.Env, Name: string(k.ID), Owner: k.Owner, Label: k.Label,
-		CreatedAt: timeOf(k.CreatedAt), LastUsed: timeOf(last),
+// checkKey reports an unrevoked key for each reason that applies to it.
+func (f *orphanFinder) checkKey(key *command.Key) {
+	lastUsed, _ := f.view.LastUsed(key.ID)
+	item := keyItem(key)
+	item.CreatedAt = timeFromMillis(key.CreatedAt)
+	item.LastUsed = timeFromMillis(lastUsed)
+	revoke := "bulkhead key revoke " + string(key.ID)
+
+	if !manifest.ValidOwner(key.Owner) {
+		f.report(item, reasonOwnerless, "its owner is not an email address", "create a key with an owner and "+revoke)
 	}
-	revoke := "bulkhead key revoke " + string(k.ID)
-	if !manifest.ValidOwner(k.Owner) {
-		f.add(o, reasonOwnerless, "its owner is no e-mail address, so nobody answers for it", "create a key with an owner and "+revoke)
+	if reason, explanation := f.missingScope(key); reason != "" {
+		f.report(item, reason, explanation, revoke)
 	}
-	if reason, why := f.homeless(k); reason != "" {
-		f.add(o, reason, why, revoke)
-	}
+
+	askThenRevoke := "ask " + key.Owner + ", then " + revoke
 	switch {
-	case !live(k, f.now.UnixMilli()):
-		f.add(o, reasonExpired, "it expired on "+day(timeOf(k.ExpiresAt))+" and is not revoked", revoke)
-	case last == 0:
-		f.add(o, reasonNeverUsed, "never used, made "+day(o.CreatedAt), "ask "+k.Owner+", then "+revoke)
-	case o.LastUsed.Before(f.since):
-		f.add(o, reasonUnused, "last used "+day(o.LastUsed), "ask "+k.Owner+", then "+revoke)
+	case !isKeyActive(key, f.now):
+		f.report(item, reasonExpired, "it expired on "+timeFromMillis(key.ExpiresAt).Format(time.DateOnly)+" and is not revoked", revoke)
+	case lastUsed == 0:
+		f.report(item, reasonNeverUsed, "never used, created "+item.CreatedAt.Format(time.DateOnly), askThenRevoke)
+	case item.LastUsed.Before(f.unusedCutoff):
+		f.report(item, reasonUnused, "last used "+item.LastUsed.Format(time.DateOnly), askThenRevoke)
 	}
 }
 
-// homeless returns which part of the key's scope no longer exists: the project, the
-// environment or the service account. It returns "" if all exist.
-func (f *finder) homeless(k *command.Key) (reason, why string) {
-	project, _, ok := f.v.Object(manifest.Ref{Kind: manifest.KindProject, Tenant: k.Tenant, Name: k.Project})
+// missingScope returns a reason if the key's project, environment or service account no longer exists.
+func (f *orphanFinder) missingScope(key *command.Key) (reason, explanation string) {
+	projectRef := manifest.Ref{Kind: manifest.KindProject, Tenant: key.Tenant, Name: key.Project}
+	project, ok := storedSpec(f.view, projectRef).(*manifest.Project)
 	if !ok {
-		return reasonNoEnvironment, "its project is gone"
+		return reasonNoEnvironment, "its project no longer exists"
 	}
-	if _, ok := project.Spec.(*manifest.Project).Environments[k.Env]; !ok {
-		return reasonNoEnvironment, "its environment is gone"
+	if _, ok := project.Environments[key.Env]; !ok {
+		return reasonNoEnvironment, "its environment no longer exists"
 	}
-	ref := manifest.Ref{Kind: manifest.KindServiceAccount, Tenant: k.Tenant, Project: k.Project, Name: k.Account}
-	if _, _, ok := f.v.Object(ref); !ok {
-		return reasonNoAccount, fmt.Sprintf("its service account %s is gone", k.Account)
+
+	accountRef := manifest.Ref{Kind: manifest.KindServiceAccount, Tenant: key.Tenant, Project: key.Project, Name: key.Account}
+	if storedSpec(f.view, accountRef) == nil {
+		return reasonNoAccount, fmt.Sprintf("its service account %s no longer exists", key.Account)
 	}
 	return "", ""
 }
 
-func (f *finder) account(tenant bulkhead.TenantID, o *manifest.Object, keys int) {
-	found := wire.Orphan{Kind: string(manifest.KindServiceAccount), Tenant: tenant, Project: o.Project, Name: o.Name, Owner: o.Spec.(*manifest.ServiceAccount).Owner}
-	if _, meta, ok := f.v.Object(o.Ref); ok {
-		found.CreatedAt = timeOf(meta.CreatedAt)
+// checkAccount reports a service account that has no valid owner or no active key.
+func (f *orphanFinder) checkAccount(account *manifest.Object, hasActiveKey bool) {
+	_, meta, _ := f.view.Object(account.Ref)
+	item := accountItem(account)
+	item.CreatedAt = timeFromMillis(meta.CreatedAt)
+
+	if !manifest.ValidOwner(item.Owner) {
+		f.report(item, reasonOwnerless, "its owner is not an email address", "apply it with an owner")
 	}
-	if !manifest.ValidOwner(found.Owner) {
-		f.add(found, reasonOwnerless, "its owner is no e-mail address", "apply it with an owner")
-	}
-	if keys == 0 {
-		f.add(found, reasonNoKeys, "no key works", fmt.Sprintf("bulkhead delete ServiceAccount %s --tenant %s --project %s", o.Name, tenant, o.Project))
+	if !hasActiveKey {
+		remedy := fmt.Sprintf("bulkhead delete ServiceAccount %s --tenant %s --project %s", account.Name, account.Tenant, account.Project)
+		f.report(item, reasonNoKeys, "it has no active key", remedy)
 	}
 }
 
-func (f *finder) wholeTenant(id bulkhead.TenantID, t *state.Tenant, accountsWithKeys int) {
-	o := wire.Orphan{Kind: string(manifest.KindTenant), Tenant: id, Name: string(id), Owner: t.Spec.Owner, CreatedAt: timeOf(t.CreatedAt)}
-	last := ""
-	f.v.UsageOf(id, func(row state.UsageRow) bool {
+// checkTenant reports a tenant that has no active key or no recent usage.
+func (f *orphanFinder) checkTenant(tenant *state.Tenant, hasActiveKey bool) {
+	item := tenantItem(tenant)
+	item.CreatedAt = timeFromMillis(tenant.CreatedAt)
+	lastDay := f.lastUsageDay(tenant.ID)
+	if lastUsed, err := time.Parse(time.DateOnly, lastDay); err == nil {
+		item.LastUsed = lastUsed
+	}
+
+	remedy := "ask " + tenant.Spec.Owner + ", then bulkhead tenant delete " + string(tenant.ID) + " --reason unused"
+	if !hasActiveKey {
+		f.report(item, reasonNoKeys, "it has no active key", remedy)
+	}
+	switch {
+	case lastDay == "":
+		f.report(item, reasonNeverUsed, "it never had a request", remedy)
+	case lastDay < f.unusedCutoff.In(ledger.TimeZone(f.view, tenant.ID)).Format(time.DateOnly):
+		f.report(item, reasonUnused, "last request "+lastDay, remedy)
+	}
+}
+
+// lastUsageDay returns the last date on which the tenant had usage, including archived months, or "".
+func (f *orphanFinder) lastUsageDay(tenant bulkhead.TenantID) string {
+	var last string
+	f.view.UsageOf(tenant, func(row state.UsageRow) bool {
 		last = max(last, row.Day)
 		return true
 	})
-	for _, c := range f.v.UsageArchives(id) {
-		last = max(last, c.Last)
+	for _, archive := range f.view.UsageArchives(tenant) {
+		last = max(last, archive.Last)
 	}
-	if at, err := time.Parse(time.DateOnly, last); err == nil {
-		o.LastUsed = at
-	}
-	todo := "ask " + t.Spec.Owner + ", then bulkhead tenant delete " + string(id) + " --reason unused"
-	if accountsWithKeys == 0 {
-		f.add(o, reasonNoKeys, "no key works", todo)
-	}
-	switch {
-	case last == "":
-		f.add(o, reasonNeverUsed, "no request ever", todo)
-	case last < f.since.In(ledger.TimeZone(f.v, id)).Format(time.DateOnly):
-		f.add(o, reasonUnused, "last request "+last, todo)
+	return last
+}
+
+// keyItem returns the fields of a report entry that identify a key.
+func keyItem(key *command.Key) wire.Orphan {
+	return wire.Orphan{
+		Kind:    "Key",
+		Tenant:  key.Tenant,
+		Project: key.Project,
+		Env:     key.Env,
+		Name:    string(key.ID),
+		Owner:   key.Owner,
+		Label:   key.Label,
 	}
 }
 
-func day(t time.Time) string { return t.UTC().Format(time.DateOnly) }
+// accountItem returns the fields of a report entry that identify a service account.
+func accountItem(account *manifest.Object) wire.Orphan {
+	owner := account.Spec.(*manifest.ServiceAccount).Owner
+	return wire.Orphan{Kind: string(account.Kind), Tenant: account.Tenant, Project: account.Project, Name: account.Name, Owner: owner}
+}
+
+// tenantItem returns the fields of a report entry that identify a tenant.
+func tenantItem(tenant *state.Tenant) wire.Orphan {
+	return wire.Orphan{Kind: string(manifest.KindTenant), Tenant: tenant.ID, Name: string(tenant.ID), Owner: tenant.Spec.Owner}
+}

@@ -3,113 +3,139 @@ package admin
 import (
 	"bufio"
 	"context"
+	"debug/elf"
 	"fmt"
 	"io"
-	"net/http"
+	"os"
 
 	"github.com/bulkhead-ai/bulkhead"
 	"github.com/bulkhead-ai/bulkhead/cluster/command"
 	"github.com/bulkhead-ai/bulkhead/configs/manifest"
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/authz"
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/problem"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/wire"
-	"github.com/danielgtaylor/huma/v2"
 )
 
-// maxPlugin is the maximum size of a plugin binary in bytes.
-const maxPlugin = 256 << 20
+// maxPluginBytes limits the size of a plugin binary.
+const maxPluginBytes = 256 << 20
 
-type pluginInput struct {
-	WriteInput
-	Name string `path:"name" maxLength:"63"`
+// pluginHandlers serves the operations that register provider plugins.
+type pluginHandlers struct {
+	*base
+	store       BlobStore
+	checkPlugin func(name, digest string, binary *os.File) error
 }
 
-type pluginUpload struct {
+func (h *pluginHandlers) register(api *API) {
+	add := put("add-plugin", "/plugins/{name}", "Upload a plugin binary and register it by its SHA-256")
+	handle(api, add.withBinaryRequest(fmt.Sprintf("A static Linux binary of at most %d bytes.", maxPluginBytes)),
+		h.describeAdd, h.addPlugin)
+
+	handle(api, get("list-plugins", "/plugins", "List registered plugins"),
+		describePlatform[noInput]("plugins"), h.listPlugins)
+	handle(api, del("remove-plugin", "/plugins/{name}", "Remove a plugin that no provider uses"),
+		h.describeRemove, h.removePlugin)
+}
+
+type addPluginInput struct {
 	Upload
 	Name string `path:"name" maxLength:"63"`
 }
 
-func (a *API) pluginRoutes() {
-	guarded(a, operation("list-plugins", http.MethodGet, "/plugins", "List registered adapters"), ofPlatform[struct{}]("plugins"), a.listPlugins)
-	upload := operation("add-plugin", http.MethodPut, "/plugins/{name}", "Upload an adapter's binary and register it by its SHA-256")
-	upload.RequestBody = &huma.RequestBody{
-		Required:    true,
-		Description: fmt.Sprintf("a static Linux binary of at most %d bytes", maxPlugin),
-		Content:     map[string]*huma.MediaType{"application/octet-stream": {}},
-	}
-	guarded(a, upload, func(_ context.Context, in *pluginUpload) (subject, error) { return a.ofPlugin(in.Name), nil }, a.addPlugin)
-	guarded(a, operation("remove-plugin", http.MethodDelete, "/plugins/{name}", "Remove an adapter that no provider uses"),
-		func(_ context.Context, in *pluginInput) (subject, error) { return a.ofPlugin(in.Name), nil }, a.removePlugin)
+type removePluginInput struct {
+	WriteInput
+	Name string `path:"name" maxLength:"63"`
 }
 
-// ofPlugin returns the subject of a request about one plugin. The hash of an uploaded
-// binary is not known yet; addPlugin adds it to the event.
-func (a *API) ofPlugin(name string) subject {
-	m := subject{object: string(manifest.KindPlugin) + " " + name}
-	if digest := a.digestOf(manifest.Ref{Kind: manifest.KindPlugin, Name: name}); digest != "" {
-		m.before = map[string]string{"sha256": digest}
-	}
-	return m
+func pluginRef(name string) manifest.Ref { return manifest.Ref{Kind: manifest.KindPlugin, Name: name} }
+
+func (h *pluginHandlers) describeAdd(_ context.Context, in *addPluginInput) (authz.Resource, error) {
+	return h.pluginResource(in.Name), nil
 }
 
-func (a *API) listPlugins(context.Context, *struct{}) (*reply[wire.Plugins], error) {
-	out := answer(wire.Plugins{Plugins: []wire.RegisteredPlugin{}})
-	for _, o := range a.cfg.Cluster.State().View().Objects(manifest.KindPlugin) {
-		out.Body.Plugins = append(out.Body.Plugins, wire.RegisteredPlugin{Name: o.Name, SHA256: o.Spec.(*manifest.Plugin).SHA256, Size: o.Spec.(*manifest.Plugin).Size})
-	}
-	return out, nil
+func (h *pluginHandlers) describeRemove(_ context.Context, in *removePluginInput) (authz.Resource, error) {
+	return h.pluginResource(in.Name), nil
 }
 
-// addPlugin stores the binary first and registers it second: a worker that learns of
-// the plugin must find the binary.
-func (a *API) addPlugin(ctx context.Context, in *pluginUpload) (*reply[wire.RegisteredPlugin], error) {
+// pluginResource returns the resource of a request that acts on one plugin, with the hash of its current
+// binary. The hash of an upload is not known yet; addPlugin records it with the outcome.
+func (h *pluginHandlers) pluginResource(name string) authz.Resource {
+	resource := authz.Resource{Object: string(manifest.KindPlugin) + " " + name}
+	if plugin, ok := storedSpec(h.view(), pluginRef(name)).(*manifest.Plugin); ok {
+		resource.Before = map[string]string{"sha256": plugin.SHA256}
+	}
+	return resource
+}
+
+func (h *pluginHandlers) listPlugins(context.Context, *noInput) (*response[wire.Plugins], error) {
+	plugins := []wire.RegisteredPlugin{}
+	for _, object := range h.view().Objects(manifest.KindPlugin) {
+		plugin := object.Spec.(*manifest.Plugin)
+		plugins = append(plugins, wire.RegisteredPlugin{Name: object.Name, SHA256: plugin.SHA256, Size: plugin.Size})
+	}
+	return respond(wire.Plugins{Plugins: plugins}), nil
+}
+
+// addPlugin stores the binary before it registers the plugin, so that a worker can start the plugin as soon
+// as it is configured with it.
+func (h *pluginHandlers) addPlugin(ctx context.Context, in *addPluginInput) (*response[wire.RegisteredPlugin], error) {
 	if !bulkhead.ValidName(in.Name) {
-		return nil, invalid("name", "must be 1 to 63 of a-z, 0-9 and inner hyphens")
+		return nil, problem.InvalidParam("name", "must be 1 to 63 of a-z, 0-9 and inner hyphens")
 	}
-	p, err := a.storePlugin(in.body)
+	plugin, err := h.storeBinary(in.body)
 	if err != nil {
-		return nil, a.fail("store plugin", err)
+		return nil, h.toProblem("store plugin", err)
 	}
-	cmd := &command.Apply{Upsert: []manifest.Object{{Ref: manifest.Ref{Kind: manifest.KindPlugin, Name: in.Name}, Spec: &p}}}
-	noteAfter(ctx, p)
-	err = a.cfg.Plugins.Pin(func() error {
-		f, err := a.cfg.Plugins.Open(p.SHA256)
-		if err != nil { // it was that of a plugin which is gone now
-			return a.fail("add plugin", err)
-		}
-		defer f.Close()
-		if err := a.cfg.TryPlugin(in.Name, p.SHA256, f); err != nil {
-			return a.fail("add plugin", bulkhead.NewError(bulkhead.CodeInvalidPlugin, "The plugin cannot run: "+err.Error()+"."))
-		}
-		_, err = a.propose(ctx, "add plugin", in.op(), cmd, a.cfg.Cluster.State().View().Tenants()...)
-		return err
-	})
+	authz.CallerFrom(ctx).SetAuditAfter(plugin)
+
+	// Until the plugin is registered, its binary is unreferenced and must be protected from deletion.
+	err = h.store.Keep(func() error { return h.checkAndRegister(ctx, in, plugin) })
 	if err != nil {
 		return nil, err
 	}
-	return answer(wire.RegisteredPlugin{Name: in.Name, SHA256: p.SHA256, Size: p.Size}), nil
+	return respond(wire.RegisteredPlugin{Name: in.Name, SHA256: plugin.SHA256, Size: plugin.Size}), nil
 }
 
-func (a *API) storePlugin(body io.Reader) (p manifest.Plugin, err error) {
+// storeBinary stores body if it is an ELF file within the size limit, and returns its hash and size.
+func (h *pluginHandlers) storeBinary(body io.Reader) (*manifest.Plugin, error) {
 	binary := bufio.NewReader(body)
-	if magic, err := binary.Peek(4); string(magic) != "\x7fELF" {
-		_, _ = io.Copy(io.Discard, io.LimitReader(binary, maxPlugin)) // a client that still sends would not see the answer
-		return p, bulkhead.NewError(bulkhead.CodeInvalidPlugin, "The file is not a Linux executable (ELF).").WithCause(err)
+	magic, err := binary.Peek(len(elf.ELFMAG))
+	if string(magic) != elf.ELFMAG {
+		// Drain the body, because a client that is still sending would not see the response.
+		_, _ = io.Copy(io.Discard, io.LimitReader(binary, maxPluginBytes))
+		return nil, bulkhead.NewError(bulkhead.CodeInvalidPlugin, "The file is not a Linux executable (ELF).").WithCause(err)
 	}
-	p.SHA256, p.Size, err = a.cfg.Plugins.Put("", maxPlugin, binary)
-	if p.Size > maxPlugin {
-		return p, bulkhead.NewError(bulkhead.CodePluginTooLarge, fmt.Sprintf("A plugin has at most %d bytes.", maxPlugin))
+
+	digest, size, err := h.store.Put("", maxPluginBytes, binary)
+	if size > maxPluginBytes {
+		return nil, bulkhead.NewError(bulkhead.CodePluginTooLarge, fmt.Sprintf("A plugin can have at most %d bytes.", maxPluginBytes))
 	}
-	return p, err
+	if err != nil {
+		return nil, err
+	}
+	return &manifest.Plugin{SHA256: digest, Size: size}, nil
 }
 
-func (a *API) removePlugin(ctx context.Context, in *pluginInput) (*struct{}, error) {
-	ref := manifest.Ref{Kind: manifest.KindPlugin, Name: in.Name}
-	_, err := a.propose(ctx, "remove plugin", in.op(), &command.Apply{Delete: []manifest.Ref{ref}}, a.cfg.Cluster.State().View().Tenants()...)
+// checkAndRegister registers a stored binary as a plugin if it can run on this node.
+func (h *pluginHandlers) checkAndRegister(ctx context.Context, in *addPluginInput, plugin *manifest.Plugin) error {
+	const action = "add plugin"
+	// Opening fails if the same binary belonged to a plugin that was removed during the upload.
+	binary, err := h.store.Open(plugin.SHA256)
+	if err != nil {
+		return h.toProblem(action, err)
+	}
+	defer binary.Close()
+	if err := h.checkPlugin(in.Name, plugin.SHA256, binary); err != nil {
+		return h.toProblem(action, bulkhead.NewError(bulkhead.CodeInvalidPlugin, "The plugin cannot run: "+err.Error()+"."))
+	}
+
+	cmd := &command.Apply{Upsert: []manifest.Object{{Ref: pluginRef(in.Name), Spec: plugin}}}
+	_, err = h.propose(ctx, action, in.commandID, cmd, h.view().Tenants()...)
+	return err
+}
+
+func (h *pluginHandlers) removePlugin(ctx context.Context, in *removePluginInput) (*noContent, error) {
+	cmd := &command.Apply{Delete: []manifest.Ref{pluginRef(in.Name)}}
+	_, err := h.propose(ctx, "remove plugin", in.commandID, cmd, h.view().Tenants()...)
 	return nil, err
-}
-
-func (a *API) digestOf(ref manifest.Ref) string {
-	if o, _, ok := a.cfg.Cluster.State().View().Object(ref); ok {
-		return o.Spec.(*manifest.Plugin).SHA256
-	}
-	return ""
 }

@@ -3,7 +3,6 @@ package admin
 import (
 	"context"
 	"math"
-	"net/http"
 	"slices"
 
 	"github.com/bulkhead-ai/bulkhead/cluster/state"
@@ -12,86 +11,107 @@ import (
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/wire"
 )
 
-func (a *API) sliceRoutes() {
-	guarded(a, operation("list-gpus", http.MethodGet, "/gpus", "What the nodes have for model servers, and who has it"), ofPlatform[struct{}]("GPUs"), a.listGPUs)
-	guarded(a, operation("list-slices", http.MethodGet, "/slices", "What has become of claims to slices"),
-		func(ctx context.Context, in *tenantsInput) (subject, error) {
-			return a.aboutList(ctx, "list-slices", in.Tenant, "slices")
-		}, a.listSlices)
-	guarded(a, operation("plan-slices", http.MethodPost, "/slices/plan", "Where claims would fit, and what would have to move; changes nothing"),
-		ofPlatform[planSlicesInput]("plan of slices"), a.planSlices)
+// sliceHandlers serves the operations that report on GPUs and their slices.
+type sliceHandlers struct {
+	*base
+	membership Membership
 }
 
-func (a *API) listGPUs(ctx context.Context, _ *struct{}) (*reply[wire.Hardware], error) {
-	status, err := a.clusterStatus(ctx, nil)
+func (h *sliceHandlers) register(api *API) {
+	handle(api, get("list-gpus", "/gpus", "List the hardware that the nodes offer to model servers, and its allocations"),
+		describePlatform[noInput]("GPUs"), h.listGPUs)
+	handle(api, get("list-slices", "/slices", "Show the status of slice claims"),
+		h.describeList("slices"), h.listSlices)
+	handle(api, post("plan-slices", "/slices/plan", "Report where claims would fit and which slices would have to move; changes nothing"),
+		describePlatform[planSlicesInput]("plan of slices"), h.planSlices)
+}
+
+func (h *sliceHandlers) listGPUs(ctx context.Context, _ *noInput) (*response[wire.Hardware], error) {
+	status, err := h.clusterStatus(ctx, h.membership)
 	if err != nil {
 		return nil, err
 	}
-	view := a.cfg.Cluster.State().View()
-	out := answer(wire.Hardware{Nodes: []wire.NodeHardware{}})
-	for _, o := range view.Offers() {
-		n := wire.NodeHardware{
-			Node: o.Node, Alive: alive(&status.Body, o.Node), Driver: o.Inventory.Driver,
-			Host: o.Inventory.Host, Free: o.Inventory.Host, GPUs: []wire.GPUHardware{},
+
+	view := h.view()
+	nodes := []wire.NodeHardware{}
+	for _, offer := range view.Offers() {
+		member, _ := findNode(status, offer.Node)
+		node := wire.NodeHardware{
+			Node:   offer.Node,
+			Alive:  member.Alive,
+			Driver: offer.Inventory.Driver,
+			Host:   offer.Inventory.Host,
+			Free:   offer.Inventory.Host,
+			Taken:  append([]gpu.Allocation{}, view.GPUAllocations(offer.Node)...),
+			GPUs:   []wire.GPUHardware{},
 		}
-		n.Taken = append([]gpu.Allocation{}, view.GPUAllocations(o.Node)...)
-		for _, t := range n.Taken {
-			n.Free.CPUMilli -= t.CPUMilli
-			n.Free.MemoryBytes -= t.MemoryBytes
+		for _, allocation := range node.Taken {
+			node.Free.CPUMilli -= allocation.CPUMilli
+			node.Free.MemoryBytes -= allocation.MemoryBytes
 		}
-		for _, c := range o.Inventory.GPUs {
-			n.GPUs = append(n.GPUs, wire.GPUHardware{Device: c, Free: freeOf(c, n.Taken)})
+		for _, device := range offer.Inventory.GPUs {
+			node.GPUs = append(node.GPUs, wire.GPUHardware{Device: device, Free: freeSlices(device, node.Taken)})
 		}
-		out.Body.Nodes = append(out.Body.Nodes, n)
+		nodes = append(nodes, node)
 	}
-	return out, nil
+	return respond(wire.Hardware{Nodes: nodes}), nil
 }
 
-func alive(s *wire.ClusterStatus, node string) bool {
-	return slices.ContainsFunc(s.Nodes, func(n wire.NodeStatus) bool { return n.ID == node && n.Alive })
-}
-
-// freeOf returns how many more slices of each profile the card could give to a new tenant.
-func freeOf(c gpu.Device, taken []gpu.Allocation) []wire.FreeSlices {
-	wants := []gpu.Request{{Whole: true}}
-	for _, p := range c.Profiles {
-		wants = append(wants, gpu.Request{Profile: p.Name})
-	}
-	alone := gpu.Inventory{Host: gpu.Resources{CPUMilli: math.MaxInt64, MemoryBytes: math.MaxInt64}, GPUs: []gpu.Device{c}}
+// freeSlices returns how many more slices of each profile fit on device, omitting profiles that do not fit.
+func freeSlices(device gpu.Device, allocations []gpu.Allocation) []wire.FreeSlices {
 	free := []wire.FreeSlices{}
-	for _, w := range wants {
-		f, with := wire.FreeSlices{Profile: w.Profile}, slices.Clip(taken)
-		for at, ok := gpu.TryFit(alone, with, w); ok; at, ok = gpu.TryFit(alone, with, w) {
-			f.Count++
-			with = append(with, gpu.Allocation{Claim: "more", SlicePlacement: at})
-		}
-		if w.Whole {
-			f.Profile = "whole"
-		}
-		if f.Count > 0 {
-			free = append(free, f)
+	if count := countFitting(device, allocations, gpu.Request{Whole: true}); count > 0 {
+		free = append(free, wire.FreeSlices{Profile: "whole", Count: count})
+	}
+	for _, profile := range device.Profiles {
+		if count := countFitting(device, allocations, gpu.Request{Profile: profile.Name}); count > 0 {
+			free = append(free, wire.FreeSlices{Profile: profile.Name, Count: count})
 		}
 	}
 	return free
 }
 
-func (a *API) listSlices(ctx context.Context, in *tenantsInput) (*reply[wire.Slices], error) {
-	view, rule := a.cfg.Cluster.State().View(), a.rules["list-slices"]
-	out := answer(wire.Slices{Slices: []wire.Slice{}})
-	for _, o := range view.Objects(manifest.KindSliceClaim) {
-		if (in.Tenant == "" || in.Tenant == string(o.Tenant)) && rule.AllowsRow(principalOf(ctx), o.Tenant, "", "") {
-			out.Body.Slices = append(out.Body.Slices, sliceOf(view, o))
+// countFitting returns how many times request fits on device in addition to allocations. It ignores the
+// host's CPU and memory.
+func countFitting(device gpu.Device, allocations []gpu.Allocation, request gpu.Request) int {
+	inventory := gpu.Inventory{Host: gpu.Resources{CPUMilli: math.MaxInt64, MemoryBytes: math.MaxInt64}, GPUs: []gpu.Device{device}}
+	allocations = slices.Clip(allocations)
+	for count := 0; ; count++ {
+		placement, ok := gpu.TryFit(inventory, allocations, request)
+		if !ok {
+			return count
 		}
+		allocations = append(allocations, gpu.Allocation{Claim: "hypothetical", Placement: placement})
 	}
-	return out, nil
 }
 
-func sliceOf(view *state.View, o manifest.Object) wire.Slice {
-	s := wire.Slice{Tenant: o.Tenant, Claim: o.Name, Requested: o.Spec.Summary(), State: "pending", Reason: "no node has looked for a place yet"}
-	for _, b := range view.Bindings(o.Tenant) {
-		if b.Claim == o.Name {
-			s.State, s.Reason, s.Node, s.Placement = b.State, b.Reason, b.Node, b.Placement
+func (h *sliceHandlers) listSlices(ctx context.Context, in *tenantFilterInput) (*response[wire.Slices], error) {
+	view := h.view()
+	out := wire.Slices{Slices: []wire.Slice{}}
+	for _, claim := range view.Objects(manifest.KindSliceClaim) {
+		if isListed(ctx, in.Tenant, claim.Tenant) {
+			out.Slices = append(out.Slices, claimStatus(view, claim))
 		}
 	}
-	return s
+	return respond(out), nil
+}
+
+// claimStatus returns the status of a SliceClaim according to its binding.
+func claimStatus(view *state.View, claim manifest.Object) wire.Slice {
+	status := wire.Slice{
+		Tenant:    claim.Tenant,
+		Claim:     claim.Name,
+		Requested: claim.Spec.Summary(),
+		State:     "pending",
+		Reason:    "no node has tried to place it yet",
+	}
+	for _, binding := range view.Bindings(claim.Tenant) {
+		if binding.Claim == claim.Name {
+			status.State = binding.State
+			status.Reason = binding.Reason
+			status.Node = binding.Node
+			status.Placement = binding.Placement
+		}
+	}
+	return status
 }

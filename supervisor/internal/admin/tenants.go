@@ -3,142 +3,151 @@ package admin
 import (
 	"cmp"
 	"context"
-	"encoding/hex"
-	"net/http"
 	"strings"
 
 	"github.com/bulkhead-ai/bulkhead"
 	"github.com/bulkhead-ai/bulkhead/cluster/command"
+	"github.com/bulkhead-ai/bulkhead/cluster/state"
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/authz"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/wire"
+	"github.com/danielgtaylor/huma/v2"
 )
 
-type tenantInput struct {
-	WriteInput
-	Tenant string `path:"tenant" maxLength:"63"`
+// tenantHandlers serves the operations that list tenants and control their workers.
+type tenantHandlers struct {
+	*base
+	membership   Membership
+	workerStatus func(ctx context.Context, tenant bulkhead.TenantID) (wire.Worker, error)
 }
 
-type tenantPageInput struct {
-	Search string `query:"search" maxLength:"63" doc:"only names that contain this"`
-	After  string `query:"after" maxLength:"63" doc:"only names after this one: the next page"`
-	Limit  int    `query:"limit" minimum:"1" doc:"at most so many; default: all"`
+func (h *tenantHandlers) register(api *API) {
+	handle(api, get("list-tenants", "/tenants", "List tenants with their nodes and states"),
+		describePlatform[wire.TenantsQuery]("tenants"), h.listTenants)
+	handle(api, post("suspend-tenant", "/tenants/{tenant}/suspend", "Reject all requests of a tenant and stop its worker"),
+		h.describeSuspension(true), h.suspendTenant)
+	handle(api, post("resume-tenant", "/tenants/{tenant}/resume", "Serve a suspended tenant again"),
+		h.describeSuspension(false), h.resumeTenant)
+	handle(api, post("renew-log", "/tenants/{tenant}/renew", "Discard a tenant's lost or damaged journal and start a new one"),
+		h.describeResetLog, h.resetLog)
+	handle(api, get("show-worker", "/tenants/{tenant}/worker", "Show the status of a tenant's worker without starting it"),
+		h.describeTenant, h.showWorker)
 }
 
-type statusInput struct {
-	Digest bool `query:"digest" doc:"also sum up the applied state; it takes a while"`
-}
-
-func (a *API) tenantRoutes() {
-	guarded(a, operation("list-tenants", http.MethodGet, "/tenants", "All tenants, with their nodes and whether they are served"), ofPlatform[tenantPageInput]("tenants"), a.listTenants)
-	guarded(a, operation("suspend-tenant", http.MethodPost, "/tenants/{tenant}/suspend", "Refuse every request of a tenant and stop its worker"),
-		func(_ context.Context, in *tenantInput) (subject, error) { return a.ofSuspension(in.Tenant, true) },
-		func(ctx context.Context, in *tenantInput) (*reply[wire.TenantState], error) {
-			return a.setSuspended(ctx, in, true)
-		})
-	guarded(a, operation("resume-tenant", http.MethodPost, "/tenants/{tenant}/resume", "Serve a suspended tenant again"),
-		func(_ context.Context, in *tenantInput) (subject, error) { return a.ofSuspension(in.Tenant, false) },
-		func(ctx context.Context, in *tenantInput) (*reply[wire.TenantState], error) {
-			return a.setSuspended(ctx, in, false)
-		})
-	guarded(a, operation("renew-log", http.MethodPost, "/tenants/{tenant}/renew", "Give a tenant's log up, since it is lost, damaged or cannot be opened, and begin a new one"),
-		func(_ context.Context, in *tenantInput) (subject, error) { return a.ofTenant(in.Tenant) }, a.renewLog)
-	guarded(a, operation("status", http.MethodGet, "/status", "What this node says about itself"), ofPlatform[statusInput](""), a.status)
-	guarded(a, operation("sealing-key", http.MethodGet, "/sealing-key", "The public key that credentials are sealed to"), ofPlatform[struct{}]("sealing key"), a.sealingKey)
-}
-
-func (a *API) listTenants(ctx context.Context, in *tenantPageInput) (*reply[wire.Tenants], error) {
-	st, err := a.clusterStatus(ctx, nil)
+func (h *tenantHandlers) listTenants(ctx context.Context, query *wire.TenantsQuery) (*response[wire.Tenants], error) {
+	status, err := h.clusterStatus(ctx, h.membership)
 	if err != nil {
 		return nil, err
 	}
-	failing := map[bulkhead.TenantID]string{}
-	for _, u := range st.Body.Unassigned {
-		failing[u.Tenant] = u.Reason
+	failures := map[bulkhead.TenantID]string{}
+	for _, unassigned := range status.Unassigned {
+		failures[unassigned.Tenant] = unassigned.Reason
 	}
-	view, out := a.cfg.Cluster.State().View(), wire.Tenants{Tenants: []wire.TenantRow{}}
+
+	view := h.view()
+	out := wire.Tenants{Tenants: []wire.TenantRow{}}
 	for _, id := range view.Tenants() {
-		if string(id) <= in.After || !strings.Contains(string(id), in.Search) {
+		if string(id) <= query.After || !strings.Contains(string(id), query.Search) {
 			continue
 		}
-		if in.Limit > 0 && len(out.Tenants) == in.Limit {
-			out.Next = out.Tenants[in.Limit-1].Tenant
+		if query.Limit > 0 && len(out.Tenants) == query.Limit {
+			out.Next = out.Tenants[query.Limit-1].Tenant
 			break
 		}
-		t, _ := view.Tenant(id)
-		row := wire.TenantRow{Tenant: id, Node: t.Assigned, Owner: t.Spec.Owner, Tier: string(t.Spec.Tier), Reason: failing[id]}
-		hold, held := view.LegalHold(id)
-		var states []string
-		for _, s := range []struct {
-			name string
-			is   bool
-		}{{"suspended", t.Suspended}, {"erasing", t.Erasing}, {"held", held}, {"failing", row.Reason != ""}} {
-			if s.is {
-				states = append(states, s.name)
-			}
+		out.Tenants = append(out.Tenants, toTenantRow(view, id, failures[id]))
+	}
+	return respond(out), nil
+}
+
+// toTenantRow summarizes a tenant. failure is the reason why no node serves it, if there is one.
+func toTenantRow(view *state.View, id bulkhead.TenantID, failure string) wire.TenantRow {
+	tenant, _ := view.Tenant(id)
+	holdReason, isHeld := view.LegalHold(id)
+
+	var states []string
+	if tenant.Suspended {
+		states = append(states, "suspended")
+	}
+	if tenant.Erasing {
+		states = append(states, "erasing")
+	}
+	if isHeld {
+		states = append(states, "held")
+	}
+	if failure != "" {
+		states = append(states, "failing")
+	}
+
+	return wire.TenantRow{
+		Tenant: id,
+		Node:   tenant.Assigned,
+		State:  cmp.Or(strings.Join(states, ", "), "ok"),
+		Reason: cmp.Or(failure, holdReason),
+		Owner:  tenant.Spec.Owner,
+		Tier:   string(tenant.Spec.Tier),
+	}
+}
+
+// describeSuspension returns the describe function for suspending or resuming a tenant.
+func (h *tenantHandlers) describeSuspension(suspended bool) authz.DescribeFunc[tenantWriteInput] {
+	return func(_ context.Context, in *tenantWriteInput) (authz.Resource, error) {
+		resource, err := h.tenantResource(in.Tenant)
+		if tenant, ok := h.view().Tenant(bulkhead.TenantID(in.Tenant)); ok {
+			resource.Before = map[string]bool{"suspended": tenant.Suspended}
 		}
-		row.State, row.Reason = cmp.Or(strings.Join(states, ", "), "ok"), cmp.Or(row.Reason, hold)
-		out.Tenants = append(out.Tenants, row)
+		resource.After = map[string]bool{"suspended": suspended}
+		return resource, err
 	}
-	return answer(out), nil
 }
 
-func (a *API) ofSuspension(tenant string, suspended bool) (subject, error) {
-	m, err := a.ofTenant(tenant)
-	if t, ok := a.cfg.Cluster.State().View().Tenant(bulkhead.TenantID(tenant)); ok {
-		m.before = map[string]bool{"suspended": t.Suspended}
-	}
-	m.after = map[string]bool{"suspended": suspended}
-	return m, err
-}
-
-func (a *API) setSuspended(ctx context.Context, in *tenantInput, suspended bool) (*reply[wire.TenantState], error) {
-	id, what := bulkhead.TenantID(in.Tenant), "resume tenant"
-	if suspended {
-		what = "suspend tenant"
-	}
-	if _, err := a.propose(ctx, what, in.op(), &command.SetSuspended{Tenant: id, Suspended: suspended}, id); err != nil {
-		return nil, err
-	}
-	return answer(wire.TenantState{Tenant: id, Suspended: suspended}), nil
-}
-
-// renewLog suspends the tenant while its log is replaced: no worker may have the old one. The tenant is served
-// again also if that fails.
-func (a *API) renewLog(ctx context.Context, in *tenantInput) (*reply[wire.TenantState], error) {
+func (h *tenantHandlers) suspendTenant(ctx context.Context, in *tenantWriteInput) (*response[wire.TenantState], error) {
 	id := bulkhead.TenantID(in.Tenant)
-	t, _ := a.cfg.Cluster.State().View().Tenant(id)
-	suspend := func(ctx context.Context, on bool) error { // without the client's op: each try does it anew
-		_, err := a.propose(ctx, "renew log", WriteInput{}.op(), &command.SetSuspended{Tenant: id, Suspended: on}, id)
-		return err
-	}
-	err := suspend(ctx, true)
+	err := h.setSuspended(ctx, "suspend tenant", in.commandID, id, true)
+	return respond(wire.TenantState{Tenant: id, Suspended: true}), err
+}
+
+func (h *tenantHandlers) resumeTenant(ctx context.Context, in *tenantWriteInput) (*response[wire.TenantState], error) {
+	id := bulkhead.TenantID(in.Tenant)
+	err := h.setSuspended(ctx, "resume tenant", in.commandID, id, false)
+	return respond(wire.TenantState{Tenant: id, Suspended: false}), err
+}
+
+func (h *tenantHandlers) setSuspended(ctx context.Context, action, commandID string, id bulkhead.TenantID, suspended bool) error {
+	_, err := h.propose(ctx, action, commandID, &command.SetSuspended{Tenant: id, Suspended: suspended}, id)
+	return err
+}
+
+func (h *tenantHandlers) describeResetLog(_ context.Context, in *tenantWriteInput) (authz.Resource, error) {
+	return h.tenantResource(in.Tenant)
+}
+
+// resetLog replaces a tenant's journal. It suspends the tenant meanwhile, so that no worker has the old
+// journal open, and restores the previous suspension state even if the reset fails.
+func (h *tenantHandlers) resetLog(ctx context.Context, in *tenantWriteInput) (*response[wire.TenantState], error) {
+	const action = "renew log"
+	id := bulkhead.TenantID(in.Tenant)
+	before, _ := h.view().Tenant(id)
+
+	// The suspensions get random command IDs, because a repeated request must execute them again.
+	err := h.setSuspended(ctx, action, randomCommandID(), id, true)
 	if err == nil {
-		_, err = a.propose(ctx, "renew log", in.op(), &command.ResetLog{Tenant: id}, id)
+		_, err = h.propose(ctx, action, in.commandID, &command.ResetLog{Tenant: id}, id)
 	}
-	if err = cmp.Or(err, suspend(context.WithoutCancel(ctx), t.Suspended)); err != nil {
+	restoreErr := h.setSuspended(context.WithoutCancel(ctx), action, randomCommandID(), id, before.Suspended)
+	if err := cmp.Or(err, restoreErr); err != nil {
 		return nil, err
 	}
-	noteAfter(ctx, map[string]uint64{"given_up_after_record": t.AppliedSeq})
-	return answer(wire.TenantState{Tenant: id, Suspended: t.Suspended}), nil
+
+	authz.CallerFrom(ctx).SetAuditAfter(map[string]uint64{"given_up_after_record": before.AppliedSeq})
+	return respond(wire.TenantState{Tenant: id, Suspended: before.Suspended}), nil
 }
 
-func (a *API) status(_ context.Context, in *statusInput) (*reply[wire.Status], error) {
-	st := a.cfg.Cluster.State().View()
-	out := &reply[wire.Status]{wire.Status{
-		Version: a.cfg.Version, Node: a.cfg.Node, Healthy: true, Index: st.Index(), Tenants: len(st.Tenants()),
-	}}
-	if err := a.cfg.Cluster.Healthy(); err != nil {
-		out.Body.Healthy, out.Body.Reason = false, err.Error()
+func (h *tenantHandlers) showWorker(ctx context.Context, in *tenantReadInput) (*response[wire.Worker], error) {
+	if h.workerStatus == nil {
+		return nil, huma.Error501NotImplemented("this node runs no workers")
 	}
-	if in.Digest {
-		sum, err := st.Sum()
-		if err != nil {
-			return nil, a.fail("sum up the state", err)
-		}
-		out.Body.Digest = hex.EncodeToString(sum[:])
+	status, err := h.workerStatus(ctx, bulkhead.TenantID(in.Tenant))
+	if err != nil {
+		return nil, h.toProblem("get worker status", err)
 	}
-	return out, nil
-}
-
-func (a *API) sealingKey(context.Context, *struct{}) (*reply[wire.SealingKey], error) {
-	return answer(wire.SealingKey{PublicKey: a.cfg.Vault.PublicKey()}), nil
+	return respond(status), nil
 }

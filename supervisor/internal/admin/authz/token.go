@@ -1,4 +1,4 @@
-package admin
+package authz
 
 import (
 	"crypto/rand"
@@ -15,11 +15,11 @@ import (
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/wire"
 )
 
-// minToken is the minimum length of a token in bytes: 128 bits in hex.
-const minToken = 32
+// minTokenLength is the minimum length of the admin token: 128 bits in hexadecimal.
+const minTokenLength = 32
 
-// maxToken is the maximum length of a token in bytes.
-const maxToken = 512
+// maxTokenLength is the maximum length of the admin token.
+const maxTokenLength = 512
 
 // Token is the SHA-256 hash of the admin token. The process does not keep the token
 // itself.
@@ -28,8 +28,8 @@ type Token struct{ sum [sha256.Size]byte }
 // NewToken returns the hash of secret. It fails unless secret has 32 to 512 printable
 // ASCII characters without spaces.
 func NewToken(secret string) (Token, error) {
-	if len(secret) < minToken || len(secret) > maxToken {
-		return Token{}, fmt.Errorf("admin token has %d characters, want %d to %d", len(secret), minToken, maxToken)
+	if len(secret) < minTokenLength || len(secret) > maxTokenLength {
+		return Token{}, fmt.Errorf("admin token has %d characters, want %d to %d", len(secret), minTokenLength, maxTokenLength)
 	}
 	for i := range len(secret) {
 		if secret[i] <= ' ' || secret[i] >= 0x7f {
@@ -49,6 +49,7 @@ func OpenToken(path string) (Token, error) {
 	if err != nil {
 		return Token{}, err
 	}
+
 	t, err := NewToken(secret)
 	if err != nil {
 		return Token{}, fmt.Errorf("token file %s: %w", path, err)
@@ -57,7 +58,7 @@ func OpenToken(path string) (Token, error) {
 }
 
 // createToken creates the file at path with a new token and returns the token. It never
-// replaces a file: if another process creates it first, both use that one.
+// replaces a file: if another process creates the file first, its token is returned.
 func createToken(path string) (string, error) {
 	f, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
 	if errors.Is(err, fs.ErrExist) {
@@ -66,6 +67,7 @@ func createToken(path string) (string, error) {
 	if err != nil {
 		return "", fmt.Errorf("create token file: %w", err)
 	}
+
 	secret := "bha_" + strings.ToLower(rand.Text()+rand.Text())
 	_, err = io.WriteString(f, secret+"\n")
 	err = errors.Join(err, f.Sync(), f.Close())
@@ -76,10 +78,11 @@ func createToken(path string) (string, error) {
 }
 
 // Protect returns a handler that passes requests with t as their bearer token to next, and
-// answers all others with 401.
+// responds to all others with 401.
 func (t Token) Protect(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if scheme, secret, _ := strings.Cut(r.Header.Get("Authorization"), " "); !strings.EqualFold(scheme, "Bearer") || !t.is(secret) {
+		scheme, secret, _ := strings.Cut(r.Header.Get("Authorization"), " ")
+		if !strings.EqualFold(scheme, "Bearer") || !t.matches(secret) {
 			w.Header().Set("WWW-Authenticate", "Bearer")
 			http.Error(w, "The bearer token is missing or wrong.", http.StatusUnauthorized)
 			return
@@ -88,11 +91,11 @@ func (t Token) Protect(next http.Handler) http.Handler {
 	})
 }
 
-func (t Token) empty() bool { return t == Token{} }
+func (t Token) isZero() bool { return t == Token{} }
 
-// is reports whether secret is the token. It compares hashes in constant time, so that
+// matches reports whether secret is the token. It compares hashes in constant time, so that
 // timing reveals neither the token nor its length.
-func (t Token) is(secret string) bool {
+func (t Token) matches(secret string) bool {
 	sum := sha256.Sum256([]byte(secret))
-	return !t.empty() && subtle.ConstantTimeCompare(sum[:], t.sum[:]) == 1
+	return !t.isZero() && subtle.ConstantTimeCompare(sum[:], t.sum[:]) == 1
 }

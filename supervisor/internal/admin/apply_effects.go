@@ -1,0 +1,69 @@
+package admin
+
+import (
+	"fmt"
+	"time"
+
+	"github.com/bulkhead-ai/bulkhead"
+	"github.com/bulkhead-ai/bulkhead/cluster/command"
+	"github.com/bulkhead-ai/bulkhead/cluster/state"
+	"github.com/bulkhead-ai/bulkhead/configs/manifest"
+)
+
+// newlyExpiredKeys returns the keys that are valid in the state before but not in the state after,
+// because a policy or an environment shortens the maximum lifetime of keys.
+func newlyExpiredKeys(before, after *state.View, now time.Time) []command.Key {
+	isValidBefore := keyValidator(before, now)
+	isValidAfter := keyValidator(after, now)
+
+	var expired []command.Key
+	before.RangeKeys(func(key *command.Key) bool {
+		if isValidBefore(key) && !isValidAfter(key) {
+			expired = append(expired, *key)
+		}
+		return true
+	})
+	return expired
+}
+
+// keyValidator returns a function that reports whether a key is neither revoked nor expired under the
+// settings in view. It computes the settings of each environment once.
+func keyValidator(view *state.View, now time.Time) func(*command.Key) bool {
+	type environment struct {
+		tenant       bulkhead.TenantID
+		project, env string
+	}
+	cache := map[environment]manifest.Settings{}
+
+	return func(key *command.Key) bool {
+		env := environment{tenant: key.Tenant, project: key.Project, env: key.Env}
+		settings, ok := cache[env]
+		if !ok {
+			settings = effectiveSettings(view, key.Tenant, key.Project, key.Env)
+			cache[env] = settings
+		}
+		expiry := settings.KeyExpiry(key.CreatedAt, key.ExpiresAt, key.Personal)
+		return key.RevokedAt == 0 && (expiry == 0 || expiry > now.UnixMilli())
+	}
+}
+
+// describeExpiredKeys returns the text for wire.Applied.Effects, or nil if no key expires.
+func describeExpiredKeys(keys []command.Key) []string {
+	if len(keys) == 0 {
+		return nil
+	}
+	tenants := map[bulkhead.TenantID]bool{}
+	for i := range keys {
+		tenants[keys[i].Tenant] = true
+	}
+	return []string{fmt.Sprintf("expires %s of %s immediately: older than the new maximum lifetime",
+		pluralize(len(keys), "key"), pluralize(len(tenants), "tenant"))}
+}
+
+// pluralize returns a count with its noun, as in "1 key" and "2 keys".
+func pluralize(count int, noun string) string {
+	if count == 1 {
+		return "1 " + noun
+	}
+	return fmt.Sprintf("%d %ss", count, noun)
+}

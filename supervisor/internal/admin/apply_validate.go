@@ -1,0 +1,222 @@
+package admin
+
+import (
+	"crypto/subtle"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+	_ "time/tzdata" // All nodes must accept the same time zones, whether or not they have zone files.
+
+	"github.com/bulkhead-ai/bulkhead"
+	"github.com/bulkhead-ai/bulkhead/cluster/state"
+	"github.com/bulkhead-ai/bulkhead/configs/documents"
+	"github.com/bulkhead-ai/bulkhead/configs/manifest"
+	"github.com/bulkhead-ai/bulkhead/configs/providers"
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/billing/alerting"
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/secrets/seal"
+	"github.com/danielgtaylor/huma/v2"
+)
+
+// validate adds the problems and warnings of the state that results from executing the plan. current
+// holds all objects of p.view.
+func (p *applyPlan) validate(current []manifest.Object) {
+	result := manifest.Overlay(current, p.desired, p.diff.Pruned)
+	p.problems = slices.Concat(
+		p.problems,
+		checkTimeZones(p.desired),
+		checkDuplicates(p.desired),
+		checkInstructionVersions(p.view, p.desired),
+		checkPolicyEndpoints(p.desired),
+		providers.Check(p.desired),
+		alerting.Validate(p.desired),
+		manifest.Check(result),
+	)
+
+	// Warn only about the request's objects and the objects of the request's Tenants.
+	requested := refSet(refsOf(p.desired))
+	isRelevant := func(ref manifest.Ref) bool {
+		return requested[ref] || requested[manifest.Ref{Kind: manifest.KindTenant, Name: string(ref.Tenant)}]
+	}
+	for _, warning := range manifest.Warnings(result, isRelevant) {
+		p.warnings = append(p.warnings, warning.String())
+	}
+	if len(p.problems) == 0 {
+		p.warnings = append(p.warnings, tenfoldPriceWarnings(p.view, p.desired)...)
+	}
+}
+
+// invalidManifests returns a 422 error with one detail per problem, located at "REF: FIELD".
+func invalidManifests(problems []manifest.Problem) error {
+	details := make([]error, len(problems))
+	for i, p := range problems {
+		details[i] = &huma.ErrorDetail{Location: p.Ref.String() + ": " + p.Field, Message: p.Reason}
+	}
+	return huma.Error422UnprocessableEntity("nothing was applied: the manifests are not valid", details...)
+}
+
+// checkTimeZones reports unknown time zones. Package manifest cannot do that, because it must not read
+// the time zone database.
+func checkTimeZones(objects []manifest.Object) []manifest.Problem {
+	var problems []manifest.Problem
+	for _, object := range objects {
+		tenant, ok := object.Spec.(*manifest.Tenant)
+		if !ok || tenant.TimeZone == "" {
+			continue
+		}
+		if _, err := time.LoadLocation(tenant.TimeZone); err != nil {
+			reason := fmt.Sprintf("there is no time zone %.64q", tenant.TimeZone)
+			problems = append(problems, manifest.Problem{Ref: object.Ref, Field: "spec.time_zone", Reason: reason})
+		}
+	}
+	return problems
+}
+
+// checkDuplicates reports objects that appear more than once.
+func checkDuplicates(objects []manifest.Object) []manifest.Problem {
+	var problems []manifest.Problem
+	seen := map[manifest.Ref]bool{}
+	for _, object := range objects {
+		if seen[object.Ref] {
+			problems = append(problems, manifest.Problem{Ref: object.Ref, Field: "metadata.name", Reason: "is defined more than once"})
+		}
+		seen[object.Ref] = true
+	}
+	return problems
+}
+
+// checkInstructionVersions reports Instructions whose text or terms change while their version stays
+// the same. Receipts name only the version, so they could not tell the two apart.
+func checkInstructionVersions(view *state.View, objects []manifest.Object) []manifest.Problem {
+	var problems []manifest.Problem
+	for _, object := range objects {
+		desired, ok := object.Spec.(*manifest.Instructions)
+		if !ok {
+			continue
+		}
+		stored, ok := storedSpec(view, object.Ref).(*manifest.Instructions)
+		if !ok || stored.Version != desired.Version {
+			continue
+		}
+		if stored.Text != desired.Text || !maps.Equal(stored.Terms, desired.Terms) {
+			const reason = "already identifies a different text or different terms in the request log; increase it"
+			problems = append(problems, manifest.Problem{Ref: object.Ref, Field: "spec.version", Reason: reason})
+		}
+	}
+	return problems
+}
+
+// checkPolicyEndpoints reports unknown endpoints in policies.
+func checkPolicyEndpoints(objects []manifest.Object) []manifest.Problem {
+	var problems []manifest.Problem
+	for _, object := range objects {
+		policy, ok := object.Spec.(*manifest.Policy)
+		if !ok {
+			continue
+		}
+		for i, endpoint := range policy.Endpoints {
+			if reason := unknownEndpointReason(endpoint); reason != "" {
+				problems = append(problems, manifest.Problem{Ref: object.Ref, Field: fmt.Sprintf("spec.endpoints[%d]", i), Reason: reason})
+			}
+		}
+	}
+	return problems
+}
+
+// unknownEndpointReason returns an error text with a suggestion if entry, an element of a list of allowed
+// endpoints, matches no endpoint. Otherwise it returns "".
+func unknownEndpointReason(entry string) string {
+	var names []string
+	for _, endpoint := range bulkhead.Endpoints() {
+		if endpoint.In([]string{entry}) {
+			return ""
+		}
+		names = append(names, string(endpoint.Endpoint))
+	}
+	return fmt.Sprintf("%.64q is not an endpoint", entry) + documents.Suggest(entry, names)
+}
+
+// tenfoldPriceWarnings returns a warning for each price that rises or falls by more than a factor of ten,
+// which usually means that it is given in the wrong unit.
+func tenfoldPriceWarnings(view *state.View, objects []manifest.Object) []string {
+	var warnings []string
+	for _, object := range objects {
+		desired, ok := object.Spec.(*manifest.PriceBook)
+		if !ok {
+			continue
+		}
+		stored, ok := storedSpec(view, object.Ref).(*manifest.PriceBook)
+		if !ok {
+			continue
+		}
+		for _, change := range manifest.ComparePrices(stored, desired) {
+			if change.IsTenfold() {
+				warnings = append(warnings, fmt.Sprintf("%s: %s of %s/%s goes from %s to %s; check the unit",
+					object.Ref, change.Class.Name(), change.Price.Provider, change.Price.Model, change.Old, change.New))
+			}
+		}
+	}
+	return warnings
+}
+
+// keepUnchangedCredentials replaces each unchanged credential in desired by the stored ciphertext, and
+// reports credentials that cannot be decrypted. Sealing the same secret twice gives different bytes, but
+// applying a file twice must change nothing.
+//
+// An object without a credential keeps the stored one, because the output of "bulkhead get" has no
+// credentials and must be valid input. The exception is an object whose URL changes: its credential was
+// not meant for the new destination.
+func (h *objectHandlers) keepUnchangedCredentials(view *state.View, desired []manifest.Object) []manifest.Problem {
+	var problems []manifest.Problem
+	for i, object := range desired {
+		holder, ok := object.Spec.(manifest.CredentialHolder)
+		if !ok {
+			continue
+		}
+		var storedCiphertext []byte
+		stored, ok := storedSpec(view, object.Ref).(manifest.CredentialHolder)
+		if ok && stored.Secret() != nil {
+			storedCiphertext = stored.Secret().Sealed
+		}
+
+		var keep bool
+		var err error
+		if holder.Secret() != nil {
+			keep, err = h.isSameSecret(object.Ref, storedCiphertext, holder.Secret().Sealed)
+		} else if storedCiphertext != nil {
+			storedURL, _ := destinationOf(stored)
+			desiredURL, _ := destinationOf(holder)
+			keep = storedURL == desiredURL
+		}
+
+		if err != nil {
+			const reason = "cannot be decrypted with this cluster's key"
+			problems = append(problems, manifest.Problem{Ref: object.Ref, Field: "spec.credential", Reason: reason})
+		} else if keep {
+			desired[i].Spec = holder.WithSecret(&manifest.Credential{Sealed: storedCiphertext})
+		}
+	}
+	return problems
+}
+
+// isSameSecret reports whether two sealed credentials of ref have the same plaintext. It returns an
+// error if submitted cannot be decrypted.
+func (h *objectHandlers) isSameSecret(ref manifest.Ref, stored, submitted []byte) (bool, error) {
+	if len(submitted) == 0 {
+		return false, nil // Validation reports that the credential is not sealed.
+	}
+	sealContext := seal.CredentialContext(ref.Tenant, ref.SecretName())
+	submittedPlaintext, err := h.vault.Open(sealContext, submitted)
+	if err != nil {
+		return false, fmt.Errorf("open credential of %s: %w", ref, err)
+	}
+	defer clear(submittedPlaintext)
+
+	if len(stored) == 0 {
+		return false, nil
+	}
+	// If the stored credential was sealed to an earlier key, it cannot be opened and is replaced.
+	storedPlaintext, err := h.vault.Open(sealContext, stored)
+	defer clear(storedPlaintext)
+	return err == nil && subtle.ConstantTimeCompare(storedPlaintext, submittedPlaintext) == 1, nil
+}

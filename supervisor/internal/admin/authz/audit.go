@@ -1,0 +1,320 @@
+package authz
+
+import (
+	"context"
+	"crypto/sha256"
+	"encoding/hex"
+	"encoding/json"
+	"net/http"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/bulkhead-ai/bulkhead"
+	"github.com/bulkhead-ai/bulkhead/cluster/audit"
+	"github.com/bulkhead-ai/bulkhead/cluster/state"
+	"github.com/bulkhead-ai/bulkhead/configs/manifest"
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/problem"
+	"go.uber.org/zap"
+	"golang.org/x/sync/errgroup"
+)
+
+const (
+	// recordTimeout limits the time to commit one audit event.
+	recordTimeout = 5 * time.Second
+	// maxConcurrentRecords limits how many audit logs one request writes to at a time.
+	maxConcurrentRecords = 64
+	// auditRetryAfter is the delay suggested to a client whose request could not be recorded.
+	auditRetryAfter = 5 * time.Second
+)
+
+var errAuditUnavailable = problem.New(http.StatusServiceUnavailable, bulkhead.CodeAuditUnavailable,
+	"the audit log cannot be written, so nothing was done; try again")
+
+// logDestination is an audit log to which a request is recorded.
+type logDestination struct {
+	name   string
+	tenant bulkhead.TenantID // the tenant that events in this log name, if any
+}
+
+// skipsAudit reports whether the request leaves no audit event. Status reads leave one only if the
+// client asks for it, and operations that need no role never do.
+func (r *request) skipsAudit() bool {
+	rule := r.caller.rule
+	needsNoRole := rule.Public || rule.AnyAuthenticated
+	return rule.Unaudited && (needsNoRole || !r.caller.forceRecord)
+}
+
+// recordIntent records that a write is about to be executed. If it fails, the write must not run.
+func (r *request) recordIntent(ctx context.Context) error {
+	err := r.record(ctx, r.newEvent(audit.Intent, audit.Pending), r.resource.Before, r.resource.After)
+	if err != nil {
+		// The intent may have reached some of the logs, where it needs an outcome.
+		r.recordOutcome(ctx, errAuditUnavailable)
+		return r.auditFailure(ctx, err)
+	}
+	return nil
+}
+
+// recordRejection records that the request was rejected with the error rejection. It returns that
+// error, or another one if the rejection cannot be recorded.
+func (r *request) recordRejection(ctx context.Context, rejection error) error {
+	if r.resource.InvalidCredential {
+		r.guard.cfg.OnAuthFailure(r.caller.address)
+		return rejection
+	}
+	if r.skipsAudit() {
+		return rejection
+	}
+
+	status := problem.Status(rejection)
+	_, hasHiddenTenant := r.hiddenTenant()
+	deniedAsNotFound := status == http.StatusNotFound && hasHiddenTenant
+	result := audit.Failed
+	if status == http.StatusForbidden || deniedAsNotFound {
+		result = audit.Denied
+	}
+
+	if err := r.recordSingle(ctx, result, rejection, nil); err != nil {
+		return err
+	}
+	return rejection
+}
+
+// finish records the result of the handler. It returns handlerErr, or another error if a read cannot
+// be recorded and its response must therefore be withheld.
+func (r *request) finish(ctx context.Context, handlerErr error) error {
+	if r.skipsAudit() {
+		return handlerErr
+	}
+	if r.isWrite {
+		r.recordOutcome(ctx, handlerErr)
+		return handlerErr
+	}
+
+	after := r.caller.after
+	if after == nil {
+		after = r.resource.After
+	}
+	if err := r.recordSingle(ctx, auditResult(handlerErr), handlerErr, after); err != nil {
+		if r.caller.onDiscard != nil {
+			r.caller.onDiscard()
+		}
+		return err
+	}
+	return handlerErr
+}
+
+// recordSingle records the only event of a read or of a rejected request, even if the client has
+// disconnected. On failure it returns the error for the client, unless the operation must keep working
+// without the audit log.
+func (r *request) recordSingle(ctx context.Context, result audit.Result, responseErr error, after any) error {
+	event := withResponse(r.newEvent(audit.Single, result), responseErr)
+	err := r.record(context.WithoutCancel(ctx), event, nil, after)
+	if err == nil {
+		return nil
+	}
+	if r.caller.rule.Unaudited {
+		subject := zap.String("subject", r.caller.Principal.Subject)
+		r.guard.node.Log.Warn("serving "+r.caller.rule.Action+" without an audit record", subject, zap.Error(err))
+		return nil
+	}
+	return r.auditFailure(ctx, err)
+}
+
+// recordOutcome records how a write ended, even if the client has disconnected. It only logs and
+// counts a failure, because the write cannot be undone.
+func (r *request) recordOutcome(ctx context.Context, responseErr error) {
+	event := withResponse(r.newEvent(audit.Outcome, auditResult(responseErr)), responseErr)
+	if err := r.record(context.WithoutCancel(ctx), event, nil, r.caller.after); err != nil {
+		r.guard.lostOutcomes.Inc()
+		r.guard.node.Log.Error("record the outcome of "+r.caller.rule.Action, zap.String("request", event.Request), zap.Error(err))
+	}
+}
+
+// auditFailure logs that the request could not be recorded, and returns the 503 error for the client.
+func (r *request) auditFailure(ctx context.Context, cause error) error {
+	r.guard.node.Log.Error("record "+r.caller.rule.Action, zap.String("request", string(r.caller.requestID)), zap.Error(cause))
+
+	err := errAuditUnavailable
+	if diagnosis := r.guard.node.NoLeaderMessage(context.WithoutCancel(ctx)); diagnosis != "" {
+		err = problem.New(http.StatusServiceUnavailable, bulkhead.CodeNoLeader, "nothing was done: "+diagnosis)
+	}
+	return problem.WithRetryAfter(err, auditRetryAfter)
+}
+
+// newEvent returns an event with the fields that all events of the request share.
+func (r *request) newEvent(phase audit.Phase, result audit.Result) audit.Event {
+	principal := r.caller.Principal
+	actor := audit.Actor{
+		Subject: truncate(principal.Subject),
+		Name:    truncate(principal.Email),
+		Method:  principal.Method,
+		Issuer:  truncate(principal.Issuer),
+		Role:    r.role,
+	}
+	if r.grantID != "" {
+		actor.Role = "grantee " + r.grantID
+	}
+	if r.caller.address.IsValid() {
+		actor.Address = r.caller.address.String()
+	}
+
+	return audit.Event{
+		Op:      string(r.caller.requestID),
+		Request: string(r.caller.requestID),
+		Node:    r.guard.node.ID,
+		Phase:   phase,
+		Actor:   actor,
+		Action:  r.caller.rule.Action,
+		Object:  truncate(r.resource.Object),
+		Reason:  truncate(r.caller.Reason),
+		Result:  result,
+	}
+}
+
+// withResponse returns event with the HTTP status and error code of responseErr, which may be nil.
+func withResponse(event audit.Event, responseErr error) audit.Event {
+	event.Status = problem.Status(responseErr)
+	event.Code = string(problem.Code(responseErr))
+	return event
+}
+
+// auditResult classifies the error of a handler.
+func auditResult(err error) audit.Result {
+	if err == nil {
+		return audit.Done
+	}
+	switch problem.Status(err) {
+	case http.StatusForbidden:
+		return audit.Denied
+	case http.StatusGatewayTimeout:
+		return audit.Unknown
+	default:
+		return audit.Failed
+	}
+}
+
+// record writes event to every audit log that the request concerns. It returns the first error.
+func (r *request) record(ctx context.Context, event audit.Event, before, after any) error {
+	if r.logs == nil {
+		r.logs = r.selectLogs()
+	}
+
+	group, ctx := errgroup.WithContext(ctx)
+	group.SetLimit(maxConcurrentRecords)
+	for _, log := range r.logs {
+		logEvent := r.eventForLog(log, event, before, after)
+		group.Go(func() error {
+			ctx, cancel := context.WithTimeout(ctx, recordTimeout)
+			defer cancel()
+			return r.guard.cfg.Recorder.Record(ctx, log.name, logEvent)
+		})
+	}
+	return group.Wait()
+}
+
+// eventForLog completes event with the details that the readers of one log may see.
+func (r *request) eventForLog(log logDestination, event audit.Event, before, after any) audit.Event {
+	if r.resource.ForTenant != nil && log.name != audit.Platform && event.Phase == audit.Intent {
+		before, after = r.resource.ForTenant(log.tenant)
+	}
+	event.Tenant = log.tenant
+	event.Before = encodeDetail(before)
+	event.After = encodeDetail(after)
+	if r.resource.Changed != nil {
+		event.Object = joinRefs(r.resource.Changed, log)
+	}
+	return event
+}
+
+// selectLogs returns the audit logs that record the request. A request for a tenant that never
+// existed goes to the platform's log, so that a made-up name cannot create a log.
+func (r *request) selectLogs() []logDestination {
+	var logs []logDestination
+	needsPlatformLog := r.resource.Platform || len(r.resource.Tenants) == 0
+	view := r.guard.node.View()
+	for _, tenant := range slices.Compact(slices.Sorted(slices.Values(r.resource.Tenants))) {
+		isBeingCreated := r.admitted && slices.Contains(r.resource.NewTenants, tenant)
+		if isBeingCreated || HasAuditLog(view, tenant) {
+			logs = append(logs, logDestination{name: audit.TenantLog(tenant), tenant: tenant})
+		} else {
+			needsPlatformLog = true
+		}
+	}
+	if !needsPlatformLog {
+		return logs
+	}
+
+	platform := logDestination{name: audit.Platform}
+	if len(r.resource.Tenants) == 1 {
+		platform.tenant = bulkhead.TenantID(truncate(string(r.resource.Tenants[0])))
+	}
+	return append(logs, platform)
+}
+
+// HasAuditLog reports whether the tenant exists, or was deleted and left an audit log.
+func HasAuditLog(view *state.View, tenant bulkhead.TenantID) bool {
+	if _, ok := view.Tenant(tenant); ok {
+		return true
+	}
+	_, ok := view.AuditLog(audit.TenantLog(tenant))
+	return ok
+}
+
+// OwningTenant returns the tenant to which an object belongs, or "" for an object of the platform. A
+// Tenant object belongs to the tenant that it defines.
+func OwningTenant(ref manifest.Ref) bulkhead.TenantID {
+	if ref.Kind == manifest.KindTenant {
+		return bulkhead.TenantID(ref.Name)
+	}
+	return ref.Tenant
+}
+
+// joinRefs lists the refs that the readers of log may see, as many as fit into an audit event.
+func joinRefs(refs []manifest.Ref, log logDestination) string {
+	const ellipsis = ", ..."
+	var text string
+	for _, ref := range refs {
+		if log.name != audit.Platform && OwningTenant(ref) != log.tenant {
+			continue
+		}
+		name := ref.String()
+		if len(text)+len(name)+len(ellipsis) > audit.MaxText {
+			return text + ellipsis
+		}
+		text = strings.TrimPrefix(text+", "+name, ", ")
+	}
+	return text
+}
+
+// truncate returns s as valid UTF-8 of at most audit.MaxText bytes.
+func truncate(s string) string {
+	if len(s) <= audit.MaxText {
+		return strings.ToValidUTF8(s, "?")
+	}
+	return strings.ToValidUTF8(s[:audit.MaxText], "")
+}
+
+// encodeDetail returns value as JSON of at most audit.MaxDetail bytes. It replaces a larger value by
+// its summary (see Summarizer) or, failing that, by its length and hash.
+func encodeDetail(value any) json.RawMessage {
+	if value == nil {
+		return nil
+	}
+
+	raw, err := json.Marshal(value)
+	if summarizer, ok := value.(Summarizer); ok && err == nil && len(raw) > audit.MaxDetail {
+		raw, err = json.Marshal(summarizer.AuditSummary())
+	}
+	if err != nil {
+		raw, _ = json.Marshal(map[string]string{"error": truncate(err.Error())})
+	}
+	if len(raw) <= audit.MaxDetail {
+		return raw
+	}
+
+	sum := sha256.Sum256(raw)
+	raw, _ = json.Marshal(map[string]any{"cut": true, "bytes": len(raw), "sha256": hex.EncodeToString(sum[:])})
+	return raw
+}

@@ -1,0 +1,130 @@
+package authz
+
+import (
+	"context"
+	"errors"
+	"net/http"
+	"slices"
+	"time"
+
+	"github.com/bulkhead-ai/bulkhead"
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/problem"
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/wire"
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/iam/access"
+)
+
+// GrantScopeLogs is the scope of grants that open a tenant's request log. There is no other scope.
+const GrantScopeLogs = "logs"
+
+// request holds the state of one request while it is authorized and audited.
+type request struct {
+	guard    *Guard
+	caller   *Caller
+	resource Resource
+	isWrite  bool
+
+	admitted bool
+	role     string           // the role that allowed the request
+	grantID  string           // the grant that allowed the request, if no role did
+	logs     []logDestination // fixed by the first event, so that the outcome follows the intent
+}
+
+// admit authorizes the request and records the intent of a write. describeErr is the error of the
+// operation's DescribeFunc. If admit returns an error, the handler must not run.
+func (r *request) admit(ctx context.Context, describeErr error) error {
+	if err := r.rejection(describeErr); err != nil {
+		return r.recordRejection(ctx, err)
+	}
+
+	r.admitted = true
+	if r.isWrite && !r.caller.rule.Unaudited {
+		return r.recordIntent(ctx)
+	}
+	return nil
+}
+
+// rejection returns the error with which the request is rejected, or nil if it may be executed.
+func (r *request) rejection(describeErr error) error {
+	if describeErr == nil {
+		return r.authorize()
+	}
+	if errors.Is(describeErr, errHidden) {
+		return r.notFound()
+	}
+	if denied, ok := errors.AsType[*deniedError](describeErr); ok {
+		return problem.New(http.StatusForbidden, bulkhead.CodePermissionDenied, denied.message)
+	}
+
+	// An unauthorized caller must not learn anything about a tenant from a validation error.
+	if len(r.resource.Tenants) > 0 && problem.Status(describeErr) != http.StatusNotFound {
+		if err := r.authorize(); err != nil {
+			return err
+		}
+	}
+	return describeErr
+}
+
+// authorize returns an error unless a role or a grant allows the request and any required reason was
+// given. It stores the role or grant for the audit events.
+func (r *request) authorize() error {
+	rule := r.caller.rule
+	resource := access.Resource{Tenants: r.resource.Tenants, Env: r.resource.Env, Owner: r.resource.Owner}
+	verdict, role := rule.Decide(r.caller.Principal, resource)
+	r.role = string(role)
+
+	if verdict != access.Allow && rule.Grantable {
+		r.grantID = r.findGrant()
+		if r.grantID != "" {
+			verdict = access.Allow
+		}
+	}
+
+	needsReason := rule.RequiresReason || r.grantID != ""
+	switch {
+	case verdict == access.Hide:
+		return r.notFound()
+	case verdict != access.Allow:
+		return problem.New(http.StatusForbidden, bulkhead.CodePermissionDenied, r.caller.denialMessage())
+	case needsReason && r.caller.Reason == "":
+		detail := "this operation requires a reason in the header " + wire.HeaderReason
+		return problem.New(http.StatusUnprocessableEntity, bulkhead.CodeReasonRequired, detail)
+	}
+	return nil
+}
+
+// findGrant returns the ID of an unexpired grant that lets the caller read the request log of the
+// resource's tenant, or "". A request for all environments needs a grant for all environments.
+func (r *request) findGrant() string {
+	grantee := r.caller.Principal.Name()
+	if grantee == "" || len(r.resource.Tenants) != 1 {
+		return ""
+	}
+
+	now := time.Now().UnixMilli()
+	for _, grant := range r.guard.node.View().Grants(r.resource.Tenants[0]) {
+		coversEnv := len(grant.Envs) == 0 || slices.Contains(grant.Envs, r.resource.Env)
+		if grant.Grantee == grantee && grant.Scope == GrantScopeLogs && grant.ExpiresAt > now && coversEnv {
+			return grant.ID
+		}
+	}
+	return ""
+}
+
+// notFound returns the 404 error for a resource that is hidden from the caller.
+func (r *request) notFound() error {
+	if r.resource.NotFound != nil {
+		return r.resource.NotFound
+	}
+	tenant, _ := r.hiddenTenant()
+	return TenantNotFound(tenant)
+}
+
+// hiddenTenant returns the first tenant of the resource that the caller may not see.
+func (r *request) hiddenTenant() (tenant bulkhead.TenantID, ok bool) {
+	for _, tenant := range r.resource.Tenants {
+		if !r.caller.Principal.CanSee(tenant) {
+			return tenant, true
+		}
+	}
+	return "", false
+}

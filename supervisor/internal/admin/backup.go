@@ -1,0 +1,204 @@
+package admin
+
+import (
+	"bufio"
+	"context"
+	"crypto/sha256"
+	"errors"
+	"hash"
+	"io"
+	"net/http"
+	"sync/atomic"
+	"time"
+
+	"github.com/bulkhead-ai/bulkhead/cluster/state"
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/authz"
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/wire"
+	"github.com/danielgtaylor/huma/v2"
+	"go.uber.org/zap"
+)
+
+// Snapshots saves and restores backups of the replicated state.
+type Snapshots interface {
+	// SaveSnapshot writes a snapshot to w. It contains the whole state, but neither the cluster key nor the
+	// tenants' key shares.
+	SaveSnapshot(ctx context.Context, w io.Writer) error
+	// DrillSnapshot reads a snapshot and reports the effects that restoring it would have.
+	DrillSnapshot(ctx context.Context, r io.Reader) (wire.SnapshotDrill, error)
+	// RestoreSnapshot reads and verifies the whole snapshot, and then replaces the state of all members
+	// with it. Epochs never decrease, so old workers stay fenced.
+	RestoreSnapshot(ctx context.Context, r io.Reader) error
+}
+
+// Limits on the upload of a snapshot.
+const (
+	maxSnapshotBytes      = 8 << 30
+	snapshotUploadTimeout = 30 * time.Minute
+)
+
+var errNoSnapshots = huma.Error501NotImplemented("this node does not support snapshots")
+
+// backupHandlers serves the operations on snapshots, key shares and the cluster key, which together make up
+// a complete backup.
+type backupHandlers struct {
+	*base
+	snapshots Snapshots
+	shares    KeyShares
+	rekey     func(ctx context.Context) (wire.Rekeyed, error)
+}
+
+func (h *backupHandlers) register(api *API) {
+	save := get("save-snapshot", "/cluster/snapshot", "Download a snapshot of the replicated state, without the cluster key and key shares")
+	handle(api, save.withBinaryResponse("The snapshot."),
+		describePlatform[noInput]("the replicated state"), h.saveSnapshot)
+
+	restore := put("restore-snapshot", "/cluster/snapshot", "Replace the state of all members with a snapshot")
+	handle(api, restore.withBinaryRequest("The snapshot."),
+		describePlatform[restoreSnapshotInput]("the replicated state"), h.restoreSnapshot)
+
+	drill := post("drill-snapshot", "/cluster/snapshot/drill", "Report the effects that restoring a snapshot would have")
+	handle(api, drill.withBinaryRequest("The snapshot."),
+		describePlatform[SnapshotUpload]("a snapshot"), h.drillSnapshot)
+
+	escrow := post("save-shares", "/cluster/shares/escrow", "Download the tenants' key shares as an encrypted escrow file")
+	handle(api, escrow.withBinaryResponse("An age-encrypted file."),
+		describeSaveShares, h.saveShares)
+
+	handle(api, put("restore-shares", "/cluster/shares", "Restore key shares from an escrow file to the members"),
+		describePlatform[restoreSharesInput](keySharesObject), h.restoreShares)
+	handle(api, post("rekey-cluster", "/cluster/rekey", "Seal every secret again with the first key in the nodes' key files"),
+		describePlatform[WriteInput]("cluster key"), h.rekeyCluster)
+}
+
+func (h *backupHandlers) rekeyCluster(ctx context.Context, _ *WriteInput) (*response[wire.Rekeyed], error) {
+	if h.rekey == nil {
+		return nil, huma.Error501NotImplemented("this node has no cluster key")
+	}
+	result, err := h.rekey(ctx)
+	if err != nil {
+		return nil, h.toProblem("change the cluster key", err)
+	}
+	authz.CallerFrom(ctx).SetAuditAfter(result)
+	return respond(result), nil
+}
+
+// saveSnapshot streams a snapshot to the client. If that fails midway, it aborts the connection, so that the
+// client cannot mistake a truncated file for a complete one.
+func (h *backupHandlers) saveSnapshot(ctx context.Context, _ *noInput) (*huma.StreamResponse, error) {
+	if h.snapshots == nil {
+		return nil, errNoSnapshots
+	}
+	return &huma.StreamResponse{Body: func(resp huma.Context) {
+		resp.SetHeader("Content-Type", mediaTypeBinary)
+		if err := h.snapshots.SaveSnapshot(ctx, resp.BodyWriter()); err != nil {
+			h.log.Error("save snapshot", zap.Error(err))
+			panic(http.ErrAbortHandler)
+		}
+	}}, nil
+}
+
+// SnapshotUpload is the input of an operation whose body is a snapshot, which is streamed instead of being
+// read into memory. It is exported because huma fills only exported embedded fields.
+type SnapshotUpload struct {
+	WriteInput
+	body io.Reader
+}
+
+// Resolve implements huma.Resolver.
+func (in *SnapshotUpload) Resolve(ctx huma.Context) []error {
+	err := ctx.SetReadDeadline(time.Now().Add(snapshotUploadTimeout))
+	if err != nil && !errors.Is(err, http.ErrNotSupported) {
+		return []error{err}
+	}
+	in.body = http.MaxBytesReader(nil, io.NopCloser(ctx.BodyReader()), maxSnapshotBytes)
+	return in.WriteInput.Resolve(ctx)
+}
+
+// restorePlanDigest identifies the restore of one snapshot, whose bytes were written to snapshotHash, over
+// the objects and keys of view.
+func restorePlanDigest(snapshotHash hash.Hash, view *state.View) string {
+	return hashID(sha256.Size, "bulkhead/restore-plan", string(snapshotHash.Sum(nil)), view.InventoryDigest(""))
+}
+
+func (h *backupHandlers) drillSnapshot(ctx context.Context, in *SnapshotUpload) (*response[wire.SnapshotDrill], error) {
+	if h.snapshots == nil {
+		return nil, errNoSnapshots
+	}
+
+	// The digest uses the state from before the drill, so it cannot cover a change that the drill missed.
+	view := h.view()
+	snapshotHash := sha256.New()
+	body := io.TeeReader(in.body, snapshotHash)
+	drill, err := h.snapshots.DrillSnapshot(ctx, body)
+	if err == nil {
+		_, err = io.Copy(io.Discard, body)
+	}
+	if err != nil {
+		return nil, h.toProblem("drill snapshot", err)
+	}
+
+	drill.PlanDigest = restorePlanDigest(snapshotHash, view)
+	return respond(drill), nil
+}
+
+type restoreSnapshotInput struct {
+	SnapshotUpload
+	PlanDigest string `query:"plan_digest" maxLength:"64" doc:"Restore only if the snapshot and the current objects and keys are those of the drill that returned this digest."`
+}
+
+// restoreSnapshot replaces the replicated state with the uploaded snapshot. It continues if the client
+// disconnects, so that no member is left with the old state.
+func (h *backupHandlers) restoreSnapshot(ctx context.Context, in *restoreSnapshotInput) (*response[wire.SnapshotRestored], error) {
+	const action = "restore snapshot"
+	if h.snapshots == nil {
+		return nil, errNoSnapshots
+	}
+
+	body := &confirmedSnapshotReader{body: bufio.NewReader(in.body), hash: sha256.New(), view: h.view, planDigest: in.PlanDigest}
+	err := h.snapshots.RestoreSnapshot(context.WithoutCancel(ctx), body)
+	if body.planChanged.Load() {
+		err = state.PlanChangedError() // RestoreSnapshot has seen only a truncated file.
+	}
+	if err != nil {
+		return nil, h.toProblem(action, err)
+	}
+
+	h.log.Warn("a snapshot was restored", zap.Uint64("index", h.view().Index()))
+	if err := h.awaitEnforced(ctx, action, h.view().Tenants()...); err != nil {
+		return nil, err
+	}
+	out := wire.SnapshotRestored{Index: h.view().Index()}
+	authz.CallerFrom(ctx).SetAuditAfter(out)
+	return respond(out), nil
+}
+
+// confirmedSnapshotReader reads an uploaded snapshot, but withholds its last bytes unless the restore is the
+// one that was confirmed. It thus compares the state after the upload, which can take minutes.
+type confirmedSnapshotReader struct {
+	body        *bufio.Reader
+	hash        hash.Hash
+	view        func() *state.View
+	planDigest  string      // if empty, every restore is allowed
+	planChanged atomic.Bool // Read may run in a goroutine that forwards the snapshot to the leader
+}
+
+func (r *confirmedSnapshotReader) Read(p []byte) (int, error) {
+	n, err := r.body.Read(p)
+	if n == 0 || r.planDigest == "" {
+		return n, err
+	}
+	r.hash.Write(p[:n])
+
+	_, peekErr := r.body.Peek(1)
+	if peekErr == nil {
+		return n, err
+	}
+	if !errors.Is(peekErr, io.EOF) {
+		return 0, peekErr
+	}
+	if restorePlanDigest(r.hash, r.view()) != r.planDigest {
+		r.planChanged.Store(true)
+		return 0, state.PlanChangedError()
+	}
+	return n, err
+}

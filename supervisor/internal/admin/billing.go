@@ -1,0 +1,176 @@
+package admin
+
+import (
+	"context"
+	"io"
+	"net/url"
+	"strings"
+	"time"
+
+	"github.com/bulkhead-ai/bulkhead"
+	"github.com/bulkhead-ai/bulkhead/cluster/command"
+	"github.com/bulkhead-ai/bulkhead/cluster/state"
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/authz"
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/wire"
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/billing/ledger"
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/billing/proof"
+)
+
+// Statements provides the signed statements of closed months.
+type Statements interface {
+	// Statement returns the signed note for a tenant and a month (YYYY-MM).
+	Statement(tenant bulkhead.TenantID, month string) ([]byte, error)
+}
+
+// billingHandlers serves statements, receipts, corrections and price books.
+type billingHandlers struct {
+	*base
+	usage      Usage
+	statements Statements
+	receipts   *proof.Prover
+	workers    Workers
+}
+
+func (h *billingHandlers) register(api *API) {
+	handle(api, get("list-statements", "/statements", "List the closed months of tenants"),
+		h.describeList("statements"), h.listStatements)
+	handle(api, get("get-statement", "/statements/{tenant}/{month}", "Get a tenant's signed statement for a month"),
+		h.describeStatement, h.getStatement)
+	handle(api, post("correct-charge", "/corrections", "Correct a tenant's charges for a day; it appears on the current month's statement"),
+		h.describeCorrection, h.correctCharge)
+	handle(api, get("get-receipt", "/receipts/{tenant}/{request}", "Get the receipt of a request with its inclusion proof"),
+		h.describeReceipt, h.getReceipt)
+	handle(api, get("list-prices", "/prices", "List the versions of price books, newest first"),
+		describePrices, h.listPrices)
+}
+
+func (h *billingHandlers) listStatements(ctx context.Context, in *tenantFilterInput) (*response[[]wire.ClosedMonth], error) {
+	months := []wire.ClosedMonth{}
+	for _, archive := range h.view().UsageArchives("") {
+		if archive.Final && isListed(ctx, in.Tenant, archive.Tenant) {
+			months = append(months, wire.ClosedMonth{Tenant: archive.Tenant, Month: archive.Month, Bytes: archive.Size, Moved: archive.Moved})
+		}
+	}
+	return respond(months), nil
+}
+
+type statementInput struct {
+	Tenant string `path:"tenant" maxLength:"63"`
+	Month  string `path:"month" pattern:"^[0-9]{4}-[0-9]{2}$" doc:"YYYY-MM"`
+}
+
+func (h *billingHandlers) describeStatement(_ context.Context, in *statementInput) (authz.Resource, error) {
+	return h.tenantResource(in.Tenant)
+}
+
+func (h *billingHandlers) getStatement(_ context.Context, in *statementInput) (*response[wire.Statement], error) {
+	note, err := h.statements.Statement(bulkhead.TenantID(in.Tenant), in.Month)
+	if err != nil {
+		return nil, h.toProblem("read statement", err)
+	}
+	return respond(wire.Statement{Note: string(note)}), nil
+}
+
+// describeCorrection overwrites the correction's Bound, which clients may not choose. If the correction
+// settles attempts with an unknown charge, Bound is their maximum cost according to the ledger, and the
+// state machine limits the sum of such corrections to it.
+func (h *billingHandlers) describeCorrection(_ context.Context, in *bodyInput[command.CorrectUsage]) (authz.Resource, error) {
+	correction := &in.Body
+	correction.Bound = bulkhead.Total{}
+
+	resource, err := h.tenantResource(string(correction.Tenant))
+	resource.Object = "charges of " + correction.Day
+	resource.After = correction
+	if err != nil || correction.Kind != "unknown" {
+		return resource, err
+	}
+
+	rows, err := h.usage.Report(ledger.Query{
+		By:     []string{"provider", "upstream_model"},
+		From:   correction.Day,
+		To:     correction.Day,
+		Now:    time.Now(),
+		UTC:    true,
+		Tenant: correction.Tenant,
+	})
+	if err != nil {
+		return resource, h.toProblem("usage report", err)
+	}
+	for i := range rows {
+		row := &rows[i]
+		if row.Values[0] == correction.Provider && row.Values[1] == correction.Model && row.Currency == correction.Currency {
+			correction.Bound = row.UnknownCost
+		}
+	}
+	return resource, nil
+}
+
+func (h *billingHandlers) correctCharge(ctx context.Context, in *bodyInput[command.CorrectUsage]) (*noContent, error) {
+	in.Body.Reason = authz.CallerFrom(ctx).Reason
+	in.Body.By = callerName(ctx)
+	_, err := h.commit(ctx, "record correction", in.commandID, &in.Body)
+	return nil, err
+}
+
+type receiptInput struct {
+	Tenant  string `path:"tenant" maxLength:"63"`
+	Request string `path:"request" maxLength:"64" doc:"ID of the request."`
+}
+
+func (h *billingHandlers) describeReceipt(_ context.Context, in *receiptInput) (authz.Resource, error) {
+	resource, err := h.tenantResource(in.Tenant)
+	resource.Object = "receipt of " + in.Request
+	return resource, err
+}
+
+func (h *billingHandlers) getReceipt(ctx context.Context, in *receiptInput) (*response[*wire.ReceiptProof], error) {
+	tenant := bulkhead.TenantID(in.Tenant)
+	queryReceipts := func(ctx context.Context, params url.Values, body io.Reader) (io.ReadCloser, error) {
+		return queryWorker(ctx, h.workers, tenant, "receipts", params, body)
+	}
+	receiptProof, err := h.receipts.Prove(ctx, tenant, bulkhead.RequestID(in.Request), queryReceipts)
+	if err != nil {
+		return nil, h.toProblem("prove receipt", err)
+	}
+	return respond(receiptProof), nil
+}
+
+// describePrices restricts the query to one tenant if the requested version names one (TENANT/NAME).
+func describePrices(ctx context.Context, query *wire.PricesQuery) (authz.Resource, error) {
+	if tenant, _, ok := strings.Cut(query.Version, "/"); ok {
+		query.Tenant = tenant
+	}
+	resource := listResource(ctx, query.Tenant, "price books")
+	resource.After = query
+	return resource, nil
+}
+
+func (h *billingHandlers) listPrices(ctx context.Context, query *wire.PricesQuery) (*response[[]wire.PriceBookVersion], error) {
+	versions := []wire.PriceBookVersion{}
+	h.view().RangePriceBooks(func(book state.PriceBookVersion) bool {
+		if !isListed(ctx, query.Tenant, book.Tenant) {
+			return true
+		}
+		version := wire.PriceBookVersion{
+			Version:  state.PriceBookLabel(book.Ref, book.Generation),
+			Currency: book.Spec.Currency,
+			Count:    len(book.Spec.Prices),
+			From:     book.From,
+			Until:    book.Until,
+		}
+		if query.Version == "" {
+			versions = append(versions, version)
+			return true
+		}
+
+		// Versions come newest first, so the first match of a bare name is the newest version.
+		name, _, _ := strings.Cut(version.Version, "@")
+		if query.Version != version.Version && query.Version != name {
+			return true
+		}
+		version.Spec = book.Spec
+		versions = append(versions, version)
+		return false
+	})
+	return respond(versions), nil
+}

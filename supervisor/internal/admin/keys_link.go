@@ -1,0 +1,132 @@
+package admin
+
+import (
+	"context"
+	"crypto/subtle"
+	"net/http"
+	"sync"
+	"time"
+
+	"github.com/bulkhead-ai/bulkhead"
+	"github.com/bulkhead-ai/bulkhead/cluster/command"
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/authz"
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/problem"
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/wire"
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/secrets/apikey"
+)
+
+// linkPath is the path at which the token of a one-time link is exchanged for its key. Links carry the
+// token in the URL fragment, which clients do not send to servers, so a proxy, log or mail scanner that
+// opens a link can neither use nor store the token.
+const linkPath = basePath + "/unwrap"
+
+// errInvalidLink is the response to every invalid link, whatever the cause, so that guesses reveal nothing.
+var errInvalidLink = problem.New(http.StatusNotFound, bulkhead.CodeWrapNotFound,
+	"the link is not valid, has expired or was used already; if you did not use it, the key may be compromised: have it revoked")
+
+// createLink stores the secret of key, encrypted with a new token, and returns that token. The token itself
+// is not stored.
+func (h *keyHandlers) createLink(ctx context.Context, commandID string, key *command.Key, secret string, expiry time.Time) (string, error) {
+	link, err := apikey.NewLink(string(key.ID))
+	if err != nil {
+		return "", err
+	}
+	sealed, err := link.Seal(secret)
+	if err != nil {
+		return "", err
+	}
+
+	_, err = h.cluster.ProposeID(ctx, subcommandID(commandID, "wrap"), &command.CreateWrappedKey{
+		ID:        link.ID(),
+		Hash:      link.Hash(),
+		Sealed:    sealed,
+		Tenant:    key.Tenant,
+		Key:       key.ID,
+		ExpiresAt: expiry.UnixMilli(),
+	})
+	return link.Token(), err
+}
+
+// describeUnwrap finds the key to which a link's token belongs. An attempt with a used or expired token is
+// recorded in the audit log of the key's tenant, because the key may have been stolen. A token that belongs
+// to no key is a guess, and is counted like other invalid credentials.
+func (h *keyHandlers) describeUnwrap(_ context.Context, in *bodyInput[wire.Unwrap]) (authz.Resource, error) {
+	link, err := apikey.ParseLink(in.Body.Token)
+	if err != nil {
+		return authz.Resource{InvalidCredential: true}, errInvalidLink
+	}
+	view := h.view()
+	key, ok := view.Key(bulkhead.KeyID(link.KeyID()))
+	if !ok {
+		return authz.Resource{InvalidCredential: true}, errInvalidLink
+	}
+
+	resource := authz.Resource{
+		Tenants: []bulkhead.TenantID{key.Tenant},
+		Env:     key.Env,
+		Object:  "Key " + string(key.ID),
+		Before:  toWireKey(view, &key),
+	}
+	now := time.Now()
+	wrapped, ok := view.WrappedKey(link.ID())
+	isUsable := ok && wrapped.ExpiresAt > now.UnixMilli() && isKeyActive(&key, now)
+	if isUsable && subtle.ConstantTimeCompare(wrapped.Hash, link.Hash()) == 1 {
+		return resource, nil
+	}
+	resource.InvalidCredential = !h.invalidLinks.shouldRecord(key.ID, now)
+	return resource, errInvalidLink
+}
+
+// unwrapKey returns the key of a one-time link. If several requests use the same link, the state machine
+// decides which of them gets the key.
+func (h *keyHandlers) unwrapKey(ctx context.Context, in *bodyInput[wire.Unwrap]) (*response[wire.Unwrapped], error) {
+	link, err := apikey.ParseLink(in.Body.Token)
+	if err != nil {
+		return nil, errInvalidLink
+	}
+
+	// The command ID is random, because a repeated request must not get the key again.
+	result, err := h.commit(ctx, "unwrap key", randomCommandID(), &command.OpenWrap{ID: link.ID(), Hash: link.Hash()})
+	if problem.Status(err) == http.StatusNotFound {
+		return nil, errInvalidLink
+	}
+	if err != nil {
+		return nil, err
+	}
+
+	sealed, _ := result.([]byte)
+	secret, err := link.Open(sealed)
+	if err != nil {
+		return nil, h.toProblem("unwrap key", err)
+	}
+	return respond(wire.Unwrapped{ID: bulkhead.KeyID(link.KeyID()), Key: secret}), nil
+}
+
+const (
+	// invalidLinkInterval is the minimum time between two audit events about invalid links to one key.
+	invalidLinkInterval = time.Minute
+	// maxThrottledKeys limits the memory of an invalidLinkThrottle, which is reset when it is reached.
+	maxThrottledKeys = 1024
+)
+
+// invalidLinkThrottle limits audit events about invalid links. Without it, knowing a key's ID would be
+// enough to flood the tenant's audit log. The zero value is ready for use.
+type invalidLinkThrottle struct {
+	mu           sync.Mutex
+	lastRecorded map[bulkhead.KeyID]time.Time
+}
+
+// shouldRecord reports whether an attempt with an invalid link to key gets an audit event.
+func (t *invalidLinkThrottle) shouldRecord(key bulkhead.KeyID, now time.Time) bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+
+	if last, ok := t.lastRecorded[key]; ok && now.Sub(last) < invalidLinkInterval {
+		return false
+	}
+	if t.lastRecorded == nil || len(t.lastRecorded) >= maxThrottledKeys {
+		t.lastRecorded = map[bulkhead.KeyID]time.Time{}
+	}
+	t.lastRecorded[key] = now
+	return true
+}

@@ -1,0 +1,285 @@
+package admin
+
+import (
+	"cmp"
+	"fmt"
+	"net/http"
+	"net/netip"
+	"slices"
+	"strings"
+	"time"
+	"unicode"
+	"unicode/utf8"
+
+	"github.com/bulkhead-ai/bulkhead"
+	"github.com/bulkhead-ai/bulkhead/cluster/command"
+	"github.com/bulkhead-ai/bulkhead/cluster/state"
+	"github.com/bulkhead-ai/bulkhead/configs/documents"
+	"github.com/bulkhead-ai/bulkhead/configs/manifest"
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/problem"
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/wire"
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/iam/access"
+)
+
+const (
+	defaultPersonalKeyLifetime = 8 * time.Hour
+	maxImportedKeyLifetime     = 90 * 24 * time.Hour
+
+	// clockSkewAllowance is how far a client's clock may be ahead when it requests exactly the maximum
+	// lifetime of a key.
+	clockSkewAllowance = time.Minute
+)
+
+// buildKey returns the key that req describes, without its ID and secret. It fails if req is invalid or
+// the environment or a policy does not allow the key. The state machine checks that the project and the
+// service account exist.
+func buildKey(view *state.View, creator access.Principal, req *wire.CreateKey, now time.Time) (command.Key, error) {
+	owner := newKeyOwner(creator, req)
+	if err := cmp.Or(checkKeyOwner(creator, req, owner), checkKeyFields(req), checkKeyScopes(view, req)); err != nil {
+		return command.Key{}, err
+	}
+	sources, err := parseSources(req.Sources)
+	if err != nil {
+		return command.Key{}, err
+	}
+	expiry, err := newKeyExpiry(effectiveSettings(view, req.Tenant, req.Project, req.Env), req, now)
+	if err != nil {
+		return command.Key{}, err
+	}
+
+	isTrialKey := !expiry.IsZero() && !expiry.After(now.Add(wire.TrialKeyLifetime+clockSkewAllowance))
+	if !isTrialKey {
+		if err := requireLaunchCheck(view, req); err != nil {
+			return command.Key{}, err
+		}
+	}
+
+	key := command.Key{
+		Tenant:    req.Tenant,
+		Project:   req.Project,
+		Env:       req.Env,
+		Account:   req.ServiceAccount,
+		Owner:     owner,
+		Models:    req.Models,
+		Endpoints: req.Endpoints,
+		Sources:   sources,
+		Label:     req.Label,
+		Service:   cmp.Or(req.Service, defaultServiceName(view, req)),
+		Personal:  req.Personal,
+		CreatedBy: creator.Name(),
+		Limits:    req.Limits,
+	}
+	if !expiry.IsZero() {
+		key.ExpiresAt = expiry.UnixMilli()
+	}
+	return key, nil
+}
+
+// newKeyOwner returns the email address of a new key's owner, or "" for the owner of its service account.
+func newKeyOwner(creator access.Principal, req *wire.CreateKey) string {
+	if req.Personal && req.Owner == "" {
+		return creator.Email
+	}
+	return req.Owner
+}
+
+// isAnotherUser reports whether principal is a signed-in user other than the one with the given email
+// address. It returns false for the admin token, which has no email address.
+func isAnotherUser(principal access.Principal, email string) bool {
+	return principal.Email != "" && !strings.EqualFold(email, principal.Email)
+}
+
+// checkKeyOwner validates the owner of a new key. Personal keys are limited to test and sandbox, and users
+// can create them only for themselves. The holder of the admin token must name the owner.
+func checkKeyOwner(creator access.Principal, req *wire.CreateKey, owner string) error {
+	if owner != "" && !manifest.ValidOwner(owner) {
+		return problem.InvalidParam("owner", "is not an email address")
+	}
+	if !req.Personal {
+		return nil
+	}
+
+	switch {
+	case req.Hash != "":
+		return problem.InvalidParam("hash", "cannot be used for a personal key; only service keys can be imported")
+	case req.Env != "test" && req.Env != "sandbox":
+		return problem.InvalidParam("env", "must be test or sandbox for a personal key; use a service account key in production")
+	case owner == "":
+		return problem.InvalidParam("owner", "is required for a personal key that is created with the admin token")
+	case isAnotherUser(creator, owner):
+		return problem.InvalidParam("owner", "of a personal key must be the signed-in user")
+	}
+	return nil
+}
+
+// checkKeyFields validates the free-text fields and the limits of a new key.
+func checkKeyFields(req *wire.CreateKey) error {
+	const notOneLine = "must be one line of printable text"
+	if !isPrintableLine(req.Label) {
+		return problem.InvalidParam("label", notOneLine)
+	}
+	if !isPrintableLine(req.Service) {
+		return problem.InvalidParam("service", notOneLine)
+	}
+	if problems := req.Limits.Problems("limits"); len(problems) > 0 {
+		return problem.InvalidParam(problems[0].Field, problems[0].Reason)
+	}
+	return nil
+}
+
+func isPrintableLine(s string) bool {
+	return utf8.ValidString(s) && !strings.ContainsFunc(s, func(r rune) bool { return !unicode.IsPrint(r) })
+}
+
+// checkKeyScopes rejects a key that is restricted to unknown models or endpoints, which would be useless.
+func checkKeyScopes(view *state.View, req *wire.CreateKey) error {
+	available := availableModels(view, req.Tenant)
+	for _, model := range req.Models {
+		overlaps := func(name string) bool {
+			return manifest.MatchesModel(name, model) || manifest.MatchesModel(model, name)
+		}
+		if !slices.ContainsFunc(available, overlaps) {
+			return problem.InvalidParam("models", fmt.Sprintf("%.128q is not a model of the tenant", model)+documents.Suggest(model, available))
+		}
+	}
+	for _, endpoint := range req.Endpoints {
+		if reason := unknownEndpointReason(endpoint); reason != "" {
+			return problem.InvalidParam("endpoints", reason)
+		}
+	}
+	return nil
+}
+
+// availableModels returns the model names and patterns that the platform's and the tenant's routes and
+// providers offer.
+func availableModels(view *state.View, tenant bulkhead.TenantID) []string {
+	var names []string
+	for _, owner := range []bulkhead.TenantID{"", tenant} {
+		for _, route := range view.ObjectsOf(manifest.KindRoute, owner) {
+			names = append(names, route.Name)
+		}
+		for _, provider := range view.ObjectsOf(manifest.KindProvider, owner) {
+			names = append(names, provider.Spec.(*manifest.Provider).Models...)
+		}
+	}
+	return names
+}
+
+// requireLaunchCheck returns an error if the key's environment requires a launch check that its project
+// has not passed.
+func requireLaunchCheck(view *state.View, req *wire.CreateKey) error {
+	project, meta, ok := view.Object(manifest.Ref{Kind: manifest.KindProject, Tenant: req.Tenant, Name: req.Project})
+	if !ok || meta.LaunchedAt > 0 {
+		return nil
+	}
+	if project.Spec.(*manifest.Project).Environments[req.Env].Launch != manifest.LaunchRequired {
+		return nil
+	}
+	return problem.New(http.StatusConflict, bulkhead.CodeLaunchRequired,
+		fmt.Sprintf("%s requires a launch check first: bulkhead doctor --launch --team %s/%s", req.Env, req.Tenant, req.Project))
+}
+
+// defaultServiceName returns the service name of the key's service account, or "" if it does not exist.
+func defaultServiceName(view *state.View, req *wire.CreateKey) string {
+	ref := manifest.Ref{Kind: manifest.KindServiceAccount, Tenant: req.Tenant, Project: req.Project, Name: req.ServiceAccount}
+	account, ok := storedSpec(view, ref).(*manifest.ServiceAccount)
+	if !ok {
+		return ""
+	}
+	return account.ServiceName(ref.Name)
+}
+
+// effectiveSettings returns the settings of an environment, restricted by the policies of the platform and
+// of the tenant.
+func effectiveSettings(view *state.View, tenant bulkhead.TenantID, project, env string) manifest.Settings {
+	var environment manifest.Environment
+	if spec, ok := storedSpec(view, manifest.Ref{Kind: manifest.KindProject, Tenant: tenant, Name: project}).(*manifest.Project); ok {
+		environment = spec.Environments[env]
+	}
+
+	settings := environment.Effective(env)
+	for _, policy := range slices.Concat(view.ObjectsOf(manifest.KindPolicy, ""), view.ObjectsOf(manifest.KindPolicy, tenant)) {
+		settings = settings.WithPolicies(policy.Spec.(*manifest.Policy))
+	}
+	return settings
+}
+
+// newKeyExpiry returns when a new key expires, or the zero time for never. If req asks for a longer lifetime
+// than settings allow, it fails instead of shortening it, so that no key expires earlier than expected.
+func newKeyExpiry(settings manifest.Settings, req *wire.CreateKey, now time.Time) (time.Time, error) {
+	if req.Personal && !settings.PersonalKeys {
+		return time.Time{}, personalKeysForbidden(settings.Env)
+	}
+
+	maxLifetime := settings.KeyLife(req.Personal) // 0 means unlimited.
+	if req.Hash != "" && (maxLifetime == 0 || maxLifetime > maxImportedKeyLifetime) {
+		maxLifetime = maxImportedKeyLifetime
+	}
+	if maxLifetime == 0 {
+		return req.ExpiresAt, nil
+	}
+
+	latest := now.Add(maxLifetime)
+	switch {
+	case req.ExpiresAt.IsZero() && req.Personal:
+		return now.Add(min(defaultPersonalKeyLifetime, maxLifetime)), nil
+	case req.ExpiresAt.After(latest.Add(clockSkewAllowance)):
+		return time.Time{}, problem.InvalidParam("expires_at", fmt.Sprintf("is too late: the maximum key lifetime here is %s", maxLifetime))
+	case req.ExpiresAt.IsZero(), req.ExpiresAt.After(latest):
+		return latest, nil
+	}
+	return req.ExpiresAt, nil
+}
+
+// successorLifetime returns the lifetime of old, limited by settings. 0 means unlimited. The successor of
+// an imported key gets the maximum lifetime.
+func successorLifetime(settings manifest.Settings, old *command.Key) (time.Duration, error) {
+	if old.Personal && !settings.PersonalKeys {
+		return 0, personalKeysForbidden(settings.Env)
+	}
+
+	maxLifetime := settings.KeyLife(old.Personal)
+	if old.ExpiresAt == 0 || old.Imported {
+		return maxLifetime, nil
+	}
+	lifetime := time.Duration(old.ExpiresAt-old.CreatedAt) * time.Millisecond
+	if maxLifetime > 0 {
+		lifetime = min(lifetime, maxLifetime)
+	}
+	return lifetime, nil
+}
+
+func personalKeysForbidden(env string) error {
+	return problem.New(http.StatusForbidden, bulkhead.CodePersonalKeysForbidden, "personal keys are not allowed in this environment: "+env)
+}
+
+// parseSources converts addresses and CIDRs to canonical CIDRs, without duplicates.
+func parseSources(sources []string) ([]string, error) {
+	var cidrs []string
+	for _, source := range sources {
+		prefix, ok := parseSource(strings.TrimSpace(source))
+		if !ok {
+			reason := fmt.Sprintf("%.60q is neither an address such as 192.0.2.7 nor a CIDR such as 10.0.0.0/8", source)
+			return nil, problem.InvalidParam("sources", reason)
+		}
+		if cidr := prefix.Masked().String(); !slices.Contains(cidrs, cidr) {
+			cidrs = append(cidrs, cidr)
+		}
+	}
+	return cidrs, nil
+}
+
+// parseSource parses a CIDR, or an address as the prefix that contains only that address.
+func parseSource(source string) (prefix netip.Prefix, ok bool) {
+	if strings.Contains(source, "/") {
+		prefix, err := netip.ParsePrefix(source)
+		return prefix, err == nil && !prefix.Addr().Is4In6()
+	}
+
+	addr, err := netip.ParseAddr(source)
+	if err != nil || addr.Zone() != "" {
+		return netip.Prefix{}, false
+	}
+	addr = addr.Unmap()
+	return netip.PrefixFrom(addr, addr.BitLen()), true
+}

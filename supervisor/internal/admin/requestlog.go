@@ -1,0 +1,343 @@
+package admin
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"net/http"
+	"net/url"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+	"unicode"
+
+	"github.com/bulkhead-ai/bulkhead"
+	"github.com/bulkhead-ai/bulkhead/cluster/state"
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/authz"
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/problem"
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/wire"
+	"github.com/bulkhead-ai/bulkhead/worker/receipt"
+	"github.com/danielgtaylor/huma/v2"
+)
+
+// Settings for following request logs.
+const (
+	followInterval = time.Second // time between two polls
+	followTail     = 10          // default number of existing lines to send first
+
+	// followIdlePolls is the number of polls without new receipts in the ledger after which a worker is no
+	// longer queried, so that it can hibernate.
+	followIdlePolls = 2
+	// followLookback is how long before the previous poll a new record may have been settled, given that
+	// the clocks of nodes differ.
+	followLookback = time.Minute
+)
+
+// Lengths of a request ID and of its shortest accepted prefix, including "req_".
+const (
+	requestIDLength          = 36
+	minRequestIDPrefixLength = 8
+)
+
+// requestLogHandlers serves the operations that read request logs from the tenants' workers.
+type requestLogHandlers struct {
+	*base
+	workers     Workers
+	flushLedger func()
+}
+
+func (h *requestLogHandlers) register(api *API) {
+	logs := get("logs", "/logs", "Stream a tenant's request log, newest first")
+	handle(api, logs.withJSONLines("One request per line.", schemaOf[wire.LogLine](api)),
+		h.describeLogs, h.streamLogs)
+
+	handle(api, get("list-requests", "/requests", "List requests across tenants, newest first, without users, costs and content"),
+		describeRequests, h.listRequests)
+	follow := get("follow-requests", "/requests/follow", "Stream recent requests across tenants, oldest first, and then new ones")
+	handle(api, follow.withJSONLines("One request per line.", schemaOf[wire.RequestLine](api)),
+		describeRequests, h.followRequests)
+
+	handle(api, get("latency", "/latency", "Show the median and 99th percentile latency of recent requests"),
+		h.describeList("latency"), h.latency)
+}
+
+// logFilterParams returns the filters of query as parameters for a worker's query socket.
+func logFilterParams(query *wire.LogsQuery) url.Values {
+	params := url.Values{}
+	for name, value := range map[string]string{
+		"request": query.Request,
+		"project": query.Project,
+		"env":     query.Env,
+		"account": query.Account,
+		"key":     query.Key,
+		"model":   query.Model,
+		"user":    query.User,
+		"outcome": query.Outcome,
+		"grep":    query.Grep,
+	} {
+		if value != "" {
+			params.Set(name, value)
+		}
+	}
+
+	if query.Failed {
+		params.Set("failed", "true")
+	}
+	if query.Content {
+		params.Set("content", "true")
+	}
+	if !query.From.IsZero() {
+		params.Set("from", query.From.Format(time.RFC3339Nano))
+	}
+	if !query.To.IsZero() {
+		params.Set("to", query.To.Format(time.RFC3339Nano))
+	}
+	if query.Limit != 0 {
+		params.Set("limit", strconv.Itoa(query.Limit))
+	}
+	if query.Before != 0 {
+		params.Set("before", strconv.FormatUint(query.Before, 10))
+	}
+	return params
+}
+
+// finalRecordParams is like logFilterParams, but selects only the final record of each request.
+func finalRecordParams(query *wire.LogsQuery) url.Values {
+	params := logFilterParams(query)
+	params.Set("final", "true")
+	return params
+}
+
+// skipRecordsBeforePoll restricts params to records that may be newer than a poll at the given time.
+// Otherwise a filter that matches nothing would scan the whole log in every poll.
+func skipRecordsBeforePoll(params url.Values, polledAt time.Time) {
+	params.Set("settled", polledAt.Add(-followLookback).Format(time.RFC3339Nano))
+}
+
+// describeLogs validates a log query and adds its filters to the audit event, so that auditors can tell
+// which records were read.
+func (h *requestLogHandlers) describeLogs(_ context.Context, query *wire.LogsQuery) (authz.Resource, error) {
+	filter := map[string]string{}
+	for name, values := range logFilterParams(query) {
+		filter[name] = values[0]
+	}
+	if query.Grep != "" {
+		filter["grep"] = "(not recorded)" // Search terms are tenant content, and the audit log outlives the tenant.
+	}
+
+	resource, err := h.tenantResource(query.Tenant)
+	resource.Env = query.Env
+	resource.Object = "log of " + query.Tenant
+	resource.After = map[string]any{"filter": filter}
+	return resource, cmp.Or(err, checkRequestIDPrefix(query.Request), checkSearchTerms(query.Grep))
+}
+
+// checkRequestIDPrefix returns an error unless prefix is empty or the start of a request ID.
+func checkRequestIDPrefix(prefix string) error {
+	if prefix == "" {
+		return nil
+	}
+	if len(prefix) >= minRequestIDPrefixLength && len(prefix) <= requestIDLength {
+		if _, err := bulkhead.ParseRequestID(padRequestID(prefix)); err == nil {
+			return nil
+		}
+	}
+	return problem.New(http.StatusBadRequest, bulkhead.CodeInvalidRequestID,
+		"request: want req_ and 4 to 32 hexadecimal digits, as in the response header x-request-id")
+}
+
+// padRequestID returns the lowest request ID with the given prefix, which must not be longer than an ID.
+func padRequestID(prefix string) string {
+	return prefix + strings.Repeat("0", requestIDLength-len(prefix))
+}
+
+// checkSearchTerms rejects a search without letters and digits, which is probably a regular expression.
+func checkSearchTerms(terms string) error {
+	isWordRune := func(r rune) bool { return unicode.IsLetter(r) || unicode.IsDigit(r) }
+	if terms != "" && !strings.ContainsFunc(terms, isWordRune) {
+		return problem.New(http.StatusBadRequest, bulkhead.CodeInvalidRequest, "grep: want whole words, not a regular expression")
+	}
+	return nil
+}
+
+// streamLogs streams a tenant's request log. It queries the worker before responding, also when following,
+// so that an unavailable worker is reported as a problem document.
+func (h *requestLogHandlers) streamLogs(ctx context.Context, query *wire.LogsQuery) (*huma.StreamResponse, error) {
+	tenant := bulkhead.TenantID(query.Tenant)
+	body, err := queryWorker(ctx, h.workers, tenant, "logs", finalRecordParams(query), nil)
+	if err != nil {
+		return nil, h.toProblem("query log", err)
+	}
+	authz.CallerFrom(ctx).OnDiscard(func() { body.Close() })
+
+	return h.streamLines("stream the log of "+query.Tenant, func(ctx context.Context, out lineWriter) error {
+		if query.Follow {
+			body.Close()
+			return h.followLogs(ctx, out, query)
+		}
+
+		defer body.Close()
+		encoder := newLogEncoder(out)
+		return forEachFinalRecord(body, tenant, query.Env, func(record *receipt.Record) error {
+			return encoder.Encode(toLogLine(record))
+		})
+	}), nil
+}
+
+// newLogEncoder returns an encoder that leaves the HTML characters in prompts and responses readable.
+func newLogEncoder(out lineWriter) *json.Encoder {
+	encoder := json.NewEncoder(out)
+	encoder.SetEscapeHTML(false)
+	return encoder
+}
+
+// followLogs sends the most recent lines of a request log, oldest first, and then each new line until ctx
+// ends. It fails as soon as the caller may no longer read the log.
+func (h *requestLogHandlers) followLogs(ctx context.Context, out lineWriter, query *wire.LogsQuery) error {
+	params := finalRecordParams(query)
+	if query.Limit == 0 {
+		params.Set("limit", strconv.Itoa(followTail))
+	}
+	encoder := newLogEncoder(out)
+	cursors := ledgerCursors{}
+	lastSent := new(receipt.Record)
+
+	for idlePolls := 0; ; idlePolls++ {
+		if err := h.reauthorizeLogs(ctx, query); err != nil {
+			return errors.Join(err, out.flushToClient())
+		}
+		if cursors.advance(h.view(), bulkhead.TenantID(query.Tenant)) {
+			idlePolls = 0
+		}
+
+		var pollErr error
+		if idlePolls < followIdlePolls {
+			polledAt := time.Now()
+			lastSent, pollErr = h.sendNewLines(ctx, encoder, query, params, lastSent)
+			params.Del("limit")
+			skipRecordsBeforePoll(params, polledAt)
+		}
+		if err := errors.Join(pollErr, out.flushToClient()); err != nil {
+			return err
+		}
+		if !sleep(ctx, followInterval) {
+			return nil
+		}
+	}
+}
+
+// reauthorizeLogs returns an error unless the tenant still exists and the caller may still read its log.
+func (h *requestLogHandlers) reauthorizeLogs(ctx context.Context, query *wire.LogsQuery) error {
+	resource, err := h.describeLogs(ctx, query)
+	if err != nil {
+		return err
+	}
+	return authz.CallerFrom(ctx).Reauthorize(ctx, resource)
+}
+
+// sendNewLines encodes the records that match params and are newer than lastSent, oldest first. It returns
+// the newest record that has been sent.
+func (h *requestLogHandlers) sendNewLines(
+	ctx context.Context, encoder *json.Encoder, query *wire.LogsQuery, params url.Values, lastSent *receipt.Record,
+) (*receipt.Record, error) {
+	tenant := bulkhead.TenantID(query.Tenant)
+	body, err := queryWorker(ctx, h.workers, tenant, "logs", params, nil)
+	if err != nil {
+		return lastSent, err
+	}
+
+	var newestFirst []*receipt.Record
+	err = forEachFinalRecord(http.MaxBytesReader(nil, body, maxWorkerBufferedBytes), tenant, query.Env, func(record *receipt.Record) error {
+		isNew := cmp.Or(cmp.Compare(record.Epoch, lastSent.Epoch), cmp.Compare(record.Seq, lastSent.Seq)) > 0
+		if !isNew {
+			return errStopReading
+		}
+		newestFirst = append(newestFirst, record)
+		return nil
+	})
+	body.Close() // Release the worker before writing to a client that may be slow.
+
+	for _, record := range slices.Backward(newestFirst) {
+		err = errors.Join(err, encoder.Encode(toLogLine(record)))
+		lastSent = record
+	}
+	return lastSent, err
+}
+
+// ledgerCursors holds the sequence number of each tenant's last committed receipt. Streams use it to query
+// only the workers that have new records, so that idle workers can hibernate.
+type ledgerCursors map[bulkhead.TenantID]uint64
+
+// advance moves the tenant's cursor to the end of the ledger and reports whether it has moved.
+func (c ledgerCursors) advance(view *state.View, id bulkhead.TenantID) bool {
+	tenant, _ := view.Tenant(id)
+	moved := c[id] != tenant.AppliedSeq
+	c[id] = tenant.AppliedSeq
+	return moved
+}
+
+func toLogLine(record *receipt.Record) wire.LogLine {
+	return wire.LogLine{
+		RequestID: record.Request,
+		Tenant:    record.Tenant,
+		Project:   record.Project,
+		Env:       record.Env,
+		Account:   record.Account,
+		KeyID:     record.Key,
+		KeyOwner:  record.KeyOwner,
+		User:      record.User,
+		Feature:   record.Feature,
+		Epoch:     record.Epoch,
+		Seq:       record.Seq,
+
+		Endpoint:      record.Endpoint,
+		Model:         record.Model,
+		Provider:      record.Provider,
+		UpstreamModel: record.UpstreamModel,
+		Stream:        record.Stream,
+		Clamped:       record.Clamped,
+		Found:         record.Masked,
+		Instructions:  record.Instructions,
+		Status:        record.Status,
+		Outcome:       record.Outcome,
+		Code:          record.Code,
+		Attempts:      record.Attempt,
+		Details:       record.Details,
+
+		InputTokens:      record.Usage.InputTokens(),
+		OutputTokens:     record.Usage.OutputTokens(),
+		CacheReadTokens:  record.Usage.CacheRead,
+		CacheWriteTokens: record.Usage.CacheWrite,
+		ReasoningTokens:  record.Usage.Reasoning,
+		Usage:            usageByClass(&record.Usage),
+
+		Cost:       record.Cost,
+		Currency:   record.Currency,
+		Estimated:  record.Estimated,
+		Suspect:    record.Suspect,
+		Unknown:    record.Unknown,
+		UpperBound: record.UpperBound,
+		Unpriced:   record.Unpriced,
+		PriceBook:  record.PriceBook,
+
+		StartedAt: wire.FormatMillis(record.StartedAt),
+		SettledAt: wire.FormatMillis(record.SettledAt),
+		Day:       record.Day,
+		QueueMS:   record.QueueMS,
+		FirstMS:   record.FirstMS,
+		LatencyMS: record.LatencyMS,
+	}
+}
+
+// usageByClass returns the nonzero counters of usage by the names of their classes.
+func usageByClass(usage *bulkhead.Usage) map[string]int64 {
+	counts := map[string]int64{}
+	for class := range bulkhead.Class(bulkhead.NumClasses) {
+		if count := *usage.Counter(class); count != 0 {
+			counts[class.Name()] = count
+		}
+	}
+	return counts
+}

@@ -1,0 +1,245 @@
+package admin
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"strings"
+
+	"github.com/bulkhead-ai/bulkhead"
+	"github.com/bulkhead-ai/bulkhead/cluster/placement"
+	"github.com/bulkhead-ai/bulkhead/cluster/state"
+	"github.com/bulkhead-ai/bulkhead/configs/manifest"
+	"github.com/bulkhead-ai/bulkhead/gpu"
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/problem"
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/wire"
+)
+
+type planSlicesInput struct{ Body wire.Objects }
+
+// planSlices simulates the placement of the submitted claims, one tenant after another.
+func (h *sliceHandlers) planSlices(ctx context.Context, in *planSlicesInput) (*response[wire.SlicePlan], error) {
+	var problems []manifest.Problem
+	var tenants []bulkhead.TenantID
+	for _, object := range in.Body.Objects {
+		problems = append(problems, object.Check()...)
+		if object.Kind == manifest.KindSliceClaim {
+			tenants = append(tenants, object.Tenant)
+		}
+	}
+	if len(problems) > 0 {
+		return nil, invalidManifests(problems)
+	}
+	if len(tenants) == 0 {
+		return nil, problem.InvalidParam("objects", "must include a SliceClaim")
+	}
+
+	status, err := h.clusterStatus(ctx, h.membership)
+	if err != nil {
+		return nil, err
+	}
+	planner := newSlicePlanner(h.view(), status, in.Body.Objects)
+	slices.Sort(tenants)
+	for _, tenant := range slices.Compact(tenants) {
+		if err := ctx.Err(); err != nil {
+			return nil, h.toProblem("plan slices", err)
+		}
+		planner.placeTenant(tenant)
+	}
+	return respond(planner.result()), nil
+}
+
+// slicePlanner accumulates the simulated placement of claims on nodes.
+type slicePlanner struct {
+	view      *state.View
+	submitted []manifest.Object
+	nodes     []plannedNode
+	unplaced  []wire.PlannedSlice // submitted claims that do not fit, with the reasons
+}
+
+// plannedNode is a node with the claims that the simulation has placed on it.
+type plannedNode struct {
+	placement.Node
+	kept        []gpu.Allocation // existing slices of submitted claims that are unchanged
+	requests    []gpu.Request    // claims that need new slices
+	arrangement gpu.Arrangement  // placements of requests, and the moves that make room for them
+}
+
+// nodeCandidate is the result of trying to place one tenant's claims on one node.
+type nodeCandidate struct {
+	index    int               // position in slicePlanner.nodes
+	node     plannedNode       // the node with the claims that fit
+	rejected map[string]string // reasons by the names of the claims that do not fit
+	eligible bool              // false if the node cannot run the tenant at all
+	rank     []int             // compared lexicographically; the lowest wins
+}
+
+// newSlicePlanner starts from the current allocations, except those of claims that submitted changes.
+func newSlicePlanner(view *state.View, status *wire.ClusterStatus, submitted []manifest.Object) *slicePlanner {
+	p := &slicePlanner{view: view, submitted: submitted}
+	isReplaced := func(allocation gpu.Allocation) bool {
+		claim, ok := p.submittedClaim(allocation.Tenant, allocation.Claim)
+		stored, _, _ := view.Object(claim.Ref)
+		return ok && !manifest.Equal(stored, claim)
+	}
+
+	for _, offer := range view.Offers() {
+		node, _ := view.Node(offer.Node)
+		member, _ := findNode(status, offer.Node)
+		p.nodes = append(p.nodes, plannedNode{Node: placement.Node{
+			ID:          offer.Node,
+			DiskID:      node.DiskID,
+			Draining:    node.Draining,
+			Labels:      node.Labels,
+			Alive:       member.Alive,
+			Offer:       offer.Inventory,
+			Allocations: slices.DeleteFunc(view.GPUAllocations(offer.Node), isReplaced),
+		}})
+	}
+	return p
+}
+
+// submittedClaim returns the SliceClaim with the given tenant and name if the request contains it.
+func (p *slicePlanner) submittedClaim(tenant, name string) (manifest.Object, bool) {
+	for _, object := range p.submitted {
+		if object.Kind == manifest.KindSliceClaim && string(object.Tenant) == tenant && object.Name == name {
+			return object, true
+		}
+	}
+	return manifest.Object{}, false
+}
+
+// placeTenant adds the tenant's claims to the best node, and records the submitted claims that do not fit.
+func (p *slicePlanner) placeTenant(id bulkhead.TenantID) {
+	tenant := p.desiredTenant(id)
+	var best *nodeCandidate
+	reasons := map[string][]string{} // by claim, the reason of each node that rejects it
+	for i := range p.nodes {
+		candidate := p.tryNode(i, tenant)
+		for claim, reason := range candidate.rejected {
+			reasons[claim] = append(reasons[claim], candidate.node.ID+": "+reason)
+		}
+		if candidate.eligible && (best == nil || slices.Compare(candidate.rank, best.rank) < 0) {
+			best = candidate
+		}
+	}
+	if best != nil {
+		p.nodes[best.index] = best.node
+	}
+
+	for _, claim := range tenant.Claims {
+		_, isSubmitted := p.submittedClaim(claim.Tenant, claim.Claim)
+		isPlaced := best != nil && best.rejected[claim.Claim] == ""
+		if isSubmitted && !isPlaced {
+			reason := cmp.Or(strings.Join(reasons[claim.Claim], "; "), "no node offers resources for slices")
+			p.unplaced = append(p.unplaced, wire.PlannedSlice{Tenant: claim.Tenant, Claim: claim.Claim, Reason: reason})
+		}
+	}
+}
+
+// desiredTenant returns the placement constraints that the tenant would have with the submitted objects. It
+// omits pending claims that were not submitted, which simply stay pending.
+func (p *slicePlanner) desiredTenant(id bulkhead.TenantID) placement.Tenant {
+	var current []manifest.Object
+	for _, claim := range p.view.ObjectsOf(manifest.KindSliceClaim, id) {
+		if claimStatus(p.view, claim).Placement != nil {
+			current = append(current, claim)
+		}
+	}
+	if object, _, ok := p.view.Object(manifest.Ref{Kind: manifest.KindTenant, Name: string(id)}); ok {
+		current = append(current, object)
+	}
+
+	stored, _ := p.view.Tenant(id)
+	tenant := placement.Tenant{ID: id, Assigned: stored.Assigned, Voters: stored.Voters}
+	for _, object := range manifest.Overlay(current, p.submitted, nil) {
+		switch spec := object.Spec.(type) {
+		case *manifest.Tenant:
+			if spec.Placement != nil && object.Name == string(id) {
+				tenant.Pin = spec.Placement.Node
+				tenant.Labels = spec.Placement.Labels
+			}
+		case *manifest.SliceClaim:
+			if object.Tenant == id {
+				tenant.Claims = append(tenant.Claims, placement.Claim{Request: state.ClaimRequest(object), Labels: spec.Labels})
+			}
+		}
+	}
+	return tenant
+}
+
+// tryNode places as many of the tenant's claims as possible on a copy of p.nodes[index], and ranks the result.
+func (p *slicePlanner) tryNode(index int, tenant placement.Tenant) *nodeCandidate {
+	node := p.nodes[index]
+	node.kept = slices.Clip(node.kept) // Appending must not write into the original's array.
+	tenantRejection := placement.RejectionReason(node.Node, tenant)
+	rejected := map[string]string{}
+
+	for _, claim := range tenant.Claims {
+		existing := slices.IndexFunc(node.Allocations, func(allocation gpu.Allocation) bool {
+			return allocation.Tenant == claim.Tenant && allocation.Claim == claim.Claim
+		})
+		if existing >= 0 {
+			if _, ok := p.submittedClaim(claim.Tenant, claim.Claim); ok {
+				node.kept = append(node.kept, node.Allocations[existing])
+			}
+			continue
+		}
+
+		labelRejection := placement.RejectionReason(node.Node, placement.Tenant{Labels: claim.Labels})
+		if reason := cmp.Or(tenantRejection, labelRejection); reason != "" {
+			rejected[claim.Claim] = reason
+			continue
+		}
+
+		requests := append(slices.Clip(node.requests), claim.Request)
+		arrangement, err := gpu.Plan(node.Offer, node.Allocations, requests)
+		if err != nil {
+			rejected[claim.Claim] = err.Error()
+			continue
+		}
+		node.requests = requests
+		node.arrangement = arrangement
+	}
+
+	newMoves := len(node.arrangement.Moves) - len(p.nodes[index].arrangement.Moves)
+	rank := candidateRank(len(rejected), newMoves, node.ID == tenant.Assigned)
+	return &nodeCandidate{index: index, node: node, rejected: rejected, eligible: tenantRejection == "", rank: rank}
+}
+
+// candidateRank prefers nodes that fit all claims: first by the fewest moves of other slices, and then the
+// tenant's current node. Among the remaining nodes it prefers the current one, and then the fewest rejections.
+func candidateRank(rejectedClaims, moves int, isCurrentNode bool) []int {
+	relocation := 1
+	if isCurrentNode {
+		relocation = 0
+	}
+	if rejectedClaims == 0 {
+		return []int{0, moves, relocation}
+	}
+	return []int{1, relocation, rejectedClaims}
+}
+
+// result returns the submitted claims, sorted by tenant and name, and the moves that they need.
+func (p *slicePlanner) result() wire.SlicePlan {
+	plan := wire.SlicePlan{Claims: p.unplaced, Moves: []wire.PlannedMove{}}
+	for _, node := range p.nodes {
+		addClaim := func(tenant, claim string, at gpu.Placement) {
+			plan.Claims = append(plan.Claims, wire.PlannedSlice{Tenant: tenant, Claim: claim, Node: node.ID, Placement: &at})
+		}
+		for _, allocation := range node.kept {
+			addClaim(allocation.Tenant, allocation.Claim, allocation.Placement)
+		}
+		for i, request := range node.requests {
+			addClaim(request.Tenant, request.Claim, node.arrangement.Placements[i])
+		}
+		for _, move := range node.arrangement.Moves {
+			plan.Moves = append(plan.Moves, wire.PlannedMove{Node: node.ID, Move: move})
+		}
+	}
+
+	slices.SortStableFunc(plan.Claims, func(a, b wire.PlannedSlice) int {
+		return cmp.Or(cmp.Compare(a.Tenant, b.Tenant), cmp.Compare(a.Claim, b.Claim))
+	})
+	return plan
+}

@@ -1,0 +1,162 @@
+package admin
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/bulkhead-ai/bulkhead"
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/authz"
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/wire"
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/billing/ledger"
+	"github.com/danielgtaylor/huma/v2"
+)
+
+// frameInterval is the time between two frames of activity. It also limits the wait for a worker's limits.
+const frameInterval = 2 * time.Second
+
+func (h *usageHandlers) describeActivity(ctx context.Context, query *wire.ActivityQuery) (authz.Resource, error) {
+	return h.checkedListResource(ctx, query.Tenant, "activity")
+}
+
+// watchActivity streams frames of activity. It computes the first frame before responding, so that an
+// error can still be sent as a problem document.
+func (h *usageHandlers) watchActivity(ctx context.Context, query *wire.ActivityQuery) (*huma.StreamResponse, error) {
+	stream := &activityStream{
+		handlers:     h,
+		query:        query,
+		lastRequests: map[bulkhead.TenantID]int64{},
+		wasActive:    map[bulkhead.TenantID]bool{},
+	}
+	frame, err := stream.nextFrame(ctx)
+	if err != nil {
+		return nil, h.toProblem("watch activity", err)
+	}
+
+	return h.streamLines("watch activity", func(ctx context.Context, out lineWriter) error {
+		encoder := json.NewEncoder(out)
+		for sent := 1; ; sent++ {
+			if err := encoder.Encode(frame); err != nil || sent == query.Frames {
+				return err
+			}
+			if err := out.flushToClient(); err != nil {
+				return err
+			}
+			if !sleep(ctx, time.Until(frame.At.Add(frameInterval))) {
+				return nil
+			}
+
+			frame, err = stream.nextFrame(ctx)
+			if err != nil {
+				return err
+			}
+		}
+	}), nil
+}
+
+// activityStream holds the state that one stream keeps between frames.
+type activityStream struct {
+	handlers *usageHandlers
+	query    *wire.ActivityQuery
+
+	lastFrameAt  time.Time
+	lastRequests map[bulkhead.TenantID]int64 // request counts in the last frame
+	wasActive    map[bulkhead.TenantID]bool  // true for tenants with requests since the first frame
+}
+
+// nextFrame returns the current activity of the tenants that the caller may see.
+func (s *activityStream) nextFrame(ctx context.Context) (wire.Activity, error) {
+	query := ledgerQuery(ctx, wire.UsageFilter{From: "today", To: "today", Tenant: s.query.Tenant})
+	query.By = []string{"tenant"}
+	rows, err := s.handlers.usage.Report(query)
+	if err != nil {
+		return wire.Activity{}, err
+	}
+	today, sortCosts := sumByTenant(rows)
+
+	view := s.handlers.view()
+	tenants := []wire.TenantActivity{}
+	for _, id := range view.Tenants() {
+		if !isListed(ctx, s.query.Tenant, id) {
+			continue
+		}
+		tenant, _ := view.Tenant(id)
+		activity := today[id]
+		activity.Tenant = id
+		activity.Suspended = tenant.Suspended
+
+		newRequests := activity.Requests - s.lastRequests[id] // negative after midnight
+		if newRequests > 0 && !s.lastFrameAt.IsZero() {
+			activity.Rate = float64(newRequests) / query.Now.Sub(s.lastFrameAt).Seconds()
+			s.wasActive[id] = true
+		}
+		s.lastRequests[id] = activity.Requests
+		tenants = append(tenants, activity)
+	}
+	s.lastFrameAt = query.Now
+
+	slices.SortFunc(tenants, func(a, b wire.TenantActivity) int {
+		if s.wasActive[a.Tenant] == s.wasActive[b.Tenant] {
+			return cmp.Or(sortCosts[b.Tenant].Cmp(sortCosts[a.Tenant]), cmp.Compare(a.Tenant, b.Tenant))
+		}
+		if s.wasActive[a.Tenant] {
+			return -1
+		}
+		return 1
+	})
+	shown := tenants[:min(len(tenants), s.query.Rows)]
+	s.handlers.addClosestLimits(ctx, shown)
+	return wire.Activity{At: query.Now, Tenants: shown, More: len(tenants) - len(shown)}, nil
+}
+
+// sumByTenant merges rows, of which a tenant has one per currency. sortCosts adds up different currencies,
+// so it is only good for ordering.
+func sumByTenant(rows []ledger.Row) (sums map[bulkhead.TenantID]wire.TenantActivity, sortCosts map[bulkhead.TenantID]bulkhead.Total) {
+	sums = map[bulkhead.TenantID]wire.TenantActivity{}
+	sortCosts = map[bulkhead.TenantID]bulkhead.Total{}
+	for i := range rows {
+		row := &rows[i]
+		id := bulkhead.TenantID(row.Values[0])
+		sum, ok := sums[id]
+		if !ok {
+			sum.Cost = map[string]string{}
+		}
+
+		sum.Requests += row.Requests
+		sum.Failed += row.Failed + row.TimedOut
+		sum.Refused += row.RefusedLimit + row.RefusedPolicy + row.RefusedAuth
+		if row.Currency != "" {
+			sum.Cost[row.Currency] = row.Cost.String()
+			sortCosts[id] = sortCosts[id].Plus(row.Cost)
+		}
+		sums[id] = sum
+	}
+	return sums, sortCosts
+}
+
+// addClosestLimits queries the tenants' workers in parallel for the limit that is closest to exhaustion. It
+// does not wake the worker of a tenant that had no request today.
+func (h *usageHandlers) addClosestLimits(ctx context.Context, tenants []wire.TenantActivity) {
+	ctx, cancel := context.WithTimeout(ctx, frameInterval)
+	defer cancel()
+
+	var wg sync.WaitGroup
+	for i := range tenants {
+		activity := &tenants[i]
+		if activity.Requests == 0 || activity.Suspended {
+			continue
+		}
+		wg.Go(func() {
+			limits, err := QueryLimits(ctx, h.workers, activity.Tenant, nil)
+			if err != nil {
+				activity.Unresponsive = true
+			} else if len(limits) > 0 {
+				activity.Limit = &limits[0]
+			}
+		})
+	}
+	wg.Wait()
+}
