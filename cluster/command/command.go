@@ -10,6 +10,10 @@ import (
 type Apply struct {
 	Upsert []manifest.Object `json:"upsert,omitempty"`
 	Delete []manifest.Ref    `json:"delete,omitempty"`
+
+	// IfDigest, if not empty, rejects the command with plan_changed unless state.View.ApplyDigest
+	// returns this value for it.
+	IfDigest string `json:"if_digest,omitempty"`
 }
 
 // CreateKey stores a new API key. The result is the stored Key.

@@ -18,6 +18,10 @@ type BeginErasure struct {
 
 	// AcceptLoss lets the erasure continue even if the last receipts cannot be committed.
 	AcceptLoss bool `json:"accept_loss,omitempty"`
+
+	// IfDigest, if not empty, rejects a new erasure with plan_changed unless
+	// state.View.InventoryDigest returns this value for the tenant.
+	IfDigest string `json:"if_digest,omitempty"`
 }
 
 // The steps of an erasure, in order. AdvanceErasure moves from one to the next.

@@ -63,6 +63,9 @@ func (t *tx) beginErasure(cmd *command.BeginErasure) (e command.Erasure, err err
 	if err := t.notHeld(cmd.Tenant); err != nil {
 		return e, err
 	}
+	if cmd.IfDigest != "" && cmd.IfDigest != t.InventoryDigest(cmd.Tenant) {
+		return e, PlanChangedError()
+	}
 	plan := erasure{Index: t.index, Erasure: command.Erasure{
 		ID: cmd.ID, Tenant: cmd.Tenant, Reason: cmd.Reason, By: cmd.By, Recipient: cmd.Recipient, NotBefore: cmd.NotBefore, AcceptLoss: cmd.AcceptLoss,
 		Step: command.StepDrain, StartedAt: t.now, StepAt: t.now, ShareID: rec.ShareID,

@@ -20,6 +20,9 @@ const (
 // apply deletes and upserts objects of the desired state, all or none. Deletions come
 // first. It returns an error if afterwards an object names one that does not exist.
 func (t *tx) apply(cmd *command.Apply) (res ApplyResult, err error) {
+	if cmd.IfDigest != "" && cmd.IfDigest != t.ApplyDigest(cmd) {
+		return res, PlanChangedError()
+	}
 	if err := checkRefs(cmd); err != nil {
 		return res, err
 	}

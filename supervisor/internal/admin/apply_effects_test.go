@@ -33,14 +33,14 @@ func TestEffectsOfAShorterLife(t *testing.T) {
 		}
 	}
 	apply(&command.RevokeKey{ID: "acmea"})
-	for life, want := range map[string][]string{"1h": {"ends 3 keys of 2 tenants now: older than they may be"}, "3h": nil} {
+	for life, want := range map[string][]string{"1h": {"expires 3 keys of 2 tenants immediately: older than the new maximum lifetime"}, "3h": nil} {
 		after, err := st.View().DryRun(&command.Apply{Upsert: []manifest.Object{
 			{Ref: manifest.Ref{Kind: manifest.KindPolicy, Name: "house"}, Spec: &manifest.Policy{MaxKeyLife: life, Environments: []string{"prod"}}},
 		}})
 		if err != nil {
 			t.Fatal(err)
 		}
-		if got := effects(st.View(), after, at.Add(2*time.Hour)); !slices.Equal(got, want) {
+		if got := describeExpiredKeys(newlyExpiredKeys(st.View(), after, at.Add(2*time.Hour))); !slices.Equal(got, want) {
 			t.Errorf("a life of %s: %q, want %q", life, got, want)
 		}
 	}

@@ -128,7 +128,7 @@ func checkPolicyEndpoints(objects []manifest.Object) []manifest.Problem {
 func unknownEndpointReason(entry string) string {
 	var names []string
 	for _, endpoint := range bulkhead.Endpoints() {
-		if endpoint.In([]string{entry}) {
+		if endpoint.CoveredBy([]string{entry}) {
 			return ""
 		}
 		names = append(names, string(endpoint.Endpoint))

@@ -83,7 +83,7 @@ type BillingConfig struct {
 // UploadConfig holds the stores for uploaded files.
 type UploadConfig struct {
 	Plugins BlobStore // plugin binaries, which have no owner
-	Weights BlobStore // model files, whose owners are named by weights.Folder
+	Weights BlobStore // model files, whose owners are named by weights.OwnerDir
 	// CheckPlugin returns an error if the binary cannot run as a plugin on this node.
 	CheckPlugin func(name, digest string, binary *os.File) error
 }

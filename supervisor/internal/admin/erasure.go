@@ -20,8 +20,8 @@ import (
 
 // Exporter exports the data of tenants and provides the key for certificates of destruction.
 type Exporter interface {
-	// Expected returns the approximate size of a tenant's export in bytes.
-	Expected(tenant bulkhead.TenantID) int64
+	// EstimateSize returns the approximate size of a tenant's export in bytes.
+	EstimateSize(tenant bulkhead.TenantID) int64
 	// Export writes all data of a tenant to w, as an archive that is encrypted to the age key recipient.
 	// After an error, the output is not a valid archive.
 	Export(ctx context.Context, w io.Writer, tenant bulkhead.TenantID, recipient string) error

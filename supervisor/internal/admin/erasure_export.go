@@ -51,7 +51,7 @@ func (h *erasureHandlers) exportTenant(ctx context.Context, in *exportInput) (*h
 
 	return &huma.StreamResponse{Body: func(resp huma.Context) {
 		resp.SetHeader("Content-Type", mediaTypeBinary)
-		resp.SetHeader(wire.HeaderExpectedBytes, strconv.FormatInt(h.exporter.Expected(tenant), 10))
+		resp.SetHeader(wire.HeaderExpectedBytes, strconv.FormatInt(h.exporter.EstimateSize(tenant), 10))
 		body := &trackingWriter{w: resp.BodyWriter()}
 		err := h.exporter.Export(ctx, body, tenant, in.Recipient)
 		if err == nil {

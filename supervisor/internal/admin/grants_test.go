@@ -80,7 +80,7 @@ func TestContentIsTheOwners(t *testing.T) {
 func TestTokenReadsContentOnlyWhileNobodySignsIn(t *testing.T) {
 	o := newOffice(t)
 	o.must(200, nil, admintest.Token, "GET", "/logs?tenant=acme", nil)
-	o.Fixture = admintest.Start(t, nil, nil, func(c *admin.Config) { c.People, c.TokenReadsContent = o.desk, false })
+	o.Fixture = admintest.Start(t, nil, nil, func(c *admin.Config) { c.Auth.Users, c.Auth.TokenReadsContent = o.desk, false })
 	o.must(200, nil, admintest.Token, "POST", "/apply", wire.Apply{Objects: o.objects(company)})
 	o.must(403, nil, admintest.Token, "GET", "/logs?tenant=acme", nil, wire.HeaderReason, "x")
 	o.must(403, nil, admintest.Token, "POST", "/tenants/acme/grants", wire.CreateGrant{To: "token", Reason: "x", ExpiresIn: 9})

@@ -40,7 +40,7 @@ func TestNobodyIsNobody(t *testing.T) {
 	}
 	d := newDesk()
 	d.people["nobody"] = access.Principal{}
-	f := admintest.Start(t, nil, nil, func(c *admin.Config) { c.People, c.Refused, c.Log = d, d.refuse, zap.NewNop() })
+	f := admintest.Start(t, nil, nil, func(c *admin.Config) { c.Auth.Users, c.Auth.OnAuthFailure, c.Log = d, d.refuse, zap.NewNop() })
 	o := &office{Fixture: f, t: t, desk: d}
 	if w := o.ask("nobody", "GET", "/whoami", nil); w.Code != http.StatusUnauthorized || len(d.refused) != 1 {
 		t.Errorf("in production: %d, counted %v", w.Code, d.refused)

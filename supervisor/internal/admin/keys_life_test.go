@@ -78,11 +78,11 @@ func startTeamAt(t *testing.T, d time.Duration) *team {
 	core, log := observer.New(zap.DebugLevel)
 	f := &team{}
 	f.fixture = &fixture{admintest.Start(t, zap.New(core), nil, func(cfg *admin.Config) {
-		cfg.People = staff{
+		cfg.Auth.Users = staff{
 			"tok-owner": person("owner@acme.example", access.Owner), "tok-power": person("power@acme.example", access.PowerUser),
 			"tok-user": person("User@acme.example", access.User), "tok-auditor": person("audit@acme.example", access.Auditor),
 		}
-		cfg.Refused = func(a netip.Addr) { f.refused = append(f.refused, a) }
+		cfg.Auth.OnAuthFailure = func(a netip.Addr) { f.refused = append(f.refused, a) }
 	}), t, log}
 	f.Cluster.AdvanceClock(d)
 	f.apply(desiredTeam)

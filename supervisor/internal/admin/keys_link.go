@@ -86,7 +86,7 @@ func (h *keyHandlers) unwrapKey(ctx context.Context, in *bodyInput[wire.Unwrap])
 	}
 
 	// The command ID is random, because a repeated request must not get the key again.
-	result, err := h.commit(ctx, "unwrap key", randomCommandID(), &command.OpenWrap{ID: link.ID(), Hash: link.Hash()})
+	result, err := h.commit(ctx, "unwrap key", randomCommandID(), &command.UnwrapKey{ID: link.ID(), Hash: link.Hash()})
 	if problem.Status(err) == http.StatusNotFound {
 		return nil, errInvalidLink
 	}

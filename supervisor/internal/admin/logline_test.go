@@ -53,7 +53,7 @@ func TestAllThatIsRecordedIsShown(t *testing.T) {
 		"Receipt.Claim": held, "Receipt.Interval": held, "Receipt.HeldMS": held, "Receipt.Profile": held,
 	}
 	text := func(r *receipt.Record) string {
-		b, err := json.Marshal(lineOf(r))
+		b, err := json.Marshal(toLogLine(r))
 		if err != nil {
 			t.Fatal(err)
 		}

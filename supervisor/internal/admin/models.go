@@ -98,7 +98,7 @@ func (h *modelHandlers) describeUpload(_ context.Context, in *uploadWeightsInput
 // uploadWeights stores one file. If this node has it already, the handler responds without reading the body,
 // so a client that waits for 100 Continue need not send it.
 func (h *modelHandlers) uploadWeights(_ context.Context, in *uploadWeightsInput) (*noContent, error) {
-	owner := weights.Folder(bulkhead.TenantID(in.Tenant))
+	owner := weights.OwnerDir(bulkhead.TenantID(in.Tenant))
 	if existing, err := h.weights.Open(path.Join(owner, in.SHA256)); err == nil {
 		return nil, existing.Close()
 	}

@@ -30,7 +30,7 @@ type desk struct {
 	refused []netip.Addr
 }
 
-// Identify implements admin.Authenticator.
+// Identify implements authz.Authenticator.
 func (s *desk) Identify(_ context.Context, token string) (access.Principal, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -134,7 +134,7 @@ func newOffice(t *testing.T) *office {
 	t.Helper()
 	o := &office{t: t, desk: newDesk(), fleet: admintest.NewMembership(), ids: map[string]string{}}
 	o.Fixture = admintest.Start(t, zap.NewNop(), o.fleet, func(c *admin.Config) {
-		c.People, c.Refused = o.desk, o.desk.refuse
+		c.Auth.Users, c.Auth.OnAuthFailure = o.desk, o.desk.refuse
 	})
 	o.must(200, nil, admintest.Token, "POST", "/apply", wire.Apply{Objects: o.objects(company)})
 	key := func(name, who, tenant, project, env string, personal bool) {

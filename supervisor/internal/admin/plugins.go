@@ -89,7 +89,7 @@ func (h *pluginHandlers) addPlugin(ctx context.Context, in *addPluginInput) (*re
 	authz.CallerFrom(ctx).SetAuditAfter(plugin)
 
 	// Until the plugin is registered, its binary is unreferenced and must be protected from deletion.
-	err = h.store.Keep(func() error { return h.checkAndRegister(ctx, in, plugin) })
+	err = h.store.Pin(func() error { return h.checkAndRegister(ctx, in, plugin) })
 	if err != nil {
 		return nil, err
 	}

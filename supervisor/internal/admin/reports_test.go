@@ -10,6 +10,7 @@ import (
 
 	"github.com/bulkhead-ai/bulkhead"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin"
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/authz"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/wire"
 	"github.com/bulkhead-ai/bulkhead/worker/receipt"
 )
@@ -141,28 +142,28 @@ func TestUsageAndLogs(t *testing.T) {
 
 func TestTokenFile(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "admin.token")
-	if _, err := admin.OpenToken(path); err != nil {
+	if _, err := authz.OpenToken(path); err != nil {
 		t.Fatal(err)
 	}
 	secret, err := wire.ReadToken(path)
 	if err != nil || len(secret) < 40 {
 		t.Fatalf("token %q, %v", secret, err)
 	}
-	again, err := admin.OpenToken(path)
+	again, err := authz.OpenToken(path)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if want, err := admin.NewToken(secret); err != nil || again != want {
+	if want, err := authz.NewToken(secret); err != nil || again != want {
 		t.Error("opening again made another token")
 	}
 	if err := os.Chmod(path, 0o640); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := admin.OpenToken(path); err == nil || !strings.Contains(err.Error(), "0640") {
+	if _, err := authz.OpenToken(path); err == nil || !strings.Contains(err.Error(), "0640") {
 		t.Errorf("a token that others read: %v", err)
 	}
 	for _, bad := range []string{"", "short", strings.Repeat("x", 31), strings.Repeat("x", 600), strings.Repeat("x", 40) + "\n"} {
-		if _, err := admin.NewToken(bad); err == nil {
+		if _, err := authz.NewToken(bad); err == nil {
 			t.Errorf("token %q: accepted", bad)
 		}
 	}

@@ -81,7 +81,7 @@ func countFitting(device gpu.Device, allocations []gpu.Allocation, request gpu.R
 		if !ok {
 			return count
 		}
-		allocations = append(allocations, gpu.Allocation{Claim: "hypothetical", Placement: placement})
+		allocations = append(allocations, gpu.Allocation{Claim: "hypothetical", SlicePlacement: placement})
 	}
 }
 

@@ -224,11 +224,11 @@ func candidateRank(rejectedClaims, moves int, isCurrentNode bool) []int {
 func (p *slicePlanner) result() wire.SlicePlan {
 	plan := wire.SlicePlan{Claims: p.unplaced, Moves: []wire.PlannedMove{}}
 	for _, node := range p.nodes {
-		addClaim := func(tenant, claim string, at gpu.Placement) {
+		addClaim := func(tenant, claim string, at gpu.SlicePlacement) {
 			plan.Claims = append(plan.Claims, wire.PlannedSlice{Tenant: tenant, Claim: claim, Node: node.ID, Placement: &at})
 		}
 		for _, allocation := range node.kept {
-			addClaim(allocation.Tenant, allocation.Claim, allocation.Placement)
+			addClaim(allocation.Tenant, allocation.Claim, allocation.SlicePlacement)
 		}
 		for i, request := range node.requests {
 			addClaim(request.Tenant, request.Claim, node.arrangement.Placements[i])

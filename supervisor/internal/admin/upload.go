@@ -18,8 +18,8 @@ type BlobStore interface {
 	Put(owner string, limit int64, body io.Reader) (digest string, size int64, err error)
 	// Open opens the file OWNER/SHA256, or SHA256 if it has no owner.
 	Open(path string) (*os.File, error)
-	// Keep calls f and deletes no files until f returns.
-	Keep(f func() error) error
+	// Pin calls f and deletes no files until f returns.
+	Pin(f func() error) error
 }
 
 // uploadIdleTimeout is the longest pause that the body of an upload may have.

@@ -22,7 +22,7 @@ import (
 // Usage reports sums from the ledger.
 type Usage interface {
 	Report(q ledger.Query) ([]ledger.Row, error)
-	Explain(q ledger.Query) ([]ledger.Part, error)
+	Explain(q ledger.Query) ([]ledger.CostDriver, error)
 }
 
 // usageHandlers serves the reports on usage and limits.
@@ -124,7 +124,7 @@ func describeExplain(ctx context.Context, in *wire.UsageFilter) (authz.Resource,
 	return resource, nil
 }
 
-func (h *usageHandlers) explain(ctx context.Context, in *wire.UsageFilter) (*response[[]ledger.Part], error) {
+func (h *usageHandlers) explain(ctx context.Context, in *wire.UsageFilter) (*response[[]ledger.CostDriver], error) {
 	parts, err := h.usage.Explain(ledgerQuery(ctx, *in))
 	if err != nil {
 		return nil, h.toProblem("explain usage", err)

@@ -236,7 +236,7 @@ func TestLaunchOfReadyTeams(t *testing.T) {
 // TestLaunchByAnAdministratorWhoSignedIn: who may not read the teams' logs still learns that the requests
 // are recorded where they belong.
 func TestLaunchByAnAdministratorWhoSignedIn(t *testing.T) {
-	f := admintest.Start(t, nil, nil, func(c *admin.Config) { c.TokenReadsContent = false })
+	f := admintest.Start(t, nil, nil, func(c *admin.Config) { c.Auth.TokenReadsContent = false })
 	s, d := prepareLaunch(&shell{t: t, env: map[string]string{"BULKHEAD_ADDR": f.URL, "BULKHEAD_TOKEN": admintest.Token}}, f, ready)
 	status, found, _ := s.launch("--team", "acme/web", "--team", "globex/shop")
 	records := 0

@@ -34,13 +34,13 @@ func TestShares(t *testing.T) {
 	defer store.Close()
 	var ring *shares.Ring
 	f := admintest.Start(t, nil, nil, func(cfg *admin.Config) {
-		exchange, err := shares.NewExchange(shares.Config{Node: "n1", Store: store, Cluster: watched{cfg.Cluster}})
+		exchange, err := shares.NewExchange(shares.Config{Node: "n1", Store: store, Cluster: watched{cfg.State.Cluster}})
 		if err != nil {
 			t.Fatal(err)
 		}
 		t.Cleanup(exchange.Close)
-		ring = shares.NewRing(cfg.Vault.(*seal.Box), exchange)
-		cfg.Shares = ring
+		ring = shares.NewRing(cfg.State.Vault.(*seal.Box), exchange)
+		cfg.Cluster.Shares = ring
 	})
 	s := &shell{t: t, env: map[string]string{"BULKHEAD_ADDR": f.URL, "BULKHEAD_TOKEN": admintest.Token, "UPSTREAM_KEY": "sk-canary"}}
 	s.ok("apply", "-f", s.file("acme.yaml", desired))

@@ -60,7 +60,7 @@ func erasing(t *testing.T) (*shell, *admintest.Fixture, string) {
 		t.Fatal(err)
 	}
 	exports := new(lateExporter)
-	f := admintest.Start(t, nil, nil, func(c *admin.Config) { c.Erasures = exports })
+	f := admintest.Start(t, nil, nil, func(c *admin.Config) { c.Workloads.Exporter = exports })
 	exports.Exporter = erasure.NewExporter(erasure.ExporterConfig{Cluster: f.Cluster, Workers: f.Workers, Usage: ledger.NewLedger(f.Cluster), VerifierKey: vkey})
 	node := &ends{tombs: map[string]bool{}}
 	driver, err := erasure.NewDriver(erasure.DriverConfig{

@@ -16,6 +16,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead"
 	"github.com/bulkhead-ai/bulkhead/cluster/audit"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin"
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/authz"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/wire"
 	"github.com/bulkhead-ai/bulkhead/worker/receipt"
 	"go.uber.org/zap"
@@ -51,7 +52,7 @@ func TestStreamsEndWithTheToken(t *testing.T) {
 
 // brittleTrail fails once broken is set.
 type brittleTrail struct {
-	admin.AuditRecorder
+	authz.Recorder
 	broken atomic.Bool
 }
 
@@ -59,12 +60,12 @@ func (b *brittleTrail) Record(ctx context.Context, log string, e audit.Event) er
 	if b.broken.Load() {
 		return errors.New("no quorum")
 	}
-	return b.AuditRecorder.Record(ctx, log, e)
+	return b.Recorder.Record(ctx, log, e)
 }
 
 func TestStatusScreensAreRecordedButNeedNoTrail(t *testing.T) {
 	var trail brittleTrail
-	b := newBank(t, func(cfg *admin.Config) { trail.AuditRecorder, cfg.Trail = cfg.Trail, &trail })
+	b := newBank(t, func(cfg *admin.Config) { trail.Recorder, cfg.Auth.Recorder = cfg.Auth.Recorder, &trail })
 	x, owner := b.signIn("admin"), b.signIn("owner")
 	look := func() {
 		for _, name := range []string{"cluster", "nodes", "tenants"} {
@@ -102,7 +103,7 @@ func (v *verboseWorkers) Query(context.Context, bulkhead.TenantID) (*http.Client
 
 func TestWorkerIsHeldToTheLimit(t *testing.T) {
 	var workers verboseWorkers
-	b := newBank(t, func(cfg *admin.Config) { cfg.Workers = &workers })
+	b := newBank(t, func(cfg *admin.Config) { cfg.Workloads.Workers = &workers })
 	b.book(b.served("fraud/scoring", time.Now(), 1, 0))
 	workers.record = b.logs["fraud"][0]
 	var got wire.Requests

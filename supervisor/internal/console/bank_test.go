@@ -110,8 +110,8 @@ func (b *bank) must(err error) {
 func newBank(t testing.TB, changes ...func(*admin.Config)) *bank {
 	b := &bank{t: t, fleet: admintest.NewMembership(), keys: map[string]bulkhead.KeyID{}, logs: map[bulkhead.TenantID][]receipt.Record{}, asked: map[bulkhead.TenantID]int{}}
 	b.Fixture, _ = admintest.NewAudited(t, func(cfg *admin.Config) {
-		cfg.People, cfg.Workers, cfg.Fleet, cfg.ConsoleLink = b, b, b.fleet, b.sessions.NewLink
-		cfg.Worker = func(context.Context, bulkhead.TenantID) (wire.Worker, error) {
+		cfg.Auth.Users, cfg.Workloads.Workers, cfg.Cluster.Membership, cfg.Sessions.NewConsoleLink = b, b, b.fleet, b.sessions.NewLink
+		cfg.Workloads.WorkerStatus = func(context.Context, bulkhead.TenantID) (wire.Worker, error) {
 			w := wire.Worker{Node: "n2", State: "serving", MemoryBytes: 19_300_000, Starts: 3, Crashes: 1}
 			for name := range strings.FieldsSeq("uid userns mount pid net landlock seccomp rlimits cgroup") {
 				w.Layers = append(w.Layers, control.Layer{Name: name, On: true})

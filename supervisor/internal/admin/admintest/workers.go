@@ -6,13 +6,12 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
-	"net"
 	"net/http"
 	"net/http/httptest"
 	"slices"
 	"strconv"
 	"sync"
-	"testing"
+	"testing/iotest"
 	"time"
 
 	"github.com/bulkhead-ai/bulkhead"
@@ -20,47 +19,44 @@ import (
 	"github.com/bulkhead-ai/bulkhead/worker/receipt"
 )
 
-// Workers stands in for the workers' query sockets.
+// Workers is a fake of the workers' query sockets. A test may access its exported fields only while no
+// request is in progress.
 type Workers struct {
-	server *httptest.Server
-	mu     sync.Mutex
-	lines  map[bulkhead.TenantID][][]byte
-	cut    bool // see SetTruncate
-	leases int
-	// Queries are the raw queries that were asked; read it between requests.
+	// Queries lists the raw query strings that the workers have received.
 	Queries []string
-	// Limits are the limits that every worker answers; write them between requests.
-	Limits      []control.LimitStatus
-	KeyNetworks map[bulkhead.KeyID]int // as admin.QueryKeyNetworks returns them
-	Dropped     int                    // records that the journals no longer have, and the archive neither; write it between requests
+	// Limits is every worker's response to admin.QueryLimits.
+	Limits []control.LimitStatus
+	// KeyNetworks is every worker's response to admin.QueryKeyNetworks.
+	KeyNetworks map[bulkhead.KeyID]int
+	// Dropped is the number of records that were deleted from the start of each journal without being archived.
+	Dropped int
+
+	mu       sync.Mutex
+	logs     map[bulkhead.TenantID][][]byte // receipts as JSON; the one at index i has sequence number i+1
+	truncate bool
+	leases   int
 }
 
-// SetTruncate makes answers break off at their end.
-func (w *Workers) SetTruncate(on bool) {
+func newWorkers() *Workers { return &Workers{logs: map[bulkhead.TenantID][][]byte{}} }
+
+// SetTruncate controls whether request logs end with a read error, as if the connection had broken.
+func (w *Workers) SetTruncate(truncate bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.cut = on
+	w.truncate = truncate
 }
 
-// Leases counts those that were not released.
+// Leases returns the number of calls of Query whose workers have not been released.
 func (w *Workers) Leases() int {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return w.leases
 }
 
-func newWorkers(t testing.TB) *Workers {
-	w := &Workers{lines: map[bulkhead.TenantID][][]byte{}}
-	w.server = httptest.NewServer(http.HandlerFunc(w.serve))
-	t.Cleanup(w.server.Close)
-	return w
-}
-
-// log appends a line to a tenant's log.
-func (w *Workers) log(tenant bulkhead.TenantID, line []byte) {
+func (w *Workers) appendToLog(tenant bulkhead.TenantID, line []byte) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.lines[tenant] = append(w.lines[tenant], line)
+	w.logs[tenant] = append(w.logs[tenant], line)
 }
 
 // Query implements admin.Workers.
@@ -68,93 +64,111 @@ func (w *Workers) Query(_ context.Context, tenant bulkhead.TenantID) (*http.Clie
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.leases++
-	transport := &http.Transport{
-		DisableKeepAlives: true,
-		DialContext: func(ctx context.Context, network, _ string) (net.Conn, error) {
-			return new(net.Dialer).DialContext(ctx, network, w.server.Listener.Addr().String())
-		},
-	}
-	client := &http.Client{Transport: asTenant{transport, tenant}}
-	return client, func() {
+	release := func() {
 		w.mu.Lock()
 		defer w.mu.Unlock()
 		w.leases--
-	}, nil
+	}
+	return &http.Client{Transport: workerTransport{workers: w, tenant: tenant}}, release, nil
 }
 
-// asTenant stands for the socket, which belongs to one tenant.
-type asTenant struct {
-	next   http.RoundTripper
-	tenant bulkhead.TenantID
+// workerTransport serves requests in memory, as the worker of one tenant.
+type workerTransport struct {
+	workers *Workers
+	tenant  bulkhead.TenantID
 }
 
-func (a asTenant) RoundTrip(r *http.Request) (*http.Response, error) {
-	r = r.Clone(r.Context())
-	r.Header.Set("X-Tenant", string(a.tenant))
-	return a.next.RoundTrip(r)
-}
-
-func (w *Workers) serve(out http.ResponseWriter, r *http.Request) {
+func (t workerTransport) RoundTrip(req *http.Request) (*http.Response, error) {
+	if err := req.Context().Err(); err != nil {
+		return nil, err
+	}
+	w := t.workers
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.Queries = append(w.Queries, r.URL.RawQuery)
-	if r.URL.Path == "/client-networks" {
-		json.NewEncoder(out).Encode(w.KeyNetworks)
-		return
-	}
-	if r.URL.Path == "/limits" {
-		json.NewEncoder(out).Encode(w.Limits)
-		return
-	}
-	if r.URL.Path == "/receipts" || r.URL.Path == "/bundle" {
-		w.leaves(out, r, w.lines[bulkhead.TenantID(r.Header.Get("X-Tenant"))])
-		return
-	}
-	lines := slices.Clone(w.lines[bulkhead.TenantID(r.Header.Get("X-Tenant"))])
-	slices.Reverse(lines)
-	for _, line := range lines {
-		if matches(line, "request_id", r.URL.Query().Get("request")) && matches(line, "env", r.URL.Query().Get("env")) {
-			out.Write(append(line, '\n'))
-		}
-	}
-	if w.cut {
-		out.(http.Flusher).Flush()
-		panic(http.ErrAbortHandler)
-	}
-}
+	w.Queries = append(w.Queries, req.URL.RawQuery)
 
-// leaves does what a worker does for the archive. Its files are not sealed, and line n is record n+1.
-func (w *Workers) leaves(out http.ResponseWriter, r *http.Request, lines [][]byte) {
-	number := func(name string) int { n, _ := strconv.Atoi(r.URL.Query().Get(name)); return n }
-	after, to := number("after"), number("to")
-	switch {
-	case r.Method == http.MethodPost:
-		file, _ := io.ReadAll(r.Body)
-		lines = bytes.Split(file, []byte("\n"))
-	case r.URL.Path == "/receipts":
-		lines = lines[after:to]
-	case number("count") == 0:
-		out.WriteHeader(http.StatusNoContent)
-		return
-	case w.Dropped > after:
-		out.WriteHeader(http.StatusGone)
-		return
+	recorder := httptest.NewRecorder()
+	var err error
+	switch req.URL.Path {
+	case "/client-networks":
+		err = json.NewEncoder(recorder).Encode(w.KeyNetworks)
+	case "/limits":
+		err = json.NewEncoder(recorder).Encode(w.Limits)
+	case "/receipts":
+		err = serveLeaves(recorder, req, w.logs[t.tenant])
+	case "/bundle":
+		serveBundle(recorder, req, w.logs[t.tenant], w.Dropped)
 	default:
-		var tree receipt.Frontier
-		lines = lines[after : after+number("count")]
-		for _, line := range lines {
-			tree.Append(receipt.LeafHash(line))
-		}
-		root := tree.Root()
-		out.Header().Set(control.HeaderBundle, fmt.Sprintf("%d %d %x", after+len(lines), time.Now().UnixMilli(), root[:]))
-		out.Write(bytes.Join(lines, []byte("\n")))
-		return
+		serveLog(recorder, req, w.logs[t.tenant])
 	}
-	for _, line := range lines {
-		out.Write(receipt.AppendLeaf(nil, line, bulkhead.RequestID(r.URL.Query().Get("request"))))
+	if err != nil {
+		return nil, err
+	}
+
+	resp := recorder.Result()
+	if w.truncate && req.URL.Path == "/logs" {
+		resp.Body = io.NopCloser(io.MultiReader(resp.Body, iotest.ErrReader(io.ErrUnexpectedEOF)))
+	}
+	return resp, nil
+}
+
+// serveLog writes the request log, newest first. It supports only the filters request and env.
+func serveLog(w io.Writer, req *http.Request, log [][]byte) {
+	query := req.URL.Query()
+	for _, line := range slices.Backward(log) {
+		if hasField(line, "request_id", query.Get("request")) && hasField(line, "env", query.Get("env")) {
+			fmt.Fprintf(w, "%s\n", line)
+		}
 	}
 }
 
-func matches(line []byte, field, want string) bool {
-	return want == "" || bytes.Contains(line, []byte(`"`+field+`":"`+want+`"`))
+// hasField reports whether the JSON line has a string field with the given value. An empty value always matches.
+func hasField(line []byte, field, value string) bool {
+	return value == "" || bytes.Contains(line, []byte(`"`+field+`":"`+value+`"`))
+}
+
+// serveLeaves writes the Merkle leaves of a range of the log or, for a POST, of the archive file in the body.
+func serveLeaves(w io.Writer, req *http.Request, log [][]byte) error {
+	if req.Method == http.MethodPost {
+		file, err := io.ReadAll(req.Body)
+		if err != nil {
+			return err
+		}
+		log = bytes.Split(file, []byte("\n"))
+	} else {
+		log = log[intParam(req, "after"):intParam(req, "to")]
+	}
+
+	for _, line := range log {
+		w.Write(receipt.AppendLeaf(nil, line, bulkhead.RequestID(req.URL.Query().Get("request"))))
+	}
+	return nil
+}
+
+// serveBundle writes a range of the log as an archive file. Unlike a real worker, it does not encrypt the file.
+func serveBundle(w http.ResponseWriter, req *http.Request, log [][]byte, dropped int) {
+	after, count := intParam(req, "after"), intParam(req, "count")
+	if count == 0 {
+		w.WriteHeader(http.StatusNoContent)
+		return
+	}
+	if dropped > after {
+		w.WriteHeader(http.StatusGone)
+		return
+	}
+
+	lines := log[after : after+count]
+	var tree receipt.Frontier
+	for _, line := range lines {
+		tree.Append(receipt.LeafHash(line))
+	}
+	root := tree.Root()
+	w.Header().Set(control.HeaderBundle, fmt.Sprintf("%d %d %x", after+count, time.Now().UnixMilli(), root[:]))
+	w.Write(bytes.Join(lines, []byte("\n")))
+}
+
+// intParam returns a query parameter as an integer, or 0 if it is missing.
+func intParam(req *http.Request, name string) int {
+	n, _ := strconv.Atoi(req.URL.Query().Get(name))
+	return n
 }

@@ -12,6 +12,7 @@
 package access
 
 import (
+	"slices"
 	"strings"
 
 	"github.com/bulkhead-ai/bulkhead"
@@ -63,6 +64,9 @@ const GroupsOmittedHint = "the identity provider left the groups out of the toke
 func (p Principal) IsAuthenticated() bool {
 	return p.Subject != "" && (p.Method == MethodToken || p.Method == MethodOIDC)
 }
+
+// IsPlatformAdmin reports whether the principal has the role PlatformAdmin.
+func (p Principal) IsPlatformAdmin() bool { return slices.Contains(p.Platform, PlatformAdmin) }
 
 // Name is what a grant of content calls the Principal: the e-mail address in
 // lower case, or the subject of the token.

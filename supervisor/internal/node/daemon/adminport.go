@@ -10,6 +10,7 @@ import (
 
 	"github.com/bulkhead-ai/bulkhead"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin"
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/authz"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/wire"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/node/member"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/workload/tenants"
@@ -39,7 +40,7 @@ func (n *Node) AdminToken() (string, error) {
 
 // ReadAdminToken returns the admin token in a file. It creates the file if that is missing.
 func ReadAdminToken(path string) (string, error) {
-	if _, err := admin.OpenToken(path); err != nil {
+	if _, err := authz.OpenToken(path); err != nil {
 		return "", err
 	}
 	return wire.ReadToken(path)
@@ -58,7 +59,7 @@ func (n *Node) newAdminServer() (*http.Server, error) {
 	}
 	metrics := promhttp.HandlerFor(n.telemetry, promhttp.HandlerOpts{EnableOpenMetrics: true})
 	if file := n.cfg.Telemetry.TokenFile; file != "" {
-		token, err := admin.OpenToken(file)
+		token, err := authz.OpenToken(file)
 		if err != nil {
 			return nil, fmt.Errorf("open telemetry.token_file: %w", err)
 		}
@@ -84,43 +85,57 @@ func (n *Node) newAdminServer() (*http.Server, error) {
 
 // newAdminAPI returns the handler of the admin API.
 func (n *Node) newAdminAPI() (http.Handler, error) {
-	token, err := admin.OpenToken(member.AdminTokenFile(n.cfg))
+	token, err := authz.OpenToken(member.AdminTokenFile(n.cfg))
 	if err != nil {
 		return nil, err
 	}
 	return admin.New(admin.Config{
-		Token:             token,
-		Node:              n.cfg.NodeID,
-		Version:           n.version,
-		Plugins:           n.blobs.plugins,
-		Weights:           n.blobs.weights,
-		Cluster:           n.cluster,
-		Effects:           localDataPlane{n.tenants},
-		Vault:             n.box,
-		Workers:           n.router,
-		Usage:             flushingLedger{n},
-		Flush:             func() { n.flushUsage(nil) },
-		Statements:        n.archive,
-		Receipts:          n.prover,
-		Watch:             n.alerts,
-		Fleet:             n.newClusterAdmin(),
-		Everywhere:        n.router,
-		Snapshots:         snapshotAdmin{n},
-		Rekey:             n.rekey,
-		Log:               n.log.Named("admin"),
-		People:            n.adminAuthenticator(),
-		SignIn:            signInOptions(n.cfg.Access),
-		TokenReadsContent: n.cfg.Access.TokenReadsContent(),
-		Trail:             n.audit.recorder,
-		Audit:             n.audit.store,
-		Refused:           n.authFailureCounter("admin"),
-		Metrics:           n.metrics,
-		Erasures:          n.erasure.exporter,
-		Shares:            n.shares.ring,
-		Models:            hostedModels{n},
-		TryPlugin:         n.spawner.CheckPlugin,
-		Worker:            n.workerStatus,
-		ConsoleLink:       n.sessions.NewLink,
+		Node:       n.cfg.NodeID,
+		Version:    n.version,
+		Log:        n.log.Named("admin"),
+		AuditStore: n.audit.store,
+		Auth: authz.Config{
+			Token:             token,
+			TokenReadsContent: n.cfg.Access.TokenReadsContent(),
+			Users:             n.adminAuthenticator(),
+			Recorder:          n.audit.recorder,
+			OnAuthFailure:     n.authFailureCounter("admin"),
+			Metrics:           n.metrics,
+		},
+		Sessions: admin.SessionConfig{
+			SignIn:         signInOptions(n.cfg.Access),
+			NewConsoleLink: n.sessions.NewLink,
+		},
+		State: admin.StateConfig{
+			Cluster:     n.cluster,
+			DataPlane:   localDataPlane{n.tenants},
+			Propagation: n.router,
+			Vault:       n.box,
+		},
+		Cluster: admin.ClusterConfig{
+			Membership: n.newClusterAdmin(),
+			Snapshots:  snapshotAdmin{n},
+			Shares:     n.shares.ring,
+			Rekey:      n.rekey,
+		},
+		Workloads: admin.WorkloadConfig{
+			Workers:      n.router,
+			Models:       hostedModels{n},
+			Exporter:     n.erasure.exporter,
+			WorkerStatus: n.workerStatus,
+		},
+		Billing: admin.BillingConfig{
+			Usage:       flushingLedger{n},
+			Statements:  n.archive,
+			Receipts:    n.prover,
+			Alerter:     n.alerts,
+			FlushLedger: func() { n.flushUsage(nil) },
+		},
+		Uploads: admin.UploadConfig{
+			Plugins:     n.blobs.plugins,
+			Weights:     n.blobs.weights,
+			CheckPlugin: n.spawner.CheckPlugin,
+		},
 	})
 }
 

@@ -5,7 +5,7 @@ import (
 
 	"github.com/bulkhead-ai/bulkhead"
 	"github.com/bulkhead-ai/bulkhead/configs"
-	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin"
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/authz"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/wire"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/iam/sso"
 )
@@ -30,7 +30,7 @@ func (n *Node) openSSO() error {
 }
 
 // adminAuthenticator returns n.sso as an interface, which is nil if n.sso is nil.
-func (n *Node) adminAuthenticator() admin.Authenticator {
+func (n *Node) adminAuthenticator() authz.Authenticator {
 	if n.sso == nil {
 		return nil
 	}

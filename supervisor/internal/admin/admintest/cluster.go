@@ -1,0 +1,190 @@
+package admintest
+
+import (
+	"context"
+	"crypto/ed25519"
+	"crypto/rand"
+	"fmt"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/bulkhead-ai/bulkhead"
+	"github.com/bulkhead-ai/bulkhead/cluster/command"
+	"github.com/bulkhead-ai/bulkhead/cluster/state"
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/billing/ledger"
+	"github.com/bulkhead-ai/bulkhead/worker/receipt"
+)
+
+// Cluster applies commands directly to a state machine, without Raft. It implements admin.Cluster and
+// admin.DataPlane.
+type Cluster struct {
+	state   *state.State
+	signers map[bulkhead.TenantID]*receiptSigner // used only by the test's goroutine
+
+	mu          sync.Mutex
+	index       uint64
+	now         time.Time // timestamp of the next command
+	downErr     error
+	proposeHook func(command.Command) error
+	awaited     []bulkhead.TenantID
+}
+
+func newCluster() *Cluster {
+	return &Cluster{state: state.New(), now: time.Now(), signers: map[bulkhead.TenantID]*receiptSigner{}}
+}
+
+// ProposeID implements admin.Cluster.
+func (c *Cluster) ProposeID(_ context.Context, id string, cmd command.Command) (any, error) {
+	c.mu.Lock()
+	hook, err := c.proposeHook, c.downErr
+	c.mu.Unlock()
+	if err == nil && hook != nil {
+		err = hook(cmd)
+	}
+	if err != nil {
+		return nil, err
+	}
+
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	raw, err := state.Encode(cmd, id, c.now)
+	if err != nil {
+		return nil, bulkhead.NewError(bulkhead.CodeCommandTooLarge, "The change is too large; split it.").WithCause(err)
+	}
+	envelope, err := state.Decode(raw)
+	if err != nil {
+		return nil, err
+	}
+	c.index++
+	c.now = c.now.Add(time.Millisecond)
+	return c.state.Apply(c.index, envelope)
+}
+
+// Propose is like ProposeID with a random command ID.
+func (c *Cluster) Propose(ctx context.Context, cmd command.Command) (any, error) {
+	return c.ProposeID(ctx, "test-"+rand.Text(), cmd)
+}
+
+// State implements admin.Cluster.
+func (c *Cluster) State() *state.State { return c.state }
+
+// Healthy implements admin.Cluster.
+func (c *Cluster) Healthy() error {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.downErr
+}
+
+// Await implements admin.DataPlane. It returns immediately and records the tenant for Awaited.
+func (c *Cluster) Await(_ context.Context, id bulkhead.TenantID, rev uint64) error {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if tenant, ok := c.state.View().Tenant(id); ok && tenant.Rev != rev {
+		return fmt.Errorf("waited for revision %d of %s, which is at %d", rev, id, tenant.Rev)
+	}
+	c.awaited = append(c.awaited, id)
+	return nil
+}
+
+// Awaited returns the tenants that were passed to Await since the last call.
+func (c *Cluster) Awaited() []bulkhead.TenantID {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	awaited := c.awaited
+	c.awaited = nil
+	return awaited
+}
+
+// SetProposeHook sets a function that is called before each command is applied; nil removes it. The hook can
+// reject the command by returning an error, or propose another command to simulate a concurrent write.
+func (c *Cluster) SetProposeHook(hook func(command.Command) error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.proposeHook = hook
+}
+
+// AdvanceClock moves the clock that timestamps commands. Otherwise it advances by 1 ms per command.
+func (c *Cluster) AdvanceClock(d time.Duration) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.now = c.now.Add(d)
+}
+
+// SetDown makes every later command and health check fail with err, or succeed again if err is nil.
+func (c *Cluster) SetDown(err error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.downErr = err
+}
+
+// receiptSigner holds the state with which a tenant's worker signs batches of receipts in one epoch.
+type receiptSigner struct {
+	key   ed25519.PrivateKey
+	epoch bulkhead.Epoch
+	tree  receipt.Frontier
+	seq   uint64 // sequence number of the last receipt
+}
+
+// CommitReceipts adds receipts of one tenant to the ledger and to the request log of its fake worker. It
+// fills in their sequence numbers, epoch and salt.
+func (f *Fixture) CommitReceipts(t testing.TB, receipts ...receipt.Receipt) {
+	t.Helper()
+	tenant := receipts[0].Tenant
+	signer := f.signerOf(t, tenant)
+	batch := &receipt.Batch{
+		Tenant: tenant,
+		Epoch:  signer.epoch,
+		From:   signer.seq + 1,
+		Zone:   ledger.TimeZone(f.Cluster.State().View(), tenant),
+	}
+
+	for i := range receipts {
+		r := &receipts[i]
+		signer.seq++
+		r.Seq = signer.seq
+		r.Epoch = signer.epoch
+		r.Salt = strings.Repeat("ab", 16)
+		requireNoError(t, r.Validate())
+
+		line := r.AppendJSON(nil)
+		batch.Leaves = append(batch.Leaves, line)
+		signer.tree.Append(receipt.LeafHash(line))
+		f.Workers.appendToLog(tenant, line)
+	}
+
+	batch.To = signer.seq
+	batch.TreeSize = signer.tree.Size()
+	batch.Root = signer.tree.Root()
+	signed, err := receipt.SignBatch(batch, signer.key)
+	requireNoError(t, err)
+	_, err = f.Cluster.Propose(context.Background(), &command.CommitReceipts{Tenant: tenant, Batch: signed})
+	requireNoError(t, err)
+}
+
+// FailOver starts a new epoch for a tenant, whose receipts continue at the end of the ledger.
+func (f *Fixture) FailOver(t testing.TB, tenant bulkhead.TenantID) {
+	t.Helper()
+	previous := f.signerOf(t, tenant)
+	delete(f.Cluster.signers, tenant)
+	next := f.signerOf(t, tenant)
+	next.tree, next.seq = previous.tree, previous.seq
+}
+
+// signerOf returns the signer of the tenant's current epoch, and starts an epoch if there is none.
+func (f *Fixture) signerOf(t testing.TB, tenant bulkhead.TenantID) *receiptSigner {
+	t.Helper()
+	if signer, ok := f.Cluster.signers[tenant]; ok {
+		return signer
+	}
+
+	public, private, err := ed25519.GenerateKey(nil)
+	requireNoError(t, err)
+	epoch, err := f.Cluster.Propose(context.Background(), &command.BeginEpoch{Tenant: tenant, Node: nodeID, PublicKey: public})
+	requireNoError(t, err)
+
+	signer := &receiptSigner{key: private, epoch: epoch.(bulkhead.Epoch)}
+	f.Cluster.signers[tenant] = signer
+	return signer
+}
