@@ -238,7 +238,7 @@ func TestNoReadChangesAnything(t *testing.T) {
 			}
 		}
 	}
-	if status, body := f.ask("POST", "/admin/v1/status", nil); status != 405 || !strings.Contains(body, "want GET") {
+	if status, body := f.ask("POST", "/admin/v1/status", nil); status != 405 || !strings.Contains(body, "allowed methods are GET") {
 		t.Errorf("POST on a read: %d %s", status, body)
 	}
 	if status, _ := f.ask("GET", "/admin/v1/nothing", nil); status != 404 {
@@ -306,7 +306,7 @@ func TestApplyRefusesAsAWhole(t *testing.T) {
 		{"open credential", open, "is not sealed to this cluster"},
 		{"negative", negative, "must not be negative"},
 		{"private watch", f.objects(desired + "---\nkind: AlertRule\nmetadata: {name: w}\nspec: {format: alertmanager, url: \"http://10.0.0.1:9093\"}\n"), "AlertRule w: spec.url"},
-		{"twice", append(f.objects(desired), f.objects(desired)[0]), "appears twice in the set"},
+		{"twice", append(f.objects(desired), f.objects(desired)[0]), "is defined more than once"},
 	}
 	for _, tt := range tests {
 		status, body := f.ask("POST", "/admin/v1/apply", wire.Apply{Objects: tt.objects})

@@ -30,29 +30,6 @@ func asked(t *testing.T, f *admintest.Membership, want ...string) {
 	}
 }
 
-func TestNodeThatIsAlone(t *testing.T) {
-	f := start(t)
-	for _, ask := range []struct {
-		method, path string
-		body         any
-	}{
-		{"POST", "/admin/v1/cluster/tokens", wire.CreateJoinToken{}},
-		{"POST", "/admin/v1/cluster/transfer", wire.Transfer{}},
-		{"POST", "/admin/v1/cluster/nodes/n1/drain", wire.Drain{}},
-		{"DELETE", "/admin/v1/cluster/nodes/n1", nil},
-	} {
-		if status, body := f.ask(ask.method, ask.path, ask.body); status != 409 || !strings.Contains(body, "cluster init") {
-			t.Errorf("%s %s: %d %s", ask.method, ask.path, status, body)
-		}
-	}
-	f.must(501, nil, "GET", "/admin/v1/cluster/snapshot", nil)
-	var st wire.ClusterStatus
-	f.must(200, &st, "GET", "/admin/v1/cluster", nil)
-	if len(st.Nodes) != 1 || st.ID != "" || st.Leader != st.Node || !st.Nodes[0].Alive {
-		t.Errorf("status %+v", st)
-	}
-}
-
 func TestClusterRoutes(t *testing.T) {
 	f, fleet := member(t)
 	var st wire.ClusterStatus

@@ -284,9 +284,9 @@ func TestPlugins(t *testing.T) {
 	if out := s.ok("plugin", "list", "-o", "json"); !strings.Contains(out, `"name": "special"`) {
 		t.Errorf("list: %s", out)
 	}
-	s.fails(cli.ExitFailure, "no Linux binary", "plugin", "add", "x", s.file("script", "#!/bin/sh\n"))
+	s.fails(cli.ExitFailure, "not a Linux executable", "plugin", "add", "x", s.file("script", "#!/bin/sh\n"))
 	large := s.file("large", strings.Repeat("no binary", 2<<20)) // more than the socket takes while nobody reads
-	s.fails(cli.ExitFailure, "no Linux binary", "plugin", "add", "x", large)
+	s.fails(cli.ExitFailure, "not a Linux executable", "plugin", "add", "x", large)
 	s.fails(cli.ExitFailure, "name must be 1 to 63", "plugin", "add", "Bad Name", large)
 	s.fails(cli.ExitFailure, "no such file", "plugin", "add", "x", "/nonexistent/plugin")
 	s.fails(cli.ExitFailure, "is no file", "plugin", "add", "x", t.TempDir())

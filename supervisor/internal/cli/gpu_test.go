@@ -86,7 +86,7 @@ func TestGPUList(t *testing.T) {
 func TestGPUSlices(t *testing.T) {
 	s, _ := racked(t)
 	expect(t, s.rows("gpu", "slices"),
-		`acme|host|1 cores, 2048 MiB|pending||||no node has looked for a place yet`,
+		`acme|host|1 cores, 2048 MiB|pending||||no node has tried to place it yet`,
 		`acme|large|3g.71gb, 1 cores, 1024 MiB|pending|n1|||no GPU has room for 3g.71gb`,
 		`acme|scoring|1g.18gb, 2 cores, 4096 MiB|ready|n1|GPU-a|1g.18gb at 3|`)
 	s.ok("apply", "-f", s.file("b.yaml", "kind: Tenant\nmetadata: {name: globex}\nspec: {owner: a@b.example, cost_center: C}\n"))

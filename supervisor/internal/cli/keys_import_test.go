@@ -54,5 +54,5 @@ func TestForeignKeys(t *testing.T) {
 	}
 	s.fails(cli.ExitFailure, "here a key lives at most 2160h", "key", "import", s.file("late.json", row("sk-third-3333", "")), "--expires-in", "2400h")
 	s.fails(cli.ExitFailure, "object 1: it has no hash", "key", "import", s.file("bare.json", `{"tenant":"acme"}`))
-	s.fails(cli.ExitFailure, "a personal key is made here", "key", "import", s.file("own.json", strings.Replace(row("sk-4-4444", `,"personal":true,"owner":"a@b.example"`), "prod", "test", 1)))
+	s.fails(cli.ExitFailure, "only service keys can be imported", "key", "import", s.file("own.json", strings.Replace(row("sk-4-4444", `,"personal":true,"owner":"a@b.example"`), "prod", "test", 1)))
 }

@@ -262,7 +262,7 @@ func TestLaunchRequired(t *testing.T) {
 	if status, _, _ := s.launch("--team", "globex/shop"); status != cli.ExitFailure {
 		t.Fatalf("exit %d", status)
 	}
-	s.fails(cli.ExitFailure, "wants a launch check", append(create, "prod")...)
+	s.fails(cli.ExitFailure, "requires a launch check", append(create, "prod")...)
 	d.fault = ""
 	if status, found, _ := s.launch("--team", "globex/shop"); status != cli.ExitOK {
 		t.Fatalf("exit %d: %+v", status, found)
