@@ -29,7 +29,7 @@ func traceparent(trace int, flags string) string {
 
 // admitted returns the names of the spans that every admitted request has in its worker, and more.
 func admitted(more ...string) []string {
-	return append(more, "worker", "prepare", "queue", "journal", "journal", "answer")
+	return append(more, "worker", "prepare", "queue", "journal", "journal", "respond")
 }
 
 // says checks names, types and values of attributes against the published conventions.

@@ -111,8 +111,8 @@ func TestNoMemory(t *testing.T) {
 	t.Parallel()
 	s := newShop(t, setup{main: reply(200, completion(goodUsage)), config: littleMemory})
 	impatient := newShop(t, setup{config: func(c *call.Config) { littleMemory(c); c.QueueTimeout = 20 * time.Millisecond }})
-	s.calls.Fill()
-	impatient.calls.Fill()
+	s.calls.TakeMemoryExemption()
+	impatient.calls.TakeMemoryExemption()
 	if a := impatient.do(ask{body: long(solo, 1<<20)}); a.status != 429 || a.code() != "body_memory_exhausted" || a.header.Get("Retry-After") == "" {
 		t.Errorf("long: %d %s %v", a.status, a.body, a.header)
 	}

@@ -6,21 +6,19 @@ import (
 	"github.com/bulkhead-ai/bulkhead"
 )
 
-// Running returns the keys of the requests that are being served.
-func (c *Caller) Running() (keys []bulkhead.KeyID) {
-	c.running.mu.Lock()
-	defer c.running.mu.Unlock()
-	for _, p := range c.running.all {
-		keys = append(keys, p.key)
+// InflightKeys returns the keys of the running requests.
+func (c *Caller) InflightKeys() (keys []bulkhead.KeyID) {
+	c.inflight.mu.Lock()
+	defer c.inflight.mu.Unlock()
+	for _, entry := range c.inflight.byID {
+		keys = append(keys, entry.key)
 	}
 	return keys
 }
 
-// Fill holds more memory than the limit, as one request at a time may.
-func (c *Caller) Fill() {
-	s := share{of: &c.memory}
-	_ = s.take(context.Background(), c.memory.limit+1) // nobody else holds any
+// TakeMemoryExemption occupies the one exemption from the memory limit, so that a request that
+// exceeds the limit has to wait.
+func (c *Caller) TakeMemoryExemption() {
+	share := memoryShare{pool: &c.memory}
+	_ = share.acquire(context.Background(), c.memory.limit+1) // does not wait, because the pool is empty
 }
-
-// Digest is what the books know of idempotency keys and bodies.
-var Digest = digest

@@ -10,199 +10,237 @@ import (
 	"time"
 
 	"github.com/bulkhead-ai/bulkhead"
+	"github.com/bulkhead-ai/bulkhead/plugins/provider"
 	"github.com/bulkhead-ai/bulkhead/worker/control"
 	"github.com/bulkhead-ai/bulkhead/worker/internal/accounting"
 	"github.com/bulkhead-ai/bulkhead/worker/internal/lease"
-	"github.com/bulkhead-ai/bulkhead/worker/internal/limits"
+	"github.com/bulkhead-ai/bulkhead/worker/internal/routing"
 	"github.com/bulkhead-ai/bulkhead/worker/internal/upstream"
+)
 
-	"go.uber.org/zap"
+var (
+	errLatencyExceeded = bulkhead.NewError(bulkhead.CodeLatencyExceeded, "The response took longer than the route or a policy allows.")
+	errProviderTimeout = bulkhead.NewError(bulkhead.CodeUpstreamTimeout, "The provider did not respond in time.")
+	errInterrupted     = bulkhead.NewError(bulkhead.CodeUpstreamInterrupted, "The provider's response was interrupted.")
+	errInvalidResponse = bulkhead.NewError(bulkhead.CodeUpstreamInvalidResponse, "The provider's response is not valid.")
+	errTooLarge        = bulkhead.NewError(bulkhead.CodeResponseTooLarge, "The provider's response is too large.")
+	errEventTooLarge   = bulkhead.NewError(bulkhead.CodeEventTooLarge, "The provider sent an event that is too large.")
+
+	// errLimitReached ends a stream that has outgrown its reservation when the limits leave nothing
+	// to extend it with.
+	errLimitReached = bulkhead.NewError(bulkhead.CodeLimitReached, "The stream was terminated because a limit was reached.")
 )
 
 // failure describes an attempt that did not serve the request.
 type failure struct {
-	err     *bulkhead.Error
-	outcome bulkhead.Outcome
-	unknown bool     // the provider may have charged an unknown amount
-	retry   bool     // another target may succeed
-	usage   *metered // nil = nothing is known
-	began   bool     // the client has received a part of the response
-	status  int      // of the provider's response, if that is an error; else 0
+	err             *bulkhead.Error
+	outcome         bulkhead.Outcome
+	upstreamStatus  int           // HTTP status of the provider's error response; 0 if there was none
+	usage           *meteredUsage // nil if no usage is known
+	chargeUnknown   bool          // the provider may have charged an unknown amount
+	retryable       bool          // another target may succeed
+	responseStarted bool          // the client has received part of the response
 }
 
-// stopped returns the failure for an error between two attempts, when nothing is being
-// sent. A disconnected client or a revoked key takes precedence over err.
-func (a *attempts) stopped(err error) *failure {
-	switch a.gone() {
-	case nil:
-	case errKeyRevoked:
+func (f *failure) mayBeCharged() bool { return f.chargeUnknown || f.usage != nil }
+
+// isProviderFault reports whether the provider or the connection to it caused the failure, as
+// opposed to the client, the limits or the worker.
+func (f *failure) isProviderFault() bool {
+	switch f.err.Kind {
+	case bulkhead.Upstream, bulkhead.UpstreamTimeout, bulkhead.UpstreamRefused:
+		return true
+	}
+	return f.upstreamStatus != 0
+}
+
+// result returns the accounting result of the failed attempt, without its usage.
+func (f *failure) result() accounting.Result {
+	return accounting.Result{Outcome: f.outcome, Code: f.err.Code, Status: f.err.Status(), Unknown: f.chargeUnknown}
+}
+
+// providerError is an error that the provider reported in its response.
+type providerError struct {
+	failure *provider.Failure
+	status  int
+}
+
+func (e *providerError) Error() string { return "provider: " + string(e.failure.Code) }
+
+// failureBetweenAttempts returns the failure for an error that occurred while nothing was being
+// sent. A revoked key or a disconnected client takes precedence over err.
+func (req *request) failureBetweenAttempts(err error) *failure {
+	switch {
+	case req.isRevoked():
 		return &failure{err: errKeyRevoked, outcome: bulkhead.RefusedAuth}
-	default:
-		return &failure{err: clientGone, outcome: bulkhead.Cancelled}
+	case req.ctx.Err() != nil:
+		return &failure{err: errClientDisconnected, outcome: bulkhead.Cancelled}
 	}
 	return &failure{err: bulkhead.AsError(err), outcome: bulkhead.Failed}
 }
 
-// observe records in health how an attempt at t ended that began at start. f is its
-// failure; nil = none. Other errors of the client and those of the gateway say nothing about t.
-func (a *attempts) observe(t *target, f *failure, start time.Time) {
-	var broker *control.BrokerError
-	switch {
-	case f == nil:
-		a.h.health.answered(t, start)
-		if a.spec.Free {
-			return // no answer of a model: it says nothing about its speed
-		}
-		took := time.Since(start)
-		if a.reply != nil && a.reply.first > 0 {
-			took = a.reply.first - start.Sub(a.start)
-		}
-		a.h.health.timed(t, a.reply != nil, took)
-		return
-	case (f.status == http.StatusTooManyRequests || f.err.Code == bulkhead.CodeUpstreamOverloaded) && f.err.RetryAfter > 0,
-		errors.As(f.err, &broker) && broker.ClientError() != nil:
-		a.h.health.limited(t.id(), f.err.RetryAfter)
-		return
-	case f.status >= 400 && f.status < 500:
-		a.h.health.answered(t, start)
-		return
-	case errors.As(f.err, &broker) && broker.Code == control.CodeBusy:
-		return
-	case f.outcome == bulkhead.Cancelled && f.unknown:
-		a.h.health.abandoned(t, start, leastPatience)
-		return
-	case f.err.Code == bulkhead.CodeLatencyExceeded && !f.began:
-		a.h.health.abandoned(t, start, 0)
-		return
+// classify returns the failure for the error that ended the exchange. The charge depends on how far
+// the exchange got:
+//
+//	the provider did not receive the whole request, or rejected it   nothing
+//	part of a stream arrived, or a preliminary usage report          an estimate, or that report
+//	anything else                                                    unknown, at most the reservation
+//
+// In the last two cases the provider may have charged more than is known, so the limits count the
+// whole reservation.
+func (x *exchange) classify(ctx context.Context, err error) *failure {
+	f := &failure{outcome: bulkhead.Failed}
+	if x.handler != nil {
+		f.responseStarted, f.usage = x.handler.abort()
 	}
-	switch f.err.Code {
-	case bulkhead.CodeUpstreamUnreachable:
-		a.h.health.failed(t, true, start)
-	case bulkhead.CodeUpstreamAuthFailed, bulkhead.CodeUpstreamError, bulkhead.CodeUpstreamOverloaded, bulkhead.CodeUpstreamTimeout, bulkhead.CodeUpstreamInterrupted, bulkhead.CodeUpstreamInvalidResponse, bulkhead.CodeAdapterFailed:
-		a.h.health.failed(t, false, start)
+	if stream := x.dispatcher.stream; stream != nil {
+		f.responseStarted = stream.discardHeld()
 	}
-}
+	notSent := upstream.IsNotSent(err)
+	f.chargeUnknown = f.usage == nil && !notSent
 
-// classify returns the failure for an error that ended an attempt. What the attempt is
-// charged with depends on how it ended:
-//
-//	the provider did not take the whole request, or refused it    nothing
-//	a part of a stream came, or a first report of its usage       an estimate, or that report
-//	anything else                                                 unknown, at most the reservation
-//
-// In the last two cases the provider may have charged more than is known, so the limits
-// count the whole reservation.
-func (a *attempts) classify(ctx context.Context, err error, s sink) *failure {
-	began, usage := s.end()
-	if a.reply != nil {
-		began = a.reply.drop()
-	}
-	f := &failure{outcome: bulkhead.Failed, began: began, usage: usage}
-	free := upstream.IsNotSent(err)
-	var provided *providerError
-	var broker *control.BrokerError
-	var own *bulkhead.Error
 	cause := context.Cause(ctx)
+	timedOut := errors.Is(cause, errUpstreamTimeout)
+	reported, isReported := errors.AsType[*providerError](err)
 	switch {
 	case errors.Is(cause, errKeyRevoked):
 		f.err, f.outcome = errKeyRevoked, bulkhead.RefusedAuth
-	case a.ctx.Err() != nil || errors.Is(err, errClientGone):
-		f.err, f.outcome = clientGone, bulkhead.Cancelled
+	case x.req.ctx.Err() != nil || errors.Is(err, errDisconnected):
+		f.err, f.outcome = errClientDisconnected, bulkhead.Cancelled
 	case errors.Is(err, errLimitReached):
-		cut := *errLimitReached
-		if near := a.h.cfg.Accountant.LimitSummary(limits.Scope{Project: a.key.Project, Env: a.key.Env, Account: a.key.Account, Key: a.key.ID}).MostUtilized; near.Kind != 0 {
-			cut.Message += " The nearest is " + near.Describe(a.h.cfg.Tenant) + "."
-		}
-		f.err, f.outcome = &cut, bulkhead.RefusedLimit
+		f.err, f.outcome = x.req.describeReachedLimit(), bulkhead.RefusedLimit
 	case errors.Is(err, lease.ErrLost):
 		f.err = lease.ErrLost
-	case errors.Is(cause, errUpstreamSilent) && !a.until.IsZero() && !time.Now().Before(a.until):
-		f.err, f.outcome, f.retry = bulkhead.NewError(bulkhead.CodeLatencyExceeded, "The response took longer than the route or a policy allows."), bulkhead.TimedOut, true
-	case free:
-		f.err, f.retry = bulkhead.NewError(bulkhead.CodeUpstreamUnreachable, "The provider could not be reached: "+upstream.Reason(err)+".").WithCause(err), true
-		if errors.As(err, &broker) && broker.ClientError() != nil {
-			f.err = broker.ClientError()
-		} else if errors.As(err, &own) {
-			f.err = own
-		}
-	case errors.Is(cause, errUpstreamSilent):
-		f.err, f.outcome, f.retry = bulkhead.NewError(bulkhead.CodeUpstreamTimeout, "The provider did not respond in time.").WithCause(err), bulkhead.TimedOut, true
-	case errors.As(err, &provided):
-		f.err = provided.ClientError().WithCause(fmt.Errorf("provider answered %d", provided.status))
-		if provided.Retryable {
-			f.err.RetryAfter = min(cmp.Or(f.err.RetryAfter, a.retryAfter), maxRetryAfter)
-		}
-		free, f.status, f.retry = provided.NotCharged, provided.status, provided.Retryable && provided.NotCharged
-		if free {
-			f.usage = nil
-		}
-		if a.stored != nil && (f.status == http.StatusNotFound || strings.HasSuffix(string(provided.Code), string(bulkhead.CodeResponseNotFound))) { // or previous_response_not_found
-			f.err = errNoResponse(a.needs)
-		}
+	case timedOut && x.watchdog.isPastDeadline():
+		f.err, f.outcome = errLatencyExceeded, bulkhead.TimedOut
+		f.retryable = true
+	case notSent:
+		f.err, f.retryable = unreachableError(err), true
+	case timedOut:
+		f.err, f.outcome = errProviderTimeout.WithCause(err), bulkhead.TimedOut
+		f.retryable = true
+	case isReported:
+		x.classifyProviderError(f, reported)
 	default:
-		f.err = interrupted(err)
-		f.retry = f.err.Code == bulkhead.CodeUpstreamInterrupted
+		f.err = interruptionError(err)
+		f.retryable = f.err.Code == bulkhead.CodeUpstreamInterrupted
 		if f.err.Code == bulkhead.CodeContentBlocked {
 			f.outcome = bulkhead.RefusedPolicy
 		}
 	}
-	f.unknown = usage == nil && !free
 	return f
 }
 
-func interrupted(err error) *bulkhead.Error {
-	var e *bulkhead.Error
-	if errors.As(err, &e) {
-		return e
+// classifyProviderError fills in f for an error that the provider reported.
+func (x *exchange) classifyProviderError(f *failure, e *providerError) {
+	f.err = e.failure.ClientError().WithCause(fmt.Errorf("provider responded with status %d", e.status))
+	f.upstreamStatus = e.status
+	f.retryable = e.failure.Retryable && e.failure.NotCharged
+	if e.failure.Retryable {
+		f.err.RetryAfter = min(cmp.Or(f.err.RetryAfter, routing.RetryAfter(x.header, time.Now())), routing.MaxRetryAfter)
 	}
-	return bulkhead.NewError(bulkhead.CodeUpstreamInterrupted, "The provider's response was interrupted.").WithCause(err)
-}
+	if e.failure.NotCharged {
+		f.usage, f.chargeUnknown = nil, false
+	}
 
-// fail settles the entry of a request that was not served, and sends the error to the
-// client.
-func (a *attempts) fail(t *target, f *failure) {
-	reason := ""
-	if f.err.Err != nil && f.outcome != bulkhead.Cancelled {
-		reason = fmt.Sprintf("%.250s", f.err.Err)
-		a.h.cfg.Log.Warn("attempt failed", zap.String("request_id", string(a.head.Request)),
-			zap.String("provider", t.Provider), zap.Int("attempt", a.number), zap.Error(f.err))
-	}
-	status := f.err.Status()
-	if f.outcome == bulkhead.Cancelled {
-		status = statusClientGone
-	}
-	res := accounting.Result{Outcome: f.outcome, Code: f.err.Code, Status: status, Reason: reason, Unknown: f.unknown}
-	begun, last := a.reply != nil && a.reply.end(), f.err.Body(a.shape, a.head.Request)
-	if begun {
-		last = a.started.ErrorEvents(f.err)
-	}
-	cut := f.outcome == bulkhead.Cancelled || f.began && a.reply == nil // the client has disconnected, or has a part of a plain answer
-	if !cut {
-		res.ResponseHash = a.answerHash(last)
-	}
-	_, err := a.book(t, res, f.usage)
-	switch {
-	case err == nil || errors.Is(err, accounting.ErrSettled): // if it was settled as served but not confirmed, f has that error
-	case accounting.ClientError(err).Code == accounting.ErrReplicationTimeout.Code: // the request failed anyway: the client gets the error of f
-		a.h.cfg.Log.Warn("receipt is not confirmed yet", zap.String("request_id", string(a.head.Request)), zap.Error(err))
-	default:
-		a.h.cfg.Log.Error("request not settled", zap.String("request_id", string(a.head.Request)), zap.Error(err))
-		f.err = accounting.ErrJournalUnavailable.WithCause(err)
-		last = a.started.ErrorEvents(f.err)
-	}
-	switch {
-	case cut:
-		a.broken = true
-	case begun:
-		a.failedLate = true
-		a.out.Write(last)
-	default:
-		a.routeHeaders(t)
-		a.rateHeaders()
-		a.writeError(f.err)
+	// The suffix also matches OpenAI's previous_response_not_found.
+	notFound := e.status == http.StatusNotFound || strings.HasSuffix(string(e.failure.Code), string(bulkhead.CodeResponseNotFound))
+	if stored := &x.req.stored; stored.response != nil && notFound {
+		f.err = errResponseNotFound(stored.param)
 	}
 }
 
-// statusClientGone is the HTTP status in receipts for requests whose client
-// disconnected first; 499 is customary.
-const statusClientGone = 499
+// describeReachedLimit returns errLimitReached with the name of the most utilized limit.
+func (req *request) describeReachedLimit() *bulkhead.Error {
+	err := *errLimitReached
+	cfg := &req.caller.cfg
+	if limit := cfg.Accountant.LimitSummary(req.scope()).MostUtilized; limit.Kind != 0 {
+		err.Message += " The most utilized limit is " + limit.Describe(cfg.Tenant) + "."
+	}
+	return &err
+}
+
+// unreachableError returns the client error for a request that did not reach the provider.
+func unreachableError(err error) *bulkhead.Error {
+	if clientErr := brokerClientError(err); clientErr != nil {
+		return clientErr
+	}
+	if clientErr, ok := errors.AsType[*bulkhead.Error](err); ok {
+		return clientErr
+	}
+	return bulkhead.NewError(bulkhead.CodeUpstreamUnreachable, "The provider could not be reached: "+upstream.Reason(err)+".").WithCause(err)
+}
+
+// interruptionError returns the client error for an error that occurred during the response.
+func interruptionError(err error) *bulkhead.Error {
+	if clientErr, ok := errors.AsType[*bulkhead.Error](err); ok {
+		return clientErr
+	}
+	return errInterrupted.WithCause(err)
+}
+
+// brokerClientError returns the error with which the egress broker explains to the client why a
+// hosted model is unavailable. It returns nil if err contains no such error.
+func brokerClientError(err error) *bulkhead.Error {
+	if brokerErr, ok := errors.AsType[*control.BrokerError](err); ok {
+		return brokerErr.ClientError()
+	}
+	return nil
+}
+
+// isBrokerBusy reports whether the egress broker refused because the tenant has too many connections.
+func isBrokerBusy(err error) bool {
+	brokerErr, ok := errors.AsType[*control.BrokerError](err)
+	return ok && brokerErr.Code == control.CodeBusy
+}
+
+// updateBreaker reports to the router how an attempt at t ended. f is nil if it succeeded. Failures
+// that the client or the gateway caused do not count against t.
+func (d *dispatcher) updateBreaker(t *target, f *failure, start time.Time) {
+	router, rt := d.req.caller.router, &t.routing
+	if f == nil {
+		router.RecordSuccess(rt, start)
+		if !d.req.spec.Free { // free endpoints do not run the model, so they do not measure its speed
+			router.RecordLatency(rt, d.stream != nil, d.latencySince(start))
+		}
+		return
+	}
+
+	throttled := f.upstreamStatus == http.StatusTooManyRequests || f.err.Code == bulkhead.CodeUpstreamOverloaded
+	switch {
+	case throttled && f.err.RetryAfter > 0, brokerClientError(f.err) != nil:
+		router.RecordRateLimit(rt, f.err.RetryAfter)
+	case f.upstreamStatus >= 400 && f.upstreamStatus < 500:
+		router.RecordSuccess(rt, start) // the target works, and the request was at fault
+	case isBrokerBusy(f.err):
+		// The tenant's connection limit says nothing about the target.
+	case f.outcome == bulkhead.Cancelled && f.chargeUnknown:
+		router.RecordDisconnect(rt, start)
+	case f.err.Code == bulkhead.CodeLatencyExceeded && !f.responseStarted:
+		router.RecordTimeout(rt, start)
+	case f.err.Code == bulkhead.CodeUpstreamUnreachable:
+		router.RecordUnreachable(rt, start)
+	case opensBreaker(f.err.Code):
+		router.RecordFailure(rt, start)
+	}
+}
+
+// opensBreaker reports whether an error with this code shows that the target is unhealthy.
+func opensBreaker(code bulkhead.Code) bool {
+	switch code {
+	case bulkhead.CodeUpstreamAuthFailed, bulkhead.CodeUpstreamError, bulkhead.CodeUpstreamOverloaded, bulkhead.CodeUpstreamTimeout,
+		bulkhead.CodeUpstreamInterrupted, bulkhead.CodeUpstreamInvalidResponse, bulkhead.CodeAdapterFailed:
+		return true
+	}
+	return false
+}
+
+// latencySince returns the time from start to the first event of a stream, or else to now.
+func (d *dispatcher) latencySince(start time.Time) time.Duration {
+	if d.stream != nil {
+		if firstEvent := d.stream.timeToFirstEvent(); firstEvent > 0 {
+			return d.req.arrival.Add(firstEvent).Sub(start)
+		}
+	}
+	return time.Since(start)
+}

@@ -10,34 +10,41 @@ import (
 	"github.com/bulkhead-ai/bulkhead/worker/internal/accounting"
 )
 
-// Feedback is the body of POST /v1/feedback, and of its answer.
+// maxFeedbackBytes is the size of the largest feedback body.
+const maxFeedbackBytes = 4 << 10
+
+// Feedback is the request and response body of POST /v1/feedback.
 type Feedback struct {
-	RequestID string   `json:"request_id"` // x-request-id of an answer
+	RequestID string   `json:"request_id"` // the x-request-id of the rated response
 	Score     *float64 `json:"score"`      // from -1 to 1
 }
 
-// maxFeedback is the longest body of a Feedback in bytes.
-const maxFeedback = 4 << 10
+// Feedback records a score for an earlier request of the sender's project and environment. The
+// request is not metered and leaves no receipt.
+func (c *Caller) Feedback(ctx context.Context, in Request) (Feedback, error) {
+	req := c.newRequest(ctx, in, nil)
+	if err := authenticate(req); err != nil {
+		return Feedback{}, err
+	}
+	if in.Meta.Retried && in.ContentLength == 0 {
+		return Feedback{}, accounting.ErrNotExecuted // the gateway did not keep the body
+	}
 
-// Feedback records the score in the body of r for an earlier request of the sender's project and
-// environment. It costs nothing, so it is not metered and leaves no receipt.
-func (c *Caller) Feedback(ctx context.Context, r Request) (f Feedback, err error) {
-	q := c.request(ctx, r, nil)
-	if err := q.identify(); err != nil {
-		return f, err
+	var feedback Feedback
+	body, err := io.ReadAll(io.LimitReader(in.Body, maxFeedbackBytes))
+	if err != nil || json.Unmarshal(body, &feedback) != nil {
+		return Feedback{}, invalidValue("", `The body must be JSON of at most 4 KiB, such as {"request_id":"req_...","score":1}.`)
 	}
-	if q.head.Retried && r.ContentLength == 0 {
-		return f, accounting.ErrNotExecuted // the gateway did not keep the body
-	}
-	if body, err := io.ReadAll(io.LimitReader(r.Body, maxFeedback)); err != nil || json.Unmarshal(body, &f) != nil {
-		return f, bulkhead.NewError(bulkhead.CodeInvalidValue, `The body must be JSON of at most 4 KiB, such as {"request_id":"req_...","score":1}.`)
-	}
-	id, err := bulkhead.ParseRequestID(f.RequestID)
+	id, err := bulkhead.ParseRequestID(feedback.RequestID)
 	if err != nil {
-		return f, bulkhead.NewError(bulkhead.CodeInvalidValue, "request_id must be the x-request-id of an answer.").WithParam("request_id")
+		return Feedback{}, invalidValue("request_id", "request_id must be the x-request-id of a response.")
 	}
-	if f.Score == nil || math.Abs(*f.Score) > 1 {
-		return f, bulkhead.NewError(bulkhead.CodeInvalidValue, "score must be a number from -1 to 1.").WithParam("score")
+	if feedback.Score == nil || math.Abs(*feedback.Score) > 1 {
+		return Feedback{}, invalidValue("score", "score must be a number from -1 to 1.")
 	}
-	return f, c.cfg.Accountant.RecordScore(ctx, q.key.Project, q.key.Env, id, *f.Score)
+	return feedback, c.cfg.Accountant.RecordScore(ctx, req.key.Project, req.key.Env, id, *feedback.Score)
+}
+
+func invalidValue(param, message string) error {
+	return bulkhead.NewError(bulkhead.CodeInvalidValue, message).WithParam(param)
 }

@@ -6,66 +6,71 @@ import (
 	"sync"
 )
 
-// memory bounds how many bytes the bodies and answers of all requests hold together. A
-// request that needs little never waits. One request at a time is free of the limit and
-// does not count, so that there is always one that can go on: requests take more while
-// they hold some, and an answer that was paid for must not be refused. memory is safe for
+// smallBufferBytes is the amount of memory that a request may always hold without waiting.
+const smallBufferBytes = 64 << 10
+
+// memoryPool limits the total size of the bodies and responses that requests buffer. It is safe for
 // concurrent use.
-type memory struct {
-	limit int64 // bytes
+//
+// One request at a time is exempt from the limit. This prevents a deadlock, because requests acquire
+// more memory while they hold some, and a response that has been paid for must not be rejected.
+type memoryPool struct {
+	limit int64 // in bytes
 
 	mu      sync.Mutex
-	used    int64    // bytes that all but free hold
-	free    *share   // the request without a limit; nil = none
-	waiting []*share // in the order of their calls of take
+	used    int64          // bytes held by all shares except exempt
+	exempt  *memoryShare   // the share to which the limit does not apply, or nil
+	waiting []*memoryShare // in order of arrival
 }
 
-// little is how many bytes a request may always hold.
-const little = 64 << 10
+// memoryShare is the memory that one request holds. Only that request's goroutine calls its methods.
+type memoryShare struct {
+	pool *memoryPool
 
-// share is what one request holds of a memory. Only the request's goroutine uses it.
-type share struct {
-	of    *memory
-	held  int64         // guarded by of.mu, as want and ready
-	want  int64         // what take waits for
-	ready chan struct{} // closed when want is held
+	// These fields are guarded by pool.mu.
+	held      int64
+	requested int64         // the bytes that acquire is waiting for
+	granted   chan struct{} // closed when the requested bytes have been added to held
 }
 
-// take adds n bytes to the share. It waits for other requests if the memory is full, and
-// returns ctx's error if ctx ends first.
-func (s *share) take(ctx context.Context, n int64) error {
-	m := s.of
-	m.mu.Lock()
-	if m.grantLocked(s, n) {
-		m.mu.Unlock()
+// acquire adds n bytes to the share. If the pool is full, it waits until other requests release
+// memory or ctx ends.
+func (s *memoryShare) acquire(ctx context.Context, n int64) error {
+	pool := s.pool
+	pool.mu.Lock()
+	if pool.tryGrantLocked(s, n) {
+		pool.mu.Unlock()
 		return nil
 	}
-	s.want, s.ready = n, make(chan struct{})
-	m.waiting = append(m.waiting, s)
-	m.mu.Unlock()
+	s.requested, s.granted = n, make(chan struct{})
+	pool.waiting = append(pool.waiting, s)
+	pool.mu.Unlock()
+
 	select {
-	case <-s.ready:
+	case <-s.granted:
 		return nil
 	case <-ctx.Done():
 	}
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	i := slices.Index(m.waiting, s)
+
+	pool.mu.Lock()
+	defer pool.mu.Unlock()
+	i := slices.Index(pool.waiting, s)
 	if i < 0 {
-		return nil // granted meanwhile
+		return nil // the memory was granted just as ctx ended
 	}
-	m.waiting = slices.Delete(m.waiting, i, i+1)
+	pool.waiting = slices.Delete(pool.waiting, i, i+1)
 	return ctx.Err()
 }
 
-func (m *memory) grantLocked(s *share, n int64) bool {
+// tryGrantLocked adds n bytes to s and returns true, unless s has to wait.
+func (p *memoryPool) tryGrantLocked(s *memoryShare, n int64) bool {
 	switch {
-	case s == m.free:
-	case s.held+n <= little || m.used+n <= m.limit:
-		m.used += n
-	case m.free == nil:
-		m.free = s
-		m.used -= s.held
+	case s == p.exempt:
+	case s.held+n <= smallBufferBytes || p.used+n <= p.limit:
+		p.used += n
+	case p.exempt == nil:
+		p.exempt = s
+		p.used -= s.held
 	default:
 		return false
 	}
@@ -73,35 +78,36 @@ func (m *memory) grantLocked(s *share, n int64) bool {
 	return true
 }
 
-// keep gives back what the share holds beyond n bytes.
-func (s *share) keep(n int64) {
-	m := s.of
-	m.mu.Lock()
-	defer m.mu.Unlock()
+// shrinkTo releases all but n bytes of the share, and grants the freed memory to waiting requests.
+func (s *memoryShare) shrinkTo(n int64) {
+	pool := s.pool
+	pool.mu.Lock()
+	defer pool.mu.Unlock()
 	if s.held <= n {
 		return
 	}
-	if m.free != s {
-		m.used -= s.held - n
-	} else if n <= little || m.used+n <= m.limit {
-		m.free = nil
-		m.used += n
+
+	if pool.exempt != s {
+		pool.used -= s.held - n
+	} else if n <= smallBufferBytes || pool.used+n <= pool.limit {
+		pool.exempt = nil
+		pool.used += n
 	}
 	s.held = n
-	m.waiting = slices.DeleteFunc(m.waiting, func(w *share) bool {
-		ok := m.grantLocked(w, w.want)
-		if ok {
-			close(w.ready)
+
+	pool.waiting = slices.DeleteFunc(pool.waiting, func(waiter *memoryShare) bool {
+		granted := pool.tryGrantLocked(waiter, waiter.requested)
+		if granted {
+			close(waiter.granted)
 		}
-		return ok
+		return granted
 	})
 }
 
-// grow returns b with a capacity of size bytes, which it takes for the share first. For
-// errors see take.
-func (s *share) grow(ctx context.Context, b []byte, size int) ([]byte, error) {
-	if err := s.take(ctx, int64(size-cap(b))); err != nil {
-		return b, err
+// grow acquires the memory to enlarge buf and returns a copy of buf with a capacity of size bytes.
+func (s *memoryShare) grow(ctx context.Context, buf []byte, size int) ([]byte, error) {
+	if err := s.acquire(ctx, int64(size-cap(buf))); err != nil {
+		return nil, err
 	}
-	return append(make([]byte, 0, size), b...), nil
+	return append(make([]byte, 0, size), buf...), nil
 }

@@ -4,71 +4,81 @@ import (
 	"context"
 	"math/rand/v2"
 	"sync"
-	"sync/atomic"
 	"testing"
 )
 
-// TestMemory: requests that grow in steps all come to an end, and hold no more together
-// than the limit, one request of any size, and the little that each may always hold.
-func TestMemory(t *testing.T) {
+// Requests that grow in steps must all finish. Together they may hold the limit, plus one exempt
+// request of any size, plus smallBufferBytes each.
+func TestMemoryPoolIsBoundedAndNeverDeadlocks(t *testing.T) {
 	t.Parallel()
-	const requests, limit, largest = 40, 1 << 20, 3 << 20
-	m := &memory{limit: limit}
-	var most atomic.Int64
-	var all sync.WaitGroup
-	for i := range requests {
-		all.Go(func() {
+	const (
+		workers    = 40
+		limit      = 1 << 20
+		maxRequest = 3 << 20
+	)
+	pool := &memoryPool{limit: limit}
+	var peak int64 // guarded by pool.mu
+	recordPeak := func() {
+		pool.mu.Lock()
+		defer pool.mu.Unlock()
+		total := pool.used
+		if pool.exempt != nil {
+			total += pool.exempt.held
+		}
+		peak = max(peak, total)
+	}
+
+	var wg sync.WaitGroup
+	for i := range workers {
+		wg.Go(func() {
 			random := rand.New(rand.NewPCG(1, uint64(i)))
 			for range 50 {
-				s, ctx, cancel := share{of: m}, context.Context(t.Context()), context.CancelFunc(func() {})
+				share := memoryShare{pool: pool}
+				ctx, cancel := context.WithCancel(t.Context())
 				if random.IntN(4) == 0 {
-					ctx, cancel = context.WithCancel(ctx)
 					go cancel()
 				}
-				for size := random.Int64N(largest); s.held < size; {
-					if s.take(ctx, min(size-s.held, 1+random.Int64N(largest/4))) != nil {
+				for size := random.Int64N(maxRequest); share.held < size; {
+					if share.acquire(ctx, min(size-share.held, 1+random.Int64N(maxRequest/4))) != nil {
 						break
 					}
-					m.mu.Lock()
-					total := m.used
-					if m.free != nil {
-						total += m.free.held
-					}
-					most.Store(max(most.Load(), total))
-					m.mu.Unlock()
+					recordPeak()
 				}
-				s.keep(s.held / 2)
-				s.keep(0)
+				share.shrinkTo(share.held / 2)
+				share.shrinkTo(0)
 				cancel()
 			}
 		})
 	}
-	all.Wait()
-	if m.used != 0 || m.free != nil || len(m.waiting) != 0 {
-		t.Errorf("left behind: %d bytes, %d waiting, free %v", m.used, len(m.waiting), m.free)
+	wg.Wait()
+
+	if pool.used != 0 || pool.exempt != nil || len(pool.waiting) != 0 {
+		t.Errorf("left behind: %d bytes, %d waiting, exempt %v", pool.used, len(pool.waiting), pool.exempt)
 	}
-	if n := most.Load(); n <= limit || n > limit+largest+requests*little {
-		t.Errorf("at most %d bytes were held", n)
+	if peak <= limit || peak > limit+maxRequest+workers*smallBufferBytes {
+		t.Errorf("peak of %d bytes", peak)
 	}
 }
 
-// TestRecordedAnswersAreBounded: answers that requests collect for their retries do not
-// fill the memory. Of those that are too many together, only short ones are kept.
-func TestRecordedAnswersAreBounded(t *testing.T) {
-	var total atomic.Int64
-	collect := func(size int) *recorder {
-		r := &recorder{total: &total, most: 4 * little}
+func TestOnlySmallResponsesAreRecordedBeyondTheBudget(t *testing.T) {
+	budget := &recorderBudget{limit: 4 * smallBufferBytes}
+	record := func(size int) *recorder {
+		r := &recorder{budget: budget}
 		for range size / 1024 {
-			r.add(make([]byte, 1024))
+			r.append(make([]byte, 1024))
 		}
 		return r
 	}
-	first, second, short := collect(3*little), collect(3*little), collect(little)
-	if first.full || !second.full || second.body != nil || short.full {
-		t.Errorf("kept %d, %d and %d bytes", len(first.body), len(second.body), len(short.body))
+
+	first := record(3 * smallBufferBytes)
+	second := record(3 * smallBufferBytes)
+	small := record(smallBufferBytes)
+	if first.stopped || !second.stopped || second.body != nil || small.stopped {
+		t.Errorf("recorded %d, %d and %d bytes", len(first.body), len(second.body), len(small.body))
 	}
-	first.forget()
-	if later := collect(3 * little); later.full || total.Load() != 4*little {
-		t.Errorf("after the first: kept %d bytes, %d in total", len(later.body), total.Load())
+
+	first.discard()
+	if later := record(3 * smallBufferBytes); later.stopped || budget.used.Load() != 4*smallBufferBytes {
+		t.Errorf("after a discard: recorded %d bytes, %d in total", len(later.body), budget.used.Load())
 	}
 }

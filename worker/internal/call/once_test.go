@@ -266,10 +266,11 @@ func TestRetryWithMaskedValues(t *testing.T) {
 		if first.status != 200 || !strings.Contains(first.body, card) || again.body != first.body || again.header.Get("Idempotent-Replayed") != "true" || asked.count() != 1 {
 			t.Errorf("stream %s: %d %s\nthen %d %s after %d calls", stream, first.status, first.body, again.status, again.body, asked.count())
 		}
-		key := s.policy.Keys[0]
-		_, kept, err := s.books.ClaimIdempotencyKey(t.Context(), idempotency.Key{
-			ID: call.Digest([]byte("k"), key.Project, key.Env, key.Account, ""), Body: call.Digest([]byte(body), "chat/completions"),
-		}, "req_x")
+		key, err := idempotency.NewKey("k", &s.policy.Keys[0], bulkhead.ChatCompletions, []byte(body))
+		if err != nil {
+			t.Fatal(err)
+		}
+		_, kept, err := s.books.ClaimIdempotencyKey(t.Context(), key, "req_x")
 		if err != nil || kept == nil || len(kept.Body) < len(first.body) || strings.Contains(string(kept.Body), card) {
 			t.Errorf("stream %s: kept is %+v, %v", stream, kept, err)
 		}

@@ -1,93 +1,126 @@
 package call
 
 import (
-	"cmp"
 	"encoding/binary"
 	"encoding/json"
 	"math"
+	"net/http"
 	"strings"
 	"sync"
 
 	"github.com/bulkhead-ai/bulkhead/worker/control"
 )
 
-// reportShare is how many bytes of a report each of its parts may take, so that none displaces another.
-const reportShare = control.MaxReport / 5
+// reportQuota is the number of bytes that each part of a report may take, so that no part can crowd
+// out the others.
+const reportQuota = control.MaxReport / 5
 
-// reporter collects the next control.Report.
-type reporter struct {
-	mu   sync.Mutex
-	next control.Report
-	used struct{ samples, sampled, refused, failed int } // bytes
-}
-
-// TakeReport returns what was measured since the last call. StatusChanged tells when there is something.
-func (c *Caller) TakeReport() (taken control.Report) {
+// TakeReport returns the metric samples and traces collected since the previous call. StatusChanged
+// signals when there are any.
+func (c *Caller) TakeReport() control.Report {
 	r := &c.reporter
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	taken, r.next, r.used = r.next, taken, reporter{}.used
-	return taken
+	report := r.pending
+	r.pending, r.sizes = control.Report{}, reportSizes{}
+	return report
 }
 
-// report adds a request that has ended to the next report, with its trace if it is sampled or had an error.
-func (q *request) report() {
-	q.step("end", nil)
-	defer q.h.health.news()
-	r, failed := &q.h.reporter, q.line.Status >= 500
+// reporter collects the next control.Report. It is safe for concurrent use.
+type reporter struct {
+	mu      sync.Mutex
+	pending control.Report
+	sizes   reportSizes
+}
+
+// reportSizes holds the size in bytes of each part of a report.
+type reportSizes struct {
+	samples       int
+	sampledTraces int // successful requests that the gateway selected for tracing
+	refusedTraces int // requests that ended with a client error
+	failedTraces  int // requests with a server error or a failover
+}
+
+// add adds the samples of a request that has ended, and its trace if the request was sampled or had
+// an error.
+func (r *reporter) add(req *request) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	for i, s := range q.steps {
-		if s.result != nil {
-			failed = failed || i != q.current
-			r.measure(q, i)
+
+	failed := req.receipt.Status >= http.StatusInternalServerError
+	for i, p := range req.timeline.phases {
+		if p.result != nil {
+			failed = failed || i != req.timeline.lastAttempt
+			r.addSamplesLocked(req, i)
 		}
 	}
-	used := &r.used.sampled
+
 	switch {
-	case q.in.GatewayTrace.Trace == "":
-		return
+	case req.in.GatewayTrace.Trace == "":
+		// Tracing is off.
 	case failed:
-		used = &r.used.failed
-	case q.line.Code != "":
-		used = &r.used.refused
-	case !q.in.GatewayTrace.Sampled:
-		return
+		r.addTraceLocked(req, &r.sizes.failedTraces)
+	case req.receipt.Code != "":
+		r.addTraceLocked(req, &r.sizes.refusedTraces)
+	case req.in.GatewayTrace.Sampled:
+		r.addTraceLocked(req, &r.sizes.sampledTraces)
 	}
-	if *used < reportShare {
-		raw, _ := json.Marshal(q.trace()) // of strings and finite numbers
-		if *used += len(raw); *used < reportShare {
-			r.next.Traces = append(r.next.Traces, raw)
+}
+
+// addTraceLocked adds the trace of req to the part of the report whose size is *partSize. If that
+// part is full, it counts the trace as dropped.
+func (r *reporter) addTraceLocked(req *request, partSize *int) {
+	if *partSize < reportQuota {
+		encoded, _ := json.Marshal(req.buildTrace()) // cannot fail for strings and finite numbers
+		*partSize += len(encoded)
+		if *partSize < reportQuota {
+			r.pending.Traces = append(r.pending.Traces, encoded)
 			return
 		}
 	}
-	r.next.Dropped = min(r.next.Dropped, math.MaxUint16-1) + 1
+	if r.pending.Dropped < math.MaxUint16 {
+		r.pending.Dropped++
+	}
 }
 
-// measure adds the samples of the attempt that is q's step i. The caller holds mu.
-func (r *reporter) measure(q *request, i int) {
-	if r.used.samples >= reportShare {
+// addSamplesLocked adds the samples of the attempt that is phase i of the request's timeline.
+func (r *reporter) addSamplesLocked(req *request, i int) {
+	if r.sizes.samples >= reportQuota {
 		return
-	} else if r.next.Samples == nil {
-		r.next.Samples = map[string][]byte{}
 	}
-	s, t := q.steps[i], q.steps[i].target
-	key := strings.Join([]string{q.operation(), t.api(), t.Provider, cmp.Or(t.pattern, t.Model), errorType(s.result.Code)}, "\n")
-	b := r.next.Samples[key]
-	add := func(m control.Measure, v int64) { b = binary.AppendUvarint(append(b, byte(m)), uint64(v)) }
-	if r.used.samples -= len(b); b == nil {
-		r.used.samples += len(key)
+	if r.pending.Samples == nil {
+		r.pending.Samples = map[string][]byte{}
 	}
-	add(control.AttemptTime, (q.steps[i+1].at - s.at).Microseconds())
-	if i == q.current {
-		add(control.RequestTime, q.steps[len(q.steps)-1].at.Microseconds())
+
+	timeline := &req.timeline
+	attempt := timeline.phases[i]
+	t, result := attempt.target, attempt.result
+	labels := []string{operationName(req.in.Endpoint), otelProviderName(t.provider), t.spec.Provider, t.routing.Model, errorType(result.Code)}
+	series := strings.Join(labels, "\n")
+
+	samples, exists := r.pending.Samples[series]
+	if !exists {
+		r.sizes.samples += len(series)
 	}
-	if q.line.Stream && s.result.FirstByte > 0 {
-		add(control.FirstTokenTime, s.result.FirstByte.Microseconds())
+	sizeBefore := len(samples)
+
+	samples = appendSample(samples, control.AttemptTime, (timeline.phases[i+1].offset - attempt.offset).Microseconds())
+	if i == timeline.lastAttempt {
+		samples = appendSample(samples, control.RequestTime, timeline.end().offset.Microseconds())
 	}
-	if u := s.result.Usage; u != nil {
-		add(control.InputTokens, u.InputTokens())
-		add(control.OutputTokens, u.OutputTokens())
+	if req.receipt.Stream && result.FirstByte > 0 {
+		samples = appendSample(samples, control.FirstTokenTime, result.FirstByte.Microseconds())
 	}
-	r.next.Samples[key], r.used.samples = b, r.used.samples+len(b)
+	if result.Usage != nil {
+		samples = appendSample(samples, control.InputTokens, result.Usage.InputTokens())
+		samples = appendSample(samples, control.OutputTokens, result.Usage.OutputTokens())
+	}
+
+	r.pending.Samples[series] = samples
+	r.sizes.samples += len(samples) - sizeBefore
+}
+
+// appendSample appends one sample in the encoding of control.Report.Samples.
+func appendSample(dst []byte, measure control.Measure, value int64) []byte {
+	return binary.AppendUvarint(append(dst, byte(measure)), uint64(value))
 }

@@ -93,7 +93,7 @@ func TestPolicyThatKeepsTheKeyCutsNothing(t *testing.T) {
 	if r := s.last(1); r.Outcome != bulkhead.Served {
 		t.Errorf("receipt %s", describe(r))
 	}
-	if n := len(s.calls.Running()); n != 0 {
+	if n := len(s.calls.InflightKeys()); n != 0 {
 		t.Errorf("%d requests are still held as running", n)
 	}
 }
@@ -130,7 +130,7 @@ func TestRevokedInTheQueue(t *testing.T) {
 	first.event(t)
 	got := make(chan answer)
 	go func() { got <- s.do(ask{body: streamed}) }()
-	for !slices.Contains(s.calls.Running(), "key_bot") { // it has entered, and cannot pass
+	for !slices.Contains(s.calls.InflightKeys(), "key_bot") { // it has entered, and cannot pass
 		time.Sleep(time.Millisecond)
 	}
 	s.rekey(func(k *control.Key) { k.Revoked = true })
@@ -168,7 +168,7 @@ func TestSentAgainWhileItRuns(t *testing.T) {
 		resp.Body.Close()
 		got <- resp.StatusCode
 	}()
-	for len(s.calls.Running()) == 0 {
+	for len(s.calls.InflightKeys()) == 0 {
 		time.Sleep(time.Millisecond)
 	}
 	head, err := control.ParseRequestMeta(first.Header)

@@ -5,7 +5,6 @@ import (
 	"cmp"
 	"context"
 	"net/http"
-	"slices"
 	"time"
 
 	"github.com/bulkhead-ai/bulkhead"
@@ -13,266 +12,330 @@ import (
 	"github.com/bulkhead-ai/bulkhead/plugins/rawjson"
 	"github.com/bulkhead-ai/bulkhead/plugins/sse"
 	"github.com/bulkhead-ai/bulkhead/worker/internal/convert"
+	"github.com/bulkhead-ai/bulkhead/worker/internal/tokens"
 )
-
-// stream is the sink of an event stream. It sends events to the client as they arrive,
-// but holds back the events that complete the response until the entry is settled. For
-// a client that asked for a plain answer it collects them.
-type stream struct {
-	*attempts
-	target *target
-	watch  *watchdog
-	tr     provider.Stream
-	events sse.Splitter
-
-	output    int64 // estimate of output tokens delivered
-	heard     bool  // the provider has begun to answer
-	usage     *bulkhead.Usage
-	suspect   bool // a part of the reported usage is not believable
-	terminal  []byte
-	done      bool
-	cut       bool   // the transfer broke off before the provider's last event, which may have reported more usage
-	collected []byte // for a client without reply: all events
-	held      int    // bytes of memory taken for long events
-	names     names  // of responses, for the client
-	id        string // of the response, the provider's; "" = it names none yet
-}
 
 const (
-	maxHeld      = 64 << 10 // bytes of events that a stream holds back, before its first text and behind its last, beside the last event
-	maxCollected = 8 << 20  // bytes of events that become a plain answer
+	// maxHeldBytes limits the events that are withheld before the first output of a stream, and
+	// those withheld at its end, not counting the very last event.
+	maxHeldBytes = 64 << 10
+	// maxCollectedBytes limits the events that are merged into a unary response.
+	maxCollectedBytes = 8 << 20
 )
 
-func newStream(in *incoming) (*stream, error) {
-	tr, err := in.target.adapter.Stream(in.ctx, &in.target.call)
+// dataField starts the payload of a server-sent event.
+var dataField = []byte("data:")
+
+// streamHandler is the responseHandler for a stream of generated text. It forwards events as they
+// arrive, but withholds the terminal events until the request is settled. If the client asked for
+// a unary response, it collects the events and merges them at the end.
+type streamHandler struct {
+	req        *request
+	dispatcher *dispatcher
+	exchange   *exchange
+	translator provider.Stream
+	splitter   sse.Splitter
+
+	terminal    []byte // withheld events that may complete the response
+	collected   []byte // all other events, if the client asked for a unary response
+	memoryBytes int    // memory acquired for large events and for collected
+
+	hasIDs     bool       // the endpoint's responses have IDs that must be mapped
+	responseID string     // the provider's ID of the response, once an event has named it
+	ids        idMappings // mappings for the IDs in the events
+
+	outputTokens  int64           // estimate of the output tokens so far
+	reportedUsage *bulkhead.Usage // the provider's latest report, or nil
+	usageInvalid  bool            // part of a report was implausible
+
+	started     bool // the provider has sent more than comments
+	done        bool // the adapter considers the response complete
+	interrupted bool // the transfer ended before the last event, which may have reported more usage
+}
+
+func newStreamHandler(x *exchange) (*streamHandler, error) {
+	translator, err := x.target.adapter.Stream(x.req.ctx, &x.target.call)
 	if err != nil {
 		return nil, err
 	}
-	return &stream{attempts: in.attempts, target: in.target, watch: in.watch, tr: tr, names: slices.Clip(in.names)}, nil
+	return &streamHandler{
+		req:        x.req,
+		dispatcher: x.dispatcher,
+		exchange:   x,
+		translator: translator,
+		hasIDs:     x.req.usesResponsesAPI(),
+		ids:        x.req.stored.ids,
+	}, nil
 }
 
-func (s *stream) data(ctx context.Context, b []byte) error {
-	if s.gone() == errKeyRevoked {
-		return errKeyRevoked // b arrived after the key was revoked
+func (h *streamHandler) write(ctx context.Context, data []byte) error {
+	if h.req.isRevoked() {
+		return errKeyRevoked // data arrived after the revocation
 	}
-	if err := s.room(ctx, s.events.Buffered()+len(b)+len(s.collected)); err != nil {
+	if err := h.acquireMemory(ctx, h.splitter.Buffered()+len(data)+len(h.collected)); err != nil {
 		return err
 	}
-	whole, err := s.events.Feed(b)
+	events, err := h.splitter.Feed(data)
 	if err != nil {
-		return bulkhead.NewError(bulkhead.CodeEventTooLarge, "The provider sent an event that is too large.").WithCause(err)
+		return errEventTooLarge.WithCause(err)
 	}
-	if len(whole) == 0 {
+	if len(events) == 0 {
 		return nil
 	}
-	for len(whole) > 0 {
-		next := whole
-		if s.entry.Bounded() && s.output+bytesToTokens(len(whole)) > s.entry.ReservedOutput() {
-			next, _ = sse.CutEvent(whole) // the limit may be reached inside whole
+
+	admission := h.dispatcher.admission
+	for len(events) > 0 {
+		batch := events
+		if admission.Bounded() && h.outputTokens+tokens.FromBytes(int64(len(events))) > admission.ReservedOutput() {
+			batch, _ = sse.CutEvent(events) // a limit may be reached within these events, so take one at a time
 		}
-		if err := s.translate(ctx, next); err != nil {
+		if err := h.translate(ctx, batch); err != nil {
 			return err
 		}
-		whole = whole[len(next):]
+		events = events[len(batch):]
 	}
-	if s.held > 0 && s.reply != nil && s.events.Buffered() <= little {
-		s.held = 0
-		s.memory.keep(int64(cap(s.body)))
-	}
-	if s.done {
-		return errComplete
+
+	h.releaseMemory()
+	if h.done {
+		return errResponseComplete
 	}
 	return nil
 }
 
-// room takes memory for n bytes of events, if they are more than usual.
-func (s *stream) room(ctx context.Context, n int) error {
-	if n <= max(s.held, little) {
+// acquireMemory makes sure that the request holds memory for n bytes of events, unless n is small.
+func (h *streamHandler) acquireMemory(ctx context.Context, n int) error {
+	if n <= max(h.memoryBytes, smallBufferBytes) {
 		return nil
 	}
-	n = max(n, 2*s.held)
-	if err := s.memory.take(ctx, int64(n-s.held)); err != nil {
+	n = max(n, 2*h.memoryBytes)
+	if err := h.req.memory.acquire(ctx, int64(n-h.memoryBytes)); err != nil {
 		return context.Cause(ctx)
 	}
-	s.held = n
+	h.memoryBytes = n
 	return nil
 }
 
-// translate passes events to the adapter, and what they became to the client.
-func (s *stream) translate(ctx context.Context, events []byte) error {
-	d, err := s.tr.Translate(events)
+// releaseMemory returns the memory of large events that have been forwarded.
+func (h *streamHandler) releaseMemory() {
+	if h.memoryBytes > 0 && h.dispatcher.stream != nil && h.splitter.Buffered() <= smallBufferBytes {
+		h.memoryBytes = 0
+		h.req.memory.shrinkTo(int64(cap(h.req.body.data)))
+	}
+}
+
+// translate passes complete events to the adapter and forwards the result. Nil events tell the
+// adapter that the stream has ended.
+func (h *streamHandler) translate(ctx context.Context, events []byte) error {
+	delta, err := h.translator.Translate(events)
 	if err != nil {
 		return adapterError(err)
 	}
-	if d.Usage != nil {
-		u := *d.Usage
-		s.usage = &u
+	if delta.Usage != nil {
+		usage := *delta.Usage // the adapter may reuse its value
+		h.reportedUsage = &usage
 	}
-	s.suspect, s.target.tier = s.suspect || d.UsageInvalid, d.Tier
-	s.output = max(s.output, d.Output)
-	s.done = d.Done
-	if err := s.pass(d.Data, d.Terminal); err != nil {
+	h.usageInvalid = h.usageInvalid || delta.UsageInvalid
+	h.outputTokens = max(h.outputTokens, delta.Output)
+	h.done = delta.Done
+	h.exchange.target.tier = delta.Tier
+
+	if err := h.forward(delta.Data, delta.Terminal); err != nil {
 		return err
 	}
-	if d.Err != nil {
-		return &providerError{d.Err, http.StatusOK}
+	if delta.Err != nil {
+		return &providerError{delta.Err, http.StatusOK}
 	}
-	if !s.done && !s.entry.EnsureOutput(ctx, s.output) {
+	if !h.done && !h.dispatcher.admission.EnsureOutput(ctx, h.outputTokens) {
 		return errLimitReached
 	}
 	return nil
 }
 
-// pass sends data to the client and holds terminal back.
-func (s *stream) pass(data, terminal []byte) error {
-	if s.responses {
-		data, terminal = s.own(data), s.own(terminal)
-	}
-	s.hear(data, true, false)
-	s.hear(terminal, true, false)
-	var err error
-	if data, err = s.masks.UnmaskEvents(data); err == nil {
-		terminal, err = s.masks.UnmaskEvents(terminal)
+// forward delivers the translated events in data, and withholds those in terminal.
+func (h *streamHandler) forward(data, terminal []byte) error {
+	data, err := h.rewriteForClient(data)
+	if err == nil {
+		terminal, err = h.rewriteForClient(terminal)
 	}
 	if err != nil {
-		s.heard = true // a policy blocks what has come
+		h.started = true // a policy blocks output that the provider has generated, and charges for
 		return err
 	}
-	s.hear(data, true, true)
-	s.hear(terminal, true, true)
-	if !s.heard && !bytes.Contains(data, dataField) {
-		data = nil // comments are no answer; the client gets those of reply
+
+	if !h.started && !bytes.Contains(data, dataField) {
+		data = nil // drop leading comments; the clientStream sends its own keep-alives
 	}
-	s.heard = s.heard || len(data)+len(terminal) > 0
-	if len(data) > 0 && len(s.terminal) > 0 { // the answer goes on
-		data = append(s.terminal, data...)
-		s.terminal = nil
+	if len(data)+len(terminal) > 0 {
+		h.started = true
 	}
-	if s.terminal = append(s.terminal, terminal...); len(s.terminal) > maxHeld && !s.done {
-		last := lastEvent(s.terminal)
-		data = append(bytes.Clone(data), s.terminal[:last]...)
-		s.terminal = bytes.Clone(s.terminal[last:])
-	}
-	s.watch.ending = len(s.terminal) > 0
-	switch {
-	case len(data) == 0:
-		return nil
-	case s.reply == nil:
-		if len(s.collected)+len(data) > maxCollected {
-			return errAnswerTooLarge
-		}
-		s.collected = append(s.collected, data...)
-		return nil
-	case s.output == 0 && s.reply.hold(data):
-		return nil
-	}
-	if err := s.reply.send(data); err != nil {
-		return err
-	}
-	s.until = s.due(true)
-	s.unload()
-	return nil
+	return h.deliver(h.withhold(data, terminal))
 }
 
-// own returns whole events with the client's ids of responses. The first event that holds a
-// response names it.
-func (s *stream) own(events []byte) []byte {
-	for rest := events; s.id == "" && len(rest) > 0; {
+// rewriteForClient maps the response IDs in events, restores masked values and logs the text. It
+// returns an error if a policy blocks a value.
+func (h *streamHandler) rewriteForClient(events []byte) ([]byte, error) {
+	if h.hasIDs {
+		events = h.mapIDs(events)
+	}
+	h.req.transcript.AddMasked(events, true)
+	events, err := h.req.masking.UnmaskEvents(events)
+	if err != nil {
+		return nil, err
+	}
+	h.req.transcript.AddUnmasked(events, true)
+	return events, nil
+}
+
+// mapIDs returns events with the client's response IDs. The first event that contains a response
+// object determines the mappings.
+func (h *streamHandler) mapIDs(events []byte) []byte {
+	for rest := events; h.responseID == "" && len(rest) > 0; {
 		var event []byte
 		event, rest = sse.CutEvent(rest)
 		if response := rawjson.Find(sse.ParseEvent(event).Data, "response"); response != nil {
-			s.id, _ = rawjson.String(rawjson.Find(response, "id"))
-			s.names.own(s.attempts, s.target, response)
+			h.responseID, _ = rawjson.String(rawjson.Find(response, "id"))
+			h.ids = h.req.mapResponseIDs(h.exchange.target, response, h.ids)
 		}
 	}
-	return s.names.in(events)
+	return h.ids.apply(events)
 }
 
-var dataField = []byte("data:")
+// withhold adds terminal to the withheld events and returns the events that can be delivered now.
+func (h *streamHandler) withhold(data, terminal []byte) []byte {
+	if len(data) > 0 && len(h.terminal) > 0 { // the withheld events were not the end after all
+		data = append(h.terminal, data...)
+		h.terminal = nil
+	}
 
-// lastEvent returns where the last event of p begins, which holds whole events.
-func lastEvent(p []byte) int {
-	for at := 0; ; {
-		event, rest := sse.CutEvent(p[at:])
+	h.terminal = append(h.terminal, terminal...)
+	if len(h.terminal) > maxHeldBytes && !h.done {
+		last := lastEventOffset(h.terminal)
+		data = append(bytes.Clone(data), h.terminal[:last]...)
+		h.terminal = bytes.Clone(h.terminal[last:])
+	}
+	h.exchange.watchdog.mayBeComplete = len(h.terminal) > 0
+	return data
+}
+
+// deliver sends events to the client, or collects them if the client asked for a unary response.
+func (h *streamHandler) deliver(events []byte) error {
+	if len(events) == 0 {
+		return nil
+	}
+	stream := h.dispatcher.stream
+	if stream == nil {
+		if len(h.collected)+len(events) > maxCollectedBytes {
+			return errTooLarge
+		}
+		h.collected = append(h.collected, events...)
+		return nil
+	}
+
+	if h.outputTokens == 0 && stream.hold(events) {
+		return nil
+	}
+	if err := stream.send(events); err != nil {
+		return err
+	}
+	h.exchange.markResponseStarted()
+	h.dispatcher.releaseBody()
+	return nil
+}
+
+// lastEventOffset returns the start of the last event in a sequence of complete events.
+func lastEventOffset(events []byte) int {
+	offset := 0
+	for {
+		event, rest := sse.CutEvent(events[offset:])
 		if len(rest) == 0 {
-			return at
+			return offset
 		}
-		at += len(event)
+		offset += len(event)
 	}
 }
 
-// errLimitReached ends a stream whose output exceeds its reservation, when the limits
-// leave nothing to extend the reservation.
-var errLimitReached = bulkhead.NewError(bulkhead.CodeLimitReached, "The stream was terminated because a limit was reached.")
-
-func (s *stream) end() (bool, *metered) {
-	if s.usage == nil && !s.heard {
+// abort never reports a started response, because the clientStream tracks that.
+func (h *streamHandler) abort() (responseStarted bool, usage *meteredUsage) {
+	if h.reportedUsage == nil && !h.started {
 		return false, nil
 	}
-	if s.done {
-		return false, s.used()
+	if h.done {
+		return false, h.usage()
 	}
-	// The provider may have generated more than it has reported so far, behind the end of the text too.
-	if s.usage != nil && s.usage.Total() == 0 {
-		s.usage = nil
+
+	// The provider may have generated more than it has reported, even after the end of the text.
+	if h.reportedUsage != nil && h.reportedUsage.Total() == 0 {
+		h.reportedUsage = nil
 	}
-	used := s.used()
-	used.estimated = true
-	if n := s.output; used.OutputTokens() < n/4 { // the report was made before the text
-		used.Output = s.covered(n)
+	usage = h.usage()
+	usage.estimated = true
+	if usage.counts.OutputTokens() < h.outputTokens/4 { // the report predates the text
+		usage.counts.Output = h.dispatcher.capAtReservation(h.outputTokens)
 	}
-	return false, used
+	return false, usage
 }
 
-// used returns what the stream has cost so far.
-func (s *stream) used() *metered {
-	m := s.meter(s.target, s.usage, s.suspect, func() int64 { return s.output })
-	m.estimated = m.estimated || s.cut
-	return m
+// usage returns the usage of the stream so far.
+func (h *streamHandler) usage() *meteredUsage {
+	usage := h.dispatcher.meter(h.exchange.target, h.reportedUsage, h.usageInvalid, func() int64 { return h.outputTokens })
+	usage.estimated = usage.estimated || h.interrupted
+	return usage
 }
 
-func (s *stream) finish(ctx context.Context, broke error) error {
-	if !s.done && broke == nil {
-		if last := s.events.Flush(); last != nil {
-			if err := s.translate(ctx, last); err != nil {
+func (h *streamHandler) finish(ctx context.Context, transferErr error) error {
+	if err := h.drain(ctx, transferErr); err != nil {
+		return err
+	}
+	stream := h.dispatcher.stream
+	if stream == nil {
+		return h.finishUnary()
+	}
+
+	usage := h.usage()
+	if h.responseID != "" {
+		h.req.caller.estimator.ObserveConversation(h.responseID, usage.counts.Total())
+	}
+	if _, err := h.dispatcher.succeed(h.exchange.target, stream.timeToFirstEvent(), usage, h.terminal); err != nil {
+		return err
+	}
+	_ = stream.send(h.terminal) // the receipt is durable, so a disconnect no longer matters
+	return nil
+}
+
+// drain processes the end of the transfer. It returns an error unless the response is complete.
+func (h *streamHandler) drain(ctx context.Context, transferErr error) error {
+	if !h.done && transferErr == nil {
+		if unterminated := h.splitter.Flush(); unterminated != nil {
+			if err := h.translate(ctx, unterminated); err != nil {
 				return err
 			}
 		}
 	}
-	if !s.done {
-		s.cut = broke != nil
-		if err := s.translate(ctx, nil); err != nil {
-			return cmp.Or(broke, err)
-		}
+	if h.done {
+		return nil
 	}
-	if !s.done {
-		return cmp.Or(broke, error(bulkhead.NewError(bulkhead.CodeUpstreamInterrupted, "The provider's stream broke off.")))
+
+	h.interrupted = transferErr != nil
+	if err := h.translate(ctx, nil); err != nil {
+		return cmp.Or(transferErr, err)
 	}
-	if s.reply == nil {
-		return s.finishPlain()
+	if !h.done {
+		return cmp.Or(transferErr, error(errInterrupted))
 	}
-	used := s.used()
-	if s.id != "" {
-		s.h.learned.answered(s.id, used.Total())
-	}
-	if _, err := s.served(s.target, s.reply.first, used, s.terminal); err != nil {
-		return err
-	}
-	// The receipt is durable, so a write error (the client has disconnected) is ignored.
-	_ = s.reply.send(s.terminal)
 	return nil
 }
 
-// finishPlain sends the collected events as a plain answer.
-func (s *stream) finishPlain() error {
-	body, err := convert.FromStream(s.endpoint, append(s.collected, s.terminal...))
+// finishUnary merges the collected events into a unary response and sends it.
+func (h *streamHandler) finishUnary() error {
+	body, err := convert.FromStream(h.req.in.Endpoint, append(h.collected, h.terminal...))
 	if err != nil {
-		return bulkhead.NewError(bulkhead.CodeUpstreamInvalidResponse, "The provider's response is not valid.").WithCause(err)
+		return errInvalidResponse.WithCause(err)
 	}
-	line, err := s.served(s.target, time.Since(s.start), s.used(), body)
+	t := h.exchange.target
+	settlement, err := h.dispatcher.succeed(t, time.Since(h.req.arrival), h.usage(), body)
 	if err != nil {
 		return err
 	}
-	s.write(s.target, "", body, line)
+	h.dispatcher.writeUnary(t, "", body, settlement)
 	return nil
 }

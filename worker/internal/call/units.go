@@ -6,52 +6,65 @@ import (
 	"github.com/bulkhead-ai/bulkhead"
 )
 
-// unitTokens are the tokens that a model counts for one unit of an endpoint, at most, if it
-// is charged by tokens: OpenAI's gpt-image-1 in high quality, gpt-4o-transcribe and
-// gpt-4o-mini-tts (platform.openai.com/docs/pricing and guides).
-var unitTokens = [bulkhead.NumClasses]bulkhead.Usage{
+// tokensPerUnit holds the most tokens that one image, second of audio or character takes on a model
+// that is priced by tokens. The figures are those of OpenAI's gpt-image-1 in high quality,
+// gpt-4o-transcribe and gpt-4o-mini-tts (platform.openai.com/docs/pricing and the guides).
+var tokensPerUnit = [bulkhead.NumClasses]bulkhead.Usage{
 	bulkhead.ClassImages:       {ImageOutput: 6240},
 	bulkhead.ClassAudioSeconds: {AudioInput: 10, Output: 8},
 	bulkhead.ClassCharacters:   {AudioOutput: 2},
 }
 
-// longSound is how many times longer than scan.Summary.Units says sound may be: speech needs a
-// thousand bytes a second.
-const longSound = 8
+// maxAudioFactor is how many times longer than the scanner's estimate an audio file may be. Speech
+// can be compressed to about 1,000 bytes per second.
+const maxAudioFactor = 8
 
-// count completes what t reported with the units that it is charged for, or estimates all if
-// it reported nothing. It reports whether m has units.
-func (a *attempts) count(t *target, m *metered) bool {
-	unit, charged := a.spec.Unit, a.charged(t, a.doc.Units)
-	if m.Usage == (bulkhead.Usage{}) {
-		m.Usage = charged
-	} else if *m.Counter(unit) == 0 {
-		*m.Counter(unit) = *charged.Counter(unit)
+// maxUnits returns the most units of the endpoint that the request can be charged for.
+func (req *request) maxUnits() int64 {
+	if req.spec.Unit == bulkhead.ClassAudioSeconds {
+		return req.body.summary.Units * maxAudioFactor
 	}
-	switch unit { // what these generate is no text
-	case bulkhead.ClassImages:
-		m.ImageOutput, m.Output = m.ImageOutput+m.Output, 0
-	case bulkhead.ClassCharacters:
-		m.AudioOutput, m.Output = m.AudioOutput+m.Output, 0
-	}
-	return *m.Counter(unit) > 0
+	return req.body.summary.Units
 }
 
-// charged returns what t charges for n units of the endpoint: the units, or tokens if its
-// price has none for units.
-func (q *request) charged(t *target, n int64) (u bulkhead.Usage) {
-	unit := q.spec.Unit
+// addUnits completes the usage that t reported with the request's units, or estimates all of it if
+// t reported nothing. It reports whether the usage has units afterwards.
+func (req *request) addUnits(t *target, usage *bulkhead.Usage) bool {
+	unit := req.spec.Unit
+	expected := req.usageForUnits(t, req.body.summary.Units)
+	if *usage == (bulkhead.Usage{}) {
+		*usage = expected
+	} else if *usage.Counter(unit) == 0 {
+		*usage.Counter(unit) = *expected.Counter(unit)
+	}
+
+	// The output tokens of these endpoints are not text.
+	switch unit {
+	case bulkhead.ClassImages:
+		usage.ImageOutput += usage.Output
+		usage.Output = 0
+	case bulkhead.ClassCharacters:
+		usage.AudioOutput += usage.Output
+		usage.Output = 0
+	}
+	return *usage.Counter(unit) > 0
+}
+
+// usageForUnits returns the usage for which t charges n units of the endpoint: the units themselves,
+// or the equivalent tokens if t's prices have no rate per unit.
+func (req *request) usageForUnits(t *target, n int64) (usage bulkhead.Usage) {
+	unit := req.spec.Unit
 	if unit == 0 {
-		return u
+		return usage
 	}
-	switch dearest := t.tariff.MaxRates(math.MaxInt64, false); {
-	case len(t.tariff) == 0 || dearest[unit] > 0:
-		*u.Counter(unit) = n
-	default:
-		u = unitTokens[unit]
-		for c := range bulkhead.Class(bulkhead.NumClasses) {
-			*u.Counter(c) *= n
-		}
+	if len(t.prices) == 0 || t.prices.MaxRates(math.MaxInt64, false)[unit] > 0 {
+		*usage.Counter(unit) = n
+		return usage
 	}
-	return u
+
+	usage = tokensPerUnit[unit]
+	for class := range bulkhead.Class(bulkhead.NumClasses) {
+		*usage.Counter(class) *= n
+	}
+	return usage
 }

@@ -1,116 +1,107 @@
 package call
 
 import (
-	"cmp"
+	"slices"
 	"strings"
+	"time"
 
 	"github.com/bulkhead-ai/bulkhead"
-	"github.com/bulkhead-ai/bulkhead/plugins/rawjson"
-	"github.com/bulkhead-ai/bulkhead/worker/internal/accounting"
 )
 
-// metered is the usage to book for a response.
-type metered struct {
-	bulkhead.Usage
-	estimated bool // a part of it is the gateway's estimate
-	suspect   bool // a part of the provider's report is not believable, and left out
+// Servers such as Ollama silently truncate a prompt that exceeds their context window. A prompt
+// counts as truncated if it is larger than minTruncatedPrompt bytes and the reported count implies
+// more than maxBytesPerToken.
+const (
+	minTruncatedPrompt = 16 << 10
+	maxBytesPerToken   = 16
+)
+
+// meteredUsage is the usage that is recorded for a response.
+type meteredUsage struct {
+	counts    bulkhead.Usage
+	estimated bool // part of counts is the gateway's estimate
+	suspect   bool // part of the provider's report was implausible and has been dropped
 }
 
-// A server such as Ollama cuts off a prompt that does not fit its context, and says nothing. That
-// is so if of a text above cutPrompt bytes each token would have more than longToken.
-const cutPrompt, longToken = 16 << 10, 16
-
-// meter returns what t reported, and an estimate for what it did not count: a prompt has
-// tokens, and so has an answer. output estimates the output tokens; meter calls it only if
-// they are needed. An estimate replaces a count only if t's model cannot have so many.
-func (a *attempts) meter(t *target, reported *bulkhead.Usage, suspect bool, output func() int64) *metered {
-	if a.spec.Free {
-		return &metered{}
+// meter returns the usage that t reported, completed with estimates for the input or output that it
+// did not count. reported is nil if there was no report. estimateOutput is called only if needed.
+// An estimate replaces a reported count only if that count is impossible for t's model.
+func (d *dispatcher) meter(t *target, reported *bulkhead.Usage, suspect bool, estimateOutput func() int64) *meteredUsage {
+	req := d.req
+	if req.spec.Free {
+		return &meteredUsage{}
 	}
-	m := &metered{estimated: reported == nil, suspect: suspect}
+	summary := &req.body.summary
+	usage := &meteredUsage{estimated: reported == nil, suspect: suspect}
 	if reported != nil {
-		m.Usage = *reported
-		m.fit(t.Context*a.doc.Outputs(), a.doc.HasHostedTools)
-		a.reported(t, &m.Usage)
-		if n, text := m.InputTokens(), a.doc.PromptBytes; n > 0 && text > cutPrompt && n < text/longToken && !strings.HasSuffix(t.changed, "prompt") {
-			t.changed = strings.TrimSpace(t.changed + " prompt")
+		usage.counts = *reported
+		if !summary.HasHostedTools { // hosted tools add up the prompts of many turns, so any count is possible
+			usage.dropImplausible(t.spec.Context * summary.Outputs())
 		}
+		d.applyReport(t, &usage.counts)
 	}
-	if a.spec.Unit != 0 && a.count(t, m) {
-		return m
+	if req.spec.Unit != 0 && req.addUnits(t, &usage.counts) {
+		return usage
 	}
-	if m.OutputTokens() == 0 && a.doc.Outputs() > 0 {
-		m.Output = a.covered(output())
-		m.estimated = m.estimated || m.Output > 0
+
+	generatesText := summary.Outputs() > 0
+	if generatesText && usage.counts.OutputTokens() == 0 {
+		usage.counts.Output = d.capAtReservation(estimateOutput())
+		usage.estimated = usage.estimated || usage.counts.Output > 0
 	}
-	answered := m.estimated || m.OutputTokens() > 0 || a.doc.Outputs() == 0
-	if m.InputTokens() == 0 && answered {
-		m.Input, m.estimated = a.h.learned.estimate(t.prompt), true
+	processedPrompt := usage.estimated || usage.counts.OutputTokens() > 0 || !generatesText
+	if processedPrompt && usage.counts.InputTokens() == 0 {
+		usage.counts.Input = req.caller.estimator.Estimate(t.prompt)
+		usage.estimated = true
 	}
-	return m
+	return usage
 }
 
-// covered returns an estimate of output tokens, but under limits at most what is reserved:
-// the provider was told a ceiling.
-func (a *attempts) covered(output int64) int64 {
-	if a.entry.Bounded() {
-		return min(output, a.entry.ReservedOutput())
+// applyReport feeds t's usage report to the estimator and notes a truncated prompt. It also extends
+// the reservation, as far as the limits allow, by output that was not visible in the response.
+func (d *dispatcher) applyReport(t *target, reported *bulkhead.Usage) {
+	inputTokens := reported.InputTokens()
+	d.req.caller.estimator.Observe(t.prompt, inputTokens, time.Now())
+	if d.admission.Bounded() {
+		d.admission.TryExtend(reported.OutputTokens())
 	}
-	return output
+
+	promptBytes := d.req.body.summary.PromptBytes
+	truncated := inputTokens > 0 && promptBytes > minTruncatedPrompt && inputTokens < promptBytes/maxBytesPerToken
+	if truncated && !slices.Contains(strings.Fields(t.changed), "prompt") {
+		t.changed = strings.TrimSpace(t.changed + " prompt")
+	}
 }
 
-// fit leaves out a side, prompt or output, with more than window tokens; 0 = unknown. With
-// tools that the provider runs, prompts add up over many turns, so any count is possible.
-func (m *metered) fit(window int64, tools bool) {
-	if window == 0 || tools {
+// capAtReservation limits an estimate of output tokens to the reservation if a limit applies,
+// because the provider was told not to exceed it.
+func (d *dispatcher) capAtReservation(outputTokens int64) int64 {
+	if d.admission.Bounded() {
+		return min(outputTokens, d.admission.ReservedOutput())
+	}
+	return outputTokens
+}
+
+// dropImplausible clears the prompt tokens or the generated tokens if their sum exceeds maxTokens.
+// A maxTokens of 0 means that the model's context window is unknown.
+func (u *meteredUsage) dropImplausible(maxTokens int64) {
+	if maxTokens == 0 {
 		return
 	}
-	for side, tokens := range map[bulkhead.ClassKind]int64{bulkhead.PromptTokens: m.InputTokens(), bulkhead.GeneratedTokens: m.OutputTokens()} {
-		for c := range bulkhead.Class(bulkhead.NumClasses) {
-			if tokens > window && c.Kind() == side {
-				*m.Counter(c), m.suspect = 0, true
-			}
+	if u.counts.InputTokens() > maxTokens {
+		u.drop(bulkhead.PromptTokens)
+	}
+	if u.counts.OutputTokens() > maxTokens {
+		u.drop(bulkhead.GeneratedTokens)
+	}
+}
+
+// drop clears all counts of one kind and marks the usage as suspect.
+func (u *meteredUsage) drop(kind bulkhead.ClassKind) {
+	for class := range bulkhead.Class(bulkhead.NumClasses) {
+		if class.Kind() == kind {
+			*u.counts.Counter(class) = 0
 		}
 	}
+	u.suspect = true
 }
-
-// book settles the request with the attempt at t, whose usage is m; nil = nothing is known.
-// It does not end when the client disconnects.
-func (a *attempts) book(t *target, res accounting.Result, m *metered) (*accounting.Settlement, error) {
-	ctx, cancel := background()
-	defer cancel()
-	line, err := a.entry.Settle(ctx, a.result(t, res, m))
-	a.line.Code, a.line.Status = string(res.Code), res.Status
-	a.step("answer", nil)
-	if err == nil && line.Overrun {
-		a.h.health.overran(t)
-	}
-	return line, err
-}
-
-// result returns res with the usage m of the attempt at t, and ends the attempt's step.
-func (a *attempts) result(t *target, res accounting.Result, m *metered) accounting.Result {
-	if res.Clamped, res.Changed, res.Masked, res.Tier = t.call.MaxOutput, t.changed, a.masks.Counts(), t.tier; m != nil {
-		res.Usage, res.Estimated, res.Suspect = &m.Usage, m.estimated, m.suspect
-	}
-	a.steps[a.current].result = cmp.Or(a.steps[a.current].result, &res)
-	a.step("journal", nil)
-	return res
-}
-
-// generated returns the bytes of generated text in a whole response of any endpoint.
-func generated(body []byte) (n int64) {
-	// A response that is malformed counts up to its fault.
-	_ = rawjson.EachMember(body, func(key []byte, start, end int) bool {
-		switch string(key) {
-		case "choices", "output", "content":
-			n += rawjson.TextBytes(body[start:end], "id", "type", "role", "status", "finish_reason", "logprobs")
-		}
-		return true
-	})
-	return n
-}
-
-// bytesToTokens estimates the tokens of n bytes, for responses without a token count:
-// four bytes per token, rounded up. Receipts with such an estimate have Estimated set.
-func bytesToTokens(n int) int64 { return (int64(n) + 3) / 4 }

@@ -2,74 +2,80 @@ package call
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
-	"io"
-	"sync"
 	"time"
+
+	"github.com/bulkhead-ai/bulkhead/worker/control"
 )
 
-// errUpstreamSilent is the cause with which watchdog cancels a context.
-var errUpstreamSilent = errors.New("upstream sent nothing in time")
-
-// How long a provider without a configured timeout may send nothing. SDKs wait ten
-// minutes for a plain answer, of which nothing comes before it is complete.
 const (
-	plainSilence  = 10 * time.Minute
-	streamSilence = 2 * time.Minute
+	// The default idle timeouts of providers. A unary response arrives only when it is complete, and
+	// SDKs wait ten minutes for that.
+	unaryIdleTimeout  = 10 * time.Minute
+	streamIdleTimeout = 2 * time.Minute
+
+	// trailerTimeout is the idle timeout after an event that may have been the last of its stream.
+	trailerTimeout = 10 * time.Second
 )
 
-// watchdog cancels an attempt whose provider sends nothing for too long, either before
-// the response headers or between two reads of the body.
-type watchdog struct {
-	timer   *time.Timer
-	silence time.Duration
-	until   *time.Time // end of the attempt, whatever the provider sends; zero = none
-	heard   time.Time  // when the provider last sent more than comments or blanks
-	ending  bool       // the answer may be complete: a provider that has more to say does so within lastWords
+// errUpstreamTimeout is the cause with which a watchdog cancels its exchange.
+var errUpstreamTimeout = errors.New("upstream timed out")
+
+// idleTimeout returns how long p may send nothing.
+func idleTimeout(p *control.Provider, stream bool) time.Duration {
+	if stream {
+		return cmp.Or(p.Timeout, streamIdleTimeout) + p.ColdStart
+	}
+	return cmp.Or(p.Timeout, unaryIdleTimeout) + p.ColdStart
 }
 
-// lastWords is how long a provider may be silent after an answer that may be complete.
-const lastWords = 10 * time.Second
+// watchdog cancels an exchange that misses its deadline, or whose provider is idle for too long
+// before the response headers or between two reads. Changes to its fields take effect at the next
+// restart.
+type watchdog struct {
+	timer       *time.Timer
+	idleTimeout time.Duration
+	deadline    time.Time // zero if there is none
+	lastData    time.Time // when the provider last sent more than comments and whitespace
+	// mayBeComplete is true if the latest event may be the last, so that trailerTimeout applies.
+	mayBeComplete bool
+}
 
-func newWatchdog(cancel context.CancelCauseFunc, silence time.Duration, until *time.Time) *watchdog {
-	w := &watchdog{silence: silence, until: until, heard: time.Now()}
-	w.timer = time.AfterFunc(w.patience(), func() { cancel(errUpstreamSilent) })
+// newWatchdog returns a running watchdog that calls cancel with errUpstreamTimeout.
+func newWatchdog(cancel context.CancelCauseFunc, idleTimeout time.Duration, deadline time.Time) *watchdog {
+	w := &watchdog{idleTimeout: idleTimeout, deadline: deadline, lastData: time.Now()}
+	w.timer = time.AfterFunc(w.timeout(), func() { cancel(errUpstreamTimeout) })
 	return w
 }
 
-func (w *watchdog) reset() { w.timer.Reset(w.patience()) }
-
-// hears takes what the provider has sent. By comments alone it may keep a request for plainSilence.
-func (w *watchdog) hears(b []byte) {
-	if b = bytes.TrimLeft(b, blanks); len(b) > 0 && (b[0] != ':' || bytes.Contains(b, dataField)) {
-		w.heard = time.Now()
-	}
-}
-
-func (w *watchdog) patience() time.Duration {
-	silence := min(w.silence, max(w.silence, plainSilence)-time.Since(w.heard))
-	if w.ending {
-		silence = min(silence, lastWords)
-	}
-	if !w.until.IsZero() {
-		silence = min(silence, time.Until(*w.until))
-	}
-	return silence
-}
+func (w *watchdog) restart() { w.timer.Reset(w.timeout()) }
 
 func (w *watchdog) stop() { w.timer.Stop() }
 
-// buffers is a pool of 32 KiB buffers for copying response bodies.
-var buffers = sync.Pool{New: func() any { return new([32 << 10]byte) }}
-
-func getBuffer() *[32 << 10]byte { return buffers.Get().(*[32 << 10]byte) }
-
-func putBuffer(b *[32 << 10]byte) { buffers.Put(b) }
-
-func ignoreEOF(err error) error {
-	if err == io.EOF {
-		return nil
+// recordData notes that the provider has sent data. Comments and whitespace do not count, so they
+// can keep a request alive for no longer than unaryIdleTimeout.
+func (w *watchdog) recordData(data []byte) {
+	data = trimLeadingSpace(data)
+	if len(data) > 0 && (data[0] != ':' || bytes.Contains(data, dataField)) {
+		w.lastData = time.Now()
 	}
-	return err
+}
+
+// timeout returns how long the watchdog waits from now.
+func (w *watchdog) timeout() time.Duration {
+	commentsOnly := max(w.idleTimeout, unaryIdleTimeout) - time.Since(w.lastData)
+	timeout := min(w.idleTimeout, commentsOnly)
+	if w.mayBeComplete {
+		timeout = min(timeout, trailerTimeout)
+	}
+	if !w.deadline.IsZero() {
+		timeout = min(timeout, time.Until(w.deadline))
+	}
+	return timeout
+}
+
+func (w *watchdog) isPastDeadline() bool {
+	return !w.deadline.IsZero() && !time.Now().Before(w.deadline)
 }

@@ -1,0 +1,120 @@
+package call
+
+import (
+	"errors"
+	"fmt"
+	"net/http"
+	"time"
+
+	"github.com/bulkhead-ai/bulkhead"
+	"github.com/bulkhead-ai/bulkhead/configs/manifest"
+	"github.com/bulkhead-ai/bulkhead/worker/control"
+	"github.com/bulkhead-ai/bulkhead/worker/internal/guardrail"
+)
+
+const (
+	// moderations is the endpoint to which external checks are sent.
+	moderations bulkhead.Endpoint = "moderations"
+	// maxVerdictBytes is the size at which the response of an external check is truncated.
+	maxVerdictBytes = 1 << 20
+)
+
+// sendCheck implements guardrail.SendCheck. The check is a metered call of its own on behalf of the
+// same sender: it counts against the sender's limits and has its own intent, receipt and price. It
+// enters the pipeline after the guardrail stages, so it can never cause another check. It is settled
+// before req is admitted, so the two never hold a concurrency slot at the same time.
+func (req *request) sendCheck(p *control.Policy, checker *control.Provider, body []byte) ([]byte, error) {
+	var verdict verdictBuffer
+	check := req.newCheckRequest(&verdict)
+	defer check.finish()
+	defer check.runCleanups()
+
+	err := check.callChecker(p.Spec.Check, checker, body)
+	switch {
+	case err == nil:
+		return verdict.body, nil
+	case req.cancelCause() != nil:
+		return nil, req.cancelCause()
+	case errors.Is(err, guardrail.ErrCheckFailed):
+		return nil, err
+	}
+
+	// Copying the client error drops the information that the check has a receipt, which must not
+	// be mistaken for a receipt of req.
+	refusal := *bulkhead.AsError(err)
+	refusal.Message += " This concerns the external check of the policy " + p.ID() + ", which runs before the request."
+	return nil, &refusal
+}
+
+// newCheckRequest returns an authenticated request with the sender and the tags of req.
+func (req *request) newCheckRequest(w ResponseWriter) *request {
+	meta := req.in.Meta
+	meta.Request = bulkhead.NewRequestID(time.Now())
+	check := req.caller.newRequest(req.ctx, Request{
+		Meta:         meta,
+		Endpoint:     moderations,
+		Method:       http.MethodPost,
+		User:         req.in.User,
+		Feature:      req.in.Feature,
+		TraceParent:  req.in.TraceParent,
+		GatewayTrace: req.in.GatewayTrace,
+	}, w)
+
+	check.view, check.key = req.view, req.key
+	check.attributeReceipt(req.view)
+	check.details.CheckOf = req.in.Meta.Request
+	// With a pool of its own, the check cannot wait for memory that req holds.
+	check.memory = memoryShare{pool: &memoryPool{}}
+	return check
+}
+
+// callChecker admits a request from newCheckRequest and sends body to the checker. A check that is
+// not admitted leaves no receipt, because the receipt of the checked request records the refusal.
+func (req *request) callChecker(spec *manifest.ExternalCheck, checker *control.Provider, body []byte) error {
+	if err := req.parseBody(body); err != nil {
+		return err
+	}
+	req.receipt.Model = spec.ModelName()
+	req.targets = []*target{req.newTarget(manifest.Target{Provider: spec.Provider, Model: spec.ModelName()}, checker, 0)}
+	if err := orderTargets(req); err != nil {
+		return blameChecker(bulkhead.AsError(err))
+	}
+
+	d, err := req.admit()
+	if err != nil {
+		return err
+	}
+	// The timeout starts after admission. Otherwise a tenant could make checks time out, and so
+	// fail open, by keeping its own queue busy.
+	req.route.Latency = time.Since(req.arrival) + spec.Deadline()
+
+	f := d.run()
+	switch {
+	case f == nil:
+		return nil
+	case f.isProviderFault():
+		return blameChecker(f.err)
+	}
+	return f.err
+}
+
+// blameChecker marks err as a failure of the check's provider, unless the cause is that the tenant
+// has used up its connections at the egress broker.
+func blameChecker(err *bulkhead.Error) error {
+	if isBrokerBusy(err) {
+		return bulkhead.NewError(bulkhead.CodeCheckUnavailable, "The tenant has too many upstream connections. Try again.").WithCause(err)
+	}
+	return fmt.Errorf("%w: %w", guardrail.ErrCheckFailed, err)
+}
+
+// verdictBuffer is the ResponseWriter that collects the response of an external check.
+type verdictBuffer struct{ body []byte }
+
+// WriteHeader implements ResponseWriter. The dispatcher's result already tells the status.
+func (*verdictBuffer) WriteHeader(int, http.Header) {}
+
+// Write implements ResponseWriter. A truncated response is invalid JSON and yields no verdict.
+func (v *verdictBuffer) Write(b []byte) (int, error) {
+	v.body = append(v.body, b[:min(len(b), maxVerdictBytes-len(v.body))]...)
+	return len(b), nil
+}

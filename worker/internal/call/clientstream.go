@@ -1,0 +1,149 @@
+package call
+
+import (
+	"net/http"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/bulkhead-ai/bulkhead/plugins/sse"
+)
+
+var keepAliveComment = []byte(": keep-alive\n\n")
+
+// clientStream is the event stream to a client that requested streaming. It spans all attempts,
+// because the request can fail over until the client has received an event. A timer sends
+// keep-alive comments while the stream is idle, so all methods lock mu.
+type clientStream struct {
+	req *request
+
+	mu          sync.Mutex // also guards req.out until the stream is closed
+	timer       *time.Timer
+	errorWriter sse.ErrorWriter // tracks the sent events, so that an error can follow them validly
+	held        []byte          // events before the first output; withholding them keeps failover possible
+	headerSent  bool
+	eventSent   bool
+	closed      bool          // no more keep-alives are sent
+	firstEvent  time.Duration // time from the request's arrival to the first event
+}
+
+func newClientStream(req *request) *clientStream {
+	s := &clientStream{req: req, errorWriter: sse.ErrorWriter{Format: req.spec.Format, Request: req.in.Meta.Request}}
+	s.mu.Lock() // the timer may fire before it is assigned
+	defer s.mu.Unlock()
+	s.timer = time.AfterFunc(req.caller.cfg.KeepAlive, s.keepAlive)
+	return s
+}
+
+// keepAlive sends the held events or, if there are none, a comment. It ignores write errors,
+// because a disconnect also cancels the request's context.
+func (s *clientStream) keepAlive() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.closed {
+		return
+	}
+	if len(s.held) > 0 {
+		_ = s.sendLocked(nil)
+		return
+	}
+	s.sendHeaderLocked()
+	_, _ = s.req.out.writeUnrecorded(keepAliveComment)
+	s.timer.Reset(s.req.caller.cfg.KeepAlive)
+}
+
+// sendHeaderLocked sends the response headers if they have not been sent.
+func (s *clientStream) sendHeaderLocked() {
+	if s.headerSent {
+		return
+	}
+	s.headerSent = true
+	s.req.setRateLimitHeaders()
+
+	out := &s.req.out
+	out.header["Content-Type"] = []string{contentTypeEventStream}
+	out.header["Cache-Control"] = []string{"no-cache"}
+	out.header["X-Accel-Buffering"] = []string{"no"}
+	out.WriteHeader(http.StatusOK, out.header)
+}
+
+// setRouteHeaders names the target of the next attempt in the headers, unless they have been sent.
+func (s *clientStream) setRouteHeaders(t *target, attempts int) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if !s.headerSent {
+		s.req.setRouteHeaders(t, attempts)
+	}
+}
+
+// hold withholds complete events until the next send or keep-alive. It returns false, and holds
+// nothing, if the held events would exceed maxHeldBytes.
+func (s *clientStream) hold(events []byte) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if len(s.held)+len(events) > maxHeldBytes {
+		return false
+	}
+	s.held = append(s.held, events...)
+	return true
+}
+
+// prependHeld returns the bytes that send(events) would write.
+func (s *clientStream) prependHeld(events []byte) []byte {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return slices.Concat(s.held, events)
+}
+
+// discardHeld drops the held events of a failed attempt. It reports whether the client has received
+// any event.
+func (s *clientStream) discardHeld() (eventSent bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.held = nil
+	return s.eventSent
+}
+
+// send writes the held events and then the given complete events to the client.
+func (s *clientStream) send(events []byte) error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.sendLocked(events)
+}
+
+func (s *clientStream) sendLocked(events []byte) error {
+	if len(s.held) > 0 {
+		events = append(s.held, events...)
+		s.held = nil
+	}
+	s.sendHeaderLocked()
+	s.eventSent = true
+	if _, err := s.req.out.Write(events); err != nil {
+		return errDisconnected
+	}
+
+	s.errorWriter.Observe(events)
+	if s.firstEvent == 0 {
+		s.firstEvent = time.Since(s.req.arrival)
+	}
+	s.timer.Reset(s.req.caller.cfg.KeepAlive)
+	return nil
+}
+
+// close stops the keep-alives; send still works afterwards. It reports whether the response headers
+// have been sent.
+func (s *clientStream) close() (headerSent bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.closed = true
+	s.timer.Stop()
+	return s.headerSent
+}
+
+// timeToFirstEvent returns the time from the request's arrival to the first event, or 0 if no event
+// has been sent.
+func (s *clientStream) timeToFirstEvent() time.Duration {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.firstEvent
+}

@@ -1,0 +1,155 @@
+package call
+
+import (
+	"context"
+	"math/bits"
+	"sync"
+	"time"
+
+	"github.com/bulkhead-ai/bulkhead/worker/control"
+	"github.com/bulkhead-ai/bulkhead/worker/internal/accounting"
+	"github.com/bulkhead-ai/bulkhead/worker/internal/limits"
+)
+
+// ChargeSliceTime records an interval for which the tenant held a GPU slice. It splits the interval
+// between the keys whose requests the slice's hosted model has served since the previous charge.
+func (c *Caller) ChargeSliceTime(ctx context.Context, usage control.SliceUsage) error {
+	day := c.policies.View().Day(time.UnixMilli(usage.From))
+	return c.cfg.Accountant.RecordSliceUsage(ctx, usage, day, func(millis int64) []accounting.SliceShare {
+		return c.gpuUsage.split(usage.Model, millis)
+	})
+}
+
+// gpuUsage measures how much of a hosted model's time each key uses. While n requests run at once,
+// each accrues 1/n of the time, so the total equals the time for which the model was busy.
+//
+// Measurements are not persisted: time that was not charged before a restart counts as idle. The
+// zero value is ready for use, and it is safe for concurrent use.
+type gpuUsage struct {
+	mu     sync.Mutex
+	models map[string]*modelUsage // by provider name
+}
+
+// modelUsage is the usage of one hosted model. gpuUsage.mu guards it.
+type modelUsage struct {
+	running map[*modelRequest]bool
+	// clock is the time that a request would have accrued by updatedAt if it had always been running.
+	clock     time.Duration
+	updatedAt time.Time
+	uncharged map[limits.Scope]time.Duration
+}
+
+// modelRequest is a request that is running on a hosted model.
+type modelRequest struct {
+	payer limits.Scope
+	since time.Duration // the value of modelUsage.clock from which its time has not been collected
+}
+
+// begin starts measuring a request to p, if p is a hosted model. The caller must call end when the
+// request has ended, with served set to false if the model did no work for it.
+func (g *gpuUsage) begin(p *control.Provider, payer limits.Scope) (end func(served bool)) {
+	if !p.Hosted {
+		return func(bool) {}
+	}
+	g.mu.Lock()
+	defer g.mu.Unlock()
+
+	model := g.modelLocked(p.Name)
+	model.advanceClock()
+	r := &modelRequest{payer: payer, since: model.clock}
+	model.running[r] = true
+
+	return func(served bool) {
+		g.mu.Lock()
+		defer g.mu.Unlock()
+		model.advanceClock()
+		delete(model.running, r)
+		if served {
+			model.collect(r)
+		}
+	}
+}
+
+// modelLocked returns the usage of the named model, and creates it if necessary.
+func (g *gpuUsage) modelLocked(name string) *modelUsage {
+	if g.models == nil {
+		g.models = map[string]*modelUsage{}
+	}
+	if g.models[name] == nil {
+		g.models[name] = &modelUsage{running: map[*modelRequest]bool{}, uncharged: map[limits.Scope]time.Duration{}}
+	}
+	return g.models[name]
+}
+
+// advanceClock brings the clock up to date. It must be called before running changes.
+func (m *modelUsage) advanceClock() {
+	now := time.Now()
+	if n := len(m.running); n > 0 {
+		m.clock += now.Sub(m.updatedAt) / time.Duration(n)
+	}
+	m.updatedAt = now
+}
+
+// collect moves the time that r has accrued to its payer.
+func (m *modelUsage) collect(r *modelRequest) {
+	m.uncharged[r.payer] += m.clock - r.since
+	r.since = m.clock
+}
+
+// split divides millis of a model's slice time between the payers that used the model. Idle time
+// gets the zero scope. Usage in excess of millis is carried over to the next call.
+func (g *gpuUsage) split(name string, millis int64) []accounting.SliceShare {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	model := g.models[name]
+	if model == nil {
+		return []accounting.SliceShare{{Millis: millis}}
+	}
+	model.advanceClock()
+	for r := range model.running {
+		model.collect(r)
+	}
+
+	// Index 0 stands for the idle time.
+	payers, weights := []limits.Scope{{}}, []uint64{0}
+	idle := time.Duration(millis) * time.Millisecond
+	for payer, used := range model.uncharged {
+		payers = append(payers, payer)
+		weights = append(weights, uint64(used))
+		idle -= used
+	}
+	weights[0] = uint64(max(idle, 0))
+
+	var shares []accounting.SliceShare
+	for i, part := range apportion(uint64(millis), weights) {
+		payer := payers[i]
+		if part > 0 {
+			shares = append(shares, accounting.SliceShare{Scope: payer, Millis: int64(part)})
+		}
+		model.uncharged[payer] -= time.Duration(part) * time.Millisecond
+		if model.uncharged[payer] < time.Millisecond {
+			delete(model.uncharged, payer)
+		}
+	}
+	return shares
+}
+
+// apportion divides total in proportion to weights, at least one of which must be positive. Each
+// part is its exact share rounded up or down, and the parts add up to total.
+func apportion(total uint64, weights []uint64) []uint64 {
+	var totalWeight uint64
+	for _, weight := range weights {
+		totalWeight += weight
+	}
+
+	parts := make([]uint64, len(weights))
+	var cumulativeWeight, distributed uint64
+	for i, weight := range weights {
+		cumulativeWeight += weight
+		hi, lo := bits.Mul64(cumulativeWeight, total)
+		cumulativeShare, _ := bits.Div64(hi, lo, totalWeight)
+		parts[i] = cumulativeShare - distributed
+		distributed = cumulativeShare
+	}
+	return parts
+}

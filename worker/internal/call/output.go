@@ -1,0 +1,133 @@
+package call
+
+import (
+	"hash"
+	"net/http"
+	"net/url"
+	"strconv"
+	"strings"
+	"sync/atomic"
+	"time"
+	"unicode"
+
+	"github.com/bulkhead-ai/bulkhead"
+	"github.com/bulkhead-ai/bulkhead/worker/internal/limits"
+	"github.com/bulkhead-ai/bulkhead/worker/receipt"
+)
+
+const (
+	contentTypeJSON        = "application/json"
+	contentTypeEventStream = "text/event-stream; charset=utf-8"
+)
+
+// output is the ResponseWriter through which every byte reaches the client. It hashes the body for
+// the receipt and records it for observers. While a clientStream is open, that stream's mutex
+// guards the output, because keep-alives are written from another goroutine.
+type output struct {
+	client ResponseWriter
+	header http.Header // the response headers collected so far
+
+	hash      hash.Hash // SHA-256 of the body
+	hashFinal bool      // the hash already covers the rest of the body; see request.responseHash
+	recorder  *recorder // nil unless a stage observes the response
+
+	// survivesDisconnect is true once a request with an idempotency key has been admitted. Write
+	// errors are then ignored, so that the complete response can be stored for the client's retry.
+	survivesDisconnect atomic.Bool
+
+	responded         bool // a stage has taken over the response, which ends the pipeline
+	truncated         bool // the response is incomplete, and no error in it says so
+	failedAfterHeader bool // the client got status 200 and then an error event
+}
+
+// WriteHeader implements ResponseWriter.
+func (o *output) WriteHeader(status int, header http.Header) { o.client.WriteHeader(status, header) }
+
+// Write implements ResponseWriter.
+func (o *output) Write(b []byte) (int, error) {
+	if o.recorder != nil {
+		o.recorder.append(b)
+	}
+	return o.writeUnrecorded(b)
+}
+
+// writeUnrecorded is like Write, but hides b from observers.
+func (o *output) writeUnrecorded(b []byte) (int, error) {
+	if !o.hashFinal {
+		o.hash.Write(b)
+	}
+	n, err := o.client.Write(b)
+	if err != nil && o.survivesDisconnect.Load() {
+		return len(b), nil
+	}
+	return n, err
+}
+
+// responseHash returns the receipt's hash of the response: the bytes written so far, followed by
+// last. The receipt is written before last is sent, so later writes do not change the hash.
+func (req *request) responseHash(last []byte) string {
+	out := &req.out
+	if !out.hashFinal {
+		out.hash.Write(last)
+		out.hashFinal = true
+	}
+	return receipt.BodyHash(req.receipt.Salt, out.hash.Sum(nil))
+}
+
+// setRouteHeaders sets the response headers that describe the attempt at t: the target, the number
+// of attempts, a lowered output limit and the changed fields.
+func (req *request) setRouteHeaders(t *target, attempts int) {
+	header := req.out.header
+	route := t.spec.Provider + "/" + t.spec.Model
+	if strings.ContainsFunc(route, func(r rune) bool { return r > unicode.MaxASCII }) {
+		route = (&url.URL{Path: route}).EscapedPath() // clients would read UTF-8 in a header as Latin-1
+	}
+	header["X-Bulkhead-Route"] = []string{route}
+	header["X-Bulkhead-Attempts"] = []string{strconv.Itoa(attempts)}
+
+	if req.view.Labels(req.key).Header {
+		header["X-Bulkhead-Ai-Generated"] = []string{"true"}
+	}
+	if t.call.MaxOutput > 0 {
+		header["X-Bulkhead-Clamped"] = []string{"max_tokens=" + strconv.FormatInt(t.call.MaxOutput, 10)}
+	}
+	delete(header, "X-Bulkhead-Changed") // an earlier attempt may have set it
+	if t.changed != "" {
+		header["X-Bulkhead-Changed"] = []string{t.changed}
+	}
+}
+
+// setRateLimitHeaders sets the response headers for the limits with the fewest remaining requests
+// and tokens, and for the most utilized limit. It does nothing for an unauthenticated request.
+func (req *request) setRateLimitHeaders() {
+	if req.key == nil {
+		return
+	}
+	cfg := &req.caller.cfg
+	summary := cfg.Accountant.LimitSummary(req.scope())
+	if summary.Requests.Max > 0 {
+		req.setLimitStatus("Requests", &summary.Requests)
+	}
+	if summary.Tokens.Max > 0 {
+		req.setLimitStatus("Tokens", &summary.Tokens)
+	}
+	if limit := summary.MostUtilized; limit.Kind != 0 {
+		req.out.header.Set("X-Bulkhead-Limit", limit.HeaderValue(cfg.Tenant, limit.Remaining(), time.Now(), limit.Reset))
+	}
+}
+
+// setLimitStatus reports one limit in the headers of the client's API. unit is "Requests" or "Tokens".
+func (req *request) setLimitStatus(unit string, status *limits.Status) {
+	header := req.out.header
+	limit := strconv.FormatInt(status.Max, 10)
+	remaining := strconv.FormatInt(status.Remaining(), 10)
+	if req.spec.Format == bulkhead.Anthropic {
+		header.Set("Anthropic-Ratelimit-"+unit+"-Limit", limit)
+		header.Set("Anthropic-Ratelimit-"+unit+"-Remaining", remaining)
+		header.Set("Anthropic-Ratelimit-"+unit+"-Reset", time.Now().Add(status.Reset).UTC().Format(time.RFC3339))
+		return
+	}
+	header.Set("X-Ratelimit-Limit-"+unit, limit)
+	header.Set("X-Ratelimit-Remaining-"+unit, remaining)
+	header.Set("X-Ratelimit-Reset-"+unit, status.Reset.Round(time.Millisecond).String())
+}

@@ -1,0 +1,135 @@
+package call
+
+import (
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/bulkhead-ai/bulkhead"
+	"github.com/bulkhead-ai/bulkhead/plugins/rawjson"
+	"github.com/bulkhead-ai/bulkhead/worker/control"
+	"github.com/bulkhead-ai/bulkhead/worker/internal/accounting"
+	"github.com/bulkhead-ai/bulkhead/worker/internal/limits"
+)
+
+const (
+	// defaultMaxOutput is the assumed maximum of output tokens per choice if the target specifies none.
+	defaultMaxOutput = 16 << 10
+
+	// initialStreamOutput is the number of output tokens per choice that a stream reserves at first.
+	// The stream extends its reservation as it proceeds.
+	initialStreamOutput = 4096
+
+	// minMaxOutput is the lowest output limit that all providers accept (OpenAI's Responses API sets
+	// it). If the limits leave less, the request is rejected instead of clamped.
+	minMaxOutput = 16
+)
+
+// plan describes an attempt at the first target, with a reservation that suffices for any of the
+// targets. The accountant calls it each time the request reaches the head of the queue, because
+// token estimates improve with every response.
+func (req *request) plan(targets []*target) accounting.Plan {
+	summary := &req.body.summary
+	reservation := limits.Request{Scope: req.scope(), Now: time.Now(), Choices: summary.Outputs(), Priced: true}
+	if !req.spec.Free {
+		for _, t := range targets {
+			req.coverTarget(&reservation, t)
+		}
+		if summary.HasPrediction { // rejected prediction tokens are charged as output
+			reservation.PriceIn = max(reservation.PriceIn, reservation.PriceOut)
+		}
+	}
+	return accounting.Plan{Attempt: req.describeAttempt(targets[0]), Limits: reservation}
+}
+
+// coverTarget raises the amounts and prices in r to the most that the request can use at t.
+func (req *request) coverTarget(r *limits.Request, t *target) {
+	summary := &req.body.summary
+	units := req.usageForUnits(t, req.maxUnits())
+
+	maxInput, likelyInput := req.caller.estimator.Bound(t.prompt, r.Now)
+	if t.upstream != nil && t.upstream.InputBound > 0 {
+		maxInput, likelyInput = t.upstream.InputBound, t.upstream.InputBound
+	}
+	maxInput += units.InputTokens()
+	likelyInput += units.InputTokens()
+	r.InputTokens = max(r.InputTokens, maxInput)
+	r.LikelyInput = max(r.LikelyInput, likelyInput)
+
+	output := req.maxOutputTokens(t)
+	minOutput := min(output, max(summary.MinOutput, minMaxOutput))
+	if summary.Stream {
+		output = max(minOutput, min(output, initialStreamOutput))
+	}
+	r.OutputTokens = max(r.OutputTokens, output*summary.Outputs()+units.OutputTokens())
+	r.MinOutput = max(r.MinOutput, minOutput*summary.Outputs()+units.OutputTokens())
+
+	if len(t.prices) == 0 {
+		r.Priced = false
+		return
+	}
+	rates := t.prices.MaxRates(maxInput, req.isStandardTier())
+	r.PriceIn = max(r.PriceIn, rates.MaxRate(bulkhead.PromptTokens))
+	r.PriceOut = max(r.PriceOut, rates.MaxRate(bulkhead.GeneratedTokens))
+	if units.Total() == 0 { // the units are priced as such, not as tokens
+		r.FixedCost = max(r.FixedCost, rates.Cost(units))
+	}
+}
+
+// isStandardTier reports whether the request explicitly selects a tier without a surcharge. It
+// returns false if service_tier is absent, because the provider account's default then applies.
+func (req *request) isStandardTier() (standard bool) {
+	for _, f := range req.body.summary.Fields {
+		switch string(f.Key) {
+		case "service_tier":
+			tier, _ := rawjson.String(req.body.data[f.Start:f.End])
+			standard = slices.Contains([]string{"default", "flex", "standard", "standard_only"}, tier)
+		case "speed": // Anthropic's fast mode
+			return false
+		}
+	}
+	return standard
+}
+
+// maxOutputTokens returns the most output tokens that t can generate for one choice of the request:
+// the lower of the client's limit and the model's.
+func (req *request) maxOutputTokens(t *target) int64 {
+	summary := &req.body.summary
+	modelLimit, clientLimit := t.spec.MaxOutput, summary.StandardMaxOutput
+
+	var limit int64
+	switch {
+	case modelLimit > 0 && clientLimit > 0:
+		limit = min(modelLimit, clientLimit)
+	case modelLimit > 0:
+		limit = modelLimit
+	case clientLimit > 0:
+		limit = clientLimit
+	default:
+		limit = max(defaultMaxOutput, summary.MaxOutput)
+	}
+	return max(limit, summary.MinOutput)
+}
+
+// describeAttempt returns the facts about an attempt at t that are known before it is made.
+func (req *request) describeAttempt(t *target) accounting.Attempt {
+	attempt := accounting.Attempt{
+		Receipt:     req.receipt,
+		Details:     req.details,
+		Prices:      t.prices,
+		Currency:    req.view.Config.Prices.Currency,
+		PriceBook:   req.view.Config.Prices.Version,
+		Started:     req.arrival,
+		Idempotency: req.claim,
+	}
+	attempt.Receipt.Provider = t.spec.Provider
+	attempt.Receipt.UpstreamModel = t.spec.Model
+	attempt.Details.Changed = t.changed
+
+	if req.spec.Free {
+		attempt.Prices = control.PriceSchedule{{}} // a price of zero, as opposed to no price
+	} else if len(t.prices) > 0 && t.prices[0].PriceBook != "" {
+		attempt.PriceBook, _, _ = strings.Cut(t.prices[0].PriceBook, "#")
+	}
+	return attempt
+}

@@ -1,0 +1,76 @@
+package call
+
+import (
+	"sync/atomic"
+
+	"github.com/bulkhead-ai/bulkhead/worker/internal/accounting"
+	"github.com/bulkhead-ai/bulkhead/worker/internal/idempotency"
+)
+
+// maxRecordedBytes is the size of the largest response that observers receive.
+const maxRecordedBytes = idempotency.MaxResponseBytes
+
+// A responseObserver receives a provider's successful response in the form that the client gets.
+// It runs just before the request is settled and may add to the result. It may keep resp.body, but
+// must not modify it.
+type responseObserver func(resp response, result *accounting.Result)
+
+// observeResponse registers an observer of the response. The observer is not called if the request
+// fails, a later stage responds, the response is raw media, or it is too large to record.
+func (req *request) observeResponse(observer responseObserver) {
+	if req.out.recorder == nil {
+		req.out.recorder = &recorder{budget: &req.caller.recorders}
+		req.onEnd(func(req *request) { req.out.recorder.discard() })
+	}
+	req.out.recorder.observers = append(req.out.recorder.observers, observer)
+}
+
+// recorderBudget limits the memory of all recorders of a Caller.
+type recorderBudget struct {
+	limit int64 // above this many bytes in total, only small responses are recorded
+	used  atomic.Int64
+}
+
+// recorder buffers a response for its observers.
+type recorder struct {
+	budget    *recorderBudget
+	observers []responseObserver
+	body      []byte
+	stopped   bool // the response is complete or was discarded
+}
+
+// append records the next part of the response, or discards the response if it becomes too large.
+func (r *recorder) append(part []byte) {
+	if r.stopped {
+		return
+	}
+	size := len(r.body) + len(part)
+	overBudget := r.budget.used.Add(int64(len(part))) > r.budget.limit
+	if size > maxRecordedBytes || (overBudget && size > smallBufferBytes) {
+		r.budget.used.Add(-int64(len(part)))
+		r.discard()
+		return
+	}
+	r.body = append(r.body, part...)
+}
+
+// discard frees the recorded response and stops recording.
+func (r *recorder) discard() {
+	r.budget.used.Add(-int64(len(r.body)))
+	r.body = nil
+	r.stopped = true
+}
+
+// notifyObservers completes the response with last and passes it to the observers, unless it was
+// discarded. It returns result with the observers' additions.
+func (r *recorder) notifyObservers(contentType string, last []byte, result accounting.Result) accounting.Result {
+	r.append(last)
+	if r.stopped {
+		return result
+	}
+	r.stopped = true
+	for _, observe := range r.observers {
+		observe(response{contentType: contentType, body: r.body}, &result)
+	}
+	return result
+}

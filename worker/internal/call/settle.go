@@ -1,0 +1,149 @@
+package call
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"time"
+
+	"github.com/bulkhead-ai/bulkhead"
+	"github.com/bulkhead-ai/bulkhead/worker/internal/accounting"
+
+	"go.uber.org/zap"
+)
+
+// settleTimeout is the longest time that settling a request may take.
+const settleTimeout = 10 * time.Second
+
+// settleContext returns a context for settling, which does not end when the client disconnects.
+func settleContext() (context.Context, context.CancelFunc) {
+	return context.WithTimeout(context.Background(), settleTimeout)
+}
+
+// succeed settles a request that t has served. The caller must send last, the bytes that complete
+// the response, only if succeed returns no error. firstByte is the time from the request's arrival
+// to the start of the response.
+func (d *dispatcher) succeed(t *target, firstByte time.Duration, usage *meteredUsage, last []byte) (*accounting.Settlement, error) {
+	req := d.req
+	contentType := contentTypeJSON
+	if d.stream != nil {
+		d.stream.close() // a keep-alive after this point would be missing from the hash
+		last = d.stream.prependHeld(last)
+		contentType = contentTypeEventStream
+	}
+
+	result := accounting.Result{
+		Outcome:      bulkhead.Served,
+		Status:       http.StatusOK,
+		FirstByte:    firstByte,
+		ResponseHash: req.responseHash(last),
+	}
+	if prompt, response, ok := req.transcript.Texts(); ok {
+		result.Content = &accounting.Content{Prompt: prompt, Response: response}
+	}
+	if req.out.recorder != nil {
+		result = req.out.recorder.notifyObservers(contentType, last, result)
+	}
+
+	settlement, err := d.settle(t, result, usage)
+	if err != nil {
+		return nil, accounting.ClientError(err)
+	}
+	return settlement, nil
+}
+
+// fail settles a request whose last attempt at t ended with f, and sends the error to the client.
+// It returns f, whose error it replaces if the failure could not be recorded.
+func (d *dispatcher) fail(t *target, f *failure) *failure {
+	req := d.req
+	result := f.result()
+	if f.outcome == bulkhead.Cancelled {
+		result.Status = statusClientDisconnected
+	} else if f.err.Err != nil {
+		result.Reason = fmt.Sprintf("%.250s", f.err.Err)
+		req.caller.cfg.Log.Warn("attempt failed",
+			req.idField(), zap.String("provider", t.spec.Provider), zap.Int("attempt", d.attempts), zap.Error(f.err))
+	}
+
+	// An error can be appended to a stream, but not to part of a unary response.
+	streamOpen := d.stream != nil && d.stream.close()
+	truncated := f.outcome == bulkhead.Cancelled || (f.responseStarted && d.stream == nil)
+	var errorBody []byte
+	if streamOpen {
+		errorBody = d.stream.errorWriter.ErrorEvents(f.err)
+	} else {
+		errorBody = req.errorBody(f.err)
+	}
+	if !truncated {
+		result.ResponseHash = req.responseHash(errorBody)
+	}
+
+	if err := d.settleFailure(t, result, f.usage); err != nil {
+		f.err = accounting.ErrJournalUnavailable.WithCause(err)
+		if streamOpen {
+			errorBody = d.stream.errorWriter.ErrorEvents(f.err)
+		}
+	}
+
+	switch {
+	case truncated:
+		req.out.truncated = true
+	case streamOpen:
+		req.out.failedAfterHeader = true
+		_, _ = req.out.Write(errorBody) // an error means that the client has disconnected
+	default:
+		req.setRouteHeaders(t, d.attempts)
+		req.setRateLimitHeaders()
+		req.writeError(f.err)
+	}
+	return f
+}
+
+// settleFailure settles a failed request. It returns an error only if the journal has no receipt.
+func (d *dispatcher) settleFailure(t *target, result accounting.Result, usage *meteredUsage) error {
+	log := d.req.caller.cfg.Log
+	_, err := d.settle(t, result, usage)
+	switch {
+	case err == nil:
+		return nil
+	case errors.Is(err, accounting.ErrSettled):
+		return nil // succeed has settled the request, and the failure is the error that it returned
+	case accounting.ClientError(err).Code == accounting.ErrReplicationTimeout.Code:
+		log.Warn("receipt is not yet replicated", d.req.idField(), zap.Error(err))
+		return nil
+	}
+	log.Error("failed to settle a request", d.req.idField(), zap.Error(err))
+	return err
+}
+
+// settle writes the final receipt for the attempt at t. usage is nil if it is unknown.
+func (d *dispatcher) settle(t *target, result accounting.Result, usage *meteredUsage) (*accounting.Settlement, error) {
+	ctx, cancel := settleContext()
+	defer cancel()
+	settlement, err := d.admission.Settle(ctx, d.completeResult(t, result, usage))
+
+	req := d.req
+	req.receipt.Code, req.receipt.Status = string(result.Code), result.Status
+	req.timeline.start(phaseRespond)
+	if err == nil && settlement.Overrun {
+		req.caller.router.RecordOverrun(&t.routing)
+	}
+	return settlement, err
+}
+
+// completeResult adds the usage and the properties of the attempt at t to result, and ends the
+// attempt in the timeline.
+func (d *dispatcher) completeResult(t *target, result accounting.Result, usage *meteredUsage) accounting.Result {
+	result.Clamped = t.call.MaxOutput
+	result.Changed = t.changed
+	result.Tier = t.tier
+	result.Masked = d.req.masking.Counts()
+	if usage != nil {
+		result.Usage = &usage.counts
+		result.Estimated = usage.estimated
+		result.Suspect = usage.suspect
+	}
+	d.req.timeline.endAttempt(&result)
+	return result
+}

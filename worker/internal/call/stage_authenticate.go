@@ -1,0 +1,93 @@
+package call
+
+import (
+	"cmp"
+	"time"
+
+	"github.com/bulkhead-ai/bulkhead"
+	"github.com/bulkhead-ai/bulkhead/worker/internal/policy"
+)
+
+var errDraining = &bulkhead.Error{
+	Kind:       bulkhead.Unavailable,
+	Code:       bulkhead.CodeWorkerDraining,
+	Message:    "The tenant's worker is restarting. Try again.",
+	RetryAfter: time.Second,
+}
+
+var errMissingModel = bulkhead.NewError(bulkhead.CodeMissingRequiredParameter, `The request must name a model in the field "model".`).
+	WithParam("model")
+
+// authenticate sets req.view to a configuration that is at least as new as the gateway's, and
+// req.key to the sender's key. It rejects the request if that key is no longer valid.
+func authenticate(req *request) error {
+	view, err := req.waitForConfig()
+	if err != nil {
+		req.attributeReceipt(req.caller.policies.View())
+		return err
+	}
+	req.view = view
+	req.attributeReceipt(view)
+
+	req.key, err = view.Authenticate(&req.in.Meta, req.arrival)
+	return err
+}
+
+// waitForConfig returns the current configuration once it has the revision that the gateway used.
+func (req *request) waitForConfig() (*policy.View, error) {
+	if req.caller.draining.Load() {
+		return nil, errDraining
+	}
+	view, err := req.caller.policies.WaitForRevision(req.ctx, req.in.Meta.Rev)
+	if err != nil {
+		return nil, cmp.Or(req.cancelCause(), err)
+	}
+	return view, nil
+}
+
+// attributeReceipt fills in the receipt's day and sender, and redacts its tags. Rejected requests
+// need this too, because the ledger accepts a key only with its project, environment and account.
+func (req *request) attributeReceipt(view *policy.View) {
+	r := &req.receipt
+	r.Day = view.Day(req.arrival)
+	if key := view.LookupKey(&req.in.Meta); key != nil {
+		r.Key = key.ID
+		r.KeyOwner = key.Owner
+		r.Project = key.Project
+		r.Env = key.Env
+		r.Account = key.Account
+	}
+	req.redactTags(view)
+}
+
+// redactTags masks personal data in the receipt's user and feature tags. If the environment logs
+// only usage, it removes the tags and the client's address instead.
+func (req *request) redactTags(view *policy.View) {
+	r := &req.receipt
+	if r.Project != "" && view.LogsUsageOnly(r.Project, r.Env) {
+		r.User, r.Feature = "", ""
+		req.details.Client = ""
+		return
+	}
+
+	r.Feature = view.RedactTag(r.Project, r.Env, r.Account, r.Feature)
+	isSignedInUser := req.in.Meta.User != nil && r.User == req.in.Meta.User.Owner
+	if !isSignedInUser {
+		r.User = view.RedactTag(r.Project, r.Env, r.Account, r.User)
+	}
+}
+
+// checkSender rejects a request that lacks a required tag, or whose personal key is not allowed in
+// its environment.
+func checkSender(req *request) error {
+	return req.view.CheckSender(req.key, req.in.Feature, req.in.User)
+}
+
+// authorizeModel rejects a request whose key may not use its endpoint or model.
+func authorizeModel(req *request) error {
+	model := req.body.summary.Model
+	if model == "" {
+		return errMissingModel
+	}
+	return req.view.CheckAccess(req.key, req.in.Endpoint, model)
+}

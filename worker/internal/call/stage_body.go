@@ -1,0 +1,206 @@
+package call
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"crypto/sha256"
+	"fmt"
+	"io"
+	"strings"
+	"time"
+
+	"github.com/bulkhead-ai/bulkhead"
+	"github.com/bulkhead-ai/bulkhead/plugins/rawjson"
+	"github.com/bulkhead-ai/bulkhead/worker/internal/scan"
+	"github.com/bulkhead-ai/bulkhead/worker/receipt"
+)
+
+const (
+	// The buffer for a body starts at its announced size, but at most at maxInitialBuffer, and
+	// doubles as needed. A body that arrives slowly thus does not hold all its memory in advance.
+	maxInitialBuffer = 1 << 20
+	// defaultInitialBuffer is the first buffer size for a body of unknown length.
+	defaultInitialBuffer = 4 << 10
+
+	// maxShortField is the size in bytes of the largest value that requestBody.shrink keeps.
+	maxShortField = 1 << 10
+)
+
+var errMemoryExhausted = &bulkhead.Error{
+	Kind:       bulkhead.RateLimited,
+	Code:       bulkhead.CodeBodyMemoryExhausted,
+	Message:    "Too many large requests are in progress. Try again.",
+	RetryAfter: time.Second,
+}
+
+// requestBody is the body of a request in its current form.
+type requestBody struct {
+	data     []byte
+	formType string // media type of a multipart form, with its boundary; empty for JSON
+	// summary describes data. After replace it is outdated until request.rescanBody is called.
+	summary  scan.Summary
+	outdated bool
+	hash     uint64 // identifies data for the token estimator; outdated together with summary
+}
+
+// readBody reads and validates the request body and sets req.body. Requests for a stored response
+// have no body.
+func readBody(req *request) error {
+	if req.in.Endpoint.HasID() {
+		return nil
+	}
+	data, err := req.receiveBody()
+	if err != nil {
+		return err
+	}
+	return req.parseBody(data)
+}
+
+// receiveBody reads the whole body from the client.
+func (req *request) receiveBody() ([]byte, error) {
+	size, limit := int64(defaultInitialBuffer), req.caller.cfg.MaxBodyBytes
+	length := req.in.ContentLength
+	if length > limit {
+		return nil, req.errBodyTooLarge()
+	}
+	if length >= 0 {
+		size, limit = min(length, maxInitialBuffer), length
+	}
+
+	var data []byte
+	for {
+		if len(data) == cap(data) {
+			size = min(max(size, 2*int64(cap(data))), limit)
+			grown, err := req.growBuffer(data, int(size)+1) // the extra byte reveals an oversized body
+			if err != nil {
+				return nil, err
+			}
+			data = grown
+		}
+
+		n, err := req.in.Body.Read(data[len(data):cap(data)])
+		data = data[:len(data)+n]
+		switch {
+		case int64(len(data)) > limit:
+			return nil, req.errBodyTooLarge()
+		case err == io.EOF:
+			return data, nil
+		case err != nil && req.cancelCause() != nil:
+			return nil, req.cancelCause()
+		case err != nil:
+			return nil, bulkhead.NewError(bulkhead.CodeBodyIncomplete, "The request body ended early, or its compression is invalid.").WithCause(err)
+		}
+	}
+}
+
+func (req *request) errBodyTooLarge() error {
+	message := fmt.Sprintf("The request body is larger than the limit of %d bytes.", req.caller.cfg.MaxBodyBytes)
+	return bulkhead.NewError(bulkhead.CodeRequestTooLarge, message)
+}
+
+// growBuffer returns a copy of data with a capacity of size bytes. It waits for at most
+// Config.QueueTimeout while other requests hold the memory.
+func (req *request) growBuffer(data []byte, size int) ([]byte, error) {
+	ctx, cancel := context.WithTimeout(req.ctx, req.caller.cfg.QueueTimeout)
+	defer cancel()
+	grown, err := req.memory.grow(ctx, data, size)
+	if err != nil {
+		return nil, cmp.Or(req.cancelCause(), error(errMemoryExhausted))
+	}
+	return grown, nil
+}
+
+// parseBody validates data and makes it the request's body.
+func (req *request) parseBody(data []byte) (err error) {
+	sum := sha256.Sum256(data)
+	req.receipt.RequestHash = receipt.BodyHash(req.receipt.Salt, sum[:])
+
+	body := requestBody{data: data, hash: req.caller.estimator.HashBody(data)}
+	if req.hasFormBody() {
+		body.formType = req.in.ContentType
+		body.summary, err = scan.Form(data, body.formType, req.in.Endpoint)
+	} else {
+		body.summary, err = scan.Body(data, req.in.Endpoint)
+	}
+	if err != nil {
+		return err
+	}
+	body.summary.Model = cmp.Or(req.in.PathID, body.summary.Model) // Azure clients name the model in the path
+
+	req.body = body
+	req.receipt.Stream = body.summary.Stream
+	return nil
+}
+
+// hasFormBody reports whether the body is a multipart form. Audio uploads always are, and image
+// requests may be.
+func (req *request) hasFormBody() bool {
+	if req.spec.Unit == bulkhead.ClassImages {
+		return strings.HasPrefix(req.in.ContentType, "multipart/")
+	}
+	return req.spec.Unit == bulkhead.ClassAudioSeconds
+}
+
+// replace sets the body that is sent to the provider. Scanning is deferred until a stage needs the
+// new summary, so several stages in a row can rewrite a large body cheaply.
+func (b *requestBody) replace(data []byte) {
+	if bytes.Equal(data, b.data) {
+		return
+	}
+	b.data = data
+	b.outdated = b.formType == "" // masking does not change the summary of a form
+}
+
+// rescanBody updates the summary if the body has been replaced. A stage must call it before it
+// relies on field offsets or token counts.
+func (req *request) rescanBody() error {
+	body := &req.body
+	if !body.outdated {
+		return nil
+	}
+	summary, err := scan.Body(body.data, req.in.Endpoint)
+	if err != nil {
+		return err
+	}
+
+	// Earlier stages know more about these than the scanner: from the URL path, a stored response
+	// and the route's permissions.
+	summary.Model = body.summary.Model
+	summary.MediaTokens = body.summary.MediaTokens
+	if req.route.Parameters["tools"] == "" {
+		summary.HasHostedTools = body.summary.HasHostedTools
+	}
+
+	body.summary = summary
+	body.hash = req.caller.estimator.HashBody(body.data)
+	body.outdated = false
+	return nil
+}
+
+// isCompleteJSON reports whether the body is JSON that shrink has not shortened.
+func (b *requestBody) isCompleteJSON() bool { return b.summary.Fields != nil }
+
+// shrink reduces the body to its short top-level fields. From these an adapter can still tell in
+// which form the client wants the response, and for how long the provider caches the prompt.
+func (b *requestBody) shrink() {
+	short := []byte("{")
+	if bytes.Contains(b.data, []byte(`"1h"`)) { // the cache lifetime may be inside a long field
+		short = append(short, `"cache_control":{"ttl":"1h"}`...)
+	}
+	for _, f := range b.summary.Fields {
+		if f.End-f.Start > maxShortField || len(short) > smallBufferBytes/2 {
+			continue
+		}
+		if len(short) > 1 {
+			short = append(short, ',')
+		}
+		short = append(short, rawjson.Quote(string(f.Key))...)
+		short = append(short, ':')
+		short = append(short, b.data[f.Start:f.End]...)
+	}
+	short = append(short, '}')
+
+	b.data = short
+	b.summary.Fields = nil
+}

@@ -1,0 +1,48 @@
+package call
+
+import (
+	"time"
+
+	"github.com/bulkhead-ai/bulkhead/worker/internal/accounting"
+	"github.com/bulkhead-ai/bulkhead/worker/internal/queue"
+	"github.com/bulkhead-ai/bulkhead/worker/internal/routing"
+)
+
+// dispatch admits the request, sends it to req.targets and responds to the client. It returns an
+// error only if the request was not admitted. The dispatcher records and reports later errors.
+func dispatch(req *request) error {
+	d, err := req.admit()
+	if err != nil {
+		return err
+	}
+	req.out.responded = true
+	req.out.survivesDisconnect.Store(req.claim != nil)
+	d.run()
+	return nil
+}
+
+// admit waits until the limits allow the request, reserves its maximum usage and makes its intent
+// durable. The caller must run the returned dispatcher, which settles the reservation.
+func (req *request) admit() (*dispatcher, error) {
+	cfg := &req.caller.cfg
+	ticket := queue.Ticket{
+		Key:       string(req.key.ID),
+		Priority:  req.view.Priority(req.key),
+		Deadline:  req.arrival.Add(cfg.QueueTimeout),
+		Resources: cfg.Accountant.QueueResources(req.scope()),
+	}
+
+	req.timeline.start(phaseQueue)
+	var dequeuedAt time.Duration
+	admission, err := cfg.Accountant.Admit(req.ctx, ticket, func() accounting.Plan {
+		dequeuedAt = time.Since(req.arrival)
+		// Breakers may have opened or closed while the request was waiting.
+		req.details.SkippedTargets = routing.Sort(&req.selection, req.targets)
+		return req.plan(req.targets)
+	})
+	if err != nil {
+		return nil, err
+	}
+	req.timeline.startAt(phaseJournal, dequeuedAt)
+	return newDispatcher(req, admission), nil
+}

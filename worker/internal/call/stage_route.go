@@ -1,0 +1,170 @@
+package call
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/bulkhead-ai/bulkhead"
+	"github.com/bulkhead-ai/bulkhead/configs/manifest"
+	"github.com/bulkhead-ai/bulkhead/worker/control"
+	"github.com/bulkhead-ai/bulkhead/worker/internal/routing"
+	"github.com/bulkhead-ai/bulkhead/worker/internal/scan"
+)
+
+// resolveRoute sets req.route to the route of the requested model.
+func resolveRoute(req *request) (err error) {
+	model := req.body.summary.Model
+	req.route, err = req.view.Route(req.key, model)
+
+	// A stored response stays readable even if its route has changed or no longer exists.
+	if req.in.Endpoint.HasID() && !slices.ContainsFunc(req.route.Targets, req.stored.isReachableAt) {
+		req.route.Targets = []manifest.Target{{Provider: req.stored.response.provider, Model: model}}
+		return nil
+	}
+	return err
+}
+
+// skipReason tells why a target must not receive a request. If no target is left, the client is
+// told the highest reason.
+type skipReason int
+
+const (
+	notSkipped         skipReason = iota
+	skipUnavailable               // the provider is not configured, or lacks the stored response
+	skipSharedProvider            // the request names a stored object at a provider that other environments use
+	skipMediaURLs                 // the request has media URLs, which the provider may not fetch
+	skipNotSelfHosted             // a policy restricts the request to self-hosted providers
+)
+
+// selectTargets sets req.targets to the route's targets that may receive the request. It also
+// drops targets that lack a needed capability, unless that would leave none.
+func selectTargets(req *request) error {
+	if err := req.rescanBody(); err != nil {
+		return err
+	}
+
+	targets := make([]*target, 0, len(req.route.Targets))
+	highestReason := notSkipped
+	for position, spec := range req.route.Targets {
+		p := req.view.Provider(spec.Provider)
+		reason := req.reasonToSkip(spec, p)
+		if reason == notSkipped {
+			targets = append(targets, req.newTarget(spec, p, position))
+		}
+		highestReason = max(highestReason, reason)
+	}
+	if len(targets) == 0 {
+		return req.errNoTarget(highestReason)
+	}
+	if slices.ContainsFunc(targets, req.isCapable) {
+		targets = slices.DeleteFunc(targets, func(t *target) bool { return !req.isCapable(t) })
+	}
+
+	if err := req.view.CheckPromptSize(req.key, req.caller.estimator.Estimate(targets[0].prompt)); err != nil {
+		return err
+	}
+	req.targets = targets
+	// The ledger gets the route's name, because clients could invent any number of names that match
+	// a wildcard.
+	req.receipt.Model = cmp.Or(req.route.Name, req.body.summary.Model)
+	return nil
+}
+
+// reasonToSkip returns why the target spec must not receive the request. p is its provider, or nil.
+func (req *request) reasonToSkip(spec manifest.Target, p *control.Provider) skipReason {
+	summary := &req.body.summary
+	switch {
+	case p == nil || !req.stored.isReachableAt(spec):
+		return skipUnavailable
+	case req.masking.RequiresOwnProvider() && !p.SelfHosted:
+		return skipNotSelfHosted
+	case summary.HasMediaURLs && !req.mayFetchMedia(p):
+		return skipMediaURLs
+	case summary.StoredObjectField != "" && !req.view.HasExclusiveProvider(req.key, p):
+		return skipSharedProvider
+	}
+	return notSkipped
+}
+
+// mayFetchMedia reports whether p may download media from URLs. A provider on a private network
+// needs the route's explicit permission, because it could reach internal services.
+func (req *request) mayFetchMedia(p *control.Provider) bool {
+	permission := req.route.Permissions[manifest.MediaURLs]
+	if p.Private {
+		return permission == manifest.Allow
+	}
+	return permission != manifest.Refuse
+}
+
+// errNoTarget returns the error for a request whose targets were all skipped.
+func (req *request) errNoTarget(reason skipReason) error {
+	switch {
+	case reason == skipNotSelfHosted:
+		return bulkhead.NewError(bulkhead.CodeContentBlocked,
+			"A policy restricts this request to self-hosted providers because of its content, but the model has no such provider.")
+	case reason == skipMediaURLs:
+		return bulkhead.NewError(bulkhead.CodeParameterNotAllowed,
+			"The provider of this model may not fetch media from URLs. Send the content itself.").WithParam(manifest.MediaURLs)
+	case reason == skipSharedProvider:
+		return bulkhead.NewError(bulkhead.CodeParameterNotAllowed,
+			"The provider of this model is shared with other tenants or environments, so objects stored there cannot be referenced by ID. "+
+				"Send the content itself.").WithParam(req.body.summary.StoredObjectField)
+	case req.in.Endpoint.HasID():
+		return errResponseNotFound("")
+	case req.stored.response != nil:
+		return bulkhead.NewError(bulkhead.CodeParameterNotAllowed,
+			"The model's route no longer includes the provider that stores this response.").WithParam(req.stored.param)
+	}
+	return bulkhead.NewError(bulkhead.CodeNoProvider, "No provider of this model is configured.")
+}
+
+// isCapable reports whether t's model has the context window and the features that the request needs.
+func (req *request) isCapable(t *target) bool {
+	if window := t.spec.Context; window > 0 && req.caller.estimator.Estimate(t.prompt) > window {
+		return false
+	}
+
+	summary := &req.body.summary
+	mediaTokens := summary.MediaTokens
+	if req.stored.response != nil {
+		mediaTokens -= req.stored.response.tokens // a stored conversation is counted as media, but is usually text
+	}
+	if mediaTokens > 0 && slices.Contains(t.spec.Unsupported, "vision") {
+		return false
+	}
+
+	isTools := func(f scan.Field) bool { return string(f.Key) == "tools" }
+	return !slices.Contains(t.spec.Unsupported, "tools") || !slices.ContainsFunc(summary.Fields, isTools)
+}
+
+// orderTargets sorts req.targets by the route's strategy and the circuit breakers, and drops the
+// leading targets whose adapters do not accept the request. If no adapter accepts it, the stage
+// returns the error of the first.
+func orderTargets(req *request) error {
+	summary := &req.body.summary
+	req.selection = req.caller.router.NewSelection(summary.StoredObjectField != "")
+	req.onEnd(releaseSelection)
+
+	routing.Rank(&req.selection, routing.Request{
+		Route:  req.route.Name,
+		Order:  req.route.Order,
+		Key:    req.key.ID,
+		Stream: summary.Stream,
+		Body:   req.body.data,
+		Fields: summary.Fields,
+	}, req.targets)
+	routing.Sort(&req.selection, req.targets)
+
+	var firstErr error
+	for i, t := range req.targets {
+		err := req.translate(t, 0)
+		if err == nil {
+			req.targets = slices.Delete(req.targets, 0, i)
+			return nil
+		}
+		firstErr = cmp.Or(firstErr, err)
+	}
+	return firstErr
+}
+
+func releaseSelection(req *request) { req.selection.Release() }

@@ -1,0 +1,108 @@
+package call
+
+import (
+	"net/url"
+	"slices"
+	"strings"
+
+	"github.com/bulkhead-ai/bulkhead"
+	"github.com/bulkhead-ai/bulkhead/configs/manifest"
+	"github.com/bulkhead-ai/bulkhead/plugins/rawjson"
+	"github.com/bulkhead-ai/bulkhead/worker/internal/scan"
+)
+
+// storedReference is a request's reference to a response that a provider stores.
+type storedReference struct {
+	response *storedResponse // nil if the request has no such reference
+	param    string          // the body field with the reference; empty if the ID is in the URL path
+	ids      idMappings      // holds the ID of response
+}
+
+// resolveStoredResponse decodes the ID of the stored response that the request reads or continues,
+// and sets req.stored. In the body of a continuation, it replaces that ID with the provider's.
+func resolveStoredResponse(req *request) error {
+	if !req.usesResponsesAPI() {
+		return nil
+	}
+	id, param := req.in.PathID, ""
+	value := rawjson.Find(req.body.data, scan.PreviousResponseID)
+	if !req.in.Endpoint.HasID() {
+		if rawjson.IsNull(value) {
+			return nil
+		}
+		id, _ = rawjson.String(value)
+		param = scan.PreviousResponseID
+	}
+
+	response := req.caller.cfg.ResponseIDs.decode(id, req.key)
+	if response == nil {
+		return errResponseNotFound(param)
+	}
+	upstreamID := rawjson.Quote(response.upstreamID)
+	req.stored = storedReference{response: response, param: param, ids: idMappings{{upstreamID, rawjson.Quote(id)}}}
+	if req.in.Endpoint.HasID() {
+		req.body.summary.Model = response.model
+		return nil
+	}
+
+	// The client's ID contains the provider's and is therefore longer. Overwriting it in place and
+	// padding with spaces keeps the offsets in the summary valid.
+	copy(value, upstreamID+strings.Repeat(" ", len(value)-len(upstreamID)))
+	if exact, ok := req.caller.estimator.Conversation(response.upstreamID); ok {
+		response.tokens = exact
+	}
+	req.body.summary.MediaTokens += response.tokens
+	return nil
+}
+
+// usesResponsesAPI reports whether the endpoint belongs to OpenAI's Responses API, whose responses
+// the provider may store.
+func (req *request) usesResponsesAPI() bool {
+	return req.in.Endpoint.CoveredBy([]string{string(bulkhead.Responses)})
+}
+
+// errResponseNotFound is the same for an ID that never existed and for an ID of another project.
+func errResponseNotFound(param string) *bulkhead.Error {
+	return bulkhead.NewError(bulkhead.CodeResponseNotFound, bulkhead.CodeResponseNotFound.Message()).WithParam(param)
+}
+
+// isReachableAt reports whether t's provider has the stored response, or none is needed.
+func (s *storedReference) isReachableAt(t manifest.Target) bool {
+	return s.response == nil || s.response.provider == t.Provider
+}
+
+// storedResponseQuery returns the part of a client's URL query that is forwarded with a request for
+// a stored response.
+func storedResponseQuery(query string) string {
+	sent, _ := url.ParseQuery(query) // malformed parameters are dropped
+	forwarded := url.Values{}
+	for _, name := range [...]string{"after", "before", "include", "include[]", "limit", "order"} {
+		if values := sent[name]; values != nil {
+			forwarded[name] = values
+		}
+	}
+	return forwarded.Encode()
+}
+
+// mapResponseIDs returns known, extended by the IDs in a response object that t has sent: its own
+// ID and the ID of the response that it continues.
+func (req *request) mapResponseIDs(t *target, response []byte, known idMappings) idMappings {
+	tokens, reported := rawjson.TokenCount(rawjson.Find(rawjson.Find(response, "usage"), "total_tokens"))
+	if !reported {
+		tokens = req.caller.estimator.Estimate(t.prompt) + req.maxOutputTokens(t)
+	}
+
+	ids := slices.Clip(known)
+	for _, field := range [...]string{"id", scan.PreviousResponseID} {
+		raw := rawjson.Find(response, field)
+		id, ok := rawjson.String(raw)
+		quoted := string(raw)
+		hasEscapes := quoted != `"`+id+`"`
+		if !ok || id == "" || hasEscapes || ids.contains(quoted) {
+			continue
+		}
+		stored := storedResponse{provider: t.spec.Provider, model: req.body.summary.Model, upstreamID: id, tokens: tokens}
+		ids = append(ids, idMapping{quoted, rawjson.Quote(req.caller.cfg.ResponseIDs.encode(stored, req.key))})
+	}
+	return ids
+}

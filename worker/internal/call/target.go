@@ -1,0 +1,110 @@
+package call
+
+import (
+	"errors"
+	"slices"
+	"strings"
+
+	"github.com/bulkhead-ai/bulkhead"
+	"github.com/bulkhead-ai/bulkhead/configs/manifest"
+	"github.com/bulkhead-ai/bulkhead/plugins/provider"
+	"github.com/bulkhead-ai/bulkhead/worker/control"
+	"github.com/bulkhead-ai/bulkhead/worker/internal/routing"
+	"github.com/bulkhead-ai/bulkhead/worker/internal/tokens"
+)
+
+// maxChangedBytes is the length at which target.changed is truncated.
+const maxChangedBytes = 256
+
+// target is a provider's model that may serve one request.
+type target struct {
+	spec     manifest.Target // the route's target, with a wildcard in its model expanded
+	provider *control.Provider
+	routing  routing.Target
+	prices   control.PriceSchedule // empty if the model is unpriced
+	prompt   tokens.Prompt
+
+	// These fields are set by request.translate.
+	adapter  provider.Adapter
+	info     provider.Info
+	call     provider.Call     // the adapter's input
+	upstream *provider.Request // the adapter's output
+	changed  string            // value of x-bulkhead-changed
+
+	// tier is the service tier that the provider reported in the current attempt; empty for standard.
+	tier string
+}
+
+// RoutingTarget implements routing.Candidate.
+func (t *target) RoutingTarget() *routing.Target { return &t.routing }
+
+// newTarget returns the target for spec, which has the given position in the route.
+func (req *request) newTarget(spec manifest.Target, p *control.Provider, position int) *target {
+	pattern := spec.Model
+	if req.route.Wildcard != "" {
+		spec.Model = strings.Replace(pattern, "*", req.route.Wildcard, 1)
+	}
+	return &target{
+		spec:     spec,
+		provider: p,
+		routing:  routing.Target{Provider: p, Model: pattern, Label: spec.Model, Position: position, Weight: spec.Weight},
+		prices:   req.view.PriceSchedule(p.Name, spec.Model, req.arrival),
+		prompt:   req.caller.estimator.Prompt(p.Name, spec.Model, req.body.hash, &req.body.summary),
+	}
+}
+
+// translate has t's adapter build the upstream request. If maxOutput is positive, the adapter caps
+// the output tokens at that number.
+func (req *request) translate(t *target, maxOutput int64) error {
+	if t.adapter == nil {
+		adapter, err := req.caller.cfg.Adapters.Adapter(req.ctx, t.provider)
+		if err != nil {
+			return adapterError(err)
+		}
+		t.adapter, t.info = adapter, adapter.Info()
+	}
+	if !slices.Contains(t.info.Endpoints, req.in.Endpoint) {
+		return bulkhead.NewError(bulkhead.CodeUnsupportedEndpoint, "The provider of this model does not support this endpoint.")
+	}
+
+	summary := &req.body.summary
+	t.call = provider.Call{
+		Endpoint:     req.in.Endpoint,
+		Method:       req.in.Method,
+		Model:        t.spec.Model,
+		Header:       req.in.Header,
+		Body:         req.body.data,
+		ContentType:  req.body.formType,
+		Stream:       summary.Stream,
+		IncludeUsage: summary.IncludeUsage || !summary.Stream,
+		MaxOutput:    maxOutput,
+		Options:      t.provider.Options,
+	}
+	if req.in.Endpoint.HasID() {
+		t.call.ID = req.stored.response.upstreamID
+	}
+
+	upstream, err := t.adapter.Request(req.ctx, &t.call)
+	if err != nil {
+		return adapterError(err)
+	}
+	if !provider.IsSafePath(upstream.Path) { // on a wildcard route, the client chooses part of the path
+		return bulkhead.NewError(bulkhead.CodeModelNotFound, bulkhead.CodeModelNotFound.Message()).WithParam("model")
+	}
+	if req.in.Endpoint.HasID() {
+		upstream.Query = storedResponseQuery(req.in.Query)
+	}
+
+	changed := strings.Join(slices.Concat(req.stripped, upstream.Changed), " ")
+	t.changed = changed[:min(len(changed), maxChangedBytes)]
+	t.upstream = upstream
+	return nil
+}
+
+// adapterError returns the client error for an error from an adapter.
+func adapterError(err error) *bulkhead.Error {
+	if clientErr, ok := errors.AsType[*bulkhead.Error](err); ok {
+		return clientErr
+	}
+	return bulkhead.NewError(bulkhead.CodeAdapterFailed, "The provider's adapter failed.").WithCause(err)
+}

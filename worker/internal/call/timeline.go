@@ -1,0 +1,73 @@
+package call
+
+import (
+	"math/rand/v2"
+	"time"
+
+	"github.com/bulkhead-ai/bulkhead/worker/internal/accounting"
+)
+
+// The names of a request's phases, which become the names of its spans.
+const (
+	phasePrepare = "prepare" // all stages before admission
+	phaseQueue   = "queue"   // waiting for the limits
+	phaseJournal = "journal" // waiting for an intent or a receipt to become durable
+	phaseAttempt = "attempt" // waiting for a provider
+	phaseBackoff = "backoff" // pausing before a retry
+	phaseRespond = "respond" // sending the end of the response
+	phaseEnd     = "end"     // marks the end of the request
+)
+
+// phasesPerRequest is the number of phases of a request that succeeds at its first attempt.
+const phasesPerRequest = 7
+
+// timeline divides the duration of a request into phases, for metrics and traces.
+type timeline struct {
+	arrival     time.Time
+	phases      []phase
+	lastAttempt int // index in phases of the latest attempt
+}
+
+// phase is a period of a request. It lasts until the next phase starts.
+type phase struct {
+	name   string
+	offset time.Duration // start of the phase, measured from the request's arrival
+	spanID uint64
+	target *target            // set only for attempts
+	result *accounting.Result // set only for attempts that have ended
+}
+
+func newTimeline(arrival time.Time) timeline {
+	t := timeline{arrival: arrival, phases: make([]phase, 0, phasesPerRequest)}
+	t.startAt(phasePrepare, 0)
+	return t
+}
+
+// newSpanID returns a random span ID. Zero is not a valid ID.
+func newSpanID() uint64 { return rand.Uint64() | 1 }
+
+// start begins a phase now.
+func (t *timeline) start(name string) { t.startAt(name, time.Since(t.arrival)) }
+
+// startAt begins a phase at the given offset from the request's arrival.
+func (t *timeline) startAt(name string, offset time.Duration) {
+	t.phases = append(t.phases, phase{name: name, offset: offset, spanID: newSpanID()})
+}
+
+func (t *timeline) startAttempt(target *target) {
+	t.lastAttempt = len(t.phases)
+	t.start(phaseAttempt)
+	t.phases[t.lastAttempt].target = target
+}
+
+// endAttempt records the result of the latest attempt, unless it already has one, and starts the
+// phase in which that result is written to the journal.
+func (t *timeline) endAttempt(result *accounting.Result) {
+	if attempt := &t.phases[t.lastAttempt]; attempt.result == nil {
+		attempt.result = result
+	}
+	t.start(phaseJournal)
+}
+
+// end returns the phaseEnd marker of a request that has ended.
+func (t *timeline) end() phase { return t.phases[len(t.phases)-1] }

@@ -1,0 +1,287 @@
+package call
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"fmt"
+	"net/http"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/bulkhead-ai/bulkhead"
+	"github.com/bulkhead-ai/bulkhead/plugins/provider"
+	"github.com/bulkhead-ai/bulkhead/plugins/sse"
+	"github.com/bulkhead-ai/bulkhead/worker/internal/accounting"
+	"github.com/bulkhead-ai/bulkhead/worker/internal/convert"
+	"github.com/bulkhead-ai/bulkhead/worker/internal/tokens"
+	"github.com/bulkhead-ai/bulkhead/worker/internal/upstream"
+)
+
+const (
+	// passThroughBytes is the size above which a response is passed on as it arrives, provided that
+	// it needs no changes.
+	passThroughBytes = 1 << 20
+	// maxBufferedBytes is the size of the largest response that is buffered in order to change it.
+	maxBufferedBytes = 32 << 20
+	// maxErrorBytes is how much of a provider's error response is read.
+	maxErrorBytes = 64 << 10
+)
+
+// unaryHandler is the responseHandler for everything but a stream of generated text. It normally
+// buffers the whole response, so that the client receives nothing before the receipt is durable.
+// Large JSON and raw media are passed through instead, and only their last part is withheld.
+type unaryHandler struct {
+	req        *request
+	dispatcher *dispatcher
+	exchange   *exchange
+
+	// mediaType is the content type of raw media, and empty for JSON.
+	mediaType string
+	events    *sse.Splitter          // set if the raw media is an event stream
+	document  convert.Document       // finds the end of a JSON response
+	base64    *convert.Base64Encoder // set if embeddings must be converted to base64
+
+	pending        []byte // the bytes that the client has not received yet
+	size           int    // size of the JSON response so far
+	passingThrough bool   // the client has received part of the response
+
+	// unservedUsage is the usage of a response that the provider completed but the client does not get.
+	unservedUsage *meteredUsage
+}
+
+func newUnaryHandler(x *exchange) *unaryHandler {
+	h := &unaryHandler{req: x.req, dispatcher: x.dispatcher, exchange: x}
+	if x.dispatcher.wantsBase64 && h.isSuccess() {
+		h.base64 = new(convert.Base64Encoder)
+	}
+	if x.isRawMedia() {
+		h.mediaType = x.header.Get("Content-Type")
+		if strings.HasPrefix(h.mediaType, "text/event-stream") {
+			h.events = new(sse.Splitter)
+		}
+		if recorder := x.req.out.recorder; recorder != nil {
+			recorder.discard() // observers receive only JSON and streams of text
+		}
+	}
+	return h
+}
+
+func (h *unaryHandler) isSuccess() bool { return h.exchange.status >= 200 && h.exchange.status <= 299 }
+
+func (h *unaryHandler) write(ctx context.Context, data []byte) error {
+	if h.mediaType != "" {
+		return h.writeMedia(data)
+	}
+	if h.base64 != nil {
+		data = h.base64.Feed(data)
+	}
+	n, complete := h.document.Feed(data)
+	data = data[:n]
+	h.size += n
+
+	if !h.isSuccess() && h.size > maxErrorBytes {
+		h.pending = append(h.pending, data[:maxErrorBytes-len(h.pending)]...)
+		return errResponseComplete
+	}
+	if h.size > passThroughBytes && !complete {
+		if h.canPassThrough() {
+			return h.passThrough(data)
+		}
+		if h.size > maxBufferedBytes {
+			return errTooLarge
+		}
+	}
+
+	if needed := len(h.pending) + len(data); needed > cap(h.pending) {
+		grown, err := h.req.memory.grow(ctx, h.pending, max(needed, 2*cap(h.pending)))
+		if err != nil {
+			return context.Cause(ctx)
+		}
+		h.pending = grown
+	}
+	h.pending = append(h.pending, data...)
+	if complete {
+		return errResponseComplete
+	}
+	return nil
+}
+
+// canPassThrough reports whether the client gets the JSON response exactly as the provider sends it.
+func (h *unaryHandler) canPassThrough() bool {
+	needsUnmasking := h.req.masking.InspectsResponses() && h.req.body.summary.Outputs() > 0
+	return h.exchange.target.upstream.Verbatim && h.dispatcher.stream == nil && !h.req.usesResponsesAPI() && !needsUnmasking
+}
+
+// writeMedia passes raw media through, but always withholds the latest chunk or event.
+func (h *unaryHandler) writeMedia(data []byte) error {
+	withheldFrom := 0
+	if h.events != nil {
+		events, err := h.events.Feed(data)
+		if err != nil {
+			return errEventTooLarge.WithCause(err)
+		}
+		data, withheldFrom = events, lastEventOffset(events)
+	}
+	if len(data) == 0 {
+		return nil
+	}
+
+	ready := append(h.pending, data[:withheldFrom]...)
+	h.pending = bytes.Clone(data[withheldFrom:])
+	if len(ready) == 0 {
+		return nil
+	}
+	return h.passThrough(ready)
+}
+
+// passThrough sends data, which must not be the end of the response, to the client. The first call
+// also sends the headers and the JSON that has been buffered.
+func (h *unaryHandler) passThrough(data []byte) error {
+	if !h.passingThrough {
+		if h.mediaType == "" {
+			data = append(h.pending, data...)
+			h.pending = nil
+			// The adapter will read the usage from an outline, because the body is not kept.
+			h.document = convert.Document{KeepOutline: true}
+			h.document.Feed(data)
+		}
+		h.passingThrough = true
+		h.exchange.markResponseStarted()
+		h.dispatcher.writeUnaryHeader(h.exchange.target, h.mediaType)
+	}
+	if _, err := h.req.out.Write(data); err != nil {
+		return errDisconnected
+	}
+	return nil
+}
+
+func (h *unaryHandler) abort() (responseStarted bool, usage *meteredUsage) {
+	return h.passingThrough, h.unservedUsage
+}
+
+func (h *unaryHandler) finish(ctx context.Context, transferErr error) error {
+	x, d := h.exchange, h.dispatcher
+	if transferErr != nil && h.isSuccess() { // for an error response, the status is enough
+		return transferErr
+	}
+	if blocked := blockPageFailure(x.status, x.header); blocked != nil {
+		return &providerError{blocked, x.status}
+	}
+
+	t := x.target
+	parsable := h.parsableBody()
+	upstreamResponse := &provider.UpstreamResponse{Status: x.status, Header: upstream.AdapterHeaders(x.header), Body: parsable}
+	translated, err := t.adapter.Response(ctx, &t.call, upstreamResponse)
+	if err != nil {
+		return adapterError(err)
+	}
+	t.tier = translated.Tier
+	if translated.Err != nil {
+		if translated.Usage != nil {
+			h.unservedUsage = d.meter(t, translated.Usage, translated.UsageInvalid, func() int64 { return 0 })
+		}
+		return &providerError{translated.Err, x.status}
+	}
+
+	usage := d.meter(t, translated.Usage, translated.UsageInvalid, func() int64 { return tokens.InResponse(parsable) })
+	body, err := h.clientBody(translated)
+	if err != nil {
+		h.unservedUsage = usage
+		return err
+	}
+	settlement, err := d.succeed(t, time.Since(h.req.arrival), usage, body)
+	if err != nil {
+		return err
+	}
+
+	// The receipt is durable, so it no longer matters whether the client is still connected.
+	switch {
+	case h.passingThrough:
+		_, _ = h.req.out.Write(body)
+	case d.stream != nil:
+		_ = d.stream.send(body)
+	default:
+		d.writeUnary(t, cmp.Or(translated.ContentType, h.mediaType), body, settlement)
+	}
+	return nil
+}
+
+// parsableBody returns the JSON from which the adapter reads the usage or the error.
+func (h *unaryHandler) parsableBody() []byte {
+	switch {
+	case h.events != nil:
+		return sse.ParseEvent(h.pending).Data // the last event reports the usage
+	case h.mediaType != "":
+		return []byte("{}")
+	case h.passingThrough:
+		return h.document.Outline()
+	}
+	return h.pending
+}
+
+// clientBody returns the bytes that complete the client's response: with the client's response IDs,
+// unmasked, and converted to events if the client requested a stream.
+func (h *unaryHandler) clientBody(translated *provider.Response) (body []byte, err error) {
+	req := h.req
+	body = h.pending
+	if translated.Body != nil {
+		body = translated.Body
+	}
+	if req.usesResponsesAPI() {
+		body = req.mapResponseIDs(h.exchange.target, body, req.stored.ids).apply(body)
+	}
+
+	isBufferedJSON := !h.passingThrough && h.mediaType == ""
+	if isBufferedJSON && req.in.Endpoint != bulkhead.Embeddings {
+		req.transcript.AddMasked(body, false)
+		body, err = req.masking.UnmaskResponse(body)
+		if err != nil {
+			return nil, err
+		}
+		req.transcript.AddUnmasked(body, false)
+	}
+
+	if h.dispatcher.stream == nil {
+		return body, nil
+	}
+	body, err = convert.ToStream(req.in.Endpoint, body, req.body.summary.IncludeUsage)
+	if err != nil {
+		return nil, errInvalidResponse.WithCause(err)
+	}
+	return body, nil
+}
+
+// blockPageFailure returns a failure if the response is an HTML page that denies access, and nil
+// otherwise. Provider APIs never send such pages, but proxies and web filters do.
+func blockPageFailure(status int, header http.Header) *provider.Failure {
+	denied := status == http.StatusUnauthorized || status == http.StatusForbidden || status == http.StatusProxyAuthRequired
+	if !denied || !strings.HasPrefix(strings.ToLower(header.Get("Content-Type")), "text/html") {
+		return nil
+	}
+	f := provider.NewFailure(bulkhead.CodeUpstreamUnreachable)
+	f.Message = fmt.Sprintf("A proxy or web filter blocks the provider: the response was a web page with status %d.", status)
+	f.Retryable, f.NotCharged = true, true
+	return f
+}
+
+// writeUnary sends a whole unary response to the client. An empty contentType means JSON.
+func (d *dispatcher) writeUnary(t *target, contentType string, body []byte, settlement *accounting.Settlement) {
+	out := &d.req.out
+	out.header["Content-Length"] = []string{strconv.Itoa(len(body))}
+	if !settlement.Unpriced {
+		out.header["X-Bulkhead-Cost"] = []string{settlement.Cost.String()}
+	}
+	d.writeUnaryHeader(t, contentType)
+	_, _ = out.Write(body) // an error means that the client has disconnected
+}
+
+// writeUnaryHeader sends the headers of a successful unary response. An empty contentType means JSON.
+func (d *dispatcher) writeUnaryHeader(t *target, contentType string) {
+	d.req.setRouteHeaders(t, d.attempts)
+	d.req.setRateLimitHeaders()
+	out := &d.req.out
+	out.header["Content-Type"] = []string{cmp.Or(contentType, contentTypeJSON)}
+	out.WriteHeader(http.StatusOK, out.header)
+}
