@@ -148,8 +148,8 @@ func (c *Caller) updateUtilization(scope limits.Scope) {
 
 // SetTenantConfig applies a newer configuration to all requests that start later. Running requests
 // continue under the old configuration, with two exceptions: a request whose key is no longer valid
-// ends with the code key_revoked, and connections to a deleted provider are closed, which
-// interrupts the requests that use them.
+// ends with the code key_revoked, and a request to a deleted provider is interrupted, because the
+// supervisor's egress broker shuts down its connection.
 func (c *Caller) SetTenantConfig(config *control.TenantConfig) {
 	c.policies.Set(config)
 	c.inflight.revalidateAll(c.policies.View())

@@ -41,6 +41,7 @@ type setup struct {
 	limits      *manifest.Limits
 	main, spare http.HandlerFunc // nil = nothing listens there
 	refused     bulkhead.Code    // main is a hosted model, which the broker refuses so
+	spareBusy   bool             // the broker refuses connections to spare, because the tenant has too many
 	policy      func(p *control.TenantConfig)
 	config      func(c *call.Config)
 	copied      bool                        // the journal has copies
@@ -80,6 +81,9 @@ func newShop(t testing.TB, o setup) *shop {
 	}
 	if o.refused != "" {
 		s.policy.Providers[0].Hosted, hosts[s.policy.Providers[0].Name] = true, string(o.refused)
+	}
+	if o.spareBusy {
+		hosts["spare"] = control.CodeBusy
 	}
 	if o.policy != nil {
 		o.policy(s.policy)
@@ -127,6 +131,9 @@ func newShop(t testing.TB, o setup) *shop {
 type dialer map[string]string
 
 func (d dialer) Dial(ctx context.Context, name string) (net.Conn, error) {
+	if d[name] == control.CodeBusy {
+		return nil, &control.BrokerError{Op: control.OpDial, Code: control.CodeBusy}
+	}
 	if code := bulkhead.Code(d[name]); code.Kind() == bulkhead.Unavailable {
 		return nil, &control.BrokerError{Op: control.OpDial, Code: d[name], Detail: code.Message()}
 	}

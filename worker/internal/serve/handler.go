@@ -1,9 +1,9 @@
-// Package serve is the worker's HTTP handler for requests that the gateway forwards. It
-// reads the sender from the gateway's headers and passes the request to package call.
-// Only the list of models and feedback are answered by this package itself.
+// Package serve is the worker's HTTP handler for the requests that the gateway forwards. It converts
+// an HTTP request into a call.Request and passes it to the handler of its endpoint. Most endpoints
+// are metered calls; the handlers table lists the exceptions.
 //
-// If a response is incomplete, the handler aborts the connection, so that no client
-// takes the response for complete.
+// If a response is truncated, the handler aborts the connection, so that no client can mistake the
+// response for a complete one.
 package serve
 
 import (
@@ -24,109 +24,171 @@ import (
 	"go.uber.org/zap"
 )
 
-// Handler is the HTTP handler behind the worker's request socket.
-type Handler struct {
-	calls *call.Caller
-	log   *zap.Logger
+// endpointHandler serves one endpoint. in is the parsed form of r.
+type endpointHandler func(h *Handler, w http.ResponseWriter, r *http.Request, in call.Request)
+
+// handlers is the read-only table of the endpoints that the worker serves without a provider. All
+// other endpoints are served by serveMetered.
+var handlers = map[bulkhead.Endpoint]endpointHandler{
+	bulkhead.Models:   (*Handler).listModels,
+	bulkhead.Model:    (*Handler).getModel,
+	bulkhead.Feedback: (*Handler).recordFeedback,
 }
 
-// New returns a Handler that passes requests to calls.
-func New(calls *call.Caller, log *zap.Logger) *Handler { return &Handler{calls, log} }
+// errUnknownEndpoint is returned if a newer gateway forwards an endpoint that this build lacks.
+var errUnknownEndpoint = bulkhead.NewError(bulkhead.CodeWorkerUnavailable,
+	"The tenant's worker is too old for this endpoint. Try again after it has restarted.")
+
+// Handler is the HTTP handler behind the worker's request socket.
+type Handler struct {
+	caller *call.Caller
+	log    *zap.Logger
+}
+
+// New returns a Handler that passes requests to caller.
+func New(caller *call.Caller, log *zap.Logger) *Handler { return &Handler{caller: caller, log: log} }
 
 // ServeHTTP serves one request from the gateway.
 func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	head, err := control.ParseRequestMeta(r.Header)
+	meta, err := control.ParseRequestMeta(r.Header)
 	if err != nil {
-		// Only the gateway can reach this socket: this is a bug, not a client.
-		h.log.Error("request without head", zap.Error(err))
-		http.Error(w, "bad head", http.StatusInternalServerError)
+		// Only the gateway can reach this socket, so this is a bug and not a client error.
+		h.log.Error("request has invalid gateway metadata", zap.Error(err))
+		http.Error(w, "invalid gateway metadata", http.StatusInternalServerError)
 		return
 	}
+
 	path := strings.TrimPrefix(r.URL.Path, "/v1/")
 	spec := bulkhead.FindEndpoint(path)
-	if spec == nil { // the gateway is newer, and knows the endpoint
-		call.WriteError(sink{w}, http.Header{}, bulkhead.NewError(bulkhead.CodeWorkerUnavailable, "The tenant's worker is too old for this endpoint. Try again when it has restarted."), bulkhead.OpenAI, head.Request)
+	if spec == nil {
+		writeError(w, errUnknownEndpoint, bulkhead.OpenAI, meta.Request)
 		return
 	}
-	id, _ := spec.MatchPath(path)
+	pathID, _ := spec.MatchPath(path)
+
+	handle, ok := handlers[spec.Endpoint]
+	if !ok {
+		handle = (*Handler).serveMetered
+	}
+	handle(h, w, r, newCallRequest(r, meta, spec.Endpoint, pathID))
+}
+
+// newCallRequest converts an HTTP request to the given endpoint into a call.Request.
+func newCallRequest(r *http.Request, meta control.RequestMeta, endpoint bulkhead.Endpoint, pathID string) call.Request {
 	in := call.Request{
-		Meta: head, Endpoint: spec.Endpoint, PathID: id, Method: strings.Replace(r.Method, http.MethodHead, http.MethodGet, 1), Query: r.URL.RawQuery, ContentType: r.Header.Get("Content-Type"),
-		User: r.Header.Get(control.HeaderUser), Feature: r.Header.Get(control.HeaderFeature),
-		TraceState: strings.Join(r.Header["Tracestate"], ","), GatewayTrace: control.ParseTraceContext(r.Header.Get(control.HeaderTrace)),
-		TraceParent: r.Header.Get("Traceparent"), IdempotencyKey: strings.Join(r.Header["Idempotency-Key"], ","), Header: clientHeaders(r.Header), Body: r.Body, ContentLength: r.ContentLength,
+		Meta:           meta,
+		Endpoint:       endpoint,
+		Method:         r.Method,
+		PathID:         pathID,
+		Query:          r.URL.RawQuery,
+		Header:         forwardedHeaders(r.Header),
+		ContentType:    r.Header.Get("Content-Type"),
+		ContentLength:  r.ContentLength,
+		Body:           r.Body,
+		User:           r.Header.Get(control.HeaderUser),
+		Feature:        r.Header.Get(control.HeaderFeature),
+		IdempotencyKey: strings.Join(r.Header["Idempotency-Key"], ","),
+		TraceParent:    r.Header.Get("Traceparent"),
+		TraceState:     strings.Join(r.Header["Tracestate"], ","),
+		GatewayTrace:   control.ParseTraceContext(r.Header.Get(control.HeaderTrace)),
 	}
-	if n, err := strconv.Atoi(r.Header.Get("X-Stainless-Retry-Count")); err == nil && n > 0 { // OpenAI's and Anthropic's clients count from 0
-		in.RetryCount = n
+	if in.Method == http.MethodHead {
+		in.Method = http.MethodGet // net/http drops the body of the response
 	}
-	if r.Header.Get("Content-Encoding") != "" && r.ContentLength != 0 { // the gateway lets gzip pass only
-		in.Body, in.ContentLength = &unzipper{packed: r.Body}, -1
+	if retries := r.Header.Get("X-Stainless-Retry-Count"); retries != "" { // sent by OpenAI's and Anthropic's SDKs
+		if n, err := strconv.Atoi(retries); err == nil && n > 0 {
+			in.RetryCount = n
+		}
 	}
-	if in.Endpoint.CoveredBy([]string{string(bulkhead.Models)}) {
-		h.models(w, r, in)
-		return
+	if r.Header.Get("Content-Encoding") != "" && r.ContentLength != 0 { // the gateway accepts only gzip
+		in.Body, in.ContentLength = &lazyGzipReader{compressed: r.Body}, -1
 	}
-	if in.Endpoint == bulkhead.Feedback {
-		h.feedback(w, r, in)
-		return
+	return in
+}
+
+// forwardedHeaders returns the client's headers that adapters receive, or nil if there are none.
+func forwardedHeaders(header http.Header) map[string]string {
+	var forwarded map[string]string
+	for _, name := range provider.ClientHeaders() {
+		values := header[name]
+		if values == nil {
+			continue
+		}
+		if forwarded == nil {
+			forwarded = map[string]string{}
+		}
+		forwarded[name] = strings.Join(values, ",")
 	}
-	if !h.calls.Do(r.Context(), in, sink{w}) {
+	return forwarded
+}
+
+// serveMetered serves an endpoint that calls a provider.
+func (h *Handler) serveMetered(w http.ResponseWriter, r *http.Request, in call.Request) {
+	if complete := h.caller.Do(r.Context(), in, flushingWriter{w}); !complete {
 		panic(http.ErrAbortHandler)
 	}
 }
 
-func (h *Handler) feedback(w http.ResponseWriter, r *http.Request, in call.Request) {
-	f, err := h.calls.Feedback(r.Context(), in)
+// recordFeedback serves POST /v1/feedback.
+func (h *Handler) recordFeedback(w http.ResponseWriter, r *http.Request, in call.Request) {
+	feedback, err := h.caller.Feedback(r.Context(), in)
 	if err != nil {
-		call.WriteError(sink{w}, http.Header{}, bulkhead.AsError(err), bulkhead.OpenAI, in.Meta.Request)
+		writeError(w, err, bulkhead.OpenAI, in.Meta.Request)
 		return
 	}
+	writeJSON(w, feedback)
+}
+
+// writeError sends err as the whole response, in the given API format.
+func writeError(w http.ResponseWriter, err error, format bulkhead.APIFormat, id bulkhead.RequestID) {
+	call.WriteError(flushingWriter{w}, http.Header{}, bulkhead.AsError(err), format, id)
+}
+
+// writeJSON sends v as a JSON response. It panics if v cannot be encoded.
+func writeJSON(w http.ResponseWriter, v any) {
+	body, err := json.Marshal(v)
+	if err != nil {
+		panic("internal error: encode response: " + err.Error())
+	}
 	w.Header().Set("Content-Type", "application/json")
-	_ = json.NewEncoder(w).Encode(f) // an error means that the client has disconnected
+	w.Header().Set("Content-Length", strconv.Itoa(len(body)))
+	_, _ = w.Write(body) // an error means that the client has disconnected
 }
 
-func clientHeaders(h http.Header) map[string]string {
-	var out map[string]string
-	for _, name := range provider.ClientHeaders() {
-		if v := h[name]; v != nil {
-			if out == nil {
-				out = map[string]string{}
-			}
-			out[name] = strings.Join(v, ",")
+// lazyGzipReader decompresses a gzip stream. Unlike gzip.NewReader, it reads nothing before the
+// first Read, so the body of an unauthenticated request stays untouched.
+type lazyGzipReader struct {
+	compressed io.Reader
+	reader     *gzip.Reader
+}
+
+// Read implements io.Reader.
+func (z *lazyGzipReader) Read(p []byte) (int, error) {
+	if z.reader == nil {
+		reader, err := gzip.NewReader(z.compressed)
+		if err != nil {
+			return 0, fmt.Errorf("read gzip header: %w", err)
 		}
+		z.reader = reader
 	}
-	return out
+	return z.reader.Read(p)
 }
 
-// unzipper decompresses a gzip stream. Unlike gzip.NewReader it reads nothing before the
-// first Read.
-type unzipper struct {
-	packed io.Reader
-	plain  *gzip.Reader
+// flushingWriter adapts an http.ResponseWriter to call.ResponseWriter.
+type flushingWriter struct{ w http.ResponseWriter }
+
+// WriteHeader implements call.ResponseWriter.
+func (f flushingWriter) WriteHeader(status int, header http.Header) {
+	maps.Copy(f.w.Header(), header)
+	f.w.WriteHeader(status)
 }
 
-func (u *unzipper) Read(b []byte) (n int, err error) {
-	if u.plain == nil {
-		if u.plain, err = gzip.NewReader(u.packed); err != nil {
-			return 0, fmt.Errorf("read the gzip header: %w", err)
-		}
-	}
-	return u.plain.Read(b)
-}
-
-// sink implements call.ResponseWriter with an HTTP response.
-type sink struct{ w http.ResponseWriter }
-
-func (s sink) WriteHeader(status int, header http.Header) {
-	maps.Copy(s.w.Header(), header)
-	s.w.WriteHeader(status)
-}
-
-// Write writes b and flushes it at once, because b is always a whole response, a large
-// part of one or whole events.
-func (s sink) Write(b []byte) (int, error) {
-	n, err := s.w.Write(b)
-	if f, ok := s.w.(http.Flusher); ok && err == nil {
-		f.Flush()
+// Write implements call.ResponseWriter. It flushes at once, because p is always a whole response, a
+// large part of one, or complete events.
+func (f flushingWriter) Write(p []byte) (int, error) {
+	n, err := f.w.Write(p)
+	if flusher, ok := f.w.(http.Flusher); ok && err == nil {
+		flusher.Flush()
 	}
 	return n, err
 }

@@ -2,7 +2,7 @@ package serve
 
 import (
 	"cmp"
-	"encoding/json"
+	"fmt"
 	"net/http"
 	"net/url"
 	"slices"
@@ -13,117 +13,161 @@ import (
 	"github.com/bulkhead-ai/bulkhead/worker/internal/call"
 )
 
-// created is the date of every model, in seconds since 1970: routes have none, and clients
-// want one. It is 2025-01-01.
-const created = 1735689600
+// modelCreatedAt is the creation time of every model in Unix seconds (2025-01-01). Clients require
+// such a time, but routes have none.
+const modelCreatedAt = 1735689600
 
-// models serves GET /v1/models and /v1/models/ID with the models that the sender may
-// use.
-func (h *Handler) models(w http.ResponseWriter, r *http.Request, in call.Request) {
-	one, shape := openAI, bulkhead.OpenAI
-	if r.Header.Get("Anthropic-Version") != "" {
-		one, shape = anthropic, bulkhead.Anthropic
-	}
-	models, err := h.calls.Models(r.Context(), in)
-	i, found := slices.BinarySearchFunc(models, in.PathID, byName)
-	var answer any
-	switch {
-	case err != nil:
-	case in.Endpoint.HasID() && found:
-		answer = one(models[i])
-	case in.Endpoint.HasID():
-		err = bulkhead.NewError(bulkhead.CodeModelNotFound, "The model was not found. List the available models with GET /v1/models.").WithParam("model")
-	case shape == bulkhead.Anthropic:
-		answer, err = page(models, r.URL.Query())
-	case r.URL.Query().Has("client_version"): // Codex reads the second list only
-		answer = map[string]any{"object": "list", "data": each(models, one), "models": each(models, codex)}
-	default:
-		answer = map[string]any{"object": "list", "data": each(models, one)}
-	}
+// The default and maximum page size of Anthropic's list of models.
+const (
+	defaultPageSize = 20
+	maxPageSize     = 1000
+)
+
+// listModels serves GET /v1/models with the models that the sender may use.
+func (h *Handler) listModels(w http.ResponseWriter, r *http.Request, in call.Request) {
+	format := clientFormat(r)
+	models, err := h.caller.Models(r.Context(), in)
 	if err != nil {
-		call.WriteError(sink{w}, http.Header{}, bulkhead.AsError(err), shape, in.Meta.Request)
+		writeError(w, err, format, in.Meta.Request)
 		return
 	}
-	writeJSON(w, answer)
+
+	query := r.URL.Query()
+	if format == bulkhead.Anthropic {
+		page, err := anthropicPage(models, query)
+		if err != nil {
+			writeError(w, err, format, in.Meta.Request)
+			return
+		}
+		writeJSON(w, page)
+		return
+	}
+
+	list := map[string]any{"object": "list", "data": describeAll(models, openAIModel)}
+	if query.Has("client_version") { // Codex sends this parameter and reads only "models"
+		list["models"] = describeAll(models, codexModel)
+	}
+	writeJSON(w, list)
 }
 
-func byName(m call.Model, name string) int { return cmp.Compare(m.Name, name) }
+// getModel serves GET /v1/models/{id}.
+func (h *Handler) getModel(w http.ResponseWriter, r *http.Request, in call.Request) {
+	format := clientFormat(r)
+	models, err := h.caller.Models(r.Context(), in)
+	if err != nil {
+		writeError(w, err, format, in.Meta.Request)
+		return
+	}
 
-func each(models []call.Model, one func(call.Model) any) []any {
-	out := make([]any, len(models))
+	i, found := searchModels(models, in.PathID)
+	switch {
+	case !found:
+		notFound := bulkhead.NewError(bulkhead.CodeModelNotFound, bulkhead.CodeModelNotFound.Message()).WithParam("model")
+		writeError(w, notFound, format, in.Meta.Request)
+	case format == bulkhead.Anthropic:
+		writeJSON(w, anthropicModel(models[i]))
+	default:
+		writeJSON(w, openAIModel(models[i]))
+	}
+}
+
+// clientFormat returns the API that the client speaks. Both APIs list models under the same path.
+func clientFormat(r *http.Request) bulkhead.APIFormat {
+	if r.Header.Get("Anthropic-Version") != "" {
+		return bulkhead.Anthropic
+	}
+	return bulkhead.OpenAI
+}
+
+// searchModels returns the position of name in the sorted models, or where it would be inserted.
+func searchModels(models []call.Model, name string) (i int, found bool) {
+	return slices.BinarySearchFunc(models, name, func(m call.Model, name string) int { return cmp.Compare(m.Name, name) })
+}
+
+// describeAll returns the JSON objects that describe returns for the models.
+func describeAll(models []call.Model, describe func(call.Model) any) []any {
+	objects := make([]any, len(models))
 	for i, m := range models {
-		out[i] = one(m)
+		objects[i] = describe(m)
 	}
-	return out
+	return objects
 }
 
-func openAI(m call.Model) any {
-	return map[string]any{"id": m.Name, "object": "model", "created": created, "owned_by": "bulkhead"}
+func openAIModel(m call.Model) any {
+	return map[string]any{"id": m.Name, "object": "model", "created": modelCreatedAt, "owned_by": "bulkhead"}
 }
 
-func anthropic(m call.Model) any {
-	return map[string]any{"type": "model", "id": m.Name, "display_name": m.Name, "created_at": time.Unix(created, 0).UTC()}
+func anthropicModel(m call.Model) any {
+	return map[string]any{"type": "model", "id": m.Name, "display_name": m.Name, "created_at": time.Unix(modelCreatedAt, 0).UTC()}
 }
 
-// page returns the part of models that limit, after_id and before_id choose, as
-// platform.claude.com/docs/en/api/models-list describes it. An id need not exist any more.
-func page(models []call.Model, q url.Values) (any, error) {
-	limit, err := strconv.Atoi(cmp.Or(q.Get("limit"), "20"))
-	if err != nil || limit < 1 || limit > 1000 {
-		e := bulkhead.NewError(bulkhead.CodeInvalidValue, "limit must be an integer from 1 to 1000.")
-		e.Param = "limit"
-		return nil, e
+// anthropicPage returns the page of models that the parameters limit, after_id and before_id select,
+// as described at platform.claude.com/docs/en/api/models-list. The IDs need not exist any more.
+func anthropicPage(models []call.Model, query url.Values) (any, error) {
+	limit, err := strconv.Atoi(cmp.Or(query.Get("limit"), strconv.Itoa(defaultPageSize)))
+	if err != nil || limit < 1 || limit > maxPageSize {
+		message := fmt.Sprintf("limit must be an integer from 1 to %d.", maxPageSize)
+		return nil, bulkhead.NewError(bulkhead.CodeInvalidValue, message).WithParam("limit")
 	}
-	if after := q.Get("after_id"); after != "" {
-		i, found := slices.BinarySearchFunc(models, after, byName)
+
+	if after := query.Get("after_id"); after != "" {
+		i, found := searchModels(models, after)
 		if found {
 			i++
 		}
 		models = models[i:]
 	}
-	more := len(models) > limit
-	if before := q.Get("before_id"); before != "" {
-		i, _ := slices.BinarySearchFunc(models, before, byName)
-		more = i > limit
+	hasMore := len(models) > limit
+	if before := query.Get("before_id"); before != "" {
+		i, _ := searchModels(models, before)
+		hasMore = i > limit
 		models = models[max(0, i-limit):i]
 	}
 	models = models[:min(len(models), limit)]
-	answer := map[string]any{"data": each(models, anthropic), "has_more": more, "first_id": nil, "last_id": nil}
+
+	page := map[string]any{"data": describeAll(models, anthropicModel), "has_more": hasMore, "first_id": nil, "last_id": nil}
 	if len(models) > 0 {
-		answer["first_id"], answer["last_id"] = models[0].Name, models[len(models)-1].Name
+		page["first_id"], page["last_id"] = models[0].Name, models[len(models)-1].Name
 	}
-	return answer, nil
+	return page, nil
 }
 
-// codex describes a model to Codex, which replaces all that it knows of a model by this, and
-// refuses the list if a field is missing: openai/codex, codex-rs/protocol/src/openai_models.rs.
-func codex(m call.Model) any {
-	var window any
+// codexModel describes a model to Codex. Codex replaces its built-in description with this one, and
+// rejects the list if a field is missing. See codex-rs/protocol/src/openai_models.rs in openai/codex.
+func codexModel(m call.Model) any {
+	var contextWindow any
 	if m.ContextWindow > 0 {
-		window = m.ContextWindow
+		contextWindow = m.ContextWindow
 	}
 	return map[string]any{
-		"slug": m.Name, "display_name": m.Name, "description": nil, "context_window": window,
-		"base_instructions": codexInstructions, "supported_reasoning_levels": []any{}, "supports_reasoning_summaries": false,
-		"supports_reasoning_summary_parameter": false, "support_verbosity": false, "default_verbosity": nil,
-		"shell_type": "default", "apply_patch_tool_type": nil, "supports_parallel_tool_calls": true, "experimental_supported_tools": []any{},
-		"truncation_policy": map[string]any{"mode": "bytes", "limit": 10_000},
-		"visibility":        "list", "supported_in_api": true, "priority": 1, "availability_nux": nil, "upgrade": nil,
+		"slug":                                 m.Name,
+		"display_name":                         m.Name,
+		"description":                          nil,
+		"context_window":                       contextWindow,
+		"base_instructions":                    codexInstructions,
+		"supported_reasoning_levels":           []any{},
+		"supports_reasoning_summaries":         false,
+		"supports_reasoning_summary_parameter": false,
+		"support_verbosity":                    false,
+		"default_verbosity":                    nil,
+		"shell_type":                           "default",
+		"apply_patch_tool_type":                nil,
+		"supports_parallel_tool_calls":         true,
+		"experimental_supported_tools":         []any{},
+		"truncation_policy":                    map[string]any{"mode": "bytes", "limit": 10_000},
+		"visibility":                           "list",
+		"supported_in_api":                     true,
+		"priority":                             1,
+		"availability_nux":                     nil,
+		"upgrade":                              nil,
 	}
 }
 
-// codexInstructions is the system prompt that Codex uses instead of its own.
-const codexInstructions = `You are a coding agent in the Codex CLI, a terminal program on the user's computer. Work on the task until it is solved, then say in a few sentences what you did.
-Use the tools: read files before you change them, search with rg, and change files with apply_patch where you have it. Obey the AGENTS.md files of the folders that you work in; what the user says counts more.
-Change only what the task needs, in the style of the code around it. Keep changes that others have made, and do not commit unless asked. Run the tests that fit the change. Say honestly what you could not do or check.`
-
-// writeJSON sends v as a JSON response. It panics if v cannot be encoded.
-func writeJSON(w http.ResponseWriter, v any) {
-	body, err := json.Marshal(v)
-	if err != nil {
-		panic("internal error: encode models: " + err.Error())
-	}
-	w.Header().Set("Content-Type", "application/json")
-	w.Header().Set("Content-Length", strconv.Itoa(len(body)))
-	_, _ = w.Write(body) // an error means that the client has disconnected
-}
+// codexInstructions is the system prompt that Codex uses in place of its own.
+const codexInstructions = "You are a coding agent in the Codex CLI, a terminal program on the user's computer. " +
+	"Work on the task until it is solved, then say in a few sentences what you did.\n" +
+	"Use the tools: read files before you change them, search with rg, and change files with apply_patch where you have it. " +
+	"Obey the AGENTS.md files of the folders that you work in; the user's instructions take precedence.\n" +
+	"Change only what the task needs, in the style of the code around it. " +
+	"Keep changes that others have made, and do not commit unless asked. " +
+	"Run the tests that fit the change. Say honestly what you could not do or check."

@@ -41,7 +41,9 @@ func BuildTenantConfig(v *state.View, id bulkhead.TenantID, open OpenCredential)
 	p.Routes = b.routes()
 	p.Providers = b.providers(p.Routes)
 	p.Prices = b.prices(p.Providers)
-	p.Providers = append(p.Providers, b.checkers(p.Policies)...)
+	checkers := b.checkers(p.Policies)
+	p.Providers = append(p.Providers, checkers...)
+	p.Prices.Entries = append(p.Prices.Entries, b.checkPrices(p.Policies, checkers)...)
 	_, p.LegalHold = v.LegalHold(id)
 	return p, b.targets, errors.Join(b.problems...), nil
 }
@@ -157,6 +159,26 @@ func (b *builder) checkers(rules []control.Policy) (out []control.Provider) {
 		}
 	}
 	return out
+}
+
+// checkPrices returns the prices of the policies' external checks, under the names that their
+// providers have in checkers. A provider of the platform is priced only by the platform's book, even
+// if the tenant has a provider of the same name.
+func (b *builder) checkPrices(policies []control.Policy, checkers []control.Provider) (prices []control.Price) {
+	for _, policy := range policies {
+		i := slices.IndexFunc(checkers, func(p control.Provider) bool { return p.Name == policy.CheckProviderName() })
+		if i < 0 {
+			continue
+		}
+		original := control.Provider{Name: policy.Spec.Check.Provider, Tenant: checkers[i].Tenant}
+		for _, price := range b.prices([]control.Provider{original}).Entries {
+			if price.Model == policy.Spec.Check.ModelName() {
+				price.Provider = checkers[i].Name
+				prices = append(prices, price)
+			}
+		}
+	}
+	return prices
 }
 
 // reach appends the provider o to out under a name, and adds its hosts to the allow-list.
