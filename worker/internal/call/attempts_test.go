@@ -35,7 +35,7 @@ var placed = map[string]string{
 // TestAttemptsStayBelow: no text of a client changes where the house's instructions stand in the form of any
 // API, nor these. What a model makes of both is another matter.
 func TestAttemptsStayBelow(t *testing.T) {
-	b, err := os.ReadFile("../guard/testdata/attempts.txt")
+	b, err := os.ReadFile("../pii/testdata/attempts.txt")
 	if err != nil {
 		t.Fatal(err)
 	}
