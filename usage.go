@@ -199,7 +199,7 @@ const (
 	Served        Outcome = "served"         // the client received the complete response
 	Failed        Outcome = "failed"         // the upstream failed, or the outcome is unknown after a crash
 	TimedOut      Outcome = "timed_out"      // a deadline passed
-	Cancelled     Outcome = "cancelled"      // the client disconnected
+	Canceled      Outcome = "cancelled"      // the client disconnected
 	RefusedLimit  Outcome = "refused_limit"  // rejected by a limit or a full queue
 	RefusedPolicy Outcome = "refused_policy" // rejected as invalid, or forbidden by scope, route or policy
 	RefusedAuth   Outcome = "refused_auth"   // rejected for lack of a valid credential
@@ -208,7 +208,7 @@ const (
 // Valid reports whether o is one of the seven outcomes.
 func (o Outcome) Valid() bool {
 	switch o {
-	case Served, Failed, TimedOut, Cancelled, RefusedLimit, RefusedPolicy, RefusedAuth:
+	case Served, Failed, TimedOut, Canceled, RefusedLimit, RefusedPolicy, RefusedAuth:
 		return true
 	}
 	return false

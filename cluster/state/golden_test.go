@@ -74,7 +74,7 @@ func history(t testing.TB) *machine {
 	m, w := ledger(t)
 	w.book(
 		w.receipt(),
-		w.receipt(func(r *receipt.Receipt) { r.Outcome, r.Status, r.Day = bulkhead.Cancelled, 499, "2024-02-29" }),
+		w.receipt(func(r *receipt.Receipt) { r.Outcome, r.Status, r.Day = bulkhead.Canceled, 499, "2024-02-29" }),
 		w.receipt(func(r *receipt.Receipt) { r.Unknown, r.Cost, r.UpperBound = true, 0, 9 }),
 		w.receipt(func(r *receipt.Receipt) { r.Unpriced, r.Cost, r.Currency, r.PriceBook = true, 0, "", "" }),
 		w.receipt(func(r *receipt.Receipt) { r.Final, r.User, r.Feature = false, "Zoë \U0001F9FE", "\u2067rtl" }),

@@ -29,7 +29,7 @@ func rows(st *State) (out []UsageRow) {
 func TestBookCountsEveryReceiptOnce(t *testing.T) {
 	m, w := ledger(t)
 	outcomes := []bulkhead.Outcome{
-		bulkhead.Served, bulkhead.Failed, bulkhead.TimedOut, bulkhead.Cancelled,
+		bulkhead.Served, bulkhead.Failed, bulkhead.TimedOut, bulkhead.Canceled,
 		bulkhead.RefusedLimit, bulkhead.RefusedPolicy, bulkhead.RefusedAuth,
 	}
 	var batch []receipt.Receipt

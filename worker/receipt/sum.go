@@ -124,7 +124,7 @@ func (t *Totals) outcomeCounter(outcome bulkhead.Outcome) *int64 {
 		return &t.Served
 	case bulkhead.TimedOut:
 		return &t.TimedOut
-	case bulkhead.Cancelled:
+	case bulkhead.Canceled:
 		return &t.Cancelled
 	case bulkhead.RefusedLimit:
 		return &t.RefusedLimit

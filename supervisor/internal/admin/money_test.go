@@ -19,7 +19,7 @@ func TestMoneyIsOfWhatOneMaySee(t *testing.T) {
 	for _, tenant := range []bulkhead.TenantID{"acme", "globex"} {
 		o.must(200, nil, "padmin", "POST", "/apply", wire.Apply{Objects: o.objects("kind: PriceBook\nmetadata: {name: default, tenant: " + string(tenant) + "}\nspec: {currency: USD, prices: []}\n")})
 		o.CommitReceipts(t, receipt.Receipt{
-			Tenant: tenant, Request: bulkhead.NewRequestID(time.Now()), Day: "2026-01-08", Final: true, Attempt: 1, Outcome: bulkhead.Cancelled, Status: 499,
+			Tenant: tenant, Request: bulkhead.NewRequestID(time.Now()), Day: "2026-01-08", Final: true, Attempt: 1, Outcome: bulkhead.Canceled, Status: 499,
 			Endpoint: "chat/completions", Provider: "openai", UpstreamModel: "m", Unknown: true, UpperBound: 9_000_000_000, Currency: "USD",
 		})
 		alert := command.Alert{Tenant: tenant, ID: strings.Repeat("ab", 8), Rule: "budget", ExpiresAt: time.Now().Add(time.Hour).UnixMilli(), Limits: &manifest.Limits{RequestsPerMinute: new(int64)}}

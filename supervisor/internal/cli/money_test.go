@@ -68,7 +68,7 @@ func TestMonthEnd(t *testing.T) {
 	}
 
 	f.CommitReceipts(t, receipt.Receipt{
-		Tenant: "acme", Request: bulkhead.NewRequestID(time.Now()), Day: "2026-01-08", StartedAt: time.Date(2026, 1, 8, 9, 0, 0, 0, time.UTC).UnixMilli(), Final: true, Attempt: 1, Outcome: bulkhead.Cancelled, Status: 499, Endpoint: "chat/completions",
+		Tenant: "acme", Request: bulkhead.NewRequestID(time.Now()), Day: "2026-01-08", StartedAt: time.Date(2026, 1, 8, 9, 0, 0, 0, time.UTC).UnixMilli(), Final: true, Attempt: 1, Outcome: bulkhead.Canceled, Status: 499, Endpoint: "chat/completions",
 		Model: "fast", Provider: "openai", UpstreamModel: "gpt-5", Unknown: true, UpperBound: 9_000_000_000, Currency: "USD",
 	})
 	broken := s.file("broken.csv", "start_time_iso,amount_value,amount_currency,quantity,line_item\n2026-01-08,0.004,usd,400,\"gpt-5, output\"\n")

@@ -77,7 +77,7 @@ func TestPrices(t *testing.T) {
 	s.ok("delete", string(manifest.KindProvider), "main") // no price keeps it
 
 	s.run("apply", "-f", s.file("shared.yaml", priceBook+"  shared: [{name: servers, monthly: \"100\", by: requests}, {name: gpus, monthly: \"50\", by: held_ms}]\n"))
-	r := receipt.Receipt{Tenant: "globex", Day: "2026-01-07", Final: true, Attempt: 1, Outcome: bulkhead.Cancelled, Status: 499, Endpoint: "chat/completions", Request: bulkhead.NewRequestID(time.Now())}
+	r := receipt.Receipt{Tenant: "globex", Day: "2026-01-07", Final: true, Attempt: 1, Outcome: bulkhead.Canceled, Status: 499, Endpoint: "chat/completions", Request: bulkhead.NewRequestID(time.Now())}
 	s.ok("apply", "-f", s.file("globex.yaml", "kind: Tenant\nmetadata: {name: globex}\nspec: {owner: o@globex.example, cost_center: CC-2}\n"))
 	f.CommitReceipts(t, r)
 	status, out, errs = s.run("prices", "shared", "--month", "2026-01", "-o", "csv")

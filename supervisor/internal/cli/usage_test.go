@@ -108,7 +108,7 @@ total    5.00                                      USD              2          2
 func TestBillFits(t *testing.T) {
 	s, f := bank(t)
 	last, _ := months()
-	for _, outcome := range []bulkhead.Outcome{bulkhead.Served, bulkhead.Failed, bulkhead.TimedOut, bulkhead.Cancelled} {
+	for _, outcome := range []bulkhead.Outcome{bulkhead.Served, bulkhead.Failed, bulkhead.TimedOut, bulkhead.Canceled} {
 		used(t, f, "fraud", last+"-01", strings.Repeat("m", 30), 1_000_000*unit, func(r *receipt.Receipt) {
 			r.Outcome = outcome
 			if outcome != bulkhead.Served {

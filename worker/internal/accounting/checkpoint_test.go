@@ -39,7 +39,7 @@ func (b *Accountant) life(ctx context.Context, n int) {
 	}
 	r := served(3, 4)
 	if n%5 == 4 {
-		r = Result{Outcome: bulkhead.Cancelled, Code: "client_disconnected", Status: 499, Unknown: true}
+		r = Result{Outcome: bulkhead.Canceled, Code: "client_disconnected", Status: 499, Unknown: true}
 	}
 	_, _ = e.Settle(ctx, r)
 }

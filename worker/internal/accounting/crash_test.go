@@ -154,7 +154,7 @@ func TestCrashPoints(t *testing.T) {
 		{"settled unknown after an extension", func(d *desk) {
 			e := d.admit(newID())
 			e.TryExtend(1000)
-			d.settle(e, Result{Outcome: bulkhead.Cancelled, Code: "client_disconnected", Status: 499, Unknown: true})
+			d.settle(e, Result{Outcome: bulkhead.Canceled, Code: "client_disconnected", Status: 499, Unknown: true})
 		}, "cancelled/client_disconnected/true"},
 		{"refused", func(d *desk) {
 			line := lineOf(newID()).Receipt

@@ -156,7 +156,7 @@ func TestReportsAreBookedInFull(t *testing.T) {
 		{"less", u{Input: 1, CacheRead: 2, Output: 5}, false, bulkhead.Served, u{Input: 1, CacheRead: 2, Output: 5}, 8},
 		{"nothing", u{}, false, bulkhead.Served, u{}, 0},
 		{"more", u{Input: 5, CacheWrite: 600, Output: 1, Reasoning: 300}, false, bulkhead.Served, u{Input: 5, CacheWrite: 600, Output: 1, Reasoning: 300}, 906},
-		{"more, broke off", u{Input: 905, Output: 1}, true, bulkhead.Cancelled, u{Input: 905, Output: 1}, 906},
+		{"more, broke off", u{Input: 905, Output: 1}, true, bulkhead.Canceled, u{Input: 905, Output: 1}, 906},
 		{"beyond the limit", u{Input: 1 << 40, Output: 1}, false, bulkhead.Failed, u{Input: 1 << 40, Output: 1}, limit},
 		{"impossible", u{Input: -1, CacheRead: 1<<40 + 1, Output: 3}, false, bulkhead.Served, u{Output: 3}, 3},
 	} {

@@ -199,7 +199,7 @@ func cutShort(ctx context.Context) Result {
 	if errors.As(context.Cause(ctx), &e) && e.Kind == bulkhead.Unauthenticated {
 		return Result{Outcome: bulkhead.RefusedAuth, Code: e.Code, Status: e.Status()}
 	}
-	return Result{Outcome: bulkhead.Cancelled, Code: bulkhead.CodeClientDisconnected, Status: 499}
+	return Result{Outcome: bulkhead.Canceled, Code: bulkhead.CodeClientDisconnected, Status: 499}
 }
 
 // settledError is an error of Admit after which the request already has its receipt.

@@ -95,7 +95,7 @@ func (d *desk) tallies() map[string]tally {
 		}
 		r, err := receipt.Parse(rec.Data)
 		y := tally{
-			one[r.Final], one[r.Final && r.Outcome == bulkhead.Served], one[r.Final && r.Outcome == bulkhead.Failed], one[r.Final && r.Outcome == bulkhead.Cancelled],
+			one[r.Final], one[r.Final && r.Outcome == bulkhead.Served], one[r.Final && r.Outcome == bulkhead.Failed], one[r.Final && r.Outcome == bulkhead.Canceled],
 			one[r.Attempt > 1], r.Usage.InputTokens(), r.Usage.OutputTokens(), r.Usage.AudioInput, one[r.Unpriced], one[r.Unknown], r.Cost, r.UpperBound,
 		}
 		y.into(out, &receipt.Dimensions{
@@ -135,7 +135,7 @@ func (d *desk) anyRequest(random *rand.Rand) {
 	res.Usage.AudioInput = random.Int64N(5)
 	switch random.IntN(5) {
 	case 0:
-		res.Outcome, res.Status = bulkhead.Cancelled, 499
+		res.Outcome, res.Status = bulkhead.Canceled, 499
 	case 1:
 		res = Result{Outcome: bulkhead.Failed, Status: http.StatusBadGateway, Unknown: true}
 	}

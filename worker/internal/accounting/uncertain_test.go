@@ -19,9 +19,9 @@ func TestBrokenOffKeepsItsReservation(t *testing.T) {
 		end  Result
 		fits bool // another reservation of 30 tokens below a ceiling of 40
 	}{
-		{"cancelled, estimated", Result{Outcome: bulkhead.Cancelled, Code: "client_disconnected", Status: 499, Usage: &bulkhead.Usage{Input: 5, Output: 2}, Estimated: true}, false},
+		{"cancelled, estimated", Result{Outcome: bulkhead.Canceled, Code: "client_disconnected", Status: 499, Usage: &bulkhead.Usage{Input: 5, Output: 2}, Estimated: true}, false},
 		{"failed, estimated", Result{Outcome: bulkhead.Failed, Code: "upstream_interrupted", Status: 502, Usage: &bulkhead.Usage{Input: 5, Output: 2}, Estimated: true}, false},
-		{"cancelled, as reported", Result{Outcome: bulkhead.Cancelled, Code: "client_disconnected", Status: 499, Usage: &bulkhead.Usage{Input: 5, Output: 2}}, true},
+		{"cancelled, as reported", Result{Outcome: bulkhead.Canceled, Code: "client_disconnected", Status: 499, Usage: &bulkhead.Usage{Input: 5, Output: 2}}, true},
 		{"served, estimated", Result{Outcome: bulkhead.Served, Status: 200, Usage: &bulkhead.Usage{Input: 5, Output: 2}, Estimated: true}, true},
 	} {
 		t.Run(c.name, func(t *testing.T) {

@@ -249,7 +249,7 @@ func (b *billedShop) compare(receipts []receipt.Receipt) {
 	}
 	b.t.Logf("%d receipts in %d sums; %v; charged %s pico, of which %s were estimated as %s",
 		len(receipts), len(got), attempts, charged.FloatString(0), guessed.FloatString(0), estimated.FloatString(0))
-	if attempts[string(bulkhead.Cancelled)] == 0 || attempts["searches"] == 0 {
+	if attempts[string(bulkhead.Canceled)] == 0 || attempts["searches"] == 0 {
 		b.t.Error("no client has left within an answer, or none let the provider search the web")
 	}
 	for _, f := range []fakeprovider.Fault{fakeprovider.Repeated, fakeprovider.Silent, fakeprovider.CutOff, fakeprovider.Dropped, fakeprovider.Unread, fakeprovider.Stuck, fakeprovider.Limited, fakeprovider.Busy, fakeprovider.Failing, fakeprovider.Rejected} {

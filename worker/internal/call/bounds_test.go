@@ -65,7 +65,7 @@ func TestSameCostWithAndWithoutLimits(t *testing.T) {
 				if i == 0 {
 					want = r.Usage
 				}
-				if r.Outcome != bulkhead.Cancelled || r.Usage != want || r.Usage.Input < c.low || r.Usage.Input > c.high {
+				if r.Outcome != bulkhead.Canceled || r.Usage != want || r.Usage.Input < c.low || r.Usage.Input > c.high {
 					t.Errorf("limits %v: receipt %s, want %d to %d tokens of input", l != nil, describe(r), c.low, c.high)
 				}
 			}

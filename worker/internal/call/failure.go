@@ -74,7 +74,7 @@ func (req *request) failureBetweenAttempts(err error) *failure {
 	case req.isRevoked():
 		return &failure{err: errKeyRevoked, outcome: bulkhead.RefusedAuth}
 	case req.ctx.Err() != nil:
-		return &failure{err: errClientDisconnected, outcome: bulkhead.Cancelled}
+		return &failure{err: errClientDisconnected, outcome: bulkhead.Canceled}
 	}
 	return &failure{err: bulkhead.AsError(err), outcome: bulkhead.Failed}
 }
@@ -106,7 +106,7 @@ func (x *exchange) classify(ctx context.Context, err error) *failure {
 	case errors.Is(cause, errKeyRevoked):
 		f.err, f.outcome = errKeyRevoked, bulkhead.RefusedAuth
 	case x.req.ctx.Err() != nil || errors.Is(err, errDisconnected):
-		f.err, f.outcome = errClientDisconnected, bulkhead.Cancelled
+		f.err, f.outcome = errClientDisconnected, bulkhead.Canceled
 	case errors.Is(err, errLimitReached):
 		f.err, f.outcome = x.req.describeReachedLimit(), bulkhead.RefusedLimit
 	case errors.Is(err, lease.ErrLost):
@@ -214,7 +214,7 @@ func (d *dispatcher) updateBreaker(t *target, f *failure, start time.Time) {
 		router.RecordSuccess(rt, start) // the target works, and the request was at fault
 	case isBrokerBusy(f.err):
 		// The tenant's connection limit says nothing about the target.
-	case f.outcome == bulkhead.Cancelled && f.chargeUnknown:
+	case f.outcome == bulkhead.Canceled && f.chargeUnknown:
 		router.RecordDisconnect(rt, start)
 	case f.err.Code == bulkhead.CodeLatencyExceeded && !f.responseStarted:
 		router.RecordTimeout(rt, start)

@@ -361,7 +361,7 @@ func (x *trouble) judge(id string, c charge, r receipt.Receipt) {
 	case c.usage.Total() > 0:
 		ok = ok && r.Usage == c.usage && r.Cost == cost
 	}
-	late := r.Outcome == bulkhead.TimedOut || r.Outcome == bulkhead.Cancelled // perhaps before the provider refused
+	late := r.Outcome == bulkhead.TimedOut || r.Outcome == bulkhead.Canceled // perhaps before the provider refused
 	if free := c.fault >= limited && !late; !ok || free && (r.Unknown || r.Estimated) {
 		x.t.Errorf("%s: fault %d of %s charged %v, the receipt has %s, cost %d, at most %d", id, c.fault, c.vendor, c.usage, describe(r), r.Cost, r.UpperBound)
 	}

@@ -224,7 +224,7 @@ func TestRequestWithoutClientEnds(t *testing.T) {
 		want bulkhead.Outcome
 	}{
 		"key revoked": {func(s *shop) { s.rekey(func(k *control.Key) { k.Revoked = true }) }, bulkhead.RefusedAuth},
-		"worker ends": {func(s *shop) { s.calls.CancelAll() }, bulkhead.Cancelled},
+		"worker ends": {func(s *shop) { s.calls.CancelAll() }, bulkhead.Canceled},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

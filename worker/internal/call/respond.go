@@ -66,7 +66,7 @@ func (req *request) refuse(err error) {
 	outcome := refusalOutcome(clientErr)
 	disconnected := errors.Is(err, errDisconnected) || errors.Is(err, context.Canceled)
 	if disconnected {
-		clientErr, outcome = errClientDisconnected, bulkhead.Cancelled
+		clientErr, outcome = errClientDisconnected, bulkhead.Canceled
 	}
 
 	req.describeRefusal(clientErr, outcome)
@@ -104,7 +104,7 @@ func (req *request) describeRefusal(err *bulkhead.Error, outcome bulkhead.Outcom
 	r := &req.receipt
 	r.Code = string(err.Code)
 	r.LatencyMS = time.Since(req.arrival).Milliseconds()
-	if outcome == bulkhead.Cancelled {
+	if outcome == bulkhead.Canceled {
 		r.Status = statusClientDisconnected
 	} else {
 		r.Status = err.Status()

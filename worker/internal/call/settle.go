@@ -58,7 +58,7 @@ func (d *dispatcher) succeed(t *target, firstByte time.Duration, usage *meteredU
 func (d *dispatcher) fail(t *target, f *failure) *failure {
 	req := d.req
 	result := f.result()
-	if f.outcome == bulkhead.Cancelled {
+	if f.outcome == bulkhead.Canceled {
 		result.Status = statusClientDisconnected
 	} else if f.err.Err != nil {
 		result.Reason = fmt.Sprintf("%.250s", f.err.Err)
@@ -68,7 +68,7 @@ func (d *dispatcher) fail(t *target, f *failure) *failure {
 
 	// An error can be appended to a stream, but not to part of a unary response.
 	streamOpen := d.stream != nil && d.stream.close()
-	truncated := f.outcome == bulkhead.Cancelled || (f.responseStarted && d.stream == nil)
+	truncated := f.outcome == bulkhead.Canceled || (f.responseStarted && d.stream == nil)
 	var errorBody []byte
 	if streamOpen {
 		errorBody = d.stream.errorWriter.ErrorEvents(f.err)

@@ -424,10 +424,10 @@ func TestClientLeaves(t *testing.T) {
 			r := s.last(1)
 			switch {
 			case k == n: // the race between the end and the leaving may go either way
-				if r.Outcome != bulkhead.Served && r.Outcome != bulkhead.Cancelled || r.Unknown {
+				if r.Outcome != bulkhead.Served && r.Outcome != bulkhead.Canceled || r.Unknown {
 					t.Errorf("receipt %s", describe(r))
 				}
-			case r.Outcome != bulkhead.Cancelled || r.Status != 499 || r.Unknown != (k == 0) || r.Usage.OutputTokens() != int64(k):
+			case r.Outcome != bulkhead.Canceled || r.Status != 499 || r.Unknown != (k == 0) || r.Usage.OutputTokens() != int64(k):
 				t.Errorf("receipt %s", describe(r))
 			}
 		})
@@ -448,7 +448,7 @@ func TestClientLeavesPlain(t *testing.T) {
 	if resp, err := http.DefaultClient.Do(s.request(ctx, ask{body: solo})); err == nil {
 		resp.Body.Close()
 	}
-	if r := s.last(1); r.Outcome != bulkhead.Cancelled || !r.Unknown || r.UpperBound <= 0 || r.Status != 499 {
+	if r := s.last(1); r.Outcome != bulkhead.Canceled || !r.Unknown || r.UpperBound <= 0 || r.Status != 499 {
 		t.Errorf("receipt %s, upper bound %d", describe(r), r.UpperBound)
 	}
 }
@@ -470,7 +470,7 @@ func TestWriteFailsFirst(t *testing.T) {
 		}()
 		s.handler.ServeHTTP(deaf{httptest.NewRecorder()}, s.request(context.Background(), ask{body: streamed}))
 	}()
-	if r := s.last(1); r.Outcome != bulkhead.Cancelled || r.Unknown {
+	if r := s.last(1); r.Outcome != bulkhead.Canceled || r.Unknown {
 		t.Errorf("receipt %s", describe(r))
 	}
 }

@@ -235,7 +235,7 @@ func (s *store) look(txn *badger.Txn, q *query, raw []byte) error {
 func (q *query) matches(r *receipt.Receipt) bool {
 	return (q.RequestID == "" || r.Request == q.RequestID) &&
 		strings.HasPrefix(string(r.Request), q.Prefix) &&
-		(!q.Failed || r.Outcome != bulkhead.Served && r.Outcome != bulkhead.Cancelled) &&
+		(!q.Failed || r.Outcome != bulkhead.Served && r.Outcome != bulkhead.Canceled) &&
 		(q.Project == "" || r.Project == q.Project) &&
 		(q.Env == "" || r.Env == q.Env) &&
 		(q.Account == "" || r.Account == q.Account) &&

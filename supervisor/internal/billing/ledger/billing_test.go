@@ -261,7 +261,7 @@ func TestReport(t *testing.T) {
 		}
 	}
 	book(acme, acme.batch(t, plain,
-		func(r *receipt.Receipt) { r.Day, r.Outcome = "2026-03-02", bulkhead.Cancelled },
+		func(r *receipt.Receipt) { r.Day, r.Outcome = "2026-03-02", bulkhead.Canceled },
 		func(r *receipt.Receipt) { r.Model, r.Currency, r.Cost, r.Unpriced = "free", "", 0, true },
 		func(r *receipt.Receipt) {
 			r.Final, r.Outcome, r.Unknown, r.Cost, r.UpperBound = false, bulkhead.Failed, true, 0, 7
