@@ -2,6 +2,7 @@ package anthropic_test
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 
@@ -81,7 +82,7 @@ func TestStreamIsTranslatedToChatChunks(t *testing.T) {
 			t.Fatalf("%s: %+v, %v", c.name, d, err)
 		}
 		var text, arguments, name, finish string
-		for rest := append(d.Data, d.Terminal...); len(rest) > 0; {
+		for rest := slices.Concat(d.Data, d.Terminal); len(rest) > 0; {
 			var one []byte
 			one, rest = sse.CutEvent(rest)
 			e := sse.ParseEvent(one)

@@ -94,13 +94,13 @@ var errorPatterns = [...]errorPattern{
 	{tooLong, `=litellm.ContextWindowExceededError`},
 	// OpenAI, Z.ai
 	{tooLong, `\ncode=(?:context_length_exceeded|model_context_window_exceeded)\n`},
-	{"", `total of (?:at least )?{given} tokens`},                                   // vLLM: vllm/renderers/params.py; SGLang
-	{"", `requested (?:about )?{given} tokens`},                                     // vLLM, OpenRouter
-	{"", `resulted in {given} tokens`},                                              // OpenAI
-	{"", `contains (?:at least )?{given} input tokens`},                             // vLLM
-	{"", `\nn_ctx={limit}\n`},                                                       // llama.cpp
-	{"", `\nn_prompt_tokens={given}\n`},                                             // llama.cpp
-	{"", `Input tokens exceed the configured limit of {limit}`},                     // OpenAI
+	{"", `total of (?:at least )?{given} tokens`},               // vLLM: vllm/renderers/params.py; SGLang
+	{"", `requested (?:about )?{given} tokens`},                 // vLLM, OpenRouter
+	{"", `resulted in {given} tokens`},                          // OpenAI
+	{"", `contains (?:at least )?{given} input tokens`},         // vLLM
+	{"", `\nn_ctx={limit}\n`},                                   // llama.cpp
+	{"", `\nn_prompt_tokens={given}\n`},                         // llama.cpp
+	{"", `Input tokens exceed the configured limit of {limit}`}, // OpenAI
 
 	// Other invalid requests.
 	{ // OpenAI, Azure, Qwen, OpenRouter

@@ -3,6 +3,7 @@ package plugintest_test
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"io"
 	"net/http"
 	"net/http/httptest"
@@ -198,7 +199,7 @@ func response(t *testing.T, c openaisdk.Client) {
 func sdkFailures(t *testing.T, c openaisdk.Client) {
 	for directive, want := range map[string]int{"fail=503": 502, "fail=429": 429, "fail=401": 502, "fail=422": 400} {
 		_, err := c.Chat.Completions.New(context.Background(), params("x [[echo "+directive+"]]"))
-		e, ok := err.(*openaisdk.Error)
+		e, ok := errors.AsType[*openaisdk.Error](err)
 		if !ok || e.StatusCode < 400 {
 			t.Errorf("%s: %v", directive, err)
 			continue

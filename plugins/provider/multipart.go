@@ -2,6 +2,7 @@ package provider
 
 import (
 	"bytes"
+	"errors"
 	"io"
 	"mime"
 	"mime/multipart"
@@ -47,8 +48,10 @@ func EachFormPart(body []byte, mediaType string, f func(FormPart) error) error {
 	for at := 0; ; delimiter = laterDelimiter {
 		rest, atDelimiter := bytes.CutPrefix(body[at:], delimiter)
 		part, err := reader.NextRawPart()
+		// The reader returns io.EOF itself after the final boundary, and wraps it for a truncated form.
+		atFinalBoundary := errors.Is(err, io.EOF) && errors.Unwrap(err) == nil
 		switch {
-		case err == io.EOF && atDelimiter && len(bytes.TrimSpace(rest)) == len("--"):
+		case atFinalBoundary && atDelimiter && len(bytes.TrimSpace(rest)) == len("--"):
 			return nil
 		case err != nil || !atDelimiter || !bytes.HasPrefix(rest, []byte(crlf)):
 			return errInvalidForm

@@ -121,13 +121,13 @@ func newScript(r *rand.Rand) *script {
 		if kind != last && kind != "text" && last != "text" && r.IntN(4) == 0 {
 			s.add(func(w *translate.Writer) { w.Text("\n ") })
 		}
-		switch {
-		case kind == last:
+		switch kind {
+		case last:
 			continue
-		case kind == "call":
+		case "call":
 			calls += s.addParallelCalls(r, calls)
 			last = kind
-		case kind == "text":
+		case "text":
 			text := write(r)
 			for _, p := range splitRandomly(r, text) {
 				s.add(func(w *translate.Writer) { w.Text(p) })
