@@ -25,7 +25,7 @@ var errRow = errors.New("malformed usage row")
 // counters returns pointers to the counters of f, in encoding order.
 func counters(f *receipt.Totals) [16]*int64 {
 	return [...]*int64{
-		&f.Requests, &f.Served, &f.Failed, &f.TimedOut, &f.Cancelled,
+		&f.Requests, &f.Served, &f.Failed, &f.TimedOut, &f.Canceled,
 		&f.RefusedLimit, &f.RefusedPolicy, &f.RefusedAuth, &f.InputTokens, &f.OutputTokens,
 		&f.Unpriced, &f.Unknown, &f.HeldMS, &f.Retried, &f.Estimated, &f.Suspect,
 	}

@@ -56,7 +56,7 @@ func TestBookCountsEveryReceiptOnce(t *testing.T) {
 			Project: "chat", Env: "prod", Account: "bot", Key: "k1", Model: "tiny", Day: "2023-11-14", Currency: "USD", Provider: "main", UpstreamModel: "tiny", Hour: "22",
 		},
 		Totals: receipt.Totals{
-			Requests: 8, Served: 1, Failed: 2, TimedOut: 1, Cancelled: 1, RefusedLimit: 1, RefusedPolicy: 1, RefusedAuth: 1, Retried: 1,
+			Requests: 8, Served: 1, Failed: 2, TimedOut: 1, Canceled: 1, RefusedLimit: 1, RefusedPolicy: 1, RefusedAuth: 1, Retried: 1,
 			InputTokens: 9 * 15, OutputTokens: 9 * 6,
 			Usage:    bulkhead.Usage{Input: 90, CacheRead: 27, CacheWrite: 18, Output: 45, Reasoning: 9},
 			Unpriced: 1, Unknown: 1,

@@ -45,7 +45,7 @@ type Totals struct {
 	Served        int64 `json:"served,omitempty"`
 	Failed        int64 `json:"failed,omitempty"`
 	TimedOut      int64 `json:"timed_out,omitempty"`
-	Cancelled     int64 `json:"cancelled,omitempty"`
+	Canceled      int64 `json:"cancelled,omitempty"`
 	RefusedLimit  int64 `json:"refused_limit,omitempty"`
 	RefusedPolicy int64 `json:"refused_policy,omitempty"`
 	RefusedAuth   int64 `json:"refused_auth,omitempty"`
@@ -68,7 +68,7 @@ type Totals struct {
 // counters returns pointers to all integer fields of t.
 func (t *Totals) counters() [16]*int64 {
 	return [...]*int64{
-		&t.Requests, &t.Served, &t.Failed, &t.TimedOut, &t.Cancelled, &t.RefusedLimit, &t.RefusedPolicy, &t.RefusedAuth,
+		&t.Requests, &t.Served, &t.Failed, &t.TimedOut, &t.Canceled, &t.RefusedLimit, &t.RefusedPolicy, &t.RefusedAuth,
 		&t.Retried, &t.Unpriced, &t.Unknown, &t.InputTokens, &t.OutputTokens, &t.HeldMS,
 		&t.Estimated, &t.Suspect,
 	}
@@ -125,7 +125,7 @@ func (t *Totals) outcomeCounter(outcome bulkhead.Outcome) *int64 {
 	case bulkhead.TimedOut:
 		return &t.TimedOut
 	case bulkhead.Canceled:
-		return &t.Cancelled
+		return &t.Canceled
 	case bulkhead.RefusedLimit:
 		return &t.RefusedLimit
 	case bulkhead.RefusedPolicy:
@@ -203,7 +203,7 @@ func (t *Totals) isWithinRange(n int64) bool {
 		}
 	}
 	receiptCounts := [...]int64{
-		t.Requests, t.Served, t.Failed, t.TimedOut, t.Cancelled, t.RefusedLimit, t.RefusedPolicy, t.RefusedAuth,
+		t.Requests, t.Served, t.Failed, t.TimedOut, t.Canceled, t.RefusedLimit, t.RefusedPolicy, t.RefusedAuth,
 		t.Retried, t.Unpriced, t.Unknown, t.Suspect,
 	}
 	if slices.Max(receiptCounts[:]) > n {
@@ -229,7 +229,7 @@ func (t *Totals) isWithinRange(n int64) bool {
 
 // isConsistent reports whether the fields of t that are derived from other fields agree with them.
 func (t *Totals) isConsistent() bool {
-	outcomes := t.Served + t.Failed + t.TimedOut + t.Cancelled + t.RefusedLimit + t.RefusedPolicy + t.RefusedAuth
+	outcomes := t.Served + t.Failed + t.TimedOut + t.Canceled + t.RefusedLimit + t.RefusedPolicy + t.RefusedAuth
 	return t.Requests == outcomes &&
 		t.InputTokens == t.Usage.InputTokens() &&
 		t.OutputTokens == t.Usage.OutputTokens() &&

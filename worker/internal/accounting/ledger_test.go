@@ -49,7 +49,7 @@ func TestLedgerEqualsReceipts(t *testing.T) {
 			d.bookAll()
 			want, got := d.tallies(), map[string]tally{}
 			for _, r := range ledger.Rows() {
-				row := tally{r.Requests, r.Served, r.Failed, r.Cancelled, r.Retried, r.InputTokens, r.OutputTokens, r.Usage.AudioInput, r.Unpriced, r.Unknown, pico(t, r.Cost), pico(t, r.UnknownCost)}
+				row := tally{r.Requests, r.Served, r.Failed, r.Canceled, r.Retried, r.InputTokens, r.OutputTokens, r.Usage.AudioInput, r.Unpriced, r.Unknown, pico(t, r.Cost), pico(t, r.UnknownCost)}
 				row.into(got, &r.Dimensions)
 			}
 			if !maps.Equal(got, want) || len(got) < 2 {

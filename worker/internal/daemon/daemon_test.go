@@ -266,7 +266,7 @@ func TestDrainCutsWhatDoesNotEnd(t *testing.T) {
 	if p.receipts != n {
 		t.Fatalf("%d receipts, want %d", p.receipts, n)
 	}
-	if all := int64(n); p.sums.Requests != all || p.sums.Cancelled != all || p.sums.Unknown != 0 || p.sums.OutputTokens != 2*all {
+	if all := int64(n); p.sums.Requests != all || p.sums.Canceled != all || p.sums.Unknown != 0 || p.sums.OutputTokens != 2*all {
 		t.Errorf("sums %+v", p.sums)
 	}
 }

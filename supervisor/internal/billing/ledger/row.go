@@ -58,7 +58,7 @@ var figures = append([]figure{
 	{"served", func(f *receipt.Totals) any { return &f.Served }},
 	{"failed", func(f *receipt.Totals) any { return &f.Failed }},
 	{"timed_out", func(f *receipt.Totals) any { return &f.TimedOut }},
-	{"cancelled", func(f *receipt.Totals) any { return &f.Cancelled }},
+	{"cancelled", func(f *receipt.Totals) any { return &f.Canceled }},
 	{"refused_limit", func(f *receipt.Totals) any { return &f.RefusedLimit }},
 	{"refused_policy", func(f *receipt.Totals) any { return &f.RefusedPolicy }},
 	{"refused_auth", func(f *receipt.Totals) any { return &f.RefusedAuth }},

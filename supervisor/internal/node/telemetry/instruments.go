@@ -114,7 +114,7 @@ func (t *Telemetry) Booked(b *receipt.Batch) {
 	name := t.tenants.label(b.Tenant, string(b.Tenant))
 	for _, s := range b.Sums {
 		for outcome, n := range map[bulkhead.Outcome]int64{
-			bulkhead.Served: s.Served, bulkhead.Failed: s.Failed, bulkhead.TimedOut: s.TimedOut, bulkhead.Canceled: s.Cancelled,
+			bulkhead.Served: s.Served, bulkhead.Failed: s.Failed, bulkhead.TimedOut: s.TimedOut, bulkhead.Canceled: s.Canceled,
 			bulkhead.RefusedLimit: s.RefusedLimit, bulkhead.RefusedPolicy: s.RefusedPolicy, bulkhead.RefusedAuth: s.RefusedAuth,
 		} {
 			t.requests.WithLabelValues(name, string(outcome)).Add(float64(max(n, 0)))

@@ -101,7 +101,7 @@ func writeUsage(w io.Writer, usage Usage, id bulkhead.TenantID) (err error) {
 		if err == nil {
 			err = enc.Encode(usageLine{
 				r.Project, r.Env, r.Account, r.Key, r.Model, r.Day,
-				r.Requests, r.Served, r.Failed, r.TimedOut, r.Cancelled, r.RefusedLimit, r.RefusedPolicy, r.RefusedAuth,
+				r.Requests, r.Served, r.Failed, r.TimedOut, r.Canceled, r.RefusedLimit, r.RefusedPolicy, r.RefusedAuth,
 				r.Usage, r.Cost, r.Currency, r.Unpriced, r.Unknown, r.UnknownCost,
 			})
 		}
