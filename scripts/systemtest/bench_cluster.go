@@ -104,7 +104,8 @@ func (b *clusterBench) printComparison(title string, names []string, targets []t
 		base := results[0]
 		for i, rs := range results {
 			fmt.Printf("%-34s %6s %8.0f %8.2f %8.2f %8.0f | %7.2f %7.2f %7.2f %7.2f\n", names[i], connections,
-				rs.rate(), rs.p50(), rs.p99(), rs.cpu(), rs.rate()/base.rate(), rs.p50()/base.p50(), rs.p99()/base.p99(), rs.cpu()/base.cpu())
+				rs.rate(), rs.p50(), rs.p99(), rs.cpu(),
+				rs.rate()/base.rate(), rs.p50()/base.p50(), rs.p99()/base.p99(), rs.cpu()/base.cpu())
 		}
 	}
 	return nil

@@ -84,7 +84,8 @@ func (b *bench) comparePeer() error {
 			return fmt.Errorf("%s: %w", w.name, err)
 		}
 		for i, rs := range results {
-			fmt.Printf("%-24s %-9s %7.0f us %7.1f x %5d MiB\n", w.name, names[i], rs.cpu(), rs.cpu()/results[0].cpu(), rs[len(rs)-1].RSS>>10)
+			fmt.Printf("%-24s %-9s %7.0f us %7.1f x %5d MiB\n",
+				w.name, names[i], rs.cpu(), rs.cpu()/results[0].cpu(), rs[len(rs)-1].RSS>>10)
 		}
 	}
 	return nil
@@ -148,7 +149,8 @@ func (b *bench) measureMasking() error {
 			}
 		}
 		slices.Sort(latencies)
-		fmt.Printf("%-14s %9.0f %7.2f %14.1f\n", t.name, results[i].cpu(), results[i].cpu()/results[0].cpu(), record.Quantile(latencies, 0.5))
+		fmt.Printf("%-14s %9.0f %7.2f %14.1f\n",
+			t.name, results[i].cpu(), results[i].cpu()/results[0].cpu(), record.Quantile(latencies, 0.5))
 	}
 	return nil
 }

@@ -343,7 +343,8 @@ func (b *clusterBench) measureLeadershipTransfers() error {
 // createKeysUntilDone creates one API key after another through a node until ctx ends, and returns
 // the timing of each request.
 func createKeysUntilDone(ctx context.Context, via *node) []record.ClientRequest {
-	body := fmt.Sprintf(`{"tenant":%q,"project":%q,"env":"prod","service_account":%q}`, unpinnedTenant, testbed.Project, testbed.ServiceAccount)
+	body := fmt.Sprintf(`{"tenant":%q,"project":%q,"env":"prod","service_account":%q}`,
+		unpinnedTenant, testbed.Project, testbed.ServiceAccount)
 	var writes []record.ClientRequest
 	for ctx.Err() == nil {
 		start := time.Now()

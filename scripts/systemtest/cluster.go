@@ -121,7 +121,7 @@ func (c *cluster) shutDown() {
 
 // waitUntilHealthy restarts nodes that have exited by themselves, and waits until the cluster can
 // tolerate the loss of a node again. maxLag is the number of journal records by which a node's
-// replicas may trail.
+// replicas may lag.
 func (c *cluster) waitUntilHealthy(maxLag int64) error {
 	return testbed.Retry(recoveryTimeout, func() error {
 		for _, n := range c.nodes {

@@ -116,7 +116,8 @@ func (m mutant) checkDetected(o *options, root string) error {
 
 	finding := regexp.MustCompile(`(?m)^.*(` + m.finding + `).*$`).Find(out)
 	if runErr == nil || finding == nil {
-		return fmt.Errorf("not detected by `systemtest %s -seed %d` (%s):\n%s", m.test, o.seed, cmd.ProcessState, out[max(0, len(out)-2000):])
+		return fmt.Errorf("not detected by `systemtest %s -seed %d` (%s):\n%s",
+			m.test, o.seed, cmd.ProcessState, out[max(0, len(out)-2000):])
 	}
 	fmt.Printf("mutants: %s was detected by `systemtest %s`: %.160s\n", m.name, m.test, finding)
 	return nil

@@ -22,7 +22,9 @@ spec:
 // tenantManifests returns the manifests of a tenant whose route "mock" leads to the mock provider.
 // providerSpec is appended to the provider's spec.
 func (h *harness) tenantManifests(tenant testbed.Tenant, providerSpec string) string {
-	provider := testbed.Provider{Tenant: tenant.Name, Name: "mock", URL: h.providerURL, ExtraSpec: providerSpec, Route: "mock", Model: "mock"}
+	provider := testbed.Provider{
+		Tenant: tenant.Name, Name: "mock", URL: h.providerURL, ExtraSpec: providerSpec, Route: "mock", Model: "mock",
+	}
 	return tenant.Manifests() + "---\n" + provider.Manifests()
 }
 

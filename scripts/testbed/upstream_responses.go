@@ -25,7 +25,7 @@ func ResponseBody(path, encodingFormat string, d Directive) string {
 	switch path {
 	case "/v1/completions":
 		return `{"id":"cmpl-1","object":"text_completion","created":1,"model":"upstream-model",` +
-			`"choices":[{"index":0,"text":"answer","logprobs":null,"finish_reason":"stop"}],"usage":` + d.chatUsage() + `}`
+			`"choices":[{"index":0,"text":"reply","logprobs":null,"finish_reason":"stop"}],"usage":` + d.chatUsage() + `}`
 	case "/v1/embeddings":
 		vector := "[0.5,-0.25,1]"
 		if encodingFormat == "base64" {
@@ -37,7 +37,7 @@ func ResponseBody(path, encodingFormat string, d Directive) string {
 		return responseObject("completed", d.responsesUsage())
 	}
 	return `{"id":"chatcmpl-1","object":"chat.completion","created":1,"model":"upstream-model",` +
-		`"choices":[{"index":0,"message":{"role":"assistant","content":"answer",` + ToolCallsJSON + `},"finish_reason":"stop"}],` +
+		`"choices":[{"index":0,"message":{"role":"assistant","content":"reply",` + ToolCallsJSON + `},"finish_reason":"stop"}],` +
 		`"usage":` + d.chatUsage() + `}`
 }
 
@@ -45,7 +45,7 @@ func ResponseBody(path, encodingFormat string, d Directive) string {
 func responseObject(status, usage string) string {
 	return `{"id":"resp_1","object":"response","created_at":1,"status":"` + status + `","model":"upstream-model",` +
 		`"output":[{"type":"message","id":"msg_1","status":"completed","role":"assistant",` +
-		`"content":[{"type":"output_text","text":"answer","annotations":[]}]}],` +
+		`"content":[{"type":"output_text","text":"reply","annotations":[]}]}],` +
 		`"parallel_tool_calls":true,"tool_choice":"auto","tools":[],"usage":` + usage + `}`
 }
 
@@ -67,8 +67,8 @@ func ChatEvents(d Directive) []string {
 func CompletionEvents(d Directive) []string {
 	const prefix = `data: {"id":"cmpl-1","object":"text_completion","created":1,"model":"upstream-model","choices":[`
 	return []string{
-		prefix + `{"index":0,"text":"an","logprobs":null,"finish_reason":null}]}`,
-		prefix + `{"index":0,"text":"swer","logprobs":null,"finish_reason":"stop"}]}`,
+		prefix + `{"index":0,"text":"re","logprobs":null,"finish_reason":null}]}`,
+		prefix + `{"index":0,"text":"ply","logprobs":null,"finish_reason":"stop"}]}`,
 		prefix + `],"usage":` + d.chatUsage() + `}`,
 		"data: [DONE]",
 	}
@@ -81,7 +81,7 @@ func ResponseEvents(d Directive) []string {
 	}
 	return []string{
 		event("response.created", 0, `"response":`+responseObject("in_progress", "null")),
-		event("response.output_text.delta", 1, `"item_id":"msg_1","output_index":0,"content_index":0,"delta":"answer","logprobs":[]`),
+		event("response.output_text.delta", 1, `"item_id":"msg_1","output_index":0,"content_index":0,"delta":"reply","logprobs":[]`),
 		event("response.completed", 2, `"response":`+responseObject("completed", d.responsesUsage())),
 	}
 }

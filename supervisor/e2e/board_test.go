@@ -2,6 +2,7 @@ package e2e_test
 
 import (
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"net/http"
@@ -10,6 +11,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 
@@ -18,12 +20,13 @@ import (
 
 const monitoringDir = "../../configs/monitoring/"
 
-// notScraped are the metrics of rules that this story's node does not have, with the file that makes each.
-var notScraped = map[string]string{
-	"usage_cardinality_limit_reached": "../internal/node/daemon/metrics.go",      // of a hostile worker
-	"tls_not_after_seconds":           "../internal/node/daemon/certificate.go",  // of a node with a certificate
-	"watch_failing_seconds":           "../internal/billing/alerting/watcher.go", // of an alert that is not delivered
-	"invoice_off_percent":             "../internal/cli/reconcile.go",            // in a file for the node exporter
+// conditionalMetrics maps the metrics that a healthy test node does not export to the source file
+// that defines each.
+var conditionalMetrics = map[string]string{
+	"usage_cardinality_limit_reached": "../internal/node/daemon/metrics.go",      // needs a hostile worker
+	"tls_not_after_seconds":           "../internal/node/daemon/certificate.go",  // needs a certificate
+	"watch_failing_seconds":           "../internal/billing/alerting/watcher.go", // needs an undelivered alert
+	"invoice_off_percent":             "../internal/cli/reconcile.go",            // written to a file for the node exporter
 	"invoice_compared_seconds":        "../internal/cli/reconcile.go",
 }
 
@@ -34,7 +37,7 @@ func fileText(t testing.TB, file string) string {
 	return string(b)
 }
 
-// captures returns the first group of every match.
+// captures returns the first submatch of every match of pattern in text.
 func captures(pattern, text string) (found []string) {
 	for _, m := range regexp.MustCompile(pattern).FindAllStringSubmatch(text, -1) {
 		found = append(found, m[1])
@@ -42,13 +45,14 @@ func captures(pattern, text string) (found []string) {
 	return found
 }
 
-// lacks returns an error if a query names a metric that the scrape has not, or a label that a metric has not.
-func lacks(t testing.TB, scrape, query string) error {
+// checkQueryNames returns an error if a PromQL query uses a metric or a label that is not in scrape.
+func checkQueryNames(t testing.TB, scrape, query string) error {
 	labels := captures(`(\w+)(?:=~?|!=)"`, query)
 	labels = append(labels, captures(`(\w+)`, strings.Join(captures(`(?:by \(|label_values\(\w+)(.*?)\)`, query), " "))...)
 	bare := regexp.MustCompile(`by \(.*?\)|\{.*?\}|\[.*?\]|\w+\(`).ReplaceAllString(query, " ")
 	for _, metric := range captures(`(\w+_\w+)`, bare) {
-		if name := strings.TrimPrefix(metric, "bulkhead_"); notScraped[name] != "" && strings.Contains(fileText(t, notScraped[name]), name) {
+		name := strings.TrimPrefix(metric, "bulkhead_")
+		if source := conditionalMetrics[name]; source != "" && strings.Contains(fileText(t, source), name) {
 			continue
 		}
 		series := captures(`\n`+metric+`([{ ].*)`, scrape)
@@ -64,18 +68,18 @@ func lacks(t testing.TB, scrape, query string) error {
 	return nil
 }
 
-// TestBoardAndAlertsFitANode: a running member has the metrics and labels that board and rules ask for. Where
-// Prometheus is installed, promtool accepts the names, and every panel shows something.
-func TestBoardAndAlertsFitANode(t *testing.T) {
+// A running node exports every metric and label that the dashboard and the alert rules use. If
+// Prometheus is installed, promtool must accept the metrics and every panel must have data.
+func TestDashboardAndAlertsUseExportedMetrics(t *testing.T) {
 	t.Parallel()
-	nobody := accessOf("http://127.0.0.1:1", rulesByEmail)
-	n := startCluster(t, 1, startCollector(t).config(1)+"\n"+nobody).runningNode()
-	k := n.createTenant("bank", "{}", startUpstream(t))
+	unreachableIssuer := accessConfig("http://127.0.0.1:1", rulesByEmail)
+	n := startCluster(t, 1, startCollector(t).nodeConfig(1)+"\n"+unreachableIssuer).runningNode()
+	key := n.createTenant("bank", "{}", startUpstream(t))
 	n.apply(`kind: PriceBook
 metadata: {name: default}
 spec: {currency: USD, prices: [{provider: up, model: upstream-model, per: 1000000, input: "1", output: "2"}]}`)
-	n.chat(200, k.Key, chatBody("x", streamed(true)))
-	n.chat(502, k.Key, chatBody("[[up status=500]]"))
+	n.chat(200, key.Key, chatBody("x", streamField(true)))
+	n.chat(502, key.Key, chatBody("[[up status=500]]"))
 
 	board := fileText(t, monitoringDir+"board.json")
 	panels, rules := captures(`"expr": (".*")`, board), captures(`expr: (.*)`, fileText(t, monitoringDir+"alerts.yml"))
@@ -85,16 +89,25 @@ spec: {currency: USD, prices: [{provider: up, model: upstream-model, per: 100000
 	if len(panels) < 10 || len(rules) < 10 {
 		t.Fatalf("only %d panels and %d rules were found", len(panels), len(rules))
 	}
-	for _, query := range append(append(rules, captures(`"(label_values.*)"`, board)...), panels...) {
-		eventually(t, "the node has what is asked for", func() error { return lacks(t, n.get("/metrics", "").Body, query) })
-	}
-	scrape := n.get("/metrics", "").Body
-	for _, wrong := range []string{"rate(bulkhead_gateway_request_total[5m])", "sum by (key) (bulkhead_worker_state)", `bulkhead_worker_state{status="x"}`} {
-		if lacks(t, scrape, wrong) == nil {
+	queries := slices.Concat(rules, captures(`"(label_values.*)"`, board), panels)
+	var scrape string
+	eventually(t, "the node exports every queried metric", func() error {
+		scrape = n.adminGet("/metrics", "").Body
+		var errs []error
+		for _, query := range queries {
+			errs = append(errs, checkQueryNames(t, scrape, query))
+		}
+		return errors.Join(errs...)
+	})
+	for _, wrong := range []string{
+		"rate(bulkhead_gateway_request_total[5m])", "sum by (key) (bulkhead_worker_state)", `bulkhead_worker_state{status="x"}`,
+	} {
+		if checkQueryNames(t, scrape, wrong) == nil {
 			t.Errorf("%s passes, so the check proves nothing", wrong)
 		}
 	}
 	t.Run("prometheus", func(t *testing.T) {
+		longTest(t)
 		ask := startPrometheus(t, n)
 		lint := exec.Command("promtool", "check", "metrics")
 		lint.Stdin = strings.NewReader(scrape)
@@ -108,7 +121,8 @@ spec: {currency: USD, prices: [{provider: up, model: upstream-model, per: 100000
 	})
 }
 
-// startPrometheus scrapes n with the sample configuration. ask waits until the answer to a query has a text.
+// startPrometheus starts a Prometheus that scrapes n with the sample configuration. The returned
+// function waits until the result of a query contains want.
 func startPrometheus(t *testing.T, n *node) (ask func(api, query, want string)) {
 	for _, name := range []string{"prometheus", "promtool"} {
 		if _, err := exec.LookPath(name); err != nil {
@@ -117,9 +131,10 @@ func startPrometheus(t *testing.T, n *node) (ask func(api, query, want string)) 
 	}
 	dir, addr := t.TempDir(), freeAddr(t)
 	writeFile(t, filepath.Join(dir, "alerts.yml"), fileText(t, monitoringDir+"alerts.yml"))
-	writeFile(t, filepath.Join(dir, "prometheus.yml"), strings.NewReplacer("15s", "1s", "127.0.0.1:8081", strings.TrimPrefix(n.AdminURL, "http://")).
-		Replace(fileText(t, monitoringDir+"prometheus.yml")))
-	cmd := exec.Command("prometheus", "--config.file=prometheus.yml", "--storage.tsdb.path=data", "--enable-feature=exemplar-storage", "--web.listen-address="+addr)
+	overrides := strings.NewReplacer("15s", "1s", "127.0.0.1:8081", strings.TrimPrefix(n.AdminURL, "http://"))
+	writeFile(t, filepath.Join(dir, "prometheus.yml"), overrides.Replace(fileText(t, monitoringDir+"prometheus.yml")))
+	cmd := exec.Command("prometheus", "--config.file=prometheus.yml", "--storage.tsdb.path=data",
+		"--enable-feature=exemplar-storage", "--web.listen-address="+addr)
 	cmd.Dir = dir
 	server, err := testbed.Start(cmd)
 	requireNoError(t, err)
@@ -132,15 +147,14 @@ func startPrometheus(t *testing.T, n *node) (ask func(api, query, want string)) 
 			}
 			defer resp.Body.Close()
 			if body, _ := io.ReadAll(resp.Body); !json.Valid(body) || !strings.Contains(string(body), want) {
-				return fmt.Errorf("the answer is %s", body)
+				return fmt.Errorf("the result is %s", body)
 			}
 			return nil
 		})
 	}
 }
 
-// TestMetricsWantTheirToken, where one is configured, and it opens nothing else.
-func TestMetricsWantTheirToken(t *testing.T) {
+func TestMetricsTokenIsRequiredAndGrantsNothingElse(t *testing.T) {
 	t.Parallel()
 	file, token := filepath.Join(t.TempDir(), "token"), strings.Repeat("t", 32)
 	writeFile(t, file, token)
@@ -149,8 +163,8 @@ func TestMetricsWantTheirToken(t *testing.T) {
 		path, token string
 		status      int
 	}{{"/metrics", token, 200}, {"/metrics", "", 401}, {"/metrics", token + "x", 401}, {"/admin/v1/keys", token, 401}} {
-		if a := n.get(c.path, c.token); a.Status != c.status {
-			t.Errorf("%+v: %d", c, a.Status)
+		if resp := n.adminGet(c.path, c.token); resp.Status != c.status {
+			t.Errorf("%+v: %d", c, resp.Status)
 		}
 	}
 }

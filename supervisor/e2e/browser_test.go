@@ -1,6 +1,7 @@
 package e2e_test
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -12,11 +13,10 @@ import (
 	"golang.org/x/net/html"
 )
 
-// Browser opens an address as a person does: it follows redirects, fills in the
-// forms that ask for a name and a password, presses the buttons that ask for
-// consent, and answers the text of the page where nothing is left to fill in.
-// code is what to type into a field for a device's code, "" = nothing.
-func Browser(address, email, code string) (string, error) {
+// completeSignIn opens address like a browser: it follows redirects, fills in login forms and
+// confirms consent forms. It returns the text of the first page without a form. code is the
+// device code to enter, if any.
+func completeSignIn(address, email, code string) (string, error) {
 	jar, err := cookiejar.New(nil)
 	if err != nil {
 		return "", err
@@ -39,9 +39,9 @@ func Browser(address, email, code string) (string, error) {
 		if parseErr != nil {
 			return "", parseErr
 		}
-		next := action(doc, email, code)
+		next := fillForm(doc, email, code)
 		if next == nil {
-			return text(doc), nil
+			return visibleText(doc), nil
 		}
 		to, parseErr := resp.Request.URL.Parse(next.action)
 		if parseErr != nil {
@@ -56,39 +56,39 @@ func Browser(address, email, code string) (string, error) {
 		}
 		resp, err = c.PostForm(to.String(), next.values)
 	}
-	return "", errors.New("the provider's forms have no end")
+	return "", errors.New("the identity provider showed more than 20 forms")
 }
 
-// step is what a person would do on a page.
-type step struct {
+// formSubmission is the request that submitting a form makes.
+type formSubmission struct {
 	method, action string
 	values         url.Values
 }
 
-// action is the first form of the page, filled in, or the link to the provider's
-// only way to sign in.
-func action(doc *html.Node, email, code string) *step {
-	form := find(doc, func(n *html.Node) bool { return n.Data == "form" })
+// fillForm fills in the first form of a page. It returns nil if the page has no form.
+func fillForm(doc *html.Node, email, code string) *formSubmission {
+	form := findElement(doc, func(n *html.Node) bool { return n.Data == "form" })
 	if form == nil {
 		return nil
 	}
-	s := &step{method: strings.ToUpper(attribute(form, "method")), action: html.UnescapeString(attribute(form, "action")), values: url.Values{}}
+	s := &formSubmission{method: strings.ToUpper(attribute(form, "method")), action: html.UnescapeString(attribute(form, "action")), values: url.Values{}}
 	if s.method == "" {
 		s.method = http.MethodGet
 	}
-	walk(form, func(n *html.Node) {
+	walkHTML(form, func(n *html.Node) {
 		name, kind := attribute(n, "name"), attribute(n, "type")
+		isControl := n.Data == "input" || n.Data == "button"
 		switch {
-		case n.Data != "input" && n.Data != "button" || name == "":
+		case !isControl || name == "":
 		case kind == "password":
-			s.values.Set(name, Password)
+			s.values.Set(name, userPassword)
 		case name == "login" || name == "username" || name == "user":
 			s.values.Set(name, email)
 		case name == "user_code":
-			s.values.Set(name, firstOf(attribute(n, "value"), code))
+			s.values.Set(name, cmp.Or(attribute(n, "value"), code))
 		case kind == "checkbox":
 		case n.Data == "button" || kind == "submit":
-			if !s.values.Has(name) { // the first button is the one that goes on
+			if !s.values.Has(name) { // The first button is the one that continues.
 				s.values.Set(name, attribute(n, "value"))
 			}
 		default:
@@ -98,15 +98,9 @@ func action(doc *html.Node, email, code string) *step {
 	return s
 }
 
-func firstOf(a, b string) string {
-	if a != "" {
-		return a
-	}
-	return b
-}
-
-func find(n *html.Node, is func(*html.Node) bool) (found *html.Node) {
-	walk(n, func(n *html.Node) {
+// findElement returns the first element below n that satisfies is, or nil.
+func findElement(n *html.Node, is func(*html.Node) bool) (found *html.Node) {
+	walkHTML(n, func(n *html.Node) {
 		if found == nil && n.Type == html.ElementNode && is(n) {
 			found = n
 		}
@@ -114,10 +108,10 @@ func find(n *html.Node, is func(*html.Node) bool) (found *html.Node) {
 	return found
 }
 
-func walk(n *html.Node, visit func(*html.Node)) {
+func walkHTML(n *html.Node, visit func(*html.Node)) {
 	visit(n)
 	for c := n.FirstChild; c != nil; c = c.NextSibling {
-		walk(c, visit)
+		walkHTML(c, visit)
 	}
 }
 
@@ -130,9 +124,10 @@ func attribute(n *html.Node, name string) string {
 	return ""
 }
 
-func text(n *html.Node) string {
+// visibleText returns the text below n with whitespace collapsed.
+func visibleText(n *html.Node) string {
 	var b strings.Builder
-	walk(n, func(n *html.Node) {
+	walkHTML(n, func(n *html.Node) {
 		if n.Type == html.TextNode {
 			b.WriteString(n.Data + " ")
 		}

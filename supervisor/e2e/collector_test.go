@@ -20,24 +20,24 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// collector receives OTLP/HTTP and keeps all of it.
+// collector is an OTLP/HTTP receiver that stores everything it receives.
 type collector struct {
 	url string
 
 	mu      sync.Mutex
 	raw     []byte
-	spans   map[string][]span // by trace id
+	spans   map[string][]span // by trace ID in hex
 	metrics map[string]*metricpb.Metric
 }
 
-// span is a span with its ids in hex, and its attributes together with those of its resource.
+// span is a received span with hex IDs, and with its resource's attributes merged into its own.
 type span struct {
 	*tracepb.Span
 	id, parent string
-	has        map[string]any
+	attributes map[string]any
 }
 
-func attributes(list []*commonpb.KeyValue) map[string]any {
+func attributeMap(list []*commonpb.KeyValue) map[string]any {
 	m := map[string]any{}
 	for _, a := range list {
 		v := a.Value.ProtoReflect()
@@ -51,10 +51,11 @@ func startCollector(t testing.TB) *collector {
 	s := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
 		body, err := io.ReadAll(r.Body)
 		if err != nil {
-			return // the node has ended
+			return // The node has stopped.
 		}
 		traces, metrics := &collecttraces.ExportTraceServiceRequest{}, &collectmetrics.ExportMetricsServiceRequest{}
-		if err := proto.Unmarshal(body, map[string]proto.Message{"/v1/traces": traces, "/v1/metrics": metrics}[r.URL.Path]); err != nil {
+		message := map[string]proto.Message{"/v1/traces": traces, "/v1/metrics": metrics}[r.URL.Path]
+		if err := proto.Unmarshal(body, message); err != nil {
 			t.Errorf("%s: %v", r.URL, err)
 		}
 		c.mu.Lock()
@@ -63,7 +64,12 @@ func startCollector(t testing.TB) *collector {
 		for _, of := range traces.ResourceSpans {
 			for _, s := range of.ScopeSpans[0].Spans {
 				id := hex.EncodeToString(s.TraceId)
-				c.spans[id] = append(c.spans[id], span{s, hex.EncodeToString(s.SpanId), hex.EncodeToString(s.ParentSpanId), attributes(slices.Concat(s.Attributes, of.Resource.Attributes))})
+				c.spans[id] = append(c.spans[id], span{
+					Span:       s,
+					id:         hex.EncodeToString(s.SpanId),
+					parent:     hex.EncodeToString(s.ParentSpanId),
+					attributes: attributeMap(slices.Concat(s.Attributes, of.Resource.Attributes)),
+				})
 			}
 		}
 		for _, of := range metrics.ResourceMetrics {
@@ -77,36 +83,41 @@ func startCollector(t testing.TB) *collector {
 	return c
 }
 
-// config is the section of a node that traces one of so many requests.
-func (c *collector) config(oneIn int) string {
+// nodeConfig returns the node configuration that exports to c and traces one in oneIn requests.
+func (c *collector) nodeConfig(oneIn int) string {
 	return fmt.Sprintf("telemetry: {endpoint: %q, trace_one_in: %d, interval: 1s}", c.url, oneIn)
 }
 
-func (c *collector) all() []byte {
+// rawExports returns the concatenated bodies of all exports.
+func (c *collector) rawExports() []byte {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.raw
 }
 
-func (c *collector) has(text string) error {
-	if !bytes.Contains(c.all(), []byte(text)) {
-		return fmt.Errorf("the collector lacks %q", text)
+// checkContains returns an error unless some export contains text.
+func (c *collector) checkContains(text string) error {
+	if !bytes.Contains(c.rawExports(), []byte(text)) {
+		return fmt.Errorf("no export contains %q", text)
 	}
 	return nil
 }
 
-// trace waits until the trace of an answer has exactly the spans of these names, and returns them by name.
-func (c *collector) trace(t testing.TB, a testbed.Response, names ...string) map[string]span {
+// waitForTrace waits until the trace of a response has exactly the named spans, and returns them
+// by name.
+func (c *collector) waitForTrace(t testing.TB, a testbed.Response, names ...string) map[string]span {
 	t.Helper()
 	named := map[string]span{}
-	eventually(t, "the trace is whole", func() error {
+	eventually(t, "the trace is complete", func() error {
 		c.mu.Lock()
 		defer c.mu.Unlock()
 		var have []string
 		for _, s := range c.spans[a.Header.Get("Traceresponse")[3:35]] {
-			have, named[s.Name] = append(have, s.Name), s
+			have = append(have, s.Name)
+			named[s.Name] = s
 		}
-		if slices.Sort(have); !slices.Equal(have, slices.Sorted(slices.Values(names))) {
+		slices.Sort(have)
+		if !slices.Equal(have, slices.Sorted(slices.Values(names))) {
 			return fmt.Errorf("it has %q, want %q", have, names)
 		}
 		return nil
@@ -114,15 +125,15 @@ func (c *collector) trace(t testing.TB, a testbed.Response, names ...string) map
 	return named
 }
 
-// histogram waits for a point of the metric that is as wanted.
-func (c *collector) histogram(t testing.TB, name, unit string, wanted func(*metricpb.HistogramDataPoint, map[string]any) bool) {
+// waitForHistogram waits until the named histogram has the unit and a data point that satisfies wanted.
+func (c *collector) waitForHistogram(t testing.TB, name, unit string, wanted func(*metricpb.HistogramDataPoint, map[string]any) bool) {
 	t.Helper()
 	eventually(t, name, func() error {
 		c.mu.Lock()
 		defer c.mu.Unlock()
 		m := c.metrics[name]
 		for _, p := range m.GetHistogram().GetDataPoints() {
-			if m.Unit == unit && wanted(p, attributes(p.Attributes)) {
+			if m.Unit == unit && wanted(p, attributeMap(p.Attributes)) {
 				return nil
 			}
 		}

@@ -8,11 +8,13 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+
+	"github.com/bulkhead-ai/bulkhead/scripts/testbed"
 )
 
-// TestProviderWantsTokens: a worker exchanges its provider's keys for tokens, though it can
-// reach no host but those of its provider. The second key is refused, which no client notices.
-func TestProviderWantsTokens(t *testing.T) {
+// The worker exchanges the provider's client secrets for access tokens through the egress broker.
+// The second secret is rejected once, which does not affect clients.
+func TestWorkerExchangesClientSecretForAccessToken(t *testing.T) {
 	t.Parallel()
 	n := startDev(t)
 	var refused atomic.Int64
@@ -27,7 +29,7 @@ func TestProviderWantsTokens(t *testing.T) {
 		case auth != "Bearer good":
 			t.Errorf("%s with %q", r.URL, auth)
 		default:
-			io.WriteString(w, `{"choices":[{"index":0,"message":{"role":"assistant","content":"hi"},"finish_reason":"stop"}],"usage":{"prompt_tokens":1,"completion_tokens":1,"total_tokens":2}}`)
+			io.WriteString(w, testbed.ResponseBody(r.URL.Path, "", testbed.Directive{InputTokens: 1, OutputTokens: 1}))
 		}
 	}))
 	defer provider.Close()

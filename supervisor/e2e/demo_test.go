@@ -17,11 +17,12 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// TestDemo: what `dev --demo` tells has happened, and `top` shows it, in a pipe and on a terminal.
-func TestDemo(t *testing.T) {
-	t.Parallel()
+// The events that `dev --demo` narrates really happen, and `top` shows them in a pipe and on a
+// terminal.
+func TestDemoEventsAppearInTop(t *testing.T) {
+	longParallelTest(t)
 	if now := time.Now().UTC(); now.Add(5*testbed.Timeout).Day() != now.Day() {
-		t.Skip("midnight is near, when the demo's budget and top's counts start again")
+		t.Skip("the demo's budget and the counters of top reset at midnight UTC, which is too close")
 	}
 	n := newNode(t)
 	n.ConfigureDev("--demo")
@@ -30,7 +31,8 @@ func TestDemo(t *testing.T) {
 		t.Helper()
 		eventually(t, pattern, func() error {
 			got := text()
-			if found = regexp.MustCompile(pattern).FindStringSubmatch(got); found == nil {
+			found = regexp.MustCompile(pattern).FindStringSubmatch(got)
+			if found == nil {
 				return fmt.Errorf("not in\n%s", got)
 			}
 			return nil
@@ -38,15 +40,16 @@ func TestDemo(t *testing.T) {
 		return found
 	}
 	piped := func() string { return n.mustRun("", "top") }
-	for _, requests := range []string{`\d+`, `[7-9]|\d\d+`, `1[4-9]|[2-9]\d|\d{3,}`} { // in steps, so that a slow machine is not taken for a hanging one
+	// Waiting in steps gives a slow machine a full timeout for each.
+	for _, requests := range []string{`\d+`, `[7-9]|\d\d+`, `1[4-9]|[2-9]\d|\d{3,}`} {
 		shows(`\ninitech +\S+ +\S+ +(`+requests+`) `, piped)
 	}
-	told := shows(`run out after [1-9].*\n.*kill -9 (\d+).*\n.*by process (\d+) .* acme had \d+ answers and (\d+) errors`, func() string {
+	narration := shows(`run out after [1-9].*\n.*kill -9 (\d+).*\n.*by process (\d+) .* acme had \d+ answers and (\d+) errors`, func() string {
 		out, _ := os.ReadFile(filepath.Join(n.Dir, "stdout"))
 		return string(out)
 	})
-	if told[1] == told[2] || told[3] != "0" {
-		t.Errorf("want a new worker and an untouched neighbour: %s", told[0])
+	if narration[1] == narration[2] || narration[3] != "0" {
+		t.Errorf("want a new worker and an unaffected neighbor: %s", narration[0])
 	}
 	shows(`^TENANT[^\x1b]*\ninitech +[\d.]+ +▁█ +\d+ +0 +[1-9]\d* +0\.0(19\d|200) USD +(99|100)% \[=+ ?\] cost per day\n[^\x1b]*$`, piped)
 
@@ -54,7 +57,7 @@ func TestDemo(t *testing.T) {
 	shows(`initech.*cost per day`, func() string { return n.topScreen(80, 24, "NO_COLOR=1") })
 	small := strings.ReplaceAll(n.topScreen(40, 8, "NO_COLOR=1"), "\x1b[K\r", "")
 	if strings.Contains(small, "\x1b") || strings.Count(small, "\n") != 7 || !strings.HasSuffix(small, "and 2 more") {
-		t.Errorf("8 lines without colour: %q", small)
+		t.Errorf("want 8 lines without color: %q", small)
 	}
 	for line := range strings.Lines(small) {
 		if utf8.RuneCountInString(line) > 40 {
@@ -63,25 +66,28 @@ func TestDemo(t *testing.T) {
 	}
 }
 
-// topScreen returns the first screen of `bulkhead top` on a terminal of that size. An interrupt
-// must then end the command with status 0 and restore the terminal.
+// topScreen returns the first screen of `bulkhead top` on a terminal of the given size. It also
+// checks that an interrupt ends the command with status 0 and restores the terminal.
 func (n *node) topScreen(width, height uint16, env string) string {
 	n.t.Helper()
 	screen, terminal := openTerminal(n.t, width, height)
 	cmd := exec.CommandContext(n.t.Context(), program("bulkhead"), "top", "--addr", n.AdminURL)
-	cmd.Env, cmd.Stdout, cmd.Stderr = []string{"BULKHEAD_TOKEN=" + n.Token, env}, terminal, terminal
+	cmd.Env = []string{"BULKHEAD_TOKEN=" + n.Token, env}
+	cmd.Stdout = terminal
+	cmd.Stderr = terminal
 	requireNoError(n.t, cmd.Start())
 	defer time.AfterFunc(testbed.Timeout, func() { cmd.Process.Kill() }).Stop()
 	terminal.Close()
 	in, text := bufio.NewReader(screen), ""
 	for !strings.HasSuffix(text, "\x1b[J") {
 		more, err := in.ReadString('J')
-		if text += more; err != nil {
+		text += more
+		if err != nil {
 			n.t.Fatalf("%v after %q", err, text)
 		}
 	}
 	requireNoError(n.t, cmd.Process.Signal(os.Interrupt))
-	rest, _ := io.ReadAll(in) // a terminal ends with EIO
+	rest, _ := io.ReadAll(in) // Reading a closed terminal ends with EIO.
 	if err := cmd.Wait(); err != nil || !strings.HasSuffix(string(rest), "\x1b[?1049l") {
 		n.t.Errorf("top ends with %v and %q", err, rest)
 	}
@@ -93,7 +99,7 @@ func openTerminal(t testing.TB, width, height uint16) (screen, terminal *os.File
 	t.Helper()
 	screen, err := os.OpenFile("/dev/ptmx", os.O_RDWR|unix.O_NOCTTY, 0)
 	if err != nil {
-		t.Skip("no terminals here:", err)
+		t.Skip("pseudo-terminals are unavailable:", err)
 	}
 	t.Cleanup(func() { screen.Close() })
 	fd := int(screen.Fd())

@@ -1,6 +1,7 @@
 package e2e_test
 
 import (
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"net/http"
@@ -11,67 +12,66 @@ import (
 	"testing"
 )
 
-// Password is everybody's.
-const Password = "password"
+// userPassword is the password of every user of the test identity providers.
+const userPassword = "password"
 
-// passwordHash is bcrypt of Password.
+// passwordHash is the bcrypt hash of userPassword.
 const passwordHash = "$2a$10$2b2cU8CPhOTaGrs1HRQuAueS7JTT5ZHsHSzYiFPm1leZck7Mc8T4W"
 
-// Clients of the providers: public ones, without a secret.
+// The OAuth client IDs at the identity providers. All are public clients without a secret.
 const (
-	AdminClient = "bulkhead-cli"
-	DataClient  = "bulkhead-data"
-	OtherClient = "another-application"
+	adminClientID     = "bulkhead-cli"
+	inferenceClientID = "bulkhead-data"
+	unrelatedClientID = "another-application"
 )
 
-// Dex is a running Dex.
-type Dex struct {
-	Issuer string
-	t      testing.TB
-	p      idpProcess
-	saml   *samlProvider
+// dexServer is a running instance of the identity provider Dex.
+type dexServer struct {
+	issuer  string
+	t       testing.TB
+	process idpProcess
+	saml    *samlProvider
 }
 
-// DexConfig says who is known.
-type DexConfig struct {
-	People []string // e-mail addresses
-	SAML   []Person // known to a SAML provider behind Dex, which then knows nobody itself
-	// Rotate is how long a signing key is in use, as Dex writes durations; "" =
-	// 6h.
-	Rotate string
-	// Life is how long an ID token is good; "" = 1h.
-	Life string
+// dexOptions configures the users and the token lifetimes of Dex.
+type dexOptions struct {
+	emails    []string  // email addresses of Dex's own users
+	samlUsers []idpUser // if not nil, Dex delegates sign-in to a SAML provider with these users
+	// keyRotation is the lifetime of a signing key, such as "4s". The default is 6 hours.
+	keyRotation string
+	// tokenLifetime is the lifetime of an ID token. The default is 1 hour.
+	tokenLifetime string
 }
 
-// Person is somebody whom a provider knows with groups.
-type Person struct {
+// idpUser is an account at an identity provider.
+type idpUser struct {
 	Email  string
 	Groups []string
-	Tenant string // claim; OIDCProvider only
+	Tenant string // value of the tenant claim; supported by oidcProvider only
 }
 
-// StartDex starts Dex on loopback, with its storage in memory.
-func (p Programs) StartDex(t testing.TB, cfg DexConfig) *Dex {
+// startDex starts Dex on loopback with in-memory storage.
+func (p idpDir) startDex(t testing.TB, cfg dexOptions) *dexServer {
 	t.Helper()
 	program := p.program(t, "dex")
 	addr, dir := freeAddr(t), t.TempDir()
-	d := &Dex{Issuer: "http://" + addr + "/dex", t: t}
+	d := &dexServer{issuer: "http://" + addr + "/dex", t: t}
 	file := filepath.Join(dir, "dex.yaml")
-	text := dexConfig(addr, d.Issuer, cfg)
-	if cfg.SAML != nil {
-		d.saml = p.startSAML(t, d.Issuer, cfg.SAML)
-		text += d.saml.connector(d.Issuer)
+	text := dexConfig(addr, d.issuer, cfg)
+	if cfg.samlUsers != nil {
+		d.saml = p.startSAML(t, d.issuer, cfg.samlUsers)
+		text += d.saml.dexConnector(d.issuer)
 	}
 	requireNoError(t, os.WriteFile(file, []byte(text), 0o600))
-	d.p = idpProcess{t: t, name: program, args: []string{"serve", file}, log: filepath.Join(dir, "dex.log")}
-	t.Cleanup(func() { d.Stop(); d.p.tell() })
-	d.Start()
+	d.process = idpProcess{t: t, name: program, args: []string{"serve", file}, log: filepath.Join(dir, "dex.log")}
+	t.Cleanup(d.process.close)
+	d.start()
 	return d
 }
 
-func dexConfig(addr, issuer string, cfg DexConfig) string {
+func dexConfig(addr, issuer string, cfg dexOptions) string {
 	var b strings.Builder
-	rotate, life := firstOf(cfg.Rotate, "6h"), firstOf(cfg.Life, "1h")
+	rotate, life := cmp.Or(cfg.keyRotation, "6h"), cmp.Or(cfg.tokenLifetime, "1h")
 	fmt.Fprintf(&b, `issuer: %s
 storage: {type: memory}
 web: {http: %s}
@@ -79,63 +79,62 @@ logger: {level: error}
 expiry: {signingKeys: %s, idTokens: %s}
 staticClients:
 `, issuer, addr, rotate, life)
-	for _, id := range []string{AdminClient, DataClient, OtherClient} {
+	for _, id := range []string{adminClientID, inferenceClientID, unrelatedClientID} {
 		fmt.Fprintf(&b, "- {id: %s, name: %s, public: true}\n", id, id)
 	}
-	if cfg.SAML != nil { // the only way in: nobody is asked which
+	if cfg.samlUsers != nil { // With a single connector, Dex shows no selection page.
 		b.WriteString("oauth2: {skipApprovalScreen: true}\n")
 		return b.String()
 	}
 	b.WriteString("oauth2: {skipApprovalScreen: true, passwordConnector: local}\nenablePasswordDB: true\nstaticPasswords:\n")
-	for i, email := range cfg.People {
+	for i, email := range cfg.emails {
 		fmt.Fprintf(&b, "- {email: %q, hash: %q, username: %q, userID: user-%d}\n", email, passwordHash, email, i)
 	}
 	return b.String()
 }
 
-// Start starts a Dex that was stopped. With its storage in memory it has new
-// keys then.
-func (d *Dex) Start() { d.p.start(d.Issuer + "/.well-known/openid-configuration") }
+// start starts Dex. Because its storage is in memory, it has new signing keys after each start.
+func (d *dexServer) start() { d.process.start(d.issuer + "/.well-known/openid-configuration") }
 
-// Stop takes Dex down.
-func (d *Dex) Stop() { d.p.stop() }
+// stop kills Dex.
+func (d *dexServer) stop() { d.process.stop() }
 
-// Token gets a person's ID token for a client, with the password grant.
-func (d *Dex) Token(client, email string) string {
+// issueToken returns a user's ID token for a client, using the password grant.
+func (d *dexServer) issueToken(client, email string) string {
 	d.t.Helper()
-	resp, err := http.PostForm(d.Issuer+"/token", url.Values{
+	resp, err := http.PostForm(d.issuer+"/token", url.Values{
 		"grant_type": {"password"}, "client_id": {client}, "scope": {"openid email profile groups"},
-		"username": {email}, "password": {Password},
+		"username": {email}, "password": {userPassword},
 	})
 	if err != nil {
 		d.t.Fatal(err)
 	}
 	defer resp.Body.Close()
-	var answer struct {
+	var response struct {
 		IDToken string `json:"id_token"`
 		Error   string `json:"error_description"`
 	}
-	if err := json.NewDecoder(resp.Body).Decode(&answer); err != nil || answer.IDToken == "" {
-		d.t.Fatalf("token of %s for %s: %s %q %v", email, client, resp.Status, answer.Error, err)
+	if err := json.NewDecoder(resp.Body).Decode(&response); err != nil || response.IDToken == "" {
+		d.t.Fatalf("token of %s for %s: %s %q %v", email, client, resp.Status, response.Error, err)
 	}
-	return answer.IDToken
+	return response.IDToken
 }
 
-// KeyIDs are the ids of the keys that Dex publishes.
-func (d *Dex) KeyIDs() (ids []string) {
+// keyIDs returns the IDs of the signing keys that Dex publishes.
+func (d *dexServer) keyIDs() (ids []string) {
 	d.t.Helper()
-	for _, k := range d.keys() {
-		ids = append(ids, k["kid"])
+	for _, key := range d.signingKeys() {
+		ids = append(ids, key["kid"])
 	}
 	return ids
 }
 
-// PublicKey is the newest published key as a JWK.
-func (d *Dex) PublicKey() map[string]string { return d.keys()[0] }
+// publicKey returns the newest signing key as a JWK.
+func (d *dexServer) publicKey() map[string]string { return d.signingKeys()[0] }
 
-func (d *Dex) keys() []map[string]string {
+func (d *dexServer) signingKeys() []map[string]string {
 	d.t.Helper()
-	resp, err := http.Get(d.Issuer + "/keys")
+	resp, err := http.Get(d.issuer + "/keys")
 	if err != nil {
 		d.t.Fatal(err)
 	}

@@ -2,7 +2,6 @@ package e2e_test
 
 import (
 	"bytes"
-	"encoding/json"
 	"fmt"
 	"io"
 	"net/http"
@@ -15,17 +14,17 @@ import (
 	"github.com/bulkhead-ai/bulkhead/scripts/testbed"
 )
 
-// follower is a node that does not lead.
-func (f *cluster) follower() *node {
-	f.t.Helper()
+// follower waits for a leader and returns a running node other than it.
+func (c *cluster) follower() *node {
+	c.t.Helper()
 	var found *node
-	eventually(f.t, "somebody leads", func() error {
-		s, err := f.runningNode().CLI().ClusterStatus()
+	eventually(c.t, "there is a leader", func() error {
+		s, err := c.runningNode().CLI().ClusterStatus()
 		if err != nil || s.Leader == "" {
 			return fmt.Errorf("%+v, %v", s, err)
 		}
-		for _, n := range f.nodes {
-			if n.Running() && n.memberID() != s.Leader {
+		for _, n := range c.nodes {
+			if n.Running() && n.ID != s.Leader {
 				found = n
 			}
 		}
@@ -34,210 +33,201 @@ func (f *cluster) follower() *node {
 	return found
 }
 
-// also is traffic that counts for both.
-func (tr *traffic) also(more ...*traffic) *traffic {
+// merged returns the combined outcomes of stopped traffic.
+func (tr *traffic) merged(more ...*traffic) *traffic {
 	sum := &traffic{}
 	for _, t := range append(more, tr) {
-		sum.served, sum.unknown, sum.other = append(sum.served, t.served...), append(sum.unknown, t.unknown...), append(sum.other, t.other...)
+		sum.served = append(sum.served, t.served...)
+		sum.unknown = append(sum.unknown, t.unknown...)
+		sum.other = append(sum.other, t.other...)
 	}
 	return sum
 }
 
-// restarts kills the tenant's worker several times under load.
-func (f *cluster) restarts(tenant string, times int, tr *traffic) {
-	f.t.Helper()
+// killWorkerRepeatedly kills the tenant's worker, and waits for tr to be served again each time.
+func (c *cluster) killWorkerRepeatedly(tenant string, times int, tr *traffic) {
+	c.t.Helper()
 	for range times {
-		owner := f.workerNode(tenant)
-		pids := owner.findProcesses("bulkhead-worker tenant=" + tenant)
+		owner := c.workerNode(tenant)
+		pids := owner.findProcesses(testbed.WorkerTitle + tenant)
 		before := tr.servedCount()
-		killProcess(f.t, pids[0])
-		eventually(f.t, "requests flow", func() error { return atLeast(tr, before+5) })
+		killProcess(c.t, pids[0])
+		tr.waitForServed(c.t, before+5)
 	}
 }
 
-// TestRestoredSnapshot: the state is put back, through a node that does not lead,
-// to before many starts of a tenant's worker. The copies of the journal know newer
-// epochs than the state; the tenant is served all the same, nothing of its journal
-// is lost, and the ledger books again, once, what it has forgotten: also what a key
-// used that the backup does not know.
-func TestRestoredSnapshot(t *testing.T) {
+// A snapshot from many worker epochs ago is restored through a follower, so the journal's replicas
+// have newer epochs than the cluster state. The tenant is served anyway and loses no record. The
+// ledger commits the later receipts again, exactly once, including those of a key that the
+// snapshot does not contain.
+func TestRestoringOldSnapshotLosesNoUsage(t *testing.T) {
 	longParallelTest(t)
-	f, up := startCluster(t, 3, ""), startUpstream(t)
-	k := f.nodes[0].createTenant("bank", "{}", up)
-	sleeper := f.nodes[0].createTenant("shop", "{}", up)
-	old := startTraffic(f.nodes, 1, k.Key, chatBody("[[up in=3 out=5]]"))
-	eventually(t, "requests flow", func() error { return atLeast(old, 20) })
+	c, upstream := startCluster(t, 3, ""), startUpstream(t)
+	key := c.nodes[0].createTenant("bank", "{}", upstream)
+	sleeper := c.nodes[0].createTenant("shop", "{}", upstream)
+	old := startTraffic(c.nodes, 1, key.Key, chatBody("[[up in=3 out=5]]"))
+	old.waitForServed(t, 20)
 	old.stop()
-	f.nodes[1].chat(200, sleeper.Key, chatBody("x"))
-	f.reconcile("bank", old)
-	file := filepath.Join(f.nodes[1].Dir, "state.bhsnap")
-	f.nodes[1].mustRun("", "cluster", "snapshot", "save", file)
+	c.nodes[1].chat(200, sleeper.Key, chatBody("x"))
+	c.checkServedOnce("bank", old)
+	file := filepath.Join(c.nodes[1].Dir, "state.bhsnap")
+	c.nodes[1].mustRun("", "cluster", "snapshot", "save", file)
 
-	late := f.nodes[2].createKey("bank", "prod")
-	tr, lt := startTraffic(f.nodes, 1, k.Key, chatBody("[[up in=3 out=5]]")), startTraffic(f.nodes[:1], 1, late.Key, chatBody("[[up in=3 out=5]]"))
-	f.restarts("bank", 2, tr)
-	home := f.workerNode("bank").memberID() // the backup says so, too
-	f.runningNode().mustRun("", "cluster", "drain", home, "--wait")
-	f.restarts("bank", 2, tr) // where it was knows nothing of these
+	late := c.nodes[2].createKey("bank", "prod")
+	tr := startTraffic(c.nodes, 1, key.Key, chatBody("[[up in=3 out=5]]"))
+	lateTraffic := startTraffic(c.nodes[:1], 1, late.Key, chatBody("[[up in=3 out=5]]"))
+	c.killWorkerRepeatedly("bank", 2, tr)
+	origin := c.workerNode("bank").ID // The snapshot has the same placement.
+	c.runningNode().mustRun("", "cluster", "drain", origin, "--wait")
+	c.killWorkerRepeatedly("bank", 2, tr) // The original node does not see these epochs.
 	for range 15 {
-		f.runningNode().mustRun("", "tenant", "suspend", "bank")
-		f.runningNode().mustRun("", "tenant", "resume", "bank")
+		c.runningNode().mustRun("", "tenant", "suspend", "bank")
+		c.runningNode().mustRun("", "tenant", "resume", "bank")
 		before := tr.servedCount()
-		eventually(t, "requests flow", func() error { return atLeast(tr, before+1) })
+		tr.waitForServed(t, before+1)
 	}
-	f.runningNode().mustRun("", "cluster", "drain", home, "--off")
+	c.runningNode().mustRun("", "cluster", "drain", origin, "--off")
 	tr.stop()
-	lt.stop()
-	f.nodes[1].chat(200, sleeper.Key, chatBody("x"))
-	f.nodes[1].waitForUsage("shop", 2)
-	f.reconcile("bank", tr.also(old, lt))
-	before := f.nodes[0].requestLog("bank")
-	row := f.nodes[0].waitForUsage("bank", int64(len(before)))
+	lateTraffic.stop()
+	c.nodes[1].chat(200, sleeper.Key, chatBody("x"))
+	c.nodes[1].waitForUsage("shop", 2)
+	c.checkServedOnce("bank", tr.merged(old, lateTraffic))
+	before := c.nodes[0].requestLog("bank")
+	row := c.nodes[0].waitForUsage("bank", int64(len(before)))
 
-	f.follower().mustRun("", "cluster", "snapshot", "restore", file, "--yes", "--reason", "drill")
-	eventually(t, "the late key is forgotten", func() error {
-		for _, n := range f.nodes {
-			if a, err := n.Send(t.Context(), late.Key, "chat/completions", chatBody("x")); err != nil || a.Status != 401 {
-				return fmt.Errorf("%v, %v", a, err)
+	c.follower().mustRun("", "cluster", "snapshot", "restore", file, "--yes", "--reason", "drill")
+	eventually(t, "the newer key is rejected", func() error {
+		for _, n := range c.nodes {
+			if resp, err := n.Send(t.Context(), late.Key, "chat/completions", chatBody("x")); err != nil || resp.Status != 401 {
+				return fmt.Errorf("%v, %v", resp, err)
 			}
 		}
 		return nil
 	})
-	// Nobody asks: the ledger follows by itself.
-	after := f.nodes[2].waitForUsage("bank", row.Requests)
+	// The ledger catches up without any request to the tenant.
+	after := c.nodes[2].waitForUsage("bank", row.Requests)
 	if after != row {
-		t.Errorf("booked again: %+v, before: %+v", after, row)
+		t.Errorf("usage after the restore is %+v, before it was %+v", after, row)
 	}
-	f.nodes[2].waitForUsage("shop", 2)
-	again := startTraffic(f.nodes, 1, k.Key, chatBody("[[up in=3 out=5]]"))
-	eventually(t, "the tenant is served", func() error { return atLeast(again, 20) })
+	c.nodes[2].waitForUsage("shop", 2)
+	again := startTraffic(c.nodes, 1, key.Key, chatBody("[[up in=3 out=5]]"))
+	again.waitForServed(t, 20)
 	again.stop()
-	f.reconcile("bank", again.also(old, tr, lt))
+	c.checkServedOnce("bank", again.merged(old, tr, lateTraffic))
 	now := map[string]bool{}
-	for _, l := range f.nodes[0].requestLog("bank") {
+	for _, l := range c.nodes[0].requestLog("bank") {
 		now[l.RequestID] = true
 	}
 	if slices.ContainsFunc(before, func(l testbed.LogRecord) bool { return !now[l.RequestID] }) {
 		t.Error("a request is not in the log any more")
 	}
-	if len(lt.served) == 0 || len(old.served) == 0 {
-		t.Error("the story told nothing")
+	if len(lateTraffic.served) == 0 || len(old.served) == 0 {
+		t.Error("no request was served, so the test proves nothing")
 	}
 }
 
-// TestLostQuorum: two of three nodes are gone for good. The one that is left goes
-// on alone, by the operator's word; then two empty machines come, all is whole
-// again, and any node may die.
-func TestLostQuorum(t *testing.T) {
+// After two of three nodes are lost for good, the operator recovers the survivor as a cluster of
+// one. Two empty machines then join, after which the cluster survives the loss of any node.
+func TestClusterRecoversFromLostQuorum(t *testing.T) {
 	longParallelTest(t)
-	f, up := startCluster(t, 3, ""), startUpstream(t)
-	k := f.nodes[0].createTenant("bank", "{}", up)
-	tr := startTraffic(f.nodes, 1, k.Key, chatBody("x"))
-	eventually(t, "requests flow", func() error { return atLeast(tr, 20) })
+	c, upstream := startCluster(t, 3, ""), startUpstream(t)
+	key := c.nodes[0].createTenant("bank", "{}", upstream)
+	tr := startTraffic(c.nodes, 1, key.Key, chatBody("x"))
+	tr.waitForServed(t, 20)
 	tr.stop()
-	f.reconcile("bank", tr)
-	left := f.nodes[0]
-	lost := f.nodes[1:]
+	c.checkServedOnce("bank", tr)
+	left := c.nodes[0]
+	lost := c.nodes[1:]
 	for _, n := range lost {
 		n.kill()
 		requireNoError(t, os.RemoveAll(n.DataDir))
 	}
 	left.stop()
-	left.mustRun("", "cluster", "recover", "--config", left.ConfigPath, "--voter", left.memberID())
+	left.mustRun("", "cluster", "recover", "--config", left.ConfigPath, "--voter", left.ID)
 	left.start()
-	f.nodes = []*node{left}
+	c.nodes = []*node{left}
 
-	eventually(t, "the first of the lost ones is removed", func() error { return left.remove(lost[0].memberID()) })
-	err := left.remove(lost[1].memberID())
+	eventually(t, "the first lost node is removed", func() error { return left.removeMember(lost[0].ID) })
+	err := left.removeMember(lost[1].ID)
 	if err == nil || !strings.Contains(err.Error(), "bank") || !strings.Contains(err.Error(), "no majority") {
-		t.Errorf("the loss of journals was accepted by nobody: %v", err)
+		t.Errorf("removal without --accept-loss: %v", err)
 	}
-	requireNoError(t, left.remove(lost[1].memberID(), "--accept-loss"))
-	requireNoError(t, left.remove(lost[1].memberID(), "--accept-loss")) // may be repeated
+	requireNoError(t, left.removeMember(lost[1].ID, "--accept-loss"))
+	requireNoError(t, left.removeMember(lost[1].ID, "--accept-loss")) // The command is idempotent.
 	log, err := os.ReadFile(left.LogPath)
 	requireNoError(t, err)
 	if !bytes.Contains(log, []byte("gave up copies")) {
-		t.Error("the log says nothing of what was given up")
+		t.Error("the node did not log the abandoned replicas")
 	}
-	eventually(t, "the tenant is served", func() error { return left.serves(k) })
-	f.reconcile("bank", tr)
+	eventually(t, "the tenant is served", func() error { return left.tryChat(key) })
+	c.checkServedOnce("bank", tr)
 	if s, err := left.CLI().ClusterStatus(); err != nil || len(s.Nodes) != 1 {
 		t.Errorf("%+v, %v", s, err)
 	}
 
 	for i := range 2 {
 		fresh := newNode(t)
-		fresh.configureMember(2+i, "") // the name of one that was lost, and
-		if i == 0 {
-			fresh.rename("node-9") // a new one
-		}
-		f.nodes = append(f.nodes, fresh)
-		f.join(fresh)
+		fresh.configureMember([]int{8, 2}[i], "") // A new ID, then the ID of a lost node.
+		c.nodes = append(c.nodes, fresh)
+		c.join(fresh)
 	}
-	f.waitUntilHealthy()
-	f.copied()
-	more := startTraffic(f.nodes, 1, k.Key, chatBody("x"))
-	eventually(t, "requests flow", func() error { return atLeast(more, 20) })
+	c.waitUntilHealthy()
+	c.waitUntilReplicated()
+	more := startTraffic(c.nodes, 1, key.Key, chatBody("x"))
+	more.waitForServed(t, 20)
 	more.stop()
-	left.kill() // the only one that has seen it all
-	f.nodes = f.nodes[1:]
-	eventually(t, "the tenant is served without the survivor", func() error { return f.nodes[0].serves(k) })
-	f.reconcile("bank", more.also(tr))
+	left.kill() // The only node that was present from the start.
+	c.nodes = c.nodes[1:]
+	eventually(t, "the tenant is served without the survivor", func() error { return c.nodes[0].tryChat(key) })
+	c.checkServedOnce("bank", more.merged(tr))
 }
 
-func (n *node) remove(id string, more ...string) error {
-	if r := n.run("", append([]string{"cluster", "remove", id, "--reason", "it is lost"}, more...)...); r.ExitCode != 0 {
-		return fmt.Errorf("exit %d: %s", r.ExitCode, r.Stderr)
+// removeMember runs `cluster remove` for a node ID through n.
+func (n *node) removeMember(id string, more ...string) error {
+	if result := n.run("", append([]string{"cluster", "remove", id, "--reason", "it is lost"}, more...)...); result.ExitCode != 0 {
+		return fmt.Errorf("exit %d: %s", result.ExitCode, result.Stderr)
 	}
 	return nil
 }
 
-func (n *node) serves(k testbed.APIKey) error {
-	a, err := n.Send(n.t.Context(), k.Key, "chat/completions", chatBody("x"))
-	if err != nil || a.Status != 200 {
-		return fmt.Errorf("%v, %v", a, err)
+// tryChat sends one chat request and returns an error unless it is served.
+func (n *node) tryChat(key testbed.APIKey) error {
+	resp, err := n.Send(n.t.Context(), key.Key, "chat/completions", chatBody("x"))
+	if err != nil || resp.Status != 200 {
+		return fmt.Errorf("%v, %v", resp, err)
 	}
 	return nil
 }
 
-// rename changes the id of a node that has not joined yet.
-func (n *node) rename(id string) {
-	n.t.Helper()
-	config, err := os.ReadFile(n.ConfigPath)
-	requireNoError(n.t, err)
-	writeFile(n.t, n.ConfigPath, strings.Replace(string(config), "node_id: "+n.memberID(), "node_id: "+id, 1))
-}
-
-// copied waits until every journal has all its copies, and each node one.
-func (f *cluster) copied() {
-	f.t.Helper()
-	eventually(f.t, "the journals have their copies", func() error {
-		s, err := f.runningNode().CLI().ClusterStatus()
+// waitUntilReplicated waits until no journal is under-replicated and every node has a replica.
+func (c *cluster) waitUntilReplicated() {
+	c.t.Helper()
+	eventually(c.t, "all journals are replicated", func() error {
+		s, err := c.runningNode().CLI().ClusterStatus()
 		if err != nil || s.UnderReplicated > 0 {
 			return fmt.Errorf("%+v, %v", s, err)
 		}
-		for _, n := range f.nodes {
-			if n.replicas() == 0 {
-				return fmt.Errorf("%s has no copy", n.memberID())
+		for _, n := range c.nodes {
+			if n.journalSegmentCount() == 0 {
+				return fmt.Errorf("%s has no replica", n.ID)
 			}
 		}
 		return nil
 	})
 }
 
-// TestSnapshotThroughAnyNode: a backup that is taken on one node holds what was
-// acknowledged on another; one that is damaged or of another cluster is refused on
-// any node and changes nothing.
-func TestSnapshotThroughAnyNode(t *testing.T) {
+// A snapshot saved through one node contains the writes acknowledged by another. Every node rejects
+// a damaged snapshot, or one from another cluster, without changing anything.
+func TestSnapshotIsSavedAndValidatedOnAnyNode(t *testing.T) {
 	longParallelTest(t)
-	f := startCluster(t, 3, "")
+	cl := startCluster(t, 3, "")
 	foreign := startCluster(t, 1, "")
-	k := f.nodes[0].createTenant("bank", "{}", nil)
-	file := filepath.Join(f.nodes[0].Dir, "state.bhsnap")
-	for i := range 9 { // each time a key more
-		f.nodes[i%3].createKey("bank", "prod")
+	key := cl.nodes[0].createTenant("bank", "{}", nil)
+	file := filepath.Join(cl.nodes[0].Dir, "state.bhsnap")
+	for i := range 9 { // Each round adds one key.
+		cl.nodes[i%3].createKey("bank", "prod")
 		var info struct{ Keys, Tenants int }
-		requireNoError(t, json.Unmarshal([]byte(f.nodes[(i+1)%3].mustRun("", "cluster", "snapshot", "save", file, "-o", "json")), &info))
+		requireNoError(t, cl.nodes[(i+1)%3].CLI().RunJSON(&info, "cluster", "snapshot", "save", file))
 		if info.Keys != i+2 || info.Tenants != 1 {
 			t.Errorf("the backup holds %+v after %d keys", info, i+2)
 		}
@@ -250,44 +240,48 @@ func TestSnapshotThroughAnyNode(t *testing.T) {
 		requireNoError(t, os.Remove(file))
 		return raw
 	}
-	good, other := save(f.nodes[0]), save(foreign.nodes[0])
+	good, other := save(cl.nodes[0]), save(foreign.nodes[0])
 	flipped := bytes.Clone(good)
 	flipped[len(flipped)-9] ^= 1
-	after := f.nodes[0].createKey("bank", "prod")
-	for _, n := range f.nodes {
+	after := cl.nodes[0].createKey("bank", "prod")
+	for _, n := range cl.nodes {
 		for _, c := range []struct {
 			name string
 			file []byte
 			want string
 		}{
-			{"flipped", flipped, "damaged"}, {"cut", good[:len(good)/2], "damaged"}, {"empty", nil, "damaged"},
-			{"junk", make([]byte, 16<<20), "damaged"}, {"longer", append(bytes.Clone(good), 0), "damaged"}, {"foreign", other, "another cluster"},
+			{"flipped", flipped, "damaged"},
+			{"truncated", good[:len(good)/2], "damaged"},
+			{"empty", nil, "damaged"},
+			{"junk", make([]byte, 16<<20), "damaged"},
+			{"longer", append(bytes.Clone(good), 0), "damaged"},
+			{"foreign", other, "another cluster"},
 		} {
-			if a := n.restore(c.file); a.Status < 400 || a.Status >= 500 || !strings.Contains(a.Body, c.want) {
-				t.Errorf("%s through %s: %s", c.name, n.memberID(), a)
+			if resp := n.uploadSnapshot(c.file); resp.Status < 400 || resp.Status >= 500 || !strings.Contains(resp.Body, c.want) {
+				t.Errorf("%s through %s: %s", c.name, n.ID, resp)
 			}
 		}
 	}
-	for _, n := range f.nodes {
-		for _, k := range []testbed.APIKey{k, after} { // no provider: but the key is known
-			if a := n.post(k.Key, "models", ""); a.Status != 200 {
-				t.Errorf("after what was refused: %s", a)
+	for _, n := range cl.nodes {
+		for _, key := range []testbed.APIKey{key, after} { // Listing models needs a valid key but no provider.
+			if resp := n.post(key.Key, "models", ""); resp.Status != 200 {
+				t.Errorf("after the rejected restores: %s", resp)
 			}
 		}
 	}
-	if a := f.follower().restore(good); a.Status != 200 {
-		t.Errorf("the good one: %s", a)
+	if resp := cl.follower().uploadSnapshot(good); resp.Status != 200 {
+		t.Errorf("restoring the intact snapshot: %s", resp)
 	}
-	for _, n := range f.nodes { // at once
-		if a := n.post(after.Key, "models", ""); a.Status != 401 {
-			t.Errorf("%s has not the older state: %s", n.memberID(), a)
+	for _, n := range cl.nodes { // The restore is in effect everywhere when it returns.
+		if resp := n.post(after.Key, "models", ""); resp.Status != 401 {
+			t.Errorf("%s does not have the restored state: %s", n.ID, resp)
 		}
 	}
-	f.nodes[1].createKey("bank", "prod") // and goes on from it
+	cl.nodes[1].createKey("bank", "prod") // The restored state accepts writes.
 }
 
-// restore sends a file as the command line does not: unseen.
-func (n *node) restore(file []byte) testbed.Response {
+// uploadSnapshot restores a snapshot through the admin API, bypassing the CLI's own validation.
+func (n *node) uploadSnapshot(file []byte) testbed.Response {
 	n.t.Helper()
 	r, err := http.NewRequest(http.MethodPut, n.AdminURL+"/admin/v1/cluster/snapshot", bytes.NewReader(file))
 	requireNoError(n.t, err)
@@ -299,21 +293,20 @@ func (n *node) restore(file []byte) testbed.Response {
 	defer resp.Body.Close()
 	body, err := io.ReadAll(resp.Body)
 	requireNoError(n.t, err)
-	return testbed.Response{resp.StatusCode, resp.Header, string(body)}
+	return testbed.Response{Status: resp.StatusCode, Header: resp.Header, Body: string(body)}
 }
 
-// TestTenantsYoungerThanTheBackup: a tenant that was first used after the backup, and
-// one that was made after it, are served again after the restore, and what they used
-// in between is on the bill.
-func TestTenantsYoungerThanTheBackup(t *testing.T) {
+// One tenant is first used after the snapshot, and another is created after it. Both can be served
+// after the restore, and their usage in between remains billed.
+func TestUsageAfterSnapshotSurvivesRestore(t *testing.T) {
 	t.Parallel()
 	n := startServer(t, "worker: {idle_timeout: 0s}")
-	up := startUpstream(t)
-	quiet := n.createTenant("quiet", "{}", up)
+	upstream := startUpstream(t)
+	quiet := n.createTenant("quiet", "{}", upstream)
 	file := filepath.Join(n.Dir, "state.bhsnap")
 	n.mustRun("", "cluster", "snapshot", "save", file)
 	n.chat(200, quiet.Key, chatBody("x"))
-	young := n.createTenant("young", "{}", up)
+	young := n.createTenant("young", "{}", upstream)
 	n.chat(200, young.Key, chatBody("x"))
 	n.waitForUsage("quiet", 1)
 	n.waitForUsage("young", 1)
@@ -323,10 +316,10 @@ func TestTenantsYoungerThanTheBackup(t *testing.T) {
 	n.waitForUsage("quiet", 2)
 	n.chat(401, young.Key, chatBody("x"))
 	n.waitForUsage("young", 1)
-	young = n.createTenant("young", "{}", up)
+	young = n.createTenant("young", "{}", upstream)
 	n.chat(200, young.Key, chatBody("x"))
 	n.waitForUsage("young", 2)
 	if lines := n.requestLog("young"); len(lines) != 2 {
-		t.Errorf("%d lines in the log, want 2", len(lines))
+		t.Errorf("%d records in the log, want 2", len(lines))
 	}
 }

@@ -1,13 +1,13 @@
-// Package e2e holds the stories of Bulkhead, told with its real programs: a real
-// node, real workers in real sandboxes, real SDKs as clients, and upstreams that
-// keep their own record of what they were asked.
+// Package e2e holds Bulkhead's end-to-end tests. They run the real programs, with workers in real
+// sandboxes, use real SDKs as clients, and compare Bulkhead's records with those of fake upstreams.
 //
-// It guarantees that what README and DESIGN promise a user is watched from the
-// outside, over the wire and through the command line; stories read no internal
-// package. It does not look at speed (scripts/systemtest does) nor at the rules inside
-// one package, which have tests of their own.
+// The tests check the documented behavior from the outside, through HTTP and the CLI. Performance
+// and long fault injection runs belong to scripts/systemtest.
 //
-// The programs are built once per run, or taken from the folder in BULKHEAD_BIN.
-// A story leaves no process, mount, cgroup or file behind, also when it fails:
-// every node is watched for that when it ends.
+// The harness is scripts/testbed; the files harness*_test.go bind it to a test. Each program is
+// built once, on first use, or taken from the directory in BULKHEAD_BIN. When a test ends, its
+// nodes are checked for leaked processes, mounts and temporary files.
+//
+// With -short, only fast single-node tests run, many of them on one shared node. Tests that need a
+// cluster, an identity provider, a third-party proxy or a long time call longParallelTest.
 package e2e

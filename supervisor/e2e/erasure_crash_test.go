@@ -17,56 +17,55 @@ import (
 	"github.com/bulkhead-ai/bulkhead/scripts/testbed"
 )
 
-// TestErasureSurvivesCrashes: a plan goes on wherever kill -9 stopped it. It
-// destroys nothing before the owner has the archive, nor under a legal hold, and
-// ends with one certificate.
-func TestErasureSurvivesCrashes(t *testing.T) {
+// An erasure resumes after a kill at any step. It destroys nothing before the owner has the export
+// or during a legal hold, and it ends with a single certificate.
+func TestErasureResumesAfterCrashes(t *testing.T) {
 	longParallelTest(t)
-	n, up := startServer(t, ""), startUpstream(t)
+	n, upstream := startServer(t, ""), startUpstream(t)
 	n.CLIEnv = []string{"UPSTREAM_KEY=" + erasedCredential}
-	k := n.createTenant("fraud", "{}", nil)
-	n.addProvider("fraud", "up", up, ", credential: {env: UPSTREAM_KEY}")
-	asked := n.chat(200, k.Key, chatBody(erasedPrompt), "X-Bulkhead-User", erasedPerson)
+	key := n.createTenant("fraud", "{}", nil)
+	n.addProvider("fraud", "up", upstream, ", credential: {env: UPSTREAM_KEY}")
+	served := n.chat(200, key.Key, chatBody(erasedPrompt), "X-Bulkhead-User", erasedUser)
 	n.waitForUsage("fraud", 1)
 	owner, err := age.GenerateX25519Identity()
 	requireNoError(t, err)
 	recipient := owner.Recipient().String()
 
-	// A hold refuses the plan.
+	// A legal hold prevents the erasure.
 	n.mustRun("", "tenant", "hold", "fraud", "--reason", "case 9: a court asks")
-	if r := n.run("", "tenant", "delete", "fraud", "--reason", "x", "--yes"); r.ExitCode != 1 || !strings.Contains(r.Stderr, "hold") {
-		t.Errorf("deleted under a legal hold: exit %d %s%s", r.ExitCode, r.Stdout, r.Stderr)
+	if result := n.run("", "tenant", "delete", "fraud", "--reason", "x", "--yes"); result.ExitCode != 1 || !strings.Contains(result.Stderr, "hold") {
+		t.Errorf("deleted under a legal hold: exit %d %s%s", result.ExitCode, result.Stdout, result.Stderr)
 	}
-	n.chat(200, k.Key, chatBody("x"))
+	n.chat(200, key.Key, chatBody("x"))
 	n.mustRun("", "tenant", "hold", "fraud", "--reason", "case 9: the court has it", "--release")
-	if r := n.run("", "tenant", "delete", "fraud", "--yes"); r.ExitCode != 2 || !strings.Contains(r.Stderr, "--reason") {
-		t.Errorf("deleted without a reason: exit %d %s%s", r.ExitCode, r.Stdout, r.Stderr)
+	if result := n.run("", "tenant", "delete", "fraud", "--yes"); result.ExitCode != 2 || !strings.Contains(result.Stderr, "--reason") {
+		t.Errorf("deleted without a reason: exit %d %s%s", result.ExitCode, result.Stdout, result.Stderr)
 	}
 
-	// The plan waits for the archive. Access has ended already.
+	// The erasure waits for the export, but the keys are already revoked.
 	n.mustRun("", "tenant", "delete", "fraud", "--reason", "case 12: the team has left", "--recipient", recipient, "--yes")
-	id := n.at("fraud", "export").ID
-	n.chat(401, k.Key, chatBody("x"))
-	n.crash()
-	if e := n.at("fraud", "export"); e.ID != id {
-		t.Errorf("another plan after the crash: %+v", e)
+	id := n.waitForErasureStep("fraud", "export").ID
+	n.chat(401, key.Key, chatBody("x"))
+	n.killAndRestart()
+	if e := n.waitForErasureStep("fraud", "export"); e.ID != id {
+		t.Errorf("a different erasure after the crash: %+v", e)
 	}
-	n.chat(401, k.Key, chatBody("x"))
+	n.chat(401, key.Key, chatBody("x"))
 
-	// A hold that comes now is honoured at the next step, also after a crash.
+	// A hold that is placed now stops the next step, even after a crash.
 	n.mustRun("", "tenant", "hold", "fraud", "--reason", "case 10: another court")
 	file := filepath.Join(n.Dir, "fraud.tar.age")
 	n.mustRun("", "tenant", "export", "fraud", "--recipient", recipient, "-f", file)
-	n.readArchive(file, owner, asked.RequestID(), k.Key)
-	eventually(t, "the plan waits for the end of the hold", func() error {
-		if e := n.at("fraud", "retain"); !strings.Contains(e.Waiting, "another court") {
+	n.checkTenantExport(file, owner, served.RequestID(), key.Key)
+	eventually(t, "the erasure waits for the hold", func() error {
+		if e := n.waitForErasureStep("fraud", "retain"); !strings.Contains(e.Waiting, "another court") {
 			return fmt.Errorf("%+v", e)
 		}
 		return nil
 	})
-	n.crash()
-	if e := n.at("fraud", "retain"); e.ID != id {
-		t.Errorf("another plan after the crash: %+v", e)
+	n.killAndRestart()
+	if e := n.waitForErasureStep("fraud", "retain"); e.ID != id {
+		t.Errorf("a different erasure after the crash: %+v", e)
 	}
 	shares, _ := filepath.Glob(filepath.Join(n.DataDir, "shares", "fraud.*.share"))
 	if len(shares) != 1 {
@@ -74,20 +73,20 @@ func TestErasureSurvivesCrashes(t *testing.T) {
 	}
 	n.mustRun("", "tenant", "hold", "fraud", "--reason", "case 10: done", "--release")
 
-	// From here on every step is the last one of a node that dies.
+	// From here on, the node is killed at every step.
 	seen := n.crashAtEveryStep("fraud", id)
 	t.Logf("killed at %v", seen)
 	if len(seen) < 2 {
-		t.Errorf("killed at %v only: the story tells too little", seen)
+		t.Errorf("killed only at %v, so the test proves little", seen)
 	}
 	certificate := n.mustRun("", "tenant", "certificate", "fraud")
-	n.crash()
+	n.killAndRestart()
 	if again := n.mustRun("", "tenant", "certificate", "fraud"); again != certificate || !strings.Contains(certificate, id) {
 		t.Errorf("the certificate has changed from\n%s to\n%s", certificate, again)
 	}
 	list := decode[[]erasure](t, n.mustRun("", "tenant", "erasures", "-o", "json"))
 	if len(list) != 1 || list[0].ID != id || list[0].Step != "done" {
-		t.Errorf("plans: %+v", list)
+		t.Errorf("erasures: %+v", list)
 	}
 	if row := n.waitForUsage("fraud", 2); row.Served != 2 {
 		t.Errorf("the bill after the erasure: %+v", row)
@@ -98,60 +97,60 @@ func TestErasureSurvivesCrashes(t *testing.T) {
 	}
 }
 
-// TestErasureNeedsEveryNode: a node that is down keeps the plan from its end, for
-// its disk still has the key share, whoever leads meanwhile. When it comes back it
-// does its part, and the plan ends.
-func TestErasureNeedsEveryNode(t *testing.T) {
+// An erasure cannot finish while a node that has the key share is down, even across leader changes.
+// It finishes when the node returns.
+func TestErasureWaitsForEveryNode(t *testing.T) {
 	longParallelTest(t)
-	f, up := startCluster(t, 3, ""), startUpstream(t)
-	k := f.nodes[0].createTenant("fraud", "{}", up)
-	f.nodes[0].chat(200, k.Key, chatBody(erasedPrompt))
-	f.nodes[0].waitForUsage("fraud", 1)
-	absent := f.others(f.workerNode("fraud"))[0]
+	c, upstream := startCluster(t, 3, ""), startUpstream(t)
+	key := c.nodes[0].createTenant("fraud", "{}", upstream)
+	c.nodes[0].chat(200, key.Key, chatBody(erasedPrompt))
+	c.nodes[0].waitForUsage("fraud", 1)
+	absent := c.others(c.workerNode("fraud"))[0]
 	absent.kill()
-	r := f.runningNode().run("", "tenant", "delete", "fraud", "--reason", "case 12", "--yes", "--timeout", "15s")
-	if want := "not confirmed by " + absent.memberID(); r.ExitCode != 1 || !strings.Contains(r.Stderr, want) {
-		t.Errorf("deleted without %s: exit %d, want 1 and %q: %s%s", absent.memberID(), r.ExitCode, want, r.Stdout, r.Stderr)
+	result := c.runningNode().run("", "tenant", "delete", "fraud", "--reason", "case 12", "--yes", "--timeout", "15s")
+	if want := "not confirmed by " + absent.ID; result.ExitCode != 1 || !strings.Contains(result.Stderr, want) {
+		t.Errorf("deleted without %s: exit %d, want 1 and %q: %s%s", absent.ID, result.ExitCode, want, result.Stdout, result.Stderr)
 	}
-	for _, n := range f.others(absent) {
-		n.chat(401, k.Key, chatBody("x"))
+	for _, n := range c.others(absent) {
+		n.chat(401, key.Key, chatBody("x"))
 	}
-	if r := f.runningNode().run("", "tenant", "certificate", "fraud"); r.ExitCode != 1 {
-		t.Errorf("a certificate of what is not over: exit %d %s", r.ExitCode, r.Stdout)
+	if result := c.runningNode().run("", "tenant", "certificate", "fraud"); result.ExitCode != 1 {
+		t.Errorf("certificate of an unfinished erasure: exit %d %s", result.ExitCode, result.Stdout)
 	}
 	shares := filepath.Join(absent.DataDir, "shares", "fraud.*.share")
 	if left, _ := filepath.Glob(shares); len(left) != 1 {
-		t.Fatalf("the node that is down has %d key shares: the story proves nothing", len(left))
+		t.Fatalf("the stopped node has %d key shares, so the test proves nothing", len(left))
 	}
-	for _, n := range f.others(absent) { // one of them leads
-		n.crash()
+	for _, n := range c.others(absent) { // One of them is the leader.
+		n.killAndRestart()
 	}
 	absent.start()
-	e := f.nodes[0].at("fraud", "done")
+	e := c.nodes[0].waitForErasureStep("fraud", "done")
 	if left, _ := filepath.Glob(shares); len(left) != 0 {
 		t.Errorf("the key share is on the node that came back: %v", left)
 	}
-	if certificate := absent.mustRun("", "tenant", "certificate", "fraud"); !strings.Contains(certificate, e.ID) || !strings.Contains(certificate, absent.memberID()) {
+	certificate := absent.mustRun("", "tenant", "certificate", "fraud")
+	if !strings.Contains(certificate, e.ID) || !strings.Contains(certificate, absent.ID) {
 		t.Errorf("the certificate: %s", certificate)
 	}
-	for _, n := range f.nodes {
-		n.chat(401, k.Key, chatBody("x"))
+	for _, n := range c.nodes {
+		n.chat(401, key.Key, chatBody("x"))
 	}
 }
 
-// crash is a power cut.
-func (n *node) crash() {
+// killAndRestart kills the supervisor, waits for its descendants to exit, and starts it again.
+func (n *node) killAndRestart() {
 	n.t.Helper()
 	n.kill()
 	n.checkNoLeaks()
 	n.start()
 }
 
-// at waits until the plan is at a step, and answers it.
-func (n *node) at(tenant, step string) (e erasure) {
+// waitForErasureStep waits until the tenant's erasure is at the given step, and returns it.
+func (n *node) waitForErasureStep(tenant, step string) (e erasure) {
 	n.t.Helper()
-	eventually(n.t, "the plan is at "+step, func() (err error) {
-		if e, err = n.plan(tenant); err == nil && e.Step != step {
+	eventually(n.t, "the erasure is at step "+step, func() (err error) {
+		if e, err = n.latestErasure(tenant); err == nil && e.Step != step {
 			err = fmt.Errorf("%+v", e)
 		}
 		return err
@@ -159,20 +158,19 @@ func (n *node) at(tenant, step string) (e erasure) {
 	return e
 }
 
-// crashAtEveryStep kills the node whenever the plan is seen at a step for the
-// first time, until the plan is done. A step that is shorter than a look is not
-// seen.
+// crashAtEveryStep kills and restarts the node whenever it first observes a step of the erasure,
+// until that is done. It returns the observed steps; very short ones may be missed.
 func (n *node) crashAtEveryStep(tenant, id string) (seen []string) {
 	n.t.Helper()
 	deadline := time.Now().Add(2 * testbed.Timeout)
 	for time.Now().Before(deadline) {
-		a := n.get("/admin/v1/erasures", n.Token)
+		resp := n.adminGet("/admin/v1/erasures", n.Token)
 		step := ""
-		for _, e := range decode[struct{ Erasures []erasure }](n.t, a.Body).Erasures {
+		for _, e := range decode[struct{ Erasures []erasure }](n.t, resp.Body).Erasures {
 			if e.Tenant == tenant {
 				step = e.Step
 				if e.ID != id {
-					n.t.Fatalf("another plan: %+v", e)
+					n.t.Fatalf("a different erasure: %+v", e)
 				}
 			}
 		}
@@ -181,15 +179,15 @@ func (n *node) crashAtEveryStep(tenant, id string) (seen []string) {
 		}
 		if step != "retain" && !slices.Contains(seen, step) {
 			seen = append(seen, step)
-			n.crash()
+			n.killAndRestart()
 		}
 	}
-	n.t.Fatalf("the plan is not done; killed at %v", seen)
+	n.t.Fatalf("the erasure did not finish; killed at %v", seen)
 	return nil
 }
 
-// readArchive decrypts an export: the requests are in it, and nothing secret.
-func (n *node) readArchive(file string, owner age.Identity, request, key string) {
+// checkTenantExport decrypts an export and checks that it has the tenant's data and no secret.
+func (n *node) checkTenantExport(file string, owner age.Identity, request, key string) {
 	t := n.t
 	t.Helper()
 	f, err := os.Open(file)
@@ -209,15 +207,19 @@ func (n *node) readArchive(file string, owner age.Identity, request, key string)
 		content[h.Name] = string(b)
 	}
 	for name, want := range map[string]string{
-		"requests-000001.ndjson": request, "objects-000001.yaml": "owner@fraud.example", "keys-000001.csv": "bot", "usage-000001.ndjson": `"served":2`, "audit-000001.ndjson": "another court",
+		"requests-000001.ndjson": request,
+		"objects-000001.yaml":    "owner@fraud.example",
+		"keys-000001.csv":        "bot",
+		"usage-000001.ndjson":    `"served":2`,
+		"audit-000001.ndjson":    "another court",
 	} {
 		if !strings.Contains(content[name], want) {
-			t.Errorf("%s of the archive lacks %q: %.2000s", name, want, content[name])
+			t.Errorf("%s of the export does not contain %q: %.2000s", name, want, content[name])
 		}
 	}
 	for line := range strings.Lines(content["requests-000001.ndjson"]) {
 		if !json.Valid([]byte(line)) {
-			t.Errorf("a line of the archive is no JSON: %s", line)
+			t.Errorf("a line of the export is not JSON: %s", line)
 		}
 	}
 	for name, text := range content {
@@ -227,11 +229,12 @@ func (n *node) readArchive(file string, owner age.Identity, request, key string)
 			}
 		}
 	}
-	if stranger, err := age.GenerateX25519Identity(); err != nil {
-		t.Error(err)
-	} else if _, err := f.Seek(0, io.SeekStart); err != nil {
-		t.Error(err)
-	} else if _, err := age.Decrypt(f, stranger); err == nil {
-		t.Error("a stranger opens the archive")
+
+	stranger, err := age.GenerateX25519Identity()
+	requireNoError(t, err)
+	_, err = f.Seek(0, io.SeekStart)
+	requireNoError(t, err)
+	if _, err := age.Decrypt(f, stranger); err == nil {
+		t.Error("another identity can decrypt the export")
 	}
 }

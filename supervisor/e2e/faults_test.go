@@ -9,16 +9,16 @@ import (
 	"github.com/bulkhead-ai/bulkhead/scripts/testbed"
 )
 
-// TestFaultsAddUp: where the first provider of a route fails, the client gets the second one's
-// answer, and the bill has what the providers charged. A budget that cannot pay for both after
-// a charge that nobody knows keeps the second one from being asked.
-func TestFaultsAddUp(t *testing.T) {
-	t.Parallel()
-	n, up := startDev(t), startUpstream(t)
+// When the first provider of a route fails, the client gets the second one's response, and the bill
+// matches the providers' charges. If the first charge is unknown and the budget cannot cover both,
+// the second provider is not called.
+func TestFailoverBillMatchesProviderCharges(t *testing.T) {
+	longParallelTest(t)
+	n, upstream := startDev(t), startUpstream(t)
 	read := func(r *http.Request) { _, _ = io.Copy(io.Discard, r.Body) }
 	faults := map[string]struct {
-		serve   http.HandlerFunc // nil = nobody listens
-		unknown int64            // requests that it may have charged
+		serve   http.HandlerFunc // nil means that the port is closed
+		unknown int64            // requests that the provider may have charged
 	}{
 		"unreachable": {nil, 0},
 		"overloaded":  {func(w http.ResponseWriter, r *http.Request) { read(r); w.WriteHeader(503) }, 0},
@@ -37,19 +37,23 @@ func TestFaultsAddUp(t *testing.T) {
 			t.Cleanup(func() { s.CloseClientConnections(); s.Close() })
 			bad.URL = s.URL
 		}
-		for budget, pays := range map[string]bool{"{}": true, "{daily: {tokens: 900}}": f.unknown == 0} { // the first request of a tenant reserves some 600
+		// A tenant's first request reserves about 600 tokens.
+		for budget, affordable := range map[string]bool{"{}": true, "{daily: {tokens: 900}}": f.unknown == 0} {
 			tenant := name + map[string]string{"{}": "-rich"}[budget]
-			k := n.createTenant(tenant, budget, up)
+			key := n.createTenant(tenant, budget, upstream)
 			n.addProvider(tenant, "bad", bad, `, timeout: "500ms"`)
-			n.apply("kind: Route\nmetadata: {name: both, tenant: %s}\nspec: {targets: [{provider: bad, model: m}, {provider: up, model: upstream-model}]}\n", tenant)
-			before := len(up.Calls())
-			a := n.post(k.Key, "chat/completions", chatBodyFor("both", "[[up in=30 out=5]]", `"max_tokens":50`))
-			asked := len(up.Calls()) - before
-			if pays != (a.Status == 200) || pays != (asked == 1) {
-				t.Errorf("%s: the second provider was asked %d times: %s", tenant, asked, a)
+			n.apply(`kind: Route
+metadata: {name: both, tenant: %s}
+spec: {targets: [{provider: bad, model: m}, {provider: up, model: upstream-model}]}
+`, tenant)
+			before := len(upstream.Calls())
+			resp := n.post(key.Key, "chat/completions", chatBodyFor("both", "[[up in=30 out=5]]", `"max_tokens":50`))
+			served := len(upstream.Calls()) - before
+			if affordable != (resp.Status == 200) || affordable != (served == 1) {
+				t.Errorf("%s: the second provider was called %d times: %s", tenant, served, resp)
 			}
-			if r := n.waitForUsage(tenant, 1); r.InputTokens != int64(30*asked) || r.OutputTokens != int64(5*asked) || r.Unknown != f.unknown {
-				t.Errorf("%s: booked %+v", tenant, r)
+			if r := n.waitForUsage(tenant, 1); r.InputTokens != int64(30*served) || r.OutputTokens != int64(5*served) || r.Unknown != f.unknown {
+				t.Errorf("%s: usage is %+v", tenant, r)
 			}
 		}
 	}

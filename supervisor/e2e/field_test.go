@@ -24,9 +24,9 @@ import (
 	"github.com/bulkhead-ai/bulkhead/configs/manifest"
 )
 
-// vendors answers as each provider does, by the path of the request.
-func vendors(w http.ResponseWriter, r *http.Request) {
-	for path, answer := range map[string]string{
+// serveVendorAPIs responds in the API format that the request's path belongs to.
+func serveVendorAPIs(w http.ResponseWriter, r *http.Request) {
+	for path, response := range map[string]string{
 		"/token":            `{"access_token":"t","token_type":"Bearer","expires_in":3600}`,
 		"/chat/completions": `{"choices":[{"index":0,"message":{"role":"assistant","content":"moved"},"finish_reason":"stop"}],"usage":{"prompt_tokens":3,"completion_tokens":1,"total_tokens":4}}`,
 		"/messages":         `{"id":"m","type":"message","role":"assistant","content":[{"type":"text","text":"moved"}],"stop_reason":"end_turn","usage":{"input_tokens":3,"output_tokens":1}}`,
@@ -35,15 +35,15 @@ func vendors(w http.ResponseWriter, r *http.Request) {
 	} {
 		if strings.HasSuffix(r.URL.Path, path) {
 			w.Header().Set("Content-Type", "application/json")
-			io.WriteString(w, answer)
+			io.WriteString(w, response)
 			return
 		}
 	}
-	surface(w, r)
+	serveNonChatAPIs(w, r)
 }
 
-// credentials are those that the providers of a moved team may want, by their kind.
-func credentials(t *testing.T, url string) map[string]string {
+// vendorCredentials returns a credential for each authentication scheme. url serves the token endpoints.
+func vendorCredentials(t *testing.T, url string) map[string]string {
 	key, err := rsa.GenerateKey(rand.Reader, 2048)
 	requireNoError(t, err)
 	private := pem.EncodeToMemory(&pem.Block{Type: "RSA PRIVATE KEY", Bytes: x509.MarshalPKCS1PrivateKey(key)})
@@ -53,14 +53,13 @@ func credentials(t *testing.T, url string) map[string]string {
 		manifest.AuthEntra: `{"tenant_id":"t","client_id":"c","client_secret":"s","token_uri":"` + url + `/token"}`}
 }
 
-// TestFieldConfigurations: configurations of the shapes that people have are imported, or written as
-// the pages about other gateways say, and applied. Then a key that a client has from there gets an
-// answer of each model. Only the addresses of the vendors are not theirs.
-func TestFieldConfigurations(t *testing.T) {
-	t.Parallel()
-	up := httptest.NewServer(http.HandlerFunc(vendors))
-	t.Cleanup(up.Close)
-	n, secrets := startServer(t, ""), credentials(t, up.URL)
+// Real-world configurations of other gateways are imported, or taken from the migration guides, and
+// applied. A client's existing key must then work with each model. Only the vendors' URLs are replaced.
+func TestMigratedConfigurationsServeEveryModel(t *testing.T) {
+	longParallelTest(t)
+	upstream := httptest.NewServer(http.HandlerFunc(serveVendorAPIs))
+	t.Cleanup(upstream.Close)
+	n, secrets := startServer(t, ""), vendorCredentials(t, upstream.URL)
 	samples, _ := filepath.Glob("../internal/cli/litellm/testdata/*.golden")
 	pages, _ := filepath.Glob("../../docs/from-*.md")
 	if len(samples) < 9 || len(pages) < 5 {
@@ -74,19 +73,20 @@ func TestFieldConfigurations(t *testing.T) {
 			sum := sha256.Sum256([]byte(old))
 			var team, keys string
 			if strings.HasSuffix(from, ".md") {
-				team, keys = written(t, from, name, hex.EncodeToString(sum[:]))
+				team, keys = manifestsFromGuide(t, from, name, hex.EncodeToString(sum[:]))
 			} else {
-				team, keys = n.imported(from, name, hex.EncodeToString(sum[:]))
+				team, keys = n.importLiteLLM(from, name, hex.EncodeToString(sum[:]))
 			}
 			if team != "" {
-				n.moves(team, keys, old, up.URL, secrets)
+				n.checkMigration(team, keys, old, upstream.URL, secrets)
 			}
 		})
 	}
 }
 
-// imported translates a configuration of LiteLLM, or what its server says, with one more key.
-func (n *node) imported(from, tenant, hash string) (team, keys string) {
+// importLiteLLM imports a LiteLLM configuration file or server dump, plus one key with the given
+// hash. It returns the manifests and the path of the key file.
+func (n *node) importLiteLLM(from, tenant, hash string) (team, keys string) {
 	var server struct{ Models, Teams, Keys []any }
 	args := []string{"import", "litellm"}
 	if raw, err := os.ReadFile(from); strings.HasSuffix(from, ".json") {
@@ -97,16 +97,22 @@ func (n *node) imported(from, tenant, hash string) (team, keys string) {
 	}
 	server.Keys = append(server.Keys, map[string]any{"token": hash, "key_name": "sk-...-old", "key_alias": "old"})
 	proxy := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		_ = json.NewEncoder(w).Encode(map[string]any{"/model/info": map[string]any{"data": server.Models}, "/team/list": server.Teams, "/key/list": map[string]any{"keys": server.Keys}}[r.URL.Path])
+		_ = json.NewEncoder(w).Encode(map[string]any{
+			"/model/info": map[string]any{"data": server.Models},
+			"/team/list":  server.Teams,
+			"/key/list":   map[string]any{"keys": server.Keys},
+		}[r.URL.Path])
 	}))
 	defer proxy.Close()
 	n.CLIEnv = []string{"LITELLM_MASTER_KEY=sk-1", "LAB_MODEL=hosted_vllm/qwen3"}
 	keys = filepath.Join(n.Dir, tenant+".json")
-	return n.mustRun("", append(args, "--url", proxy.URL, "--tenant", tenant, "--owner", "o@bank.example", "--cost-center", "CC-1", "--keys", keys)...), keys
+	args = append(args, "--url", proxy.URL, "--tenant", tenant, "--owner", "o@bank.example", "--cost-center", "CC-1", "--keys", keys)
+	return n.mustRun("", args...), keys
 }
 
-// written returns what a page says to apply; "" if it shows commands instead.
-func written(t *testing.T, page, tenant, hash string) (team, keys string) {
+// manifestsFromGuide is like importLiteLLM for the manifests in a migration guide. They are empty
+// if the guide uses commands instead.
+func manifestsFromGuide(t *testing.T, page, tenant, hash string) (team, keys string) {
 	text, err := os.ReadFile(page)
 	requireNoError(t, err)
 	for _, found := range regexp.MustCompile("(?s)```yaml\n(kind: Provider\n.*?)```").FindAllSubmatch(text, -1) {
@@ -129,8 +135,9 @@ spec: {owner: o@bank.example}
 	return team, keys
 }
 
-// moves applies the desired state of a team, whose providers are at up, and asks for each model.
-func (n *node) moves(team, keys, old, up string, secrets map[string]string) {
+// checkMigration points the providers in the manifests team at the URL up, applies them, imports the
+// key file, and calls each model with the key old.
+func (n *node) checkMigration(team, keys, old, upstream string, secrets map[string]string) {
 	n.t.Helper()
 	objects, err := documents.Objects("team", strings.NewReader(team))
 	requireNoError(n.t, err)
@@ -146,7 +153,9 @@ func (n *node) moves(team, keys, old, up string, secrets map[string]string) {
 			if s.Preset == "vertex" {
 				auth = manifest.AuthGoogle
 			}
-			if s.BaseURL, s.AllowPrivate = up+path[s.Preset], true; s.Credential != nil {
+			s.BaseURL = upstream + path[s.Preset]
+			s.AllowPrivate = true
+			if s.Credential != nil {
 				n.CLIEnv = append(n.CLIEnv, s.Credential.Env+"="+secrets[auth])
 			}
 			for _, m := range s.Models {
@@ -171,8 +180,10 @@ func (n *node) moves(team, keys, old, up string, secrets map[string]string) {
 		case "voice":
 			endpoint, body = "audio/speech", `{"model":"voice","input":"hi","voice":"alloy"}`
 		}
-		if a := n.post(old, endpoint, body); a.Status != http.StatusOK || endpoint == string(bulkhead.ChatCompletions) && !strings.Contains(a.Body, "moved") {
-			n.t.Errorf("%s: %s", model, a)
+		resp := n.post(old, endpoint, body)
+		wrongText := endpoint == string(bulkhead.ChatCompletions) && !strings.Contains(resp.Body, "moved")
+		if resp.Status != http.StatusOK || wrongText {
+			n.t.Errorf("%s: %s", model, resp)
 		}
 	}
 }

@@ -9,42 +9,46 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"github.com/bulkhead-ai/bulkhead/scripts/testbed"
 )
 
-// line lets some bytes a second through, whoever sends them, in turns.
-type line struct {
-	rate int
+// slowLink limits the total bandwidth of all connections that share it.
+type slowLink struct {
+	rate int // bytes per second
 
-	mu   sync.Mutex
-	free time.Time // when it has sent what it was given
+	mu        sync.Mutex
+	busyUntil time.Time // when all bytes accepted so far will have been sent
 }
 
-func (l *line) pass(n int) {
+// waitForBandwidth blocks for as long as n more bytes need to cross the link.
+func (l *slowLink) waitForBandwidth(n int) {
 	l.mu.Lock()
 	now := time.Now()
-	if l.free.Before(now) {
-		l.free = now
+	if l.busyUntil.Before(now) {
+		l.busyUntil = now
 	}
-	l.free = l.free.Add(time.Duration(n) * time.Second / time.Duration(l.rate))
-	wait := l.free.Sub(now)
+	l.busyUntil = l.busyUntil.Add(time.Duration(n) * time.Second / time.Duration(l.rate))
+	wait := l.busyUntil.Sub(now)
 	l.mu.Unlock()
 	time.Sleep(wait)
 }
 
-func (l *line) carry(to, from net.Conn) {
+// forward copies from one connection to another at the link's speed, until either fails.
+func (l *slowLink) forward(to, from net.Conn) {
 	defer to.Close()
 	for buf := make([]byte, 16<<10); ; {
 		n, err := from.Read(buf)
-		l.pass(n)
+		l.waitForBandwidth(n)
 		if _, werr := to.Write(buf[:n]); err != nil || werr != nil {
 			return
 		}
 	}
 }
 
-// behindLine puts a line of rate bytes a second each way between a node that has
-// not started yet and those that dial it.
-func (n *node) behindLine(rate int) {
+// throttleClusterPort puts a proxy in front of a stopped node's cluster port that limits each
+// direction to rate bytes per second.
+func (n *node) throttleClusterPort(rate int) {
 	n.t.Helper()
 	file := n.ConfigPath
 	config, err := os.ReadFile(file)
@@ -53,10 +57,10 @@ func (n *node) behindLine(rate int) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	requireNoError(n.t, err)
 	n.t.Cleanup(func() { l.Close() })
-	// The line is in this process, which stalls while others have the processor.
+	// The proxy runs in the test process, which may stall on a busy machine, so Raft's timeouts are raised.
 	cluster := fmt.Sprintf("%s, advertise: %q, raft_multiplier: 5", port[0], l.Addr())
 	writeFile(n.t, file, strings.Replace(string(config), string(port[0]), cluster, 1))
-	in, out := &line{rate: rate}, &line{rate: rate}
+	in, out := &slowLink{rate: rate}, &slowLink{rate: rate}
 	go func() {
 		for {
 			outside, err := l.Accept()
@@ -68,65 +72,62 @@ func (n *node) behindLine(rate int) {
 				outside.Close()
 				continue
 			}
-			go in.carry(inside, outside)
-			go out.carry(outside, inside)
+			go in.forward(inside, outside)
+			go out.forward(outside, inside)
 		}
 	}()
 }
 
-// TestFloodOfUploadsEndsNoLease: nodes have 100 Mbit/s between them. One tenant
-// sends bodies of 1 MiB, as many at a time as it may, to its worker on another
-// node. No node loses its lease and with it all workers, and no other tenant
-// loses a request.
+// With 100 Mbit/s between the nodes, one tenant floods its worker on another node with 1 MiB bodies.
+// No node loses its lease, and no request of another tenant fails.
 //
-// It is not parallel: a machine that has no time for the calm tenants' nodes either
-// would say nothing about the line.
-func TestFloodOfUploadsEndsNoLease(t *testing.T) {
+// The test is not parallel, because CPU starvation would hide the effect of the slow link.
+func TestUploadFloodDoesNotExpireLeases(t *testing.T) {
 	longTest(t)
-	f := newCluster(t, 3, "")
-	for _, n := range f.nodes {
-		n.behindLine(100_000_000 / 8)
+	c := newCluster(t, 3, "")
+	for _, n := range c.nodes {
+		n.throttleClusterPort(100_000_000 / 8)
 	}
-	f.start()
-	first := f.nodes[0]
+	c.start()
+	first := c.nodes[0]
 	red := first.createTenant("red", "{}", startUpstream(t))
 	first.chat(200, red.Key, chatBody("x"))
 
-	// Leases are renewed with the leader: it is at one end of the flood.
+	// Leases are renewed with the leader, so the leader must be at one end of the flood.
 	s, err := first.CLI().ClusterStatus()
 	requireNoError(t, err)
-	door := f.nodes[0]
-	for _, n := range f.nodes {
-		if n.memberID() == s.Leader {
-			door = n
+	entryNode := c.nodes[0]
+	for _, n := range c.nodes {
+		if n.ID == s.Leader {
+			entryNode = n
 		}
 	}
-	if owner := f.workerNode("red"); owner == door {
-		door = f.others(owner)[0]
+	if owner := c.workerNode("red"); owner == entryNode {
+		entryNode = c.others(owner)[0]
 	}
 	workers := map[string]int{}
-	calm := map[string]*traffic{}
+	unaffected := map[string]*traffic{}
 	for _, name := range []string{"blue", "green", "white"} {
-		k := first.createTenant(name, "{}", startUpstream(t))
-		first.chat(200, k.Key, chatBody("x"))
-		workers[name] = f.workerNode(name).onlyProcess("bulkhead-worker tenant=" + name)
-		calm[name] = startTraffic([]*node{door}, 1, k.Key, chatBody("x"))
+		key := first.createTenant(name, "{}", startUpstream(t))
+		first.chat(200, key.Key, chatBody("x"))
+		workers[name] = c.workerNode(name).onlyProcess(testbed.WorkerTitle + name)
+		unaffected[name] = startTraffic([]*node{entryNode}, 1, key.Key, chatBody("x"))
 	}
-	flood := startTraffic([]*node{door}, 128, red.Key, chatBody(strings.Repeat("x", 1<<20)))
-	eventually(t, "64 MiB are through, more than the line takes while a lease runs", func() error { return atLeast(flood, 64) })
-	for name, tr := range calm {
+	flood := startTraffic([]*node{entryNode}, 128, red.Key, chatBody(strings.Repeat("x", 1<<20)))
+	flood.waitForServed(t, 64) // 64 MiB take longer to cross the link than a lease lasts.
+	for name, tr := range unaffected {
 		tr.stop()
 		if bad := append(tr.unknown, tr.other...); len(bad) > 0 {
 			t.Errorf("%s: %d of %d requests failed: %v", name, len(bad), len(bad)+len(tr.served), bad[0])
 		}
-		if pid := f.workerNode(name).onlyProcess("bulkhead-worker tenant=" + name); pid != workers[name] {
-			t.Errorf("%s: its worker was ended", name)
+		if pid := c.workerNode(name).onlyProcess(testbed.WorkerTitle + name); pid != workers[name] {
+			t.Errorf("%s: its worker was restarted", name)
 		}
 	}
 	flood.stop()
-	for _, n := range f.nodes {
+	for _, n := range c.nodes {
 		if log, err := os.ReadFile(n.LogPath); err != nil || strings.Contains(string(log), "this node has no lease any more") {
-			t.Errorf("%s has lost its lease: %v", n.memberID(), err)
+			t.Errorf("%s has lost its lease: %v", n.ID, err)
 		}
 	}
 }

@@ -3,13 +3,15 @@ package e2e_test
 import (
 	"syscall"
 	"testing"
+
+	"github.com/bulkhead-ai/bulkhead/scripts/testbed"
 )
 
-// rarely makes workers send receipts by themselves so seldom that only a flush explains a report.
-const rarely = "worker: {receipt_interval: 60s}"
+// slowReceiptsConfig delays receipts for so long that only an explicit flush gets them into a report.
+const slowReceiptsConfig = "worker: {receipt_interval: 60s}"
 
-// reportsAtOnce asks once for a report, which must have so many requests of the tenant.
-func (n *node) reportsAtOnce(tenant string, requests int64, more ...string) {
+// requireUsageNow requests one usage report, which must already have the tenant's requests.
+func (n *node) requireUsageNow(tenant string, requests int64, more ...string) {
 	n.t.Helper()
 	rows := n.usageReport("tenant", more...)
 	for _, r := range rows {
@@ -20,33 +22,31 @@ func (n *node) reportsAtOnce(tenant string, requests int64, more ...string) {
 	n.t.Fatalf("want %d requests of %s, the report has %+v", requests, tenant, rows)
 }
 
-// TestReportHasWhatWasAnswered: nobody has to wait between a request and its report, and a worker that
-// hangs keeps nobody else's requests out of it.
-func TestReportHasWhatWasAnswered(t *testing.T) {
+// A usage report flushes pending receipts, and one hanging worker does not hold back those of others.
+func TestUsageReportIncludesLatestRequests(t *testing.T) {
 	t.Parallel()
-	n, up := startServer(t, rarely), startUpstream(t)
-	k, other := n.createTenant("fresh", "{}", up), n.createTenant("frozen", "{}", up)
-	n.chat(200, k.Key, chatBody("served"))
-	n.reportsAtOnce("fresh", 1)
-	n.chat(404, k.Key, chatBodyFor("none", "refused"))
-	n.reportsAtOnce("fresh", 2, "--tenant", "fresh")
+	n, upstream := startServer(t, slowReceiptsConfig), startUpstream(t)
+	key, other := n.createTenant("fresh", "{}", upstream), n.createTenant("frozen", "{}", upstream)
+	n.chat(200, key.Key, chatBody("served"))
+	n.requireUsageNow("fresh", 1)
+	n.chat(404, key.Key, chatBodyFor("none", "refused"))
+	n.requireUsageNow("fresh", 2, "--tenant", "fresh")
 
 	n.chat(200, other.Key, chatBody("never sent"))
-	pid := n.onlyProcess("bulkhead-worker tenant=frozen")
+	pid := n.onlyProcess(testbed.WorkerTitle + "frozen")
 	requireNoError(t, syscall.Kill(pid, syscall.SIGSTOP))
 	defer syscall.Kill(pid, syscall.SIGCONT)
-	n.chat(200, k.Key, chatBody("served"))
-	n.reportsAtOnce("fresh", 3)
+	n.chat(200, key.Key, chatBody("served"))
+	n.requireUsageNow("fresh", 3)
 }
 
-// TestReportAsksOtherNodes: the same holds on nodes that do not run the tenant's worker.
-func TestReportAsksOtherNodes(t *testing.T) {
+func TestUsageReportIncludesLatestRequestsOfOtherNodes(t *testing.T) {
 	longParallelTest(t)
-	f := startCluster(t, 3, rarely)
-	k := f.runningNode().createTenant("fresh", "{}", startUpstream(t))
-	f.runningNode().chat(200, k.Key, chatBody("starts the worker"))
-	for i, n := range f.others(f.workerNode("fresh")) {
-		n.chat(200, k.Key, chatBody("served"))
-		n.reportsAtOnce("fresh", int64(i+2), []string{"--tenant", "fresh"}[:2*i]...)
+	c := startCluster(t, 3, slowReceiptsConfig)
+	key := c.runningNode().createTenant("fresh", "{}", startUpstream(t))
+	c.runningNode().chat(200, key.Key, chatBody("starts the worker"))
+	for i, n := range c.others(c.workerNode("fresh")) {
+		n.chat(200, key.Key, chatBody("served"))
+		n.requireUsageNow("fresh", int64(i+2), []string{"--tenant", "fresh"}[:2*i]...)
 	}
 }

@@ -13,23 +13,23 @@ import (
 	"github.com/bulkhead-ai/bulkhead/scripts/testbed"
 )
 
-// TestCheckedScoredAndSearched: the platform's check judges a tenant's prompts through the egress broker,
-// though the tenant has a provider of that name. The team scores an answer and finds it by its words.
-func TestCheckedScoredAndSearched(t *testing.T) {
+// The platform's external check moderates a tenant's prompts, even though the tenant has a provider
+// of the same name. Logged requests can then be scored and searched by their text.
+func TestPromptsAreModeratedScoredAndSearchable(t *testing.T) {
 	t.Parallel()
 	const card = "4539148803436467"
-	judge := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	moderator := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		body, _ := io.ReadAll(r.Body)
 		if r.URL.Path != "/v1/moderations" || bytes.Contains(body, []byte(card)) {
 			t.Errorf("the check got %s %s", r.URL, body)
 		}
 		fmt.Fprintf(w, `{"results":[{"flagged":%v}]}`, bytes.Contains(body, []byte("poison")))
 	}))
-	t.Cleanup(judge.Close)
-	model := httptest.NewServer(&parrot{})
+	t.Cleanup(moderator.Close)
+	model := httptest.NewServer(&quotingProvider{})
 	t.Cleanup(model.Close)
 	n := startServer(t, "worker: {idle_timeout: 0s}")
-	k := n.createTenant("bank", "{}", &testbed.Upstream{URL: model.URL})
+	key := n.createTenant("bank", "{}", &testbed.Upstream{URL: model.URL})
 	n.apply(`kind: Provider
 metadata: {name: up}
 spec: {adapter: openai, base_url: "%s/v1", allow_private: true}
@@ -45,31 +45,33 @@ spec: {environments: {prod: {log_content: full, content_retention: 7d}}}
 kind: Instructions
 metadata: {name: style, tenant: bank, project: app}
 spec: {version: 3, text: Cite.}
-`, judge.URL)
+`, moderator.URL)
 	say := func(text string) testbed.Response {
-		return n.post(k.Key, "chat/completions", `{"model":"model","messages":[{"role":"user","content":"`+text+`"}]}`)
+		return n.post(key.Key, "chat/completions", `{"model":"model","messages":[{"role":"user","content":"`+text+`"}]}`)
 	}
-	if a := say("poison"); a.Status != 403 {
-		t.Fatalf("a flagged prompt: %s", a)
+	if resp := say("poison"); resp.Status != 403 {
+		t.Fatalf("a flagged prompt: %s", resp)
 	}
 	for text, score := range map[string]string{"Project Falcon pays with " + card: "1", "hello": "0.5"} {
-		if a := n.post(k.Key, "feedback", `{"request_id":"`+say(text).RequestID()+`","score":`+score+`}`); a.Status != 200 {
-			t.Fatalf("feedback: %s", a)
+		if resp := n.post(key.Key, "feedback", `{"request_id":"`+say(text).RequestID()+`","score":`+score+`}`); resp.Status != 200 {
+			t.Fatalf("feedback: %s", resp)
 		}
 	}
 	hit := n.mustRun("", "logs", "--tenant", "bank", "--grep", "project falcon", "--content", "-o", "json")
-	if one := n.mustRun("", "logs", "--request", regexp.MustCompile(`req_\w+`).FindString(hit), "--content", "-o", "json"); one != hit {
-		t.Errorf("by its id alone: %s, want %s", one, hit)
+	one := n.mustRun("", "logs", "--request", regexp.MustCompile(`req_\w+`).FindString(hit), "--content", "-o", "json")
+	if one != hit {
+		t.Errorf("lookup by request ID: %s, want %s", one, hit)
 	}
 	for _, want := range []string{`"request_id"`, `"score":1`, `"found":"card:1"`, "pays with [CARD_1]"} {
 		if strings.Count(hit, want) != 1 {
 			t.Errorf("want %s once in %s", want, hit)
 		}
 	}
-	if sums := n.mustRun("", "logs", "--tenant", "bank", "--by", "instructions", "-o", "csv"); !strings.Contains(sums, "style@3,2,2,") || !strings.Contains(sums, ",2,0.75") {
+	sums := n.mustRun("", "logs", "--tenant", "bank", "--by", "instructions", "-o", "csv")
+	if !strings.Contains(sums, "style@3,2,2,") || !strings.Contains(sums, ",2,0.75") {
 		t.Errorf("sums: %s", sums)
 	}
-	if trail := n.mustRun("", "audit", "--tenant", "bank", "-o", "json"); !strings.Contains(trail, "grep") || strings.Contains(trail, "falcon") {
-		t.Errorf("the audit trail must have the search, and not its words: %s", trail)
+	if auditRecords := n.mustRun("", "audit", "--tenant", "bank", "-o", "json"); !strings.Contains(auditRecords, "grep") || strings.Contains(auditRecords, "falcon") {
+		t.Errorf("the audit log must record the search, but not the search terms: %s", auditRecords)
 	}
 }

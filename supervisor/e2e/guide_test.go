@@ -11,14 +11,13 @@ import (
 	"testing"
 )
 
-// TestPluginGuide follows docs/plugins.md word by word, in a checkout that is this one but for
-// what the guide adds.
-func TestPluginGuide(t *testing.T) {
+// The commands of docs/plugins.md run verbatim in a checkout that links to this one.
+func TestPluginGuideCommandsWork(t *testing.T) {
 	longParallelTest(t)
 	n := startDev(t)
 	provider := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if body, _ := io.ReadAll(r.Body); r.URL.Path != "/generate" || !strings.Contains(string(body), `"text":"Hi"`) {
-			t.Errorf("the provider was asked %s %s", r.URL, body)
+			t.Errorf("the provider received %s %s", r.URL, body)
 		}
 		io.WriteString(w, `{"text":"Hello from my provider.","end":"done","usage":{"input_tokens":2,"output_tokens":5}}`)
 	}))
@@ -36,7 +35,8 @@ func TestPluginGuide(t *testing.T) {
 		entries, err := os.ReadDir(filepath.Join(root, dir))
 		requireNoError(t, err)
 		for _, e := range entries {
-			if path := filepath.Join(dir, e.Name()); path != "plugins" && path != "bin" && path != "plugins/template" && e.Name()[0] != '.' {
+			path := filepath.Join(dir, e.Name())
+			if path != "plugins" && path != "bin" && path != "plugins/template" && e.Name()[0] != '.' {
 				link(filepath.Join(root, path), path)
 			}
 		}
@@ -45,7 +45,7 @@ func TestPluginGuide(t *testing.T) {
 	link(program("bulkhead"), "bin/bulkhead")
 	link(filepath.Join(n.DataDir, "dev.env"), ".bulkhead/dev.env")
 
-	cmd := exec.Command("sh", "-c", commands(t, "docs/plugins.md"))
+	cmd := exec.Command("sh", "-c", shellBlocks(t, "docs/plugins.md"))
 	cmd.Dir, cmd.Env = checkout, append(os.Environ(), "PROVIDER_URL="+provider.URL, "PWD="+checkout, "GOFLAGS=-buildvcs=false")
 	if out, err := cmd.CombinedOutput(); err != nil || !strings.Contains(string(out), "Hello from my provider.") {
 		t.Errorf("%v\n%s", err, out)

@@ -13,6 +13,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"testing"
 
@@ -43,6 +44,51 @@ func startDev(t testing.TB) *node {
 	n.ConfigureDev()
 	n.start()
 	return n
+}
+
+// sharedNode is a `bulkhead dev` that is started on first use and stopped by TestMain.
+var sharedNode struct {
+	once    sync.Once
+	node    *testbed.Node
+	err     error
+	tenants atomic.Int64 // number of tenant names handed out
+}
+
+// sharedDev returns a view of a `bulkhead dev` that many tests use at once, and a tenant name that
+// is unique to this call. The test must not stop the node or depend on the state of other tenants.
+func sharedDev(t testing.TB) (n *node, tenant string) {
+	t.Helper()
+	sharedNode.once.Do(func() { sharedNode.node, sharedNode.err = startSharedNode() })
+	requireNoError(t, sharedNode.err)
+
+	view := *sharedNode.node // Each test has its own CLIEnv.
+	t.Cleanup(func() {
+		if t.Failed() {
+			t.Logf("log of the shared node:\n%s", view.LogTail())
+		}
+	})
+	return &node{Node: &view, t: t, leaks: &leakTracker{}}, fmt.Sprint("tenant-", sharedNode.tenants.Add(1))
+}
+
+func startSharedNode() (*testbed.Node, error) {
+	dir, err := os.MkdirTemp("", "e2e-")
+	if err != nil {
+		return nil, err
+	}
+	n, err := testbed.NewNode(program("bulkhead"), dir)
+	if err != nil {
+		return nil, err
+	}
+	n.ConfigureDev()
+	return n, n.Serve()
+}
+
+// stopSharedNode stops the shared node, if any test has used it, and removes its files.
+func stopSharedNode() {
+	if n := sharedNode.node; n != nil {
+		n.Stop(syscall.SIGTERM, testbed.Timeout)
+		os.RemoveAll(n.Dir)
+	}
 }
 
 // startServer starts `bulkhead server` on free ports. config holds additional sections of the
@@ -204,6 +250,14 @@ func killProcess(t testing.TB, pid int) {
 		now, err := testbed.ReadProcess(pid)
 		return err != nil || now.StartTime != before.StartTime
 	})
+}
+
+// CLI returns a client for the node. It always uses the build under test, even if the node runs
+// another program.
+func (n *node) CLI() testbed.CLI {
+	cli := n.Node.CLI()
+	cli.Program = program("bulkhead")
+	return cli
 }
 
 // run runs the CLI against the node. A non-zero exit status does not fail the test.

@@ -18,13 +18,13 @@ import (
 var programs *testbed.Programs
 
 // idps locates the identity providers that `make idps` builds.
-var idps = Programs(cmp.Or(os.Getenv("BULKHEAD_BIN"), filepath.Join("..", "..", "bin")))
+var idps = idpDir(cmp.Or(os.Getenv("BULKHEAD_BIN"), filepath.Join("..", "..", "bin")))
 
-func TestMain(m *testing.M) { os.Exit(run(m)) }
+func TestMain(m *testing.M) { os.Exit(runTests(m)) }
 
-func run(m *testing.M) int {
-	if host, ok := strings.CutPrefix(filepath.Base(os.Args[0]), underPrefix); ok {
-		fmt.Fprintln(os.Stderr, becomeBulkhead(host))
+func runTests(m *testing.M) int {
+	if host, ok := strings.CutPrefix(filepath.Base(os.Args[0]), restrictedPrefix); ok {
+		fmt.Fprintln(os.Stderr, execRestricted(host))
 		return 1
 	}
 
@@ -35,6 +35,7 @@ func run(m *testing.M) int {
 		return 1
 	}
 	defer programs.Close()
+	defer stopSharedNode()
 	return m.Run()
 }
 

@@ -1,24 +1,24 @@
 package e2e_test
 
 import (
+	"errors"
 	"fmt"
 	"strings"
 	"testing"
 	"time"
 )
 
-// heldRow is a row of `usage report --by project,profile` about a slice.
-type heldRow struct {
+// sliceUsageRow is a row of the usage report that includes the time for which a slice was held.
+type sliceUsageRow struct {
 	Project, Model, Profile string
 	Requests, Unpriced      int64
 	HeldMS                  int64 `json:"held_ms"`
 }
 
-// TestHeldTimeIsOnTheBill: a tenant that claims a slice finds the time on its bill, though
-// no model ran on it, and not among its requests. A node that is killed loses nothing of
-// what was measured, and charges nothing twice.
-func TestHeldTimeIsOnTheBill(t *testing.T) {
-	t.Parallel()
+// A claimed slice is billed by time even if no model runs on it, and does not count as a request.
+// Killing the node neither loses nor duplicates the time measured so far.
+func TestClaimedSliceIsBilledByTime(t *testing.T) {
+	longParallelTest(t)
 	n := startDev(t)
 	began := time.Now()
 	n.apply(`{kind: SliceClaim, metadata: {name: scoring, tenant: acme}, spec: {cpu: 1, memory: 64MiB}}`)
@@ -28,11 +28,11 @@ func TestHeldTimeIsOnTheBill(t *testing.T) {
 		}
 		return nil
 	})
-	n.mustRun("", "delete", "sliceclaim", "scoring", "--tenant", "acme") // what is held so far is due
+	n.mustRun("", "delete", "sliceclaim", "scoring", "--tenant", "acme") // Releasing the slice bills its time.
 	longest := time.Since(began).Milliseconds()
 	n.chat(200, n.DevEnv["ACME_PROD_KEY"], echoBody("x"))
 	held := func() (held int64, err error) {
-		for _, r := range decode[[]heldRow](t, n.mustRun("", "usage", "report", "--by", "project,profile", "--tenant", "acme", "-o", "json")) {
+		for _, r := range n.sliceUsage("acme", "project,profile") {
 			if r.Profile == "" {
 				continue
 			}
@@ -42,36 +42,44 @@ func TestHeldTimeIsOnTheBill(t *testing.T) {
 			held += r.HeldMS
 		}
 		if held == 0 {
-			err = fmt.Errorf("there is none")
+			err = errors.New("the report has no held time")
 		}
 		return held, err
 	}
 	var first int64
-	eventually(t, "held time is in the report", func() (err error) { first, err = held(); return err })
+	eventually(t, "held time is in the report", func() (err error) {
+		first, err = held()
+		return err
+	})
 	if lines := n.requestLog("acme"); len(lines) != 1 {
 		t.Errorf("the log shows %d requests, want 1", len(lines))
 	}
-	if m := n.get("/metrics", "").Body; !strings.Contains(m, `bulkhead_slice_held_seconds_total{profile="cpu",tenant="acme"}`) {
-		t.Error("the metrics lack the held time")
+	if m := n.adminGet("/metrics", "").Body; !strings.Contains(m, `bulkhead_slice_held_seconds_total{profile="cpu",tenant="acme"}`) {
+		t.Error("the held time is missing from the metrics")
 	}
 	n.kill()
 	n.start()
 	n.chat(200, n.DevEnv["ACME_PROD_KEY"], echoBody("y"))
 	n.waitForUsage("acme", 2)
 	if again, _ := held(); again < first || again > longest {
-		t.Errorf("%d ms became %d; the claim was there for %d", first, again, longest)
+		t.Errorf("%d ms became %d ms; the claim existed for %d ms", first, again, longest)
 	}
 }
 
-// TestHeldTimeByProject: the project whose requests a hosted model served pays for the time
-// that they took, and the tenant for the rest.
-func TestHeldTimeByProject(t *testing.T) {
-	t.Parallel()
-	n := startHosting(t)
-	k := n.host("bank", "", ", idle: {release_after: 1s}") // then what is held is due
-	n.chat(200, k.Key, chatBodyFor("story", "slow"))
+// sliceUsage returns the tenant's usage report, grouped by the dimensions in groupBy.
+func (n *node) sliceUsage(tenant, groupBy string) []sliceUsageRow {
+	n.t.Helper()
+	return decode[[]sliceUsageRow](n.t, n.mustRun("", "usage", "report", "--by", groupBy, "--tenant", tenant, "-o", "json"))
+}
+
+// A project pays for the time that a hosted model spends on its requests, and the tenant for the rest.
+func TestSliceTimeIsAttributedToProjects(t *testing.T) {
+	longParallelTest(t)
+	n := startHostingNode(t)
+	key := n.createHostingTenant("bank", "", ", idle: {release_after: 1s}") // Releasing the slice bills its time.
+	n.chat(200, key.Key, chatBodyFor("story", "slow"))
 	eventually(t, "the project pays for a part of the time", func() error {
-		rows := decode[[]heldRow](t, n.mustRun("", "usage", "report", "--by", "project,model,profile", "--tenant", "bank", "-o", "json"))
+		rows := n.sliceUsage("bank", "project,model,profile")
 		held := map[string]int64{}
 		for _, r := range rows {
 			held[r.Project+"/"+r.Model] += r.HeldMS

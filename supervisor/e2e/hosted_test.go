@@ -17,33 +17,35 @@ import (
 	"github.com/openai/openai-go/v3"
 )
 
-// startHosting starts a node that has the tests' model server among its engines.
-func startHosting(t *testing.T) *node {
+// startHostingNode starts a node that may run the fake model server as an engine.
+func startHostingNode(t *testing.T) *node {
 	t.Helper()
 	n := startServer(t, "engines: ["+programDir()+"]")
-	n.hosts()
+	n.skipUnlessCanHost()
 	return n
 }
 
-// hosts skips the story where the machine cannot confine model servers.
-func (n *node) hosts() {
+// skipUnlessCanHost skips the test if the machine cannot sandbox model servers.
+func (n *node) skipUnlessCanHost() {
 	n.t.Helper()
-	if l := n.doctor()["userns"]; !l.On {
+	if l := n.sandboxLayers()["userns"]; !l.On {
 		n.t.Skip("model servers need namespaces: ", l.Detail)
 	}
 }
 
-// host makes a tenant with the hosted model `story`, whose weights are a text with the
-// tenant's name. options are arguments of the server, more is appended to the Model's spec.
-func (n *node) host(tenant, options, more string) testbed.APIKey {
+// createHostingTenant creates a tenant with the hosted model "story", which responds with the text
+// "the story of <tenant>". See applyHostedModel for options and more.
+func (n *node) createHostingTenant(tenant, options, more string) testbed.APIKey {
 	n.t.Helper()
-	k := n.createTenant(tenant, "{}", nil)
-	n.mustRun("", "weights", "add", "story", n.file("story.txt", "the story of "+tenant), "--tenant", tenant, "--reason", "test")
-	n.serve(tenant, options, more)
-	return k
+	key := n.createTenant(tenant, "{}", nil)
+	n.mustRun("", "weights", "add", "story", n.createFile("story.txt", "the story of "+tenant), "--tenant", tenant, "--reason", "test")
+	n.applyHostedModel(tenant, options, more)
+	return key
 }
 
-func (n *node) serve(tenant, options, more string) {
+// applyHostedModel applies the model "story" with its claim and route. options holds YAML list
+// items for the server's command line, each followed by a comma. more is appended to the spec.
+func (n *node) applyHostedModel(tenant, options, more string) {
 	n.t.Helper()
 	n.apply(`kind: SliceClaim
 metadata: {name: small, tenant: %[1]s}
@@ -59,7 +61,7 @@ spec: {targets: [{provider: story, model: story}]}
 `, tenant, program("modelserver"), options, more)
 }
 
-// modelState is what `gpu models` says of the tenant's model.
+// modelState returns the state of the tenant's only model, as `gpu models` reports it.
 func (n *node) modelState(tenant string) (state, reason string) {
 	n.t.Helper()
 	type models struct {
@@ -72,16 +74,16 @@ func (n *node) modelState(tenant string) (state, reason string) {
 	return list[0].State, list[0].Reason
 }
 
-// TestHostedModels: two tenants at once have servers of their own, which the first request
-// starts. No one reaches the other's, and the end of one costs its own requests only.
-func TestHostedModels(t *testing.T) {
+// Each tenant has its own model server, which its first request starts. No tenant can route to
+// another's model, and a server's crash fails only its own requests.
+func TestHostedModelsAreIsolatedPerTenant(t *testing.T) {
 	t.Parallel()
-	n := startHosting(t)
-	keys := map[string]testbed.APIKey{"bank": n.host("bank", "", ""), "shop": n.host("shop", `"-load", "200ms",`, "")}
+	n := startHostingNode(t)
+	keys := map[string]testbed.APIKey{"bank": n.createHostingTenant("bank", "", ""), "shop": n.createHostingTenant("shop", `"-load", "200ms",`, "")}
 	var asking sync.WaitGroup
-	for tenant, k := range keys {
+	for tenant, key := range keys {
 		asking.Go(func() {
-			c, user := n.openAIClient(k.Key), []openai.ChatCompletionMessageParamUnion{openai.UserMessage("tell")}
+			c, user := n.openAIClient(key.Key), []openai.ChatCompletionMessageParamUnion{openai.UserMessage("tell")}
 			got, err := c.Chat.Completions.New(context.Background(), openai.ChatCompletionNewParams{Model: "story", Messages: user})
 			if err != nil || got.Choices[0].Message.Content != "the story of "+tenant {
 				t.Errorf("%s got %+v, %v", tenant, got, err)
@@ -101,56 +103,63 @@ func TestHostedModels(t *testing.T) {
 		return
 	}
 	if row := n.waitForUsage("bank", 2); row.Served != 2 || row.InputTokens != 6 || row.OutputTokens != 4 {
-		t.Errorf("booked %+v", row)
+		t.Errorf("usage is %+v", row)
 	}
-	if a := n.post(keys["bank"].Key, "slots", `{"model":"story"}`); a.Status != http.StatusNotFound || a.ErrorCode() != "unknown_url" {
-		t.Errorf("a route that servers have and clients may not use: %s", a)
+	if resp := n.post(keys["bank"].Key, "slots", `{"model":"story"}`); resp.Status != http.StatusNotFound || resp.ErrorCode() != "unknown_url" {
+		t.Errorf("a model server's internal endpoint: %s", resp)
 	}
 
-	n.apply("kind: SliceClaim\nmetadata: {name: own, tenant: bank}\nspec: {cpu: 1, memory: 128MiB}\n---\nkind: Model\nmetadata: {name: secret, tenant: bank}\n" +
-		"spec: {claim: own, engine: llama.cpp, weights: story}\n")
-	if r := n.run("kind: Route\nmetadata: {name: theirs, tenant: shop}\nspec: {targets: [{provider: secret, model: m}]}\n", "apply", "-f", "-"); r.ExitCode == 0 {
+	n.apply(`kind: SliceClaim
+metadata: {name: own, tenant: bank}
+spec: {cpu: 1, memory: 128MiB}
+---
+kind: Model
+metadata: {name: secret, tenant: bank}
+spec: {claim: own, engine: llama.cpp, weights: story}
+`)
+	const foreignRoute = "kind: Route\nmetadata: {name: theirs, tenant: shop}\nspec: {targets: [{provider: secret, model: m}]}\n"
+	if result := n.run(foreignRoute, "apply", "-f", "-"); result.ExitCode == 0 {
 		t.Error("a tenant's route leads to another tenant's model")
 	}
 
 	slow := make(chan testbed.Response, 1)
 	go func() {
-		a, _ := n.Send(context.Background(), keys["shop"].Key, "chat/completions", chatBodyFor("story", "slow"))
-		slow <- a
+		resp, _ := n.Send(context.Background(), keys["shop"].Key, "chat/completions", chatBodyFor("story", "slow"))
+		slow <- resp
 	}()
-	if a := n.post(keys["bank"].Key, "chat/completions", chatBodyFor("story", "crash")); a.Status != 502 {
-		t.Errorf("the request that ends its server: %s", a)
+	if resp := n.post(keys["bank"].Key, "chat/completions", chatBodyFor("story", "crash")); resp.Status != 502 {
+		t.Errorf("the request that crashes its server: %s", resp)
 	}
 	n.chat(200, keys["bank"].Key, chatBodyFor("story", "again"))
 	killProcess(t, n.onlyProcess("bulkhead-worker init tenant=bank model=story"))
 	n.chat(200, keys["bank"].Key, chatBodyFor("story", "again"))
-	if a := <-slow; a.Status != 200 {
-		t.Errorf("the neighbour's request: %s", a)
+	if resp := <-slow; resp.Status != 200 {
+		t.Errorf("the neighbor's request: %s", resp)
 	}
 	if out := n.mustRun("", "gpu", "models", "--tenant", "bank", "--log", "story"); strings.Count(out, "listening") != 3 {
 		t.Errorf("output of bank's servers:\n%s", out)
 	}
 }
 
-// TestHostedModelLife: an unused server sleeps and wakes; a change waits for running
-// requests; a restart of the node costs a cold start; a failure has its reason.
-func TestHostedModelLife(t *testing.T) {
-	t.Parallel()
-	n := startHosting(t)
-	k := n.host("bank", "", ", idle: {sleep_after: 1s}")
-	n.chat(200, k.Key, chatBodyFor("story", "x"))
+// An idle model server sleeps and wakes. A change of the model waits for running requests, a node
+// restart causes only a cold start, and a failed start reports its reason.
+func TestHostedModelSleepsRestartsAndReportsFailures(t *testing.T) {
+	longParallelTest(t)
+	n := startHostingNode(t)
+	key := n.createHostingTenant("bank", "", ", idle: {sleep_after: 1s}")
+	n.chat(200, key.Key, chatBodyFor("story", "x"))
 	eventually(t, "the server sleeps", func() error {
 		if state, _ := n.modelState("bank"); state != "asleep" {
 			return errors.New(state)
 		}
 		return nil
 	})
-	n.chat(200, k.Key, chatBodyFor("story", "wake"))
+	n.chat(200, key.Key, chatBodyFor("story", "wake"))
 
 	slow := make(chan testbed.Response, 1)
 	go func() {
-		a, _ := n.Send(context.Background(), k.Key, "chat/completions", chatBodyFor("story", "slow"))
-		slow <- a
+		resp, _ := n.Send(context.Background(), key.Key, "chat/completions", chatBodyFor("story", "slow"))
+		slow <- resp
 	}()
 	eventually(t, "the request runs", func() error {
 		if out := n.mustRun("", "gpu", "models", "--tenant", "bank", "-o", "json"); !strings.Contains(out, `"requests": 1`) {
@@ -158,71 +167,78 @@ func TestHostedModelLife(t *testing.T) {
 		}
 		return nil
 	})
-	n.serve("bank", "", "")
-	n.chat(200, k.Key, chatBodyFor("story", "x"))
-	if a := <-slow; a.Status != 200 {
-		t.Errorf("the request that ran during the change: %s", a)
+	n.applyHostedModel("bank", "", "")
+	n.chat(200, key.Key, chatBodyFor("story", "x"))
+	if resp := <-slow; resp.Status != 200 {
+		t.Errorf("the request that ran during the change: %s", resp)
 	}
 
 	n.stop()
 	n.start()
-	n.chat(200, k.Key, chatBodyFor("story", "x"))
+	n.chat(200, key.Key, chatBodyFor("story", "x"))
 
-	n.serve("bank", `"-die",`, "")
-	if a := n.chat(503, k.Key, chatBodyFor("story", "x")); a.ErrorCode() != "model_failed" || a.Header.Get("Retry-After") == "" {
-		t.Errorf("a server that does not start: %s", a)
+	n.applyHostedModel("bank", `"-die",`, "")
+	if resp := n.chat(503, key.Key, chatBodyFor("story", "x")); resp.ErrorCode() != "model_failed" || resp.Header.Get("Retry-After") == "" {
+		t.Errorf("a server that does not start: %s", resp)
 	}
-	if state, reason := n.modelState("bank"); state != "failed" && state != "starting" || state == "failed" && !strings.Contains(reason, "exit 3") {
+	state, reason := n.modelState("bank")
+	failedWithReason := state == "failed" && strings.Contains(reason, "exit 3")
+	if state != "starting" && !failedWithReason {
 		t.Errorf("%s: %s", state, reason)
 	}
-	n.serve("bank", `"-load", "1h",`, ", cold_start_wait: 100ms")
-	if a := n.chat(503, k.Key, chatBodyFor("story", "x")); a.ErrorCode() != "model_starting" {
-		t.Errorf("a server that starts: %s", a)
+	n.applyHostedModel("bank", `"-load", "1h",`, ", cold_start_wait: 100ms")
+	if resp := n.chat(503, key.Key, chatBodyFor("story", "x")); resp.ErrorCode() != "model_starting" {
+		t.Errorf("a server that is still starting: %s", resp)
 	}
-	n.apply("kind: Provider\nmetadata: {name: echo, tenant: bank}\nspec: {adapter: echo}\n---\nkind: Route\nmetadata: {name: story, tenant: bank}\n" +
-		"spec: {targets: [{provider: story, model: story}, {provider: echo, model: echo}]}\n")
-	if a := n.chat(200, k.Key, chatBodyFor("story", "x")); a.Header.Get("X-Bulkhead-Route") != "echo/echo" {
-		t.Errorf("with another target: %v", a.Header)
+	n.apply(`kind: Provider
+metadata: {name: echo, tenant: bank}
+spec: {adapter: echo}
+---
+kind: Route
+metadata: {name: story, tenant: bank}
+spec: {targets: [{provider: story, model: story}, {provider: echo, model: echo}]}
+`)
+	if resp := n.chat(200, key.Key, chatBodyFor("story", "x")); resp.Header.Get("X-Bulkhead-Route") != "echo/echo" {
+		t.Errorf("with another target: %v", resp.Header)
 	}
 }
 
-// TestHostedModelsInACluster: the server is on the node that runs the tenant; any node answers
-// for it. When that node dies, another one hosts the model.
-func TestHostedModelsInACluster(t *testing.T) {
+// A hosted model runs on its tenant's node and is reachable through every node. When that node
+// dies, another one hosts the model.
+func TestHostedModelFailsOverWithItsTenant(t *testing.T) {
 	longParallelTest(t)
-	f := startCluster(t, 3, "engines: ["+programDir()+"]")
-	f.nodes[0].hosts()
-	k := f.nodes[0].host("bank", "", "")
-	for _, n := range f.nodes {
-		n.chat(200, k.Key, chatBodyFor("story", "x"))
+	c := startCluster(t, 3, "engines: ["+programDir()+"]")
+	c.nodes[0].skipUnlessCanHost()
+	key := c.nodes[0].createHostingTenant("bank", "", "")
+	for _, n := range c.nodes {
+		n.chat(200, key.Key, chatBodyFor("story", "x"))
 		if state, _ := n.modelState("bank"); state != "ready" {
-			t.Errorf("%s says that the model is %s", n.memberID(), state)
+			t.Errorf("%s reports the model as %s", n.ID, state)
 		}
 	}
-	owner := f.workerNode("bank")
-	survivor := f.others(owner)[0]
+	owner := c.workerNode("bank")
+	survivor := c.others(owner)[0]
 	owner.kill()
 	eventually(t, "another node hosts the model", func() error {
-		if a := survivor.post(k.Key, "chat/completions", chatBodyFor("story", "x")); a.Status != 200 || !strings.Contains(a.Body, "the story of bank") {
-			return errors.New(a.String())
+		if resp := survivor.post(key.Key, "chat/completions", chatBodyFor("story", "x")); resp.Status != 200 || !strings.Contains(resp.Body, "the story of bank") {
+			return errors.New(resp.String())
 		}
 		return nil
 	})
 }
 
-// TestRealModelServer: llama-server loads a model and answers inside the tenant's walls.
-func TestRealModelServer(t *testing.T) {
-	t.Parallel()
+func TestLlamaServerRunsInsideTheSandbox(t *testing.T) {
+	longParallelTest(t)
 	server, err := exec.LookPath(cmp.Or(os.Getenv("LLAMA_SERVER"), "llama-server"))
 	if err != nil {
 		t.Skip("needs llama.cpp's llama-server on the PATH or in LLAMA_SERVER: ", err)
 	}
 	n := newNode(t)
-	prefix := filepath.Dir(filepath.Dir(server)) // with the libraries beside bin
+	prefix := filepath.Dir(filepath.Dir(server)) // The installation prefix also holds the libraries.
 	n.configure(fmt.Sprintf("engines: [%s]", prefix))
 	n.start()
-	n.hosts()
-	k := n.createTenant("bank", "{}", nil)
+	n.skipUnlessCanHost()
+	key := n.createTenant("bank", "{}", nil)
 	toy := filepath.Join(n.Dir, "toy.gguf")
 	if out, err := exec.Command(program("toygguf"), toy).CombinedOutput(); err != nil {
 		t.Fatalf("%v: %s", err, out)
@@ -240,7 +256,7 @@ kind: Route
 metadata: {name: toy, tenant: bank}
 spec: {targets: [{provider: toy, model: toy}]}
 `)
-	c := n.openAIClient(k.Key)
+	c := n.openAIClient(key.Key)
 	got, err := c.Chat.Completions.New(context.Background(), openai.ChatCompletionNewParams{
 		Model: "toy", MaxTokens: openai.Int(8), Messages: []openai.ChatCompletionMessageParamUnion{openai.UserMessage("once upon a time")},
 	})

@@ -10,30 +10,31 @@ import (
 	"github.com/bulkhead-ai/bulkhead/scripts/testbed"
 )
 
-// TestHostileWorkers: workers in foreign hands take no more of the node than theirs, whatever they make
-// of their bounds, and a calm tenant beside them is served all the time.
-func TestHostileWorkers(t *testing.T) {
-	t.Parallel()
+// Compromised workers that try to exhaust disk space, inodes or the node's log are stopped at their
+// quotas, while another tenant is served without errors.
+func TestCompromisedWorkersAreConfinedToTheirQuotas(t *testing.T) {
+	longParallelTest(t)
 	n := newNode(t)
 	n.Program = filepath.Join(n.Dir, "bin", "bulkhead")
-	requireNoError(t, os.Chmod(n.Dir, 0o755)) // workers have uids of their own
+	requireNoError(t, os.Chmod(n.Dir, 0o755)) // Workers run under their own user IDs.
 	requireNoError(t, os.Mkdir(filepath.Dir(n.Program), 0o755))
 	own, err := os.ReadFile(program("bulkhead"))
 	requireNoError(t, err)
 	requireNoError(t, os.WriteFile(n.Program, own, 0o755))
-	requireNoError(t, testbed.Build(filepath.Join("..", ".."), filepath.Join(n.Dir, "bin", "bulkhead-worker"), "./worker/internal/daemon/testdata/hostile"))
-	n.configure("journal: {quota: 128MiB}") // the calm tenant writes megabytes a second
+	worker := filepath.Join(n.Dir, "bin", "bulkhead-worker")
+	requireNoError(t, testbed.Build(filepath.Join("..", ".."), worker, "./worker/internal/daemon/testdata/hostile"))
+	n.configure("journal: {quota: 128MiB}") // The well-behaved tenant writes megabytes per second.
 	n.start()
-	up := startUpstream(t)
-	calm := n.createTenant("calm", "{}", up)
-	served := startTraffic([]*node{n}, 1, calm.Key, chatBody("x"))
-	for name, says := range map[string]string{"disk": "more of the disk than journal.quota allows", "inodes": "more of the disk than journal.quota allows", "lines": "dropped_before"} {
-		k := n.createTenant(name, "{}", up)
-		n.chat(200, k.Key, chatBody("x"))
-		eventually(t, name+" meets its bound", func() error {
+	upstream := startUpstream(t)
+	unaffected := n.createTenant("calm", "{}", upstream)
+	served := startTraffic([]*node{n}, 1, unaffected.Key, chatBody("x"))
+	for name, message := range map[string]string{"disk": "more of the disk than journal.quota allows", "inodes": "more of the disk than journal.quota allows", "lines": "dropped_before"} {
+		key := n.createTenant(name, "{}", upstream)
+		n.chat(200, key.Key, chatBody("x"))
+		eventually(t, name+" reaches its quota", func() error {
 			log, err := os.ReadFile(n.LogPath)
 			for line := range strings.Lines(string(log)) {
-				if strings.Contains(line, `"tenant":"`+name+`"`) && strings.Contains(line, says) {
+				if strings.Contains(line, `"tenant":"`+name+`"`) && strings.Contains(line, message) {
 					return nil
 				}
 			}

@@ -11,12 +11,11 @@ import (
 	"github.com/bulkhead-ai/bulkhead/scripts/testbed"
 )
 
-// Programs is the folder with the built providers: Dex and a SAML provider behind it,
-// which `make idps` builds from a module of their own. A story that needs one that is
-// not there is skipped.
-type Programs string
+// idpDir is the directory into which `make idps` builds Dex and a SAML provider.
+type idpDir string
 
-func (p Programs) program(t testing.TB, name string) string {
+// program returns the path of an identity provider, and skips the test if it has not been built.
+func (p idpDir) program(t testing.TB, name string) string {
 	t.Helper()
 	path := filepath.Join(string(p), name)
 	if _, err := os.Stat(path); err != nil {
@@ -25,7 +24,7 @@ func (p Programs) program(t testing.TB, name string) string {
 	return path
 }
 
-// idpProcess runs a provider until the test ends or stop is called.
+// idpProcess is the restartable process of an identity provider.
 type idpProcess struct {
 	t    testing.TB
 	name string
@@ -35,6 +34,7 @@ type idpProcess struct {
 	*testbed.Child
 }
 
+// start starts the process and waits until the URL ready responds with 200.
 func (p *idpProcess) start(ready string) {
 	p.t.Helper()
 	cmd := exec.Command(p.name, p.args...)
@@ -56,8 +56,9 @@ func (p *idpProcess) start(ready string) {
 	}))
 }
 
-// tell shows what the provider said when the story has failed.
-func (p *idpProcess) tell() {
+// close kills the process, and logs the end of its output if the test has failed.
+func (p *idpProcess) close() {
+	p.stop()
 	if p.t.Failed() {
 		out, _ := os.ReadFile(p.log)
 		p.t.Logf("%s:\n%s", p.name, out[max(0, len(out)-4000):])
@@ -66,8 +67,7 @@ func (p *idpProcess) tell() {
 
 func (p *idpProcess) stop() { p.Kill() }
 
-// freeAddr is an address of loopback that was free a moment ago: an issuer's is part
-// of its tokens, so it must be known before it starts.
+// freeAddr returns an unused loopback address for a server whose address must be known in advance.
 func freeAddr(t testing.TB) string {
 	t.Helper()
 	return fmt.Sprintf("127.0.0.1:%d", freePort(t))

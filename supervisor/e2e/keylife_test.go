@@ -3,8 +3,6 @@ package e2e_test
 import (
 	"errors"
 	"fmt"
-	"io"
-	"net/http"
 	"os"
 	"slices"
 	"strings"
@@ -13,73 +11,76 @@ import (
 	"github.com/bulkhead-ai/bulkhead/scripts/testbed"
 )
 
-// minted is what `key create -o json` prints.
-type minted struct {
+// issuedKey is the JSON output of the commands that create, rotate or unwrap a key.
+type issuedKey struct {
 	ID, Key   string
 	LinkToken string `json:"link_token"`
 }
 
-func (n *node) minted(args ...string) minted {
+// issueKey runs a command that prints an issuedKey.
+func (n *node) issueKey(args ...string) issuedKey {
 	n.t.Helper()
-	return decode[minted](n.t, n.mustRun("", append(args, "-o", "json")...))
+	return decode[issuedKey](n.t, n.mustRun("", append(args, "-o", "json")...))
 }
 
-// TestKeyLife (V13, V39): a key from its creation to its end, on three nodes: it is
-// handed over by a link that one reader can spend, works from where it may, lives
-// beside its successor for a while and says who still uses it, and when it is
-// revoked through one node, a stream through another is cut. What nobody needs any
-// more is reported. No secret of all this is anywhere it does not belong.
-func TestKeyLife(t *testing.T) {
+// The test follows API keys on three nodes through a one-time link, source restrictions, rotation
+// with an overlap, revocation during a stream, and the report of orphans. No secret may appear in
+// any error, log, metric or export.
+func TestKeyLifecycleLeaksNoSecret(t *testing.T) {
 	longParallelTest(t)
-	f, up := startCluster(t, 3, ""), startUpstream(t)
-	first, second, third := f.nodes[0], f.nodes[1], f.nodes[2]
-	k := first.createTenant("fraud", "{}", up)
+	c, upstream := startCluster(t, 3, ""), startUpstream(t)
+	first := c.nodes[0]
+	second := c.nodes[1]
+	third := c.nodes[2]
+	key := first.createTenant("fraud", "{}", upstream)
 	create := []string{"key", "create", "--tenant", "fraud", "--project", "app", "--env", "test", "--service-account", "bot"}
-	var said strings.Builder // every error that somebody was shown
-	ask := func(status int, n *node, k string) {
+	var output strings.Builder // every response that clients received
+	ask := func(status int, n *node, key string) {
 		t.Helper()
-		fmt.Fprintln(&said, n.chat(status, k, chatBody("x")))
+		fmt.Fprintln(&output, n.chat(status, key, chatBody("x")))
 	}
 
-	// By a link.
-	link := first.minted(append(create, "--wrap", "1h")...)
+	// A one-time link delivers the key once.
+	link := first.issueKey(append(create, "--wrap", "1h")...)
 	if link.Key != "" || link.LinkToken == "" {
 		t.Fatalf("a wrapped key was shown: %+v", link)
 	}
 	stranger := second.withoutCredentials(second.AdminURL)
-	wrapped := stranger.minted("key", "unwrap", link.LinkToken)
+	wrapped := stranger.issueKey("key", "unwrap", link.LinkToken)
 	ask(200, third, wrapped.Key)
 	r := third.withoutCredentials(third.AdminURL).run("", "key", "unwrap", link.LinkToken)
-	if said.WriteString(r.Stderr); r.ExitCode != 1 || r.Stdout != "" {
-		t.Errorf("a link was spent twice: exit %d %s", r.ExitCode, r.Stdout)
+	output.WriteString(r.Stderr)
+	if r.ExitCode != 1 || r.Stdout != "" {
+		t.Errorf("a link was used twice: exit %d %s", r.ExitCode, r.Stdout)
 	}
-	opened := first.trail("--tenant", "fraud", "--action", "unwrap-key")
-	if !slices.ContainsFunc(opened, func(r record) bool { return r.Result == "done" }) ||
-		!slices.ContainsFunc(append(opened, first.trail("--action", "unwrap-key")...), func(r record) bool { return r.Result != "done" && r.Status == 404 }) {
-		t.Errorf("the trail does not tell who spent the link, and who came too late: %+v", opened)
+	opened := first.auditLog("--tenant", "fraud", "--action", "unwrap-key")
+	attempts := append(opened, first.auditLog("--action", "unwrap-key")...)
+	if !slices.ContainsFunc(opened, func(r auditRecord) bool { return r.Result == "done" }) ||
+		!slices.ContainsFunc(attempts, func(r auditRecord) bool { return r.Result != "done" && r.Status == 404 }) {
+		t.Errorf("the audit log must have both uses of the link: %+v", attempts)
 	}
 
-	// From where it may.
-	near, far := first.minted(append(create, "--source", "127.0.0.0/8")...), first.minted(append(create, "--source", "192.0.2.0/24")...)
-	for _, n := range f.nodes {
+	// A source restriction applies to the real client address.
+	near, far := first.issueKey(append(create, "--source", "127.0.0.0/8")...), first.issueKey(append(create, "--source", "192.0.2.0/24")...)
+	for _, n := range c.nodes {
 		ask(200, n, near.Key)
-		if a := n.chat(403, far.Key, chatBody("x")); a.ErrorCode() != "source_not_allowed" {
-			t.Errorf("from elsewhere: %s", a)
+		if resp := n.chat(403, far.Key, chatBody("x")); resp.ErrorCode() != "source_not_allowed" {
+			t.Errorf("from a forbidden source: %s", resp)
 		}
 	}
-	if a := third.post(far.Key, "chat/completions", chatBody("x"), "X-Forwarded-For", "192.0.2.7"); a.Status != 403 {
-		t.Errorf("an address that the client claims: %s", a)
+	if resp := third.post(far.Key, "chat/completions", chatBody("x"), "X-Forwarded-For", "192.0.2.7"); resp.Status != 403 {
+		t.Errorf("with a forged X-Forwarded-For: %s", resp)
 	}
 
-	// Rotation: both work, and the report says who still uses the old one.
-	old, brief := second.minted(create...), second.minted(create...)
+	// During a rotation both keys work, and the report shows that the old one is still in use.
+	old, brief := second.issueKey(create...), second.issueKey(create...)
 	ask(200, third, old.Key)
-	next := second.minted("key", "rotate", old.ID, "--overlap", "24h")
-	for _, n := range f.nodes {
+	next := second.issueKey("key", "rotate", old.ID, "--overlap", "24h")
+	for _, n := range c.nodes {
 		ask(200, n, next.Key)
 		ask(200, n, old.Key)
 	}
-	eventually(t, "the report says that the old key is in use", func() error {
+	eventually(t, "the report shows the old key in use", func() error {
 		out := third.mustRun("", "key", "rotations", "--tenant", "fraud", "-o", "json")
 		for _, r := range decode[[]struct {
 			ID, Successor string
@@ -92,91 +93,98 @@ func TestKeyLife(t *testing.T) {
 		return errors.New(out)
 	})
 
-	// The overlap ends by itself.
-	later := second.minted("key", "rotate", brief.ID, "--overlap", "2s")
-	for _, n := range f.nodes {
-		eventually(t, "the old key ends by itself", func() error {
-			if a := n.post(brief.Key, "models", ""); a.Status != 401 {
-				return errors.New(a.String())
+	// The old key expires at the end of the overlap.
+	later := second.issueKey("key", "rotate", brief.ID, "--overlap", "2s")
+	for _, n := range c.nodes {
+		eventually(t, "the old key expires", func() error {
+			if resp := n.post(brief.Key, "models", ""); resp.Status != 401 {
+				return errors.New(resp.String())
 			}
 			return nil
 		})
 		ask(200, n, later.Key)
 	}
 
-	// Revocation cuts what runs.
+	// A revocation aborts the key's running streams on every node.
 	streams := []*stream{}
-	for _, n := range f.nodes {
+	for _, n := range c.nodes {
 		s := n.openStream(next.Key, chatBody("[[up gate=never chunks=3]]", `"stream":true`))
 		s.next()
 		streams = append(streams, s)
 	}
-	bystander := third.openStream(k.Key, chatBody("[[up gate=bystander]]", `"stream":true`))
+	bystander := third.openStream(key.Key, chatBody("[[up gate=bystander]]", `"stream":true`))
 	bystander.next()
 	second.mustRun("", "key", "revoke", next.ID)
-	for _, n := range f.nodes {
+	for _, n := range c.nodes {
 		ask(401, n, next.Key)
 	}
-	for i, s := range streams { // the upstream never ends them; a hang is the test's own end
+	for i, s := range streams { // The upstream never ends these streams.
 		if rest := s.readRemaining(); len(rest) > 0 && rest[len(rest)-1] == "[DONE]" {
-			t.Errorf("the stream through %s ended as a whole one: %q", f.nodes[i].memberID(), rest)
+			t.Errorf("the stream through %s completed normally: %q", c.nodes[i].ID, rest)
 		} else {
-			said.WriteString(strings.Join(rest, "\n"))
+			output.WriteString(strings.Join(rest, "\n"))
 		}
 	}
-	up.Gate("bystander").Release()
+	upstream.Gate("bystander").Release()
 	bystander.requireComplete()
 
-	// What nobody needs.
+	// Unused and expired keys are reported as orphans.
 	orphans := first.mustRun("", "get", "orphans", "--tenant", "fraud", "--unused-days", "0", "-o", "json")
-	if !strings.Contains(orphans, far.ID) || !strings.Contains(orphans, `"never_used"`) || !strings.Contains(orphans, "expired") || !strings.Contains(orphans, brief.ID) {
-		t.Errorf("orphans: %s", orphans)
+	for _, want := range []string{far.ID, `"never_used"`, brief.ID, "expired"} {
+		if !strings.Contains(orphans, want) {
+			t.Errorf("%s is missing from the orphans: %s", want, orphans)
+		}
 	}
-	for name, secret := range map[string]string{"nobody's key": "bh_nonsense", "a revoked one": next.Key} {
-		a := second.post(secret, "chat/completions", chatBody("x"))
-		if said.WriteString(a.String()); a.Status != 401 {
-			t.Errorf("%s: %s", name, a)
+	for name, secret := range map[string]string{"unknown key": "bh_nonsense", "revoked key": next.Key} {
+		resp := second.post(secret, "chat/completions", chatBody("x"))
+		output.WriteString(resp.String())
+		if resp.Status != 401 {
+			t.Errorf("%s: %s", name, resp)
 		}
 	}
 
-	secrets := map[string]string{"wrapped key": wrapped.Key, "link": link.LinkToken, "near": near.Key, "far": far.Key, "old": old.Key, "next": next.Key, "brief": brief.Key, "later": later.Key, "first": k.Key}
-	for _, n := range f.nodes {
-		secrets["token of "+n.memberID()] = n.Token
+	secrets := map[string]string{
+		"wrapped key": wrapped.Key, "link": link.LinkToken, "near": near.Key, "far": far.Key,
+		"old": old.Key, "next": next.Key, "brief": brief.Key, "later": later.Key, "first": key.Key,
 	}
-	canaries(t, "what clients were told", []byte(said.String()), secrets)
-	canaries(t, "orphans", []byte(orphans), secrets)
-	for _, n := range f.nodes {
-		n.tellsNothing(secrets)
+	for _, n := range c.nodes {
+		secrets["token of "+n.ID] = n.Token
+	}
+	checkNoSecrets(t, "the responses", []byte(output.String()), secrets)
+	checkNoSecrets(t, "orphans", []byte(orphans), secrets)
+	for _, n := range c.nodes {
+		n.checkNoSecretsExposed(secrets)
 	}
 }
 
-// tellsNothing looks for secrets wherever operators and neighbours look.
-func (n *node) tellsNothing(secrets map[string]string) {
+// checkNoSecretsExposed searches the node's log, metrics, audit exports, CLI output and process
+// information for secrets.
+func (n *node) checkNoSecretsExposed(secrets map[string]string) {
 	t := n.t.(*testing.T)
 	t.Helper()
 	log, err := os.ReadFile(n.LogPath)
 	requireNoError(t, err)
-	canaries(t, "the log of "+n.memberID(), log, secrets)
-	resp, err := http.Get(n.AdminURL + "/metrics")
-	requireNoError(t, err)
-	metrics, err := io.ReadAll(resp.Body)
-	resp.Body.Close()
-	requireNoError(t, err)
-	canaries(t, "the metrics of "+n.memberID(), metrics, secrets)
+	checkNoSecrets(t, "the log of "+n.ID, log, secrets)
+	checkNoSecrets(t, "the metrics of "+n.ID, []byte(n.adminGet("/metrics", "").Body), secrets)
 	for _, log := range []string{"platform", "tenant/fraud"} {
 		file := n.Dir + "/canaries.ndjson"
 		n.mustRun("", "audit", "export", "--log", log, "-f", file)
 		raw, err := os.ReadFile(file)
 		requireNoError(t, err)
-		canaries(t, "the audit export of "+log, raw, secrets)
+		checkNoSecrets(t, "the audit export of "+log, raw, secrets)
 	}
-	for _, args := range [][]string{{"logs", "--tenant", "fraud", "-o", "json"}, {"key", "list", "-o", "json"}, {"get", "all", "-o", "yaml"}, {"audit", "--tenant", "fraud", "-o", "csv"}} {
-		canaries(t, strings.Join(args, " "), []byte(n.mustRun("", args...)), secrets)
+	for _, args := range [][]string{
+		{"logs", "--tenant", "fraud", "-o", "json"},
+		{"key", "list", "-o", "json"},
+		{"get", "all", "-o", "yaml"},
+		{"audit", "--tenant", "fraud", "-o", "csv"},
+	} {
+		checkNoSecrets(t, strings.Join(args, " "), []byte(n.mustRun("", args...)), secrets)
 	}
 	for _, p := range testbed.ProcessTree(n.Process.Pid) {
 		for _, file := range []string{"environ", "cmdline"} {
-			b, _ := os.ReadFile(fmt.Sprintf("/proc/%d/%s", p.PID, file)) // it may have ended
-			canaries(t, fmt.Sprintf("%s of %s", file, testbed.ProcessTitle(p.PID)), b, secrets)
+			b, _ := os.ReadFile(fmt.Sprintf("/proc/%d/%s", p.PID, file)) // The process may have exited.
+			checkNoSecrets(t, fmt.Sprintf("%s of %s", file, testbed.ProcessTitle(p.PID)), b, secrets)
 		}
 	}
 }

@@ -11,60 +11,59 @@ import (
 	"github.com/bulkhead-ai/bulkhead/scripts/testbed"
 )
 
-// kills is how often TestKillsCostNobodyWhoWaited kills a worker. To kill 200:
-//
-//	go test ./supervisor/e2e -run KillsCost -count 20
-const kills = 10
+// pauseBetweenKills keeps the supervisor from treating the kills as a crash loop.
+const pauseBetweenKills = 150 * time.Millisecond
 
-// apart is between two kills. One that ends each worker at once is taken for a crash loop.
-const apart = 150 * time.Millisecond
-
-// TestKillsCostNobodyWhoWaited kills a tenant's worker while requests arrive. Whoever had
-// not reached the provider is served all the same, and no request reaches it twice.
-func TestKillsCostNobodyWhoWaited(t *testing.T) {
+// A tenant's worker is killed while requests arrive. Requests that had not reached the provider are
+// served anyway, and none reaches it twice. Use -count for more kills.
+func TestQueuedRequestsSurviveWorkerKills(t *testing.T) {
 	t.Parallel()
-	n, up := startDev(t), startUpstream(t)
-	k := n.createTenant("bank", "{}", up)
-	n.chat(200, k.Key, chatBody("first"))
+	kills := 10
+	if testing.Short() {
+		kills = 3
+	}
+	n, upstream := startDev(t), startUpstream(t)
+	key := n.createTenant("bank", "{}", upstream)
+	n.chat(200, key.Key, chatBody("first"))
 	large := strings.Repeat("a long prompt ", 10_000)
 	var wg sync.WaitGroup
 	var mu sync.Mutex
 	status := map[string]testbed.Response{}
 	send := func(name, text string) {
 		wg.Go(func() {
-			a := n.post(k.Key, "chat/completions", chatBody("<"+name+">"+text))
+			resp := n.post(key.Key, "chat/completions", chatBody("<"+name+">"+text))
 			mu.Lock()
 			defer mu.Unlock()
-			status["<"+name+">"] = a
+			status["<"+name+">"] = resp
 		})
 	}
 	for i := range kills {
-		pid := n.onlyProcess("bulkhead-worker tenant=bank")
+		pid := n.onlyProcess(testbed.WorkerTitle + "bank")
 		send(fmt.Sprint(i, " before"), "")
-		time.Sleep(time.Duration(i) * 100 * time.Microsecond) // the kill meets each step of the request
+		time.Sleep(time.Duration(i) * 100 * time.Microsecond) // Each round kills at a later stage.
 		killProcess(t, pid)
 		send(fmt.Sprint(i, " after"), "")
 		send(fmt.Sprint(i, " after, large"), large)
 		wg.Wait()
-		time.Sleep(apart)
+		time.Sleep(pauseBetweenKills)
 	}
 	sent := map[string]int{}
-	for _, c := range up.Calls() {
+	for _, c := range upstream.Calls() {
 		from := bytes.IndexByte(c.Body, '<')
 		if to := bytes.IndexByte(c.Body, '>'); from >= 0 && to > from {
 			sent[string(c.Body[from:to+1])]++
 		}
 	}
 	unknown := 0
-	for name, a := range status {
+	for name, resp := range status {
 		switch {
 		case sent[name] > 1:
 			t.Errorf("request %s reached the provider %d times", name, sent[name])
-		case a.Status == 502 && a.ErrorCode() == "upstream_outcome_unknown" && strings.Contains(name, "before"):
-			unknown++ // it had an intent
-		case a.Status != 200 || sent[name] != 1:
-			t.Errorf("request %s reached the provider %d times: %s", name, sent[name], a)
+		case resp.Status == 502 && resp.ErrorCode() == "upstream_outcome_unknown" && strings.Contains(name, "before"):
+			unknown++ // Its intent was already journaled.
+		case resp.Status != 200 || sent[name] != 1:
+			t.Errorf("request %s reached the provider %d times: %s", name, sent[name], resp)
 		}
 	}
-	t.Logf("%d requests of %d were cut off while they ran", unknown, len(status))
+	t.Logf("%d of %d requests were interrupted", unknown, len(status))
 }

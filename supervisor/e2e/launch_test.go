@@ -7,8 +7,8 @@ import (
 	"testing"
 )
 
-// launchTeams are two teams that are ready, with the parts that the story breaks:
-// limits of test, models of test, the owner of the second team's service.
+// launchTeams defines two teams that are ready to launch. Its arguments are the limits and the models
+// of the first team's test environment, the owner of the second team's account, and the upstream URL.
 const launchTeams = `kind: Tenant
 metadata: {name: fraud}
 spec: {owner: owner@fraud.example, cost_center: CC-1}
@@ -60,24 +60,28 @@ metadata: {name: default}
 spec: {currency: USD, prices: [{provider: up, model: upstream-model, per: 1000000, input: "0.25", output: "2.00"}]}
 `
 
-// finding is a line of `doctor --launch -o json`.
+// finding is one element of `doctor --launch -o json`.
 type finding struct{ Team, Env, Check, Result, Why string }
 
-// TestLaunchCheck: two teams are checked before they go live, with real requests.
-// All is well; then one thing after the other is broken, and the check names
-// exactly that. It leaves nothing behind but its requests, in log and bill.
-func TestLaunchCheck(t *testing.T) {
+// The launch check passes for two ready teams and leaves nothing behind except its requests. The
+// test then breaks one thing at a time, and the check must name it.
+func TestLaunchCheckNamesEachMisconfiguration(t *testing.T) {
 	longParallelTest(t)
-	n, up := startServer(t, ""), startUpstream(t)
+	n, upstream := startServer(t, ""), startUpstream(t)
 	n.CLIEnv = []string{"BULKHEAD_URL=" + n.URL}
-	const limits, models, owner = ", limits: {daily: {requests: 100}}", "model", "dev@risk.example"
-	n.apply(launchTeams, limits, models, owner, up.URL)
+	const (
+		limits = ", limits: {daily: {requests: 100}}"
+		models = "model"
+		owner  = "dev@risk.example"
+	)
+	restore := func() { n.apply(launchTeams, limits, models, owner, upstream.URL) }
+	restore()
 	create := []string{"key", "create", "--tenant", "fraud", "--project", "app"}
-	n.minted(append(create, "--env", "prod", "--service-account", "bot")...)
-	n.minted(append(create, "--env", "test", "--service-account", "bot-test", "--expires-in", "24h")...)
+	n.issueKey(append(create, "--env", "prod", "--service-account", "bot")...)
+	n.issueKey(append(create, "--env", "test", "--service-account", "bot-test", "--expires-in", "24h")...)
 	before := n.mustRun("", "get", "all", "-o", "yaml")
 
-	for _, f := range n.launch(0) {
+	for _, f := range n.runLaunchCheck(0) {
 		if f.Result != "ok" && f.Result != "-" {
 			t.Errorf("a team that is ready: %+v", f)
 		}
@@ -85,59 +89,61 @@ func TestLaunchCheck(t *testing.T) {
 	if after := n.mustRun("", "get", "all", "-o", "yaml"); after != before {
 		t.Errorf("the check left something behind: before\n%s\nafter\n%s", before, after)
 	}
-	for _, k := range decode[[]struct {
+	for _, key := range decode[[]struct {
 		ID, Label string
 		RevokedAt string `json:"revoked_at"`
 	}](t, n.mustRun("", "key", "list", "-o", "json")) {
-		if strings.Contains(k.Label, "launch") && k.RevokedAt == "" {
-			t.Errorf("a key of the check lives on: %+v", k)
+		if strings.Contains(key.Label, "launch") && key.RevokedAt == "" {
+			t.Errorf("a key of the check was not revoked: %+v", key)
 		}
 	}
-	if calls, _, _ := up.Charged(); calls != 4 {
+	if calls, _, _ := upstream.Charged(); calls != 4 {
 		t.Errorf("the check of two teams cost %d requests, want 4", calls)
 	}
 
-	n.broken("fraud/app", "test", "limits present", "limits", func() { n.apply(launchTeams, "", models, owner, up.URL) },
-		func() { n.apply(launchTeams, limits, models, owner, up.URL) })
-	var made minted
+	n.expectLaunchFailure("fraud/app", "test", "limits present", "limits", func() { n.apply(launchTeams, "", models, owner, upstream.URL) }, restore)
+	var made issuedKey
 	revoke := func() { n.mustRun("", "key", "revoke", made.ID) }
-	n.broken("fraud/app", "", "keys end", "never expire", func() {
-		made = n.minted(append(create, "--env", "test", "--service-account", "bot-test")...)
+	n.expectLaunchFailure("fraud/app", "", "keys end", "never expire", func() {
+		made = n.issueKey(append(create, "--env", "test", "--service-account", "bot-test")...)
 	}, revoke)
-	n.broken("fraud/app", "", "keys apart", "bot", func() {
-		made = n.minted(append(create, "--env", "test", "--service-account", "bot", "--expires-in", "24h")...)
+	n.expectLaunchFailure("fraud/app", "", "keys apart", "bot", func() {
+		made = n.issueKey(append(create, "--env", "test", "--service-account", "bot", "--expires-in", "24h")...)
 	}, revoke)
-	n.broken("fraud/app risk/shop", "", "owners apart", "dev@fraud.example", func() { n.apply(launchTeams, limits, models, "dev@fraud.example", up.URL) },
-		func() { n.apply(launchTeams, limits, models, owner, up.URL) })
-	n.broken("risk/shop", "", "owners apart", "owner@risk.example", func() { n.apply(launchTeams, limits, models, "owner@risk.example", up.URL) },
-		func() { n.apply(launchTeams, limits, models, owner, up.URL) })
-	n.broken("fraud/app", "prod", "request", "403", func() {
+	n.expectLaunchFailure("fraud/app risk/shop", "", "owners apart", "dev@fraud.example", func() {
+		n.apply(launchTeams, limits, models, "dev@fraud.example", upstream.URL)
+	}, restore)
+	n.expectLaunchFailure("risk/shop", "", "owners apart", "owner@risk.example", func() {
+		n.apply(launchTeams, limits, models, "owner@risk.example", upstream.URL)
+	}, restore)
+	n.expectLaunchFailure("fraud/app", "prod", "request", "403", func() {
 		n.apply("kind: Policy\nmetadata: {name: shut, tenant: fraud}\nspec: {environments: [prod], endpoints: [embeddings]}\n")
 	}, func() { n.mustRun("", "delete", "policy", "shut", "--tenant", "fraud") })
-	n.broken("risk/shop", "", "environments", "prod", func() {
+	n.expectLaunchFailure("risk/shop", "", "environments", "prod", func() {
 		n.apply("kind: Project\nmetadata: {name: shop, tenant: risk}\nspec: {environments: {prod: {}}}\n")
-	}, func() { n.apply(launchTeams, limits, models, owner, up.URL) })
-	n.launch(0)
-	if r := n.run("", "doctor", "--launch", "--team", "fraud/app"); r.ExitCode != 2 || !strings.Contains(r.Stderr, "--yes") {
-		t.Errorf("in a pipe, without --yes: exit %d %s", r.ExitCode, r.Stderr)
+	}, restore)
+	n.runLaunchCheck(0)
+	if result := n.run("", "doctor", "--launch", "--team", "fraud/app"); result.ExitCode != 2 || !strings.Contains(result.Stderr, "--yes") {
+		t.Errorf("in a pipe, without --yes: exit %d %s", result.ExitCode, result.Stderr)
 	}
 }
 
-// launch runs the check of both teams.
-func (n *node) launch(code int) []finding {
+// runLaunchCheck checks both teams and requires the exit status code.
+func (n *node) runLaunchCheck(code int) []finding {
 	n.t.Helper()
-	r := n.run("", "doctor", "--launch", "--team", "fraud/app", "--team", "risk/shop", "--yes", "-o", "json")
-	if r.ExitCode != code {
-		n.t.Fatalf("exit %d, want %d: %s%s", r.ExitCode, code, r.Stdout, r.Stderr)
+	result := n.run("", "doctor", "--launch", "--team", "fraud/app", "--team", "risk/shop", "--yes", "-o", "json")
+	if result.ExitCode != code {
+		n.t.Fatalf("exit %d, want %d: %s%s", result.ExitCode, code, result.Stdout, result.Stderr)
 	}
-	return decode[[]finding](n.t, r.Stdout)
+	return decode[[]finding](n.t, result.Stdout)
 }
 
-// broken breaks one thing, wants the check to name it, and mends it.
-func (n *node) broken(team, env, check, why string, breaks, mends func()) {
+// expectLaunchFailure calls sabotage, requires the launch check to report the described failure, and
+// calls restore.
+func (n *node) expectLaunchFailure(team, env, check, why string, sabotage, restore func()) {
 	n.t.Helper()
-	breaks()
-	found := n.launch(1)
+	sabotage()
+	found := n.runLaunchCheck(1)
 	var bad []string
 	named := slices.ContainsFunc(found, func(f finding) bool {
 		if f.Result == "FAIL" {
@@ -146,7 +152,7 @@ func (n *node) broken(team, env, check, why string, breaks, mends func()) {
 		return f.Result == "FAIL" && f.Team == team && f.Env == env && f.Check == check && strings.Contains(f.Why, why)
 	})
 	if !named {
-		n.t.Errorf("%s %s of %s is broken, and the check says %s", env, check, team, bad)
+		n.t.Errorf("want a failure of %q in %s %s, got %s", check, team, env, bad)
 	}
-	mends()
+	restore()
 }

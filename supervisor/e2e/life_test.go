@@ -11,46 +11,38 @@ import (
 	"github.com/bulkhead-ai/bulkhead/scripts/testbed"
 )
 
-// TestIdleWorker: an idle tenant has no process; the next request starts one,
-// and counters and log go on where they were.
-func TestIdleWorker(t *testing.T) {
+func TestHibernationPreservesCountersAndLog(t *testing.T) {
 	t.Parallel()
 	n := startServer(t, "worker: {idle_timeout: 200ms}")
-	up := startUpstream(t)
-	n.createTenant("bank", "{daily: {requests: 3}}", up)
+	upstream := startUpstream(t)
+	n.createTenant("bank", "{daily: {requests: 3}}", upstream)
 	n.apply("kind: Tenant\nmetadata: {name: bank}\nspec: {owner: owner@bank.example, cost_center: CC-1, limits: {daily: {requests: 3}}}\n")
-	k := n.createKey("bank", "prod")
+	key := n.createKey("bank", "prod")
 	for i := range 3 {
-		n.chat(200, k.Key, chatBody("x"))
-		eventually(t, "the idle worker has ended", func() error {
-			if pids := n.findProcesses("bulkhead-worker tenant=bank"); len(pids) > 0 {
-				return fmt.Errorf("after request %d: %v", i+1, pids)
-			}
-			return nil
-		})
+		n.chat(200, key.Key, chatBody("x"))
+		testbed.Eventually(t, fmt.Sprint("the worker to hibernate after request ", i+1), func() bool { return !n.RunsWorker("bank") })
 	}
-	if a := n.chat(429, k.Key, chatBody("x")); a.ErrorCode() != "daily_requests_exceeded" {
-		t.Errorf("the limit was forgotten in sleep: %s", a)
+	if resp := n.chat(429, key.Key, chatBody("x")); resp.ErrorCode() != "daily_requests_exceeded" {
+		t.Errorf("the limit's counter was lost during hibernation: %s", resp)
 	}
 	if row := n.waitForUsage("bank", 4); row.Served != 3 || row.RefusedLimit != 1 {
-		t.Errorf("booked %+v", row)
+		t.Errorf("usage is %+v", row)
 	}
 	if lines := n.requestLog("bank"); len(lines) != 4 {
-		t.Errorf("%d lines in the log", len(lines))
+		t.Errorf("%d records in the log", len(lines))
 	}
 }
 
-// TestNothingOutlivesItsSupervisor: kill -9 of the supervisor ends spawner,
-// workers and plugins; the next start sweeps the cgroups, books the request that
-// was running, and everything acknowledged is still there.
-func TestNothingOutlivesItsSupervisor(t *testing.T) {
+// Killing the supervisor also ends the spawner, the workers and the plugins. The next start removes
+// their cgroups, bills the interrupted request, and still has every acknowledged one.
+func TestKillingSupervisorEndsAllItsProcesses(t *testing.T) {
 	longParallelTest(t)
-	n, up := startDev(t), startUpstream(t)
+	n, upstream := startDev(t), startUpstream(t)
 	n.mustRun("", "plugin", "add", "openai", program("bulkhead-provider-openai"))
-	k := n.createTenant("bank", "{}", nil)
-	n.addProvider("bank", "up", up, ", plugin: true")
-	n.chat(200, k.Key, chatBody("acknowledged"))
-	s := n.openStream(k.Key, chatBody("[[up gate=slow]]", `"stream":true`))
+	key := n.createTenant("bank", "{}", nil)
+	n.addProvider("bank", "up", upstream, ", plugin: true")
+	n.chat(200, key.Key, chatBody("acknowledged"))
+	s := n.openStream(key.Key, chatBody("[[up gate=slow]]", `"stream":true`))
 	s.next()
 	n.onlyProcess("bulkhead-provider-openai tenant=bank")
 	before := cgroupsOf(testbed.ProcessTree(n.Process.Pid)[1:])
@@ -58,12 +50,12 @@ func TestNothingOutlivesItsSupervisor(t *testing.T) {
 	n.kill()
 	n.checkNoLeaks()
 	n.start()
-	// The worker may see its client's connection break before it dies itself: then
-	// the request is cancelled, and charged by estimate.
+	// The worker may notice the broken client connection before it dies. The request then counts as
+	// canceled and is charged by estimate.
 	if row := n.waitForUsage("bank", 2); row.Served != 1 || row.Failed+row.Cancelled != 1 || row.Failed != row.Unknown {
-		t.Errorf("booked %+v", row)
+		t.Errorf("usage is %+v", row)
 	}
-	n.chat(200, k.Key, chatBody("again"))
+	n.chat(200, key.Key, chatBody("again"))
 	n.stop()
 	eventually(t, "the cgroups are gone", func() error {
 		for dir := range before {
@@ -75,8 +67,7 @@ func TestNothingOutlivesItsSupervisor(t *testing.T) {
 	})
 }
 
-// cgroupsOf lists the cgroups of this project that the processes are in, as
-// folders.
+// cgroupsOf returns the directories of the Bulkhead cgroups that contain the processes.
 func cgroupsOf(family []testbed.ProcessInfo) map[string]bool {
 	out := map[string]bool{}
 	for _, p := range family {
@@ -85,7 +76,7 @@ func cgroupsOf(family []testbed.ProcessInfo) map[string]bool {
 			f := strings.SplitN(strings.TrimSpace(line), ":", 3)
 			if len(f) == 3 && strings.Contains(f[2], "/bulkhead/") {
 				for _, root := range []string{"/sys/fs/cgroup", "/sys/fs/cgroup/unified", filepath.Join("/sys/fs/cgroup", f[1])} {
-					if dir := filepath.Join(root, f[2]); exists(dir) {
+					if dir := filepath.Join(root, f[2]); pathExists(dir) {
 						out[dir] = true
 					}
 				}
@@ -95,7 +86,7 @@ func cgroupsOf(family []testbed.ProcessInfo) map[string]bool {
 	return out
 }
 
-func exists(path string) bool {
+func pathExists(path string) bool {
 	_, err := os.Stat(path)
 	return err == nil
 }

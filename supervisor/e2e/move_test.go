@@ -12,10 +12,11 @@ import (
 	"testing"
 )
 
-// TestMove: a team moves here from a LiteLLM proxy. Its configuration is translated and
-// applied, its clients go on with the keys that they have, until each has one of ours.
-func TestMove(t *testing.T) {
-	n, up := startServer(t, ""), startUpstream(t)
+// A LiteLLM configuration is imported and applied. Clients keep using their LiteLLM keys until those
+// are rotated.
+func TestImportedLiteLLMKeysWorkUntilRotated(t *testing.T) {
+	t.Parallel()
+	n, upstream := startServer(t, ""), startUpstream(t)
 	n.CLIEnv = []string{"BULKHEAD_URL=" + n.URL, "PROXY_KEY=sk-master", "UP_KEY=sk-up"}
 	const old = "sk-client-of-old-1234"
 	sum := sha256.Sum256([]byte(old))
@@ -25,7 +26,7 @@ func TestMove(t *testing.T) {
 			return
 		}
 		fmt.Fprint(w, map[string]string{
-			"/model/info": `{"data":[{"model_name":"Small one","litellm_params":{"model":"openai/tiny","api_base":"` + up.URL + `/v1"},"model_info":{"db_model":true}}]}`,
+			"/model/info": `{"data":[{"model_name":"Small one","litellm_params":{"model":"openai/tiny","api_base":"` + upstream.URL + `/v1"},"model_info":{"db_model":true}}]}`,
 			"/team/list":  `[{"team_id":"t1","team_alias":"Scoring","models":["Local LLM"],"rpm_limit":100}]`,
 			"/key/list":   `{"keys":[{"token":"` + hex.EncodeToString(sum[:]) + `","key_name":"sk-...1234","key_alias":"scorer","team_id":"t1","models":["Local LLM"]}]}`,
 		}[r.URL.Path])
@@ -36,7 +37,7 @@ func TestMove(t *testing.T) {
   - model_name: Local LLM
     litellm_params: {model: openai/big, api_base: "%s/v1", api_key: os.environ/UP_KEY, input_cost_per_token: 0.000001, output_cost_per_token: 0.000002}
 litellm_settings: {fallbacks: [{Local LLM: [Small one]}]}
-`, up.URL))
+`, upstream.URL))
 	team := n.mustRun("", "import", "litellm", config, "--url", proxy.URL, "--key-env", "PROXY_KEY", "--tenant", "support",
 		"--owner", "o@bank.example", "--cost-center", "CC-1", "--keys", keys, "--strict")
 	n.mustRun(team, "apply", "-f", "-")
@@ -44,11 +45,11 @@ litellm_settings: {fallbacks: [{Local LLM: [Small one]}]}
 		t.Errorf("applied twice: %s", out)
 	}
 
-	body := strings.Replace(chatBody("hello"), `"model":"model"`, `"model":"Local LLM"`, 1)
+	body := chatBodyFor("Local LLM", "hello")
 	n.chat(http.StatusUnauthorized, old, body)
 	n.mustRun("", "key", "import", keys)
 	n.chat(http.StatusOK, old, body)
-	if calls := up.Calls(); calls[len(calls)-1].Header.Get("Authorization") != "Bearer sk-up" {
+	if calls := upstream.Calls(); calls[len(calls)-1].Header.Get("Authorization") != "Bearer sk-up" {
 		t.Error("the provider did not get its own credential")
 	}
 	n.chat(http.StatusForbidden, old, strings.Replace(body, "Local LLM", "Small one", 1))
@@ -59,28 +60,29 @@ litellm_settings: {fallbacks: [{Local LLM: [Small one]}]}
 	if len(left) != 1 {
 		t.Fatalf("keys of the old gateway: %v", left)
 	}
-	own := n.minted("key", "rotate", left[0].ID, "--overlap", "0")
+	own := n.issueKey("key", "rotate", left[0].ID, "--overlap", "0")
 	n.chat(http.StatusOK, own.Key, body)
 	n.chat(http.StatusUnauthorized, old, body)
 	if out := n.mustRun("", "key", "rotations", "-o", "json"); strings.TrimSpace(out) != "[]" {
-		t.Errorf("the last one is gone, but: %s", out)
+		t.Errorf("imported keys remain after the rotation: %s", out)
 	}
 }
 
-// TestProviderTest: a provider is tested with real requests, and what does not work is named.
-func TestProviderTest(t *testing.T) {
-	n, up := startServer(t, ""), startUpstream(t)
+func TestProviderTestCommandDiagnosesFailures(t *testing.T) {
+	t.Parallel()
+	n, upstream := startServer(t, ""), startUpstream(t)
 	n.CLIEnv = []string{"BULKHEAD_URL=" + n.URL}
-	n.createTenant("fraud", "{}", up)
-	n.apply("kind: Provider\nmetadata: {name: house, tenant: fraud}\nspec: {preset: vllm, base_url: %q, allow_private: true, models: [qwen3]}\n", up.URL+"/v1")
-	n.apply("kind: Provider\nmetadata: {name: dead, tenant: fraud}\nspec: {preset: vllm, base_url: \"http://127.0.0.1:1/v1\", allow_private: true, models: [qwen4]}\n")
+	n.createTenant("fraud", "{}", upstream)
+	const provider = "kind: Provider\nmetadata: {name: %s, tenant: fraud}\nspec: {preset: vllm, base_url: %q, allow_private: true, models: [%s]}\n"
+	n.apply(provider, "house", upstream.URL+"/v1", "qwen3")
+	n.apply(provider, "dead", "http://127.0.0.1:1/v1", "qwen4")
 	before := n.mustRun("", "get", "all", "-o", "yaml")
 	test := func(name string, code int) (found string) {
-		r := n.run("", "provider", "test", name, "--tenant", "fraud", "-o", "json")
-		if r.ExitCode != code {
-			t.Errorf("%s: exit %d %s", name, r.ExitCode, r.Stderr)
+		result := n.run("", "provider", "test", name, "--tenant", "fraud", "-o", "json")
+		if result.ExitCode != code {
+			t.Errorf("%s: exit %d %s", name, result.ExitCode, result.Stderr)
 		}
-		for _, f := range decode[[]finding](t, r.Stdout) {
+		for _, f := range decode[[]finding](t, result.Stdout) {
 			found += f.Check + " " + f.Result + "\n"
 			if f.Result == "FAIL" {
 				found += f.Why + "\n"
@@ -93,18 +95,18 @@ func TestProviderTest(t *testing.T) {
 		t.Errorf("got\n%s\nwant\n%s", got, want)
 	}
 	if got := test("dead", 1); !strings.HasPrefix(got, "reached, with its credential FAIL\nqwen4: 502 upstream_unreachable (The provider could not be reached: nothing listens at its address.") {
-		t.Errorf("a dead one: %s", got)
+		t.Errorf("unreachable provider: %s", got)
 	}
 	for name, c := range map[string]struct {
 		server *httptest.Server
 		more   string
 		want   string
 	}{
-		"key":     {httptest.NewServer(answers(401, `{"error":{"message":"sk-secret"}}`)), ", allow_private: true", "(The provider refused the gateway's credential.) Check the credential"},
-		"model":   {httptest.NewServer(answers(404, `{}`)), ", allow_private: true", "Check the model's name"},
-		"login":   {httptest.NewServer(answers(200, `<html>`)), ", allow_private: true", "it may lead to another service"},
-		"tls":     {httptest.NewTLSServer(answers(200, `{}`)), ", allow_private: true", "its certificate is signed by an unknown authority.) Check base_url"},
-		"private": {httptest.NewServer(answers(200, `{}`)), "", "its configuration does not allow its address.) Check base_url"},
+		"key":     {httptest.NewServer(fixedResponse(401, `{"error":{"message":"sk-secret"}}`)), ", allow_private: true", "(The provider refused the gateway's credential.) Check the credential"},
+		"model":   {httptest.NewServer(fixedResponse(404, `{}`)), ", allow_private: true", "Check the model's name"},
+		"login":   {httptest.NewServer(fixedResponse(200, `<html>`)), ", allow_private: true", "it may lead to another service"},
+		"tls":     {httptest.NewTLSServer(fixedResponse(200, `{}`)), ", allow_private: true", "its certificate is signed by an unknown authority.) Check base_url"},
+		"private": {httptest.NewServer(fixedResponse(200, `{}`)), "", "its configuration does not allow its address.) Check base_url"},
 	} {
 		t.Cleanup(c.server.Close)
 		n.apply("kind: Provider\nmetadata: {name: %s, tenant: fraud}\nspec: {preset: vllm, base_url: %q, models: [to-%[1]s]%[3]s}\n", name, c.server.URL+"/v1", c.more)
@@ -116,13 +118,13 @@ func TestProviderTest(t *testing.T) {
 	if after := n.mustRun("", "get", "all", "-o", "yaml"); after != before {
 		t.Errorf("left behind: %s", after)
 	}
-	// Models of a provider need no route.
-	k := n.createKey("fraud", "prod")
-	n.chat(http.StatusOK, k.Key, strings.Replace(chatBody("hello"), `"model":"model"`, `"model":"qwen3"`, 1))
+	// A model that a provider lists is available without a route.
+	key := n.createKey("fraud", "prod")
+	n.chat(http.StatusOK, key.Key, chatBodyFor("qwen3", "hello"))
 }
 
-// answers is a provider that always says the same.
-func answers(status int, body string) http.HandlerFunc {
+// fixedResponse returns a handler that always responds with the given status and body.
+func fixedResponse(status int, body string) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		_, _ = io.Copy(io.Discard, r.Body)
 		w.WriteHeader(status)

@@ -12,8 +12,8 @@ import (
 	"fmt"
 	"io"
 	"log"
+	"maps"
 	"math/big"
-	"net/http"
 	"net/http/httptest"
 	"path/filepath"
 	"regexp"
@@ -24,18 +24,18 @@ import (
 	"github.com/bulkhead-ai/bulkhead/scripts/testbed"
 )
 
-// authority is a certificate authority of a company's own.
-type authority struct {
+// certAuthority is a private certificate authority.
+type certAuthority struct {
 	t    testing.TB
 	cert *x509.Certificate
 	key  *ecdsa.PrivateKey
 }
 
-func newAuthority(t testing.TB) *authority {
+func newCertAuthority(t testing.TB) *certAuthority {
 	t.Helper()
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	requireNoError(t, err)
-	a := &authority{t: t, key: key, cert: &x509.Certificate{
+	a := &certAuthority{t: t, key: key, cert: &x509.Certificate{
 		SerialNumber: big.NewInt(1), Subject: pkix.Name{CommonName: "Bank Root"}, NotBefore: time.Now().Add(-time.Hour), NotAfter: time.Now().Add(time.Hour),
 		IsCA: true, BasicConstraintsValid: true, KeyUsage: x509.KeyUsageCertSign,
 	}}
@@ -46,12 +46,12 @@ func newAuthority(t testing.TB) *authority {
 	return a
 }
 
-func (a *authority) pem() string {
+func (a *certAuthority) certificatePEM() string {
 	return string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: a.cert.Raw}))
 }
 
-// issue returns a certificate for a name, with its key, as PEM.
-func (a *authority) issue(name string) string {
+// issue returns a PEM certificate for name, followed by its private key.
+func (a *certAuthority) issue(name string) string {
 	a.t.Helper()
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	requireNoError(a.t, err)
@@ -62,18 +62,20 @@ func (a *authority) issue(name string) string {
 	requireNoError(a.t, err)
 	pkcs8, err := x509.MarshalPKCS8PrivateKey(key)
 	requireNoError(a.t, err)
-	return string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der})) + string(pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: pkcs8}))
+	certificate := pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der})
+	return string(certificate) + string(pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: pkcs8}))
 }
 
-// serveTLS serves u under a name that only the authority vouches for, to clients that it vouches for.
-func (a *authority) serveTLS(u *testbed.Upstream, name string) {
+// serveTLS serves u with a certificate for name, requires client certificates from the same
+// authority, and updates u.URL.
+func (a *certAuthority) serveTLS(u *testbed.Upstream, name string) {
 	a.t.Helper()
 	text := []byte(a.issue(name))
 	pair, err := tls.X509KeyPair(text, text)
 	requireNoError(a.t, err)
 	clients := x509.NewCertPool()
 	clients.AddCert(a.cert)
-	s := httptest.NewUnstartedServer(http.HandlerFunc(u.ServeHTTP))
+	s := httptest.NewUnstartedServer(u)
 	s.TLS = &tls.Config{Certificates: []tls.Certificate{pair}, ClientAuth: tls.RequireAndVerifyClientCert, ClientCAs: clients}
 	s.Config.ErrorLog = log.New(io.Discard, "", 0)
 	s.StartTLS()
@@ -81,11 +83,10 @@ func (a *authority) serveTLS(u *testbed.Upstream, name string) {
 	u.URL = s.URL
 }
 
-// TestForwardProxy: providers are reached through a proxy that wants a password (squid). Their
-// certificate, the client's and the name in it are those of the company's own authority, and TLS goes
-// from the worker to the provider. What is wrong is said, and costs the tenant nothing.
-func TestForwardProxy(t *testing.T) {
-	t.Parallel()
+// A provider with a private CA and mutual TLS is reached through Squid with a password, and TLS ends
+// in the worker. Each misconfiguration is named in the request log and costs the tenant nothing.
+func TestProviderIsReachedThroughProxyWithMutualTLS(t *testing.T) {
+	longParallelTest(t)
 	url, squid := startSquid(t, "right")
 	n := newNode(t)
 	for _, password := range []string{"right", "wrong"} {
@@ -98,61 +99,69 @@ func TestForwardProxy(t *testing.T) {
     stale: {url: %[1]q, user: bulkhead, password_file: %[2]s/wrong}
     away: {url: "http://127.0.0.1:%[3]d"}`, url, n.Dir, freePort(t)))
 	n.start()
-	bank, up := newAuthority(t), startUpstream(t)
-	bank.serveTLS(up, "llm.bank.example")
+	bank, upstream := newCertAuthority(t), startUpstream(t)
+	bank.serveTLS(upstream, "llm.bank.example")
 	writeFile(t, filepath.Join(n.Dir, "client.pem"), bank.issue("bulkhead"))
-	writeFile(t, filepath.Join(n.Dir, "stranger.pem"), newAuthority(t).issue("bulkhead"))
-	k := n.createTenant("bank", "{daily: {tokens: 2000}}", nil)
+	writeFile(t, filepath.Join(n.Dir, "stranger.pem"), newCertAuthority(t).issue("bulkhead"))
+	key := n.createTenant("bank", "{daily: {tokens: 2000}}", nil)
 
-	right := map[string]any{"proxy": "corp", "ca": bank.pem(), "server_name": "llm.bank.example", "auth": "certificate", "credential": map[string]any{"file": filepath.Join(n.Dir, "client.pem")}}
+	right := map[string]any{
+		"proxy": "corp", "ca": bank.certificatePEM(), "server_name": "llm.bank.example",
+		"auth": "certificate", "credential": map[string]any{"file": filepath.Join(n.Dir, "client.pem")},
+	}
 	provider := func(name string, change map[string]any) {
-		spec := map[string]any{"adapter": "openai", "base_url": up.URL + "/v1", "allow_private": true}
-		for _, more := range []map[string]any{right, change} {
-			for k, v := range more {
-				if spec[k] = v; v == nil {
-					delete(spec, k)
-				}
-			}
-		}
+		spec := map[string]any{"adapter": "openai", "base_url": upstream.URL + "/v1", "allow_private": true}
+		maps.Copy(spec, right)
+		maps.Copy(spec, change)
+		maps.DeleteFunc(spec, func(_ string, value any) bool { return value == nil })
 		text, err := json.Marshal(spec)
 		requireNoError(t, err)
-		n.apply("kind: Provider\nmetadata: {name: %[1]s, tenant: bank}\nspec: %[2]s\n---\nkind: Route\nmetadata: {name: %[1]s, tenant: bank}\nspec: {targets: [{provider: %[1]s, model: m}]}\n", name, text)
+		n.apply(`kind: Provider
+metadata: {name: %[1]s, tenant: bank}
+spec: %[2]s
+---
+kind: Route
+metadata: {name: %[1]s, tenant: bank}
+spec: {targets: [{provider: %[1]s, model: m}]}
+`, name, text)
 	}
 	wrong := map[string]struct {
 		change map[string]any
 		says   string
 	}{
-		"password":    {map[string]any{"proxy": "stale"}, "the proxy responded with status 407"},
-		"proxy":       {map[string]any{"proxy": "away"}, "the proxy cannot be reached"},
-		"no-proxy":    {map[string]any{"proxy": "nowhere"}, "no proxy nowhere"},
-		"authority":   {map[string]any{"ca": newAuthority(t).pem()}, "its certificate is signed by an unknown authority"},
-		"name":        {map[string]any{"server_name": "other.bank.example"}, "its certificate is for another name"},
-		"stranger":    {map[string]any{"credential": map[string]any{"file": filepath.Join(n.Dir, "stranger.pem")}}, "(it refuses the TLS handshake: tls: |broken pipe|reset by peer)"},
-		"no-identity": {map[string]any{"auth": nil, "credential": nil}, "(it refuses the TLS handshake: tls: |broken pipe|reset by peer)"}, // the refusal may come after the end
+		"password":  {map[string]any{"proxy": "stale"}, "the proxy responded with status 407"},
+		"proxy":     {map[string]any{"proxy": "away"}, "the proxy cannot be reached"},
+		"no-proxy":  {map[string]any{"proxy": "nowhere"}, "no proxy nowhere"},
+		"authority": {map[string]any{"ca": newCertAuthority(t).certificatePEM()}, "its certificate is signed by an unknown authority"},
+		"name":      {map[string]any{"server_name": "other.bank.example"}, "its certificate is for another name"},
+		"stranger":  {map[string]any{"credential": map[string]any{"file": filepath.Join(n.Dir, "stranger.pem")}}, "(it refuses the TLS handshake: tls: |broken pipe|reset by peer)"},
+		// The connection may close before the TLS alert arrives.
+		"no-identity": {map[string]any{"auth": nil, "credential": nil}, "(it refuses the TLS handshake: tls: |broken pipe|reset by peer)"},
 	}
 	for name, w := range wrong {
 		provider(name, w.change)
-		a := n.chat(502, k.Key, chatBodyFor(name, "x"))
-		n.waitForLogRecord("bank", a.RequestID())
-		if line := n.mustRun("", "logs", "--tenant", "bank", "--request", a.RequestID(), "-o", "json"); !regexp.MustCompile(`"reason":"[^"]*` + w.says).MatchString(line) {
-			t.Errorf("%s: the tenant's log lacks %q: %s", name, w.says, line)
+		resp := n.chat(502, key.Key, chatBodyFor(name, "x"))
+		n.waitForLogRecord("bank", resp.RequestID())
+		line := n.mustRun("", "logs", "--tenant", "bank", "--request", resp.RequestID(), "-o", "json")
+		if !regexp.MustCompile(`"reason":"[^"]*` + w.says).MatchString(line) {
+			t.Errorf("%s: the log record does not contain %q: %s", name, w.says, line)
 		}
 	}
 	provider("right", nil)
 	provider("direct", map[string]any{"proxy": "direct"})
 	for _, name := range []string{"right", "direct"} {
-		n.chat(200, k.Key, chatBodyFor(name, "x"))
-		s := n.openStream(k.Key, strings.Replace(chatBodyFor(name, "x"), "{", `{"stream":true,`, 1))
+		n.chat(200, key.Key, chatBodyFor(name, "x"))
+		s := n.openStream(key.Key, chatBodyFor(name, "x", streamField(true)))
 		s.requireComplete()
 	}
-	if calls := len(up.Calls()); calls != 4 {
+	if calls := len(upstream.Calls()); calls != 4 {
 		t.Errorf("the provider was called %d times, want 4", calls)
 	}
 	if r := n.waitForUsage("bank", int64(len(wrong)+4)); r.Unknown != 0 || r.Served != 4 || r.Failed != int64(len(wrong)) {
-		t.Errorf("booked %+v", r)
+		t.Errorf("usage is %+v", r)
 	}
 	eventually(t, "squid's log has the connections", func() error {
-		address := strings.TrimPrefix(up.URL, "https://")
+		address := strings.TrimPrefix(upstream.URL, "https://")
 		if text := squid.read("access"); !strings.Contains(text, "TCP_TUNNEL/200") || !strings.Contains(text, "CONNECT "+address+" bulkhead") {
 			return fmt.Errorf("it has %q", text)
 		}

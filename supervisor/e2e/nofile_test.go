@@ -5,6 +5,8 @@ import (
 	"os"
 	"regexp"
 	"testing"
+
+	"github.com/bulkhead-ai/bulkhead/scripts/testbed"
 )
 
 func TestWorkerGetsConfiguredOpenFileLimit(t *testing.T) {
@@ -13,7 +15,7 @@ func TestWorkerGetsConfiguredOpenFileLimit(t *testing.T) {
 	key := n.createTenant("acme", "{}", startUpstream(t))
 	n.chat(200, key.Key, chatBody("x"))
 
-	limits, err := os.ReadFile(fmt.Sprintf("/proc/%d/limits", n.onlyProcess("bulkhead-worker tenant=acme")))
+	limits, err := os.ReadFile(fmt.Sprintf("/proc/%d/limits", n.onlyProcess(testbed.WorkerTitle+"acme")))
 	if err != nil {
 		t.Skipf("cannot read the worker's limits: %v", err)
 	}

@@ -9,46 +9,43 @@ import (
 	"testing"
 )
 
-// source is the folder of the package, from supervisor/e2e.
-const source = "../../scripts/compat/idp/oidc-provider"
+// oidcProviderDir is the directory of the Node.js identity provider.
+const oidcProviderDir = "../../scripts/compat/idp/oidc-provider"
 
-// OIDCProvider is a running oidc-provider from npm.
-type OIDCProvider struct {
-	Issuer string
-	p      idpProcess
+// oidcProvider is a running instance of the npm package oidc-provider.
+type oidcProvider struct {
+	issuer  string
+	process idpProcess
 }
 
-// StartOIDCProvider starts it, or skips the story where there is no Node.
-func StartOIDCProvider(t testing.TB, people []Person) *OIDCProvider {
+// startOIDCProvider starts the provider, and skips the test if Node.js or the package is missing.
+func startOIDCProvider(t testing.TB, users []idpUser) *oidcProvider {
 	t.Helper()
 	node, err := exec.LookPath("node")
 	if err != nil {
 		t.Skip("node is not installed: the npm package oidc-provider needs it")
 	}
-	if _, err := os.Stat(filepath.Join(source, "node_modules", "oidc-provider")); err != nil {
+	if _, err := os.Stat(filepath.Join(oidcProviderDir, "node_modules", "oidc-provider")); err != nil {
 		if os.Getenv("CI") != "true" {
 			t.Skip("the npm package is not installed: run `npm ci` in scripts/compat/idp/oidc-provider")
 		}
 		cmd := exec.Command("npm", "ci", "--ignore-scripts", "--no-audit", "--no-fund")
-		cmd.Dir = source
+		cmd.Dir = oidcProviderDir
 		if out, err := cmd.CombinedOutput(); err != nil {
 			t.Fatalf("npm ci: %v\n%s", err, out)
 		}
 	}
-	list, err := json.Marshal(people)
+	list, err := json.Marshal(users)
 	requireNoError(t, err)
 	addr := freeAddr(t)
-	o := &OIDCProvider{Issuer: "http://" + addr}
+	o := &oidcProvider{issuer: "http://" + addr}
 	_, port, err := net.SplitHostPort(addr)
 	requireNoError(t, err)
-	o.p = idpProcess{t: t, name: node, args: []string{"server.mjs", port, string(list)}, dir: source, log: filepath.Join(t.TempDir(), "oidc-provider.log")}
-	t.Cleanup(func() { o.Stop(); o.p.tell() })
-	o.Start()
+	o.process = idpProcess{
+		t: t, name: node, args: []string{"server.mjs", port, string(list)},
+		dir: oidcProviderDir, log: filepath.Join(t.TempDir(), "oidc-provider.log"),
+	}
+	t.Cleanup(o.process.close)
+	o.process.start(o.issuer + "/.well-known/openid-configuration")
 	return o
 }
-
-// Start starts one that was stopped; it has new keys then.
-func (o *OIDCProvider) Start() { o.p.start(o.Issuer + "/.well-known/openid-configuration") }
-
-// Stop takes it down.
-func (o *OIDCProvider) Stop() { o.p.stop() }

@@ -14,8 +14,8 @@ import (
 	"github.com/bulkhead-ai/bulkhead/scripts/testbed"
 )
 
-// get asks the admin port.
-func (n *node) get(path, token string) testbed.Response {
+// adminGet sends a GET request to the admin port. token may be empty.
+func (n *node) adminGet(path, token string) testbed.Response {
 	n.t.Helper()
 	r, err := http.NewRequest("GET", n.AdminURL+path, nil)
 	requireNoError(n.t, err)
@@ -27,65 +27,68 @@ func (n *node) get(path, token string) testbed.Response {
 	defer resp.Body.Close()
 	b, err := io.ReadAll(resp.Body)
 	requireNoError(n.t, err)
-	return testbed.Response{resp.StatusCode, resp.Header, string(b)}
+	return testbed.Response{Status: resp.StatusCode, Header: resp.Header, Body: string(b)}
 }
 
-// TestMonitoring: what a monitor asks needs no token and tells no secret; the
-// number of series does not grow with what clients send (V55).
-func TestMonitoring(t *testing.T) {
+// The health and metrics endpoints need no token, and client input cannot increase the number of
+// metric series.
+func TestMetricsArePublicAndBounded(t *testing.T) {
 	t.Parallel()
 	n := startDev(t)
 	for path, want := range map[string]string{"/healthz": "ok\n", "/readyz": "ready\n"} {
-		if a := n.get(path, ""); a.Status != 200 || a.Body != want {
+		if a := n.adminGet(path, ""); a.Status != 200 || a.Body != want {
 			t.Errorf("%s: %s", path, a)
 		}
 	}
-	if a := n.get("/", ""); !strings.Contains(a.Body, "console") {
+	if a := n.adminGet("/", ""); !strings.Contains(a.Body, "console") {
 		t.Errorf("the admin address does not lead to the console: %s", a)
 	}
 	n.chat(200, n.DevEnv["ACME_PROD_KEY"], echoBody("x"))
 	n.chat(200, n.DevEnv["GLOBEX_PROD_KEY"], echoBody("x"))
 	before := ""
-	eventually(t, "the workers have told the states of their targets", func() error {
-		before = n.get("/metrics", "").Body
-		if told := strings.Count(before, "\nbulkhead_provider_target_overruns_total{"); told != 2 {
-			return fmt.Errorf("%d have", told)
+	eventually(t, "the workers have reported their targets", func() error {
+		before = n.adminGet("/metrics", "").Body
+		if reported := strings.Count(before, "\nbulkhead_provider_target_overruns_total{"); reported != 2 {
+			return fmt.Errorf("%d workers have reported", reported)
 		}
-		if !strings.Contains(before, `bulkhead_usage_cost_units_total{currency="USD",tenant="acme"}`) || !strings.Contains(before, `bulkhead_usage_cost_units_total{currency="USD",tenant="globex"}`) {
-			return fmt.Errorf("the requests are not booked: %s", before)
+		for _, tenant := range []string{"acme", "globex"} {
+			if !strings.Contains(before, `bulkhead_usage_cost_units_total{currency="USD",tenant="`+tenant+`"}`) {
+				return fmt.Errorf("the usage of %s is missing: %s", tenant, before)
+			}
 		}
-		before = n.get("/metrics", "").Body // one scrape does not read all metrics at the same moment
+		before = n.adminGet("/metrics", "").Body // A scrape is not atomic, so the previous one may be incomplete.
 		return nil
 	})
-	for _, want := range []string{`bulkhead_gateway_requests_total{result="completed",tenant="acme"} 1`, `bulkhead_worker_state{state="serving",tenant="globex"} 1`, `bulkhead_worker_starts_total{tenant="acme"} 1`} {
+	for _, want := range []string{
+		`bulkhead_gateway_requests_total{result="completed",tenant="acme"} 1`,
+		`bulkhead_worker_state{state="serving",tenant="globex"} 1`,
+		`bulkhead_worker_starts_total{tenant="acme"} 1`,
+	} {
 		if !strings.Contains(before, want) {
-			t.Errorf("metrics lack %s", want)
+			t.Errorf("%s is missing from the metrics", want)
 		}
 	}
 	for i := range 50 {
-		n.chat(404, n.DevEnv["ACME_PROD_KEY"], chatBodyFor(fmt.Sprintf("model-%d", i), "x"), "X-Bulkhead-User", fmt.Sprint("user", i), "X-Bulkhead-Feature", fmt.Sprint("f", i))
+		n.chat(404, n.DevEnv["ACME_PROD_KEY"], chatBodyFor(fmt.Sprintf("model-%d", i), "x"),
+			"X-Bulkhead-User", fmt.Sprint("user", i), "X-Bulkhead-Feature", fmt.Sprint("f", i))
 		n.post(fmt.Sprint("key", i), "chat/completions", echoBody("x"))
 	}
 	series := regexp.MustCompile(`(?m)^bulkhead_[^#].*$`)
-	if a, b := len(series.FindAllString(before, -1)), len(series.FindAllString(n.get("/metrics", "").Body, -1)); a != b {
+	if a, b := len(series.FindAllString(before, -1)), len(series.FindAllString(n.adminGet("/metrics", "").Body, -1)); a != b {
 		t.Errorf("%d series became %d", a, b)
 	}
-	killProcess(t, n.onlyProcess("bulkhead-worker tenant=acme"))
-	eventually(t, "the crash is counted", func() error {
-		if m := n.get("/metrics", "").Body; !strings.Contains(m, `bulkhead_worker_crashes_total{tenant="acme"} 1`) {
-			return fmt.Errorf("it is not")
-		}
-		return nil
+	killProcess(t, n.onlyProcess(testbed.WorkerTitle+"acme"))
+	testbed.Eventually(t, "the crash to be counted", func() bool {
+		return strings.Contains(n.adminGet("/metrics", "").Body, `bulkhead_worker_crashes_total{tenant="acme"} 1`)
 	})
 }
 
-// TestAdminPort (V4, V15, V29): everything but monitoring wants the token; errors
-// are RFC 9457; a state is not changed by a GET; the API describes itself, and
-// every path of the description wants the token.
-func TestAdminPort(t *testing.T) {
+// Every operation in the admin API's OpenAPI document requires the admin token, no write operation
+// accepts GET, and errors follow RFC 9457.
+func TestEveryAdminOperationRequiresAuthentication(t *testing.T) {
 	t.Parallel()
 	n := startDev(t)
-	a := n.get("/openapi.json", "")
+	a := n.adminGet("/openapi.json", "")
 	var doc struct {
 		OpenAPI string
 		Info    struct{ Title, Version string }
@@ -98,7 +101,7 @@ func TestAdminPort(t *testing.T) {
 	for path, methods := range doc.Paths {
 		real := regexp.MustCompile(`\{[^}]*\}`).ReplaceAllString(path, "x")
 		for method := range methods {
-			if path == "/admin/v1/sign-in" || path == "/admin/v1/unwrap" { // what comes before a credential, or is one
+			if path == "/admin/v1/sign-in" || path == "/admin/v1/unwrap" { // These precede authentication.
 				continue
 			}
 			for _, token := range []string{"", "wrong", n.DevEnv["ACME_PROD_KEY"]} {
@@ -115,36 +118,40 @@ func TestAdminPort(t *testing.T) {
 			}
 		}
 		if _, reads := methods["get"]; !reads {
-			if a := n.get(real, n.Token); a.Status != 405 && a.Status != 404 {
-				t.Errorf("GET %s changes or answers something: %s", path, a)
+			if a := n.adminGet(real, n.Token); a.Status != 405 && a.Status != 404 {
+				t.Errorf("GET %s is accepted: %s", path, a)
 			}
 		}
 	}
-	p := n.get("/admin/v1/logs?tenant=nowhere", n.Token)
+	p := n.adminGet("/admin/v1/logs?tenant=nowhere", n.Token)
 	var problem struct {
 		Title, Detail string
 		Status        int
 	}
-	if err := json.Unmarshal([]byte(p.Body), &problem); err != nil || problem.Status != p.Status || p.Status != 404 || !strings.HasPrefix(p.Header.Get("Content-Type"), "application/problem+json") {
-		t.Errorf("no RFC 9457: %s %v", p, p.Header)
+	err := json.Unmarshal([]byte(p.Body), &problem)
+	isProblem := err == nil && strings.HasPrefix(p.Header.Get("Content-Type"), "application/problem+json")
+	if !isProblem || problem.Status != p.Status || p.Status != 404 {
+		t.Errorf("the error does not follow RFC 9457: %s %v", p, p.Header)
 	}
 }
 
-// TestFormulas (V54): what a spreadsheet would run does not stand in a CSV.
-func TestFormulas(t *testing.T) {
+// Client-supplied values cannot become spreadsheet formulas.
+func TestCSVOutputEscapesFormulas(t *testing.T) {
 	t.Parallel()
-	n := startDev(t)
-	a := n.chat(200, n.DevEnv["ACME_PROD_KEY"], echoBody("x"), "X-Bulkhead-User", `=cmd|'/C calc'!A1`, "X-Bulkhead-Feature", "+1+1")
-	n.waitForLogRecord("acme", a.RequestID())
-	out := n.mustRun("", "logs", "--tenant", "acme", "-o", "csv")
+	n, tenant := sharedDev(t)
+	key := n.createTenant(tenant, "{}", nil)
+	resp := n.chat(200, key.Key, echoBody("x"), "X-Bulkhead-User", `=cmd|'/C calc'!A1`, "X-Bulkhead-Feature", "+1+1")
+	n.waitForLogRecord(tenant, resp.RequestID())
+
+	out := n.mustRun("", "logs", "--tenant", tenant, "-o", "csv")
 	if !strings.Contains(out, `'=cmd|`) || !strings.Contains(out, `'+1+1`) || regexp.MustCompile(`(^|,|\n)"?[=+@]`).MatchString(out) {
 		t.Errorf("csv:\n%s", out)
 	}
 }
 
-// TestKeysOfTheNode (V27): a node does not start with an empty or open cluster
-// key, nor with another one than its data were sealed with. That is a wrong configuration.
-func TestKeysOfTheNode(t *testing.T) {
+// A cluster key that is missing, weak, readable by others, or different from the one that sealed
+// the data is a configuration error.
+func TestNodeRejectsInvalidClusterKey(t *testing.T) {
 	t.Parallel()
 	n := startServer(t, "")
 	n.chat(200, n.createTenant("bank", "{}", startUpstream(t)).Key, chatBody("x"))
@@ -161,9 +168,9 @@ func TestKeysOfTheNode(t *testing.T) {
 		"missing":  func() { requireNoError(t, os.Remove(file)) },
 	} {
 		change()
-		r := n.run("", n.Args...)
-		if r.ExitCode != 2 || !strings.Contains(r.Stderr, "cluster key") {
-			t.Errorf("%s: exit %d, %s", name, r.ExitCode, r.Stderr)
+		result := n.run("", n.Args...)
+		if result.ExitCode != 2 || !strings.Contains(result.Stderr, "cluster key") {
+			t.Errorf("%s: exit %d, %s", name, result.ExitCode, result.Stderr)
 		}
 		os.Remove(file)
 		writeFile(t, file, string(old))

@@ -9,9 +9,8 @@ import (
 	"testing"
 )
 
-// commands returns the blocks of a page that are marked sh, as one script that ends with the first
-// command that fails.
-func commands(t *testing.T, page string) string {
+// shellBlocks joins the sh code blocks of a Markdown page into a script that stops at the first error.
+func shellBlocks(t *testing.T, page string) string {
 	t.Helper()
 	text, err := os.ReadFile(filepath.Join("../..", page))
 	requireNoError(t, err)
@@ -22,9 +21,9 @@ func commands(t *testing.T, page string) string {
 	return script
 }
 
-// TestPages follows the README and the pages of docs word by word, on the node that `make run`
-// starts. What these pages print of a command's output is what it prints.
-func TestPages(t *testing.T) {
+// The commands in the README and in docs/ run verbatim against the node of `make run`, and print the
+// output that the README shows.
+func TestDocumentedCommandsWork(t *testing.T) {
 	t.Parallel()
 	n := startDev(t)
 	checkout := filepath.Join(n.Dir, "checkout")
@@ -36,12 +35,13 @@ func TestPages(t *testing.T) {
 	ran := 0
 	for _, page := range append([]string{"../../README.md"}, pages...) {
 		page = strings.TrimPrefix(page, "../../")
-		script := commands(t, page)
-		if page == "docs/plugins.md" || page == "docs/from-litellm.md" || !strings.Contains(script, "bulkhead") { // TestPluginGuide and TestMove follow those
+		script := shellBlocks(t, page)
+		hasOwnTest := page == "docs/plugins.md" || page == "docs/from-litellm.md"
+		if hasOwnTest || !strings.Contains(script, "bulkhead") {
 			continue
 		}
 		ran++
-		if page == "README.md" { // a report waits only a second for the ledger, which a slow machine may miss
+		if page == "README.md" { // A report waits only a second for the ledger, which a slow machine may miss.
 			script += "for i in $(seq 60); do bin/bulkhead usage | grep -q ^acme && break; sleep 1; done; bin/bulkhead usage\n"
 		}
 		cmd := exec.Command("sh", "-c", script)
@@ -49,7 +49,7 @@ func TestPages(t *testing.T) {
 		if out, err := cmd.CombinedOutput(); err != nil {
 			t.Errorf("%s: %v\n%s", page, err, out)
 		} else if page == "README.md" {
-			readmeShows(t, string(out))
+			checkReadmeOutput(t, string(out))
 		}
 	}
 	if ran < 8 {
@@ -57,9 +57,9 @@ func TestPages(t *testing.T) {
 	}
 }
 
-// readmeShows wants the outputs that the README prints to be those of its commands: the answer up to
-// its id, and of a table the columns and the names.
-func readmeShows(t *testing.T, out string) {
+// checkReadmeOutput compares out with the output blocks of the README: a JSON response except for its
+// ID, and the start of each table row.
+func checkReadmeOutput(t *testing.T, out string) {
 	t.Helper()
 	text, err := os.ReadFile("../../README.md")
 	requireNoError(t, err)
@@ -69,10 +69,10 @@ func readmeShows(t *testing.T, out string) {
 	}
 	for _, block := range shown {
 		if block[1] == "json" {
-			whole := regexp.MustCompile(`\n *`).ReplaceAllString(block[2], "")
-			_, answer, _ := strings.Cut(strings.TrimSuffix(whole, " ..."), `","`)
-			if !strings.Contains(out, answer) {
-				t.Errorf("the answer is not %s but\n%s", answer, out)
+			complete := regexp.MustCompile(`\n *`).ReplaceAllString(block[2], "")
+			_, response, _ := strings.Cut(strings.TrimSuffix(complete, " ..."), `","`)
+			if !strings.Contains(out, response) {
+				t.Errorf("the output does not contain %s:\n%s", response, out)
 			}
 			continue
 		}

@@ -9,19 +9,20 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+
+	"github.com/bulkhead-ai/bulkhead/scripts/testbed"
 )
 
-// part is a program of other makers that stands in the network of companies: a forward
-// proxy, a balancer. Its files are in dir.
-type part struct {
-	dir string
-	log string // what it writes to standard output and error
+// middlebox is a running third-party proxy or load balancer.
+type middlebox struct {
+	dir string // holds its configuration and logs
+	log string // path of its standard output and standard error
 }
 
-// startPart runs the program name with args, and skips the story where it is missing. config is
-// written to the file `config` in the part's folder, which %[1]s in args and config stands for; ports
-// are those that it must listen on.
-func startPart(t testing.TB, name, config string, ports []int, args ...string) *part {
+// startMiddlebox runs the program name with args and waits until it listens on ports. It skips the
+// test if the program is not installed. config is written to the file "config" in the middlebox's
+// directory. In config and args, %[1]s stands for that directory.
+func startMiddlebox(t testing.TB, name, config string, ports []int, args ...string) *middlebox {
 	t.Helper()
 	path, err := exec.LookPath(name)
 	for _, dir := range []string{"/usr/sbin", "/sbin"} {
@@ -35,54 +36,51 @@ func startPart(t testing.TB, name, config string, ports []int, args ...string) *
 	dir, err := os.MkdirTemp("", "e2e-part-")
 	requireNoError(t, err)
 	t.Cleanup(func() { os.RemoveAll(dir) })
-	p := &part{dir: dir, log: filepath.Join(dir, "log")}
+	p := &middlebox{dir: dir, log: filepath.Join(dir, "log")}
 	in := func(text string) string { return strings.ReplaceAll(text, "%[1]s", dir) }
 	requireNoError(t, os.WriteFile(filepath.Join(dir, "config"), []byte(in(config)), 0o644))
 	cmd := exec.Command(path)
 	for _, a := range args {
 		cmd.Args = append(cmd.Args, in(a))
 	}
-	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
-	if os.Getuid() == 0 { // squid refuses to be root
+	if os.Getuid() == 0 { // Squid refuses to run as root.
 		const nobody = 65534
 		requireNoError(t, os.Chown(dir, nobody, nobody))
-		cmd.SysProcAttr.Credential = &syscall.Credential{Uid: nobody, Gid: nobody}
+		cmd.SysProcAttr = &syscall.SysProcAttr{Credential: &syscall.Credential{Uid: nobody, Gid: nobody}}
 	}
 	cmd.Stdout = openForAppend(t, p.log)
 	cmd.Stderr = cmd.Stdout
-	requireNoError(t, cmd.Start())
-	ended := make(chan struct{})
-	go func() { cmd.Wait(); close(ended) }()
-	t.Cleanup(func() { cmd.Process.Signal(syscall.SIGTERM); cmd.Process.Kill(); <-ended })
+	process, err := testbed.Start(cmd)
+	requireNoError(t, err)
+	t.Cleanup(func() { process.Kill() })
+
 	for _, port := range ports {
-		eventually(t, name+" listens", func() error {
-			select {
-			case <-ended:
-				t.Fatalf("%s ended: %s", name, p.read("log"))
-			default:
+		err := process.WaitUntilReady(testbed.Timeout, func() error {
+			conn, err := net.Dial("tcp", fmt.Sprint("127.0.0.1:", port))
+			if err != nil {
+				return err
 			}
-			c, err := net.Dial("tcp", fmt.Sprint("127.0.0.1:", port))
-			if err == nil {
-				c.Close()
-			}
-			return err
+			return conn.Close()
 		})
+		if err != nil {
+			t.Fatalf("%v: %s", err, p.read("log"))
+		}
 	}
 	return p
 }
 
-// read returns a file of the part.
-func (p *part) read(name string) string {
+// read returns the content of a file in the middlebox's directory.
+func (p *middlebox) read(name string) string {
 	b, _ := os.ReadFile(filepath.Join(p.dir, name))
 	return string(b)
 }
 
-// startSquid runs a forward proxy that wants the user bulkhead with password. Its file `access` has a
-// line for each connection.
-func startSquid(t testing.TB, password string) (url string, p *part) {
+// startSquid starts a forward proxy that requires the user "bulkhead" with password. It logs each
+// connection to the file "access".
+func startSquid(t testing.TB, password string) (url string, p *middlebox) {
 	t.Helper()
 	port := freePort(t)
-	p = startPart(t, "squid", fmt.Sprintf(`http_port 127.0.0.1:%d
+	p = startMiddlebox(t, "squid", fmt.Sprintf(`http_port 127.0.0.1:%d
 auth_param basic program /bin/sh -c "while read u p; do [ $u-$p = bulkhead-%s ] && echo OK || echo ERR; done"
 auth_param basic children 1 startup=1
 acl known proxy_auth REQUIRED
@@ -97,22 +95,23 @@ shutdown_lifetime 0 seconds
 	return fmt.Sprint("http://127.0.0.1:", port), p
 }
 
-// startHAProxy runs a balancer with the given sections.
-func startHAProxy(t testing.TB, sections string, ports ...int) *part {
+// startHAProxy starts HAProxy with the given configuration sections.
+func startHAProxy(t testing.TB, sections string, ports ...int) *middlebox {
 	t.Helper()
-	return startPart(t, "haproxy", `defaults
+	return startMiddlebox(t, "haproxy", `defaults
   timeout connect 5s
   timeout client 60s
   timeout server 60s
 `+sections, ports, "-db", "-f", "%[1]s/config")
 }
 
-// startNginx runs nginx with the lines of its section http; all else is as it comes.
-func startNginx(t testing.TB, http string, ports ...int) *part {
+// startNginx starts nginx with the given directives in its http block and otherwise default settings.
+func startNginx(t testing.TB, http string, ports ...int) *middlebox {
 	t.Helper()
-	return startPart(t, "nginx", `daemon off; master_process off; pid %[1]s/pid; error_log %[1]s/error;
+	return startMiddlebox(t, "nginx", `daemon off; master_process off; pid %[1]s/pid; error_log %[1]s/error;
 events {}
 http {
-  access_log off; client_body_temp_path %[1]s/body; proxy_temp_path %[1]s/proxy; fastcgi_temp_path %[1]s/f; uwsgi_temp_path %[1]s/u; scgi_temp_path %[1]s/s;
+  access_log off; client_body_temp_path %[1]s/body; proxy_temp_path %[1]s/proxy;
+  fastcgi_temp_path %[1]s/f; uwsgi_temp_path %[1]s/u; scgi_temp_path %[1]s/s;
 `+http+"}\n", ports, "-p", "%[1]s", "-e", "%[1]s/error", "-c", "%[1]s/config")
 }

@@ -9,6 +9,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
+	"maps"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -20,88 +21,88 @@ import (
 	"github.com/bulkhead-ai/bulkhead/scripts/testbed"
 )
 
-// person is somebody with a command line of their own: no node's token, but a
-// folder for what signing in leaves.
-type person struct {
-	n     *node
+// cliUser is a user of the CLI who has no admin token, and a home directory for a sign-in session.
+type cliUser struct {
+	node  *node
 	email string
 	home  string
 }
 
-func (n *node) person(email string) *person {
+func (n *node) newCLIUser(email string) *cliUser {
 	n.t.Helper()
-	home, err := os.MkdirTemp(n.Dir, "home-")
+	origin, err := os.MkdirTemp(n.Dir, "home-")
 	requireNoError(n.t, err)
-	return &person{n, email, home}
+	return &cliUser{n, email, origin}
 }
 
-func (p *person) command(args ...string) *exec.Cmd {
+// command returns a CLI command with the user's home directory and no inherited Bulkhead settings.
+func (p *cliUser) command(args ...string) *exec.Cmd {
 	cmd := exec.Command(program("bulkhead"), args...)
 	for _, e := range os.Environ() {
 		if !strings.HasPrefix(e, "BULKHEAD_") && !strings.HasPrefix(e, "XDG_") && !strings.HasPrefix(e, "HOME=") {
 			cmd.Env = append(cmd.Env, e)
 		}
 	}
-	cmd.Env = append(cmd.Env, "HOME="+p.home, "BULKHEAD_ADDR="+p.n.AdminURL)
+	cmd.Env = append(cmd.Env, "HOME="+p.home, "BULKHEAD_ADDR="+p.node.AdminURL)
 	return cmd
 }
 
-// run runs a command as the person.
-func (p *person) run(args ...string) testbed.CommandResult {
-	p.n.t.Helper()
+// run runs a CLI command as the user.
+func (p *cliUser) run(args ...string) testbed.CommandResult {
+	p.node.t.Helper()
 	cmd := p.command(args...)
 	var out, errs bytes.Buffer
 	cmd.Stdout, cmd.Stderr = &out, &errs
 	cmd.Run()
-	return testbed.CommandResult{out.String(), errs.String(), cmd.ProcessState.ExitCode()}
+	return testbed.CommandResult{Stdout: out.String(), Stderr: errs.String(), ExitCode: cmd.ProcessState.ExitCode()}
 }
 
-func (p *person) must(args ...string) string {
-	p.n.t.Helper()
-	r := p.run(args...)
-	if r.ExitCode != 0 {
-		p.n.t.Fatalf("%s: bulkhead %s: exit %d\n%s%s", p.email, strings.Join(args, " "), r.ExitCode, r.Stdout, r.Stderr)
+func (p *cliUser) mustRun(args ...string) string {
+	p.node.t.Helper()
+	result := p.run(args...)
+	if result.ExitCode != 0 {
+		p.node.t.Fatalf("%s: bulkhead %s: exit %d\n%s%s", p.email, strings.Join(args, " "), result.ExitCode, result.Stdout, result.Stderr)
 	}
-	return r.Stdout
+	return result.Stdout
 }
 
-// refused runs what must fail and answers what was said.
-func (p *person) refused(want string, args ...string) {
-	p.n.t.Helper()
-	r := p.run(args...)
-	if r.ExitCode != 1 || !strings.Contains(r.Stderr, want) || r.Stdout != "" {
-		p.n.t.Errorf("%s: bulkhead %s: exit %d, want 1 and %q\n%s%s", p.email, strings.Join(args, " "), r.ExitCode, want, r.Stdout, r.Stderr)
+// expectDenied requires a command to fail with status 1, without output, and with want in its error.
+func (p *cliUser) expectDenied(want string, args ...string) {
+	p.node.t.Helper()
+	result := p.run(args...)
+	if result.ExitCode != 1 || !strings.Contains(result.Stderr, want) || result.Stdout != "" {
+		p.node.t.Errorf("%s: bulkhead %s: exit %d, want 1 and %q\n%s%s", p.email, strings.Join(args, " "), result.ExitCode, want, result.Stdout, result.Stderr)
 	}
 }
 
 var (
-	addressLine = regexp.MustCompile(`http://\S+`)
-	codeLine    = regexp.MustCompile(`enter the code (\S+)`)
+	signInURLPattern  = regexp.MustCompile(`http://\S+`)
+	deviceCodePattern = regexp.MustCompile(`enter the code (\S+)`)
 )
 
-// signIn signs in: the browser is told the address that the command line prints.
-func (p *person) signIn(more ...string) {
-	t := p.n.t
+// signIn runs `bulkhead login` and completes the sign-in at the URL that the command prints.
+func (p *cliUser) signIn(more ...string) {
+	t := p.node.t
 	t.Helper()
 	cmd := p.command(append([]string{"login", "--no-browser"}, more...)...)
 	errs, err := cmd.StderrPipe()
 	requireNoError(t, err)
 	requireNoError(t, cmd.Start())
-	var said strings.Builder
+	var output strings.Builder
 	seen := make(chan string, 1)
 	lines := bufio.NewScanner(errs)
 	for lines.Scan() {
-		fmt.Fprintln(&said, lines.Text())
-		address := addressLine.FindString(lines.Text())
+		fmt.Fprintln(&output, lines.Text())
+		address := signInURLPattern.FindString(lines.Text())
 		if address == "" {
 			continue
 		}
 		code := ""
-		if m := codeLine.FindStringSubmatch(lines.Text()); m != nil {
+		if m := deviceCodePattern.FindStringSubmatch(lines.Text()); m != nil {
 			code = m[1]
 		}
 		go func() {
-			page, err := Browser(address, p.email, code)
+			page, err := completeSignIn(address, p.email, code)
 			seen <- fmt.Sprint(page, err)
 			if err != nil {
 				cmd.Process.Kill()
@@ -113,34 +114,34 @@ func (p *person) signIn(more ...string) {
 	defer hang.Stop()
 	rest, _ := io.ReadAll(errs)
 	if err := cmd.Wait(); err != nil {
-		t.Fatalf("login of %s: %v\n%s%s\nin the browser: %s", p.email, err, said.String(), rest, <-seen)
+		t.Fatalf("login of %s: %v\n%s%s\nin the browser: %s", p.email, err, output.String(), rest, <-seen)
 	}
 }
 
-// bearer is the credential that signing in left.
-func (p *person) bearer() string {
-	p.n.t.Helper()
+// bearerToken returns the token of the user's saved session.
+func (p *cliUser) bearerToken() string {
+	p.node.t.Helper()
 	raw, err := os.ReadFile(filepath.Join(p.home, ".config", "bulkhead", "session.json"))
-	requireNoError(p.n.t, err)
-	return decode[struct{ Token struct{ Bearer string } }](p.n.t, string(raw)).Token.Bearer
+	requireNoError(p.node.t, err)
+	return decode[struct{ Token struct{ Bearer string } }](p.node.t, string(raw)).Token.Bearer
 }
 
-// forge takes a real token apart and puts it together as an attacker would.
-type forge struct {
+// parsedJWT is a valid token in its parts, from which tests derive forged ones.
+type parsedJWT struct {
 	t       testing.TB
-	head    map[string]any
+	header  map[string]any
 	claims  map[string]any
-	encoded [3]string
+	encoded [3]string // header, claims and signature in base64url
 }
 
-func take(t testing.TB, token string) *forge {
+func parseJWT(t testing.TB, token string) *parsedJWT {
 	t.Helper()
 	parts := strings.Split(token, ".")
 	if len(parts) != 3 {
 		t.Fatalf("a token of %d parts", len(parts))
 	}
-	f := &forge{t: t, encoded: [3]string(parts)}
-	for i, into := range []*map[string]any{&f.head, &f.claims} {
+	f := &parsedJWT{t: t, encoded: [3]string(parts)}
+	for i, into := range []*map[string]any{&f.header, &f.claims} {
 		raw, err := base64.RawURLEncoding.DecodeString(parts[i])
 		requireNoError(t, err)
 		requireNoError(t, json.Unmarshal(raw, into))
@@ -148,32 +149,29 @@ func take(t testing.TB, token string) *forge {
 	return f
 }
 
-func (f *forge) part(m map[string]any) string {
+// encodePart encodes a JWT header or claim set.
+func (f *parsedJWT) encodePart(m map[string]any) string {
 	raw, err := json.Marshal(m)
 	requireNoError(f.t, err)
 	return base64.RawURLEncoding.EncodeToString(raw)
 }
 
-// with changes claims and keeps the signature.
-func (f *forge) with(claims map[string]any) string {
-	all := map[string]any{}
-	for k, v := range f.claims {
-		all[k] = v
-	}
-	for k, v := range claims {
-		all[k] = v
-	}
-	return f.encoded[0] + "." + f.part(all) + "." + f.encoded[2]
+// withClaims returns the token with some claims replaced and the original signature.
+func (f *parsedJWT) withClaims(claims map[string]any) string {
+	all := maps.Clone(f.claims)
+	maps.Copy(all, claims)
+	return f.encoded[0] + "." + f.encodePart(all) + "." + f.encoded[2]
 }
 
-// unsigned says alg: none.
-func (f *forge) unsigned() string {
-	return f.part(map[string]any{"alg": "none", "typ": "JWT"}) + "." + f.encoded[1] + "."
+// unsigned returns the token with the algorithm "none".
+func (f *parsedJWT) unsigned() string {
+	return f.encodePart(map[string]any{"alg": "none", "typ": "JWT"}) + "." + f.encoded[1] + "."
 }
 
-// hmac signs with a secret that everybody knows: the public key.
-func (f *forge) hmac(secret []byte, claims string) string {
-	text := f.part(map[string]any{"alg": "HS256", "typ": "JWT", "kid": f.head["kid"]}) + "." + claims
+// signedWithHMAC returns an HS256 token for the encoded claims. With the issuer's public key as the
+// secret, this is the algorithm confusion attack.
+func (f *parsedJWT) signedWithHMAC(secret []byte, claims string) string {
+	text := f.encodePart(map[string]any{"alg": "HS256", "typ": "JWT", "kid": f.header["kid"]}) + "." + claims
 	mac := hmac.New(sha256.New, secret)
 	mac.Write([]byte(text))
 	return text + "." + base64.RawURLEncoding.EncodeToString(mac.Sum(nil))

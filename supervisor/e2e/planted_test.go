@@ -21,9 +21,9 @@ import (
 	"github.com/bulkhead-ai/bulkhead/scripts/testbed"
 )
 
-// planters write a random value of each detector, by the published rules.
-var planters = []func(r *rand.Rand) string{
-	func(r *rand.Rand) string { // card
+// sensitiveValueGenerators has one function for each detector, which returns a random valid value.
+var sensitiveValueGenerators = []func(r *rand.Rand) string{
+	func(r *rand.Rand) string { // payment card number with a Luhn check digit
 		s := fmt.Sprintf("4%014d", r.Int64N(1e14))
 		for c := 0; ; c++ {
 			total := c
@@ -36,12 +36,12 @@ var planters = []func(r *rand.Rand) string{
 			}
 		}
 	},
-	func(r *rand.Rand) string { // account
+	func(r *rand.Rand) string { // IBAN
 		account := fmt.Sprintf("125%013d", r.Int64N(1e13))
-		whole, _ := new(big.Int).SetString(account+"203500", 10) // KZ00
+		whole, _ := new(big.Int).SetString(account+"203500", 10) // "KZ00" as digits
 		return fmt.Sprintf("KZ%02d%s", 98-new(big.Int).Mod(whole, big.NewInt(97)).Int64(), account)
 	},
-	func(r *rand.Rand) string { // Kazakhstan's number of a person
+	func(r *rand.Rand) string { // Kazakh individual identification number
 		for {
 			s := fmt.Sprintf("%02d%02d%02d%d%04d", r.IntN(100), 1+r.IntN(12), 1+r.IntN(28), 3+r.IntN(2), r.IntN(1e4))
 			sum := 0
@@ -62,30 +62,30 @@ var planters = []func(r *rand.Rand) string{
 		n := r.IntN(1e8)
 		return fmt.Sprintf("%08d%c", n, "TRWAGMYFPDXBNJZSQVHLCKE"[n%23]) // Spain's DNI
 	},
-	func(r *rand.Rand) string { return fmt.Sprintf("N%08d", r.IntN(1e8)) }, // a passport, by the word before it
+	func(r *rand.Rand) string { return fmt.Sprintf("N%08d", r.IntN(1e8)) }, // passport number, which needs the preceding word
 	func(r *rand.Rand) string { return fmt.Sprintf("ghp_%018x%018x", r.Uint64(), r.Uint64()) },
 }
 
-// planted are values by their first bytes, so that one pass over a text finds any of them.
-type planted map[string][]string
+// valueSet indexes strings by their prefix, so that a single pass over a text finds all of them.
+type valueSet map[string][]string
 
-const plantedPrefix = 9 // bytes that each value has at least
+const valuePrefixLen = 9 // minimum length of a value in bytes
 
-func (p planted) add(value string) {
-	p[value[:plantedPrefix]] = append(p[value[:plantedPrefix]], value)
+func (p valueSet) add(value string) {
+	p[value[:valuePrefixLen]] = append(p[value[:valuePrefixLen]], value)
 }
 
-// in returns the values that stand in a text.
-func (p planted) in(text []byte) map[string]bool {
+// findIn returns the values that occur in text.
+func (p valueSet) findIn(text []byte) map[string]bool {
 	found, first := map[string]bool{}, [256]bool{}
 	for prefix := range p {
 		first[prefix[0]] = true
 	}
-	for i := 0; i+plantedPrefix <= len(text); i++ {
+	for i := 0; i+valuePrefixLen <= len(text); i++ {
 		if !first[text[i]] {
 			continue
 		}
-		for _, value := range p[string(text[i:i+plantedPrefix])] {
+		for _, value := range p[string(text[i:i+valuePrefixLen])] {
 			if bytes.HasPrefix(text[i:], []byte(value)) {
 				found[value] = true
 			}
@@ -94,40 +94,45 @@ func (p planted) in(text []byte) map[string]bool {
 	return found
 }
 
-// parrot is a provider that answers with what stands between « and » in the request, and cuts it into
-// events of a few bytes. It keeps all that it got.
-type parrot struct {
-	mu  sync.Mutex
-	got []byte
-	cut int
+// quotingProvider responds with the text between « and » in the request. It splits streams into
+// events whose size varies between requests.
+type quotingProvider struct {
+	mu        sync.Mutex
+	received  []byte // URL, headers and body of every request
+	eventSize int    // bytes per event for the latest request
 }
 
-func (p *parrot) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+func (p *quotingProvider) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	body, _ := io.ReadAll(r.Body)
 	p.mu.Lock()
-	p.got = append(fmt.Appendf(p.got, "%s %v\n", r.URL, r.Header), body...)
-	p.cut = p.cut%23 + 1
-	cut := p.cut
+	p.received = append(fmt.Appendf(p.received, "%s %v\n", r.URL, r.Header), body...)
+	p.eventSize = p.eventSize%23 + 1
+	cut := p.eventSize
 	p.mu.Unlock()
 	_, text, _ := strings.Cut(string(body), "«")
 	text, _, _ = strings.Cut(text, "»")
 	o := testbed.Directive{InputTokens: 3, OutputTokens: 5}
 	if !bytes.Contains(body, []byte(`"stream":true`)) {
 		w.Header().Set("Content-Type", "application/json")
-		io.WriteString(w, strings.ReplaceAll(testbed.ResponseBody(r.URL.Path, "", o), "answer", text))
+		io.WriteString(w, strings.ReplaceAll(testbed.ResponseBody(r.URL.Path, "", o), "reply", text))
 		return
 	}
-	before, piece, after := []string(nil), `data: {"choices":[{"index":0,"delta":{"content":"%s"},"finish_reason":null}]}`, testbed.ChatEvents(o)
+	var before []string
+	piece := `data: {"choices":[{"index":0,"delta":{"content":"%s"},"finish_reason":null}]}`
+	after := testbed.ChatEvents(o)
 	switch r.URL.Path {
 	case "/v1/completions":
-		piece, after = `data: {"choices":[{"index":0,"text":"%s","finish_reason":null}]}`, testbed.CompletionEvents(o)[2:]
+		piece = `data: {"choices":[{"index":0,"text":"%s","finish_reason":null}]}`
+		after = testbed.CompletionEvents(o)[2:]
 	case "/v1/responses":
 		all := testbed.ResponseEvents(o)
-		before, piece, after = all[:1], strings.Replace(all[1], "answer", "%s", 1), all[2:]
+		before = all[:1]
+		piece = strings.Replace(all[1], "reply", "%s", 1)
+		after = all[2:]
 	}
 	w.Header().Set("Content-Type", "text/event-stream")
 	for _, e := range before {
-		io.WriteString(w, strings.ReplaceAll(e, "answer", "")+"\n\n")
+		io.WriteString(w, strings.ReplaceAll(e, "reply", "")+"\n\n")
 	}
 	for len(text) > 0 {
 		n := min(cut, len(text))
@@ -139,7 +144,7 @@ func (p *parrot) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// plantedBodies are requests of each shape; TEXT is the text, STREAM whether to stream.
+// plantedBodies has request templates for each endpoint, with the placeholders TEXT and STREAM.
 var plantedBodies = []struct{ endpoint, body string }{
 	{"chat/completions", `{"model":"model","stream":STREAM,"messages":[{"role":"user","content":"TEXT"}]}`},
 	{"chat/completions", `{"model":"model","stream":STREAM,"messages":[{"role":"user","content":"x"},{"role":"assistant","tool_calls":[{"id":"c","type":"function","function":{"name":"f","arguments":"{\"a\":\"TEXT\"}"}}]},{"role":"tool","tool_call_id":"c","content":"TEXT"}]}`},
@@ -152,37 +157,38 @@ var plantedBodies = []struct{ endpoint, body string }{
 	{"audio/speech", `{"model":"model","input":"TEXT","voice":"alloy"}`},
 }
 
-var plantedValues = flag.Int("planted", 10_000, "values of TestPlantedValues; 100000 has 10,000 of each detector")
+var plantedValues = flag.Int("planted", 10_000, "number of sensitive values that the masking test sends for each tenant")
 
-// TestPlantedValues sends random values of every detector through every shape, in answers that are cut
-// everywhere. Nothing but the client and the owner's own request has them: neither the provider nor any
-// log, metric, export or file. The same values of a tenant without masking are found by the same search.
-func TestPlantedValues(t *testing.T) {
+// Random values for every detector are sent through every endpoint, with responses split at all
+// positions. With masking, they return to the client but reach neither the provider nor any log,
+// metric, export or file. As a control, the same search finds the values of a tenant without masking.
+func TestMaskedValuesNeverLeaveTheWorker(t *testing.T) {
 	t.Parallel()
 	values, each := *plantedValues, 40
 	if testing.Short() {
-		values, each = 540, 10
+		values, each = 180, 10
 	}
 	traces := startCollector(t)
-	n := startServer(t, "worker: {idle_timeout: 0s}\n"+traces.config(1)) // it logs at debug level
+	n := startServer(t, "worker: {idle_timeout: 0s}\n"+traces.nodeConfig(1)) // The node logs at debug level.
 	r := rand.New(rand.NewPCG(16, 1))
 	logged := map[string]string{"bank": "masked", "open": "full"}
-	sent, providers := map[string]planted{}, map[string]*parrot{}
+	sent, providers := map[string]valueSet{}, map[string]*quotingProvider{}
 	for tenant, content := range logged {
-		p := &parrot{}
-		up := httptest.NewServer(p)
-		t.Cleanup(up.Close)
-		k := n.createTenant(tenant, "{}", &testbed.Upstream{URL: up.URL})
+		p := &quotingProvider{}
+		upstream := httptest.NewServer(p)
+		t.Cleanup(upstream.Close)
+		key := n.createTenant(tenant, "{}", &testbed.Upstream{URL: upstream.URL})
 		n.apply("kind: Project\nmetadata: {name: app, tenant: %s}\nspec: {environments: {prod: {log_content: %s, trace_content: true}}}\n", tenant, content)
 		if tenant == "bank" {
-			n.apply("kind: Policy\nmetadata: {name: pii, tenant: bank}\nspec: {masking: {detectors: [card, iban, email, phone, ip, iin, national_id, passport, secret]}}\n")
+			n.apply("kind: Policy\nmetadata: {name: pii, tenant: bank}\n" +
+				"spec: {masking: {detectors: [card, iban, email, phone, ip, iin, national_id, passport, secret]}}\n")
 		}
-		sent[tenant], providers[tenant] = planted{}, p
+		sent[tenant], providers[tenant] = valueSet{}, p
 		for i := 0; i*each < values; i++ {
 			var text []string
-			mine := planted{}
+			mine := valueSet{}
 			for range each {
-				value := planters[len(text)%len(planters)](r)
+				value := sensitiveValueGenerators[len(text)%len(sensitiveValueGenerators)](r)
 				sent[tenant].add(value)
 				mine.add(value)
 				if value[0] == 'N' {
@@ -192,17 +198,18 @@ func TestPlantedValues(t *testing.T) {
 			}
 			c := plantedBodies[i%len(plantedBodies)]
 			stream := i/len(plantedBodies)%2 == 0
-			a := n.post(k.Key, c.endpoint, strings.NewReplacer("TEXT", "«"+strings.Join(text, "; ")+"»", "STREAM", fmt.Sprint(stream)).Replace(c.body), "X-Bulkhead-User", text[0])
-			if a.Status != 200 {
-				t.Fatalf("%s: %s", c.endpoint, a)
+			body := strings.NewReplacer("TEXT", "«"+strings.Join(text, "; ")+"»", "STREAM", fmt.Sprint(stream)).Replace(c.body)
+			resp := n.post(key.Key, c.endpoint, body, "X-Bulkhead-User", text[0])
+			if resp.Status != 200 {
+				t.Fatalf("%s: %s", c.endpoint, resp)
 			}
-			if back := mine.in([]byte(a.Body)); tenant == "bank" && strings.Contains(c.body, "STREAM") && len(back) != each {
-				t.Errorf("%s, stream %v: the client got %d of its %d values back: %s", c.endpoint, stream, len(back), each, a)
+			if back := mine.findIn([]byte(resp.Body)); tenant == "bank" && strings.Contains(c.body, "STREAM") && len(back) != each {
+				t.Errorf("%s, stream %v: the client got %d of its %d values back: %s", c.endpoint, stream, len(back), each, resp)
 			}
 		}
 	}
 	places := map[string]func(tenant string) []byte{
-		"the provider's log": func(tenant string) []byte { return providers[tenant].got },
+		"the provider's log": func(tenant string) []byte { return providers[tenant].received },
 		"the tenant's log": func(tenant string) []byte {
 			return []byte(n.mustRun("", "logs", "--tenant", tenant, "--limit", "100000", "--content", "-o", "json"))
 		},
@@ -215,19 +222,20 @@ func TestPlantedValues(t *testing.T) {
 			requireNoError(t, err)
 			plain, err := age.Decrypt(bytes.NewReader(sealed), owner)
 			requireNoError(t, err)
-			all, err := io.ReadAll(plain) // tar, not compressed
+			all, err := io.ReadAll(plain) // an uncompressed tar archive
 			requireNoError(t, err)
 			return all
 		},
-		"metrics":             func(string) []byte { return []byte(n.get("/metrics", "").Body) },
+		"metrics":             func(string) []byte { return []byte(n.adminGet("/metrics", "").Body) },
 		"the export of usage": func(string) []byte { return []byte(n.mustRun("", "usage", "export")) },
-		"the audit trail":     func(string) []byte { return []byte(n.mustRun("", "audit", "-o", "json")) },
+		"the audit records":   func(string) []byte { return []byte(n.mustRun("", "audit", "-o", "json")) },
 	}
 	for place, read := range places {
-		if found := sent["bank"].in(read("bank")); len(found) > 0 {
+		if found := sent["bank"].findIn(read("bank")); len(found) > 0 {
 			t.Errorf("%s has %d values of the tenant with masking: %v", place, len(found), found)
 		}
-		if found := sent["open"].in(read("open")); strings.HasSuffix(place, "log") && len(found) < values*99/100 { // some are drawn twice
+		// Allow for duplicate values.
+		if found := sent["open"].findIn(read("open")); strings.HasSuffix(place, "log") && len(found) < values*99/100 {
 			t.Errorf("the search finds %d of %d values in %s of the tenant without masking: it proves nothing", len(found), values, place)
 		}
 	}
@@ -236,10 +244,12 @@ func TestPlantedValues(t *testing.T) {
 	if json.Unmarshal([]byte(newest), &line) != nil || !strings.Contains(line.Prompt, "[CARD_1]") {
 		t.Errorf("the log has no masked text: %s", newest)
 	}
-	eventually(t, "traces have masked text, so that searching them proves something", func() error { return traces.has("[CARD_1]") })
-	n.stop()                   // so that everything is on disk
-	for tenant := range sent { // traces have no unmasked text, whatever the tenant says
-		if found := sent[tenant].in(traces.all()); len(found) > 0 {
+	eventually(t, "the traces contain masked text", func() error { return traces.checkContains("[CARD_1]") })
+
+	// Stopping the node flushes all traces and files. Traces never contain unmasked text.
+	n.stop()
+	for tenant := range sent {
+		if found := sent[tenant].findIn(traces.rawExports()); len(found) > 0 {
 			t.Errorf("the collector has %d values of %s: %v", len(found), tenant, found)
 		}
 	}
@@ -250,8 +260,8 @@ func TestPlantedValues(t *testing.T) {
 		}
 		files++
 		b, err := os.ReadFile(path)
-		for tenant := range sent { // what a log has in full is sealed
-			if found := sent[tenant].in(b); len(found) > 0 {
+		for tenant := range sent { // Unmasked log content is encrypted.
+			if found := sent[tenant].findIn(b); len(found) > 0 {
 				t.Errorf("%s has %d values of %s: %v", path, len(found), tenant, found)
 			}
 		}

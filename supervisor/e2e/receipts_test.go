@@ -8,14 +8,14 @@ import (
 	"testing"
 )
 
-// TestReceiptsOutliveTheJournal: a journal that is too small for a tenant's receipts drops them, and
-// each can still be proven, from sealed files, which end with the tenant.
+// A receipt that the journal has dropped can still be proven from the encrypted archive. The archive
+// is deleted together with the tenant.
 func TestReceiptsOutliveTheJournal(t *testing.T) {
-	t.Parallel()
+	longParallelTest(t)
 	n := startServer(t, `journal: {segment: 64KiB, quota: 1MiB, min_free: 0}`)
 	red := n.createTenant("red", "{}", startUpstream(t))
 	first := n.chat(200, red.Key, chatBody("who remembers?"))
-	some := func() { // refusals are receipts too, and cost nothing else
+	some := func() { // Rejected requests also produce receipts.
 		for i := range 100 {
 			n.post(red.Key, "chat/completions", fmt.Sprintf(`{"model":"nowhere-%d"}`, i))
 		}
@@ -34,7 +34,7 @@ func TestReceiptsOutliveTheJournal(t *testing.T) {
 	})
 	segments := func() []string { return files("tenants/red/data/journal/*") }
 	oldest := segments()[0]
-	n.stop() // which writes a checkpoint: the journal keeps all that is newer
+	n.stop() // This writes a checkpoint, before which the journal may drop records.
 	n.start()
 	eventually(t, "the journal drops its beginning", func() error {
 		some()
@@ -51,6 +51,6 @@ func TestReceiptsOutliveTheJournal(t *testing.T) {
 
 	n.mustRun("", "tenant", "delete", "red", "--reason", "the team has left", "--yes")
 	if left := files("usage/red*"); len(left) > 0 {
-		t.Errorf("after the end of the tenant: %q", left)
+		t.Errorf("files remain after the tenant was deleted: %q", left)
 	}
 }

@@ -21,63 +21,71 @@ import (
 	"github.com/bulkhead-ai/bulkhead/worker/control"
 )
 
-// refusals are hosts that refuse a node something. The kernel's answers are real;
-// only that it refuses is arranged, by a filter of system calls.
-var refusals = map[string]func() error{
-	// Docker's default profile: no namespaces, no mounts.
+// hostRestrictions simulates restrictive hosts. Each function restricts the calling thread, mostly
+// with a seccomp filter that makes the same system calls fail as on the real host.
+var hostRestrictions = map[string]func() error{
+	// Docker's default profile allows neither namespaces nor mounts.
 	"docker": func() error {
-		const namespaces = unix.CLONE_NEWNS | unix.CLONE_NEWCGROUP | unix.CLONE_NEWUTS | unix.CLONE_NEWIPC | unix.CLONE_NEWUSER | unix.CLONE_NEWPID | unix.CLONE_NEWNET
-		return filterCalls(
-			refuse(unix.SYS_MOUNT, unix.EPERM), refuse(unix.SYS_UNSHARE, unix.EPERM), refuse(unix.SYS_SETNS, unix.EPERM), refuse(unix.SYS_CLONE3, unix.ENOSYS),
-			refuseIf(unix.SYS_CLONE, bpf.JumpIf{Cond: bpf.JumpBitsSet, Val: namespaces, SkipFalse: 1}),
+		const namespaces = unix.CLONE_NEWNS | unix.CLONE_NEWCGROUP | unix.CLONE_NEWUTS | unix.CLONE_NEWIPC |
+			unix.CLONE_NEWUSER | unix.CLONE_NEWPID | unix.CLONE_NEWNET
+		return installSeccompFilter(
+			denySyscall(unix.SYS_MOUNT, unix.EPERM),
+			denySyscall(unix.SYS_UNSHARE, unix.EPERM),
+			denySyscall(unix.SYS_SETNS, unix.EPERM),
+			denySyscall(unix.SYS_CLONE3, unix.ENOSYS),
+			denySyscallIf(unix.SYS_CLONE, bpf.JumpIf{Cond: bpf.JumpBitsSet, Val: namespaces, SkipFalse: 1}),
 		)
 	},
-	// gVisor: one limit of seven cannot be set.
+	// gVisor cannot set RLIMIT_MSGQUEUE.
 	"gvisor": func() error {
-		return filterCalls(refuseIf(unix.SYS_PRLIMIT64, bpf.JumpIf{Cond: bpf.JumpEqual, Val: unix.RLIMIT_MSGQUEUE, SkipFalse: 1}))
+		return installSeccompFilter(denySyscallIf(unix.SYS_PRLIMIT64, bpf.JumpIf{Cond: bpf.JumpEqual, Val: unix.RLIMIT_MSGQUEUE, SkipFalse: 1}))
 	},
-	// The unit that is shipped has UMask=0077.
-	"umask": func() error { unix.Umask(0o077); return nil },
+	// The shipped systemd unit sets UMask=0077.
+	"umask": func() error {
+		unix.Umask(0o077)
+		return nil
+	},
 }
 
-// underPrefix begins the names of programs that are this test binary: each puts a
-// refusal on itself and becomes bulkhead.
-const underPrefix = "bulkhead-under-"
+// restrictedPrefix, followed by a key of hostRestrictions, names a symlink to the test binary. Under
+// that name, TestMain calls execRestricted instead of running tests.
+const restrictedPrefix = "bulkhead-under-"
 
-// becomeBulkhead is the life of such a program.
-func becomeBulkhead(refusal string) error {
+// execRestricted applies the named restriction and replaces the process with bulkhead. It returns
+// only on error.
+func execRestricted(restriction string) error {
 	runtime.LockOSThread()
-	if err := refusals[refusal](); err != nil {
-		return fmt.Errorf("put the refusal %s on: %w", refusal, err)
+	if err := hostRestrictions[restriction](); err != nil {
+		return fmt.Errorf("apply the restriction %s: %w", restriction, err)
 	}
 	real := filepath.Join(filepath.Dir(os.Args[0]), "bulkhead")
 	return syscall.Exec(real, append([]string{real}, os.Args[1:]...), os.Environ())
 }
 
-// refuse answers call with errno.
-func refuse(call uint32, errno syscall.Errno) []bpf.Instruction {
-	return []bpf.Instruction{bpf.JumpIf{Cond: bpf.JumpEqual, Val: call, SkipFalse: 1}, refusal(errno)}
+// denySyscall returns a filter rule that makes a system call fail with errno.
+func denySyscall(call uint32, errno syscall.Errno) []bpf.Instruction {
+	return []bpf.Instruction{bpf.JumpIf{Cond: bpf.JumpEqual, Val: call, SkipFalse: 1}, returnErrno(errno)}
 }
 
-// refuseIf answers call with EPERM when its argument meets the condition: the
-// first one of clone, the second one of prlimit64.
-func refuseIf(call uint32, condition bpf.JumpIf) []bpf.Instruction {
+// denySyscallIf returns a filter rule that makes a system call fail with EPERM if an argument meets
+// the condition: the second argument of prlimit64, or the first of any other call.
+func denySyscallIf(call uint32, condition bpf.JumpIf) []bpf.Instruction {
 	argument := uint32(16)
 	if call == unix.SYS_PRLIMIT64 {
 		argument += 8
 	}
 	return []bpf.Instruction{
 		bpf.JumpIf{Cond: bpf.JumpEqual, Val: call, SkipFalse: 4},
-		bpf.LoadAbsolute{Off: argument, Size: 4}, condition, refusal(unix.EPERM), bpf.RetConstant{Val: unix.SECCOMP_RET_ALLOW},
+		bpf.LoadAbsolute{Off: argument, Size: 4}, condition, returnErrno(unix.EPERM), bpf.RetConstant{Val: unix.SECCOMP_RET_ALLOW},
 	}
 }
 
-func refusal(errno syscall.Errno) bpf.Instruction {
+func returnErrno(errno syscall.Errno) bpf.Instruction {
 	return bpf.RetConstant{Val: unix.SECCOMP_RET_ERRNO | uint32(errno)}
 }
 
-// filterCalls puts the rules on the calling thread, and so on what it executes.
-func filterCalls(rules ...[]bpf.Instruction) error {
+// installSeccompFilter applies the rules to the calling thread and to any program that it executes.
+func installSeccompFilter(rules ...[]bpf.Instruction) error {
 	program := append([]bpf.Instruction{bpf.LoadAbsolute{Off: 0, Size: 4}}, slices.Concat(rules...)...)
 	raw, err := bpf.Assemble(append(program, bpf.RetConstant{Val: unix.SECCOMP_RET_ALLOW}))
 	if err != nil {
@@ -94,14 +102,14 @@ func filterCalls(rules ...[]bpf.Instruction) error {
 	return unix.Prctl(unix.PR_SET_SECCOMP, unix.SECCOMP_MODE_FILTER, uintptr(unsafe.Pointer(&prog)), 0, 0)
 }
 
-// TestHostsThatRefuse: where a host refuses a layer, doctor says so of that layer
-// and of no other, and a node there does everything all the same.
-func TestHostsThatRefuse(t *testing.T) {
-	t.Parallel()
-	here := layersOn(t, program("bulkhead"))
-	for _, layer := range owed() {
+// On a host that forbids some sandbox layers, `doctor` reports exactly those as off, and a node works
+// anyway.
+func TestNodeWorksOnRestrictedHosts(t *testing.T) {
+	longParallelTest(t)
+	here := activeLayers(t, program("bulkhead"))
+	for _, layer := range supportedLayers() {
 		if !slices.Contains(here, layer) {
-			t.Errorf("layer %s does not hold, and nothing on this host refuses it", layer)
+			t.Errorf("layer %s is off, although this host supports it", layer)
 		}
 	}
 	for _, c := range []struct {
@@ -114,23 +122,23 @@ func TestHostsThatRefuse(t *testing.T) {
 	} {
 		t.Run(c.host, func(t *testing.T) {
 			t.Parallel()
-			program := link(t, underPrefix+c.host)
+			program := linkTestBinary(t, restrictedPrefix+c.host)
 			want := slices.DeleteFunc(slices.Clone(here), c.costs)
-			if got := layersOn(t, program); !slices.Equal(got, want) {
-				t.Errorf("layers that hold: %v, want %v", got, want)
+			if got := activeLayers(t, program); !slices.Equal(got, want) {
+				t.Errorf("active layers are %v, want %v", got, want)
 			}
 			n := newNode(t)
 			n.Program = program
 			n.ConfigureDev()
 			n.start()
-			doesEverything(n)
+			exerciseNode(n)
 		})
 	}
 }
 
-// owed returns layers that must hold here, whatever doctor says: those that need nothing
-// of the host, and those for which this process has the right.
-func owed() []string {
+// supportedLayers returns the sandbox layers that this process's privileges allow, independently of
+// `doctor`.
+func supportedLayers() []string {
 	layers := []string{"capabilities", "no_new_privs", "seccomp"}
 	if testbed.CanSwitchUser(spawn.BaseUID) {
 		layers = append(layers, "uid")
@@ -141,48 +149,49 @@ func owed() []string {
 	return layers
 }
 
-// doesEverything asks a node of each kind of thing once.
-func doesEverything(n *node) {
+// exerciseNode uses a plugin, a stream, the usage report, the request log and erasure once each.
+func exerciseNode(n *node) {
 	n.t.Helper()
-	up := startUpstream(n.t)
+	upstream := startUpstream(n.t)
 	n.mustRun("", "plugin", "add", "openai", program("bulkhead-provider-openai"))
-	k := n.createTenant("bank", "{}", nil)
-	n.addProvider("bank", "up", up, ", plugin: true")
-	n.chat(200, k.Key, chatBody("by a plugin"))
-	n.openStream(k.Key, chatBody("x", `"stream":true`)).requireComplete()
+	key := n.createTenant("bank", "{}", nil)
+	n.addProvider("bank", "up", upstream, ", plugin: true")
+	n.chat(200, key.Key, chatBody("by a plugin"))
+	n.openStream(key.Key, chatBody("x", `"stream":true`)).requireComplete()
 	if row := n.waitForUsage("bank", 2); row.Served != 2 {
-		n.t.Errorf("booked %+v", row)
+		n.t.Errorf("usage is %+v", row)
 	}
 	if lines := n.requestLog("bank"); len(lines) != 2 {
-		n.t.Errorf("%d lines in the log, want 2", len(lines))
+		n.t.Errorf("%d records in the log, want 2", len(lines))
 	}
 	n.mustRun("", "tenant", "delete", "bank", "--reason", "over", "--yes")
 }
 
-// link makes the program of a refusal and returns its path.
-func link(t *testing.T, name string) string {
+// linkTestBinary creates a symlink to the test binary beside the other programs, and returns its path.
+func linkTestBinary(t *testing.T, name string) string {
 	t.Helper()
 	self, err := os.Executable()
 	requireNoError(t, err)
-	if err := os.Symlink(self, program(name)); err != nil && !os.IsExist(err) {
+	path := filepath.Join(programDir(), name)
+	if err := os.Symlink(self, path); err != nil && !os.IsExist(err) {
 		t.Fatal(err)
 	}
-	return program(name)
+	return path
 }
 
-// layersOn are the layers that doctor finds when it runs as the program.
-func layersOn(t *testing.T, program string) []string {
+// activeLayers returns the sandbox layers that `doctor` reports as on when it runs as program.
+func activeLayers(t *testing.T, program string) []string {
 	t.Helper()
-	var said strings.Builder
+	var output strings.Builder
 	doctor := exec.Command(program, "doctor", "-o", "json")
-	doctor.Stderr = &said
-	out, err := doctor.Output() // exits 1 where a layer is missing
+	doctor.Stderr = &output
+	out, err := doctor.Output() // The exit status is 1 if a layer is off.
 	var layers []struct {
 		Layer string
 		On    bool
 	}
 	if json.Unmarshal(out, &layers) != nil || len(layers) == 0 {
-		t.Fatalf("%s doctor: %v: %s%s", program, err, out, said.String())
+		t.Fatalf("%s doctor: %v: %s%s", program, err, out, output.String())
 	}
 	var on []string
 	for _, l := range layers {

@@ -8,31 +8,33 @@ import (
 	"github.com/bulkhead-ai/bulkhead/scripts/testbed"
 )
 
-// TestRetryAfterNodeDied: between the answers and the clients' retries the node that gave
-// them dies. Another one gives the same answers, and the provider is not asked again, nor
-// for a request that was running: nobody knows what that one cost.
-func TestRetryAfterNodeDied(t *testing.T) {
+// Clients retry with their idempotency keys after the tenant's node has died. Another node replays
+// the stored responses. A request that was in flight is not repeated, because its cost is unknown.
+func TestIdempotentRetryIsReplayedAfterFailover(t *testing.T) {
 	longParallelTest(t)
-	f, up := startCluster(t, 3, ""), startUpstream(t)
-	k := f.nodes[0].createTenant("bank", "{}", up)
+	c, upstream := startCluster(t, 3, ""), startUpstream(t)
+	key := c.nodes[0].createTenant("bank", "{}", upstream)
 	requests := map[string]string{
-		"plain": chatBody("[[up in=3 out=5]]"), "streamed": chatBody("[[up chunks=9]]", `"stream":true`), "running": chatBody("[[up gate=kill]]"),
+		"plain":    chatBody("[[up in=3 out=5]]"),
+		"streamed": chatBody("[[up chunks=9]]", `"stream":true`),
+		"running":  chatBody("[[up gate=kill]]"),
 	}
 	first := map[string]testbed.Response{}
 	for _, name := range []string{"plain", "streamed"} {
-		first[name] = f.nodes[0].chat(200, k.Key, requests[name], "Idempotency-Key", name)
+		first[name] = c.nodes[0].chat(200, key.Key, requests[name], "Idempotency-Key", name)
 	}
-	victim := f.workerNode("bank")
-	next := f.others(victim)[0]
+	victim := c.workerNode("bank")
+	next := c.others(victim)[0]
 	go func() {
-		_, _ = next.Send(context.Background(), k.Key, "chat/completions", requests["running"], "Idempotency-Key", "running")
+		_, _ = next.Send(context.Background(), key.Key, "chat/completions", requests["running"], "Idempotency-Key", "running")
 	}()
-	<-up.Gate("kill").Entered
+	<-upstream.Gate("kill").Entered
 	victim.kill()
 	for name, body := range requests {
 		var again testbed.Response
 		eventually(t, "the tenant is served by another node", func() (err error) {
-			if again, err = next.Send(t.Context(), k.Key, "chat/completions", body, "Idempotency-Key", name); err == nil && again.Status >= 500 {
+			again, err = next.Send(t.Context(), key.Key, "chat/completions", body, "Idempotency-Key", name)
+			if err == nil && again.Status >= 500 {
 				err = errors.New(again.String())
 			}
 			return err
@@ -46,7 +48,7 @@ func TestRetryAfterNodeDied(t *testing.T) {
 			t.Errorf("%s: %s\nwant %s", name, again, first[name])
 		}
 	}
-	if calls := up.Calls(); len(calls) != len(requests) {
+	if calls := upstream.Calls(); len(calls) != len(requests) {
 		t.Errorf("%d calls of the provider, want %d", len(calls), len(requests))
 	}
 }

@@ -10,34 +10,36 @@ import (
 	"testing"
 )
 
-// samlProvider is a SAML identity provider that Dex sends people to.
+// samlProvider is a SAML identity provider to which Dex delegates sign-in.
 type samlProvider struct {
-	url string
-	p   idpProcess
-	ca  string // PEM of the certificate that signs its assertions
+	url     string
+	process idpProcess
+	ca      string // base64 of the PEM certificate that signs its assertions
 }
 
-func (p Programs) startSAML(t testing.TB, dexIssuer string, people []Person) *samlProvider {
+func (p idpDir) startSAML(t testing.TB, dexIssuer string, users []idpUser) *samlProvider {
 	t.Helper()
 	addr, dir := freeAddr(t), t.TempDir()
 	s := &samlProvider{url: "http://" + addr}
-	list, err := json.Marshal(people)
+	list, err := json.Marshal(users)
 	requireNoError(t, err)
 	cert := filepath.Join(dir, "cert.pem")
-	s.p = idpProcess{
+	s.process = idpProcess{
 		t: t, name: p.program(t, "saml"), log: filepath.Join(dir, "saml.log"),
-		args: []string{"-listen", addr, "-entity", dexIssuer, "-acs", dexIssuer + "/callback", "-cert", cert, "-people", string(list), "-password", Password},
+		args: []string{
+			"-listen", addr, "-entity", dexIssuer, "-acs", dexIssuer + "/callback", "-cert", cert, "-people", string(list), "-password", userPassword,
+		},
 	}
-	t.Cleanup(func() { s.p.stop(); s.p.tell() })
-	s.p.start(s.url + "/metadata")
+	t.Cleanup(s.process.close)
+	s.process.start(s.url + "/metadata")
 	pem, err := os.ReadFile(cert)
 	requireNoError(t, err)
 	s.ca = base64.StdEncoding.EncodeToString(pem)
 	return s
 }
 
-// connector is the part of Dex's configuration that names the provider.
-func (s *samlProvider) connector(dexIssuer string) string {
+// dexConnector returns the section of Dex's configuration that selects this provider.
+func (s *samlProvider) dexConnector(dexIssuer string) string {
 	return strings.TrimLeft(fmt.Sprintf(`
 connectors:
 - type: saml

@@ -18,9 +18,9 @@ import (
 	"github.com/rogpeppe/go-internal/testscript"
 )
 
-// TestScripts runs the CLI scenarios in testdata. Each script starts its own node, so the scripts
+// TestCLIScenarios runs the CLI scenarios in testdata. Each script starts its own node, so the scripts
 // also verify the instructions that the node prints.
-func TestScripts(t *testing.T) {
+func TestCLIScenarios(t *testing.T) {
 	t.Parallel()
 	testscript.Run(t, testscript.Params{
 		Dir:         "testdata",
@@ -82,8 +82,8 @@ func scriptReady(ts *testscript.TestScript, neg bool, args []string) {
 		if err := testbed.CheckReady(env["BULKHEAD_ADDR"], nil); err != nil {
 			return err
 		}
-		for k, v := range env {
-			ts.Setenv(k, v)
+		for key, v := range env {
+			ts.Setenv(key, v)
 		}
 		return nil
 	})
@@ -141,9 +141,9 @@ func sendScriptRequest(ts *testscript.TestScript, args []string) testbed.Respons
 	case len(args) == 4:
 		endpoint, body = args[3], fmt.Sprintf(`{"model":%q,"input":"hello","prompt":"hello"}`, args[2])
 	}
-	a, err := n.Send(context.Background(), args[1], endpoint, body)
+	resp, err := n.Send(context.Background(), args[1], endpoint, body)
 	ts.Check(err)
-	return a
+	return resp
 }
 
 // scriptWaitUsage implements `waitusage TENANT REQUESTS`, which waits until the ledger has that
@@ -169,7 +169,7 @@ func scriptSetLine(ts *testscript.TestScript, neg bool, args []string) {
 	if neg || len(args) != 3 {
 		ts.Fatalf("usage: setline NAME PATTERN FILE")
 	}
-	m := pattern(ts, args[1]).FindStringSubmatch(ts.ReadFile(args[2]))
+	m := compileMultiline(ts, args[1]).FindStringSubmatch(ts.ReadFile(args[2]))
 	if len(m) < 2 {
 		ts.Fatalf("%q is not in %s", args[1], args[2])
 	}
@@ -192,7 +192,7 @@ func scriptMatch(ts *testscript.TestScript, neg bool, args []string) {
 	if len(args) != 2 {
 		ts.Fatalf("usage: match PATTERN FILE")
 	}
-	re := pattern(ts, args[0])
+	re := compileMultiline(ts, args[0])
 	if neg {
 		if re.MatchString(ts.ReadFile(args[1])) {
 			ts.Fatalf("%q is in %s", args[0], args[1])
@@ -202,7 +202,7 @@ func scriptMatch(ts *testscript.TestScript, neg bool, args []string) {
 	testbed.Eventually(scriptTB{ts}, args[0]+" in "+args[1], func() bool { return re.MatchString(ts.ReadFile(args[1])) })
 }
 
-func pattern(ts *testscript.TestScript, text string) *regexp.Regexp {
+func compileMultiline(ts *testscript.TestScript, text string) *regexp.Regexp {
 	re, err := regexp.Compile("(?m)" + text)
 	ts.Check(err)
 	return re

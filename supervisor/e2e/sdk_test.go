@@ -15,19 +15,18 @@ import (
 	"github.com/openai/openai-go/v3/responses"
 )
 
-// TestOpenAIGo: a client changes the base URL and the key, nothing else, and
-// gets every endpoint that an OpenAI upstream has.
-func TestOpenAIGo(t *testing.T) {
+// The OpenAI SDK needs only a different base URL and key.
+func TestOpenAISDKWorksWithTextEndpoints(t *testing.T) {
 	t.Parallel()
-	n, up := startDev(t), startUpstream(t)
-	k := n.createTenant("bank", "{}", up)
-	c, ctx := n.openAIClient(k.Key), context.Background()
+	n, tenant := sharedDev(t)
+	key := n.createTenant(tenant, "{}", startUpstream(t))
+	c, ctx := n.openAIClient(key.Key), context.Background()
 	user := []openai.ChatCompletionMessageParamUnion{openai.UserMessage("[[up in=11 out=7]] hello")}
 
 	t.Run("chat", func(t *testing.T) {
 		got, err := c.Chat.Completions.New(ctx, openai.ChatCompletionNewParams{Model: "model", Messages: user})
 		requireNoError(t, err)
-		if m := got.Choices[0].Message; m.Content != "answer" || got.Usage.PromptTokens != 11 || got.Usage.CompletionTokens != 7 {
+		if m := got.Choices[0].Message; m.Content != "reply" || got.Usage.PromptTokens != 11 || got.Usage.CompletionTokens != 7 {
 			t.Errorf("got %s", got.RawJSON())
 		}
 		if raw := got.Choices[0].Message.ToolCalls[0].RawJSON(); !strings.Contains(testbed.ToolCallsJSON, raw) {
@@ -54,7 +53,7 @@ func TestOpenAIGo(t *testing.T) {
 				t.Errorf("text %q", text)
 			}
 			if want := map[bool]int64{true: 18}[withUsage]; acc.Usage.TotalTokens != want || (empty == 1) != withUsage {
-				t.Errorf("asked for usage %v: got %d tokens in %d usage chunks", withUsage, acc.Usage.TotalTokens, empty)
+				t.Errorf("include_usage %v: got %d tokens in %d usage chunks", withUsage, acc.Usage.TotalTokens, empty)
 			}
 		}
 	})
@@ -67,7 +66,8 @@ func TestOpenAIGo(t *testing.T) {
 		for s.Next() {
 			text += s.Current().Choices[0].Text
 		}
-		if requireNoError(t, s.Err()); got.Choices[0].Text != "answer" || text != "answer" {
+		requireNoError(t, s.Err())
+		if got.Choices[0].Text != "reply" || text != "reply" {
 			t.Errorf("got %q and, streamed, %q", got.Choices[0].Text, text)
 		}
 	})
@@ -79,16 +79,16 @@ func TestOpenAIGo(t *testing.T) {
 		if !slices.Equal(got.Data[0].Embedding, []float64{0.5, -0.25, 1}) {
 			t.Errorf("vector %v", got.Data[0].Embedding)
 		}
-		a := n.post(k.Key, "embeddings", `{"model":"model","input":"text","encoding_format":"base64"}`)
-		if a.Status != 200 || !strings.Contains(a.Body, `"embedding":"AAAAPwAAgL4AAIA/"`) {
-			t.Errorf("base64: %s", a)
+		resp := n.post(key.Key, "embeddings", `{"model":"model","input":"text","encoding_format":"base64"}`)
+		if resp.Status != 200 || !strings.Contains(resp.Body, `"embedding":"AAAAPwAAgL4AAIA/"`) {
+			t.Errorf("base64: %s", resp)
 		}
 	})
 	t.Run("responses", func(t *testing.T) {
 		p := responses.ResponseNewParams{Model: "model", Input: responses.ResponseNewParamsInputUnion{OfString: openai.String("[[up in=4 out=2]]")}}
 		got, err := c.Responses.New(ctx, p)
 		requireNoError(t, err)
-		if got.OutputText() != "answer" || got.Usage.TotalTokens != 6 {
+		if got.OutputText() != "reply" || got.Usage.TotalTokens != 6 {
 			t.Errorf("got %s", got.RawJSON())
 		}
 		s := c.Responses.NewStreaming(ctx, p)
@@ -96,7 +96,8 @@ func TestOpenAIGo(t *testing.T) {
 		for s.Next() {
 			types = append(types, s.Current().Type)
 		}
-		if requireNoError(t, s.Err()); !slices.Equal(types, []string{"response.created", "response.output_text.delta", "response.completed"}) {
+		requireNoError(t, s.Err())
+		if !slices.Equal(types, []string{"response.created", "response.output_text.delta", "response.completed"}) {
 			t.Errorf("events %v", types)
 		}
 	})
@@ -116,14 +117,15 @@ func TestOpenAIGo(t *testing.T) {
 	})
 }
 
-// TestErrorsParseInSDKs: every error is the SDK's own error, with status, type,
-// code and request id; on Anthropic's route it has Anthropic's shape.
+// The OpenAI SDK parses each error into its own type, with status, type, code and request ID. On the
+// Messages endpoint, errors have Anthropic's format.
 func TestErrorsParseInSDKs(t *testing.T) {
 	t.Parallel()
-	n, up := startDev(t), startUpstream(t)
-	k := n.createTenant("bank", "{}", up)
-	minute := n.createTenant("minute", "{requests_per_minute: 1}", up)
-	day := n.createTenant("day", "{daily: {requests: 1}}", up)
+	n, tenant := sharedDev(t)
+	upstream := startUpstream(t)
+	key := n.createTenant(tenant, "{}", upstream)
+	minute := n.createTenant(tenant+"-minute", "{requests_per_minute: 1}", upstream)
+	day := n.createTenant(tenant+"-day", "{daily: {requests: 1}}", upstream)
 	n.chat(200, minute.Key, chatBody("x"))
 	n.chat(200, day.Key, chatBody("x"))
 	for _, c := range []struct {
@@ -132,11 +134,11 @@ func TestErrorsParseInSDKs(t *testing.T) {
 		kind, code               string
 	}{
 		{"wrong key", "bh_0000000000000000000000000000000000000000000000000", "model", "x", 401, "authentication_error", "invalid_api_key"},
-		{"unknown model", k.Key, "nowhere", "x", 404, "invalid_request_error", "model_not_found"},
+		{"unknown model", key.Key, "nowhere", "x", 404, "invalid_request_error", "model_not_found"},
 		{"minute is full", minute.Key, "model", "x", 429, "rate_limit_error", "requests_per_minute_exceeded"},
 		{"day is full", day.Key, "model", "x", 429, "insufficient_quota", "daily_requests_exceeded"},
-		{"upstream fails", k.Key, "model", "[[up status=500]]", 502, "server_error", "upstream_error"},
-		{"upstream refuses the gateway", k.Key, "model", "[[up status=401]]", 503, "server_error", "upstream_auth_failed"},
+		{"upstream fails", key.Key, "model", "[[up status=500]]", 502, "server_error", "upstream_error"},
+		{"upstream refuses the gateway", key.Key, "model", "[[up status=401]]", 503, "server_error", "upstream_auth_failed"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			n := n.forSubtest(t)
@@ -156,35 +158,36 @@ func TestErrorsParseInSDKs(t *testing.T) {
 				t.Errorf("request id %q, body %s", id, e.RawJSON())
 			}
 			if strings.Contains(e.RawJSON(), "upstream-secret") {
-				t.Errorf("the upstream's words reach the client: %s", e.RawJSON())
+				t.Errorf("the upstream's error text reaches the client: %s", e.RawJSON())
 			}
 		})
 	}
 	t.Run("anthropic", func(t *testing.T) {
 		n := n.forSubtest(t)
-		a := n.post(k.Key, "messages", `{"model":"nowhere","max_tokens":1,"messages":[{"role":"user","content":"x"}]}`, "Anthropic-Version", "2023-06-01")
+		const body = `{"model":"nowhere","max_tokens":1,"messages":[{"role":"user","content":"x"}]}`
+		resp := n.post(key.Key, "messages", body, "Anthropic-Version", "2023-06-01")
 		var e struct {
 			Type      string
 			Error     struct{ Type, Message string }
 			RequestID string `json:"request_id"`
 		}
-		requireNoError(t, json.Unmarshal([]byte(a.Body), &e))
-		if a.Status != 404 || e.Type != "error" || e.Error.Type != "not_found_error" || e.Error.Message == "" || e.RequestID != a.Header.Get("Request-Id") {
-			t.Errorf("got %s", a)
+		requireNoError(t, json.Unmarshal([]byte(resp.Body), &e))
+		if resp.Status != 404 || e.Type != "error" || e.Error.Type != "not_found_error" || e.Error.Message == "" || e.RequestID != resp.Header.Get("Request-Id") {
+			t.Errorf("got %s", resp)
 		}
-		a = n.post("wrong", "messages", `{}`)
-		if requireNoError(t, json.Unmarshal([]byte(a.Body), &e)); a.Status != 401 || e.Error.Type != "authentication_error" {
-			t.Errorf("without a key: %s", a)
+		resp = n.post("wrong", "messages", `{}`)
+		requireNoError(t, json.Unmarshal([]byte(resp.Body), &e))
+		if resp.Status != 401 || e.Error.Type != "authentication_error" {
+			t.Errorf("without a key: %s", resp)
 		}
 	})
 }
 
-// TestFullDayIsNotRetried: with its default of two retries the SDK comes once,
-// because the answer says that coming back is useless.
-func TestFullDayIsNotRetried(t *testing.T) {
+// The SDK retries twice by default, but not when the response says that a retry is pointless.
+func TestSDKDoesNotRetryExhaustedDailyLimit(t *testing.T) {
 	t.Parallel()
-	n := startDev(t)
-	day := n.createTenant("day", "{daily: {requests: 0}}", nil)
+	n, tenant := sharedDev(t)
+	day := n.createTenant(tenant, "{daily: {requests: 0}}", nil)
 	sdk := openai.NewClient(option.WithBaseURL(n.URL+"/v1"), option.WithAPIKey(day.Key), option.WithHTTPClient(testbed.HTTPClient))
 	_, err := sdk.Chat.Completions.New(context.Background(), openai.ChatCompletionNewParams{
 		Model: "echo", Messages: []openai.ChatCompletionMessageParamUnion{openai.UserMessage("x")},
@@ -193,27 +196,28 @@ func TestFullDayIsNotRetried(t *testing.T) {
 	if !errors.As(err, &e) || e.StatusCode != 429 || e.Response.Header.Get("X-Should-Retry") != "false" || e.Response.Header.Get("Retry-After") != "" {
 		t.Fatalf("got %v", err)
 	}
-	n.chat(429, day.Key, echoBody("x")) // so that retries, if any, are booked before it
-	if row := n.waitForUsage("day", 2); row.RefusedLimit != 2 {
-		t.Errorf("booked %+v", row)
+	n.chat(429, day.Key, echoBody("x")) // Any retries are recorded before this request.
+	if row := n.waitForUsage(tenant, 2); row.RefusedLimit != 2 {
+		t.Errorf("usage is %+v", row)
 	}
 }
 
-// TestBodyReachesUpstreamUntouched: what the upstream receives differs from what
-// the client sent by the model's name, and in streams by the request for usage;
-// the answer comes back byte for byte. Nothing of the client's head goes along.
+// The upstream receives the client's body with only the model name replaced and, in streams, usage
+// requested. No client header is forwarded. The response returns byte for byte.
 func TestBodyReachesUpstreamUntouched(t *testing.T) {
 	t.Parallel()
-	n, up := startDev(t), startUpstream(t)
+	n, tenant := sharedDev(t)
+	upstream := startUpstream(t)
 	n.CLIEnv = []string{"UPSTREAM_KEY=sk-upstream-credential"}
-	k := n.createTenant("bank", "{}", up)
-	n.addProvider("bank", "up", up, ", credential: {env: UPSTREAM_KEY}")
+	key := n.createTenant(tenant, "{}", nil)
+	n.addProvider(tenant, "up", upstream, ", credential: {env: UPSTREAM_KEY}")
 
 	const body = `{ "zeta":1.0e0,"model" : "model","messages":[{"role":"user","content":"h\u00e9llo","name":"Ä"}],
  "tools":[{"type":"function","function":{"name":"weather","parameters":{"type":"object","x":[1.50,2E3]},"strict":true}}],
  "tool_choice":{"type":"function","function":{"name":"weather"}},"x_unknown":{"deep":[null,true,"  "]},"seed":18446744073709551615 }`
-	a := n.chat(200, k.Key, body, "X-Portkey-Custom-Host", "http://127.0.0.1:1", "Cookie", "a=b", "X-Forwarded-For", "1.2.3.4", "OpenAI-Organization", "org")
-	got := up.Calls()[0]
+	a := n.chat(200, key.Key, body,
+		"X-Portkey-Custom-Host", "http://127.0.0.1:1", "Cookie", "a=b", "X-Forwarded-For", "1.2.3.4", "OpenAI-Organization", "org")
+	got := upstream.Calls()[0]
 	if want := strings.Replace(body, `"model" : "model"`, `"model" : "upstream-model"`, 1); string(got.Body) != want {
 		t.Errorf("upstream received\n%s\nwant\n%s", got.Body, want)
 	}
@@ -233,7 +237,7 @@ func TestBodyReachesUpstreamUntouched(t *testing.T) {
 		t.Errorf("attempt is named %q upstream, request %q", id, a.RequestID())
 	}
 
-	s := n.openStream(k.Key, chatBody("x", `"stream":true`, `"x_unknown":1e1`))
+	s := n.openStream(key.Key, chatBody("x", `"stream":true`, `"x_unknown":1e1`))
 	text := strings.Join(s.readRemaining(), "\n")
 	var want []string
 	for _, e := range testbed.ChatEvents(testbed.Directive{InputTokens: 3, OutputTokens: 5, Chunks: 4}) {
@@ -244,33 +248,42 @@ func TestBodyReachesUpstreamUntouched(t *testing.T) {
 	if text != strings.Join(want, "\n") {
 		t.Errorf("client received the events\n%s\nwant\n%s", text, strings.Join(want, "\n"))
 	}
-	sent := up.Calls()[1].Body
-	if w := `{"stream_options":{"include_usage":true},"model":"upstream-model","messages":[{"role":"user","content":"x"}],"stream":true,"x_unknown":1e1}`; string(sent) != w {
-		t.Errorf("upstream received\n%s\nwant\n%s", sent, w)
+	sent := upstream.Calls()[1].Body
+	const wantSent = `{"stream_options":{"include_usage":true},"model":"upstream-model",` +
+		`"messages":[{"role":"user","content":"x"}],"stream":true,"x_unknown":1e1}`
+	if string(sent) != wantSent {
+		t.Errorf("upstream received\n%s\nwant\n%s", sent, wantSent)
 	}
-	if h := s.resp.Header; h.Get("Content-Type") != "text/event-stream; charset=utf-8" && h.Get("Content-Type") != "text/event-stream" || h.Get("Cache-Control") != "no-cache" {
-		t.Errorf("head of the stream: %v", h)
+	mediaType := strings.TrimSuffix(s.resp.Header.Get("Content-Type"), "; charset=utf-8")
+	if mediaType != "text/event-stream" || s.resp.Header.Get("Cache-Control") != "no-cache" {
+		t.Errorf("headers of the stream: %v", s.resp.Header)
 	}
 }
 
-// TestEveryCredentialHeader: SDKs of four vendors send the key in four places.
-func TestEveryCredentialHeader(t *testing.T) {
+func TestKeyIsAcceptedInEveryVendorHeader(t *testing.T) {
 	t.Parallel()
-	n := startDev(t)
-	k := n.DevEnv["ACME_PROD_KEY"]
+	n, _ := sharedDev(t)
+	key := n.DevEnv["ACME_PROD_KEY"]
 	body := echoBody("hello")
-	for _, h := range [][]string{{"Authorization", "Bearer " + k}, {"Authorization", "bearer " + k}, {"X-Api-Key", k}, {"Api-Key", k}, {"X-Goog-Api-Key", k}, {"X-Api-Key", k, "Authorization", "Bearer " + k}} {
+	for _, h := range [][]string{
+		{"Authorization", "Bearer " + key},
+		{"Authorization", "bearer " + key},
+		{"X-Api-Key", key},
+		{"Api-Key", key},
+		{"X-Goog-Api-Key", key},
+		{"X-Api-Key", key, "Authorization", "Bearer " + key},
+	} {
 		if a := n.post("", "chat/completions", body, h...); a.Status != http.StatusOK {
 			t.Errorf("%v: %s", h[0], a)
 		}
 	}
-	if a := n.post(k, "chat/completions", body, "X-Api-Key", n.DevEnv["GLOBEX_PROD_KEY"]); a.Status != 400 || a.ErrorCode() != "ambiguous_credentials" {
+	if a := n.post(key, "chat/completions", body, "X-Api-Key", n.DevEnv["GLOBEX_PROD_KEY"]); a.Status != 400 || a.ErrorCode() != "ambiguous_credentials" {
 		t.Errorf("two keys: %s", a)
 	}
 	for _, path := range []string{"/v1/chat/completions", "/chat/completions", "/openai/v1/chat/completions"} {
 		r, err := http.NewRequest("POST", n.URL+path, strings.NewReader(body))
 		requireNoError(t, err)
-		r.Header.Set("Authorization", "Bearer "+k)
+		r.Header.Set("Authorization", "Bearer "+key)
 		resp, err := testbed.HTTPClient.Do(r)
 		requireNoError(t, err)
 		resp.Body.Close()

@@ -20,125 +20,130 @@ import (
 	"github.com/bulkhead-ai/bulkhead/scripts/testbed"
 )
 
-// TestSecretsStayWhereTheyBelong (V13, V14, V15): neither a client's key nor a
-// provider's credential nor a prompt is in any log, error, metric, process
-// environment, command line or plaintext on disk, whatever goes wrong.
-func TestSecretsStayWhereTheyBelong(t *testing.T) {
+// Under many kinds of failure, no API key, provider credential or prompt appears in a log, an error,
+// a metric, a process's environment or command line, or unencrypted on disk.
+func TestSecretsDoNotLeakUnderFailures(t *testing.T) {
 	t.Parallel()
 	const (
 		credential = "sk-canary-provider-credential-71b3"
 		prompt     = "canary prompt about project Halcyon 5d1e"
-		reply      = "answer" // too common to look for; the upstream's words stand for it
 	)
-	n := startServer(t, "worker: {idle_timeout: 0s}") // it logs at debug level
+	n := startServer(t, "worker: {idle_timeout: 0s}") // The node logs at debug level.
 	n.CLIEnv = []string{"UPSTREAM_KEY=" + credential}
-	up := startUpstream(t)
-	k := n.createTenant("bank", "{}", nil)
+	upstream := startUpstream(t)
+	key := n.createTenant("bank", "{}", nil)
 	n.mustRun("", "plugin", "add", "openai", program("bulkhead-provider-openai"))
-	n.addProvider("bank", "up", up, ", credential: {env: UPSTREAM_KEY}")
-	n.addProvider("bank", "plugged", up, ", plugin: true, credential: {env: UPSTREAM_KEY}")
-	n.addProvider("bank", "hurried", up, `, timeout: "100ms", credential: {env: UPSTREAM_KEY}`)
+	n.addProvider("bank", "up", upstream, ", credential: {env: UPSTREAM_KEY}")
+	n.addProvider("bank", "plugged", upstream, ", plugin: true, credential: {env: UPSTREAM_KEY}")
+	n.addProvider("bank", "hurried", upstream, `, timeout: "100ms", credential: {env: UPSTREAM_KEY}`)
 	n.addProvider("bank", "nowhere", &testbed.Upstream{URL: "https://127.0.0.1:1"}, `, credential: {env: UPSTREAM_KEY}`)
 	revoked := n.createKey("bank", "prod")
 	n.mustRun("", "key", "revoke", revoked.ID)
-	var answers strings.Builder
-	ask := func(k, body string, header ...string) {
-		a, err := n.Send(context.Background(), k, "chat/completions", body, header...)
-		fmt.Fprintln(&answers, a.Status, a.Header, a.Body, err)
+	var responses strings.Builder
+	ask := func(key, body string, header ...string) {
+		a, err := n.Send(context.Background(), key, "chat/completions", body, header...)
+		fmt.Fprintln(&responses, a.Status, a.Header, a.Body, err)
 	}
 	for _, model := range []string{"model", "plugged", "hurried", "nowhere", "unknown"} {
-		for _, order := range []string{"", "[[up status=401]]", "[[up status=500]]", "[[up cut=1]]", "[[up status=429]]"} {
+		for _, directive := range []string{"", "[[up status=401]]", "[[up status=500]]", "[[up cut=1]]", "[[up status=429]]"} {
 			if model == "hurried" {
-				order = "[[up gate=never]]"
+				directive = "[[up gate=never]]"
 			}
 			for _, stream := range []bool{false, true} {
-				ask(k.Key, chatBodyFor(model, prompt+order, streamed(stream)))
+				ask(key.Key, chatBodyFor(model, prompt+directive, streamField(stream)))
 			}
 		}
 	}
 	ask(revoked.Key, chatBody(prompt))
-	ask(k.Key+"x", chatBody(prompt))
-	ask(k.Key, chatBody(prompt)+"trailing")
-	ask(k.Key, chatBody(prompt, `"max_tokens":"`+prompt+`"`))
-	ask(k.Key, chatBodyFor(strings.ReplaceAll(prompt, " ", "-"), prompt))
-	ask(k.Key, chatBody(prompt), "X-Api-Key", revoked.Key)
-	n.raw("POST /v1/chat/completions?key=" + k.Key + " HTTP/1.1\r\nHost: h\r\nX-A: b\nAuthorization: Bearer " + k.Key + "\r\n\r\n" + prompt)
-	s := n.openStream(k.Key, chatBody(prompt+"[[up gate=slow]]", `"stream":true`))
+	ask(key.Key+"x", chatBody(prompt))
+	ask(key.Key, chatBody(prompt)+"trailing")
+	ask(key.Key, chatBody(prompt, `"max_tokens":"`+prompt+`"`))
+	ask(key.Key, chatBodyFor(strings.ReplaceAll(prompt, " ", "-"), prompt))
+	ask(key.Key, chatBody(prompt), "X-Api-Key", revoked.Key)
+	n.sendRaw("POST /v1/chat/completions?key=" + key.Key + " HTTP/1.1\r\nHost: h\r\nX-A: b\nAuthorization: Bearer " + key.Key + "\r\n\r\n" + prompt)
+	s := n.openStream(key.Key, chatBody(prompt+"[[up gate=slow]]", `"stream":true`))
 	s.next()
-	killProcess(t, n.onlyProcess("bulkhead-worker tenant=bank"))
+	killProcess(t, n.onlyProcess(testbed.WorkerTitle+"bank"))
 	s.readRemaining()
-	n.chat(200, k.Key, chatBody(prompt))
-	if len(up.Calls()) < 10 {
-		t.Fatal("hardly anything reached the upstream: the story proves nothing")
+	n.chat(200, key.Key, chatBody(prompt))
+	if len(upstream.Calls()) < 10 {
+		t.Fatal("too few requests reached the upstream, so the test proves nothing")
 	}
 
 	places := map[string]func() []byte{
-		"answers": func() []byte { return []byte(answers.String()) },
-		"metrics": func() []byte {
-			resp, err := http.Get(n.AdminURL + "/metrics")
-			requireNoError(t, err)
-			defer resp.Body.Close()
-			b, _ := io.ReadAll(resp.Body)
-			return b
-		},
+		"responses": func() []byte { return []byte(responses.String()) },
+		"metrics":   func() []byte { return []byte(n.adminGet("/metrics", "").Body) },
 		"command line": func() []byte {
 			var b strings.Builder
-			for _, args := range [][]string{{"logs", "--tenant", "bank", "-o", "json"}, {"key", "list", "-o", "json"}, {"get", "all", "-o", "yaml"}, {"get", "all", "-o", "json"}, {"usage", "export"}} {
+			for _, args := range [][]string{
+				{"logs", "--tenant", "bank", "-o", "json"},
+				{"key", "list", "-o", "json"},
+				{"get", "all", "-o", "yaml"},
+				{"get", "all", "-o", "json"},
+				{"usage", "export"},
+			} {
 				b.WriteString(n.mustRun("", args...))
 			}
 			return []byte(b.String())
 		},
-		"log of the node": func() []byte { b, _ := os.ReadFile(n.LogPath); return b },
+		"log of the node": func() []byte { return []byte(fileText(t, n.LogPath)) },
 	}
 	for _, p := range testbed.ProcessTree(n.Process.Pid) {
 		for _, file := range []string{"environ", "cmdline"} {
-			places[fmt.Sprintf("%s of %s", file, testbed.ProcessTitle(p.PID))] = func() []byte { b, _ := os.ReadFile(fmt.Sprintf("/proc/%d/%s", p.PID, file)); return b }
+			places[fmt.Sprintf("%s of %s", file, testbed.ProcessTitle(p.PID))] = func() []byte {
+				content, _ := os.ReadFile(fmt.Sprintf("/proc/%d/%s", p.PID, file))
+				return content
+			}
 		}
 	}
-	secrets := map[string]string{"client key": k.Key, "revoked key": revoked.Key, "credential": credential, "prompt": prompt, "upstream's words": "upstream-secret-words"}
-	for place, content := range places {
-		canaries(t, place, content(), secrets)
+	secrets := map[string]string{
+		"client key": key.Key, "revoked key": revoked.Key, "credential": credential, "prompt": prompt, "upstream error": "upstream-secret-words",
 	}
-	n.stop() // so that everything is on disk
+	for place, content := range places {
+		checkNoSecrets(t, place, content(), secrets)
+	}
+	n.stop() // This flushes everything to disk.
 	secrets["admin token"] = n.Token
 	requireNoError(t, filepath.WalkDir(n.Dir, func(path string, d fs.DirEntry, err error) error {
 		if err != nil || !d.Type().IsRegular() || strings.HasPrefix(path, filepath.Join(n.DataDir, "plugins")) {
 			return err
 		}
 		if d.Name() == "admin.token" {
-			return nil // it is what this file is for
+			return nil // This file is meant to hold the token.
 		}
 		b, err := os.ReadFile(path)
-		canaries(t, path, b, secrets)
+		checkNoSecrets(t, path, b, secrets)
 		return err
 	}))
 }
 
-// canaries fails when content holds a secret, plain or in a usual coding.
-func canaries(t *testing.T, place string, content []byte, secrets map[string]string) {
+// checkNoSecrets fails the test if content contains a secret, verbatim or in a common encoding.
+func checkNoSecrets(t *testing.T, place string, content []byte, secrets map[string]string) {
 	t.Helper()
 	for name, secret := range secrets {
 		for coding, text := range map[string]string{
-			"plain": secret, "hex": hex.EncodeToString([]byte(secret)), "base64": base64.StdEncoding.EncodeToString([]byte(secret))[:len(secret)], "url": url.QueryEscape(secret),
+			"plain":  secret,
+			"hex":    hex.EncodeToString([]byte(secret)),
+			"base64": base64.StdEncoding.EncodeToString([]byte(secret))[:len(secret)],
+			"url":    url.QueryEscape(secret),
 		} {
-			if bytes.Contains(content, []byte(text)) {
-				at := bytes.Index(content, []byte(text))
+			if at := bytes.Index(content, []byte(text)); at >= 0 {
 				t.Errorf("%s is in %s (%s): ...%q...", name, place, coding, content[max(0, at-80):min(len(content), at+80)])
 			}
 		}
 	}
 }
 
-// TestPermissions (V52): what is on disk is for its owner only: folders 0700,
-// or passable for a tenant's own uid, and files 0600.
-func TestPermissions(t *testing.T) {
+// Only the owner can read files or write directories below the data directory, and workers cannot
+// dump core.
+func TestDataFilesAreAccessibleOnlyToTheirOwner(t *testing.T) {
 	t.Parallel()
 	n := startDev(t)
 	n.chat(200, n.DevEnv["ACME_PROD_KEY"], echoBody("x"))
 	st, err := os.Stat(n.DataDir)
 	requireNoError(t, err)
 	if st.Mode().Perm() != 0o700 {
-		t.Errorf("the data folder has mode %04o", st.Mode().Perm())
+		t.Errorf("the data directory has mode %04o", st.Mode().Perm())
 	}
 	requireNoError(t, filepath.WalkDir(n.DataDir, func(path string, d fs.DirEntry, err error) error {
 		if err != nil {
@@ -146,37 +151,38 @@ func TestPermissions(t *testing.T) {
 		}
 		info, err := d.Info()
 		if os.IsNotExist(err) {
-			return nil // the node works on
+			return nil // The running node has deleted it.
 		}
 		requireNoError(t, err)
-		if perm := info.Mode().Perm(); d.Type().IsRegular() && perm&0o077 != 0 || d.IsDir() && perm&0o022 != 0 {
+		perm := info.Mode().Perm()
+		exposedFile := d.Type().IsRegular() && perm&0o077 != 0
+		writableDir := d.IsDir() && perm&0o022 != 0
+		if exposedFile || writableDir {
 			t.Errorf("%s has mode %04o", path, perm)
 		}
 		return nil
 	}))
-	worker := n.onlyProcess("bulkhead-worker tenant=acme")
+	worker := n.onlyProcess(testbed.WorkerTitle + "acme")
 	limits, err := os.ReadFile(fmt.Sprintf("/proc/%d/limits", worker))
 	if err != nil {
-		t.Skipf("the worker's limits cannot be read here: %v", err) // undumpable, and not root
+		t.Skipf("the worker's limits cannot be read here: %v", err) // Only root can inspect a non-dumpable process.
 	}
 	if !strings.Contains(string(limits), "Max core file size        0                    0") {
 		t.Errorf("a worker may write a core file:\n%s", limits)
 	}
 }
 
-// TestMalformedAnswers: a provider sends the credential that it was given, and the
-// prompt, back in a place where they make its answer malformed. Libraries quote such
-// bytes in their errors and in what they print; nothing that the node writes has
-// them.
-func TestMalformedAnswers(t *testing.T) {
-	t.Parallel()
+// A provider echoes the credential and the prompt in places that make its response malformed.
+// Libraries quote such bytes in their errors, but nothing that the node writes may contain them.
+func TestMalformedUpstreamResponsesLeakNoSecrets(t *testing.T) {
+	longParallelTest(t)
 	const credential, prompt = "sk-canary-provider-credential-71b3", "canary-prompt-about-Halcyon-5d1e"
 	const canary = credential + " " + prompt
 	n := startServer(t, "worker: {idle_timeout: 0s}")
 	n.CLIEnv = []string{"UPSTREAM_KEY=" + credential}
-	k := n.createTenant("bank", "{}", nil)
+	key := n.createTenant("bank", "{}", nil)
 	const ok, chunked = "HTTP/1.1 200 OK\r\n", "Transfer-Encoding: chunked\r\n"
-	answers := map[string]string{
+	responses := map[string]string{
 		"protocol": canary + "\r\n\r\n", "version": "HTTP/" + canary + " 200 OK\r\n\r\n", "status": "HTTP/1.1 " + canary + "\r\n\r\n",
 		"no-colon": ok + canary + "\r\n\r\n", "name": ok + canary + ": x\r\n\r\n", "value": ok + "X-A: \x00" + canary + "\r\n\r\n",
 		"folded": ok + " " + canary + "\r\n\r\n", "length": ok + "Content-Length: " + canary + "\r\n\r\n",
@@ -193,7 +199,7 @@ func TestMalformedAnswers(t *testing.T) {
 		"filter":   "HTTP/1.1 403 " + canary + "\r\nContent-Type: text/html\r\n\r\n<html>" + canary,
 		"http2":    "\x00\x00\x12\x04\x00\x00\x00\x00\x00" + canary,
 	}
-	for name, raw := range answers {
+	for name, raw := range responses {
 		l, err := net.Listen("tcp", "127.0.0.1:0")
 		requireNoError(t, err)
 		defer l.Close()
@@ -212,22 +218,22 @@ func TestMalformedAnswers(t *testing.T) {
 		}()
 		n.addProvider("bank", name, &testbed.Upstream{URL: "http://" + l.Addr().String()}, ", credential: {env: UPSTREAM_KEY}")
 		for _, stream := range []bool{false, true} {
-			n.post(k.Key, "chat/completions", chatBodyFor(name, prompt, streamed(stream)))
+			n.post(key.Key, "chat/completions", chatBodyFor(name, prompt, streamField(stream)))
 		}
 	}
-	if lines := n.requestLog("bank"); len(lines) != 2*len(answers) {
-		t.Errorf("%d lines in the log, want %d", len(lines), 2*len(answers))
+	if lines := n.requestLog("bank"); len(lines) != 2*len(responses) {
+		t.Errorf("%d records in the log, want %d", len(lines), 2*len(responses))
 	}
 	secrets := map[string]string{"credential": credential, "prompt": prompt}
-	canaries(t, "the tenant's log", []byte(n.mustRun("", "logs", "--tenant", "bank", "-o", "json")), secrets)
-	canaries(t, "the audit trail", []byte(n.mustRun("", "audit", "-o", "json")), secrets)
+	checkNoSecrets(t, "the tenant's log", []byte(n.mustRun("", "logs", "--tenant", "bank", "-o", "json")), secrets)
+	checkNoSecrets(t, "the audit log", []byte(n.mustRun("", "audit", "-o", "json")), secrets)
 	n.stop()
 	requireNoError(t, filepath.WalkDir(n.Dir, func(path string, d fs.DirEntry, err error) error {
 		if err != nil || !d.Type().IsRegular() {
 			return err
 		}
 		b, err := os.ReadFile(path)
-		canaries(t, path, b, secrets)
+		checkNoSecrets(t, path, b, secrets)
 		return err
 	}))
 }

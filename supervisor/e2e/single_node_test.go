@@ -16,7 +16,6 @@ import (
 // Receipts that are still in the worker when their provider is renamed must be billed under the old
 // name, whatever the size of the cluster.
 func TestUsageKeepsTheNameOfADeletedProvider(t *testing.T) {
-	const slowReceipts = "worker: {receipt_interval: 60s}"
 	check := func(t *testing.T, n *node) {
 		upstream := startUpstream(t)
 		key := n.createTenant("bank", "{}", upstream)
@@ -37,18 +36,18 @@ func TestUsageKeepsTheNameOfADeletedProvider(t *testing.T) {
 	}
 	t.Run("one node", func(t *testing.T) {
 		t.Parallel()
-		check(t, startServer(t, slowReceipts))
+		check(t, startServer(t, slowReceiptsConfig))
 	})
 	t.Run("three nodes", func(t *testing.T) {
 		longParallelTest(t)
-		check(t, startCluster(t, 3, slowReceipts).runningNode())
+		check(t, startCluster(t, 3, slowReceiptsConfig).runningNode())
 	})
 }
 
 func TestSingleNodeIsAClusterOfOneWithoutAClusterPort(t *testing.T) {
 	t.Parallel()
 	n := startDev(t)
-	eventually(t, "the node to be the only voter", func() error {
+	eventually(t, "the node is the only voter", func() error {
 		status, err := n.CLI().ClusterStatus()
 		if err != nil || status.Leader != "dev" || len(status.LiveVoters()) != 1 {
 			return fmt.Errorf("status %+v: %w", status, err)
@@ -121,7 +120,7 @@ func TestSingleNodeGrowsToThreeUnderLoad(t *testing.T) {
 	c.join(c.nodes[1])
 	c.join(c.nodes[2])
 	c.waitUntilHealthy()
-	eventually(t, "the journal to have three replicas", func() error {
+	eventually(t, "the journal has three replicas", func() error {
 		status, err := first.CLI().ClusterStatus()
 		if err != nil || status.UnderReplicated > 0 {
 			return fmt.Errorf("status %+v: %w", status, err)

@@ -6,37 +6,36 @@ import (
 	"time"
 )
 
-// TestClaimsFollowTheirTenant: a claim has its slice on the node that runs the tenant. When
-// the tenant moves, the claim is bound anew there, and what it held before is on the bill,
-// too, once.
-func TestClaimsFollowTheirTenant(t *testing.T) {
+// A claim's slice is on its tenant's node. When the tenant moves, the claim is bound again there, and
+// the time on each node is billed exactly once.
+func TestSliceClaimMovesWithItsTenant(t *testing.T) {
 	longParallelTest(t)
-	f, up := startCluster(t, 3, ""), startUpstream(t)
-	k := f.nodes[0].createTenant("bank", "{}", up)
-	f.nodes[0].chat(200, k.Key, chatBody("x"))
+	c, upstream := startCluster(t, 3, ""), startUpstream(t)
+	key := c.nodes[0].createTenant("bank", "{}", upstream)
+	c.nodes[0].chat(200, key.Key, chatBody("x"))
 	began := time.Now()
-	f.nodes[0].apply(`{kind: SliceClaim, metadata: {name: scoring, tenant: bank}, spec: {cpu: 1, memory: 64MiB}}`)
-	var held time.Duration // at least
+	c.nodes[0].apply(`{kind: SliceClaim, metadata: {name: scoring, tenant: bank}, spec: {cpu: 1, memory: 64MiB}}`)
+	var held time.Duration // lower bound of the billable time
 	for range 2 {
-		home := f.workerNode("bank").memberID()
-		f.sliceOn(home)
+		origin := c.workerNode("bank").ID
+		c.waitForSliceOn(origin)
 		since := time.Now()
-		time.Sleep(time.Second) // to have something to pay for
+		time.Sleep(time.Second) // Accumulate billable time.
 		held += time.Since(since)
-		f.runningNode().mustRun("", "cluster", "drain", home, "--wait")
-		f.nodes[0].chat(200, k.Key, chatBody("y"))
-		f.runningNode().mustRun("", "cluster", "drain", home, "--off")
+		c.runningNode().mustRun("", "cluster", "drain", origin, "--wait")
+		c.nodes[0].chat(200, key.Key, chatBody("y"))
+		c.runningNode().mustRun("", "cluster", "drain", origin, "--off")
 	}
-	f.sliceOn(f.workerNode("bank").memberID())
-	f.runningNode().mustRun("", "delete", "sliceclaim", "scoring", "--tenant", "bank")
+	c.waitForSliceOn(c.workerNode("bank").ID)
+	c.runningNode().mustRun("", "delete", "sliceclaim", "scoring", "--tenant", "bank")
 	longest := time.Since(began).Milliseconds()
 	eventually(t, "the time on all nodes is on the bill", func() error {
 		var total int64
-		for _, r := range decode[[]heldRow](t, f.runningNode().mustRun("", "usage", "report", "--by", "project,profile", "--tenant", "bank", "-o", "json")) {
+		for _, r := range c.runningNode().sliceUsage("bank", "project,profile") {
 			total += r.HeldMS
 		}
 		if total > longest {
-			t.Fatalf("%d ms on the bill; the claim was there for %d", total, longest)
+			t.Fatalf("%d ms are billed, but the claim existed for %d ms", total, longest)
 		}
 		if total < held.Milliseconds() {
 			return fmt.Errorf("%d ms of at least %d", total, held.Milliseconds())
@@ -45,13 +44,13 @@ func TestClaimsFollowTheirTenant(t *testing.T) {
 	})
 }
 
-// sliceOn waits until the only claim has its slice on this node.
-func (f *cluster) sliceOn(node string) {
-	f.t.Helper()
-	eventually(f.t, "the slice is ready on "+node, func() error {
+// waitForSliceOn waits until the only slice in the cluster is ready on the given node.
+func (c *cluster) waitForSliceOn(node string) {
+	c.t.Helper()
+	eventually(c.t, "the slice is ready on "+node, func() error {
 		list := decode[struct {
 			Slices []struct{ State, Node string }
-		}](f.t, f.runningNode().mustRun("", "gpu", "slices", "-o", "json"))
+		}](c.t, c.runningNode().mustRun("", "gpu", "slices", "-o", "json"))
 		if len(list.Slices) != 1 || list.Slices[0].State != "ready" || list.Slices[0].Node != node {
 			return fmt.Errorf("%+v", list)
 		}

@@ -16,8 +16,9 @@ import (
 	"github.com/openai/openai-go/v3/responses"
 )
 
-// surface is a provider with the endpoints beside text. It stores the response resp_1.
-func surface(w http.ResponseWriter, r *http.Request) {
+// serveNonChatAPIs implements OpenAI's endpoints for stored responses, images, audio and moderation.
+// Its only stored response has the ID resp_1.
+func serveNonChatAPIs(w http.ResponseWriter, r *http.Request) {
 	body, _ := io.ReadAll(r.Body)
 	w.Header().Set("Content-Type", "application/json")
 	path := r.Method + " " + strings.TrimPrefix(r.URL.Path, "/v1/")
@@ -44,15 +45,15 @@ func surface(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// TestSurface: an SDK reaches every endpoint through the gateway, and another environment none
-// of its responses.
-func TestSurface(t *testing.T) {
+// The SDK can use stored responses, images, audio and moderation. Another tenant cannot retrieve the
+// stored responses.
+func TestOpenAISDKWorksWithMediaAndStoredResponses(t *testing.T) {
 	t.Parallel()
-	s := httptest.NewServer(http.HandlerFunc(surface))
+	s := httptest.NewServer(http.HandlerFunc(serveNonChatAPIs))
 	t.Cleanup(s.Close)
-	n := startDev(t)
-	k := n.createTenant("bank", "{}", &testbed.Upstream{URL: s.URL})
-	c, ctx := n.openAIClient(k.Key), context.Background()
+	n, tenant := sharedDev(t)
+	key := n.createTenant(tenant, "{}", &testbed.Upstream{URL: s.URL})
+	c, ctx := n.openAIClient(key.Key), context.Background()
 
 	p := responses.ResponseNewParams{Model: "model", Input: responses.ResponseNewParamsInputUnion{OfString: openai.String("hi")}}
 	first, err := c.Responses.New(ctx, p)
@@ -64,7 +65,8 @@ func TestSurface(t *testing.T) {
 		t.Errorf("%s continues %s, want %s", next.ID, next.PreviousResponseID, first.ID)
 	}
 	got, err := c.Responses.Get(ctx, next.ID, responses.ResponseGetParams{})
-	if requireNoError(t, err); got.ID != next.ID {
+	requireNoError(t, err)
+	if got.ID != next.ID {
 		t.Errorf("got %s, want %s", got.ID, next.ID)
 	}
 	_, err = c.Responses.Cancel(ctx, next.ID)
@@ -78,25 +80,31 @@ func TestSurface(t *testing.T) {
 		t.Errorf("another tenant: %v", err)
 	}
 
-	picture, err := c.Images.Generate(ctx, openai.ImageGenerateParams{Model: "model", Prompt: "a cat"})
-	if requireNoError(t, err); picture.Data[0].B64JSON != "QQ==" {
-		t.Errorf("picture %s", picture.RawJSON())
+	image, err := c.Images.Generate(ctx, openai.ImageGenerateParams{Model: "model", Prompt: "a cat"})
+	requireNoError(t, err)
+	if image.Data[0].B64JSON != "QQ==" {
+		t.Errorf("image %s", image.RawJSON())
 	}
 	speech, err := c.Audio.Speech.New(ctx, openai.AudioSpeechNewParams{Model: "model", Input: "hello"})
 	requireNoError(t, err)
-	sound, err := io.ReadAll(speech.Body)
-	if requireNoError(t, err); len(sound) != 300_000 || speech.Header.Get("Content-Type") != "audio/mpeg" {
-		t.Errorf("%d bytes of %s", len(sound), speech.Header.Get("Content-Type"))
+	audio, err := io.ReadAll(speech.Body)
+	requireNoError(t, err)
+	if len(audio) != 300_000 || speech.Header.Get("Content-Type") != "audio/mpeg" {
+		t.Errorf("%d bytes of %s", len(audio), speech.Header.Get("Content-Type"))
 	}
-	text, err := c.Audio.Transcriptions.New(ctx, openai.AudioTranscriptionNewParams{Model: "model", File: bytes.NewReader(bytes.Repeat([]byte{0xfe}, 200_000))})
-	if requireNoError(t, err); text.Text != "200000 bytes" {
+	recording := bytes.NewReader(bytes.Repeat([]byte{0xfe}, 200_000))
+	text, err := c.Audio.Transcriptions.New(ctx, openai.AudioTranscriptionNewParams{Model: "model", File: recording})
+	requireNoError(t, err)
+	if text.Text != "200000 bytes" {
 		t.Errorf("transcript %s", text.RawJSON())
 	}
-	judged, err := c.Moderations.New(ctx, openai.ModerationNewParams{Model: "model", Input: openai.ModerationNewParamsInputUnion{OfString: openai.String("x")}})
-	if requireNoError(t, err); !judged.Results[0].Flagged {
-		t.Errorf("moderation %s", judged.RawJSON())
+	input := openai.ModerationNewParamsInputUnion{OfString: openai.String("x")}
+	moderation, err := c.Moderations.New(ctx, openai.ModerationNewParams{Model: "model", Input: input})
+	requireNoError(t, err)
+	if !moderation.Results[0].Flagged {
+		t.Errorf("moderation %s", moderation.RawJSON())
 	}
-	if a := n.post(k.Key, "deployments/model/moderations?api-version=1", `{"input":"x"}`); a.Status != 200 {
-		t.Errorf("Azure's path: %s", a)
+	if resp := n.post(key.Key, "deployments/model/moderations?api-version=1", `{"input":"x"}`); resp.Status != 200 {
+		t.Errorf("Azure's path: %s", resp)
 	}
 }

@@ -23,37 +23,25 @@ import (
 	"github.com/openai/openai-go/v3/option"
 )
 
-// TestTLS: with a certificate both ports speak TLS, the data plane HTTP/2 as
-// well; the command line trusts it by --ca-file; nothing is served in clear.
-func TestTLS(t *testing.T) {
+// With a certificate, both ports require TLS, and the inference port also offers HTTP/2. The CLI
+// trusts the certificate through --ca-file.
+func TestBothPortsServeTLS(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
-	pool := certificate(t, dir)
+	pool := writeSelfSignedCert(t, dir)
 	n := newNode(t)
 	n.RootCAs = pool
 	n.configure("tls: {cert_file: " + filepath.Join(dir, "crt") + ", key_file: " + filepath.Join(dir, "key") + "}")
 	n.start()
 	ca := []string{"--ca-file", filepath.Join(dir, "crt")}
-	n.mustRun(`kind: Tenant
-metadata: {name: bank}
-spec: {owner: o@bank.example, cost_center: CC-1}
----
-kind: Project
-metadata: {name: app, tenant: bank}
-spec: {environments: {prod: {}}}
----
-kind: ServiceAccount
-metadata: {name: bot, tenant: bank, project: app}
-spec: {owner: dev@bank.example}
----
-`+echoRoute, append([]string{"apply", "-f", "-"}, ca...)...)
-	k := n.createKey("bank", "prod", ca...)
+	n.mustRun(testbed.Tenant{Name: "bank"}.Manifests()+"---\n"+echoRoute, append([]string{"apply", "-f", "-"}, ca...)...)
+	key := n.createKey("bank", "prod", ca...)
 	for _, h2 := range []bool{false, true} {
 		conf := &tls.Config{RootCAs: pool}
 		transport := &http.Transport{TLSClientConfig: conf, ForceAttemptHTTP2: h2, DisableKeepAlives: !h2}
 		defer transport.CloseIdleConnections()
 		proto := ""
-		sdk := openai.NewClient(option.WithBaseURL(n.URL+"/v1"), option.WithAPIKey(k.Key), option.WithHTTPClient(&http.Client{Transport: transport}),
+		sdk := openai.NewClient(option.WithBaseURL(n.URL+"/v1"), option.WithAPIKey(key.Key), option.WithHTTPClient(&http.Client{Transport: transport}),
 			option.WithMiddleware(func(r *http.Request, next option.MiddlewareNext) (*http.Response, error) {
 				resp, err := next(r)
 				if err == nil {
@@ -70,7 +58,8 @@ spec: {owner: dev@bank.example}
 			acc.AddChunk(s.Current())
 		}
 		requireNoError(t, s.Err())
-		if want := map[bool]string{false: "HTTP/1.1", true: "HTTP/2.0"}[h2]; got.Choices[0].Message.Content != "over a wire" || acc.Choices[0].Message.Content != "over a wire" || proto != want {
+		wantProto := map[bool]string{false: "HTTP/1.1", true: "HTTP/2.0"}[h2]
+		if got.Choices[0].Message.Content != "over a wire" || acc.Choices[0].Message.Content != "over a wire" || proto != wantProto {
 			t.Errorf("%s: %q and %q", proto, got.Choices[0].Message.Content, acc.Choices[0].Message.Content)
 		}
 	}
@@ -79,15 +68,15 @@ spec: {owner: dev@bank.example}
 		if err == nil {
 			resp.Body.Close()
 			if resp.StatusCode < 400 {
-				t.Errorf("%s in clear: %s", addr, resp.Status)
+				t.Errorf("%s without TLS: %s", addr, resp.Status)
 			}
 		}
 	}
 }
 
-// certificate writes a certificate for 127.0.0.1 and its key, and answers who
-// trusts it.
-func certificate(t *testing.T, dir string) *x509.CertPool {
+// writeSelfSignedCert writes the files "crt" and "key" for 127.0.0.1 into dir, and returns a pool that
+// trusts the certificate.
+func writeSelfSignedCert(t *testing.T, dir string) *x509.CertPool {
 	t.Helper()
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	requireNoError(t, err)

@@ -27,30 +27,31 @@ func traceparent(trace int, flags string) string {
 	return fmt.Sprintf("00-%032x-%s-%s", trace, clientSpan, flags)
 }
 
-// admitted returns the names of the spans that every admitted request has in its worker, and more.
-func admitted(more ...string) []string {
+// workerSpanNames returns the spans that the worker emits for every admitted request, plus more.
+func workerSpanNames(more ...string) []string {
 	return append(more, "worker", "prepare", "queue", "journal", "journal", "respond")
 }
 
-// says checks names, types and values of attributes against the published conventions.
-func (s span) says(t *testing.T, want ...otel.KeyValue) {
+// checkAttributes compares the span's attributes with want by name, type and value.
+func (s span) checkAttributes(t *testing.T, want ...otel.KeyValue) {
 	t.Helper()
 	for _, a := range want {
-		if got := s.has[string(a.Key)]; got != a.Value.AsInterface() {
+		if got := s.attributes[string(a.Key)]; got != a.Value.AsInterface() {
 			t.Errorf("%s: %s is %#v, want %#v", s.Name, a.Key, got, a.Value.AsInterface())
 		}
 	}
 }
 
-// TestTraces: a collector gets the steps of the requests that clients sample, and of all errors, and no text of a client.
-func TestTraces(t *testing.T) {
+// The collector receives spans for sampled and for failed requests, following OpenTelemetry's
+// semantic conventions, and never any text that a client supplied.
+func TestTracesDescribeRequestsWithoutClientText(t *testing.T) {
 	t.Parallel()
 	const card = "4111111111111111"
-	c, up := startCollector(t), startUpstream(t)
-	n := startServer(t, c.config(0))
-	k := n.createTenant("bank", "{}", up)
+	c, upstream := startCollector(t), startUpstream(t)
+	n := startServer(t, c.nodeConfig(0))
+	key := n.createTenant("bank", "{}", upstream)
 	n.addProvider("bank", "dead", &testbed.Upstream{URL: "http://127.0.0.1:1"}, "")
-	n.addProvider("bank", "ours", up, ", hosting: own")
+	n.addProvider("bank", "ours", upstream, ", hosting: own")
 	n.apply(`kind: Route
 metadata: {name: spare, tenant: bank}
 spec: {targets: [{provider: dead, model: first}, {provider: up, model: upstream-model}]}
@@ -62,102 +63,116 @@ spec: {targets: [{provider: ours, model: "*"}]}
 kind: Project
 metadata: {name: app, tenant: bank}
 spec: {environments: {prod: {log_content: masked}}}`)
-	served := n.chat(200, k.Key, chatBody("confidential", streamed(true)), "Traceparent", traceparent(1, "01"), "Tracestate", "a=confidential", "X-Bulkhead-User", "confidential")
-	starred := n.chat(200, k.Key, chatBodyFor("any/"+card, "x"), "Traceparent", traceparent(2, "01"), "Tracestate", "a=confidential")
-	unsampled := []testbed.Response{n.chat(200, k.Key, chatBody("x")), n.chat(200, k.Key, chatBody("x"), "Traceparent", traceparent(3, "00"))}
-	spare := n.chat(200, k.Key, chatBodyFor("spare", "x"))
-	cut := n.chat(200, k.Key, chatBody("[[up cut=1]]", streamed(true)), "Traceparent", traceparent(4, "00"))
-	unknown, stranger := n.chat(404, k.Key, chatBodyFor("confidential", "x")), n.chat(401, "confidential", chatBody("x"))
 
-	spans := c.trace(t, served, admitted(serverSpan, modelSpan, "first token")...)
-	server, worker, model := spans[serverSpan], spans["worker"], spans[modelSpan]
-	server.says(t, semconv.HTTPRequestMethodPost, semconv.HTTPRoute("/v1/chat/completions"), semconv.HTTPResponseStatusCode(200),
+	served := n.chat(200, key.Key, chatBody("confidential", streamField(true)),
+		"Traceparent", traceparent(1, "01"), "Tracestate", "a=confidential", "X-Bulkhead-User", "confidential")
+	starred := n.chat(200, key.Key, chatBodyFor("any/"+card, "x"), "Traceparent", traceparent(2, "01"), "Tracestate", "a=confidential")
+	unsampled := []testbed.Response{
+		n.chat(200, key.Key, chatBody("x")),
+		n.chat(200, key.Key, chatBody("x"), "Traceparent", traceparent(3, "00")),
+	}
+	spare := n.chat(200, key.Key, chatBodyFor("spare", "x"))
+	cut := n.chat(200, key.Key, chatBody("[[up cut=1]]", streamField(true)), "Traceparent", traceparent(4, "00"))
+	unknown := n.chat(404, key.Key, chatBodyFor("confidential", "x"))
+	stranger := n.chat(401, "confidential", chatBody("x"))
+
+	spans := c.waitForTrace(t, served, workerSpanNames(serverSpan, modelSpan, "first token")...)
+	server := spans[serverSpan]
+	worker := spans["worker"]
+	model := spans[modelSpan]
+	server.checkAttributes(t, semconv.HTTPRequestMethodPost, semconv.HTTPRoute("/v1/chat/completions"), semconv.HTTPResponseStatusCode(200),
 		semconv.ServiceName("bulkhead"), semconv.ServiceInstanceID("node-1"), otel.String("bulkhead.request.id", served.RequestID()))
-	model.says(t, semconv.GenAIOperationNameChat, semconv.GenAIProviderNameOpenAI, semconv.GenAIRequestModel("upstream-model"),
+	model.checkAttributes(t, semconv.GenAIOperationNameChat, semconv.GenAIProviderNameOpenAI, semconv.GenAIRequestModel("upstream-model"),
 		semconv.GenAIUsageInputTokens(3), semconv.GenAIUsageOutputTokens(5), otel.String("bulkhead.tenant", "bank"))
-	if first, _ := model.has[string(semconv.GenAIResponseTimeToFirstChunkKey)].(float64); first <= 0 || model.Status != nil ||
-		server.Kind != tracepb.Span_SPAN_KIND_SERVER || model.Kind != tracepb.Span_SPAN_KIND_CLIENT {
+	timeToFirstChunk, _ := model.attributes[string(semconv.GenAIResponseTimeToFirstChunkKey)].(float64)
+	if timeToFirstChunk <= 0 || model.Status != nil || server.Kind != tracepb.Span_SPAN_KIND_SERVER || model.Kind != tracepb.Span_SPAN_KIND_CLIENT {
 		t.Errorf("%v\n%v", server, model)
 	}
 	if server.parent != clientSpan || worker.parent != server.id || model.parent != worker.id || spans["first token"].parent != model.id {
-		t.Errorf("the spans are no tree: %v", spans)
+		t.Errorf("the spans have the wrong parents: %v", spans)
 	}
-	if times := []uint64{worker.StartTimeUnixNano, spans["queue"].EndTimeUnixNano, model.StartTimeUnixNano, spans["first token"].EndTimeUnixNano,
-		model.EndTimeUnixNano, spans["journal"].EndTimeUnixNano, worker.EndTimeUnixNano}; !slices.IsSorted(times) {
+	times := []uint64{
+		worker.StartTimeUnixNano, spans["queue"].EndTimeUnixNano, model.StartTimeUnixNano, spans["first token"].EndTimeUnixNano,
+		model.EndTimeUnixNano, spans["journal"].EndTimeUnixNano, worker.EndTimeUnixNano,
+	}
+	if !slices.IsSorted(times) {
 		t.Errorf("the steps are out of order: %v", times)
 	}
-	if foreign, own := up.Calls()[0].Header, up.Calls()[1].Header; foreign.Get("Traceparent") != fmt.Sprintf("00-%032x-%s-01", 1, model.id) ||
-		foreign.Get("Tracestate") != "" || own.Get("Tracestate") != "a=confidential" {
-		t.Errorf("a foreign provider got %v, an own one %v", foreign, own)
+	external, own := upstream.Calls()[0].Header, upstream.Calls()[1].Header
+	if external.Get("Traceparent") != fmt.Sprintf("00-%032x-%s-01", 1, model.id) ||
+		external.Get("Tracestate") != "" || own.Get("Tracestate") != "a=confidential" {
+		t.Errorf("an external provider received %v, a self-hosted one %v", external, own)
 	}
 
-	first := c.trace(t, spare, admitted(serverSpan, "chat first", "journal", modelSpan)...)["chat first"]
-	first.says(t, semconv.ErrorTypeKey.String("upstream_unreachable"))
-	if s := c.trace(t, cut, admitted(modelSpan)...)["worker"]; s.parent != clientSpan || s.Status.GetCode() != tracepb.Status_STATUS_CODE_ERROR {
-		t.Errorf("a stream that broke off: %v", s)
+	first := c.waitForTrace(t, spare, workerSpanNames(serverSpan, "chat first", "journal", modelSpan)...)["chat first"]
+	first.checkAttributes(t, semconv.ErrorTypeKey.String("upstream_unreachable"))
+	if s := c.waitForTrace(t, cut, workerSpanNames(modelSpan)...)["worker"]; s.parent != clientSpan || s.Status.GetCode() != tracepb.Status_STATUS_CODE_ERROR {
+		t.Errorf("span of a broken stream: %v", s)
 	}
-	c.trace(t, unknown, serverSpan, "worker", "prepare")["worker"].says(t, semconv.ErrorTypeKey.String("model_not_found"))
-	c.trace(t, stranger, "HTTP")["HTTP"].says(t, semconv.HTTPResponseStatusCode(401))
-	c.trace(t, starred, admitted(serverSpan, "chat [CARD_1]")...)
+	c.waitForTrace(t, unknown, serverSpan, "worker", "prepare")["worker"].checkAttributes(t, semconv.ErrorTypeKey.String("model_not_found"))
+	c.waitForTrace(t, stranger, "HTTP")["HTTP"].checkAttributes(t, semconv.HTTPResponseStatusCode(401))
+	c.waitForTrace(t, starred, workerSpanNames(serverSpan, "chat [CARD_1]")...)
 
 	for _, m := range []interface {
 		Name() string
 		Unit() string
 	}{genaiconv.ClientOperationDuration{}, genaiconv.ServerRequestDuration{}, genaiconv.ServerTimeToFirstToken{}, genaiconv.ClientTokenUsage{}} {
-		c.histogram(t, m.Name(), m.Unit(), func(p *metricpb.HistogramDataPoint, has map[string]any) bool {
-			return has[string(semconv.GenAIOperationNameKey)] == "chat" && has[string(semconv.GenAIRequestModelKey)] == "upstream-model" && p.GetSum() > 0 &&
-				(m.Unit() == "s" || has[string(semconv.GenAITokenTypeKey)] == "output" && p.Count == 4 && p.GetSum() == 4*5)
+		c.waitForHistogram(t, m.Name(), m.Unit(), func(p *metricpb.HistogramDataPoint, has map[string]any) bool {
+			isChat := has[string(semconv.GenAIOperationNameKey)] == "chat" && has[string(semconv.GenAIRequestModelKey)] == "upstream-model"
+			countsOutputTokens := has[string(semconv.GenAITokenTypeKey)] == "output" && p.Count == 4 && p.GetSum() == 4*5
+			return isChat && p.GetSum() > 0 && (m.Unit() == "s" || countsOutputTokens)
 		})
 	}
-	n.stop() // so that everything is exported
+	n.stop() // This flushes the exporter.
 	for _, a := range unsampled {
-		c.trace(t, a)
+		c.waitForTrace(t, a)
 	}
-	for _, text := range []string{"confidential", card, k.Key} {
-		if c.has(text) == nil {
+	for _, text := range []string{"confidential", card, key.Key} {
+		if c.checkContains(text) == nil {
 			t.Errorf("the collector has %q", text)
 		}
 	}
 }
 
-// TestTraceAcrossNodes: the node that a client reaches and the one that runs the worker make one trace.
-func TestTraceAcrossNodes(t *testing.T) {
+func TestForwardedRequestFormsOneTrace(t *testing.T) {
 	longParallelTest(t)
 	c := startCollector(t)
-	f := startCluster(t, 3, c.config(1))
-	k := f.runningNode().createTenant("bank", "{}", startUpstream(t))
-	f.runningNode().chat(200, k.Key, chatBody("starts the worker"))
-	owner := f.workerNode("bank")
-	via := f.others(owner)[0]
-	spans := c.trace(t, via.chat(200, k.Key, chatBody("x")), admitted(serverSpan, modelSpan)...)
-	spans[serverSpan].says(t, semconv.ServiceInstanceID(via.memberID()))
-	spans["worker"].says(t, semconv.ServiceInstanceID(owner.memberID()))
+	cl := startCluster(t, 3, c.nodeConfig(1))
+	key := cl.runningNode().createTenant("bank", "{}", startUpstream(t))
+	cl.runningNode().chat(200, key.Key, chatBody("starts the worker"))
+	owner := cl.workerNode("bank")
+	via := cl.others(owner)[0]
+	spans := c.waitForTrace(t, via.chat(200, key.Key, chatBody("x")), workerSpanNames(serverSpan, modelSpan)...)
+	spans[serverSpan].checkAttributes(t, semconv.ServiceInstanceID(via.ID))
+	spans["worker"].checkAttributes(t, semconv.ServiceInstanceID(owner.ID))
 	if spans["worker"].parent != spans[serverSpan].id {
-		t.Errorf("the spans are no tree: %v", spans)
+		t.Errorf("the spans have the wrong parents: %v", spans)
 	}
 }
 
-// BenchmarkTelemetryCost compares the CPU time of all processes of nodes that export, with the default
-// settings, and of nodes that do not. Each round starts new nodes, which serve the same requests at the
-// same time. A second node that does not export shows the noise. BULKHEAD_OTHER may name another program for that one.
+// BenchmarkTelemetryCost compares the total CPU time of a node that exports telemetry with that of a
+// node that does not. Each round starts new nodes and loads them simultaneously. A second node without
+// telemetry shows the noise; BULKHEAD_OTHER may name a different program for it.
 func BenchmarkTelemetryCost(b *testing.B) {
 	const clients, each = 8, 500
 	names, spent := []string{"off", "on", "other"}, map[string]float64{}
 	for b.Loop() {
-		c, up := startCollector(b), startUpstream(b)
+		c, upstream := startCollector(b), startUpstream(b)
 		nodes, keys := map[string]*node{}, map[string]string{}
 		for _, name := range names {
 			b.Setenv("OTEL_EXPORTER_OTLP_ENDPOINT", map[string]string{"on": c.url}[name])
 			n := newNode(b)
-			n.Program = map[string]string{"other": os.Getenv("BULKHEAD_OTHER")}[name]
+			if other := os.Getenv("BULKHEAD_OTHER"); name == "other" && other != "" {
+				n.Program = other
+			}
 			n.ConfigureDev()
 			n.start()
-			nodes[name], keys[name] = n, n.createTenant("bank", "{}", up).Key
+			nodes[name], keys[name] = n, n.createTenant("bank", "{}", upstream).Key
 			n.chat(200, keys[name], chatBody("starts the worker"))
 		}
 		var load sync.WaitGroup
 		for name, n := range nodes {
-			spent[name] -= n.cpu()
+			spent[name] -= n.cpuNanos()
 			for range clients {
 				load.Go(func() {
 					for range each {
@@ -168,9 +183,9 @@ func BenchmarkTelemetryCost(b *testing.B) {
 		}
 		load.Wait()
 		last := nodes["on"].chat(200, keys["on"], chatBody("x"), "Traceparent", traceparent(1, "01"))
-		c.trace(b, last, admitted(serverSpan, modelSpan)...)
+		c.waitForTrace(b, last, workerSpanNames(serverSpan, modelSpan)...)
 		for name, n := range nodes {
-			spent[name] += n.cpu()
+			spent[name] += n.cpuNanos()
 		}
 		for _, n := range nodes {
 			n.stop()
@@ -181,10 +196,9 @@ func BenchmarkTelemetryCost(b *testing.B) {
 	b.ReportMetric(spent["other"]/spent["off"], "other/off")
 }
 
-// cpu returns the nanoseconds for which the node's processes have run.
-func (n *node) cpu() (sum float64) {
-	for _, p := range testbed.ProcessTree(n.Process.Pid) {
-		sum += float64(p.CPU)
-	}
-	return sum
+// cpuNanos returns the CPU time of all of the node's processes in nanoseconds.
+func (n *node) cpuNanos() float64 {
+	cpu, _, err := testbed.ResourceUsage(n.Process.Pid)
+	requireNoError(n.t, err)
+	return float64(cpu)
 }

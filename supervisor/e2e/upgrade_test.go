@@ -12,9 +12,9 @@ import (
 	"github.com/bulkhead-ai/bulkhead/scripts/testbed"
 )
 
-// nextBuild builds this tree with one file changed, as the release after this one
-// might have it: it knows one more feature level, and join tokens need that.
-func nextBuild(t testing.TB) string {
+// buildNextRelease builds a supervisor that supports one more feature level and requires it for join
+// tokens, as a future release might. It returns the program's path.
+func buildNextRelease(t testing.TB) string {
 	t.Helper()
 	root, err := filepath.Abs(filepath.Join("..", ".."))
 	requireNoError(t, err)
@@ -24,78 +24,77 @@ func nextBuild(t testing.TB) string {
 	const row = "{9, 1, do((*tx).createJoinToken)"
 	changed := fmt.Sprintf("{9, %d, do((*tx).createJoinToken)", state.Level()+1)
 	if strings.Count(string(source), row) != 1 {
-		t.Fatalf("%s does not say %q", file, row)
+		t.Fatalf("%s must contain %q exactly once", file, row)
 	}
 	dir := t.TempDir()
 	writeFile(t, filepath.Join(dir, "commands.go"), strings.Replace(string(source), row, changed, 1))
 	overlay, err := json.Marshal(map[string]map[string]string{"Replace": {file: filepath.Join(dir, "commands.go")}})
 	requireNoError(t, err)
 	writeFile(t, filepath.Join(dir, "overlay.json"), string(overlay))
-	// Beside the worker and the plugins, which are the same.
-	to := program("bulkhead-next")
+	to := filepath.Join(programDir(), "bulkhead-next") // It uses the worker in the same directory.
 	requireNoError(t, testbed.Build(root, to, "./supervisor/bulkhead", "-overlay", filepath.Join(dir, "overlay.json")))
 	return to
 }
 
-// TestRollingUpgrade: node after node gets the next release, under load. No
-// request fails; the way back is open until the last node has it; only then does
-// the cluster use what only the new build knows, and an old build is refused.
-func TestRollingUpgrade(t *testing.T) {
+// Nodes are upgraded one by one under load, without a failed request. A downgrade is possible until
+// the last node is upgraded. Only then is the new feature enabled and the old build rejected.
+func TestRollingUpgradeRaisesFeatureLevelLast(t *testing.T) {
 	longParallelTest(t)
-	f, up, next := startCluster(t, 3, ""), startUpstream(t), nextBuild(t)
-	k := f.nodes[0].createTenant("bank", "{}", up)
-	f.nodes[0].chat(200, k.Key, chatBody("x"))
-	f.change(f.nodes[0], next, k.Key)
-	f.change(f.nodes[0], "", k.Key) // back
-	for i, n := range f.nodes {
-		if level := f.level(); level != state.Level() {
+	c, upstream := startCluster(t, 3, ""), startUpstream(t)
+	next := buildNextRelease(t)
+	key := c.nodes[0].createTenant("bank", "{}", upstream)
+	c.nodes[0].chat(200, key.Key, chatBody("x"))
+	c.restartUnderLoad(c.nodes[0], next, key.Key)
+	c.restartUnderLoad(c.nodes[0], program("bulkhead"), key.Key)
+	for i, n := range c.nodes {
+		if level := c.featureLevel(); level != state.Level() {
 			t.Errorf("feature level %d with %d of 3 nodes on the next release", level, i)
 		}
-		f.change(n, next, k.Key)
-		if r := n.run("", "cluster", "token"); i < 2 && (r.ExitCode == 0 || !strings.Contains(r.Stderr, "Finish the upgrade first")) {
-			t.Errorf("what only the next release knows, with %d of 3 nodes on it: exit %d, %s%s", i+1, r.ExitCode, r.Stdout, r.Stderr)
+		c.restartUnderLoad(n, next, key.Key)
+		if result := n.run("", "cluster", "token"); i < 2 && (result.ExitCode == 0 || !strings.Contains(result.Stderr, "Finish the upgrade first")) {
+			t.Errorf("the new feature with %d of 3 nodes upgraded: exit %d, %s%s", i+1, result.ExitCode, result.Stdout, result.Stderr)
 		}
 	}
 	eventually(t, "the feature level is raised", func() error {
-		if level := f.level(); level != state.Level()+1 {
+		if level := c.featureLevel(); level != state.Level()+1 {
 			return fmt.Errorf("it is %d", level)
 		}
 		return nil
 	})
-	f.nodes[0].mustRun("", "cluster", "token")
-	last := f.nodes[2]
+	c.nodes[0].mustRun("", "cluster", "token")
+	last := c.nodes[2]
 	last.stop()
-	if r := last.run("", last.Args...); r.ExitCode != 4 || !strings.Contains(r.Stderr, "build_too_old") {
-		t.Errorf("the old build afterwards: exit %d, says %s", r.ExitCode, r.Stderr)
+	if result := last.run("", last.Args...); result.ExitCode != 4 || !strings.Contains(result.Stderr, "build_too_old") {
+		t.Errorf("the old build after the upgrade: exit %d, %s", result.ExitCode, result.Stderr)
 	}
 	last.start()
-	f.waitUntilHealthy()
-	last.chat(200, k.Key, chatBody("x"))
+	c.waitUntilHealthy()
+	last.chat(200, key.Key, chatBody("x"))
 }
 
-// change drains a node, restarts it with another program ("" = that of this tree)
-// and lets it serve again, as an operator does; not one request fails.
-func (f *cluster) change(n *node, to, key string) {
-	f.t.Helper()
-	id := n.memberID()
-	tr := startTraffic(f.others(n), 2, key, chatBody("x"))
-	f.others(n)[0].mustRun("", "cluster", "drain", id, "--wait")
+// restartUnderLoad drains a node, restarts it with the program to, and puts it back into service.
+// No request with key may fail meanwhile.
+func (c *cluster) restartUnderLoad(n *node, to, key string) {
+	c.t.Helper()
+	id := n.ID
+	tr := startTraffic(c.others(n), 2, key, chatBody("x"))
+	c.others(n)[0].mustRun("", "cluster", "drain", id, "--wait")
 	before := tr.servedCount()
-	eventually(f.t, "requests flow", func() error { return atLeast(tr, before+10) })
+	tr.waitForServed(c.t, before+10)
 	n.stop()
 	n.Program = to
 	n.start()
-	f.others(n)[0].mustRun("", "cluster", "drain", id, "--off")
-	f.waitUntilHealthy()
+	c.others(n)[0].mustRun("", "cluster", "drain", id, "--off")
+	c.waitUntilHealthy()
 	tr.stop()
 	if bad := append(tr.unknown, tr.other...); len(bad) > 0 {
-		f.t.Errorf("%d of %d requests failed while %s restarted: %v", len(bad), len(bad)+len(tr.served), id, bad[:1])
+		c.t.Errorf("%d of %d requests failed while %s restarted: %v", len(bad), len(bad)+len(tr.served), id, bad[:1])
 	}
 }
 
-func (f *cluster) level() uint32 {
-	f.t.Helper()
-	s, err := f.runningNode().CLI().ClusterStatus()
-	requireNoError(f.t, err)
+func (c *cluster) featureLevel() uint32 {
+	c.t.Helper()
+	s, err := c.runningNode().CLI().ClusterStatus()
+	requireNoError(c.t, err)
 	return s.Level
 }

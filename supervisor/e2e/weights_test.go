@@ -15,9 +15,9 @@ import (
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/wire"
 )
 
-// model writes a language model of one tensor into a folder. It returns the folder, and the
-// SHA-256 and content of the file.
-func model(t testing.TB, data int) (dir, digest string, content []byte) {
+// writeModelFile writes a safetensors file with one tensor of data bytes into a new directory. It
+// returns the directory and the file's SHA-256 digest and content.
+func writeModelFile(t testing.TB, data int) (dir, digest string, content []byte) {
 	t.Helper()
 	header := fmt.Sprintf(`{"a":{"dtype":"U8","shape":[%d],"data_offsets":[0,%d]}}`, data, data)
 	content = append(binary.LittleEndian.AppendUint64(nil, uint64(len(header))), header...)
@@ -28,41 +28,38 @@ func model(t testing.TB, data int) (dir, digest string, content []byte) {
 	return dir, hex.EncodeToString(sum[:]), content
 }
 
-// TestWeightsOnEveryNode: each node gets a tenant's model, also one that was down. None has it
-// after the tenant's end.
-func TestWeightsOnEveryNode(t *testing.T) {
+// A tenant's weights reach every node, including one that was down, and are deleted with the tenant.
+func TestWeightsAreReplicatedAndErased(t *testing.T) {
 	longParallelTest(t)
-	f := startCluster(t, 3, "")
-	first, late := f.nodes[0], f.nodes[2]
+	c := startCluster(t, 3, "")
+	first, late := c.nodes[0], c.nodes[2]
 	first.createTenant("fraud", "{}", nil)
-	dir, digest, content := model(t, 8<<20)
+	dir, digest, content := writeModelFile(t, 8<<20)
 	late.stop()
 	first.mustRun("", "weights", "add", "tiny", dir, "--tenant", "fraud", "--reason", "a test")
 	late.start()
-	for _, n := range f.nodes {
-		eventually(t, n.memberID()+" has the model", func() error {
+	for _, n := range c.nodes {
+		eventually(t, n.ID+" has the model", func() error {
 			got, err := os.ReadFile(filepath.Join(n.DataDir, "weights", "fraud", digest))
 			if err == nil && string(got) != string(content) {
-				err = fmt.Errorf("%d bytes are not those that were sent", len(got))
+				err = fmt.Errorf("the file of %d bytes differs from the upload", len(got))
 			}
 			return err
 		})
 	}
-	f.waitUntilHealthy()
+	c.waitUntilHealthy()
 	first.mustRun("", "tenant", "delete", "fraud", "--reason", "the team has left", "--yes")
-	for _, n := range f.nodes {
-		if exists(filepath.Join(n.DataDir, "weights", "fraud")) {
-			t.Errorf("%s has files of the erased tenant", n.memberID())
+	for _, n := range c.nodes {
+		if pathExists(filepath.Join(n.DataDir, "weights", "fraud")) {
+			t.Errorf("%s has files of the erased tenant", n.ID)
 		}
 	}
 }
 
-// TestKilledUpload: what came of a file before its node was killed does not count, and is
-// deleted.
-func TestKilledUpload(t *testing.T) {
+func TestPartialUploadIsDiscardedAfterCrash(t *testing.T) {
 	t.Parallel()
 	n := startDev(t)
-	dir, digest, content := model(t, 1<<20)
+	dir, digest, content := writeModelFile(t, 1<<20)
 	body, rest := io.Pipe()
 	req, err := http.NewRequestWithContext(t.Context(), http.MethodPut,
 		fmt.Sprintf("%s/admin/v1/weights/tiny/files/%s?size=%d", n.AdminURL, digest, len(content)), body)
@@ -76,13 +73,13 @@ func TestKilledUpload(t *testing.T) {
 		defer close(ended)
 		if resp, err := http.DefaultClient.Do(req); err == nil {
 			resp.Body.Close()
-			t.Errorf("half a file was taken: %s", resp.Status)
+			t.Errorf("the partial upload got a response: %s", resp.Status)
 		}
 	}()
 	_, err = rest.Write(content[:len(content)/2])
 	requireNoError(t, err)
 	files := func() []string {
-		found, err := filepath.Glob(filepath.Join(n.DataDir, "weights", "*", "*")) // hidden ones, too
+		found, err := filepath.Glob(filepath.Join(n.DataDir, "weights", "*", "*")) // This also matches hidden files.
 		requireNoError(t, err)
 		return found
 	}

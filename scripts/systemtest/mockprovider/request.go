@@ -183,7 +183,8 @@ func (r *requestReader) discard(n int) error {
 		var dropped uintptr
 		var errno syscall.Errno
 		err := raw.Read(func(fd uintptr) bool {
-			dropped, _, errno = syscall.Syscall6(syscall.SYS_RECVFROM, fd, uintptr(unsafe.Pointer(&unused[0])), uintptr(n), unix.MSG_TRUNC, 0, 0)
+			dropped, _, errno = syscall.Syscall6(syscall.SYS_RECVFROM,
+				fd, uintptr(unsafe.Pointer(&unused[0])), uintptr(n), unix.MSG_TRUNC, 0, 0)
 			return errno != syscall.EAGAIN
 		})
 		switch {

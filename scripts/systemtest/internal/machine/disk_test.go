@@ -106,7 +106,7 @@ func TestThrottleDelaysSyncedWrites(t *testing.T) {
 	}
 	writesPerSecond := 4
 	if testing.Short() {
-		writesPerSecond = 20
+		writesPerSecond = 40
 	}
 	withDisk(t, func(d *Disk) {
 		const writes = 5
