@@ -158,7 +158,7 @@ bench: build ## Measure cost and isolation beside a bare Go reverse proxy
 	$(SYSTEMTEST) bench
 	$(GO_TEST) -count=1 -v -run Precision -bench Find ./worker/internal/pii
 	$(GO_TEST) -count=1 -v -run GrepReadsLittle ./worker/internal/requestlog -records 1000000
-	$(GO_TEST) -count=1 -run PlantedValues ./supervisor/e2e -planted 100000
+	$(GO_TEST) -count=1 -run MaskedValuesNeverLeave ./supervisor/e2e -planted 100000
 
 .PHONY: ledger
 ledger: ## Measure reports over RECEIPTS (default 10000000) beside DuckDB and SQLite
@@ -207,7 +207,7 @@ idps: ## Build the identity providers that the single sign-on tests use
 monitoring: build ## Test metrics, alert rules and the dashboard with Prometheus
 	@{ command -v promtool && command -v prometheus; } >/dev/null || \
 	{ echo "Prometheus with promtool is needed: apt-get install prometheus"; exit 1; }
-	$(USE_BIN) $(GO_TEST) -count=1 -run 'TestAlerts|TestBoard|TestDashboard' ./configs/monitoring ./supervisor/e2e
+	$(USE_BIN) $(GO_TEST) -count=1 -run 'TestAlerts|TestDashboard' ./configs/monitoring ./supervisor/e2e
 
 .PHONY: collector
 collector: build ## Test the OTLP export with the OpenTelemetry Collector's receiver, and measure its cost

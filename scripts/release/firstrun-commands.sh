@@ -22,6 +22,6 @@ test "$(bin/bulkhead logs --tenant acme -o json | wc -l)" = 2
 bin/bulkhead doctor || true # says which layers are missing here
 
 # A story of the tests, run as make test does: they build programs and start nodes.
-CGO_ENABLED=0 GOFLAGS='-buildvcs=false -trimpath' go test -short -run 'TestScripts/dev' ./supervisor/e2e
+CGO_ENABLED=0 GOFLAGS='-buildvcs=false -trimpath' go test -short -run 'TestCLIScenarios/dev' ./supervisor/e2e
 pkill -INT -x bulkhead
 wait
