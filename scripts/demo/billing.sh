@@ -127,7 +127,7 @@ say statement show "$month" --tenant fraud
 
 echo; echo "# The invoice of the provider, by its own books, and one on which it has raised a price on the 16th"
 curl -sS --fail-with-body "$biller/invoice" > "$work/invoice.csv"
-curl -sS --fail-with-body "$biller/invoice?dearer=gpt-4o-2024-08-06&from=$month-16" > "$work/raised.csv"
+curl -sS --fail-with-body "$biller/invoice?raised=gpt-4o-2024-08-06&from=$month-16" > "$work/raised.csv"
 say reconcile openai "$work/invoice.csv"
 refused reconcile openai "$work/raised.csv"
 

@@ -1,9 +1,9 @@
-// Package fakeprovider is a provider of models that keeps books of its own. It speaks OpenAI's Chat
-// Completions and Responses and Anthropic's Messages, fails in the ways that providers do, and
-// writes the invoice.
+// Package fakeprovider is a model provider that keeps its own billing records, so that tests can
+// compare them with Bulkhead's ledger. It implements OpenAI's Chat Completions and Responses APIs
+// and Anthropic's Messages API, fails in the ways that real providers do, and produces invoices.
 //
-// It charges as the providers' documents say, with arithmetic that it shares with nobody: OpenAI's
-// prompt_tokens include the cached ones and completion_tokens those of reasoning; Anthropic's
-// input_tokens include neither what was read from a cache nor what was written to it, and a write
-// costs more if it lasts an hour. Nothing here imports the gateway that it judges.
+// It follows the providers' documented billing rules. OpenAI's prompt_tokens include cached tokens,
+// and its completion_tokens include reasoning. Anthropic's input_tokens exclude cache reads and
+// cache writes, and a one-hour cache write costs more than a five-minute one. The package imports
+// nothing from the gateway, so that the two cannot share a mistake.
 package fakeprovider

@@ -9,22 +9,23 @@ import (
 	"time"
 )
 
-// Line is a line of an invoice: what a meter of a model has counted on a day.
+// InvoiceLine is the total of one meter of one model on one day.
 type Line struct {
 	Day    string // YYYY-MM-DD in UTC
-	Model  string // "" = a tool, which Item names
-	Item   string
-	Tier   string // "" = the usual one
+	Model  string // empty for a tool charge
+	Item   string // name of the tool, if Model is empty
+	Tier   string // service tier; empty means the default
 	Meter  Meter
 	Tokens int64
-	Cost   *big.Rat // in dollars
-	Digits int      // of Cost after the point; 0 = 12
+	Cost   *big.Rat // in USD
+	Digits int      // decimal places with which Cost is printed; 0 means 12
 }
 
-// Lines adds up charges by day, model and meter, in this order. Reasoning is output on an invoice.
+// InvoiceLines sums charges by day, model and meter, and sorts them in that order. Reasoning tokens
+// are invoiced as output.
 func Lines(charges []Charge) []Line {
 	var lines []Line
-	at := map[Line]int{}
+	indexes := map[Line]int{}
 	for i := range charges {
 		for m, n := range charges[i].Tokens {
 			key := Line{Day: charges[i].At.UTC().Format(time.DateOnly), Model: charges[i].Model, Meter: Meter(m)}
@@ -34,12 +35,12 @@ func Lines(charges []Charge) []Line {
 			if n == 0 {
 				continue
 			}
-			if _, ok := at[key]; !ok {
-				at[key] = len(lines)
+			if _, ok := indexes[key]; !ok {
+				indexes[key] = len(lines)
 				lines = append(lines, key)
-				lines[at[key]].Cost = new(big.Rat)
+				lines[indexes[key]].Cost = new(big.Rat)
 			}
-			l := &lines[at[key]]
+			l := &lines[indexes[key]]
 			l.Tokens += n
 			l.Cost.Add(l.Cost, Price(l.Model, Meter(m), n))
 		}
@@ -50,7 +51,7 @@ func Lines(charges []Charge) []Line {
 	return lines
 }
 
-// Costs writes lines as OpenAI's export of costs by line item.
+// CostsCSV formats lines like OpenAI's export of costs by line item.
 func Costs(lines []Line) string {
 	names := [Meters]string{"input", "cached input", "cache write input", "cache write input", "output", "output", "web search"}
 	var s strings.Builder
@@ -65,10 +66,11 @@ func Costs(lines []Line) string {
 	return s.String()
 }
 
-// Usage writes lines as OpenAI's export of usage by model and service tier, which has no money.
+// UsageCSV formats lines like OpenAI's export of usage by model and service tier, which has no amounts.
 func Usage(lines []Line) string {
 	var s strings.Builder
-	s.WriteString("start_time_iso,num_model_requests,model,service_tier,input_tokens,output_tokens,input_cached_tokens,input_cache_write_tokens\n")
+	s.WriteString("start_time_iso,num_model_requests,model,service_tier," +
+		"input_tokens,output_tokens,input_cached_tokens,input_cache_write_tokens\n")
 	for _, l := range lines {
 		if l.Model == "" {
 			continue
@@ -84,7 +86,8 @@ func Usage(lines []Line) string {
 		default:
 			in = l.Tokens
 		}
-		fmt.Fprintf(&s, "%sT00:00:00+00:00,1.0,%s,%s,%d.0,%d.0,%d.0,%d.0\n", l.Day, l.Model, cmp.Or(l.Tier, "default"), in, out, cached, written)
+		fmt.Fprintf(&s, "%sT00:00:00+00:00,1.0,%s,%s,%d.0,%d.0,%d.0,%d.0\n",
+			l.Day, l.Model, cmp.Or(l.Tier, "default"), in, out, cached, written)
 	}
 	return s.String()
 }

@@ -27,7 +27,7 @@ func (p idpDir) startSAML(t testing.TB, dexIssuer string, users []idpUser) *saml
 	s.process = idpProcess{
 		t: t, name: p.program(t, "saml"), log: filepath.Join(dir, "saml.log"),
 		args: []string{
-			"-listen", addr, "-entity", dexIssuer, "-acs", dexIssuer + "/callback", "-cert", cert, "-people", string(list), "-password", userPassword,
+			"-listen", addr, "-entity", dexIssuer, "-acs", dexIssuer + "/callback", "-cert", cert, "-users", string(list), "-password", userPassword,
 		},
 	}
 	t.Cleanup(s.process.close)

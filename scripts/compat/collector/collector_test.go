@@ -1,5 +1,5 @@
-// Package collector_test tries the programs in bin/ with the OTLP receiver of the OpenTelemetry Collector.
-// It is a module of its own because that is slow to compile.
+// Package collector_test checks that the OTLP receiver of the OpenTelemetry Collector accepts the
+// exports of the programs in bin/. It is a separate module because the receiver is slow to compile.
 package collector_test
 
 import (
@@ -23,26 +23,27 @@ import (
 	"go.opentelemetry.io/collector/receiver/receivertest"
 )
 
-func check(t *testing.T, err error) {
+func requireNoError(t *testing.T, err error) {
 	t.Helper()
 	if err != nil {
 		t.Fatal(err)
 	}
 }
 
-// receive starts the receiver. got returns what it has accepted, as JSON.
-func receive(t *testing.T) (address string, got func() string) {
+// startReceiver starts an OTLP/HTTP receiver. got returns all data that it has accepted, as JSON.
+func startReceiver(t *testing.T) (address string, got func() string) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
-	check(t, err)
-	check(t, l.Close())
-	factory, traces, metrics := otlpreceiver.NewFactory(), new(consumertest.TracesSink), new(consumertest.MetricsSink)
+	requireNoError(t, err)
+	requireNoError(t, l.Close())
+	factory := otlpreceiver.NewFactory()
+	traces, metrics := new(consumertest.TracesSink), new(consumertest.MetricsSink)
 	config, settings := factory.CreateDefaultConfig(), receivertest.NewNopSettings(factory.Type())
-	check(t, confmap.NewFromStringMap(map[string]any{"protocols::http::endpoint": l.Addr().String()}).Unmarshal(config))
+	requireNoError(t, confmap.NewFromStringMap(map[string]any{"protocols::http::endpoint": l.Addr().String()}).Unmarshal(config))
 	_, err = factory.CreateMetrics(t.Context(), settings, config, metrics)
-	check(t, err)
+	requireNoError(t, err)
 	both, err := factory.CreateTraces(t.Context(), settings, config, traces)
-	check(t, err)
-	check(t, both.Start(t.Context(), componenttest.NewNopHost()))
+	requireNoError(t, err)
+	requireNoError(t, both.Start(t.Context(), componenttest.NewNopHost()))
 	t.Cleanup(func() { both.Shutdown(t.Context()) })
 	return l.Addr().String(), func() (text string) {
 		for _, data := range traces.AllTraces() {
@@ -57,7 +58,8 @@ func receive(t *testing.T) (address string, got func() string) {
 	}
 }
 
-func await(t *testing.T, pattern string, text func() string) []string {
+// waitForMatch polls text until it matches pattern, and returns the submatches.
+func waitForMatch(t *testing.T, pattern string, text func() string) []string {
 	t.Helper()
 	for end := time.Now().Add(time.Minute); time.Now().Before(end); time.Sleep(50 * time.Millisecond) {
 		if m := regexp.MustCompile(pattern).FindStringSubmatch(text()); m != nil {
@@ -68,29 +70,35 @@ func await(t *testing.T, pattern string, text func() string) []string {
 	return nil
 }
 
-func TestDevExports(t *testing.T) {
+func TestCollectorAcceptsTracesAndMetrics(t *testing.T) {
 	const trace = "4bf92f3577b34da6a3ce929d0e0e4736"
-	address, got := receive(t)
+	address, got := startReceiver(t)
 	data := t.TempDir()
 	dev := exec.Command("../../../bin/bulkhead", "dev", "--data", data, "--listen", "127.0.0.1:0", "--admin-listen", "127.0.0.1:0")
-	dev.Env, dev.Stderr = append(os.Environ(), "OTEL_EXPORTER_OTLP_ENDPOINT=http://"+address, "OTEL_METRIC_EXPORT_INTERVAL=1000"), os.Stderr
-	check(t, dev.Start())
+	dev.Env = append(os.Environ(), "OTEL_EXPORTER_OTLP_ENDPOINT=http://"+address, "OTEL_METRIC_EXPORT_INTERVAL=1000")
+	dev.Stderr = os.Stderr
+	requireNoError(t, dev.Start())
 	defer dev.Wait()
 	defer dev.Process.Signal(syscall.SIGTERM)
-	env := await(t, `(?s)BULKHEAD_URL=(\S+).*ACME_PROD_KEY=(\S+)`, func() string {
+	env := waitForMatch(t, `(?s)BULKHEAD_URL=(\S+).*ACME_PROD_KEY=(\S+)`, func() string {
 		b, _ := os.ReadFile(filepath.Join(data, "dev.env"))
 		return string(b)
 	})
 	req, err := http.NewRequest("POST", env[1]+"/v1/chat/completions", strings.NewReader(`{"model":"echo","messages":[{"role":"user","content":"hello"}]}`))
-	check(t, err)
+	requireNoError(t, err)
 	req.Header = http.Header{"Authorization": {"Bearer " + env[2]}, "Traceparent": {"00-" + trace + "-00f067aa0ba902b7-01"}}
 	resp, err := http.DefaultClient.Do(req)
-	check(t, err)
+	requireNoError(t, err)
 	defer resp.Body.Close()
 	for _, span := range []string{"POST /v1/chat/completions", "worker", "queue", "journal", "chat echo"} {
-		await(t, `"traceId":"`+trace+`"[^{]*"name":"`+span, got)
+		waitForMatch(t, `"traceId":"`+trace+`"[^{]*"name":"`+span, got)
 	}
-	for _, metric := range []string{`gen_ai.client.token.usage"[^{]*"\{token}","histogram"`, `bulkhead_usage_requests_total"[^{]*"sum"`, `bulkhead_build_info"[^{]*"gauge"`, `"exemplars":\[\{[^}]*` + trace} {
-		await(t, metric, got)
+	for _, metric := range []string{
+		`gen_ai.client.token.usage"[^{]*"\{token}","histogram"`,
+		`bulkhead_usage_requests_total"[^{]*"sum"`,
+		`bulkhead_build_info"[^{]*"gauge"`,
+		`"exemplars":\[\{[^}]*` + trace,
+	} {
+		waitForMatch(t, metric, got)
 	}
 }

@@ -1,7 +1,9 @@
-// Command serve runs the provider of package biller on loopback, for demonstrations. It prints its
-// address. GET /clock?day=2026-11-03 sets the day that it takes for today, and GET /invoice answers
-// its costs of all days as OpenAI exports them; with dearer=MODEL and from=DAY the output of a model
-// costs a fifth more from a day on.
+// Command fakeprovider serves the provider of package fakeprovider, without faults, on a loopback
+// port and prints its URL. The billing demo uses it through two additional endpoints:
+//
+//   - GET /clock?day=2026-11-03 sets the date of subsequent charges.
+//   - GET /invoice returns all costs in OpenAI's export format. With raised=MODEL and from=DAY, the
+//     output of that model costs 20 % more from that day on.
 package main
 
 import (
@@ -19,7 +21,7 @@ import (
 
 func main() {
 	if err := serve(); err != nil {
-		fmt.Fprintln(os.Stderr, "biller:", err)
+		fmt.Fprintln(os.Stderr, "fakeprovider:", err)
 		os.Exit(1)
 	}
 }
@@ -43,7 +45,7 @@ func serve() error {
 	mux.HandleFunc("/invoice", func(w http.ResponseWriter, r *http.Request) {
 		lines := fakeprovider.Lines(p.Charges())
 		for _, l := range lines {
-			if l.Meter == fakeprovider.Visible && l.Model == r.FormValue("dearer") && l.Day >= r.FormValue("from") {
+			if l.Meter == fakeprovider.Visible && l.Model == r.FormValue("raised") && l.Day >= r.FormValue("from") {
 				l.Cost.Mul(l.Cost, big.NewRat(6, 5))
 			}
 		}

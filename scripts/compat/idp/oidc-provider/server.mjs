@@ -1,13 +1,13 @@
-// An OpenID provider for tests: node server.mjs PORT PEOPLE, where PEOPLE is a
-// JSON list of {Email, Groups, Tenant}. Everybody signs in with any password.
-// It prints its URL when it serves; PORT 0 takes a free one.
+// An OpenID provider for tests: node server.mjs PORT USERS, where USERS is a JSON list of
+// {Email, Groups, Tenant}. Any password is accepted. It prints its URL once it is listening.
+// PORT 0 selects a free port.
 import { generateKeyPairSync } from 'node:crypto';
 import { once } from 'node:events';
 import { createServer } from 'node:http';
 import { Provider } from 'oidc-provider';
 
 const [port, list] = process.argv.slice(2);
-const people = new Map(JSON.parse(list).map((p) => [p.Email, p]));
+const users = new Map(JSON.parse(list).map((p) => [p.Email, p]));
 const { privateKey } = generateKeyPairSync('ec', { namedCurve: 'P-256' });
 const client = (client_id) => ({
   client_id,
@@ -32,9 +32,9 @@ const provider = new Provider(`http://127.0.0.1:${server.address().port}`, {
   ttl: { IdToken: 3600, AccessToken: 3600, Grant: 3600, Interaction: 3600, Session: 3600, DeviceCode: 600, RefreshToken: 3600 },
   rotateRefreshToken: true,
   issueRefreshToken: async () => true,
-  findAccount: async (_, id) => people.has(id) && {
+  findAccount: async (_, id) => users.has(id) && {
     accountId: id,
-    claims: async () => ({ sub: id, email: id, email_verified: true, groups: people.get(id).Groups, tenant: people.get(id).Tenant }),
+    claims: async () => ({ sub: id, email: id, email_verified: true, groups: users.get(id).Groups, tenant: users.get(id).Tenant }),
   },
 });
 server.on('request', provider.callback());

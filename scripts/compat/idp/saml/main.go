@@ -1,5 +1,5 @@
-// Program saml is a SAML 2.0 identity provider for tests: it knows one service
-// provider and the people that it is told.
+// Command saml is a SAML 2.0 identity provider for tests. It serves one service provider and the
+// users given on the command line.
 package main
 
 import (
@@ -26,19 +26,19 @@ import (
 
 func main() {
 	listen := flag.String("listen", "", "host:port")
-	entity := flag.String("entity", "", "entity id of the service provider")
-	acs := flag.String("acs", "", "where it takes assertions")
-	certFile := flag.String("cert", "", "where to write the certificate, PEM")
-	people := flag.String("people", "", "JSON list of {Email, Groups}")
-	password := flag.String("password", "", "everybody's")
+	entity := flag.String("entity", "", "entity ID of the service provider")
+	acs := flag.String("acs", "", "URL of the service provider's assertion consumer service")
+	certFile := flag.String("cert", "", "file to which the signing certificate is written as PEM")
+	users := flag.String("users", "", "JSON list of {Email, Groups}")
+	password := flag.String("password", "", "password of every user")
 	flag.Parse()
-	if err := run(*listen, *entity, *acs, *certFile, *people, *password); err != nil {
+	if err := run(*listen, *entity, *acs, *certFile, *users, *password); err != nil {
 		log.Fatal(err)
 	}
 }
 
-func run(listen, entity, acs, certFile, people, password string) error {
-	key, cert, err := identity()
+func run(listen, entity, acs, certFile, users, password string) error {
+	key, cert, err := newSigningCertificate()
 	if err != nil {
 		return err
 	}
@@ -47,7 +47,7 @@ func run(listen, entity, acs, certFile, people, password string) error {
 		return err
 	}
 	store := &samlidp.MemoryStore{}
-	if err := fill(store, people, password); err != nil {
+	if err := addUsers(store, users, password); err != nil {
 		return err
 	}
 	base, err := url.Parse("http://" + listen)
@@ -58,12 +58,12 @@ func run(listen, entity, acs, certFile, people, password string) error {
 	if err != nil {
 		return err
 	}
-	srv.IDP.ServiceProviderProvider = one{entity, acs}
-	srv.IDP.LoginURL = srv.IDP.SSOURL // the form goes on with the sign-in that it interrupted
+	srv.IDP.ServiceProviderProvider = singleServiceProvider{entity, acs}
+	srv.IDP.LoginURL = srv.IDP.SSOURL // Submitting the login form resumes the interrupted sign-in.
 	return http.ListenAndServe(listen, srv)
 }
 
-func identity() (*rsa.PrivateKey, *x509.Certificate, error) {
+func newSigningCertificate() (*rsa.PrivateKey, *x509.Certificate, error) {
 	key, err := rsa.GenerateKey(rand.Reader, 2048)
 	if err != nil {
 		return nil, nil, err
@@ -81,13 +81,14 @@ func identity() (*rsa.PrivateKey, *x509.Certificate, error) {
 	return key, cert, err
 }
 
-func fill(store samlidp.Store, people, password string) error {
+// addUsers adds the accounts in the JSON list users to store.
+func addUsers(store samlidp.Store, users, password string) error {
 	var list []struct {
 		Email  string
 		Groups []string
 	}
-	if err := json.Unmarshal([]byte(people), &list); err != nil {
-		return fmt.Errorf("people: %w", err)
+	if err := json.Unmarshal([]byte(users), &list); err != nil {
+		return fmt.Errorf("parse -users: %w", err)
 	}
 	hash, err := bcrypt.GenerateFromPassword([]byte(password), bcrypt.MinCost)
 	if err != nil {
@@ -102,10 +103,10 @@ func fill(store samlidp.Store, people, password string) error {
 	return nil
 }
 
-// one knows one service provider.
-type one struct{ entity, acs string }
+// singleServiceProvider is a registry of exactly one service provider.
+type singleServiceProvider struct{ entity, acs string }
 
-func (o one) GetServiceProvider(_ *http.Request, id string) (*saml.EntityDescriptor, error) {
+func (o singleServiceProvider) GetServiceProvider(_ *http.Request, id string) (*saml.EntityDescriptor, error) {
 	if id != o.entity {
 		return nil, os.ErrNotExist
 	}

@@ -1,10 +1,9 @@
-// Command transcript talks to a node as two tenants through openai-go, plain and
-// streamed, and prints what was asked, what came back and what it cost. It is
-// the client of scripts/compat/realmodel/run.sh and proves nothing by itself: a call that
-// fails ends it with status 1.
+// Command transcript sends a streaming and a non-streaming request for each of two tenants through
+// openai-go, and prints the responses with their usage and cost. It is the client of
+// scripts/compat/realmodel/run.sh, and exits with status 1 if a request fails.
 //
-// It reads BASE_URL, REAL_KEY (a tenant whose model "tiny" is a real one) and
-// ECHO_KEY (a tenant with the model "echo").
+// It reads BASE_URL, REAL_KEY (a tenant with the real model "tiny") and ECHO_KEY (a tenant with the
+// model "echo") from the environment.
 package main
 
 import (
@@ -24,11 +23,11 @@ import (
 func main() {
 	free := flag.Bool("free", false, "only print a free port")
 	flag.Parse()
-	err := error(nil)
+	var err error
 	if *free {
 		err = printFreePort()
 	} else {
-		err = talk()
+		err = printTranscript()
 	}
 	if err != nil {
 		fmt.Fprintln(os.Stderr, "transcript:", err)
@@ -47,52 +46,52 @@ func printFreePort() error {
 	return err
 }
 
-func talk() error {
+func printTranscript() error {
 	ctx, cancel := context.WithTimeout(context.Background(), 2*time.Minute)
 	defer cancel()
-	for _, who := range []struct{ tenant, key, model, prompt string }{
+	for _, caller := range []struct{ tenant, key, model, prompt string }{
 		{"real", os.Getenv("REAL_KEY"), "tiny", "Once upon a time, there was a little ship"},
 		{"globex", os.Getenv("ECHO_KEY"), "echo", "Once upon a time, there was a little ship"},
 	} {
-		client := openai.NewClient(option.WithBaseURL(os.Getenv("BASE_URL")), option.WithAPIKey(who.key), option.WithMaxRetries(0))
-		ask := openai.ChatCompletionNewParams{
-			Model:     who.model,
-			Messages:  []openai.ChatCompletionMessageParamUnion{openai.UserMessage(who.prompt)},
+		client := openai.NewClient(option.WithBaseURL(os.Getenv("BASE_URL")), option.WithAPIKey(caller.key), option.WithMaxRetries(0))
+		params := openai.ChatCompletionNewParams{
+			Model:     caller.model,
+			Messages:  []openai.ChatCompletionMessageParamUnion{openai.UserMessage(caller.prompt)},
 			MaxTokens: openai.Int(48),
 		}
-		if err := plain(ctx, client, who.tenant, ask); err != nil {
-			return fmt.Errorf("%s, plain: %w", who.tenant, err)
+		if err := printCompletion(ctx, client, caller.tenant, params); err != nil {
+			return fmt.Errorf("%s, plain: %w", caller.tenant, err)
 		}
-		if err := streamed(ctx, client, who.tenant, ask); err != nil {
-			return fmt.Errorf("%s, streamed: %w", who.tenant, err)
+		if err := printStream(ctx, client, caller.tenant, params); err != nil {
+			return fmt.Errorf("%s, streamed: %w", caller.tenant, err)
 		}
 	}
 	return nil
 }
 
-func plain(ctx context.Context, client openai.Client, tenant string, ask openai.ChatCompletionNewParams) error {
-	var head *http.Response
+func printCompletion(ctx context.Context, client openai.Client, tenant string, params openai.ChatCompletionNewParams) error {
+	var resp *http.Response
 	began := time.Now()
-	c, err := client.Chat.Completions.New(ctx, ask, option.WithResponseInto(&head))
+	c, err := client.Chat.Completions.New(ctx, params, option.WithResponseInto(&resp))
 	if err != nil {
 		return err
 	}
-	fmt.Printf("\n== %s, model %s, plain\n", tenant, ask.Model)
-	headers(head)
-	fmt.Printf("answer: %s\nfinish_reason: %s, usage: %d in, %d out; %d ms\n", strings.TrimSpace(c.Choices[0].Message.Content),
+	fmt.Printf("\n== %s, model %s, plain\n", tenant, params.Model)
+	printHeaders(resp)
+	fmt.Printf("content: %s\nfinish_reason: %s, usage: %d in, %d out; %d ms\n", strings.TrimSpace(c.Choices[0].Message.Content),
 		c.Choices[0].FinishReason, c.Usage.PromptTokens, c.Usage.CompletionTokens, time.Since(began).Milliseconds())
 	return nil
 }
 
-func streamed(ctx context.Context, client openai.Client, tenant string, ask openai.ChatCompletionNewParams) error {
-	ask.StreamOptions = openai.ChatCompletionStreamOptionsParam{IncludeUsage: openai.Bool(true)}
-	var head *http.Response
+func printStream(ctx context.Context, client openai.Client, tenant string, params openai.ChatCompletionNewParams) error {
+	params.StreamOptions = openai.ChatCompletionStreamOptionsParam{IncludeUsage: openai.Bool(true)}
+	var resp *http.Response
 	began := time.Now()
-	stream := client.Chat.Completions.NewStreaming(ctx, ask, option.WithResponseInto(&head))
+	stream := client.Chat.Completions.NewStreaming(ctx, params, option.WithResponseInto(&resp))
 	defer stream.Close()
 	var text strings.Builder
 	var first time.Duration
-	chunks, in, out := 0, int64(0), int64(0)
+	var chunks, in, out int64
 	for stream.Next() {
 		c := stream.Current()
 		chunks++
@@ -107,16 +106,18 @@ func streamed(ctx context.Context, client openai.Client, tenant string, ask open
 	if err := stream.Err(); err != nil {
 		return err
 	}
-	fmt.Printf("\n== %s, model %s, streamed\n", tenant, ask.Model)
-	headers(head)
-	fmt.Printf("answer: %s\n%d chunks, usage: %d in, %d out; first text after %d ms, all after %d ms\n", strings.TrimSpace(text.String()),
+	fmt.Printf("\n== %s, model %s, streamed\n", tenant, params.Model)
+	printHeaders(resp)
+	fmt.Printf("content: %s\n%d chunks, usage: %d in, %d out; first text after %d ms, all after %d ms\n", strings.TrimSpace(text.String()),
 		chunks, in, out, first.Milliseconds(), time.Since(began).Milliseconds())
 	return nil
 }
 
-func headers(r *http.Response) {
+func printHeaders(r *http.Response) {
 	fmt.Println(r.Status)
-	for _, name := range []string{"X-Request-Id", "X-Bulkhead-Route", "X-Bulkhead-Attempts", "X-Bulkhead-Cost", "X-Ratelimit-Remaining-Tokens"} {
+	for _, name := range []string{
+		"X-Request-Id", "X-Bulkhead-Route", "X-Bulkhead-Attempts", "X-Bulkhead-Cost", "X-Ratelimit-Remaining-Tokens",
+	} {
 		if v := r.Header.Get(name); v != "" {
 			fmt.Printf("%s: %s\n", strings.ToLower(name), v)
 		}

@@ -1,0 +1,67 @@
+package fakeprovider
+
+import (
+	"math/big"
+	"time"
+)
+
+// Meter is a separately priced kind of usage.
+type Meter int
+
+// Each token is counted by exactly one meter.
+const (
+	Fresh     Meter = iota // input that is neither read from nor written to a cache
+	Cached                 // input read from a cache
+	Written                // input written to a five-minute cache
+	WrittenHr              // input written to a one-hour cache
+	Visible                // output, without reasoning
+	Hidden                 // reasoning, which is priced like output
+	Searches               // web searches that the provider ran; counts calls, not tokens
+	Meters                 // the number of meters
+)
+
+// priceSchedule holds a model's price for each meter, as decimal USD per million units.
+type priceSchedule [Meters]string
+
+// listPrices returns the providers' public prices by model.
+func listPrices() map[string]priceSchedule {
+	return map[string]priceSchedule{
+		"gpt-4o-2024-08-06":          {"2.50", "1.25", "0", "0", "10.00", "10.00", "0"},
+		"gpt-4o-mini-2024-07-18":     {"0.15", "0.075", "0", "0", "0.60", "0.60", "0"},
+		"o3-mini-2025-01-31":         {"1.10", "0.55", "0", "0", "4.40", "4.40", "0"},
+		"claude-sonnet-4-5-20250929": {"3.00", "0.30", "3.75", "6.00", "15.00", "15.00", "10000"},
+		"claude-haiku-4-5-20251001":  {"1.00", "0.10", "1.25", "2.00", "5.00", "5.00", "10000"},
+	}
+}
+
+// Charge is the provider's billing record for one request.
+type Charge struct {
+	ID     string // X-Client-Request-Id
+	At     time.Time
+	Model  string
+	Fault  Fault
+	Tokens [Meters]int64 // all zero if the request is not billed
+}
+
+// Free reports whether nothing is charged.
+func (c *Charge) Free() bool { return c.Tokens == [Meters]int64{} }
+
+// Price returns the cost in USD of a number of units of a meter. It panics if the model is unknown.
+func Price(model string, m Meter, tokens int64) *big.Rat {
+	p, ok := new(big.Rat).SetString(listPrices()[model][m])
+	if !ok {
+		panic("no price of " + model)
+	}
+	return p.Mul(p, big.NewRat(tokens, 1_000_000))
+}
+
+// Price returns the cost of the request in USD.
+func (c *Charge) Price() *big.Rat {
+	sum := new(big.Rat)
+	for m, n := range c.Tokens {
+		if n > 0 {
+			sum.Add(sum, Price(c.Model, Meter(m), n))
+		}
+	}
+	return sum
+}
