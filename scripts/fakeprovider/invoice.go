@@ -10,7 +10,7 @@ import (
 )
 
 // InvoiceLine is the total of one meter of one model on one day.
-type Line struct {
+type InvoiceLine struct {
 	Day    string // YYYY-MM-DD in UTC
 	Model  string // empty for a tool charge
 	Item   string // name of the tool, if Model is empty
@@ -23,14 +23,14 @@ type Line struct {
 
 // InvoiceLines sums charges by day, model and meter, and sorts them in that order. Reasoning tokens
 // are invoiced as output.
-func Lines(charges []Charge) []Line {
-	var lines []Line
-	indexes := map[Line]int{}
+func InvoiceLines(charges []Charge) []InvoiceLine {
+	var lines []InvoiceLine
+	indexes := map[InvoiceLine]int{}
 	for i := range charges {
 		for m, n := range charges[i].Tokens {
-			key := Line{Day: charges[i].At.UTC().Format(time.DateOnly), Model: charges[i].Model, Meter: Meter(m)}
-			if key.Meter == Hidden {
-				key.Meter = Visible
+			key := InvoiceLine{Day: charges[i].At.UTC().Format(time.DateOnly), Model: charges[i].Model, Meter: Meter(m)}
+			if key.Meter == Reasoning {
+				key.Meter = Output
 			}
 			if n == 0 {
 				continue
@@ -45,15 +45,15 @@ func Lines(charges []Charge) []Line {
 			l.Cost.Add(l.Cost, Price(l.Model, Meter(m), n))
 		}
 	}
-	slices.SortFunc(lines, func(a, b Line) int {
+	slices.SortFunc(lines, func(a, b InvoiceLine) int {
 		return cmp.Or(cmp.Compare(a.Day, b.Day), cmp.Compare(a.Model, b.Model), cmp.Compare(a.Meter, b.Meter))
 	})
 	return lines
 }
 
 // CostsCSV formats lines like OpenAI's export of costs by line item.
-func Costs(lines []Line) string {
-	names := [Meters]string{"input", "cached input", "cache write input", "cache write input", "output", "output", "web search"}
+func CostsCSV(lines []InvoiceLine) string {
+	names := [NumMeters]string{"input", "cached input", "cache write input", "cache write input", "output", "output", "web search"}
 	var s strings.Builder
 	s.WriteString("start_time_iso,amount_value,amount_currency,quantity,quantity_unit,line_item\n")
 	for _, l := range lines {
@@ -67,7 +67,7 @@ func Costs(lines []Line) string {
 }
 
 // UsageCSV formats lines like OpenAI's export of usage by model and service tier, which has no amounts.
-func Usage(lines []Line) string {
+func UsageCSV(lines []InvoiceLine) string {
 	var s strings.Builder
 	s.WriteString("start_time_iso,num_model_requests,model,service_tier," +
 		"input_tokens,output_tokens,input_cached_tokens,input_cache_write_tokens\n")
@@ -77,11 +77,11 @@ func Usage(lines []Line) string {
 		}
 		var in, out, cached, written int64
 		switch l.Meter {
-		case Visible, Hidden:
+		case Output, Reasoning:
 			out = l.Tokens
-		case Cached:
+		case CacheRead:
 			in, cached = l.Tokens, l.Tokens
-		case Written, WrittenHr:
+		case CacheWrite5m, CacheWrite1h:
 			in, written = l.Tokens, l.Tokens
 		default:
 			in = l.Tokens

@@ -10,18 +10,18 @@ type Meter int
 
 // Each token is counted by exactly one meter.
 const (
-	Fresh     Meter = iota // input that is neither read from nor written to a cache
-	Cached                 // input read from a cache
-	Written                // input written to a five-minute cache
-	WrittenHr              // input written to a one-hour cache
-	Visible                // output, without reasoning
-	Hidden                 // reasoning, which is priced like output
-	Searches               // web searches that the provider ran; counts calls, not tokens
-	Meters                 // the number of meters
+	UncachedInput Meter = iota // input that is neither read from nor written to a cache
+	CacheRead                  // input read from a cache
+	CacheWrite5m               // input written to a five-minute cache
+	CacheWrite1h               // input written to a one-hour cache
+	Output                     // output, without reasoning
+	Reasoning                  // reasoning, which is priced like output
+	WebSearches                // web searches that the provider ran; counts calls, not tokens
+	NumMeters                  // the number of meters
 )
 
 // priceSchedule holds a model's price for each meter, as decimal USD per million units.
-type priceSchedule [Meters]string
+type priceSchedule [NumMeters]string
 
 // listPrices returns the providers' public prices by model.
 func listPrices() map[string]priceSchedule {
@@ -40,11 +40,11 @@ type Charge struct {
 	At     time.Time
 	Model  string
 	Fault  Fault
-	Tokens [Meters]int64 // all zero if the request is not billed
+	Tokens [NumMeters]int64 // all zero if the request is not billed
 }
 
 // Free reports whether nothing is charged.
-func (c *Charge) Free() bool { return c.Tokens == [Meters]int64{} }
+func (c *Charge) Free() bool { return c.Tokens == [NumMeters]int64{} }
 
 // Price returns the cost in USD of a number of units of a meter. It panics if the model is unknown.
 func Price(model string, m Meter, tokens int64) *big.Rat {

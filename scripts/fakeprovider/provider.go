@@ -18,17 +18,17 @@ type Fault string
 // If the provider fails after it has started to generate, it charges the entire response, which is
 // the worst case for the gateway.
 const (
-	Works    Fault = "works"
-	Repeated Fault = "usage repeated"  // several events carry the cumulative usage
-	Silent   Fault = "no usage"        // the request is charged, but the response has no usage
-	CutOff   Fault = "cut off"         // the connection closes in the middle of the response
-	Dropped  Fault = "dropped"         // the connection closes after the request was read
-	Unread   Fault = "reset"           // the connection is reset before the request was read
-	Stuck    Fault = "stuck"           // the provider never responds
-	Limited  Fault = "rate limited"    // status 429
-	Busy     Fault = "overloaded"      // status 503
-	Failing  Fault = "internal error"  // status 500
-	Rejected Fault = "request refused" // status 400
+	NoFault           Fault = "works"
+	RepeatedUsage     Fault = "usage repeated"  // several events carry the cumulative usage
+	MissingUsage      Fault = "no usage"        // the request is charged, but the response has no usage
+	TruncatedResponse Fault = "cut off"         // the connection closes in the middle of the response
+	DroppedConnection Fault = "dropped"         // the connection closes after the request was read
+	ConnectionReset   Fault = "reset"           // the connection is reset before the request was read
+	NoResponse        Fault = "stuck"           // the provider never responds
+	RateLimited       Fault = "rate limited"    // status 429
+	Overloaded        Fault = "overloaded"      // status 503
+	InternalError     Fault = "internal error"  // status 500
+	BadRequest        Fault = "request refused" // status 400
 )
 
 // faultRates lists how many of 1,000 requests get each fault. The remaining requests succeed.
@@ -36,24 +36,24 @@ var faultRates = []struct {
 	fault    Fault
 	perMille int
 }{
-	{Repeated, 100}, {Silent, 10}, {CutOff, 10}, {Dropped, 8}, {Unread, 8},
-	{Stuck, 5}, {Limited, 15}, {Busy, 15}, {Failing, 15}, {Rejected, 10},
+	{RepeatedUsage, 100}, {MissingUsage, 10}, {TruncatedResponse, 10}, {DroppedConnection, 8}, {ConnectionReset, 8},
+	{NoResponse, 5}, {RateLimited, 15}, {Overloaded, 15}, {InternalError, 15}, {BadRequest, 10},
 }
 
 // errorStatuses maps the faults that are HTTP errors to their status.
 var errorStatuses = map[Fault]int{
-	Limited:  http.StatusTooManyRequests,
-	Busy:     http.StatusServiceUnavailable,
-	Failing:  http.StatusInternalServerError,
-	Rejected: http.StatusBadRequest,
+	RateLimited:   http.StatusTooManyRequests,
+	Overloaded:    http.StatusServiceUnavailable,
+	InternalError: http.StatusInternalServerError,
+	BadRequest:    http.StatusBadRequest,
 }
 
 // Provider is an http.Handler that serves model requests and records a Charge for each. Faults and
 // token counts are a deterministic function of Name and the request's X-Client-Request-Id.
 type Provider struct {
-	Name   string
-	Steady bool             // disables all random faults
-	Now    func() time.Time // supplies the time of each charge; nil means time.Now
+	Name     string
+	NoFaults bool             // disables all random faults
+	Now      func() time.Time // supplies the time of each charge; nil means time.Now
 
 	mu      sync.Mutex
 	charges []Charge
@@ -85,9 +85,9 @@ func (p *Provider) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if p.Now != nil {
 		now = p.Now
 	}
-	c := Charge{ID: r.Header.Get("X-Client-Request-Id"), At: now(), Fault: Works}
+	c := Charge{ID: r.Header.Get("X-Client-Request-Id"), At: now(), Fault: NoFault}
 	rng := p.randomFor(c.ID)
-	if !p.Steady {
+	if !p.NoFaults {
 		n := rng.IntN(1000)
 		for _, rate := range faultRates {
 			n -= rate.perMille
@@ -97,7 +97,7 @@ func (p *Provider) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 			}
 		}
 	}
-	if c.Fault == Unread {
+	if c.Fault == ConnectionReset {
 		p.recordCharge(c)
 		if conn, _, err := w.(http.Hijacker).Hijack(); err == nil {
 			if tcp, ok := conn.(*net.TCPConn); ok {
@@ -113,7 +113,7 @@ func (p *Provider) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 	var params requestParams
 	if json.Unmarshal(body, &params) != nil || listPrices()[params.Model] == (priceSchedule{}) {
-		c.Fault = Rejected
+		c.Fault = BadRequest
 	}
 	c.Model = params.Model
 	if status := errorStatuses[c.Fault]; status != 0 {
@@ -168,19 +168,19 @@ func textBytes(v any) (n int64) {
 
 // drawUsage chooses the token counts of a request: about one input token per four bytes of prompt,
 // some of them read from or written to a cache, and a random output within the request's maximum.
-func drawUsage(rng *rand.Rand, params *requestParams, prompt int64) (t [Meters]int64) {
-	t[Fresh] = 4 + prompt/4
-	move := func(to Meter, n int64) { t[Fresh], t[to] = t[Fresh]-n, t[to]+n }
+func drawUsage(rng *rand.Rand, params *requestParams, prompt int64) (t [NumMeters]int64) {
+	t[UncachedInput] = 4 + prompt/4
+	move := func(to Meter, n int64) { t[UncachedInput], t[to] = t[UncachedInput]-n, t[to]+n }
 	claude := strings.HasPrefix(params.Model, "claude")
-	if t[Fresh] > 1024 { // Providers do not cache shorter prompts.
+	if t[UncachedInput] > 1024 { // Providers do not cache shorter prompts.
 		if rng.IntN(2) == 0 {
-			move(Cached, 128*(1+rng.Int64N(t[Fresh]/128)))
+			move(CacheRead, 128*(1+rng.Int64N(t[UncachedInput]/128)))
 		}
 		if claude && rng.IntN(2) == 0 {
-			move(Written, rng.Int64N(t[Fresh]+1))
+			move(CacheWrite5m, rng.Int64N(t[UncachedInput]+1))
 		}
 		if claude && rng.IntN(2) == 0 {
-			move(WrittenHr, rng.Int64N(t[Fresh]+1))
+			move(CacheWrite1h, rng.Int64N(t[UncachedInput]+1))
 		}
 	}
 	maxOutput := max(params.MaxTokens, params.MaxCompletionTokens, params.MaxOutputTokens)
@@ -189,12 +189,12 @@ func drawUsage(rng *rand.Rand, params *requestParams, prompt int64) (t [Meters]i
 	}
 	out := 1 + rng.Int64N(maxOutput)
 	if strings.HasPrefix(params.Model, "o") {
-		t[Hidden] = rng.Int64N(out)
+		t[Reasoning] = rng.Int64N(out)
 	}
-	t[Visible] = out - t[Hidden]
+	t[Output] = out - t[Reasoning]
 	for _, tool := range params.Tools {
 		if claude && strings.HasPrefix(tool.Type, "web_search") {
-			t[Searches] = rng.Int64N(tool.MaxUses + 1)
+			t[WebSearches] = rng.Int64N(tool.MaxUses + 1)
 		}
 	}
 	return t

@@ -12,10 +12,10 @@ import (
 // respond writes the response for a charge, and breaks it off if the charge's fault says so.
 func (p *Provider) respond(w http.ResponseWriter, r *http.Request, c *Charge, stream bool, rng *rand.Rand) {
 	switch c.Fault {
-	case Stuck:
+	case NoResponse:
 		<-r.Context().Done()
 		return
-	case Dropped:
+	case DroppedConnection:
 		panic(http.ErrAbortHandler)
 	}
 	write := chatResponse
@@ -30,7 +30,7 @@ func (p *Provider) respond(w http.ResponseWriter, r *http.Request, c *Charge, st
 	if stream {
 		w.Header().Set("Content-Type", "text/event-stream")
 	}
-	if c.Fault == CutOff {
+	if c.Fault == TruncatedResponse {
 		complete := strings.Join(parts, "")
 		w.Header().Set("Content-Length", fmt.Sprint(len(complete)))
 		parts = []string{complete[:rng.IntN(len(complete))]}
@@ -48,7 +48,7 @@ func (p *Provider) respond(w http.ResponseWriter, r *http.Request, c *Charge, st
 			time.Sleep(20 * time.Millisecond)
 		}
 	}
-	if c.Fault == CutOff {
+	if c.Fault == TruncatedResponse {
 		w.(http.Flusher).Flush()
 		panic(http.ErrAbortHandler)
 	}
@@ -68,19 +68,19 @@ func sseEvent(text string) string { return "data: " + text + "\n\n" }
 // visible is the number of output tokens generated so far, without reasoning.
 func openAIUsage(c *Charge, in, out string, visible int64) string {
 	t := &c.Tokens
-	prompt, output := t[Fresh]+t[Cached], visible+t[Hidden]
+	prompt, output := t[UncachedInput]+t[CacheRead], visible+t[Reasoning]
 	return fmt.Sprintf(`{"%[1]s_tokens":%[3]d,"%[2]s_tokens":%[4]d,"total_tokens":%[5]d,`+
 		`"%[1]s_tokens_details":{"cached_tokens":%[6]d},"%[2]s_tokens_details":{"reasoning_tokens":%[7]d}}`,
-		in, out, prompt, output, prompt+output, t[Cached], t[Hidden])
+		in, out, prompt, output, prompt+output, t[CacheRead], t[Reasoning])
 }
 
 // chatResponse returns a Chat Completions response: its events, or a single JSON body.
 func chatResponse(c *Charge, stream bool) []string {
-	usage := openAIUsage(c, "prompt", "completion", c.Tokens[Visible])
-	text := textChunks(c.Tokens[Visible])
+	usage := openAIUsage(c, "prompt", "completion", c.Tokens[Output])
+	text := textChunks(c.Tokens[Output])
 	if !stream {
 		usageField := `,"usage":` + usage
-		if c.Fault == Silent {
+		if c.Fault == MissingUsage {
 			usageField = ""
 		}
 		return []string{fmt.Sprintf(`{"id":"chatcmpl-1","object":"chat.completion","created":1,"model":"%s","choices":[{"index":0,`+
@@ -97,16 +97,16 @@ func chatResponse(c *Charge, stream bool) []string {
 	for _, piece := range text {
 		generated += int64(len(piece) / 4)
 		running := "null"
-		if c.Fault == Repeated {
+		if c.Fault == RepeatedUsage {
 			running = openAIUsage(c, "prompt", "completion", generated)
 		}
 		out = append(out, chunk(`{"index":0,"delta":{"role":"assistant","content":"`+piece+`"},"finish_reason":null}`, running))
 	}
 	out = append(out, chunk(`{"index":0,"delta":{},"finish_reason":"stop"}`, "null"))
-	if c.Fault != Silent {
+	if c.Fault != MissingUsage {
 		out = append(out, chunk("", usage))
 	}
-	if c.Fault == Repeated {
+	if c.Fault == RepeatedUsage {
 		out = append(out, chunk("", usage))
 	}
 	return append(out, "data: [DONE]\n\n")
@@ -114,8 +114,8 @@ func chatResponse(c *Charge, stream bool) []string {
 
 // responsesResponse is like chatResponse for the Responses API.
 func responsesResponse(c *Charge, stream bool) []string {
-	usage, text := openAIUsage(c, "input", "output", c.Tokens[Visible]), textChunks(c.Tokens[Visible])
-	if c.Fault == Silent {
+	usage, text := openAIUsage(c, "input", "output", c.Tokens[Output]), textChunks(c.Tokens[Output])
+	if c.Fault == MissingUsage {
 		usage = "null"
 	}
 	item := func(status, text string) string {
@@ -157,24 +157,24 @@ func anthropicUsage(c *Charge, out int64) string {
 	return fmt.Sprintf(`{"input_tokens":%d,"cache_creation_input_tokens":%d,"cache_read_input_tokens":%d,`+
 		`"cache_creation":{"ephemeral_5m_input_tokens":%d,"ephemeral_1h_input_tokens":%d},`+
 		`"output_tokens":%d,"server_tool_use":{"web_search_requests":%d},"service_tier":"standard"}`,
-		t[Fresh], t[Written]+t[WrittenHr], t[Cached], t[Written], t[WrittenHr], out, t[Searches])
+		t[UncachedInput], t[CacheWrite5m]+t[CacheWrite1h], t[CacheRead], t[CacheWrite5m], t[CacheWrite1h], out, t[WebSearches])
 }
 
 // messagesResponse is like chatResponse for Anthropic's Messages API.
 func messagesResponse(c *Charge, stream bool) []string {
-	text := textChunks(c.Tokens[Visible])
+	text := textChunks(c.Tokens[Output])
 	message := func(content, stop, usage string) string {
 		return fmt.Sprintf(`{"id":"msg_1","type":"message","role":"assistant","model":"%s","content":[%s],`+
 			`"stop_reason":%s,"stop_sequence":null%s}`, c.Model, content, stop, usage)
 	}
 	usage := func(out int64) string {
-		if c.Fault == Silent {
+		if c.Fault == MissingUsage {
 			return ""
 		}
 		return `,"usage":` + anthropicUsage(c, out)
 	}
 	if !stream {
-		return []string{message(`{"type":"text","text":"`+strings.Join(text, "")+`"}`, `"end_turn"`, usage(c.Tokens[Visible]))}
+		return []string{message(`{"type":"text","text":"`+strings.Join(text, "")+`"}`, `"end_turn"`, usage(c.Tokens[Output]))}
 	}
 	send := func(kind, more string) string {
 		return fmt.Sprintf("event: %s\ndata: {\"type\":\"%s\"%s}\n\n", kind, kind, more)
@@ -187,10 +187,10 @@ func messagesResponse(c *Charge, stream bool) []string {
 		out = append(out, send("content_block_delta", `,"index":0,"delta":{"type":"text_delta","text":"`+piece+`"}`))
 	}
 	out = append(out, send("content_block_stop", `,"index":0`))
-	last := send("message_delta", `,"delta":{"stop_reason":"end_turn","stop_sequence":null}`+usage(c.Tokens[Visible]))
-	if c.Fault == Repeated {
+	last := send("message_delta", `,"delta":{"stop_reason":"end_turn","stop_sequence":null}`+usage(c.Tokens[Output]))
+	if c.Fault == RepeatedUsage {
 		// Usage in events is cumulative, not incremental.
-		out = append(out, send("message_delta", `,"delta":{}`+usage(max(1, c.Tokens[Visible]/2))))
+		out = append(out, send("message_delta", `,"delta":{}`+usage(max(1, c.Tokens[Output]/2))))
 	}
 	return append(out, last, send("message_stop", ""))
 }

@@ -30,7 +30,7 @@ func serve() error {
 	var clock atomic.Pointer[time.Time]
 	now := time.Now()
 	clock.Store(&now)
-	p := &fakeprovider.Provider{Name: "biller", Steady: true, Now: func() time.Time { return *clock.Load() }}
+	p := &fakeprovider.Provider{Name: "biller", NoFaults: true, Now: func() time.Time { return *clock.Load() }}
 	mux := http.NewServeMux()
 	mux.Handle("/", p)
 	mux.HandleFunc("/clock", func(w http.ResponseWriter, r *http.Request) {
@@ -43,13 +43,13 @@ func serve() error {
 		clock.Store(&day)
 	})
 	mux.HandleFunc("/invoice", func(w http.ResponseWriter, r *http.Request) {
-		lines := fakeprovider.Lines(p.Charges())
+		lines := fakeprovider.InvoiceLines(p.Charges())
 		for _, l := range lines {
-			if l.Meter == fakeprovider.Visible && l.Model == r.FormValue("raised") && l.Day >= r.FormValue("from") {
+			if l.Meter == fakeprovider.Output && l.Model == r.FormValue("raised") && l.Day >= r.FormValue("from") {
 				l.Cost.Mul(l.Cost, big.NewRat(6, 5))
 			}
 		}
-		io.WriteString(w, fakeprovider.Costs(lines))
+		io.WriteString(w, fakeprovider.CostsCSV(lines))
 	})
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {

@@ -28,10 +28,10 @@ import (
 var billed = flag.Int("billed", 3000, "requests of TestBiller")
 
 // billerClasses says in which class the ledger has what is on a provider's meter.
-var billerClasses = [fakeprovider.Meters]bulkhead.Class{
-	fakeprovider.Fresh: classOf("input"), fakeprovider.Cached: classOf("cache_read"), fakeprovider.Written: classOf("cache_write"),
-	fakeprovider.WrittenHr: classOf("cache_write_hour"), fakeprovider.Visible: classOf("output"), fakeprovider.Hidden: classOf("reasoning"),
-	fakeprovider.Searches: classOf("web_searches"),
+var billerClasses = [fakeprovider.NumMeters]bulkhead.Class{
+	fakeprovider.UncachedInput: classOf("input"), fakeprovider.CacheRead: classOf("cache_read"), fakeprovider.CacheWrite5m: classOf("cache_write"),
+	fakeprovider.CacheWrite1h: classOf("cache_write_hour"), fakeprovider.Output: classOf("output"), fakeprovider.Reasoning: classOf("reasoning"),
+	fakeprovider.WebSearches: classOf("web_searches"),
 }
 
 func classOf(name string) bulkhead.Class {
@@ -209,7 +209,7 @@ func (b *billedShop) compare(receipts []receipt.Receipt) {
 	for name, p := range b.providers {
 		for _, c := range p.Charges() {
 			attempts[string(c.Fault)]++
-			attempts["searches"] += int(c.Tokens[fakeprovider.Searches])
+			attempts["searches"] += int(c.Tokens[fakeprovider.WebSearches])
 			r := byID[c.ID]
 			if r == nil || r.Provider != name || r.UpstreamModel != c.Model && c.Model != "" {
 				b.t.Errorf("%s charges %+v; the receipt is %+v", name, c, r)
@@ -252,7 +252,7 @@ func (b *billedShop) compare(receipts []receipt.Receipt) {
 	if attempts[string(bulkhead.Canceled)] == 0 || attempts["searches"] == 0 {
 		b.t.Error("no client has left within an answer, or none let the provider search the web")
 	}
-	for _, f := range []fakeprovider.Fault{fakeprovider.Repeated, fakeprovider.Silent, fakeprovider.CutOff, fakeprovider.Dropped, fakeprovider.Unread, fakeprovider.Stuck, fakeprovider.Limited, fakeprovider.Busy, fakeprovider.Failing, fakeprovider.Rejected} {
+	for _, f := range []fakeprovider.Fault{fakeprovider.RepeatedUsage, fakeprovider.MissingUsage, fakeprovider.TruncatedResponse, fakeprovider.DroppedConnection, fakeprovider.ConnectionReset, fakeprovider.NoResponse, fakeprovider.RateLimited, fakeprovider.Overloaded, fakeprovider.InternalError, fakeprovider.BadRequest} {
 		if attempts[string(f)] == 0 {
 			b.t.Errorf("no request met the fault %q: the story proves less than it says", f)
 		}
@@ -263,8 +263,8 @@ func (b *billedShop) compare(receipts []receipt.Receipt) {
 // so that the ledger must have just that.
 func (b *billedShop) judge(c *fakeprovider.Charge, r *receipt.Receipt) bool {
 	b.t.Helper()
-	said := c.Fault == fakeprovider.Works || c.Fault == fakeprovider.Repeated || c.Free()
-	never := c.Fault == fakeprovider.Silent || c.Fault == fakeprovider.Dropped || c.Fault == fakeprovider.Stuck
+	said := c.Fault == fakeprovider.NoFault || c.Fault == fakeprovider.RepeatedUsage || c.Free()
+	never := c.Fault == fakeprovider.MissingUsage || c.Fault == fakeprovider.DroppedConnection || c.Fault == fakeprovider.NoResponse
 	bad := ""
 	switch {
 	case r.Unknown:

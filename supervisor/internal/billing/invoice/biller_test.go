@@ -25,13 +25,13 @@ import (
 type lastMonth struct {
 	charges  []fakeprovider.Charge
 	receipts []receipt.Receipt
-	lines    []fakeprovider.Line
+	lines    []fakeprovider.InvoiceLine
 }
 
 func newMonth(r *rand.Rand) *lastMonth {
 	y, month, _ := time.Now().UTC().Date()
 	at, end := time.Date(y, month-1, 1, 0, 0, 0, 0, time.UTC), time.Date(y, month, 1, 0, 0, 0, 0, time.UTC)
-	p := &fakeprovider.Provider{Name: "openai", Steady: true, Now: func() time.Time { return at }}
+	p := &fakeprovider.Provider{Name: "openai", NoFaults: true, Now: func() time.Time { return at }}
 	for n := 0; at.Before(end); n++ {
 		model := []string{"gpt-4o-2024-08-06", "gpt-4o-mini-2024-07-18", "o3-mini-2025-01-31"}[n%3]
 		q := httptest.NewRequest("POST", "/v1/chat/completions", strings.NewReader(fmt.Sprintf(`{"model":"%s","messages":[{"role":"user","content":"%s"}]}`, model, strings.Repeat("word ", 1000+r.IntN(2000)))))
@@ -53,7 +53,7 @@ func booked(c *fakeprovider.Charge) receipt.Receipt {
 	return receipt.Receipt{
 		Tenant: "acme", Request: bulkhead.NewRequestID(c.At), Attempt: 1, Final: true, Outcome: bulkhead.Served, Status: 200, StartedAt: c.At.UnixMilli(),
 		Day: c.At.Format(time.DateOnly), Endpoint: "chat/completions", Model: "fast", Provider: "openai", UpstreamModel: c.Model,
-		Usage: bulkhead.Usage{Input: t[fakeprovider.Fresh], CacheRead: t[fakeprovider.Cached], Output: t[fakeprovider.Visible], Reasoning: t[fakeprovider.Hidden]},
+		Usage: bulkhead.Usage{Input: t[fakeprovider.UncachedInput], CacheRead: t[fakeprovider.CacheRead], Output: t[fakeprovider.Output], Reasoning: t[fakeprovider.Reasoning]},
 		Cost:  bulkhead.Money(pico.Num().Int64()), Currency: "USD",
 	}
 }
@@ -98,27 +98,30 @@ func reconcile(t *testing.T, receipts []receipt.Receipt, texts ...string) []invo
 func TestBillerPlantsDifferences(t *testing.T) {
 	t.Parallel()
 	type plant func(m *lastMonth, i int) // in request i, before the invoice is written
-	dearer := func(times int64, tier string) func(m *lastMonth, l *fakeprovider.Line) {
-		return func(_ *lastMonth, l *fakeprovider.Line) { l.Cost.Mul(l.Cost, big.NewRat(times, 10)); l.Tier = tier }
+	dearer := func(times int64, tier string) func(m *lastMonth, l *fakeprovider.InvoiceLine) {
+		return func(_ *lastMonth, l *fakeprovider.InvoiceLine) {
+			l.Cost.Mul(l.Cost, big.NewRat(times, 10))
+			l.Tier = tier
+		}
 	}
 	for _, tt := range []struct {
 		want  invoice.Verdict
 		plant plant
-		line  func(m *lastMonth, l *fakeprovider.Line) // changes the line of request i's output
+		line  func(m *lastMonth, l *fakeprovider.InvoiceLine) // changes the line of request i's output
 	}{
 		{want: invoice.Matched},
 		{want: invoice.Price, line: dearer(11, "")},
 		{want: invoice.Tier, line: dearer(20, "priority")},
-		{want: invoice.Rounding, line: func(_ *lastMonth, l *fakeprovider.Line) { l.Digits = 3 }},
-		{want: invoice.Duplicate, line: func(m *lastMonth, l *fakeprovider.Line) { m.lines = append(m.lines, *l) }},
-		{want: invoice.OnlyInCost, line: func(m *lastMonth, l *fakeprovider.Line) {
-			m.lines = append(m.lines, fakeprovider.Line{Day: l.Day, Item: "web search tool calls", Tokens: 25, Cost: big.NewRat(1, 4)})
+		{want: invoice.Rounding, line: func(_ *lastMonth, l *fakeprovider.InvoiceLine) { l.Digits = 3 }},
+		{want: invoice.Duplicate, line: func(m *lastMonth, l *fakeprovider.InvoiceLine) { m.lines = append(m.lines, *l) }},
+		{want: invoice.OnlyInCost, line: func(m *lastMonth, l *fakeprovider.InvoiceLine) {
+			m.lines = append(m.lines, fakeprovider.InvoiceLine{Day: l.Day, Item: "web search tool calls", Tokens: 25, Cost: big.NewRat(1, 4)})
 		}},
 		{want: invoice.MissingOurs, plant: func(m *lastMonth, i int) { m.receipts = slices.Delete(m.receipts, i, i+1) }},
 		{want: invoice.MissingTheirs, plant: func(m *lastMonth, i int) { m.charges = slices.Delete(m.charges, i, i+1) }},
 		{want: invoice.CachedSplit, plant: func(m *lastMonth, i int) {
 			c := &m.charges[i].Tokens
-			c[fakeprovider.Fresh], c[fakeprovider.Cached] = c[fakeprovider.Cached], c[fakeprovider.Fresh]
+			c[fakeprovider.UncachedInput], c[fakeprovider.CacheRead] = c[fakeprovider.CacheRead], c[fakeprovider.UncachedInput]
 		}},
 		{want: invoice.Clock, plant: func(m *lastMonth, i int) { m.charges[i].At = m.charges[i].At.AddDate(0, 0, 1) }},
 		{want: invoice.Unknown, plant: func(m *lastMonth, i int) {
@@ -127,7 +130,7 @@ func TestBillerPlantsDifferences(t *testing.T) {
 			r.Unknown, r.UpperBound, r.Cost, r.Usage = true, 2*r.Cost, 0, bulkhead.Usage{}
 		}},
 		{want: invoice.Bounded, plant: func(m *lastMonth, i int) {
-			m.charges[i].Tokens[fakeprovider.Visible] += 5_000_000
+			m.charges[i].Tokens[fakeprovider.Output] += 5_000_000
 			m.receipts[i].Suspect = true
 		}},
 		{want: invoice.Estimated, plant: func(m *lastMonth, i int) {
@@ -145,16 +148,16 @@ func TestBillerPlantsDifferences(t *testing.T) {
 				if tt.plant != nil {
 					tt.plant(m, i)
 				}
-				m.lines = fakeprovider.Lines(m.charges)
+				m.lines = fakeprovider.InvoiceLines(m.charges)
 				if tt.line != nil {
-					at := slices.IndexFunc(m.lines, func(l fakeprovider.Line) bool {
-						return l.Day == day && l.Model == model && l.Meter == fakeprovider.Visible
+					at := slices.IndexFunc(m.lines, func(l fakeprovider.InvoiceLine) bool {
+						return l.Day == day && l.Model == model && l.Meter == fakeprovider.Output
 					})
 					tt.line(m, &m.lines[at])
 				}
-				files := []string{fakeprovider.Costs(m.lines)}
+				files := []string{fakeprovider.CostsCSV(m.lines)}
 				if tt.want == invoice.Tier { // which the file of costs does not have
-					files = append(files, fakeprovider.Usage(m.lines))
+					files = append(files, fakeprovider.UsageCSV(m.lines))
 				}
 				if tt.want == invoice.OnlyInCost {
 					model = "web search tool calls"
