@@ -15,71 +15,75 @@ import (
 )
 
 const (
-	digestHour = 7       // of the tenant's day
-	mostLines  = 5       // of a part of the digest
-	mostText   = 3 << 10 // bytes of a digest that is sent: a worker can invent long names
+	digestHour     = 7       // the hour, in the tenant's time zone, at which the digest is due
+	maxDigestLines = 5       // lines per section of the digest
+	maxDigestBytes = 3 << 10 // size limit of a sent digest, because a compromised worker can report long names
 )
 
-// digest returns the digest of yesterday as an alert, once it is time for it, if there was any usage
-// and a Watch wants it.
-func (w *Monitor) digest(ctx context.Context, view *state.View, t *state.Tenant, last *look, now time.Time) ([]command.Alert, error) {
-	if last.digest || now.Hour() < digestHour {
+// dueDigest returns yesterday's digest as an alert if it is due, the tenant had usage, and an alert
+// rule subscribes to it. It marks the digest as done in last.
+func (m *Monitor) dueDigest(
+	ctx context.Context, view *state.View, t *state.Tenant, last *tenantProgress, now time.Time,
+) ([]command.Alert, error) {
+	if last.digestDone || now.Hour() < digestHour {
 		return nil, nil
 	}
-	a := newAlert(&Facts{Tenant: t.ID, Now: now}, command.DigestRule, Finding{Subject: Subject{tenant, string(t.ID)}})
-	for _, s := range sinksOf(view, t.ID) {
-		if s.Format != "" && s.wants(command.DigestRule) {
+	a := newAlert(&Facts{Tenant: t.ID, Now: now}, command.DigestRule, Finding{Subject: Subject{levelTenant, string(t.ID)}})
+	for _, s := range sinksFor(view, t.ID) {
+		if s.Format != "" && s.subscribesTo(command.DigestRule) {
 			a.Sinks = append(a.Sinks, s.id)
 		}
 	}
-	_, made := view.Alert(t.ID, a.ID)
-	if made || a.Sinks == nil {
-		last.digest = true
+	_, exists := view.Alert(t.ID, a.ID)
+	if exists || a.Sinks == nil {
+		last.digestDone = true
 		return nil, nil
 	}
-	f, err := w.facts(t.ID, now.AddDate(0, 0, -1), nil)
+	f, err := m.collectFacts(t.ID, now.AddDate(0, 0, -1), nil)
 	if err != nil {
 		return nil, err
 	}
-	last.digest = true
+	last.digestDone = true
 	if len(f.Today) == 0 {
 		return nil, nil
 	}
-	text := w.report(ctx, view, f)
-	a.Text = strings.ToValidUTF8(text[:min(len(text), mostText)], "")
+	text := m.formatDigest(ctx, view, f)
+	a.Text = strings.ToValidUTF8(text[:min(len(text), maxDigestBytes)], "")
 	return []command.Alert{a}, nil
 }
 
-// Digest returns what the tenant's owner should know of yesterday: the cost against the usual, what
-// failed, the dearest services, the nearest limits and the alerts.
-func (w *Monitor) Digest(ctx context.Context, id bulkhead.TenantID, now time.Time) (string, error) {
-	view := w.cfg.Cluster.State().View()
-	f, err := w.facts(id, now.In(ledger.TimeZone(view, id)).AddDate(0, 0, -1), nil)
+// Digest returns a summary of yesterday for the tenant's owner: the cost compared with the baseline,
+// failures, the most expensive services, the most heavily used monthly limits, and the alerts.
+func (m *Monitor) Digest(ctx context.Context, id bulkhead.TenantID, now time.Time) (string, error) {
+	view := m.cfg.Cluster.State().View()
+	f, err := m.collectFacts(id, now.In(ledger.TimeZone(view, id)).AddDate(0, 0, -1), nil)
 	if err != nil {
 		return "", err
 	}
-	return w.report(ctx, view, f), nil
+	return m.formatDigest(ctx, view, f), nil
 }
 
-// report is the digest of the day of f.
-func (w *Monitor) report(ctx context.Context, view *state.View, f *Facts) string {
-	whole := Subject{tenant, string(f.Tenant)}
-	all, usual, day := f.Today[whole], f.Baselines[whole], f.Now.Format(time.DateOnly)
+// formatDigest returns the digest text for the day that f describes.
+func (m *Monitor) formatDigest(ctx context.Context, view *state.View, f *Facts) string {
+	tenantSubject := Subject{levelTenant, string(f.Tenant)}
+	total, baseline := f.Today[tenantSubject], f.Baselines[tenantSubject]
+	day := f.Now.Format(time.DateOnly)
 	var b strings.Builder
-	fmt.Fprintf(&b, "%s, %s: %s for %d requests", f.Tenant, day, f.money(all.Cost), all.Requests)
-	if usual.Days >= firstWeek {
-		fmt.Fprintf(&b, "; a %s usually costs %s", f.Now.Weekday(), f.money(usual.WeekdayMedian))
+	fmt.Fprintf(&b, "%s, %s: %s for %d requests", f.Tenant, day, f.formatMoney(total.Cost), total.Requests)
+	if baseline.Days >= minHistoryDays {
+		fmt.Fprintf(&b, "; a %s usually costs %s", f.Now.Weekday(), f.formatMoney(baseline.WeekdayMedian))
 	}
-	fmt.Fprintf(&b, "\nFailed: %d. Refused by limits: %d. More attempts: %d.\n", all.Failed, all.Refused, all.Retried)
-	part := func(title string, lines []string) {
+	fmt.Fprintf(&b, "\nFailed: %d. Rejected by limits: %d. Retries: %d.\n", total.Failed, total.Refused, total.Retried)
+
+	writeSection := func(title string, lines []string) {
 		if len(lines) > 0 {
-			fmt.Fprintf(&b, "\n%s\n  %s\n", title, strings.Join(lines[:min(len(lines), mostLines)], "\n  "))
+			fmt.Fprintf(&b, "\n%s\n  %s\n", title, strings.Join(lines[:min(len(lines), maxDigestLines)], "\n  "))
 		}
 	}
 	var services []Subject
-	var lines, near, told []string
+	var lines, limitLines, alertLines []string
 	for s := range f.Today {
-		if s.Level == account {
+		if s.Level == levelAccount {
 			services = append(services, s)
 		}
 	}
@@ -87,20 +91,22 @@ func (w *Monitor) report(ctx context.Context, view *state.View, f *Facts) string
 		return cmp.Or(cmp.Compare(f.Today[y].Cost, f.Today[x].Cost), cmp.Compare(x.Name, y.Name))
 	})
 	for _, s := range services {
-		lines = append(lines, fmt.Sprintf("%s: %s for %d requests", s.Name, f.money(f.Today[s].Cost), f.Today[s].Requests))
+		lines = append(lines, fmt.Sprintf("%s: %s for %d requests", s.Name, f.formatMoney(f.Today[s].Cost), f.Today[s].Requests))
 	}
-	part("Dearest services", lines)
-	for _, c := range w.limits(ctx, f.Tenant) {
+	writeSection("Most expensive services", lines)
+
+	for _, c := range m.queryLimits(ctx, f.Tenant) {
 		if strings.HasSuffix(c.Limit, perMonth) {
-			near = append(near, fmt.Sprintf("%.0f %% of the %s of %s %s: %s of %s", 100*c.Utilization, c.Limit, c.Level, c.Name, c.Used, c.Max))
+			limitLines = append(limitLines, fmt.Sprintf("%.0f %% of the %s of %s %s: %s of %s", 100*c.Utilization, c.Limit, c.Level, c.Name, c.Used, c.Max))
 		}
 	}
-	part("Nearest limits of the month", near)
+	writeSection("Monthly limits", limitLines)
+
 	for _, a := range view.Alerts(f.Tenant) {
 		if a.Rule != command.DigestRule && time.UnixMilli(a.At).In(f.Now.Location()).Format(time.DateOnly) == day {
-			told = append(told, a.Text)
+			alertLines = append(alertLines, a.Text)
 		}
 	}
-	part("Alerts", told)
+	writeSection("Alerts", alertLines)
 	return b.String()
 }

@@ -1,11 +1,14 @@
-// Package alerting tells people of near limits and unusual usage before it hurts, and sends each owner
-// a daily digest.
+// Package alerting notifies users about nearly exhausted budgets and unusual usage, and sends each
+// tenant's owner a daily digest.
 //
-// The leader looks at the tenants whose usage has changed, once a minute. Each alert is stored in the
-// replicated state before anything is sent, under an id that is a hash of what it is about: so a rule
-// tells of a subject once a day, and of a monthly budget once a month, whoever leads. What a sink has
-// not accepted stays there and is sent again with the same id.
+// Once a minute, the Raft leader evaluates the built-in rules for every tenant whose usage has changed.
+// AlertRule objects choose which of the resulting alerts are sent where, and whether they throttle or
+// suspend the tenant.
 //
-// Not guaranteed: that a sink gets an alert only once. Statistics are made with floating-point
-// numbers; nobody is charged by them.
+// An alert is stored in the replicated state before it is sent. Its ID is a hash of the tenant, rule,
+// subject and period, so a rule fires once a day per subject (once a month for a monthly budget), even
+// if the leader changes. Delivery is at least once: an alert is resent with the same ID until its
+// destination accepts it.
+//
+// The statistics use floating-point numbers. They are never used for billing.
 package alerting

@@ -10,55 +10,55 @@ import (
 	"github.com/bulkhead-ai/bulkhead/worker/control"
 )
 
-// Facts are what the rules know of a tenant.
+// Facts holds the data about one tenant that the rules evaluate.
 type Facts struct {
 	Tenant      bulkhead.TenantID
 	Now         time.Time // in the tenant's time zone
 	Currency    string
 	Today       map[Subject]DailyUsage
 	Baselines   map[Subject]Baseline
-	Limits      []control.LimitStatus  // of days and months; nil = not known
-	KeyNetworks map[bulkhead.KeyID]int // networks that a key was used from today, if several
+	Limits      []control.LimitStatus  // daily and monthly limits; nil if the worker was not queried
+	KeyNetworks map[bulkhead.KeyID]int // number of client networks per key today, for keys with more than one
 }
 
-// Subject is whose usage is looked at: a holder of limits, as control.LimitStatus names it, or a
-// provider's model.
+// Subject identifies the entity that an alert is about: a scope with limits (tenant, project, key and
+// so on, named as in control.LimitStatus) or an upstream model.
 type Subject struct{ Level, Name string }
 
 func (s Subject) String() string { return s.Level + " " + s.Name }
 
-// Levels of subjects.
+// Values of Subject.Level.
 const (
-	tenant  = "tenant"
-	account = "service account"
-	model   = "model"
+	levelTenant  = "tenant"
+	levelAccount = "service account"
+	levelModel   = "model"
 )
 
-// mostModels is how many models are looked at, of today and of the past, because a worker can invent any
-// number. Others of the past look new.
-const mostModels = 10_000
+// maxModels limits the number of models that are evaluated, because a compromised worker can report
+// any number of them. Models beyond the limit have no history and therefore appear to be new.
+const maxModels = 10_000
 
-// facts reads today's usage and, unless usual is given, that of the days before. If there is none
-// today, it leaves out the rest.
-func (w *Monitor) facts(id bulkhead.TenantID, now time.Time, usual map[Subject]Baseline) (*Facts, error) {
-	f := &Facts{Tenant: id, Now: now, Today: map[Subject]DailyUsage{}, Baselines: usual}
-	err := w.each(id, now, 0, 0, func(s Subject, _ int, r *ledger.Row, hour int) {
+// collectFacts reads the tenant's usage of the day of now. If baselines is nil and there is any usage
+// on that day, it also computes the baselines from the preceding days.
+func (m *Monitor) collectFacts(id bulkhead.TenantID, now time.Time, baselines map[Subject]Baseline) (*Facts, error) {
+	f := &Facts{Tenant: id, Now: now, Today: map[Subject]DailyUsage{}, Baselines: baselines}
+	err := m.forEachUsage(id, now, 0, 0, func(s Subject, _ int, r *ledger.Row, hour int) {
 		u := f.Today[s]
 		u.add(r, hour)
 		f.Today[s], f.Currency = u, max(f.Currency, r.Currency)
 	})
-	if err != nil || usual != nil || len(f.Today) == 0 {
+	if err != nil || baselines != nil || len(f.Today) == 0 {
 		return f, err
 	}
 	f.Baselines = map[Subject]Baseline{}
-	past := map[Subject]*[window]DailyUsage{}
-	err = w.each(id, now, window, 1, func(s Subject, ago int, r *ledger.Row, hour int) {
-		if s.Level == model { // rules ask only whether it is new
-			f.Baselines[s] = Baseline{Days: ago}
+	past := map[Subject]*[historyDays]DailyUsage{}
+	err = m.forEachUsage(id, now, historyDays, 1, func(s Subject, ago int, r *ledger.Row, hour int) {
+		if s.Level == levelModel {
+			f.Baselines[s] = Baseline{Days: ago} // The rules only check whether a model is new.
 			return
 		}
 		if past[s] == nil {
-			past[s] = new([window]DailyUsage)
+			past[s] = new([historyDays]DailyUsage)
 		}
 		past[s][ago-1].add(r, hour)
 	})
@@ -68,16 +68,21 @@ func (w *Monitor) facts(id bulkhead.TenantID, now time.Time, usual map[Subject]B
 	return f, err
 }
 
-// each calls fn for the subjects of the tenant's usage, from first to last days ago. hour is -1 where
-// it is not known. Of a model all is one row, as if it were of the last day.
-func (w *Monitor) each(id bulkhead.TenantID, now time.Time, first, last int, fn func(s Subject, ago int, r *ledger.Row, hour int)) error {
-	y, m, d := now.Date()
-	today := time.Date(y, m, d, 0, 0, 0, 0, time.UTC)
+// usageFunc receives one report row for a subject. hour is -1 if it is unknown.
+type usageFunc func(s Subject, daysAgo int, r *ledger.Row, hour int)
+
+// forEachUsage calls fn for each subject of the tenant's usage between first and last days ago. Each
+// model gets a single row for the whole range, attributed to the last day.
+func (m *Monitor) forEachUsage(id bulkhead.TenantID, now time.Time, first, last int, fn usageFunc) error {
+	today := time.Date(now.Year(), now.Month(), now.Day(), 0, 0, 0, 0, time.UTC)
 	q := ledger.Query{
-		By:   []string{"hour", "tenant", "project", "env", "service_account", "key", "profile"},
-		From: today.AddDate(0, 0, -first).Format(time.DateOnly), To: today.AddDate(0, 0, -last).Format(time.DateOnly), Now: now, Tenant: id,
+		By:     []string{"hour", "tenant", "project", "env", "service_account", "key", "profile"},
+		From:   today.AddDate(0, 0, -first).Format(time.DateOnly),
+		To:     today.AddDate(0, 0, -last).Format(time.DateOnly),
+		Now:    now,
+		Tenant: id,
 	}
-	rows, err := w.cfg.Usage.Report(q)
+	rows, err := m.cfg.Usage.Report(q)
 	if err != nil {
 		return err
 	}
@@ -86,37 +91,42 @@ func (w *Monitor) each(id bulkhead.TenantID, now time.Time, first, last int, fn 
 		date, clock, _ := strings.Cut(v[0], "T")
 		day, err := time.Parse(time.DateOnly, date)
 		if err != nil || v[6] != "" {
-			continue // a slice's time, not a request
+			continue // A row with a profile is GPU time, not requests.
 		}
 		hour, err := strconv.Atoi(clock)
 		if err != nil {
 			hour = -1
 		}
-		subjects := []Subject{{tenant, v[1]}}
-		if v[2] != "" { // else the key is of no project that the state knows
-			subjects = append(subjects, Subject{"project", v[2]}, Subject{"environment", v[2] + "/" + v[3]}, Subject{account, v[2] + "/" + v[4]}, Subject{"key", v[5]})
+		subjects := []Subject{{levelTenant, v[1]}}
+		if project := v[2]; project != "" { // It is empty if the state does not know the key's project.
+			subjects = append(subjects,
+				Subject{"project", project},
+				Subject{"environment", project + "/" + v[3]},
+				Subject{levelAccount, project + "/" + v[4]},
+				Subject{"key", v[5]},
+			)
 		}
 		for _, s := range subjects {
 			fn(s, int(today.Sub(day).Hours()/24), &rows[i], hour)
 		}
 	}
-	q.By, q.MaxGroups = []string{"provider", "upstream_model", "profile"}, mostModels
-	rows, err = w.cfg.Usage.Report(q)
+	q.By, q.MaxGroups = []string{"provider", "upstream_model", "profile"}, maxModels
+	rows, err = m.cfg.Usage.Report(q)
 	for i := range rows {
-		if v := rows[i].Values; v[0] != "" && v[2] == "" { // else no provider was asked
-			fn(Subject{model, v[0] + "/" + v[1]}, last, &rows[i], -1)
+		if v := rows[i].Values; v[0] != "" && v[2] == "" { // Skip rejected requests and GPU time.
+			fn(Subject{levelModel, v[0] + "/" + v[1]}, last, &rows[i], -1)
 		}
 	}
 	return err
 }
 
-// number reads a decimal; 0 if a worker has sent something else.
-func number(s string) float64 {
+// parseDecimal parses s, and returns 0 if a worker has reported an invalid number.
+func parseDecimal(s string) float64 {
 	n, _ := strconv.ParseFloat(s, 64)
 	return n
 }
 
-// money prints an amount to the cent.
-func (f *Facts) money(v float64) string {
+// formatMoney formats an amount with two decimals and the tenant's currency.
+func (f *Facts) formatMoney(v float64) string {
 	return strings.TrimSpace(strconv.FormatFloat(v, 'f', 2, 64) + " " + f.Currency)
 }

@@ -18,28 +18,32 @@ import (
 )
 
 const (
-	sendFor = 50 * time.Second // what is left then is sent after the next look
-	longest = time.Hour        // pause after failures
+	sendTimeout = 50 * time.Second // for one round; the remaining alerts are sent in the next round
+	maxBackoff  = time.Hour        // after repeated delivery failures
 )
 
-// mostSinks is how many Watches count for a tenant; an alert has room for no more.
-const mostSinks = 64
+// maxSinks is the number of alert rules that can apply to one tenant. An alert cannot list more.
+const maxSinks = 64
 
-// sinksOf returns the Watches of the platform and then those of a tenant, mostSinks in all.
-func sinksOf(view *state.View, id bulkhead.TenantID) (out []sink) {
+// sinksFor returns the platform's alert rules followed by the tenant's, at most maxSinks in total.
+func sinksFor(view *state.View, id bulkhead.TenantID) (out []sink) {
 	for _, o := range append(view.ObjectsOf(manifest.KindAlertRule, ""), view.ObjectsOf(manifest.KindAlertRule, id)...) {
 		out = append(out, newSink(view, o))
 	}
-	return out[:min(len(out), mostSinks)]
+	return out[:min(len(out), maxSinks)]
 }
 
-// wants reports whether the Watch is about alerts of a rule.
-func (s *sink) wants(rule string) bool { return len(s.Rules) == 0 || slices.Contains(s.Rules, rule) }
+// subscribesTo reports whether the sink handles the alerts of the named built-in rule.
+func (s *sink) subscribesTo(rule string) bool {
+	return len(s.Rules) == 0 || slices.Contains(s.Rules, rule)
+}
 
-// address has the Watch send a new alert and put its limits on the tenant, if it is about such. Of
-// several with limits the first counts, but one that suspends comes before all.
-func (s *sink) address(a *command.Alert, percent int) {
-	if !s.wants(a.Rule) || percent > 0 && percent < s.Percent {
+// subscribe adds the sink as a recipient of a new alert and attaches the limits of its action, if the
+// sink handles the alert. percent is the finding's budget percentage, or 0. Among several sinks, the
+// first throttle wins, and a suspension overrides any throttle.
+func (s *sink) subscribe(a *command.Alert, percent int) {
+	isBelowThreshold := percent > 0 && percent < s.Percent
+	if !s.subscribesTo(a.Rule) || isBelowThreshold {
 		return
 	}
 	if s.Format != "" {
@@ -53,8 +57,8 @@ func (s *sink) address(a *command.Alert, percent int) {
 	}
 }
 
-// quiet reports whether the Watch sends nothing at this time of the tenant's day.
-func (s *sink) quiet(now time.Time) bool {
+// isQuiet reports whether now, in the tenant's time zone, is within the sink's quiet hours.
+func (s *sink) isQuiet(now time.Time) bool {
 	from, to, _ := s.QuietHours()
 	at := time.Duration(now.Hour())*time.Hour + time.Duration(now.Minute())*time.Minute
 	if from <= to {
@@ -63,92 +67,98 @@ func (s *sink) quiet(now time.Time) bool {
 	return from <= at || at < to
 }
 
-// rest is the pause of a sink that fails. Each is twice as long as the one before it.
-type rest struct {
-	since, until time.Time
-	pause        time.Duration
+// backoff is the retry state of a failing sink. The delay doubles after each failure.
+type backoff struct {
+	since, until time.Time // the first failure and the next attempt
+	delay        time.Duration
 }
 
-// SendPending sends what waits, and returns why some of it could not be sent.
-func (w *Monitor) SendPending(ctx context.Context, now time.Time) error {
-	ctx, cancel := context.WithTimeout(ctx, sendFor)
+// SendPending delivers the alerts that have not been sent yet, and returns the delivery errors.
+func (m *Monitor) SendPending(ctx context.Context, now time.Time) error {
+	ctx, cancel := context.WithTimeout(ctx, sendTimeout)
 	defer cancel()
-	view := w.cfg.Cluster.State().View()
+	view := m.cfg.Cluster.State().View()
 	var wg sync.WaitGroup
 	var mu sync.Mutex
-	var all []error
+	var errs []error
 	for _, o := range view.Objects(manifest.KindAlertRule) {
 		s := newSink(view, o)
-		s.out = w.cfg.Egress
+		s.egress = m.cfg.Egress
 		mu.Lock()
-		last := w.rests[s.id]
+		last := m.backoffs[s.id]
 		mu.Unlock()
 		if now.Before(last.until) {
 			continue
 		}
 		wg.Go(func() {
-			err := w.sendAll(ctx, &s, now)
+			err := m.flushSink(ctx, &s, now)
 			mu.Lock()
 			defer mu.Unlock()
 			if err == nil {
-				delete(w.rests, s.id)
-				w.FailingSeconds.DeleteLabelValues(s.id)
+				delete(m.backoffs, s.id)
+				m.FailingSeconds.DeleteLabelValues(s.id)
 				return
 			}
 			if last.since.IsZero() {
 				last.since = now
 			}
-			last.pause = min(max(lookEvery, 2*last.pause), longest)
-			last.until = now.Add(last.pause)
-			w.rests[s.id] = last
-			w.FailingSeconds.WithLabelValues(s.id).Set(now.Sub(last.since).Seconds())
-			all = append(all, fmt.Errorf("watch %s: %w", s.id, err))
+			last.delay = min(max(evaluationInterval, 2*last.delay), maxBackoff)
+			last.until = now.Add(last.delay)
+			m.backoffs[s.id] = last
+			m.FailingSeconds.WithLabelValues(s.id).Set(now.Sub(last.since).Seconds())
+			errs = append(errs, fmt.Errorf("alert rule %s: %w", s.id, err))
 		})
 	}
 	wg.Wait()
-	return errors.Join(all...)
+	return errors.Join(errs...)
 }
 
-// SendTest sends a message by a Watch at once, whatever it is about and at whatever time. Its error says why
-// the message was not accepted; it is a *bulkhead.Error if there is no such Watch or it sends nothing.
-func (w *Monitor) SendTest(ctx context.Context, watch manifest.Ref) error {
-	view, now := w.cfg.Cluster.State().View(), time.Now()
-	o, _, ok := view.Object(watch)
+// SendTest sends a test message to the destination of an AlertRule, ignoring its filters and quiet
+// hours. It returns the delivery error, or a *bulkhead.Error if the AlertRule does not exist or has no
+// destination.
+func (m *Monitor) SendTest(ctx context.Context, ref manifest.Ref) error {
+	view, now := m.cfg.Cluster.State().View(), time.Now()
+	o, _, ok := view.Object(ref)
 	if !ok {
-		return bulkhead.NewError(bulkhead.CodeObjectNotFound, "There is no "+watch.String()+".")
+		return bulkhead.NewError(bulkhead.CodeObjectNotFound, "There is no "+ref.String()+".")
 	}
 	s := newSink(view, o)
 	if s.Format == "" {
-		return bulkhead.NewError(bulkhead.CodeInvalidQuery, "The Watch has no format, so it sends nothing.")
+		return bulkhead.NewError(bulkhead.CodeInvalidQuery, "The AlertRule has no format, so it sends nothing.")
 	}
-	s.out = w.cfg.Egress
-	if copied := *s.AlertRule; len(s.To) == 0 && watch.Tenant == "" { // its mails go to each tenant's owner
+	s.egress = m.cfg.Egress
+	if len(s.To) == 0 && ref.Tenant == "" {
+		// Real alerts go to each tenant's owner. A test has no tenant, so it goes to the sender.
+		copied := *s.AlertRule
 		copied.To = []string{s.From}
 		s.AlertRule = &copied
 	}
-	if err := s.open(w.cfg.OpenCredential); err != nil {
+	if err := s.loadSecret(m.cfg.OpenCredential); err != nil {
 		return err
 	}
 	return s.send(ctx, []command.Alert{{
-		Tenant: cmp.Or(watch.Tenant, "platform"), ID: strconv.FormatInt(now.UnixMilli(), 16), Rule: "test", Subject: "watch " + s.id,
-		Text: "This is a test of the Watch " + s.id + ". Nothing is wrong.", At: now.UnixMilli(), ExpiresAt: now.Add(lookEvery).UnixMilli(),
+		Tenant: cmp.Or(ref.Tenant, "platform"), ID: strconv.FormatInt(now.UnixMilli(), 16), Rule: "test", Subject: "alert rule " + s.id,
+		Text: "This is a test of the alert rule " + s.id + ". No action is needed.",
+		At:   now.UnixMilli(), ExpiresAt: now.Add(evaluationInterval).UnixMilli(),
 	}})
 }
 
-// sendAll sends what waits for one sink, the oldest first, and stores which it has accepted.
-func (w *Monitor) sendAll(ctx context.Context, s *sink, now time.Time) error {
+// flushSink sends the pending alerts of one sink, oldest first, and records the accepted alerts.
+func (m *Monitor) flushSink(ctx context.Context, s *sink, now time.Time) error {
 	var due, sent []command.Alert
 	for _, a := range s.view.Alerts(s.ref.Tenant) {
-		again := s.Format == manifest.FormatAlertmanager && a.ExpiresAt > now.UnixMilli() // it wants to hear of them until they end
-		if slices.Contains(a.Sinks, s.id) && (again || !slices.Contains(a.Sent, s.id)) && !s.quiet(now.In(ledger.TimeZone(s.view, a.Tenant))) {
+		// Alertmanager expects an active alert to be repeated until it ends.
+		mustRepeat := s.Format == manifest.FormatAlertmanager && a.ExpiresAt > now.UnixMilli()
+		isPending := slices.Contains(a.Sinks, s.id) && (mustRepeat || !slices.Contains(a.Sent, s.id))
+		if isPending && !s.isQuiet(now.In(ledger.TimeZone(s.view, a.Tenant))) {
 			due = append(due, a)
 		}
 	}
 	n := 1
 	if s.Format == manifest.FormatAlertmanager {
-		n = max(1, len(due)) // it takes them all in one
+		n = max(1, len(due)) // Alertmanager accepts all alerts in one request.
 	}
-	err := s.open(w.cfg.OpenCredential)
+	err := s.loadSecret(m.cfg.OpenCredential)
 	for part := range slices.Chunk(due, n) {
 		if err == nil {
 			err = s.send(ctx, part)
@@ -159,5 +169,5 @@ func (w *Monitor) sendAll(ctx context.Context, s *sink, now time.Time) error {
 			}
 		}
 	}
-	return errors.Join(err, w.store(context.WithoutCancel(ctx), sent))
+	return errors.Join(err, m.store(context.WithoutCancel(ctx), sent))
 }

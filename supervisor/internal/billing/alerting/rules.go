@@ -11,115 +11,168 @@ import (
 	"github.com/bulkhead-ai/bulkhead/configs/manifest"
 )
 
-// Finding is what a rule has seen.
+// Finding is a condition that a rule has detected.
 type Finding struct {
 	Subject
-	Text    string // goes on after the subject's name
-	Percent int    // used part of a budget; 0 = it is about no budget
-	Monthly bool   // it is told once a month, not once a day
+	Text    string // the rest of a sentence that starts with the subject
+	Percent int    // the percentage of a budget that is used; 0 if the finding is not about a budget
+	Monthly bool   // the alert is raised once a month instead of once a day
 }
 
+// rule is a built-in alert condition.
 type rule struct {
 	name, doc string
 	find      func(*Facts) []Finding
 }
 
-// The least that a rule needs to speak up.
+// Thresholds below which the rules do not fire.
 const (
-	leastCost     = 5  // of a spike, in the currency
-	leastRequests = 20 // of what is a share of requests
-	leastDays     = 14 // in use, of the last 4 weeks
-	firstWeek     = 7  // days since the first use, before which nothing is usual
+	minSpikeCost   = 5  // for a cost spike, in units of the currency
+	minRequests    = 20 // for rules that count requests
+	minActiveDays  = 14 // days with usage in the last 4 weeks, for rules that compare with a baseline
+	minHistoryDays = 7  // days since the first use, before which there is no baseline
 )
 
-// rules are all that is looked for. A row is all that a rule needs.
+// rules lists the built-in alert conditions. A new rule needs only a row and its function.
 var rules = [...]rule{
-	{"budget", "50, 80, 95 or 100 % of a limit of a day or month are used", budgets},
-	{"projection", "the month's cost will be above its limit if every day costs what its weekday usually does", projections},
-	{"spike", "a day costs more than 3 times the third dearest of 4 weeks", each(func(f *Facts, now *DailyUsage, usual *Baseline) string {
-		least := float64(leastCost)
-		if usual.DaysWithCost < leastDays {
-			least *= 10 // there is little to compare it with
-		}
-		return when(now.Cost > least && now.Cost > 3*usual.ThirdHighestCost, "has cost %s today; the third dearest day of the last 4 weeks was %s", f.money(now.Cost), f.money(usual.ThirdHighestCost))
-	}, tenant, account)},
-	{"unusual", "a day costs far more than its weekday does, of somebody with even costs", each(func(f *Facts, now *DailyUsage, usual *Baseline) string {
-		even := usual.DaysWithCost >= leastDays && usual.LogDeviation <= calm && usual.WeekdayMedian > 0 && now.Cost <= 3*usual.ThirdHighestCost // else it is a spike
-		return when(even && now.Cost > leastCost && now.Cost > usual.WeekdayMedian*usual.SpikeFactor(),
-			"has cost %s today; a %s usually costs %s", f.money(now.Cost), f.Now.Weekday(), f.money(usual.WeekdayMedian))
-	}, tenant, account)},
-	{"prompts", "requests are more than 3 times as long as on any day of 4 weeks", each(func(_ *Facts, now *DailyUsage, usual *Baseline) string {
-		return when(now.Served >= leastRequests && usual.MaxMeanPrompt > 0 && now.prompt() > 3*usual.MaxMeanPrompt,
-			"sends %.0f tokens a request today; on no day of the last 4 weeks it was more than %.0f", now.prompt(), usual.MaxMeanPrompt)
-	}, account)},
-	{"off_hours", "requests at a time of the day, or on a weekend, that usually has none", each(func(_ *Facts, now *DailyUsage, usual *Baseline) string {
-		n, at := now.outside(usual.ActiveHours)
-		return when(n >= leastRequests && usual.ActiveDays >= leastDays, "has had %d requests from %02d:00 on, when there usually are none", n, at)
-	}, account)},
-	{"new_model", "the first use of a provider's model in 8 weeks", each(func(f *Facts, now *DailyUsage, usual *Baseline) string {
-		old := f.Baselines[Subject{tenant, string(f.Tenant)}].Days >= firstWeek
-		return when(old && now.Served > 0 && usual.Days == 0, "is used for the first time in 8 weeks: %d requests today", now.Requests)
-	}, model)},
-	{"places", "a key is used from several networks: programs share it, or somebody else has it; told once a month", func(f *Facts) (out []Finding) {
-		for key, networks := range f.KeyNetworks {
-			if s := (Subject{"key", string(key)}); f.Today[s].Requests >= leastRequests {
-				out = append(out, Finding{Subject: s, Text: fmt.Sprintf("is used from %d networks; see bulkhead logs --by key_id,client", networks), Monthly: true})
-			}
-		}
-		return out
-	}},
-	{"errors", "a quarter of the requests fail, and usually far fewer do", each(func(_ *Facts, now *DailyUsage, usual *Baseline) string {
-		return when(now.many(now.Failed, 4) && float64(now.Failed) > 2*usual.FailureRate*float64(now.Requests), "has seen %d of %d requests fail today", now.Failed, now.Requests)
-	}, account)},
-	{"retries", "a quarter of the requests need another attempt", each(func(_ *Facts, now *DailyUsage, _ *Baseline) string {
-		return when(now.many(now.Retried, 4), "has needed %d more attempts for %d requests today", now.Retried, now.Requests)
-	}, account)},
-	{"refusals", "half of the requests do not fit into a limit: it is too small, or a program repeats them", each(func(_ *Facts, now *DailyUsage, _ *Baseline) string {
-		return when(now.many(now.Refused, 2), "has had %d of %d requests today that did not fit into a limit", now.Refused, now.Requests)
-	}, account)},
-	{"unpriced", "charges without a price, which are on no bill", each(func(_ *Facts, now *DailyUsage, _ *Baseline) string {
-		return when(now.Unpriced > 0, "has had %d charges today for which there is no price", now.Unpriced)
-	}, tenant)},
-	{"unknown", "it is open whether the provider charges for more than 1 % of the requests", each(func(_ *Facts, now *DailyUsage, _ *Baseline) string {
-		return when(now.Unknown > 2 && now.Unknown*100 > now.Requests, "has had %d requests today of which nobody knows yet whether they are charged", now.Unknown)
-	}, tenant)},
+	{"budget", "50, 80, 95 or 100 % of a daily or monthly limit is used", findUsedBudgets},
+	{"projection", "the monthly cost will exceed its limit if spending continues as usual", findProjectedOverruns},
+	{"spike", "the day's cost is more than 3 times the third highest of the last 4 weeks", perSubject(checkSpike, levelTenant, levelAccount)},
+	{"unusual", "the day's cost is far above the usual cost for its weekday, after steady spending", perSubject(checkUnusual, levelTenant, levelAccount)},
+	{"prompts", "prompts are more than 3 times as long as on any day of the last 4 weeks", perSubject(checkPromptSize, levelAccount)},
+	{"off_hours", "requests arrive at an hour, or on a weekend, that usually has none", perSubject(checkOffHours, levelAccount)},
+	{"new_model", "an upstream model is used for the first time in 8 weeks", perSubject(checkNewModel, levelModel)},
+	{"key_networks", "a key is used from several networks, so it may be shared or leaked (once a month)", findSharedKeys},
+	{"errors", "a quarter of the requests fail, far more than usual", perSubject(checkErrors, levelAccount)},
+	{"retries", "a quarter of the requests need a retry", perSubject(checkRetries, levelAccount)},
+	{"refusals", "half of the requests exceed a limit, which is too low or hit by a retry loop", perSubject(checkRejections, levelAccount)},
+	{"unpriced", "some usage has no price and is therefore not billed", perSubject(checkUnpriced, levelTenant)},
+	{"unknown", "the provider's charge is unknown for more than 1 % of the requests", perSubject(checkUnknownCharges, levelTenant)},
 }
 
-// each returns a rule that looks at every subject of some levels by itself. say returns the finding's
-// text, or "".
-func each(say func(f *Facts, now *DailyUsage, usual *Baseline) string, levels ...string) func(*Facts) []Finding {
+// subjectCheck evaluates one subject. It returns the text of a finding, or "" if there is none.
+type subjectCheck func(f *Facts, today *DailyUsage, baseline *Baseline) string
+
+// perSubject returns a rule function that applies check to every subject at the given levels.
+func perSubject(check subjectCheck, levels ...string) func(*Facts) []Finding {
 	return func(f *Facts) (out []Finding) {
-		for s, now := range f.Today {
-			usual := f.Baselines[s]
-			if slices.Contains(levels, s.Level) {
-				if text := say(f, &now, &usual); text != "" {
-					out = append(out, Finding{Subject: s, Text: text})
-				}
+		for s, today := range f.Today {
+			if !slices.Contains(levels, s.Level) {
+				continue
+			}
+			baseline := f.Baselines[s]
+			if text := check(f, &today, &baseline); text != "" {
+				out = append(out, Finding{Subject: s, Text: text})
 			}
 		}
 		return out
 	}
 }
 
-// when returns a text if seen, else "".
-func when(seen bool, format string, args ...any) string {
-	if !seen {
+func checkSpike(f *Facts, today *DailyUsage, baseline *Baseline) string {
+	threshold := float64(minSpikeCost)
+	if baseline.DaysWithCost < minActiveDays {
+		threshold *= 10 // The history is too short for a reliable comparison.
+	}
+	if today.Cost <= threshold || today.Cost <= 3*baseline.ThirdHighestCost {
 		return ""
 	}
-	return fmt.Sprintf(format, args...)
+	return fmt.Sprintf("has cost %s today; the third highest daily cost of the last 4 weeks was %s",
+		f.formatMoney(today.Cost), f.formatMoney(baseline.ThirdHighestCost))
 }
 
-// Ends of the name of a control.LimitStatus.
+func checkUnusual(f *Facts, today *DailyUsage, baseline *Baseline) string {
+	isSteady := baseline.DaysWithCost >= minActiveDays && baseline.LogDeviation <= maxSteadyDeviation && baseline.WeekdayMedian > 0
+	isSpike := today.Cost > 3*baseline.ThirdHighestCost // reported by checkSpike
+	isHigh := today.Cost > minSpikeCost && today.Cost > baseline.WeekdayMedian*baseline.SpikeFactor()
+	if !isSteady || isSpike || !isHigh {
+		return ""
+	}
+	return fmt.Sprintf("has cost %s today; a %s usually costs %s", f.formatMoney(today.Cost), f.Now.Weekday(), f.formatMoney(baseline.WeekdayMedian))
+}
+
+func checkPromptSize(_ *Facts, today *DailyUsage, baseline *Baseline) string {
+	if today.Served < minRequests || baseline.MaxMeanPrompt <= 0 || today.meanPromptTokens() <= 3*baseline.MaxMeanPrompt {
+		return ""
+	}
+	return fmt.Sprintf("sends %.0f tokens per request today; the highest daily mean of the last 4 weeks was %.0f",
+		today.meanPromptTokens(), baseline.MaxMeanPrompt)
+}
+
+func checkOffHours(_ *Facts, today *DailyUsage, baseline *Baseline) string {
+	n, firstHour := today.offHoursRequests(baseline.ActiveHours)
+	if n < minRequests || baseline.ActiveDays < minActiveDays {
+		return ""
+	}
+	return fmt.Sprintf("has had %d requests outside its usual hours, starting at %02d:00", n, firstHour)
+}
+
+func checkNewModel(f *Facts, today *DailyUsage, baseline *Baseline) string {
+	isNewTenant := f.Baselines[Subject{levelTenant, string(f.Tenant)}].Days < minHistoryDays
+	if isNewTenant || today.Served == 0 || baseline.Days != 0 {
+		return ""
+	}
+	return fmt.Sprintf("is used for the first time in 8 weeks: %d requests today", today.Requests)
+}
+
+func findSharedKeys(f *Facts) (out []Finding) {
+	for key, networks := range f.KeyNetworks {
+		if s := (Subject{"key", string(key)}); f.Today[s].Requests >= minRequests {
+			text := fmt.Sprintf("is used from %d networks; see bulkhead logs --by key_id,client", networks)
+			out = append(out, Finding{Subject: s, Text: text, Monthly: true})
+		}
+	}
+	return out
+}
+
+func checkErrors(_ *Facts, today *DailyUsage, baseline *Baseline) string {
+	usualFailures := baseline.FailureRate * float64(today.Requests)
+	if !today.isSignificant(today.Failed, 4) || float64(today.Failed) <= 2*usualFailures {
+		return ""
+	}
+	return fmt.Sprintf("has had %d of %d requests fail today", today.Failed, today.Requests)
+}
+
+func checkRetries(_ *Facts, today *DailyUsage, _ *Baseline) string {
+	if !today.isSignificant(today.Retried, 4) {
+		return ""
+	}
+	return fmt.Sprintf("has needed %d retries for %d requests today", today.Retried, today.Requests)
+}
+
+func checkRejections(_ *Facts, today *DailyUsage, _ *Baseline) string {
+	if !today.isSignificant(today.Refused, 2) {
+		return ""
+	}
+	return fmt.Sprintf("has had %d of %d requests rejected by a limit today", today.Refused, today.Requests)
+}
+
+func checkUnpriced(_ *Facts, today *DailyUsage, _ *Baseline) string {
+	if today.Unpriced <= 0 {
+		return ""
+	}
+	return fmt.Sprintf("has had %d charges without a price today", today.Unpriced)
+}
+
+func checkUnknownCharges(_ *Facts, today *DailyUsage, _ *Baseline) string {
+	if today.Unknown <= 2 || today.Unknown*100 <= today.Requests {
+		return ""
+	}
+	return fmt.Sprintf("has had %d requests today for which the provider's charge is not known yet", today.Unknown)
+}
+
+// Suffixes of control.LimitStatus.Limit that identify the period of a limit.
 const (
 	perDay   = " per day"
 	perMonth = " per month"
 )
 
-func budgets(f *Facts) (out []Finding) {
+// findUsedBudgets reports the highest threshold that each limit has reached.
+func findUsedBudgets(f *Facts) (out []Finding) {
 	for _, c := range f.Limits {
-		used, most := number(c.Used), number(c.Max)
+		used, limit := parseDecimal(c.Used), parseDecimal(c.Max)
 		for _, percent := range []int{100, 95, 80, 50} {
-			if most > 0 && used*100 >= most*float64(percent) {
+			if limit > 0 && used*100 >= limit*float64(percent) {
 				text := fmt.Sprintf("has used %d %% of its %s: %s of %s", percent, c.Limit, c.Used, c.Max)
 				out = append(out, Finding{Subject{c.Level, c.Name}, text, percent, strings.HasSuffix(c.Limit, perMonth)})
 				break
@@ -129,44 +182,51 @@ func budgets(f *Facts) (out []Finding) {
 	return out
 }
 
-func projections(f *Facts) (out []Finding) {
+// findProjectedOverruns reports the monthly budgets that are not exhausted yet but are projected to be.
+func findProjectedOverruns(f *Facts) (out []Finding) {
 	for _, c := range f.Limits {
 		s := Subject{c.Level, c.Name}
-		usual := f.Baselines[s]
-		end := usual.MonthToDate + max(f.Today[s].Cost, usual.WeekdayMedian) + usual.RestOfMonth
-		if c.Limit == "cost"+perMonth && usual.Days >= firstWeek && end > number(c.Max) && number(c.Used) < number(c.Max) {
-			text := fmt.Sprintf("will have cost about %s by the end of the month; its limit is %s", f.money(end), c.Max)
+		baseline := f.Baselines[s]
+		projected := baseline.MonthToDate + max(f.Today[s].Cost, baseline.WeekdayMedian) + baseline.RestOfMonth
+		willExceed := projected > parseDecimal(c.Max) && parseDecimal(c.Used) < parseDecimal(c.Max)
+		if c.Limit == "cost"+perMonth && baseline.Days >= minHistoryDays && willExceed {
+			text := fmt.Sprintf("is projected to cost %s by the end of the month; its limit is %s", f.formatMoney(projected), c.Max)
 			out = append(out, Finding{Subject: s, Text: text, Monthly: true})
 		}
 	}
 	return out
 }
 
-// DescribeRules describes every rule, a line each.
+// DescribeRules returns help text with one line for each built-in rule.
 func DescribeRules() string {
 	var b strings.Builder
 	for _, r := range append(rules[:], rule{name: command.DigestRule, doc: "the daily report"}) {
-		fmt.Fprintf(&b, "  %-11s %s\n", r.name, r.doc)
+		fmt.Fprintf(&b, "  %-13s %s\n", r.name, r.doc)
 	}
 	return b.String()
 }
 
-// Validate reports the rules of Watches that this build does not have, and private addresses without
-// allow_private. manifest.Check cannot: what is in force may have them.
+// Validate reports AlertRules that name an unknown built-in rule, or that have a private address
+// without allow_private. These checks are not part of manifest validation, because objects that are
+// already stored must stay loadable even if they fail them.
 func Validate(objects []manifest.Object) (out []manifest.Problem) {
 	for _, o := range objects {
-		w, ok := o.Spec.(*manifest.AlertRule)
+		spec, ok := o.Spec.(*manifest.AlertRule)
 		if !ok {
 			continue
 		}
-		if u, err := url.Parse(w.URL); err == nil && !w.AllowPrivate {
+		if u, err := url.Parse(spec.URL); err == nil && !spec.AllowPrivate {
 			if ip, _ := netip.ParseAddr(u.Hostname()); ip.Unmap().IsPrivate() || ip.Unmap().IsLoopback() {
-				out = append(out, manifest.Problem{Ref: o.Ref, Field: "spec.url", Reason: "is a private address, which wants allow_private"})
+				out = append(out, manifest.Problem{Ref: o.Ref, Field: "spec.url", Reason: "is a private address, which requires allow_private"})
 			}
 		}
-		for i := range w.Rules {
-			if !strings.Contains(DescribeRules(), "  "+w.Rules[i]+" ") {
-				out = append(out, manifest.Problem{Ref: o.Ref, Field: fmt.Sprintf("spec.rules[%d]", i), Reason: fmt.Sprintf("%.40q is no rule; see bulkhead alerts --help", w.Rules[i])})
+		for i := range spec.Rules {
+			if !strings.Contains(DescribeRules(), "  "+spec.Rules[i]+" ") {
+				out = append(out, manifest.Problem{
+					Ref:    o.Ref,
+					Field:  fmt.Sprintf("spec.rules[%d]", i),
+					Reason: fmt.Sprintf("%.40q is not a known rule; see bulkhead alerts --help", spec.Rules[i]),
+				})
 			}
 		}
 	}

@@ -26,24 +26,24 @@ import (
 	"github.com/wneessen/go-mail"
 )
 
-// sink is a Watch and where it sends. It connects only to addresses that a provider with the same
-// allow_private may have.
+// sink delivers alerts to the destination of one AlertRule. Its connections are subject to the same
+// egress restrictions as those of a provider with the same allow_private setting.
 type sink struct {
 	*manifest.AlertRule
 	view   *state.View
 	ref    manifest.Ref
-	id     string // by which alerts know it: NAME, or TENANT/NAME of a tenant's own
+	id     string // identifies the sink in alerts: NAME for a platform rule, TENANT/NAME for a tenant's
 	secret string
-	out    egress.Config
+	egress egress.Config
 }
 
 func newSink(view *state.View, o manifest.Object) sink {
 	return sink{AlertRule: o.Spec.(*manifest.AlertRule), view: view, ref: o.Ref, id: strings.TrimPrefix(string(o.Tenant)+"/"+o.Name, "/")}
 }
 
-// PendingRules returns the ids of the Watches that still have to send the alert. Deleted ones do not count.
+// PendingRules returns the IDs of the existing AlertRules that have not delivered the alert yet.
 func PendingRules(view *state.View, a *command.Alert) (out []string) {
-	for _, s := range sinksOf(view, a.Tenant) {
+	for _, s := range sinksFor(view, a.Tenant) {
 		if slices.Contains(a.Sinks, s.id) && !slices.Contains(a.Sent, s.id) {
 			out = append(out, s.id)
 		}
@@ -51,12 +51,12 @@ func PendingRules(view *state.View, a *command.Alert) (out []string) {
 	return out
 }
 
-// open opens the credential, if there is one.
-func (s *sink) open(with func(bulkhead.TenantID, string, []byte) ([]byte, error)) error {
+// loadSecret decrypts the AlertRule's credential into s.secret, if there is a credential.
+func (s *sink) loadSecret(decrypt func(bulkhead.TenantID, string, []byte) ([]byte, error)) error {
 	if s.Credential == nil {
 		return nil
 	}
-	secret, err := with(s.ref.Tenant, s.ref.SecretName(), s.Credential.Sealed)
+	secret, err := decrypt(s.ref.Tenant, s.ref.SecretName(), s.Credential.Sealed)
 	s.secret = string(secret)
 	return err
 }
@@ -67,44 +67,46 @@ func (s *sink) dial(ctx context.Context, _, address string) (net.Conn, error) {
 		return nil, err
 	}
 	target.AllowPrivate = s.AllowPrivate
-	conn, err := s.out.Dial(ctx, target)
+	conn, err := s.egress.Dial(ctx, target)
 	if err != nil {
-		return nil, err // not conn: that is a pointer
+		return nil, err // Returning conn would wrap a nil pointer in a non-nil interface.
 	}
 	return conn, nil
 }
 
-// send sends alerts: any number to an Alertmanager, one to anything else.
+// send delivers alerts. Only Alertmanager accepts several at once; for other formats, pass exactly one.
 func (s *sink) send(ctx context.Context, alerts []command.Alert) error {
 	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
 	defer cancel()
 	a, header := &alerts[0], http.Header{}
 	switch s.Format {
 	case manifest.FormatMail:
-		return s.mail(ctx, a)
+		return s.sendMail(ctx, a)
 	case manifest.FormatSlack:
-		return s.post(ctx, strings.TrimSuffix(s.URL+"/"+s.secret, "/"), header, map[string]string{"text": string(a.Tenant) + ": " + slackText.Replace(a.Text)})
+		message := map[string]string{"text": string(a.Tenant) + ": " + slackEscaper.Replace(a.Text)}
+		return s.post(ctx, strings.TrimSuffix(s.URL+"/"+s.secret, "/"), header, message)
 	case manifest.FormatAlertmanager:
 		if s.secret != "" {
 			header.Set("Authorization", "Bearer "+s.secret)
 		}
-		return s.post(ctx, strings.TrimSuffix(s.URL, "/")+"/api/v2/alerts", header, forAlertmanager(alerts))
+		return s.post(ctx, strings.TrimSuffix(s.URL, "/")+"/api/v2/alerts", header, alertmanagerBody(alerts))
 	}
-	return s.webhook(ctx, a)
+	return s.sendWebhook(ctx, a)
 }
 
-// slackText escapes what would be a link or call everybody in a channel: names may come from a worker
-// in foreign hands.
-var slackText = strings.NewReplacer("&", "&amp;", "<", "&lt;", ">", "&gt;")
+// slackEscaper escapes Slack's markup for links and mentions. Alert texts contain names that a
+// compromised worker could choose.
+var slackEscaper = strings.NewReplacer("&", "&amp;", "<", "&lt;", ">", "&gt;")
 
-// webhook sends an alert as Standard Webhooks 1.0 says. Its id is the alert's.
-func (s *sink) webhook(ctx context.Context, a *command.Alert) error {
+// sendWebhook posts an alert in the Standard Webhooks 1.0 format, with a message ID derived from the
+// alert's ID so that the receiver can discard duplicates.
+func (s *sink) sendWebhook(ctx context.Context, a *command.Alert) error {
 	key, err := manifest.SigningKey(s.secret)
 	if err != nil {
 		return fmt.Errorf("the credential %w", err)
 	}
-	body, err := json.Marshal(map[string]any{"type": "usage." + a.Rule, "timestamp": stamp(a.At), "data": map[string]any{
-		"id": a.ID, "tenant": a.Tenant, "subject": a.Subject, "text": a.Text, "ends_at": stamp(a.ExpiresAt), "limits": a.Limits,
+	body, err := json.Marshal(map[string]any{"type": "usage." + a.Rule, "timestamp": formatMillis(a.At), "data": map[string]any{
+		"id": a.ID, "tenant": a.Tenant, "subject": a.Subject, "text": a.Text, "ends_at": formatMillis(a.ExpiresAt), "limits": a.Limits,
 	}})
 	if err != nil {
 		return fmt.Errorf("encode alert: %w", err)
@@ -117,11 +119,11 @@ func (s *sink) webhook(ctx context.Context, a *command.Alert) error {
 	}, json.RawMessage(body))
 }
 
-func stamp(ms int64) string { return time.UnixMilli(ms).UTC().Format(time.RFC3339) }
+func formatMillis(ms int64) string { return time.UnixMilli(ms).UTC().Format(time.RFC3339) }
 
-// forAlertmanager returns the body of POST /api/v2/alerts. Labels hold no numbers that change, so that
-// an alert stays the same one.
-func forAlertmanager(alerts []command.Alert) (out []map[string]any) {
+// alertmanagerBody returns the body for POST /api/v2/alerts. Alertmanager identifies an alert by its
+// labels, so they contain no values that change.
+func alertmanagerBody(alerts []command.Alert) (out []map[string]any) {
 	for _, a := range alerts {
 		ends := a.ExpiresAt
 		if a.Ack != nil {
@@ -129,14 +131,14 @@ func forAlertmanager(alerts []command.Alert) (out []map[string]any) {
 		}
 		out = append(out, map[string]any{
 			"labels":      map[string]string{"alertname": "bulkhead_" + a.Rule, "tenant": string(a.Tenant), "subject": a.Subject, "id": a.ID},
-			"annotations": map[string]string{"summary": a.Text}, "startsAt": stamp(a.At), "endsAt": stamp(ends),
+			"annotations": map[string]string{"summary": a.Text}, "startsAt": formatMillis(a.At), "endsAt": formatMillis(ends),
 		})
 	}
 	return out
 }
 
-// post sends JSON. It follows no redirect, and wants an answer of 2xx. Its errors do not name the
-// address, which may be secret.
+// post sends body as JSON and expects a 2xx status. It does not follow redirects. Its errors never
+// include the URL, which may contain a secret.
 func (s *sink) post(ctx context.Context, to string, header http.Header, body any) error {
 	text, err := json.Marshal(body)
 	if err != nil {
@@ -144,7 +146,7 @@ func (s *sink) post(ctx context.Context, to string, header http.Header, body any
 	}
 	req, err := http.NewRequestWithContext(ctx, http.MethodPost, to, bytes.NewReader(text))
 	if err != nil {
-		return errors.New("the address is no URL")
+		return errors.New("the destination is not a valid URL")
 	}
 	req.Header = header
 	req.Header.Set("Content-Type", "application/json")
@@ -154,42 +156,44 @@ func (s *sink) post(ctx context.Context, to string, header http.Header, body any
 	}
 	resp.Body.Close()
 	if resp.StatusCode/100 != 2 {
-		return fmt.Errorf("the sink answers %s", resp.Status)
+		return fmt.Errorf("the destination returned %s", resp.Status)
 	}
 	return nil
 }
 
-// mail sends an alert by SMTP, to the tenant's owner if the Watch names nobody. A password travels
-// only over TLS.
-func (s *sink) mail(ctx context.Context, a *command.Alert) error {
+// sendMail sends an alert by SMTP. If the AlertRule lists no recipients, it goes to the tenant's owner.
+// TLS is mandatory if there is a password.
+func (s *sink) sendMail(ctx context.Context, a *command.Alert) error {
 	u, err := url.Parse(s.URL)
 	if err != nil {
-		return fmt.Errorf("address of the mail server: %w", err)
+		return fmt.Errorf("parse mail server address: %w", err)
 	}
 	port, err := strconv.Atoi(cmp.Or(u.Port(), "587"))
 	if err != nil {
-		return fmt.Errorf("port of the mail server: %w", err)
+		return fmt.Errorf("parse mail server port: %w", err)
 	}
 	to := s.To
 	if len(to) == 0 {
 		t, _ := s.view.Tenant(a.Tenant)
 		to = []string{t.Spec.Owner}
 	}
-	m := mail.NewMsg()
-	if err := errors.Join(m.From(s.From), m.To(to...)); err != nil {
-		return fmt.Errorf("address mail: %w", err)
+	msg := mail.NewMsg()
+	if err := errors.Join(msg.From(s.From), msg.To(to...)); err != nil {
+		return fmt.Errorf("set mail addresses: %w", err)
 	}
 	subject, _, _ := strings.Cut(a.Text, "\n")
-	m.Subject("[bulkhead] " + string(a.Tenant) + ": " + subject)
-	m.SetMessageIDWithValue(a.ID + "." + string(a.Tenant) + "@bulkhead")
-	m.SetBodyString(mail.TypeTextPlain, a.Text+"\n\nbulkhead alerts --tenant "+string(a.Tenant)+"\n")
+	msg.Subject("[bulkhead] " + string(a.Tenant) + ": " + subject)
+	msg.SetMessageIDWithValue(a.ID + "." + string(a.Tenant) + "@bulkhead")
+	msg.SetBodyString(mail.TypeTextPlain, a.Text+"\n\nbulkhead alerts --tenant "+string(a.Tenant)+"\n")
 	options := []mail.Option{mail.WithDialContextFunc(s.dial), mail.WithPort(port), mail.WithTLSPolicy(mail.TLSOpportunistic)}
 	if user, password, ok := strings.Cut(s.secret, ":"); ok {
-		options = append(options, mail.WithSMTPAuth(mail.SMTPAuthAutoDiscover), mail.WithUsername(user), mail.WithPassword(password), mail.WithTLSPolicy(mail.TLSMandatory))
+		options = append(options,
+			mail.WithSMTPAuth(mail.SMTPAuthAutoDiscover), mail.WithUsername(user), mail.WithPassword(password),
+			mail.WithTLSPolicy(mail.TLSMandatory))
 	}
 	client, err := mail.NewClient(u.Hostname(), options...)
 	if err != nil {
 		return fmt.Errorf("set up mail: %w", err)
 	}
-	return client.DialAndSendWithContext(ctx, m)
+	return client.DialAndSendWithContext(ctx, msg)
 }

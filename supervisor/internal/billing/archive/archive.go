@@ -16,20 +16,19 @@ import (
 	"golang.org/x/mod/sumdb/note"
 )
 
-// Cluster is what closing needs of the cluster.
+// Cluster is the part of the Raft cluster that the archive uses.
 type Cluster interface {
 	Propose(ctx context.Context, cmd command.Command) (any, error)
 	State() *state.State
 }
 
-// BlobStore keeps the files on this node, from which the others fetch those that the state names; see
-// blob.Store.
+// BlobStore stores files on this node. Other nodes fetch a file once the cluster state refers to it.
 type BlobStore interface {
 	Put(owner string, limit int64, body io.Reader) (digest string, size int64, err error)
 	Open(path string) (*os.File, error)
 }
 
-// Keys returns keys of files; see seal.Box.
+// Keys derives the encryption key of an archive file. seal.Box implements it.
 type Keys interface {
 	ArchiveKey(tenant bulkhead.TenantID, salt []byte) ([]byte, error)
 }
@@ -39,23 +38,28 @@ type Config struct {
 	Cluster     Cluster
 	Files       BlobStore
 	Keys        Keys
-	ClusterName string      // of the cluster
-	Signer      note.Signer // of statements
+	ClusterName string      // printed on statements
+	Signer      note.Signer // signs statements
 	IsLeader    func() bool // only the leader closes days
-	// ReplicationCheck returns a function that reports whether enough nodes have a file, so that it cannot get lost.
+	// ReplicationCheck returns a function that reports whether a file is on enough nodes to be durable.
 	ReplicationCheck func(ctx context.Context) func(c *command.ArchiveUsage) bool
-	Log              *zap.Logger // nil = none
+	Log              *zap.Logger // optional
 }
 
 const (
-	lookEvery = 10 * time.Minute
-	dayGrace  = 24 * time.Hour     // after the end of a day; later receipts are in the next file
-	grace     = 3 * 24 * time.Hour // after the end of a month; later receipts are in the next statement
-	// A file that this node could not get for so long, and that others lack, too, is lost.
+	closeInterval = 10 * time.Minute
+	// dayGrace is the time between the end of a day and its closing. Later receipts go into the next
+	// version of the file.
+	dayGrace = 24 * time.Hour
+	// monthGrace is the time between the end of a month and its statement. Later receipts go into the
+	// next statement.
+	monthGrace = 3 * 24 * time.Hour
+	// lostAfter is how long this node tries to fetch a file that is not replicated before it treats
+	// the file as lost.
 	lostAfter = 24 * time.Hour
-	// mostMonths is how many months before the present one get a statement of their own. The first has
-	// all that is older: a worker in foreign hands may book on any day.
-	mostMonths = 36
+	// maxMonthsBack is the number of past months that get their own statement. The earliest statement
+	// includes all older usage, because a compromised worker can report any date.
+	maxMonthsBack = 36
 )
 
 // Archive closes days and months and reads closed ones. Its methods may be called concurrently.
@@ -72,21 +76,22 @@ func New(cfg Config) *Archive {
 	return &Archive{cfg, time.Now()}
 }
 
-// Rows adds up the usage rows in a file that agree in their currency and in the given names, which are of
-// ledger.Dimensions; nil = all names. It calls fn for the sums, of which several may have the same names; fn must not
-// keep them. The error usage_not_available means that this node has not fetched the file yet; fn was not called then.
+// Rows reads an archive file and calls fn with its rows, summed by currency and by the given
+// dimensions (see ledger.Dimensions; nil means all). Several sums may have the same dimension values.
+// fn must not retain the row. If this node has not fetched the file yet, Rows returns the error
+// usage_not_available without calling fn.
 func (a *Archive) Rows(c *command.ArchiveUsage, names []string, fn func(r *state.UsageRow)) error {
 	file, err := a.read(c)
 	if err != nil {
 		return err
 	}
-	if err := readTable(file, names, fn); err != nil {
+	if err := readParquet(file, names, fn); err != nil {
 		return fmt.Errorf("usage of %s until %s: %w", c.Tenant, c.Until, err)
 	}
 	return nil
 }
 
-// Statement returns the signed statement of a closed month; see Statement.
+// Statement returns the signed statement of a closed month. VerifyStatement decodes it.
 func (a *Archive) Statement(tenant bulkhead.TenantID, month string) ([]byte, error) {
 	for _, c := range a.cfg.Cluster.State().View().UsageArchives(tenant) {
 		if c.Month == month && c.Final {
@@ -94,23 +99,24 @@ func (a *Archive) Statement(tenant bulkhead.TenantID, month string) ([]byte, err
 			if err != nil {
 				return nil, err
 			}
-			return statementIn(file)
+			return readStatement(file)
 		}
 	}
-	if month < time.Now().Add(-grace-lookEvery).Format(monthForm) {
-		return nil, bulkhead.NewError(bulkhead.CodeStatementNotFound, "The tenant has no statement of "+month+", because it had no usage then.")
+	if month < time.Now().Add(-monthGrace-closeInterval).Format(monthLayout) {
+		return nil, bulkhead.NewError(bulkhead.CodeStatementNotFound, "The tenant has no statement for "+month+" because it had no usage.")
 	}
-	return nil, bulkhead.NewError(bulkhead.CodeStatementNotFound, "The tenant has no statement of "+month+" yet. A month is closed three days after its end.")
+	return nil, bulkhead.NewError(bulkhead.CodeStatementNotFound,
+		"The tenant has no statement for "+month+" yet. A month is closed three days after it ends.")
 }
 
 // Run closes days and months until ctx ends. It may be called once.
 func (a *Archive) Run(ctx context.Context) {
-	tick := time.NewTicker(lookEvery)
+	tick := time.NewTicker(closeInterval)
 	defer tick.Stop()
 	for {
 		if a.cfg.IsLeader() {
 			if err := a.ClosePeriods(ctx, time.Now()); err != nil && ctx.Err() == nil {
-				a.cfg.Log.Warn("close days", zap.Error(err))
+				a.cfg.Log.Warn("failed to close billing periods", zap.Error(err))
 			}
 		}
 		select {
@@ -121,17 +127,18 @@ func (a *Archive) Run(ctx context.Context) {
 	}
 }
 
-// ClosePeriods moves the usage of all days that are over at the given time out of the state, and signs the
-// statements of months that are over, or takes the next step: first a file is written and named,
-// then, once enough nodes have it, the rows leave the state.
+// ClosePeriods archives the usage of the days that have ended by now, and signs the statements of the
+// months that have ended. Archiving takes two steps: a file is written and registered, and once it is
+// replicated, its rows are removed from the state. ClosePeriods does not wait for replication; a
+// later call takes the second step.
 func (a *Archive) ClosePeriods(ctx context.Context, now time.Time) error {
 	view := a.cfg.Cluster.State().View()
-	held := a.cfg.ReplicationCheck(ctx)
+	isReplicated := a.cfg.ReplicationCheck(ctx)
 	var errs []error
 	for _, id := range view.Tenants() {
 		for more := true; more; {
 			var err error
-			if more, err = a.step(ctx, id, now, held); err != nil {
+			if more, err = a.advanceTenant(ctx, id, now, isReplicated); err != nil {
 				errs = append(errs, fmt.Errorf("tenant %s: %w", id, err))
 			}
 		}
@@ -139,17 +146,64 @@ func (a *Archive) ClosePeriods(ctx context.Context, now time.Time) error {
 	return errors.Join(errs...)
 }
 
-// step takes the next step for a tenant. It reports whether there may be another.
-func (a *Archive) step(ctx context.Context, id bulkhead.TenantID, now time.Time, held func(*command.ArchiveUsage) bool) (more bool, err error) {
+// advanceTenant takes the next archiving step for a tenant and reports whether more may follow.
+func (a *Archive) advanceTenant(
+	ctx context.Context, id bulkhead.TenantID, now time.Time, isReplicated func(*command.ArchiveUsage) bool,
+) (more bool, err error) {
 	view := a.cfg.Cluster.State().View()
-	var last, named *command.ArchiveUsage
+	var last, pending *command.ArchiveUsage
 	for _, c := range view.UsageArchives(id) {
 		if c.Moved {
 			last = &c
 		} else {
-			named = &c
+			pending = &c
 		}
 	}
+	oldest := oldestOpenDay(view, id)
+	if oldest == "" && pending == nil && (last == nil || last.Final) {
+		return false, nil
+	}
+	tenant, exists := view.Tenant(id)
+	if !exists || tenant.Erasing {
+		return false, nil // The tenant's usage totals stay in the state.
+	}
+	if pending != nil {
+		if isReplicated(pending) {
+			done := *pending
+			done.Moved = true
+			return a.propose(ctx, &done)
+		}
+		if f, err := a.cfg.Files.Open(blobPath(pending)); err == nil {
+			return false, f.Close() // Wait for replication.
+		}
+		// This node does not have the pending file, so write it again.
+	}
+	zone, err := time.LoadLocation(tenant.Spec.TimeZone)
+	if err != nil {
+		return false, fmt.Errorf("time zone: %w", err)
+	}
+	if last != nil && last.Final {
+		oldest, last = max(oldest, nextMonth(last.Month)), nil // Older usage arrived late and joins the next month.
+	}
+	c := nextDue(last, oldest, now.In(zone))
+	if c == nil {
+		return false, nil
+	}
+	var archivedRows []state.UsageRow
+	if last != nil {
+		err = a.Rows(last, nil, func(r *state.UsageRow) { archivedRows = append(archivedRows, *r) })
+		if err != nil && now.Sub(a.started) > lostAfter && !isReplicated(last) {
+			archivedRows, err = view.ArchivedTotals(last), nil
+		}
+	}
+	if err != nil {
+		return false, err
+	}
+	return a.writeFile(ctx, &tenant, c, archivedRows, now.In(zone))
+}
+
+// oldestOpenDay returns the earliest day for which the state has usage rows of a tenant, or "".
+func oldestOpenDay(view *state.View, id bulkhead.TenantID) string {
 	oldest := ""
 	view.UsageOf(id, func(r state.UsageRow) bool {
 		if oldest == "" || r.Day < oldest {
@@ -157,74 +211,43 @@ func (a *Archive) step(ctx context.Context, id bulkhead.TenantID, now time.Time,
 		}
 		return true
 	})
-	if oldest == "" && named == nil && (last == nil || last.Final) {
-		return false, nil
-	}
-	tenant, live := view.Tenant(id)
-	if !live || tenant.Erasing {
-		return false, nil // its usage stays in the state, as sums
-	}
-	if named != nil {
-		if held(named) {
-			done := *named
-			done.Moved = true
-			return a.propose(ctx, &done)
-		}
-		if f, err := a.cfg.Files.Open(path(named)); err == nil { // else it is written again
-			return false, f.Close() // the next look goes on
-		}
-	}
-	zone, err := time.LoadLocation(tenant.Spec.TimeZone)
-	if err != nil {
-		return false, fmt.Errorf("time zone: %w", err)
-	}
-	if last != nil && last.Final {
-		oldest, last = max(oldest, after(last.Month)), nil // what is older came late
-	}
-	c := due(last, oldest, now.In(zone))
-	if c == nil {
-		return false, nil
-	}
-	var old []state.UsageRow
-	if last != nil {
-		err = a.Rows(last, nil, func(r *state.UsageRow) { old = append(old, *r) })
-		if err != nil && now.Sub(a.started) > lostAfter && !held(last) {
-			old, err = view.ArchivedTotals(last), nil
-		}
-	}
-	if err != nil {
-		return false, err
-	}
-	return a.write(ctx, &tenant, c, old, now.In(zone))
+	return oldest
 }
 
-// due returns what is to be closed next: days of the month that last has begun, or else of the
-// first month with usage since oldest. It returns nil if nothing is.
-func due(last *command.ArchiveUsage, oldest string, now time.Time) *command.ArchiveUsage {
+// nextDue returns the next period to archive, or nil if none is due. It continues the month of last,
+// the most recent file. If last is nil, it starts the month of oldest, the earliest unarchived day.
+func nextDue(last *command.ArchiveUsage, oldest string, now time.Time) *command.ArchiveUsage {
 	c := new(command.ArchiveUsage)
 	if last != nil {
 		c.Month = last.Month
 	} else {
-		c.Month = max(oldest, now.AddDate(0, -mostMonths, 0).Format(monthForm))[:len(monthForm)]
+		c.Month = max(oldest, now.AddDate(0, -maxMonthsBack, 0).Format(monthLayout))[:len(monthLayout)]
 	}
-	c.Final = c.Month < now.Add(-grace).Format(monthForm)
+	c.Final = c.Month < now.Add(-monthGrace).Format(monthLayout)
 	c.Until = min(c.Month+"-31", now.Add(-dayGrace).AddDate(0, 0, -1).Format(time.DateOnly))
 	if last != nil {
-		c.Until = max(c.Until, last.Until) // the tenant's time zone may have changed
+		c.Until = max(c.Until, last.Until) // The tenant's time zone may have changed.
 	}
-	if c.Until < c.Month || !c.Final && (oldest == "" || oldest > c.Until || last != nil && last.Until == c.Until) {
-		return nil // what came late waits for the next day
+	hasNoClosedDay := oldest == "" || oldest > c.Until
+	isAlreadyWritten := last != nil && last.Until == c.Until // Late receipts wait for the next day.
+	hasNothingNew := !c.Final && (hasNoClosedDay || isAlreadyWritten)
+	if c.Until < c.Month || hasNothingNew {
+		return nil
 	}
 	return c
 }
 
-// write makes the file of c, with the rows of the month's file before it, and has the state name it.
-// It reports whether that was done.
-func (a *Archive) write(ctx context.Context, tenant *state.Tenant, c *command.ArchiveUsage, rows []state.UsageRow, now time.Time) (bool, error) {
-	c.Tenant, c.First, c.RegisteredAt = tenant.ID, "~", time.Now().UnixMilli()
+// writeFile writes the archive file for c and registers it in the state. rows holds the content of the
+// month's previous file. writeFile reports whether the file was registered.
+func (a *Archive) writeFile(
+	ctx context.Context, tenant *state.Tenant, c *command.ArchiveUsage, rows []state.UsageRow, now time.Time,
+) (bool, error) {
+	c.Tenant = tenant.ID
+	c.First = afterAllDates
+	c.RegisteredAt = time.Now().UnixMilli()
 	c.Digest = a.cfg.Cluster.State().View().UsageUntil(tenant.ID, c.Until, func(r *state.UsageRow) { rows = append(rows, *r) })
 	var plain bytes.Buffer
-	t := newTable(&plain)
+	t := newParquetWriter(&plain)
 	for i := range rows {
 		c.First, c.Last = min(c.First, rows[i].Day), max(c.Last, rows[i].Day)
 		if err := t.add(&rows[i]); err != nil {
@@ -232,15 +255,15 @@ func (a *Archive) write(ctx context.Context, tenant *state.Tenant, c *command.Ar
 		}
 	}
 	if c.Final {
-		shared, err := a.share(ctx, c.Month, now)
+		shared, err := a.allocateSharedCosts(ctx, c.Month, now)
 		if err != nil {
 			return false, err
 		}
-		statement, err := a.sign(tenant, c.Month, now, rows, shared)
+		statement, err := a.signStatement(tenant, c.Month, now, rows, shared)
 		if err != nil {
 			return false, err
 		}
-		t.SetKeyValueMetadata(statementName, string(statement))
+		t.SetKeyValueMetadata(statementMetadataKey, string(statement))
 	}
 	if err := t.Close(); err != nil {
 		return false, fmt.Errorf("write usage as Parquet: %w", err)
@@ -256,23 +279,28 @@ func (a *Archive) write(ctx context.Context, tenant *state.Tenant, c *command.Ar
 	return a.propose(ctx, c)
 }
 
-// propose proposes a command and reports whether it was applied. If receipts for its days have come
-// while the file was written, the next look writes it again.
+// propose proposes c and reports whether it was applied. It returns false without an error if more
+// receipts for those days arrived while the file was written; the next run writes the file again.
 func (a *Archive) propose(ctx context.Context, c *command.ArchiveUsage) (bool, error) {
 	_, err := a.cfg.Cluster.Propose(ctx, c)
-	var refused *bulkhead.Error
-	if errors.As(err, &refused) && refused.Code == bulkhead.CodeUsageChanged {
+	var apiErr *bulkhead.Error
+	if errors.As(err, &apiErr) && apiErr.Code == bulkhead.CodeUsageChanged {
 		return false, nil
 	}
 	return err == nil, err
 }
 
-const monthForm = "2006-01"
+const (
+	monthLayout = "2006-01"
+	// afterAllDates sorts after every day and month.
+	afterAllDates = "~"
+)
 
-func after(month string) string {
-	t, err := time.Parse(monthForm, month)
+// nextMonth returns the month that follows month, both as YYYY-MM.
+func nextMonth(month string) string {
+	t, err := time.Parse(monthLayout, month)
 	if err != nil {
-		return "~" // no month of the state is written so
+		return afterAllDates // The state contains only valid months.
 	}
-	return t.AddDate(0, 1, 0).Format(monthForm)
+	return t.AddDate(0, 1, 0).Format(monthLayout)
 }

@@ -1,11 +1,11 @@
-// Package archive closes days and months: it moves a tenant's usage out of the replicated state into
-// files that every node has, together with the signed statements of the months.
+// Package archive closes billing days and months. It moves a tenant's usage from the replicated
+// state, which must stay small, into files that every node stores, and signs monthly statements.
 //
-// There is one file for a month, a Parquet table. The leader replaces it a day after the end of each
-// day in the tenant's time zone, and the last time, with the statement, three days after the month's
-// end. What is booked later for a day of a closed month is in the statement of the next one, under
-// its own month.
+// Each tenant has one Parquet file per month. The leader rewrites it one day after the end of each day
+// in the tenant's time zone. Three days after the end of the month, it writes the final version, which
+// includes the statement. Usage that arrives later appears on the next statement, labeled with its
+// original month.
 //
-// A file is encrypted. Its key depends on a salt in the state, which ends with the tenant, so no
-// copy of a file can be read after an erasure.
+// Files are encrypted with a key derived from a salt in the cluster state. Erasing the tenant deletes
+// the salt, which makes every copy of the file unreadable.
 package archive

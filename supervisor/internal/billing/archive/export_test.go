@@ -8,7 +8,7 @@ import (
 
 // WriteTable writes rows as a Parquet file.
 func WriteTable(w io.Writer, rows func(yield func(*state.UsageRow) bool)) error {
-	t := newTable(w)
+	t := newParquetWriter(w)
 	for r := range rows {
 		if err := t.add(r); err != nil {
 			return err
@@ -19,5 +19,5 @@ func WriteTable(w io.Writer, rows func(yield func(*state.UsageRow) bool)) error 
 
 // ReadTable reads what WriteTable wrote.
 func ReadTable(file []byte, names []string, fn func(*state.UsageRow)) error {
-	return readTable(file, names, fn)
+	return readParquet(file, names, fn)
 }

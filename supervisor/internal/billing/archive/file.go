@@ -12,16 +12,16 @@ import (
 	"github.com/klauspost/compress/zstd"
 )
 
-// maxPlain bounds the content of a file in bytes: the rows of a month, of which the state allows
-// 16,384 a day. Parquet has compressed them.
-const maxPlain = 256 << 20
+// maxFileBytes limits the size of a decrypted Parquet file. It is enough for a month of usage at the
+// state's limit of 16,384 rows per day.
+const maxFileBytes = 256 << 20
 
-// seal compresses and encrypts the content of a tenant's file. Each file has a salt of its own and
-// so a key of its own; the nonce is always zero.
+// seal compresses and encrypts the content of a tenant's file. Every file has its own salt and
+// therefore its own key, which makes the all-zero nonce safe.
 func (a *Archive) seal(tenant bulkhead.TenantID, plain []byte) (sealed, salt []byte, err error) {
 	salt = make([]byte, 32)
 	rand.Read(salt)
-	aead, err := a.cipher(tenant, salt)
+	aead, err := a.newAEAD(tenant, salt)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -32,29 +32,30 @@ func (a *Archive) seal(tenant bulkhead.TenantID, plain []byte) (sealed, salt []b
 	return aead.Seal(nil, make([]byte, aead.NonceSize()), enc.EncodeAll(plain, nil), nil), salt, nil
 }
 
-func (a *Archive) cipher(tenant bulkhead.TenantID, salt []byte) (cipher.AEAD, error) {
+func (a *Archive) newAEAD(tenant bulkhead.TenantID, salt []byte) (cipher.AEAD, error) {
 	key, err := a.cfg.Keys.ArchiveKey(tenant, salt)
 	if err != nil {
 		return nil, err
 	}
 	block, err := aes.NewCipher(key)
 	if err != nil {
-		return nil, fmt.Errorf("key of the archive: %w", err)
+		return nil, fmt.Errorf("archive key: %w", err)
 	}
 	return cipher.NewGCM(block)
 }
 
-// read returns the content of a file. Whatever keeps it from that is the error usage_not_available.
+// read returns the decrypted content of a file. It reports every failure as usage_not_available.
 func (a *Archive) read(c *command.ArchiveUsage) ([]byte, error) {
-	plain, err := a.open(c)
+	plain, err := a.decrypt(c)
 	if err != nil {
-		return nil, bulkhead.NewError(bulkhead.CodeUsageNotAvailable, "This node is still fetching the usage of "+c.Month+". Try again, or ask another node.").WithCause(err)
+		message := "This node is still fetching the usage of " + c.Month + ". Try again, or use another node."
+		return nil, bulkhead.NewError(bulkhead.CodeUsageNotAvailable, message).WithCause(err)
 	}
 	return plain, nil
 }
 
-func (a *Archive) open(c *command.ArchiveUsage) ([]byte, error) {
-	f, err := a.cfg.Files.Open(path(c))
+func (a *Archive) decrypt(c *command.ArchiveUsage) ([]byte, error) {
+	f, err := a.cfg.Files.Open(blobPath(c))
 	if err != nil {
 		return nil, err
 	}
@@ -63,21 +64,21 @@ func (a *Archive) open(c *command.ArchiveUsage) ([]byte, error) {
 	if err != nil {
 		return nil, fmt.Errorf("read usage: %w", err)
 	}
-	aead, err := a.cipher(c.Tenant, c.Salt)
+	aead, err := a.newAEAD(c.Tenant, c.Salt)
 	if err != nil {
 		return nil, err
 	}
-	packed, err := aead.Open(nil, make([]byte, aead.NonceSize()), sealed, nil)
+	compressed, err := aead.Open(nil, make([]byte, aead.NonceSize()), sealed, nil)
 	if err != nil {
 		return nil, fmt.Errorf("decrypt usage: %w", err)
 	}
-	dec, err := zstd.NewReader(nil, zstd.WithDecoderConcurrency(1), zstd.WithDecoderMaxMemory(maxPlain))
+	dec, err := zstd.NewReader(nil, zstd.WithDecoderConcurrency(1), zstd.WithDecoderMaxMemory(maxFileBytes))
 	if err != nil {
 		return nil, fmt.Errorf("decompress usage: %w", err)
 	}
 	defer dec.Close()
-	return dec.DecodeAll(packed, nil)
+	return dec.DecodeAll(compressed, nil)
 }
 
-// path returns the path of a file in the stock.
-func path(c *command.ArchiveUsage) string { return string(c.Tenant) + "/" + c.File }
+// blobPath returns the path of an archive file in the blob store.
+func blobPath(c *command.ArchiveUsage) string { return string(c.Tenant) + "/" + c.File }

@@ -17,13 +17,16 @@ import (
 	"github.com/bulkhead-ai/bulkhead/worker/receipt"
 )
 
-// share returns what tenants pay of the platform's own costs of a month, by what they used. The first statement of
-// the month decides it for all: two days after the month has ended everywhere, nobody else's is signed, and each
-// tenant that used anything gets one. A month before the last one has no such costs: only who booked on a wrong day would pay.
-func (a *Archive) share(ctx context.Context, month string, now time.Time) (*command.ShareCosts, error) {
+// allocateSharedCosts returns each tenant's share of the platform's costs for a month, based on usage.
+// The first statement of the month fixes the shares in the cluster state, so that they add up across
+// all statements. By then the month has ended in every time zone.
+//
+// Only the previous month is allocated. For older months the result may be nil, because the whole
+// cost would otherwise fall on a tenant that reported a wrong date.
+func (a *Archive) allocateSharedCosts(ctx context.Context, month string, now time.Time) (*command.ShareCosts, error) {
 	view := a.cfg.Cluster.State().View()
 	c, ok := view.SharedCosts(month)
-	if ok || month != now.AddDate(0, 0, -now.Day()).Format(monthForm) {
+	if ok || month != now.AddDate(0, 0, -now.Day()).Format(monthLayout) {
 		return c, nil
 	}
 	l := ledger.NewLedger(a.cfg.Cluster)
@@ -43,7 +46,7 @@ func (a *Archive) share(ctx context.Context, month string, now time.Time) (*comm
 	for i := range usage {
 		id, center := bulkhead.TenantID(usage[i].Values[0]), usage[i].Values[1]
 		if t, live := view.Tenant(id); !live || t.Erasing || len(book.Shared) == 0 {
-			continue // it gets no statement
+			continue // The tenant gets no statement, or there is nothing to share.
 		}
 		rows = append(rows, usage[i].Cells())
 		if c.Parts[id] == nil {
@@ -63,12 +66,15 @@ func (a *Archive) share(ctx context.Context, month string, now time.Time) (*comm
 	return c, nil
 }
 
-// markups returns the lines that the platform's price book adds to a statement: a share of each cost centre's usage,
-// flat amounts, and what is shared. They name it in parentheses in place of a model.
-func markups(v *state.View, tenant *state.Tenant, month string, usage []ledger.Row, shared *command.ShareCosts) (lines []ledger.Row, err error) {
+// surchargeLines returns the lines that the platform's price book adds to a statement: shared costs,
+// flat monthly fees, and percentage markups on each cost center's usage. In place of a model, such a
+// line has the name of the charge in parentheses.
+func surchargeLines(
+	v *state.View, tenant *state.Tenant, month string, usage []ledger.Row, shared *command.ShareCosts,
+) (lines []ledger.Row, err error) {
 	add := func(name, center, currency string, cost bulkhead.Total) {
 		lines = append(lines, ledger.Row{
-			By:       lineNames(),
+			By:       lineDimensions(),
 			Values:   []string{month, center, string(tenant.ID), "", "", "(" + name + ")", "", ""},
 			Currency: currency,
 			Totals:   receipt.Totals{Cost: cost},
@@ -89,7 +95,9 @@ func markups(v *state.View, tenant *state.Tenant, month string, usage []ledger.R
 		return lines, nil
 	}
 	for _, m := range book.Markups {
-		if m.Tier != "" && m.Tier != cmp.Or(tenant.Spec.Tier, "standard") || len(m.Tenants) > 0 && !slices.Contains(m.Tenants, string(tenant.ID)) {
+		matchesTier := m.Tier == "" || m.Tier == cmp.Or(tenant.Spec.Tier, "standard")
+		matchesTenant := len(m.Tenants) == 0 || slices.Contains(m.Tenants, string(tenant.ID))
+		if !matchesTier || !matchesTenant {
 			continue
 		}
 		if m.Monthly > 0 {

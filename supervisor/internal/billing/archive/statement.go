@@ -25,13 +25,13 @@ type Statement struct {
 	TimeZone string            `json:"time_zone"`
 	Owner    string            `json:"owner"`
 	ClosedAt time.Time         `json:"closed_at"`
-	Receipts uint64            `json:"receipts"` // in the tenant's signed log when the month was closed
-	Root     string            `json:"root"`     // of their RFC 6962 tree, base64
+	Receipts uint64            `json:"receipts"` // number of receipts in the tenant's Merkle log at closing time
+	Root     string            `json:"root"`     // root of that RFC 6962 tree, in base64
 	Totals   []Total           `json:"totals"`
-	Lines    []json.RawMessage `json:"lines"` // rows of a usage report; one of an earlier month came late
+	Lines    []json.RawMessage `json:"lines"` // usage report rows; a row of an earlier month is usage that arrived late
 
-	// Corrections were booked in the month, and in months before it without a statement. Totals have
-	// their amounts.
+	// Corrections lists the corrections made in this month, or in earlier months that have no
+	// statement. They are included in Totals.
 	Corrections []state.Correction `json:"corrections,omitempty"`
 }
 
@@ -41,45 +41,47 @@ type Total struct {
 	Cost     bulkhead.Total `json:"cost"`
 }
 
-// lineNames are the names by which a statement's lines are split.
-func lineNames() []string {
+// lineDimensions returns the dimensions by which the lines of a statement are grouped.
+func lineDimensions() []string {
 	return []string{"month", "cost_center", "tenant", "project", "env", "model", "provider", "hosting"}
 }
 
-// maxLines is how many lines of a statement may tell models apart. Only a worker in foreign hands
-// names so many, and the statement is made in the memory of a process that all tenants share.
+// maxLines is the number of lines above which a statement stops distinguishing models. Only a
+// compromised worker reports that many, and statements are built in memory that all tenants share.
 const maxLines = 10_000
 
-// sign returns the signed statement about rows, which are all that is left until the month's end, and the
-// shared costs. It may change the rows' models.
-func (a *Archive) sign(tenant *state.Tenant, month string, now time.Time, rows []state.UsageRow, shared *command.ShareCosts) ([]byte, error) {
+// signStatement builds and signs a tenant's statement from rows, which hold all unbilled usage up to
+// the end of month. It may overwrite the model names in rows.
+func (a *Archive) signStatement(
+	tenant *state.Tenant, month string, now time.Time, rows []state.UsageRow, shared *command.ShareCosts,
+) ([]byte, error) {
 	s := Statement{
 		Cluster: a.cfg.ClusterName, Tenant: tenant.ID, Month: month, TimeZone: now.Location().String(), Owner: tenant.Spec.Owner,
 		ClosedAt: now.UTC().Truncate(time.Second), Receipts: tenant.TreeSize, Root: base64.StdEncoding.EncodeToString(tenant.TreeRoot),
 	}
-	lines, err := ledger.Sum(rows, lineNames())
+	lines, err := ledger.Sum(rows, lineDimensions())
 	if len(lines) > maxLines {
 		for i := range rows {
 			rows[i].Model = state.OtherName
 		}
-		lines, err = ledger.Sum(rows, lineNames())
+		lines, err = ledger.Sum(rows, lineDimensions())
 	}
 	if err != nil {
-		return nil, fmt.Errorf("lines of the statement: %w", err)
+		return nil, fmt.Errorf("sum statement lines: %w", err)
 	}
-	added, err := markups(a.cfg.Cluster.State().View(), tenant, month, lines, shared)
+	added, err := surchargeLines(a.cfg.Cluster.State().View(), tenant, month, lines, shared)
 	if err != nil {
-		return nil, fmt.Errorf("mark-ups of the statement: %w", err)
+		return nil, fmt.Errorf("calculate markups: %w", err)
 	}
 	lines = append(lines, added...)
 	for i := range lines {
 		line, err := json.Marshal(&lines[i])
 		if err != nil {
-			return nil, fmt.Errorf("line of the statement: %w", err)
+			return nil, fmt.Errorf("encode statement line: %w", err)
 		}
 		s.Lines = append(s.Lines, line)
 	}
-	s.Corrections = corrections(a.cfg.Cluster.State().View(), tenant.ID, month, now.Location())
+	s.Corrections = unbilledCorrections(a.cfg.Cluster.State().View(), tenant.ID, month, now.Location())
 	if s.Totals, err = s.totals(); err != nil {
 		return nil, err
 	}
@@ -94,8 +96,9 @@ func (a *Archive) sign(tenant *state.Tenant, month string, now time.Time, rows [
 	return signed, nil
 }
 
-// corrections returns what was booked until the end of a month and is in no statement before it.
-func corrections(v *state.View, tenant bulkhead.TenantID, month string, zone *time.Location) (all []state.Correction) {
+// unbilledCorrections returns the corrections made up to the end of month that are on no earlier
+// statement.
+func unbilledCorrections(v *state.View, tenant bulkhead.TenantID, month string, zone *time.Location) (all []state.Correction) {
 	closed := ""
 	for _, c := range v.UsageArchives(tenant) {
 		if c.Final && c.Month < month {
@@ -103,31 +106,31 @@ func corrections(v *state.View, tenant bulkhead.TenantID, month string, zone *ti
 		}
 	}
 	v.Corrections(tenant, func(c *state.Correction) {
-		if booked := time.UnixMilli(c.At).In(zone).Format(monthForm); booked > closed && booked <= month {
-			one := *c
-			one.By = ""
-			all = append(all, one)
+		if madeIn := time.UnixMilli(c.At).In(zone).Format(monthLayout); madeIn > closed && madeIn <= month {
+			correction := *c
+			correction.By = ""
+			all = append(all, correction)
 		}
 	})
 	return all
 }
 
-// totals adds up lines and corrections by currency. Lines without a price have none.
+// totals sums the lines and corrections by currency. Unpriced lines have no currency and are skipped.
 func (s *Statement) totals() ([]Total, error) {
-	all, err := s.positions()
+	all, err := s.lineItems()
 	if err != nil {
 		return nil, err
 	}
 	var sums []Total
-	for _, s := range sum(all) {
+	for _, s := range sumByCurrency(all) {
 		sums = append(sums, s.Total)
 	}
 	slices.SortFunc(sums, func(x, y Total) int { return strings.Compare(x.Currency, y.Currency) })
 	return sums, nil
 }
 
-// VerifyStatement checks a signed statement without any node: the signature, and that its lines
-// add up to its totals.
+// VerifyStatement decodes a signed statement and verifies it offline: the signature must be valid and
+// the lines must add up to the totals.
 func VerifyStatement(signed []byte, key note.Verifier) (*Statement, error) {
 	n, err := note.Open(signed, note.VerifierList(key))
 	if err != nil {

@@ -12,7 +12,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead/cluster/command"
 )
 
-// LedgerRow is what the ledger has of a provider's model on a day: a row of a usage report.
+// LedgerRow is a row of a usage report: one tenant's usage of an upstream model on one day.
 type LedgerRow struct {
 	Tenant         bulkhead.TenantID `json:"tenant"`
 	Day            string            `json:"day"`
@@ -33,138 +33,151 @@ type LedgerRow struct {
 	Corrections    bulkhead.Total    `json:"corrections"`
 }
 
-// Result says whether the files of a provider match the ledger.
+// Result is the outcome of comparing a provider's files with the ledger.
 type Result struct {
 	Files    []*File   `json:"files"`
-	Coverage string    `json:"coverage"` // how much of the tokens in the files the ledger has, in percent; "" if they have none
-	Findings []Finding `json:"findings"` // what differs first, then the largest amounts first
-	// Resolved are charges for attempts whose charge was not known. Each explains all that differs in a
-	// model on a day, is within the bound, and was of the only tenant with such attempts.
+	Coverage string    `json:"coverage"` // percentage of the files' tokens that is in the ledger; empty if they have no tokens
+	Findings []Finding `json:"findings"` // mismatches first, then by descending cost
+	// Resolved lists proposed corrections for attempts whose charge was unknown. Each one accounts for
+	// the whole difference of a model on a day, is within the attempts' maximum cost, and belongs to
+	// the only tenant that had such attempts.
 	Resolved []command.CorrectUsage `json:"resolved"`
 }
 
-// Finding is the verdict on some days of a model, or of an item that is charged beside models. With money in several
-// currencies there is one for each; all of them have the same tokens.
+// Finding is the verdict for some days of a model, or of a charge that is not for a model. If the cost
+// is in several currencies, there is one Finding per currency, each with the same token counts.
 type Finding struct {
-	Model         string          `json:"model"` // as the ledger names it; as the file does where the ledger has none
+	Model         string          `json:"model"` // the ledger's name for the model, or the file's if the ledger has no usage
 	Verdict       Verdict         `json:"verdict"`
 	Reason        string          `json:"why"`
-	First         string          `json:"first"` // day with the verdict
+	First         string          `json:"first"` // the first day with this verdict
 	Last          string          `json:"last"`
-	Days          int             `json:"days"` // with the verdict, from First to Last
+	Days          int             `json:"days"` // number of days from First to Last that have this verdict
 	InvoiceTokens Counts          `json:"there"`
 	LedgerTokens  Counts          `json:"here"`
-	InvoiceCost   *bulkhead.Total `json:"charged"` // by the file, to the pico; nil = it has none in the currency
-	LedgerCost    *bulkhead.Total `json:"booked"`  // by the ledger; nil = it has none in the currency
+	InvoiceCost   *bulkhead.Total `json:"charged"` // nil if the files have no cost in this currency
+	LedgerCost    *bulkhead.Total `json:"booked"`  // nil if the ledger has no cost in this currency
 	Currency      string          `json:"currency"`
-	DiffPercent   string          `json:"off"` // the difference in percent of the larger side: of its tokens or, if those are equal, its money
+	// token difference, or cost difference if the tokens match, in percent of the larger side
+	DiffPercent string `json:"off"`
 }
 
-// Compare compares the files of a provider with the ledger's rows of the same days. Where one of
-// them has tokens and no money, the tokens of those with money are not used. Days to which the
-// provider may still add at the time now raise no alarm.
+// Compare compares a provider's files with the ledger rows of the same days. If one of the files is a
+// usage export without costs, the token counts of the cost files are ignored, so that tokens are not
+// counted twice. Differences on days that the provider may still update at the time now get the
+// verdict Early.
 func Compare(files []*File, rows []LedgerRow, now time.Time) *Result {
-	models := gather(files, rows)
-	usual, delay := usualTiers(models), 0
+	models := groupByModel(files, rows)
+	matchingTiers, delay := classifyDays(models), 0
 	for _, f := range files {
-		delay = max(delay, f.delay)
+		delay = max(delay, f.delayDays)
 	}
-	early := now.UTC().AddDate(0, 0, -delay).Format(time.DateOnly)
+	firstOpenDay := now.UTC().AddDate(0, 0, -delay).Format(time.DateOnly)
 	r := &Result{Files: files, Coverage: coverage(models)}
 	for _, key := range slices.Sorted(maps.Keys(models)) {
 		m := models[key]
-		classes := map[Verdict]*cell{}
+		byVerdict := map[Verdict]*comparison{}
 		for _, day := range slices.Sorted(maps.Keys(m.days)) {
 			c := m.days[day]
 			switch {
-			case !c.verdict.OK() && day >= early:
+			case !c.verdict.OK() && day >= firstOpenDay:
 				c.verdict = Early
-			case c.verdict == Price && len(usual) > 0 && slices.ContainsFunc(c.tiers, func(t string) bool { return !usual[t] }):
+			case c.verdict == Price && len(matchingTiers) > 0 && slices.ContainsFunc(c.tiers, func(t string) bool { return !matchingTiers[t] }):
 				c.verdict = Tier
-			case c.verdict == Unknown && len(c.open) == 1:
-				o := c.open[0]
+			case c.verdict == Unknown && len(c.unresolved) == 1:
+				o := c.unresolved[0]
 				r.Resolved = append(r.Resolved, command.CorrectUsage{
-					Tenant: o.Tenant, Day: day, Provider: o.Provider, Model: o.Model, Kind: string(Unknown), Amount: *total(c.above(o.Currency)), Currency: o.Currency, Evidence: c.evidence,
+					Tenant: o.Tenant, Day: day, Provider: o.Provider, Model: o.Model, Kind: string(Unknown),
+					Amount: *toTotal(c.costDifference(o.Currency)), Currency: o.Currency, Evidence: c.evidence,
 				})
 			}
-			if classes[c.verdict] == nil {
-				classes[c.verdict] = new(cell)
+			if byVerdict[c.verdict] == nil {
+				byVerdict[c.verdict] = new(comparison)
 			}
-			classes[c.verdict].join(c, day)
+			byVerdict[c.verdict].merge(c, day)
 		}
-		for v, c := range classes {
-			for _, currency := range currencies(c.there, c.here) {
+		for v, c := range byVerdict {
+			for _, currency := range currencies(c.invoice, c.ledger) {
 				r.Findings = append(r.Findings, c.finding(m.name, v, currency))
 			}
 		}
 	}
-	amount := func(f *Finding) bulkhead.Total { return *cmp.Or(f.InvoiceCost, f.LedgerCost, new(bulkhead.Total)) }
-	slices.SortFunc(r.Findings, func(a, b Finding) int {
-		if a.Verdict.OK() != b.Verdict.OK() {
-			return map[bool]int{false: -1, true: 1}[a.Verdict.OK()]
-		}
-		return cmp.Or(amount(&b).Cmp(amount(&a)), cmp.Compare(a.Model, b.Model), cmp.Compare(a.Verdict, b.Verdict), cmp.Compare(a.Currency, b.Currency))
-	})
+	slices.SortFunc(r.Findings, compareFindings)
 	return r
 }
 
-// usualTiers judges each day of the models. It returns the tiers on days without a difference, ""
-// for days that name none.
-func usualTiers(models map[string]*model) map[string]bool {
-	usual := map[string]bool{}
+// compareFindings orders mismatches before matches, and then by descending cost.
+func compareFindings(a, b Finding) int {
+	if a.Verdict.OK() != b.Verdict.OK() {
+		if a.Verdict.OK() {
+			return 1
+		}
+		return -1
+	}
+	cost := func(f *Finding) bulkhead.Total { return *cmp.Or(f.InvoiceCost, f.LedgerCost, new(bulkhead.Total)) }
+	return cmp.Or(
+		cost(&b).Cmp(cost(&a)), cmp.Compare(a.Model, b.Model), cmp.Compare(a.Verdict, b.Verdict), cmp.Compare(a.Currency, b.Currency))
+}
+
+// classifyDays sets the verdict of every day of the models. It returns the service tiers that occur
+// on matching days, and includes "" if any day matches.
+func classifyDays(models map[string]*modelDays) map[string]bool {
+	matchingTiers := map[string]bool{}
 	for _, m := range models {
-		m.shifted()
+		m.markShiftedDays()
 		for _, c := range m.days {
-			if c.verdict = cmp.Or(c.verdict, c.judge()); c.verdict.OK() {
-				usual[""] = true
+			c.verdict = cmp.Or(c.verdict, c.classify())
+			if c.verdict.OK() {
+				matchingTiers[""] = true
 				for _, t := range c.tiers {
-					usual[t] = true
+					matchingTiers[t] = true
 				}
 			}
 		}
 	}
-	return usual
+	return matchingTiers
 }
 
-// model has the days of a model, or of an item beside models.
-type model struct {
+// modelDays holds the daily comparisons of a model, or of a charge that is not for a model.
+type modelDays struct {
 	name string
-	days map[string]*cell
+	days map[string]*comparison
 }
 
-// gather returns the models and items of both sides.
-func gather(files []*File, rows []LedgerRow) map[string]*model {
-	models, keys := map[string]*model{}, map[string]string{}
-	at := func(name, item, day string) *cell {
+// groupByModel groups the invoice lines and ledger rows by model and day.
+func groupByModel(files []*File, rows []LedgerRow) map[string]*modelDays {
+	models, keys := map[string]*modelDays{}, map[string]string{}
+	comparisonFor := func(name, item, day string) *comparison {
 		key, ok := keys[name]
 		if !ok {
 			key = modelKey(name)
 			keys[name] = key
 		}
 		if name == "" && item != "" {
-			name, key = item, "\x00"+item // no model's key has a NUL
+			name, key = item, "\x00"+item // The NUL keeps it distinct from every model key.
 		}
 		if models[key] == nil {
-			models[key] = &model{name: name, days: map[string]*cell{}}
+			models[key] = &modelDays{name: name, days: map[string]*comparison{}}
 		}
 		if models[key].days[day] == nil {
-			models[key].days[day] = new(cell)
+			models[key].days[day] = new(comparison)
 		}
 		return models[key].days[day]
 	}
 	for i := range rows {
 		if r := &rows[i]; r.Input+r.Output > 0 || !r.Cost.IsZero() || !r.UnknownCost.IsZero() {
-			at(r.Model, "", r.Day).addRow(r)
+			comparisonFor(r.Model, "", r.Day).addRow(r)
 		}
 	}
-	usage := slices.ContainsFunc(files, func(f *File) bool { return len(f.Lines) > 0 && f.Lines[0].Cost == nil })
+	hasUsageExport := slices.ContainsFunc(files, func(f *File) bool { return len(f.Lines) > 0 && f.Lines[0].Cost == nil })
 	for _, f := range files {
 		for _, l := range f.Lines {
-			if usage && l.Cost != nil {
+			if hasUsageExport && l.Cost != nil {
 				l.Counts, l.HasTokens = Counts{}, false
 			}
-			c := at(l.Model, l.Item, l.Day)
-			if c.addLine(&l); l.Cost != nil {
+			c := comparisonFor(l.Model, l.Item, l.Day)
+			c.addLine(&l)
+			if l.Cost != nil {
 				c.evidence = f.SHA256
 			}
 		}
@@ -172,15 +185,16 @@ func gather(files []*File, rows []LedgerRow) map[string]*model {
 	return models
 }
 
-// shifted finds tokens that the two sides have on different days next to each other: differences
-// in a row that add up to 0 in each meter.
-func (m *model) shifted() {
+// markShiftedDays gives the verdict Clock to each run of consecutive days whose token differences add
+// up to zero in every meter. The two sides then only disagree about the day of some requests.
+func (m *modelDays) markShiftedDays() {
 	days := slices.Sorted(maps.Keys(m.days))
 	for i := 0; i < len(days); i++ {
 		sum, last := Counts{}, i
 		for j := i; j < len(days) && (j == i || nextDay(days[j-1]) == days[j]); j++ {
-			d := m.days[days[j]].difference()
-			if sum = sum.plus(d, 1); d == (Counts{}) {
+			d := m.days[days[j]].tokenDifference()
+			sum = sum.plus(d, 1)
+			if d == (Counts{}) {
 				break
 			}
 			if sum == (Counts{}) {
@@ -202,13 +216,13 @@ func nextDay(day string) string {
 	return t.AddDate(0, 0, 1).Format(time.DateOnly)
 }
 
-// coverage returns the part of the files' tokens that is in the ledger, in percent; "" if they have none.
-func coverage(models map[string]*model) string {
+// coverage returns the percentage of the invoiced tokens that is in the ledger, or "" if there are none.
+func coverage(models map[string]*modelDays) string {
 	var have, all int64
 	for _, m := range models {
 		for _, c := range m.days {
-			all += c.there.Total()
-			have += min(c.there.Total(), c.here.Total())
+			all += c.invoice.Total()
+			have += min(c.invoice.Total(), c.ledger.Total())
 		}
 	}
 	if all == 0 {
@@ -217,7 +231,7 @@ func coverage(models map[string]*model) string {
 	return new(big.Rat).Mul(big.NewRat(have, all), big.NewRat(100, 1)).FloatString(2)
 }
 
-// MarshalJSON names the meters.
+// MarshalJSON encodes the counts as an object with one field per meter.
 func (c Counts) MarshalJSON() ([]byte, error) {
 	return json.Marshal(map[string]int64{"input": c[Prompt], "cache_read": c[CacheRead], "cache_write": c[CacheWrite], "output": c[Output]})
 }

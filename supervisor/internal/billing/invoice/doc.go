@@ -1,7 +1,7 @@
-// Package invoice compares what a provider charges with what the ledger has booked, by model and
-// day: first the tokens, then the money. An amount that matches proves nothing about tokens, and
-// the other way round.
+// Package invoice reconciles a provider's invoice with the ledger, by model and day, and classifies
+// each difference by its likely cause. It compares tokens first and cost second, because a match in
+// either proves nothing about the other.
 //
-// It reads the files that providers export and the answers of their APIs. The table of kinds says
-// by which columns it knows them.
+// Read accepts the files that providers export and the responses of their billing APIs, and
+// recognizes the format by its columns (see fileFormats). Compare produces the findings.
 package invoice

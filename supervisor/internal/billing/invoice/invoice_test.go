@@ -420,7 +420,7 @@ func TestNamesOfAModel(t *testing.T) {
 func TestUnits(t *testing.T) {
 	t.Parallel()
 	for unit, want := range map[string]int64{"": 1, "Tokens": 1, "1K tokens": 1_000, "1M": 1_000_000, "10 Million": 10_000_000, "100 Thousand": 100_000} {
-		if got := unitOf(unit); got.Cmp(big.NewRat(want, 1)) != 0 {
+		if got := tokensPerUnit(unit); got.Cmp(big.NewRat(want, 1)) != 0 {
 			t.Errorf("%q is %s", unit, got)
 		}
 	}

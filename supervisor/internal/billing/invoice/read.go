@@ -18,69 +18,70 @@ import (
 	"github.com/bulkhead-ai/bulkhead"
 )
 
-// File is what a provider's file says.
+// File is a parsed usage or cost export of a provider.
 type File struct {
 	Kind   string `json:"kind"`
-	SHA256 string `json:"sha256"` // of its bytes, in hex
+	SHA256 string `json:"sha256"` // hex digest of the file's content
 	First  string `json:"first"`  // the earliest day with usage, in UTC
 	Last   string `json:"last"`
 	Lines  []Line `json:"-"`
 
-	Skipped     int                       `json:"left_out"`      // lines of services without models
-	SkippedCost map[string]bulkhead.Total `json:"left_out_cost"` // what they cost, by currency
+	Skipped     int                       `json:"left_out"`      // number of lines for services that have no models
+	SkippedCost map[string]bulkhead.Total `json:"left_out_cost"` // cost of those lines, by currency
 
-	delay int // days in which the provider may still add to a day
+	delayDays int // number of days during which the provider may still add usage to a day
 }
 
-const maxFile = 256 << 20 // bytes of a provider's file
+const maxFileBytes = 256 << 20 // size limit for a provider's file
 
-// Read reads a provider's file: CSV, answers of an API in JSON, or a JSON object a line. Its kind
-// follows from its columns. Rows without any usage are left out. Errors name the line and the
-// column: nothing that cannot be read counts as 0.
+// Read parses a provider's file, which may be CSV, JSON API responses, or JSON Lines. It detects the
+// format from the columns and omits rows without usage. An unreadable value is never treated as 0: it
+// causes an error that names the line and column.
 func Read(r io.Reader) (*File, error) {
 	sum := sha256.New()
-	limited := &io.LimitedReader{R: io.TeeReader(r, sum), N: maxFile + 1}
+	limited := &io.LimitedReader{R: io.TeeReader(r, sum), N: maxFileBytes + 1}
 	in := bufio.NewReader(limited)
-	rows := sheet
-	head, _ := in.Peek(512) // the next read returns its error again
-	if head = bytes.TrimLeft(head, " \t\r\n"); len(head) > 0 && (head[0] == '{' || head[0] == '[') {
-		rows = documents
+	rows := csvRows
+	prefix, _ := in.Peek(512) // The next read returns the same error.
+	prefix = bytes.TrimLeft(prefix, " \t\r\n")
+	if len(prefix) > 0 && (prefix[0] == '{' || prefix[0] == '[') {
+		rows = jsonRows
 	}
 	f, seen := &File{SkippedCost: map[string]bulkhead.Total{}}, map[[sha256.Size]byte]bool{}
 	for row, err := range rows(in) {
 		if limited.N == 0 {
-			return nil, fmt.Errorf("the file has more than %d MiB", maxFile>>20)
+			return nil, fmt.Errorf("the file is larger than %d MiB", maxFileBytes>>20)
 		}
 		if err == nil {
-			err = f.add(row, seen)
+			err = f.addRow(row, seen)
 		}
 		if err != nil {
-			return nil, fmt.Errorf("%s: %w", row.where, err)
+			return nil, fmt.Errorf("%s: %w", row.location, err)
 		}
 	}
 	f.SHA256 = hex.EncodeToString(sum.Sum(nil))
 	return f, nil
 }
 
-// add adds what a row says; seen has the digests of the rows before it.
-func (f *File) add(r *row, seen map[[sha256.Size]byte]bool) error {
-	at := slices.IndexFunc(kinds[:], func(k kind) bool { return !slices.ContainsFunc(k.columns, r.lacks) })
+// addRow parses a row and appends its lines. seen holds the digests of the earlier rows.
+func (f *File) addRow(r *row, seen map[[sha256.Size]byte]bool) error {
+	at := slices.IndexFunc(fileFormats[:], func(k fileFormat) bool { return !slices.ContainsFunc(k.columns, r.isMissing) })
 	if at < 0 {
 		var known []string
-		for _, k := range kinds {
+		for _, k := range fileFormats {
 			known = append(known, k.name)
 		}
-		return errors.New("no known file of a provider; known are " + strings.Join(known, ", "))
+		return errors.New("unknown file format; the supported formats are " + strings.Join(known, ", "))
 	}
-	f.Kind, f.delay = kinds[at].name, max(f.delay, kinds[at].delay)
-	l, err := kinds[at].read(r)
+	f.Kind, f.delayDays = fileFormats[at].name, max(f.delayDays, fileFormats[at].delayDays)
+	l, err := fileFormats[at].parse(r)
 	if err = errors.Join(r.err, err); err != nil {
 		return err
 	}
-	if l.foreign {
+	if l.isOtherService {
 		f.Skipped++
 		if l.Cost != nil {
-			f.SkippedCost[l.Currency] = f.SkippedCost[l.Currency].Plus(*total(l.Cost))
+			f.SkippedCost[l.Currency] = f.SkippedCost[l.Currency].Plus(*toTotal(l.Cost))
 		}
 		return nil
 	}
@@ -100,17 +101,19 @@ func (f *File) add(r *row, seen map[[sha256.Size]byte]bool) error {
 	return nil
 }
 
-// DropBefore forgets the lines of days before the given one.
+// DropBefore removes the lines of days before the given day.
 func (f *File) DropBefore(day string) {
 	f.Lines = slices.DeleteFunc(f.Lines, func(l Line) bool { return l.Day < day })
 	f.First = max(f.First, day)
 }
 
-// sheet returns the rows of a CSV file. An error, with the row where it is, is the last.
-func sheet(r io.Reader) iter.Seq2[*row, error] {
+// csvRows iterates over the rows of a CSV file. It stops after yielding an error.
+func csvRows(r io.Reader) iter.Seq2[*row, error] {
 	return func(yield func(*row, error) bool) {
 		in := csv.NewReader(r)
-		in.ReuseRecord, in.FieldsPerRecord, in.LazyQuotes = true, -1, true
+		in.ReuseRecord = true
+		in.FieldsPerRecord = -1
+		in.LazyQuotes = true
 		var at map[string]int
 		for {
 			cells, err := in.Read()
@@ -120,46 +123,47 @@ func sheet(r io.Reader) iter.Seq2[*row, error] {
 			if err == nil && at == nil {
 				at = map[string]int{}
 				for i, name := range cells {
-					at[plain(name)] = i
+					at[normalizeColumn(name)] = i
 				}
 				continue
 			}
-			where := "the file" // an error of CSV names the line
+			where := "the file" // A CSV error already contains the line number.
 			if err == nil {
 				line, _ := in.FieldPos(0)
 				where = fmt.Sprintf("line %d", line)
 			}
-			if !yield(&row{where: where, at: at, cells: cells}, err) || err != nil {
+			if !yield(&row{location: where, columnIndex: at, cells: cells}, err) || err != nil {
 				return
 			}
 		}
 	}
 }
 
-// documents is sheet for JSON values, which may be pages {data: [{results: []}]}, as OpenAI and
-// Anthropic answer, lists, or objects. Where an object has a line, its number is that of the line.
-func documents(r io.Reader) iter.Seq2[*row, error] {
+// jsonRows is like csvRows for a sequence of JSON values. A value may be a single object, an array, or
+// a page {data: [{results: []}]} as returned by OpenAI and Anthropic. Values are numbered from 1, which
+// matches the line numbers of a JSON Lines file.
+func jsonRows(r io.Reader) iter.Seq2[*row, error] {
 	return func(yield func(*row, error) bool) {
 		in := json.NewDecoder(r)
 		in.UseNumber()
-		more := false // the page has a next one
+		more := false // the previous page announced another page
 		for n := 1; ; n++ {
 			where := fmt.Sprintf("object %d", n)
 			var v any
 			err := in.Decode(&v)
 			if errors.Is(err, io.EOF) {
 				if more {
-					yield(&row{where: where}, errors.New("it is missing: the page before has has_more"))
+					yield(&row{location: where}, errors.New("a page is missing: the previous page has has_more set"))
 				}
 				return
 			}
 			if err != nil {
-				yield(&row{where: where}, err)
+				yield(&row{location: where}, err)
 				return
 			}
 			page, _ := v.(map[string]any)
 			more, _ = page["has_more"].(bool)
-			for _, r := range records(where, v, page) {
+			for _, r := range rowsOfValue(where, v, page) {
 				if !yield(r, nil) {
 					return
 				}
@@ -168,30 +172,30 @@ func documents(r io.Reader) iter.Seq2[*row, error] {
 	}
 }
 
-// records returns the rows of a value, which is the page if it is an object.
-func records(where string, v any, page map[string]any) (rows []*row) {
+// rowsOfValue returns the rows in a JSON value. page is v as an object, or nil if v is not an object.
+func rowsOfValue(where string, v any, page map[string]any) (rows []*row) {
 	list, ok := page["data"].([]any)
 	if !ok {
 		if list, ok = v.([]any); !ok {
-			return []*row{object(where, v)}
+			return []*row{rowFromJSON(where, v)}
 		}
 	}
 	for i, item := range list {
 		bucket, _ := item.(map[string]any)
 		results, ok := bucket["results"].([]any)
 		if !ok {
-			results = []any{nil} // the item is the row
+			results = []any{nil} // The item itself is the row.
 		}
 		delete(bucket, "results")
 		for j, result := range results {
-			rows = append(rows, object(fmt.Sprintf("%s, bucket %d, result %d", where, i+1, j+1), item, result))
+			rows = append(rows, rowFromJSON(fmt.Sprintf("%s, bucket %d, result %d", where, i+1, j+1), item, result))
 		}
 	}
 	return rows
 }
 
-// total returns an amount to the pico, or nil for nil.
-func total(r *big.Rat) *bulkhead.Total {
+// toTotal rounds r to pico-units. It returns nil if r is nil or out of range.
+func toTotal(r *big.Rat) *bulkhead.Total {
 	if r == nil {
 		return nil
 	}

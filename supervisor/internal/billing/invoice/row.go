@@ -13,23 +13,23 @@ import (
 	"unicode"
 )
 
-const maxCount = 1 << 39 // tokens in a row; so the sums of a file fit an int64
+const maxRowTokens = 1 << 39 // keeps the sums of a whole file within an int64
 
-// numberPattern matches numbers that take little memory and time, and OpenAI's zero, 0E-6176.
+// numberPattern matches numbers that are cheap to parse exactly, and OpenAI's zero, 0E-6176.
 var numberPattern = regexp.MustCompile(`^([-+]?[0-9]{0,40}(\.[0-9]{0,40})?([eE][-+]?[0-9]{1,2})?|0E-[0-9]{1,4})$`)
 
-// row is a row of a file. The first error of its methods stays in err.
+// row is one record of a provider's file. Its accessors store their first error in err.
 type row struct {
-	where string
-	at    map[string]int // columns by their plain names
-	cells []string
-	err   error
+	location    string         // position in the file, for error messages
+	columnIndex map[string]int // index into cells, by normalized column name
+	cells       []string
+	err         error
 }
 
-// object returns the row of JSON objects. The members of objects inside them are columns with the
-// names of both, such as amount.value.
-func object(where string, parts ...any) *row {
-	r := &row{where: where, at: map[string]int{}}
+// rowFromJSON merges JSON objects into one row. Nested fields become columns with dotted names, such
+// as amount.value.
+func rowFromJSON(where string, parts ...any) *row {
+	r := &row{location: where, columnIndex: map[string]int{}}
 	for _, part := range parts {
 		r.flatten("", part)
 	}
@@ -56,13 +56,13 @@ func (r *row) flatten(name string, v any) {
 	case bool:
 		text = strconv.FormatBool(v)
 	}
-	r.at[plain(name)] = len(r.cells)
+	r.columnIndex[normalizeColumn(name)] = len(r.cells)
 	r.cells = append(r.cells, text)
 }
 
-// plain returns what the spellings of a column's name have in common: line_item_usage_type is
-// lineItem/UsageType, too.
-func plain(column string) string {
+// normalizeColumn removes case and punctuation from a column name, so that line_item_usage_type and
+// lineItem/UsageType are equal.
+func normalizeColumn(column string) string {
 	return strings.Map(func(r rune) rune {
 		if unicode.IsLetter(r) || unicode.IsDigit(r) {
 			return unicode.ToLower(r)
@@ -71,15 +71,15 @@ func plain(column string) string {
 	}, column)
 }
 
-func (r *row) lacks(column string) bool {
-	_, ok := r.at[plain(column)]
+func (r *row) isMissing(column string) bool {
+	_, ok := r.columnIndex[normalizeColumn(column)]
 	return !ok
 }
 
-// text returns the first of the columns that has a text; "--" stands for none.
+// text returns the first non-empty value of the columns. The placeholder "--" counts as empty.
 func (r *row) text(columns ...string) string {
 	for _, c := range columns {
-		if i, ok := r.at[plain(c)]; ok && i < len(r.cells) {
+		if i, ok := r.columnIndex[normalizeColumn(c)]; ok && i < len(r.cells) {
 			if s := strings.TrimSpace(r.cells[i]); s != "" && s != "--" {
 				return s
 			}
@@ -90,12 +90,12 @@ func (r *row) text(columns ...string) string {
 
 func (r *row) fail(column, text, want string) {
 	if r.err == nil {
-		r.err = fmt.Errorf("%s: %.40q: want %s", column, text, want)
+		r.err = fmt.Errorf("%s: %.40q: expected %s", column, text, want)
 	}
 }
 
-// day returns the day in UTC of the first column with a text: seconds since 1970, a time as
-// RFC 3339 writes it, or a text that begins with a day.
+// day returns the first non-empty value of the columns as a day in UTC. The value may be Unix seconds,
+// an RFC 3339 time, or any text that starts with YYYY-MM-DD.
 func (r *row) day(columns ...string) string {
 	s := r.text(columns...)
 	if sec, err := strconv.ParseInt(s, 10, 64); err == nil && len(s) == 10 {
@@ -111,8 +111,8 @@ func (r *row) day(columns ...string) string {
 	return s[:len(time.DateOnly)]
 }
 
-// number returns the value of the first column that has one, and how many digits it has after its
-// point. It is nil if no column has a value.
+// number parses the first non-empty value of the columns and also returns its number of decimal
+// places. v is nil if all columns are empty.
 func (r *row) number(columns ...string) (v *big.Rat, digits int) {
 	s := r.text(columns...)
 	if s == "" {
@@ -128,7 +128,7 @@ func (r *row) number(columns ...string) (v *big.Rat, digits int) {
 	}
 	s, exponent, _ := strings.Cut(strings.ToLower(s), "e")
 	_, fraction, _ := strings.Cut(s, ".")
-	shift, _ := strconv.Atoi(exponent) // "" is none
+	shift, _ := strconv.Atoi(exponent) // A missing exponent gives 0.
 	return v, len(fraction) - shift
 }
 
@@ -145,21 +145,23 @@ func (r *row) count(columns ...string) int64 {
 	return r.tokens(columns[0], v.Num())
 }
 
-// tokens returns n, which the column says, as a count of tokens.
+// tokens converts n, the value of column, to a token count and checks its range.
 func (r *row) tokens(column string, n *big.Int) int64 {
-	if n.CmpAbs(big.NewInt(maxCount)) > 0 {
+	if n.CmpAbs(big.NewInt(maxRowTokens)) > 0 {
 		r.fail(column, r.text(column), "fewer tokens")
 		return 0
 	}
 	return n.Int64()
 }
 
-// cost sets the money of a line. What was rounded differs by less than a unit of its last digit,
-// and nobody rounds to more than a hundredth.
-func (r *row) cost(l *Line, currency string, columns ...string) {
+// setCost sets the cost, currency and rounding bound of a line. The rounding error is less than one
+// unit of the last decimal place, and at most a hundredth, because no provider rounds more coarsely.
+func (r *row) setCost(l *Line, currency string, columns ...string) {
 	var digits int
-	if l.Cost, digits = r.number(columns...); l.Cost != nil && (digits > 0 || l.Cost.Sign() != 0) {
-		l.Rounding = new(big.Rat).SetFrac(big.NewInt(1), new(big.Int).Exp(big.NewInt(10), big.NewInt(int64(min(max(digits, 2), 30))), nil))
+	l.Cost, digits = r.number(columns...)
+	if l.Cost != nil && (digits > 0 || l.Cost.Sign() != 0) {
+		places := int64(min(max(digits, 2), 30))
+		l.Rounding = new(big.Rat).SetFrac(big.NewInt(1), new(big.Int).Exp(big.NewInt(10), big.NewInt(places), nil))
 	}
 	l.Currency = strings.ToUpper(currency)
 }

@@ -9,21 +9,21 @@ import (
 	"github.com/bulkhead-ai/bulkhead/cluster/state"
 )
 
-// IsChronological reports whether a report that is split by these names has rows for
-// hours, days, weeks or months.
-func IsChronological(by []string) bool { return stepOf(by) != step{} }
+// IsChronological reports whether the dimensions in by include hour, day, week or month.
+func IsChronological(by []string) bool { return comparisonOffset(by) != dateOffset{} }
 
-// stepOf returns the length of the shortest time in by; zero if there is none.
-func stepOf(by []string) step {
+// comparisonOffset returns the length of the shortest time dimension in by, or the zero offset if
+// there is none. An hour is compared with the same hour of the previous day.
+func comparisonOffset(by []string) dateOffset {
 	switch {
-	case slices.Contains(by, "hour"), slices.Contains(by, "day"): // an hour is compared with the same one a day before
-		return step{days: 1}
+	case slices.Contains(by, "hour"), slices.Contains(by, "day"):
+		return dateOffset{days: 1}
 	case slices.Contains(by, "week"):
-		return step{days: 7}
+		return dateOffset{days: 7}
 	case slices.Contains(by, "month"):
-		return step{months: 1}
+		return dateOffset{months: 1}
 	}
-	return step{}
+	return dateOffset{}
 }
 
 // hourOf returns the hour of a row as 2026-12-24T10, or its day if the hour is not known.
@@ -34,13 +34,13 @@ func hourOf(r *state.UsageRow) string {
 	return r.Day + "T" + r.Hour
 }
 
-// RelativePeriods are the periods that depend on the present day.
+// RelativePeriods returns the period names whose meaning depends on the current day.
 func RelativePeriods() []string { return []string{"today", "yesterday", "week", "month"} }
 
-// period returns the first and the last day, at midnight UTC, of one of Words or of a year,
-// month, week or day in the forms of ISO 8601: 2026, 2026-11, 2026-W48, 2026-11-30. Weeks
-// begin on Monday.
-func period(text string, today time.Time) (first, last time.Time, ok bool) {
+// parsePeriod returns the first and last day of a period, at midnight UTC. text is one of
+// RelativePeriods, or an ISO 8601 year, month, week or day: 2026, 2026-11, 2026-W48, 2026-11-30.
+// Weeks begin on Monday.
+func parsePeriod(text string, today time.Time) (first, last time.Time, ok bool) {
 	switch text {
 	case "today":
 		return today, today, true
@@ -54,7 +54,7 @@ func period(text string, today time.Time) (first, last time.Time, ok bool) {
 	}
 	var year, week int
 	if n, err := fmt.Sscanf(text, "%4d-W%2d", &year, &week); n == 2 && err == nil {
-		first = time.Date(year, 1, 4, 0, 0, 0, 0, time.UTC) // is always in the first week
+		first = time.Date(year, 1, 4, 0, 0, 0, 0, time.UTC) // January 4 is always in week 1.
 		first = first.AddDate(0, 0, 7*(week-1)-(int(first.Weekday())+6)%7)
 		return first, first.AddDate(0, 0, 6), weekOf(first.Format(time.DateOnly)) == text
 	}
@@ -69,17 +69,18 @@ func period(text string, today time.Time) (first, last time.Time, ok bool) {
 
 // weekOf returns the ISO 8601 week of a day: 2026-W01 for 2025-12-29.
 func weekOf(day string) string {
-	t, _ := time.Parse(time.DateOnly, day) // of a receipt, which was checked
+	t, _ := time.Parse(time.DateOnly, day) // The day comes from a validated receipt.
 	year, week := t.ISOWeek()
 	return fmt.Sprintf("%04d-W%02d", year, week)
 }
 
-// step is how far a comparison looks back.
-type step struct{ months, days int }
+// dateOffset is the distance between a report's period and the earlier period it is compared with.
+type dateOffset struct{ months, days int }
 
-// after returns the day that is one step after day, or the last one of its month if that is
-// shorter. After a day that its year does not have, which a worker may book on, comes none.
-func (s step) after(day string) string {
+// addTo returns day plus the offset. When adding months, it clamps the result to the end of the
+// target month. A worker can report a date that does not exist; addTo then returns "none", which
+// sorts after every date.
+func (s dateOffset) addTo(day string) string {
 	t, err := time.Parse(time.DateOnly, day)
 	if err != nil {
 		return "none"
@@ -91,60 +92,75 @@ func (s step) after(day string) string {
 	return next.Format(time.DateOnly)
 }
 
-// span is what a query asks of one tenant: days from first to last, as YYYY-MM-DD, and the
-// step to those that it is compared with. An empty day is no bound.
-type span struct {
-	first, last string
-	step        step
-	today, hour string // the present hour, as YYYY-MM-DD and HH
+// dateRange is the range of days that a query covers in one time zone.
+type dateRange struct {
+	first, last string     // inclusive bounds as YYYY-MM-DD; empty means unbounded
+	offset      dateOffset // distance to the comparison period
+	today, hour string     // the current day (YYYY-MM-DD) and hour (HH)
 }
 
-func (s *span) has(day string) bool {
+func (s *dateRange) contains(day string) bool {
 	return (s.first == "" || day >= s.first) && (s.last == "" || day <= s.last)
 }
 
-// span returns the days that q means in a time zone. Whole months, also one that has not
-// ended, are compared with as many months before, anything else with as many days. Of what
-// has not ended only the time until the present hour counts, here and there.
-func (q *Query) span(zone *time.Location) (s span, err error) {
-	y, m, d := q.Now.In(zone).Date()
-	today := time.Date(y, m, d, 0, 0, 0, 0, time.UTC)
-	s.today, s.hour = today.Format(time.DateOnly), q.Now.In(zone).Format("15")
-	first, last, ok := time.Time{}, today, true
+// dateRange resolves the query's period in a time zone.
+//
+// With Compare, whole months (including the current month) are compared with the same number of
+// preceding months, and any other range with the same number of preceding days. If the range has
+// not ended yet, both periods count only up to the current hour.
+func (q *Query) dateRange(zone *time.Location) (s dateRange, err error) {
+	now := q.Now.In(zone)
+	today := time.Date(now.Year(), now.Month(), now.Day(), 0, 0, 0, 0, time.UTC)
+	s.today, s.hour = today.Format(time.DateOnly), now.Format("15")
+
+	var first time.Time
+	var ok bool
+	last := today
 	if q.To != "" {
-		if _, last, ok = period(q.To, today); !ok {
-			return s, invalid("to", fmt.Sprintf("%q: %s", q.To, wantPeriod))
+		if _, last, ok = parsePeriod(q.To, today); !ok {
+			return s, invalidQueryError("to", fmt.Sprintf("%q: %s", q.To, periodSyntaxHint))
 		}
 		s.last = last.Format(time.DateOnly)
 	}
 	if q.From != "" {
-		if first, _, ok = period(q.From, today); !ok {
-			return s, invalid("from", fmt.Sprintf("%q: %s", q.From, wantPeriod))
+		if first, _, ok = parsePeriod(q.From, today); !ok {
+			return s, invalidQueryError("from", fmt.Sprintf("%q: %s", q.From, periodSyntaxHint))
 		}
 		s.first = first.Format(time.DateOnly)
 		if s.last != "" && s.last < s.first {
-			return s, invalid("to", fmt.Sprintf("%s is before %s", s.last, s.first))
+			return s, invalidQueryError("to", fmt.Sprintf("%s is before %s", s.last, s.first))
 		}
 	}
 	if !q.Compare {
 		return s, nil
 	}
+
 	s.last = min(last.Format(time.DateOnly), s.today)
-	if s.step = stepOf(q.By); s.step == (step{}) {
-		if q.From == "" {
-			return s, invalid("from", "is missing: there is nothing before all days")
-		}
-		s.step.days = max(1, int(last.Sub(first).Hours()/24)+1)
-		if next := last.AddDate(0, 0, 1); first.Day() == 1 && next.Day() == 1 && next.After(first) {
-			s.step = step{months: 12*(next.Year()-first.Year()) + int(next.Month()-first.Month())}
-		}
+	s.offset = comparisonOffset(q.By)
+	if s.offset != (dateOffset{}) {
+		return s, nil
 	}
+	if q.From == "" {
+		return s, invalidQueryError("from", "is required for a comparison with the previous period")
+	}
+	s.offset = rangeLength(first, last)
 	return s, nil
 }
 
-const wantPeriod = "want today, yesterday, week, month, or such as 2026, 2026-11, 2026-W48, 2026-11-30"
+// rangeLength returns the length of an inclusive range of days: in months if the range consists of
+// whole months, otherwise in days.
+func rangeLength(first, last time.Time) dateOffset {
+	end := last.AddDate(0, 0, 1)
+	if first.Day() == 1 && end.Day() == 1 && end.After(first) {
+		return dateOffset{months: 12*(end.Year()-first.Year()) + int(end.Month()-first.Month())}
+	}
+	return dateOffset{days: max(1, int(last.Sub(first).Hours()/24)+1)}
+}
 
-// TimeZone returns the time zone of a tenant's days; UTC if it has none or is gone.
+const periodSyntaxHint = "expected today, yesterday, week, month, or a date such as 2026, 2026-11, 2026-W48 or 2026-11-30"
+
+// TimeZone returns the time zone in which a tenant's days begin and end. It returns UTC if the
+// tenant has no time zone or has been deleted.
 func TimeZone(v *state.View, tenant bulkhead.TenantID) *time.Location {
 	if t, ok := v.Tenant(tenant); ok {
 		if loc, err := time.LoadLocation(t.Spec.TimeZone); err == nil {

@@ -1,14 +1,13 @@
-// Package ledger brings the sums of the workers' receipts into the ledger, and folds
-// the ledger into reports.
+// Package ledger commits the workers' signed usage totals to the cluster state and builds usage
+// reports from them.
 //
-// Guaranteed: a batch is proposed only if the key of the tenant's present epoch
-// signed it, so that a worker cannot fill the Raft log with rubbish; it is
-// booked exactly once, however often it is proposed, because the state machine
-// goes by its sequence numbers; Book answers success only for what is in the
-// ledger. A report adds integers: no amount is rounded, and amounts of different
-// currencies are never added.
+// A batch of receipts is proposed only if it is signed with the key of the tenant's current epoch,
+// so a worker cannot fill the Raft log with invalid data. The state machine tracks sequence
+// numbers, so a batch counts exactly once however often it is proposed. Ledger.Commit succeeds only
+// after the batch is in the ledger.
 //
-// Not guaranteed: that a worker's figures are true. They are signed, so that it
-// can be held to them, and bounded; reconciliation with the provider's bill is
-// somebody else's work.
+// Reports add integers. They never round an amount and never add different currencies.
+//
+// The ledger cannot tell whether a worker's numbers are true. They are signed and bounded, which
+// makes the worker accountable; package invoice compares them with the provider's invoice.
 package ledger

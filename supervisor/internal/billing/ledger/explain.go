@@ -11,150 +11,196 @@ import (
 	"github.com/bulkhead-ai/bulkhead/configs/manifest"
 )
 
-// CostDriver is one cause of the difference between two bills.
+// CostDriver is one cause of the cost difference between two periods.
 type CostDriver struct {
-	Cause    string         `json:"cause" doc:"in words, such as longer answers"`
+	Cause    string         `json:"cause" doc:"The cause in words, such as longer responses."`
 	Tenant   string         `json:"tenant"`
 	Project  string         `json:"project"`
-	Model    string         `json:"model" doc:"of dearer and cheaper models the one that won most requests"`
-	Cost     bulkhead.Total `json:"cost" doc:"what it adds to the bill, a decimal; all of a currency add up to the difference"`
+	Model    string         `json:"model" doc:"The model concerned. For a change of models, the model that gained the most requests."`
+	Cost     bulkhead.Total `json:"cost" doc:"The change in cost, as a decimal. The drivers of a currency add up to the total difference."`
 	Currency string         `json:"currency"`
 }
 
-// The causes, in the order of their steps; those without a name here are between them.
+// Indexes into causeLabels. The causes between causeModels and causePrices need no name, because
+// they follow the order of Row.substitutionSteps.
 const (
-	requests = 0
-	models   = 1
-	prices   = 6
-	unpriced = 7 // instead of prices, where some were missing
+	causeRequests = 0
+	causeModels   = 1
+	causePrices   = 6
+	causeUnpriced = 7 // replaces causePrices if some requests had no price
 )
 
-// words say of each cause that it adds to the bill, and that it takes from it.
-var words = [...][2]string{
+// causeLabels describes each cause twice: when it increases the cost and when it decreases it.
+var causeLabels = [...][2]string{
 	{"more requests", "fewer requests"},
-	{"dearer models", "cheaper models"},
+	{"more expensive models", "cheaper models"},
 	{"longer prompts", "shorter prompts"},
-	{"less of the prompts from a cache", "more of the prompts from a cache"},
-	{"longer answers", "shorter answers"},
-	{"more pictures, sound or searches", "fewer pictures, sound or searches"},
+	{"lower cache hit rate", "higher cache hit rate"},
+	{"longer responses", "shorter responses"},
+	{"more images, audio or searches", "fewer images, audio or searches"},
 	{"higher prices", "lower prices"},
 	{"fewer requests without a price", "more requests without a price"},
 }
 
-// Explain says why the bill of q's time differs from the one of the time before: the parts of
-// the difference, the largest first. q.By, q.Sort and q.Compare do not count. Errors are as of
-// Report.
+// Explain breaks down the cost difference between the period of q and the previous period. It
+// returns the largest drivers first, ignores q.By, q.Sort and q.Compare, and fails like Report.
 //
-// The method is price-volume-mix analysis by successive substitution: one factor after the other,
-// in the order of words, takes its present value while the later ones keep the old one. A part is
-// the difference between two such sums, so all add up exactly; in another order they would have
-// other sizes (Dietzenbacher and Los, Structural Decomposition Techniques: Sense and Sensitivity,
-// Economic Systems Research 10, 1998). Three rules are our own:
-//   - Requests are those that were served. As many as some models of a project lost and others won
-//     have changed the model; only the others are more or fewer.
-//   - A model that is new in a project, or gone, has only these two causes.
-//   - The present price book says how the classes of usage weigh against each other, also before.
+// The method is price-volume-mix analysis by successive substitution. In the order of causeLabels,
+// each factor takes its current value while the later factors keep their previous values. A driver
+// is the difference between two consecutive sums, so the drivers add up exactly, although another
+// order would give them other sizes (Dietzenbacher and Los, Structural Decomposition Techniques:
+// Sense and Sensitivity, Economic Systems Research 10, 1998). Bulkhead adds three rules:
+//   - Only served requests count. Requests that one model of a project lost and another gained are
+//     a change of model; only the remainder is a change of volume.
+//   - A model that a project started or stopped using has only those two causes.
+//   - The current price book weights the usage classes against each other in both periods.
 func (l *Ledger) Explain(q Query) ([]CostDriver, error) {
-	q.By, q.Sort, q.Compare = []string{"tenant", "project", "provider", "upstream_model"}, "", true
+	q.By = []string{"tenant", "project", "provider", "upstream_model"}
+	q.Sort = ""
+	q.Compare = true
 	rows, err := l.Report(q)
 	if err != nil {
 		return nil, err
 	}
-	return explain(rows, ratesOf(l.cluster.State().View())), nil
+	return costDrivers(rows, currentRates(l.cluster.State().View())), nil
 }
 
-// explain wants rows by tenant, project, provider and the provider's model.
-func explain(rows []Row, rates func(*Row) *bulkhead.Rates) []CostDriver {
-	type project struct{ tenant, name, currency string }
-	of := func(r *Row) project { return project{r.Values[0], r.Values[1], r.Currency} }
-	won, lost := map[project]int64{}, map[project]int64{} // requests, by models with more and with fewer
-	most, winner := map[project]int64{}, map[project]string{}
+// projectCurrency identifies a project's costs in one currency.
+type projectCurrency struct{ tenant, project, currency string }
+
+// requestShift summarizes how a project's requests moved between its models.
+type requestShift struct {
+	gained, lost int64  // summed over the models with more and with fewer requests than before
+	topModel     string // the model that gained the most requests
+	topGain      int64
+}
+
+// requestShifts returns the requestShift of every project in rows. See costDrivers for rows.
+func requestShifts(rows []Row) map[projectCurrency]requestShift {
+	shifts := map[projectCurrency]requestShift{}
 	for _, r := range rows {
-		p, more := of(&r), r.Served-r.Previous.Served
-		won[p] += max(0, more)
-		lost[p] += max(0, -more)
-		if more > most[p] {
-			most[p], winner[p] = more, r.Values[3]
+		project := projectCurrency{r.Values[0], r.Values[1], r.Currency}
+		shift := shifts[project]
+		change := r.Served - r.Previous.Served
+		shift.gained += max(0, change)
+		shift.lost += max(0, -change)
+		if change > shift.topGain {
+			shift.topGain, shift.topModel = change, r.Values[3]
 		}
+		shifts[project] = shift
 	}
-	type place struct {
-		project
+	return shifts
+}
+
+// costDrivers implements Explain for rows grouped by tenant, project, provider and upstream model.
+func costDrivers(rows []Row, rates func(*Row) *bulkhead.Rates) []CostDriver {
+	type driverKey struct {
+		projectCurrency
 		model string
 		cause int
 	}
-	sums := map[place]bulkhead.Total{}
-	add := func(at place, change bulkhead.Total) { sums[at] = sums[at].Plus(change) }
+	changes := map[driverKey]bulkhead.Total{}
+	add := func(key driverKey, change bulkhead.Total) { changes[key] = changes[key].Plus(change) }
+
+	shifts := requestShifts(rows)
 	for _, r := range rows {
-		p, last, steps := of(&r), r.Previous.Cost, r.substitute(rates(&r))
-		all := max(1, won[p])
+		project := projectCurrency{r.Values[0], r.Values[1], r.Currency}
+		model := r.Values[3]
+		shift := shifts[project]
+		steps := r.substitutionSteps(rates(&r))
+
+		// Split the effect of the request count into a change of model and a change of volume.
+		changedRequests := max(1, shift.gained)
 		if r.Served < r.Previous.Served {
-			all = lost[p]
+			changedRequests = shift.lost
 		}
-		moved := steps[0].Minus(last).MulRat(big.NewRat(min(won[p], lost[p]), all))
-		add(place{p, winner[p], models}, moved)
-		add(place{p, r.Values[3], requests}, steps[0].Minus(last).Minus(moved))
+		countEffect := steps[0].Minus(r.Previous.Cost)
+		modelEffect := countEffect.MulRat(big.NewRat(min(shift.gained, shift.lost), changedRequests))
+		add(driverKey{project, shift.topModel, causeModels}, modelEffect)
+		add(driverKey{project, model, causeRequests}, countEffect.Minus(modelEffect))
+
 		for i, next := range steps[1:] {
-			cause := models + 1 + i
-			if cause == prices && r.Unpriced+r.Previous.Unpriced > 0 {
-				cause = unpriced
+			cause := causeModels + 1 + i
+			if cause == causePrices && r.Unpriced+r.Previous.Unpriced > 0 {
+				cause = causeUnpriced
 			}
-			add(place{p, r.Values[3], cause}, next.Minus(steps[i]))
+			add(driverKey{project, model, cause}, next.Minus(steps[i]))
 		}
 	}
-	out := []CostDriver{}
-	for at, change := range sums {
+
+	drivers := []CostDriver{}
+	for key, change := range changes {
 		sign := change.Cmp(bulkhead.Total{})
-		if sign != 0 {
-			out = append(out, CostDriver{words[at.cause][(1-sign)/2], at.tenant, at.name, at.model, change, at.currency})
+		if sign == 0 {
+			continue
 		}
+		label := causeLabels[key.cause][0]
+		if sign < 0 {
+			label = causeLabels[key.cause][1]
+		}
+		drivers = append(drivers, CostDriver{label, key.tenant, key.project, key.model, change, key.currency})
 	}
-	slices.SortFunc(out, func(a, b CostDriver) int {
+	slices.SortFunc(drivers, func(a, b CostDriver) int {
 		return cmp.Or(b.Cost.Abs().Cmp(a.Cost.Abs()), cmp.Compare(fmt.Sprint(a), fmt.Sprint(b)))
 	})
-	return out
+	return drivers
 }
 
-// substitute returns what the row would have cost after each step: with the present number of requests,
-// then also length of prompts, their share from a cache, answers, units and prices.
-func (r *Row) substitute(rates *bulkhead.Rates) (sums [6]bulkhead.Total) {
-	was := r.Previous
-	for i := range sums {
-		sums[i] = r.Cost
+// substitutionSteps returns what the previous period would have cost as one factor after another
+// takes its current value: request count, prompt length, cache hit rate, response length, non-token
+// units, and prices. The last element is the row's current cost.
+func (r *Row) substitutionSteps(rates *bulkhead.Rates) (costs [6]bulkhead.Total) {
+	previous := r.Previous
+	for i := range costs {
+		costs[i] = r.Cost
 	}
-	if r.Served == 0 || was.Served == 0 { // new, or gone
-		return sums
+	if r.Served == 0 || previous.Served == 0 { // The model was used in only one of the periods.
+		return costs
 	}
-	// What each side of the usage is worth, at the rates.
-	before, now, all := worth(&was.Usage, rates), worth(&r.Usage, rates), new(big.Rat)
-	grown := big.NewRat(r.Served, was.Served)
-	for side, w := range before {
-		all.Add(all, w)
-		before[side] = new(big.Rat).Mul(w, grown)
+
+	// mixed starts as the previous usage, scaled to the current number of requests.
+	mixed := costByKind(&previous.Usage, rates)
+	current := costByKind(&r.Usage, rates)
+	previousTotal := new(big.Rat)
+	growth := big.NewRat(r.Served, previous.Served)
+	for kind, cost := range mixed {
+		previousTotal.Add(previousTotal, cost)
+		mixed[kind] = new(big.Rat).Mul(cost, growth)
 	}
-	longer := now[bulkhead.PromptTokens]
-	if old := was.Usage.InputTokens(); old > 0 {
-		longer = big.NewRat(r.Usage.InputTokens(), old)
-		longer.Mul(longer, before[bulkhead.PromptTokens]).Quo(longer, grown)
+
+	// resizedPrompts is the cost of the current prompt tokens at the previous cache hit rate.
+	resizedPrompts := current[bulkhead.PromptTokens]
+	if tokens := previous.Usage.InputTokens(); tokens > 0 {
+		resizedPrompts = big.NewRat(r.Usage.InputTokens(), tokens)
+		resizedPrompts.Mul(resizedPrompts, mixed[bulkhead.PromptTokens]).Quo(resizedPrompts, growth)
 	}
-	sums[0] = was.Cost.MulRat(grown)
-	for i, step := range [...]struct {
-		side  bulkhead.ClassKind
-		worth *big.Rat
-	}{{bulkhead.PromptTokens, longer}, {bulkhead.PromptTokens, now[bulkhead.PromptTokens]}, {bulkhead.GeneratedTokens, now[bulkhead.GeneratedTokens]}, {bulkhead.NonTokenUnits, now[bulkhead.NonTokenUnits]}} {
-		before[step.side] = step.worth
-		sums[i+1] = sums[0]
-		if all.Sign() > 0 {
-			sum := new(big.Rat).Add(before[0], before[1])
-			sums[i+1] = was.Cost.MulRat(sum.Add(sum, before[2]).Quo(sum, all))
+
+	substitutions := [...]struct {
+		kind bulkhead.ClassKind
+		cost *big.Rat
+	}{
+		{bulkhead.PromptTokens, resizedPrompts},
+		{bulkhead.PromptTokens, current[bulkhead.PromptTokens]},
+		{bulkhead.GeneratedTokens, current[bulkhead.GeneratedTokens]},
+		{bulkhead.NonTokenUnits, current[bulkhead.NonTokenUnits]},
+	}
+	costs[0] = previous.Cost.MulRat(growth)
+	for i, s := range substitutions {
+		mixed[s.kind] = s.cost
+		costs[i+1] = costs[0]
+		if previousTotal.Sign() > 0 {
+			sum := new(big.Rat).Add(mixed[0], mixed[1])
+			sum.Add(sum, mixed[2])
+			costs[i+1] = previous.Cost.MulRat(sum.Quo(sum, previousTotal))
 		}
 	}
-	return sums
+	return costs
 }
 
-// worth returns what prompts, answers and units cost at the rates, in the order of the sides.
-func worth(u *bulkhead.Usage, rates *bulkhead.Rates) (out [3]*big.Rat) {
-	for side := range out {
-		out[side] = new(big.Rat)
+// costByKind returns the cost of u at the given rates, indexed by bulkhead.ClassKind.
+func costByKind(u *bulkhead.Usage, rates *bulkhead.Rates) (out [3]*big.Rat) {
+	for kind := range out {
+		out[kind] = new(big.Rat)
 	}
 	for c, rate := range rates {
 		class := bulkhead.Class(c)
@@ -164,24 +210,31 @@ func worth(u *bulkhead.Usage, rates *bulkhead.Rates) (out [3]*big.Rat) {
 	return out
 }
 
-// ratesOf returns a function that finds the present rates of a row's model. All classes of one without a
-// price count alike.
-func ratesOf(v *state.View) func(*Row) *bulkhead.Rates {
-	known, alike := map[string]*bulkhead.Rates{}, new(bulkhead.Rates)
-	for c := range alike {
-		alike[c] = 1
+// currentRates returns a function that looks up the current base rates of a row's model, first in
+// the tenant's price book and then in the platform's. For an unpriced model, all rates are equal.
+func currentRates(v *state.View) func(*Row) *bulkhead.Rates {
+	uniform := new(bulkhead.Rates)
+	for c := range uniform {
+		uniform[c] = 1
 	}
-	for _, tenant := range append(v.Tenants(), "") { // those with a book of their own, and the platform
+
+	known := map[string]*bulkhead.Rates{}
+	for _, tenant := range append(v.Tenants(), "") { // The empty tenant stands for the platform.
 		o, _, _ := v.Object(manifest.Ref{Kind: manifest.KindPriceBook, Tenant: tenant, Name: manifest.DefaultPriceBook})
 		book, ok := o.Spec.(*manifest.PriceBook)
-		for i := 0; ok && i < len(book.Prices); i++ {
-			if rates, err := book.Prices[i].Rates(); err == nil && book.Prices[i].Tier == "" && book.Prices[i].Above == 0 { // the usual one
-				known[string(tenant)+"/"+book.Prices[i].Provider+"/"+book.Prices[i].Model] = &rates
+		if !ok {
+			continue
+		}
+		for i := range book.Prices {
+			price := &book.Prices[i]
+			isBasePrice := price.Tier == "" && price.Above == 0
+			if rates, err := price.Rates(); err == nil && isBasePrice {
+				known[string(tenant)+"/"+price.Provider+"/"+price.Model] = &rates
 			}
 		}
 	}
 	return func(r *Row) *bulkhead.Rates {
 		model := "/" + r.Values[2] + "/" + r.Values[3]
-		return cmp.Or(known[r.Values[0]+model], known[model], alike)
+		return cmp.Or(known[r.Values[0]+model], known[model], uniform)
 	}
 }

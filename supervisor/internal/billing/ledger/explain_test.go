@@ -78,7 +78,7 @@ func TestExplainKnownCauses(t *testing.T) {
 			rows = append(rows, r)
 		}
 		var got []string
-		for _, p := range explain(rows, listed) {
+		for _, p := range costDrivers(rows, listed) {
 			got = append(got, fmt.Sprintf("%s %s %s", p.Cause, p.Model, pico(t, p.Cost)))
 		}
 		if strings.Join(got, ", ") != c.want {
@@ -108,7 +108,7 @@ func TestRatesOf(t *testing.T) {
 		return manifest.Object{Ref: manifest.Ref{Kind: manifest.KindProvider, Tenant: tenant, Name: "main"}, Spec: &manifest.Provider{Adapter: "echo"}}
 	}
 	c.must(t, &command.Apply{Upsert: []manifest.Object{main(""), main("acme"), book("", "2"), book("acme", "3")}})
-	rates := ratesOf(c.State().View())
+	rates := currentRates(c.State().View())
 	for row, want := range map[[2]string]bulkhead.Money{{"acme", "m"}: 3e12, {"globex", "m"}: 2e12, {"acme", "other"}: 1} {
 		if got := rates(&Row{Values: []string{row[0], "scoring", "main", row[1]}})[bulkhead.ClassInput]; got != want {
 			t.Errorf("%v: %d, want %d", row, got, want)
@@ -146,7 +146,7 @@ func TestExplainAddsUp(t *testing.T) {
 			want[r.Currency].Add(want[r.Currency], pico(t, r.Cost))
 			want[r.Currency].Sub(want[r.Currency], pico(t, r.Previous.Cost))
 		}
-		for _, p := range explain(rows, listed) {
+		for _, p := range costDrivers(rows, listed) {
 			want[p.Currency].Sub(want[p.Currency], pico(t, p.Cost))
 		}
 		for currency, rest := range want {

@@ -15,27 +15,28 @@ import (
 	"github.com/bulkhead-ai/bulkhead/worker/receipt"
 )
 
-// Query says what a report covers and by which names it is split.
+// Query selects the usage that a report covers and how it is grouped.
 type Query struct {
-	By     []string          // any of Names(), each once; empty = one total
-	From   string            // a period, from its first day on; empty = since ever
-	To     string            // a period, to its last day; empty = until now
-	Now    time.Time         // what today is, in each tenant's time zone
-	Tenant bulkhead.TenantID // only this one; empty = all
-	// AllowedTenants leaves out every other tenant, and the rows of none; nil = all. An
-	// empty list leaves out everything.
+	By     []string          // distinct values of Dimensions(); empty gives a single total
+	From   string            // the report starts on the first day of this period; empty means no lower bound
+	To     string            // the report ends on the last day of this period; empty means no upper bound
+	Now    time.Time         // determines the current day in each tenant's time zone
+	Tenant bulkhead.TenantID // restricts the report to one tenant; empty means all tenants
+	// AllowedTenants, if not nil, excludes the rows of all other tenants and rows without a tenant.
+	// An empty, non-nil list excludes everything.
 	AllowedTenants []bulkhead.TenantID
-	// Compare adds to each row who answers for it, and its cost before: one day, week or
-	// month earlier if the report is split by them, else in as many days before From.
+	// Compare adds the owner and the previous period's totals to each row. The previous period is
+	// one day, week or month earlier if the report is grouped by that unit; otherwise it is the
+	// range of equal length before From.
 	Compare   bool
-	UTC       bool   // days and hours are those of UTC, not the tenant's, as far as hours are known
-	Sort      string // a figure, the largest first; empty = the order of the names' values
-	MaxGroups int    // groups of rows with equal names; the usage of others is left out; 0 = all
+	UTC       bool   // converts days and hours from the tenant's time zone to UTC, for rows whose hour is known
+	Sort      string // a measure to sort by, descending; empty sorts by the dimension values
+	MaxGroups int    // usage of groups beyond this number is omitted; 0 means no limit
 }
 
-// owners are the names without which another is ambiguous: two teams may both have a
-// project `scoring`.
-func owners(name string) []string {
+// parentDimensions returns the dimensions that are needed to make the named dimension unambiguous.
+// For example, two tenants may both have a project called "scoring".
+func parentDimensions(name string) []string {
 	switch name {
 	case "project":
 		return []string{"tenant"}
@@ -45,92 +46,65 @@ func owners(name string) []string {
 	return nil
 }
 
-// Report folds the ledger's rows, in the order of the chosen names' values. A
-// row without a price, where its neighbours have one, counts into their
-// currency; amounts of several currencies stand in several rows. Errors are
-// *bulkhead.Error of kind InvalidRequest.
+// Report aggregates the usage that q selects. A group with costs in several currencies gets one row
+// per currency. If a group has only one currency, its unpriced usage is added to that row. An
+// invalid query yields a *bulkhead.Error of kind InvalidRequest.
 func (l *Ledger) Report(q Query) ([]Row, error) {
 	q, err := q.Normalize()
 	if err != nil {
 		return nil, err
 	}
 	view := l.cluster.State().View()
-	f := newFold(view, &q)
-	if err := l.each(view, &q, f.add); err != nil {
+	agg := newAggregator(view, &q)
+	if err := l.forEachRow(view, &q, agg.add); err != nil {
 		return nil, err
 	}
-	return f.rows(), nil
+	return agg.sortedRows(), nil
 }
 
-// Rows calls fn for all usage rows of a tenant, of open and closed days; it must not keep them.
+// Rows calls fn for each usage row of a tenant, including closed days. fn must not retain the row.
 func (l *Ledger) Rows(tenant bulkhead.TenantID, fn func(r *state.UsageRow)) error {
 	q := &Query{By: Dimensions(), Tenant: tenant, Now: time.Now()}
-	return l.each(l.cluster.State().View(), q, func(r *state.UsageRow, _ bool) { fn(r) })
+	return l.forEachRow(l.cluster.State().View(), q, func(r *state.UsageRow, _ bool) { fn(r) })
 }
 
-// each calls fn for every row that q asks for, of open and closed days, and, if it compares,
-// for the rows before, with the day that they are compared with. Rows of closed days may be added up
-// as far as q does not tell them apart.
-func (l *Ledger) each(view *state.View, q *Query, fn func(r *state.UsageRow, before bool)) error {
-	// calendar is what the tenants of one time zone share.
-	type calendar struct {
-		span
-		zone  *time.Location
-		later map[string]string // by day
-	}
-	all, _ := q.span(time.UTC)                                            // was checked
-	zones, calendars := zoneNames(view, q.Tenant), map[string]*calendar{} // calendars are by the name of the zone
-	each := func(r *state.UsageRow) bool {
-		if q.AllowedTenants != nil && !slices.Contains(q.AllowedTenants, bulkhead.TenantID(r.Tenant)) {
-			return true
-		}
-		s := calendars[zones[r.Tenant]]
-		if s == nil {
-			s = &calendar{span: all, zone: TimeZone(view, bulkhead.TenantID(r.Tenant)), later: map[string]string{}}
-			if calendars[zones[r.Tenant]] = s; !q.UTC {
-				s.span, _ = q.span(s.zone)
-			}
-		}
-		zone, later := s.zone, s.later
-		if q.UTC && r.Hour != "" && zone != time.UTC {
-			if t, err := time.ParseInLocation("2006-01-02T15", hourOf(r), zone); err == nil {
-				r.Day, r.Hour, _ = strings.Cut(t.UTC().Format("2006-01-02T15"), "T")
-			}
-		}
-		if s.has(r.Day) {
-			fn(r, false)
-		}
-		if q.Compare {
-			if later[r.Day] == "" {
-				later[r.Day] = s.step.after(r.Day)
-			}
-			if r.Day = later[r.Day]; s.has(r.Day) && (r.Day != s.today || r.Hour <= s.hour) {
-				fn(r, true)
-			}
-		}
+// forEachRow calls fn for every usage row that q selects, from both open and closed days. With
+// q.Compare it also passes the rows of the previous period, with isPrevious set and Day shifted into
+// the report's period. Rows of closed days may arrive already summed over dimensions that q ignores.
+func (l *Ledger) forEachRow(view *state.View, q *Query, fn func(r *state.UsageRow, isPrevious bool)) error {
+	filter := newRowFilter(view, q, fn)
+
+	var row state.UsageRow // reused, because it escapes to the heap
+	view.Corrections(q.Tenant, func(c *state.Correction) {
+		row = c.Row()
+		filter.visit(&row)
+	})
+	visitOpenRow := func(r state.UsageRow) bool {
+		row = r
+		filter.visit(&row)
 		return true
 	}
-	var row state.UsageRow // one for all, since it escapes to the heap
-	view.Corrections(q.Tenant, func(c *state.Correction) { row = c.Row(); each(&row) })
 	if q.Tenant == "" {
-		view.Usage(func(r state.UsageRow) bool { row = r; return each(&row) })
+		view.Usage(visitOpenRow)
 	} else {
-		view.UsageOf(q.Tenant, func(r state.UsageRow) bool { row = r; return each(&row) })
+		view.UsageOf(q.Tenant, visitOpenRow)
 	}
-	closings := view.UsageArchives(q.Tenant)
+
 	needed := append([]string{"tenant", "day"}, q.By...)
 	if q.Compare || q.UTC {
 		needed = append(needed, "hour")
 	}
-	for i := range closings {
-		c := &closings[i]
-		if q.AllowedTenants != nil && !slices.Contains(q.AllowedTenants, c.Tenant) || !all.needs(c) {
+	files := view.UsageArchives(q.Tenant)
+	for i := range files {
+		file := &files[i]
+		if !q.allowsTenant(file.Tenant) || !filter.utcRange.mayOverlap(file) {
 			continue
 		}
-		err := l.Archive.Rows(c, needed, func(r *state.UsageRow) { each(r) })
-		if missing := new(bulkhead.Error); errors.As(err, &missing) && missing.Code == bulkhead.CodeUsageNotAvailable {
-			for _, r := range view.ArchivedTotals(c) { // after a disaster its file may be lost, and the bill must not be
-				each(&r)
+		err := l.Archive.Rows(file, needed, filter.visit)
+		if apiErr, ok := errors.AsType[*bulkhead.Error](err); ok && apiErr.Code == bulkhead.CodeUsageNotAvailable {
+			// The file may have been lost in a disaster. The state still has its totals.
+			for _, r := range view.ArchivedTotals(file) {
+				filter.visit(&r)
 			}
 		} else if err != nil {
 			return err
@@ -139,8 +113,81 @@ func (l *Ledger) each(view *state.View, q *Query, fn func(r *state.UsageRow, bef
 	return nil
 }
 
-// zoneNames returns the time zones of the tenants that have one, in one pass. It returns none if
-// only names a tenant, since all its rows have the same.
+func (q *Query) allowsTenant(tenant bulkhead.TenantID) bool {
+	return q.AllowedTenants == nil || slices.Contains(q.AllowedTenants, tenant)
+}
+
+// rowFilter passes the usage rows that a query selects to a callback. It evaluates the query's
+// period in the time zone of each row's tenant.
+type rowFilter struct {
+	view      *state.View
+	query     *Query
+	emit      func(r *state.UsageRow, isPrevious bool)
+	utcRange  dateRange
+	zoneNames map[string]string        // time zone name by tenant
+	calendars map[string]*zoneCalendar // by time zone name
+}
+
+// zoneCalendar caches the date calculations that are common to all tenants of a time zone.
+type zoneCalendar struct {
+	days        dateRange
+	zone        *time.Location
+	shiftedDays map[string]string // memoizes days.offset.addTo
+}
+
+// newRowFilter returns a filter for q, which must be normalized.
+func newRowFilter(view *state.View, q *Query, emit func(*state.UsageRow, bool)) *rowFilter {
+	utcRange, _ := q.dateRange(time.UTC) // Normalize has validated the period.
+	return &rowFilter{
+		view: view, query: q, emit: emit, utcRange: utcRange,
+		zoneNames: zoneNames(view, q.Tenant), calendars: map[string]*zoneCalendar{},
+	}
+}
+
+func (f *rowFilter) calendarFor(tenant string) *zoneCalendar {
+	zoneName := f.zoneNames[tenant]
+	if c := f.calendars[zoneName]; c != nil {
+		return c
+	}
+	c := &zoneCalendar{days: f.utcRange, zone: TimeZone(f.view, bulkhead.TenantID(tenant)), shiftedDays: map[string]string{}}
+	if !f.query.UTC {
+		c.days, _ = f.query.dateRange(c.zone)
+	}
+	f.calendars[zoneName] = c
+	return c
+}
+
+// visit emits r if it is in the report's period, and again if it is in the comparison period. It may
+// change the day and hour of r.
+func (f *rowFilter) visit(r *state.UsageRow) {
+	if !f.query.allowsTenant(bulkhead.TenantID(r.Tenant)) {
+		return
+	}
+	c := f.calendarFor(r.Tenant)
+	if f.query.UTC && r.Hour != "" && c.zone != time.UTC {
+		if t, err := time.ParseInLocation("2006-01-02T15", hourOf(r), c.zone); err == nil {
+			r.Day, r.Hour, _ = strings.Cut(t.UTC().Format("2006-01-02T15"), "T")
+		}
+	}
+	if c.days.contains(r.Day) {
+		f.emit(r, false)
+	}
+	if !f.query.Compare {
+		return
+	}
+
+	if c.shiftedDays[r.Day] == "" {
+		c.shiftedDays[r.Day] = c.days.offset.addTo(r.Day)
+	}
+	r.Day = c.shiftedDays[r.Day]
+	isLaterToday := r.Day == c.days.today && r.Hour > c.days.hour
+	if c.days.contains(r.Day) && !isLaterToday {
+		f.emit(r, true)
+	}
+}
+
+// zoneNames returns the time zone name of every tenant that has one. If only names a tenant, it
+// returns an empty map, because all rows then share one time zone.
 func zoneNames(view *state.View, only bulkhead.TenantID) map[string]string {
 	zones := map[string]string{}
 	if only == "" {
@@ -153,18 +200,18 @@ func zoneNames(view *state.View, only bulkhead.TenantID) map[string]string {
 	return zones
 }
 
-// needs reports whether a file may have rows of s, which is that of UTC: other time zones may be a
-// day before or behind it.
-func (s *span) needs(c *command.ArchiveUsage) bool {
+// mayOverlap reports whether an archive file may contain rows in the range or its comparison period.
+// The range is in UTC, so the check allows for tenants whose date differs by a day.
+func (s *dateRange) mayOverlap(c *command.ArchiveUsage) bool {
 	last := c.Last
-	if s.step != (step{}) {
-		last = s.step.after(last)
+	if s.offset != (dateOffset{}) {
+		last = s.offset.addTo(last)
 	}
-	return c.Moved && (s.first == "" || last >= step{days: -1}.after(s.first)) && (s.last == "" || c.First <= s.last)
+	return c.Moved && (s.first == "" || last >= dateOffset{days: -1}.addTo(s.first)) && (s.last == "" || c.First <= s.last)
 }
 
-// row returns an empty row of the report.
-func (q *Query) row(values []string) *Row {
+// newRow returns a report row with the given dimension values and zero totals.
+func (q *Query) newRow(values []string) *Row {
 	r := &Row{By: q.By, Values: values}
 	if q.Compare {
 		r.Previous = new(receipt.Totals)
@@ -172,109 +219,118 @@ func (q *Query) row(values []string) *Row {
 	return r
 }
 
-// Columns are those of the report's rows.
-func (q *Query) Columns() []string { return q.row(nil).Columns() }
+// Columns returns the column names of the report's rows.
+func (q *Query) Columns() []string { return q.newRow(nil).Columns() }
 
-// Normalize returns q with the names that its own need beside them: those of a project's team.
-// Errors are as of Report.
+// Normalize validates q and returns it with the parent dimensions added to By, such as "tenant" for
+// "project". It fails like Report.
 func (q Query) Normalize() (Query, error) {
 	var by []string
 	for i, want := range q.By {
 		if !slices.Contains(Dimensions(), want) || slices.Contains(q.By[:i], want) {
-			return q, invalid("by", fmt.Sprintf("%q: want each at most once of %s", want, strings.Join(Dimensions(), ", ")))
+			return q, invalidQueryError("by", fmt.Sprintf("%q is unknown or repeated; use any of %s", want, strings.Join(Dimensions(), ", ")))
 		}
-		for _, owner := range owners(want) {
-			if !slices.Contains(q.By, owner) && !slices.Contains(by, owner) {
-				by = append(by, owner)
+		for _, parent := range parentDimensions(want) {
+			if !slices.Contains(q.By, parent) && !slices.Contains(by, parent) {
+				by = append(by, parent)
 			}
 		}
 		by = append(by, want)
 	}
 	if q.Tenant != "" && !bulkhead.ValidName(string(q.Tenant)) {
-		return q, invalid("tenant", "is not a name")
+		return q, invalidQueryError("tenant", "is not a valid name")
 	}
 	q.By = by
 	if columns := q.Columns(); q.Sort != "" && !slices.Contains(columns, q.Sort) {
-		return q, invalid("sort", fmt.Sprintf("%q: want one of %s", q.Sort, strings.Join(columns, ", ")))
+		return q, invalidQueryError("sort", fmt.Sprintf("%q is not a column; use one of %s", q.Sort, strings.Join(columns, ", ")))
 	}
-	_, err := q.span(time.UTC)
+	_, err := q.dateRange(time.UTC)
 	return q, err
 }
 
-func invalid(param, text string) *bulkhead.Error {
+func invalidQueryError(param, text string) *bulkhead.Error {
 	return bulkhead.NewError(bulkhead.CodeInvalidQuery, param+": "+text).WithParam(param)
 }
 
-// Sum folds usage rows like Report, split by the names in by.
+// Sum aggregates the given usage rows like Report, grouped by the dimensions in by.
 func Sum(rows []state.UsageRow, by []string) ([]Row, error) {
 	q, err := Query{By: by}.Normalize()
 	if err != nil {
 		return nil, err
 	}
-	f := newFold(nil, &q)
+	agg := newAggregator(nil, &q)
 	for i := range rows {
-		f.add(&rows[i], false)
+		agg.add(&rows[i], false)
 	}
-	return f.rows(), nil
+	return agg.sortedRows(), nil
 }
 
-// fold sums usage rows by group and currency.
-type fold struct {
-	view   *state.View
-	query  *Query
-	of     []func(*state.UsageRow) string // the values of the query's names
-	index  map[string]int                 // of groups, by these values, each with a NUL behind it, which none has
-	groups [][]*Row                       // each has a row for every currency, sorted by it
+// aggregator sums usage rows by group and currency.
+type aggregator struct {
+	view       *state.View
+	query      *Query
+	extractors []func(*state.UsageRow) string // one function per dimension of the query
+	index      map[string]int                 // maps the NUL-terminated dimension values to an index into groups
+	groups     [][]*Row                       // each group has one row per currency, sorted by currency
 
-	values []string // of the row that is added
+	// values and key are scratch buffers for add.
+	values []string
 	key    []byte
 }
 
-func newFold(view *state.View, q *Query) *fold {
-	f := &fold{view: view, query: q, index: map[string]int{}}
+func newAggregator(view *state.View, q *Query) *aggregator {
+	agg := &aggregator{view: view, query: q, index: map[string]int{}}
 	for _, by := range q.By {
-		f.of = append(f.of, names[slices.Index(Dimensions(), by)].value)
+		agg.extractors = append(agg.extractors, dimensions[slices.Index(Dimensions(), by)].value)
 	}
-	return f
+	return agg
 }
 
-func (f *fold) add(r *state.UsageRow, before bool) {
-	f.values, f.key = f.values[:0], f.key[:0]
-	for i, of := range f.of {
-		f.values = append(f.values, of(r))
-		f.key = append(append(f.key, f.values[i]...), 0)
+func (agg *aggregator) add(r *state.UsageRow, isPrevious bool) {
+	agg.values, agg.key = agg.values[:0], agg.key[:0]
+	for i, extract := range agg.extractors {
+		agg.values = append(agg.values, extract(r))
+		agg.key = append(append(agg.key, agg.values[i]...), 0)
 	}
-	g, ok := f.index[string(f.key)]
+	g, ok := agg.index[string(agg.key)]
 	if !ok {
-		if g = len(f.groups); f.query.MaxGroups > 0 && g == f.query.MaxGroups {
+		g = len(agg.groups)
+		if agg.query.MaxGroups > 0 && g == agg.query.MaxGroups {
 			return
 		}
-		f.index[string(f.key)], f.groups = g, append(f.groups, nil)
+		agg.index[string(agg.key)] = g
+		agg.groups = append(agg.groups, nil)
 	}
-	at, ok := slices.BinarySearchFunc(f.groups[g], r.Currency, func(sum *Row, currency string) int { return cmp.Compare(sum.Currency, currency) })
+
+	at, ok := slices.BinarySearchFunc(agg.groups[g], r.Currency, func(sum *Row, currency string) int {
+		return cmp.Compare(sum.Currency, currency)
+	})
 	if !ok {
-		sum := f.query.row(slices.Clone(f.values))
-		if sum.Currency = r.Currency; f.query.Compare {
-			sum.Owner = ownerOf(f.view, f.query.By, r)
+		sum := agg.query.newRow(slices.Clone(agg.values))
+		sum.Currency = r.Currency
+		if agg.query.Compare {
+			sum.Owner = ownerOf(agg.view, agg.query.By, r)
 		}
-		f.groups[g] = slices.Insert(f.groups[g], at, sum)
+		agg.groups[g] = slices.Insert(agg.groups[g], at, sum)
 	}
-	if sum := f.groups[g][at]; before {
+	sum := agg.groups[g][at]
+	if isPrevious {
 		sum.Previous.Add(&r.Totals)
 	} else {
 		sum.Add(&r.Totals)
 	}
 }
 
-// ownerOf returns who answers for what a row is about, as far as the names tell: a key, a
-// service account or a tenant.
+// ownerOf returns the owner of the row's API key, service account or tenant, whichever is the most
+// specific dimension in by. It returns "" if by has none of them.
 func ownerOf(v *state.View, by []string, r *state.UsageRow) string {
 	switch {
 	case slices.Contains(by, "key"):
 		k, _ := v.Key(bulkhead.KeyID(r.Key))
 		return k.Owner
 	case slices.Contains(by, "service_account"):
-		o, _, _ := v.Object(manifest.Ref{Kind: manifest.KindServiceAccount, Tenant: bulkhead.TenantID(r.Tenant), Project: r.Project, Name: r.Account})
+		ref := manifest.Ref{Kind: manifest.KindServiceAccount, Tenant: bulkhead.TenantID(r.Tenant), Project: r.Project, Name: r.Account}
+		o, _, _ := v.Object(ref)
 		if a, ok := o.Spec.(*manifest.ServiceAccount); ok {
 			return a.Owner
 		}
@@ -286,18 +342,18 @@ func ownerOf(v *state.View, by []string, r *state.UsageRow) string {
 	return ""
 }
 
-// rows returns the sums in the query's order.
-func (f *fold) rows() []Row {
-	sums := make([]*Row, 0, len(f.groups))
-	for _, g := range f.groups {
-		if len(g) == 2 && g[0].Currency == "" { // what has no price counts into the only currency
-			g[1].add(g[0])
+// sortedRows returns the sums in the query's order.
+func (agg *aggregator) sortedRows() []Row {
+	sums := make([]*Row, 0, len(agg.groups))
+	for _, g := range agg.groups {
+		if len(g) == 2 && g[0].Currency == "" { // Merge unpriced usage into the group's only currency.
+			g[1].merge(g[0])
 			g = g[1:]
 		}
 		sums = append(sums, g...)
 	}
-	columns := f.query.row(nil).columns()
-	by := slices.IndexFunc(columns, func(c figure) bool { return c.name == f.query.Sort })
+	columns := agg.query.newRow(nil).measures()
+	by := slices.IndexFunc(columns, func(c measure) bool { return c.name == agg.query.Sort })
 	slices.SortFunc(sums, func(a, b *Row) int {
 		if by >= 0 {
 			if order := columns[by].compare(b, a); order != 0 {

@@ -12,25 +12,25 @@ import (
 
 // Row is one line of a report.
 type Row struct {
-	By     []string // the chosen names
-	Values []string // their values, in the same order
+	By     []string // the report's dimensions
+	Values []string // the value of each dimension in By
 
-	Currency string // "" where nothing was priced
+	Currency string // empty if none of the usage has a price
 	receipt.Totals
 
-	Previous *receipt.Totals // of the time before; nil = not asked for
-	Owner    string          // who answers for the line; "" = several, nobody any more, or not asked for
+	Previous *receipt.Totals // totals of the previous period; nil unless Query.Compare is set
+	Owner    string          // set only with Query.Compare, and only if the row has a single owner that still exists
 }
 
-// figure is a column of a report.
-type figure struct {
-	name string
-	of   func(*receipt.Totals) any // *int64 or *bulkhead.Total; nil = it is a text of the row
+// measure is a report column that is not a dimension.
+type measure struct {
+	name  string
+	field func(*receipt.Totals) any // returns a *int64 or *bulkhead.Total; nil for a column that is a field of Row
 }
 
-// cell returns where r has a figure: a *int64, *bulkhead.Total or *string.
-func (r *Row) cell(f *figure) any {
-	switch f.name {
+// field returns a pointer to the value of measure m in r: a *int64, *bulkhead.Total or *string.
+func (r *Row) field(m *measure) any {
+	switch m.name {
 	case "currency":
 		return &r.Currency
 	case "owner":
@@ -38,22 +38,22 @@ func (r *Row) cell(f *figure) any {
 	case "cost_before":
 		return &r.Previous.Cost
 	}
-	return f.of(&r.Totals)
+	return m.field(&r.Totals)
 }
 
-// compare compares a figure of two rows.
-func (f *figure) compare(a, b *Row) int {
-	switch x := a.cell(f).(type) {
+// compare orders two rows by this measure, ascending.
+func (m *measure) compare(a, b *Row) int {
+	switch x := a.field(m).(type) {
 	case *int64:
-		return cmp.Compare(*x, *b.cell(f).(*int64))
+		return cmp.Compare(*x, *b.field(m).(*int64))
 	case *bulkhead.Total:
-		return x.Cmp(*b.cell(f).(*bulkhead.Total))
+		return x.Cmp(*b.field(m).(*bulkhead.Total))
 	}
-	return cmp.Compare(*a.cell(f).(*string), *b.cell(f).(*string))
+	return cmp.Compare(*a.field(m).(*string), *b.field(m).(*string))
 }
 
-// figures are the columns after the chosen names, in their order.
-var figures = append([]figure{
+// measures lists the columns that follow the dimensions, in report order.
+var measures = append([]measure{
 	{"requests", func(f *receipt.Totals) any { return &f.Requests }},
 	{"served", func(f *receipt.Totals) any { return &f.Served }},
 	{"failed", func(f *receipt.Totals) any { return &f.Failed }},
@@ -77,42 +77,42 @@ var figures = append([]figure{
 	{"retried", func(f *receipt.Totals) any { return &f.Retried }},
 	{"estimated_tokens", func(f *receipt.Totals) any { return &f.Estimated }},
 	{"suspect", func(f *receipt.Totals) any { return &f.Suspect }},
-}, laterClasses()...)
+}, remainingClassMeasures()...)
 
-// columns are the figures of the row.
-func (r *Row) columns() []figure {
+// measures returns the row's measures, including the comparison columns if it has them.
+func (r *Row) measures() []measure {
 	if r.Previous == nil {
-		return figures
+		return measures
 	}
-	return append(slices.Clip(figures), figure{name: "cost_before"}, figure{name: "owner"})
+	return append(slices.Clip(measures), measure{name: "cost_before"}, measure{name: "owner"})
 }
 
-// laterClasses returns a column for each class of usage that has none above.
-func laterClasses() (out []figure) {
+// remainingClassMeasures returns a measure for each usage class that measures does not list by name.
+func remainingClassMeasures() (out []measure) {
 	for c := bulkhead.ClassReasoning + 1; c < bulkhead.NumClasses; c++ {
 		name := c.Name()
 		if c.Kind() != bulkhead.NonTokenUnits {
 			name += "_tokens"
 		}
-		out = append(out, figure{name, func(f *receipt.Totals) any { return f.Usage.Counter(c) }})
+		out = append(out, measure{name, func(f *receipt.Totals) any { return f.Usage.Counter(c) }})
 	}
 	return out
 }
 
-// Columns are the names of a row's cells: the chosen names, then the figures.
+// Columns returns the names of the row's cells: the dimensions, then the measures.
 func (r *Row) Columns() []string {
 	out := append([]string(nil), r.By...)
-	for _, f := range r.columns() {
+	for _, f := range r.measures() {
 		out = append(out, f.name)
 	}
 	return out
 }
 
-// Cells are the row's values as text, in the order of Columns.
+// Cells returns the row's values as text, in the order of Columns.
 func (r *Row) Cells() []string {
 	out := append([]string(nil), r.Values...)
-	for _, f := range r.columns() {
-		switch v := r.cell(&f).(type) {
+	for _, f := range r.measures() {
+		switch v := r.field(&f).(type) {
 		case *int64:
 			out = append(out, strconv.FormatInt(*v, 10))
 		case *bulkhead.Total:
@@ -124,18 +124,18 @@ func (r *Row) Cells() []string {
 	return out
 }
 
-// MarshalJSON writes one object with the members in the order of Columns;
-// amounts are decimal strings.
+// MarshalJSON encodes the row as an object with fields in the order of Columns. Counts are numbers
+// and amounts of money are decimal strings.
 func (r Row) MarshalJSON() ([]byte, error) {
-	b, columns := []byte{'{'}, r.columns()
+	b, columns := []byte{'{'}, r.measures()
 	names, cells := r.Columns(), r.Cells()
 	for i, cell := range cells {
 		b = append(append(append(b, '"'), names[i]...), `":`...)
-		text, count := []byte(cell), false
+		text, isCount := []byte(cell), false
 		if i >= len(r.By) {
-			_, count = r.cell(&columns[i-len(r.By)]).(*int64)
+			_, isCount = r.field(&columns[i-len(r.By)]).(*int64)
 		}
-		if !count {
+		if !isCount {
 			var err error
 			if text, err = json.Marshal(cell); err != nil {
 				return nil, err
@@ -147,7 +147,7 @@ func (r Row) MarshalJSON() ([]byte, error) {
 	return b, nil
 }
 
-func (r *Row) add(s *Row) {
+func (r *Row) merge(s *Row) {
 	r.Add(&s.Totals)
 	if s.Previous != nil {
 		r.Previous.Add(s.Previous)

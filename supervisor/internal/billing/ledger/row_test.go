@@ -31,7 +31,7 @@ func TestAllSumsAreReported(t *testing.T) {
 			}
 			var row, sum Row
 			row.Add(&u.Totals)
-			sum.add(&row)
+			sum.merge(&row)
 			derived := name == "Figures.Usage.Input" || name == "Figures.Usage.Output" // what is left of the sums
 			if !derived && (slices.Equal(row.Cells(), empty.Cells()) || !slices.Equal(sum.Cells(), row.Cells())) {
 				t.Errorf("%s: %v, then %v", name, row.Cells(), sum.Cells())

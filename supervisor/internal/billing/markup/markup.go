@@ -1,5 +1,6 @@
-// Package markup has the arithmetic of amounts that are no prices of usage: mark-ups on a bill, and costs that
-// several share.
+// Package markup calculates the charges that do not come from usage prices: percentage markups on a
+// bill, and platform costs that tenants share. It uses exact arithmetic, so that statements and the
+// CLI's preview agree and the shares of a cost add up to the cost.
 package markup
 
 import (
@@ -12,28 +13,30 @@ import (
 	"github.com/bulkhead-ai/bulkhead/configs/manifest"
 )
 
-// Percent returns so many hundredths of an amount, rounded to a hundredth of the currency's unit; halves go away from 0.
-func Percent(of bulkhead.Total, percent bulkhead.Money) (bulkhead.Total, error) {
-	share, ok := new(big.Rat).SetString(of.String())
-	part, fine := new(big.Rat).SetString(percent.String())
-	if !ok || !fine {
-		return of, fmt.Errorf("%s %% of %s is no number", percent, of)
+// Percent returns the given percentage of amount, rounded to two decimals, half away from zero.
+func Percent(amount bulkhead.Total, percent bulkhead.Money) (bulkhead.Total, error) {
+	result, amountOK := new(big.Rat).SetString(amount.String())
+	rate, percentOK := new(big.Rat).SetString(percent.String())
+	if !amountOK || !percentOK {
+		return amount, fmt.Errorf("cannot calculate %s %% of %s", percent, amount)
 	}
-	return bulkhead.ParseTotal(share.Mul(share, part).Quo(share, big.NewRat(100, 1)).FloatString(2))
+	return bulkhead.ParseTotal(result.Mul(result, rate).Quo(result, big.NewRat(100, 1)).FloatString(2))
 }
 
-// AllocateRows divides a cost of the platform's own between the rows of a usage report, whose columns are named; see Share.
+// AllocateRows divides a shared platform cost among the rows of a usage report, weighted by the
+// column that cost.By names. See Allocate for rounding.
 func AllocateRows(cost *manifest.SharedCost, columns []string, rows [][]string) []bulkhead.Money {
-	weights, at := make([]int64, len(rows)), slices.Index(columns, cost.By)
+	weights, weightColumn := make([]int64, len(rows)), slices.Index(columns, cost.By)
 	for i, row := range rows {
-		weights[i], _ = strconv.ParseInt(row[at], 10, 64) // a report has it
+		weights[i], _ = strconv.ParseInt(row[weightColumn], 10, 64) // Reports have an integer in every valid By column.
 	}
 	return Allocate(cost.Monthly, weights)
 }
 
-// Allocate divides an amount in proportion to weights. The parts add up to it exactly: each is rounded down to a whole
-// pico-unit, and what is left goes to those that lost most, the first ones before others. Neither the amount nor a
-// weight may be negative. Without a weight above 0 it returns nil.
+// Allocate divides amount in proportion to weights, using the largest remainder method: each part is
+// rounded down to a pico-unit, and the leftover units go to the parts with the largest remainders,
+// earlier parts first. The parts add up to amount exactly. Neither amount nor a weight may be
+// negative. Allocate returns nil if all weights are zero.
 func Allocate(amount bulkhead.Money, weights []int64) []bulkhead.Money {
 	sum := new(big.Int)
 	for _, w := range weights {
@@ -42,16 +45,18 @@ func Allocate(amount bulkhead.Money, weights []int64) []bulkhead.Money {
 	if sum.Sign() == 0 {
 		return nil
 	}
-	parts, lost, order := make([]bulkhead.Money, len(weights)), make([]*big.Int, len(weights)), make([]int, len(weights))
-	left := amount
+	parts := make([]bulkhead.Money, len(weights))
+	remainders := make([]*big.Int, len(weights))
+	order := make([]int, len(weights))
+	leftover := amount
 	for i, w := range weights {
 		part := new(big.Int).Mul(big.NewInt(int64(amount)), big.NewInt(w))
-		part, lost[i] = part.QuoRem(part, sum, new(big.Int))
+		part, remainders[i] = part.QuoRem(part, sum, new(big.Int))
 		parts[i], order[i] = bulkhead.Money(part.Int64()), i
-		left -= parts[i]
+		leftover -= parts[i]
 	}
-	slices.SortStableFunc(order, func(a, b int) int { return lost[b].Cmp(lost[a]) })
-	for _, i := range order[:left] {
+	slices.SortStableFunc(order, func(a, b int) int { return remainders[b].Cmp(remainders[a]) })
+	for _, i := range order[:leftover] {
 		parts[i]++
 	}
 	return parts

@@ -16,13 +16,13 @@ import (
 )
 
 const (
-	maxBundle = 1 << 15 // receipts in a file: some 5 MB
-	heldEvery = time.Second
+	maxBundleReceipts       = 1 << 15 // receipts per archive file, about 5 MB
+	replicationPollInterval = time.Second
 )
 
-// Archive moves booked receipts from the journal of a tenant's worker, which the client reaches, into
-// files that every node keeps, until the journal has room. The worker drops receipts when it learns
-// that enough nodes have their file.
+// Archive moves committed receipts from a tenant's journal into files that are replicated to every
+// node, until the journal has enough free space. worker is an HTTP client connected to the tenant's
+// worker. The worker deletes receipts only after Archive has told it that their file is replicated.
 func (p *Prover) Archive(ctx context.Context, id bulkhead.TenantID, worker *http.Client) error {
 	for {
 		view := p.Cluster.State().View()
@@ -30,50 +30,62 @@ func (p *Prover) Archive(ctx context.Context, id bulkhead.TenantID, worker *http
 		if !ok {
 			return bulkhead.NewError(bulkhead.CodeTenantNotFound, "The tenant does not exist.")
 		}
-		next, safe := command.ArchiveReceipts{Tenant: id}, uint64(0)
-		held, all := p.ReplicationCheck(ctx), true
+		// safeSeq is the last journal record up to which every archive file is replicated.
+		var safeSeq uint64
+		next := command.ArchiveReceipts{Tenant: id}
+		isReplicated := p.ReplicationCheck(ctx)
+		allReplicated := true
 		for _, a := range view.ReceiptArchives(id) {
 			next.First, next.Seq = a.First+a.Count, a.Seq
-			if all = all && (a.File == "" || held(a.RegisteredAt, wire.ReceiptsItem(id, a.First))); all {
-				safe = a.Seq
+			if allReplicated && a.File != "" {
+				allReplicated = isReplicated(a.RegisteredAt, wire.ReceiptsItem(id, a.First))
+			}
+			if allReplicated {
+				safeSeq = a.Seq
 			}
 		}
+
 		if next.First < t.TreeSize {
-			next.Count = state.LargestSubtree(next.First, min(t.TreeSize-next.First, maxBundle))
+			next.Count = state.LargestSubtree(next.First, min(t.TreeSize-next.First, maxBundleReceipts))
 		}
-		full := view.CheckArchive(id, next.Count)
-		if full != nil {
-			next.Count = 0 // the worker only learns what is safe
+		quotaErr := view.CheckArchive(id, next.Count)
+		if quotaErr != nil {
+			next.Count = 0 // Fetch nothing, but still tell the worker which receipts it may delete.
 		}
-		more, err := p.archiveNext(ctx, &t, next, safe, worker)
-		if err == nil {
-			err = full
-		}
-		if err != nil || !more && safe == next.Seq {
+		more, err := p.archiveNext(ctx, &t, next, safeSeq, worker)
+		switch {
+		case err != nil:
 			return err
-		}
-		if more {
+		case quotaErr != nil:
+			return quotaErr
+		case more:
 			continue
+		case safeSeq == next.Seq:
+			return nil
 		}
-		select { // until enough nodes have the last file
-		case <-time.After(heldEvery):
+
+		// Wait for the last file to be replicated.
+		select {
+		case <-time.After(replicationPollInterval):
 		case <-ctx.Done():
 			return ctx.Err()
 		}
 	}
 }
 
-// archiveNext archives the next receipts behind the record next.Seq, and tells the worker up to which one
-// its receipts are safe. It reports false if the journal has room enough.
-func (p *Prover) archiveNext(ctx context.Context, t *state.Tenant, next command.ArchiveReceipts, safe uint64, worker *http.Client) (more bool, err error) {
-	ask := fmt.Sprintf("http://worker/bundle?safe=%d&after=%d&count=%d", safe, next.Seq, next.Count)
-	r, err := http.NewRequestWithContext(ctx, http.MethodGet, ask, nil)
+// archiveNext archives the receipts that follow journal record next.Seq, and tells the worker that it
+// may delete receipts up to record safeSeq. more is false if the journal has enough free space.
+func (p *Prover) archiveNext(
+	ctx context.Context, t *state.Tenant, next command.ArchiveReceipts, safeSeq uint64, worker *http.Client,
+) (more bool, err error) {
+	target := fmt.Sprintf("http://worker/bundle?safe=%d&after=%d&count=%d", safeSeq, next.Seq, next.Count)
+	r, err := http.NewRequestWithContext(ctx, http.MethodGet, target, nil)
 	if err != nil {
-		return false, fmt.Errorf("ask for receipts: %w", err)
+		return false, fmt.Errorf("fetch receipts: %w", err)
 	}
 	resp, err := worker.Do(r)
 	if err != nil {
-		return false, fmt.Errorf("ask for receipts: %w", err)
+		return false, fmt.Errorf("fetch receipts: %w", err)
 	}
 	defer resp.Body.Close()
 	switch resp.StatusCode {
@@ -81,16 +93,16 @@ func (p *Prover) archiveNext(ctx context.Context, t *state.Tenant, next command.
 	case http.StatusNoContent:
 		return false, nil
 	case http.StatusGone:
-		return next.Count > 0, p.skip(ctx, t, next.First)
+		return next.Count > 0, p.recordMissing(ctx, t, next.First)
 	default:
-		return false, fmt.Errorf("ask for receipts: %s", resp.Status)
+		return false, fmt.Errorf("fetch receipts: %s", resp.Status)
 	}
 	var root string
 	if _, err = fmt.Sscan(resp.Header.Get(control.HeaderBundle), &next.Seq, &next.Until, &root); err == nil {
 		next.Root, err = hex.DecodeString(root)
 	}
 	if err != nil {
-		return false, fmt.Errorf("receipts of the worker: %w", err)
+		return false, fmt.Errorf("parse the worker's bundle header: %w", err)
 	}
 	if next.File, next.Size, err = p.Files.Put(string(t.ID), int64(next.Count)*receipt.MaxReceipt, resp.Body); err != nil {
 		return false, err
@@ -100,13 +112,13 @@ func (p *Prover) archiveNext(ctx context.Context, t *state.Tenant, next command.
 	return err == nil, err
 }
 
-// skip notes that the journal has dropped receipts that are in no file: before there was an archive, or
-// before an older state was restored. In the first case the state knows enough of their tree to prove
-// later ones.
-func (p *Prover) skip(ctx context.Context, t *state.Tenant, first uint64) error {
-	for _, gone := range state.MissingReceiptRanges(t.ID, first, t.TreeSize, t.Frontier) {
-		gone.Seq = t.AppliedSeq
-		if _, err := p.Cluster.Propose(ctx, &gone); err != nil {
+// recordMissing records that the receipts from index first on are neither in the journal nor in an
+// archive file, for example after an older state was restored. It stores the subtree roots of the
+// tenant's Merkle frontier, which are enough to prove later receipts.
+func (p *Prover) recordMissing(ctx context.Context, t *state.Tenant, first uint64) error {
+	for _, missing := range state.MissingReceiptRanges(t.ID, first, t.TreeSize, t.Frontier) {
+		missing.Seq = t.AppliedSeq
+		if _, err := p.Cluster.Propose(ctx, &missing); err != nil {
 			return err
 		}
 	}

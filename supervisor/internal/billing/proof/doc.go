@@ -1,7 +1,10 @@
-// Package proof shows that a single receipt is on a tenant's bill, with public formats: a C2SP
-// tlog-proof whose checkpoint the cluster has signed. Whoever has the cluster's key checks it
-// without a node, and so do public tools.
+// Package proof proves that a single receipt is part of a tenant's bill, and archives receipts so
+// that they remain provable after the journal has deleted them.
 //
-// Only the tenant's worker can read its receipts. What it answers is held against the tree that the
-// cluster has booked, so a worker cannot make a proof of anything else.
+// A proof is a C2SP tlog-proof: a Merkle inclusion path and a checkpoint signed by the cluster. The
+// format is public, so anyone with the cluster's public key can verify a proof offline, also with
+// third-party tools.
+//
+// Only the tenant's worker can decrypt its receipts. The prover checks the worker's responses
+// against the Merkle root in the cluster state, so a worker cannot forge a proof.
 package proof

@@ -16,26 +16,26 @@ import (
 	"golang.org/x/mod/sumdb/tlog"
 )
 
-// leaves reads a tenant's tree of receipts: those in files of the archive, then those that only the
-// journal has. It implements tlog.HashReader.
-type leaves struct {
+// leafReader reads the leaves of a tenant's Merkle tree of receipts, first from the archive files and
+// then from the journal. It implements tlog.HashReader.
+type leafReader struct {
 	ctx      context.Context
-	ask      LeafFetcher
+	fetch    LeafFetcher
 	files    archive.BlobStore
 	archived []command.ArchiveReceipts
-	size     uint64 // number of all leaves
-	last     uint64 // journal record of the last one
+	size     uint64 // total number of leaves in the tree
+	lastSeq  uint64 // journal sequence number of the last leaf
 }
 
-// leafFunc takes the leaf at an index of the tree, with the receipt itself if it is of the request
-// that was asked for.
+// leafFunc receives the hash of the leaf at index. canonical is the encoded receipt if it belongs to
+// the requested request ID, and nil otherwise.
 type leafFunc func(index uint64, h receipt.Hash, canonical []byte) error
 
-// errEnough ends reading without an error.
-var errEnough = errors.New("enough")
+// errStop is returned by a leafFunc to end the iteration early.
+var errStop = errors.New("stop iteration")
 
-// each calls fn for the leaves of the files for which wanted returns true, and then for those of the journal.
-func (l *leaves) each(request bulkhead.RequestID, wanted func(a *command.ArchiveReceipts) bool, fn leafFunc) error {
+// forEach calls fn for the leaves of each archive file that wanted selects, then for the journal's.
+func (l *leafReader) forEach(request bulkhead.RequestID, wanted func(a *command.ArchiveReceipts) bool, fn leafFunc) error {
 	first, after := uint64(0), uint64(0)
 	for i := range l.archived {
 		a := &l.archived[i]
@@ -46,38 +46,40 @@ func (l *leaves) each(request bulkhead.RequestID, wanted func(a *command.Archive
 		}
 		first, after = a.First+a.Count, a.Seq
 	}
-	q := url.Values{"request": {string(request)}, "after": {strconv.FormatUint(after, 10)}, "to": {strconv.FormatUint(l.last, 10)}}
+	q := url.Values{"request": {string(request)}, "after": {strconv.FormatUint(after, 10)}, "to": {strconv.FormatUint(l.lastSeq, 10)}}
 	return l.read(q, nil, first, l.size, fn)
 }
 
-func (l *leaves) readFile(request bulkhead.RequestID, a *command.ArchiveReceipts, fn leafFunc) error {
+func (l *leafReader) readFile(request bulkhead.RequestID, a *command.ArchiveReceipts, fn leafFunc) error {
 	if a.File == "" {
-		return errMissing
+		return errReceiptsMissing
 	}
 	f, err := l.files.Open(string(a.Tenant) + "/" + a.File)
 	if err != nil {
-		return bulkhead.NewError(bulkhead.CodeReceiptsMissing, "This node is still fetching archived receipts. Try again, or ask another node.").WithCause(err)
+		const message = "This node is still fetching archived receipts. Try again, or use another node."
+		return bulkhead.NewError(bulkhead.CodeReceiptsMissing, message).WithCause(err)
 	}
 	defer f.Close()
 	return l.read(url.Values{"request": {string(request)}}, f, a.First, a.First+a.Count, fn)
 }
 
-var errMissing = bulkhead.NewError(bulkhead.CodeReceiptsMissing, "The tenant's journal dropped these receipts before there was an archive.")
+var errReceiptsMissing = bulkhead.NewError(bulkhead.CodeReceiptsMissing, "These receipts were deleted from the journal before they were archived.")
 
-// read asks the worker for the leaves from index first up to end.
-func (l *leaves) read(q url.Values, body io.Reader, first, end uint64, fn leafFunc) error {
-	answer, err := l.ask(l.ctx, q, body)
+// read fetches the leaves in the index range [first, end) from the worker and passes them to fn.
+func (l *leafReader) read(q url.Values, body io.Reader, first, end uint64, fn leafFunc) error {
+	resp, err := l.fetch(l.ctx, q, body)
 	if err != nil {
 		return err
 	}
-	defer answer.Close()
-	in := bufio.NewReaderSize(answer, 64<<10)
+	defer resp.Close()
+	in := bufio.NewReaderSize(resp, 64<<10)
 	for i := first; i < end; i++ {
 		h, canonical, err := receipt.ReadLeaf(in)
-		if err == io.EOF {
-			return errMissing
-		} else if err != nil {
-			return fmt.Errorf("read receipt %d of the worker: %w", i, err)
+		if errors.Is(err, io.EOF) {
+			return errReceiptsMissing
+		}
+		if err != nil {
+			return fmt.Errorf("read receipt %d from the worker: %w", i, err)
 		}
 		if err := fn(i, h, canonical); err != nil {
 			return err
@@ -86,30 +88,33 @@ func (l *leaves) read(q url.Values, body io.Reader, first, end uint64, fn leafFu
 	return nil
 }
 
-// find returns the final receipt of a request, and its index.
-func (l *leaves) find(request bulkhead.RequestID) (r *receipt.Receipt, at uint64, err error) {
-	asked := request.Time().UnixMilli()
-	err = l.each(request, func(a *command.ArchiveReceipts) bool { return a.Until >= asked }, func(i uint64, _ receipt.Hash, canonical []byte) error {
+// findReceipt returns the final receipt of a request, and its index.
+func (l *leafReader) findReceipt(request bulkhead.RequestID) (r *receipt.Receipt, index uint64, err error) {
+	startedAt := request.Time().UnixMilli()
+	mayContain := func(a *command.ArchiveReceipts) bool { return a.Until >= startedAt }
+	err = l.forEach(request, mayContain, func(i uint64, _ receipt.Hash, canonical []byte) error {
 		if canonical == nil {
 			return nil
 		}
 		found, err := receipt.Parse(canonical)
 		if err == nil && found.Final && found.Request == request {
-			r, at, err = &found, i, errEnough
+			r, index = &found, i
+			return errStop
 		}
 		return err
 	})
 	if r != nil {
-		return r, at, nil
+		return r, index, nil
 	}
 	if err == nil {
-		err = bulkhead.NewError(bulkhead.CodeReceiptNotFound, "No receipt of this request is booked, or it was dropped before there was an archive. A new one takes some seconds.")
+		err = bulkhead.NewError(bulkhead.CodeReceiptNotFound,
+			"The ledger has no receipt for this request, or it was deleted before it was archived. New receipts take a few seconds to arrive.")
 	}
 	return nil, 0, err
 }
 
 // ReadHashes implements tlog.HashReader.
-func (l *leaves) ReadHashes(indexes []int64) ([]tlog.Hash, error) {
+func (l *leafReader) ReadHashes(indexes []int64) ([]tlog.Hash, error) {
 	type subtree struct {
 		first, count uint64
 		tree         receipt.Frontier
@@ -119,7 +124,9 @@ func (l *leaves) ReadHashes(indexes []int64) ([]tlog.Hash, error) {
 		level, n := tlog.SplitStoredHashIndex(at)
 		trees[i].first, trees[i].count = uint64(n)<<level, 1<<level
 	}
-	whole := func(a *command.ArchiveReceipts) (needed bool) { // a file's leaves are needed only if it is not within a subtree
+	// A file that lies entirely within a requested subtree contributes only its root. Its leaves are
+	// needed only if a requested subtree starts inside it.
+	needsLeaves := func(a *command.ArchiveReceipts) (needed bool) {
 		for i := range trees {
 			t := &trees[i]
 			switch {
@@ -132,7 +139,7 @@ func (l *leaves) ReadHashes(indexes []int64) ([]tlog.Hash, error) {
 		}
 		return needed
 	}
-	err := l.each("", whole, func(at uint64, h receipt.Hash, _ []byte) error {
+	err := l.forEach("", needsLeaves, func(at uint64, h receipt.Hash, _ []byte) error {
 		for i := range trees {
 			if t := &trees[i]; at >= t.first && at-t.first < t.count {
 				t.tree.Append(h)

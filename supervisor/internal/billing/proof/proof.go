@@ -17,13 +17,13 @@ import (
 	"golang.org/x/mod/sumdb/tlog"
 )
 
-// origin names a tenant's log of receipts in its checkpoints.
+// origin returns the origin line that identifies a tenant's receipt log in a checkpoint.
 func origin(cluster string, r *receipt.Receipt) string {
 	return cluster + "/receipts/" + string(r.Tenant)
 }
 
-// Verify checks a proof without any node, with the cluster's public key. It returns the receipt and
-// the checkpoint that has it. The error names the part that was changed.
+// Verify checks a proof offline with the cluster's public key. It returns the receipt and the
+// checkpoint that includes it. An error names the part of the proof that was modified.
 func Verify(raw []byte, key note.Verifier) (*receipt.Receipt, audit.Checkpoint, error) {
 	var p wire.ReceiptProof
 	in := json.NewDecoder(bytes.NewReader(raw))
@@ -34,52 +34,54 @@ func Verify(raw []byte, key note.Verifier) (*receipt.Receipt, audit.Checkpoint, 
 	_, signed, _ := strings.Cut(p.Proof, "\n\n")
 	c, err := audit.OpenCheckpoint([]byte(signed), key)
 	if err != nil {
-		return nil, c, fmt.Errorf("the checkpoint was changed, or is another cluster's: %w", err)
+		return nil, c, fmt.Errorf("the checkpoint was changed or belongs to another cluster: %w", err)
 	}
 	leaf := receipt.LeafHash(p.Receipt.AppendJSON(nil))
 	policy := torchwood.ThresholdPolicy(2, torchwood.OriginPolicy(c.Origin), torchwood.SingleVerifierPolicy(key))
 	err = torchwood.VerifyProof(policy, leaf, []byte(p.Proof))
-	var other *torchwood.VerifyRecordError
+	var recordErr *torchwood.VerifyRecordError
 	switch {
-	case errors.As(err, &other) && !bytes.Equal(other.Extra, leaf[:]):
-		return nil, c, errors.New("the receipt was changed, or the proof is of another one")
+	case errors.As(err, &recordErr) && !bytes.Equal(recordErr.Extra, leaf[:]):
+		return nil, c, errors.New("the receipt was changed, or the proof is for another receipt")
 	case err != nil:
 		return nil, c, fmt.Errorf("the proof was changed: %w", err)
 	case c.Origin != origin(key.Name(), &p.Receipt):
-		return nil, c, fmt.Errorf("the checkpoint is of %s", c.Origin)
+		return nil, c, fmt.Errorf("the checkpoint belongs to %s", c.Origin)
 	}
 	return &p.Receipt, c, nil
 }
 
-// VerifyBody checks that a receipt's hash, its RequestHash or AnswerHash, is of a body.
+// VerifyBody checks that body matches hash, which is the request hash or the response hash of r.
 func VerifyBody(r *receipt.Receipt, hash string, body []byte) error {
 	sum := sha256.Sum256(body)
 	switch hash {
 	case receipt.BodyHash(r.Salt, sum[:]):
 		return nil
 	case "":
-		return errors.New("the receipt has no hash of it: it was cut off, or there was none")
+		return errors.New("the receipt has no hash for this body, which was truncated or absent")
 	}
-	return errors.New("the receipt is of other bytes")
+	return errors.New("the content does not match the receipt")
 }
 
-// VerifyStatement checks a signed statement, and that the checkpoint of a receipt's proof is what it
-// says of the tenant's receipts.
+// VerifyStatement checks the signature of a statement, and that the statement commits to the same
+// tree of receipts as c, the checkpoint in the proof of r.
 func VerifyStatement(r *receipt.Receipt, c audit.Checkpoint, signed []byte, key note.Verifier) error {
 	s, err := archive.VerifyStatement(signed, key)
 	switch {
 	case err != nil:
 		return err
 	case s.Tenant != r.Tenant:
-		return fmt.Errorf("it is of the tenant %s", s.Tenant)
+		return fmt.Errorf("it belongs to tenant %s", s.Tenant)
 	case s.Receipts != c.Size || s.Root != c.Root.String():
-		return fmt.Errorf("the statement of %s is of %d receipts, the proof of %d: the receipt is in another statement", s.Month, s.Receipts, c.Size)
+		return fmt.Errorf("the statement for %s covers %d receipts and the proof %d: the receipt is in another statement",
+			s.Month, s.Receipts, c.Size)
 	}
 	return nil
 }
 
-// format returns the proof of the receipt at an index.
-func format(r *receipt.Receipt, index uint64, path tlog.RecordProof, checkpoint []byte) *wire.ReceiptProof {
-	leaf := receipt.LeafHash(r.AppendJSON(nil)) // tells which part was changed
+// newProof assembles the proof for the receipt at index.
+func newProof(r *receipt.Receipt, index uint64, path tlog.RecordProof, checkpoint []byte) *wire.ReceiptProof {
+	// Embedding the leaf hash lets Verify distinguish a modified receipt from a modified path.
+	leaf := receipt.LeafHash(r.AppendJSON(nil))
 	return &wire.ReceiptProof{Receipt: *r, Proof: string(torchwood.FormatProofWithExtraData(int64(index), leaf[:], path, checkpoint))}
 }

@@ -21,67 +21,73 @@ import (
 type Prover struct {
 	Cluster archive.Cluster
 	Files   archive.BlobStore
-	// ReplicationCheck asks the nodes which files they lack. What it returns reports whether enough nodes have all
-	// files with these names, which are those of wire.NodeStatus, so that none can get lost. since is
-	// when the state began to name the files, in Unix milliseconds.
+	// ReplicationCheck queries the nodes for their missing files. The returned function reports
+	// whether all named files are on enough nodes to be durable. The names are those used in
+	// wire.NodeStatus; since is when the files were registered, in Unix milliseconds.
 	ReplicationCheck func(ctx context.Context) func(since int64, names ...string) bool
 	Statements       interface {
 		Statement(tenant bulkhead.TenantID, month string) ([]byte, error)
 	}
-	Signer note.Signer // of the cluster; its name is the cluster's
+	Signer note.Signer // the cluster's signing key, named after the cluster
 	Key    note.Verifier
 }
 
-// LeafFetcher asks the tenant's worker for the leaves of receipts in its journal or, with a body, in a file of
-// the archive; see package daemon of the worker.
+// LeafFetcher requests receipt leaves from the tenant's worker. If body is nil, the worker reads its
+// journal; otherwise it decrypts the archive file in body.
 type LeafFetcher func(ctx context.Context, q url.Values, body io.Reader) (io.ReadCloser, error)
 
-// Prove proves the final receipt of a request. The checkpoint is that of the first statement that has
-// the receipt or, before there is one, of all receipts that are booked.
-func (p *Prover) Prove(ctx context.Context, tenant bulkhead.TenantID, request bulkhead.RequestID, ask LeafFetcher) (*wire.ReceiptProof, error) {
+// Prove returns an inclusion proof for the final receipt of a request. The proof's checkpoint is that
+// of the first statement that covers the receipt. If there is no such statement yet, the checkpoint
+// covers all committed receipts.
+func (p *Prover) Prove(
+	ctx context.Context, tenant bulkhead.TenantID, request bulkhead.RequestID, fetch LeafFetcher,
+) (*wire.ReceiptProof, error) {
 	view := p.Cluster.State().View()
 	t, ok := view.Tenant(tenant)
 	if !ok {
 		return nil, bulkhead.NewError(bulkhead.CodeTenantNotFound, "There is no such tenant.")
 	}
-	log := &leaves{ctx: ctx, ask: ask, files: p.Files, archived: view.ReceiptArchives(tenant), size: t.TreeSize, last: t.AppliedSeq}
-	r, index, err := log.find(request)
+	reader := &leafReader{ctx: ctx, fetch: fetch, files: p.Files, archived: view.ReceiptArchives(tenant), size: t.TreeSize, lastSeq: t.AppliedSeq}
+	r, index, err := reader.findReceipt(request)
 	if err != nil {
 		return nil, err
 	}
-	if err := r.Validate(); err != nil || r.Tenant != tenant { // only its hash was booked: a worker in foreign hands invents the rest
-		return nil, bulkhead.NewError(bulkhead.CodeWorkerFailed, "The tenant's worker has a receipt that is none of the tenant's.").WithCause(err)
+	// The cluster has only the receipt's hash, so a compromised worker could invent its content.
+	if err := r.Validate(); err != nil || r.Tenant != tenant {
+		const message = "The tenant's worker returned a receipt that is invalid or belongs to another tenant."
+		return nil, bulkhead.NewError(bulkhead.CodeWorkerFailed, message).WithCause(err)
 	}
-	size, root, err := p.statement(r, index)
+	size, root, err := p.statementTree(r, index)
 	if err != nil {
 		return nil, err
 	}
 	if size == 0 {
 		size, root = t.TreeSize, receipt.Hash(t.TreeRoot)
 	}
-	path, err := tlog.ProveRecord(int64(size), int64(index), log)
+	path, err := tlog.ProveRecord(int64(size), int64(index), reader)
 	if err == nil {
 		err = tlog.CheckRecord(path, int64(size), root, int64(index), receipt.LeafHash(r.AppendJSON(nil)))
 	}
 	if err != nil {
-		return nil, bulkhead.NewError(bulkhead.CodeWorkerFailed, "The receipts that the tenant's worker has are not those that were booked.").WithCause(err)
+		return nil, bulkhead.NewError(bulkhead.CodeWorkerFailed, "The worker's receipts do not match the ledger.").WithCause(err)
 	}
 	signed, err := audit.SignCheckpoint(p.Signer, origin(p.Signer.Name(), r), size, root)
 	if err != nil {
 		return nil, err
 	}
-	return format(r, index, path, signed), nil
+	return newProof(r, index, path, signed), nil
 }
 
-// statement returns the size and the root of the tree in the first statement that has the receipt, or
-// 0 if there is none yet.
-func (p *Prover) statement(r *receipt.Receipt, index uint64) (size uint64, root receipt.Hash, err error) {
+// statementTree returns the tree size and root of the first statement that covers the receipt at
+// index. The size is 0 if there is no such statement yet.
+func (p *Prover) statementTree(r *receipt.Receipt, index uint64) (size uint64, root receipt.Hash, err error) {
 	month, err := time.Parse(time.DateOnly, r.Day[:len("2006-01")]+"-01")
 	for ; err == nil && month.Before(time.Now()); month = month.AddDate(0, 1, 0) {
 		signed, err := p.Statements.Statement(r.Tenant, month.Format("2006-01"))
-		if e := (*bulkhead.Error)(nil); errors.As(err, &e) && e.Code == bulkhead.CodeStatementNotFound {
+		if e, ok := errors.AsType[*bulkhead.Error](err); ok && e.Code == bulkhead.CodeStatementNotFound {
 			continue
-		} else if err != nil {
+		}
+		if err != nil {
 			return 0, root, err
 		}
 		s, err := archive.VerifyStatement(signed, p.Key)

@@ -376,8 +376,8 @@ func TestBatchesHaveAPace(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		if n := c.proposals - before; n != 5*pace/leastBatch {
-			t.Errorf("%d batches in 5 s, want %d", n, 5*pace/leastBatch)
+		if n := c.proposals - before; n != 5*batchBytesPerSecond/minBatchBytes {
+			t.Errorf("%d batches in 5 s, want %d", n, 5*batchBytesPerSecond/minBatchBytes)
 		}
 	})
 }

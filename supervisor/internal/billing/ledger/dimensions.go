@@ -4,14 +4,14 @@ import (
 	"github.com/bulkhead-ai/bulkhead/cluster/state"
 )
 
-// name is what a report can be split by.
-type name struct {
-	name string
-	at   func(*state.UsageRow) *string // where a row has it; nil = nowhere
-	of   func(*state.UsageRow) string  // what reports say instead; nil = the same
+// dimension is an attribute by which a report can group usage rows.
+type dimension struct {
+	name   string
+	field  func(*state.UsageRow) *string // the row's stored field; nil for a derived dimension
+	format func(*state.UsageRow) string  // computes the reported value; nil reports the field unchanged
 }
 
-var names = []name{
+var dimensions = []dimension{
 	{"tenant", func(r *state.UsageRow) *string { return &r.Tenant }, nil},
 	{"project", func(r *state.UsageRow) *string { return &r.Project }, nil},
 	{"env", func(r *state.UsageRow) *string { return &r.Env }, nil},
@@ -30,40 +30,40 @@ var names = []name{
 	{"month", nil, func(r *state.UsageRow) string { return r.Day[:len("2006-01")] }},
 }
 
-func (n *name) value(r *state.UsageRow) string {
-	if n.of != nil {
-		return n.of(r)
+func (n *dimension) value(r *state.UsageRow) string {
+	if n.format != nil {
+		return n.format(r)
 	}
-	return *n.at(r)
+	return *n.field(r)
 }
 
-// Dimensions lists the names that a report can be split by.
+// Dimensions returns the names of the dimensions by which a report can be grouped.
 func Dimensions() []string {
-	out := make([]string, len(names))
-	for i, n := range names {
+	out := make([]string, len(dimensions))
+	for i, n := range dimensions {
 		out[i] = n.name
 	}
 	return out
 }
 
-// Column is a column of the usage in files; see Columns.
+// Column is a column of an archived usage file.
 type Column struct {
 	Name  string
-	Field func(*state.UsageRow) any // where a row has it: a *string, *int64 or *bulkhead.Total
+	Field func(*state.UsageRow) any // returns the row's field as a *string, *int64 or *bulkhead.Total
 }
 
-// Columns lists what files have of a usage row: the names that reports do not derive from others,
-// then the figures. Tokens of the classes input and output are not among them: they are what is
-// left of the sums.
+// Columns returns the columns of an archived usage file: the stored dimensions, then the measures.
+// The plain input and output token classes are omitted, because they can be computed by subtracting
+// the other classes from the token totals.
 func Columns() (out []Column) {
-	for _, n := range names {
-		if n.at != nil {
-			out = append(out, Column{n.name, func(r *state.UsageRow) any { return n.at(r) }})
+	for _, n := range dimensions {
+		if n.field != nil {
+			out = append(out, Column{n.name, func(r *state.UsageRow) any { return n.field(r) }})
 		}
 	}
-	for _, f := range figures {
-		at := func(r *state.UsageRow) any { return f.of(&r.Totals) }
-		if f.of == nil {
+	for _, f := range measures {
+		at := func(r *state.UsageRow) any { return f.field(&r.Totals) }
+		if f.field == nil {
 			at = func(r *state.UsageRow) any { return &r.Currency }
 		}
 		out = append(out, Column{f.name, at})
