@@ -104,16 +104,16 @@ func TestLaunchCheckNamesEachMisconfiguration(t *testing.T) {
 	n.expectLaunchFailure("fraud/app", "test", "limits present", "limits", func() { n.apply(launchTeams, "", models, owner, upstream.URL) }, restore)
 	var made issuedKey
 	revoke := func() { n.mustRun("", "key", "revoke", made.ID) }
-	n.expectLaunchFailure("fraud/app", "", "keys end", "never expire", func() {
+	n.expectLaunchFailure("fraud/app", "", "keys expire", "never expire", func() {
 		made = n.issueKey(append(create, "--env", "test", "--service-account", "bot-test")...)
 	}, revoke)
-	n.expectLaunchFailure("fraud/app", "", "keys apart", "bot", func() {
+	n.expectLaunchFailure("fraud/app", "", "keys separated", "bot", func() {
 		made = n.issueKey(append(create, "--env", "test", "--service-account", "bot", "--expires-in", "24h")...)
 	}, revoke)
-	n.expectLaunchFailure("fraud/app risk/shop", "", "owners apart", "dev@fraud.example", func() {
+	n.expectLaunchFailure("fraud/app risk/shop", "", "owners separated", "dev@fraud.example", func() {
 		n.apply(launchTeams, limits, models, "dev@fraud.example", upstream.URL)
 	}, restore)
-	n.expectLaunchFailure("risk/shop", "", "owners apart", "owner@risk.example", func() {
+	n.expectLaunchFailure("risk/shop", "", "owners separated", "owner@risk.example", func() {
 		n.apply(launchTeams, limits, models, "owner@risk.example", upstream.URL)
 	}, restore)
 	n.expectLaunchFailure("fraud/app", "prod", "request", "403", func() {

@@ -90,11 +90,11 @@ func TestProviderTestCommandDiagnosesFailures(t *testing.T) {
 		}
 		return found
 	}
-	want := "reached, with its credential ok\nusage ok\nstream ok\ntools ok\ncleaned up ok\n"
+	want := "connection and credential ok\nusage ok\nstream ok\ntools ok\ncleaned up ok\n"
 	if got := test("house", 0); got != want {
 		t.Errorf("got\n%s\nwant\n%s", got, want)
 	}
-	if got := test("dead", 1); !strings.HasPrefix(got, "reached, with its credential FAIL\nqwen4: 502 upstream_unreachable (The provider could not be reached: nothing listens at its address.") {
+	if got := test("dead", 1); !strings.HasPrefix(got, "connection and credential FAIL\nqwen4: 502 upstream_unreachable (The provider could not be reached: nothing listens at its address.") {
 		t.Errorf("unreachable provider: %s", got)
 	}
 	for name, c := range map[string]struct {
@@ -103,7 +103,7 @@ func TestProviderTestCommandDiagnosesFailures(t *testing.T) {
 		want   string
 	}{
 		"key":     {httptest.NewServer(fixedResponse(401, `{"error":{"message":"sk-secret"}}`)), ", allow_private: true", "(The provider refused the gateway's credential.) Check the credential"},
-		"model":   {httptest.NewServer(fixedResponse(404, `{}`)), ", allow_private: true", "Check the model's name"},
+		"model":   {httptest.NewServer(fixedResponse(404, `{}`)), ", allow_private: true", "Check the model name"},
 		"login":   {httptest.NewServer(fixedResponse(200, `<html>`)), ", allow_private: true", "it may lead to another service"},
 		"tls":     {httptest.NewTLSServer(fixedResponse(200, `{}`)), ", allow_private: true", "its certificate is signed by an unknown authority.) Check base_url"},
 		"private": {httptest.NewServer(fixedResponse(200, `{}`)), "", "its configuration does not allow its address.) Check base_url"},

@@ -145,7 +145,7 @@ async function firstDay() {
   await submit(olga, {}, 'Launch check');
   await press(olga, 'Check app');
   await submit(olga, { Model: 'echo', 'to confirm': 'app' }, 'Run the launch check');
-  await olga.getByRole('row', { name: /limit trips.* ok / }).first().waitFor();
+  await olga.getByRole('row', { name: /limit enforced.* ok / }).first().waitFor();
   await olga.getByRole('row', { name: /limits present prod FAIL/ }).waitFor();
 
   await submit(olga, {}, 'Keys', 'findings');

@@ -72,7 +72,7 @@ func TestMonthEnd(t *testing.T) {
 		Model: "fast", Provider: "openai", UpstreamModel: "gpt-5", Unknown: true, UpperBound: 9_000_000_000, Currency: "USD",
 	})
 	broken := s.file("broken.csv", "start_time_iso,amount_value,amount_currency,quantity,line_item\n2026-01-08,0.004,usd,400,\"gpt-5, output\"\n")
-	if status, out, _ := s.run("reconcile", "openai", broken); status != cli.ExitFailure || !strings.Contains(out, "1 attempts broke off") {
+	if status, out, _ := s.run("reconcile", "openai", broken); status != cli.ExitFailure || !strings.Contains(out, "1 attempts were interrupted") {
 		t.Errorf("an answer that broke off: exit %d\n%s", status, out)
 	}
 	s.fails(cli.ExitFailure, "--reason TEXT", "reconcile", "openai", broken, "--resolve")
@@ -191,11 +191,11 @@ func TestAlertsTest(t *testing.T) {
 	}}); err != nil {
 		t.Fatal(err)
 	}
-	s.fails(cli.ExitFailure, "the sink answers 403", "alerts", "test", "chat")
+	s.fails(cli.ExitFailure, "the destination returned 403", "alerts", "test", "chat")
 	s.fails(cli.ExitFailure, "There is no", "alerts", "test", "am")
 	s.fails(cli.ExitFailure, "sends nothing", "alerts", "test", "limits")
 	status = http.StatusNoContent
-	for want, args := range map[string][]string{`platform: This is a test of the Watch chat.`: {"chat"}, `"alertname":"bulkhead_test"`: {"am", "--tenant", "acme"}} {
+	for want, args := range map[string][]string{`platform: This is a test of the alert rule chat.`: {"chat"}, `"alertname":"bulkhead_test"`: {"am", "--tenant", "acme"}} {
 		if out := s.ok(append([]string{"alerts", "test"}, args...)...); !strings.Contains(out, "accepted") || !strings.Contains(got, want) {
 			t.Errorf("%v: %s; the sink got %s", args, out, got)
 		}

@@ -95,7 +95,7 @@ func TestReceiptIsProven(t *testing.T) {
 		s.fails(cli.ExitFailure, want, "receipt", "verify", file, "--key", key)
 	}
 	good := s.file("receipt", shown)
-	s.fails(cli.ExitFailure, "request "+reply+" does not hold: the receipt is of other bytes", "receipt", "verify", good, "--key", key, "--request", reply, "--answer", reply)
+	s.fails(cli.ExitFailure, "request "+reply+" does not hold: the content does not match the receipt", "receipt", "verify", good, "--key", key, "--request", reply, "--answer", reply)
 	s.fails(cli.ExitFailure, "answer "+body+" does not hold", "receipt", "verify", good, "--key", key, "--request", body, "--answer", body)
 
 	// The same when most receipts are in the archive.

@@ -98,7 +98,7 @@ total    5.00                                      USD              2          2
 	if _, out, errs := s.run("usage", "2001"); !strings.Contains(errs, "nothing to show") {
 		t.Errorf("nothing was used, and it says\n%s%s", out, errs)
 	}
-	s.fails(cli.ExitUsage, `PERIOD: "someday": want today`, "usage", "someday")
+	s.fails(cli.ExitUsage, `PERIOD: "someday": expected today`, "usage", "someday")
 	for _, bad := range []string{"--to someday", "--today --week", "2026-11 --from 2026-10", "--by minute", "--sort colour", "--from 2026-11 --to 2026-10"} {
 		s.fails(cli.ExitUsage, "", append([]string{"usage"}, strings.Fields(bad)...)...)
 	}

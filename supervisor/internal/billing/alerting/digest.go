@@ -97,7 +97,8 @@ func (m *Monitor) formatDigest(ctx context.Context, view *state.View, f *Facts) 
 
 	for _, c := range m.queryLimits(ctx, f.Tenant) {
 		if strings.HasSuffix(c.Limit, perMonth) {
-			limitLines = append(limitLines, fmt.Sprintf("%.0f %% of the %s of %s %s: %s of %s", 100*c.Utilization, c.Limit, c.Level, c.Name, c.Used, c.Max))
+			limitLines = append(limitLines,
+				fmt.Sprintf("%.0f %% of the %s of %s %s: %s of %s", 100*c.Utilization, c.Limit, c.Level, c.Name, c.Used, c.Max))
 		}
 	}
 	writeSection("Monthly limits", limitLines)

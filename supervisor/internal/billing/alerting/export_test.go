@@ -1,6 +1,6 @@
 package alerting
 
-// Find returns the findings of the rule with this name.
+// Find evaluates the named built-in rule and returns its findings.
 func Find(name string, f *Facts) []Finding {
 	for _, r := range rules {
 		if r.name == name {

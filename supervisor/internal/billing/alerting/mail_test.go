@@ -18,35 +18,35 @@ import (
 	"github.com/bulkhead-ai/bulkhead/worker/receipt"
 )
 
-// postOffice is a mail server that speaks as much SMTP as it takes to get mail.
-type postOffice struct {
+// fakeSMTPServer implements just enough of SMTP to receive mail.
+type fakeSMTPServer struct {
 	net.Listener
-	mu   sync.Mutex
-	got  []string // envelope and text of each mail
-	open sync.WaitGroup
+	mu    sync.Mutex
+	got   []string // envelope and text of each mail
+	conns sync.WaitGroup
 }
 
-func newPostOffice(t *testing.T) *postOffice {
+func newFakeSMTPServer(t *testing.T) *fakeSMTPServer {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
-	p := &postOffice{Listener: l}
-	p.open.Go(func() {
+	p := &fakeSMTPServer{Listener: l}
+	p.conns.Go(func() {
 		for {
 			conn, err := l.Accept()
 			if err != nil {
 				return
 			}
-			p.open.Go(func() { p.serve(conn) })
+			p.conns.Go(func() { p.serve(conn) })
 		}
 	})
-	t.Cleanup(func() { l.Close(); p.open.Wait() })
+	t.Cleanup(func() { l.Close(); p.conns.Wait() })
 	return p
 }
 
-func (p *postOffice) serve(conn net.Conn) {
+func (p *fakeSMTPServer) serve(conn net.Conn) {
 	defer conn.Close()
 	conn.SetDeadline(time.Now().Add(time.Minute))
 	in, envelope := bufio.NewScanner(conn), ""
@@ -75,40 +75,40 @@ func (p *postOffice) serve(conn net.Conn) {
 	}
 }
 
-// TestOwnersGetMail: an alert and, after seven o'clock, the digest of yesterday, each once, to the
-// tenant's owner. The command line prints the same digest.
-func TestOwnersGetMail(t *testing.T) {
-	w, office := newWatched(t), newPostOffice(t)
+// The digest of yesterday is due at 07:00. Monitor.Digest, which the CLI prints, returns the same text.
+func TestOwnerReceivesAlertAndDigestByMailOnce(t *testing.T) {
+	w, server := newMonitorFixture(t), newFakeSMTPServer(t)
 	y, m, d := w.now.Date()
 	w.now = time.Date(y, m, d, 6, 59, 0, 0, time.UTC)
 	w.apply(t, manifest.Object{Ref: manifest.Ref{Kind: manifest.KindAlertRule, Name: "owners"}, Spec: &manifest.AlertRule{
-		Format: manifest.FormatMail, URL: "smtp://" + office.Addr().String(), From: "bulkhead@bank.example", AllowPrivate: true,
+		Format: manifest.FormatMail, URL: "smtp://" + server.Addr().String(), From: "bulkhead@bank.example", AllowPrivate: true,
 	}})
-	w.again(t) // nobody wanted a digest before
-	w.look(t)
+	w.changeLeader(t) // The old monitor has already decided that no digest is needed today.
+	w.evaluate(t)
 	for range 3 {
-		w.use(t, 1, func(r *receipt.Receipt) { r.Cost = 2_500_000_000_000 })
+		w.recordRequest(t, 1, func(r *receipt.Receipt) { r.Cost = 2_500_000_000_000 })
 	}
-	w.Workers.Limits = []control.LimitStatus{spent("cost per month", "8.00")}
-	w.use(t, 0, nil)
+	w.Workers.Limits = []control.LimitStatus{projectLimit("cost per month", "8.00")}
+	w.recordRequest(t, 0, nil)
 	for range 4 {
-		w.look(t)
+		w.evaluate(t)
 		if err := w.Alerter.SendPending(t.Context(), w.now); err != nil {
 			t.Fatal(err)
 		}
 		w.now = w.now.Add(time.Minute)
 	}
-	if len(office.got) != 2 {
-		t.Fatalf("%d mails, want an alert and a digest: %q", len(office.got), office.got)
+	if len(server.got) != 2 {
+		t.Fatalf("%d mails, want an alert and a digest: %q", len(server.got), server.got)
 	}
 	for i, want := range []string{"project web has used 80 % of its cost per month: 8.00 of 10.00.", "web/bot: 7.50 USD for 3 requests"} {
-		envelope, text, _ := strings.Cut(office.got[i], "\n\n")
+		envelope, text, _ := strings.Cut(server.got[i], "\n\n")
 		msg, err := mail.ReadMessage(strings.NewReader(text))
 		if err != nil {
 			t.Fatal(err)
 		}
-		if !strings.Contains(envelope, "TO:<o@acme.example>") || !strings.Contains(strings.ReplaceAll(text, "=\r\n", ""), want) || msg.Header.Get("Message-Id") == "" {
-			t.Errorf("mail %d lacks %q: %s", i, want, office.got[i])
+		if !strings.Contains(envelope, "TO:<o@acme.example>") ||
+			!strings.Contains(strings.ReplaceAll(text, "=\r\n", ""), want) || msg.Header.Get("Message-Id") == "" {
+			t.Errorf("mail %d lacks %q: %s", i, want, server.got[i])
 		}
 	}
 	digest, err := w.Alerter.Digest(t.Context(), "acme", w.now)
@@ -117,30 +117,31 @@ func TestOwnersGetMail(t *testing.T) {
 	}
 }
 
-// cutOff is a ledger that fails after some reports.
-type cutOff struct {
+// failingLedger returns errors after the given number of reports.
+type failingLedger struct {
 	*ledger.Ledger
 	reports int
 }
 
-func (c *cutOff) Report(q ledger.Query) ([]ledger.Row, error) {
-	if c.reports--; c.reports < 0 {
+func (c *failingLedger) Report(q ledger.Query) ([]ledger.Row, error) {
+	c.reports--
+	if c.reports < 0 {
 		return nil, errors.New("no usage here")
 	}
 	return c.Ledger.Report(q)
 }
 
-// TestADigestOutlivesAFailure: what fails after the digest was made does not lose it.
-func TestADigestOutlivesAFailure(t *testing.T) {
-	w := newWatched(t)
+func TestDigestIsKeptWhenLaterEvaluationFails(t *testing.T) {
+	w := newMonitorFixture(t)
 	y, m, d := w.now.Date()
 	w.now = time.Date(y, m, d, 8, 0, 0, 0, time.UTC)
-	w.apply(t, manifest.Object{Ref: manifest.Ref{Kind: manifest.KindAlertRule, Name: "owners"}, Spec: &manifest.AlertRule{Format: manifest.FormatSlack, URL: "http://127.0.0.1:1"}})
-	w.use(t, 1, nil)
-	usage := &cutOff{ledger.NewLedger(w.Cluster), 4} // yesterday's, and that of the weeks before, each with its models
+	w.apply(t, manifest.Object{Ref: manifest.Ref{Kind: manifest.KindAlertRule, Name: "owners"},
+		Spec: &manifest.AlertRule{Format: manifest.FormatSlack, URL: "http://127.0.0.1:1"}})
+	w.recordRequest(t, 1, nil)
+	usage := &failingLedger{ledger.NewLedger(w.Cluster), 4} // The digest needs 4 reports: today and history, each by subject and by model.
 	usage.Archive = w.Archive
-	w.watch(usage)
-	w.look(t)
-	w.look(t)
-	w.want(t, command.DigestRule+" tenant acme")
+	w.newMonitor(usage)
+	w.evaluate(t)
+	w.evaluate(t)
+	w.expectAlerts(t, command.DigestRule+" tenant acme")
 }

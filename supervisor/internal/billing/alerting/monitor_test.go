@@ -18,6 +18,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead/cluster/audit"
 	"github.com/bulkhead-ai/bulkhead/cluster/command"
 	"github.com/bulkhead-ai/bulkhead/configs/manifest"
+	"github.com/bulkhead-ai/bulkhead/scripts/testbed"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/admintest"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/billing/alerting"
@@ -31,60 +32,70 @@ import (
 	"go.uber.org/zap"
 )
 
-// watched is a cluster in memory with the tenant acme, in the middle of a day of a week of use.
-type watched struct {
+// monitorFixture is an in-memory cluster with the tenant acme, which has one request today.
+type monitorFixture struct {
 	*admintest.Fixture
-	now   time.Time
-	asked []bool // for each question to the worker by Watch after again: whether its context ends by itself
+	now            time.Time
+	queryDeadlines []bool // for each query to the worker, whether its context had a deadline
 }
 
-func newWatched(t *testing.T) *watched {
+func newMonitorFixture(t *testing.T) *monitorFixture {
 	t.Helper()
-	w := &watched{Fixture: admintest.New(t, nil), now: time.Now().UTC()}
+	w := &monitorFixture{Fixture: admintest.New(t, nil), now: time.Now().UTC()}
 	w.apply(t,
-		manifest.Object{Ref: manifest.Ref{Kind: manifest.KindTenant, Name: "acme"}, Spec: &manifest.Tenant{Owner: "o@acme.example", CostCenter: "CC-1"}},
-		manifest.Object{Ref: manifest.Ref{Kind: manifest.KindProject, Tenant: "acme", Name: "web"}, Spec: &manifest.Project{Environments: map[string]manifest.Environment{"prod": {}}}},
-		manifest.Object{Ref: manifest.Ref{Kind: manifest.KindServiceAccount, Tenant: "acme", Project: "web", Name: "bot"}, Spec: &manifest.ServiceAccount{Owner: "o@acme.example"}},
+		manifest.Object{Ref: manifest.Ref{Kind: manifest.KindTenant, Name: "acme"},
+			Spec: &manifest.Tenant{Owner: "o@acme.example", CostCenter: "CC-1"}},
+		manifest.Object{Ref: manifest.Ref{Kind: manifest.KindProject, Tenant: "acme", Name: "web"},
+			Spec: &manifest.Project{Environments: map[string]manifest.Environment{"prod": {}}}},
+		manifest.Object{Ref: manifest.Ref{Kind: manifest.KindServiceAccount, Tenant: "acme", Project: "web", Name: "bot"},
+			Spec: &manifest.ServiceAccount{Owner: "o@acme.example"}},
 	)
-	key := command.Key{ID: "k1", Hash: make([]byte, 32), Display: "bh-1", Tenant: "acme", Project: "web", Env: "prod", Account: "bot", Owner: "o@acme.example"}
+	key := command.Key{ID: "k1", Hash: make([]byte, 32), Display: "bh-1", Tenant: "acme",
+		Project: "web", Env: "prod", Account: "bot", Owner: "o@acme.example"}
 	if _, err := w.Cluster.Propose(t.Context(), &command.CreateKey{Key: key}); err != nil {
 		t.Fatal(err)
 	}
-	w.use(t, 0, nil)
-	w.look(t) // it knows acme from now on
+	w.recordRequest(t, 0, nil)
+	w.evaluate(t) // The monitor queries workers only from its second pass on.
 	return w
 }
 
-func (w *watched) apply(t *testing.T, objects ...manifest.Object) {
+func (w *monitorFixture) apply(t *testing.T, objects ...manifest.Object) {
 	t.Helper()
 	if _, err := w.Cluster.Propose(t.Context(), &command.Apply{Upsert: objects}); err != nil {
 		t.Fatal(err)
 	}
 }
 
-// use books one request of some days ago.
-func (w *watched) use(t *testing.T, daysAgo int, change func(*receipt.Receipt)) {
+// recordRequest commits the receipt of one request, dated daysAgo and modified by change.
+func (w *monitorFixture) recordRequest(t *testing.T, daysAgo int, change func(*receipt.Receipt)) {
 	t.Helper()
+	w.CommitReceipts(t, w.newReceipt(daysAgo, change))
+}
+
+func (w *monitorFixture) newReceipt(daysAgo int, change func(*receipt.Receipt)) receipt.Receipt {
 	r := receipt.Receipt{
-		Tenant: "acme", Request: bulkhead.NewRequestID(time.Now()), Day: w.now.AddDate(0, 0, -daysAgo).Format(time.DateOnly), Final: true, Attempt: 1,
-		Outcome: bulkhead.Served, Status: 200, Endpoint: "chat/completions", Model: "fast", Project: "web", Env: "prod", Account: "bot", Key: "k1",
+		Tenant: "acme", Request: bulkhead.NewRequestID(time.Now()),
+		Day: w.now.AddDate(0, 0, -daysAgo).Format(time.DateOnly), Final: true, Attempt: 1,
+		Outcome: bulkhead.Served, Status: 200, Endpoint: "chat/completions", Model: "fast",
+		Project: "web", Env: "prod", Account: "bot", Key: "k1",
 		Usage: bulkhead.Usage{Input: 3, Output: 4}, Cost: 1, Currency: "USD",
 	}
 	if change != nil {
 		change(&r)
 	}
-	w.CommitReceipts(t, r)
+	return r
 }
 
-func (w *watched) look(t *testing.T) {
+func (w *monitorFixture) evaluate(t *testing.T) {
 	t.Helper()
 	if err := w.Alerter.Evaluate(t.Context(), w.now); err != nil {
 		t.Fatal(err)
 	}
 }
 
-// told returns rule and subject of all alerts, sorted.
-func (w *watched) told() (out []string) {
+// alertNames returns the rule and subject of each of acme's alerts, sorted.
+func (w *monitorFixture) alertNames() (out []string) {
 	for _, a := range w.Cluster.State().View().Alerts("acme") {
 		out = append(out, a.Rule+" "+a.Subject)
 	}
@@ -92,165 +103,188 @@ func (w *watched) told() (out []string) {
 	return out
 }
 
-func (w *watched) want(t *testing.T, want ...string) {
+func (w *monitorFixture) expectAlerts(t *testing.T, want ...string) {
 	t.Helper()
 	slices.Sort(want)
-	if got := w.told(); strings.Join(got, ", ") != strings.Join(want, ", ") {
-		t.Errorf("told of %q, want %q", got, want)
+	if got := w.alertNames(); strings.Join(got, ", ") != strings.Join(want, ", ") {
+		t.Errorf("got alerts %q, want %q", got, want)
 	}
 }
 
-func spent(limit, used string) control.LimitStatus {
+// makeUnpriced turns r into the receipt of a request that has no price.
+func makeUnpriced(r *receipt.Receipt) {
+	r.Unpriced = true
+	r.Cost = 0
+	r.Currency = ""
+}
+
+// projectLimit returns the status of a limit of 10.00 on the project web.
+func projectLimit(limit, used string) control.LimitStatus {
 	return control.LimitStatus{Level: "project", Name: "web", Limit: limit, Max: "10.00", Used: used}
 }
 
-// again is another node that begins to lead.
-func (w *watched) again(t *testing.T) {
+// changeLeader replaces the monitor with a new one, as a change of leadership does.
+func (w *monitorFixture) changeLeader(t *testing.T) {
 	t.Helper()
 	usage := ledger.NewLedger(w.Cluster)
 	usage.Archive = w.Archive
-	w.watch(usage)
+	w.newMonitor(usage)
 }
 
-func (w *watched) watch(usage interface {
+func (w *monitorFixture) newMonitor(usage interface {
 	Report(q ledger.Query) ([]ledger.Row, error)
 }) {
 	w.Alerter = alerting.New(alerting.Config{
-		Cluster: w.Cluster, Usage: usage, RecordAudit: w.AuditRecorder.Record, OpenCredential: w.Box.OpenCredential, IsLeader: func() bool { return true }, Log: zap.NewNop(),
+		Cluster: w.Cluster, Usage: usage, RecordAudit: w.AuditRecorder.Record, OpenCredential: w.Box.OpenCredential,
+		IsLeader: func() bool { return true }, Log: zap.NewNop(),
 		Limits: func(ctx context.Context, tenant bulkhead.TenantID) ([]control.LimitStatus, error) {
-			w.ask(ctx)
+			w.recordQuery(ctx)
 			return admin.QueryLimits(ctx, w.Workers, tenant, nil)
 		},
 		KeyNetworks: func(ctx context.Context, tenant bulkhead.TenantID) (map[bulkhead.KeyID]int, error) {
-			w.ask(ctx)
+			w.recordQuery(ctx)
 			return admin.QueryKeyNetworks(ctx, w.Workers, tenant)
 		},
 	})
 }
 
-func (w *watched) ask(ctx context.Context) {
+func (w *monitorFixture) recordQuery(ctx context.Context) {
 	_, ends := ctx.Deadline()
-	w.asked = append(w.asked, ends)
+	w.queryDeadlines = append(w.queryDeadlines, ends)
 }
 
-// TestNoWorkerHoldsUpTheOthers: a worker that never answers is not waited for.
-func TestNoWorkerHoldsUpTheOthers(t *testing.T) {
-	w := newWatched(t)
-	w.again(t)
-	w.look(t)
-	w.use(t, 0, nil)
-	w.look(t)
-	if len(w.asked) != 2 || slices.Contains(w.asked, false) {
-		t.Errorf("questions that end: %v, want both", w.asked)
+func TestWorkerQueriesHaveDeadlines(t *testing.T) {
+	w := newMonitorFixture(t)
+	w.changeLeader(t)
+	w.evaluate(t)
+	w.recordRequest(t, 0, nil)
+	w.evaluate(t)
+	if len(w.queryDeadlines) != 2 || slices.Contains(w.queryDeadlines, false) {
+		t.Errorf("queries with a deadline: %v, want two", w.queryDeadlines)
 	}
 }
 
-// TestABudgetIsToldOfOnce: each level once a day or, for a month, once a month; also if another node
-// leads meanwhile.
-func TestABudgetIsToldOfOnce(t *testing.T) {
-	w := newWatched(t)
+// Each threshold alerts once per day, or once per month for a monthly limit, even if the leader changes.
+func TestBudgetThresholdAlertsOncePerPeriod(t *testing.T) {
+	w := newMonitorFixture(t)
 	for _, step := range []struct {
 		day, month string
-		want       int // alerts in all
+		want       int // total number of alerts
 	}{
-		{"4.99", "1.00", 0}, {"5.00", "1.00", 1}, {"6.00", "1.00", 1}, {"8.10", "8.00", 3}, {"9.99", "8.00", 4}, {"10.00", "8.00", 5}, {"10.00", "8.00", 5},
+		{"4.99", "1.00", 0}, {"5.00", "1.00", 1}, {"6.00", "1.00", 1}, {"8.10", "8.00", 3},
+		{"9.99", "8.00", 4}, {"10.00", "8.00", 5}, {"10.00", "8.00", 5},
 	} {
-		w.Workers.Limits = []control.LimitStatus{spent("cost per day", step.day), spent("tokens per month", step.month), spent("requests per minute", "10")}
-		w.use(t, 0, nil)
-		w.look(t)
-		if got := w.told(); len(got) != step.want {
-			t.Fatalf("at %s of the day's and %s of the month's 10.00: told of %q, want %d", step.day, step.month, got, step.want)
+		w.Workers.Limits = []control.LimitStatus{projectLimit("cost per day", step.day),
+			projectLimit("tokens per month", step.month), projectLimit("requests per minute", "10")}
+		w.recordRequest(t, 0, nil)
+		w.evaluate(t)
+		if got := w.alertNames(); len(got) != step.want {
+			t.Fatalf("%s of the daily and %s of the monthly limit used: got alerts %q, want %d", step.day, step.month, got, step.want)
 		}
-		w.again(t)
-		w.look(t) // without asking the worker, which this would start
-		w.use(t, 0, nil)
-		w.look(t)
-		if got := w.told(); len(got) != step.want {
+		w.changeLeader(t)
+		w.evaluate(t) // A leader's first pass does not query the worker.
+		w.recordRequest(t, 0, nil)
+		w.evaluate(t)
+		if got := w.alertNames(); len(got) != step.want {
 			t.Fatalf("another leader repeats: %q", got)
 		}
 	}
 	w.now = w.now.AddDate(0, 0, 1)
 	if w.now.Day() == 1 {
-		return // another month: everything is new
+		return // In a new month, the monthly alerts would repeat too.
 	}
-	w.look(t)
-	w.use(t, -1, nil)
-	w.look(t)
-	if got := w.told(); len(got) != 6 {
-		t.Errorf("the next day has the day's budget again, and not the month's: %q", got)
+	w.evaluate(t)
+	w.recordRequest(t, -1, nil)
+	w.evaluate(t)
+	if got := w.alertNames(); len(got) != 6 {
+		t.Errorf("the next day should repeat only the daily alert: %q", got)
 	}
-	if events := w.AuditRecorder.TakeEvents(); len(events) != 6 || events[0].Event.Action != "usage.alert" || !strings.Contains(string(events[0].Event.After), "5.00 of 10.00") {
+	if events := w.AuditRecorder.TakeEvents(); len(events) != 6 || events[0].Event.Action != "usage.alert" ||
+		!strings.Contains(string(events[0].Event.After), "5.00 of 10.00") {
 		t.Errorf("the audit trail has %+v", events)
 	}
 }
 
-// TestRulesSpeak: every rule says what it is for, and nothing on an ordinary day.
-func TestRulesSpeak(t *testing.T) {
-	many := func(w *watched, daysAgo, n int, change func(*receipt.Receipt)) {
+func TestEachRuleFiresOnlyOnItsCondition(t *testing.T) {
+	many := func(w *monitorFixture, daysAgo, n int, change func(*receipt.Receipt)) {
 		for range n {
-			w.use(t, daysAgo, change)
+			w.recordRequest(t, daysAgo, change)
 		}
 	}
 	cost := func(units int64) func(*receipt.Receipt) {
 		return func(r *receipt.Receipt) { r.Cost = bulkhead.Money(units * 1e12) }
 	}
-	past := func(w *watched) {
+	past := func(w *monitorFixture) {
 		for d := 1; d <= 30; d++ {
-			many(w, d, 20, nil)
-			w.use(t, d, cost(4))
+			pastDay := make([]receipt.Receipt, 0, 21)
+			for range 20 {
+				pastDay = append(pastDay, w.newReceipt(d, nil))
+			}
+			w.CommitReceipts(t, append(pastDay, w.newReceipt(d, cost(4)))...)
 		}
 	}
 	for rule, c := range map[string]struct {
-		today func(w *watched)
+		today func(w *monitorFixture)
 		want  []string
 	}{
-		"ordinary": {func(w *watched) { many(w, 0, 8, nil) }, nil},
-		"spike":    {func(w *watched) { w.use(t, 0, cost(13)) }, []string{"spike service account web/bot", "spike tenant acme"}},
-		"prompts": {func(w *watched) { many(w, 0, 25, func(r *receipt.Receipt) { r.Usage.Input = 10 }) },
+		"ordinary": {func(w *monitorFixture) { many(w, 0, 8, nil) }, nil},
+		"spike": {func(w *monitorFixture) { w.recordRequest(t, 0, cost(13)) },
+			[]string{"spike service account web/bot", "spike tenant acme"}},
+		"prompts": {func(w *monitorFixture) { many(w, 0, 25, func(r *receipt.Receipt) { r.Usage.Input = 10 }) },
 			[]string{"prompts service account web/bot"}},
-		"new_model": {func(w *watched) {
-			w.use(t, 0, func(r *receipt.Receipt) { r.Provider, r.UpstreamModel = "openai", "gpt-9" })
+		"new_model": {func(w *monitorFixture) {
+			w.recordRequest(t, 0, func(r *receipt.Receipt) { r.Provider, r.UpstreamModel = "openai", "gpt-9" })
 		}, []string{"new_model model (other)/gpt-9"}},
-		"places": {func(w *watched) {
+		"key_networks": {func(w *monitorFixture) {
 			w.Workers.KeyNetworks = map[bulkhead.KeyID]int{"k1": 2, "k2": 2}
 			many(w, 0, 20, nil)
-		}, []string{"places key k1"}},
-		"errors": {func(w *watched) {
+		}, []string{"key_networks key k1"}},
+		"errors": {func(w *monitorFixture) {
 			many(w, 0, 20, func(r *receipt.Receipt) { r.Outcome, r.Status = bulkhead.Failed, 502 })
 		}, []string{"errors service account web/bot"}},
-		"retries": {func(w *watched) { many(w, 0, 20, func(r *receipt.Receipt) { r.Final, r.Attempt = false, 2 }) }, []string{"retries service account web/bot"}},
-		"refusals": {func(w *watched) {
-			many(w, 0, 20, func(r *receipt.Receipt) { r.Outcome, r.Status, r.Attempt, r.Cost = bulkhead.RefusedLimit, 429, 0, 0 })
+		"retries": {func(w *monitorFixture) { many(w, 0, 20, func(r *receipt.Receipt) { r.Final, r.Attempt = false, 2 }) },
+			[]string{"retries service account web/bot"}},
+		"refusals": {func(w *monitorFixture) {
+			many(w, 0, 20, func(r *receipt.Receipt) {
+				r.Outcome = bulkhead.RefusedLimit
+				r.Status = 429
+				r.Attempt = 0
+				r.Cost = 0
+			})
 		}, []string{"refusals service account web/bot"}},
-		"unpriced": {func(w *watched) {
-			w.use(t, 0, func(r *receipt.Receipt) { r.Unpriced, r.Cost, r.Currency = true, 0, "" })
+		"unpriced": {func(w *monitorFixture) {
+			w.recordRequest(t, 0, makeUnpriced)
 		}, []string{"unpriced tenant acme"}},
-		"unknown": {func(w *watched) {
-			many(w, 0, 3, func(r *receipt.Receipt) { r.Unknown, r.Cost, r.UpperBound = true, 0, 5 })
+		"unknown": {func(w *monitorFixture) {
+			many(w, 0, 3, func(r *receipt.Receipt) {
+				r.Unknown = true
+				r.Cost = 0
+				r.UpperBound = 5
+			})
 		}, []string{"unknown tenant acme"}},
-		"projection": {func(w *watched) {
-			w.Workers.Limits = []control.LimitStatus{spent("cost per month", "0.01")}
-			w.use(t, 0, cost(4))
+		"projection": {func(w *monitorFixture) {
+			w.Workers.Limits = []control.LimitStatus{projectLimit("cost per month", "0.01")}
+			w.recordRequest(t, 0, cost(4))
 		}, []string{"projection project web"}},
 	} {
 		t.Run(rule, func(t *testing.T) {
-			w := newWatched(t)
-			if rule == "projection" { // with the whole month before it
+			w := newMonitorFixture(t)
+			if rule == "projection" { // Leave the whole month to project over.
 				w.now = time.Date(w.now.Year(), w.now.Month(), 1, 12, 0, 0, 0, time.UTC)
 			}
 			past(w)
-			w.again(t)
-			w.look(t)
+			w.changeLeader(t)
+			w.evaluate(t)
 			c.today(w)
-			w.look(t)
-			w.want(t, c.want...)
+			w.evaluate(t)
+			w.expectAlerts(t, c.want...)
 		})
 	}
 }
 
-// TestOffHours: a service that works in office hours is told of at night and on weekends, but not an
-// hour earlier or later than usual, and not where the hours are not known.
-func TestOffHours(t *testing.T) {
+// A service that works in office hours triggers an alert at night and on weekends. It does not if it is
+// only an hour early or late, or if its usual hours are unknown.
+func TestOffHoursRuleFiresAtNightAndOnWeekends(t *testing.T) {
 	monday := time.Date(2026, 6, 1, 0, 0, 0, 0, time.UTC)
 	s := alerting.Subject{Level: "service account", Name: "web/bot"}
 	for _, c := range []struct {
@@ -258,7 +292,8 @@ func TestOffHours(t *testing.T) {
 		known     bool
 		want      string
 	}{
-		{0, 9, true, ""}, {0, 7, true, ""}, {0, 18, true, ""}, {0, 19, true, "from 19:00 on"}, {0, 0, true, "from 00:00 on"}, {5, 12, true, "from 12:00 on"}, {0, 0, false, ""}, {5, 12, false, "from 12:00 on"},
+		{0, 9, true, ""}, {0, 7, true, ""}, {0, 18, true, ""}, {0, 0, false, ""},
+		{0, 19, true, "at 19:00"}, {0, 0, true, "at 00:00"}, {5, 12, true, "at 12:00"}, {5, 12, false, "at 12:00"},
 	} {
 		now, past := monday.AddDate(0, 0, c.day), [56]alerting.DailyUsage{}
 		for i := range past {
@@ -271,22 +306,23 @@ func TestOffHours(t *testing.T) {
 		}
 		use := alerting.DailyUsage{Requests: 20}
 		use.Hours[c.hour] = 20
-		found := alerting.Find("off_hours", &alerting.Facts{Now: now, Today: map[alerting.Subject]alerting.DailyUsage{s: use}, Baselines: map[alerting.Subject]alerting.Baseline{s: alerting.NewBaseline(&past, now)}})
-		if (len(found) > 0) != (c.want != "") || c.want != "" && !strings.Contains(found[0].Text, c.want) {
+		found := alerting.Find("off_hours", &alerting.Facts{Now: now, Today: map[alerting.Subject]alerting.DailyUsage{s: use},
+			Baselines: map[alerting.Subject]alerting.Baseline{s: alerting.NewBaseline(&past, now)}})
+		if (len(found) > 0) != (c.want != "") || (c.want != "" && !strings.Contains(found[0].Text, c.want)) {
 			t.Errorf("%+v: %+v", c, found)
 		}
 	}
 }
 
-// receiver is a sink that is down as long as the test says.
+// receiver is an HTTP alert destination that records requests, and returns 503 while down is set.
 type receiver struct {
 	*httptest.Server
 	mu   sync.Mutex
 	down bool
-	got  []received
+	got  []receivedRequest
 }
 
-type received struct {
+type receivedRequest struct {
 	header http.Header
 	path   string
 	body   []byte
@@ -298,7 +334,7 @@ func newReceiver(t *testing.T) *receiver {
 		r.mu.Lock()
 		defer r.mu.Unlock()
 		body, _ := io.ReadAll(q.Body)
-		r.got = append(r.got, received{q.Header, q.URL.Path, body})
+		r.got = append(r.got, receivedRequest{q.Header, q.URL.Path, body})
 		if r.down {
 			w.WriteHeader(http.StatusServiceUnavailable)
 		}
@@ -307,7 +343,8 @@ func newReceiver(t *testing.T) *receiver {
 	return r
 }
 
-func (r *receiver) take(down bool) []received {
+// drain returns the requests received since the last call, and sets whether later requests fail.
+func (r *receiver) drain(down bool) []receivedRequest {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	out := r.got
@@ -315,8 +352,8 @@ func (r *receiver) take(down bool) []received {
 	return out
 }
 
-// sending is a Watch of the platform with a credential.
-func (w *watched) sending(t *testing.T, tenant bulkhead.TenantID, spec *manifest.AlertRule, secret string) manifest.Object {
+// ruleWithSecret returns an AlertRule object named oncall whose credential is the sealed secret.
+func (w *monitorFixture) ruleWithSecret(t *testing.T, tenant bulkhead.TenantID, spec *manifest.AlertRule, secret string) manifest.Object {
 	t.Helper()
 	o := manifest.Object{Ref: manifest.Ref{Kind: manifest.KindAlertRule, Tenant: tenant, Name: "oncall"}, Spec: spec}
 	sealed, err := seal.Seal(w.Box.PublicKey(), seal.CredentialContext(tenant, o.SecretName()), []byte(secret))
@@ -327,23 +364,23 @@ func (w *watched) sending(t *testing.T, tenant bulkhead.TenantID, spec *manifest
 	return o
 }
 
-// TestADeadSinkLosesNothing: what a sink did not accept comes with the same id when it is back, also
-// from another leader, and verifies as the standard's own library says.
-func TestADeadSinkLosesNothing(t *testing.T) {
+// A new leader resends the alert with the same ID. The signature is checked with the reference library
+// of Standard Webhooks.
+func TestFailedWebhookIsRetriedWithBackoff(t *testing.T) {
 	const secret = "whsec_MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw"
-	w, r := newWatched(t), newReceiver(t)
-	w.apply(t, w.sending(t, "", &manifest.AlertRule{Format: manifest.FormatWebhook, URL: r.URL + "/in", AllowPrivate: true}, secret))
-	w.Workers.Limits = []control.LimitStatus{spent("cost per day", "5.00")}
-	w.use(t, 0, nil)
-	w.look(t)
+	w, r := newMonitorFixture(t), newReceiver(t)
+	w.apply(t, w.ruleWithSecret(t, "", &manifest.AlertRule{Format: manifest.FormatWebhook, URL: r.URL + "/in", AllowPrivate: true}, secret))
+	w.Workers.Limits = []control.LimitStatus{projectLimit("cost per day", "5.00")}
+	w.recordRequest(t, 0, nil)
+	w.evaluate(t)
 	if err := w.Alerter.SendPending(t.Context(), w.now); err == nil {
-		t.Error("nobody hears of the dead sink")
+		t.Error("the delivery failure is not reported")
 	}
-	first := r.take(false)
-	if err := w.Alerter.SendPending(t.Context(), w.now); err != nil || len(r.take(false)) > 0 {
-		t.Errorf("the sink gets no rest: %v", err)
+	first := r.drain(false)
+	if err := w.Alerter.SendPending(t.Context(), w.now); err != nil || len(r.drain(false)) > 0 {
+		t.Errorf("the delivery is retried without a backoff: %v", err)
 	}
-	r.take(true)
+	r.drain(true)
 	if err := w.Alerter.SendPending(t.Context(), w.now.Add(2*time.Hour)); err == nil {
 		t.Error("it is not tried again after two hours")
 	}
@@ -352,14 +389,14 @@ func TestADeadSinkLosesNothing(t *testing.T) {
 	if got, err := metrics.Gather(); err != nil || len(got) != 1 || got[0].Metric[0].GetGauge().GetValue() != 7200 {
 		t.Errorf("after two hours the metric is %v, %v", got, err)
 	}
-	r.take(false)
-	w.again(t)
+	r.drain(false)
+	w.changeLeader(t)
 	for range 2 {
 		if err := w.Alerter.SendPending(t.Context(), w.now); err != nil {
 			t.Fatal(err)
 		}
 	}
-	second := r.take(false)
+	second := r.drain(false)
 	if len(first) != 1 || len(second) != 1 || first[0].header.Get("Webhook-Id") != second[0].header.Get("Webhook-Id") {
 		t.Fatalf("sent %d and then %d, want the same one twice", len(first), len(second))
 	}
@@ -375,43 +412,42 @@ func TestADeadSinkLosesNothing(t *testing.T) {
 	}
 }
 
-// TestManySinksFailAtOnce: each gets its rest, and the error names them all.
-func TestManySinksFailAtOnce(t *testing.T) {
-	w := newWatched(t)
+func TestEveryFailingSinkIsReportedAndBacksOff(t *testing.T) {
+	w := newMonitorFixture(t)
 	var all []manifest.Object
 	for i := range 500 {
-		all = append(all, manifest.Object{Ref: manifest.Ref{Kind: manifest.KindAlertRule, Name: fmt.Sprint("w", i)}, Spec: &manifest.AlertRule{
-			Format: manifest.FormatSlack, URL: "http://127.0.0.1:1", Credential: &manifest.Credential{Sealed: []byte("damaged")},
-		}})
+		all = append(all,
+			manifest.Object{Ref: manifest.Ref{Kind: manifest.KindAlertRule, Name: fmt.Sprint("w", i)}, Spec: &manifest.AlertRule{
+				Format: manifest.FormatSlack, URL: "http://127.0.0.1:1", Credential: &manifest.Credential{Sealed: []byte("damaged")},
+			}})
 	}
 	w.apply(t, all...)
 	err := w.Alerter.SendPending(t.Context(), w.now)
-	if err == nil || strings.Count(err.Error(), "watch w") != len(all) {
+	if err == nil || strings.Count(err.Error(), "alert rule w") != len(all) {
 		t.Errorf("the first time: %.200v", err)
 	}
 	if err := w.Alerter.SendPending(t.Context(), w.now); err != nil {
-		t.Errorf("they get no rest: %.200v", err)
+		t.Errorf("the deliveries are retried without a backoff: %.200v", err)
 	}
 }
 
-// TestSlackAndAlertmanager: Slack gets a text once, an Alertmanager the same labels again and again
-// until the alert ends, or is marked as seen.
-func TestSlackAndAlertmanager(t *testing.T) {
-	w, r := newWatched(t), newReceiver(t)
-	r.take(false)
-	slack := w.sending(t, "", &manifest.AlertRule{Format: manifest.FormatSlack, URL: r.URL + "/services", AllowPrivate: true}, "T0/B0/x")
-	am := w.sending(t, "acme", &manifest.AlertRule{Format: manifest.FormatAlertmanager, URL: r.URL, AllowPrivate: true}, "token")
+func TestSlackGetsAlertOnceAndAlertmanagerUntilItEnds(t *testing.T) {
+	w, r := newMonitorFixture(t), newReceiver(t)
+	r.drain(false)
+	slack := w.ruleWithSecret(t, "",
+		&manifest.AlertRule{Format: manifest.FormatSlack, URL: r.URL + "/services", AllowPrivate: true}, "T0/B0/x")
+	am := w.ruleWithSecret(t, "acme", &manifest.AlertRule{Format: manifest.FormatAlertmanager, URL: r.URL, AllowPrivate: true}, "token")
 	w.apply(t, slack, am)
-	w.Workers.Limits = []control.LimitStatus{spent("cost per day", "5.00")}
-	w.use(t, 0, nil)
-	w.look(t)
+	w.Workers.Limits = []control.LimitStatus{projectLimit("cost per day", "5.00")}
+	w.recordRequest(t, 0, nil)
+	w.evaluate(t)
 	var labels []string
 	for i := range 3 {
 		if err := w.Alerter.SendPending(t.Context(), w.now); err != nil {
 			t.Fatal(err)
 		}
 		texts := 0
-		for _, got := range r.take(false) {
+		for _, got := range r.drain(false) {
 			switch got.path {
 			case "/services/T0/B0/x":
 				texts++
@@ -420,7 +456,8 @@ func TestSlackAndAlertmanager(t *testing.T) {
 					Labels           map[string]string
 					StartsAt, EndsAt time.Time
 				}
-				if err := json.Unmarshal(got.body, &list); err != nil || len(list) != 1 || !list[0].EndsAt.After(w.now) || got.header.Get("Authorization") != "Bearer token" {
+				if err := json.Unmarshal(got.body, &list); err != nil || len(list) != 1 ||
+					!list[0].EndsAt.After(w.now) || got.header.Get("Authorization") != "Bearer token" {
 					t.Fatalf("%s: %v", got.body, err)
 				}
 				labels = append(labels, fmt.Sprint(list[0].Labels))
@@ -436,42 +473,40 @@ func TestSlackAndAlertmanager(t *testing.T) {
 		t.Errorf("the Alertmanager got %q", labels)
 	}
 	w.now = w.now.AddDate(0, 0, 2)
-	if err := w.Alerter.SendPending(t.Context(), w.now); err != nil || len(r.take(false)) > 0 {
+	if err := w.Alerter.SendPending(t.Context(), w.now); err != nil || len(r.drain(false)) > 0 {
 		t.Errorf("after its end it is sent again: %v", err)
 	}
 }
 
-// TestATenantReachesNoPrivateAddress: without allow_private, which only an administrator may set, a
-// Watch connects to nothing of the platform's network.
-func TestATenantReachesNoPrivateAddress(t *testing.T) {
-	w, r := newWatched(t), newReceiver(t)
+// Only an administrator may set allow_private, so a tenant's AlertRule cannot reach the platform's network.
+func TestPrivateDestinationRequiresAllowPrivate(t *testing.T) {
+	w, r := newMonitorFixture(t), newReceiver(t)
 	for _, spec := range []*manifest.AlertRule{
-		{Format: manifest.FormatSlack, URL: r.URL}, {Format: manifest.FormatMail, URL: strings.Replace(r.URL, "http", "smtp", 1), From: "b@bank.example"},
+		{Format: manifest.FormatSlack, URL: r.URL},
+		{Format: manifest.FormatMail, URL: strings.Replace(r.URL, "http", "smtp", 1), From: "b@bank.example"},
 	} {
-		w.apply(t, w.sending(t, "acme", spec, "a:b"))
-		w.use(t, 0, func(r *receipt.Receipt) { r.Unpriced, r.Cost, r.Currency = true, 0, "" })
-		w.look(t)
-		w.again(t)
+		w.apply(t, w.ruleWithSecret(t, "acme", spec, "a:b"))
+		w.recordRequest(t, 0, makeUnpriced)
+		w.evaluate(t)
+		w.changeLeader(t)
 		err := w.Alerter.SendPending(t.Context(), w.now)
-		if err == nil || !strings.Contains(err.Error(), "allow_private") || len(r.take(false)) > 0 {
+		if err == nil || !strings.Contains(err.Error(), "allow_private") || len(r.drain(false)) > 0 {
 			t.Errorf("%s: %v", spec.Format, err)
 		}
 	}
 }
 
-// TestAlertsLeaveAtOnce: the look that raises one has it sent. A deleted Watch is not waited for.
-func TestAlertsLeaveAtOnce(t *testing.T) {
-	w, r := newWatched(t), newReceiver(t)
-	o := w.sending(t, "acme", &manifest.AlertRule{Format: manifest.FormatSlack, URL: r.URL, AllowPrivate: true}, "x")
+// Raising an alert wakes the sender. Once its AlertRule is deleted, the alert is no longer pending.
+func TestNewAlertIsSentImmediately(t *testing.T) {
+	w, r := newMonitorFixture(t), newReceiver(t)
+	o := w.ruleWithSecret(t, "acme", &manifest.AlertRule{Format: manifest.FormatSlack, URL: r.URL, AllowPrivate: true}, "x")
 	w.apply(t, o)
-	w.use(t, 0, func(r *receipt.Receipt) { r.Unpriced, r.Cost, r.Currency = true, 0, "" })
-	w.again(t)
+	w.recordRequest(t, 0, makeUnpriced)
+	w.changeLeader(t)
 	ctx, stop := context.WithCancel(t.Context())
 	var running sync.WaitGroup
 	running.Go(func() { w.Alerter.Run(ctx) })
-	for len(r.take(true)) == 0 {
-		time.Sleep(time.Millisecond)
-	}
+	testbed.Eventually(t, "the first delivery attempt", func() bool { return len(r.drain(true)) > 0 })
 	stop()
 	running.Wait()
 	unsent := func() []string {
@@ -479,7 +514,7 @@ func TestAlertsLeaveAtOnce(t *testing.T) {
 		return alerting.PendingRules(view, &view.Alerts("acme")[0])
 	}
 	if got := unsent(); len(got) != 1 || got[0] != "acme/oncall" {
-		t.Errorf("%q have to send what the sink refused", got)
+		t.Errorf("pending rules after a failed delivery: %q", got)
 	}
 	if _, err := w.Cluster.Propose(t.Context(), &command.Apply{Delete: []manifest.Ref{o.Ref}}); err != nil {
 		t.Fatal(err)
@@ -489,14 +524,14 @@ func TestAlertsLeaveAtOnce(t *testing.T) {
 	}
 }
 
-// TestQuietHoursHoldBack: what happens in them is sent after them.
-func TestQuietHoursHoldBack(t *testing.T) {
-	w, r := newWatched(t), newReceiver(t)
-	r.take(false)
+func TestAlertsAreDeferredDuringQuietHours(t *testing.T) {
+	w, r := newMonitorFixture(t), newReceiver(t)
+	r.drain(false)
 	at := func(d time.Duration) string { return w.now.Add(d).Format("15:04") }
-	w.apply(t, w.sending(t, "", &manifest.AlertRule{Format: manifest.FormatSlack, URL: r.URL, AllowPrivate: true, Quiet: at(-time.Hour) + "-" + at(time.Hour)}, "x"))
-	w.use(t, 0, func(r *receipt.Receipt) { r.Unpriced, r.Cost, r.Currency = true, 0, "" })
-	w.look(t)
+	w.apply(t, w.ruleWithSecret(t, "", &manifest.AlertRule{Format: manifest.FormatSlack, URL: r.URL,
+		AllowPrivate: true, Quiet: at(-time.Hour) + "-" + at(time.Hour)}, "x"))
+	w.recordRequest(t, 0, makeUnpriced)
+	w.evaluate(t)
 	for _, step := range []struct {
 		after time.Duration
 		want  int
@@ -504,31 +539,29 @@ func TestQuietHoursHoldBack(t *testing.T) {
 		if err := w.Alerter.SendPending(t.Context(), w.now.Add(step.after)); err != nil {
 			t.Fatal(err)
 		}
-		if got := r.take(false); len(got) != step.want {
+		if got := r.drain(false); len(got) != step.want {
 			t.Errorf("after %s: %d texts, want %d", step.after, len(got), step.want)
 		}
 	}
 }
 
-// TestNothingIsSentThatIsNotOnRecord: while the audit trail is down there are no alerts, and then all.
-func TestNothingIsSentThatIsNotOnRecord(t *testing.T) {
-	w := newWatched(t)
+func TestAlertIsRaisedOnlyAfterItIsAudited(t *testing.T) {
+	w := newMonitorFixture(t)
 	w.AuditRecorder.Fail(func(audit.Event) error { return errors.New("full disk") })
-	w.use(t, 0, func(r *receipt.Receipt) { r.Unpriced, r.Cost, r.Currency = true, 0, "" })
+	w.recordRequest(t, 0, makeUnpriced)
 	if err := w.Alerter.Evaluate(t.Context(), w.now); err == nil {
-		t.Error("it looks as if all was well")
+		t.Error("the audit failure is not reported")
 	}
-	w.want(t)
+	w.expectAlerts(t)
 	w.AuditRecorder.Fail(nil)
-	w.look(t)
-	w.want(t, "unpriced tenant acme")
+	w.evaluate(t)
+	w.expectAlerts(t, "unpriced tenant acme")
 }
 
-// TestAWatchSuspends: the worker is told to let nothing pass until the tenant's midnight, and no more
-// once somebody has seen to it.
-func TestAWatchSuspends(t *testing.T) {
-	w := newWatched(t)
-	w.apply(t, manifest.Object{Ref: manifest.Ref{Kind: manifest.KindAlertRule, Name: "stop"}, Spec: &manifest.AlertRule{Rules: []string{"budget"}, Percent: 80, Action: manifest.ActionSuspend}})
+func TestSuspendActionBlocksRequestsUntilAcknowledged(t *testing.T) {
+	w := newMonitorFixture(t)
+	w.apply(t, manifest.Object{Ref: manifest.Ref{Kind: manifest.KindAlertRule, Name: "stop"},
+		Spec: &manifest.AlertRule{Rules: []string{"budget"}, Percent: 80, Action: manifest.ActionSuspend}})
 	rules := func() []control.Policy {
 		p, _, _, err := tenants.BuildTenantConfig(w.Cluster.State().View(), "acme", nil)
 		if err != nil {
@@ -537,24 +570,27 @@ func TestAWatchSuspends(t *testing.T) {
 		return p.Policies
 	}
 	spend := func(used string) {
-		w.Workers.Limits = []control.LimitStatus{spent("cost per day", used)}
-		w.use(t, 0, nil)
-		w.look(t)
+		w.Workers.Limits = []control.LimitStatus{projectLimit("cost per day", used)}
+		w.recordRequest(t, 0, nil)
+		w.evaluate(t)
 	}
-	if spend("5.00"); len(rules()) > 0 {
+	spend("5.00")
+	if len(rules()) > 0 {
 		t.Errorf("at half of the budget: %+v", rules())
 	}
 	spend("8.00")
 	y, m, d := w.now.Date()
-	if got := rules(); len(got) != 1 || *got[0].Spec.Limits.Daily.Requests != 0 || !got[0].Until.Equal(time.Date(y, m, d+1, 0, 0, 0, 0, time.UTC)) {
+	if got := rules(); len(got) != 1 || *got[0].Spec.Limits.Daily.Requests != 0 ||
+		!got[0].Until.Equal(time.Date(y, m, d+1, 0, 0, 0, 0, time.UTC)) {
 		t.Fatalf("at 80 %%: %+v", got)
 	}
 	for _, a := range w.Cluster.State().View().Alerts("acme") {
-		if _, err := w.Cluster.Propose(t.Context(), &command.SetAlerts{Alerts: []command.Alert{{Tenant: "acme", ID: a.ID, Ack: &command.AlertAck{By: "me"}}}}); err != nil {
+		if _, err := w.Cluster.Propose(t.Context(),
+			&command.SetAlerts{Alerts: []command.Alert{{Tenant: "acme", ID: a.ID, Ack: &command.AlertAck{By: "me"}}}}); err != nil {
 			t.Fatal(err)
 		}
 	}
 	if got := rules(); len(got) > 0 {
-		t.Errorf("seen, and still %+v", got)
+		t.Errorf("policies after the acknowledgment: %+v", got)
 	}
 }

@@ -37,8 +37,10 @@ const (
 var rules = [...]rule{
 	{"budget", "50, 80, 95 or 100 % of a daily or monthly limit is used", findUsedBudgets},
 	{"projection", "the monthly cost will exceed its limit if spending continues as usual", findProjectedOverruns},
-	{"spike", "the day's cost is more than 3 times the third highest of the last 4 weeks", perSubject(checkSpike, levelTenant, levelAccount)},
-	{"unusual", "the day's cost is far above the usual cost for its weekday, after steady spending", perSubject(checkUnusual, levelTenant, levelAccount)},
+	{"spike", "the day's cost is more than 3 times the third highest of the last 4 weeks",
+		perSubject(checkSpike, levelTenant, levelAccount)},
+	{"unusual", "the day's cost is far above the usual cost for its weekday, after steady spending",
+		perSubject(checkUnusual, levelTenant, levelAccount)},
 	{"prompts", "prompts are more than 3 times as long as on any day of the last 4 weeks", perSubject(checkPromptSize, levelAccount)},
 	{"off_hours", "requests arrive at an hour, or on a weekend, that usually has none", perSubject(checkOffHours, levelAccount)},
 	{"new_model", "an upstream model is used for the first time in 8 weeks", perSubject(checkNewModel, levelModel)},
@@ -88,7 +90,8 @@ func checkUnusual(f *Facts, today *DailyUsage, baseline *Baseline) string {
 	if !isSteady || isSpike || !isHigh {
 		return ""
 	}
-	return fmt.Sprintf("has cost %s today; a %s usually costs %s", f.formatMoney(today.Cost), f.Now.Weekday(), f.formatMoney(baseline.WeekdayMedian))
+	return fmt.Sprintf("has cost %s today; a %s usually costs %s", f.formatMoney(today.Cost),
+		f.Now.Weekday(), f.formatMoney(baseline.WeekdayMedian))
 }
 
 func checkPromptSize(_ *Facts, today *DailyUsage, baseline *Baseline) string {
@@ -217,7 +220,8 @@ func Validate(objects []manifest.Object) (out []manifest.Problem) {
 		}
 		if u, err := url.Parse(spec.URL); err == nil && !spec.AllowPrivate {
 			if ip, _ := netip.ParseAddr(u.Hostname()); ip.Unmap().IsPrivate() || ip.Unmap().IsLoopback() {
-				out = append(out, manifest.Problem{Ref: o.Ref, Field: "spec.url", Reason: "is a private address, which requires allow_private"})
+				out = append(out,
+					manifest.Problem{Ref: o.Ref, Field: "spec.url", Reason: "is a private address, which requires allow_private"})
 			}
 		}
 		for i := range spec.Rules {

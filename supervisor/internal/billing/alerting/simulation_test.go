@@ -9,35 +9,35 @@ import (
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/billing/alerting"
 )
 
-// team is a kind of tenant: what it costs on a day is lognormal.
-type team struct {
+// spendingProfile describes a simulated tenant whose daily cost has a log-normal distribution.
+type spendingProfile struct {
 	name             string
-	weekday, weekend float64            // medians
-	sigma, idle      float64            // idle is the share of days without cost
-	false1           float64            // false alarms a tenant-month that people bear, at most: those of spike
-	false2           float64            // those of unusual, which only informs
-	hits             map[string]float64 // least share of days that a rule finds, at 10 or 2.9 times their weekday's cost
+	weekday, weekend float64            // median costs
+	sigma, idle      float64            // idle is the fraction of days without cost
+	maxFalseSpikes   float64            // tolerated false alarms of the rule "spike", per tenant and month
+	maxFalseUnusual  float64            // likewise for the rule "unusual"
+	minDetectionRate map[string]float64 // by rule, the minimum detection rate at 10 (spike) or 2.9 (unusual) times the median
 }
 
-func (k *team) median(d time.Weekday) float64 {
+func (k *spendingProfile) median(d time.Weekday) float64 {
 	if d == time.Saturday || d == time.Sunday {
 		return k.weekend
 	}
 	return k.weekday
 }
 
-func (k *team) draw(r *rand.Rand, d time.Weekday) float64 {
+func (k *spendingProfile) randomCost(r *rand.Rand, d time.Weekday) float64 {
 	if cost := k.median(d) * math.Exp(k.sigma*r.NormFloat64()); r.Float64() >= k.idle {
 		return cost
 	}
 	return 0
 }
 
-// TestSimulation holds the two rules about costs to bounds, over tenants of five kinds: how often they
-// speak on days like any other, and how often on a dear one.
-func TestSimulation(t *testing.T) {
+// This test simulates five spending profiles and bounds how often the two cost rules fire on ordinary
+// days and how often they miss an expensive day.
+func TestCostRulesMeetFalseAlarmAndDetectionTargets(t *testing.T) {
 	const tenants, days = 60, 85
-	for _, k := range []team{
+	for _, k := range []spendingProfile{
 		{"calm", 100, 100, 0.2, 0, 0.05, 0.6, map[string]float64{"spike": 0.97, "unusual": 0.85}},
 		{"busy", 400, 250, 0.35, 0, 0.05, 0.5, map[string]float64{"spike": 0.95}},
 		{"wild", 60, 60, 0.8, 0, 0.4, 0.3, map[string]float64{"spike": 0.65}},
@@ -45,16 +45,20 @@ func TestSimulation(t *testing.T) {
 		{"sparse", 30, 30, 0.6, 0.3, 0.7, 0.6, map[string]float64{"spike": 0.9}},
 	} {
 		r := rand.New(rand.NewPCG(7, uint64(len(k.name))))
-		alarms, hits, tries, looked := map[string]float64{}, map[string]float64{}, 0.0, 0.0
+		alarms := map[string]float64{}
+		hits := map[string]float64{}
+		tries := 0.0
+		looked := 0.0
 		for range tenants {
 			var past [56]alerting.DailyUsage
 			day := time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
 			for n := range days {
-				cost := k.draw(r, day.Weekday())
+				cost := k.randomCost(r, day.Weekday())
 				usual := alerting.NewBaseline(&past, day)
 				find := func(rule string, cost float64) bool {
 					s := alerting.Subject{Level: "tenant", Name: "x"}
-					f := &alerting.Facts{Tenant: "x", Now: day, Today: map[alerting.Subject]alerting.DailyUsage{s: {Cost: cost, Requests: 9}}, Baselines: map[alerting.Subject]alerting.Baseline{s: usual}}
+					f := &alerting.Facts{Tenant: "x", Now: day, Today: map[alerting.Subject]alerting.DailyUsage{s: {Cost: cost,
+						Requests: 9}}, Baselines: map[alerting.Subject]alerting.Baseline{s: usual}}
 					return len(alerting.Find(rule, f)) > 0
 				}
 				if n >= 28 {
@@ -80,10 +84,10 @@ func TestSimulation(t *testing.T) {
 		month := looked / 30
 		t.Logf("%-7s false alarms a month: spike %.2f, unusual %.2f; found: %.0f %% of 10 times as spike, %.0f %% of 2.9 times as unusual",
 			k.name, alarms["spike"]/month, alarms["unusual"]/month, 100*hits["spike"]/tries, 100*hits["unusual"]/tries)
-		if alarms["spike"]/month > k.false1 || alarms["unusual"]/month > k.false2 {
-			t.Errorf("%s: more false alarms than %.2f and %.2f", k.name, k.false1, k.false2)
+		if alarms["spike"]/month > k.maxFalseSpikes || alarms["unusual"]/month > k.maxFalseUnusual {
+			t.Errorf("%s: more false alarms than %.2f and %.2f", k.name, k.maxFalseSpikes, k.maxFalseUnusual)
 		}
-		for rule, least := range k.hits {
+		for rule, least := range k.minDetectionRate {
 			if hits[rule]/tries < least {
 				t.Errorf("%s: %s finds less than %.0f %%", k.name, rule, 100*least)
 			}

@@ -130,7 +130,8 @@ func alertmanagerBody(alerts []command.Alert) (out []map[string]any) {
 			ends = a.Ack.At
 		}
 		out = append(out, map[string]any{
-			"labels":      map[string]string{"alertname": "bulkhead_" + a.Rule, "tenant": string(a.Tenant), "subject": a.Subject, "id": a.ID},
+			"labels": map[string]string{"alertname": "bulkhead_" + a.Rule,
+				"tenant": string(a.Tenant), "subject": a.Subject, "id": a.ID},
 			"annotations": map[string]string{"summary": a.Text}, "startsAt": formatMillis(a.At), "endsAt": formatMillis(ends),
 		})
 	}

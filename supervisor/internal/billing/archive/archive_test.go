@@ -23,11 +23,13 @@ import (
 	"golang.org/x/mod/sumdb/note"
 )
 
-// shop is a cluster in memory with the tenant acme, in a time zone.
-func shop(t *testing.T, zone string) (*admintest.Fixture, note.Verifier) {
+// newFixture returns an in-memory cluster with the tenant acme in the given time zone, and the key that
+// verifies its statements.
+func newFixture(t *testing.T, zone string) (*admintest.Fixture, note.Verifier) {
 	t.Helper()
 	f := admintest.New(t, nil)
-	tenant := manifest.Object{Ref: manifest.Ref{Kind: manifest.KindTenant, Name: "acme"}, Spec: &manifest.Tenant{Owner: "o@acme.example", CostCenter: "CC-1", TimeZone: zone}}
+	tenant := manifest.Object{Ref: manifest.Ref{Kind: manifest.KindTenant, Name: "acme"},
+		Spec: &manifest.Tenant{Owner: "o@acme.example", CostCenter: "CC-1", TimeZone: zone}}
 	if _, err := f.Cluster.Propose(t.Context(), &command.Apply{Upsert: []manifest.Object{tenant}}); err != nil {
 		t.Fatal(err)
 	}
@@ -42,15 +44,16 @@ func shop(t *testing.T, zone string) (*admintest.Fixture, note.Verifier) {
 	return f, key
 }
 
-func use(day string, cost bulkhead.Money) receipt.Receipt {
+func newReceipt(day string, cost bulkhead.Money) receipt.Receipt {
 	return receipt.Receipt{
-		Tenant: "acme", Request: bulkhead.NewRequestID(time.Now()), Day: day, Final: true, Attempt: 1, Outcome: bulkhead.Served, Status: 200, Endpoint: "chat/completions", Model: "fast",
+		Tenant: "acme", Request: bulkhead.NewRequestID(time.Now()), Day: day, Final: true, Attempt: 1,
+		Outcome: bulkhead.Served, Status: 200, Endpoint: "chat/completions", Model: "fast",
 		Usage: bulkhead.Usage{Input: 3, Output: 4}, Cost: cost, Currency: "USD",
 	}
 }
 
-// booked returns the ledger's total, over open and closed months.
-func booked(t *testing.T, f *admintest.Fixture) ledger.Row {
+// ledgerTotal returns the ledger's total over open and closed months.
+func ledgerTotal(t *testing.T, f *admintest.Fixture) ledger.Row {
 	t.Helper()
 	l := ledger.NewLedger(f.Cluster)
 	l.Archive = f.Archive
@@ -61,15 +64,15 @@ func booked(t *testing.T, f *admintest.Fixture) ledger.Row {
 	return rows[0]
 }
 
-// months returns the files with the statement of a month.
-func months(f *admintest.Fixture) []command.ArchiveUsage {
+// finalFiles returns acme's archive files that contain a statement.
+func finalFiles(f *admintest.Fixture) []command.ArchiveUsage {
 	return slices.DeleteFunc(f.Cluster.State().View().UsageArchives("acme"), func(c command.ArchiveUsage) bool { return !c.Final })
 }
 
-// statements returns the sum of all statements, each of which must hold.
-func statements(t *testing.T, f *admintest.Fixture, key note.Verifier) (sum bulkhead.Total) {
+// statementTotal verifies all of acme's statements and returns the sum of their totals.
+func statementTotal(t *testing.T, f *admintest.Fixture, key note.Verifier) (sum bulkhead.Total) {
 	t.Helper()
-	for _, c := range months(f) {
+	for _, c := range finalFiles(f) {
 		signed, err := f.Archive.Statement("acme", c.Month)
 		if err != nil {
 			t.Fatal(err)
@@ -85,57 +88,60 @@ func statements(t *testing.T, f *admintest.Fixture, key note.Verifier) (sum bulk
 	return sum
 }
 
-// TestNothingIsLostByClosing: over half a year of random uses, late ones too, and of closings at random
-// moments, which end after any step, the report is always the sum of all receipts, the state has
-// few days, and in the end the statements are the sum, too.
-func TestNothingIsLostByClosing(t *testing.T) {
+// This test commits half a year of random usage, some of it late, and closes periods at random moments
+// with random failures. The report must always equal the sum of the receipts, the state must keep only
+// a few days, and in the end the statements must equal that sum too.
+func TestClosingPreservesTotalsUnderRandomFailures(t *testing.T) {
 	t.Parallel()
 	zones := []string{"UTC", "Pacific/Apia", "America/Los_Angeles", "Europe/Berlin", "Asia/Kolkata"}
+	if testing.Short() {
+		zones = zones[1:2]
+	}
 	for seed, name := range zones {
 		r := rand.New(rand.NewPCG(uint64(seed), 1))
 		zone, err := time.LoadLocation(name)
 		if err != nil {
 			t.Fatal(err)
 		}
-		f, key := shop(t, zone.String())
+		f, key := newFixture(t, zone.String())
 		var want bulkhead.Total
-		var closed string // the latest day on which everything was closed
+		var closed string // the latest day on which closing ran to completion
 		end := time.Now()
 		for at := end.AddDate(0, -6, 0); at.Before(end); at = at.Add(time.Duration(r.Int64N(int64(60 * time.Hour)))) {
 			started := at
 			if r.IntN(8) == 0 {
-				started = at.AddDate(0, 0, -r.IntN(50)) // from a worker that was away
+				started = at.AddDate(0, 0, -r.IntN(50)) // a receipt from a worker that was offline
 			}
-			line := use(started.In(zone).Format(time.DateOnly), bulkhead.Money(r.Int64N(1e12)))
+			line := newReceipt(started.In(zone).Format(time.DateOnly), bulkhead.Money(r.Int64N(1e12)))
 			line.StartedAt = started.UnixMilli()
 			f.CommitReceipts(t, line)
 			want = want.Add(line.Cost)
 
 			f.Unreplicated = r.IntN(4) == 0
 			if r.IntN(4) == 0 {
-				f.Cluster.SetDown(errors.New("no leader")) // after a file was written
+				f.Cluster.SetDown(errors.New("no leader")) // The proposal fails after a file was written.
 			}
 			_ = f.Archive.ClosePeriods(t.Context(), at)
 			f.Cluster.SetDown(nil)
-			if got := booked(t, f); got.Cost.Cmp(want) != 0 {
-				t.Fatalf("seed %d, %s: the report has %s, booked were %s", seed, at, got.Cost, want)
+			if got := ledgerTotal(t, f); got.Cost.Cmp(want) != 0 {
+				t.Fatalf("seed %d, %s: the report has %s, want %s", seed, at, got.Cost, want)
 			}
 			if r.IntN(4) != 0 {
 				continue
 			}
 			f.Unreplicated = false
-			next := at.AddDate(0, 0, 1) // what came late waits for the next day
+			next := at.AddDate(0, 0, 1) // Late receipts are archived on the next day.
 			if err := f.Archive.ClosePeriods(t.Context(), next); err != nil {
 				t.Fatal(err)
 			}
 			today := next.In(zone).Format(time.DateOnly)
 			if today <= closed {
-				continue // what has come since waits, too
+				continue // Receipts since the last run wait for the next day too.
 			}
 			closed = today
 			first := next.In(zone).AddDate(0, 0, -2).Format(time.DateOnly)
 			if next.In(zone).Day() <= 4 {
-				first = "0" // the month before may be open, and this one waits for it
+				first = "0" // The previous month may still be open, which delays this month.
 			}
 			f.Cluster.State().View().Usage(func(row state.UsageRow) bool {
 				if row.Day < first {
@@ -148,23 +154,23 @@ func TestNothingIsLostByClosing(t *testing.T) {
 		if err := f.Archive.ClosePeriods(t.Context(), end.AddDate(0, 2, 0)); err != nil {
 			t.Fatal(err)
 		}
-		if got := statements(t, f, key); got.Cmp(want) != 0 {
-			t.Errorf("seed %d: the statements have %s, booked were %s", seed, got, want)
+		if got := statementTotal(t, f, key); got.Cmp(want) != 0 {
+			t.Errorf("seed %d: the statements have %s, want %s", seed, got, want)
 		}
 	}
 }
 
-// TestReportsOutliveTheClosing: no report, of any time and compared or not, changes when months close.
-func TestReportsOutliveTheClosing(t *testing.T) {
+func TestReportsAreUnchangedByClosing(t *testing.T) {
 	t.Parallel()
-	f, _ := shop(t, "Pacific/Apia")
+	f, _ := newFixture(t, "Pacific/Apia")
 	now := time.Now()
-	other := manifest.Object{Ref: manifest.Ref{Kind: manifest.KindTenant, Name: "globex"}, Spec: &manifest.Tenant{Owner: "o@globex.example", CostCenter: "CC-2"}}
+	other := manifest.Object{Ref: manifest.Ref{Kind: manifest.KindTenant, Name: "globex"},
+		Spec: &manifest.Tenant{Owner: "o@globex.example", CostCenter: "CC-2"}}
 	if _, err := f.Cluster.Propose(t.Context(), &command.Apply{Upsert: []manifest.Object{other}}); err != nil {
 		t.Fatal(err)
 	}
 	for i := range 200 {
-		r := use(now.AddDate(0, 0, -i).Format(time.DateOnly), bulkhead.Money(i+1))
+		r := newReceipt(now.AddDate(0, 0, -i).Format(time.DateOnly), bulkhead.Money(i+1))
 		r.StartedAt = now.AddDate(0, 0, -i).UnixMilli()
 		f.CommitReceipts(t, r)
 		r.Tenant = "globex"
@@ -172,13 +178,19 @@ func TestReportsOutliveTheClosing(t *testing.T) {
 	}
 	l := ledger.NewLedger(f.Cluster)
 	l.Archive = f.Archive
+	stride := 1
+	if testing.Short() {
+		stride = 5
+	}
 	reports := func() (out []string) {
-		for i := range 16 {
+		for i := 0; i < 16; i += stride {
 			day := now.AddDate(0, 0, -13*i)
 			for _, q := range []ledger.Query{
-				{From: day.Format("2006-01"), To: day.Format("2006-01")}, {From: day.Format(time.DateOnly)}, {From: day.Format(time.DateOnly), To: day.Format(time.DateOnly)},
+				{From: day.Format("2006-01"), To: day.Format("2006-01")}, {From: day.Format(time.DateOnly)},
+				{From: day.Format(time.DateOnly), To: day.Format(time.DateOnly)},
 				{By: []string{"month"}, From: day.Format("2006-01")}, {By: []string{"day"}, To: day.Format("2006-01")},
-				{By: []string{"model", "hour"}, From: day.Format("2006-01"), To: day.Format("2006-01")}, {From: "2020", AllowedTenants: []bulkhead.TenantID{"globex"}},
+				{By: []string{"model", "hour"}, From: day.Format("2006-01"), To: day.Format("2006-01")},
+				{From: "2020", AllowedTenants: []bulkhead.TenantID{"globex"}},
 			} {
 				for _, q.Compare = range []bool{false, true} {
 					q.Now, q.Tenant = now, []bulkhead.TenantID{"", "acme"}[i%2]
@@ -218,15 +230,15 @@ func TestReportsOutliveTheClosing(t *testing.T) {
 	}
 }
 
-// TestHours: an hour that a clock skips has nothing, and one that it repeats has both; the days add up,
-// open and closed. An hour is compared with the same one a day before.
-func TestHours(t *testing.T) {
+// An hour that daylight saving time skips is empty, and a repeated hour has twice the usage, both before
+// and after archiving. An hour is compared with the same hour of the previous day.
+func TestHourlyReportsHandleDaylightSavingTime(t *testing.T) {
 	t.Parallel()
 	for _, tt := range []struct {
-		zone, day string // whose second hour is odd
-		in, all   int64  // receipts in that hour and on that day, one every half hour
+		zone, day string // the hour from 02:00 on that day is examined
+		in, all   int64  // expected receipts in that hour and on that day, at one per half hour
 	}{{"Europe/Berlin", "2026-03-29", 0, 46}, {"Europe/Berlin", "2026-10-25", 4, 50}, {"Asia/Kolkata", "2026-10-25", 2, 48}} {
-		f, _ := shop(t, tt.zone)
+		f, _ := newFixture(t, tt.zone)
 		zone, err := time.LoadLocation(tt.zone)
 		if err != nil {
 			t.Fatal(err)
@@ -236,7 +248,7 @@ func TestHours(t *testing.T) {
 			t.Fatal(err)
 		}
 		for at := noon.AddDate(0, 0, -2); at.Before(noon.AddDate(0, 0, 2)); at = at.Add(30 * time.Minute) {
-			r := use(at.Format(time.DateOnly), 1)
+			r := newReceipt(at.Format(time.DateOnly), 1)
 			r.StartedAt = at.UnixMilli()
 			f.CommitReceipts(t, r)
 		}
@@ -257,9 +269,11 @@ func TestHours(t *testing.T) {
 			days, hours := of("day", noon.AddDate(0, 0, 2)), of("hour", noon.AddDate(0, 0, 2))
 			two := hours[tt.day+"T02"]
 			if days[tt.day].Requests != tt.all || two.Requests != tt.in || two.Previous.Requests != 2 || len(hours) != 24 {
-				t.Errorf("%s, %s: the day has %d, its second hour %d, the day before %d; %d hours", tt.zone, tt.day, days[tt.day].Requests, two.Requests, two.Previous.Requests, len(hours))
+				t.Errorf("%s, %s: the day has %d, its second hour %d, the day before %d; %d hours", tt.zone,
+					tt.day, days[tt.day].Requests, two.Requests, two.Previous.Requests, len(hours))
 			}
-			if at := of("hour", noon); at[tt.day+"T12"].Previous.Requests != 2 || at[tt.day+"T13"].Previous.Requests != 0 || days[tt.day].Previous.Requests != 48 || of("day", noon)[tt.day].Previous.Requests != 26 {
+			if at := of("hour", noon); at[tt.day+"T12"].Previous.Requests != 2 || at[tt.day+"T13"].Previous.Requests != 0 ||
+				days[tt.day].Previous.Requests != 48 || of("day", noon)[tt.day].Previous.Requests != 26 {
 				t.Errorf("%s, %s: at noon it is compared with %+v", tt.zone, tt.day, of("day", noon)[tt.day].Previous)
 			}
 			if err := f.Archive.ClosePeriods(t.Context(), noon.AddDate(0, 0, 9)); err != nil {
@@ -269,11 +283,10 @@ func TestHours(t *testing.T) {
 	}
 }
 
-// TestIdleTenantsCostNothing: without usage nothing is proposed, whatever time passes, and late
-// receipts cost one file a day.
-func TestIdleTenantsCostNothing(t *testing.T) {
+// Without usage, closing proposes no commands. Late receipts cause at most one new file per day.
+func TestClosingProposesNothingForIdleTenants(t *testing.T) {
 	t.Parallel()
-	f, _ := shop(t, "")
+	f, _ := newFixture(t, "")
 	closeAt := func(day int, hours ...int) (commands uint64) {
 		before := f.Cluster.State().Index()
 		for _, hour := range hours {
@@ -283,18 +296,18 @@ func TestIdleTenantsCostNothing(t *testing.T) {
 		}
 		return f.Cluster.State().Index() - before
 	}
-	f.CommitReceipts(t, use("2026-01-05", 1))
+	f.CommitReceipts(t, newReceipt("2026-01-05", 1))
 	if n := closeAt(7, 0, 1, 2); n != 2 {
 		t.Errorf("a day was closed with %d commands", n)
 	}
-	f.CommitReceipts(t, use("2026-01-05", 1))
+	f.CommitReceipts(t, newReceipt("2026-01-05", 1))
 	if n := closeAt(7, 3, 4); n != 0 {
-		t.Errorf("%d commands for what came late", n)
+		t.Errorf("%d commands for a late receipt", n)
 	}
 	if n := closeAt(8, 0, 1); n != 2 {
-		t.Errorf("%d commands for what came late, a day later", n)
+		t.Errorf("%d commands for a late receipt on the next day", n)
 	}
-	if n := closeAt(35, 0, 1); n != 3 { // and what it shares with others
+	if n := closeAt(35, 0, 1); n != 3 { // The third command allocates the shared costs.
 		t.Errorf("the month was closed with %d commands", n)
 	}
 	for day := range 400 {
@@ -304,15 +317,14 @@ func TestIdleTenantsCostNothing(t *testing.T) {
 	}
 }
 
-// TestLostFile: if no node has the file of a running month any more, the month goes on with its sums.
-func TestLostFile(t *testing.T) {
+func TestLostFileIsRebuiltFromArchivedTotals(t *testing.T) {
 	t.Parallel()
-	f, key := shop(t, "")
+	f, key := newFixture(t, "")
 	now := time.Now()
 	first := time.Date(now.Year(), now.Month(), 1, 0, 0, 0, 0, time.UTC).AddDate(0, 1, 0)
 	for i, day := range []int{4, 6} {
 		f.Cluster.AdvanceClock(first.AddDate(0, 0, day).Sub(f.Cluster.State().View().Time()))
-		f.CommitReceipts(t, use(first.AddDate(0, 0, day-1).Format(time.DateOnly), bulkhead.Money(i+1)))
+		f.CommitReceipts(t, newReceipt(first.AddDate(0, 0, day-1).Format(time.DateOnly), bulkhead.Money(i+1)))
 		_ = f.Archive.ClosePeriods(t.Context(), first.AddDate(0, 0, day+2))
 		if err := os.RemoveAll(filepath.Join(f.UsageDir, "acme")); err != nil {
 			t.Fatal(err)
@@ -327,23 +339,22 @@ func TestLostFile(t *testing.T) {
 	if err := f.Archive.ClosePeriods(t.Context(), first.AddDate(0, 2, 0)); err != nil {
 		t.Fatal(err)
 	}
-	if got := statements(t, f, key); got.Cmp(bulkhead.TotalOf(3)) != 0 {
+	if got := statementTotal(t, f, key); got.Cmp(bulkhead.TotalOf(3)) != 0 {
 		t.Errorf("the statement has %s", got)
 	}
 }
 
-// TestLateForTheFile: rows leave the state only when enough nodes have the file, and only those in it:
-// what is booked while the nodes fetch it is in the next one.
-func TestLateForTheFile(t *testing.T) {
+// Receipts that are committed while a file is being replicated stay in the state and go into the next file.
+func TestRowsLeaveStateOnlyAfterTheirFileIsReplicated(t *testing.T) {
 	t.Parallel()
-	f, key := shop(t, "")
+	f, key := newFixture(t, "")
 	at := time.Date(2026, 2, 10, 0, 0, 0, 0, time.UTC)
 	for _, f.Unreplicated = range []bool{true, false} {
-		f.CommitReceipts(t, use("2026-01-31", 1))
+		f.CommitReceipts(t, newReceipt("2026-01-31", 1))
 		if err := f.Archive.ClosePeriods(t.Context(), at); err != nil {
 			t.Fatal(err)
 		}
-		if closed := months(f); len(closed) != 1 || closed[0].Moved == f.Unreplicated {
+		if closed := finalFiles(f); len(closed) != 1 || closed[0].Moved == f.Unreplicated {
 			t.Errorf("held by others: %t; closed: %+v", !f.Unreplicated, closed)
 		}
 	}
@@ -351,32 +362,30 @@ func TestLateForTheFile(t *testing.T) {
 		if err := f.Archive.ClosePeriods(t.Context(), at.AddDate(0, later, 0)); err != nil {
 			t.Fatal(err)
 		}
-		if got := statements(t, f, key); got.Cmp(bulkhead.TotalOf(bulkhead.Money(1+later))) != 0 || booked(t, f).Requests != 2 {
+		if got := statementTotal(t, f, key); got.Cmp(bulkhead.TotalOf(bulkhead.Money(1+later))) != 0 || ledgerTotal(t, f).Requests != 2 {
 			t.Errorf("the statements have %s", got)
 		}
 	}
 }
 
-// TestInventedDays: days of other centuries neither get statements of their own nor are lost.
-func TestInventedDays(t *testing.T) {
+func TestUsageFromDistantPastJoinsOneStatement(t *testing.T) {
 	t.Parallel()
-	f, key := shop(t, "")
+	f, key := newFixture(t, "")
 	for year := range 50 {
-		f.CommitReceipts(t, use(fmt.Sprintf("%04d-05-01", 1000+year), 1))
+		f.CommitReceipts(t, newReceipt(fmt.Sprintf("%04d-05-01", 1000+year), 1))
 	}
 	if err := f.Archive.ClosePeriods(t.Context(), time.Now()); err != nil {
 		t.Fatal(err)
 	}
-	if closed := months(f); len(closed) != 1 || statements(t, f, key).Cmp(bulkhead.TotalOf(50)) != 0 {
+	if closed := finalFiles(f); len(closed) != 1 || statementTotal(t, f, key).Cmp(bulkhead.TotalOf(50)) != 0 {
 		t.Errorf("closed: %+v", closed)
 	}
 }
 
-// TestCorrectionsAreChargedOnce: a correction is in the first statement after it, also if there was none
-// for its own month, and in no other.
+// A correction appears on the first statement after it, even if its own month had no statement.
 func TestCorrectionsAreChargedOnce(t *testing.T) {
 	t.Parallel()
-	f, key := shop(t, "Europe/Berlin")
+	f, key := newFixture(t, "Europe/Berlin")
 	zone, err := time.LoadLocation("Europe/Berlin")
 	if err != nil {
 		t.Fatal(err)
@@ -386,11 +395,12 @@ func TestCorrectionsAreChargedOnce(t *testing.T) {
 	for i := range 40 {
 		day := now.Format(time.DateOnly)
 		if i%10 < 5 { // every other month or so has no usage
-			f.CommitReceipts(t, use(day, 1))
+			f.CommitReceipts(t, newReceipt(day, 1))
 			want = want.Add(1)
 		}
 		amount := bulkhead.Money(1000 * (i - 7))
-		if _, err := f.Cluster.Propose(t.Context(), &command.CorrectUsage{Tenant: "acme", Day: day, Kind: "refund", Amount: bulkhead.TotalOf(amount), Currency: "USD", Evidence: strings.Repeat("0", 64)}); err != nil {
+		if _, err := f.Cluster.Propose(t.Context(), &command.CorrectUsage{Tenant: "acme", Day: day, Kind: "refund",
+			Amount: bulkhead.TotalOf(amount), Currency: "USD", Evidence: strings.Repeat("0", 64)}); err != nil {
 			t.Fatal(err)
 		}
 		want = want.Add(amount)
@@ -400,25 +410,24 @@ func TestCorrectionsAreChargedOnce(t *testing.T) {
 		f.Cluster.AdvanceClock(7 * 24 * time.Hour)
 		now = now.Add(7 * 24 * time.Hour)
 	}
-	f.CommitReceipts(t, use(now.Format(time.DateOnly), 1))
+	f.CommitReceipts(t, newReceipt(now.Format(time.DateOnly), 1))
 	if err := f.Archive.ClosePeriods(t.Context(), now.AddDate(0, 2, 0)); err != nil {
 		t.Fatal(err)
 	}
-	if got := statements(t, f, key); got.Cmp(want.Add(1)) != 0 {
-		t.Errorf("the statements have %s, booked were %s", got, want.Add(1))
+	if got := statementTotal(t, f, key); got.Cmp(want.Add(1)) != 0 {
+		t.Errorf("the statements have %s, want %s", got, want.Add(1))
 	}
-	if r := booked(t, f); r.Cost.Plus(r.Corrected).Cmp(want.Add(1)) != 0 {
-		t.Errorf("the report has %s and %s beside it, booked were %s", r.Cost, r.Corrected, want.Add(1))
+	if r := ledgerTotal(t, f); r.Cost.Plus(r.Corrected).Cmp(want.Add(1)) != 0 {
+		t.Errorf("the report has cost %s and corrections %s, want %s in total", r.Cost, r.Corrected, want.Add(1))
 	}
 }
 
-// TestStatementIsBoundToItsBytes: a statement with any changed byte does not hold, and neither
-// does one that is signed but does not add up.
-func TestStatementIsBoundToItsBytes(t *testing.T) {
+// Verification fails for a changed byte, and also for a validly signed statement that does not add up.
+func TestTamperedStatementIsRejected(t *testing.T) {
 	t.Parallel()
-	f, key := shop(t, "")
-	f.CommitReceipts(t, use("2026-01-31", 1_250_000_000_000))
-	euros := use("2026-01-31", 2_000_000_000_000)
+	f, key := newFixture(t, "")
+	f.CommitReceipts(t, newReceipt("2026-01-31", 1_250_000_000_000))
+	euros := newReceipt("2026-01-31", 2_000_000_000_000)
 	euros.Currency = "EUR"
 	f.CommitReceipts(t, euros)
 	if err := f.Archive.ClosePeriods(t.Context(), time.Now()); err != nil {
@@ -428,10 +437,15 @@ func TestStatementIsBoundToItsBytes(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if s, err := archive.VerifyStatement(signed, key); err != nil || len(s.Totals) != 2 || s.Totals[0].Currency != "EUR" || s.Totals[1].Cost.String() != "1.25" {
+	if s, err := archive.VerifyStatement(signed, key); err != nil || len(s.Totals) != 2 ||
+		s.Totals[0].Currency != "EUR" || s.Totals[1].Cost.String() != "1.25" {
 		t.Fatalf("%+v, %v", s, err)
 	}
-	for i := 0; i < len(signed); i += 7 {
+	stride := 7
+	if testing.Short() {
+		stride = 61
+	}
+	for i := 0; i < len(signed); i += stride {
 		bad := []byte(string(signed))
 		bad[i] ^= 1
 		if _, err := archive.VerifyStatement(bad, key); err == nil {
@@ -454,12 +468,12 @@ func TestStatementIsBoundToItsBytes(t *testing.T) {
 	}
 }
 
-// TestClosedUsageEndsWithItsTenant: without the salt in the state a file of the archive cannot be
-// read, and a month is closed only once it is over where the tenant is.
-func TestClosedUsageEndsWithItsTenant(t *testing.T) {
+// The test also checks that a month is closed according to the tenant's time zone, and that a damaged or
+// missing file is detected.
+func TestArchiveFileIsUnreadableWithoutItsSalt(t *testing.T) {
 	t.Parallel()
-	f, _ := shop(t, "Pacific/Apia")
-	f.CommitReceipts(t, use("2026-01-31", 5))
+	f, _ := newFixture(t, "Pacific/Apia")
+	f.CommitReceipts(t, newReceipt("2026-01-31", 5))
 	for _, tt := range []struct {
 		at   time.Time
 		want int
@@ -467,7 +481,7 @@ func TestClosedUsageEndsWithItsTenant(t *testing.T) {
 		if err := f.Archive.ClosePeriods(t.Context(), tt.at); err != nil {
 			t.Fatal(err)
 		}
-		if got := months(f); len(got) != tt.want {
+		if got := finalFiles(f); len(got) != tt.want {
 			t.Errorf("at %s: %+v", tt.at, got)
 		}
 	}
@@ -498,7 +512,7 @@ func TestClosedUsageEndsWithItsTenant(t *testing.T) {
 	if err := os.Remove(files[0]); err != nil {
 		t.Fatal(err)
 	}
-	if got := booked(t, f); got.Cost.Cmp(bulkhead.TotalOf(5)) != 0 || got.Served != 1 {
+	if got := ledgerTotal(t, f); got.Cost.Cmp(bulkhead.TotalOf(5)) != 0 || got.Served != 1 {
 		t.Errorf("without the file the report has %+v", got)
 	}
 	if _, err := f.Archive.Statement("acme", "2026-01"); err == nil {

@@ -22,7 +22,7 @@ import (
 	"golang.org/x/mod/sumdb/note"
 )
 
-// sums are what receipts, a report or statements say, by tenant, time, currency and column.
+// sums holds nonzero totals, keyed by tenant, month, column and currency.
 type sums map[string]*big.Int
 
 func (s sums) add(key string, n *big.Int) {
@@ -34,7 +34,7 @@ func (s sums) add(key string, n *big.Int) {
 	}
 }
 
-func (s sums) differ(other sums) string {
+func (s sums) firstDifference(other sums) string {
 	for _, key := range slices.Sorted(maps.Keys(s)) {
 		if other[key] == nil || s[key].Cmp(other[key]) != 0 {
 			return fmt.Sprintf("%s: %s and %s", key, s[key], other[key])
@@ -46,9 +46,8 @@ func (s sums) differ(other sums) string {
 	return ""
 }
 
-// counted are the columns of reports and statements that are held against the receipts, and what a
-// receipt adds to each.
-func counted(r *receipt.Receipt) map[string]int64 {
+// countedColumns returns the amount that a receipt adds to each count column of a report or statement.
+func countedColumns(r *receipt.Receipt) map[string]int64 {
 	one := func(is bool) int64 {
 		if is {
 			return 1
@@ -56,7 +55,8 @@ func counted(r *receipt.Receipt) map[string]int64 {
 		return 0
 	}
 	return map[string]int64{
-		"requests": one(r.Final), "served": one(r.Final && r.Outcome == bulkhead.Served), "failed": one(r.Final && r.Outcome == bulkhead.Failed),
+		"requests": one(r.Final), "served": one(r.Final && r.Outcome == bulkhead.Served),
+		"failed":        one(r.Final && r.Outcome == bulkhead.Failed),
 		"input_tokens":  r.Usage.Input + r.Usage.CacheRead + r.Usage.CacheWriteHour,
 		"output_tokens": r.Usage.Output + r.Usage.Reasoning, "cache_read_tokens": r.Usage.CacheRead, "reasoning_tokens": r.Usage.Reasoning,
 		"cache_write_hour_tokens": r.Usage.CacheWriteHour, "unknown": one(r.Unknown), "retried": one(r.Attempt > 1),
@@ -73,7 +73,7 @@ func (s sums) addLine(t *testing.T, tenant, time string, line []byte) {
 		t.Fatal(err)
 	}
 	at := tenant + " " + fmt.Sprint(cells[time])[:len("2006-01")]
-	for column := range counted(new(receipt.Receipt)) {
+	for column := range countedColumns(new(receipt.Receipt)) {
 		n, ok := new(big.Int).SetString(fmt.Sprint(cells[column]), 10)
 		if !ok {
 			t.Fatalf("no %s in %s", column, line)
@@ -89,40 +89,41 @@ func (s sums) addLine(t *testing.T, tenant, time string, line []byte) {
 	}
 }
 
-// monthEnds is a cluster in which tenants of several time zones use models around the ends of months.
-type monthEnds struct {
+// monthEndSimulation is a cluster whose tenants, in several time zones, have usage around month ends.
+type monthEndSimulation struct {
 	*admintest.Fixture
-	t      *testing.T
-	rand   *rand.Rand
-	now    time.Time
-	zones  map[bulkhead.TenantID]string
-	want   sums
-	booked []*command.CommitReceipts
+	t         *testing.T
+	rand      *rand.Rand
+	now       time.Time
+	zones     map[bulkhead.TenantID]string
+	want      sums
+	committed []*command.CommitReceipts
 }
 
-func newMonthEnds(t *testing.T, seed uint64) (*monthEnds, note.Verifier) {
-	f, key := shop(t, "Europe/Berlin")
-	m := &monthEnds{
+func newMonthEndSimulation(t *testing.T, seed uint64) (*monthEndSimulation, note.Verifier) {
+	f, key := newFixture(t, "Europe/Berlin")
+	m := &monthEndSimulation{
 		Fixture: f, t: t, rand: rand.New(rand.NewPCG(seed, 7)), now: time.Now(), want: sums{},
 		zones: map[bulkhead.TenantID]string{"acme": "Europe/Berlin", "apia": "Pacific/Apia", "angels": "America/Los_Angeles"},
 	}
 	for id, zone := range m.zones {
-		tenant := manifest.Object{Ref: manifest.Ref{Kind: manifest.KindTenant, Name: string(id)}, Spec: &manifest.Tenant{Owner: "o@bank.example", CostCenter: "CC-1", TimeZone: zone}}
+		tenant := manifest.Object{Ref: manifest.Ref{Kind: manifest.KindTenant, Name: string(id)},
+			Spec: &manifest.Tenant{Owner: "o@bank.example", CostCenter: "CC-1", TimeZone: zone}}
 		if _, err := f.Cluster.Propose(t.Context(), &command.Apply{Upsert: []manifest.Object{tenant}}); err != nil {
 			t.Fatal(err)
 		}
 	}
 	f.Cluster.SetProposeHook(func(c command.Command) error {
 		if b, ok := c.(*command.CommitReceipts); ok {
-			m.booked = append(m.booked, b)
+			m.committed = append(m.committed, b)
 		}
 		return nil
 	})
 	return m, key
 }
 
-// use books some requests of a tenant that arrived within two days of the end of a month.
-func (m *monthEnds) use() {
+// commitUsage commits a few requests of a random tenant, dated within two days of the end of a month.
+func (m *monthEndSimulation) commitUsage() {
 	id := slices.Sorted(maps.Keys(m.zones))[m.rand.IntN(len(m.zones))]
 	zone, err := time.LoadLocation(m.zones[id])
 	if err != nil {
@@ -135,13 +136,23 @@ func (m *monthEnds) use() {
 		if at.After(m.now) {
 			continue
 		}
-		r := use(at.In(zone).Format(time.DateOnly), bulkhead.Money(m.rand.Int64N(1e15)))
-		r.Tenant, r.StartedAt, r.Attempt, r.Model = id, at.UnixMilli(), 1+m.rand.IntN(2), fmt.Sprint("m", m.rand.IntN(3))
-		r.Usage = bulkhead.Usage{Input: m.rand.Int64N(1e6), CacheRead: m.rand.Int64N(1e6), CacheWriteHour: m.rand.Int64N(1e6), Output: m.rand.Int64N(1e6), Reasoning: m.rand.Int64N(1e6)}
+		r := newReceipt(at.In(zone).Format(time.DateOnly), bulkhead.Money(m.rand.Int64N(1e15)))
+		r.Tenant = id
+		r.StartedAt = at.UnixMilli()
+		r.Attempt = 1 + m.rand.IntN(2)
+		r.Model = fmt.Sprint("m", m.rand.IntN(3))
+		r.Usage = bulkhead.Usage{Input: m.rand.Int64N(1e6), CacheRead: m.rand.Int64N(1e6),
+			CacheWriteHour: m.rand.Int64N(1e6), Output: m.rand.Int64N(1e6), Reasoning: m.rand.Int64N(1e6)}
 		r.Currency = []string{"USD", "EUR"}[m.rand.IntN(2)]
 		if m.rand.IntN(5) == 0 {
-			r.Outcome, r.Status, r.Code, r.Final = bulkhead.Failed, 502, "upstream_interrupted", m.rand.IntN(2) == 0
-			r.Unknown, r.UpperBound, r.Cost, r.Usage = true, r.Cost+1, 0, bulkhead.Usage{}
+			r.Outcome = bulkhead.Failed
+			r.Status = 502
+			r.Code = "upstream_interrupted"
+			r.Final = m.rand.IntN(2) == 0
+			r.Unknown = true
+			r.UpperBound = r.Cost + 1
+			r.Cost = 0
+			r.Usage = bulkhead.Usage{}
 		}
 		list = append(list, r)
 	}
@@ -152,7 +163,7 @@ func (m *monthEnds) use() {
 	for i := range list {
 		r := &list[i]
 		at := fmt.Sprintf("%s %s", id, r.Day[:len("2006-01")])
-		for column, n := range counted(r) {
+		for column, n := range countedColumns(r) {
 			m.want.add(at+" "+column, big.NewInt(n))
 		}
 		m.want.add(at+" cost "+r.Currency, big.NewInt(int64(r.Cost)))
@@ -160,19 +171,21 @@ func (m *monthEnds) use() {
 	}
 }
 
-// again proposes batches that were booked before: their answers were lost.
-func (m *monthEnds) again() {
-	for range min(len(m.booked), 3) {
-		b := m.booked[m.rand.IntN(len(m.booked))]
-		var refused *bulkhead.Error
-		if _, err := m.Cluster.Propose(m.t.Context(), b); err != nil && (!errors.As(err, &refused) || refused.Code != bulkhead.CodeStaleEpoch && refused.Code != bulkhead.CodeReceiptsInvalid) {
+// replayBatches proposes committed batches again, as happens when a response is lost.
+func (m *monthEndSimulation) replayBatches() {
+	for range min(len(m.committed), 3) {
+		b := m.committed[m.rand.IntN(len(m.committed))]
+		_, err := m.Cluster.Propose(m.t.Context(), b)
+		apiErr, ok := errors.AsType[*bulkhead.Error](err)
+		isOutdated := ok && (apiErr.Code == bulkhead.CodeStaleEpoch || apiErr.Code == bulkhead.CodeReceiptsInvalid)
+		if err != nil && !isOutdated {
 			m.t.Fatal(err)
 		}
 	}
 }
 
-// restart replaces the state by what its snapshot holds.
-func (m *monthEnds) restart() {
+// restart replaces the state with a restored snapshot of itself.
+func (m *monthEndSimulation) restart() {
 	var snapshot bytes.Buffer
 	if _, err := m.Cluster.State().View().WriteTo(&snapshot); err != nil {
 		m.t.Fatal(err)
@@ -182,8 +195,8 @@ func (m *monthEnds) restart() {
 	}
 }
 
-// report returns what `bulkhead usage --by tenant,month` has.
-func (m *monthEnds) report() sums {
+// report returns the totals of `bulkhead usage --by tenant,month`.
+func (m *monthEndSimulation) report() sums {
 	got := sums{}
 	l := ledger.NewLedger(m.Cluster)
 	l.Archive = m.Archive
@@ -201,14 +214,16 @@ func (m *monthEnds) report() sums {
 	return got
 }
 
-// TestConservation: over random orders of requests around the ends of months in three time zones,
-// lost answers, restarts from snapshots, workers that fail over, and months that close at any moment
-// with or without enough copies of their file, the report is always the sum of all receipts, column
-// by column. Once everything is closed, so are the statements, each with the signature of its node.
-func TestConservation(t *testing.T) {
+// This test interleaves usage, replayed batches, restarts, failovers and closing at random. The report
+// must equal the sum of the receipts in every column throughout, and so must the final statements.
+func TestReportsAndStatementsEqualSumOfReceipts(t *testing.T) {
 	t.Parallel()
-	for seed := range uint64(4) {
-		m, key := newMonthEnds(t, seed)
+	seeds := uint64(4)
+	if testing.Short() {
+		seeds = 1
+	}
+	for seed := range seeds {
+		m, key := newMonthEndSimulation(t, seed)
 		for step := range 40 {
 			switch m.rand.IntN(10) {
 			case 0:
@@ -216,19 +231,19 @@ func TestConservation(t *testing.T) {
 			case 1:
 				m.FailOver(t, "acme")
 			case 2:
-				m.again()
+				m.replayBatches()
 			case 3:
 				m.Unreplicated = m.rand.IntN(2) == 0
 				if err := m.Archive.ClosePeriods(t.Context(), m.now.AddDate(0, -m.rand.IntN(3), 0)); err != nil {
 					t.Fatal(err)
 				}
 			default:
-				m.use()
+				m.commitUsage()
 			}
 			if step%8 > 0 {
-				continue // a report reads all closed days
+				continue // Reports are slow, because they read all archive files.
 			}
-			if differ := m.want.differ(m.report()); differ != "" {
+			if differ := m.want.firstDifference(m.report()); differ != "" {
 				t.Fatalf("seed %d: the receipts and the report have %s", seed, differ)
 			}
 		}
@@ -254,25 +269,25 @@ func TestConservation(t *testing.T) {
 				got.addLine(t, string(c.Tenant), "month", line)
 			}
 		}
-		if differ := m.want.differ(got); differ != "" {
+		if differ := m.want.firstDifference(got); differ != "" {
 			t.Errorf("seed %d: the receipts and the statements have %s", seed, differ)
 		}
-		if differ := m.want.differ(m.report()); differ != "" {
+		if differ := m.want.firstDifference(m.report()); differ != "" {
 			t.Errorf("seed %d: the receipts and the report of closed months have %s", seed, differ)
 		}
 	}
 }
 
-// TestStatementOfInventedModels: a worker in foreign hands does not fill the leader's memory with the
-// lines of a statement, and nothing that it signed is missing there.
-func TestStatementOfInventedModels(t *testing.T) {
+// A compromised worker must not be able to fill the leader's memory with statement lines. The merged
+// line still has the full cost.
+func TestStatementMergesModelsAboveLineLimit(t *testing.T) {
 	t.Parallel()
-	f, key := shop(t, "")
+	f, key := newFixture(t, "")
 	const batches, each = 11, 1000
 	for b := range batches {
 		var list []receipt.Receipt
 		for i := range each {
-			r := use(time.Now().AddDate(0, -1, 0).Format(time.DateOnly), 7)
+			r := newReceipt(time.Now().AddDate(0, -1, 0).Format(time.DateOnly), 7)
 			r.Model = fmt.Sprint("invented-", b, "-", i)
 			list = append(list, r)
 		}

@@ -17,7 +17,7 @@ func WriteTable(w io.Writer, rows func(yield func(*state.UsageRow) bool)) error 
 	return t.Close()
 }
 
-// ReadTable reads what WriteTable wrote.
+// ReadTable reads a file that WriteTable has written.
 func ReadTable(file []byte, names []string, fn func(*state.UsageRow)) error {
 	return readParquet(file, names, fn)
 }

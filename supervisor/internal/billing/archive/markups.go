@@ -105,15 +105,15 @@ func surchargeLines(
 			continue
 		}
 		type payer struct{ center, currency string }
-		costs, payers := map[payer]bulkhead.Total{}, []payer(nil)
+		costs, workers := map[payer]bulkhead.Total{}, []payer(nil)
 		for i := range usage {
 			p := payer{usage[i].Values[1], usage[i].Currency}
 			if _, ok := costs[p]; !ok && p.currency != "" {
-				payers = append(payers, p)
+				workers = append(workers, p)
 			}
 			costs[p] = costs[p].Plus(usage[i].Cost)
 		}
-		for _, p := range payers {
+		for _, p := range workers {
 			cost, err := markup.Percent(costs[p], m.Percent)
 			if err != nil {
 				return nil, err

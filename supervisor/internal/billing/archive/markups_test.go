@@ -13,23 +13,22 @@ import (
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/billing/archive"
 )
 
-// TestMarkups: a statement has the mark-ups that are for its tenant as lines of their own, in its totals, and the
-// cost of usage stays as it was.
-func TestMarkups(t *testing.T) {
+func TestStatementListsApplicableMarkups(t *testing.T) {
 	t.Parallel()
-	f, key := shop(t, "")
+	f, key := newFixture(t, "")
 	const unit = bulkhead.Money(1_000_000_000_000)
-	book := manifest.Object{Ref: manifest.Ref{Kind: manifest.KindPriceBook, Name: "default"}, Spec: &manifest.PriceBook{Currency: "USD", Markups: []manifest.Markup{
-		{Name: "fee", Percent: 7 * unit}, {Name: "seat", Tier: "standard", Tenants: []string{"acme"}, Monthly: 25 * unit},
-		{Name: "others", Tenants: []string{"globex"}, Monthly: unit}, {Name: "dedicated", Tier: "dedicated", Monthly: unit},
-	}}}
+	book := manifest.Object{Ref: manifest.Ref{Kind: manifest.KindPriceBook, Name: "default"},
+		Spec: &manifest.PriceBook{Currency: "USD", Markups: []manifest.Markup{
+			{Name: "fee", Percent: 7 * unit}, {Name: "seat", Tier: "standard", Tenants: []string{"acme"}, Monthly: 25 * unit},
+			{Name: "others", Tenants: []string{"globex"}, Monthly: unit}, {Name: "dedicated", Tier: "dedicated", Monthly: unit},
+		}}}
 	if wrong := book.Check(); wrong != nil {
 		t.Fatal(wrong)
 	}
 	if _, err := f.Cluster.Propose(t.Context(), &command.Apply{Upsert: []manifest.Object{book}}); err != nil {
 		t.Fatal(err)
 	}
-	f.CommitReceipts(t, use("2026-01-07", 10*unit))
+	f.CommitReceipts(t, newReceipt("2026-01-07", 10*unit))
 	if err := f.Archive.ClosePeriods(t.Context(), time.Date(2026, 2, 10, 0, 0, 0, 0, time.UTC)); err != nil {
 		t.Fatal(err)
 	}
@@ -41,25 +40,29 @@ func TestMarkups(t *testing.T) {
 	if err != nil || len(s.Lines) != 3 || s.Totals[0].Cost.String() != "35.70" {
 		t.Fatalf("%+v, %v", s, err)
 	}
-	if fee, seat := string(s.Lines[1]), string(s.Lines[2]); !strings.Contains(fee, `"(fee 7.00 %)"`) || !strings.Contains(fee, `"CC-1"`) || !strings.Contains(seat, `"(seat)"`) {
+	if fee, seat := string(s.Lines[1]), string(s.Lines[2]); !strings.Contains(fee, `"(fee 7.00 %)"`) ||
+		!strings.Contains(fee, `"CC-1"`) || !strings.Contains(seat, `"(seat)"`) {
 		t.Errorf("%s\n%s", fee, seat)
 	}
 }
 
-// TestSharedCosts: over all statements of a month the platform's own costs add up to the last pico, though tenants
-// close at different hours, usage comes late in between, and the book has other costs then.
-func TestSharedCosts(t *testing.T) {
+// The shares must add up to the pico-unit although the tenants' months close at different hours, and
+// late usage and price book changes arrive in between.
+func TestSharedCostsAddUpAcrossStatements(t *testing.T) {
 	t.Parallel()
-	f, key := shop(t, "Pacific/Apia")
+	f, key := newFixture(t, "Pacific/Apia")
 	const unit = bulkhead.Money(1_000_000_000_000)
 	zones := map[bulkhead.TenantID]string{"acme": "Pacific/Apia", "berlin": "Europe/Berlin", "angels": "America/Los_Angeles", "gone": "UTC"}
 	costs := func(gpus bulkhead.Money) *command.Apply {
-		return &command.Apply{Upsert: []manifest.Object{{Ref: manifest.Ref{Kind: manifest.KindPriceBook, Name: "default"}, Spec: &manifest.PriceBook{Currency: "USD", Shared: []manifest.SharedCost{
-			{Name: "gpus", Monthly: gpus, By: "output_tokens"}, {Name: "support", Monthly: unit / 3, By: "requests"}, {Name: "storage", Monthly: unit, By: "held_ms"},
-		}}}}}
+		return &command.Apply{Upsert: []manifest.Object{{Ref: manifest.Ref{Kind: manifest.KindPriceBook, Name: "default"},
+			Spec: &manifest.PriceBook{Currency: "USD", Shared: []manifest.SharedCost{
+				{Name: "gpus", Monthly: gpus, By: "output_tokens"}, {Name: "support", Monthly: unit / 3, By: "requests"},
+				{Name: "storage", Monthly: unit, By: "held_ms"},
+			}}}}}
 	}
 	for id, zone := range zones {
-		tenant := manifest.Object{Ref: manifest.Ref{Kind: manifest.KindTenant, Name: string(id)}, Spec: &manifest.Tenant{Owner: "o@bank.example", CostCenter: "CC-" + string(id), TimeZone: zone}}
+		tenant := manifest.Object{Ref: manifest.Ref{Kind: manifest.KindTenant, Name: string(id)},
+			Spec: &manifest.Tenant{Owner: "o@bank.example", CostCenter: "CC-" + string(id), TimeZone: zone}}
 		if _, err := f.Cluster.Propose(t.Context(), &command.Apply{Upsert: []manifest.Object{tenant}}); err != nil {
 			t.Fatal(err)
 		}
@@ -67,7 +70,7 @@ func TestSharedCosts(t *testing.T) {
 	book := func(day string) {
 		for id := range zones {
 			for range 1 + rand.IntN(3) {
-				r := use(day, 1)
+				r := newReceipt(day, 1)
 				r.Tenant, r.Usage.Output = id, rand.Int64N(1e6)
 				f.CommitReceipts(t, r)
 			}
@@ -77,7 +80,8 @@ func TestSharedCosts(t *testing.T) {
 		t.Fatal(err)
 	}
 	book("2026-01-30")
-	if _, err := f.Cluster.Propose(t.Context(), &command.BeginErasure{ID: "e1", Tenant: "gone", Reason: "left", By: "admin@bank.example"}); err != nil {
+	if _, err := f.Cluster.Propose(t.Context(),
+		&command.BeginErasure{ID: "e1", Tenant: "gone", Reason: "left", By: "admin@bank.example"}); err != nil {
 		t.Fatal(err)
 	}
 	delete(zones, "gone")
@@ -92,7 +96,7 @@ func TestSharedCosts(t *testing.T) {
 				n++
 			}
 		}
-		if n > 0 && !closed[n] { // somebody has a statement now
+		if n > 0 && !closed[n] { // Another tenant has received its statement.
 			closed[n] = true
 			book("2026-01-31")
 			if _, err := f.Cluster.Propose(t.Context(), costs(bulkhead.Money(n+1)*unit)); err != nil {
@@ -122,7 +126,8 @@ func TestSharedCosts(t *testing.T) {
 			sums[line.Model] = sums[line.Model].Plus(line.Cost)
 		}
 	}
-	if sums["(gpus)"] != bulkhead.TotalOf(1000*unit+1) || sums["(support)"] != bulkhead.TotalOf(unit/3) || len(sums) != 3 || len(closed) != 3 {
+	if sums["(gpus)"] != bulkhead.TotalOf(1000*unit+1) || sums["(support)"] != bulkhead.TotalOf(unit/3) ||
+		len(sums) != 3 || len(closed) != 3 {
 		t.Errorf("the statements have %v; %d steps", sums, len(closed))
 	}
 }

@@ -14,37 +14,39 @@ import (
 	"github.com/bulkhead-ai/bulkhead/worker/receipt"
 )
 
-// TestTableHasEverything: every field of a usage row comes back from a Parquet file, in files with
-// more rows than a group has, too.
-func TestTableHasEverything(t *testing.T) {
-	t.Parallel()
-	random := rand.New(rand.NewPCG(1, 1))
-	var fill func(v reflect.Value)
-	fill = func(v reflect.Value) {
-		for i := range v.NumField() {
-			switch f := v.Field(i); {
-			case f.Type() == reflect.TypeFor[bulkhead.Total]():
-				sum := bulkhead.TotalOf(bulkhead.Money(random.Int64()))
-				for range random.IntN(20) {
-					sum = sum.Plus(sum)
-				}
-				if random.IntN(2) == 0 {
-					sum = bulkhead.Total{}.Minus(sum)
-				}
-				f.Set(reflect.ValueOf(sum))
-			case f.Kind() == reflect.Struct:
-				fill(f)
-			case f.Kind() == reflect.String:
-				f.SetString(strconv.Itoa(random.IntN(1000)))
-			default:
-				f.SetInt(random.Int64N(1 << random.IntN(50)))
+// fillRandomly sets every field of the struct v to a random value.
+func fillRandomly(random *rand.Rand, v reflect.Value) {
+	for i := range v.NumField() {
+		switch f := v.Field(i); {
+		case f.Type() == reflect.TypeFor[bulkhead.Total]():
+			sum := bulkhead.TotalOf(bulkhead.Money(random.Int64()))
+			for range random.IntN(20) {
+				sum = sum.Plus(sum)
 			}
+			if random.IntN(2) == 0 {
+				sum = bulkhead.Total{}.Minus(sum)
+			}
+			f.Set(reflect.ValueOf(sum))
+		case f.Kind() == reflect.Struct:
+			fillRandomly(random, f)
+		case f.Kind() == reflect.String:
+			f.SetString(strconv.Itoa(random.IntN(1000)))
+		default:
+			f.SetInt(random.Int64N(1 << random.IntN(50)))
 		}
 	}
-	rows := make([]state.UsageRow, 20_000)
+}
+
+func TestParquetRoundTripPreservesAllFields(t *testing.T) {
+	t.Parallel()
+	random := rand.New(rand.NewPCG(1, 1))
+	rows := make([]state.UsageRow, 20_000) // more than one row group
+	if testing.Short() {
+		rows = rows[:3000]
+	}
 	for i := range rows {
 		r := &rows[i]
-		fill(reflect.ValueOf(r).Elem())
+		fillRandomly(random, reflect.ValueOf(r).Elem())
 		r.ArchiveMark = ""
 		r.InputTokens, r.OutputTokens = r.Usage.InputTokens(), r.Usage.OutputTokens()
 	}
@@ -62,7 +64,9 @@ func TestTableHasEverything(t *testing.T) {
 		if r.Cost.Cmp(want.Cost) != 0 || r.UnknownCost.Cmp(want.UnknownCost) != 0 || r.Corrected.Cmp(want.Corrected) != 0 {
 			t.Fatalf("row %d: %s and %s, want %s and %s", n, r.Cost, r.UnknownCost, want.Cost, want.UnknownCost)
 		}
-		want.Cost, want.UnknownCost, want.Corrected = r.Cost, r.UnknownCost, r.Corrected
+		want.Cost = r.Cost
+		want.UnknownCost = r.UnknownCost
+		want.Corrected = r.Corrected
 		if *r != want {
 			t.Fatalf("row %d: %+v\nwant %+v", n, *r, want)
 		}
@@ -70,10 +74,12 @@ func TestTableHasEverything(t *testing.T) {
 	}); err != nil || n != len(rows) {
 		t.Fatalf("%d rows: %v", n, err)
 	}
-	// Rows that agree in what a reader asks for come as sums, with all figures.
+	// Rows with equal values in the requested dimensions are summed, in every measure.
 	for _, names := range [][]string{{}, {"hour"}} {
 		type group struct{ currency, hour string }
-		want, got, sums := map[group]*receipt.Totals{}, map[group]*receipt.Totals{}, 0
+		want := map[group]*receipt.Totals{}
+		got := map[group]*receipt.Totals{}
+		sums := 0
 		add := func(to map[group]*receipt.Totals, r *state.UsageRow) {
 			at := group{r.Currency, r.Hour}
 			if len(names) == 0 {
@@ -93,7 +99,7 @@ func TestTableHasEverything(t *testing.T) {
 			if r.Model+r.Key+r.Day != "" {
 				t.Fatalf("by %v: %+v", names, r)
 			}
-		}); err != nil || !reflect.DeepEqual(got, want) || len(names) == 0 && sums > 2*1000 {
+		}); err != nil || !reflect.DeepEqual(got, want) || (len(names) == 0 && sums > 2*1000) {
 			t.Errorf("by %v: %d sums of %d groups, want %d: %v", names, sums, len(got), len(want), err)
 		}
 	}

@@ -44,7 +44,8 @@ func (s *Statement) lineItems() ([]lineItem, error) {
 	}
 	for _, c := range s.Corrections {
 		all = append(all, lineItem{
-			Total: Total{c.Currency, c.Amount}, Month: c.Day[:len(monthLayout)], CostCenter: c.CostCenter, Provider: c.Provider, Model: c.Model,
+			Total: Total{c.Currency, c.Amount}, Month: c.Day[:len(monthLayout)],
+			CostCenter: c.CostCenter, Provider: c.Provider, Model: c.Model,
 			Correction: fmt.Sprintf("correction of %s (%s): %s", c.Day, c.Kind, c.Reason),
 		})
 	}
@@ -174,7 +175,8 @@ func (s *Statement) FOCUS() (columns []string, rows [][]string, err error) {
 			{"ChargeCategory", category}, {"ChargeClass", class}, {"ChargeDescription", description},
 			{"PricingQuantity", tokens}, {"PricingUnit", unit}, {"ConsumedQuantity", tokens}, {"ConsumedUnit", unit},
 			{"InvoiceIssuerName", s.Cluster}, {"ProviderName", s.Cluster}, {"PublisherName", cmp.Or(c.Provider, s.Cluster)},
-			{"ServiceCategory", "AI and Machine Learning"}, {"ServiceSubcategory", "Generative AI"}, {"ServiceName", cmp.Or(c.Model, "Gateway")},
+			{"ServiceCategory", "AI and Machine Learning"}, {"ServiceSubcategory", "Generative AI"},
+			{"ServiceName", cmp.Or(c.Model, "Gateway")},
 			{"x_CostCenter", c.CostCenter}, {"x_Environment", c.Env}, {"x_UnpricedRequests", strconv.FormatInt(c.Unpriced, 10)},
 			{"x_UnknownAttempts", strconv.FormatInt(c.Unknown, 10)}, {"x_UpperBound", c.UnknownCost.String()}, {"x_MappingVersion", "1"},
 		}

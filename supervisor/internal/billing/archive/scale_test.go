@@ -29,13 +29,13 @@ import (
 )
 
 const (
-	teams    = 10
-	teamKeys = 20
-	perBatch = 1200
+	numTenants       = 10
+	keysPerTenant    = 20
+	receiptsPerBatch = 1200
 )
 
-// payer signs batches of receipts of a team's keys.
-type payer struct {
+// fakeWorker signs batches of receipts for one tenant.
+type fakeWorker struct {
 	id    bulkhead.TenantID
 	key   ed25519.PrivateKey
 	epoch bulkhead.Epoch
@@ -43,7 +43,7 @@ type payer struct {
 	tree  receipt.Frontier
 }
 
-func newPayer(t *testing.T, c ledger.Cluster, id bulkhead.TenantID) *payer {
+func newFakeWorker(t *testing.T, c ledger.Cluster, id bulkhead.TenantID) *fakeWorker {
 	must := func(cmd command.Command) any {
 		t.Helper()
 		result, err := c.Propose(t.Context(), cmd)
@@ -53,12 +53,16 @@ func newPayer(t *testing.T, c ledger.Cluster, id bulkhead.TenantID) *payer {
 		return result
 	}
 	must(&command.Apply{Upsert: []manifest.Object{
-		{Ref: manifest.Ref{Kind: manifest.KindTenant, Name: string(id)}, Spec: &manifest.Tenant{Owner: "o@bank.example", CostCenter: "CC-" + string(id[len(id)-1:])}},
-		{Ref: manifest.Ref{Kind: manifest.KindProject, Tenant: id, Name: "chat"}, Spec: &manifest.Project{Environments: map[string]manifest.Environment{"prod": {}}}},
-		{Ref: manifest.Ref{Kind: manifest.KindServiceAccount, Tenant: id, Project: "chat", Name: "bot"}, Spec: &manifest.ServiceAccount{Owner: "o@bank.example"}},
+		{Ref: manifest.Ref{Kind: manifest.KindTenant, Name: string(id)},
+			Spec: &manifest.Tenant{Owner: "o@bank.example", CostCenter: "CC-" + string(id[len(id)-1:])}},
+		{Ref: manifest.Ref{Kind: manifest.KindProject, Tenant: id, Name: "chat"},
+			Spec: &manifest.Project{Environments: map[string]manifest.Environment{"prod": {}}}},
+		{Ref: manifest.Ref{Kind: manifest.KindServiceAccount, Tenant: id, Project: "chat", Name: "bot"},
+			Spec: &manifest.ServiceAccount{Owner: "o@bank.example"}},
 	}})
-	for i := range teamKeys {
-		key := command.Key{ID: bulkhead.KeyID(fmt.Sprintf("key_%s_%012d", id, i)), Display: "bh_...abcd", Tenant: id, Project: "chat", Env: "prod", Account: "bot"}
+	for i := range keysPerTenant {
+		key := command.Key{ID: bulkhead.KeyID(fmt.Sprintf("key_%s_%012d", id, i)),
+			Display: "bh_...abcd", Tenant: id, Project: "chat", Env: "prod", Account: "bot"}
 		hash := sha256.Sum256([]byte(key.ID))
 		key.Hash = hash[:]
 		must(&command.CreateKey{Key: key})
@@ -67,26 +71,32 @@ func newPayer(t *testing.T, c ledger.Cluster, id bulkhead.TenantID) *payer {
 	if err != nil {
 		t.Fatal(err)
 	}
-	return &payer{id: id, key: private, epoch: must(&command.BeginEpoch{Tenant: id, Node: "n1", PublicKey: public}).(bulkhead.Epoch)}
+	return &fakeWorker{id: id, key: private, epoch: must(&command.BeginEpoch{Tenant: id, Node: "n1", PublicKey: public}).(bulkhead.Epoch)}
 }
 
-// book books n receipts of an hour.
-func (p *payer) book(t *testing.T, c ledger.Cluster, at time.Time, n int) {
+// commitReceipts commits n random receipts that started at the given time.
+func (p *fakeWorker) commitReceipts(t *testing.T, c ledger.Cluster, at time.Time, n int) {
 	b := &receipt.Batch{Tenant: p.id, Epoch: p.epoch, From: p.seq + 1}
 	for range n {
 		p.seq++
 		model := fmt.Sprintf("gpt-5-%d", rand.IntN(4))
 		r := receipt.Receipt{
-			Tenant: p.id, Seq: p.seq, Epoch: p.epoch, Request: "req_0123456789abcdef0123456789abcdef", Day: at.Format(time.DateOnly), StartedAt: at.UnixMilli(), SettledAt: at.UnixMilli(),
-			Final: true, Attempt: 1, Outcome: bulkhead.Served, Status: 200, Endpoint: "chat/completions", Model: model, UpstreamModel: model, Provider: "openai",
-			Project: "chat", Env: "prod", Account: "bot", Key: bulkhead.KeyID(fmt.Sprintf("key_%s_%012d", p.id, rand.IntN(teamKeys))), KeyOwner: "o@bank.example",
-			Usage: bulkhead.Usage{Input: rand.Int64N(9000), Output: rand.Int64N(900)}, Cost: bulkhead.Money(rand.Int64N(1e10)), Currency: "USD", Salt: "0123456789abcdef0123456789abcdef",
+			Tenant: p.id, Seq: p.seq, Epoch: p.epoch, Request: "req_0123456789abcdef0123456789abcdef",
+			Day: at.Format(time.DateOnly), StartedAt: at.UnixMilli(), SettledAt: at.UnixMilli(),
+			Final: true, Attempt: 1, Outcome: bulkhead.Served, Status: 200, Endpoint: "chat/completions",
+			Model: model, UpstreamModel: model, Provider: "openai",
+			Project: "chat", Env: "prod", Account: "bot",
+			Key: bulkhead.KeyID(fmt.Sprintf("key_%s_%012d", p.id, rand.IntN(keysPerTenant))), KeyOwner: "o@bank.example",
+			Usage: bulkhead.Usage{Input: rand.Int64N(9000), Output: rand.Int64N(900)},
+			Cost:  bulkhead.Money(rand.Int64N(1e10)), Currency: "USD", Salt: "0123456789abcdef0123456789abcdef",
 		}
 		line := r.AppendJSON(nil)
 		p.tree.Append(receipt.LeafHash(line))
 		b.Leaves = append(b.Leaves, line)
 	}
-	b.To, b.TreeSize, b.Root = p.seq, p.tree.Size(), p.tree.Root()
+	b.To = p.seq
+	b.TreeSize = p.tree.Size()
+	b.Root = p.tree.Root()
 	raw, err := receipt.SignBatch(b, p.key)
 	if err == nil {
 		_, err = c.Propose(t.Context(), &command.CommitReceipts{Tenant: p.id, Batch: raw})
@@ -96,54 +106,56 @@ func (p *payer) book(t *testing.T, c ledger.Cluster, at time.Time, n int) {
 	}
 }
 
-func heap() int {
+func heapBytes() int {
 	runtime.GC()
 	var s runtime.MemStats
 	runtime.ReadMemStats(&s)
 	return int(s.HeapAlloc)
 }
 
-// allocated returns how many bytes were ever allocated: a report cannot have more at a time.
-func allocated() uint64 {
+// allocatedBytes returns the cumulative allocations, an upper bound for the memory that a report uses.
+func allocatedBytes() uint64 {
 	var s runtime.MemStats
 	runtime.ReadMemStats(&s)
 	return s.TotalAlloc
 }
 
-// cpu returns how long all cores have worked for this process: other programs do not change it.
-func cpu() time.Duration {
+// cpuTime returns the CPU time that this process has used, which other processes do not affect.
+func cpuTime() time.Duration {
 	var u syscall.Rusage
 	_ = syscall.Getrusage(syscall.RUSAGE_SELF, &u)
 	return time.Duration(u.Utime.Nano() + u.Stime.Nano())
 }
 
-// TestScale books RECEIPTS receipts of a month, closes its days, and prints what CPU time reports take, beside
-// DuckDB and SQLite on the same rows. Ours add up all figures, the others four. See make ledger.
-func TestScale(t *testing.T) {
+// This measurement (make ledger) commits $RECEIPTS receipts over a month, archives them, and logs the CPU
+// time of reports next to that of DuckDB and SQLite. The ledger sums all measures, the databases four.
+func TestReportPerformanceAtScale(t *testing.T) {
 	receipts, _ := strconv.Atoi(os.Getenv("RECEIPTS"))
 	if receipts == 0 {
 		t.Skip("a measurement: make ledger")
 	}
 	f := admintest.New(t, nil)
 	start := time.Now().UTC().AddDate(0, 1, 1-time.Now().UTC().Day()).Truncate(24 * time.Hour)
-	var payers []*payer
-	for i := range teams {
-		payers = append(payers, newPayer(t, f.Cluster, bulkhead.TenantID(fmt.Sprintf("team%d", i))))
+	var workers []*fakeWorker
+	for i := range numTenants {
+		workers = append(workers, newFakeWorker(t, f.Cluster, bulkhead.TenantID(fmt.Sprintf("team%d", i))))
 	}
-	empty, began, hours := heap(), time.Now(), 28*24
+	empty := heapBytes()
+	began := time.Now()
+	hours := 28 * 24
 	var closing time.Duration
 	for hour := range hours {
 		at := start.Add(time.Duration(hour) * time.Hour)
 		f.Cluster.AdvanceClock(at.Sub(f.Cluster.State().View().Time()))
-		for _, p := range payers {
-			for left := receipts / hours / teams; left > 0; left -= perBatch {
-				p.book(t, f.Cluster, at, min(left, perBatch))
+		for _, p := range workers {
+			for left := receipts / hours / numTenants; left > 0; left -= receiptsPerBatch {
+				p.commitReceipts(t, f.Cluster, at, min(left, receiptsPerBatch))
 			}
 		}
 		if hour == 3*24-1 {
 			open := 0
 			f.Cluster.State().View().Usage(func(state.UsageRow) bool { open++; return true })
-			t.Logf("%d bytes of memory for each of %d rows of three open days", (heap()-empty)/open, open)
+			t.Logf("%d bytes of memory for each of %d rows of three open days", (heapBytes()-empty)/open, open)
 		}
 		if hour%(7*24) == 7*24-1 {
 			from := time.Now()
@@ -153,10 +165,11 @@ func TestScale(t *testing.T) {
 			closing += time.Since(from)
 		}
 	}
-	t.Logf("%d receipts booked in %s; days closed in %s; then %d kB more memory than before", receipts, (time.Since(began) - closing).Round(time.Second), closing.Round(time.Second), (heap()-empty)/1000)
+	t.Logf("%d receipts committed in %s; days closed in %s; the heap grew by %d kB",
+		receipts, (time.Since(began) - closing).Round(time.Second), closing.Round(time.Second), (heapBytes()-empty)/1000)
 
 	dir := t.TempDir()
-	rows, sealed := export(t, f, dir)
+	rows, sealed := exportRows(t, f, dir)
 	plain, err := os.Stat(filepath.Join(dir, "rows.parquet"))
 	if err != nil {
 		t.Fatal(err)
@@ -168,24 +181,26 @@ func TestScale(t *testing.T) {
 	}
 	if sqlite, err := exec.LookPath("sqlite3"); err == nil {
 		engines["SQLite"] = []string{sqlite, "-csv", filepath.Join(dir, "rows.sqlite")}
-		sql(t, engines["SQLite"], "CREATE TABLE rows (tenant, \"key\", model, day, hour, cost_center, requests INTEGER, input_tokens INTEGER, output_tokens INTEGER, cost INTEGER);\n.import "+filepath.Join(dir, "rows.csv")+" rows\n")
+		runSQL(t, engines["SQLite"],
+			"CREATE TABLE rows (tenant, \"key\", model, day, hour, cost_center, requests INTEGER, input_tokens INTEGER, output_tokens INTEGER, cost INTEGER);\n.import "+filepath.Join(dir, "rows.csv")+" rows\n")
 	}
 	l := ledger.NewLedger(f.Cluster)
 	l.Archive = f.Archive
 	month := start.Format("2006-01")
-	from := cpu()
-	if _, err := l.Report(ledger.Query{By: []string{"tenant"}, From: month, To: month, Compare: true, Now: start.AddDate(0, 0, 28)}); err != nil {
+	from := cpuTime()
+	if _, err := l.Report(ledger.Query{By: []string{"tenant"}, From: month, To: month,
+		Compare: true, Now: start.AddDate(0, 0, 28)}); err != nil {
 		t.Fatal(err)
 	}
-	t.Logf("bulkhead usage, against the month before: %d ms", (cpu() - from).Milliseconds())
+	t.Logf("bulkhead usage, against the month before: %d ms", (cpuTime() - from).Milliseconds())
 	for _, by := range []string{"", "tenant", "model", "day", "day,hour", "cost_center,model", "tenant,key", "tenant,key,model,day"} {
 		q := ledger.Query{Now: time.Now()}
 		if by != "" {
 			q.By = strings.Split(by, ",")
 		}
-		had, from := allocated(), cpu()
+		had, from := allocatedBytes(), cpuTime()
 		report, err := l.Report(q)
-		took, room := cpu()-from, allocated()-had
+		took, room := cpuTime()-from, allocatedBytes()-had
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -198,19 +213,21 @@ func TestScale(t *testing.T) {
 			if by != "" {
 				group = " GROUP BY " + strings.Replace(by, "key", "\"key\"", 1)
 			}
-			out, other := sql(t, engines[name], ".timer on\nSELECT count(*), sum(r), sum(i), sum(o), sum(c) FROM (SELECT sum(requests) r, sum(input_tokens) i, sum(output_tokens) o, sum(cost) c FROM "+table+group+");\n")
-			if want := fmt.Sprintf("%d,%d,", len(report), receipts/hours/teams*hours*teams); !strings.Contains(out, want) {
+			out, other := runSQL(t, engines[name],
+				".timer on\nSELECT count(*), sum(r), sum(i), sum(o), sum(c) FROM (SELECT sum(requests) r, sum(input_tokens) i, sum(output_tokens) o, sum(cost) c FROM "+table+group+");\n")
+			if want := fmt.Sprintf("%d,%d,", len(report), receipts/hours/numTenants*hours*numTenants); !strings.Contains(out, want) {
 				t.Errorf("by %s: %s says %q, want %s", by, name, out, want)
 			}
-			line += fmt.Sprintf(", %s %4d ms (ours takes %.1f times that)", name, other.Milliseconds(), float64(took)/float64(max(other, time.Millisecond)))
+			line += fmt.Sprintf(", %s %4d ms (ours takes %.1f times that)", name,
+				other.Milliseconds(), float64(took)/float64(max(other, time.Millisecond)))
 		}
 		t.Log(line)
 	}
 }
 
-// export writes the rows of all files for other programs, and returns their number and the bytes
-// that the archive has for them.
-func export(t *testing.T, f *admintest.Fixture, dir string) (rows, sealed int) {
+// exportRows writes all usage rows to dir as Parquet and CSV. It returns the number of rows and the size
+// of the archive files.
+func exportRows(t *testing.T, f *admintest.Fixture, dir string) (rows, sealed int) {
 	table, err := os.Create(filepath.Join(dir, "rows.parquet"))
 	if err != nil {
 		t.Fatal(err)
@@ -226,7 +243,8 @@ func export(t *testing.T, f *admintest.Fixture, dir string) (rows, sealed int) {
 		each := func(r *state.UsageRow) {
 			rows++
 			cost, _ := bulkhead.ParseMoney(r.Cost.String())
-			fmt.Fprintf(lines, "%s,%s,%s,%s,%s,%s,%d,%d,%d,%d\n", r.Tenant, r.Key, r.Model, r.Day, r.Hour, r.CostCenter, r.Requests, r.InputTokens, r.OutputTokens, int64(cost))
+			fmt.Fprintf(lines, "%s,%s,%s,%s,%s,%s,%d,%d,%d,%d\n", r.Tenant, r.Key, r.Model, r.Day,
+				r.Hour, r.CostCenter, r.Requests, r.InputTokens, r.OutputTokens, int64(cost))
 			yield(r)
 		}
 		for _, c := range f.Cluster.State().View().UsageArchives("") {
@@ -245,8 +263,8 @@ func export(t *testing.T, f *admintest.Fixture, dir string) (rows, sealed int) {
 	return rows, sealed
 }
 
-// sql runs commands in a program and returns what it prints, and the CPU time that it says it took.
-func sql(t *testing.T, program []string, commands string) (string, time.Duration) {
+// runSQL runs commands in a database shell, and returns its output and the CPU time that it reports.
+func runSQL(t *testing.T, program []string, commands string) (string, time.Duration) {
 	cmd := exec.CommandContext(t.Context(), program[0], program[1:]...)
 	cmd.Stdin = strings.NewReader(commands)
 	out, err := cmd.CombinedOutput()

@@ -16,7 +16,7 @@ import (
 	"golang.org/x/mod/sumdb/note"
 )
 
-// Statement is what a tenant is charged for a month. It is signed as a C2SP note whose text is
+// Statement is the bill of a tenant for one month. It is signed as a C2SP note whose text is
 // indented JSON.
 type Statement struct {
 	Cluster  string            `json:"cluster"`

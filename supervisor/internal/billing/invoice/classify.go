@@ -218,7 +218,8 @@ func (c *comparison) classify() Verdict {
 	sameCost := hasCost && distance(worst).Cmp(big.NewRat(c.invoice.lines, 1_000_000)) < 0 // within a millionth per line
 
 	otherCurrencies := hasCost && len(all) > 1 && !slices.Equal(currencies(c.invoice), currencies(c.ledger))
-	onlyDuplicates := c.duplicates.lines > 0 && tokenDiff == c.duplicates.Counts && (!hasCost || costDiff.Cmp(c.duplicates.amount(worst)) == 0)
+	onlyDuplicates := c.duplicates.lines > 0 && tokenDiff == c.duplicates.Counts &&
+		(!hasCost || costDiff.Cmp(c.duplicates.amount(worst)) == 0)
 	switch {
 	case c.isNonModel:
 		return OnlyInCost

@@ -82,7 +82,8 @@ func Compare(files []*File, rows []LedgerRow, now time.Time) *Result {
 			switch {
 			case !c.verdict.OK() && day >= firstOpenDay:
 				c.verdict = Early
-			case c.verdict == Price && len(matchingTiers) > 0 && slices.ContainsFunc(c.tiers, func(t string) bool { return !matchingTiers[t] }):
+			case c.verdict == Price && len(matchingTiers) > 0 &&
+				slices.ContainsFunc(c.tiers, func(t string) bool { return !matchingTiers[t] }):
 				c.verdict = Tier
 			case c.verdict == Unknown && len(c.unresolved) == 1:
 				o := c.unresolved[0]

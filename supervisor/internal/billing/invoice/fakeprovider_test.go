@@ -21,44 +21,48 @@ import (
 	"github.com/bulkhead-ai/bulkhead/worker/receipt"
 )
 
-// lastMonth is a month at a provider that keeps books of its own, and the receipts of the same requests.
-type lastMonth struct {
+// simulatedMonth holds the fake provider's charges for last month, and the receipts of the same requests.
+type simulatedMonth struct {
 	charges  []fakeprovider.Charge
 	receipts []receipt.Receipt
 	lines    []fakeprovider.InvoiceLine
 }
 
-func newMonth(r *rand.Rand) *lastMonth {
+func newMonth(r *rand.Rand) *simulatedMonth {
 	y, month, _ := time.Now().UTC().Date()
 	at, end := time.Date(y, month-1, 1, 0, 0, 0, 0, time.UTC), time.Date(y, month, 1, 0, 0, 0, 0, time.UTC)
 	p := &fakeprovider.Provider{Name: "openai", NoFaults: true, Now: func() time.Time { return at }}
 	for n := 0; at.Before(end); n++ {
 		model := []string{"gpt-4o-2024-08-06", "gpt-4o-mini-2024-07-18", "o3-mini-2025-01-31"}[n%3]
-		q := httptest.NewRequest("POST", "/v1/chat/completions", strings.NewReader(fmt.Sprintf(`{"model":"%s","messages":[{"role":"user","content":"%s"}]}`, model, strings.Repeat("word ", 1000+r.IntN(2000)))))
+		q := httptest.NewRequest("POST", "/v1/chat/completions",
+			strings.NewReader(fmt.Sprintf(`{"model":"%s","messages":[{"role":"user","content":"%s"}]}`,
+				model, strings.Repeat("word ", 1000+r.IntN(2000)))))
 		q.Header.Set("X-Client-Request-Id", fmt.Sprint(r.Uint64()))
 		p.ServeHTTP(httptest.NewRecorder(), q)
 		at = at.Add(2 * time.Hour)
 	}
-	m := &lastMonth{charges: p.Charges()}
+	m := &simulatedMonth{charges: p.Charges()}
 	for i := range m.charges {
-		m.receipts = append(m.receipts, booked(&m.charges[i]))
+		m.receipts = append(m.receipts, receiptFor(&m.charges[i]))
 	}
 	return m
 }
 
-// booked returns what the gateway has of a request, as TestBiller of package call shows.
-func booked(c *fakeprovider.Charge) receipt.Receipt {
+// receiptFor returns the receipt that the gateway writes for a charged request.
+func receiptFor(c *fakeprovider.Charge) receipt.Receipt {
 	t := &c.Tokens
 	pico := new(big.Rat).Mul(c.Price(), big.NewRat(1e12, 1))
 	return receipt.Receipt{
-		Tenant: "acme", Request: bulkhead.NewRequestID(c.At), Attempt: 1, Final: true, Outcome: bulkhead.Served, Status: 200, StartedAt: c.At.UnixMilli(),
+		Tenant: "acme", Request: bulkhead.NewRequestID(c.At), Attempt: 1, Final: true,
+		Outcome: bulkhead.Served, Status: 200, StartedAt: c.At.UnixMilli(),
 		Day: c.At.Format(time.DateOnly), Endpoint: "chat/completions", Model: "fast", Provider: "openai", UpstreamModel: c.Model,
-		Usage: bulkhead.Usage{Input: t[fakeprovider.UncachedInput], CacheRead: t[fakeprovider.CacheRead], Output: t[fakeprovider.Output], Reasoning: t[fakeprovider.Reasoning]},
-		Cost:  bulkhead.Money(pico.Num().Int64()), Currency: "USD",
+		Usage: bulkhead.Usage{Input: t[fakeprovider.UncachedInput], CacheRead: t[fakeprovider.CacheRead],
+			Output: t[fakeprovider.Output], Reasoning: t[fakeprovider.Reasoning]},
+		Cost: bulkhead.Money(pico.Num().Int64()), Currency: "USD",
 	}
 }
 
-// reconcile books the receipts and compares the ledger with the files.
+// reconcile commits the receipts and compares the ledger with the files.
 func reconcile(t *testing.T, receipts []receipt.Receipt, texts ...string) []invoice.Finding {
 	t.Helper()
 	f := admintest.New(t, nil)
@@ -69,7 +73,8 @@ func reconcile(t *testing.T, receipts []receipt.Receipt, texts ...string) []invo
 		t.Fatal(err)
 	}
 	f.CommitReceipts(t, receipts...)
-	report, err := ledger.NewLedger(f.Cluster).Report(ledger.Query{By: []string{"tenant", "day", "provider", "upstream_model"}, Now: time.Now()})
+	report, err := ledger.NewLedger(f.Cluster).Report(ledger.Query{By: []string{"tenant", "day", "provider", "upstream_model"},
+		Now: time.Now()})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -92,14 +97,13 @@ func reconcile(t *testing.T, receipts []receipt.Receipt, texts ...string) []invo
 	return invoice.Compare(files, rows, time.Now().AddDate(0, 0, 10)).Findings
 }
 
-// TestBillerPlantsDifferences: a month of a provider with books of its own matches the ledger. A
-// difference of each class, planted in one request or line, is found, classed, and named by model and
-// day; nothing else is.
-func TestBillerPlantsDifferences(t *testing.T) {
+// The fake provider's invoice matches the ledger. A difference of each class, injected into one request
+// or line, yields exactly one finding with the right verdict, model and day.
+func TestDifferencesInFakeProviderInvoiceAreClassified(t *testing.T) {
 	t.Parallel()
-	type plant func(m *lastMonth, i int) // in request i, before the invoice is written
-	dearer := func(times int64, tier string) func(m *lastMonth, l *fakeprovider.InvoiceLine) {
-		return func(_ *lastMonth, l *fakeprovider.InvoiceLine) {
+	type plant func(m *simulatedMonth, i int) // modifies request i before the invoice is written
+	costlier := func(times int64, tier string) func(m *simulatedMonth, l *fakeprovider.InvoiceLine) {
+		return func(_ *simulatedMonth, l *fakeprovider.InvoiceLine) {
 			l.Cost.Mul(l.Cost, big.NewRat(times, 10))
 			l.Tier = tier
 		}
@@ -107,40 +111,49 @@ func TestBillerPlantsDifferences(t *testing.T) {
 	for _, tt := range []struct {
 		want  invoice.Verdict
 		plant plant
-		line  func(m *lastMonth, l *fakeprovider.InvoiceLine) // changes the line of request i's output
+		line  func(m *simulatedMonth, l *fakeprovider.InvoiceLine) // changes the line of request i's output
 	}{
 		{want: invoice.Matched},
-		{want: invoice.Price, line: dearer(11, "")},
-		{want: invoice.Tier, line: dearer(20, "priority")},
-		{want: invoice.Rounding, line: func(_ *lastMonth, l *fakeprovider.InvoiceLine) { l.Digits = 3 }},
-		{want: invoice.Duplicate, line: func(m *lastMonth, l *fakeprovider.InvoiceLine) { m.lines = append(m.lines, *l) }},
-		{want: invoice.OnlyInCost, line: func(m *lastMonth, l *fakeprovider.InvoiceLine) {
+		{want: invoice.Price, line: costlier(11, "")},
+		{want: invoice.Tier, line: costlier(20, "priority")},
+		{want: invoice.Rounding, line: func(_ *simulatedMonth, l *fakeprovider.InvoiceLine) { l.Digits = 3 }},
+		{want: invoice.Duplicate, line: func(m *simulatedMonth, l *fakeprovider.InvoiceLine) { m.lines = append(m.lines, *l) }},
+		{want: invoice.OnlyInCost, line: func(m *simulatedMonth, l *fakeprovider.InvoiceLine) {
 			m.lines = append(m.lines, fakeprovider.InvoiceLine{Day: l.Day, Item: "web search tool calls", Tokens: 25, Cost: big.NewRat(1, 4)})
 		}},
-		{want: invoice.MissingOurs, plant: func(m *lastMonth, i int) { m.receipts = slices.Delete(m.receipts, i, i+1) }},
-		{want: invoice.MissingTheirs, plant: func(m *lastMonth, i int) { m.charges = slices.Delete(m.charges, i, i+1) }},
-		{want: invoice.CachedSplit, plant: func(m *lastMonth, i int) {
+		{want: invoice.MissingOurs, plant: func(m *simulatedMonth, i int) { m.receipts = slices.Delete(m.receipts, i, i+1) }},
+		{want: invoice.MissingTheirs, plant: func(m *simulatedMonth, i int) { m.charges = slices.Delete(m.charges, i, i+1) }},
+		{want: invoice.CachedSplit, plant: func(m *simulatedMonth, i int) {
 			c := &m.charges[i].Tokens
 			c[fakeprovider.UncachedInput], c[fakeprovider.CacheRead] = c[fakeprovider.CacheRead], c[fakeprovider.UncachedInput]
 		}},
-		{want: invoice.Clock, plant: func(m *lastMonth, i int) { m.charges[i].At = m.charges[i].At.AddDate(0, 0, 1) }},
-		{want: invoice.Unknown, plant: func(m *lastMonth, i int) {
+		{want: invoice.Clock, plant: func(m *simulatedMonth, i int) { m.charges[i].At = m.charges[i].At.AddDate(0, 0, 1) }},
+		{want: invoice.Unknown, plant: func(m *simulatedMonth, i int) {
 			r := &m.receipts[i]
-			r.Outcome, r.Status, r.Code = bulkhead.Failed, 502, "upstream_interrupted"
-			r.Unknown, r.UpperBound, r.Cost, r.Usage = true, 2*r.Cost, 0, bulkhead.Usage{}
+			r.Outcome = bulkhead.Failed
+			r.Status = 502
+			r.Code = "upstream_interrupted"
+			r.Unknown = true
+			r.UpperBound = 2 * r.Cost
+			r.Cost = 0
+			r.Usage = bulkhead.Usage{}
 		}},
-		{want: invoice.Bounded, plant: func(m *lastMonth, i int) {
+		{want: invoice.Bounded, plant: func(m *simulatedMonth, i int) {
 			m.charges[i].Tokens[fakeprovider.Output] += 5_000_000
 			m.receipts[i].Suspect = true
 		}},
-		{want: invoice.Estimated, plant: func(m *lastMonth, i int) {
+		{want: invoice.Estimated, plant: func(m *simulatedMonth, i int) {
 			r := &m.receipts[i]
 			r.Estimated, r.Usage.Output = true, r.Usage.Output+9
 		}},
 	} {
 		t.Run(string(tt.want), func(t *testing.T) {
 			t.Parallel()
-			for seed := range uint64(3) {
+			seeds := uint64(3)
+			if testing.Short() {
+				seeds = 1
+			}
+			for seed := range seeds {
 				r := rand.New(rand.NewPCG(seed, 3))
 				m := newMonth(r)
 				i := 30 + r.IntN(len(m.charges)-60)
@@ -156,7 +169,7 @@ func TestBillerPlantsDifferences(t *testing.T) {
 					tt.line(m, &m.lines[at])
 				}
 				files := []string{fakeprovider.CostsCSV(m.lines)}
-				if tt.want == invoice.Tier { // which the file of costs does not have
+				if tt.want == invoice.Tier { // Only the usage export has the tier.
 					files = append(files, fakeprovider.UsageCSV(m.lines))
 				}
 				if tt.want == invoice.OnlyInCost {
@@ -167,7 +180,8 @@ func TestBillerPlantsDifferences(t *testing.T) {
 					if f.Verdict == invoice.Matched {
 						continue
 					}
-					if differ++; f.Verdict != tt.want || f.Model != model || f.First != day || f.Reason == "" && f.Verdict != invoice.Rounding {
+					differ++
+					if f.Verdict != tt.want || f.Model != model || f.First != day || (f.Reason == "" && f.Verdict != invoice.Rounding) {
 						t.Errorf("seed %d, %s of %s: %+v", seed, day, model, f)
 					}
 				}

@@ -61,7 +61,8 @@ var fileFormats = [...]fileFormat{
 	{"Anthropic's cost report", []string{"starting_at", "amount", "cost_type"}, 2, parseAnthropicCostReport},
 	{"FOCUS of Azure, AWS and Google", []string{"ChargePeriodStart", "BilledCost", "ConsumedQuantity"}, 2, cloudColumns{
 		day: "ChargePeriodStart", cost: "BilledCost", currency: "BillingCurrency", category: "ChargeCategory", region: "RegionId",
-		services: []string{"ServiceName", "ServiceCategory"}, meters: []string{"x_SkuMeterName", "x_UsageType", "SkuMeter", "ChargeDescription"},
+		services: []string{"ServiceName", "ServiceCategory"},
+		meters:   []string{"x_SkuMeterName", "x_UsageType", "SkuMeter", "ChargeDescription"},
 		quantity: "ConsumedQuantity", units: []string{"ConsumedUnit", "PricingUnit"},
 	}.parse},
 	{"AWS's cost and usage report", []string{"line_item_usage_type", "line_item_usage_amount", "line_item_unblended_cost"}, 2, cloudColumns{

@@ -11,18 +11,19 @@ import (
 	"github.com/bulkhead-ai/bulkhead/worker/receipt"
 )
 
-// TestPeriods: with one unit spent on each day a cost is a number of days.
-func TestPeriods(t *testing.T) {
+// Each day costs one unit, so the expected costs are numbers of days.
+func TestPeriodsAreResolvedInTenantTimeZone(t *testing.T) {
 	c := newCluster(t, "east", "west")
 	c.now = time.Date(2027, 2, 1, 0, 0, 0, 0, time.UTC)
 	l := NewLedger(c)
 	for tenant, zone := range map[string]string{"east": "Pacific/Kiritimati", "west": "Pacific/Pago_Pago"} { // UTC+14, UTC-11
-		c.must(t, &command.Apply{Upsert: []manifest.Object{{
-			Ref: manifest.Ref{Kind: manifest.KindTenant, Name: tenant}, Spec: &manifest.Tenant{Owner: tenant + "@bank.example", CostCenter: "CC-1", TimeZone: zone},
+		c.mustPropose(t, &command.Apply{Upsert: []manifest.Object{{
+			Ref:  manifest.Ref{Kind: manifest.KindTenant, Name: tenant},
+			Spec: &manifest.Tenant{Owner: tenant + "@bank.example", CostCenter: "CC-1", TimeZone: zone},
 		}}})
 	}
 	first := time.Date(2026, 8, 1, 0, 0, 0, 0, time.UTC)
-	for _, w := range []*signer{c.begin(t, "east"), c.begin(t, "west")} {
+	for _, w := range []*fakeWorker{c.startWorker(t, "east"), c.startWorker(t, "west")} {
 		var days []func(*receipt.Receipt)
 		for i := range 184 { // to the end of January
 			day := first.AddDate(0, 0, i).Format(time.DateOnly)
@@ -56,7 +57,8 @@ func TestPeriods(t *testing.T) {
 		}
 		var got []string
 		for _, r := range rows {
-			got = append(got, fmt.Sprintf("%s %s %s", r.Values[0], strings.TrimSuffix(r.Cost.String(), ".00"), strings.TrimSuffix(r.Previous.Cost.String(), ".00")))
+			got = append(got, fmt.Sprintf("%s %s %s", r.Values[0], strings.TrimSuffix(r.Cost.String(), ".00"),
+				strings.TrimSuffix(r.Previous.Cost.String(), ".00")))
 			if r.Owner != r.Values[0]+"@bank.example" {
 				t.Errorf("%s belongs to %q", r.Values[0], r.Owner)
 			}
@@ -73,7 +75,8 @@ func TestPeriods(t *testing.T) {
 	for _, r := range rows {
 		got = append(got, r.Values[0]+" "+r.Cost.String()+" "+r.Previous.Cost.String())
 	}
-	if want := "2026-08 31.00 0.00, 2026-09 30.00 31.00, 2026-10 31.00 30.00, 2026-11 30.00 31.00, 2026-12 3.00 3.00"; strings.Join(got, ", ") != want {
+	if want := "2026-08 31.00 0.00, 2026-09 30.00 31.00, 2026-10 31.00 30.00, 2026-11 30.00 31.00, 2026-12 3.00 3.00"; strings.Join(got,
+		", ") != want {
 		t.Errorf("by month: got %s\nwant %s", strings.Join(got, ", "), want)
 	}
 }

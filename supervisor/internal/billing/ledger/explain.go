@@ -146,7 +146,7 @@ func costDrivers(rows []Row, rates func(*Row) *bulkhead.Rates) []CostDriver {
 	return drivers
 }
 
-// substitutionSteps returns what the previous period would have cost as one factor after another
+// substitutionSteps returns the cost of the previous period as one factor after another
 // takes its current value: request count, prompt length, cache hit rate, response length, non-token
 // units, and prices. The last element is the row's current cost.
 func (r *Row) substitutionSteps(rates *bulkhead.Rates) (costs [6]bulkhead.Total) {

@@ -13,73 +13,81 @@ import (
 	"github.com/bulkhead-ai/bulkhead/worker/receipt"
 )
 
-// list is the price of each model: input, cache_read, cache_write, output, reasoning, and one picture.
-var list = map[string]*bulkhead.Rates{
+// listPrices holds each model's rates: input, cache read, cache write, output, reasoning and images.
+var listPrices = map[string]*bulkhead.Rates{
 	"small": {100, 10, 125, 400, 400, bulkhead.ClassImages: 5000},
 	"large": {1000, 100, 1250, 4000, 4000, bulkhead.ClassImages: 50000},
 }
 
-func listed(r *Row) *bulkhead.Rates { return list[r.Values[3]] }
+func listPriceOf(r *Row) *bulkhead.Rates { return listPrices[r.Values[3]] }
 
-// use is what a model of a project did in a month: requests of one size, at a multiple of the list's price.
-type use struct {
-	model    string
-	requests int64
-	each     bulkhead.Usage
-	times    int64
+// modelUsage is a month of equal requests to one model, at a multiple of the list price (0 is unpriced).
+type modelUsage struct {
+	model       string
+	requests    int64
+	perRequest  bulkhead.Usage
+	priceFactor int64
 }
 
-func (u use) figures() *receipt.Totals {
+func (u modelUsage) totals() *receipt.Totals {
 	r := &receipt.Totals{Requests: u.requests, Served: u.requests}
 	for range u.requests {
-		r.Usage.Add(u.each)
+		r.Usage.Add(u.perRequest)
 	}
-	if u.times == 0 {
+	if u.priceFactor == 0 {
 		r.Unpriced = u.requests
 	}
-	r.Cost = bulkhead.TotalOf(list[u.model].Cost(r.Usage) * bulkhead.Money(u.times))
+	r.Cost = bulkhead.TotalOf(listPrices[u.model].Cost(r.Usage) * bulkhead.Money(u.priceFactor))
 	return r
 }
 
-// TestExplainKnownCauses: months that differ in one thing have one cause, of the whole difference.
-func TestExplainKnownCauses(t *testing.T) {
+func TestExplainAttributesSingleChangeToItsCause(t *testing.T) {
 	chat := bulkhead.Usage{Input: 80, CacheRead: 20, Output: 50}
 	for name, c := range map[string]struct {
-		before, now []use
+		before, now []modelUsage
 		want        string
 	}{
-		"requests":          {[]use{{"small", 10, chat, 1}}, []use{{"small", 15, chat, 1}}, "more requests small 141000"},
-		"a second model":    {[]use{{"small", 10, chat, 1}}, []use{{"small", 10, chat, 1}, {"large", 1, chat, 1}}, "more requests large 282000"},
-		"a dearer model":    {[]use{{"small", 10, chat, 1}}, []use{{"large", 10, chat, 1}}, "dearer models large 2538000"},
-		"a cheaper model":   {[]use{{"small", 10, chat, 1}, {"large", 10, chat, 1}}, []use{{"small", 16, chat, 1}, {"large", 4, chat, 1}}, "cheaper models small -1522800"},
-		"and more requests": {[]use{{"small", 10, chat, 1}}, []use{{"large", 15, chat, 1}}, "dearer models large 2538000, more requests large 1410000"},
-		"prompts":           {[]use{{"small", 10, chat, 1}}, []use{{"small", 10, bulkhead.Usage{Input: 160, CacheRead: 40, Output: 50}, 1}}, "longer prompts small 82000"},
-		"cache":             {[]use{{"small", 10, chat, 1}}, []use{{"small", 10, bulkhead.Usage{Input: 100, Output: 50}, 1}}, "less of the prompts from a cache small 18000"},
-		"answers":           {[]use{{"small", 10, chat, 1}}, []use{{"small", 10, bulkhead.Usage{Input: 80, CacheRead: 20, Output: 30}, 1}}, "shorter answers small -80000"},
-		"pictures":          {[]use{{"small", 10, chat, 1}}, []use{{"small", 10, bulkhead.Usage{Input: 80, CacheRead: 20, Output: 50, Images: 1}, 1}}, "more pictures, sound or searches small 50000"},
-		"price":             {[]use{{"small", 10, chat, 1}}, []use{{"small", 10, chat, 3}}, "higher prices small 564000"},
-		"an old price":      {[]use{{"small", 10, chat, 3}}, []use{{"small", 10, chat, 1}}, "lower prices small -564000"},
-		"no price before":   {[]use{{"small", 10, chat, 0}}, []use{{"small", 10, chat, 1}}, "fewer requests without a price small 282000"},
-		"nothing":           {[]use{{"small", 10, chat, 1}}, []use{{"small", 10, chat, 1}}, ""},
+		"requests": {[]modelUsage{{"small", 10, chat, 1}}, []modelUsage{{"small", 15, chat, 1}}, "more requests small 141000"},
+		"a second model": {[]modelUsage{{"small", 10, chat, 1}},
+			[]modelUsage{{"small", 10, chat, 1}, {"large", 1, chat, 1}}, "more requests large 282000"},
+		"a costlier model": {[]modelUsage{{"small", 10, chat, 1}},
+			[]modelUsage{{"large", 10, chat, 1}}, "more expensive models large 2538000"},
+		"a cheaper model": {[]modelUsage{{"small", 10, chat, 1}, {"large", 10, chat, 1}},
+			[]modelUsage{{"small", 16, chat, 1}, {"large", 4, chat, 1}}, "cheaper models small -1522800"},
+		"and more requests": {[]modelUsage{{"small", 10, chat, 1}}, []modelUsage{{"large", 15, chat, 1}},
+			"more expensive models large 2538000, more requests large 1410000"},
+		"prompts": {[]modelUsage{{"small", 10, chat, 1}},
+			[]modelUsage{{"small", 10, bulkhead.Usage{Input: 160, CacheRead: 40, Output: 50}, 1}}, "longer prompts small 82000"},
+		"cache": {[]modelUsage{{"small", 10, chat, 1}},
+			[]modelUsage{{"small", 10, bulkhead.Usage{Input: 100, Output: 50}, 1}}, "lower cache hit rate small 18000"},
+		"responses": {[]modelUsage{{"small", 10, chat, 1}},
+			[]modelUsage{{"small", 10, bulkhead.Usage{Input: 80, CacheRead: 20, Output: 30}, 1}}, "shorter responses small -80000"},
+		"images": {[]modelUsage{{"small", 10, chat, 1}}, []modelUsage{{"small", 10,
+			bulkhead.Usage{Input: 80, CacheRead: 20, Output: 50, Images: 1}, 1}}, "more images, audio or searches small 50000"},
+		"price":        {[]modelUsage{{"small", 10, chat, 1}}, []modelUsage{{"small", 10, chat, 3}}, "higher prices small 564000"},
+		"an old price": {[]modelUsage{{"small", 10, chat, 3}}, []modelUsage{{"small", 10, chat, 1}}, "lower prices small -564000"},
+		"no price before": {[]modelUsage{{"small", 10, chat, 0}}, []modelUsage{{"small", 10, chat, 1}},
+			"fewer requests without a price small 282000"},
+		"nothing": {[]modelUsage{{"small", 10, chat, 1}}, []modelUsage{{"small", 10, chat, 1}}, ""},
 	} {
 		var rows []Row
-		for model := range list {
+		for model := range listPrices {
 			r := Row{Values: []string{"fraud", "scoring", "main", model}, Currency: "USD", Previous: new(receipt.Totals)}
 			for _, u := range c.before {
 				if u.model == model {
-					r.Previous = u.figures()
+					r.Previous = u.totals()
 				}
 			}
 			for _, u := range c.now {
 				if u.model == model {
-					r.Totals = *u.figures()
+					r.Totals = *u.totals()
 				}
 			}
 			rows = append(rows, r)
 		}
 		var got []string
-		for _, p := range costDrivers(rows, listed) {
-			got = append(got, fmt.Sprintf("%s %s %s", p.Cause, p.Model, pico(t, p.Cost)))
+		for _, p := range costDrivers(rows, listPriceOf) {
+			got = append(got, fmt.Sprintf("%s %s %s", p.Cause, p.Model, toPico(t, p.Cost)))
 		}
 		if strings.Join(got, ", ") != c.want {
 			t.Errorf("%s: got %s, want %s", name, strings.Join(got, ", "), c.want)
@@ -87,8 +95,8 @@ func TestExplainKnownCauses(t *testing.T) {
 	}
 }
 
-// pico reads an amount as whole pico-units.
-func pico(t *testing.T, amount bulkhead.Total) *big.Int {
+// toPico converts an amount to pico-units.
+func toPico(t *testing.T, amount bulkhead.Total) *big.Int {
 	t.Helper()
 	r, ok := new(big.Rat).SetString(amount.String())
 	if !ok || !r.Mul(r, big.NewRat(1_000_000_000_000, 1)).IsInt() {
@@ -97,17 +105,18 @@ func pico(t *testing.T, amount bulkhead.Total) *big.Int {
 	return r.Num()
 }
 
-// TestRatesOf: the tenant's own book comes first, then the platform's, then all classes count alike.
-func TestRatesOf(t *testing.T) {
+func TestCurrentRatesPreferTenantPriceBook(t *testing.T) {
 	c := newCluster(t, "acme", "globex")
 	book := func(tenant bulkhead.TenantID, input string) manifest.Object {
 		return manifest.Object{Ref: manifest.Ref{Kind: manifest.KindPriceBook, Tenant: tenant, Name: manifest.DefaultPriceBook},
-			Spec: &manifest.PriceBook{Currency: "USD", Prices: []manifest.Price{{Provider: "main", Model: "m", Per: 1, Input: input, Output: "9"}}}}
+			Spec: &manifest.PriceBook{Currency: "USD",
+				Prices: []manifest.Price{{Provider: "main", Model: "m", Per: 1, Input: input, Output: "9"}}}}
 	}
 	main := func(tenant bulkhead.TenantID) manifest.Object {
-		return manifest.Object{Ref: manifest.Ref{Kind: manifest.KindProvider, Tenant: tenant, Name: "main"}, Spec: &manifest.Provider{Adapter: "echo"}}
+		return manifest.Object{Ref: manifest.Ref{Kind: manifest.KindProvider, Tenant: tenant, Name: "main"},
+			Spec: &manifest.Provider{Adapter: "echo"}}
 	}
-	c.must(t, &command.Apply{Upsert: []manifest.Object{main(""), main("acme"), book("", "2"), book("acme", "3")}})
+	c.mustPropose(t, &command.Apply{Upsert: []manifest.Object{main(""), main("acme"), book("", "2"), book("acme", "3")}})
 	rates := currentRates(c.State().View())
 	for row, want := range map[[2]string]bulkhead.Money{{"acme", "m"}: 3e12, {"globex", "m"}: 2e12, {"acme", "other"}: 1} {
 		if got := rates(&Row{Values: []string{row[0], "scoring", "main", row[1]}})[bulkhead.ClassInput]; got != want {
@@ -116,9 +125,12 @@ func TestRatesOf(t *testing.T) {
 	}
 }
 
-// TestExplainAddsUp: whatever two months had, the parts are the difference, to the last pico-unit.
-func TestExplainAddsUp(t *testing.T) {
-	for seed := range uint64(1000) {
+func TestCostDriversAddUpToDifference(t *testing.T) {
+	seeds := uint64(1000)
+	if testing.Short() {
+		seeds = 100
+	}
+	for seed := range seeds {
 		rnd := rand.New(rand.NewPCG(seed, 14))
 		month := func() *receipt.Totals {
 			r := new(receipt.Totals)
@@ -143,11 +155,11 @@ func TestExplainAddsUp(t *testing.T) {
 			r := Row{Totals: *month(), Previous: month(), Currency: []string{"USD", "EUR"}[rnd.IntN(2)]}
 			r.Values = []string{fmt.Sprint("team", i%2), fmt.Sprint("project", i%3), "main", []string{"small", "large"}[rnd.IntN(2)]}
 			rows = append(rows, r)
-			want[r.Currency].Add(want[r.Currency], pico(t, r.Cost))
-			want[r.Currency].Sub(want[r.Currency], pico(t, r.Previous.Cost))
+			want[r.Currency].Add(want[r.Currency], toPico(t, r.Cost))
+			want[r.Currency].Sub(want[r.Currency], toPico(t, r.Previous.Cost))
 		}
-		for _, p := range costDrivers(rows, listed) {
-			want[p.Currency].Sub(want[p.Currency], pico(t, p.Cost))
+		for _, p := range costDrivers(rows, listPriceOf) {
+			want[p.Currency].Sub(want[p.Currency], toPico(t, p.Cost))
 		}
 		for currency, rest := range want {
 			if rest.Sign() != 0 {

@@ -15,16 +15,42 @@ import (
 	"github.com/bulkhead-ai/bulkhead/worker/receipt"
 )
 
-// TestHostileWorker tells of a tenant whose worker is in foreign hands. It signs 10,000 receipts a
-// round with invented keys, projects, models, providers, days and currencies, long names and the
-// largest numbers. What every node keeps of it is bounded, the
-// state names it, and nothing that is said of its neighbour changes by a byte.
-func TestHostileWorker(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) { // in whose time batches need not wait for their pace
+// globexReports returns the rows of several reports that concern the tenant globex.
+func globexReports(t *testing.T, l *Ledger) string {
+	var out []string
+	for _, q := range []Query{
+		{By: Dimensions(), Tenant: "globex"}, {By: []string{"tenant"}},
+		{By: []string{"tenant", "month"}, From: "2000-01"}, {By: []string{"cost_center", "tenant"}},
+	} {
+		rows, err := l.Report(q)
+		if err != nil {
+			t.Fatal(err)
+		}
+		for _, r := range rows {
+			if slices.Contains(r.Values, "globex") {
+				text, err := json.Marshal(r)
+				if err != nil {
+					t.Fatal(err)
+				}
+				out = append(out, string(text))
+			}
+		}
+	}
+	return strings.Join(out, "\n")
+}
+
+// A compromised worker signs 10,000 receipts per round with invented keys, projects, models, providers,
+// days and currencies, long names and maximal numbers. The replicated state must stay bounded and flag
+// the tenant, and another tenant's reports must not change.
+func TestCompromisedWorkerCannotGrowStateOrAffectOthers(t *testing.T) {
+	if testing.Short() {
+		t.Skip("needs 30,000 receipts to reach and stay at the cardinality limit")
+	}
+	synctest.Test(t, func(t *testing.T) { // Virtual time skips the rate limit for batches.
 		c := newCluster(t, "acme", "globex")
 		l := NewLedger(c)
-		good, bad := c.begin(t, "globex"), c.begin(t, "acme")
-		book := func(w *signer, edits ...func(*receipt.Receipt)) error {
+		good, bad := c.startWorker(t, "globex"), c.startWorker(t, "acme")
+		commit := func(w *fakeWorker, edits ...func(*receipt.Receipt)) error {
 			before := *w
 			_, err := l.Commit(t.Context(), w.tenant, w.batch(t, edits...))
 			if err != nil {
@@ -33,28 +59,9 @@ func TestHostileWorker(t *testing.T) {
 			return err
 		}
 		for i := range 30 {
-			if err := book(good, func(r *receipt.Receipt) { r.Day = fmt.Sprintf("2000-01-%02d", i+1) }); err != nil {
+			if err := commit(good, func(r *receipt.Receipt) { r.Day = fmt.Sprintf("2000-01-%02d", i+1) }); err != nil {
 				t.Fatal(err)
 			}
-		}
-		neighbour := func() string {
-			var out []string
-			for _, q := range []Query{{By: Dimensions(), Tenant: "globex"}, {By: []string{"tenant"}}, {By: []string{"tenant", "month"}, From: "2000-01"}, {By: []string{"cost_center", "tenant"}}} {
-				rows, err := l.Report(q)
-				if err != nil {
-					t.Fatal(err)
-				}
-				for _, r := range rows {
-					if slices.Contains(r.Values, "globex") {
-						text, err := json.Marshal(r)
-						if err != nil {
-							t.Fatal(err)
-						}
-						out = append(out, string(text))
-					}
-				}
-			}
-			return strings.Join(out, "\n")
 		}
 		size := func() int64 {
 			n, err := c.st.View().WriteTo(io.Discard)
@@ -63,9 +70,9 @@ func TestHostileWorker(t *testing.T) {
 			}
 			return n
 		}
-		before, empty := neighbour(), size()
+		before, empty := globexReports(t, l), size()
 
-		if err := book(bad, func(r *receipt.Receipt) { r.Project, r.Env = "invented", "prod" }); !errors.Is(err, ErrRejected) {
+		if err := commit(bad, func(r *receipt.Receipt) { r.Project, r.Env = "invented", "prod" }); !errors.Is(err, ErrRejected) {
 			t.Errorf("a project without a key: %v", err)
 		}
 		const rounds, batches, each = 3, 10, 1000
@@ -77,14 +84,19 @@ func TestHostileWorker(t *testing.T) {
 				for i := range edits {
 					n := (round*batches+b)*each + i
 					edits[i] = func(r *receipt.Receipt) {
-						r.Key, r.Project, r.Env, r.Account = bulkhead.KeyID(fmt.Sprint("key_", n)), fmt.Sprint("invented-", n), "prod", "bot"
-						r.Model, r.UpstreamModel, r.Provider = long("model", n), long("upstream", n), fmt.Sprint("provider-", n)
+						r.Key = bulkhead.KeyID(fmt.Sprint("key_", n))
+						r.Project = fmt.Sprint("invented-", n)
+						r.Env = "prod"
+						r.Account = "bot"
+						r.Model = long("model", n)
+						r.UpstreamModel = long("upstream", n)
+						r.Provider = fmt.Sprint("provider-", n)
 						r.Day, r.Currency = fmt.Sprintf("%04d-%02d-%02d", 1000+n%9000, 1+n%12, 1+n%28), "AA"+string(rune('A'+n%15))
 						r.Usage = bulkhead.Usage{Input: bulkhead.MaxTokens, Output: bulkhead.MaxTokens, CacheWriteHour: bulkhead.MaxTokens}
 						r.Cost = math.MaxInt64
 					}
 				}
-				if err := book(bad, edits...); err != nil {
+				if err := commit(bad, edits...); err != nil {
 					t.Fatal(err)
 				}
 			}
@@ -97,8 +109,8 @@ func TestHostileWorker(t *testing.T) {
 		if got := c.st.View().TenantsAtCardinalityLimit(); !slices.Equal(got, []bulkhead.TenantID{"acme"}) {
 			t.Errorf("the alarm names %v", got)
 		}
-		if after := neighbour(); after != before {
-			t.Errorf("the neighbour's report was\n%s\nand is\n%s", before, after)
+		if after := globexReports(t, l); after != before {
+			t.Errorf("the other tenant's report changed from\n%s\nto\n%s", before, after)
 		}
 		rows, err := l.Report(Query{By: []string{"tenant"}, Tenant: "acme"})
 		if err != nil {
@@ -111,14 +123,15 @@ func TestHostileWorker(t *testing.T) {
 				t.Errorf("its own numbers have overflowed: %s %s, %d tokens", r.Cost, r.Currency, r.InputTokens)
 			}
 		}
-		if got, err := l.Report(Query{By: []string{"project"}}); err != nil || len(got) == 0 || slices.ContainsFunc(got, func(r Row) bool { return r.Values[1] != "" }) {
+		if got, err := l.Report(Query{By: []string{"project"}}); err != nil || len(got) == 0 ||
+			slices.ContainsFunc(got, func(r Row) bool { return r.Values[1] != "" }) {
 			t.Errorf("invented projects are on the bill: %+v, %v", got, err)
 		}
 		if requests != rounds*batches*each {
 			t.Errorf("%d of its requests are on the bill, want %d", requests, rounds*batches*each)
 		}
-		if err := book(good, plain); err != nil {
-			t.Errorf("the neighbour's next request: %v", err)
+		if err := commit(good, unchanged); err != nil {
+			t.Errorf("the other tenant's next request: %v", err)
 		}
 	})
 }

@@ -21,20 +21,20 @@ import (
 	"github.com/bulkhead-ai/bulkhead/worker/receipt"
 )
 
-// oneNode is the real state machine without Raft below it. before may fail a
-// proposal before it is applied, after may lose its answer.
-type oneNode struct {
+// fakeCluster runs the real state machine without Raft. The before hook can fail a proposal before it
+// is applied, and the after hook can lose its response.
+type fakeCluster struct {
 	mu            sync.Mutex
 	index         uint64
 	st            *state.State
-	now           time.Time // zero = the present
+	now           time.Time // the zero value means the current time
 	proposals     int
 	before, after func(n int) error
 }
 
-func (c *oneNode) State() *state.State { return c.st }
+func (c *fakeCluster) State() *state.State { return c.st }
 
-func (c *oneNode) Propose(_ context.Context, cmd command.Command) (any, error) {
+func (c *fakeCluster) Propose(_ context.Context, cmd command.Command) (any, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.proposals++
@@ -61,8 +61,8 @@ func (c *oneNode) Propose(_ context.Context, cmd command.Command) (any, error) {
 	return result, err
 }
 
-// signer is a tenant's worker as far as receipts go.
-type signer struct {
+// fakeWorker signs receipt batches for one tenant.
+type fakeWorker struct {
 	tenant bulkhead.TenantID
 	epoch  bulkhead.Epoch
 	key    ed25519.PrivateKey
@@ -70,20 +70,21 @@ type signer struct {
 	tree   receipt.Frontier
 }
 
-func newCluster(t *testing.T, tenants ...bulkhead.TenantID) *oneNode {
+func newCluster(t *testing.T, tenants ...bulkhead.TenantID) *fakeCluster {
 	t.Helper()
-	c := &oneNode{st: state.New()}
+	c := &fakeCluster{st: state.New()}
 	var objects []manifest.Object
 	for _, id := range tenants {
 		objects = append(objects, manifest.Object{
-			Ref: manifest.Ref{Kind: manifest.KindTenant, Name: string(id)}, Spec: &manifest.Tenant{Owner: "o@bank.example", CostCenter: "CC-1"},
+			Ref:  manifest.Ref{Kind: manifest.KindTenant, Name: string(id)},
+			Spec: &manifest.Tenant{Owner: "o@bank.example", CostCenter: "CC-1"},
 		})
 	}
-	c.must(t, &command.Apply{Upsert: objects})
+	c.mustPropose(t, &command.Apply{Upsert: objects})
 	return c
 }
 
-func (c *oneNode) must(t *testing.T, cmd command.Command) any {
+func (c *fakeCluster) mustPropose(t *testing.T, cmd command.Command) any {
 	t.Helper()
 	result, err := c.Propose(t.Context(), cmd)
 	if err != nil {
@@ -92,18 +93,18 @@ func (c *oneNode) must(t *testing.T, cmd command.Command) any {
 	return result
 }
 
-func (c *oneNode) begin(t *testing.T, tenant bulkhead.TenantID) *signer {
+func (c *fakeCluster) startWorker(t *testing.T, tenant bulkhead.TenantID) *fakeWorker {
 	t.Helper()
 	public, private, err := ed25519.GenerateKey(nil)
 	if err != nil {
 		t.Fatal(err)
 	}
-	epoch := c.must(t, &command.BeginEpoch{Tenant: tenant, Node: "n1", PublicKey: public}).(bulkhead.Epoch)
-	return &signer{tenant: tenant, epoch: epoch, key: private}
+	epoch := c.mustPropose(t, &command.BeginEpoch{Tenant: tenant, Node: "n1", PublicKey: public}).(bulkhead.Epoch)
+	return &fakeWorker{tenant: tenant, epoch: epoch, key: private}
 }
 
-// batch signs receipts that edit made of a plain one.
-func (s *signer) batch(t *testing.T, edits ...func(*receipt.Receipt)) []byte {
+// batch signs one receipt per edit function, each applied to a default receipt.
+func (s *fakeWorker) batch(t *testing.T, edits ...func(*receipt.Receipt)) []byte {
 	t.Helper()
 	b := receipt.Batch{Tenant: s.tenant, Epoch: s.epoch, From: s.seq + 1}
 	for _, edit := range edits {
@@ -118,7 +119,9 @@ func (s *signer) batch(t *testing.T, edits ...func(*receipt.Receipt)) []byte {
 		s.tree.Append(receipt.LeafHash(line))
 		b.Leaves = append(b.Leaves, line)
 	}
-	b.To, b.TreeSize, b.Root = s.seq, s.tree.Size(), s.tree.Root()
+	b.To = s.seq
+	b.TreeSize = s.tree.Size()
+	b.Root = s.tree.Root()
 	raw, err := receipt.SignBatch(&b, s.key)
 	if err != nil {
 		t.Fatal(err)
@@ -126,9 +129,9 @@ func (s *signer) batch(t *testing.T, edits ...func(*receipt.Receipt)) []byte {
 	return raw
 }
 
-func plain(*receipt.Receipt) {}
+func unchanged(*receipt.Receipt) {}
 
-func total(t *testing.T, l *Ledger) Row {
+func ledgerTotal(t *testing.T, l *Ledger) Row {
 	t.Helper()
 	rows, err := l.Report(Query{})
 	if err != nil {
@@ -140,39 +143,39 @@ func total(t *testing.T, l *Ledger) Row {
 	return rows[0]
 }
 
-func TestBookIsExactlyOnce(t *testing.T) {
+func TestRepeatedBatchIsCommittedOnce(t *testing.T) {
 	c := newCluster(t, "acme")
-	l, w := NewLedger(c), c.begin(t, "acme")
-	first, second := w.batch(t, plain, plain), w.batch(t, plain)
+	l, w := NewLedger(c), c.startWorker(t, "acme")
+	first, second := w.batch(t, unchanged, unchanged), w.batch(t, unchanged)
 	for i, step := range []struct {
 		raw  []byte
 		want uint64
 	}{{first, 2}, {first, 2}, {second, 3}, {first, 3}, {second, 3}} {
 		if seq, err := l.Commit(t.Context(), "acme", step.raw); err != nil || seq != step.want {
-			t.Fatalf("step %d: booked up to %d, %v", i, seq, err)
+			t.Fatalf("step %d: committed up to %d, %v", i, seq, err)
 		}
 	}
-	if sum := total(t, l); sum.Requests != 3 || sum.InputTokens != 30 || sum.Cost.String() != "0.0045" {
+	if sum := ledgerTotal(t, l); sum.Requests != 3 || sum.InputTokens != 30 || sum.Cost.String() != "0.0045" {
 		t.Fatalf("ledger %+v", sum)
 	}
 }
 
-func TestLostAnswersAreRepeated(t *testing.T) {
+func TestCommitRetriesAfterTransientFailure(t *testing.T) {
 	trouble := bulkhead.NewError(bulkhead.CodeNoLeader, "no leader")
 	lost := errors.New("unknown whether the command was applied")
-	for name, set := range map[string]func(c *oneNode, until int){
-		"not applied": func(c *oneNode, until int) { c.before = failing(until, trouble) },
-		"applied":     func(c *oneNode, until int) { c.after = failing(until, lost) },
+	for name, set := range map[string]func(c *fakeCluster, until int){
+		"not applied": func(c *fakeCluster, until int) { c.before = failUntil(until, trouble) },
+		"applied":     func(c *fakeCluster, until int) { c.after = failUntil(until, lost) },
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				c := newCluster(t, "acme")
-				l, w := NewLedger(c), c.begin(t, "acme")
+				l, w := NewLedger(c), c.startWorker(t, "acme")
 				set(c, c.proposals+5)
-				if seq, err := l.Commit(t.Context(), "acme", w.batch(t, plain)); err != nil || seq != 1 {
-					t.Fatalf("booked up to %d, %v", seq, err)
+				if seq, err := l.Commit(t.Context(), "acme", w.batch(t, unchanged)); err != nil || seq != 1 {
+					t.Fatalf("committed up to %d, %v", seq, err)
 				}
-				if sum := total(t, l); sum.Requests != 1 {
+				if sum := ledgerTotal(t, l); sum.Requests != 1 {
 					t.Fatalf("ledger %+v", sum)
 				}
 			})
@@ -180,7 +183,7 @@ func TestLostAnswersAreRepeated(t *testing.T) {
 	}
 }
 
-func failing(until int, err error) func(int) error {
+func failUntil(until int, err error) func(int) error {
 	return func(n int) error {
 		if n <= until {
 			return err
@@ -189,25 +192,25 @@ func failing(until int, err error) func(int) error {
 	}
 }
 
-func TestBookEndsWithItsContext(t *testing.T) {
+func TestCommitStopsWhenContextEnds(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, "acme")
-		l, w := NewLedger(c), c.begin(t, "acme")
+		l, w := NewLedger(c), c.startWorker(t, "acme")
 		c.before = func(int) error { return bulkhead.NewError(bulkhead.CodeNoLeader, "no leader") }
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
-		_, err := l.Commit(ctx, "acme", w.batch(t, plain))
+		_, err := l.Commit(ctx, "acme", w.batch(t, unchanged))
 		if !errors.Is(err, context.DeadlineExceeded) || errors.Is(err, ErrRejected) {
 			t.Fatalf("got %v", err)
 		}
 	})
 }
 
-func TestForgedBatchesAreRefused(t *testing.T) {
+func TestForgedBatchesAreRejected(t *testing.T) {
 	c := newCluster(t, "acme", "globex")
 	l := NewLedger(c)
-	w, other := c.begin(t, "acme"), c.begin(t, "globex")
-	good := w.batch(t, plain)
+	w, other := c.startWorker(t, "acme"), c.startWorker(t, "globex")
+	good := w.batch(t, unchanged)
 	flipped := bytes.Clone(good)
 	flipped[len(flipped)-2] ^= 1
 	stranger := *w
@@ -218,58 +221,74 @@ func TestForgedBatchesAreRefused(t *testing.T) {
 		"nothing":          nil,
 		"rubbish":          []byte("BHR1 and so on"),
 		"changed":          flipped,
-		"another key":      stranger.batch(t, plain),
-		"another tenant's": other.batch(t, plain),
-		"gap":              skipped.batch(t, plain),
+		"another key":      stranger.batch(t, unchanged),
+		"another tenant's": other.batch(t, unchanged),
+		"gap":              skipped.batch(t, unchanged),
 		"too large":        make([]byte, receipt.MaxBatch+1),
 	} {
 		before := c.proposals
 		if _, err := l.Commit(t.Context(), "acme", raw); !errors.Is(err, ErrRejected) {
-			t.Errorf("%s: got %v, want ErrRefused", name, err)
+			t.Errorf("%s: got %v, want ErrRejected", name, err)
 		}
 		if c.proposals != before {
-			t.Errorf("%s: cost a place in the log", name)
+			t.Errorf("%s: the batch was proposed", name)
 		}
 	}
 	if _, err := l.Commit(t.Context(), "nobody", good); !errors.Is(err, ErrRejected) {
 		t.Errorf("no tenant: %v", err)
 	}
-	foreign := w.batch(t, func(r *receipt.Receipt) { r.Key, r.Project, r.Env = "k-of-globex", "p", "prod" })
+	foreign := w.batch(t, func(r *receipt.Receipt) {
+		r.Key = "k-of-globex"
+		r.Project = "p"
+		r.Env = "prod"
+	})
 	if _, err := l.Commit(t.Context(), "acme", good); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := l.Commit(t.Context(), "acme", foreign); !errors.Is(err, ErrRejected) { // only the state machine can tell
+	if _, err := l.Commit(t.Context(), "acme", foreign); !errors.Is(err, ErrRejected) { // Only the state machine can detect this.
 		t.Errorf("another tenant's key: %v", err)
 	}
-	c.begin(t, "acme")
+	c.startWorker(t, "acme")
 	if _, err := l.Commit(t.Context(), "acme", good); !errors.Is(err, ErrRejected) {
 		t.Errorf("old epoch: %v", err)
 	}
-	if sum := total(t, l); sum.Requests != 1 {
+	if sum := ledgerTotal(t, l); sum.Requests != 1 {
 		t.Fatalf("ledger %+v", sum)
 	}
 }
 
-func TestReport(t *testing.T) {
+func TestReportGroupsAndFiltersUsage(t *testing.T) {
 	c := newCluster(t, "acme", "globex")
 	l := NewLedger(c)
-	acme, globex := c.begin(t, "acme"), c.begin(t, "globex")
-	book := func(w *signer, raw []byte) {
+	acme, globex := c.startWorker(t, "acme"), c.startWorker(t, "globex")
+	commit := func(w *fakeWorker, raw []byte) {
 		t.Helper()
 		if _, err := l.Commit(t.Context(), w.tenant, raw); err != nil {
 			t.Fatal(err)
 		}
 	}
-	book(acme, acme.batch(t, plain,
+	commit(acme, acme.batch(t, unchanged,
 		func(r *receipt.Receipt) { r.Day, r.Outcome = "2026-03-02", bulkhead.Canceled },
-		func(r *receipt.Receipt) { r.Model, r.Currency, r.Cost, r.Unpriced = "free", "", 0, true },
 		func(r *receipt.Receipt) {
-			r.Final, r.Outcome, r.Unknown, r.Cost, r.UpperBound = false, bulkhead.Failed, true, 0, 7
+			r.Model = "free"
+			r.Currency = ""
+			r.Cost = 0
+			r.Unpriced = true
+		},
+		func(r *receipt.Receipt) {
+			r.Final = false
+			r.Outcome = bulkhead.Failed
+			r.Unknown = true
+			r.Cost = 0
+			r.UpperBound = 7
 		},
 	))
-	book(globex, globex.batch(t, plain, func(r *receipt.Receipt) { r.Currency = "EUR" },
+	commit(globex, globex.batch(t, unchanged, func(r *receipt.Receipt) { r.Currency = "EUR" },
 		func(r *receipt.Receipt) {
-			r.Outcome, r.Cost, r.Usage, r.Currency = bulkhead.RefusedLimit, 0, bulkhead.Usage{}, "USD"
+			r.Outcome = bulkhead.RefusedLimit
+			r.Cost = 0
+			r.Usage = bulkhead.Usage{}
+			r.Currency = "USD"
 		}))
 
 	const tail = `,"unpriced":%d,"unknown":%d,"unknown_cost":"%s","corrections":"0.00","cache_read_tokens":0,"cache_write_tokens":0,"reasoning_tokens":0,"held_ms":0,"retried":0,"estimated_tokens":0,"suspect":0,"cache_write_hour_tokens":0,"audio_input_tokens":0,"image_input_tokens":0,` +
@@ -291,7 +310,8 @@ func TestReport(t *testing.T) {
 			`{"tenant":"acme","day":"2026-03-02","requests":1,"served":0,"failed":0,"timed_out":0,"cancelled":1,"refused_limit":0,"refused_policy":0,"refused_auth":0,"input_tokens":10,"output_tokens":5,"cost":"0.0015","currency":"USD"` + fmt.Sprintf(tail, 0, 0, "0.00"),
 		}},
 		{"within none", Query{By: []string{"tenant"}, AllowedTenants: []bulkhead.TenantID{}}, []string{}},
-		{"asked for one and within another", Query{By: []string{"tenant"}, Tenant: "globex", AllowedTenants: []bulkhead.TenantID{"acme"}}, []string{}},
+		{"asked for one and within another",
+			Query{By: []string{"tenant"}, Tenant: "globex", AllowedTenants: []bulkhead.TenantID{"acme"}}, []string{}},
 		{"nothing", Query{By: []string{"tenant"}, To: "2026-02-28"}, []string{}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
@@ -317,17 +337,26 @@ func TestReport(t *testing.T) {
 	}
 }
 
-// TestReportOfHeldTime: slices stand beside the requests, and their time has no price.
-func TestReportOfHeldTime(t *testing.T) {
+func TestReportShowsGPUTimeAsUnpriced(t *testing.T) {
 	c := newCluster(t, "acme")
-	l, w := NewLedger(c), c.begin(t, "acme")
+	l, w := NewLedger(c), c.startWorker(t, "acme")
 	held := func(ms int64, profile string) func(*receipt.Receipt) {
 		return func(r *receipt.Receipt) {
-			r.Final, r.Attempt, r.Model, r.Usage, r.Cost, r.Currency, r.Unpriced = false, 0, "tiny", bulkhead.Usage{}, 0, "", true
-			r.Claim, r.Interval, r.HeldMS, r.Profile = "scoring", "s/1", ms, profile
+			r.Final = false
+			r.Attempt = 0
+			r.Model = "tiny"
+			r.Usage = bulkhead.Usage{}
+			r.Cost = 0
+			r.Currency = ""
+			r.Unpriced = true
+			r.Claim = "scoring"
+			r.Interval = "s/1"
+			r.HeldMS = ms
+			r.Profile = profile
 		}
 	}
-	if _, err := l.Commit(t.Context(), "acme", w.batch(t, plain, held(60_000, "1g.18gb"), held(500, "1g.18gb"), held(7, "cpu"))); err != nil {
+	if _, err := l.Commit(t.Context(), "acme",
+		w.batch(t, unchanged, held(60_000, "1g.18gb"), held(500, "1g.18gb"), held(7, "cpu"))); err != nil {
 		t.Fatal(err)
 	}
 	for by, want := range map[string]string{
@@ -341,7 +370,8 @@ func TestReportOfHeldTime(t *testing.T) {
 		}
 		var got []string
 		for _, r := range rows {
-			got = append(got, fmt.Sprintf("%s: %d requests, %d ms, %d unpriced, %s %s", r.Values[0], r.Requests, r.HeldMS, r.Unpriced, r.Cost, r.Currency))
+			got = append(got, fmt.Sprintf("%s: %d requests, %d ms, %d unpriced, %s %s",
+				r.Values[0], r.Requests, r.HeldMS, r.Unpriced, r.Cost, r.Currency))
 		}
 		if strings.Join(got, "; ") != want {
 			t.Errorf("by %s: %s\nwant %s", by, strings.Join(got, "; "), want)
@@ -349,10 +379,11 @@ func TestReportOfHeldTime(t *testing.T) {
 	}
 }
 
-func TestReportRefuses(t *testing.T) {
+func TestReportRejectsInvalidQueries(t *testing.T) {
 	l := NewLedger(newCluster(t, "acme"))
 	for _, q := range []Query{
-		{By: []string{"color"}}, {By: []string{"day", "day"}}, {By: []string{""}}, {From: "someday"}, {To: "2026-02-30"}, {From: "2026-W54"}, {From: "2026-12", To: "2026-11"}, {Compare: true}, {Tenant: "A b"},
+		{By: []string{"color"}}, {By: []string{"day", "day"}}, {By: []string{""}}, {From: "someday"}, {To: "2026-02-30"},
+		{From: "2026-W54"}, {From: "2026-12", To: "2026-11"}, {Compare: true}, {Tenant: "A b"},
 	} {
 		_, err := l.Report(q)
 		if e := bulkhead.AsError(err); e.Kind != bulkhead.InvalidRequest || e.Param == "" {
@@ -364,15 +395,13 @@ func TestReportRefuses(t *testing.T) {
 	}
 }
 
-// TestBatchesHaveAPace: a worker that signs batches without end gets no more of the Raft log
-// than its pace.
-func TestBatchesHaveAPace(t *testing.T) {
+func TestBatchesAreRateLimited(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, "acme")
-		l, w := NewLedger(c), c.begin(t, "acme")
+		l, w := NewLedger(c), c.startWorker(t, "acme")
 		begin, before := time.Now(), c.proposals
 		for time.Since(begin) < 5*time.Second {
-			if _, err := l.Commit(t.Context(), "acme", w.batch(t, plain)); err != nil {
+			if _, err := l.Commit(t.Context(), "acme", w.batch(t, unchanged)); err != nil {
 				t.Fatal(err)
 			}
 		}

@@ -228,7 +228,8 @@ func (q Query) Normalize() (Query, error) {
 	var by []string
 	for i, want := range q.By {
 		if !slices.Contains(Dimensions(), want) || slices.Contains(q.By[:i], want) {
-			return q, invalidQueryError("by", fmt.Sprintf("%q is unknown or repeated; use any of %s", want, strings.Join(Dimensions(), ", ")))
+			return q, invalidQueryError("by",
+				fmt.Sprintf("%q is unknown or repeated; use any of %s", want, strings.Join(Dimensions(), ", ")))
 		}
 		for _, parent := range parentDimensions(want) {
 			if !slices.Contains(q.By, parent) && !slices.Contains(by, parent) {

@@ -3,15 +3,15 @@ package ledger
 import (
 	"reflect"
 	"slices"
+	"strings"
 	"testing"
 
 	"github.com/bulkhead-ai/bulkhead"
 	"github.com/bulkhead-ai/bulkhead/cluster/state"
 )
 
-// TestAllSumsAreReported: each figure of the replicated ledger changes a row of the
-// report, twice: when it is added to an empty row and when rows are put together.
-func TestAllSumsAreReported(t *testing.T) {
+// Every numeric field of a usage row must show in a report row, and survive the merging of rows.
+func TestEveryMeasureAppearsInReport(t *testing.T) {
 	t.Parallel()
 	var empty Row
 	var try func(v reflect.Value, path string, u *state.UsageRow)
@@ -27,12 +27,12 @@ func TestAllSumsAreReported(t *testing.T) {
 			case f.CanInt():
 				f.SetInt(7)
 			default:
-				continue // a name
+				continue // a dimension
 			}
 			var row, sum Row
 			row.Add(&u.Totals)
 			sum.merge(&row)
-			derived := name == "Figures.Usage.Input" || name == "Figures.Usage.Output" // what is left of the sums
+			derived := strings.HasSuffix(name, ".Usage.Input") || strings.HasSuffix(name, ".Usage.Output") // see Columns
 			if !derived && (slices.Equal(row.Cells(), empty.Cells()) || !slices.Equal(sum.Cells(), row.Cells())) {
 				t.Errorf("%s: %v, then %v", name, row.Cells(), sum.Cells())
 			}

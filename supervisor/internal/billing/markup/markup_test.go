@@ -7,13 +7,12 @@ import (
 
 	"github.com/bulkhead-ai/bulkhead"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/billing/markup"
-
 	"pgregory.net/rapid"
 )
 
-// TestShare: whatever the weights, the parts add up to the amount, none is a whole pico-unit off, and equal weights in
-// their order never get more later.
-func TestShare(t *testing.T) {
+// For any weights, each part is also within one pico-unit of its exact share, and of two equal weights
+// the later never gets more.
+func TestAllocatedPartsAddUpToAmount(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		amount := rapid.Int64Range(0, math.MaxInt64).Draw(t, "amount")
 		weights := rapid.SliceOfN(rapid.OneOf(rapid.Int64Range(0, 5), rapid.Int64Range(0, math.MaxInt64)), 1, 50).Draw(t, "weights")
@@ -45,9 +44,10 @@ func TestShare(t *testing.T) {
 	})
 }
 
-func TestPercent(t *testing.T) {
+func TestPercentRoundsHalfAwayFromZero(t *testing.T) {
 	for _, c := range []struct{ of, percent, want string }{
-		{"100", "7", "7.00"}, {"0.10", "5", "0.01"}, {"0.0999", "5", "0.00"}, {"10.01", "2.5", "0.25"}, {"20000000000000", "0.5", "100000000000.00"}, {"-0.10", "5", "-0.01"},
+		{"100", "7", "7.00"}, {"0.10", "5", "0.01"}, {"0.0999", "5", "0.00"}, {"10.01", "2.5", "0.25"},
+		{"20000000000000", "0.5", "100000000000.00"}, {"-0.10", "5", "-0.01"},
 	} {
 		of, err := bulkhead.ParseTotal(c.of)
 		if err != nil {

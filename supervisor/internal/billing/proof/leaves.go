@@ -63,7 +63,8 @@ func (l *leafReader) readFile(request bulkhead.RequestID, a *command.ArchiveRece
 	return l.read(url.Values{"request": {string(request)}}, f, a.First, a.First+a.Count, fn)
 }
 
-var errReceiptsMissing = bulkhead.NewError(bulkhead.CodeReceiptsMissing, "These receipts were deleted from the journal before they were archived.")
+var errReceiptsMissing = bulkhead.NewError(bulkhead.CodeReceiptsMissing,
+	"These receipts were deleted from the journal before they were archived.")
 
 // read fetches the leaves in the index range [first, end) from the worker and passes them to fn.
 func (l *leafReader) read(q url.Values, body io.Reader, first, end uint64, fn leafFunc) error {

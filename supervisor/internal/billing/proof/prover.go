@@ -47,7 +47,8 @@ func (p *Prover) Prove(
 	if !ok {
 		return nil, bulkhead.NewError(bulkhead.CodeTenantNotFound, "There is no such tenant.")
 	}
-	reader := &leafReader{ctx: ctx, fetch: fetch, files: p.Files, archived: view.ReceiptArchives(tenant), size: t.TreeSize, lastSeq: t.AppliedSeq}
+	reader := &leafReader{ctx: ctx, fetch: fetch, files: p.Files,
+		archived: view.ReceiptArchives(tenant), size: t.TreeSize, lastSeq: t.AppliedSeq}
 	r, index, err := reader.findReceipt(request)
 	if err != nil {
 		return nil, err

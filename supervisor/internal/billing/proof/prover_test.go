@@ -26,9 +26,9 @@ import (
 	"github.com/bulkhead-ai/bulkhead/worker/receipt"
 )
 
-// TestWorkerInForeignHands: the worker of acme is in foreign hands and has booked the hash of a
-// receipt that says globex. The cluster must not sign that globex made this request.
-func TestWorkerInForeignHands(t *testing.T) {
+// A compromised worker of acme has committed the hash of a receipt that names the tenant globex. The
+// cluster must not sign a proof that globex made the request.
+func TestReceiptOfAnotherTenantCannotBeProven(t *testing.T) {
 	f := admintest.New(t, nil)
 	public, private, err := ed25519.GenerateKey(nil)
 	if err != nil {
@@ -41,13 +41,16 @@ func TestWorkerInForeignHands(t *testing.T) {
 		}
 		return out
 	}
-	propose(&command.Apply{Upsert: []manifest.Object{{Ref: manifest.Ref{Kind: manifest.KindTenant, Name: "acme"}, Spec: &manifest.Tenant{Owner: "o@acme.example", CostCenter: "CC-1"}}}})
+	propose(&command.Apply{Upsert: []manifest.Object{{Ref: manifest.Ref{Kind: manifest.KindTenant, Name: "acme"},
+		Spec: &manifest.Tenant{Owner: "o@acme.example", CostCenter: "CC-1"}}}})
 	epoch := propose(&command.BeginEpoch{Tenant: "acme", Node: "n1", PublicKey: public}).(bulkhead.Epoch)
 	r := receipt.Receipt{
-		Tenant: "acme", Request: bulkhead.NewRequestID(time.Now()), Day: time.Now().UTC().Format(time.DateOnly), Final: true, Attempt: 1, Seq: 1, Epoch: epoch,
+		Tenant: "acme", Request: bulkhead.NewRequestID(time.Now()), Day: time.Now().UTC().Format(time.DateOnly),
+		Final: true, Attempt: 1, Seq: 1, Epoch: epoch,
 		Outcome: bulkhead.Served, Status: 200, Endpoint: "chat/completions", Model: "fast", Salt: strings.Repeat("ab", 16),
 	}
-	raw, err := receipt.SignBatch(&receipt.Batch{Tenant: "acme", Epoch: epoch, From: 1, To: 1, TreeSize: 1, Leaves: [][]byte{r.AppendJSON(nil)}}, private)
+	raw, err := receipt.SignBatch(&receipt.Batch{Tenant: "acme", Epoch: epoch, From: 1,
+		To: 1, TreeSize: 1, Leaves: [][]byte{r.AppendJSON(nil)}}, private)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -56,11 +59,12 @@ func TestWorkerInForeignHands(t *testing.T) {
 	leaf := receipt.LeafHash(forged)
 	root := 5 + len("acme") + 4*8 // see receipt.Batch
 	signature, body := root+32+4, root+32+4+ed25519.SignatureSize
-	copy(raw[root:], leaf[:]) // of a tree with one leaf
+	copy(raw[root:], leaf[:]) // The root of a tree with one leaf is that leaf.
 	copy(raw[body:], leaf[:])
 	digest := sha256.Sum256(raw[body:])
 	text := base64.StdEncoding.EncodeToString
-	copy(raw[signature:], ed25519.Sign(private, fmt.Appendf(nil, "bulkhead receipts v2\nacme\n%d 1 1 1\n%s\n%s\n", epoch, text(leaf[:]), text(digest[:]))))
+	copy(raw[signature:], ed25519.Sign(private,
+		fmt.Appendf(nil, "bulkhead receipts v2\nacme\n%d 1 1 1\n%s\n%s\n", epoch, text(leaf[:]), text(digest[:]))))
 	propose(&command.CommitReceipts{Tenant: "acme", Batch: raw})
 	p, err := f.Receipts.Prove(t.Context(), "acme", r.Request, func(_ context.Context, q url.Values, _ io.Reader) (io.ReadCloser, error) {
 		return io.NopCloser(bytes.NewReader(receipt.AppendLeaf(nil, forged, bulkhead.RequestID(q.Get("request"))))), nil
@@ -76,14 +80,16 @@ func TestWorkerInForeignHands(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, _, err := proof.Verify(bad, f.Receipts.Key); err == nil || !strings.Contains(err.Error(), "is of test/receipts/acme") {
+	if _, _, err := proof.Verify(bad, f.Receipts.Key); err == nil || !strings.Contains(err.Error(), "belongs to test/receipts/acme") {
 		t.Errorf("a receipt of globex in the log of acme: %v", err)
 	}
 
-	asked := 0 // a worker that always says that receipts are gone keeps nobody busy
+	// Archiving must end even if the worker always reports that its receipts are gone.
+	asked := 0
 	ctx, cancel := context.WithCancel(t.Context())
 	gone := roundTripper(func(*http.Request) (*http.Response, error) {
-		if asked++; asked == 10 {
+		asked++
+		if asked == 10 {
 			cancel()
 		}
 		return &http.Response{StatusCode: http.StatusGone, Body: http.NoBody}, ctx.Err()
@@ -97,14 +103,15 @@ type roundTripper func(*http.Request) (*http.Response, error)
 
 func (f roundTripper) RoundTrip(r *http.Request) (*http.Response, error) { return f(r) }
 
-// TestHeldBeforeDropped: the worker may drop receipts only once enough nodes have their file.
-func TestHeldBeforeDropped(t *testing.T) {
+func TestReceiptsAreReleasedOnlyAfterReplication(t *testing.T) {
 	f := admintest.New(t, nil)
-	tenant := manifest.Object{Ref: manifest.Ref{Kind: manifest.KindTenant, Name: "acme"}, Spec: &manifest.Tenant{Owner: "o@acme.example", CostCenter: "CC-1"}}
+	tenant := manifest.Object{Ref: manifest.Ref{Kind: manifest.KindTenant, Name: "acme"},
+		Spec: &manifest.Tenant{Owner: "o@acme.example", CostCenter: "CC-1"}}
 	if _, err := f.Cluster.Propose(t.Context(), &command.Apply{Upsert: []manifest.Object{tenant}}); err != nil {
 		t.Fatal(err)
 	}
-	f.CommitReceipts(t, receipt.Receipt{Tenant: "acme", Request: bulkhead.NewRequestID(time.Now()), Day: "2026-01-08", Final: true, Attempt: 1, Outcome: bulkhead.Served, Status: 200, Endpoint: "chat/completions"})
+	f.CommitReceipts(t, receipt.Receipt{Tenant: "acme", Request: bulkhead.NewRequestID(time.Now()), Day: "2026-01-08",
+		Final: true, Attempt: 1, Outcome: bulkhead.Served, Status: 200, Endpoint: "chat/completions"})
 	worker, done, err := f.Workers.Query(t.Context(), "acme")
 	if err != nil {
 		t.Fatal(err)
@@ -113,32 +120,35 @@ func TestHeldBeforeDropped(t *testing.T) {
 	for _, f.Unreplicated = range []bool{true, false} {
 		ctx, cancel := context.WithCancel(t.Context())
 		err := f.Receipts.Archive(ctx, "acme", &http.Client{Transport: roundTripper(func(r *http.Request) (*http.Response, error) {
-			answer, err := worker.Transport.RoundTrip(r)
-			if f.Unreplicated && err == nil && answer.StatusCode == http.StatusNoContent {
-				cancel() // it waits for the nodes
+			resp, err := worker.Transport.RoundTrip(r)
+			if f.Unreplicated && err == nil && resp.StatusCode == http.StatusNoContent {
+				cancel() // Archive is now waiting for replication.
 			}
-			return answer, err
+			return resp, err
 		})})
 		cancel()
-		if last := f.Workers.Queries[len(f.Workers.Queries)-1]; (err != nil) != f.Unreplicated || strings.HasPrefix(last, "safe=0&") != f.Unreplicated {
+		if last := f.Workers.Queries[len(f.Workers.Queries)-1]; (err != nil) != f.Unreplicated ||
+			strings.HasPrefix(last, "safe=0&") != f.Unreplicated {
 			t.Errorf("held by too few: %t; the worker was told %s, %v", f.Unreplicated, last, err)
 		}
 	}
 }
 
-// TestSmallFilesEnd: a worker in foreign hands, which has a file made of each receipt, is told no more than
-// what is safe once it has had its share of the day: no file of it reaches the disk.
-func TestSmallFilesEnd(t *testing.T) {
+// A compromised worker could try to get one file per receipt. Once its daily quota is used up, Archive
+// fetches no small files and only tells the worker which receipts it may delete.
+func TestSmallArchiveFilesAreLimitedByQuota(t *testing.T) {
 	f := admintest.New(t, nil)
-	tenant := manifest.Object{Ref: manifest.Ref{Kind: manifest.KindTenant, Name: "acme"}, Spec: &manifest.Tenant{Owner: "o@acme.example", CostCenter: "CC-1"}}
+	tenant := manifest.Object{Ref: manifest.Ref{Kind: manifest.KindTenant, Name: "acme"},
+		Spec: &manifest.Tenant{Owner: "o@acme.example", CostCenter: "CC-1"}}
 	if _, err := f.Cluster.Propose(t.Context(), &command.Apply{Upsert: []manifest.Object{tenant}}); err != nil {
 		t.Fatal(err)
 	}
 	many := make([]receipt.Receipt, 1000)
-	for part := range 17 { // more models than the bill can tell apart
+	for part := range 17 { // Exceed the cardinality limit.
 		for i := range many {
 			many[i] = receipt.Receipt{
-				Tenant: "acme", Request: bulkhead.NewRequestID(time.Now()), Day: time.Now().UTC().Format(time.DateOnly), Final: true, Attempt: 1,
+				Tenant: "acme", Request: bulkhead.NewRequestID(time.Now()),
+				Day: time.Now().UTC().Format(time.DateOnly), Final: true, Attempt: 1,
 				Outcome: bulkhead.Served, Status: 200, Endpoint: "chat/completions", Provider: "p", UpstreamModel: fmt.Sprint(part, "-", i),
 			}
 		}
@@ -154,11 +164,13 @@ func TestSmallFilesEnd(t *testing.T) {
 	if asked, err := archive(); err != nil || !strings.HasSuffix(asked, "count=16384") {
 		t.Errorf("a large file: asked %s, %v", asked, err)
 	}
-	large := command.ArchiveReceipts{Tenant: "acme", Count: 1 << 14, Seq: 1 << 14, Root: make([]byte, 32), File: strings.Repeat("0c", 32), Size: 9}
+	large := command.ArchiveReceipts{Tenant: "acme", Count: 1 << 14, Seq: 1 << 14,
+		Root: make([]byte, 32), File: strings.Repeat("0c", 32), Size: 9}
 	if _, err := f.Cluster.Propose(t.Context(), &large); err != nil {
 		t.Fatal(err)
 	}
-	if asked, err := archive(); err == nil || !strings.Contains(err.Error(), "too many small files") || !strings.HasSuffix(asked, "count=0") {
+	if asked, err := archive(); err == nil || !strings.Contains(err.Error(), "too many small files") ||
+		!strings.HasSuffix(asked, "count=0") {
 		t.Errorf("a small file: asked %s, %v", asked, err)
 	}
 }
