@@ -2,11 +2,8 @@ package cli
 
 import (
 	"fmt"
-	"net/http"
 	"strings"
 
-	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/client"
-	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/wire"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/cli/output"
 	"github.com/spf13/cobra"
 )
@@ -14,12 +11,16 @@ import (
 func (a *app) alertsCommand() *cobra.Command {
 	var tenant string
 	c := &cobra.Command{
-		Use: "alerts", Short: "Near limits and unusual usage, the newest first", Args: noArgs,
-		Long: "Near limits and unusual usage of the last 40 days, the newest first. Each rule speaks once a day of each subject,\n" +
-			"of budgets for a month once a month. A Watch sends alerts to people and programs.\n\nRules:\n" + a.programs.AlertRules,
+		Use: "alerts", Short: "List budget and usage alerts, newest first", Args: noArgs,
+		Long: "List the alerts of the last 40 days, newest first. A rule fires at most once a day per subject, or once a month\n" +
+			"for a monthly budget. An AlertRule object sends alerts by mail, chat or webhook.\n\nRules:\n" + a.programs.AlertRules,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			var list []wire.Alert
-			if err := a.do(cmd.Context(), client.Call{Method: http.MethodGet, Path: "/alerts", Query: query("tenant", tenant)}, &list); err != nil {
+			api, err := a.client()
+			if err != nil {
+				return err
+			}
+			list, err := api.ListAlerts(cmd.Context(), tenant)
+			if err != nil {
 				return err
 			}
 			t := output.NewTable("at", "tenant", "id", "rule", "seen_by", "unsent", "text")
@@ -29,20 +30,28 @@ func (a *app) alertsCommand() *cobra.Command {
 			return a.print(t, list)
 		},
 	}
-	c.PersistentFlags().StringVar(&tenant, "tenant", "", "only this tenant")
+	c.PersistentFlags().StringVar(&tenant, "tenant", "", "limit to this tenant")
 	c.AddCommand(&cobra.Command{
-		Use: "ack ID --tenant T --reason TEXT", Short: "Mark an alert as seen, which ends its limits", Args: exactArgs("ID"),
+		Use: "ack ID --tenant T --reason TEXT", Short: "Acknowledge an alert and lift the limits that it imposed", Args: exactArgs("ID"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if err := required(cmd, "tenant", "reason"); err != nil {
 				return err
 			}
-			return a.do(cmd.Context(), client.Call{Method: http.MethodPost, Path: "/tenants/" + tenant + "/alerts/" + args[0] + "/ack"}, nil)
+			api, err := a.client()
+			if err != nil {
+				return err
+			}
+			return api.AckAlert(cmd.Context(), tenant, args[0])
 		},
 	})
 	c.AddCommand(&cobra.Command{
-		Use: "test WATCH", Short: "Send a test message by a Watch, with --tenant by the tenant's own", Args: exactArgs("WATCH"),
+		Use: "test ALERT_RULE", Short: "Send a test message through an AlertRule (with --tenant, a tenant's rule)", Args: exactArgs("ALERT_RULE"),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			if err := a.do(cmd.Context(), client.Call{Method: http.MethodPost, Path: "/alert-rules/" + args[0] + "/test", Query: query("tenant", tenant)}, nil); err != nil {
+			api, err := a.client()
+			if err != nil {
+				return err
+			}
+			if err := api.TestAlertRule(cmd.Context(), tenant, args[0]); err != nil {
 				return err
 			}
 			fmt.Fprintln(a.streams.Out, "The message was accepted.")
@@ -55,21 +64,22 @@ func (a *app) alertsCommand() *cobra.Command {
 func (a *app) usageDigestCommand() *cobra.Command {
 	var tenant string
 	c := &cobra.Command{
-		Use: "digest --tenant T", Short: "Yesterday in a few lines, as each owner gets it by a Watch", Args: noArgs,
+		Use: "digest --tenant T", Short: "Print the daily digest of yesterday's usage", Args: noArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if err := required(cmd, "tenant"); err != nil {
 				return err
 			}
-			var d wire.Digest
-			if err := a.do(cmd.Context(), client.Call{Method: http.MethodGet, Path: "/tenants/" + tenant + "/digest"}, &d); err != nil {
+			api, err := a.client()
+			if err != nil {
 				return err
 			}
-			for line := range strings.Lines(d.Text) {
-				fmt.Fprintln(a.streams.Out, output.Printable(strings.TrimSuffix(line, "\n")))
+			digest, err := api.UsageDigest(cmd.Context(), tenant)
+			if err != nil {
+				return err
 			}
-			return nil
+			return a.printf("%s", printableLines(digest.Text))
 		},
 	}
-	c.Flags().StringVar(&tenant, "tenant", "", "whose (required)")
+	c.Flags().StringVar(&tenant, "tenant", "", "tenant (required)")
 	return c
 }

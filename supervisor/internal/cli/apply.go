@@ -20,11 +20,11 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// maxCredential bounds a provider credential in bytes.
+// maxCredentialBytes limits the size of a provider credential.
 const maxCredential = 48 << 10
 
-// errManifest marks refused desired state: the command line was right, so the
-// exit status is Failed.
+// errManifest marks an invalid manifest. The command line itself was valid, so the exit status is
+// ExitFailure.
 var errManifest = errors.New("nothing was applied")
 
 func (a *app) applyCommand() *cobra.Command {
@@ -32,18 +32,18 @@ func (a *app) applyCommand() *cobra.Command {
 	var body wire.Apply
 	var yes bool
 	c := &cobra.Command{
-		Use: "apply -f FILE", Short: "Put desired state in force, all of it or nothing", Args: noArgs,
+		Use: "apply -f FILE", Short: "Apply manifests atomically", Args: noArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if len(files) == 0 {
-				return usagef("%s: -f is missing", cmd.CommandPath())
+				return usagef("%s: -f is required", cmd.CommandPath())
 			}
 			return a.apply(cmd.Context(), files, body, yes)
 		},
 	}
-	c.Flags().StringArrayVarP(&files, "file", "f", nil, "file of YAML documents, - for standard input, or a table of teams (.csv); may be repeated")
-	c.Flags().BoolVar(&body.Prune, "prune", false, "delete what is in force and in none of the files, except plugins")
-	c.Flags().BoolVar(&body.DryRun, "dry-run", false, "only print the plan")
-	c.Flags().BoolVar(&yes, "yes", false, "do not ask before objects are deleted or keys end")
+	c.Flags().StringArrayVarP(&files, "file", "f", nil, "YAML manifest, - for standard input, or a .csv table of teams; may be repeated")
+	c.Flags().BoolVar(&body.Prune, "prune", false, "delete objects that are in none of the files, except plugins")
+	c.Flags().BoolVar(&body.DryRun, "dry-run", false, "print the plan without applying it")
+	c.Flags().BoolVar(&yes, "yes", false, "do not ask for confirmation before deleting objects or revoking keys")
 	return c
 }
 
@@ -63,26 +63,25 @@ func (a *app) apply(ctx context.Context, files []string, body wire.Apply, yes bo
 		body.Objects = append(body.Objects, d.Object)
 	}
 	body.DryRunIfDestructive = !yes
-	var done wire.Applied
-	if err := cl.Do(ctx, client.Call{Method: http.MethodPost, Path: "/apply", Body: body}, &done); err != nil {
+	done, err := cl.Apply(ctx, body)
+	if err != nil {
 		return locate(err, docs)
 	}
-	if done.DryRun && !body.DryRun { // it destroys: the plan came back instead
+	if done.DryRun && !body.DryRun { // The change is destructive, so the server returned only the plan.
 		body.DryRunIfDestructive = false
 		fmt.Fprint(a.streams.Err, planText(done))
 		if err := a.confirm(ctx, false); err != nil {
 			return err
 		}
-		done = wire.Applied{}
-		if err := cl.Do(ctx, client.Call{Method: http.MethodPost, Path: "/apply", Body: body}, &done); err != nil {
+		done, err = cl.Apply(ctx, body)
+		if err != nil {
 			return locate(err, docs)
 		}
 	}
 	return a.printApplied(done)
 }
 
-// readManifests reads all files before anything is sent. An object may stand in
-// one of them only.
+// readManifests reads all files and reports their errors together. An object may be defined only once.
 func (a *app) readManifests(ctx context.Context, files []string) ([]documents.Document, error) {
 	var all []documents.Document
 	var wrong documents.Errors
@@ -98,7 +97,7 @@ func (a *app) readManifests(ctx context.Context, files []string) ([]documents.Do
 		}
 		for _, d := range docs {
 			if seen[d.Ref] {
-				wrong = append(wrong, d.At("metadata.name", d.Ref.String()+" stands already in another file"))
+				wrong = append(wrong, d.At("metadata.name", d.Ref.String()+" is already defined in another file"))
 			}
 			seen[d.Ref] = true
 		}
@@ -125,15 +124,21 @@ func (a *app) readManifest(ctx context.Context, name string) ([]documents.Docume
 	if !strings.EqualFold(filepath.Ext(name), ".csv") {
 		return documents.Read(name, f)
 	}
-	var list wire.Objects // of teams that exist, a row changes what it says
-	if err := a.do(ctx, client.Call{Method: http.MethodGet, Path: "/objects"}, &list); err != nil {
+
+	// A row for an existing team changes only the fields that the table has.
+	api, err := a.client()
+	if err != nil {
+		return nil, err
+	}
+	list, err := api.ListObjects(ctx, wire.ObjectsQuery{})
+	if err != nil {
 		return nil, err
 	}
 	return teams.Read(name, f, list.Objects)
 }
 
-// sealCredentials replaces every named credential by its sealed form. The secret
-// is in this process only.
+// sealCredentials reads each credential that the documents refer to and encrypts it with the cluster's
+// public key, so that the plain secret never leaves this process.
 func (a *app) sealCredentials(ctx context.Context, cl *client.Client, docs []documents.Document) error {
 	var key wire.SealingKey
 	for _, d := range docs {
@@ -149,7 +154,8 @@ func (a *app) sealCredentials(ctx context.Context, cl *client.Client, docs []doc
 			return fmt.Errorf("%w: %w", errManifest, documents.Errors{d.At("spec.credential", err.Error())})
 		}
 		if key.PublicKey == nil {
-			if err := cl.Do(ctx, client.Call{Method: http.MethodGet, Path: "/sealing-key"}, &key); err != nil {
+			key, err = cl.SealingKey(ctx)
+			if err != nil {
 				return err
 			}
 		}
@@ -162,6 +168,7 @@ func (a *app) sealCredentials(ctx context.Context, cl *client.Client, docs []doc
 	return nil
 }
 
+// readSecret reads a credential from its file or environment variable.
 func (a *app) secret(c *manifest.Credential) ([]byte, error) {
 	source, text := "environment variable "+c.Env, a.streams.Getenv(c.Env)
 	if c.File != "" {
@@ -180,15 +187,15 @@ func (a *app) secret(c *manifest.Credential) ([]byte, error) {
 	case text == "":
 		return nil, fmt.Errorf("%s is empty or not set", source)
 	case len(text) > maxCredential:
-		return nil, fmt.Errorf("%s holds more than %d bytes", source, maxCredential)
+		return nil, fmt.Errorf("%s is larger than %d bytes", source, maxCredential)
 	case strings.ContainsRune(text, 0):
-		return nil, fmt.Errorf("%s is no text", source)
+		return nil, fmt.Errorf("%s contains binary data", source)
 	}
 	return []byte(text), nil
 }
 
-// locate turns the server's problems, which name objects and fields, into lines
-// of the files they came from.
+// withSourceLocations converts the server's validation errors, which name objects and fields, to errors
+// with file names and line numbers. It returns any other error unchanged.
 func locate(err error, docs []documents.Document) error {
 	var p *client.Problem
 	if !errors.As(err, &p) || p.Status != http.StatusUnprocessableEntity {
@@ -203,7 +210,7 @@ func locate(err error, docs []documents.Document) error {
 		}
 	}
 	if len(found) < len(p.Errors) || len(found) == 0 {
-		return err // something is wrong outside of the files: say it all in the server's words
+		return err // Some errors are not about the files, so keep the server's message.
 	}
 	return fmt.Errorf("%w: %w", errManifest, found)
 }
@@ -231,12 +238,10 @@ func (a *app) printApplied(done wire.Applied) error {
 	return output.Write(a.streams.Out, []byte(planText(done)))
 }
 
-// planText is a plan for people: what changes, what follows from it, and the sums.
+// formatPlan describes a plan for a human reader: the changes, their side effects, and a summary.
 func planText(done wire.Applied) string {
 	var b strings.Builder
-	for line := range strings.Lines(done.Plan.String()) {
-		b.WriteString(output.Printable(strings.TrimSuffix(line, "\n")) + "\n")
-	}
+	b.WriteString(printableLines(done.Plan.String()))
 	for _, effect := range done.Effects {
 		b.WriteString("! " + output.Printable(effect) + "\n")
 	}

@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"net/http"
 	"os"
 	"strconv"
 	"strings"
@@ -25,14 +24,14 @@ func (a *app) auditVerifyCommand() *cobra.Command {
 	var tenant, file, key string
 	c := &cobra.Command{
 		Use:   "verify [--file FILE --key KEY]",
-		Short: "Hold the audit trail against its chain, tree and signed checkpoints: a node's, or an export without any node",
+		Short: "Verify the hash chain, Merkle tree and signed checkpoints of the audit log, online or from an export",
 		Args:  noArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			switch {
 			case (file == "") != (key == ""):
-				return usagef("--file and --key belong together: an export does not prove itself")
+				return usagef("--file and --key must be used together: an export cannot be verified without a trusted key")
 			case file != "" && tenant != "":
-				return usagef("--file and --tenant: an export is of one log")
+				return usagef("--file and --tenant cannot be used together: an export contains one log")
 			case file != "":
 				return a.verifyExport(file, key)
 			}
@@ -40,13 +39,13 @@ func (a *app) auditVerifyCommand() *cobra.Command {
 		},
 	}
 	f := c.Flags()
-	f.StringVar(&tenant, "tenant", "", "only this tenant's log (default: all logs)")
-	f.StringVar(&file, "file", "", "an export; no node is asked")
-	f.StringVar(&key, "key", "", "the public key, or a file with it (see bulkhead audit key)")
+	f.StringVar(&tenant, "tenant", "", "verify only this tenant's log (default: all logs)")
+	f.StringVar(&file, "file", "", "exported log to verify offline")
+	f.StringVar(&key, "key", "", "public key, or a file that contains it (see bulkhead audit key)")
 	return c
 }
 
-// verifyAudit fails unless every log holds.
+// verifyAudit has the node verify the audit logs, prints its reports, and fails unless all are intact.
 func (a *app) verifyAudit(ctx context.Context, tenant string) error {
 	var reports []auditlog.LogReport
 	var end wire.AuditVerifySummary
@@ -71,11 +70,15 @@ func (a *app) verifyAudit(ctx context.Context, tenant string) error {
 		}
 		return in.Err()
 	}
-	if err := a.do(ctx, client.Call{Method: http.MethodGet, Path: "/audit/verify", Query: query("tenant", tenant), Stream: take}, nil); err != nil {
+	api, err := a.client()
+	if err != nil {
+		return err
+	}
+	if err := api.VerifyAudit(ctx, wire.AuditLogQuery{Tenant: tenant}, take); err != nil {
 		return err
 	}
 	if !end.End || end.Logs != len(reports) {
-		return errors.New("the answer was cut off: nothing is proven")
+		return errors.New("the response was truncated, so the audit log is not verified")
 	}
 	if err := a.print(verifyTable(reports), reports); err != nil {
 		return err
@@ -83,7 +86,8 @@ func (a *app) verifyAudit(ctx context.Context, tenant string) error {
 	return verdict(reports, end.OK)
 }
 
-// verdict is an error unless all of it holds, whatever the node concluded.
+// verificationError returns an error that lists the findings, unless the node's summary (ok) and every
+// single report are positive.
 func verdict(reports []auditlog.LogReport, ok bool) error {
 	var lines []string
 	for _, r := range reports {
@@ -95,7 +99,7 @@ func verdict(reports []auditlog.LogReport, ok bool) error {
 	if ok {
 		return nil
 	}
-	return errors.New(strings.Join(append([]string{"the audit trail does not hold"}, lines...), "\n  "))
+	return errors.New(strings.Join(append([]string{"the audit log failed verification"}, lines...), "\n  "))
 }
 
 func verifyTable(reports []auditlog.LogReport) output.Table {
@@ -110,7 +114,7 @@ func verifyTable(reports []auditlog.LogReport) output.Table {
 	return t
 }
 
-// verifyExport needs the file and the key only.
+// verifyExport verifies an exported audit log offline.
 func (a *app) verifyExport(path, key string) error {
 	verifier, err := readVerifier(key)
 	if err != nil {
@@ -123,12 +127,12 @@ func (a *app) verifyExport(path, key string) error {
 	defer f.Close()
 	report, err := auditlog.VerifyBundle(f, verifier)
 	if err != nil {
-		return fmt.Errorf("%s does not hold: %w", path, err)
+		return fmt.Errorf("%s failed verification: %w", path, err)
 	}
 	return a.print(bundleTable(report), report)
 }
 
-// readVerifier takes a verifier key, or the name of a file that holds one.
+// readVerifier parses key as a verifier key or, failing that, as the name of a file that contains one.
 func readVerifier(key string) (note.Verifier, error) {
 	v, err := note.NewVerifier(strings.TrimSpace(key))
 	if err == nil {
@@ -136,7 +140,7 @@ func readVerifier(key string) (note.Verifier, error) {
 	}
 	raw, readErr := os.ReadFile(key)
 	if readErr != nil {
-		return nil, usagef("--key: want NAME+HASH+BASE64 or a file with it")
+		return nil, usagef("--key: expected NAME+HASH+BASE64 or a file that contains it")
 	}
 	if v, err = note.NewVerifier(strings.TrimSpace(string(raw))); err != nil {
 		return nil, fmt.Errorf("read key %s: %w", key, err)
@@ -144,18 +148,36 @@ func readVerifier(key string) (note.Verifier, error) {
 	return v, nil
 }
 
+// fetchVerifier returns the key with which the cluster signs audit checkpoints and statements.
+func fetchVerifier(ctx context.Context, api *client.Client) (note.Verifier, error) {
+	k, err := api.AuditKey(ctx)
+	if err != nil {
+		return nil, err
+	}
+	verifier, err := note.NewVerifier(k.Key)
+	if err != nil {
+		return nil, fmt.Errorf("read the node's key: %w", err)
+	}
+	return verifier, nil
+}
+
 func bundleTable(r auditlog.BundleReport) output.Table {
 	t := output.NewTable("log", "records", "checkpoints", "first", "last", "signed_as")
-	t.Add(r.Log, strconv.FormatUint(r.Records, 10), strconv.Itoa(r.Checkpoints), r.First.Format("2006-01-02T15:04:05.000Z"), r.Last.Format("2006-01-02T15:04:05.000Z"), r.Origin)
+	const layout = "2006-01-02T15:04:05.000Z"
+	t.Add(r.Log, strconv.FormatUint(r.Records, 10), strconv.Itoa(r.Checkpoints), r.First.Format(layout), r.Last.Format(layout), r.Origin)
 	return t
 }
 
 func (a *app) auditKeyCommand() *cobra.Command {
 	return &cobra.Command{
-		Use: "key", Short: "Print the public key that verifies exports; keep it where nobody can exchange it", Args: noArgs,
+		Use: "key", Short: "Print the public key that verifies exports; store it where it cannot be replaced", Args: noArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			var k wire.AuditKey
-			if err := a.do(cmd.Context(), client.Call{Method: http.MethodGet, Path: "/audit/key"}, &k); err != nil {
+			api, err := a.client()
+			if err != nil {
+				return err
+			}
+			k, err := api.AuditKey(cmd.Context())
+			if err != nil {
 				return err
 			}
 			if a.output == "" {
@@ -171,51 +193,47 @@ func (a *app) auditKeyCommand() *cobra.Command {
 func (a *app) auditExportCommand() *cobra.Command {
 	var tenant, log, file string
 	c := &cobra.Command{
-		Use: "export --log LOG -f FILE", Short: "Write a whole log with its signed checkpoints, to be verified without a node", Args: noArgs,
+		Use: "export --log LOG -f FILE", Short: "Export a complete log with its signed checkpoints for offline verification", Args: noArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if err := required(cmd, "file"); err != nil {
 				return err
 			}
 			if tenant != "" && log != "" {
-				return usagef("--log and --tenant: want one of them")
+				return usagef("--log and --tenant cannot be used together")
 			}
 			cl, err := a.client()
 			if err != nil {
 				return err
 			}
-			return a.exportAudit(cmd.Context(), cl, client.Call{Method: http.MethodGet, Path: "/audit/export", Query: query("log", log, "tenant", tenant)}, file)
+			return a.exportAudit(cmd.Context(), cl, wire.AuditLogQuery{Tenant: tenant, Log: log}, file)
 		},
 	}
 	f := c.Flags()
-	f.StringVar(&log, "log", "", "platform, or tenant/NAME (default: platform)")
-	f.StringVar(&tenant, "tenant", "", "this tenant's log; instead of --log")
-	f.StringVarP(&file, "file", "f", "", "where to (required)")
+	f.StringVar(&log, "log", "", "log to export: platform or tenant/NAME (default: platform)")
+	f.StringVar(&tenant, "tenant", "", "export this tenant's log (instead of --log)")
+	f.StringVarP(&file, "file", "f", "", "file to write (required)")
 	return c
 }
 
-// exportAudit gives the file its name only when it is whole, verified and on
-// disk. That it verifies with the node's own key proves only that it arrived.
-func (a *app) exportAudit(ctx context.Context, cl *client.Client, r client.Call, path string) error {
-	var k wire.AuditKey
-	if err := cl.Do(ctx, client.Call{Method: http.MethodGet, Path: "/audit/key"}, &k); err != nil {
-		return err
-	}
-	key, err := note.NewVerifier(k.Key)
+// exportAudit downloads a log to path. The file appears only once it is complete, verified and synced.
+// Verifying with the node's own key proves only that the download is intact.
+func (a *app) exportAudit(ctx context.Context, cl *client.Client, q wire.AuditLogQuery, path string) error {
+	key, err := fetchVerifier(ctx, cl)
 	if err != nil {
-		return fmt.Errorf("read the node's key: %w", err)
+		return err
 	}
 	f, err := durable.New(path)
 	if err != nil {
 		return fmt.Errorf("create export: %w", err)
 	}
 	defer f.Discard()
-	r.Stream = func(body io.Reader) error {
+	save := func(body io.Reader) error {
 		if err := a.receive(f, body); err != nil {
 			return fmt.Errorf("save export: %w", err)
 		}
 		return nil
 	}
-	if err := cl.Do(ctx, r, nil); err != nil {
+	if err := cl.ExportAudit(ctx, q, save); err != nil {
 		return err
 	}
 	if err := rewind(f.File); err != nil {
@@ -223,7 +241,7 @@ func (a *app) exportAudit(ctx context.Context, cl *client.Client, r client.Call,
 	}
 	report, err := auditlog.VerifyBundle(f, key)
 	if err != nil {
-		return fmt.Errorf("the export does not hold: %w", err)
+		return fmt.Errorf("the export failed verification: %w", err)
 	}
 	if err := f.Commit(); err != nil {
 		return fmt.Errorf("write export: %w", err)
@@ -233,10 +251,10 @@ func (a *app) exportAudit(ctx context.Context, cl *client.Client, r client.Call,
 
 func (a *app) auditCoverageCommand() *cobra.Command {
 	return &cobra.Command{
-		Use: "coverage", Short: "Print which events meet which items of PCI DSS, ISO 27001 and NIST 800-53, and the tests that show it", Args: noArgs,
+		Use: "coverage", Short: "Map audit events to the requirements of PCI DSS, ISO 27001 and NIST 800-53", Args: noArgs,
 		RunE: func(*cobra.Command, []string) error {
 			rows := auditlog.Coverage()
-			t := output.NewTable("standard", "item", "asks_for", "met_by", "events", "tests")
+			t := output.NewTable("standard", "item", "requirement", "met_by", "events", "tests")
 			for _, r := range rows {
 				t.Add(r.Standard, r.Item, r.Requirement, r.Implementation, strings.Join(r.Actions, " "), strings.Join(r.Tests, " "))
 			}

@@ -15,24 +15,24 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// billWidth is how many characters a line of a bill may have without -o wide.
+// billWidth is the maximum line width of a cost table without -o wide.
 const billWidth = 100
 
-// view says how a bill is shown.
+// billOptions controls how a cost report is displayed.
 type view struct {
 	top  int
 	plot bool
-	wide bool   // every column; see -o wide
-	sort string // the column by which the lines are sorted; "" = cost or the names
+	wide bool   // show all columns
+	sort string // the column that the rows are sorted by, if any
 }
 
 func (v *view) flags(c *cobra.Command) {
-	c.Flags().IntVar(&v.top, "top", 0, "only so many lines; a table sums up the others (default: all)")
-	c.Flags().BoolVar(&v.plot, "plot", false, "a bar for the cost of each line")
+	c.Flags().IntVar(&v.top, "top", 0, "show only this many rows; a table sums up the rest (default: all)")
+	c.Flags().BoolVar(&v.plot, "plot", false, "draw a bar for the cost of each row")
 }
 
-// printBill prints a report of which the first names columns are no figures: a table for
-// people, with sums, or all that the node told for programs.
+// printBill prints a cost report whose first numLabels columns are labels. The table format adds totals
+// and rounds amounts; the other formats print the rows as the node returned them.
 func (a *app) printBill(v *view, names int, t output.Table, raw []json.RawMessage) error {
 	v.wide = a.wide
 	shown := len(t.Rows)
@@ -42,20 +42,20 @@ func (a *app) printBill(v *view, names int, t output.Table, raw []json.RawMessag
 	more := len(t.Rows) - shown
 	if !a.isTableOutput() {
 		if more > 0 {
-			fmt.Fprintf(a.streams.Err, "bulkhead: lines left out: %d\n", more)
+			fmt.Fprintf(a.streams.Err, "bulkhead: rows omitted: %d\n", more)
 		}
 		t.Rows = t.Rows[:shown]
 		return a.print(t, raw[:shown])
 	}
-	if names > 0 { // else the one line is the total
+	if names > 0 { // Without labels, the only row is already the total.
 		sums := append(sumRows(&t, fmt.Sprintf("others (%d)", more), names, t.Rows[shown:]), sumRows(&t, "total", names, t.Rows)...)
 		t.Rows = append(t.Rows[:shown:shown], sums...)
 	}
 	return a.print(readableTable(&t, v, names, shown), nil)
 }
 
-// sums adds up rows by currency, in one line each with a label in place of the names. What
-// has no price counts into the first currency.
+// sumRows returns one total row per currency, with label in place of the first numLabels columns. Rows
+// without a currency are added to the first total.
 func sumRows(t *output.Table, label string, names int, rows [][]string) (out [][]string) {
 	currency, owner := slices.Index(t.Columns, "currency"), slices.Index(t.Columns, "owner")
 	for _, row := range rows {
@@ -77,8 +77,8 @@ func sumRows(t *output.Table, label string, names int, rows [][]string) (out [][
 	return out
 }
 
-// plus adds two numbers without rounding. If one is none, it returns the first that is not
-// empty.
+// addCells returns the exact sum of two decimal cells. If either is not a number, it returns the first
+// cell that is not empty.
 func plus(a, b string) string {
 	x, errX := bulkhead.ParseTotal(a)
 	y, errY := bulkhead.ParseTotal(b)
@@ -92,18 +92,21 @@ func plus(a, b string) string {
 	return sum
 }
 
-// readable returns the columns that say something, the wanted ones first, as long as a line
-// has room. Amounts have as many decimals as the largest cost needs. The rows after the first
-// lines are sums.
+// formatBill prepares a cost report for a terminal. It keeps the most important non-zero columns that fit
+// into billWidth and right-aligns numbers. The rows from index numDataRows on are totals.
 func readableTable(t *output.Table, v *view, names, lines int) output.Table {
 	addComparison(t, v, names, lines)
 	var order []string
-	figures := []string{"cost", v.sort, "plot", "change", "%", "currency", "unpriced", "unknown", "unknown_cost", "owner", "requests", "input_tokens", "output_tokens"}
+	figures := []string{
+		"cost", v.sort, "plot", "change", "%", "currency", "unpriced", "unknown", "unknown_cost", "owner",
+		"requests", "input_tokens", "output_tokens",
+	}
 	for _, name := range slices.Concat(t.Columns[:names], figures, t.Columns) {
 		if !slices.Contains(order, name) {
 			order = append(order, name)
 		}
 	}
+
 	var kept []string
 	room := billWidth
 	for i, name := range order {
@@ -111,18 +114,21 @@ func readableTable(t *output.Table, v *view, names, lines int) output.Table {
 		if at < 0 {
 			continue
 		}
-		width, says := len(name), i <= names || v.wide
+		width := len(name)
+		isShown := i <= names || v.wide
 		for _, row := range t.Rows {
-			width, says = max(width, len(row[at])), says || strings.Trim(row[at], "0. ") != ""
+			width = max(width, len(row[at]))
+			isShown = isShown || strings.Trim(row[at], "0. ") != ""
 		}
-		if !says {
+		if !isShown {
 			continue
 		}
-		if room -= width; room < 0 && i > names && !v.wide {
+		room -= width
+		if room < 0 && i > names && !v.wide {
 			break
 		}
 		room -= len("  ")
-		if i >= names && !slices.Contains([]string{"plot", "currency", "owner"}, name) { // figures stand to the right
+		if i >= names && !slices.Contains([]string{"plot", "currency", "owner"}, name) { // Right-align numbers.
 			t.Columns[at] = fmt.Sprintf("%*s", width, name)
 			for _, row := range t.Rows {
 				row[at] = fmt.Sprintf("%*s", width, row[at])
@@ -133,9 +139,12 @@ func readableTable(t *output.Table, v *view, names, lines int) output.Table {
 	return t.Select(kept...)
 }
 
-// compare rounds the amounts, and adds columns for the change since the time before and for bars.
+// addComparison rounds the amounts in t, and adds columns for the change since the previous period and
+// for the --plot bars.
 func addComparison(t *output.Table, v *view, names, lines int) {
-	cost, before, top := slices.Index(t.Columns, "cost"), slices.Index(t.Columns, "cost_before"), new(big.Rat)
+	cost := slices.Index(t.Columns, "cost")
+	before := slices.Index(t.Columns, "cost_before")
+	top := new(big.Rat)
 	for _, row := range t.Rows[:lines] {
 		if n := number(row[cost]); n.Abs(n).Cmp(top) > 0 {
 			top = n
@@ -143,11 +152,15 @@ func addComparison(t *output.Table, v *view, names, lines int) {
 	}
 	digits := decimals(top)
 	for i, row := range t.Rows {
-		change, share, bar := " ", " ", " "
-		if before >= 0 && (i < lines || !ledger.IsChronological(t.Columns)) { // else each line has its own time before
+		// A space, unlike an empty cell, is not printed as "-".
+		change, share := " ", " "
+		bar := " "
+		// In a report by time, each row has its own previous period, so the total has none.
+		if before >= 0 && (i < lines || !ledger.IsChronological(t.Columns)) {
 			was := number(row[before])
 			more := new(big.Rat).Sub(number(row[cost]), was)
-			if change = signed(more, digits); was.Sign() > 0 {
+			change = signed(more, digits)
+			if was.Sign() > 0 {
 				share = signed(more.Quo(more, was).Mul(more, big.NewRat(100, 1)), 0)
 			}
 		}
@@ -160,16 +173,18 @@ func addComparison(t *output.Table, v *view, names, lines int) {
 				row[at] = number(row[at]).FloatString(digits)
 			}
 		}
-		if t.Rows[i] = append(row, change, share); v.plot {
+		t.Rows[i] = append(row, change, share)
+		if v.plot {
 			t.Rows[i] = append(t.Rows[i], bar)
 		}
 	}
-	if t.Columns = append(t.Columns, "change", "%"); v.plot {
+	t.Columns = append(t.Columns, "change", "%")
+	if v.plot {
 		t.Columns = append(t.Columns, "plot")
 	}
 }
 
-// number reads a figure; what is none is 0.
+// parseNumber parses a decimal cell. A cell that is not a number counts as 0.
 func number(cell string) *big.Rat {
 	if n, ok := new(big.Rat).SetString(cell); ok {
 		return n
@@ -177,7 +192,7 @@ func number(cell string) *big.Rat {
 	return new(big.Rat)
 }
 
-// decimals returns how many digits after the point show three of n, but 2 to 12; 2 if n is 0.
+// decimalPlaces returns the number of places, from 2 to 12, that shows three significant digits of n.
 func decimals(n *big.Rat) int {
 	digits := 2
 	for ; digits < 12 && n.Sign() > 0 && n.Cmp(big.NewRat(1, 1)) < 0; digits++ {
@@ -186,6 +201,7 @@ func decimals(n *big.Rat) int {
 	return digits
 }
 
+// formatSigned formats n with a leading sign, unless it rounds to zero.
 func signed(n *big.Rat, digits int) string {
 	text := n.FloatString(digits)
 	if strings.Trim(text, "-0.") == "" {

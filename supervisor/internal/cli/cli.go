@@ -20,49 +20,50 @@ const (
 	ExitUsage   = 2
 )
 
-// Programs are what the daemon provides. A function blocks until its program
-// ends; its error, if any, is printed.
+// Programs holds the parts of the command line that the daemon implements. Each function blocks until
+// it has finished; Main prints its error.
 type Programs struct {
-	Version     string
-	Server      func(ctx context.Context, cfg configs.Server) error
-	Dev         func(ctx context.Context, opts DevOptions) error
-	Doctor      func(ctx context.Context, opts DoctorOptions) error
-	Cluster     ClusterOps
-	PrepareGPUs func(gid int, cfg configs.Server, out io.Writer) error // prepares the machine's GPUs for the group
-	AlertRules  string                                                 // of alerts, a line each
-	// Spawner is the hidden child that starts workers; it answers the exit
-	// status.
+	Version string
+	Server  func(ctx context.Context, cfg configs.Server) error
+	Dev     func(ctx context.Context, opts DevOptions) error
+	Doctor  func(ctx context.Context, opts DoctorOptions) error
+	Cluster ClusterOps
+	// PrepareGPUs sets up the machine's GPUs and gives the group gid access to them.
+	PrepareGPUs func(gid int, cfg configs.Server, out io.Writer) error
+	// AlertRules is help text with one line per built-in alert rule.
+	AlertRules string
+	// Spawner runs the hidden child process that starts workers, and returns its exit status.
 	Spawner func() int
 }
 
 // DevOptions are the flags of bulkhead dev.
 type DevOptions struct {
-	Data        string // folder, made if need be
-	Listen      string // data plane
+	Data        string // data directory, created if necessary
+	Listen      string // address of the inference API
 	AdminListen string
-	AllowPlain  bool      // the addresses may be other than loopback ones
-	Demo        bool      // send traffic, let a budget run out and kill a worker
-	Nodes       int       // 1, or a cluster of 3 on loopback
-	Out         io.Writer // for the curl line
+	AllowPlain  bool      // allows HTTP without TLS on non-loopback addresses
+	Demo        bool      // sends traffic, exhausts a budget and kills a worker
+	Nodes       int       // 1, or 3 for a cluster on loopback addresses
+	Out         io.Writer // receives the getting-started instructions
 }
 
 // DoctorOptions are the flags of bulkhead doctor.
 type DoctorOptions struct {
-	Config configs.Server // of the node, or Defaults
+	Config configs.Server // the node's configuration, or configs.Defaults
 	Output string         // table or json
 	Out    io.Writer
 }
 
-// Streams are the process's surroundings.
+// Streams holds the standard streams and the environment of the process.
 type Streams struct {
 	In       io.Reader
 	Out, Err io.Writer
 	Getenv   func(string) string
-	Progress bool // Err is a terminal: long work may draw a progress bar
+	Progress bool // Err is a terminal, so commands may draw progress bars and prompt the user
 }
 
-// Main runs one command line, without the program's name, and answers the exit
-// status. It ends when ctx does.
+// Main runs the command in args, which excludes the program name, and returns the exit status.
+// Canceling ctx interrupts the command.
 func Main(ctx context.Context, args []string, s Streams, p Programs) int {
 	a := &app{streams: s, programs: p}
 	root := a.root()
@@ -76,7 +77,8 @@ func Main(ctx context.Context, args []string, s Streams, p Programs) int {
 	fmt.Fprintln(s.Err, "bulkhead: "+explain(err))
 	var usage *usageError
 	var config configs.Errors
-	if errors.As(err, &usage) || errors.As(err, &config) && !errors.Is(err, errManifest) {
+	isConfigError := errors.As(err, &config) && !errors.Is(err, errManifest)
+	if errors.As(err, &usage) || isConfigError {
 		return ExitUsage
 	}
 	var node interface{ ExitStatus() int }
@@ -86,8 +88,7 @@ func Main(ctx context.Context, args []string, s Streams, p Programs) int {
 	return ExitFailure
 }
 
-// explain is an error's text: one line, but for files, of which every wrong line
-// is shown with its source.
+// formatError returns the text to print for err. For errors in a file, it includes each offending line.
 func explain(err error) string {
 	var es configs.Errors
 	if errors.As(err, &es) && len(es) > 0 {
@@ -100,7 +101,7 @@ func explain(err error) string {
 	return err.Error()
 }
 
-// usageError says that the command line itself is wrong.
+// usageError marks an error in the command line or the configuration, which exits with ExitUsage.
 type usageError struct{ err error }
 
 func (e *usageError) Error() string { return e.err.Error() }
@@ -108,25 +109,25 @@ func (e *usageError) Unwrap() error { return e.err }
 
 func usagef(format string, args ...any) error { return &usageError{fmt.Errorf(format, args...)} }
 
-// app is one run of the command line.
+// app holds the global flags and the state of one invocation.
 type app struct {
 	streams  Streams
 	programs Programs
-	status   int // exit status of a command that ended without an error
+	status   int // exit status if the command returns no error
 
 	addr, tokenFile, caFile string
-	chosen                  string // the name of place; "" = no context counts
-	place                   place  // the context that counts, if any
-	reason                  string // why, for the audit trail
+	chosen                  string // name of the context in use; empty if there is none
+	place                   place  // the context in use, set by adminAddrs
+	reason                  string // recorded in the audit log
 	output                  output.Format
-	wide                    bool // a table has every column
-	excel                   bool // csv begins with a byte order mark
+	wide                    bool // tables show all columns
+	excel                   bool // CSV starts with a byte order mark
 }
 
 func (a *app) root() *cobra.Command {
 	root := &cobra.Command{
 		Use:           "bulkhead",
-		Short:         "On-prem AI gateway: one sandboxed process per tenant",
+		Short:         "Self-hosted AI gateway with one sandboxed process per tenant",
 		SilenceErrors: true,
 		SilenceUsage:  true,
 		Args:          noArgs,
@@ -143,12 +144,13 @@ func (a *app) root() *cobra.Command {
 		return usagef("%w (see %s --help)", err, cmd.CommandPath())
 	})
 	f := root.PersistentFlags()
-	f.StringVar(&a.addr, "addr", "", "admin addresses, comma-separated, tried in turn (default: $BULKHEAD_ADDR, the context, "+client.DefaultAddr+")")
-	f.StringVar(&a.tokenFile, "token-file", "", "file with the admin token, mode 0600 (default: $BULKHEAD_TOKEN itself, $BULKHEAD_TOKEN_FILE, the context's)")
-	f.StringVar(&a.caFile, "ca-file", "", "PEM certificates to trust for https addresses (default: $BULKHEAD_CA_FILE, the context's, the system's)")
-	f.StringVar(&a.reason, "reason", "", "why, for the audit trail; some commands want it")
-	f.VarP(&a.output, "output", "o", "table, wide (a table with every column), json, yaml or csv; of statements also html and focus")
-	f.BoolVar(&a.excel, "excel", false, "with -o csv: begin with the mark by which Excel knows UTF-8")
+	f.StringVar(&a.addr, "addr", "",
+		"comma-separated admin API addresses, tried in order (default: $BULKHEAD_ADDR, the current context, or "+client.DefaultAddr+")")
+	f.StringVar(&a.tokenFile, "token-file", "", "file with the admin token, mode 0600 (default: $BULKHEAD_TOKEN, $BULKHEAD_TOKEN_FILE, or the current context)")
+	f.StringVar(&a.caFile, "ca-file", "", "PEM file with trusted CA certificates (default: $BULKHEAD_CA_FILE, the current context, or the system's)")
+	f.StringVar(&a.reason, "reason", "", "reason to record in the audit log; required by some commands")
+	f.VarP(&a.output, "output", "o", "output format: table, wide (all columns), json, yaml or csv; statements also support html and focus")
+	f.BoolVar(&a.excel, "excel", false, "with -o csv, start with a byte order mark so that Excel detects UTF-8")
 	root.AddCommand(
 		a.serverCommand(), a.devCommand(), a.doctorCommand(), a.versionCommand(), a.spawnerCommand(),
 		a.applyCommand(), a.getCommand(), a.deleteCommand(), a.topCommand(), a.upgradeCommand(), a.manCommand(),
@@ -157,9 +159,10 @@ func (a *app) root() *cobra.Command {
 		a.importCommand(), a.providerCommand(), a.reconcileCommand(), a.statementCommand(), a.receiptCommand(), a.alertsCommand(), a.pricesCommand(),
 		a.instructionsCommand(), a.explainCommand(), a.schemaCommand(), a.contextCommand(),
 	)
-	root.SetOut(a.streams.Out) // the completion commands keep the writer that they find
+	root.SetOut(a.streams.Out) // The completion commands capture the writer when they are created.
 	root.InitDefaultCompletionCmd()
-	if c, _, err := root.Find([]string{"completion"}); err == nil { // cobra's own prints help for an unknown shell, and succeeds
+	// Cobra's completion command exits with 0 for an unknown shell, so replace it with a group.
+	if c, _, err := root.Find([]string{"completion"}); err == nil {
 		root.RemoveCommand(c)
 		root.AddCommand(group(c.Use, c.Short, c.Commands()...))
 	}
@@ -168,26 +171,26 @@ func (a *app) root() *cobra.Command {
 	return root
 }
 
-// group is a command that only holds others.
+// newGroup returns a command that only contains subcommands. Running it without one is a usage error.
 func group(use, short string, commands ...*cobra.Command) *cobra.Command {
 	c := &cobra.Command{Use: use, Short: short, Args: noArgs, RunE: func(cmd *cobra.Command, _ []string) error {
 		var names []string
 		for _, c := range commands {
 			names = append(names, c.Name())
 		}
-		return usagef("%s: say which: %s", cmd.CommandPath(), strings.Join(names, ", "))
+		return usagef("%s: a subcommand is required: %s", cmd.CommandPath(), strings.Join(names, ", "))
 	}}
 	c.AddCommand(commands...)
 	return c
 }
 
-// noArgs words cobra's "unknown command" as wrong usage.
+// noArgs rejects positional arguments with a usage error that suggests the likely intent.
 func noArgs(cmd *cobra.Command, args []string) error {
 	if len(args) > 0 && cmd.Flags().Lookup("tenant") != nil {
-		return usagef("%s takes no %q; did you mean --tenant %s?", cmd.CommandPath(), args[0], args[0])
+		return usagef("%s does not take the argument %q; did you mean --tenant %s?", cmd.CommandPath(), args[0], args[0])
 	}
 	if len(args) > 0 && cmd.Flags().Lookup("file") != nil {
-		return usagef("%s takes no %q; did you mean -f %s?", cmd.CommandPath(), args[0], args[0])
+		return usagef("%s does not take the argument %q; did you mean -f %s?", cmd.CommandPath(), args[0], args[0])
 	}
 	if len(args) > 0 {
 		cmd.SuggestionsMinimumDistance = 2
@@ -200,22 +203,23 @@ func noArgs(cmd *cobra.Command, args []string) error {
 	return nil
 }
 
-// exactArgs wants one argument per name.
+// exactArgs requires one positional argument for each of the names.
 func exactArgs(names ...string) cobra.PositionalArgs {
 	return func(cmd *cobra.Command, args []string) error {
 		if len(args) != len(names) {
-			return usagef("%s: want %s", cmd.CommandPath(), strings.Join(names, " "))
+			return usagef("%s: expected %s", cmd.CommandPath(), strings.Join(names, " "))
 		}
 		return nil
 	}
 }
 
-// required refuses an invocation without the flags: cobra's own check is no
-// usage error.
+// requireFlags returns a usage error if any of the flags is empty. Cobra's own check for required flags
+// cannot be used, because its error would exit with ExitFailure.
+
 func required(cmd *cobra.Command, flags ...string) error {
 	for _, name := range flags {
 		if f := cmd.Flags().Lookup(name); f.Value.String() == "" {
-			return usagef("%s: --%s is missing", cmd.CommandPath(), name)
+			return usagef("%s: --%s is required", cmd.CommandPath(), name)
 		}
 	}
 	return nil

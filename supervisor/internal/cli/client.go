@@ -1,16 +1,23 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"errors"
+	"net/http"
+	"net/url"
+	"slices"
 	"strings"
+	"time"
 
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/client"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/wire"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/iam/signin"
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/launchcheck"
 )
 
-// client reads addresses and token from the flags and the environment.
+// newClient returns an admin API client for the addresses and token from the flags, the environment or
+// the current context.
 func (a *app) client() (*client.Client, error) {
 	addrs, err := a.addrs()
 	if err != nil {
@@ -23,37 +30,24 @@ func (a *app) client() (*client.Client, error) {
 	return a.clientWith(addrs, token)
 }
 
-// do makes one call to the node, and decodes the answer into out unless that is nil.
-func (a *app) do(ctx context.Context, call client.Call, out any) error {
-	cl, err := a.client()
-	if err != nil {
-		return err
-	}
-	if call.Stream == nil && call.Upload == nil {
-		defer a.waiting()()
-	}
-	return cl.Do(ctx, call, out)
-}
-
-// credential is the bearer token that this command line has: of the file that was
-// named, else of the environment, the context, or the person who signed in for these
-// addresses. All but the last may be the node's or a person's.
+// adminToken returns the bearer token from the first of these sources: --token-file, the environment,
+// the current context, or the login session for addrs.
 func (a *app) credential(addrs []string) (string, error) {
 	token := strings.TrimSpace(a.streams.Getenv("BULKHEAD_TOKEN"))
 	if token != "" && a.tokenFile == "" {
 		return token, nil
 	}
-	if file := firstOf(a.tokenFile, a.streams.Getenv("BULKHEAD_TOKEN_FILE"), a.place.TokenFile); file != "" {
+	if file := cmp.Or(a.tokenFile, a.streams.Getenv("BULKHEAD_TOKEN_FILE"), a.place.TokenFile); file != "" {
 		return wire.ReadToken(file)
 	}
 	token, err := a.signedIn(context.Background(), addrs)
 	if errors.Is(err, signin.ErrNoSession) {
-		return "", usagef("no admin token: set BULKHEAD_TOKEN or BULKHEAD_TOKEN_FILE, give --token-file, or sign in with bulkhead login")
+		return "no admin token: set BULKHEAD_TOKEN or BULKHEAD_TOKEN_FILE, use --token-file, or sign in with bulkhead login", usagef("no admin token: set BULKHEAD_TOKEN or BULKHEAD_TOKEN_FILE, give --token-file, or sign in with bulkhead login")
 	}
 	return token, err
 }
 
-// stranger is a client that shows no token.
+// newAnonymousClient returns an admin API client that sends no token.
 func (a *app) stranger() (*client.Client, error) {
 	addrs, err := a.addrs()
 	if err != nil {
@@ -62,44 +56,77 @@ func (a *app) stranger() (*client.Client, error) {
 	return a.clientWith(addrs, "")
 }
 
-// clientWith is a client for the addresses with a token.
 func (a *app) clientWith(addrs []string, token string) (*client.Client, error) {
 	if err := checkReason(a.reason); err != nil {
 		return nil, err
 	}
 	return client.New(client.Config{
-		Addrs: addrs, Token: token, Reason: a.reason, CAFile: a.authorities(),
-		Hints: client.Hints{Addr: "BULKHEAD_ADDR or --addr", Token: "BULKHEAD_TOKEN and --token-file", Reason: "--reason TEXT", CA: "BULKHEAD_CA_FILE or --ca-file"},
+		Addrs:  addrs,
+		Token:  token,
+		Reason: a.reason,
+		CAFile: a.authorities(),
+		OnWait: a.waiting,
+		Hints: client.Hints{
+			Addr:   "BULKHEAD_ADDR or --addr",
+			Token:  "BULKHEAD_TOKEN and --token-file",
+			Reason: "--reason TEXT",
+			CA:     "BULKHEAD_CA_FILE or --ca-file",
+		},
 	})
 }
 
-// authorities returns the file with the certificates to trust; "" = the system's.
+// caFilePath returns the file with the trusted CA certificates, or "" to use the system's.
 func (a *app) authorities() string {
-	return firstOf(a.caFile, a.streams.Getenv("BULKHEAD_CA_FILE"), a.place.CAFile)
+	return cmp.Or(a.caFile, a.streams.Getenv("BULKHEAD_CA_FILE"), a.place.CAFile)
 }
 
-// addrs returns the admin addresses. Unless flag or environment name some, it takes up the
-// context that the person has chosen, whose token no other address sees.
+// adminAddrs returns the admin API addresses. It loads the current context only if neither --addr nor
+// the environment gives an address, so that the context's token is never sent to another address.
 func (a *app) addrs() ([]string, error) {
-	list := firstOf(a.addr, a.streams.Getenv("BULKHEAD_ADDR"))
+	list := cmp.Or(a.addr, a.streams.Getenv("BULKHEAD_ADDR"))
 	if list == "" {
 		c, err := a.contexts()
 		if err != nil {
 			return nil, err
 		}
 		a.chosen, a.place = c.Current, c.Places[c.Current]
-		list = firstOf(a.place.Addr, client.DefaultAddr)
+		list = cmp.Or(a.place.Addr, client.DefaultAddr)
 	}
 	return parseAddrs(list)
 }
 
-func firstOf(values ...string) string {
-	for _, v := range values {
-		if v != "" {
-			return v
+// newGateway returns a client for the inference API at addr, which may end in /v1. If addr is empty, it
+// uses BULKHEAD_URL.
+func (a *app) newGateway(addr string) (*launchcheck.Gateway, error) {
+	addr = cmp.Or(addr, a.streams.Getenv("BULKHEAD_URL"))
+	if addr == "" {
+		return nil, usagef("no inference API address: set BULKHEAD_URL or use --url")
+	}
+	if !strings.Contains(addr, "://") {
+		addr = "http://" + addr
+	}
+	u, err := url.Parse(addr)
+	if err != nil || u.Host == "" || !slices.Contains([]string{"http", "https"}, u.Scheme) || u.User != nil || u.RawQuery != "" {
+		return nil, usagef("--url %q: expected http://HOST:PORT or https://HOST:PORT", addr)
+	}
+
+	transport := &http.Transport{DisableKeepAlives: true, TLSHandshakeTimeout: 5 * time.Second, ResponseHeaderTimeout: 2 * time.Minute}
+	if file := a.authorities(); file != "" {
+		transport.TLSClientConfig, err = client.LoadTLSConfig(file)
+		if err != nil {
+			return nil, err
 		}
 	}
-	return ""
+	path := strings.TrimSuffix(strings.TrimRight(u.Path, "/"), "/v1")
+	return &launchcheck.Gateway{
+		URL: u.Scheme + "://" + u.Host + path,
+		HTTP: &http.Client{
+			Transport: transport,
+			Timeout:   3 * time.Minute,
+			// Following a redirect would send the API key to an address that the user did not choose.
+			CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
+		},
+	}, nil
 }
 
 func parseAddrs(list string) ([]string, error) {
@@ -115,7 +142,13 @@ func parseAddrs(list string) ([]string, error) {
 		out = append(out, addr)
 	}
 	if len(out) == 0 {
-		return nil, usagef("no admin address: set BULKHEAD_ADDR or give --addr")
+		return nil, usagef("no admin address: set BULKHEAD_ADDR or use --addr")
 	}
 	return out, nil
+}
+
+// hasStatus reports whether err is an admin API error with one of the given HTTP status codes.
+func hasStatus(err error, codes ...int) bool {
+	p, ok := errors.AsType[*client.Problem](err)
+	return ok && slices.Contains(codes, p.Status)
 }

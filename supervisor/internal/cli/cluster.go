@@ -1,21 +1,19 @@
 package cli
 
 import (
+	"cmp"
 	"fmt"
-	"net/http"
-	"net/url"
 	"strconv"
 	"strings"
 	"time"
 
-	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/client"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/wire"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/cli/output"
 	"github.com/spf13/cobra"
 )
 
 func (a *app) clusterCommand() *cobra.Command {
-	return group("cluster", "Begin, extend, watch and repair a cluster",
+	return group("cluster", "Manage the cluster",
 		a.clusterInitCommand(), a.clusterTokenCommand(), a.clusterJoinCommand(), a.clusterStatusCommand(),
 		a.clusterDrainCommand(), a.clusterTransferCommand(), a.clusterRemoveCommand(),
 		a.snapshotCommand(), a.sharesCommand(), a.clusterRekeyCommand(), a.clusterRecoverCommand())
@@ -24,40 +22,47 @@ func (a *app) clusterCommand() *cobra.Command {
 func (a *app) clusterTokenCommand() *cobra.Command {
 	ttl := time.Hour
 	c := &cobra.Command{
-		Use: "token", Short: "Create a token with which one node may join, and print it, this once", Args: noArgs,
+		Use: "token", Short: "Create a single-use token for joining a node; it is shown only once", Args: noArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if ttl < time.Second || ttl > 7*24*time.Hour {
-				return usagef("--expires-in: want 1s to 168h")
+				return usagef("--expires-in: expected 1s to 168h")
 			}
-			// Before the token is made: it could not be shown again.
+			// Check the format first, because the token cannot be shown again.
 			out, err := a.outputFormat(output.FormatTable, output.FormatTable, output.FormatJSON, output.FormatYAML)
 			if err != nil {
 				return err
 			}
-			var t wire.JoinToken
-			r := client.Call{Method: http.MethodPost, Path: "/cluster/tokens", Body: wire.CreateJoinToken{ExpiresIn: int64(ttl / time.Second)}}
-			if err := a.do(cmd.Context(), r, &t); err != nil {
+			api, err := a.client()
+			if err != nil {
 				return err
 			}
-			if out == output.FormatTable { // the token alone, as $(bulkhead cluster token) wants it
+			t, err := api.CreateJoinToken(cmd.Context(), wire.CreateJoinToken{ExpiresIn: int64(ttl / time.Second)})
+			if err != nil {
+				return err
+			}
+			if out == output.FormatTable { // Print only the token, for $(bulkhead cluster token).
 				if a.streams.Progress {
-					fmt.Fprintf(a.streams.Err, "For one node, until %s: bulkhead cluster join --config FILE --token TOKEN\n", t.ExpiresAt.Local().Format(time.DateTime))
+					fmt.Fprintf(a.streams.Err, "Valid for one node until %s: bulkhead cluster join --config FILE --token TOKEN\n", t.ExpiresAt.Local().Format(time.DateTime))
 				}
 				return output.Write(a.streams.Out, []byte(t.Token+"\n"))
 			}
 			return a.print(output.Table{}, t)
 		},
 	}
-	durationVar(c.Flags(), &ttl, "expires-in", ttl, "how long the token lives")
+	durationVar(c.Flags(), &ttl, "expires-in", ttl, "lifetime of the token")
 	return c
 }
 
 func (a *app) clusterStatusCommand() *cobra.Command {
 	return &cobra.Command{
-		Use: "status", Short: "Show members, leader, failure tolerance, leases and where tenants are", Args: noArgs,
+		Use: "status", Short: "Show the members, leader, failure tolerance, leases and tenant placement", Args: noArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			var st wire.ClusterStatus
-			if err := a.do(cmd.Context(), client.Call{Method: http.MethodGet, Path: "/cluster"}, &st); err != nil {
+			api, err := a.client()
+			if err != nil {
+				return err
+			}
+			st, err := api.ClusterStatus(cmd.Context())
+			if err != nil {
 				return err
 			}
 			out, err := a.standardFormat()
@@ -81,30 +86,31 @@ func (a *app) clusterStatusCommand() *cobra.Command {
 	}
 }
 
-// clusterHead prints what concerns the whole cluster, and what is wrong with its nodes.
+// printClusterSummary prints the state of the cluster as a whole, and the problems of its nodes.
 func (a *app) clusterHead(st *wire.ClusterStatus) {
 	out := a.streams.Out
 	fmt.Fprintf(out, "cluster %s, leader %s, term %d, index %d, feature level %d, failure tolerance %d\n",
-		output.Printable(st.ID), firstOf(output.Printable(st.Leader), "none"), st.Term, st.Index, st.Level, st.FailureTolerance)
+		output.Printable(st.ID), cmp.Or(output.Printable(st.Leader), "none"), st.Term, st.Index, st.Level, st.FailureTolerance)
 	if why := st.NoLeaderMessage(); why != "" {
 		fmt.Fprintln(out, output.Printable(why))
 	}
 	if st.UnderReplicated > 0 {
-		fmt.Fprintf(out, "%d journals or other things lack good copies\n", st.UnderReplicated)
+		fmt.Fprintf(out, "%d journals or files are under-replicated\n", st.UnderReplicated)
 	}
 	for _, n := range st.Nodes {
 		if len(n.Missing) > 0 {
-			fmt.Fprintf(out, "%s lacks %s\n", output.Printable(n.ID), output.Printable(strings.Replace(strings.Join(n.Missing, ", "), wire.MissingAll, "every copy, as far as anybody knows", 1)))
+			missing := strings.Replace(strings.Join(n.Missing, ", "), wire.MissingAll, "all replicas, as far as is known", 1)
+			fmt.Fprintf(out, "%s is missing %s\n", output.Printable(n.ID), output.Printable(missing))
 		}
 		if len(n.Cooldown) > 0 {
-			fmt.Fprintf(out, "%s tries last, because they failed: %s\n", output.Printable(n.ID), output.Printable(strings.Join(n.Cooldown, ", ")))
+			fmt.Fprintf(out, "%s has targets in cooldown after failures: %s\n", output.Printable(n.ID), output.Printable(strings.Join(n.Cooldown, ", ")))
 		}
 	}
 	fmt.Fprintln(out)
 }
 
 func statusTable(st *wire.ClusterStatus) output.Table {
-	t := output.NewTable("node", "addr", "role", "state", "tenants", "lease_left", "last_contact", "lag", "replica_lag", "fsync_p99", "version", "resting")
+	t := output.NewTable("node", "addr", "role", "state", "tenants", "lease_left", "last_contact", "lag", "replica_lag", "fsync_p99", "version", "cooldown")
 	for _, n := range st.Nodes {
 		contact := "never"
 		if n.LastContactMS >= 0 {
@@ -134,9 +140,9 @@ func nodeState(n wire.NodeStatus, noLeader bool) string {
 	case n.Alive:
 		state = "alive"
 	case n.Responding:
-		state = "answers"
+		state = "responding"
 	case noLeader:
-		state = "no answer"
+		state = "not responding"
 	}
 	if n.Draining {
 		state += ", draining"
@@ -152,17 +158,20 @@ func nodeState(n wire.NodeStatus, noLeader bool) string {
 
 func (a *app) clusterTransferCommand() *cobra.Command {
 	return &cobra.Command{
-		Use: "transfer [NODE]", Short: "Hand leadership to another node",
+		Use: "transfer [NODE]", Short: "Transfer leadership to another node",
 		Args: func(cmd *cobra.Command, args []string) error {
 			if len(args) > 1 {
-				return usagef("%s: want at most one NODE", cmd.CommandPath())
+				return usagef("%s: expected at most one NODE", cmd.CommandPath())
 			}
 			return nil
 		},
 		RunE: func(cmd *cobra.Command, args []string) error {
-			var done wire.Transferred
-			r := client.Call{Method: http.MethodPost, Path: "/cluster/transfer", Body: wire.Transfer{To: strings.Join(args, "")}}
-			if err := a.do(cmd.Context(), r, &done); err != nil {
+			api, err := a.client()
+			if err != nil {
+				return err
+			}
+			done, err := api.TransferLeadership(cmd.Context(), strings.Join(args, ""))
+			if err != nil {
 				return err
 			}
 			t := output.NewTable("leader")
@@ -175,15 +184,15 @@ func (a *app) clusterTransferCommand() *cobra.Command {
 func (a *app) clusterRemoveCommand() *cobra.Command {
 	var acceptLoss bool
 	c := &cobra.Command{
-		Use: "remove NODE", Short: "End a node's membership for ever; refused when fewer than two live voters would stay", Args: exactArgs("NODE"),
+		Use: "remove NODE", Short: "Permanently remove a node, provided that at least two live voters remain", Args: exactArgs("NODE"),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			r := client.Call{Method: http.MethodDelete, Path: "/cluster/nodes/" + url.PathEscape(args[0])}
-			if acceptLoss {
-				r.Query = url.Values{"accept_loss": {"true"}}
+			api, err := a.client()
+			if err != nil {
+				return err
 			}
-			return a.do(cmd.Context(), r, nil)
+			return api.RemoveNode(cmd.Context(), args[0], acceptLoss)
 		},
 	}
-	c.Flags().BoolVar(&acceptLoss, "accept-loss", false, "go on with the copies of journals that are left; what only the lost nodes held is gone")
+	c.Flags().BoolVar(&acceptLoss, "accept-loss", false, "continue with the remaining journal replicas, losing records that only the lost nodes had")
 	return c
 }

@@ -4,22 +4,20 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"net/http"
 	"os"
 	"strconv"
 	"strings"
 
 	"github.com/bulkhead-ai/bulkhead/configs"
-	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/client"
-	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/wire"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/cli/output"
 	"github.com/spf13/cobra"
 )
 
-// maxJoinToken bounds a token file in bytes.
+// maxJoinTokenBytes limits the size of a join token.
 const maxJoinToken = 16 << 10
 
-// offline is a command on a configuration file, whose node is stopped.
+// offlineCommand returns a command that works on the data directory of a stopped node, which it finds
+// through --config.
 func (a *app) offline(use, short string, run func(cmd *cobra.Command, path string, cfg configs.Server) error) *cobra.Command {
 	var path string
 	c := &cobra.Command{
@@ -29,7 +27,7 @@ func (a *app) offline(use, short string, run func(cmd *cobra.Command, path strin
 				return err
 			}
 			if a.programs.Cluster == nil {
-				return errors.New("this program was built without clusters")
+				return errors.New("this build has no cluster support")
 			}
 			cfg, err := loadConfig(path)
 			if err != nil {
@@ -71,7 +69,7 @@ node_id of its own and a cluster.listen address that the others reach.
 func (a *app) clusterJoinCommand() *cobra.Command {
 	var token, file string
 	var peers []string
-	c := a.offline("join --config FILE --token TOKEN", "Make a stopped, empty node a member of a cluster", func(cmd *cobra.Command, path string, cfg configs.Server) error {
+	c := a.offline("join --config FILE --token TOKEN", "Join a stopped, empty node to a cluster", func(cmd *cobra.Command, path string, cfg configs.Server) error {
 		secret, err := a.joinToken(token, file)
 		if err != nil {
 			return err
@@ -79,23 +77,23 @@ func (a *app) clusterJoinCommand() *cobra.Command {
 		if err := a.programs.Cluster.Join(cmd.Context(), cfg, secret, peers); err != nil {
 			return err
 		}
-		return output.Write(a.streams.Out, fmt.Appendf(nil, "node %s is a member; start it: bulkhead server --config %s\n", output.Printable(cfg.NodeID), path))
+		return output.Write(a.streams.Out, fmt.Appendf(nil, "node %s has joined; start it with: bulkhead server --config %s\n", output.Printable(cfg.NodeID), path))
 	})
 	f := c.Flags()
-	f.StringVar(&token, "token", "", "from bulkhead cluster token; - reads it from standard input")
-	f.StringVar(&file, "token-from", "", "file with the token, which other users of the machine then do not see among the arguments")
-	f.StringSliceVar(&peers, "peer", nil, "cluster address of a member, host:port, beside those in the token; may be repeated")
+	f.StringVar(&token, "token", "", "token from bulkhead cluster token; - reads it from standard input")
+	f.StringVar(&file, "token-from", "", "file with the token, which keeps it out of the process list")
+	f.StringSliceVar(&peers, "peer", nil, "additional cluster address (host:port) of a member; may be repeated")
 	return c
 }
 
-// joinToken takes the token from where the operator put it.
+// readJoinToken returns the token given by --token or --token-from.
 func (a *app) joinToken(token, file string) (string, error) {
 	var in io.Reader = strings.NewReader(token)
 	switch {
 	case token == "" && file == "":
-		return "", usagef("bulkhead cluster join: --token is missing")
+		return "bulkhead cluster join: --token is required", usagef("bulkhead cluster join: --token is missing")
 	case token != "" && file != "":
-		return "", usagef("bulkhead cluster join: want one of --token and --token-from")
+		return "bulkhead cluster join: --token and --token-from cannot be used together", usagef("bulkhead cluster join: want one of --token and --token-from")
 	case token == "-":
 		in = a.streams.In
 	case file != "":
@@ -112,42 +110,46 @@ func (a *app) joinToken(token, file string) (string, error) {
 	}
 	secret := strings.TrimSpace(string(raw))
 	if secret == "" || strings.ContainsAny(secret, " \t\r\n") {
-		return "", errors.New("the token is empty or more than one word")
+		return "the token is empty or contains whitespace", errors.New("the token is empty or more than one word")
 	}
 	return secret, nil
 }
 
 func (a *app) clusterRecoverCommand() *cobra.Command {
 	var voters []string
-	c := a.offline("recover --config FILE --voter ID", "Go on with the nodes that are left when a majority is lost for good", func(cmd *cobra.Command, _ string, cfg configs.Server) error {
+	c := a.offline("recover --config FILE --voter ID", "Recover a cluster that has permanently lost its quorum", func(cmd *cobra.Command, _ string, cfg configs.Server) error {
 		if len(voters) == 0 {
 			voters = []string{cfg.NodeID}
 		}
 		if err := a.programs.Cluster.Recover(cmd.Context(), cfg, voters); err != nil {
 			return err
 		}
-		return output.Write(a.streams.Out, fmt.Appendf(nil, "the voters are now %s; start this node first, and the others after the same command on each\n", output.Printable(strings.Join(voters, ", "))))
+		return output.Write(a.streams.Out, fmt.Appendf(nil, "the voters are now %s; start this node first, then run the same command on each other voter and start it\n", output.Printable(strings.Join(voters, ", "))))
 	})
-	c.Flags().StringSliceVar(&voters, "voter", nil, "who votes from now on, as ID or ID=HOST:PORT; may be repeated (default: this node alone)")
+	c.Flags().StringSliceVar(&voters, "voter", nil, "a voter of the recovered cluster, as ID or ID=HOST:PORT; may be repeated (default: only this node)")
 	return c
 }
 
 func (a *app) clusterRekeyCommand() *cobra.Command {
 	var config string
 	c := &cobra.Command{
-		Use: "rekey [--next FILE]", Short: "Change the cluster key while all nodes serve", Args: noArgs,
-		Long: `Change the cluster key while all nodes serve:
+		Use: "rekey [--next FILE]", Short: "Rotate the cluster key without downtime", Args: noArgs,
+		Long: `Rotate the cluster key without downtime:
 
-  bulkhead cluster rekey --next /etc/bulkhead/server.yaml > next.key     # a new key, and the present one below it
-  (put next.key in the place of the cluster key of every node)
-  bulkhead cluster rekey --reason WHY                                    # every secret is sealed with the new key
-  (remove the second line of each key file, and run the command again: it shows that nothing needs the old key)
+  bulkhead cluster rekey --next /etc/bulkhead/server.yaml > next.key     # a new key, followed by the current key
+  (replace the cluster key file of every node with next.key)
+  bulkhead cluster rekey --reason WHY                                    # re-encrypt all secrets with the new key
+  (remove the second line of each key file, then run the command again to confirm that the old key is unused)
 
-Nodes read a key file when the command runs; with systemd credentials restart them one by one before it.`,
+Nodes reread the key file when the command runs. If they use systemd credentials, restart them one by one first.`,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if config == "" {
-				var done wire.Rekeyed
-				if err := a.do(cmd.Context(), client.Call{Method: http.MethodPost, Path: "/cluster/rekey"}, &done); err != nil {
+				api, err := a.client()
+				if err != nil {
+					return err
+				}
+				done, err := api.Rekey(cmd.Context())
+				if err != nil {
 					return err
 				}
 				t := output.NewTable("secrets")
@@ -165,6 +167,6 @@ Nodes read a key file when the command runs; with systemd credentials restart th
 			return output.Write(a.streams.Out, next)
 		},
 	}
-	c.Flags().StringVar(&config, "next", "", "configuration file of a node: print the next key file, and change nothing")
+	c.Flags().StringVar(&config, "next", "", "print the next key file for this node configuration, without changing anything")
 	return c
 }

@@ -8,23 +8,22 @@ import (
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/wire"
 )
 
-// ClusterOps is what a node's own machine does to its data directory while the
-// node is stopped. Errors are shown to the operator as they are; each method
-// refuses, and changes nothing, when a node runs on the directory or the
-// directory is in a state that does not fit.
+// ClusterOps holds the operations on the data directory of a stopped node. The CLI prints their errors
+// unchanged. A method fails without changing anything if a node is running on the directory, or if the
+// directory is not in a suitable state.
 type ClusterOps interface {
 	// Init makes the node the first one of a new cluster; what a node that was
 	// alone holds is kept.
 	Init(ctx context.Context, cfg configs.Server) (InitResult, error)
-	// Join asks a member to take the node in and stores what it needs to start.
-	// Peers are cluster addresses beside those in the token.
+	// Join registers the node with an existing cluster and stores the data that it needs to start. peers
+	// lists cluster addresses to try in addition to those in the token.
 	Join(ctx context.Context, cfg configs.Server, token string, peers []string) error
-	// Recover makes the given voters, this node among them, the whole cluster: for
-	// a majority that is lost for good. A voter is ID or ID=HOST:PORT.
+	// Recover replaces the cluster's membership with voters, which must include this node. It is meant for
+	// a permanently lost quorum. A voter is ID or ID=HOST:PORT.
 	Recover(ctx context.Context, cfg configs.Server, voters []string) error
-	// NextKey returns a key file with a new cluster key and that of the configuration.
+	// NextKey returns the content of a key file with a new cluster key, followed by the current key.
 	NextKey(cfg configs.Server) ([]byte, error)
-	// InspectSnapshot verifies a snapshot's checksum and answers what it holds.
+	// InspectSnapshot verifies a snapshot's checksum and returns a summary of its content.
 	InspectSnapshot(r io.Reader) (wire.SnapshotInfo, error)
 }
 

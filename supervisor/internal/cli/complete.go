@@ -2,21 +2,19 @@ package cli
 
 import (
 	"context"
-	"net/http"
 	"strings"
 	"time"
 
 	"github.com/bulkhead-ai/bulkhead/configs/manifest"
-	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/client"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/wire"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/cli/output"
 	"github.com/spf13/cobra"
 )
 
-// completionTimeout is how long a shell waits for names from the node.
+// completionTimeout limits how long shell completion waits for the node.
 const completionTimeout = 5 * time.Second
 
-// addCompletions lets shells complete kinds, tenants, environments and formats for the commands below root.
+// addCompletions registers shell completion of kinds, tenants, environments and output formats.
 func (a *app) addCompletions(root *cobra.Command) {
 	oneOf := func(words ...string) cobra.CompletionFunc {
 		return cobra.FixedCompletions(words, cobra.ShellCompDirectiveNoFileComp)
@@ -27,7 +25,7 @@ func (a *app) addCompletions(root *cobra.Command) {
 	}
 	root.RegisterFlagCompletionFunc("output", oneOf("table", "wide", "json", "yaml", "csv"))
 	for _, c := range commands(root)[1:] {
-		// Both fail, harmlessly, for a command without the flag.
+		// Registration fails harmlessly if the command does not have the flag.
 		c.RegisterFlagCompletionFunc("tenant", a.completeTenant)
 		c.RegisterFlagCompletionFunc("env", oneOf("prod", "test", "sandbox"))
 		if strings.Contains(c.Use, " KIND") {
@@ -38,15 +36,17 @@ func (a *app) addCompletions(root *cobra.Command) {
 	}
 }
 
-// completeTenant returns the tenants that the caller may see; none if the node does not tell.
+// completeTenant returns the names of the tenants that the caller may see, or none on any error.
 func (a *app) completeTenant(cmd *cobra.Command, _ []string, _ string) (names []string, _ cobra.ShellCompDirective) {
 	ctx, cancel := context.WithTimeout(cmd.Context(), completionTimeout)
 	defer cancel()
-	var list wire.Objects
-	if a.do(ctx, client.Call{Method: http.MethodGet, Path: "/objects", Query: query("kind", string(manifest.KindTenant))}, &list) == nil {
-		for _, o := range list.Objects {
-			names = append(names, output.Printable(o.Name))
-		}
+	api, err := a.client()
+	if err != nil {
+		return nil, cobra.ShellCompDirectiveNoFileComp
+	}
+	list, _ := api.ListObjects(ctx, wire.ObjectsQuery{Kind: string(manifest.KindTenant)})
+	for _, o := range list.Objects {
+		names = append(names, output.Printable(o.Name))
 	}
 	return names, cobra.ShellCompDirectiveNoFileComp
 }

@@ -9,12 +9,12 @@ import (
 	"strings"
 )
 
-// confirm asks whether to go on. yes is the flag that says so without a question.
+// confirm asks the user whether to continue, unless yes (the --yes flag) is set.
 func (a *app) confirm(ctx context.Context, yes bool) error {
 	if yes {
 		return nil
 	}
-	answer, err := a.ask(ctx, "Go on? [y/N] ")
+	answer, err := a.ask(ctx, "Continue? [y/N] ")
 	if err != nil {
 		return err
 	}
@@ -24,17 +24,16 @@ func (a *app) confirm(ctx context.Context, yes bool) error {
 	return nil
 }
 
-// ask returns the line that a person types, without spaces around it. Where nobody can be asked, such
-// as in a pipe, that is wrong usage. It ends when ctx does, though the read goes on: the process is about
-// to end.
+// prompt prints question and returns the line that the user types, trimmed. Without a terminal it returns
+// a usage error. If ctx ends first, the read is abandoned, which is harmless because the process exits.
 func (a *app) ask(ctx context.Context, question string) (string, error) {
 	if !a.interactive() {
-		return "", usagef("nothing was done: nobody can be asked here; --yes says that it may go on")
+		return "nothing was done: confirmation requires a terminal; use --yes to skip it", usagef("nothing was done: nobody can be asked here; --yes says that it may go on")
 	}
 	fmt.Fprint(a.streams.Err, question)
 	line := make(chan string, 1)
 	go func() {
-		text, _ := bufio.NewReader(a.streams.In).ReadString('\n') // without an answer it is ""
+		text, _ := bufio.NewReader(a.streams.In).ReadString('\n') // At the end of input, text is empty.
 		line <- strings.TrimSpace(text)
 	}()
 	select {
@@ -46,7 +45,7 @@ func (a *app) ask(ctx context.Context, question string) (string, error) {
 	}
 }
 
-// interactive reports whether a person reads and answers.
+// isInteractive reports whether both standard error and standard input are terminals.
 func (a *app) interactive() bool {
 	if !a.streams.Progress {
 		return false

@@ -17,22 +17,22 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// place is a cluster, or a node, as a person's contexts name it.
+// clusterContext holds the connection settings of one named cluster, like a kubectl context.
 type place struct {
 	Addr      string `json:"addr"`                 // admin addresses, comma-separated
-	TokenFile string `json:"token_file,omitempty"` // absolute path; "" = the person signs in
-	CAFile    string `json:"ca_file,omitempty"`    // absolute path; "" = the system's certificates
+	TokenFile string `json:"token_file,omitempty"` // absolute path; if empty, the login session is used
+	CAFile    string `json:"ca_file,omitempty"`    // absolute path; if empty, the system's certificates are used
 }
 
-// contexts is the file with the places that a person works with.
+// contextsFile is the content of contexts.json in the user's configuration directory.
 type contexts struct {
-	Current string           `json:"current"` // "" = none
+	Current string           `json:"current"` // empty if no context is selected
 	Places  map[string]place `json:"contexts"`
 }
 
-// configFile returns the path of a file in the person's configuration folder.
+// configFilePath returns the path of a file in the user's configuration directory.
 func (a *app) configFile(name string) string {
-	base := firstOf(a.streams.Getenv("XDG_CONFIG_HOME"), a.streams.Getenv("AppData"))
+	base := cmp.Or(a.streams.Getenv("XDG_CONFIG_HOME"), a.streams.Getenv("AppData"))
 	if base == "" {
 		base = filepath.Join(a.streams.Getenv("HOME"), ".config")
 	}
@@ -54,34 +54,35 @@ func (a *app) contexts() (c contexts, err error) {
 }
 
 func (a *app) contextCommand() *cobra.Command {
-	return group("context", "Name the clusters that you work with, and choose one",
-		a.contextEdit("add NAME --addr URL", "Name the cluster at --addr, with its --token-file and --ca-file, and choose it", func(c *contexts, name string) error {
+	return group("context", "Manage named cluster connections",
+		a.contextEdit("add NAME --addr URL", "Save --addr, --token-file and --ca-file as a context and select it", func(c *contexts, name string) error {
 			p := place{a.addr, a.tokenFile, a.caFile}
 			_, err := parseAddrs(a.addr)
 			if err != nil || !bulkhead.ValidName(name) {
-				return cmp.Or(err, usagef("%q: want a name of small letters, digits and dashes", name))
+				return cmp.Or(err, usagef("%q: a name may contain only lowercase letters, digits and dashes", name))
 			}
 			for _, path := range []*string{&p.TokenFile, &p.CAFile} {
 				if *path != "" {
 					if *path, err = filepath.Abs(*path); err != nil {
-						return fmt.Errorf("keep context: %w", err)
+						return fmt.Errorf("save context: %w", err)
 					}
 				}
 			}
 			c.Places[name], c.Current = p, name
 			return nil
 		}),
-		a.contextEdit("use NAME", "Choose the cluster that commands without --addr and BULKHEAD_ADDR go to", func(c *contexts, name string) error {
+		a.contextEdit("use NAME", "Select the context to use when neither --addr nor BULKHEAD_ADDR is set", func(c *contexts, name string) error {
 			c.Current = name
 			return nil
 		}),
-		a.contextEdit("remove NAME", "Forget a cluster", func(c *contexts, name string) error {
-			if delete(c.Places, name); c.Current == name {
+		a.contextEdit("remove NAME", "Remove a context", func(c *contexts, name string) error {
+			delete(c.Places, name)
+			if c.Current == name {
 				c.Current = ""
 			}
 			return nil
 		}),
-		&cobra.Command{Use: "list", Short: "List them; the chosen one has a star", Args: noArgs, RunE: func(*cobra.Command, []string) error {
+		&cobra.Command{Use: "list", Short: "List the contexts; a star marks the current context", Args: noArgs, RunE: func(*cobra.Command, []string) error {
 			c, err := a.contexts()
 			if err != nil {
 				return err
@@ -99,8 +100,8 @@ func (a *app) contextCommand() *cobra.Command {
 	)
 }
 
-// contextEdit returns a command that changes the file with the contexts. All but add want
-// a name that is there.
+// contextEditCommand returns a command that applies edit to the contexts file. Except for add, the named
+// context must exist.
 func (a *app) contextEdit(use, short string, edit func(c *contexts, name string) error) *cobra.Command {
 	return &cobra.Command{Use: use, Short: short, Args: exactArgs("NAME"), RunE: func(cmd *cobra.Command, args []string) error {
 		c, err := a.contexts()
@@ -119,7 +120,7 @@ func (a *app) contextEdit(use, short string, edit func(c *contexts, name string)
 		}
 		path := a.configFile("contexts.json")
 		if err := errors.Join(os.MkdirAll(filepath.Dir(path), 0o700), durable.Replace(path, raw)); err != nil {
-			return fmt.Errorf("keep contexts: %w", err)
+			return fmt.Errorf("save contexts: %w", err)
 		}
 		return nil
 	}}

@@ -1,13 +1,14 @@
-// Package cli is the operator's command line: bulkhead VERB.
+// Package cli implements the bulkhead command line.
 //
-// It parses, asks the admin API and prints. What runs a node (server, dev,
-// doctor, spawner) is handed in as Programs, so that this package knows nothing
-// of the daemon.
+// A command parses its flags, calls the admin API through package client, and prints the result with
+// package output. The commands that run a node (server, dev, doctor, spawner) are injected through
+// Programs, so this package does not depend on the daemon.
 //
-// Guaranteed: exit status 0 for done, 1 for failed, 2 for wrong usage or a wrong
-// configuration; errors are one line, "bulkhead: ...", on standard error, and
-// standard output holds nothing but the result; -o json and -o csv are stable.
-// The credential of a provider leaves this process sealed, and no secret is
-// taken from an argument, where other users of the machine would see it, but the
-// token of a link, which is spent with that; key unwrap - reads it instead.
+// Scripts can rely on the following. The exit status is 0 for success, 1 for failure, and 2 for a
+// usage or configuration error. Errors go to standard error with the prefix "bulkhead: ", and standard
+// output carries only the result. The fields of -o json and -o csv are stable.
+//
+// Provider credentials are encrypted before they leave the process. Command-line arguments are visible
+// to other users of the machine, so the only secrets that they accept are single-use tokens, and those
+// can also be read from standard input.
 package cli

@@ -3,8 +3,6 @@ package cli
 import (
 	"context"
 	"fmt"
-	"net/http"
-	"net/url"
 	"time"
 
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/client"
@@ -12,28 +10,27 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// drainPoll is how often drain --wait looks.
+// pollInterval is the time between status requests while a command waits for the cluster.
 const drainPoll = 500 * time.Millisecond
 
 func (a *app) clusterDrainCommand() *cobra.Command {
 	var off, wait bool
 	var patience time.Duration
 	c := &cobra.Command{
-		Use: "drain NODE", Short: "Move a node's tenants to others, one by one, and let none come", Args: exactArgs("NODE"),
+		Use: "drain NODE", Short: "Move a node's tenants to other nodes one by one, and place no new tenants on it", Args: exactArgs("NODE"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if off && wait {
-				return usagef("drain: --wait waits until the node is empty; with --off there is nothing to wait for")
+				return usagef("drain: --wait and --off cannot be used together")
 			}
 			if patience <= 0 {
-				return usagef("--timeout: want a positive duration")
+				return usagef("--timeout: expected a positive duration")
 			}
 			cl, err := a.client()
 			if err != nil {
 				return err
 			}
-			var n wire.NodeStatus
-			r := client.Call{Method: http.MethodPost, Path: "/cluster/nodes/" + url.PathEscape(args[0]) + "/drain", Body: wire.Drain{Off: off}}
-			if err := cl.Do(cmd.Context(), r, &n); err != nil {
+			n, err := cl.DrainNode(cmd.Context(), args[0], wire.Drain{Off: off})
+			if err != nil {
 				return err
 			}
 			if wait {
@@ -48,14 +45,14 @@ func (a *app) clusterDrainCommand() *cobra.Command {
 			return a.print(t.Select("node", "state", "tenants"), n)
 		},
 	}
-	c.Flags().BoolVar(&off, "off", false, "end it: tenants may come again")
-	c.Flags().BoolVar(&wait, "wait", false, "return when the node has no tenant any more")
-	durationVar(c.Flags(), &patience, "timeout", 30*time.Minute, "longest wait; the move itself goes on")
+	c.Flags().BoolVar(&off, "off", false, "stop draining and accept tenants again")
+	c.Flags().BoolVar(&wait, "wait", false, "wait until the node has no tenants")
+	durationVar(c.Flags(), &patience, "timeout", 30*time.Minute, "maximum time to wait; draining continues afterwards")
 	return c
 }
 
-// awaitEmpty polls until the node has no tenant. A moment without an answer is
-// part of such a move, when it is the leader's node.
+// waitUntilDrained polls until the node has no tenants. It tolerates failed polls, which are expected
+// while the leader's node is drained.
 func (a *app) awaitEmpty(ctx context.Context, cl *client.Client, n wire.NodeStatus) (wire.NodeStatus, error) {
 	most := n.Tenants
 	tick := time.NewTicker(drainPoll)
@@ -68,7 +65,7 @@ func (a *app) awaitEmpty(ctx context.Context, cl *client.Client, n wire.NodeStat
 		}
 		select {
 		case <-ctx.Done():
-			err := fmt.Errorf("wait for %s to be empty: %d tenants are still there: %w", n.ID, n.Tenants, ctx.Err())
+			err := fmt.Errorf("wait for %s to drain: %d tenants remain: %w", n.ID, n.Tenants, ctx.Err())
 			if last != nil {
 				err = fmt.Errorf("%w (%w)", err, last)
 			}
@@ -76,15 +73,16 @@ func (a *app) awaitEmpty(ctx context.Context, cl *client.Client, n wire.NodeStat
 		case <-tick.C:
 		}
 		var st wire.ClusterStatus
-		if last = cl.Do(ctx, client.Call{Method: http.MethodGet, Path: "/cluster"}, &st); last != nil {
+		st, last = cl.ClusterStatus(ctx)
+		if last != nil {
 			continue
 		}
 		now, ok := find(&st, n.ID)
 		if !ok {
-			return n, fmt.Errorf("node %s is no member any more", n.ID)
+			return n, fmt.Errorf("node %s is no longer a member", n.ID)
 		}
 		if !now.Draining {
-			return now, fmt.Errorf("the drain of %s was ended; %d tenants are there", n.ID, now.Tenants)
+			return now, fmt.Errorf("the drain of %s was canceled; %d tenants remain", n.ID, now.Tenants)
 		}
 		n, most = now, max(most, now.Tenants)
 	}

@@ -1,7 +1,7 @@
 package cli
 
 import (
-	"fmt"
+	"errors"
 	"strconv"
 	"strings"
 	"time"
@@ -10,15 +10,15 @@ import (
 	"github.com/spf13/pflag"
 )
 
-// duration is a time.Duration as a flag, which may be in days: 30d.
+// durationFlag is a time.Duration flag that also accepts days, such as 30d.
 type duration time.Duration
 
-// durationVar defines a flag for a duration.
+// durationVar defines a durationFlag.
 func durationVar(f *pflag.FlagSet, to *time.Duration, name string, byDefault time.Duration, usage string) {
 	*to = byDefault
 	f.Var((*duration)(to), name, usage)
 	if byDefault == 0 {
-		f.Lookup(name).DefValue = "" // or help would say "(default 0s)"
+		f.Lookup(name).DefValue = "" // Keep "(default 0s)" out of the help text.
 	}
 }
 
@@ -32,13 +32,13 @@ func (d *duration) Set(s string) error {
 	}
 	t, err := time.ParseDuration(s)
 	if err != nil {
-		return fmt.Errorf("want a duration such as 90m, 12h or 30d")
+		return errors.New("expected a duration such as 90m, 12h or 30d")
 	}
 	*d = duration(t)
 	return nil
 }
 
-// envName is the name of an environment as a flag, also as people call it.
+// envFlag is an environment name flag that also accepts the aliases of manifest.ParseEnvironment.
 type envName string
 
 // Set implements pflag.Value.

@@ -13,10 +13,10 @@ import (
 
 func (a *app) explainCommand() *cobra.Command {
 	return &cobra.Command{
-		Use: "explain [KIND[.FIELD...]]", Short: "Say what a kind or a field of a manifest means, such as Route.targets",
+		Use: "explain [KIND[.FIELD...]]", Short: "Describe a manifest kind or field, such as Route.targets",
 		Args: func(cmd *cobra.Command, args []string) error {
 			if len(args) > 1 {
-				return usagef("%s: want one KIND.FIELD", cmd.CommandPath())
+				return usagef("%s: expected one KIND.FIELD", cmd.CommandPath())
 			}
 			return nil
 		},
@@ -31,16 +31,18 @@ func (a *app) explainCommand() *cobra.Command {
 			path := strings.Split(args[0], ".")
 			kind, err := parseKind(path[0])
 			if err != nil || kind == "" {
-				return usagef("%q is no kind; one of %s", path[0], kindNames())
+				return usagef("unknown kind %q; use one of %s", path[0], kindNames())
 			}
-			title, doc, of := string(kind), kind.Doc(), reflect.TypeOf(kind.NewSpec()).Elem()
+			title, doc := string(kind), kind.Doc()
+			of := reflect.TypeOf(kind.NewSpec()).Elem()
 			for _, name := range path[1:] {
 				fields := blockFields(of)
 				at := slices.IndexFunc(fields, func(f manifest.Field) bool { return f.Name == name })
 				if at < 0 {
-					return usagef("%s has no field %q; it has %s", title, name, strings.Join(fieldNames(fields), ", "))
+					return usagef("%s has no field %q; its fields are %s", title, name, strings.Join(fieldNames(fields), ", "))
 				}
-				title, doc, of = title+"."+name, fields[at].Doc, fields[at].Type
+				title += "." + name
+				doc, of = fields[at].Doc, fields[at].Type
 			}
 			entry(&out, title+typeText(of), doc)
 			for _, f := range blockFields(of) {
@@ -52,7 +54,7 @@ func (a *app) explainCommand() *cobra.Command {
 	}
 }
 
-// entry writes a heading and below it a text in lines of 100 characters.
+// writeEntry writes a heading, followed by text that is indented and wrapped at 100 columns.
 func entry(out *strings.Builder, heading, text string) {
 	indent := strings.Repeat(" ", 4+len(heading)-len(strings.TrimLeft(heading, " ")))
 	out.WriteString(heading + "\n")
@@ -68,8 +70,7 @@ func fieldNames(fields []manifest.Field) (names []string) {
 	return names
 }
 
-// blockFields returns the fields of a block, or of each block of a list or map; none of
-// anything else.
+// nestedFields returns the fields of t if it is a struct, or a list or map of structs.
 func blockFields(t reflect.Type) []manifest.Field {
 	if t.Kind() == reflect.Slice || t.Kind() == reflect.Map {
 		t = t.Elem()
@@ -80,7 +81,7 @@ func blockFields(t reflect.Type) []manifest.Field {
 	return manifest.FieldsOf(t)
 }
 
-// typeText describes what a field takes, in brackets; "" for a block.
+// describeType returns the type of a field's value in brackets, or "" for a struct.
 func typeText(t reflect.Type) string {
 	switch t.Kind() {
 	case reflect.Slice:
@@ -108,7 +109,7 @@ func mark(f manifest.Field) string {
 
 func (a *app) schemaCommand() *cobra.Command {
 	return &cobra.Command{
-		Use: "schema", Short: "Print the JSON Schema of manifests, by which editors complete and check them", Args: noArgs,
+		Use: "schema", Short: "Print the JSON Schema of manifests, for completion and validation in editors", Args: noArgs,
 		RunE: func(*cobra.Command, []string) error {
 			var rules []any
 			for _, k := range manifest.Kinds() {
@@ -119,7 +120,7 @@ func (a *app) schemaCommand() *cobra.Command {
 			}
 			text := object{"type": "string"}
 			return output.WriteJSON(a.streams.Out, object{
-				"$schema": "http://json-schema.org/draft-07/schema#", "title": "Desired state of Bulkhead",
+				"$schema": "http://json-schema.org/draft-07/schema#", "title": "Bulkhead manifest",
 				"type": "object", "required": []string{"kind", "metadata", "spec"}, "additionalProperties": false, "allOf": rules,
 				"properties": object{
 					"kind": object{"enum": manifest.Kinds()}, "spec": object{"type": "object"},
@@ -132,7 +133,7 @@ func (a *app) schemaCommand() *cobra.Command {
 
 type object = map[string]any
 
-// schemaOf returns the JSON Schema of a field's type. Text may be written as a number.
+// schemaOf returns the JSON Schema of a field's type. A string field also accepts a YAML number.
 func schemaOf(t reflect.Type) object {
 	switch {
 	case t.Kind() == reflect.Slice:
@@ -150,7 +151,8 @@ func schemaOf(t reflect.Type) object {
 	for _, f := range manifest.FieldsOf(t) {
 		s := schemaOf(f.Type)
 		s["description"] = f.Doc
-		if fields[f.Name] = s; f.Required && f.Type.Kind() != reflect.Slice { // an empty list may be left out
+		fields[f.Name] = s
+		if f.Required && f.Type.Kind() != reflect.Slice { // An empty list may be omitted.
 			needed = append(needed, f.Name)
 		}
 	}

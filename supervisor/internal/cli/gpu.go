@@ -3,30 +3,32 @@ package cli
 import (
 	"cmp"
 	"fmt"
-	"net/http"
 	"strconv"
 	"strings"
 
 	"github.com/bulkhead-ai/bulkhead/gpu"
-	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/client"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/wire"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/cli/output"
 	"github.com/spf13/cobra"
 )
 
 func (a *app) gpuCommand() *cobra.Command {
-	return group("gpu", "Show and plan the slices that model servers run on; prepare the cards", a.gpuListCommand(), a.gpuSlicesCommand(), a.gpuPlanCommand(), a.gpuModelsCommand(), a.gpuPrepareCommand())
+	return group("gpu", "Manage GPUs and the slices that model servers run on", a.gpuListCommand(), a.gpuSlicesCommand(), a.gpuPlanCommand(), a.gpuModelsCommand(), a.gpuPrepareCommand())
 }
 
 func (a *app) gpuListCommand() *cobra.Command {
 	return &cobra.Command{
-		Use: "list", Short: "List the cards of all nodes, and what the hosts have for model servers: who has it, and what is free", Args: noArgs,
+		Use: "list", Short: "List each node's GPUs and host resources, with their allocations and free capacity", Args: noArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			var all wire.Hardware
-			if err := a.do(cmd.Context(), client.Call{Method: http.MethodGet, Path: "/gpus"}, &all); err != nil {
+			api, err := a.client()
+			if err != nil {
 				return err
 			}
-			t := output.NewTable("node", "card", "model", "driver", "mig", "health", "taken", "free")
+			all, err := api.ListGPUs(cmd.Context())
+			if err != nil {
+				return err
+			}
+			t := output.NewTable("node", "gpu", "model", "driver", "mig", "health", "allocated", "free")
 			for _, n := range all.Nodes {
 				health := "ok"
 				if !n.Alive {
@@ -45,13 +47,17 @@ func (a *app) gpuListCommand() *cobra.Command {
 func (a *app) gpuSlicesCommand() *cobra.Command {
 	var tenant string
 	c := &cobra.Command{
-		Use: "slices", Short: "List claims: pending, with the reason and what would cure it, bound, ready or lost", Args: noArgs,
+		Use: "slices", Short: "List slice claims with their state (pending, bound, ready or lost) and the reason", Args: noArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			var list wire.Slices
-			if err := a.do(cmd.Context(), client.Call{Method: http.MethodGet, Path: "/slices", Query: query("tenant", tenant)}, &list); err != nil {
+			api, err := a.client()
+			if err != nil {
 				return err
 			}
-			t := output.NewTable("tenant", "claim", "asks", "state", "node", "card", "place", "reason")
+			list, err := api.ListSlices(cmd.Context(), tenant)
+			if err != nil {
+				return err
+			}
+			t := output.NewTable("tenant", "claim", "requested", "state", "node", "gpu", "placement", "reason")
 			for _, s := range list.Slices {
 				card, place := placeText(s.Placement)
 				t.Add(string(s.Tenant), s.Claim, s.Requested, s.State, s.Node, card, place, s.Reason)
@@ -59,17 +65,17 @@ func (a *app) gpuSlicesCommand() *cobra.Command {
 			return a.print(t, list)
 		},
 	}
-	c.Flags().StringVar(&tenant, "tenant", "", "only this tenant's")
+	c.Flags().StringVar(&tenant, "tenant", "", "limit to this tenant")
 	return c
 }
 
 func (a *app) gpuPlanCommand() *cobra.Command {
 	var files []string
 	c := &cobra.Command{
-		Use: "plan -f FILE", Short: "Say where the claims of a file would fit and what would have to move; changes nothing", Args: noArgs,
+		Use: "plan -f FILE", Short: "Show where the claims in a file would be placed and which slices would move, without applying", Args: noArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if len(files) == 0 {
-				return usagef("%s: -f is missing", cmd.CommandPath())
+				return usagef("%s: -f is required", cmd.CommandPath())
 			}
 			docs, err := a.readManifests(cmd.Context(), files)
 			if err != nil {
@@ -79,19 +85,23 @@ func (a *app) gpuPlanCommand() *cobra.Command {
 			for _, d := range docs {
 				body.Objects = append(body.Objects, d.Object)
 			}
-			var plan wire.SlicePlan
-			if err := a.do(cmd.Context(), client.Call{Method: http.MethodPost, Path: "/slices/plan", Body: body}, &plan); err != nil {
+			api, err := a.client()
+			if err != nil {
+				return err
+			}
+			plan, err := api.PlanSlices(cmd.Context(), body)
+			if err != nil {
 				return locate(err, docs)
 			}
 			return a.print(planTable(plan), plan)
 		},
 	}
-	c.Flags().StringArrayVarP(&files, "file", "f", nil, "file of YAML documents, - for standard input; may be repeated")
+	c.Flags().StringArrayVarP(&files, "file", "f", nil, "YAML manifest, or - for standard input; may be repeated")
 	return c
 }
 
 func planTable(plan wire.SlicePlan) output.Table {
-	t := output.NewTable("what", "tenant", "claim", "node", "card", "place", "reason")
+	t := output.NewTable("result", "tenant", "claim", "node", "gpu", "placement", "reason")
 	for _, c := range plan.Claims {
 		what := "fits"
 		if c.Placement == nil {
@@ -107,7 +117,7 @@ func planTable(plan wire.SlicePlan) output.Table {
 	return t
 }
 
-// takers names the claims that have slices of a card, or, without one, of the host alone.
+// formatAllocations lists the claims that have a slice of the given GPU, or CPU-only claims if gpuID is "".
 func takers(taken []gpu.Allocation, card string) string {
 	var list []string
 	for _, t := range taken {
@@ -119,7 +129,7 @@ func takers(taken []gpu.Allocation, card string) string {
 	return strings.Join(list, ", ")
 }
 
-// placeText returns the card of a place, and its slice: such as 1g.18gb at 3.
+// formatPlacement returns the GPU of a placement and a description of its slice, such as "1g.18gb at 3".
 func placeText(p *gpu.SlicePlacement) (card, place string) {
 	switch {
 	case p == nil:

@@ -1,15 +1,12 @@
 package cli
 
 import (
+	"context"
 	"fmt"
-	"net/http"
-	"net/url"
 	"strconv"
-	"strings"
 	"time"
 
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/client"
-	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/wire"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/cli/output"
 	"github.com/spf13/cobra"
 )
@@ -17,28 +14,21 @@ import (
 func (a *app) gpuModelsCommand() *cobra.Command {
 	var tenant, log string
 	c := &cobra.Command{
-		Use: "models --tenant TENANT", Short: "Say how the servers of a tenant's hosted models are, or what one has printed", Args: noArgs,
+		Use: "models --tenant TENANT", Short: "Show the state of a tenant's hosted models, or the output of a model server", Args: noArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if err := required(cmd, "tenant"); err != nil {
 				return err
 			}
-			call := client.Call{Method: http.MethodGet, Path: "/models", Query: query("tenant", tenant)}
-			if log != "" {
-				call.Path += "/" + url.PathEscape(log) + "/output"
-			}
-			var list wire.HostedModels
-			if err := a.do(cmd.Context(), call, &list); err != nil {
+			api, err := a.client()
+			if err != nil {
 				return err
 			}
-			if log != "" && list.Output == "" {
-				return fmt.Errorf("tenant %s has no model %s, or it has printed nothing since its node started", tenant, log)
-			}
 			if log != "" {
-				var text strings.Builder
-				for line := range strings.Lines(list.Output) {
-					text.WriteString(output.Printable(strings.TrimSuffix(line, "\n")) + "\n")
-				}
-				return output.Write(a.streams.Out, []byte(text.String()))
+				return a.printModelOutput(cmd.Context(), api, tenant, log)
+			}
+			list, err := api.ListModels(cmd.Context(), tenant)
+			if err != nil {
+				return err
 			}
 			t := output.NewTable("model", "state", "since", "requests", "waiting", "node", "reason")
 			for _, m := range list.Models {
@@ -47,7 +37,18 @@ func (a *app) gpuModelsCommand() *cobra.Command {
 			return a.print(t, list)
 		},
 	}
-	c.Flags().StringVar(&tenant, "tenant", "", "whose (required)")
-	c.Flags().StringVar(&log, "log", "", "print the last 64 KiB that the servers of this model have printed")
+	c.Flags().StringVar(&tenant, "tenant", "", "tenant (required)")
+	c.Flags().StringVar(&log, "log", "", "print the last 64 KiB of output from this model's servers")
 	return c
+}
+
+func (a *app) printModelOutput(ctx context.Context, api *client.Client, tenant, model string) error {
+	result, err := api.ModelOutput(ctx, tenant, model)
+	if err != nil {
+		return err
+	}
+	if result.Output == "" {
+		return fmt.Errorf("tenant %s has no model %s, or the model has produced no output since its node started", tenant, model)
+	}
+	return a.printf("%s", printableLines(result.Output))
 }

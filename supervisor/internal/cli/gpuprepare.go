@@ -13,10 +13,10 @@ import (
 func (a *app) gpuPrepareCommand() *cobra.Command {
 	var path, group string
 	c := &cobra.Command{
-		Use: "prepare", Short: "As root, at each boot: load NVIDIA's driver, set MIG mode, make device nodes and give their rights", Args: noArgs,
+		Use: "prepare", Short: "Load the NVIDIA driver, set MIG mode and create device files (run as root at each boot)", Args: noArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if os.Geteuid() != 0 {
-				return errors.New("only root can prepare cards")
+				return errors.New("only root can prepare GPUs")
 			}
 			cfg, err := loadConfig(path)
 			if err != nil {
@@ -34,6 +34,6 @@ func (a *app) gpuPrepareCommand() *cobra.Command {
 		},
 	}
 	c.Flags().StringVar(&path, "config", "/etc/bulkhead/server.yaml", "configuration file of the node")
-	c.Flags().StringVar(&group, "group", "bulkhead", "who may create and destroy MIG instances: the group of the service")
+	c.Flags().StringVar(&group, "group", "bulkhead", "group of the service, which is allowed to create and destroy MIG instances")
 	return c
 }

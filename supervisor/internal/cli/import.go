@@ -24,29 +24,35 @@ func (a *app) importCommand() *cobra.Command {
 	var tenant, url, keyEnv, keys string
 	var strict bool
 	c := &cobra.Command{
-		Use: "litellm [CONFIG]", Short: "Print the desired state that does what a LiteLLM proxy does; nothing is applied", Args: cobra.MaximumNArgs(1),
+		Use: "litellm [CONFIG]", Short: "Convert a LiteLLM proxy's configuration to manifests, without applying them", Args: cobra.MaximumNArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if len(args) == 0 && url == "" {
-				return usagef("%s: want its config.yaml, --url or both", cmd.CommandPath())
+				return usagef("%s: expected a config.yaml, --url, or both", cmd.CommandPath())
 			}
-			err := required(cmd, "tenant", "owner")
+			if err := required(cmd, "tenant", "owner"); err != nil {
+				return err
+			}
 			var from litellm.Source
-			if err == nil && len(args) > 0 {
-				var text []byte
-				if text, err = os.ReadFile(args[0]); err == nil {
-					from.Config, err = valueOf(args[0], bytes.NewReader(text))
+			if len(args) > 0 {
+				text, err := os.ReadFile(args[0])
+				if err != nil {
+					return err
+				}
+				from.Config, err = valueOf(args[0], bytes.NewReader(text))
+				if err != nil {
+					return err
 				}
 			}
-			if err == nil && url != "" {
+			if url != "" {
 				key := a.streams.Getenv(keyEnv)
 				if key == "" {
 					return usagef("%s: set %s to the proxy's master key, or name another variable with --key-env", cmd.CommandPath(), keyEnv)
 				}
-				err = a.askLiteLLM(cmd.Context(), url, key, &from)
+				if err := a.askLiteLLM(cmd.Context(), url, key, &from); err != nil {
+					return err
+				}
 			}
-			if err != nil {
-				return err
-			}
+
 			to.Tenant = bulkhead.TenantID(tenant)
 			done := litellm.Convert(from, to)
 			for _, note := range done.Notes {
@@ -64,17 +70,17 @@ func (a *app) importCommand() *cobra.Command {
 		},
 	}
 	f := c.Flags()
-	f.StringVar(&tenant, "tenant", "", "tenant that gets everything (required)")
-	f.StringVar(&to.Owner, "owner", "", "e-mail address of who answers for it (required)")
-	f.StringVar(&to.CostCenter, "cost-center", "", "make the tenant, too, with this cost centre")
-	f.StringVar(&url, "url", "", "address of the running proxy, for models, teams, budgets and keys of its database")
-	f.StringVar(&keyEnv, "key-env", "LITELLM_MASTER_KEY", "with --url: variable with the proxy's master key")
-	f.StringVar(&keys, "keys", "", "with --url: file to write for bulkhead key import")
-	f.BoolVar(&strict, "strict", false, "fail if anything is missing here")
-	return group("import", "Move here from another gateway", c)
+	f.StringVar(&tenant, "tenant", "", "tenant that receives all imported objects (required)")
+	f.StringVar(&to.Owner, "owner", "", "email address of the owner (required)")
+	f.StringVar(&to.CostCenter, "cost-center", "", "also create the tenant, with this cost center")
+	f.StringVar(&url, "url", "", "address of the running proxy, to import the models, teams, budgets and keys in its database")
+	f.StringVar(&keyEnv, "key-env", "LITELLM_MASTER_KEY", "with --url, the environment variable that holds the proxy's master key")
+	f.StringVar(&keys, "keys", "", "with --url, write the keys to this file for bulkhead key import")
+	f.BoolVar(&strict, "strict", false, "fail if any setting cannot be converted")
+	return group("import", "Migrate from another gateway", c)
 }
 
-// writeKeys writes a line of JSON for each key to a file.
+// writeKeys writes keys to the named file, one JSON object per line.
 func writeKeys(name string, keys []wire.CreateKey) error {
 	var lines bytes.Buffer
 	for _, k := range keys {
@@ -88,7 +94,7 @@ func writeKeys(name string, keys []wire.CreateKey) error {
 	return nil
 }
 
-// valueOf reads YAML or JSON whose fields are another program's.
+// parseUntyped parses the first YAML or JSON document in r without a schema.
 func valueOf(name string, r io.Reader) (any, error) {
 	f, err := documents.Parse(name, r, documents.MaxBytes)
 	if err != nil || len(f.Docs()) == 0 {
@@ -97,25 +103,25 @@ func valueOf(name string, r io.Reader) (any, error) {
 	return f.Docs()[0].Value()
 }
 
-// askLiteLLM asks a running proxy for what is in its database.
+// fetchLiteLLM reads the models, teams and keys of a running proxy into into.
 func (a *app) askLiteLLM(ctx context.Context, url, key string, into *litellm.Source) error {
-	d, err := a.dataPlane(url)
+	d, err := a.newGateway(url)
 	if err != nil {
 		return err
 	}
 	get := func(path, field string) (out []any, err error) {
-		req, err := http.NewRequestWithContext(ctx, http.MethodGet, d.url+path, nil)
+		req, err := http.NewRequestWithContext(ctx, http.MethodGet, d.URL+path, nil)
 		if err != nil {
-			return nil, fmt.Errorf("ask the proxy: %w", err)
+			return nil, fmt.Errorf("query the proxy: %w", err)
 		}
 		req.Header.Set("Authorization", "Bearer "+key)
-		resp, err := d.http.Do(req)
+		resp, err := d.HTTP.Do(req)
 		if err != nil {
-			return nil, fmt.Errorf("ask the proxy: %w", err)
+			return nil, fmt.Errorf("query the proxy: %w", err)
 		}
 		defer resp.Body.Close()
 		if resp.StatusCode != http.StatusOK {
-			return nil, fmt.Errorf("ask the proxy for %s: %s", path, resp.Status)
+			return nil, fmt.Errorf("query the proxy for %s: %s", path, resp.Status)
 		}
 		v, err := valueOf(path, resp.Body)
 		return litellm.List(v, field), err
@@ -126,7 +132,7 @@ func (a *app) askLiteLLM(ctx context.Context, url, key string, into *litellm.Sou
 	if into.Teams, err = get("/team/list", ""); err != nil {
 		return err
 	}
-	const size = 100 // keys a page, the most that it gives
+	const size = 100 // the largest page size that LiteLLM allows
 	for page := 1; len(into.Keys) == size*(page-1); page++ {
 		keys, err := get(fmt.Sprintf("/key/list?return_full_object=true&include_team_keys=true&size=%d&page=%d", size, page), "keys")
 		if err != nil {

@@ -1,9 +1,8 @@
 package cli
 
 import (
+	"context"
 	"fmt"
-	"net/http"
-	"net/url"
 	"strconv"
 	"strings"
 	"time"
@@ -18,9 +17,11 @@ import (
 )
 
 func (a *app) keyCommand() *cobra.Command {
-	return group("key", "Create, hand over, rotate, suspend, revoke and list API keys",
-		a.keyCreateCommand(), a.keyRotateCommand(), a.keyRevokeCommand(), a.keyAction("suspend", "Refuse a key until it is resumed; when this returns, it is refused"),
-		a.keyAction("resume", "Accept a suspended key again"), a.keyListCommand(), a.keyRotationsCommand(), a.keyUnwrapCommand(), a.keyImportCommand())
+	return group("key", "Manage API keys",
+		a.keyCreateCommand(), a.keyRotateCommand(), a.keyRevokeCommand(),
+		a.keyAction("suspend", "Suspend a key on all nodes until it is resumed", (*client.Client).SuspendKey),
+		a.keyAction("resume", "Resume a suspended key", (*client.Client).ResumeKey),
+		a.keyListCommand(), a.keyRotationsCommand(), a.keyUnwrapCommand(), a.keyImportCommand())
 }
 
 func (a *app) keyCreateCommand() *cobra.Command {
@@ -29,7 +30,7 @@ func (a *app) keyCreateCommand() *cobra.Command {
 	var expires, wrap time.Duration
 	var limits func() *manifest.Limits
 	c := &cobra.Command{
-		Use: "create", Short: "Create a key for a service account, or a person's own one, and print it, this once", Args: noArgs,
+		Use: "create", Short: "Create a service account key or a personal key; it is shown only once", Args: noArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if err := required(cmd, "tenant", "project", "env", "service-account"); err != nil {
 				return err
@@ -46,33 +47,33 @@ func (a *app) keyCreateCommand() *cobra.Command {
 			if k.WrapSeconds, err = seconds("wrap", wrap); err != nil {
 				return err
 			}
-			return a.mint(cmd, client.Call{Method: http.MethodPost, Path: "/keys", Body: k})
+			return a.mint(func(api *client.Client) (wire.KeyCreated, error) { return api.CreateKey(cmd.Context(), k) })
 		},
 	}
 	f := c.Flags()
 	f.StringVar(&tenant, "tenant", "", "tenant (required)")
 	f.StringVar(&k.Project, "project", "", "project (required)")
-	f.Var((*envName)(&k.Env), "env", "prod, test or sandbox (required)")
+	f.Var((*envName)(&k.Env), "env", "environment: prod, test or sandbox (required)")
 	f.StringVar(&k.ServiceAccount, "service-account", "", "service account that the key belongs to (required)")
-	f.StringVar(&k.Owner, "owner", "", "e-mail address of who answers for the key (default: the service account's owner; of a personal key: you)")
-	f.StringVar(&k.Label, "label", "", "a note for people")
-	f.StringVar(&k.Service, "service", "", "what the key is for (default: the service account's)")
-	f.BoolVar(&k.Personal, "personal", false, "your own key, for test or sandbox; it ends after 8 hours unless --expires-in says else")
+	f.StringVar(&k.Owner, "owner", "", "email address of the key's owner (default: the service account's owner, or you for a personal key)")
+	f.StringVar(&k.Label, "label", "", "free-text description")
+	f.StringVar(&k.Service, "service", "", "name of the service that uses the key (default: that of the service account)")
+	f.BoolVar(&k.Personal, "personal", false, "create a personal key for test or sandbox; it expires after 8 hours unless --expires-in is set")
 	f.StringSliceVar(&k.Models, "model", nil, "allow only this model; may be repeated")
 	f.StringSliceVar(&k.Endpoints, "endpoint", nil, "allow only this endpoint, such as chat/completions; may be repeated")
 	f.StringSliceVar(&k.Sources, "source", nil, "allow only this address or CIDR, such as 10.1.0.0/16; may be repeated")
-	durationVar(f, &expires, "expires-in", 0, "how long the key lives, such as 720h (default: as long as policies allow)")
+	durationVar(f, &expires, "expires-in", 0, "lifetime of the key, such as 720h (default: the maximum that policies allow)")
 	durationVar(f, &wrap, "wrap", 0, wrapUsage)
 	limits = limitFlags(c)
 	return c
 }
 
-const wrapUsage = "print a link instead of the key: it gives the key to one reader, and only for so long, such as 1h"
+const wrapUsage = "print a single-use link to the key instead of the key, valid for this long, such as 1h"
 
-// seconds reads a duration that travels as whole seconds; 0 is not given.
+// wholeSeconds converts the value of a duration flag to seconds. It rejects negative and fractional values.
 func seconds(flag string, d time.Duration) (int64, error) {
 	if d < 0 || d%time.Second != 0 {
-		return 0, usagef("--%s %s: want whole seconds, such as 90s or 24h", flag, d)
+		return 0, usagef("--%s %s: expected whole seconds, such as 90s or 24h", flag, d)
 	}
 	return int64(d / time.Second), nil
 }
@@ -81,7 +82,7 @@ func (a *app) keyRotateCommand() *cobra.Command {
 	var overlap, wrap time.Duration
 	var owner string
 	c := &cobra.Command{
-		Use: "rotate ID", Short: "Create a successor with the same scopes and print it; the old key ends after the overlap", Args: keyID,
+		Use: "rotate ID", Short: "Replace a key with a new key of the same scope; the old key expires after the overlap", Args: keyID,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			both, err := seconds("overlap", overlap)
 			if err != nil {
@@ -92,36 +93,43 @@ func (a *app) keyRotateCommand() *cobra.Command {
 				return err
 			}
 			body := wire.RotateKey{OverlapSeconds: &both, WrapSeconds: link, Owner: owner}
-			return a.mint(cmd, client.Call{Method: http.MethodPost, Path: "/keys/" + url.PathEscape(args[0]) + "/rotate", Body: body})
+			return a.mint(func(api *client.Client) (wire.KeyCreated, error) { return api.RotateKey(cmd.Context(), args[0], body) })
 		},
 	}
-	durationVar(c.Flags(), &overlap, "overlap", 24*time.Hour, "how long the old key works beside its successor, at most 2160h; 0 revokes it at once")
+	durationVar(c.Flags(), &overlap, "overlap", 24*time.Hour, "how long the old key stays valid, at most 2160h; 0 revokes it immediately")
 	durationVar(c.Flags(), &wrap, "wrap", 0, wrapUsage)
-	c.Flags().StringVar(&owner, "owner", "", "e-mail address of who answers for the successor (default: who did for the key)")
+	c.Flags().StringVar(&owner, "owner", "", "email address of the new key's owner (default: the old key's owner)")
 	return c
 }
 
-// keyID wants the id of a key. Who gives the key itself is told so before it
-// travels any further than the list of processes.
+// keyIDArg requires a key ID as the only argument. It rejects a secret key given by mistake, before the
+// secret is sent anywhere.
 func keyID(cmd *cobra.Command, args []string) error {
 	if len(args) == 1 && strings.HasPrefix(args[0], apikey.Prefix) {
-		return usagef("%s: that is a key; want its id, which begins with key_ (bulkhead key list shows it beside the key's last four characters)", cmd.CommandPath())
+		return usagef("%s: that is a secret key; use its ID, which starts with key_ (see bulkhead key list)", cmd.CommandPath())
 	}
 	return exactArgs("ID")(cmd, args)
 }
 
-// mint prints a new key. The format is checked before the key is made: it could
-// not be shown again.
-func (a *app) mint(cmd *cobra.Command, r client.Call) error {
+// createAndPrintKey calls create and prints the new key or its link. It checks the output format first,
+// because the key cannot be shown again.
+func (a *app) mint(create func(*client.Client) (wire.KeyCreated, error)) error {
 	if _, err := a.standardFormat(); err != nil {
 		return err
 	}
-	var k wire.KeyCreated
-	if err := a.do(cmd.Context(), r, &k); err != nil {
+	api, err := a.client()
+	if err != nil {
 		return err
 	}
-	t, note := output.NewTable("id", "key"), "Keep the key now: only its hash is stored."
-	if t.Add(string(k.ID), k.Key); k.LinkToken != "" {
+	k, err := create(api)
+	if err != nil {
+		return err
+	}
+
+	t := output.NewTable("id", "key")
+	t.Add(string(k.ID), k.Key)
+	note := "Save the key now: only its hash is stored."
+	if k.LinkToken != "" {
 		addrs, err := a.addrs()
 		if err != nil {
 			return err
@@ -129,7 +137,7 @@ func (a *app) mint(cmd *cobra.Command, r client.Call) error {
 		k.Link = addrs[0] + k.Link
 		t = output.NewTable("id", "link", "expires_at")
 		t.Add(string(k.ID), k.Link, stamp(k.ExpiresAt))
-		note = "Send the link: whoever first runs bulkhead key unwrap 'LINK' gets the key."
+		note = "Send the link to the key's user. It works once, with bulkhead key unwrap 'LINK'."
 	}
 	if a.streams.Progress {
 		fmt.Fprintln(a.streams.Err, note)
@@ -137,17 +145,24 @@ func (a *app) mint(cmd *cobra.Command, r client.Call) error {
 	return a.print(t, k)
 }
 
-func (a *app) keyAction(verb, short string) *cobra.Command {
+// keyOperation is a method of client.Client that changes the state of the key with the given ID.
+type keyOperation func(api *client.Client, ctx context.Context, id string) (wire.Key, error)
+
+func (a *app) keyAction(verb, short string, change keyOperation) *cobra.Command {
 	return &cobra.Command{
 		Use: verb + " ID", Short: short, Args: keyID,
-		RunE: func(cmd *cobra.Command, args []string) error { return a.changeKey(cmd, args[0], verb) },
+		RunE: func(cmd *cobra.Command, args []string) error { return a.changeKey(cmd.Context(), args[0], change) },
 	}
 }
 
-// changeKey suspends, resumes or revokes a key and prints it.
-func (a *app) changeKey(cmd *cobra.Command, id, verb string) error {
-	var k wire.Key
-	if err := a.do(cmd.Context(), client.Call{Method: http.MethodPost, Path: "/keys/" + url.PathEscape(id) + "/" + verb}, &k); err != nil {
+// changeKey applies change to a key and prints the result.
+func (a *app) changeKey(ctx context.Context, id string, change keyOperation) error {
+	api, err := a.client()
+	if err != nil {
+		return err
+	}
+	k, err := change(api, ctx, id)
+	if err != nil {
 		return err
 	}
 	return a.printKeys([]wire.Key{k}, k)
@@ -156,23 +171,27 @@ func (a *app) changeKey(cmd *cobra.Command, id, verb string) error {
 func (a *app) keyListCommand() *cobra.Command {
 	var tenant string
 	c := &cobra.Command{
-		Use: "list", Short: "List keys, never the keys themselves", Args: noArgs,
+		Use: "list", Short: "List API keys, without their secrets", Args: noArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			var list wire.Keys
-			if err := a.do(cmd.Context(), client.Call{Method: http.MethodGet, Path: "/keys", Query: query("tenant", tenant)}, &list); err != nil {
+			api, err := a.client()
+			if err != nil {
+				return err
+			}
+			list, err := api.ListKeys(cmd.Context(), tenant)
+			if err != nil {
 				return err
 			}
 			return a.printKeys(list.Keys, list.Keys)
 		},
 	}
-	c.Flags().StringVar(&tenant, "tenant", "", "only this tenant's keys")
+	c.Flags().StringVar(&tenant, "tenant", "", "limit to this tenant")
 	return c
 }
 
-// printKeys leaves out on a terminal what is for programs.
+// printKeys prints keys as a table, with only the main columns by default, or value as JSON or YAML.
 func (a *app) printKeys(keys []wire.Key, value any) error {
 	t := keyTable(keys...)
-	if (a.isTableOutput()) && !a.wide {
+	if a.isTableOutput() && !a.wide {
 		t = t.Select("id", "tenant", "project", "env", "service_account", "owner", "state")
 	}
 	return a.print(t, value)
@@ -201,6 +220,7 @@ func keyTable(keys ...wire.Key) output.Table {
 	return t
 }
 
+// formatTime formats t as RFC 3339 in UTC. It returns "" for the zero time.
 func stamp(t time.Time) string {
 	if t.IsZero() {
 		return ""

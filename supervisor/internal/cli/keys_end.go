@@ -2,9 +2,10 @@ package cli
 
 import (
 	"bufio"
+	"cmp"
+	"errors"
 	"fmt"
 	"io"
-	"net/http"
 	"slices"
 	"strconv"
 	"strings"
@@ -21,14 +22,14 @@ func (a *app) keyRevokeCommand() *cobra.Command {
 	var tenant string
 	var yes bool
 	c := &cobra.Command{
-		Use: "revoke ID", Short: "End a key for ever, or all keys of a person or a service account; when this returns, they are refused",
+		Use: "revoke ID", Short: "Permanently revoke a key, or all keys of a user or service account, on all nodes",
 		Args: func(cmd *cobra.Command, args []string) error {
 			many := of.Owner != "" || of.ServiceAccount != ""
 			switch {
 			case !many && len(args) != 1:
-				return usagef("%s: want ID, or --tenant with --owner or --service-account", cmd.CommandPath())
+				return usagef("%s: expected ID, or --tenant with --owner or --service-account", cmd.CommandPath())
 			case many && len(args) > 0:
-				return usagef("%s: want either ID or --owner and --service-account", cmd.CommandPath())
+				return usagef("%s: an ID cannot be used together with --owner or --service-account", cmd.CommandPath())
 			case many:
 				return nil
 			}
@@ -43,20 +44,20 @@ func (a *app) keyRevokeCommand() *cobra.Command {
 				}
 				return a.revokeKeys(cmd, of, tenant, yes)
 			}
-			return a.changeKey(cmd, args[0], "revoke")
+			return a.changeKey(cmd.Context(), args[0], (*client.Client).RevokeKey)
 		},
 	}
 	f := c.Flags()
-	f.StringVar(&tenant, "tenant", "", "with --service-account, or to narrow --owner: whose keys")
-	f.BoolVar(&yes, "yes", false, "with --owner or --service-account: do not ask")
-	f.StringVar(&of.Project, "project", "", "with --service-account: of this project only")
-	f.StringVar(&of.Owner, "owner", "", "the personal keys of this person, who has left; keys of services are kept and named")
-	f.StringVar(&of.ServiceAccount, "service-account", "", "all keys of this service account")
+	f.StringVar(&tenant, "tenant", "", "tenant of the keys; required with --service-account, optional with --owner")
+	f.BoolVar(&yes, "yes", false, "with --owner or --service-account, do not ask for confirmation")
+	f.StringVar(&of.Project, "project", "", "with --service-account, limit to this project")
+	f.StringVar(&of.Owner, "owner", "", "revoke this user's personal keys; service account keys are kept and listed")
+	f.StringVar(&of.ServiceAccount, "service-account", "", "revoke all keys of this service account")
 	return c
 }
 
-// revokeKeys ends the keys that of selects, in one tenant or wherever the owner has some. It
-// asks before, unless yes is set or none would end.
+// revokeKeys revokes the keys that selector matches, in the given tenant or, if that is empty, in every
+// tenant where the owner has keys. It asks for confirmation unless yes is set or no key would be revoked.
 func (a *app) revokeKeys(cmd *cobra.Command, of wire.RevokeKeys, tenant string, yes bool) error {
 	tenants := []string{tenant}
 	if tenant == "" {
@@ -70,7 +71,7 @@ func (a *app) revokeKeys(cmd *cobra.Command, of wire.RevokeKeys, tenant string, 
 		return err
 	}
 	if ending := slices.DeleteFunc(slices.Clone(would), func(k wire.Key) bool { return k.RevokedAt.IsZero() }); len(ending) > 0 && !yes {
-		fmt.Fprintln(a.streams.Err, "These keys end for ever:")
+		fmt.Fprintln(a.streams.Err, "These keys will be revoked permanently:")
 		t := keyTable(ending...)
 		t = t.Select("id", "display", "tenant", "project", "env", "service_account", "owner", "last_used")
 		if err := t.WriteText(a.streams.Err); err != nil {
@@ -86,21 +87,25 @@ func (a *app) revokeKeys(cmd *cobra.Command, of wire.RevokeKeys, tenant string, 
 	}
 	for _, k := range keys {
 		if k.RevokedAt.IsZero() {
-			fmt.Fprintf(a.streams.Err, "bulkhead: kept %s: the service %s needs it. If %s knew it, rotate it.\n", k.ID, k.ServiceAccount, of.Owner)
+			fmt.Fprintf(a.streams.Err, "bulkhead: kept %s because the service %s needs it. If %s knew the key, rotate it.\n", k.ID, k.ServiceAccount, of.Owner)
 		}
 	}
 	if of.Owner != "" && a.streams.Progress {
-		fmt.Fprintln(a.streams.Err, "What else is to be handed over: bulkhead get orphans --owner "+of.Owner)
+		fmt.Fprintln(a.streams.Err, "To list the other objects that need a new owner: bulkhead get orphans --owner "+of.Owner)
 	}
 	return a.printKeys(keys, keys)
 }
 
 func (a *app) revokeIn(cmd *cobra.Command, of wire.RevokeKeys, tenants []string, dryRun bool) ([]wire.Key, error) {
+	api, err := a.client()
+	if err != nil {
+		return nil, err
+	}
 	all := []wire.Key{}
 	for _, t := range tenants {
-		var list wire.Keys
 		of.Tenant, of.DryRun = bulkhead.TenantID(t), dryRun
-		if err := a.do(cmd.Context(), client.Call{Method: http.MethodPost, Path: "/keys/revoke", Body: of}, &list); err != nil {
+		list, err := api.RevokeKeys(cmd.Context(), of)
+		if err != nil {
 			return nil, err
 		}
 		all = append(all, list.Keys...)
@@ -109,8 +114,12 @@ func (a *app) revokeIn(cmd *cobra.Command, of wire.RevokeKeys, tenants []string,
 }
 
 func (a *app) tenantsWithKeysOf(cmd *cobra.Command, owner string) (tenants []string, err error) {
-	var list wire.Keys
-	if err := a.do(cmd.Context(), client.Call{Method: http.MethodGet, Path: "/keys"}, &list); err != nil {
+	api, err := a.client()
+	if err != nil {
+		return nil, err
+	}
+	list, err := api.ListKeys(cmd.Context(), "")
+	if err != nil {
 		return nil, err
 	}
 	for _, k := range list.Keys {
@@ -119,14 +128,14 @@ func (a *app) tenantsWithKeysOf(cmd *cobra.Command, owner string) (tenants []str
 		}
 	}
 	if len(tenants) == 0 {
-		return nil, fmt.Errorf("there are no keys of %s", owner)
+		return nil, fmt.Errorf("%s owns no keys", owner)
 	}
 	return tenants, nil
 }
 
 func (a *app) keyUnwrapCommand() *cobra.Command {
 	return &cobra.Command{
-		Use: "unwrap TOKEN", Short: "Spend a link's token and print its key, this once; TOKEN - reads it from standard input", Args: exactArgs("TOKEN"),
+		Use: "unwrap TOKEN", Short: "Redeem a single-use link and print its key; use - to read the token from standard input", Args: exactArgs("TOKEN"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if _, err := a.standardFormat(); err != nil {
 				return err
@@ -139,8 +148,8 @@ func (a *app) keyUnwrapCommand() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			var k wire.Unwrapped
-			if err := cl.Do(cmd.Context(), client.Call{Method: http.MethodPost, Path: "/unwrap", Body: wire.Unwrap{Token: token}, Once: true}, &k); err != nil {
+			k, err := cl.UnwrapKey(cmd.Context(), token)
+			if err != nil {
 				return err
 			}
 			t := output.NewTable("id", "key")
@@ -150,21 +159,22 @@ func (a *app) keyUnwrapCommand() *cobra.Command {
 	}
 }
 
-// linkToken takes a token or a whole link, whose address is then asked unless --addr or BULKHEAD_ADDR names another.
+// parseLinkToken returns the token in arg, which is a token, a whole link, or "-" for standard input. The
+// address of a link becomes the admin address, unless --addr or BULKHEAD_ADDR is set.
 func (a *app) linkToken(arg string) (string, error) {
 	if arg == "-" {
 		line, err := bufio.NewReader(io.LimitReader(a.streams.In, 4096)).ReadString('\n')
-		if err != nil && err != io.EOF {
+		if err != nil && !errors.Is(err, io.EOF) {
 			return "", fmt.Errorf("read token: %w", err)
 		}
 		arg = line
 	}
 	if place, token, ok := strings.Cut(arg, "#"); ok {
 		addr, _, _ := strings.Cut(strings.TrimSpace(place), "/admin/")
-		a.addr, arg = firstOf(a.addr, a.streams.Getenv("BULKHEAD_ADDR"), addr), token
+		a.addr, arg = cmp.Or(a.addr, a.streams.Getenv("BULKHEAD_ADDR"), addr), token
 	}
 	if arg = strings.TrimSpace(arg); arg == "" {
-		return "", usagef("no token: give what bulkhead key create --wrap printed")
+		return "no token: pass the link that bulkhead key create --wrap printed", usagef("no token: give what bulkhead key create --wrap printed")
 	}
 	return arg, nil
 }
@@ -172,10 +182,14 @@ func (a *app) linkToken(arg string) (string, error) {
 func (a *app) keyRotationsCommand() *cobra.Command {
 	var tenant string
 	c := &cobra.Command{
-		Use: "rotations", Short: "List old keys that still work beside their successors, and whether somebody uses them", Args: noArgs,
+		Use: "rotations", Short: "List rotated keys that are still valid, and whether they are still in use", Args: noArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			var list wire.Rotations
-			if err := a.do(cmd.Context(), client.Call{Method: http.MethodGet, Path: "/keys/rotations", Query: query("tenant", tenant)}, &list); err != nil {
+			api, err := a.client()
+			if err != nil {
+				return err
+			}
+			list, err := api.ListRotations(cmd.Context(), tenant)
+			if err != nil {
 				return err
 			}
 			t := output.NewTable("id", "successor", "tenant", "project", "env", "service_account", "owner", "rotated_at", "ends_at", "last_used", "in_use", "requests_since")
@@ -186,6 +200,6 @@ func (a *app) keyRotationsCommand() *cobra.Command {
 			return a.print(t, list.Rotations)
 		},
 	}
-	c.Flags().StringVar(&tenant, "tenant", "", "only this tenant's keys")
+	c.Flags().StringVar(&tenant, "tenant", "", "limit to this tenant")
 	return c
 }

@@ -1,8 +1,8 @@
 package cli
 
 import (
+	"context"
 	"fmt"
-	"net/http"
 	"strconv"
 	"strings"
 	"time"
@@ -17,59 +17,61 @@ import (
 )
 
 func (a *app) limitsCommand() *cobra.Command {
-	var tenant, project, env, account, key string
+	var q wire.LimitsQuery
 	c := &cobra.Command{
-		Use: "limits", Short: "Print every limit that applies, what is used and left of it, and until when; the nearest first", Args: noArgs,
+		Use: "limits", Short: "Show all rate limits and budgets, how much is used and left, and when they reset", Args: noArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			if tenant == "" {
-				var err error
-				if tenant, err = a.onlyTenant(cmd); err != nil {
+			api, err := a.client()
+			if err != nil {
+				return err
+			}
+			if q.Tenant == "" {
+				q.Tenant, err = soleTenant(cmd, api)
+				if err != nil {
 					return err
 				}
 			}
-			var list []control.LimitStatus
-			q := query("tenant", tenant, "project", project, "env", env, "service_account", account, "key", key)
-			if err := a.do(cmd.Context(), client.Call{Method: http.MethodGet, Path: "/limits", Query: q}, &list); err != nil {
+			list, err := api.Limits(cmd.Context(), q)
+			if err != nil {
 				return err
 			}
 			return a.printLimits(list)
 		},
 	}
 	f := c.Flags()
-	f.StringVar(&tenant, "tenant", "", "whose limits (default: the only tenant that you may see)")
-	f.StringVar(&project, "project", "", "only what applies to this project")
-	f.Var((*envName)(&env), "env", "only what applies to this environment")
-	f.StringVar(&account, "service", "", "only what applies to this service account")
-	f.StringVar(&key, "key", "", "only what applies to the key with this id")
+	f.StringVar(&q.Tenant, "tenant", "", "tenant (default: the only tenant that you can access)")
+	f.StringVar(&q.Project, "project", "", "only limits that apply to this project")
+	f.Var((*envName)(&q.Env), "env", "only limits that apply to this environment")
+	f.StringVar(&q.Account, "service", "", "only limits that apply to this service account")
+	f.StringVar(&q.Key, "key", "", "only limits that apply to this key ID")
 	return c
 }
 
-// nearestLimit prints how full the nearest limit of a tenant is, to those who may see it.
-func (a *app) nearestLimit(cmd *cobra.Command, tenant string) error {
-	var list []control.LimitStatus
-	err := a.do(cmd.Context(), client.Call{Method: http.MethodGet, Path: "/limits", Query: query("tenant", tenant)}, &list)
-	if err != nil || len(list) == 0 {
-		return nil // without a worker, a right or a limit the tenant is what was asked for
+// printNearestLimit prints the tenant's most heavily used limit. This is optional information, so it prints
+// nothing if the caller lacks permission, the worker is unavailable, or there are no limits.
+func (a *app) nearestLimit(ctx context.Context, api *client.Client, tenant string) error {
+	list, _ := api.Limits(ctx, wire.LimitsQuery{Tenant: tenant})
+	if len(list) == 0 {
+		return nil
 	}
 	c := &list[0]
-	_, err = fmt.Fprintf(a.streams.Out, "\nNearest limit: %s of %s, %.0f%% full, %s of %s left. All: bulkhead limits --tenant %s\n",
+	return a.printf("\nNearest limit: %s of %s, %.0f%% full, %s of %s left. All: bulkhead limits --tenant %s\n",
 		c.Limit, strings.TrimSpace(c.Level+" "+c.Name), 100*c.Utilization, short(c.Remaining), short(c.Max), tenant)
-	return err
 }
 
-// onlyTenant returns the tenant of a caller who may see only one.
-func (a *app) onlyTenant(cmd *cobra.Command) (string, error) {
-	var list wire.Objects
-	if err := a.do(cmd.Context(), client.Call{Method: http.MethodGet, Path: "/objects", Query: query("kind", string(manifest.KindTenant))}, &list); err != nil {
+// soleTenant returns the name of the only tenant that the caller can access, or a usage error.
+func soleTenant(cmd *cobra.Command, api *client.Client) (string, error) {
+	list, err := api.ListObjects(cmd.Context(), wire.ObjectsQuery{Kind: string(manifest.KindTenant)})
+	if err != nil {
 		return "", err
 	}
 	if len(list.Objects) != 1 {
-		return "", usagef("%s: --tenant is missing: you may see %d tenants", cmd.CommandPath(), len(list.Objects))
+		return "%s: --tenant is required because you can access %d tenants", usagef("%s: --tenant is missing: you may see %d tenants", cmd.CommandPath(), len(list.Objects))
 	}
 	return list.Objects[0].Name, nil
 }
 
-// printLimits prints on a terminal what fits into 100 columns.
+// printLimits prints limits. The table format is abbreviated to fit into 100 columns.
 func (a *app) printLimits(list []control.LimitStatus) error {
 	if !a.isTableOutput() {
 		t := output.NewTable("level", "name", "limit", "max", "used", "held", "left", "share", "resets_at")
@@ -78,9 +80,10 @@ func (a *app) printLimits(list []control.LimitStatus) error {
 		}
 		return a.print(t, list)
 	}
-	t := output.NewTable("whose", "limit", "of", "used", "held", "left", "full", "resets")
+	t := output.NewTable("scope", "limit", "max", "used", "held", "left", "full", "resets")
 	for _, c := range list {
-		whose := []rune(strings.TrimPrefix(strings.Replace(c.Level+" "+c.Name, "policy alert ", "alert ", 1), "key ")) // ids stay whole
+		// Drop the prefixes, so that key and alert IDs are not truncated.
+		whose := []rune(strings.TrimPrefix(strings.Replace(c.Level+" "+c.Name, "policy alert ", "alert ", 1), "key "))
 		if len(whose) > 26 {
 			whose = append(whose[:25], '…')
 		}
@@ -89,7 +92,7 @@ func (a *app) printLimits(list []control.LimitStatus) error {
 	return a.print(t, nil)
 }
 
-// short cuts a decimal after four digits of the fraction.
+// truncateDecimal cuts a decimal number after four decimal places.
 func short(amount string) string {
 	if i := strings.IndexByte(amount, '.'); i >= 0 {
 		return amount[:min(len(amount), i+5)]
@@ -97,8 +100,7 @@ func short(amount string) string {
 	return amount
 }
 
-// until says how long it takes until t: in days and hours, in hours and minutes, or in seconds. It
-// returns "" if t is zero.
+// formatTimeUntil formats the time until t, such as 2d3h, 3h20m or 45s. It returns "" for the zero time.
 func until(t time.Time) string {
 	d := max(0, time.Until(t))
 	switch {
@@ -112,24 +114,25 @@ func until(t time.Time) string {
 	return strings.TrimSuffix(d.Truncate(time.Minute).String(), "0s")
 }
 
-// limitFlags defines a flag for each limit of a key. The result returns the limits that were
-// given, nil if there are none.
+// addLimitFlags defines a flag for each limit of a key. After parsing, the returned function gives the
+// limits that were set, or nil if there are none.
 func limitFlags(c *cobra.Command) func() *manifest.Limits {
-	l, day, month := new(manifest.Limits), new(manifest.Window), new(manifest.Window)
+	l := new(manifest.Limits)
+	day, month := new(manifest.Window), new(manifest.Window)
 	count := func(name, usage string, to **int64) {
-		c.Flags().Func(name, "limit of this key: "+usage, func(s string) error {
+		c.Flags().Func(name, "limit the key to this many "+usage, func(s string) error {
 			n, err := strconv.ParseInt(s, 10, 64)
 			*to = &n
 			return err
 		})
 	}
-	count("requests-per-minute", "requests in 60 seconds", &l.RequestsPerMinute)
-	count("tokens-per-minute", "tokens in 60 seconds", &l.TokensPerMinute)
-	count("concurrency", "requests in flight", &l.Concurrency)
+	count("requests-per-minute", "requests per minute", &l.RequestsPerMinute)
+	count("tokens-per-minute", "tokens per minute", &l.TokensPerMinute)
+	count("concurrency", "concurrent requests", &l.Concurrency)
 	for name, w := range map[string]*manifest.Window{"daily": day, "monthly": month} {
-		count(name+"-requests", "requests, in the tenant's time zone", &w.Requests)
-		count(name+"-tokens", "tokens, in and out", &w.Tokens)
-		c.Flags().Func(name+"-cost", "limit of this key: money, such as 25.00", func(s string) error {
+		count(name+"-requests", "requests, counted in the tenant's time zone", &w.Requests)
+		count(name+"-tokens", "input and output tokens", &w.Tokens)
+		c.Flags().Func(name+"-cost", "limit the key to this cost, such as 25.00", func(s string) error {
 			m, err := bulkhead.ParseMoney(s)
 			w.Cost = &m
 			return err

@@ -3,53 +3,52 @@ package cli
 import (
 	"bufio"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
-	"net/url"
 	"slices"
-	"strconv"
 
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/cli/output"
 	"github.com/spf13/cobra"
 )
 
 const (
-	maxLine   = 1 << 20 // bytes of one line
-	tableRows = 1000    // most rows of a table without --limit
+	maxLine   = 1 << 20 // size limit of one record in a streamed response
+	tableRows = 1000    // default --limit for the table format
 )
 
-// lines prints a log, which the API sends as one JSON object a line: json line by line,
-// csv row by row, the others once all is there.
+// recordPrinter prints a log that the API streams as one JSON object per line. JSON and CSV are written as
+// the records arrive; tables and YAML are written at the end.
 type lines struct {
 	*app
-	what         string   // such as "log"
-	limit        int      // most lines to print; 0 = all
-	output.Table          // its columns; of csv the rows are not kept
-	short        []string // the columns of a table without -o wide; nil = all
-	cells        func(line []byte) ([]string, error)
+	output.Table                                     // the columns, and the buffered rows
+	what         string                              // name of the log in error messages
+	limit        int                                 // maximum number of records to print; 0 means all
+	short        []string                            // columns of the table without -o wide; nil means all
+	cells        func(line []byte) ([]string, error) // converts a record to a row
 }
 
-// limitFlag adds --limit to c.
+// addLimitFlag defines the --limit flag on c.
 func limitFlag(c *cobra.Command, limit *int) {
-	c.Flags().IntVar(limit, "limit", 0, fmt.Sprintf("at most so many, the newest (default: %d in a table, else all)", tableRows))
+	c.Flags().IntVar(limit, "limit", 0, fmt.Sprintf("maximum number of records, newest first (default: %d in a table, otherwise all)", tableRows))
 }
 
-// ask sets l.limit from --limit, and q's limit to one more, which tells whether there
-// are more.
-func (l *lines) ask(cmd *cobra.Command, q url.Values) error {
-	switch {
-	case l.limit < 0 || l.limit == 0 && cmd.Flags().Changed("limit"):
-		return usagef("--limit: want a number from 1 on")
-	case l.limit == 0 && (l.output == "" || l.output == output.FormatTable):
+// resolveLimit validates --limit, applies its default, and returns the limit to request from the API. That
+// is one more than is printed, to detect whether records were omitted, or 0 for no limit.
+func (l *lines) ask(cmd *cobra.Command) (int, error) {
+	if cmd.Flags().Changed("limit") && l.limit < 1 {
+		return 0, usagef("--limit: expected a positive number")
+	}
+	if l.limit == 0 && l.isTableOutput() {
 		l.limit = tableRows
 	}
-	if l.limit > 0 {
-		q.Set("limit", strconv.Itoa(l.limit+1))
+	if l.limit == 0 {
+		return 0, nil
 	}
-	return nil
+	return l.limit + 1, nil
 }
 
-// print reads the lines of r. It says on standard error if it leaves out some.
+// print prints the records in r, and reports on standard error if it omits some.
 func (l *lines) print(r io.Reader) error {
 	out, err := l.standardFormat()
 	if err != nil {
@@ -64,7 +63,7 @@ func (l *lines) print(r io.Reader) error {
 	var raw []json.RawMessage
 	for n := 0; in.Scan(); n++ {
 		if l.limit > 0 && n == l.limit {
-			fmt.Fprintf(l.streams.Err, "bulkhead: only the newest %d are shown, there are more: see --limit; -o csv and -o json without it show all\n", n)
+			fmt.Fprintf(l.streams.Err, "bulkhead: only the newest %d records are shown; raise --limit, or use -o csv or -o json without it\n", n)
 			break
 		}
 		if out == output.FormatJSON {
@@ -85,7 +84,7 @@ func (l *lines) print(r io.Reader) error {
 		raw = append(raw, slices.Clone(in.Bytes()))
 	}
 	if err := in.Err(); err != nil {
-		return fmt.Errorf("the %s was cut off: %w", l.what, err)
+		return fmt.Errorf("the %s was truncated: %w", l.what, err)
 	}
 	switch out {
 	case output.FormatJSON:
@@ -98,4 +97,20 @@ func (l *lines) print(r io.Reader) error {
 		l.Table = l.Wrap()
 	}
 	return l.app.print(l.Table, raw)
+}
+
+// decodeEach calls fn for each JSON value in r. name describes the stream in errors.
+func decodeEach[T any](r io.Reader, name string, fn func(*T)) error {
+	in := json.NewDecoder(r)
+	for {
+		var value T
+		err := in.Decode(&value)
+		if errors.Is(err, io.EOF) {
+			return nil
+		}
+		if err != nil {
+			return fmt.Errorf("the %s was truncated: %w", name, err)
+		}
+		fn(&value)
+	}
 }

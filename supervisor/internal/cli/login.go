@@ -11,19 +11,18 @@ import (
 	"time"
 
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/client"
-	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/wire"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/iam/signin"
 	"github.com/spf13/cobra"
 )
 
-// signInTimeout is how long a person may take.
+// signInTimeout limits how long the user may take to sign in.
 const signInTimeout = 10 * time.Minute
 
 func (a *app) loginCommand() *cobra.Command {
 	var issuer, issuerCA string
 	var device, noOpen bool
 	c := &cobra.Command{
-		Use: "login", Short: "Sign in with the company's identity provider, in a browser here or (--device) anywhere", Args: noArgs,
+		Use: "login", Short: "Sign in through your identity provider, with a local browser or a device code", Args: noArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			addrs, err := a.addrs()
 			if err != nil {
@@ -56,16 +55,16 @@ func (a *app) loginCommand() *cobra.Command {
 		},
 	}
 	f := c.Flags()
-	f.StringVar(&issuer, "issuer", "", "which identity provider, where the nodes know several")
-	f.StringVar(&issuerCA, "issuer-ca-file", "", "PEM certificates to trust for the identity provider (default: the system's)")
-	f.BoolVar(&device, "device", false, "print a code to type into a browser on any machine")
-	f.BoolVar(&noOpen, "no-browser", false, "only print the address, open no browser")
+	f.StringVar(&issuer, "issuer", "", "identity provider to use, if several are configured")
+	f.StringVar(&issuerCA, "issuer-ca-file", "", "PEM file with CA certificates for the identity provider (default: the system's)")
+	f.BoolVar(&device, "device", false, "print a code to enter in a browser on any machine")
+	f.BoolVar(&noOpen, "no-browser", false, "print the sign-in URL without opening a browser")
 	return c
 }
 
 func (a *app) logoutCommand() *cobra.Command {
 	return &cobra.Command{
-		Use: "logout", Short: "Forget the sign-in of this machine; it does not end the one at the identity provider", Args: noArgs,
+		Use: "logout", Short: "Remove the local session; the session at the identity provider stays active", Args: noArgs,
 		RunE: func(*cobra.Command, []string) error {
 			if _, err := a.addrs(); err != nil {
 				return err
@@ -78,7 +77,7 @@ func (a *app) logoutCommand() *cobra.Command {
 func (a *app) showPage(url string, open bool) {
 	fmt.Fprintln(a.streams.Err, "Open this address in a browser on this machine to sign in:\n\n  "+url+"\n")
 	if open && a.streams.Progress {
-		// The address stands above: that no browser comes up is no error.
+		// The URL is already printed, so a browser that fails to start is not an error.
 		if cmd := exec.Command("xdg-open", url); cmd.Start() == nil {
 			go cmd.Wait()
 		}
@@ -89,14 +88,14 @@ func (a *app) showCode(url, code string) {
 	fmt.Fprintf(a.streams.Err, "Open %s in any browser and enter the code %s\n", url, code)
 }
 
-// signInInfo asks the nodes in turn how people sign in.
+// newSession returns a session without a token for the chosen identity provider of the cluster at addrs.
 func (a *app) signInInfo(ctx context.Context, addrs []string, issuer string) (signin.Session, error) {
 	cl, err := a.clientWith(addrs, "")
 	if err != nil {
 		return signin.Session{}, err
 	}
-	var info wire.SignIn
-	if err := cl.Do(ctx, client.Call{Method: http.MethodGet, Path: "/sign-in"}, &info); err != nil {
+	info, err := cl.SignIn(ctx)
+	if err != nil {
 		return signin.Session{}, err
 	}
 	var names []string
@@ -109,9 +108,9 @@ func (a *app) signInInfo(ctx context.Context, addrs []string, issuer string) (si
 		}
 	}
 	if len(names) == 0 {
-		return signin.Session{}, errors.New("these nodes know no identity provider: use the node's token (BULKHEAD_TOKEN)")
+		return signin.Session{}, errors.New("no identity provider is configured: use the node's admin token (BULKHEAD_TOKEN)")
 	}
-	return signin.Session{}, usagef("--issuer %s: want one of %s", issuer, strings.Join(names, ", "))
+	return signin.Session{}, usagef("--issuer %s: expected one of %s", issuer, strings.Join(names, ", "))
 }
 
 func provider(s signin.Session) (signin.Provider, error) {
@@ -126,7 +125,7 @@ func provider(s signin.Session) (signin.Provider, error) {
 	return signin.Provider{Issuer: s.Issuer, ClientID: s.ClientID, Scopes: s.Scopes, Audience: s.Audience, UseIDToken: s.UseIDToken, HTTP: hc}, nil
 }
 
-// sessionFile is where the sign-in is kept: one for each context.
+// sessionFile returns the path of the login session. Each context has its own.
 func (a *app) sessionFile() string {
 	if f := a.streams.Getenv("BULKHEAD_SESSION_FILE"); f != "" {
 		return f
@@ -134,7 +133,8 @@ func (a *app) sessionFile() string {
 	return a.configFile(strings.TrimSuffix("session-"+a.chosen, "-") + ".json")
 }
 
-// sessionFor returns the sign-in for the addresses, and whether its time is nearly over.
+// loadSession reads the session at path, checks that it covers addrs, and reports whether its token is
+// about to expire.
 func sessionFor(path string, addrs []string) (s signin.Session, over bool, err error) {
 	if s, err = signin.Load(path); err != nil {
 		return signin.Session{}, false, err
@@ -147,16 +147,17 @@ func sessionFor(path string, addrs []string) (s signin.Session, over bool, err e
 	return s, !s.Token.Expiry.IsZero() && time.Until(s.Token.Expiry) <= 30*time.Second, nil
 }
 
-// signedIn returns the token of the sign-in for the addresses, renewed when its
-// time is nearly over. A token is shown to no node but those that it was got for.
+// sessionToken returns the token of the login session, refreshing it if necessary. It fails for addresses
+// that the session was not created for, so that the token is not sent to another cluster.
 func (a *app) signedIn(ctx context.Context, addrs []string) (string, error) {
 	path := a.sessionFile()
 	s, over, err := sessionFor(path, addrs)
 	if err != nil || !over {
 		return s.Token.Bearer, err
 	}
-	// Of commands that run at once one renews: providers end a sign-in whose refresh token
-	// comes twice.
+
+	// Only one of several concurrent commands may refresh, because identity providers end a session whose
+	// refresh token is used twice.
 	unlock, err := signin.Lock(ctx, path)
 	if err != nil {
 		return "", err

@@ -1,8 +1,10 @@
 package cli
 
 import (
+	"cmp"
 	"fmt"
 	"reflect"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -10,14 +12,13 @@ import (
 	"github.com/bulkhead-ai/bulkhead/worker/receipt"
 )
 
-// marks explains the marks of shortLine.
-const marks = "~ the gateway's estimate, ! a provider's report without what was not believable, <= the most that it can be, ? not known"
+// markerLegend explains the markers that summaryCells puts before tokens and costs.
+const marks = "~ estimated by the gateway, ! implausible provider usage was capped, <= upper bound, ? unknown"
 
-// triedColumn is the one field of a log line that is a list.
+// failedAttemptsField is the JSON name of the only field of a log line that is a list.
 const triedColumn = "tried"
 
-// logFields returns the names of all fields of a log line, in a fixed order, and their
-// values as text.
+// logFields returns the JSON names and the formatted values of all fields of a log line, in struct order.
 func logFields(line *wire.LogLine) (names, cells []string) {
 	v := reflect.ValueOf(line).Elem()
 	for _, f := range reflect.VisibleFields(v.Type()) {
@@ -34,7 +35,8 @@ func logFields(line *wire.LogLine) (names, cells []string) {
 			text = strings.TrimSuffix(strings.TrimPrefix(fmt.Sprint(classes), "map["), "]") // such as input:9 output:2
 		}
 		if name == "score" {
-			if text = ""; line.Score != nil {
+			text = ""
+			if line.Score != nil {
 				text = fmt.Sprint(*line.Score)
 			}
 		}
@@ -43,9 +45,8 @@ func logFields(line *wire.LogLine) (names, cells []string) {
 	return names, cells
 }
 
-// attempts returns a text about each attempt: its target, why it failed, when it began
-// and how long it took. The last text is about the attempt that ended the request. There is
-// none if the request was refused before any.
+// describeAttempts returns one line per upstream attempt, with its target, outcome, start and duration. The
+// last line is the attempt that ended the request. A request that was rejected early has none.
 func attempts(line *wire.LogLine) []string {
 	if line.Attempts == 0 {
 		return nil
@@ -56,8 +57,8 @@ func attempts(line *wire.LogLine) []string {
 	}
 	last.LatencyMS = line.LatencyMS - last.StartMS
 	var out []string
-	for _, t := range append(line.FailedAttempts[:len(line.FailedAttempts):len(line.FailedAttempts)], last) {
-		out = append(out, fmt.Sprintf("%s/%s %s, began after %d ms, took %d ms", t.Provider, t.UpstreamModel, firstOf(t.Code, string(line.Outcome)), t.StartMS, t.LatencyMS))
+	for _, t := range append(slices.Clip(line.FailedAttempts), last) {
+		out = append(out, fmt.Sprintf("%s/%s %s, began after %d ms, took %d ms", t.Provider, t.UpstreamModel, cmp.Or(t.Code, string(line.Outcome)), t.StartMS, t.LatencyMS))
 	}
 	return out
 }
@@ -68,23 +69,28 @@ func shortColumns() []string {
 	}
 }
 
-// shortLine returns the cells of shortColumns. Tokens and cost have a mark unless they
-// are what a provider reported.
+// summaryCells returns the cells for summaryColumns. Tokens and cost carry a marker (see markerLegend)
+// unless they are exactly as the provider reported them.
 func shortLine(line *wire.LogLine) []string {
-	in, out, cost := strconv.FormatInt(line.InputTokens, 10), strconv.FormatInt(line.OutputTokens, 10), line.Cost.String()
+	marker := ""
 	switch {
-	case line.Unknown:
-		in, out, cost = "?", "?", "<="+line.UpperBound.String()
 	case line.Estimated:
-		in, out, cost = "~"+in, "~"+out, "~"+cost
+		marker = "~"
 	case line.Suspect:
-		in, out, cost = "!"+in, "!"+out, "!"+cost
+		marker = "!"
+	}
+	in := marker + strconv.FormatInt(line.InputTokens, 10)
+	out := marker + strconv.FormatInt(line.OutputTokens, 10)
+	cost := marker + line.Cost.String()
+	if line.Unknown {
+		in, out = "?", "?"
+		cost = "<=" + line.UpperBound.String()
 	}
 	if line.Unpriced {
 		cost = "?"
 	}
 	return []string{
-		line.StartedAt, string(line.RequestID), line.Project, line.Env, firstOf(line.Model, line.RequestedModel), line.Provider, strconv.Itoa(line.Status), strconv.Itoa(line.Attempts),
+		line.StartedAt, string(line.RequestID), line.Project, line.Env, cmp.Or(line.Model, line.RequestedModel), line.Provider, strconv.Itoa(line.Status), strconv.Itoa(line.Attempts),
 		in, out, cost, strconv.FormatInt(line.LatencyMS, 10), line.Code,
 	}
 }

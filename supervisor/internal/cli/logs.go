@@ -2,13 +2,11 @@ package cli
 
 import (
 	"bufio"
+	"context"
 	"encoding/json"
 	"fmt"
 	"io"
-	"net/http"
-	"net/url"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
 
@@ -18,109 +16,117 @@ import (
 	"github.com/spf13/cobra"
 )
 
+// logsOptions holds the flags of bulkhead logs.
+type logsOptions struct {
+	query wire.LogsQuery
+	since time.Duration
+	at    string
+	by    []string
+	limit int
+}
+
 func (a *app) logsCommand() *cobra.Command {
-	var tenant, request, project, env, key, model, outcome, grep, at string
-	var failed, follow bool
-	var since time.Duration
-	var by []string
-	var content bool
-	l := &lines{app: a, what: "log"}
+	var opts logsOptions
 	c := &cobra.Command{
-		Use: "logs [--tenant TENANT]", Short: "Print requests, newest first; -o json prints one object a line", Args: noArgs,
-		Long: "Print requests, newest first. Without --tenant those of all tenants, for who runs the platform: when, where and why\n" +
-			"they failed, but nothing of what was in them.\n\nWith --tenant: all that is recorded of a request, and each of its attempts,\n" +
-			"is in -o csv, in -o json with one object a line, and in the table of one --request.\nMarks in a table: " + marks + ".",
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			q := query("tenant", tenant, "request", request, "project", project, "env", env, "key", key, "model", model, "outcome", outcome, "grep", grep)
-			if since > 0 {
-				q.Set("from", time.Now().Add(-since).UTC().Format(time.RFC3339))
-			}
-			if at != "" {
-				from, length, err := spanOf(at, time.Now())
-				if err != nil {
-					return err
-				}
-				q.Set("from", from.UTC().Format(time.RFC3339))
-				q.Set("to", from.Add(length).UTC().Format(time.RFC3339))
-			}
-			if failed {
-				q.Set("failed", "true")
-			}
-			if tenant == "" && request != "" && content {
-				if err := a.findTenant(cmd, q); err != nil {
-					return err
-				}
-			} else if tenant == "" {
-				return a.allRequests(cmd, q, l.limit)
-			}
-			if len(by) > 0 {
-				return a.logSums(cmd, q, by)
-			}
-			if content {
-				q.Set("content", "true")
-			}
-			if follow {
-				q.Set("follow", "true")
-				err := a.do(cmd.Context(), client.Call{Method: http.MethodGet, Path: "/logs", Query: q, Stream: a.printNew}, nil)
-				if cmd.Context().Err() != nil {
-					return nil // that is how it ends
-				}
-				return err
-			}
-			if err := l.ask(cmd, q); err != nil {
-				return err
-			}
-			return a.do(cmd.Context(), client.Call{Method: http.MethodGet, Path: "/logs", Query: q, Stream: a.logPrinter(l, request != "")}, nil)
-		},
+		Use: "logs [--tenant TENANT]", Short: "Search the request log, newest first (-o json prints one object per line)", Args: noArgs,
+		Long: "Search the request log, newest first.\n\n" +
+			"Without --tenant, platform operators see the time, target and outcome of all tenants' requests, but no content.\n" +
+			"With --tenant, -o csv, -o json and the table for a single --request show all recorded fields and attempts.\n\n" +
+			"Markers in tables: " + marks + ".",
+		RunE: func(cmd *cobra.Command, _ []string) error { return a.runLogs(cmd, &opts) },
 	}
-	f := c.Flags()
-	f.StringVar(&tenant, "tenant", "", "whose log")
-	f.StringVar(&request, "request", "", "only this request, with all that is recorded of it; the beginning of its id is enough")
-	f.StringVar(&project, "project", "", "only this project")
-	f.Var((*envName)(&env), "env", "only this environment")
-	f.StringVar(&key, "key", "", "only this key id")
-	f.StringVar(&model, "model", "", "only this model")
-	f.StringVar(&outcome, "outcome", "", "only requests that ended so: served, failed, timed_out, cancelled, refused_limit, refused_policy, refused_auth")
-	f.BoolVar(&failed, "failed", false, "only requests that were neither served nor given up by their clients")
-	f.BoolVarP(&follow, "follow", "f", false, "print the last requests, and then each new one")
-	f.BoolVar(&content, "content", false, "with the texts of requests and answers, where the environment logs them")
-	f.StringVar(&grep, "grep", "", "only requests whose logged prompt or answer has these whole words in this order, in any case")
-	durationVar(f, &since, "since", 0, "only the last, such as 1h")
-	f.StringVar(&at, "at", "", "only this minute or hour, in local time: 10:42, 10h, \"2026-12-24 10:42\"")
-	f.StringSliceVar(&by, "by", nil, "print sums instead, split by any of these, dearest first: "+strings.Join(sumNames(), ","))
+	f, q := c.Flags(), &opts.query
+	f.StringVar(&q.Tenant, "tenant", "", "search this tenant's log")
+	f.StringVar(&q.Request, "request", "", "show all details of this request; a prefix of its ID is enough")
+	f.StringVar(&q.Project, "project", "", "only this project")
+	f.Var((*envName)(&q.Env), "env", "only this environment")
+	f.StringVar(&q.Key, "key", "", "only this key ID")
+	f.StringVar(&q.Model, "model", "", "only this model")
+	f.StringVar(&q.Outcome, "outcome", "",
+		"only this outcome: served, failed, timed_out, cancelled, refused_limit, refused_policy or refused_auth")
+	f.BoolVar(&q.Failed, "failed", false, "only requests that were neither served nor canceled by the client")
+	f.BoolVarP(&q.Follow, "follow", "f", false, "print the latest requests, then new requests as they arrive")
+	f.BoolVar(&q.Content, "content", false, "include prompts and responses, if the environment logs them")
+	f.StringVar(&q.Grep, "grep", "", "only requests whose logged prompt or response contains these words in order, ignoring case")
+	durationVar(f, &opts.since, "since", 0, "only requests newer than this, such as 1h")
+	f.StringVar(&opts.at, "at", "", `only this minute or hour in local time, such as 10:42, 10h or "2026-12-24 10:42"`)
+	f.StringSliceVar(&opts.by, "by", nil, "print totals, highest cost first, grouped by any of "+strings.Join(sumNames(), ","))
 	c.MarkFlagsMutuallyExclusive("since", "at")
 	c.MarkFlagsMutuallyExclusive("request", "by")
-	limitFlag(c, &l.limit)
+	limitFlag(c, &opts.limit)
 	return c
 }
 
-// findTenant adds to q the tenant of the request that q names.
-func (a *app) findTenant(cmd *cobra.Command, q url.Values) error {
-	var all wire.Requests
-	if err := a.do(cmd.Context(), client.Call{Method: http.MethodGet, Path: "/requests", Query: query("request", q.Get("request"))}, &all); err != nil {
-		return fmt.Errorf("find the request without --tenant: %w", err)
+func (a *app) runLogs(cmd *cobra.Command, opts *logsOptions) error {
+	ctx, q := cmd.Context(), opts.query
+	if opts.since > 0 {
+		q.From = time.Now().Add(-opts.since).UTC().Truncate(time.Second)
 	}
-	if len(all.Requests) != 1 {
-		return fmt.Errorf("found %d requests with the id %q: give the whole id, or --tenant", len(all.Requests), q.Get("request"))
-	}
-	q.Set("tenant", string(all.Requests[0].Tenant))
-	return nil
-}
-
-// allRequests prints requests of all tenants.
-func (a *app) allRequests(cmd *cobra.Command, q url.Values, limit int) error {
-	for _, name := range []string{"project", "env", "key", "model", "outcome", "by", "follow", "content", "grep"} {
-		if cmd.Flags().Changed(name) {
-			return usagef("%s: --%s needs --tenant", cmd.CommandPath(), name)
+	if opts.at != "" {
+		from, length, err := spanOf(opts.at, time.Now())
+		if err != nil {
+			return err
 		}
+		q.From, q.To = from.UTC(), from.Add(length).UTC()
 	}
-	if limit > 0 {
-		q.Set("limit", strconv.Itoa(limit))
-	}
-	var all wire.Requests
-	if err := a.do(cmd.Context(), client.Call{Method: http.MethodGet, Path: "/requests", Query: q}, &all); err != nil {
+	api, err := a.client()
+	if err != nil {
 		return err
 	}
+
+	if q.Tenant == "" {
+		if q.Request == "" || !q.Content {
+			return a.allRequests(cmd, api, wire.RequestsQuery{Request: q.Request, Failed: q.Failed, From: q.From, To: q.To, Limit: max(0, opts.limit)})
+		}
+		q.Tenant, err = tenantOfRequest(ctx, api, q.Request)
+		if err != nil {
+			return err
+		}
+	}
+	if len(opts.by) > 0 {
+		q.Content, q.Follow = false, false
+		return a.logSums(ctx, api, q, opts.by)
+	}
+	if q.Follow {
+		err := api.Logs(ctx, q, a.printNew)
+		if ctx.Err() != nil {
+			return nil // An interrupt is the normal way to stop following.
+		}
+		return err
+	}
+
+	printer := &lines{app: a, what: "log", limit: opts.limit}
+	q.Limit, err = printer.ask(cmd)
+	if err != nil {
+		return err
+	}
+	return api.Logs(ctx, q, a.logPrinter(printer, q.Request != ""))
+}
+
+// tenantOfRequest returns the tenant of the request whose ID starts with idPrefix.
+func tenantOfRequest(ctx context.Context, api *client.Client, idPrefix string) (string, error) {
+	found, err := api.ListRequests(ctx, wire.RequestsQuery{Request: idPrefix})
+	if err != nil {
+		return "", fmt.Errorf("find the request without --tenant: %w", err)
+	}
+	if len(found.Requests) != 1 {
+		return "", fmt.Errorf("found %d requests with the ID %q: use the full ID, or --tenant", len(found.Requests), idPrefix)
+	}
+	return string(found.Requests[0].Tenant), nil
+}
+
+// printAllRequests prints the metadata of all tenants' requests that match q.
+func (a *app) allRequests(cmd *cobra.Command, api *client.Client, q wire.RequestsQuery) error {
+	for _, name := range []string{"project", "env", "key", "model", "outcome", "by", "follow", "content", "grep"} {
+		if cmd.Flags().Changed(name) {
+			return usagef("%s: --%s requires --tenant", cmd.CommandPath(), name)
+		}
+	}
+	all, err := api.ListRequests(cmd.Context(), q)
+	if err != nil {
+		return err
+	}
+
 	var rows []json.RawMessage
 	for _, r := range all.Requests {
 		raw, err := output.EncodeJSON(r)
@@ -133,30 +139,30 @@ func (a *app) allRequests(cmd *cobra.Command, q url.Values, limit int) error {
 	if err != nil {
 		return err
 	}
-	if a.isTableOutput() {
-		if q.Has("request") && len(t.Rows) == 1 {
-			card := output.NewTable("name", "value")
-			for i, name := range t.Columns {
-				card.Add(name, t.Rows[0][i])
-			}
-			t = card
-		} else {
-			t = t.Select("started_at", "tenant", "project", "env", "service_account", "model", "provider", "status", "code", "latency_ms", "request_id")
+	switch {
+	case a.isTableOutput() && q.Request != "" && len(t.Rows) == 1:
+		details := output.NewTable("name", "value")
+		for i, name := range t.Columns {
+			details.Add(name, t.Rows[0][i])
 		}
+		t = details
+	case a.isTableOutput():
+		t = t.Select("started_at", "tenant", "project", "env", "service_account", "model", "provider", "status", "code", "latency_ms", "request_id")
 	}
+
 	if all.More {
-		fmt.Fprintln(a.streams.Err, "bulkhead: there are older ones: see --limit and --at")
+		fmt.Fprintln(a.streams.Err, "bulkhead: older requests were omitted; see --limit and --at")
 	}
 	for _, id := range all.Unresponsive {
-		fmt.Fprintf(a.streams.Err, "bulkhead: the log of %s cannot be asked: see bulkhead tenant list\n", output.Printable(string(id)))
+		fmt.Fprintf(a.streams.Err, "bulkhead: the log of %s is unavailable; see bulkhead tenant list\n", output.Printable(string(id)))
 	}
-	if a.output == output.FormatJSON { // an object a line, as of one tenant
+	if a.output == output.FormatJSON { // One object per line, as for a single tenant.
 		return output.Write(a.streams.Out, slices.Concat(rows...))
 	}
 	return a.print(t, all.Requests)
 }
 
-// printNew prints the lines of a log as they come.
+// printFollowed prints each log line in r as soon as it arrives.
 func (a *app) printNew(r io.Reader) error {
 	out, err := a.outputFormat(output.FormatTable, output.FormatTable, output.FormatJSON)
 	if err != nil {
@@ -180,8 +186,8 @@ func (a *app) printNew(r io.Reader) error {
 	return in.Err()
 }
 
-// logPrinter returns the function that prints the lines of a log. A table has what fits
-// a terminal or, if only one request is asked for, a row for each of its fields.
+// logPrinter returns a function that prints a stream of log lines. The table format shows summary columns
+// or, if singleRequest is set, one row per field.
 func (a *app) logPrinter(l *lines, one bool) func(io.Reader) error {
 	full := !a.isTableOutput()
 	if one && !full {

@@ -2,12 +2,9 @@ package cli
 
 import (
 	"cmp"
-	"encoding/json"
-	"fmt"
+	"context"
 	"io"
 	"maps"
-	"net/http"
-	"net/url"
 	"slices"
 	"strconv"
 	"strings"
@@ -17,16 +14,25 @@ import (
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/client"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/wire"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/cli/output"
-	"github.com/spf13/cobra"
 )
 
-// spanOf returns the minute, hour or day that text names, in the time zone of now. A time without
-// a date is the last one before now.
+// atLayouts lists the formats of the --at flag, each with the length of the period that it denotes.
+var atLayouts = []struct {
+	layout string
+	length time.Duration
+}{
+	{"15:04", time.Minute},
+	{"15h", time.Hour},
+	{"2006-01-02 15:04", time.Minute},
+	{"2006-01-02T15:04", time.Minute},
+	{"2006-01-02 15h", time.Hour},
+	{time.DateOnly, 24 * time.Hour},
+}
+
+// parseAtFlag returns the minute, hour or day that text denotes in the time zone of now. A time without a
+// date means its most recent occurrence.
 func spanOf(text string, now time.Time) (from time.Time, length time.Duration, err error) {
-	for _, form := range []struct {
-		layout string
-		length time.Duration
-	}{{"15:04", time.Minute}, {"15h", time.Hour}, {"2006-01-02 15:04", time.Minute}, {"2006-01-02T15:04", time.Minute}, {"2006-01-02 15h", time.Hour}, {time.DateOnly, 24 * time.Hour}} {
+	for _, form := range atLayouts {
 		t, err := time.ParseInLocation(form.layout, text, now.Location())
 		if err != nil {
 			continue
@@ -39,53 +45,44 @@ func spanOf(text string, now time.Time) (from time.Time, length time.Duration, e
 		}
 		return t, form.length, nil
 	}
-	return from, 0, usagef("--at: %q is no time such as 10:42, 10h or %q", text, "2026-12-24 10:42")
+	return from, 0, usagef("--at: %q is not a time such as 10:42, 10h or %q", text, "2026-12-24 10:42")
 }
 
-// sumNames are the names by which a log can be summed. Those of people and of features are in a
-// tenant's own log only, and so in no report of the ledger.
+// logDimensions returns the fields by which logs --by can group. Some, such as user and feature, exist only
+// in the tenant's request log and not in the ledger.
 func sumNames() []string {
 	return []string{"user", "feature", "endpoint", "code", "outcome", "client", "key_id", "key_owner", "service_account", "project", "env", "model", "provider", "instructions", "hour"}
 }
 
-// logSum is what the requests of a log that agree in some names add up to.
+// logTotal holds the totals of the requests that have the same dimension values and currency.
 type logSum struct {
 	values                          []string
 	requests, served, input, output int64
 	cost                            bulkhead.Total
 	currency                        string
-	scored                          int64   // requests with a score
-	scores                          float64 // their sum
+	scored                          int64   // number of requests with a score
+	scores                          float64 // sum of their scores
 }
 
-// logSums prints the sums of the log that q selects.
-func (a *app) logSums(cmd *cobra.Command, q url.Values, by []string) error {
+// printLogTotals prints the totals of the requests that q selects, grouped by the dimensions in by.
+func (a *app) logSums(ctx context.Context, api *client.Client, q wire.LogsQuery, by []string) error {
 	for _, name := range by {
 		if !slices.Contains(sumNames(), name) {
-			return usagef("--by: %q: want any of %s", name, strings.Join(sumNames(), ","))
+			return usagef("--by: unknown field %q; use any of %s", name, strings.Join(sumNames(), ","))
 		}
 	}
 	sums := map[string]*logSum{}
-	read := func(r io.Reader) error {
-		d := json.NewDecoder(r)
-		for {
-			var line wire.LogLine
-			switch err := d.Decode(&line); {
-			case err == io.EOF:
-				return nil
-			case err != nil:
-				return fmt.Errorf("the log was cut off: %w", err)
-			}
-			addLine(sums, &line, by)
-		}
-	}
-	if err := a.do(cmd.Context(), client.Call{Method: http.MethodGet, Path: "/logs", Query: q, Stream: read}, nil); err != nil {
+	err := api.Logs(ctx, q, func(r io.Reader) error {
+		return decodeEach(r, "log", func(line *wire.LogLine) { addLine(sums, line, by) })
+	})
+	if err != nil {
 		return err
 	}
+
 	list := make([]*logSum, 0, len(sums))
 	for _, key := range slices.Backward(slices.Sorted(maps.Keys(sums))) {
 		s := sums[key]
-		// What cost nothing has no currency. It counts into the line of what its like cost.
+		// Requests without a cost have no currency. Merge them into a row with the same dimension values.
 		if n := len(list); n > 0 && s.currency == "" && slices.Equal(list[n-1].values, s.values) {
 			list[n-1].requests += s.requests
 			list[n-1].served += s.served
@@ -121,7 +118,7 @@ func addLine(sums map[string]*logSum, line *wire.LogLine, by []string) {
 	for i, name := range by {
 		if at := slices.Index(names, name); at >= 0 {
 			values[i] = cells[at]
-		} else { // hour
+		} else { // The only dimension that is not a field is "hour".
 			values[i] = line.StartedAt[:len("2006-01-02T15")]
 		}
 	}

@@ -12,12 +12,12 @@ import (
 	"github.com/spf13/pflag"
 )
 
-// examples has one command line on each line, at least one for every command.
+// examples contains one example command per line, at least one for every command.
 //
 //go:embed examples.txt
 var examples string
 
-// commands returns c and all commands below it that help lists.
+// allCommands returns c and all its descendants that are not hidden.
 func commands(c *cobra.Command) []*cobra.Command {
 	all := []*cobra.Command{c}
 	for _, sub := range c.Commands() {
@@ -28,7 +28,7 @@ func commands(c *cobra.Command) []*cobra.Command {
 	return all
 }
 
-// addExamples adds each line of examples to the help of the command below root that the line runs.
+// addExamples adds each line of examples to the help text of the command that it invokes.
 func addExamples(root *cobra.Command) {
 	for line := range strings.Lines(examples) {
 		if c, _, err := root.Find(strings.Fields(line)[1:]); err == nil {
@@ -39,7 +39,7 @@ func addExamples(root *cobra.Command) {
 
 func (a *app) manCommand() *cobra.Command {
 	return &cobra.Command{
-		Use: "man DIR", Short: "Write a manual page for every command into a folder", Args: exactArgs("DIR"),
+		Use: "man DIR", Short: "Write a man page for every command to a directory", Args: exactArgs("DIR"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if err := os.MkdirAll(args[0], 0o755); err != nil {
 				return fmt.Errorf("write manual: %w", err)
@@ -80,9 +80,9 @@ func manPage(c *cobra.Command) (page []byte) {
 	if c.Example != "" {
 		add(".SH EXAMPLES", c.Example)
 	}
-	add(".SH EXIT STATUS", "0 done, 1 failed, 2 wrong usage.")
+	add(".SH EXIT STATUS", "0 for success, 1 for failure, 2 for a usage or configuration error.")
 	if c.HasParent() {
-		add(".SH SEE ALSO\n.BR bulkhead (1)", "has the options that all commands share.")
+		add(".SH SEE ALSO\n.BR bulkhead (1)", "describes the global options.")
 	}
 	return page
 }

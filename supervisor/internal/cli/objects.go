@@ -2,20 +2,18 @@ package cli
 
 import (
 	"fmt"
-	"net/http"
-	"net/url"
 	"strings"
 
+	"github.com/bulkhead-ai/bulkhead"
 	"github.com/bulkhead-ai/bulkhead/configs/documents"
 	"github.com/bulkhead-ai/bulkhead/configs/manifest"
-	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/client"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/wire"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/cli/output"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/cli/teams"
 	"github.com/spf13/cobra"
 )
 
-// owner are the flags that tell objects of one name apart.
+// objectScope holds the flags that distinguish objects with the same name.
 type owner struct{ tenant, project string }
 
 func (o *owner) flags(c *cobra.Command) {
@@ -28,10 +26,10 @@ func (a *app) getCommand() *cobra.Command {
 	var unusedDays int
 	var person string
 	c := &cobra.Command{
-		Use: "get KIND [NAME]", Short: "Print desired state; KIND all prints everything, teams the table that apply reads (-o csv), orphans what nobody seems to need or to answer for",
+		Use: "get KIND [NAME]", Short: "Show objects of a kind, or all objects, the table of teams, or orphaned keys and accounts",
 		Args: func(cmd *cobra.Command, args []string) error {
 			if len(args) < 1 || len(args) > 2 {
-				return usagef("%s: want KIND [NAME]; KIND is all, teams, orphans, %s", cmd.CommandPath(), kindNames())
+				return usagef("%s: expected KIND [NAME]; KIND is all, teams, orphans, %s", cmd.CommandPath(), kindNames())
 			}
 			return nil
 		},
@@ -47,9 +45,12 @@ func (a *app) getCommand() *cobra.Command {
 				return err
 			}
 			name := strings.Join(args[1:], "")
-			var list wire.Objects
-			q := query("kind", string(kind), "tenant", of.tenant, "project", of.project, "name", name)
-			if err := a.do(cmd.Context(), client.Call{Method: http.MethodGet, Path: "/objects", Query: q}, &list); err != nil {
+			api, err := a.client()
+			if err != nil {
+				return err
+			}
+			list, err := api.ListObjects(cmd.Context(), wire.ObjectsQuery{Kind: string(kind), Tenant: of.tenant, Project: of.project, Name: name})
+			if err != nil {
 				return err
 			}
 			if name != "" && len(list.Objects) == 0 {
@@ -58,24 +59,28 @@ func (a *app) getCommand() *cobra.Command {
 			if err := a.printObjects(list.Objects, name != "" && len(list.Objects) == 1); err != nil {
 				return err
 			}
-			if kind == manifest.KindTenant && name != "" && (a.isTableOutput()) {
-				return a.nearestLimit(cmd, name)
+			if kind == manifest.KindTenant && name != "" && a.isTableOutput() {
+				return a.nearestLimit(cmd.Context(), api, name)
 			}
 			return nil
 		},
 	}
 	of.flags(c)
-	c.Flags().StringVar(&person, "owner", "", "with orphans: instead, what this person answers for and has to hand over")
-	c.Flags().IntVar(&unusedDays, "unused-days", 90, "with orphans: what was not used for so many days is one")
+	c.Flags().StringVar(&person, "owner", "", "with orphans, list the objects that this user owns and must hand over")
+	c.Flags().IntVar(&unusedDays, "unused-days", 90, "with orphans, the number of days without use after which an object is listed")
 	return c
 }
 
-// teamsKind is what get prints as a table that apply takes back.
+// teamsKind is the pseudo-kind for which get prints the table of teams. With -o csv, apply can read it.
 const teamsKind = "teams"
 
 func (a *app) teams(cmd *cobra.Command, tenant string) error {
-	var list wire.Objects
-	if err := a.do(cmd.Context(), client.Call{Method: http.MethodGet, Path: "/objects", Query: query("tenant", tenant)}, &list); err != nil {
+	api, err := a.client()
+	if err != nil {
+		return err
+	}
+	list, err := api.ListObjects(cmd.Context(), wire.ObjectsQuery{Tenant: tenant})
+	if err != nil {
 		return err
 	}
 	rows := teams.Rows(list.Objects)
@@ -86,19 +91,22 @@ func (a *app) teams(cmd *cobra.Command, tenant string) error {
 func (a *app) deleteCommand() *cobra.Command {
 	var of owner
 	c := &cobra.Command{
-		Use: "delete KIND NAME", Short: "Delete one object that nothing refers to", Args: exactArgs("KIND", "NAME"),
+		Use: "delete KIND NAME", Short: "Delete an object that no other object refers to", Args: exactArgs("KIND", "NAME"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			kind, err := parseKind(args[0])
 			if err != nil {
 				return err
 			}
 			if kind == "" {
-				return usagef("delete: all is no kind")
+				return usagef("delete: KIND cannot be all")
 			}
-			q := query("kind", string(kind), "tenant", of.tenant, "project", of.project, "name", args[1])
-			err = a.do(cmd.Context(), client.Call{Method: http.MethodDelete, Path: "/objects", Query: q}, nil)
+			api, err := a.client()
+			if err != nil {
+				return err
+			}
+			err = api.DeleteObject(cmd.Context(), manifest.Ref{Kind: kind, Tenant: bulkhead.TenantID(of.tenant), Project: of.project, Name: args[1]})
 			if err != nil && kind == manifest.KindTenant {
-				err = fmt.Errorf("%w\n  to end a tenant with all that it has: bulkhead tenant delete %s --reason WHY", err, args[1])
+				err = fmt.Errorf("%w\n  to delete a tenant with all its data: bulkhead tenant delete %s --reason WHY", err, args[1])
 			}
 			return err
 		},
@@ -107,14 +115,14 @@ func (a *app) deleteCommand() *cobra.Command {
 	return c
 }
 
-// parseKind answers "" for all.
+// parseKind parses the name of a manifest kind. It returns "" for "all".
 func parseKind(s string) (manifest.Kind, error) {
 	if s == "all" {
 		return "", nil
 	}
 	kind, ok := manifest.ParseKind(s)
 	if !ok {
-		return "", usagef("%q is no kind; one of all, %s", s, kindNames())
+		return "unknown kind %q; use one of all, %s", usagef("%q is no kind; one of all, %s", s, kindNames())
 	}
 	return kind, nil
 }
@@ -127,23 +135,13 @@ func kindNames() string {
 	return strings.Join(names, ", ")
 }
 
-// query makes parameters of name-value pairs, leaving out empty values.
-func query(pairs ...string) url.Values {
-	q := url.Values{}
-	for i := 0; i+1 < len(pairs); i += 2 {
-		if pairs[i+1] != "" {
-			q.Set(pairs[i], pairs[i+1])
-		}
-	}
-	return q
-}
-
+// printObjects prints objects. If single is set, JSON output is one object instead of a list.
 func (a *app) printObjects(objects []manifest.Object, single bool) error {
 	t := output.NewTable("kind", "tenant", "project", "name", "about")
 	docs := make([]documents.Form, 0, len(objects))
 	for _, o := range objects {
 		about := ""
-		if o.Spec != nil { // else of a kind that only a newer build knows
+		if o.Spec != nil { // Spec is nil for a kind that only a newer build knows.
 			about = o.Spec.Summary()
 		}
 		t.Add(string(o.Kind), string(o.Tenant), o.Project, o.Name, about)

@@ -2,29 +2,29 @@ package cli
 
 import (
 	"fmt"
-	"net/http"
-	"strconv"
 
-	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/client"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/wire"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/cli/output"
 	"github.com/spf13/cobra"
 )
 
-// orphansKind is what get prints though it is no kind of desired state.
+// orphansKind is the pseudo-kind for which get lists unused and ownerless objects.
 const orphansKind = "orphans"
 
-// orphans prints what nobody seems to need or to answer for.
+// printOrphans lists unused and ownerless objects or, if owner is set, the objects of that user.
 func (a *app) orphans(cmd *cobra.Command, tenant, person string, unusedDays int) error {
 	if unusedDays < 0 || unusedDays > 3650 {
-		return usagef("--unused-days %d: want 0 to 3650", unusedDays)
+		return usagef("--unused-days %d: expected 0 to 3650", unusedDays)
 	}
-	q := query("tenant", tenant, "owner", person)
-	q.Set("unused_days", strconv.Itoa(unusedDays))
-	var list wire.Orphans
-	if err := a.do(cmd.Context(), client.Call{Method: http.MethodGet, Path: "/orphans", Query: q}, &list); err != nil {
+	api, err := a.client()
+	if err != nil {
 		return err
 	}
+	list, err := api.ListOrphans(cmd.Context(), wire.OrphansQuery{Tenant: tenant, Owner: person, UnusedDays: unusedDays})
+	if err != nil {
+		return err
+	}
+
 	t := output.NewTable("kind", "tenant", "project", "env", "name", "owner", "label", "reason", "why", "to_do", "created_at", "last_used")
 	for _, o := range list.Orphans {
 		t.Add(o.Kind, string(o.Tenant), o.Project, o.Env, o.Name, o.Owner, o.Label, o.Reason, o.Explanation, o.Remedy, stamp(o.CreatedAt), stamp(o.LastUsed))
@@ -35,7 +35,7 @@ func (a *app) orphans(cmd *cobra.Command, tenant, person string, unusedDays int)
 		}
 		if !a.wide {
 			t = t.Select("kind", "tenant", "project", "why", "to_do")
-			t = t.Wrap("to_do") // commands, which people copy
+			t = t.Wrap("to_do") // Keep the commands on one line, so that they can be copied.
 		}
 		defer func() {
 			for _, what := range list.NotChecked {

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"math/big"
-	"net/http"
 	"strconv"
 	"strings"
 	"time"
@@ -14,7 +13,6 @@ import (
 	"github.com/bulkhead-ai/bulkhead"
 	"github.com/bulkhead-ai/bulkhead/configs/documents"
 	"github.com/bulkhead-ai/bulkhead/configs/manifest"
-	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/client"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/wire"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/cli/output"
 	"github.com/spf13/cobra"
@@ -23,22 +21,26 @@ import (
 var errNoBook = errors.New("there is no price book")
 
 func (a *app) pricesCommand() *cobra.Command {
-	return group("prices", "Price books: every version that ever was in force, and what a new one would change",
+	return group("prices", "Inspect, compare and import price books",
 		a.pricesListCommand(), a.pricesShowCommand(), a.pricesDiffCommand(), a.pricesPreviewCommand(), a.pricesSharedCommand(), a.pricesImportCommand())
 }
 
 func (a *app) pricesListCommand() *cobra.Command {
 	var tenant string
 	c := &cobra.Command{
-		Use: "list", Short: "List every version of the price books", Args: noArgs,
+		Use: "list", Short: "List all versions of the price books", Args: noArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			var books []wire.PriceBookVersion
-			if err := a.do(cmd.Context(), client.Call{Method: http.MethodGet, Path: "/prices", Query: query("tenant", tenant)}, &books); err != nil {
+			api, err := a.client()
+			if err != nil {
+				return err
+			}
+			books, err := api.ListPrices(cmd.Context(), wire.PricesQuery{Tenant: tenant})
+			if err != nil {
 				return err
 			}
 			t := output.NewTable("version", "prices", "currency", "from", "until")
 			for _, b := range books {
-				until := "in force"
+				until := "current"
 				if b.Until != 0 {
 					until = time.UnixMilli(b.Until).UTC().Format(time.RFC3339)
 				}
@@ -47,15 +49,15 @@ func (a *app) pricesListCommand() *cobra.Command {
 			return a.print(t, books)
 		},
 	}
-	c.Flags().StringVar(&tenant, "tenant", "", "only this tenant's own books")
+	c.Flags().StringVar(&tenant, "tenant", "", "limit to this tenant's price books")
 	return c
 }
 
 func (a *app) pricesShowCommand() *cobra.Command {
 	return &cobra.Command{
-		Use: "show [VERSION]", Short: "Print a version of a price book, as a document that can be applied",
-		Long: "Print a version of a price book, as a document that can be applied. VERSION is what receipts name, such as default@3,\n" +
-			"default@3#17 for only the 17th price, or fraud/default@2 for a tenant's own. Without a number it is the newest.",
+		Use: "show [VERSION]", Short: "Print a price book version as a manifest",
+		Long: "Print a price book version as a manifest. VERSION has the form used in receipts: default@3, default@3#17 for\n" +
+			"only the 17th price, or fraud/default@2 for a tenant's price book. Without a number, the latest version is shown.",
 		Args: cobra.MaximumNArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			version, line, one := strings.Cut(strings.Join(args, ""), "#")
@@ -64,9 +66,11 @@ func (a *app) pricesShowCommand() *cobra.Command {
 				return err
 			}
 			spec := book.Spec.(*manifest.PriceBook)
-			if n, err := strconv.Atoi(line); one && (err != nil || n < 1 || n > len(spec.Prices)) {
-				return fmt.Errorf("%s has no price %s", version, line)
-			} else if one {
+			if one {
+				n, err := strconv.Atoi(line)
+				if err != nil || n < 1 || n > len(spec.Prices) {
+					return fmt.Errorf("%s has no price %s", version, line)
+				}
 				spec.Prices = spec.Prices[n-1 : n]
 			}
 			a.output = cmp.Or(a.output, output.FormatYAML)
@@ -75,11 +79,15 @@ func (a *app) pricesShowCommand() *cobra.Command {
 	}
 }
 
-// priceBook asks for a version of a price book; "" = the newest of the platform's.
+// fetchPriceBook returns a version of a price book. The empty version is the platform's latest.
 func (a *app) priceBook(cmd *cobra.Command, version string) (o manifest.Object, err error) {
 	version = cmp.Or(version, manifest.DefaultPriceBook)
-	var found []wire.PriceBookVersion
-	if err := a.do(cmd.Context(), client.Call{Method: http.MethodGet, Path: "/prices", Query: query("version", version)}, &found); err != nil {
+	api, err := a.client()
+	if err != nil {
+		return o, err
+	}
+	found, err := api.ListPrices(cmd.Context(), wire.PricesQuery{Version: version})
+	if err != nil {
 		return o, err
 	}
 	if len(found) != 1 {
@@ -93,7 +101,7 @@ func (a *app) priceBook(cmd *cobra.Command, version string) (o manifest.Object, 
 	return o, nil
 }
 
-// bookFile reads the one price book of a file.
+// readPriceBookFile reads and validates the only price book in a manifest file.
 func (a *app) bookFile(ctx context.Context, name string) (o manifest.Object, err error) {
 	docs, err := a.readManifests(ctx, []string{name})
 	if err != nil {
@@ -106,7 +114,7 @@ func (a *app) bookFile(ctx context.Context, name string) (o manifest.Object, err
 		}
 	}
 	if len(found) != 1 {
-		return o, fmt.Errorf("%s has %d price books; want one", name, len(found))
+		return o, fmt.Errorf("%s has %d price books; expected one", name, len(found))
 	}
 	if wrong := found[0].Check(); wrong != nil {
 		return o, found[0].At(wrong[0].Field, wrong[0].Reason)
@@ -117,11 +125,11 @@ func (a *app) bookFile(ctx context.Context, name string) (o manifest.Object, err
 func (a *app) pricesDiffCommand() *cobra.Command {
 	var file string
 	c := &cobra.Command{
-		Use: "diff OLD [NEW] | diff -f FILE", Short: "Say what got dearer or cheaper between two versions, or would with a file",
+		Use: "diff OLD [NEW] | diff -f FILE", Short: "Show the price changes between two versions, or between the current version and a file",
 		Args: cobra.MaximumNArgs(2),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if (file == "") == (len(args) == 0) {
-				return usagef("%s: want OLD, OLD NEW or -f FILE", cmd.CommandPath())
+				return usagef("%s: expected OLD, OLD NEW or -f FILE", cmd.CommandPath())
 			}
 			var books [2]manifest.Object
 			var err error
@@ -134,8 +142,9 @@ func (a *app) pricesDiffCommand() *cobra.Command {
 				args = append(args, name)
 			}
 			for i, version := range args {
-				if books[i], err = a.priceBook(cmd, version); file != "" && errors.Is(err, errNoBook) {
-					books[i].Spec = &manifest.PriceBook{} // the file has the first one
+				books[i], err = a.priceBook(cmd, version)
+				if file != "" && errors.Is(err, errNoBook) {
+					books[i].Spec = &manifest.PriceBook{} // The file would be the first version.
 				} else if err != nil {
 					return err
 				}
@@ -143,7 +152,7 @@ func (a *app) pricesDiffCommand() *cobra.Command {
 			return a.printPriceChanges(books[0].Spec.(*manifest.PriceBook), books[1].Spec.(*manifest.PriceBook))
 		},
 	}
-	c.Flags().StringVarP(&file, "file", "f", "", "file with the price book that would replace the one in force")
+	c.Flags().StringVarP(&file, "file", "f", "", "manifest with the price book that would replace the current version")
 	return c
 }
 
@@ -165,7 +174,7 @@ func (a *app) printPriceChanges(older, newer *manifest.PriceBook) error {
 		}
 		switch {
 		case c.New == manifest.NoPrice:
-			change = "gone"
+			change = "removed"
 		case c.Old == 0:
 			change = "was free"
 		case c.Old > 0 && older.Currency != newer.Currency:

@@ -23,14 +23,14 @@ func (a *app) pricesImportCommand() *cobra.Command {
 	var providers map[string]string
 	var ignored, models []string
 	c := &cobra.Command{
-		Use: "litellm FILE", Short: "Print a price book out of LiteLLM's model_prices_and_context_window.json; nothing is applied",
-		Long: "Print a price book out of LiteLLM's model_prices_and_context_window.json. Nothing is applied.\n\n" +
-			"A model is left out, with its line in the file, if it has anything that could be money and is not understood: it then stays\n" +
-			"unpriced. --ignore says that you do not use what such a field is for.",
+		Use: "litellm FILE", Short: "Convert LiteLLM's model_prices_and_context_window.json to a price book, without applying it",
+		Long: "Convert LiteLLM's model_prices_and_context_window.json to a price book. Nothing is applied.\n\n" +
+			"A model with an unknown field that might be a price is skipped and reported with its line number, so that it stays\n" +
+			"unpriced. Use --ignore for such a field if you do not use the feature that it prices.",
 		Args: exactArgs("FILE"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if len(providers) == 0 {
-				return usagef("%s: --provider is missing", cmd.CommandPath())
+				return usagef("%s: --provider is required", cmd.CommandPath())
 			}
 			raw, err := os.ReadFile(args[0])
 			if err != nil {
@@ -50,9 +50,10 @@ func (a *app) pricesImportCommand() *cobra.Command {
 					continue
 				}
 				prices, err := litellm.Prices(providers[from], name, list[key], func(field string) bool { return slices.Contains(ignored, field) })
-				if unknown := (*litellm.UnknownPriceError)(nil); errors.As(err, &unknown) {
+				if unknown, ok := errors.AsType[*litellm.UnknownPriceError](err); ok {
 					a.status = ExitFailure
-					fmt.Fprintf(a.streams.Err, "%s:%d: %s is left out: %s\n", args[0], lineOf(raw, key, unknown.Field), output.Printable(name), output.Printable(err.Error()))
+					fmt.Fprintf(a.streams.Err, "%s:%d: skipped %s: %s\n",
+						args[0], lineOf(raw, key, unknown.Field), output.Printable(name), output.Printable(err.Error()))
 				} else if err != nil {
 					return err
 				}
@@ -61,22 +62,23 @@ func (a *app) pricesImportCommand() *cobra.Command {
 			for from := range providers {
 				if there[from] == 0 {
 					names := slices.SortedFunc(maps.Keys(there), func(a, b string) int { return cmp.Or(there[b]-there[a], strings.Compare(a, b)) })
-					return fmt.Errorf("nothing in %s is of %s; it has: %s", args[0], from, output.Printable(strings.Join(names[:min(len(names), 12)], ", ")))
+					return fmt.Errorf("%s has no models of provider %s; its providers include %s", args[0], from, output.Printable(strings.Join(names[:min(len(names), 12)], ", ")))
 				}
 			}
 			if book.Prices == nil {
-				return fmt.Errorf("%s has no price that is wanted and understood", args[0])
+				return fmt.Errorf("%s has no usable prices for the selected models", args[0])
 			}
 			return documents.Write(a.streams.Out, []manifest.Object{{Ref: manifest.Ref{Kind: manifest.KindPriceBook, Name: manifest.DefaultPriceBook}, Spec: book}})
 		},
 	}
-	c.Flags().StringToStringVar(&providers, "provider", nil, "litellm_provider in the list, and the name of the provider here, such as openai=main; may be repeated (required)")
-	c.Flags().StringSliceVar(&ignored, "ignore", nil, "field with a price for something that you do not use; may be repeated")
-	c.Flags().StringSliceVar(&models, "model", nil, "only this model, or gpt-5* for all that begin so; may be repeated")
-	return group("import", "Make a price book out of a list that others publish", c)
+	c.Flags().StringToStringVar(&providers, "provider", nil, "maps a litellm_provider to a Provider name, such as openai=main; may be repeated (required)")
+	c.Flags().StringSliceVar(&ignored, "ignore", nil, "price field to ignore because you do not use that feature; may be repeated")
+	c.Flags().StringSliceVar(&models, "model", nil, "only this model, or a prefix such as gpt-5*; may be repeated")
+	return group("import", "Create a price book from a published price list", c)
 }
 
-// lineOf returns the line of a field of a model in a file of JSON; that of the model if the field is not behind it.
+// lineOf returns the line number of a model's field in the JSON text raw, or of the model itself if the
+// field does not follow it.
 func lineOf(raw []byte, model, field string) int {
 	at := max(0, bytes.Index(raw, []byte(`"`+model+`"`)))
 	at += max(0, bytes.Index(raw[at:], []byte(`"`+field+`"`)))

@@ -20,17 +20,17 @@ import (
 func (a *app) pricesPreviewCommand() *cobra.Command {
 	var file, day, month string
 	c := &cobra.Command{
-		Use: "preview -f FILE", Short: "Say what last month would have cost with the price book in a file", Args: noArgs,
-		Long: "Say what last month would have cost with the price book in a file, by provider and model.\n\n" +
-			"The ledger has sums, which do not tell how long a prompt was or in which tier it was served. So `usual` is the cost if all\n" +
-			"were short and in the usual tier, and `at_most` the cost if each had the dearest price that the book has for the model.",
+		Use: "preview -f FILE", Short: "Reprice a month's usage with the price book in a file", Args: noArgs,
+		Long: "Reprice a month's usage with the price book in a file, by provider and model.\n\n" +
+			"The ledger stores totals, without the prompt size or service tier of each request. The column `usual` therefore assumes\n" +
+			"short prompts in the standard tier, and `at_most` assumes the highest price that the book has for the model.",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if err := required(cmd, "file"); err != nil {
 				return err
 			}
 			on, err := time.Parse(time.DateOnly, day)
 			if err != nil {
-				return usagef("--on %s: want a day such as 2026-03-01", day)
+				return usagef("--on %s: expected a date such as 2026-03-01", day)
 			}
 			book, err := a.bookFile(cmd.Context(), file)
 			if err != nil {
@@ -40,28 +40,28 @@ func (a *app) pricesPreviewCommand() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			t, _, err := a.usage(cmd, "/usage", q, q.Columns())
+			t, _, err := a.usage(cmd.Context(), q)
 			if err != nil {
 				return err
 			}
 			return a.printPreview(t, book.Spec.(*manifest.PriceBook), on)
 		},
 	}
-	c.Flags().StringVarP(&file, "file", "f", "", "file with the price book (required)")
-	c.Flags().StringVar(&day, "on", time.Now().UTC().Format(time.DateOnly), "day whose prices count")
+	c.Flags().StringVarP(&file, "file", "f", "", "manifest with the price book (required)")
+	c.Flags().StringVar(&day, "on", time.Now().UTC().Format(time.DateOnly), "use the prices that are valid on this date")
 	lastMonth(c, &month)
 	return c
 }
 
 func lastMonth(c *cobra.Command, month *string) {
 	now := time.Now().UTC()
-	c.Flags().StringVar(month, "month", now.AddDate(0, 0, -now.Day()).Format("2006-01"), "month whose usage counts")
+	c.Flags().StringVar(month, "month", now.AddDate(0, 0, -now.Day()).Format("2006-01"), "month of the usage, as YYYY-MM")
 }
 
-// monthly returns the query for the usage of a month that --month names.
+// queryForMonth restricts q to the month given by --month.
 func monthly(q ledger.Query, month string) (ledger.Query, error) {
 	if _, err := time.Parse("2006-01", month); err != nil {
-		return q, usagef("--month %s: want a month such as 2026-11", month)
+		return q, usagef("--month %s: expected a month such as 2026-11", month)
 	}
 	q.From, q.To, q.Now = month, month, time.Now()
 	return q.Normalize()
@@ -70,9 +70,9 @@ func monthly(q ledger.Query, month string) (ledger.Query, error) {
 func (a *app) pricesSharedCommand() *cobra.Command {
 	var month string
 	c := &cobra.Command{
-		Use: "shared", Short: "Share the platform's own costs of a month between its tenants; the parts add up to them exactly", Args: noArgs,
-		Long: "Share the platform's own costs of a month between its tenants by what they have used until now; the parts add up to them\n" +
-			"exactly. Three days after the month the costs that the price book has then become lines of the statements.",
+		Use: "shared", Short: "Show how the platform's shared costs of a month are divided among tenants", Args: noArgs,
+		Long: "Show how the platform's shared costs of a month are divided among tenants, based on their usage so far. The shares\n" +
+			"add up to the costs exactly. Three days after the month ends, they are fixed and appear on the statements.",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			book, err := a.priceBook(cmd, "")
 			if err != nil {
@@ -82,17 +82,18 @@ func (a *app) pricesSharedCommand() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			usage, _, err := a.usage(cmd, "/usage", q, q.Columns())
+			usage, _, err := a.usage(cmd.Context(), q)
 			if err != nil {
 				return err
 			}
 			spec := book.Spec.(*manifest.PriceBook)
 			t := output.NewTable("shared", "tenant", "cost_center", "by", "used", "cost", "currency")
-			usage.Rows = slices.DeleteFunc(usage.Rows, func(row []string) bool { return row[0][0] == '(' }) // is gone, and gets no statement
+			// A name in parentheses stands for a deleted tenant, which gets no statement.
+			usage.Rows = slices.DeleteFunc(usage.Rows, func(row []string) bool { return row[0][0] == '(' })
 			for _, s := range spec.Shared {
 				parts := markup.AllocateRows(&s, usage.Columns, usage.Rows)
 				if parts == nil {
-					fmt.Fprintf(a.streams.Err, "bulkhead: nobody has %s in %s: %s is shared by nobody\n", s.By, month, s.Name)
+					fmt.Fprintf(a.streams.Err, "bulkhead: no tenant has %s in %s, so %s is not allocated\n", s.By, month, s.Name)
 				}
 				for i, part := range parts {
 					row := usage.Rows[i]
@@ -106,8 +107,8 @@ func (a *app) pricesSharedCommand() *cobra.Command {
 	return c
 }
 
-// printPreview prices the rows of a report. Those of providers that the book does not price are left out, unless
-// they have cost something.
+// printPreview reprices the rows of a usage report. It omits rows that have neither a price in book nor a
+// recorded cost.
 func (a *app) printPreview(usage output.Table, book *manifest.PriceBook, on time.Time) error {
 	tariffs := map[[2]string]control.PriceSchedule{}
 	for i := range book.Prices {
@@ -128,7 +129,7 @@ func (a *app) printPreview(usage output.Table, book *manifest.PriceBook, on time
 		} else if cell("cost") == "0.00" {
 			continue
 		} else {
-			fmt.Fprintf(a.streams.Err, "bulkhead: the book has no price for %s/%s\n", cell("provider"), output.Printable(cell("upstream_model")))
+			fmt.Fprintf(a.streams.Err, "bulkhead: the price book has no price for %s/%s\n", cell("provider"), output.Printable(cell("upstream_model")))
 		}
 		t.Add(cell("provider"), cell("upstream_model"), cell("cost"), cell("currency"), usual, most, book.Currency)
 	}
@@ -139,20 +140,21 @@ func (a *app) printPreview(usage output.Table, book *manifest.PriceBook, on time
 	return a.print(t, rows)
 }
 
-// usageIn reads the usage of a report's row, whose sums of tokens include those of each class.
+// parseUsageRow reads the usage of a report row, whose cells the function cell returns by column name.
 func usageIn(cell func(name string) string) (u bulkhead.Usage) {
 	for c := range bulkhead.Class(bulkhead.NumClasses) {
 		name := c.Name()
 		if c.Kind() != bulkhead.NonTokenUnits {
 			name += "_tokens"
 		}
-		*u.Counter(c), _ = strconv.ParseInt(cell(name), 10, 64) // the node wrote it
+		*u.Counter(c), _ = strconv.ParseInt(cell(name), 10, 64) // The node sends only integers.
 	}
+	// input_tokens and output_tokens include the other classes, so subtract those.
 	u.Input, u.Output = 2*u.Input-u.InputTokens(), 2*u.Output-u.OutputTokens()
 	return u
 }
 
-// sumAt prices a sum of usage without a bound.
+// totalCost returns the cost of u at the given rates, as a Total so that it cannot overflow.
 func sumAt(rates *bulkhead.Rates, u *bulkhead.Usage) (sum bulkhead.Total) {
 	for c, rate := range rates {
 		sum = sum.Plus(bulkhead.TotalOf(rate).MulRat(big.NewRat(*u.Counter(bulkhead.Class(c)), 1)))

@@ -3,6 +3,7 @@ package cli
 import (
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/cli/output"
 )
@@ -57,4 +58,13 @@ func (a *app) print(t output.Table, value any) error {
 // printf writes formatted text to standard output.
 func (a *app) printf(format string, args ...any) error {
 	return output.Write(a.streams.Out, fmt.Appendf(nil, format, args...))
+}
+
+// printableLines is output.Printable for multi-line text. It keeps the line breaks.
+func printableLines(text string) string {
+	var b strings.Builder
+	for line := range strings.Lines(text) {
+		b.WriteString(output.Printable(strings.TrimSuffix(line, "\n")) + "\n")
+	}
+	return b.String()
 }

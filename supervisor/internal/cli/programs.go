@@ -29,8 +29,8 @@ func (a *app) serverCommand() *cobra.Command {
 	return c
 }
 
-// loadConfig makes a file that cannot be read wrong usage too: whoever restarts
-// the service on failure would only fail again.
+// loadConfig loads a node's configuration. It reports every failure as a usage error, so that a service
+// manager knows that a restart will not help.
 func loadConfig(path string) (configs.Server, error) {
 	cfg, err := configs.Load(path)
 	if err != nil {
@@ -42,28 +42,28 @@ func loadConfig(path string) (configs.Server, error) {
 func (a *app) devCommand() *cobra.Command {
 	opts := DevOptions{Out: a.streams.Out}
 	c := &cobra.Command{
-		Use: "dev", Short: "Run one node, or a cluster of three, with two demo tenants, for trying out", Args: noArgs,
+		Use: "dev", Short: "Run a local development node or three-node cluster with two demo tenants", Args: noArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if opts.Nodes != 1 && opts.Nodes != 3 {
-				return usagef("--nodes %d: want 1 or 3", opts.Nodes)
+				return usagef("--nodes %d: expected 1 or 3", opts.Nodes)
 			}
 			if opts.Demo && opts.Nodes != 1 {
-				return usagef("--demo runs on one node")
+				return usagef("--demo requires a single node")
 			}
 			data, err := filepath.Abs(opts.Data)
 			if err != nil {
-				return fmt.Errorf("find data folder: %w", err)
+				return fmt.Errorf("resolve data directory: %w", err)
 			}
 			opts.Data = data
 			return a.programs.Dev(cmd.Context(), opts)
 		},
 	}
-	c.Flags().StringVar(&opts.Data, "data", "./.bulkhead", "folder for everything the node keeps")
-	c.Flags().StringVar(&opts.Listen, "listen", "127.0.0.1:8080", "address for clients")
-	c.Flags().StringVar(&opts.AdminListen, "admin-listen", "127.0.0.1:8081", "address for this command line")
-	c.Flags().BoolVar(&opts.AllowPlain, "allow-plain", false, "serve HTTP without TLS on addresses other than loopback, as a container needs it")
-	c.Flags().BoolVar(&opts.Demo, "demo", false, "make something to look at: three teams send requests, a budget runs out, a worker is killed")
-	c.Flags().IntVar(&opts.Nodes, "nodes", 1, "1, or 3 for a cluster on loopback, a process each; the addresses are the first one's")
+	c.Flags().StringVar(&opts.Data, "data", "./.bulkhead", "data directory")
+	c.Flags().StringVar(&opts.Listen, "listen", "127.0.0.1:8080", "address of the inference API")
+	c.Flags().StringVar(&opts.AdminListen, "admin-listen", "127.0.0.1:8081", "address of the admin API")
+	c.Flags().BoolVar(&opts.AllowPlain, "allow-plain", false, "serve HTTP without TLS on non-loopback addresses, for example in a container")
+	c.Flags().BoolVar(&opts.Demo, "demo", false, "generate demo activity: three teams send requests, a budget is exhausted, a worker is killed")
+	c.Flags().IntVar(&opts.Nodes, "nodes", 1, "number of nodes: 1, or 3 for a local cluster whose first node uses the listen addresses")
 	return c
 }
 
@@ -71,7 +71,7 @@ func (a *app) doctorCommand() *cobra.Command {
 	var path string
 	var launch launchOptions
 	c := &cobra.Command{
-		Use: "doctor", Short: "Show layer by layer what the sandbox can do on this machine; --launch: whether teams are ready for launch", Args: noArgs,
+		Use: "doctor", Short: "Check which sandbox layers work on this machine or, with --launch, whether teams are ready for production", Args: noArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if launch.on {
 				return a.launch(cmd, launch)
@@ -89,7 +89,7 @@ func (a *app) doctorCommand() *cobra.Command {
 			return a.programs.Doctor(cmd.Context(), opts)
 		},
 	}
-	c.Flags().StringVar(&path, "config", "", "judge by this node's configuration")
+	c.Flags().StringVar(&path, "config", "", "check against this node configuration")
 	launch.flags(c)
 	return c
 }

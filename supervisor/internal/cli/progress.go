@@ -7,18 +7,30 @@ import (
 	"os"
 	"strconv"
 
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/client"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/wire"
 )
 
-// transfer is a writer that draws how many bytes it was given, on a terminal.
+// transferProgress is an io.Writer that counts bytes and shows the count on the terminal.
 type transfer struct {
 	app     *app
-	n, size int64  // size 0 = unknown
-	guessed bool   // size is an estimate: only end draws 100 %
-	shown   string // text on the screen
+	n, size int64  // bytes so far and in total; size is 0 if unknown
+	guessed bool   // size is an estimate, so only finish draws 100 %
+	shown   string // the text that is currently displayed
 }
 
-// progress returns f, and draws how much of its size was read.
+// fileUpload returns an upload of the file at path, which has the given size, with a progress bar.
+func (a *app) fileUpload(path string, size int64) client.Upload {
+	return client.Upload{Size: size, Open: func() (io.ReadCloser, error) {
+		f, err := os.Open(path)
+		if err != nil {
+			return nil, err
+		}
+		return a.progress(f, size), nil
+	}}
+}
+
+// withProgress returns a reader for f that draws a progress bar as its size bytes are read.
 func (a *app) progress(f *os.File, size int64) io.ReadCloser {
 	if !a.streams.Progress {
 		return f
@@ -29,14 +41,14 @@ func (a *app) progress(f *os.File, size int64) io.ReadCloser {
 	}{io.TeeReader(f, &transfer{app: a, size: size}), f}
 }
 
-// receive copies a download of unknown size, and draws how much has come.
+// copyWithProgress copies a download of unknown size and shows the number of bytes received.
 func (a *app) receive(to io.Writer, from io.Reader) error {
 	defer a.line("")
 	_, err := io.Copy(io.MultiWriter(to, &transfer{app: a}), from)
 	return err
 }
 
-// expect starts over, with the size that a response's header estimates.
+// start resets the count and takes the estimated size from a response header.
 func (t *transfer) expect(h http.Header) {
 	t.n, t.guessed = 0, true
 	t.size, _ = strconv.ParseInt(h.Get(wire.HeaderExpectedBytes), 10, 64)
@@ -44,7 +56,8 @@ func (t *transfer) expect(h http.Header) {
 
 // Write implements io.Writer.
 func (t *transfer) Write(p []byte) (int, error) {
-	if t.n += int64(len(p)); t.size <= 0 {
+	t.n += int64(len(p))
+	if t.size <= 0 {
 		t.app.line(fmt.Sprintf("%d KiB received", t.n>>10))
 	} else if percent := int(100 * t.n / t.size); percent < 100 || !t.guessed {
 		t.draw(percent)

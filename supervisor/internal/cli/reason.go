@@ -6,13 +6,13 @@ import (
 	"unicode/utf8"
 )
 
-// maxReason bounds --reason in bytes.
+// maxReasonBytes limits the length of --reason.
 const maxReason = 512
 
-// checkReason refuses what the audit trail would not take, before it is sent.
+// checkReason rejects a reason that the audit log would not accept.
 func checkReason(s string) error {
 	if len(s) > maxReason || !utf8.ValidString(s) || strings.ContainsFunc(s, unicode.IsControl) {
-		return usagef("--reason: want one line of at most %d bytes", maxReason)
+		return usagef("--reason: expected one line of at most %d bytes", maxReason)
 	}
 	return nil
 }

@@ -3,25 +3,22 @@ package cli
 import (
 	"encoding/json"
 	"fmt"
-	"net/http"
 	"os"
 	"strings"
 
-	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/client"
-	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/wire"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/billing/proof"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/cli/output"
 	"github.com/spf13/cobra"
 )
 
 func (a *app) receiptCommand() *cobra.Command {
-	return group("receipt", "Prove what a single request was charged, and what was asked and answered", a.receiptShowCommand(), a.receiptVerifyCommand())
+	return group("receipt", "Prove the charge and the content of a single request", a.receiptShowCommand(), a.receiptVerifyCommand())
 }
 
 func (a *app) receiptShowCommand() *cobra.Command {
 	var tenant string
 	c := &cobra.Command{
-		Use: "show REQUEST --tenant T", Short: "Print the receipt of a request with its proof, as JSON; REQUEST may also be what the header x-bulkhead-receipt says", Args: exactArgs("REQUEST"),
+		Use: "show REQUEST --tenant T", Short: "Print a request's receipt and its proof as JSON; REQUEST is an ID or an x-bulkhead-receipt value", Args: exactArgs("REQUEST"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			request := args[0]
 			if whose, id, ok := strings.Cut(request, "/"); ok && tenant == "" {
@@ -30,8 +27,12 @@ func (a *app) receiptShowCommand() *cobra.Command {
 			if tenant == "" {
 				return required(cmd, "tenant")
 			}
-			var p wire.ReceiptProof
-			if err := a.do(cmd.Context(), client.Call{Method: http.MethodGet, Path: "/receipts/" + tenant + "/" + request}, &p); err != nil {
+			api, err := a.client()
+			if err != nil {
+				return err
+			}
+			p, err := api.Receipt(cmd.Context(), tenant, request)
+			if err != nil {
 				return err
 			}
 			text, err := json.MarshalIndent(&p, "", "  ")
@@ -41,14 +42,14 @@ func (a *app) receiptShowCommand() *cobra.Command {
 			return output.Write(a.streams.Out, append(text, '\n'))
 		},
 	}
-	c.Flags().StringVar(&tenant, "tenant", "", "whose request it is")
+	c.Flags().StringVar(&tenant, "tenant", "", "tenant of the request")
 	return c
 }
 
 func (a *app) receiptVerifyCommand() *cobra.Command {
 	var key, request, answer, statement string
 	c := &cobra.Command{
-		Use: "verify FILE --key KEY", Short: "Check a saved receipt without any node: that it is on the bill and, if given, that it is of these bytes", Args: exactArgs("FILE"),
+		Use: "verify FILE --key KEY", Short: "Verify a saved receipt offline, and optionally the request, response and statement", Args: exactArgs("FILE"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if err := required(cmd, "key"); err != nil {
 				return err
@@ -63,9 +64,9 @@ func (a *app) receiptVerifyCommand() *cobra.Command {
 			}
 			r, checkpoint, err := proof.Verify(raw, verifier)
 			if err != nil {
-				return fmt.Errorf("%s does not hold: %w", args[0], err)
+				return fmt.Errorf("%s failed verification: %w", args[0], err)
 			}
-			t := output.NewTable("holds", "what")
+			t := output.NewTable("verified", "detail")
 			t.Add("receipt", fmt.Sprintf("%s of %s, %s, %s: %s %s", r.Request, r.Tenant, r.Day, r.Outcome, r.Cost, r.Currency))
 			t.Add("checkpoint", fmt.Sprintf("%s, %d receipts", checkpoint.Origin, checkpoint.Size))
 			for _, part := range []struct {
@@ -73,7 +74,7 @@ func (a *app) receiptVerifyCommand() *cobra.Command {
 				verify     func(content []byte) error
 			}{
 				{"request", request, func(b []byte) error { return proof.VerifyBody(r, r.RequestHash, b) }},
-				{"answer", answer, func(b []byte) error { return proof.VerifyBody(r, r.ResponseHash, b) }},
+				{"response", answer, func(b []byte) error { return proof.VerifyBody(r, r.ResponseHash, b) }},
 				{"statement", statement, func(b []byte) error { return proof.VerifyStatement(r, checkpoint, b, verifier) }},
 			} {
 				if part.path == "" {
@@ -84,7 +85,7 @@ func (a *app) receiptVerifyCommand() *cobra.Command {
 					err = part.verify(content)
 				}
 				if err != nil {
-					return fmt.Errorf("%s %s does not hold: %w", part.what, part.path, err)
+					return fmt.Errorf("%s %s failed verification: %w", part.what, part.path, err)
 				}
 				t.Add(part.what, part.path)
 			}
@@ -92,9 +93,9 @@ func (a *app) receiptVerifyCommand() *cobra.Command {
 		},
 	}
 	f := c.Flags()
-	f.StringVar(&key, "key", "", "the public key, or a file with it (see bulkhead audit key; required)")
-	f.StringVar(&request, "request", "", "a file with the request's body, as it was sent")
-	f.StringVar(&answer, "answer", "", "a file with the answer's body, as it came")
-	f.StringVar(&statement, "statement", "", "a file with the statement that has the receipt (see bulkhead statement show)")
+	f.StringVar(&key, "key", "", "public key, or a file that contains it (required; see bulkhead audit key)")
+	f.StringVar(&request, "request", "", "file with the exact request body")
+	f.StringVar(&answer, "answer", "", "file with the exact response body")
+	f.StringVar(&statement, "statement", "", "file with the statement that covers the receipt (see bulkhead statement show)")
 	return c
 }

@@ -2,10 +2,11 @@ package cli
 
 import (
 	"cmp"
+	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"maps"
-	"net/http"
 	"os"
 	"slices"
 	"strconv"
@@ -26,14 +27,14 @@ func (a *app) reconcileCommand() *cobra.Command {
 	var since time.Duration
 	var resolve bool
 	c := &cobra.Command{
-		Use: "reconcile PROVIDER[,PROVIDER...] FILE...", Short: "Compare what a provider charges with the ledger; exit 1 if something differs",
-		Long: "Compare what a provider charges with what the ledger has of the Provider objects with these names, for the days in the files.\n" +
-			"Known are the usage and the costs of OpenAI and Anthropic, as CSV and as the JSON of their APIs, AWS's CUR 2.0, Google's billing\n" +
-			"export, and FOCUS of Azure, AWS and Google. Tokens are compared first, then money; the last column says what to look at. If one\n" +
-			"file has the tokens and another one the money, give both.",
+		Use: "reconcile PROVIDER[,PROVIDER...] FILE...", Short: "Compare a provider's invoice with the ledger; exit with 1 if they differ",
+		Long: "Compare a provider's invoice with the ledger's usage of the named Providers, for the days that the files cover.\n\n" +
+			"Supported files are the usage and cost exports of OpenAI and Anthropic (CSV or API JSON), AWS CUR 2.0, Google's billing\n" +
+			"export, and FOCUS exports of Azure, AWS and Google. Tokens are compared first, then costs; the last column explains each\n" +
+			"difference. If tokens and costs are in separate files, pass both.",
 		Args: func(_ *cobra.Command, args []string) error {
 			if len(args) < 2 {
-				return usagef("want PROVIDER and at least one FILE")
+				return usagef("expected PROVIDER and at least one FILE")
 			}
 			return nil
 		},
@@ -42,8 +43,12 @@ func (a *app) reconcileCommand() *cobra.Command {
 			if err != nil {
 				return err
 			}
+			api, err := a.client()
+			if err != nil {
+				return err
+			}
 			for {
-				booked, err := a.booked(cmd, tenant, strings.Split(args[0], ","), files)
+				booked, err := fetchLedgerRows(cmd.Context(), api, tenant, strings.Split(args[0], ","), files)
 				if err != nil {
 					return err
 				}
@@ -51,23 +56,23 @@ func (a *app) reconcileCommand() *cobra.Command {
 				if !resolve || len(r.Resolved) == 0 {
 					return errors.Join(writeMetrics(metrics, args[0], r), a.printReconciled(r))
 				}
-				resolve = false // the next round shows what is left
+				resolve = false // Compare once more to show the remaining differences.
 				for _, c := range r.Resolved {
-					if err := a.do(cmd.Context(), client.Call{Method: http.MethodPost, Path: "/corrections", Body: c}, nil); err != nil {
+					if err := api.CorrectCharge(cmd.Context(), c); err != nil {
 						return err
 					}
 				}
 			}
 		},
 	}
-	c.Flags().StringVar(&tenant, "tenant", "", "only this tenant: the files are of its own account")
-	durationVar(c.Flags(), &since, "since", 0, "only the days that began in this time, such as 7d for a job that runs each day")
-	c.Flags().StringVar(&metrics, "metrics", "", "write the differences to this file, from which Prometheus's node exporter (textfile) has them")
-	c.Flags().BoolVar(&resolve, "resolve", false, "charge tenants for attempts that broke off, where these explain a day's difference exactly; wants --reason")
+	c.Flags().StringVar(&tenant, "tenant", "", "compare only this tenant's usage, if it has its own provider account")
+	durationVar(c.Flags(), &since, "since", 0, "compare only this recent period, such as 7d for a daily job")
+	c.Flags().StringVar(&metrics, "metrics", "", "write the differences to this file for the Prometheus node exporter's textfile collector")
+	c.Flags().BoolVar(&resolve, "resolve", false, "charge tenants for interrupted attempts that exactly explain a day's difference; requires --reason")
 	return c
 }
 
-// readInvoice reads files of a provider, without the days before since; 0 = all days.
+// readInvoiceFiles reads a provider's files. If since is positive, it drops the days before that time.
 func readInvoice(names []string, since time.Duration) ([]*invoice.File, error) {
 	var files []*invoice.File
 	lines := 0
@@ -95,47 +100,66 @@ func readInvoice(names []string, since time.Duration) ([]*invoice.File, error) {
 	return files, nil
 }
 
-// booked returns the ledger's rows of the providers with these names for the days of the files, of all
-// tenants that the caller may see.
-func (a *app) booked(cmd *cobra.Command, tenant string, providers []string, files []*invoice.File) ([]invoice.LedgerRow, error) {
-	first, last := "~", ""
+// queryLedgerRows runs a usage report and decodes its rows.
+func queryLedgerRows(ctx context.Context, api *client.Client, q wire.UsageQuery) ([]invoice.LedgerRow, error) {
+	report, err := api.UsageReport(ctx, q)
+	if err != nil {
+		return nil, err
+	}
+	rows := make([]invoice.LedgerRow, len(report))
+	for i, raw := range report {
+		if err := json.Unmarshal(raw, &rows[i]); err != nil {
+			return nil, fmt.Errorf("read usage: %w", err)
+		}
+	}
+	return rows, nil
+}
+
+// fetchLedgerRows returns the ledger rows of the named providers for the days that files cover. If tenant
+// is empty, it includes all tenants that the caller may see.
+func fetchLedgerRows(ctx context.Context, api *client.Client, tenant string, providers []string, files []*invoice.File) ([]invoice.LedgerRow, error) {
+	first, last := "~", "" // "~" sorts after every date.
 	for _, f := range files {
 		if len(f.Lines) > 0 {
 			first, last = min(first, f.First), max(last, f.Last)
 		}
 	}
-	var rows, out []invoice.LedgerRow
-	q := query("by", "tenant,day,provider,upstream_model", "from", first, "to", last, "utc", "true", "tenant", tenant)
-	if err := a.do(cmd.Context(), client.Call{Method: http.MethodGet, Path: "/usage", Query: q}, &rows); err != nil {
+	rows, err := queryLedgerRows(ctx, api, wire.UsageQuery{
+		UsageFilter: wire.UsageFilter{From: first, To: last, Tenant: tenant},
+		By:          "tenant,day,provider,upstream_model",
+		UTC:         true,
+	})
+	if err != nil {
 		return nil, err
 	}
-	for _, r := range rows {
-		if slices.Contains(providers, r.Provider) {
-			out = append(out, r)
-		}
+	rows = slices.DeleteFunc(rows, func(r invoice.LedgerRow) bool { return !slices.Contains(providers, r.Provider) })
+	if len(rows) == 0 {
+		return nil, checkProvidersExist(ctx, api, providers)
 	}
-	if out == nil {
-		return nil, a.everHad(cmd, providers)
-	}
-	return out, nil
+	return rows, nil
 }
 
-// everHad fails if neither the ledger nor the desired state has any of the providers.
-func (a *app) everHad(cmd *cobra.Command, providers []string) error {
-	var rows []invoice.LedgerRow
-	var list wire.Objects
-	err := errors.Join(
-		a.do(cmd.Context(), client.Call{Method: http.MethodGet, Path: "/usage", Query: query("by", "provider")}, &rows),
-		a.do(cmd.Context(), client.Call{Method: http.MethodGet, Path: "/objects", Query: query("kind", string(manifest.KindProvider))}, &list))
-	if err == nil && !slices.ContainsFunc(rows, func(r invoice.LedgerRow) bool { return slices.Contains(providers, r.Provider) }) &&
-		!slices.ContainsFunc(list.Objects, func(o manifest.Object) bool { return slices.Contains(providers, o.Name) }) {
-		return fmt.Errorf("there never was a provider %s: see bulkhead get Provider", strings.Join(providers, ", "))
+// checkProvidersExist returns an error if none of the providers exists or has any usage in the ledger,
+// which indicates a mistyped name.
+func checkProvidersExist(ctx context.Context, api *client.Client, providers []string) error {
+	rows, err := queryLedgerRows(ctx, api, wire.UsageQuery{By: "provider"})
+	if err != nil {
+		return err
 	}
-	return err
+	list, err := api.ListObjects(ctx, wire.ObjectsQuery{Kind: string(manifest.KindProvider)})
+	if err != nil {
+		return err
+	}
+	hasUsage := slices.ContainsFunc(rows, func(r invoice.LedgerRow) bool { return slices.Contains(providers, r.Provider) })
+	exists := slices.ContainsFunc(list.Objects, func(o manifest.Object) bool { return slices.Contains(providers, o.Name) })
+	if !hasUsage && !exists {
+		return fmt.Errorf("unknown provider %s: see bulkhead get Provider", strings.Join(providers, ", "))
+	}
+	return nil
 }
 
-// writeMetrics replaces a file, unless its name is "", by what has to be looked into and the time of the comparison, in
-// Prometheus's text format.
+// writeMetrics atomically replaces the named file with the mismatches and the time of the comparison, in
+// the Prometheus text format. It does nothing if name is empty.
 func writeMetrics(name, provider string, r *invoice.Result) error {
 	if name == "" {
 		return nil
@@ -153,7 +177,9 @@ func writeMetrics(name, provider string, r *invoice.Result) error {
 }
 
 func (a *app) printReconciled(r *invoice.Result) error {
-	t, differ := output.NewTable("model", "verdict", "first", "last", "tokens_there", "tokens_here", "charged", "booked", "currency", "off_%", "why"), 0
+	t := output.NewTable("model", "verdict", "first", "last", "invoice_tokens", "ledger_tokens",
+		"invoice_cost", "ledger_cost", "currency", "diff_%", "reason")
+	differ := 0
 	for i := range r.Findings {
 		f := &r.Findings[i]
 		t.Add(f.Model, string(f.Verdict), f.First, f.Last, strconv.FormatInt(f.InvoiceTokens.Total(), 10), strconv.FormatInt(f.LedgerTokens.Total(), 10),
@@ -169,7 +195,7 @@ func (a *app) printReconciled(r *invoice.Result) error {
 		a.printSums(r)
 		for _, f := range r.Files {
 			for _, currency := range slices.Sorted(maps.Keys(f.SkippedCost)) {
-				fmt.Fprintf(a.streams.Out, "Left out: %d lines of services without models, %s %s.\n", f.Skipped, f.SkippedCost[currency], currency)
+				fmt.Fprintf(a.streams.Out, "Skipped %d lines for services without models, %s %s.\n", f.Skipped, f.SkippedCost[currency], currency)
 			}
 		}
 	}
@@ -179,8 +205,8 @@ func (a *app) printReconciled(r *invoice.Result) error {
 	return nil
 }
 
-// printSums says how much is charged and booked in each currency or, if the files have no money, how many of their
-// tokens the ledger has.
+// printReconcileTotals prints the invoiced and recorded cost per currency or, if the files have no costs,
+// the percentage of their tokens that is in the ledger.
 func (a *app) printSums(r *invoice.Result) {
 	if !slices.ContainsFunc(r.Findings, func(f invoice.Finding) bool { return f.InvoiceCost != nil }) {
 		fmt.Fprintf(a.streams.Out, "The ledger has %s %% of the tokens in the files.\n", r.Coverage)
@@ -193,9 +219,9 @@ func (a *app) printSums(r *invoice.Result) {
 	}
 	for _, currency := range slices.Sorted(maps.Keys(sums)) {
 		charged, booked := sums[currency][0], sums[currency][1]
-		where := [...]string{"more there than here", "apart", "more here than there"}[booked.Cmp(charged)+1]
-		if currency != "" || !charged.IsZero() { // else of what had no price
-			fmt.Fprintf(a.streams.Out, "Charged %s, booked %s %s: %s %s.\n", charged, booked, currency, booked.Minus(charged).Abs(), where)
+		where := [...]string{"more on the invoice", "difference", "more in the ledger"}[booked.Cmp(charged)+1]
+		if currency != "" || !charged.IsZero() { // Skip unpriced usage.
+			fmt.Fprintf(a.streams.Out, "Invoice %s, ledger %s %s: %s %s.\n", charged, booked, currency, booked.Minus(charged).Abs(), where)
 		}
 	}
 }

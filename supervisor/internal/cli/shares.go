@@ -2,13 +2,13 @@ package cli
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"encoding/hex"
 	"errors"
 	"fmt"
 	"io"
-	"net/http"
 	"os"
 	"strconv"
 
@@ -21,18 +21,18 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// ageHeader begins every age file.
+// ageHeader is the first line of every age-encrypted file.
 const ageHeader = "age-encryption.org/v1\n"
 
-// maxIdentities bounds a file of age identities in bytes.
+// maxIdentitiesBytes limits the size of a file of age private keys.
 const maxIdentities = 64 << 10
 
 func (a *app) sharesCommand() *cobra.Command {
-	return group("shares", "Save and restore the tenants' key shares, which no snapshot holds",
+	return group("shares", "Back up and restore the tenants' key shares, which snapshots do not contain",
 		a.sharesSaveCommand(), a.sharesRestoreCommand())
 }
 
-// savedShares is what save prints.
+// savedShares is the output of cluster shares save.
 type savedShares struct {
 	File   string `json:"file"`
 	Size   int    `json:"size"`
@@ -43,13 +43,13 @@ func (a *app) sharesSaveCommand() *cobra.Command {
 	var recipient, file string
 	c := &cobra.Command{
 		Use: "save --recipient age1... -f FILE", Short: "Write the key shares of all tenants to an encrypted file",
-		Long: "Write the key shares of all tenants to a file that only the owner of the age key reads.\n" +
-			"A snapshot, this file and the cluster key are a complete backup together, so keep the three apart. A tenant that is\n" +
-			"erased later can be read again with all three: destroy the files that are older than the erasure.",
+		Long: "Write the key shares of all tenants to a file that is encrypted to an age public key.\n\n" +
+			"A snapshot, this file and the cluster key together are a complete backup, so store them separately. They can also\n" +
+			"recover a tenant that is erased later: after an erasure, destroy the files that predate it.",
 		Args: noArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if file == "" {
-				return usagef("%s: -f is missing", cmd.CommandPath())
+				return usagef("%s: -f is required", cmd.CommandPath())
 			}
 			if _, err := shares.ParseRecipient(recipient); err != nil {
 				return usagef("--recipient: %w", err)
@@ -67,28 +67,27 @@ func (a *app) sharesSaveCommand() *cobra.Command {
 			return a.print(t, saved)
 		},
 	}
-	c.Flags().StringVar(&recipient, "recipient", "", "age public key that the file is encrypted to")
+	c.Flags().StringVar(&recipient, "recipient", "", "age public key to encrypt the file to")
 	c.Flags().StringVarP(&file, "file", "f", "", "file to write")
 	return c
 }
 
-// maxEscrow bounds a file of key shares in bytes.
+// maxEscrowBytes limits the size of a file of key shares.
 const maxEscrow = 256 << 20
 
-// saveShares gives the file its name only when it is whole and on disk.
+// saveShares downloads the encrypted key shares to path, which it replaces atomically.
 func saveShares(ctx context.Context, cl *client.Client, recipient, path string) (out savedShares, err error) {
 	var body bytes.Buffer
 	take := func(r io.Reader) error {
-		body.Reset() // of an address that failed midway
+		body.Reset() // Discard the partial response of a node that failed.
 		_, err := io.Copy(&body, io.LimitReader(r, maxEscrow))
 		return err
 	}
-	r := client.Call{Method: http.MethodPost, Path: "/cluster/shares/escrow", Body: wire.SaveShares{Recipient: recipient}, Stream: take}
-	if err := cl.Do(ctx, r, nil); err != nil {
+	if err := cl.SaveShares(ctx, recipient, take); err != nil {
 		return out, err
 	}
 	if !bytes.HasPrefix(body.Bytes(), []byte(ageHeader)) {
-		return out, errors.New("save key shares: the answer is no age file")
+		return out, errors.New("save key shares: the response is not an age file")
 	}
 	if err := durable.Replace(path, body.Bytes()); err != nil {
 		return out, fmt.Errorf("save key shares: %w", err)
@@ -100,12 +99,13 @@ func saveShares(ctx context.Context, cl *client.Client, recipient, path string) 
 func (a *app) sharesRestoreCommand() *cobra.Command {
 	var file, identity string
 	c := &cobra.Command{
-		Use: "restore -f FILE --identity KEYFILE", Short: "Bring the key shares of a file back to the members", Args: noArgs,
-		Long: "Bring the key shares of a file back to the members, after a snapshot was restored on new machines.\n" +
-			"The file is decrypted here; what is sent is sealed to the cluster. Shares that were destroyed are refused.",
+		Use: "restore -f FILE --identity KEYFILE", Short: "Restore key shares from a file to the cluster's nodes", Args: noArgs,
+		Long: "Restore key shares from a file, after a snapshot was restored on new machines.\n\n" +
+			"The file is decrypted locally and the shares are encrypted to the cluster's key before they are sent. Shares that\n" +
+			"were destroyed by an erasure are rejected.",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if file == "" || identity == "" {
-				return usagef("%s: want -f FILE and --identity KEYFILE", cmd.CommandPath())
+				return usagef("%s: -f FILE and --identity KEYFILE are required", cmd.CommandPath())
 			}
 			all, err := readShares(file, identity)
 			if err != nil {
@@ -119,8 +119,8 @@ func (a *app) sharesRestoreCommand() *cobra.Command {
 			return a.restoreShares(cmd.Context(), cl, all)
 		},
 	}
-	c.Flags().StringVarP(&file, "file", "f", "", "file that bulkhead cluster shares save wrote")
-	c.Flags().StringVar(&identity, "identity", "", "file of the age private key")
+	c.Flags().StringVarP(&file, "file", "f", "", "file written by bulkhead cluster shares save")
+	c.Flags().StringVar(&identity, "identity", "", "file with the age private key")
 	return c
 }
 
@@ -132,7 +132,7 @@ func readShares(file, identity string) (*shares.Escrow, error) {
 	defer keys.Close()
 	identities, err := age.ParseIdentities(io.LimitReader(keys, maxIdentities))
 	if err != nil {
-		return nil, fmt.Errorf("identity %s: no age private key in it: %w", identity, err)
+		return nil, fmt.Errorf("identity %s does not contain an age private key: %w", identity, err)
 	}
 	f, err := os.Open(file)
 	if err != nil {
@@ -142,10 +142,10 @@ func readShares(file, identity string) (*shares.Escrow, error) {
 	return shares.ReadEscrow(f, identities...)
 }
 
-// restoreShares fails when any share was refused, after it has told of all.
+// restoreShares uploads the shares and prints the result for each. It fails if any was rejected.
 func (a *app) restoreShares(ctx context.Context, cl *client.Client, all *shares.Escrow) error {
-	var key wire.SealingKey
-	if err := cl.Do(ctx, client.Call{Method: http.MethodGet, Path: "/sealing-key"}, &key); err != nil {
+	key, err := cl.SealingKey(ctx)
+	if err != nil {
 		return err
 	}
 	batches, err := all.Seal(key.PublicKey)
@@ -154,9 +154,8 @@ func (a *app) restoreShares(ctx context.Context, cl *client.Client, all *shares.
 	}
 	done := wire.SharesRestored{Shares: []wire.RestoredShare{}}
 	for _, sealed := range batches {
-		var part wire.SharesRestored
-		r := client.Call{Method: http.MethodPut, Path: "/cluster/shares", Body: wire.RestoreShares{Sealed: sealed}}
-		if err := cl.Do(ctx, r, &part); err != nil {
+		part, err := cl.RestoreShares(ctx, sealed)
+		if err != nil {
 			return fmt.Errorf("after %d of %d key shares: %w", len(done.Shares), len(all.Shares), err)
 		}
 		done.Shares = append(done.Shares, part.Shares...)
@@ -167,7 +166,7 @@ func (a *app) restoreShares(ctx context.Context, cl *client.Client, all *shares.
 		if s.Error != "" {
 			refused++
 		}
-		t.Add(s.Tenant, s.ID, firstOf(s.Error, "yes"))
+		t.Add(s.Tenant, s.ID, cmp.Or(s.Error, "yes"))
 	}
 	if err := a.print(t, done); err != nil {
 		return err

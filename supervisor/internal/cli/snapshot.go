@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
-	"net/http"
 	"os"
 	"strconv"
 	"strings"
@@ -21,16 +20,16 @@ import (
 )
 
 func (a *app) snapshotCommand() *cobra.Command {
-	return group("snapshot", "Save, try and restore backups of the replicated state",
+	return group("snapshot", "Back up, test and restore the replicated state",
 		a.snapshotSaveCommand(), a.snapshotDrillCommand(), a.snapshotRestoreCommand(), a.snapshotInspectCommand())
 }
 
 func (a *app) snapshotSaveCommand() *cobra.Command {
 	return &cobra.Command{
-		Use: "save FILE", Short: "Write a backup: everything but the cluster key and the key shares (see cluster shares save)", Args: exactArgs("FILE"),
+		Use: "save FILE", Short: "Save a snapshot; it excludes the cluster key and the key shares (see cluster shares save)", Args: exactArgs("FILE"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if _, err := os.Lstat(args[0]); !errors.Is(err, fs.ErrNotExist) {
-				return fmt.Errorf("save snapshot: %s exists: name another file", args[0])
+				return fmt.Errorf("save snapshot: %s exists; choose another file name", args[0])
 			}
 			cl, err := a.client()
 			if err != nil {
@@ -45,8 +44,8 @@ func (a *app) snapshotSaveCommand() *cobra.Command {
 	}
 }
 
-// saveSnapshot gives the file its name only when it is whole, verified and on
-// disk: a backup that is found missing in an emergency is none.
+// saveSnapshot downloads a snapshot to path. The file appears only once it is complete, verified and
+// synced, so that a partial download cannot be mistaken for a backup.
 func (a *app) saveSnapshot(ctx context.Context, cl *client.Client, path string) (info wire.SnapshotInfo, err error) {
 	f, err := durable.New(path)
 	if err != nil {
@@ -59,7 +58,7 @@ func (a *app) saveSnapshot(ctx context.Context, cl *client.Client, path string) 
 		}
 		return nil
 	}
-	if err := cl.Do(ctx, client.Call{Method: http.MethodGet, Path: "/cluster/snapshot", Stream: take}, nil); err != nil {
+	if err := cl.SaveSnapshot(ctx, take); err != nil {
 		return info, err
 	}
 	if err := rewind(f.File); err != nil {
@@ -81,7 +80,7 @@ func rewind(f *os.File) error {
 
 func (a *app) inspect(r io.Reader) (wire.SnapshotInfo, error) {
 	if a.programs.Cluster == nil {
-		return wire.SnapshotInfo{}, errors.New("this program was built without clusters")
+		return wire.SnapshotInfo{}, errors.New("this build has no cluster support")
 	}
 	info, err := a.programs.Cluster.InspectSnapshot(r)
 	if err != nil {
@@ -92,7 +91,7 @@ func (a *app) inspect(r io.Reader) (wire.SnapshotInfo, error) {
 
 func (a *app) snapshotInspectCommand() *cobra.Command {
 	return &cobra.Command{
-		Use: "inspect FILE", Short: "Verify a backup and show what it holds", Args: exactArgs("FILE"),
+		Use: "inspect FILE", Short: "Verify a snapshot and show a summary of its content", Args: exactArgs("FILE"),
 		RunE: func(_ *cobra.Command, args []string) error {
 			f, err := os.Open(args[0])
 			if err != nil {
@@ -111,14 +110,14 @@ func (a *app) snapshotInspectCommand() *cobra.Command {
 func (a *app) snapshotRestoreCommand() *cobra.Command {
 	var yes bool
 	c := &cobra.Command{
-		Use: "restore FILE", Short: "Put the whole cluster back to a backup; says first what will be lost, and asks", Args: exactArgs("FILE"),
+		Use: "restore FILE", Short: "Restore the whole cluster from a snapshot, after showing the losses and asking for confirmation", Args: exactArgs("FILE"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			d, err := a.drill(cmd.Context(), args[0])
 			if err != nil {
 				return err
 			}
 			if d.KeyError != "" {
-				return fmt.Errorf("nothing was restored: %s Give the nodes the cluster key and name of the time of the backup", d.KeyError)
+				return fmt.Errorf("nothing was restored: %s Configure the nodes with the cluster key and name that were used for the snapshot", d.KeyError)
 			}
 			if !yes {
 				a.tellDrill(a.streams.Err, &d)
@@ -126,10 +125,12 @@ func (a *app) snapshotRestoreCommand() *cobra.Command {
 			if err := a.confirm(cmd.Context(), yes); err != nil {
 				return err
 			}
-			var done struct {
-				Index uint64 `json:"index"`
+			api, upload, err := a.prepareSnapshotUpload(args[0])
+			if err != nil {
+				return err
 			}
-			if err := a.sendSnapshot(cmd.Context(), http.MethodPut, "/cluster/snapshot", args[0], &done); err != nil {
+			done, err := api.RestoreSnapshot(cmd.Context(), upload, "")
+			if err != nil {
 				return err
 			}
 			t := output.NewTable("restored_to", "index")
@@ -137,15 +138,15 @@ func (a *app) snapshotRestoreCommand() *cobra.Command {
 			return a.print(t, done)
 		},
 	}
-	c.Flags().BoolVar(&yes, "yes", false, "do not ask")
+	c.Flags().BoolVar(&yes, "yes", false, "do not ask for confirmation")
 	return c
 }
 
 func (a *app) snapshotDrillCommand() *cobra.Command {
 	return &cobra.Command{
-		Use: "drill FILE", Short: "Prove that a backup can be restored here: a node opens it beside its state, and changes nothing", Args: exactArgs("FILE"),
-		Long: "Prove that a backup can be restored here: a node opens it beside its state, and changes nothing.\n" +
-			"It says what the restore would lose. The exit status is 1 if the cluster key does not fit, or a key share is missing.",
+		Use: "drill FILE", Short: "Test whether a snapshot can be restored on this cluster, without changing anything", Args: exactArgs("FILE"),
+		Long: "Test whether a snapshot can be restored on this cluster, and show the changes that a restore would undo. Nothing is\n" +
+			"changed. The exit status is 1 if the cluster key does not match or a key share is missing.",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			d, err := a.drill(cmd.Context(), args[0])
 			if err != nil {
@@ -166,26 +167,26 @@ func (a *app) snapshotDrillCommand() *cobra.Command {
 	}
 }
 
-// drill verifies a file here, and lets a node say what its restore would do.
-func (a *app) drill(ctx context.Context, path string) (d wire.SnapshotDrill, err error) {
-	return d, a.sendSnapshot(ctx, http.MethodPost, "/cluster/snapshot/drill", path, &d)
+// drillSnapshot has a node simulate a restore of the snapshot at path.
+func (a *app) drill(ctx context.Context, path string) (wire.SnapshotDrill, error) {
+	api, upload, err := a.prepareSnapshotUpload(path)
+	if err != nil {
+		return wire.SnapshotDrill{}, err
+	}
+	return api.DrillSnapshot(ctx, upload)
 }
 
-func (a *app) sendSnapshot(ctx context.Context, method, to, path string, out any) error {
+// prepareSnapshotUpload verifies the snapshot at path locally, and returns a client and an upload for it.
+func (a *app) prepareSnapshotUpload(path string) (*client.Client, client.Upload, error) {
 	size, err := a.checkSnapshot(path)
 	if err != nil {
-		return err
+		return nil, client.Upload{}, err
 	}
-	return a.do(ctx, client.Call{Method: method, Path: to, Size: size, Once: true, Upload: func() (io.ReadCloser, error) {
-		f, err := os.Open(path)
-		if err != nil {
-			return nil, fmt.Errorf("open snapshot: %w", err)
-		}
-		return a.progress(f, size), nil
-	}}, out)
+	api, err := a.client()
+	return api, a.fileUpload(path, size), err
 }
 
-// tellDrill writes what a restore would do, in sentences.
+// describeDrill writes the effects of a restore to w.
 func (a *app) tellDrill(w io.Writer, d *wire.SnapshotDrill) {
 	names := func(what string, list []string) {
 		const most = 10
@@ -204,19 +205,21 @@ func (a *app) tellDrill(w io.Writer, d *wire.SnapshotDrill) {
 		}
 		return out
 	}
-	fmt.Fprintf(w, "The backup is of %s.\n", d.TakenAt.Local().Format(time.DateTime))
+	fmt.Fprintf(w, "The snapshot was taken at %s.\n", d.TakenAt.Local().Format(time.DateTime))
 	switch {
 	case d.KeyError != "":
 		fmt.Fprintln(w, output.Printable(d.KeyError))
 	case len(d.MissingShares) == 0:
-		fmt.Fprintln(w, "It can be restored here: the cluster key fits, and no key share is missing.")
+		fmt.Fprintln(w, "It can be restored here: the cluster key matches and no key share is missing.")
 	}
-	names(fmt.Sprintf("%d objects and keys go back to what they were then", len(d.Changed)), d.Changed)
-	names("The logs of these tenants are not on these machines. They begin new ones and their limits count from zero; what they used after the backup is on no bill", text(d.NewLogs))
-	names("The key shares of these tenants are missing, so they cannot start (`bulkhead cluster shares restore`, or `tenant renew`)", text(d.MissingShares))
+	names(fmt.Sprintf("%d objects and keys will be reverted", len(d.Changed)), d.Changed)
+	names("These tenants have no log on these nodes. They will start new logs with their limits reset, "+
+		"and their usage since the snapshot will not be billed", text(d.NewLogs))
+	names("These tenants cannot start because their key shares are missing (use `bulkhead cluster shares restore` or `tenant renew`)",
+		text(d.MissingShares))
 }
 
-// checkSnapshot verifies a file before anything is sent.
+// checkSnapshot verifies the snapshot at path and returns its size.
 func (a *app) checkSnapshot(path string) (size int64, err error) {
 	f, err := os.Open(path)
 	if err != nil {
@@ -235,7 +238,7 @@ func (a *app) checkSnapshot(path string) (size int64, err error) {
 
 func snapshotTable(i wire.SnapshotInfo) output.Table {
 	t := output.NewTable("taken_at", "version", "cluster", "index", "tenants", "keys", "size", "sha256")
-	t.Add(i.TakenAt.Format(stampFormat), i.Version, i.Cluster, strconv.FormatUint(i.Index, 10), strconv.Itoa(i.Tenants), strconv.Itoa(i.Keys),
+	t.Add(i.TakenAt.Format(time.RFC3339), i.Version, i.Cluster, strconv.FormatUint(i.Index, 10), strconv.Itoa(i.Tenants), strconv.Itoa(i.Keys),
 		strconv.FormatInt(i.Size, 10), i.SHA256)
 	return t
 }

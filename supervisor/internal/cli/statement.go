@@ -3,15 +3,12 @@ package cli
 import (
 	"crypto/sha256"
 	"fmt"
-	"net/http"
 	"os"
 	"strconv"
 	"time"
 
 	"github.com/bulkhead-ai/bulkhead"
 	"github.com/bulkhead-ai/bulkhead/cluster/command"
-	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/client"
-	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/wire"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/billing/archive"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/cli/output"
 	"github.com/spf13/cobra"
@@ -19,16 +16,20 @@ import (
 )
 
 func (a *app) statementCommand() *cobra.Command {
-	return group("statement", "What a tenant is charged for a month, signed", a.statementListCommand(), a.statementShowCommand(), a.statementVerifyCommand(), a.statementCorrectCommand())
+	return group("statement", "Show and verify signed monthly statements", a.statementListCommand(), a.statementShowCommand(), a.statementVerifyCommand(), a.statementCorrectCommand())
 }
 
 func (a *app) statementListCommand() *cobra.Command {
 	var tenant string
 	c := &cobra.Command{
-		Use: "list", Short: "List the closed months; a month is closed three days after its end", Args: noArgs,
+		Use: "list", Short: "List the closed months; a month is closed three days after it ends", Args: noArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			var months []wire.ClosedMonth
-			if err := a.do(cmd.Context(), client.Call{Method: http.MethodGet, Path: "/statements", Query: query("tenant", tenant)}, &months); err != nil {
+			api, err := a.client()
+			if err != nil {
+				return err
+			}
+			months, err := api.ListStatements(cmd.Context(), tenant)
+			if err != nil {
 				return err
 			}
 			t := output.NewTable("tenant", "month", "bytes")
@@ -38,23 +39,27 @@ func (a *app) statementListCommand() *cobra.Command {
 			return a.print(t, months)
 		},
 	}
-	c.Flags().StringVar(&tenant, "tenant", "", "only this tenant")
+	c.Flags().StringVar(&tenant, "tenant", "", "limit to this tenant")
 	return c
 }
 
 func (a *app) statementShowCommand() *cobra.Command {
 	var tenant, file string
 	c := &cobra.Command{
-		Use: "show MONTH --tenant T [-f FILE]", Short: "Show the statement of a month, such as 2026-11; -f saves it with its signature", Args: exactArgs("MONTH"),
+		Use: "show MONTH --tenant T [-f FILE]", Short: "Show the statement for a month such as 2026-11, or save it with its signature", Args: exactArgs("MONTH"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if err := required(cmd, "tenant"); err != nil {
 				return err
 			}
 			if _, err := time.Parse("2006-01", args[0]); err != nil {
-				return usagef("%q is no month such as 2026-11", args[0])
+				return usagef("%q is not a month such as 2026-11", args[0])
 			}
-			var s wire.Statement
-			if err := a.do(cmd.Context(), client.Call{Method: http.MethodGet, Path: "/statements/" + tenant + "/" + args[0]}, &s); err != nil {
+			api, err := a.client()
+			if err != nil {
+				return err
+			}
+			s, err := api.Statement(cmd.Context(), tenant, args[0])
+			if err != nil {
 				return err
 			}
 			if file != "" {
@@ -63,27 +68,23 @@ func (a *app) statementShowCommand() *cobra.Command {
 				}
 				return nil
 			}
-			var k wire.AuditKey
-			if err := a.do(cmd.Context(), client.Call{Method: http.MethodGet, Path: "/audit/key"}, &k); err != nil {
-				return err
-			}
-			key, err := note.NewVerifier(k.Key)
+			key, err := fetchVerifier(cmd.Context(), api)
 			if err != nil {
-				return fmt.Errorf("read the node's key: %w", err)
+				return err
 			}
 			return a.printStatement([]byte(s.Note), key, tenant, args[0])
 		},
 	}
 	f := c.Flags()
-	f.StringVar(&tenant, "tenant", "", "whose (required)")
-	f.StringVarP(&file, "file", "f", "", "save it here, for bulkhead statement verify")
+	f.StringVar(&tenant, "tenant", "", "tenant (required)")
+	f.StringVarP(&file, "file", "f", "", "save the signed statement to this file, for bulkhead statement verify")
 	return c
 }
 
 func (a *app) statementVerifyCommand() *cobra.Command {
 	var key string
 	c := &cobra.Command{
-		Use: "verify FILE --key KEY", Short: "Check a saved statement without any node, and show it: its signature, and that its lines add up", Args: exactArgs("FILE"),
+		Use: "verify FILE --key KEY", Short: "Verify the signature and totals of a saved statement offline, and show it", Args: exactArgs("FILE"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if err := required(cmd, "key"); err != nil {
 				return err
@@ -99,7 +100,7 @@ func (a *app) statementVerifyCommand() *cobra.Command {
 			return a.printStatement(signed, verifier, "", "")
 		},
 	}
-	c.Flags().StringVar(&key, "key", "", "the public key, or a file with it (see bulkhead audit key; required)")
+	c.Flags().StringVar(&key, "key", "", "public key, or a file that contains it (required; see bulkhead audit key)")
 	return c
 }
 
@@ -107,39 +108,45 @@ func (a *app) statementCorrectCommand() *cobra.Command {
 	var c command.CorrectUsage
 	var tenant, cost, evidence string
 	cmd := &cobra.Command{
-		Use: "correct DAY --tenant T --provider P --model M --cost AMOUNT --evidence FILE --reason TEXT", Short: "Charge a tenant more or less for a day, such as -1.50 as a refund", Args: exactArgs("DAY"),
+		Use: "correct DAY --tenant T --provider P --model M --cost AMOUNT --evidence FILE --reason TEXT", Short: "Adjust a tenant's charge for a day, such as -1.50 for a refund", Args: exactArgs("DAY"),
 		RunE: func(cmd *cobra.Command, args []string) (err error) {
 			if err := required(cmd, "tenant", "provider", "model", "cost", "evidence", "reason"); err != nil {
 				return err
 			}
 			if c.Amount, err = bulkhead.ParseTotal(cost); err != nil {
-				return usagef("--cost %q is no amount such as -1.50", cost)
+				return usagef("--cost %q is not an amount such as -1.50", cost)
 			}
 			letter, err := os.ReadFile(evidence)
 			if err != nil {
 				return fmt.Errorf("read evidence: %w", err)
 			}
-			c.Tenant, c.Day, c.Evidence = bulkhead.TenantID(tenant), args[0], fmt.Sprintf("%x", sha256.Sum256(letter))
-			return a.do(cmd.Context(), client.Call{Method: http.MethodPost, Path: "/corrections", Body: c}, nil)
+			c.Tenant = bulkhead.TenantID(tenant)
+			c.Day = args[0]
+			c.Evidence = fmt.Sprintf("%x", sha256.Sum256(letter))
+			api, err := a.client()
+			if err != nil {
+				return err
+			}
+			return api.CorrectCharge(cmd.Context(), c)
 		},
 	}
 	f := cmd.Flags()
-	f.StringVar(&tenant, "tenant", "", "whose charge (required)")
+	f.StringVar(&tenant, "tenant", "", "tenant (required)")
 	f.StringVar(&c.Provider, "provider", "", "name of the Provider (required)")
-	f.StringVar(&c.Model, "model", "", "as the provider names it (required)")
-	f.StringVar(&cost, "cost", "", "added to what is charged; below 0 it is given back (required)")
-	f.StringVar(&c.Currency, "currency", "USD", "of the cost")
-	f.StringVar(&c.Kind, "kind", "refund", "refund or price")
-	f.StringVar(&evidence, "evidence", "", "a letter or an invoice, whose SHA-256 is kept: it corrects a day of a model once (required)")
+	f.StringVar(&c.Model, "model", "", "the provider's name for the model (required)")
+	f.StringVar(&cost, "cost", "", "amount to add to the charge; negative for a refund (required)")
+	f.StringVar(&c.Currency, "currency", "USD", "currency of the amount")
+	f.StringVar(&c.Kind, "kind", "refund", "kind of correction: refund or price")
+	f.StringVar(&evidence, "evidence", "", "supporting document; its SHA-256 is recorded and can be used once per day and model (required)")
 	return cmd
 }
 
-// printStatement prints a statement that holds, and its totals after a table of its lines. It must be
-// of the tenant and month, unless those are empty.
+// printStatement verifies and prints a statement. If tenant is not empty, the statement must be for that
+// tenant and month.
 func (a *app) printStatement(signed []byte, key note.Verifier, tenant, month string) error {
 	s, err := archive.VerifyStatement(signed, key)
 	if err != nil {
-		return fmt.Errorf("the statement does not hold: %w", err)
+		return fmt.Errorf("the statement failed verification: %w", err)
 	}
 	if tenant != "" && (string(s.Tenant) != tenant || s.Month != month) {
 		return fmt.Errorf("the node sent the statement of %s for %s", s.Tenant, s.Month)
@@ -171,7 +178,7 @@ func (a *app) printStatement(signed []byte, key note.Verifier, tenant, month str
 		return err
 	}
 	if len(s.Totals) == 0 {
-		s.Totals = []archive.Total{{}} // whose statement it is stands here
+		s.Totals = []archive.Total{{}} // Print the tenant and month even without a total.
 	}
 	for _, sum := range s.Totals {
 		if _, err := fmt.Fprintf(a.streams.Out, "%s, %s: %s %s\n", s.Tenant, s.Month, sum.Cost, sum.Currency); err != nil {

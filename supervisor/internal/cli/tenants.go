@@ -3,9 +3,8 @@ package cli
 import (
 	"context"
 	"fmt"
-	"net/http"
-	"net/url"
 	"strconv"
+	"time"
 
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/client"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/wire"
@@ -14,19 +13,26 @@ import (
 )
 
 func (a *app) tenantCommand() *cobra.Command {
-	return group("tenant", "List, suspend, resume, hold, export and delete tenants",
+	return group("tenant", "Manage tenants",
 		a.tenantListCommand(), a.tenantWorkerCommand(),
-		a.tenantAction("suspend", "Refuse every request of a tenant and stop its worker"),
-		a.tenantAction("resume", "Serve a suspended tenant again"),
+		a.tenantAction("suspend", "Reject all requests of a tenant and stop its worker", (*client.Client).SuspendTenant),
+		a.tenantAction("resume", "Resume a suspended tenant", (*client.Client).ResumeTenant),
 		a.tenantRenewCommand(), a.tenantDeleteCommand(), a.tenantHoldCommand(), a.tenantExportCommand(), a.tenantCertificateCommand(), a.tenantErasuresCommand())
 }
 
-func (a *app) tenantAction(verb, short string) *cobra.Command {
+// tenantOperation is a method of client.Client that changes the state of the named tenant.
+type tenantOperation func(api *client.Client, ctx context.Context, tenant string) (wire.TenantState, error)
+
+func (a *app) tenantAction(verb, short string, change tenantOperation) *cobra.Command {
 	return &cobra.Command{
 		Use: verb + " NAME", Short: short, Args: exactArgs("NAME"),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			var s wire.TenantState
-			if err := a.do(cmd.Context(), client.Call{Method: http.MethodPost, Path: "/tenants/" + url.PathEscape(args[0]) + "/" + verb}, &s); err != nil {
+			api, err := a.client()
+			if err != nil {
+				return err
+			}
+			s, err := change(api, cmd.Context(), args[0])
+			if err != nil {
 				return err
 			}
 			t := output.NewTable("tenant", "suspended")
@@ -38,17 +44,20 @@ func (a *app) tenantAction(verb, short string) *cobra.Command {
 
 func (a *app) tenantListCommand() *cobra.Command {
 	return &cobra.Command{
-		Use: "list", Short: "List all tenants, with their nodes and whether they are served", Args: noArgs,
+		Use: "list", Short: "List all tenants with their nodes and states", Args: noArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error { return a.listTenants(cmd.Context(), true) },
 	}
 }
 
-// listTenants prints all tenants or, if there are many and all is not set, those with which
-// something is the matter.
+// listTenants prints the tenants. If all is false and there are many, it prints only those with a problem.
 func (a *app) listTenants(ctx context.Context, all bool) error {
 	const few = 50
-	var list wire.Tenants
-	if err := a.do(ctx, client.Call{Method: http.MethodGet, Path: "/tenants"}, &list); err != nil {
+	api, err := a.client()
+	if err != nil {
+		return err
+	}
+	list, err := api.ListTenants(ctx, wire.TenantsQuery{})
+	if err != nil {
 		return err
 	}
 	t := output.NewTable("tenant", "node", "state", "tier", "owner", "reason")
@@ -63,35 +72,42 @@ func (a *app) listTenants(ctx context.Context, all bool) error {
 func (a *app) tenantRenewCommand() *cobra.Command {
 	var yes bool
 	c := &cobra.Command{
-		Use: "renew NAME --reason WHY [--yes]", Short: "Give up a tenant's log that is lost or cannot be read, and serve the tenant with a new one", Args: exactArgs("NAME"),
+		Use: "renew NAME --reason WHY [--yes]", Short: "Discard a tenant's lost or unreadable log and start a new log", Args: exactArgs("NAME"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if err := a.needReason(cmd); err != nil {
 				return err
 			}
-			fmt.Fprintf(a.streams.Err, "The log of %s is given up, with its key: every node deletes its copy. What is booked stays on the bill;\n"+
-				"what is not is lost, and the tenant's limits count from zero.\n", output.Printable(args[0]))
+			fmt.Fprintf(a.streams.Err, "The log of %s and its key will be deleted on every node. Usage that is in the ledger stays on the bill;\n"+
+				"other usage is lost, and the tenant's limits are reset.\n", output.Printable(args[0]))
 			if err := a.confirm(cmd.Context(), yes); err != nil {
 				return err
 			}
-			var s wire.TenantState
-			return a.do(cmd.Context(), client.Call{Method: http.MethodPost, Path: tenantPath(args[0], "renew")}, &s)
+			api, err := a.client()
+			if err != nil {
+				return err
+			}
+			_, err = api.RenewLog(cmd.Context(), args[0])
+			return err
 		},
 	}
-	c.Flags().BoolVar(&yes, "yes", false, "do not ask")
+	c.Flags().BoolVar(&yes, "yes", false, "do not ask for confirmation")
 	return c
 }
 
 func (a *app) tenantHoldCommand() *cobra.Command {
 	var release bool
 	c := &cobra.Command{
-		Use: "hold NAME --reason WHY [--release]", Short: "Put a tenant under legal hold: nothing of it is destroyed until it is released", Args: exactArgs("NAME"),
+		Use: "hold NAME --reason WHY [--release]", Short: "Place a legal hold on a tenant, which prevents the destruction of its data", Args: exactArgs("NAME"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if err := a.needReason(cmd); err != nil {
 				return err
 			}
-			var end wire.ErasureStatus
-			r := client.Call{Method: http.MethodPost, Path: "/tenants/" + url.PathEscape(args[0]) + "/hold", Body: wire.HoldTenant{Hold: !release}}
-			if err := a.do(cmd.Context(), r, &end); err != nil {
+			api, err := a.client()
+			if err != nil {
+				return err
+			}
+			end, err := api.HoldTenant(cmd.Context(), args[0], !release)
+			if err != nil {
 				return err
 			}
 			t := output.NewTable("tenant", "hold")
@@ -99,24 +115,28 @@ func (a *app) tenantHoldCommand() *cobra.Command {
 			return a.print(t, end)
 		},
 	}
-	c.Flags().BoolVar(&release, "release", false, "end the hold")
+	c.Flags().BoolVar(&release, "release", false, "release the hold")
 	return c
 }
 
-// needReason refuses a command that must say why.
+// requireReason returns a usage error if --reason is empty.
 func (a *app) needReason(cmd *cobra.Command) error {
 	if a.reason == "" {
-		return usagef("%s: --reason is missing: it goes into the audit trail", cmd.CommandPath())
+		return usagef("%s: --reason is required for the audit log", cmd.CommandPath())
 	}
 	return nil
 }
 
 func (a *app) tenantErasuresCommand() *cobra.Command {
 	return &cobra.Command{
-		Use: "erasures", Short: "List the erasures of tenants, finished ones too", Args: noArgs,
+		Use: "erasures", Short: "List running and finished tenant erasures", Args: noArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			var list wire.Erasures
-			if err := a.do(cmd.Context(), client.Call{Method: http.MethodGet, Path: "/erasures"}, &list); err != nil {
+			api, err := a.client()
+			if err != nil {
+				return err
+			}
+			list, err := api.ListErasures(cmd.Context())
+			if err != nil {
 				return err
 			}
 			return a.print(erasureTable(list.Erasures...), list.Erasures)
@@ -129,20 +149,18 @@ func erasureTable(list ...wire.Erasure) output.Table {
 	for _, e := range list {
 		finished := ""
 		if !e.FinishedAt.IsZero() {
-			finished = e.FinishedAt.Format(stampFormat)
+			finished = e.FinishedAt.Format(time.RFC3339)
 		}
-		t.Add(string(e.Tenant), e.ID, e.Step, e.Waiting, e.StartedAt.Format(stampFormat), finished, e.By, e.Reason)
+		t.Add(string(e.Tenant), e.ID, e.Step, e.Waiting, e.StartedAt.Format(time.RFC3339), finished, e.By, e.Reason)
 	}
 	return t
 }
 
-const stampFormat = "2006-01-02T15:04:05Z07:00"
-
-// tenantEnd asks what there is of a tenant.
-func tenantEnd(ctx context.Context, cl *client.Client, name string) (end wire.ErasureStatus, err error) {
-	err = cl.Do(ctx, client.Call{Method: http.MethodGet, Path: "/tenants/" + url.PathEscape(name) + "/erasure"}, &end)
+// fetchErasureStatus returns a summary of a tenant's data and the state of its erasure, if any.
+func tenantEnd(ctx context.Context, cl *client.Client, name string) (wire.ErasureStatus, error) {
+	end, err := cl.ErasureStatus(ctx, name)
 	if err != nil {
-		return end, fmt.Errorf("look at tenant %s: %w", name, err)
+		return end, fmt.Errorf("get status of tenant %s: %w", name, err)
 	}
 	return end, nil
 }

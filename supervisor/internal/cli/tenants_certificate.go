@@ -3,18 +3,16 @@ package cli
 import (
 	"fmt"
 	"io"
-	"net/http"
 	"os"
 	"strconv"
+	"time"
 
-	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/client"
-	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/wire"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/cli/output"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/secrets/erasure"
 	"github.com/spf13/cobra"
 )
 
-// maxCertificate bounds a certificate's file in bytes.
+// maxCertificateBytes limits the size of a certificate of destruction.
 const maxCertificate = 64 << 10
 
 func (a *app) tenantCertificateCommand() *cobra.Command {
@@ -38,9 +36,9 @@ func (a *app) tenantCertificateCommand() *cobra.Command {
 			return a.showCertificate(cmd, args[0], file)
 		},
 	}
-	c.Flags().StringVarP(&file, "file", "f", "", "write it there")
-	c.Flags().StringVar(&verify, "verify", "", "verify this file; no node is asked")
-	c.Flags().StringVar(&key, "key", "", "verifier key that you were given before")
+	c.Flags().StringVarP(&file, "file", "f", "", "write the certificate to this file")
+	c.Flags().StringVar(&verify, "verify", "", "verify this certificate file offline")
+	c.Flags().StringVar(&key, "key", "", "with --verify, the cluster's public key, obtained in advance")
 	return c
 }
 
@@ -49,8 +47,12 @@ func (a *app) showCertificate(cmd *cobra.Command, name, file string) error {
 	if err != nil {
 		return err
 	}
-	var c wire.Certificate
-	if err := a.do(cmd.Context(), client.Call{Method: http.MethodGet, Path: tenantPath(name, "certificate")}, &c); err != nil {
+	api, err := a.client()
+	if err != nil {
+		return err
+	}
+	c, err := api.Certificate(cmd.Context(), name)
+	if err != nil {
 		return err
 	}
 	if file != "" {
@@ -89,6 +91,6 @@ func (a *app) verifyCertificate(file, key string) error {
 	for _, n := range c.Nodes {
 		nodes[n.Node] = true
 	}
-	t.Add(string(c.Tenant), c.Cluster, c.Plan, c.Certified.Format(stampFormat), strconv.Itoa(len(nodes)), strconv.Itoa(c.KeysRevoked), c.Share, c.Reason)
+	t.Add(string(c.Tenant), c.Cluster, c.Plan, c.Certified.Format(time.RFC3339), strconv.Itoa(len(nodes)), strconv.Itoa(c.KeysRevoked), c.Share, c.Reason)
 	return a.print(t, c)
 }

@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -15,7 +16,7 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// deletion is one run of tenant delete.
+// tenantDeletion holds the flags and state of one run of tenant delete.
 type deletion struct {
 	*app
 	cl   *client.Client
@@ -32,11 +33,10 @@ func (a *app) tenantDeleteCommand() *cobra.Command {
 	d := &deletion{app: a}
 	c := &cobra.Command{
 		Use:   "delete NAME --reason WHY [--yes]",
-		Short: "End a tenant's access at once and make its data unreadable for ever, with a certificate",
-		Long: "End a tenant's access at once and make its data unreadable for ever, with a certificate.\n\n" +
-			"It is a plan of steps that goes on by itself: the same command again shows the plan that runs. It exits with 0\n" +
-			"when all is done, or when the plan stands as it was told to: for a retention date, a legal hold, or an archive\n" +
-			"that somebody else takes (with --wait it waits for these too).",
+		Short: "Revoke a tenant's access, permanently erase its data, and print a certificate",
+		Long: "Revoke a tenant's access immediately, permanently erase its data, and print a certificate of destruction.\n\n" +
+			"The erasure runs in the cluster; repeating the command shows its progress. The command exits with 0 when the erasure\n" +
+			"is complete, or when it is waiting for a retention date, a legal hold or another user's export (unless --wait is set).",
 		Args: exactArgs("NAME"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			d.name = args[0]
@@ -44,14 +44,14 @@ func (a *app) tenantDeleteCommand() *cobra.Command {
 		},
 	}
 	f := c.Flags()
-	f.BoolVar(&d.yes, "yes", false, "do not ask")
-	f.BoolVar(&d.wait, "wait", false, "wait for a retention date, a hold and somebody else's export too")
-	f.BoolVar(&d.cancel, "cancel", false, "give a plan up that has not begun to destroy; keys stay revoked")
-	f.BoolVar(&d.acceptLoss, "accept-loss", false, "go on when the last receipts cannot be booked, since the tenant's worker does not start; also for a plan that runs")
-	f.StringVar(&d.recipient, "recipient", "", "age public key: destroy nothing before an archive encrypted to it was taken")
-	f.StringVar(&d.file, "export", "", "take that archive here, into this file")
+	f.BoolVar(&d.yes, "yes", false, "do not ask for confirmation")
+	f.BoolVar(&d.wait, "wait", false, "also wait for a retention date, a legal hold or another user's export")
+	f.BoolVar(&d.cancel, "cancel", false, "cancel an erasure that has not destroyed any data yet; keys stay revoked")
+	f.BoolVar(&d.acceptLoss, "accept-loss", false, "continue without the last receipts if the tenant's worker cannot start; also applies to a running erasure")
+	f.StringVar(&d.recipient, "recipient", "", "age public key; nothing is destroyed until an export encrypted to it has been downloaded")
+	f.StringVar(&d.file, "export", "", "download that export to this file")
 	f.StringVar(&d.notBefore, "not-before", "", "keep the data until this day (YYYY-MM-DD, UTC) or time (RFC 3339)")
-	durationVar(f, &d.patience, "timeout", 30*time.Minute, "longest wait; the plan itself goes on")
+	durationVar(f, &d.patience, "timeout", 30*time.Minute, "maximum time to wait; the erasure continues afterwards")
 	return c
 }
 
@@ -60,7 +60,7 @@ func (d *deletion) run(cmd *cobra.Command) error {
 		return err
 	}
 	if d.file != "" && d.recipient == "" {
-		return usagef("%s: --export needs --recipient: the archive is encrypted to it", cmd.CommandPath())
+		return usagef("%s: --export requires --recipient, the key that the export is encrypted to", cmd.CommandPath())
 	}
 	body, err := d.request()
 	if err != nil {
@@ -73,13 +73,13 @@ func (d *deletion) run(cmd *cobra.Command) error {
 		if err := d.needReason(cmd); err != nil {
 			return err
 		}
-		return d.cl.Do(cmd.Context(), client.Call{Method: http.MethodDelete, Path: d.path("erasure")}, nil)
+		return d.cl.CancelErasure(cmd.Context(), d.name)
 	}
 	end, err := tenantEnd(cmd.Context(), d.cl, d.name)
 	if err != nil {
 		return err
 	}
-	if e := end.Erasure; !end.Exists || e != nil && e.Step != command.StepDone && !(d.acceptLoss && e.Step == command.StepDrain) {
+	if !d.mustRequestErasure(&end) {
 		return d.follow(cmd.Context(), end)
 	}
 	if err := d.needReason(cmd); err != nil {
@@ -88,16 +88,26 @@ func (d *deletion) run(cmd *cobra.Command) error {
 	if err := d.confirmed(cmd.Context(), &end, &body); err != nil {
 		return err
 	}
-	var e wire.Erasure
-	if err := d.cl.Do(cmd.Context(), client.Call{Method: http.MethodPost, Path: d.path("erasure"), Body: body}, &e); err != nil {
+	e, err := d.cl.EraseTenant(cmd.Context(), d.name, body)
+	if err != nil {
 		return err
 	}
 	end.Erasure = &e
 	return d.follow(cmd.Context(), end)
 }
 
-func (d *deletion) path(what string) string {
-	return tenantPath(d.name, what)
+// mustRequestErasure reports whether the command has to send an erasure request, as opposed to only
+// following an erasure that is running or finished.
+func (d *deletion) mustRequestErasure(status *wire.ErasureStatus) bool {
+	if !status.Exists {
+		return false
+	}
+	e := status.Erasure
+	if e == nil || e.Step == command.StepDone {
+		return true
+	}
+	// --accept-loss can unblock an erasure that is waiting for the tenant's worker.
+	return d.acceptLoss && e.Step == command.StepDrain
 }
 
 func (d *deletion) request() (wire.BeginErasure, error) {
@@ -111,39 +121,39 @@ func (d *deletion) request() (wire.BeginErasure, error) {
 			return b, nil
 		}
 	}
-	return b, usagef("--not-before: want YYYY-MM-DD or a time such as 2027-01-31T00:00:00Z")
+	return b, usagef("--not-before: expected YYYY-MM-DD or a time such as 2027-01-31T00:00:00Z")
 }
 
-// confirmed shows what will happen and wants the tenant's name typed, unless --yes was
-// given. Nobody is asked in a pipe.
+// confirmErasure shows the effects of the erasure and has the user type the tenant's name, unless --yes is
+// set.
 func (d *deletion) confirmed(ctx context.Context, end *wire.ErasureStatus, b *wire.BeginErasure) error {
 	if d.yes {
 		return nil
 	}
 	x := end.Extent
 	w := d.streams.Err
-	fmt.Fprintf(w, "Tenant %s will be erased. There is no way back.\n\n", output.Printable(d.name))
-	fmt.Fprintf(w, "  ends at once    %d API keys; every request is refused\n", x.Keys)
+	fmt.Fprintf(w, "Tenant %s will be erased. This cannot be undone.\n\n", output.Printable(d.name))
+	fmt.Fprintf(w, "  revoked now     %d API keys; all requests are rejected\n", x.Keys)
 	if b.Recipient != "" {
-		fmt.Fprintf(w, "  waits for       an archive encrypted to %s\n", output.Printable(b.Recipient))
+		fmt.Fprintf(w, "  waits for       an export encrypted to %s\n", output.Printable(b.Recipient))
 	}
 	if !b.NotBefore.IsZero() {
-		fmt.Fprintf(w, "  waits until     %s\n", b.NotBefore.UTC().Format(stampFormat))
+		fmt.Fprintf(w, "  waits until     %s\n", b.NotBefore.UTC().Format(time.RFC3339))
 	}
 	if end.Hold != "" {
-		fmt.Fprintf(w, "  is refused      while there is a legal hold: %s\n", output.Printable(end.Hold))
+		fmt.Fprintf(w, "  blocked by      a legal hold: %s\n", output.Printable(end.Hold))
 	}
-	fmt.Fprintf(w, "  is destroyed    the log of %d requests and the key to every copy of it, on %s; %d objects\n", x.Requests, strings.Join(x.Nodes, ", "), x.Objects)
-	fmt.Fprintf(w, "  stays           %d usage rows, %d audit events, the certificate\n", x.Rows, x.Events)
-	fmt.Fprintf(w, "  is out of reach exports, escrowed key shares and images of disks\n\n")
-	answer, err := d.app.ask(ctx, "Type the tenant's name to go on: ")
+	fmt.Fprintf(w, "  destroyed       the log of %d requests and the key to all its replicas, on %s; %d objects\n", x.Requests, strings.Join(x.Nodes, ", "), x.Objects)
+	fmt.Fprintf(w, "  kept            %d usage rows, %d audit events, the certificate\n", x.Rows, x.Events)
+	fmt.Fprintf(w, "  not affected    exports, escrowed key shares and disk images\n\n")
+	answer, err := d.app.ask(ctx, "Type the tenant's name to continue: ")
 	if err == nil && answer != d.name {
 		err = errors.New("nothing was done: that is not the tenant's name")
 	}
 	return err
 }
 
-// follow shows the plan until it is done or stands.
+// follow polls the erasure and shows its progress until it is complete or blocked.
 func (d *deletion) follow(ctx context.Context, end wire.ErasureStatus) error {
 	ctx, cancel := context.WithTimeout(ctx, d.patience)
 	defer cancel()
@@ -153,7 +163,7 @@ func (d *deletion) follow(ctx context.Context, end wire.ErasureStatus) error {
 	for {
 		e := end.Erasure
 		if e == nil {
-			return fmt.Errorf("the erasure of %s was given up", d.name)
+			return fmt.Errorf("the erasure of %s was canceled", d.name)
 		}
 		d.draw(e)
 		if last == nil {
@@ -170,40 +180,37 @@ func (d *deletion) follow(ctx context.Context, end wire.ErasureStatus) error {
 		}
 		select {
 		case <-ctx.Done():
-			err := fmt.Errorf("wait for the erasure of %s: it is at the step %s: %s: %w", d.name, e.Step, firstOf(output.Printable(e.Waiting), "in progress"), ctx.Err())
+			err := fmt.Errorf("wait for the erasure of %s: it is at step %s: %s: %w", d.name, e.Step, cmp.Or(output.Printable(e.Waiting), "in progress"), ctx.Err())
 			return errors.Join(err, last)
 		case <-tick.C:
 		}
 		var now wire.ErasureStatus
-		if now, last = tenantEnd(ctx, d.cl, d.name); last == nil {
+		now, last = tenantEnd(ctx, d.cl, d.name)
+		if last == nil {
 			end = now
-		} else if final(last) {
+		} else if hasStatus(last, http.StatusUnauthorized, http.StatusForbidden, http.StatusNotFound) {
 			return last
 		}
 	}
 }
 
-// final reports whether asking again will not help.
-func final(err error) bool {
-	var p *client.Problem
-	return errors.As(err, &p) && (p.Status == http.StatusUnauthorized || p.Status == http.StatusForbidden || p.Status == http.StatusNotFound)
-}
-
-// mine reports whether this command has the archive to take now.
+// shouldDownloadExport reports whether the erasure is waiting for the export that this command was told to
+// download.
 func (d *deletion) mine(e *wire.Erasure) bool {
 	return d.file != "" && e.Step == command.StepExport && e.ExportSHA256 == "" && e.Recipient == d.recipient
 }
 
-// stands reports whether the plan waits for what only people or time end.
+// isBlocked reports whether the erasure is waiting for a retention date, a legal hold or an export.
 func stands(end *wire.ErasureStatus) bool {
 	e := end.Erasure
 	if e.Waiting == "" {
-		return false // the driver has not looked yet
+		return false // The controller has not processed the step yet.
 	}
-	return e.Step == command.StepRetain || e.Step == command.StepExport && e.Recipient != "" && e.ExportSHA256 == ""
+	awaitsExport := e.Step == command.StepExport && e.Recipient != "" && e.ExportSHA256 == ""
+	return e.Step == command.StepRetain || awaitsExport
 }
 
-// standing prints a plan that waits.
+// printBlocked prints the status of a blocked erasure.
 func (d *deletion) standing(end *wire.ErasureStatus) error {
 	d.line("")
 	return d.print(erasureTable(*end.Erasure), end.Erasure)

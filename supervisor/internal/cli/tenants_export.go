@@ -4,11 +4,9 @@ import (
 	"context"
 	"crypto/sha256"
 	"encoding/hex"
-	"errors"
 	"fmt"
 	"io"
 	"net/http"
-	"net/url"
 	"strconv"
 
 	"github.com/bulkhead-ai/bulkhead/cluster/command"
@@ -18,20 +16,18 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// exported says what was taken.
+// exportResult is the output of tenant export.
 type exported struct {
 	Tenant    string `json:"tenant"`
 	File      string `json:"file"`
 	SHA256    string `json:"sha256"`
-	Confirmed bool   `json:"confirmed"` // an erasure that waited for it goes on
+	Confirmed bool   `json:"confirmed"` // an erasure was waiting for this export and now continues
 }
-
-func tenantPath(name, what string) string { return "/tenants/" + url.PathEscape(name) + "/" + what }
 
 func (a *app) tenantExportCommand() *cobra.Command {
 	var recipient, file string
 	c := &cobra.Command{
-		Use: "export NAME --recipient KEY -f FILE", Short: "Download all that the platform has of a tenant, encrypted to an age key", Args: exactArgs("NAME"),
+		Use: "export NAME --recipient KEY -f FILE", Short: "Download all data of a tenant, encrypted to an age key", Args: exactArgs("NAME"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if err := required(cmd, "recipient", "file"); err != nil {
 				return err
@@ -41,7 +37,7 @@ func (a *app) tenantExportCommand() *cobra.Command {
 				return err
 			}
 			ctx, name := cmd.Context(), args[0]
-			// Before the download: what began earlier may lack the last records.
+			// Check before the download: an export that started earlier may lack the last records.
 			waits, err := a.exportWanted(ctx, cl, name, recipient)
 			if err != nil {
 				return err
@@ -61,16 +57,15 @@ func (a *app) tenantExportCommand() *cobra.Command {
 		},
 	}
 	c.Flags().StringVar(&recipient, "recipient", "", "age public key (required)")
-	c.Flags().StringVarP(&file, "file", "f", "", "where the archive goes (required)")
+	c.Flags().StringVarP(&file, "file", "f", "", "file to write (required)")
 	return c
 }
 
-// exportWanted reports whether an erasure waits for this archive now. Who may
-// export need not be somebody who may look at plans.
+// isExportAwaited reports whether an erasure is waiting for an export to recipient. It returns false for a
+// caller who may export but may not view erasures.
 func (a *app) exportWanted(ctx context.Context, cl *client.Client, name, recipient string) (bool, error) {
 	end, err := tenantEnd(ctx, cl, name)
-	var p *client.Problem
-	if errors.As(err, &p) && (p.Status == http.StatusForbidden || p.Status == http.StatusNotFound) {
+	if hasStatus(err, http.StatusForbidden, http.StatusNotFound) {
 		return false, nil
 	}
 	if err != nil {
@@ -80,8 +75,8 @@ func (a *app) exportWanted(ctx context.Context, cl *client.Client, name, recipie
 	return e != nil && e.Step == command.StepExport && e.Recipient == recipient && e.ExportSHA256 == "", nil
 }
 
-// download gives the file its name only when it is whole and on disk, and
-// answers its SHA-256.
+// downloadExport downloads a tenant's export to path and returns its SHA-256. The file appears only once
+// it is complete and synced.
 func (a *app) download(ctx context.Context, cl *client.Client, name, recipient, path string) (sum string, err error) {
 	f, err := durable.New(path)
 	if err != nil {
@@ -90,9 +85,8 @@ func (a *app) download(ctx context.Context, cl *client.Client, name, recipient, 
 	defer f.Discard()
 	hash := sha256.New()
 	bar := &transfer{app: a}
-	r := client.Call{Method: http.MethodGet, Path: tenantPath(name, "export"), Query: query("recipient", recipient), Seen: bar.expect}
-	r.Stream = func(body io.Reader) error {
-		if err := f.Truncate(0); err != nil { // an address that broke off before
+	save := func(body io.Reader) error {
+		if err := f.Truncate(0); err != nil { // Discard the partial response of a node that failed.
 			return err
 		}
 		if err := rewind(f.File); err != nil {
@@ -100,11 +94,11 @@ func (a *app) download(ctx context.Context, cl *client.Client, name, recipient, 
 		}
 		hash.Reset()
 		if _, err := io.Copy(io.MultiWriter(f, hash, bar), body); err != nil {
-			return fmt.Errorf("export %s: the archive was cut off: %w", name, err)
+			return fmt.Errorf("export %s: the archive was truncated: %w", name, err)
 		}
 		return nil
 	}
-	if err := cl.Do(ctx, r, nil); err != nil {
+	if err := cl.ExportTenant(ctx, name, recipient, bar.expect, save); err != nil {
 		return "", err
 	}
 	bar.end()

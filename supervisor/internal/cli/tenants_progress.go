@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"io"
-	"net/http"
 	"slices"
 
 	"github.com/bulkhead-ai/bulkhead/cluster/command"
@@ -13,7 +12,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/cli/output"
 )
 
-// stepNames are the steps of a plan in their order, for a bar.
+// erasureSteps returns the steps of an erasure in order.
 func stepNames() []string {
 	return []string{
 		command.StepDrain, command.StepExport, command.StepRetain, command.StepShred,
@@ -21,16 +20,18 @@ func stepNames() []string {
 	}
 }
 
-// draw draws how far the plan is, on a terminal.
+// showStep draws the progress of the erasure on the terminal.
 func (d *deletion) draw(e *wire.Erasure) {
-	at, last, text := max(0, slices.Index(stepNames(), e.Step)), len(stepNames())-1, e.Step
+	at := max(0, slices.Index(stepNames(), e.Step))
+	last := len(stepNames()) - 1
+	text := e.Step
 	if e.Waiting != "" {
 		text += ": " + output.Printable(e.Waiting)
 	}
 	d.step(at, last, fmt.Sprintf("%d/%d %.70s", at, last, text))
 }
 
-// takeArchive downloads the archive that the plan waits for, and says so.
+// downloadAndConfirmExport downloads the export that the erasure is waiting for, and confirms its receipt.
 func (d *deletion) takeArchive(ctx context.Context, e *wire.Erasure) error {
 	sum, err := d.download(ctx, d.cl, d.name, e.Recipient, d.file)
 	if err != nil {
@@ -40,24 +41,23 @@ func (d *deletion) takeArchive(ctx context.Context, e *wire.Erasure) error {
 }
 
 func confirmExport(ctx context.Context, cl *client.Client, name, sum string) error {
-	r := client.Call{Method: http.MethodPost, Path: tenantPath(name, "export"), Body: wire.ConfirmExport{SHA256: sum}}
-	if err := cl.Do(ctx, r, nil); err != nil {
-		return fmt.Errorf("the archive is here, but the plan does not know it: %w", err)
+	if _, err := cl.ConfirmExport(ctx, name, sum); err != nil {
+		return fmt.Errorf("the export was downloaded, but could not be confirmed: %w", err)
 	}
 	return nil
 }
 
-// finished is what a program gets of a deletion that is done.
+// erasureResult is the JSON and YAML output of a completed tenant delete.
 type finished struct {
 	Erasure     *wire.Erasure `json:"erasure"`
 	Certificate string        `json:"certificate"`
 	Key         string        `json:"key"`
 }
 
-// certified prints the certificate.
+// printCertificate prints the certificate of destruction for a completed erasure.
 func (d *deletion) certified(ctx context.Context, e *wire.Erasure) error {
-	var c wire.Certificate
-	if err := d.cl.Do(ctx, client.Call{Method: http.MethodGet, Path: d.path("certificate")}, &c); err != nil {
+	c, err := d.cl.Certificate(ctx, d.name)
+	if err != nil {
 		return err
 	}
 	switch d.output {
@@ -66,6 +66,6 @@ func (d *deletion) certified(ctx context.Context, e *wire.Erasure) error {
 	case output.FormatYAML:
 		return output.WriteYAML(d.streams.Out, finished{e, c.Certificate, c.Key})
 	}
-	_, err := io.WriteString(d.streams.Out, c.Certificate)
+	_, err = io.WriteString(d.streams.Out, c.Certificate)
 	return err
 }

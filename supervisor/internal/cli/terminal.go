@@ -9,12 +9,17 @@ import (
 	"golang.org/x/term"
 )
 
-// style is a parameter of ECMA-48's Select Graphic Rendition.
+// textStyle is the parameter of an ECMA-48 Select Graphic Rendition escape sequence.
 type style string
 
-const unstyled, bold, red, yellow style = "", "1", "31", "33"
+const (
+	unstyled style = ""
+	bold     style = "1"
+	red      style = "31"
+	yellow   style = "33"
+)
 
-// screenSize returns the size of the terminal that is standard output; zeros for a pipe or a dumb terminal.
+// screenSize returns the size of the terminal on standard output, or zeros for a pipe or dumb terminal.
 func (a *app) screenSize() (width, height int) {
 	if f, ok := a.streams.Out.(interface{ Fd() uintptr }); ok && a.streams.Getenv("TERM") != "dumb" {
 		width, height, _ = term.GetSize(int(f.Fd()))
@@ -22,7 +27,7 @@ func (a *app) screenSize() (width, height int) {
 	return width, height
 }
 
-// paint returns text in style s for a terminal, and unchanged if NO_COLOR is set (no-color.org).
+// colorize wraps text in the escape sequences for s, unless NO_COLOR is set (see no-color.org).
 func (a *app) paint(s style, text string) string {
 	if s == unstyled || a.streams.Getenv("NO_COLOR") != "" {
 		return text
@@ -30,14 +35,14 @@ func (a *app) paint(s style, text string) string {
 	return "\x1b[" + string(s) + "m" + text + "\x1b[0m"
 }
 
-// line replaces the present line of standard error, if that is a terminal.
+// setStatusLine replaces the current line of standard error, if that is a terminal.
 func (a *app) line(text string) {
 	if a.streams.Progress && a.streams.Getenv("TERM") != "dumb" {
 		fmt.Fprint(a.streams.Err, "\r\x1b[K"+text)
 	}
 }
 
-// step draws a progress bar with text beside it, and ends its line when all is done.
+// showProgress draws a progress bar followed by text, and ends the line once done reaches total.
 func (a *app) step(done, all int, text string) {
 	if done >= all {
 		text += "\n"
@@ -45,7 +50,7 @@ func (a *app) step(done, all int, text string) {
 	a.line(output.ProgressBar(done, all, 40) + " " + text)
 }
 
-// waiting counts the seconds of work of unknown length on a terminal. stop removes the count.
+// startWaitIndicator shows the elapsed seconds on the status line until stop is called.
 func (a *app) waiting() (stop func()) {
 	var counting sync.WaitGroup
 	done := make(chan struct{})

@@ -8,7 +8,6 @@ import (
 	"io"
 	"net/http"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
 
@@ -20,33 +19,33 @@ import (
 )
 
 const (
-	topHistory = 10               // frames in a tenant's sparkline
-	topWidth   = 100              // characters that a terminal needs for all columns
-	topFrames  = 30               // frames of one stream: a minute
-	topSilence = 30 * time.Second // without a frame, after which a node counts as gone
+	topHistory = 10               // number of frames in a tenant's sparkline
+	topWidth   = 100              // terminal width needed to show all columns
+	topFrames  = 30               // frames per request, which is one minute
+	topSilence = 30 * time.Second // a stream without a frame for this long is abandoned
 )
 
-// top is the screen of bulkhead top. Its exported fields are the output for programs.
+// topView holds the state of bulkhead top. Its exported fields are the JSON and YAML output.
 type top struct {
 	wire.Activity
-	Nodes []wire.NodeStatus `json:"nodes,omitempty"` // only for those who may see the cluster
+	Nodes []wire.NodeStatus `json:"nodes,omitempty"` // empty unless the caller may view the cluster
 
 	app     *app
 	tenant  string
 	rows    int
-	noNodes bool // the caller may not see the cluster
+	noNodes bool // the caller may not view the cluster
 	rates   map[bulkhead.TenantID][]float64
 }
 
 func (a *app) topCommand() *cobra.Command {
 	t := &top{app: a}
 	c := &cobra.Command{
-		Use: "top", Short: "Watch tenants live: rates, today's spend, the nearest limit, and the nodes", Args: noArgs,
-		Long: "Watch tenants live: rates, today's spend, the nearest limit, and the nodes. Ctrl-C ends it.\n" +
-			"In a pipe, or with -o, it measures for two seconds and prints once.",
+		Use: "top", Short: "Watch the tenants' request rates, spending and nearest limits, and the nodes", Args: noArgs,
+		Long: "Watch the tenants' request rates, spending and nearest limits, and the nodes. Press Ctrl-C to exit.\n" +
+			"In a pipe or with -o, it measures for two seconds and prints once.",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if t.rows < 1 || t.rows > 100 {
-				return usagef("--rows %d: want 1 to 100", t.rows)
+				return usagef("--rows %d: expected 1 to 100", t.rows)
 			}
 			if width, _ := a.screenSize(); width > 0 && a.output == "" {
 				return t.live(cmd.Context())
@@ -55,31 +54,32 @@ func (a *app) topCommand() *cobra.Command {
 				return err
 			}
 			if t.More > 0 {
-				fmt.Fprintf(a.streams.Err, "bulkhead: lines left out: %d\n", t.More)
+				fmt.Fprintf(a.streams.Err, "bulkhead: rows omitted: %d\n", t.More)
 			}
 			return a.print(t.table(), t)
 		},
 	}
-	c.Flags().StringVar(&t.tenant, "tenant", "", "only this tenant")
-	c.Flags().IntVar(&t.rows, "rows", 20, "most tenants, the busiest first")
+	c.Flags().StringVar(&t.tenant, "tenant", "", "limit to this tenant")
+	c.Flags().IntVar(&t.rows, "rows", 20, "maximum number of tenants, busiest first")
 	return c
 }
 
-// live draws on the terminal's alternate screen until ctx ends. Once it has drawn, it outlasts
-// nodes that fail, but not a refusal.
+// runLive draws on the terminal's alternate screen until ctx ends. After the first frame, it retries on
+// network and server errors, but returns a client error such as 403.
 func (t *top) live(ctx context.Context) error {
 	fmt.Fprint(t.app.streams.Out, "\x1b[?1049h")
 	defer fmt.Fprint(t.app.streams.Out, "\x1b[?1049l")
 	for {
 		err := t.watch(ctx, topFrames, func() { t.draw("") })
-		var p *client.Problem
+		p, isProblem := errors.AsType[*client.Problem](err)
+		isClientError := isProblem && p.Status < http.StatusInternalServerError
 		switch {
 		case ctx.Err() != nil:
 			return nil
-		case t.At.IsZero() || errors.As(err, &p) && p.Status < http.StatusInternalServerError:
+		case t.At.IsZero() || isClientError:
 			return err
 		case err != nil:
-			t.draw("these figures are old: " + output.Printable(err.Error()))
+			t.draw("stale data: " + output.Printable(err.Error()))
 			select {
 			case <-ctx.Done():
 			case <-time.After(2 * time.Second):
@@ -88,9 +88,9 @@ func (t *top) live(ctx context.Context) error {
 	}
 }
 
-// watch reads one stream of so many frames into t, and calls show after each.
+// readFrames requests the given number of frames, and calls show after storing each in t.
 func (t *top) watch(ctx context.Context, frames int, show func()) error {
-	cl, err := t.app.client() // anew, for a sign-in may need refreshing
+	cl, err := t.app.client() // A new client refreshes an expiring login session.
 	if err != nil {
 		return err
 	}
@@ -98,24 +98,24 @@ func (t *top) watch(ctx context.Context, frames int, show func()) error {
 	defer cancel()
 	silence := time.AfterFunc(topSilence, cancel)
 	defer silence.Stop()
-	q := query("tenant", t.tenant, "rows", strconv.Itoa(t.rows), "frames", strconv.Itoa(frames))
-	return cl.Do(ctx, client.Call{Method: http.MethodGet, Path: "/activity", Query: q, Stream: func(body io.Reader) error {
+	return cl.WatchActivity(ctx, wire.ActivityQuery{Tenant: t.tenant, Rows: t.rows, Frames: frames}, func(body io.Reader) error {
 		in := json.NewDecoder(body)
 		for i := range frames {
 			var frame wire.Activity
 			if err := in.Decode(&frame); err != nil {
 				return fmt.Errorf("read activity: %w", err)
 			}
-			if silence.Reset(topSilence); i > 0 || t.At.IsZero() { // a stream's first frame has no rates
+			silence.Reset(topSilence)
+			if i > 0 || t.At.IsZero() { // The first frame of a stream has no rates.
 				t.update(ctx, cl, frame)
 				show()
 			}
 		}
 		return nil
-	}}, nil)
+	})
 }
 
-// update stores frame and asks for the nodes.
+// update stores frame and fetches the status of the nodes.
 func (t *top) update(ctx context.Context, cl *client.Client, frame wire.Activity) {
 	rates := map[bulkhead.TenantID][]float64{}
 	for _, r := range frame.Tenants {
@@ -124,10 +124,13 @@ func (t *top) update(ctx context.Context, cl *client.Client, frame wire.Activity
 	}
 	var st wire.ClusterStatus
 	if !t.noNodes {
-		var p *client.Problem
-		t.noNodes = errors.As(cl.Do(ctx, client.Call{Method: http.MethodGet, Path: "/cluster"}, &st), &p) && p.Status == http.StatusForbidden
+		var err error
+		st, err = cl.ClusterStatus(ctx)
+		t.noNodes = hasStatus(err, http.StatusForbidden)
 	}
-	t.Activity, t.Nodes, t.rates = frame, st.Nodes, rates
+	t.Activity = frame
+	t.Nodes = st.Nodes
+	t.rates = rates
 }
 
 func (t *top) table() output.Table {
@@ -145,13 +148,13 @@ func (t *top) table() output.Table {
 	return out
 }
 
-// limitCell describes the nearest limit of r, and returns the style of its line.
+// limitCell describes the nearest limit of r, and returns the style for its row.
 func limitCell(r wire.TenantActivity) (text string, s style) {
 	switch {
 	case r.Suspended:
 		return "suspended", yellow
 	case r.Unresponsive:
-		return "worker does not answer", red
+		return "worker not responding", red
 	case r.Limit == nil:
 		return "", unstyled
 	case r.Limit.Utilization >= 0.99:
@@ -163,7 +166,7 @@ func limitCell(r wire.TenantActivity) (text string, s style) {
 	return fmt.Sprintf("%3d%% %s %s", percent, output.ProgressBar(percent, 100, 10), r.Limit.Limit), s
 }
 
-// draw replaces the screen, cut to its size, with a warning below the title.
+// draw redraws the screen, cropped to the terminal's size, with warning below the title.
 func (t *top) draw(warning string) {
 	width, height := t.app.screenSize()
 	var lines []string
@@ -173,7 +176,7 @@ func (t *top) draw(warning string) {
 		}
 		lines = append(lines, t.app.paint(s, text))
 	}
-	add(bold, fmt.Sprintf("bulkhead top  %s  tenants: %d  Ctrl-C ends it", t.At.Local().Format(time.TimeOnly), len(t.Tenants)+t.More))
+	add(bold, fmt.Sprintf("bulkhead top  %s  tenants: %d  Ctrl-C to exit", t.At.Local().Format(time.TimeOnly), len(t.Tenants)+t.More))
 	add(red, warning)
 	if len(t.Nodes) > 0 {
 		all := statusTable(&wire.ClusterStatus{Nodes: t.Nodes})

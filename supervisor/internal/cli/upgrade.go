@@ -2,12 +2,10 @@ package cli
 
 import (
 	"fmt"
-	"net/http"
 	"strings"
 
 	"github.com/bulkhead-ai/bulkhead/cluster/state"
 	"github.com/bulkhead-ai/bulkhead/configs"
-	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/client"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/wire"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/cli/output"
 	"github.com/spf13/cobra"
@@ -17,20 +15,25 @@ func (a *app) upgradeCommand() *cobra.Command {
 	var check bool
 	var path string
 	c := &cobra.Command{
-		Use: "upgrade --check", Short: "Say whether the nodes can be restarted with this build now, and in which order", Args: noArgs,
-		Long: "Say whether the nodes can be restarted with this build now, and in which order. Run it with the new program, before\n" +
-			"each node. It changes nothing and asks nobody but the cluster. The exit status is 1 if a line says stop.",
+		Use: "upgrade --check", Short: "Check whether the nodes can be upgraded to this build, and in which order", Args: noArgs,
+		Long: "Check whether the nodes can be upgraded to this build, and in which order. Run it with the new binary before restarting\n" +
+			"each node. It only reads the cluster's status. The exit status is 1 if any result is stop.",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if !check {
-				return usagef("upgrade: --check is missing; the programs themselves are installed by your package manager")
+				return usagef("upgrade: --check is required; install new versions with your package manager")
 			}
-			var st wire.ClusterStatus
-			if err := a.do(cmd.Context(), client.Call{Method: http.MethodGet, Path: "/cluster"}, &st); err != nil {
+			api, err := a.client()
+			if err != nil {
+				return err
+			}
+			st, err := api.ClusterStatus(cmd.Context())
+			if err != nil {
 				return err
 			}
 			t := output.NewTable("check", "result", "detail")
 			add := func(name string, f upgradeFinding) {
-				if t.Add(name, f.result, f.detail); f.result == "stop" {
+				t.Add(name, f.result, f.detail)
+				if f.result == "stop" {
 					a.status = ExitFailure
 				}
 			}
@@ -42,7 +45,7 @@ func (a *app) upgradeCommand() *cobra.Command {
 		},
 	}
 	c.Flags().BoolVar(&check, "check", false, "only check (required)")
-	c.Flags().StringVar(&path, "config", "", "a node's configuration file, which this build must accept")
+	c.Flags().StringVar(&path, "config", "", "node configuration file to validate with this build")
 	return c
 }
 
@@ -59,20 +62,20 @@ func upgradeConfig(path string) upgradeFinding {
 	return upgradeFinding{"ok", "this build accepts " + path}
 }
 
-// upgradeLevel compares the feature level in force with the newest that this build knows.
+// checkFeatureLevel compares the cluster's active feature level with the highest that this build supports.
 func upgradeLevel(inForce, known uint32) upgradeFinding {
 	switch {
 	case inForce == 0:
 		return upgradeFinding{"note", "a node that is alone has none, and an older build may not read its data: back it up first"}
 	case known < inForce:
-		return upgradeFinding{"stop", fmt.Sprintf("the cluster is at %d, this build knows only %d", inForce, known)}
+		return upgradeFinding{"stop", fmt.Sprintf("the cluster is at %d, but this build supports only %d", inForce, known)}
 	case known > inForce:
-		return upgradeFinding{"note", fmt.Sprintf("rises from %d to %d with the last node; then there is no way back: save a snapshot first", inForce, known)}
+		return upgradeFinding{"note", fmt.Sprintf("rises from %d to %d with the last node, which prevents a downgrade: save a snapshot first", inForce, known)}
 	}
-	return upgradeFinding{"ok", fmt.Sprintf("stays at %d: going back remains possible", known)}
+	return upgradeFinding{"ok", fmt.Sprintf("stays at %d: a downgrade remains possible", known)}
 }
 
-// upgradeHealth says whether the cluster can spare a node for a restart.
+// checkClusterHealth checks whether the cluster can tolerate the restart of a node.
 func upgradeHealth(st *wire.ClusterStatus) upgradeFinding {
 	if why := st.NoLeaderMessage(); why != "" {
 		return upgradeFinding{"stop", why}
@@ -84,16 +87,16 @@ func upgradeHealth(st *wire.ClusterStatus) upgradeFinding {
 	}
 	switch {
 	case st.UnderReplicated > 0:
-		return upgradeFinding{"stop", fmt.Sprintf("%d journals or other things lack good copies: see bulkhead cluster status", st.UnderReplicated)}
+		return upgradeFinding{"stop", fmt.Sprintf("%d journals or files are under-replicated: see bulkhead cluster status", st.UnderReplicated)}
 	case len(st.Nodes) < 3:
-		return upgradeFinding{"note", "fewer than three nodes: nobody is served during a restart"}
+		return upgradeFinding{"note", "fewer than three nodes: no requests are served during a restart"}
 	case st.FailureTolerance < 1:
-		return upgradeFinding{"stop", "failure tolerance 0: a restart would cost the majority"}
+		return upgradeFinding{"stop", "failure tolerance 0: a restart would lose the quorum"}
 	}
 	return upgradeFinding{"ok", fmt.Sprintf("all nodes are alive, failure tolerance %d", st.FailureTolerance)}
 }
 
-// upgradeOrder lists the nodes that do not run version, the leader last, so that leadership moves once.
+// planRestartOrder lists the nodes that do not run version. The leader is last, so leadership moves once.
 func upgradeOrder(nodes []wire.NodeStatus, version string) upgradeFinding {
 	var order []string
 	for _, leader := range []bool{false, true} {

@@ -3,53 +3,55 @@ package cli
 import (
 	"bytes"
 	"cmp"
+	"context"
 	"encoding/json"
-	"net/http"
 	"os"
 	"slices"
 	"strings"
 	"time"
 
 	"github.com/bulkhead-ai/bulkhead"
-	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/client"
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/wire"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/billing/archive"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/billing/ledger"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/cli/output"
 	"github.com/spf13/cobra"
 )
 
-// period are the flags that say what is reported.
+// usageFlags holds the flags that select and group a usage report.
 type period struct {
 	from, to, tenant, sort string
 	by                     []string
 }
 
 func (p *period) flags(c *cobra.Command) {
-	c.Flags().StringVar(&p.from, "from", "", "from the first day of: today, yesterday, week, month, 2026, 2026-11, 2026-W48, 2026-11-30")
-	c.Flags().StringVar(&p.to, "to", "", "to the last day of such a period (default: until now)")
-	c.Flags().StringVar(&p.tenant, "tenant", "", "only this tenant")
+	c.Flags().StringVar(&p.from, "from", "", "start of the report: today, yesterday, week, month, 2026, 2026-11, 2026-W48 or 2026-11-30")
+	c.Flags().StringVar(&p.to, "to", "", "end of the report, in the same form as --from (default: now)")
+	c.Flags().StringVar(&p.tenant, "tenant", "", "limit to this tenant")
 }
 
 func (p *period) byFlag(c *cobra.Command) {
-	c.Flags().StringSliceVar(&p.by, "by", []string{"tenant"}, "split by any of "+strings.Join(ledger.Dimensions(), ","))
+	c.Flags().StringSliceVar(&p.by, "by", []string{"tenant"}, "group by any of "+strings.Join(ledger.Dimensions(), ","))
 }
 
-// query checks the flags as the node does, and adds what names need beside them.
+// query validates the flags as the node would, and returns the normalized query.
 func (p *period) query(compare bool) (ledger.Query, error) {
 	for _, name := range p.by {
 		if slices.Contains(sumNames(), name) && !slices.Contains(ledger.Dimensions(), name) {
-			return ledger.Query{}, usagef("--by %s: only the tenant's own log has that: bulkhead logs --tenant TENANT --by %s", name, name)
+			return ledger.Query{}, usagef("--by %s is available only from the request log: bulkhead logs --tenant TENANT --by %s", name, name)
 		}
 	}
-	q, err := ledger.Query{By: p.by, From: p.from, To: p.to, Now: time.Now(), Tenant: bulkhead.TenantID(p.tenant), Sort: p.sort, Compare: compare}.Normalize()
+	q := ledger.Query{By: p.by, From: p.from, To: p.to, Now: time.Now(), Tenant: bulkhead.TenantID(p.tenant), Sort: p.sort, Compare: compare}
+	q, err := q.Normalize()
 	if err != nil {
 		return q, usagef("--%s", bulkhead.AsError(err).Message)
 	}
 	return q, nil
 }
 
-// compareCommand makes a command that compares a period, by default this month or, if it is split
-// by month, all time. It can be named in several ways, of which only one may be used.
+// comparisonCommand sets up c to compare a period with the previous period. The period is given by an
+// argument, a flag such as --week, or --from and --to. The default is the current month, or all time if the
+// report is grouped by month.
 func (p *period) compareCommand(c *cobra.Command, run func(*cobra.Command, ledger.Query) error) *cobra.Command {
 	words := make([]bool, len(ledger.RelativePeriods()))
 	for i, word := range ledger.RelativePeriods() {
@@ -63,9 +65,10 @@ func (p *period) compareCommand(c *cobra.Command, run func(*cobra.Command, ledge
 				args = append(args, word)
 			}
 		}
-		switch given := p.from != "" || p.to != ""; {
-		case len(args) > 1 || len(args) == 1 && given:
-			return usagef("%s: want one period, not several (see --help)", cmd.CommandPath())
+		given := p.from != "" || p.to != ""
+		switch {
+		case len(args) > 1, len(args) == 1 && given:
+			return usagef("%s: expected one period (see --help)", cmd.CommandPath())
 		case len(args) == 1:
 			p.from, p.to = args[0], args[0]
 		case !given && !slices.Contains(p.by, "month"):
@@ -87,25 +90,25 @@ func (a *app) usageCommand() *cobra.Command {
 	var p period
 	var v view
 	c := p.compareCommand(&cobra.Command{
-		Use: "usage [PERIOD]", Short: "Who spent what: this month so far, dearest first, compared with last month",
-		Long: "Who spent what: this month so far, dearest first, compared with the same days of last month.\n\n" +
-			"PERIOD is today, yesterday, week or month, or such as 2026, 2026-11, 2026-W48 or 2026-11-30. Days are those of each\n" +
-			"tenant's time zone. A month is compared with the month before, a report by day, week or month line by line, an hour\n" +
-			"with the same one a day before, anything else with as many days before. Of what has not ended the same time counts\n" +
-			"on both sides.",
+		Use: "usage [PERIOD]", Short: "Show usage and cost by tenant, compared with the previous period",
+		Long: "Show usage and cost, highest cost first. By default it covers this month so far, compared with the same days of last month.\n\n" +
+			"PERIOD is today, yesterday, week, month, or a date such as 2026, 2026-11, 2026-W48 or 2026-11-30, in each tenant's\n" +
+			"time zone. A month is compared with the previous month, and any other period with the same number of preceding days.\n" +
+			"A report by day, week or month is compared row by row, and an hour with the same hour of the previous day. If the\n" +
+			"period has not ended, both sides count the same elapsed time.",
 	}, func(cmd *cobra.Command, q ledger.Query) error {
 		if q.Sort == "" && !ledger.IsChronological(q.By) {
 			q.Sort = "cost"
 		}
 		v.sort = q.Sort
-		return a.bill(cmd, &v, "/usage", q, len(q.By), q.Columns())
+		return a.bill(cmd.Context(), &v, q)
 	})
 	p.byFlag(c)
-	c.Flags().StringVar(&p.sort, "sort", "", "order by a column of figures, the largest first (default: cost, or by time if split by it)")
+	c.Flags().StringVar(&p.sort, "sort", "", "sort by this numeric column, descending (default: cost, or time if grouped by time)")
 	v.flags(c)
 	c.AddCommand(a.usageExplainCommand(), a.usageDigestCommand(),
-		a.usageReportCommand("report", "Sum the ledger for scripts: since ever, every column, in the order of the names", output.FormatTable),
-		a.usageReportCommand("export", "Write the ledger split by every name, as CSV unless -o says else", output.FormatCSV))
+		a.usageReportCommand("report", "Print usage for scripts: all time and all columns by default, sorted by group", output.FormatTable),
+		a.usageReportCommand("export", "Export usage grouped by every dimension, as CSV by default", output.FormatCSV))
 	return c
 }
 
@@ -113,26 +116,39 @@ func (a *app) usageExplainCommand() *cobra.Command {
 	var p period
 	var v view
 	c := p.compareCommand(&cobra.Command{
-		Use: "explain [PERIOD]", Short: "Why the bill grew or shrank, the largest cause first",
-		Long: "Why the bill grew or shrank: this month so far, compared with the same days of last month, the largest cause first.\n" +
-			"The causes add up to the difference exactly. A table has the first ten, --top 0 all. PERIOD is as of bulkhead usage.",
+		Use: "explain [PERIOD]", Short: "Explain why the cost grew or shrank, largest cause first",
+		Long: "Explain why the cost grew or shrank, largest cause first. By default it compares this month so far with the same days of\n" +
+			"last month. The causes add up to the difference exactly. A table shows the first ten; use --top 0 for all.\n" +
+			"PERIOD is as for bulkhead usage.",
 	}, func(cmd *cobra.Command, q ledger.Query) error {
 		if a.isTableOutput() {
-			if err := a.bill(cmd, &view{}, "/usage", q, 0, q.Columns()); err != nil {
+			if err := a.bill(cmd.Context(), &view{}, q); err != nil {
 				return err
 			}
 			if !cmd.Flags().Changed("top") {
 				v.top = 10
 			}
 		}
-		q.Compare = false
-		return a.bill(cmd, &v, "/usage/explain", q, 4, []string{"cause", "tenant", "project", "model", "cost", "currency"})
+		api, err := a.client()
+		if err != nil {
+			return err
+		}
+		rows, err := api.ExplainUsage(cmd.Context(), usageFilter(q))
+		if err != nil {
+			return err
+		}
+		t, err := reportTable(rows, []string{"cause", "tenant", "project", "model", "cost", "currency"})
+		if err != nil {
+			return err
+		}
+		return a.printBill(&v, 4, t, rows)
 	})
 	v.flags(c)
 	return c
 }
 
-// usageReportCommand makes a command for scripts. With csv as its format it is split by every name.
+// usageReportCommand returns usage report or, if defaultFormat is CSV, usage export, which always groups by
+// every dimension.
 func (a *app) usageReportCommand(name, short string, byDefault output.Format) *cobra.Command {
 	p := period{by: ledger.Dimensions()}
 	var layout, out string
@@ -144,7 +160,7 @@ func (a *app) usageReportCommand(name, short string, byDefault output.Format) *c
 				layout = "parquet"
 			}
 			if layout != "" && layout != "parquet" {
-				return usagef("--format %s: want parquet, or -o csv, json or yaml", layout)
+				return usagef("--format %s: expected parquet; use -o for csv, json or yaml", layout)
 			}
 			a.output = cmp.Or(a.output, byDefault)
 			q, err := p.query(false)
@@ -152,65 +168,85 @@ func (a *app) usageReportCommand(name, short string, byDefault output.Format) *c
 				return err
 			}
 			q.UTC = utc
-			t, rows, err := a.usage(cmd, "/usage", q, q.Columns())
-			if err == nil && a.output == output.FormatTable && len(rows) > 0 && !ledger.IsChronological(q.By) {
-				err = a.addTrend(cmd, q, &t)
+			if out == "" {
+				return a.printUsageReport(cmd.Context(), q, layout == "parquet")
 			}
-			if err != nil {
+
+			// Buffer the report, so that a failure leaves an existing file untouched.
+			var report bytes.Buffer
+			a.streams.Out = &report
+			if err := a.printUsageReport(cmd.Context(), q, layout == "parquet"); err != nil {
 				return err
 			}
-			if a.output == output.FormatTable && !a.wide && len(rows) > 0 {
-				t = t.WithoutZeroColumns(append([]string{"requests", "cost"}, q.By...))
-			}
-			var text bytes.Buffer
-			to := a.streams.Out
-			if out != "" {
-				a.streams.Out = &text
-			}
-			if layout == "" {
-				err = a.print(t, rows)
-			} else {
-				err = archive.Export(a.streams.Out, rows)
-			}
-			if a.streams.Out = to; err != nil || out == "" {
-				return err
-			}
-			return os.WriteFile(out, text.Bytes(), 0o600)
+			return os.WriteFile(out, report.Bytes(), 0o600)
 		},
 	}
-	c.Flags().BoolVar(&utc, "utc", false, "days and hours are those of UTC, not of each tenant's time zone")
-	if p.flags(c); byDefault != output.FormatCSV {
+	c.Flags().BoolVar(&utc, "utc", false, "use UTC for days and hours instead of each tenant's time zone")
+	p.flags(c)
+	if byDefault != output.FormatCSV {
 		p.byFlag(c)
 	} else {
-		c.Flags().StringVar(&layout, "format", "", "parquet: a file for DuckDB, ClickHouse, pandas and the like")
+		c.Flags().StringVar(&layout, "format", "", "parquet writes a file for DuckDB, ClickHouse, pandas and similar tools")
 		c.Flags().StringVar(&out, "out", "", "write to this file")
 	}
 	return c
 }
 
-// bill asks for a report of which the first names columns are no figures, and prints it.
-func (a *app) bill(cmd *cobra.Command, v *view, path string, q ledger.Query, names int, columns []string) error {
-	t, rows, err := a.usage(cmd, path, q, columns)
+// printUsageReport prints the report for q without rounding or totals, in the format of -o or as Parquet.
+func (a *app) printUsageReport(ctx context.Context, q ledger.Query, asParquet bool) error {
+	t, rows, err := a.usage(ctx, q)
 	if err != nil {
 		return err
 	}
-	return a.printBill(v, names, t, rows)
+	if asParquet {
+		return archive.Export(a.streams.Out, rows)
+	}
+	if a.isTableOutput() && len(rows) > 0 {
+		if !ledger.IsChronological(q.By) {
+			if err := a.addTrend(ctx, q, &t); err != nil {
+				return err
+			}
+		}
+		if !a.wide {
+			t = t.WithoutZeroColumns(append([]string{"requests", "cost"}, q.By...))
+		}
+	}
+	return a.print(t, rows)
 }
 
-// usage asks the node for a report with these columns. The table has the same as the rows.
-func (a *app) usage(cmd *cobra.Command, path string, q ledger.Query, columns []string) (t output.Table, rows []json.RawMessage, err error) {
-	ask := query("by", strings.Join(q.By, ","), "from", q.From, "to", q.To, "tenant", string(q.Tenant), "sort", q.Sort)
-	if q.UTC {
-		ask.Set("utc", "true")
+// fetchAndPrintBill runs the report for q and prints it with printBill.
+func (a *app) bill(ctx context.Context, v *view, q ledger.Query) error {
+	t, rows, err := a.usage(ctx, q)
+	if err != nil {
+		return err
 	}
-	if q.Compare {
-		ask.Set("compare", "true")
+	return a.printBill(v, len(q.By), t, rows)
+}
+
+// fetchUsage runs the report for q on the node, and returns it both as a table and as JSON rows.
+func (a *app) usage(ctx context.Context, q ledger.Query) (output.Table, []json.RawMessage, error) {
+	api, err := a.client()
+	if err != nil {
+		return output.Table{}, nil, err
 	}
-	if err := a.do(cmd.Context(), client.Call{Method: http.MethodGet, Path: path, Query: ask}, &rows); err != nil {
-		return t, nil, err
+	rows, err := api.UsageReport(ctx, wire.UsageQuery{
+		UsageFilter: usageFilter(q), By: strings.Join(q.By, ","), Sort: q.Sort, UTC: q.UTC, Compare: q.Compare,
+	})
+	if err != nil {
+		return output.Table{}, nil, err
 	}
-	if t, err = output.TableFromJSON(rows); len(rows) == 0 {
-		t.Columns = columns
-	}
+	t, err := reportTable(rows, q.Columns())
 	return t, rows, err
+}
+
+func usageFilter(q ledger.Query) wire.UsageFilter {
+	return wire.UsageFilter{From: q.From, To: q.To, Tenant: string(q.Tenant)}
+}
+
+// reportTable converts the rows of a report to a table. An empty report gets the given columns.
+func reportTable(rows []json.RawMessage, columns []string) (output.Table, error) {
+	if len(rows) == 0 {
+		return output.NewTable(columns...), nil
+	}
+	return output.TableFromJSON(rows)
 }

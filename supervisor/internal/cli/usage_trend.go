@@ -1,39 +1,42 @@
 package cli
 
 import (
+	"context"
 	"fmt"
 	"slices"
 	"time"
 
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/billing/ledger"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/cli/output"
-	"github.com/spf13/cobra"
 )
 
-// trendDays is the most days that a sparkline of a report shows.
+// maxTrendDays is the number of days that a report's sparkline covers at most.
 const trendDays = 31
 
-// addTrend inserts into t, the report of q, a sparkline of each row's cost by day. All rows show
-// the same days, which end with the last that has any usage.
-func (a *app) addTrend(cmd *cobra.Command, q ledger.Query, t *output.Table) error {
+// addTrend adds a sparkline of the daily cost to each row of t, the report for q. All sparklines cover the
+// same days, ending with the last day that has any usage.
+func (a *app) addTrend(ctx context.Context, q ledger.Query, t *output.Table) error {
 	names := len(q.By)
 	q.By = append(slices.Clone(q.By), "day")
-	daily, _, err := a.usage(cmd, "/usage", q, q.Columns())
+	daily, _, err := a.usage(ctx, q)
 	if err != nil {
 		return err
 	}
 	key := func(of *output.Table, row []string, day string) string {
 		return fmt.Sprintf("%q %s %s", row[:names], row[slices.Index(of.Columns, "currency")], day)
 	}
-	cost, first, last := map[string]float64{}, "9999", ""
+	cost := map[string]float64{}
+	first, last := "9999", ""
 	for _, row := range daily.Rows {
 		day := row[names]
 		cost[key(&daily, row, day)], _ = number(row[slices.Index(daily.Columns, "cost")]).Float64()
 		first, last = min(first, day), max(last, day)
 	}
 	var days []string
-	for at, _ := time.Parse(time.DateOnly, last); at.Format(time.DateOnly) >= first && len(days) < trendDays; at = at.AddDate(0, 0, -1) {
+	at, _ := time.Parse(time.DateOnly, last)
+	for at.Format(time.DateOnly) >= first && len(days) < trendDays {
 		days = slices.Insert(days, 0, at.Format(time.DateOnly))
+		at = at.AddDate(0, 0, -1)
 	}
 	for i, row := range t.Rows {
 		values := make([]float64, len(days))

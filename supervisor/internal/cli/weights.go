@@ -1,16 +1,14 @@
 package cli
 
 import (
+	"context"
 	"crypto/sha256"
 	"encoding/hex"
 	"errors"
 	"fmt"
 	"io"
-	"net/http"
 	"os"
 	"path/filepath"
-	"slices"
-	"strconv"
 
 	"github.com/bulkhead-ai/bulkhead"
 	"github.com/bulkhead-ai/bulkhead/configs/manifest"
@@ -21,46 +19,52 @@ import (
 )
 
 func (a *app) weightsCommand() *cobra.Command {
-	return group("weights", "Store the files of hosted language models", a.weightsAddCommand(), a.weightsListCommand(), a.weightsRemoveCommand())
+	return group("weights", "Manage the weight files of hosted models", a.weightsAddCommand(), a.weightsListCommand(), a.weightsRemoveCommand())
 }
 
 func (a *app) weightsListCommand() *cobra.Command {
 	var tenant string
 	c := &cobra.Command{
-		Use: "list", Short: "List them, as get weights does", Args: noArgs,
+		Use: "list", Short: "List the registered weights", Args: noArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			var list wire.Objects
-			q := query("kind", string(manifest.KindWeights), "tenant", tenant)
-			if err := a.do(cmd.Context(), client.Call{Method: http.MethodGet, Path: "/objects", Query: q}, &list); err != nil {
+			api, err := a.client()
+			if err != nil {
+				return err
+			}
+			list, err := api.ListObjects(cmd.Context(), wire.ObjectsQuery{Kind: string(manifest.KindWeights), Tenant: tenant})
+			if err != nil {
 				return err
 			}
 			return a.printObjects(list.Objects, false)
 		},
 	}
-	c.Flags().StringVar(&tenant, "tenant", "", "only those of this tenant")
+	c.Flags().StringVar(&tenant, "tenant", "", "limit to this tenant")
 	return c
 }
 
 func (a *app) weightsRemoveCommand() *cobra.Command {
 	var tenant string
 	c := &cobra.Command{
-		Use: "remove NAME", Short: "Remove those that no Model uses", Args: exactArgs("NAME"),
+		Use: "remove NAME", Short: "Remove weights that no Model uses", Args: exactArgs("NAME"),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			q := query("kind", string(manifest.KindWeights), "tenant", tenant, "name", args[0])
-			return a.do(cmd.Context(), client.Call{Method: http.MethodDelete, Path: "/objects", Query: q}, nil)
+			api, err := a.client()
+			if err != nil {
+				return err
+			}
+			return api.DeleteObject(cmd.Context(), manifest.Ref{Kind: manifest.KindWeights, Tenant: bulkhead.TenantID(tenant), Name: args[0]})
 		},
 	}
-	c.Flags().StringVar(&tenant, "tenant", "", "the tenant whose they are (default: those for all)")
+	c.Flags().StringVar(&tenant, "tenant", "", "tenant that owns the weights (default: shared weights)")
 	return c
 }
 
 func (a *app) weightsAddCommand() *cobra.Command {
 	var tenant string
 	c := &cobra.Command{
-		Use: "add NAME PATH...", Short: "Upload a model's files, or a folder of them, and register them; repeated, it sends only what is missing",
+		Use: "add NAME PATH...", Short: "Upload and register a model's files or directory; files that already exist are skipped",
 		Args: func(cmd *cobra.Command, args []string) error {
 			if len(args) < 2 || !manifest.ValidWeights(args[0]) {
-				return usagef("%s: want NAME PATH..., the name of letters, digits and inner . _ -", cmd.CommandPath())
+				return usagef("%s: expected NAME PATH...; NAME consists of letters and digits, with . _ - in between", cmd.CommandPath())
 			}
 			return required(cmd, "reason")
 		},
@@ -69,38 +73,54 @@ func (a *app) weightsAddCommand() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			cl, err := a.client()
-			if err != nil {
-				return err
-			}
-			spec := &manifest.Weights{}
-			var uploads []client.Call
-			for _, path := range paths {
-				f, upload, err := a.readWeights(path)
-				if err != nil {
-					return err
-				}
-				upload.Path, upload.Query = "/weights/"+args[0]+"/files/"+f.SHA256, query("tenant", tenant, "size", strconv.FormatInt(f.Size, 10))
-				spec.Files, uploads = append(spec.Files, f), append(uploads, upload)
-			}
-			o := manifest.Object{Ref: manifest.Ref{Kind: manifest.KindWeights, Tenant: bulkhead.TenantID(tenant), Name: args[0]}, Spec: spec}
-			register := client.Call{Method: http.MethodPost, Path: "/apply", Body: wire.Apply{Objects: []manifest.Object{o}}}
-			// Then all files once more: one that an older model had may have been deleted meanwhile.
-			for i, call := range slices.Concat(uploads, []client.Call{register}, uploads) {
-				a.streams.Progress = a.streams.Progress && i < len(uploads)
-				if err := cl.Do(cmd.Context(), call, nil); err != nil {
-					return err
-				}
-			}
-			return a.printObjects([]manifest.Object{o}, true)
+			return a.addWeights(cmd.Context(), tenant, args[0], paths)
 		},
 	}
-	c.Flags().StringVar(&tenant, "tenant", "", "only this tenant may use them (default: all)")
+	c.Flags().StringVar(&tenant, "tenant", "", "restrict the weights to this tenant (default: all tenants)")
 	return c
 }
 
-// findWeights returns the files that paths name, those of folders among them. The error says of
-// each file that the server would not take why.
+// addWeights uploads the files at paths and registers them as a Weights object.
+func (a *app) addWeights(ctx context.Context, tenant, name string, paths []string) error {
+	api, err := a.client()
+	if err != nil {
+		return err
+	}
+	spec := &manifest.Weights{}
+	for _, path := range paths {
+		file, err := a.hashWeightFile(path)
+		if err != nil {
+			return err
+		}
+		spec.Files = append(spec.Files, file)
+	}
+	uploadAll := func() error {
+		for i, file := range spec.Files {
+			upload := client.Upload{Size: file.Size, Open: func() (io.ReadCloser, error) { return a.openWeightFile("send", paths[i]) }}
+			if err := api.UploadWeights(ctx, tenant, name, file.SHA256, upload); err != nil {
+				return err
+			}
+		}
+		return nil
+	}
+	if err := uploadAll(); err != nil {
+		return err
+	}
+
+	a.streams.Progress = false
+	o := manifest.Object{Ref: manifest.Ref{Kind: manifest.KindWeights, Tenant: bulkhead.TenantID(tenant), Name: name}, Spec: spec}
+	if _, err := api.Apply(ctx, wire.Apply{Objects: []manifest.Object{o}}); err != nil {
+		return err
+	}
+	// A file that was skipped because an older model had it may have been deleted before the registration.
+	if err := uploadAll(); err != nil {
+		return err
+	}
+	return a.printObjects([]manifest.Object{o}, true)
+}
+
+// findWeightFiles expands directories in paths to the files in them. The error lists every file that the
+// server would reject, with the reason.
 func findWeights(paths []string) (files []string, err error) {
 	for _, path := range paths {
 		entries, notFolder := os.ReadDir(path)
@@ -112,7 +132,7 @@ func findWeights(paths []string) (files []string, err error) {
 		}
 	}
 	if len(files) == 0 {
-		return nil, errors.New("the folder is empty")
+		return nil, errors.New("the directory is empty")
 	}
 	for _, path := range files {
 		if wrong := checkWeights(path); wrong != nil {
@@ -128,9 +148,9 @@ func checkWeights(path string) error {
 	case err != nil:
 		return err
 	case info.IsDir():
-		return errors.New("folders inside are not taken: name the files that belong to the model")
+		return errors.New("subdirectories are not supported: list the model's files explicitly")
 	case !info.Mode().IsRegular():
-		return errors.New("symbolic links are not taken: copy the folder with cp -rL")
+		return errors.New("symbolic links are not supported: copy the directory with cp -rL")
 	}
 	f, err := os.Open(path)
 	if err != nil {
@@ -140,29 +160,30 @@ func checkWeights(path string) error {
 	return weights.Check(info.Name(), f, info.Size())
 }
 
-// readWeights reads a file and returns the call that sends it, without its address.
-func (a *app) readWeights(path string) (w manifest.WeightFile, upload client.Call, err error) {
-	open := func(verb string) (io.ReadCloser, error) {
-		f, err := os.Open(path)
-		if err != nil {
-			return nil, err
-		}
-		if a.streams.Progress {
-			fmt.Fprintln(a.streams.Err, verb, path)
-		}
-		info, err := f.Stat()
-		if err != nil {
-			return nil, errors.Join(err, f.Close())
-		}
-		return a.progress(f, info.Size()), nil
-	}
-	f, err := open("read")
+// openWeightFile opens a file for reading with a progress bar, which it labels with verb and the path.
+func (a *app) openWeightFile(verb, path string) (io.ReadCloser, error) {
+	f, err := os.Open(path)
 	if err != nil {
-		return w, upload, err
+		return nil, err
+	}
+	if a.streams.Progress {
+		fmt.Fprintln(a.streams.Err, verb, path)
+	}
+	info, err := f.Stat()
+	if err != nil {
+		return nil, errors.Join(err, f.Close())
+	}
+	return a.progress(f, info.Size()), nil
+}
+
+// hashWeightFile returns the name, size and SHA-256 of the file at path.
+func (a *app) hashWeightFile(path string) (manifest.WeightFile, error) {
+	f, err := a.openWeightFile("read", path)
+	if err != nil {
+		return manifest.WeightFile{}, err
 	}
 	defer f.Close()
 	sum := sha256.New()
 	size, err := io.Copy(sum, f)
-	w = manifest.WeightFile{Name: filepath.Base(path), SHA256: hex.EncodeToString(sum.Sum(nil)), Size: size}
-	return w, client.Call{Method: http.MethodPut, Size: size, Upload: func() (io.ReadCloser, error) { return open("send") }}, err
+	return manifest.WeightFile{Name: filepath.Base(path), SHA256: hex.EncodeToString(sum.Sum(nil)), Size: size}, err
 }

@@ -45,6 +45,9 @@ type Config struct {
 	Hints  Hints
 	// Transport sends the requests. If nil, they are sent over the network.
 	Transport http.RoundTripper
+	// OnWait, if not nil, is called at the start of every call that neither streams nor uploads, and the
+	// function that it returns at the end. The CLI uses it to show a wait indicator.
+	OnWait func() (done func())
 }
 
 // Hints names the settings of the calling program, so that error messages can tell the user which

@@ -49,6 +49,11 @@ func (c *Client) do(ctx context.Context, req *request, out any) error {
 		}
 	}
 
+	if c.cfg.OnWait != nil && req.read == nil && req.upload == nil {
+		done := c.cfg.OnWait()
+		defer done()
+	}
+
 	outcomeUnknown, err := c.tryEachNode(ctx, encoded, out)
 	if outcomeUnknown && req.method != http.MethodGet {
 		_, err = c.tryEachNode(ctx, encoded, out)

@@ -9,9 +9,9 @@ import (
 	"net/http"
 
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/client"
-	"github.com/bulkhead-ai/bulkhead/supervisor/internal/cli"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/console"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/iam/signin"
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/launchcheck"
 )
 
 // newConsole returns the web console, which is a client of api.
@@ -52,7 +52,17 @@ func (n *Node) launchCheck(ctx context.Context, api *client.Client, team, model 
 		scheme = "https://"
 		transport.TLSClientConfig = &tls.Config{InsecureSkipVerify: true, VerifyConnection: n.verifyOwnCertificate}
 	}
-	return cli.Launch(ctx, api, &http.Client{Transport: transport}, scheme+LocalDialAddr(n.DataAddr().String()), team, model)
+
+	teams, err := launchcheck.ParseTeams([]string{team})
+	if err != nil {
+		return nil, err
+	}
+	gateway := &launchcheck.Gateway{URL: scheme + LocalDialAddr(n.DataAddr().String()), HTTP: &http.Client{Transport: transport}}
+	checker, err := launchcheck.New(ctx, launchcheck.Config{Admin: api, Gateway: gateway, Model: model})
+	if err != nil {
+		return nil, err
+	}
+	return checker.CheckTeams(ctx, teams)
 }
 
 // verifyOwnCertificate returns an error unless the server of conn presented this node's certificate.

@@ -1,0 +1,199 @@
+package launchcheck
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/bulkhead-ai/bulkhead"
+	"github.com/bulkhead-ai/bulkhead/configs/manifest"
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/wire"
+)
+
+// environment is the effective configuration of one environment of a team.
+type environment struct {
+	team     Team
+	name     string
+	spec     manifest.Environment
+	settings manifest.Settings // after applying policies
+	models   []string          // the models that it may use, sorted
+}
+
+// environmentsToCheck returns the team's prod environment, if it has one, followed by test or, failing
+// that, sandbox.
+func (c *Checker) environmentsToCheck(t Team) ([]environment, error) {
+	if c.tenant(t) == nil {
+		return nil, fmt.Errorf("there is no tenant %s, or you cannot access it", t.Tenant)
+	}
+	project := c.project(t)
+	if project == nil {
+		return nil, fmt.Errorf("tenant %s has no project %s", t.Tenant, t.Project)
+	}
+	nonProd := "test"
+	if _, ok := project.Environments[nonProd]; !ok {
+		nonProd = "sandbox"
+	}
+	if _, ok := project.Environments[nonProd]; !ok {
+		return nil, errors.New("the project has neither test nor sandbox, so experiments would run in production")
+	}
+
+	var envs []environment
+	for _, name := range []string{"prod", nonProd} {
+		if spec, ok := project.Environments[name]; ok {
+			envs = append(envs, environment{
+				team:     t,
+				name:     name,
+				spec:     spec,
+				settings: spec.Effective(name).WithPolicies(c.policies(t.Tenant)...),
+				models:   c.allowedModels(t.Tenant, name, spec),
+			})
+		}
+	}
+	return envs, nil
+}
+
+// policies returns the platform's and the tenant's policies.
+func (c *Checker) policies(tenant bulkhead.TenantID) (policies []*manifest.Policy) {
+	for _, o := range c.objectsFor(tenant) {
+		if p, ok := o.Spec.(*manifest.Policy); ok {
+			policies = append(policies, p)
+		}
+	}
+	return policies
+}
+
+// allowedModels returns the sorted names of the routes that an environment and all policies allow.
+func (c *Checker) allowedModels(tenant bulkhead.TenantID, env string, spec manifest.Environment) []string {
+	policies := c.policies(tenant)
+	var models []string
+	for _, o := range c.objectsFor(tenant) {
+		if o.Kind != manifest.KindRoute {
+			continue
+		}
+		isListed := len(spec.Models) == 0 || slices.Contains(spec.Models, o.Name)
+		isForbidden := slices.ContainsFunc(policies, func(p *manifest.Policy) bool { return p.Applies(env) && !p.AllowsModel(o.Name) })
+		if isListed && !isForbidden {
+			models = append(models, o.Name)
+		}
+	}
+	slices.Sort(models)
+	return slices.Compact(models)
+}
+
+// chooseModel returns the model to use in env: Config.Model if it is set, otherwise a model that all
+// environments allow, otherwise any model that env allows.
+func (c *Checker) chooseModel(env environment, all []environment) string {
+	if c.cfg.Model != "" {
+		return c.cfg.Model
+	}
+	for _, model := range env.models {
+		if !slices.ContainsFunc(all, func(e environment) bool { return !slices.Contains(e.models, model) }) {
+			return model
+		}
+	}
+	return cmp.Or(env.models...)
+}
+
+// checkLimitsPresent verifies that the environment has limits of its own. With only a shared limit, test
+// could use up the capacity that prod needs.
+func (c *Checker) checkLimitsPresent(e environment) {
+	const check = "limits present"
+	if len(e.spec.Limits.Values()) > 0 {
+		c.addFinding(e.team, e.name, check, Passed, "the environment has its own limits")
+		return
+	}
+	for _, o := range c.objectsFor(e.team.Tenant) {
+		p, ok := o.Spec.(*manifest.Policy)
+		isDedicated := ok && len(p.Environments) == 1 && p.Applies(e.name)
+		if isDedicated && len(p.Limits.Values()) > 0 {
+			c.addFinding(e.team, e.name, check, Passed, "limited by policy "+o.Name)
+			return
+		}
+	}
+	c.addFinding(e.team, e.name, check, Failed, "the environment has no limits of its own and can exhaust the shared limits")
+}
+
+// keysOf returns the active keys of a team.
+func (c *Checker) keysOf(t Team) []wire.Key {
+	return slices.DeleteFunc(slices.Clone(c.activeKeys[t.Tenant]), func(k wire.Key) bool { return k.Project != t.Project })
+}
+
+// checkKeys verifies that no service account spans environments, that keys outside prod expire, and that
+// every key has an owner.
+func (c *Checker) checkKeys(t Team) {
+	keys := c.keysOf(t)
+	envsByAccount := map[string][]string{}
+	var neverExpiring, ownerless []string
+	for _, k := range keys {
+		if !slices.Contains(envsByAccount[k.ServiceAccount], k.Env) {
+			envsByAccount[k.ServiceAccount] = append(envsByAccount[k.ServiceAccount], k.Env)
+		}
+		if k.Env != "prod" && k.ExpiresAt.IsZero() {
+			neverExpiring = append(neverExpiring, string(k.ID))
+		}
+		if !manifest.ValidOwner(k.Owner) {
+			ownerless = append(ownerless, string(k.ID))
+		}
+	}
+
+	var shared []string
+	for _, account := range slices.Sorted(maps.Keys(envsByAccount)) {
+		if envs := envsByAccount[account]; len(envs) > 1 {
+			shared = append(shared, fmt.Sprintf("service account %s has keys in %s, so a limit or revocation affects both",
+				account, strings.Join(envs, " and ")))
+		}
+	}
+	c.report(t, "", "keys separated", fmt.Sprintf("%d keys, no service account in two environments", len(keys)), shared...)
+	c.report(t, "", "keys expire", "all keys outside prod expire", listProblem("keys outside prod that never expire", neverExpiring))
+	c.report(t, "", "keys owned", "every key has an owner", listProblem("keys whose owner is not an email address", ownerless))
+}
+
+// ownersOf returns the lower-case email addresses of the owners of a team's keys and service accounts.
+func (c *Checker) ownersOf(t Team) []string {
+	var owners []string
+	for _, k := range c.keysOf(t) {
+		owners = append(owners, strings.ToLower(k.Owner))
+	}
+	for _, o := range c.objects {
+		account, ok := o.Spec.(*manifest.ServiceAccount)
+		if ok && o.Tenant == t.Tenant && o.Project == t.Project && account.Service != marker {
+			owners = append(owners, strings.ToLower(account.Owner))
+		}
+	}
+	slices.Sort(owners)
+	return slices.Compact(owners)
+}
+
+// checkOwners verifies that ownership is meaningful: the tenant's owner must not own everything in a team,
+// and no user may own keys or service accounts in several teams.
+func (c *Checker) checkOwners(teams []Team) {
+	const check = "owners separated"
+	teamsByOwner := map[string][]string{}
+	for _, t := range teams {
+		tenant := c.tenant(t)
+		if tenant == nil {
+			continue
+		}
+		owners := c.ownersOf(t)
+		for _, owner := range owners {
+			teamsByOwner[owner] = append(teamsByOwner[owner], t.String())
+		}
+		problem := ""
+		if len(owners) == 1 && strings.EqualFold(owners[0], tenant.Owner) {
+			problem = tenant.Owner + " is the only owner of the tenant, its service accounts and its keys"
+		}
+		c.report(t, "", check, "services have owners other than the tenant's owner", problem)
+	}
+
+	for _, owner := range slices.Sorted(maps.Keys(teamsByOwner)) {
+		if owned := teamsByOwner[owner]; len(owned) > 1 {
+			c.findings = append(c.findings, Finding{
+				Team: strings.Join(owned, " "), Check: check, Result: Failed,
+				Detail: owner + " owns keys or service accounts of several teams",
+			})
+		}
+	}
+}

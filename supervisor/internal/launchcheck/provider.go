@@ -1,0 +1,169 @@
+package launchcheck
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/bulkhead-ai/bulkhead"
+	"github.com/bulkhead-ai/bulkhead/configs/manifest"
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/wire"
+)
+
+// ErrNoModel is returned by CheckProvider if Config.Model is empty and no object names a model of the
+// provider.
+var ErrNoModel = errors.New("no model of the provider is known")
+
+// providerProbe is a request that tests one capability of a provider.
+type providerProbe struct {
+	name        string
+	extraFields string // JSON appended to the basic chat completion
+	expected    string // text that the response must contain
+	ifMissing   string // explanation if it does not
+	ifRejected  string // advice if the request fails; the default is from errorAdvice
+}
+
+const noToolsAdvice = " If tools cannot be enabled on its server, set unsupported: [tools] on the targets of its routes."
+
+var providerProbes = []providerProbe{
+	{name: "connection and credential", expected: `"choices"`, ifMissing: "without a choice"},
+	{name: "usage", expected: `"total_tokens"`, ifMissing: "does not report usage, so charges are estimated"},
+	{
+		name: "stream", extraFields: `,"stream":true`, expected: "data: [DONE]",
+		ifMissing: "its stream does not end properly", ifRejected: " Clients must not request streams.",
+	},
+	{
+		name: "tools",
+		extraFields: `,"tool_choice":"required","tools":[{"type":"function","function":` +
+			`{"name":"weather","parameters":{"type":"object","properties":{"city":{"type":"string"}}}}}]`,
+		expected:  `"weather"`,
+		ifMissing: "without calling the tool." + noToolsAdvice, ifRejected: noToolsAdvice,
+	},
+}
+
+// errorAdvice suggests a fix for each error that a misconfigured provider typically causes.
+var errorAdvice = map[bulkhead.Code]string{
+	bulkhead.CodeModelUnpriced:           " Add the price to the PriceBook.",
+	bulkhead.CodeUpstreamUnreachable:     " Check base_url. A private address needs allow_private: true, and each node must trust the certificate.",
+	bulkhead.CodeUpstreamAuthFailed:      " Check the credential; bulkhead apply reads it again.",
+	bulkhead.CodeUpstreamNotFound:        " Check the model name and base_url, which usually ends in /v1.",
+	bulkhead.CodeUpstreamInvalidResponse: " Check base_url: it may lead to another service.",
+	bulkhead.CodeUpstreamInterrupted:     " Check base_url: http or https?",
+	bulkhead.CodeUpstreamTimeout:         " Check that the model is loaded, or increase the provider's timeout.",
+	bulkhead.CodeUpstreamQuotaExhausted:  " Add credit to the account, or use another credential.",
+	bulkhead.CodeUpstreamInvalidRequest:  " See the provider's own log for the reason.",
+}
+
+// CheckProvider sends test requests to the named provider on behalf of tenant, which pays for them. It
+// creates a temporary project, route and key, and always removes them again.
+func (c *Checker) CheckProvider(ctx context.Context, tenant bulkhead.TenantID, name string) ([]Finding, error) {
+	team := Team{tenant, "provider-test-" + c.runID}
+	if c.tenant(team) == nil {
+		return nil, fmt.Errorf("there is no tenant %s, or you cannot access it", tenant)
+	}
+	var available []string
+	for _, o := range c.objectsFor(tenant) {
+		if o.Kind == manifest.KindProvider {
+			available = append(available, o.Name)
+		}
+	}
+	if !slices.Contains(available, name) {
+		return nil, fmt.Errorf("tenant %s has no provider %s; its providers are: %s", tenant, name, strings.Join(available, ", "))
+	}
+	model := cmp.Or(c.cfg.Model, c.findUpstreamModel(tenant, name))
+	if model == "" {
+		return nil, fmt.Errorf("%s: %w", name, ErrNoModel)
+	}
+
+	if err := c.probeProvider(ctx, team, manifest.Target{Provider: name, Model: model}); err != nil {
+		return nil, err
+	}
+	for i := range c.findings {
+		c.findings[i].Team = string(tenant) + "/" + name // The temporary project no longer exists.
+	}
+	return c.findings, nil
+}
+
+// findUpstreamModel returns a model that the provider lists or that a route uses with it, or "".
+func (c *Checker) findUpstreamModel(tenant bulkhead.TenantID, provider string) string {
+	for _, o := range c.objectsFor(tenant) {
+		switch spec := o.Spec.(type) {
+		case *manifest.Provider:
+			if o.Name == provider && len(spec.Models) > 0 {
+				return spec.Models[0]
+			}
+		case *manifest.Route:
+			for _, t := range spec.Targets {
+				if t.Provider == provider && !strings.Contains(t.Model, "*") {
+					return t.Model
+				}
+			}
+		}
+	}
+	return ""
+}
+
+// probeProvider creates the team's project and a route of the same name to target, and sends providerProbes.
+func (c *Checker) probeProvider(ctx context.Context, team Team, target manifest.Target) error {
+	route := team.Project
+	tr := &trial{environment: environment{team: team, name: "test"}, account: "provider-test"}
+	objects := []manifest.Object{
+		{
+			Ref:  manifest.Ref{Kind: manifest.KindProject, Tenant: team.Tenant, Name: team.Project},
+			Spec: &manifest.Project{Environments: map[string]manifest.Environment{tr.name: {Models: []string{route}}}},
+		},
+		{
+			Ref:  manifest.Ref{Kind: manifest.KindRoute, Tenant: team.Tenant, Name: route},
+			Spec: &manifest.Route{Targets: []manifest.Target{target}},
+		},
+	}
+	if _, err := c.cfg.Admin.Apply(ctx, wire.Apply{Objects: objects}); err != nil {
+		return err
+	}
+	defer c.removeObjects(ctx, team, objects)
+	defer c.removeCredentials(ctx, team, []*trial{tr})
+	if err := c.createCredentials(ctx, team, []*trial{tr}, int64(len(providerProbes))); err != nil {
+		return err
+	}
+
+	for i, probe := range providerProbes {
+		c.cfg.Progress(i, len(providerProbes), probe.name)
+		start := time.Now()
+		body := fmt.Appendf(nil, `{"model":%q,"max_tokens":256,"messages":[{"role":"user","content":"How warm is it in Rome?"}]%s}`,
+			route, probe.extraFields)
+		resp, err := c.cfg.Gateway.ChatCompletion(ctx, tr.key.Key, body, true)
+		switch {
+		case err != nil:
+			return err
+		case resp.Status != http.StatusOK:
+			advice := cmp.Or(probe.ifRejected, errorAdvice[resp.Code])
+			c.addFinding(team, "", probe.name, Failed, fmt.Sprintf("%s: %s%s", target.Model, resp, advice))
+			if probe.extraFields == "" {
+				return nil // If a basic request fails, the other probes cannot succeed.
+			}
+		case !bytes.Contains(resp.Body, []byte(probe.expected)):
+			c.addFinding(team, "", probe.name, Failed, fmt.Sprintf("%s responded, but %s", target.Model, probe.ifMissing))
+		default:
+			elapsed := time.Since(start).Round(time.Millisecond)
+			c.addFinding(team, "", probe.name, Passed, fmt.Sprintf("%s responded in %s", target.Model, elapsed))
+		}
+	}
+	return nil
+}
+
+// removeObjects deletes temporary objects, even if ctx has been canceled.
+func (c *Checker) removeObjects(ctx context.Context, team Team, objects []manifest.Object) {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), cleanupTimeout)
+	defer cancel()
+	for _, o := range objects {
+		if err := c.cfg.Admin.DeleteObject(ctx, o.Ref); err != nil {
+			c.addFinding(team, "", "cleaned up", Failed, err.Error())
+		}
+	}
+}

@@ -1,0 +1,274 @@
+package launchcheck
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net/http"
+	"slices"
+	"time"
+
+	"github.com/bulkhead-ai/bulkhead"
+	"github.com/bulkhead-ai/bulkhead/configs/manifest"
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/client"
+	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/wire"
+)
+
+// trial holds the temporary credentials and the observed responses for one environment.
+type trial struct {
+	environment
+	account  string // name of the temporary service account
+	key      wire.KeyCreated
+	model    string
+	served   Response // to the first request, which must succeed
+	rejected Response // to the second request, which must exceed the account's limit
+}
+
+// checkTeam runs the checks of one team, and always removes the objects that it creates.
+func (c *Checker) checkTeam(ctx context.Context, t Team) {
+	if ctx.Err() != nil {
+		c.addFinding(t, "", "check", Failed, "interrupted before it started")
+		return
+	}
+	envs, err := c.environmentsToCheck(t)
+	success := "the project has prod and a non-production environment"
+	if len(envs) == 1 {
+		success = "the project has no prod, so only " + envs[0].name + " is checked"
+	}
+	c.report(t, "", "environments", success, errorText(err))
+	if err != nil {
+		return
+	}
+
+	trials := make([]*trial, len(envs))
+	for i, e := range envs {
+		c.checkLimitsPresent(e)
+		trials[i] = &trial{environment: e, account: fmt.Sprintf("%s-%s-%s", marker, e.name, c.runID), model: c.chooseModel(e, envs)}
+	}
+	c.checkKeys(t)
+
+	defer c.removeCredentials(ctx, t, trials)
+	if err := c.createCredentials(ctx, t, trials, 1); err != nil {
+		c.addFinding(t, "", "prepare", Failed, err.Error())
+		return
+	}
+	c.checkOwnerRequired(ctx, t)
+	for _, tr := range trials {
+		c.checkTagsRequired(ctx, tr)
+	}
+	if len(trials) > 1 {
+		c.checkProdModelForbidden(ctx, trials[0], trials[1])
+	}
+	for _, tr := range trials {
+		c.checkRequestAndLimit(ctx, tr)
+	}
+	for _, tr := range trials {
+		c.checkRevocation(ctx, tr)
+	}
+	for _, tr := range trials {
+		c.checkLogRecord(ctx, tr)
+		c.checkLedger(ctx, tr)
+	}
+	c.checkRequestIDsUnique(t, trials)
+}
+
+// createCredentials creates a service account with a limit of dailyRequests, and a key, for each trial.
+func (c *Checker) createCredentials(ctx context.Context, t Team, trials []*trial, dailyRequests int64) error {
+	owner := c.tenant(t).Owner
+	if me, err := c.cfg.Admin.Whoami(ctx); err == nil && manifest.ValidOwner(me.Email) {
+		owner = me.Email
+	}
+	var accounts []manifest.Object
+	for _, tr := range trials {
+		accounts = append(accounts, manifest.Object{
+			Ref: accountRef(t, tr.account),
+			Spec: &manifest.ServiceAccount{
+				Owner: owner, Service: marker, Limits: &manifest.Limits{Daily: &manifest.Window{Requests: &dailyRequests}},
+			},
+		})
+	}
+	if _, err := c.cfg.Admin.Apply(ctx, wire.Apply{Objects: accounts}); err != nil {
+		return err
+	}
+
+	for _, tr := range trials {
+		key, err := c.cfg.Admin.CreateKey(ctx, wire.CreateKey{
+			Tenant: t.Tenant, Project: t.Project, Env: tr.name, ServiceAccount: tr.account,
+			Label: "launch check " + c.runID, ExpiresAt: time.Now().Add(wire.TrialKeyLifetime).UTC(),
+		})
+		if err != nil {
+			return err
+		}
+		tr.key = key
+	}
+	return nil
+}
+
+// removeCredentials revokes the keys and deletes the service accounts of the trials, even if ctx has been
+// canceled. It revokes by account, which also covers a key whose creation was interrupted.
+func (c *Checker) removeCredentials(ctx context.Context, t Team, trials []*trial) {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), cleanupTimeout)
+	defer cancel()
+
+	var problems []string
+	for _, tr := range trials {
+		_, err := c.cfg.Admin.RevokeKeys(ctx, wire.RevokeKeys{Tenant: t.Tenant, Project: t.Project, ServiceAccount: tr.account})
+		if err != nil && !isNotFound(err) {
+			problems = append(problems, fmt.Sprintf("the keys of service account %s were not revoked: %v", tr.account, err))
+		}
+		err = c.cfg.Admin.DeleteObject(ctx, accountRef(t, tr.account))
+		if err != nil && !isNotFound(err) {
+			problems = append(problems, fmt.Sprintf("service account %s was not deleted: %v", tr.account, err))
+		}
+	}
+	c.report(t, "", "cleaned up", "the temporary keys and service accounts were removed", problems...)
+}
+
+func accountRef(t Team, name string) manifest.Ref {
+	return manifest.Ref{Kind: manifest.KindServiceAccount, Tenant: t.Tenant, Project: t.Project, Name: name}
+}
+
+// isNotFound reports whether err is a 404 from the admin API itself, as opposed to a proxy.
+func isNotFound(err error) bool {
+	p, ok := errors.AsType[*client.Problem](err)
+	return ok && p.Status == http.StatusNotFound && !p.Unrecognized
+}
+
+// send sends a small chat completion with the trial's key. If there is no response, it adds a failed
+// finding for check and returns false.
+func (c *Checker) send(ctx context.Context, tr *trial, check, model string, tagged bool) (Response, bool) {
+	body, _ := json.Marshal(map[string]any{ // Encoding these types cannot fail.
+		"model":      model,
+		"max_tokens": 8,
+		"messages":   []map[string]string{{"role": "user", "content": "launch check: reply with ok"}},
+	})
+	resp, err := c.cfg.Gateway.ChatCompletion(ctx, tr.key.Key, body, tagged)
+	if err != nil {
+		c.addFinding(tr.team, tr.name, check, Failed, err.Error())
+		return resp, false
+	}
+	return resp, true
+}
+
+// checkOwnerRequired verifies that the API rejects a service account without an owner.
+func (c *Checker) checkOwnerRequired(ctx context.Context, t Team) {
+	account := manifest.Object{Ref: accountRef(t, marker+"-no-owner-"+c.runID), Spec: &manifest.ServiceAccount{}}
+	_, err := c.cfg.Admin.Apply(ctx, wire.Apply{Objects: []manifest.Object{account}, DryRun: true})
+
+	problem := ""
+	p, isProblem := errors.AsType[*client.Problem](err)
+	switch {
+	case err == nil:
+		problem = "a service account without an owner would be accepted"
+	case !isProblem || p.Status != http.StatusUnprocessableEntity:
+		problem = err.Error()
+	}
+	c.report(t, "", "required tags", "a service account without an owner is rejected", problem)
+}
+
+// checkTagsRequired verifies that an untagged request is rejected, if the environment requires a tag that
+// clients set.
+func (c *Checker) checkTagsRequired(ctx context.Context, tr *trial) {
+	const check = "required tags"
+	clientTags := slices.DeleteFunc(slices.Clone(tr.settings.RequiredTags), func(tag string) bool {
+		return tag != manifest.TagFeature && tag != manifest.TagUser
+	})
+	if len(clientTags) == 0 {
+		c.addFinding(tr.team, tr.name, check, Skipped, fmt.Sprintf("the required tags %v all come from the key", tr.settings.RequiredTags))
+		return
+	}
+	resp, ok := c.send(ctx, tr, check, tr.model, false)
+	if !ok {
+		return
+	}
+	problem := ""
+	if resp.Status != http.StatusForbidden || resp.Code != bulkhead.CodeMissingTag {
+		problem = fmt.Sprintf("a request without %v got %s, expected 403 missing_tag", clientTags, resp)
+	}
+	c.report(tr.team, tr.name, check, fmt.Sprintf("a request without %v is rejected", clientTags), problem)
+}
+
+// checkProdModelForbidden verifies that the test key cannot use a model that only prod may use.
+func (c *Checker) checkProdModelForbidden(ctx context.Context, prod, test *trial) {
+	const check = "models separated"
+	i := slices.IndexFunc(prod.models, func(m string) bool { return !slices.Contains(test.models, m) })
+	if i < 0 {
+		c.addFinding(test.team, test.name, check, Skipped, test.name+" may use every model that prod may use")
+		return
+	}
+	model := prod.models[i]
+	resp, ok := c.send(ctx, test, check, model, true)
+	if !ok {
+		return
+	}
+	problem := ""
+	if resp.Status != http.StatusForbidden {
+		problem = fmt.Sprintf("a request for %s, which only prod may use, got %s, expected 403", model, resp)
+	}
+	c.report(test.team, test.name, check, model+", which only prod may use, is rejected", problem)
+}
+
+// checkRequestAndLimit verifies that the first request is served and that the second exceeds the account's
+// limit of one request a day.
+func (c *Checker) checkRequestAndLimit(ctx context.Context, tr *trial) {
+	var ok bool
+	tr.served, ok = c.send(ctx, tr, "request", tr.model, true)
+	if !ok {
+		return
+	}
+	problem := ""
+	switch {
+	case tr.served.Status != http.StatusOK:
+		problem = "got " + tr.served.String()
+	case tr.served.RequestID == "":
+		problem = "the response has no x-request-id"
+	}
+	c.report(tr.team, tr.name, "request", fmt.Sprintf("model %s responded", tr.model), problem)
+	if problem != "" {
+		return
+	}
+
+	const check = "limit enforced"
+	tr.rejected, ok = c.send(ctx, tr, check, tr.model, true)
+	if !ok {
+		return
+	}
+	if tr.rejected.Status != http.StatusTooManyRequests || tr.rejected.Code != bulkhead.CodeDailyRequestsExceeded {
+		problem = fmt.Sprintf("the second request under a limit of one a day got %s, expected 429 daily_requests_exceeded", tr.rejected)
+	}
+	c.report(tr.team, tr.name, check, "the second request is rejected by the account's limit", problem)
+}
+
+// checkRevocation revokes the trial's key and verifies that it is rejected immediately.
+func (c *Checker) checkRevocation(ctx context.Context, tr *trial) {
+	const check = "revocation"
+	if _, err := c.cfg.Admin.RevokeKey(ctx, string(tr.key.ID)); err != nil {
+		c.addFinding(tr.team, tr.name, check, Failed, err.Error())
+		return
+	}
+	resp, ok := c.send(ctx, tr, check, tr.model, true)
+	if !ok {
+		return
+	}
+	problem := ""
+	if resp.Status != http.StatusUnauthorized {
+		problem = fmt.Sprintf("the revoked key got %s, expected 401", resp)
+	}
+	c.report(tr.team, tr.name, check, "the revoked key is rejected", problem)
+}
+
+// checkRequestIDsUnique verifies that no two requests of the trials got the same request ID.
+func (c *Checker) checkRequestIDsUnique(t Team, trials []*trial) {
+	envByID := map[bulkhead.RequestID]string{}
+	problem := ""
+	for _, tr := range trials {
+		for _, id := range []bulkhead.RequestID{tr.served.RequestID, tr.rejected.RequestID} {
+			if env, seen := envByID[id]; seen && id != "" {
+				problem = fmt.Sprintf("request ID %s was used for requests in %s and %s", id, env, tr.name)
+			}
+			envByID[id] = tr.name
+		}
+	}
+	c.report(t, "", "unique request IDs", "every request has its own ID", problem)
+}
