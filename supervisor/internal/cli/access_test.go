@@ -23,12 +23,15 @@ func TestWhoami(t *testing.T) {
 func TestGrants(t *testing.T) {
 	s, f := start(t)
 	s.ok("apply", "-f", s.file("acme.yaml", desired))
-	create := []string{"grant", "create", "--tenant", "acme", "--to", "Guest@bank.example", "--env", "test", "--expires-in", "2h", "--reason", "incident 7", "-o", "json"}
+	create := []string{"grant", "create", "--tenant", "acme", "--to", "Guest@bank.example",
+		"--env", "test", "--expires-in", "2h", "--reason", "incident 7", "-o", "json"}
 	var g map[string]any
-	if err := json.Unmarshal([]byte(s.ok(create...)), &g); err != nil || g["to"] != "guest@bank.example" || g["live"] != true || g["reason"] != "incident 7" {
+	if err := json.Unmarshal([]byte(s.ok(create...)), &g); err != nil ||
+		g["to"] != "guest@bank.example" || g["live"] != true || g["reason"] != "incident 7" {
 		t.Fatalf("grant: %v %v", g, err)
 	}
-	if got := f.Cluster.State().View().Grants("acme"); len(got) != 1 || !slices.Equal(got[0].Envs, []string{"test"}) || got[0].ExpiresAt-got[0].CreatedAt > 2*3600_000+5_000 {
+	if got := f.Cluster.State().View().Grants("acme"); len(got) != 1 || !slices.Equal(got[0].Envs, []string{"test"}) ||
+		got[0].ExpiresAt-got[0].CreatedAt > 2*3600_000+5_000 {
 		t.Errorf("in the state: %+v", got)
 	}
 	if out := s.ok("grant", "list", "--tenant", "acme"); !strings.Contains(out, "incident 7") || !strings.Contains(out, "true") {
@@ -40,7 +43,8 @@ func TestGrants(t *testing.T) {
 	}
 	s.fails(cli.ExitUsage, "--reason is missing", slices.Delete(slices.Clone(create), 10, 12)...)
 	s.fails(cli.ExitUsage, "--to is missing", "grant", "create", "--tenant", "acme", "--reason", "x", "--expires-in", "1h")
-	s.fails(cli.ExitUsage, "want up to 720h", "grant", "create", "--tenant", "acme", "--to", "a@b.example", "--reason", "x", "--expires-in", "721h")
+	s.fails(cli.ExitUsage, "want up to 720h", "grant", "create", "--tenant", "acme",
+		"--to", "a@b.example", "--reason", "x", "--expires-in", "721h")
 	s.fails(cli.ExitFailure, `no tenant "ghost"`, "grant", "list", "--tenant", "ghost")
 	s.fails(cli.ExitFailure, "no grant", "grant", "revoke", "--tenant", "acme", "grant_none")
 	s.fails(cli.ExitUsage, "say which: create, list, revoke", "grant")

@@ -15,7 +15,7 @@ func (a *app) alertsCommand() *cobra.Command {
 		Long: "List the alerts of the last 40 days, newest first. A rule fires at most once a day per subject, or once a month\n" +
 			"for a monthly budget. An AlertRule object sends alerts by mail, chat or webhook.\n\nRules:\n" + a.programs.AlertRules,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			api, err := a.client()
+			api, err := a.newClient()
 			if err != nil {
 				return err
 			}
@@ -25,7 +25,7 @@ func (a *app) alertsCommand() *cobra.Command {
 			}
 			t := output.NewTable("at", "tenant", "id", "rule", "seen_by", "unsent", "text")
 			for _, x := range list {
-				t.Add(stamp(x.At), string(x.Tenant), x.ID, x.Rule, x.SeenBy, strings.Join(x.Unsent, " "), x.Text)
+				t.Add(formatTime(x.At), string(x.Tenant), x.ID, x.Rule, x.SeenBy, strings.Join(x.Unsent, " "), x.Text)
 			}
 			return a.print(t, list)
 		},
@@ -34,10 +34,10 @@ func (a *app) alertsCommand() *cobra.Command {
 	c.AddCommand(&cobra.Command{
 		Use: "ack ID --tenant T --reason TEXT", Short: "Acknowledge an alert and lift the limits that it imposed", Args: exactArgs("ID"),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			if err := required(cmd, "tenant", "reason"); err != nil {
+			if err := requireFlags(cmd, "tenant", "reason"); err != nil {
 				return err
 			}
-			api, err := a.client()
+			api, err := a.newClient()
 			if err != nil {
 				return err
 			}
@@ -45,9 +45,10 @@ func (a *app) alertsCommand() *cobra.Command {
 		},
 	})
 	c.AddCommand(&cobra.Command{
-		Use: "test ALERT_RULE", Short: "Send a test message through an AlertRule (with --tenant, a tenant's rule)", Args: exactArgs("ALERT_RULE"),
+		Use: "test ALERT_RULE", Short: "Send a test message through an AlertRule (with --tenant, a tenant's rule)",
+		Args: exactArgs("ALERT_RULE"),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			api, err := a.client()
+			api, err := a.newClient()
 			if err != nil {
 				return err
 			}
@@ -66,10 +67,10 @@ func (a *app) usageDigestCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use: "digest --tenant T", Short: "Print the daily digest of yesterday's usage", Args: noArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			if err := required(cmd, "tenant"); err != nil {
+			if err := requireFlags(cmd, "tenant"); err != nil {
 				return err
 			}
-			api, err := a.client()
+			api, err := a.newClient()
 			if err != nil {
 				return err
 			}

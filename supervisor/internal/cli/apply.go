@@ -21,7 +21,7 @@ import (
 )
 
 // maxCredentialBytes limits the size of a provider credential.
-const maxCredential = 48 << 10
+const maxCredentialBytes = 48 << 10
 
 // errManifest marks an invalid manifest. The command line itself was valid, so the exit status is
 // ExitFailure.
@@ -35,7 +35,7 @@ func (a *app) applyCommand() *cobra.Command {
 		Use: "apply -f FILE", Short: "Apply manifests atomically", Args: noArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if len(files) == 0 {
-				return usagef("%s: -f is required", cmd.CommandPath())
+				return usageErrorf("%s: -f is required", cmd.CommandPath())
 			}
 			return a.apply(cmd.Context(), files, body, yes)
 		},
@@ -52,44 +52,44 @@ func (a *app) apply(ctx context.Context, files []string, body wire.Apply, yes bo
 	if err != nil {
 		return err
 	}
-	cl, err := a.client()
+	api, err := a.newClient()
 	if err != nil {
 		return err
 	}
-	if err := a.sealCredentials(ctx, cl, docs); err != nil {
+	if err := a.sealCredentials(ctx, api, docs); err != nil {
 		return err
 	}
 	for _, d := range docs {
 		body.Objects = append(body.Objects, d.Object)
 	}
 	body.DryRunIfDestructive = !yes
-	done, err := cl.Apply(ctx, body)
+	result, err := api.Apply(ctx, body)
 	if err != nil {
-		return locate(err, docs)
+		return withSourceLocations(err, docs)
 	}
-	if done.DryRun && !body.DryRun { // The change is destructive, so the server returned only the plan.
+	if result.DryRun && !body.DryRun { // The change is destructive, so the server returned only the plan.
 		body.DryRunIfDestructive = false
-		fmt.Fprint(a.streams.Err, planText(done))
+		fmt.Fprint(a.streams.Err, formatPlan(result))
 		if err := a.confirm(ctx, false); err != nil {
 			return err
 		}
-		done, err = cl.Apply(ctx, body)
+		result, err = api.Apply(ctx, body)
 		if err != nil {
-			return locate(err, docs)
+			return withSourceLocations(err, docs)
 		}
 	}
-	return a.printApplied(done)
+	return a.printApplied(result)
 }
 
 // readManifests reads all files and reports their errors together. An object may be defined only once.
 func (a *app) readManifests(ctx context.Context, files []string) ([]documents.Document, error) {
 	var all []documents.Document
-	var wrong documents.Errors
+	var errs documents.Errors
 	seen := map[manifest.Ref]bool{}
 	for _, name := range files {
 		docs, err := a.readManifest(ctx, name)
 		if es, ok := documents.AsErrors(err); ok {
-			wrong = append(wrong, es...)
+			errs = append(errs, es...)
 			continue
 		}
 		if err != nil {
@@ -97,14 +97,14 @@ func (a *app) readManifests(ctx context.Context, files []string) ([]documents.Do
 		}
 		for _, d := range docs {
 			if seen[d.Ref] {
-				wrong = append(wrong, d.At("metadata.name", d.Ref.String()+" is already defined in another file"))
+				errs = append(errs, d.At("metadata.name", d.Ref.String()+" is already defined in another file"))
 			}
 			seen[d.Ref] = true
 		}
 		all = append(all, docs...)
 	}
-	if wrong != nil {
-		return nil, fmt.Errorf("%w: %w", errManifest, wrong)
+	if errs != nil {
+		return nil, fmt.Errorf("%w: %w", errManifest, errs)
 	}
 	if len(all) == 0 {
 		return nil, fmt.Errorf("%w: no document in %s", errManifest, strings.Join(files, ", "))
@@ -126,7 +126,7 @@ func (a *app) readManifest(ctx context.Context, name string) ([]documents.Docume
 	}
 
 	// A row for an existing team changes only the fields that the table has.
-	api, err := a.client()
+	api, err := a.newClient()
 	if err != nil {
 		return nil, err
 	}
@@ -139,14 +139,14 @@ func (a *app) readManifest(ctx context.Context, name string) ([]documents.Docume
 
 // sealCredentials reads each credential that the documents refer to and encrypts it with the cluster's
 // public key, so that the plain secret never leaves this process.
-func (a *app) sealCredentials(ctx context.Context, cl *client.Client, docs []documents.Document) error {
+func (a *app) sealCredentials(ctx context.Context, api *client.Client, docs []documents.Document) error {
 	var key wire.SealingKey
 	for _, d := range docs {
 		s, ok := d.Spec.(manifest.CredentialHolder)
 		if !ok || s.Secret() == nil {
 			continue
 		}
-		secret, err := a.secret(s.Secret())
+		secret, err := a.readSecret(s.Secret())
 		if w, ok := d.Spec.(*manifest.AlertRule); ok && err == nil && w.Format == manifest.FormatWebhook {
 			_, err = manifest.SigningKey(string(secret))
 		}
@@ -154,7 +154,7 @@ func (a *app) sealCredentials(ctx context.Context, cl *client.Client, docs []doc
 			return fmt.Errorf("%w: %w", errManifest, documents.Errors{d.At("spec.credential", err.Error())})
 		}
 		if key.PublicKey == nil {
-			key, err = cl.SealingKey(ctx)
+			key, err = api.SealingKey(ctx)
 			if err != nil {
 				return err
 			}
@@ -169,7 +169,7 @@ func (a *app) sealCredentials(ctx context.Context, cl *client.Client, docs []doc
 }
 
 // readSecret reads a credential from its file or environment variable.
-func (a *app) secret(c *manifest.Credential) ([]byte, error) {
+func (a *app) readSecret(c *manifest.Credential) ([]byte, error) {
 	source, text := "environment variable "+c.Env, a.streams.Getenv(c.Env)
 	if c.File != "" {
 		f, err := os.Open(c.File)
@@ -177,7 +177,7 @@ func (a *app) secret(c *manifest.Credential) ([]byte, error) {
 			return nil, err
 		}
 		defer f.Close()
-		raw, err := io.ReadAll(io.LimitReader(f, maxCredential+2))
+		raw, err := io.ReadAll(io.LimitReader(f, maxCredentialBytes+2))
 		if err != nil {
 			return nil, err
 		}
@@ -186,8 +186,8 @@ func (a *app) secret(c *manifest.Credential) ([]byte, error) {
 	switch {
 	case text == "":
 		return nil, fmt.Errorf("%s is empty or not set", source)
-	case len(text) > maxCredential:
-		return nil, fmt.Errorf("%s is larger than %d bytes", source, maxCredential)
+	case len(text) > maxCredentialBytes:
+		return nil, fmt.Errorf("%s is larger than %d bytes", source, maxCredentialBytes)
 	case strings.ContainsRune(text, 0):
 		return nil, fmt.Errorf("%s contains binary data", source)
 	}
@@ -196,7 +196,7 @@ func (a *app) secret(c *manifest.Credential) ([]byte, error) {
 
 // withSourceLocations converts the server's validation errors, which name objects and fields, to errors
 // with file names and line numbers. It returns any other error unchanged.
-func locate(err error, docs []documents.Document) error {
+func withSourceLocations(err error, docs []documents.Document) error {
 	var p *client.Problem
 	if !errors.As(err, &p) || p.Status != http.StatusUnprocessableEntity {
 		return err
@@ -215,38 +215,39 @@ func locate(err error, docs []documents.Document) error {
 	return fmt.Errorf("%w: %w", errManifest, found)
 }
 
-func (a *app) printApplied(done wire.Applied) error {
+func (a *app) printApplied(result wire.Applied) error {
 	out, err := a.standardFormat()
 	if err != nil {
 		return err
 	}
-	for _, w := range done.Warnings {
+	for _, w := range result.Warnings {
 		fmt.Fprintln(a.streams.Err, "bulkhead: warning: "+output.Printable(w))
 	}
 	t := output.NewTable("action", "kind", "tenant", "project", "name")
 	for _, part := range []struct {
 		action string
 		refs   []manifest.Ref
-	}{{"created", done.Created}, {"updated", done.Updated}, {"pruned", done.Pruned}, {"unchanged", done.Unchanged}} {
+	}{{"created", result.Created}, {"updated", result.Updated}, {"pruned", result.Pruned}, {"unchanged", result.Unchanged}} {
 		for _, r := range part.refs {
 			t.Add(part.action, string(r.Kind), string(r.Tenant), r.Project, r.Name)
 		}
 	}
 	if out != output.FormatTable {
-		return a.print(t, done)
+		return a.print(t, result)
 	}
-	return output.Write(a.streams.Out, []byte(planText(done)))
+	return output.Write(a.streams.Out, []byte(formatPlan(result)))
 }
 
 // formatPlan describes a plan for a human reader: the changes, their side effects, and a summary.
-func planText(done wire.Applied) string {
+func formatPlan(result wire.Applied) string {
 	var b strings.Builder
-	b.WriteString(printableLines(done.Plan.String()))
-	for _, effect := range done.Effects {
+	b.WriteString(printableLines(result.Plan.String()))
+	for _, effect := range result.Effects {
 		b.WriteString("! " + output.Printable(effect) + "\n")
 	}
-	fmt.Fprintf(&b, "%d created, %d updated, %d pruned, %d unchanged", len(done.Created), len(done.Updated), len(done.Pruned), len(done.Unchanged))
-	if done.DryRun {
+	fmt.Fprintf(&b, "%d created, %d updated, %d pruned, %d unchanged", len(result.Created),
+		len(result.Updated), len(result.Pruned), len(result.Unchanged))
+	if result.DryRun {
 		b.WriteString(" (dry run: nothing was applied)")
 	}
 	return b.String() + "\n"

@@ -23,18 +23,18 @@ import (
 
 // auditFilter holds the flags of bulkhead audit.
 type auditFilter struct {
-	tenant, log, from, to                   string
-	action, actor, object, result, withinID string
-	since                                   time.Duration
-	changes, all                            bool
-	after                                   uint64
+	tenant, log, from, to                    string
+	action, actor, object, result, requestID string
+	since                                    time.Duration
+	changes, all                             bool
+	after                                    uint64
 }
 
 func (a *app) auditCommand() *cobra.Command {
 	var f auditFilter
-	l := &lines{app: a, what: "audit log", cells: auditCells}
+	l := &recordPrinter{app: a, logName: "audit log", toCells: auditCells}
 	l.Columns = []string{"at", "seq", "phase", "action", "actor", "role", "address", "object", "result", "reason", "request", "log"}
-	l.short = []string{"at", "action", "actor", "object", "result", "reason"}
+	l.shortColumns = []string{"at", "action", "actor", "object", "result", "reason"}
 	c := &cobra.Command{
 		Use: "audit", Short: "Search the audit log, newest first (-o json prints one object per line)", Args: noArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -42,16 +42,16 @@ func (a *app) auditCommand() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			q.Limit, err = l.ask(cmd)
+			q.Limit, err = l.resolveLimit(cmd)
 			if err != nil {
 				return err
 			}
-			api, err := a.client()
+			api, err := a.newClient()
 			if err != nil {
 				return err
 			}
 			if f.all {
-				l.short = append(l.short, "log")
+				l.shortColumns = append(l.shortColumns, "log")
 				return searchAllAuditLogs(cmd.Context(), api, q, l.print)
 			}
 			return api.SearchAudit(cmd.Context(), q, l.print)
@@ -70,11 +70,11 @@ func (a *app) auditCommand() *cobra.Command {
 	flags.StringVar(&f.object, "object", "", `only this object; "Tenant acme" also selects that tenant's log`)
 	flags.BoolVar(&f.changes, "changes", false, "only the outcomes of changes, without reads")
 	flags.StringVar(&f.result, "result", "", "only this result: pending, done, denied, failed or unknown")
-	flags.StringVar(&f.withinID, "request", "", "only this request ID")
+	flags.StringVar(&f.requestID, "request", "", "only this request ID")
 	for _, one := range []string{"tenant", "log", "after"} {
 		c.MarkFlagsMutuallyExclusive("all", one)
 	}
-	limitFlag(c, &l.limit)
+	addLimitFlag(c, &l.limit)
 	c.AddCommand(a.auditVerifyCommand(), a.auditExportCommand(), a.auditKeyCommand(), a.auditCoverageCommand())
 	return c
 }
@@ -82,19 +82,19 @@ func (a *app) auditCommand() *cobra.Command {
 // query validates the flags and converts them to an API query.
 func (f *auditFilter) query() (q wire.AuditQuery, err error) {
 	if f.tenant != "" && f.log != "" {
-		return q, usagef("--log and --tenant cannot be used together")
+		return q, usageErrorf("--log and --tenant cannot be used together")
 	}
 	if name, ok := strings.CutPrefix(f.object, "Tenant "); ok && f.tenant+f.log == "" && !f.all {
 		f.tenant = name
 	}
 	results := []audit.Result{"", audit.Pending, audit.Done, audit.Denied, audit.Failed, audit.Unknown}
 	if !slices.Contains(results, audit.Result(f.result)) {
-		return q, usagef("--result %q: expected pending, done, denied, failed or unknown", f.result)
+		return q, usageErrorf("--result %q: expected pending, done, denied, failed or unknown", f.result)
 	}
 
 	q = wire.AuditQuery{
 		AuditLogQuery: wire.AuditLogQuery{Tenant: f.tenant, Log: f.log},
-		Action:        f.action, Actor: f.actor, Object: f.object, Result: f.result, Request: f.withinID,
+		Action:        f.action, Actor: f.actor, Object: f.object, Result: f.result, Request: f.requestID,
 		After: f.after, Changes: f.changes,
 	}
 	if f.since > 0 {
@@ -159,7 +159,7 @@ func parseTimeFlag(flag, value string, endOfDay bool) (time.Time, error) {
 	}
 	t, err := time.Parse(time.RFC3339Nano, value)
 	if err != nil {
-		return t, usagef("--%s %q: expected YYYY-MM-DD or a time such as 2006-01-02T15:04:05Z", flag, value)
+		return t, usageErrorf("--%s %q: expected YYYY-MM-DD or a time such as 2006-01-02T15:04:05Z", flag, value)
 	}
 	return t.UTC(), nil
 }

@@ -59,7 +59,8 @@ func TestAuditOfAllLogs(t *testing.T) {
 	s, _ := audited(t)
 	s.ok("apply", "-f", s.file("acme.yaml", desired))
 	s.ok("apply", "-f", s.file("bank.yaml", "kind: Tenant\nmetadata: {name: bank}\nspec: {owner: o@bank.example, cost_center: CC-2}\n"))
-	s.ok("apply", "-f", s.file("rule.yaml", "kind: Policy\nmetadata: {name: rule}\nspec: {environments: [test], limits: {daily: {requests: 5}}}\n"))
+	s.ok("apply", "-f",
+		s.file("rule.yaml", "kind: Policy\nmetadata: {name: rule}\nspec: {environments: [test], limits: {daily: {requests: 5}}}\n"))
 	var logs []string
 	last := int64(math.MaxInt64)
 	for line := range strings.Lines(s.ok("audit", "--all", "--changes", "-o", "json")) {
@@ -103,12 +104,14 @@ func TestAuditExportVerifiesWithoutANode(t *testing.T) {
 	if err := os.WriteFile(bad, bytes.Replace(raw, []byte("owner@acme"), []byte("owner@evil"), 1), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if status, _, errs := s.run("audit", "verify", "--file", bad, "--key", key); status != cli.ExitFailure || !strings.Contains(errs, "record") {
+	if status, _, errs := s.run("audit", "verify", "--file", bad, "--key", key); status != cli.ExitFailure ||
+		!strings.Contains(errs, "record") {
 		t.Fatal(status, errs)
 	}
 	for _, args := range [][]string{
 		{"audit", "verify", "--file", file}, {"audit", "verify", "--key", key}, {"audit", "export"}, {"audit", "--limit", "0"},
-		{"audit", "--from", "yesterday"}, {"audit", "--result", "maybe"}, {"audit", "--log", "platform", "--tenant", "acme"}, {"audit", "nothing"},
+		{"audit", "--from", "yesterday"}, {"audit", "--result", "maybe"},
+		{"audit", "--log", "platform", "--tenant", "acme"}, {"audit", "nothing"},
 	} {
 		if status, _, _ := s.run(args...); status != cli.ExitUsage {
 			t.Errorf("%v: exit %d", args, status)
@@ -118,7 +121,8 @@ func TestAuditExportVerifiesWithoutANode(t *testing.T) {
 
 func TestAuditCoverageIsPrinted(t *testing.T) {
 	s := &shell{t: t, env: map[string]string{}}
-	if out := s.ok("audit", "coverage"); !strings.Contains(out, "10.2.1.3") || !strings.Contains(out, "AU-12") || !strings.Contains(out, "A.8.15") {
+	if out := s.ok("audit", "coverage"); !strings.Contains(out, "10.2.1.3") ||
+		!strings.Contains(out, "AU-12") || !strings.Contains(out, "A.8.15") {
 		t.Fatal(out)
 	}
 }

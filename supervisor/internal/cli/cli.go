@@ -66,7 +66,7 @@ type Streams struct {
 // Canceling ctx interrupts the command.
 func Main(ctx context.Context, args []string, s Streams, p Programs) int {
 	a := &app{streams: s, programs: p}
-	root := a.root()
+	root := a.rootCommand()
 	root.SetArgs(args)
 	root.SetIn(s.In)
 	root.SetErr(s.Err)
@@ -74,7 +74,7 @@ func Main(ctx context.Context, args []string, s Streams, p Programs) int {
 	if err == nil {
 		return a.status
 	}
-	fmt.Fprintln(s.Err, "bulkhead: "+explain(err))
+	fmt.Fprintln(s.Err, "bulkhead: "+formatError(err))
 	var usage *usageError
 	var config configs.Errors
 	isConfigError := errors.As(err, &config) && !errors.Is(err, errManifest)
@@ -89,7 +89,7 @@ func Main(ctx context.Context, args []string, s Streams, p Programs) int {
 }
 
 // formatError returns the text to print for err. For errors in a file, it includes each offending line.
-func explain(err error) string {
+func formatError(err error) string {
 	var es configs.Errors
 	if errors.As(err, &es) && len(es) > 0 {
 		text := strings.TrimRight(es.Explain(), "\n")
@@ -107,7 +107,7 @@ type usageError struct{ err error }
 func (e *usageError) Error() string { return e.err.Error() }
 func (e *usageError) Unwrap() error { return e.err }
 
-func usagef(format string, args ...any) error { return &usageError{fmt.Errorf(format, args...)} }
+func usageErrorf(format string, args ...any) error { return &usageError{fmt.Errorf(format, args...)} }
 
 // app holds the global flags and the state of one invocation.
 type app struct {
@@ -116,15 +116,15 @@ type app struct {
 	status   int // exit status if the command returns no error
 
 	addr, tokenFile, caFile string
-	chosen                  string // name of the context in use; empty if there is none
-	place                   place  // the context in use, set by adminAddrs
-	reason                  string // recorded in the audit log
+	contextName             string         // name of the context in use; empty if there is none
+	currentContext          clusterContext // the context in use, set by adminAddrs
+	reason                  string         // recorded in the audit log
 	output                  output.Format
 	wide                    bool // tables show all columns
 	excel                   bool // CSV starts with a byte order mark
 }
 
-func (a *app) root() *cobra.Command {
+func (a *app) rootCommand() *cobra.Command {
 	root := &cobra.Command{
 		Use:           "bulkhead",
 		Short:         "Self-hosted AI gateway with one sandboxed process per tenant",
@@ -141,13 +141,15 @@ func (a *app) root() *cobra.Command {
 	}
 	root.SetVersionTemplate("{{.Version}}\n")
 	root.SetFlagErrorFunc(func(cmd *cobra.Command, err error) error {
-		return usagef("%w (see %s --help)", err, cmd.CommandPath())
+		return usageErrorf("%w (see %s --help)", err, cmd.CommandPath())
 	})
 	f := root.PersistentFlags()
 	f.StringVar(&a.addr, "addr", "",
 		"comma-separated admin API addresses, tried in order (default: $BULKHEAD_ADDR, the current context, or "+client.DefaultAddr+")")
-	f.StringVar(&a.tokenFile, "token-file", "", "file with the admin token, mode 0600 (default: $BULKHEAD_TOKEN, $BULKHEAD_TOKEN_FILE, or the current context)")
-	f.StringVar(&a.caFile, "ca-file", "", "PEM file with trusted CA certificates (default: $BULKHEAD_CA_FILE, the current context, or the system's)")
+	f.StringVar(&a.tokenFile, "token-file", "",
+		"file with the admin token, mode 0600 (default: $BULKHEAD_TOKEN, $BULKHEAD_TOKEN_FILE, or the current context)")
+	f.StringVar(&a.caFile, "ca-file", "",
+		"PEM file with trusted CA certificates (default: $BULKHEAD_CA_FILE, the current context, or the system's)")
 	f.StringVar(&a.reason, "reason", "", "reason to record in the audit log; required by some commands")
 	f.VarP(&a.output, "output", "o", "output format: table, wide (all columns), json, yaml or csv; statements also support html and focus")
 	f.BoolVar(&a.excel, "excel", false, "with -o csv, start with a byte order mark so that Excel detects UTF-8")
@@ -155,8 +157,10 @@ func (a *app) root() *cobra.Command {
 		a.serverCommand(), a.devCommand(), a.doctorCommand(), a.versionCommand(), a.spawnerCommand(),
 		a.applyCommand(), a.getCommand(), a.deleteCommand(), a.topCommand(), a.upgradeCommand(), a.manCommand(),
 		a.keyCommand(), a.tenantCommand(), a.usageCommand(), a.limitsCommand(), a.logsCommand(), a.pluginCommand(), a.clusterCommand(),
-		a.loginCommand(), a.logoutCommand(), a.whoamiCommand(), a.consoleCommand(), a.overviewCommand(), a.grantCommand(), a.auditCommand(), a.gpuCommand(), a.weightsCommand(),
-		a.importCommand(), a.providerCommand(), a.reconcileCommand(), a.statementCommand(), a.receiptCommand(), a.alertsCommand(), a.pricesCommand(),
+		a.loginCommand(), a.logoutCommand(), a.whoamiCommand(), a.consoleCommand(), a.overviewCommand(),
+		a.grantCommand(), a.auditCommand(), a.gpuCommand(), a.weightsCommand(),
+		a.importCommand(), a.providerCommand(), a.reconcileCommand(), a.statementCommand(),
+		a.receiptCommand(), a.alertsCommand(), a.pricesCommand(),
 		a.instructionsCommand(), a.explainCommand(), a.schemaCommand(), a.contextCommand(),
 	)
 	root.SetOut(a.streams.Out) // The completion commands capture the writer when they are created.
@@ -164,7 +168,7 @@ func (a *app) root() *cobra.Command {
 	// Cobra's completion command exits with 0 for an unknown shell, so replace it with a group.
 	if c, _, err := root.Find([]string{"completion"}); err == nil {
 		root.RemoveCommand(c)
-		root.AddCommand(group(c.Use, c.Short, c.Commands()...))
+		root.AddCommand(newGroup(c.Use, c.Short, c.Commands()...))
 	}
 	a.addCompletions(root)
 	addExamples(root)
@@ -172,13 +176,13 @@ func (a *app) root() *cobra.Command {
 }
 
 // newGroup returns a command that only contains subcommands. Running it without one is a usage error.
-func group(use, short string, commands ...*cobra.Command) *cobra.Command {
+func newGroup(use, short string, commands ...*cobra.Command) *cobra.Command {
 	c := &cobra.Command{Use: use, Short: short, Args: noArgs, RunE: func(cmd *cobra.Command, _ []string) error {
 		var names []string
 		for _, c := range commands {
 			names = append(names, c.Name())
 		}
-		return usagef("%s: a subcommand is required: %s", cmd.CommandPath(), strings.Join(names, ", "))
+		return usageErrorf("%s: a subcommand is required: %s", cmd.CommandPath(), strings.Join(names, ", "))
 	}}
 	c.AddCommand(commands...)
 	return c
@@ -187,10 +191,10 @@ func group(use, short string, commands ...*cobra.Command) *cobra.Command {
 // noArgs rejects positional arguments with a usage error that suggests the likely intent.
 func noArgs(cmd *cobra.Command, args []string) error {
 	if len(args) > 0 && cmd.Flags().Lookup("tenant") != nil {
-		return usagef("%s does not take the argument %q; did you mean --tenant %s?", cmd.CommandPath(), args[0], args[0])
+		return usageErrorf("%s does not take the argument %q; did you mean --tenant %s?", cmd.CommandPath(), args[0], args[0])
 	}
 	if len(args) > 0 && cmd.Flags().Lookup("file") != nil {
-		return usagef("%s does not take the argument %q; did you mean -f %s?", cmd.CommandPath(), args[0], args[0])
+		return usageErrorf("%s does not take the argument %q; did you mean -f %s?", cmd.CommandPath(), args[0], args[0])
 	}
 	if len(args) > 0 {
 		cmd.SuggestionsMinimumDistance = 2
@@ -198,7 +202,7 @@ func noArgs(cmd *cobra.Command, args []string) error {
 		if like := cmd.SuggestionsFor(args[0]); len(like) > 0 {
 			hint = "did you mean " + strings.Join(like, " or ") + "?"
 		}
-		return usagef("unknown command %q for %q (%s)", args[0], cmd.CommandPath(), hint)
+		return usageErrorf("unknown command %q for %q (%s)", args[0], cmd.CommandPath(), hint)
 	}
 	return nil
 }
@@ -207,7 +211,7 @@ func noArgs(cmd *cobra.Command, args []string) error {
 func exactArgs(names ...string) cobra.PositionalArgs {
 	return func(cmd *cobra.Command, args []string) error {
 		if len(args) != len(names) {
-			return usagef("%s: expected %s", cmd.CommandPath(), strings.Join(names, " "))
+			return usageErrorf("%s: expected %s", cmd.CommandPath(), strings.Join(names, " "))
 		}
 		return nil
 	}
@@ -216,10 +220,10 @@ func exactArgs(names ...string) cobra.PositionalArgs {
 // requireFlags returns a usage error if any of the flags is empty. Cobra's own check for required flags
 // cannot be used, because its error would exit with ExitFailure.
 
-func required(cmd *cobra.Command, flags ...string) error {
+func requireFlags(cmd *cobra.Command, flags ...string) error {
 	for _, name := range flags {
 		if f := cmd.Flags().Lookup(name); f.Value.String() == "" {
-			return usagef("%s: --%s is required", cmd.CommandPath(), name)
+			return usageErrorf("%s: --%s is required", cmd.CommandPath(), name)
 		}
 	}
 	return nil

@@ -105,7 +105,8 @@ func TestApplyGetDelete(t *testing.T) {
 	s, f := start(t)
 	path := s.file("acme.yaml", desired)
 	const plan = "+ Tenant acme\n+ Provider acme/main\n+ Route acme/fast\n+ Project acme/web\n+ ServiceAccount acme/web/bot\n"
-	if out := s.ok("apply", "-f", path, "--dry-run"); out != plan+"5 created, 0 updated, 0 pruned, 0 unchanged (dry run: nothing was applied)\n" {
+	if out := s.ok("apply", "-f", path, "--dry-run"); out != plan+
+		"5 created, 0 updated, 0 pruned, 0 unchanged (dry run: nothing was applied)\n" {
 		t.Errorf("dry run:\n%s", out)
 	}
 	if out := s.ok("apply", "-f", path); out != plan+"5 created, 0 updated, 0 pruned, 0 unchanged\n" {
@@ -119,7 +120,8 @@ func TestApplyGetDelete(t *testing.T) {
 	if err != nil || string(plain) != "sk-canary" {
 		t.Errorf("credential in the state: %q, %v", plain, err)
 	}
-	if out := s.ok("get", "tenants"); out != "KIND    TENANT  PROJECT  NAME  ABOUT\nTenant  -       -        acme  standard, owner@acme.example\n" {
+	if out := s.ok("get",
+		"tenants"); out != "KIND    TENANT  PROJECT  NAME  ABOUT\nTenant  -       -        acme  standard, owner@acme.example\n" {
 		t.Errorf("get table:\n%s", out)
 	}
 	var doc struct {
@@ -127,7 +129,8 @@ func TestApplyGetDelete(t *testing.T) {
 		Metadata map[string]string
 		Spec     map[string]any
 	}
-	if err := json.Unmarshal([]byte(s.ok("get", "route", "fast", "--tenant", "acme", "-o", "json")), &doc); err != nil || doc.Metadata["tenant"] != "acme" || doc.Spec["targets"] == nil {
+	if err := json.Unmarshal([]byte(s.ok("get", "route", "fast", "--tenant", "acme", "-o", "json")), &doc); err != nil ||
+		doc.Metadata["tenant"] != "acme" || doc.Spec["targets"] == nil {
 		t.Errorf("get json: %+v, %v", doc, err)
 	}
 	all := s.ok("get", "all", "-o", "yaml")
@@ -149,7 +152,8 @@ func TestApplyGetDelete(t *testing.T) {
 	s.ok("delete", "ServiceAccount", "bot", "--tenant", "acme", "--project", "web")
 	s.fails(cli.ExitFailure, "There is no ServiceAccount", "delete", "ServiceAccount", "bot", "--tenant", "acme", "--project", "web")
 	s.stdin = strings.Split(desired, "---")[0]
-	if out := s.ok("apply", "-f", "-", "--prune", "--yes", "-o", "csv"); out != "action,kind,tenant,project,name\npruned,Provider,acme,,main\npruned,Route,acme,,fast\npruned,Project,acme,,web\nunchanged,Tenant,,,acme\n" {
+	if out := s.ok("apply", "-f", "-", "--prune", "--yes", "-o",
+		"csv"); out != "action,kind,tenant,project,name\npruned,Provider,acme,,main\npruned,Route,acme,,fast\npruned,Project,acme,,web\nunchanged,Tenant,,,acme\n" {
 		t.Errorf("prune:\n%s", out)
 	}
 }
@@ -160,12 +164,18 @@ func TestApplyRefusesWithFileAndLine(t *testing.T) {
 		name, from, to string
 		want           string
 	}{
-		{"unknown field", "cost_center: CC-1,", "cost_center: CC-1, onwer: x,", "acme.yaml:3: spec.onwer: unknown field; did you mean owner?\n     2 | metadata: {name: acme}\n>    3 | spec:"},
-		{"dangling", "provider: main", "provider: other", `acme.yaml:22: spec.targets[0].provider: no provider "other" belongs to tenant "acme" or to the platform`},
-		{"unrouted", "models: [fast]", "models: [slow]", `acme.yaml:7: spec.environments.prod.models[0]: no route "slow" belongs to tenant "acme" or to the platform`},
-		{"unset", "env: UPSTREAM_KEY", "env: UNSET_KEY", "acme.yaml:18: spec.credential: environment variable UNSET_KEY is empty or not set"},
-		{"no file", "env: UPSTREAM_KEY", "file: /nonexistent/key", "acme.yaml:18: spec.credential: open /nonexistent/key: no such file or directory"},
-		{"weak secret", "---\n", "---\nkind: AlertRule\nmetadata: {name: w}\nspec: {format: webhook, url: \"https://a.example\", credential: {env: UPSTREAM_KEY}}\n---\n", "spec.credential: is not a Standard Webhooks secret: use whsec_"},
+		{"unknown field", "cost_center: CC-1,", "cost_center: CC-1, onwer: x,",
+			"acme.yaml:3: spec.onwer: unknown field; did you mean owner?\n     2 | metadata: {name: acme}\n>    3 | spec:"},
+		{"dangling", "provider: main", "provider: other",
+			`acme.yaml:22: spec.targets[0].provider: no provider "other" belongs to tenant "acme" or to the platform`},
+		{"unrouted", "models: [fast]", "models: [slow]",
+			`acme.yaml:7: spec.environments.prod.models[0]: no route "slow" belongs to tenant "acme" or to the platform`},
+		{"unset", "env: UPSTREAM_KEY", "env: UNSET_KEY",
+			"acme.yaml:18: spec.credential: environment variable UNSET_KEY is empty or not set"},
+		{"no file", "env: UPSTREAM_KEY", "file: /nonexistent/key",
+			"acme.yaml:18: spec.credential: open /nonexistent/key: no such file or directory"},
+		{"weak secret", "---\n",
+			"---\nkind: AlertRule\nmetadata: {name: w}\nspec: {format: webhook, url: \"https://a.example\", credential: {env: UPSTREAM_KEY}}\n---\n", "spec.credential: is not a Standard Webhooks secret: use whsec_"},
 	}
 	for _, tt := range tests {
 		path := s.file("acme.yaml", strings.Replace(desired, tt.from, tt.to, 1))
@@ -204,7 +214,8 @@ func TestKeys(t *testing.T) {
 		t.Errorf("list:\n%s", list)
 	}
 	s.fails(cli.ExitUsage, "--service-account is missing", create[:8]...)
-	s.fails(cli.ExitFailure, `no environment "sandbox"`, "key", "create", "--tenant", "acme", "--project", "web", "--env", "dev", "--service-account", "bot")
+	s.fails(cli.ExitFailure, `no environment "sandbox"`, "key", "create", "--tenant",
+		"acme", "--project", "web", "--env", "dev", "--service-account", "bot")
 	s.fails(cli.ExitFailure, `there is no key "key_none"`, "key", "revoke", "key_none")
 }
 
@@ -212,7 +223,8 @@ func TestUsageLogsAndTenants(t *testing.T) {
 	s, f := start(t)
 	s.ok("apply", "-f", s.file("acme.yaml", desired))
 	var k map[string]string
-	if err := json.Unmarshal([]byte(s.ok("key", "create", "--tenant", "acme", "--project", "web", "--env", "prod", "--service-account", "bot", "-o", "json")), &k); err != nil {
+	if err := json.Unmarshal([]byte(s.ok("key", "create", "--tenant", "acme", "--project", "web",
+		"--env", "prod", "--service-account", "bot", "-o", "json")), &k); err != nil {
 		t.Fatal(err)
 	}
 	request, today := bulkhead.RequestID("req_"+strings.Repeat("a", 32)), time.Now().UTC().Format(time.DateOnly)
@@ -220,10 +232,12 @@ func TestUsageLogsAndTenants(t *testing.T) {
 		Tenant: "acme", Request: request, Attempt: 1, Final: true, Outcome: bulkhead.Served, Status: 200,
 		StartedAt: 1_700_000_000_000, SettledAt: 1_700_000_000_100, Day: today, Project: "web", Env: "prod", Account: "bot",
 		Key: bulkhead.KeyID(k["id"]), KeyOwner: "dev@acme.example", User: "=cmd|' /C calc'!A0", Endpoint: "chat/completions", Model: "fast",
-		Provider: "main", UpstreamModel: "tiny", Usage: bulkhead.Usage{Input: 10, Output: 5}, Cost: 1_250_000_000_000, Currency: "USD", PriceBook: "default@1", LatencyMS: 100,
+		Provider: "main", UpstreamModel: "tiny", Usage: bulkhead.Usage{Input: 10, Output: 5},
+		Cost: 1_250_000_000_000, Currency: "USD", PriceBook: "default@1", LatencyMS: 100,
 	})
 	var rows []map[string]any
-	if err := json.Unmarshal([]byte(s.ok("usage", "report", "--by", "tenant,project,env,key,model,day", "--from", today, "--to", today, "-o", "json")), &rows); err != nil {
+	if err := json.Unmarshal([]byte(s.ok("usage", "report", "--by", "tenant,project,env,key,model,day",
+		"--from", today, "--to", today, "-o", "json")), &rows); err != nil {
 		t.Fatal(err)
 	}
 	want := map[string]any{
@@ -239,13 +253,16 @@ func TestUsageLogsAndTenants(t *testing.T) {
 	if out := s.ok("usage", "report", "--to", "2024-01-01", "-o", "json"); out != "[]\n" {
 		t.Errorf("no usage: %s", out)
 	}
-	if out := s.ok("usage", "report", "--to", "2024-01-01"); !strings.HasPrefix(out, "TENANT  REQUESTS  SERVED") || strings.Count(out, "\n") != 1 {
+	if out := s.ok("usage", "report", "--to", "2024-01-01"); !strings.HasPrefix(out, "TENANT  REQUESTS  SERVED") ||
+		strings.Count(out, "\n") != 1 {
 		t.Errorf("no usage, table: %q", out)
 	}
-	if out := s.ok("usage", "export"); !strings.HasPrefix(out, "tenant,project,env,service_account,key,model,day,profile,") || strings.Count(out, "\n") != 2 {
+	if out := s.ok("usage", "export"); !strings.HasPrefix(out, "tenant,project,env,service_account,key,model,day,profile,") ||
+		strings.Count(out, "\n") != 2 {
 		t.Errorf("export:\n%s", out)
 	}
-	for _, bad := range [][]string{{"--by", "colour"}, {"--by", "day,day"}, {"--from", "2023-13-01"}, {"--from", "2023-02-01", "--to", "2023-01-01"}} {
+	for _, bad := range [][]string{{"--by", "colour"}, {"--by", "day,day"},
+		{"--from", "2023-13-01"}, {"--from", "2023-02-01", "--to", "2023-01-01"}} {
 		s.fails(cli.ExitUsage, "", append([]string{"usage", "report"}, bad...)...)
 	}
 	line := s.ok("logs", "--tenant", "acme", "--request", string(request), "-o", "json")
@@ -277,7 +294,8 @@ func TestPlugins(t *testing.T) {
 		t.Errorf("add: %s", out)
 	}
 	s.progress = true
-	if _, _, errs := s.run("plugin", "add", "special", path); !strings.Contains(errs, "[========================================] 100 %\n") {
+	if _, _, errs := s.run("plugin", "add", "special", path); !strings.Contains(errs,
+		"[========================================] 100 %\n") {
 		t.Errorf("no progress bar on a terminal: %q", errs)
 	}
 	s.progress = false
@@ -304,7 +322,8 @@ func TestAddressAndToken(t *testing.T) {
 	l.Close()
 	s.env["BULKHEAD_ADDR"] = dead + " , " + strings.TrimPrefix(f.URL, "http://") + "/"
 	s.ok("get", "all")
-	s.fails(cli.ExitFailure, "nothing is listening at "+dead+"; is the node running? Set BULKHEAD_ADDR or --addr", "get", "all", "--addr", dead)
+	s.fails(cli.ExitFailure, "nothing is listening at "+dead+"; is the node running? Set BULKHEAD_ADDR or --addr",
+		"get", "all", "--addr", dead)
 	f.Cluster.SetDown(&bulkhead.Error{Kind: bulkhead.Unavailable, Code: "x", Message: "The cluster cannot take changes now."})
 	s.fails(cli.ExitFailure, "The cluster cannot take changes now.", "plugin", "remove", "x", "--addr", f.URL+","+f.URL)
 	f.Cluster.SetDown(nil)
@@ -359,7 +378,8 @@ func TestRepeatedWriteHasOneName(t *testing.T) {
 	}))
 	defer broken.Close()
 	s.env["BULKHEAD_ADDR"] = broken.URL + "," + f.URL
-	s.fails(cli.ExitFailure, "revoke it and create another", "key", "create", "--tenant", "acme", "--project", "web", "--env", "prod", "--service-account", "bot")
+	s.fails(cli.ExitFailure, "revoke it and create another", "key", "create", "--tenant",
+		"acme", "--project", "web", "--env", "prod", "--service-account", "bot")
 	if n := len(f.Cluster.State().View().Keys("acme")); n != 1 {
 		t.Errorf("one command made %d keys", n)
 	}
@@ -399,7 +419,8 @@ func TestPrograms(t *testing.T) {
 	if out := s.ok("version", "-o", "json"); !strings.Contains(out, `"version": "v1.2.3"`) {
 		t.Errorf("version: %s", out)
 	}
-	s.fails(cli.ExitUsage, "n.yaml:2: listne: unknown field; did you mean listen?\n     1 | node_id: n1\n>    2 | listne: x\n         ^", "server", "--config", s.file("n.yaml", "node_id: n1\nlistne: x\n"))
+	s.fails(cli.ExitUsage,
+		"n.yaml:2: listne: unknown field; did you mean listen?\n     1 | node_id: n1\n>    2 | listne: x\n         ^", "server", "--config", s.file("n.yaml", "node_id: n1\nlistne: x\n"))
 	s.fails(cli.ExitUsage, "no such file", "server", "--config", "/nonexistent/n.yaml")
 	s.fails(cli.ExitUsage, "--config is missing", "server")
 	s.fails(cli.ExitUsage, "this command has", "doctor", "-o", "csv")

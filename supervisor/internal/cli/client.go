@@ -18,45 +18,45 @@ import (
 
 // newClient returns an admin API client for the addresses and token from the flags, the environment or
 // the current context.
-func (a *app) client() (*client.Client, error) {
-	addrs, err := a.addrs()
+func (a *app) newClient() (*client.Client, error) {
+	addrs, err := a.adminAddrs()
 	if err != nil {
 		return nil, err
 	}
-	token, err := a.credential(addrs)
+	token, err := a.adminToken(addrs)
 	if err != nil {
 		return nil, err
 	}
-	return a.clientWith(addrs, token)
+	return a.newClientWithToken(addrs, token)
 }
 
 // adminToken returns the bearer token from the first of these sources: --token-file, the environment,
 // the current context, or the login session for addrs.
-func (a *app) credential(addrs []string) (string, error) {
+func (a *app) adminToken(addrs []string) (string, error) {
 	token := strings.TrimSpace(a.streams.Getenv("BULKHEAD_TOKEN"))
 	if token != "" && a.tokenFile == "" {
 		return token, nil
 	}
-	if file := cmp.Or(a.tokenFile, a.streams.Getenv("BULKHEAD_TOKEN_FILE"), a.place.TokenFile); file != "" {
+	if file := cmp.Or(a.tokenFile, a.streams.Getenv("BULKHEAD_TOKEN_FILE"), a.currentContext.TokenFile); file != "" {
 		return wire.ReadToken(file)
 	}
-	token, err := a.signedIn(context.Background(), addrs)
+	token, err := a.sessionToken(context.Background(), addrs)
 	if errors.Is(err, signin.ErrNoSession) {
-		return "no admin token: set BULKHEAD_TOKEN or BULKHEAD_TOKEN_FILE, use --token-file, or sign in with bulkhead login", usagef("no admin token: set BULKHEAD_TOKEN or BULKHEAD_TOKEN_FILE, give --token-file, or sign in with bulkhead login")
+		return "no admin token: set BULKHEAD_TOKEN or BULKHEAD_TOKEN_FILE, use --token-file, or sign in with bulkhead login", usageErrorf("no admin token: set BULKHEAD_TOKEN or BULKHEAD_TOKEN_FILE, give --token-file, or sign in with bulkhead login")
 	}
 	return token, err
 }
 
 // newAnonymousClient returns an admin API client that sends no token.
-func (a *app) stranger() (*client.Client, error) {
-	addrs, err := a.addrs()
+func (a *app) newAnonymousClient() (*client.Client, error) {
+	addrs, err := a.adminAddrs()
 	if err != nil {
 		return nil, err
 	}
-	return a.clientWith(addrs, "")
+	return a.newClientWithToken(addrs, "")
 }
 
-func (a *app) clientWith(addrs []string, token string) (*client.Client, error) {
+func (a *app) newClientWithToken(addrs []string, token string) (*client.Client, error) {
 	if err := checkReason(a.reason); err != nil {
 		return nil, err
 	}
@@ -64,8 +64,8 @@ func (a *app) clientWith(addrs []string, token string) (*client.Client, error) {
 		Addrs:  addrs,
 		Token:  token,
 		Reason: a.reason,
-		CAFile: a.authorities(),
-		OnWait: a.waiting,
+		CAFile: a.caFilePath(),
+		OnWait: a.startWaitIndicator,
 		Hints: client.Hints{
 			Addr:   "BULKHEAD_ADDR or --addr",
 			Token:  "BULKHEAD_TOKEN and --token-file",
@@ -76,21 +76,21 @@ func (a *app) clientWith(addrs []string, token string) (*client.Client, error) {
 }
 
 // caFilePath returns the file with the trusted CA certificates, or "" to use the system's.
-func (a *app) authorities() string {
-	return cmp.Or(a.caFile, a.streams.Getenv("BULKHEAD_CA_FILE"), a.place.CAFile)
+func (a *app) caFilePath() string {
+	return cmp.Or(a.caFile, a.streams.Getenv("BULKHEAD_CA_FILE"), a.currentContext.CAFile)
 }
 
 // adminAddrs returns the admin API addresses. It loads the current context only if neither --addr nor
 // the environment gives an address, so that the context's token is never sent to another address.
-func (a *app) addrs() ([]string, error) {
+func (a *app) adminAddrs() ([]string, error) {
 	list := cmp.Or(a.addr, a.streams.Getenv("BULKHEAD_ADDR"))
 	if list == "" {
-		c, err := a.contexts()
+		c, err := a.loadContexts()
 		if err != nil {
 			return nil, err
 		}
-		a.chosen, a.place = c.Current, c.Places[c.Current]
-		list = cmp.Or(a.place.Addr, client.DefaultAddr)
+		a.contextName, a.currentContext = c.Current, c.Contexts[c.Current]
+		list = cmp.Or(a.currentContext.Addr, client.DefaultAddr)
 	}
 	return parseAddrs(list)
 }
@@ -100,18 +100,18 @@ func (a *app) addrs() ([]string, error) {
 func (a *app) newGateway(addr string) (*launchcheck.Gateway, error) {
 	addr = cmp.Or(addr, a.streams.Getenv("BULKHEAD_URL"))
 	if addr == "" {
-		return nil, usagef("no inference API address: set BULKHEAD_URL or use --url")
+		return nil, usageErrorf("no inference API address: set BULKHEAD_URL or use --url")
 	}
 	if !strings.Contains(addr, "://") {
 		addr = "http://" + addr
 	}
 	u, err := url.Parse(addr)
 	if err != nil || u.Host == "" || !slices.Contains([]string{"http", "https"}, u.Scheme) || u.User != nil || u.RawQuery != "" {
-		return nil, usagef("--url %q: expected http://HOST:PORT or https://HOST:PORT", addr)
+		return nil, usageErrorf("--url %q: expected http://HOST:PORT or https://HOST:PORT", addr)
 	}
 
 	transport := &http.Transport{DisableKeepAlives: true, TLSHandshakeTimeout: 5 * time.Second, ResponseHeaderTimeout: 2 * time.Minute}
-	if file := a.authorities(); file != "" {
+	if file := a.caFilePath(); file != "" {
 		transport.TLSClientConfig, err = client.LoadTLSConfig(file)
 		if err != nil {
 			return nil, err
@@ -137,12 +137,12 @@ func parseAddrs(list string) ([]string, error) {
 		}
 		addr, err := client.ParseAddr(part)
 		if err != nil {
-			return nil, usagef("%s", err)
+			return nil, usageErrorf("%s", err)
 		}
 		out = append(out, addr)
 	}
 	if len(out) == 0 {
-		return nil, usagef("no admin address: set BULKHEAD_ADDR or use --addr")
+		return nil, usageErrorf("no admin address: set BULKHEAD_ADDR or use --addr")
 	}
 	return out, nil
 }

@@ -13,7 +13,7 @@ import (
 )
 
 func (a *app) clusterCommand() *cobra.Command {
-	return group("cluster", "Manage the cluster",
+	return newGroup("cluster", "Manage the cluster",
 		a.clusterInitCommand(), a.clusterTokenCommand(), a.clusterJoinCommand(), a.clusterStatusCommand(),
 		a.clusterDrainCommand(), a.clusterTransferCommand(), a.clusterRemoveCommand(),
 		a.snapshotCommand(), a.sharesCommand(), a.clusterRekeyCommand(), a.clusterRecoverCommand())
@@ -25,14 +25,14 @@ func (a *app) clusterTokenCommand() *cobra.Command {
 		Use: "token", Short: "Create a single-use token for joining a node; it is shown only once", Args: noArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if ttl < time.Second || ttl > 7*24*time.Hour {
-				return usagef("--expires-in: expected 1s to 168h")
+				return usageErrorf("--expires-in: expected 1s to 168h")
 			}
 			// Check the format first, because the token cannot be shown again.
 			out, err := a.outputFormat(output.FormatTable, output.FormatTable, output.FormatJSON, output.FormatYAML)
 			if err != nil {
 				return err
 			}
-			api, err := a.client()
+			api, err := a.newClient()
 			if err != nil {
 				return err
 			}
@@ -42,7 +42,8 @@ func (a *app) clusterTokenCommand() *cobra.Command {
 			}
 			if out == output.FormatTable { // Print only the token, for $(bulkhead cluster token).
 				if a.streams.Progress {
-					fmt.Fprintf(a.streams.Err, "Valid for one node until %s: bulkhead cluster join --config FILE --token TOKEN\n", t.ExpiresAt.Local().Format(time.DateTime))
+					fmt.Fprintf(a.streams.Err, "Valid for one node until %s: bulkhead cluster join --config FILE --token TOKEN\n",
+						t.ExpiresAt.Local().Format(time.DateTime))
 				}
 				return output.Write(a.streams.Out, []byte(t.Token+"\n"))
 			}
@@ -57,7 +58,7 @@ func (a *app) clusterStatusCommand() *cobra.Command {
 	return &cobra.Command{
 		Use: "status", Short: "Show the members, leader, failure tolerance, leases and tenant placement", Args: noArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			api, err := a.client()
+			api, err := a.newClient()
 			if err != nil {
 				return err
 			}
@@ -69,10 +70,10 @@ func (a *app) clusterStatusCommand() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			t := statusTable(&st)
+			t := nodeTable(&st)
 			if out == output.FormatTable {
 				t = t.Select(t.Columns[:len(t.Columns)-1]...)
-				a.clusterHead(&st)
+				a.printClusterSummary(&st)
 			}
 			if st.NoLeaderMessage() != "" {
 				a.status = ExitFailure
@@ -87,7 +88,7 @@ func (a *app) clusterStatusCommand() *cobra.Command {
 }
 
 // printClusterSummary prints the state of the cluster as a whole, and the problems of its nodes.
-func (a *app) clusterHead(st *wire.ClusterStatus) {
+func (a *app) printClusterSummary(st *wire.ClusterStatus) {
 	out := a.streams.Out
 	fmt.Fprintf(out, "cluster %s, leader %s, term %d, index %d, feature level %d, failure tolerance %d\n",
 		output.Printable(st.ID), cmp.Or(output.Printable(st.Leader), "none"), st.Term, st.Index, st.Level, st.FailureTolerance)
@@ -103,28 +104,32 @@ func (a *app) clusterHead(st *wire.ClusterStatus) {
 			fmt.Fprintf(out, "%s is missing %s\n", output.Printable(n.ID), output.Printable(missing))
 		}
 		if len(n.Cooldown) > 0 {
-			fmt.Fprintf(out, "%s has targets in cooldown after failures: %s\n", output.Printable(n.ID), output.Printable(strings.Join(n.Cooldown, ", ")))
+			fmt.Fprintf(out, "%s has targets in cooldown after failures: %s\n",
+				output.Printable(n.ID), output.Printable(strings.Join(n.Cooldown, ", ")))
 		}
 	}
 	fmt.Fprintln(out)
 }
 
-func statusTable(st *wire.ClusterStatus) output.Table {
-	t := output.NewTable("node", "addr", "role", "state", "tenants", "lease_left", "last_contact", "lag", "replica_lag", "fsync_p99", "version", "cooldown")
+func nodeTable(st *wire.ClusterStatus) output.Table {
+	t := output.NewTable("node", "addr", "role", "state", "tenants", "lease_left",
+		"last_contact", "lag", "replica_lag", "fsync_p99", "version", "cooldown")
 	for _, n := range st.Nodes {
 		contact := "never"
 		if n.LastContactMS >= 0 {
-			contact = milliseconds(float64(n.LastContactMS))
+			contact = formatMillis(float64(n.LastContactMS))
 		}
-		t.Add(n.ID, n.Addr, role(n), nodeState(n, st.NoLeaderMessage() != ""), strconv.Itoa(n.Tenants), milliseconds(float64(n.LeaseLeftMS)), contact,
-			strconv.FormatUint(n.Lag, 10), strconv.FormatInt(n.ReplicaLag, 10), milliseconds(n.FsyncP99MS), n.Version, strings.Join(n.Cooldown, " "))
+		t.Add(n.ID, n.Addr, nodeRole(n), nodeState(n, st.NoLeaderMessage() != ""),
+			strconv.Itoa(n.Tenants), formatMillis(float64(n.LeaseLeftMS)), contact,
+			strconv.FormatUint(n.Lag, 10), strconv.FormatInt(n.ReplicaLag,
+				10), formatMillis(n.FsyncP99MS), n.Version, strings.Join(n.Cooldown, " "))
 	}
 	return t
 }
 
-func milliseconds(ms float64) string { return strconv.FormatFloat(ms, 'f', -1, 64) + "ms" }
+func formatMillis(ms float64) string { return strconv.FormatFloat(ms, 'f', -1, 64) + "ms" }
 
-func role(n wire.NodeStatus) string {
+func nodeRole(n wire.NodeStatus) string {
 	switch {
 	case n.Leader:
 		return "leader"
@@ -161,12 +166,12 @@ func (a *app) clusterTransferCommand() *cobra.Command {
 		Use: "transfer [NODE]", Short: "Transfer leadership to another node",
 		Args: func(cmd *cobra.Command, args []string) error {
 			if len(args) > 1 {
-				return usagef("%s: expected at most one NODE", cmd.CommandPath())
+				return usageErrorf("%s: expected at most one NODE", cmd.CommandPath())
 			}
 			return nil
 		},
 		RunE: func(cmd *cobra.Command, args []string) error {
-			api, err := a.client()
+			api, err := a.newClient()
 			if err != nil {
 				return err
 			}
@@ -186,13 +191,14 @@ func (a *app) clusterRemoveCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use: "remove NODE", Short: "Permanently remove a node, provided that at least two live voters remain", Args: exactArgs("NODE"),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			api, err := a.client()
+			api, err := a.newClient()
 			if err != nil {
 				return err
 			}
 			return api.RemoveNode(cmd.Context(), args[0], acceptLoss)
 		},
 	}
-	c.Flags().BoolVar(&acceptLoss, "accept-loss", false, "continue with the remaining journal replicas, losing records that only the lost nodes had")
+	c.Flags().BoolVar(&acceptLoss, "accept-loss", false,
+		"continue with the remaining journal replicas, losing records that only the lost nodes had")
 	return c
 }

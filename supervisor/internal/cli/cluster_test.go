@@ -75,7 +75,8 @@ func TestClusterOnAConfigFile(t *testing.T) {
 	s, _, _, o := startMember(t)
 	path := s.file("n2.yaml", nodeConfig)
 	out := s.ok("cluster", "init", "--config", path)
-	for _, want := range []string{"cluster c1 begins with node n2 at 127.0.0.1:8082", "bulkhead cluster token", "cluster join --config FILE --token TOKEN", "server --config " + path} {
+	for _, want := range []string{"cluster c1 begins with node n2 at 127.0.0.1:8082", "bulkhead cluster token",
+		"cluster join --config FILE --token TOKEN", "server --config " + path} {
 		if !strings.Contains(out, want) {
 			t.Errorf("init does not say %q:\n%s", want, out)
 		}
@@ -89,7 +90,8 @@ func TestClusterOnAConfigFile(t *testing.T) {
 	s.ok("cluster", "join", "--config", path, "--token-from", s.file("token", "bh1.z\n"))
 	s.ok("cluster", "recover", "--config", path)
 	s.ok("cluster", "recover", "--config", path, "--voter", "n2,n3=h:1")
-	want := []string{"init n2", "init n2", "join n2 bh1.x [a:1 b:2 c:3]", "join n2 bh1.y []", "join n2 bh1.z []", "recover n2 [n2]", "recover n2 [n2 n3=h:1]"}
+	want := []string{"init n2", "init n2", "join n2 bh1.x [a:1 b:2 c:3]", "join n2 bh1.y []",
+		"join n2 bh1.z []", "recover n2 [n2]", "recover n2 [n2 n3=h:1]"}
 	if !slices.Equal(o.calls, want) {
 		t.Errorf("calls %q", o.calls)
 	}
@@ -118,7 +120,8 @@ func TestClusterVerbs(t *testing.T) {
 		st.Nodes[0].Cooldown = []string{"acme/main/tiny"}
 	})
 	out := s.ok("cluster", "status")
-	for _, want := range []string{"leader n1, term 3, index 40", "failure tolerance 1", "n1.example:8082  leader", "alive, draining", "dead", "never", "2500ms", "TENANT"} {
+	for _, want := range []string{"leader n1, term 3, index 40", "failure tolerance 1",
+		"n1.example:8082  leader", "alive, draining", "dead", "never", "2500ms", "TENANT"} {
 		if !strings.Contains(out, want) {
 			t.Errorf("status does not say %q:\n%s", want, out)
 		}
@@ -129,7 +132,8 @@ func TestClusterVerbs(t *testing.T) {
 		}
 	}
 	var st wire.ClusterStatus
-	if err := json.Unmarshal([]byte(s.ok("cluster", "status", "-o", "json")), &st); err != nil || len(st.Nodes) != 3 || st.Unassigned[0].Tenant != "acme" {
+	if err := json.Unmarshal([]byte(s.ok("cluster", "status", "-o", "json")), &st); err != nil ||
+		len(st.Nodes) != 3 || st.Unassigned[0].Tenant != "acme" {
 		t.Errorf("status json: %+v, %v", st, err)
 	}
 	fleet.Calls()
@@ -140,7 +144,8 @@ func TestClusterVerbs(t *testing.T) {
 	s.ok("cluster", "drain", "n1", "--off")
 	s.ok("cluster", "remove", "--reason", "test", "n3")
 	s.ok("cluster", "remove", "--reason", "test", "n3", "--accept-loss")
-	if got := fleet.Calls(); !slices.Equal(got, []string{"transfer n1", "transfer n2", "draining n1 false", "remove n3", "remove n3 accepting loss"}) {
+	if got := fleet.Calls(); !slices.Equal(got,
+		[]string{"transfer n1", "transfer n2", "draining n1 false", "remove n3", "remove n3 accepting loss"}) {
 		t.Errorf("asked %q", got)
 	}
 	s.fails(cli.ExitFailure, "1 live voters", "cluster", "remove", "--reason", "test", "n2")
@@ -181,7 +186,8 @@ func TestSnapshots(t *testing.T) {
 	}
 	s.ok("cluster", "snapshot", "inspect", path)
 	s.fails(cli.ExitFailure, "exists", "cluster", "snapshot", "save", path)
-	if status, _, errs := s.run("cluster", "snapshot", "restore", "--reason", "test", path); status != cli.ExitUsage || !strings.Contains(errs, "--yes") {
+	if status, _, errs := s.run("cluster", "snapshot", "restore", "--reason", "test", path); status != cli.ExitUsage ||
+		!strings.Contains(errs, "--yes") {
 		t.Errorf("nobody was asked: exit %d, %s", status, errs)
 	}
 	if got := fleet.Calls(); slices.Contains(got, "restore") || !slices.Contains(got, "drill") {
@@ -266,14 +272,14 @@ func TestFrozenNode(t *testing.T) {
 			t.Parallel()
 			server := httptest.NewServer(c.other)
 			defer server.Close()
-			cl, err := client.New(client.Config{Addrs: []string{"http://" + l.Addr().String(), server.URL}})
+			api, err := client.New(client.Config{Addrs: []string{"http://" + l.Addr().String(), server.URL}})
 			if err != nil {
 				t.Fatal(err)
 			}
 			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 			defer cancel()
 			for n := range 20 {
-				err := cl.Do(ctx, client.Call{Method: http.MethodGet, Path: "/whoami"}, nil)
+				err := api.Do(ctx, client.Call{Method: http.MethodGet, Path: "/whoami"}, nil)
 				if ctx.Err() != nil || (err == nil) != (c.says == "") || err != nil && !strings.Contains(err.Error(), c.says) {
 					t.Fatalf("call %d: %v", n, err)
 				}
@@ -300,12 +306,17 @@ func TestAddressesInTurn(t *testing.T) {
 	}{
 		{"refused", nil, &turn{ready: true, serve: revoked}, cli.ExitOK, "", [2]int{0, 1}},
 		{"no lease", &turn{serve: problem(503, "no lease")}, &turn{ready: true, serve: revoked}, cli.ExitOK, "", [2]int{0, 1}},
-		{"ready, then not", &turn{ready: true, serve: problem(503, "no leader")}, &turn{ready: true, serve: revoked}, cli.ExitOK, "", [2]int{1, 1}},
+		{"ready, then not", &turn{ready: true, serve: problem(503, "no leader")},
+			&turn{ready: true, serve: revoked}, cli.ExitOK, "", [2]int{1, 1}},
 		{"cut in a write", &turn{ready: true, serve: cut}, &turn{ready: true, serve: revoked}, cli.ExitOK, "", [2]int{1, 1}},
-		{"unknown outcome", &turn{ready: true, serve: problem(504, "unknown")}, &turn{ready: true, serve: revoked}, cli.ExitOK, "", [2]int{1, 1}},
-		{"unknown everywhere", &turn{ready: true, serve: problem(504, "unknown")}, &turn{ready: true, serve: problem(504, "unknown here too")}, cli.ExitFailure, "unknown here too", [2]int{2, 2}},
-		{"refused for a reason", &turn{ready: true, serve: problem(404, "no key")}, &turn{ready: true, serve: revoked}, cli.ExitFailure, "no key", [2]int{1, 0}},
-		{"none ready", &turn{serve: problem(503, "no lease")}, &turn{serve: problem(503, "no lease here")}, cli.ExitFailure, "no lease here", [2]int{1, 1}},
+		{"unknown outcome", &turn{ready: true, serve: problem(504, "unknown")},
+			&turn{ready: true, serve: revoked}, cli.ExitOK, "", [2]int{1, 1}},
+		{"unknown everywhere", &turn{ready: true, serve: problem(504, "unknown")},
+			&turn{ready: true, serve: problem(504, "unknown here too")}, cli.ExitFailure, "unknown here too", [2]int{2, 2}},
+		{"refused for a reason", &turn{ready: true, serve: problem(404, "no key")},
+			&turn{ready: true, serve: revoked}, cli.ExitFailure, "no key", [2]int{1, 0}},
+		{"none ready", &turn{serve: problem(503, "no lease")}, &turn{serve: problem(503, "no lease here")},
+			cli.ExitFailure, "no lease here", [2]int{1, 1}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			var addrs []string

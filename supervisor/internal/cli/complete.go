@@ -24,7 +24,7 @@ func (a *app) addCompletions(root *cobra.Command) {
 		kinds = append(kinds, strings.ToLower(string(k)))
 	}
 	root.RegisterFlagCompletionFunc("output", oneOf("table", "wide", "json", "yaml", "csv"))
-	for _, c := range commands(root)[1:] {
+	for _, c := range allCommands(root)[1:] {
 		// Registration fails harmlessly if the command does not have the flag.
 		c.RegisterFlagCompletionFunc("tenant", a.completeTenant)
 		c.RegisterFlagCompletionFunc("env", oneOf("prod", "test", "sandbox"))
@@ -40,7 +40,7 @@ func (a *app) addCompletions(root *cobra.Command) {
 func (a *app) completeTenant(cmd *cobra.Command, _ []string, _ string) (names []string, _ cobra.ShellCompDirective) {
 	ctx, cancel := context.WithTimeout(cmd.Context(), completionTimeout)
 	defer cancel()
-	api, err := a.client()
+	api, err := a.newClient()
 	if err != nil {
 		return nil, cobra.ShellCompDirectiveNoFileComp
 	}

@@ -14,11 +14,11 @@ func (a *app) confirm(ctx context.Context, yes bool) error {
 	if yes {
 		return nil
 	}
-	answer, err := a.ask(ctx, "Continue? [y/N] ")
+	reply, err := a.prompt(ctx, "Continue? [y/N] ")
 	if err != nil {
 		return err
 	}
-	if answer = strings.ToLower(answer); answer != "y" && answer != "yes" {
+	if reply = strings.ToLower(reply); reply != "y" && reply != "yes" {
 		return errors.New("nothing was done")
 	}
 	return nil
@@ -26,9 +26,10 @@ func (a *app) confirm(ctx context.Context, yes bool) error {
 
 // prompt prints question and returns the line that the user types, trimmed. Without a terminal it returns
 // a usage error. If ctx ends first, the read is abandoned, which is harmless because the process exits.
-func (a *app) ask(ctx context.Context, question string) (string, error) {
-	if !a.interactive() {
-		return "nothing was done: confirmation requires a terminal; use --yes to skip it", usagef("nothing was done: nobody can be asked here; --yes says that it may go on")
+func (a *app) prompt(ctx context.Context, question string) (string, error) {
+	if !a.isInteractive() {
+		return "nothing was done: confirmation requires a terminal; use --yes to skip it", usageErrorf(
+			"nothing was done: nobody can be asked here; --yes says that it may go on")
 	}
 	fmt.Fprint(a.streams.Err, question)
 	line := make(chan string, 1)
@@ -46,7 +47,7 @@ func (a *app) ask(ctx context.Context, question string) (string, error) {
 }
 
 // isInteractive reports whether both standard error and standard input are terminals.
-func (a *app) interactive() bool {
+func (a *app) isInteractive() bool {
 	if !a.streams.Progress {
 		return false
 	}

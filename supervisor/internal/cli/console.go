@@ -14,15 +14,15 @@ func (a *app) consoleCommand() *cobra.Command {
 	return &cobra.Command{
 		Use: "console", Short: "Print a single-use link that signs you in to the web console", Args: noArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			cl, err := a.client()
+			api, err := a.newClient()
 			if err != nil {
 				return err
 			}
-			l, err := cl.CreateConsoleLink(cmd.Context())
+			l, err := api.CreateConsoleLink(cmd.Context())
 			if err != nil {
 				return err
 			}
-			l.Link = cl.LastAddr() + l.Link
+			l.Link = api.LastAddr() + l.Link
 			if a.isTableOutput() {
 				return output.Write(a.streams.Out, []byte(output.Printable(l.Link)+"\n"))
 			}
@@ -40,7 +40,7 @@ func (a *app) overviewCommand() *cobra.Command {
 				wire.Overview
 				Latency wire.Latency `json:"latency"`
 			}
-			api, err := a.client()
+			api, err := a.newClient()
 			if err != nil {
 				return err
 			}
@@ -62,7 +62,8 @@ func (a *app) overviewCommand() *cobra.Command {
 				if s.Tenant == "" && o.Latency.Requests > 0 {
 					p50, p99 = fmt.Sprint(o.Latency.P50MS), fmt.Sprint(o.Latency.P99MS)
 				}
-				t.Add(cmp.Or(string(s.Tenant), "total"), s.Cost.String(), s.CostBefore.String(), budget, s.Currency, fmt.Sprint(s.Requests), fmt.Sprint(s.Served), p50, p99)
+				t.Add(cmp.Or(string(s.Tenant), "total"), s.Cost.String(), s.CostBefore.String(),
+					budget, s.Currency, fmt.Sprint(s.Requests), fmt.Sprint(s.Served), p50, p99)
 			}
 			return a.print(t, o)
 		},
@@ -75,7 +76,7 @@ func (a *app) tenantWorkerCommand() *cobra.Command {
 	return &cobra.Command{
 		Use: "worker NAME", Short: "Show the state, memory, restarts and sandbox of a tenant's worker", Args: exactArgs("NAME"),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			api, err := a.client()
+			api, err := a.newClient()
 			if err != nil {
 				return err
 			}

@@ -53,7 +53,8 @@ func TestDocumentedCommands(t *testing.T) {
 	found := 0
 	for name, text := range pages(t) {
 		text = strings.ReplaceAll(text, "\\\n", " ")
-		for _, m := range regexp.MustCompile("(?m)(?:^|[`$ /(])bulkhead ((?:[a-z]|--)(?:\\$\\([^)]*\\)|[^`|;&<>)\n])*)").FindAllStringSubmatch(blocks(text), -1) {
+		for _, m := range regexp.MustCompile(
+			"(?m)(?:^|[`$ /(])bulkhead ((?:[a-z]|--)(?:\\$\\([^)]*\\)|[^`|;&<>)\n])*)").FindAllStringSubmatch(blocks(text), -1) {
 			line, _, _ := strings.Cut(m[1], "  ")
 			line, _, _ = strings.Cut(line, " #")
 			found++
@@ -86,7 +87,7 @@ func blocks(text string) string {
 // arguments.
 func parses(args []string) error {
 	a := &app{}
-	cmd, rest, err := a.root().Find(args)
+	cmd, rest, err := a.rootCommand().Find(args)
 	if err != nil {
 		return err
 	}
@@ -96,7 +97,8 @@ func parses(args []string) error {
 	if len(rest) > 0 && cmd.HasSubCommands() && !cmd.Flags().HasFlags() && rest[0][0] != '-' {
 		return fmt.Errorf("%s has no command %s", cmd.CommandPath(), rest[0])
 	}
-	if err := cmd.ParseFlags(rest); err != nil && !errors.Is(err, pflag.ErrHelp) && !strings.Contains(err.Error(), "needs an argument") && !strings.Contains(err.Error(), "invalid argument") {
+	if err := cmd.ParseFlags(rest); err != nil && !errors.Is(err, pflag.ErrHelp) &&
+		!strings.Contains(err.Error(), "needs an argument") && !strings.Contains(err.Error(), "invalid argument") {
 		return err
 	}
 	if given := cmd.Flags().Args(); len(given) > 0 {
@@ -119,7 +121,7 @@ func TestHelp(t *testing.T) {
 			walk(sub)
 		}
 	}
-	walk((&app{}).root())
+	walk((&app{}).rootCommand())
 }
 
 // TestManifestPage: docs/manifest.md has every kind, field and text of this build.
@@ -133,16 +135,16 @@ func TestManifestPage(t *testing.T) {
 	blockTable = func(title string, of reflect.Type) {
 		fmt.Fprintf(&out, "\n| %s | takes | |\n|---|---|---|\n", title)
 		var inner []manifest.Field
-		for _, f := range blockFields(of) {
-			takes := strings.Trim(typeText(f.Type), " []")
-			if len(blockFields(f.Type)) > 0 {
+		for _, f := range nestedFields(of) {
+			takes := strings.Trim(describeType(f.Type), " []")
+			if len(nestedFields(f.Type)) > 0 {
 				inner = append(inner, f)
 				takes = strings.TrimSpace(takes + " of blocks")
 				if f.Type.Kind() == reflect.Struct {
 					takes = "block"
 				}
 			}
-			fmt.Fprintf(&out, "| `%s` | %s%s | %s |\n", f.Name, takes, mark(f), strings.ReplaceAll(f.Doc, "|", `\|`))
+			fmt.Fprintf(&out, "| `%s` | %s%s | %s |\n", f.Name, takes, requiredSuffix(f), strings.ReplaceAll(f.Doc, "|", `\|`))
 		}
 		for _, f := range inner {
 			if f.Type != reflect.TypeFor[manifest.Limits]() || strings.HasPrefix(title, "Tenant") {
@@ -177,7 +179,7 @@ func TestSchema(t *testing.T) {
 	if status := Main(t.Context(), []string{"schema"}, Streams{Out: &printed, Err: os.Stderr, Getenv: os.Getenv}, Programs{}); status != ExitOK {
 		t.Fatal(status)
 	}
-	var schema object
+	var schema jsonObject
 	if err := json.Unmarshal([]byte(printed.String()), &schema); err != nil {
 		t.Fatal(err)
 	}
@@ -196,15 +198,15 @@ func TestSchema(t *testing.T) {
 			}
 			for _, d := range parsed.Docs() {
 				doc, err := d.Value()
-				m, _ := doc.(object)
+				m, _ := doc.(jsonObject)
 				if err != nil || m["kind"] == nil {
 					continue // a node's configuration
 				}
-				m["metadata"].(object)["revision"] = "7" // as get prints it
+				m["metadata"].(jsonObject)["revision"] = "7" // as get prints it
 				if accepted++; valid(schema, doc) != nil {
 					t.Errorf("%s:%d: %v", name, d.Line(), valid(schema, doc))
 				}
-				spec, _ := m["spec"].(object)
+				spec, _ := m["spec"].(jsonObject)
 				if spec["no_such_field"] = 1; valid(schema, doc) == nil {
 					t.Errorf("%s:%d: an unknown field is taken", name, d.Line())
 				}
@@ -220,7 +222,7 @@ func TestSchema(t *testing.T) {
 }
 
 // valid checks a value by the part of JSON Schema that bulkhead schema uses.
-func valid(s object, v any) error {
+func valid(s jsonObject, v any) error {
 	types, _ := s["type"].([]any)
 	if one, ok := s["type"].(string); ok {
 		types = []any{one}
@@ -232,8 +234,8 @@ func valid(s object, v any) error {
 	if types != nil && !slices.ContainsFunc(types, func(t any) bool { return slices.Contains(is, t.(string)) }) {
 		return fmt.Errorf("%v is no %v", v, types)
 	}
-	m, _ := v.(object)
-	known, _ := s["properties"].(object)
+	m, _ := v.(jsonObject)
+	known, _ := s["properties"].(jsonObject)
 	needed, _ := s["required"].([]any)
 	for _, name := range needed {
 		if _, ok := m[name.(string)]; !ok {
@@ -241,9 +243,9 @@ func valid(s object, v any) error {
 		}
 	}
 	for name, inner := range m {
-		of, ok := known[name].(object)
+		of, ok := known[name].(jsonObject)
 		if !ok {
-			if of, ok = s["additionalProperties"].(object); !ok && s["additionalProperties"] == false {
+			if of, ok = s["additionalProperties"].(jsonObject); !ok && s["additionalProperties"] == false {
 				return fmt.Errorf("%s is unknown", name)
 			}
 		}
@@ -252,7 +254,7 @@ func valid(s object, v any) error {
 		}
 	}
 	list, _ := v.([]any)
-	items, _ := s["items"].(object)
+	items, _ := s["items"].(jsonObject)
 	for _, inner := range list {
 		if err := valid(items, inner); err != nil {
 			return err
@@ -260,9 +262,9 @@ func valid(s object, v any) error {
 	}
 	rules, _ := s["allOf"].([]any)
 	for _, r := range rules {
-		rule := r.(object)
-		if rule["if"].(object)["properties"].(object)["kind"].(object)["const"] == m["kind"] {
-			if err := valid(rule["then"].(object), v); err != nil {
+		rule := r.(jsonObject)
+		if rule["if"].(jsonObject)["properties"].(jsonObject)["kind"].(jsonObject)["const"] == m["kind"] {
+			if err := valid(rule["then"].(jsonObject), v); err != nil {
 				return err
 			}
 		}

@@ -31,7 +31,8 @@ func TestDuckDB(t *testing.T) {
 	last, before := months()
 	used(t, f, "fraud", before+"-28", "small", 7*unit)
 	for _, edit := range []func(*receipt.Receipt){
-		func(*receipt.Receipt) {}, func(r *receipt.Receipt) { r.Cost++ }, func(r *receipt.Receipt) { r.Model = "large" }, func(r *receipt.Receipt) { r.Currency = "EUR" },
+		func(*receipt.Receipt) {}, func(r *receipt.Receipt) { r.Cost++ },
+		func(r *receipt.Receipt) { r.Model = "large" }, func(r *receipt.Receipt) { r.Currency = "EUR" },
 	} {
 		used(t, f, "fraud", last+"-03", "small", 9_000_000*unit, edit)
 	}
@@ -44,7 +45,8 @@ func TestDuckDB(t *testing.T) {
 	out, err := cmd.CombinedOutput()
 	want := "cost_center,model,month,currency,cost\n" +
 		"CC-1,small," + last + ",USD,18000000.000000000001\n"
-	if err != nil || !strings.HasPrefix(string(out), want) || !strings.Contains(string(out), "CC-1,large,"+last+",USD,9000000.000000000000\n") || strings.Count(string(out), "\n") != 4 {
+	if err != nil || !strings.HasPrefix(string(out), want) ||
+		!strings.Contains(string(out), "CC-1,large,"+last+",USD,9000000.000000000000\n") || strings.Count(string(out), "\n") != 4 {
 		t.Errorf("%v\n%s\nwant\n%s", err, out, want)
 	}
 	s.fails(2, "--format excel", "usage", "export", "--format", "excel")

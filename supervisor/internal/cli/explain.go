@@ -16,7 +16,7 @@ func (a *app) explainCommand() *cobra.Command {
 		Use: "explain [KIND[.FIELD...]]", Short: "Describe a manifest kind or field, such as Route.targets",
 		Args: func(cmd *cobra.Command, args []string) error {
 			if len(args) > 1 {
-				return usagef("%s: expected one KIND.FIELD", cmd.CommandPath())
+				return usageErrorf("%s: expected one KIND.FIELD", cmd.CommandPath())
 			}
 			return nil
 		},
@@ -24,30 +24,30 @@ func (a *app) explainCommand() *cobra.Command {
 			var out strings.Builder
 			if len(args) == 0 {
 				for _, k := range manifest.Kinds() {
-					entry(&out, string(k), k.Doc())
+					writeEntry(&out, string(k), k.Doc())
 				}
 				return output.Write(a.streams.Out, []byte(out.String()))
 			}
 			path := strings.Split(args[0], ".")
 			kind, err := parseKind(path[0])
 			if err != nil || kind == "" {
-				return usagef("unknown kind %q; use one of %s", path[0], kindNames())
+				return usageErrorf("unknown kind %q; use one of %s", path[0], kindNames())
 			}
 			title, doc := string(kind), kind.Doc()
-			of := reflect.TypeOf(kind.NewSpec()).Elem()
+			fieldType := reflect.TypeOf(kind.NewSpec()).Elem()
 			for _, name := range path[1:] {
-				fields := blockFields(of)
+				fields := nestedFields(fieldType)
 				at := slices.IndexFunc(fields, func(f manifest.Field) bool { return f.Name == name })
 				if at < 0 {
-					return usagef("%s has no field %q; its fields are %s", title, name, strings.Join(fieldNames(fields), ", "))
+					return usageErrorf("%s has no field %q; its fields are %s", title, name, strings.Join(fieldNames(fields), ", "))
 				}
 				title += "." + name
-				doc, of = fields[at].Doc, fields[at].Type
+				doc, fieldType = fields[at].Doc, fields[at].Type
 			}
-			entry(&out, title+typeText(of), doc)
-			for _, f := range blockFields(of) {
+			writeEntry(&out, title+describeType(fieldType), doc)
+			for _, f := range nestedFields(fieldType) {
 				out.WriteByte('\n')
-				entry(&out, "  "+f.Name+typeText(f.Type)+mark(f), f.Doc)
+				writeEntry(&out, "  "+f.Name+describeType(f.Type)+requiredSuffix(f), f.Doc)
 			}
 			return output.Write(a.streams.Out, []byte(out.String()))
 		},
@@ -55,7 +55,7 @@ func (a *app) explainCommand() *cobra.Command {
 }
 
 // writeEntry writes a heading, followed by text that is indented and wrapped at 100 columns.
-func entry(out *strings.Builder, heading, text string) {
+func writeEntry(out *strings.Builder, heading, text string) {
 	indent := strings.Repeat(" ", 4+len(heading)-len(strings.TrimLeft(heading, " ")))
 	out.WriteString(heading + "\n")
 	for _, line := range output.WrapText(text, 100-len(indent)) {
@@ -71,7 +71,7 @@ func fieldNames(fields []manifest.Field) (names []string) {
 }
 
 // nestedFields returns the fields of t if it is a struct, or a list or map of structs.
-func blockFields(t reflect.Type) []manifest.Field {
+func nestedFields(t reflect.Type) []manifest.Field {
 	if t.Kind() == reflect.Slice || t.Kind() == reflect.Map {
 		t = t.Elem()
 	}
@@ -82,7 +82,7 @@ func blockFields(t reflect.Type) []manifest.Field {
 }
 
 // describeType returns the type of a field's value in brackets, or "" for a struct.
-func typeText(t reflect.Type) string {
+func describeType(t reflect.Type) string {
 	switch t.Kind() {
 	case reflect.Slice:
 		return " [list]"
@@ -100,7 +100,7 @@ func typeText(t reflect.Type) string {
 	return " [text]"
 }
 
-func mark(f manifest.Field) string {
+func requiredSuffix(f manifest.Field) string {
 	if f.Required {
 		return " (required)"
 	}
@@ -113,48 +113,50 @@ func (a *app) schemaCommand() *cobra.Command {
 		RunE: func(*cobra.Command, []string) error {
 			var rules []any
 			for _, k := range manifest.Kinds() {
-				rules = append(rules, object{
-					"if":   object{"properties": object{"kind": object{"const": k}}},
-					"then": object{"description": k.Doc(), "properties": object{"spec": schemaOf(reflect.TypeOf(k.NewSpec()).Elem())}},
+				rules = append(rules, jsonObject{
+					"if": jsonObject{"properties": jsonObject{"kind": jsonObject{"const": k}}},
+					"then": jsonObject{"description": k.Doc(),
+						"properties": jsonObject{"spec": schemaOf(reflect.TypeOf(k.NewSpec()).Elem())}},
 				})
 			}
-			text := object{"type": "string"}
-			return output.WriteJSON(a.streams.Out, object{
+			text := jsonObject{"type": "string"}
+			return output.WriteJSON(a.streams.Out, jsonObject{
 				"$schema": "http://json-schema.org/draft-07/schema#", "title": "Bulkhead manifest",
 				"type": "object", "required": []string{"kind", "metadata", "spec"}, "additionalProperties": false, "allOf": rules,
-				"properties": object{
-					"kind": object{"enum": manifest.Kinds()}, "spec": object{"type": "object"},
-					"metadata": object{"type": "object", "required": []string{"name"}, "additionalProperties": false, "properties": object{"name": text, "tenant": text, "project": text, "revision": text}},
+				"properties": jsonObject{
+					"kind": jsonObject{"enum": manifest.Kinds()}, "spec": jsonObject{"type": "object"},
+					"metadata": jsonObject{"type": "object", "required": []string{"name"}, "additionalProperties": false,
+						"properties": jsonObject{"name": text, "tenant": text, "project": text, "revision": text}},
 				},
 			})
 		},
 	}
 }
 
-type object = map[string]any
+type jsonObject = map[string]any
 
 // schemaOf returns the JSON Schema of a field's type. A string field also accepts a YAML number.
-func schemaOf(t reflect.Type) object {
+func schemaOf(t reflect.Type) jsonObject {
 	switch {
 	case t.Kind() == reflect.Slice:
-		return object{"type": "array", "items": schemaOf(t.Elem())}
+		return jsonObject{"type": "array", "items": schemaOf(t.Elem())}
 	case t.Kind() == reflect.Map:
-		return object{"type": "object", "additionalProperties": schemaOf(t.Elem())}
+		return jsonObject{"type": "object", "additionalProperties": schemaOf(t.Elem())}
 	case t.Kind() == reflect.Bool:
-		return object{"type": "boolean"}
+		return jsonObject{"type": "boolean"}
 	case t.Kind() == reflect.String || t == reflect.TypeFor[bulkhead.Money]():
-		return object{"type": []string{"string", "number"}}
+		return jsonObject{"type": []string{"string", "number"}}
 	case t.Kind() != reflect.Struct:
-		return object{"type": "integer"}
+		return jsonObject{"type": "integer"}
 	}
-	fields, needed := object{}, []string{}
+	fields, required := jsonObject{}, []string{}
 	for _, f := range manifest.FieldsOf(t) {
 		s := schemaOf(f.Type)
 		s["description"] = f.Doc
 		fields[f.Name] = s
 		if f.Required && f.Type.Kind() != reflect.Slice { // An empty list may be omitted.
-			needed = append(needed, f.Name)
+			required = append(required, f.Name)
 		}
 	}
-	return object{"type": []string{"object", "null"}, "properties": fields, "required": needed, "additionalProperties": false}
+	return jsonObject{"type": []string{"object", "null"}, "properties": fields, "required": required, "additionalProperties": false}
 }

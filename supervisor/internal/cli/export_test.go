@@ -1,4 +1,4 @@
 package cli
 
-// SpanOf is for tests.
-var SpanOf = spanOf
+// ParseAtFlag is for tests.
+var ParseAtFlag = parseAtFlag

@@ -13,14 +13,15 @@ import (
 )
 
 func (a *app) gpuCommand() *cobra.Command {
-	return group("gpu", "Manage GPUs and the slices that model servers run on", a.gpuListCommand(), a.gpuSlicesCommand(), a.gpuPlanCommand(), a.gpuModelsCommand(), a.gpuPrepareCommand())
+	return newGroup("gpu", "Manage GPUs and the slices that model servers run on", a.gpuListCommand(),
+		a.gpuSlicesCommand(), a.gpuPlanCommand(), a.gpuModelsCommand(), a.gpuPrepareCommand())
 }
 
 func (a *app) gpuListCommand() *cobra.Command {
 	return &cobra.Command{
 		Use: "list", Short: "List each node's GPUs and host resources, with their allocations and free capacity", Args: noArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			api, err := a.client()
+			api, err := a.newClient()
 			if err != nil {
 				return err
 			}
@@ -34,9 +35,10 @@ func (a *app) gpuListCommand() *cobra.Command {
 				if !n.Alive {
 					health = "the node is down"
 				}
-				t.Add(n.Node, "", "host", "", "", health, takers(n.Taken, ""), shareText(n.Free))
+				t.Add(n.Node, "", "host", "", "", health, formatAllocations(n.Taken, ""), formatResources(n.Free))
 				for _, c := range n.GPUs {
-					t.Add(n.Node, c.UUID, c.Model, n.Driver, strconv.FormatBool(c.MIG), cmp.Or(c.Fault, health), takers(n.Taken, c.UUID), freeText(c.Free))
+					t.Add(n.Node, c.UUID, c.Model, n.Driver, strconv.FormatBool(c.MIG), cmp.Or(c.Fault, health),
+						formatAllocations(n.Taken, c.UUID), formatFreeSlices(c.Free))
 				}
 			}
 			return a.print(t, all)
@@ -49,7 +51,7 @@ func (a *app) gpuSlicesCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use: "slices", Short: "List slice claims with their state (pending, bound, ready or lost) and the reason", Args: noArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			api, err := a.client()
+			api, err := a.newClient()
 			if err != nil {
 				return err
 			}
@@ -59,8 +61,8 @@ func (a *app) gpuSlicesCommand() *cobra.Command {
 			}
 			t := output.NewTable("tenant", "claim", "requested", "state", "node", "gpu", "placement", "reason")
 			for _, s := range list.Slices {
-				card, place := placeText(s.Placement)
-				t.Add(string(s.Tenant), s.Claim, s.Requested, s.State, s.Node, card, place, s.Reason)
+				gpuID, placement := formatPlacement(s.Placement)
+				t.Add(string(s.Tenant), s.Claim, s.Requested, s.State, s.Node, gpuID, placement, s.Reason)
 			}
 			return a.print(t, list)
 		},
@@ -72,10 +74,11 @@ func (a *app) gpuSlicesCommand() *cobra.Command {
 func (a *app) gpuPlanCommand() *cobra.Command {
 	var files []string
 	c := &cobra.Command{
-		Use: "plan -f FILE", Short: "Show where the claims in a file would be placed and which slices would move, without applying", Args: noArgs,
+		Use: "plan -f FILE", Short: "Show where the claims in a file would be placed and which slices would move, without applying",
+		Args: noArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if len(files) == 0 {
-				return usagef("%s: -f is required", cmd.CommandPath())
+				return usageErrorf("%s: -f is required", cmd.CommandPath())
 			}
 			docs, err := a.readManifests(cmd.Context(), files)
 			if err != nil {
@@ -85,68 +88,68 @@ func (a *app) gpuPlanCommand() *cobra.Command {
 			for _, d := range docs {
 				body.Objects = append(body.Objects, d.Object)
 			}
-			api, err := a.client()
+			api, err := a.newClient()
 			if err != nil {
 				return err
 			}
 			plan, err := api.PlanSlices(cmd.Context(), body)
 			if err != nil {
-				return locate(err, docs)
+				return withSourceLocations(err, docs)
 			}
-			return a.print(planTable(plan), plan)
+			return a.print(slicePlanTable(plan), plan)
 		},
 	}
 	c.Flags().StringArrayVarP(&files, "file", "f", nil, "YAML manifest, or - for standard input; may be repeated")
 	return c
 }
 
-func planTable(plan wire.SlicePlan) output.Table {
+func slicePlanTable(plan wire.SlicePlan) output.Table {
 	t := output.NewTable("result", "tenant", "claim", "node", "gpu", "placement", "reason")
 	for _, c := range plan.Claims {
-		what := "fits"
+		result := "fits"
 		if c.Placement == nil {
-			what = "waits"
+			result = "waits"
 		}
-		card, place := placeText(c.Placement)
-		t.Add(what, c.Tenant, c.Claim, c.Node, card, place, c.Reason)
+		gpuID, placement := formatPlacement(c.Placement)
+		t.Add(result, c.Tenant, c.Claim, c.Node, gpuID, placement, c.Reason)
 	}
 	for _, m := range plan.Moves {
-		card, place := placeText(&m.To)
-		t.Add("must move", m.Tenant, m.Claim, m.Node, card, place, "")
+		gpuID, placement := formatPlacement(&m.To)
+		t.Add("must move", m.Tenant, m.Claim, m.Node, gpuID, placement, "")
 	}
 	return t
 }
 
 // formatAllocations lists the claims that have a slice of the given GPU, or CPU-only claims if gpuID is "".
-func takers(taken []gpu.Allocation, card string) string {
+func formatAllocations(allocations []gpu.Allocation, gpuID string) string {
 	var list []string
-	for _, t := range taken {
-		if t.GPU == card {
-			_, place := placeText(&t.SlicePlacement)
-			list = append(list, t.Tenant+"/"+t.Claim+" "+place)
+	for _, t := range allocations {
+		if t.GPU == gpuID {
+			_, placement := formatPlacement(&t.SlicePlacement)
+			list = append(list, t.Tenant+"/"+t.Claim+" "+placement)
 		}
 	}
 	return strings.Join(list, ", ")
 }
 
 // formatPlacement returns the GPU of a placement and a description of its slice, such as "1g.18gb at 3".
-func placeText(p *gpu.SlicePlacement) (card, place string) {
+func formatPlacement(p *gpu.SlicePlacement) (gpuID, placement string) {
 	switch {
 	case p == nil:
 		return "", ""
 	case p.GPU == "":
-		return "", shareText(p.Resources)
+		return "", formatResources(p.Resources)
 	case p.Profile == "":
 		return p.GPU, "whole"
 	}
 	return p.GPU, fmt.Sprintf("%s at %d", p.Profile, p.Start)
 }
 
-func shareText(s gpu.Resources) string {
+func formatResources(s gpu.Resources) string {
 	return fmt.Sprintf("%.4g cores, %.4g GiB", float64(s.CPUMilli)/1000, float64(s.MemoryBytes)/(1<<30))
 }
 
-func freeText(free []wire.FreeSlices) string {
+func formatFreeSlices(free []wire.FreeSlices) string {
 	var list []string
 	for _, f := range free {
 		list = append(list, fmt.Sprintf("%d %s", f.Count, f.Profile))

@@ -45,8 +45,10 @@ func racked(t *testing.T) (*shell, *admintest.Fixture) {
 		}, {UUID: "GPU-b", Model: "NVIDIA H200", Fault: "XID 79"}},
 	}})
 	share := gpu.Resources{CPUMilli: 2000, MemoryBytes: 4 << 30}
-	propose(&command.BindSlice{Tenant: "acme", Claim: "scoring", ClaimGeneration: 1, Node: "n1", State: "ready", Placement: &gpu.SlicePlacement{Resources: share, GPU: "GPU-a", Profile: "1g.18gb", Start: 3, Size: 1}})
-	propose(&command.BindSlice{Tenant: "acme", Claim: "large", ClaimGeneration: 1, Node: "n1", State: "pending", Reason: "no GPU has room for 3g.71gb"})
+	propose(&command.BindSlice{Tenant: "acme", Claim: "scoring", ClaimGeneration: 1, Node: "n1", State: "ready",
+		Placement: &gpu.SlicePlacement{Resources: share, GPU: "GPU-a", Profile: "1g.18gb", Start: 3, Size: 1}})
+	propose(&command.BindSlice{Tenant: "acme", Claim: "large", ClaimGeneration: 1,
+		Node: "n1", State: "pending", Reason: "no GPU has room for 3g.71gb"})
 	return s, f
 }
 
@@ -98,7 +100,8 @@ func TestGPUPlan(t *testing.T) {
 	s, f := racked(t)
 	before := f.Cluster.State().Index()
 	plan := func(spec string) []string {
-		return s.rows("gpu", "plan", "-f", s.file("plan.yaml", "kind: SliceClaim\nmetadata: {name: more, tenant: globex}\nspec: "+spec+"\n"))
+		return s.rows("gpu", "plan", "-f",
+			s.file("plan.yaml", "kind: SliceClaim\nmetadata: {name: more, tenant: globex}\nspec: "+spec+"\n"))
 	}
 	expect(t, plan("{profile: 1g.18gb}"), "fits|globex|more|n1|GPU-a|1g.18gb at 0|")
 	expect(t, plan("{cpu: 6, memory: 1GiB}"), "fits|globex|more|n1||6 cores, 1 GiB|")
@@ -121,5 +124,6 @@ func TestGPUPlan(t *testing.T) {
 	}
 	s.fails(cli.ExitUsage, "-f is missing", "gpu", "plan")
 	s.fails(cli.ExitFailure, "has no SliceClaim", "gpu", "plan", "-f", s.file("none.yaml", desired))
-	s.fails(cli.ExitFailure, "must be between 1 and 1024 cores", "gpu", "plan", "-f", s.file("wrong.yaml", "kind: SliceClaim\nmetadata: {name: x, tenant: acme}\nspec: {cpu: 9999}\n"))
+	s.fails(cli.ExitFailure, "must be between 1 and 1024 cores", "gpu", "plan", "-f",
+		s.file("wrong.yaml", "kind: SliceClaim\nmetadata: {name: x, tenant: acme}\nspec: {cpu: 9999}\n"))
 }

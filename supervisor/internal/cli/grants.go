@@ -12,10 +12,10 @@ import (
 )
 
 // maxGrantLifetime is the longest time for which a grant can be valid.
-const maxGrant = 30 * 24 * time.Hour
+const maxGrantLifetime = 30 * 24 * time.Hour
 
 func (a *app) grantCommand() *cobra.Command {
-	return group("grant", "Manage temporary access to a tenant's request log (tenant owners only)",
+	return newGroup("grant", "Manage temporary access to a tenant's request log (tenant owners only)",
 		a.grantCreateCommand(), a.grantListCommand(), a.grantRevokeCommand())
 }
 
@@ -24,33 +24,34 @@ func (a *app) grantCreateCommand() *cobra.Command {
 	var g wire.CreateGrant
 	var expires time.Duration
 	c := &cobra.Command{
-		Use: "create --tenant TENANT --to EMAIL --expires-in 2h --reason TEXT", Short: "Give a user temporary access to the tenant's request log", Args: noArgs,
+		Use:   "create --tenant TENANT --to EMAIL --expires-in 2h --reason TEXT",
+		Short: "Give a user temporary access to the tenant's request log", Args: noArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			if err := required(cmd, "tenant", "to", "reason"); err != nil {
+			if err := requireFlags(cmd, "tenant", "to", "reason"); err != nil {
 				return err
 			}
-			if expires < time.Second || expires > maxGrant {
-				return usagef("--expires-in: expected a duration of up to 720h")
+			if expires < time.Second || expires > maxGrantLifetime {
+				return usageErrorf("--expires-in: expected a duration of up to 720h")
 			}
 			g.Reason = a.reason
 			g.Scope = "logs"
 			g.ExpiresIn = int64(expires / time.Second)
-			api, err := a.client()
+			api, err := a.newClient()
 			if err != nil {
 				return err
 			}
-			made, err := api.CreateGrant(cmd.Context(), tenant, g)
+			grant, err := api.CreateGrant(cmd.Context(), tenant, g)
 			if err != nil {
 				return err
 			}
-			return a.print(grantTable(made), made)
+			return a.print(grantTable(grant), grant)
 		},
 	}
 	f := c.Flags()
 	f.StringVar(&tenant, "tenant", "", "tenant (required)")
 	f.StringVar(&g.To, "to", "", "email address of the user (required)")
 	f.Func("env", "restrict the grant to this environment; may be repeated", func(s string) error {
-		var e envName
+		var e envFlag
 		err := e.Set(s)
 		g.Envs = append(g.Envs, string(e))
 		return err
@@ -64,10 +65,10 @@ func (a *app) grantListCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use: "list --tenant TENANT", Short: "List the tenant's current and past grants", Args: noArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			if err := required(cmd, "tenant"); err != nil {
+			if err := requireFlags(cmd, "tenant"); err != nil {
 				return err
 			}
-			api, err := a.client()
+			api, err := a.newClient()
 			if err != nil {
 				return err
 			}
@@ -87,10 +88,10 @@ func (a *app) grantRevokeCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use: "revoke --tenant TENANT ID", Short: "Revoke a grant before it expires", Args: exactArgs("ID"),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			if err := required(cmd, "tenant"); err != nil {
+			if err := requireFlags(cmd, "tenant"); err != nil {
 				return err
 			}
-			api, err := a.client()
+			api, err := a.newClient()
 			if err != nil {
 				return err
 			}
@@ -105,7 +106,7 @@ func grantTable(grants ...wire.Grant) output.Table {
 	t := output.NewTable("id", "tenant", "to", "scope", "envs", "by", "reason", "created_at", "expires_at", "live")
 	for _, g := range grants {
 		t.Add(g.ID, string(g.Tenant), g.To, g.Scope, cmp.Or(strings.Join(g.Envs, " "), "all"), g.By, g.Reason,
-			stamp(g.CreatedAt), stamp(g.ExpiresAt), strconv.FormatBool(g.Live))
+			formatTime(g.CreatedAt), formatTime(g.ExpiresAt), strconv.FormatBool(g.Live))
 	}
 	return t
 }

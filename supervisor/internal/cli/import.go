@@ -24,12 +24,13 @@ func (a *app) importCommand() *cobra.Command {
 	var tenant, url, keyEnv, keys string
 	var strict bool
 	c := &cobra.Command{
-		Use: "litellm [CONFIG]", Short: "Convert a LiteLLM proxy's configuration to manifests, without applying them", Args: cobra.MaximumNArgs(1),
+		Use: "litellm [CONFIG]", Short: "Convert a LiteLLM proxy's configuration to manifests, without applying them",
+		Args: cobra.MaximumNArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if len(args) == 0 && url == "" {
-				return usagef("%s: expected a config.yaml, --url, or both", cmd.CommandPath())
+				return usageErrorf("%s: expected a config.yaml, --url, or both", cmd.CommandPath())
 			}
-			if err := required(cmd, "tenant", "owner"); err != nil {
+			if err := requireFlags(cmd, "tenant", "owner"); err != nil {
 				return err
 			}
 			var from litellm.Source
@@ -38,7 +39,7 @@ func (a *app) importCommand() *cobra.Command {
 				if err != nil {
 					return err
 				}
-				from.Config, err = valueOf(args[0], bytes.NewReader(text))
+				from.Config, err = parseUntyped(args[0], bytes.NewReader(text))
 				if err != nil {
 					return err
 				}
@@ -46,9 +47,10 @@ func (a *app) importCommand() *cobra.Command {
 			if url != "" {
 				key := a.streams.Getenv(keyEnv)
 				if key == "" {
-					return usagef("%s: set %s to the proxy's master key, or name another variable with --key-env", cmd.CommandPath(), keyEnv)
+					return usageErrorf("%s: set %s to the proxy's master key, or name another variable with --key-env",
+						cmd.CommandPath(), keyEnv)
 				}
-				if err := a.askLiteLLM(cmd.Context(), url, key, &from); err != nil {
+				if err := a.fetchLiteLLM(cmd.Context(), url, key, &from); err != nil {
 					return err
 				}
 			}
@@ -77,7 +79,7 @@ func (a *app) importCommand() *cobra.Command {
 	f.StringVar(&keyEnv, "key-env", "LITELLM_MASTER_KEY", "with --url, the environment variable that holds the proxy's master key")
 	f.StringVar(&keys, "keys", "", "with --url, write the keys to this file for bulkhead key import")
 	f.BoolVar(&strict, "strict", false, "fail if any setting cannot be converted")
-	return group("import", "Migrate from another gateway", c)
+	return newGroup("import", "Migrate from another gateway", c)
 }
 
 // writeKeys writes keys to the named file, one JSON object per line.
@@ -95,7 +97,7 @@ func writeKeys(name string, keys []wire.CreateKey) error {
 }
 
 // parseUntyped parses the first YAML or JSON document in r without a schema.
-func valueOf(name string, r io.Reader) (any, error) {
+func parseUntyped(name string, r io.Reader) (any, error) {
 	f, err := documents.Parse(name, r, documents.MaxBytes)
 	if err != nil || len(f.Docs()) == 0 {
 		return nil, err
@@ -104,18 +106,18 @@ func valueOf(name string, r io.Reader) (any, error) {
 }
 
 // fetchLiteLLM reads the models, teams and keys of a running proxy into into.
-func (a *app) askLiteLLM(ctx context.Context, url, key string, into *litellm.Source) error {
-	d, err := a.newGateway(url)
+func (a *app) fetchLiteLLM(ctx context.Context, url, key string, into *litellm.Source) error {
+	proxy, err := a.newGateway(url)
 	if err != nil {
 		return err
 	}
 	get := func(path, field string) (out []any, err error) {
-		req, err := http.NewRequestWithContext(ctx, http.MethodGet, d.URL+path, nil)
+		req, err := http.NewRequestWithContext(ctx, http.MethodGet, proxy.URL+path, nil)
 		if err != nil {
 			return nil, fmt.Errorf("query the proxy: %w", err)
 		}
 		req.Header.Set("Authorization", "Bearer "+key)
-		resp, err := d.HTTP.Do(req)
+		resp, err := proxy.HTTP.Do(req)
 		if err != nil {
 			return nil, fmt.Errorf("query the proxy: %w", err)
 		}
@@ -123,7 +125,7 @@ func (a *app) askLiteLLM(ctx context.Context, url, key string, into *litellm.Sou
 		if resp.StatusCode != http.StatusOK {
 			return nil, fmt.Errorf("query the proxy for %s: %s", path, resp.Status)
 		}
-		v, err := valueOf(path, resp.Body)
+		v, err := parseUntyped(path, resp.Body)
 		return litellm.List(v, field), err
 	}
 	if into.Models, err = get("/model/info", "data"); err != nil {

@@ -17,17 +17,18 @@ func (a *app) instructionsCommand() *cobra.Command {
 	var prompts, model, url string
 	var keys []string
 	test := &cobra.Command{
-		Use: "test --prompts FILE --model MODEL --key-file OLD --key-file NEW", Short: "Compare the responses to prompts under different instructions", Args: noArgs,
+		Use:   "test --prompts FILE --model MODEL --key-file OLD --key-file NEW",
+		Short: "Compare the responses to prompts under different instructions", Args: noArgs,
 		Long: "Send each line of a file as a prompt with each of several API keys, and print the responses side by side.\n" +
 			"To try a new version of Instructions, apply it to the test environment, then pass a test key and a prod key.",
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			if err := required(cmd, "prompts", "model"); err != nil {
+			if err := requireFlags(cmd, "prompts", "model"); err != nil {
 				return err
 			}
 			if len(keys) == 0 {
-				return usagef("%s: --key-file is required", cmd.CommandPath())
+				return usageErrorf("%s: --key-file is required", cmd.CommandPath())
 			}
-			data, err := a.newGateway(url)
+			gateway, err := a.newGateway(url)
 			if err != nil {
 				return err
 			}
@@ -49,14 +50,14 @@ func (a *app) instructionsCommand() *cobra.Command {
 
 			lines := strings.Split(strings.TrimSpace(string(text)), "\n")
 			for n, prompt := range lines {
-				a.step(n+1, len(lines), fmt.Sprintf("prompt %d of %d", n+1, len(lines)))
+				a.showProgress(n+1, len(lines), fmt.Sprintf("prompt %d of %d", n+1, len(lines)))
 				if prompt = strings.TrimSpace(prompt); prompt == "" {
 					continue
 				}
 				row := []string{prompt}
 				record := map[string]string{"prompt": prompt}
 				for i, key := range secrets {
-					response, err := completePrompt(cmd.Context(), data, key, model, prompt)
+					response, err := completePrompt(cmd.Context(), gateway, key, model, prompt)
 					if err != nil {
 						return err
 					}
@@ -74,7 +75,7 @@ func (a *app) instructionsCommand() *cobra.Command {
 	f.StringVar(&model, "model", "", "model to send the prompts to (required)")
 	f.StringArrayVar(&keys, "key-file", nil, "file with an API key; repeat for each column (required)")
 	f.StringVar(&url, "url", "", "address of the inference API (default $BULKHEAD_URL)")
-	return group("instructions", "Test instructions before rolling them out", test)
+	return newGroup("instructions", "Test instructions before rolling them out", test)
 }
 
 // completePrompt sends prompt as a chat completion. It returns the model's text or, if the request is

@@ -23,8 +23,10 @@ func TestInstructionsTest(t *testing.T) {
 	}))
 	defer server.Close()
 	s := &shell{t: t, env: map[string]string{"BULKHEAD_URL": server.URL}}
-	args := []string{"instructions", "test", "--model", "m", "--prompts", s.file("p.txt", "hello\n\nbe rude\n"), "--key-file", s.file("prod.key", "k1\n"), "--key-file", s.file("test.key", "k2")}
-	want := [][]string{{"prompt", "prod.key", "test.key"}, {"hello", "as k1 said", "as k2 said"}, {"be rude", "as k1 said", "403 content_blocked (no)"}}
+	args := []string{"instructions", "test", "--model", "m", "--prompts", s.file("p.txt", "hello\n\nbe rude\n"),
+		"--key-file", s.file("prod.key", "k1\n"), "--key-file", s.file("test.key", "k2")}
+	want := [][]string{{"prompt", "prod.key", "test.key"}, {"hello", "as k1 said", "as k2 said"},
+		{"be rude", "as k1 said", "403 content_blocked (no)"}}
 	for i, line := range strings.Split(strings.TrimSpace(s.ok(args...)), "\n") {
 		for _, cell := range want[i] {
 			if !strings.Contains(strings.ToLower(line), cell) {
@@ -33,7 +35,8 @@ func TestInstructionsTest(t *testing.T) {
 		}
 	}
 	var all []map[string]string
-	if err := json.Unmarshal([]byte(s.ok(append(args, "-o", "json")...)), &all); err != nil || len(all) != 2 || all[0]["prod.key"] != "as k1\nsaid" {
+	if err := json.Unmarshal([]byte(s.ok(append(args, "-o", "json")...)), &all); err != nil ||
+		len(all) != 2 || all[0]["prod.key"] != "as k1\nsaid" {
 		t.Errorf("%v, %v", all, err)
 	}
 	s.fails(2, "--key-file is missing", "instructions", "test", "--model", "m", "--prompts", "x")

@@ -17,10 +17,10 @@ import (
 )
 
 func (a *app) keyCommand() *cobra.Command {
-	return group("key", "Manage API keys",
+	return newGroup("key", "Manage API keys",
 		a.keyCreateCommand(), a.keyRotateCommand(), a.keyRevokeCommand(),
-		a.keyAction("suspend", "Suspend a key on all nodes until it is resumed", (*client.Client).SuspendKey),
-		a.keyAction("resume", "Resume a suspended key", (*client.Client).ResumeKey),
+		a.keyActionCommand("suspend", "Suspend a key on all nodes until it is resumed", (*client.Client).SuspendKey),
+		a.keyActionCommand("resume", "Resume a suspended key", (*client.Client).ResumeKey),
 		a.keyListCommand(), a.keyRotationsCommand(), a.keyUnwrapCommand(), a.keyImportCommand())
 }
 
@@ -32,48 +32,49 @@ func (a *app) keyCreateCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use: "create", Short: "Create a service account key or a personal key; it is shown only once", Args: noArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			if err := required(cmd, "tenant", "project", "env", "service-account"); err != nil {
+			if err := requireFlags(cmd, "tenant", "project", "env", "service-account"); err != nil {
 				return err
 			}
 			k.Tenant = bulkhead.TenantID(tenant)
 			if expires < 0 {
-				return usagef("--expires-in must not be negative")
+				return usageErrorf("--expires-in must not be negative")
 			}
 			if expires > 0 {
 				k.ExpiresAt = time.Now().Add(expires).UTC()
 			}
 			k.Limits = limits()
 			var err error
-			if k.WrapSeconds, err = seconds("wrap", wrap); err != nil {
+			if k.WrapSeconds, err = wholeSeconds("wrap", wrap); err != nil {
 				return err
 			}
-			return a.mint(func(api *client.Client) (wire.KeyCreated, error) { return api.CreateKey(cmd.Context(), k) })
+			return a.createAndPrintKey(func(api *client.Client) (wire.KeyCreated, error) { return api.CreateKey(cmd.Context(), k) })
 		},
 	}
 	f := c.Flags()
 	f.StringVar(&tenant, "tenant", "", "tenant (required)")
 	f.StringVar(&k.Project, "project", "", "project (required)")
-	f.Var((*envName)(&k.Env), "env", "environment: prod, test or sandbox (required)")
+	f.Var((*envFlag)(&k.Env), "env", "environment: prod, test or sandbox (required)")
 	f.StringVar(&k.ServiceAccount, "service-account", "", "service account that the key belongs to (required)")
 	f.StringVar(&k.Owner, "owner", "", "email address of the key's owner (default: the service account's owner, or you for a personal key)")
 	f.StringVar(&k.Label, "label", "", "free-text description")
 	f.StringVar(&k.Service, "service", "", "name of the service that uses the key (default: that of the service account)")
-	f.BoolVar(&k.Personal, "personal", false, "create a personal key for test or sandbox; it expires after 8 hours unless --expires-in is set")
+	f.BoolVar(&k.Personal, "personal", false,
+		"create a personal key for test or sandbox; it expires after 8 hours unless --expires-in is set")
 	f.StringSliceVar(&k.Models, "model", nil, "allow only this model; may be repeated")
 	f.StringSliceVar(&k.Endpoints, "endpoint", nil, "allow only this endpoint, such as chat/completions; may be repeated")
 	f.StringSliceVar(&k.Sources, "source", nil, "allow only this address or CIDR, such as 10.1.0.0/16; may be repeated")
 	durationVar(f, &expires, "expires-in", 0, "lifetime of the key, such as 720h (default: the maximum that policies allow)")
-	durationVar(f, &wrap, "wrap", 0, wrapUsage)
-	limits = limitFlags(c)
+	durationVar(f, &wrap, "wrap", 0, wrapFlagUsage)
+	limits = addKeyLimitFlags(c)
 	return c
 }
 
-const wrapUsage = "print a single-use link to the key instead of the key, valid for this long, such as 1h"
+const wrapFlagUsage = "print a single-use link to the key instead of the key, valid for this long, such as 1h"
 
 // wholeSeconds converts the value of a duration flag to seconds. It rejects negative and fractional values.
-func seconds(flag string, d time.Duration) (int64, error) {
+func wholeSeconds(flag string, d time.Duration) (int64, error) {
 	if d < 0 || d%time.Second != 0 {
-		return 0, usagef("--%s %s: expected whole seconds, such as 90s or 24h", flag, d)
+		return 0, usageErrorf("--%s %s: expected whole seconds, such as 90s or 24h", flag, d)
 	}
 	return int64(d / time.Second), nil
 }
@@ -82,42 +83,45 @@ func (a *app) keyRotateCommand() *cobra.Command {
 	var overlap, wrap time.Duration
 	var owner string
 	c := &cobra.Command{
-		Use: "rotate ID", Short: "Replace a key with a new key of the same scope; the old key expires after the overlap", Args: keyID,
+		Use: "rotate ID", Short: "Replace a key with a new key of the same scope; the old key expires after the overlap", Args: keyIDArg,
 		RunE: func(cmd *cobra.Command, args []string) error {
-			both, err := seconds("overlap", overlap)
+			overlapSeconds, err := wholeSeconds("overlap", overlap)
 			if err != nil {
 				return err
 			}
-			link, err := seconds("wrap", wrap)
+			wrapSeconds, err := wholeSeconds("wrap", wrap)
 			if err != nil {
 				return err
 			}
-			body := wire.RotateKey{OverlapSeconds: &both, WrapSeconds: link, Owner: owner}
-			return a.mint(func(api *client.Client) (wire.KeyCreated, error) { return api.RotateKey(cmd.Context(), args[0], body) })
+			body := wire.RotateKey{OverlapSeconds: &overlapSeconds, WrapSeconds: wrapSeconds, Owner: owner}
+			return a.createAndPrintKey(func(api *client.Client) (wire.KeyCreated,
+				error) {
+				return api.RotateKey(cmd.Context(), args[0], body)
+			})
 		},
 	}
 	durationVar(c.Flags(), &overlap, "overlap", 24*time.Hour, "how long the old key stays valid, at most 2160h; 0 revokes it immediately")
-	durationVar(c.Flags(), &wrap, "wrap", 0, wrapUsage)
+	durationVar(c.Flags(), &wrap, "wrap", 0, wrapFlagUsage)
 	c.Flags().StringVar(&owner, "owner", "", "email address of the new key's owner (default: the old key's owner)")
 	return c
 }
 
 // keyIDArg requires a key ID as the only argument. It rejects a secret key given by mistake, before the
 // secret is sent anywhere.
-func keyID(cmd *cobra.Command, args []string) error {
+func keyIDArg(cmd *cobra.Command, args []string) error {
 	if len(args) == 1 && strings.HasPrefix(args[0], apikey.Prefix) {
-		return usagef("%s: that is a secret key; use its ID, which starts with key_ (see bulkhead key list)", cmd.CommandPath())
+		return usageErrorf("%s: that is a secret key; use its ID, which starts with key_ (see bulkhead key list)", cmd.CommandPath())
 	}
 	return exactArgs("ID")(cmd, args)
 }
 
 // createAndPrintKey calls create and prints the new key or its link. It checks the output format first,
 // because the key cannot be shown again.
-func (a *app) mint(create func(*client.Client) (wire.KeyCreated, error)) error {
+func (a *app) createAndPrintKey(create func(*client.Client) (wire.KeyCreated, error)) error {
 	if _, err := a.standardFormat(); err != nil {
 		return err
 	}
-	api, err := a.client()
+	api, err := a.newClient()
 	if err != nil {
 		return err
 	}
@@ -130,13 +134,13 @@ func (a *app) mint(create func(*client.Client) (wire.KeyCreated, error)) error {
 	t.Add(string(k.ID), k.Key)
 	note := "Save the key now: only its hash is stored."
 	if k.LinkToken != "" {
-		addrs, err := a.addrs()
+		addrs, err := a.adminAddrs()
 		if err != nil {
 			return err
 		}
 		k.Link = addrs[0] + k.Link
 		t = output.NewTable("id", "link", "expires_at")
-		t.Add(string(k.ID), k.Link, stamp(k.ExpiresAt))
+		t.Add(string(k.ID), k.Link, formatTime(k.ExpiresAt))
 		note = "Send the link to the key's user. It works once, with bulkhead key unwrap 'LINK'."
 	}
 	if a.streams.Progress {
@@ -148,16 +152,16 @@ func (a *app) mint(create func(*client.Client) (wire.KeyCreated, error)) error {
 // keyOperation is a method of client.Client that changes the state of the key with the given ID.
 type keyOperation func(api *client.Client, ctx context.Context, id string) (wire.Key, error)
 
-func (a *app) keyAction(verb, short string, change keyOperation) *cobra.Command {
+func (a *app) keyActionCommand(verb, short string, change keyOperation) *cobra.Command {
 	return &cobra.Command{
-		Use: verb + " ID", Short: short, Args: keyID,
+		Use: verb + " ID", Short: short, Args: keyIDArg,
 		RunE: func(cmd *cobra.Command, args []string) error { return a.changeKey(cmd.Context(), args[0], change) },
 	}
 }
 
 // changeKey applies change to a key and prints the result.
 func (a *app) changeKey(ctx context.Context, id string, change keyOperation) error {
-	api, err := a.client()
+	api, err := a.newClient()
 	if err != nil {
 		return err
 	}
@@ -173,7 +177,7 @@ func (a *app) keyListCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use: "list", Short: "List API keys, without their secrets", Args: noArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			api, err := a.client()
+			api, err := a.newClient()
 			if err != nil {
 				return err
 			}
@@ -213,15 +217,15 @@ func keyTable(keys ...wire.Key) output.Table {
 			state = "suspended"
 		}
 		t.Add(string(k.ID), k.Display, string(k.Tenant), k.Project, k.Env, k.ServiceAccount, k.Owner,
-			stamp(k.CreatedAt), stamp(k.ExpiresAt), stamp(k.RevokedAt),
+			formatTime(k.CreatedAt), formatTime(k.ExpiresAt), formatTime(k.RevokedAt),
 			k.Label, k.Service, strconv.FormatBool(k.Personal), strings.Join(k.Sources, " "), k.CreatedBy,
-			stamp(k.LastUsed), strconv.FormatInt(k.Requests, 10), string(k.Successor), string(k.Predecessor), state)
+			formatTime(k.LastUsed), strconv.FormatInt(k.Requests, 10), string(k.Successor), string(k.Predecessor), state)
 	}
 	return t
 }
 
 // formatTime formats t as RFC 3339 in UTC. It returns "" for the zero time.
-func stamp(t time.Time) string {
+func formatTime(t time.Time) string {
 	if t.IsZero() {
 		return ""
 	}

@@ -16,11 +16,12 @@ import (
 )
 
 func (a *app) keyImportCommand() *cobra.Command {
-	var life time.Duration
+	var lifetime time.Duration
 	c := &cobra.Command{
-		Use: "import FILE", Short: "Temporarily accept another gateway's keys, from a file written by bulkhead import litellm --keys", Args: exactArgs("FILE"),
+		Use: "import FILE", Short: "Temporarily accept another gateway's keys, from a file written by bulkhead import litellm --keys",
+		Args: exactArgs("FILE"),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			cl, err := a.client()
+			api, err := a.newClient()
 			if err != nil {
 				return err
 			}
@@ -33,8 +34,8 @@ func (a *app) keyImportCommand() *cobra.Command {
 			if err != nil {
 				return fmt.Errorf("open keys: %w", err)
 			}
-			defer a.line("")
-			var made, known int
+			defer a.setStatusLine("")
+			var imported, existing int
 			in := json.NewDecoder(f)
 			in.DisallowUnknownFields()
 			for {
@@ -44,29 +45,32 @@ func (a *app) keyImportCommand() *cobra.Command {
 					err = errors.New("it has no hash")
 				}
 				if errors.Is(err, io.EOF) {
-					a.line("")
-					return a.printf("%d keys imported, %d already existed; bulkhead key rotations shows which are still in use\n", made, known)
+					a.setStatusLine("")
+					return a.printf("%d keys imported, %d already existed; bulkhead key rotations shows which are still in use\n",
+						imported, existing)
 				}
 				if err != nil {
-					return fmt.Errorf("read %s: object %d: %w; the earlier keys were imported", args[0], made+known+1, err)
+					return fmt.Errorf("read %s: object %d: %w; the earlier keys were imported", args[0], imported+existing+1, err)
 				}
-				if end := time.Now().Add(life).UTC(); life > 0 && (k.ExpiresAt.IsZero() || k.ExpiresAt.After(end)) {
+				if end := time.Now().Add(lifetime).UTC(); lifetime > 0 && (k.ExpiresAt.IsZero() || k.ExpiresAt.After(end)) {
 					k.ExpiresAt = end
 				}
-				a.line(fmt.Sprintf("%s key %d", output.ProgressBar(int(in.InputOffset()), int(info.Size()), 40), made+known+1))
-				_, err = cl.CreateKey(cmd.Context(), k)
+				a.setStatusLine(fmt.Sprintf("%s key %d", output.ProgressBar(int(in.InputOffset()), int(info.Size()), 40),
+					imported+existing+1))
+				_, err = api.CreateKey(cmd.Context(), k)
 				var p *client.Problem
 				switch {
 				case errors.As(err, &p) && p.Code == string(bulkhead.CodeKeyExists):
-					known++ // An earlier run has imported it.
+					existing++ // An earlier run has imported it.
 				case err != nil:
-					return fmt.Errorf("key %d (%s): %w; the earlier keys were imported", made+known+1, k.Display, err)
+					return fmt.Errorf("key %d (%s): %w; the earlier keys were imported", imported+existing+1, k.Display, err)
 				default:
-					made++
+					imported++
 				}
 			}
 		},
 	}
-	durationVar(c.Flags(), &life, "expires-in", 0, "maximum remaining lifetime of the keys, such as 720h (default: as policies allow, at most 2160h)")
+	durationVar(c.Flags(), &lifetime, "expires-in", 0,
+		"maximum remaining lifetime of the keys, such as 720h (default: as policies allow, at most 2160h)")
 	return c
 }

@@ -20,7 +20,8 @@ func TestForeignKeys(t *testing.T) {
 	s.ok("apply", "-f", s.file("acme.yaml", desired))
 	row := func(key, more string) string {
 		sum := sha256.Sum256([]byte(key))
-		return `{"tenant":"acme","project":"web","env":"prod","service_account":"bot","hash":"` + hex.EncodeToString(sum[:]) + `","display":"sk-...` + key[len(key)-4:] + `"` + more + "}\n"
+		return `{"tenant":"acme","project":"web","env":"prod","service_account":"bot","hash":"` +
+			hex.EncodeToString(sum[:]) + `","display":"sk-...` + key[len(key)-4:] + `"` + more + "}\n"
 	}
 	file := s.file("keys.json", row("sk-first-1111", "")+row("sk-second-2222", `,"models":["fast"]`))
 	if out := s.ok("key", "import", file); !strings.HasPrefix(out, "2 keys imported, 0 were there") {
@@ -31,7 +32,8 @@ func TestForeignKeys(t *testing.T) {
 	}
 	var first command.Key
 	f.Cluster.State().View().RangeKeys(func(k *command.Key) bool {
-		if life := time.Duration(k.ExpiresAt-k.CreatedAt) * time.Millisecond; !k.Imported || life > 90*24*time.Hour+time.Minute || life < 89*24*time.Hour {
+		if life := time.Duration(k.ExpiresAt-k.CreatedAt) * time.Millisecond; !k.Imported ||
+			life > 90*24*time.Hour+time.Minute || life < 89*24*time.Hour {
 			t.Errorf("%s is foreign: %v, lives %s", k.Display, k.Imported, life)
 		}
 		if k.Display == "sk-...1111" {
@@ -52,7 +54,9 @@ func TestForeignKeys(t *testing.T) {
 	if out := s.ok("key", "rotations"); strings.Count(out, "\n") != 2 || strings.Contains(out, string(first.ID)) {
 		t.Errorf("rotations, one key later:\n%s", out)
 	}
-	s.fails(cli.ExitFailure, "here a key lives at most 2160h", "key", "import", s.file("late.json", row("sk-third-3333", "")), "--expires-in", "2400h")
+	s.fails(cli.ExitFailure, "here a key lives at most 2160h", "key", "import",
+		s.file("late.json", row("sk-third-3333", "")), "--expires-in", "2400h")
 	s.fails(cli.ExitFailure, "object 1: it has no hash", "key", "import", s.file("bare.json", `{"tenant":"acme"}`))
-	s.fails(cli.ExitFailure, "only service keys can be imported", "key", "import", s.file("own.json", strings.Replace(row("sk-4-4444", `,"personal":true,"owner":"a@b.example"`), "prod", "test", 1)))
+	s.fails(cli.ExitFailure, "only service keys can be imported", "key", "import",
+		s.file("own.json", strings.Replace(row("sk-4-4444", `,"personal":true,"owner":"a@b.example"`), "prod", "test", 1)))
 }

@@ -42,7 +42,8 @@ func TestKeyByLink(t *testing.T) {
 	s.ok("apply", "-f", s.file("acme.yaml", owned))
 	made := decoded(t, s.ok(with("--env", "prod", "--wrap", "1h")...))
 	token, _ := made["link_token"].(string)
-	if made["key"] != nil || !strings.HasPrefix(token, "bhl_") || made["link"] != s.env["BULKHEAD_ADDR"]+"/admin/v1/unwrap#"+token || made["expires_at"] == nil {
+	if made["key"] != nil || !strings.HasPrefix(token, "bhl_") ||
+		made["link"] != s.env["BULKHEAD_ADDR"]+"/admin/v1/unwrap#"+token || made["expires_at"] == nil {
 		t.Fatalf("wrapped: %v", made)
 	}
 	delete(s.env, "BULKHEAD_TOKEN") // whoever fetches a key has no other credential
@@ -68,10 +69,12 @@ func TestKeyFlags(t *testing.T) {
 	if !k.Personal || len(k.Sources) != 2 || k.Label == "" || time.Until(time.UnixMilli(k.ExpiresAt)) > time.Hour+time.Minute {
 		t.Errorf("key %+v", k)
 	}
-	if out := s.ok("key", "list", "-o", "csv"); !strings.Contains(out, ",'=cmd|' /C calc'!A0,") || !strings.Contains(out, ",10.0.0.0/8 192.0.2.7/32,") {
+	if out := s.ok("key", "list", "-o", "csv"); !strings.Contains(out, ",'=cmd|' /C calc'!A0,") ||
+		!strings.Contains(out, ",10.0.0.0/8 192.0.2.7/32,") {
 		t.Errorf("csv:\n%s", out)
 	}
-	if out := s.ok("get", "orphans", "--tenant", "acme", "--unused-days", "0", "-o", "csv"); !strings.Contains(out, ",'=cmd|' /C calc'!A0,never_used,") {
+	if out := s.ok("get", "orphans", "--tenant", "acme", "--unused-days", "0", "-o",
+		"csv"); !strings.Contains(out, ",'=cmd|' /C calc'!A0,never_used,") {
 		t.Errorf("orphans as csv:\n%s", out)
 	}
 	key := made["key"].(string)
@@ -91,7 +94,8 @@ func TestKeyRotations(t *testing.T) {
 	s.ok("apply", "-f", s.file("acme.yaml", owned))
 	old := decoded(t, s.ok(with("--env", "prod")...))["id"].(string)
 	next := decoded(t, s.ok("key", "rotate", old, "--overlap", "2h", "-o", "json"))["id"].(string)
-	if out := s.ok("key", "rotations", "--tenant", "acme", "-o", "csv"); !strings.Contains(out, "\n"+old+","+next+",acme,web,prod,bot,dev@acme.example,") || !strings.Contains(out, ",false,0\n") {
+	if out := s.ok("key", "rotations", "--tenant", "acme", "-o", "csv"); !strings.Contains(out,
+		"\n"+old+","+next+",acme,web,prod,bot,dev@acme.example,") || !strings.Contains(out, ",false,0\n") {
 		t.Errorf("rotations:\n%s", out)
 	}
 	s.ok("key", "rotate", next, "--overlap", "0")
@@ -114,7 +118,8 @@ func TestSomebodyLeaves(t *testing.T) {
 	revoke := []string{"key", "revoke", "--owner", "Dev@acme.example"}
 	for terminal, want := range map[bool]int{false: cli.ExitUsage, true: cli.ExitFailure} {
 		s.progress, s.stdin = terminal, "n\n"
-		if status, _, errs := s.run(revoke...); status != want || !strings.Contains(errs, personal) || !strings.Contains(errs, "nothing was done") {
+		if status, _, errs := s.run(revoke...); status != want || !strings.Contains(errs, personal) ||
+			!strings.Contains(errs, "nothing was done") {
 			t.Errorf("on a terminal %v: exit %d: %s", terminal, status, errs)
 		}
 	}
@@ -127,7 +132,8 @@ func TestSomebodyLeaves(t *testing.T) {
 		t.Fatal("a key ended without a yes")
 	}
 	status, out, errs := s.run(append(revoke, "--yes")...)
-	if status != cli.ExitOK || strings.Count(out, "\n") != 3 || !strings.Contains(errs, "kept "+service) || live(personal) || !live(service) {
+	if status != cli.ExitOK || strings.Count(out, "\n") != 3 ||
+		!strings.Contains(errs, "kept "+service) || live(personal) || !live(service) {
 		t.Errorf("revoked:\n%s%s", out, errs)
 	}
 	left := s.ok("get", "orphans", "--owner", "dev@acme.example", "-o", "csv")
@@ -188,7 +194,8 @@ func TestOrphansTable(t *testing.T) {
 		t.Errorf("want no_keys in\n%s", all)
 	}
 	out := s.ok("get", "orphans", "--unused-days", "0")
-	for _, want := range []string{"bot", "bulkhead delete ServiceAccount bot --tenant acme --project web", "not checked: whether an owner still works here"} {
+	for _, want := range []string{"bot", "bulkhead delete ServiceAccount bot --tenant acme --project web",
+		"not checked: whether an owner still works here"} {
 		if !strings.Contains(out, want) {
 			t.Errorf("want %q in\n%s", want, out)
 		}

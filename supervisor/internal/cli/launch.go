@@ -13,16 +13,16 @@ import (
 
 // launchOptions holds the flags of doctor --launch.
 type launchOptions struct {
-	on    bool
-	teams []string
-	url   string
-	model string
-	yes   bool
+	enabled bool
+	teams   []string
+	url     string
+	model   string
+	yes     bool
 }
 
-func (o *launchOptions) flags(c *cobra.Command) {
+func (o *launchOptions) addFlags(c *cobra.Command) {
 	f := c.Flags()
-	f.BoolVar(&o.on, "launch", false, "check with real requests that teams are ready for production")
+	f.BoolVar(&o.enabled, "launch", false, "check with real requests that teams are ready for production")
 	f.StringArrayVar(&o.teams, "team", nil, "with --launch, a team as TENANT/PROJECT; may be repeated")
 	f.StringVar(&o.url, "url", "", "with --launch, the address of the inference API (default $BULKHEAD_URL)")
 	f.StringVar(&o.model, "model", "", "with --launch, the model to use (default: a model that the environments allow)")
@@ -31,14 +31,14 @@ func (o *launchOptions) flags(c *cobra.Command) {
 
 // runLaunchCheck runs the launch check and prints its findings. A failed check sets the exit status
 // instead of returning an error.
-func (a *app) launch(cmd *cobra.Command, o launchOptions) error {
+func (a *app) runLaunchCheck(cmd *cobra.Command, o launchOptions) error {
 	ctx := cmd.Context()
 	if len(o.teams) == 0 {
-		return usagef("doctor --launch: --team TENANT/PROJECT is required")
+		return usageErrorf("doctor --launch: --team TENANT/PROJECT is required")
 	}
 	teams, err := launchcheck.ParseTeams(o.teams)
 	if err != nil {
-		return usagef("--team: %w", err)
+		return usageErrorf("--team: %w", err)
 	}
 	if _, err := a.standardFormat(); err != nil {
 		return err
@@ -54,7 +54,7 @@ func (a *app) launch(cmd *cobra.Command, o launchOptions) error {
 		return err
 	}
 	findings, err := checker.CheckTeams(ctx, teams)
-	a.line("")
+	a.setStatusLine("")
 	if err != nil {
 		return err
 	}
@@ -67,11 +67,11 @@ func (a *app) newChecker(ctx context.Context, url, model string) (*launchcheck.C
 	if err != nil {
 		return nil, err
 	}
-	api, err := a.client()
+	api, err := a.newClient()
 	if err != nil {
 		return nil, err
 	}
-	return launchcheck.New(ctx, launchcheck.Config{Admin: api, Gateway: gateway, Model: model, Progress: a.step})
+	return launchcheck.New(ctx, launchcheck.Config{Admin: api, Gateway: gateway, Model: model, Progress: a.showProgress})
 }
 
 // printFindings prints findings and sets the exit status if any check has failed.

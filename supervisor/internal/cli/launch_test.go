@@ -144,7 +144,8 @@ func (d *dataPort) admit(r *http.Request, model string) (command.Key, *bulkhead.
 	if slices.Contains(env.RequiredTags, "feature") && r.Header.Get("X-Bulkhead-Feature") == "" && d.fault != "tags open" {
 		return k, bulkhead.NewError(bulkhead.CodeMissingTag, "The request lacks the required tag feature.")
 	}
-	account, _, ok := st.View().Object(manifest.Ref{Kind: manifest.KindServiceAccount, Tenant: k.Tenant, Project: k.Project, Name: k.Account})
+	account, _, ok := st.View().Object(manifest.Ref{Kind: manifest.KindServiceAccount,
+		Tenant: k.Tenant, Project: k.Project, Name: k.Account})
 	if ok && d.served[k.ID] >= *account.Spec.(*manifest.ServiceAccount).Limits.Daily.Requests && d.fault != "no limit" {
 		return k, bulkhead.NewError(bulkhead.CodeDailyRequestsExceeded, "The service account's limit of requests per day is reached.")
 	}
@@ -217,7 +218,8 @@ func TestLaunchOfReadyTeams(t *testing.T) {
 	}
 	for check, n := range map[string]int{
 		"environments": 2, "limits present": 4, "keys apart": 2, "keys end": 2, "keys owned": 2, "required tags": 3, "models apart": 1,
-		"request": 4, "limit trips": 4, "revoked at once": 4, "log record": 4, "tags present": 4, "cost booked": 4, "records apart": 2, "owners apart": 2, "cleaned up": 2,
+		"request": 4, "limit trips": 4, "revoked at once": 4, "log record": 4, "tags present": 4,
+		"cost booked": 4, "records apart": 2, "owners apart": 2, "cleaned up": 2,
 	} {
 		if ok[check] != n {
 			t.Errorf("%s: %d ok, want %d", check, ok[check], n)
@@ -267,7 +269,8 @@ func TestLaunchRequired(t *testing.T) {
 	if status, found, _ := s.launch("--team", "globex/shop"); status != cli.ExitOK {
 		t.Fatalf("exit %d: %+v", status, found)
 	}
-	s.ok("apply", "-f", s.file("more.yaml", strings.Replace(ready, "prod: {limits", "prod: {launch: required, models: [fast], limits", 1))) // it stays passed
+	s.ok("apply", "-f", s.file("more.yaml",
+		strings.Replace(ready, "prod: {limits", "prod: {launch: required, models: [fast], limits", 1))) // it stays passed
 	s.ok(append(create, "prod")...)
 }
 
@@ -288,7 +291,8 @@ func TestLaunchOfATeamWithoutProd(t *testing.T) {
 	}
 	d.clean(2)
 	s, _ = startLaunch(t, strings.Replace(ready, sandbox, "", 1))
-	if status, found, _ := s.launch("--team", "globex/shop"); status != cli.ExitFailure || !strings.Contains(found[0].Why, "neither test nor sandbox") {
+	if status, found, _ := s.launch("--team", "globex/shop"); status != cli.ExitFailure ||
+		!strings.Contains(found[0].Why, "neither test nor sandbox") {
 		t.Errorf("only prod: exit %d: %+v", status, found)
 	}
 }
@@ -334,11 +338,16 @@ func TestLaunchFinds(t *testing.T) {
 		"no feature":     {fault: "no feature", check: "tags present", why: `feature is ""`},
 		"other cost":     {fault: "other cost", check: "cost booked", why: `told a cost of "0.01", booked is "0.00000625"`},
 		"one request id": {fault: "one request id", check: "records apart", why: "stands for requests in"},
-		"shared limits":  {desired: replaced(`limits: {daily: {cost: "1.00"}}, required`, `required`), check: "limits present", why: "no limits of its own"},
-		"one owner":      {desired: strings.ReplaceAll(ready, "dev@acme.example", "owner@acme.example"), check: "owners apart", why: "nobody else would notice"},
-		"shared owner":   {desired: strings.ReplaceAll(ready, "dev@globex.example", "dev@acme.example"), check: "owners apart", why: "answers for keys or service accounts of several teams"},
-		"shared account": {create: []string{"--env", "prod", "--service-account", "bot-test"}, check: "keys apart", why: "bot-test has keys in"},
-		"endless":        {create: []string{"--env", "test", "--service-account", "bot-test"}, check: "keys end", why: "never expire: key_"},
+		"shared limits": {desired: replaced(`limits: {daily: {cost: "1.00"}}, required`, `required`),
+			check: "limits present", why: "no limits of its own"},
+		"one owner": {desired: strings.ReplaceAll(ready, "dev@acme.example", "owner@acme.example"),
+			check: "owners apart", why: "nobody else would notice"},
+		"shared owner": {desired: strings.ReplaceAll(ready, "dev@globex.example", "dev@acme.example"),
+			check: "owners apart", why: "answers for keys or service accounts of several teams"},
+		"shared account": {create: []string{"--env", "prod", "--service-account", "bot-test"},
+			check: "keys apart", why: "bot-test has keys in"},
+		"endless": {create: []string{"--env", "test", "--service-account", "bot-test"},
+			check: "keys end", why: "never expire: key_"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			desired := tt.desired
@@ -388,7 +397,8 @@ func TestLaunchAsksFirst(t *testing.T) {
 	s.progress = true
 	for answer, want := range map[string]string{"n\n": "nothing was done", "\n": "nothing was done", "": "nothing was done"} {
 		s.stdin = answer
-		if status, out, errs := s.run("doctor", "--launch", "--team", "acme/web"); status != cli.ExitFailure || out != "" || !strings.Contains(errs, "Go on? [y/N]") || !strings.Contains(errs, want) {
+		if status, out, errs := s.run("doctor", "--launch", "--team", "acme/web"); status != cli.ExitFailure ||
+			out != "" || !strings.Contains(errs, "Go on? [y/N]") || !strings.Contains(errs, want) {
 			t.Errorf("answer %q: exit %d %s%s", answer, status, out, errs)
 		}
 	}
@@ -396,7 +406,8 @@ func TestLaunchAsksFirst(t *testing.T) {
 		t.Errorf("asked %q without leave", d.asked)
 	}
 	s.stdin = "y\n"
-	if status, out, errs := s.run("doctor", "--launch", "--team", "acme/web"); status != cli.ExitOK || !strings.Contains(out, "limit trips") {
+	if status, out, errs := s.run("doctor", "--launch", "--team", "acme/web"); status != cli.ExitOK ||
+		!strings.Contains(out, "limit trips") {
 		t.Errorf("exit %d %s%s", status, out, errs)
 	}
 	s.progress = false
@@ -407,7 +418,8 @@ func TestLaunchAsksFirst(t *testing.T) {
 		"stands twice":           {"--team", "acme/web", "--team", "acme/web", "--yes"},
 		"want http://HOST:PORT ": {"--team", "acme/web", "--url", "ftp://x"},
 	} {
-		if status, _, errs := s.run(append([]string{"doctor", "--launch"}, args...)...); status != cli.ExitUsage || !strings.Contains(errs, want) {
+		if status, _, errs := s.run(append([]string{"doctor", "--launch"}, args...)...); status != cli.ExitUsage ||
+			!strings.Contains(errs, want) {
 			t.Errorf("%v: exit %d %s", args, status, errs)
 		}
 	}
@@ -418,7 +430,8 @@ func TestLaunchAsksFirst(t *testing.T) {
 func TestLaunchWithoutDataPlaneOrTeam(t *testing.T) {
 	s, d := startLaunch(t, ready)
 	status, found, _ := s.launch("--team", "acme/nothing", "--team", "ghost/web")
-	if status != cli.ExitFailure || len(found) != 2 && len(found) != 3 || !strings.Contains(found[0].Why, "no project nothing") || !strings.Contains(found[1].Why, "no tenant ghost") {
+	if status != cli.ExitFailure || len(found) != 2 && len(found) != 3 || !strings.Contains(found[0].Why, "no project nothing") ||
+		!strings.Contains(found[1].Why, "no tenant ghost") {
 		t.Errorf("exit %d: %+v", status, found)
 	}
 	dead := httptest.NewServer(nil)

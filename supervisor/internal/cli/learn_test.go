@@ -56,7 +56,8 @@ func TestWrongScheme(t *testing.T) {
 	s.fails(cli.ExitFailure, "use https://", "get", "all", "--addr", strings.Replace(secure.URL, "https", "http", 1))
 	s.fails(cli.ExitFailure, "use http://", "get", "all", "--addr", strings.Replace(f.URL, "http", "https", 1))
 	s.fails(cli.ExitFailure, "BULKHEAD_CA_FILE", "get", "all", "--addr", secure.URL)
-	s.env["BULKHEAD_CA_FILE"] = s.file("ca.pem", string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: secure.Certificate().Raw})))
+	s.env["BULKHEAD_CA_FILE"] = s.file("ca.pem",
+		string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: secure.Certificate().Raw})))
 	s.ok("get", "all", "--addr", secure.URL)
 }
 
@@ -64,7 +65,8 @@ func TestWrongScheme(t *testing.T) {
 func TestTablesFit(t *testing.T) {
 	s, _ := start(t)
 	s.ok("apply", "-f", s.file("acme.yaml", desired))
-	s.ok("key", "create", "--tenant", "acme", "--project", "web", "--env", "prod", "--service-account", "bot", "--label", strings.Repeat("long ", 12))
+	s.ok("key", "create", "--tenant", "acme", "--project", "web", "--env", "prod",
+		"--service-account", "bot", "--label", strings.Repeat("long ", 12))
 	for _, args := range []string{"key list", "get orphans", "audit coverage", "usage", "logs --tenant acme"} {
 		status, out, errs := s.run(strings.Fields(args)...)
 		if status != cli.ExitOK && args != "logs --tenant acme" {
@@ -84,7 +86,8 @@ func TestTablesFit(t *testing.T) {
 func TestDidYouMean(t *testing.T) {
 	s, _ := start(t)
 	for args, want := range map[string]string{
-		"keys list": "did you mean key?", "key lst": "did you mean list?", "apply " + filepath.Join("configs", "acme.yaml"): "did you mean -f configs/acme.yaml?",
+		"keys list": "did you mean key?", "key lst": "did you mean list?",
+		"apply " + filepath.Join("configs", "acme.yaml"): "did you mean -f configs/acme.yaml?",
 		"explain Rout": "is no kind", "explain Route.target": "it has targets, order",
 	} {
 		s.fails(cli.ExitUsage, want, strings.Fields(args)...)

@@ -21,7 +21,7 @@ func (a *app) limitsCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use: "limits", Short: "Show all rate limits and budgets, how much is used and left, and when they reset", Args: noArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			api, err := a.client()
+			api, err := a.newClient()
 			if err != nil {
 				return err
 			}
@@ -41,7 +41,7 @@ func (a *app) limitsCommand() *cobra.Command {
 	f := c.Flags()
 	f.StringVar(&q.Tenant, "tenant", "", "tenant (default: the only tenant that you can access)")
 	f.StringVar(&q.Project, "project", "", "only limits that apply to this project")
-	f.Var((*envName)(&q.Env), "env", "only limits that apply to this environment")
+	f.Var((*envFlag)(&q.Env), "env", "only limits that apply to this environment")
 	f.StringVar(&q.Account, "service", "", "only limits that apply to this service account")
 	f.StringVar(&q.Key, "key", "", "only limits that apply to this key ID")
 	return c
@@ -49,14 +49,14 @@ func (a *app) limitsCommand() *cobra.Command {
 
 // printNearestLimit prints the tenant's most heavily used limit. This is optional information, so it prints
 // nothing if the caller lacks permission, the worker is unavailable, or there are no limits.
-func (a *app) nearestLimit(ctx context.Context, api *client.Client, tenant string) error {
+func (a *app) printNearestLimit(ctx context.Context, api *client.Client, tenant string) error {
 	list, _ := api.Limits(ctx, wire.LimitsQuery{Tenant: tenant})
 	if len(list) == 0 {
 		return nil
 	}
 	c := &list[0]
 	return a.printf("\nNearest limit: %s of %s, %.0f%% full, %s of %s left. All: bulkhead limits --tenant %s\n",
-		c.Limit, strings.TrimSpace(c.Level+" "+c.Name), 100*c.Utilization, short(c.Remaining), short(c.Max), tenant)
+		c.Limit, strings.TrimSpace(c.Level+" "+c.Name), 100*c.Utilization, truncateDecimal(c.Remaining), truncateDecimal(c.Max), tenant)
 }
 
 // soleTenant returns the name of the only tenant that the caller can access, or a usage error.
@@ -66,7 +66,8 @@ func soleTenant(cmd *cobra.Command, api *client.Client) (string, error) {
 		return "", err
 	}
 	if len(list.Objects) != 1 {
-		return "%s: --tenant is required because you can access %d tenants", usagef("%s: --tenant is missing: you may see %d tenants", cmd.CommandPath(), len(list.Objects))
+		return "%s: --tenant is required because you can access %d tenants", usageErrorf(
+			"%s: --tenant is missing: you may see %d tenants", cmd.CommandPath(), len(list.Objects))
 	}
 	return list.Objects[0].Name, nil
 }
@@ -76,24 +77,26 @@ func (a *app) printLimits(list []control.LimitStatus) error {
 	if !a.isTableOutput() {
 		t := output.NewTable("level", "name", "limit", "max", "used", "held", "left", "share", "resets_at")
 		for _, c := range list {
-			t.Add(c.Level, c.Name, c.Limit, c.Max, c.Used, c.Reserved, c.Remaining, strconv.FormatFloat(c.Utilization, 'f', 4, 64), stamp(c.ResetsAt))
+			t.Add(c.Level, c.Name, c.Limit, c.Max, c.Used, c.Reserved, c.Remaining,
+				strconv.FormatFloat(c.Utilization, 'f', 4, 64), formatTime(c.ResetsAt))
 		}
 		return a.print(t, list)
 	}
 	t := output.NewTable("scope", "limit", "max", "used", "held", "left", "full", "resets")
 	for _, c := range list {
 		// Drop the prefixes, so that key and alert IDs are not truncated.
-		whose := []rune(strings.TrimPrefix(strings.Replace(c.Level+" "+c.Name, "policy alert ", "alert ", 1), "key "))
-		if len(whose) > 26 {
-			whose = append(whose[:25], '…')
+		scope := []rune(strings.TrimPrefix(strings.Replace(c.Level+" "+c.Name, "policy alert ", "alert ", 1), "key "))
+		if len(scope) > 26 {
+			scope = append(scope[:25], '…')
 		}
-		t.Add(string(whose), c.Limit, short(c.Max), short(c.Used), short(c.Reserved), short(c.Remaining), fmt.Sprintf("%.0f%%", 100*c.Utilization), until(c.ResetsAt))
+		t.Add(string(scope), c.Limit, truncateDecimal(c.Max), truncateDecimal(c.Used), truncateDecimal(c.Reserved),
+			truncateDecimal(c.Remaining), fmt.Sprintf("%.0f%%", 100*c.Utilization), formatTimeUntil(c.ResetsAt))
 	}
 	return a.print(t, nil)
 }
 
 // truncateDecimal cuts a decimal number after four decimal places.
-func short(amount string) string {
+func truncateDecimal(amount string) string {
 	if i := strings.IndexByte(amount, '.'); i >= 0 {
 		return amount[:min(len(amount), i+5)]
 	}
@@ -101,7 +104,7 @@ func short(amount string) string {
 }
 
 // formatTimeUntil formats the time until t, such as 2d3h, 3h20m or 45s. It returns "" for the zero time.
-func until(t time.Time) string {
+func formatTimeUntil(t time.Time) string {
 	d := max(0, time.Until(t))
 	switch {
 	case t.IsZero():
@@ -116,7 +119,7 @@ func until(t time.Time) string {
 
 // addLimitFlags defines a flag for each limit of a key. After parsing, the returned function gives the
 // limits that were set, or nil if there are none.
-func limitFlags(c *cobra.Command) func() *manifest.Limits {
+func addKeyLimitFlags(c *cobra.Command) func() *manifest.Limits {
 	l := new(manifest.Limits)
 	day, month := new(manifest.Window), new(manifest.Window)
 	count := func(name, usage string, to **int64) {

@@ -24,25 +24,25 @@ func (a *app) loginCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use: "login", Short: "Sign in through your identity provider, with a local browser or a device code", Args: noArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			addrs, err := a.addrs()
+			addrs, err := a.adminAddrs()
 			if err != nil {
 				return err
 			}
 			ctx, cancel := context.WithTimeout(cmd.Context(), signInTimeout)
 			defer cancel()
-			s, err := a.signInInfo(ctx, addrs, issuer)
+			s, err := a.newSession(ctx, addrs, issuer)
 			if err != nil {
 				return err
 			}
 			s.IssuerCA = issuerCA
-			p, err := provider(s)
+			p, err := identityProvider(s)
 			if err != nil {
 				return err
 			}
 			if device {
-				s.Token, err = p.SignInWithDeviceCode(ctx, a.showCode)
+				s.Token, err = p.SignInWithDeviceCode(ctx, a.showDeviceCode)
 			} else {
-				s.Token, err = p.SignInWithBrowser(ctx, func(url string) { a.showPage(url, !noOpen) })
+				s.Token, err = p.SignInWithBrowser(ctx, func(url string) { a.showSignInURL(url, !noOpen) })
 			}
 			if err != nil {
 				return err
@@ -66,7 +66,7 @@ func (a *app) logoutCommand() *cobra.Command {
 	return &cobra.Command{
 		Use: "logout", Short: "Remove the local session; the session at the identity provider stays active", Args: noArgs,
 		RunE: func(*cobra.Command, []string) error {
-			if _, err := a.addrs(); err != nil {
+			if _, err := a.adminAddrs(); err != nil {
 				return err
 			}
 			return signin.Remove(a.sessionFile())
@@ -74,7 +74,7 @@ func (a *app) logoutCommand() *cobra.Command {
 	}
 }
 
-func (a *app) showPage(url string, open bool) {
+func (a *app) showSignInURL(url string, open bool) {
 	fmt.Fprintln(a.streams.Err, "Open this address in a browser on this machine to sign in:\n\n  "+url+"\n")
 	if open && a.streams.Progress {
 		// The URL is already printed, so a browser that fails to start is not an error.
@@ -84,17 +84,17 @@ func (a *app) showPage(url string, open bool) {
 	}
 }
 
-func (a *app) showCode(url, code string) {
+func (a *app) showDeviceCode(url, code string) {
 	fmt.Fprintf(a.streams.Err, "Open %s in any browser and enter the code %s\n", url, code)
 }
 
 // newSession returns a session without a token for the chosen identity provider of the cluster at addrs.
-func (a *app) signInInfo(ctx context.Context, addrs []string, issuer string) (signin.Session, error) {
-	cl, err := a.clientWith(addrs, "")
+func (a *app) newSession(ctx context.Context, addrs []string, issuer string) (signin.Session, error) {
+	api, err := a.newClientWithToken(addrs, "")
 	if err != nil {
 		return signin.Session{}, err
 	}
-	info, err := cl.SignIn(ctx)
+	info, err := api.SignIn(ctx)
 	if err != nil {
 		return signin.Session{}, err
 	}
@@ -110,10 +110,10 @@ func (a *app) signInInfo(ctx context.Context, addrs []string, issuer string) (si
 	if len(names) == 0 {
 		return signin.Session{}, errors.New("no identity provider is configured: use the node's admin token (BULKHEAD_TOKEN)")
 	}
-	return signin.Session{}, usagef("--issuer %s: expected one of %s", issuer, strings.Join(names, ", "))
+	return signin.Session{}, usageErrorf("--issuer %s: expected one of %s", issuer, strings.Join(names, ", "))
 }
 
-func provider(s signin.Session) (signin.Provider, error) {
+func identityProvider(s signin.Session) (signin.Provider, error) {
 	hc := &http.Client{Timeout: 30 * time.Second}
 	if s.IssuerCA != "" {
 		conf, err := client.LoadTLSConfig(s.IssuerCA)
@@ -122,7 +122,8 @@ func provider(s signin.Session) (signin.Provider, error) {
 		}
 		hc.Transport = &http.Transport{TLSClientConfig: conf, Proxy: http.ProxyFromEnvironment}
 	}
-	return signin.Provider{Issuer: s.Issuer, ClientID: s.ClientID, Scopes: s.Scopes, Audience: s.Audience, UseIDToken: s.UseIDToken, HTTP: hc}, nil
+	return signin.Provider{Issuer: s.Issuer, ClientID: s.ClientID, Scopes: s.Scopes,
+		Audience: s.Audience, UseIDToken: s.UseIDToken, HTTP: hc}, nil
 }
 
 // sessionFile returns the path of the login session. Each context has its own.
@@ -130,12 +131,12 @@ func (a *app) sessionFile() string {
 	if f := a.streams.Getenv("BULKHEAD_SESSION_FILE"); f != "" {
 		return f
 	}
-	return a.configFile(strings.TrimSuffix("session-"+a.chosen, "-") + ".json")
+	return a.configFilePath(strings.TrimSuffix("session-"+a.contextName, "-") + ".json")
 }
 
 // loadSession reads the session at path, checks that it covers addrs, and reports whether its token is
 // about to expire.
-func sessionFor(path string, addrs []string) (s signin.Session, over bool, err error) {
+func loadSession(path string, addrs []string) (s signin.Session, isExpiring bool, err error) {
 	if s, err = signin.Load(path); err != nil {
 		return signin.Session{}, false, err
 	}
@@ -149,10 +150,10 @@ func sessionFor(path string, addrs []string) (s signin.Session, over bool, err e
 
 // sessionToken returns the token of the login session, refreshing it if necessary. It fails for addresses
 // that the session was not created for, so that the token is not sent to another cluster.
-func (a *app) signedIn(ctx context.Context, addrs []string) (string, error) {
+func (a *app) sessionToken(ctx context.Context, addrs []string) (string, error) {
 	path := a.sessionFile()
-	s, over, err := sessionFor(path, addrs)
-	if err != nil || !over {
+	s, isExpiring, err := loadSession(path, addrs)
+	if err != nil || !isExpiring {
 		return s.Token.Bearer, err
 	}
 
@@ -163,10 +164,10 @@ func (a *app) signedIn(ctx context.Context, addrs []string) (string, error) {
 		return "", err
 	}
 	defer unlock()
-	if s, over, err = sessionFor(path, addrs); err != nil || !over {
+	if s, isExpiring, err = loadSession(path, addrs); err != nil || !isExpiring {
 		return s.Token.Bearer, err
 	}
-	p, err := provider(s)
+	p, err := identityProvider(s)
 	if err != nil {
 		return "", err
 	}

@@ -19,17 +19,18 @@ import (
 func TestFourCommandsRenewOnce(t *testing.T) {
 	s, f := start(t)
 	var mu sync.Mutex
-	next, over := 1, false
+	next, isExpiring := 1, false
 	issuer := httptest.NewUnstartedServer(nil)
 	issuer.Config.Handler = http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Content-Type", "application/json")
 		if r.URL.Path != "/token" {
-			fmt.Fprintf(w, `{"issuer":%q,"jwks_uri":%[1]q,"authorization_endpoint":%[1]q,"token_endpoint":%q}`, issuer.URL, issuer.URL+"/token")
+			fmt.Fprintf(w, `{"issuer":%q,"jwks_uri":%[1]q,"authorization_endpoint":%[1]q,"token_endpoint":%q}`,
+				issuer.URL, issuer.URL+"/token")
 			return
 		}
 		mu.Lock()
 		defer mu.Unlock()
-		if over = over || r.FormValue("refresh_token") != fmt.Sprint(next); over {
+		if isExpiring = isExpiring || r.FormValue("refresh_token") != fmt.Sprint(next); isExpiring {
 			http.Error(w, `{"error":"invalid_grant"}`, http.StatusBadRequest)
 			return
 		}

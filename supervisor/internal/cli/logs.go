@@ -32,14 +32,14 @@ func (a *app) logsCommand() *cobra.Command {
 		Long: "Search the request log, newest first.\n\n" +
 			"Without --tenant, platform operators see the time, target and outcome of all tenants' requests, but no content.\n" +
 			"With --tenant, -o csv, -o json and the table for a single --request show all recorded fields and attempts.\n\n" +
-			"Markers in tables: " + marks + ".",
+			"Markers in tables: " + markerLegend + ".",
 		RunE: func(cmd *cobra.Command, _ []string) error { return a.runLogs(cmd, &opts) },
 	}
 	f, q := c.Flags(), &opts.query
 	f.StringVar(&q.Tenant, "tenant", "", "search this tenant's log")
 	f.StringVar(&q.Request, "request", "", "show all details of this request; a prefix of its ID is enough")
 	f.StringVar(&q.Project, "project", "", "only this project")
-	f.Var((*envName)(&q.Env), "env", "only this environment")
+	f.Var((*envFlag)(&q.Env), "env", "only this environment")
 	f.StringVar(&q.Key, "key", "", "only this key ID")
 	f.StringVar(&q.Model, "model", "", "only this model")
 	f.StringVar(&q.Outcome, "outcome", "",
@@ -50,10 +50,10 @@ func (a *app) logsCommand() *cobra.Command {
 	f.StringVar(&q.Grep, "grep", "", "only requests whose logged prompt or response contains these words in order, ignoring case")
 	durationVar(f, &opts.since, "since", 0, "only requests newer than this, such as 1h")
 	f.StringVar(&opts.at, "at", "", `only this minute or hour in local time, such as 10:42, 10h or "2026-12-24 10:42"`)
-	f.StringSliceVar(&opts.by, "by", nil, "print totals, highest cost first, grouped by any of "+strings.Join(sumNames(), ","))
+	f.StringSliceVar(&opts.by, "by", nil, "print totals, highest cost first, grouped by any of "+strings.Join(logDimensions(), ","))
 	c.MarkFlagsMutuallyExclusive("since", "at")
 	c.MarkFlagsMutuallyExclusive("request", "by")
-	limitFlag(c, &opts.limit)
+	addLimitFlag(c, &opts.limit)
 	return c
 }
 
@@ -63,20 +63,21 @@ func (a *app) runLogs(cmd *cobra.Command, opts *logsOptions) error {
 		q.From = time.Now().Add(-opts.since).UTC().Truncate(time.Second)
 	}
 	if opts.at != "" {
-		from, length, err := spanOf(opts.at, time.Now())
+		from, length, err := parseAtFlag(opts.at, time.Now())
 		if err != nil {
 			return err
 		}
 		q.From, q.To = from.UTC(), from.Add(length).UTC()
 	}
-	api, err := a.client()
+	api, err := a.newClient()
 	if err != nil {
 		return err
 	}
 
 	if q.Tenant == "" {
 		if q.Request == "" || !q.Content {
-			return a.allRequests(cmd, api, wire.RequestsQuery{Request: q.Request, Failed: q.Failed, From: q.From, To: q.To, Limit: max(0, opts.limit)})
+			return a.printAllRequests(cmd, api,
+				wire.RequestsQuery{Request: q.Request, Failed: q.Failed, From: q.From, To: q.To, Limit: max(0, opts.limit)})
 		}
 		q.Tenant, err = tenantOfRequest(ctx, api, q.Request)
 		if err != nil {
@@ -85,18 +86,18 @@ func (a *app) runLogs(cmd *cobra.Command, opts *logsOptions) error {
 	}
 	if len(opts.by) > 0 {
 		q.Content, q.Follow = false, false
-		return a.logSums(ctx, api, q, opts.by)
+		return a.printLogTotals(ctx, api, q, opts.by)
 	}
 	if q.Follow {
-		err := api.Logs(ctx, q, a.printNew)
+		err := api.Logs(ctx, q, a.printFollowed)
 		if ctx.Err() != nil {
 			return nil // An interrupt is the normal way to stop following.
 		}
 		return err
 	}
 
-	printer := &lines{app: a, what: "log", limit: opts.limit}
-	q.Limit, err = printer.ask(cmd)
+	printer := &recordPrinter{app: a, logName: "log", limit: opts.limit}
+	q.Limit, err = printer.resolveLimit(cmd)
 	if err != nil {
 		return err
 	}
@@ -116,10 +117,10 @@ func tenantOfRequest(ctx context.Context, api *client.Client, idPrefix string) (
 }
 
 // printAllRequests prints the metadata of all tenants' requests that match q.
-func (a *app) allRequests(cmd *cobra.Command, api *client.Client, q wire.RequestsQuery) error {
+func (a *app) printAllRequests(cmd *cobra.Command, api *client.Client, q wire.RequestsQuery) error {
 	for _, name := range []string{"project", "env", "key", "model", "outcome", "by", "follow", "content", "grep"} {
 		if cmd.Flags().Changed(name) {
-			return usagef("%s: --%s requires --tenant", cmd.CommandPath(), name)
+			return usageErrorf("%s: --%s requires --tenant", cmd.CommandPath(), name)
 		}
 	}
 	all, err := api.ListRequests(cmd.Context(), q)
@@ -147,7 +148,8 @@ func (a *app) allRequests(cmd *cobra.Command, api *client.Client, q wire.Request
 		}
 		t = details
 	case a.isTableOutput():
-		t = t.Select("started_at", "tenant", "project", "env", "service_account", "model", "provider", "status", "code", "latency_ms", "request_id")
+		t = t.Select("started_at", "tenant", "project", "env", "service_account", "model",
+			"provider", "status", "code", "latency_ms", "request_id")
 	}
 
 	if all.More {
@@ -163,13 +165,13 @@ func (a *app) allRequests(cmd *cobra.Command, api *client.Client, q wire.Request
 }
 
 // printFollowed prints each log line in r as soon as it arrives.
-func (a *app) printNew(r io.Reader) error {
+func (a *app) printFollowed(r io.Reader) error {
 	out, err := a.outputFormat(output.FormatTable, output.FormatTable, output.FormatJSON)
 	if err != nil {
 		return err
 	}
 	in := bufio.NewScanner(r)
-	in.Buffer(make([]byte, 64<<10), maxLine)
+	in.Buffer(make([]byte, 64<<10), maxRecordBytes)
 	for in.Scan() {
 		text := slices.Clone(in.Bytes())
 		if out == output.FormatTable {
@@ -177,7 +179,7 @@ func (a *app) printNew(r io.Reader) error {
 			if err := json.Unmarshal(text, &line); err != nil {
 				return fmt.Errorf("read log: %w", err)
 			}
-			text = []byte(output.Printable(strings.Join(shortLine(&line), "  ")))
+			text = []byte(output.Printable(strings.Join(summaryCells(&line), "  ")))
 		}
 		if err := output.Write(a.streams.Out, append(text, '\n')); err != nil {
 			return err
@@ -188,17 +190,17 @@ func (a *app) printNew(r io.Reader) error {
 
 // logPrinter returns a function that prints a stream of log lines. The table format shows summary columns
 // or, if singleRequest is set, one row per field.
-func (a *app) logPrinter(l *lines, one bool) func(io.Reader) error {
+func (a *app) logPrinter(l *recordPrinter, singleRequest bool) func(io.Reader) error {
 	full := !a.isTableOutput()
-	if one && !full {
+	if singleRequest && !full {
 		return a.printRequest
 	}
 	marked := false
-	l.Columns, l.short = shortColumns(), []string{"started_at", "request_id", "model", "status", "cost", "latency_ms", "code"}
+	l.Columns, l.shortColumns = summaryColumns(), []string{"started_at", "request_id", "model", "status", "cost", "latency_ms", "code"}
 	if full {
 		l.Columns, _ = logFields(new(wire.LogLine))
 	}
-	l.cells = func(raw []byte) ([]string, error) {
+	l.toCells = func(raw []byte) ([]string, error) {
 		var line wire.LogLine
 		if err := json.Unmarshal(raw, &line); err != nil {
 			return nil, fmt.Errorf("read log: %w", err)
@@ -208,12 +210,12 @@ func (a *app) logPrinter(l *lines, one bool) func(io.Reader) error {
 			return cells, nil
 		}
 		marked = marked || line.Estimated || line.Suspect || line.Unknown || line.Unpriced
-		return shortLine(&line), nil
+		return summaryCells(&line), nil
 	}
 	return func(r io.Reader) error {
 		err := l.print(r)
 		if marked {
-			fmt.Fprintln(a.streams.Err, "bulkhead: "+marks)
+			fmt.Fprintln(a.streams.Err, "bulkhead: "+markerLegend)
 		}
 		return err
 	}
@@ -229,11 +231,11 @@ func (a *app) printRequest(r io.Reader) error {
 		}
 		names, cells := logFields(&line)
 		for i, name := range names {
-			if name != triedColumn {
+			if name != failedAttemptsField {
 				t.Add(name, cells[i])
 			}
 		}
-		all := attempts(&line)
+		all := describeAttempts(&line)
 		for i, text := range all {
 			t.Add(fmt.Sprintf("attempt %d", line.Attempts-len(all)+i+1), text)
 		}

@@ -47,7 +47,8 @@ func TestListsAreWhole(t *testing.T) {
 	s := nodeWith(t, n, func(i int) any { return map[string]any{"seq": i + 1, "at": 1_700_000_000_000 + i} })
 	for _, list := range []string{"logs --tenant acme", "audit"} {
 		for args, want := range map[string]int{
-			"-o csv": n + 1, "-o json": n, "": 1001, "-o csv --limit 1200": n + 1, "-o csv --limit 1199": n, "-o json --limit 5": 5, "--limit 1300": n + 1,
+			"-o csv": n + 1, "-o json": n, "": 1001, "-o csv --limit 1200": n + 1,
+			"-o csv --limit 1199": n, "-o json --limit 5": 5, "--limit 1300": n + 1,
 		} {
 			status, out, errs := s.run(strings.Fields(list + " " + args)...)
 			cut := want < n
@@ -80,7 +81,8 @@ func full(t *testing.T) *wire.LogLine {
 		case to.CanUint():
 			to.SetUint(uint64(i+1) * 1_000_003)
 		case f.Type == reflect.TypeFor[[]receipt.FailedAttempt]():
-			to.Set(reflect.ValueOf([]receipt.FailedAttempt{{Provider: "first", UpstreamModel: "huge", Code: "upstream_timeout", StartMS: 3, LatencyMS: 1200}}))
+			to.Set(reflect.ValueOf([]receipt.FailedAttempt{{Provider: "first", UpstreamModel: "huge",
+				Code: "upstream_timeout", StartMS: 3, LatencyMS: 1200}}))
 		case f.Type == reflect.TypeFor[map[string]int64]():
 			to.Set(reflect.ValueOf(map[string]int64{"input": 77, "images": 5}))
 		default:

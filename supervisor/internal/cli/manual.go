@@ -18,11 +18,11 @@ import (
 var examples string
 
 // allCommands returns c and all its descendants that are not hidden.
-func commands(c *cobra.Command) []*cobra.Command {
+func allCommands(c *cobra.Command) []*cobra.Command {
 	all := []*cobra.Command{c}
 	for _, sub := range c.Commands() {
 		if sub.IsAvailableCommand() {
-			all = append(all, commands(sub)...)
+			all = append(all, allCommands(sub)...)
 		}
 	}
 	return all
@@ -44,8 +44,8 @@ func (a *app) manCommand() *cobra.Command {
 			if err := os.MkdirAll(args[0], 0o755); err != nil {
 				return fmt.Errorf("write manual: %w", err)
 			}
-			for _, c := range commands(cmd.Root()) {
-				if err := os.WriteFile(filepath.Join(args[0], pageName(c)+".1"), manPage(c), 0o644); err != nil {
+			for _, c := range allCommands(cmd.Root()) {
+				if err := os.WriteFile(filepath.Join(args[0], manPageName(c)+".1"), manPage(c), 0o644); err != nil {
 					return fmt.Errorf("write manual: %w", err)
 				}
 			}
@@ -54,13 +54,14 @@ func (a *app) manCommand() *cobra.Command {
 	}
 }
 
-func pageName(c *cobra.Command) string { return strings.ReplaceAll(c.CommandPath(), " ", "-") }
+func manPageName(c *cobra.Command) string { return strings.ReplaceAll(c.CommandPath(), " ", "-") }
 
 // manPage returns the help of c in the format of man(7). It has no date, so that builds are reproducible.
 func manPage(c *cobra.Command) (page []byte) {
 	escape := strings.NewReplacer(`\`, `\e`, "-", `\-`, "'", `\(aq`, "~", `\(ti`, "\t", "  ", ", ", ", ", ",", `,\:`, "\n.", "\n\\&.")
 	add := func(macros, text string) { page = fmt.Appendf(page, "%s%s\n", macros, escape.Replace("\n"+text)) }
-	add(fmt.Sprintf(".TH %s 1 \"\" \"Bulkhead %s\"\n.nh\n.ad l\n.SH NAME", strings.ToUpper(pageName(c)), c.Root().Version), pageName(c)+" - "+c.Short)
+	add(fmt.Sprintf(".TH %s 1 \"\" \"Bulkhead %s\"\n.nh\n.ad l\n.SH NAME", strings.ToUpper(manPageName(c)), c.Root().Version),
+		manPageName(c)+" - "+c.Short)
 	add(".SH SYNOPSIS", c.UseLine())
 	add(".SH DESCRIPTION", cmp.Or(c.Long, c.Short+"."))
 	heading := ".SH OPTIONS\n"
@@ -73,8 +74,8 @@ func manPage(c *cobra.Command) (page []byte) {
 		}
 	})
 	heading = ".SH COMMANDS\n"
-	for _, sub := range commands(c)[1:] {
-		add(heading+".TP\n.BR "+pageName(sub)+" (1)", sub.Short)
+	for _, sub := range allCommands(c)[1:] {
+		add(heading+".TP\n.BR "+manPageName(sub)+" (1)", sub.Short)
 		heading = ""
 	}
 	if c.Example != "" {

@@ -15,7 +15,8 @@ import (
 func printed(t *testing.T, args ...string) string {
 	t.Helper()
 	var out strings.Builder
-	if status := Main(t.Context(), args, Streams{Out: &out, Err: &out, Getenv: func(string) string { return "" }}, Programs{}); status != ExitOK {
+	if status := Main(t.Context(), args, Streams{Out: &out, Err: &out, Getenv: func(string) string { return "" }},
+		Programs{}); status != ExitOK {
 		t.Fatalf("%v: exit %d: %s", args, status, &out)
 	}
 	return out.String()
@@ -24,7 +25,7 @@ func printed(t *testing.T, args ...string) string {
 // TestExamples: the help of every command has an example, whose flags, values and arguments the command takes.
 func TestExamples(t *testing.T) {
 	t.Parallel()
-	for _, c := range commands((&app{}).root()) {
+	for _, c := range allCommands((&app{}).rootCommand()) {
 		if !c.HasSubCommands() && !strings.Contains(c.UsageString(), "Examples:\n  "+c.CommandPath()) {
 			t.Errorf("%s has no line in examples.txt", c.CommandPath())
 		}
@@ -32,7 +33,7 @@ func TestExamples(t *testing.T) {
 	for line := range strings.Lines(examples) {
 		line, _, _ = strings.Cut(line, " #")
 		line, _, _ = strings.Cut(line, " >")
-		c, rest, err := (&app{}).root().Find(word.FindAllString(line, -1)[1:])
+		c, rest, err := (&app{}).rootCommand().Find(word.FindAllString(line, -1)[1:])
 		if err == nil {
 			err = c.ParseFlags(rest)
 		}
@@ -51,8 +52,8 @@ func TestManual(t *testing.T) {
 	dir := t.TempDir()
 	printed(t, "man", dir)
 	var files []string
-	for _, c := range commands((&app{}).root()) {
-		file := filepath.Join(dir, pageName(c)+".1")
+	for _, c := range allCommands((&app{}).rootCommand()) {
+		file := filepath.Join(dir, manPageName(c)+".1")
 		files = append(files, file)
 		page, err := os.ReadFile(file)
 		if err != nil {
@@ -72,7 +73,8 @@ func TestManual(t *testing.T) {
 		if _, err := exec.LookPath("groff"); err != nil {
 			t.Skip("groff is not installed")
 		}
-		if out, err := exec.Command("groff", append([]string{"-man", "-Tutf8", "-wmac", "-wchar", "-wescape", "-Wbreak", "-z"}, files...)...).CombinedOutput(); err != nil || len(out) > 0 {
+		if out, err := exec.Command("groff", append([]string{"-man", "-Tutf8", "-wmac", "-wchar", "-wescape", "-Wbreak", "-z"},
+			files...)...).CombinedOutput(); err != nil || len(out) > 0 {
 			t.Errorf("%v\n%s", err, out)
 		}
 	})
@@ -106,7 +108,8 @@ func TestWaiting(t *testing.T) {
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			var out strings.Builder
-			stop := (&app{streams: Streams{Err: &out, Progress: c.terminal, Getenv: func(string) string { return c.kind }}}).waiting()
+			stop := (&app{streams: Streams{Err: &out, Progress: c.terminal,
+				Getenv: func(string) string { return c.kind }}}).startWaitIndicator()
 			time.Sleep(c.work)
 			if stop(); out.String() != c.want {
 				t.Errorf("%+v: %q", c, &out)

@@ -14,42 +14,43 @@ import (
 )
 
 // objectScope holds the flags that distinguish objects with the same name.
-type owner struct{ tenant, project string }
+type objectScope struct{ tenant, project string }
 
-func (o *owner) flags(c *cobra.Command) {
+func (o *objectScope) addFlags(c *cobra.Command) {
 	c.Flags().StringVar(&o.tenant, "tenant", "", "tenant that the object belongs to")
 	c.Flags().StringVar(&o.project, "project", "", "project that the object belongs to")
 }
 
 func (a *app) getCommand() *cobra.Command {
-	var of owner
+	var scope objectScope
 	var unusedDays int
-	var person string
+	var owner string
 	c := &cobra.Command{
 		Use: "get KIND [NAME]", Short: "Show objects of a kind, or all objects, the table of teams, or orphaned keys and accounts",
 		Args: func(cmd *cobra.Command, args []string) error {
 			if len(args) < 1 || len(args) > 2 {
-				return usagef("%s: expected KIND [NAME]; KIND is all, teams, orphans, %s", cmd.CommandPath(), kindNames())
+				return usageErrorf("%s: expected KIND [NAME]; KIND is all, teams, orphans, %s", cmd.CommandPath(), kindNames())
 			}
 			return nil
 		},
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if len(args) == 1 && strings.EqualFold(args[0], orphansKind) {
-				return a.orphans(cmd, of.tenant, person, unusedDays)
+				return a.printOrphans(cmd, scope.tenant, owner, unusedDays)
 			}
 			if len(args) == 1 && strings.EqualFold(args[0], teamsKind) {
-				return a.teams(cmd, of.tenant)
+				return a.printTeams(cmd, scope.tenant)
 			}
 			kind, err := parseKind(args[0])
 			if err != nil {
 				return err
 			}
 			name := strings.Join(args[1:], "")
-			api, err := a.client()
+			api, err := a.newClient()
 			if err != nil {
 				return err
 			}
-			list, err := api.ListObjects(cmd.Context(), wire.ObjectsQuery{Kind: string(kind), Tenant: of.tenant, Project: of.project, Name: name})
+			list, err := api.ListObjects(cmd.Context(),
+				wire.ObjectsQuery{Kind: string(kind), Tenant: scope.tenant, Project: scope.project, Name: name})
 			if err != nil {
 				return err
 			}
@@ -60,13 +61,13 @@ func (a *app) getCommand() *cobra.Command {
 				return err
 			}
 			if kind == manifest.KindTenant && name != "" && a.isTableOutput() {
-				return a.nearestLimit(cmd.Context(), api, name)
+				return a.printNearestLimit(cmd.Context(), api, name)
 			}
 			return nil
 		},
 	}
-	of.flags(c)
-	c.Flags().StringVar(&person, "owner", "", "with orphans, list the objects that this user owns and must hand over")
+	scope.addFlags(c)
+	c.Flags().StringVar(&owner, "owner", "", "with orphans, list the objects that this user owns and must hand over")
 	c.Flags().IntVar(&unusedDays, "unused-days", 90, "with orphans, the number of days without use after which an object is listed")
 	return c
 }
@@ -74,8 +75,8 @@ func (a *app) getCommand() *cobra.Command {
 // teamsKind is the pseudo-kind for which get prints the table of teams. With -o csv, apply can read it.
 const teamsKind = "teams"
 
-func (a *app) teams(cmd *cobra.Command, tenant string) error {
-	api, err := a.client()
+func (a *app) printTeams(cmd *cobra.Command, tenant string) error {
+	api, err := a.newClient()
 	if err != nil {
 		return err
 	}
@@ -89,7 +90,7 @@ func (a *app) teams(cmd *cobra.Command, tenant string) error {
 }
 
 func (a *app) deleteCommand() *cobra.Command {
-	var of owner
+	var scope objectScope
 	c := &cobra.Command{
 		Use: "delete KIND NAME", Short: "Delete an object that no other object refers to", Args: exactArgs("KIND", "NAME"),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -98,20 +99,21 @@ func (a *app) deleteCommand() *cobra.Command {
 				return err
 			}
 			if kind == "" {
-				return usagef("delete: KIND cannot be all")
+				return usageErrorf("delete: KIND cannot be all")
 			}
-			api, err := a.client()
+			api, err := a.newClient()
 			if err != nil {
 				return err
 			}
-			err = api.DeleteObject(cmd.Context(), manifest.Ref{Kind: kind, Tenant: bulkhead.TenantID(of.tenant), Project: of.project, Name: args[1]})
+			err = api.DeleteObject(cmd.Context(),
+				manifest.Ref{Kind: kind, Tenant: bulkhead.TenantID(scope.tenant), Project: scope.project, Name: args[1]})
 			if err != nil && kind == manifest.KindTenant {
 				err = fmt.Errorf("%w\n  to delete a tenant with all its data: bulkhead tenant delete %s --reason WHY", err, args[1])
 			}
 			return err
 		},
 	}
-	of.flags(c)
+	scope.addFlags(c)
 	return c
 }
 
@@ -122,7 +124,7 @@ func parseKind(s string) (manifest.Kind, error) {
 	}
 	kind, ok := manifest.ParseKind(s)
 	if !ok {
-		return "unknown kind %q; use one of all, %s", usagef("%q is no kind; one of all, %s", s, kindNames())
+		return "unknown kind %q; use one of all, %s", usageErrorf("%q is no kind; one of all, %s", s, kindNames())
 	}
 	return kind, nil
 }

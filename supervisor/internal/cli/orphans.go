@@ -12,25 +12,26 @@ import (
 const orphansKind = "orphans"
 
 // printOrphans lists unused and ownerless objects or, if owner is set, the objects of that user.
-func (a *app) orphans(cmd *cobra.Command, tenant, person string, unusedDays int) error {
+func (a *app) printOrphans(cmd *cobra.Command, tenant, owner string, unusedDays int) error {
 	if unusedDays < 0 || unusedDays > 3650 {
-		return usagef("--unused-days %d: expected 0 to 3650", unusedDays)
+		return usageErrorf("--unused-days %d: expected 0 to 3650", unusedDays)
 	}
-	api, err := a.client()
+	api, err := a.newClient()
 	if err != nil {
 		return err
 	}
-	list, err := api.ListOrphans(cmd.Context(), wire.OrphansQuery{Tenant: tenant, Owner: person, UnusedDays: unusedDays})
+	list, err := api.ListOrphans(cmd.Context(), wire.OrphansQuery{Tenant: tenant, Owner: owner, UnusedDays: unusedDays})
 	if err != nil {
 		return err
 	}
 
 	t := output.NewTable("kind", "tenant", "project", "env", "name", "owner", "label", "reason", "why", "to_do", "created_at", "last_used")
 	for _, o := range list.Orphans {
-		t.Add(o.Kind, string(o.Tenant), o.Project, o.Env, o.Name, o.Owner, o.Label, o.Reason, o.Explanation, o.Remedy, stamp(o.CreatedAt), stamp(o.LastUsed))
+		t.Add(o.Kind, string(o.Tenant), o.Project, o.Env, o.Name, o.Owner, o.Label, o.Reason,
+			o.Explanation, o.Remedy, formatTime(o.CreatedAt), formatTime(o.LastUsed))
 	}
 	if a.isTableOutput() {
-		if person != "" {
+		if owner != "" {
 			list.NotChecked = nil
 		}
 		if !a.wide {

@@ -18,18 +18,21 @@ func TestPlanSaysWhatFollows(t *testing.T) {
 	s.ok(with("--env", "test")...)
 	more := s.file("more.yaml", strings.Replace(owned, "{concurrency: 64}", "{concurrency: 32, daily: {requests: 5}}", 1))
 	plan := s.ok("apply", "-f", more, "--dry-run")
-	if !strings.Contains(plan, "~ Tenant acme\n    spec.limits.concurrency: 64 -> 32\n    spec.limits.daily: (none) -> {\"requests\":5}\n") {
+	if !strings.Contains(plan,
+		"~ Tenant acme\n    spec.limits.concurrency: 64 -> 32\n    spec.limits.daily: (none) -> {\"requests\":5}\n") {
 		t.Errorf("the fields:\n%s", plan)
 	}
 	prune := []string{"apply", "-f", s.file("acme.yaml", owned), "--prune"}
 	for answer, want := range map[string]int{"n\n": cli.ExitFailure, "": cli.ExitFailure, "y\n": cli.ExitOK} {
 		s.ok("apply", "-f", s.file("policy.yaml", "kind: Policy\nmetadata: {name: house}\nspec: {personal_keys: false}\n"))
 		s.progress, s.stdin = true, answer
-		if status, out, errs := s.run(prune...); status != want || !strings.Contains(errs, "- Policy house\n") || (out != "") != (want == cli.ExitOK) {
+		if status, out, errs := s.run(prune...); status != want ||
+			!strings.Contains(errs, "- Policy house\n") || (out != "") != (want == cli.ExitOK) {
 			t.Errorf("answer %q: exit %d %s%s", answer, status, out, errs)
 		}
 		s.progress = false
-		if _, _, there := f.Cluster.State().View().Object(manifest.Ref{Kind: manifest.KindPolicy, Name: "house"}); there != (want != cli.ExitOK) {
+		if _, _, there := f.Cluster.State().View().Object(manifest.Ref{Kind: manifest.KindPolicy,
+			Name: "house"}); there != (want != cli.ExitOK) {
 			t.Errorf("answer %q: the policy is there: %v", answer, there)
 		}
 	}
@@ -76,7 +79,8 @@ func TestInterruptEndsAQuestion(t *testing.T) {
 				interrupt()
 			}
 		})
-		status := cli.Main(ctx, args, cli.Streams{In: keyboard, Out: io.Discard, Err: screen, Progress: true, Getenv: func(name string) string { return s.env[name] }}, s.programs)
+		status := cli.Main(ctx, args, cli.Streams{In: keyboard, Out: io.Discard, Err: screen, Progress: true,
+			Getenv: func(name string) string { return s.env[name] }}, s.programs)
 		if hand.Close(); status != cli.ExitFailure {
 			t.Errorf("%v: exit %d", args, status)
 		}

@@ -11,14 +11,14 @@ import (
 )
 
 func (a *app) pluginCommand() *cobra.Command {
-	return group("plugin", "Manage provider plugins", a.pluginListCommand(), a.pluginAddCommand(), a.pluginRemoveCommand())
+	return newGroup("plugin", "Manage provider plugins", a.pluginListCommand(), a.pluginAddCommand(), a.pluginRemoveCommand())
 }
 
 func (a *app) pluginListCommand() *cobra.Command {
 	return &cobra.Command{
 		Use: "list", Short: "List the registered plugins", Args: noArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			api, err := a.client()
+			api, err := a.newClient()
 			if err != nil {
 				return err
 			}
@@ -42,7 +42,7 @@ func (a *app) pluginAddCommand() *cobra.Command {
 			if !st.Mode().IsRegular() {
 				return fmt.Errorf("open plugin: %s is not a regular file", args[1])
 			}
-			api, err := a.client()
+			api, err := a.newClient()
 			if err != nil {
 				return err
 			}
@@ -59,7 +59,7 @@ func (a *app) pluginRemoveCommand() *cobra.Command {
 	return &cobra.Command{
 		Use: "remove NAME", Short: "Remove a plugin that no provider uses", Args: exactArgs("NAME"),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			api, err := a.client()
+			api, err := a.newClient()
 			if err != nil {
 				return err
 			}

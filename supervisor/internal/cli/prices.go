@@ -18,10 +18,10 @@ import (
 	"github.com/spf13/cobra"
 )
 
-var errNoBook = errors.New("there is no price book")
+var errNoPriceBook = errors.New("there is no price book")
 
 func (a *app) pricesCommand() *cobra.Command {
-	return group("prices", "Inspect, compare and import price books",
+	return newGroup("prices", "Inspect, compare and import price books",
 		a.pricesListCommand(), a.pricesShowCommand(), a.pricesDiffCommand(), a.pricesPreviewCommand(), a.pricesSharedCommand(), a.pricesImportCommand())
 }
 
@@ -30,7 +30,7 @@ func (a *app) pricesListCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use: "list", Short: "List all versions of the price books", Args: noArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			api, err := a.client()
+			api, err := a.newClient()
 			if err != nil {
 				return err
 			}
@@ -60,13 +60,13 @@ func (a *app) pricesShowCommand() *cobra.Command {
 			"only the 17th price, or fraud/default@2 for a tenant's price book. Without a number, the latest version is shown.",
 		Args: cobra.MaximumNArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			version, line, one := strings.Cut(strings.Join(args, ""), "#")
-			book, err := a.priceBook(cmd, version)
+			version, line, hasLine := strings.Cut(strings.Join(args, ""), "#")
+			book, err := a.fetchPriceBook(cmd, version)
 			if err != nil {
 				return err
 			}
 			spec := book.Spec.(*manifest.PriceBook)
-			if one {
+			if hasLine {
 				n, err := strconv.Atoi(line)
 				if err != nil || n < 1 || n > len(spec.Prices) {
 					return fmt.Errorf("%s has no price %s", version, line)
@@ -80,9 +80,9 @@ func (a *app) pricesShowCommand() *cobra.Command {
 }
 
 // fetchPriceBook returns a version of a price book. The empty version is the platform's latest.
-func (a *app) priceBook(cmd *cobra.Command, version string) (o manifest.Object, err error) {
+func (a *app) fetchPriceBook(cmd *cobra.Command, version string) (o manifest.Object, err error) {
 	version = cmp.Or(version, manifest.DefaultPriceBook)
-	api, err := a.client()
+	api, err := a.newClient()
 	if err != nil {
 		return o, err
 	}
@@ -91,7 +91,7 @@ func (a *app) priceBook(cmd *cobra.Command, version string) (o manifest.Object, 
 		return o, err
 	}
 	if len(found) != 1 {
-		return o, fmt.Errorf("%w %s: see bulkhead prices list", errNoBook, version)
+		return o, fmt.Errorf("%w %s: see bulkhead prices list", errNoPriceBook, version)
 	}
 	o.Kind, o.Spec = manifest.KindPriceBook, found[0].Spec
 	o.Name, _, _ = strings.Cut(found[0].Version, "@")
@@ -102,7 +102,7 @@ func (a *app) priceBook(cmd *cobra.Command, version string) (o manifest.Object, 
 }
 
 // readPriceBookFile reads and validates the only price book in a manifest file.
-func (a *app) bookFile(ctx context.Context, name string) (o manifest.Object, err error) {
+func (a *app) readPriceBookFile(ctx context.Context, name string) (o manifest.Object, err error) {
 	docs, err := a.readManifests(ctx, []string{name})
 	if err != nil {
 		return o, err
@@ -116,8 +116,8 @@ func (a *app) bookFile(ctx context.Context, name string) (o manifest.Object, err
 	if len(found) != 1 {
 		return o, fmt.Errorf("%s has %d price books; expected one", name, len(found))
 	}
-	if wrong := found[0].Check(); wrong != nil {
-		return o, found[0].At(wrong[0].Field, wrong[0].Reason)
+	if problems := found[0].Check(); problems != nil {
+		return o, found[0].At(problems[0].Field, problems[0].Reason)
 	}
 	return found[0].Object, nil
 }
@@ -125,16 +125,17 @@ func (a *app) bookFile(ctx context.Context, name string) (o manifest.Object, err
 func (a *app) pricesDiffCommand() *cobra.Command {
 	var file string
 	c := &cobra.Command{
-		Use: "diff OLD [NEW] | diff -f FILE", Short: "Show the price changes between two versions, or between the current version and a file",
-		Args: cobra.MaximumNArgs(2),
+		Use:   "diff OLD [NEW] | diff -f FILE",
+		Short: "Show the price changes between two versions, or between the current version and a file",
+		Args:  cobra.MaximumNArgs(2),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if (file == "") == (len(args) == 0) {
-				return usagef("%s: expected OLD, OLD NEW or -f FILE", cmd.CommandPath())
+				return usageErrorf("%s: expected OLD, OLD NEW or -f FILE", cmd.CommandPath())
 			}
 			var books [2]manifest.Object
 			var err error
 			if file != "" {
-				if books[1], err = a.bookFile(cmd.Context(), file); err != nil {
+				if books[1], err = a.readPriceBookFile(cmd.Context(), file); err != nil {
 					return err
 				}
 				args = []string{strings.TrimPrefix(string(books[1].Tenant)+"/", "/") + books[1].Name}
@@ -142,8 +143,8 @@ func (a *app) pricesDiffCommand() *cobra.Command {
 				args = append(args, name)
 			}
 			for i, version := range args {
-				books[i], err = a.priceBook(cmd, version)
-				if file != "" && errors.Is(err, errNoBook) {
+				books[i], err = a.fetchPriceBook(cmd, version)
+				if file != "" && errors.Is(err, errNoPriceBook) {
 					books[i].Spec = &manifest.PriceBook{} // The file would be the first version.
 				} else if err != nil {
 					return err

@@ -30,7 +30,7 @@ func (a *app) pricesImportCommand() *cobra.Command {
 		Args: exactArgs("FILE"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if len(providers) == 0 {
-				return usagef("%s: --provider is required", cmd.CommandPath())
+				return usageErrorf("%s: --provider is required", cmd.CommandPath())
 			}
 			raw, err := os.ReadFile(args[0])
 			if err != nil {
@@ -40,16 +40,17 @@ func (a *app) pricesImportCommand() *cobra.Command {
 			if err := json.Unmarshal(raw, &list); err != nil {
 				return fmt.Errorf("read %s: %w", args[0], err)
 			}
-			book, there := &manifest.PriceBook{Currency: "USD"}, map[string]int{}
+			book, modelCounts := &manifest.PriceBook{Currency: "USD"}, map[string]int{}
 			for _, key := range slices.Sorted(maps.Keys(list)) {
 				from, _ := list[key]["litellm_provider"].(string)
-				there[from]++
+				modelCounts[from]++
 				name := strings.TrimPrefix(key, from+"/")
 				wanted := len(models) == 0 || slices.ContainsFunc(models, func(m string) bool { return manifest.MatchesModel(m, name) })
 				if providers[from] == "" || !wanted || !bulkhead.ValidUpstreamModel(name) {
 					continue
 				}
-				prices, err := litellm.Prices(providers[from], name, list[key], func(field string) bool { return slices.Contains(ignored, field) })
+				prices, err := litellm.Prices(providers[from], name, list[key],
+					func(field string) bool { return slices.Contains(ignored, field) })
 				if unknown, ok := errors.AsType[*litellm.UnknownPriceError](err); ok {
 					a.status = ExitFailure
 					fmt.Fprintf(a.streams.Err, "%s:%d: skipped %s: %s\n",
@@ -60,21 +61,25 @@ func (a *app) pricesImportCommand() *cobra.Command {
 				book.Prices = append(book.Prices, prices...)
 			}
 			for from := range providers {
-				if there[from] == 0 {
-					names := slices.SortedFunc(maps.Keys(there), func(a, b string) int { return cmp.Or(there[b]-there[a], strings.Compare(a, b)) })
-					return fmt.Errorf("%s has no models of provider %s; its providers include %s", args[0], from, output.Printable(strings.Join(names[:min(len(names), 12)], ", ")))
+				if modelCounts[from] == 0 {
+					names := slices.SortedFunc(maps.Keys(modelCounts),
+						func(a, b string) int { return cmp.Or(modelCounts[b]-modelCounts[a], strings.Compare(a, b)) })
+					return fmt.Errorf("%s has no models of provider %s; its providers include %s", args[0],
+						from, output.Printable(strings.Join(names[:min(len(names), 12)], ", ")))
 				}
 			}
 			if book.Prices == nil {
 				return fmt.Errorf("%s has no usable prices for the selected models", args[0])
 			}
-			return documents.Write(a.streams.Out, []manifest.Object{{Ref: manifest.Ref{Kind: manifest.KindPriceBook, Name: manifest.DefaultPriceBook}, Spec: book}})
+			return documents.Write(a.streams.Out,
+				[]manifest.Object{{Ref: manifest.Ref{Kind: manifest.KindPriceBook, Name: manifest.DefaultPriceBook}, Spec: book}})
 		},
 	}
-	c.Flags().StringToStringVar(&providers, "provider", nil, "maps a litellm_provider to a Provider name, such as openai=main; may be repeated (required)")
+	c.Flags().StringToStringVar(&providers, "provider", nil,
+		"maps a litellm_provider to a Provider name, such as openai=main; may be repeated (required)")
 	c.Flags().StringSliceVar(&ignored, "ignore", nil, "price field to ignore because you do not use that feature; may be repeated")
 	c.Flags().StringSliceVar(&models, "model", nil, "only this model, or a prefix such as gpt-5*; may be repeated")
-	return group("import", "Create a price book from a published price list", c)
+	return newGroup("import", "Create a price book from a published price list", c)
 }
 
 // lineOf returns the line number of a model's field in the JSON text raw, or of the model itself if the

@@ -25,7 +25,9 @@ func TestPrices(t *testing.T) {
 	t.Parallel()
 	f, _ := admintest.NewAudited(t)
 	s := &shell{t: t, env: map[string]string{"BULKHEAD_ADDR": f.URL, "BULKHEAD_TOKEN": admintest.Token}}
-	s.ok("apply", "-f", s.file("team.yaml", "kind: Tenant\nmetadata: {name: acme}\nspec: {owner: o@acme.example, cost_center: CC-1}\n---\nkind: Provider\nmetadata: {name: main}\nspec: {adapter: echo}\n"))
+	s.ok("apply", "-f",
+		s.file("team.yaml",
+			"kind: Tenant\nmetadata: {name: acme}\nspec: {owner: o@acme.example, cost_center: CC-1}\n---\nkind: Provider\nmetadata: {name: main}\nspec: {adapter: echo}\n"))
 	s.ok("apply", "-f", s.file("old.yaml", priceBook))
 	for _, r := range []receipt.Receipt{
 		{UpstreamModel: "m", Usage: bulkhead.Usage{Input: 600, CacheRead: 400, Output: 1000}, Cost: 4_000_000_000_000, Currency: "USD"},
@@ -45,25 +47,31 @@ func TestPrices(t *testing.T) {
 		t.Errorf("what changes:\n%s", out)
 	}
 	status, out, errs := s.run("prices", "preview", "-f", next, "--month", "2026-01", "-o", "csv")
-	if status != cli.ExitOK || !strings.Contains(errs, "no price for main/other") || out != "provider,upstream_model,cost,currency,usual,at_most,new_currency\nmain,m,4.00,USD,41.00,41.60,USD\nmain,other,1.00,USD,,,USD\n" {
+	if status != cli.ExitOK || !strings.Contains(errs, "no price for main/other") ||
+		out != "provider,upstream_model,cost,currency,usual,at_most,new_currency\nmain,m,4.00,USD,41.00,41.60,USD\nmain,other,1.00,USD,,,USD\n" {
 		t.Errorf("exit %d\n%s%s", status, out, errs)
 	}
 	euros := s.file("eur.yaml", strings.Replace(priceBook, "USD", "EUR", 1))
-	if out := s.ok("prices", "diff", "-f", euros, "-o", "csv"); out != "provider,model,terms,class,old,new,change,for\n,,,currency,USD,EUR,new,all prices\n" {
+	if out := s.ok("prices", "diff", "-f", euros, "-o",
+		"csv"); out != "provider,model,terms,class,old,new,change,for\n,,,currency,USD,EUR,new,all prices\n" {
 		t.Errorf("another currency:\n%s", out)
 	}
-	if _, out, _ := s.run("prices", "preview", "-f", euros, "--month", "2026-01", "-o", "csv"); !strings.Contains(out, "\nmain,m,4.00,USD,4.00,4.00,EUR\n") {
+	if _, out, _ := s.run("prices", "preview", "-f", euros, "--month", "2026-01", "-o",
+		"csv"); !strings.Contains(out, "\nmain,m,4.00,USD,4.00,4.00,EUR\n") {
 		t.Errorf("another currency:\n%s", out)
 	}
 	first := s.file("house.yaml", strings.Replace(priceBook, "{name: default}", "{name: default, tenant: acme}", 1))
-	if out := s.ok("prices", "diff", "-f", first, "-o", "csv"); !strings.HasSuffix(out, "\n,,,currency,,USD,new,all prices\nmain,m,,input,,1000.00,new,1M tokens\nmain,m,,output,,3000.00,new,1M tokens\n") {
+	if out := s.ok("prices", "diff", "-f", first, "-o", "csv"); !strings.HasSuffix(out,
+		"\n,,,currency,,USD,new,all prices\nmain,m,,input,,1000.00,new,1M tokens\nmain,m,,output,,3000.00,new,1M tokens\n") {
 		t.Errorf("a tenant's first book:\n%s", out)
 	}
 	s.fails(cli.ExitUsage, "--month december: want a month such as 2026-11", "prices", "preview", "-f", next, "--month", "december")
-	if _, _, errs := s.run("apply", "-f", next); !strings.Contains(errs, "output of main/m goes from 0.003 to 0.04") || !strings.Contains(errs, `provider "late" does not exist`) {
+	if _, _, errs := s.run("apply", "-f", next); !strings.Contains(errs, "output of main/m goes from 0.003 to 0.04") ||
+		!strings.Contains(errs, `provider "late" does not exist`) {
 		t.Errorf("warnings: %s", errs)
 	}
-	if out := s.ok("prices", "list", "-o", "csv"); !strings.Contains(out, "\ndefault@2,3,USD,") || !strings.Contains(out, "\ndefault@1,1,USD,") {
+	if out := s.ok("prices", "list", "-o", "csv"); !strings.Contains(out, "\ndefault@2,3,USD,") ||
+		!strings.Contains(out, "\ndefault@1,1,USD,") {
 		t.Errorf("versions:\n%s", out)
 	}
 	if out := s.ok("prices", "show", "default@1"); !strings.Contains(out, `output: "3"`) || strings.Contains(out, "above") {
@@ -76,9 +84,12 @@ func TestPrices(t *testing.T) {
 	s.fails(cli.ExitFailure, "has no price 9", "prices", "show", "default@2#9")
 	s.ok("delete", string(manifest.KindProvider), "main") // no price keeps it
 
-	s.run("apply", "-f", s.file("shared.yaml", priceBook+"  shared: [{name: servers, monthly: \"100\", by: requests}, {name: gpus, monthly: \"50\", by: held_ms}]\n"))
-	r := receipt.Receipt{Tenant: "globex", Day: "2026-01-07", Final: true, Attempt: 1, Outcome: bulkhead.Canceled, Status: 499, Endpoint: "chat/completions", Request: bulkhead.NewRequestID(time.Now())}
-	s.ok("apply", "-f", s.file("globex.yaml", "kind: Tenant\nmetadata: {name: globex}\nspec: {owner: o@globex.example, cost_center: CC-2}\n"))
+	s.run("apply", "-f", s.file("shared.yaml",
+		priceBook+"  shared: [{name: servers, monthly: \"100\", by: requests}, {name: gpus, monthly: \"50\", by: held_ms}]\n"))
+	r := receipt.Receipt{Tenant: "globex", Day: "2026-01-07", Final: true, Attempt: 1, Outcome: bulkhead.Canceled,
+		Status: 499, Endpoint: "chat/completions", Request: bulkhead.NewRequestID(time.Now())}
+	s.ok("apply", "-f",
+		s.file("globex.yaml", "kind: Tenant\nmetadata: {name: globex}\nspec: {owner: o@globex.example, cost_center: CC-2}\n"))
 	f.CommitReceipts(t, r)
 	status, out, errs = s.run("prices", "shared", "--month", "2026-01", "-o", "csv")
 	if status != cli.ExitOK || !strings.Contains(errs, "gpus is shared by nobody") ||
@@ -102,10 +113,13 @@ func TestPricesImport(t *testing.T) {
 		strings.Count(out, "model:") != 1 || !strings.Contains(out, "provider: main") || !strings.Contains(out, `input: "1.25"`) {
 		t.Errorf("exit %d\n%s%s", status, out, errs)
 	}
-	if out := s.ok("prices", "import", "litellm", list, "--provider", "openai=main", "--ignore", "input_cost_per_dream", "--model", "gpt-6*"); strings.Count(out, "model:") != 1 || !strings.Contains(out, "gpt-6") {
+	if out := s.ok("prices", "import", "litellm", list, "--provider", "openai=main", "--ignore", "input_cost_per_dream",
+		"--model", "gpt-6*"); strings.Count(out, "model:") != 1 || !strings.Contains(out, "gpt-6") {
 		t.Errorf("without dreams:\n%s", out)
 	}
 	s.fails(cli.ExitUsage, "provider", "prices", "import", "litellm", list)
-	s.fails(cli.ExitFailure, "list.json is of foo; it has: openai, azure, one of many", "prices", "import", "litellm", list, "--provider", "foo=main")
-	s.fails(cli.ExitFailure, "no price that is wanted and understood", "prices", "import", "litellm", list, "--provider", "openai=main", "--model", "o9")
+	s.fails(cli.ExitFailure, "list.json is of foo; it has: openai, azure, one of many",
+		"prices", "import", "litellm", list, "--provider", "foo=main")
+	s.fails(cli.ExitFailure, "no price that is wanted and understood", "prices", "import",
+		"litellm", list, "--provider", "openai=main", "--model", "o9")
 }

@@ -25,22 +25,22 @@ func (a *app) pricesPreviewCommand() *cobra.Command {
 			"The ledger stores totals, without the prompt size or service tier of each request. The column `usual` therefore assumes\n" +
 			"short prompts in the standard tier, and `at_most` assumes the highest price that the book has for the model.",
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			if err := required(cmd, "file"); err != nil {
+			if err := requireFlags(cmd, "file"); err != nil {
 				return err
 			}
 			on, err := time.Parse(time.DateOnly, day)
 			if err != nil {
-				return usagef("--on %s: expected a date such as 2026-03-01", day)
+				return usageErrorf("--on %s: expected a date such as 2026-03-01", day)
 			}
-			book, err := a.bookFile(cmd.Context(), file)
+			book, err := a.readPriceBookFile(cmd.Context(), file)
 			if err != nil {
 				return err
 			}
-			q, err := monthly(ledger.Query{By: []string{"provider", "upstream_model"}, Tenant: book.Tenant, Sort: "cost"}, month)
+			q, err := queryForMonth(ledger.Query{By: []string{"provider", "upstream_model"}, Tenant: book.Tenant, Sort: "cost"}, month)
 			if err != nil {
 				return err
 			}
-			t, _, err := a.usage(cmd.Context(), q)
+			t, _, err := a.fetchUsage(cmd.Context(), q)
 			if err != nil {
 				return err
 			}
@@ -49,19 +49,19 @@ func (a *app) pricesPreviewCommand() *cobra.Command {
 	}
 	c.Flags().StringVarP(&file, "file", "f", "", "manifest with the price book (required)")
 	c.Flags().StringVar(&day, "on", time.Now().UTC().Format(time.DateOnly), "use the prices that are valid on this date")
-	lastMonth(c, &month)
+	addMonthFlag(c, &month)
 	return c
 }
 
-func lastMonth(c *cobra.Command, month *string) {
+func addMonthFlag(c *cobra.Command, month *string) {
 	now := time.Now().UTC()
 	c.Flags().StringVar(month, "month", now.AddDate(0, 0, -now.Day()).Format("2006-01"), "month of the usage, as YYYY-MM")
 }
 
 // queryForMonth restricts q to the month given by --month.
-func monthly(q ledger.Query, month string) (ledger.Query, error) {
+func queryForMonth(q ledger.Query, month string) (ledger.Query, error) {
 	if _, err := time.Parse("2006-01", month); err != nil {
-		return q, usagef("--month %s: expected a month such as 2026-11", month)
+		return q, usageErrorf("--month %s: expected a month such as 2026-11", month)
 	}
 	q.From, q.To, q.Now = month, month, time.Now()
 	return q.Normalize()
@@ -74,15 +74,15 @@ func (a *app) pricesSharedCommand() *cobra.Command {
 		Long: "Show how the platform's shared costs of a month are divided among tenants, based on their usage so far. The shares\n" +
 			"add up to the costs exactly. Three days after the month ends, they are fixed and appear on the statements.",
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			book, err := a.priceBook(cmd, "")
+			book, err := a.fetchPriceBook(cmd, "")
 			if err != nil {
 				return err
 			}
-			q, err := monthly(ledger.Query{By: []string{"tenant", "cost_center"}}, month)
+			q, err := queryForMonth(ledger.Query{By: []string{"tenant", "cost_center"}}, month)
 			if err != nil {
 				return err
 			}
-			usage, _, err := a.usage(cmd.Context(), q)
+			usage, _, err := a.fetchUsage(cmd.Context(), q)
 			if err != nil {
 				return err
 			}
@@ -103,35 +103,36 @@ func (a *app) pricesSharedCommand() *cobra.Command {
 			return a.print(t, t.Records())
 		},
 	}
-	lastMonth(c, &month)
+	addMonthFlag(c, &month)
 	return c
 }
 
 // printPreview reprices the rows of a usage report. It omits rows that have neither a price in book nor a
 // recorded cost.
 func (a *app) printPreview(usage output.Table, book *manifest.PriceBook, on time.Time) error {
-	tariffs := map[[2]string]control.PriceSchedule{}
+	schedules := map[[2]string]control.PriceSchedule{}
 	for i := range book.Prices {
 		p, err := control.NewPrice(&book.Prices[i])
 		if err != nil {
 			return err
 		}
-		tariffs[[2]string{p.Provider, p.Model}] = append(tariffs[[2]string{p.Provider, p.Model}], p)
+		schedules[[2]string{p.Provider, p.Model}] = append(schedules[[2]string{p.Provider, p.Model}], p)
 	}
 	t := output.NewTable("provider", "upstream_model", "cost", "currency", "usual", "at_most", "new_currency")
 	for _, row := range usage.Rows {
 		cell := func(name string) string { return row[slices.Index(usage.Columns, name)] }
-		tariff := tariffs[[2]string{cell("provider"), cell("upstream_model")}].At(on)
-		usual, most := "", ""
-		if p := tariff.Lookup("", 0); p != nil {
-			u, dearest := usageIn(cell), tariff.MaxRates(math.MaxInt64, false)
-			usual, most = sumAt(&p.Rates, &u).String(), sumAt(&dearest, &u).String()
+		schedule := schedules[[2]string{cell("provider"), cell("upstream_model")}].At(on)
+		usual, atMost := "", ""
+		if p := schedule.Lookup("", 0); p != nil {
+			u, maxRates := parseUsageRow(cell), schedule.MaxRates(math.MaxInt64, false)
+			usual, atMost = totalCost(&p.Rates, &u).String(), totalCost(&maxRates, &u).String()
 		} else if cell("cost") == "0.00" {
 			continue
 		} else {
-			fmt.Fprintf(a.streams.Err, "bulkhead: the price book has no price for %s/%s\n", cell("provider"), output.Printable(cell("upstream_model")))
+			fmt.Fprintf(a.streams.Err, "bulkhead: the price book has no price for %s/%s\n",
+				cell("provider"), output.Printable(cell("upstream_model")))
 		}
-		t.Add(cell("provider"), cell("upstream_model"), cell("cost"), cell("currency"), usual, most, book.Currency)
+		t.Add(cell("provider"), cell("upstream_model"), cell("cost"), cell("currency"), usual, atMost, book.Currency)
 	}
 	rows := t.Records()
 	if a.isTableOutput() {
@@ -141,7 +142,7 @@ func (a *app) printPreview(usage output.Table, book *manifest.PriceBook, on time
 }
 
 // parseUsageRow reads the usage of a report row, whose cells the function cell returns by column name.
-func usageIn(cell func(name string) string) (u bulkhead.Usage) {
+func parseUsageRow(cell func(name string) string) (u bulkhead.Usage) {
 	for c := range bulkhead.Class(bulkhead.NumClasses) {
 		name := c.Name()
 		if c.Kind() != bulkhead.NonTokenUnits {
@@ -155,7 +156,7 @@ func usageIn(cell func(name string) string) (u bulkhead.Usage) {
 }
 
 // totalCost returns the cost of u at the given rates, as a Total so that it cannot overflow.
-func sumAt(rates *bulkhead.Rates, u *bulkhead.Usage) (sum bulkhead.Total) {
+func totalCost(rates *bulkhead.Rates, u *bulkhead.Usage) (sum bulkhead.Total) {
 	for c, rate := range rates {
 		sum = sum.Plus(bulkhead.TotalOf(rate).MulRat(big.NewRat(*u.Counter(bulkhead.Class(c)), 1)))
 	}

@@ -15,7 +15,7 @@ func (a *app) outputFormat(fallback output.Format, allowed ...output.Format) (ou
 		return fallback, nil
 	}
 	if !slices.Contains(allowed, a.output) {
-		return "", usagef("-o %s is not supported by this command; use one of %v", a.output, allowed)
+		return "", usageErrorf("-o %s is not supported by this command; use one of %v", a.output, allowed)
 	}
 	return a.output, nil
 }

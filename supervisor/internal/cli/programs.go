@@ -15,7 +15,7 @@ func (a *app) serverCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use: "server --config FILE", Short: "Run a node", Args: noArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			if err := required(cmd, "config"); err != nil {
+			if err := requireFlags(cmd, "config"); err != nil {
 				return err
 			}
 			cfg, err := loadConfig(path)
@@ -45,10 +45,10 @@ func (a *app) devCommand() *cobra.Command {
 		Use: "dev", Short: "Run a local development node or three-node cluster with two demo tenants", Args: noArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if opts.Nodes != 1 && opts.Nodes != 3 {
-				return usagef("--nodes %d: expected 1 or 3", opts.Nodes)
+				return usageErrorf("--nodes %d: expected 1 or 3", opts.Nodes)
 			}
 			if opts.Demo && opts.Nodes != 1 {
-				return usagef("--demo requires a single node")
+				return usageErrorf("--demo requires a single node")
 			}
 			data, err := filepath.Abs(opts.Data)
 			if err != nil {
@@ -61,8 +61,10 @@ func (a *app) devCommand() *cobra.Command {
 	c.Flags().StringVar(&opts.Data, "data", "./.bulkhead", "data directory")
 	c.Flags().StringVar(&opts.Listen, "listen", "127.0.0.1:8080", "address of the inference API")
 	c.Flags().StringVar(&opts.AdminListen, "admin-listen", "127.0.0.1:8081", "address of the admin API")
-	c.Flags().BoolVar(&opts.AllowPlain, "allow-plain", false, "serve HTTP without TLS on non-loopback addresses, for example in a container")
-	c.Flags().BoolVar(&opts.Demo, "demo", false, "generate demo activity: three teams send requests, a budget is exhausted, a worker is killed")
+	c.Flags().BoolVar(&opts.AllowPlain, "allow-plain", false,
+		"serve HTTP without TLS on non-loopback addresses, for example in a container")
+	c.Flags().BoolVar(&opts.Demo, "demo", false,
+		"generate demo activity: three teams send requests, a budget is exhausted, a worker is killed")
 	c.Flags().IntVar(&opts.Nodes, "nodes", 1, "number of nodes: 1, or 3 for a local cluster whose first node uses the listen addresses")
 	return c
 }
@@ -71,10 +73,12 @@ func (a *app) doctorCommand() *cobra.Command {
 	var path string
 	var launch launchOptions
 	c := &cobra.Command{
-		Use: "doctor", Short: "Check which sandbox layers work on this machine or, with --launch, whether teams are ready for production", Args: noArgs,
+		Use:   "doctor",
+		Short: "Check which sandbox layers work on this machine or, with --launch, whether teams are ready for production",
+		Args:  noArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			if launch.on {
-				return a.launch(cmd, launch)
+			if launch.enabled {
+				return a.runLaunchCheck(cmd, launch)
 			}
 			out, err := a.outputFormat(output.FormatTable, output.FormatTable, output.FormatJSON)
 			if err != nil {
@@ -90,7 +94,7 @@ func (a *app) doctorCommand() *cobra.Command {
 		},
 	}
 	c.Flags().StringVar(&path, "config", "", "check against this node configuration")
-	launch.flags(c)
+	launch.addFlags(c)
 	return c
 }
 

@@ -12,11 +12,11 @@ import (
 )
 
 // transferProgress is an io.Writer that counts bytes and shows the count on the terminal.
-type transfer struct {
-	app     *app
-	n, size int64  // bytes so far and in total; size is 0 if unknown
-	guessed bool   // size is an estimate, so only finish draws 100 %
-	shown   string // the text that is currently displayed
+type transferProgress struct {
+	app        *app
+	n, size    int64  // bytes so far and in total; size is 0 if unknown
+	isEstimate bool   // size is an estimate, so only finish draws 100 %
+	shown      string // the text that is currently displayed
 }
 
 // fileUpload returns an upload of the file at path, which has the given size, with a progress bar.
@@ -26,50 +26,50 @@ func (a *app) fileUpload(path string, size int64) client.Upload {
 		if err != nil {
 			return nil, err
 		}
-		return a.progress(f, size), nil
+		return a.withProgress(f, size), nil
 	}}
 }
 
 // withProgress returns a reader for f that draws a progress bar as its size bytes are read.
-func (a *app) progress(f *os.File, size int64) io.ReadCloser {
+func (a *app) withProgress(f *os.File, size int64) io.ReadCloser {
 	if !a.streams.Progress {
 		return f
 	}
 	return struct {
 		io.Reader
 		io.Closer
-	}{io.TeeReader(f, &transfer{app: a, size: size}), f}
+	}{io.TeeReader(f, &transferProgress{app: a, size: size}), f}
 }
 
 // copyWithProgress copies a download of unknown size and shows the number of bytes received.
-func (a *app) receive(to io.Writer, from io.Reader) error {
-	defer a.line("")
-	_, err := io.Copy(io.MultiWriter(to, &transfer{app: a}), from)
+func (a *app) copyWithProgress(to io.Writer, from io.Reader) error {
+	defer a.setStatusLine("")
+	_, err := io.Copy(io.MultiWriter(to, &transferProgress{app: a}), from)
 	return err
 }
 
 // start resets the count and takes the estimated size from a response header.
-func (t *transfer) expect(h http.Header) {
-	t.n, t.guessed = 0, true
+func (t *transferProgress) start(h http.Header) {
+	t.n, t.isEstimate = 0, true
 	t.size, _ = strconv.ParseInt(h.Get(wire.HeaderExpectedBytes), 10, 64)
 }
 
 // Write implements io.Writer.
-func (t *transfer) Write(p []byte) (int, error) {
+func (t *transferProgress) Write(p []byte) (int, error) {
 	t.n += int64(len(p))
 	if t.size <= 0 {
-		t.app.line(fmt.Sprintf("%d KiB received", t.n>>10))
-	} else if percent := int(100 * t.n / t.size); percent < 100 || !t.guessed {
+		t.app.setStatusLine(fmt.Sprintf("%d KiB received", t.n>>10))
+	} else if percent := int(100 * t.n / t.size); percent < 100 || !t.isEstimate {
 		t.draw(percent)
 	}
 	return len(p), nil
 }
 
-func (t *transfer) end() { t.draw(100) }
+func (t *transferProgress) finish() { t.draw(100) }
 
-func (t *transfer) draw(percent int) {
+func (t *transferProgress) draw(percent int) {
 	if text := fmt.Sprintf("%3d %%", percent); text != t.shown {
 		t.shown = text
-		t.app.step(percent, 100, text)
+		t.app.showProgress(percent, 100, text)
 	}
 }

@@ -38,7 +38,7 @@ func (a *app) providerCommand() *cobra.Command {
 	test := &cobra.Command{
 		Use: "test NAME", Short: "Send small test requests to a provider through a tenant's worker", Args: exactArgs("NAME"),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			if err := required(cmd, "tenant"); err != nil {
+			if err := requireFlags(cmd, "tenant"); err != nil {
 				return err
 			}
 			a.reason = cmp.Or(a.reason, "provider test")
@@ -47,9 +47,9 @@ func (a *app) providerCommand() *cobra.Command {
 				return err
 			}
 			findings, err := checker.CheckProvider(cmd.Context(), bulkhead.TenantID(tenant), args[0])
-			a.line("")
+			a.setStatusLine("")
 			if errors.Is(err, launchcheck.ErrNoModel) {
-				return usagef("provider test: %w; choose one with --model", err)
+				return usageErrorf("provider test: %w; choose one with --model", err)
 			}
 			if err != nil {
 				return err
@@ -60,5 +60,5 @@ func (a *app) providerCommand() *cobra.Command {
 	test.Flags().StringVar(&tenant, "tenant", "", "tenant that uses the provider and pays for the test (required)")
 	test.Flags().StringVar(&model, "model", "", "upstream model to test (default: a model from the provider or its routes)")
 	test.Flags().StringVar(&url, "url", "", "address of the inference API (default $BULKHEAD_URL)")
-	return group("provider", "List provider presets and test providers", presets, test)
+	return newGroup("provider", "List provider presets and test providers", presets, test)
 }

@@ -12,22 +12,24 @@ import (
 )
 
 func (a *app) receiptCommand() *cobra.Command {
-	return group("receipt", "Prove the charge and the content of a single request", a.receiptShowCommand(), a.receiptVerifyCommand())
+	return newGroup("receipt", "Prove the charge and the content of a single request", a.receiptShowCommand(), a.receiptVerifyCommand())
 }
 
 func (a *app) receiptShowCommand() *cobra.Command {
 	var tenant string
 	c := &cobra.Command{
-		Use: "show REQUEST --tenant T", Short: "Print a request's receipt and its proof as JSON; REQUEST is an ID or an x-bulkhead-receipt value", Args: exactArgs("REQUEST"),
+		Use:   "show REQUEST --tenant T",
+		Short: "Print a request's receipt and its proof as JSON; REQUEST is an ID or an x-bulkhead-receipt value",
+		Args:  exactArgs("REQUEST"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			request := args[0]
-			if whose, id, ok := strings.Cut(request, "/"); ok && tenant == "" {
-				tenant, request = whose, id
+			if prefix, id, ok := strings.Cut(request, "/"); ok && tenant == "" {
+				tenant, request = prefix, id
 			}
 			if tenant == "" {
-				return required(cmd, "tenant")
+				return requireFlags(cmd, "tenant")
 			}
-			api, err := a.client()
+			api, err := a.newClient()
 			if err != nil {
 				return err
 			}
@@ -47,11 +49,12 @@ func (a *app) receiptShowCommand() *cobra.Command {
 }
 
 func (a *app) receiptVerifyCommand() *cobra.Command {
-	var key, request, answer, statement string
+	var key, request, response, statement string
 	c := &cobra.Command{
-		Use: "verify FILE --key KEY", Short: "Verify a saved receipt offline, and optionally the request, response and statement", Args: exactArgs("FILE"),
+		Use: "verify FILE --key KEY", Short: "Verify a saved receipt offline, and optionally the request, response and statement",
+		Args: exactArgs("FILE"),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			if err := required(cmd, "key"); err != nil {
+			if err := requireFlags(cmd, "key"); err != nil {
 				return err
 			}
 			verifier, err := readVerifier(key)
@@ -74,7 +77,7 @@ func (a *app) receiptVerifyCommand() *cobra.Command {
 				verify     func(content []byte) error
 			}{
 				{"request", request, func(b []byte) error { return proof.VerifyBody(r, r.RequestHash, b) }},
-				{"response", answer, func(b []byte) error { return proof.VerifyBody(r, r.ResponseHash, b) }},
+				{"response", response, func(b []byte) error { return proof.VerifyBody(r, r.ResponseHash, b) }},
 				{"statement", statement, func(b []byte) error { return proof.VerifyStatement(r, checkpoint, b, verifier) }},
 			} {
 				if part.path == "" {
@@ -95,7 +98,7 @@ func (a *app) receiptVerifyCommand() *cobra.Command {
 	f := c.Flags()
 	f.StringVar(&key, "key", "", "public key, or a file that contains it (required; see bulkhead audit key)")
 	f.StringVar(&request, "request", "", "file with the exact request body")
-	f.StringVar(&answer, "answer", "", "file with the exact response body")
+	f.StringVar(&response, "answer", "", "file with the exact response body")
 	f.StringVar(&statement, "statement", "", "file with the statement that covers the receipt (see bulkhead statement show)")
 	return c
 }

@@ -42,8 +42,10 @@ func TestReceiptIsProven(t *testing.T) {
 		for range n {
 			ids = append(ids, bulkhead.NewRequestID(time.Now()))
 			f.CommitReceipts(t, receipt.Receipt{
-				Tenant: "acme", Request: ids[len(ids)-1], Day: day, Final: true, Attempt: 1, Outcome: bulkhead.Served, Status: 200, Endpoint: "chat/completions",
-				Model: "fast", Cost: 3_000_000_000, Currency: "USD", RequestHash: hash(question), ResponseHash: hash(answer), User: "<Ann & co>",
+				Tenant: "acme", Request: ids[len(ids)-1], Day: day, Final: true, Attempt: 1,
+				Outcome: bulkhead.Served, Status: 200, Endpoint: "chat/completions",
+				Model: "fast", Cost: 3_000_000_000, Currency: "USD", RequestHash: hash(question),
+				ResponseHash: hash(answer), User: "<Ann & co>",
 			})
 		}
 	}
@@ -68,7 +70,8 @@ func TestReceiptIsProven(t *testing.T) {
 		if i < 13 {
 			s.ok("receipt", "verify", file, "--key", key, "--statement", statement)
 		} else {
-			s.fails(cli.ExitFailure, "the receipt is in another statement", "receipt", "verify", file, "--key", key, "--statement", statement)
+			s.fails(cli.ExitFailure, "the receipt is in another statement", "receipt",
+				"verify", file, "--key", key, "--statement", statement)
 		}
 		checkPublicly(t, shown, key)
 	}
@@ -95,7 +98,8 @@ func TestReceiptIsProven(t *testing.T) {
 		s.fails(cli.ExitFailure, want, "receipt", "verify", file, "--key", key)
 	}
 	good := s.file("receipt", shown)
-	s.fails(cli.ExitFailure, "request "+reply+" does not hold: the content does not match the receipt", "receipt", "verify", good, "--key", key, "--request", reply, "--answer", reply)
+	s.fails(cli.ExitFailure, "request "+reply+" does not hold: the content does not match the receipt",
+		"receipt", "verify", good, "--key", key, "--request", reply, "--answer", reply)
 	s.fails(cli.ExitFailure, "answer "+body+" does not hold", "receipt", "verify", good, "--key", key, "--request", body, "--answer", body)
 
 	// The same when most receipts are in the archive.
@@ -132,7 +136,8 @@ func TestReceiptsBeforeTheArchive(t *testing.T) {
 	book := func(n int) {
 		for range n {
 			ids = append(ids, bulkhead.NewRequestID(time.Now()))
-			f.CommitReceipts(t, receipt.Receipt{Tenant: "acme", Request: ids[len(ids)-1], Day: "2026-01-07", Final: true, Outcome: bulkhead.RefusedLimit, Status: 429})
+			f.CommitReceipts(t, receipt.Receipt{Tenant: "acme", Request: ids[len(ids)-1],
+				Day: "2026-01-07", Final: true, Outcome: bulkhead.RefusedLimit, Status: 429})
 		}
 	}
 	worker, release, err := f.Workers.Query(t.Context(), "acme")
@@ -167,11 +172,11 @@ func checkPublicly(t *testing.T, shown, key string) {
 	if err := json.Unmarshal([]byte(shown), &p); err != nil {
 		t.Fatal(err)
 	}
-	head, signed, _ := strings.Cut(p.Proof, "\n\n")
-	lines := strings.Split(head, "\n") // version, extra, index, hashes
+	heading, signed, _ := strings.Cut(p.Proof, "\n\n")
+	lines := strings.Split(heading, "\n") // version, extra, index, hashes
 	index, err := strconv.ParseInt(strings.TrimPrefix(lines[2], "index "), 10, 64)
 	if err != nil || lines[0] != "c2sp.org/tlog-proof@v1" {
-		t.Fatalf("%v in\n%s", err, head)
+		t.Fatalf("%v in\n%s", err, heading)
 	}
 	var path tlog.RecordProof
 	for _, line := range lines[3:] {

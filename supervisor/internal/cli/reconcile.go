@@ -34,27 +34,27 @@ func (a *app) reconcileCommand() *cobra.Command {
 			"difference. If tokens and costs are in separate files, pass both.",
 		Args: func(_ *cobra.Command, args []string) error {
 			if len(args) < 2 {
-				return usagef("expected PROVIDER and at least one FILE")
+				return usageErrorf("expected PROVIDER and at least one FILE")
 			}
 			return nil
 		},
 		RunE: func(cmd *cobra.Command, args []string) error {
-			files, err := readInvoice(args[1:], since)
+			files, err := readInvoiceFiles(args[1:], since)
 			if err != nil {
 				return err
 			}
-			api, err := a.client()
+			api, err := a.newClient()
 			if err != nil {
 				return err
 			}
 			for {
-				booked, err := fetchLedgerRows(cmd.Context(), api, tenant, strings.Split(args[0], ","), files)
+				rows, err := fetchLedgerRows(cmd.Context(), api, tenant, strings.Split(args[0], ","), files)
 				if err != nil {
 					return err
 				}
-				r := invoice.Compare(files, booked, time.Now())
+				r := invoice.Compare(files, rows, time.Now())
 				if !resolve || len(r.Resolved) == 0 {
-					return errors.Join(writeMetrics(metrics, args[0], r), a.printReconciled(r))
+					return errors.Join(writeMetrics(metrics, args[0], r), a.printReconciliation(r))
 				}
 				resolve = false // Compare once more to show the remaining differences.
 				for _, c := range r.Resolved {
@@ -68,12 +68,13 @@ func (a *app) reconcileCommand() *cobra.Command {
 	c.Flags().StringVar(&tenant, "tenant", "", "compare only this tenant's usage, if it has its own provider account")
 	durationVar(c.Flags(), &since, "since", 0, "compare only this recent period, such as 7d for a daily job")
 	c.Flags().StringVar(&metrics, "metrics", "", "write the differences to this file for the Prometheus node exporter's textfile collector")
-	c.Flags().BoolVar(&resolve, "resolve", false, "charge tenants for interrupted attempts that exactly explain a day's difference; requires --reason")
+	c.Flags().BoolVar(&resolve, "resolve", false,
+		"charge tenants for interrupted attempts that exactly explain a day's difference; requires --reason")
 	return c
 }
 
 // readInvoiceFiles reads a provider's files. If since is positive, it drops the days before that time.
-func readInvoice(names []string, since time.Duration) ([]*invoice.File, error) {
+func readInvoiceFiles(names []string, since time.Duration) ([]*invoice.File, error) {
 	var files []*invoice.File
 	lines := 0
 	for _, name := range names {
@@ -117,7 +118,9 @@ func queryLedgerRows(ctx context.Context, api *client.Client, q wire.UsageQuery)
 
 // fetchLedgerRows returns the ledger rows of the named providers for the days that files cover. If tenant
 // is empty, it includes all tenants that the caller may see.
-func fetchLedgerRows(ctx context.Context, api *client.Client, tenant string, providers []string, files []*invoice.File) ([]invoice.LedgerRow, error) {
+func fetchLedgerRows(
+	ctx context.Context, api *client.Client, tenant string, providers []string, files []*invoice.File,
+) ([]invoice.LedgerRow, error) {
 	first, last := "~", "" // "~" sorts after every date.
 	for _, f := range files {
 		if len(f.Lines) > 0 {
@@ -167,7 +170,8 @@ func writeMetrics(name, provider string, r *invoice.Result) error {
 	text := fmt.Sprintf("bulkhead_invoice_compared_seconds{provider=%q} %d\n", provider, time.Now().Unix())
 	for _, f := range r.Findings {
 		if !f.Verdict.OK() {
-			text += fmt.Sprintf("bulkhead_invoice_off_percent{provider=%q,model=%q,verdict=%q,currency=%q} %s\n", provider, output.Printable(f.Model), f.Verdict, f.Currency, f.DiffPercent)
+			text += fmt.Sprintf("bulkhead_invoice_off_percent{provider=%q,model=%q,verdict=%q,currency=%q} %s\n",
+				provider, output.Printable(f.Model), f.Verdict, f.Currency, f.DiffPercent)
 		}
 	}
 	if err := os.WriteFile(name+".tmp", []byte(text), 0o644); err != nil {
@@ -176,14 +180,15 @@ func writeMetrics(name, provider string, r *invoice.Result) error {
 	return os.Rename(name+".tmp", name)
 }
 
-func (a *app) printReconciled(r *invoice.Result) error {
+func (a *app) printReconciliation(r *invoice.Result) error {
 	t := output.NewTable("model", "verdict", "first", "last", "invoice_tokens", "ledger_tokens",
 		"invoice_cost", "ledger_cost", "currency", "diff_%", "reason")
 	differ := 0
 	for i := range r.Findings {
 		f := &r.Findings[i]
-		t.Add(f.Model, string(f.Verdict), f.First, f.Last, strconv.FormatInt(f.InvoiceTokens.Total(), 10), strconv.FormatInt(f.LedgerTokens.Total(), 10),
-			amount(f.InvoiceCost), amount(f.LedgerCost), f.Currency, f.DiffPercent, f.Reason)
+		t.Add(f.Model, string(f.Verdict), f.First, f.Last, strconv.FormatInt(f.InvoiceTokens.Total(), 10),
+			strconv.FormatInt(f.LedgerTokens.Total(), 10),
+			formatAmount(f.InvoiceCost), formatAmount(f.LedgerCost), f.Currency, f.DiffPercent, f.Reason)
 		if !f.Verdict.OK() {
 			differ++
 		}
@@ -192,10 +197,11 @@ func (a *app) printReconciled(r *invoice.Result) error {
 		return err
 	}
 	if a.isTableOutput() {
-		a.printSums(r)
+		a.printReconcileTotals(r)
 		for _, f := range r.Files {
 			for _, currency := range slices.Sorted(maps.Keys(f.SkippedCost)) {
-				fmt.Fprintf(a.streams.Out, "Skipped %d lines for services without models, %s %s.\n", f.Skipped, f.SkippedCost[currency], currency)
+				fmt.Fprintf(a.streams.Out, "Skipped %d lines for services without models, %s %s.\n",
+					f.Skipped, f.SkippedCost[currency], currency)
 			}
 		}
 	}
@@ -207,7 +213,7 @@ func (a *app) printReconciled(r *invoice.Result) error {
 
 // printReconcileTotals prints the invoiced and recorded cost per currency or, if the files have no costs,
 // the percentage of their tokens that is in the ledger.
-func (a *app) printSums(r *invoice.Result) {
+func (a *app) printReconcileTotals(r *invoice.Result) {
 	if !slices.ContainsFunc(r.Findings, func(f invoice.Finding) bool { return f.InvoiceCost != nil }) {
 		fmt.Fprintf(a.streams.Out, "The ledger has %s %% of the tokens in the files.\n", r.Coverage)
 		return
@@ -218,15 +224,16 @@ func (a *app) printSums(r *invoice.Result) {
 		sums[f.Currency] = [2]bulkhead.Total{s[0].Plus(*cmp.Or(f.InvoiceCost, none)), s[1].Plus(*cmp.Or(f.LedgerCost, none))}
 	}
 	for _, currency := range slices.Sorted(maps.Keys(sums)) {
-		charged, booked := sums[currency][0], sums[currency][1]
-		where := [...]string{"more on the invoice", "difference", "more in the ledger"}[booked.Cmp(charged)+1]
-		if currency != "" || !charged.IsZero() { // Skip unpriced usage.
-			fmt.Fprintf(a.streams.Out, "Invoice %s, ledger %s %s: %s %s.\n", charged, booked, currency, booked.Minus(charged).Abs(), where)
+		invoiced, recorded := sums[currency][0], sums[currency][1]
+		where := [...]string{"more on the invoice", "difference", "more in the ledger"}[recorded.Cmp(invoiced)+1]
+		if currency != "" || !invoiced.IsZero() { // Skip unpriced usage.
+			fmt.Fprintf(a.streams.Out, "Invoice %s, ledger %s %s: %s %s.\n", invoiced,
+				recorded, currency, recorded.Minus(invoiced).Abs(), where)
 		}
 	}
 }
 
-func amount(t *bulkhead.Total) string {
+func formatAmount(t *bulkhead.Total) string {
 	if t == nil {
 		return ""
 	}

@@ -16,7 +16,8 @@ import (
 )
 
 func (a *app) statementCommand() *cobra.Command {
-	return group("statement", "Show and verify signed monthly statements", a.statementListCommand(), a.statementShowCommand(), a.statementVerifyCommand(), a.statementCorrectCommand())
+	return newGroup("statement", "Show and verify signed monthly statements", a.statementListCommand(),
+		a.statementShowCommand(), a.statementVerifyCommand(), a.statementCorrectCommand())
 }
 
 func (a *app) statementListCommand() *cobra.Command {
@@ -24,7 +25,7 @@ func (a *app) statementListCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use: "list", Short: "List the closed months; a month is closed three days after it ends", Args: noArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			api, err := a.client()
+			api, err := a.newClient()
 			if err != nil {
 				return err
 			}
@@ -46,15 +47,16 @@ func (a *app) statementListCommand() *cobra.Command {
 func (a *app) statementShowCommand() *cobra.Command {
 	var tenant, file string
 	c := &cobra.Command{
-		Use: "show MONTH --tenant T [-f FILE]", Short: "Show the statement for a month such as 2026-11, or save it with its signature", Args: exactArgs("MONTH"),
+		Use: "show MONTH --tenant T [-f FILE]", Short: "Show the statement for a month such as 2026-11, or save it with its signature",
+		Args: exactArgs("MONTH"),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			if err := required(cmd, "tenant"); err != nil {
+			if err := requireFlags(cmd, "tenant"); err != nil {
 				return err
 			}
 			if _, err := time.Parse("2006-01", args[0]); err != nil {
-				return usagef("%q is not a month such as 2026-11", args[0])
+				return usageErrorf("%q is not a month such as 2026-11", args[0])
 			}
-			api, err := a.client()
+			api, err := a.newClient()
 			if err != nil {
 				return err
 			}
@@ -84,9 +86,10 @@ func (a *app) statementShowCommand() *cobra.Command {
 func (a *app) statementVerifyCommand() *cobra.Command {
 	var key string
 	c := &cobra.Command{
-		Use: "verify FILE --key KEY", Short: "Verify the signature and totals of a saved statement offline, and show it", Args: exactArgs("FILE"),
+		Use: "verify FILE --key KEY", Short: "Verify the signature and totals of a saved statement offline, and show it",
+		Args: exactArgs("FILE"),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			if err := required(cmd, "key"); err != nil {
+			if err := requireFlags(cmd, "key"); err != nil {
 				return err
 			}
 			verifier, err := readVerifier(key)
@@ -108,13 +111,14 @@ func (a *app) statementCorrectCommand() *cobra.Command {
 	var c command.CorrectUsage
 	var tenant, cost, evidence string
 	cmd := &cobra.Command{
-		Use: "correct DAY --tenant T --provider P --model M --cost AMOUNT --evidence FILE --reason TEXT", Short: "Adjust a tenant's charge for a day, such as -1.50 for a refund", Args: exactArgs("DAY"),
+		Use:   "correct DAY --tenant T --provider P --model M --cost AMOUNT --evidence FILE --reason TEXT",
+		Short: "Adjust a tenant's charge for a day, such as -1.50 for a refund", Args: exactArgs("DAY"),
 		RunE: func(cmd *cobra.Command, args []string) (err error) {
-			if err := required(cmd, "tenant", "provider", "model", "cost", "evidence", "reason"); err != nil {
+			if err := requireFlags(cmd, "tenant", "provider", "model", "cost", "evidence", "reason"); err != nil {
 				return err
 			}
 			if c.Amount, err = bulkhead.ParseTotal(cost); err != nil {
-				return usagef("--cost %q is not an amount such as -1.50", cost)
+				return usageErrorf("--cost %q is not an amount such as -1.50", cost)
 			}
 			letter, err := os.ReadFile(evidence)
 			if err != nil {
@@ -123,7 +127,7 @@ func (a *app) statementCorrectCommand() *cobra.Command {
 			c.Tenant = bulkhead.TenantID(tenant)
 			c.Day = args[0]
 			c.Evidence = fmt.Sprintf("%x", sha256.Sum256(letter))
-			api, err := a.client()
+			api, err := a.newClient()
 			if err != nil {
 				return err
 			}
@@ -174,7 +178,8 @@ func (a *app) printStatement(signed []byte, key note.Verifier, tenant, month str
 	if !a.isTableOutput() {
 		return a.print(t, s)
 	}
-	if err := a.print(t.Select("month", "cost_center", "project", "env", "model", "requests", "input_tokens", "output_tokens", "cost", "currency"), s); err != nil {
+	if err := a.print(t.Select("month", "cost_center", "project", "env", "model", "requests",
+		"input_tokens", "output_tokens", "cost", "currency"), s); err != nil {
 		return err
 	}
 	if len(s.Totals) == 0 {

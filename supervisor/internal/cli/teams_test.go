@@ -18,7 +18,8 @@ func TestTeamsAsATable(t *testing.T) {
 	s.ok("apply", "-f", s.file("teams.csv", table))
 	v := f.Cluster.State().View()
 	search, _ := v.Tenant("search")
-	if search.Spec.Owner != "sue@x.example" || search.Spec.Limits.Monthly.Cost.String() != "20" && search.Spec.Limits.Monthly.Cost.String() != "20.00" || *search.Spec.Limits.Concurrency != 32 {
+	if search.Spec.Owner != "sue@x.example" || search.Spec.Limits.Monthly.Cost.String() != "20" &&
+		search.Spec.Limits.Monthly.Cost.String() != "20.00" || *search.Spec.Limits.Concurrency != 32 {
 		t.Errorf("tenant %+v", search.Spec)
 	}
 	crawler, _, _ := v.Object(manifest.Ref{Kind: manifest.KindServiceAccount, Tenant: "search", Project: "faq", Name: "crawler"})
@@ -26,10 +27,12 @@ func TestTeamsAsATable(t *testing.T) {
 		t.Errorf("service %+v", crawler)
 	}
 	back := s.ok("get", "teams", "-o", "csv")
-	if !strings.HasPrefix(back, "team,project,owner,service,budget,cost_center,tier,environments\ncare,main,ann@x.example,,,care,,prod test sandbox\nsearch,faq,sue@x.example,,20") {
+	if !strings.HasPrefix(back,
+		"team,project,owner,service,budget,cost_center,tier,environments\ncare,main,ann@x.example,,,care,,prod test sandbox\nsearch,faq,sue@x.example,,20") {
 		t.Errorf("the table:\n%s", back)
 	}
-	if out := s.ok("apply", "-f", s.file("back.csv", "\ufeff"+strings.ReplaceAll(back, ",", ";"))); !strings.Contains(out, "0 created, 0 updated, 0 pruned, 6 unchanged") {
+	if out := s.ok("apply", "-f", s.file("back.csv", "\ufeff"+strings.ReplaceAll(back, ",", ";"))); !strings.Contains(out,
+		"0 created, 0 updated, 0 pruned, 6 unchanged") {
 		t.Errorf("applied again:\n%s", out)
 	}
 	fresh, other := start(t)
@@ -38,8 +41,10 @@ func TestTeamsAsATable(t *testing.T) {
 		t.Errorf("in a new cluster the table makes %s the team's owner", search.Spec.Owner)
 	}
 	// What the table does not say stays as it is.
-	s.ok("apply", "-f", s.file("more.yaml", "kind: Tenant\nmetadata: {name: care}\nspec: {owner: ann@x.example, cost_center: care, time_zone: Europe/Berlin}\n"))
-	if out := s.ok("apply", "-f", s.file("teams.csv", "Tenant,Environment,Tier\ncare,dev,dedicated\n")); !strings.Contains(out, "~ Tenant care\n    spec.tier: (none) -> \"dedicated\"\n0 created, 1 updated") {
+	s.ok("apply", "-f", s.file("more.yaml",
+		"kind: Tenant\nmetadata: {name: care}\nspec: {owner: ann@x.example, cost_center: care, time_zone: Europe/Berlin}\n"))
+	if out := s.ok("apply", "-f", s.file("teams.csv", "Tenant,Environment,Tier\ncare,dev,dedicated\n")); !strings.Contains(out,
+		"~ Tenant care\n    spec.tier: (none) -> \"dedicated\"\n0 created, 1 updated") {
 		t.Errorf("one cell:\n%s", out)
 	}
 }
@@ -49,8 +54,11 @@ func TestTableErrors(t *testing.T) {
 	s, _ := start(t)
 	s.fails(cli.ExitFailure, "did you mean budget?", "apply", "-f", s.file("a.csv", "team,bugdet\na,1\n"))
 	s.fails(cli.ExitFailure, "team: is missing", "apply", "-f", s.file("a.csv", "project\na\n"))
-	_, _, errs := s.run("apply", "-f", s.file("a.csv", "team,owner,service,budget,env\na,nobody,bot,1,\nB C,o@x.example,bot,,\nd,o@x.example,,much,\ne,o@x.example,,,live\na,,bot,2,\n"))
-	for _, want := range []string{"a.csv:2: spec.owner: ", "a.csv:3: metadata.name: ", "a.csv:4: budget: ", "a.csv:5: environments: ", "a.csv:6: budget: "} {
+	_, _, errs := s.run("apply", "-f",
+		s.file("a.csv",
+			"team,owner,service,budget,env\na,nobody,bot,1,\nB C,o@x.example,bot,,\nd,o@x.example,,much,\ne,o@x.example,,,live\na,,bot,2,\n"))
+	for _, want := range []string{"a.csv:2: spec.owner: ", "a.csv:3: metadata.name: ",
+		"a.csv:4: budget: ", "a.csv:5: environments: ", "a.csv:6: budget: "} {
 		if !strings.Contains(errs, want) {
 			t.Errorf("want %q in\n%s", want, errs)
 		}

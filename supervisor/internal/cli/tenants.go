@@ -13,21 +13,21 @@ import (
 )
 
 func (a *app) tenantCommand() *cobra.Command {
-	return group("tenant", "Manage tenants",
+	return newGroup("tenant", "Manage tenants",
 		a.tenantListCommand(), a.tenantWorkerCommand(),
-		a.tenantAction("suspend", "Reject all requests of a tenant and stop its worker", (*client.Client).SuspendTenant),
-		a.tenantAction("resume", "Resume a suspended tenant", (*client.Client).ResumeTenant),
+		a.tenantActionCommand("suspend", "Reject all requests of a tenant and stop its worker", (*client.Client).SuspendTenant),
+		a.tenantActionCommand("resume", "Resume a suspended tenant", (*client.Client).ResumeTenant),
 		a.tenantRenewCommand(), a.tenantDeleteCommand(), a.tenantHoldCommand(), a.tenantExportCommand(), a.tenantCertificateCommand(), a.tenantErasuresCommand())
 }
 
 // tenantOperation is a method of client.Client that changes the state of the named tenant.
 type tenantOperation func(api *client.Client, ctx context.Context, tenant string) (wire.TenantState, error)
 
-func (a *app) tenantAction(verb, short string, change tenantOperation) *cobra.Command {
+func (a *app) tenantActionCommand(verb, short string, change tenantOperation) *cobra.Command {
 	return &cobra.Command{
 		Use: verb + " NAME", Short: short, Args: exactArgs("NAME"),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			api, err := a.client()
+			api, err := a.newClient()
 			if err != nil {
 				return err
 			}
@@ -51,8 +51,8 @@ func (a *app) tenantListCommand() *cobra.Command {
 
 // listTenants prints the tenants. If all is false and there are many, it prints only those with a problem.
 func (a *app) listTenants(ctx context.Context, all bool) error {
-	const few = 50
-	api, err := a.client()
+	const maxListed = 50
+	api, err := a.newClient()
 	if err != nil {
 		return err
 	}
@@ -62,7 +62,7 @@ func (a *app) listTenants(ctx context.Context, all bool) error {
 	}
 	t := output.NewTable("tenant", "node", "state", "tier", "owner", "reason")
 	for _, r := range list.Tenants {
-		if all || len(list.Tenants) <= few || r.State != "ok" {
+		if all || len(list.Tenants) <= maxListed || r.State != "ok" {
 			t.Add(string(r.Tenant), r.Node, r.State, r.Tier, r.Owner, r.Reason)
 		}
 	}
@@ -72,17 +72,19 @@ func (a *app) listTenants(ctx context.Context, all bool) error {
 func (a *app) tenantRenewCommand() *cobra.Command {
 	var yes bool
 	c := &cobra.Command{
-		Use: "renew NAME --reason WHY [--yes]", Short: "Discard a tenant's lost or unreadable log and start a new log", Args: exactArgs("NAME"),
+		Use: "renew NAME --reason WHY [--yes]", Short: "Discard a tenant's lost or unreadable log and start a new log",
+		Args: exactArgs("NAME"),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			if err := a.needReason(cmd); err != nil {
+			if err := a.requireReason(cmd); err != nil {
 				return err
 			}
-			fmt.Fprintf(a.streams.Err, "The log of %s and its key will be deleted on every node. Usage that is in the ledger stays on the bill;\n"+
-				"other usage is lost, and the tenant's limits are reset.\n", output.Printable(args[0]))
+			fmt.Fprintf(a.streams.Err,
+				"The log of %s and its key will be deleted on every node. Usage that is in the ledger stays on the bill;\n"+
+					"other usage is lost, and the tenant's limits are reset.\n", output.Printable(args[0]))
 			if err := a.confirm(cmd.Context(), yes); err != nil {
 				return err
 			}
-			api, err := a.client()
+			api, err := a.newClient()
 			if err != nil {
 				return err
 			}
@@ -97,22 +99,23 @@ func (a *app) tenantRenewCommand() *cobra.Command {
 func (a *app) tenantHoldCommand() *cobra.Command {
 	var release bool
 	c := &cobra.Command{
-		Use: "hold NAME --reason WHY [--release]", Short: "Place a legal hold on a tenant, which prevents the destruction of its data", Args: exactArgs("NAME"),
+		Use:   "hold NAME --reason WHY [--release]",
+		Short: "Place a legal hold on a tenant, which prevents the destruction of its data", Args: exactArgs("NAME"),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			if err := a.needReason(cmd); err != nil {
+			if err := a.requireReason(cmd); err != nil {
 				return err
 			}
-			api, err := a.client()
+			api, err := a.newClient()
 			if err != nil {
 				return err
 			}
-			end, err := api.HoldTenant(cmd.Context(), args[0], !release)
+			status, err := api.HoldTenant(cmd.Context(), args[0], !release)
 			if err != nil {
 				return err
 			}
 			t := output.NewTable("tenant", "hold")
-			t.Add(string(end.Tenant), end.Hold)
-			return a.print(t, end)
+			t.Add(string(status.Tenant), status.Hold)
+			return a.print(t, status)
 		},
 	}
 	c.Flags().BoolVar(&release, "release", false, "release the hold")
@@ -120,9 +123,9 @@ func (a *app) tenantHoldCommand() *cobra.Command {
 }
 
 // requireReason returns a usage error if --reason is empty.
-func (a *app) needReason(cmd *cobra.Command) error {
+func (a *app) requireReason(cmd *cobra.Command) error {
 	if a.reason == "" {
-		return usagef("%s: --reason is required for the audit log", cmd.CommandPath())
+		return usageErrorf("%s: --reason is required for the audit log", cmd.CommandPath())
 	}
 	return nil
 }
@@ -131,7 +134,7 @@ func (a *app) tenantErasuresCommand() *cobra.Command {
 	return &cobra.Command{
 		Use: "erasures", Short: "List running and finished tenant erasures", Args: noArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			api, err := a.client()
+			api, err := a.newClient()
 			if err != nil {
 				return err
 			}
@@ -157,10 +160,10 @@ func erasureTable(list ...wire.Erasure) output.Table {
 }
 
 // fetchErasureStatus returns a summary of a tenant's data and the state of its erasure, if any.
-func tenantEnd(ctx context.Context, cl *client.Client, name string) (wire.ErasureStatus, error) {
-	end, err := cl.ErasureStatus(ctx, name)
+func fetchErasureStatus(ctx context.Context, api *client.Client, name string) (wire.ErasureStatus, error) {
+	status, err := api.ErasureStatus(ctx, name)
 	if err != nil {
-		return end, fmt.Errorf("get status of tenant %s: %w", name, err)
+		return status, fmt.Errorf("get status of tenant %s: %w", name, err)
 	}
-	return end, nil
+	return status, nil
 }

@@ -13,7 +13,7 @@ import (
 )
 
 // maxCertificateBytes limits the size of a certificate of destruction.
-const maxCertificate = 64 << 10
+const maxCertificateBytes = 64 << 10
 
 func (a *app) tenantCertificateCommand() *cobra.Command {
 	var file, verify, key string
@@ -28,7 +28,7 @@ func (a *app) tenantCertificateCommand() *cobra.Command {
 		},
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if verify != "" {
-				if err := required(cmd, "key"); err != nil {
+				if err := requireFlags(cmd, "key"); err != nil {
 					return err
 				}
 				return a.verifyCertificate(verify, key)
@@ -47,7 +47,7 @@ func (a *app) showCertificate(cmd *cobra.Command, name, file string) error {
 	if err != nil {
 		return err
 	}
-	api, err := a.client()
+	api, err := a.newClient()
 	if err != nil {
 		return err
 	}
@@ -78,7 +78,7 @@ func (a *app) verifyCertificate(file, key string) error {
 		return fmt.Errorf("open certificate: %w", err)
 	}
 	defer f.Close()
-	raw, err := io.ReadAll(io.LimitReader(f, maxCertificate))
+	raw, err := io.ReadAll(io.LimitReader(f, maxCertificateBytes))
 	if err != nil {
 		return fmt.Errorf("read certificate: %w", err)
 	}
@@ -91,6 +91,7 @@ func (a *app) verifyCertificate(file, key string) error {
 	for _, n := range c.Nodes {
 		nodes[n.Node] = true
 	}
-	t.Add(string(c.Tenant), c.Cluster, c.Plan, c.Certified.Format(time.RFC3339), strconv.Itoa(len(nodes)), strconv.Itoa(c.KeysRevoked), c.Share, c.Reason)
+	t.Add(string(c.Tenant), c.Cluster, c.Plan, c.Certified.Format(time.RFC3339),
+		strconv.Itoa(len(nodes)), strconv.Itoa(c.KeysRevoked), c.Share, c.Reason)
 	return a.print(t, c)
 }

@@ -17,20 +17,20 @@ import (
 )
 
 // tenantDeletion holds the flags and state of one run of tenant delete.
-type deletion struct {
+type tenantDeletion struct {
 	*app
-	cl   *client.Client
+	api  *client.Client
 	name string
 
 	yes, wait, cancel bool
 	acceptLoss        bool
 	recipient, file   string
 	notBefore         string
-	patience          time.Duration
+	timeout           time.Duration
 }
 
 func (a *app) tenantDeleteCommand() *cobra.Command {
-	d := &deletion{app: a}
+	d := &tenantDeletion{app: a}
 	c := &cobra.Command{
 		Use:   "delete NAME --reason WHY [--yes]",
 		Short: "Revoke a tenant's access, permanently erase its data, and print a certificate",
@@ -47,58 +47,59 @@ func (a *app) tenantDeleteCommand() *cobra.Command {
 	f.BoolVar(&d.yes, "yes", false, "do not ask for confirmation")
 	f.BoolVar(&d.wait, "wait", false, "also wait for a retention date, a legal hold or another user's export")
 	f.BoolVar(&d.cancel, "cancel", false, "cancel an erasure that has not destroyed any data yet; keys stay revoked")
-	f.BoolVar(&d.acceptLoss, "accept-loss", false, "continue without the last receipts if the tenant's worker cannot start; also applies to a running erasure")
+	f.BoolVar(&d.acceptLoss, "accept-loss", false,
+		"continue without the last receipts if the tenant's worker cannot start; also applies to a running erasure")
 	f.StringVar(&d.recipient, "recipient", "", "age public key; nothing is destroyed until an export encrypted to it has been downloaded")
 	f.StringVar(&d.file, "export", "", "download that export to this file")
 	f.StringVar(&d.notBefore, "not-before", "", "keep the data until this day (YYYY-MM-DD, UTC) or time (RFC 3339)")
-	durationVar(f, &d.patience, "timeout", 30*time.Minute, "maximum time to wait; the erasure continues afterwards")
+	durationVar(f, &d.timeout, "timeout", 30*time.Minute, "maximum time to wait; the erasure continues afterwards")
 	return c
 }
 
-func (d *deletion) run(cmd *cobra.Command) error {
+func (d *tenantDeletion) run(cmd *cobra.Command) error {
 	if _, err := d.outputFormat(output.FormatTable, output.FormatTable, output.FormatJSON, output.FormatYAML); err != nil {
 		return err
 	}
 	if d.file != "" && d.recipient == "" {
-		return usagef("%s: --export requires --recipient, the key that the export is encrypted to", cmd.CommandPath())
+		return usageErrorf("%s: --export requires --recipient, the key that the export is encrypted to", cmd.CommandPath())
 	}
-	body, err := d.request()
+	body, err := d.buildRequest()
 	if err != nil {
 		return err
 	}
-	if d.cl, err = d.client(); err != nil {
+	if d.api, err = d.newClient(); err != nil {
 		return err
 	}
 	if d.cancel {
-		if err := d.needReason(cmd); err != nil {
+		if err := d.requireReason(cmd); err != nil {
 			return err
 		}
-		return d.cl.CancelErasure(cmd.Context(), d.name)
+		return d.api.CancelErasure(cmd.Context(), d.name)
 	}
-	end, err := tenantEnd(cmd.Context(), d.cl, d.name)
+	status, err := fetchErasureStatus(cmd.Context(), d.api, d.name)
 	if err != nil {
 		return err
 	}
-	if !d.mustRequestErasure(&end) {
-		return d.follow(cmd.Context(), end)
+	if !d.mustRequestErasure(&status) {
+		return d.follow(cmd.Context(), status)
 	}
-	if err := d.needReason(cmd); err != nil {
+	if err := d.requireReason(cmd); err != nil {
 		return err
 	}
-	if err := d.confirmed(cmd.Context(), &end, &body); err != nil {
+	if err := d.confirmErasure(cmd.Context(), &status, &body); err != nil {
 		return err
 	}
-	e, err := d.cl.EraseTenant(cmd.Context(), d.name, body)
+	e, err := d.api.EraseTenant(cmd.Context(), d.name, body)
 	if err != nil {
 		return err
 	}
-	end.Erasure = &e
-	return d.follow(cmd.Context(), end)
+	status.Erasure = &e
+	return d.follow(cmd.Context(), status)
 }
 
 // mustRequestErasure reports whether the command has to send an erasure request, as opposed to only
 // following an erasure that is running or finished.
-func (d *deletion) mustRequestErasure(status *wire.ErasureStatus) bool {
+func (d *tenantDeletion) mustRequestErasure(status *wire.ErasureStatus) bool {
 	if !status.Exists {
 		return false
 	}
@@ -110,7 +111,7 @@ func (d *deletion) mustRequestErasure(status *wire.ErasureStatus) bool {
 	return d.acceptLoss && e.Step == command.StepDrain
 }
 
-func (d *deletion) request() (wire.BeginErasure, error) {
+func (d *tenantDeletion) buildRequest() (wire.BeginErasure, error) {
 	b := wire.BeginErasure{Recipient: d.recipient, AcceptLoss: d.acceptLoss}
 	if d.notBefore == "" {
 		return b, nil
@@ -121,16 +122,16 @@ func (d *deletion) request() (wire.BeginErasure, error) {
 			return b, nil
 		}
 	}
-	return b, usagef("--not-before: expected YYYY-MM-DD or a time such as 2027-01-31T00:00:00Z")
+	return b, usageErrorf("--not-before: expected YYYY-MM-DD or a time such as 2027-01-31T00:00:00Z")
 }
 
 // confirmErasure shows the effects of the erasure and has the user type the tenant's name, unless --yes is
 // set.
-func (d *deletion) confirmed(ctx context.Context, end *wire.ErasureStatus, b *wire.BeginErasure) error {
+func (d *tenantDeletion) confirmErasure(ctx context.Context, status *wire.ErasureStatus, b *wire.BeginErasure) error {
 	if d.yes {
 		return nil
 	}
-	x := end.Extent
+	x := status.Extent
 	w := d.streams.Err
 	fmt.Fprintf(w, "Tenant %s will be erased. This cannot be undone.\n\n", output.Printable(d.name))
 	fmt.Fprintf(w, "  revoked now     %d API keys; all requests are rejected\n", x.Keys)
@@ -140,69 +141,71 @@ func (d *deletion) confirmed(ctx context.Context, end *wire.ErasureStatus, b *wi
 	if !b.NotBefore.IsZero() {
 		fmt.Fprintf(w, "  waits until     %s\n", b.NotBefore.UTC().Format(time.RFC3339))
 	}
-	if end.Hold != "" {
-		fmt.Fprintf(w, "  blocked by      a legal hold: %s\n", output.Printable(end.Hold))
+	if status.Hold != "" {
+		fmt.Fprintf(w, "  blocked by      a legal hold: %s\n", output.Printable(status.Hold))
 	}
-	fmt.Fprintf(w, "  destroyed       the log of %d requests and the key to all its replicas, on %s; %d objects\n", x.Requests, strings.Join(x.Nodes, ", "), x.Objects)
+	fmt.Fprintf(w, "  destroyed       the log of %d requests and the key to all its replicas, on %s; %d objects\n",
+		x.Requests, strings.Join(x.Nodes, ", "), x.Objects)
 	fmt.Fprintf(w, "  kept            %d usage rows, %d audit events, the certificate\n", x.Rows, x.Events)
 	fmt.Fprintf(w, "  not affected    exports, escrowed key shares and disk images\n\n")
-	answer, err := d.app.ask(ctx, "Type the tenant's name to continue: ")
-	if err == nil && answer != d.name {
+	typed, err := d.app.prompt(ctx, "Type the tenant's name to continue: ")
+	if err == nil && typed != d.name {
 		err = errors.New("nothing was done: that is not the tenant's name")
 	}
 	return err
 }
 
 // follow polls the erasure and shows its progress until it is complete or blocked.
-func (d *deletion) follow(ctx context.Context, end wire.ErasureStatus) error {
-	ctx, cancel := context.WithTimeout(ctx, d.patience)
+func (d *tenantDeletion) follow(ctx context.Context, status wire.ErasureStatus) error {
+	ctx, cancel := context.WithTimeout(ctx, d.timeout)
 	defer cancel()
-	tick := time.NewTicker(drainPoll)
+	tick := time.NewTicker(pollInterval)
 	defer tick.Stop()
-	var last error
+	var lastErr error
 	for {
-		e := end.Erasure
+		e := status.Erasure
 		if e == nil {
 			return fmt.Errorf("the erasure of %s was canceled", d.name)
 		}
-		d.draw(e)
-		if last == nil {
+		d.showStep(e)
+		if lastErr == nil {
 			if e.Step == command.StepDone {
-				return d.certified(ctx, e)
+				return d.printCertificate(ctx, e)
 			}
-			if d.mine(e) {
-				if err := d.takeArchive(ctx, e); err != nil {
+			if d.shouldDownloadExport(e) {
+				if err := d.downloadAndConfirmExport(ctx, e); err != nil {
 					return err
 				}
-			} else if !d.wait && stands(&end) {
-				return d.standing(&end)
+			} else if !d.wait && isBlocked(&status) {
+				return d.printBlocked(&status)
 			}
 		}
 		select {
 		case <-ctx.Done():
-			err := fmt.Errorf("wait for the erasure of %s: it is at step %s: %s: %w", d.name, e.Step, cmp.Or(output.Printable(e.Waiting), "in progress"), ctx.Err())
-			return errors.Join(err, last)
+			err := fmt.Errorf("wait for the erasure of %s: it is at step %s: %s: %w", d.name,
+				e.Step, cmp.Or(output.Printable(e.Waiting), "in progress"), ctx.Err())
+			return errors.Join(err, lastErr)
 		case <-tick.C:
 		}
 		var now wire.ErasureStatus
-		now, last = tenantEnd(ctx, d.cl, d.name)
-		if last == nil {
-			end = now
-		} else if hasStatus(last, http.StatusUnauthorized, http.StatusForbidden, http.StatusNotFound) {
-			return last
+		now, lastErr = fetchErasureStatus(ctx, d.api, d.name)
+		if lastErr == nil {
+			status = now
+		} else if hasStatus(lastErr, http.StatusUnauthorized, http.StatusForbidden, http.StatusNotFound) {
+			return lastErr
 		}
 	}
 }
 
 // shouldDownloadExport reports whether the erasure is waiting for the export that this command was told to
 // download.
-func (d *deletion) mine(e *wire.Erasure) bool {
+func (d *tenantDeletion) shouldDownloadExport(e *wire.Erasure) bool {
 	return d.file != "" && e.Step == command.StepExport && e.ExportSHA256 == "" && e.Recipient == d.recipient
 }
 
 // isBlocked reports whether the erasure is waiting for a retention date, a legal hold or an export.
-func stands(end *wire.ErasureStatus) bool {
-	e := end.Erasure
+func isBlocked(status *wire.ErasureStatus) bool {
+	e := status.Erasure
 	if e.Waiting == "" {
 		return false // The controller has not processed the step yet.
 	}
@@ -211,7 +214,7 @@ func stands(end *wire.ErasureStatus) bool {
 }
 
 // printBlocked prints the status of a blocked erasure.
-func (d *deletion) standing(end *wire.ErasureStatus) error {
-	d.line("")
-	return d.print(erasureTable(*end.Erasure), end.Erasure)
+func (d *tenantDeletion) printBlocked(status *wire.ErasureStatus) error {
+	d.setStatusLine("")
+	return d.print(erasureTable(*status.Erasure), status.Erasure)
 }

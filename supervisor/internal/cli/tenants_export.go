@@ -17,7 +17,7 @@ import (
 )
 
 // exportResult is the output of tenant export.
-type exported struct {
+type exportResult struct {
 	Tenant    string `json:"tenant"`
 	File      string `json:"file"`
 	SHA256    string `json:"sha256"`
@@ -27,33 +27,34 @@ type exported struct {
 func (a *app) tenantExportCommand() *cobra.Command {
 	var recipient, file string
 	c := &cobra.Command{
-		Use: "export NAME --recipient KEY -f FILE", Short: "Download all data of a tenant, encrypted to an age key", Args: exactArgs("NAME"),
+		Use: "export NAME --recipient KEY -f FILE", Short: "Download all data of a tenant, encrypted to an age key",
+		Args: exactArgs("NAME"),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			if err := required(cmd, "recipient", "file"); err != nil {
+			if err := requireFlags(cmd, "recipient", "file"); err != nil {
 				return err
 			}
-			cl, err := a.client()
+			api, err := a.newClient()
 			if err != nil {
 				return err
 			}
 			ctx, name := cmd.Context(), args[0]
 			// Check before the download: an export that started earlier may lack the last records.
-			waits, err := a.exportWanted(ctx, cl, name, recipient)
+			waits, err := a.isExportAwaited(ctx, api, name, recipient)
 			if err != nil {
 				return err
 			}
-			sum, err := a.download(ctx, cl, name, recipient, file)
+			sum, err := a.downloadExport(ctx, api, name, recipient, file)
 			if err != nil {
 				return err
 			}
 			if waits {
-				if err := confirmExport(ctx, cl, name, sum); err != nil {
+				if err := confirmExport(ctx, api, name, sum); err != nil {
 					return err
 				}
 			}
 			t := output.NewTable("tenant", "file", "sha256", "confirmed")
 			t.Add(name, file, sum, strconv.FormatBool(waits))
-			return a.print(t, exported{name, file, sum, waits})
+			return a.print(t, exportResult{name, file, sum, waits})
 		},
 	}
 	c.Flags().StringVar(&recipient, "recipient", "", "age public key (required)")
@@ -63,28 +64,28 @@ func (a *app) tenantExportCommand() *cobra.Command {
 
 // isExportAwaited reports whether an erasure is waiting for an export to recipient. It returns false for a
 // caller who may export but may not view erasures.
-func (a *app) exportWanted(ctx context.Context, cl *client.Client, name, recipient string) (bool, error) {
-	end, err := tenantEnd(ctx, cl, name)
+func (a *app) isExportAwaited(ctx context.Context, api *client.Client, name, recipient string) (bool, error) {
+	status, err := fetchErasureStatus(ctx, api, name)
 	if hasStatus(err, http.StatusForbidden, http.StatusNotFound) {
 		return false, nil
 	}
 	if err != nil {
 		return false, err
 	}
-	e := end.Erasure
+	e := status.Erasure
 	return e != nil && e.Step == command.StepExport && e.Recipient == recipient && e.ExportSHA256 == "", nil
 }
 
 // downloadExport downloads a tenant's export to path and returns its SHA-256. The file appears only once
 // it is complete and synced.
-func (a *app) download(ctx context.Context, cl *client.Client, name, recipient, path string) (sum string, err error) {
+func (a *app) downloadExport(ctx context.Context, api *client.Client, name, recipient, path string) (sum string, err error) {
 	f, err := durable.New(path)
 	if err != nil {
 		return "", fmt.Errorf("create archive: %w", err)
 	}
 	defer f.Discard()
 	hash := sha256.New()
-	bar := &transfer{app: a}
+	bar := &transferProgress{app: a}
 	save := func(body io.Reader) error {
 		if err := f.Truncate(0); err != nil { // Discard the partial response of a node that failed.
 			return err
@@ -98,10 +99,10 @@ func (a *app) download(ctx context.Context, cl *client.Client, name, recipient, 
 		}
 		return nil
 	}
-	if err := cl.ExportTenant(ctx, name, recipient, bar.expect, save); err != nil {
+	if err := api.ExportTenant(ctx, name, recipient, bar.start, save); err != nil {
 		return "", err
 	}
-	bar.end()
+	bar.finish()
 	if err := f.Commit(); err != nil {
 		return "", fmt.Errorf("write archive: %w", err)
 	}

@@ -13,7 +13,7 @@ import (
 )
 
 // erasureSteps returns the steps of an erasure in order.
-func stepNames() []string {
+func erasureSteps() []string {
 	return []string{
 		command.StepDrain, command.StepExport, command.StepRetain, command.StepShred,
 		command.StepDeleteState, command.StepSnapshots, command.StepCertify, command.StepDone,
@@ -21,50 +21,50 @@ func stepNames() []string {
 }
 
 // showStep draws the progress of the erasure on the terminal.
-func (d *deletion) draw(e *wire.Erasure) {
-	at := max(0, slices.Index(stepNames(), e.Step))
-	last := len(stepNames()) - 1
+func (d *tenantDeletion) showStep(e *wire.Erasure) {
+	at := max(0, slices.Index(erasureSteps(), e.Step))
+	last := len(erasureSteps()) - 1
 	text := e.Step
 	if e.Waiting != "" {
 		text += ": " + output.Printable(e.Waiting)
 	}
-	d.step(at, last, fmt.Sprintf("%d/%d %.70s", at, last, text))
+	d.showProgress(at, last, fmt.Sprintf("%d/%d %.70s", at, last, text))
 }
 
 // downloadAndConfirmExport downloads the export that the erasure is waiting for, and confirms its receipt.
-func (d *deletion) takeArchive(ctx context.Context, e *wire.Erasure) error {
-	sum, err := d.download(ctx, d.cl, d.name, e.Recipient, d.file)
+func (d *tenantDeletion) downloadAndConfirmExport(ctx context.Context, e *wire.Erasure) error {
+	sum, err := d.downloadExport(ctx, d.api, d.name, e.Recipient, d.file)
 	if err != nil {
 		return err
 	}
-	return confirmExport(ctx, d.cl, d.name, sum)
+	return confirmExport(ctx, d.api, d.name, sum)
 }
 
-func confirmExport(ctx context.Context, cl *client.Client, name, sum string) error {
-	if _, err := cl.ConfirmExport(ctx, name, sum); err != nil {
+func confirmExport(ctx context.Context, api *client.Client, name, sum string) error {
+	if _, err := api.ConfirmExport(ctx, name, sum); err != nil {
 		return fmt.Errorf("the export was downloaded, but could not be confirmed: %w", err)
 	}
 	return nil
 }
 
 // erasureResult is the JSON and YAML output of a completed tenant delete.
-type finished struct {
+type erasureResult struct {
 	Erasure     *wire.Erasure `json:"erasure"`
 	Certificate string        `json:"certificate"`
 	Key         string        `json:"key"`
 }
 
 // printCertificate prints the certificate of destruction for a completed erasure.
-func (d *deletion) certified(ctx context.Context, e *wire.Erasure) error {
-	c, err := d.cl.Certificate(ctx, d.name)
+func (d *tenantDeletion) printCertificate(ctx context.Context, e *wire.Erasure) error {
+	c, err := d.api.Certificate(ctx, d.name)
 	if err != nil {
 		return err
 	}
 	switch d.output {
 	case output.FormatJSON:
-		return output.WriteJSON(d.streams.Out, finished{e, c.Certificate, c.Key})
+		return output.WriteJSON(d.streams.Out, erasureResult{e, c.Certificate, c.Key})
 	case output.FormatYAML:
-		return output.WriteYAML(d.streams.Out, finished{e, c.Certificate, c.Key})
+		return output.WriteYAML(d.streams.Out, erasureResult{e, c.Certificate, c.Key})
 	}
 	_, err = io.WriteString(d.streams.Out, c.Certificate)
 	return err

@@ -61,7 +61,8 @@ func erasing(t *testing.T) (*shell, *admintest.Fixture, string) {
 	}
 	exports := new(lateExporter)
 	f := admintest.Start(t, nil, nil, func(c *admin.Config) { c.Workloads.Exporter = exports })
-	exports.Exporter = erasure.NewExporter(erasure.ExporterConfig{Cluster: f.Cluster, Workers: f.Workers, Usage: ledger.NewLedger(f.Cluster), VerifierKey: vkey})
+	exports.Exporter = erasure.NewExporter(erasure.ExporterConfig{Cluster: f.Cluster,
+		Workers: f.Workers, Usage: ledger.NewLedger(f.Cluster), VerifierKey: vkey})
 	node := &ends{tombs: map[string]bool{}}
 	driver, err := erasure.NewDriver(erasure.DriverConfig{
 		Node: "n1", Name: "test", Cluster: f.Cluster, Watch: node, Leadership: node, Shares: node, Signer: signer, Audit: f.AuditRecorder,
@@ -95,11 +96,13 @@ func TestTenantDeleteAsksFirst(t *testing.T) {
 	s.fails(cli.ExitUsage, "--not-before", "tenant", "delete", "acme", "--reason", "x", "--not-before", "soon")
 	s.fails(cli.ExitFailure, "there is no tenant", "tenant", "delete", "nobody", "--reason", "x", "--yes")
 	status, out, errs := s.run("tenant", "delete", "acme", "--reason", "the team leaves")
-	if status != cli.ExitUsage || out != "" || !strings.Contains(errs, "nobody can be asked here; --yes") || !strings.Contains(errs, "0 API keys") {
+	if status != cli.ExitUsage || out != "" || !strings.Contains(errs, "nobody can be asked here; --yes") ||
+		!strings.Contains(errs, "0 API keys") {
 		t.Errorf("in a pipe: %d %q %q", status, out, errs)
 	}
 	s.progress, s.stdin = true, "acmé\n"
-	if status, _, errs := s.run("tenant", "delete", "acme", "--reason", "x"); status != cli.ExitFailure || !strings.Contains(errs, "not the tenant's name") {
+	if status, _, errs := s.run("tenant", "delete", "acme", "--reason", "x"); status != cli.ExitFailure ||
+		!strings.Contains(errs, "not the tenant's name") {
 		t.Errorf("a wrong name: %d %q", status, errs)
 	}
 	if _, ok := f.Cluster.State().View().Erasure("acme"); ok {
@@ -119,7 +122,8 @@ func TestTenantDeleteEndsWithACertificate(t *testing.T) {
 		Certificate string
 		Key         string
 	}
-	if err := json.Unmarshal([]byte(s.ok("tenant", "delete", "acme", "--reason", "the team leaves", "--yes", "-o", "json")), &done); err != nil {
+	if err := json.Unmarshal([]byte(s.ok("tenant", "delete", "acme", "--reason", "the team leaves", "--yes", "-o", "json")),
+		&done); err != nil {
 		t.Fatal(err)
 	}
 	if done.Erasure.Step != command.StepDone || done.Key != vkey {
@@ -176,7 +180,8 @@ func TestTenantDeleteTakesTheArchiveFirst(t *testing.T) {
 		t.Fatal(err)
 	}
 	recipient, file := id.Recipient().String(), filepath.Join(t.TempDir(), "acme.age")
-	if out := s.ok("tenant", "delete", "acme", "--reason", "x", "--yes", "--recipient", recipient); !strings.Contains(out, "has not been taken") {
+	if out := s.ok("tenant", "delete", "acme", "--reason", "x", "--yes", "--recipient",
+		recipient); !strings.Contains(out, "has not been taken") {
 		t.Errorf("nobody took the archive:\n%s", out)
 	}
 	s.fails(cli.ExitFailure, "recipient", "tenant", "export", "acme", "--recipient", "age1bad", "-f", file)
@@ -197,7 +202,8 @@ func TestTenantDeleteTakesTheArchiveFirst(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if text, err := io.ReadAll(plain); err != nil || !bytes.Contains(text, []byte("kind: Tenant")) || bytes.Contains(text, []byte("sk-canary")) {
+	if text, err := io.ReadAll(plain); err != nil || !bytes.Contains(text, []byte("kind: Tenant")) ||
+		bytes.Contains(text, []byte("sk-canary")) {
 		t.Errorf("archive: %v", err)
 	}
 	cert := s.ok("tenant", "delete", "acme")

@@ -10,13 +10,13 @@ import (
 )
 
 // textStyle is the parameter of an ECMA-48 Select Graphic Rendition escape sequence.
-type style string
+type textStyle string
 
 const (
-	unstyled style = ""
-	bold     style = "1"
-	red      style = "31"
-	yellow   style = "33"
+	unstyled textStyle = ""
+	bold     textStyle = "1"
+	red      textStyle = "31"
+	yellow   textStyle = "33"
 )
 
 // screenSize returns the size of the terminal on standard output, or zeros for a pipe or dumb terminal.
@@ -28,7 +28,7 @@ func (a *app) screenSize() (width, height int) {
 }
 
 // colorize wraps text in the escape sequences for s, unless NO_COLOR is set (see no-color.org).
-func (a *app) paint(s style, text string) string {
+func (a *app) colorize(s textStyle, text string) string {
 	if s == unstyled || a.streams.Getenv("NO_COLOR") != "" {
 		return text
 	}
@@ -36,32 +36,32 @@ func (a *app) paint(s style, text string) string {
 }
 
 // setStatusLine replaces the current line of standard error, if that is a terminal.
-func (a *app) line(text string) {
+func (a *app) setStatusLine(text string) {
 	if a.streams.Progress && a.streams.Getenv("TERM") != "dumb" {
 		fmt.Fprint(a.streams.Err, "\r\x1b[K"+text)
 	}
 }
 
 // showProgress draws a progress bar followed by text, and ends the line once done reaches total.
-func (a *app) step(done, all int, text string) {
-	if done >= all {
+func (a *app) showProgress(done, total int, text string) {
+	if done >= total {
 		text += "\n"
 	}
-	a.line(output.ProgressBar(done, all, 40) + " " + text)
+	a.setStatusLine(output.ProgressBar(done, total, 40) + " " + text)
 }
 
 // startWaitIndicator shows the elapsed seconds on the status line until stop is called.
-func (a *app) waiting() (stop func()) {
+func (a *app) startWaitIndicator() (stop func()) {
 	var counting sync.WaitGroup
 	done := make(chan struct{})
 	counting.Go(func() {
 		for seconds := 1; ; seconds++ {
 			select {
 			case <-time.After(time.Second):
-				a.line(fmt.Sprintf("waiting for the node: %ds", seconds))
+				a.setStatusLine(fmt.Sprintf("waiting for the node: %ds", seconds))
 			case <-done:
 				if seconds > 1 {
-					a.line("")
+					a.setStatusLine("")
 				}
 				return
 			}

@@ -29,7 +29,8 @@ func TestSparklines(t *testing.T) {
 	used(t, f, "fraud", month+"-02", "fast", 4*unit)
 	used(t, f, "chatbot", month+"-02", "fast", unit)
 	used(t, f, "fraud", month+"-04", "fast", 8*unit)
-	if out := s.ok("usage", "report", "--by", "project"); !regexp.MustCompile(`COST BY DAY.*\nchatbot +scoring +▁█▁▁ .*\nfraud +scoring +▂▅▁█ `).MatchString(out) {
+	if out := s.ok("usage", "report", "--by",
+		"project"); !regexp.MustCompile(`COST BY DAY.*\nchatbot +scoring +▁█▁▁ .*\nfraud +scoring +▂▅▁█ `).MatchString(out) {
 		t.Errorf("report:\n%s", out)
 	}
 	if out := s.ok("usage", "report", "-o", "csv") + s.ok("usage", "report", "--by", "day"); strings.Contains(out, "█") {
@@ -51,7 +52,8 @@ func TestReportLeavesOutZeros(t *testing.T) {
 func TestProviderTestShowsProgress(t *testing.T) {
 	s, _ := startLaunch(t, ready+"\n---\nkind: Provider\nmetadata: {name: tried}\nspec: {adapter: echo}\n")
 	for _, s.progress = range []bool{true, false} {
-		if _, out, errs := s.run("provider", "test", "tried", "--tenant", "acme", "--model", "echo"); strings.Contains(errs, "] reached") != s.progress {
+		if _, out, errs := s.run("provider", "test", "tried", "--tenant", "acme", "--model",
+			"echo"); strings.Contains(errs, "] reached") != s.progress {
 			t.Errorf("terminal %t: %s%q", s.progress, out, errs)
 		}
 	}

@@ -19,44 +19,44 @@ import (
 )
 
 const (
-	topHistory = 10               // number of frames in a tenant's sparkline
-	topWidth   = 100              // terminal width needed to show all columns
-	topFrames  = 30               // frames per request, which is one minute
-	topSilence = 30 * time.Second // a stream without a frame for this long is abandoned
+	topHistoryFrames    = 10               // number of frames in a tenant's sparkline
+	topFullWidth        = 100              // terminal width needed to show all columns
+	topFramesPerRequest = 30               // frames per request, which is one minute
+	topIdleTimeout      = 30 * time.Second // a stream without a frame for this long is abandoned
 )
 
 // topView holds the state of bulkhead top. Its exported fields are the JSON and YAML output.
-type top struct {
+type topView struct {
 	wire.Activity
 	Nodes []wire.NodeStatus `json:"nodes,omitempty"` // empty unless the caller may view the cluster
 
-	app     *app
-	tenant  string
-	rows    int
-	noNodes bool // the caller may not view the cluster
-	rates   map[bulkhead.TenantID][]float64
+	app         *app
+	tenant      string
+	rows        int
+	nodesDenied bool // the caller may not view the cluster
+	rates       map[bulkhead.TenantID][]float64
 }
 
 func (a *app) topCommand() *cobra.Command {
-	t := &top{app: a}
+	t := &topView{app: a}
 	c := &cobra.Command{
 		Use: "top", Short: "Watch the tenants' request rates, spending and nearest limits, and the nodes", Args: noArgs,
 		Long: "Watch the tenants' request rates, spending and nearest limits, and the nodes. Press Ctrl-C to exit.\n" +
 			"In a pipe or with -o, it measures for two seconds and prints once.",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if t.rows < 1 || t.rows > 100 {
-				return usagef("--rows %d: expected 1 to 100", t.rows)
+				return usageErrorf("--rows %d: expected 1 to 100", t.rows)
 			}
 			if width, _ := a.screenSize(); width > 0 && a.output == "" {
-				return t.live(cmd.Context())
+				return t.runLive(cmd.Context())
 			}
-			if err := t.watch(cmd.Context(), 2, func() {}); err != nil {
+			if err := t.readFrames(cmd.Context(), 2, func() {}); err != nil {
 				return err
 			}
 			if t.More > 0 {
 				fmt.Fprintf(a.streams.Err, "bulkhead: rows omitted: %d\n", t.More)
 			}
-			return a.print(t.table(), t)
+			return a.print(t.tenantTable(), t)
 		},
 	}
 	c.Flags().StringVar(&t.tenant, "tenant", "", "limit to this tenant")
@@ -66,11 +66,11 @@ func (a *app) topCommand() *cobra.Command {
 
 // runLive draws on the terminal's alternate screen until ctx ends. After the first frame, it retries on
 // network and server errors, but returns a client error such as 403.
-func (t *top) live(ctx context.Context) error {
+func (t *topView) runLive(ctx context.Context) error {
 	fmt.Fprint(t.app.streams.Out, "\x1b[?1049h")
 	defer fmt.Fprint(t.app.streams.Out, "\x1b[?1049l")
 	for {
-		err := t.watch(ctx, topFrames, func() { t.draw("") })
+		err := t.readFrames(ctx, topFramesPerRequest, func() { t.draw("") })
 		p, isProblem := errors.AsType[*client.Problem](err)
 		isClientError := isProblem && p.Status < http.StatusInternalServerError
 		switch {
@@ -89,25 +89,25 @@ func (t *top) live(ctx context.Context) error {
 }
 
 // readFrames requests the given number of frames, and calls show after storing each in t.
-func (t *top) watch(ctx context.Context, frames int, show func()) error {
-	cl, err := t.app.client() // A new client refreshes an expiring login session.
+func (t *topView) readFrames(ctx context.Context, frames int, show func()) error {
+	api, err := t.app.newClient() // A new client refreshes an expiring login session.
 	if err != nil {
 		return err
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	silence := time.AfterFunc(topSilence, cancel)
+	silence := time.AfterFunc(topIdleTimeout, cancel)
 	defer silence.Stop()
-	return cl.WatchActivity(ctx, wire.ActivityQuery{Tenant: t.tenant, Rows: t.rows, Frames: frames}, func(body io.Reader) error {
+	return api.WatchActivity(ctx, wire.ActivityQuery{Tenant: t.tenant, Rows: t.rows, Frames: frames}, func(body io.Reader) error {
 		in := json.NewDecoder(body)
 		for i := range frames {
 			var frame wire.Activity
 			if err := in.Decode(&frame); err != nil {
 				return fmt.Errorf("read activity: %w", err)
 			}
-			silence.Reset(topSilence)
+			silence.Reset(topIdleTimeout)
 			if i > 0 || t.At.IsZero() { // The first frame of a stream has no rates.
-				t.update(ctx, cl, frame)
+				t.update(ctx, api, frame)
 				show()
 			}
 		}
@@ -116,40 +116,40 @@ func (t *top) watch(ctx context.Context, frames int, show func()) error {
 }
 
 // update stores frame and fetches the status of the nodes.
-func (t *top) update(ctx context.Context, cl *client.Client, frame wire.Activity) {
+func (t *topView) update(ctx context.Context, api *client.Client, frame wire.Activity) {
 	rates := map[bulkhead.TenantID][]float64{}
 	for _, r := range frame.Tenants {
 		past := append(t.rates[r.Tenant], r.Rate)
-		rates[r.Tenant] = past[max(0, len(past)-topHistory):]
+		rates[r.Tenant] = past[max(0, len(past)-topHistoryFrames):]
 	}
 	var st wire.ClusterStatus
-	if !t.noNodes {
+	if !t.nodesDenied {
 		var err error
-		st, err = cl.ClusterStatus(ctx)
-		t.noNodes = hasStatus(err, http.StatusForbidden)
+		st, err = api.ClusterStatus(ctx)
+		t.nodesDenied = hasStatus(err, http.StatusForbidden)
 	}
 	t.Activity = frame
 	t.Nodes = st.Nodes
 	t.rates = rates
 }
 
-func (t *top) table() output.Table {
+func (t *topView) tenantTable() output.Table {
 	out := output.NewTable("tenant", "req/s", "trend", "today", "failed", "refused", "cost", "nearest_limit")
 	for _, r := range t.Tenants {
 		var cost []string
 		for currency, amount := range r.Cost {
-			cost = append(cost, number(amount).FloatString(decimals(number(amount)))+" "+currency)
+			cost = append(cost, parseNumber(amount).FloatString(decimalPlaces(parseNumber(amount)))+" "+currency)
 		}
 		slices.Sort(cost)
 		limit, _ := limitCell(r)
-		out.Add(string(r.Tenant), fmt.Sprintf("%5.1f", r.Rate), fmt.Sprintf("%*s", topHistory, output.Sparkline(t.rates[r.Tenant])),
+		out.Add(string(r.Tenant), fmt.Sprintf("%5.1f", r.Rate), fmt.Sprintf("%*s", topHistoryFrames, output.Sparkline(t.rates[r.Tenant])),
 			fmt.Sprintf("%5d", r.Requests), fmt.Sprintf("%6d", r.Failed), fmt.Sprintf("%7d", r.Refused), strings.Join(cost, " + "), limit)
 	}
 	return out
 }
 
 // limitCell describes the nearest limit of r, and returns the style for its row.
-func limitCell(r wire.TenantActivity) (text string, s style) {
+func limitCell(r wire.TenantActivity) (text string, s textStyle) {
 	switch {
 	case r.Suspended:
 		return "suspended", yellow
@@ -167,21 +167,21 @@ func limitCell(r wire.TenantActivity) (text string, s style) {
 }
 
 // draw redraws the screen, cropped to the terminal's size, with warning below the title.
-func (t *top) draw(warning string) {
+func (t *topView) draw(warning string) {
 	width, height := t.app.screenSize()
 	var lines []string
-	add := func(s style, text string) {
+	add := func(s textStyle, text string) {
 		if len([]rune(text)) >= width {
 			text = fmt.Sprintf("%.*s…", max(0, width-2), text)
 		}
-		lines = append(lines, t.app.paint(s, text))
+		lines = append(lines, t.app.colorize(s, text))
 	}
 	add(bold, fmt.Sprintf("bulkhead top  %s  tenants: %d  Ctrl-C to exit", t.At.Local().Format(time.TimeOnly), len(t.Tenants)+t.More))
 	add(red, warning)
 	if len(t.Nodes) > 0 {
-		all := statusTable(&wire.ClusterStatus{Nodes: t.Nodes})
-		head, rows := tableLines(all.Select("node", "role", "state", "tenants", "lag", "version"))
-		add(bold, head)
+		all := nodeTable(&wire.ClusterStatus{Nodes: t.Nodes})
+		heading, rows := tableLines(all.Select("node", "role", "state", "tenants", "lag", "version"))
+		add(bold, heading)
 		for i, n := range t.Nodes {
 			if n.Alive {
 				add(unstyled, rows[i])
@@ -191,12 +191,12 @@ func (t *top) draw(warning string) {
 		}
 		add(unstyled, "")
 	}
-	tenants := t.table()
-	if width < topWidth {
+	tenants := t.tenantTable()
+	if width < topFullWidth {
 		tenants = tenants.Select("tenant", "req/s", "failed", "refused", "cost", "nearest_limit")
 	}
-	head, rows := tableLines(tenants)
-	add(bold, head)
+	heading, rows := tableLines(tenants)
+	add(bold, heading)
 	fit := max(0, min(len(t.Tenants), height-len(lines)-1))
 	for i, r := range t.Tenants[:fit] {
 		_, s := limitCell(r)
@@ -208,7 +208,7 @@ func (t *top) draw(warning string) {
 	fmt.Fprint(t.app.streams.Out, "\x1b[H"+strings.Join(lines[:min(len(lines), height)], "\x1b[K\n")+"\x1b[J")
 }
 
-func tableLines(t output.Table) (head string, rows []string) {
+func tableLines(t output.Table) (heading string, rows []string) {
 	var text strings.Builder
 	t.WriteText(&text)
 	lines := strings.Split(text.String(), "\n")

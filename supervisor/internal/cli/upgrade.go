@@ -20,9 +20,9 @@ func (a *app) upgradeCommand() *cobra.Command {
 			"each node. It only reads the cluster's status. The exit status is 1 if any result is stop.",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if !check {
-				return usagef("upgrade: --check is required; install new versions with your package manager")
+				return usageErrorf("upgrade: --check is required; install new versions with your package manager")
 			}
-			api, err := a.client()
+			api, err := a.newClient()
 			if err != nil {
 				return err
 			}
@@ -37,10 +37,10 @@ func (a *app) upgradeCommand() *cobra.Command {
 					a.status = ExitFailure
 				}
 			}
-			add("configuration", upgradeConfig(path))
-			add("feature level", upgradeLevel(st.Level, state.Level()))
-			add("cluster", upgradeHealth(&st))
-			add("order", upgradeOrder(st.Nodes, a.programs.Version))
+			add("configuration", checkUpgradeConfig(path))
+			add("feature level", checkFeatureLevel(st.Level, state.Level()))
+			add("cluster", checkClusterHealth(&st))
+			add("order", planRestartOrder(st.Nodes, a.programs.Version))
 			return a.print(t, t.Records())
 		},
 	}
@@ -52,7 +52,7 @@ func (a *app) upgradeCommand() *cobra.Command {
 // upgradeFinding is the outcome of one check. Its result is ok, note or stop.
 type upgradeFinding struct{ result, detail string }
 
-func upgradeConfig(path string) upgradeFinding {
+func checkUpgradeConfig(path string) upgradeFinding {
 	if path == "" {
 		return upgradeFinding{"note", "not checked without --config"}
 	}
@@ -63,20 +63,21 @@ func upgradeConfig(path string) upgradeFinding {
 }
 
 // checkFeatureLevel compares the cluster's active feature level with the highest that this build supports.
-func upgradeLevel(inForce, known uint32) upgradeFinding {
+func checkFeatureLevel(active, supported uint32) upgradeFinding {
 	switch {
-	case inForce == 0:
+	case active == 0:
 		return upgradeFinding{"note", "a node that is alone has none, and an older build may not read its data: back it up first"}
-	case known < inForce:
-		return upgradeFinding{"stop", fmt.Sprintf("the cluster is at %d, but this build supports only %d", inForce, known)}
-	case known > inForce:
-		return upgradeFinding{"note", fmt.Sprintf("rises from %d to %d with the last node, which prevents a downgrade: save a snapshot first", inForce, known)}
+	case supported < active:
+		return upgradeFinding{"stop", fmt.Sprintf("the cluster is at %d, but this build supports only %d", active, supported)}
+	case supported > active:
+		return upgradeFinding{"note",
+			fmt.Sprintf("rises from %d to %d with the last node, which prevents a downgrade: save a snapshot first", active, supported)}
 	}
-	return upgradeFinding{"ok", fmt.Sprintf("stays at %d: a downgrade remains possible", known)}
+	return upgradeFinding{"ok", fmt.Sprintf("stays at %d: a downgrade remains possible", supported)}
 }
 
 // checkClusterHealth checks whether the cluster can tolerate the restart of a node.
-func upgradeHealth(st *wire.ClusterStatus) upgradeFinding {
+func checkClusterHealth(st *wire.ClusterStatus) upgradeFinding {
 	if why := st.NoLeaderMessage(); why != "" {
 		return upgradeFinding{"stop", why}
 	}
@@ -87,7 +88,8 @@ func upgradeHealth(st *wire.ClusterStatus) upgradeFinding {
 	}
 	switch {
 	case st.UnderReplicated > 0:
-		return upgradeFinding{"stop", fmt.Sprintf("%d journals or files are under-replicated: see bulkhead cluster status", st.UnderReplicated)}
+		return upgradeFinding{"stop",
+			fmt.Sprintf("%d journals or files are under-replicated: see bulkhead cluster status", st.UnderReplicated)}
 	case len(st.Nodes) < 3:
 		return upgradeFinding{"note", "fewer than three nodes: no requests are served during a restart"}
 	case st.FailureTolerance < 1:
@@ -97,7 +99,7 @@ func upgradeHealth(st *wire.ClusterStatus) upgradeFinding {
 }
 
 // planRestartOrder lists the nodes that do not run version. The leader is last, so leadership moves once.
-func upgradeOrder(nodes []wire.NodeStatus, version string) upgradeFinding {
+func planRestartOrder(nodes []wire.NodeStatus, version string) upgradeFinding {
 	var order []string
 	for _, leader := range []bool{false, true} {
 		for _, n := range nodes {

@@ -27,7 +27,8 @@ func TestUpgradeCheck(t *testing.T) {
 		s, _, fleet, _ := startMember(t)
 		s.programs.Version = "v2"
 		fleet.UpdateStatus(c.change)
-		if status, out, errs := s.run("upgrade", "--check", "--config", s.file("n.yaml", nodeConfig+c.config)); status != c.status || !strings.Contains(out, c.want) {
+		if status, out, errs := s.run("upgrade", "--check", "--config", s.file("n.yaml", nodeConfig+c.config)); status != c.status ||
+			!strings.Contains(out, c.want) {
 			t.Errorf("exit %d, want %d and %q:\n%s%s", status, c.status, c.want, out, errs)
 		}
 	}

@@ -19,32 +19,34 @@ import (
 )
 
 // usageFlags holds the flags that select and group a usage report.
-type period struct {
+type usageFlags struct {
 	from, to, tenant, sort string
 	by                     []string
 }
 
-func (p *period) flags(c *cobra.Command) {
+func (p *usageFlags) addFlags(c *cobra.Command) {
 	c.Flags().StringVar(&p.from, "from", "", "start of the report: today, yesterday, week, month, 2026, 2026-11, 2026-W48 or 2026-11-30")
 	c.Flags().StringVar(&p.to, "to", "", "end of the report, in the same form as --from (default: now)")
 	c.Flags().StringVar(&p.tenant, "tenant", "", "limit to this tenant")
 }
 
-func (p *period) byFlag(c *cobra.Command) {
+func (p *usageFlags) addByFlag(c *cobra.Command) {
 	c.Flags().StringSliceVar(&p.by, "by", []string{"tenant"}, "group by any of "+strings.Join(ledger.Dimensions(), ","))
 }
 
 // query validates the flags as the node would, and returns the normalized query.
-func (p *period) query(compare bool) (ledger.Query, error) {
+func (p *usageFlags) query(compare bool) (ledger.Query, error) {
 	for _, name := range p.by {
-		if slices.Contains(sumNames(), name) && !slices.Contains(ledger.Dimensions(), name) {
-			return ledger.Query{}, usagef("--by %s is available only from the request log: bulkhead logs --tenant TENANT --by %s", name, name)
+		if slices.Contains(logDimensions(), name) && !slices.Contains(ledger.Dimensions(), name) {
+			return ledger.Query{}, usageErrorf("--by %s is available only from the request log: bulkhead logs --tenant TENANT --by %s",
+				name, name)
 		}
 	}
-	q := ledger.Query{By: p.by, From: p.from, To: p.to, Now: time.Now(), Tenant: bulkhead.TenantID(p.tenant), Sort: p.sort, Compare: compare}
+	q := ledger.Query{By: p.by, From: p.from, To: p.to, Now: time.Now(),
+		Tenant: bulkhead.TenantID(p.tenant), Sort: p.sort, Compare: compare}
 	q, err := q.Normalize()
 	if err != nil {
-		return q, usagef("--%s", bulkhead.AsError(err).Message)
+		return q, usageErrorf("--%s", bulkhead.AsError(err).Message)
 	}
 	return q, nil
 }
@@ -52,12 +54,12 @@ func (p *period) query(compare bool) (ledger.Query, error) {
 // comparisonCommand sets up c to compare a period with the previous period. The period is given by an
 // argument, a flag such as --week, or --from and --to. The default is the current month, or all time if the
 // report is grouped by month.
-func (p *period) compareCommand(c *cobra.Command, run func(*cobra.Command, ledger.Query) error) *cobra.Command {
+func (p *usageFlags) comparisonCommand(c *cobra.Command, run func(*cobra.Command, ledger.Query) error) *cobra.Command {
 	words := make([]bool, len(ledger.RelativePeriods()))
 	for i, word := range ledger.RelativePeriods() {
 		c.Flags().BoolVar(&words[i], word, false, "same as PERIOD "+word)
 	}
-	p.flags(c)
+	p.addFlags(c)
 	c.Args = cobra.ArbitraryArgs
 	c.RunE = func(cmd *cobra.Command, args []string) error {
 		for i, word := range ledger.RelativePeriods() {
@@ -68,7 +70,7 @@ func (p *period) compareCommand(c *cobra.Command, run func(*cobra.Command, ledge
 		given := p.from != "" || p.to != ""
 		switch {
 		case len(args) > 1, len(args) == 1 && given:
-			return usagef("%s: expected one period (see --help)", cmd.CommandPath())
+			return usageErrorf("%s: expected one period (see --help)", cmd.CommandPath())
 		case len(args) == 1:
 			p.from, p.to = args[0], args[0]
 		case !given && !slices.Contains(p.by, "month"):
@@ -77,7 +79,7 @@ func (p *period) compareCommand(c *cobra.Command, run func(*cobra.Command, ledge
 		q, err := p.query(true)
 		switch {
 		case err != nil && len(args) == 1:
-			return usagef("%s", strings.Replace(err.Error(), "--to:", "PERIOD:", 1))
+			return usageErrorf("%s", strings.Replace(err.Error(), "--to:", "PERIOD:", 1))
 		case err != nil:
 			return err
 		}
@@ -87,9 +89,9 @@ func (p *period) compareCommand(c *cobra.Command, run func(*cobra.Command, ledge
 }
 
 func (a *app) usageCommand() *cobra.Command {
-	var p period
-	var v view
-	c := p.compareCommand(&cobra.Command{
+	var p usageFlags
+	var v billOptions
+	c := p.comparisonCommand(&cobra.Command{
 		Use: "usage [PERIOD]", Short: "Show usage and cost by tenant, compared with the previous period",
 		Long: "Show usage and cost, highest cost first. By default it covers this month so far, compared with the same days of last month.\n\n" +
 			"PERIOD is today, yesterday, week, month, or a date such as 2026, 2026-11, 2026-W48 or 2026-11-30, in each tenant's\n" +
@@ -101,11 +103,11 @@ func (a *app) usageCommand() *cobra.Command {
 			q.Sort = "cost"
 		}
 		v.sort = q.Sort
-		return a.bill(cmd.Context(), &v, q)
+		return a.fetchAndPrintBill(cmd.Context(), &v, q)
 	})
-	p.byFlag(c)
+	p.addByFlag(c)
 	c.Flags().StringVar(&p.sort, "sort", "", "sort by this numeric column, descending (default: cost, or time if grouped by time)")
-	v.flags(c)
+	v.addFlags(c)
 	c.AddCommand(a.usageExplainCommand(), a.usageDigestCommand(),
 		a.usageReportCommand("report", "Print usage for scripts: all time and all columns by default, sorted by group", output.FormatTable),
 		a.usageReportCommand("export", "Export usage grouped by every dimension, as CSV by default", output.FormatCSV))
@@ -113,23 +115,23 @@ func (a *app) usageCommand() *cobra.Command {
 }
 
 func (a *app) usageExplainCommand() *cobra.Command {
-	var p period
-	var v view
-	c := p.compareCommand(&cobra.Command{
+	var p usageFlags
+	var v billOptions
+	c := p.comparisonCommand(&cobra.Command{
 		Use: "explain [PERIOD]", Short: "Explain why the cost grew or shrank, largest cause first",
 		Long: "Explain why the cost grew or shrank, largest cause first. By default it compares this month so far with the same days of\n" +
 			"last month. The causes add up to the difference exactly. A table shows the first ten; use --top 0 for all.\n" +
 			"PERIOD is as for bulkhead usage.",
 	}, func(cmd *cobra.Command, q ledger.Query) error {
 		if a.isTableOutput() {
-			if err := a.bill(cmd.Context(), &view{}, q); err != nil {
+			if err := a.fetchAndPrintBill(cmd.Context(), &billOptions{}, q); err != nil {
 				return err
 			}
 			if !cmd.Flags().Changed("top") {
 				v.top = 10
 			}
 		}
-		api, err := a.client()
+		api, err := a.newClient()
 		if err != nil {
 			return err
 		}
@@ -143,14 +145,14 @@ func (a *app) usageExplainCommand() *cobra.Command {
 		}
 		return a.printBill(&v, 4, t, rows)
 	})
-	v.flags(c)
+	v.addFlags(c)
 	return c
 }
 
 // usageReportCommand returns usage report or, if defaultFormat is CSV, usage export, which always groups by
 // every dimension.
-func (a *app) usageReportCommand(name, short string, byDefault output.Format) *cobra.Command {
-	p := period{by: ledger.Dimensions()}
+func (a *app) usageReportCommand(name, short string, defaultValue output.Format) *cobra.Command {
+	p := usageFlags{by: ledger.Dimensions()}
 	var layout, out string
 	var utc bool
 	c := &cobra.Command{
@@ -160,9 +162,9 @@ func (a *app) usageReportCommand(name, short string, byDefault output.Format) *c
 				layout = "parquet"
 			}
 			if layout != "" && layout != "parquet" {
-				return usagef("--format %s: expected parquet; use -o for csv, json or yaml", layout)
+				return usageErrorf("--format %s: expected parquet; use -o for csv, json or yaml", layout)
 			}
-			a.output = cmp.Or(a.output, byDefault)
+			a.output = cmp.Or(a.output, defaultValue)
 			q, err := p.query(false)
 			if err != nil {
 				return err
@@ -182,9 +184,9 @@ func (a *app) usageReportCommand(name, short string, byDefault output.Format) *c
 		},
 	}
 	c.Flags().BoolVar(&utc, "utc", false, "use UTC for days and hours instead of each tenant's time zone")
-	p.flags(c)
-	if byDefault != output.FormatCSV {
-		p.byFlag(c)
+	p.addFlags(c)
+	if defaultValue != output.FormatCSV {
+		p.addByFlag(c)
 	} else {
 		c.Flags().StringVar(&layout, "format", "", "parquet writes a file for DuckDB, ClickHouse, pandas and similar tools")
 		c.Flags().StringVar(&out, "out", "", "write to this file")
@@ -194,7 +196,7 @@ func (a *app) usageReportCommand(name, short string, byDefault output.Format) *c
 
 // printUsageReport prints the report for q without rounding or totals, in the format of -o or as Parquet.
 func (a *app) printUsageReport(ctx context.Context, q ledger.Query, asParquet bool) error {
-	t, rows, err := a.usage(ctx, q)
+	t, rows, err := a.fetchUsage(ctx, q)
 	if err != nil {
 		return err
 	}
@@ -215,8 +217,8 @@ func (a *app) printUsageReport(ctx context.Context, q ledger.Query, asParquet bo
 }
 
 // fetchAndPrintBill runs the report for q and prints it with printBill.
-func (a *app) bill(ctx context.Context, v *view, q ledger.Query) error {
-	t, rows, err := a.usage(ctx, q)
+func (a *app) fetchAndPrintBill(ctx context.Context, v *billOptions, q ledger.Query) error {
+	t, rows, err := a.fetchUsage(ctx, q)
 	if err != nil {
 		return err
 	}
@@ -224,8 +226,8 @@ func (a *app) bill(ctx context.Context, v *view, q ledger.Query) error {
 }
 
 // fetchUsage runs the report for q on the node, and returns it both as a table and as JSON rows.
-func (a *app) usage(ctx context.Context, q ledger.Query) (output.Table, []json.RawMessage, error) {
-	api, err := a.client()
+func (a *app) fetchUsage(ctx context.Context, q ledger.Query) (output.Table, []json.RawMessage, error) {
+	api, err := a.newClient()
 	if err != nil {
 		return output.Table{}, nil, err
 	}

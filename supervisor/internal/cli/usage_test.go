@@ -38,8 +38,10 @@ func used(t *testing.T, f *admintest.Fixture, team, day, model string, cost bulk
 	t.Helper()
 	key := f.Cluster.State().View().Keys(bulkhead.TenantID(team))[0].ID
 	r := receipt.Receipt{
-		Tenant: bulkhead.TenantID(team), Request: bulkhead.NewRequestID(time.Now()), Attempt: 1, Final: true, Outcome: bulkhead.Served, Status: 200,
-		StartedAt: 1_700_000_000_000, SettledAt: 1_700_000_000_100, Day: day, Project: "scoring", Env: "prod", Account: "bot", Key: key, KeyOwner: "dev@x.example",
+		Tenant: bulkhead.TenantID(team), Request: bulkhead.NewRequestID(time.Now()),
+		Attempt: 1, Final: true, Outcome: bulkhead.Served, Status: 200,
+		StartedAt: 1_700_000_000_000, SettledAt: 1_700_000_000_100, Day: day, Project: "scoring",
+		Env: "prod", Account: "bot", Key: key, KeyOwner: "dev@x.example",
 		Endpoint: "chat/completions", Model: model, Provider: "main", UpstreamModel: model, Usage: bulkhead.Usage{Input: 1000, Output: 50},
 		Cost: cost, Currency: "USD", PriceBook: "default@1", LatencyMS: 100,
 	}
@@ -66,7 +68,8 @@ func TestBill(t *testing.T) {
 	used(t, f, "chatbot", last+"-01", "small", 3*unit)
 	used(t, f, "fraud", last+"-01", "large", 40*unit)
 	used(t, f, "fraud", last+"-28", "small", unit/3)
-	used(t, f, "fraud", last+"-28", "small", 0, func(r *receipt.Receipt) { r.Usage, r.Currency, r.Unpriced = bulkhead.Usage{Input: 7}, "", true })
+	used(t, f, "fraud", last+"-28", "small", 0,
+		func(r *receipt.Receipt) { r.Usage, r.Currency, r.Unpriced = bulkhead.Usage{Input: 7}, "", true })
 	for line, want := range map[string]string{
 		last: `
 TENANT    COST  CHANGE      %  CURRENCY  UNPRICED  OWNER                 REQUESTS  INPUT TOKENS
@@ -92,14 +95,16 @@ total    5.00                                      USD              2          2
 		}
 	}
 	status, out, errs := s.run("usage", last, "--top", "1", "-o", "csv")
-	if status != cli.ExitOK || strings.Count(out, "\n") != 2 || !strings.Contains(out, "\nfraud,3,") || !strings.Contains(out, ",40.333333333333,") || !strings.Contains(errs, "left out: 1") {
+	if status != cli.ExitOK || strings.Count(out, "\n") != 2 || !strings.Contains(out, "\nfraud,3,") ||
+		!strings.Contains(out, ",40.333333333333,") || !strings.Contains(errs, "left out: 1") {
 		t.Errorf("csv: exit %d\n%s%s", status, out, errs)
 	}
 	if _, out, errs := s.run("usage", "2001"); !strings.Contains(errs, "nothing to show") {
 		t.Errorf("nothing was used, and it says\n%s%s", out, errs)
 	}
 	s.fails(cli.ExitUsage, `PERIOD: "someday": expected today`, "usage", "someday")
-	for _, bad := range []string{"--to someday", "--today --week", "2026-11 --from 2026-10", "--by minute", "--sort colour", "--from 2026-11 --to 2026-10"} {
+	for _, bad := range []string{"--to someday", "--today --week", "2026-11 --from 2026-10",
+		"--by minute", "--sort colour", "--from 2026-11 --to 2026-10"} {
 		s.fails(cli.ExitUsage, "", append([]string{"usage"}, strings.Fields(bad)...)...)
 	}
 }
@@ -177,7 +182,8 @@ total                                    58.00  USD
 	if out := s.ok("usage", "explain", last); "\n"+trimmed(out) != want {
 		t.Errorf("explain:\n%s", out)
 	}
-	if out := s.ok("usage", "explain", last, "--tenant", "chatbot", "-o", "csv"); out != "cause,tenant,project,model,cost,currency\nlonger answers,chatbot,scoring,small,2.00,USD\n" {
+	if out := s.ok("usage", "explain", last, "--tenant", "chatbot", "-o",
+		"csv"); out != "cause,tenant,project,model,cost,currency\nlonger answers,chatbot,scoring,small,2.00,USD\n" {
 		t.Errorf("csv:\n%s", out)
 	}
 	if out := s.ok("usage", "explain", "2022-W03", "-o", "csv"); out != "cause,tenant,project,model,cost,currency\n" {

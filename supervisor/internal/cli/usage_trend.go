@@ -11,14 +11,14 @@ import (
 )
 
 // maxTrendDays is the number of days that a report's sparkline covers at most.
-const trendDays = 31
+const maxTrendDays = 31
 
 // addTrend adds a sparkline of the daily cost to each row of t, the report for q. All sparklines cover the
 // same days, ending with the last day that has any usage.
 func (a *app) addTrend(ctx context.Context, q ledger.Query, t *output.Table) error {
 	names := len(q.By)
 	q.By = append(slices.Clone(q.By), "day")
-	daily, _, err := a.usage(ctx, q)
+	daily, _, err := a.fetchUsage(ctx, q)
 	if err != nil {
 		return err
 	}
@@ -29,12 +29,12 @@ func (a *app) addTrend(ctx context.Context, q ledger.Query, t *output.Table) err
 	first, last := "9999", ""
 	for _, row := range daily.Rows {
 		day := row[names]
-		cost[key(&daily, row, day)], _ = number(row[slices.Index(daily.Columns, "cost")]).Float64()
+		cost[key(&daily, row, day)], _ = parseNumber(row[slices.Index(daily.Columns, "cost")]).Float64()
 		first, last = min(first, day), max(last, day)
 	}
 	var days []string
 	at, _ := time.Parse(time.DateOnly, last)
-	for at.Format(time.DateOnly) >= first && len(days) < trendDays {
+	for at.Format(time.DateOnly) >= first && len(days) < maxTrendDays {
 		days = slices.Insert(days, 0, at.Format(time.DateOnly))
 		at = at.AddDate(0, 0, -1)
 	}

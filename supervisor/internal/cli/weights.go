@@ -19,7 +19,8 @@ import (
 )
 
 func (a *app) weightsCommand() *cobra.Command {
-	return group("weights", "Manage the weight files of hosted models", a.weightsAddCommand(), a.weightsListCommand(), a.weightsRemoveCommand())
+	return newGroup("weights", "Manage the weight files of hosted models",
+		a.weightsAddCommand(), a.weightsListCommand(), a.weightsRemoveCommand())
 }
 
 func (a *app) weightsListCommand() *cobra.Command {
@@ -27,7 +28,7 @@ func (a *app) weightsListCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use: "list", Short: "List the registered weights", Args: noArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			api, err := a.client()
+			api, err := a.newClient()
 			if err != nil {
 				return err
 			}
@@ -47,11 +48,12 @@ func (a *app) weightsRemoveCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use: "remove NAME", Short: "Remove weights that no Model uses", Args: exactArgs("NAME"),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			api, err := a.client()
+			api, err := a.newClient()
 			if err != nil {
 				return err
 			}
-			return api.DeleteObject(cmd.Context(), manifest.Ref{Kind: manifest.KindWeights, Tenant: bulkhead.TenantID(tenant), Name: args[0]})
+			return api.DeleteObject(cmd.Context(),
+				manifest.Ref{Kind: manifest.KindWeights, Tenant: bulkhead.TenantID(tenant), Name: args[0]})
 		},
 	}
 	c.Flags().StringVar(&tenant, "tenant", "", "tenant that owns the weights (default: shared weights)")
@@ -64,12 +66,13 @@ func (a *app) weightsAddCommand() *cobra.Command {
 		Use: "add NAME PATH...", Short: "Upload and register a model's files or directory; files that already exist are skipped",
 		Args: func(cmd *cobra.Command, args []string) error {
 			if len(args) < 2 || !manifest.ValidWeights(args[0]) {
-				return usagef("%s: expected NAME PATH...; NAME consists of letters and digits, with . _ - in between", cmd.CommandPath())
+				return usageErrorf("%s: expected NAME PATH...; NAME consists of letters and digits, with . _ - in between",
+					cmd.CommandPath())
 			}
-			return required(cmd, "reason")
+			return requireFlags(cmd, "reason")
 		},
 		RunE: func(cmd *cobra.Command, args []string) error {
-			paths, err := findWeights(args[1:])
+			paths, err := findWeightFiles(args[1:])
 			if err != nil {
 				return err
 			}
@@ -82,7 +85,7 @@ func (a *app) weightsAddCommand() *cobra.Command {
 
 // addWeights uploads the files at paths and registers them as a Weights object.
 func (a *app) addWeights(ctx context.Context, tenant, name string, paths []string) error {
-	api, err := a.client()
+	api, err := a.newClient()
 	if err != nil {
 		return err
 	}
@@ -121,10 +124,10 @@ func (a *app) addWeights(ctx context.Context, tenant, name string, paths []strin
 
 // findWeightFiles expands directories in paths to the files in them. The error lists every file that the
 // server would reject, with the reason.
-func findWeights(paths []string) (files []string, err error) {
+func findWeightFiles(paths []string) (files []string, err error) {
 	for _, path := range paths {
-		entries, notFolder := os.ReadDir(path)
-		if notFolder != nil {
+		entries, notDirErr := os.ReadDir(path)
+		if notDirErr != nil {
 			files = append(files, path)
 		}
 		for _, e := range entries {
@@ -135,14 +138,14 @@ func findWeights(paths []string) (files []string, err error) {
 		return nil, errors.New("the directory is empty")
 	}
 	for _, path := range files {
-		if wrong := checkWeights(path); wrong != nil {
-			err = errors.Join(err, fmt.Errorf("%s: %w", path, wrong))
+		if problem := checkWeightFile(path); problem != nil {
+			err = errors.Join(err, fmt.Errorf("%s: %w", path, problem))
 		}
 	}
 	return files, err
 }
 
-func checkWeights(path string) error {
+func checkWeightFile(path string) error {
 	info, err := os.Lstat(path)
 	switch {
 	case err != nil:
@@ -173,7 +176,7 @@ func (a *app) openWeightFile(verb, path string) (io.ReadCloser, error) {
 	if err != nil {
 		return nil, errors.Join(err, f.Close())
 	}
-	return a.progress(f, info.Size()), nil
+	return a.withProgress(f, info.Size()), nil
 }
 
 // hashWeightFile returns the name, size and SHA-256 of the file at path.

@@ -13,10 +13,10 @@ import (
 )
 
 // markerLegend explains the markers that summaryCells puts before tokens and costs.
-const marks = "~ estimated by the gateway, ! implausible provider usage was capped, <= upper bound, ? unknown"
+const markerLegend = "~ estimated by the gateway, ! implausible provider usage was capped, <= upper bound, ? unknown"
 
 // failedAttemptsField is the JSON name of the only field of a log line that is a list.
-const triedColumn = "tried"
+const failedAttemptsField = "tried"
 
 // logFields returns the JSON names and the formatted values of all fields of a log line, in struct order.
 func logFields(line *wire.LogLine) (names, cells []string) {
@@ -27,8 +27,8 @@ func logFields(line *wire.LogLine) (names, cells []string) {
 		}
 		name, _, _ := strings.Cut(f.Tag.Get("json"), ",")
 		text := fmt.Sprint(v.FieldByIndex(f.Index))
-		if name == triedColumn {
-			tried := attempts(line)
+		if name == failedAttemptsField {
+			tried := describeAttempts(line)
 			text = strings.Join(tried[:max(len(tried)-1, 0)], "; ")
 		}
 		if classes, ok := v.FieldByIndex(f.Index).Interface().(map[string]int64); ok {
@@ -47,7 +47,7 @@ func logFields(line *wire.LogLine) (names, cells []string) {
 
 // describeAttempts returns one line per upstream attempt, with its target, outcome, start and duration. The
 // last line is the attempt that ended the request. A request that was rejected early has none.
-func attempts(line *wire.LogLine) []string {
+func describeAttempts(line *wire.LogLine) []string {
 	if line.Attempts == 0 {
 		return nil
 	}
@@ -58,20 +58,22 @@ func attempts(line *wire.LogLine) []string {
 	last.LatencyMS = line.LatencyMS - last.StartMS
 	var out []string
 	for _, t := range append(slices.Clip(line.FailedAttempts), last) {
-		out = append(out, fmt.Sprintf("%s/%s %s, began after %d ms, took %d ms", t.Provider, t.UpstreamModel, cmp.Or(t.Code, string(line.Outcome)), t.StartMS, t.LatencyMS))
+		out = append(out, fmt.Sprintf("%s/%s %s, began after %d ms, took %d ms", t.Provider,
+			t.UpstreamModel, cmp.Or(t.Code, string(line.Outcome)), t.StartMS, t.LatencyMS))
 	}
 	return out
 }
 
-func shortColumns() []string {
+func summaryColumns() []string {
 	return []string{
-		"started_at", "request_id", "project", "env", "model", "provider", "status", "attempts", "input_tokens", "output_tokens", "cost", "latency_ms", "code",
+		"started_at", "request_id", "project", "env", "model", "provider", "status", "attempts",
+		"input_tokens", "output_tokens", "cost", "latency_ms", "code",
 	}
 }
 
 // summaryCells returns the cells for summaryColumns. Tokens and cost carry a marker (see markerLegend)
 // unless they are exactly as the provider reported them.
-func shortLine(line *wire.LogLine) []string {
+func summaryCells(line *wire.LogLine) []string {
 	marker := ""
 	switch {
 	case line.Estimated:
@@ -90,7 +92,8 @@ func shortLine(line *wire.LogLine) []string {
 		cost = "?"
 	}
 	return []string{
-		line.StartedAt, string(line.RequestID), line.Project, line.Env, cmp.Or(line.Model, line.RequestedModel), line.Provider, strconv.Itoa(line.Status), strconv.Itoa(line.Attempts),
+		line.StartedAt, string(line.RequestID), line.Project, line.Env, cmp.Or(line.Model, line.RequestedModel),
+		line.Provider, strconv.Itoa(line.Status), strconv.Itoa(line.Attempts),
 		in, out, cost, strconv.FormatInt(line.LatencyMS, 10), line.Code,
 	}
 }

@@ -24,7 +24,7 @@ func (a *app) gpuPrepareCommand() *cobra.Command {
 			}
 			g, err := user.LookupGroup(group)
 			if err != nil {
-				return usagef("--group: %w", err)
+				return usageErrorf("--group: %w", err)
 			}
 			gid, err := strconv.Atoi(g.Gid)
 			if err != nil {

@@ -15,29 +15,29 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// billWidth is the maximum line width of a cost table without -o wide.
-const billWidth = 100
+// maxBillWidth is the maximum line width of a cost table without -o wide.
+const maxBillWidth = 100
 
 // billOptions controls how a cost report is displayed.
-type view struct {
+type billOptions struct {
 	top  int
 	plot bool
 	wide bool   // show all columns
 	sort string // the column that the rows are sorted by, if any
 }
 
-func (v *view) flags(c *cobra.Command) {
-	c.Flags().IntVar(&v.top, "top", 0, "show only this many rows; a table sums up the rest (default: all)")
-	c.Flags().BoolVar(&v.plot, "plot", false, "draw a bar for the cost of each row")
+func (opts *billOptions) addFlags(c *cobra.Command) {
+	c.Flags().IntVar(&opts.top, "top", 0, "show only this many rows; a table sums up the rest (default: all)")
+	c.Flags().BoolVar(&opts.plot, "plot", false, "draw a bar for the cost of each row")
 }
 
 // printBill prints a cost report whose first numLabels columns are labels. The table format adds totals
 // and rounds amounts; the other formats print the rows as the node returned them.
-func (a *app) printBill(v *view, names int, t output.Table, raw []json.RawMessage) error {
-	v.wide = a.wide
+func (a *app) printBill(opts *billOptions, numLabels int, t output.Table, raw []json.RawMessage) error {
+	opts.wide = a.wide
 	shown := len(t.Rows)
-	if v.top > 0 {
-		shown = min(shown, v.top)
+	if opts.top > 0 {
+		shown = min(shown, opts.top)
 	}
 	more := len(t.Rows) - shown
 	if !a.isTableOutput() {
@@ -47,16 +47,16 @@ func (a *app) printBill(v *view, names int, t output.Table, raw []json.RawMessag
 		t.Rows = t.Rows[:shown]
 		return a.print(t, raw[:shown])
 	}
-	if names > 0 { // Without labels, the only row is already the total.
-		sums := append(sumRows(&t, fmt.Sprintf("others (%d)", more), names, t.Rows[shown:]), sumRows(&t, "total", names, t.Rows)...)
+	if numLabels > 0 { // Without labels, the only row is already the total.
+		sums := append(sumRows(&t, fmt.Sprintf("others (%d)", more), numLabels, t.Rows[shown:]), sumRows(&t, "total", numLabels, t.Rows)...)
 		t.Rows = append(t.Rows[:shown:shown], sums...)
 	}
-	return a.print(readableTable(&t, v, names, shown), nil)
+	return a.print(formatBill(&t, opts, numLabels, shown), nil)
 }
 
 // sumRows returns one total row per currency, with label in place of the first numLabels columns. Rows
 // without a currency are added to the first total.
-func sumRows(t *output.Table, label string, names int, rows [][]string) (out [][]string) {
+func sumRows(t *output.Table, label string, numLabels int, rows [][]string) (out [][]string) {
 	currency, owner := slices.Index(t.Columns, "currency"), slices.Index(t.Columns, "owner")
 	for _, row := range rows {
 		at := slices.IndexFunc(out, func(s []string) bool {
@@ -67,8 +67,8 @@ func sumRows(t *output.Table, label string, names int, rows [][]string) (out [][
 			out = append(out, make([]string, len(row)))
 		}
 		for i, cell := range row {
-			out[at][i] = plus(out[at][i], cell)
-			if i < names || i == owner {
+			out[at][i] = addCells(out[at][i], cell)
+			if i < numLabels || i == owner {
 				out[at][i] = " "
 			}
 		}
@@ -79,7 +79,7 @@ func sumRows(t *output.Table, label string, names int, rows [][]string) (out [][
 
 // addCells returns the exact sum of two decimal cells. If either is not a number, it returns the first
 // cell that is not empty.
-func plus(a, b string) string {
+func addCells(a, b string) string {
 	x, errX := bulkhead.ParseTotal(a)
 	y, errY := bulkhead.ParseTotal(b)
 	if errX != nil || errY != nil {
@@ -93,29 +93,29 @@ func plus(a, b string) string {
 }
 
 // formatBill prepares a cost report for a terminal. It keeps the most important non-zero columns that fit
-// into billWidth and right-aligns numbers. The rows from index numDataRows on are totals.
-func readableTable(t *output.Table, v *view, names, lines int) output.Table {
-	addComparison(t, v, names, lines)
+// into maxBillWidth and right-aligns numbers. The rows from index numDataRows on are totals.
+func formatBill(t *output.Table, opts *billOptions, numLabels, numDataRows int) output.Table {
+	addComparison(t, opts, numLabels, numDataRows)
 	var order []string
-	figures := []string{
-		"cost", v.sort, "plot", "change", "%", "currency", "unpriced", "unknown", "unknown_cost", "owner",
+	preferred := []string{
+		"cost", opts.sort, "plot", "change", "%", "currency", "unpriced", "unknown", "unknown_cost", "owner",
 		"requests", "input_tokens", "output_tokens",
 	}
-	for _, name := range slices.Concat(t.Columns[:names], figures, t.Columns) {
+	for _, name := range slices.Concat(t.Columns[:numLabels], preferred, t.Columns) {
 		if !slices.Contains(order, name) {
 			order = append(order, name)
 		}
 	}
 
 	var kept []string
-	room := billWidth
+	room := maxBillWidth
 	for i, name := range order {
 		at := slices.Index(t.Columns, name)
 		if at < 0 {
 			continue
 		}
 		width := len(name)
-		isShown := i <= names || v.wide
+		isShown := i <= numLabels || opts.wide
 		for _, row := range t.Rows {
 			width = max(width, len(row[at]))
 			isShown = isShown || strings.Trim(row[at], "0. ") != ""
@@ -124,11 +124,11 @@ func readableTable(t *output.Table, v *view, names, lines int) output.Table {
 			continue
 		}
 		room -= width
-		if room < 0 && i > names && !v.wide {
+		if room < 0 && i > numLabels && !opts.wide {
 			break
 		}
 		room -= len("  ")
-		if i >= names && !slices.Contains([]string{"plot", "currency", "owner"}, name) { // Right-align numbers.
+		if i >= numLabels && !slices.Contains([]string{"plot", "currency", "owner"}, name) { // Right-align numbers.
 			t.Columns[at] = fmt.Sprintf("%*s", width, name)
 			for _, row := range t.Rows {
 				row[at] = fmt.Sprintf("%*s", width, row[at])
@@ -141,51 +141,51 @@ func readableTable(t *output.Table, v *view, names, lines int) output.Table {
 
 // addComparison rounds the amounts in t, and adds columns for the change since the previous period and
 // for the --plot bars.
-func addComparison(t *output.Table, v *view, names, lines int) {
+func addComparison(t *output.Table, opts *billOptions, numLabels, numDataRows int) {
 	cost := slices.Index(t.Columns, "cost")
 	before := slices.Index(t.Columns, "cost_before")
-	top := new(big.Rat)
-	for _, row := range t.Rows[:lines] {
-		if n := number(row[cost]); n.Abs(n).Cmp(top) > 0 {
-			top = n
+	maxCost := new(big.Rat)
+	for _, row := range t.Rows[:numDataRows] {
+		if n := parseNumber(row[cost]); n.Abs(n).Cmp(maxCost) > 0 {
+			maxCost = n
 		}
 	}
-	digits := decimals(top)
+	digits := decimalPlaces(maxCost)
 	for i, row := range t.Rows {
 		// A space, unlike an empty cell, is not printed as "-".
-		change, share := " ", " "
+		change, percent := " ", " "
 		bar := " "
 		// In a report by time, each row has its own previous period, so the total has none.
-		if before >= 0 && (i < lines || !ledger.IsChronological(t.Columns)) {
-			was := number(row[before])
-			more := new(big.Rat).Sub(number(row[cost]), was)
-			change = signed(more, digits)
-			if was.Sign() > 0 {
-				share = signed(more.Quo(more, was).Mul(more, big.NewRat(100, 1)), 0)
+		if before >= 0 && (i < numDataRows || !ledger.IsChronological(t.Columns)) {
+			previous := parseNumber(row[before])
+			delta := new(big.Rat).Sub(parseNumber(row[cost]), previous)
+			change = formatSigned(delta, digits)
+			if previous.Sign() > 0 {
+				percent = formatSigned(delta.Quo(delta, previous).Mul(delta, big.NewRat(100, 1)), 0)
 			}
 		}
-		if i < lines && top.Sign() > 0 {
-			n, _ := new(big.Rat).Quo(number(row[cost]), top).Float64()
+		if i < numDataRows && maxCost.Sign() > 0 {
+			n, _ := new(big.Rat).Quo(parseNumber(row[cost]), maxCost).Float64()
 			bar = strings.Repeat("#", int(math.Abs(n)*20+0.5)) + " "
 		}
-		for at := names; at < len(row); at++ {
+		for at := numLabels; at < len(row); at++ {
 			if strings.Contains(t.Columns[at], "cost") {
-				row[at] = number(row[at]).FloatString(digits)
+				row[at] = parseNumber(row[at]).FloatString(digits)
 			}
 		}
-		t.Rows[i] = append(row, change, share)
-		if v.plot {
+		t.Rows[i] = append(row, change, percent)
+		if opts.plot {
 			t.Rows[i] = append(t.Rows[i], bar)
 		}
 	}
 	t.Columns = append(t.Columns, "change", "%")
-	if v.plot {
+	if opts.plot {
 		t.Columns = append(t.Columns, "plot")
 	}
 }
 
 // parseNumber parses a decimal cell. A cell that is not a number counts as 0.
-func number(cell string) *big.Rat {
+func parseNumber(cell string) *big.Rat {
 	if n, ok := new(big.Rat).SetString(cell); ok {
 		return n
 	}
@@ -193,7 +193,7 @@ func number(cell string) *big.Rat {
 }
 
 // decimalPlaces returns the number of places, from 2 to 12, that shows three significant digits of n.
-func decimals(n *big.Rat) int {
+func decimalPlaces(n *big.Rat) int {
 	digits := 2
 	for ; digits < 12 && n.Sign() > 0 && n.Cmp(big.NewRat(1, 1)) < 0; digits++ {
 		n = new(big.Rat).Mul(n, big.NewRat(10, 1))
@@ -202,7 +202,7 @@ func decimals(n *big.Rat) int {
 }
 
 // formatSigned formats n with a leading sign, unless it rounds to zero.
-func signed(n *big.Rat, digits int) string {
+func formatSigned(n *big.Rat, digits int) string {
 	text := n.FloatString(digits)
 	if strings.Trim(text, "-0.") == "" {
 		return strings.TrimPrefix(text, "-")

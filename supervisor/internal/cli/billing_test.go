@@ -29,23 +29,29 @@ func TestMonthEnd(t *testing.T) {
 	f, key := admintest.NewAudited(t)
 	s := &shell{t: t, env: map[string]string{"BULKHEAD_ADDR": f.URL, "BULKHEAD_TOKEN": admintest.Token}}
 	if _, err := f.Cluster.Propose(t.Context(), &command.Apply{Upsert: []manifest.Object{
-		{Ref: manifest.Ref{Kind: manifest.KindTenant, Name: "acme"}, Spec: &manifest.Tenant{Owner: "o@acme.example", CostCenter: "CC-1", TimeZone: "Europe/Berlin"}},
+		{Ref: manifest.Ref{Kind: manifest.KindTenant, Name: "acme"},
+			Spec: &manifest.Tenant{Owner: "o@acme.example", CostCenter: "CC-1", TimeZone: "Europe/Berlin"}},
 		{Ref: manifest.Ref{Kind: manifest.KindProvider, Tenant: "acme", Name: "openai"}, Spec: &manifest.Provider{Adapter: "echo"}},
 		{Ref: manifest.Ref{Kind: manifest.KindProvider, Tenant: "acme", Name: "unused"}, Spec: &manifest.Provider{Adapter: "echo"}},
 	}}); err != nil {
 		t.Fatal(err)
 	}
 	f.CommitReceipts(t, receipt.Receipt{ // at the provider it is still the day before
-		Tenant: "acme", Request: bulkhead.NewRequestID(time.Now()), Day: "2026-01-08", StartedAt: time.Date(2026, 1, 7, 23, 30, 0, 0, time.UTC).UnixMilli(), Final: true, Attempt: 1, Outcome: bulkhead.Served, Status: 200, Endpoint: "chat/completions",
-		Model: "fast", Provider: "openai", UpstreamModel: "gpt-5", Usage: bulkhead.Usage{Input: 1000, Output: 200}, Cost: 3_000_000_000, Currency: "USD",
+		Tenant: "acme", Request: bulkhead.NewRequestID(time.Now()), Day: "2026-01-08", StartedAt: time.Date(2026, 1, 7, 23, 30, 0, 0,
+			time.UTC).UnixMilli(), Final: true, Attempt: 1, Outcome: bulkhead.Served, Status: 200, Endpoint: "chat/completions",
+		Model: "fast", Provider: "openai", UpstreamModel: "gpt-5",
+		Usage: bulkhead.Usage{Input: 1000, Output: 200}, Cost: 3_000_000_000, Currency: "USD",
 	})
 	invoice := func(cost string) string {
-		return s.file("costs.csv", fmt.Sprintf("start_time_iso,amount_value,amount_currency,quantity,line_item\n2026-01-07,0.001000,usd,1000.0,\"gpt-5-2025-08-07, input\"\n2026-01-07,%s,usd,200.0,\"gpt-5-2025-08-07, output\"\n", cost))
+		return s.file("costs.csv",
+			fmt.Sprintf("start_time_iso,amount_value,amount_currency,quantity,line_item\n2026-01-07,0.001000,usd,1000.0,\"gpt-5-2025-08-07, input\"\n2026-01-07,%s,usd,200.0,\"gpt-5-2025-08-07, output\"\n", cost))
 	}
-	if out := s.ok("reconcile", "openai", invoice("0.002000")); !strings.Contains(out, "matched") || !strings.Contains(out, "Charged 0.003, booked 0.003 USD: 0.00 apart.") {
+	if out := s.ok("reconcile", "openai", invoice("0.002000")); !strings.Contains(out, "matched") ||
+		!strings.Contains(out, "Charged 0.003, booked 0.003 USD: 0.00 apart.") {
 		t.Errorf("the same bill:\n%s", out)
 	}
-	if status, out, errs := s.run("reconcile", "openai", invoice("0.003000")); status != cli.ExitFailure || !strings.Contains(out, "price") || !strings.Contains(errs, "1 of 1 lines differ") ||
+	if status, out, errs := s.run("reconcile", "openai", invoice("0.003000")); status != cli.ExitFailure ||
+		!strings.Contains(out, "price") || !strings.Contains(errs, "1 of 1 lines differ") ||
 		!strings.Contains(out, "  25.00  ") || !strings.Contains(out, "Charged 0.004, booked 0.003 USD: 0.001 more there than here.") {
 		t.Errorf("a dearer bill: exit %d\n%s%s", status, out, errs)
 	}
@@ -53,7 +59,8 @@ func TestMonthEnd(t *testing.T) {
 	for cost, want := range map[string]string{"0.003000": `bulkhead_invoice_off_percent{provider="openai",model="gpt-5",verdict="price",currency="USD"} 25.00`, "0.002000": ""} {
 		s.run("reconcile", "openai", invoice(cost), "--metrics", metrics)
 		text, err := os.ReadFile(metrics)
-		if err != nil || !strings.Contains(string(text), want) || strings.Contains(string(text), "off_percent") != (want != "") || !strings.Contains(string(text), `bulkhead_invoice_compared_seconds{provider="openai"}`) {
+		if err != nil || !strings.Contains(string(text), want) || strings.Contains(string(text), "off_percent") != (want != "") ||
+			!strings.Contains(string(text), `bulkhead_invoice_compared_seconds{provider="openai"}`) {
 			t.Errorf("charged %s: %v\n%s", cost, err, text)
 		}
 	}
@@ -62,28 +69,34 @@ func TestMonthEnd(t *testing.T) {
 	s.fails(cli.ExitFailure, "costs.csv have the same content", "reconcile", "openai", invoice("0.002000"), invoice("0.002000"))
 	for _, provider := range []string{"openai", "unused"} {
 		quiet := s.file("quiet.csv", "usage_date_utc,model_version,usage_input_tokens_no_cache\n2026-01-05,gpt-5,9\n")
-		if status, out, _ := s.run("reconcile", provider, quiet); status != cli.ExitFailure || !strings.Contains(out, "missing ours") || !strings.Contains(out, "The ledger has 0.00 % of the tokens") {
+		if status, out, _ := s.run("reconcile", provider, quiet); status != cli.ExitFailure ||
+			!strings.Contains(out, "missing ours") || !strings.Contains(out, "The ledger has 0.00 % of the tokens") {
 			t.Errorf("a day on which nothing of %s was counted: exit %d\n%s", provider, status, out)
 		}
 	}
 
 	f.CommitReceipts(t, receipt.Receipt{
-		Tenant: "acme", Request: bulkhead.NewRequestID(time.Now()), Day: "2026-01-08", StartedAt: time.Date(2026, 1, 8, 9, 0, 0, 0, time.UTC).UnixMilli(), Final: true, Attempt: 1, Outcome: bulkhead.Canceled, Status: 499, Endpoint: "chat/completions",
+		Tenant: "acme", Request: bulkhead.NewRequestID(time.Now()), Day: "2026-01-08", StartedAt: time.Date(2026, 1, 8, 9, 0, 0, 0,
+			time.UTC).UnixMilli(), Final: true, Attempt: 1, Outcome: bulkhead.Canceled, Status: 499, Endpoint: "chat/completions",
 		Model: "fast", Provider: "openai", UpstreamModel: "gpt-5", Unknown: true, UpperBound: 9_000_000_000, Currency: "USD",
 	})
-	broken := s.file("broken.csv", "start_time_iso,amount_value,amount_currency,quantity,line_item\n2026-01-08,0.004,usd,400,\"gpt-5, output\"\n")
-	if status, out, _ := s.run("reconcile", "openai", broken); status != cli.ExitFailure || !strings.Contains(out, "1 attempts were interrupted") {
+	broken := s.file("broken.csv",
+		"start_time_iso,amount_value,amount_currency,quantity,line_item\n2026-01-08,0.004,usd,400,\"gpt-5, output\"\n")
+	if status, out, _ := s.run("reconcile", "openai", broken); status != cli.ExitFailure ||
+		!strings.Contains(out, "1 attempts were interrupted") {
 		t.Errorf("an answer that broke off: exit %d\n%s", status, out)
 	}
 	s.fails(cli.ExitFailure, "--reason TEXT", "reconcile", "openai", broken, "--resolve")
 	if out := s.ok("reconcile", "openai", broken, "--resolve", "--reason", "invoice of January"); !strings.Contains(out, "settled") {
 		t.Errorf("resolved:\n%s", out)
 	}
-	if out := s.ok("usage", "2026-01", "--by", "upstream_model", "-o", "json"); !strings.Contains(out, `"corrections": "0.004"`) || !strings.Contains(out, `"cost": "0.003"`) {
+	if out := s.ok("usage", "2026-01", "--by", "upstream_model", "-o", "json"); !strings.Contains(out, `"corrections": "0.004"`) ||
+		!strings.Contains(out, `"cost": "0.003"`) {
 		t.Errorf("the correction is not beside the cost:\n%s", out)
 	}
 
-	correct := []string{"statement", "correct", "2026-01-08", "--tenant", "acme", "--provider", "openai", "--model", "gpt-5", "--evidence", broken, "--cost"}
+	correct := []string{"statement", "correct", "2026-01-08", "--tenant", "acme",
+		"--provider", "openai", "--model", "gpt-5", "--evidence", broken, "--cost"}
 	s.fails(cli.ExitUsage, "--reason", append(correct, "-0.001")...)
 	s.fails(cli.ExitUsage, "no amount", append(correct, "much", "--reason", "outage")...)
 	s.ok(append(correct, "-0.001", "--reason", "outage")...)
@@ -100,7 +113,8 @@ func TestMonthEnd(t *testing.T) {
 	if out := s.ok("statement", "list"); !strings.Contains(out, "2026-01") {
 		t.Errorf("closed months:\n%s", out)
 	}
-	if out := s.ok("statement", "show", "2026-01", "--tenant", "acme"); !strings.Contains(out, "acme, 2026-01: 0.003 USD") || !strings.Contains(out, "CC-1") {
+	if out := s.ok("statement", "show", "2026-01", "--tenant", "acme"); !strings.Contains(out, "acme, 2026-01: 0.003 USD") ||
+		!strings.Contains(out, "CC-1") {
 		t.Errorf("statement:\n%s", out)
 	}
 	node, err := url.Parse(f.URL)
@@ -112,14 +126,16 @@ func TestMonthEnd(t *testing.T) {
 		r.Out.URL.Path = strings.Replace(r.Out.URL.Path, "2026-02", "2026-01", 1)
 	}})
 	defer liar.Close()
-	s.fails(cli.ExitFailure, "the node sent the statement of acme for 2026-01", "--addr", liar.URL, "statement", "show", "2026-02", "--tenant", "acme")
+	s.fails(cli.ExitFailure, "the node sent the statement of acme for 2026-01", "--addr",
+		liar.URL, "statement", "show", "2026-02", "--tenant", "acme")
 	if out := s.ok("usage", "2026-01", "-o", "csv"); !strings.Contains(out, "0.003") {
 		t.Errorf("the report has lost the closed month:\n%s", out)
 	}
 	file := s.file("statement", "")
 	s.ok("statement", "show", "2026-01", "--tenant", "acme", "-f", file)
 	s.ok("statement", "verify", file, "--key", key)
-	for format, want := range map[string]string{"html": "<h2>CC-1</h2>", "focus": "BilledCost,", "csv": "month,cost_center,", "json": `"root": `} {
+	for format, want := range map[string]string{"html": "<h2>CC-1</h2>",
+		"focus": "BilledCost,", "csv": "month,cost_center,", "json": `"root": `} {
 		if out := s.ok("statement", "verify", file, "--key", key, "-o", format); !strings.Contains(out, want) {
 			t.Errorf("-o %s:\n%s", format, out)
 		}
@@ -128,7 +144,8 @@ func TestMonthEnd(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	s.fails(cli.ExitFailure, "does not hold", "statement", "verify", s.file("forged", strings.Replace(string(signed), "0.003", "0.002", 1)), "--key", key)
+	s.fails(cli.ExitFailure, "does not hold", "statement", "verify",
+		s.file("forged", strings.Replace(string(signed), "0.003", "0.002", 1)), "--key", key)
 }
 
 // TestQuestionsAreAnswered: each command of docs/questions.md is one that this build has.

@@ -29,9 +29,9 @@ func (a *app) auditVerifyCommand() *cobra.Command {
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			switch {
 			case (file == "") != (key == ""):
-				return usagef("--file and --key must be used together: an export cannot be verified without a trusted key")
+				return usageErrorf("--file and --key must be used together: an export cannot be verified without a trusted key")
 			case file != "" && tenant != "":
-				return usagef("--file and --tenant cannot be used together: an export contains one log")
+				return usageErrorf("--file and --tenant cannot be used together: an export contains one log")
 			case file != "":
 				return a.verifyExport(file, key)
 			}
@@ -48,18 +48,18 @@ func (a *app) auditVerifyCommand() *cobra.Command {
 // verifyAudit has the node verify the audit logs, prints its reports, and fails unless all are intact.
 func (a *app) verifyAudit(ctx context.Context, tenant string) error {
 	var reports []auditlog.LogReport
-	var end wire.AuditVerifySummary
-	take := func(r io.Reader) error {
-		reports, end = nil, wire.AuditVerifySummary{}
+	var summary wire.AuditVerifySummary
+	save := func(r io.Reader) error {
+		reports, summary = nil, wire.AuditVerifySummary{}
 		in := bufio.NewScanner(r)
-		in.Buffer(make([]byte, 64<<10), maxLine)
-		for in.Scan() && !end.End {
+		in.Buffer(make([]byte, 64<<10), maxRecordBytes)
+		for in.Scan() && !summary.End {
 			var line wire.AuditVerifySummary
 			if err := json.Unmarshal(in.Bytes(), &line); err != nil {
 				return fmt.Errorf("read report: %w", err)
 			}
 			if line.End {
-				end = line
+				summary = line
 				continue
 			}
 			var report auditlog.LogReport
@@ -70,25 +70,25 @@ func (a *app) verifyAudit(ctx context.Context, tenant string) error {
 		}
 		return in.Err()
 	}
-	api, err := a.client()
+	api, err := a.newClient()
 	if err != nil {
 		return err
 	}
-	if err := api.VerifyAudit(ctx, wire.AuditLogQuery{Tenant: tenant}, take); err != nil {
+	if err := api.VerifyAudit(ctx, wire.AuditLogQuery{Tenant: tenant}, save); err != nil {
 		return err
 	}
-	if !end.End || end.Logs != len(reports) {
+	if !summary.End || summary.Logs != len(reports) {
 		return errors.New("the response was truncated, so the audit log is not verified")
 	}
 	if err := a.print(verifyTable(reports), reports); err != nil {
 		return err
 	}
-	return verdict(reports, end.OK)
+	return verificationError(reports, summary.OK)
 }
 
 // verificationError returns an error that lists the findings, unless the node's summary (ok) and every
 // single report are positive.
-func verdict(reports []auditlog.LogReport, ok bool) error {
+func verificationError(reports []auditlog.LogReport, ok bool) error {
 	var lines []string
 	for _, r := range reports {
 		ok = ok && r.OK
@@ -109,7 +109,8 @@ func verifyTable(reports []auditlog.LogReport) output.Table {
 		if len(r.Findings) > 0 {
 			first, why = strconv.FormatUint(r.Findings[0].From, 10), r.Findings[0].Reason
 		}
-		t.Add(r.Log, strconv.FormatBool(r.OK), strconv.FormatUint(r.Records, 10), strconv.FormatUint(r.Signed, 10), strconv.Itoa(r.Checkpoints), first, why)
+		t.Add(r.Log, strconv.FormatBool(r.OK), strconv.FormatUint(r.Records, 10),
+			strconv.FormatUint(r.Signed, 10), strconv.Itoa(r.Checkpoints), first, why)
 	}
 	return t
 }
@@ -140,7 +141,7 @@ func readVerifier(key string) (note.Verifier, error) {
 	}
 	raw, readErr := os.ReadFile(key)
 	if readErr != nil {
-		return nil, usagef("--key: expected NAME+HASH+BASE64 or a file that contains it")
+		return nil, usageErrorf("--key: expected NAME+HASH+BASE64 or a file that contains it")
 	}
 	if v, err = note.NewVerifier(strings.TrimSpace(string(raw))); err != nil {
 		return nil, fmt.Errorf("read key %s: %w", key, err)
@@ -172,7 +173,7 @@ func (a *app) auditKeyCommand() *cobra.Command {
 	return &cobra.Command{
 		Use: "key", Short: "Print the public key that verifies exports; store it where it cannot be replaced", Args: noArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			api, err := a.client()
+			api, err := a.newClient()
 			if err != nil {
 				return err
 			}
@@ -195,17 +196,17 @@ func (a *app) auditExportCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use: "export --log LOG -f FILE", Short: "Export a complete log with its signed checkpoints for offline verification", Args: noArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			if err := required(cmd, "file"); err != nil {
+			if err := requireFlags(cmd, "file"); err != nil {
 				return err
 			}
 			if tenant != "" && log != "" {
-				return usagef("--log and --tenant cannot be used together")
+				return usageErrorf("--log and --tenant cannot be used together")
 			}
-			cl, err := a.client()
+			api, err := a.newClient()
 			if err != nil {
 				return err
 			}
-			return a.exportAudit(cmd.Context(), cl, wire.AuditLogQuery{Tenant: tenant, Log: log}, file)
+			return a.exportAudit(cmd.Context(), api, wire.AuditLogQuery{Tenant: tenant, Log: log}, file)
 		},
 	}
 	f := c.Flags()
@@ -217,8 +218,8 @@ func (a *app) auditExportCommand() *cobra.Command {
 
 // exportAudit downloads a log to path. The file appears only once it is complete, verified and synced.
 // Verifying with the node's own key proves only that the download is intact.
-func (a *app) exportAudit(ctx context.Context, cl *client.Client, q wire.AuditLogQuery, path string) error {
-	key, err := fetchVerifier(ctx, cl)
+func (a *app) exportAudit(ctx context.Context, api *client.Client, q wire.AuditLogQuery, path string) error {
+	key, err := fetchVerifier(ctx, api)
 	if err != nil {
 		return err
 	}
@@ -228,12 +229,12 @@ func (a *app) exportAudit(ctx context.Context, cl *client.Client, q wire.AuditLo
 	}
 	defer f.Discard()
 	save := func(body io.Reader) error {
-		if err := a.receive(f, body); err != nil {
+		if err := a.copyWithProgress(f, body); err != nil {
 			return fmt.Errorf("save export: %w", err)
 		}
 		return nil
 	}
-	if err := cl.ExportAudit(ctx, q, save); err != nil {
+	if err := api.ExportAudit(ctx, q, save); err != nil {
 		return err
 	}
 	if err := rewind(f.File); err != nil {

@@ -20,22 +20,23 @@ import (
 )
 
 func (a *app) snapshotCommand() *cobra.Command {
-	return group("snapshot", "Back up, test and restore the replicated state",
+	return newGroup("snapshot", "Back up, test and restore the replicated state",
 		a.snapshotSaveCommand(), a.snapshotDrillCommand(), a.snapshotRestoreCommand(), a.snapshotInspectCommand())
 }
 
 func (a *app) snapshotSaveCommand() *cobra.Command {
 	return &cobra.Command{
-		Use: "save FILE", Short: "Save a snapshot; it excludes the cluster key and the key shares (see cluster shares save)", Args: exactArgs("FILE"),
+		Use: "save FILE", Short: "Save a snapshot; it excludes the cluster key and the key shares (see cluster shares save)",
+		Args: exactArgs("FILE"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if _, err := os.Lstat(args[0]); !errors.Is(err, fs.ErrNotExist) {
 				return fmt.Errorf("save snapshot: %s exists; choose another file name", args[0])
 			}
-			cl, err := a.client()
+			api, err := a.newClient()
 			if err != nil {
 				return err
 			}
-			info, err := a.saveSnapshot(cmd.Context(), cl, args[0])
+			info, err := a.saveSnapshot(cmd.Context(), api, args[0])
 			if err != nil {
 				return err
 			}
@@ -46,25 +47,25 @@ func (a *app) snapshotSaveCommand() *cobra.Command {
 
 // saveSnapshot downloads a snapshot to path. The file appears only once it is complete, verified and
 // synced, so that a partial download cannot be mistaken for a backup.
-func (a *app) saveSnapshot(ctx context.Context, cl *client.Client, path string) (info wire.SnapshotInfo, err error) {
+func (a *app) saveSnapshot(ctx context.Context, api *client.Client, path string) (info wire.SnapshotInfo, err error) {
 	f, err := durable.New(path)
 	if err != nil {
 		return info, fmt.Errorf("create snapshot: %w", err)
 	}
 	defer f.Discard()
-	take := func(r io.Reader) error {
-		if err := a.receive(f, r); err != nil {
+	save := func(r io.Reader) error {
+		if err := a.copyWithProgress(f, r); err != nil {
 			return fmt.Errorf("save snapshot: %w", err)
 		}
 		return nil
 	}
-	if err := cl.SaveSnapshot(ctx, take); err != nil {
+	if err := api.SaveSnapshot(ctx, save); err != nil {
 		return info, err
 	}
 	if err := rewind(f.File); err != nil {
 		return info, fmt.Errorf("write snapshot: %w", err)
 	}
-	if info, err = a.inspect(f); err != nil {
+	if info, err = a.inspectSnapshot(f); err != nil {
 		return info, err
 	}
 	if err := f.Commit(); err != nil {
@@ -78,7 +79,7 @@ func rewind(f *os.File) error {
 	return err
 }
 
-func (a *app) inspect(r io.Reader) (wire.SnapshotInfo, error) {
+func (a *app) inspectSnapshot(r io.Reader) (wire.SnapshotInfo, error) {
 	if a.programs.Cluster == nil {
 		return wire.SnapshotInfo{}, errors.New("this build has no cluster support")
 	}
@@ -98,7 +99,7 @@ func (a *app) snapshotInspectCommand() *cobra.Command {
 				return fmt.Errorf("open snapshot: %w", err)
 			}
 			defer f.Close()
-			info, err := a.inspect(f)
+			info, err := a.inspectSnapshot(f)
 			if err != nil {
 				return err
 			}
@@ -110,17 +111,19 @@ func (a *app) snapshotInspectCommand() *cobra.Command {
 func (a *app) snapshotRestoreCommand() *cobra.Command {
 	var yes bool
 	c := &cobra.Command{
-		Use: "restore FILE", Short: "Restore the whole cluster from a snapshot, after showing the losses and asking for confirmation", Args: exactArgs("FILE"),
+		Use: "restore FILE", Short: "Restore the whole cluster from a snapshot, after showing the losses and asking for confirmation",
+		Args: exactArgs("FILE"),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			d, err := a.drill(cmd.Context(), args[0])
+			d, err := a.drillSnapshot(cmd.Context(), args[0])
 			if err != nil {
 				return err
 			}
 			if d.KeyError != "" {
-				return fmt.Errorf("nothing was restored: %s Configure the nodes with the cluster key and name that were used for the snapshot", d.KeyError)
+				return fmt.Errorf(
+					"nothing was restored: %s Configure the nodes with the cluster key and name that were used for the snapshot", d.KeyError)
 			}
 			if !yes {
-				a.tellDrill(a.streams.Err, &d)
+				a.describeDrill(a.streams.Err, &d)
 			}
 			if err := a.confirm(cmd.Context(), yes); err != nil {
 				return err
@@ -134,7 +137,7 @@ func (a *app) snapshotRestoreCommand() *cobra.Command {
 				return err
 			}
 			t := output.NewTable("restored_to", "index")
-			t.Add(stamp(d.TakenAt), strconv.FormatUint(done.Index, 10))
+			t.Add(formatTime(d.TakenAt), strconv.FormatUint(done.Index, 10))
 			return a.print(t, done)
 		},
 	}
@@ -144,11 +147,12 @@ func (a *app) snapshotRestoreCommand() *cobra.Command {
 
 func (a *app) snapshotDrillCommand() *cobra.Command {
 	return &cobra.Command{
-		Use: "drill FILE", Short: "Test whether a snapshot can be restored on this cluster, without changing anything", Args: exactArgs("FILE"),
+		Use: "drill FILE", Short: "Test whether a snapshot can be restored on this cluster, without changing anything",
+		Args: exactArgs("FILE"),
 		Long: "Test whether a snapshot can be restored on this cluster, and show the changes that a restore would undo. Nothing is\n" +
 			"changed. The exit status is 1 if the cluster key does not match or a key share is missing.",
 		RunE: func(cmd *cobra.Command, args []string) error {
-			d, err := a.drill(cmd.Context(), args[0])
+			d, err := a.drillSnapshot(cmd.Context(), args[0])
 			if err != nil {
 				return err
 			}
@@ -161,14 +165,14 @@ func (a *app) snapshotDrillCommand() *cobra.Command {
 			if err := a.print(snapshotTable(d.SnapshotInfo), d); err != nil {
 				return err
 			}
-			a.tellDrill(a.streams.Out, &d)
+			a.describeDrill(a.streams.Out, &d)
 			return nil
 		},
 	}
 }
 
 // drillSnapshot has a node simulate a restore of the snapshot at path.
-func (a *app) drill(ctx context.Context, path string) (wire.SnapshotDrill, error) {
+func (a *app) drillSnapshot(ctx context.Context, path string) (wire.SnapshotDrill, error) {
 	api, upload, err := a.prepareSnapshotUpload(path)
 	if err != nil {
 		return wire.SnapshotDrill{}, err
@@ -182,13 +186,13 @@ func (a *app) prepareSnapshotUpload(path string) (*client.Client, client.Upload,
 	if err != nil {
 		return nil, client.Upload{}, err
 	}
-	api, err := a.client()
+	api, err := a.newClient()
 	return api, a.fileUpload(path, size), err
 }
 
 // describeDrill writes the effects of a restore to w.
-func (a *app) tellDrill(w io.Writer, d *wire.SnapshotDrill) {
-	names := func(what string, list []string) {
+func (a *app) describeDrill(w io.Writer, d *wire.SnapshotDrill) {
+	printList := func(what string, list []string) {
 		const most = 10
 		if len(list) == 0 {
 			return
@@ -212,10 +216,10 @@ func (a *app) tellDrill(w io.Writer, d *wire.SnapshotDrill) {
 	case len(d.MissingShares) == 0:
 		fmt.Fprintln(w, "It can be restored here: the cluster key matches and no key share is missing.")
 	}
-	names(fmt.Sprintf("%d objects and keys will be reverted", len(d.Changed)), d.Changed)
-	names("These tenants have no log on these nodes. They will start new logs with their limits reset, "+
+	printList(fmt.Sprintf("%d objects and keys will be reverted", len(d.Changed)), d.Changed)
+	printList("These tenants have no log on these nodes. They will start new logs with their limits reset, "+
 		"and their usage since the snapshot will not be billed", text(d.NewLogs))
-	names("These tenants cannot start because their key shares are missing (use `bulkhead cluster shares restore` or `tenant renew`)",
+	printList("These tenants cannot start because their key shares are missing (use `bulkhead cluster shares restore` or `tenant renew`)",
 		text(d.MissingShares))
 }
 
@@ -226,7 +230,7 @@ func (a *app) checkSnapshot(path string) (size int64, err error) {
 		return 0, fmt.Errorf("open snapshot: %w", err)
 	}
 	defer f.Close()
-	if _, err := a.inspect(f); err != nil {
+	if _, err := a.inspectSnapshot(f); err != nil {
 		return 0, err
 	}
 	st, err := f.Stat()
@@ -238,7 +242,8 @@ func (a *app) checkSnapshot(path string) (size int64, err error) {
 
 func snapshotTable(i wire.SnapshotInfo) output.Table {
 	t := output.NewTable("taken_at", "version", "cluster", "index", "tenants", "keys", "size", "sha256")
-	t.Add(i.TakenAt.Format(time.RFC3339), i.Version, i.Cluster, strconv.FormatUint(i.Index, 10), strconv.Itoa(i.Tenants), strconv.Itoa(i.Keys),
+	t.Add(i.TakenAt.Format(time.RFC3339), i.Version, i.Cluster, strconv.FormatUint(i.Index, 10),
+		strconv.Itoa(i.Tenants), strconv.Itoa(i.Keys),
 		strconv.FormatInt(i.Size, 10), i.SHA256)
 	return t
 }

@@ -31,7 +31,7 @@ var atLayouts = []struct {
 
 // parseAtFlag returns the minute, hour or day that text denotes in the time zone of now. A time without a
 // date means its most recent occurrence.
-func spanOf(text string, now time.Time) (from time.Time, length time.Duration, err error) {
+func parseAtFlag(text string, now time.Time) (from time.Time, length time.Duration, err error) {
 	for _, form := range atLayouts {
 		t, err := time.ParseInLocation(form.layout, text, now.Location())
 		if err != nil {
@@ -45,17 +45,18 @@ func spanOf(text string, now time.Time) (from time.Time, length time.Duration, e
 		}
 		return t, form.length, nil
 	}
-	return from, 0, usagef("--at: %q is not a time such as 10:42, 10h or %q", text, "2026-12-24 10:42")
+	return from, 0, usageErrorf("--at: %q is not a time such as 10:42, 10h or %q", text, "2026-12-24 10:42")
 }
 
 // logDimensions returns the fields by which logs --by can group. Some, such as user and feature, exist only
 // in the tenant's request log and not in the ledger.
-func sumNames() []string {
-	return []string{"user", "feature", "endpoint", "code", "outcome", "client", "key_id", "key_owner", "service_account", "project", "env", "model", "provider", "instructions", "hour"}
+func logDimensions() []string {
+	return []string{"user", "feature", "endpoint", "code", "outcome", "client", "key_id", "key_owner",
+		"service_account", "project", "env", "model", "provider", "instructions", "hour"}
 }
 
 // logTotal holds the totals of the requests that have the same dimension values and currency.
-type logSum struct {
+type logTotal struct {
 	values                          []string
 	requests, served, input, output int64
 	cost                            bulkhead.Total
@@ -65,21 +66,21 @@ type logSum struct {
 }
 
 // printLogTotals prints the totals of the requests that q selects, grouped by the dimensions in by.
-func (a *app) logSums(ctx context.Context, api *client.Client, q wire.LogsQuery, by []string) error {
+func (a *app) printLogTotals(ctx context.Context, api *client.Client, q wire.LogsQuery, by []string) error {
 	for _, name := range by {
-		if !slices.Contains(sumNames(), name) {
-			return usagef("--by: unknown field %q; use any of %s", name, strings.Join(sumNames(), ","))
+		if !slices.Contains(logDimensions(), name) {
+			return usageErrorf("--by: unknown field %q; use any of %s", name, strings.Join(logDimensions(), ","))
 		}
 	}
-	sums := map[string]*logSum{}
+	sums := map[string]*logTotal{}
 	err := api.Logs(ctx, q, func(r io.Reader) error {
-		return decodeEach(r, "log", func(line *wire.LogLine) { addLine(sums, line, by) })
+		return decodeEach(r, "log", func(line *wire.LogLine) { addToTotals(sums, line, by) })
 	})
 	if err != nil {
 		return err
 	}
 
-	list := make([]*logSum, 0, len(sums))
+	list := make([]*logTotal, 0, len(sums))
 	for _, key := range slices.Backward(slices.Sorted(maps.Keys(sums))) {
 		s := sums[key]
 		// Requests without a cost have no currency. Merge them into a row with the same dimension values.
@@ -94,11 +95,11 @@ func (a *app) logSums(ctx context.Context, api *client.Client, q wire.LogsQuery,
 		}
 		list = append(list, s)
 	}
-	slices.SortFunc(list, func(x, y *logSum) int {
+	slices.SortFunc(list, func(x, y *logTotal) int {
 		return cmp.Or(y.cost.Cmp(x.cost), cmp.Compare(y.requests, x.requests), slices.Compare(x.values, y.values))
 	})
 	t := output.Table{Columns: append(slices.Clone(by), "requests", "served", "input_tokens", "output_tokens", "cost", "currency")}
-	if slices.ContainsFunc(list, func(s *logSum) bool { return s.scored > 0 }) {
+	if slices.ContainsFunc(list, func(s *logTotal) bool { return s.scored > 0 }) {
 		t.Columns = append(t.Columns, "scored", "mean_score")
 	}
 	for _, s := range list {
@@ -107,12 +108,13 @@ func (a *app) logSums(ctx context.Context, api *client.Client, q wire.LogsQuery,
 			mean = strconv.FormatFloat(s.scores/float64(s.scored), 'f', 2, 64)
 		}
 		n := func(i int64) string { return strconv.FormatInt(i, 10) }
-		t.Add(append(s.values, n(s.requests), n(s.served), n(s.input), n(s.output), s.cost.String(), s.currency, n(s.scored), mean)[:len(t.Columns)]...)
+		t.Add(append(s.values, n(s.requests), n(s.served), n(s.input), n(s.output),
+			s.cost.String(), s.currency, n(s.scored), mean)[:len(t.Columns)]...)
 	}
 	return a.print(t, t.Records())
 }
 
-func addLine(sums map[string]*logSum, line *wire.LogLine, by []string) {
+func addToTotals(sums map[string]*logTotal, line *wire.LogLine, by []string) {
 	names, cells := logFields(line)
 	values := make([]string, len(by))
 	for i, name := range by {
@@ -125,7 +127,7 @@ func addLine(sums map[string]*logSum, line *wire.LogLine, by []string) {
 	key := strings.Join(append(slices.Clone(values), line.Currency), "\x00")
 	s := sums[key]
 	if s == nil {
-		s = &logSum{values: values, currency: line.Currency}
+		s = &logTotal{values: values, currency: line.Currency}
 		sums[key] = s
 	}
 	s.requests++

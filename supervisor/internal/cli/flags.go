@@ -11,22 +11,22 @@ import (
 )
 
 // durationFlag is a time.Duration flag that also accepts days, such as 30d.
-type duration time.Duration
+type durationFlag time.Duration
 
 // durationVar defines a durationFlag.
-func durationVar(f *pflag.FlagSet, to *time.Duration, name string, byDefault time.Duration, usage string) {
-	*to = byDefault
-	f.Var((*duration)(to), name, usage)
-	if byDefault == 0 {
+func durationVar(f *pflag.FlagSet, to *time.Duration, name string, defaultValue time.Duration, usage string) {
+	*to = defaultValue
+	f.Var((*durationFlag)(to), name, usage)
+	if defaultValue == 0 {
 		f.Lookup(name).DefValue = "" // Keep "(default 0s)" out of the help text.
 	}
 }
 
 // Set implements pflag.Value.
-func (d *duration) Set(s string) error {
+func (d *durationFlag) Set(s string) error {
 	if days, ok := strings.CutSuffix(s, "d"); ok {
 		if n, err := strconv.ParseUint(days, 10, 16); err == nil {
-			*d = duration(time.Duration(n) * 24 * time.Hour)
+			*d = durationFlag(time.Duration(n) * 24 * time.Hour)
 			return nil
 		}
 	}
@@ -34,28 +34,28 @@ func (d *duration) Set(s string) error {
 	if err != nil {
 		return errors.New("expected a duration such as 90m, 12h or 30d")
 	}
-	*d = duration(t)
+	*d = durationFlag(t)
 	return nil
 }
 
 // envFlag is an environment name flag that also accepts the aliases of manifest.ParseEnvironment.
-type envName string
+type envFlag string
 
 // Set implements pflag.Value.
-func (e *envName) Set(s string) error {
+func (e *envFlag) Set(s string) error {
 	name, err := manifest.ParseEnvironment(s)
-	*e = envName(name)
+	*e = envFlag(name)
 	return err
 }
 
 // String implements pflag.Value.
-func (e *envName) String() string { return string(*e) }
+func (e *envFlag) String() string { return string(*e) }
 
 // Type implements pflag.Value.
-func (*envName) Type() string { return "environment" }
+func (*envFlag) Type() string { return "environment" }
 
 // String implements pflag.Value.
-func (d *duration) String() string { return time.Duration(*d).String() }
+func (d *durationFlag) String() string { return time.Duration(*d).String() }
 
 // Type implements pflag.Value.
-func (*duration) Type() string { return "duration" }
+func (*durationFlag) Type() string { return "duration" }

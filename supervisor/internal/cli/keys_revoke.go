@@ -18,31 +18,31 @@ import (
 )
 
 func (a *app) keyRevokeCommand() *cobra.Command {
-	var of wire.RevokeKeys
+	var selector wire.RevokeKeys
 	var tenant string
 	var yes bool
 	c := &cobra.Command{
 		Use: "revoke ID", Short: "Permanently revoke a key, or all keys of a user or service account, on all nodes",
 		Args: func(cmd *cobra.Command, args []string) error {
-			many := of.Owner != "" || of.ServiceAccount != ""
+			many := selector.Owner != "" || selector.ServiceAccount != ""
 			switch {
 			case !many && len(args) != 1:
-				return usagef("%s: expected ID, or --tenant with --owner or --service-account", cmd.CommandPath())
+				return usageErrorf("%s: expected ID, or --tenant with --owner or --service-account", cmd.CommandPath())
 			case many && len(args) > 0:
-				return usagef("%s: an ID cannot be used together with --owner or --service-account", cmd.CommandPath())
+				return usageErrorf("%s: an ID cannot be used together with --owner or --service-account", cmd.CommandPath())
 			case many:
 				return nil
 			}
-			return keyID(cmd, args)
+			return keyIDArg(cmd, args)
 		},
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if len(args) == 0 {
-				if of.ServiceAccount != "" {
-					if err := required(cmd, "tenant"); err != nil {
+				if selector.ServiceAccount != "" {
+					if err := requireFlags(cmd, "tenant"); err != nil {
 						return err
 					}
 				}
-				return a.revokeKeys(cmd, of, tenant, yes)
+				return a.revokeKeys(cmd, selector, tenant, yes)
 			}
 			return a.changeKey(cmd.Context(), args[0], (*client.Client).RevokeKey)
 		},
@@ -50,23 +50,23 @@ func (a *app) keyRevokeCommand() *cobra.Command {
 	f := c.Flags()
 	f.StringVar(&tenant, "tenant", "", "tenant of the keys; required with --service-account, optional with --owner")
 	f.BoolVar(&yes, "yes", false, "with --owner or --service-account, do not ask for confirmation")
-	f.StringVar(&of.Project, "project", "", "with --service-account, limit to this project")
-	f.StringVar(&of.Owner, "owner", "", "revoke this user's personal keys; service account keys are kept and listed")
-	f.StringVar(&of.ServiceAccount, "service-account", "", "revoke all keys of this service account")
+	f.StringVar(&selector.Project, "project", "", "with --service-account, limit to this project")
+	f.StringVar(&selector.Owner, "owner", "", "revoke this user's personal keys; service account keys are kept and listed")
+	f.StringVar(&selector.ServiceAccount, "service-account", "", "revoke all keys of this service account")
 	return c
 }
 
 // revokeKeys revokes the keys that selector matches, in the given tenant or, if that is empty, in every
 // tenant where the owner has keys. It asks for confirmation unless yes is set or no key would be revoked.
-func (a *app) revokeKeys(cmd *cobra.Command, of wire.RevokeKeys, tenant string, yes bool) error {
+func (a *app) revokeKeys(cmd *cobra.Command, selector wire.RevokeKeys, tenant string, yes bool) error {
 	tenants := []string{tenant}
 	if tenant == "" {
 		var err error
-		if tenants, err = a.tenantsWithKeysOf(cmd, of.Owner); err != nil {
+		if tenants, err = a.tenantsWithKeysOf(cmd, selector.Owner); err != nil {
 			return err
 		}
 	}
-	would, err := a.revokeIn(cmd, of, tenants, true)
+	would, err := a.revokeIn(cmd, selector, tenants, true)
 	if err != nil {
 		return err
 	}
@@ -81,23 +81,24 @@ func (a *app) revokeKeys(cmd *cobra.Command, of wire.RevokeKeys, tenant string, 
 			return err
 		}
 	}
-	keys, err := a.revokeIn(cmd, of, tenants, false)
+	keys, err := a.revokeIn(cmd, selector, tenants, false)
 	if err != nil {
 		return err
 	}
 	for _, k := range keys {
 		if k.RevokedAt.IsZero() {
-			fmt.Fprintf(a.streams.Err, "bulkhead: kept %s because the service %s needs it. If %s knew the key, rotate it.\n", k.ID, k.ServiceAccount, of.Owner)
+			fmt.Fprintf(a.streams.Err, "bulkhead: kept %s because the service %s needs it. If %s knew the key, rotate it.\n",
+				k.ID, k.ServiceAccount, selector.Owner)
 		}
 	}
-	if of.Owner != "" && a.streams.Progress {
-		fmt.Fprintln(a.streams.Err, "To list the other objects that need a new owner: bulkhead get orphans --owner "+of.Owner)
+	if selector.Owner != "" && a.streams.Progress {
+		fmt.Fprintln(a.streams.Err, "To list the other objects that need a new owner: bulkhead get orphans --owner "+selector.Owner)
 	}
 	return a.printKeys(keys, keys)
 }
 
 func (a *app) revokeIn(cmd *cobra.Command, of wire.RevokeKeys, tenants []string, dryRun bool) ([]wire.Key, error) {
-	api, err := a.client()
+	api, err := a.newClient()
 	if err != nil {
 		return nil, err
 	}
@@ -114,7 +115,7 @@ func (a *app) revokeIn(cmd *cobra.Command, of wire.RevokeKeys, tenants []string,
 }
 
 func (a *app) tenantsWithKeysOf(cmd *cobra.Command, owner string) (tenants []string, err error) {
-	api, err := a.client()
+	api, err := a.newClient()
 	if err != nil {
 		return nil, err
 	}
@@ -135,20 +136,21 @@ func (a *app) tenantsWithKeysOf(cmd *cobra.Command, owner string) (tenants []str
 
 func (a *app) keyUnwrapCommand() *cobra.Command {
 	return &cobra.Command{
-		Use: "unwrap TOKEN", Short: "Redeem a single-use link and print its key; use - to read the token from standard input", Args: exactArgs("TOKEN"),
+		Use: "unwrap TOKEN", Short: "Redeem a single-use link and print its key; use - to read the token from standard input",
+		Args: exactArgs("TOKEN"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if _, err := a.standardFormat(); err != nil {
 				return err
 			}
-			token, err := a.linkToken(args[0])
+			token, err := a.parseLinkToken(args[0])
 			if err != nil {
 				return err
 			}
-			cl, err := a.stranger()
+			api, err := a.newAnonymousClient()
 			if err != nil {
 				return err
 			}
-			k, err := cl.UnwrapKey(cmd.Context(), token)
+			k, err := api.UnwrapKey(cmd.Context(), token)
 			if err != nil {
 				return err
 			}
@@ -161,7 +163,7 @@ func (a *app) keyUnwrapCommand() *cobra.Command {
 
 // parseLinkToken returns the token in arg, which is a token, a whole link, or "-" for standard input. The
 // address of a link becomes the admin address, unless --addr or BULKHEAD_ADDR is set.
-func (a *app) linkToken(arg string) (string, error) {
+func (a *app) parseLinkToken(arg string) (string, error) {
 	if arg == "-" {
 		line, err := bufio.NewReader(io.LimitReader(a.streams.In, 4096)).ReadString('\n')
 		if err != nil && !errors.Is(err, io.EOF) {
@@ -169,12 +171,13 @@ func (a *app) linkToken(arg string) (string, error) {
 		}
 		arg = line
 	}
-	if place, token, ok := strings.Cut(arg, "#"); ok {
-		addr, _, _ := strings.Cut(strings.TrimSpace(place), "/admin/")
+	if link, token, ok := strings.Cut(arg, "#"); ok {
+		addr, _, _ := strings.Cut(strings.TrimSpace(link), "/admin/")
 		a.addr, arg = cmp.Or(a.addr, a.streams.Getenv("BULKHEAD_ADDR"), addr), token
 	}
 	if arg = strings.TrimSpace(arg); arg == "" {
-		return "no token: pass the link that bulkhead key create --wrap printed", usagef("no token: give what bulkhead key create --wrap printed")
+		return "no token: pass the link that bulkhead key create --wrap printed", usageErrorf(
+			"no token: give what bulkhead key create --wrap printed")
 	}
 	return arg, nil
 }
@@ -184,7 +187,7 @@ func (a *app) keyRotationsCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use: "rotations", Short: "List rotated keys that are still valid, and whether they are still in use", Args: noArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			api, err := a.client()
+			api, err := a.newClient()
 			if err != nil {
 				return err
 			}
@@ -192,10 +195,11 @@ func (a *app) keyRotationsCommand() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			t := output.NewTable("id", "successor", "tenant", "project", "env", "service_account", "owner", "rotated_at", "ends_at", "last_used", "in_use", "requests_since")
+			t := output.NewTable("id", "successor", "tenant", "project", "env", "service_account",
+				"owner", "rotated_at", "ends_at", "last_used", "in_use", "requests_since")
 			for _, r := range list.Rotations {
 				t.Add(string(r.ID), string(r.Successor), string(r.Tenant), r.Project, r.Env, r.ServiceAccount, r.Owner,
-					stamp(r.RotatedAt), stamp(r.EndsAt), stamp(r.LastUsed), strconv.FormatBool(r.InUse), strconv.FormatInt(r.RequestsSince, 10))
+					formatTime(r.RotatedAt), formatTime(r.EndsAt), formatTime(r.LastUsed), strconv.FormatBool(r.InUse), strconv.FormatInt(r.RequestsSince, 10))
 			}
 			return a.print(t, list.Rotations)
 		},

@@ -25,10 +25,10 @@ import (
 const ageHeader = "age-encryption.org/v1\n"
 
 // maxIdentitiesBytes limits the size of a file of age private keys.
-const maxIdentities = 64 << 10
+const maxIdentitiesBytes = 64 << 10
 
 func (a *app) sharesCommand() *cobra.Command {
-	return group("shares", "Back up and restore the tenants' key shares, which snapshots do not contain",
+	return newGroup("shares", "Back up and restore the tenants' key shares, which snapshots do not contain",
 		a.sharesSaveCommand(), a.sharesRestoreCommand())
 }
 
@@ -49,16 +49,16 @@ func (a *app) sharesSaveCommand() *cobra.Command {
 		Args: noArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if file == "" {
-				return usagef("%s: -f is required", cmd.CommandPath())
+				return usageErrorf("%s: -f is required", cmd.CommandPath())
 			}
 			if _, err := shares.ParseRecipient(recipient); err != nil {
-				return usagef("--recipient: %w", err)
+				return usageErrorf("--recipient: %w", err)
 			}
-			cl, err := a.client()
+			api, err := a.newClient()
 			if err != nil {
 				return err
 			}
-			saved, err := saveShares(cmd.Context(), cl, recipient, file)
+			saved, err := saveShares(cmd.Context(), api, recipient, file)
 			if err != nil {
 				return err
 			}
@@ -73,17 +73,17 @@ func (a *app) sharesSaveCommand() *cobra.Command {
 }
 
 // maxEscrowBytes limits the size of a file of key shares.
-const maxEscrow = 256 << 20
+const maxEscrowBytes = 256 << 20
 
 // saveShares downloads the encrypted key shares to path, which it replaces atomically.
-func saveShares(ctx context.Context, cl *client.Client, recipient, path string) (out savedShares, err error) {
+func saveShares(ctx context.Context, api *client.Client, recipient, path string) (out savedShares, err error) {
 	var body bytes.Buffer
-	take := func(r io.Reader) error {
+	save := func(r io.Reader) error {
 		body.Reset() // Discard the partial response of a node that failed.
-		_, err := io.Copy(&body, io.LimitReader(r, maxEscrow))
+		_, err := io.Copy(&body, io.LimitReader(r, maxEscrowBytes))
 		return err
 	}
-	if err := cl.SaveShares(ctx, recipient, take); err != nil {
+	if err := api.SaveShares(ctx, recipient, save); err != nil {
 		return out, err
 	}
 	if !bytes.HasPrefix(body.Bytes(), []byte(ageHeader)) {
@@ -105,18 +105,18 @@ func (a *app) sharesRestoreCommand() *cobra.Command {
 			"were destroyed by an erasure are rejected.",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if file == "" || identity == "" {
-				return usagef("%s: -f FILE and --identity KEYFILE are required", cmd.CommandPath())
+				return usageErrorf("%s: -f FILE and --identity KEYFILE are required", cmd.CommandPath())
 			}
 			all, err := readShares(file, identity)
 			if err != nil {
 				return err
 			}
 			defer all.Wipe()
-			cl, err := a.client()
+			api, err := a.newClient()
 			if err != nil {
 				return err
 			}
-			return a.restoreShares(cmd.Context(), cl, all)
+			return a.restoreShares(cmd.Context(), api, all)
 		},
 	}
 	c.Flags().StringVarP(&file, "file", "f", "", "file written by bulkhead cluster shares save")
@@ -130,7 +130,7 @@ func readShares(file, identity string) (*shares.Escrow, error) {
 		return nil, fmt.Errorf("open identity: %w", err)
 	}
 	defer keys.Close()
-	identities, err := age.ParseIdentities(io.LimitReader(keys, maxIdentities))
+	identities, err := age.ParseIdentities(io.LimitReader(keys, maxIdentitiesBytes))
 	if err != nil {
 		return nil, fmt.Errorf("identity %s does not contain an age private key: %w", identity, err)
 	}
@@ -143,8 +143,8 @@ func readShares(file, identity string) (*shares.Escrow, error) {
 }
 
 // restoreShares uploads the shares and prints the result for each. It fails if any was rejected.
-func (a *app) restoreShares(ctx context.Context, cl *client.Client, all *shares.Escrow) error {
-	key, err := cl.SealingKey(ctx)
+func (a *app) restoreShares(ctx context.Context, api *client.Client, all *shares.Escrow) error {
+	key, err := api.SealingKey(ctx)
 	if err != nil {
 		return err
 	}
@@ -154,7 +154,7 @@ func (a *app) restoreShares(ctx context.Context, cl *client.Client, all *shares.
 	}
 	done := wire.SharesRestored{Shares: []wire.RestoredShare{}}
 	for _, sealed := range batches {
-		part, err := cl.RestoreShares(ctx, sealed)
+		part, err := api.RestoreShares(ctx, sealed)
 		if err != nil {
 			return fmt.Errorf("after %d of %d key shares: %w", len(done.Shares), len(all.Shares), err)
 		}

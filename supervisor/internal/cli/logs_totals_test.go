@@ -13,7 +13,8 @@ import (
 func TestLogSums(t *testing.T) {
 	t.Parallel()
 	s := nodeWith(t, 5, func(i int) any {
-		line := wire.LogLine{Feature: "faq", User: "cust-" + string(rune('0'+i%2)), Outcome: "served", InputTokens: 10, OutputTokens: 1, Cost: 250_000_000_000, Currency: "USD", StartedAt: "2026-12-24T10:42:07.000Z"}
+		line := wire.LogLine{Feature: "faq", User: "cust-" + string(rune('0'+i%2)), Outcome: "served", InputTokens: 10,
+			OutputTokens: 1, Cost: 250_000_000_000, Currency: "USD", StartedAt: "2026-12-24T10:42:07.000Z"}
 		if i == 4 {
 			line.Outcome, line.Cost, line.Currency = "refused_limit", 0, "" // as of all that was not charged
 		}
@@ -52,7 +53,7 @@ func TestSpans(t *testing.T) {
 		"10:12": "2026-03-01 10:12 1m0s", "10:42": "2026-02-28 10:42 1m0s", "9h": "2026-03-01 09:00 1h0m0s",
 		"2026-02-03 04:05": "2026-02-03 04:05 1m0s", "2026-02-03T04:05": "2026-02-03 04:05 1m0s", "2026-02-03": "2026-02-03 00:00 24h0m0s",
 	} {
-		from, length, err := cli.SpanOf(text, now)
+		from, length, err := cli.ParseAtFlag(text, now)
 		if got := from.Format("2006-01-02 15:04 ") + length.String(); err != nil || got != want || from.Location() != zone {
 			t.Errorf("%s: %s, %v, want %s", text, got, err, want)
 		}

@@ -11,84 +11,85 @@ import (
 )
 
 // pollInterval is the time between status requests while a command waits for the cluster.
-const drainPoll = 500 * time.Millisecond
+const pollInterval = 500 * time.Millisecond
 
 func (a *app) clusterDrainCommand() *cobra.Command {
 	var off, wait bool
-	var patience time.Duration
+	var timeout time.Duration
 	c := &cobra.Command{
-		Use: "drain NODE", Short: "Move a node's tenants to other nodes one by one, and place no new tenants on it", Args: exactArgs("NODE"),
+		Use: "drain NODE", Short: "Move a node's tenants to other nodes one by one, and place no new tenants on it",
+		Args: exactArgs("NODE"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if off && wait {
-				return usagef("drain: --wait and --off cannot be used together")
+				return usageErrorf("drain: --wait and --off cannot be used together")
 			}
-			if patience <= 0 {
-				return usagef("--timeout: expected a positive duration")
+			if timeout <= 0 {
+				return usageErrorf("--timeout: expected a positive duration")
 			}
-			cl, err := a.client()
+			api, err := a.newClient()
 			if err != nil {
 				return err
 			}
-			n, err := cl.DrainNode(cmd.Context(), args[0], wire.Drain{Off: off})
+			n, err := api.DrainNode(cmd.Context(), args[0], wire.Drain{Off: off})
 			if err != nil {
 				return err
 			}
 			if wait {
-				ctx, cancel := context.WithTimeout(cmd.Context(), patience)
+				ctx, cancel := context.WithTimeout(cmd.Context(), timeout)
 				defer cancel()
-				if n, err = a.awaitEmpty(ctx, cl, n); err != nil {
+				if n, err = a.waitUntilDrained(ctx, api, n); err != nil {
 					return err
 				}
 			}
 			st := wire.ClusterStatus{Nodes: []wire.NodeStatus{n}}
-			t := statusTable(&st)
+			t := nodeTable(&st)
 			return a.print(t.Select("node", "state", "tenants"), n)
 		},
 	}
 	c.Flags().BoolVar(&off, "off", false, "stop draining and accept tenants again")
 	c.Flags().BoolVar(&wait, "wait", false, "wait until the node has no tenants")
-	durationVar(c.Flags(), &patience, "timeout", 30*time.Minute, "maximum time to wait; draining continues afterwards")
+	durationVar(c.Flags(), &timeout, "timeout", 30*time.Minute, "maximum time to wait; draining continues afterwards")
 	return c
 }
 
 // waitUntilDrained polls until the node has no tenants. It tolerates failed polls, which are expected
 // while the leader's node is drained.
-func (a *app) awaitEmpty(ctx context.Context, cl *client.Client, n wire.NodeStatus) (wire.NodeStatus, error) {
-	most := n.Tenants
-	tick := time.NewTicker(drainPoll)
+func (a *app) waitUntilDrained(ctx context.Context, api *client.Client, n wire.NodeStatus) (wire.NodeStatus, error) {
+	total := n.Tenants
+	tick := time.NewTicker(pollInterval)
 	defer tick.Stop()
-	var last error
+	var lastErr error
 	for {
-		a.step(most-n.Tenants, most, fmt.Sprintf("%d of %d tenants moved", most-n.Tenants, most))
+		a.showProgress(total-n.Tenants, total, fmt.Sprintf("%d of %d tenants moved", total-n.Tenants, total))
 		if n.Tenants == 0 {
 			return n, nil
 		}
 		select {
 		case <-ctx.Done():
 			err := fmt.Errorf("wait for %s to drain: %d tenants remain: %w", n.ID, n.Tenants, ctx.Err())
-			if last != nil {
-				err = fmt.Errorf("%w (%w)", err, last)
+			if lastErr != nil {
+				err = fmt.Errorf("%w (%w)", err, lastErr)
 			}
 			return n, err
 		case <-tick.C:
 		}
 		var st wire.ClusterStatus
-		st, last = cl.ClusterStatus(ctx)
-		if last != nil {
+		st, lastErr = api.ClusterStatus(ctx)
+		if lastErr != nil {
 			continue
 		}
-		now, ok := find(&st, n.ID)
+		now, ok := findNode(&st, n.ID)
 		if !ok {
 			return n, fmt.Errorf("node %s is no longer a member", n.ID)
 		}
 		if !now.Draining {
 			return now, fmt.Errorf("the drain of %s was canceled; %d tenants remain", n.ID, now.Tenants)
 		}
-		n, most = now, max(most, now.Tenants)
+		n, total = now, max(total, now.Tenants)
 	}
 }
 
-func find(st *wire.ClusterStatus, id string) (wire.NodeStatus, bool) {
+func findNode(st *wire.ClusterStatus, id string) (wire.NodeStatus, bool) {
 	for _, n := range st.Nodes {
 		if n.ID == id {
 			return n, true

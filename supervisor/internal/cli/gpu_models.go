@@ -16,10 +16,10 @@ func (a *app) gpuModelsCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use: "models --tenant TENANT", Short: "Show the state of a tenant's hosted models, or the output of a model server", Args: noArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			if err := required(cmd, "tenant"); err != nil {
+			if err := requireFlags(cmd, "tenant"); err != nil {
 				return err
 			}
-			api, err := a.client()
+			api, err := a.newClient()
 			if err != nil {
 				return err
 			}
@@ -32,7 +32,8 @@ func (a *app) gpuModelsCommand() *cobra.Command {
 			}
 			t := output.NewTable("model", "state", "since", "requests", "waiting", "node", "reason")
 			for _, m := range list.Models {
-				t.Add(m.Model, m.State, m.Since.UTC().Format(time.RFC3339), strconv.Itoa(m.Requests), strconv.Itoa(m.Waiting), m.Node, m.Reason)
+				t.Add(m.Model, m.State, m.Since.UTC().Format(time.RFC3339), strconv.Itoa(m.Requests),
+					strconv.Itoa(m.Waiting), m.Node, m.Reason)
 			}
 			return a.print(t, list)
 		},

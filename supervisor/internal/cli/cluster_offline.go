@@ -14,16 +14,16 @@ import (
 )
 
 // maxJoinTokenBytes limits the size of a join token.
-const maxJoinToken = 16 << 10
+const maxJoinTokenBytes = 16 << 10
 
 // offlineCommand returns a command that works on the data directory of a stopped node, which it finds
 // through --config.
-func (a *app) offline(use, short string, run func(cmd *cobra.Command, path string, cfg configs.Server) error) *cobra.Command {
+func (a *app) offlineCommand(use, short string, run func(cmd *cobra.Command, path string, cfg configs.Server) error) *cobra.Command {
 	var path string
 	c := &cobra.Command{
 		Use: use, Short: short, Args: noArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			if err := required(cmd, "config"); err != nil {
+			if err := requireFlags(cmd, "config"); err != nil {
 				return err
 			}
 			if a.programs.Cluster == nil {
@@ -41,19 +41,20 @@ func (a *app) offline(use, short string, run func(cmd *cobra.Command, path strin
 }
 
 func (a *app) clusterInitCommand() *cobra.Command {
-	return a.offline("init --config FILE", "Make a stopped node the first one of a cluster", func(cmd *cobra.Command, path string, cfg configs.Server) error {
-		out, err := a.outputFormat(output.FormatTable, output.FormatTable, output.FormatJSON, output.FormatYAML)
-		if err != nil {
-			return err
-		}
-		f, err := a.programs.Cluster.Init(cmd.Context(), cfg)
-		if err != nil {
-			return err
-		}
-		if out != output.FormatTable {
-			return a.print(output.Table{}, f)
-		}
-		return output.Write(a.streams.Out, fmt.Appendf(nil, `cluster %s begins with node %s at %s
+	return a.offlineCommand("init --config FILE", "Make a stopped node the first one of a cluster",
+		func(cmd *cobra.Command, path string, cfg configs.Server) error {
+			out, err := a.outputFormat(output.FormatTable, output.FormatTable, output.FormatJSON, output.FormatYAML)
+			if err != nil {
+				return err
+			}
+			f, err := a.programs.Cluster.Init(cmd.Context(), cfg)
+			if err != nil {
+				return err
+			}
+			if out != output.FormatTable {
+				return a.print(output.Table{}, f)
+			}
+			return output.Write(a.streams.Out, fmt.Appendf(nil, `cluster %s begins with node %s at %s
 
 Start the node:            bulkhead server --config %s
 For each other node, here: bulkhead cluster token
@@ -63,22 +64,24 @@ and there:                 bulkhead cluster join --config FILE --token TOKEN
 The configurations must have the same cluster.name and the same cluster key, and each a
 node_id of its own and a cluster.listen address that the others reach.
 `, output.Printable(f.ID), output.Printable(f.Node), output.Printable(f.Addr), path))
-	})
+		})
 }
 
 func (a *app) clusterJoinCommand() *cobra.Command {
 	var token, file string
 	var peers []string
-	c := a.offline("join --config FILE --token TOKEN", "Join a stopped, empty node to a cluster", func(cmd *cobra.Command, path string, cfg configs.Server) error {
-		secret, err := a.joinToken(token, file)
-		if err != nil {
-			return err
-		}
-		if err := a.programs.Cluster.Join(cmd.Context(), cfg, secret, peers); err != nil {
-			return err
-		}
-		return output.Write(a.streams.Out, fmt.Appendf(nil, "node %s has joined; start it with: bulkhead server --config %s\n", output.Printable(cfg.NodeID), path))
-	})
+	c := a.offlineCommand("join --config FILE --token TOKEN", "Join a stopped, empty node to a cluster",
+		func(cmd *cobra.Command, path string, cfg configs.Server) error {
+			secret, err := a.readJoinToken(token, file)
+			if err != nil {
+				return err
+			}
+			if err := a.programs.Cluster.Join(cmd.Context(), cfg, secret, peers); err != nil {
+				return err
+			}
+			return output.Write(a.streams.Out,
+				fmt.Appendf(nil, "node %s has joined; start it with: bulkhead server --config %s\n", output.Printable(cfg.NodeID), path))
+		})
 	f := c.Flags()
 	f.StringVar(&token, "token", "", "token from bulkhead cluster token; - reads it from standard input")
 	f.StringVar(&file, "token-from", "", "file with the token, which keeps it out of the process list")
@@ -87,13 +90,14 @@ func (a *app) clusterJoinCommand() *cobra.Command {
 }
 
 // readJoinToken returns the token given by --token or --token-from.
-func (a *app) joinToken(token, file string) (string, error) {
+func (a *app) readJoinToken(token, file string) (string, error) {
 	var in io.Reader = strings.NewReader(token)
 	switch {
 	case token == "" && file == "":
-		return "bulkhead cluster join: --token is required", usagef("bulkhead cluster join: --token is missing")
+		return "bulkhead cluster join: --token is required", usageErrorf("bulkhead cluster join: --token is missing")
 	case token != "" && file != "":
-		return "bulkhead cluster join: --token and --token-from cannot be used together", usagef("bulkhead cluster join: want one of --token and --token-from")
+		return "bulkhead cluster join: --token and --token-from cannot be used together", usageErrorf(
+			"bulkhead cluster join: want one of --token and --token-from")
 	case token == "-":
 		in = a.streams.In
 	case file != "":
@@ -104,7 +108,7 @@ func (a *app) joinToken(token, file string) (string, error) {
 		defer f.Close()
 		in = f
 	}
-	raw, err := io.ReadAll(io.LimitReader(in, maxJoinToken))
+	raw, err := io.ReadAll(io.LimitReader(in, maxJoinTokenBytes))
 	if err != nil {
 		return "", fmt.Errorf("read token: %w", err)
 	}
@@ -117,16 +121,20 @@ func (a *app) joinToken(token, file string) (string, error) {
 
 func (a *app) clusterRecoverCommand() *cobra.Command {
 	var voters []string
-	c := a.offline("recover --config FILE --voter ID", "Recover a cluster that has permanently lost its quorum", func(cmd *cobra.Command, _ string, cfg configs.Server) error {
-		if len(voters) == 0 {
-			voters = []string{cfg.NodeID}
-		}
-		if err := a.programs.Cluster.Recover(cmd.Context(), cfg, voters); err != nil {
-			return err
-		}
-		return output.Write(a.streams.Out, fmt.Appendf(nil, "the voters are now %s; start this node first, then run the same command on each other voter and start it\n", output.Printable(strings.Join(voters, ", "))))
-	})
-	c.Flags().StringSliceVar(&voters, "voter", nil, "a voter of the recovered cluster, as ID or ID=HOST:PORT; may be repeated (default: only this node)")
+	c := a.offlineCommand("recover --config FILE --voter ID", "Recover a cluster that has permanently lost its quorum",
+		func(cmd *cobra.Command, _ string, cfg configs.Server) error {
+			if len(voters) == 0 {
+				voters = []string{cfg.NodeID}
+			}
+			if err := a.programs.Cluster.Recover(cmd.Context(), cfg, voters); err != nil {
+				return err
+			}
+			return output.Write(a.streams.Out,
+				fmt.Appendf(nil,
+					"the voters are now %s; start this node first, then run the same command on each other voter and start it\n", output.Printable(strings.Join(voters, ", "))))
+		})
+	c.Flags().StringSliceVar(&voters, "voter", nil,
+		"a voter of the recovered cluster, as ID or ID=HOST:PORT; may be repeated (default: only this node)")
 	return c
 }
 
@@ -144,7 +152,7 @@ func (a *app) clusterRekeyCommand() *cobra.Command {
 Nodes reread the key file when the command runs. If they use systemd credentials, restart them one by one first.`,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if config == "" {
-				api, err := a.client()
+				api, err := a.newClient()
 				if err != nil {
 					return err
 				}

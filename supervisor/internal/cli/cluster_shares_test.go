@@ -79,7 +79,8 @@ func TestShares(t *testing.T) {
 		t.Fatal(err)
 	}
 	s.fails(cli.ExitFailure, "say why", restore[:len(restore)-2]...)
-	s.fails(cli.ExitFailure, "no age private key", "cluster", "shares", "restore", "-f", file, "--identity", s.file("other", "x"), "--reason", "x")
+	s.fails(cli.ExitFailure, "no age private key", "cluster", "shares", "restore",
+		"-f", file, "--identity", s.file("other", "x"), "--reason", "x")
 	s.fails(cli.ExitFailure, "decrypt", "cluster", "shares", "restore", "-f", s.file("bad", "x"), "--identity", identity, "--reason", "x")
 	if out := s.ok(restore...); !strings.Contains(out, "acme") || !strings.Contains(out, "yes") {
 		t.Errorf("restore:\n%s", out)
