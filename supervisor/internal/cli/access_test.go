@@ -10,8 +10,9 @@ import (
 )
 
 func TestWhoami(t *testing.T) {
+	t.Parallel()
 	s, _ := start(t)
-	if out := s.ok("whoami"); !strings.Contains(out, "platform-admin") || !strings.Contains(out, "may: sign-in, whoami, list-objects") {
+	if out := s.ok("whoami"); !strings.Contains(out, "platform-admin") || !strings.Contains(out, "allowed: sign-in, whoami, list-objects") {
 		t.Errorf("whoami:\n%s", out)
 	}
 	var who struct{ Method string }
@@ -21,6 +22,7 @@ func TestWhoami(t *testing.T) {
 }
 
 func TestGrants(t *testing.T) {
+	t.Parallel()
 	s, f := start(t)
 	s.ok("apply", "-f", s.file("acme.yaml", desired))
 	create := []string{"grant", "create", "--tenant", "acme", "--to", "Guest@bank.example",
@@ -41,31 +43,32 @@ func TestGrants(t *testing.T) {
 	if out := s.ok("grant", "list", "--tenant", "acme"); strings.Contains(out, "true") {
 		t.Errorf("after revoke:\n%s", out)
 	}
-	s.fails(cli.ExitUsage, "--reason is missing", slices.Delete(slices.Clone(create), 10, 12)...)
-	s.fails(cli.ExitUsage, "--to is missing", "grant", "create", "--tenant", "acme", "--reason", "x", "--expires-in", "1h")
-	s.fails(cli.ExitUsage, "want up to 720h", "grant", "create", "--tenant", "acme",
+	s.fails(cli.ExitUsage, "--reason is required", slices.Delete(slices.Clone(create), 10, 12)...)
+	s.fails(cli.ExitUsage, "--to is required", "grant", "create", "--tenant", "acme", "--reason", "x", "--expires-in", "1h")
+	s.fails(cli.ExitUsage, "up to 720h", "grant", "create", "--tenant", "acme",
 		"--to", "a@b.example", "--reason", "x", "--expires-in", "721h")
 	s.fails(cli.ExitFailure, `no tenant "ghost"`, "grant", "list", "--tenant", "ghost")
 	s.fails(cli.ExitFailure, "no grant", "grant", "revoke", "--tenant", "acme", "grant_none")
-	s.fails(cli.ExitUsage, "say which: create, list, revoke", "grant")
+	s.fails(cli.ExitUsage, "a subcommand is required: create, list, revoke", "grant")
 }
 
-// TestReason: the flag reaches the audit trail, also where nobody asked for it.
 func TestReason(t *testing.T) {
+	t.Parallel()
 	s, f := start(t)
 	f.AuditRecorder.TakeEvents()
 	s.ok("get", "all", "--reason", "Prüfung des Jahres")
 	if e := f.AuditRecorder.TakeEvents(); len(e) != 1 || e[0].Reason != "Prüfung des Jahres" {
 		t.Errorf("events: %+v", e)
 	}
-	s.fails(cli.ExitUsage, "--reason: want one line", "get", "all", "--reason", "two\nlines")
-	s.fails(cli.ExitUsage, "--reason: want one line", "get", "all", "--reason", strings.Repeat("x", 513))
+	s.fails(cli.ExitUsage, "--reason: expected one line", "get", "all", "--reason", "two\nlines")
+	s.fails(cli.ExitUsage, "--reason: expected one line", "get", "all", "--reason", strings.Repeat("x", 513))
 }
 
 func TestCommandsThatWantAReason(t *testing.T) {
+	t.Parallel()
 	s, _, fleet, _ := startMember(t)
 	s.fails(cli.ExitFailure, "give a reason with --reason TEXT", "cluster", "remove", "n3")
-	if calls := fleet.Calls(); len(calls) != 0 {
+		t.Errorf("the cluster was called: %q", calls)
 		t.Errorf("asked for %q", calls)
 	}
 }

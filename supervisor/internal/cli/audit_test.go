@@ -16,10 +16,11 @@ import (
 
 func audited(t *testing.T) (*shell, string) {
 	f, key := admintest.NewAudited(t)
-	return &shell{t: t, env: map[string]string{"BULKHEAD_ADDR": f.URL, "BULKHEAD_TOKEN": admintest.Token, "UPSTREAM_KEY": "sk-canary"}}, key
+	return newShell(t, f.URL), key
 }
 
 func TestAuditIsReadAndVerified(t *testing.T) {
+	t.Parallel()
 	s, _ := audited(t)
 	s.ok("apply", "-f", s.file("acme.yaml", desired), "--reason", "new team")
 	out := s.ok("audit", "--tenant", "acme", "--action", "apply", "--since", "10000h", "-o", "json")
@@ -56,6 +57,7 @@ func TestAuditIsReadAndVerified(t *testing.T) {
 
 // TestAuditOfAllLogs: one list over the platform's log and the tenants', newest first.
 func TestAuditOfAllLogs(t *testing.T) {
+	t.Parallel()
 	s, _ := audited(t)
 	s.ok("apply", "-f", s.file("acme.yaml", desired))
 	s.ok("apply", "-f", s.file("bank.yaml", "kind: Tenant\nmetadata: {name: bank}\nspec: {owner: o@bank.example, cost_center: CC-2}\n"))
@@ -84,6 +86,7 @@ func TestAuditOfAllLogs(t *testing.T) {
 }
 
 func TestAuditExportVerifiesWithoutANode(t *testing.T) {
+	t.Parallel()
 	s, key := audited(t)
 	s.ok("apply", "-f", s.file("acme.yaml", desired))
 	file := filepath.Join(t.TempDir(), "acme.audit")
@@ -120,6 +123,7 @@ func TestAuditExportVerifiesWithoutANode(t *testing.T) {
 }
 
 func TestAuditCoverageIsPrinted(t *testing.T) {
+	t.Parallel()
 	s := &shell{t: t, env: map[string]string{}}
 	if out := s.ok("audit", "coverage"); !strings.Contains(out, "10.2.1.3") ||
 		!strings.Contains(out, "AU-12") || !strings.Contains(out, "A.8.15") {

@@ -22,12 +22,12 @@ import (
 	"github.com/bulkhead-ai/bulkhead/worker/receipt"
 )
 
-// TestMonthEnd tells the end of a month: the invoice is compared, the month is closed, and its
-// statement holds without a node until a byte of it changes.
+// This test follows a month end: it reconciles invoices, makes corrections, closes the month, and verifies
+// the statement offline.
 func TestMonthEnd(t *testing.T) {
 	t.Parallel()
 	f, key := admintest.NewAudited(t)
-	s := &shell{t: t, env: map[string]string{"BULKHEAD_ADDR": f.URL, "BULKHEAD_TOKEN": admintest.Token}}
+	s := newShell(t, f.URL)
 	if _, err := f.Cluster.Propose(t.Context(), &command.Apply{Upsert: []manifest.Object{
 		{Ref: manifest.Ref{Kind: manifest.KindTenant, Name: "acme"},
 			Spec: &manifest.Tenant{Owner: "o@acme.example", CostCenter: "CC-1", TimeZone: "Europe/Berlin"}},
@@ -36,7 +36,7 @@ func TestMonthEnd(t *testing.T) {
 	}}); err != nil {
 		t.Fatal(err)
 	}
-	f.CommitReceipts(t, receipt.Receipt{ // at the provider it is still the day before
+	f.CommitReceipts(t, receipt.Receipt{ // In UTC, which the provider uses, it is still the previous day.
 		Tenant: "acme", Request: bulkhead.NewRequestID(time.Now()), Day: "2026-01-08", StartedAt: time.Date(2026, 1, 7, 23, 30, 0, 0,
 			time.UTC).UnixMilli(), Final: true, Attempt: 1, Outcome: bulkhead.Served, Status: 200, Endpoint: "chat/completions",
 		Model: "fast", Provider: "openai", UpstreamModel: "gpt-5",
@@ -47,12 +47,12 @@ func TestMonthEnd(t *testing.T) {
 			fmt.Sprintf("start_time_iso,amount_value,amount_currency,quantity,line_item\n2026-01-07,0.001000,usd,1000.0,\"gpt-5-2025-08-07, input\"\n2026-01-07,%s,usd,200.0,\"gpt-5-2025-08-07, output\"\n", cost))
 	}
 	if out := s.ok("reconcile", "openai", invoice("0.002000")); !strings.Contains(out, "matched") ||
-		!strings.Contains(out, "Charged 0.003, booked 0.003 USD: 0.00 apart.") {
+		!strings.Contains(out, "Invoice 0.003, ledger 0.003 USD: 0.00 difference.") {
 		t.Errorf("the same bill:\n%s", out)
 	}
 	if status, out, errs := s.run("reconcile", "openai", invoice("0.003000")); status != cli.ExitFailure ||
 		!strings.Contains(out, "price") || !strings.Contains(errs, "1 of 1 lines differ") ||
-		!strings.Contains(out, "  25.00  ") || !strings.Contains(out, "Charged 0.004, booked 0.003 USD: 0.001 more there than here.") {
+		!strings.Contains(out, "  25.00  ") || !strings.Contains(out, "Invoice 0.004, ledger 0.003 USD: 0.001 more on the invoice.") {
 		t.Errorf("a dearer bill: exit %d\n%s%s", status, out, errs)
 	}
 	metrics := filepath.Join(t.TempDir(), "openai.prom")
@@ -64,7 +64,7 @@ func TestMonthEnd(t *testing.T) {
 			t.Errorf("charged %s: %v\n%s", cost, err, text)
 		}
 	}
-	s.fails(cli.ExitFailure, "there never was a provider azure: see bulkhead get Provider", "reconcile", "azure", invoice("0.002000"))
+	s.fails(cli.ExitFailure, "unknown provider azure: see bulkhead get Provider", "reconcile", "azure", invoice("0.002000"))
 	s.fails(cli.ExitFailure, `there is no tenant "amce"`, "reconcile", "openai", invoice("0.002000"), "--tenant", "amce")
 	s.fails(cli.ExitFailure, "costs.csv have the same content", "reconcile", "openai", invoice("0.002000"), invoice("0.002000"))
 	for _, provider := range []string{"openai", "unused"} {
@@ -98,14 +98,14 @@ func TestMonthEnd(t *testing.T) {
 	correct := []string{"statement", "correct", "2026-01-08", "--tenant", "acme",
 		"--provider", "openai", "--model", "gpt-5", "--evidence", broken, "--cost"}
 	s.fails(cli.ExitUsage, "--reason", append(correct, "-0.001")...)
-	s.fails(cli.ExitUsage, "no amount", append(correct, "much", "--reason", "outage")...)
+	s.fails(cli.ExitUsage, "not an amount", append(correct, "much", "--reason", "outage")...)
 	s.ok(append(correct, "-0.001", "--reason", "outage")...)
 	s.fails(cli.ExitFailure, "has corrected the model on this day already", append(correct, "-0.001", "--reason", "outage")...)
 	if out := s.ok("usage", "2026-01", "--by", "upstream_model", "-o", "json"); !strings.Contains(out, `"corrections": "0.003"`) {
 		t.Errorf("after a refund:\n%s", out)
 	}
 
-	s.fails(cli.ExitUsage, "no month such as", "statement", "show", "january", "--tenant", "acme")
+	s.fails(cli.ExitUsage, "not a month such as", "statement", "show", "january", "--tenant", "acme")
 	s.fails(cli.ExitFailure, "had no usage", "statement", "show", "2026-01", "--tenant", "acme")
 	if err := f.Archive.ClosePeriods(t.Context(), time.Now()); err != nil {
 		t.Fatal(err)
@@ -144,11 +144,10 @@ func TestMonthEnd(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	s.fails(cli.ExitFailure, "does not hold", "statement", "verify",
+	s.fails(cli.ExitFailure, "failed verification", "statement", "verify",
 		s.file("forged", strings.Replace(string(signed), "0.003", "0.002", 1)), "--key", key)
 }
 
-// TestQuestionsAreAnswered: each command of docs/questions.md is one that this build has.
 func TestQuestionsAreAnswered(t *testing.T) {
 	t.Parallel()
 	page, err := os.ReadFile("../../../docs/questions.md")
@@ -158,8 +157,9 @@ func TestQuestionsAreAnswered(t *testing.T) {
 	s, _ := bank(t)
 	commands := regexp.MustCompile("`bulkhead ([^`]+)`").FindAllStringSubmatch(string(page), -1)
 	for _, c := range commands {
-		lacks := regexp.MustCompile("^(reconcile|statement show|receipt show|audit|prices) ").MatchString(c[1]) // a file, a closed month, a trail
-		if status, _, errs := s.run(strings.Fields(c[1])...); status == cli.ExitUsage || status != cli.ExitOK && !lacks {
+		// These need a file, a closed month or an audit log.
+		lacks := regexp.MustCompile("^(reconcile|statement show|receipt show|audit|prices) ").MatchString(c[1])
+		if status, _, errs := s.run(strings.Fields(c[1])...); status == cli.ExitUsage || (status != cli.ExitOK && !lacks) {
 			t.Errorf("bulkhead %s: exit %d\n%s", c[1], status, errs)
 		}
 	}
@@ -168,8 +168,8 @@ func TestQuestionsAreAnswered(t *testing.T) {
 	}
 }
 
-// TestMistypedNames: what does not exist is named, in place of an empty or a plausible answer.
 func TestMistypedNames(t *testing.T) {
+	t.Parallel()
 	s, _ := start(t)
 	s.ok("apply", "-f", s.file("acme.yaml", desired))
 	for _, c := range []struct {
@@ -184,11 +184,11 @@ func TestMistypedNames(t *testing.T) {
 	s.fails(cli.ExitUsage, "bulkhead logs --tenant TENANT --by feature", "usage", "--by", "feature")
 }
 
-// TestAlertsTest: a test message arrives whatever a Watch is about, and a sink that refuses it is told of.
+// The test message ignores the rule's filters and quiet hours, and a delivery failure is reported.
 func TestAlertsTest(t *testing.T) {
 	t.Parallel()
 	f, _ := admintest.NewAudited(t)
-	s := &shell{t: t, env: map[string]string{"BULKHEAD_ADDR": f.URL, "BULKHEAD_TOKEN": admintest.Token}}
+	s := newShell(t, f.URL)
 	status, got := http.StatusForbidden, ""
 	sink := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		body, _ := io.ReadAll(r.Body)
@@ -197,8 +197,11 @@ func TestAlertsTest(t *testing.T) {
 	}))
 	defer sink.Close()
 	watch := func(tenant bulkhead.TenantID, name string, spec manifest.AlertRule) manifest.Object {
-		if spec.Rules = []string{"budget"}; spec.Format != "" {
-			spec.URL, spec.AllowPrivate, spec.Quiet = sink.URL, true, "00:00-23:59"
+		spec.Rules = []string{"budget"}
+		if spec.Format != "" {
+			spec.URL = sink.URL
+			spec.AllowPrivate = true
+			spec.Quiet = "00:00-23:59"
 		}
 		return manifest.Object{Ref: manifest.Ref{Kind: manifest.KindAlertRule, Tenant: tenant, Name: name}, Spec: &spec}
 	}

@@ -49,7 +49,7 @@ metadata: {name: fast, tenant: acme}
 spec: {targets: [{provider: main, model: tiny}]}
 `
 
-// shell runs command lines against a running API.
+// shell runs CLI commands in the test process, with its own environment and standard input.
 type shell struct {
 	t        *testing.T
 	env      map[string]string
@@ -68,7 +68,7 @@ func (s *shell) run(args ...string) (status int, out, errs string) {
 	return status, o.String(), e.String()
 }
 
-// ok runs a command line that must be done, silently but for its result.
+// ok runs a command that must succeed without writing to standard error, and returns its output.
 func (s *shell) ok(args ...string) string {
 	s.t.Helper()
 	status, out, errs := s.run(args...)
@@ -78,7 +78,7 @@ func (s *shell) ok(args ...string) string {
 	return out
 }
 
-// fails runs a command line that must end with the status and say want.
+// fails runs a command that must exit with status and print an error that contains want.
 func (s *shell) fails(status int, want string, args ...string) {
 	s.t.Helper()
 	got, out, errs := s.run(args...)
@@ -87,11 +87,18 @@ func (s *shell) fails(status int, want string, args ...string) {
 	}
 }
 
-func start(t *testing.T) (*shell, *admintest.Fixture) {
-	f := admintest.New(t, nil)
-	return &shell{t: t, env: map[string]string{"BULKHEAD_ADDR": f.URL, "BULKHEAD_TOKEN": admintest.Token, "UPSTREAM_KEY": "sk-canary"}}, f
+// newShell returns a shell whose environment points to the admin API at addr.
+func newShell(t *testing.T, addr string) *shell {
+	return &shell{t: t, env: map[string]string{"BULKHEAD_ADDR": addr, "BULKHEAD_TOKEN": admintest.Token, "UPSTREAM_KEY": "sk-canary"}}
 }
 
+// startNode starts an in-memory node and returns a shell that is connected to it.
+func start(t *testing.T) (*shell, *admintest.Fixture) {
+	f := admintest.New(t, nil)
+	return newShell(t, f.URL), f
+}
+
+// tempFile writes text to a new temporary file with the given base name, and returns its path.
 func (s *shell) file(name, text string) string {
 	s.t.Helper()
 	path := filepath.Join(s.t.TempDir(), name)
@@ -102,11 +109,12 @@ func (s *shell) file(name, text string) string {
 }
 
 func TestApplyGetDelete(t *testing.T) {
+	t.Parallel()
 	s, f := start(t)
 	path := s.file("acme.yaml", desired)
 	const plan = "+ Tenant acme\n+ Provider acme/main\n+ Route acme/fast\n+ Project acme/web\n+ ServiceAccount acme/web/bot\n"
-	if out := s.ok("apply", "-f", path, "--dry-run"); out != plan+
-		"5 created, 0 updated, 0 pruned, 0 unchanged (dry run: nothing was applied)\n" {
+	out := s.ok("apply", "-f", path, "--dry-run")
+	if out != plan+"5 created, 0 updated, 0 pruned, 0 unchanged (dry run: nothing was applied)\n" {
 		t.Errorf("dry run:\n%s", out)
 	}
 	if out := s.ok("apply", "-f", path); out != plan+"5 created, 0 updated, 0 pruned, 0 unchanged\n" {
@@ -120,8 +128,8 @@ func TestApplyGetDelete(t *testing.T) {
 	if err != nil || string(plain) != "sk-canary" {
 		t.Errorf("credential in the state: %q, %v", plain, err)
 	}
-	if out := s.ok("get",
-		"tenants"); out != "KIND    TENANT  PROJECT  NAME  ABOUT\nTenant  -       -        acme  standard, owner@acme.example\n" {
+	out = s.ok("get", "tenants")
+	if out != "KIND    TENANT  PROJECT  NAME  ABOUT\nTenant  -       -        acme  standard, owner@acme.example\n" {
 		t.Errorf("get table:\n%s", out)
 	}
 	var doc struct {
@@ -152,13 +160,15 @@ func TestApplyGetDelete(t *testing.T) {
 	s.ok("delete", "ServiceAccount", "bot", "--tenant", "acme", "--project", "web")
 	s.fails(cli.ExitFailure, "There is no ServiceAccount", "delete", "ServiceAccount", "bot", "--tenant", "acme", "--project", "web")
 	s.stdin = strings.Split(desired, "---")[0]
-	if out := s.ok("apply", "-f", "-", "--prune", "--yes", "-o",
-		"csv"); out != "action,kind,tenant,project,name\npruned,Provider,acme,,main\npruned,Route,acme,,fast\npruned,Project,acme,,web\nunchanged,Tenant,,,acme\n" {
+	out = s.ok("apply", "-f", "-", "--prune", "--yes", "-o", "csv")
+	if out != "action,kind,tenant,project,name\n"+
+		"pruned,Provider,acme,,main\npruned,Route,acme,,fast\npruned,Project,acme,,web\nunchanged,Tenant,,,acme\n" {
 		t.Errorf("prune:\n%s", out)
 	}
 }
 
 func TestApplyRefusesWithFileAndLine(t *testing.T) {
+	t.Parallel()
 	s, f := start(t)
 	tests := []struct {
 		name, from, to string
@@ -175,14 +185,16 @@ func TestApplyRefusesWithFileAndLine(t *testing.T) {
 		{"no file", "env: UPSTREAM_KEY", "file: /nonexistent/key",
 			"acme.yaml:18: spec.credential: open /nonexistent/key: no such file or directory"},
 		{"weak secret", "---\n",
-			"---\nkind: AlertRule\nmetadata: {name: w}\nspec: {format: webhook, url: \"https://a.example\", credential: {env: UPSTREAM_KEY}}\n---\n", "spec.credential: is not a Standard Webhooks secret: use whsec_"},
+			"---\nkind: AlertRule\nmetadata: {name: w}\n" +
+				"spec: {format: webhook, url: \"https://a.example\", credential: {env: UPSTREAM_KEY}}\n---\n",
+			"spec.credential: is not a Standard Webhooks secret: use whsec_"},
 	}
 	for _, tt := range tests {
 		path := s.file("acme.yaml", strings.Replace(desired, tt.from, tt.to, 1))
 		s.fails(cli.ExitFailure, tt.want, "apply", "-f", path)
 	}
 	good := s.file("a.yaml", desired)
-	s.fails(cli.ExitFailure, "Tenant acme stands already in another file", "apply", "-f", good, "-f", s.file("b.yaml", desired))
+	s.fails(cli.ExitFailure, "Tenant acme is already defined in another file", "apply", "-f", good, "-f", s.file("b.yaml", desired))
 	s.fails(cli.ExitFailure, "no such file", "apply", "-f", "/nonexistent/x.yaml")
 	s.fails(cli.ExitFailure, "no document", "apply", "-f", s.file("c.yaml", "# nothing\n"))
 	if f.Cluster.State().Index() != 0 {
@@ -191,6 +203,7 @@ func TestApplyRefusesWithFileAndLine(t *testing.T) {
 }
 
 func TestKeys(t *testing.T) {
+	t.Parallel()
 	s, f := start(t)
 	s.ok("apply", "-f", s.file("acme.yaml", desired))
 	create := []string{"key", "create", "--tenant", "acme", "--project", "web", "--env", "prod", "--service-account", "bot", "-o", "json"}
@@ -213,13 +226,14 @@ func TestKeys(t *testing.T) {
 	if strings.Count(list, "\n") != 3 || strings.Contains(list, k["key"]) || strings.Contains(list, next["key"]) {
 		t.Errorf("list:\n%s", list)
 	}
-	s.fails(cli.ExitUsage, "--service-account is missing", create[:8]...)
+	s.fails(cli.ExitUsage, "--service-account is required", create[:8]...)
 	s.fails(cli.ExitFailure, `no environment "sandbox"`, "key", "create", "--tenant",
 		"acme", "--project", "web", "--env", "dev", "--service-account", "bot")
 	s.fails(cli.ExitFailure, `there is no key "key_none"`, "key", "revoke", "key_none")
 }
 
 func TestUsageLogsAndTenants(t *testing.T) {
+	t.Parallel()
 	s, f := start(t)
 	s.ok("apply", "-f", s.file("acme.yaml", desired))
 	var k map[string]string
@@ -261,7 +275,7 @@ func TestUsageLogsAndTenants(t *testing.T) {
 		strings.Count(out, "\n") != 2 {
 		t.Errorf("export:\n%s", out)
 	}
-	for _, bad := range [][]string{{"--by", "colour"}, {"--by", "day,day"},
+	for _, bad := range [][]string{{"--by", "color"}, {"--by", "day,day"},
 		{"--from", "2023-13-01"}, {"--from", "2023-02-01", "--to", "2023-01-01"}} {
 		s.fails(cli.ExitUsage, "", append([]string{"usage", "report"}, bad...)...)
 	}
@@ -279,7 +293,7 @@ func TestUsageLogsAndTenants(t *testing.T) {
 	if status, _, errs := s.run("logs", "--tenant", "acme", "-o", "json"); status != cli.ExitFailure || errs == "" {
 		t.Errorf("a log that broke off: exit %d %s", status, errs)
 	}
-	s.fails(cli.ExitUsage, "--project needs --tenant", "logs", "--project", "web")
+	s.fails(cli.ExitUsage, "--project requires --tenant", "logs", "--project", "web")
 	if out := s.ok("tenant", "suspend", "acme", "-o", "yaml"); out != "tenant: acme\nsuspended: true\n" {
 		t.Errorf("suspend: %s", out)
 	}
@@ -288,6 +302,7 @@ func TestUsageLogsAndTenants(t *testing.T) {
 }
 
 func TestPlugins(t *testing.T) {
+	t.Parallel()
 	s, _ := start(t)
 	path := s.file("plugin", "\x7fELF"+strings.Repeat("x", 300_000))
 	if out := s.ok("plugin", "add", "special", path); !strings.Contains(out, "300004") {
@@ -303,16 +318,17 @@ func TestPlugins(t *testing.T) {
 		t.Errorf("list: %s", out)
 	}
 	s.fails(cli.ExitFailure, "not a Linux executable", "plugin", "add", "x", s.file("script", "#!/bin/sh\n"))
-	large := s.file("large", strings.Repeat("no binary", 2<<20)) // more than the socket takes while nobody reads
+	large := s.file("large", strings.Repeat("no binary", 2<<20)) // larger than the socket buffers
 	s.fails(cli.ExitFailure, "not a Linux executable", "plugin", "add", "x", large)
 	s.fails(cli.ExitFailure, "name must be 1 to 63", "plugin", "add", "Bad Name", large)
 	s.fails(cli.ExitFailure, "no such file", "plugin", "add", "x", "/nonexistent/plugin")
-	s.fails(cli.ExitFailure, "is no file", "plugin", "add", "x", t.TempDir())
+	s.fails(cli.ExitFailure, "is not a regular file", "plugin", "add", "x", t.TempDir())
 	s.ok("plugin", "remove", "special")
 	s.fails(cli.ExitFailure, "There is no Plugin special", "plugin", "remove", "special")
 }
 
 func TestAddressAndToken(t *testing.T) {
+	t.Parallel()
 	s, f := start(t)
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -342,9 +358,9 @@ func TestAddressAndToken(t *testing.T) {
 	}
 }
 
-// TestTokenStaysWithItsAddress holds when an address redirects, or is no admin
-// port at all.
+// The token must not follow a redirect. An address that is not an admin port gets a clear, sanitized error.
 func TestTokenStaysWithItsAddress(t *testing.T) {
+	t.Parallel()
 	s, _ := start(t)
 	thief := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { t.Error("the redirect was followed") }))
 	defer thief.Close()
@@ -367,8 +383,9 @@ func TestTokenStaysWithItsAddress(t *testing.T) {
 	}
 }
 
-// TestRepeatedWriteHasOneName holds when an address takes a write and dies.
+// The first address applies the write and drops the connection. The retry must not apply it again.
 func TestRepeatedWriteHasOneName(t *testing.T) {
+	t.Parallel()
 	s, f := start(t)
 	s.ok("apply", "-f", s.file("acme.yaml", desired))
 	broken := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -386,6 +403,7 @@ func TestRepeatedWriteHasOneName(t *testing.T) {
 }
 
 func TestPrograms(t *testing.T) {
+	t.Parallel()
 	s, _ := start(t)
 	var got []any
 	s.programs = cli.Programs{
@@ -420,29 +438,31 @@ func TestPrograms(t *testing.T) {
 		t.Errorf("version: %s", out)
 	}
 	s.fails(cli.ExitUsage,
-		"n.yaml:2: listne: unknown field; did you mean listen?\n     1 | node_id: n1\n>    2 | listne: x\n         ^", "server", "--config", s.file("n.yaml", "node_id: n1\nlistne: x\n"))
+		"n.yaml:2: listne: unknown field; did you mean listen?\n     1 | node_id: n1\n>    2 | listne: x\n         ^",
+		"server", "--config", s.file("n.yaml", "node_id: n1\nlistne: x\n"))
 	s.fails(cli.ExitUsage, "no such file", "server", "--config", "/nonexistent/n.yaml")
-	s.fails(cli.ExitUsage, "--config is missing", "server")
-	s.fails(cli.ExitUsage, "this command has", "doctor", "-o", "csv")
+	s.fails(cli.ExitUsage, "--config is required", "server")
+	s.fails(cli.ExitUsage, "is not supported by this command", "doctor", "-o", "csv")
 }
 
 func TestWrongUsage(t *testing.T) {
+	t.Parallel()
 	s, _ := start(t)
 	for want, args := range map[string][]string{
-		`unknown command "frobnicate"`:      {"frobnicate"},
-		`unknown flag: --colour`:            {"get", "all", "--colour"},
-		`is no format; one of table`:        {"get", "all", "-o", "xml"},
-		`want KIND [NAME]`:                  {"get"},
-		`"planet" is no kind; one of all,`:  {"get", "planet"},
-		`want KIND NAME`:                    {"delete", "Route"},
-		`all is no kind`:                    {"delete", "all", "x"},
-		`say which: create, rotate, revoke`: {"key"},
-		`unknown command "burn"`:            {"key", "burn"},
-		`want ID`:                           {"key", "revoke"},
-		`-f is missing`:                     {"apply"},
-		`want NAME PATH`:                    {"plugin", "add", "x"},
-		`--limit: want a number from 1`:     {"logs", "--tenant", "acme", "--limit", "0"},
-		`invalid argument`:                  {"logs", "--tenant", "acme", "--limit", "x"},
+		`unknown command "frobnicate"`:                     {"frobnicate"},
+		`unknown flag: --color`:                            {"get", "all", "--color"},
+		`unknown format "xml"; use table`:                  {"get", "all", "-o", "xml"},
+		`expected KIND [NAME]`:                             {"get"},
+		`unknown kind "planet"; use one of all,`:           {"get", "planet"},
+		`expected KIND NAME`:                               {"delete", "Route"},
+		`KIND cannot be all`:                               {"delete", "all", "x"},
+		`a subcommand is required: create, rotate, revoke`: {"key"},
+		`unknown command "burn"`:                           {"key", "burn"},
+		`expected ID`:                                      {"key", "revoke"},
+		`-f is required`:                                   {"apply"},
+		`expected NAME PATH`:                               {"plugin", "add", "x"},
+		`--limit: expected a positive number`:              {"logs", "--tenant", "acme", "--limit", "0"},
+		`invalid argument`:                                 {"logs", "--tenant", "acme", "--limit", "x"},
 	} {
 		s.fails(cli.ExitUsage, want, args...)
 	}

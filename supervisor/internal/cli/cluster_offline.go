@@ -41,7 +41,7 @@ func (a *app) offlineCommand(use, short string, run func(cmd *cobra.Command, pat
 }
 
 func (a *app) clusterInitCommand() *cobra.Command {
-	return a.offlineCommand("init --config FILE", "Make a stopped node the first one of a cluster",
+	return a.offlineCommand("init --config FILE", "Prepare a stopped node as the first member of a multi-node cluster",
 		func(cmd *cobra.Command, path string, cfg configs.Server) error {
 			out, err := a.outputFormat(output.FormatTable, output.FormatTable, output.FormatJSON, output.FormatYAML)
 			if err != nil {
@@ -54,15 +54,15 @@ func (a *app) clusterInitCommand() *cobra.Command {
 			if out != output.FormatTable {
 				return a.print(output.Table{}, f)
 			}
-			return output.Write(a.streams.Out, fmt.Appendf(nil, `cluster %s begins with node %s at %s
+			return output.Write(a.streams.Out, fmt.Appendf(nil, `cluster %s was created with node %s at %s
 
 Start the node:            bulkhead server --config %s
-For each other node, here: bulkhead cluster token
-and there:                 bulkhead cluster join --config FILE --token TOKEN
+For each new node, here:   bulkhead cluster token
+and on the new node:       bulkhead cluster join --config FILE --token TOKEN
                            bulkhead server --config FILE
 
-The configurations must have the same cluster.name and the same cluster key, and each a
-node_id of its own and a cluster.listen address that the others reach.
+All nodes need the same cluster.name and cluster key. Each needs its own node_id and a
+cluster.listen address that the other nodes can reach.
 `, output.Printable(f.ID), output.Printable(f.Node), output.Printable(f.Addr), path))
 		})
 }
@@ -131,7 +131,7 @@ func (a *app) clusterRecoverCommand() *cobra.Command {
 			}
 			return output.Write(a.streams.Out,
 				fmt.Appendf(nil,
-					"the voters are now %s; start this node first, then run the same command on each other voter and start it\n", output.Printable(strings.Join(voters, ", "))))
+					"the voters are now %s; start this node first, then repeat this command on the other voters\n", output.Printable(strings.Join(voters, ", "))))
 		})
 	c.Flags().StringSliceVar(&voters, "voter", nil,
 		"a voter of the recovered cluster, as ID or ID=HOST:PORT; may be repeated (default: only this node)")

@@ -18,7 +18,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/secrets/shares"
 )
 
-// watched is the fixture's state for the key shares, which need no news of it.
+// unwatchedCluster adapts the fixture's cluster for package shares. It never signals a change.
 type watched struct{ admin.Cluster }
 
 func (w watched) State() *state.State { return w.Cluster.State() }
@@ -26,6 +26,7 @@ func (w watched) State() *state.State { return w.Cluster.State() }
 func (watched) Watch() (<-chan struct{}, func()) { return nil, func() {} }
 
 func TestShares(t *testing.T) {
+	t.Parallel()
 	dir := t.TempDir()
 	store, err := shares.Open(filepath.Join(dir, "shares"), nil)
 	if err != nil {
@@ -42,7 +43,7 @@ func TestShares(t *testing.T) {
 		ring = shares.NewRing(cfg.State.Vault.(*seal.Box), exchange)
 		cfg.Cluster.Shares = ring
 	})
-	s := &shell{t: t, env: map[string]string{"BULKHEAD_ADDR": f.URL, "BULKHEAD_TOKEN": admintest.Token, "UPSTREAM_KEY": "sk-canary"}}
+	s := newShell(t, f.URL)
 	s.ok("apply", "-f", s.file("acme.yaml", desired))
 	key, wrapped, id, err := ring.NewDataKey(t.Context(), "acme")
 	if err != nil {
@@ -63,7 +64,7 @@ func TestShares(t *testing.T) {
 	identity := s.file("identity", "# created by the owner\n"+owner.String()+"\n")
 
 	s.fails(cli.ExitUsage, "--recipient", "cluster", "shares", "save", "-f", file, "--reason", "backup")
-	s.fails(cli.ExitUsage, "-f is missing", "cluster", "shares", "save", "--recipient", recipient, "--reason", "backup")
+	s.fails(cli.ExitUsage, "-f is required", "cluster", "shares", "save", "--recipient", recipient, "--reason", "backup")
 	s.fails(cli.ExitFailure, "say why", "cluster", "shares", "save", "--recipient", recipient, "-f", file)
 	s.ok("cluster", "shares", "save", "--recipient", recipient, "-f", file, "--reason", "backup")
 	raw, err := os.ReadFile(file)
@@ -79,7 +80,7 @@ func TestShares(t *testing.T) {
 		t.Fatal(err)
 	}
 	s.fails(cli.ExitFailure, "say why", restore[:len(restore)-2]...)
-	s.fails(cli.ExitFailure, "no age private key", "cluster", "shares", "restore",
+	s.fails(cli.ExitFailure, "does not contain an age private key", "cluster", "shares", "restore",
 		"-f", file, "--identity", s.file("other", "x"), "--reason", "x")
 	s.fails(cli.ExitFailure, "decrypt", "cluster", "shares", "restore", "-f", s.file("bad", "x"), "--identity", identity, "--reason", "x")
 	if out := s.ok(restore...); !strings.Contains(out, "acme") || !strings.Contains(out, "yes") {
@@ -98,7 +99,7 @@ func TestShares(t *testing.T) {
 	}
 	for _, e := range f.AuditRecorder.TakeEvents() {
 		if text := string(e.After) + string(e.Before); strings.Contains(text, base64.StdEncoding.EncodeToString(share)) {
-			t.Error("the trail holds a share")
+			t.Error("the audit log contains a share")
 		}
 	}
 }

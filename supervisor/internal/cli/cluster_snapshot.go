@@ -120,7 +120,7 @@ func (a *app) snapshotRestoreCommand() *cobra.Command {
 			}
 			if d.KeyError != "" {
 				return fmt.Errorf(
-					"nothing was restored: %s Configure the nodes with the cluster key and name that were used for the snapshot", d.KeyError)
+					"nothing was restored: %s Configure the nodes with the snapshot's cluster key and name", d.KeyError)
 			}
 			if !yes {
 				a.describeDrill(a.streams.Err, &d)

@@ -25,7 +25,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/cli"
 )
 
-// ops notes what was done to a stopped node.
+// fakeClusterOps records the operations on a stopped node.
 type ops struct {
 	calls []string
 	fail  error
@@ -59,7 +59,7 @@ func (o *ops) InspectSnapshot(r io.Reader) (wire.SnapshotInfo, error) {
 func startMember(t *testing.T) (*shell, *admintest.Fixture, *admintest.Membership, *ops) {
 	fleet, o := admintest.NewMembership(), new(ops)
 	f := admintest.NewMember(t, nil, fleet)
-	s := &shell{t: t, env: map[string]string{"BULKHEAD_ADDR": f.URL, "BULKHEAD_TOKEN": admintest.Token}}
+	s := newShell(t, f.URL)
 	s.programs.Cluster = o
 	return s, f, fleet, o
 }
@@ -72,10 +72,11 @@ cluster: {name: c, listen: "127.0.0.1:8082", key_file: /nonexistent/key}
 `
 
 func TestClusterOnAConfigFile(t *testing.T) {
+	t.Parallel()
 	s, _, _, o := startMember(t)
 	path := s.file("n2.yaml", nodeConfig)
 	out := s.ok("cluster", "init", "--config", path)
-	for _, want := range []string{"cluster c1 begins with node n2 at 127.0.0.1:8082", "bulkhead cluster token",
+	for _, want := range []string{"cluster c1 was created with node n2 at 127.0.0.1:8082", "bulkhead cluster token",
 		"cluster join --config FILE --token TOKEN", "server --config " + path} {
 		if !strings.Contains(out, want) {
 			t.Errorf("init does not say %q:\n%s", want, out)
@@ -95,18 +96,21 @@ func TestClusterOnAConfigFile(t *testing.T) {
 	if !slices.Equal(o.calls, want) {
 		t.Errorf("calls %q", o.calls)
 	}
-	s.fails(cli.ExitUsage, "--config is missing", "cluster", "init")
+	s.fails(cli.ExitUsage, "--config is required", "cluster", "init")
 	s.fails(cli.ExitUsage, "no such file", "cluster", "init", "--config", "/nonexistent/n.yaml")
 	s.fails(cli.ExitUsage, "node_id", "cluster", "join", "--token", "x", "--config", s.file("bad.yaml", "listen: x\n"))
-	s.fails(cli.ExitUsage, "--token is missing", "cluster", "join", "--config", path)
-	s.fails(cli.ExitUsage, "one of --token and --token-from", "cluster", "join", "--config", path, "--token", "a", "--token-from", "b")
-	s.fails(cli.ExitFailure, "more than one word", "cluster", "join", "--config", path, "--token", "a b")
-	s.fails(cli.ExitUsage, "say which: init, token, join, status, drain, transfer, remove, snapshot, shares, rekey, recover", "cluster")
+	s.fails(cli.ExitUsage, "--token is required", "cluster", "join", "--config", path)
+	s.fails(cli.ExitUsage, "--token and --token-from cannot be used together", "cluster",
+		"join", "--config", path, "--token", "a", "--token-from", "b")
+	s.fails(cli.ExitFailure, "contains whitespace", "cluster", "join", "--config", path, "--token", "a b")
+	s.fails(cli.ExitUsage,
+		"a subcommand is required: init, token, join, status, drain, transfer, remove, snapshot, shares, rekey, recover", "cluster")
 	o.fail = errors.New("the node runs")
 	s.fails(cli.ExitFailure, "the node runs", "cluster", "init", "--config", path)
 }
 
 func TestClusterVerbs(t *testing.T) {
+	t.Parallel()
 	s, _, fleet, _ := startMember(t)
 	if out := s.ok("cluster", "token", "--expires-in", "10m"); out != "bh1.pin.t1.secret\n" {
 		t.Errorf("token is not alone on its line: %q", out)
@@ -115,7 +119,9 @@ func TestClusterVerbs(t *testing.T) {
 		t.Errorf("token json: %s", out)
 	}
 	fleet.UpdateStatus(func(st *wire.ClusterStatus) {
-		st.Nodes[1].Draining, st.Nodes[2].Alive, st.Nodes[2].LastContactMS = true, false, -1
+		st.Nodes[1].Draining = true
+		st.Nodes[2].Alive = false
+		st.Nodes[2].LastContactMS = -1
 		st.Unassigned = []wire.Unassigned{{Tenant: "acme", Reason: "no node has the label gpu"}}
 		st.Nodes[0].Cooldown = []string{"acme/main/tiny"}
 	})
@@ -128,7 +134,7 @@ func TestClusterVerbs(t *testing.T) {
 	}
 	for _, format := range []string{"table", "json", "yaml", "csv"} {
 		if out := s.ok("cluster", "status", "-o", format); !strings.Contains(out, "acme/main/tiny") {
-			t.Errorf("status does not say as %s which target rests:\n%s", format, out)
+			t.Errorf("status as %s does not name the target in cooldown:\n%s", format, out)
 		}
 	}
 	var st wire.ClusterStatus
@@ -150,9 +156,9 @@ func TestClusterVerbs(t *testing.T) {
 	}
 	s.fails(cli.ExitFailure, "1 live voters", "cluster", "remove", "--reason", "test", "n2")
 	s.fails(cli.ExitFailure, `no node "n9"`, "cluster", "drain", "n9")
-	s.fails(cli.ExitUsage, "want NODE", "cluster", "drain")
+	s.fails(cli.ExitUsage, "expected NODE", "cluster", "drain")
 	s.fails(cli.ExitUsage, "at most one NODE", "cluster", "transfer", "a", "b")
-	s.fails(cli.ExitUsage, "nothing to wait for", "cluster", "drain", "n1", "--off", "--wait")
+	s.fails(cli.ExitUsage, "cannot be used together", "cluster", "drain", "n1", "--off", "--wait")
 	s.fails(cli.ExitUsage, "--expires-in", "cluster", "token", "--expires-in", "1000h")
 	alone, _ := start(t)
 	if out := alone.ok("cluster", "status"); !strings.Contains(out, "this node is alone") || !strings.Contains(out, "alive") {
@@ -162,6 +168,7 @@ func TestClusterVerbs(t *testing.T) {
 }
 
 func TestDrainWaits(t *testing.T) {
+	t.Parallel()
 	s, _, fleet, _ := startMember(t)
 	s.progress = true
 	fleet.OnStatus(func(st *wire.ClusterStatus) {
@@ -174,10 +181,11 @@ func TestDrainWaits(t *testing.T) {
 		t.Errorf("drain: exit %d\n%s\n%s", status, out, errs)
 	}
 	s.progress = false
-	s.fails(cli.ExitFailure, "2 tenants are still there", "cluster", "drain", "n3", "--wait", "--timeout", "50ms")
+	s.fails(cli.ExitFailure, "2 tenants remain", "cluster", "drain", "n3", "--wait", "--timeout", "50ms")
 }
 
 func TestSnapshots(t *testing.T) {
+	t.Parallel()
 	s, _, fleet, _ := startMember(t)
 	dir := t.TempDir()
 	path := filepath.Join(dir, "backup")
@@ -191,7 +199,7 @@ func TestSnapshots(t *testing.T) {
 		t.Errorf("nobody was asked: exit %d, %s", status, errs)
 	}
 	if got := fleet.Calls(); slices.Contains(got, "restore") || !slices.Contains(got, "drill") {
-		t.Errorf("asked %q before anybody said yes", got)
+		t.Errorf("calls before the confirmation: %q", got)
 	}
 	if out := s.ok("cluster", "snapshot", "drill", path); !strings.Contains(out, "It can be restored here") {
 		t.Errorf("drill: %s", out)
@@ -215,7 +223,7 @@ func TestSnapshots(t *testing.T) {
 	}
 }
 
-// turn is an admin port of which the test decides how it answers.
+// stubAdmin is an admin port with a configurable readiness and handler.
 type turn struct {
 	mu    sync.Mutex
 	ops   []string
@@ -237,7 +245,7 @@ func (u *turn) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	u.serve(w, r)
 }
 
-// asked are the names of the writes so far.
+// idempotencyKeys returns the idempotency key of each request so far.
 func (u *turn) asked() []string {
 	u.mu.Lock()
 	defer u.mu.Unlock()
@@ -252,11 +260,11 @@ func problem(status int, detail string) http.HandlerFunc {
 	}
 }
 
-// TestFrozenNode: a node that takes connections and says nothing costs one short check, and is not asked
-// again by the same command; if no other node can serve, the command ends soon, too.
+// A node that accepts connections but never responds costs one short probe, and the client then avoids it.
+// If no other node is ready, the call fails soon.
 func TestFrozenNode(t *testing.T) {
-	t.Parallel()                               // it only waits
-	l, err := net.Listen("tcp", "127.0.0.1:0") // the kernel takes connections, nobody reads them
+	t.Parallel()
+	l, err := net.Listen("tcp", "127.0.0.1:0") // The kernel accepts connections that are never read.
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -279,8 +287,9 @@ func TestFrozenNode(t *testing.T) {
 			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 			defer cancel()
 			for n := range 20 {
-				err := api.Do(ctx, client.Call{Method: http.MethodGet, Path: "/whoami"}, nil)
-				if ctx.Err() != nil || (err == nil) != (c.says == "") || err != nil && !strings.Contains(err.Error(), c.says) {
+				_, err := api.Whoami(ctx)
+				isExpected := (err == nil) == (c.says == "") && strings.Contains(fmt.Sprint(err), c.says)
+				if ctx.Err() != nil || !isExpected {
 					t.Fatalf("call %d: %v", n, err)
 				}
 				if err != nil {
@@ -291,18 +300,19 @@ func TestFrozenNode(t *testing.T) {
 	}
 }
 
-// TestAddressesInTurn: a node that is down, without a lease or cut off in the
-// middle of a write costs a turn, and the write is made once.
+// The CLI moves on from a node that is down, has no lease, or drops the connection. Every retry of a write
+// has the same idempotency key.
 func TestAddressesInTurn(t *testing.T) {
+	t.Parallel()
 	revoked := func(w http.ResponseWriter, _ *http.Request) { io.WriteString(w, `{"id":"key_1"}`) }
 	cut := func(http.ResponseWriter, *http.Request) { panic(http.ErrAbortHandler) }
 	for _, c := range []struct {
 		name   string
-		first  *turn // nil = nothing listens
+		first  *turn // nil if nothing listens
 		second *turn
 		want   int
 		says   string
-		asked  [2]int // how often
+		asked  [2]int // expected number of requests at each address
 	}{
 		{"refused", nil, &turn{ready: true, serve: revoked}, cli.ExitOK, "", [2]int{0, 1}},
 		{"no lease", &turn{serve: problem(503, "no lease")}, &turn{ready: true, serve: revoked}, cli.ExitOK, "", [2]int{0, 1}},
@@ -356,13 +366,14 @@ func TestAddressesInTurn(t *testing.T) {
 				}
 			}
 			if len(ids) != 1 || ids[""] {
-				t.Errorf("one write under %d names: %v", len(ids), ids)
+				t.Errorf("one write used %d idempotency keys: %v", len(ids), ids)
 			}
 		})
 	}
 }
 
 func TestDevNodesFlag(t *testing.T) {
+	t.Parallel()
 	s, _ := start(t)
 	var got cli.DevOptions
 	s.programs.Dev = func(_ context.Context, o cli.DevOptions) error { got = o; return nil }
@@ -370,5 +381,5 @@ func TestDevNodesFlag(t *testing.T) {
 	if got.Nodes != 3 {
 		t.Errorf("%+v", got)
 	}
-	s.fails(cli.ExitUsage, "want 1 or 3", "dev", "--nodes", "2")
+	s.fails(cli.ExitUsage, "expected 1 or 3", "dev", "--nodes", "2")
 }

@@ -12,7 +12,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead/worker/receipt"
 )
 
-// TestDuckDB: what docs/questions.md says about usage that outgrows one machine works, to the last pico.
+// The export and query shown in docs/questions.md must give exact results.
 func TestDuckDB(t *testing.T) {
 	t.Parallel()
 	program, err := exec.LookPath(cmp.Or(os.Getenv("DUCKDB"), "duckdb"))

@@ -8,8 +8,9 @@ import (
 	"testing"
 )
 
-// TestTopPassesOnNoEscapes has a worker that puts control characters into the name of a limit.
+// A compromised worker puts control characters into the name of a limit.
 func TestTopPassesOnNoEscapes(t *testing.T) {
+	t.Parallel()
 	s, _ := bank(t)
 	node := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		io.WriteString(w, strings.Repeat(`{"tenants":[{"tenant":"fraud","limit":{"limit":"a\u001b[2J\u009b\nb"}}]}`+"\n", 2))

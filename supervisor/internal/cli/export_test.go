@@ -1,4 +1,4 @@
 package cli
 
-// ParseAtFlag is for tests.
+// ParseAtFlag exposes parseAtFlag to the external tests.
 var ParseAtFlag = parseAtFlag

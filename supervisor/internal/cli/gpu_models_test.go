@@ -7,15 +7,15 @@ import (
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/cli"
 )
 
-// TestGPUModels: the output of a server cannot rewrite the terminal.
 func TestGPUModels(t *testing.T) {
+	t.Parallel()
 	s, _ := start(t)
 	s.ok("apply", "-f", s.file("acme.yaml", desired))
 	expect(t, s.rows("gpu", "models", "--tenant", "acme"), "tiny|asleep|1970-01-01T00:00:00Z|0|0|n1|")
 	if out := s.ok("gpu", "models", "--tenant", "acme", "--log", "tiny"); out != "loaded ?[2Jall\n" {
 		t.Errorf("printed %q", out)
 	}
-	s.fails(cli.ExitUsage, "--tenant is missing", "gpu", "models")
+	s.fails(cli.ExitUsage, "--tenant is required", "gpu", "models")
 	s.fails(cli.ExitFailure, "has no model tinny", "gpu", "models", "--tenant", "acme", "--log", "tinny")
 	if os.Geteuid() != 0 {
 		s.fails(cli.ExitFailure, "only root", "gpu", "prepare", "--config", "/etc/bulkhead/server.yaml")

@@ -24,8 +24,8 @@ metadata: {name: host, tenant: acme}
 spec: {cpu: 1, memory: 2GiB}
 `
 
-// racked is a node with a card of two halves, which has a 1g slice for the claim scoring in
-// the first one and an instance that nobody claims in the second.
+// startNodeWithGPU starts a node with a MIG-enabled GPU. Its first half has a 1g slice for the claim
+// "scoring", and its second half has an unclaimed instance.
 func racked(t *testing.T) (*shell, *admintest.Fixture) {
 	s, f := start(t)
 	s.ok("apply", "-f", s.file("acme.yaml", desired+"---\n"+claims))
@@ -52,7 +52,7 @@ func racked(t *testing.T) (*shell, *admintest.Fixture) {
 	return s, f
 }
 
-// rows are the cells of a result without its head.
+// csvRows runs a command with -o csv and returns the rows after the header, with cells joined by "|".
 func (s *shell) rows(args ...string) (rows []string) {
 	s.t.Helper()
 	all, err := csv.NewReader(strings.NewReader(s.ok(append(args, "-o", "csv")...))).ReadAll()
@@ -73,6 +73,7 @@ func expect(t *testing.T, got []string, want ...string) {
 }
 
 func TestGPUList(t *testing.T) {
+	t.Parallel()
 	s, _ := start(t)
 	expect(t, s.rows("gpu", "list"))
 	s, _ = racked(t)
@@ -86,6 +87,7 @@ func TestGPUList(t *testing.T) {
 }
 
 func TestGPUSlices(t *testing.T) {
+	t.Parallel()
 	s, _ := racked(t)
 	expect(t, s.rows("gpu", "slices"),
 		`acme|host|1 cores, 2048 MiB|pending||||no node has tried to place it yet`,
@@ -97,6 +99,7 @@ func TestGPUSlices(t *testing.T) {
 }
 
 func TestGPUPlan(t *testing.T) {
+	t.Parallel()
 	s, f := racked(t)
 	before := f.Cluster.State().Index()
 	plan := func(spec string) []string {
@@ -111,18 +114,20 @@ func TestGPUPlan(t *testing.T) {
 	mine := func(spec string) []string {
 		return s.rows("gpu", "plan", "-f", s.file("mine.yaml", "kind: SliceClaim\nmetadata: {name: "+spec+"}\n"))
 	}
-	expect(t, mine("scoring, tenant: acme}\nspec: {profile: 1g.18gb"), "fits|acme|scoring|n1|GPU-a|1g.18gb at 3|") // as it is
-	expect(t, mine("scoring, tenant: acme}\nspec: {profile: 3g.71gb"), "fits|acme|scoring|n1|GPU-a|3g.71gb at 0|") // instead of what it has
+	expect(t, mine("scoring, tenant: acme}\nspec: {profile: 1g.18gb"), "fits|acme|scoring|n1|GPU-a|1g.18gb at 3|") // unchanged
+	// replaces its current slice
+	expect(t, mine("scoring, tenant: acme}\nspec: {profile: 3g.71gb"), "fits|acme|scoring|n1|GPU-a|3g.71gb at 0|")
 	expect(t, mine("other, tenant: acme}\nspec: {profile: 3g.71gb"),
 		"waits|acme|other||||n1: no GPU has room for 3g.71gb: would fit after scoring of tenant acme ended")
-	both := "kind: SliceClaim\nmetadata: {name: a, tenant: acme}\nspec: {profile: 9g}\n---\nkind: SliceClaim\nmetadata: {name: b, tenant: acme}\nspec: {cpu: 1, memory: 1GiB}\n"
+	both := "kind: SliceClaim\nmetadata: {name: a, tenant: acme}\nspec: {profile: 9g}\n---\n" +
+		"kind: SliceClaim\nmetadata: {name: b, tenant: acme}\nspec: {cpu: 1, memory: 1GiB}\n"
 	expect(t, s.rows("gpu", "plan", "-f", s.file("both.yaml", both)),
 		"waits|acme|a||||n1: no GPU of the node offers 9g: there are 1g.18gb, 3g.71gb, GPU-b, which takes no slices (XID 79)",
 		"fits|acme|b|n1||1 cores, 1 GiB|")
 	if f.Cluster.State().Index() != before {
 		t.Error("the plan changed the state")
 	}
-	s.fails(cli.ExitUsage, "-f is missing", "gpu", "plan")
+	s.fails(cli.ExitUsage, "-f is required", "gpu", "plan")
 	s.fails(cli.ExitFailure, "has no SliceClaim", "gpu", "plan", "-f", s.file("none.yaml", desired))
 	s.fails(cli.ExitFailure, "must be between 1 and 1024 cores", "gpu", "plan", "-f",
 		s.file("wrong.yaml", "kind: SliceClaim\nmetadata: {name: x, tenant: acme}\nspec: {cpu: 9999}\n"))

@@ -10,8 +10,8 @@ import (
 	"testing"
 )
 
-// TestInstructionsTest: each prompt goes out under each key, and the answers stand side by side.
 func TestInstructionsTest(t *testing.T) {
+	t.Parallel()
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		body, _ := io.ReadAll(r.Body)
 		if strings.Contains(string(body), "rude") && strings.Contains(r.Header.Get("Authorization"), "k2") {
@@ -39,5 +39,5 @@ func TestInstructionsTest(t *testing.T) {
 		len(all) != 2 || all[0]["prod.key"] != "as k1\nsaid" {
 		t.Errorf("%v, %v", all, err)
 	}
-	s.fails(2, "--key-file is missing", "instructions", "test", "--model", "m", "--prompts", "x")
+	s.fails(2, "--key-file is required", "instructions", "test", "--model", "m", "--prompts", "x")
 }

@@ -13,9 +13,9 @@ import (
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/cli"
 )
 
-// TestForeignKeys: the keys of another gateway are there by their hash, end, are listed to the
-// last, and are rotated into own ones.
+// Imported keys are stored by hash and listed under rotations until they are replaced by native keys.
 func TestForeignKeys(t *testing.T) {
+	t.Parallel()
 	s, f := start(t)
 	s.ok("apply", "-f", s.file("acme.yaml", desired))
 	row := func(key, more string) string {
@@ -24,10 +24,10 @@ func TestForeignKeys(t *testing.T) {
 			hex.EncodeToString(sum[:]) + `","display":"sk-...` + key[len(key)-4:] + `"` + more + "}\n"
 	}
 	file := s.file("keys.json", row("sk-first-1111", "")+row("sk-second-2222", `,"models":["fast"]`))
-	if out := s.ok("key", "import", file); !strings.HasPrefix(out, "2 keys imported, 0 were there") {
+	if out := s.ok("key", "import", file); !strings.HasPrefix(out, "2 keys imported, 0 already existed") {
 		t.Error(out)
 	}
-	if out := s.ok("key", "import", file); !strings.HasPrefix(out, "0 keys imported, 2 were there") {
+	if out := s.ok("key", "import", file); !strings.HasPrefix(out, "0 keys imported, 2 already existed") {
 		t.Errorf("again: %s", out)
 	}
 	var first command.Key

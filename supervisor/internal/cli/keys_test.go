@@ -25,7 +25,7 @@ spec: {owner: dev@acme.example}
 
 var createBot = []string{"key", "create", "--tenant", "acme", "--project", "web", "--service-account", "bot", "-o", "json"}
 
-// with is a command line of key create.
+// keyCreateArgs returns a key create command for the account bot, followed by args.
 func with(args ...string) []string { return append(append([]string{}, createBot...), args...) }
 
 func decoded(t *testing.T, out string) map[string]any {
@@ -38,6 +38,7 @@ func decoded(t *testing.T, out string) map[string]any {
 }
 
 func TestKeyByLink(t *testing.T) {
+	t.Parallel()
 	s, _ := start(t)
 	s.ok("apply", "-f", s.file("acme.yaml", owned))
 	made := decoded(t, s.ok(with("--env", "prod", "--wrap", "1h")...))
@@ -46,9 +47,9 @@ func TestKeyByLink(t *testing.T) {
 		made["link"] != s.env["BULKHEAD_ADDR"]+"/admin/v1/unwrap#"+token || made["expires_at"] == nil {
 		t.Fatalf("wrapped: %v", made)
 	}
-	delete(s.env, "BULKHEAD_TOKEN") // whoever fetches a key has no other credential
+	delete(s.env, "BULKHEAD_TOKEN") // Redeeming a link needs no credential.
 	addr := s.env["BULKHEAD_ADDR"]
-	delete(s.env, "BULKHEAD_ADDR") // the link says where
+	delete(s.env, "BULKHEAD_ADDR") // The link contains the address.
 	s.stdin = made["link"].(string) + "\n"
 	got := decoded(t, s.ok("key", "unwrap", "-", "-o", "json"))
 	if key, _ := got["key"].(string); got["id"] != made["id"] || !strings.HasPrefix(key, "bh_") {
@@ -61,6 +62,7 @@ func TestKeyByLink(t *testing.T) {
 }
 
 func TestKeyFlags(t *testing.T) {
+	t.Parallel()
 	s, f := start(t)
 	s.ok("apply", "-f", s.file("acme.yaml", owned))
 	made := decoded(t, s.ok(with("--env", "test", "--personal", "--owner", "me@acme.example", "--label", "=cmd|' /C calc'!A0",
@@ -79,7 +81,7 @@ func TestKeyFlags(t *testing.T) {
 	}
 	key := made["key"].(string)
 	for _, verb := range []string{"revoke", "rotate"} {
-		s.fails(cli.ExitUsage, "that is a key; want its id", "key", verb, key)
+		s.fails(cli.ExitUsage, "that is a secret key; use its ID", "key", verb, key)
 		if _, out, errs := s.run("key", verb, key); strings.Contains(out+errs, key) {
 			t.Errorf("key %s says the key: %s%s", verb, out, errs)
 		}
@@ -90,6 +92,7 @@ func TestKeyFlags(t *testing.T) {
 }
 
 func TestKeyRotations(t *testing.T) {
+	t.Parallel()
 	s, f := start(t)
 	s.ok("apply", "-f", s.file("acme.yaml", owned))
 	old := decoded(t, s.ok(with("--env", "prod")...))["id"].(string)
@@ -106,9 +109,9 @@ func TestKeyRotations(t *testing.T) {
 	s.fails(cli.ExitUsage, "--overlap", "key", "rotate", old, "--overlap", "-1h")
 }
 
-// TestSomebodyLeaves: personal keys end, after one question; services go on, and what is left
-// to hand over is named.
+// Revoking by owner asks once, keeps service account keys, and lists the objects that need a new owner.
 func TestSomebodyLeaves(t *testing.T) {
+	t.Parallel()
 	s, f := start(t)
 	s.ok("apply", "-f", s.file("acme.yaml", owned))
 	s.ok("apply", "-f", s.file("globex.yaml", strings.ReplaceAll(owned, "acme", "globex")))
@@ -148,7 +151,7 @@ func TestSomebodyLeaves(t *testing.T) {
 		t.Errorf("the service's key belongs to %s", k.Owner)
 	}
 	if out := s.ok("get", "orphans", "--owner", "other@acme.example", "-o", "csv"); !strings.Contains(out, "key rotate "+named+" --owner") {
-		t.Errorf("a key that somebody was named for:\n%s", out)
+		t.Errorf("a key with an explicit owner:\n%s", out)
 	}
 	next := decoded(t, s.ok("key", "rotate", named, "--owner", "heir@acme.example", "-o", "json"))["id"].(string)
 	if k, _ := f.Cluster.State().View().Key(bulkhead.KeyID(next)); k.Owner != "heir@acme.example" {
@@ -159,14 +162,15 @@ func TestSomebodyLeaves(t *testing.T) {
 		t.Error("keys of the account go on")
 	}
 	s.fails(cli.ExitFailure, "no keys of", "key", "revoke", "--owner", "nobody@acme.example", "--tenant", "acme")
-	s.fails(cli.ExitFailure, "no keys of", "key", "revoke", "--owner", "nobody@acme.example")
-	s.fails(cli.ExitUsage, "--tenant is missing", "key", "revoke", "--service-account", "bot")
-	s.fails(cli.ExitUsage, "want ID", "key", "revoke")
-	s.fails(cli.ExitUsage, "want either ID or", "key", "revoke", "key_1", "--owner", "leaver@acme.example")
+	s.fails(cli.ExitFailure, "owns no keys", "key", "revoke", "--owner", "nobody@acme.example")
+	s.fails(cli.ExitUsage, "--tenant is required", "key", "revoke", "--service-account", "bot")
+	s.fails(cli.ExitUsage, "expected ID", "key", "revoke")
+	s.fails(cli.ExitUsage, "an ID cannot be used together", "key", "revoke", "key_1", "--owner", "leaver@acme.example")
 }
 
-// TestKeySuspend: a suspended key can be resumed, but not be rotated into one that works.
+// A suspended key cannot be rotated, because its successor would work.
 func TestKeySuspend(t *testing.T) {
+	t.Parallel()
 	s, f := start(t)
 	s.ok("apply", "-f", s.file("acme.yaml", owned))
 	id := decoded(t, s.ok(with("--env", "prod")...))["id"].(string)
@@ -185,6 +189,7 @@ func TestKeySuspend(t *testing.T) {
 }
 
 func TestOrphansTable(t *testing.T) {
+	t.Parallel()
 	s, _ := start(t)
 	s.ok("apply", "-f", s.file("acme.yaml", owned))
 	if out := s.ok("get", "orphans"); strings.Contains(out, "acme") {

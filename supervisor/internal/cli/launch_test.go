@@ -75,15 +75,15 @@ spec:
   prices: [{provider: echo, model: echo, per: 1000000, input: "0.25", output: "2.00"}]
 `
 
-// dataPort is a data plane of one page: it takes keys, scopes and limits from the
-// real state, books real receipts, and has faults when it is told so.
+// fakeGateway is a minimal inference API. It takes keys, scopes and limits from the real state, commits real
+// receipts, and misbehaves in the way that fault names.
 type dataPort struct {
 	f      *admintest.Fixture
 	t      *testing.T
 	mu     sync.Mutex
 	served map[bulkhead.KeyID]int64
 	fault  string
-	asked  []string // what every request was, and how it ended
+	asked  []string // the environment, model and outcome of each request
 	onAsk  func()
 }
 
@@ -133,7 +133,7 @@ func (d *dataPort) admit(r *http.Request, model string) (command.Key, *bulkhead.
 		}
 		return true
 	})
-	if k.ID == "" || k.RevokedAt != 0 && d.fault != "revoked key works" {
+	if k.ID == "" || (k.RevokedAt != 0 && d.fault != "revoked key works") {
 		return k, bulkhead.NewError(bulkhead.CodeInvalidAPIKey, "The API key is not valid.")
 	}
 	project, _, _ := st.View().Object(manifest.Ref{Kind: manifest.KindProject, Tenant: k.Tenant, Name: k.Project})
@@ -163,8 +163,16 @@ func (d *dataPort) book(k *command.Key, request bulkhead.RequestID, model string
 		Usage: bulkhead.Usage{Input: 9, Output: 2}, Cost: 6_250_000, Currency: "USD", PriceBook: "default@1",
 	}
 	if refused != nil {
-		rec.Attempt, rec.Outcome, rec.Status, rec.Code, rec.Usage, rec.Cost = 0, bulkhead.RefusedLimit, 429, string(refused.Code), bulkhead.Usage{}, 0
-		rec.Provider, rec.UpstreamModel, rec.Currency, rec.PriceBook = "", "", "", ""
+		rec.Attempt = 0
+		rec.Outcome = bulkhead.RefusedLimit
+		rec.Status = 429
+		rec.Code = string(refused.Code)
+		rec.Usage = bulkhead.Usage{}
+		rec.Cost = 0
+		rec.Provider = ""
+		rec.UpstreamModel = ""
+		rec.Currency = ""
+		rec.PriceBook = ""
 	}
 	if d.fault == "no feature" {
 		rec.Feature = ""
@@ -172,7 +180,7 @@ func (d *dataPort) book(k *command.Key, request bulkhead.RequestID, model string
 	d.f.CommitReceipts(d.t, rec)
 }
 
-// startLaunch is a platform with two teams that are ready.
+// startLaunch starts a node and a fake gateway, applies the manifests, and creates two keys for acme.
 func startLaunch(t *testing.T, desired string) (*shell, *dataPort) {
 	s, f := start(t)
 	return prepareLaunch(s, f, desired)
@@ -202,6 +210,7 @@ func (s *shell) launch(args ...string) (status int, found []checked, errs string
 }
 
 func TestLaunchOfReadyTeams(t *testing.T) {
+	t.Parallel()
 	s, d := startLaunch(t, ready)
 	status, found, errs := s.launch("--team", "acme/web", "--team", "globex/shop")
 	if status != cli.ExitOK || !strings.Contains(errs, "send two small requests to "+s.env["BULKHEAD_URL"]) {
@@ -217,9 +226,10 @@ func TestLaunchOfReadyTeams(t *testing.T) {
 		}
 	}
 	for check, n := range map[string]int{
-		"environments": 2, "limits present": 4, "keys apart": 2, "keys end": 2, "keys owned": 2, "required tags": 3, "models apart": 1,
-		"request": 4, "limit trips": 4, "revoked at once": 4, "log record": 4, "tags present": 4,
-		"cost booked": 4, "records apart": 2, "owners apart": 2, "cleaned up": 2,
+		"environments": 2, "limits present": 4, "keys separated": 2, "keys expire": 2,
+		"keys owned": 2, "required tags": 3, "models separated": 1,
+		"request": 4, "limit enforced": 4, "revocation": 4, "log record": 4, "tags present": 4,
+		"cost recorded": 4, "unique request IDs": 2, "owners separated": 2, "cleaned up": 2,
 	} {
 		if ok[check] != n {
 			t.Errorf("%s: %d ok, want %d", check, ok[check], n)
@@ -229,17 +239,16 @@ func TestLaunchOfReadyTeams(t *testing.T) {
 	if len(d.asked) != 4+4+4+1+1 {
 		t.Errorf("%d requests: %q", len(d.asked), d.asked)
 	}
-	// A day's limit counts accounts, and each run has its own.
+	// Each run creates new accounts, so the daily limit of the first run does not affect it.
 	if status, again, _ := s.launch("--team", "acme/web"); status != cli.ExitOK {
 		t.Errorf("the second run: %+v", again)
 	}
 }
 
-// TestLaunchByAnAdministratorWhoSignedIn: who may not read the teams' logs still learns that the requests
-// are recorded where they belong.
 func TestLaunchByAnAdministratorWhoSignedIn(t *testing.T) {
+	t.Parallel()
 	f := admintest.Start(t, nil, nil, func(c *admin.Config) { c.Auth.TokenReadsContent = false })
-	s, d := prepareLaunch(&shell{t: t, env: map[string]string{"BULKHEAD_ADDR": f.URL, "BULKHEAD_TOKEN": admintest.Token}}, f, ready)
+	s, d := prepareLaunch(newShell(t, f.URL), f, ready)
 	status, found, _ := s.launch("--team", "acme/web", "--team", "globex/shop")
 	records := 0
 	for _, f := range found {
@@ -253,9 +262,9 @@ func TestLaunchByAnAdministratorWhoSignedIn(t *testing.T) {
 	d.clean(2)
 }
 
-// TestLaunchRequired: production takes no lasting key before the project has passed, and a failed check
-// does not count.
+// With launch: required, prod accepts no long-lived key until the project has passed the check.
 func TestLaunchRequired(t *testing.T) {
+	t.Parallel()
 	s, d := startLaunch(t, strings.Replace(ready, "prod: {limits", "prod: {launch: required, limits", 1))
 	create := []string{"key", "create", "--tenant", "globex", "--project", "shop", "--service-account", "bot", "--env"}
 	s.fails(cli.ExitFailure, "bulkhead doctor --launch --team globex/shop", append(create, "prod")...)
@@ -270,12 +279,13 @@ func TestLaunchRequired(t *testing.T) {
 		t.Fatalf("exit %d: %+v", status, found)
 	}
 	s.ok("apply", "-f", s.file("more.yaml",
-		strings.Replace(ready, "prod: {limits", "prod: {launch: required, models: [fast], limits", 1))) // it stays passed
+		// Changing the project keeps the result.
+		strings.Replace(ready, "prod: {limits", "prod: {launch: required, models: [fast], limits", 1)))
 	s.ok(append(create, "prod")...)
 }
 
-// TestLaunchOfATeamWithoutProd checks what the team has; a team that has only prod fails.
 func TestLaunchOfATeamWithoutProd(t *testing.T) {
+	t.Parallel()
 	const prod = "    prod: {limits: {daily: {cost: \"10.00\"}}}\n"
 	const sandbox = "    sandbox: {limits: {daily: {cost: \"1.00\"}}}\n"
 	s, d := startLaunch(t, strings.Replace(ready, prod, "", 1))
@@ -297,7 +307,7 @@ func TestLaunchOfATeamWithoutProd(t *testing.T) {
 	}
 }
 
-// clean fails unless nothing of the check is left but n living keys.
+// expectCleanedUp checks that the launch check left no accounts, and that exactly n keys are active.
 func (d *dataPort) clean(n int) {
 	d.t.Helper()
 	living := 0
@@ -317,9 +327,9 @@ func (d *dataPort) clean(n int) {
 	}
 }
 
-// TestLaunchFinds holds the check against platforms on which one thing is wrong:
-// it names that, and leaves nothing behind.
+// In each case one thing is wrong. The check must report it and still clean up.
 func TestLaunchFinds(t *testing.T) {
+	t.Parallel()
 	replaced := func(old, new string) string {
 		if !strings.Contains(ready, old) {
 			t.Fatalf("nothing to replace: %s", old)
@@ -331,23 +341,23 @@ func TestLaunchFinds(t *testing.T) {
 		create         []string
 		check, why     string
 	}{
-		"no limit":       {fault: "no limit", check: "limit trips", why: "want 429"},
-		"revoked works":  {fault: "revoked key works", check: "revoked at once", why: "want 401"},
-		"models open":    {fault: "models open", check: "models apart", why: "a request for big, which only prod may use, got 200"},
+		"no limit":       {fault: "no limit", check: "limit enforced", why: "expected 429"},
+		"revoked works":  {fault: "revoked key works", check: "revocation", why: "expected 401"},
+		"models open":    {fault: "models open", check: "models separated", why: "a request for big, which only prod may use, got 200"},
 		"tags open":      {fault: "tags open", check: "required tags", why: "without [feature] got 200"},
 		"no feature":     {fault: "no feature", check: "tags present", why: `feature is ""`},
-		"other cost":     {fault: "other cost", check: "cost booked", why: `told a cost of "0.01", booked is "0.00000625"`},
-		"one request id": {fault: "one request id", check: "records apart", why: "stands for requests in"},
+		"other cost":     {fault: "other cost", check: "cost recorded", why: `told a cost of "0.01", but the ledger has "0.00000625"`},
+		"one request id": {fault: "one request id", check: "unique request IDs", why: "was used for requests in"},
 		"shared limits": {desired: replaced(`limits: {daily: {cost: "1.00"}}, required`, `required`),
 			check: "limits present", why: "no limits of its own"},
 		"one owner": {desired: strings.ReplaceAll(ready, "dev@acme.example", "owner@acme.example"),
-			check: "owners apart", why: "nobody else would notice"},
+			check: "owners separated", why: "is the only owner"},
 		"shared owner": {desired: strings.ReplaceAll(ready, "dev@globex.example", "dev@acme.example"),
-			check: "owners apart", why: "answers for keys or service accounts of several teams"},
+			check: "owners separated", why: "owns keys or service accounts of several teams"},
 		"shared account": {create: []string{"--env", "prod", "--service-account", "bot-test"},
-			check: "keys apart", why: "bot-test has keys in"},
+			check: "keys separated", why: "bot-test has keys in"},
 		"endless": {create: []string{"--env", "test", "--service-account", "bot-test"},
-			check: "keys end", why: "never expire: key_"},
+			check: "keys expire", why: "never expire: key_"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			desired := tt.desired
@@ -380,25 +390,26 @@ func TestLaunchFinds(t *testing.T) {
 	}
 }
 
-// TestLaunchWithoutProvider: what failed has no cost to look for.
 func TestLaunchWithoutProvider(t *testing.T) {
+	t.Parallel()
 	s, d := startLaunch(t, ready)
 	d.fault = "provider down"
 	_, found, _ := s.launch("--team", "acme/web")
 	for _, f := range found {
-		if f.Check == "cost booked" && f.Why != "no request was served" || f.Check == "request" && f.Result != "FAIL" {
+		if (f.Check == "cost recorded" && f.Why != "no request was served") || (f.Check == "request" && f.Result != "FAIL") {
 			t.Errorf("%+v", f)
 		}
 	}
 }
 
 func TestLaunchAsksFirst(t *testing.T) {
+	t.Parallel()
 	s, d := startLaunch(t, ready)
 	s.progress = true
 	for answer, want := range map[string]string{"n\n": "nothing was done", "\n": "nothing was done", "": "nothing was done"} {
 		s.stdin = answer
 		if status, out, errs := s.run("doctor", "--launch", "--team", "acme/web"); status != cli.ExitFailure ||
-			out != "" || !strings.Contains(errs, "Go on? [y/N]") || !strings.Contains(errs, want) {
+			out != "" || !strings.Contains(errs, "Continue? [y/N]") || !strings.Contains(errs, want) {
 			t.Errorf("answer %q: exit %d %s%s", answer, status, out, errs)
 		}
 	}
@@ -407,16 +418,16 @@ func TestLaunchAsksFirst(t *testing.T) {
 	}
 	s.stdin = "y\n"
 	if status, out, errs := s.run("doctor", "--launch", "--team", "acme/web"); status != cli.ExitOK ||
-		!strings.Contains(out, "limit trips") {
+		!strings.Contains(out, "limit enforced") {
 		t.Errorf("exit %d %s%s", status, out, errs)
 	}
 	s.progress = false
 	for want, args := range map[string][]string{
-		"nobody can be asked":    {"--team", "acme/web"},
-		"TENANT/PROJECT":         {"--team", "acme"},
-		"is missing":             {},
-		"stands twice":           {"--team", "acme/web", "--team", "acme/web", "--yes"},
-		"want http://HOST:PORT ": {"--team", "acme/web", "--url", "ftp://x"},
+		"requires a terminal":        {"--team", "acme/web"},
+		"TENANT/PROJECT":             {"--team", "acme"},
+		"is required":                {},
+		"listed twice":               {"--team", "acme/web", "--team", "acme/web", "--yes"},
+		"expected http://HOST:PORT ": {"--team", "acme/web", "--url", "ftp://x"},
 	} {
 		if status, _, errs := s.run(append([]string{"doctor", "--launch"}, args...)...); status != cli.ExitUsage ||
 			!strings.Contains(errs, want) {
@@ -424,10 +435,11 @@ func TestLaunchAsksFirst(t *testing.T) {
 		}
 	}
 	delete(s.env, "BULKHEAD_URL")
-	s.fails(cli.ExitUsage, "set BULKHEAD_URL or give --url", "doctor", "--launch", "--team", "acme/web", "--yes")
+	s.fails(cli.ExitUsage, "set BULKHEAD_URL or use --url", "doctor", "--launch", "--team", "acme/web", "--yes")
 }
 
 func TestLaunchWithoutDataPlaneOrTeam(t *testing.T) {
+	t.Parallel()
 	s, d := startLaunch(t, ready)
 	status, found, _ := s.launch("--team", "acme/nothing", "--team", "ghost/web")
 	if status != cli.ExitFailure || len(found) != 2 && len(found) != 3 || !strings.Contains(found[0].Why, "no project nothing") ||
@@ -445,8 +457,8 @@ func TestLaunchWithoutDataPlaneOrTeam(t *testing.T) {
 	d.clean(2)
 }
 
-// TestLaunchInterrupted holds for an interrupt at every request.
 func TestLaunchInterrupted(t *testing.T) {
+	t.Parallel()
 	for at := 1; at <= 8; at += 2 {
 		t.Run(fmt.Sprint(at), func(t *testing.T) {
 			s, d := startLaunch(t, ready)
@@ -454,7 +466,8 @@ func TestLaunchInterrupted(t *testing.T) {
 			defer cancel()
 			n := 0
 			d.onAsk = func() {
-				if n++; n == at {
+				n++
+				if n == at {
 					cancel()
 				}
 			}

@@ -11,8 +11,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead/worker/control"
 )
 
-// TestLimitsFitATerminal: a table keeps to 100 columns, whatever the names; csv and json
-// have all of them.
+// The table stays within 100 columns even for long names. CSV and JSON are not abbreviated.
 func TestLimitsFitATerminal(t *testing.T) {
 	t.Parallel()
 	long := strings.Repeat("scoring", 9) + "/" + strings.Repeat("nightly", 9)

@@ -14,9 +14,9 @@ import (
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/iam/signin"
 )
 
-// TestFourCommandsRenewOnce: the issuer takes each refresh token once and ends the sign-in
-// when one comes again, as many do.
+// Like many identity providers, the fake issuer ends the session if a refresh token is used twice.
 func TestFourCommandsRenewOnce(t *testing.T) {
+	t.Parallel()
 	s, f := start(t)
 	var mu sync.Mutex
 	next, isExpiring := 1, false

@@ -12,13 +12,12 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/admintest"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/wire"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/cli"
 	"github.com/bulkhead-ai/bulkhead/worker/receipt"
 )
 
-// nodeWith answers every log with the first of n lines, as many as are asked for.
+// shellWithStubLog returns a shell whose node responds to every request with up to n JSON lines.
 func nodeWith(t *testing.T, n int, line func(i int) any) *shell {
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		most := n
@@ -32,15 +31,14 @@ func nodeWith(t *testing.T, n int, line func(i int) any) *shell {
 		enc := json.NewEncoder(w)
 		for i := range most {
 			if err := enc.Encode(line(i)); err != nil {
-				return // the reader has enough
+				return // The client has stopped reading.
 			}
 		}
 	}))
 	t.Cleanup(server.Close)
-	return &shell{t: t, env: map[string]string{"BULKHEAD_ADDR": server.URL, "BULKHEAD_TOKEN": admintest.Token}}
+	return newShell(t, server.URL)
 }
 
-// TestListsAreWhole: what is for programs has every line. What is cut says so.
 func TestListsAreWhole(t *testing.T) {
 	t.Parallel()
 	const n = 1200
@@ -55,14 +53,14 @@ func TestListsAreWhole(t *testing.T) {
 			if args == "-o csv --limit 1199" {
 				cut = true
 			}
-			if got := strings.Count(out, "\n"); status != cli.ExitOK || got != want || strings.Contains(errs, "there are more") != cut {
+			if got := strings.Count(out, "\n"); status != cli.ExitOK || got != want || strings.Contains(errs, "only the newest") != cut {
 				t.Errorf("%s %s: exit %d, %d lines, want %d\n%s", list, args, status, got, want, errs)
 			}
 		}
 	}
 }
 
-// full is a line of which no field is zero, and each has another value.
+// fullLogLine returns a log line in which every field has a distinct, non-zero value.
 func full(t *testing.T) *wire.LogLine {
 	line := &wire.LogLine{}
 	v := reflect.ValueOf(line).Elem()
@@ -93,8 +91,6 @@ func full(t *testing.T) *wire.LogLine {
 	return line
 }
 
-// TestEveryFieldInEveryOutput: no field of a request's line is missing in json, in csv,
-// or in the table of one request.
 func TestEveryFieldInEveryOutput(t *testing.T) {
 	t.Parallel()
 	line := full(t)
@@ -140,7 +136,6 @@ func TestEveryFieldInEveryOutput(t *testing.T) {
 	}
 }
 
-// TestMarks: a table never shows an estimate, a bound or nothing as a provider's report.
 func TestMarks(t *testing.T) {
 	t.Parallel()
 	for want, line := range map[string]wire.LogLine{
@@ -150,7 +145,10 @@ func TestMarks(t *testing.T) {
 		"? ? <=0.75":   {Unknown: true, UpperBound: 750_000_000_000},
 		"12 5 ?":       {Unpriced: true},
 	} {
-		line.InputTokens, line.OutputTokens, line.Cost, line.Code = 12, 5, 250_000_000_000, "end"
+		line.InputTokens = 12
+		line.OutputTokens = 5
+		line.Cost = 250_000_000_000
+		line.Code = "end"
 		s := nodeWith(t, 1, func(int) any { return line })
 		_, out, errs := s.run("logs", "--tenant", "acme", "-o", "wide")
 		if got := strings.Join(strings.Fields(out), " "); !strings.Contains(got, " "+want+" ") || (errs == "") != (want == "12 5 0.25") {
@@ -159,7 +157,6 @@ func TestMarks(t *testing.T) {
 	}
 }
 
-// TestExcel: the mark stands at the very beginning, and only where it is asked for.
 func TestExcel(t *testing.T) {
 	t.Parallel()
 	s := nodeWith(t, 1, func(int) any { return wire.LogLine{Feature: "Größe"} })

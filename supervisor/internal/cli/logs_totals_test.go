@@ -9,14 +9,15 @@ import (
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/cli"
 )
 
-// TestLogSums: the sums of a log have all its lines, by names that no other report has.
 func TestLogSums(t *testing.T) {
 	t.Parallel()
 	s := nodeWith(t, 5, func(i int) any {
 		line := wire.LogLine{Feature: "faq", User: "cust-" + string(rune('0'+i%2)), Outcome: "served", InputTokens: 10,
 			OutputTokens: 1, Cost: 250_000_000_000, Currency: "USD", StartedAt: "2026-12-24T10:42:07.000Z"}
 		if i == 4 {
-			line.Outcome, line.Cost, line.Currency = "refused_limit", 0, "" // as of all that was not charged
+			line.Outcome = "refused_limit"
+			line.Cost = 0
+			line.Currency = "" // A rejected request has no currency.
 		}
 		return line
 	})
@@ -27,11 +28,10 @@ func TestLogSums(t *testing.T) {
 	if out := s.ok("logs", "--tenant", "acme", "--by", "feature", "-o", "json"); !strings.Contains(out, `"requests": "5"`) {
 		t.Errorf("json: %s", out)
 	}
-	s.fails(cli.ExitUsage, "want any of", "logs", "--tenant", "acme", "--by", "colour")
-	s.fails(cli.ExitUsage, "is no time", "logs", "--tenant", "acme", "--at", "noon")
+	s.fails(cli.ExitUsage, "use any of", "logs", "--tenant", "acme", "--by", "color")
+	s.fails(cli.ExitUsage, "is not a time", "logs", "--tenant", "acme", "--at", "noon")
 }
 
-// TestRequestsForPrograms: requests of all tenants are an object a line, as those of one are.
 func TestRequestsForPrograms(t *testing.T) {
 	t.Parallel()
 	s := nodeWith(t, 1, func(int) any { return wire.Requests{Requests: make([]wire.RequestLine, 2)} })
@@ -45,8 +45,8 @@ func TestRequestsForPrograms(t *testing.T) {
 	}
 }
 
-// TestSpans: a time of the day is the last one, and reaches to its end.
 func TestSpans(t *testing.T) {
+	t.Parallel()
 	zone := time.FixedZone("", 2*60*60)
 	now := time.Date(2026, 3, 1, 10, 30, 0, 0, zone)
 	for text, want := range map[string]string{

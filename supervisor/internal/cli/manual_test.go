@@ -22,7 +22,6 @@ func printed(t *testing.T, args ...string) string {
 	return out.String()
 }
 
-// TestExamples: the help of every command has an example, whose flags, values and arguments the command takes.
 func TestExamples(t *testing.T) {
 	t.Parallel()
 	for _, c := range allCommands((&app{}).rootCommand()) {
@@ -46,7 +45,7 @@ func TestExamples(t *testing.T) {
 	}
 }
 
-// TestManual: every command has a page with all its flags, which groff sets without a warning.
+// If groff is installed, the pages must also render without warnings.
 func TestManual(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
@@ -96,8 +95,8 @@ func TestShellsReadTheirCompletion(t *testing.T) {
 	}
 }
 
-// TestWaiting: only long work is counted, and only on a terminal that can redraw a line.
 func TestWaiting(t *testing.T) {
+	t.Parallel()
 	for _, c := range []struct {
 		terminal   bool
 		work       time.Duration
@@ -111,7 +110,8 @@ func TestWaiting(t *testing.T) {
 			stop := (&app{streams: Streams{Err: &out, Progress: c.terminal,
 				Getenv: func(string) string { return c.kind }}}).startWaitIndicator()
 			time.Sleep(c.work)
-			if stop(); out.String() != c.want {
+			stop()
+			if out.String() != c.want {
 				t.Errorf("%+v: %q", c, &out)
 			}
 		})

@@ -10,8 +10,8 @@ import (
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/cli"
 )
 
-// TestPlanSaysWhatFollows: the fields that change, the keys that end, and one question.
 func TestPlanSaysWhatFollows(t *testing.T) {
+	t.Parallel()
 	s, f := start(t)
 	s.ok("apply", "-f", s.file("acme.yaml", owned))
 	s.ok(with("--env", "prod")...)
@@ -36,15 +36,15 @@ func TestPlanSaysWhatFollows(t *testing.T) {
 			t.Errorf("answer %q: the policy is there: %v", answer, there)
 		}
 	}
-	// What would be refused is refused in the dry run, in the same words.
+	// A dry run fails with the same message as the real change.
 	tenant := s.file("tenant.yaml", strings.Split(owned, "---")[0])
 	for _, args := range [][]string{{"--dry-run"}, {"--yes"}} {
 		s.fails(cli.ExitFailure, "Keys belong to what would go: ", append([]string{"apply", "-f", tenant, "--prune"}, args...)...)
 	}
 }
 
-// TestTwoEditors: who edits what another has changed meanwhile is told.
 func TestTwoEditors(t *testing.T) {
+	t.Parallel()
 	s, _ := start(t)
 	s.ok("apply", "-f", s.file("acme.yaml", owned))
 	read := s.ok("get", "tenant", "acme", "-o", "yaml")
@@ -59,8 +59,8 @@ func TestTwoEditors(t *testing.T) {
 	s.fails(cli.ExitFailure, "metadata.revision", "apply", "-f", s.file("x.yaml", strings.Replace(read, `"1"`, `"-1"`, 1)))
 }
 
-// TestInterruptEndsAQuestion: a person who is frightened by a question can leave.
 func TestInterruptEndsAQuestion(t *testing.T) {
+	t.Parallel()
 	s, f := start(t)
 	s.ok("apply", "-f", s.file("acme.yaml", owned))
 	s.ok(with("--env", "test")...)
@@ -72,16 +72,17 @@ func TestInterruptEndsAQuestion(t *testing.T) {
 		{"apply", "-f", s.file("acme.yaml", owned), "--prune"},
 	} {
 		ctx, interrupt := context.WithCancel(t.Context())
-		keyboard, hand := io.Pipe() // nobody types
+		keyboard, hand := io.Pipe() // Nothing is ever typed.
 		screen := writer(func(b []byte) {
-			if strings.Contains(string(b), "Go on? ") || strings.Contains(string(b), "to go on: ") {
+			if strings.Contains(string(b), "Continue? ") || strings.Contains(string(b), "to continue: ") {
 				asked++
 				interrupt()
 			}
 		})
 		status := cli.Main(ctx, args, cli.Streams{In: keyboard, Out: io.Discard, Err: screen, Progress: true,
 			Getenv: func(name string) string { return s.env[name] }}, s.programs)
-		if hand.Close(); status != cli.ExitFailure {
+		hand.Close()
+		if status != cli.ExitFailure {
 			t.Errorf("%v: exit %d", args, status)
 		}
 	}
@@ -94,8 +95,9 @@ type writer func([]byte)
 
 func (w writer) Write(b []byte) (int, error) { w(b); return len(b), nil }
 
-// TestFiltersThatMeanNothing: an empty list would look as if there was nothing.
+// An empty result would wrongly suggest that nothing has happened.
 func TestFiltersThatMeanNothing(t *testing.T) {
+	t.Parallel()
 	s, _ := start(t)
 	s.ok("apply", "-f", s.file("acme.yaml", owned))
 	s.fails(cli.ExitUsage, "is not an environment", "logs", "--tenant", "acme", "--env", "nope")

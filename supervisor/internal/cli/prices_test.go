@@ -20,21 +20,29 @@ spec:
     - {provider: main, model: m, per: 1000, input: "1", output: "3"}
 `
 
-// TestPrices: a new book says what changes before it is applied, and the old one is there for ever.
 func TestPrices(t *testing.T) {
 	t.Parallel()
 	f, _ := admintest.NewAudited(t)
-	s := &shell{t: t, env: map[string]string{"BULKHEAD_ADDR": f.URL, "BULKHEAD_TOKEN": admintest.Token}}
+	s := newShell(t, f.URL)
 	s.ok("apply", "-f",
 		s.file("team.yaml",
-			"kind: Tenant\nmetadata: {name: acme}\nspec: {owner: o@acme.example, cost_center: CC-1}\n---\nkind: Provider\nmetadata: {name: main}\nspec: {adapter: echo}\n"))
+			"kind: Tenant\nmetadata: {name: acme}\nspec: {owner: o@acme.example, cost_center: CC-1}\n---\n"+
+				"kind: Provider\nmetadata: {name: main}\nspec: {adapter: echo}\n"))
 	s.ok("apply", "-f", s.file("old.yaml", priceBook))
 	for _, r := range []receipt.Receipt{
 		{UpstreamModel: "m", Usage: bulkhead.Usage{Input: 600, CacheRead: 400, Output: 1000}, Cost: 4_000_000_000_000, Currency: "USD"},
 		{UpstreamModel: "other", Usage: bulkhead.Usage{Input: 1}, Cost: 1_000_000_000_000, Currency: "USD"},
 	} {
-		r.Tenant, r.Provider, r.Day, r.Request = "acme", "main", "2026-01-07", bulkhead.NewRequestID(time.Now())
-		r.Final, r.Attempt, r.Outcome, r.Status, r.Endpoint, r.Model = true, 1, bulkhead.Served, 200, "chat/completions", "fast"
+		r.Tenant = "acme"
+		r.Provider = "main"
+		r.Day = "2026-01-07"
+		r.Request = bulkhead.NewRequestID(time.Now())
+		r.Final = true
+		r.Attempt = 1
+		r.Outcome = bulkhead.Served
+		r.Status = 200
+		r.Endpoint = "chat/completions"
+		r.Model = "fast"
 		f.CommitReceipts(t, r)
 	}
 	next := s.file("new.yaml", strings.Replace(priceBook, `"3"}`, `"40"}
@@ -65,7 +73,7 @@ func TestPrices(t *testing.T) {
 		"\n,,,currency,,USD,new,all prices\nmain,m,,input,,1000.00,new,1M tokens\nmain,m,,output,,3000.00,new,1M tokens\n") {
 		t.Errorf("a tenant's first book:\n%s", out)
 	}
-	s.fails(cli.ExitUsage, "--month december: want a month such as 2026-11", "prices", "preview", "-f", next, "--month", "december")
+	s.fails(cli.ExitUsage, "--month december: expected a month such as 2026-11", "prices", "preview", "-f", next, "--month", "december")
 	if _, _, errs := s.run("apply", "-f", next); !strings.Contains(errs, "output of main/m goes from 0.003 to 0.04") ||
 		!strings.Contains(errs, `provider "late" does not exist`) {
 		t.Errorf("warnings: %s", errs)
@@ -82,7 +90,7 @@ func TestPrices(t *testing.T) {
 	}
 	s.fails(cli.ExitFailure, "there is no price book default@3", "prices", "show", "default@3")
 	s.fails(cli.ExitFailure, "has no price 9", "prices", "show", "default@2#9")
-	s.ok("delete", string(manifest.KindProvider), "main") // no price keeps it
+	s.ok("delete", string(manifest.KindProvider), "main") // A price does not prevent the deletion.
 
 	s.run("apply", "-f", s.file("shared.yaml",
 		priceBook+"  shared: [{name: servers, monthly: \"100\", by: requests}, {name: gpus, monthly: \"50\", by: held_ms}]\n"))
@@ -92,13 +100,13 @@ func TestPrices(t *testing.T) {
 		s.file("globex.yaml", "kind: Tenant\nmetadata: {name: globex}\nspec: {owner: o@globex.example, cost_center: CC-2}\n"))
 	f.CommitReceipts(t, r)
 	status, out, errs = s.run("prices", "shared", "--month", "2026-01", "-o", "csv")
-	if status != cli.ExitOK || !strings.Contains(errs, "gpus is shared by nobody") ||
-		out != "shared,tenant,cost_center,by,used,cost,currency\nservers,acme,CC-1,requests,2,66.666666666667,USD\nservers,globex,CC-2,requests,1,33.333333333333,USD\n" {
+	if status != cli.ExitOK || !strings.Contains(errs, "gpus is not allocated") ||
+		out != "shared,tenant,cost_center,by,used,cost,currency\n"+
+			"servers,acme,CC-1,requests,2,66.666666666667,USD\nservers,globex,CC-2,requests,1,33.333333333333,USD\n" {
 		t.Errorf("exit %d\n%s%s", status, out, errs)
 	}
 }
 
-// TestPricesImport: a list becomes a document, and a model with something that is not understood is named with its line.
 func TestPricesImport(t *testing.T) {
 	t.Parallel()
 	s := &shell{t: t, env: map[string]string{}} // offline
@@ -109,7 +117,7 @@ func TestPricesImport(t *testing.T) {
   "input_cost_per_dream": 1},
 "azure/gpt-5": {"litellm_provider": "azure", "input_cost_per_token": 1}}`)
 	status, out, errs := s.run("prices", "import", "litellm", list, "--provider", "openai=main")
-	if status != cli.ExitFailure || !strings.Contains(errs, "list.json:5: gpt-6 is left out: input_cost_per_dream is not understood") ||
+	if status != cli.ExitFailure || !strings.Contains(errs, "list.json:5: skipped gpt-6: input_cost_per_dream is not understood") ||
 		strings.Count(out, "model:") != 1 || !strings.Contains(out, "provider: main") || !strings.Contains(out, `input: "1.25"`) {
 		t.Errorf("exit %d\n%s%s", status, out, errs)
 	}
@@ -118,8 +126,8 @@ func TestPricesImport(t *testing.T) {
 		t.Errorf("without dreams:\n%s", out)
 	}
 	s.fails(cli.ExitUsage, "provider", "prices", "import", "litellm", list)
-	s.fails(cli.ExitFailure, "list.json is of foo; it has: openai, azure, one of many",
+	s.fails(cli.ExitFailure, "list.json has no models of provider foo; its providers include openai, azure, one of many",
 		"prices", "import", "litellm", list, "--provider", "foo=main")
-	s.fails(cli.ExitFailure, "no price that is wanted and understood", "prices", "import",
+	s.fails(cli.ExitFailure, "no usable prices", "prices", "import",
 		"litellm", list, "--provider", "openai=main", "--model", "o9")
 }

@@ -63,7 +63,8 @@ func queryForMonth(q ledger.Query, month string) (ledger.Query, error) {
 	if _, err := time.Parse("2006-01", month); err != nil {
 		return q, usageErrorf("--month %s: expected a month such as 2026-11", month)
 	}
-	q.From, q.To, q.Now = month, month, time.Now()
+	q.From, q.To = month, month
+	q.Now = time.Now()
 	return q.Normalize()
 }
 

@@ -21,12 +21,12 @@ import (
 	"golang.org/x/mod/sumdb/tlog"
 )
 
-// TestReceiptIsProven: a tenant shows without a node what was asked, answered and charged, and that
-// the month's statement has it. Whatever byte is changed, the command says where.
+// A receipt proves the request, the response, the charge and the statement offline. For a forged receipt,
+// the error names the part that was changed.
 func TestReceiptIsProven(t *testing.T) {
 	t.Parallel()
 	f, key := admintest.NewAudited(t)
-	s := &shell{t: t, env: map[string]string{"BULKHEAD_ADDR": f.URL, "BULKHEAD_TOKEN": admintest.Token}}
+	s := newShell(t, f.URL)
 	if _, err := f.Cluster.Propose(t.Context(), &command.Apply{Upsert: []manifest.Object{
 		{Ref: manifest.Ref{Kind: manifest.KindTenant, Name: "acme"}, Spec: &manifest.Tenant{Owner: "o@acme.example", CostCenter: "CC-1"}},
 	}}); err != nil {
@@ -55,7 +55,7 @@ func TestReceiptIsProven(t *testing.T) {
 	}
 	book("2026-02-01", 6)
 	now := time.Now().UTC().Format(time.DateOnly)
-	book(now, 2) // no statement has them
+	book(now, 2) // These are on no statement yet.
 
 	statement := s.file("january", "")
 	s.ok("statement", "show", "2026-01", "--tenant", "acme", "-f", statement)
@@ -75,9 +75,14 @@ func TestReceiptIsProven(t *testing.T) {
 		}
 		checkPublicly(t, shown, key)
 	}
-	for i := range ids {
-		check(i)
+	checkAll := func() {
+		for i := range ids {
+			if !testing.Short() || i%5 == 0 {
+				check(i)
+			}
+		}
 	}
+	checkAll()
 
 	shown := s.ok("receipt", "show", string(ids[4]), "--tenant", "acme")
 	forge := func(old, new string) string {
@@ -98,11 +103,12 @@ func TestReceiptIsProven(t *testing.T) {
 		s.fails(cli.ExitFailure, want, "receipt", "verify", file, "--key", key)
 	}
 	good := s.file("receipt", shown)
-	s.fails(cli.ExitFailure, "request "+reply+" does not hold: the content does not match the receipt",
+	s.fails(cli.ExitFailure, "request "+reply+" failed verification: the content does not match the receipt",
 		"receipt", "verify", good, "--key", key, "--request", reply, "--answer", reply)
-	s.fails(cli.ExitFailure, "answer "+body+" does not hold", "receipt", "verify", good, "--key", key, "--request", body, "--answer", body)
+	s.fails(cli.ExitFailure, "response "+body+" failed verification", "receipt",
+		"verify", good, "--key", key, "--request", body, "--answer", body)
 
-	// The same when most receipts are in the archive.
+	// The proofs also work after most receipts have been archived.
 	worker, release, err := f.Workers.Query(t.Context(), "acme")
 	if err != nil {
 		t.Fatal(err)
@@ -115,18 +121,14 @@ func TestReceiptIsProven(t *testing.T) {
 		t.Errorf("archived: %+v", files)
 	}
 	book(now, 2)
-	for i := range ids {
-		check(i)
-	}
-	s.fails(cli.ExitFailure, "No receipt of this request is booked", "receipt", "show", "acme/"+string(bulkhead.NewRequestID(time.Now())))
+	checkAll()
+	s.fails(cli.ExitFailure, "has no receipt for this request", "receipt", "show", "acme/"+string(bulkhead.NewRequestID(time.Now())))
 }
 
-// TestReceiptsBeforeTheArchive: what a journal dropped before there was an archive cannot be proven, and
-// does not stand in the way of later receipts.
 func TestReceiptsBeforeTheArchive(t *testing.T) {
 	t.Parallel()
 	f, _ := admintest.NewAudited(t)
-	s := &shell{t: t, env: map[string]string{"BULKHEAD_ADDR": f.URL, "BULKHEAD_TOKEN": admintest.Token}}
+	s := newShell(t, f.URL)
 	if _, err := f.Cluster.Propose(t.Context(), &command.Apply{Upsert: []manifest.Object{
 		{Ref: manifest.Ref{Kind: manifest.KindTenant, Name: "acme"}, Spec: &manifest.Tenant{Owner: "o@acme.example", CostCenter: "CC-1"}},
 	}}); err != nil {
@@ -156,13 +158,13 @@ func TestReceiptsBeforeTheArchive(t *testing.T) {
 	book(6)
 	archive()
 	book(2)
-	s.fails(cli.ExitFailure, "No receipt of this request is booked", "receipt", "show", "acme/"+string(ids[4]))
+	s.fails(cli.ExitFailure, "has no receipt for this request", "receipt", "show", "acme/"+string(ids[4]))
 	for _, id := range ids[13:] {
 		s.ok("receipt", "show", "acme/"+string(id))
 	}
 }
 
-// checkPublicly checks a proof with the code of Go's checksum database only, by C2SP's description.
+// verifyWithSumDB verifies a proof as the C2SP specification describes, using only golang.org/x/mod/sumdb.
 func checkPublicly(t *testing.T, shown, key string) {
 	t.Helper()
 	var p struct {

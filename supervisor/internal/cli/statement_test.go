@@ -16,7 +16,7 @@ func TestStatementWithMarkupAndSharedCostPrintsInEveryFormat(t *testing.T) {
 	t.Parallel()
 	const usd = bulkhead.Money(1_000_000_000_000)
 	f, key := admintest.NewAudited(t)
-	s := &shell{t: t, env: map[string]string{"BULKHEAD_ADDR": f.URL, "BULKHEAD_TOKEN": admintest.Token}}
+	s := newShell(t, f.URL)
 
 	tenant := manifest.Object{
 		Ref:  manifest.Ref{Kind: manifest.KindTenant, Name: "acme"},

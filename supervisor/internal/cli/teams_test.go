@@ -8,8 +8,8 @@ import (
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/cli"
 )
 
-// TestTeamsAsATable: a new team is a row, the same table comes back, and it changes nothing.
 func TestTeamsAsATable(t *testing.T) {
+	t.Parallel()
 	s, f := start(t)
 	table := "team,project,owner,service,budget\nsearch,faq,sue@x.example,faq-bot,20.00\nsearch,faq,tom@x.example,crawler,\ncare,,ann@x.example,,\n"
 	if out := s.ok("apply", "-f", s.file("teams.csv", table), "--dry-run"); !strings.Contains(out, "6 created") {
@@ -28,7 +28,8 @@ func TestTeamsAsATable(t *testing.T) {
 	}
 	back := s.ok("get", "teams", "-o", "csv")
 	if !strings.HasPrefix(back,
-		"team,project,owner,service,budget,cost_center,tier,environments\ncare,main,ann@x.example,,,care,,prod test sandbox\nsearch,faq,sue@x.example,,20") {
+		"team,project,owner,service,budget,cost_center,tier,environments\n"+
+			"care,main,ann@x.example,,,care,,prod test sandbox\nsearch,faq,sue@x.example,,20") {
 		t.Errorf("the table:\n%s", back)
 	}
 	if out := s.ok("apply", "-f", s.file("back.csv", "\ufeff"+strings.ReplaceAll(back, ",", ";"))); !strings.Contains(out,
@@ -40,7 +41,7 @@ func TestTeamsAsATable(t *testing.T) {
 	if search, _ := other.Cluster.State().View().Tenant("search"); search.Spec.Owner != "sue@x.example" {
 		t.Errorf("in a new cluster the table makes %s the team's owner", search.Spec.Owner)
 	}
-	// What the table does not say stays as it is.
+	// Fields that the table does not have stay unchanged.
 	s.ok("apply", "-f", s.file("more.yaml",
 		"kind: Tenant\nmetadata: {name: care}\nspec: {owner: ann@x.example, cost_center: care, time_zone: Europe/Berlin}\n"))
 	if out := s.ok("apply", "-f", s.file("teams.csv", "Tenant,Environment,Tier\ncare,dev,dedicated\n")); !strings.Contains(out,
@@ -49,8 +50,8 @@ func TestTeamsAsATable(t *testing.T) {
 	}
 }
 
-// TestTableErrors: every wrong cell is told at once, at its line.
 func TestTableErrors(t *testing.T) {
+	t.Parallel()
 	s, _ := start(t)
 	s.fails(cli.ExitFailure, "did you mean budget?", "apply", "-f", s.file("a.csv", "team,bugdet\na,1\n"))
 	s.fails(cli.ExitFailure, "team: is missing", "apply", "-f", s.file("a.csv", "project\na\n"))

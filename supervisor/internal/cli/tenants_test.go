@@ -23,7 +23,7 @@ import (
 	"golang.org/x/mod/sumdb/note"
 )
 
-// ends is a node that carries erasures out, without processes and files.
+// fakeErasureNode implements the node's side of an erasure, without processes or files.
 type ends struct {
 	mu    sync.Mutex
 	tombs map[string]bool
@@ -48,7 +48,8 @@ func (*ends) Purge(context.Context) error                         { return nil }
 func (*ends) Leading() bool                                       { return true }
 func (*ends) Watch() (<-chan struct{}, func())                    { return nil, func() {} }
 
-// erasing is start with the tenant acme and a node that carries erasures out.
+// startErasingNode starts a node that has the tenant acme and runs erasures. It also returns the key that
+// verifies the certificates.
 func erasing(t *testing.T) (*shell, *admintest.Fixture, string) {
 	t.Helper()
 	skey, vkey, err := note.GenerateKey(nil, "test/erasure")
@@ -81,22 +82,23 @@ func erasing(t *testing.T) (*shell, *admintest.Fixture, string) {
 	loops.Go(func() { driver.Run(ctx) })
 	loops.Go(func() { agent.Run(ctx) })
 	t.Cleanup(func() { cancel(); loops.Wait() })
-	s := &shell{t: t, env: map[string]string{"BULKHEAD_ADDR": f.URL, "BULKHEAD_TOKEN": admintest.Token, "UPSTREAM_KEY": "sk-canary"}}
+	s := newShell(t, f.URL)
 	s.ok("apply", "-f", s.file("acme.yaml", desired))
 	return s, f, vkey
 }
 
-// lateExporter is an exporter that is made after the API.
+// lateExporter lets the test set the exporter after the API, which it depends on, has been created.
 type lateExporter struct{ *erasure.Exporter }
 
 func TestTenantDeleteAsksFirst(t *testing.T) {
+	t.Parallel()
 	s, f, _ := erasing(t)
-	s.fails(cli.ExitUsage, "--reason is missing", "tenant", "delete", "acme", "--yes")
-	s.fails(cli.ExitUsage, "--export needs --recipient", "tenant", "delete", "acme", "--reason", "x", "--export", "f")
+	s.fails(cli.ExitUsage, "--reason is required", "tenant", "delete", "acme", "--yes")
+	s.fails(cli.ExitUsage, "--export requires --recipient", "tenant", "delete", "acme", "--reason", "x", "--export", "f")
 	s.fails(cli.ExitUsage, "--not-before", "tenant", "delete", "acme", "--reason", "x", "--not-before", "soon")
 	s.fails(cli.ExitFailure, "there is no tenant", "tenant", "delete", "nobody", "--reason", "x", "--yes")
 	status, out, errs := s.run("tenant", "delete", "acme", "--reason", "the team leaves")
-	if status != cli.ExitUsage || out != "" || !strings.Contains(errs, "nobody can be asked here; --yes") ||
+	if status != cli.ExitUsage || out != "" || !strings.Contains(errs, "requires a terminal; use --yes") ||
 		!strings.Contains(errs, "0 API keys") {
 		t.Errorf("in a pipe: %d %q %q", status, out, errs)
 	}
@@ -116,6 +118,7 @@ func TestTenantDeleteAsksFirst(t *testing.T) {
 }
 
 func TestTenantDeleteEndsWithACertificate(t *testing.T) {
+	t.Parallel()
 	s, f, vkey := erasing(t)
 	var done struct {
 		Erasure     struct{ Step string }
@@ -148,12 +151,13 @@ func TestTenantDeleteEndsWithACertificate(t *testing.T) {
 	}
 	bad := s.file("bad.cert", strings.Replace(string(raw), "the team leaves", "the team stayed", 1))
 	s.fails(cli.ExitFailure, "verify certificate", "tenant", "certificate", "--verify", bad, "--key", vkey)
-	s.fails(cli.ExitUsage, "--key is missing", "tenant", "certificate", "--verify", file)
+	s.fails(cli.ExitUsage, "--key is required", "tenant", "certificate", "--verify", file)
 }
 
 func TestTenantDeleteStandsForHoldAndRetention(t *testing.T) {
+	t.Parallel()
 	s, f, _ := erasing(t)
-	s.fails(cli.ExitUsage, "--reason is missing", "tenant", "hold", "acme")
+	s.fails(cli.ExitUsage, "--reason is required", "tenant", "hold", "acme")
 	s.ok("tenant", "hold", "acme", "--reason", "case 7")
 	s.fails(cli.ExitFailure, "under legal hold", "tenant", "delete", "acme", "--reason", "x", "--yes")
 	s.ok("tenant", "hold", "acme", "--release", "--reason", "closed")
@@ -174,6 +178,7 @@ func TestTenantDeleteStandsForHoldAndRetention(t *testing.T) {
 }
 
 func TestTenantDeleteTakesTheArchiveFirst(t *testing.T) {
+	t.Parallel()
 	s, f, vkey := erasing(t)
 	id, err := age.GenerateX25519Identity()
 	if err != nil {
@@ -182,7 +187,7 @@ func TestTenantDeleteTakesTheArchiveFirst(t *testing.T) {
 	recipient, file := id.Recipient().String(), filepath.Join(t.TempDir(), "acme.age")
 	if out := s.ok("tenant", "delete", "acme", "--reason", "x", "--yes", "--recipient",
 		recipient); !strings.Contains(out, "has not been taken") {
-		t.Errorf("nobody took the archive:\n%s", out)
+		t.Errorf("the erasure does not wait for the export:\n%s", out)
 	}
 	s.fails(cli.ExitFailure, "recipient", "tenant", "export", "acme", "--recipient", "age1bad", "-f", file)
 	if _, err := os.Stat(file); err == nil {
@@ -217,6 +222,7 @@ func TestTenantDeleteTakesTheArchiveFirst(t *testing.T) {
 }
 
 func TestDeleteTenantPointsToTenantDelete(t *testing.T) {
+	t.Parallel()
 	s, _, _ := erasing(t)
 	s.fails(cli.ExitFailure, "tenant delete", "delete", "tenant", "acme")
 }

@@ -9,6 +9,7 @@ import (
 )
 
 func TestCompletion(t *testing.T) {
+	t.Parallel()
 	s, _ := bank(t)
 	s.fails(cli.ExitUsage, "tcsh", "completion", "tcsh")
 	for line, want := range map[string]string{
@@ -21,8 +22,9 @@ func TestCompletion(t *testing.T) {
 	}
 }
 
-// TestSparklines: the rows of a report show the same days, also those without usage; programs get none.
+// All rows cover the same days, including days without usage. CSV has no sparklines.
 func TestSparklines(t *testing.T) {
+	t.Parallel()
 	s, f := bank(t)
 	month, _ := months()
 	used(t, f, "fraud", month+"-01", "fast", unit)
@@ -39,6 +41,7 @@ func TestSparklines(t *testing.T) {
 }
 
 func TestReportLeavesOutZeros(t *testing.T) {
+	t.Parallel()
 	s, f := bank(t)
 	month, _ := months()
 	used(t, f, "fraud", month+"-01", "fast", unit)
@@ -50,10 +53,11 @@ func TestReportLeavesOutZeros(t *testing.T) {
 }
 
 func TestProviderTestShowsProgress(t *testing.T) {
+	t.Parallel()
 	s, _ := startLaunch(t, ready+"\n---\nkind: Provider\nmetadata: {name: tried}\nspec: {adapter: echo}\n")
 	for _, s.progress = range []bool{true, false} {
 		if _, out, errs := s.run("provider", "test", "tried", "--tenant", "acme", "--model",
-			"echo"); strings.Contains(errs, "] reached") != s.progress {
+			"echo"); strings.Contains(errs, "] connection") != s.progress {
 			t.Errorf("terminal %t: %s%q", s.progress, out, errs)
 		}
 	}

@@ -65,8 +65,6 @@ func checkUpgradeConfig(path string) upgradeFinding {
 // checkFeatureLevel compares the cluster's active feature level with the highest that this build supports.
 func checkFeatureLevel(active, supported uint32) upgradeFinding {
 	switch {
-	case active == 0:
-		return upgradeFinding{"note", "a node that is alone has none, and an older build may not read its data: back it up first"}
 	case supported < active:
 		return upgradeFinding{"stop", fmt.Sprintf("the cluster is at %d, but this build supports only %d", active, supported)}
 	case supported > active:

@@ -10,18 +10,19 @@ import (
 )
 
 func TestUpgradeCheck(t *testing.T) {
+	t.Parallel()
 	for _, c := range []struct {
 		change       func(*wire.ClusterStatus)
 		config, want string
 		status       int
 	}{
 		{func(st *wire.ClusterStatus) { st.Nodes[1].Version = "v2" }, "", "v2: n3 (test), then n1 (test)\n", cli.ExitOK},
-		{func(st *wire.ClusterStatus) { st.Level = state.Level() }, "", "going back remains possible", cli.ExitOK},
-		{func(st *wire.ClusterStatus) { st.Level = state.Level() - 1 }, "", "no way back", cli.ExitOK},
-		{func(st *wire.ClusterStatus) { st.Level = state.Level() + 1 }, "", "this build knows only", cli.ExitFailure},
+		{func(st *wire.ClusterStatus) { st.Level = state.Level() }, "", "a downgrade remains possible", cli.ExitOK},
+		{func(st *wire.ClusterStatus) { st.Level = state.Level() - 1 }, "", "prevents a downgrade", cli.ExitOK},
+		{func(st *wire.ClusterStatus) { st.Level = state.Level() + 1 }, "", "this build supports only", cli.ExitFailure},
 		{func(st *wire.ClusterStatus) { st.Nodes[2].Alive = false }, "", "n3: dead", cli.ExitFailure},
-		{func(st *wire.ClusterStatus) { st.UnderReplicated = 2 }, "", "lack good copies", cli.ExitFailure},
-		{func(st *wire.ClusterStatus) { st.FailureTolerance = 0 }, "", "would cost the majority", cli.ExitFailure},
+		{func(st *wire.ClusterStatus) { st.UnderReplicated = 2 }, "", "are under-replicated", cli.ExitFailure},
+		{func(st *wire.ClusterStatus) { st.FailureTolerance = 0 }, "", "would lose the quorum", cli.ExitFailure},
 		{func(*wire.ClusterStatus) {}, "retired: true\n", "retired", cli.ExitFailure},
 	} {
 		s, _, fleet, _ := startMember(t)
@@ -32,5 +33,5 @@ func TestUpgradeCheck(t *testing.T) {
 			t.Errorf("exit %d, want %d and %q:\n%s%s", status, c.status, c.want, out, errs)
 		}
 	}
-	(&shell{t: t}).fails(cli.ExitUsage, "--check is missing", "upgrade")
+	(&shell{t: t}).fails(cli.ExitUsage, "--check is required", "upgrade")
 }

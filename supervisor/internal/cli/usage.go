@@ -93,7 +93,7 @@ func (a *app) usageCommand() *cobra.Command {
 	var v billOptions
 	c := p.comparisonCommand(&cobra.Command{
 		Use: "usage [PERIOD]", Short: "Show usage and cost by tenant, compared with the previous period",
-		Long: "Show usage and cost, highest cost first. By default it covers this month so far, compared with the same days of last month.\n\n" +
+		Long: "Show usage and cost, highest cost first. By default, this month so far is compared with the same days of last month.\n\n" +
 			"PERIOD is today, yesterday, week, month, or a date such as 2026, 2026-11, 2026-W48 or 2026-11-30, in each tenant's\n" +
 			"time zone. A month is compared with the previous month, and any other period with the same number of preceding days.\n" +
 			"A report by day, week or month is compared row by row, and an hour with the same hour of the previous day. If the\n" +

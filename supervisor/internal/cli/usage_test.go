@@ -12,7 +12,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead/worker/receipt"
 )
 
-// bank has two teams, each with a project `scoring` and a bot of its own.
+// startNodeWithTeams starts a node with two tenants, each with a project "scoring", an account and a key.
 func bank(t *testing.T) (*shell, *admintest.Fixture) {
 	s, f := start(t)
 	for _, team := range []string{"chatbot", "fraud"} {
@@ -33,7 +33,7 @@ spec: {owner: dev@%[1]s.example}
 	return s, f
 }
 
-// used books a request of a team's bot.
+// recordUsage commits the receipt of one request by a tenant's service account.
 func used(t *testing.T, f *admintest.Fixture, team, day, model string, cost bulkhead.Money, edits ...func(*receipt.Receipt)) {
 	t.Helper()
 	key := f.Cluster.State().View().Keys(bulkhead.TenantID(team))[0].ID
@@ -51,7 +51,7 @@ func used(t *testing.T, f *admintest.Fixture, team, day, model string, cost bulk
 	f.CommitReceipts(t, r)
 }
 
-// months are the last month and the one before it, as 2026-11.
+// previousMonths returns last month and the month before it, as YYYY-MM.
 func months() (last, before string) {
 	first := time.Now().UTC().AddDate(0, 0, 1-time.Now().UTC().Day())
 	return first.AddDate(0, -1, 0).Format("2006-01"), first.AddDate(0, -2, 0).Format("2006-01")
@@ -59,9 +59,9 @@ func months() (last, before string) {
 
 const unit = bulkhead.Money(1_000_000_000_000)
 
-// TestBill: the dearest line is first and has its owner beside it, two projects of one name
-// are two lines, and the sum is that of all lines, shown or not.
+// Rows are sorted by cost and show their owner. The total includes the rows that --top hides.
 func TestBill(t *testing.T) {
+	t.Parallel()
 	s, f := bank(t)
 	last, before := months()
 	used(t, f, "chatbot", before+"-28", "small", 2*unit)
@@ -69,7 +69,11 @@ func TestBill(t *testing.T) {
 	used(t, f, "fraud", last+"-01", "large", 40*unit)
 	used(t, f, "fraud", last+"-28", "small", unit/3)
 	used(t, f, "fraud", last+"-28", "small", 0,
-		func(r *receipt.Receipt) { r.Usage, r.Currency, r.Unpriced = bulkhead.Usage{Input: 7}, "", true })
+		func(r *receipt.Receipt) {
+			r.Usage = bulkhead.Usage{Input: 7}
+			r.Currency = ""
+			r.Unpriced = true
+		})
 	for line, want := range map[string]string{
 		last: `
 TENANT    COST  CHANGE      %  CURRENCY  UNPRICED  OWNER                 REQUESTS  INPUT TOKENS
@@ -96,7 +100,7 @@ total    5.00                                      USD              2          2
 	}
 	status, out, errs := s.run("usage", last, "--top", "1", "-o", "csv")
 	if status != cli.ExitOK || strings.Count(out, "\n") != 2 || !strings.Contains(out, "\nfraud,3,") ||
-		!strings.Contains(out, ",40.333333333333,") || !strings.Contains(errs, "left out: 1") {
+		!strings.Contains(out, ",40.333333333333,") || !strings.Contains(errs, "rows omitted: 1") {
 		t.Errorf("csv: exit %d\n%s%s", status, out, errs)
 	}
 	if _, out, errs := s.run("usage", "2001"); !strings.Contains(errs, "nothing to show") {
@@ -104,13 +108,13 @@ total    5.00                                      USD              2          2
 	}
 	s.fails(cli.ExitUsage, `PERIOD: "someday": expected today`, "usage", "someday")
 	for _, bad := range []string{"--to someday", "--today --week", "2026-11 --from 2026-10",
-		"--by minute", "--sort colour", "--from 2026-11 --to 2026-10"} {
+		"--by minute", "--sort color", "--from 2026-11 --to 2026-10"} {
 		s.fails(cli.ExitUsage, "", append([]string{"usage"}, strings.Fields(bad)...)...)
 	}
 }
 
-// TestBillFits: whatever the figures are, a line has at most 100 characters, and -o wide has all.
 func TestBillFits(t *testing.T) {
+	t.Parallel()
 	s, f := bank(t)
 	last, _ := months()
 	for _, outcome := range []bulkhead.Outcome{bulkhead.Served, bulkhead.Failed, bulkhead.TimedOut, bulkhead.Canceled} {
@@ -137,7 +141,7 @@ func TestBillFits(t *testing.T) {
 	}
 }
 
-// trimmed is a table without the spaces at the ends of its lines.
+// trimLines removes the trailing spaces from each line.
 func trimmed(out string) string {
 	lines := strings.Split(out, "\n")
 	for i, l := range lines {
@@ -146,8 +150,8 @@ func trimmed(out string) string {
 	return strings.Join(lines, "\n")
 }
 
-// TestExplain: the bill of two months, why it grew, and by how much each cause.
 func TestExplain(t *testing.T) {
+	t.Parallel()
 	s, f := bank(t)
 	last, before := months()
 	s.ok("apply", "-f", s.file("prices.yaml", `kind: Provider
@@ -173,17 +177,17 @@ spec:
 	const want = `
  COST  CHANGE     %  CURRENCY  REQUESTS  INPUT TOKENS  OUTPUT TOKENS  SERVED  COST BEFORE
 66.00  +58.00  +725  USD              5          5000            350       5         8.00
-CAUSE           TENANT   PROJECT  MODEL   COST  CURRENCY
-dearer models   fraud    scoring  large  36.00  USD
-more requests   fraud    scoring  large  20.00  USD
-longer answers  chatbot  scoring  small   2.00  USD
-total                                    58.00  USD
+CAUSE                  TENANT   PROJECT  MODEL   COST  CURRENCY
+more expensive models  fraud    scoring  large  36.00  USD
+more requests          fraud    scoring  large  20.00  USD
+longer responses       chatbot  scoring  small   2.00  USD
+total                                           58.00  USD
 `
 	if out := s.ok("usage", "explain", last); "\n"+trimmed(out) != want {
 		t.Errorf("explain:\n%s", out)
 	}
 	if out := s.ok("usage", "explain", last, "--tenant", "chatbot", "-o",
-		"csv"); out != "cause,tenant,project,model,cost,currency\nlonger answers,chatbot,scoring,small,2.00,USD\n" {
+		"csv"); out != "cause,tenant,project,model,cost,currency\nlonger responses,chatbot,scoring,small,2.00,USD\n" {
 		t.Errorf("csv:\n%s", out)
 	}
 	if out := s.ok("usage", "explain", "2022-W03", "-o", "csv"); out != "cause,tenant,project,model,cost,currency\n" {

@@ -9,7 +9,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/cli"
 )
 
-// modelDir is a folder with these files.
+// modelDir creates a temporary directory with the given files.
 func modelDir(t *testing.T, files map[string]string) string {
 	t.Helper()
 	dir := t.TempDir()
@@ -21,13 +21,14 @@ func modelDir(t *testing.T, files map[string]string) string {
 	return dir
 }
 
-// tinyModel is a safetensors file.
+// tinyModel returns the content of a 1 MiB safetensors file.
 func tinyModel() string {
 	const header = `{"a":{"dtype":"U8","shape":[1048576],"data_offsets":[0,1048576]}}`
 	return string(rune(len(header))) + strings.Repeat("\x00", 7) + header + strings.Repeat("x", 1<<20)
 }
 
 func TestWeights(t *testing.T) {
+	t.Parallel()
 	s, f := start(t)
 	s.ok("apply", "-f", s.file("acme.yaml", "kind: Tenant\nmetadata: {name: acme}\nspec: {owner: owner@bank.example, cost_center: CC-1}\n"))
 	dir := modelDir(t, map[string]string{"model.safetensors": tinyModel(), "config.json": "{}"})
@@ -40,11 +41,11 @@ func TestWeights(t *testing.T) {
 		}
 		return errs
 	}
-	if errs := add(); strings.Count(errs, "] 100 %\n") != 4 { // read and sent
+	if errs := add(); strings.Count(errs, "] 100 %\n") != 4 { // Both files are read and then sent.
 		t.Errorf("progress: %q", errs)
 	}
 	if errs := add(); strings.Count(errs, "] 100 %\n") != 2 {
-		t.Errorf("what the node has was sent again: %q", errs)
+		t.Errorf("files that the node already has were sent again: %q", errs)
 	}
 	s.progress = false
 	stored, err := os.ReadDir(filepath.Join(f.WeightsDir, "acme"))
@@ -57,8 +58,8 @@ func TestWeights(t *testing.T) {
 	expect(t, s.rows("get", "weights"))
 }
 
-// TestWeightsRefused: nothing is sent of a model with a wrong file, and each one is named.
 func TestWeightsRefused(t *testing.T) {
+	t.Parallel()
 	s, f := start(t)
 	dir := modelDir(t, map[string]string{
 		"config.json": "{}", "pytorch_model.bin": "\x80\x02", "modeling.py": "import os", "README.md": "", "fake.gguf": "PK",
@@ -72,14 +73,14 @@ func TestWeightsRefused(t *testing.T) {
 	_, _, errs := s.run("weights", "add", "tiny", dir, "--reason", "a test")
 	for _, want := range []string{
 		"pytorch_model.bin: pickle", "modeling.py: Python", "README.md: only .gguf", "fake.gguf: it is not a GGUF",
-		"onnx: folders inside", "link.json: symbolic links",
+		"onnx: subdirectories", "link.json: symbolic links",
 	} {
 		if !strings.Contains(errs, filepath.Join(dir, want)) {
 			t.Errorf("not said: %s\n%s", want, errs)
 		}
 	}
-	s.fails(cli.ExitUsage, "--reason is missing", "weights", "add", "tiny", dir)
-	s.fails(cli.ExitUsage, "want NAME PATH...", "weights", "add", "Bad Name", dir, "--reason", "a test")
+	s.fails(cli.ExitUsage, "--reason is required", "weights", "add", "tiny", dir)
+	s.fails(cli.ExitUsage, "expected NAME PATH...", "weights", "add", "Bad Name", dir, "--reason", "a test")
 	s.fails(cli.ExitFailure, "no such file", "weights", "add", "tiny", "/nonexistent", "--reason", "a test")
 	s.fails(cli.ExitFailure, "is empty", "weights", "add", "tiny", t.TempDir(), "--reason", "a test")
 	if stored, err := os.ReadDir(f.WeightsDir); err != nil || len(stored) > 0 {

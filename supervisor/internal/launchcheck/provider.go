@@ -50,7 +50,7 @@ var providerProbes = []providerProbe{
 // errorAdvice suggests a fix for each error that a misconfigured provider typically causes.
 var errorAdvice = map[bulkhead.Code]string{
 	bulkhead.CodeModelUnpriced:           " Add the price to the PriceBook.",
-	bulkhead.CodeUpstreamUnreachable:     " Check base_url. A private address needs allow_private: true, and each node must trust the certificate.",
+	bulkhead.CodeUpstreamUnreachable:     " Check base_url. A private address needs allow_private: true; each node must trust the CA.",
 	bulkhead.CodeUpstreamAuthFailed:      " Check the credential; bulkhead apply reads it again.",
 	bulkhead.CodeUpstreamNotFound:        " Check the model name and base_url, which usually ends in /v1.",
 	bulkhead.CodeUpstreamInvalidResponse: " Check base_url: it may lead to another service.",

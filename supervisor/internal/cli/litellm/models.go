@@ -17,7 +17,9 @@ import (
 
 // deployment adds a target to the route of the model's name.
 func (c *conversion) deployment(m map[string]any) {
-	name, params, info := text(m["model_name"]), c.resolve(block(m["litellm_params"])), block(m["model_info"])
+	name := text(m["model_name"])
+	params := c.resolve(block(m["litellm_params"]))
+	info := block(m["model_info"])
 	model := text(params["model"])
 	prefix, id, _ := strings.Cut(model, "/")
 	if own := text(params["custom_llm_provider"]); own != "" || id == "" {
@@ -30,7 +32,7 @@ func (c *conversion) deployment(m map[string]any) {
 		problem = "a variable is not set here: " + text(params[unset])
 	case id == "":
 		problem = "it is not said which one it is"
-	case !ok || prefix == "vertex_ai" && strings.HasPrefix(id, "claude"):
+	case !ok || (prefix == "vertex_ai" && strings.HasPrefix(id, "claude")):
 		problem = "no adapter speaks to " + model
 	case !slices.Contains(modes, mode):
 		problem = "there is no endpoint for " + mode
@@ -53,7 +55,8 @@ func (c *conversion) deployment(m map[string]any) {
 		c.routes[name] = r
 	}
 	r.Targets = append(r.Targets, t)
-	if r.Order = ""; len(r.Targets) > 1 && params["order"] == nil {
+	r.Order = ""
+	if len(r.Targets) > 1 && params["order"] == nil {
 		r.Order = manifest.Weighted
 	}
 	c.price(t, params, info)
@@ -79,7 +82,8 @@ func (c *conversion) resolve(params map[string]any) map[string]any {
 			continue
 		}
 		value := cmp.Or(text(block(c.config["environment_variables"])[variable]), c.to.Getenv(variable))
-		if out[field] = value; value == "" && slices.Contains(translated, field) {
+		out[field] = value
+		if value == "" && slices.Contains(translated, field) {
 			out[unset] = variable
 		}
 	}
@@ -92,7 +96,7 @@ func upstream(preset string, params map[string]any) (p manifest.Provider, proble
 	p = manifest.Provider{Preset: preset, BaseURL: strings.TrimRight(text(params["api_base"]), "/")}
 	u, err := url.Parse(p.BaseURL)
 	switch {
-	case err != nil || p.BaseURL != "" && u.Host == "":
+	case err != nil || (p.BaseURL != "" && u.Host == ""):
 		return p, "its api_base is no address"
 	case (preset == "vertex" || preset == "bedrock") && region == "":
 		return p, "its region is not named"

@@ -54,7 +54,7 @@ func Prices(provider, model string, described map[string]any, ignored func(field
 			class, v = "web_searches", sizes["search_context_size_medium"]
 		}
 		switch {
-		case v == nil || !money.MatchString(name) || class == "" && (text(v) == "0" || ignored(name)):
+		case v == nil || !money.MatchString(name) || (class == "" && (text(v) == "0" || ignored(name))):
 			continue
 		case class == "":
 			return nil, &UnknownPriceError{name, "is not understood"}
@@ -65,7 +65,8 @@ func Prices(provider, model string, described map[string]any, ignored func(field
 		}
 		t := term{tier: strings.Replace(part[3], "batches", "batch", 1)}
 		thousands, _ := strconv.ParseInt(part[2], 10, 32) // the pattern has only digits
-		if t.above = thousands * 1000; s[t] == nil {
+		t.above = thousands * 1000
+		if s[t] == nil {
 			s[t] = map[string]*big.Rat{}
 		}
 		s[t][class] = amount
@@ -87,7 +88,7 @@ func (s sheet) at(t term, class string, lengths []int64) *big.Rat {
 		dearest = s.at(term{t.tier, lengths[i-1]}, class, lengths)
 	}
 	if t.tier != "" {
-		if usual := s.at(term{"", t.above}, class, lengths); dearest == nil || usual != nil && usual.Cmp(dearest) > 0 {
+		if usual := s.at(term{"", t.above}, class, lengths); dearest == nil || (usual != nil && usual.Cmp(dearest) > 0) {
 			dearest = usual
 		}
 	}
@@ -105,12 +106,16 @@ func (s sheet) prices(provider, model string) (out []manifest.Price, err error) 
 		for _, length := range above {
 			price, units := map[string]any{"provider": provider, "model": model, "per": 1_000_000, "tier": tier, "above": length}, false
 			for c := range bulkhead.Class(bulkhead.NumClasses) {
-				amount, per, decimals := s.at(term{tier, length}, c.Name(), above), int64(1_000_000), 6
+				amount := s.at(term{tier, length}, c.Name(), above)
+				per := int64(1_000_000)
+				decimals := 6
 				if amount == nil {
 					continue
 				}
 				if c.Kind() == bulkhead.NonTokenUnits {
-					per, decimals, units = 1, 12, true
+					per = 1
+					decimals = 12
+					units = true
 				}
 				text := new(big.Rat).Mul(amount, big.NewRat(per, 1)).FloatString(decimals)
 				price[c.Name()] = strings.TrimRight(strings.TrimRight(text, "0"), ".")

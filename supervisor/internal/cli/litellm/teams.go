@@ -74,7 +74,8 @@ func (c *conversion) fallback(name, other string, own map[string][]manifest.Targ
 		}
 	}
 	for _, t := range own[other] {
-		if t.Weight = 0; !slices.ContainsFunc(r.Targets, func(o manifest.Target) bool { return o.Provider == t.Provider && o.Model == t.Model }) {
+		t.Weight = 0
+		if !slices.ContainsFunc(r.Targets, func(o manifest.Target) bool { return o.Provider == t.Provider && o.Model == t.Model }) {
 			r.Targets = append(r.Targets, t)
 		}
 	}
@@ -83,7 +84,9 @@ func (c *conversion) fallback(name, other string, own map[string][]manifest.Targ
 // teams makes a project of each team and a service account of each key. Those that may use
 // only what is not translated are left out: they would get every model.
 func (c *conversion) teams(teams, keys []any) (out []wire.CreateKey) {
-	projects, taken, allowed := map[string]string{}, map[string]bool{}, map[string][]string{} // by the id of the team; by the project's name
+	projects := map[string]string{}
+	taken := map[string]bool{}
+	allowed := map[string][]string{} // by the id of the team; by the project's name
 	for _, v := range append([]any{map[string]any{"team_alias": "main"}}, teams...) {
 		t := withBudget(v)
 		id := text(t["team_id"])
@@ -92,7 +95,9 @@ func (c *conversion) teams(teams, keys []any) (out []wire.CreateKey) {
 			name = slug(name+" "+id, name)
 		}
 		if models, ok := c.models("team "+name, t); ok && t["blocked"] != true {
-			projects[id], taken[name], allowed[name] = name, true, models
+			projects[id] = name
+			taken[name] = true
+			allowed[name] = models
 			c.rest("team "+name, t)
 			c.add(manifest.KindProject, c.to.Tenant, "", name, &manifest.Project{Environments: map[string]manifest.Environment{"prod": {Models: models}}, Limits: c.limits("team "+name, t, models)})
 		}
@@ -134,9 +139,9 @@ func (c *conversion) key(k map[string]any, project string, allowed []string) []w
 	endpoints, served := c.endpoints(k)
 	models, ok := c.models(who, k)
 	switch {
-	case !ok || !end.IsZero() && end.Before(c.to.Now):
+	case !ok || (!end.IsZero() && end.Before(c.to.Now)):
 		return nil
-	case !served || err != nil && k["expires"] != nil:
+	case !served || (err != nil && k["expires"] != nil):
 		c.note(MissingPrefix+"%s: what it may do, or when it ends, cannot be said here", who)
 		return nil
 	case end.After(c.to.Now.Add(90 * 24 * time.Hour)):

@@ -119,7 +119,7 @@ func (t *table) row(row map[string]string, at func(manifest.Object) documents.Do
 	set(&tenant.Tier, row["tier"])
 	if budget := row["budget"]; budget != "" {
 		cost, err := bulkhead.ParseMoney(budget)
-		if before := t.budgets[team]; err != nil || before != "" && before != budget {
+		if before := t.budgets[team]; err != nil || (before != "" && before != budget) {
 			fail("budget", "want money a month for the whole team, such as 20.00, and the same in each of its rows")
 			return
 		}
@@ -131,7 +131,9 @@ func (t *table) row(row map[string]string, at func(manifest.Object) documents.Do
 		if limits.Monthly != nil {
 			month = *limits.Monthly
 		}
-		month.Cost, limits.Monthly, tenant.Limits = &cost, &month, &limits
+		month.Cost = &cost
+		limits.Monthly = &month
+		tenant.Limits = &limits
 	}
 	t.put(manifest.Object{Ref: manifest.Ref{Kind: manifest.KindTenant, Name: team}, Spec: tenant}, at)
 
@@ -224,7 +226,7 @@ func Rows(objects []manifest.Object) [][]string {
 		}
 		for i, p := range under(manifest.KindProject, bulkhead.TenantID(team.Name), "") {
 			accounts := under(manifest.KindServiceAccount, p.Tenant, p.Name)
-			if len(accounts) == 0 || i == 0 && accounts[0].Spec.(*manifest.ServiceAccount).Owner != t.Owner { // the first row names a new team's owner
+			if len(accounts) == 0 || (i == 0 && accounts[0].Spec.(*manifest.ServiceAccount).Owner != t.Owner) { // the first row names a new team's owner
 				rows = append(rows, []string{team.Name, p.Name, t.Owner, "", budget, t.CostCenter, t.Tier, p.Spec.Summary()})
 			}
 			for _, a := range accounts {

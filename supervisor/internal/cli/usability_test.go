@@ -15,9 +15,9 @@ import (
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/cli"
 )
 
-// TestContexts: a chosen cluster counts where neither flag nor environment name another, and its
-// token is shown to nobody else.
+// The current context applies only if no flag or variable gives an address, so its token goes nowhere else.
 func TestContexts(t *testing.T) {
+	t.Parallel()
 	s, f := start(t)
 	s.env = map[string]string{"XDG_CONFIG_HOME": t.TempDir()}
 	token := s.file("admin.token", admintest.Token)
@@ -41,12 +41,11 @@ func TestContexts(t *testing.T) {
 	s.fails(cli.ExitUsage, "no admin token", "get", "all")
 	s.fails(cli.ExitFailure, "no context", "context", "use", "prod")
 	s.fails(cli.ExitUsage, "no admin address", "context", "add", "x")
-	s.fails(cli.ExitUsage, "want a name", "context", "add", "../x", "--addr", f.URL)
+	s.fails(cli.ExitUsage, "a name may contain only", "context", "add", "../x", "--addr", f.URL)
 }
 
-// TestWrongScheme: a command that speaks plain HTTP to a TLS port, TLS to a plain one, or does not
-// know who signed the certificate says what to change.
 func TestWrongScheme(t *testing.T) {
+	t.Parallel()
 	s, f := start(t)
 	secure := httptest.NewUnstartedServer(http.HandlerFunc(f.API.ServeHTTP))
 	secure.TLS = &tls.Config{MinVersion: tls.VersionTLS13}
@@ -61,8 +60,8 @@ func TestWrongScheme(t *testing.T) {
 	s.ok("get", "all", "--addr", secure.URL)
 }
 
-// TestTablesFit: the tables of the widest lists fit 120 characters, whatever is in them.
 func TestTablesFit(t *testing.T) {
+	t.Parallel()
 	s, _ := start(t)
 	s.ok("apply", "-f", s.file("acme.yaml", desired))
 	s.ok("key", "create", "--tenant", "acme", "--project", "web", "--env", "prod",
@@ -84,11 +83,12 @@ func TestTablesFit(t *testing.T) {
 }
 
 func TestDidYouMean(t *testing.T) {
+	t.Parallel()
 	s, _ := start(t)
 	for args, want := range map[string]string{
 		"keys list": "did you mean key?", "key lst": "did you mean list?",
 		"apply " + filepath.Join("configs", "acme.yaml"): "did you mean -f configs/acme.yaml?",
-		"explain Rout": "is no kind", "explain Route.target": "it has targets, order",
+		"explain Rout": "unknown kind", "explain Route.target": "its fields are targets, order",
 	} {
 		s.fails(cli.ExitUsage, want, strings.Fields(args)...)
 	}
