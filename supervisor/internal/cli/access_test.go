@@ -9,9 +9,9 @@ import (
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/cli"
 )
 
-func TestWhoami(t *testing.T) {
+func TestWhoamiShowsRolesAndOperations(t *testing.T) {
 	t.Parallel()
-	s, _ := start(t)
+	s, _ := startNode(t)
 	if out := s.ok("whoami"); !strings.Contains(out, "platform-admin") || !strings.Contains(out, "allowed: sign-in, whoami, list-objects") {
 		t.Errorf("whoami:\n%s", out)
 	}
@@ -21,10 +21,10 @@ func TestWhoami(t *testing.T) {
 	}
 }
 
-func TestGrants(t *testing.T) {
+func TestGrantCanBeCreatedListedAndRevoked(t *testing.T) {
 	t.Parallel()
-	s, f := start(t)
-	s.ok("apply", "-f", s.file("acme.yaml", desired))
+	s, f := startNode(t)
+	s.ok("apply", "-f", s.tempFile("acme.yaml", acmeManifest))
 	create := []string{"grant", "create", "--tenant", "acme", "--to", "Guest@bank.example",
 		"--env", "test", "--expires-in", "2h", "--reason", "incident 7", "-o", "json"}
 	var g map[string]any
@@ -52,9 +52,9 @@ func TestGrants(t *testing.T) {
 	s.fails(cli.ExitUsage, "a subcommand is required: create, list, revoke", "grant")
 }
 
-func TestReason(t *testing.T) {
+func TestReasonFlagIsValidatedAndAudited(t *testing.T) {
 	t.Parallel()
-	s, f := start(t)
+	s, f := startNode(t)
 	f.AuditRecorder.TakeEvents()
 	s.ok("get", "all", "--reason", "Prüfung des Jahres")
 	if e := f.AuditRecorder.TakeEvents(); len(e) != 1 || e[0].Reason != "Prüfung des Jahres" {
@@ -64,11 +64,11 @@ func TestReason(t *testing.T) {
 	s.fails(cli.ExitUsage, "--reason: expected one line", "get", "all", "--reason", strings.Repeat("x", 513))
 }
 
-func TestCommandsThatWantAReason(t *testing.T) {
+func TestClusterRemoveRequiresReason(t *testing.T) {
 	t.Parallel()
-	s, _, fleet, _ := startMember(t)
+	s, _, membership, _ := startMember(t)
 	s.fails(cli.ExitFailure, "give a reason with --reason TEXT", "cluster", "remove", "n3")
+	if calls := membership.Calls(); len(calls) != 0 {
 		t.Errorf("the cluster was called: %q", calls)
-		t.Errorf("asked for %q", calls)
 	}
 }

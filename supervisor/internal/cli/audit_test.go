@@ -14,15 +14,15 @@ import (
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/cli"
 )
 
-func audited(t *testing.T) (*shell, string) {
+func startAuditedNode(t *testing.T) (*shell, string) {
 	f, key := admintest.NewAudited(t)
 	return newShell(t, f.URL), key
 }
 
 func TestAuditIsReadAndVerified(t *testing.T) {
 	t.Parallel()
-	s, _ := audited(t)
-	s.ok("apply", "-f", s.file("acme.yaml", desired), "--reason", "new team")
+	s, _ := startAuditedNode(t)
+	s.ok("apply", "-f", s.tempFile("acme.yaml", acmeManifest), "--reason", "new team")
 	out := s.ok("audit", "--tenant", "acme", "--action", "apply", "--since", "10000h", "-o", "json")
 	lines := strings.Split(strings.TrimSpace(out), "\n")
 	if len(lines) != 2 {
@@ -37,12 +37,12 @@ func TestAuditIsReadAndVerified(t *testing.T) {
 		}
 	}
 	if strings.Contains(s.ok("audit", "--tenant", "acme", "-o", "json"), "sk-canary") {
-		t.Fatal("the trail holds a credential")
+		t.Fatal("the audit log contains a credential")
 	}
 	if out := s.ok("audit", "--tenant", "acme"); !strings.Contains(out, "new team") || !strings.HasPrefix(out, "AT ") {
 		t.Fatal(out)
 	}
-	s.ok("apply", "-f", s.file("acme.yaml", strings.Replace(desired, "CC-1", "CC-2", 1)), "--dry-run")
+	s.ok("apply", "-f", s.tempFile("acme.yaml", strings.Replace(acmeManifest, "CC-1", "CC-2", 1)), "--dry-run")
 	s.ok("get", "tenants")
 	for _, args := range [][]string{{"--object", "Tenant acme"}, {"--tenant", "acme"}} {
 		out := s.ok(append([]string{"audit", "--changes", "--action", "apply"}, args...)...)
@@ -55,14 +55,13 @@ func TestAuditIsReadAndVerified(t *testing.T) {
 	}
 }
 
-// TestAuditOfAllLogs: one list over the platform's log and the tenants', newest first.
-func TestAuditOfAllLogs(t *testing.T) {
+func TestAuditAllMergesLogsNewestFirst(t *testing.T) {
 	t.Parallel()
-	s, _ := audited(t)
-	s.ok("apply", "-f", s.file("acme.yaml", desired))
-	s.ok("apply", "-f", s.file("bank.yaml", "kind: Tenant\nmetadata: {name: bank}\nspec: {owner: o@bank.example, cost_center: CC-2}\n"))
+	s, _ := startAuditedNode(t)
+	s.ok("apply", "-f", s.tempFile("acme.yaml", acmeManifest))
+	s.ok("apply", "-f", s.tempFile("bank.yaml", "kind: Tenant\nmetadata: {name: bank}\nspec: {owner: o@bank.example, cost_center: CC-2}\n"))
 	s.ok("apply", "-f",
-		s.file("rule.yaml", "kind: Policy\nmetadata: {name: rule}\nspec: {environments: [test], limits: {daily: {requests: 5}}}\n"))
+		s.tempFile("rule.yaml", "kind: Policy\nmetadata: {name: rule}\nspec: {environments: [test], limits: {daily: {requests: 5}}}\n"))
 	var logs []string
 	last := int64(math.MaxInt64)
 	for line := range strings.Lines(s.ok("audit", "--all", "--changes", "-o", "json")) {
@@ -87,18 +86,16 @@ func TestAuditOfAllLogs(t *testing.T) {
 
 func TestAuditExportVerifiesWithoutANode(t *testing.T) {
 	t.Parallel()
-	s, key := audited(t)
-	s.ok("apply", "-f", s.file("acme.yaml", desired))
+	s, key := startAuditedNode(t)
+	s.ok("apply", "-f", s.tempFile("acme.yaml", acmeManifest))
 	file := filepath.Join(t.TempDir(), "acme.audit")
 	s.ok("audit", "export", "--log", "tenant/acme", "-f", file)
 	if got := strings.TrimSpace(s.ok("audit", "key")); got != key {
 		t.Fatal(got)
 	}
-	for name := range s.env {
-		delete(s.env, name) // no node, no token
-	}
+	clear(s.env) // Verification must work without an address or token.
 	s.ok("audit", "verify", "--file", file, "--key", key)
-	s.ok("audit", "verify", "--file", file, "--key", s.file("audit.key", key+"\n"))
+	s.ok("audit", "verify", "--file", file, "--key", s.tempFile("audit.key", key+"\n"))
 	raw, err := os.ReadFile(file)
 	if err != nil {
 		t.Fatal(err)

@@ -24,7 +24,7 @@ import (
 
 // This test follows a month end: it reconciles invoices, makes corrections, closes the month, and verifies
 // the statement offline.
-func TestMonthEnd(t *testing.T) {
+func TestMonthCanBeReconciledClosedAndVerified(t *testing.T) {
 	t.Parallel()
 	f, key := admintest.NewAudited(t)
 	s := newShell(t, f.URL)
@@ -43,7 +43,7 @@ func TestMonthEnd(t *testing.T) {
 		Usage: bulkhead.Usage{Input: 1000, Output: 200}, Cost: 3_000_000_000, Currency: "USD",
 	})
 	invoice := func(cost string) string {
-		return s.file("costs.csv",
+		return s.tempFile("costs.csv",
 			fmt.Sprintf("start_time_iso,amount_value,amount_currency,quantity,line_item\n2026-01-07,0.001000,usd,1000.0,\"gpt-5-2025-08-07, input\"\n2026-01-07,%s,usd,200.0,\"gpt-5-2025-08-07, output\"\n", cost))
 	}
 	if out := s.ok("reconcile", "openai", invoice("0.002000")); !strings.Contains(out, "matched") ||
@@ -68,7 +68,7 @@ func TestMonthEnd(t *testing.T) {
 	s.fails(cli.ExitFailure, `there is no tenant "amce"`, "reconcile", "openai", invoice("0.002000"), "--tenant", "amce")
 	s.fails(cli.ExitFailure, "costs.csv have the same content", "reconcile", "openai", invoice("0.002000"), invoice("0.002000"))
 	for _, provider := range []string{"openai", "unused"} {
-		quiet := s.file("quiet.csv", "usage_date_utc,model_version,usage_input_tokens_no_cache\n2026-01-05,gpt-5,9\n")
+		quiet := s.tempFile("quiet.csv", "usage_date_utc,model_version,usage_input_tokens_no_cache\n2026-01-05,gpt-5,9\n")
 		if status, out, _ := s.run("reconcile", provider, quiet); status != cli.ExitFailure ||
 			!strings.Contains(out, "missing ours") || !strings.Contains(out, "The ledger has 0.00 % of the tokens") {
 			t.Errorf("a day on which nothing of %s was counted: exit %d\n%s", provider, status, out)
@@ -80,7 +80,7 @@ func TestMonthEnd(t *testing.T) {
 			time.UTC).UnixMilli(), Final: true, Attempt: 1, Outcome: bulkhead.Canceled, Status: 499, Endpoint: "chat/completions",
 		Model: "fast", Provider: "openai", UpstreamModel: "gpt-5", Unknown: true, UpperBound: 9_000_000_000, Currency: "USD",
 	})
-	broken := s.file("broken.csv",
+	broken := s.tempFile("broken.csv",
 		"start_time_iso,amount_value,amount_currency,quantity,line_item\n2026-01-08,0.004,usd,400,\"gpt-5, output\"\n")
 	if status, out, _ := s.run("reconcile", "openai", broken); status != cli.ExitFailure ||
 		!strings.Contains(out, "1 attempts were interrupted") {
@@ -131,7 +131,7 @@ func TestMonthEnd(t *testing.T) {
 	if out := s.ok("usage", "2026-01", "-o", "csv"); !strings.Contains(out, "0.003") {
 		t.Errorf("the report has lost the closed month:\n%s", out)
 	}
-	file := s.file("statement", "")
+	file := s.tempFile("statement", "")
 	s.ok("statement", "show", "2026-01", "--tenant", "acme", "-f", file)
 	s.ok("statement", "verify", file, "--key", key)
 	for format, want := range map[string]string{"html": "<h2>CC-1</h2>",
@@ -145,16 +145,16 @@ func TestMonthEnd(t *testing.T) {
 		t.Fatal(err)
 	}
 	s.fails(cli.ExitFailure, "failed verification", "statement", "verify",
-		s.file("forged", strings.Replace(string(signed), "0.003", "0.002", 1)), "--key", key)
+		s.tempFile("forged", strings.Replace(string(signed), "0.003", "0.002", 1)), "--key", key)
 }
 
-func TestQuestionsAreAnswered(t *testing.T) {
+func TestCommandsInQuestionsPageRun(t *testing.T) {
 	t.Parallel()
 	page, err := os.ReadFile("../../../docs/questions.md")
 	if err != nil {
 		t.Fatal(err)
 	}
-	s, _ := bank(t)
+	s, _ := startNodeWithTeams(t)
 	commands := regexp.MustCompile("`bulkhead ([^`]+)`").FindAllStringSubmatch(string(page), -1)
 	for _, c := range commands {
 		// These need a file, a closed month or an audit log.
@@ -168,10 +168,10 @@ func TestQuestionsAreAnswered(t *testing.T) {
 	}
 }
 
-func TestMistypedNames(t *testing.T) {
+func TestUnknownNamesAreErrors(t *testing.T) {
 	t.Parallel()
-	s, _ := start(t)
-	s.ok("apply", "-f", s.file("acme.yaml", desired))
+	s, _ := startNode(t)
+	s.ok("apply", "-f", s.tempFile("acme.yaml", acmeManifest))
 	for _, c := range []struct {
 		says string
 		args string
@@ -185,7 +185,7 @@ func TestMistypedNames(t *testing.T) {
 }
 
 // The test message ignores the rule's filters and quiet hours, and a delivery failure is reported.
-func TestAlertsTest(t *testing.T) {
+func TestAlertsTestSendsMessage(t *testing.T) {
 	t.Parallel()
 	f, _ := admintest.NewAudited(t)
 	s := newShell(t, f.URL)

@@ -25,7 +25,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead/worker/receipt"
 )
 
-const desired = `kind: Tenant
+const acmeManifest = `kind: Tenant
 metadata: {name: acme}
 spec: {owner: owner@acme.example, cost_center: CC-1, limits: {concurrency: 64}}
 ---
@@ -51,18 +51,18 @@ spec: {targets: [{provider: main, model: tiny}]}
 
 // shell runs CLI commands in the test process, with its own environment and standard input.
 type shell struct {
-	t        *testing.T
-	env      map[string]string
-	stdin    string
-	progress bool
-	programs cli.Programs
+	t          *testing.T
+	env        map[string]string
+	stdin      string
+	isTerminal bool
+	programs   cli.Programs
 }
 
 func (s *shell) run(args ...string) (status int, out, errs string) {
 	s.t.Helper()
 	var o, e bytes.Buffer
 	status = cli.Main(s.t.Context(), args, cli.Streams{
-		In: strings.NewReader(s.stdin), Out: &o, Err: &e, Progress: s.progress,
+		In: strings.NewReader(s.stdin), Out: &o, Err: &e, Progress: s.isTerminal,
 		Getenv: func(name string) string { return s.env[name] },
 	}, s.programs)
 	return status, o.String(), e.String()
@@ -93,13 +93,13 @@ func newShell(t *testing.T, addr string) *shell {
 }
 
 // startNode starts an in-memory node and returns a shell that is connected to it.
-func start(t *testing.T) (*shell, *admintest.Fixture) {
+func startNode(t *testing.T) (*shell, *admintest.Fixture) {
 	f := admintest.New(t, nil)
 	return newShell(t, f.URL), f
 }
 
 // tempFile writes text to a new temporary file with the given base name, and returns its path.
-func (s *shell) file(name, text string) string {
+func (s *shell) tempFile(name, text string) string {
 	s.t.Helper()
 	path := filepath.Join(s.t.TempDir(), name)
 	if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
@@ -108,10 +108,10 @@ func (s *shell) file(name, text string) string {
 	return path
 }
 
-func TestApplyGetDelete(t *testing.T) {
+func TestObjectsCanBeAppliedListedAndDeleted(t *testing.T) {
 	t.Parallel()
-	s, f := start(t)
-	path := s.file("acme.yaml", desired)
+	s, f := startNode(t)
+	path := s.tempFile("acme.yaml", acmeManifest)
 	const plan = "+ Tenant acme\n+ Provider acme/main\n+ Route acme/fast\n+ Project acme/web\n+ ServiceAccount acme/web/bot\n"
 	out := s.ok("apply", "-f", path, "--dry-run")
 	if out != plan+"5 created, 0 updated, 0 pruned, 0 unchanged (dry run: nothing was applied)\n" {
@@ -159,7 +159,7 @@ func TestApplyGetDelete(t *testing.T) {
 	s.fails(cli.ExitFailure, "there is no Route nope", "get", "route", "nope")
 	s.ok("delete", "ServiceAccount", "bot", "--tenant", "acme", "--project", "web")
 	s.fails(cli.ExitFailure, "There is no ServiceAccount", "delete", "ServiceAccount", "bot", "--tenant", "acme", "--project", "web")
-	s.stdin = strings.Split(desired, "---")[0]
+	s.stdin = strings.Split(acmeManifest, "---")[0]
 	out = s.ok("apply", "-f", "-", "--prune", "--yes", "-o", "csv")
 	if out != "action,kind,tenant,project,name\n"+
 		"pruned,Provider,acme,,main\npruned,Route,acme,,fast\npruned,Project,acme,,web\nunchanged,Tenant,,,acme\n" {
@@ -167,9 +167,9 @@ func TestApplyGetDelete(t *testing.T) {
 	}
 }
 
-func TestApplyRefusesWithFileAndLine(t *testing.T) {
+func TestApplyErrorsNameFileAndLine(t *testing.T) {
 	t.Parallel()
-	s, f := start(t)
+	s, f := startNode(t)
 	tests := []struct {
 		name, from, to string
 		want           string
@@ -190,22 +190,23 @@ func TestApplyRefusesWithFileAndLine(t *testing.T) {
 			"spec.credential: is not a Standard Webhooks secret: use whsec_"},
 	}
 	for _, tt := range tests {
-		path := s.file("acme.yaml", strings.Replace(desired, tt.from, tt.to, 1))
+		path := s.tempFile("acme.yaml", strings.Replace(acmeManifest, tt.from, tt.to, 1))
 		s.fails(cli.ExitFailure, tt.want, "apply", "-f", path)
 	}
-	good := s.file("a.yaml", desired)
-	s.fails(cli.ExitFailure, "Tenant acme is already defined in another file", "apply", "-f", good, "-f", s.file("b.yaml", desired))
+	good := s.tempFile("a.yaml", acmeManifest)
+	s.fails(cli.ExitFailure, "Tenant acme is already defined in another file", "apply",
+		"-f", good, "-f", s.tempFile("b.yaml", acmeManifest))
 	s.fails(cli.ExitFailure, "no such file", "apply", "-f", "/nonexistent/x.yaml")
-	s.fails(cli.ExitFailure, "no document", "apply", "-f", s.file("c.yaml", "# nothing\n"))
+	s.fails(cli.ExitFailure, "no document", "apply", "-f", s.tempFile("c.yaml", "# nothing\n"))
 	if f.Cluster.State().Index() != 0 {
 		t.Error("a refused file reached the state")
 	}
 }
 
-func TestKeys(t *testing.T) {
+func TestKeyCanBeCreatedRotatedAndRevoked(t *testing.T) {
 	t.Parallel()
-	s, f := start(t)
-	s.ok("apply", "-f", s.file("acme.yaml", desired))
+	s, f := startNode(t)
+	s.ok("apply", "-f", s.tempFile("acme.yaml", acmeManifest))
 	create := []string{"key", "create", "--tenant", "acme", "--project", "web", "--env", "prod", "--service-account", "bot", "-o", "json"}
 	out := s.ok(create...)
 	var k map[string]string
@@ -232,10 +233,10 @@ func TestKeys(t *testing.T) {
 	s.fails(cli.ExitFailure, `there is no key "key_none"`, "key", "revoke", "key_none")
 }
 
-func TestUsageLogsAndTenants(t *testing.T) {
+func TestRequestAppearsInUsageReportAndLogs(t *testing.T) {
 	t.Parallel()
-	s, f := start(t)
-	s.ok("apply", "-f", s.file("acme.yaml", desired))
+	s, f := startNode(t)
+	s.ok("apply", "-f", s.tempFile("acme.yaml", acmeManifest))
 	var k map[string]string
 	if err := json.Unmarshal([]byte(s.ok("key", "create", "--tenant", "acme", "--project", "web",
 		"--env", "prod", "--service-account", "bot", "-o", "json")), &k); err != nil {
@@ -301,24 +302,24 @@ func TestUsageLogsAndTenants(t *testing.T) {
 	s.fails(cli.ExitFailure, "ghost", "tenant", "suspend", "ghost")
 }
 
-func TestPlugins(t *testing.T) {
+func TestPluginCanBeAddedListedAndRemoved(t *testing.T) {
 	t.Parallel()
-	s, _ := start(t)
-	path := s.file("plugin", "\x7fELF"+strings.Repeat("x", 300_000))
+	s, _ := startNode(t)
+	path := s.tempFile("plugin", "\x7fELF"+strings.Repeat("x", 300_000))
 	if out := s.ok("plugin", "add", "special", path); !strings.Contains(out, "300004") {
 		t.Errorf("add: %s", out)
 	}
-	s.progress = true
+	s.isTerminal = true
 	if _, _, errs := s.run("plugin", "add", "special", path); !strings.Contains(errs,
 		"[========================================] 100 %\n") {
 		t.Errorf("no progress bar on a terminal: %q", errs)
 	}
-	s.progress = false
+	s.isTerminal = false
 	if out := s.ok("plugin", "list", "-o", "json"); !strings.Contains(out, `"name": "special"`) {
 		t.Errorf("list: %s", out)
 	}
-	s.fails(cli.ExitFailure, "not a Linux executable", "plugin", "add", "x", s.file("script", "#!/bin/sh\n"))
-	large := s.file("large", strings.Repeat("no binary", 2<<20)) // larger than the socket buffers
+	s.fails(cli.ExitFailure, "not a Linux executable", "plugin", "add", "x", s.tempFile("script", "#!/bin/sh\n"))
+	large := s.tempFile("large", strings.Repeat("no binary", 2<<20)) // larger than the socket buffers
 	s.fails(cli.ExitFailure, "not a Linux executable", "plugin", "add", "x", large)
 	s.fails(cli.ExitFailure, "name must be 1 to 63", "plugin", "add", "Bad Name", large)
 	s.fails(cli.ExitFailure, "no such file", "plugin", "add", "x", "/nonexistent/plugin")
@@ -327,9 +328,9 @@ func TestPlugins(t *testing.T) {
 	s.fails(cli.ExitFailure, "There is no Plugin special", "plugin", "remove", "special")
 }
 
-func TestAddressAndToken(t *testing.T) {
+func TestAddressAndTokenComeFromFlagsOrEnvironment(t *testing.T) {
 	t.Parallel()
-	s, f := start(t)
+	s, f := startNode(t)
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -343,7 +344,7 @@ func TestAddressAndToken(t *testing.T) {
 	f.Cluster.SetDown(&bulkhead.Error{Kind: bulkhead.Unavailable, Code: "x", Message: "The cluster cannot take changes now."})
 	s.fails(cli.ExitFailure, "The cluster cannot take changes now.", "plugin", "remove", "x", "--addr", f.URL+","+f.URL)
 	f.Cluster.SetDown(nil)
-	token := s.file("token", admintest.Token+"\n")
+	token := s.tempFile("token", admintest.Token+"\n")
 	s.env["BULKHEAD_TOKEN"] = "wrong"
 	s.fails(cli.ExitFailure, f.URL+" refused the admin token (see BULKHEAD_TOKEN and --token-file)", "get", "all")
 	s.ok("get", "all", "--token-file", token)
@@ -359,9 +360,9 @@ func TestAddressAndToken(t *testing.T) {
 }
 
 // The token must not follow a redirect. An address that is not an admin port gets a clear, sanitized error.
-func TestTokenStaysWithItsAddress(t *testing.T) {
+func TestRedirectsAndForeignServersAreRejected(t *testing.T) {
 	t.Parallel()
-	s, _ := start(t)
+	s, _ := startNode(t)
 	thief := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { t.Error("the redirect was followed") }))
 	defer thief.Close()
 	lure := httptest.NewServer(http.RedirectHandler(thief.URL, http.StatusTemporaryRedirect))
@@ -384,10 +385,10 @@ func TestTokenStaysWithItsAddress(t *testing.T) {
 }
 
 // The first address applies the write and drops the connection. The retry must not apply it again.
-func TestRepeatedWriteHasOneName(t *testing.T) {
+func TestRetriedKeyCreateMakesOneKey(t *testing.T) {
 	t.Parallel()
-	s, f := start(t)
-	s.ok("apply", "-f", s.file("acme.yaml", desired))
+	s, f := startNode(t)
+	s.ok("apply", "-f", s.tempFile("acme.yaml", acmeManifest))
 	broken := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		r.Body = io.NopCloser(r.Body)
 		f.API.ServeHTTP(httptest.NewRecorder(), r)
@@ -402,9 +403,9 @@ func TestRepeatedWriteHasOneName(t *testing.T) {
 	}
 }
 
-func TestPrograms(t *testing.T) {
+func TestNodeCommandsCallInjectedPrograms(t *testing.T) {
 	t.Parallel()
-	s, _ := start(t)
+	s, _ := startNode(t)
 	var got []any
 	s.programs = cli.Programs{
 		Version: "v1.2.3",
@@ -419,7 +420,7 @@ func TestPrograms(t *testing.T) {
 		},
 		Spawner: func() int { return 7 },
 	}
-	s.ok("server", "--config", s.file("n.yaml", "node_id: n1\nallow_plain: true\n"))
+	s.ok("server", "--config", s.tempFile("n.yaml", "node_id: n1\nallow_plain: true\n"))
 	s.ok("dev", "--listen", "127.0.0.1:1")
 	s.fails(cli.ExitFailure, "layer uid is missing", "doctor", "-o", "json")
 	want := []any{"n1", ".bulkhead", true, "127.0.0.1:1", "127.0.0.1:8081", "json"}
@@ -439,15 +440,15 @@ func TestPrograms(t *testing.T) {
 	}
 	s.fails(cli.ExitUsage,
 		"n.yaml:2: listne: unknown field; did you mean listen?\n     1 | node_id: n1\n>    2 | listne: x\n         ^",
-		"server", "--config", s.file("n.yaml", "node_id: n1\nlistne: x\n"))
+		"server", "--config", s.tempFile("n.yaml", "node_id: n1\nlistne: x\n"))
 	s.fails(cli.ExitUsage, "no such file", "server", "--config", "/nonexistent/n.yaml")
 	s.fails(cli.ExitUsage, "--config is required", "server")
 	s.fails(cli.ExitUsage, "is not supported by this command", "doctor", "-o", "csv")
 }
 
-func TestWrongUsage(t *testing.T) {
+func TestInvalidCommandLinesExitWithUsageError(t *testing.T) {
 	t.Parallel()
-	s, _ := start(t)
+	s, _ := startNode(t)
 	for want, args := range map[string][]string{
 		`unknown command "frobnicate"`:                     {"frobnicate"},
 		`unknown flag: --color`:                            {"get", "all", "--color"},

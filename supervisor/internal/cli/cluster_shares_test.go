@@ -19,13 +19,13 @@ import (
 )
 
 // unwatchedCluster adapts the fixture's cluster for package shares. It never signals a change.
-type watched struct{ admin.Cluster }
+type unwatchedCluster struct{ admin.Cluster }
 
-func (w watched) State() *state.State { return w.Cluster.State() }
+func (w unwatchedCluster) State() *state.State { return w.Cluster.State() }
 
-func (watched) Watch() (<-chan struct{}, func()) { return nil, func() {} }
+func (unwatchedCluster) Watch() (<-chan struct{}, func()) { return nil, func() {} }
 
-func TestShares(t *testing.T) {
+func TestKeySharesCanBeSavedAndRestored(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	store, err := shares.Open(filepath.Join(dir, "shares"), nil)
@@ -35,7 +35,7 @@ func TestShares(t *testing.T) {
 	defer store.Close()
 	var ring *shares.Ring
 	f := admintest.Start(t, nil, nil, func(cfg *admin.Config) {
-		exchange, err := shares.NewExchange(shares.Config{Node: "n1", Store: store, Cluster: watched{cfg.State.Cluster}})
+		exchange, err := shares.NewExchange(shares.Config{Node: "n1", Store: store, Cluster: unwatchedCluster{cfg.State.Cluster}})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -44,7 +44,7 @@ func TestShares(t *testing.T) {
 		cfg.Cluster.Shares = ring
 	})
 	s := newShell(t, f.URL)
-	s.ok("apply", "-f", s.file("acme.yaml", desired))
+	s.ok("apply", "-f", s.tempFile("acme.yaml", acmeManifest))
 	key, wrapped, id, err := ring.NewDataKey(t.Context(), "acme")
 	if err != nil {
 		t.Fatal(err)
@@ -61,7 +61,7 @@ func TestShares(t *testing.T) {
 		t.Fatal(err)
 	}
 	file, recipient := filepath.Join(dir, "escrow"), owner.Recipient().String()
-	identity := s.file("identity", "# created by the owner\n"+owner.String()+"\n")
+	identity := s.tempFile("identity", "# created by the owner\n"+owner.String()+"\n")
 
 	s.fails(cli.ExitUsage, "--recipient", "cluster", "shares", "save", "-f", file, "--reason", "backup")
 	s.fails(cli.ExitUsage, "-f is required", "cluster", "shares", "save", "--recipient", recipient, "--reason", "backup")
@@ -81,8 +81,9 @@ func TestShares(t *testing.T) {
 	}
 	s.fails(cli.ExitFailure, "say why", restore[:len(restore)-2]...)
 	s.fails(cli.ExitFailure, "does not contain an age private key", "cluster", "shares", "restore",
-		"-f", file, "--identity", s.file("other", "x"), "--reason", "x")
-	s.fails(cli.ExitFailure, "decrypt", "cluster", "shares", "restore", "-f", s.file("bad", "x"), "--identity", identity, "--reason", "x")
+		"-f", file, "--identity", s.tempFile("other", "x"), "--reason", "x")
+	s.fails(cli.ExitFailure, "decrypt", "cluster", "shares", "restore", "-f",
+		s.tempFile("bad", "x"), "--identity", identity, "--reason", "x")
 	if out := s.ok(restore...); !strings.Contains(out, "acme") || !strings.Contains(out, "yes") {
 		t.Errorf("restore:\n%s", out)
 	}

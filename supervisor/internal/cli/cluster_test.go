@@ -26,29 +26,29 @@ import (
 )
 
 // fakeClusterOps records the operations on a stopped node.
-type ops struct {
+type fakeClusterOps struct {
 	calls []string
 	fail  error
 }
 
-func (o *ops) Init(_ context.Context, cfg configs.Server) (cli.InitResult, error) {
+func (o *fakeClusterOps) Init(_ context.Context, cfg configs.Server) (cli.InitResult, error) {
 	o.calls = append(o.calls, "init "+cfg.NodeID)
 	return cli.InitResult{ID: "c1", Node: cfg.NodeID, Addr: cfg.Cluster.Listen}, o.fail
 }
 
-func (o *ops) Join(_ context.Context, cfg configs.Server, token string, peers []string) error {
+func (o *fakeClusterOps) Join(_ context.Context, cfg configs.Server, token string, peers []string) error {
 	o.calls = append(o.calls, fmt.Sprintf("join %s %s %v", cfg.NodeID, token, peers))
 	return o.fail
 }
 
-func (o *ops) Recover(_ context.Context, cfg configs.Server, voters []string) error {
+func (o *fakeClusterOps) Recover(_ context.Context, cfg configs.Server, voters []string) error {
 	o.calls = append(o.calls, fmt.Sprintf("recover %s %v", cfg.NodeID, voters))
 	return o.fail
 }
 
-func (o *ops) NextKey(configs.Server) ([]byte, error) { return []byte("next\n"), nil }
+func (o *fakeClusterOps) NextKey(configs.Server) ([]byte, error) { return []byte("next\n"), nil }
 
-func (o *ops) InspectSnapshot(r io.Reader) (wire.SnapshotInfo, error) {
+func (o *fakeClusterOps) InspectSnapshot(r io.Reader) (wire.SnapshotInfo, error) {
 	raw, err := io.ReadAll(r)
 	if err != nil || string(raw) != "snapshot" {
 		return wire.SnapshotInfo{}, errors.Join(err, errors.New("the checksum does not fit"))
@@ -56,12 +56,12 @@ func (o *ops) InspectSnapshot(r io.Reader) (wire.SnapshotInfo, error) {
 	return wire.SnapshotInfo{Cluster: "c1", Version: "v9", Index: 40, Tenants: 2, Size: int64(len(raw))}, nil
 }
 
-func startMember(t *testing.T) (*shell, *admintest.Fixture, *admintest.Membership, *ops) {
-	fleet, o := admintest.NewMembership(), new(ops)
-	f := admintest.NewMember(t, nil, fleet)
+func startMember(t *testing.T) (*shell, *admintest.Fixture, *admintest.Membership, *fakeClusterOps) {
+	membership, o := admintest.NewMembership(), new(fakeClusterOps)
+	f := admintest.NewMember(t, nil, membership)
 	s := newShell(t, f.URL)
 	s.programs.Cluster = o
-	return s, f, fleet, o
+	return s, f, membership, o
 }
 
 const nodeConfig = `node_id: n2
@@ -71,10 +71,10 @@ admin: {listen: "127.0.0.1:8081"}
 cluster: {name: c, listen: "127.0.0.1:8082", key_file: /nonexistent/key}
 `
 
-func TestClusterOnAConfigFile(t *testing.T) {
+func TestOfflineClusterCommandsCallClusterOps(t *testing.T) {
 	t.Parallel()
 	s, _, _, o := startMember(t)
-	path := s.file("n2.yaml", nodeConfig)
+	path := s.tempFile("n2.yaml", nodeConfig)
 	out := s.ok("cluster", "init", "--config", path)
 	for _, want := range []string{"cluster c1 was created with node n2 at 127.0.0.1:8082", "bulkhead cluster token",
 		"cluster join --config FILE --token TOKEN", "server --config " + path} {
@@ -88,7 +88,7 @@ func TestClusterOnAConfigFile(t *testing.T) {
 	s.ok("cluster", "join", "--config", path, "--token", "bh1.x", "--peer", "a:1,b:2", "--peer", "c:3")
 	s.stdin = "bh1.y\n"
 	s.ok("cluster", "join", "--config", path, "--token", "-")
-	s.ok("cluster", "join", "--config", path, "--token-from", s.file("token", "bh1.z\n"))
+	s.ok("cluster", "join", "--config", path, "--token-from", s.tempFile("token", "bh1.z\n"))
 	s.ok("cluster", "recover", "--config", path)
 	s.ok("cluster", "recover", "--config", path, "--voter", "n2,n3=h:1")
 	want := []string{"init n2", "init n2", "join n2 bh1.x [a:1 b:2 c:3]", "join n2 bh1.y []",
@@ -98,7 +98,7 @@ func TestClusterOnAConfigFile(t *testing.T) {
 	}
 	s.fails(cli.ExitUsage, "--config is required", "cluster", "init")
 	s.fails(cli.ExitUsage, "no such file", "cluster", "init", "--config", "/nonexistent/n.yaml")
-	s.fails(cli.ExitUsage, "node_id", "cluster", "join", "--token", "x", "--config", s.file("bad.yaml", "listen: x\n"))
+	s.fails(cli.ExitUsage, "node_id", "cluster", "join", "--token", "x", "--config", s.tempFile("bad.yaml", "listen: x\n"))
 	s.fails(cli.ExitUsage, "--token is required", "cluster", "join", "--config", path)
 	s.fails(cli.ExitUsage, "--token and --token-from cannot be used together", "cluster",
 		"join", "--config", path, "--token", "a", "--token-from", "b")
@@ -109,16 +109,16 @@ func TestClusterOnAConfigFile(t *testing.T) {
 	s.fails(cli.ExitFailure, "the node runs", "cluster", "init", "--config", path)
 }
 
-func TestClusterVerbs(t *testing.T) {
+func TestClusterCommandsCallAdminAPI(t *testing.T) {
 	t.Parallel()
-	s, _, fleet, _ := startMember(t)
+	s, _, membership, _ := startMember(t)
 	if out := s.ok("cluster", "token", "--expires-in", "10m"); out != "bh1.pin.t1.secret\n" {
 		t.Errorf("token is not alone on its line: %q", out)
 	}
 	if out := s.ok("cluster", "token", "-o", "json"); !strings.Contains(out, `"expires_at"`) {
 		t.Errorf("token json: %s", out)
 	}
-	fleet.UpdateStatus(func(st *wire.ClusterStatus) {
+	membership.UpdateStatus(func(st *wire.ClusterStatus) {
 		st.Nodes[1].Draining = true
 		st.Nodes[2].Alive = false
 		st.Nodes[2].LastContactMS = -1
@@ -142,7 +142,7 @@ func TestClusterVerbs(t *testing.T) {
 		len(st.Nodes) != 3 || st.Unassigned[0].Tenant != "acme" {
 		t.Errorf("status json: %+v, %v", st, err)
 	}
-	fleet.Calls()
+	membership.Calls()
 	if out := s.ok("cluster", "transfer", "n1"); out != "LEADER\nn1\n" {
 		t.Errorf("transfer: %q", out)
 	}
@@ -150,7 +150,7 @@ func TestClusterVerbs(t *testing.T) {
 	s.ok("cluster", "drain", "n1", "--off")
 	s.ok("cluster", "remove", "--reason", "test", "n3")
 	s.ok("cluster", "remove", "--reason", "test", "n3", "--accept-loss")
-	if got := fleet.Calls(); !slices.Equal(got,
+	if got := membership.Calls(); !slices.Equal(got,
 		[]string{"transfer n1", "transfer n2", "draining n1 false", "remove n3", "remove n3 accepting loss"}) {
 		t.Errorf("asked %q", got)
 	}
@@ -160,18 +160,18 @@ func TestClusterVerbs(t *testing.T) {
 	s.fails(cli.ExitUsage, "at most one NODE", "cluster", "transfer", "a", "b")
 	s.fails(cli.ExitUsage, "cannot be used together", "cluster", "drain", "n1", "--off", "--wait")
 	s.fails(cli.ExitUsage, "--expires-in", "cluster", "token", "--expires-in", "1000h")
-	alone, _ := start(t)
+	alone, _ := startNode(t)
 	if out := alone.ok("cluster", "status"); !strings.Contains(out, "this node is alone") || !strings.Contains(out, "alive") {
 		t.Errorf("status of a node without a cluster: %s", out)
 	}
 	alone.fails(cli.ExitFailure, "this node is alone", "cluster", "transfer")
 }
 
-func TestDrainWaits(t *testing.T) {
+func TestDrainWaitsUntilNodeIsEmpty(t *testing.T) {
 	t.Parallel()
-	s, _, fleet, _ := startMember(t)
-	s.progress = true
-	fleet.OnStatus(func(st *wire.ClusterStatus) {
+	s, _, membership, _ := startMember(t)
+	s.isTerminal = true
+	membership.OnStatus(func(st *wire.ClusterStatus) {
 		if n := &st.Nodes[1]; n.Draining && n.Tenants > 0 {
 			n.Tenants--
 		}
@@ -180,13 +180,13 @@ func TestDrainWaits(t *testing.T) {
 	if status != cli.ExitOK || !strings.Contains(out, "n2    alive, draining  0") || !strings.Contains(errs, "2 of 2 tenants moved\n") {
 		t.Errorf("drain: exit %d\n%s\n%s", status, out, errs)
 	}
-	s.progress = false
+	s.isTerminal = false
 	s.fails(cli.ExitFailure, "2 tenants remain", "cluster", "drain", "n3", "--wait", "--timeout", "50ms")
 }
 
-func TestSnapshots(t *testing.T) {
+func TestSnapshotIsVerifiedAndConfirmedBeforeRestore(t *testing.T) {
 	t.Parallel()
-	s, _, fleet, _ := startMember(t)
+	s, _, membership, _ := startMember(t)
 	dir := t.TempDir()
 	path := filepath.Join(dir, "backup")
 	if out := s.ok("cluster", "snapshot", "save", path); !strings.Contains(out, "v9") {
@@ -198,23 +198,23 @@ func TestSnapshots(t *testing.T) {
 		!strings.Contains(errs, "--yes") {
 		t.Errorf("nobody was asked: exit %d, %s", status, errs)
 	}
-	if got := fleet.Calls(); slices.Contains(got, "restore") || !slices.Contains(got, "drill") {
+	if got := membership.Calls(); slices.Contains(got, "restore") || !slices.Contains(got, "drill") {
 		t.Errorf("calls before the confirmation: %q", got)
 	}
 	if out := s.ok("cluster", "snapshot", "drill", path); !strings.Contains(out, "It can be restored here") {
 		t.Errorf("drill: %s", out)
 	}
 	s.ok("cluster", "snapshot", "restore", "--reason", "test", "--yes", path)
-	if got := fleet.Calls(); !slices.Contains(got, "restore") {
+	if got := membership.Calls(); !slices.Contains(got, "restore") {
 		t.Errorf("asked %q", got)
 	}
-	bad := s.file("bad", "snap")
+	bad := s.tempFile("bad", "snap")
 	s.fails(cli.ExitFailure, "checksum", "cluster", "snapshot", "inspect", bad)
 	s.fails(cli.ExitFailure, "checksum", "cluster", "snapshot", "restore", "--reason", "test", bad)
-	if got := fleet.Calls(); len(got) != 0 {
+	if got := membership.Calls(); len(got) != 0 {
 		t.Errorf("a bad file was sent: %q", got)
 	}
-	fleet.Fail(errors.New("broken"))
+	membership.Fail(errors.New("broken"))
 	if status, _, _ := s.run("cluster", "snapshot", "save", filepath.Join(dir, "half")); status != cli.ExitFailure {
 		t.Errorf("half a snapshot: exit %d", status)
 	}
@@ -224,14 +224,14 @@ func TestSnapshots(t *testing.T) {
 }
 
 // stubAdmin is an admin port with a configurable readiness and handler.
-type turn struct {
+type stubAdmin struct {
 	mu    sync.Mutex
-	ops   []string
+	keys  []string
 	ready bool
 	serve http.HandlerFunc
 }
 
-func (u *turn) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+func (u *stubAdmin) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if r.URL.Path == "/readyz" {
 		if !u.ready {
 			http.Error(w, "no lease", http.StatusServiceUnavailable)
@@ -239,20 +239,20 @@ func (u *turn) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	u.mu.Lock()
-	u.ops = append(u.ops, r.Header.Get(wire.HeaderIdempotencyKey))
+	u.keys = append(u.keys, r.Header.Get(wire.HeaderIdempotencyKey))
 	u.mu.Unlock()
 	io.Copy(io.Discard, r.Body)
 	u.serve(w, r)
 }
 
 // idempotencyKeys returns the idempotency key of each request so far.
-func (u *turn) asked() []string {
+func (u *stubAdmin) idempotencyKeys() []string {
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	return slices.Clone(u.ops)
+	return slices.Clone(u.keys)
 }
 
-func problem(status int, detail string) http.HandlerFunc {
+func respondWithProblem(status int, detail string) http.HandlerFunc {
 	return func(w http.ResponseWriter, _ *http.Request) {
 		w.Header().Set("Content-Type", "application/problem+json")
 		w.WriteHeader(status)
@@ -262,7 +262,7 @@ func problem(status int, detail string) http.HandlerFunc {
 
 // A node that accepts connections but never responds costs one short probe, and the client then avoids it.
 // If no other node is ready, the call fails soon.
-func TestFrozenNode(t *testing.T) {
+func TestUnresponsiveNodeIsSkipped(t *testing.T) {
 	t.Parallel()
 	l, err := net.Listen("tcp", "127.0.0.1:0") // The kernel accepts connections that are never read.
 	if err != nil {
@@ -270,11 +270,11 @@ func TestFrozenNode(t *testing.T) {
 	}
 	t.Cleanup(func() { l.Close() })
 	for name, c := range map[string]struct {
-		other *turn
+		other *stubAdmin
 		says  string
 	}{
-		"another serves": {&turn{ready: true, serve: func(w http.ResponseWriter, _ *http.Request) { io.WriteString(w, `{}`) }}, ""},
-		"none can":       {&turn{serve: problem(503, "no lease")}, "does not answer"},
+		"another serves": {&stubAdmin{ready: true, serve: func(w http.ResponseWriter, _ *http.Request) { io.WriteString(w, `{}`) }}, ""},
+		"none can":       {&stubAdmin{serve: respondWithProblem(503, "no lease")}, "does not answer"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -302,35 +302,36 @@ func TestFrozenNode(t *testing.T) {
 
 // The CLI moves on from a node that is down, has no lease, or drops the connection. Every retry of a write
 // has the same idempotency key.
-func TestAddressesInTurn(t *testing.T) {
+func TestWriteFailsOverToNextAddress(t *testing.T) {
 	t.Parallel()
 	revoked := func(w http.ResponseWriter, _ *http.Request) { io.WriteString(w, `{"id":"key_1"}`) }
 	cut := func(http.ResponseWriter, *http.Request) { panic(http.ErrAbortHandler) }
 	for _, c := range []struct {
 		name   string
-		first  *turn // nil if nothing listens
-		second *turn
+		first  *stubAdmin // nil if nothing listens
+		second *stubAdmin
 		want   int
 		says   string
 		asked  [2]int // expected number of requests at each address
 	}{
-		{"refused", nil, &turn{ready: true, serve: revoked}, cli.ExitOK, "", [2]int{0, 1}},
-		{"no lease", &turn{serve: problem(503, "no lease")}, &turn{ready: true, serve: revoked}, cli.ExitOK, "", [2]int{0, 1}},
-		{"ready, then not", &turn{ready: true, serve: problem(503, "no leader")},
-			&turn{ready: true, serve: revoked}, cli.ExitOK, "", [2]int{1, 1}},
-		{"cut in a write", &turn{ready: true, serve: cut}, &turn{ready: true, serve: revoked}, cli.ExitOK, "", [2]int{1, 1}},
-		{"unknown outcome", &turn{ready: true, serve: problem(504, "unknown")},
-			&turn{ready: true, serve: revoked}, cli.ExitOK, "", [2]int{1, 1}},
-		{"unknown everywhere", &turn{ready: true, serve: problem(504, "unknown")},
-			&turn{ready: true, serve: problem(504, "unknown here too")}, cli.ExitFailure, "unknown here too", [2]int{2, 2}},
-		{"refused for a reason", &turn{ready: true, serve: problem(404, "no key")},
-			&turn{ready: true, serve: revoked}, cli.ExitFailure, "no key", [2]int{1, 0}},
-		{"none ready", &turn{serve: problem(503, "no lease")}, &turn{serve: problem(503, "no lease here")},
+		{"refused", nil, &stubAdmin{ready: true, serve: revoked}, cli.ExitOK, "", [2]int{0, 1}},
+		{"no lease", &stubAdmin{serve: respondWithProblem(503, "no lease")},
+			&stubAdmin{ready: true, serve: revoked}, cli.ExitOK, "", [2]int{0, 1}},
+		{"ready, then not", &stubAdmin{ready: true, serve: respondWithProblem(503, "no leader")},
+			&stubAdmin{ready: true, serve: revoked}, cli.ExitOK, "", [2]int{1, 1}},
+		{"cut in a write", &stubAdmin{ready: true, serve: cut}, &stubAdmin{ready: true, serve: revoked}, cli.ExitOK, "", [2]int{1, 1}},
+		{"unknown outcome", &stubAdmin{ready: true, serve: respondWithProblem(504, "unknown")},
+			&stubAdmin{ready: true, serve: revoked}, cli.ExitOK, "", [2]int{1, 1}},
+		{"unknown everywhere", &stubAdmin{ready: true, serve: respondWithProblem(504, "unknown")},
+			&stubAdmin{ready: true, serve: respondWithProblem(504, "unknown here too")}, cli.ExitFailure, "unknown here too", [2]int{2, 2}},
+		{"refused for a reason", &stubAdmin{ready: true, serve: respondWithProblem(404, "no key")},
+			&stubAdmin{ready: true, serve: revoked}, cli.ExitFailure, "no key", [2]int{1, 0}},
+		{"none ready", &stubAdmin{serve: respondWithProblem(503, "no lease")}, &stubAdmin{serve: respondWithProblem(503, "no lease here")},
 			cli.ExitFailure, "no lease here", [2]int{1, 1}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			var addrs []string
-			for _, u := range []*turn{c.first, c.second} {
+			for _, u := range []*stubAdmin{c.first, c.second} {
 				if u == nil {
 					l, err := net.Listen("tcp", "127.0.0.1:0")
 					if err != nil {
@@ -353,11 +354,11 @@ func TestAddressesInTurn(t *testing.T) {
 				t.Errorf("exit %d: %s", status, &errs)
 			}
 			ids := map[string]bool{}
-			for i, u := range []*turn{c.first, c.second} {
+			for i, u := range []*stubAdmin{c.first, c.second} {
 				if u == nil {
 					continue
 				}
-				ops := u.asked()
+				ops := u.idempotencyKeys()
 				if len(ops) != c.asked[i] {
 					t.Errorf("address %d was asked %d times, want %d", i, len(ops), c.asked[i])
 				}
@@ -372,9 +373,9 @@ func TestAddressesInTurn(t *testing.T) {
 	}
 }
 
-func TestDevNodesFlag(t *testing.T) {
+func TestDevAcceptsOneOrThreeNodes(t *testing.T) {
 	t.Parallel()
-	s, _ := start(t)
+	s, _ := startNode(t)
 	var got cli.DevOptions
 	s.programs.Dev = func(_ context.Context, o cli.DevOptions) error { got = o; return nil }
 	s.ok("dev", "--nodes", "3", "--data", t.TempDir())

@@ -22,7 +22,7 @@ import (
 var update = flag.Bool("update", false, "regenerate docs/manifest.md")
 
 // userDocs returns the content of the user documentation, by path.
-func pages(t *testing.T) map[string]string {
+func userDocs(t *testing.T) map[string]string {
 	t.Helper()
 	out := map[string]string{}
 	for _, pattern := range []string{"*.md", "docs/*.md", "configs/*/README.md"} {
@@ -44,20 +44,20 @@ func pages(t *testing.T) map[string]string {
 }
 
 // shellWord matches one word of a command line, which may contain quotes and substitutions.
-var word = regexp.MustCompile(`(?:"[^"]*"|'[^']*'|\$\([^)]*\)|[^\s"'])+`)
+var shellWord = regexp.MustCompile(`(?:"[^"]*"|'[^']*'|\$\([^)]*\)|[^\s"'])+`)
 
 // Every bulkhead command in the documentation must exist, with the flags and number of arguments shown.
-func TestDocumentedCommands(t *testing.T) {
+func TestDocumentedCommandsExist(t *testing.T) {
 	t.Parallel()
 	found := 0
-	for name, text := range pages(t) {
+	for name, text := range userDocs(t) {
 		text = strings.ReplaceAll(text, "\\\n", " ")
 		for _, m := range regexp.MustCompile(
-			"(?m)(?:^|[`$ /(])bulkhead ((?:[a-z]|--)(?:\\$\\([^)]*\\)|[^`|;&<>)\n])*)").FindAllStringSubmatch(blocks(text), -1) {
+			"(?m)(?:^|[`$ /(])bulkhead ((?:[a-z]|--)(?:\\$\\([^)]*\\)|[^`|;&<>)\n])*)").FindAllStringSubmatch(codeSnippets(text), -1) {
 			line, _, _ := strings.Cut(m[1], "  ")
 			line, _, _ = strings.Cut(line, " #")
 			found++
-			if err := parses(word.FindAllString(line, -1)); err != nil {
+			if err := checkCommandLine(shellWord.FindAllString(line, -1)); err != nil {
 				t.Errorf("%s: bulkhead %s: %v", name, line, err)
 			}
 		}
@@ -68,7 +68,7 @@ func TestDocumentedCommands(t *testing.T) {
 }
 
 // codeSnippets returns the fenced blocks and inline code of a Markdown text, separated by newlines.
-func blocks(text string) string {
+func codeSnippets(text string) string {
 	var out strings.Builder
 	for i, part := range strings.Split(text, "```") {
 		if i%2 == 1 {
@@ -84,7 +84,7 @@ func blocks(text string) string {
 
 // checkCommandLine returns an error if args is not a valid command. Missing arguments are allowed, because
 // documents often mention a command by name only.
-func parses(args []string) error {
+func checkCommandLine(args []string) error {
 	a := &app{}
 	cmd, rest, err := a.rootCommand().Find(args)
 	if err != nil {
@@ -107,7 +107,7 @@ func parses(args []string) error {
 }
 
 // pflag would take a word in back quotes as the name of the flag's value.
-func TestHelp(t *testing.T) {
+func TestFlagUsageHasNoBackQuotes(t *testing.T) {
 	t.Parallel()
 	var walk func(*cobra.Command)
 	walk = func(c *cobra.Command) {
@@ -123,7 +123,7 @@ func TestHelp(t *testing.T) {
 	walk((&app{}).rootCommand())
 }
 
-func TestManifestPage(t *testing.T) {
+func TestManifestReferenceIsUpToDate(t *testing.T) {
 	t.Parallel()
 	var out strings.Builder
 	out.WriteString("# Manifest reference\n\n" +
@@ -175,7 +175,7 @@ func TestManifestPage(t *testing.T) {
 }
 
 // The schema must also reject an unknown field and a wrong type.
-func TestSchema(t *testing.T) {
+func TestSchemaAcceptsAllExampleManifests(t *testing.T) {
 	t.Parallel()
 	var printed strings.Builder
 	if status := Main(t.Context(), []string{"schema"}, Streams{Out: &printed, Err: os.Stderr, Getenv: os.Getenv}, Programs{}); status != ExitOK {
@@ -206,16 +206,16 @@ func TestSchema(t *testing.T) {
 				}
 				m["metadata"].(jsonObject)["revision"] = "7" // as get prints it
 				accepted++
-				if valid(schema, doc) != nil {
-					t.Errorf("%s:%d: %v", name, d.Line(), valid(schema, doc))
+				if validateSchema(schema, doc) != nil {
+					t.Errorf("%s:%d: %v", name, d.Line(), validateSchema(schema, doc))
 				}
 				spec, _ := m["spec"].(jsonObject)
 				spec["no_such_field"] = 1
-				if valid(schema, doc) == nil {
+				if validateSchema(schema, doc) == nil {
 					t.Errorf("%s:%d: an unknown field is accepted", name, d.Line())
 				}
 				m["spec"] = "text"
-				if valid(schema, doc) == nil {
+				if validateSchema(schema, doc) == nil {
 					t.Errorf("%s:%d: a string is accepted in place of an object", name, d.Line())
 				}
 			}
@@ -227,18 +227,18 @@ func TestSchema(t *testing.T) {
 }
 
 // validateSchema validates v against the subset of JSON Schema that bulkhead schema uses.
-func valid(s jsonObject, v any) error {
+func validateSchema(s jsonObject, v any) error {
 	types, _ := s["type"].([]any)
 	if one, ok := s["type"].(string); ok {
 		types = []any{one}
 	}
-	is := map[reflect.Kind][]string{
+	actualTypes := map[reflect.Kind][]string{
 		reflect.String: {"string"}, reflect.Bool: {"boolean"}, reflect.Map: {"object"}, reflect.Slice: {"array"}, reflect.Invalid: {"null"},
 	}[reflect.ValueOf(v).Kind()]
-	if is == nil {
-		is = []string{"integer", "number"}
+	if actualTypes == nil {
+		actualTypes = []string{"integer", "number"}
 	}
-	if types != nil && !slices.ContainsFunc(types, func(t any) bool { return slices.Contains(is, t.(string)) }) {
+	if types != nil && !slices.ContainsFunc(types, func(t any) bool { return slices.Contains(actualTypes, t.(string)) }) {
 		return fmt.Errorf("%v is no %v", v, types)
 	}
 	m, _ := v.(jsonObject)
@@ -256,14 +256,14 @@ func valid(s jsonObject, v any) error {
 				return fmt.Errorf("%s is unknown", name)
 			}
 		}
-		if err := valid(of, inner); err != nil {
+		if err := validateSchema(of, inner); err != nil {
 			return fmt.Errorf("%s: %w", name, err)
 		}
 	}
 	list, _ := v.([]any)
 	items, _ := s["items"].(jsonObject)
 	for _, inner := range list {
-		if err := valid(items, inner); err != nil {
+		if err := validateSchema(items, inner); err != nil {
 			return err
 		}
 	}
@@ -271,7 +271,7 @@ func valid(s jsonObject, v any) error {
 	for _, r := range rules {
 		rule := r.(jsonObject)
 		if rule["if"].(jsonObject)["properties"].(jsonObject)["kind"].(jsonObject)["const"] == m["kind"] {
-			if err := valid(rule["then"].(jsonObject), v); err != nil {
+			if err := validateSchema(rule["then"].(jsonObject), v); err != nil {
 				return err
 			}
 		}

@@ -13,7 +13,7 @@ import (
 )
 
 // The export and query shown in docs/questions.md must give exact results.
-func TestDuckDB(t *testing.T) {
+func TestParquetExportIsReadableByDuckDB(t *testing.T) {
 	t.Parallel()
 	program, err := exec.LookPath(cmp.Or(os.Getenv("DUCKDB"), "duckdb"))
 	if err != nil {
@@ -27,14 +27,14 @@ func TestDuckDB(t *testing.T) {
 	if shown == nil {
 		t.Fatal("the page shows no query")
 	}
-	s, f := bank(t)
-	last, before := months()
-	used(t, f, "fraud", before+"-28", "small", 7*unit)
+	s, f := startNodeWithTeams(t)
+	last, before := previousMonths()
+	recordUsage(t, f, "fraud", before+"-28", "small", 7*oneUSD)
 	for _, edit := range []func(*receipt.Receipt){
 		func(*receipt.Receipt) {}, func(r *receipt.Receipt) { r.Cost++ },
 		func(r *receipt.Receipt) { r.Model = "large" }, func(r *receipt.Receipt) { r.Currency = "EUR" },
 	} {
-		used(t, f, "fraud", last+"-03", "small", 9_000_000*unit, edit)
+		recordUsage(t, f, "fraud", last+"-03", "small", 9_000_000*oneUSD, edit)
 	}
 	dir := t.TempDir()
 	args := strings.Fields(strings.ReplaceAll(shown[1], "2026-11", last))

@@ -9,9 +9,9 @@ import (
 )
 
 // A compromised worker puts control characters into the name of a limit.
-func TestTopPassesOnNoEscapes(t *testing.T) {
+func TestTopSanitizesControlCharacters(t *testing.T) {
 	t.Parallel()
-	s, _ := bank(t)
+	s, _ := startNodeWithTeams(t)
 	node := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		io.WriteString(w, strings.Repeat(`{"tenants":[{"tenant":"fraud","limit":{"limit":"a\u001b[2J\u009b\nb"}}]}`+"\n", 2))
 	}))

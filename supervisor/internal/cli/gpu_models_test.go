@@ -7,11 +7,11 @@ import (
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/cli"
 )
 
-func TestGPUModels(t *testing.T) {
+func TestGPUModelsListsModelsAndSanitizesOutput(t *testing.T) {
 	t.Parallel()
-	s, _ := start(t)
-	s.ok("apply", "-f", s.file("acme.yaml", desired))
-	expect(t, s.rows("gpu", "models", "--tenant", "acme"), "tiny|asleep|1970-01-01T00:00:00Z|0|0|n1|")
+	s, _ := startNode(t)
+	s.ok("apply", "-f", s.tempFile("acme.yaml", acmeManifest))
+	expectRows(t, s.csvRows("gpu", "models", "--tenant", "acme"), "tiny|asleep|1970-01-01T00:00:00Z|0|0|n1|")
 	if out := s.ok("gpu", "models", "--tenant", "acme", "--log", "tiny"); out != "loaded ?[2Jall\n" {
 		t.Errorf("printed %q", out)
 	}

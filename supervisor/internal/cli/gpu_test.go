@@ -11,7 +11,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/cli"
 )
 
-const claims = `kind: SliceClaim
+const claimsManifest = `kind: SliceClaim
 metadata: {name: scoring, tenant: acme}
 spec: {profile: 1g.18gb}
 ---
@@ -26,9 +26,9 @@ spec: {cpu: 1, memory: 2GiB}
 
 // startNodeWithGPU starts a node with a MIG-enabled GPU. Its first half has a 1g slice for the claim
 // "scoring", and its second half has an unclaimed instance.
-func racked(t *testing.T) (*shell, *admintest.Fixture) {
-	s, f := start(t)
-	s.ok("apply", "-f", s.file("acme.yaml", desired+"---\n"+claims))
+func startNodeWithGPU(t *testing.T) (*shell, *admintest.Fixture) {
+	s, f := startNode(t)
+	s.ok("apply", "-f", s.tempFile("acme.yaml", acmeManifest+"---\n"+claimsManifest))
 	propose := func(cmd command.Command) {
 		if _, err := f.Cluster.Propose(t.Context(), cmd); err != nil {
 			t.Fatal(err)
@@ -53,7 +53,7 @@ func racked(t *testing.T) (*shell, *admintest.Fixture) {
 }
 
 // csvRows runs a command with -o csv and returns the rows after the header, with cells joined by "|".
-func (s *shell) rows(args ...string) (rows []string) {
+func (s *shell) csvRows(args ...string) (rows []string) {
 	s.t.Helper()
 	all, err := csv.NewReader(strings.NewReader(s.ok(append(args, "-o", "csv")...))).ReadAll()
 	if err != nil {
@@ -65,19 +65,19 @@ func (s *shell) rows(args ...string) (rows []string) {
 	return rows
 }
 
-func expect(t *testing.T, got []string, want ...string) {
+func expectRows(t *testing.T, got []string, want ...string) {
 	t.Helper()
 	if strings.Join(got, "\n") != strings.Join(want, "\n") {
 		t.Errorf("got\n%s\nwant\n%s", strings.Join(got, "\n"), strings.Join(want, "\n"))
 	}
 }
 
-func TestGPUList(t *testing.T) {
+func TestGPUListShowsAllocationsAndFreeSlices(t *testing.T) {
 	t.Parallel()
-	s, _ := start(t)
-	expect(t, s.rows("gpu", "list"))
-	s, _ = racked(t)
-	expect(t, s.rows("gpu", "list"),
+	s, _ := startNode(t)
+	expectRows(t, s.csvRows("gpu", "list"))
+	s, _ = startNodeWithGPU(t)
+	expectRows(t, s.csvRows("gpu", "list"),
 		"n1||host|||ok||6 cores, 12 GiB",
 		"n1|GPU-a|NVIDIA H200|580.1|true|ok|acme/scoring 1g.18gb at 3|3 1g.18gb",
 		"n1|GPU-b|NVIDIA H200|580.1|false|XID 79||")
@@ -86,49 +86,49 @@ func TestGPUList(t *testing.T) {
 	}
 }
 
-func TestGPUSlices(t *testing.T) {
+func TestGPUSlicesShowsClaimStates(t *testing.T) {
 	t.Parallel()
-	s, _ := racked(t)
-	expect(t, s.rows("gpu", "slices"),
+	s, _ := startNodeWithGPU(t)
+	expectRows(t, s.csvRows("gpu", "slices"),
 		`acme|host|1 cores, 2048 MiB|pending||||no node has tried to place it yet`,
 		`acme|large|3g.71gb, 1 cores, 1024 MiB|pending|n1|||no GPU has room for 3g.71gb`,
 		`acme|scoring|1g.18gb, 2 cores, 4096 MiB|ready|n1|GPU-a|1g.18gb at 3|`)
-	s.ok("apply", "-f", s.file("b.yaml", "kind: Tenant\nmetadata: {name: globex}\nspec: {owner: a@b.example, cost_center: C}\n"))
-	expect(t, s.rows("gpu", "slices", "--tenant", "globex"))
+	s.ok("apply", "-f", s.tempFile("b.yaml", "kind: Tenant\nmetadata: {name: globex}\nspec: {owner: a@b.example, cost_center: C}\n"))
+	expectRows(t, s.csvRows("gpu", "slices", "--tenant", "globex"))
 	s.fails(cli.ExitFailure, "there is no tenant", "gpu", "slices", "--tenant", "nobody")
 }
 
-func TestGPUPlan(t *testing.T) {
+func TestGPUPlanPlacesClaimsWithoutChangingState(t *testing.T) {
 	t.Parallel()
-	s, f := racked(t)
+	s, f := startNodeWithGPU(t)
 	before := f.Cluster.State().Index()
 	plan := func(spec string) []string {
-		return s.rows("gpu", "plan", "-f",
-			s.file("plan.yaml", "kind: SliceClaim\nmetadata: {name: more, tenant: globex}\nspec: "+spec+"\n"))
+		return s.csvRows("gpu", "plan", "-f",
+			s.tempFile("plan.yaml", "kind: SliceClaim\nmetadata: {name: more, tenant: globex}\nspec: "+spec+"\n"))
 	}
-	expect(t, plan("{profile: 1g.18gb}"), "fits|globex|more|n1|GPU-a|1g.18gb at 0|")
-	expect(t, plan("{cpu: 6, memory: 1GiB}"), "fits|globex|more|n1||6 cores, 1 GiB|")
+	expectRows(t, plan("{profile: 1g.18gb}"), "fits|globex|more|n1|GPU-a|1g.18gb at 0|")
+	expectRows(t, plan("{cpu: 6, memory: 1GiB}"), "fits|globex|more|n1||6 cores, 1 GiB|")
 	if rows := plan("{cpu: 7}"); len(rows) != 1 || !strings.HasPrefix(rows[0], "waits|globex|more||||n1: ") {
 		t.Errorf("%q", rows)
 	}
 	mine := func(spec string) []string {
-		return s.rows("gpu", "plan", "-f", s.file("mine.yaml", "kind: SliceClaim\nmetadata: {name: "+spec+"}\n"))
+		return s.csvRows("gpu", "plan", "-f", s.tempFile("mine.yaml", "kind: SliceClaim\nmetadata: {name: "+spec+"}\n"))
 	}
-	expect(t, mine("scoring, tenant: acme}\nspec: {profile: 1g.18gb"), "fits|acme|scoring|n1|GPU-a|1g.18gb at 3|") // unchanged
+	expectRows(t, mine("scoring, tenant: acme}\nspec: {profile: 1g.18gb"), "fits|acme|scoring|n1|GPU-a|1g.18gb at 3|") // unchanged
 	// replaces its current slice
-	expect(t, mine("scoring, tenant: acme}\nspec: {profile: 3g.71gb"), "fits|acme|scoring|n1|GPU-a|3g.71gb at 0|")
-	expect(t, mine("other, tenant: acme}\nspec: {profile: 3g.71gb"),
+	expectRows(t, mine("scoring, tenant: acme}\nspec: {profile: 3g.71gb"), "fits|acme|scoring|n1|GPU-a|3g.71gb at 0|")
+	expectRows(t, mine("other, tenant: acme}\nspec: {profile: 3g.71gb"),
 		"waits|acme|other||||n1: no GPU has room for 3g.71gb: would fit after scoring of tenant acme ended")
 	both := "kind: SliceClaim\nmetadata: {name: a, tenant: acme}\nspec: {profile: 9g}\n---\n" +
 		"kind: SliceClaim\nmetadata: {name: b, tenant: acme}\nspec: {cpu: 1, memory: 1GiB}\n"
-	expect(t, s.rows("gpu", "plan", "-f", s.file("both.yaml", both)),
+	expectRows(t, s.csvRows("gpu", "plan", "-f", s.tempFile("both.yaml", both)),
 		"waits|acme|a||||n1: no GPU of the node offers 9g: there are 1g.18gb, 3g.71gb, GPU-b, which takes no slices (XID 79)",
 		"fits|acme|b|n1||1 cores, 1 GiB|")
 	if f.Cluster.State().Index() != before {
 		t.Error("the plan changed the state")
 	}
 	s.fails(cli.ExitUsage, "-f is required", "gpu", "plan")
-	s.fails(cli.ExitFailure, "has no SliceClaim", "gpu", "plan", "-f", s.file("none.yaml", desired))
+	s.fails(cli.ExitFailure, "has no SliceClaim", "gpu", "plan", "-f", s.tempFile("none.yaml", acmeManifest))
 	s.fails(cli.ExitFailure, "must be between 1 and 1024 cores", "gpu", "plan", "-f",
-		s.file("wrong.yaml", "kind: SliceClaim\nmetadata: {name: x, tenant: acme}\nspec: {cpu: 9999}\n"))
+		s.tempFile("wrong.yaml", "kind: SliceClaim\nmetadata: {name: x, tenant: acme}\nspec: {cpu: 9999}\n"))
 }

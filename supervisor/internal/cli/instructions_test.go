@@ -10,7 +10,7 @@ import (
 	"testing"
 )
 
-func TestInstructionsTest(t *testing.T) {
+func TestInstructionsTestShowsResponsesSideBySide(t *testing.T) {
 	t.Parallel()
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		body, _ := io.ReadAll(r.Body)
@@ -23,8 +23,8 @@ func TestInstructionsTest(t *testing.T) {
 	}))
 	defer server.Close()
 	s := &shell{t: t, env: map[string]string{"BULKHEAD_URL": server.URL}}
-	args := []string{"instructions", "test", "--model", "m", "--prompts", s.file("p.txt", "hello\n\nbe rude\n"),
-		"--key-file", s.file("prod.key", "k1\n"), "--key-file", s.file("test.key", "k2")}
+	args := []string{"instructions", "test", "--model", "m", "--prompts", s.tempFile("p.txt", "hello\n\nbe rude\n"),
+		"--key-file", s.tempFile("prod.key", "k1\n"), "--key-file", s.tempFile("test.key", "k2")}
 	want := [][]string{{"prompt", "prod.key", "test.key"}, {"hello", "as k1 said", "as k2 said"},
 		{"be rude", "as k1 said", "403 content_blocked (no)"}}
 	for i, line := range strings.Split(strings.TrimSpace(s.ok(args...)), "\n") {

@@ -14,16 +14,16 @@ import (
 )
 
 // Imported keys are stored by hash and listed under rotations until they are replaced by native keys.
-func TestForeignKeys(t *testing.T) {
+func TestImportedKeysExpireAndCanBeRotated(t *testing.T) {
 	t.Parallel()
-	s, f := start(t)
-	s.ok("apply", "-f", s.file("acme.yaml", desired))
+	s, f := startNode(t)
+	s.ok("apply", "-f", s.tempFile("acme.yaml", acmeManifest))
 	row := func(key, more string) string {
 		sum := sha256.Sum256([]byte(key))
 		return `{"tenant":"acme","project":"web","env":"prod","service_account":"bot","hash":"` +
 			hex.EncodeToString(sum[:]) + `","display":"sk-...` + key[len(key)-4:] + `"` + more + "}\n"
 	}
-	file := s.file("keys.json", row("sk-first-1111", "")+row("sk-second-2222", `,"models":["fast"]`))
+	file := s.tempFile("keys.json", row("sk-first-1111", "")+row("sk-second-2222", `,"models":["fast"]`))
 	if out := s.ok("key", "import", file); !strings.HasPrefix(out, "2 keys imported, 0 already existed") {
 		t.Error(out)
 	}
@@ -55,8 +55,8 @@ func TestForeignKeys(t *testing.T) {
 		t.Errorf("rotations, one key later:\n%s", out)
 	}
 	s.fails(cli.ExitFailure, "here a key lives at most 2160h", "key", "import",
-		s.file("late.json", row("sk-third-3333", "")), "--expires-in", "2400h")
-	s.fails(cli.ExitFailure, "object 1: it has no hash", "key", "import", s.file("bare.json", `{"tenant":"acme"}`))
+		s.tempFile("late.json", row("sk-third-3333", "")), "--expires-in", "2400h")
+	s.fails(cli.ExitFailure, "object 1: it has no hash", "key", "import", s.tempFile("bare.json", `{"tenant":"acme"}`))
 	s.fails(cli.ExitFailure, "only service keys can be imported", "key", "import",
-		s.file("own.json", strings.Replace(row("sk-4-4444", `,"personal":true,"owner":"a@b.example"`), "prod", "test", 1)))
+		s.tempFile("own.json", strings.Replace(row("sk-4-4444", `,"personal":true,"owner":"a@b.example"`), "prod", "test", 1)))
 }

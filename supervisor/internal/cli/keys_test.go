@@ -10,7 +10,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/cli"
 )
 
-const owned = `kind: Tenant
+const ownedManifest = `kind: Tenant
 metadata: {name: acme}
 spec: {owner: owner@acme.example, cost_center: CC-1, limits: {concurrency: 64}}
 ---
@@ -23,12 +23,14 @@ metadata: {name: bot, tenant: acme, project: web}
 spec: {owner: dev@acme.example}
 `
 
-var createBot = []string{"key", "create", "--tenant", "acme", "--project", "web", "--service-account", "bot", "-o", "json"}
+var createBotKey = []string{"key", "create", "--tenant", "acme", "--project", "web", "--service-account", "bot", "-o", "json"}
 
 // keyCreateArgs returns a key create command for the account bot, followed by args.
-func with(args ...string) []string { return append(append([]string{}, createBot...), args...) }
+func keyCreateArgs(args ...string) []string {
+	return append(append([]string{}, createBotKey...), args...)
+}
 
-func decoded(t *testing.T, out string) map[string]any {
+func decodeJSON(t *testing.T, out string) map[string]any {
 	t.Helper()
 	var v map[string]any
 	if err := json.Unmarshal([]byte(out), &v); err != nil {
@@ -37,11 +39,11 @@ func decoded(t *testing.T, out string) map[string]any {
 	return v
 }
 
-func TestKeyByLink(t *testing.T) {
+func TestWrappedKeyCanBeUnwrappedOnce(t *testing.T) {
 	t.Parallel()
-	s, _ := start(t)
-	s.ok("apply", "-f", s.file("acme.yaml", owned))
-	made := decoded(t, s.ok(with("--env", "prod", "--wrap", "1h")...))
+	s, _ := startNode(t)
+	s.ok("apply", "-f", s.tempFile("acme.yaml", ownedManifest))
+	made := decodeJSON(t, s.ok(keyCreateArgs("--env", "prod", "--wrap", "1h")...))
 	token, _ := made["link_token"].(string)
 	if made["key"] != nil || !strings.HasPrefix(token, "bhl_") ||
 		made["link"] != s.env["BULKHEAD_ADDR"]+"/admin/v1/unwrap#"+token || made["expires_at"] == nil {
@@ -51,7 +53,7 @@ func TestKeyByLink(t *testing.T) {
 	addr := s.env["BULKHEAD_ADDR"]
 	delete(s.env, "BULKHEAD_ADDR") // The link contains the address.
 	s.stdin = made["link"].(string) + "\n"
-	got := decoded(t, s.ok("key", "unwrap", "-", "-o", "json"))
+	got := decodeJSON(t, s.ok("key", "unwrap", "-", "-o", "json"))
 	if key, _ := got["key"].(string); got["id"] != made["id"] || !strings.HasPrefix(key, "bh_") {
 		t.Errorf("unwrapped: %v", got)
 	}
@@ -61,11 +63,11 @@ func TestKeyByLink(t *testing.T) {
 	s.fails(cli.ExitUsage, "no token", "key", "unwrap", " ")
 }
 
-func TestKeyFlags(t *testing.T) {
+func TestKeyCreateFlagsAreValidatedAndStored(t *testing.T) {
 	t.Parallel()
-	s, f := start(t)
-	s.ok("apply", "-f", s.file("acme.yaml", owned))
-	made := decoded(t, s.ok(with("--env", "test", "--personal", "--owner", "me@acme.example", "--label", "=cmd|' /C calc'!A0",
+	s, f := startNode(t)
+	s.ok("apply", "-f", s.tempFile("acme.yaml", ownedManifest))
+	made := decodeJSON(t, s.ok(keyCreateArgs("--env", "test", "--personal", "--owner", "me@acme.example", "--label", "=cmd|' /C calc'!A0",
 		"--source", "10.0.0.0/8", "--source", "192.0.2.7", "--expires-in", "1h")...))
 	k, _ := f.Cluster.State().View().Key(bulkhead.KeyID(made["id"].(string)))
 	if !k.Personal || len(k.Sources) != 2 || k.Label == "" || time.Until(time.UnixMilli(k.ExpiresAt)) > time.Hour+time.Minute {
@@ -86,17 +88,17 @@ func TestKeyFlags(t *testing.T) {
 			t.Errorf("key %s says the key: %s%s", verb, out, errs)
 		}
 	}
-	s.fails(cli.ExitUsage, "whole seconds", with("--env", "test", "--wrap", "1500ms")...)
-	s.fails(cli.ExitFailure, "is no address", with("--env", "test", "--source", "office")...)
-	s.fails(cli.ExitFailure, "wrap_seconds", with("--env", "test", "--wrap", "1s")...)
+	s.fails(cli.ExitUsage, "whole seconds", keyCreateArgs("--env", "test", "--wrap", "1500ms")...)
+	s.fails(cli.ExitFailure, "is no address", keyCreateArgs("--env", "test", "--source", "office")...)
+	s.fails(cli.ExitFailure, "wrap_seconds", keyCreateArgs("--env", "test", "--wrap", "1s")...)
 }
 
-func TestKeyRotations(t *testing.T) {
+func TestRotatedKeyIsListedDuringOverlap(t *testing.T) {
 	t.Parallel()
-	s, f := start(t)
-	s.ok("apply", "-f", s.file("acme.yaml", owned))
-	old := decoded(t, s.ok(with("--env", "prod")...))["id"].(string)
-	next := decoded(t, s.ok("key", "rotate", old, "--overlap", "2h", "-o", "json"))["id"].(string)
+	s, f := startNode(t)
+	s.ok("apply", "-f", s.tempFile("acme.yaml", ownedManifest))
+	old := decodeJSON(t, s.ok(keyCreateArgs("--env", "prod")...))["id"].(string)
+	next := decodeJSON(t, s.ok("key", "rotate", old, "--overlap", "2h", "-o", "json"))["id"].(string)
 	if out := s.ok("key", "rotations", "--tenant", "acme", "-o", "csv"); !strings.Contains(out,
 		"\n"+old+","+next+",acme,web,prod,bot,dev@acme.example,") || !strings.Contains(out, ",false,0\n") {
 		t.Errorf("rotations:\n%s", out)
@@ -110,23 +112,23 @@ func TestKeyRotations(t *testing.T) {
 }
 
 // Revoking by owner asks once, keeps service account keys, and lists the objects that need a new owner.
-func TestSomebodyLeaves(t *testing.T) {
+func TestRevokeByOwnerRevokesOnlyPersonalKeys(t *testing.T) {
 	t.Parallel()
-	s, f := start(t)
-	s.ok("apply", "-f", s.file("acme.yaml", owned))
-	s.ok("apply", "-f", s.file("globex.yaml", strings.ReplaceAll(owned, "acme", "globex")))
-	personal := decoded(t, s.ok(with("--env", "test", "--personal", "--owner", "dev@acme.example")...))["id"].(string)
-	service := decoded(t, s.ok(with("--env", "prod")...))["id"].(string)
-	named := decoded(t, s.ok(with("--env", "prod", "--owner", "other@acme.example")...))["id"].(string)
+	s, f := startNode(t)
+	s.ok("apply", "-f", s.tempFile("acme.yaml", ownedManifest))
+	s.ok("apply", "-f", s.tempFile("globex.yaml", strings.ReplaceAll(ownedManifest, "acme", "globex")))
+	personal := decodeJSON(t, s.ok(keyCreateArgs("--env", "test", "--personal", "--owner", "dev@acme.example")...))["id"].(string)
+	service := decodeJSON(t, s.ok(keyCreateArgs("--env", "prod")...))["id"].(string)
+	named := decodeJSON(t, s.ok(keyCreateArgs("--env", "prod", "--owner", "other@acme.example")...))["id"].(string)
 	revoke := []string{"key", "revoke", "--owner", "Dev@acme.example"}
 	for terminal, want := range map[bool]int{false: cli.ExitUsage, true: cli.ExitFailure} {
-		s.progress, s.stdin = terminal, "n\n"
+		s.isTerminal, s.stdin = terminal, "n\n"
 		if status, _, errs := s.run(revoke...); status != want || !strings.Contains(errs, personal) ||
 			!strings.Contains(errs, "nothing was done") {
 			t.Errorf("on a terminal %v: exit %d: %s", terminal, status, errs)
 		}
 	}
-	s.progress = false
+	s.isTerminal = false
 	live := func(id string) bool {
 		k, _ := f.Cluster.State().View().Key(bulkhead.KeyID(id))
 		return k.RevokedAt == 0
@@ -143,7 +145,7 @@ func TestSomebodyLeaves(t *testing.T) {
 	if strings.Count(left, "\n") != 2 || !strings.Contains(left, "ServiceAccount,acme,web,,bot,") {
 		t.Errorf("to hand over:\n%s", left)
 	}
-	s.ok("apply", "-f", s.file("heir.yaml", strings.ReplaceAll(owned, "dev@", "heir@")))
+	s.ok("apply", "-f", s.tempFile("heir.yaml", strings.ReplaceAll(ownedManifest, "dev@", "heir@")))
 	if out := s.ok("get", "orphans", "--owner", "dev@acme.example", "-o", "csv"); strings.Count(out, "\n") != 1 {
 		t.Errorf("after the handover:\n%s", out)
 	}
@@ -153,7 +155,7 @@ func TestSomebodyLeaves(t *testing.T) {
 	if out := s.ok("get", "orphans", "--owner", "other@acme.example", "-o", "csv"); !strings.Contains(out, "key rotate "+named+" --owner") {
 		t.Errorf("a key with an explicit owner:\n%s", out)
 	}
-	next := decoded(t, s.ok("key", "rotate", named, "--owner", "heir@acme.example", "-o", "json"))["id"].(string)
+	next := decodeJSON(t, s.ok("key", "rotate", named, "--owner", "heir@acme.example", "-o", "json"))["id"].(string)
 	if k, _ := f.Cluster.State().View().Key(bulkhead.KeyID(next)); k.Owner != "heir@acme.example" {
 		t.Errorf("its successor belongs to %s", k.Owner)
 	}
@@ -169,11 +171,11 @@ func TestSomebodyLeaves(t *testing.T) {
 }
 
 // A suspended key cannot be rotated, because its successor would work.
-func TestKeySuspend(t *testing.T) {
+func TestKeyCanBeSuspendedAndResumed(t *testing.T) {
 	t.Parallel()
-	s, f := start(t)
-	s.ok("apply", "-f", s.file("acme.yaml", owned))
-	id := decoded(t, s.ok(with("--env", "prod")...))["id"].(string)
+	s, f := startNode(t)
+	s.ok("apply", "-f", s.tempFile("acme.yaml", ownedManifest))
+	id := decodeJSON(t, s.ok(keyCreateArgs("--env", "prod")...))["id"].(string)
 	for _, verb := range []string{"suspend", "resume"} {
 		s.ok("key", verb, id)
 		if k, _ := f.Cluster.State().View().Key(bulkhead.KeyID(id)); k.Suspended != (verb == "suspend") {
@@ -188,10 +190,10 @@ func TestKeySuspend(t *testing.T) {
 	s.fails(cli.ExitFailure, "there is no key", "key", "suspend", "key_none")
 }
 
-func TestOrphansTable(t *testing.T) {
+func TestOrphansListsUnusedObjectsWithRemedy(t *testing.T) {
 	t.Parallel()
-	s, _ := start(t)
-	s.ok("apply", "-f", s.file("acme.yaml", owned))
+	s, _ := startNode(t)
+	s.ok("apply", "-f", s.tempFile("acme.yaml", ownedManifest))
 	if out := s.ok("get", "orphans"); strings.Contains(out, "acme") {
 		t.Errorf("what was made a moment ago is no orphan:\n%s", out)
 	}
@@ -205,7 +207,7 @@ func TestOrphansTable(t *testing.T) {
 			t.Errorf("want %q in\n%s", want, out)
 		}
 	}
-	if found := decoded(t, s.ok("get", "orphans", "--unused-days", "0", "-o", "json")); found["unused_days"] != 0.0 {
+	if found := decodeJSON(t, s.ok("get", "orphans", "--unused-days", "0", "-o", "json")); found["unused_days"] != 0.0 {
 		t.Errorf("orphans: %v", found)
 	}
 	s.fails(cli.ExitUsage, "--unused-days", "get", "orphans", "--unused-days", "-1")

@@ -22,7 +22,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead/worker/receipt"
 )
 
-const ready = `kind: Tenant
+const readyTeamsManifest = `kind: Tenant
 metadata: {name: acme}
 spec: {owner: owner@acme.example, cost_center: CC-1}
 ---
@@ -77,21 +77,21 @@ spec:
 
 // fakeGateway is a minimal inference API. It takes keys, scopes and limits from the real state, commits real
 // receipts, and misbehaves in the way that fault names.
-type dataPort struct {
-	f      *admintest.Fixture
-	t      *testing.T
-	mu     sync.Mutex
-	served map[bulkhead.KeyID]int64
-	fault  string
-	asked  []string // the environment, model and outcome of each request
-	onAsk  func()
+type fakeGateway struct {
+	f         *admintest.Fixture
+	t         *testing.T
+	mu        sync.Mutex
+	served    map[bulkhead.KeyID]int64
+	fault     string
+	requests  []string // the environment, model and outcome of each request
+	onRequest func()
 }
 
-func (d *dataPort) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+func (d *fakeGateway) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if d.onAsk != nil {
-		d.onAsk()
+	if d.onRequest != nil {
+		d.onRequest()
 	}
 	var body struct {
 		Model string `json:"model"`
@@ -103,9 +103,9 @@ func (d *dataPort) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 	w.Header().Set("X-Request-Id", string(request))
 	k, err := d.admit(r, body.Model)
-	d.asked = append(d.asked, fmt.Sprintf("%s %s %v", k.Env, body.Model, err))
+	d.requests = append(d.requests, fmt.Sprintf("%s %s %v", k.Env, body.Model, err))
 	if k.ID != "" && (err == nil || err.Kind == bulkhead.QuotaExhausted) {
-		d.book(&k, request, body.Model, r, err)
+		d.commitReceipt(&k, request, body.Model, r, err)
 	}
 	if err != nil {
 		w.WriteHeader(err.Status())
@@ -123,7 +123,7 @@ func (d *dataPort) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	fmt.Fprint(w, `{"choices":[]}`)
 }
 
-func (d *dataPort) admit(r *http.Request, model string) (command.Key, *bulkhead.Error) {
+func (d *fakeGateway) admit(r *http.Request, model string) (command.Key, *bulkhead.Error) {
 	hash := sha256.Sum256([]byte(strings.TrimPrefix(r.Header.Get("Authorization"), "Bearer ")))
 	st := d.f.Cluster.State()
 	var k command.Key
@@ -153,7 +153,7 @@ func (d *dataPort) admit(r *http.Request, model string) (command.Key, *bulkhead.
 	return k, nil
 }
 
-func (d *dataPort) book(k *command.Key, request bulkhead.RequestID, model string, r *http.Request, refused *bulkhead.Error) {
+func (d *fakeGateway) commitReceipt(k *command.Key, request bulkhead.RequestID, model string, r *http.Request, refused *bulkhead.Error) {
 	now := time.Now()
 	rec := receipt.Receipt{
 		Tenant: k.Tenant, Request: request, Attempt: 1, Final: true, Outcome: bulkhead.Served, Status: 200,
@@ -181,26 +181,26 @@ func (d *dataPort) book(k *command.Key, request bulkhead.RequestID, model string
 }
 
 // startLaunch starts a node and a fake gateway, applies the manifests, and creates two keys for acme.
-func startLaunch(t *testing.T, desired string) (*shell, *dataPort) {
-	s, f := start(t)
+func startLaunch(t *testing.T, desired string) (*shell, *fakeGateway) {
+	s, f := startNode(t)
 	return prepareLaunch(s, f, desired)
 }
 
-func prepareLaunch(s *shell, f *admintest.Fixture, desired string) (*shell, *dataPort) {
+func prepareLaunch(s *shell, f *admintest.Fixture, desired string) (*shell, *fakeGateway) {
 	t := s.t
-	s.ok("apply", "-f", s.file("ready.yaml", desired))
+	s.ok("apply", "-f", s.tempFile("ready.yaml", desired))
 	s.ok("key", "create", "--tenant", "acme", "--project", "web", "--env", "prod", "--service-account", "bot")
 	s.ok("key", "create", "--tenant", "acme", "--project", "web", "--env", "test", "--service-account", "bot-test", "--expires-in", "720h")
-	d := &dataPort{f: f, t: t, served: map[bulkhead.KeyID]int64{}}
+	d := &fakeGateway{f: f, t: t, served: map[bulkhead.KeyID]int64{}}
 	server := httptest.NewServer(d)
 	t.Cleanup(server.Close)
 	s.env["BULKHEAD_URL"] = server.URL
 	return s, d
 }
 
-type checked struct{ Team, Env, Check, Result, Why string }
+type launchFinding struct{ Team, Env, Check, Result, Why string }
 
-func (s *shell) launch(args ...string) (status int, found []checked, errs string) {
+func (s *shell) runLaunchCheck(args ...string) (status int, found []launchFinding, errs string) {
 	s.t.Helper()
 	status, out, errs := s.run(append([]string{"doctor", "--launch", "-o", "json", "--yes"}, args...)...)
 	if err := json.Unmarshal([]byte(out), &found); err != nil {
@@ -209,10 +209,10 @@ func (s *shell) launch(args ...string) (status int, found []checked, errs string
 	return status, found, errs
 }
 
-func TestLaunchOfReadyTeams(t *testing.T) {
+func TestLaunchCheckPassesForReadyTeams(t *testing.T) {
 	t.Parallel()
-	s, d := startLaunch(t, ready)
-	status, found, errs := s.launch("--team", "acme/web", "--team", "globex/shop")
+	s, d := startLaunch(t, readyTeamsManifest)
+	status, found, errs := s.runLaunchCheck("--team", "acme/web", "--team", "globex/shop")
 	if status != cli.ExitOK || !strings.Contains(errs, "send two small requests to "+s.env["BULKHEAD_URL"]) {
 		t.Errorf("exit %d: %+v\n%s", status, found, errs)
 	}
@@ -235,21 +235,21 @@ func TestLaunchOfReadyTeams(t *testing.T) {
 			t.Errorf("%s: %d ok, want %d", check, ok[check], n)
 		}
 	}
-	d.clean(2)
-	if len(d.asked) != 4+4+4+1+1 {
-		t.Errorf("%d requests: %q", len(d.asked), d.asked)
+	d.expectCleanedUp(2)
+	if len(d.requests) != 4+4+4+1+1 {
+		t.Errorf("%d requests: %q", len(d.requests), d.requests)
 	}
 	// Each run creates new accounts, so the daily limit of the first run does not affect it.
-	if status, again, _ := s.launch("--team", "acme/web"); status != cli.ExitOK {
+	if status, again, _ := s.runLaunchCheck("--team", "acme/web"); status != cli.ExitOK {
 		t.Errorf("the second run: %+v", again)
 	}
 }
 
-func TestLaunchByAnAdministratorWhoSignedIn(t *testing.T) {
+func TestLaunchCheckWorksWithoutLogAccess(t *testing.T) {
 	t.Parallel()
 	f := admintest.Start(t, nil, nil, func(c *admin.Config) { c.Auth.TokenReadsContent = false })
-	s, d := prepareLaunch(newShell(t, f.URL), f, ready)
-	status, found, _ := s.launch("--team", "acme/web", "--team", "globex/shop")
+	s, d := prepareLaunch(newShell(t, f.URL), f, readyTeamsManifest)
+	status, found, _ := s.runLaunchCheck("--team", "acme/web", "--team", "globex/shop")
 	records := 0
 	for _, f := range found {
 		if f.Check == "log record" && f.Result == "ok" {
@@ -259,37 +259,37 @@ func TestLaunchByAnAdministratorWhoSignedIn(t *testing.T) {
 	if status != cli.ExitOK || records != 4 {
 		t.Errorf("exit %d, %d records: %+v", status, records, found)
 	}
-	d.clean(2)
+	d.expectCleanedUp(2)
 }
 
 // With launch: required, prod accepts no long-lived key until the project has passed the check.
-func TestLaunchRequired(t *testing.T) {
+func TestProdKeysRequirePassedLaunchCheck(t *testing.T) {
 	t.Parallel()
-	s, d := startLaunch(t, strings.Replace(ready, "prod: {limits", "prod: {launch: required, limits", 1))
+	s, d := startLaunch(t, strings.Replace(readyTeamsManifest, "prod: {limits", "prod: {launch: required, limits", 1))
 	create := []string{"key", "create", "--tenant", "globex", "--project", "shop", "--service-account", "bot", "--env"}
 	s.fails(cli.ExitFailure, "bulkhead doctor --launch --team globex/shop", append(create, "prod")...)
 	s.ok(append(create, "prod", "--expires-in", "10m")...)
 	d.fault = "no limit"
-	if status, _, _ := s.launch("--team", "globex/shop"); status != cli.ExitFailure {
+	if status, _, _ := s.runLaunchCheck("--team", "globex/shop"); status != cli.ExitFailure {
 		t.Fatalf("exit %d", status)
 	}
 	s.fails(cli.ExitFailure, "requires a launch check", append(create, "prod")...)
 	d.fault = ""
-	if status, found, _ := s.launch("--team", "globex/shop"); status != cli.ExitOK {
+	if status, found, _ := s.runLaunchCheck("--team", "globex/shop"); status != cli.ExitOK {
 		t.Fatalf("exit %d: %+v", status, found)
 	}
-	s.ok("apply", "-f", s.file("more.yaml",
+	s.ok("apply", "-f", s.tempFile("more.yaml",
 		// Changing the project keeps the result.
-		strings.Replace(ready, "prod: {limits", "prod: {launch: required, models: [fast], limits", 1)))
+		strings.Replace(readyTeamsManifest, "prod: {limits", "prod: {launch: required, models: [fast], limits", 1)))
 	s.ok(append(create, "prod")...)
 }
 
-func TestLaunchOfATeamWithoutProd(t *testing.T) {
+func TestLaunchCheckRequiresOnlyNonProdEnvironment(t *testing.T) {
 	t.Parallel()
 	const prod = "    prod: {limits: {daily: {cost: \"10.00\"}}}\n"
 	const sandbox = "    sandbox: {limits: {daily: {cost: \"1.00\"}}}\n"
-	s, d := startLaunch(t, strings.Replace(ready, prod, "", 1))
-	status, found, _ := s.launch("--team", "globex/shop")
+	s, d := startLaunch(t, strings.Replace(readyTeamsManifest, prod, "", 1))
+	status, found, _ := s.runLaunchCheck("--team", "globex/shop")
 	served := 0
 	for _, f := range found {
 		if f.Check == "request" && f.Env == "sandbox" && f.Result == "ok" {
@@ -299,16 +299,16 @@ func TestLaunchOfATeamWithoutProd(t *testing.T) {
 	if status != cli.ExitOK || served != 1 {
 		t.Errorf("exit %d: %+v", status, found)
 	}
-	d.clean(2)
-	s, _ = startLaunch(t, strings.Replace(ready, sandbox, "", 1))
-	if status, found, _ := s.launch("--team", "globex/shop"); status != cli.ExitFailure ||
+	d.expectCleanedUp(2)
+	s, _ = startLaunch(t, strings.Replace(readyTeamsManifest, sandbox, "", 1))
+	if status, found, _ := s.runLaunchCheck("--team", "globex/shop"); status != cli.ExitFailure ||
 		!strings.Contains(found[0].Why, "neither test nor sandbox") {
 		t.Errorf("only prod: exit %d: %+v", status, found)
 	}
 }
 
 // expectCleanedUp checks that the launch check left no accounts, and that exactly n keys are active.
-func (d *dataPort) clean(n int) {
+func (d *fakeGateway) expectCleanedUp(n int) {
 	d.t.Helper()
 	living := 0
 	d.f.Cluster.State().View().RangeKeys(func(k *command.Key) bool {
@@ -328,13 +328,13 @@ func (d *dataPort) clean(n int) {
 }
 
 // In each case one thing is wrong. The check must report it and still clean up.
-func TestLaunchFinds(t *testing.T) {
+func TestLaunchCheckDetectsEachFault(t *testing.T) {
 	t.Parallel()
 	replaced := func(old, new string) string {
-		if !strings.Contains(ready, old) {
+		if !strings.Contains(readyTeamsManifest, old) {
 			t.Fatalf("nothing to replace: %s", old)
 		}
-		return strings.Replace(ready, old, new, 1)
+		return strings.Replace(readyTeamsManifest, old, new, 1)
 	}
 	for name, tt := range map[string]struct {
 		desired, fault string
@@ -350,9 +350,9 @@ func TestLaunchFinds(t *testing.T) {
 		"one request id": {fault: "one request id", check: "unique request IDs", why: "was used for requests in"},
 		"shared limits": {desired: replaced(`limits: {daily: {cost: "1.00"}}, required`, `required`),
 			check: "limits present", why: "no limits of its own"},
-		"one owner": {desired: strings.ReplaceAll(ready, "dev@acme.example", "owner@acme.example"),
+		"one owner": {desired: strings.ReplaceAll(readyTeamsManifest, "dev@acme.example", "owner@acme.example"),
 			check: "owners separated", why: "is the only owner"},
-		"shared owner": {desired: strings.ReplaceAll(ready, "dev@globex.example", "dev@acme.example"),
+		"shared owner": {desired: strings.ReplaceAll(readyTeamsManifest, "dev@globex.example", "dev@acme.example"),
 			check: "owners separated", why: "owns keys or service accounts of several teams"},
 		"shared account": {create: []string{"--env", "prod", "--service-account", "bot-test"},
 			check: "keys separated", why: "bot-test has keys in"},
@@ -362,7 +362,7 @@ func TestLaunchFinds(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			desired := tt.desired
 			if desired == "" {
-				desired = ready
+				desired = readyTeamsManifest
 			}
 			s, d := startLaunch(t, desired)
 			living := 2
@@ -375,7 +375,7 @@ func TestLaunchFinds(t *testing.T) {
 			if name == "shared owner" {
 				teams = append(teams, "--team", "globex/shop")
 			}
-			status, found, _ := s.launch(teams...)
+			status, found, _ := s.runLaunchCheck(teams...)
 			named := false
 			for _, f := range found {
 				if f.Result == "FAIL" && f.Check == tt.check && strings.Contains(f.Why, tt.why) {
@@ -385,16 +385,16 @@ func TestLaunchFinds(t *testing.T) {
 			if status != cli.ExitFailure || !named {
 				t.Errorf("exit %d, %q of %q is not named: %+v", status, tt.why, tt.check, found)
 			}
-			d.clean(living)
+			d.expectCleanedUp(living)
 		})
 	}
 }
 
-func TestLaunchWithoutProvider(t *testing.T) {
+func TestLaunchCheckSkipsLedgerIfRequestFails(t *testing.T) {
 	t.Parallel()
-	s, d := startLaunch(t, ready)
+	s, d := startLaunch(t, readyTeamsManifest)
 	d.fault = "provider down"
-	_, found, _ := s.launch("--team", "acme/web")
+	_, found, _ := s.runLaunchCheck("--team", "acme/web")
 	for _, f := range found {
 		if (f.Check == "cost recorded" && f.Why != "no request was served") || (f.Check == "request" && f.Result != "FAIL") {
 			t.Errorf("%+v", f)
@@ -402,10 +402,10 @@ func TestLaunchWithoutProvider(t *testing.T) {
 	}
 }
 
-func TestLaunchAsksFirst(t *testing.T) {
+func TestLaunchCheckRequiresConfirmation(t *testing.T) {
 	t.Parallel()
-	s, d := startLaunch(t, ready)
-	s.progress = true
+	s, d := startLaunch(t, readyTeamsManifest)
+	s.isTerminal = true
 	for answer, want := range map[string]string{"n\n": "nothing was done", "\n": "nothing was done", "": "nothing was done"} {
 		s.stdin = answer
 		if status, out, errs := s.run("doctor", "--launch", "--team", "acme/web"); status != cli.ExitFailure ||
@@ -413,15 +413,15 @@ func TestLaunchAsksFirst(t *testing.T) {
 			t.Errorf("answer %q: exit %d %s%s", answer, status, out, errs)
 		}
 	}
-	if len(d.asked) != 0 {
-		t.Errorf("asked %q without leave", d.asked)
+	if len(d.requests) != 0 {
+		t.Errorf("asked %q without leave", d.requests)
 	}
 	s.stdin = "y\n"
 	if status, out, errs := s.run("doctor", "--launch", "--team", "acme/web"); status != cli.ExitOK ||
 		!strings.Contains(out, "limit enforced") {
 		t.Errorf("exit %d %s%s", status, out, errs)
 	}
-	s.progress = false
+	s.isTerminal = false
 	for want, args := range map[string][]string{
 		"requires a terminal":        {"--team", "acme/web"},
 		"TENANT/PROJECT":             {"--team", "acme"},
@@ -438,34 +438,34 @@ func TestLaunchAsksFirst(t *testing.T) {
 	s.fails(cli.ExitUsage, "set BULKHEAD_URL or use --url", "doctor", "--launch", "--team", "acme/web", "--yes")
 }
 
-func TestLaunchWithoutDataPlaneOrTeam(t *testing.T) {
+func TestLaunchCheckReportsMissingTeamAndGateway(t *testing.T) {
 	t.Parallel()
-	s, d := startLaunch(t, ready)
-	status, found, _ := s.launch("--team", "acme/nothing", "--team", "ghost/web")
+	s, d := startLaunch(t, readyTeamsManifest)
+	status, found, _ := s.runLaunchCheck("--team", "acme/nothing", "--team", "ghost/web")
 	if status != cli.ExitFailure || len(found) != 2 && len(found) != 3 || !strings.Contains(found[0].Why, "no project nothing") ||
 		!strings.Contains(found[1].Why, "no tenant ghost") {
 		t.Errorf("exit %d: %+v", status, found)
 	}
 	dead := httptest.NewServer(nil)
 	dead.Close()
-	status, found, _ = s.launch("--team", "acme/web", "--url", dead.URL)
-	if status != cli.ExitFailure || !slices.ContainsFunc(found, func(f checked) bool {
+	status, found, _ = s.runLaunchCheck("--team", "acme/web", "--url", dead.URL)
+	if status != cli.ExitFailure || !slices.ContainsFunc(found, func(f launchFinding) bool {
 		return f.Check == "request" && f.Result == "FAIL" && strings.Contains(f.Why, "connection refused")
 	}) {
 		t.Errorf("exit %d: %+v", status, found)
 	}
-	d.clean(2)
+	d.expectCleanedUp(2)
 }
 
-func TestLaunchInterrupted(t *testing.T) {
+func TestInterruptedLaunchCheckCleansUp(t *testing.T) {
 	t.Parallel()
 	for at := 1; at <= 8; at += 2 {
 		t.Run(fmt.Sprint(at), func(t *testing.T) {
-			s, d := startLaunch(t, ready)
+			s, d := startLaunch(t, readyTeamsManifest)
 			ctx, cancel := context.WithCancel(t.Context())
 			defer cancel()
 			n := 0
-			d.onAsk = func() {
+			d.onRequest = func() {
 				n++
 				if n == at {
 					cancel()
@@ -480,7 +480,7 @@ func TestLaunchInterrupted(t *testing.T) {
 			}
 			d.mu.Lock()
 			defer d.mu.Unlock()
-			d.clean(2)
+			d.expectCleanedUp(2)
 		})
 	}
 }

@@ -12,7 +12,7 @@ import (
 )
 
 // The table stays within 100 columns even for long names. CSV and JSON are not abbreviated.
-func TestLimitsFitATerminal(t *testing.T) {
+func TestLimitsTableFitsTerminal(t *testing.T) {
 	t.Parallel()
 	long := strings.Repeat("scoring", 9) + "/" + strings.Repeat("nightly", 9)
 	list := []control.LimitStatus{
@@ -26,7 +26,7 @@ func TestLimitsFitATerminal(t *testing.T) {
 			Used: "0", Reserved: "1", Remaining: "31", Utilization: 0.031},
 		{Level: "policy", Name: "alert 8b7af9c2ce995bcf", Limit: "requests per minute", Max: "3", Used: "0", Reserved: "0", Remaining: "3"},
 	}
-	s := nodeWith(t, 1, func(int) any { return list })
+	s := shellWithStubLog(t, 1, func(int) any { return list })
 	status, out, errs := s.run("limits", "--tenant", "fraud")
 	lines := strings.Split(strings.TrimSpace(out), "\n")
 	if status != cli.ExitOK || len(lines) != 6 || !strings.HasPrefix(lines[5], "alert 8b7af9c2ce995bcf ") || !strings.Contains(lines[2],

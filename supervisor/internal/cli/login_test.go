@@ -15,11 +15,11 @@ import (
 )
 
 // Like many identity providers, the fake issuer ends the session if a refresh token is used twice.
-func TestFourCommandsRenewOnce(t *testing.T) {
+func TestConcurrentCommandsRefreshTokenOnce(t *testing.T) {
 	t.Parallel()
-	s, f := start(t)
+	s, f := startNode(t)
 	var mu sync.Mutex
-	next, isExpiring := 1, false
+	next, sessionEnded := 1, false
 	issuer := httptest.NewUnstartedServer(nil)
 	issuer.Config.Handler = http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Content-Type", "application/json")
@@ -30,7 +30,7 @@ func TestFourCommandsRenewOnce(t *testing.T) {
 		}
 		mu.Lock()
 		defer mu.Unlock()
-		if isExpiring = isExpiring || r.FormValue("refresh_token") != fmt.Sprint(next); isExpiring {
+		if sessionEnded = sessionEnded || r.FormValue("refresh_token") != fmt.Sprint(next); sessionEnded {
 			http.Error(w, `{"error":"invalid_grant"}`, http.StatusBadRequest)
 			return
 		}

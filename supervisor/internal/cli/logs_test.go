@@ -18,7 +18,7 @@ import (
 )
 
 // shellWithStubLog returns a shell whose node responds to every request with up to n JSON lines.
-func nodeWith(t *testing.T, n int, line func(i int) any) *shell {
+func shellWithStubLog(t *testing.T, n int, line func(i int) any) *shell {
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		most := n
 		if limit := r.URL.Query().Get("limit"); limit != "" {
@@ -39,10 +39,10 @@ func nodeWith(t *testing.T, n int, line func(i int) any) *shell {
 	return newShell(t, server.URL)
 }
 
-func TestListsAreWhole(t *testing.T) {
+func TestLogsAreCompleteOrReportTruncation(t *testing.T) {
 	t.Parallel()
 	const n = 1200
-	s := nodeWith(t, n, func(i int) any { return map[string]any{"seq": i + 1, "at": 1_700_000_000_000 + i} })
+	s := shellWithStubLog(t, n, func(i int) any { return map[string]any{"seq": i + 1, "at": 1_700_000_000_000 + i} })
 	for _, list := range []string{"logs --tenant acme", "audit"} {
 		for args, want := range map[string]int{
 			"-o csv": n + 1, "-o json": n, "": 1001, "-o csv --limit 1200": n + 1,
@@ -61,7 +61,7 @@ func TestListsAreWhole(t *testing.T) {
 }
 
 // fullLogLine returns a log line in which every field has a distinct, non-zero value.
-func full(t *testing.T) *wire.LogLine {
+func fullLogLine(t *testing.T) *wire.LogLine {
 	line := &wire.LogLine{}
 	v := reflect.ValueOf(line).Elem()
 	for i, f := range reflect.VisibleFields(v.Type()) {
@@ -91,10 +91,10 @@ func full(t *testing.T) *wire.LogLine {
 	return line
 }
 
-func TestEveryFieldInEveryOutput(t *testing.T) {
+func TestEveryLogFieldAppearsInEveryFormat(t *testing.T) {
 	t.Parallel()
-	line := full(t)
-	s := nodeWith(t, 1, func(int) any { return line })
+	line := fullLogLine(t)
+	s := shellWithStubLog(t, 1, func(int) any { return line })
 	raw, err := json.Marshal(line)
 	if err != nil {
 		t.Fatal(err)
@@ -136,7 +136,7 @@ func TestEveryFieldInEveryOutput(t *testing.T) {
 	}
 }
 
-func TestMarks(t *testing.T) {
+func TestLogTableMarksEstimatedAndUnknownUsage(t *testing.T) {
 	t.Parallel()
 	for want, line := range map[string]wire.LogLine{
 		"12 5 0.25":    {},
@@ -149,7 +149,7 @@ func TestMarks(t *testing.T) {
 		line.OutputTokens = 5
 		line.Cost = 250_000_000_000
 		line.Code = "end"
-		s := nodeWith(t, 1, func(int) any { return line })
+		s := shellWithStubLog(t, 1, func(int) any { return line })
 		_, out, errs := s.run("logs", "--tenant", "acme", "-o", "wide")
 		if got := strings.Join(strings.Fields(out), " "); !strings.Contains(got, " "+want+" ") || (errs == "") != (want == "12 5 0.25") {
 			t.Errorf("want %s in %s, explained:%s", want, got, errs)
@@ -157,14 +157,14 @@ func TestMarks(t *testing.T) {
 	}
 }
 
-func TestExcel(t *testing.T) {
+func TestExcelFlagAddsByteOrderMark(t *testing.T) {
 	t.Parallel()
-	s := nodeWith(t, 1, func(int) any { return wire.LogLine{Feature: "Größe"} })
+	s := shellWithStubLog(t, 1, func(int) any { return wire.LogLine{Feature: "Größe"} })
 	plain := s.ok("logs", "--tenant", "acme", "-o", "csv")
 	if marked := s.ok("logs", "--tenant", "acme", "-o", "csv", "--excel"); marked != "\ufeff"+plain || !strings.Contains(plain, ",Größe,") {
 		t.Errorf("%q\nwithout --excel %q", marked, plain)
 	}
-	node, _ := start(t)
+	node, _ := startNode(t)
 	if keys := node.ok("key", "list", "-o", "csv", "--excel"); !strings.HasPrefix(keys, "\ufeffid,") {
 		t.Errorf("key list: %q", keys)
 	}

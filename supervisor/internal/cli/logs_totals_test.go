@@ -9,9 +9,9 @@ import (
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/cli"
 )
 
-func TestLogSums(t *testing.T) {
+func TestLogsByGroupsAndSumsRequests(t *testing.T) {
 	t.Parallel()
-	s := nodeWith(t, 5, func(i int) any {
+	s := shellWithStubLog(t, 5, func(i int) any {
 		line := wire.LogLine{Feature: "faq", User: "cust-" + string(rune('0'+i%2)), Outcome: "served", InputTokens: 10,
 			OutputTokens: 1, Cost: 250_000_000_000, Currency: "USD", StartedAt: "2026-12-24T10:42:07.000Z"}
 		if i == 4 {
@@ -32,20 +32,20 @@ func TestLogSums(t *testing.T) {
 	s.fails(cli.ExitUsage, "is not a time", "logs", "--tenant", "acme", "--at", "noon")
 }
 
-func TestRequestsForPrograms(t *testing.T) {
+func TestAllTenantLogsPrintOneJSONObjectPerLine(t *testing.T) {
 	t.Parallel()
-	s := nodeWith(t, 1, func(int) any { return wire.Requests{Requests: make([]wire.RequestLine, 2)} })
+	s := shellWithStubLog(t, 1, func(int) any { return wire.Requests{Requests: make([]wire.RequestLine, 2)} })
 	out := s.ok("logs", "--failed", "-o", "json")
 	if strings.Count(out, "\n") != 2 || strings.Count(out, "\n{") != 1 {
 		t.Errorf("want two lines, an object each:\n%s", out)
 	}
-	s = nodeWith(t, 1, func(int) any { return wire.Requests{} })
+	s = shellWithStubLog(t, 1, func(int) any { return wire.Requests{} })
 	if _, _, errs := s.run("logs", "--failed"); !strings.Contains(errs, "nothing to show") {
 		t.Errorf("an empty table says %q", errs)
 	}
 }
 
-func TestSpans(t *testing.T) {
+func TestAtFlagSelectsMostRecentPeriod(t *testing.T) {
 	t.Parallel()
 	zone := time.FixedZone("", 2*60*60)
 	now := time.Date(2026, 3, 1, 10, 30, 0, 0, zone)

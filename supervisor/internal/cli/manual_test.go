@@ -12,7 +12,7 @@ import (
 	"github.com/spf13/pflag"
 )
 
-func printed(t *testing.T, args ...string) string {
+func runOffline(t *testing.T, args ...string) string {
 	t.Helper()
 	var out strings.Builder
 	if status := Main(t.Context(), args, Streams{Out: &out, Err: &out, Getenv: func(string) string { return "" }},
@@ -22,7 +22,7 @@ func printed(t *testing.T, args ...string) string {
 	return out.String()
 }
 
-func TestExamples(t *testing.T) {
+func TestEveryCommandHasValidExample(t *testing.T) {
 	t.Parallel()
 	for _, c := range allCommands((&app{}).rootCommand()) {
 		if !c.HasSubCommands() && !strings.Contains(c.UsageString(), "Examples:\n  "+c.CommandPath()) {
@@ -32,7 +32,7 @@ func TestExamples(t *testing.T) {
 	for line := range strings.Lines(examples) {
 		line, _, _ = strings.Cut(line, " #")
 		line, _, _ = strings.Cut(line, " >")
-		c, rest, err := (&app{}).rootCommand().Find(word.FindAllString(line, -1)[1:])
+		c, rest, err := (&app{}).rootCommand().Find(shellWord.FindAllString(line, -1)[1:])
 		if err == nil {
 			err = c.ParseFlags(rest)
 		}
@@ -46,10 +46,10 @@ func TestExamples(t *testing.T) {
 }
 
 // If groff is installed, the pages must also render without warnings.
-func TestManual(t *testing.T) {
+func TestEveryCommandHasManPageWithAllFlags(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
-	printed(t, "man", dir)
+	runOffline(t, "man", dir)
 	var files []string
 	for _, c := range allCommands((&app{}).rootCommand()) {
 		file := filepath.Join(dir, manPageName(c)+".1")
@@ -79,14 +79,14 @@ func TestManual(t *testing.T) {
 	})
 }
 
-func TestShellsReadTheirCompletion(t *testing.T) {
+func TestCompletionScriptsHaveValidSyntax(t *testing.T) {
 	t.Parallel()
 	for _, shell := range []string{"bash", "zsh", "fish"} {
 		t.Run(shell, func(t *testing.T) {
 			if _, err := exec.LookPath(shell); err != nil {
 				t.Skip(shell, "is not installed")
 			}
-			script, cmd := printed(t, "completion", shell), exec.Command(shell, "-n")
+			script, cmd := runOffline(t, "completion", shell), exec.Command(shell, "-n")
 			cmd.Stdin, cmd.Env = strings.NewReader(script), []string{"HOME=" + t.TempDir()}
 			if out, err := cmd.CombinedOutput(); err != nil || !strings.Contains(script, "__complete") {
 				t.Errorf("%v\n%s", err, out)
@@ -95,7 +95,7 @@ func TestShellsReadTheirCompletion(t *testing.T) {
 	}
 }
 
-func TestWaiting(t *testing.T) {
+func TestWaitIndicatorAppearsOnlyForSlowCallsOnTerminals(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
 		terminal   bool

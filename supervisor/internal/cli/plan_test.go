@@ -10,45 +10,45 @@ import (
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/cli"
 )
 
-func TestPlanSaysWhatFollows(t *testing.T) {
+func TestApplyShowsPlanAndConfirmsDeletions(t *testing.T) {
 	t.Parallel()
-	s, f := start(t)
-	s.ok("apply", "-f", s.file("acme.yaml", owned))
-	s.ok(with("--env", "prod")...)
-	s.ok(with("--env", "test")...)
-	more := s.file("more.yaml", strings.Replace(owned, "{concurrency: 64}", "{concurrency: 32, daily: {requests: 5}}", 1))
+	s, f := startNode(t)
+	s.ok("apply", "-f", s.tempFile("acme.yaml", ownedManifest))
+	s.ok(keyCreateArgs("--env", "prod")...)
+	s.ok(keyCreateArgs("--env", "test")...)
+	more := s.tempFile("more.yaml", strings.Replace(ownedManifest, "{concurrency: 64}", "{concurrency: 32, daily: {requests: 5}}", 1))
 	plan := s.ok("apply", "-f", more, "--dry-run")
 	if !strings.Contains(plan,
 		"~ Tenant acme\n    spec.limits.concurrency: 64 -> 32\n    spec.limits.daily: (none) -> {\"requests\":5}\n") {
 		t.Errorf("the fields:\n%s", plan)
 	}
-	prune := []string{"apply", "-f", s.file("acme.yaml", owned), "--prune"}
+	prune := []string{"apply", "-f", s.tempFile("acme.yaml", ownedManifest), "--prune"}
 	for answer, want := range map[string]int{"n\n": cli.ExitFailure, "": cli.ExitFailure, "y\n": cli.ExitOK} {
-		s.ok("apply", "-f", s.file("policy.yaml", "kind: Policy\nmetadata: {name: house}\nspec: {personal_keys: false}\n"))
-		s.progress, s.stdin = true, answer
+		s.ok("apply", "-f", s.tempFile("policy.yaml", "kind: Policy\nmetadata: {name: house}\nspec: {personal_keys: false}\n"))
+		s.isTerminal, s.stdin = true, answer
 		if status, out, errs := s.run(prune...); status != want ||
 			!strings.Contains(errs, "- Policy house\n") || (out != "") != (want == cli.ExitOK) {
 			t.Errorf("answer %q: exit %d %s%s", answer, status, out, errs)
 		}
-		s.progress = false
+		s.isTerminal = false
 		if _, _, there := f.Cluster.State().View().Object(manifest.Ref{Kind: manifest.KindPolicy,
 			Name: "house"}); there != (want != cli.ExitOK) {
 			t.Errorf("answer %q: the policy is there: %v", answer, there)
 		}
 	}
 	// A dry run fails with the same message as the real change.
-	tenant := s.file("tenant.yaml", strings.Split(owned, "---")[0])
+	tenant := s.tempFile("tenant.yaml", strings.Split(ownedManifest, "---")[0])
 	for _, args := range [][]string{{"--dry-run"}, {"--yes"}} {
 		s.fails(cli.ExitFailure, "Keys belong to what would go: ", append([]string{"apply", "-f", tenant, "--prune"}, args...)...)
 	}
 }
 
-func TestTwoEditors(t *testing.T) {
+func TestApplyRejectsStaleRevision(t *testing.T) {
 	t.Parallel()
-	s, _ := start(t)
-	s.ok("apply", "-f", s.file("acme.yaml", owned))
+	s, _ := startNode(t)
+	s.ok("apply", "-f", s.tempFile("acme.yaml", ownedManifest))
 	read := s.ok("get", "tenant", "acme", "-o", "yaml")
-	edit := func(to string) string { return s.file(to+".yaml", strings.Replace(read, "CC-1", to, 1)) }
+	edit := func(to string) string { return s.tempFile(to+".yaml", strings.Replace(read, "CC-1", to, 1)) }
 	s.ok("apply", "-f", edit("CC-2"))
 	for _, args := range [][]string{{}, {"--dry-run"}} {
 		s.fails(cli.ExitFailure, "Tenant acme was changed after this was read", append([]string{"apply", "-f", edit("CC-3")}, args...)...)
@@ -56,24 +56,24 @@ func TestTwoEditors(t *testing.T) {
 	if out := s.ok("apply", "-f", edit("CC-2")); !strings.Contains(out, "1 unchanged") {
 		t.Errorf("the same again:\n%s", out)
 	}
-	s.fails(cli.ExitFailure, "metadata.revision", "apply", "-f", s.file("x.yaml", strings.Replace(read, `"1"`, `"-1"`, 1)))
+	s.fails(cli.ExitFailure, "metadata.revision", "apply", "-f", s.tempFile("x.yaml", strings.Replace(read, `"1"`, `"-1"`, 1)))
 }
 
-func TestInterruptEndsAQuestion(t *testing.T) {
+func TestInterruptAbortsConfirmationPrompt(t *testing.T) {
 	t.Parallel()
-	s, f := start(t)
-	s.ok("apply", "-f", s.file("acme.yaml", owned))
-	s.ok(with("--env", "test")...)
-	s.ok("apply", "-f", s.file("policy.yaml", "kind: Policy\nmetadata: {name: house}\nspec: {personal_keys: false}\n"))
+	s, f := startNode(t)
+	s.ok("apply", "-f", s.tempFile("acme.yaml", ownedManifest))
+	s.ok(keyCreateArgs("--env", "test")...)
+	s.ok("apply", "-f", s.tempFile("policy.yaml", "kind: Policy\nmetadata: {name: house}\nspec: {personal_keys: false}\n"))
 	asked := 0
 	for _, args := range [][]string{
 		{"tenant", "delete", "acme", "--reason", "x"},
 		{"key", "revoke", "--service-account", "bot", "--tenant", "acme"},
-		{"apply", "-f", s.file("acme.yaml", owned), "--prune"},
+		{"apply", "-f", s.tempFile("acme.yaml", ownedManifest), "--prune"},
 	} {
 		ctx, interrupt := context.WithCancel(t.Context())
 		keyboard, hand := io.Pipe() // Nothing is ever typed.
-		screen := writer(func(b []byte) {
+		screen := writerFunc(func(b []byte) {
 			if strings.Contains(string(b), "Continue? ") || strings.Contains(string(b), "to continue: ") {
 				asked++
 				interrupt()
@@ -91,15 +91,15 @@ func TestInterruptEndsAQuestion(t *testing.T) {
 	}
 }
 
-type writer func([]byte)
+type writerFunc func([]byte)
 
-func (w writer) Write(b []byte) (int, error) { w(b); return len(b), nil }
+func (w writerFunc) Write(b []byte) (int, error) { w(b); return len(b), nil }
 
 // An empty result would wrongly suggest that nothing has happened.
-func TestFiltersThatMeanNothing(t *testing.T) {
+func TestInvalidFilterValuesAreRejected(t *testing.T) {
 	t.Parallel()
-	s, _ := start(t)
-	s.ok("apply", "-f", s.file("acme.yaml", owned))
+	s, _ := startNode(t)
+	s.ok("apply", "-f", s.tempFile("acme.yaml", ownedManifest))
 	s.fails(cli.ExitUsage, "is not an environment", "logs", "--tenant", "acme", "--env", "nope")
 	s.fails(cli.ExitFailure, "did you mean revoke-key?", "audit", "--action", "revoke-kay")
 }

@@ -12,7 +12,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead/worker/receipt"
 )
 
-const priceBook = `kind: PriceBook
+const priceBookManifest = `kind: PriceBook
 metadata: {name: default}
 spec:
   currency: USD
@@ -20,15 +20,15 @@ spec:
     - {provider: main, model: m, per: 1000, input: "1", output: "3"}
 `
 
-func TestPrices(t *testing.T) {
+func TestPriceBooksCanBeComparedPreviewedAndListed(t *testing.T) {
 	t.Parallel()
 	f, _ := admintest.NewAudited(t)
 	s := newShell(t, f.URL)
 	s.ok("apply", "-f",
-		s.file("team.yaml",
+		s.tempFile("team.yaml",
 			"kind: Tenant\nmetadata: {name: acme}\nspec: {owner: o@acme.example, cost_center: CC-1}\n---\n"+
 				"kind: Provider\nmetadata: {name: main}\nspec: {adapter: echo}\n"))
-	s.ok("apply", "-f", s.file("old.yaml", priceBook))
+	s.ok("apply", "-f", s.tempFile("old.yaml", priceBookManifest))
 	for _, r := range []receipt.Receipt{
 		{UpstreamModel: "m", Usage: bulkhead.Usage{Input: 600, CacheRead: 400, Output: 1000}, Cost: 4_000_000_000_000, Currency: "USD"},
 		{UpstreamModel: "other", Usage: bulkhead.Usage{Input: 1}, Cost: 1_000_000_000_000, Currency: "USD"},
@@ -45,7 +45,7 @@ func TestPrices(t *testing.T) {
 		r.Model = "fast"
 		f.CommitReceipts(t, r)
 	}
-	next := s.file("new.yaml", strings.Replace(priceBook, `"3"}`, `"40"}
+	next := s.tempFile("new.yaml", strings.Replace(priceBookManifest, `"3"}`, `"40"}
     - {provider: main, model: m, per: 1000, input: "2", cache_read: "0", output: "40", above: 200000}
     - {provider: late, model: m, per: 1, input: 0, output: 0}`, 1))
 	if out := s.ok("prices", "diff", "-f", next, "-o", "csv"); out != "provider,model,terms,class,old,new,change,for\n"+
@@ -59,7 +59,7 @@ func TestPrices(t *testing.T) {
 		out != "provider,upstream_model,cost,currency,usual,at_most,new_currency\nmain,m,4.00,USD,41.00,41.60,USD\nmain,other,1.00,USD,,,USD\n" {
 		t.Errorf("exit %d\n%s%s", status, out, errs)
 	}
-	euros := s.file("eur.yaml", strings.Replace(priceBook, "USD", "EUR", 1))
+	euros := s.tempFile("eur.yaml", strings.Replace(priceBookManifest, "USD", "EUR", 1))
 	if out := s.ok("prices", "diff", "-f", euros, "-o",
 		"csv"); out != "provider,model,terms,class,old,new,change,for\n,,,currency,USD,EUR,new,all prices\n" {
 		t.Errorf("another currency:\n%s", out)
@@ -68,7 +68,7 @@ func TestPrices(t *testing.T) {
 		"csv"); !strings.Contains(out, "\nmain,m,4.00,USD,4.00,4.00,EUR\n") {
 		t.Errorf("another currency:\n%s", out)
 	}
-	first := s.file("house.yaml", strings.Replace(priceBook, "{name: default}", "{name: default, tenant: acme}", 1))
+	first := s.tempFile("house.yaml", strings.Replace(priceBookManifest, "{name: default}", "{name: default, tenant: acme}", 1))
 	if out := s.ok("prices", "diff", "-f", first, "-o", "csv"); !strings.HasSuffix(out,
 		"\n,,,currency,,USD,new,all prices\nmain,m,,input,,1000.00,new,1M tokens\nmain,m,,output,,3000.00,new,1M tokens\n") {
 		t.Errorf("a tenant's first book:\n%s", out)
@@ -92,12 +92,12 @@ func TestPrices(t *testing.T) {
 	s.fails(cli.ExitFailure, "has no price 9", "prices", "show", "default@2#9")
 	s.ok("delete", string(manifest.KindProvider), "main") // A price does not prevent the deletion.
 
-	s.run("apply", "-f", s.file("shared.yaml",
-		priceBook+"  shared: [{name: servers, monthly: \"100\", by: requests}, {name: gpus, monthly: \"50\", by: held_ms}]\n"))
+	s.run("apply", "-f", s.tempFile("shared.yaml",
+		priceBookManifest+"  shared: [{name: servers, monthly: \"100\", by: requests}, {name: gpus, monthly: \"50\", by: held_ms}]\n"))
 	r := receipt.Receipt{Tenant: "globex", Day: "2026-01-07", Final: true, Attempt: 1, Outcome: bulkhead.Canceled,
 		Status: 499, Endpoint: "chat/completions", Request: bulkhead.NewRequestID(time.Now())}
 	s.ok("apply", "-f",
-		s.file("globex.yaml", "kind: Tenant\nmetadata: {name: globex}\nspec: {owner: o@globex.example, cost_center: CC-2}\n"))
+		s.tempFile("globex.yaml", "kind: Tenant\nmetadata: {name: globex}\nspec: {owner: o@globex.example, cost_center: CC-2}\n"))
 	f.CommitReceipts(t, r)
 	status, out, errs = s.run("prices", "shared", "--month", "2026-01", "-o", "csv")
 	if status != cli.ExitOK || !strings.Contains(errs, "gpus is not allocated") ||
@@ -107,10 +107,10 @@ func TestPrices(t *testing.T) {
 	}
 }
 
-func TestPricesImport(t *testing.T) {
+func TestPricesImportSkipsModelsWithUnknownPrices(t *testing.T) {
 	t.Parallel()
 	s := &shell{t: t, env: map[string]string{}} // offline
-	list := s.file("list.json", `{"sample_spec": {"litellm_provider": "one of many", "input_cost_per_token": 0},
+	list := s.tempFile("list.json", `{"sample_spec": {"litellm_provider": "one of many", "input_cost_per_token": 0},
 "gpt-5": {"litellm_provider": "openai", "input_cost_per_token": 1.25e-06, "output_cost_per_token": 1e-05},
 "gpt-6": {"litellm_provider": "openai",
   "input_cost_per_token": 1e-06, "output_cost_per_token": 1e-05,

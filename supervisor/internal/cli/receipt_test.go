@@ -23,7 +23,7 @@ import (
 
 // A receipt proves the request, the response, the charge and the statement offline. For a forged receipt,
 // the error names the part that was changed.
-func TestReceiptIsProven(t *testing.T) {
+func TestReceiptVerifiesOfflineAndDetectsForgery(t *testing.T) {
 	t.Parallel()
 	f, key := admintest.NewAudited(t)
 	s := newShell(t, f.URL)
@@ -38,7 +38,7 @@ func TestReceiptIsProven(t *testing.T) {
 		return receipt.BodyHash(strings.Repeat("ab", 16), sum[:])
 	}
 	var ids []bulkhead.RequestID
-	book := func(day string, n int) {
+	commit := func(day string, n int) {
 		for range n {
 			ids = append(ids, bulkhead.NewRequestID(time.Now()))
 			f.CommitReceipts(t, receipt.Receipt{
@@ -49,21 +49,21 @@ func TestReceiptIsProven(t *testing.T) {
 			})
 		}
 	}
-	book("2026-01-07", 13)
+	commit("2026-01-07", 13)
 	if err := f.Archive.ClosePeriods(t.Context(), time.Now()); err != nil {
 		t.Fatal(err)
 	}
-	book("2026-02-01", 6)
+	commit("2026-02-01", 6)
 	now := time.Now().UTC().Format(time.DateOnly)
-	book(now, 2) // These are on no statement yet.
+	commit(now, 2) // These are on no statement yet.
 
-	statement := s.file("january", "")
+	statement := s.tempFile("january", "")
 	s.ok("statement", "show", "2026-01", "--tenant", "acme", "-f", statement)
-	body, reply := s.file("question", question), s.file("answer", answer)
+	body, reply := s.tempFile("question", question), s.tempFile("answer", answer)
 	check := func(i int) {
 		id := ids[i]
 		shown := s.ok("receipt", "show", "acme/"+string(id))
-		file := s.file("receipt", shown)
+		file := s.tempFile("receipt", shown)
 		if out := s.ok("receipt", "verify", file, "--key", key, "--request", body, "--answer", reply); !strings.Contains(out, string(id)) {
 			t.Errorf("receipt %d: %s", i, out)
 		}
@@ -73,7 +73,7 @@ func TestReceiptIsProven(t *testing.T) {
 			s.fails(cli.ExitFailure, "the receipt is in another statement", "receipt",
 				"verify", file, "--key", key, "--statement", statement)
 		}
-		checkPublicly(t, shown, key)
+		verifyWithSumDB(t, shown, key)
 	}
 	checkAll := func() {
 		for i := range ids {
@@ -89,7 +89,7 @@ func TestReceiptIsProven(t *testing.T) {
 		if !strings.Contains(shown, old) {
 			t.Fatalf("no %q in\n%s", old, shown)
 		}
-		return s.file("forged", strings.Replace(shown, old, new, 1))
+		return s.tempFile("forged", strings.Replace(shown, old, new, 1))
 	}
 	_, path, _ := strings.Cut(shown, `index 4\n`)
 	for file, want := range map[string]string{
@@ -102,7 +102,7 @@ func TestReceiptIsProven(t *testing.T) {
 	} {
 		s.fails(cli.ExitFailure, want, "receipt", "verify", file, "--key", key)
 	}
-	good := s.file("receipt", shown)
+	good := s.tempFile("receipt", shown)
 	s.fails(cli.ExitFailure, "request "+reply+" failed verification: the content does not match the receipt",
 		"receipt", "verify", good, "--key", key, "--request", reply, "--answer", reply)
 	s.fails(cli.ExitFailure, "response "+body+" failed verification", "receipt",
@@ -120,12 +120,12 @@ func TestReceiptIsProven(t *testing.T) {
 	if files := f.Cluster.State().View().ReceiptArchives("acme"); len(files) != 3 || files[0].Count != 16 || files[2].Count != 1 {
 		t.Errorf("archived: %+v", files)
 	}
-	book(now, 2)
+	commit(now, 2)
 	checkAll()
 	s.fails(cli.ExitFailure, "has no receipt for this request", "receipt", "show", "acme/"+string(bulkhead.NewRequestID(time.Now())))
 }
 
-func TestReceiptsBeforeTheArchive(t *testing.T) {
+func TestDroppedReceiptsDoNotBlockLaterProofs(t *testing.T) {
 	t.Parallel()
 	f, _ := admintest.NewAudited(t)
 	s := newShell(t, f.URL)
@@ -135,7 +135,7 @@ func TestReceiptsBeforeTheArchive(t *testing.T) {
 		t.Fatal(err)
 	}
 	var ids []bulkhead.RequestID
-	book := func(n int) {
+	commit := func(n int) {
 		for range n {
 			ids = append(ids, bulkhead.NewRequestID(time.Now()))
 			f.CommitReceipts(t, receipt.Receipt{Tenant: "acme", Request: ids[len(ids)-1],
@@ -152,12 +152,12 @@ func TestReceiptsBeforeTheArchive(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	book(13)
+	commit(13)
 	f.Workers.Dropped = 5
 	archive()
-	book(6)
+	commit(6)
 	archive()
-	book(2)
+	commit(2)
 	s.fails(cli.ExitFailure, "has no receipt for this request", "receipt", "show", "acme/"+string(ids[4]))
 	for _, id := range ids[13:] {
 		s.ok("receipt", "show", "acme/"+string(id))
@@ -165,7 +165,7 @@ func TestReceiptsBeforeTheArchive(t *testing.T) {
 }
 
 // verifyWithSumDB verifies a proof as the C2SP specification describes, using only golang.org/x/mod/sumdb.
-func checkPublicly(t *testing.T, shown, key string) {
+func verifyWithSumDB(t *testing.T, shown, key string) {
 	t.Helper()
 	var p struct {
 		Receipt receipt.Receipt

@@ -44,7 +44,7 @@ func TestStatementWithMarkupAndSharedCostPrintsInEveryFormat(t *testing.T) {
 	}
 
 	show := []string{"statement", "show", "2026-01", "--tenant", "acme"}
-	file := s.file("statement", "")
+	file := s.tempFile("statement", "")
 	s.ok(append(show, "-f", file)...)
 	verify := []string{"statement", "verify", file, "--key", key}
 

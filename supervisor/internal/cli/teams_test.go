@@ -8,14 +8,14 @@ import (
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/cli"
 )
 
-func TestTeamsAsATable(t *testing.T) {
+func TestTeamsCSVRoundTrips(t *testing.T) {
 	t.Parallel()
-	s, f := start(t)
+	s, f := startNode(t)
 	table := "team,project,owner,service,budget\nsearch,faq,sue@x.example,faq-bot,20.00\nsearch,faq,tom@x.example,crawler,\ncare,,ann@x.example,,\n"
-	if out := s.ok("apply", "-f", s.file("teams.csv", table), "--dry-run"); !strings.Contains(out, "6 created") {
+	if out := s.ok("apply", "-f", s.tempFile("teams.csv", table), "--dry-run"); !strings.Contains(out, "6 created") {
 		t.Errorf("dry run:\n%s", out)
 	}
-	s.ok("apply", "-f", s.file("teams.csv", table))
+	s.ok("apply", "-f", s.tempFile("teams.csv", table))
 	v := f.Cluster.State().View()
 	search, _ := v.Tenant("search")
 	if search.Spec.Owner != "sue@x.example" || search.Spec.Limits.Monthly.Cost.String() != "20" &&
@@ -32,31 +32,31 @@ func TestTeamsAsATable(t *testing.T) {
 			"care,main,ann@x.example,,,care,,prod test sandbox\nsearch,faq,sue@x.example,,20") {
 		t.Errorf("the table:\n%s", back)
 	}
-	if out := s.ok("apply", "-f", s.file("back.csv", "\ufeff"+strings.ReplaceAll(back, ",", ";"))); !strings.Contains(out,
+	if out := s.ok("apply", "-f", s.tempFile("back.csv", "\ufeff"+strings.ReplaceAll(back, ",", ";"))); !strings.Contains(out,
 		"0 created, 0 updated, 0 pruned, 6 unchanged") {
 		t.Errorf("applied again:\n%s", out)
 	}
-	fresh, other := start(t)
-	fresh.ok("apply", "-f", fresh.file("back.csv", back))
+	fresh, other := startNode(t)
+	fresh.ok("apply", "-f", fresh.tempFile("back.csv", back))
 	if search, _ := other.Cluster.State().View().Tenant("search"); search.Spec.Owner != "sue@x.example" {
 		t.Errorf("in a new cluster the table makes %s the team's owner", search.Spec.Owner)
 	}
 	// Fields that the table does not have stay unchanged.
-	s.ok("apply", "-f", s.file("more.yaml",
+	s.ok("apply", "-f", s.tempFile("more.yaml",
 		"kind: Tenant\nmetadata: {name: care}\nspec: {owner: ann@x.example, cost_center: care, time_zone: Europe/Berlin}\n"))
-	if out := s.ok("apply", "-f", s.file("teams.csv", "Tenant,Environment,Tier\ncare,dev,dedicated\n")); !strings.Contains(out,
+	if out := s.ok("apply", "-f", s.tempFile("teams.csv", "Tenant,Environment,Tier\ncare,dev,dedicated\n")); !strings.Contains(out,
 		"~ Tenant care\n    spec.tier: (none) -> \"dedicated\"\n0 created, 1 updated") {
 		t.Errorf("one cell:\n%s", out)
 	}
 }
 
-func TestTableErrors(t *testing.T) {
+func TestTeamsCSVErrorsNameEveryLine(t *testing.T) {
 	t.Parallel()
-	s, _ := start(t)
-	s.fails(cli.ExitFailure, "did you mean budget?", "apply", "-f", s.file("a.csv", "team,bugdet\na,1\n"))
-	s.fails(cli.ExitFailure, "team: is missing", "apply", "-f", s.file("a.csv", "project\na\n"))
+	s, _ := startNode(t)
+	s.fails(cli.ExitFailure, "did you mean budget?", "apply", "-f", s.tempFile("a.csv", "team,bugdet\na,1\n"))
+	s.fails(cli.ExitFailure, "team: is missing", "apply", "-f", s.tempFile("a.csv", "project\na\n"))
 	_, _, errs := s.run("apply", "-f",
-		s.file("a.csv",
+		s.tempFile("a.csv",
 			"team,owner,service,budget,env\na,nobody,bot,1,\nB C,o@x.example,bot,,\nd,o@x.example,,much,\ne,o@x.example,,,live\na,,bot,2,\n"))
 	for _, want := range []string{"a.csv:2: spec.owner: ", "a.csv:3: metadata.name: ",
 		"a.csv:4: budget: ", "a.csv:5: environments: ", "a.csv:6: budget: "} {

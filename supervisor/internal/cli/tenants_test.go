@@ -24,33 +24,33 @@ import (
 )
 
 // fakeErasureNode implements the node's side of an erasure, without processes or files.
-type ends struct {
-	mu    sync.Mutex
-	tombs map[string]bool
+type fakeErasureNode struct {
+	mu        sync.Mutex
+	destroyed map[string]bool
 }
 
-func (e *ends) Destroy(_ bulkhead.TenantID, id []byte) error {
+func (e *fakeErasureNode) Destroy(_ bulkhead.TenantID, id []byte) error {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	e.tombs[string(id)] = true
+	e.destroyed[string(id)] = true
 	return nil
 }
 
-func (e *ends) Destroyed(_ bulkhead.TenantID, id []byte) (time.Time, bool) {
+func (e *fakeErasureNode) Destroyed(_ bulkhead.TenantID, id []byte) (time.Time, bool) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	return time.Time{}, e.tombs[string(id)]
+	return time.Time{}, e.destroyed[string(id)]
 }
 
-func (*ends) Drain(context.Context, bulkhead.TenantID) error      { return nil }
-func (*ends) EraseFiles(context.Context, bulkhead.TenantID) error { return nil }
-func (*ends) Purge(context.Context) error                         { return nil }
-func (*ends) Leading() bool                                       { return true }
-func (*ends) Watch() (<-chan struct{}, func())                    { return nil, func() {} }
+func (*fakeErasureNode) Drain(context.Context, bulkhead.TenantID) error      { return nil }
+func (*fakeErasureNode) EraseFiles(context.Context, bulkhead.TenantID) error { return nil }
+func (*fakeErasureNode) Purge(context.Context) error                         { return nil }
+func (*fakeErasureNode) Leading() bool                                       { return true }
+func (*fakeErasureNode) Watch() (<-chan struct{}, func())                    { return nil, func() {} }
 
 // startErasingNode starts a node that has the tenant acme and runs erasures. It also returns the key that
 // verifies the certificates.
-func erasing(t *testing.T) (*shell, *admintest.Fixture, string) {
+func startErasingNode(t *testing.T) (*shell, *admintest.Fixture, string) {
 	t.Helper()
 	skey, vkey, err := note.GenerateKey(nil, "test/erasure")
 	if err != nil {
@@ -64,7 +64,7 @@ func erasing(t *testing.T) (*shell, *admintest.Fixture, string) {
 	f := admintest.Start(t, nil, nil, func(c *admin.Config) { c.Workloads.Exporter = exports })
 	exports.Exporter = erasure.NewExporter(erasure.ExporterConfig{Cluster: f.Cluster,
 		Workers: f.Workers, Usage: ledger.NewLedger(f.Cluster), VerifierKey: vkey})
-	node := &ends{tombs: map[string]bool{}}
+	node := &fakeErasureNode{destroyed: map[string]bool{}}
 	driver, err := erasure.NewDriver(erasure.DriverConfig{
 		Node: "n1", Name: "test", Cluster: f.Cluster, Watch: node, Leadership: node, Shares: node, Signer: signer, Audit: f.AuditRecorder,
 	})
@@ -83,16 +83,16 @@ func erasing(t *testing.T) (*shell, *admintest.Fixture, string) {
 	loops.Go(func() { agent.Run(ctx) })
 	t.Cleanup(func() { cancel(); loops.Wait() })
 	s := newShell(t, f.URL)
-	s.ok("apply", "-f", s.file("acme.yaml", desired))
+	s.ok("apply", "-f", s.tempFile("acme.yaml", acmeManifest))
 	return s, f, vkey
 }
 
 // lateExporter lets the test set the exporter after the API, which it depends on, has been created.
 type lateExporter struct{ *erasure.Exporter }
 
-func TestTenantDeleteAsksFirst(t *testing.T) {
+func TestTenantDeleteRequiresConfirmation(t *testing.T) {
 	t.Parallel()
-	s, f, _ := erasing(t)
+	s, f, _ := startErasingNode(t)
 	s.fails(cli.ExitUsage, "--reason is required", "tenant", "delete", "acme", "--yes")
 	s.fails(cli.ExitUsage, "--export requires --recipient", "tenant", "delete", "acme", "--reason", "x", "--export", "f")
 	s.fails(cli.ExitUsage, "--not-before", "tenant", "delete", "acme", "--reason", "x", "--not-before", "soon")
@@ -102,7 +102,7 @@ func TestTenantDeleteAsksFirst(t *testing.T) {
 		!strings.Contains(errs, "0 API keys") {
 		t.Errorf("in a pipe: %d %q %q", status, out, errs)
 	}
-	s.progress, s.stdin = true, "acmé\n"
+	s.isTerminal, s.stdin = true, "acmé\n"
 	if status, _, errs := s.run("tenant", "delete", "acme", "--reason", "x"); status != cli.ExitFailure ||
 		!strings.Contains(errs, "not the tenant's name") {
 		t.Errorf("a wrong name: %d %q", status, errs)
@@ -119,7 +119,7 @@ func TestTenantDeleteAsksFirst(t *testing.T) {
 
 func TestTenantDeleteEndsWithACertificate(t *testing.T) {
 	t.Parallel()
-	s, f, vkey := erasing(t)
+	s, f, vkey := startErasingNode(t)
 	var done struct {
 		Erasure     struct{ Step string }
 		Certificate string
@@ -149,14 +149,14 @@ func TestTenantDeleteEndsWithACertificate(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	bad := s.file("bad.cert", strings.Replace(string(raw), "the team leaves", "the team stayed", 1))
+	bad := s.tempFile("bad.cert", strings.Replace(string(raw), "the team leaves", "the team stayed", 1))
 	s.fails(cli.ExitFailure, "verify certificate", "tenant", "certificate", "--verify", bad, "--key", vkey)
 	s.fails(cli.ExitUsage, "--key is required", "tenant", "certificate", "--verify", file)
 }
 
-func TestTenantDeleteStandsForHoldAndRetention(t *testing.T) {
+func TestTenantDeleteIsBlockedByHoldAndRetention(t *testing.T) {
 	t.Parallel()
-	s, f, _ := erasing(t)
+	s, f, _ := startErasingNode(t)
 	s.fails(cli.ExitUsage, "--reason is required", "tenant", "hold", "acme")
 	s.ok("tenant", "hold", "acme", "--reason", "case 7")
 	s.fails(cli.ExitFailure, "under legal hold", "tenant", "delete", "acme", "--reason", "x", "--yes")
@@ -177,9 +177,9 @@ func TestTenantDeleteStandsForHoldAndRetention(t *testing.T) {
 	}
 }
 
-func TestTenantDeleteTakesTheArchiveFirst(t *testing.T) {
+func TestTenantDeleteWaitsForExport(t *testing.T) {
 	t.Parallel()
-	s, f, vkey := erasing(t)
+	s, f, vkey := startErasingNode(t)
 	id, err := age.GenerateX25519Identity()
 	if err != nil {
 		t.Fatal(err)
@@ -193,12 +193,12 @@ func TestTenantDeleteTakesTheArchiveFirst(t *testing.T) {
 	if _, err := os.Stat(file); err == nil {
 		t.Error("a refused export left a file")
 	}
-	s.progress = true
+	s.isTerminal = true
 	status, out, errs := s.run("tenant", "export", "acme", "--recipient", recipient, "-f", file)
 	if status != cli.ExitOK || !strings.Contains(out, "true") || !strings.Contains(errs, "100 %") {
 		t.Fatalf("export: %d\n%s\n%q", status, out, errs)
 	}
-	s.progress = false
+	s.isTerminal = false
 	raw, err := os.ReadFile(file)
 	if err != nil {
 		t.Fatal(err)
@@ -223,6 +223,6 @@ func TestTenantDeleteTakesTheArchiveFirst(t *testing.T) {
 
 func TestDeleteTenantPointsToTenantDelete(t *testing.T) {
 	t.Parallel()
-	s, _, _ := erasing(t)
+	s, _, _ := startErasingNode(t)
 	s.fails(cli.ExitFailure, "tenant delete", "delete", "tenant", "acme")
 }

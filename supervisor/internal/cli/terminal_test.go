@@ -8,9 +8,9 @@ import (
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/cli"
 )
 
-func TestCompletion(t *testing.T) {
+func TestShellCompletionOffersCommandsAndTenants(t *testing.T) {
 	t.Parallel()
-	s, _ := bank(t)
+	s, _ := startNodeWithTeams(t)
 	s.fails(cli.ExitUsage, "tcsh", "completion", "tcsh")
 	for line, want := range map[string]string{
 		"key rev": "revoke\t", "limits --tenant ": "chatbot\nfraud\n", "tenant suspend ": "chatbot\nfraud\n", "get rou": "route\n",
@@ -23,14 +23,14 @@ func TestCompletion(t *testing.T) {
 }
 
 // All rows cover the same days, including days without usage. CSV has no sparklines.
-func TestSparklines(t *testing.T) {
+func TestUsageReportShowsSparklines(t *testing.T) {
 	t.Parallel()
-	s, f := bank(t)
-	month, _ := months()
-	used(t, f, "fraud", month+"-01", "fast", unit)
-	used(t, f, "fraud", month+"-02", "fast", 4*unit)
-	used(t, f, "chatbot", month+"-02", "fast", unit)
-	used(t, f, "fraud", month+"-04", "fast", 8*unit)
+	s, f := startNodeWithTeams(t)
+	month, _ := previousMonths()
+	recordUsage(t, f, "fraud", month+"-01", "fast", oneUSD)
+	recordUsage(t, f, "fraud", month+"-02", "fast", 4*oneUSD)
+	recordUsage(t, f, "chatbot", month+"-02", "fast", oneUSD)
+	recordUsage(t, f, "fraud", month+"-04", "fast", 8*oneUSD)
 	if out := s.ok("usage", "report", "--by",
 		"project"); !regexp.MustCompile(`COST BY DAY.*\nchatbot +scoring +▁█▁▁ .*\nfraud +scoring +▂▅▁█ `).MatchString(out) {
 		t.Errorf("report:\n%s", out)
@@ -40,11 +40,11 @@ func TestSparklines(t *testing.T) {
 	}
 }
 
-func TestReportLeavesOutZeros(t *testing.T) {
+func TestUsageReportOmitsZeroColumns(t *testing.T) {
 	t.Parallel()
-	s, f := bank(t)
-	month, _ := months()
-	used(t, f, "fraud", month+"-01", "fast", unit)
+	s, f := startNodeWithTeams(t)
+	month, _ := previousMonths()
+	recordUsage(t, f, "fraud", month+"-01", "fast", oneUSD)
 	for format, all := range map[string]bool{"table": false, "wide": true} {
 		if out := s.ok("usage", "report", "-o", format); strings.Contains(out, "WEB SEARCHES") != all || !strings.Contains(out, "SERVED") {
 			t.Errorf("-o %s:\n%s", format, out)
@@ -54,11 +54,11 @@ func TestReportLeavesOutZeros(t *testing.T) {
 
 func TestProviderTestShowsProgress(t *testing.T) {
 	t.Parallel()
-	s, _ := startLaunch(t, ready+"\n---\nkind: Provider\nmetadata: {name: tried}\nspec: {adapter: echo}\n")
-	for _, s.progress = range []bool{true, false} {
+	s, _ := startLaunch(t, readyTeamsManifest+"\n---\nkind: Provider\nmetadata: {name: tried}\nspec: {adapter: echo}\n")
+	for _, s.isTerminal = range []bool{true, false} {
 		if _, out, errs := s.run("provider", "test", "tried", "--tenant", "acme", "--model",
-			"echo"); strings.Contains(errs, "] connection") != s.progress {
-			t.Errorf("terminal %t: %s%q", s.progress, out, errs)
+			"echo"); strings.Contains(errs, "] connection") != s.isTerminal {
+			t.Errorf("terminal %t: %s%q", s.isTerminal, out, errs)
 		}
 	}
 }

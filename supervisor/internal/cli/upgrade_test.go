@@ -9,7 +9,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/cli"
 )
 
-func TestUpgradeCheck(t *testing.T) {
+func TestUpgradeCheckReportsBlockersAndOrder(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
 		change       func(*wire.ClusterStatus)
@@ -25,10 +25,10 @@ func TestUpgradeCheck(t *testing.T) {
 		{func(st *wire.ClusterStatus) { st.FailureTolerance = 0 }, "", "would lose the quorum", cli.ExitFailure},
 		{func(*wire.ClusterStatus) {}, "retired: true\n", "retired", cli.ExitFailure},
 	} {
-		s, _, fleet, _ := startMember(t)
+		s, _, membership, _ := startMember(t)
 		s.programs.Version = "v2"
-		fleet.UpdateStatus(c.change)
-		if status, out, errs := s.run("upgrade", "--check", "--config", s.file("n.yaml", nodeConfig+c.config)); status != c.status ||
+		membership.UpdateStatus(c.change)
+		if status, out, errs := s.run("upgrade", "--check", "--config", s.tempFile("n.yaml", nodeConfig+c.config)); status != c.status ||
 			!strings.Contains(out, c.want) {
 			t.Errorf("exit %d, want %d and %q:\n%s%s", status, c.status, c.want, out, errs)
 		}

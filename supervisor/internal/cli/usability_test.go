@@ -16,11 +16,11 @@ import (
 )
 
 // The current context applies only if no flag or variable gives an address, so its token goes nowhere else.
-func TestContexts(t *testing.T) {
+func TestContextSuppliesAddressAndToken(t *testing.T) {
 	t.Parallel()
-	s, f := start(t)
+	s, f := startNode(t)
 	s.env = map[string]string{"XDG_CONFIG_HOME": t.TempDir()}
-	token := s.file("admin.token", admintest.Token)
+	token := s.tempFile("admin.token", admintest.Token)
 	s.ok("context", "add", "prod", "--addr", f.URL, "--token-file", token)
 	s.ok("get", "all")
 	s.ok("context", "add", "gone", "--addr", "http://127.0.0.1:1", "--token-file", token)
@@ -44,9 +44,9 @@ func TestContexts(t *testing.T) {
 	s.fails(cli.ExitUsage, "a name may contain only", "context", "add", "../x", "--addr", f.URL)
 }
 
-func TestWrongScheme(t *testing.T) {
+func TestTLSMismatchErrorsSuggestFix(t *testing.T) {
 	t.Parallel()
-	s, f := start(t)
+	s, f := startNode(t)
 	secure := httptest.NewUnstartedServer(http.HandlerFunc(f.API.ServeHTTP))
 	secure.TLS = &tls.Config{MinVersion: tls.VersionTLS13}
 	secure.Config.ErrorLog = log.New(io.Discard, "", 0)
@@ -55,15 +55,15 @@ func TestWrongScheme(t *testing.T) {
 	s.fails(cli.ExitFailure, "use https://", "get", "all", "--addr", strings.Replace(secure.URL, "https", "http", 1))
 	s.fails(cli.ExitFailure, "use http://", "get", "all", "--addr", strings.Replace(f.URL, "http", "https", 1))
 	s.fails(cli.ExitFailure, "BULKHEAD_CA_FILE", "get", "all", "--addr", secure.URL)
-	s.env["BULKHEAD_CA_FILE"] = s.file("ca.pem",
+	s.env["BULKHEAD_CA_FILE"] = s.tempFile("ca.pem",
 		string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: secure.Certificate().Raw})))
 	s.ok("get", "all", "--addr", secure.URL)
 }
 
-func TestTablesFit(t *testing.T) {
+func TestTablesFit120Columns(t *testing.T) {
 	t.Parallel()
-	s, _ := start(t)
-	s.ok("apply", "-f", s.file("acme.yaml", desired))
+	s, _ := startNode(t)
+	s.ok("apply", "-f", s.tempFile("acme.yaml", acmeManifest))
 	s.ok("key", "create", "--tenant", "acme", "--project", "web", "--env", "prod",
 		"--service-account", "bot", "--label", strings.Repeat("long ", 12))
 	for _, args := range []string{"key list", "get orphans", "audit coverage", "usage", "logs --tenant acme"} {
@@ -82,9 +82,9 @@ func TestTablesFit(t *testing.T) {
 	}
 }
 
-func TestDidYouMean(t *testing.T) {
+func TestTyposGetSuggestions(t *testing.T) {
 	t.Parallel()
-	s, _ := start(t)
+	s, _ := startNode(t)
 	for args, want := range map[string]string{
 		"keys list": "did you mean key?", "key lst": "did you mean list?",
 		"apply " + filepath.Join("configs", "acme.yaml"): "did you mean -f configs/acme.yaml?",

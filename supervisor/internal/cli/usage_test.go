@@ -13,10 +13,10 @@ import (
 )
 
 // startNodeWithTeams starts a node with two tenants, each with a project "scoring", an account and a key.
-func bank(t *testing.T) (*shell, *admintest.Fixture) {
-	s, f := start(t)
+func startNodeWithTeams(t *testing.T) (*shell, *admintest.Fixture) {
+	s, f := startNode(t)
 	for _, team := range []string{"chatbot", "fraud"} {
-		s.ok("apply", "-f", s.file(team+".yaml", fmt.Sprintf(`kind: Tenant
+		s.ok("apply", "-f", s.tempFile(team+".yaml", fmt.Sprintf(`kind: Tenant
 metadata: {name: %[1]s}
 spec: {owner: lead@%[1]s.example, cost_center: CC-1}
 ---
@@ -34,7 +34,7 @@ spec: {owner: dev@%[1]s.example}
 }
 
 // recordUsage commits the receipt of one request by a tenant's service account.
-func used(t *testing.T, f *admintest.Fixture, team, day, model string, cost bulkhead.Money, edits ...func(*receipt.Receipt)) {
+func recordUsage(t *testing.T, f *admintest.Fixture, team, day, model string, cost bulkhead.Money, edits ...func(*receipt.Receipt)) {
 	t.Helper()
 	key := f.Cluster.State().View().Keys(bulkhead.TenantID(team))[0].ID
 	r := receipt.Receipt{
@@ -52,23 +52,23 @@ func used(t *testing.T, f *admintest.Fixture, team, day, model string, cost bulk
 }
 
 // previousMonths returns last month and the month before it, as YYYY-MM.
-func months() (last, before string) {
+func previousMonths() (last, before string) {
 	first := time.Now().UTC().AddDate(0, 0, 1-time.Now().UTC().Day())
 	return first.AddDate(0, -1, 0).Format("2006-01"), first.AddDate(0, -2, 0).Format("2006-01")
 }
 
-const unit = bulkhead.Money(1_000_000_000_000)
+const oneUSD = bulkhead.Money(1_000_000_000_000)
 
 // Rows are sorted by cost and show their owner. The total includes the rows that --top hides.
-func TestBill(t *testing.T) {
+func TestUsageTableShowsChangesAndTotals(t *testing.T) {
 	t.Parallel()
-	s, f := bank(t)
-	last, before := months()
-	used(t, f, "chatbot", before+"-28", "small", 2*unit)
-	used(t, f, "chatbot", last+"-01", "small", 3*unit)
-	used(t, f, "fraud", last+"-01", "large", 40*unit)
-	used(t, f, "fraud", last+"-28", "small", unit/3)
-	used(t, f, "fraud", last+"-28", "small", 0,
+	s, f := startNodeWithTeams(t)
+	last, before := previousMonths()
+	recordUsage(t, f, "chatbot", before+"-28", "small", 2*oneUSD)
+	recordUsage(t, f, "chatbot", last+"-01", "small", 3*oneUSD)
+	recordUsage(t, f, "fraud", last+"-01", "large", 40*oneUSD)
+	recordUsage(t, f, "fraud", last+"-28", "small", oneUSD/3)
+	recordUsage(t, f, "fraud", last+"-28", "small", 0,
 		func(r *receipt.Receipt) {
 			r.Usage = bulkhead.Usage{Input: 7}
 			r.Currency = ""
@@ -94,7 +94,7 @@ MONTH    COST  PLOT                   CHANGE    %  CURRENCY  REQUESTS  INPUT TOK
 total    5.00                                      USD              2          2000            100
 `,
 	} {
-		if out := s.ok(append([]string{"usage"}, strings.Fields(line)...)...); "\n"+trimmed(out) != want {
+		if out := s.ok(append([]string{"usage"}, strings.Fields(line)...)...); "\n"+trimLines(out) != want {
 			t.Errorf("usage %s:\n%s", line, out)
 		}
 	}
@@ -113,12 +113,12 @@ total    5.00                                      USD              2          2
 	}
 }
 
-func TestBillFits(t *testing.T) {
+func TestUsageTableFits100Columns(t *testing.T) {
 	t.Parallel()
-	s, f := bank(t)
-	last, _ := months()
+	s, f := startNodeWithTeams(t)
+	last, _ := previousMonths()
 	for _, outcome := range []bulkhead.Outcome{bulkhead.Served, bulkhead.Failed, bulkhead.TimedOut, bulkhead.Canceled} {
-		used(t, f, "fraud", last+"-01", strings.Repeat("m", 30), 1_000_000*unit, func(r *receipt.Receipt) {
+		recordUsage(t, f, "fraud", last+"-01", strings.Repeat("m", 30), 1_000_000*oneUSD, func(r *receipt.Receipt) {
 			r.Outcome = outcome
 			if outcome != bulkhead.Served {
 				r.Status, r.Code = 502, "upstream_error"
@@ -142,7 +142,7 @@ func TestBillFits(t *testing.T) {
 }
 
 // trimLines removes the trailing spaces from each line.
-func trimmed(out string) string {
+func trimLines(out string) string {
 	lines := strings.Split(out, "\n")
 	for i, l := range lines {
 		lines[i] = strings.TrimRight(l, " ")
@@ -150,11 +150,11 @@ func trimmed(out string) string {
 	return strings.Join(lines, "\n")
 }
 
-func TestExplain(t *testing.T) {
+func TestUsageExplainListsCostDrivers(t *testing.T) {
 	t.Parallel()
-	s, f := bank(t)
-	last, before := months()
-	s.ok("apply", "-f", s.file("prices.yaml", `kind: Provider
+	s, f := startNodeWithTeams(t)
+	last, before := previousMonths()
+	s.ok("apply", "-f", s.tempFile("prices.yaml", `kind: Provider
 metadata: {name: main}
 spec: {adapter: openai, base_url: "https://upstream.example"}
 ---
@@ -168,12 +168,12 @@ spec:
 `))
 	longer := func(r *receipt.Receipt) { r.Usage.Output = 100 }
 	for range 2 {
-		used(t, f, "chatbot", before+"-28", "small", 2*unit)
-		used(t, f, "chatbot", last+"-01", "small", 3*unit, longer)
-		used(t, f, "fraud", before+"-28", "small", 2*unit)
-		used(t, f, "fraud", last+"-01", "large", 20*unit)
+		recordUsage(t, f, "chatbot", before+"-28", "small", 2*oneUSD)
+		recordUsage(t, f, "chatbot", last+"-01", "small", 3*oneUSD, longer)
+		recordUsage(t, f, "fraud", before+"-28", "small", 2*oneUSD)
+		recordUsage(t, f, "fraud", last+"-01", "large", 20*oneUSD)
 	}
-	used(t, f, "fraud", last+"-01", "large", 20*unit)
+	recordUsage(t, f, "fraud", last+"-01", "large", 20*oneUSD)
 	const want = `
  COST  CHANGE     %  CURRENCY  REQUESTS  INPUT TOKENS  OUTPUT TOKENS  SERVED  COST BEFORE
 66.00  +58.00  +725  USD              5          5000            350       5         8.00
@@ -183,7 +183,7 @@ more requests          fraud    scoring  large  20.00  USD
 longer responses       chatbot  scoring  small   2.00  USD
 total                                           58.00  USD
 `
-	if out := s.ok("usage", "explain", last); "\n"+trimmed(out) != want {
+	if out := s.ok("usage", "explain", last); "\n"+trimLines(out) != want {
 		t.Errorf("explain:\n%s", out)
 	}
 	if out := s.ok("usage", "explain", last, "--tenant", "chatbot", "-o",

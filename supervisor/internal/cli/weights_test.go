@@ -27,12 +27,13 @@ func tinyModel() string {
 	return string(rune(len(header))) + strings.Repeat("\x00", 7) + header + strings.Repeat("x", 1<<20)
 }
 
-func TestWeights(t *testing.T) {
+func TestWeightsUploadSkipsExistingFiles(t *testing.T) {
 	t.Parallel()
-	s, f := start(t)
-	s.ok("apply", "-f", s.file("acme.yaml", "kind: Tenant\nmetadata: {name: acme}\nspec: {owner: owner@bank.example, cost_center: CC-1}\n"))
+	s, f := startNode(t)
+	s.ok("apply", "-f",
+		s.tempFile("acme.yaml", "kind: Tenant\nmetadata: {name: acme}\nspec: {owner: owner@bank.example, cost_center: CC-1}\n"))
 	dir := modelDir(t, map[string]string{"model.safetensors": tinyModel(), "config.json": "{}"})
-	s.progress = true
+	s.isTerminal = true
 	add := func() string {
 		t.Helper()
 		status, out, errs := s.run("weights", "add", "tiny", dir, "--tenant", "acme", "--reason", "a test")
@@ -47,20 +48,20 @@ func TestWeights(t *testing.T) {
 	if errs := add(); strings.Count(errs, "] 100 %\n") != 2 {
 		t.Errorf("files that the node already has were sent again: %q", errs)
 	}
-	s.progress = false
+	s.isTerminal = false
 	stored, err := os.ReadDir(filepath.Join(f.WeightsDir, "acme"))
 	if err != nil || len(stored) != 2 {
 		t.Errorf("stored %v, %v", stored, err)
 	}
-	expect(t, s.rows("weights", "list"), "Weights|acme||tiny|2 files, 1 MiB")
+	expectRows(t, s.csvRows("weights", "list"), "Weights|acme||tiny|2 files, 1 MiB")
 	s.fails(cli.ExitFailure, "There is no Weights tiny", "weights", "remove", "tiny")
 	s.ok("weights", "remove", "tiny", "--tenant", "acme")
-	expect(t, s.rows("get", "weights"))
+	expectRows(t, s.csvRows("get", "weights"))
 }
 
-func TestWeightsRefused(t *testing.T) {
+func TestInvalidWeightFilesAreListedAndNotUploaded(t *testing.T) {
 	t.Parallel()
-	s, f := start(t)
+	s, f := startNode(t)
 	dir := modelDir(t, map[string]string{
 		"config.json": "{}", "pytorch_model.bin": "\x80\x02", "modeling.py": "import os", "README.md": "", "fake.gguf": "PK",
 	})
