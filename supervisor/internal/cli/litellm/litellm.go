@@ -1,8 +1,9 @@
-// Package litellm turns the configuration of a LiteLLM proxy into desired state. It is pure:
-// the same source gives the same objects, in the same order.
+// Package litellm converts the configuration of a LiteLLM proxy to Bulkhead manifests, for teams that
+// migrate. Deployments become providers and routes, teams become projects, and keys become service
+// accounts. The conversion does no I/O, and the same input always gives the same objects in the same order.
 //
-// No setting is dropped in silence: each is translated, or a note names it. Secrets are not
-// copied; a note says which variable to set.
+// A silently dropped setting could lift a restriction, so every setting is either converted or reported in
+// a note. Secrets are never copied; a note names the environment variable to set instead.
 package litellm
 
 import (
@@ -19,72 +20,81 @@ import (
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/wire"
 )
 
-// Source is what there is of a proxy, decoded into an any. All parts are optional.
+// Source holds a proxy's configuration and API responses as untyped JSON values. All parts are optional.
 type Source struct {
 	Config any   // config.yaml
-	Models []any // of GET /model/info
-	Teams  []any // of GET /team/list
-	Keys   []any // of GET /key/list, as whole objects
+	Models []any // from GET /model/info
+	Teams  []any // from GET /team/list
+	Keys   []any // from GET /key/list, with full objects
 }
 
-// Target says where the objects go.
+// Target holds the settings for the generated objects.
 type Target struct {
 	Tenant     bulkhead.TenantID
-	Owner      string              // e-mail address of who answers for the tenant and its service accounts
-	CostCenter string              // of the tenant; "" = the tenant exists
-	Getenv     func(string) string // for models that are named by a variable
-	Now        time.Time           // keys that have ended are left out
+	Owner      string              // email address of the owner of the tenant and its service accounts
+	CostCenter string              // if not empty, the tenant is generated too
+	Getenv     func(string) string // resolves os.environ/ references other than secrets
+	Now        time.Time           // keys that have expired by this time are skipped
 }
 
-// Result is a translated proxy.
+// Result is the output of Convert.
 type Result struct {
 	Objects []manifest.Object // sorted
-	Keys    []wire.CreateKey  // with the hashes of the keys that clients have
-	Notes   []string          // sorted; those that begin with Missing say what has no counterpart
+	Keys    []wire.CreateKey  // imports of the existing keys, by hash
+	Notes   []string          // sorted; see MissingPrefix
 }
 
-// MissingPrefix begins notes about what is not translated although somebody will miss it.
+// MissingPrefix starts each note about a setting that matters but could not be converted.
 const MissingPrefix = "missing: "
 
-// conversion is one proxy under translation.
+// conversion holds the state of one call of Convert.
 type conversion struct {
 	to        Target
 	config    map[string]any
 	providers map[string]*manifest.Provider // by name
-	ids       map[string]string             // of providers, by name: what tells them apart
+	ids       map[string]string             // identity (address and key) by provider name; also the used PROJECT/ACCOUNT names
 	routes    map[string]*manifest.Route
 	prices    map[string][]manifest.Price // by provider and model
 	notes     map[string]bool
 	objects   []manifest.Object
 }
 
-// Convert translates a proxy.
+// Convert converts a proxy's configuration to manifests and key imports.
 func Convert(s Source, to Target) Result {
-	config := block(s.Config)
-	c := &conversion{to: to, config: config, providers: map[string]*manifest.Provider{}, ids: map[string]string{}, routes: map[string]*manifest.Route{}, prices: map[string][]manifest.Price{}, notes: map[string]bool{}}
-	for _, m := range list(config["model_list"]) {
-		c.deployment(block(m))
+	config := asMap(s.Config)
+	c := &conversion{
+		to:        to,
+		config:    config,
+		providers: map[string]*manifest.Provider{},
+		ids:       map[string]string{},
+		routes:    map[string]*manifest.Route{},
+		prices:    map[string][]manifest.Price{},
+		notes:     map[string]bool{},
+	}
+	for _, m := range asList(config["model_list"]) {
+		c.addDeployment(asMap(m))
 	}
 	for _, m := range s.Models {
-		if s.Config == nil || block(block(m)["model_info"])["db_model"] == true { // else it is of the configuration
-			c.deployment(block(m))
+		if s.Config == nil || asMap(asMap(m)["model_info"])["db_model"] == true { // Other models repeat the entries of config.yaml.
+			c.addDeployment(asMap(m))
 		}
 	}
-	all := c.settings()
+	all := c.applySettings()
 	for name, p := range c.providers {
 		c.add(manifest.KindProvider, to.Tenant, "", name, p)
 	}
 	for name, r := range c.routes {
 		c.add(manifest.KindRoute, to.Tenant, "", name, r)
 	}
-	c.book()
-	limits := c.limits("tenant "+string(to.Tenant), map[string]any{"max_budget": all["max_budget"], "budget_duration": all["budget_duration"]}, nil)
+	c.addPriceBook()
+	limits := c.convertLimits("tenant "+string(to.Tenant),
+		map[string]any{"max_budget": all["max_budget"], "budget_duration": all["budget_duration"]}, nil)
 	if to.CostCenter != "" {
 		c.add(manifest.KindTenant, "", "", string(to.Tenant), &manifest.Tenant{Owner: to.Owner, CostCenter: to.CostCenter, Limits: limits})
 	} else if limits != nil {
-		c.note(MissingPrefix + "setting max_budget: the tenant exists; give it the limit yourself")
+		c.note(MissingPrefix + "setting max_budget: the tenant already exists; set its limit manually")
 	}
-	keys := c.teams(s.Teams, s.Keys)
+	keys := c.addTeams(s.Teams, s.Keys)
 	manifest.Sort(c.objects)
 	return Result{c.objects, keys, slices.Sorted(maps.Keys(c.notes))}
 }
@@ -95,39 +105,39 @@ func (c *conversion) add(kind manifest.Kind, tenant bulkhead.TenantID, project, 
 	c.objects = append(c.objects, manifest.Object{Ref: manifest.Ref{Kind: kind, Tenant: tenant, Project: project, Name: name}, Spec: spec})
 }
 
-func block(v any) map[string]any { m, _ := v.(map[string]any); return m }
-func list(v any) []any           { l, _ := v.([]any); return l }
+func asMap(v any) map[string]any { m, _ := v.(map[string]any); return m }
+func asList(v any) []any         { l, _ := v.([]any); return l }
 
-// List returns the list that v is, or that its field is if it is no list.
-func List(v any, field string) []any { return append(list(v), list(block(v)[field])...) }
+// List returns v if it is a list, and otherwise the list in its named field.
+func List(v any, field string) []any { return append(asList(v), asList(asMap(v)[field])...) }
 
-// text returns a scalar; "" for anything else.
-func text(v any) string {
-	if v == nil || block(v) != nil || list(v) != nil {
+// asString formats a scalar value. It returns "" for nil, a map or a list.
+func asString(v any) string {
+	if v == nil || asMap(v) != nil || asList(v) != nil {
 		return ""
 	}
 	return fmt.Sprint(v)
 }
 
-// given reports whether a field holds something else than its default.
-func given(v any) bool {
-	switch s := text(v); s {
+// isSet reports whether v is something other than nil, false, zero or empty.
+func isSet(v any) bool {
+	switch s := asString(v); s {
 	case "", "false", "0":
-		return len(block(v))+len(list(v)) > 0
+		return len(asMap(v))+len(asList(v)) > 0
 	}
 	return true
 }
 
-// number returns a whole number, nil if v is none.
-func number(v any) *int64 {
-	if f, err := strconv.ParseFloat(text(v), 64); err == nil {
+// asInt returns v truncated to an integer, or nil if v is not a number.
+func asInt(v any) *int64 {
+	if f, err := strconv.ParseFloat(asString(v), 64); err == nil {
 		return new(int64(f))
 	}
 	return nil
 }
 
-// slug makes the name of an object out of any text.
-func slug(s, otherwise string) string {
+// slug converts s to a valid object name. It returns fallback if no valid characters remain.
+func slug(s, fallback string) string {
 	s = strings.Join(strings.FieldsFunc(strings.ToLower(s), func(r rune) bool { return (r < 'a' || r > 'z') && (r < '0' || r > '9') }), "-")
-	return cmp.Or(strings.Trim(s[:min(len(s), 50)], "-"), otherwise)
+	return cmp.Or(strings.Trim(s[:min(len(s), 50)], "-"), fallback)
 }

@@ -17,9 +17,8 @@ import (
 
 var update = flag.Bool("update", false, "write the golden files")
 
-// TestSamples: configurations of the shapes that people have become what stands in the golden
-// files, twice the same, and what a node takes.
-func TestSamples(t *testing.T) {
+// The conversion of each sample must also be deterministic, contain no secret, and pass validation.
+func TestSamplesMatchGoldenFiles(t *testing.T) {
 	names, err := filepath.Glob("testdata/*.golden")
 	if err != nil || len(names) < 8 {
 		t.Fatal(names, err)
@@ -27,8 +26,8 @@ func TestSamples(t *testing.T) {
 	for _, name := range names {
 		name = strings.TrimSuffix(name, ".golden")
 		t.Run(filepath.Base(name), func(t *testing.T) {
-			got := translate(t, name)
-			if again := translate(t, name); again != got {
+			got := convertSample(t, name)
+			if again := convertSample(t, name); again != got {
 				t.Errorf("the second time it is\n%s", again)
 			}
 			golden := name + ".golden"
@@ -48,7 +47,7 @@ func TestSamples(t *testing.T) {
 	}
 }
 
-func translate(t *testing.T, name string) string {
+func convertSample(t *testing.T, name string) string {
 	t.Helper()
 	f, err := os.Open(name)
 	if err != nil {
@@ -64,18 +63,19 @@ func translate(t *testing.T, name string) string {
 		t.Fatal(err)
 	}
 	if strings.HasSuffix(name, ".json") {
-		all := block(from.Config)
-		from = Source{Models: list(all["models"]), Teams: list(all["teams"]), Keys: list(all["keys"])}
+		all := asMap(from.Config)
+		from = Source{Models: asList(all["models"]), Teams: asList(all["teams"]), Keys: asList(all["keys"])}
 	}
-	done := Convert(from, Target{Tenant: "support", Owner: "o@bank.example", CostCenter: "CC-1", Now: time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC),
-		Getenv: func(name string) string { return map[string]string{"LAB_MODEL": "hosted_vllm/qwen3"}[name] }})
+	done := Convert(from,
+		Target{Tenant: "support", Owner: "o@bank.example", CostCenter: "CC-1", Now: time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC),
+			Getenv: func(name string) string { return map[string]string{"LAB_MODEL": "hosted_vllm/qwen3"}[name] }})
 	var out bytes.Buffer
 	if err := documents.Write(&out, done.Objects); err != nil {
 		t.Fatal(err)
 	}
 	objects, err := documents.Objects(name, bytes.NewReader(out.Bytes()))
 	if err != nil {
-		t.Errorf("what was written is refused: %v", err)
+		t.Errorf("the generated manifest cannot be read: %v", err)
 	}
 	for _, o := range objects {
 		if p, ok := o.Spec.(*manifest.Provider); ok && p.Credential != nil {
@@ -83,7 +83,7 @@ func translate(t *testing.T, name string) string {
 		}
 	}
 	for _, p := range append(manifest.Check(objects), providers.Check(objects)...) {
-		t.Errorf("a node refuses %s", p)
+		t.Errorf("a node would reject %s", p)
 	}
 	for _, k := range done.Keys {
 		if err := json.NewEncoder(&out).Encode(k); err != nil {

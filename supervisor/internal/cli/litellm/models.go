@@ -15,37 +15,47 @@ import (
 	"github.com/bulkhead-ai/bulkhead/configs/manifest"
 )
 
-// deployment adds a target to the route of the model's name.
-func (c *conversion) deployment(m map[string]any) {
-	name := text(m["model_name"])
-	params := c.resolve(block(m["litellm_params"]))
-	info := block(m["model_info"])
-	model := text(params["model"])
+// addDeployment converts an entry of model_list to a target of the route with the entry's model name.
+func (c *conversion) addDeployment(m map[string]any) {
+	name := asString(m["model_name"])
+	params := c.resolveParams(asMap(m["litellm_params"]))
+	info := asMap(m["model_info"])
+	model := asString(params["model"])
 	prefix, id, _ := strings.Cut(model, "/")
-	if own := text(params["custom_llm_provider"]); own != "" || id == "" {
-		prefix, id = cmp.Or(own, map[bool]string{true: "anthropic"}[strings.HasPrefix(model, "claude-")], "openai"), strings.TrimPrefix(model, own+"/")
+	if own := asString(params["custom_llm_provider"]); own != "" || id == "" {
+		prefix, id = own, strings.TrimPrefix(model, own+"/")
+		if prefix == "" && strings.HasPrefix(model, "claude-") {
+			prefix = "anthropic"
+		}
+		prefix = cmp.Or(prefix, "openai")
 	}
 	vendor, ok := vendors[prefix]
-	p, problem := upstream(vendor.preset, params)
-	switch mode := text(info["mode"]); {
-	case text(params[unset]) != "":
-		problem = "a variable is not set here: " + text(params[unset])
+	p, problem := providerSpec(vendor.preset, params)
+	switch mode := asString(info["mode"]); {
+	case asString(params[unsetVariableKey]) != "":
+		problem = "environment variable is not set: " + asString(params[unsetVariableKey])
 	case id == "":
-		problem = "it is not said which one it is"
+		problem = "no upstream model is given"
 	case !ok || (prefix == "vertex_ai" && strings.HasPrefix(id, "claude")):
-		problem = "no adapter speaks to " + model
-	case !slices.Contains(modes, mode):
+		problem = "no adapter supports " + model
+	case !slices.Contains(supportedModes, mode):
 		problem = "there is no endpoint for " + mode
 	case !bulkhead.ValidModel(name):
-		problem = "clients cannot name it so"
+		problem = "the name is not a valid model name"
 	}
 	if problem != "" {
 		c.note(MissingPrefix+"model %s: %s", name, problem)
 		return
 	}
-	t := manifest.Target{Provider: c.provider(p, vendor.env, params), Model: strings.TrimPrefix(strings.TrimPrefix(id, "converse/"), "invoke/")}
-	for field, v := range map[*int64]string{&t.MaxOutput: cmp.Or(text(params["max_tokens"]), text(info["max_output_tokens"])), &t.Context: text(info["max_input_tokens"]), &t.Weight: text(params["weight"])} {
-		if n := number(v); n != nil {
+	t := manifest.Target{Provider: c.addProvider(p, vendor.env, params),
+		Model: strings.TrimPrefix(strings.TrimPrefix(id, "converse/"), "invoke/")}
+	numericFields := map[*int64]string{
+		&t.MaxOutput: cmp.Or(asString(params["max_tokens"]), asString(info["max_output_tokens"])),
+		&t.Context:   asString(info["max_input_tokens"]),
+		&t.Weight:    asString(params["weight"]),
+	}
+	for field, v := range numericFields {
+		if n := asInt(v); n != nil {
 			*field = *n
 		}
 	}
@@ -59,55 +69,57 @@ func (c *conversion) deployment(m map[string]any) {
 	if len(r.Targets) > 1 && params["order"] == nil {
 		r.Order = manifest.Weighted
 	}
-	c.price(t, params, info)
-	c.parameters(name, r, params)
+	c.addPrices(t, params, info)
+	c.addParameters(name, r, params)
 }
 
-// unset is a field for the name of a variable that has no value here.
-const unset = " unset"
+// unsetVariableKey is the key under which resolveParams reports a variable that has no value. The leading
+// space keeps it distinct from LiteLLM's fields.
+const unsetVariableKey = " unset"
 
-// resolve returns the fields of a deployment with those of its credential, and with the values of
-// variables. Secrets stay names of variables.
-func (c *conversion) resolve(params map[string]any) map[string]any {
+// resolveParams returns a deployment's parameters merged with those of its named credential, and with
+// environment variables expanded. References to secrets are not expanded.
+func (c *conversion) resolveParams(params map[string]any) map[string]any {
 	out := map[string]any{}
-	for _, v := range list(c.config["credential_list"]) {
-		if shared := block(v); text(shared["credential_name"]) == text(params["litellm_credential_name"]) {
-			maps.Copy(out, block(shared["credential_values"]))
+	for _, v := range asList(c.config["credential_list"]) {
+		if shared := asMap(v); asString(shared["credential_name"]) == asString(params["litellm_credential_name"]) {
+			maps.Copy(out, asMap(shared["credential_values"]))
 		}
 	}
 	maps.Copy(out, params)
 	for field, v := range out {
-		variable, ok := strings.CutPrefix(text(v), "os.environ/")
-		if !ok || slices.Contains(secrets, field) {
+		variable, ok := strings.CutPrefix(asString(v), "os.environ/")
+		if !ok || slices.Contains(secretFields, field) {
 			continue
 		}
-		value := cmp.Or(text(block(c.config["environment_variables"])[variable]), c.to.Getenv(variable))
+		value := cmp.Or(asString(asMap(c.config["environment_variables"])[variable]), c.to.Getenv(variable))
 		out[field] = value
-		if value == "" && slices.Contains(translated, field) {
-			out[unset] = variable
+		if value == "" && slices.Contains(convertedFields, field) {
+			out[unsetVariableKey] = variable
 		}
 	}
 	return out
 }
 
-// upstream describes the provider of a deployment.
-func upstream(preset string, params map[string]any) (p manifest.Provider, problem string) {
-	region := cmp.Or(text(params["vertex_location"]), text(params["aws_region_name"]))
-	p = manifest.Provider{Preset: preset, BaseURL: strings.TrimRight(text(params["api_base"]), "/")}
+// providerSpec returns the Provider for a deployment, or the reason why there is none.
+func providerSpec(preset string, params map[string]any) (p manifest.Provider, problem string) {
+	region := cmp.Or(asString(params["vertex_location"]), asString(params["aws_region_name"]))
+	p = manifest.Provider{Preset: preset, BaseURL: strings.TrimRight(asString(params["api_base"]), "/")}
 	u, err := url.Parse(p.BaseURL)
 	switch {
 	case err != nil || (p.BaseURL != "" && u.Host == ""):
-		return p, "its api_base is no address"
+		return p, "its api_base is not a valid URL"
 	case (preset == "vertex" || preset == "bedrock") && region == "":
-		return p, "its region is not named"
+		return p, "its region is missing"
 	case preset == "vertex":
-		p.BaseURL, p.Options = "https://"+region+"-aiplatform.googleapis.com/v1", map[string]string{"vertex": text(params["vertex_project"]) + "/" + region}
+		p.BaseURL, p.Options = "https://"+region+
+			"-aiplatform.googleapis.com/v1", map[string]string{"vertex": asString(params["vertex_project"]) + "/" + region}
 	case preset == "bedrock":
 		p.BaseURL = cmp.Or(p.BaseURL, "https://bedrock-runtime."+region+".amazonaws.com")
 	case preset == "azure" && u.Host != "":
 		p.BaseURL = u.Scheme + "://" + u.Host + "/openai/v1"
 	case preset == "ollama" && u.Path == "":
-		p.BaseURL += "/v1" // LiteLLM speaks its native API
+		p.BaseURL += "/v1" // LiteLLM uses Ollama's native API, Bulkhead the OpenAI-compatible API.
 	}
 	if params["aws_access_key_id"] != nil {
 		p.Auth = manifest.AuthAWS
@@ -115,14 +127,23 @@ func upstream(preset string, params map[string]any) (p manifest.Provider, proble
 		p.Auth = manifest.AuthEntra
 	}
 	addr, err := netip.ParseAddr(u.Hostname())
-	inside := err != nil && (!strings.Contains(u.Hostname(), ".") || strings.HasSuffix(u.Hostname(), ".internal") || strings.HasSuffix(u.Hostname(), ".local"))
-	p.AllowPrivate = u.Host != "" && (inside || addr.IsPrivate() || addr.IsLoopback())
+	isInternalName := err != nil && (!strings.Contains(u.Hostname(), ".") ||
+		strings.HasSuffix(u.Hostname(), ".internal") || strings.HasSuffix(u.Hostname(), ".local"))
+	p.AllowPrivate = u.Host != "" && (isInternalName || addr.IsPrivate() || addr.IsLoopback())
 	return p, ""
 }
 
-// provider returns the name of p, which deployments with the same address and key share.
-func (c *conversion) provider(p manifest.Provider, env string, params map[string]any) string {
-	key := cmp.Or(text(params["api_key"]), text(params["vertex_credentials"]), text(params["aws_access_key_id"]), text(params["client_secret"]))
+// credentialFormats describes the format of the credential for authentication methods that need several values.
+var credentialFormats = map[string]string{
+	manifest.AuthAWS:   ", as ID:SECRET",
+	manifest.AuthEntra: ", as JSON with tenant_id, client_id and client_secret",
+}
+
+// addProvider adds p and returns its name. Deployments with the same address and key share one provider.
+// env is the variable from which LiteLLM reads the vendor's key by default.
+func (c *conversion) addProvider(p manifest.Provider, env string, params map[string]any) string {
+	key := cmp.Or(asString(params["api_key"]), asString(params["vertex_credentials"]),
+		asString(params["aws_access_key_id"]), asString(params["client_secret"]))
 	id, stem := fmt.Sprint(p.Preset, p.BaseURL, p.Options, key), p.Preset
 	if u, err := url.Parse(p.BaseURL); stem == "openai" && err == nil {
 		stem = slug(u.Hostname(), stem)
@@ -138,48 +159,49 @@ func (c *conversion) provider(p manifest.Provider, env string, params map[string
 			variable = env
 		} else if key != "" && (!named || p.Auth != "") {
 			variable = strings.ToUpper(strings.ReplaceAll(name, "-", "_")) + "_CREDENTIAL"
-			c.note("provider %s: set %s to its credential, which is not copied%s", name, variable, map[string]string{manifest.AuthAWS: ", as ID:SECRET", manifest.AuthEntra: ", as JSON with tenant_id, client_id and client_secret"}[p.Auth])
+			c.note("provider %s: set %s to its credential, which is not copied%s", name, variable, credentialFormats[p.Auth])
 		}
 		if variable != "" {
 			p.Credential = &manifest.Credential{Env: variable}
 		}
 	}
-	longest, _ := time.ParseDuration(c.providers[name].Timeout) // else 0
-	if d, _ := time.ParseDuration(text(params["timeout"]) + "s"); d > longest {
+	longest, _ := time.ParseDuration(c.providers[name].Timeout) // An empty timeout counts as 0.
+	if d, _ := time.ParseDuration(asString(params["timeout"]) + "s"); d > longest {
 		c.providers[name].Timeout = d.String()
 	}
 	return name
 }
 
-// parameters are what LiteLLM adds to requests.
-func (c *conversion) parameters(name string, r *manifest.Route, params map[string]any) {
-	fields, body := maps.Clone(params), block(params["extra_body"])
+// addParameters copies the request parameters of a deployment to its route, and notes the others.
+func (c *conversion) addParameters(name string, r *manifest.Route, params map[string]any) {
+	fields, body := maps.Clone(params), asMap(params["extra_body"])
 	maps.Copy(fields, body)
 	for field, v := range fields {
-		value := text(v)
+		value := asString(v)
 		if raw, err := json.Marshal(v); err == nil && value == "" {
 			value = string(raw)
 		}
 		switch old, ok := r.Parameters[field]; {
-		case v == nil || field == unset || slices.Contains(translated, field) || slices.Contains(secrets, field) || strings.Contains(field, "cost"):
+		case v == nil || field == unsetVariableKey || slices.Contains(convertedFields, field) ||
+			slices.Contains(secretFields, field) || strings.Contains(field, "cost"):
 		case field == "rpm" || field == "tpm" || field == "max_parallel_requests":
-			c.note("model %s: %s is left out; limits are of tenants, projects and keys", name, field)
-		case body[field] == nil && !slices.Contains(parameters, field):
-			c.note(MissingPrefix+"model %s: %s has no counterpart", name, field)
+			c.note("model %s: %s is skipped; limits apply to tenants, projects and keys", name, field)
+		case body[field] == nil && !slices.Contains(requestParameters, field):
+			c.note(MissingPrefix+"model %s: %s is not supported", name, field)
 		case ok && old != value:
-			c.note("model %s: %s differs between its targets; the first one's is for all", name, field)
+			c.note("model %s: %s differs between its targets; the first value is used for all", name, field)
 		default:
 			r.Parameters[field] = value
 		}
 	}
 }
 
-// price keeps the prices of a target, if there are any.
-func (c *conversion) price(t manifest.Target, params, info map[string]any) {
+// addPrices stores the prices of a target, if it has any.
+func (c *conversion) addPrices(t manifest.Target, params, info map[string]any) {
 	all := maps.Clone(params)
 	maps.Copy(all, info)
 	prices, err := Prices(t.Provider, t.Model, all, func(field string) bool {
-		c.note(MissingPrefix+"model %s of %s: the price %s has no counterpart", t.Model, t.Provider, field)
+		c.note(MissingPrefix+"model %s of %s: the price %s is not supported", t.Model, t.Provider, field)
 		return true
 	})
 	if err != nil {
@@ -189,8 +211,8 @@ func (c *conversion) price(t manifest.Target, params, info map[string]any) {
 	}
 }
 
-// book makes the tenant's own price book. LiteLLM counts in US dollars.
-func (c *conversion) book() {
+// addPriceBook adds the tenant's price book. LiteLLM's prices are in US dollars.
+func (c *conversion) addPriceBook() {
 	if len(c.prices) == 0 {
 		return
 	}

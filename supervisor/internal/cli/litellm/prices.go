@@ -14,57 +14,72 @@ import (
 	"github.com/bulkhead-ai/bulkhead/configs/manifest"
 )
 
-// amounts are LiteLLM's names for the price of one token or unit, and ours for the class.
-var amounts = map[string]string{
-	"input_cost_per_token": "input", "output_cost_per_token": "output", "output_cost_per_reasoning_token": "reasoning",
-	"cache_read_input_token_cost": "cache_read", "cache_creation_input_token_cost": "cache_write", "cache_creation_input_token_cost_above_1hr": "cache_write_hour",
-	"input_cost_per_audio_token": "audio_input", "output_cost_per_audio_token": "audio_output", "input_cost_per_image_token": "image_input", "output_cost_per_image_token": "image_output",
-	"output_cost_per_image": "images", "input_cost_per_second": "audio_seconds", "input_cost_per_character": "characters", "input_cost_per_query": "search_units",
+// classByField maps LiteLLM's fields for the price of one token or unit to Bulkhead's usage classes.
+var classByField = map[string]string{
+	"input_cost_per_token":                      "input",
+	"output_cost_per_token":                     "output",
+	"output_cost_per_reasoning_token":           "reasoning",
+	"cache_read_input_token_cost":               "cache_read",
+	"cache_creation_input_token_cost":           "cache_write",
+	"cache_creation_input_token_cost_above_1hr": "cache_write_hour",
+	"input_cost_per_audio_token":                "audio_input",
+	"output_cost_per_audio_token":               "audio_output",
+	"input_cost_per_image_token":                "image_input",
+	"output_cost_per_image_token":               "image_output",
+	"output_cost_per_image":                     "images",
+	"input_cost_per_second":                     "audio_seconds",
+	"input_cost_per_character":                  "characters",
+	"input_cost_per_query":                      "search_units",
 }
 
 var (
-	money = regexp.MustCompile("cost|pric|multiplier|provider_specific_entry")
-	terms = regexp.MustCompile(`^(.+?)(?:_above_(\d+)k_tokens)?(?:_(batches|fast|flex|priority))?$`)
+	// priceFieldPattern matches the names of fields that might affect the price.
+	priceFieldPattern = regexp.MustCompile("cost|pric|multiplier|provider_specific_entry")
+	// conditionPattern splits a field name into its base name, prompt size threshold and service tier.
+	conditionPattern = regexp.MustCompile(`^(.+?)(?:_above_(\d+)k_tokens)?(?:_(batches|fast|flex|priority))?$`)
 )
 
-// UnknownPriceError is a field that could be money and is not understood. The model is then not to be priced.
+// UnknownPriceError reports a field that might be a price but cannot be interpreted. The model must then be
+// left unpriced, so that it is not undercharged.
 type UnknownPriceError struct{ Field, Reason string }
 
 func (e *UnknownPriceError) Error() string { return e.Field + " " + e.Reason }
 
-// term says for which requests an amount is.
-type term struct {
+// priceCondition selects the requests that a price applies to.
+type priceCondition struct {
 	tier  string
-	above int64
+	above int64 // threshold for the prompt size, in tokens
 }
 
-// sheet has the amounts of one model, by class.
-type sheet map[term]map[string]*big.Rat
+// priceTable holds the unit prices of one model, by condition and usage class.
+type priceTable map[priceCondition]map[string]*big.Rat
 
-// Prices returns the prices of a model that LiteLLM describes so: in its list of all models, in a configuration, or in
-// the answer of a proxy. There are none if it has no price at all. A missing one is never 0, and a field that could be
-// money and is not understood is an *UnknownPriceError, unless ignored returns true for it.
+// Prices converts LiteLLM's description of a model to prices. The description may come from its published
+// price list, a configuration file or a proxy's API. Prices returns nil if it has no prices at all, and
+// never treats a missing price as 0. A field that might be a price but cannot be interpreted causes an
+// *UnknownPriceError, unless ignored returns true for it.
 func Prices(provider, model string, described map[string]any, ignored func(field string) bool) ([]manifest.Price, error) {
-	s := sheet{}
+	s := priceTable{}
 	for _, name := range slices.Sorted(maps.Keys(described)) {
 		v := described[name]
-		part := terms.FindStringSubmatch(name)
-		class := amounts[part[1]]
-		if sizes := block(v); name == "search_context_cost_per_query" && sizes["search_context_size_low"] == sizes["search_context_size_high"] {
+		part := conditionPattern.FindStringSubmatch(name)
+		class := classByField[part[1]]
+		if sizes := asMap(v); name == "search_context_cost_per_query" &&
+			sizes["search_context_size_low"] == sizes["search_context_size_high"] {
 			class, v = "web_searches", sizes["search_context_size_medium"]
 		}
 		switch {
-		case v == nil || !money.MatchString(name) || (class == "" && (text(v) == "0" || ignored(name))):
+		case v == nil || !priceFieldPattern.MatchString(name) || (class == "" && (asString(v) == "0" || ignored(name))):
 			continue
 		case class == "":
 			return nil, &UnknownPriceError{name, "is not understood"}
 		}
-		amount, ok := new(big.Rat).SetString(text(v))
+		amount, ok := new(big.Rat).SetString(asString(v))
 		if !ok || amount.Sign() < 0 || !new(big.Rat).Mul(amount, big.NewRat(1e12, 1)).IsInt() {
-			return nil, &UnknownPriceError{name, fmt.Sprintf("is %.40v, no whole number of pico-units (1e-12)", v)}
+			return nil, &UnknownPriceError{name, fmt.Sprintf("is %.40v, which is not a whole number of pico-units (1e-12)", v)}
 		}
-		t := term{tier: strings.Replace(part[3], "batches", "batch", 1)}
-		thousands, _ := strconv.ParseInt(part[2], 10, 32) // the pattern has only digits
+		t := priceCondition{tier: strings.Replace(part[3], "batches", "batch", 1)}
+		thousands, _ := strconv.ParseInt(part[2], 10, 32) // The pattern matches only digits.
 		t.above = thousands * 1000
 		if s[t] == nil {
 			s[t] = map[string]*big.Rat{}
@@ -77,26 +92,27 @@ func Prices(provider, model string, described map[string]any, ignored func(field
 	return s.prices(provider, model)
 }
 
-// at returns an amount; nil = there is none. The list leaves out what a tier or a long prompt does not change, and sometimes
-// both together: then it is the dearer of the two.
-func (s sheet) at(t term, class string, lengths []int64) *big.Rat {
-	dearest := s[t][class]
-	if dearest != nil {
-		return dearest
+// lookup returns the unit price of a class under condition t, or nil if there is none. lengths lists the
+// prompt size thresholds in ascending order. LiteLLM omits prices that a tier or a long prompt does not
+// change. If it omits the combination of both, the higher of the two prices applies.
+func (s priceTable) lookup(t priceCondition, class string, lengths []int64) *big.Rat {
+	highest := s[t][class]
+	if highest != nil {
+		return highest
 	}
 	if i := slices.Index(lengths, t.above); i > 0 {
-		dearest = s.at(term{t.tier, lengths[i-1]}, class, lengths)
+		highest = s.lookup(priceCondition{t.tier, lengths[i-1]}, class, lengths)
 	}
 	if t.tier != "" {
-		if usual := s.at(term{"", t.above}, class, lengths); dearest == nil || (usual != nil && usual.Cmp(dearest) > 0) {
-			dearest = usual
+		if usual := s.lookup(priceCondition{"", t.above}, class, lengths); highest == nil || (usual != nil && usual.Cmp(highest) > 0) {
+			highest = usual
 		}
 	}
-	return dearest
+	return highest
 }
 
-// prices returns the prices for each tier and length that the model has.
-func (s sheet) prices(provider, model string) (out []manifest.Price, err error) {
+// prices returns one Price for each combination of the model's tiers and prompt size thresholds.
+func (s priceTable) prices(provider, model string) (out []manifest.Price, err error) {
 	tiers, lengths := map[string]bool{"": true}, map[int64]bool{0: true}
 	for t := range s {
 		tiers[t.tier], lengths[t.above] = true, true
@@ -104,9 +120,10 @@ func (s sheet) prices(provider, model string) (out []manifest.Price, err error) 
 	above := slices.Sorted(maps.Keys(lengths))
 	for _, tier := range slices.Sorted(maps.Keys(tiers)) {
 		for _, length := range above {
-			price, units := map[string]any{"provider": provider, "model": model, "per": 1_000_000, "tier": tier, "above": length}, false
+			price := map[string]any{"provider": provider, "model": model, "per": 1_000_000, "tier": tier, "above": length}
+			hasUnits := false
 			for c := range bulkhead.Class(bulkhead.NumClasses) {
-				amount := s.at(term{tier, length}, c.Name(), above)
+				amount := s.lookup(priceCondition{tier, length}, c.Name(), above)
 				per := int64(1_000_000)
 				decimals := 6
 				if amount == nil {
@@ -115,13 +132,13 @@ func (s sheet) prices(provider, model string) (out []manifest.Price, err error) 
 				if c.Kind() == bulkhead.NonTokenUnits {
 					per = 1
 					decimals = 12
-					units = true
+					hasUnits = true
 				}
 				text := new(big.Rat).Mul(amount, big.NewRat(per, 1)).FloatString(decimals)
 				price[c.Name()] = strings.TrimRight(strings.TrimRight(text, "0"), ".")
 			}
-			if price["input"] == nil && price["output"] == nil && units {
-				price["input"], price["output"] = "0", "0" // it charges by units only
+			if price["input"] == nil && price["output"] == nil && hasUnits {
+				price["input"], price["output"] = "0", "0" // The model is charged by units only.
 			}
 			if price["input"] == nil || price["output"] == nil {
 				return nil, &UnknownPriceError{"input or output", "has no price"}

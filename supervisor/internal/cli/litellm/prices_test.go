@@ -11,10 +11,11 @@ import (
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/cli/litellm"
 )
 
-// told writes prices short, and checks that a book takes them.
-func told(t *testing.T, prices []manifest.Price) string {
+// summarizePrices validates prices as a price book and formats them as "conditions input/cache_read/output".
+func summarizePrices(t *testing.T, prices []manifest.Price) string {
 	t.Helper()
-	for _, p := range (manifest.Object{Ref: manifest.Ref{Kind: manifest.KindPriceBook, Name: "default"}, Spec: &manifest.PriceBook{Currency: "USD", Prices: prices}}).Check() {
+	for _, p := range (manifest.Object{Ref: manifest.Ref{Kind: manifest.KindPriceBook, Name: "default"},
+		Spec: &manifest.PriceBook{Currency: "USD", Prices: prices}}).Check() {
 		t.Errorf("a book refuses %s", p)
 	}
 	var out []string
@@ -28,14 +29,14 @@ func told(t *testing.T, prices []manifest.Price) string {
 	return strings.Join(out, "; ")
 }
 
-const listed = `{"litellm_provider": "openai", "mode": "chat", "max_tokens": 128000, "supports_vision": true,
+const sampleModelJSON = `{"litellm_provider": "openai", "mode": "chat", "max_tokens": 128000, "supports_vision": true,
 	"input_cost_per_token": 2e-06, "output_cost_per_token": 1e-05, "cache_read_input_token_cost": 2e-07,
 	"input_cost_per_token_above_272k_tokens": 4e-06, "cache_read_input_token_cost_above_272k_tokens": 4e-07,
 	"input_cost_per_token_flex": 1e-06, "output_cost_per_token_flex": 5e-06, "cache_read_input_token_cost_flex": 1e-07}`
 
-// TestPrices: a long prompt and a tier have prices of their own, where only both together are left out the dearer of
-// the two; and no field that could be money is passed over.
-func TestPrices(t *testing.T) {
+// An omitted combination of tier and prompt size gets the higher of the two prices. A field that might be a
+// price is never ignored.
+func TestPricesCoverTiersAndRejectUnknownFields(t *testing.T) {
 	read := func(text string) ([]manifest.Price, error) {
 		var described map[string]any
 		if err := json.Unmarshal([]byte(text), &described); err != nil {
@@ -43,8 +44,9 @@ func TestPrices(t *testing.T) {
 		}
 		return litellm.Prices("main", "m", described, func(string) bool { return false })
 	}
-	prices, err := read(listed)
-	if got := told(t, prices); err != nil || got != "2/0.2/10; above 272000 4/0.4/10; tier flex 1/0.1/5; tier flex, above 272000 4/0.4/10" {
+	prices, err := read(sampleModelJSON)
+	if got := summarizePrices(t, prices); err != nil ||
+		got != "2/0.2/10; above 272000 4/0.4/10; tier flex 1/0.1/5; tier flex, above 272000 4/0.4/10" {
 		t.Errorf("%s, %v", got, err)
 	}
 	for old, changed := range map[string]string{
@@ -56,9 +58,9 @@ func TestPrices(t *testing.T) {
 		`2e-07`:                          `1.23456789e-07`,
 		`1e-06`:                          `-1e-06`,
 	} {
-		text := strings.Replace(listed, old, changed, 1)
+		text := strings.Replace(sampleModelJSON, old, changed, 1)
 		var unknown *litellm.UnknownPriceError
-		if _, err := read(text); text == listed || !errors.As(err, &unknown) {
+		if _, err := read(text); text == sampleModelJSON || !errors.As(err, &unknown) {
 			t.Errorf("%s: %v", changed, err)
 		}
 	}

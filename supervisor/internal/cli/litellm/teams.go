@@ -13,40 +13,40 @@ import (
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/wire"
 )
 
-// settings appends the targets of fallbacks, makes routes of aliases, and names what is left.
-// It returns the settings of all sections.
-func (c *conversion) settings() map[string]any {
+// applySettings converts the global settings: it appends fallback targets to routes, adds routes for
+// aliases, and notes the remaining settings. It returns the merged settings of all sections.
+func (c *conversion) applySettings() map[string]any {
 	all, own := map[string]any{}, map[string][]manifest.Target{}
 	maps.Copy(all, c.config)
 	for _, part := range []string{"general_settings", "litellm_settings", "router_settings"} {
 		delete(all, part)
-		maps.Copy(all, block(c.config[part]))
+		maps.Copy(all, asMap(c.config[part]))
 	}
-	chains := slices.Concat(list(all["fallbacks"]), list(all["context_window_fallbacks"]))
+	chains := slices.Concat(asList(all["fallbacks"]), asList(all["context_window_fallbacks"]))
 	for _, name := range slices.Sorted(maps.Keys(c.routes)) {
 		own[name] = c.routes[name].Targets
 		chains = append(chains, map[string]any{name: all["default_fallbacks"]})
 	}
 	for _, chain := range chains {
-		for name, others := range block(chain) {
-			for _, other := range list(others) {
-				c.fallback(name, text(other), own)
+		for name, others := range asMap(chain) {
+			for _, other := range asList(others) {
+				c.addFallback(name, asString(other), own)
 			}
 		}
 	}
 	for _, r := range c.routes {
-		if r.Order == manifest.Weighted && strings.HasPrefix(text(all["routing_strategy"]), "latency") {
+		if r.Order == manifest.Weighted && strings.HasPrefix(asString(all["routing_strategy"]), "latency") {
 			r.Order = manifest.Fastest
 		}
 	}
-	for alias, v := range block(all["model_group_alias"]) {
-		if r := c.routes[cmp.Or(text(v), text(block(v)["model"]))]; r != nil {
+	for alias, v := range asMap(all["model_group_alias"]) {
+		if r := c.routes[cmp.Or(asString(v), asString(asMap(v)["model"]))]; r != nil {
 			c.routes[alias] = r
 		}
 	}
 	for name, v := range all {
-		if why, ok := settings[name]; !ok && given(v) {
-			c.note(MissingPrefix+"setting %s: has no counterpart", name)
+		if why, ok := settingNotes[name]; !ok && isSet(v) {
+			c.note(MissingPrefix+"setting %s: is not supported", name)
 		} else if why != "" {
 			c.note("setting %s: %s", name, why)
 		}
@@ -54,22 +54,23 @@ func (c *conversion) settings() map[string]any {
 	return all
 }
 
-// fallbackShare is the weight of a deployment beside that of a fallback, which gets next to
-// nothing while the others serve.
-const fallbackShare = 10_000
+// primaryWeightFactor multiplies the weights of a weighted route's own targets, so that its fallback targets
+// get almost no traffic while those are healthy.
+const primaryWeightFactor = 10_000
 
-// fallback appends the own targets of a route to those of another one.
-func (c *conversion) fallback(name, other string, own map[string][]manifest.Target) {
+// addFallback appends the targets of the route other to the route name. own holds each route's targets
+// without fallbacks.
+func (c *conversion) addFallback(name, other string, own map[string][]manifest.Target) {
 	r := c.routes[name]
 	if r == nil || own[other] == nil {
-		c.note(MissingPrefix+"fallback of %s to %s: one of them is not translated", name, other)
+		c.note(MissingPrefix+"fallback of %s to %s: one of the models was not converted", name, other)
 		return
 	}
 	if len(r.Targets) == len(own[name]) {
 		r.Targets = slices.Clone(r.Targets)
 		for i := range r.Targets {
 			if r.Order == manifest.Weighted {
-				r.Targets[i].Weight = max(r.Targets[i].Weight, 1) * fallbackShare
+				r.Targets[i].Weight = max(r.Targets[i].Weight, 1) * primaryWeightFactor
 			}
 		}
 	}
@@ -81,40 +82,42 @@ func (c *conversion) fallback(name, other string, own map[string][]manifest.Targ
 	}
 }
 
-// teams makes a project of each team and a service account of each key. Those that may use
-// only what is not translated are left out: they would get every model.
-func (c *conversion) teams(teams, keys []any) (out []wire.CreateKey) {
+// addTeams adds a project for each team and a service account for each key. It skips a team or key whose
+// models were all left unconverted, because an empty model list would allow every model.
+func (c *conversion) addTeams(teams, keys []any) (out []wire.CreateKey) {
 	projects := map[string]string{}
 	taken := map[string]bool{}
-	allowed := map[string][]string{} // by the id of the team; by the project's name
+	allowed := map[string][]string{} // models by project name
 	for _, v := range append([]any{map[string]any{"team_alias": "main"}}, teams...) {
 		t := withBudget(v)
-		id := text(t["team_id"])
-		name := slug(text(t["team_alias"]), slug(id, "team"))
+		id := asString(t["team_id"])
+		name := slug(asString(t["team_alias"]), slug(id, "team"))
 		if taken[name] {
 			name = slug(name+" "+id, name)
 		}
-		if models, ok := c.models("team "+name, t); ok && t["blocked"] != true {
+		if models, ok := c.allowedModels("team "+name, t); ok && t["blocked"] != true {
 			projects[id] = name
 			taken[name] = true
 			allowed[name] = models
-			c.rest("team "+name, t)
-			c.add(manifest.KindProject, c.to.Tenant, "", name, &manifest.Project{Environments: map[string]manifest.Environment{"prod": {Models: models}}, Limits: c.limits("team "+name, t, models)})
+			c.noteUnknownFields("team "+name, t)
+			c.add(manifest.KindProject, c.to.Tenant, "", name,
+				&manifest.Project{Environments: map[string]manifest.Environment{"prod": {Models: models}},
+					Limits: c.convertLimits("team "+name, t, models)})
 		}
 	}
 	for _, v := range keys {
 		k := withBudget(v)
-		if project := projects[text(k["team_id"])]; k["blocked"] != true && project != "" {
-			out = append(out, c.key(k, project, allowed[project])...)
+		if project := projects[asString(k["team_id"])]; k["blocked"] != true && project != "" {
+			out = append(out, c.addKey(k, project, allowed[project])...)
 		}
 	}
 	return out
 }
 
-// withBudget returns a team or key with the limits of the budget that it shares with others.
+// withBudget returns a team or key with the limits of its shared budget merged in.
 func withBudget(v any) map[string]any {
-	out := maps.Clone(block(v))
-	for field, limit := range block(out["litellm_budget_table"]) {
+	out := maps.Clone(asMap(v))
+	for field, limit := range asMap(out["litellm_budget_table"]) {
 		if out[field] == nil {
 			out[field] = limit
 		}
@@ -122,44 +125,46 @@ func withBudget(v any) map[string]any {
 	return out
 }
 
-// key makes a service account for k, and returns the key; none if it has ended or may do nothing
-// here. allowed are the project's models.
-func (c *conversion) key(k map[string]any, project string, allowed []string) []wire.CreateKey {
-	name := slug(text(k["key_alias"]), fmt.Sprintf("key-%.8s", text(k["token"])))
+// addKey adds a service account for k and returns the key's import. It returns nil if the key has expired or
+// its restrictions cannot be expressed. allowed lists the project's models.
+func (c *conversion) addKey(k map[string]any, project string, allowed []string) []wire.CreateKey {
+	name := slug(asString(k["key_alias"]), fmt.Sprintf("key-%.8s", asString(k["token"])))
 	if id := project + "/" + name; c.ids[id] != "" {
-		name = fmt.Sprintf("%s-%.8s", name, text(k["token"]))
+		name = fmt.Sprintf("%s-%.8s", name, asString(k["token"]))
 	} else {
 		c.ids[id] = name
 	}
-	who := "key " + name
-	end, err := time.Parse(time.RFC3339, text(k["expires"]))
+	subject := "key " + name
+	end, err := time.Parse(time.RFC3339, asString(k["expires"]))
 	if err != nil {
-		end, err = time.Parse("2006-01-02T15:04:05", text(k["expires"])) // UTC
+		end, err = time.Parse("2006-01-02T15:04:05", asString(k["expires"])) // UTC
 	}
-	endpoints, served := c.endpoints(k)
-	models, ok := c.models(who, k)
+	endpoints, served := c.allowedEndpoints(k)
+	models, ok := c.allowedModels(subject, k)
 	switch {
 	case !ok || (!end.IsZero() && end.Before(c.to.Now)):
 		return nil
 	case !served || (err != nil && k["expires"] != nil):
-		c.note(MissingPrefix+"%s: what it may do, or when it ends, cannot be said here", who)
+		c.note(MissingPrefix+"%s: its allowed routes or its expiry cannot be converted", subject)
 		return nil
 	case end.After(c.to.Now.Add(90 * 24 * time.Hour)):
-		end = time.Time{} // as late as possible
+		end = time.Time{} // Use the longest lifetime that is allowed for imported keys.
 	}
-	c.rest(who, k)
+	c.noteUnknownFields(subject, k)
 	if len(models) > 0 {
 		allowed = models
 	}
-	c.add(manifest.KindServiceAccount, c.to.Tenant, project, name, &manifest.ServiceAccount{Owner: c.to.Owner, Limits: c.limits(who, k, allowed)})
-	return []wire.CreateKey{{Tenant: c.to.Tenant, Project: project, Env: "prod", ServiceAccount: name, Label: text(k["key_alias"]),
-		Hash: text(k["token"]), Display: text(k["key_name"]), Models: models, Endpoints: endpoints, ExpiresAt: end}}
+	c.add(manifest.KindServiceAccount, c.to.Tenant, project, name,
+		&manifest.ServiceAccount{Owner: c.to.Owner, Limits: c.convertLimits(subject, k, allowed)})
+	return []wire.CreateKey{{Tenant: c.to.Tenant, Project: project, Env: "prod", ServiceAccount: name, Label: asString(k["key_alias"]),
+		Hash: asString(k["token"]), Display: asString(k["key_name"]), Models: models, Endpoints: endpoints, ExpiresAt: end}}
 }
 
-// endpoints returns those that a key may call; none = all. It reports false if it may call others only.
-func (c *conversion) endpoints(k map[string]any) (out []string, served bool) {
-	for _, v := range list(k["allowed_routes"]) {
-		path := strings.TrimPrefix(strings.TrimPrefix(text(v), "/"), "v1/")
+// allowedEndpoints returns the endpoints that a key may call; nil means all. ok is false if the key may call
+// only endpoints that Bulkhead does not have.
+func (c *conversion) allowedEndpoints(k map[string]any) (out []string, ok bool) {
+	for _, v := range asList(k["allowed_routes"]) {
+		path := strings.TrimPrefix(strings.TrimPrefix(asString(v), "/"), "v1/")
 		if path == "llm_api_routes" {
 			return nil, true
 		}
@@ -167,53 +172,55 @@ func (c *conversion) endpoints(k map[string]any) (out []string, served bool) {
 			out = append(out, path)
 		}
 	}
-	return out, len(out) > 0 || len(list(k["allowed_routes"])) == 0
+	return out, len(out) > 0 || len(asList(k["allowed_routes"])) == 0
 }
 
-// rest names what is set for a team or key and not translated.
-func (c *conversion) rest(who string, of map[string]any) {
-	for field, v := range of {
-		if given(v) && !slices.Contains(known, field) {
-			c.note(MissingPrefix+"%s: %s has no counterpart", who, field)
+// noteUnknownFields adds a note for each field of a team or key that is set but not converted.
+func (c *conversion) noteUnknownFields(subject string, entry map[string]any) {
+	for field, v := range entry {
+		if isSet(v) && !slices.Contains(knownTeamAndKeyFields, field) {
+			c.note(MissingPrefix+"%s: %s is not supported", subject, field)
 		}
 	}
 }
 
-// models are those of a team or key that are routed here; none = all. It reports false if it
-// may use others only.
-func (c *conversion) models(who string, of map[string]any) (out []string, ok bool) {
-	for _, m := range list(of["models"]) {
-		if strings.HasPrefix(text(m), "all-") { // all-proxy-models, all-team-models
+// allowedModels returns the converted models that a team or key may use; nil means all. ok is false if none
+// of its models was converted.
+func (c *conversion) allowedModels(subject string, entry map[string]any) (out []string, ok bool) {
+	for _, m := range asList(entry["models"]) {
+		if strings.HasPrefix(asString(m), "all-") { // all-proxy-models, all-team-models
 			return nil, true
 		}
-		if c.routes[text(m)] != nil {
-			out = append(out, text(m))
+		if c.routes[asString(m)] != nil {
+			out = append(out, asString(m))
 		}
 	}
-	if ok = len(out) > 0 || len(list(of["models"])) == 0; !ok {
-		c.note(MissingPrefix+"%s: none of its models is translated", who)
+	ok = len(out) > 0 || len(asList(entry["models"])) == 0
+	if !ok {
+		c.note(MissingPrefix+"%s: none of its models was converted", subject)
 	}
 	return out, ok
 }
 
-// limits are the ceilings of a team or key that may use models; none = all.
-func (c *conversion) limits(who string, of map[string]any, models []string) *manifest.Limits {
-	l := manifest.Limits{RequestsPerMinute: number(of["rpm_limit"]), TokensPerMinute: number(of["tpm_limit"]), Concurrency: number(of["max_parallel_requests"])}
-	for _, v := range append(list(of["budget_limits"]), of) {
-		b := block(v)
-		cost, err := bulkhead.ParseMoney(text(b["max_budget"]))
+// convertLimits returns the limits of a team or key that may use the given models (nil means all).
+func (c *conversion) convertLimits(subject string, entry map[string]any, models []string) *manifest.Limits {
+	l := manifest.Limits{RequestsPerMinute: asInt(entry["rpm_limit"]), TokensPerMinute: asInt(entry["tpm_limit"]),
+		Concurrency: asInt(entry["max_parallel_requests"])}
+	for _, v := range append(asList(entry["budget_limits"]), entry) {
+		b := asMap(v)
+		cost, err := bulkhead.ParseMoney(asString(b["max_budget"]))
 		budget := &manifest.Window{Cost: &cost}
-		switch span := text(b["budget_duration"]); {
+		switch span := asString(b["budget_duration"]); {
 		case b["max_budget"] == nil:
-		case err != nil || !c.priced(models):
-			c.note(MissingPrefix+"%s: its budget, under which models without a price would be refused", who)
+		case err != nil || !c.allPriced(models):
+			c.note(MissingPrefix+"%s: its budget is skipped, because it would reject models that have no price", subject)
 		case span == "1d" || span == "24h":
 			l.Daily = budget
 		case span == "30d" || span == "1mo":
 			l.Monthly = budget
-			c.note("%s: its budget is for a calendar month, not for 30 days", who)
+			c.note("%s: its budget is for a calendar month, not for 30 days", subject)
 		default:
-			c.note(MissingPrefix+"%s: its budget for %q: there are those for a day and for a month", who, span)
+			c.note(MissingPrefix+"%s: its budget for %q is skipped; budgets are daily or monthly", subject, span)
 		}
 	}
 	if l == (manifest.Limits{}) {
@@ -222,8 +229,8 @@ func (c *conversion) limits(who string, of map[string]any, models []string) *man
 	return &l
 }
 
-// priced reports whether every one of models has a price; none = all.
-func (c *conversion) priced(models []string) bool {
+// allPriced reports whether every target of the given models (nil means all) has a price.
+func (c *conversion) allPriced(models []string) bool {
 	for name, r := range c.routes {
 		for _, t := range r.Targets {
 			if (len(models) == 0 || slices.Contains(models, name)) && len(c.prices[t.Provider+"\x00"+t.Model]) == 0 {

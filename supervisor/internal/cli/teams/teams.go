@@ -1,8 +1,9 @@
-// Package teams reads and writes teams as a table: a row for each service, with its team,
-// project and owner. It is pure.
+// Package teams converts between manifests and a CSV table with one row per service, so that platform
+// teams can onboard tenants from a spreadsheet.
 //
-// Guaranteed: a row changes only what its cells say of what exists, so a table that Write wrote
-// changes nothing. A new team has the limits of its tier.
+// Read merges each row into the existing objects and changes only the fields for which the row has a value.
+// Applying the table that Rows returns therefore changes nothing. A new team gets default limits for its
+// tier. The package does not call the admin API.
 package teams
 
 import (
@@ -18,25 +19,26 @@ import (
 	"github.com/bulkhead-ai/bulkhead/configs/manifest"
 )
 
-// Columns of the table. team is required; project is "main" where it is empty.
+// columns lists the table's columns. Only team is required; project defaults to "main".
 var columns = []string{"team", "project", "owner", "service", "budget", "cost_center", "tier", "environments"}
 
-// synonyms are other words for columns.
-var synonyms = map[string]string{"tenant": "team", "service_account": "service", "monthly_budget": "budget", "cost_centre": "cost_center", "environment": "environments", "env": "environments"}
+// columnAliases maps alternative column names to the names in columns.
+var columnAliases = map[string]string{"tenant": "team", "service_account": "service", "monthly_budget": "budget",
+	"cost_centre": "cost_center", "environment": "environments", "env": "environments"}
 
-// baselines are the requests per minute and at once of a new team, by its tier.
-var baselines = map[string][2]int64{"": {600, 32}, "standard": {600, 32}, "dedicated": {3000, 128}}
+// defaultLimits holds the requests per minute and the concurrency of a new team, by tier.
+var defaultLimits = map[string][2]int64{"": {600, 32}, "standard": {600, 32}, "dedicated": {3000, 128}}
 
-// table collects the objects of the rows.
-type table struct {
-	objects map[manifest.Ref]manifest.Object // in force, and as the rows change them
-	budgets map[string]string                // of teams, by the rows so far
+// tableReader accumulates the objects that the rows describe.
+type tableReader struct {
+	objects map[manifest.Ref]manifest.Object // the existing objects, as changed by the rows so far
+	budgets map[string]string                // the budget cell of each team in the rows so far
 	out     []documents.Document
 	errs    documents.Errors
 }
 
-// Read returns the objects that the rows of a file describe, given those in force. The error is
-// of type documents.Errors, unless reading failed.
+// Read parses a CSV table and returns the objects that its rows describe, merged with the current objects.
+// Invalid content is reported as documents.Errors, with line numbers in the file called name.
 func Read(name string, r io.Reader, current []manifest.Object) ([]documents.Document, error) {
 	text, err := io.ReadAll(io.LimitReader(r, documents.MaxBytes))
 	if err != nil {
@@ -47,9 +49,9 @@ func Read(name string, r io.Reader, current []manifest.Object) ([]documents.Docu
 	rows := csv.NewReader(bufio.NewReader(strings.NewReader(source)))
 	rows.TrimLeadingSpace, rows.FieldsPerRecord = true, -1
 	if !strings.Contains(lines[0], ",") && strings.Contains(lines[0], ";") {
-		rows.Comma = ';' // as spreadsheets write where the comma is the decimal point
+		rows.Comma = ';' // Spreadsheets use semicolons in locales with a decimal comma.
 	}
-	t := table{objects: map[manifest.Ref]manifest.Object{}, budgets: map[string]string{}}
+	t := tableReader{objects: map[manifest.Ref]manifest.Object{}, budgets: map[string]string{}}
 	for _, o := range current {
 		t.objects[o.Ref] = o
 	}
@@ -62,10 +64,10 @@ func Read(name string, r io.Reader, current []manifest.Object) ([]documents.Docu
 		line, _ := rows.FieldPos(0)
 		at := documents.Row(name, lines, line)
 		if err != nil {
-			return nil, documents.Errors{at(manifest.Object{}).At("", "is no row of a table: "+err.Error())}
+			return nil, documents.Errors{at(manifest.Object{}).At("", "is not a valid CSV row: "+err.Error())}
 		}
 		if header == nil {
-			if header, t.errs = headerOf(cells, at); t.errs != nil {
+			if header, t.errs = parseHeader(cells, at); t.errs != nil {
 				return nil, t.errs
 			}
 			continue
@@ -77,7 +79,7 @@ func Read(name string, r io.Reader, current []manifest.Object) ([]documents.Docu
 			}
 		}
 		if strings.Join(cells, "") != "" {
-			t.row(row, at)
+			t.addRow(row, at)
 		}
 	}
 	if t.errs != nil {
@@ -86,14 +88,15 @@ func Read(name string, r io.Reader, current []manifest.Object) ([]documents.Docu
 	return t.out, nil
 }
 
-func headerOf(cells []string, at func(manifest.Object) documents.Document) (header []string, errs documents.Errors) {
+func parseHeader(cells []string, at func(manifest.Object) documents.Document) (header []string, errs documents.Errors) {
 	for _, cell := range cells {
 		name := strings.ReplaceAll(strings.ToLower(strings.TrimSpace(cell)), " ", "_")
-		if known := synonyms[name]; known != "" {
+		if known := columnAliases[name]; known != "" {
 			name = known
 		}
 		if !slices.Contains(columns, name) || slices.Contains(header, name) {
-			errs = append(errs, at(manifest.Object{}).At(name, "is no column, or stands twice; the columns are "+strings.Join(columns, ", ")+documents.Suggest(name, columns)))
+			reason := "is unknown or repeated; the columns are " + strings.Join(columns, ", ") + documents.Suggest(name, columns)
+			errs = append(errs, at(manifest.Object{}).At(name, reason))
 		}
 		header = append(header, name)
 	}
@@ -103,24 +106,25 @@ func headerOf(cells []string, at func(manifest.Object) documents.Document) (head
 	return header, errs
 }
 
-func (t *table) row(row map[string]string, at func(manifest.Object) documents.Document) {
+// addRow merges a row into its tenant, project and service account. at locates an object at the row's line.
+func (t *tableReader) addRow(row map[string]string, at func(manifest.Object) documents.Document) {
 	fail := func(column, why string) { t.errs = append(t.errs, at(manifest.Object{}).At(column, why)) }
 	team, project := row["team"], row["project"]
 	if project == "" {
 		project = "main"
 	}
-	tenant, isNew := edit[manifest.Tenant](t, manifest.Ref{Kind: manifest.KindTenant, Name: team})
+	tenant, isNew := copySpec[manifest.Tenant](t, manifest.Ref{Kind: manifest.KindTenant, Name: team})
 	if isNew {
-		base := baselines[row["tier"]]
+		base := defaultLimits[row["tier"]]
 		tenant.Owner, tenant.CostCenter = row["owner"], team
 		tenant.Limits = &manifest.Limits{RequestsPerMinute: &base[0], Concurrency: &base[1]}
 	}
-	set(&tenant.CostCenter, row["cost_center"])
-	set(&tenant.Tier, row["tier"])
+	setIfNotEmpty(&tenant.CostCenter, row["cost_center"])
+	setIfNotEmpty(&tenant.Tier, row["tier"])
 	if budget := row["budget"]; budget != "" {
 		cost, err := bulkhead.ParseMoney(budget)
 		if before := t.budgets[team]; err != nil || (before != "" && before != budget) {
-			fail("budget", "want money a month for the whole team, such as 20.00, and the same in each of its rows")
+			fail("budget", "expected the team's monthly budget, such as 20.00, with the same value in all of its rows")
 			return
 		}
 		t.budgets[team] = budget
@@ -137,8 +141,8 @@ func (t *table) row(row map[string]string, at func(manifest.Object) documents.Do
 	}
 	t.put(manifest.Object{Ref: manifest.Ref{Kind: manifest.KindTenant, Name: team}, Spec: tenant}, at)
 
-	home := manifest.Ref{Kind: manifest.KindProject, Tenant: bulkhead.TenantID(team), Name: project}
-	p, isNew := edit[manifest.Project](t, home)
+	projectRef := manifest.Ref{Kind: manifest.KindProject, Tenant: bulkhead.TenantID(team), Name: project}
+	p, isNew := copySpec[manifest.Project](t, projectRef)
 	names := strings.FieldsFunc(row["environments"], func(r rune) bool { return strings.ContainsRune(" ,;/", r) })
 	if isNew && len(names) == 0 {
 		names = []string{"prod", "test", "sandbox"}
@@ -154,30 +158,30 @@ func (t *table) row(row map[string]string, at func(manifest.Object) documents.Do
 			return
 		}
 		if _, ok := environments[env]; !ok {
-			minute := baselines[tenant.Tier][0]
+			minute := defaultLimits[tenant.Tier][0]
 			if env != "prod" {
-				minute /= 10 // what is tried out leaves prod its share
+				minute /= 10 // Leave most of the team's limit to prod.
 			}
 			environments[env] = manifest.Environment{Limits: &manifest.Limits{RequestsPerMinute: &minute}}
 		}
 	}
 	p.Environments = environments
-	t.put(manifest.Object{Ref: home, Spec: p}, at)
+	t.put(manifest.Object{Ref: projectRef, Spec: p}, at)
 
 	if row["service"] == "" {
 		return
 	}
-	ref := manifest.Ref{Kind: manifest.KindServiceAccount, Tenant: home.Tenant, Project: project, Name: row["service"]}
-	account, isNew := edit[manifest.ServiceAccount](t, ref)
+	ref := manifest.Ref{Kind: manifest.KindServiceAccount, Tenant: projectRef.Tenant, Project: project, Name: row["service"]}
+	account, isNew := copySpec[manifest.ServiceAccount](t, ref)
 	if isNew {
 		account.Owner = tenant.Owner
 	}
-	set(&account.Owner, row["owner"])
+	setIfNotEmpty(&account.Owner, row["owner"])
 	t.put(manifest.Object{Ref: ref, Spec: account}, at)
 }
 
-// edit returns a copy of the spec of an object, an empty one if there is none yet.
-func edit[S any](t *table, ref manifest.Ref) (spec *S, isNew bool) {
+// copySpec returns a shallow copy of an object's spec, or an empty spec if the object does not exist.
+func copySpec[S any](t *tableReader, ref manifest.Ref) (spec *S, isNew bool) {
 	spec = new(S)
 	old, ok := t.objects[ref]
 	if ok {
@@ -186,14 +190,14 @@ func edit[S any](t *table, ref manifest.Ref) (spec *S, isNew bool) {
 	return spec, !ok
 }
 
-func set(field *string, cell string) {
+func setIfNotEmpty(field *string, cell string) {
 	if cell != "" {
 		*field = cell
 	}
 }
 
-// put replaces an object. Its errors are told once, at the row that made it.
-func (t *table) put(o manifest.Object, at func(manifest.Object) documents.Document) {
+// put stores a new or changed object. It validates an object only for the first row that mentions it.
+func (t *tableReader) put(o manifest.Object, at func(manifest.Object) documents.Document) {
 	o.Revision = t.objects[o.Ref].Revision
 	t.objects[o.Ref] = o
 	d := at(o)
@@ -208,7 +212,7 @@ func (t *table) put(o manifest.Object, at func(manifest.Object) documents.Docume
 	t.out = append(t.out, d)
 }
 
-// Rows returns the table of the teams among objects, its header first.
+// Rows returns the table for the tenants in objects, starting with the header row.
 func Rows(objects []manifest.Object) [][]string {
 	rows := [][]string{columns}
 	under := func(kind manifest.Kind, tenant bulkhead.TenantID, project string) (out []manifest.Object) {
@@ -226,11 +230,13 @@ func Rows(objects []manifest.Object) [][]string {
 		}
 		for i, p := range under(manifest.KindProject, bulkhead.TenantID(team.Name), "") {
 			accounts := under(manifest.KindServiceAccount, p.Tenant, p.Name)
-			if len(accounts) == 0 || (i == 0 && accounts[0].Spec.(*manifest.ServiceAccount).Owner != t.Owner) { // the first row names a new team's owner
+			// When the table is applied, the first row determines the owner of a new team.
+			if len(accounts) == 0 || (i == 0 && accounts[0].Spec.(*manifest.ServiceAccount).Owner != t.Owner) {
 				rows = append(rows, []string{team.Name, p.Name, t.Owner, "", budget, t.CostCenter, t.Tier, p.Spec.Summary()})
 			}
 			for _, a := range accounts {
-				rows = append(rows, []string{team.Name, p.Name, a.Spec.(*manifest.ServiceAccount).Owner, a.Name, budget, t.CostCenter, t.Tier, p.Spec.Summary()})
+				rows = append(rows, []string{team.Name, p.Name, a.Spec.(*manifest.ServiceAccount).Owner,
+					a.Name, budget, t.CostCenter, t.Tier, p.Spec.Summary()})
 			}
 		}
 	}
