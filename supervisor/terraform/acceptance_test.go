@@ -19,17 +19,16 @@ import (
 	state "github.com/hashicorp/terraform-plugin-testing/terraform"
 )
 
-// These tests start a real OpenTofu. scripts/compat/terraform.sh builds one and sets what
-// they need.
-func needTofu(t *testing.T) {
+// requireTofu skips the test unless it is run by scripts/compat/terraform.sh, which builds OpenTofu.
+func requireTofu(t *testing.T) {
 	t.Helper()
 	if os.Getenv("TF_ACC") == "" {
 		t.Skip("needs OpenTofu: scripts/compat/terraform.sh builds one and runs this")
 	}
 }
 
-// inProcess lets OpenTofu use the provider of this process.
-func inProcess(t *testing.T, f *admintest.Fixture) map[string]func() (tfprotov6.ProviderServer, error) {
+// providerFactories makes OpenTofu use the provider in this process, connected to f.
+func providerFactories(t *testing.T, f *admintest.Fixture) map[string]func() (tfprotov6.ProviderServer, error) {
 	t.Setenv("BULKHEAD_ADDR", f.URL)
 	t.Setenv("BULKHEAD_TOKEN", admintest.Token)
 	return map[string]func() (tfprotov6.ProviderServer, error){
@@ -39,7 +38,7 @@ func inProcess(t *testing.T, f *admintest.Fixture) map[string]func() (tfprotov6.
 	}
 }
 
-const accTeam = `
+const teamConfig = `
 resource "bulkhead_tenant" "t" {
   name        = "fraud"
   owner       = "owner@bank.example"
@@ -89,45 +88,47 @@ resource "bulkhead_key" "k" {
 }
 `
 
-// TestAccTeam: a team is made, imported, changed by others, mended, rotated and
-// destroyed; every step ends with an empty plan, which the framework checks.
-func TestAccTeam(t *testing.T) {
-	needTofu(t)
+// After every step, the test framework checks that the plan is empty.
+func TestAccTeamIsCreatedImportedRepairedAndDestroyed(t *testing.T) {
+	requireTofu(t)
 	f := admintest.New(t, nil)
 	var keys []string
 	remember := resource.TestCheckResourceAttrWith("bulkhead_key.k", "id", func(id string) error {
 		keys = append(keys, id)
 		return nil
 	})
-	changed := strings.NewReplacer(`"CC-1"`, `"CC-2"`, `quarter = "1"`, `quarter = "2"`).Replace(accTeam)
+	changed := strings.NewReplacer(`"CC-1"`, `"CC-2"`, `quarter = "1"`, `quarter = "2"`).Replace(teamConfig)
 	imported := func(address, id string, unread ...string) resource.TestStep {
-		return resource.TestStep{ResourceName: address, ImportState: true, ImportStateId: id, ImportStateVerify: true, ImportStateVerifyIgnore: unread}
+		return resource.TestStep{ResourceName: address, ImportState: true, ImportStateId: id,
+			ImportStateVerify: true, ImportStateVerifyIgnore: unread}
 	}
 	resource.Test(t, resource.TestCase{
-		ProtoV6ProviderFactories: inProcess(t, f),
+		ProtoV6ProviderFactories: providerFactories(t, f),
 		Steps: []resource.TestStep{
-			{Config: accTeam, Check: resource.ComposeAggregateTestCheckFunc(
+			{Config: teamConfig, Check: resource.ComposeAggregateTestCheckFunc(
 				resource.TestCheckResourceAttr("bulkhead_provider.p", "has_credential", "true"),
 				resource.TestCheckNoResourceAttr("bulkhead_provider.p", "credential_wo"),
 				resource.TestCheckResourceAttr("bulkhead_service_account.s", "id", "fraud/scoring/scorer"),
 				resource.TestMatchResourceAttr("bulkhead_key.k", "key", regexp.MustCompile(`^bh_`)),
-				noCanary, remember,
+				checkStateHasNoCredential, remember,
 			)},
-			imported("bulkhead_tenant.t", "fraud", "limits.daily.cost"), // 25.0 is 25.00 there
+			imported("bulkhead_tenant.t", "fraud", "limits.daily.cost"), // The server normalizes 25.0 to 25.00.
 			imported("bulkhead_provider.p", "fraud/main", "credential_wo_version"),
 			imported("bulkhead_route.r", "fraud/vendor/fast"),
 			imported("bulkhead_service_account.s", "fraud/scoring/scorer"),
 			imported("bulkhead_price_book.b", "default"),
-			{PreConfig: func() { spoil(t, f) }, Config: accTeam, ConfigPlanChecks: resource.ConfigPlanChecks{PreApply: []plancheck.PlanCheck{
-				plancheck.ExpectResourceAction("bulkhead_tenant.t", plancheck.ResourceActionUpdate),
-				plancheck.ExpectResourceAction("bulkhead_policy.p", plancheck.ResourceActionCreate),
-				plancheck.ExpectResourceAction("bulkhead_provider.p", plancheck.ResourceActionUpdate),
-				plancheck.ExpectResourceAction("bulkhead_key.k", plancheck.ResourceActionNoop),
-			}}, Check: resource.TestCheckResourceAttr("bulkhead_provider.p", "has_credential", "true")},
+			{PreConfig: func() { changeOutsideTerraform(t, f) }, Config: teamConfig,
+				ConfigPlanChecks: resource.ConfigPlanChecks{PreApply: []plancheck.PlanCheck{
+					plancheck.ExpectResourceAction("bulkhead_tenant.t", plancheck.ResourceActionUpdate),
+					plancheck.ExpectResourceAction("bulkhead_policy.p", plancheck.ResourceActionCreate),
+					plancheck.ExpectResourceAction("bulkhead_provider.p", plancheck.ResourceActionUpdate),
+					plancheck.ExpectResourceAction("bulkhead_key.k", plancheck.ResourceActionNoop),
+				}}, Check: resource.TestCheckResourceAttr("bulkhead_provider.p", "has_credential", "true")},
 			{Config: changed, ConfigPlanChecks: resource.ConfigPlanChecks{PreApply: []plancheck.PlanCheck{
 				plancheck.ExpectResourceAction("bulkhead_key.k", plancheck.ResourceActionUpdate),
 			}}, Check: remember},
-			{Config: strings.Replace(changed, `owner       = "owner@bank.example"`, `owner       = "nobody"`, 1), ExpectError: regexp.MustCompile(`(?s)owner\s+= "nobody".*not a valid email address`)},
+			{Config: strings.Replace(changed, `owner       = "owner@bank.example"`, `owner       = "nobody"`, 1),
+				ExpectError: regexp.MustCompile(`(?s)owner\s+= "nobody".*not a valid email address`)},
 		},
 		CheckDestroy: func(*state.State) error {
 			if left := f.Cluster.State().View().AllObjects(); len(left) > 0 {
@@ -146,8 +147,8 @@ func TestAccTeam(t *testing.T) {
 	}
 }
 
-// spoil does what somebody else may do between two runs.
-func spoil(t *testing.T, f *admintest.Fixture) {
+// changeOutsideTerraform makes changes that the next plan must detect.
+func changeOutsideTerraform(t *testing.T, f *admintest.Fixture) {
 	apply(t, f, tenant("fraud", "CC-9"), manifest.Object{
 		Ref:  manifest.Ref{Kind: manifest.KindProvider, Tenant: "fraud", Name: "main"},
 		Spec: &manifest.Provider{Adapter: "openai", BaseURL: "https://up.example/v1"},
@@ -155,16 +156,15 @@ func spoil(t *testing.T, f *admintest.Fixture) {
 	propose(t, f, &command.Apply{Delete: []manifest.Ref{{Kind: manifest.KindPolicy, Tenant: "fraud", Name: "chat"}}})
 }
 
-func noCanary(s *state.State) error {
+func checkStateHasNoCredential(s *state.State) error {
 	if strings.Contains(s.String(), "canary") {
 		return fmt.Errorf("a credential is in the state: %s", s)
 	}
 	return nil
 }
 
-// TestAccTenantWithData: the refusal reaches whoever runs a destroy.
-func TestAccTenantWithData(t *testing.T) {
-	needTofu(t)
+func TestAccDestroyOfTenantWithDataFails(t *testing.T) {
+	requireTofu(t)
 	f := admintest.New(t, nil)
 	config := `resource "bulkhead_tenant" "t" {
   name        = "fraud"
@@ -178,11 +178,11 @@ func TestAccTenantWithData(t *testing.T) {
 		return nil
 	})
 	resource.Test(t, resource.TestCase{
-		ProtoV6ProviderFactories: inProcess(t, f),
+		ProtoV6ProviderFactories: providerFactories(t, f),
 		Steps: []resource.TestStep{
 			{Config: config},
 			{Config: config, Destroy: true, ExpectError: regexp.MustCompile(`bulkhead tenant delete fraud --reason`)},
-			{PreConfig: func() { f.Cluster.SetProposeHook(nil) }, Config: config}, // so that it goes at the end
+			{PreConfig: func() { f.Cluster.SetProposeHook(nil) }, Config: config}, // Allow the final destroy.
 		},
 	})
 }

@@ -3,6 +3,7 @@ package terraform_test
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"maps"
 	"strings"
@@ -15,29 +16,28 @@ import (
 	"github.com/hashicorp/terraform-plugin-go/tftypes"
 )
 
-// core drives the provider over its protocol as OpenTofu's core does, without a
-// process: it validates, plans with the state before, and applies the plan.
-type core struct {
+// fakeCore drives the provider through the plugin protocol as OpenTofu's core does, but in this process.
+type fakeCore struct {
 	t       *testing.T
 	server  tfprotov6.ProviderServer
 	schemas map[string]*tfprotov6.Schema
 }
 
-// newCore is a provider that is configured for the fixture.
-func newCore(t *testing.T, f *admintest.Fixture) *core {
+// newCore returns a fakeCore whose provider is connected to f.
+func newCore(t *testing.T, f *admintest.Fixture) *fakeCore {
 	t.Helper()
-	c := bareCore(t, func(string) string { return "" })
+	c := newUnconfiguredCore(t, func(string) string { return "" })
 	if err := c.configure(fmt.Sprintf(`{"addrs": [%q], "token": %q}`, f.URL, admintest.Token)); err != nil {
 		t.Fatal(err)
 	}
 	return c
 }
 
-func bareCore(t *testing.T, getenv func(string) string) *core {
+func newUnconfiguredCore(t *testing.T, getenv func(string) string) *fakeCore {
 	t.Helper()
-	c := &core{t: t, server: providerserver.NewProtocol6(terraform.New(terraform.Config{Version: "test", Getenv: getenv}))()}
+	c := &fakeCore{t: t, server: providerserver.NewProtocol6(terraform.New(terraform.Config{Version: "test", Getenv: getenv}))()}
 	got, err := c.server.GetProviderSchema(t.Context(), &tfprotov6.GetProviderSchemaRequest{})
-	if err := failure(err, got.Diagnostics); err != nil {
+	if err := diagnosticsError(err, got.Diagnostics); err != nil {
 		t.Fatal(err)
 	}
 	c.schemas = got.ResourceSchemas
@@ -45,10 +45,10 @@ func bareCore(t *testing.T, getenv func(string) string) *core {
 	return c
 }
 
-// failures are the diagnostics of one step.
-type failures []*tfprotov6.Diagnostic
+// errorDiagnostics holds the error diagnostics of one step.
+type errorDiagnostics []*tfprotov6.Diagnostic
 
-func (f failures) Error() string {
+func (f errorDiagnostics) Error() string {
 	var lines []string
 	for _, d := range f {
 		lines = append(lines, fmt.Sprintf("%s: %s: %s", d.Attribute, d.Summary, d.Detail))
@@ -56,8 +56,8 @@ func (f failures) Error() string {
 	return strings.Join(lines, "\n")
 }
 
-func failure(err error, ds []*tfprotov6.Diagnostic) error {
-	var bad failures
+func diagnosticsError(err error, ds []*tfprotov6.Diagnostic) error {
+	var bad errorDiagnostics
 	for _, d := range ds {
 		if d.Severity == tfprotov6.DiagnosticSeverityError {
 			bad = append(bad, d)
@@ -69,12 +69,12 @@ func failure(err error, ds []*tfprotov6.Diagnostic) error {
 	return bad
 }
 
-func (c *core) typ(name string) tftypes.Object {
+func (c *fakeCore) resourceType(name string) tftypes.Object {
 	return c.schemas[name].ValueType().(tftypes.Object)
 }
 
-// value makes a configuration of JSON; what it does not name is null.
-func (c *core) value(name, config string) tftypes.Value {
+// parseConfig converts JSON to a configuration of the named resource. Omitted attributes are null.
+func (c *fakeCore) parseConfig(name, config string) tftypes.Value {
 	c.t.Helper()
 	dec := json.NewDecoder(strings.NewReader(config))
 	dec.UseNumber()
@@ -82,7 +82,7 @@ func (c *core) value(name, config string) tftypes.Value {
 	if err := dec.Decode(&got); err != nil {
 		c.t.Fatalf("%s: %v", config, err)
 	}
-	return valueOf(c.t, c.typ(name), got)
+	return valueOf(c.t, c.resourceType(name), got)
 }
 
 func valueOf(t *testing.T, want tftypes.Type, got any) tftypes.Value {
@@ -152,19 +152,18 @@ func unpack(t *testing.T, d *tfprotov6.DynamicValue, typ tftypes.Type) tftypes.V
 	return v
 }
 
-func (c *core) configure(config string) error {
-	v := pack(c.t, c.value("", config))
+func (c *fakeCore) configure(config string) error {
+	v := pack(c.t, c.parseConfig("", config))
 	checked, err := c.server.ValidateProviderConfig(c.t.Context(), &tfprotov6.ValidateProviderConfigRequest{Config: v})
-	if err := failure(err, checked.Diagnostics); err != nil {
+	if err := diagnosticsError(err, checked.Diagnostics); err != nil {
 		return err
 	}
-	done, err := c.server.ConfigureProvider(c.t.Context(), &tfprotov6.ConfigureProviderRequest{Config: v})
-	return failure(err, done.Diagnostics)
+	created, err := c.server.ConfigureProvider(c.t.Context(), &tfprotov6.ConfigureProviderRequest{Config: v})
+	return diagnosticsError(err, created.Diagnostics)
 }
 
-// plan returns what an apply would make of the state before, and whether it is
-// another object.
-func (c *core) plan(name string, config, before tftypes.Value) (planned tftypes.Value, replace bool, err error) {
+// plan returns the planned state, and whether the resource must be replaced.
+func (c *fakeCore) plan(name string, config, before tftypes.Value) (planned tftypes.Value, replace bool, err error) {
 	c.t.Helper()
 	if !config.IsNull() {
 		if err := c.validate(name, config); err != nil {
@@ -172,25 +171,26 @@ func (c *core) plan(name string, config, before tftypes.Value) (planned tftypes.
 		}
 	}
 	got, err := c.server.PlanResourceChange(c.t.Context(), &tfprotov6.PlanResourceChangeRequest{
-		TypeName: name, PriorState: pack(c.t, before), Config: pack(c.t, config), ProposedNewState: pack(c.t, c.proposed(name, config, before)),
+		TypeName: name, PriorState: pack(c.t, before), Config: pack(c.t, config),
+		ProposedNewState: pack(c.t, c.proposedState(name, config, before)),
 	})
-	if err := failure(err, got.Diagnostics); err != nil {
+	if err := diagnosticsError(err, got.Diagnostics); err != nil {
 		return before, false, err
 	}
-	return unpack(c.t, got.PlannedState, c.typ(name)), len(got.RequiresReplace) > 0, nil
+	return unpack(c.t, got.PlannedState, c.resourceType(name)), len(got.RequiresReplace) > 0, nil
 }
 
-func (c *core) validate(name string, config tftypes.Value) error {
+func (c *fakeCore) validate(name string, config tftypes.Value) error {
 	got, err := c.server.ValidateResourceConfig(c.t.Context(), &tfprotov6.ValidateResourceConfigRequest{
 		TypeName: name, Config: pack(c.t, config),
 		ClientCapabilities: &tfprotov6.ValidateResourceConfigClientCapabilities{WriteOnlyAttributesAllowed: true},
 	})
-	return failure(err, got.Diagnostics)
+	return diagnosticsError(err, got.Diagnostics)
 }
 
-// proposed is what core proposes: the configuration, and for what the provider
-// computes what was there before, or something unknown.
-func (c *core) proposed(name string, config, before tftypes.Value) tftypes.Value {
+// proposedState builds the proposed new state as the core does: the configuration, with computed attributes
+// taken from the prior state or unknown.
+func (c *fakeCore) proposedState(name string, config, before tftypes.Value) tftypes.Value {
 	if config.IsNull() {
 		return config
 	}
@@ -217,8 +217,8 @@ func (c *core) proposed(name string, config, before tftypes.Value) tftypes.Value
 	return tftypes.NewValue(config.Type(), fields)
 }
 
-// apply plans and applies; a state of null creates, a config of null destroys.
-func (c *core) apply(name string, config, before tftypes.Value) (tftypes.Value, error) {
+// apply plans and applies a change. A null prior state creates the resource and a null config destroys it.
+func (c *fakeCore) apply(name string, config, before tftypes.Value) (tftypes.Value, error) {
 	c.t.Helper()
 	planned, replace, err := c.plan(name, config, before)
 	if err != nil {
@@ -230,23 +230,22 @@ func (c *core) apply(name string, config, before tftypes.Value) (tftypes.Value, 
 		}
 		return c.apply(name, config, c.null(name))
 	}
-	done, err := c.server.ApplyResourceChange(c.t.Context(), &tfprotov6.ApplyResourceChangeRequest{
+	created, err := c.server.ApplyResourceChange(c.t.Context(), &tfprotov6.ApplyResourceChangeRequest{
 		TypeName: name, PriorState: pack(c.t, before), PlannedState: pack(c.t, planned), Config: pack(c.t, config),
 	})
-	if err := failure(err, done.Diagnostics); err != nil {
+	if err := diagnosticsError(err, created.Diagnostics); err != nil {
 		return before, err
 	}
-	after := unpack(c.t, done.NewState, c.typ(name))
+	after := unpack(c.t, created.NewState, c.resourceType(name))
 	if !after.IsFullyKnown() {
 		c.t.Errorf("%s: not all of the state is known: %s", name, after)
 	}
-	c.keepsPlan(name, planned, after)
+	c.checkMatchesPlan(name, planned, after)
 	return after, nil
 }
 
-// keepsPlan fails when what was planned is not what came of it, which core calls a
-// bug of the provider.
-func (c *core) keepsPlan(name string, planned, after tftypes.Value) {
+// checkMatchesPlan fails if the new state contradicts the plan, which the core treats as a provider bug.
+func (c *fakeCore) checkMatchesPlan(name string, planned, after tftypes.Value) {
 	c.t.Helper()
 	diffs, err := planned.Diff(after)
 	if err != nil {
@@ -259,67 +258,69 @@ func (c *core) keepsPlan(name string, planned, after tftypes.Value) {
 	}
 }
 
-func (c *core) null(name string) tftypes.Value { return tftypes.NewValue(c.typ(name), nil) }
+func (c *fakeCore) null(name string) tftypes.Value {
+	return tftypes.NewValue(c.resourceType(name), nil)
+}
 
 // create applies a configuration that must be accepted.
-func (c *core) create(name, config string) tftypes.Value {
+func (c *fakeCore) create(name, config string) tftypes.Value {
 	c.t.Helper()
-	v, err := c.apply(name, c.value(name, config), c.null(name))
+	v, err := c.apply(name, c.parseConfig(name, config), c.null(name))
 	if err != nil {
 		c.t.Fatalf("create %s %s: %v", name, config, err)
 	}
 	return v
 }
 
-func (c *core) update(name, config string, before tftypes.Value) tftypes.Value {
+func (c *fakeCore) update(name, config string, before tftypes.Value) tftypes.Value {
 	c.t.Helper()
-	v, err := c.apply(name, c.value(name, config), before)
+	v, err := c.apply(name, c.parseConfig(name, config), before)
 	if err != nil {
 		c.t.Fatalf("update %s %s: %v", name, config, err)
 	}
 	return v
 }
 
-func (c *core) destroy(name string, before tftypes.Value) {
+func (c *fakeCore) destroy(name string, before tftypes.Value) {
 	c.t.Helper()
 	if _, err := c.apply(name, c.null(name), before); err != nil {
 		c.t.Fatalf("destroy %s: %v", name, err)
 	}
 }
 
-// refused returns the diagnostics of a configuration that must not be accepted.
-func (c *core) refused(name string, config, before tftypes.Value) failures {
+// applyExpectingError applies a change that must fail, and returns its diagnostics.
+func (c *fakeCore) applyExpectingError(name string, config, before tftypes.Value) errorDiagnostics {
 	c.t.Helper()
 	_, err := c.apply(name, config, before)
-	f, ok := err.(failures)
+	f, ok := errors.AsType[errorDiagnostics](err)
 	if !ok {
 		c.t.Fatalf("%s was accepted, or there is another error: %v", name, err)
 	}
 	return f
 }
 
-func (c *core) read(name string, state tftypes.Value) tftypes.Value {
+func (c *fakeCore) read(name string, state tftypes.Value) tftypes.Value {
 	c.t.Helper()
 	got, err := c.server.ReadResource(c.t.Context(), &tfprotov6.ReadResourceRequest{TypeName: name, CurrentState: pack(c.t, state)})
-	if err := failure(err, got.Diagnostics); err != nil {
+	if err := diagnosticsError(err, got.Diagnostics); err != nil {
 		c.t.Fatalf("read %s: %v", name, err)
 	}
-	return unpack(c.t, got.NewState, c.typ(name))
+	return unpack(c.t, got.NewState, c.resourceType(name))
 }
 
-func (c *core) imported(name, id string) (tftypes.Value, error) {
+func (c *fakeCore) importResource(name, id string) (tftypes.Value, error) {
 	c.t.Helper()
 	got, err := c.server.ImportResourceState(context.Background(), &tfprotov6.ImportResourceStateRequest{TypeName: name, ID: id})
-	if err := failure(err, got.Diagnostics); err != nil {
+	if err := diagnosticsError(err, got.Diagnostics); err != nil {
 		return tftypes.Value{}, err
 	}
-	return c.read(name, unpack(c.t, got.ImportedResources[0].State, c.typ(name))), nil
+	return c.read(name, unpack(c.t, got.ImportedResources[0].State, c.resourceType(name))), nil
 }
 
-// unchanged fails when the configuration would change the state.
-func (c *core) unchanged(name, config string, state tftypes.Value) {
+// expectEmptyPlan fails if the configuration would change the state.
+func (c *fakeCore) expectEmptyPlan(name, config string, state tftypes.Value) {
 	c.t.Helper()
-	planned, replace, err := c.plan(name, c.value(name, config), state)
+	planned, replace, err := c.plan(name, c.parseConfig(name, config), state)
 	if err != nil {
 		c.t.Fatalf("plan %s: %v", name, err)
 	}
@@ -328,8 +329,8 @@ func (c *core) unchanged(name, config string, state tftypes.Value) {
 	}
 }
 
-// str returns a string attribute, "" for null.
-func str(t *testing.T, v tftypes.Value, name string) string {
+// stringAttr returns a string attribute of v, or "" if it is null.
+func stringAttr(t *testing.T, v tftypes.Value, name string) string {
 	t.Helper()
 	var fields map[string]tftypes.Value
 	if err := v.As(&fields); err != nil {

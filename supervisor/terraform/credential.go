@@ -4,11 +4,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net/http"
 	"strings"
 
 	"github.com/bulkhead-ai/bulkhead/configs/manifest"
-	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/wire"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/secrets/seal"
 	"github.com/hashicorp/terraform-plugin-framework/path"
 	"github.com/hashicorp/terraform-plugin-framework/resource"
@@ -16,12 +14,11 @@ import (
 	"github.com/hashicorp/terraform-plugin-go/tftypes"
 )
 
-// maxCredential bounds a provider's credential in bytes, as bulkhead apply does.
-const maxCredential = 48 << 10
+// maxCredentialBytes limits the size of a credential. bulkhead apply has the same limit.
+const maxCredentialBytes = 48 << 10
 
-// sealCredential puts the credential that the configuration names into the object,
-// sealed to the cluster. It goes with every write: the server keeps the stored one
-// when it is the same.
+// sealCredential encrypts the configured credential with the cluster's public key and stores it in o. The
+// credential is sent with every write; the server keeps the stored value if it is unchanged.
 func (r *objectResource) sealCredential(ctx context.Context, o *manifest.Object, config tftypes.Value) error {
 	s, ok := o.Spec.(manifest.CredentialHolder)
 	if !ok {
@@ -37,19 +34,19 @@ func (r *objectResource) sealCredential(ctx context.Context, o *manifest.Object,
 	}
 	switch {
 	case secret == "":
-		return errors.New(credentialAttribute + " is empty; leave it out, or null, for an upstream that wants none")
-	case len(secret) > maxCredential:
-		return fmt.Errorf("%s holds more than %d bytes", credentialAttribute, maxCredential)
+		return errors.New(credentialAttribute + " is empty; omit it or set it to null if the upstream needs no credential")
+	case len(secret) > maxCredentialBytes:
+		return fmt.Errorf("%s is larger than %d bytes", credentialAttribute, maxCredentialBytes)
 	case strings.ContainsAny(secret, "\r\n\x00"):
-		return errors.New(credentialAttribute + " holds more than one line; a header cannot carry that")
+		return errors.New(credentialAttribute + " has more than one line, which an HTTP header cannot carry")
 	}
 	if w, ok := o.Spec.(*manifest.AlertRule); ok && w.Format == manifest.FormatWebhook {
 		if _, err := manifest.SigningKey(secret); err != nil {
 			return fmt.Errorf("%s %w", credentialAttribute, err)
 		}
 	}
-	var key wire.SealingKey
-	if err := r.do(ctx, http.MethodGet, "/sealing-key", nil, nil, &key); err != nil {
+	key, err := r.client.SealingKey(ctx)
+	if err != nil {
 		return err
 	}
 	sealed, err := seal.Seal(key.PublicKey, seal.CredentialContext(o.Tenant, o.SecretName()), []byte(secret))
@@ -60,30 +57,35 @@ func (r *objectResource) sealCredential(ctx context.Context, o *manifest.Object,
 	return nil
 }
 
-// ModifyPlan implements resource.ResourceWithModifyPlan. It plans whether the
-// cluster will hold a credential, so that one that somebody removed is a change
-// though no plan may hold the credential itself.
+// ModifyPlan implements resource.ResourceWithModifyPlan. It plans the value of has_credential, so that a
+// credential that was removed outside Terraform shows as a change although the plan cannot contain it.
 func (r *objectResource) ModifyPlan(ctx context.Context, req resource.ModifyPlanRequest, resp *resource.ModifyPlanResponse) {
-	if _, ok := r.kind.NewSpec().(manifest.CredentialHolder); !ok || req.Plan.Raw.IsNull() {
+	if _, ok := r.resourceKind.NewSpec().(manifest.CredentialHolder); !ok || req.Plan.Raw.IsNull() {
 		return
 	}
 	credential := fieldsOf(req.Config.Raw)[credentialAttribute]
-	held := types.BoolValue(true)
+	hasCredential := types.BoolValue(true)
 	switch {
 	case !credential.IsKnown():
-		held = types.BoolUnknown()
+		hasCredential = types.BoolUnknown()
 	case credential.IsNull():
-		held = types.BoolValue(keepsCredential(req.Plan.Raw, req.State.Raw))
+		hasCredential = types.BoolValue(keepsCredential(req.Plan.Raw, req.State.Raw))
 	}
-	resp.Diagnostics.Append(resp.Plan.SetAttribute(ctx, path.Root(sealedAttribute), held)...)
+	resp.Diagnostics.Append(resp.Plan.SetAttribute(ctx, path.Root(hasCredentialAttribute), hasCredential)...)
 }
 
-// keepsCredential reports whether the cluster keeps the credential that it has: it
-// does as long as a plan names no other address, which nobody gave it to.
+// keepsCredential reports whether the cluster will keep its stored credential when plan is applied without
+// one. The cluster drops it if the address or the identity of the object changes.
 func keepsCredential(plan, state tftypes.Value) bool {
 	before, after := fieldsOf(state), fieldsOf(plan)
-	held := before[sealedAttribute]
-	var is bool
-	return held.Type() != nil && !held.IsNull() && held.As(&is) == nil && is &&
-		after["base_url"].Equal(before["base_url"]) && after["url"].Equal(before["url"]) && after[nameAttribute].Equal(before[nameAttribute]) && after[tenantAttribute].Equal(before[tenantAttribute])
+	var hasCredential bool
+	if stored := before[hasCredentialAttribute]; !hasValue(stored) || stored.As(&hasCredential) != nil {
+		return false
+	}
+	for _, name := range []string{"base_url", "url", nameAttribute, tenantAttribute} {
+		if !after[name].Equal(before[name]) {
+			return false
+		}
+	}
+	return hasCredential
 }

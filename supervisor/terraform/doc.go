@@ -1,23 +1,20 @@
-// Package terraform is the Terraform and OpenTofu provider: the admin API as
-// resources, beside the YAML of `bulkhead apply` another face of the same thing.
+// Package terraform implements the Terraform and OpenTofu provider for Bulkhead, an alternative to
+// `bulkhead apply`. It is a separate Go module, so that the main programs do not depend on the Terraform
+// libraries.
 //
-// Guaranteed:
-//   - A resource is one object of package manifest, with the same names in the
-//     same places. It is written by POST /apply, read by GET /objects and deleted
-//     by DELETE /objects, so who may do what, what is valid, what is audited and
-//     what an error says is the server's and never decided here. An error that
-//     names a field stands at that attribute.
-//   - After an apply a plan is empty, and what somebody else changed shows in the
-//     next plan. What exists already is never taken over but by an import.
-//   - A provider's credential is sealed to the cluster on the machine that runs
-//     OpenTofu; it is write-only, so that it is in no plan and no state.
-//   - A key is in the state, as a sensitive value, because it is shown once; with
-//     wrap_for only the token of a link is, which works once. Destroying a key
-//     ends it and its predecessors that are still valid, before it returns.
+// There is one resource per manifest kind, with a schema generated from the kind's struct, and one resource
+// for API keys. The provider is a plain client of the admin API: the server decides on authorization,
+// validation and auditing, and its errors about a field are attached to the matching attribute.
 //
-// Not guaranteed: a plan does not ask the server whether it would accept it, so a
-// wrong value is refused when it is applied. A credential that somebody replaced
-// by another one is not seen, since none can be read. Between the look whether an
-// object exists and its creation somebody else may create it; the later write
-// then wins, as it does with two `bulkhead apply`.
+// The provider guarantees the following:
+//   - The plan after an apply is empty, and outside changes show in the next plan. An existing object is
+//     adopted only by an import.
+//   - A credential is encrypted to the cluster on the machine that runs Terraform. It is write-only, so it
+//     appears in no plan or state.
+//   - An API key is stored in the state as a sensitive value, because the server shows it only once. With
+//     wrap_for, the state has only a single-use link token. Destroying a key also revokes its predecessors.
+//
+// A plan is not validated by the server, so an invalid value fails at apply time. A credential that was
+// replaced outside Terraform goes unnoticed, because credentials cannot be read. If someone creates an object
+// between the provider's existence check and its write, the later write wins, as with `bulkhead apply`.
 package terraform

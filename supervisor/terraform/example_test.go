@@ -13,12 +13,11 @@ import (
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/admintest"
 )
 
-// TestAccExample takes the way of an operator: the program that is installed, the
-// sample configuration, and OpenTofu's command line.
-func TestAccExample(t *testing.T) {
-	needTofu(t)
+// This test uses the provider as an operator does: through the installed binary and OpenTofu's command line.
+func TestAccSampleConfigurationApplies(t *testing.T) {
+	requireTofu(t)
 	f := admintest.New(t, nil)
-	o := newOperator(t, f)
+	o := newTofuCLI(t, f)
 	o.run(0, "fmt", "-check")
 	o.run(0, "validate")
 	o.run(2, "plan", "-detailed-exitcode")
@@ -40,18 +39,19 @@ func TestAccExample(t *testing.T) {
 	}
 }
 
-// operator runs OpenTofu in a folder with the sample configuration.
-type operator struct {
+// tofuCLI runs OpenTofu in a directory with the sample configuration.
+type tofuCLI struct {
 	t   *testing.T
 	dir string
 	env []string
 }
 
-func newOperator(t *testing.T, f *admintest.Fixture) *operator {
+func newTofuCLI(t *testing.T, f *admintest.Fixture) *tofuCLI {
 	t.Helper()
-	o := &operator{t: t, dir: t.TempDir()}
+	o := &tofuCLI{t: t, dir: t.TempDir()}
 	bin := t.TempDir()
-	if err := testbed.Build("", filepath.Join(bin, "terraform-provider-bulkhead"), "github.com/bulkhead-ai/bulkhead/supervisor/terraform/terraform-provider-bulkhead"); err != nil {
+	if err := testbed.Build("", filepath.Join(bin, "terraform-provider-bulkhead"),
+		"github.com/bulkhead-ai/bulkhead/supervisor/terraform/terraform-provider-bulkhead"); err != nil {
 		t.Fatal(err)
 	}
 	sample, err := os.ReadFile("../../configs/terraform/main.tf")
@@ -61,22 +61,24 @@ func newOperator(t *testing.T, f *admintest.Fixture) *operator {
 	settings := filepath.Join(bin, "tofu.rc")
 	for file, text := range map[string]string{
 		filepath.Join(o.dir, "main.tf"): string(sample),
-		settings:                        fmt.Sprintf("provider_installation {\n  dev_overrides {\n    \"bulkhead-ai/bulkhead\" = %q\n  }\n  direct {}\n}\n", bin),
+		settings: fmt.Sprintf(
+			"provider_installation {\n  dev_overrides {\n    \"bulkhead-ai/bulkhead\" = %q\n  }\n  direct {}\n}\n", bin),
 	} {
 		if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
 			t.Fatal(err)
 		}
 	}
-	o.env = append(os.Environ(), "TF_CLI_CONFIG_FILE="+settings, "BULKHEAD_ADDR="+f.URL, "BULKHEAD_TOKEN="+admintest.Token, "TF_VAR_upstream_key=sk-canary", "TF_IN_AUTOMATION=1")
+	o.env = append(os.Environ(), "TF_CLI_CONFIG_FILE="+settings, "BULKHEAD_ADDR="+f.URL,
+		"BULKHEAD_TOKEN="+admintest.Token, "TF_VAR_upstream_key=sk-canary", "TF_IN_AUTOMATION=1")
 	return o
 }
 
-// run returns what a command printed; it must end with the status.
-func (o *operator) run(status int, args ...string) string {
+// run runs an OpenTofu command that must exit with status, and returns its output.
+func (o *tofuCLI) run(status int, args ...string) string {
 	o.t.Helper()
 	cmd := exec.Command(os.Getenv("TF_ACC_TERRAFORM_PATH"), append(args, "-no-color")...)
 	if slices.Contains([]string{"plan", "apply", "destroy"}, args[0]) {
-		cmd.Args = append(cmd.Args, "-input=false") // a question would hang
+		cmd.Args = append(cmd.Args, "-input=false") // A prompt would hang.
 	}
 	cmd.Dir, cmd.Env = o.dir, o.env
 	var stdout, stderr strings.Builder

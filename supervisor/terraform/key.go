@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
-	"net/url"
 	"strings"
 	"time"
 
@@ -19,8 +18,8 @@ import (
 	"github.com/hashicorp/terraform-plugin-go/tftypes"
 )
 
-// keyResource is bulkhead_key.
-type keyResource struct{ connected }
+// keyResource implements the resource bulkhead_key.
+type keyResource struct{ resourceBase }
 
 var (
 	_ resource.ResourceWithConfigure   = (*keyResource)(nil)
@@ -37,26 +36,27 @@ func (r *keyResource) Metadata(_ context.Context, req resource.MetadataRequest, 
 func (r *keyResource) Create(ctx context.Context, req resource.CreateRequest, resp *resource.CreateResponse) {
 	var m keyModel
 	resp.Diagnostics.Append(req.Plan.Get(ctx, &m)...)
-	body := m.creation(ctx, &resp.Diagnostics)
+	body := m.createRequest(ctx, &resp.Diagnostics)
 	if resp.Diagnostics.HasError() {
 		return
 	}
-	var done wire.KeyCreated
-	if err := r.do(ctx, http.MethodPost, "/keys", nil, body, &done); err != nil {
-		resp.Diagnostics.Append(diagnose("Cannot create a key", err, keyField)...)
+	created, err := r.client.CreateKey(ctx, body)
+	if err != nil {
+		resp.Diagnostics.Append(toDiagnostics("Cannot create a key", err, keyAttributePath)...)
 		return
 	}
-	m.shown(done)
-	m.read(r.made(ctx, done.ID, &m, &resp.Diagnostics))
+	m.setCreated(created)
+	m.setComputed(r.readCreated(ctx, created.ID, &m, &resp.Diagnostics))
 	resp.Diagnostics.Append(resp.State.Set(ctx, m)...)
 }
 
-// creation is what the plan asks for.
-func (m *keyModel) creation(ctx context.Context, ds *diag.Diagnostics) wire.CreateKey {
+// createRequest converts the planned key to an API request.
+func (m *keyModel) createRequest(ctx context.Context, ds *diag.Diagnostics) wire.CreateKey {
 	b := wire.CreateKey{
 		Tenant: bulkhead.TenantID(m.Tenant.ValueString()), Project: m.Project.ValueString(), Env: m.Env.ValueString(),
-		ServiceAccount: m.ServiceAccount.ValueString(), Owner: m.Owner.ValueString(), Service: m.Service.ValueString(), Label: m.Label.ValueString(),
-		WrapSeconds: duration("wrap_for", m.WrapFor, ds),
+		ServiceAccount: m.ServiceAccount.ValueString(), Owner: m.Owner.ValueString(),
+		Service: m.Service.ValueString(), Label: m.Label.ValueString(),
+		WrapSeconds: parseSeconds("wrap_for", m.WrapFor, ds),
 	}
 	ds.Append(m.Models.ElementsAs(ctx, &b.Models, false)...)
 	ds.Append(m.Endpoints.ElementsAs(ctx, &b.Endpoints, false)...)
@@ -64,33 +64,38 @@ func (m *keyModel) creation(ctx context.Context, ds *diag.Diagnostics) wire.Crea
 	if s := m.ExpiresAt.ValueString(); s != "" {
 		var err error
 		if b.ExpiresAt, err = time.Parse(time.RFC3339, s); err != nil {
-			ds.AddAttributeError(path.Root("expires_at"), "No time", fmt.Sprintf("%q: want RFC 3339, such as 2027-01-31T00:00:00Z", s))
+			ds.AddAttributeError(path.Root("expires_at"), "Invalid time",
+				fmt.Sprintf("%q: expected RFC 3339, such as 2027-01-31T00:00:00Z", s))
 		}
 	}
 	return b
 }
 
-func duration(name string, v types.String, ds *diag.Diagnostics) (seconds int64) {
+// parseSeconds converts the named duration attribute to seconds. Null is 0.
+func parseSeconds(name string, v types.String, ds *diag.Diagnostics) (seconds int64) {
 	if v.IsNull() {
 		return 0
 	}
 	d, err := time.ParseDuration(v.ValueString())
 	if err != nil || d%time.Second != 0 {
-		ds.AddAttributeError(path.Root(name), "No duration", fmt.Sprintf("%q: want whole seconds, such as 90s or 24h", v.ValueString()))
+		ds.AddAttributeError(path.Root(name), "Invalid duration",
+			fmt.Sprintf("%q: expected whole seconds, such as 90s or 24h", v.ValueString()))
 	}
 	return int64(d / time.Second)
 }
 
-// shown keeps what is shown this once.
-func (m *keyModel) shown(k wire.KeyCreated) {
-	m.ID, m.Key, m.LinkToken = types.StringValue(string(k.ID)), orNull(k.Key), orNull(k.LinkToken)
-	m.LinkExpiresAt = stamp(k.ExpiresAt)
-	m.KeyExpiresAt = stamp(k.KeyExpiresAt)
+// setCreated stores the values that the server returns only when it creates a key.
+func (m *keyModel) setCreated(k wire.KeyCreated) {
+	m.ID = types.StringValue(string(k.ID))
+	m.Key = stringOrNull(k.Key)
+	m.LinkToken = stringOrNull(k.LinkToken)
+	m.LinkExpiresAt = timeOrNull(k.ExpiresAt)
+	m.KeyExpiresAt = timeOrNull(k.KeyExpiresAt)
 }
 
-// made reads a key that was just made. When it cannot, the key must not be lost
-// with the error: what is not known is then what the next refresh finds.
-func (r *keyResource) made(ctx context.Context, id bulkhead.KeyID, m *keyModel, ds *diag.Diagnostics) wire.Key {
+// readCreated reads a key that was just created. A failure is only a warning, because an error would discard
+// the secret; the next refresh fills in the missing attributes.
+func (r *keyResource) readCreated(ctx context.Context, id bulkhead.KeyID, m *keyModel, ds *diag.Diagnostics) wire.Key {
 	k, found, err := r.find(ctx, m.Tenant.ValueString(), string(id))
 	if err == nil && found {
 		return k
@@ -98,17 +103,17 @@ func (r *keyResource) made(ctx context.Context, id bulkhead.KeyID, m *keyModel, 
 	if err == nil {
 		err = errors.New("it is not in the list of keys")
 	}
-	ds.AddWarning("The key "+string(id)+" was made but could not be read", err.Error())
+	ds.AddWarning("The key "+string(id)+" was created but could not be read", err.Error())
 	return wire.Key{Owner: m.Owner.ValueString(), Service: m.Service.ValueString()}
 }
 
-// read takes over what the server filled in.
-func (m *keyModel) read(k wire.Key) {
-	m.Owner, m.Service = orNull(k.Owner), orNull(k.Service)
-	m.Display, m.CreatedAt = orNull(k.Display), stamp(k.CreatedAt)
+// setComputed stores the attributes that the server fills in.
+func (m *keyModel) setComputed(k wire.Key) {
+	m.Owner, m.Service = stringOrNull(k.Owner), stringOrNull(k.Service)
+	m.Display, m.CreatedAt = stringOrNull(k.Display), timeOrNull(k.CreatedAt)
 }
 
-// find looks a key up; tenant "" looks in all that the token may see.
+// find returns the key with the given ID. If tenant is empty, it searches all accessible tenants.
 func (r *keyResource) find(ctx context.Context, tenant, id string) (wire.Key, bool, error) {
 	keys, err := r.list(ctx, tenant)
 	if err != nil {
@@ -119,12 +124,8 @@ func (r *keyResource) find(ctx context.Context, tenant, id string) (wire.Key, bo
 }
 
 func (r *keyResource) list(ctx context.Context, tenant string) (map[bulkhead.KeyID]wire.Key, error) {
-	var list wire.Keys
-	q := url.Values{}
-	if tenant != "" {
-		q.Set("tenant", tenant)
-	}
-	if err := r.do(ctx, http.MethodGet, "/keys", q, nil, &list); err != nil {
+	list, err := r.client.ListKeys(ctx, tenant)
+	if err != nil {
 		return nil, err
 	}
 	out := make(map[bulkhead.KeyID]wire.Key, len(list.Keys))
@@ -134,9 +135,8 @@ func (r *keyResource) list(ctx context.Context, tenant string) (map[bulkhead.Key
 	return out, nil
 }
 
-// Read implements resource.Resource. A key that works no more is gone: the next
-// plan makes another. Its scopes cannot change, so the state's way to write them
-// stays.
+// Read implements resource.Resource. It removes a revoked or expired key from the state, so that the next
+// plan creates a new key. A key's scopes are immutable, so they keep the spelling that they have in the state.
 func (r *keyResource) Read(ctx context.Context, req resource.ReadRequest, resp *resource.ReadResponse) {
 	var m keyModel
 	resp.Diagnostics.Append(req.State.Get(ctx, &m)...)
@@ -148,35 +148,39 @@ func (r *keyResource) Read(ctx context.Context, req resource.ReadRequest, resp *
 		resp.Diagnostics.AddError("Cannot read key "+m.ID.ValueString(), err.Error())
 		return
 	}
-	if !found || !valid(k, time.Now()) {
+	if !found || !isActive(k, time.Now()) {
 		resp.State.RemoveResource(ctx)
 		return
 	}
 	if m.Tenant.IsNull() {
-		resp.Diagnostics.Append(m.imported(ctx, k)...)
+		resp.Diagnostics.Append(m.setImported(ctx, k)...)
 	}
 	if k.Successor != "" {
 		resp.Diagnostics.AddWarning(fmt.Sprintf("Key %s was rotated elsewhere", k.ID),
-			fmt.Sprintf("Its successor is %s. When this one ends, the next plan makes a third; to take over the successor, remove this one from the state and import it.", k.Successor))
+			fmt.Sprintf("Its successor is %s. When this key expires, the next plan will create another key. "+
+				"To manage the successor instead, remove this key from the state and import the successor.", k.Successor))
 	}
-	m.read(k)
-	m.KeyExpiresAt = stamp(k.ExpiresAt)
+	m.setComputed(k)
+	m.KeyExpiresAt = timeOrNull(k.ExpiresAt)
 	resp.Diagnostics.Append(resp.State.Set(ctx, m)...)
 }
 
-func valid(k wire.Key, now time.Time) bool {
+func isActive(k wire.Key, now time.Time) bool {
 	return k.RevokedAt.IsZero() && (k.ExpiresAt.IsZero() || k.ExpiresAt.After(now))
 }
 
-// imported fills in what an import, which knows only the id, does not.
-func (m *keyModel) imported(ctx context.Context, k wire.Key) (ds diag.Diagnostics) {
-	m.Tenant, m.Project, m.Env = types.StringValue(string(k.Tenant)), types.StringValue(k.Project), types.StringValue(k.Env)
-	m.ServiceAccount, m.Label = types.StringValue(k.ServiceAccount), orNull(k.Label)
+// setImported fills in the configurable attributes after an import, which provides only the ID.
+func (m *keyModel) setImported(ctx context.Context, k wire.Key) (ds diag.Diagnostics) {
+	m.Tenant = types.StringValue(string(k.Tenant))
+	m.Project = types.StringValue(k.Project)
+	m.Env = types.StringValue(k.Env)
+	m.ServiceAccount, m.Label = types.StringValue(k.ServiceAccount), stringOrNull(k.Label)
 	for _, set := range []struct {
 		to   *types.Set
 		from []string
 	}{{&m.Models, k.Models}, {&m.Endpoints, k.Endpoints}, {&m.Sources, k.Sources}} {
-		if *set.to = types.SetNull(types.StringType); len(set.from) > 0 {
+		*set.to = types.SetNull(types.StringType)
+		if len(set.from) > 0 {
 			values := make([]attr.Value, len(set.from))
 			for i, s := range set.from {
 				values[i] = types.StringValue(s)
@@ -188,34 +192,34 @@ func (m *keyModel) imported(ctx context.Context, k wire.Key) (ds diag.Diagnostic
 	return ds
 }
 
-// Update implements resource.Resource: it rotates, or only takes over what counts
-// at the next rotation.
+// Update implements resource.Resource. It rotates the key if rotate_when has changed, and otherwise only
+// stores the settings for the next rotation.
 func (r *keyResource) Update(ctx context.Context, req resource.UpdateRequest, resp *resource.UpdateResponse) {
-	var had, m keyModel
-	resp.Diagnostics.Append(req.State.Get(ctx, &had)...)
+	var prior, m keyModel
+	resp.Diagnostics.Append(req.State.Get(ctx, &prior)...)
 	resp.Diagnostics.Append(req.Plan.Get(ctx, &m)...)
-	body := wire.RotateKey{WrapSeconds: duration("wrap_for", m.WrapFor, &resp.Diagnostics)}
+	body := wire.RotateKey{WrapSeconds: parseSeconds("wrap_for", m.WrapFor, &resp.Diagnostics)}
 	if !m.Overlap.IsNull() {
-		seconds := duration("overlap", m.Overlap, &resp.Diagnostics)
+		seconds := parseSeconds("overlap", m.Overlap, &resp.Diagnostics)
 		body.OverlapSeconds = &seconds
 	}
 	if resp.Diagnostics.HasError() {
 		return
 	}
-	if rotates(had, m) {
-		var done wire.KeyCreated
-		if err := r.do(ctx, http.MethodPost, "/keys/"+url.PathEscape(had.ID.ValueString())+"/rotate", nil, body, &done); err != nil {
-			resp.Diagnostics.Append(diagnose("Cannot rotate key "+had.ID.ValueString(), err, keyField)...)
+	if needsRotation(prior, m) {
+		created, err := r.client.RotateKey(ctx, prior.ID.ValueString(), body)
+		if err != nil {
+			resp.Diagnostics.Append(toDiagnostics("Cannot rotate key "+prior.ID.ValueString(), err, keyAttributePath)...)
 			return
 		}
-		m.shown(done)
-		m.read(r.made(ctx, done.ID, &m, &resp.Diagnostics))
+		m.setCreated(created)
+		m.setComputed(r.readCreated(ctx, created.ID, &m, &resp.Diagnostics))
 	}
 	resp.Diagnostics.Append(resp.State.Set(ctx, m)...)
 }
 
-// Delete implements resource.Resource. It ends the key and those before it that
-// an overlap keeps valid.
+// Delete implements resource.Resource. It revokes the key and its predecessors, which may still be valid
+// during an overlap.
 func (r *keyResource) Delete(ctx context.Context, req resource.DeleteRequest, resp *resource.DeleteResponse) {
 	var m keyModel
 	resp.Diagnostics.Append(req.State.Get(ctx, &m)...)
@@ -228,11 +232,11 @@ func (r *keyResource) Delete(ctx context.Context, req resource.DeleteRequest, re
 		return
 	}
 	for k, ok := keys[bulkhead.KeyID(m.ID.ValueString())]; ok; k, ok = keys[k.Predecessor] {
-		delete(keys, k.ID) // a circle would never end
+		delete(keys, k.ID) // Guard against a cycle of predecessors.
 		if !k.RevokedAt.IsZero() {
 			continue
 		}
-		err := r.do(ctx, http.MethodPost, "/keys/"+url.PathEscape(string(k.ID))+"/revoke", nil, nil, nil)
+		_, err := r.client.RevokeKey(ctx, string(k.ID))
 		if err != nil && statusOf(err) != http.StatusNotFound {
 			resp.Diagnostics.AddError("Cannot revoke key "+string(k.ID), err.Error())
 			return
@@ -245,15 +249,16 @@ func (r *keyResource) ImportState(ctx context.Context, req resource.ImportStateR
 	resource.ImportStatePassthroughID(ctx, path.Root(idAttribute), req, resp)
 }
 
-// keyField finds the attribute of a field of the request.
-func keyField(location string) (path.Path, bool) {
+// keyAttributePath returns the attribute for the location of an error in a key request.
+func keyAttributePath(location string) (path.Path, bool) {
 	field := map[string]string{"wrap_seconds": "wrap_for", "overlap_seconds": "overlap", "account": "service_account"}
 	name := strings.TrimPrefix(location, "body.")
 	if other, ok := field[name]; ok {
 		name = other
 	}
 	known := tftypes.Object{AttributeTypes: map[string]tftypes.Type{}}
-	for _, name := range []string{"tenant", "project", "env", "service_account", "owner", "service", "label", "expires_at", "wrap_for", "overlap"} {
+	for _, name := range []string{"tenant", "project", "env", "service_account",
+		"owner", "service", "label", "expires_at", "wrap_for", "overlap"} {
 		known.AttributeTypes[name] = tftypes.String
 	}
 	for _, name := range []string{"models", "endpoints", "sources"} {
@@ -262,15 +267,15 @@ func keyField(location string) (path.Path, bool) {
 	return attributeAt(known, name)
 }
 
-func orNull(s string) types.String {
+func stringOrNull(s string) types.String {
 	if s == "" {
 		return types.StringNull()
 	}
 	return types.StringValue(s)
 }
 
-// stamp writes a time as the API does; null for none.
-func stamp(t time.Time) types.String {
+// timeOrNull formats t as RFC 3339 in UTC. The zero time is null.
+func timeOrNull(t time.Time) types.String {
 	if t.IsZero() {
 		return types.StringNull()
 	}

@@ -13,7 +13,7 @@ import (
 	"github.com/hashicorp/terraform-plugin-framework/types"
 )
 
-// keyModel is a key in configuration, plan and state.
+// keyModel holds the attributes of a bulkhead_key in a configuration, plan or state.
 type keyModel struct {
 	ID             types.String `tfsdk:"id"`
 	Tenant         types.String `tfsdk:"tenant"`
@@ -38,66 +38,70 @@ type keyModel struct {
 	CreatedAt      types.String `tfsdk:"created_at"`
 }
 
-const keyDoc = "A key of a service account. It is shown once, by the API to this provider, so it is **in the state, in clear**: " +
-	"encrypt the state, or set `wrap_for`, and only the token of a link is in it, which gives the key away once and for so long. " +
-	"What a key may do is fixed when it is made: another scope is another key. Destroying it ends it before the destroy returns. " +
-	"People's own keys are not made here but by the person, with `bulkhead key create --personal`."
+const keyDoc = "An API key of a service account. The API shows a key only once, so it is **stored in the state in plain text**. " +
+	"Encrypt the state, or set `wrap_for` to store only the token of a single-use link. " +
+	"A key's scopes are immutable: changing them replaces the key. Destroying the resource revokes the key immediately. " +
+	"Users create personal keys themselves, with `bulkhead key create --personal`."
 
 func (r *keyResource) Schema(_ context.Context, _ resource.SchemaRequest, resp *resource.SchemaResponse) {
 	resp.Schema = schema.Schema{MarkdownDescription: keyDoc, Attributes: attributes{
-		"id":              made("Its id, `key_...`; a rotation makes another."),
-		"tenant":          identity("Name of the tenant.", true),
-		"project":         identity("Name of the project.", true),
-		"env":             identity("`prod`, `test` or `sandbox`.", true),
-		"service_account": identity("Name of the service account.", true),
-		"owner":           defaulted("E-mail address of who answers for it; default: the service account's owner."),
-		"service":         defaulted("What it is for; default: the service account's."),
-		"label":           identity("For people.", false),
-		"models":          fixed("Default: what the environment allows."),
-		"endpoints":       fixed("Such as `chat/completions`; default: all."),
-		"sources":         fixed("Addresses and CIDRs that it may be used from; default: all."),
+		"id":              computedString("ID of the key, `key_...`. It changes on rotation."),
+		"tenant":          immutableString("Name of the tenant.", true),
+		"project":         immutableString("Name of the project.", true),
+		"env":             immutableString("`prod`, `test` or `sandbox`.", true),
+		"service_account": immutableString("Name of the service account.", true),
+		"owner":           defaultedString("Email address of the key's owner. Default: the service account's owner."),
+		"service":         defaultedString("Name of the service that uses the key. Default: that of the service account."),
+		"label":           immutableString("Free-text description.", false),
+		"models":          immutableStringSet("Allowed models. Default: all that the environment allows."),
+		"endpoints":       immutableStringSet("Allowed endpoints, such as `chat/completions`. Default: all."),
+		"sources":         immutableStringSet("Allowed client addresses and CIDRs. Default: all."),
 		"expires_at": schema.StringAttribute{
-			Optional: true, MarkdownDescription: "RFC 3339; default: the longest that policies allow, else never.",
-			PlanModifiers: []planmodifier.String{stringplanmodifier.RequiresReplaceIf(otherEnd, "another end is another key", "another end is another key")},
+			Optional: true, MarkdownDescription: "Expiry time in RFC 3339. Default: the latest that policies allow, or never.",
+			PlanModifiers: []planmodifier.String{stringplanmodifier.RequiresReplaceIf(expiryChanged, expiryReplaceDoc, expiryReplaceDoc)},
 		},
-		"wrap_for":        text("Duration such as `24h`, one minute to a week: hand the key over by a link that works once and for so long. Counts when the key is made or rotated."),
-		"overlap":         text("Duration that the old key stays valid after a rotation; `0s` ends it at once; default `24h`."),
-		"rotate_when":     table("Any texts. When one of them is another, the key is rotated: a successor with the same scopes is made, and the old one ends after `overlap`."),
-		"key":             hidden("The key; null with `wrap_for` and after an import."),
-		"link_token":      hidden("With `wrap_for`: what `bulkhead key unwrap` takes, once."),
-		"link_expires_at": made("When the link ends."),
-		"key_expires_at":  made("When the key ends; null: never."),
-		"display":         made("Prefix and last four characters, to recognise it by."),
-		"created_at":      made("When it was made."),
+		"wrap_for": optionalString("Deliver the key through a single-use link that is valid for this duration, from `1m` to `168h`. " +
+			"Applies when the key is created or rotated."),
+		"overlap": optionalString("How long the old key stays valid after a rotation. `0s` revokes it immediately. Default: `24h`."),
+		"rotate_when": optionalStringMap("Arbitrary values. Changing any of them rotates the key: " +
+			"a successor with the same scopes is created, and the old key expires after `overlap`."),
+		"key":             sensitiveString("The secret key. Null with `wrap_for` and after an import."),
+		"link_token":      sensitiveString("With `wrap_for`, the single-use token for `bulkhead key unwrap`."),
+		"link_expires_at": computedString("When the link expires."),
+		"key_expires_at":  computedString("When the key expires. Null means never."),
+		"display":         computedString("The key's prefix and last four characters."),
+		"created_at":      computedString("When the key was created."),
 	}}
 }
 
-// made is what a key gets when it is made, and keeps until it is rotated: see
-// ModifyPlan.
-func made(doc string) schema.StringAttribute {
+const expiryReplaceDoc = "changing the expiry time replaces the key"
+
+// computedString returns an attribute that is set when the key is created or rotated; see ModifyPlan.
+func computedString(doc string) schema.StringAttribute {
 	return schema.StringAttribute{Computed: true, MarkdownDescription: doc}
 }
 
-func hidden(doc string) schema.StringAttribute {
+func sensitiveString(doc string) schema.StringAttribute {
 	return schema.StringAttribute{Computed: true, Sensitive: true, MarkdownDescription: doc}
 }
 
-func defaulted(doc string) schema.StringAttribute {
+// defaultedString returns an immutable attribute for which the server provides a default.
+func defaultedString(doc string) schema.StringAttribute {
 	return schema.StringAttribute{
 		Optional: true, Computed: true, MarkdownDescription: doc,
 		PlanModifiers: []planmodifier.String{stringplanmodifier.UseStateForUnknown(), stringplanmodifier.RequiresReplace()},
 	}
 }
 
-func fixed(doc string) schema.SetAttribute {
-	a := words(doc)
+func immutableStringSet(doc string) schema.SetAttribute {
+	a := optionalStringSet(doc)
 	a.PlanModifiers = []planmodifier.Set{setplanmodifier.RequiresReplace()}
 	return a
 }
 
-// otherEnd compares as times what was written in different zones; an imported key
-// has the end that it was made with.
-func otherEnd(ctx context.Context, req planmodifier.StringRequest, resp *stringplanmodifier.RequiresReplaceIfFuncResponse) {
+// expiryChanged requires a replacement if expires_at denotes another instant, regardless of its time zone.
+// For an imported key, which has no expires_at, it compares with the key's actual expiry.
+func expiryChanged(ctx context.Context, req planmodifier.StringRequest, resp *stringplanmodifier.RequiresReplaceIfFuncResponse) {
 	was := req.StateValue
 	if was.IsNull() {
 		resp.Diagnostics.Append(req.State.GetAttribute(ctx, path.Root("key_expires_at"), &was)...)
@@ -107,34 +111,39 @@ func otherEnd(ctx context.Context, req planmodifier.StringRequest, resp *stringp
 	resp.RequiresReplace = errA != nil || errB != nil || !a.Equal(b)
 }
 
-// ModifyPlan implements resource.ResourceWithModifyPlan: what a key got when it
-// was made is kept, unless the plan rotates it.
+// ModifyPlan implements resource.ResourceWithModifyPlan. It keeps the computed attributes of the key, unless
+// the plan rotates or replaces it.
 func (r *keyResource) ModifyPlan(ctx context.Context, req resource.ModifyPlanRequest, resp *resource.ModifyPlanResponse) {
 	if req.State.Raw.IsNull() || req.Plan.Raw.IsNull() {
 		return
 	}
-	var had, want keyModel
-	resp.Diagnostics.Append(req.State.Get(ctx, &had)...)
-	resp.Diagnostics.Append(req.Plan.Get(ctx, &want)...)
-	if resp.Diagnostics.HasError() || len(resp.RequiresReplace) > 0 || rotates(had, want) {
+	var prior, planned keyModel
+	resp.Diagnostics.Append(req.State.Get(ctx, &prior)...)
+	resp.Diagnostics.Append(req.Plan.Get(ctx, &planned)...)
+	if resp.Diagnostics.HasError() || len(resp.RequiresReplace) > 0 || needsRotation(prior, planned) {
 		return
 	}
-	want.ID, want.Key, want.LinkToken, want.LinkExpiresAt = had.ID, had.Key, had.LinkToken, had.LinkExpiresAt
-	want.KeyExpiresAt, want.Display, want.CreatedAt = had.KeyExpiresAt, had.Display, had.CreatedAt
-	resp.Diagnostics.Append(resp.Plan.Set(ctx, want)...)
+	planned.ID = prior.ID
+	planned.Key = prior.Key
+	planned.LinkToken = prior.LinkToken
+	planned.LinkExpiresAt = prior.LinkExpiresAt
+	planned.KeyExpiresAt = prior.KeyExpiresAt
+	planned.Display = prior.Display
+	planned.CreatedAt = prior.CreatedAt
+	resp.Diagnostics.Append(resp.Plan.Set(ctx, planned)...)
 }
 
-// rotates reports whether the plan is another reason to rotate than the state's.
-func rotates(had, want keyModel) bool { return !had.RotateWhen.Equal(want.RotateWhen) }
+// needsRotation reports whether rotate_when differs between the state and the plan.
+func needsRotation(prior, planned keyModel) bool { return !prior.RotateWhen.Equal(planned.RotateWhen) }
 
-func text(doc string) schema.StringAttribute {
+func optionalString(doc string) schema.StringAttribute {
 	return schema.StringAttribute{Optional: true, MarkdownDescription: doc}
 }
 
-func table(doc string) schema.MapAttribute {
+func optionalStringMap(doc string) schema.MapAttribute {
 	return schema.MapAttribute{Optional: true, ElementType: types.StringType, MarkdownDescription: doc}
 }
 
-func words(doc string) schema.SetAttribute {
+func optionalStringSet(doc string) schema.SetAttribute {
 	return schema.SetAttribute{Optional: true, ElementType: types.StringType, MarkdownDescription: doc}
 }

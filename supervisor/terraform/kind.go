@@ -15,44 +15,46 @@ import (
 	"github.com/hashicorp/terraform-plugin-go/tftypes"
 )
 
-// kind is a kind of object as a resource.
-type kind struct{ manifest.Kind }
+// resourceKind converts between the objects of a manifest kind and Terraform values.
+type resourceKind struct{ manifest.Kind }
 
-// kinds are all that have a resource. Plugins have none: they are files, which
-// bulkhead plugin add registers.
-func kinds() (all []kind) {
+// resourceKinds returns the kinds that have a resource. Plugins have none, because they are binaries that
+// bulkhead plugin add uploads.
+func resourceKinds() (all []resourceKind) {
 	for _, k := range manifest.Kinds() {
 		if k != manifest.KindPlugin {
-			all = append(all, kind{k})
+			all = append(all, resourceKind{k})
 		}
 	}
 	return all
 }
 
-func (k kind) schema() schema.Schema {
+func (k resourceKind) schema() schema.Schema {
 	out := schema.Schema{MarkdownDescription: k.Doc(), Attributes: attributesOf(reflect.TypeOf(k.NewSpec()).Elem())}
-	out.Attributes[idAttribute] = identifier("What `import` takes: the names of tenant, project and object that it has, joined by slashes.")
-	out.Attributes[nameAttribute] = identity("Its name.", true)
+	out.Attributes[idAttribute] = stableID(
+		"ID for `import`: the names of the tenant, project and object, as applicable, joined by slashes.")
+	out.Attributes[nameAttribute] = immutableString("Name of the object.", true)
 	if scope := k.Scope(); scope != manifest.PlatformScope {
-		out.Attributes[tenantAttribute] = identity("Name of the tenant that it belongs to.", scope >= manifest.TenantScope)
+		out.Attributes[tenantAttribute] = immutableString("Name of the tenant that it belongs to.", scope >= manifest.TenantScope)
 	}
 	if k.Scope() == manifest.ProjectScope {
-		out.Attributes[projectAttribute] = identity("Name of the project that it belongs to.", true)
+		out.Attributes[projectAttribute] = immutableString("Name of the project that it belongs to.", true)
 	}
 	return out
 }
 
-// specOnly leaves out what is no field of the spec.
+// specOnly returns fields without the attributes that are not part of the spec.
 func specOnly(fields map[string]tftypes.Value) map[string]tftypes.Value {
 	out := maps.Clone(fields)
-	for _, name := range []string{idAttribute, nameAttribute, tenantAttribute, projectAttribute, credentialAttribute, versionAttribute, sealedAttribute} {
+	for _, name := range []string{idAttribute, nameAttribute, tenantAttribute, projectAttribute,
+		credentialAttribute, versionAttribute, hasCredentialAttribute} {
 		delete(out, name)
 	}
 	return out
 }
 
-// ref reads which object a configuration, plan or state is of.
-func (k kind) ref(v tftypes.Value) (manifest.Ref, error) {
+// objectRef returns the identity of the object in a configuration, plan or state.
+func (k resourceKind) objectRef(v tftypes.Value) (manifest.Ref, error) {
 	fields := fieldsOf(v)
 	ref := manifest.Ref{Kind: k.Kind}
 	var err error
@@ -66,19 +68,21 @@ func (k kind) ref(v tftypes.Value) (manifest.Ref, error) {
 		}
 		return s
 	}
-	ref.Name, ref.Tenant, ref.Project = read(nameAttribute), bulkhead.TenantID(read(tenantAttribute)), read(projectAttribute)
+	ref.Name = read(nameAttribute)
+	ref.Tenant = bulkhead.TenantID(read(tenantAttribute))
+	ref.Project = read(projectAttribute)
 	return ref, err
 }
 
-// desired makes the object that a plan wants.
-func (k kind) desired(plan tftypes.Value) (manifest.Object, error) {
-	ref, err := k.ref(plan)
+// toObject converts a planned value to a manifest object.
+func (k resourceKind) toObject(plan tftypes.Value) (manifest.Object, error) {
+	ref, err := k.objectRef(plan)
 	if err != nil {
 		return manifest.Object{}, err
 	}
 	spec := map[string]any{}
 	for name, field := range specOnly(fieldsOf(plan)) {
-		got, err := encode(field)
+		got, err := toJSON(field)
 		if err != nil {
 			return manifest.Object{}, fmt.Errorf("%s: %w", name, err)
 		}
@@ -99,8 +103,9 @@ func (k kind) desired(plan tftypes.Value) (manifest.Object, error) {
 	return o, nil
 }
 
-// state is what the server has, as a value; prior says how it was written.
-func (k kind) state(o manifest.Object, want tftypes.Object, prior tftypes.Value) (tftypes.Value, error) {
+// toState converts an object from the server to a state value. Equivalent values keep the spelling that they
+// have in prior.
+func (k resourceKind) toState(o manifest.Object, want tftypes.Object, prior tftypes.Value) (tftypes.Value, error) {
 	raw, err := json.Marshal(o.Spec)
 	if err != nil {
 		return prior, fmt.Errorf("read %s: %w", o.Ref, err)
@@ -111,7 +116,7 @@ func (k kind) state(o manifest.Object, want tftypes.Object, prior tftypes.Value)
 	if err := dec.Decode(&spec); err != nil {
 		return prior, fmt.Errorf("read %s: %w", o.Ref, err)
 	}
-	spec[idAttribute], spec[nameAttribute] = id(o.Ref), o.Name
+	spec[idAttribute], spec[nameAttribute] = formatID(o.Ref), o.Name
 	if o.Tenant != "" {
 		spec[tenantAttribute] = string(o.Tenant)
 	}
@@ -119,25 +124,25 @@ func (k kind) state(o manifest.Object, want tftypes.Object, prior tftypes.Value)
 		spec[projectAttribute] = o.Project
 	}
 	if s, ok := o.Spec.(manifest.CredentialHolder); ok {
-		spec[sealedAttribute] = s.Secret() != nil
+		spec[hasCredentialAttribute] = s.Secret() != nil
 		if version := fieldsOf(prior)[versionAttribute]; version.Type() != nil {
-			v, err := encode(version)
+			v, err := toJSON(version)
 			if err != nil {
 				return prior, err
 			}
-			spec[versionAttribute] = v // it is only here
+			spec[versionAttribute] = v // The server does not store it.
 		}
 	}
-	v, err := decodeObject(want, prior, spec)
+	v, err := objectFromJSON(want, prior, spec)
 	if err != nil {
 		return v, fmt.Errorf("read %s: %w", o.Ref, err)
 	}
 	return v, nil
 }
 
-// id names an object within its kind. A route's name may hold slashes, so one of
-// the platform then begins with one.
-func id(ref manifest.Ref) string {
+// formatID returns the resource ID of an object. A route's name may contain slashes; the ID of such a platform
+// route starts with a slash, so that its first segment is not taken for a tenant.
+func formatID(ref manifest.Ref) string {
 	parts := []string{string(ref.Tenant), ref.Project, ref.Name}
 	if ref.Tenant == "" && strings.Contains(ref.Name, "/") {
 		return "/" + ref.Name
@@ -145,8 +150,8 @@ func id(ref manifest.Ref) string {
 	return strings.Join(slices.DeleteFunc(parts, func(s string) bool { return s == "" }), "/")
 }
 
-// parseID is the inverse of id.
-func (k kind) parseID(s string) (manifest.Ref, error) {
+// parseID is the inverse of formatID.
+func (k resourceKind) parseID(s string) (manifest.Ref, error) {
 	ref := manifest.Ref{Kind: k.Kind}
 	want, ok := "NAME", true
 	var tenant string
@@ -160,16 +165,18 @@ func (k kind) parseID(s string) (manifest.Ref, error) {
 		want = "TENANT/NAME"
 		tenant, ref.Name, ok = strings.Cut(s, "/")
 	case k.Scope() == manifest.PlatformOrTenantScope:
-		want = "TENANT/NAME, or NAME for one of the platform"
+		want = "TENANT/NAME, or NAME for a platform object"
 		if tenant, ref.Name, ok = strings.Cut(s, "/"); !ok {
-			tenant, ref.Name, ok = "", s, true
+			tenant, ref.Name = "", s
+			ok = true
 		}
 	default:
 		ref.Name, ok = s, !strings.Contains(s, "/")
 	}
 	ref.Tenant = bulkhead.TenantID(tenant)
-	if !ok || ref.Name == "" || k.Scope() >= manifest.TenantScope && tenant == "" {
-		return ref, fmt.Errorf("%q is no id of a %s: want %s", s, k.Kind, want)
+	lacksTenant := k.Scope() >= manifest.TenantScope && tenant == ""
+	if !ok || ref.Name == "" || lacksTenant {
+		return ref, fmt.Errorf("%q is not a valid ID for a %s: expected %s", s, k.Kind, want)
 	}
 	return ref, nil
 }

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"maps"
 	"net/http"
-	"net/url"
 
 	"github.com/bulkhead-ai/bulkhead/configs/manifest"
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/client"
@@ -17,10 +16,10 @@ import (
 	"github.com/hashicorp/terraform-plugin-go/tftypes"
 )
 
-// objectResource is the resource of every kind of desired state.
+// objectResource implements the resource for one manifest kind.
 type objectResource struct {
-	kind
-	connected
+	resourceKind
+	resourceBase
 }
 
 var (
@@ -29,17 +28,12 @@ var (
 	_ resource.ResourceWithModifyPlan  = (*objectResource)(nil)
 )
 
-// connected is the part of a resource that the provider's configuration gives.
-type connected struct{ client *client.Client }
-
-// do sends a call to the admin API and decodes the answer into out, unless that is nil.
-func (c connected) do(ctx context.Context, method, path string, query url.Values, in, out any) error {
-	return c.client.Do(ctx, client.Call{Method: method, Path: path, Query: query, Body: in}, out)
-}
+// resourceBase holds the admin API client that the provider passes to every resource.
+type resourceBase struct{ client *client.Client }
 
 // Configure implements resource.ResourceWithConfigure.
-func (c *connected) Configure(_ context.Context, req resource.ConfigureRequest, _ *resource.ConfigureResponse) {
-	if got, ok := req.ProviderData.(*client.Client); ok { // nil while a configuration is only checked
+func (c *resourceBase) Configure(_ context.Context, req resource.ConfigureRequest, _ *resource.ConfigureResponse) {
+	if got, ok := req.ProviderData.(*client.Client); ok { // It is nil during validation.
 		c.client = got
 	}
 }
@@ -51,28 +45,29 @@ func (r *objectResource) Metadata(_ context.Context, req resource.MetadataReques
 
 // Schema implements resource.Resource.
 func (r *objectResource) Schema(_ context.Context, _ resource.SchemaRequest, resp *resource.SchemaResponse) {
-	resp.Schema = r.kind.schema()
+	resp.Schema = r.resourceKind.schema()
 }
 
-// wants is the type of the resource's values.
-func (r *objectResource) wants(ctx context.Context) tftypes.Object {
-	return r.kind.schema().Type().TerraformType(ctx).(tftypes.Object)
+// valueType returns the Terraform type of the resource's values.
+func (r *objectResource) valueType(ctx context.Context) tftypes.Object {
+	return r.resourceKind.schema().Type().TerraformType(ctx).(tftypes.Object)
 }
 
-// Create implements resource.Resource. It refuses an object that exists: applying
-// over it would take it from whoever manages it.
+// Create implements resource.Resource. It fails if the object exists, because overwriting it would take it
+// over from whoever manages it.
 func (r *objectResource) Create(ctx context.Context, req resource.CreateRequest, resp *resource.CreateResponse) {
-	ref, err := r.ref(req.Plan.Raw)
+	ref, err := r.objectRef(req.Plan.Raw)
 	if err == nil {
 		var exists bool
 		if _, exists, err = r.find(ctx, ref); exists {
-			resp.Diagnostics.AddError(fmt.Sprintf("%s exists already", ref),
-				fmt.Sprintf("Import it to manage it here: tofu import bulkhead_%s.NAME %s", r.SnakeCase(), id(ref)))
+			resp.Diagnostics.AddError(fmt.Sprintf("%s already exists", ref),
+				fmt.Sprintf("Import it to manage it here: tofu import bulkhead_%s.NAME %s", r.SnakeCase(), formatID(ref)))
 			return
 		}
 	}
-	if err != nil && statusOf(err) != http.StatusNotFound { // its tenant is to be created, or apply says that it is missing
-		resp.Diagnostics.AddError("Cannot look for "+ref.String(), err.Error())
+	// A 404 means that the tenant does not exist, which apply reports more precisely.
+	if err != nil && statusOf(err) != http.StatusNotFound {
+		resp.Diagnostics.AddError("Cannot look up "+ref.String(), err.Error())
 		return
 	}
 	r.apply(ctx, "create", req.Plan.Raw, req.Config.Raw, tftypes.Value{}, &resp.State, &resp.Diagnostics)
@@ -83,10 +78,12 @@ func (r *objectResource) Update(ctx context.Context, req resource.UpdateRequest,
 	r.apply(ctx, "update", req.Plan.Raw, req.Config.Raw, req.State.Raw, &resp.State, &resp.Diagnostics)
 }
 
-// apply puts the plan in force and makes it the state: the server has accepted
-// exactly that.
-func (r *objectResource) apply(ctx context.Context, verb string, plan, config, before tftypes.Value, state *tfsdk.State, ds *diag.Diagnostics) {
-	o, err := r.desired(plan)
+// apply sends the planned object to the server. On success the plan becomes the state, because the server
+// stores exactly that object.
+func (r *objectResource) apply(
+	ctx context.Context, verb string, plan, config, before tftypes.Value, state *tfsdk.State, ds *diag.Diagnostics,
+) {
+	o, err := r.toObject(plan)
 	if err == nil {
 		err = r.sealCredential(ctx, &o, config)
 	}
@@ -95,21 +92,21 @@ func (r *objectResource) apply(ctx context.Context, verb string, plan, config, b
 		return
 	}
 	body := wire.Apply{Objects: []manifest.Object{o}}
-	if err := r.do(ctx, http.MethodPost, "/apply", nil, body, nil); err != nil {
-		ds.Append(diagnose(fmt.Sprintf("Cannot %s %s", verb, o.Ref), err, locator(o.Ref, r.wants(ctx)))...)
+	if _, err := r.client.Apply(ctx, body); err != nil {
+		ds.Append(toDiagnostics(fmt.Sprintf("Cannot %s %s", verb, o.Ref), err, attributeLocator(o.Ref, r.valueType(ctx)))...)
 		return
 	}
 	fields := maps.Clone(fieldsOf(plan))
-	fields[idAttribute] = tftypes.NewValue(tftypes.String, id(o.Ref))
+	fields[idAttribute] = tftypes.NewValue(tftypes.String, formatID(o.Ref))
 	if s, ok := o.Spec.(manifest.CredentialHolder); ok {
-		fields[sealedAttribute] = tftypes.NewValue(tftypes.Bool, s.Secret() != nil || keepsCredential(plan, before))
+		fields[hasCredentialAttribute] = tftypes.NewValue(tftypes.Bool, s.Secret() != nil || keepsCredential(plan, before))
 	}
 	state.Raw = tftypes.NewValue(plan.Type(), fields)
 }
 
 // Read implements resource.Resource.
 func (r *objectResource) Read(ctx context.Context, req resource.ReadRequest, resp *resource.ReadResponse) {
-	ref, err := r.ref(req.State.Raw)
+	ref, err := r.objectRef(req.State.Raw)
 	var o manifest.Object
 	exists := false
 	if err == nil {
@@ -120,18 +117,19 @@ func (r *objectResource) Read(ctx context.Context, req resource.ReadRequest, res
 		resp.State.RemoveResource(ctx)
 		return
 	case err == nil:
-		resp.State.Raw, err = r.state(o, r.wants(ctx), req.State.Raw)
+		resp.State.Raw, err = r.toState(o, r.valueType(ctx), req.State.Raw)
 	}
 	if err != nil {
 		resp.Diagnostics.AddError("Cannot read "+ref.String(), err.Error())
 	}
 }
 
-// find asks for one object; 404 says that its tenant is not there, or not for
-// this token.
+// find returns the object ref, if it exists. A 404 error means that its tenant does not exist or is not
+// accessible.
 func (r *objectResource) find(ctx context.Context, ref manifest.Ref) (manifest.Object, bool, error) {
-	var list wire.Objects
-	if err := r.do(ctx, http.MethodGet, "/objects", query(ref), nil, &list); err != nil {
+	q := wire.ObjectsQuery{Kind: string(ref.Kind), Tenant: string(ref.Tenant), Project: ref.Project, Name: ref.Name}
+	list, err := r.client.ListObjects(ctx, q)
+	if err != nil {
 		return manifest.Object{}, false, err
 	}
 	for _, o := range list.Objects {
@@ -142,32 +140,22 @@ func (r *objectResource) find(ctx context.Context, ref manifest.Ref) (manifest.O
 	return manifest.Object{}, false, nil
 }
 
-func query(ref manifest.Ref) url.Values {
-	q := url.Values{"kind": {string(ref.Kind)}, "name": {ref.Name}}
-	if ref.Tenant != "" {
-		q.Set("tenant", string(ref.Tenant))
-	}
-	if ref.Project != "" {
-		q.Set("project", ref.Project)
-	}
-	return q
-}
-
-// Delete implements resource.Resource. What is gone already is fine.
+// Delete implements resource.Resource. Deleting an object that no longer exists succeeds.
 func (r *objectResource) Delete(ctx context.Context, req resource.DeleteRequest, resp *resource.DeleteResponse) {
-	ref, err := r.ref(req.State.Raw)
+	ref, err := r.objectRef(req.State.Raw)
 	if err == nil {
-		err = r.do(ctx, http.MethodDelete, "/objects", query(ref), nil, nil)
+		err = r.client.DeleteObject(ctx, ref)
 	}
 	switch {
 	case err == nil, statusOf(err) == http.StatusNotFound:
 	case codeOf(err) == "use_tenant_delete":
-		resp.Diagnostics.AddError(fmt.Sprintf("%s has data: it is not destroyed from here", ref), fmt.Sprintf(
-			"It would go without anybody having said why, and without proof that its data is unreadable. Run\n\n"+
+		resp.Diagnostics.AddError(fmt.Sprintf("%s has data and cannot be destroyed by Terraform", ref), fmt.Sprintf(
+			"Erasing a tenant's data requires a reason and produces a certificate. Run\n\n"+
 				"  bulkhead tenant delete %s --reason \"...\"\n\n"+
-				"and then plan again: what is gone leaves the state. The server said: %s", ref.Name, err))
+				"and plan again to remove the tenant from the state. The server's response: %s", ref.Name, err))
 	default:
-		resp.Diagnostics.Append(diagnose("Cannot delete "+ref.String(), err, func(string) (path.Path, bool) { return path.Empty(), false })...)
+		resp.Diagnostics.Append(toDiagnostics("Cannot delete "+ref.String(), err,
+			func(string) (path.Path, bool) { return path.Empty(), false })...)
 	}
 }
 
@@ -179,7 +167,7 @@ func (r *objectResource) ImportState(ctx context.Context, req resource.ImportSta
 		return
 	}
 	for name, s := range map[string]string{
-		idAttribute: id(ref), nameAttribute: ref.Name, tenantAttribute: string(ref.Tenant), projectAttribute: ref.Project,
+		idAttribute: formatID(ref), nameAttribute: ref.Name, tenantAttribute: string(ref.Tenant), projectAttribute: ref.Project,
 	} {
 		if s != "" {
 			resp.Diagnostics.Append(resp.State.SetAttribute(ctx, path.Root(name), s)...)

@@ -19,9 +19,9 @@ import (
 	"github.com/hashicorp/terraform-plugin-go/tftypes"
 )
 
-// team is one of each kind, each with all that it can say, in the order in which
-// they need each other; changed is the same with another value.
-var team = []struct{ name, id, config, changed string }{
+// sampleResources lists resources of each kind in dependency order. config sets as many attributes as
+// possible, and changed is a variation of it.
+var sampleResources = []struct{ name, id, config, changed string }{
 	{"bulkhead_tenant", "acme", `{"name": "acme", "display_name": "Acme", "owner": "owner@acme.example", "cost_center": "CC-1", "tier": "dedicated",
 		"time_zone": "Europe/Berlin", "log_content": "none", "idle_timeout": "5m", "placement": {"node": "n1", "labels": {"zone": "a"}},
 		"limits": {"requests_per_minute": 600, "tokens_per_minute": 200000, "burst": 50, "concurrency": 32,
@@ -31,7 +31,8 @@ var team = []struct{ name, id, config, changed string }{
 		"allow_private": true, "timeout": "30s", "options": {"cost": "1.0"}, "credential_wo": "sk-canary-1", "credential_wo_version": "1"}`,
 		`{"name": "main", "tenant": "acme", "adapter": "openai", "base_url": "http://127.0.0.1:1/v1", "allow_private": false, "options": {}}`},
 	{"bulkhead_provider", "shared", `{"name": "shared", "adapter": "echo"}`, `{"name": "shared", "adapter": "echo", "timeout": "2s"}`},
-	{"bulkhead_route", "acme/openai/fast", `{"name": "openai/fast", "tenant": "acme", "targets": [{"provider": "main", "model": "tiny", "max_output": 100}, {"provider": "shared", "model": "echo"}]}`,
+	{"bulkhead_route", "acme/openai/fast",
+		`{"name": "openai/fast", "tenant": "acme", "targets": [{"provider": "main", "model": "tiny", "max_output": 100}, {"provider": "shared", "model": "echo"}]}`,
 		`{"name": "openai/fast", "tenant": "acme", "targets": [{"provider": "shared", "model": "echo"}]}`},
 	{"bulkhead_route", "/all/echo", `{"name": "all/echo", "targets": [{"provider": "shared", "model": "echo"}]}`,
 		`{"name": "all/echo", "targets": [{"provider": "shared", "model": "echo", "max_output": 7}]}`},
@@ -39,7 +40,8 @@ var team = []struct{ name, id, config, changed string }{
 		"prod": {"models": ["openai/fast"], "max_key_life": "8760h", "log": "full", "required_tags": ["feature"]},
 		"test": {"limits": {"daily": {"cost": "1.00"}}, "personal_keys": false}, "sandbox": {}}}`,
 		`{"name": "web", "tenant": "acme", "environments": {"prod": {"models": []}, "test": {"limits": {"daily": {"cost": "1"}}}}}`},
-	{"bulkhead_service_account", "acme/web/bot", `{"name": "bot", "tenant": "acme", "project": "web", "owner": "dev@acme.example", "service": "Bot", "priority": -3, "limits": {"concurrency": 4}}`,
+	{"bulkhead_service_account", "acme/web/bot",
+		`{"name": "bot", "tenant": "acme", "project": "web", "owner": "dev@acme.example", "service": "Bot", "priority": -3, "limits": {"concurrency": 4}}`,
 		`{"name": "bot", "tenant": "acme", "project": "web", "owner": "dev@acme.example", "priority": 0}`},
 	{"bulkhead_price_book", "default", `{"name": "default", "currency": "USD", "prices": [{"provider": "shared", "model": "echo", "per": 1000000, "input": "0.250", "output": "2.00",
 		"cache_read": "0.1", "cache_write": "0.2", "reasoning": "3"}]}`, `{"name": "default", "currency": "USD", "prices": []}`},
@@ -48,45 +50,45 @@ var team = []struct{ name, id, config, changed string }{
 	{"bulkhead_policy", "all", `{"name": "all", "max_key_life": "9000h"}`, `{"name": "all", "max_key_life": "8000h"}`},
 }
 
-func TestEveryKind(t *testing.T) {
+func TestEveryKindIsCreatedImportedUpdatedAndDestroyed(t *testing.T) {
 	f := admintest.New(t, nil)
 	c := newCore(t, f)
 	plugin := manifest.Ref{Kind: manifest.KindPlugin, Name: "openai"}
 	apply(t, f, manifest.Object{Ref: plugin, Spec: &manifest.Plugin{SHA256: strings.Repeat("ab", 32), Size: 1}})
 	var states []tftypes.Value
-	for _, o := range team {
+	for _, o := range sampleResources {
 		state := c.create(o.name, o.config)
-		if got := str(t, state, "id"); got != o.id {
+		if got := stringAttr(t, state, "id"); got != o.id {
 			t.Errorf("%s: id %q, want %q", o.name, got, o.id)
 		}
 		states = append(states, state)
 	}
-	for i, o := range team {
+	for i, o := range sampleResources {
 		read := c.read(o.name, states[i])
 		if !read.Equal(states[i]) {
 			t.Errorf("%s: read\n%s\nafter\n%s", o.name, read, states[i])
 		}
-		c.unchanged(o.name, o.config, read)
-		got, err := c.imported(o.name, o.id)
+		c.expectEmptyPlan(o.name, o.config, read)
+		got, err := c.importResource(o.name, o.id)
 		if err != nil {
 			t.Fatal(err)
 		}
-		if d := differences(t, got, states[i]); len(d) > 0 {
+		if d := stringDifferences(t, got, states[i]); len(d) > 0 {
 			t.Errorf("%s: imported %v differ", o.name, d)
 		}
 	}
-	for i, o := range team {
+	for i, o := range sampleResources {
 		states[i] = c.update(o.name, o.changed, states[i])
 		read := c.read(o.name, states[i])
 		if !read.Equal(states[i]) {
 			t.Errorf("%s: read\n%s\nafter\n%s", o.name, read, states[i])
 		}
-		c.unchanged(o.name, o.changed, read)
+		c.expectEmptyPlan(o.name, o.changed, read)
 	}
-	for i := range slices.Backward(team) {
-		c.destroy(team[i].name, states[i])
-		if got := c.read(team[i].name, states[i]); !got.IsNull() {
-			t.Errorf("%s is there after its end: %s", team[i].name, got)
+	for i := range slices.Backward(sampleResources) {
+		c.destroy(sampleResources[i].name, states[i])
+		if got := c.read(sampleResources[i].name, states[i]); !got.IsNull() {
+			t.Errorf("%s is there after its end: %s", sampleResources[i].name, got)
 		}
 	}
 	propose(t, f, &command.Apply{Delete: []manifest.Ref{plugin}})
@@ -95,9 +97,9 @@ func TestEveryKind(t *testing.T) {
 	}
 }
 
-// differences are the attributes in which two states differ but for the way in
-// which money is written and the version of a credential, which is nowhere else.
-func differences(t *testing.T, a, b tftypes.Value) (out []string) {
+// stringDifferences returns the paths of the string attributes in which two states differ. It ignores costs,
+// which the server normalizes, and credential_wo_version, which an import cannot know.
+func stringDifferences(t *testing.T, a, b tftypes.Value) (out []string) {
 	t.Helper()
 	diffs, err := a.Diff(b)
 	if err != nil {
@@ -113,24 +115,23 @@ func differences(t *testing.T, a, b tftypes.Value) (out []string) {
 	return out
 }
 
-// TestSchemasAreTheManifests holds every schema to the fields of its kind, in
-// both directions: a field that the YAML has and the provider has not would be
-// taken from whoever set it.
-func TestSchemasAreTheManifests(t *testing.T) {
-	c := bareCore(t, func(string) string { return "" })
-	beside := []string{"id", "name", "tenant", "project", "credential_wo", "credential_wo_version", "has_credential"}
+// If the provider lacked a manifest field, an apply would erase that field.
+func TestSchemasMatchManifestFields(t *testing.T) {
+	c := newUnconfiguredCore(t, func(string) string { return "" })
+	extraAttributes := []string{"id", "name", "tenant", "project", "credential_wo", "credential_wo_version", "has_credential"}
 	for name, spec := range map[string]any{
-		"tenant": manifest.Tenant{}, "project": manifest.Project{}, "service_account": manifest.ServiceAccount{}, "provider": manifest.Provider{},
+		"tenant": manifest.Tenant{}, "project": manifest.Project{},
+		"service_account": manifest.ServiceAccount{}, "provider": manifest.Provider{},
 		"route": manifest.Route{}, "price_book": manifest.PriceBook{}, "policy": manifest.Policy{},
 	} {
-		sameFields(t, name, c.typ("bulkhead_"+name), reflect.TypeOf(spec), beside)
+		checkSameFields(t, name, c.resourceType("bulkhead_"+name), reflect.TypeOf(spec), extraAttributes)
 	}
-	if len(c.schemas) != len(manifest.Kinds())-1+2 { // no Plugin; the key and the provider itself
+	if len(c.schemas) != len(manifest.Kinds())-1+2 { // all kinds except Plugin, plus the key and the provider block
 		t.Errorf("%d schemas for %d kinds", len(c.schemas), len(manifest.Kinds()))
 	}
 }
 
-func sameFields(t *testing.T, at string, got tftypes.Type, want reflect.Type, beside []string) {
+func checkSameFields(t *testing.T, at string, got tftypes.Type, want reflect.Type, extraAttributes []string) {
 	t.Helper()
 	for want.Kind() == reflect.Pointer || want.Kind() == reflect.Slice || want.Kind() == reflect.Map {
 		want = want.Elem()
@@ -157,53 +158,59 @@ func sameFields(t *testing.T, at string, got tftypes.Type, want reflect.Type, be
 			t.Errorf("%s has no attribute %q", at, name)
 		}
 		if ok {
-			sameFields(t, at+"."+name, field, want.Field(i).Type, nil)
+			checkSameFields(t, at+"."+name, field, want.Field(i).Type, nil)
 		}
 		delete(object.AttributeTypes, name)
 	}
 	for name := range object.AttributeTypes {
-		if !slices.Contains(beside, name) {
+		if !slices.Contains(extraAttributes, name) {
 			t.Errorf("%s has an attribute %q that the manifest has not", at, name)
 		}
 	}
 }
 
-func TestProblemsStandAtTheirAttributes(t *testing.T) {
+func TestValidationErrorsAreAttachedToAttributes(t *testing.T) {
 	f := admintest.New(t, nil)
 	c := newCore(t, f)
 	c.create("bulkhead_tenant", `{"name": "acme", "owner": "owner@acme.example", "cost_center": "CC-1"}`)
 	for _, tt := range []struct{ name, config, at, text string }{
-		{"bulkhead_tenant", `{"name": "No Name", "owner": "owner@acme.example", "cost_center": "CC-1"}`, `AttributeName("name")`, "is not a valid name"},
-		{"bulkhead_tenant", `{"name": "a", "owner": "nobody", "cost_center": "CC-1"}`, `AttributeName("owner")`, "not a valid email address"},
+		{"bulkhead_tenant", `{"name": "No Name", "owner": "owner@acme.example", "cost_center": "CC-1"}`,
+			`AttributeName("name")`, "is not a valid name"},
+		{"bulkhead_tenant", `{"name": "a", "owner": "nobody", "cost_center": "CC-1"}`,
+			`AttributeName("owner")`, "not a valid email address"},
 		{"bulkhead_tenant", `{"name": "a", "owner": "o@a.example", "cost_center": "CC-1", "limits": {"daily": {"cost": "-1"}}}`,
 			`AttributeName("limits").AttributeName("daily").AttributeName("cost")`, "must not be negative"},
-		{"bulkhead_tenant", `{"name": "a", "owner": "o@a.example", "cost_center": "CC-1", "time_zone": "Europe/Nowhere"}`, `AttributeName("time_zone")`, "there is no time zone"},
+		{"bulkhead_tenant", `{"name": "a", "owner": "o@a.example", "cost_center": "CC-1", "time_zone": "Europe/Nowhere"}`,
+			`AttributeName("time_zone")`, "there is no time zone"},
 		{"bulkhead_project", `{"name": "web", "tenant": "acme", "environments": {"prod": {"max_key_life": "soon"}}}`,
 			`AttributeName("environments").ElementKeyString("prod").AttributeName("max_key_life")`, "no duration"},
 		{"bulkhead_project", `{"name": "web", "tenant": "nobody", "environments": {"prod": {}}}`, `AttributeName("tenant")`, "tenant"},
 		{"bulkhead_route", `{"name": "fast", "tenant": "acme", "targets": [{"provider": "gone", "model": "m"}]}`,
 			`AttributeName("targets").ElementKeyInt(0).AttributeName("provider")`, "gone"},
 		{"bulkhead_policy", `{"name": "p", "models": ["a", "b<c"]}`, `AttributeName("models")`, "no model name"},
-		{"bulkhead_provider", `{"name": "p", "adapter": "openai"}`, `AttributeName("base_url")`, "only the adapter echo and presets need none"},
-		{"bulkhead_provider", `{"name": "p", "adapter": "echo", "credential_wo_version": "1"}`, `AttributeName("credential_wo_version")`, "credential_wo"},
-		{"bulkhead_key", `{"tenant": "acme", "project": "web", "env": "prod", "service_account": "bot", "sources": ["here"]}`, `AttributeName("sources")`, "no address"},
-		{"bulkhead_key", `{"tenant": "acme", "project": "web", "env": "prod", "service_account": "bot", "wrap_for": "5s"}`, `AttributeName("wrap_for")`, "60"},
-		{"bulkhead_key", `{"tenant": "acme", "project": "web", "env": "prod", "service_account": "bot", "expires_at": "soon"}`, `AttributeName("expires_at")`, "RFC 3339"},
+		{"bulkhead_provider", `{"name": "p", "adapter": "openai"}`, `AttributeName("base_url")`,
+			"only the adapter echo and presets need none"},
+		{"bulkhead_provider", `{"name": "p", "adapter": "echo", "credential_wo_version": "1"}`,
+			`AttributeName("credential_wo_version")`, "credential_wo"},
+		{"bulkhead_key", `{"tenant": "acme", "project": "web", "env": "prod", "service_account": "bot", "sources": ["here"]}`,
+			`AttributeName("sources")`, "no address"},
+		{"bulkhead_key", `{"tenant": "acme", "project": "web", "env": "prod", "service_account": "bot", "wrap_for": "5s"}`,
+			`AttributeName("wrap_for")`, "60"},
+		{"bulkhead_key", `{"tenant": "acme", "project": "web", "env": "prod", "service_account": "bot", "expires_at": "soon"}`,
+			`AttributeName("expires_at")`, "RFC 3339"},
 	} {
-		got := c.refused(tt.name, c.value(tt.name, tt.config), c.null(tt.name))
+		got := c.applyExpectingError(tt.name, c.parseConfig(tt.name, tt.config), c.null(tt.name))
 		if len(got) != 1 || got[0].Attribute.String() != tt.at || !strings.Contains(got[0].Detail, tt.text) {
 			t.Errorf("%s\n got %s\nwant %s: %s", tt.config, got, tt.at, tt.text)
 		}
 	}
 }
 
-// TestWhatElseWouldBreak: an error of another object is not put at an attribute
-// of this one.
-func TestWhatElseWouldBreak(t *testing.T) {
+func TestErrorsOfOtherObjectsAreNotAttachedToAttributes(t *testing.T) {
 	c := newCore(t, admintest.New(t, nil))
 	provider := c.create("bulkhead_provider", `{"name": "shared", "adapter": "echo"}`)
 	c.create("bulkhead_route", `{"name": "echo", "targets": [{"provider": "shared", "model": "echo"}]}`)
-	got := c.refused("bulkhead_provider", c.null("bulkhead_provider"), provider)
+	got := c.applyExpectingError("bulkhead_provider", c.null("bulkhead_provider"), provider)
 	if len(got) != 1 || got[0].Attribute.String() != "" || !strings.Contains(got[0].Detail, "Route echo") {
 		t.Errorf("got %s", got)
 	}
@@ -220,42 +227,42 @@ func TestWhatElseWouldBreak(t *testing.T) {
 	if err := c.configure(fmt.Sprintf(`{"addrs": [%q], "token": "x"}`, server.URL)); err != nil {
 		t.Fatal(err)
 	}
-	got = c.refused("bulkhead_tenant", c.value("bulkhead_tenant", someTenant), c.null("bulkhead_tenant"))
+	got = c.applyExpectingError("bulkhead_tenant", c.parseConfig("bulkhead_tenant", someTenant), c.null("bulkhead_tenant"))
 	if len(got) != 2 || got[0].Attribute.String() != `AttributeName("owner")` || got[1].Attribute.String() != "" ||
 		!strings.Contains(got[1].Detail, "Tenant other: spec.owner") || strings.Contains(got.Error(), "\x1b") {
 		t.Errorf("got %s", got)
 	}
 }
 
-// TestAnotherNameIsAnotherObject: nothing is renamed, since nothing can be.
-func TestAnotherNameIsAnotherObject(t *testing.T) {
-	_, c := withAccount(t)
+func TestRenameReplacesResource(t *testing.T) {
+	_, c := newFixtureWithAccount(t)
 	account := `{"name": "bot2", "tenant": "acme", "project": "web", "owner": "dev@acme.example"}`
 	state := c.create("bulkhead_service_account", account)
 	for _, other := range []string{`"name": "bot3"`, `"tenant": "globex"`, `"project": "app"`} {
 		field, _, _ := strings.Cut(other, ":")
 		config := regexp.MustCompile(field+`: "[a-z0-9]*"`).ReplaceAllString(account, other)
-		if _, replace, err := c.plan("bulkhead_service_account", c.value("bulkhead_service_account", config), state); err != nil || !replace {
+		if _, replace, err := c.plan("bulkhead_service_account",
+			c.parseConfig("bulkhead_service_account", config), state); err != nil || !replace {
 			t.Errorf("%s is planned as the same object: %v", other, err)
 		}
 	}
 	state = c.update("bulkhead_service_account", strings.Replace(account, "bot2", "bot3", 1), state)
-	if got := str(t, state, "id"); got != "acme/web/bot3" {
+	if got := stringAttr(t, state, "id"); got != "acme/web/bot3" {
 		t.Errorf("id %q", got)
 	}
 }
 
-func TestWhatOthersDidShows(t *testing.T) {
+func TestOutsideChangesAppearInPlan(t *testing.T) {
 	f := admintest.New(t, nil)
 	c := newCore(t, f)
 	config := `{"name": "acme", "owner": "owner@acme.example", "cost_center": "CC-1", "limits": {"concurrency": 3}}`
 	state := c.create("bulkhead_tenant", config)
 	apply(t, f, tenant("acme", "CC-7"))
 	state = c.read("bulkhead_tenant", state)
-	if got := str(t, state, "cost_center"); got != "CC-7" {
-		t.Errorf("cost centre %q after somebody set another", got)
+	if got := stringAttr(t, state, "cost_center"); got != "CC-7" {
+		t.Errorf("cost center %q after an outside change", got)
 	}
-	planned, _, err := c.plan("bulkhead_tenant", c.value("bulkhead_tenant", config), state)
+	planned, _, err := c.plan("bulkhead_tenant", c.parseConfig("bulkhead_tenant", config), state)
 	if err != nil || planned.Equal(state) {
 		t.Errorf("no change is planned: %v", err)
 	}
@@ -266,13 +273,13 @@ func TestWhatOthersDidShows(t *testing.T) {
 	}
 }
 
-// TestWhatExistsIsNotTakenOver: nothing of a mistake in a name is applied.
-func TestWhatExistsIsNotTakenOver(t *testing.T) {
+func TestCreateDoesNotOverwriteExistingObject(t *testing.T) {
 	f := admintest.New(t, nil)
 	c := newCore(t, f)
 	apply(t, f, tenant("acme", "CC-1"))
-	config := c.value("bulkhead_tenant", `{"name": "acme", "owner": "other@acme.example", "cost_center": "CC-2"}`)
-	if got := c.refused("bulkhead_tenant", config, c.null("bulkhead_tenant")); !strings.Contains(got.Error(), "tofu import bulkhead_tenant.NAME acme") {
+	config := c.parseConfig("bulkhead_tenant", `{"name": "acme", "owner": "other@acme.example", "cost_center": "CC-2"}`)
+	if got := c.applyExpectingError("bulkhead_tenant", config, c.null("bulkhead_tenant")); !strings.Contains(got.Error(),
+		"tofu import bulkhead_tenant.NAME acme") {
 		t.Errorf("got %s", got)
 	}
 	o, _, _ := f.Cluster.State().View().Object(manifest.Ref{Kind: manifest.KindTenant, Name: "acme"})
@@ -281,12 +288,12 @@ func TestWhatExistsIsNotTakenOver(t *testing.T) {
 	}
 }
 
-func TestTenantWithDataIsErasedOtherwise(t *testing.T) {
+func TestDestroyOfTenantWithDataPointsToTenantDelete(t *testing.T) {
 	f := admintest.New(t, nil)
 	c := newCore(t, f)
 	state := c.create("bulkhead_tenant", `{"name": "acme", "owner": "owner@acme.example", "cost_center": "CC-1"}`)
 	propose(t, f, &command.SetDataKey{Tenant: "acme", Wrapped: []byte("wrapped"), ShareID: make([]byte, 32)})
-	got := c.refused("bulkhead_tenant", c.null("bulkhead_tenant"), state)
+	got := c.applyExpectingError("bulkhead_tenant", c.null("bulkhead_tenant"), state)
 	if !strings.Contains(got.Error(), "bulkhead tenant delete acme --reason") {
 		t.Errorf("got %s", got)
 	}
@@ -300,7 +307,8 @@ func TestCredentialIsSealedAndNeverKept(t *testing.T) {
 	f := admintest.New(t, nil)
 	c := newCore(t, f)
 	with := func(secret, version string) string {
-		return `{"name": "main", "adapter": "openai", "base_url": "https://up.example/v1", "credential_wo": "` + secret + `", "credential_wo_version": "` + version + `"}`
+		return `{"name": "main", "adapter": "openai", "base_url": "https://up.example/v1", "credential_wo": "` +
+			secret + `", "credential_wo_version": "` + version + `"}`
 	}
 	holds := func(want string) {
 		t.Helper()
@@ -315,7 +323,7 @@ func TestCredentialIsSealedAndNeverKept(t *testing.T) {
 	}
 	state := c.create("bulkhead_provider", with(first, "1"))
 	holds(first)
-	c.unchanged("bulkhead_provider", with(second, "1"), state) // a write-only value is no change
+	c.expectEmptyPlan("bulkhead_provider", with(second, "1"), state) // A write-only value alone causes no change.
 	state = c.update("bulkhead_provider", with(second, "2"), state)
 	holds(second)
 	if strings.Contains(state.String(), "canary") {
@@ -323,32 +331,33 @@ func TestCredentialIsSealedAndNeverKept(t *testing.T) {
 	}
 	for _, e := range f.AuditRecorder.TakeEvents() {
 		if raw, _ := json.Marshal(e); strings.Contains(string(raw), "canary") {
-			t.Errorf("the credential is in the trail: %s", raw)
+			t.Errorf("the credential is in the audit log: %s", raw)
 		}
 	}
 
-	// Somebody removes it, which is a change though nobody can read one.
-	apply(t, f, manifest.Object{Ref: manifest.Ref{Kind: manifest.KindProvider, Name: "main"}, Spec: &manifest.Provider{Adapter: "openai", BaseURL: "https://up.example/v1"}})
+	// A credential that was removed outside Terraform shows as a change.
+	apply(t, f, manifest.Object{Ref: manifest.Ref{Kind: manifest.KindProvider, Name: "main"},
+		Spec: &manifest.Provider{Adapter: "openai", BaseURL: "https://up.example/v1"}})
 	state = c.read("bulkhead_provider", state)
-	planned, _, err := c.plan("bulkhead_provider", c.value("bulkhead_provider", with(second, "2")), state)
+	planned, _, err := c.plan("bulkhead_provider", c.parseConfig("bulkhead_provider", with(second, "2")), state)
 	if err != nil || planned.Equal(state) {
 		t.Errorf("the credential is gone and no change is planned: %v", err)
 	}
 	state = c.update("bulkhead_provider", with(second, "2"), state)
 	holds(second)
 
-	// Without one in the configuration the cluster keeps it, but not for another address.
+	// If the configuration has no credential, the cluster keeps it, unless the address changes.
 	without := `{"name": "main", "adapter": "openai", "base_url": "https://up.example/v1", "timeout": "9s"}`
 	state = c.update("bulkhead_provider", without, state)
 	holds(second)
-	c.unchanged("bulkhead_provider", without, c.read("bulkhead_provider", state))
+	c.expectEmptyPlan("bulkhead_provider", without, c.read("bulkhead_provider", state))
 	elsewhere := strings.Replace(without, "up.example", "evil.example", 1)
 	state = c.update("bulkhead_provider", elsewhere, state)
 	read := c.read("bulkhead_provider", state)
 	if !read.Equal(state) {
 		t.Errorf("read\n%s\nafter\n%s", read, state)
 	}
-	c.unchanged("bulkhead_provider", elsewhere, read)
+	c.expectEmptyPlan("bulkhead_provider", elsewhere, read)
 	o, _, _ := f.Cluster.State().View().Object(manifest.Ref{Kind: manifest.KindProvider, Name: "main"})
 	if o.Spec.(*manifest.Provider).Credential != nil {
 		t.Error("the credential went to another address")
@@ -356,7 +365,8 @@ func TestCredentialIsSealedAndNeverKept(t *testing.T) {
 }
 
 func tenant(name, costCenter string) manifest.Object {
-	return manifest.Object{Ref: manifest.Ref{Kind: manifest.KindTenant, Name: name}, Spec: &manifest.Tenant{Owner: "owner@acme.example", CostCenter: costCenter}}
+	return manifest.Object{Ref: manifest.Ref{Kind: manifest.KindTenant, Name: name},
+		Spec: &manifest.Tenant{Owner: "owner@acme.example", CostCenter: costCenter}}
 }
 
 func apply(t *testing.T, f *admintest.Fixture, objects ...manifest.Object) {

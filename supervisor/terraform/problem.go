@@ -12,7 +12,7 @@ import (
 	"github.com/hashicorp/terraform-plugin-go/tftypes"
 )
 
-// statusOf is the status that a refusal came with, or 0.
+// statusOf returns the HTTP status of an admin API error, or 0 for any other error.
 func statusOf(err error) int {
 	var p *client.Problem
 	if errors.As(err, &p) && !p.Unrecognized {
@@ -21,7 +21,7 @@ func statusOf(err error) int {
 	return 0
 }
 
-// codeOf is the code that a refusal came with, or "".
+// codeOf returns the error code of an admin API error, or "" for any other error.
 func codeOf(err error) string {
 	var p *client.Problem
 	if errors.As(err, &p) {
@@ -30,10 +30,9 @@ func codeOf(err error) string {
 	return ""
 }
 
-// diagnose says what was wrong, at the attributes that the server named. What it
-// said of anything else, such as another object that a change would break, is an
-// error of the whole resource.
-func diagnose(summary string, err error, locate func(location string) (path.Path, bool)) diag.Diagnostics {
+// toDiagnostics converts an admin API error to diagnostics. Field errors are attached to the attributes that
+// locate returns. Any other error, such as a conflict with another object, applies to the whole resource.
+func toDiagnostics(summary string, err error, locate func(location string) (path.Path, bool)) diag.Diagnostics {
 	var ds diag.Diagnostics
 	var p *client.Problem
 	if errors.As(err, &p) && !p.Unrecognized {
@@ -50,12 +49,12 @@ func diagnose(summary string, err error, locate func(location string) (path.Path
 	return ds
 }
 
-// locator finds the attribute of an object's field.
-func locator(ref manifest.Ref, schema tftypes.Object) func(string) (path.Path, bool) {
+// attributeLocator returns a function that maps the location of an error in the object ref to an attribute.
+func attributeLocator(ref manifest.Ref, schema tftypes.Object) func(string) (path.Path, bool) {
 	return func(location string) (path.Path, bool) {
 		field, ok := strings.CutPrefix(location, ref.String()+": ")
 		if !ok {
-			if field, ok = inBody(location); !ok {
+			if field, ok = fieldInBody(location); !ok {
 				return path.Empty(), false
 			}
 		}
@@ -67,9 +66,9 @@ func locator(ref manifest.Ref, schema tftypes.Object) func(string) (path.Path, b
 	}
 }
 
-// inBody returns the field of a location in the request, such as
-// body.objects[0].tenant_spec.owner, which is where a value of a wrong form is.
-func inBody(location string) (string, bool) {
+// fieldInBody returns the field name from a location in the request body, such as
+// body.objects[0].tenant_spec.owner. The server reports malformed values with such locations.
+func fieldInBody(location string) (string, bool) {
 	field, ok := strings.CutPrefix(location, "body.objects[0].")
 	if before, after, found := strings.Cut(field, "_spec."); found && !strings.Contains(before, ".") {
 		field = after
@@ -77,8 +76,8 @@ func inBody(location string) (string, bool) {
 	return field, ok
 }
 
-// attributeAt is the path of a field such as targets[0].model, as deep as there
-// are attributes; false when there is none at all.
+// attributeAt returns the path of a field such as targets[0].model, or of its deepest existing ancestor. It
+// returns false if not even the first segment is an attribute.
 func attributeAt(in tftypes.Type, field string) (path.Path, bool) {
 	at, found := path.Empty(), false
 	for _, step := range strings.FieldsFunc(field, func(r rune) bool { return r == '.' || r == '[' || r == ']' }) {

@@ -18,16 +18,16 @@ import (
 	"github.com/hashicorp/terraform-plugin-framework/types"
 )
 
-// Address is where a registry has the provider.
+// Address is the provider's source address in the registry.
 const Address = "registry.opentofu.org/bulkhead-ai/bulkhead"
 
-// Config is what a program gives the provider.
+// Config configures the provider.
 type Config struct {
-	Version string              // of the program
-	Getenv  func(string) string // default os.Getenv
+	Version string              // version of the provider binary
+	Getenv  func(string) string // defaults to os.Getenv
 }
 
-// New makes the provider.
+// New returns the Bulkhead provider.
 func New(cfg Config) provider.Provider {
 	if cfg.Getenv == nil {
 		cfg.Getenv = os.Getenv
@@ -37,8 +37,8 @@ func New(cfg Config) provider.Provider {
 
 type bulkheadProvider struct{ cfg Config }
 
-// settings are the provider's attributes.
-type settings struct {
+// providerModel holds the attributes of the provider block.
+type providerModel struct {
 	Addrs     types.List   `tfsdk:"addrs"`
 	Token     types.String `tfsdk:"token"`
 	TokenFile types.String `tfsdk:"token_file"`
@@ -54,34 +54,37 @@ func (p *bulkheadProvider) Metadata(_ context.Context, _ provider.MetadataReques
 // Schema implements provider.Provider.
 func (p *bulkheadProvider) Schema(_ context.Context, _ provider.SchemaRequest, resp *provider.SchemaResponse) {
 	resp.Schema = schema.Schema{
-		MarkdownDescription: "Bulkhead's desired state. Every resource is an object of the admin API, with the names that `bulkhead apply` has.",
+		MarkdownDescription: "Manages Bulkhead through its admin API. Resources have the same fields as the manifests of `bulkhead apply`.",
 		Attributes: map[string]schema.Attribute{
 			"addrs": schema.ListAttribute{
 				Optional: true, ElementType: types.StringType,
-				MarkdownDescription: "Admin addresses, tried in turn; default: `BULKHEAD_ADDR` (comma-separated), else " + client.DefaultAddr + ".",
+				MarkdownDescription: "Admin API addresses, tried in order. Default: `BULKHEAD_ADDR` (comma-separated), or " +
+					client.DefaultAddr + ".",
 			},
 			"token": schema.StringAttribute{
 				Optional: true, Sensitive: true,
-				MarkdownDescription: "The node's admin token or a person's access token; default: `BULKHEAD_TOKEN`.",
+				MarkdownDescription: "The node's admin token or a user's access token. Default: `BULKHEAD_TOKEN`.",
 				Validators:          []validator.String{stringvalidator.ConflictsWith(path.MatchRoot("token_file"))},
 			},
-			"token_file": schema.StringAttribute{Optional: true, MarkdownDescription: "File with the token, of mode 0600."},
-			"ca_file":    schema.StringAttribute{Optional: true, MarkdownDescription: "PEM file of certificates to trust; default: the system's."},
-			"reason":     schema.StringAttribute{Optional: true, MarkdownDescription: "Why, for the audit trail, of everything that is done."},
+			"token_file": schema.StringAttribute{Optional: true, MarkdownDescription: "File with the token. It must have mode 0600."},
+			"ca_file": schema.StringAttribute{Optional: true,
+				MarkdownDescription: "PEM file with trusted CA certificates. Default: the system's."},
+			"reason": schema.StringAttribute{Optional: true,
+				MarkdownDescription: "Reason to record in the audit log for every change."},
 		},
 	}
 }
 
 // Configure implements provider.Provider.
 func (p *bulkheadProvider) Configure(ctx context.Context, req provider.ConfigureRequest, resp *provider.ConfigureResponse) {
-	var s settings
+	var s providerModel
 	resp.Diagnostics.Append(req.Config.Get(ctx, &s)...)
 	if resp.Diagnostics.HasError() {
 		return
 	}
 	if !req.Config.Raw.IsFullyKnown() {
 		resp.Diagnostics.AddError("The provider's configuration is not known yet",
-			"It depends on something that is only known after an apply. Apply that first (-target), or set BULKHEAD_ADDR and BULKHEAD_TOKEN.")
+			"It depends on a value that is known only after an apply. Apply that first (-target), or set BULKHEAD_ADDR and BULKHEAD_TOKEN.")
 		return
 	}
 	addrs, err := p.addrs(ctx, s)
@@ -96,16 +99,17 @@ func (p *bulkheadProvider) Configure(ctx context.Context, req provider.Configure
 	}
 	c, err := client.New(client.Config{
 		Addrs: addrs, Token: token, Reason: s.Reason.ValueString(), CAFile: s.CAFile.ValueString(),
-		Hints: client.Hints{Addr: "BULKHEAD_ADDR or addrs", Token: "BULKHEAD_TOKEN, token and token_file", Reason: "the provider's reason", CA: "ca_file"},
+		Hints: client.Hints{Addr: "BULKHEAD_ADDR or addrs", Token: "BULKHEAD_TOKEN, token and token_file",
+			Reason: "the provider's reason", CA: "ca_file"},
 	})
 	if err != nil {
-		resp.Diagnostics.AddAttributeError(path.Root("ca_file"), "No certificates", err.Error())
+		resp.Diagnostics.AddAttributeError(path.Root("ca_file"), "Invalid CA file", err.Error())
 		return
 	}
 	resp.ResourceData = c
 }
 
-func (p *bulkheadProvider) addrs(ctx context.Context, s settings) ([]string, error) {
+func (p *bulkheadProvider) addrs(ctx context.Context, s providerModel) ([]string, error) {
 	var list []string
 	if ds := s.Addrs.ElementsAs(ctx, &list, false); ds.HasError() {
 		return nil, errors.New(ds.Errors()[0].Detail())
@@ -125,7 +129,7 @@ func (p *bulkheadProvider) addrs(ctx context.Context, s settings) ([]string, err
 	return list, nil
 }
 
-func (p *bulkheadProvider) token(s settings) (string, error) {
+func (p *bulkheadProvider) token(s providerModel) (string, error) {
 	if file := s.TokenFile.ValueString(); file != "" {
 		return wire.ReadToken(file)
 	}
@@ -142,12 +146,11 @@ func (p *bulkheadProvider) token(s settings) (string, error) {
 // Resources implements provider.Provider.
 func (p *bulkheadProvider) Resources(context.Context) []func() resource.Resource {
 	out := []func() resource.Resource{func() resource.Resource { return new(keyResource) }}
-	for _, k := range kinds() {
-		out = append(out, func() resource.Resource { return &objectResource{kind: k} })
+	for _, k := range resourceKinds() {
+		out = append(out, func() resource.Resource { return &objectResource{resourceKind: k} })
 	}
 	return out
 }
 
-// DataSources implements provider.Provider. There are none: what another
-// configuration made is known by its name.
+// DataSources implements provider.Provider. There are none, because objects refer to each other by name.
 func (p *bulkheadProvider) DataSources(context.Context) []func() datasource.DataSource { return nil }

@@ -19,7 +19,7 @@ import (
 
 const someTenant = `{"name": "acme", "owner": "owner@acme.example", "cost_center": "CC-1"}`
 
-func TestConfiguration(t *testing.T) {
+func TestProviderConfigurationComesFromAttributesOrEnvironment(t *testing.T) {
 	f := admintest.New(t, nil)
 	file := filepath.Join(t.TempDir(), "token")
 	if err := os.WriteFile(file, []byte(admintest.Token+"\n"), 0o600); err != nil {
@@ -31,7 +31,8 @@ func TestConfiguration(t *testing.T) {
 		want         string // part of the error, "" for none
 	}{
 		{"environment", `{}`, map[string]string{"BULKHEAD_ADDR": "127.0.0.1:1, " + f.URL, "BULKHEAD_TOKEN": admintest.Token}, ""},
-		{"attributes before the environment", fmt.Sprintf(`{"addrs": [%q], "token": %q}`, f.URL, admintest.Token), map[string]string{"BULKHEAD_ADDR": "nowhere.invalid", "BULKHEAD_TOKEN": "x"}, ""},
+		{"attributes before the environment", fmt.Sprintf(`{"addrs": [%q], "token": %q}`, f.URL, admintest.Token),
+			map[string]string{"BULKHEAD_ADDR": "nowhere.invalid", "BULKHEAD_TOKEN": "x"}, ""},
 		{"file", fmt.Sprintf(`{"addrs": [%q], "token_file": %q}`, f.URL, file), nil, ""},
 		{"no token", `{}`, map[string]string{"BULKHEAD_ADDR": f.URL}, "set BULKHEAD_TOKEN"},
 		{"two tokens", fmt.Sprintf(`{"token": "x", "token_file": %q}`, file), nil, "token_file"},
@@ -42,29 +43,30 @@ func TestConfiguration(t *testing.T) {
 		{"nobody there", `{"addrs": ["127.0.0.1:1"], "token": "x"}`, nil, "nothing is listening at http://127.0.0.1:1"},
 	}
 	for i, tt := range tests {
-		c := bareCore(t, func(name string) string { return tt.env[name] })
+		c := newUnconfiguredCore(t, func(name string) string { return tt.env[name] })
 		err := c.configure(tt.config)
 		if err == nil {
 			config := strings.Replace(someTenant, `"acme"`, fmt.Sprintf(`"acme-%d"`, i), 1)
-			_, err = c.apply("bulkhead_tenant", c.value("bulkhead_tenant", config), c.null("bulkhead_tenant"))
+			_, err = c.apply("bulkhead_tenant", c.parseConfig("bulkhead_tenant", config), c.null("bulkhead_tenant"))
 		}
-		if tt.want == "" && err != nil || tt.want != "" && (err == nil || !strings.Contains(err.Error(), tt.want)) {
+		isExpected := (err == nil) == (tt.want == "") && strings.Contains(fmt.Sprint(err), tt.want)
+		if !isExpected {
 			t.Errorf("%s: %v, want %q", tt.name, err, tt.want)
 		}
 	}
 }
 
-func TestCertificatesAreThoseOfTheFile(t *testing.T) {
+func TestCAFileDeterminesTrustedServers(t *testing.T) {
 	f := admintest.New(t, nil)
 	server := httptest.NewUnstartedServer(f.API)
-	server.Config.ErrorLog = log.New(io.Discard, "", 0) // it says that the second client did not believe it
+	server.Config.ErrorLog = log.New(io.Discard, "", 0) // The server would log the second client's failed handshake.
 	server.StartTLS()
 	defer server.Close()
 	file := filepath.Join(t.TempDir(), "ca.pem")
 	if err := os.WriteFile(file, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: server.Certificate().Raw}), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	c := bareCore(t, func(string) string { return "" })
+	c := newUnconfiguredCore(t, func(string) string { return "" })
 	if err := c.configure(fmt.Sprintf(`{"addrs": [%q], "token": %q, "ca_file": %q}`, server.URL, admintest.Token, file)); err != nil {
 		t.Fatal(err)
 	}
@@ -72,14 +74,14 @@ func TestCertificatesAreThoseOfTheFile(t *testing.T) {
 	if err := c.configure(fmt.Sprintf(`{"addrs": [%q], "token": %q}`, server.URL, admintest.Token)); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := c.apply("bulkhead_tenant", c.value("bulkhead_tenant", someTenant), c.null("bulkhead_tenant")); err == nil || !strings.Contains(err.Error(), "certificate") {
-		t.Errorf("a server that nobody vouches for is believed: %v", err)
+	if _, err := c.apply("bulkhead_tenant", c.parseConfig("bulkhead_tenant", someTenant), c.null("bulkhead_tenant")); err == nil ||
+		!strings.Contains(err.Error(), "certificate") {
+		t.Errorf("an untrusted certificate is accepted: %v", err)
 	}
 }
 
-// TestLostAnswersDoNotCountTwice: the first node makes the write and does not say
-// so; the second is told the same name of the write and makes it once.
-func TestLostAnswersDoNotCountTwice(t *testing.T) {
+// Three nodes apply the write but fail to confirm it. All attempts must have the same idempotency key.
+func TestRetriedWriteIsAppliedOnce(t *testing.T) {
 	f := admintest.New(t, nil)
 	var mu sync.Mutex
 	var ops, reasons []string
@@ -112,8 +114,9 @@ func TestLostAnswersDoNotCountTwice(t *testing.T) {
 		io.WriteString(w, `{"status": 504, "detail": "it is not known"}`)
 	})
 	gone := node(func(http.ResponseWriter) { panic(http.ErrAbortHandler) })
-	c := bareCore(t, func(string) string { return "" })
-	if err := c.configure(fmt.Sprintf(`{"addrs": [%q, %q, %q, %q], "token": %q, "reason": "CHG-7"}`, away, unsure, gone, node(nil), admintest.Token)); err != nil {
+	c := newUnconfiguredCore(t, func(string) string { return "" })
+	if err := c.configure(fmt.Sprintf(`{"addrs": [%q, %q, %q, %q], "token": %q, "reason": "CHG-7"}`,
+		away, unsure, gone, node(nil), admintest.Token)); err != nil {
 		t.Fatal(err)
 	}
 	c.create("bulkhead_tenant", someTenant)
@@ -128,7 +131,7 @@ func TestLostAnswersDoNotCountTwice(t *testing.T) {
 	}
 }
 
-func TestForeignAnswers(t *testing.T) {
+func TestResponsesFromOtherServersAreRejected(t *testing.T) {
 	hits := 0
 	thief := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { hits++ }))
 	defer thief.Close()
@@ -136,18 +139,19 @@ func TestForeignAnswers(t *testing.T) {
 		handler http.HandlerFunc
 		want    string
 	}{
-		"another server": {func(w http.ResponseWriter, _ *http.Request) { http.Error(w, "<html>\x1b[2J", http.StatusNotFound) }, "is this the admin port?"},
+		"another server": {func(w http.ResponseWriter, _ *http.Request) { http.Error(w, "<html>\x1b[2J", http.StatusNotFound) },
+			"is this the admin port?"},
 		"a redirect": {func(w http.ResponseWriter, r *http.Request) {
 			http.Redirect(w, r, thief.URL, http.StatusTemporaryRedirect)
 		}, "unexpected response 307"},
 		"half an answer": {func(w http.ResponseWriter, _ *http.Request) { io.WriteString(w, `{"objects": [`) }, "read response from"},
 	} {
 		server := httptest.NewServer(tt.handler)
-		c := bareCore(t, func(string) string { return "" })
+		c := newUnconfiguredCore(t, func(string) string { return "" })
 		if err := c.configure(fmt.Sprintf(`{"addrs": [%q], "token": "bha_secret"}`, server.URL)); err != nil {
 			t.Fatal(err)
 		}
-		_, err := c.apply("bulkhead_policy", c.value("bulkhead_policy", `{"name": "p"}`), c.null("bulkhead_policy"))
+		_, err := c.apply("bulkhead_policy", c.parseConfig("bulkhead_policy", `{"name": "p"}`), c.null("bulkhead_policy"))
 		if err == nil || !strings.Contains(err.Error(), tt.want) || strings.Contains(err.Error(), "\x1b") {
 			t.Errorf("%s: %v, want %q", name, err, tt.want)
 		}
@@ -158,7 +162,7 @@ func TestForeignAnswers(t *testing.T) {
 	}
 }
 
-func TestIDs(t *testing.T) {
+func TestImportRejectsMalformedIDs(t *testing.T) {
 	c := newCore(t, admintest.New(t, nil))
 	for name, wrong := range map[string][]string{
 		"bulkhead_tenant":          {"", "a/b"},
@@ -168,7 +172,7 @@ func TestIDs(t *testing.T) {
 		"bulkhead_route":           {"", "/"},
 	} {
 		for _, id := range wrong {
-			if _, err := c.imported(name, id); err == nil || !strings.Contains(err.Error(), "is no id") {
+			if _, err := c.importResource(name, id); err == nil || !strings.Contains(err.Error(), "is not a valid ID") {
 				t.Errorf("%s %q: %v", name, id, err)
 			}
 		}

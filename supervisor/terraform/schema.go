@@ -6,71 +6,72 @@ import (
 
 	"github.com/bulkhead-ai/bulkhead"
 	"github.com/bulkhead-ai/bulkhead/configs/manifest"
+	"github.com/hashicorp/terraform-plugin-framework-validators/stringvalidator"
 	"github.com/hashicorp/terraform-plugin-framework/path"
 	"github.com/hashicorp/terraform-plugin-framework/resource/schema"
 	"github.com/hashicorp/terraform-plugin-framework/resource/schema/planmodifier"
 	"github.com/hashicorp/terraform-plugin-framework/resource/schema/stringplanmodifier"
 	"github.com/hashicorp/terraform-plugin-framework/schema/validator"
 	"github.com/hashicorp/terraform-plugin-framework/types"
-
-	"github.com/hashicorp/terraform-plugin-framework-validators/stringvalidator"
 )
 
 // Attributes that are not fields of a spec.
 const (
-	idAttribute         = "id"
-	nameAttribute       = "name"
-	tenantAttribute     = "tenant"
-	projectAttribute    = "project"
-	credentialAttribute = "credential_wo"
-	versionAttribute    = "credential_wo_version"
-	sealedAttribute     = "has_credential"
+	idAttribute            = "id"
+	nameAttribute          = "name"
+	tenantAttribute        = "tenant"
+	projectAttribute       = "project"
+	credentialAttribute    = "credential_wo"
+	versionAttribute       = "credential_wo_version"
+	hasCredentialAttribute = "has_credential"
 )
 
-// costAttribute is a decimal that the server writes in one form.
+// costAttribute names the decimal attributes that the server normalizes, such as "25" to "25.00".
 const costAttribute = "cost"
 
 type attributes = map[string]schema.Attribute
 
-// identity is a part of what an object is called: another one is another object.
-func identity(doc string, required bool) schema.StringAttribute {
+// immutableString returns an attribute whose change replaces the resource.
+func immutableString(doc string, required bool) schema.StringAttribute {
 	return schema.StringAttribute{
 		Required: required, Optional: !required, MarkdownDescription: doc,
 		PlanModifiers: []planmodifier.String{stringplanmodifier.RequiresReplace()},
 	}
 }
 
-func identifier(doc string) schema.StringAttribute {
+// stableID returns a computed attribute that keeps its value on updates.
+func stableID(doc string) schema.StringAttribute {
 	return schema.StringAttribute{
 		Computed: true, MarkdownDescription: doc,
 		PlanModifiers: []planmodifier.String{stringplanmodifier.UseStateForUnknown()},
 	}
 }
 
-// credential are the attributes of a provider's credential, which is in no spec that
-// people read.
-func credential() attributes {
+// credentialAttributes returns the attributes that replace the credential field of a spec.
+func credentialAttributes() attributes {
 	return attributes{
 		credentialAttribute: schema.StringAttribute{
 			Optional: true, WriteOnly: true, Sensitive: true,
-			MarkdownDescription: "What the upstream wants as a credential. It is sealed to the cluster on this machine before it is sent, and is in no plan and no state. Needs OpenTofu or Terraform 1.11.",
+			MarkdownDescription: "The upstream's credential. It is encrypted locally to the cluster's key, " +
+				"and is stored in neither plan nor state. Requires OpenTofu or Terraform 1.11.",
 		},
 		versionAttribute: schema.StringAttribute{
-			Optional: true, MarkdownDescription: "Any text. Change it when `credential_wo` is another one: a write-only value cannot be compared.",
-			Validators: []validator.String{stringvalidator.AlsoRequires(path.MatchRoot(credentialAttribute))},
+			Optional:            true,
+			MarkdownDescription: "Arbitrary value. Change it whenever `credential_wo` changes, because write-only values cannot be compared.",
+			Validators:          []validator.String{stringvalidator.AlsoRequires(path.MatchRoot(credentialAttribute))},
 		},
-		sealedAttribute: schema.BoolAttribute{Computed: true, MarkdownDescription: "Whether the cluster holds a credential for it."},
+		hasCredentialAttribute: schema.BoolAttribute{Computed: true,
+			MarkdownDescription: "Whether the cluster stores a credential for this object."},
 	}
 }
 
-// attributesOf are the attributes of a struct of package manifest: one for each field,
-// with the field's name in JSON and its doc tag. It panics on a type that no resource
-// has had yet.
+// attributesOf returns one attribute for each field of a manifest struct, with the field's JSON name and doc
+// tag. It panics on an unsupported field type.
 func attributesOf(t reflect.Type) attributes {
 	out := attributes{}
 	for _, f := range manifest.FieldsOf(t) {
 		if f.Type == reflect.TypeFor[manifest.Credential]() {
-			maps.Copy(out, credential())
+			maps.Copy(out, credentialAttributes())
 			continue
 		}
 		out[f.Name] = attributeOf(f.Type, f.Doc, f.Required)

@@ -12,16 +12,15 @@ import (
 	"github.com/hashicorp/terraform-plugin-framework/resource/schema"
 )
 
-var update = flag.Bool("update", false, "write testdata/schema.txt anew")
+var update = flag.Bool("update", false, "regenerate testdata/schema.txt")
 
-// TestSchemaStays: what people's configurations are written against changes only
-// on purpose.
-func TestSchemaStays(t *testing.T) {
+// Users' configurations depend on the schema, so it must not change by accident.
+func TestSchemaMatchesGoldenFile(t *testing.T) {
 	var out strings.Builder
-	for _, k := range kinds() {
+	for _, k := range resourceKinds() {
 		s := k.schema()
 		fmt.Fprintf(&out, "%s: %s\n", k.SnakeCase(), s.MarkdownDescription)
-		describe(&out, "  ", s.Attributes)
+		describeAttributes(&out, "  ", s.Attributes)
 	}
 	const golden = "testdata/schema.txt"
 	if *update {
@@ -36,12 +35,13 @@ func TestSchemaStays(t *testing.T) {
 	got := strings.Split(out.String(), "\n")
 	for i, line := range strings.Split(string(want), "\n") {
 		if i >= len(got) || got[i] != line {
-			t.Fatalf("line %d of the schema changed (-update writes it anew):\ngot  %s\nwant %s", i+1, strings.Join(got[min(i, len(got)):min(i+1, len(got))], ""), line)
+			t.Fatalf("line %d of the schema changed (use -update to accept):\ngot  %s\nwant %s",
+				i+1, strings.Join(got[min(i, len(got)):min(i+1, len(got))], ""), line)
 		}
 	}
 }
 
-func describe(out *strings.Builder, indent string, attrs map[string]schema.Attribute) {
+func describeAttributes(out *strings.Builder, indent string, attrs map[string]schema.Attribute) {
 	for _, name := range slices.Sorted(maps.Keys(attrs)) {
 		a := attrs[name]
 		flags := ""
@@ -57,11 +57,11 @@ func describe(out *strings.Builder, indent string, attrs map[string]schema.Attri
 		fmt.Fprintf(out, "%s%s %T%s: %s\n", indent, name, a, flags, a.GetMarkdownDescription())
 		switch a := a.(type) {
 		case schema.SingleNestedAttribute:
-			describe(out, indent+"  ", a.Attributes)
+			describeAttributes(out, indent+"  ", a.Attributes)
 		case schema.MapNestedAttribute:
-			describe(out, indent+"  ", a.NestedObject.Attributes)
+			describeAttributes(out, indent+"  ", a.NestedObject.Attributes)
 		case schema.ListNestedAttribute:
-			describe(out, indent+"  ", a.NestedObject.Attributes)
+			describeAttributes(out, indent+"  ", a.NestedObject.Attributes)
 		}
 	}
 }

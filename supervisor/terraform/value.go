@@ -10,11 +10,11 @@ import (
 	"github.com/hashicorp/terraform-plugin-go/tftypes"
 )
 
-// Schemas have the names and the form of the JSON of package manifest, so one
-// translation between values and JSON serves every kind.
+// Resource schemas mirror the JSON encoding of package manifest, so one conversion between Terraform values
+// and JSON works for every kind.
 
-// encode returns a value as what encoding/json writes; what is null is left out.
-func encode(v tftypes.Value) (any, error) {
+// toJSON converts v to a value for encoding/json. Null attributes are omitted.
+func toJSON(v tftypes.Value) (any, error) {
 	switch {
 	case !v.IsKnown():
 		return nil, errors.New("a value is not known")
@@ -23,9 +23,9 @@ func encode(v tftypes.Value) (any, error) {
 	}
 	switch v.Type().(type) {
 	case tftypes.Object, tftypes.Map:
-		return encodeFields(v)
+		return fieldsToJSON(v)
 	case tftypes.List, tftypes.Set:
-		return encodeList(v)
+		return listToJSON(v)
 	}
 	switch {
 	case v.Type().Is(tftypes.String):
@@ -43,17 +43,17 @@ func encode(v tftypes.Value) (any, error) {
 		}
 		return json.Number(f.Text('f', -1)), nil
 	}
-	return nil, fmt.Errorf("a value of type %s has no JSON", v.Type())
+	return nil, fmt.Errorf("a value of type %s cannot be converted to JSON", v.Type())
 }
 
-func encodeFields(v tftypes.Value) (any, error) {
+func fieldsToJSON(v tftypes.Value) (any, error) {
 	var fields map[string]tftypes.Value
 	if err := v.As(&fields); err != nil {
 		return nil, err
 	}
 	out := map[string]any{}
 	for name, field := range fields {
-		got, err := encode(field)
+		got, err := toJSON(field)
 		if err != nil {
 			return nil, fmt.Errorf("%s: %w", name, err)
 		}
@@ -67,14 +67,14 @@ func encodeFields(v tftypes.Value) (any, error) {
 	return out, nil
 }
 
-func encodeList(v tftypes.Value) (any, error) {
+func listToJSON(v tftypes.Value) (any, error) {
 	var elements []tftypes.Value
 	if err := v.As(&elements); err != nil {
 		return nil, err
 	}
 	out := make([]any, 0, len(elements))
 	for i, element := range elements {
-		got, err := encode(element)
+		got, err := toJSON(element)
 		if err == nil && got == nil {
 			err = errors.New("must not be null; leave it out")
 		}
@@ -86,38 +86,37 @@ func encodeList(v tftypes.Value) (any, error) {
 	return out, nil
 }
 
-// decode returns what the server has as a value of the type. Where both mean the
-// same (nothing and an empty list, 25 and 25.00) it is written as in prior, which
-// is what the configuration said.
-func decode(name string, want tftypes.Type, prior tftypes.Value, got any) (tftypes.Value, error) {
+// fromJSON converts a JSON value from the server to a Terraform value of the wanted type. If it is equivalent
+// to prior (absent and an empty list, or 25 and 25.00), prior is returned, to avoid a spurious difference.
+func fromJSON(name string, want tftypes.Type, prior tftypes.Value, got any) (tftypes.Value, error) {
 	if got == nil {
-		if empty(prior) {
+		if isExplicitZero(prior) {
 			return prior, nil
 		}
 		return tftypes.NewValue(want, nil), nil
 	}
-	v, err := decodeKnown(name, want, prior, got)
+	v, err := presentFromJSON(name, want, prior, got)
 	if err != nil {
 		return v, fmt.Errorf("%s: %w", name, err)
 	}
 	return v, nil
 }
 
-func decodeKnown(name string, want tftypes.Type, prior tftypes.Value, got any) (tftypes.Value, error) {
+func presentFromJSON(name string, want tftypes.Type, prior tftypes.Value, got any) (tftypes.Value, error) {
 	none := tftypes.NewValue(want, nil)
 	switch t := want.(type) {
 	case tftypes.Object:
-		return decodeObject(t, prior, got)
+		return objectFromJSON(t, prior, got)
 	case tftypes.Map:
-		return decodeMap(t, prior, got)
+		return mapFromJSON(t, prior, got)
 	case tftypes.List:
-		elements, err := decodeElements(t.ElementType, prior, got)
+		elements, err := elementsFromJSON(t.ElementType, prior, got)
 		if err != nil {
 			return none, err
 		}
 		return tftypes.NewValue(want, elements), nil
 	case tftypes.Set:
-		elements, err := decodeElements(t.ElementType, none, got)
+		elements, err := elementsFromJSON(t.ElementType, none, got)
 		if err != nil {
 			return none, err
 		}
@@ -140,18 +139,18 @@ func decodeKnown(name string, want tftypes.Type, prior tftypes.Value, got any) (
 			return tftypes.NewValue(want, n), nil
 		}
 	}
-	return none, fmt.Errorf("the server has a %T, this provider wants a %s; one of them is too old", got, want)
+	return none, fmt.Errorf("the server sent a %T, but the provider expects a %s; their versions differ", got, want)
 }
 
-func decodeObject(want tftypes.Object, prior tftypes.Value, got any) (tftypes.Value, error) {
+func objectFromJSON(want tftypes.Object, prior tftypes.Value, got any) (tftypes.Value, error) {
 	g, ok := got.(map[string]any)
 	if !ok {
-		return tftypes.NewValue(want, nil), fmt.Errorf("the server has a %T, this provider wants an object", got)
+		return tftypes.NewValue(want, nil), fmt.Errorf("the server sent a %T, but the provider expects an object", got)
 	}
 	had := fieldsOf(prior)
 	fields := map[string]tftypes.Value{}
 	for name, t := range want.AttributeTypes {
-		v, err := decode(name, t, had[name], g[name])
+		v, err := fromJSON(name, t, had[name], g[name])
 		if err != nil {
 			return v, err
 		}
@@ -160,15 +159,15 @@ func decodeObject(want tftypes.Object, prior tftypes.Value, got any) (tftypes.Va
 	return tftypes.NewValue(want, fields), nil
 }
 
-func decodeMap(want tftypes.Map, prior tftypes.Value, got any) (tftypes.Value, error) {
+func mapFromJSON(want tftypes.Map, prior tftypes.Value, got any) (tftypes.Value, error) {
 	g, ok := got.(map[string]any)
 	if !ok {
-		return tftypes.NewValue(want, nil), fmt.Errorf("the server has a %T, this provider wants a map", got)
+		return tftypes.NewValue(want, nil), fmt.Errorf("the server sent a %T, but the provider expects a map", got)
 	}
 	had := fieldsOf(prior)
 	elements := map[string]tftypes.Value{}
 	for key, element := range g {
-		v, err := decode("["+key+"]", want.ElementType, had[key], element)
+		v, err := fromJSON("["+key+"]", want.ElementType, had[key], element)
 		if err != nil {
 			return v, err
 		}
@@ -177,10 +176,10 @@ func decodeMap(want tftypes.Map, prior tftypes.Value, got any) (tftypes.Value, e
 	return tftypes.NewValue(want, elements), nil
 }
 
-func decodeElements(want tftypes.Type, prior tftypes.Value, got any) ([]tftypes.Value, error) {
+func elementsFromJSON(want tftypes.Type, prior tftypes.Value, got any) ([]tftypes.Value, error) {
 	g, ok := got.([]any)
 	if !ok {
-		return nil, fmt.Errorf("the server has a %T, this provider wants a list", got)
+		return nil, fmt.Errorf("the server sent a %T, but the provider expects a list", got)
 	}
 	var had []tftypes.Value
 	if prior.IsFullyKnown() && !prior.IsNull() {
@@ -194,7 +193,7 @@ func decodeElements(want tftypes.Type, prior tftypes.Value, got any) ([]tftypes.
 		if i < len(had) {
 			before = had[i]
 		}
-		v, err := decode(fmt.Sprintf("[%d]", i), want, before, element)
+		v, err := fromJSON(fmt.Sprintf("[%d]", i), want, before, element)
 		if err != nil {
 			return nil, err
 		}
@@ -203,23 +202,26 @@ func decodeElements(want tftypes.Type, prior tftypes.Value, got any) ([]tftypes.
 	return out, nil
 }
 
-// fieldsOf are the fields of an object or the elements of a map; of anything
-// else, none. They are the value's own and not to be changed.
+// hasValue reports whether v is set, known and not null.
+func hasValue(v tftypes.Value) bool { return v.Type() != nil && v.IsKnown() && !v.IsNull() }
+
+// fieldsOf returns the attributes of an object or the elements of a map, and nil for any other value. The
+// caller must not modify the result.
 func fieldsOf(v tftypes.Value) map[string]tftypes.Value {
 	var fields map[string]tftypes.Value
-	if v.Type() == nil || !v.IsKnown() || v.IsNull() || v.As(&fields) != nil {
+	if !hasValue(v) || v.As(&fields) != nil {
 		return nil
 	}
 	return fields
 }
 
-// empty reports whether JSON leaves the value out though somebody wrote it.
-func empty(v tftypes.Value) bool {
-	if v.Type() == nil || !v.IsKnown() || v.IsNull() {
+// isExplicitZero reports whether v is a configured zero or empty value, which the server's JSON omits.
+func isExplicitZero(v tftypes.Value) bool {
+	if !hasValue(v) {
 		return false
 	}
 	var elements []tftypes.Value
-	switch got, err := encode(v); {
+	switch got, err := toJSON(v); {
 	case err != nil:
 		return false
 	case got == "" || got == false || got == json.Number("0"):
@@ -235,7 +237,7 @@ func empty(v tftypes.Value) bool {
 // sameMoney reports whether two decimals are the same amount.
 func sameMoney(prior tftypes.Value, got string) bool {
 	var had string
-	if prior.Type() == nil || !prior.IsKnown() || prior.IsNull() || prior.As(&had) != nil {
+	if !hasValue(prior) || prior.As(&had) != nil {
 		return false
 	}
 	a, errA := bulkhead.ParseMoney(had)

@@ -1,6 +1,5 @@
-// Command terraform-provider-bulkhead is the provider that OpenTofu and Terraform
-// start: the admin API as resources. It speaks to the admin port only and runs as
-// whoever runs OpenTofu.
+// Command terraform-provider-bulkhead is the plugin that OpenTofu and Terraform start to manage
+// Bulkhead. It connects only to the admin API and needs no privileges.
 package main
 
 import (
