@@ -53,8 +53,8 @@ func (r *objectResource) valueType(ctx context.Context) tftypes.Object {
 	return r.resourceKind.schema().Type().TerraformType(ctx).(tftypes.Object)
 }
 
-// Create implements resource.Resource. It fails if the object exists, because overwriting it would take it
-// over from whoever manages it.
+// Create implements resource.Resource. It fails if the object exists, because overwriting it could undo
+// changes made by another tool.
 func (r *objectResource) Create(ctx context.Context, req resource.CreateRequest, resp *resource.CreateResponse) {
 	ref, err := r.objectRef(req.Plan.Raw)
 	if err == nil {

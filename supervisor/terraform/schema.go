@@ -56,9 +56,10 @@ func credentialAttributes() attributes {
 				"and is stored in neither plan nor state. Requires OpenTofu or Terraform 1.11.",
 		},
 		versionAttribute: schema.StringAttribute{
-			Optional:            true,
-			MarkdownDescription: "Arbitrary value. Change it whenever `credential_wo` changes, because write-only values cannot be compared.",
-			Validators:          []validator.String{stringvalidator.AlsoRequires(path.MatchRoot(credentialAttribute))},
+			Optional: true,
+			MarkdownDescription: "Arbitrary value. Change it whenever `credential_wo` changes, " +
+				"because write-only values cannot be compared.",
+			Validators: []validator.String{stringvalidator.AlsoRequires(path.MatchRoot(credentialAttribute))},
 		},
 		hasCredentialAttribute: schema.BoolAttribute{Computed: true,
 			MarkdownDescription: "Whether the cluster stores a credential for this object."},

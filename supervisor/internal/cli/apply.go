@@ -69,6 +69,7 @@ func (a *app) apply(ctx context.Context, files []string, body wire.Apply, yes bo
 	}
 	if result.DryRun && !body.DryRun { // The change is destructive, so the server returned only the plan.
 		body.DryRunIfDestructive = false
+		body.PlanDigest = result.PlanDigest // Apply only the plan that the user confirms.
 		fmt.Fprint(a.streams.Err, formatPlan(result))
 		if err := a.confirm(ctx, false); err != nil {
 			return err

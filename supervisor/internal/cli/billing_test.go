@@ -1,7 +1,6 @@
 package cli_test
 
 import (
-	"fmt"
 	"io"
 	"net/http"
 	"net/http/httptest"
@@ -37,23 +36,47 @@ func TestMonthCanBeReconciledClosedAndVerified(t *testing.T) {
 		t.Fatal(err)
 	}
 	f.CommitReceipts(t, receipt.Receipt{ // In UTC, which the provider uses, it is still the previous day.
-		Tenant: "acme", Request: bulkhead.NewRequestID(time.Now()), Day: "2026-01-08", StartedAt: time.Date(2026, 1, 7, 23, 30, 0, 0,
-			time.UTC).UnixMilli(), Final: true, Attempt: 1, Outcome: bulkhead.Served, Status: 200, Endpoint: "chat/completions",
+		Tenant: "acme", Request: bulkhead.NewRequestID(time.Now()), Day: "2026-01-08",
+		StartedAt: time.Date(2026, 1, 7, 23, 30, 0, 0, time.UTC).UnixMilli(),
+		Final:     true, Attempt: 1, Outcome: bulkhead.Served, Status: 200, Endpoint: "chat/completions",
 		Model: "fast", Provider: "openai", UpstreamModel: "gpt-5",
 		Usage: bulkhead.Usage{Input: 1000, Output: 200}, Cost: 3_000_000_000, Currency: "USD",
 	})
-	invoice := func(cost string) string {
-		return s.tempFile("costs.csv",
-			fmt.Sprintf("start_time_iso,amount_value,amount_currency,quantity,line_item\n2026-01-07,0.001000,usd,1000.0,\"gpt-5-2025-08-07, input\"\n2026-01-07,%s,usd,200.0,\"gpt-5-2025-08-07, output\"\n", cost))
+	checkReconciliation(t, s)
+
+	f.CommitReceipts(t, receipt.Receipt{
+		Tenant: "acme", Request: bulkhead.NewRequestID(time.Now()), Day: "2026-01-08",
+		StartedAt: time.Date(2026, 1, 8, 9, 0, 0, 0, time.UTC).UnixMilli(),
+		Final:     true, Attempt: 1, Outcome: bulkhead.Canceled, Status: 499, Endpoint: "chat/completions",
+		Model: "fast", Provider: "openai", UpstreamModel: "gpt-5", Unknown: true, UpperBound: 9_000_000_000, Currency: "USD",
+	})
+	checkCorrections(t, s)
+
+	s.fails(cli.ExitUsage, "not a month such as", "statement", "show", "january", "--tenant", "acme")
+	s.fails(cli.ExitFailure, "had no usage", "statement", "show", "2026-01", "--tenant", "acme")
+	if err := f.Archive.ClosePeriods(t.Context(), time.Now()); err != nil {
+		t.Fatal(err)
+	}
+	checkStatement(t, s, f.URL, key)
+}
+
+// checkReconciliation compares matching, differing and invalid invoices with the usage of January 7.
+func checkReconciliation(t *testing.T, s *shell) {
+	t.Helper()
+	invoice := func(outputCost string) string {
+		return s.tempFile("costs.csv", `start_time_iso,amount_value,amount_currency,quantity,line_item
+2026-01-07,0.001000,usd,1000.0,"gpt-5-2025-08-07, input"
+2026-01-07,`+outputCost+`,usd,200.0,"gpt-5-2025-08-07, output"
+`)
 	}
 	if out := s.ok("reconcile", "openai", invoice("0.002000")); !strings.Contains(out, "matched") ||
 		!strings.Contains(out, "Invoice 0.003, ledger 0.003 USD: 0.00 difference.") {
-		t.Errorf("the same bill:\n%s", out)
+		t.Errorf("an equal invoice:\n%s", out)
 	}
 	if status, out, errs := s.run("reconcile", "openai", invoice("0.003000")); status != cli.ExitFailure ||
 		!strings.Contains(out, "price") || !strings.Contains(errs, "1 of 1 lines differ") ||
 		!strings.Contains(out, "  25.00  ") || !strings.Contains(out, "Invoice 0.004, ledger 0.003 USD: 0.001 more on the invoice.") {
-		t.Errorf("a dearer bill: exit %d\n%s%s", status, out, errs)
+		t.Errorf("a higher invoice: exit %d\n%s%s", status, out, errs)
 	}
 	metrics := filepath.Join(t.TempDir(), "openai.prom")
 	for cost, want := range map[string]string{"0.003000": `bulkhead_invoice_off_percent{provider="openai",model="gpt-5",verdict="price",currency="USD"} 25.00`, "0.002000": ""} {
@@ -74,17 +97,16 @@ func TestMonthCanBeReconciledClosedAndVerified(t *testing.T) {
 			t.Errorf("a day on which nothing of %s was counted: exit %d\n%s", provider, status, out)
 		}
 	}
+}
 
-	f.CommitReceipts(t, receipt.Receipt{
-		Tenant: "acme", Request: bulkhead.NewRequestID(time.Now()), Day: "2026-01-08", StartedAt: time.Date(2026, 1, 8, 9, 0, 0, 0,
-			time.UTC).UnixMilli(), Final: true, Attempt: 1, Outcome: bulkhead.Canceled, Status: 499, Endpoint: "chat/completions",
-		Model: "fast", Provider: "openai", UpstreamModel: "gpt-5", Unknown: true, UpperBound: 9_000_000_000, Currency: "USD",
-	})
+// checkCorrections settles the cost of the interrupted attempt on January 8, and then records a refund.
+func checkCorrections(t *testing.T, s *shell) {
+	t.Helper()
 	broken := s.tempFile("broken.csv",
 		"start_time_iso,amount_value,amount_currency,quantity,line_item\n2026-01-08,0.004,usd,400,\"gpt-5, output\"\n")
 	if status, out, _ := s.run("reconcile", "openai", broken); status != cli.ExitFailure ||
 		!strings.Contains(out, "1 attempts were interrupted") {
-		t.Errorf("an answer that broke off: exit %d\n%s", status, out)
+		t.Errorf("an interrupted response: exit %d\n%s", status, out)
 	}
 	s.fails(cli.ExitFailure, "--reason TEXT", "reconcile", "openai", broken, "--resolve")
 	if out := s.ok("reconcile", "openai", broken, "--resolve", "--reason", "invoice of January"); !strings.Contains(out, "settled") {
@@ -92,7 +114,7 @@ func TestMonthCanBeReconciledClosedAndVerified(t *testing.T) {
 	}
 	if out := s.ok("usage", "2026-01", "--by", "upstream_model", "-o", "json"); !strings.Contains(out, `"corrections": "0.004"`) ||
 		!strings.Contains(out, `"cost": "0.003"`) {
-		t.Errorf("the correction is not beside the cost:\n%s", out)
+		t.Errorf("the report does not show the correction and the cost separately:\n%s", out)
 	}
 
 	correct := []string{"statement", "correct", "2026-01-08", "--tenant", "acme",
@@ -104,12 +126,11 @@ func TestMonthCanBeReconciledClosedAndVerified(t *testing.T) {
 	if out := s.ok("usage", "2026-01", "--by", "upstream_model", "-o", "json"); !strings.Contains(out, `"corrections": "0.003"`) {
 		t.Errorf("after a refund:\n%s", out)
 	}
+}
 
-	s.fails(cli.ExitUsage, "not a month such as", "statement", "show", "january", "--tenant", "acme")
-	s.fails(cli.ExitFailure, "had no usage", "statement", "show", "2026-01", "--tenant", "acme")
-	if err := f.Archive.ClosePeriods(t.Context(), time.Now()); err != nil {
-		t.Fatal(err)
-	}
+// checkStatement shows, saves and verifies the statement of January. key is the cluster's public key.
+func checkStatement(t *testing.T, s *shell, nodeURL, key string) {
+	t.Helper()
 	if out := s.ok("statement", "list"); !strings.Contains(out, "2026-01") {
 		t.Errorf("closed months:\n%s", out)
 	}
@@ -117,17 +138,17 @@ func TestMonthCanBeReconciledClosedAndVerified(t *testing.T) {
 		!strings.Contains(out, "CC-1") {
 		t.Errorf("statement:\n%s", out)
 	}
-	node, err := url.Parse(f.URL)
+	node, err := url.Parse(nodeURL)
 	if err != nil {
 		t.Fatal(err)
 	}
-	liar := httptest.NewServer(&httputil.ReverseProxy{Rewrite: func(r *httputil.ProxyRequest) {
+	wrongMonth := httptest.NewServer(&httputil.ReverseProxy{Rewrite: func(r *httputil.ProxyRequest) {
 		r.SetURL(node)
 		r.Out.URL.Path = strings.Replace(r.Out.URL.Path, "2026-02", "2026-01", 1)
 	}})
-	defer liar.Close()
+	defer wrongMonth.Close()
 	s.fails(cli.ExitFailure, "the node sent the statement of acme for 2026-01", "--addr",
-		liar.URL, "statement", "show", "2026-02", "--tenant", "acme")
+		wrongMonth.URL, "statement", "show", "2026-02", "--tenant", "acme")
 	if out := s.ok("usage", "2026-01", "-o", "csv"); !strings.Contains(out, "0.003") {
 		t.Errorf("the report has lost the closed month:\n%s", out)
 	}
@@ -158,8 +179,8 @@ func TestCommandsInQuestionsPageRun(t *testing.T) {
 	commands := regexp.MustCompile("`bulkhead ([^`]+)`").FindAllStringSubmatch(string(page), -1)
 	for _, c := range commands {
 		// These need a file, a closed month or an audit log.
-		lacks := regexp.MustCompile("^(reconcile|statement show|receipt show|audit|prices) ").MatchString(c[1])
-		if status, _, errs := s.run(strings.Fields(c[1])...); status == cli.ExitUsage || (status != cli.ExitOK && !lacks) {
+		needsSetup := regexp.MustCompile("^(reconcile|statement show|receipt show|audit|prices) ").MatchString(c[1])
+		if status, _, errs := s.run(strings.Fields(c[1])...); status == cli.ExitUsage || (status != cli.ExitOK && !needsSetup) {
 			t.Errorf("bulkhead %s: exit %d\n%s", c[1], status, errs)
 		}
 	}
@@ -173,12 +194,12 @@ func TestUnknownNamesAreErrors(t *testing.T) {
 	s, _ := startNode(t)
 	s.ok("apply", "-f", s.tempFile("acme.yaml", acmeManifest))
 	for _, c := range []struct {
-		says string
+		want string
 		args string
 	}{
 		{"there is no Project", "limits --tenant acme --project nope"}, {"there is no tenant", "usage --tenant nope"}, {"want req_", "logs --tenant acme --request foo"},
 	} {
-		s.fails(cli.ExitFailure, c.says, strings.Fields(c.args)...)
+		s.fails(cli.ExitFailure, c.want, strings.Fields(c.args)...)
 	}
 	s.fails(cli.ExitUsage, "did you mean --tenant acme", "limits", "acme")
 	s.fails(cli.ExitUsage, "bulkhead logs --tenant TENANT --by feature", "usage", "--by", "feature")
@@ -196,7 +217,7 @@ func TestAlertsTestSendsMessage(t *testing.T) {
 		w.WriteHeader(status)
 	}))
 	defer sink.Close()
-	watch := func(tenant bulkhead.TenantID, name string, spec manifest.AlertRule) manifest.Object {
+	alertRule := func(tenant bulkhead.TenantID, name string, spec manifest.AlertRule) manifest.Object {
 		spec.Rules = []string{"budget"}
 		if spec.Format != "" {
 			spec.URL = sink.URL
@@ -207,7 +228,7 @@ func TestAlertsTestSendsMessage(t *testing.T) {
 	}
 	if _, err := f.Cluster.Propose(t.Context(), &command.Apply{Upsert: []manifest.Object{
 		{Ref: manifest.Ref{Kind: manifest.KindTenant, Name: "acme"}, Spec: &manifest.Tenant{Owner: "o@acme.example", CostCenter: "CC-1"}},
-		watch("", "chat", manifest.AlertRule{Format: manifest.FormatSlack}), watch("acme", "am", manifest.AlertRule{Format: manifest.FormatAlertmanager}), watch("", "limits", manifest.AlertRule{Action: manifest.ActionSuspend}),
+		alertRule("", "chat", manifest.AlertRule{Format: manifest.FormatSlack}), alertRule("acme", "am", manifest.AlertRule{Format: manifest.FormatAlertmanager}), alertRule("", "limits", manifest.AlertRule{Action: manifest.ActionSuspend}),
 	}}); err != nil {
 		t.Fatal(err)
 	}

@@ -42,8 +42,8 @@ func (a *app) adminToken(addrs []string) (string, error) {
 	}
 	token, err := a.sessionToken(context.Background(), addrs)
 	if errors.Is(err, signin.ErrNoSession) {
-		return "no admin token: set BULKHEAD_TOKEN or BULKHEAD_TOKEN_FILE, use --token-file, or run bulkhead login", usageErrorf(
-			"no admin token: set BULKHEAD_TOKEN or BULKHEAD_TOKEN_FILE, give --token-file, or sign in with bulkhead login")
+		return "", usageErrorf(
+			"no admin token: set BULKHEAD_TOKEN or BULKHEAD_TOKEN_FILE, use --token-file, or run bulkhead login")
 	}
 	return token, err
 }

@@ -94,10 +94,10 @@ func (a *app) readJoinToken(token, file string) (string, error) {
 	var in io.Reader = strings.NewReader(token)
 	switch {
 	case token == "" && file == "":
-		return "bulkhead cluster join: --token is required", usageErrorf("bulkhead cluster join: --token is missing")
+		return "", usageErrorf("bulkhead cluster join: --token is required")
 	case token != "" && file != "":
-		return "bulkhead cluster join: --token and --token-from cannot be used together", usageErrorf(
-			"bulkhead cluster join: want one of --token and --token-from")
+		return "", usageErrorf(
+			"bulkhead cluster join: --token and --token-from cannot be used together")
 	case token == "-":
 		in = a.streams.In
 	case file != "":
@@ -114,7 +114,7 @@ func (a *app) readJoinToken(token, file string) (string, error) {
 	}
 	secret := strings.TrimSpace(string(raw))
 	if secret == "" || strings.ContainsAny(secret, " \t\r\n") {
-		return "the token is empty or contains whitespace", errors.New("the token is empty or more than one word")
+		return "", errors.New("the token is empty or contains whitespace")
 	}
 	return secret, nil
 }
@@ -131,7 +131,8 @@ func (a *app) clusterRecoverCommand() *cobra.Command {
 			}
 			return output.Write(a.streams.Out,
 				fmt.Appendf(nil,
-					"the voters are now %s; start this node first, then repeat this command on the other voters\n", output.Printable(strings.Join(voters, ", "))))
+					"the voters are now %s; start this node first, then repeat this command on the other voters\n",
+					output.Printable(strings.Join(voters, ", "))))
 		})
 	c.Flags().StringSliceVar(&voters, "voter", nil,
 		"a voter of the recovered cluster, as ID or ID=HOST:PORT; may be repeated (default: only this node)")

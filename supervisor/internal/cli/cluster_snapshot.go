@@ -122,8 +122,10 @@ func (a *app) snapshotRestoreCommand() *cobra.Command {
 				return fmt.Errorf(
 					"nothing was restored: %s Configure the nodes with the snapshot's cluster key and name", d.KeyError)
 			}
+			var confirmedDigest string
 			if !yes {
 				a.describeDrill(a.streams.Err, &d)
+				confirmedDigest = d.PlanDigest
 			}
 			if err := a.confirm(cmd.Context(), yes); err != nil {
 				return err
@@ -132,7 +134,7 @@ func (a *app) snapshotRestoreCommand() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			done, err := api.RestoreSnapshot(cmd.Context(), upload, "")
+			done, err := api.RestoreSnapshot(cmd.Context(), upload, confirmedDigest)
 			if err != nil {
 				return err
 			}

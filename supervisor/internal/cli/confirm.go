@@ -28,8 +28,8 @@ func (a *app) confirm(ctx context.Context, yes bool) error {
 // a usage error. If ctx ends first, the read is abandoned, which is harmless because the process exits.
 func (a *app) prompt(ctx context.Context, question string) (string, error) {
 	if !a.isInteractive() {
-		return "nothing was done: confirmation requires a terminal; use --yes to skip it", usageErrorf(
-			"nothing was done: nobody can be asked here; --yes says that it may go on")
+		return "", usageErrorf(
+			"nothing was done: confirmation requires a terminal; use --yes to skip it")
 	}
 	fmt.Fprint(a.streams.Err, question)
 	line := make(chan string, 1)

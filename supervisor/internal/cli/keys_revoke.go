@@ -3,6 +3,7 @@ package cli
 import (
 	"bufio"
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -66,13 +67,18 @@ func (a *app) revokeKeys(cmd *cobra.Command, selector wire.RevokeKeys, tenant st
 			return err
 		}
 	}
-	would, err := a.revokeIn(cmd, selector, tenants, true)
+	api, err := a.newClient()
 	if err != nil {
 		return err
 	}
-	if ending := slices.DeleteFunc(slices.Clone(would), func(k wire.Key) bool { return k.RevokedAt.IsZero() }); len(ending) > 0 && !yes {
+	// The dry run also checks every tenant before any key is revoked.
+	requests, toRevoke, err := planRevocation(cmd.Context(), api, selector, tenants)
+	if err != nil {
+		return err
+	}
+	if len(toRevoke) > 0 && !yes {
 		fmt.Fprintln(a.streams.Err, "These keys will be revoked permanently:")
-		t := keyTable(ending...)
+		t := keyTable(toRevoke...)
 		t = t.Select("id", "display", "tenant", "project", "env", "service_account", "owner", "last_used")
 		if err := t.WriteText(a.streams.Err); err != nil {
 			return err
@@ -81,9 +87,16 @@ func (a *app) revokeKeys(cmd *cobra.Command, selector wire.RevokeKeys, tenant st
 			return err
 		}
 	}
-	keys, err := a.revokeIn(cmd, selector, tenants, false)
-	if err != nil {
-		return err
+	keys := []wire.Key{}
+	for _, request := range requests {
+		if yes {
+			request.PlanDigest = "" // The user did not review a plan, so revoke whatever matches now.
+		}
+		result, err := api.RevokeKeys(cmd.Context(), request)
+		if err != nil {
+			return err
+		}
+		keys = append(keys, result.Keys...)
 	}
 	for _, k := range keys {
 		if k.RevokedAt.IsZero() {
@@ -97,21 +110,29 @@ func (a *app) revokeKeys(cmd *cobra.Command, selector wire.RevokeKeys, tenant st
 	return a.printKeys(keys, keys)
 }
 
-func (a *app) revokeIn(cmd *cobra.Command, of wire.RevokeKeys, tenants []string, dryRun bool) ([]wire.Key, error) {
-	api, err := a.newClient()
-	if err != nil {
-		return nil, err
-	}
-	all := []wire.Key{}
-	for _, t := range tenants {
-		of.Tenant, of.DryRun = bulkhead.TenantID(t), dryRun
-		list, err := api.RevokeKeys(cmd.Context(), of)
+// planRevocation performs a dry run in each tenant. It returns one request per tenant, which carries the
+// digest of that dry run, and the keys that the requests would revoke.
+func planRevocation(
+	ctx context.Context, api *client.Client, selector wire.RevokeKeys, tenants []string,
+) (requests []wire.RevokeKeys, toRevoke []wire.Key, err error) {
+	for _, tenant := range tenants {
+		request := selector
+		request.Tenant = bulkhead.TenantID(tenant)
+		request.DryRun = true
+		plan, err := api.RevokeKeys(ctx, request)
 		if err != nil {
-			return nil, err
+			return nil, nil, err
 		}
-		all = append(all, list.Keys...)
+		request.DryRun = false
+		request.PlanDigest = plan.PlanDigest
+		requests = append(requests, request)
+		for _, k := range plan.Keys {
+			if !k.RevokedAt.IsZero() {
+				toRevoke = append(toRevoke, k)
+			}
+		}
 	}
-	return all, nil
+	return requests, toRevoke, nil
 }
 
 func (a *app) tenantsWithKeysOf(cmd *cobra.Command, owner string) (tenants []string, err error) {
@@ -176,8 +197,8 @@ func (a *app) parseLinkToken(arg string) (string, error) {
 		a.addr, arg = cmp.Or(a.addr, a.streams.Getenv("BULKHEAD_ADDR"), addr), token
 	}
 	if arg = strings.TrimSpace(arg); arg == "" {
-		return "no token: pass the link that bulkhead key create --wrap printed", usageErrorf(
-			"no token: give what bulkhead key create --wrap printed")
+		return "", usageErrorf(
+			"no token: pass the link that bulkhead key create --wrap printed")
 	}
 	return arg, nil
 }
@@ -199,7 +220,8 @@ func (a *app) keyRotationsCommand() *cobra.Command {
 				"owner", "rotated_at", "ends_at", "last_used", "in_use", "requests_since")
 			for _, r := range list.Rotations {
 				t.Add(string(r.ID), string(r.Successor), string(r.Tenant), r.Project, r.Env, r.ServiceAccount, r.Owner,
-					formatTime(r.RotatedAt), formatTime(r.EndsAt), formatTime(r.LastUsed), strconv.FormatBool(r.InUse), strconv.FormatInt(r.RequestsSince, 10))
+					formatTime(r.RotatedAt), formatTime(r.EndsAt), formatTime(r.LastUsed),
+					strconv.FormatBool(r.InUse), strconv.FormatInt(r.RequestsSince, 10))
 			}
 			return a.print(t, list.Rotations)
 		},

@@ -442,7 +442,7 @@ func TestLaunchCheckReportsMissingTeamAndGateway(t *testing.T) {
 	t.Parallel()
 	s, d := startLaunch(t, readyTeamsManifest)
 	status, found, _ := s.runLaunchCheck("--team", "acme/nothing", "--team", "ghost/web")
-	if status != cli.ExitFailure || len(found) != 2 && len(found) != 3 || !strings.Contains(found[0].Why, "no project nothing") ||
+	if status != cli.ExitFailure || len(found) < 2 || len(found) > 3 || !strings.Contains(found[0].Why, "no project nothing") ||
 		!strings.Contains(found[1].Why, "no tenant ghost") {
 		t.Errorf("exit %d: %+v", status, found)
 	}

@@ -66,8 +66,8 @@ func soleTenant(cmd *cobra.Command, api *client.Client) (string, error) {
 		return "", err
 	}
 	if len(list.Objects) != 1 {
-		return "%s: --tenant is required because you can access %d tenants", usageErrorf(
-			"%s: --tenant is missing: you may see %d tenants", cmd.CommandPath(), len(list.Objects))
+		return "", usageErrorf(
+			"%s: --tenant is required because you can access %d tenants", cmd.CommandPath(), len(list.Objects))
 	}
 	return list.Objects[0].Name, nil
 }

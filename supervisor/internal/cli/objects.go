@@ -124,7 +124,7 @@ func parseKind(s string) (manifest.Kind, error) {
 	}
 	kind, ok := manifest.ParseKind(s)
 	if !ok {
-		return "unknown kind %q; use one of all, %s", usageErrorf("%q is no kind; one of all, %s", s, kindNames())
+		return "", usageErrorf("unknown kind %q; use one of all, %s", s, kindNames())
 	}
 	return kind, nil
 }

@@ -18,11 +18,12 @@ import (
 	"github.com/spf13/cobra"
 )
 
-var errNoPriceBook = errors.New("there is no price book")
+var errNoPriceBook = errors.New("no price book exists")
 
 func (a *app) pricesCommand() *cobra.Command {
 	return newGroup("prices", "Inspect, compare and import price books",
-		a.pricesListCommand(), a.pricesShowCommand(), a.pricesDiffCommand(), a.pricesPreviewCommand(), a.pricesSharedCommand(), a.pricesImportCommand())
+		a.pricesListCommand(), a.pricesShowCommand(), a.pricesDiffCommand(),
+		a.pricesPreviewCommand(), a.pricesSharedCommand(), a.pricesImportCommand())
 }
 
 func (a *app) pricesListCommand() *cobra.Command {

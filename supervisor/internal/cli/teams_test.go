@@ -18,8 +18,8 @@ func TestTeamsCSVRoundTrips(t *testing.T) {
 	s.ok("apply", "-f", s.tempFile("teams.csv", table))
 	v := f.Cluster.State().View()
 	search, _ := v.Tenant("search")
-	if search.Spec.Owner != "sue@x.example" || search.Spec.Limits.Monthly.Cost.String() != "20" &&
-		search.Spec.Limits.Monthly.Cost.String() != "20.00" || *search.Spec.Limits.Concurrency != 32 {
+	budget := strings.TrimSuffix(search.Spec.Limits.Monthly.Cost.String(), ".00")
+	if search.Spec.Owner != "sue@x.example" || budget != "20" || *search.Spec.Limits.Concurrency != 32 {
 		t.Errorf("tenant %+v", search.Spec)
 	}
 	crawler, _, _ := v.Object(manifest.Ref{Kind: manifest.KindServiceAccount, Tenant: "search", Project: "faq", Name: "crawler"})

@@ -17,7 +17,8 @@ func (a *app) tenantCommand() *cobra.Command {
 		a.tenantListCommand(), a.tenantWorkerCommand(),
 		a.tenantActionCommand("suspend", "Reject all requests of a tenant and stop its worker", (*client.Client).SuspendTenant),
 		a.tenantActionCommand("resume", "Resume a suspended tenant", (*client.Client).ResumeTenant),
-		a.tenantRenewCommand(), a.tenantDeleteCommand(), a.tenantHoldCommand(), a.tenantExportCommand(), a.tenantCertificateCommand(), a.tenantErasuresCommand())
+		a.tenantRenewCommand(), a.tenantDeleteCommand(), a.tenantHoldCommand(),
+		a.tenantExportCommand(), a.tenantCertificateCommand(), a.tenantErasuresCommand())
 }
 
 // tenantOperation is a method of client.Client that changes the state of the named tenant.

@@ -131,6 +131,7 @@ func (d *tenantDeletion) confirmErasure(ctx context.Context, status *wire.Erasur
 	if d.yes {
 		return nil
 	}
+	b.PlanDigest = status.PlanDigest // Erase only what the user confirms.
 	x := status.Extent
 	w := d.streams.Err
 	fmt.Fprintf(w, "Tenant %s will be erased. This cannot be undone.\n\n", output.Printable(d.name))
@@ -150,7 +151,7 @@ func (d *tenantDeletion) confirmErasure(ctx context.Context, status *wire.Erasur
 	fmt.Fprintf(w, "  not affected    exports, escrowed key shares and disk images\n\n")
 	typed, err := d.app.prompt(ctx, "Type the tenant's name to continue: ")
 	if err == nil && typed != d.name {
-		err = errors.New("nothing was done: that is not the tenant's name")
+		err = errors.New("nothing was done: the name does not match")
 	}
 	return err
 }

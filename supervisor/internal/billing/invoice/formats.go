@@ -180,8 +180,10 @@ type cloudColumns struct {
 }
 
 var (
-	modelServicePattern = regexp.MustCompile(`(?i)bedrock|openai|foundry|vertex|gemini|claude|anthropic|generative|agent platform|ai and machine learning`)
-	tierPattern         = regexp.MustCompile(`(?i)\b(batch|flex|priority|provisioned|long|regional|regnl|data zone|dzone|latency.optimized)\b`)
+	modelServicePattern = regexp.MustCompile(
+		`(?i)bedrock|openai|foundry|vertex|gemini|claude|anthropic|generative|agent platform|ai and machine learning`)
+	tierPattern = regexp.MustCompile(
+		`(?i)\b(batch|flex|priority|provisioned|long|regional|regnl|data zone|dzone|latency.optimized)\b`)
 )
 
 // parse converts a row to a Line. Taxes, credits and charges that are not counted in tokens become

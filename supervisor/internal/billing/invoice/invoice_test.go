@@ -224,7 +224,7 @@ func TestDifferencesAreClassifiedInEveryFormat(t *testing.T) {
 	more := func(n int64) func(*bill, *LedgerRow) { return func(c *bill, _ *LedgerRow) { c.counts[Output] += n } }
 	for _, tt := range []struct {
 		want  Verdict
-		plant func(c *bill, r *LedgerRow) // of the day
+		plant func(c *bill, r *LedgerRow) // changes the invoice or the ledger for that day
 		needs int
 	}{
 		{Matched, func(*bill, *LedgerRow) {}, 0},
@@ -253,9 +253,9 @@ func TestDifferencesAreClassifiedInEveryFormat(t *testing.T) {
 	} {
 		for name, export := range exporters {
 			if formatContents[name]&tt.needs != tt.needs {
+				continue
 			}
 			if testing.Short() && tt.want != Matched && name != "AWS's CUR" && name != "OpenAI's costs" {
-				continue
 				continue
 			}
 			bills := novemberBills()
@@ -265,31 +265,40 @@ func TestDifferencesAreClassifiedInEveryFormat(t *testing.T) {
 					tt.plant(&bills[i], &rows[i])
 				}
 			}
-			differ := 0
-			for _, f := range compare(t, rows, export(bills)) {
-				if f.Verdict.OK() {
-					if f.Verdict == Matched && !strings.HasPrefix(strings.TrimPrefix(f.DiffPercent, "-"), "0.") {
-						t.Errorf("%s: matches, and is off by %s %%: %+v", name, f.DiffPercent, f)
-					}
-					continue
-				}
-				differ++
-				if f.Verdict != tt.want || modelKey(f.Model) != modelKey(model) || f.First != day || f.Last != day ||
-					f.Reason == "" || (f.DiffPercent == "0.00" && tt.want != Currency && tt.want != CachedSplit) {
-					t.Errorf("%s, %s: %+v", tt.want, name, f)
-				}
-			}
-			want := 1
-			switch tt.want {
-			case Matched:
-				want = 0
-			case Currency: // one for each
-				want = 2
-			}
-			if differ != want {
-				t.Errorf("%s, %s: %d findings", tt.want, name, differ)
-			}
+			checkOnlyDifference(t, name, compare(t, rows, export(bills)), tt.want, model, day)
 		}
+	}
+}
+
+// checkOnlyDifference verifies that the only difference in findings has the given verdict, model and day.
+func checkOnlyDifference(t *testing.T, format string, findings []Finding, verdict Verdict, model, day string) {
+	t.Helper()
+	mayCostTheSame := verdict == Currency || verdict == CachedSplit
+	got := 0
+	for _, f := range findings {
+		if f.Verdict == Matched && !strings.HasPrefix(strings.TrimPrefix(f.DiffPercent, "-"), "0.") {
+			t.Errorf("%s: a matched finding is off by %s%%: %+v", format, f.DiffPercent, f)
+		}
+		if f.Verdict.OK() {
+			continue
+		}
+		got++
+		if f.Verdict != verdict || modelKey(f.Model) != modelKey(model) || f.First != day || f.Last != day || f.Reason == "" {
+			t.Errorf("%s: got %+v, want %s for %s on %s", format, f, verdict, model, day)
+		}
+		if f.DiffPercent == "0.00" && !mayCostTheSame {
+			t.Errorf("%s: the %s finding shows no difference: %+v", format, verdict, f)
+		}
+	}
+	want := 1
+	switch verdict {
+	case Matched:
+		want = 0
+	case Currency: // Each currency has its own finding.
+		want = 2
+	}
+	if got != want {
+		t.Errorf("%s, %s: got %d differences, want %d", format, verdict, got, want)
 	}
 }
 

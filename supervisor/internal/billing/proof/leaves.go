@@ -109,7 +109,8 @@ func (l *leafReader) findReceipt(request bulkhead.RequestID) (r *receipt.Receipt
 	}
 	if err == nil {
 		err = bulkhead.NewError(bulkhead.CodeReceiptNotFound,
-			"The ledger has no receipt for this request, or it was deleted before it was archived. New receipts take a few seconds to arrive.")
+			"The ledger has no receipt for this request, or it was deleted before it was archived. "+
+				"New receipts take a few seconds to arrive.")
 	}
 	return nil, 0, err
 }

@@ -41,7 +41,8 @@ var (
 	// convertedFields are converted to provider or target settings, or need no conversion.
 	convertedFields = []string{"model", "api_base", "api_version", "extra_body", "max_tokens",
 		"weight", "order", "timeout", "vertex_project", "vertex_location",
-		"aws_region_name", "custom_llm_provider", "litellm_credential_name", "tenant_id", "client_id", "use_in_pass_through", "max_retries", "drop_params"}
+		"aws_region_name", "custom_llm_provider", "litellm_credential_name", "tenant_id", "client_id",
+		"use_in_pass_through", "max_retries", "drop_params"}
 	// secretFields hold credentials.
 	secretFields = []string{"api_key", "vertex_credentials", "aws_access_key_id", "aws_secret_access_key", "client_secret"}
 	// requestParameters are copied to the route, which adds them to requests.
