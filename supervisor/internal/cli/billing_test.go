@@ -122,7 +122,7 @@ func checkCorrections(t *testing.T, s *shell) {
 	s.fails(cli.ExitUsage, "--reason", append(correct, "-0.001")...)
 	s.fails(cli.ExitUsage, "not an amount", append(correct, "much", "--reason", "outage")...)
 	s.ok(append(correct, "-0.001", "--reason", "outage")...)
-	s.fails(cli.ExitFailure, "has corrected the model on this day already", append(correct, "-0.001", "--reason", "outage")...)
+	s.fails(cli.ExitFailure, "has already been used", append(correct, "-0.001", "--reason", "outage")...)
 	if out := s.ok("usage", "2026-01", "--by", "upstream_model", "-o", "json"); !strings.Contains(out, `"corrections": "0.003"`) {
 		t.Errorf("after a refund:\n%s", out)
 	}

@@ -187,7 +187,7 @@ func TestApplyErrorsNameFileAndLine(t *testing.T) {
 		{"weak secret", "---\n",
 			"---\nkind: AlertRule\nmetadata: {name: w}\n" +
 				"spec: {format: webhook, url: \"https://a.example\", credential: {env: UPSTREAM_KEY}}\n---\n",
-			"spec.credential: is not a Standard Webhooks secret: use whsec_"},
+			"spec.credential: is not a Standard Webhooks secret"},
 	}
 	for _, tt := range tests {
 		path := s.tempFile("acme.yaml", strings.Replace(acmeManifest, tt.from, tt.to, 1))

@@ -65,7 +65,7 @@ func TestKeySharesCanBeSavedAndRestored(t *testing.T) {
 
 	s.fails(cli.ExitUsage, "--recipient", "cluster", "shares", "save", "-f", file, "--reason", "backup")
 	s.fails(cli.ExitUsage, "-f is required", "cluster", "shares", "save", "--recipient", recipient, "--reason", "backup")
-	s.fails(cli.ExitFailure, "say why", "cluster", "shares", "save", "--recipient", recipient, "-f", file)
+	s.fails(cli.ExitFailure, "give a reason", "cluster", "shares", "save", "--recipient", recipient, "-f", file)
 	s.ok("cluster", "shares", "save", "--recipient", recipient, "-f", file, "--reason", "backup")
 	raw, err := os.ReadFile(file)
 	if err != nil || bytes.Contains(raw, share) {
@@ -79,7 +79,7 @@ func TestKeySharesCanBeSavedAndRestored(t *testing.T) {
 	if err := store.Forget("acme", id); err != nil {
 		t.Fatal(err)
 	}
-	s.fails(cli.ExitFailure, "say why", restore[:len(restore)-2]...)
+	s.fails(cli.ExitFailure, "give a reason", restore[:len(restore)-2]...)
 	s.fails(cli.ExitFailure, "does not contain an age private key", "cluster", "shares", "restore",
 		"-f", file, "--identity", s.tempFile("other", "x"), "--reason", "x")
 	s.fails(cli.ExitFailure, "decrypt", "cluster", "shares", "restore", "-f",

@@ -160,11 +160,10 @@ func TestClusterCommandsCallAdminAPI(t *testing.T) {
 	s.fails(cli.ExitUsage, "at most one NODE", "cluster", "transfer", "a", "b")
 	s.fails(cli.ExitUsage, "cannot be used together", "cluster", "drain", "n1", "--off", "--wait")
 	s.fails(cli.ExitUsage, "--expires-in", "cluster", "token", "--expires-in", "1000h")
-	alone, _ := startNode(t)
-	if out := alone.ok("cluster", "status"); !strings.Contains(out, "this node is alone") || !strings.Contains(out, "alive") {
-		t.Errorf("status of a node without a cluster: %s", out)
+	single, _ := startNode(t)
+	if out := single.ok("cluster", "status"); !strings.Contains(out, "leader n1") || !strings.Contains(out, "alive") {
+		t.Errorf("status of a single-node cluster: %s", out)
 	}
-	alone.fails(cli.ExitFailure, "this node is alone", "cluster", "transfer")
 }
 
 func TestDrainWaitsUntilNodeIsEmpty(t *testing.T) {
@@ -270,14 +269,17 @@ func TestUnresponsiveNodeIsSkipped(t *testing.T) {
 	}
 	t.Cleanup(func() { l.Close() })
 	for name, c := range map[string]struct {
-		other *stubAdmin
-		says  string
+		other   *stubAdmin
+		wantErr string
 	}{
-		"another serves": {&stubAdmin{ready: true, serve: func(w http.ResponseWriter, _ *http.Request) { io.WriteString(w, `{}`) }}, ""},
-		"none can":       {&stubAdmin{serve: respondWithProblem(503, "no lease")}, "does not answer"},
+		"another node is ready": {&stubAdmin{ready: true, serve: func(w http.ResponseWriter, _ *http.Request) { io.WriteString(w, `{}`) }}, ""},
+		"no node is ready":      {&stubAdmin{serve: respondWithProblem(503, "no lease")}, "does not respond"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
+			if testing.Short() && c.wantErr != "" {
+				t.Skip("waits for the client's timeouts")
+			}
 			server := httptest.NewServer(c.other)
 			defer server.Close()
 			api, err := client.New(client.Config{Addrs: []string{"http://" + l.Addr().String(), server.URL}})
@@ -288,7 +290,7 @@ func TestUnresponsiveNodeIsSkipped(t *testing.T) {
 			defer cancel()
 			for n := range 20 {
 				_, err := api.Whoami(ctx)
-				isExpected := (err == nil) == (c.says == "") && strings.Contains(fmt.Sprint(err), c.says)
+				isExpected := (err == nil) == (c.wantErr == "") && strings.Contains(fmt.Sprint(err), c.wantErr)
 				if ctx.Err() != nil || !isExpected {
 					t.Fatalf("call %d: %v", n, err)
 				}
@@ -350,7 +352,7 @@ func TestWriteFailsOverToNextAddress(t *testing.T) {
 			status := cli.Main(t.Context(), []string{"key", "revoke", "key_1"}, cli.Streams{
 				In: strings.NewReader(""), Out: &out, Err: &errs, Getenv: func(name string) string { return env[name] },
 			}, cli.Programs{})
-			if status != c.want || !strings.Contains(errs.String(), c.says) {
+			if status != c.want || !strings.Contains(errs.String(), c.wantErr) {
 				t.Errorf("exit %d: %s", status, &errs)
 			}
 			ids := map[string]bool{}

@@ -104,11 +104,11 @@ func TestTenantDeleteRequiresConfirmation(t *testing.T) {
 	}
 	s.isTerminal, s.stdin = true, "acmé\n"
 	if status, _, errs := s.run("tenant", "delete", "acme", "--reason", "x"); status != cli.ExitFailure ||
-		!strings.Contains(errs, "not the tenant's name") {
+		!strings.Contains(errs, "the name does not match") {
 		t.Errorf("a wrong name: %d %q", status, errs)
 	}
 	if _, ok := f.Cluster.State().View().Erasure("acme"); ok {
-		t.Fatal("an erasure began without a yes")
+		t.Fatal("an erasure began without confirmation")
 	}
 	s.stdin = "acme\n"
 	status, out, errs = s.run("tenant", "delete", "acme", "--reason", "the team leaves")

@@ -26,9 +26,15 @@ type simulatedMonth struct {
 	charges  []fakeprovider.Charge
 	receipts []receipt.Receipt
 	lines    []fakeprovider.InvoiceLine
+	target   int // index of the request into which a test injects a difference
 }
 
-func newMonth(r *rand.Rand) *simulatedMonth {
+func (m *simulatedMonth) clone() *simulatedMonth {
+	return &simulatedMonth{charges: slices.Clone(m.charges), receipts: slices.Clone(m.receipts), target: m.target}
+}
+
+func simulateMonth(seed uint64) *simulatedMonth {
+	r := rand.New(rand.NewPCG(seed, 3))
 	y, month, _ := time.Now().UTC().Date()
 	at, end := time.Date(y, month-1, 1, 0, 0, 0, 0, time.UTC), time.Date(y, month, 1, 0, 0, 0, 0, time.UTC)
 	p := &fakeprovider.Provider{Name: "openai", NoFaults: true, Now: func() time.Time { return at }}
@@ -45,6 +51,7 @@ func newMonth(r *rand.Rand) *simulatedMonth {
 	for i := range m.charges {
 		m.receipts = append(m.receipts, receiptFor(&m.charges[i]))
 	}
+	m.target = 30 + r.IntN(len(m.charges)-60)
 	return m
 }
 
@@ -101,34 +108,38 @@ func reconcile(t *testing.T, receipts []receipt.Receipt, texts ...string) []invo
 // or line, yields exactly one finding with the right verdict, model and day.
 func TestDifferencesInFakeProviderInvoiceAreClassified(t *testing.T) {
 	t.Parallel()
-	type plant func(m *simulatedMonth, i int) // modifies request i before the invoice is written
-	costlier := func(times int64, tier string) func(m *simulatedMonth, l *fakeprovider.InvoiceLine) {
+	months := []*simulatedMonth{simulateMonth(0)}
+	if !testing.Short() {
+		months = append(months, simulateMonth(1), simulateMonth(2))
+	}
+	type mutation func(m *simulatedMonth, i int) // modifies request i before the invoice is written
+	scaleCost := func(tenths int64, tier string) func(m *simulatedMonth, l *fakeprovider.InvoiceLine) {
 		return func(_ *simulatedMonth, l *fakeprovider.InvoiceLine) {
-			l.Cost.Mul(l.Cost, big.NewRat(times, 10))
+			l.Cost.Mul(l.Cost, big.NewRat(tenths, 10))
 			l.Tier = tier
 		}
 	}
 	for _, tt := range []struct {
-		want  invoice.Verdict
-		plant plant
-		line  func(m *simulatedMonth, l *fakeprovider.InvoiceLine) // changes the line of request i's output
+		want   invoice.Verdict
+		inject mutation
+		line   func(m *simulatedMonth, l *fakeprovider.InvoiceLine) // changes the line of request i's output
 	}{
 		{want: invoice.Matched},
-		{want: invoice.Price, line: costlier(11, "")},
-		{want: invoice.Tier, line: costlier(20, "priority")},
+		{want: invoice.Price, line: scaleCost(11, "")},
+		{want: invoice.Tier, line: scaleCost(20, "priority")},
 		{want: invoice.Rounding, line: func(_ *simulatedMonth, l *fakeprovider.InvoiceLine) { l.Digits = 3 }},
 		{want: invoice.Duplicate, line: func(m *simulatedMonth, l *fakeprovider.InvoiceLine) { m.lines = append(m.lines, *l) }},
 		{want: invoice.OnlyInCost, line: func(m *simulatedMonth, l *fakeprovider.InvoiceLine) {
 			m.lines = append(m.lines, fakeprovider.InvoiceLine{Day: l.Day, Item: "web search tool calls", Tokens: 25, Cost: big.NewRat(1, 4)})
 		}},
-		{want: invoice.MissingOurs, plant: func(m *simulatedMonth, i int) { m.receipts = slices.Delete(m.receipts, i, i+1) }},
-		{want: invoice.MissingTheirs, plant: func(m *simulatedMonth, i int) { m.charges = slices.Delete(m.charges, i, i+1) }},
-		{want: invoice.CachedSplit, plant: func(m *simulatedMonth, i int) {
+		{want: invoice.MissingOurs, inject: func(m *simulatedMonth, i int) { m.receipts = slices.Delete(m.receipts, i, i+1) }},
+		{want: invoice.MissingTheirs, inject: func(m *simulatedMonth, i int) { m.charges = slices.Delete(m.charges, i, i+1) }},
+		{want: invoice.CachedSplit, inject: func(m *simulatedMonth, i int) {
 			c := &m.charges[i].Tokens
 			c[fakeprovider.UncachedInput], c[fakeprovider.CacheRead] = c[fakeprovider.CacheRead], c[fakeprovider.UncachedInput]
 		}},
-		{want: invoice.Clock, plant: func(m *simulatedMonth, i int) { m.charges[i].At = m.charges[i].At.AddDate(0, 0, 1) }},
-		{want: invoice.Unknown, plant: func(m *simulatedMonth, i int) {
+		{want: invoice.Clock, inject: func(m *simulatedMonth, i int) { m.charges[i].At = m.charges[i].At.AddDate(0, 0, 1) }},
+		{want: invoice.Unknown, inject: func(m *simulatedMonth, i int) {
 			r := &m.receipts[i]
 			r.Outcome = bulkhead.Failed
 			r.Status = 502
@@ -138,28 +149,22 @@ func TestDifferencesInFakeProviderInvoiceAreClassified(t *testing.T) {
 			r.Cost = 0
 			r.Usage = bulkhead.Usage{}
 		}},
-		{want: invoice.Bounded, plant: func(m *simulatedMonth, i int) {
+		{want: invoice.Bounded, inject: func(m *simulatedMonth, i int) {
 			m.charges[i].Tokens[fakeprovider.Output] += 5_000_000
 			m.receipts[i].Suspect = true
 		}},
-		{want: invoice.Estimated, plant: func(m *simulatedMonth, i int) {
+		{want: invoice.Estimated, inject: func(m *simulatedMonth, i int) {
 			r := &m.receipts[i]
 			r.Estimated, r.Usage.Output = true, r.Usage.Output+9
 		}},
 	} {
 		t.Run(string(tt.want), func(t *testing.T) {
 			t.Parallel()
-			seeds := uint64(3)
-			if testing.Short() {
-				seeds = 1
-			}
-			for seed := range seeds {
-				r := rand.New(rand.NewPCG(seed, 3))
-				m := newMonth(r)
-				i := 30 + r.IntN(len(m.charges)-60)
+			for seed, month := range months {
+				m, i := month.clone(), month.target
 				model, day := m.charges[i].Model, m.charges[i].At.Format(time.DateOnly)
-				if tt.plant != nil {
-					tt.plant(m, i)
+				if tt.inject != nil {
+					tt.inject(m, i)
 				}
 				m.lines = fakeprovider.InvoiceLines(m.charges)
 				if tt.line != nil {
@@ -175,18 +180,22 @@ func TestDifferencesInFakeProviderInvoiceAreClassified(t *testing.T) {
 				if tt.want == invoice.OnlyInCost {
 					model = "web search tool calls"
 				}
-				differ := 0
+				differences := 0
 				for _, f := range reconcile(t, m.receipts, files...) {
 					if f.Verdict == invoice.Matched {
 						continue
 					}
-					differ++
+					differences++
 					if f.Verdict != tt.want || f.Model != model || f.First != day || (f.Reason == "" && f.Verdict != invoice.Rounding) {
 						t.Errorf("seed %d, %s of %s: %+v", seed, day, model, f)
 					}
 				}
-				if want := map[bool]int{false: 1}[tt.want == invoice.Matched]; differ != want {
-					t.Errorf("seed %d: %d findings, want %d", seed, differ, want)
+				want := 1
+				if tt.want == invoice.Matched {
+					want = 0
+				}
+				if differences != want {
+					t.Errorf("seed %d: %d findings, want %d", seed, differences, want)
 				}
 			}
 		})

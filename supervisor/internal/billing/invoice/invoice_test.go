@@ -223,9 +223,9 @@ func TestDifferencesAreClassifiedInEveryFormat(t *testing.T) {
 	const model, day = "gpt-4o-2024-08-06", "2026-11-12"
 	more := func(n int64) func(*bill, *LedgerRow) { return func(c *bill, _ *LedgerRow) { c.counts[Output] += n } }
 	for _, tt := range []struct {
-		want  Verdict
-		plant func(c *bill, r *LedgerRow) // changes the invoice or the ledger for that day
-		needs int
+		want   Verdict
+		inject func(c *bill, r *LedgerRow) // changes the invoice or the ledger for that day
+		needs  int
 	}{
 		{Matched, func(*bill, *LedgerRow) {}, 0},
 		{Price, func(c *bill, _ *LedgerRow) { c.price[Output]++ }, withTokens | withCosts},
@@ -262,7 +262,7 @@ func TestDifferencesAreClassifiedInEveryFormat(t *testing.T) {
 			rows := rowsOf(bills)
 			for i := range bills {
 				if bills[i].model == model && bills[i].day == day {
-					tt.plant(&bills[i], &rows[i])
+					tt.inject(&bills[i], &rows[i])
 				}
 			}
 			checkOnlyDifference(t, name, compare(t, rows, export(bills)), tt.want, model, day)
