@@ -309,12 +309,12 @@ func TestWriteFailsOverToNextAddress(t *testing.T) {
 	revoked := func(w http.ResponseWriter, _ *http.Request) { io.WriteString(w, `{"id":"key_1"}`) }
 	cut := func(http.ResponseWriter, *http.Request) { panic(http.ErrAbortHandler) }
 	for _, c := range []struct {
-		name   string
-		first  *stubAdmin // nil if nothing listens
-		second *stubAdmin
-		want   int
-		says   string
-		asked  [2]int // expected number of requests at each address
+		name    string
+		first   *stubAdmin // nil if nothing listens
+		second  *stubAdmin
+		want    int
+		wantErr string
+		asked   [2]int // expected number of requests at each address
 	}{
 		{"refused", nil, &stubAdmin{ready: true, serve: revoked}, cli.ExitOK, "", [2]int{0, 1}},
 		{"no lease", &stubAdmin{serve: respondWithProblem(503, "no lease")},
