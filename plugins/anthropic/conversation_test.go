@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"reflect"
+	"slices"
 	"testing"
 
 	"github.com/bulkhead-ai/bulkhead"
@@ -91,7 +92,7 @@ func randomConversation(r *rand.Rand) object {
 			}
 			messages = append(messages, object{"role": "assistant", "content": answer})
 		}
-		user := append(results, text())
+		user := slices.Concat(results, []object{text()})
 		if r.IntN(3) == 0 {
 			user = append(user, object{"type": "image", "source": object{"type": "base64", "media_type": "image/png", "data": "aGk="}})
 		}
