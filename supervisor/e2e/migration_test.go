@@ -104,7 +104,7 @@ func TestProviderTestCommandDiagnosesFailures(t *testing.T) {
 	}{
 		"key":     {httptest.NewServer(fixedResponse(401, `{"error":{"message":"sk-secret"}}`)), ", allow_private: true", "(The provider refused the gateway's credential.) Check the credential"},
 		"model":   {httptest.NewServer(fixedResponse(404, `{}`)), ", allow_private: true", "Check the model name"},
-		"login":   {httptest.NewServer(fixedResponse(200, `<html>`)), ", allow_private: true", "it may lead to another service"},
+		"login":   {httptest.NewServer(fixedResponse(200, `<html>`)), ", allow_private: true", "it may point to another service"},
 		"tls":     {httptest.NewTLSServer(fixedResponse(200, `{}`)), ", allow_private: true", "its certificate is signed by an unknown authority.) Check base_url"},
 		"private": {httptest.NewServer(fixedResponse(200, `{}`)), "", "its configuration does not allow its address.) Check base_url"},
 	} {

@@ -55,7 +55,7 @@ func TestSnapshotRestoresOnSameAndNewNodes(t *testing.T) {
 			{"three new nodes", startWithClusterKey(t, 3, sampleClusterKey).nodes[1], 2, 0},
 		} {
 			drill := to.node.mustRun("", "cluster", "snapshot", "drill", file)
-			if lost := strings.Contains(drill, "begin new ones"); lost != (to.node != origin) {
+			if lost := strings.Contains(drill, "will start new logs"); lost != (to.node != origin) {
 				t.Errorf("%d to %s: the drill printed\n%s", from, to.name, drill)
 			}
 			if result := to.node.run("", "cluster", "snapshot", "restore", file, "--reason", "drill"); result.ExitCode != 2 || !strings.Contains(result.Stderr, "--yes") {

@@ -98,7 +98,7 @@ func valueOf(t *testing.T, want tftypes.Type, got any) tftypes.Value {
 		case tftypes.Set:
 			element = w.ElementType
 		default:
-			t.Fatalf("a list where a %s is wanted", want)
+			t.Fatalf("got a list, want %s", want)
 		}
 		vs := []tftypes.Value{}
 		for _, e := range g {
@@ -121,7 +121,7 @@ func valueOf(t *testing.T, want tftypes.Type, got any) tftypes.Value {
 				t.Fatalf("there is no attribute %q", k)
 			}
 		default:
-			t.Fatalf("an object where a %s is wanted", want)
+			t.Fatalf("got an object, want %s", want)
 		}
 		return tftypes.NewValue(want, vs)
 	case json.Number:
@@ -238,7 +238,7 @@ func (c *fakeCore) apply(name string, config, before tftypes.Value) (tftypes.Val
 	}
 	after := unpack(c.t, created.NewState, c.resourceType(name))
 	if !after.IsFullyKnown() {
-		c.t.Errorf("%s: not all of the state is known: %s", name, after)
+		c.t.Errorf("%s: the state has unknown values: %s", name, after)
 	}
 	c.checkMatchesPlan(name, planned, after)
 	return after, nil
@@ -294,7 +294,7 @@ func (c *fakeCore) applyExpectingError(name string, config, before tftypes.Value
 	_, err := c.apply(name, config, before)
 	f, ok := errors.AsType[errorDiagnostics](err)
 	if !ok {
-		c.t.Fatalf("%s was accepted, or there is another error: %v", name, err)
+		c.t.Fatalf("%s was accepted or failed with another error: %v", name, err)
 	}
 	return f
 }

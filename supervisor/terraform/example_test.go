@@ -24,7 +24,7 @@ func TestAccSampleConfigurationApplies(t *testing.T) {
 	o.run(0, "apply", "-auto-approve")
 	o.run(0, "plan", "-detailed-exitcode")
 	if got := o.run(0, "output", "-raw", "link_token"); unwrap(t, f, got).Key == "" {
-		t.Error("the link leads nowhere")
+		t.Error("the link cannot be redeemed")
 	}
 	raw, err := os.ReadFile(filepath.Join(o.dir, "terraform.tfstate"))
 	if err != nil {

@@ -61,7 +61,7 @@ func TestKeyIsCreatedReplacedAndRevoked(t *testing.T) {
 		"sources": ["192.0.2.7", "10.1.2.3/8"], "expires_at": "2100-01-01T01:00:00+01:00"`)
 	state := c.create("bulkhead_key", config)
 	if !matchesStoredHash(t, f, state) {
-		t.Error("the key in the state is not the one that was made")
+		t.Error("the key in the state is not the key that was created")
 	}
 	k := storedKey(t, f, state)
 	if k.Owner != "dev@acme.example" || k.Label != "ci" || fmt.Sprint(k.Sources) != "[192.0.2.7/32 10.0.0.0/8]" ||
@@ -81,7 +81,7 @@ func TestKeyIsCreatedReplacedAndRevoked(t *testing.T) {
 	c.expectEmptyPlan("bulkhead_key", config, read)
 	elsewhere := strings.Replace(config, "2100-01-01T01:00:00+01:00", "2100-01-01T00:00:00Z", 1) // the same instant
 	if read = c.update("bulkhead_key", elsewhere, read); stringAttr(t, read, "id") != string(k.ID) {
-		t.Error("the same end in another zone made another key")
+		t.Error("the same expiry in another time zone replaced the key")
 	}
 
 	// Changing the scope replaces the key and revokes the old one.
@@ -97,7 +97,7 @@ func TestKeyIsCreatedReplacedAndRevoked(t *testing.T) {
 		t.Error("a destroyed key is still valid")
 	}
 	if got := c.read("bulkhead_key", state); !got.IsNull() {
-		t.Errorf("it is revoked, but was read: %s", got)
+		t.Errorf("reading a revoked key returned %s", got)
 	}
 }
 
@@ -115,18 +115,18 @@ func TestKeyRotatesWhenTriggerChanges(t *testing.T) {
 	}
 	old := storedKey(t, f, first)
 	if left := time.Until(time.UnixMilli(old.ExpiresAt)); old.RevokedAt != 0 || left < 50*time.Minute || left > time.Hour {
-		t.Errorf("the old key ends in %s, revoked at %d; want an hour's overlap", left, old.RevokedAt)
+		t.Errorf("the old key expires in %s, revoked at %d; want an overlap of one hour", left, old.RevokedAt)
 	}
 	c.expectEmptyPlan("bulkhead_key", keyConfig(`, "rotate_when": {"quarter": "2"}, "overlap": "1h"`), c.read("bulkhead_key", second))
 
 	third := c.update("bulkhead_key", keyConfig(`, "rotate_when": {"quarter": "3"}, "overlap": "0s"`), second)
 	if k := storedKey(t, f, second); k.RevokedAt == 0 && k.ExpiresAt > time.Now().UnixMilli() {
-		t.Error("an overlap of none leaves the old key valid")
+		t.Error("the old key is still valid with an overlap of 0")
 	}
 	c.destroy("bulkhead_key", third)
 	for i, state := range []tftypes.Value{first, second, third} {
 		if k := storedKey(t, f, state); k.RevokedAt == 0 && k.ExpiresAt > time.Now().UnixMilli() {
-			t.Errorf("key %d of 3 outlives the destroy", i+1)
+			t.Errorf("key %d of 3 is still valid after destroy", i+1)
 		}
 	}
 }
@@ -143,10 +143,10 @@ func TestWrappedKeyIsNotInTheState(t *testing.T) {
 		got := unwrap(t, f, stringAttr(t, state, "link_token"))
 		sum := sha256.Sum256([]byte(got.Key))
 		if !bytes.Equal(sum[:], storedKey(t, f, state).Hash) {
-			t.Errorf("the link leads to another key")
+			t.Errorf("the link returns a different key")
 		}
 		if stringAttr(t, state, "link_expires_at") == "" {
-			t.Error("nothing says when the link ends")
+			t.Error("the link's expiry is not set")
 		}
 		c.expectEmptyPlan("bulkhead_key", strings.Replace(config, `"1"`, fmt.Sprintf("%q", fmt.Sprint(n)), 1),
 			c.read("bulkhead_key", state))
@@ -176,13 +176,13 @@ func TestRevokedAndExpiredKeysLeaveState(t *testing.T) {
 	revoked := c.create("bulkhead_key", keyConfig(""))
 	propose(t, f, &command.RevokeKey{ID: bulkhead.KeyID(stringAttr(t, revoked, "id"))})
 	if got := c.read("bulkhead_key", revoked); !got.IsNull() {
-		t.Errorf("somebody revoked it, but was read: %s", got)
+		t.Errorf("reading an externally revoked key returned %s", got)
 	}
 	// The environment limits this key's lifetime although expires_at is not set.
 	ends := c.create("bulkhead_key", strings.Replace(keyConfig(""), "prod", "test", 1))
 	end, err := time.Parse(time.RFC3339, stringAttr(t, ends, "key_expires_at"))
 	if left := time.Until(end); err != nil || left < 47*time.Hour || left > 48*time.Hour {
-		t.Errorf("it ends in %s (%v), want 48 h", left, err)
+		t.Errorf("the key expires in %s (%v), want 48h", left, err)
 	}
 	c.expectEmptyPlan("bulkhead_key", strings.Replace(keyConfig(""), "prod", "test", 1), c.read("bulkhead_key", ends))
 	past := c.create("bulkhead_key", keyConfig(`, "expires_at": "2100-01-01T00:00:00Z"`))
@@ -191,10 +191,10 @@ func TestRevokedAndExpiredKeysLeaveState(t *testing.T) {
 	propose(t, f, &command.RotateKey{Old: k.ID, OldExpiresAt: end.UnixMilli(), Key: successor(k)})
 	time.Sleep(time.Until(end))
 	if k = storedKey(t, f, past); k.RevokedAt != 0 {
-		t.Fatal("it was revoked, and should have expired")
+		t.Fatal("the key was revoked, want expired")
 	}
 	if got := c.read("bulkhead_key", past); !got.IsNull() {
-		t.Errorf("it has expired, but was read: %s", got)
+		t.Errorf("reading an expired key returned %s", got)
 	}
 }
 
@@ -212,19 +212,19 @@ func TestImportedKeyIsKeptWithoutSecret(t *testing.T) {
 		t.Fatal(err)
 	}
 	if stringAttr(t, got, "key") != "" {
-		t.Error("an import knows the key")
+		t.Error("the imported state contains the secret key")
 	}
 	after, err := c.apply("bulkhead_key", c.parseConfig("bulkhead_key", config), got)
 	if err != nil || stringAttr(t, after, "id") != stringAttr(t, state, "id") || stringAttr(t, after, "expires_at") == "" {
-		t.Errorf("an imported key is not kept as it is: %s %v", after, err)
+		t.Errorf("the plan changes an imported key: %s %v", after, err)
 	}
 	// A different expiry replaces the key, although the imported state has no expires_at.
 	other := strings.Replace(config, "2100", "2101", 1)
 	if _, replace, err := c.plan("bulkhead_key", c.parseConfig("bulkhead_key", other), got); err != nil || !replace {
-		t.Errorf("another end is not another key: %v", err)
+		t.Errorf("a different expiry does not replace the key: %v", err)
 	}
 	if got, err := c.importResource("bulkhead_key", "key_0000"); err == nil && !got.IsNull() {
-		t.Errorf("imported what does not exist: %s", got)
+		t.Errorf("imported a key that does not exist: %s", got)
 	}
 }
 
@@ -250,11 +250,11 @@ func TestLostKeyCreationResponseNamesKey(t *testing.T) {
 	f.Cluster.State().View().RangeKeys(func(k *command.Key) bool {
 		made++
 		if !strings.Contains(bad.Error(), string(k.ID)) {
-			t.Errorf("%s was made, and the error says %s", k.ID, bad)
+			t.Errorf("%s was created, but the error is %s", k.ID, bad)
 		}
 		return true
 	})
 	if made != 1 {
-		t.Errorf("%d keys were made, want 1", made)
+		t.Errorf("%d keys were created, want 1", made)
 	}
 }

@@ -88,7 +88,7 @@ func TestEveryKindIsCreatedImportedUpdatedAndDestroyed(t *testing.T) {
 	for i := range slices.Backward(sampleResources) {
 		c.destroy(sampleResources[i].name, states[i])
 		if got := c.read(sampleResources[i].name, states[i]); !got.IsNull() {
-			t.Errorf("%s is there after its end: %s", sampleResources[i].name, got)
+			t.Errorf("%s still exists after destroy: %s", sampleResources[i].name, got)
 		}
 	}
 	propose(t, f, &command.Apply{Delete: []manifest.Ref{plugin}})
@@ -164,7 +164,7 @@ func checkSameFields(t *testing.T, at string, got tftypes.Type, want reflect.Typ
 	}
 	for name := range object.AttributeTypes {
 		if !slices.Contains(extraAttributes, name) {
-			t.Errorf("%s has an attribute %q that the manifest has not", at, name)
+			t.Errorf("%s has an attribute %q that is not in the manifest", at, name)
 		}
 	}
 }
@@ -227,7 +227,7 @@ func TestErrorsOfOtherObjectsAreNotAttachedToAttributes(t *testing.T) {
 	if err := c.configure(fmt.Sprintf(`{"addrs": [%q], "token": "x"}`, server.URL)); err != nil {
 		t.Fatal(err)
 	}
-	got = c.applyExpectingError("bulkhead_tenant", c.parseConfig("bulkhead_tenant", someTenant), c.null("bulkhead_tenant"))
+	got = c.applyExpectingError("bulkhead_tenant", c.parseConfig("bulkhead_tenant", acmeTenantConfig), c.null("bulkhead_tenant"))
 	if len(got) != 2 || got[0].Attribute.String() != `AttributeName("owner")` || got[1].Attribute.String() != "" ||
 		!strings.Contains(got[1].Detail, "Tenant other: spec.owner") || strings.Contains(got.Error(), "\x1b") {
 		t.Errorf("got %s", got)
@@ -243,7 +243,7 @@ func TestRenameReplacesResource(t *testing.T) {
 		config := regexp.MustCompile(field+`: "[a-z0-9]*"`).ReplaceAllString(account, other)
 		if _, replace, err := c.plan("bulkhead_service_account",
 			c.parseConfig("bulkhead_service_account", config), state); err != nil || !replace {
-			t.Errorf("%s is planned as the same object: %v", other, err)
+			t.Errorf("the plan does not replace %s: %v", other, err)
 		}
 	}
 	state = c.update("bulkhead_service_account", strings.Replace(account, "bot2", "bot3", 1), state)
@@ -269,7 +269,7 @@ func TestOutsideChangesAppearInPlan(t *testing.T) {
 	state = c.update("bulkhead_tenant", config, state)
 	propose(t, f, &command.Apply{Delete: []manifest.Ref{{Kind: manifest.KindTenant, Name: "acme"}}})
 	if got := c.read("bulkhead_tenant", state); !got.IsNull() {
-		t.Errorf("it is gone, but was read: %s", got)
+		t.Errorf("reading a deleted object returned %s", got)
 	}
 }
 
@@ -360,7 +360,7 @@ func TestCredentialIsSealedAndNeverKept(t *testing.T) {
 	c.expectEmptyPlan("bulkhead_provider", elsewhere, read)
 	o, _, _ := f.Cluster.State().View().Object(manifest.Ref{Kind: manifest.KindProvider, Name: "main"})
 	if o.Spec.(*manifest.Provider).Credential != nil {
-		t.Error("the credential went to another address")
+		t.Error("the credential was kept after the address changed")
 	}
 }
 

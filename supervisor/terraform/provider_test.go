@@ -17,7 +17,7 @@ import (
 	"github.com/bulkhead-ai/bulkhead/supervisor/internal/admin/wire"
 )
 
-const someTenant = `{"name": "acme", "owner": "owner@acme.example", "cost_center": "CC-1"}`
+const acmeTenantConfig = `{"name": "acme", "owner": "owner@acme.example", "cost_center": "CC-1"}`
 
 func TestProviderConfigurationComesFromAttributesOrEnvironment(t *testing.T) {
 	f := admintest.New(t, nil)
@@ -46,7 +46,7 @@ func TestProviderConfigurationComesFromAttributesOrEnvironment(t *testing.T) {
 		c := newUnconfiguredCore(t, func(name string) string { return tt.env[name] })
 		err := c.configure(tt.config)
 		if err == nil {
-			config := strings.Replace(someTenant, `"acme"`, fmt.Sprintf(`"acme-%d"`, i), 1)
+			config := strings.Replace(acmeTenantConfig, `"acme"`, fmt.Sprintf(`"acme-%d"`, i), 1)
 			_, err = c.apply("bulkhead_tenant", c.parseConfig("bulkhead_tenant", config), c.null("bulkhead_tenant"))
 		}
 		isExpected := (err == nil) == (tt.want == "") && strings.Contains(fmt.Sprint(err), tt.want)
@@ -70,11 +70,11 @@ func TestCAFileDeterminesTrustedServers(t *testing.T) {
 	if err := c.configure(fmt.Sprintf(`{"addrs": [%q], "token": %q, "ca_file": %q}`, server.URL, admintest.Token, file)); err != nil {
 		t.Fatal(err)
 	}
-	c.create("bulkhead_tenant", someTenant)
+	c.create("bulkhead_tenant", acmeTenantConfig)
 	if err := c.configure(fmt.Sprintf(`{"addrs": [%q], "token": %q}`, server.URL, admintest.Token)); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := c.apply("bulkhead_tenant", c.parseConfig("bulkhead_tenant", someTenant), c.null("bulkhead_tenant")); err == nil ||
+	if _, err := c.apply("bulkhead_tenant", c.parseConfig("bulkhead_tenant", acmeTenantConfig), c.null("bulkhead_tenant")); err == nil ||
 		!strings.Contains(err.Error(), "certificate") {
 		t.Errorf("an untrusted certificate is accepted: %v", err)
 	}
@@ -119,9 +119,9 @@ func TestRetriedWriteIsAppliedOnce(t *testing.T) {
 		away, unsure, gone, node(nil), admintest.Token)); err != nil {
 		t.Fatal(err)
 	}
-	c.create("bulkhead_tenant", someTenant)
+	c.create("bulkhead_tenant", acmeTenantConfig)
 	if len(ops) != 4 || ops[0] == "" || ops[1] != ops[0] || ops[2] != ops[0] || ops[3] != ops[0] {
-		t.Errorf("writes were called %q, want the same name four times", ops)
+		t.Errorf("idempotency keys are %q, want the same key four times", ops)
 	}
 	if reasons[0] != "CHG-7" {
 		t.Errorf("reason %q", reasons[0])
@@ -158,7 +158,7 @@ func TestResponsesFromOtherServersAreRejected(t *testing.T) {
 		server.Close()
 	}
 	if hits > 0 {
-		t.Error("the token went where a redirect led")
+		t.Error("the token was sent to the redirect target")
 	}
 }
 

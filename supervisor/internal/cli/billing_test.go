@@ -94,7 +94,7 @@ func checkReconciliation(t *testing.T, s *shell) {
 		quiet := s.tempFile("quiet.csv", "usage_date_utc,model_version,usage_input_tokens_no_cache\n2026-01-05,gpt-5,9\n")
 		if status, out, _ := s.run("reconcile", provider, quiet); status != cli.ExitFailure ||
 			!strings.Contains(out, "missing ours") || !strings.Contains(out, "The ledger has 0.00 % of the tokens") {
-			t.Errorf("a day on which nothing of %s was counted: exit %d\n%s", provider, status, out)
+			t.Errorf("provider %s, on a day without recorded usage: exit %d\n%s", provider, status, out)
 		}
 	}
 }
@@ -147,10 +147,10 @@ func checkStatement(t *testing.T, s *shell, nodeURL, key string) {
 		r.Out.URL.Path = strings.Replace(r.Out.URL.Path, "2026-02", "2026-01", 1)
 	}})
 	defer wrongMonth.Close()
-	s.fails(cli.ExitFailure, "the node sent the statement of acme for 2026-01", "--addr",
+	s.fails(cli.ExitFailure, "wrong statement: tenant acme, month 2026-01", "--addr",
 		wrongMonth.URL, "statement", "show", "2026-02", "--tenant", "acme")
 	if out := s.ok("usage", "2026-01", "-o", "csv"); !strings.Contains(out, "0.003") {
-		t.Errorf("the report has lost the closed month:\n%s", out)
+		t.Errorf("the report omits the closed month:\n%s", out)
 	}
 	file := s.tempFile("statement", "")
 	s.ok("statement", "show", "2026-01", "--tenant", "acme", "-f", file)

@@ -219,7 +219,6 @@ func exactArgs(names ...string) cobra.PositionalArgs {
 
 // requireFlags returns a usage error if any of the flags is empty. Cobra's own check for required flags
 // cannot be used, because its error would exit with ExitFailure.
-
 func requireFlags(cmd *cobra.Command, flags ...string) error {
 	for _, name := range flags {
 		if f := cmd.Flags().Lookup(name); f.Value.String() == "" {

@@ -83,7 +83,7 @@ func (s *shell) fails(status int, want string, args ...string) {
 	s.t.Helper()
 	got, out, errs := s.run(args...)
 	if got != status || !strings.HasPrefix(errs, "bulkhead: ") || !strings.Contains(errs, want) || out != "" {
-		s.t.Errorf("bulkhead %s: exit %d, want %d saying %q\nout: %s\nerr: %s", strings.Join(args, " "), got, status, want, out, errs)
+		s.t.Errorf("bulkhead %s: exit %d, want %d with error %q\nout: %s\nerr: %s", strings.Join(args, " "), got, status, want, out, errs)
 	}
 }
 
@@ -143,17 +143,17 @@ func TestObjectsCanBeAppliedListedAndDeleted(t *testing.T) {
 	}
 	all := s.ok("get", "all", "-o", "yaml")
 	if back, err := documents.Objects("all", strings.NewReader(all)); err != nil || len(back) != 5 || strings.Contains(all, "sk-canary") {
-		t.Errorf("get yaml does not read back: %v\n%s", err, all)
+		t.Errorf("the output of get -o yaml cannot be parsed: %v\n%s", err, all)
 	}
 	s.stdin = all
 	if out := s.ok("apply", "-f", "-"); !strings.Contains(out, "0 created, 0 updated, 0 pruned, 5 unchanged") {
-		t.Errorf("get yaml applied again, its credential not named:\n%s", out)
+		t.Errorf("reapplying the output of get -o yaml without a credential:\n%s", out)
 	}
 	s.stdin = strings.Replace(all, "upstream.example", "elsewhere.example", 1)
 	s.ok("apply", "-f", "-")
 	o, _, _ = f.Cluster.State().View().Object(o.Ref)
 	if o.Spec.(*manifest.Provider).BaseURL != "https://elsewhere.example/v1" || o.Spec.(*manifest.Provider).Credential != nil {
-		t.Errorf("a credential followed its provider to another address: %+v", o.Spec.(*manifest.Provider))
+		t.Errorf("the credential was kept after the provider's address changed: %+v", o.Spec.(*manifest.Provider))
 	}
 	s.fails(cli.ExitFailure, "Project acme/web", "delete", "Route", "fast", "--tenant", "acme")
 	s.fails(cli.ExitFailure, "there is no Route nope", "get", "route", "nope")
@@ -199,7 +199,7 @@ func TestApplyErrorsNameFileAndLine(t *testing.T) {
 	s.fails(cli.ExitFailure, "no such file", "apply", "-f", "/nonexistent/x.yaml")
 	s.fails(cli.ExitFailure, "no document", "apply", "-f", s.tempFile("c.yaml", "# nothing\n"))
 	if f.Cluster.State().Index() != 0 {
-		t.Error("a refused file reached the state")
+		t.Error("a rejected file changed the state")
 	}
 }
 
@@ -292,7 +292,7 @@ func TestRequestAppearsInUsageReportAndLogs(t *testing.T) {
 	}
 	f.Workers.SetTruncate(true)
 	if status, _, errs := s.run("logs", "--tenant", "acme", "-o", "json"); status != cli.ExitFailure || errs == "" {
-		t.Errorf("a log that broke off: exit %d %s", status, errs)
+		t.Errorf("truncated log: exit %d %s", status, errs)
 	}
 	s.fails(cli.ExitUsage, "--project requires --tenant", "logs", "--project", "web")
 	if out := s.ok("tenant", "suspend", "acme", "-o", "yaml"); out != "tenant: acme\nsuspended: true\n" {
@@ -399,7 +399,7 @@ func TestRetriedKeyCreateMakesOneKey(t *testing.T) {
 	s.fails(cli.ExitFailure, "revoke it and create another", "key", "create", "--tenant",
 		"acme", "--project", "web", "--env", "prod", "--service-account", "bot")
 	if n := len(f.Cluster.State().View().Keys("acme")); n != 1 {
-		t.Errorf("one command made %d keys", n)
+		t.Errorf("one command created %d keys", n)
 	}
 }
 
@@ -430,7 +430,7 @@ func TestNodeCommandsCallInjectedPrograms(t *testing.T) {
 		}
 	}
 	if status, _, _ := s.run("spawner", "--anything", "probe"); status != 7 {
-		t.Errorf("spawner: exit %d, want its own 7", status)
+		t.Errorf("spawner: exit %d, want the spawner's status 7", status)
 	}
 	if out := s.ok("version"); !strings.Contains(out, "v1.2.3") {
 		t.Errorf("version: %s", out)

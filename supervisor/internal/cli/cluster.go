@@ -121,8 +121,8 @@ func nodeTable(st *wire.ClusterStatus) output.Table {
 		}
 		t.Add(n.ID, n.Addr, nodeRole(n), nodeState(n, st.NoLeaderMessage() != ""),
 			strconv.Itoa(n.Tenants), formatMillis(float64(n.LeaseLeftMS)), contact,
-			strconv.FormatUint(n.Lag, 10), strconv.FormatInt(n.ReplicaLag,
-				10), formatMillis(n.FsyncP99MS), n.Version, strings.Join(n.Cooldown, " "))
+			strconv.FormatUint(n.Lag, 10), strconv.FormatInt(n.ReplicaLag, 10),
+			formatMillis(n.FsyncP99MS), n.Version, strings.Join(n.Cooldown, " "))
 	}
 	return t
 }

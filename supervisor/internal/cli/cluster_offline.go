@@ -96,8 +96,7 @@ func (a *app) readJoinToken(token, file string) (string, error) {
 	case token == "" && file == "":
 		return "", usageErrorf("bulkhead cluster join: --token is required")
 	case token != "" && file != "":
-		return "", usageErrorf(
-			"bulkhead cluster join: --token and --token-from cannot be used together")
+		return "", usageErrorf("bulkhead cluster join: --token and --token-from cannot be used together")
 	case token == "-":
 		in = a.streams.In
 	case file != "":

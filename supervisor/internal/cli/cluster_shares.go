@@ -160,19 +160,19 @@ func (a *app) restoreShares(ctx context.Context, api *client.Client, all *shares
 		}
 		done.Shares = append(done.Shares, part.Shares...)
 	}
-	refused := 0
+	rejected := 0
 	t := output.NewTable("tenant", "share", "restored")
 	for _, s := range done.Shares {
 		if s.Error != "" {
-			refused++
+			rejected++
 		}
 		t.Add(s.Tenant, s.ID, cmp.Or(s.Error, "yes"))
 	}
 	if err := a.print(t, done); err != nil {
 		return err
 	}
-	if refused > 0 {
-		return fmt.Errorf("%d of %d key shares were not restored", refused, len(done.Shares))
+	if rejected > 0 {
+		return fmt.Errorf("%d of %d key shares were not restored", rejected, len(done.Shares))
 	}
 	return nil
 }

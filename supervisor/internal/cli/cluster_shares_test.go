@@ -69,7 +69,7 @@ func TestKeySharesCanBeSavedAndRestored(t *testing.T) {
 	s.ok("cluster", "shares", "save", "--recipient", recipient, "-f", file, "--reason", "backup")
 	raw, err := os.ReadFile(file)
 	if err != nil || bytes.Contains(raw, share) {
-		t.Fatalf("escrow file: %v, or the share in clear", err)
+		t.Fatalf("the escrow file is unreadable (%v) or contains the plaintext share", err)
 	}
 	if st, _ := os.Stat(file); st.Mode().Perm() != 0o600 {
 		t.Errorf("escrow file has mode %v", st.Mode())
@@ -96,7 +96,7 @@ func TestKeySharesCanBeSavedAndRestored(t *testing.T) {
 	}
 	status, out, errs := s.run(restore...)
 	if status != cli.ExitFailure || !strings.Contains(out, "destroyed") || !strings.Contains(errs, "1 of 1 key shares were not restored") {
-		t.Errorf("of a destroyed share: exit %d\n%s%s", status, out, errs)
+		t.Errorf("restoring a destroyed share: exit %d\n%s%s", status, out, errs)
 	}
 	for _, e := range f.AuditRecorder.TakeEvents() {
 		if text := string(e.After) + string(e.Before); strings.Contains(text, base64.StdEncoding.EncodeToString(share)) {

@@ -195,17 +195,17 @@ func (a *app) prepareSnapshotUpload(path string) (*client.Client, client.Upload,
 // describeDrill writes the effects of a restore to w.
 func (a *app) describeDrill(w io.Writer, d *wire.SnapshotDrill) {
 	printList := func(what string, list []string) {
-		const most = 10
+		const maxListed = 10
 		if len(list) == 0 {
 			return
 		}
 		more := ""
-		if len(list) > most {
+		if len(list) > maxListed {
 			more = ", ..."
 		}
-		fmt.Fprintf(w, "%s: %s%s\n", what, output.Printable(strings.Join(list[:min(len(list), most)], ", ")), more)
+		fmt.Fprintf(w, "%s: %s%s\n", what, output.Printable(strings.Join(list[:min(len(list), maxListed)], ", ")), more)
 	}
-	text := func(ids []bulkhead.TenantID) (out []string) {
+	names := func(ids []bulkhead.TenantID) (out []string) {
 		for _, id := range ids {
 			out = append(out, string(id))
 		}
@@ -220,9 +220,9 @@ func (a *app) describeDrill(w io.Writer, d *wire.SnapshotDrill) {
 	}
 	printList(fmt.Sprintf("%d objects and keys will be reverted", len(d.Changed)), d.Changed)
 	printList("These tenants have no log on these nodes. They will start new logs with their limits reset, "+
-		"and their usage since the snapshot will not be billed", text(d.NewLogs))
+		"and their usage since the snapshot will not be billed", names(d.NewLogs))
 	printList("These tenants cannot start because their key shares are missing (use `bulkhead cluster shares restore` or `tenant renew`)",
-		text(d.MissingShares))
+		names(d.MissingShares))
 }
 
 // checkSnapshot verifies the snapshot at path and returns its size.

@@ -79,7 +79,7 @@ func TestOfflineClusterCommandsCallClusterOps(t *testing.T) {
 	for _, want := range []string{"cluster c1 was created with node n2 at 127.0.0.1:8082", "bulkhead cluster token",
 		"cluster join --config FILE --token TOKEN", "server --config " + path} {
 		if !strings.Contains(out, want) {
-			t.Errorf("init does not say %q:\n%s", want, out)
+			t.Errorf("the output of init lacks %q:\n%s", want, out)
 		}
 	}
 	if out := s.ok("cluster", "init", "--config", path, "-o", "json"); !strings.Contains(out, `"id": "c1"`) {
@@ -129,7 +129,7 @@ func TestClusterCommandsCallAdminAPI(t *testing.T) {
 	for _, want := range []string{"leader n1, term 3, index 40", "failure tolerance 1",
 		"n1.example:8082  leader", "alive, draining", "dead", "never", "2500ms", "TENANT"} {
 		if !strings.Contains(out, want) {
-			t.Errorf("status does not say %q:\n%s", want, out)
+			t.Errorf("the output of status lacks %q:\n%s", want, out)
 		}
 	}
 	for _, format := range []string{"table", "json", "yaml", "csv"} {
@@ -195,7 +195,7 @@ func TestSnapshotIsVerifiedAndConfirmedBeforeRestore(t *testing.T) {
 	s.fails(cli.ExitFailure, "exists", "cluster", "snapshot", "save", path)
 	if status, _, errs := s.run("cluster", "snapshot", "restore", "--reason", "test", path); status != cli.ExitUsage ||
 		!strings.Contains(errs, "--yes") {
-		t.Errorf("nobody was asked: exit %d, %s", status, errs)
+		t.Errorf("restore without confirmation: exit %d, %s", status, errs)
 	}
 	if got := membership.Calls(); slices.Contains(got, "restore") || !slices.Contains(got, "drill") {
 		t.Errorf("calls before the confirmation: %q", got)
@@ -211,7 +211,7 @@ func TestSnapshotIsVerifiedAndConfirmedBeforeRestore(t *testing.T) {
 	s.fails(cli.ExitFailure, "checksum", "cluster", "snapshot", "inspect", bad)
 	s.fails(cli.ExitFailure, "checksum", "cluster", "snapshot", "restore", "--reason", "test", bad)
 	if got := membership.Calls(); len(got) != 0 {
-		t.Errorf("a bad file was sent: %q", got)
+		t.Errorf("an invalid file was uploaded: %q", got)
 	}
 	membership.Fail(errors.New("broken"))
 	if status, _, _ := s.run("cluster", "snapshot", "save", filepath.Join(dir, "half")); status != cli.ExitFailure {
@@ -362,7 +362,7 @@ func TestWriteFailsOverToNextAddress(t *testing.T) {
 				}
 				ops := u.idempotencyKeys()
 				if len(ops) != c.asked[i] {
-					t.Errorf("address %d was asked %d times, want %d", i, len(ops), c.asked[i])
+					t.Errorf("address %d received %d requests, want %d", i, len(ops), c.asked[i])
 				}
 				for _, id := range ops {
 					ids[id] = true

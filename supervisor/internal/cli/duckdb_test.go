@@ -25,7 +25,7 @@ func TestParquetExportIsReadableByDuckDB(t *testing.T) {
 	}
 	shown := regexp.MustCompile("```\nbulkhead (.*)\nduckdb -c \"(.*)\"\n```").FindStringSubmatch(string(page))
 	if shown == nil {
-		t.Fatal("the page shows no query")
+		t.Fatal("the page contains no query")
 	}
 	s, f := startNodeWithTeams(t)
 	last, before := previousMonths()

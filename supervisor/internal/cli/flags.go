@@ -38,6 +38,12 @@ func (d *durationFlag) Set(s string) error {
 	return nil
 }
 
+// String implements pflag.Value.
+func (d *durationFlag) String() string { return time.Duration(*d).String() }
+
+// Type implements pflag.Value.
+func (*durationFlag) Type() string { return "duration" }
+
 // envFlag is an environment name flag that also accepts the aliases of manifest.ParseEnvironment.
 type envFlag string
 
@@ -53,9 +59,3 @@ func (e *envFlag) String() string { return string(*e) }
 
 // Type implements pflag.Value.
 func (*envFlag) Type() string { return "environment" }
-
-// String implements pflag.Value.
-func (d *durationFlag) String() string { return time.Duration(*d).String() }
-
-// Type implements pflag.Value.
-func (*durationFlag) Type() string { return "duration" }

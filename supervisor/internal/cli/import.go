@@ -105,8 +105,8 @@ func parseUntyped(name string, r io.Reader) (any, error) {
 	return f.Docs()[0].Value()
 }
 
-// fetchLiteLLM reads the models, teams and keys of a running proxy into into.
-func (a *app) fetchLiteLLM(ctx context.Context, url, key string, into *litellm.Source) error {
+// fetchLiteLLM reads the models, teams and keys of a running proxy and stores them in source.
+func (a *app) fetchLiteLLM(ctx context.Context, url, key string, source *litellm.Source) error {
 	proxy, err := a.newGateway(url)
 	if err != nil {
 		return err
@@ -128,19 +128,19 @@ func (a *app) fetchLiteLLM(ctx context.Context, url, key string, into *litellm.S
 		v, err := parseUntyped(path, resp.Body)
 		return litellm.List(v, field), err
 	}
-	if into.Models, err = get("/model/info", "data"); err != nil {
+	if source.Models, err = get("/model/info", "data"); err != nil {
 		return err
 	}
-	if into.Teams, err = get("/team/list", ""); err != nil {
+	if source.Teams, err = get("/team/list", ""); err != nil {
 		return err
 	}
 	const size = 100 // the largest page size that LiteLLM allows
-	for page := 1; len(into.Keys) == size*(page-1); page++ {
+	for page := 1; len(source.Keys) == size*(page-1); page++ {
 		keys, err := get(fmt.Sprintf("/key/list?return_full_object=true&include_team_keys=true&size=%d&page=%d", size, page), "keys")
 		if err != nil {
 			return err
 		}
-		into.Keys = append(into.Keys, keys...)
+		source.Keys = append(source.Keys, keys...)
 	}
 	return nil
 }

@@ -94,8 +94,7 @@ func (a *app) keyRotateCommand() *cobra.Command {
 				return err
 			}
 			body := wire.RotateKey{OverlapSeconds: &overlapSeconds, WrapSeconds: wrapSeconds, Owner: owner}
-			return a.createAndPrintKey(func(api *client.Client) (wire.KeyCreated,
-				error) {
+			return a.createAndPrintKey(func(api *client.Client) (wire.KeyCreated, error) {
 				return api.RotateKey(cmd.Context(), args[0], body)
 			})
 		},

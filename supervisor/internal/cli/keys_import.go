@@ -42,7 +42,7 @@ func (a *app) keyImportCommand() *cobra.Command {
 				var k wire.CreateKey
 				err := in.Decode(&k)
 				if err == nil && k.Hash == "" { // Without a hash, the node would generate a new key.
-					err = errors.New("it has no hash")
+					err = errors.New("the key has no hash")
 				}
 				if errors.Is(err, io.EOF) {
 					a.setStatusLine("")

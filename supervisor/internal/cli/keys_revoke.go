@@ -197,8 +197,7 @@ func (a *app) parseLinkToken(arg string) (string, error) {
 		a.addr, arg = cmp.Or(a.addr, a.streams.Getenv("BULKHEAD_ADDR"), addr), token
 	}
 	if arg = strings.TrimSpace(arg); arg == "" {
-		return "", usageErrorf(
-			"no token: pass the link that bulkhead key create --wrap printed")
+		return "", usageErrorf("no token: pass the link that bulkhead key create --wrap printed")
 	}
 	return arg, nil
 }

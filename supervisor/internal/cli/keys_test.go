@@ -85,11 +85,11 @@ func TestKeyCreateFlagsAreValidatedAndStored(t *testing.T) {
 	for _, verb := range []string{"revoke", "rotate"} {
 		s.fails(cli.ExitUsage, "that is a secret key; use its ID", "key", verb, key)
 		if _, out, errs := s.run("key", verb, key); strings.Contains(out+errs, key) {
-			t.Errorf("key %s says the key: %s%s", verb, out, errs)
+			t.Errorf("key %s printed the secret key: %s%s", verb, out, errs)
 		}
 	}
 	s.fails(cli.ExitUsage, "whole seconds", keyCreateArgs("--env", "test", "--wrap", "1500ms")...)
-	s.fails(cli.ExitFailure, "is no address", keyCreateArgs("--env", "test", "--source", "office")...)
+	s.fails(cli.ExitFailure, "is neither an address", keyCreateArgs("--env", "test", "--source", "office")...)
 	s.fails(cli.ExitFailure, "wrap_seconds", keyCreateArgs("--env", "test", "--wrap", "1s")...)
 }
 
@@ -105,7 +105,7 @@ func TestRotatedKeyIsListedDuringOverlap(t *testing.T) {
 	}
 	s.ok("key", "rotate", next, "--overlap", "0")
 	if k, _ := f.Cluster.State().View().Key(bulkhead.KeyID(next)); k.RevokedAt == 0 {
-		t.Error("an overlap of 0 leaves the old key")
+		t.Error("the old key is still valid with an overlap of 0")
 	}
 	s.fails(cli.ExitFailure, "overlap_seconds", "key", "rotate", old, "--overlap", "2161h")
 	s.fails(cli.ExitUsage, "--overlap", "key", "rotate", old, "--overlap", "-1h")
@@ -134,7 +134,7 @@ func TestRevokeByOwnerRevokesOnlyPersonalKeys(t *testing.T) {
 		return k.RevokedAt == 0
 	}
 	if !live(personal) {
-		t.Fatal("a key ended without a yes")
+		t.Fatal("a key was revoked without confirmation")
 	}
 	status, out, errs := s.run(append(revoke, "--yes")...)
 	if status != cli.ExitOK || strings.Count(out, "\n") != 3 ||
@@ -161,7 +161,7 @@ func TestRevokeByOwnerRevokesOnlyPersonalKeys(t *testing.T) {
 	}
 	s.ok("key", "revoke", "--service-account", "bot", "--tenant", "acme", "--yes")
 	if live(service) || live(next) {
-		t.Error("keys of the account go on")
+		t.Error("the service account's keys are still valid")
 	}
 	s.fails(cli.ExitFailure, "no keys of", "key", "revoke", "--owner", "nobody@acme.example", "--tenant", "acme")
 	s.fails(cli.ExitFailure, "owns no keys", "key", "revoke", "--owner", "nobody@acme.example")
@@ -195,7 +195,7 @@ func TestOrphansListsUnusedObjectsWithRemedy(t *testing.T) {
 	s, _ := startNode(t)
 	s.ok("apply", "-f", s.tempFile("acme.yaml", ownedManifest))
 	if out := s.ok("get", "orphans"); strings.Contains(out, "acme") {
-		t.Errorf("what was made a moment ago is no orphan:\n%s", out)
+		t.Errorf("newly created objects are listed as orphans:\n%s", out)
 	}
 	if all := s.ok("get", "orphans", "--unused-days", "0", "-o", "wide"); !strings.Contains(all, " no_keys ") {
 		t.Errorf("want no_keys in\n%s", all)

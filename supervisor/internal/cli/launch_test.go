@@ -383,7 +383,7 @@ func TestLaunchCheckDetectsEachFault(t *testing.T) {
 				}
 			}
 			if status != cli.ExitFailure || !named {
-				t.Errorf("exit %d, %q of %q is not named: %+v", status, tt.why, tt.check, found)
+				t.Errorf("exit %d, no finding %q for %q: %+v", status, tt.why, tt.check, found)
 			}
 			d.expectCleanedUp(living)
 		})

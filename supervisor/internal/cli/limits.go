@@ -55,7 +55,7 @@ func (a *app) printNearestLimit(ctx context.Context, api *client.Client, tenant 
 		return nil
 	}
 	c := &list[0]
-	return a.printf("\nNearest limit: %s of %s, %.0f%% full, %s of %s left. All: bulkhead limits --tenant %s\n",
+	return a.printf("\nNearest limit: %s of %s, %.0f%% used, %s of %s left. See bulkhead limits --tenant %s\n",
 		c.Limit, strings.TrimSpace(c.Level+" "+c.Name), 100*c.Utilization, truncateDecimal(c.Remaining), truncateDecimal(c.Max), tenant)
 }
 
@@ -117,7 +117,7 @@ func formatTimeUntil(t time.Time) string {
 	return strings.TrimSuffix(d.Truncate(time.Minute).String(), "0s")
 }
 
-// addLimitFlags defines a flag for each limit of a key. After parsing, the returned function gives the
+// addKeyLimitFlags defines a flag for each limit of a key. After parsing, the returned function gives the
 // limits that were set, or nil if there are none.
 func addKeyLimitFlags(c *cobra.Command) func() *manifest.Limits {
 	l := new(manifest.Limits)

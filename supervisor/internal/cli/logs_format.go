@@ -58,7 +58,7 @@ func describeAttempts(line *wire.LogLine) []string {
 	last.LatencyMS = line.LatencyMS - last.StartMS
 	var out []string
 	for _, t := range append(slices.Clip(line.FailedAttempts), last) {
-		out = append(out, fmt.Sprintf("%s/%s %s, began after %d ms, took %d ms", t.Provider,
+		out = append(out, fmt.Sprintf("%s/%s %s, started after %d ms, took %d ms", t.Provider,
 			t.UpstreamModel, cmp.Or(t.Code, string(line.Outcome)), t.StartMS, t.LatencyMS))
 	}
 	return out

@@ -122,7 +122,7 @@ func TestEveryLogFieldAppearsInEveryFormat(t *testing.T) {
 		case "usage":
 			want = "images:5 input:77"
 		case "tried":
-			want = "first/huge upstream_timeout, began after 3 ms, took 1200 ms"
+			want = "first/huge upstream_timeout, started after 3 ms, took 1200 ms"
 		}
 		if at := slices.Index(rows[0], name); at < 0 || rows[1][at] != want {
 			t.Errorf("csv: %s is in column %d, want %q in %q", name, at, want, rows[1])

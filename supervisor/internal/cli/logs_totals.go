@@ -62,7 +62,7 @@ type logTotal struct {
 	cost                            bulkhead.Total
 	currency                        string
 	scored                          int64   // number of requests with a score
-	scores                          float64 // sum of their scores
+	scoreSum                        float64 // sum of their scores
 }
 
 // printLogTotals prints the totals of the requests that q selects, grouped by the dimensions in by.
@@ -90,7 +90,7 @@ func (a *app) printLogTotals(ctx context.Context, api *client.Client, q wire.Log
 			list[n-1].input += s.input
 			list[n-1].output += s.output
 			list[n-1].scored += s.scored
-			list[n-1].scores += s.scores
+			list[n-1].scoreSum += s.scoreSum
 			continue
 		}
 		list = append(list, s)
@@ -105,7 +105,7 @@ func (a *app) printLogTotals(ctx context.Context, api *client.Client, q wire.Log
 	for _, s := range list {
 		mean := ""
 		if s.scored > 0 {
-			mean = strconv.FormatFloat(s.scores/float64(s.scored), 'f', 2, 64)
+			mean = strconv.FormatFloat(s.scoreSum/float64(s.scored), 'f', 2, 64)
 		}
 		n := func(i int64) string { return strconv.FormatInt(i, 10) }
 		t.Add(append(s.values, n(s.requests), n(s.served), n(s.input), n(s.output),
@@ -136,7 +136,7 @@ func addToTotals(sums map[string]*logTotal, line *wire.LogLine, by []string) {
 	}
 	if line.Score != nil {
 		s.scored++
-		s.scores += *line.Score
+		s.scoreSum += *line.Score
 	}
 	s.input += line.InputTokens
 	s.output += line.OutputTokens

@@ -41,7 +41,7 @@ func TestAllTenantLogsPrintOneJSONObjectPerLine(t *testing.T) {
 	}
 	s = shellWithStubLog(t, 1, func(int) any { return wire.Requests{} })
 	if _, _, errs := s.run("logs", "--failed"); !strings.Contains(errs, "nothing to show") {
-		t.Errorf("an empty table says %q", errs)
+		t.Errorf("standard error for an empty table: %q", errs)
 	}
 }
 

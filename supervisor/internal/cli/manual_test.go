@@ -26,7 +26,7 @@ func TestEveryCommandHasValidExample(t *testing.T) {
 	t.Parallel()
 	for _, c := range allCommands((&app{}).rootCommand()) {
 		if !c.HasSubCommands() && !strings.Contains(c.UsageString(), "Examples:\n  "+c.CommandPath()) {
-			t.Errorf("%s has no line in examples.txt", c.CommandPath())
+			t.Errorf("%s has no example in examples.txt", c.CommandPath())
 		}
 	}
 	for line := range strings.Lines(examples) {
@@ -60,7 +60,7 @@ func TestEveryCommandHasManPageWithAllFlags(t *testing.T) {
 		}
 		_, options, _ := strings.Cut(strings.ReplaceAll(string(page), `\-`, "-"), ".SH OPTIONS")
 		if strings.Contains(options, "(default 0s)") {
-			t.Errorf("%s gives a default for a duration that has none", file)
+			t.Errorf("%s shows a default for a duration that has none", file)
 		}
 		c.LocalFlags().VisitAll(func(f *pflag.Flag) {
 			if !f.Hidden && !strings.Contains(options, " --"+f.Name) {

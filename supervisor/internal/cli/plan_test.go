@@ -33,7 +33,7 @@ func TestApplyShowsPlanAndConfirmsDeletions(t *testing.T) {
 		s.isTerminal = false
 		if _, _, there := f.Cluster.State().View().Object(manifest.Ref{Kind: manifest.KindPolicy,
 			Name: "house"}); there != (want != cli.ExitOK) {
-			t.Errorf("answer %q: the policy is there: %v", answer, there)
+			t.Errorf("reply %q: policy exists = %v", answer, there)
 		}
 	}
 	// A dry run fails with the same message as the real change.

@@ -18,7 +18,7 @@ import (
 	"github.com/spf13/cobra"
 )
 
-var errNoPriceBook = errors.New("no price book exists")
+var errNoPriceBook = errors.New("unknown price book")
 
 func (a *app) pricesCommand() *cobra.Command {
 	return newGroup("prices", "Inspect, compare and import price books",

@@ -86,9 +86,9 @@ func TestPriceBooksCanBeComparedPreviewedAndListed(t *testing.T) {
 		t.Errorf("the first version:\n%s", out)
 	}
 	if out := s.ok("prices", "show", "default@2#2"); !strings.Contains(out, "above: 200000") || strings.Contains(out, "late") {
-		t.Errorf("a price that a receipt names:\n%s", out)
+		t.Errorf("price referenced by a receipt:\n%s", out)
 	}
-	s.fails(cli.ExitFailure, "there is no price book default@3", "prices", "show", "default@3")
+	s.fails(cli.ExitFailure, "unknown price book default@3", "prices", "show", "default@3")
 	s.fails(cli.ExitFailure, "has no price 9", "prices", "show", "default@2#9")
 	s.ok("delete", string(manifest.KindProvider), "main") // A price does not prevent the deletion.
 

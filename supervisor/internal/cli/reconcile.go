@@ -80,7 +80,7 @@ func readInvoiceFiles(names []string, since time.Duration) ([]*invoice.File, err
 	for _, name := range names {
 		in, err := os.Open(name)
 		if err != nil {
-			return nil, fmt.Errorf("read the provider's file: %w", err)
+			return nil, fmt.Errorf("read invoice: %w", err)
 		}
 		f, err := invoice.Read(in)
 		in.Close()
@@ -225,10 +225,16 @@ func (a *app) printReconcileTotals(r *invoice.Result) {
 	}
 	for _, currency := range slices.Sorted(maps.Keys(sums)) {
 		invoiced, recorded := sums[currency][0], sums[currency][1]
-		where := [...]string{"more on the invoice", "difference", "more in the ledger"}[recorded.Cmp(invoiced)+1]
+		direction := "difference"
+		switch recorded.Cmp(invoiced) {
+		case -1:
+			direction = "more on the invoice"
+		case 1:
+			direction = "more in the ledger"
+		}
 		if currency != "" || !invoiced.IsZero() { // Skip unpriced usage.
 			fmt.Fprintf(a.streams.Out, "Invoice %s, ledger %s %s: %s %s.\n", invoiced,
-				recorded, currency, recorded.Minus(invoiced).Abs(), where)
+				recorded, currency, recorded.Minus(invoiced).Abs(), direction)
 		}
 	}
 }

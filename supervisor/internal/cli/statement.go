@@ -120,13 +120,13 @@ func (a *app) statementCorrectCommand() *cobra.Command {
 			if c.Amount, err = bulkhead.ParseTotal(cost); err != nil {
 				return usageErrorf("--cost %q is not an amount such as -1.50", cost)
 			}
-			letter, err := os.ReadFile(evidence)
+			document, err := os.ReadFile(evidence)
 			if err != nil {
 				return fmt.Errorf("read evidence: %w", err)
 			}
 			c.Tenant = bulkhead.TenantID(tenant)
 			c.Day = args[0]
-			c.Evidence = fmt.Sprintf("%x", sha256.Sum256(letter))
+			c.Evidence = fmt.Sprintf("%x", sha256.Sum256(document))
 			api, err := a.newClient()
 			if err != nil {
 				return err
@@ -153,7 +153,7 @@ func (a *app) printStatement(signed []byte, key note.Verifier, tenant, month str
 		return fmt.Errorf("the statement failed verification: %w", err)
 	}
 	if tenant != "" && (string(s.Tenant) != tenant || s.Month != month) {
-		return fmt.Errorf("the node sent the statement of %s for %s", s.Tenant, s.Month)
+		return fmt.Errorf("the node returned the wrong statement: tenant %s, month %s", s.Tenant, s.Month)
 	}
 	switch a.output {
 	case output.FormatHTML:

@@ -39,7 +39,7 @@ func TestTeamsCSVRoundTrips(t *testing.T) {
 	fresh, other := startNode(t)
 	fresh.ok("apply", "-f", fresh.tempFile("back.csv", back))
 	if search, _ := other.Cluster.State().View().Tenant("search"); search.Spec.Owner != "sue@x.example" {
-		t.Errorf("in a new cluster the table makes %s the team's owner", search.Spec.Owner)
+		t.Errorf("in a new cluster, the team's owner is %s", search.Spec.Owner)
 	}
 	// Fields that the table does not have stay unchanged.
 	s.ok("apply", "-f", s.tempFile("more.yaml",

@@ -131,7 +131,7 @@ func (d *tenantDeletion) confirmErasure(ctx context.Context, status *wire.Erasur
 	if d.yes {
 		return nil
 	}
-	b.PlanDigest = status.PlanDigest // Erase only what the user confirms.
+	b.PlanDigest = status.PlanDigest // The erasure fails if the tenant changes after this prompt.
 	x := status.Extent
 	w := d.streams.Err
 	fmt.Fprintf(w, "Tenant %s will be erased. This cannot be undone.\n\n", output.Printable(d.name))

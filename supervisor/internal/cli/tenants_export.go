@@ -39,7 +39,7 @@ func (a *app) tenantExportCommand() *cobra.Command {
 			}
 			ctx, name := cmd.Context(), args[0]
 			// Check before the download: an export that started earlier may lack the last records.
-			waits, err := a.isExportAwaited(ctx, api, name, recipient)
+			isAwaited, err := a.isExportAwaited(ctx, api, name, recipient)
 			if err != nil {
 				return err
 			}
@@ -47,14 +47,14 @@ func (a *app) tenantExportCommand() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			if waits {
+			if isAwaited {
 				if err := confirmExport(ctx, api, name, sum); err != nil {
 					return err
 				}
 			}
 			t := output.NewTable("tenant", "file", "sha256", "confirmed")
-			t.Add(name, file, sum, strconv.FormatBool(waits))
-			return a.print(t, exportResult{name, file, sum, waits})
+			t.Add(name, file, sum, strconv.FormatBool(isAwaited))
+			return a.print(t, exportResult{name, file, sum, isAwaited})
 		},
 	}
 	c.Flags().StringVar(&recipient, "recipient", "", "age public key (required)")

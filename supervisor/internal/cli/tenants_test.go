@@ -133,11 +133,11 @@ func TestTenantDeleteEndsWithACertificate(t *testing.T) {
 		t.Errorf("%+v", done)
 	}
 	if _, ok := f.Cluster.State().View().Tenant("acme"); ok {
-		t.Error("the tenant is still there")
+		t.Error("the tenant still exists")
 	}
 	again := s.ok("tenant", "delete", "acme", "--reason", "once more", "--yes")
 	if again != done.Certificate {
-		t.Errorf("the same command again:\n%s", again)
+		t.Errorf("repeated command:\n%s", again)
 	}
 	file := filepath.Join(t.TempDir(), "acme.cert")
 	s.ok("tenant", "certificate", "acme", "-f", file)
@@ -166,14 +166,14 @@ func TestTenantDeleteIsBlockedByHoldAndRetention(t *testing.T) {
 		t.Errorf("with a date:\n%s", out)
 	}
 	if out := s.ok("tenant", "delete", "acme"); !strings.Contains(out, "retention until") {
-		t.Errorf("the same command again:\n%s", out)
+		t.Errorf("repeated command:\n%s", out)
 	}
 	if out := s.ok("tenant", "erasures"); !strings.Contains(out, "acme") {
 		t.Errorf("erasures:\n%s", out)
 	}
 	s.ok("tenant", "delete", "acme", "--cancel", "--reason", "they stay")
 	if _, ok := f.Cluster.State().View().Erasure("acme"); ok {
-		t.Error("cancelled, and still there")
+		t.Error("the canceled erasure still exists")
 	}
 }
 
@@ -191,7 +191,7 @@ func TestTenantDeleteWaitsForExport(t *testing.T) {
 	}
 	s.fails(cli.ExitFailure, "recipient", "tenant", "export", "acme", "--recipient", "age1bad", "-f", file)
 	if _, err := os.Stat(file); err == nil {
-		t.Error("a refused export left a file")
+		t.Error("a rejected export left a file behind")
 	}
 	s.isTerminal = true
 	status, out, errs := s.run("tenant", "export", "acme", "--recipient", recipient, "-f", file)
@@ -217,7 +217,7 @@ func TestTenantDeleteWaitsForExport(t *testing.T) {
 		t.Errorf("certificate: %+v, %v", c, err)
 	}
 	if _, ok := f.Cluster.State().View().Tenant("acme"); ok {
-		t.Error("the tenant is still there")
+		t.Error("the tenant still exists")
 	}
 }
 

@@ -67,5 +67,8 @@ func (a *app) startWaitIndicator() (stop func()) {
 			}
 		}
 	})
-	return func() { close(done); counting.Wait() }
+	return func() {
+		close(done)
+		counting.Wait()
+	}
 }

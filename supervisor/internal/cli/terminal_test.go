@@ -36,7 +36,7 @@ func TestUsageReportShowsSparklines(t *testing.T) {
 		t.Errorf("report:\n%s", out)
 	}
 	if out := s.ok("usage", "report", "-o", "csv") + s.ok("usage", "report", "--by", "day"); strings.Contains(out, "█") {
-		t.Errorf("csv, and by day:\n%s", out)
+		t.Errorf("CSV and report by day:\n%s", out)
 	}
 }
 

@@ -119,7 +119,7 @@ func (t *topView) readFrames(ctx context.Context, frames int, show func()) error
 func (t *topView) update(ctx context.Context, api *client.Client, frame wire.Activity) {
 	rates := map[bulkhead.TenantID][]float64{}
 	for _, r := range frame.Tenants {
-		past := append(t.rates[r.Tenant], r.Rate)
+		past := append(slices.Clone(t.rates[r.Tenant]), r.Rate)
 		rates[r.Tenant] = past[max(0, len(past)-topHistoryFrames):]
 	}
 	var st wire.ClusterStatus

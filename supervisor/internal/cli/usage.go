@@ -55,15 +55,15 @@ func (p *usageFlags) query(compare bool) (ledger.Query, error) {
 // argument, a flag such as --week, or --from and --to. The default is the current month, or all time if the
 // report is grouped by month.
 func (p *usageFlags) comparisonCommand(c *cobra.Command, run func(*cobra.Command, ledger.Query) error) *cobra.Command {
-	words := make([]bool, len(ledger.RelativePeriods()))
+	periodFlags := make([]bool, len(ledger.RelativePeriods()))
 	for i, word := range ledger.RelativePeriods() {
-		c.Flags().BoolVar(&words[i], word, false, "same as PERIOD "+word)
+		c.Flags().BoolVar(&periodFlags[i], word, false, "same as PERIOD "+word)
 	}
 	p.addFlags(c)
 	c.Args = cobra.ArbitraryArgs
 	c.RunE = func(cmd *cobra.Command, args []string) error {
 		for i, word := range ledger.RelativePeriods() {
-			if words[i] {
+			if periodFlags[i] {
 				args = append(args, word)
 			}
 		}
@@ -151,33 +151,33 @@ func (a *app) usageExplainCommand() *cobra.Command {
 
 // usageReportCommand returns usage report or, if defaultFormat is CSV, usage export, which always groups by
 // every dimension.
-func (a *app) usageReportCommand(name, short string, defaultValue output.Format) *cobra.Command {
+func (a *app) usageReportCommand(name, short string, defaultFormat output.Format) *cobra.Command {
 	p := usageFlags{by: ledger.Dimensions()}
-	var layout, out string
+	var fileFormat, out string
 	var utc bool
 	c := &cobra.Command{
 		Use: name, Short: short, Args: noArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if strings.HasSuffix(out, ".parquet") {
-				layout = "parquet"
+				fileFormat = "parquet"
 			}
-			if layout != "" && layout != "parquet" {
-				return usageErrorf("--format %s: expected parquet; use -o for csv, json or yaml", layout)
+			if fileFormat != "" && fileFormat != "parquet" {
+				return usageErrorf("--format %s: expected parquet; use -o for csv, json or yaml", fileFormat)
 			}
-			a.output = cmp.Or(a.output, defaultValue)
+			a.output = cmp.Or(a.output, defaultFormat)
 			q, err := p.query(false)
 			if err != nil {
 				return err
 			}
 			q.UTC = utc
 			if out == "" {
-				return a.printUsageReport(cmd.Context(), q, layout == "parquet")
+				return a.printUsageReport(cmd.Context(), q, fileFormat == "parquet")
 			}
 
 			// Buffer the report, so that a failure leaves an existing file untouched.
 			var report bytes.Buffer
 			a.streams.Out = &report
-			if err := a.printUsageReport(cmd.Context(), q, layout == "parquet"); err != nil {
+			if err := a.printUsageReport(cmd.Context(), q, fileFormat == "parquet"); err != nil {
 				return err
 			}
 			return os.WriteFile(out, report.Bytes(), 0o600)
@@ -185,10 +185,10 @@ func (a *app) usageReportCommand(name, short string, defaultValue output.Format)
 	}
 	c.Flags().BoolVar(&utc, "utc", false, "use UTC for days and hours instead of each tenant's time zone")
 	p.addFlags(c)
-	if defaultValue != output.FormatCSV {
+	if defaultFormat != output.FormatCSV {
 		p.addByFlag(c)
 	} else {
-		c.Flags().StringVar(&layout, "format", "", "parquet writes a file for DuckDB, ClickHouse, pandas and similar tools")
+		c.Flags().StringVar(&fileFormat, "format", "", "parquet writes a file for DuckDB, ClickHouse, pandas and similar tools")
 		c.Flags().StringVar(&out, "out", "", "write to this file")
 	}
 	return c

@@ -104,7 +104,7 @@ total    5.00                                      USD              2          2
 		t.Errorf("csv: exit %d\n%s%s", status, out, errs)
 	}
 	if _, out, errs := s.run("usage", "2001"); !strings.Contains(errs, "nothing to show") {
-		t.Errorf("nothing was used, and it says\n%s%s", out, errs)
+		t.Errorf("output without any usage:\n%s%s", out, errs)
 	}
 	s.fails(cli.ExitUsage, `PERIOD: "someday": expected today`, "usage", "someday")
 	for _, bad := range []string{"--to someday", "--today --week", "2026-11 --from 2026-10",

@@ -16,19 +16,19 @@ const maxTrendDays = 31
 // addTrend adds a sparkline of the daily cost to each row of t, the report for q. All sparklines cover the
 // same days, ending with the last day that has any usage.
 func (a *app) addTrend(ctx context.Context, q ledger.Query, t *output.Table) error {
-	names := len(q.By)
+	numLabels := len(q.By)
 	q.By = append(slices.Clone(q.By), "day")
 	daily, _, err := a.fetchUsage(ctx, q)
 	if err != nil {
 		return err
 	}
 	key := func(of *output.Table, row []string, day string) string {
-		return fmt.Sprintf("%q %s %s", row[:names], row[slices.Index(of.Columns, "currency")], day)
+		return fmt.Sprintf("%q %s %s", row[:numLabels], row[slices.Index(of.Columns, "currency")], day)
 	}
 	cost := map[string]float64{}
 	first, last := "9999", ""
 	for _, row := range daily.Rows {
-		day := row[names]
+		day := row[numLabels]
 		cost[key(&daily, row, day)], _ = parseNumber(row[slices.Index(daily.Columns, "cost")]).Float64()
 		first, last = min(first, day), max(last, day)
 	}
@@ -43,8 +43,8 @@ func (a *app) addTrend(ctx context.Context, q ledger.Query, t *output.Table) err
 		for j, day := range days {
 			values[j] = cost[key(t, row, day)]
 		}
-		t.Rows[i] = slices.Insert(row, names, output.Sparkline(values))
+		t.Rows[i] = slices.Insert(row, numLabels, output.Sparkline(values))
 	}
-	t.Columns = slices.Insert(t.Columns, names, "cost_by_day")
+	t.Columns = slices.Insert(t.Columns, numLabels, "cost_by_day")
 	return nil
 }

@@ -32,8 +32,8 @@ type providerProbe struct {
 const noToolsAdvice = " If tools cannot be enabled on its server, set unsupported: [tools] on the targets of its routes."
 
 var providerProbes = []providerProbe{
-	{name: "connection and credential", expected: `"choices"`, ifMissing: "without a choice"},
-	{name: "usage", expected: `"total_tokens"`, ifMissing: "does not report usage, so charges are estimated"},
+	{name: "connection and credential", expected: `"choices"`, ifMissing: "the response has no choices"},
+	{name: "usage", expected: `"total_tokens"`, ifMissing: "it does not report usage, so charges are estimated"},
 	{
 		name: "stream", extraFields: `,"stream":true`, expected: "data: [DONE]",
 		ifMissing: "its stream does not end properly", ifRejected: " Clients must not request streams.",
@@ -43,7 +43,7 @@ var providerProbes = []providerProbe{
 		extraFields: `,"tool_choice":"required","tools":[{"type":"function","function":` +
 			`{"name":"weather","parameters":{"type":"object","properties":{"city":{"type":"string"}}}}}]`,
 		expected:  `"weather"`,
-		ifMissing: "without calling the tool." + noToolsAdvice, ifRejected: noToolsAdvice,
+		ifMissing: "it did not call the tool." + noToolsAdvice, ifRejected: noToolsAdvice,
 	},
 }
 
@@ -53,8 +53,8 @@ var errorAdvice = map[bulkhead.Code]string{
 	bulkhead.CodeUpstreamUnreachable:     " Check base_url. A private address needs allow_private: true; each node must trust the CA.",
 	bulkhead.CodeUpstreamAuthFailed:      " Check the credential; bulkhead apply reads it again.",
 	bulkhead.CodeUpstreamNotFound:        " Check the model name and base_url, which usually ends in /v1.",
-	bulkhead.CodeUpstreamInvalidResponse: " Check base_url: it may lead to another service.",
-	bulkhead.CodeUpstreamInterrupted:     " Check base_url: http or https?",
+	bulkhead.CodeUpstreamInvalidResponse: " Check base_url: it may point to another service.",
+	bulkhead.CodeUpstreamInterrupted:     " Check whether base_url needs http or https.",
 	bulkhead.CodeUpstreamTimeout:         " Check that the model is loaded, or increase the provider's timeout.",
 	bulkhead.CodeUpstreamQuotaExhausted:  " Add credit to the account, or use another credential.",
 	bulkhead.CodeUpstreamInvalidRequest:  " See the provider's own log for the reason.",

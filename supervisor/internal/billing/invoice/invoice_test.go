@@ -329,7 +329,7 @@ func TestDifferencesAcrossDaysAndFilesAreClassified(t *testing.T) {
 	lines := strings.SplitAfter(file, "\n")
 	expect("twice", compare(t, rows, file+lines[4]), "gpt-4o-2024-08-06 duplicate 2026-11-02 1 the file has 1 duplicate rows")
 
-	expect("tokens of one file, money of the other",
+	expect("tokens and costs in separate files",
 		compare(t, rows, exporters["Anthropic's usage API"](bills), exporters["Anthropic's costs API"](bills)))
 	costlier := novemberBills()
 	for i := range costlier {

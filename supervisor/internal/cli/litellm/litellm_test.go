@@ -28,7 +28,7 @@ func TestSamplesMatchGoldenFiles(t *testing.T) {
 		t.Run(filepath.Base(name), func(t *testing.T) {
 			got := convertSample(t, name)
 			if again := convertSample(t, name); again != got {
-				t.Errorf("the second time it is\n%s", again)
+				t.Errorf("the second conversion differs:\n%s", again)
 			}
 			golden := name + ".golden"
 			if *update {

@@ -56,7 +56,7 @@ func FuzzCSV(f *testing.F) {
 		}
 		rows, err := csv.NewReader(&out).ReadAll()
 		if err != nil || len(rows) != 2 || len(rows[1]) != 2 {
-			t.Fatalf("does not read back: %v, %v", rows, err)
+			t.Fatalf("the output cannot be parsed: %v, %v", rows, err)
 		}
 		for i, cell := range rows[1] {
 			if want := strings.ReplaceAll(EscapeFormula([]string{a, b}[i]), "\r\n", "\n"); cell != want {
