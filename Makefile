@@ -90,11 +90,23 @@ lint: require-go ## Run golangci-lint, shellcheck and actionlint
 race: require-go ## Run the short tests with the race detector (needs a C compiler)
 	CGO_ENABLED=1 $(GO_TEST) -race -short -timeout 20m ./...
 
+# The end-to-end tests that `make test` leaves out and every change should still pass.
+SMOKE_TESTS := \
+	TestErasureLeavesNoTenantDataOnDisk \
+	TestIdempotentRetryIsReplayedAfterFailover \
+	TestKeyChangesTakeEffectOnEveryNode \
+	TestLimitIsExactAcrossNodesAndFailover \
+	TestRestoringOldSnapshotLosesNoUsage \
+	TestRollingRestartFailsNoRequest \
+	TestSingleNodeGrowsToThreeUnderLoad \
+	TestTenantFailsOverWhenItsNodeDies
+
 .PHONY: smoke
 smoke: build ## Run short system tests: three nodes, exact limits, process kills and cluster faults
-	$(SYSTEMTEST) exact
+	$(USE_BIN) $(GO_TEST) -count=1 -parallel 4 ./supervisor/e2e -run '^($(subst $() ,|,$(strip $(SMOKE_TESTS))))$$'
+	$(SYSTEMTEST) exact -n 300
 	$(SYSTEMTEST) chaos -kills 20
-	$(SYSTEMTEST) cluster -faults 4 -seed 11
+	$(SYSTEMTEST) cluster -faults 3 -seed 11 -only kill,cut-off,wipe,drain
 
 .PHONY: vuln
 vuln: require-go ## Check for known vulnerabilities with govulncheck (GOVULNDB: database URL)

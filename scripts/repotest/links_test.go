@@ -61,7 +61,8 @@ func TestPathsInDocumentsExist(t *testing.T) {
 	}
 }
 
-func TestTestsCitedInDocumentsExist(t *testing.T) {
+// `go test -run` passes if its pattern matches no test, so a renamed test would go unnoticed.
+func TestTestsCitedInDocumentsAndMakefileExist(t *testing.T) {
 	declared := map[string]bool{}
 	declaration := regexp.MustCompile(`(?m)^func (Test\w+)\(`)
 	for _, text := range readFiles(t, ".go") {
@@ -71,7 +72,9 @@ func TestTestsCitedInDocumentsExist(t *testing.T) {
 	}
 
 	citation := regexp.MustCompile(`\bTest[A-Z]\w+`)
-	for page, text := range readFiles(t, ".md") {
+	pages := readFiles(t, ".md")
+	pages["Makefile"] = readFile(t, "Makefile")
+	for page, text := range pages {
 		for _, name := range citation.FindAllString(text, -1) {
 			if !declared[name] {
 				t.Errorf("%s cites %s, which does not exist", page, name)
